@@ -63,6 +63,9 @@ func mayImport() map[string][]string {
 		// "Did you mean" suggestions.
 		"internal/lib/typo": nil,
 
+		// Client certificates of targets, and the causes of TLS errors.
+		"internal/lib/tlsclient": {"internal/lib/renewed"},
+
 		// Translates the database URLs of other programs.
 		"internal/lib/dburl": nil,
 
@@ -182,12 +185,12 @@ func mayImport() map[string][]string {
 		"internal/store/query":      {".", "source", "internal/datapath/dependency", "internal/datapath/route", "source/sqltree"},
 		"internal/store":            {".", "consumer", "internal/datapath/route", "internal/kafka/group", "internal/kafka/rdkafka", "internal/kafka/tail", "internal/lib/pace", "internal/lib/redial", "internal/lib/wait", "internal/store/apply", "internal/store/compare", "internal/store/record", "internal/store/target", "internal/store/write", "source"},
 		"internal/store/embedding":  {".", "internal/lib/redial", "internal/lib/pace", "internal/lib/chunk", "internal/lib/human", "internal/lib/wait", "internal/store/target", "internal/store/record"},
-		"internal/store/opensearch": {".", "internal/lib/redial", "internal/lib/awsiam", "source", "internal/store/target"},
+		"internal/store/opensearch": {".", "internal/lib/redial", "internal/lib/awsiam", "source", "internal/store/target", "internal/lib/tlsclient"},
 
 		// The other targets of a store, and the test suite that all must pass.
-		"internal/store/redis":     {".", "internal/lib/redial", "internal/store/target", "github.com/redis/go-redis/v9"},
-		"internal/store/redstream": {".", "internal/store/target", "internal/store/redis", "github.com/redis/go-redis/v9"},
-		"internal/store/webhook":   {".", "internal/lib/redial", "internal/store/target"},
+		"internal/store/redis":     {".", "internal/lib/redial", "internal/store/target", "github.com/redis/go-redis/v9", "internal/lib/tlsclient"},
+		"internal/store/redstream": {".", "internal/store/target", "internal/store/redis", "github.com/redis/go-redis/v9", "internal/lib/tlsclient"},
+		"internal/store/webhook":   {".", "internal/lib/redial", "internal/store/target", "internal/lib/tlsclient"},
 		"internal/store/pgtable":   {".", "internal/lib/redial", "internal/lib/slicesx", "source", "source/postgres", "source/postgres/pgoutput", "internal/datapath/route", "internal/store/target", "github.com/cespare/xxhash/v2", pgx},
 		"internal/store/storetest": {"internal/store/target"},
 
@@ -195,7 +198,7 @@ func mayImport() map[string][]string {
 		"internal/store/pgtable/pgtabletest": {".", "source", "internal/datapath/route", "internal/store/target", "internal/store/pgtable", pgx},
 
 		// The table of all targets.
-		"internal/store/targets": {"internal/lib/awsiam", "source", "internal/store/target", "internal/store/opensearch", "internal/store/pgtable", "internal/store/redis", "internal/store/redstream", "internal/store/webhook", "internal/lib/dburl"},
+		"internal/store/targets": {"internal/lib/awsiam", "source", "internal/store/target", "internal/store/opensearch", "internal/store/pgtable", "internal/store/redis", "internal/store/redstream", "internal/store/webhook", "internal/lib/dburl", "internal/lib/tlsclient"},
 
 		// The test suites that every adapter must pass.
 		"source/sourcetest": {"internal/lib/wait", "internal/lib/slicesx", ".", "source"},

@@ -98,6 +98,11 @@ func (c ClientSettings) ExplainConnectionError(err error) *kafkasync.Fault {
 	case IsCode(err, ck.ErrSsl):
 		fault.What = "the TLS connection to Kafka at " + strings.Join(c.Brokers, ",") + " failed"
 		fault.Fix = "correct the ssl.* properties and security.protocol " + c.PropertiesPlace
+		if text := err.Error(); strings.Contains(text, "certificate verify failed") { // OpenSSL does not say why
+			fault.Fix += ": ssl.ca.location must hold the brokers' CA, and each broker's certificate must list the host name in its address"
+		} else if strings.Contains(text, "alert") && strings.Contains(text, "certificate") {
+			fault.Fix += ": the brokers require a client certificate that they trust, in ssl.certificate.location and ssl.key.location"
+		}
 		fault.Unreachable = true // another process has its own certificate
 	case IsUnreachable(err), IsCode(err, ck.ErrTimedOutQueue):
 		return c.UnreachableFault(err)
@@ -114,6 +119,8 @@ func (c ClientSettings) UnreachableFault(err error) *kafkasync.Fault {
 		// In TLS 1.3 a broker rejects a certificate after the handshake, which librdkafka reports
 		// as a lost connection.
 		fix += "; if Kafka rejects the client certificate, correct the ssl.* properties " + c.PropertiesPlace
+	} else if err == nil || !strings.Contains(err.Error(), "Connection refused") {
+		fix += "; if the port expects TLS, set security.protocol " + c.PropertiesPlace
 	}
 	return &kafkasync.Fault{Class: kafkasync.Wait, What: "Kafka at " + strings.Join(c.Brokers, ",") + " is unreachable", Err: err, Fix: fix, Unreachable: true}
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/awsiam"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
+	"github.com/kafkasync/kafkasync/internal/lib/tlsclient"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -31,9 +32,10 @@ type Config struct {
 	Index    string // the alias through which the documents are searched
 	Settings string // JSON file with settings and mappings; optional
 	Username string
-	Password string `json:"-"`
-	APIKey   string `json:"-"` // Elasticsearch's encoded API key; replaces Username
-	CA       string // file with additional trusted CA certificates; optional
+	Password string                `json:"-"`
+	APIKey   string                `json:"-"` // Elasticsearch's encoded API key; replaces Username
+	CA       string                // file with additional trusted CA certificates; optional
+	Client   tlsclient.Certificate // optional
 
 	Separator string // between the alias and the time in the name of an index; default: "-"
 	AWSRegion string // if set, requests are signed with AWS IAM credentials
@@ -64,6 +66,9 @@ type client struct {
 func newClient(cfg Config) (*client, error) {
 	trusted, err := target.ClientTLSConfig(cfg.CA)
 	if err != nil {
+		return nil, err
+	}
+	if err := cfg.Client.AddTo(trusted, strings.HasPrefix(cfg.URL, "https://")); err != nil {
 		return nil, err
 	}
 	transport := &http.Transport{
@@ -114,11 +119,11 @@ func (c *client) sendOnce(ctx context.Context, method, path string, body, result
 	doing := fmt.Sprintf("calling the search engine at %s with %s %s", request.URL.Host, method, request.URL.Path)
 	response, err := c.http.Do(request)
 	if err != nil {
-		return transportFault(ctx, request.URL.Host, err)
+		return transportFault(ctx, request.URL, err)
 	}
 	answer, err := io.ReadAll(response.Body)
 	if err := errors.Join(err, response.Body.Close()); err != nil {
-		return transportFault(ctx, request.URL.Host, err)
+		return transportFault(ctx, request.URL, err)
 	}
 	if response.StatusCode >= http.StatusMultipleChoices {
 		return c.responseError(doing, response, answer)

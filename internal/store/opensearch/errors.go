@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/tlsclient"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
@@ -87,7 +88,8 @@ func isRefusal(err error) bool {
 }
 
 // transportFault explains a request that got no complete response. ctx is the request's context.
-func transportFault(ctx context.Context, host string, err error) error {
+func transportFault(ctx context.Context, address *url.URL, err error) error {
+	host := address.Host
 	if failed, ok := errors.AsType[*url.Error](err); ok {
 		err = failed.Err // the rest is the URL, which may hold a password
 	}
@@ -100,8 +102,10 @@ func transportFault(ctx context.Context, host string, err error) error {
 	}
 	if errors.As(err, new(*tls.CertificateVerificationError)) {
 		fault.What = "the certificate of the search engine at " + host + " is not trusted"
-		fault.Fix = "set the store's ca to the path of a file with the CA certificate"
+	} else if strings.Contains(err.Error(), "tls: ") {
+		fault.What = "the TLS handshake with the search engine at " + host + " has failed"
 	}
+	fault.Fix = cmp.Or(tlsclient.Advice(err, address.Scheme == "https", "https"), fault.Fix)
 	return fault
 }
 
@@ -122,7 +126,7 @@ func (c *client) responseError(doing string, response *http.Response, body []byt
 		parsed.Error.Reason = throttledReason
 	}
 	f := &engineError{response.StatusCode, parsed.Error}
-	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: doing, Operation: doing, Cause: f.Error(), Err: f, Fix: c.suggestFix(f)}
+	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: doing, Operation: doing, Cause: f.Error(), Err: f, Fix: cmp.Or(c.suggestFix(f), tlsclient.ResponseAdvice(body))}
 	switch {
 	case f.cause.Type == indexNotFound:
 		return target.ErrDataLost

@@ -34,6 +34,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
+	"github.com/kafkasync/kafkasync/internal/lib/tlsclient"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
@@ -43,6 +44,8 @@ type Config struct {
 	Password string // overrides the password in URL
 	Prefix   string // begins every key, such as "products:"
 	CA       string // file with additional trusted CA certificates; optional
+
+	Client tlsclient.Certificate // optional
 }
 
 const (
@@ -104,6 +107,9 @@ func clientOptions(cfg Config) (*goredis.Options, error) {
 	case cfg.CA != "":
 		return nil, errors.New("the redis target sets ca, but its url does not use TLS: use rediss://")
 	}
+	if err := cfg.Client.AddTo(options.TLSConfig, options.TLSConfig != nil); err != nil {
+		return nil, err
+	}
 	if cfg.Password != "" {
 		options.Password = cfg.Password
 	}
@@ -160,20 +166,24 @@ func (t *keyspace) wrapWithRemedy(doing string, err error) error {
 		return slices.ContainsFunc(words, func(word string) bool { return strings.Contains(err.Error(), word) })
 	}
 	var network *net.OpError
-	switch {
+	switch advice := tlsclient.Advice(err, t.client.Options().TLSConfig != nil, "rediss"); {
 	case errors.As(err, &network):
-		fault.Unreachable, fault.Fix = true, "start Redis, or correct the store's url in the config file"
-	case contains("x509:"):
-		fault.Fix = "set the store's ca to the path of a file with the CA certificate"
+		fault.Unreachable, fault.Fix = true, cmp.Or(advice, "start Redis, or correct the store's url in the config file")
+	case advice != "":
+		fault.Fix = advice
 	case contains("NOAUTH", "WRONGPASS", "ERR AUTH"):
 		fault.Fix = "correct the store's password, or the user name in its url, in the config file"
-	case contains("NOPERM", "The user executing the script"):
+	case contains("NOPERM", "The user executing the script", "ACL failure in script"):
 		// Deny FLUSHALL, FLUSHDB and SWAPDB explicitly, because a key pattern does not restrict
 		// them.
 		fault.Fix = fmt.Sprintf("ACL SETUSER %s ~%s* +@read +@write -flushall -flushdb -swapdb +eval +info +select",
 			cmp.Or(t.client.Options().Username, "default"), t.prefix)
 	case contains("OOM command"):
 		fault.Fix = "raise maxmemory, or free memory in Redis"
+	case contains("MISCONF"):
+		fault.Fix = "Redis blocks writes because it cannot save to its disk: free some space, or see its log"
+	case contains("NOREPLICAS"):
+		fault.Fix = "Redis blocks writes until enough replicas are connected: start them, or lower min-replicas-to-write"
 	case contains("READONLY"):
 		fault.Fix = "set the store's url to the address of the primary"
 	case contains("unknown command"): // a Sentinel has no commands for data, and no SELECT

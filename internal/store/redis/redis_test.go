@@ -268,6 +268,12 @@ func TestTryWrite_RejectsRedisCluster(t *testing.T) {
 	requireFix(t, withDatabase.Writer.TryWrite(t.Context(), target.Document{}), "use a Redis server without cluster mode")
 }
 
+func TestTryWrite_NamesCauseOfBlock(t *testing.T) {
+	server := devtest.StartDedicatedRedis(t, devstack.RedisConfig{Options: []string{"--min-replicas-to-write", "1"}})
+	err := open(t, redis.Config{URL: server.URL(), Prefix: "p:"}).Writer.TryWrite(t.Context(), target.Document{})
+	requireFix(t, err, "min-replicas-to-write")
+}
+
 func TestACL_SuggestedPrivilegesSuffice(t *testing.T) {
 	server := devtest.StartDedicatedRedis(t, devstack.RedisConfig{})
 	client := clientOf(t, server)

@@ -24,6 +24,7 @@ import (
 	"fmt"
 	"strconv"
 
+	"github.com/kafkasync/kafkasync/internal/lib/tlsclient"
 	"github.com/kafkasync/kafkasync/internal/store/redis"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
@@ -31,6 +32,7 @@ import (
 // Config holds the settings under stores[].redstream in the configuration file.
 type Config struct {
 	URL, Password, CA string // as in redis.Config
+	Client            tlsclient.Certificate
 
 	Namespace string   // the gem's Redstream.namespace; "": none
 	Stream    string   // the gem's stream_name, without a shard number
@@ -80,7 +82,7 @@ func New(cfg Config) (target.Target, error) {
 		s.keys = append(s.keys, s.streamKey(name))
 	}
 	var err error
-	if s.server, err = redis.NewServer(redis.Config{URL: cfg.URL, Password: cfg.Password, CA: cfg.CA, Prefix: s.prefix}); err != nil {
+	if s.server, err = redis.NewServer(redis.Config{URL: cfg.URL, Password: cfg.Password, CA: cfg.CA, Client: cfg.Client, Prefix: s.prefix}); err != nil {
 		return target.Target{}, err
 	}
 	return target.Target{Writer: s, Marker: s, Owners: s.server.OwnerRegistry(s.keys[0]), Queue: s}, nil

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/lib/awsiam"
 	"github.com/kafkasync/kafkasync/internal/lib/dburl"
+	"github.com/kafkasync/kafkasync/internal/lib/tlsclient"
 	"github.com/kafkasync/kafkasync/internal/store/opensearch"
 	"github.com/kafkasync/kafkasync/internal/store/pgtable"
 	"github.com/kafkasync/kafkasync/internal/store/redis"
@@ -48,6 +49,12 @@ func urlConfigKey(example, plainScheme, tlsScheme, listFix string) Key {
 	}}
 }
 
+// clientCertificate returns the keys cert and key. They are no Files, because their renewal needs
+// no reload.
+func (c Config) clientCertificate() tlsclient.Certificate {
+	return tlsclient.Certificate{Cert: c.TextSetting("cert"), Key: c.TextSetting("key")}
+}
+
 func searchEngineTargetKind(name string) Kind {
 	return Kind{
 		Name: name, Purpose: "a search index", LocalURL: "http://127.0.0.1:9200", Vectors: true, Chunks: true,
@@ -61,6 +68,8 @@ func searchEngineTargetKind(name string) Kind {
 			{Name: "api_key", Type: Secret},
 			{Name: "aws_iam_region", Check: checkAWSRegion},
 			{Name: "ca", Type: File},
+			{Name: "cert"},
+			{Name: "key"},
 		},
 		Namespace: []string{"index"},
 		Template: `index: {{yaml (or .Index .Name)}}
@@ -75,7 +84,7 @@ separator: _   # the indexes are named ALIAS_TIME, as search libraries expect`,
 			index, err := opensearch.New(opensearch.Config{
 				URL: c.TextSetting("url"), Index: c.TextSetting("index"), Settings: c.TextSetting("settings"), Columns: c.Columns,
 				Username: c.TextSetting("username"), Password: c.TextSetting("password"), APIKey: c.TextSetting("api_key"), CA: c.TextSetting("ca"),
-				AWSRegion: c.TextSetting("aws_iam_region"), Vectors: c.Vectors, Separator: c.TextSetting("separator"),
+				AWSRegion: c.TextSetting("aws_iam_region"), Vectors: c.Vectors, Separator: c.TextSetting("separator"), Client: c.clientCertificate(),
 			}, storeName)
 			if err != nil {
 				return Opened{}, err
@@ -183,12 +192,14 @@ func redisTargetKind() Kind {
 			{Name: "prefix", Required: true, Fix: `set the prefix of the Redis keys, such as prefix: "products:"`},
 			{Name: "password", Type: Secret},
 			{Name: "ca", Type: File},
+			{Name: "cert"},
+			{Name: "key"},
 		},
 		Namespace:   []string{"prefix"},
 		Template:    `prefix: "{{.Name}}:"`,
 		Destination: "under the keys {{.Name}}:ID",
 		Open: func(c Config, _ string) (Opened, error) {
-			dest, err := redis.New(redis.Config{URL: c.TextSetting("url"), Prefix: c.TextSetting("prefix"), Password: c.TextSetting("password"), CA: c.TextSetting("ca")})
+			dest, err := redis.New(redis.Config{URL: c.TextSetting("url"), Prefix: c.TextSetting("prefix"), Password: c.TextSetting("password"), CA: c.TextSetting("ca"), Client: c.clientCertificate()})
 			return Opened{Target: dest, Place: "redis " + c.TextSetting("prefix")}, err
 		},
 	}
@@ -210,6 +221,8 @@ func redstreamTargetKind() Kind {
 			{Name: "max_length", Type: Number},
 			{Name: "password", Type: Secret},
 			{Name: "ca", Type: File},
+			{Name: "cert"},
+			{Name: "key"},
 		},
 		IDsOnly:   true,
 		Namespace: []string{"namespace", "stream"},
@@ -219,7 +232,7 @@ consumers: [indexer]   # your Redstream::Consumer names; a stream entry is delet
 		Open: func(c Config, _ string) (Opened, error) {
 			cfg := redstream.Config{
 				URL: c.TextSetting("url"), Password: c.TextSetting("password"), CA: c.TextSetting("ca"), Namespace: c.TextSetting("namespace"), Stream: c.TextSetting("stream"),
-				Shards: c.NumberSetting("shards"), Consumers: c.ListSetting("consumers"), MaxLength: c.NumberSetting("max_length"),
+				Shards: c.NumberSetting("shards"), Consumers: c.ListSetting("consumers"), MaxLength: c.NumberSetting("max_length"), Client: c.clientCertificate(),
 			}
 			dest, err := redstream.New(cfg)
 			place := "redstream " + strings.TrimPrefix(cfg.Namespace+":redstream:stream:", ":") + cfg.Stream
@@ -232,10 +245,10 @@ func httpTargetKind() Kind {
 	return Kind{
 		Name:        "http",
 		Purpose:     "an HTTP endpoint of your application",
-		Keys:        []Key{urlConfigKey("https://shop/documents", "http://", "https://", oneHTTPAddress), {Name: "token", Type: Secret}, {Name: "ca", Type: File}},
+		Keys:        []Key{urlConfigKey("https://shop/documents", "http://", "https://", oneHTTPAddress), {Name: "token", Type: Secret}, {Name: "ca", Type: File}, {Name: "cert"}, {Name: "key"}},
 		Destination: "at your receiver",
 		Open: func(c Config, storeName string) (Opened, error) {
-			dest, err := webhook.New(webhook.Config{URL: c.TextSetting("url"), Token: c.TextSetting("token"), CA: c.TextSetting("ca")}, storeName)
+			dest, err := webhook.New(webhook.Config{URL: c.TextSetting("url"), Token: c.TextSetting("token"), CA: c.TextSetting("ca"), Client: c.clientCertificate()}, storeName)
 			return Opened{Target: dest, Place: "http"}, err
 		},
 	}

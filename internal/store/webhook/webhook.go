@@ -4,6 +4,7 @@ package webhook
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -18,6 +19,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
+	"github.com/kafkasync/kafkasync/internal/lib/tlsclient"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
@@ -26,6 +28,8 @@ type Config struct {
 	URL   string // receives every request, by POST
 	Token string // sent as "Authorization: Bearer TOKEN"; optional
 	CA    string // file with additional trusted CA certificates; optional
+
+	Client tlsclient.Certificate // optional
 }
 
 const (
@@ -67,6 +71,9 @@ func New(cfg Config, name string) (target.Target, error) {
 	if transport.TLSClientConfig, err = target.ClientTLSConfig(cfg.CA); err != nil {
 		return target.Target{}, err
 	}
+	if err := cfg.Client.AddTo(transport.TLSClientConfig, u.Scheme == "https"); err != nil {
+		return target.Target{}, err
+	}
 	// A redirect would turn the POST into a GET, whose response would look like a success.
 	noRedirect := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	client := &http.Client{Transport: redial.NewTransport(transport), Timeout: timeout, CheckRedirect: noRedirect}
@@ -106,14 +113,11 @@ func (r *receiver) post(ctx context.Context, body []byte) (rejected map[string]s
 	response, err := r.client.Do(request)
 	if err != nil {
 		cause := stripURLFromError(err)
-		fault := &kafkasync.Fault{
-			Class: kafkasync.Wait, What: doing, Operation: doing, Cause: cause.Error(), Err: cause, Unreachable: true,
-			Fix: "start the receiver, or correct the store's url in the config file",
+		return nil, &kafkasync.Fault{
+			Class: kafkasync.Wait, What: doing, Operation: doing, Cause: cause.Error(), Err: cause,
+			Unreachable: !errors.As(err, new(*tls.CertificateVerificationError)),
+			Fix:         cmp.Or(tlsclient.Advice(err, request.URL.Scheme == "https", "https"), "start the receiver, or correct the store's url in the config file"),
 		}
-		if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
-			fault.Unreachable, fault.Fix = false, "set the store's ca to the path of a file with the CA certificate"
-		}
-		return nil, fault
 	}
 	responseBody, err := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes))
 	if err := errors.Join(err, response.Body.Close()); err != nil {
@@ -160,7 +164,8 @@ func statusError(status int, responseBody []byte) error {
 	case status == http.StatusTooManyRequests || status == http.StatusServiceUnavailable:
 		fault.Class = kafkasync.Retry
 	default:
-		fault.Fix = "check the receiver's log; to reject individual documents, the receiver must respond with 200 and list them (docs/guides/store-http.md)"
+		fault.Fix = cmp.Or(tlsclient.ResponseAdvice(responseBody),
+			"check the receiver's log; to reject individual documents, the receiver must respond with 200 and list them (docs/guides/store-http.md)")
 	}
 	return fault
 }
