@@ -158,7 +158,7 @@ func mayImport() map[string][]string {
 		"source/mysql/rows":   {"internal/lib/slicesx", "source", "source/mysql/ddl", gomysql, "golang.org/x/text"},
 
 		// Adapters: one external system each. They never import each other.
-		"source/postgres": {".", "internal/lib/redial", "internal/lib/slicesx", "internal/lib/human", "internal/lib/awsiam", "source", "internal/lib/wait", "source/findings", "source/faults", "source/documents", "source/peer", "source/sqltree", "source/trace", "source/postgres/pgoutput", pgx, "github.com/jackc/pglogrepl"},
+		"source/postgres": {".", "internal/lib/redial", "internal/lib/slicesx", "internal/lib/human", "internal/lib/awsiam", "source", "internal/lib/wait", "source/findings", "source/faults", "source/documents", "source/peer", "source/sqltree", "source/trace", "source/postgres/pgoutput", pgx, "github.com/jackc/pglogrepl", "internal/lib/renewed"},
 		"source/mysql":    {".", "internal/lib/redial", "internal/lib/slicesx", "internal/lib/human", "internal/lib/awsiam", "source", "internal/lib/wait", "source/findings", "source/faults", "source/documents", "source/peer", "source/sqltree", "source/trace", "source/mysql/events", "source/mysql/ddl", "source/mysql/rows", "internal/lib/gtid", "internal/lib/renewed", gomysql},
 		"sink/kafka/wide": {".", "internal/kafka/rdkafka", kafka, embedded},
 		"sink/kafka":      {".", "sink/kafka/wide", "internal/lib/slicesx", "internal/lib/human", "sink", "internal/kafka/rdkafka", "internal/lib/wait", kafka},
@@ -185,12 +185,12 @@ func mayImport() map[string][]string {
 		"internal/store/query":      {".", "source", "internal/datapath/dependency", "internal/datapath/route", "source/sqltree"},
 		"internal/store":            {".", "consumer", "internal/datapath/route", "internal/kafka/group", "internal/kafka/rdkafka", "internal/kafka/tail", "internal/lib/pace", "internal/lib/redial", "internal/lib/wait", "internal/store/apply", "internal/store/compare", "internal/store/record", "internal/store/target", "internal/store/write", "source"},
 		"internal/store/embedding":  {".", "internal/lib/redial", "internal/lib/pace", "internal/lib/chunk", "internal/lib/human", "internal/lib/wait", "internal/store/target", "internal/store/record"},
-		"internal/store/opensearch": {".", "internal/lib/redial", "internal/lib/awsiam", "source", "internal/store/target", "internal/lib/tlsclient"},
+		"internal/store/opensearch": {".", "internal/lib/redial", "internal/lib/awsiam", "source", "internal/store/target", "internal/lib/tlsclient", "internal/lib/renewed"},
 
 		// The other targets of a store, and the test suite that all must pass.
-		"internal/store/redis":     {".", "internal/lib/redial", "internal/store/target", "github.com/redis/go-redis/v9", "internal/lib/tlsclient"},
+		"internal/store/redis":     {".", "internal/lib/redial", "internal/store/target", "github.com/redis/go-redis/v9", "internal/lib/tlsclient", "internal/lib/renewed"},
 		"internal/store/redstream": {".", "internal/store/target", "internal/store/redis", "github.com/redis/go-redis/v9", "internal/lib/tlsclient"},
-		"internal/store/webhook":   {".", "internal/lib/redial", "internal/store/target", "internal/lib/tlsclient"},
+		"internal/store/webhook":   {".", "internal/lib/redial", "internal/store/target", "internal/lib/tlsclient", "internal/lib/renewed"},
 		"internal/store/pgtable":   {".", "internal/lib/redial", "internal/lib/slicesx", "source", "source/postgres", "source/postgres/pgoutput", "internal/datapath/route", "internal/store/target", "github.com/cespare/xxhash/v2", pgx},
 		"internal/store/storetest": {"internal/store/target"},
 
@@ -233,7 +233,7 @@ func mayImport() map[string][]string {
 		"internal/control/leader":              {".", "internal/lib/redial", "config", "consumer", "source", "sink/kafka", "internal/kafka/group", "internal/control/api", "internal/datapath/backfill", "internal/control/cluster", "raftstate", "internal/datapath/dependency", "internal/lib/human", "internal/datapath/pipeline", "internal/datapath/route", "internal/store/record", "internal/control/supervisor", "internal/lib/typo", "internal/lib/wait"},
 
 		// The configuration, the node that connects all parts, and the programs.
-		"config":                           {".", "internal/lib/slicesx", "internal/lib/awsiam", "source/mysql", "source/postgres", "sink/kafka", "internal/datapath/route", "internal/datapath/schema", "source", "internal/lib/chunk", "internal/store/embedding", "internal/store/targets", "internal/lib/human", "internal/lib/typo", "github.com/goccy/go-yaml", "internal/lib/dburl"},
+		"config":                           {".", "internal/lib/slicesx", "internal/lib/awsiam", "source/mysql", "source/postgres", "sink/kafka", "internal/datapath/route", "internal/datapath/schema", "source", "internal/lib/chunk", "internal/store/embedding", "internal/store/targets", "internal/lib/human", "internal/lib/typo", "github.com/goccy/go-yaml", "internal/lib/dburl", "internal/lib/renewed"},
 		"internal/control/node":            append(everyone, "internal/lib/slicesx", "internal/control/admin", "internal/datapath/backfill/raftstore", "internal/control/cluster", "internal/control/delays", "internal/datapath/dependency", "internal/control/status", "internal/control/leader", "internal/control/supervisor", "github.com/prometheus"),
 		"internal/store/worker":            {".", "config", "source", "internal/control/api", "internal/control/api/client", "internal/control/database", "internal/datapath/route", "internal/store", "internal/store/write", "internal/store/target", "internal/store/embedding", "internal/store/query", "internal/store/record", "internal/store/targets", "internal/lib/wait"},
 		"internal/kafka/embedded":          {".", "internal/lib/pace", "internal/lib/wait", embedded},

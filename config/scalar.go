@@ -1,10 +1,7 @@
 package config
 
 import (
-	"cmp"
-	"errors"
 	"fmt"
-	"os"
 	"regexp"
 	"slices"
 	"strconv"
@@ -13,6 +10,8 @@ import (
 
 	"github.com/goccy/go-yaml/ast"
 	"github.com/goccy/go-yaml/token"
+
+	"github.com/kafkasync/kafkasync/internal/lib/renewed"
 )
 
 // typographic matches text between typographic quotes, as word processors write them.
@@ -21,6 +20,9 @@ var typographic = regexp.MustCompile(`(?s)^[“”„‘’‚].*[“”‘’]$
 // scalarValue is a scalar value in the config file, with its position.
 type scalarValue struct {
 	value string // with its references expanded
+	// secret is the value in the form that renewed.Secret takes. It does not hold the content of a
+	// single ${file:PATH}, so a rotation is no change of the config.
+	secret string
 	// quoted is the value as written, in quotes, for error messages. It is not expanded, because a
 	// ${NAME} reference may expand to a secret.
 	quoted string
@@ -100,7 +102,10 @@ func (r *reader) readScalar(f field, secret bool) (scalarValue, bool) {
 		r.reportProblem(f.tokenToReportErrorAt(), f.path+" is empty", fix)
 		return scalarValue{}, false
 	}
-	t := scalarValue{value: value, quoted: strconv.Quote(raw), plain: value == raw && !aliased, at: f.tokenToReportErrorAt()}
+	t := scalarValue{value: value, secret: value, quoted: strconv.Quote(raw), plain: value == raw && !aliased, at: f.tokenToReportErrorAt()}
+	if path, ok := strings.CutPrefix(raw, "${file:"); ok && strings.IndexByte(path, '}') == len(path)-1 {
+		t.secret = renewed.SecretFile(path[:len(path)-1])
+	}
 	if aliased { // the anchor may be at a key whose value is a secret
 		t.quoted = `"*..."`
 		if alias, ok := f.node.(*ast.AliasNode); ok && anchorName.MatchString(alias.Value.GetToken().Value) {
@@ -191,9 +196,6 @@ func parseDuration(s string) (time.Duration, bool) {
 	return days + d, err == nil
 }
 
-// maxSecretBytes limits the size of a file that ${file:PATH} reads.
-const maxSecretBytes = 64 << 10
-
 var envName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
 
 // listIndex matches a list index in the path of a field.
@@ -257,7 +259,7 @@ func (r *reader) expandReferences(f field, raw string, secret bool) (string, boo
 // wrong and a suggested remedy.
 func (r *reader) resolveEnvOrFileRef(name string) (value, what, fix string) {
 	if path, ok := strings.CutPrefix(name, "file:"); ok {
-		value, err := readSecret(path)
+		value, err := renewed.ReadSecret(path)
 		if err != nil {
 			return "", fmt.Sprintf("the file %q cannot be read: %v", path, err), "check the file's path and permissions"
 		}
@@ -272,29 +274,4 @@ func (r *reader) resolveEnvOrFileRef(name string) (value, what, fix string) {
 		return "", fmt.Sprintf("the environment variable %s is not set", name), "set the variable in the environment of this process"
 	}
 	return value, "", ""
-}
-
-// readSecret reads a small regular file, and trims the trailing newline. It rejects other kinds of
-// files, because reading a pipe, for example, could block forever.
-func readSecret(path string) (string, error) {
-	info, err := os.Stat(path)
-	if err != nil {
-		return "", unwrapPathError(err)
-	}
-	if !info.Mode().IsRegular() {
-		return "", errors.New("it is not a regular file")
-	}
-	if info.Size() > maxSecretBytes {
-		return "", errors.New("it is larger than 64 KiB")
-	}
-	data, err := os.ReadFile(path)
-	if err != nil {
-		return "", unwrapPathError(err)
-	}
-	return strings.TrimSuffix(strings.TrimSuffix(string(data), "\n"), "\r"), nil
-}
-
-// unwrapPathError strips the path from an os error, because the caller's message has the path.
-func unwrapPathError(err error) error {
-	return cmp.Or(errors.Unwrap(err), err)
 }

@@ -297,6 +297,9 @@ func (r *reader) readStoreTargetSetting(o *yamlMapping, key targets.Key, into *t
 				return
 			}
 		}
+		if key.Type == targets.Secret {
+			t.value = t.secret
+		}
 		into.Set(key.Name, t.value)
 		if key.Check == nil {
 			return

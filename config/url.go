@@ -102,7 +102,7 @@ func (o *yamlMapping) readPassword(db dburl.URL) string {
 	if ok && db.Password() != "" {
 		o.r.reportProblem(t.at, "the password is set both here and in the URL", "remove the password from the URL")
 	}
-	return t.value
+	return t.secret
 }
 
 const mysqlURLHint = "write mysql://USER@HOST:PORT/?tls=verify-full, with commas between multiple hosts, and put the password " +

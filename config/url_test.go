@@ -2,10 +2,14 @@ package config_test
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
+	"reflect"
 	"strings"
 	"testing"
 
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/lib/renewed"
 )
 
 func withURLs(source, target string) string {
@@ -36,5 +40,24 @@ func TestParse_HidesPasswordInEverySpellingOfURL(t *testing.T) {
 				t.Errorf("%s under %s: got %v, want an error without the password", url, kind, err)
 			}
 		}
+	}
+}
+
+func TestParse_RotatedPasswordFileNeedsNoReload(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "password")
+	text := withURLs(`mysql: {url: "mysql://cdc@db/shop", read_url: "mysql://ro@r/", password: &p "${file:`+file+`}"}`, `"postgres://w@db/a", password: *p`)
+	var loaded []*config.Config
+	for _, password := range []string{"Za1", "Zb1"} {
+		if err := os.WriteFile(file, []byte(password+"\n"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		loaded = append(loaded, mustParse(t, text))
+	}
+	source := loaded[0].Pipelines[0].MySQL
+	for _, setting := range []string{source.Password, source.ReadPassword, loaded[0].Stores[0].Target.TextSetting("password")} {
+		expect(t, "password", renewed.Secret(setting)(), "Zb1")
+	}
+	if !reflect.DeepEqual(loaded[0].Pipelines, loaded[1].Pipelines) || !reflect.DeepEqual(loaded[0].Stores, loaded[1].Stores) {
+		t.Error("got a changed config, want the same one")
 	}
 }

@@ -1,6 +1,7 @@
 package mysql
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -58,9 +59,7 @@ func (c Config) parseAddress() (*address, error) {
 	if err != nil {
 		return nil, c.configFault("url cannot be used: "+err.Error(), "correct the URL; example: mysql://cdc@db1:3306,db2:3306/?tls=verify-full")
 	}
-	if c.Password != "" {
-		to.password = c.Password
-	}
+	to.currentPassword = renewed.Secret(cmp.Or(c.Password, to.password))
 	if c.AWSRegion != "" {
 		if to.tls.mode == tlsDisabled || to.tls.mode == tlsPreferred {
 			// The IAM token is sent as a cleartext password.
@@ -93,16 +92,17 @@ const defaultPort = "3306"
 
 // address is a parsed URL: the hosts, the credentials and the TLS settings.
 type address struct {
-	hosts          []string // host:port
-	user, password string
-	iam            *awsiam.Signer // nil for password authentication
-	tls            tlsSettings
+	hosts           []string // host:port
+	user, password  string   // from the URL
+	currentPassword func() string
+	iam             *awsiam.Signer // nil for password authentication
+	tls             tlsSettings
 }
 
 // passwordFor returns the password for a new connection to host.
 func (a *address) passwordFor(ctx context.Context, host string) (string, error) {
 	if a.iam == nil {
-		return a.password, nil
+		return a.currentPassword(), nil
 	}
 	return a.iam.DatabaseToken(ctx, host, a.user)
 }

@@ -193,7 +193,7 @@ func (s *Source) authFault(err error) *kafkasync.Fault {
 					"-- also enable IAM authentication on the instance, allow rds-db:connect in the IAM policy, and check aws_iam_region")
 		}
 		return faults.NewRetryableFault(fmt.Sprintf("the server rejects user %s or the password", s.address.user),
-			fmt.Sprintf("set source.%s.password to the user's password, and restart the node; "+
+			fmt.Sprintf("set source.%s.password to the user's password, and restart the node (or update its ${file:...}); "+
 				"if the user does not exist, create it as described in docs/get-started/mysql.md", s.cfg.Flavour))
 	case erLocked, erLockedMariaDB, erBlocked:
 		return faults.NewRetryableFault(fmt.Sprintf("the account of user %s is locked", s.address.user),

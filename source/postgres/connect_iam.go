@@ -39,7 +39,7 @@ func useIAMAuth(conn *pgx.ConnConfig, region string) error {
 // iamFault returns the Fault for a rejected IAM token, or nil for any other authentication error.
 // RDS checks tokens through PAM.
 func iamFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
-	if cfg.AfterNetConnect == nil || pg.Code != "28P01" && !strings.Contains(pg.Message, "PAM") {
+	if isToken := strings.Contains(cfg.Password, "X-Amz-Signature="); !isToken || pg.Code != "28P01" && !strings.Contains(pg.Message, "PAM") {
 		return nil
 	}
 	return faults.SQLFix("GRANT rds_iam TO "+quoteName(cfg.User)+";", " -- also enable IAM authentication on the instance, set rds.iam_auth_for_replication = 1, "+

@@ -25,6 +25,7 @@ import (
 	"errors"
 	"log/slog"
 	"maps"
+	"net"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -33,6 +34,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/kafkasync/kafkasync/internal/lib/renewed"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -156,7 +158,12 @@ func bareConnConfig(cfg Config) (*pgx.ConnConfig, error) {
 		return nil, classifyError(err, "reading source.postgres.url")
 	}
 	if cfg.Password != "" {
-		conn.Password = cfg.Password
+		password := renewed.Secret(cfg.Password)
+		conn.Password = password()
+		conn.AfterNetConnect = func(_ context.Context, own *pgconn.Config, c net.Conn) (net.Conn, error) {
+			own.Password = password() // each connection has its own copy of the settings
+			return c, nil
+		}
 	}
 	if cfg.AWSRegion != "" {
 		if err := useIAMAuth(conn, cfg.AWSRegion); err != nil {

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
@@ -103,6 +104,28 @@ func TestWatch_LogsInToReplicaOnceForEachCheck(t *testing.T) {
 			t.Errorf("got %d logins and %v, want %d", logins, err, want)
 		}
 	})
+}
+
+func TestWatch_BacksOffWhileLoginIsRefused(t *testing.T) {
+	for unreachable, want := range map[bool]string{false: "[15s 15s 15s 30s 1m0s 2m0s 2m0s 15s]", true: "[15s 15s 15s 15s 15s 15s 15s 15s]"} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			var pauses []time.Duration
+			last := time.Now()
+			err := Watch(ctx, func(context.Context) (Server, error) {
+				if pauses, last = append(pauses, time.Since(last)), time.Now(); len(pauses) < 7 {
+					return Server{}, &kafkasync.Fault{Class: kafkasync.Wait, What: "no login", Unreachable: unreachable}
+				} else if len(pauses) == 8 {
+					cancel()
+				}
+				return Server{Same: true, Primary: true}, nil
+			}, func(error) {})
+			if err != nil || fmt.Sprint(pauses) != want {
+				t.Errorf("got the pauses %v and %v, want %s", pauses, err, want)
+			}
+		})
+	}
 }
 
 func TestWhileBusy_CancelsOnlyIfServerIsIdle(t *testing.T) {

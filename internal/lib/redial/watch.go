@@ -17,6 +17,8 @@ const (
 	// patience is how many checks in a row must miss the stream's server, if they find no primary
 	// either. After a switchover, some DNS caches still return the old server for a while.
 	patience = 3
+	// maxRefusedInterval is the longest interval while the server refuses the login.
+	maxRefusedInterval = 8 * checkInterval
 )
 
 // ErrOtherServer means that a connection has reached the wrong one of an address's servers.
@@ -55,7 +57,7 @@ var ErrMoved = errors.New("the database's address now leads to a different serve
 func Watch(ctx context.Context, probe func(context.Context) (Server, error), warn func(error)) error {
 	defer warn(nil)
 	missed, split, replica := 0, 0, false
-	for wait.For(ctx, checkInterval) {
+	for interval := checkInterval; wait.For(ctx, interval); {
 		seen, err := survey(ctx, probe, replica)
 		replica = seen[Server{Same: true}]
 		own, primary := seen[Server{Same: true, Primary: true}], seen[Server{Primary: true}]
@@ -64,6 +66,10 @@ func Watch(ctx context.Context, probe func(context.Context) (Server, error), war
 		}
 		if split--; own && primary {
 			split = patience // the next checks may reach only the stream's server by chance
+		}
+		// Repeated refusals can lock the account.
+		if interval = min(2*interval, maxRefusedInterval); missed < patience || kafkasync.ClassOf(err) != kafkasync.Wait || kafkasync.Unreachable(err) {
+			interval = checkInterval
 		}
 		switch {
 		case ctx.Err() != nil:

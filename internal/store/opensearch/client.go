@@ -21,6 +21,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/awsiam"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
+	"github.com/kafkasync/kafkasync/internal/lib/renewed"
 	"github.com/kafkasync/kafkasync/internal/lib/tlsclient"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source"
@@ -61,6 +62,8 @@ type client struct {
 	cfg  Config
 	http *http.Client
 	iam  *awsiam.Signer // nil: requests are not signed
+
+	username, password, apiKey func() string
 }
 
 func newClient(cfg Config) (*client, error) {
@@ -80,6 +83,7 @@ func newClient(cfg Config) (*client, error) {
 	// index.
 	noRedirect := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	c := &client{cfg: cfg, http: &http.Client{Transport: redial.NewTransport(transport), CheckRedirect: noRedirect}}
+	c.username, c.password, c.apiKey = renewed.Secret(cfg.Username), renewed.Secret(cfg.Password), renewed.Secret(cfg.APIKey)
 	if cfg.AWSRegion != "" {
 		if cfg.Username != "" || cfg.APIKey != "" || strings.Contains(cfg.URL, "@") {
 			return nil, &kafkasync.Fault{
@@ -171,9 +175,9 @@ func (c *client) newRequest(ctx context.Context, method, path string, body any) 
 	case c.iam != nil: // last, because the signature covers the headers
 		return request, c.iam.SignOpenSearchRequest(ctx, request, text)
 	case c.cfg.APIKey != "":
-		request.Header.Set("Authorization", "ApiKey "+c.cfg.APIKey)
+		request.Header.Set("Authorization", "ApiKey "+c.apiKey())
 	case c.cfg.Username != "":
-		request.SetBasicAuth(c.cfg.Username, c.cfg.Password)
+		request.SetBasicAuth(c.username(), c.password())
 	}
 	return request, nil
 }

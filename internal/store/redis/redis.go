@@ -34,6 +34,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
+	"github.com/kafkasync/kafkasync/internal/lib/renewed"
 	"github.com/kafkasync/kafkasync/internal/lib/tlsclient"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
@@ -110,9 +111,8 @@ func clientOptions(cfg Config) (*goredis.Options, error) {
 	if err := cfg.Client.AddTo(options.TLSConfig, options.TLSConfig != nil); err != nil {
 		return nil, err
 	}
-	if cfg.Password != "" {
-		options.Password = cfg.Password
-	}
+	user, password := options.Username, renewed.Secret(cmp.Or(cfg.Password, options.Password))
+	options.CredentialsProvider = func() (string, string) { return user, password() }
 	options.PoolSize, options.ReadTimeout, options.WriteTimeout, options.ContextTimeoutEnabled = connections, timeout, timeout, true
 	options.MaxRetries, options.DialerRetries = -1, 1   // the store retries, and reports the error
 	options.Protocol, options.DisableIdentity = 2, true // needs no extra commands

@@ -3,6 +3,8 @@ package redis_test
 import (
 	"errors"
 	"io"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -14,6 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
+	"github.com/kafkasync/kafkasync/internal/lib/renewed"
 	"github.com/kafkasync/kafkasync/internal/store/redis"
 	"github.com/kafkasync/kafkasync/internal/store/storetest"
 	"github.com/kafkasync/kafkasync/internal/store/target"
@@ -340,4 +343,14 @@ func TestNew_RejectsInvalidConfigWithoutLeakingPassword(t *testing.T) {
 			t.Errorf("%+v: got %v, want %q", test.cfg, err, test.want)
 		}
 	}
+}
+
+func TestConnect_ReadsRotatedPasswordFile(t *testing.T) {
+	server := devtest.StartDedicatedRedis(t, devstack.RedisConfig{Options: []string{"--requirepass", "new"}})
+	file := filepath.Join(t.TempDir(), "password")
+	must(t, os.WriteFile(file, []byte("old\n"), 0o600))
+	dest := open(t, redis.Config{URL: server.URL(), Password: renewed.SecretFile(file), Prefix: "p:"})
+	requireFix(t, dest.Writer.TryWrite(t.Context(), target.Document{}), "correct the store's password")
+	must(t, os.WriteFile(file, []byte("new\n"), 0o600))
+	must(t, dest.Writer.TryWrite(t.Context(), target.Document{}))
 }

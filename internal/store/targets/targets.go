@@ -65,7 +65,7 @@ type Type int
 // The types that a target's setting in the config file can have.
 const (
 	Text   Type = iota
-	Secret      // text that errors and config excerpts never show
+	Secret      // a setting for renewed.Secret, which errors and config excerpts never show
 	File        // the path of a file that Open reads; a reload notices changes of its content
 	Number      // a whole number from 1 to Key.Max
 	List        // distinct names, at least one

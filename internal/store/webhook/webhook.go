@@ -19,6 +19,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
+	"github.com/kafkasync/kafkasync/internal/lib/renewed"
 	"github.com/kafkasync/kafkasync/internal/lib/tlsclient"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
@@ -47,6 +48,7 @@ const (
 // receiver is the client for the application's HTTP endpoint. It implements target.Writer.
 type receiver struct {
 	cfg    Config
+	token  func() string
 	store  string
 	host   string // for errors, because the rest of the URL may be secret
 	client *http.Client
@@ -56,13 +58,14 @@ type receiver struct {
 // New returns the target without connecting. name is the store's name, which every request carries.
 // The Writer is an io.Closer, which closes the connections.
 func New(cfg Config, name string) (target.Target, error) {
+	token := renewed.Secret(cfg.Token)
 	u, err := url.Parse(cfg.URL)
 	switch {
 	case err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "":
 		return target.Target{}, errors.New("the url of the http target is invalid: expected http://HOST/PATH or https://HOST/PATH")
 	case cfg.CA != "" && u.Scheme != "https":
 		return target.Target{}, errors.New("the http target sets ca, but its url does not use TLS: use https://")
-	case strings.ContainsFunc(cfg.Token, unicode.IsControl):
+	case strings.ContainsFunc(token(), unicode.IsControl):
 		return target.Target{}, errors.New("the token of the http target contains a line break or another control character, " +
 			"which is not allowed in an HTTP header")
 	}
@@ -77,7 +80,7 @@ func New(cfg Config, name string) (target.Target, error) {
 	// A redirect would turn the POST into a GET, whose response would look like a success.
 	noRedirect := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	client := &http.Client{Transport: redial.NewTransport(transport), Timeout: timeout, CheckRedirect: noRedirect}
-	return target.Target{Writer: &receiver{cfg, name, u.Host, client, make(chan struct{}, connections)}}, nil
+	return target.Target{Writer: &receiver{cfg, token, name, u.Host, client, make(chan struct{}, connections)}}, nil
 }
 
 // Close closes the connections.
@@ -108,7 +111,7 @@ func (r *receiver) post(ctx context.Context, body []byte) (rejected map[string]s
 	// http.Transport.
 	request.Header["Idempotency-Key"] = nil
 	if r.cfg.Token != "" {
-		request.Header.Set("Authorization", "Bearer "+r.cfg.Token)
+		request.Header.Set("Authorization", "Bearer "+r.token())
 	}
 	response, err := r.client.Do(request)
 	if err != nil {

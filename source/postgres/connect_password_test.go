@@ -1,0 +1,39 @@
+package postgres_test
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/kafkasync/kafkasync/internal/lib/renewed"
+	"github.com/kafkasync/kafkasync/source/postgres"
+)
+
+func TestConnect_ReadsRotatedPasswordFile(t *testing.T) {
+	t.Parallel()
+	s := ownServer(t, nil, "host all postgres_cdc 127.0.0.1/32 scram-sha-256")
+	p := newCheckFixture(t, s.url("postgres"))
+	file := filepath.Join(t.TempDir(), "password")
+	p.cfg.Password = renewed.SecretFile(file)
+	connector, err := postgres.NewConnector(p.cfg, "test", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, password := range []string{"first", "second"} {
+		p.do(t, "ALTER ROLE "+p.role+" PASSWORD '"+password+"';")
+		if _, err := connector.Connect(t.Context()); err == nil || !strings.Contains(err.Error(), "password") || strings.Contains(err.Error(), "IAM") {
+			t.Fatalf("before the file has the password %s: got %v, want a refusal", password, err)
+		}
+		if err := os.WriteFile(file, []byte(password+"\n"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		conn, err := connector.Connect(t.Context())
+		if err != nil {
+			t.Fatalf("once the file has the password %s: %v", password, err)
+		}
+		if err := conn.Close(t.Context()); err != nil {
+			t.Error(err)
+		}
+	}
+}
