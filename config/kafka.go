@@ -42,6 +42,7 @@ func (r *reader) readKafka(o *yamlMapping, c *kafka.Config) {
 		c.Properties = r.readKafkaProperties(f, kafka.WhyPropertyIsForbidden)
 	}
 	k.readKafkaIAM(c)
+	c.ShareOIDCTokens()
 	if f, ok := k.get("topics"); ok {
 		r.readTopicDefaults(f, &c.Topics)
 	}

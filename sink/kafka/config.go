@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+	"github.com/kafkasync/kafkasync/sink/kafka/wide"
 )
 
 // The default settings for the topics that kafkasync creates.
@@ -39,6 +40,18 @@ func (c *Config) UseIAM(region string, token rdkafka.TokenFunc) error {
 	maps.Copy(properties, c.Properties)
 	c.AWSRegion, c.Token, c.Properties = region, token, properties
 	return rdkafka.CheckTokenProperties(properties)
+}
+
+// ShareOIDCTokens makes all clients of this Config use one OIDC token, if Properties select OIDC
+// with a client secret. Each librdkafka client would fetch its own, and identity providers ration
+// or bill them.
+func (c *Config) ShareOIDCTokens() {
+	if token := wide.OIDCTokens(c.Properties); token != nil {
+		properties := maps.Clone(c.Properties)
+		if delete(properties, "sasl.oauthbearer.method"); rdkafka.CheckTokenProperties(properties) == nil {
+			c.Token, c.Properties = token, properties
+		}
+	}
 }
 
 // Topics says how topics are created.

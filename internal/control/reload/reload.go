@@ -189,7 +189,7 @@ func changedKeys(a, b *config.Config) (keys []string) {
 	kafkaA, kafkaB := a.Kafka, b.Kafka
 	kafkaB.Topics.Delay = kafkaA.Topics.Delay // derived from the pipelines
 	// Leave the Token functions out of the comparison, because reflect.DeepEqual never finds
-	// non-nil functions equal. They are derived from AWSRegion, which is still compared.
+	// non-nil functions equal. They are derived from settings that are still compared.
 	kafkaA.Token, kafkaB.Token = nil, nil
 	for _, key := range []struct {
 		name string

@@ -8,9 +8,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"strings"
 	"sync"
 	"time"
+	"unsafe"
 
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 
@@ -18,7 +20,22 @@ import (
 )
 
 // TokenFunc returns a token for SASL/OAUTHBEARER, and the time at which the token expires.
+// SASL extensions may follow the token, each as ExtensionMark and NAME=VALUE.
 type TokenFunc = func(context.Context) (token string, expires time.Time, err error)
+
+// ExtensionMark is the separator of RFC 7628, which no token contains.
+const ExtensionMark = "\x01"
+
+// SplitToken splits the result of a TokenFunc.
+func SplitToken(text string) (token string, extensions map[string]string) {
+	parts := strings.Split(text, ExtensionMark)
+	extensions = map[string]string{}
+	for _, pair := range parts[1:] {
+		name, value, _ := strings.Cut(pair, "=")
+		extensions[name] = value
+	}
+	return parts[0], extensions
+}
 
 const (
 	// TokenTimeout bounds one call of a TokenFunc.
@@ -100,7 +117,8 @@ func (r *tokenRenewer) renew(ctx context.Context) (time.Time, error) {
 		return expires, ctx.Err()
 	}
 	if err == nil {
-		err = r.client.SetOAuthBearerToken(ck.OAuthBearerToken{TokenValue: value, Expiration: expires, Principal: "kafkasync"})
+		token, extensions := SplitToken(value)
+		err = r.client.SetOAuthBearerToken(ck.OAuthBearerToken{TokenValue: token, Extensions: extensions, Expiration: expires, Principal: "kafkasync"})
 	}
 	if err != nil {
 		// This call can fail only if the SASL mechanism is not OAUTHBEARER, which
@@ -143,7 +161,17 @@ type tokenHandle struct{ handle *C.rd_kafka_t }
 
 func (h tokenHandle) SetOAuthBearerToken(token ck.OAuthBearerToken) error {
 	value, principal, text := cString(token.TokenValue), cString(token.Principal), &new([errorTextSize]C.char)[0]
-	code := C.rd_kafka_oauthbearer_set_token(h.handle, value, C.int64_t(token.Expiration.UnixMilli()), principal, nil, 0, text, errorTextSize)
+	var pinned runtime.Pinner // cgo allows an array of Go pointers only if they are pinned
+	defer pinned.Unpin()
+	var pairs []*C.char
+	for name, value := range token.Extensions {
+		pairs = append(pairs, cString(name), cString(value))
+	}
+	for _, p := range pairs {
+		pinned.Pin(p)
+	}
+	code := C.rd_kafka_oauthbearer_set_token(h.handle, value, C.int64_t(token.Expiration.UnixMilli()), principal,
+		unsafe.SliceData(pairs), C.size_t(len(pairs)), text, errorTextSize)
 	if code != 0 {
 		return ck.NewError(ck.ErrorCode(code), C.GoString(text), false)
 	}

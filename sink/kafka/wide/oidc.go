@@ -3,58 +3,75 @@ package wide
 import (
 	"context"
 	"crypto/tls"
+	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
-	"net/url"
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
 // oidcClient fetches tokens with the client credentials grant. Like librdkafka, and unlike
 // golang.org/x/oauth2, it does not URL-encode the credentials.
 type oidcClient struct {
-	http                   *http.Client
 	url, id, secret, scope string
+	extensions             string            // in the form that follows a rdkafka.TokenFunc's token
+	ca                     map[string]string // properties that include https.ca.*
 
 	mu             sync.Mutex
 	value          string
 	renew, expires time.Time
 }
 
+// OIDCTokens returns the tokens for these properties, which any number of clients can share. It
+// returns nil unless the properties select OIDC in a form that does not need librdkafka.
+func OIDCTokens(given map[string]string) rdkafka.TokenFunc {
+	p := &properties{left: maps.Clone(given)}
+	maps.DeleteFunc(p.left, func(name, _ string) bool {
+		return !strings.HasPrefix(name, "sasl.oauthbearer.") && !strings.HasPrefix(name, "https.")
+	})
+	method, c := p.text("sasl.oauthbearer.method"), p.oidcClient()
+	if !strings.EqualFold(method, "oidc") || p.err != nil || len(p.left) > 0 || c.url == "" || c.id == "" || c.secret == "" {
+		return nil
+	}
+	return c.token
+}
+
 func (p *properties) oidcClient() *oidcClient {
 	p.choice([]string{"client_credentials"}, "sasl.oauthbearer.grant.type")
-	return &oidcClient{
-		http: &http.Client{
-			Transport: &http.Transport{
-				Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: p.roots("https.ca")},
-			},
-			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-		},
+	c := &oidcClient{
 		url:    p.text("sasl.oauthbearer.token.endpoint.url"),
 		id:     p.text("sasl.oauthbearer.client.id", "sasl.oauthbearer.client.credentials.client.id"),
 		secret: p.text("sasl.oauthbearer.client.secret", "sasl.oauthbearer.client.credentials.client.secret"),
 		scope:  p.text("sasl.oauthbearer.scope"),
+		ca:     maps.Clone(p.left),
 	}
+	p.roots("https.ca") // only checked here: fetch reads the file, which may be renewed
+	for pair := range strings.SplitSeq(p.text("sasl.oauthbearer.extensions"), ",") {
+		if strings.Contains(pair, "=") {
+			c.extensions += rdkafka.ExtensionMark + strings.TrimSpace(pair)
+		}
+	}
+	return c
 }
 
-// token is a rdkafka.TokenFunc. It renews a token halfway through its lifetime, and keeps it until
-// it expires if the provider is down.
+// token is a rdkafka.TokenFunc. It renews a token after three quarters of its lifetime, and keeps
+// it until it expires if the provider is down.
 func (c *oidcClient) token(ctx context.Context) (string, time.Time, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !time.Now().Before(c.renew) {
 		if err := c.fetch(ctx); err != nil && !time.Now().Before(c.expires) {
-			if failed, ok := errors.AsType[*url.Error](err); ok {
-				err = failed.Err // the URL may hold a secret
-			}
 			return "", time.Time{}, fmt.Errorf("fetching a token from sasl.oauthbearer.token.endpoint.url: %w", err)
 		}
 	}
-	return c.value, c.expires, nil
+	return c.value + c.extensions, c.expires, nil
 }
 
 func (c *oidcClient) fetch(ctx context.Context) error {
@@ -64,13 +81,15 @@ func (c *oidcClient) fetch(ctx context.Context) error {
 	}
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, c.url, strings.NewReader(form))
 	if err != nil {
-		return err
+		return errors.New("the URL is invalid") // err quotes the URL, which may hold a secret
 	}
 	request.SetBasicAuth(c.id, c.secret)
 	request.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	request.Header.Set("Accept", "application/json")
+	roots := (&properties{left: maps.Clone(c.ca)}).roots("https.ca")
+	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: roots}}
 	began := time.Now()
-	response, err := c.http.Do(request)
+	response, err := transport.RoundTrip(request) // follows no redirect
 	if err != nil {
 		return err
 	}
@@ -83,8 +102,23 @@ func (c *oidcClient) fetch(ctx context.Context) error {
 	if err != nil || response.StatusCode != http.StatusOK || body.Token == "" {
 		return fmt.Errorf("got status %d, and no access token", response.StatusCode)
 	}
-	seconds, _ := body.Seconds.Int64() // a token without a lifetime is used once
-	lifetime := time.Duration(seconds) * time.Second
-	c.value, c.renew, c.expires = body.Token, began.Add(lifetime/2), began.Add(lifetime)
+	lifetime := lifetimeOf(body.Token, body.Seconds)
+	c.value, c.renew, c.expires = body.Token, began.Add(lifetime/4*3), began.Add(lifetime)
 	return nil
+}
+
+// lifetimeOf returns how long a new token is valid. Brokers go by the claim in a JWT, and the
+// provider need not send expires_in.
+func lifetimeOf(token string, expiresIn json.Number) time.Duration {
+	var claims struct {
+		Expires float64 `json:"exp"`
+	}
+	if parts := strings.Split(token, "."); len(parts) == 3 {
+		payload, _ := base64.RawURLEncoding.DecodeString(strings.TrimRight(parts[1], "="))
+		if json.Unmarshal(payload, &claims) == nil && claims.Expires > 0 {
+			return time.Until(time.Unix(int64(claims.Expires), 0))
+		}
+	}
+	seconds, _ := expiresIn.Int64()
+	return time.Duration(seconds) * time.Second
 }

@@ -94,15 +94,9 @@ func (p *properties) mechanism(token rdkafka.TokenFunc) sasl.Mechanism {
 }
 
 func (p *properties) bearer(token rdkafka.TokenFunc) sasl.Mechanism {
-	extensions := map[string]string{}
-	switch {
+	switch oidc := p.oidcClient(); { // its properties remain beside a shared token
 	case p.choice([]string{"default", "oidc"}, "sasl.oauthbearer.method") == "oidc":
-		token = p.oidcClient().token
-		for pair := range strings.SplitSeq(p.text("sasl.oauthbearer.extensions"), ",") {
-			if name, value, ok := strings.Cut(strings.TrimSpace(pair), "="); ok {
-				extensions[name] = value
-			}
-		}
+		token = oidc.token
 	case token == nil:
 		p.fail(errors.New("only librdkafka supports OAUTHBEARER without OIDC or IAM"))
 	default:
@@ -115,6 +109,7 @@ func (p *properties) bearer(token rdkafka.TokenFunc) sasl.Mechanism {
 		if err != nil {
 			return oauth.Auth{}, rdkafka.TokenFailure(err)
 		}
+		value, extensions := rdkafka.SplitToken(value)
 		return oauth.Auth{Token: value, Extensions: extensions}, nil
 	})
 }
