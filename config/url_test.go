@@ -61,3 +61,20 @@ func TestParse_RotatedPasswordFileNeedsNoReload(t *testing.T) {
 		t.Error("got a changed config, want the same one")
 	}
 }
+
+func TestParse_TranslatesOrRefusesURLsOfOtherTargets(t *testing.T) {
+	for target, want := range map[string]string{
+		`redis: {url: "valkey://:Za1@r?db=2&pool_size=5", prefix: p}`:                 "redis://:Za1@r/2",
+		`redstream: {url: "r:6380,password=Za1,ssl=True", stream: s, consumers: [c]}`: "rediss://:Za1@r:6380",
+		`redis: {url: "rediss://r?password=Za1&ssl_cert_reqs=none", prefix: p}`:       "TLS parameter ssl_cert_reqs",
+		`redis: {url: "r:6380,password=Za1,sslProtocols=tls12", prefix: p}`:           "TLS parameter sslProtocols",
+		`opensearch: {url: "https://u:Za1@search?verify_certs=false", index: i}`:      "cannot have parameters",
+	} {
+		c := mustParse(t, minimal+"stores: [{name: s, table: a.b, "+target+"}]\n")
+		if err := c.StoresProblem; err == nil {
+			expect(t, target, c.Stores[0].Target.TextSetting("url"), want)
+		} else if !strings.Contains(err.Error(), want) || leak(err.Error()) != "" {
+			t.Errorf("%s: got %v, want %q and no password", target, err, want)
+		}
+	}
+}

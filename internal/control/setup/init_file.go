@@ -217,7 +217,7 @@ func isLiteral(address, password string) bool {
 }
 
 // urlPassword matches a URL with a literal password, as opposed to a ${...} reference.
-var urlPassword = regexp.MustCompile(`^[a-z]+://[^/@:]*:([^$/@]|\$[^{])[^/]*@`)
+var urlPassword = regexp.MustCompile(`(?i)^[a-z+]+://[^/@:]*:([^$/@]|\$[^{])[^/]*@|[?&,]password=([^$]|\$[^{])`)
 
 // holdsPassword reports whether a URL has a literal password. A database URL that cannot be parsed
 // may have one.

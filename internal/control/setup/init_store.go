@@ -14,7 +14,6 @@ import (
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/database"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
-	"github.com/kafkasync/kafkasync/internal/lib/dburl"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/typo"
 	"github.com/kafkasync/kafkasync/internal/store/query"
@@ -71,8 +70,9 @@ func (i *Init) parseStoreFlags() (*draftStore, error) {
 // targetURL returns the URL as the config parser will read it.
 func (s *draftStore) targetURL() string {
 	address := os.ExpandEnv(s.URL)
-	if db, err := dburl.Parse(address); err == nil {
-		return db.Text()
+	if kind, _ := targets.Find(s.Target); kind.Keys[0].Translate != nil { // the key url
+		translated, _ := kind.Keys[0].Translate(address) // the parser reports the error
+		return cmp.Or(translated, address)
 	}
 	return address
 }

@@ -107,7 +107,7 @@ func TestInit_RemovesPasswordFromURL(t *testing.T) {
 func TestInit_RefusesPasswordInStoreURLOfAnySpelling(t *testing.T) {
 	for _, address := range []string{
 		"postgresql+psycopg://w:hunter2@db/shop", "postgres://w@db/shop?password=hunter2", "host=db user=w password=hunter2",
-		"jdbc:postgresql://db/shop?user=w&password=hunter2&sslfactory=mine",
+		"jdbc:postgresql://db/shop?user=w&password=hunter2&sslfactory=mine", "redis://cache?password=hunter2", "cache:6380,password=hunter2",
 	} {
 		i := setup.Init{File: filepath.Join(t.TempDir(), "f"), Store: "postgres=" + address, Table: "products"}
 		if _, err := i.Run(t.Context()); err == nil || !strings.Contains(err.Error(), "contains a password") || strings.Contains(err.Error(), "hunter2") {

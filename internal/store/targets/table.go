@@ -2,6 +2,7 @@ package targets
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"regexp"
 	"strconv"
@@ -36,9 +37,9 @@ const (
 
 // urlConfigKey describes the required config key "url", whose value must begin with one of
 // the two schemes. listFix is "" if the URL may have several hosts.
-func urlConfigKey(example, plainScheme, tlsScheme, listFix string) Key {
+func urlConfigKey(example, plainScheme, tlsScheme, listFix string, translate func(string) (string, error)) Key {
 	fix := "set the target's address, such as url: " + example
-	return Key{Name: "url", Required: true, Fix: fix, ListFix: listFix, Check: func(path, value, _ string) (string, string) {
+	return Key{Name: "url", Required: true, Fix: fix, ListFix: listFix, Translate: translate, Check: func(path, value, _ string) (string, string) {
 		switch {
 		case !strings.HasPrefix(value, plainScheme) && !strings.HasPrefix(value, tlsScheme):
 			return fmt.Sprintf("%s must begin with %s or %s", path, plainScheme, tlsScheme), fix
@@ -47,6 +48,15 @@ func urlConfigKey(example, plainScheme, tlsScheme, listFix string) Key {
 		}
 		return "", ""
 	}}
+}
+
+// refuseParameters refuses a search engine's URL with parameters, which would swallow the path of
+// each request.
+func refuseParameters(url string) (string, error) {
+	if strings.Contains(url, "?") {
+		return "", errors.New("cannot have parameters after a ?: for TLS, use https:// with the target's ca, cert and key")
+	}
+	return url, nil
 }
 
 // clientCertificate returns the keys cert and key. They are no Files, because their renewal needs
@@ -59,7 +69,7 @@ func searchEngineTargetKind(name string) Kind {
 	return Kind{
 		Name: name, Purpose: "a search index", LocalURL: "http://127.0.0.1:9200", Vectors: true, Chunks: true,
 		Keys: []Key{
-			urlConfigKey("https://search:9200", "http://", "https://", oneHTTPAddress),
+			urlConfigKey("https://search:9200", "http://", "https://", oneHTTPAddress, refuseParameters),
 			{Name: "index", Required: true, Fix: "name the index that your application searches, such as index: products", Check: checkIndexName},
 			{Name: "separator", Check: checkSeparator},
 			{Name: "settings", Type: File},
@@ -141,13 +151,12 @@ func checkAWSRegion(path, name, quoted string) (what, fix string) {
 const StarterSchema = "search"
 
 func postgresTargetKind() Kind {
-	url := urlConfigKey("postgres://writer@db/shop", "postgres://", "postgresql://", "")
-	url.Translate = func(value string) (string, error) {
+	url := urlConfigKey("postgres://writer@db/shop", "postgres://", "postgresql://", "", func(value string) (string, error) {
 		if db, err := dburl.Parse(value); db.Kind == dburl.Postgres {
 			return db.Text(), err
 		}
 		return value, nil // Check refuses it
-	}
+	})
 	return Kind{
 		Name: "postgres", Purpose: "a table in a Postgres database",
 		Keys: []Key{
@@ -188,7 +197,7 @@ func redisTargetKind() Kind {
 	return Kind{
 		Name: "redis", Purpose: "a cache", LocalURL: "redis://127.0.0.1:6379", Vectors: true,
 		Keys: []Key{
-			urlConfigKey("redis://cache:6379", "redis://", "rediss://", oneRedisAddress),
+			urlConfigKey("redis://cache:6379", "redis://", "rediss://", oneRedisAddress, dburl.Redis),
 			{Name: "prefix", Required: true, Fix: `set the prefix of the Redis keys, such as prefix: "products:"`},
 			{Name: "password", Type: Secret},
 			{Name: "ca", Type: File},
@@ -209,7 +218,7 @@ func redstreamTargetKind() Kind {
 	return Kind{
 		Name: "redstream", Purpose: "the consumers of the Ruby gem redstream", LocalURL: "redis://127.0.0.1:6379",
 		Keys: []Key{
-			urlConfigKey("redis://127.0.0.1:6379", "redis://", "rediss://", oneRedisAddress),
+			urlConfigKey("redis://127.0.0.1:6379", "redis://", "rediss://", oneRedisAddress, dburl.Redis),
 			{Name: "stream", Required: true, Fix: "set the stream_name that the Redstream consumers use, such as stream: products"},
 			{
 				Name: "consumers", Type: List, Required: true,
@@ -245,7 +254,7 @@ func httpTargetKind() Kind {
 	return Kind{
 		Name:        "http",
 		Purpose:     "an HTTP endpoint of your application",
-		Keys:        []Key{urlConfigKey("https://shop/documents", "http://", "https://", oneHTTPAddress), {Name: "token", Type: Secret}, {Name: "ca", Type: File}, {Name: "cert"}, {Name: "key"}},
+		Keys:        []Key{urlConfigKey("https://shop/documents", "http://", "https://", oneHTTPAddress, nil), {Name: "token", Type: Secret}, {Name: "ca", Type: File}, {Name: "cert"}, {Name: "key"}},
 		Destination: "at your receiver",
 		Open: func(c Config, storeName string) (Opened, error) {
 			dest, err := webhook.New(webhook.Config{URL: c.TextSetting("url"), Token: c.TextSetting("token"), CA: c.TextSetting("ca"), Client: c.clientCertificate()}, storeName)
