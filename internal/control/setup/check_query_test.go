@@ -111,3 +111,22 @@ func TestCheck_AdviceOnQueryWorksOnMySQLAndMariaDB(t *testing.T) {
 		}
 	}
 }
+
+func TestInit_WarnsOfGeometryWhenAddingStore(t *testing.T) {
+	t.Parallel()
+	server := devtest.MariaDB(t)
+	name := devtest.DatabaseOnMySQL(t, server)
+	if err := server.Exec(t.Context(), name, "CREATE TABLE places (id INT PRIMARY KEY, spot POINT)"); err != nil {
+		t.Fatal(err)
+	}
+	file := filepath.Join(t.TempDir(), "kafkasync.yaml")
+	text := fmt.Sprintf(`{kafka: embedded, pipelines: [{name: p, source: {mariadb: {url: "mysql://root@%s/%s"}}}]}`, server.Addr(), name)
+	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	i := setup.Init{File: file, Store: "opensearch=http://" + devtest.FreeAddress(t), Table: "places"}
+	result, err := i.Run(t.Context())
+	if err != nil || !strings.Contains(fixOf(t, result.Problems, "S22"), "ST_AsGeoJSON") {
+		t.Errorf("got %+v and %v, want the advice to select GeoJSON", result, err)
+	}
+}

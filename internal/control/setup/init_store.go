@@ -219,7 +219,7 @@ func (i *Init) instructionsForAddingStore(ctx context.Context, s *draftStore) (*
 	if err != nil {
 		return nil, err
 	}
-	problems = append(s.checkDestinationTable(ctx, *cfg, p), problems...)
+	problems = append(s.checkDestination(ctx, *cfg, p), problems...)
 	if len(cfg.Stores) > 0 || cfg.StoresProblem != nil {
 		text.WriteString("\n# Add to the stores section:\n" + entry)
 	} else {

@@ -10,23 +10,28 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/worker"
 )
 
-// checkDestinationTable makes a test write to a new store's Postgres table, and returns findings
-// with any missing CREATE TABLE and GRANT statements. It is needed only when init adds a store to
-// an existing config file; for a new file, Check reports the same findings.
-func (s *draftStore) checkDestinationTable(ctx context.Context, cfg config.Config, p config.Pipeline) []Finding {
-	if kind, _ := targets.Find(s.Target); !kind.Exact {
+// checkDestination makes a test write to a new store's Postgres table, and returns findings with
+// any missing CREATE TABLE and GRANT statements. For a search index, it returns those about
+// geometry columns. It is needed only when init adds a store to an existing config file; for a new
+// file, Check reports the same findings.
+func (s *draftStore) checkDestination(ctx context.Context, cfg config.Config, p config.Pipeline) []Finding {
+	kind, _ := targets.Find(s.Target)
+	if !kind.Exact && kind.Settings == nil {
 		return nil
 	}
 	target := targets.Config{Kind: s.Target}
 	target.Set("url", s.targetURL())
 	target.Set("table", targets.StarterSchema+"."+s.Name)
+	target.Set("index", s.Name)
 	cfg.Stores = []config.Store{{Name: s.Name, Pipeline: p.Name, Table: s.Table, Query: s.Query, Target: target, Embed: s.Embed.embeddingConfigs()}}
 	opened, err := worker.Open(&cfg, slog.New(slog.DiscardHandler))
-	if err == nil {
+	defer opened.Close(ctx) // also after an error: the source may be open
+	if err == nil && !kind.Exact {
+		return inPipeline("", checkSpatialColumns(ctx, &opened.All[0], p.MySQL.Flavour))
+	} else if err == nil {
 		err = opened.All[0].Target.Writer.TryWrite(ctx, embedSampleDocument(ctx, &opened.All[0]))
 	}
-	opened.Close(ctx) // also after an error: the source may be open
-	if err == nil {
+	if err == nil || !kind.Exact {
 		return nil
 	}
 	return []Finding{{Finding: kafkasync.FindingOf("S03", err)}}
