@@ -120,7 +120,8 @@ func TestInit_WarnsOfGeometryWhenAddingStore(t *testing.T) {
 		t.Fatal(err)
 	}
 	file := filepath.Join(t.TempDir(), "kafkasync.yaml")
-	text := fmt.Sprintf(`{kafka: embedded, pipelines: [{name: p, source: {mariadb: {url: "mysql://root@%s/%s"}}}]}`, server.Addr(), name)
+	text := fmt.Sprintf(`{kafka: embedded, pipelines: [{name: p, source: {mariadb: {url: "mysql://root@%s/%s"}}, tables: [{match: "%[2]s.*"}]}]}`,
+		server.Addr(), name)
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -274,7 +274,7 @@ func TestTryWrite_RejectsRedisCluster(t *testing.T) {
 func TestTryWrite_NamesCauseOfBlock(t *testing.T) {
 	server := devtest.StartDedicatedRedis(t, devstack.RedisConfig{Options: []string{"--min-replicas-to-write", "1"}})
 	err := open(t, redis.Config{URL: server.URL(), Prefix: "p:"}).Writer.TryWrite(t.Context(), target.Document{})
-	requireFix(t, err, "min-replicas-to-write")
+	requireFix(t, err, "Redis blocks writes until enough replicas")
 }
 
 func TestACL_SuggestedPrivilegesSuffice(t *testing.T) {
