@@ -165,6 +165,9 @@ func (c *client) suggestFix(f *engineError) string {
 	case blocked && block != nil:
 		setting := map[string]string{"5": "read_only", "7": "read", "8": "write", "9": "metadata", "12": "read_only_allow_delete"}[block[2]]
 		return fmt.Sprintf(`remove the block from the index: PUT /%s/_settings {"index.blocks.%s": null}`, block[1], setting)
+	case strings.Contains(f.cause.Reason, "create-index blocked"): // has an error type of its own
+		return "OpenSearch blocks new indexes: free some space if its disks are nearly full (GET /_cat/allocation?v), " +
+			"or remove cluster.blocks.create_index from GET /_cluster/settings"
 	case blocked:
 		return "the search engine has a cluster-wide block: see GET /_cluster/health, and cluster.blocks in GET /_cluster/settings"
 	case f.isOverload():

@@ -170,6 +170,7 @@ func TestCreate_SuggestsFixForPermissionAndDataStreamErrors(t *testing.T) {
 		reason string
 	}{
 		"cluster_composite_ops and indices:data/read/scroll/clear": {http.StatusForbidden, "no permissions for [indices:data/write/bulk]"},
+		"remove cluster.blocks.create_index":                       {http.StatusForbidden, "blocked by: [FORBIDDEN/10/cluster create-index blocked (api)];"},
 		"change the store's index setting":                         {http.StatusBadRequest, "it matches with template [logs] that creates data streams only"},
 	} {
 		err := newScriptedIndex(t, anyURL, func(context.Context, string) (int, string) {
