@@ -25,14 +25,15 @@ func (s *draftStore) checkDestination(ctx context.Context, cfg config.Config, p 
 	target.Set("index", s.Name)
 	cfg.Stores = []config.Store{{Name: s.Name, Pipeline: p.Name, Table: s.Table, Query: s.Query, Target: target, Embed: s.Embed.embeddingConfigs()}}
 	opened, err := worker.Open(&cfg, slog.New(slog.DiscardHandler))
-	defer opened.Close(ctx) // also after an error: the source may be open
-	if err == nil && !kind.Exact {
-		return inPipeline("", checkSpatialColumns(ctx, &opened.All[0], p.MySQL.Flavour))
-	} else if err == nil {
+	var found []Finding
+	if err == nil && kind.Exact {
 		err = opened.All[0].Target.Writer.TryWrite(ctx, embedSampleDocument(ctx, &opened.All[0]))
+	} else if err == nil {
+		found = inPipeline("", checkSpatialColumns(ctx, &opened.All[0], p.MySQL.Flavour))
 	}
+	opened.Close(ctx) // also after an error: the source may be open
 	if err == nil || !kind.Exact {
-		return nil
+		return found
 	}
 	return []Finding{{Finding: kafkasync.FindingOf("S03", err)}}
 }
