@@ -244,7 +244,7 @@ func (t *Tracker) HandleDDL(tables []source.Alteration) {
 		}
 		for _, a := range tables {
 			if gen.readsTable(a.Table) {
-				t.queue.addReconciliation(to, a.Commit, a.Table, "was altered or replaced")
+				t.addReconciliation(to, a.Commit, a.Table, "was altered or replaced")
 			}
 		}
 	}
@@ -297,12 +297,12 @@ func (t *Tracker) AppendDocumentMessages(dst []kafkasync.Message, buf *route.Buf
 		switch {
 		case !changed && remembered != nil && e.lookup != nil && !e.lookup.Direct:
 			e.readJoinColumns(c, remembered)
-			t.queue.addSkippedRow(e, e.now, e.layout.checksum(c))
+			t.addSkippedRow(e, e.now, e.layout.checksum(c))
 		case !changed:
 		case c.Op == kafkasync.Truncated:
-			t.queue.addReconciliation(e.gen, commitOf(c), e.table, "was truncated")
+			t.addReconciliation(e.gen, commitOf(c), e.table, "was truncated")
 		case e.lookup == nil || e.gen.streamBuilder == nil:
-			t.queue.addReconciliation(e.gen, commitOf(c), e.table, "has changed")
+			t.addReconciliation(e.gen, commitOf(c), e.table, "has changed")
 		default:
 			before := len(dst)
 			dst = t.updateDocumentsForRow(dst, buf, e, c, remembered)
@@ -329,20 +329,20 @@ func (t *Tracker) updateDocumentsForRow(dst []kafkasync.Message, buf *route.Buff
 func (t *Tracker) appendOrQueueAffectedDocuments(dst []kafkasync.Message, buf *route.Buffer, e *tableDependency, c *source.Change, inputs []source.Value) []kafkasync.Message {
 	switch {
 	case e.layout.lossy, slices.ContainsFunc(inputs, func(v source.Value) bool { return v.Kind == source.Absent || v.Kind == source.Undecoded }):
-		t.queue.addReconciliation(e.gen, commitOf(c), e.table, "has changed, and the WAL or binlog lacks a value that is needed to find the "+
+		t.addReconciliation(e.gen, commitOf(c), e.table, "has changed, and the WAL or binlog lacks a value that is needed to find the "+
 			"affected documents")
 	case !e.lookup.Direct:
 		var d doubt
 		if c.Op == kafkasync.Updated && e.column == "" {
 			d = doubt{e.layout.checksum(c), e.table != e.gen.Table && e.gen.root.commit == commitOf(c)}
 		}
-		t.queue.addChangedRow(e, commitOf(c), inputs, d)
+		t.addChangedRow(e, commitOf(c), inputs, d)
 	case slices.ContainsFunc(inputs, func(v source.Value) bool { return v.Kind == source.Null }):
 		// A NULL refers to no document, because keys are never NULL.
 	default:
 		var err error
 		if dst, err = e.gen.streamBuilder.AppendUpdateForKey(dst, buf, c, inputs); err != nil {
-			t.queue.addReconciliation(e.gen, commitOf(c), e.table, "has changed, and a changed row refers to a key that cannot be encoded as a message key")
+			t.addReconciliation(e.gen, commitOf(c), e.table, "has changed, and a changed row refers to a key that cannot be encoded as a message key")
 		}
 	}
 	return dst

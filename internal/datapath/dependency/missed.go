@@ -41,10 +41,10 @@ func (t *Tracker) QueueLookups(rows []source.Change) (done func() bool) {
 				}
 				encoded[string(encodeRow(nil, inputs))] = struct{}{}
 			}
-			t.queue.addMissedRows(e, encoded)
+			t.addMissedRows(e, encoded)
 		}
-		last := t.queue.LastQueuedJobID()
-		done = func() bool { return t.queue.JobsDoneUpTo(last) }
+		last := t.LastQueuedJobID()
+		done = func() bool { return t.JobsDoneUpTo(last) }
 	}
 	return done
 }

@@ -95,8 +95,8 @@ type queue struct {
 
 func newQueue() *queue { return &queue{wake: make(chan struct{}, workers)} }
 
-// reset drops the jobs of an earlier run. The new run rereads their changes.
-func (q *queue) reset() {
+// dropJobs drops the jobs of an earlier run. The new run rereads their changes.
+func (q *queue) dropJobs() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.jobs, q.bytes = nil, 0

@@ -124,7 +124,7 @@ func (t *Tracker) SelectTablesToCapture(ctx context.Context, run pipeline.StoreC
 	}
 	t.cfg.Router.SetTablesNeededByStores(needs)
 	t.captured, t.checkpoint = needs, run.Position
-	t.queue.reset()
+	t.dropJobs()
 	if err := t.deferred.restore(t.cfg.Deferred.DeferredRows()); err != nil || !run.HasSkippedChanges() {
 		return err
 	}
