@@ -27,30 +27,18 @@ func HasConfiguredTableRules(s Selector) bool {
 	return !ok || r.HasRules()
 }
 
-// DelaySelector is implemented by a Selector whose rules can republish messages after a delay.
-type DelaySelector interface {
-	// HasDelay reports whether each message of a captured table is republished after a
-	// delay. The delay message repairs a stale read by a consumer.
-	HasDelay(table string) bool
-}
-
-// HasDelay reports whether each message of a table is republished after a delay.
+// HasDelay reports whether each message of a captured table is republished after a delay. The delay
+// message repairs a stale read by a consumer.
 func HasDelay(s Selector, table string) bool {
-	r, ok := s.(DelaySelector)
+	r, ok := s.(interface{ HasDelay(table string) bool })
 	return ok && r.HasDelay(table)
 }
 
-// ReferenceSelector is implemented by a Selector whose rules have touches: a change
-// of a row also publishes the rows that it references in other tables.
-type ReferenceSelector interface {
-	// ColumnsReferencingParents returns the columns of a captured table that reference rows of
-	// other tables. If the WAL or binlog may lack their old values, the source sets Table.LacksOld.
-	ColumnsReferencingParents(table string) []string
-}
-
-// ColumnsReferencingParents returns the columns of a table that reference rows of other tables.
+// ColumnsReferencingParents returns the columns of a captured table that reference rows of other
+// tables, if the rules have touches: a change of a row also publishes the rows that it references.
+// If the WAL or binlog may lack their old values, the source sets Table.LacksOld.
 func ColumnsReferencingParents(s Selector, table string) []string {
-	if t, ok := s.(ReferenceSelector); ok {
+	if t, ok := s.(interface{ ColumnsReferencingParents(table string) []string }); ok {
 		return t.ColumnsReferencingParents(table)
 	}
 	return nil
@@ -134,17 +122,13 @@ func (f TextFormat) FormatsValuesSameAs(other TextFormat) bool {
 	return f != FormUnknown && f == other || integer(f) && integer(other)
 }
 
-// IgnoreSelector is implemented by a Selector whose rules ignore the changes of some columns.
-type IgnoreSelector interface {
-	// IgnoredColumns returns the columns of a captured table that affect no Kafka message. Most
-	// tables have none. A source skips an update that changes only these columns, provided that the
-	// WAL or binlog holds the whole old row.
-	IgnoredColumns(table string, primaryKey []string) []string
-}
-
-// IgnoredColumns returns the columns of a table whose changes are ignored.
+// IgnoredColumns returns the columns of a captured table that affect no Kafka message. Most tables
+// have none. A source skips an update that changes only these columns, provided that the WAL or
+// binlog holds the whole old row.
 func IgnoredColumns(s Selector, table string, primaryKey []string) []string {
-	if i, ok := s.(IgnoreSelector); ok {
+	if i, ok := s.(interface {
+		IgnoredColumns(string, []string) []string
+	}); ok {
 		return i.IgnoredColumns(table, primaryKey)
 	}
 	return nil

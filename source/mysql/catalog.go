@@ -98,14 +98,11 @@ func (c *session) addHiddenColumns(ctx context.Context, schema, table string, in
 	return err
 }
 
-func columnsSQL(schema, table string) string {
-	return "SELECT COLUMN_NAME, DATA_TYPE, COLUMN_TYPE, CHARACTER_SET_NAME, COALESCE(DATETIME_PRECISION, 0), GENERATION_EXPRESSION = 'ROW END' FROM information_schema.COLUMNS" +
-		catalogWhereClause(schema, table) + " ORDER BY ORDINAL_POSITION"
-}
-
 // describeSQL returns the statements that describe runs for a table with a primary key.
 func describeSQL(schema, table string) []string {
-	return []string{columnsSQL(schema, table), uniqueIndexesSQL(schema, table, "FALSE")}
+	columns := "SELECT COLUMN_NAME, DATA_TYPE, COLUMN_TYPE, CHARACTER_SET_NAME, COALESCE(DATETIME_PRECISION, 0), GENERATION_EXPRESSION = 'ROW END' FROM information_schema.COLUMNS" +
+		catalogWhereClause(schema, table) + " ORDER BY ORDINAL_POSITION"
+	return []string{columns, uniqueIndexesSQL(schema, table, "FALSE")}
 }
 
 func (c *session) describe(ctx context.Context, schema, table string) (*rows.TableInfo, error) {

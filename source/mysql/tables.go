@@ -35,7 +35,7 @@ type tableDefinition struct {
 type tableCache struct {
 	mariaDB  bool
 	selector source.Selector
-	catalog  catalog
+	catalog  *catalogClient // supplies the table metadata that the binlog lacks, once per schema change
 	observer tableObserver
 
 	format []byte // the current file's format description event
@@ -60,20 +60,13 @@ type tableObserver interface {
 	recordCatalogDefinition(table string, keyIsUniqueIndex bool, binlogEnd transactionEnd)
 }
 
-// catalog supplies the table metadata that the binlog lacks. It is queried once per schema change.
-type catalog interface {
-	describe(ctx context.Context, schema, table string) (*rows.TableInfo, error)
-	describeWithBinlogEnd(ctx context.Context, schema, table string) (*rows.TableInfo, *transactionEnd, error)
-	describeSideEffects(ctx context.Context, table string, temporary bool) (why string, err error)
-}
-
 // sizeOffset is the offset of the event size in an event header. The size includes the checksum.
 const sizeOffset = 9
 
 // maxCached bounds each cache, because a server may have any number of tables.
 const maxCached = 4096
 
-func newTableCache(mariaDB bool, selector source.Selector, c catalog, r tableObserver) *tableCache {
+func newTableCache(mariaDB bool, selector source.Selector, c *catalogClient, r tableObserver) *tableCache {
 	t := &tableCache{mariaDB: mariaDB, selector: selector, catalog: c, observer: r, byTableID: map[uint64]*tableDefinition{}, published: map[string]*source.Table{}}
 	t.invalidate()
 	return t

@@ -167,7 +167,7 @@ func (s *Source) newStream(conn *pgconn.PgConn, ct *captureTracker, at walPositi
 			Selector: s.selector, Catalog: catalog, Transactions: catalog, Skipped: ct.skipped, TempDir: s.tempDir, End: at.lsn,
 		},
 		monitor: &monitor{
-			conn: sameServer, log: s.log, tracker: ct, slot: &slotWatch{source: s, log: s.log, retained: &s.retained},
+			conn: sameServer, log: s.log, tracker: ct, slot: &slotWatch{source: s},
 			horizon: s.watchHorizon(at),
 		},
 		watchdog:      &watchdog{conn: sameServer, server: conn.Conn().RemoteAddr(), node: s.node},

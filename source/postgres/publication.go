@@ -86,12 +86,8 @@ const (
 )
 
 // findPublication returns the publication of that name, or nil if there is none.
-func findPublication(ctx context.Context, conn *pgx.Conn, name string) (*publication, error) {
-	p, err := queryPublication(ctx, conn, name)
-	return p, classifyError(err, "inspecting publication "+name)
-}
-
-func queryPublication(ctx context.Context, conn *pgx.Conn, name string) (*publication, error) {
+func findPublication(ctx context.Context, conn *pgx.Conn, name string) (_ *publication, err error) {
+	defer func() { err = classifyError(err, "inspecting publication "+name) }()
 	version, err := queryServerVersion(ctx, conn.PgConn())
 	if err != nil {
 		return nil, err

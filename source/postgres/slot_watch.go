@@ -3,8 +3,6 @@ package postgres
 import (
 	"context"
 	"fmt"
-	"log/slog"
-	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -61,10 +59,8 @@ func (s *slotState) bytesPinnedByOpenTx() int64 {
 // slotWatch checks whether the slot is about to lose WAL or to fill the server's disk. It logs only
 // when the answer changes.
 type slotWatch struct {
-	source   *Source
-	log      *slog.Logger
-	retained *atomic.Int64
-	logged   slotRisk
+	source *Source
+	logged slotRisk
 }
 
 // check reads the slot's state. It returns a Fault of class Stop if the slot is lost.
@@ -80,7 +76,7 @@ func (w *slotWatch) check(ctx context.Context, conn *pgx.Conn) error {
 		// ending.
 		return fmt.Errorf("inspecting slot %s: the slot does not exist on this server", w.source.cfg.Slot)
 	}
-	w.retained.Store(slot.Retained)
+	w.source.retained.Store(slot.Retained)
 	if slot.whyUnreadable() != "" {
 		return w.source.requireUsableSlot(slot)
 	}
@@ -100,7 +96,7 @@ func (w *slotWatch) check(ctx context.Context, conn *pgx.Conn) error {
 func (w *slotWatch) logRisk(ctx context.Context, conn *pgx.Conn, slot *slotState) error {
 	about := []any{"slot", slot.Name, "retained_bytes", slot.Retained}
 	if w.logged == noDanger {
-		w.log.InfoContext(ctx, "the replication slot is no longer at risk", about...)
+		w.source.log.InfoContext(ctx, "the replication slot is no longer at risk", about...)
 		return nil
 	}
 	if slot.SafeWALSize >= 0 {
@@ -117,7 +113,7 @@ func (w *slotWatch) logRisk(ctx context.Context, conn *pgx.Conn, slot *slotState
 			cause += ": " + holder
 		}
 	}
-	w.log.WarnContext(ctx, "the replication slot is at risk", append(about, "danger", string(w.logged), "cause", cause)...)
+	w.source.log.WarnContext(ctx, "the replication slot is at risk", append(about, "danger", string(w.logged), "cause", cause)...)
 	return nil
 }
 

@@ -2,13 +2,13 @@ package route
 
 import "slices"
 
-// HasDelay implements source.DelaySelector.
+// HasDelay answers source.HasDelay.
 func (r *Router) HasDelay(table string) bool {
 	rule := r.findRule(table)
 	return rule != nil && rule.Delay > 0
 }
 
-// IgnoredColumns implements source.IgnoreSelector. It returns the columns in the `ignore` setting
+// IgnoredColumns answers source.IgnoredColumns. It returns the columns in the `ignore` setting
 // of the table's rule. It omits the columns that messages depend on: those in the key or the
 // payload, and those that decide which rows of other tables a change republishes.
 func (r *Router) IgnoredColumns(table string, primaryKey []string) []string {

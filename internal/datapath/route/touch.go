@@ -127,8 +127,8 @@ func (r *Router) TablesRepublishedByChangeTo(table string) []string {
 	return all
 }
 
-// ColumnsReferencingParents implements source.ReferenceSelector. When a row of the table changes,
-// the returned columns determine which rows of other tables are republished (the `touches`
+// ColumnsReferencingParents answers source.ColumnsReferencingParents. When a row of the table
+// changes, the returned columns determine which rows of other tables are republished (the `touches`
 // setting). They are typically foreign keys.
 func (r *Router) ColumnsReferencingParents(table string) []string {
 	return r.collectTouchColumns(table, (*TouchRule).joinColumnsOfChangedRow)

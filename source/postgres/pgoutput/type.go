@@ -4,33 +4,30 @@ import (
 	"context"
 	"errors"
 
-	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
 
 // TypeOf returns the type of a column, given the OID of its base type. precision and scale are
 // those of a numeric; 0 if it has none.
 func TypeOf(oid uint32, precision, scale int) source.Type {
-	switch t := slicesx.Find(builtinTypes(), func(t builtin) bool { return t.oid == oid }); {
-	case t == nil:
-		return source.Type{Base: source.TypeText}
-	case t.base == source.TypeDecimal:
+	base := typeByOID(oid).base
+	if base == source.TypeDecimal {
 		return source.DecimalType(precision, scale)
-	default:
-		return source.Type{Base: t.base}
 	}
+	return source.Type{Base: base}
+}
+
+// builtin returns the base type of a domain over a type of schema pg_catalog. For any other named
+// type, it returns the entry that findType has for unlisted types.
+func (n typeName) builtin() builtin {
+	return findType(func(t builtin) bool { return n.schema == "" && t.name == n.name })
 }
 
 // typeOf returns the type of a column in the WAL. The WAL names a domain's base type, but not its
 // precision.
 func (d *Decoder) typeOf(c *column) source.Type {
 	if name, custom := d.types[c.typeOID]; custom {
-		for _, t := range builtinTypes() {
-			if name.schema == "" && t.name == name.name {
-				return TypeOf(t.oid, 0, 0)
-			}
-		}
-		return source.Type{Base: source.TypeText}
+		return TypeOf(name.builtin().oid, 0, 0)
 	}
 	// A numeric's modifier is -1, or (precision<<16 | scale) + 4 with an 11-bit scale. The scale is
 	// read as unsigned, so a negative scale exceeds any precision.
@@ -52,22 +49,18 @@ func (d *Decoder) decodeTypeMessage(r *reader) {
 // nil. If the type's binary format is not supported, the binary decoder is
 // failAndSwitchToTextFormat.
 func (d *Decoder) codecOf(ctx context.Context, oid uint32) (codec, error) {
-	var c codec
-	switch name, custom := d.types[oid]; {
-	case !custom:
-		c = codecOf(oid)
-	case name.schema == "": // a domain
-		c = codecByTypeName(name.name)
-	default:
-		c = fallbackCodec()
-		if d.Binary {
-			textual, err := d.Catalog.BinaryEqualsText(ctx, oid)
-			if err != nil {
-				return codec{}, err
-			}
-			if textual {
-				c.binary = c.text
-			}
+	c := codecOf(oid)
+	name, custom := d.types[oid]
+	if custom {
+		c = name.builtin().codec
+	}
+	if name.schema != "" && d.Binary { // neither a built-in type nor a domain over one
+		textual, err := d.Catalog.BinaryEqualsText(ctx, oid)
+		if err != nil {
+			return codec{}, err
+		}
+		if textual {
+			c.binary = c.text
 		}
 	}
 	if c.binary == nil {

@@ -26,6 +26,7 @@ type builtin struct {
 	oid  uint32
 	name string
 	base source.BaseType
+	kind source.Kind
 	codec
 }
 
@@ -37,32 +38,32 @@ const xid8OID = 5069
 func builtinTypes() []builtin {
 	number, bigNumber, text := verbatimDecoder(source.Int), verbatimDecoder(source.BigInt), verbatimDecoder(source.Text)
 	return []builtin{
-		{pgtype.Int2OID, "int2", source.TypeInt, codec{number, decodeInt2}},
-		{pgtype.Int4OID, "int4", source.TypeInt, codec{number, decodeInt4}},
-		{pgtype.Int8OID, "int8", source.TypeBigInt, codec{bigNumber, decodeInt8}},
-		{pgtype.OIDOID, "oid", source.TypeInt, codec{number, decodeUint4}},
-		{pgtype.XIDOID, "xid", source.TypeInt, codec{number, decodeUint4}},
-		{pgtype.CIDOID, "cid", source.TypeInt, codec{number, decodeUint4}},
-		{xid8OID, "xid8", source.TypeUnsigned, codec{bigNumber, decodeUint8}},
-		{pgtype.Float4OID, "float4", source.TypeFloat, codec{floatTextDecoder(32), decodeFloat4}},
-		{pgtype.Float8OID, "float8", source.TypeFloat, codec{floatTextDecoder(64), decodeFloat8}},
-		{pgtype.NumericOID, "numeric", source.TypeDecimal, codec{text, decodeNumeric}},
-		{pgtype.BoolOID, "bool", source.TypeBool, codec{decodeBoolText, decodeBool}},
-		{pgtype.TextOID, "text", source.TypeText, codec{text, text}},
-		{pgtype.VarcharOID, "varchar", source.TypeText, codec{text, text}},
-		{pgtype.BPCharOID, "bpchar", source.TypeText, codec{text, text}},
-		{pgtype.NameOID, "name", source.TypeText, codec{text, text}},
+		{pgtype.Int2OID, "int2", source.TypeInt, source.Int, codec{number, decodeInt2}},
+		{pgtype.Int4OID, "int4", source.TypeInt, source.Int, codec{number, decodeInt4}},
+		{pgtype.Int8OID, "int8", source.TypeBigInt, source.BigInt, codec{bigNumber, decodeInt8}},
+		{pgtype.OIDOID, "oid", source.TypeInt, source.Int, codec{number, decodeUint4}},
+		{pgtype.XIDOID, "xid", source.TypeInt, source.Int, codec{number, decodeUint4}},
+		{pgtype.CIDOID, "cid", source.TypeInt, source.Int, codec{number, decodeUint4}},
+		{xid8OID, "xid8", source.TypeUnsigned, source.BigInt, codec{bigNumber, decodeUint8}},
+		{pgtype.Float4OID, "float4", source.TypeFloat, source.Float, codec{floatTextDecoder(32), decodeFloat4}},
+		{pgtype.Float8OID, "float8", source.TypeFloat, source.Float, codec{floatTextDecoder(64), decodeFloat8}},
+		{pgtype.NumericOID, "numeric", source.TypeDecimal, source.Text, codec{text, decodeNumeric}},
+		{pgtype.BoolOID, "bool", source.TypeBool, source.Bool, codec{decodeBoolText, decodeBool}},
+		{pgtype.TextOID, "text", source.TypeText, source.Text, codec{text, text}},
+		{pgtype.VarcharOID, "varchar", source.TypeText, source.Text, codec{text, text}},
+		{pgtype.BPCharOID, "bpchar", source.TypeText, source.Text, codec{text, text}},
+		{pgtype.NameOID, "name", source.TypeText, source.Text, codec{text, text}},
 		// No binary decoder: only the server can convert a non-ASCII byte from its encoding.
-		{pgtype.QCharOID, "char", source.TypeText, codec{decodeCharText, nil}},
-		{pgtype.UUIDOID, "uuid", source.TypeText, codec{text, decodeUUID}},
-		{pgtype.ByteaOID, "bytea", source.TypeBinary, codec{decodeByteaText, verbatimDecoder(source.Binary)}},
-		{pgtype.DateOID, "date", source.TypeDate, codec{text, decodeDate}},
-		{pgtype.TimeOID, "time", source.TypeTime, codec{text, decodeTime}},
-		{pgtype.TimetzOID, "timetz", source.TypeText, codec{text, decodeTimetz}},
-		{pgtype.TimestampOID, "timestamp", source.TypeLocalTimestamp, codec{decodeTimestampText, decodeTimestamp}},
-		{pgtype.TimestamptzOID, "timestamptz", source.TypeTimestamp, codec{decodeTimestampText, decodeTimestamptz}},
-		{pgtype.JSONOID, "json", source.TypeText, codec{text, text}},
-		{pgtype.JSONBOID, "jsonb", source.TypeText, codec{text, decodeJSONB}},
+		{pgtype.QCharOID, "char", source.TypeText, source.Text, codec{decodeCharText, nil}},
+		{pgtype.UUIDOID, "uuid", source.TypeText, source.Text, codec{text, decodeUUID}},
+		{pgtype.ByteaOID, "bytea", source.TypeBinary, source.Binary, codec{decodeByteaText, verbatimDecoder(source.Binary)}},
+		{pgtype.DateOID, "date", source.TypeDate, source.Text, codec{text, decodeDate}},
+		{pgtype.TimeOID, "time", source.TypeTime, source.Text, codec{text, decodeTime}},
+		{pgtype.TimetzOID, "timetz", source.TypeText, source.Text, codec{text, decodeTimetz}},
+		{pgtype.TimestampOID, "timestamp", source.TypeLocalTimestamp, source.Text, codec{decodeTimestampText, decodeTimestamp}},
+		{pgtype.TimestamptzOID, "timestamptz", source.TypeTimestamp, source.Text, codec{decodeTimestampText, decodeTimestamptz}},
+		{pgtype.JSONOID, "json", source.TypeText, source.Text, codec{text, text}},
+		{pgtype.JSONBOID, "jsonb", source.TypeText, source.Text, codec{text, decodeJSONB}},
 	}
 }
 
@@ -74,42 +75,23 @@ func HasBinaryDecoder(oid uint32) bool { return codecOf(oid).binary != nil }
 func TextDecoder(oid uint32) ValueDecoder { return codecOf(oid).text }
 
 // KindOf returns the kind of the values of a type.
-func KindOf(oid uint32) source.Kind {
-	switch oid {
-	case pgtype.Int2OID, pgtype.Int4OID, pgtype.OIDOID, pgtype.XIDOID, pgtype.CIDOID:
-		return source.Int
-	case pgtype.Int8OID, xid8OID:
-		return source.BigInt
-	case pgtype.Float4OID, pgtype.Float8OID:
-		return source.Float
-	case pgtype.BoolOID:
-		return source.Bool
-	case pgtype.ByteaOID:
-		return source.Binary
-	}
-	return source.Text
-}
+func KindOf(oid uint32) source.Kind { return typeByOID(oid).kind }
 
 // codecOf returns the codec of a built-in type.
-func codecOf(oid uint32) codec {
-	return findCodec(func(t builtin) bool { return t.oid == oid })
+func codecOf(oid uint32) codec { return typeByOID(oid).codec }
+
+func typeByOID(oid uint32) builtin {
+	return findType(func(t builtin) bool { return t.oid == oid })
 }
 
-// codecByTypeName returns the codec of a type of schema pg_catalog.
-func codecByTypeName(name string) codec {
-	return findCodec(func(t builtin) bool { return t.name == name })
-}
-
-func findCodec(is func(builtin) bool) codec {
+// findType returns the matching entry of builtinTypes. All other types (ranges, arrays, composite
+// and extension types) share one entry, which has no OID.
+func findType(is func(builtin) bool) builtin {
 	if t := slicesx.Find(builtinTypes(), is); t != nil {
-		return t.codec
+		return *t
 	}
-	return fallbackCodec()
+	return builtin{base: source.TypeText, kind: source.Text, codec: codec{text: verbatimDecoder(source.Text)}}
 }
-
-// fallbackCodec returns the codec of the types that are not in builtinTypes: ranges, arrays,
-// composite and extension types.
-func fallbackCodec() codec { return codec{text: verbatimDecoder(source.Text)} }
 
 // verbatimDecoder returns a decoder that copies the bytes unchanged.
 func verbatimDecoder(kind source.Kind) ValueDecoder {
