@@ -89,9 +89,13 @@ func (m *mysql) close() error {
 }
 
 func (m *mysql) info() dbInfo {
+	skus := "JSON_ARRAYAGG(v.sku ORDER BY v.sku)"
+	if m.server.Flavour() == "mysql" { // its JSON_ARRAYAGG accepts no ORDER BY
+		skus = "CAST(CONCAT('[', GROUP_CONCAT(JSON_QUOTE(v.sku) ORDER BY v.sku), ']') AS JSON)"
+	}
 	return dbInfo{
 		version: m.version, addr: m.server.Addr(), source: []string{m.server.Flavour() + ":", "  url: " + strconv.Quote(m.server.URL(""))},
-		schema: "shop", skus: "JSON_ARRAYAGG(v.sku)", shell: strings.Join(m.shell, " "),
+		schema: "shop", skus: skus, shell: strings.Join(m.shell, " "),
 	}
 }
 
