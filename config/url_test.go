@@ -68,7 +68,8 @@ func TestParse_TranslatesOrRefusesURLsOfOtherTargets(t *testing.T) {
 		`redstream: {url: "r:6380,password=Za1,ssl=True", stream: s, consumers: [c]}`: "rediss://:Za1@r:6380",
 		`redis: {url: "rediss://r?password=Za1&ssl_cert_reqs=none", prefix: p}`:       "TLS parameter ssl_cert_reqs",
 		`redis: {url: "r:6380,password=Za1,sslProtocols=tls12", prefix: p}`:           "TLS parameter sslProtocols",
-		`opensearch: {url: "https://u:Za1@search?verify_certs=false", index: i}`:      "cannot have parameters",
+		`opensearch: {url: "https://u:Za1@search?verify_certs=false", index: i}`:      "TLS parameter verify_certs",
+		`opensearch: {url: "https://u:Za1@search?timeout=5", index: i}`:               "cannot have parameters",
 	} {
 		c := mustParse(t, minimal+"stores: [{name: s, table: a.b, "+target+"}]\n")
 		if err := c.StoresProblem; err == nil {

@@ -53,11 +53,16 @@ func urlConfigKey(example, plainScheme, tlsScheme, listFix string, translate fun
 // refuseParameters refuses a search engine's URL with parameters, which would swallow the path of
 // each request.
 func refuseParameters(url string) (string, error) {
-	if strings.Contains(url, "?") {
-		return "", errors.New("cannot have parameters after a ?: for TLS, use https:// with the target's ca, cert and key")
+	if found := tlsParameter.FindStringSubmatch(url); found != nil {
+		return "", fmt.Errorf("has the TLS parameter %s: remove it, and use https:// with the target's ca, cert and key", found[1])
+	}
+	if strings.Contains(url, "?") { // not named, because the ? may be part of a password
+		return "", errors.New("cannot have parameters after a ?")
 	}
 	return url, nil
 }
+
+var tlsParameter = regexp.MustCompile(`(?i)[?&]([a-z_]*(?:ssl|tls|cert|verify)[a-z_]*)=[^@]*$`)
 
 // clientCertificate returns the keys cert and key. They are no Files, because their renewal needs
 // no reload.
