@@ -120,8 +120,16 @@ func (m *Meter) Charging(ctx context.Context, to Account) context.Context {
 func (m *Meter) Add(to Account, took time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	c := &m.cost
-	*[...]*float64{Changes: &c.Changes, Loads: &c.Loads, Passes: &c.Passes, Target: &c.Target}[to] += took.Seconds()
+	switch to {
+	case Changes:
+		m.cost.Changes += took.Seconds()
+	case Loads:
+		m.cost.Loads += took.Seconds()
+	case Passes:
+		m.cost.Passes += took.Seconds()
+	case Target:
+		m.cost.Target += took.Seconds()
+	}
 }
 
 // Total returns the time in all accounts.
