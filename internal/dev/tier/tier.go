@@ -1,7 +1,7 @@
 // Package tier groups tests by cost, so that a run can select some of them.
 //
-// A test that needs no server declares nothing, and is part of every run. A test that gets a server
-// from package devtest is in Integration, unless it declares another tier in its first line:
+// A quick test without a server declares nothing, and is part of every run. A test that gets a
+// server from package devtest is in Integration, unless it declares another tier in its first line:
 //
 //	tier.Set(t, tier.Outage)
 //
@@ -31,7 +31,8 @@ const (
 	// the unit tests, they have a budget of 600 CPU seconds.
 	Smoke Tier = "smoke"
 	// Integration holds the tests against real servers that fit no other tier. It also holds the
-	// quick mutation tests, which patch a bug into the code and expect a test to fail.
+	// simulations of stores, and the quick mutation tests, which patch a bug into the code and expect
+	// a test to fail.
 	Integration Tier = "integration"
 	// Outage holds the tests that kill, silence or replace servers. They mostly wait for timeouts.
 	Outage Tier = "outage"
