@@ -32,11 +32,8 @@ OTHERS       = $(filter-out ./e2e,$(PACKAGES))
 # its own. Without their own sessions, all test processes and compilers together would get the CPU
 # share of one server. Disabled in a terminal, because Ctrl-C does not reach other sessions.
 SESSION     := $(shell [ -t 0 ] || echo "-exec 'setpriv --pdeathsig KILL setsid'")
-# Without garbage collection, the compiler needs an eighth less CPU time. With -race, the linker
-# would come too close to the limit.
-NOGC        := $(if $(RACE),,-toolexec 'env GOGC=off GOMEMLIMIT=1GiB')
 # go vet is part of make lint. TESTFLAGS adds flags, such as -json.
-GOTEST       = go test $(SESSION) $(NOGC) -vet=off -shuffle=on -parallel 4 -timeout 75m $(TESTFLAGS)
+GOTEST       = go test $(SESSION) -vet=off -shuffle=on -parallel 4 -timeout 75m $(TESTFLAGS)
 # The servers that start once for all packages.
 SHARED      ?= kafka,opensearch,registry
 ARCHS       ?= amd64 arm64
@@ -71,7 +68,7 @@ demo: build ## The whole system on this machine, in a minute or two
 	bin/kafkasync demo
 
 test: ## The unit tests and a smoke test of each real server; TIERS=integration,outage,delivery selects others, RACE=-race adds the race detector
-	go build $(RACE) $(NOGC) -ldflags='-s -w' -o bin/servers ./internal/dev/devstack/servers
+	go build $(RACE) -ldflags='-s -w' -o bin/servers ./internal/dev/devstack/servers
 	TEST_TIERS=$(TIERS) DEVTEST_LIMIT=$(LIMIT) bin/servers -share $(SHARED) $(MAKE) --no-print-directory -k -j 2 test-e2e test-others
 
 # Most tests spend much of their time waiting, but with more than four packages at once, nodes on
