@@ -184,7 +184,7 @@ func mayImport() map[string][]string {
 		// Keeps the documents of a store equal to a query, and the search engines that hold them.
 		"internal/store/query":      {".", "source", "internal/datapath/dependency", "internal/datapath/route", "source/sqltree"},
 		"internal/store":            {".", "consumer", "internal/datapath/route", "internal/kafka/group", "internal/kafka/rdkafka", "internal/kafka/tail", "internal/lib/pace", "internal/lib/redial", "internal/lib/wait", "internal/store/apply", "internal/store/compare", "internal/store/record", "internal/store/target", "internal/store/write", "source"},
-		"internal/store/embedding":  {".", "internal/lib/redial", "internal/lib/pace", "internal/lib/chunk", "internal/lib/human", "internal/lib/wait", "internal/store/target", "internal/store/record"},
+		"internal/store/embedding":  {".", "internal/lib/redial", "internal/lib/tlsclient", "internal/lib/pace", "internal/lib/chunk", "internal/lib/human", "internal/lib/wait", "internal/store/target", "internal/store/record"},
 		"internal/store/opensearch": {".", "internal/lib/redial", "internal/lib/awsiam", "source", "internal/store/target", "internal/lib/tlsclient", "internal/lib/renewed"},
 
 		// The other targets of a store, and the test suite that all must pass.

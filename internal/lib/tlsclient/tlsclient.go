@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"os"
 	"regexp"
 	"strings"
 	"syscall"
@@ -19,25 +20,50 @@ import (
 // Certificate names the PEM files of a client certificate. The zero value sends none.
 type Certificate struct{ Cert, Key string }
 
-// AddTo makes cfg send the certificate. The files are read again for each connection, because they
-// are renewed while the process runs. secure says whether the client's URL uses TLS.
-func (c Certificate) AddTo(cfg *tls.Config, secure bool) error {
-	switch {
-	case c == Certificate{}:
-		return nil
-	case c.Cert == "" || c.Key == "":
-		return errors.New("the target sets only one of cert and key, which must be set together")
-	case !secure:
-		return errors.New("the target sets cert, but its url does not use TLS")
+// NewConfig returns a config that sends cert, and trusts the system's certificates and those in the
+// file ca, which may be "". secure says whether the client's URL uses TLS.
+func NewConfig(ca string, cert Certificate, secure bool) (*tls.Config, error) {
+	roots, err := readRoots(ca)
+	if err != nil {
+		return nil, fmt.Errorf("reading the CA certificates: %w", err)
 	}
-	read := func() (tls.Certificate, error) { return tls.LoadX509KeyPair(c.Cert, c.Key) }
+	cfg := &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: roots}
+	switch {
+	case cert == Certificate{}:
+		return cfg, nil
+	case cert.Cert == "" || cert.Key == "":
+		return nil, errors.New("the target sets only one of cert and key, which must be set together")
+	case !secure:
+		return nil, errors.New("the target sets cert, but its url does not use TLS")
+	}
+	read := func() (tls.Certificate, error) { return tls.LoadX509KeyPair(cert.Cert, cert.Key) }
 	first, err := read()
 	if err != nil {
-		return fmt.Errorf("reading the target's cert and key: %w", err)
+		return nil, fmt.Errorf("reading the target's cert and key: %w", err)
 	}
+	// The files are read again for each connection, because they are renewed while the process runs.
 	files := renewed.New(first, read, func(error) {}) // the server's refusal reports an expired one
 	cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return new(files.Reload()), nil }
-	return nil
+	return cfg, nil
+}
+
+// readRoots returns nil, which stands for the system's certificates, if ca is "".
+func readRoots(ca string) (*x509.CertPool, error) {
+	if ca == "" {
+		return nil, nil
+	}
+	certificates, err := os.ReadFile(ca)
+	if err != nil {
+		return nil, err
+	}
+	roots, err := x509.SystemCertPool()
+	if err != nil {
+		roots = x509.NewCertPool()
+	}
+	if !roots.AppendCertsFromPEM(certificates) {
+		return nil, fmt.Errorf("%s contains no certificate in PEM format", ca)
+	}
+	return roots, nil
 }
 
 // Advice returns the fix for a connection that TLS has made fail, or "" for any other error.

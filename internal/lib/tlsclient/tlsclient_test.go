@@ -68,7 +68,7 @@ func TestAdvice_NamesCauseOfRefusal(t *testing.T) {
 }
 
 func TestCertificate_IsSentEvenDuringRenewal(t *testing.T) {
-	server, cfg := start(t)
+	server, _ := start(t)
 	key, err := x509.MarshalPKCS8PrivateKey(server.TLS.Certificates[0].PrivateKey)
 	if err != nil {
 		t.Fatal(err)
@@ -79,10 +79,14 @@ func TestCertificate_IsSentEvenDuringRenewal(t *testing.T) {
 		t.Fatal(err)
 	}
 	whole := tlsclient.Certificate{Cert: file, Key: file}
-	if whole.AddTo(cfg, false) == nil || (tlsclient.Certificate{Cert: file}).AddTo(cfg, true) == nil {
-		t.Error("got no error, want one for a url without TLS, and for a missing key")
+	if _, err := tlsclient.NewConfig(file, whole, false); err == nil {
+		t.Error("got no error, want one for a url without TLS")
 	}
-	if err := whole.AddTo(cfg, true); err != nil {
+	if _, err := tlsclient.NewConfig(file, tlsclient.Certificate{Cert: file}, true); err == nil {
+		t.Error("got no error, want one for a missing key")
+	}
+	cfg, err := tlsclient.NewConfig(file, whole, true)
+	if err != nil {
 		t.Fatal(err)
 	}
 	if err := os.Remove(file); err != nil {

@@ -21,6 +21,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
+	"github.com/kafkasync/kafkasync/internal/lib/tlsclient"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
@@ -52,7 +53,7 @@ func newClient(cfg Config) (*client, error) {
 	if err != nil || base.Host == "" { // err repeats the URL, which may contain a password
 		return nil, errors.New("the url under embed is invalid: expected an address such as https://api.openai.com/v1")
 	}
-	trusted, err := target.ClientTLSConfig(cfg.CA)
+	trusted, err := tlsclient.NewConfig(cfg.CA, tlsclient.Certificate{}, base.Scheme == "https")
 	if err != nil {
 		return nil, err
 	}

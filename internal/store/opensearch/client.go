@@ -67,11 +67,8 @@ type client struct {
 }
 
 func newClient(cfg Config) (*client, error) {
-	trusted, err := target.ClientTLSConfig(cfg.CA)
+	trusted, err := tlsclient.NewConfig(cfg.CA, cfg.Client, strings.HasPrefix(cfg.URL, "https://"))
 	if err != nil {
-		return nil, err
-	}
-	if err := cfg.Client.AddTo(trusted, strings.HasPrefix(cfg.URL, "https://")); err != nil {
 		return nil, err
 	}
 	transport := &http.Transport{

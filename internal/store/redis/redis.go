@@ -99,17 +99,16 @@ func clientOptions(cfg Config) (*goredis.Options, error) {
 	if err != nil || u.Hostname() == "" || u.RawQuery != "" {
 		return nil, errors.New("the url of the redis target is invalid: expected redis://[USER@]HOST:PORT[/DATABASE], or rediss:// for TLS")
 	}
-	switch {
-	case options.TLSConfig != nil:
-		if options.TLSConfig, err = target.ClientTLSConfig(cfg.CA); err != nil {
-			return nil, err
-		}
-		options.TLSConfig.ServerName = u.Hostname()
-	case cfg.CA != "":
+	secure := options.TLSConfig != nil
+	if !secure && cfg.CA != "" {
 		return nil, errors.New("the redis target sets ca, but its url does not use TLS: use rediss://")
 	}
-	if err := cfg.Client.AddTo(options.TLSConfig, options.TLSConfig != nil); err != nil {
+	trusted, err := tlsclient.NewConfig(cfg.CA, cfg.Client, secure)
+	if err != nil {
 		return nil, err
+	}
+	if secure {
+		options.TLSConfig, trusted.ServerName = trusted, u.Hostname()
 	}
 	user, password := options.Username, renewed.Secret(cmp.Or(cfg.Password, options.Password))
 	options.CredentialsProvider = func() (string, string) { return user, password() }

@@ -4,12 +4,9 @@ package target
 
 import (
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"encoding/json"
 	"fmt"
 	"maps"
-	"os"
 	"slices"
 
 	"github.com/kafkasync/kafkasync"
@@ -196,26 +193,6 @@ type Fit struct {
 // Writers is how many writes a store runs at once: four bulk writes and a small one. With so many
 // connections to a target, an edit waits for no bulk write.
 const Writers = 5
-
-// ClientTLSConfig returns a client TLS config that trusts the system's certificates and those in
-// the file ca, which may be "".
-func ClientTLSConfig(ca string) (*tls.Config, error) {
-	cfg := &tls.Config{MinVersion: tls.VersionTLS12}
-	if ca == "" {
-		return cfg, nil
-	}
-	certificates, err := os.ReadFile(ca)
-	if err != nil {
-		return nil, fmt.Errorf("reading the CA certificates: %w", err)
-	}
-	if cfg.RootCAs, err = x509.SystemCertPool(); err != nil {
-		cfg.RootCAs = x509.NewCertPool()
-	}
-	if !cfg.RootCAs.AppendCertsFromPEM(certificates) {
-		return nil, fmt.Errorf("reading the CA certificates: %s contains no certificate in PEM format", ca)
-	}
-	return cfg, nil
-}
 
 // View reads one generation, in the cheapest way that the target supports.
 type View struct {

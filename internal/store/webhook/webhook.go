@@ -71,10 +71,7 @@ func New(cfg Config, name string) (target.Target, error) {
 	}
 	transport := http.DefaultTransport.(*http.Transport).Clone()
 	transport.MaxIdleConnsPerHost = connections
-	if transport.TLSClientConfig, err = target.ClientTLSConfig(cfg.CA); err != nil {
-		return target.Target{}, err
-	}
-	if err := cfg.Client.AddTo(transport.TLSClientConfig, u.Scheme == "https"); err != nil {
+	if transport.TLSClientConfig, err = tlsclient.NewConfig(cfg.CA, cfg.Client, u.Scheme == "https"); err != nil {
 		return target.Target{}, err
 	}
 	// A redirect would turn the POST into a GET, whose response would look like a success.
