@@ -37,15 +37,6 @@ type QueryTemplate struct {
 // SubstituteIDs returns the query with ids as the content of each /*ids*/ list.
 func (t QueryTemplate) SubstituteIDs(ids string) string { return strings.Join(t.pieces, ids) }
 
-// Syntax selects a database's rules for strings, quoted names and comments.
-type Syntax int
-
-// The SQL dialects.
-const (
-	Postgres Syntax = iota
-	MySQL
-)
-
 // openParen is an opening parenthesis that is not closed yet.
 type openParen struct {
 	inside int  // the offset after it
@@ -55,8 +46,8 @@ type openParen struct {
 
 // ParseQueryTemplate finds the IN lists of a query that contain the comment /*ids*/. It reports a
 // misplaced /*ids*/, and leaves all other errors to the database.
-func ParseQueryTemplate(q source.Query, syntax Syntax) (QueryTemplate, error) {
-	sql := syntax.blankOutSelectOptions(q.SQL)
+func ParseQueryTemplate(q source.Query, syntax sqltree.Syntax) (QueryTemplate, error) {
+	sql := blankOutSelectOptions(q.SQL, syntax)
 	var t QueryTemplate
 	var open []openParen
 	// last is the latest token other than a comment, and end is the offset at which the query ends.
@@ -64,7 +55,7 @@ func ParseQueryTemplate(q source.Query, syntax Syntax) (QueryTemplate, error) {
 	// t.pieces yet.
 	last, end, cut := "", 0, 0
 	for at := 0; at < len(sql); {
-		token, comment := sqltree.Syntax{MySQL: syntax == MySQL}.NextToken(sql[at:])
+		token, comment := syntax.NextToken(sql[at:])
 		switch n := len(open); {
 		case comment && strings.ReplaceAll(token, " ", "") == "/*ids*/":
 			if n == 0 || !open[n-1].list || open[n-1].inside < cut {
@@ -91,10 +82,10 @@ func ParseQueryTemplate(q source.Query, syntax Syntax) (QueryTemplate, error) {
 // blankOutSelectOptions blanks out the SELECT options that MySQL or MariaDB reject in a derived
 // table. These options do not affect the result. They are replaced with spaces, so that the offsets
 // in error messages stay correct.
-func (s Syntax) blankOutSelectOptions(sql string) string {
+func blankOutSelectOptions(sql string, syntax sqltree.Syntax) string {
 	result, options := []byte(sql), false
-	for at := 0; at < len(sql) && s == MySQL; {
-		token, comment := sqltree.Syntax{MySQL: true}.NextToken(sql[at:])
+	for at := 0; at < len(sql) && syntax.MySQL; {
+		token, comment := syntax.NextToken(sql[at:])
 		rest := sql[at+len(token):]
 		switch strings.ToLower(token) {
 		case "select":

@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/documents"
+	"github.com/kafkasync/kafkasync/source/sqltree"
 )
 
 // documentStatement implements documents.Statement. It prepares a new statement for each run, with
@@ -75,7 +76,7 @@ func (s *documentStatement) resolveResultColumns(ctx context.Context, table stri
 			return err
 		}
 	}
-	if s.text, err = documents.ParseQueryTemplate(q, documents.MySQL); err != nil {
+	if s.text, err = documents.ParseQueryTemplate(q, sqltree.Syntax{MySQL: true}); err != nil {
 		return err
 	}
 	s.query = s.text.SQL

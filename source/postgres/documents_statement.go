@@ -19,6 +19,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/documents"
 	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
+	"github.com/kafkasync/kafkasync/source/sqltree"
 )
 
 // documentStatement implements documents.Statement.
@@ -70,7 +71,7 @@ func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*d
 	}
 	from := t.quotedName()
 	q.SQL = cmp.Or(q.SQL, "SELECT * FROM "+from)
-	if s.text, err = documents.ParseQueryTemplate(q, documents.Postgres); err != nil {
+	if s.text, err = documents.ParseQueryTemplate(q, sqltree.Syntax{}); err != nil {
 		return nil, err
 	}
 	s.query = s.text.SQL

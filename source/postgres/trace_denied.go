@@ -50,7 +50,7 @@ func (s *Source) analysisInputForDeniedQuery(ctx context.Context, conn *pgx.Conn
 		return in, fmt.Errorf("choosing the key of %s: %w", q.Table, err)
 	}
 	q.SQL = cmp.Or(q.SQL, "SELECT * FROM ONLY "+t.quotedName())
-	text, err := documents.ParseQueryTemplate(q, documents.Postgres)
+	text, err := documents.ParseQueryTemplate(q, sqltree.Syntax{})
 	in.SQL = text.SQL
 	return in, err
 }
