@@ -144,14 +144,19 @@ func (l *poolLink) awaitWorking(ctx context.Context) {
 func (l *poolLink) alternate() {
 	l.awaitWorking(l.t.Context())
 	l.pointAt(l.old, l.next)
-	for n := 0; n < 4 && l.reconnect != nil; n++ {
+	defer l.pointAt(l.old)
+	if l.reconnect == nil {
+		before := l.dials.Load()
+		l.useUntil("a client in steady use has reached both servers", func() bool { return l.dials.Load() >= before+2 })
+		return
+	}
+	for range 4 {
 		before := l.dials.Load()
 		l.reconnect()
 		if err := l.use(l.t.Context()); err != nil || l.dials.Load() == before {
 			l.t.Fatalf("got %v and %d connections, want success on a new connection", err, l.dials.Load()-before)
 		}
 	}
-	l.pointAt(l.old)
 }
 
 func (l *poolLink) silence() {
@@ -163,10 +168,15 @@ func (l *poolLink) move() {
 	l.promote()
 	l.pointAt(l.next)
 	old := l.endEra()
-	devtest.Until(l.t, followLimit, "a client in steady use leaves the old server", func() bool {
+	l.useUntil("a client in steady use leaves the old server", func() bool { return l.network.count(old, toDatabase) == 0 })
+}
+
+// useUntil uses the client once a second until done, and fails the test at the first error.
+func (l *poolLink) useUntil(what string, done func() bool) {
+	devtest.Until(l.t, followLimit, what, func() bool {
 		wait.For(l.t.Context(), time.Second)
 		must(l.t, l.use(l.t.Context()))
-		return l.network.count(old, toDatabase) == 0
+		return done()
 	})
 }
 
