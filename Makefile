@@ -34,6 +34,11 @@ OTHERS       = $(filter-out ./e2e,$(PACKAGES))
 SESSION     := $(shell [ -t 0 ] || echo "-exec 'setpriv --pdeathsig KILL setsid'")
 # go vet is part of make lint. TESTFLAGS adds flags, such as -json.
 GOTEST       = go test $(SESSION) -vet=off -shuffle=on -parallel 4 -timeout 75m $(TESTFLAGS)
+# On a fresh machine, the smoke tests spend more time compiling than running. Without inlining and
+# debug information, compiling takes half as long. In GOFLAGS, for the tests that build a binary.
+ifeq ($(TIERS)$(RACE),smoke)
+test: export GOFLAGS := $(shell go env GOFLAGS) '-gcflags=all=-l -dwarf=false'
+endif
 # The servers that start once for all packages.
 SHARED      ?= kafka,opensearch,registry
 ARCHS       ?= amd64 arm64
@@ -42,7 +47,7 @@ export CGO_ENABLED := 1
 # hundreds of commands.
 export GORACE := atexit_sleep_ms=0
 .DEFAULT_GOAL := help
-.PHONY: help all build darwin vulncheck package try-packages demo page test test-e2e test-others test-all soak soak-busy chaos chaos-consumers clusters short lint fmt bench servers fuzz versions embeddings
+.PHONY: help all build darwin vulncheck package try-packages demo page test test-deps test-e2e test-others test-all soak soak-busy chaos chaos-consumers clusters short lint fmt bench servers fuzz versions embeddings
 
 help: ## Lists the targets
 	@sed -n 's/^\([a-z-]*\):.*## /  make \1	/p' Makefile | expand -t 24
@@ -71,12 +76,16 @@ test: ## The unit tests and a smoke test of each real server; TIERS=integration,
 	go build $(RACE) -ldflags='-s -w' -o bin/servers ./internal/dev/devstack/servers
 	TEST_TIERS=$(TIERS) DEVTEST_LIMIT=$(LIMIT) bin/servers -share $(SHARED) $(MAKE) --no-print-directory -k -j 2 test-e2e test-others
 
+# Two go commands that run at once would each compile the packages that both need.
+test-deps:
+	$(if $(and $(filter ./e2e,$(PACKAGES)),$(OTHERS)),go list $(RACE) -export ./cmd/kafkasync >/dev/null,@true)
+
 # Most tests spend much of their time waiting, but with more than four packages at once, nodes on
 # two cores miss their election timeout. e2e takes longest, so the rest runs in parallel with it.
-test-e2e:
+test-e2e: test-deps
 	$(if $(filter ./e2e,$(PACKAGES)),$(GOTEST) $(RACE) ./e2e,@true)
 
-test-others:
+test-others: test-deps
 	status=0; \
 	$(if $(OTHERS),$(GOTEST) $(RACE) -p 3 $(OTHERS) || status=$$?;) \
 	$(if $(findstring delivery,$(TIERS)),(cd examples && $(GOTEST) -p 3 ./...) || status=$$?;) \
