@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 )
 
 const kafkaVersion = "4.3.1" // the same as in kafka.pom.xml, which a test checks
@@ -114,8 +115,14 @@ func installJars(ctx context.Context, log io.Writer, what, libs string, pom []by
 		if err := os.WriteFile(filepath.Join(work, "pom.xml"), pom, 0o644); err != nil {
 			return fmt.Errorf("writing the list of jars: %w", err)
 		}
-		return runProgram(ctx, work, "mvn", "-q", "-B", "dependency:copy-dependencies", "-DoutputDirectory="+staged)
+		return runMaven(ctx, work, "dependency:copy-dependencies", "-DoutputDirectory="+staged)
 	})
+}
+
+// runMaven runs Maven without the optimizing compiler, on which so short a run wastes CPU time.
+func runMaven(ctx context.Context, dir string, args ...string) error {
+	options := "MAVEN_OPTS=" + strings.Join(append(quickStartJVMOptions(), os.Getenv("MAVEN_OPTS")), " ")
+	return runProgram(ctx, dir, append([]string{"env", options, "mvn", "-q", "-B"}, args...)...)
 }
 
 // installMaven installs Java and Maven, if they are missing.

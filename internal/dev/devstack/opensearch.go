@@ -93,7 +93,7 @@ func (e searchEngine) install(ctx context.Context, log io.Writer) error {
 	logInstalling(log, "%s %s (Maven, up to 194 MB) into %s", e.name, e.release, e.home(cache))
 	return createDirAtomically(e.home(cache), func(work, staged string) error {
 		unpack := func(artifact, dir string) error {
-			return runProgram(ctx, work, "mvn", "-q", "-B", "dependency:unpack", "-DoutputDirectory="+dir, "-Dartifact="+artifact+":zip")
+			return runMaven(ctx, work, "dependency:unpack", "-DoutputDirectory="+dir, "-Dartifact="+artifact+":zip")
 		}
 		if err := unpack(fmt.Sprintf("org.%s.distribution.integ-test-zip:%[1]s:%s", e.program(), e.release), work); err != nil {
 			return err

@@ -39,7 +39,7 @@ func installRegistry(ctx context.Context, log io.Writer) error {
 		if err := os.Mkdir(staged, 0o755); err != nil {
 			return fmt.Errorf("creating the folder of the registry: %w", err)
 		}
-		if err := runProgram(ctx, work, "mvn", "-q", "-B", "dependency:copy", "-Dartifact=io.apicurio:apicurio-registry-app:"+registryVersion+":tar.gz:all", "-DoutputDirectory="+work); err != nil {
+		if err := runMaven(ctx, work, "dependency:copy", "-Dartifact=io.apicurio:apicurio-registry-app:"+registryVersion+":tar.gz:all", "-DoutputDirectory="+work); err != nil {
 			return err
 		}
 		return runProgram(ctx, staged, "tar", "xzf", filepath.Join(work, "apicurio-registry-app-"+registryVersion+"-all.tar.gz"))
