@@ -19,13 +19,20 @@ RACE        ?=
 LIMIT       := 15m
 # The tiers of internal/dev/tier that make test runs beside the unit tests.
 TIERS       ?= smoke
+# On a fresh machine, a plain make test spends more time compiling than testing. So it leaves out the
+# tests of our own tools, and compiles without inlining and debug information, which takes half as
+# long. The flags are in GOFLAGS for the tests that build a binary.
+ifeq ($(TIERS)$(RACE),smoke)
+TOOLS       := ./bench ./deploy ./internal/dev/%
+test: export GOFLAGS := $(shell go env GOFLAGS) '-gcflags=all=-l -dwarf=false'
+endif
 ifndef PACKAGES
 # These packages start no goroutine, so the race detector can find nothing in them, and makes their
 # parsers ten times slower.
 SEQUENTIAL  := $(if $(RACE),./source/mysql/rows ./source/trace ./config ./source/mysql/ddl ./source/sqltree .)
 # The longest packages first, or they would run alone at the end.
-PACKAGES     = ./e2e ./source/mysql ./source/postgres ./delayer ./consumer ./sink/kafka ./deploy ./internal/dev/demo ./internal/dev/devstack \
-	$(filter-out $(SEQUENTIAL),$(patsubst github.com/kafkasync/kafkasync%,.%,$(shell go list -e ./...)))
+PACKAGES     = $(filter-out $(TOOLS),./e2e ./source/mysql ./source/postgres ./delayer ./consumer ./sink/kafka ./deploy ./internal/dev/demo ./internal/dev/devstack \
+	$(filter-out $(SEQUENTIAL),$(patsubst github.com/kafkasync/kafkasync%,.%,$(shell go list -e ./...))))
 endif
 OTHERS       = $(filter-out ./e2e,$(PACKAGES))
 # With autogroups (see sched(7)), Linux divides CPU time among sessions, and each test server has
@@ -34,11 +41,6 @@ OTHERS       = $(filter-out ./e2e,$(PACKAGES))
 SESSION     := $(shell [ -t 0 ] || echo "-exec 'setpriv --pdeathsig KILL setsid'")
 # go vet is part of make lint. TESTFLAGS adds flags, such as -json.
 GOTEST       = go test $(SESSION) -vet=off -shuffle=on -parallel 4 -timeout 75m $(TESTFLAGS)
-# On a fresh machine, the smoke tests spend more time compiling than running. Without inlining and
-# debug information, compiling takes half as long. In GOFLAGS, for the tests that build a binary.
-ifeq ($(TIERS)$(RACE),smoke)
-test: export GOFLAGS := $(shell go env GOFLAGS) '-gcflags=all=-l -dwarf=false'
-endif
 # The servers that start once for all packages.
 SHARED      ?= kafka,opensearch,registry
 ARCHS       ?= amd64 arm64

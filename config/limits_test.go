@@ -7,10 +7,12 @@ import (
 	"testing"
 
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 // Each of these files once took minutes, or would have.
 func TestParse_RejectsPathologicalFiles(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	var columns, rules strings.Builder
 	for i := range 1100 {
 		fmt.Fprintf(&columns, "c%d,", i)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 // Each secret appears in a different kind of position in the file. No part of a secret occurs in
@@ -86,6 +87,7 @@ func TestParse_PasswordStartingWithYAMLSyntaxGivesOneError(t *testing.T) {
 }
 
 func TestProblems_NeverLeakSecrets(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	t.Parallel()
 	if _, err := config.Parse("f", []byte(secrets), secretEnv()); err != nil {
 		t.Fatalf("the file is right, but: %v", err)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 var errCrash = errors.New("the test has crashed the run")
@@ -183,6 +184,7 @@ func crashAt(t *testing.T, m mode, point string, nth int, accompanied bool) (hit
 // the call takes effect, in three ways. Every message must get its delay message, in order and not
 // early, and only uncommitted messages may be repeated.
 func TestRun_LosesNothingAtAnyCrashPoint(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	t.Parallel()
 	if crashAt(t, failing, "nowhere", 1, false) {
 		t.Error("the run without a crash has crashed")

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/kafka/group/grouptest"
 )
 
@@ -288,6 +289,7 @@ func TestRun_LargeBacklogInOnePartitionDoesNotDelayOthers(t *testing.T) {
 }
 
 func TestRun_LimitsMemoryOfBufferedMessages(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	const delay = 10 * time.Second
 	simulate(t, func(t *testing.T, w *simulation) {
 		w.topic("products", 40, delay)

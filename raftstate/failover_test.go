@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -134,6 +135,7 @@ func (l *ledger) run(ctx context.Context, lease *raftstate.Lease) error {
 
 // Nodes are partitioned and killed at random. The test prints its seed.
 func TestFailover_KeepsAcknowledgedCommits(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	simulate(t, func(t *testing.T) {
 		seed := rand.Uint64()
 		t.Logf("seed %d", seed)

@@ -11,12 +11,14 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
 // A follower rejects entries if it lacks their predecessors, for example after losing its data
 // directory. The leader must keep replicating to it, and must be able to shut down.
 func TestTransport_SurvivesRejectedAppendEntries(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	t.Parallel()
 	v := &rejectingFollower{transport: raftstate.TransportOver(listenPlain(t))}
 	transport := raftstate.TransportOver(listenPlain(t))

@@ -13,6 +13,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 	"github.com/kafkasync/kafkasync/sink/sinktest"
 )
@@ -261,6 +262,7 @@ func TestCheck_DoesNotCreateMissingTopic(t *testing.T) {
 }
 
 func TestCheck_ReportsUnreachableKafkaOnce(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	cfg := kafka.Config{Brokers: []string{silent(t), devtest.FreeAddress(t)}} // the first may only be slow
 	started := time.Now()
 	findings := kafka.Check(t.Context(), cfg, []kafka.Topic{{Name: "a"}, {Name: "b"}})

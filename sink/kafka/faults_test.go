@@ -22,6 +22,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 	"github.com/kafkasync/kafkasync/sink/sinktest"
 )
@@ -149,6 +150,7 @@ func TestAuthentication_FailureHidesPassword(t *testing.T) {
 // The broker refuses the first certificate after the handshake, as TLS 1.3 does. A client reads the
 // files of ssl.* only once.
 func TestTLS_ReadsRenewedCertificateAfterBrokerRejectsOldOne(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	certified := httptest.NewTLSServer(http.NotFoundHandler()) // has a certificate for this machine
 	defer certified.Close()
 	_, cfg := fake(t, kfake.TLS(&tls.Config{

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/status/health"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 func TestAutoRecovery_ReplacesLostSlotAfterOneMinute(t *testing.T) {
@@ -27,6 +28,7 @@ func TestAutoRecovery_ReplacesLostSlotAfterOneMinute(t *testing.T) {
 
 // Runbooks from before the automatic recovery give these commands as soon as the alert fires.
 func TestRecoverCommand_WorksWhileAutoRecoveryIsPending(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	for name, tt := range map[string]struct {
 		options   string
 		wait      time.Duration
@@ -62,6 +64,7 @@ func TestRecoverCommand_WorksWhileAutoRecoveryIsPending(t *testing.T) {
 }
 
 func TestAutoRecovery_CanBeDisabledInConfig(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	for options, want := range map[string]string{
 		"recover: auto": "streaming", "backfill: gaps": "streaming", "recover: manual": "stopped", "backfill: off": "stopped",
 	} {

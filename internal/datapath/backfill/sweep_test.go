@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -49,6 +50,7 @@ func (w *simulation) healed() bool { return len(w.view.Gaps) == 0 }
 // A restore that fails, or a schema that is loaded into the wrong database, must not delete what
 // consumers have.
 func TestSweep_IsPostponedIfSourceTableHasLostMostOfItsRows(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	const rows = 12_000
 	for name, left := range map[string]struct {
 		from, to int64

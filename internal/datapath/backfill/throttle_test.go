@@ -10,6 +10,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -277,6 +278,7 @@ func TestBackfill_BacksOffAndReportsErrorIfItsQueryKeepsTimingOut(t *testing.T) 
 
 // Each attempt takes the locks that other sessions need.
 func TestBackfill_BacksOffAndReportsWhenDatabaseIsOutOfResources(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	for _, why := range []backfill.Why{backfill.Requested, backfill.Touch} {
 		t.Run(string(why), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -304,6 +306,7 @@ func TestBackfill_BacksOffAndReportsWhenDatabaseIsOutOfResources(t *testing.T) {
 
 // This happens on a corrupt block, or on a value that cannot be decoded.
 func TestBackfill_BacksOffAndReportsRepeatedReadErrors(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	for _, why := range []backfill.Why{backfill.Requested, backfill.Touch} {
 		t.Run(string(why), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

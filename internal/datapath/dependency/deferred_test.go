@@ -11,6 +11,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/dependency"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -95,6 +96,7 @@ func TestBusyRow_GetsDelayMessagesWithItsLastTurn(t *testing.T) {
 }
 
 func TestRepeats_OfExpensiveStoreDoNotStarveSlowStore(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	// Store a has one turn for each row, and then lags. A turn of t1 costs 40 seconds of the budget.
 	const rows = 20
 	for name, tt := range map[string]struct{ lags, staleA, staleT1 time.Duration }{

@@ -27,12 +27,12 @@ type Tier string
 // The tiers. CI runs all but Soak, Model and Clusters on every change.
 const (
 	// Smoke holds the tests against real servers that `make test` runs. For each database, they
-	// cover the conformance suites, the column types, a killed node and one store. Together with
-	// the unit tests, they have a budget of 600 CPU seconds.
+	// cover the conformance suites, the column types, a killed node and one store. With the unit
+	// tests, compiling and installing, they must take under ten minutes on two fresh cores.
 	Smoke Tier = "smoke"
 	// Integration holds the tests against real servers that fit no other tier. It also holds the
-	// simulations of stores, and the quick mutation tests, which patch a bug into the code and expect
-	// a test to fail.
+	// simulations of stores, other tests that take many seconds, and the quick mutation tests, which
+	// patch a bug into the code and expect a test to fail.
 	Integration Tier = "integration"
 	// Outage holds the tests that kill, silence or replace servers. They mostly wait for timeouts.
 	Outage Tier = "outage"

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
@@ -26,6 +27,7 @@ func writeAll(t *testing.T, l *writeLimiter, docs int, send writeFunc) error {
 }
 
 func TestWriteLimiter_AdaptsToOverloadedTarget(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	for name, limit := range map[string]struct{ docs, requests int }{
 		"small requests": {230, MaxWriters}, "single documents": {1, MaxWriters}, "one request at a time": {MaxKeys, 1},
 	} {

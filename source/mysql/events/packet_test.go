@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/go-mysql-org/go-mysql/replication"
+
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 func newEvent(t *testing.T, kind replication.EventType, body []byte) *Event {
@@ -45,6 +47,7 @@ func unboundedPacket() packetReceiver {
 }
 
 func TestPacketReceiver_ReassemblesEventOfAnySizeFromPartialWrites(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	p := unboundedPacket()
 	for _, kind := range []replication.EventType{replication.WRITE_ROWS_EVENTv2, replication.TRANSACTION_PAYLOAD_EVENT} {
 		for _, n := range []int{0, 1, 100, chunkSize - 30, chunkSize - 23, chunkSize - 22, chunkSize - 21, chunkSize - 19, chunkSize, 3*chunkSize - 20, 5 * chunkSize} {

@@ -7,10 +7,13 @@ import (
 	"math/rand/v2"
 	"os"
 	"testing"
+
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 // Compare a spool with an in-memory model through random writes, cuts and moves.
 func TestSpool_MatchesInMemoryModel(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	for seed := range uint64(200) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		dir := t.TempDir()
