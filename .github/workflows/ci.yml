@@ -20,6 +20,7 @@ jobs:
       matrix:
         arguments:
           - lint
+          - test
           - test RACE=-race TIERS=smoke
           - test RACE=-race TIERS=integration
           - test RACE=-race TIERS=outage
