@@ -8,7 +8,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"strings"
 )
 
 const kafkaVersion = "4.3.1" // the same as in kafka.pom.xml, which a test checks
@@ -121,7 +120,7 @@ func installJars(ctx context.Context, log io.Writer, what, libs string, pom []by
 
 // runMaven runs Maven without the optimizing compiler, on which so short a run wastes CPU time.
 func runMaven(ctx context.Context, dir string, args ...string) error {
-	options := "MAVEN_OPTS=" + strings.Join(append(quickStartJVMOptions(), os.Getenv("MAVEN_OPTS")), " ")
+	options := "MAVEN_OPTS=-XX:TieredStopAtLevel=1 " + os.Getenv("MAVEN_OPTS")
 	return runProgram(ctx, dir, append([]string{"env", options, "mvn", "-q", "-B"}, args...)...)
 }
 
