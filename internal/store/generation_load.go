@@ -138,8 +138,12 @@ func (f *filler) makeLive(ctx context.Context, answer *record.Answer) error {
 		// Point the alias at the new index only once all embeddings are computed, or vector
 		// searches would miss documents. Return no error while waiting, because
 		// checkEmbeddingProviders already reports an outage of the embedding provider.
-		if waiting, err := f.gen.vectors.hasDocsAwaitingEmbedding(ctx); err != nil || waiting && !next.Adopt {
+		pending := f.gen.vectors.pendingVectors.Load()
+		if waiting, err := f.gen.vectors.hasDocsAwaitingEmbedding(ctx); err != nil {
 			return err
+		} else if waiting && !next.Adopt {
+			f.gen.vectors.awaitProgress(ctx, pending)
+			return nil
 		}
 	}
 	if next.Why != "" {

@@ -111,6 +111,14 @@ func (v *vectorizer) hasDocsAwaitingEmbedding(ctx context.Context) (bool, error)
 	return slices.ContainsFunc(ids, func(id string) bool { return rejected[id] == "" }), err
 }
 
+// awaitProgress sleeps until the count of pending documents changes, for at most checkInterval. A
+// reindex may wait hours for its vectors, and each attempt to go live counts the live index too.
+func (v *vectorizer) awaitProgress(ctx context.Context, pending int64) {
+	ctx, cancel := context.WithTimeout(ctx, checkInterval)
+	defer cancel()
+	_ = v.gen.leader.Await(ctx, func(*record.Answer) bool { return v.pendingVectors.Load() != pending }) // or the time is up
+}
+
 func (v *vectorizer) isEmbeddingAPIAvailable() bool {
 	embeds := v.embeddingSettings()
 	return len(embeds) > 0 && v.gen.target.Embedder.CanEmbedNow(v.gen.leader, embeds)

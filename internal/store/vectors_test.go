@@ -2,9 +2,12 @@ package store
 
 import (
 	"context"
+	"sync"
 	"testing"
+	"time"
 
 	"github.com/kafkasync/kafkasync/internal/dev/memtest"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
@@ -50,6 +53,66 @@ func TestPendingVectors_AwaitBacklogOnlyForNewVersion(t *testing.T) {
 		gen.vectors.pendingVectors.Store(5000)
 		if err := gen.vectors.embedPendingDocuments(t.Context(), nil, &record.Generation{Stage: record.Sent}); err != nil || waits != 2 || r.CountDifferences() > 0 {
 			t.Errorf("got %v, %d waits and %d pending documents, want all done after 2", err, waits, r.CountDifferences())
+		}
+	})
+}
+
+// pendingIndex is a search index with pendingVectors. It records when it is counted and goes live.
+type pendingIndex struct {
+	pendingVectors
+	target.Switcher
+
+	counts int
+	live   time.Time
+}
+
+func (x *pendingIndex) Count(ctx context.Context, generation string) (int64, error) {
+	x.counts++
+	return x.pendingVectors.Count(ctx, generation)
+}
+
+func (x *pendingIndex) MakeLive(context.Context, string, bool) error {
+	x.live = time.Now()
+	return nil
+}
+
+func TestMakeLive_SparesTargetWhileVectorsArePending(t *testing.T) {
+	withFixture(t, 1, func(t *testing.T, r *fixture) {
+		s, x := r.generation.store, &pendingIndex{pendingVectors: pendingVectors{fixture: r}}
+		s.cfg.Target.Reader, s.cfg.Target.Embedder, s.cfg.Target.Switch = x, x, x
+		s.cfg.Definition.Hash, s.cfg.Definition.Embeds = "new", []record.Embed{{}}
+		r.Record.StartReindexIfNeeded(s.cfg.Definition, time.Now())
+		r.Record.Next.Stage = record.Sent
+		gen := newGeneration(s, r.Record.Next, func() {})
+		gen.vectors.pendingVectors.Store(1)
+		r.nextReport()
+
+		ctx, cancel := context.WithCancel(t.Context())
+		var running sync.WaitGroup
+		running.Go(func() {
+			s.repeatTask(ctx, "load", afterReport, func(ctx context.Context) error {
+				if answer := s.leader.CachedState(); answer.Record.Next != nil {
+					return (&filler{gen: gen}).makeLive(ctx, answer)
+				}
+				return nil
+			})
+		})
+		const outage = time.Minute + checkInterval/2
+		done := time.Now().Add(outage)
+		for time.Now().Before(done.Add(checkInterval)) {
+			wait.For(ctx, loadReportInterval)
+			if time.Now().After(done) {
+				gen.vectors.pendingVectors.Store(0)
+			}
+			s.leader.wakeTasks.Broadcast()
+		}
+		cancel()
+		running.Wait()
+		if most := 2 * int(outage/checkInterval+2); x.counts > most { // each attempt counts both indexes
+			t.Errorf("got %d counts, want at most %d", x.counts, most)
+		}
+		if late := x.live.Sub(done); late < 0 || late > 2*loadReportInterval {
+			t.Errorf("the index went live %s after its last vector, want at most two reports later", late)
 		}
 	})
 }
