@@ -41,9 +41,10 @@ type fixture struct {
 	processes   int
 	generations map[string]map[string]target.Document
 	writeErr    error
-	rejection   error // of every document with a vector
-	largestRead int   // vectors
-	largest     int   // bytes of vectors in one write
+	rejection   error    // of every document with a vector
+	read        []string // the generations whose vectors were read
+	largestRead int      // vectors
+	largest     int      // bytes of vectors in one write
 }
 
 func newFixture(t *testing.T, cfg Config) *fixture {
@@ -155,12 +156,17 @@ func (f *fixture) CountChunks(_ context.Context, generation string, ids []string
 	return counts, nil
 }
 
-func (f *fixture) Vectors(_ context.Context, generation string, ids, fields []string) (map[string][]target.Vector, error) {
+func (f *fixture) Vectors(_ context.Context, generation string, ids, fields []string, hasChunks bool) (map[string][]target.Vector, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	found, n := map[string][]target.Vector{}, 0
+	f.read = append(f.read, generation)
 	for _, id := range ids {
-		found[id] = slices.DeleteFunc(vectorsOf(f.generations[generation][id]), func(v target.Vector) bool { return !slices.Contains(fields, v.Field) })
+		d := f.generations[generation][id]
+		if !hasChunks {
+			d.Vectors = slices.DeleteFunc(slices.Clone(d.Vectors), func(v target.Vector) bool { return v.Chunks != nil })
+		}
+		found[id] = slices.DeleteFunc(vectorsOf(d), func(v target.Vector) bool { return !slices.Contains(fields, v.Field) })
 		n += len(found[id])
 	}
 	f.largestRead = max(f.largestRead, n)

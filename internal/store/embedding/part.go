@@ -110,7 +110,7 @@ func (p *part) reuseVectors(ctx context.Context) error {
 		for _, w := range p.missing {
 			ids = append(ids, p.docs[w.doc].ID)
 		}
-		stored, err := p.embedder.reader.Vectors(ctx, generation, slices.Compact(ids), p.fields)
+		stored, err := p.embedder.reader.Vectors(ctx, generation, slices.Compact(ids), p.fields, p.hasChunks)
 		if err != nil && (generation == p.generation || !errors.Is(err, target.ErrDataLost)) {
 			return fmt.Errorf("reading the stored vectors: %w", err)
 		}

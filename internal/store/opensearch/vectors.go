@@ -38,11 +38,14 @@ func appendEmbeddingMetadata(body []byte, doc *target.Document) []byte {
 
 // Vectors implements target.VectorReader. It requests the vector fields by name, because
 // Elasticsearch 9.2 otherwise omits them from _source.
-func (x *Index) Vectors(ctx context.Context, generation string, ids, fields []string) (map[string][]target.Vector, error) {
+func (x *Index) Vectors(ctx context.Context, generation string, ids, fields []string, hasChunks bool) (map[string][]target.Vector, error) {
 	vectors := make(map[string][]target.Vector, len(ids))
 	included := []string{"kafkasync"}
 	for _, field := range fields {
-		included = append(included, field, field+".vector")
+		// A path with a dot makes OpenSearch about five times slower for small documents.
+		if included = append(included, field); hasChunks {
+			included = append(included, field+".vector")
+		}
 	}
 	query := "?_source_includes=" + url.QueryEscape(strings.Join(included, ","))
 	return vectors, x.multiGet(ctx, generation, ids, query, func(id string, _ int64, source json.RawMessage) {
@@ -114,7 +117,7 @@ func (x *Index) checkVectorsCanBeReadBack(ctx context.Context, generation string
 		if err := x.Refresh(ctx, generation); err != nil {
 			return err
 		}
-		stored, err := x.Vectors(ctx, generation, []string{doc.ID}, []string{v.Field})
+		stored, err := x.Vectors(ctx, generation, []string{doc.ID}, []string{v.Field}, v.Chunks != nil)
 		if err != nil {
 			return err
 		}

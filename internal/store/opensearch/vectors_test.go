@@ -83,7 +83,7 @@ func TestVectors_AreReusedAfterAnEditOfAnotherField(t *testing.T) {
 	must(t, e.MakeLive(t.Context(), generation, false))
 	e.rawRequest(t, "POST", "ALIAS/_update/2", `{"doc": {"name": "edited"}}`)
 	e.rawRequest(t, "POST", "ALIAS/_update/4", `{"doc": {"embedding": [1.0, -1.0, 1.0]}}`)
-	got, err := e.Vectors(t.Context(), generation, []string{"2", "4"}, []string{storetest.VectorField})
+	got, err := e.Vectors(t.Context(), generation, []string{"2", "4"}, []string{storetest.VectorField}, false)
 	if err != nil || len(got["2"]) != 1 || len(got["4"]) != 0 {
 		t.Errorf("got %v and %v, want only the vector of document 2", got, err)
 	}

@@ -11,7 +11,7 @@ import (
 
 // Vectors implements target.VectorReader. It ignores the digest of the row, which also changes with
 // the other columns.
-func (t *tableTarget) Vectors(ctx context.Context, generation string, ids, fields []string) (map[string][]target.Vector, error) {
+func (t *tableTarget) Vectors(ctx context.Context, generation string, ids, fields []string, _ bool) (map[string][]target.Vector, error) {
 	vectors := make(map[string][]target.Vector, len(ids))
 	for _, field := range fields {
 		var chunked bool

@@ -27,7 +27,7 @@ func TestVectors_AreKeptInAColumn(t *testing.T) {
 	db.requireResult("SELECT string_agg(coalesce(embedding, 'none'), ' ' ORDER BY id) FROM v", "none [1.0,2.0,3.0] [3.0,2.0,1.0]")
 
 	db.exec("UPDATE v SET embedding = '[1,-1,1]' WHERE id = '4'")
-	vectors, err := dest.Reader.(target.VectorReader).Vectors(t.Context(), generation, []string{"2", "4"}, []string{storetest.VectorField})
+	vectors, err := dest.Reader.(target.VectorReader).Vectors(t.Context(), generation, []string{"2", "4"}, []string{storetest.VectorField}, false)
 	if err != nil || len(vectors["2"]) != 1 || len(vectors["4"]) != 0 {
 		t.Errorf("got %v and %v, want no reuse of the edited vector", vectors, err)
 	}
@@ -44,7 +44,7 @@ func TestVectors_SurviveChangesOfOtherColumns(t *testing.T) {
 	cfg.Columns, cfg.Vectors = columns(1, "id", "text", "price", "integer", "name", "text"), []string{"e"}
 	dest := open(t, cfg)
 	must(t, dest.Marker.Create(t.Context(), next, target.Owner{}))
-	got, err := dest.Reader.(target.VectorReader).Vectors(t.Context(), next, []string{"2"}, []string{"e", storetest.VectorField})
+	got, err := dest.Reader.(target.VectorReader).Vectors(t.Context(), next, []string{"2"}, []string{"e", storetest.VectorField}, false)
 	if err != nil || len(got["2"]) != 1 || got["2"][0].Source != "abc2" {
 		t.Errorf("got %v and %v, want the stored vector", got, err)
 	}

@@ -61,7 +61,7 @@ func decodeValue(value []byte) (doc target.Document, vectors []byte) {
 }
 
 // Vectors implements target.VectorReader.
-func (t *keyspace) Vectors(ctx context.Context, _ string, ids, fields []string) (map[string][]target.Vector, error) {
+func (t *keyspace) Vectors(ctx context.Context, _ string, ids, fields []string, _ bool) (map[string][]target.Vector, error) {
 	vectors := make(map[string][]target.Vector, len(ids))
 	return vectors, t.readValuesAndScores(ctx, ids, func(id string, value []byte, _ any) {
 		var values map[string]json.RawMessage

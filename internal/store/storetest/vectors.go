@@ -53,7 +53,7 @@ func (gen generation) requireVectors(t *testing.T, docs []target.Document, pendi
 	}
 	hashes, err := gen.Reader.DocumentHashes(t.Context(), gen.name, all)
 	must(t, err)
-	vectors, err := reader.Vectors(t.Context(), gen.name, all, []string{VectorField})
+	vectors, err := reader.Vectors(t.Context(), gen.name, all, []string{VectorField}, false)
 	must(t, err)
 	for _, d := range docs {
 		if (hashes[d.ID] == target.Hash(d.Body)) == (d.VectorState == target.VectorsRefused) || hashes[d.ID] == 0 {
@@ -115,7 +115,7 @@ func (gen generation) requireChunks(t *testing.T, docs []target.Document) {
 	all := []string{"1", "2", "3", "4"}
 	hashes, err := gen.Reader.DocumentHashes(t.Context(), gen.name, all)
 	must(t, err)
-	vectors, err := gen.Reader.(target.VectorReader).Vectors(t.Context(), gen.name, all, []string{VectorField})
+	vectors, err := gen.Reader.(target.VectorReader).Vectors(t.Context(), gen.name, all, []string{VectorField}, true)
 	must(t, err)
 	counts, err := gen.Reader.(target.ChunkCounter).CountChunks(t.Context(), gen.name, all)
 	must(t, err)
