@@ -106,3 +106,25 @@ func TestAddCost_WarnsOnlyIfVectorsCannotBeReused(t *testing.T) {
 		})
 	}
 }
+
+func TestWrite_ReadsLiveIndexOnlyIfItMayHaveTheModel(t *testing.T) {
+	for _, c := range []struct {
+		model             string
+		dropped, wantRead bool
+	}{{"small", false, true}, {"large", false, false}, {"small", true, true}} {
+		withFixture(t, Config{}, func(t *testing.T, f *fixture) {
+			docs := documents(10, "cup", 1)
+			f.write(docs...)
+			f.cfg.Model = c.model
+			served := f.reindex()
+			if f.read = nil; c.dropped { // by a leader of an earlier release
+				served.Definition.Embeds = nil
+			}
+			f.write(docs...)
+			f.wantCurrentVectors(docs...)
+			if slices.Contains(f.read, served.Name) != c.wantRead {
+				t.Errorf("%+v: got reads of %q, and the live index is %s", c, f.read, served.Name)
+			}
+		})
+	}
+}

@@ -26,9 +26,10 @@ func (s *Embedder) newPlan(known *record.Record, generation string, embeds []rec
 	p := &plan{embedder: s, generation: generation, embeds: embeds, sources: []string{generation}}
 	if served, next := known.Served, known.Next; served != nil && next != nil && next.Name == generation &&
 		served.Definition.Place == next.Definition.Place {
-		if embeds = slices.Concat(embeds, served.Definition.Embeds); !next.Definition.InPlace {
+		if !next.Definition.InPlace && mayShareModel(served.Definition.Embeds, embeds) {
 			p.sources = append(p.sources, served.Name)
 		}
+		embeds = slices.Concat(embeds, served.Definition.Embeds)
 	}
 	for _, e := range embeds {
 		if p.hasChunks = p.hasChunks || e.Chunk.Size > 0; !slices.Contains(p.fields, e.To) {
@@ -36,6 +37,14 @@ func (s *Embedder) newPlan(known *record.Record, generation string, embeds []rec
 		}
 	}
 	return p
+}
+
+// mayShareModel reports whether a generation with the fields old may have vectors to reuse. If old
+// is empty, a leader of an earlier release may have dropped the fields from the record.
+func mayShareModel(old, embeds []record.Embed) bool {
+	return len(old) == 0 || slices.ContainsFunc(old, func(o record.Embed) bool {
+		return slices.ContainsFunc(embeds, func(e record.Embed) bool { return e.Model == o.Model })
+	})
 }
 
 // forEachPart divides docs into parts that fit into one request and into maxPartBytes. A larger
