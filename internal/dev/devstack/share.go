@@ -100,6 +100,9 @@ func (s *sharedServer) start(ctx context.Context, c Component) error {
 		if err != nil {
 			return err
 		}
+		// For the same reason, it gets three times the CPU share of a session (see sched(7)), or a
+		// busy run leaves it a tenth of a core. That needs root and Linux, and is skipped otherwise.
+		_ = os.WriteFile(fmt.Sprintf("/proc/%d/autogroup", o.PID()), []byte("-5"), 0)
 		s.address, s.close = sharedAddress{o.dir, o.port}, o.Close
 	default:
 		r, err := StartRegistry(ctx)
