@@ -68,8 +68,11 @@ func (s *replicaFixture) wantCheck(text string) {
 // rowsRead estimates how many products the primary has read.
 func (s *replicaFixture) rowsRead() int {
 	status := map[string]string{"mysql": "performance_schema", "mariadb": "information_schema"}[s.flavour] + ".global_status"
-	if s.flavour == "postgres" { // a session reports its statistics when it ends
-		s.db.exec("SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE application_name LIKE '% stores'")
+	// A session reports its statistics when it ends, or after 10 idle seconds. So end the backfill's
+	// session too, or its rows may be counted during a later verification.
+	if s.flavour == "postgres" {
+		s.db.exec(`SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE application_name LIKE '% stores'
+			OR application_name LIKE 'kafkasync %' AND query LIKE '%FROM ONLY "public"."products"%'`)
 	}
 	rows, err := s.db.rows(s.t.Context(), s.either("SELECT 1::bigint, (idx_tup_fetch + seq_tup_read)::text FROM pg_stat_user_tables WHERE relname = 'products'",
 		"SELECT 1, CAST(VARIABLE_VALUE DIV 2000 AS CHAR) FROM "+status+" WHERE VARIABLE_NAME = 'BYTES_SENT'"))
