@@ -194,8 +194,7 @@ func TestAuthentication_ExpiredPasswordIsNotReportedAsOutage(t *testing.T) {
 	s.ReconnectAdmin(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	done := make(chan error, 1)
-	go func() { done <- s.Publish(ctx, sinktest.Messages("orders", 2, 1)) }()
+	done := background(t, func() error { return s.Publish(ctx, sinktest.Messages("orders", 2, 1)) })
 	eventually(t, "it is told that the login is refused, and that a new password needs a restart", func() bool {
 		reason := next(t, notified, "a word about the login")
 		return reason != nil && strings.Contains(reason.Error(), "rejects the credentials") && strings.Contains(reason.Error(), "restart the process")

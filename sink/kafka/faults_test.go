@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -55,7 +56,7 @@ func withCredentials(cfg kafka.Config) kafka.Config {
 // result of Publish.
 func publishing(t *testing.T, ctx context.Context, cfg kafka.Config, topic string) (notified <-chan error, returned <-chan error) {
 	t.Helper()
-	reason, done := make(chan error, 100), make(chan error, 1)
+	reason := make(chan error, 100)
 	var last error
 	t.Cleanup(func() { // after the sink was closed
 		if last != nil {
@@ -66,8 +67,17 @@ func publishing(t *testing.T, ctx context.Context, cfg kafka.Config, topic strin
 		last = err
 		reason <- err
 	}})
-	go func() { done <- s.Publish(ctx, sinktest.Messages(topic, 1, 10)) }()
-	return reason, done
+	return reason, background(t, func() error { return s.Publish(ctx, sinktest.Messages(topic, 1, 10)) })
+}
+
+// background runs publish, which must end with the test's context, in a goroutine. A test that
+// fails early waits for it before closing the sink, because Close must not run beside Publish.
+func background(t *testing.T, publish func() error) <-chan error {
+	done := make(chan error, 1)
+	var running sync.WaitGroup
+	running.Go(func() { done <- publish() })
+	t.Cleanup(running.Wait)
+	return done
 }
 
 func next(t *testing.T, from <-chan error, what string) error {

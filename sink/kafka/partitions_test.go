@@ -17,7 +17,7 @@ import (
 func TestPublish_LeaderlessPartitionBlocksOnlyItsRecords(t *testing.T) {
 	cluster, cfg := fake(t, kfake.SeedTopics(2, "products"))
 	lead := devfake.MakePartitionsLeaderless(t, cluster, "products", 1)
-	notified, done := make(chan error, 100), make(chan error, 1)
+	notified := make(chan error, 100)
 	s := open(t, cfg, kafka.Options{Notify: func(err error) { notified <- err }})
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
@@ -34,7 +34,7 @@ func TestPublish_LeaderlessPartitionBlocksOnlyItsRecords(t *testing.T) {
 	if err != nil || !slices.Equal(pair.Ends, []int64{1, 0}) {
 		t.Fatalf("locating: got %+v and %v, want the end 1, and 0 for the partition without a leader", pair, err)
 	}
-	go func() { done <- s.Publish(ctx, msgs[1:]) }()
+	done := background(t, func() error { return s.Publish(ctx, msgs[1:]) })
 	if reason := next(t, notified, "a word about the partition without a leader"); reason == nil || len(done) > 0 {
 		t.Errorf("got told %v, and Publish ended: %t, want it to wait and to say so", reason, len(done) > 0)
 	}

@@ -355,8 +355,7 @@ func (f *wideFixture) awaitStall(t *testing.T, want string) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	done := make(chan error, 1)
-	go func() { done <- f.Publish(ctx, f.changes(101)) }()
+	done := background(t, func() error { return f.Publish(ctx, f.changes(101)) })
 	eventually(t, "a stall is reported with "+want, func() bool { return strings.Contains(fmt.Sprint(next(t, f.notified, "a stall")), want) })
 	cancel()
 	if err := next(t, done, "Publish"); !errors.Is(err, context.Canceled) {
