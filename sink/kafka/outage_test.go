@@ -1,7 +1,12 @@
 package kafka_test
 
 import (
+	"fmt"
+	"math"
+	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
@@ -24,38 +29,49 @@ func TestPublish_SurvivesBrokerCrash(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	const records, keys = 200_000, 100
+	const batch, keys = 1000, 100
 	cfg := kafka.Config{
 		Brokers: []string{broker.Brokers()}, Topics: kafka.Topics{Create: true, Partitions: 3, Replication: 1},
 		Properties: map[string]string{"reconnect.backoff.max.ms": "500"},
 	}
-	notified, acked := make(chan error, 1000), make(chan error, 1)
+	notified := make(chan error, 1000)
 	s := open(t, cfg, kafka.Options{Notify: func(err error) { notified <- err }})
-	if err := s.Publish(t.Context(), sinktest.Messages("products", 1, 1)); err != nil {
-		t.Fatal(err)
-	}
-	msgs := sinktest.Messages("products", 2, records)
-	for i := range msgs {
-		msgs[i].Key = msgs[i%keys].Key
-	}
-	go func() { acked <- s.Publish(t.Context(), msgs) }()
+	// Publishing goes on until the test sets a limit, so the broker dies amid requests at any speed.
+	var published, limit atomic.Int64
+	limit.Store(math.MaxInt64)
+	done := background(t, func() error {
+		for ; published.Load() < limit.Load(); published.Add(batch) {
+			msgs := sinktest.Messages("products", published.Load()+1, batch)
+			for i := range msgs {
+				msgs[i].Key = fmt.Append(nil, i%keys)
+			}
+			if err := s.Publish(t.Context(), msgs); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	devtest.Until(t, time.Minute, "three batches are acknowledged", func() bool { return published.Load() >= 3*batch })
 	if err := broker.Kill(); err != nil {
 		t.Fatal(err)
 	}
-	if err := next(t, notified, "a word about the death"); kafkasync.ClassOf(err) != kafkasync.Wait {
-		t.Errorf("got told %v, want a fault of class wait", err)
+	eventually(t, "it is told to wait, because Kafka is unreachable", func() bool {
+		reason := next(t, notified, "a word about the death")
+		return kafkasync.ClassOf(reason) == kafkasync.Wait && strings.Contains(reason.Error(), "is unreachable")
+	})
+	if len(done) > 0 {
+		t.Fatalf("got %v from Publish while the broker was dead, want it to wait", <-done)
 	}
-	if len(acked) > 0 {
-		t.Fatalf("got %v from Publish while the broker was dead, want it to wait", <-acked)
-	}
+	records := int(published.Load()) + 3*batch
+	limit.Store(int64(records))
 	if err := broker.Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if err := next(t, acked, "Publish"); err != nil {
+	if err := next(t, done, "Publish"); err != nil {
 		t.Fatalf("got %v, want nil", err)
 	}
 	seen, last := make(map[int64]bool), make(map[string]int64)
-	for _, r := range readFrom(t, cfg.Brokers, "products", records+1) {
+	for _, r := range readFrom(t, cfg.Brokers, "products", records) {
 		if seen[r.Seq] {
 			t.Fatalf("got seq %d twice, want the idempotent producer to see to it", r.Seq)
 		}
@@ -66,7 +82,7 @@ func TestPublish_SurvivesBrokerCrash(t *testing.T) {
 			last[key] = r.Seq
 		}
 	}
-	if len(seen) != records+1 {
-		t.Errorf("got %d of the messages, want all %d", len(seen), records+1)
+	if len(seen) != records {
+		t.Errorf("got %d of the messages, want all %d", len(seen), records)
 	}
 }
