@@ -91,8 +91,8 @@ func (s *loadedCluster) verify() []string {
 func TestCluster_SurvivesLossOfAnyNode(t *testing.T) {
 	s := newLoadedCluster(t, "trio")
 	s.checkFormsInAnyOrder()
-	s.begin()
 	s.checkEveryNodeAnswers()
+	s.begin()
 
 	for range envInt(t, "E2E_TAKEOVERS", 1) {
 		s.takeOver((*testCluster).kill, "kill -9")
@@ -146,7 +146,8 @@ func (s *loadedCluster) checkFormsInAnyOrder() {
 	s.t.Logf("started in the order %v: %s leads, and all are ready, %s after the last one was started", order, leader, time.Since(began).Round(time.Millisecond))
 }
 
-// checkEveryNodeAnswers sends each node requests that only the leader can answer.
+// checkEveryNodeAnswers sends each node requests that only the leader can answer. It must run
+// before the load starts: a pipeline is waiting, not streaming, once Kafka is silent for a second.
 func (s *loadedCluster) checkEveryNodeAnswers() {
 	s.t.Helper()
 	leader := s.leader(s.t)
