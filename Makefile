@@ -39,8 +39,11 @@ OTHERS       = $(filter-out ./e2e,$(PACKAGES))
 # its own. Without their own sessions, all test processes and compilers together would get the CPU
 # share of one server. Disabled in a terminal, because Ctrl-C does not reach other sessions.
 SESSION     := $(shell [ -t 0 ] || echo "-exec 'setpriv --pdeathsig KILL setsid'")
+# The tests that run at once in a package, and the packages that run at once beside e2e.
+PARALLEL    ?= 4
+JOBS        ?= 3
 # go vet is part of make lint. TESTFLAGS adds flags, such as -json.
-GOTEST       = go test $(SESSION) -vet=off -shuffle=on -parallel 4 -timeout 75m $(TESTFLAGS)
+GOTEST       = go test $(SESSION) -vet=off -shuffle=on -parallel $(PARALLEL) -timeout 75m $(TESTFLAGS)
 # The servers that start once for all packages.
 SHARED      ?= kafka,opensearch,registry
 ARCHS       ?= amd64 arm64
@@ -82,22 +85,23 @@ test: ## The unit tests and a smoke test of each real server; TIERS=integration,
 test-deps:
 	$(if $(and $(filter ./e2e,$(PACKAGES)),$(OTHERS)),go list $(RACE) -export ./cmd/kafkasync >/dev/null,@true)
 
-# Most tests spend much of their time waiting, but with more than four packages at once, nodes on
-# two cores miss their election timeout. e2e takes longest, so the rest runs in parallel with it.
+# e2e takes longest, so the rest runs in parallel with it.
 test-e2e: test-deps
 	$(if $(filter ./e2e,$(PACKAGES)),$(GOTEST) $(RACE) ./e2e,@true)
 
 test-others: test-deps
 	status=0; \
-	$(if $(OTHERS),$(GOTEST) $(RACE) -p 3 $(OTHERS) || status=$$?;) \
-	$(if $(findstring delivery,$(TIERS)),(cd examples && $(GOTEST) -p 3 ./...) || status=$$?;) \
-	$(if $(SEQUENTIAL),$(GOTEST) -p 3 $(SEQUENTIAL) || status=$$?;) \
+	$(if $(OTHERS),$(GOTEST) $(RACE) -p $(JOBS) $(OTHERS) || status=$$?;) \
+	$(if $(findstring delivery,$(TIERS)),(cd examples && $(GOTEST) -p $(JOBS) ./...) || status=$$?;) \
+	$(if $(SEQUENTIAL),$(GOTEST) -p $(JOBS) $(SEQUENTIAL) || status=$$?;) \
 	exit $$status
 
 test-all: ## What a change has to pass, beside make lint: all tiers but soak, model and clusters
 	@# One Kafka per package: a node polls all consumer groups, and a full run leaves hundreds.
 	@# A test's timeout includes the time that its parallel subtests queue behind other tests.
-	$(MAKE) test TIERS=smoke,integration,outage,delivery SHARED=opensearch,registry LIMIT=30m
+	@# A test with its servers can use a whole core. With the defaults, 16 would share two cores,
+	@# run up to ten times slower than alone, and miss their deadlines.
+	$(MAKE) test TIERS=smoke,integration,outage,delivery SHARED=opensearch,registry LIMIT=30m PARALLEL=2 JOBS=2
 
 soak: ## The soak tier, and the long variants of other tests: 100 kills, 5 million rows in one transaction, 100 restarts, 20 failovers, a long Kafka outage
 	TEST_TIERS=soak go test -race -count=1 -timeout 90m ./...

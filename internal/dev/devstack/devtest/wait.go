@@ -7,7 +7,8 @@ import (
 
 // Eventually calls `ask` repeatedly until it returns "", which means no problem. If the time limit
 // passes first, the test fails with the last problem. Choose a limit of at least twice the timeout
-// of the code under test.
+// of the code under test. A wait that takes over a third of its limit is logged, so that a run with
+// -v shows which tests a busier machine would fail.
 //
 // Eventually also gives up shortly before the DEVTEST_LIMIT timeout, whose panic would show neither
 // the problem nor the logs.
@@ -15,10 +16,13 @@ func Eventually(t testing.TB, limit time.Duration, ask func() (problem string)) 
 	t.Helper()
 	for began := time.Now(); ; {
 		problem := ask()
+		waited := time.Since(began)
 		if problem == "" {
+			if waited > limit/3 {
+				t.Logf("slow wait: %s of %s", waited.Round(time.Second), limit)
+			}
 			return
 		}
-		waited := time.Since(began)
 		if waited > limit || isNearTestTimeout(t) {
 			t.Fatalf("after %s: %s", waited.Round(time.Second), problem)
 		}
