@@ -25,6 +25,9 @@ TIERS       ?= smoke
 ifeq ($(TIERS)$(RACE),smoke)
 TOOLS       := ./bench ./deploy ./internal/dev/%
 test: export GOFLAGS := $(shell go env GOFLAGS) '-gcflags=all=-l -dwarf=false'
+# Few of its tests use a server, so more of them can run at once.
+PARALLEL    ?= 4
+JOBS        ?= 3
 endif
 ifndef PACKAGES
 # These packages start no goroutine, so the race detector can find nothing in them, and makes their
@@ -39,9 +42,11 @@ OTHERS       = $(filter-out ./e2e,$(PACKAGES))
 # its own. Without their own sessions, all test processes and compilers together would get the CPU
 # share of one server. Disabled in a terminal, because Ctrl-C does not reach other sessions.
 SESSION     := $(shell [ -t 0 ] || echo "-exec 'setpriv --pdeathsig KILL setsid'")
-# The tests that run at once in a package, and the packages that run at once beside e2e.
-PARALLEL    ?= 4
-JOBS        ?= 3
+# The tests that run at once in a package, and the packages that run at once beside e2e. A test with
+# its servers can use a whole core, so six keep two cores busy. Sixteen finish no sooner, but each
+# runs up to ten times slower than alone, and misses its deadlines.
+PARALLEL    ?= 2
+JOBS        ?= 2
 # go vet is part of make lint. TESTFLAGS adds flags, such as -json.
 GOTEST       = go test $(SESSION) -vet=off -shuffle=on -parallel $(PARALLEL) -timeout 75m $(TESTFLAGS)
 # The servers that start once for all packages.
@@ -99,9 +104,7 @@ test-others: test-deps
 test-all: ## What a change has to pass, beside make lint: all tiers but soak, model and clusters
 	@# One Kafka per package: a node polls all consumer groups, and a full run leaves hundreds.
 	@# A test's timeout includes the time that its parallel subtests queue behind other tests.
-	@# A test with its servers can use a whole core. With the defaults, 16 would share two cores,
-	@# run up to ten times slower than alone, and miss their deadlines.
-	$(MAKE) test TIERS=smoke,integration,outage,delivery SHARED=opensearch,registry LIMIT=30m PARALLEL=2 JOBS=2
+	$(MAKE) test TIERS=smoke,integration,outage,delivery SHARED=opensearch,registry LIMIT=30m
 
 soak: ## The soak tier, and the long variants of other tests: 100 kills, 5 million rows in one transaction, 100 restarts, 20 failovers, a long Kafka outage
 	TEST_TIERS=soak go test -race -count=1 -timeout 90m ./...
