@@ -6,7 +6,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
@@ -51,13 +50,16 @@ func TestPublish_SurvivesBrokerCrash(t *testing.T) {
 		}
 		return nil
 	})
-	devtest.Until(t, time.Minute, "three batches are acknowledged", func() bool { return published.Load() >= 3*batch })
+	eventually(t, "three batches are acknowledged", func() bool { return published.Load() >= 3*batch })
 	if err := broker.Kill(); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "it is told to wait, because Kafka is unreachable", func() bool {
 		reason := next(t, notified, "a word about the death")
-		return kafkasync.ClassOf(reason) == kafkasync.Wait && strings.Contains(reason.Error(), "is unreachable")
+		if reason != nil && kafkasync.ClassOf(reason) != kafkasync.Wait {
+			t.Errorf("got told %v, want a fault of class wait", reason)
+		}
+		return reason != nil && strings.Contains(reason.Error(), "is unreachable")
 	})
 	if len(done) > 0 {
 		t.Fatalf("got %v from Publish while the broker was dead, want it to wait", <-done)
