@@ -22,6 +22,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -156,6 +157,7 @@ type run struct {
 	workerExits chan *partition                     // partitions whose workers have exited
 	returned    chan struct{}                       // closed when nothing receives from workerExits any more
 	lingering   map[rdkafka.PartitionKey]*partition // revoked, but their handlers still run
+	overdue     []rdkafka.PartitionKey              // lingering when the group was left, until a rejoin
 
 	// Sync is a value without state, so it finds these in its context. The keys are tables.
 	witnesses     sync.Map // see rowLoader
@@ -177,21 +179,22 @@ func newRun(c *Consumer, h Handler) *run {
 	return r
 }
 
-// stopTracking stops tracking the handlers, and returns ErrDrain if a handler is still running.
+// stopTracking stops tracking the handlers. It returns ErrDrain if a handler is still running, or
+// had to be canceled just now: such a handler may or may not have returned by this time.
 func (r *run) stopTracking() error {
 	for len(r.workerExits) > 0 {
 		delete(r.lingering, (<-r.workerExits).PartitionKey)
 	}
 	close(r.returned)
-	if len(r.lingering) == 0 {
+	var late []string
+	for _, at := range slices.AppendSeq(r.overdue, maps.Keys(r.lingering)) {
+		late = append(late, fmt.Sprintf("partition %d of topic %s", at.Number, at.Topic))
+	}
+	if len(late) == 0 {
 		return nil
 	}
-	var still []string
-	for at := range r.lingering {
-		still = append(still, fmt.Sprintf("partition %d of topic %s", at.Number, at.Topic))
-	}
-	slices.Sort(still)
-	return fmt.Errorf("%w: %v", ErrDrain, still)
+	slices.Sort(late)
+	return fmt.Errorf("%w: %v", ErrDrain, slices.Compact(late))
 }
 
 // consumeAndRejoinOnError keeps rejoining the group until ctx ends or a permanent error occurs.
@@ -199,12 +202,14 @@ func (r *run) consumeAndRejoinOnError(ctx context.Context) error {
 	for n := 1; ; n++ {
 		began := time.Now()
 		err := r.joinGroupAndConsume(ctx)
-		switch {
-		case errors.Is(err, group.ErrTooManyPartitions):
+		outgrown := errors.Is(err, group.ErrTooManyPartitions)
+		if !outgrown && (ctx.Err() != nil || !isTransient(err) && !r.isCertRenewalError(err)) {
+			return err
+		}
+		r.overdue = nil
+		if outgrown {
 			n = 0
 			continue
-		case ctx.Err() != nil || !isTransient(err) && !r.isCertRenewalError(err):
-			return err
 		}
 		if time.Since(began) > rejoinMax {
 			n = 1

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
@@ -13,6 +14,7 @@ import (
 func (m *groupMember) leaveGroup(ctx context.Context) {
 	m.awaitHandlers(ctx)
 	m.Leave(ctx)
+	m.overdue = slices.Collect(maps.Keys(m.lingering))
 	m.status.setAssignment(false, nil)
 	m.wakeMu.Lock()
 	m.groupClosed = true
@@ -37,17 +39,35 @@ func (m *groupMember) awaitHandlers(ctx context.Context) {
 		event, err := m.group.Poll(min(time.Until(drain.Deadline)+time.Millisecond, commitEvery))
 		if err != nil {
 			m.log.InfoContext(ctx, "the consumer lost its group membership while handlers were running", "err", err)
+			m.cancelHandlers(partitions)
+			m.awaitWorkerExits(ctx, drain)
 			return
 		}
 		if e, ok := event.(rdkafka.Committed); ok {
 			_ = m.HandleCommitResult(e.Err)
 		} else if e, ok := event.(rdkafka.Revoked); ok && e.Lost {
-			m.noResume = true
-			for _, p := range partitions {
-				if p.stopWorker() {
-					p.cancel(ErrRevoked)
-				}
-			}
+			m.cancelHandlers(partitions)
+		}
+	}
+}
+
+// cancelHandlers ends the handlers' contexts, because another member may own their partitions.
+func (m *groupMember) cancelHandlers(partitions []*partition) {
+	m.noResume = true
+	for _, p := range partitions {
+		if p.stopWorker() {
+			p.cancel(ErrRevoked)
+		}
+	}
+}
+
+// awaitWorkerExits finishes a drain without the group's client, which has failed.
+func (m *groupMember) awaitWorkerExits(ctx context.Context, drain *group.Drain[*partition]) {
+	for drain.Continue() {
+		select {
+		case p := <-m.workerExits:
+			_ = m.handleWorkerExit(ctx, p)
+		case <-time.After(time.Until(drain.Deadline)):
 		}
 	}
 }

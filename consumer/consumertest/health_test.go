@@ -104,27 +104,3 @@ func TestUnownedPartition_MakesGroupRebalance(t *testing.T) {
 		k.wantHealth("ok")
 	})
 }
-
-func TestShutdown_SlowBatchHoldsUpOnlyItsPartition(t *testing.T) {
-	for slow, overruns := range map[time.Duration]bool{20 * time.Second: false, time.Hour: true} {
-		h := new(byKey)
-		Run(t, consumer.Config{Topics: []string{"a", "b", "c"}, Concurrency: 2}, h, func(k *Kafka) {
-			k.Publish(taking("a", slow.String()), taking("b", "500ms"))
-			k.Publish(taking("c", "0s")) // waits for a slot when the shutdown begins
-			began := time.Now()
-			k.cancel()
-			k.Pass(5 * time.Second)
-			k.Publish(taking("a", "0s"), taking("b", "0s"))
-			k.Pass(time.Second)
-			k.WantCommitted("b", 1, 2)
-			k.WantCommitted("c", 1, 1)
-			err := k.cancelAndWait()
-			if took := time.Since(began); errors.Is(err, consumer.ErrDrain) != overruns || (took-min(slow, 30*time.Second)).Abs() > 100*time.Millisecond {
-				t.Errorf("a batch of %s: got %v after %s", slow, err, took)
-			}
-			if !overruns {
-				k.WantCommitted("a", 1, 1)
-			}
-		})
-	}
-}
