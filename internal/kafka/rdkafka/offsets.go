@@ -325,6 +325,12 @@ func (o *Offsets) OffsetAtTime(ctx context.Context, topic string, partition int3
 	ctx, end := withResponseTimeout(ctx, &err)
 	defer end()
 	one := []PartitionOffsets{{Topic: topic, Number: partition}}
+	// Read the end first: a later end would skip a record that is written after the search by time
+	// has found none.
+	ends, err := o.List(ctx, one, ck.LatestOffsetSpec)
+	if err != nil {
+		return 0, fmt.Errorf("fetching the end offset of a partition: %w", err)
+	}
 	found, err := o.List(ctx, one, ck.NewOffsetSpecForTimestamp(t.UnixMilli()))
 	if err != nil {
 		return 0, fmt.Errorf("fetching the offset for a timestamp: %w", err)
@@ -332,9 +338,5 @@ func (o *Offsets) OffsetAtTime(ctx context.Context, topic string, partition int3
 	if found[0] >= 0 {
 		return found[0], nil
 	}
-	ends, err := o.List(ctx, one, ck.LatestOffsetSpec) // all records are older than t
-	if err != nil {
-		return 0, fmt.Errorf("fetching the end offset of a partition: %w", err)
-	}
-	return ends[0], nil
+	return ends[0], nil // all records are older than t
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -11,6 +12,7 @@ import (
 
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devfake"
@@ -152,6 +154,45 @@ func TestListOffsets_RetriesDuringLeaderChange(t *testing.T) {
 	partitions := []rdkafka.PartitionOffsets{{Topic: "products"}}
 	if err := (&rdkafka.Offsets{Admin: admin}).FetchStartAndEndOffsets(t.Context(), partitions); err != nil {
 		t.Errorf("got %v, want the offsets", err)
+	}
+}
+
+// listHook calls after once a request for offsets has been answered.
+type listHook struct {
+	rdkafka.TopicAdmin
+
+	after func()
+}
+
+func (h listHook) ListOffsets(ctx context.Context, asked map[ck.TopicPartition]ck.OffsetSpec, options ...ck.ListOffsetsAdminOption) (ck.ListOffsetsResult, error) {
+	defer h.after()
+	return h.TopicAdmin.ListOffsets(ctx, asked, options...)
+}
+
+func TestOffsetAtTime_SkipsNoRecordWrittenDuringCall(t *testing.T) {
+	for _, older := range []int64{0, 2} {
+		t.Run(fmt.Sprint(older, " older records"), func(t *testing.T) {
+			brokers := broker(t, 1).ListenAddrs()
+			producer, err := kgo.NewClient(kgo.SeedBrokers(brokers...))
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer producer.Close()
+			write := func(at time.Time) {
+				if err := producer.ProduceSync(t.Context(), &kgo.Record{Topic: "products", Timestamp: at}).FirstErr(); err != nil {
+					t.Fatal(err)
+				}
+			}
+			since := time.Now()
+			for range older {
+				write(since.Add(-time.Minute))
+			}
+			admin, _ := counted(t, brokers)
+			o := &rdkafka.Offsets{Admin: listHook{admin, func() { write(since) }}}
+			if got, err := o.OffsetAtTime(t.Context(), "products", 0, since); got != older || err != nil {
+				t.Errorf("got offset %d, error %v, want %d", got, err, older)
+			}
+		})
 	}
 }
 
