@@ -3,6 +3,15 @@
 #include <stdlib.h>
 #include <string.h>
 
+static rd_kafka_message_t *next_message(ks_partition *p) {
+  if (p->next == p->count) {
+    ssize_t n = rd_kafka_consume_batch_queue(p->queue, 0, p->messages, KS_AT_ONCE);
+    p->next = 0;
+    p->count = n < 0 ? 0 : (int)n;
+  }
+  return p->next < p->count ? p->messages[p->next] : NULL;
+}
+
 ks_partition *ks_open(rd_kafka_t *rk, const char *topic, int32_t partition) {
   ks_partition *p = calloc(1, sizeof *p);
   if (!p)
@@ -14,6 +23,10 @@ ks_partition *ks_open(rd_kafka_t *rk, const char *topic, int32_t partition) {
   }
   // When librdkafka starts fetching a partition, it forwards the partition's queue, unless the application has already set a target (here none).
   rd_kafka_queue_forward(p->queue, NULL);
+  // librdkafka discards the records of an earlier assignment, but not its "offset out of range":
+  // rd_kafka_offset_reset queues that error without a version.
+  for (; next_message(p); p->next++)
+    rd_kafka_message_destroy(p->messages[p->next]);
   return p;
 }
 
@@ -26,15 +39,6 @@ void ks_close(ks_partition *p) {
   rd_kafka_queue_io_event_enable(p->queue, -1, NULL, 0);
   rd_kafka_queue_destroy(p->queue);
   free(p);
-}
-
-static rd_kafka_message_t *next_message(ks_partition *p) {
-  if (p->next == p->count) {
-    ssize_t n = rd_kafka_consume_batch_queue(p->queue, 0, p->messages, KS_AT_ONCE);
-    p->next = 0;
-    p->count = n < 0 ? 0 : (int)n;
-  }
-  return p->next < p->count ? p->messages[p->next] : NULL;
 }
 
 // The buffer for a record. Bytes that do not fit are counted in size and not written.

@@ -34,7 +34,7 @@ typedef struct {
   rd_kafka_resp_err_t err; // an error that was queued in the place of a record; records is 0 then
 } ks_take_result;
 
-// ks_open returns the queue of a partition and stops librdkafka from forwarding it to
+// ks_open empties and returns the queue of a partition, and stops librdkafka from forwarding it to
 // the queue of all partitions. It must be called before the partition is assigned.
 ks_partition *ks_open(rd_kafka_t *rk, const char *topic, int32_t partition);
 

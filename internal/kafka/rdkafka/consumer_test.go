@@ -3,6 +3,7 @@ package rdkafka_test
 import (
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
@@ -183,6 +185,32 @@ func TestConsumer_BoundsPrefetch(t *testing.T) {
 	}
 	if count, err := strconv.Atoi(before); err != nil || count > n/2 {
 		t.Errorf("got %s records fetched of %d, error %v, want a few batches", before, 2*n, err)
+	}
+}
+
+func TestAssign_DiscardsErrorOfEarlierAssignment(t *testing.T) {
+	c := join(t, filled(t, 3), map[string]string{"statistics.interval.ms": "20"})
+	await[rdkafka.Assigned](t, c)
+	beyondEnd := []rdkafka.Position{{Topic: "products", Offset: 100}}
+	partitions, err := c.Assign(beyondEnd)
+	if err != nil {
+		t.Fatal(err)
+	}
+	stopped := regexp.MustCompile(`"fetch_state":"none"[^}]*"hi_offset":3,`) // after a fetch
+	devtest.Until(t, 30*time.Second, "librdkafka has queued the error", func() bool {
+		return stopped.MatchString(string(await[rdkafka.Statistics](t, c)))
+	})
+	partitions[0].Close()
+	if err := c.Unassign(beyondEnd); err != nil {
+		t.Fatal(err)
+	}
+	if partitions, err = c.Assign([]rdkafka.Position{{Topic: "products"}}); err != nil {
+		t.Fatal(err)
+	}
+	defer partitions[0].Close()
+	var r rdkafka.Records
+	if take(t, c, partitions[0], &r, 100, 1<<20); r.Offset(0) != 0 {
+		t.Errorf("got offset %d, want 0", r.Offset(0))
 	}
 }
 
