@@ -103,10 +103,7 @@ func TestBackgroundReconciliation_RepairsUntrackedChanges(t *testing.T) {
 			}
 			s.run(query, targets)
 			s.mustRun(t, "store", "wait", "cache", "--timeout", "110s")
-			for id := range 4 {
-				db.exec(fmt.Sprintf("UPDATE categories SET name = 'new' WHERE id = %d", id))
-				s.mustRun(t, "store", "wait", "cache") // each change gets its own lookup
-			}
+			db.exec("UPDATE categories SET name = 'new'") // the planted bug misses 1 and 3
 			written := time.Now()
 			want, err := db.rows(t.Context(), query)
 			must(t, err)
