@@ -141,7 +141,7 @@ type Repairable interface {
 	ValidateSeek(ctx context.Context, from, to Position) (skips bool, err error)
 	// DropSlot drops the pipeline's Postgres replication slot, so that the server can discard the
 	// WAL that it retains for the pipeline. It does nothing if there is no slot, as on MySQL and
-	// MariaDB. It fails and keeps the slot if a client is reading it, or if it cannot be the
+	// MariaDB. It fails and keeps the slot if another client is reading it, or if it cannot be the
 	// pipeline's: a physical slot, or one of another database or output plugin.
 	DropSlot(ctx context.Context) error
 	// DropServerObjects removes everything that the pipeline has created on the database server

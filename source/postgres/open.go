@@ -64,10 +64,12 @@ func (s *Source) open(ctx context.Context, at walPosition, memory source.Pipelin
 		return nil, err
 	}
 	w := new(messageReader)
-	replication, err := s.connectReplicationTo(ctx, id, w, applicationName(s.application, memory.ClusterID(), memory.LeaseEpoch()))
+	application := applicationName(s.application, memory.ClusterID(), memory.LeaseEpoch())
+	replication, err := s.connectReplicationTo(ctx, id, w, application)
 	if err != nil {
 		return nil, err
 	}
+	s.lastWalsender.Store(&walsender{backendPID(replication), application})
 	st, err := s.startReplication(ctx, conn, replication, slot, at, memory)
 	if err != nil {
 		closeConn(ctx, replication)

@@ -100,6 +100,7 @@ type Source struct {
 	textOnly            atomic.Bool                  // see plugin.go
 	streamingOffUntil   atomic.Uint64                // see plugin.go
 	streamServer        atomic.Pointer[identity]     // of the last stream; nil: none was opened
+	lastWalsender       atomic.Pointer[walsender]    // of the last stream; nil: none was opened
 	addressProblem      atomic.Pointer[error]        // see redial.Watch
 	rewrites            atomic.Pointer[rewriteState] // relfilenodes that the last stream saw
 	// slotExistedAtLastDrop is whether the slot existed at the last attempt to drop it.

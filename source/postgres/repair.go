@@ -83,7 +83,11 @@ func (s *Source) dropSlot(ctx context.Context, conn *pgx.Conn) error {
 	if err := s.requireCompatibleSlot(slot); err != nil {
 		return err
 	}
-	if slot.ActivePID != 0 {
+	if s.lastWalsender.Load().holds(slot) { // closing a stream waits only closeTimeout for its end
+		if err := s.terminateWalsender(ctx, conn, slot); err != nil {
+			return err
+		}
+	} else if slot.ActivePID != 0 {
 		return slot.slotInUseFault("")
 	}
 	_, err = conn.Exec(ctx, "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = $1 AND active_pid IS NULL", slot.Name)

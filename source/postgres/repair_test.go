@@ -64,12 +64,11 @@ func TestDropSlot_SucceedsOnlyOnceNoStreamReadsTheSlot(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	s, memory, head := db.prepared(t, columns{"public.t": nil})
 	p := openRecorder(t, s, head, memory.AfterPipelineRestart())
-	if err := s.DropSlot(t.Context()); kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), "is being read by process") {
+	other := db.open(t, columns{"public.t": nil})
+	if err := other.DropSlot(t.Context()); kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), "is being read by process") {
 		t.Errorf("got %v, want to wait for the reader", err)
 	}
-	if err := p.stream.Close(); err != nil {
-		t.Fatal(err)
-	}
+	db.closeRecorder(t, p)
 	for range 2 { // the second time there is nothing to release
 		if err := s.DropSlot(t.Context()); err != nil {
 			t.Fatal(err)

@@ -71,6 +71,17 @@ func isEarlierRunOfPipeline(reader, ours string) bool {
 	return len(ours) == maxApplicationNameLen && strings.HasPrefix(base, ourBase)
 }
 
+// walsender identifies the server process of a stream. The PID alone may have been reused.
+type walsender struct {
+	pid         uint32
+	application string
+}
+
+// holds reports whether the walsender, which may be nil, is the reader of a slot.
+func (w *walsender) holds(slot *slotState) bool {
+	return w != nil && int64(w.pid) == int64(slot.ActivePID) && w.application == slot.Application
+}
+
 // describeActiveWalsender describes the process that reads the slot.
 func (s *slotState) describeActiveWalsender() string {
 	name := cmp.Or(s.Application, "application name not visible to kafkasync")

@@ -114,6 +114,30 @@ func TestEvict_TerminatesLiveWalsenderOfEarlierRun(t *testing.T) {
 	second.wants(t, "public.t c id=1", "public.t c id=2")
 }
 
+func TestDropSlot_TerminatesOnlyWalsenderOfOwnClosedStream(t *testing.T) {
+	t.Run("its own", func(t *testing.T) {
+		proxy, db, s, p := streamThroughProxy(t)
+		proxy.lose(proxy.soFar()) // the walsender does not notice the close
+		must(t, p.stream.Close())
+		if db.slotReaderPID(t) == 0 {
+			t.Fatal("got a free slot, want it still held")
+		}
+		must(t, s.DropSlot(t.Context()))
+		if n := query(t, db.url, "SELECT count(*) FROM pg_replication_slots WHERE slot_name = current_database()"); n != "0" {
+			t.Errorf("got %s slots, want none", n)
+		}
+	})
+	t.Run("another of the same name", func(t *testing.T) {
+		_, db, s, p := streamThroughProxy(t)
+		name := query(t, db.url, fmt.Sprint("SELECT application_name FROM pg_stat_activity WHERE pid = ", db.slotReaderPID(t)))
+		db.closeRecorder(t, p)
+		other := db.holdSlot(t, "postgres", name)
+		if err := s.DropSlot(t.Context()); kafkasync.ClassOf(err) != kafkasync.Wait || db.slotReaderPID(t) != other {
+			t.Errorf("got %v, want to wait for process %d", err, other)
+		}
+	})
+}
+
 func TestEvict_DoesNotTerminateUnrelatedOrNewerWalsender(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	s, memory, head := db.prepared(t, columns{"public.t": nil})
