@@ -3,6 +3,7 @@ package e2e_test
 import (
 	"context"
 	"fmt"
+	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -127,7 +128,12 @@ func TestTableTarget_FollowsMigrationsAndLeavesNothing(t *testing.T) {
 
 	s.edit(stores, "stores: []")
 	s.mustRun(t, "reload")
-	s.edit("stores: []", "") // the remaining commands need only the node's address
+	// The remaining commands need only the node's address. They get a copy of the file, because the
+	// store process may not have reloaded it yet.
+	text, err := os.ReadFile(s.file)
+	must(t, err)
+	s.file += ".copy"
+	s.write(t, strings.Replace(string(text), "stores: []", "", 1))
 	s.expectOutput(1, []string{"pipeline", "drop", "shop"}, "doubled")
 	for _, name := range []string{"prices", "doubled"} {
 		said := s.expectOutput(0, []string{"store", "drop", name, "--yes"}, "public."+name)

@@ -140,14 +140,19 @@ func (o *storeCommand) retryRejectedDocuments(ctx context.Context) (api.Result, 
 }
 
 // awaitRemovedStoreStopped lets 'store drop' follow 'reload' at once. A process never reports that
-// it has stopped a store, so its last report has to expire.
+// it has stopped a store, so its last report has to expire. The wait also ends once a process
+// still runs the store record.ProcessTimeout after the reload.
 func (s *Leader) awaitRemovedStoreStopped(ctx context.Context, name string) error {
-	s.mu.Lock()
-	expired := s.reloadedAt.Add(record.ProcessTimeout + 2*record.ReportEvery)
-	s.mu.Unlock()
 	return wait.Until(ctx, func() (bool, error) {
-		_, live := s.storeStateAndLiveReports(name, nil)
-		return len(live) == 0 || s.inConfig(name) || time.Now().After(expired), nil
+		h, live := s.storeStateAndLiveReports(name, nil)
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		for _, r := range h.reports {
+			if r.lastSeen.After(s.reloadedAt.Add(record.ProcessTimeout)) {
+				return true, nil
+			}
+		}
+		return len(live) == 0 || s.inConfig(name), nil
 	})
 }
 
