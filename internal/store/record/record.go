@@ -353,7 +353,9 @@ func (r *Record) ApplyStoreEvent(e *Event, now time.Time) {
 
 func (gen *Generation) updateRejectedDocuments(e *Event, now time.Time) {
 	gen.Refused = slices.DeleteFunc(gen.Refused, func(r Rejection) bool { return slices.Contains(e.Accepted, r.ID) })
-	if e.Retried || len(gen.Refused) == 0 && len(e.Refused) > 0 {
+	// With MoreRefused, 'store retry' empties the list. A report that was sent before that must not
+	// postpone the retry.
+	if e.Retried || len(gen.Refused) == 0 && len(e.Refused) > 0 && !gen.MoreRefused {
 		gen.Retried = now
 	}
 	for _, one := range e.Refused {

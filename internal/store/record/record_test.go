@@ -120,6 +120,17 @@ func TestApply_LimitsListOfRejectedDocuments(t *testing.T) {
 	}
 }
 
+func TestApply_LateRejectionDoesNotPostponeRetry(t *testing.T) {
+	for more, want := range map[bool]time.Time{false: noon, true: {}} {
+		r := servedRecord(one)
+		r.Served.MoreRefused = more
+		r.ApplyStoreEvent(&record.Event{Generation: r.Served.Name, Refused: []record.Rejection{{ID: "1"}}}, noon)
+		if got := r.Served.Retried; !got.Equal(want) {
+			t.Errorf("with unlisted rejections %t: got the last retry at %v, want %v", more, got, want)
+		}
+	}
+}
+
 func TestAutomaticVerification_StartsOnceAWeek(t *testing.T) {
 	const day = 24 * time.Hour
 	r := servedRecord(one)
