@@ -65,9 +65,10 @@ func (w *worker) retryUntilDone(ctx context.Context, p *partition, b *batch) boo
 		if err != nil && w.deadLetterSender != nil {
 			err = w.sendDeadLetters(ctx, b, err)
 		}
-		p.markDone(b.firstUnfinishedOffset())
 		if err == nil {
-			p.failing.Store(nil)
+			p.failing.Store(nil) // before the offset can be committed
+		}
+		if p.markDone(b.firstUnfinishedOffset()); err == nil {
 			return true
 		}
 		wait := group.Backoff(n, w.cfg.RetryMin, w.cfg.RetryMax)

@@ -222,13 +222,13 @@ func (p *publisher) publish(ctx, publishCtx context.Context, b *source.Batch) er
 		}
 		p.seq.acked.Add(1)
 	}
+	now := time.Now()
+	p.status.recordPublishedBatch(b, p.msgs, now.Sub(began), now) // before a checkpoint can cover it
 	// Mark the batch's position as ready for a checkpoint, even if the batch had no messages. That
 	// is safe because batches are published in order, so all earlier changes are in Kafka by now.
 	if b.Pos != "" {
 		p.acked.set(b.Pos)
 	}
-	now := time.Now()
-	p.status.recordPublishedBatch(b, p.msgs, now.Sub(began), now)
 	return nil
 }
 
