@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -133,7 +134,7 @@ func TestRevoke_WaitsForRunningHandler(t *testing.T) {
 	s.publish(t, 1, 0, 1)
 	var first, second recorder
 	inside, release := make(chan struct{}, 2), make(chan struct{})
-	run(t, s.config(), consumer.HandlerFunc(func(ctx context.Context, batch []kafkasync.Message) error {
+	owner := run(t, s.config(), consumer.HandlerFunc(func(ctx context.Context, batch []kafkasync.Message) error {
 		inside <- struct{}{}
 		select {
 		case <-release:
@@ -145,8 +146,9 @@ func TestRevoke_WaitsForRunningHandler(t *testing.T) {
 	<-inside
 	<-inside
 	joined := run(t, s.config(), &second)
-	// When the second consumer joins, the group moves a partition to it.
-	eventually(t, "the group waits for the first member", func() bool { return s.groupState(t) == "PreparingRebalance" })
+	// When the second consumer joins, the group moves a partition to it. The group's state does not
+	// show that: a cooperative group is Stable again before the partition is revoked.
+	eventually(t, "the first member has its revocation", func() bool { return strings.Contains(owner.log.String(), "a rebalance is slow") })
 	if len(second.all()) > 0 {
 		t.Errorf("got %v, want nothing before the first member has finished", second.all())
 	}
