@@ -196,5 +196,6 @@ func runConformanceSuite(t *testing.T, server *devstack.MySQL) {
 		Prefix:     name + ".",
 		MaxChanges: source.MaxBatchChanges,
 		IdleWithin: 30 * time.Second,
+		Ahead:      ahead,
 	})
 }

@@ -137,5 +137,6 @@ func conformanceHarness(server *devstack.Postgres, parameters string) sourcetest
 		MaxChanges: source.MaxBatchChanges,
 		Prepares:   true,
 		IdleWithin: 30 * time.Second,
+		Ahead:      ahead,
 	}
 }

@@ -103,21 +103,17 @@ func (p *streamRecorder) read(t *testing.T, n int) []string {
 		for i := range b.Changes {
 			p.lines = append(p.lines, lineOf(&b.Changes[i]))
 		}
-		if behind = b.Pos != "" && !ahead(t, b.Changes, b.Pos); b.Pos != "" {
+		if behind = b.Pos != "" && (len(b.Changes) == 0 || !ahead(t, b.Changes[len(b.Changes)-1].Place, b.Pos)); b.Pos != "" {
 			p.pos = b.Pos
 		}
 	}
 	return p.lines
 }
 
-// ahead reports whether the last change lies after the position of its batch, because its
-// transaction is not complete.
-func ahead(t *testing.T, changes []source.Change, pos source.Position) bool {
+// ahead implements sourcetest.Harness.Ahead.
+func ahead(t *testing.T, place string, pos source.Position) bool {
 	t.Helper()
-	if len(changes) == 0 {
-		return false
-	}
-	commit, err := pglogrepl.ParseLSN(changes[len(changes)-1].Place)
+	commit, err := pglogrepl.ParseLSN(place)
 	read, err2 := pglogrepl.ParseLSN(string(pos[strings.LastIndexByte(string(pos), ':')+1:]))
 	if err != nil || err2 != nil {
 		t.Fatalf("comparing the places of a change and of %q: %v", pos, errors.Join(err, err2))

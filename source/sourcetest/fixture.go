@@ -69,6 +69,7 @@ func (w fixture) commitAndExpect(t *testing.T, f *streamReader, tx Tx) {
 type streamReader struct {
 	stream source.Stream
 	prefix string
+	ahead  func(*testing.T, string, source.Position) bool
 	batch  source.Batch
 	pos    source.Position // the latest position returned
 	sizes  []int           // the number of changes in each batch
@@ -84,7 +85,7 @@ func (w *fixture) openStream(t *testing.T, from source.Position) *streamReader {
 	for {
 		stream, err := w.db.Source(t).Open(ctx, from, w.memory)
 		if err == nil {
-			f := &streamReader{stream: stream, prefix: w.h.Prefix}
+			f := &streamReader{stream: stream, prefix: w.h.Prefix, ahead: w.h.Ahead}
 			// Ignore the error: most tests have already closed the stream and checked the result.
 			t.Cleanup(func() { _ = f.stream.Close() })
 			return f
@@ -123,7 +124,7 @@ func (f *streamReader) readBatch(t *testing.T) []changeText {
 	return all
 }
 
-// readChanges reads batches until it has at least n changes and the last batch has a position.
+// readChanges reads batches until it has at least n changes and a position after the last of them.
 func (f *streamReader) readChanges(t *testing.T, n int) []changeText {
 	t.Helper()
 	var all []changeText
@@ -135,7 +136,7 @@ func (f *streamReader) readChanges(t *testing.T, n int) []changeText {
 		}
 		got := f.readBatch(t)
 		all = append(all, got...)
-		settled = f.batch.Pos != ""
+		settled = f.batch.Pos != "" && (f.ahead == nil || len(got) == 0 || !f.ahead(t, f.batch.Changes[len(got)-1].Place, f.pos))
 	}
 	return all
 }

@@ -38,6 +38,9 @@ type Harness struct {
 	// IdleWithin is the time within which the stream's position must advance after a commit that
 	// changes no captured table. If it is 0, the position need not advance.
 	IdleWithin time.Duration
+	// Ahead reports whether a change's Place lies after the position of its batch, because its
+	// transaction is not complete. It is nil if the source returns no such batch.
+	Ahead func(t *testing.T, place string, pos source.Position) bool
 }
 
 // Run runs the suite. Its subtests do not run in parallel.

@@ -61,7 +61,7 @@ func testStreamOutlivesContext(t *testing.T, h Harness) {
 		t.Fatalf("Open: %v", err)
 	}
 	cancel()
-	f := &streamReader{stream: stream, prefix: h.Prefix}
+	f := &streamReader{stream: stream, prefix: h.Prefix, ahead: h.Ahead}
 	w.commitAndExpect(t, f, Tx{{Kind: Insert, Row: ItemRow(1, "after")}})
 	f.confirm(t, f.pos)
 	f.close(t)
