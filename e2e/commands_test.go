@@ -18,6 +18,7 @@ func TestRecover_AdoptsOrReplacesSlotAfterDataDirLoss(t *testing.T) {
 	t.Parallel()
 	forget := func(s *scenario) {
 		s.end()
+		awaitSlotReleased(s.t, s.url, s.slot())
 		if err := os.RemoveAll(filepath.Join(s.site.dir, "data")); err != nil {
 			s.t.Fatal(err)
 		}

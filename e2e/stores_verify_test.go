@@ -24,6 +24,11 @@ func (w *storeCluster) findsPlantedDifferences() {
 	})
 	w.db.exec("INSERT INTO products (id, name) VALUES (5001, 'planted'), (5002, 'planted')")
 	w.awaitEqual("two new rows")
+	for _, name := range []string{"search", "cache"} { // until the checkpoint, a new leader would resend the rows
+		if out, said, code := w.runCommand("store", "wait", name); code != 0 {
+			t.Fatalf("store wait %s: got exit status %d, %s%s", name, code, out, said)
+		}
+	}
 	w.search.must(t, http.MethodDelete, "/_doc/5001", "")
 	w.search.must(t, http.MethodPost, "/_update/5002", `{"doc": {"text": "edited"}}`)
 	w.search.must(t, http.MethodPut, "/_doc/5003", `{"text": "added"}`)

@@ -39,6 +39,8 @@ func TestConfirm_AcknowledgesNoCommitUnderWildcard(t *testing.T) {
 		committed <- err
 	}()
 	p.wants(t, "public.t c id=1")
+	// The backend wakes the walsender before it begins to wait.
+	await("SELECT count(*) = 1 FROM pg_stat_activity WHERE wait_event = 'SyncRep'")
 	lsn := confirm()
 	await("SELECT write_lsn >= " + lsn + " AND flush_lsn IS NULL FROM pg_stat_replication")
 	const state = "SELECT (SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep') || ' ' || (confirmed_flush_lsn >= %s) FROM pg_replication_slots"

@@ -168,9 +168,7 @@ func withoutPrimary(t *testing.T, db *database, primary, standby *devstack.Postg
 	wanted := columns{"public.t": nil}
 	direct, up, follower := db.url, primary.Addr(), standby.Addr()
 	p := db.begin(t, wanted)
-	if err := p.stream.Close(); err != nil {
-		t.Fatal(err)
-	}
+	db.closeRecorder(t, p)
 	catchUp(t, primary, standby)
 	for _, c := range []struct{ name, hosts, attrs, what string }{
 		{"only a standby", follower, "", "the server is a standby"},

@@ -111,9 +111,7 @@ func TestStream_ReadsWALFromBeforeMigration(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			db := newDatabase(t, c.schema...)
 			p := db.begin(t, selectorFromRules(t, c.before...))
-			if err := p.stream.Close(); err != nil {
-				t.Fatal(err)
-			}
+			db.closeRecorder(t, p)
 			db.run(t, c.work)
 			openRecorder(t, db.open(t, selectorFromRules(t, c.after...)), p.pos, p.memory.AfterPipelineRestart()).wants(t, c.want...)
 		})
@@ -126,23 +124,17 @@ func TestStream_DecodesOldRowsAfterKeyColumnRename(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE whole (id int PRIMARY KEY)", "ALTER TABLE whole REPLICA IDENTITY FULL",
 		"CREATE TABLE pair (line int, tenant text, PRIMARY KEY (tenant, line))")
 	p := db.begin(t, selectorFromRules(t, "public.* - -"))
-	if err := p.stream.Close(); err != nil {
-		t.Fatal(err)
-	}
+	db.closeRecorder(t, p)
 	db.run(t, "INSERT INTO whole VALUES (1)", "INSERT INTO pair VALUES (1, 'a')", "ALTER TABLE whole RENAME id TO product_id", "ALTER TABLE pair RENAME line TO number")
 	next := openRecorder(t, db.open(t, selectorFromRules(t, "public.* - -")), p.pos, p.memory.AfterPipelineRestart())
-	if err := next.stream.Close(); err != nil {
-		t.Fatal(err)
-	}
+	db.closeRecorder(t, next)
 	openRecorder(t, db.open(t, selectorFromRules(t, "public.* - -")), p.pos, next.memory.AfterPipelineRestart()).wants(t, "public.whole c id=1", "public.pair c tenant=a line=1")
 }
 
 func TestMigration_RecordsRowsAsMissedAfterPrimaryKeyIsDropped(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE other (id int PRIMARY KEY)")
 	p := db.begin(t, selectorFromRules(t, "public.* - -"))
-	if err := p.stream.Close(); err != nil {
-		t.Fatal(err)
-	}
+	db.closeRecorder(t, p)
 	db.run(t, "ALTER TABLE t DROP CONSTRAINT t_pkey; INSERT INTO t VALUES (1)", "INSERT INTO other VALUES (2)")
 	memory := p.memory.AfterPipelineRestart()
 	openRecorder(t, db.open(t, selectorFromRules(t, "public.* - -")), p.pos, memory).wants(t, "public.other c id=2")

@@ -98,9 +98,7 @@ func TestStream_ReadsPastRowsOfDroppedTableThatHadNoPrimaryKey(t *testing.T) {
 	db.run(t, "CREATE PUBLICATION "+quoted(db.conn.Config().Database)+" FOR ALL TABLES WITH (publish_via_partition_root = true)")
 	wanted := keyed{"public.t", "public.scratch"}
 	p := db.begin(t, wanted)
-	if err := p.stream.Close(); err != nil {
-		t.Fatal(err)
-	}
+	db.closeRecorder(t, p)
 	db.run(t, "CREATE TABLE scratch AS SELECT 1 AS n", "INSERT INTO scratch VALUES (2)", "DROP TABLE scratch", "INSERT INTO t VALUES (1)")
 	openRecorder(t, db.open(t, wanted), p.pos, p.memory.AfterPipelineRestart()).wants(t, "public.t c id=1")
 }
@@ -194,9 +192,7 @@ func TestUncapturableTable_IsLoggedOnlyOnceAcrossStreamRestarts(t *testing.T) {
 	}
 	for range 3 {
 		p := openRecorder(t, s, head, memory.AfterPipelineRestart())
-		if err := p.stream.Close(); err != nil {
-			t.Fatal(err)
-		}
+		db.closeRecorder(t, p)
 	}
 	if n := strings.Count(log.String(), "table=public.odd"); n != 1 {
 		t.Errorf("got it said %d times, want once:\n%s", n, log.String())

@@ -106,9 +106,7 @@ func olderTransaction(t *testing.T, read bool) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE late (id int PRIMARY KEY)")
 	wanted := columns{"public.t": nil}
 	p := db.begin(t, wanted)
-	if err := p.stream.Close(); err != nil {
-		t.Fatal(err)
-	}
+	db.closeRecorder(t, p)
 	open, err := pgx.Connect(t.Context(), db.url)
 	if err != nil {
 		t.Fatal(err)
@@ -128,11 +126,13 @@ func olderTransaction(t *testing.T, read bool) {
 	if got, want := covered(p.memory), []string{"public.t"}; !slices.Equal(got, want) {
 		t.Errorf("got %q covered while an older transaction is open, want %q", got, want)
 	}
-	if _, err := open.Exec(t.Context(), "INSERT INTO late VALUES (2); COMMIT"); err != nil {
-		t.Fatal(err)
-	}
-	end := query(t, db.url, "SELECT pg_current_wal_lsn()")
-	if gap := gapOf(t, p.memory, "public.late"); lsnOf(t, db.url, string(gap.To)) < lsnOf(t, db.url, end) {
+	var end string // after the commit, the WAL may already have grown beyond the gap
+	_, err = open.Exec(t.Context(), "INSERT INTO late VALUES (2)")
+	must(t, err)
+	must(t, open.QueryRow(t.Context(), "SELECT pg_current_wal_insert_lsn()::text").Scan(&end))
+	_, err = open.Exec(t.Context(), "COMMIT")
+	must(t, err)
+	if gap := gapOf(t, p.memory, "public.late"); lsnOf(t, db.url, string(gap.To)) <= lsnOf(t, db.url, end) {
 		t.Errorf("got the gap %+v, want it to end behind the older transaction, at %s", gap, end)
 	}
 	// After decoding the older transaction, the server must not have cached that the table is not
@@ -241,9 +241,7 @@ func TestCapture_RecordsMissedChangesIfPublicationOmitsOperations(t *testing.T) 
 	if kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), "omits some of the operations") {
 		t.Fatalf("got %v, want to wait for the publication", err)
 	}
-	if err := p.stream.Close(); err != nil {
-		t.Fatal(err)
-	}
+	db.closeRecorder(t, p)
 	db.run(t, "INSERT INTO t VALUES (1)", "DELETE FROM t")
 	s := db.open(t, wanted)
 	if _, err := s.Open(t.Context(), p.pos, p.memory.AfterPipelineRestart()); kafkasync.ClassOf(err) != kafkasync.Wait {

@@ -67,7 +67,8 @@ func TestMonitor_ReportsRetainedWALAndCause(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := openRecorder(t, s, head, memory.AfterPipelineRestart())
-	eventually(t, func() bool { return s.RetainedBytes() > 0 })
+	// The monitor reads the horizon after its first check of the slot.
+	eventually(t, func() bool { return s.RetainedBytes() > 0 && s.CurrentHorizon() != "" })
 	if text := j.String(); text != "" {
 		t.Errorf("a healthy slot: got the log %s", text)
 	}
@@ -80,9 +81,7 @@ func TestMonitor_ReportsRetainedWALAndCause(t *testing.T) {
 	if err := p.stream.Confirm(t.Context(), p.pos); err != nil {
 		t.Fatal(err)
 	}
-	if err := p.stream.Close(); err != nil {
-		t.Fatal(err)
-	}
+	db.closeRecorder(t, p)
 	kept, err := s.CheckLogRetained(t.Context(), p.pos, time.Now()) // as during a pause
 	if err != nil || kept.Bytes < 60e6 || kept.Danger == "" || !strings.Contains(kept.Risk(), " MB of WAL") {
 		t.Errorf("got %+v, %v; want what the server keeps, and the danger", kept, err)

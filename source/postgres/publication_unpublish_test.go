@@ -74,9 +74,7 @@ func TestPublication_OmitsKeylessChildTableSoUpdatesOfParentStillWork(t *testing
 		db := newDatabase(t, schema, child, "INSERT INTO events_old VALUES (1, 0)")
 		name := quoted(db.conn.Config().Database)
 		p := db.begin(t, wanted)
-		if err := p.stream.Close(); err != nil {
-			t.Fatal(err)
-		}
+		db.closeRecorder(t, p)
 		db.run(t, "ALTER PUBLICATION "+name+" ADD TABLE events_old")
 		if _, err := db.conn.Exec(t.Context(), update); err == nil {
 			t.Fatal("the application's update passes, want it to fail before the repair")
@@ -218,9 +216,7 @@ func TestPublication_LockedTableDoesNotBlockOthers(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	wanted := columns{"public.t": nil}
 	p := db.begin(t, wanted)
-	if err := p.stream.Close(); err != nil {
-		t.Fatal(err)
-	}
+	db.closeRecorder(t, p)
 	db.run(t, "CREATE TABLE a (id int PRIMARY KEY)")
 	db.lockInOtherSession(t, "LOCK TABLE a IN SHARE UPDATE EXCLUSIVE MODE")
 	wanted["public.a"], wanted["public.b"] = nil, nil

@@ -206,7 +206,7 @@ func TestStreaming_DetectsSavepointRollbackThatServerFailsToReport(t *testing.T)
 		if len(got) > 0 || kafkasync.ClassOf(err) != kafkasync.Retry || !strings.Contains(err.Error(), "savepoints were rolled back") {
 			t.Fatalf("got %q, %v, want another attempt because of the savepoint", got, err)
 		}
-		_ = p.stream.Close()
+		db.closeRecorder(t, p)
 		got = openRecorder(t, s, head, memory.AfterPipelineRestart()).read(t, 2)
 	}
 	if want := []string{"public.t c id=2", "public.t c id=4"}; !slices.Equal(got, want) {
@@ -400,9 +400,7 @@ func TestStreaming_SwitchesToTextIfBinaryValueCannotBeDecoded(t *testing.T) {
 	if kafkasync.ClassOf(err) != kafkasync.Retry || !strings.Contains(err.Error(), `column "v" of public.t`) {
 		t.Fatalf("got %v, want an error of class retry that names the column", err)
 	}
-	if err := p.stream.Close(); err != nil {
-		t.Fatal(err)
-	}
+	db.closeRecorder(t, p)
 	after := memory.AfterPipelineRestart()
 	openRecorder(t, reader, p.pos, after).wants(t, "public.t u id=1 v=10.0.0.2", "public.t u id=1 v=b")
 	if gaps := after.Gaps(); len(gaps) == 0 || !strings.Contains(gaps[0].Cause, "rewrote the table's rows") {
@@ -427,9 +425,7 @@ func TestStreaming_FallsBackToTextIfColumnTypeHasNoBinaryFormat(t *testing.T) {
 	if kafkasync.ClassOf(err) != kafkasync.Retry || !strings.Contains(err.Error(), "switches to the pgoutput text format") {
 		t.Fatalf("got %v, want an error of class retry that says so", err)
 	}
-	if err := p.stream.Close(); err != nil {
-		t.Fatal(err)
-	}
+	db.closeRecorder(t, p)
 	openRecorder(t, reader, p.pos, memory.AfterPipelineRestart()).wants(t, "public.t c id=1")
 }
 
@@ -457,9 +453,7 @@ func TestRowThatServerCannotSend_SuggestedFixSkipsOnlyItsTransaction(t *testing.
 			db := connectTo(t, s.url(name)+"?"+streamEarly, c.schema)
 			wanted := columns{"public.t": nil}
 			p := db.begin(t, wanted)
-			if err := p.stream.Close(); err != nil {
-				t.Fatal(err)
-			}
+			db.closeRecorder(t, p)
 			db.run(t, "INSERT INTO t VALUES (1)", c.row, "INSERT INTO t VALUES (3)")
 
 			reader := db.open(t, wanted)
@@ -486,9 +480,7 @@ func TestRowThatServerCannotSend_SuggestedFixSkipsOnlyItsTransaction(t *testing.
 			if kafkasync.ClassOf(err) != kafkasync.Stop || named == nil {
 				t.Fatalf("got %v, want a stop with a position behind the transaction", err)
 			}
-			if err := p.stream.Close(); err != nil {
-				t.Fatal(err)
-			}
+			db.closeRecorder(t, p)
 
 			behind := source.Position(named[1])
 			if skips, err := db.open(t, wanted).ValidateSeek(t.Context(), p.pos, behind); err != nil || !skips {

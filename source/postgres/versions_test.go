@@ -31,9 +31,7 @@ func TestStream_StopsAtChangeWrittenBeforePublicationExisted(t *testing.T) {
 			db.run(t, "DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET client_min_messages = error', current_database()); END $$")
 			wanted := columns{"public.t": nil}
 			p := db.begin(t, wanted)
-			if err := p.stream.Close(); err != nil {
-				t.Fatal(err)
-			}
+			db.closeRecorder(t, p)
 			name := quoted(db.conn.Config().Database)
 			db.run(t, "DROP PUBLICATION "+name, "INSERT INTO t VALUES (1)",
 				"CREATE PUBLICATION "+name+" FOR TABLE t WITH (publish_via_partition_root = true)", "INSERT INTO t VALUES (2)")
