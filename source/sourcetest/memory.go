@@ -134,6 +134,14 @@ func (m *Memory) Disconnect() {
 	m.wakeStreams()
 }
 
+// LoseSlot ends the open stream and drops the slot at once, so that no reader reconnects between.
+func (m *Memory) LoseSlot() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.stream, m.slotExists = nil, false
+	m.wakeStreams()
+}
+
 // EndPosition returns the position after the last transaction.
 func (m *Memory) EndPosition() source.Position {
 	m.mu.Lock()

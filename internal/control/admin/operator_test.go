@@ -132,16 +132,27 @@ func TestRecover_SkipsUnreadableChanges(t *testing.T) {
 	n := admintest.NewStreamingNode(t)
 	at := string(n.InjectFatalError(t, "this change cannot be read"))
 	n.CommitRow(t, 2, false)
+	// A failed command starts a new run, which streams for a moment. Until then, the state is that of
+	// the previous run.
+	last := n.Pipelines[0].Status.Snapshot(time.Now())
+	awaitNextStop := func() {
+		t.Helper()
+		before := last.Epoch
+		n.Eventually(t, "the next run to stop", func() bool {
+			last = n.Pipelines[0].Status.Snapshot(time.Now())
+			return last.Epoch > before && last.State == pipeline.Stopped
+		})
+	}
 
 	if got := n.ExpectRefusal(t, api.Recover{Pipeline: "shop", SkipTo: at, AcceptGap: true}); !strings.Contains(got.Fault.What, "is not after the pipeline's current position") {
 		t.Errorf("got %v, want it to say that nothing is skipped", got)
 	}
-	n.AwaitState(t, pipeline.Stopped)
+	awaitNextStop()
 	_, err := n.ExecuteCommand(t.Context(), api.Recover{Pipeline: "shop", SkipTo: "memory:9", AcceptGap: true})
 	if err == nil || !strings.Contains(err.Error(), "changing the position of pipeline shop: position 9 is not in the log") {
 		t.Errorf("got %v, want the server's refusal", err)
 	}
-	n.AwaitState(t, pipeline.Stopped)
+	awaitNextStop()
 	result := n.MustExecute(t, api.Recover{Pipeline: "shop", SkipTo: "memory:2", AcceptGap: true})
 	if want := gapsOf(at, "memory:2", "this change cannot be read"); !reflect.DeepEqual(result.Gaps, want) {
 		t.Errorf("got the gaps %+v, want %+v", result.Gaps, want)

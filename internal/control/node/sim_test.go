@@ -267,10 +267,7 @@ func (s *simCluster) loseSlot() {
 
 func (s *simCluster) loseSlotBefore(write func()) {
 	s.t.Helper()
-	s.db.Disconnect()
-	if err := s.db.DropSlot(s.t.Context()); err != nil {
-		s.t.Fatal(err)
-	}
+	s.db.LoseSlot()
 	write()
 	s.await(10*time.Second, "the loss", func(status api.Status) bool {
 		return strings.Contains(status.Pipelines[0].Error, "the slot does not exist")

@@ -126,8 +126,8 @@ func (p *Pipeline) Status() *Status { return p.status }
 // lease ends. Reading then stops at once, the batch in flight gets 5 s to become durable, and the
 // final checkpoint another 2 s. Run must not be called concurrently.
 func (p *Pipeline) Run(ctx context.Context, lease Lease) error {
+	p.status.setStarting() // first, or the new epoch would show with the last run's state
 	p.status.beginRun(lease.LeaseEpoch(), lease.Position(), time.Now())
-	p.status.setStarting()
 	err := p.run(ctx, lease)
 	if ctx.Err() != nil && errors.Is(err, ctx.Err()) {
 		// Libraries return "context canceled", which hides the real reason.

@@ -149,10 +149,7 @@ func (n *Node) CommitRow(t *testing.T, id int64, awaitCheckpoint bool) {
 // LoseSlot drops the slot, and waits until the pipeline has stopped.
 func (n *Node) LoseSlot(t *testing.T) {
 	t.Helper()
-	n.Source.Disconnect()
-	if err := n.Source.DropSlot(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	n.Source.LoseSlot()
 	n.AwaitState(t, pipeline.Stopped)
 }
 
