@@ -87,8 +87,8 @@ func TestCapture_SkipsUnpublishableTableAndContinuesWithOthers(t *testing.T) {
 func TestCapture_RecordsGapWhileTableHasNoPrimaryKey(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (n int PRIMARY KEY)", "CREATE TABLE log (v int)")
-		s := db.open(t, db.everything(t))
-		first := db.follow(t, s)
+		// Each source has its own server_id. With a shared one, the first dump could end the second.
+		first, s := db.follow(t, db.open(t, db.everything(t))), db.open(t, db.everything(t))
 		db.run(t, "INSERT INTO log VALUES (1)")
 		p := db.reads(t, s, first.pos, first.memory)
 		db.run(t, "INSERT INTO t WITH RECURSIVE some AS (SELECT 1 AS n UNION ALL SELECT n + 1 FROM some WHERE n < 900) SELECT a.n * 1000 + b.n FROM some a JOIN some b ON b.n < 20",

@@ -348,7 +348,10 @@ func TestStream_ServerIDConflictIsNotFatal(t *testing.T) {
 		read := func() *streamReader {
 			return db.follow(t, open(t, cfg, db.selector(columns{"t": nil})))
 		}
-		first, second := read(), read()
+		first := read()
+		db.run(t, "INSERT INTO t VALUES (0)")
+		first.wants(t, "t c id=0") // Open returns before the server has begun the dump
+		second := read()
 		db.run(t, "INSERT INTO t VALUES (1)")
 		second.wants(t, "t c id=1")
 		for len(first.lines) == 0 {

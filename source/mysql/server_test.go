@@ -40,8 +40,8 @@ func wantWritableRead(t *testing.T, primary, replica *devstack.MySQL) {
 		db.run(t, "SET GLOBAL super_read_only = OFF")
 	}
 	db.run(t, "SET GLOBAL read_only = OFF")
-	s := db.open(t, db.selector(tables))
-	p := db.follow(t, s)
+	// Each source has its own server_id. With a shared one, the first dump could end the second.
+	p, s := db.follow(t, db.open(t, db.selector(tables))), db.open(t, db.selector(tables))
 	p.memory.SetSourceSpecificState(source.Position(strings.Replace(string(p.memory.SourceSpecificState()), "unread.000001:4", "binlog.000001:4000000000", 1)))
 	p = db.reads(t, s, p.pos, p.memory.AfterPipelineRestart())
 	db.run(t, "INSERT INTO t VALUES (1)")

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -272,11 +273,12 @@ func TestStream_ReportsNoLagWhenIdle(t *testing.T) {
 		watched := p.stream.(source.LagReporter)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		go func() { // keep reading
+		var reading sync.WaitGroup
+		reading.Go(func() {
 			var b source.Batch
 			for p.stream.Next(ctx, &b) == nil {
 			}
-		}()
+		})
 		var since time.Time
 		eventually(t, func() bool {
 			var left int64
@@ -285,6 +287,7 @@ func TestStream_ReportsNoLagWhenIdle(t *testing.T) {
 		})
 		eventually(t, func() bool { _, now := watched.Behind(); return now.After(since) })
 		cancel()
+		reading.Wait()
 		db.run(t, "INSERT INTO t VALUES (2)", "FLUSH LOGS", "INSERT INTO t SELECT id + 10 FROM t", "FLUSH LOGS")
 		eventually(t, func() bool { left, _ := watched.Behind(); return left > 300 })
 	})
