@@ -330,6 +330,9 @@ func (s *site) awaitMirrors(t *testing.T, mirrors ...*mirror) {
 		}
 		return ""
 	})
+	for _, m := range mirrors { // a gap closes once its sweep is in Kafka, not once it is handled
+		m.awaitEqual(t, 10*time.Minute)
+	}
 }
 
 // awaitEqual waits until the mirror equals its table. It fails the test if a permanent row was ever

@@ -295,12 +295,12 @@ func (d *schemaChanger) replace(ctx context.Context, conn *pgx.Conn, rng *rand.R
 // swap removes the table "swapped" from the publication and adds it again, unless the node does so
 // first.
 func (d *schemaChanger) swap(ctx context.Context, conn *pgx.Conn, rng *rand.Rand) error {
-	out, err := d.run(ctx, conn, "unpublish", "ALTER PUBLICATION "+d.publication+" DROP TABLE swapped")
-	if !out {
+	at, err := endOfWAL(ctx, conn) // after the commit, the node may already have ended the gap
+	if err != nil {
 		return err
 	}
-	at, err := endOfWAL(ctx, conn)
-	if err != nil {
+	out, err := d.run(ctx, conn, "unpublish", "ALTER PUBLICATION "+d.publication+" DROP TABLE swapped")
+	if !out {
 		return err
 	}
 	d.load.interrupt("swapped", at)

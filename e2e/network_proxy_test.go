@@ -54,6 +54,8 @@ func TestFaultyNetwork_DeliversHeldBytesOnceAndInOrder(t *testing.T) {
 			t.Errorf("got %q (%v), want what was said in the silence", all, err)
 		}
 		late.Close()
+		// Otherwise the next round would stall a direction of that connection too.
+		devtest.Until(t, time.Minute, "the proxy has closed the connection", func() bool { return l.count("a", "b") == 1 })
 	}
 	close(stop)
 	forth.checkComplete(t)
