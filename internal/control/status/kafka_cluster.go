@@ -17,11 +17,13 @@ const kafkaClusterEvery = 30 * time.Second
 // consumers do not read. The report lasts until the node restarts, even if the address moves back:
 // clients that were opened in between are on the other cluster.
 func (r *Collector) watchKafkaCluster(ctx context.Context) {
-	for first := ""; ctx.Err() == nil; wait.For(ctx, kafkaClusterEvery) {
+	// Retry soon until the first ID is known, because a move before that goes unnoticed.
+	for first, pause := "", wait.FirstPause; ctx.Err() == nil; wait.For(ctx, pause) {
 		switch id, err := r.KafkaClusterID(ctx); {
 		case err != nil, id == "": // the pipelines report an outage
+			pause = min(2*pause, kafkaClusterEvery)
 		case first == "":
-			first = id
+			first, pause = id, kafkaClusterEvery
 		case id != first:
 			fault := &kafkasync.Fault{
 				Class: kafkasync.Wait,

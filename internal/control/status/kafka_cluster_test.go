@@ -11,7 +11,9 @@ import (
 
 func TestWatchKafkaCluster_ReportsOnlyAnotherCluster(t *testing.T) {
 	// One letter for the cluster of each connection, repeated. - is a failed connection.
-	for clusters, want := range map[string]time.Duration{"a": time.Hour, "-a": time.Hour, "ab": 30 * time.Second, "a-b": time.Minute} {
+	for clusters, want := range map[string]time.Duration{
+		"a": time.Hour, "-a": time.Hour, "ab": 30 * time.Second, "a-b": time.Minute, "--ab": 31500 * time.Millisecond,
+	} {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 			defer cancel()

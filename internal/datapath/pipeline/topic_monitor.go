@@ -142,18 +142,29 @@ func (m *topicMonitor) topicsByTable() map[string]string {
 
 // checkPeriodically checks the topics periodically until ctx is canceled or a loss is found.
 func (m *topicMonitor) checkPeriodically(ctx context.Context, every time.Duration) error {
+	// Retry the first check soon. Until it succeeds, a new topic has no stored ID, so a crash would
+	// hide the loss of the whole topic.
+	for pause := wait.FirstPause; m.fetchedIDs == nil && pause < every && wait.For(ctx, pause); pause *= 2 {
+		if err := m.checkWhileStreaming(ctx); err != nil {
+			return err
+		}
+	}
 	for range wait.Ticks(ctx, every) {
-		if err := m.detectLostMessages(ctx, pollTimeout); err != nil {
-			if errors.Is(err, errTopicsLost) {
-				// Keep saveAckedOffsets from saving this sink's offsets. They include the messages
-				// that Kafka has just lost, so the restarted pipeline would report the same loss
-				// again.
-				m.sink = nil
-			}
+		if err := m.checkWhileStreaming(ctx); err != nil {
 			return err
 		}
 	}
 	return context.Cause(ctx)
+}
+
+func (m *topicMonitor) checkWhileStreaming(ctx context.Context) error {
+	err := m.detectLostMessages(ctx, pollTimeout)
+	if errors.Is(err, errTopicsLost) {
+		// Keep saveAckedOffsets from saving this sink's offsets. They include the messages that
+		// Kafka has just lost, so the restarted pipeline would report the same loss again.
+		m.sink = nil
+	}
+	return err
 }
 
 // detectLostMessages compares each topic's current ID and end offsets with the last known ones. If

@@ -27,6 +27,20 @@ type topicLossFixture struct {
 	carried func([]string) map[string][]string
 	stores  pipeline.Dependents
 	written int64
+	stalls  int // how many calls of FetchTopics still time out
+}
+
+type stallingSink struct {
+	sink.Sink
+	stalls *int
+}
+
+func (s stallingSink) FetchTopics(ctx context.Context, names []string) ([]sink.Topic, error) {
+	if *s.stalls > 0 {
+		*s.stalls--
+		<-ctx.Done()
+	}
+	return s.Sink.FetchTopics(ctx, names)
 }
 
 func newTopicLossFixture(c *crash) *topicLossFixture {
@@ -45,7 +59,10 @@ func (w *topicLossFixture) run(t *testing.T, during func()) error {
 		Topics: func(context.Context) ([]string, error) {
 			return slices.Sorted(maps.Keys(w.carried([]string{sourcetest.Items, sourcetest.Lines}))), nil
 		},
-		OpenSink: func(ctx context.Context) (sink.Sink, error) { return w.kafka.Open(ctx) },
+		OpenSink: func(ctx context.Context) (sink.Sink, error) {
+			out, err := w.kafka.Open(ctx)
+			return stallingSink{out, &w.stalls}, err
+		},
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -133,6 +150,26 @@ func TestTopicMonitor_RecordsMissedChangesIfKafkaLostMessages(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestTopicMonitor_RetriesFirstCheckSoon(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTopicLossFixture(&crash{})
+		w.stalls = 2
+		var stored []string
+		_ = w.run(t, func() {
+			w.write(t, 1)
+			w.wait(t, 10*time.Second)
+			synctest.Wait()
+			stored = w.cluster.topics
+		})
+		w.cluster.topics = stored // as after a crash, which saves no offsets
+		w.kafka.DropTopic(sourcetest.Items)
+		w.stalls = 1
+		if _ = w.run(t, func() {}); len(w.lost()) != 1 {
+			t.Errorf("got %+v, want one gap of the topic that was recreated", w.lost())
+		}
+	})
 }
 
 func (w *topicLossFixture) wait(t *testing.T, d time.Duration) {
