@@ -151,9 +151,11 @@ func (l *clusterLink) move() {
 	if got := status(); !strings.Contains(got, report) || strings.Contains(got, "All is well") {
 		t.Errorf("got the status %s, want the other cluster reported", got)
 	}
+	// The old process finds the loss first if its topic check has to open a new connection.
+	old := l.site.node
 	l.restart()
 	l.use()
-	eventually(t, followLimit, func() string { return contains("the log", l.site.node.Log(), "recording a gap") })
+	eventually(t, followLimit, func() string { return contains("the log", old.Log()+l.site.node.Log(), "recording a gap") })
 	if got := status(); strings.Contains(got, report) {
 		t.Errorf("got the status %s after a restart, want no report", got)
 	}

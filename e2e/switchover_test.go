@@ -54,6 +54,8 @@ func TestConnections_FollowTheirAddress(t *testing.T) {
 	t.Parallel()
 	var all sync.WaitGroup // the cases mostly wait, so they share one of the parallel slots
 	defer all.Wait()
+	// Starting all of their servers at once would starve every process for about 20 seconds.
+	starting := make(chan struct{}, 2)
 	for name, start := range map[string]func(*testing.T) link{
 		"postgres":  func(t *testing.T) link { return newSourceLink(t, "postgres") },
 		"mysql":     func(t *testing.T) link { return newSourceLink(t, "mysql") },
@@ -68,7 +70,11 @@ func TestConnections_FollowTheirAddress(t *testing.T) {
 	} {
 		all.Go(func() {
 			t.Run(name, func(t *testing.T) {
-				l := start(t)
+				l := func() link {
+					starting <- struct{}{}
+					defer func() { <-starting }()
+					return start(t)
+				}()
 				l.alternate()
 				began := time.Now()
 				l.silence()
