@@ -15,6 +15,10 @@ import (
 // drainTimeout is how long pipelines get to commit their positions before a leadership transfer.
 const drainTimeout = 5 * time.Second
 
+// transferAttempts is how often a requested transfer is tried. An attempt gets only one election
+// timeout, including a new TLS handshake, and the pipelines have already been stopped for it.
+const transferAttempts = 3
+
 // handover asks trackLeadership to transfer leadership.
 type handover struct {
 	to       string // ID of the next leader; "" for the voter with the longest log
@@ -93,9 +97,12 @@ func (n *Node) endLeasesAndTransferLeadership(ctx context.Context, h handover) e
 	case <-ctx.Done():
 	case <-time.After(time.Until(h.deadline)):
 	}
-	if err = n.transferToBestVoter(ctx, r, h.to); err != nil && r.State() == raft.Leader {
-		n.beginTerm(ctx)
+	for range transferAttempts {
+		if err = n.transferToBestVoter(ctx, r, h.to); err == nil || r.State() != raft.Leader {
+			return err
+		}
 	}
+	n.beginTerm(ctx)
 	return err
 }
 

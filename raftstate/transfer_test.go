@@ -1,8 +1,11 @@
 package raftstate_test
 
 import (
+	"context"
 	"errors"
+	"net"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/kafkasync/kafkasync/raftstate"
@@ -58,6 +61,32 @@ func TestTransferLeadership_FailureKeepsCurrentLeader(t *testing.T) {
 		second := receive(t, granted)
 		if second.node != first.node || second.lease.Commit(t.Context(), underEpoch(second.lease.LeaseEpoch(), 1)) != nil {
 			t.Errorf("got %s after %s, want it to go on", second.node, first.node)
+		}
+	})
+}
+
+func TestTransferLeadership_SurvivesSlowConnection(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		var slow atomic.Bool
+		c := newCluster(t, "a", "b", "c")
+		c.adjust = func(cfg *raftstate.Config) {
+			dial := cfg.Dial
+			cfg.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+				if slow.Swap(false) {
+					<-ctx.Done()
+					return nil, ctx.Err()
+				}
+				return dial(ctx, address)
+			}
+		}
+		granted := c.form().compete("shop")
+		first, to := receive(t, granted), c.follower()
+		slow.Store(true)
+		if err := c.nodes[first.node].TransferLeadership(t.Context(), to); err != nil {
+			t.Fatal(err)
+		}
+		if second := receive(t, granted); second.node != to {
+			t.Errorf("got the lease on %s, want it on %s", second.node, to)
 		}
 	})
 }
