@@ -265,8 +265,11 @@ func TestKilledProcess_UncommittedMessagesAreRepeated(t *testing.T) {
 	s.held(t, "a")
 	s.publish(t, 0, 1000)
 	a.dies(t)
+	died := time.Now()
+	// Until its session expires, the broker may still apply the process's last commit.
+	devtest.Until(t, time.Minute, "the group is empty", func() bool { return len(s.holders(t)) == 0 })
 	committed := s.committed(t)
-	lost := outage{time.Now(), []int32{0, 1, 2}, committed}
+	lost := outage{died, []int32{0, 1, 2}, committed}
 	all := s.read(t)
 	before := delayMessages(all)
 	uncommitted := 0

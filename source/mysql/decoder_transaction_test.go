@@ -208,9 +208,7 @@ func TestRollback_ToSavepointKeepsEarlierChanges(t *testing.T) {
 		end := fmt.Sprintf("u c id=%d", 100+i)
 		db.run(t, fmt.Sprintf("INSERT INTO u VALUES (%d)", 100+i))
 		for !slices.Contains(p.lines, end) {
-			if _, err := p.next(t); err != nil {
-				t.Fatal(err)
-			}
+			p.read(t, len(p.lines)+1) // up to a position, because a gap may be stored only then
 		}
 		isOfT := func(line string) bool { return strings.HasPrefix(line, "t ") }
 		published := slices.ContainsFunc(p.lines, isOfT)

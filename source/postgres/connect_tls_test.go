@@ -58,6 +58,7 @@ func (e connectCase) readFrom(t *testing.T, p *checkFixture, s *postgres.Source)
 	if err := stream.Close(); err != nil {
 		t.Error(err)
 	}
+	p.awaitUnread(t)
 	p.do(t, fmt.Sprintf("SELECT pg_drop_replication_slot('%s'); DROP PUBLICATION %s; DELETE FROM products;", p.cfg.Slot, p.cfg.Publication))
 	return nil
 }
