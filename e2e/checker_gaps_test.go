@@ -169,29 +169,29 @@ func lsnOf(position string) (uint64, error) {
 	return parseLSN(position[strings.LastIndexByte(position, ':')+1:])
 }
 
-// uncovered returns a problem unless the table is captured in its current lifetime.
-func (s *site) uncovered(ctx context.Context, l *load, name string) string {
+// gapsIfCovered returns a table's gaps, or a problem unless it is captured in its current lifetime.
+func (s *site) gapsIfCovered(ctx context.Context, l *load, name string) (gaps []span, problem string) {
 	status, err := s.status(ctx)
 	if err != nil {
-		return err.Error()
+		return nil, err.Error()
 	}
 	if !slices.Contains(status.Pipelines[0].Tables, "public."+name) {
-		return name + " is not covered"
+		return nil, name + " is not covered"
 	}
 	now := l.present(name)
 	if now.gaps, err = spansOf(status.Gaps, name); err != nil {
-		return err.Error()
+		return nil, err.Error()
 	}
 	if !now.covered() {
-		return fmt.Sprintf("%s, created by %s, has the gaps %v, want one that ends behind that", name, formatLSN(now.created), now.gaps)
+		return nil, fmt.Sprintf("%s, created by %s, has the gaps %v, want one that ends behind that", name, formatLSN(now.created), now.gaps)
 	}
-	return ""
+	return now.gaps, ""
 }
 
 // awaitCovered waits until every existing table of the load is captured.
 func (s *site) awaitCovered(t testing.TB, l *load) {
 	t.Helper()
 	for _, name := range l.changeable() {
-		eventually(t, time.Minute, func() string { return s.uncovered(t.Context(), l, name) })
+		eventually(t, time.Minute, func() string { _, problem := s.gapsIfCovered(t.Context(), l, name); return problem })
 	}
 }

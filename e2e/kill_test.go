@@ -1,6 +1,7 @@
 package e2e_test
 
 import (
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"strings"
@@ -111,8 +112,32 @@ func (r *killRun) kill(t testing.TB, times int) (verifiedCounts, []string) {
 		t.Logf("the schema was changed: %v", r.dba.finish(t))
 		r.site.awaitCovered(t, r.load)
 		r.load.awaitProgress(t)
+		r.insertIntoChangeable(t)
 	}
 	return r.verify(t, times+1)
+}
+
+// insertIntoChangeable gives each table that may have just been captured a row that no gap excuses.
+// The load picks tables at random, and can miss one.
+func (r *killRun) insertIntoChangeable(t testing.TB) {
+	t.Helper()
+	conn, err := r.load.connect(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = conn.Close(t.Context()) }()
+	for _, name := range r.load.changeable() {
+		insert := func(s *step, ctx context.Context) error {
+			return s.run(ctx, name, kafkasync.Created, r.load.table(name).insert(), r.load.ids.Add(1))
+		}
+		devtest.Until(t, time.Minute, "an insert into "+name+" commits", func() bool {
+			committed, err := r.load.transact(t.Context(), conn, r.rng, insert) // rolls back at random
+			if err != nil {
+				t.Fatal(err)
+			}
+			return committed
+		})
+	}
 }
 
 // verify stops the load, waits for the pipeline, and returns the violations. runs is the number of

@@ -234,12 +234,9 @@ func (d *schemaChanger) drop(ctx context.Context, conn *pgx.Conn, rng *rand.Rand
 		if !d.awaitCoverage(ctx, k.name) || !d.pause(ctx, upTo(rng, 2*time.Second)) {
 			return nil
 		}
-		status, err := d.site.status(ctx)
-		if err != nil {
-			return nil //nolint:nilerr // it was killed: the table stays
-		}
-		if gaps, err = spansOf(status.Gaps, k.name); err != nil {
-			return err
+		var problem string
+		if gaps, problem = d.site.gapsIfCovered(ctx, d.load, k.name); problem != "" {
+			return nil // the node was killed, or is replaying its Raft log: the table stays
 		}
 	}
 	d.load.remove(k)
@@ -260,7 +257,7 @@ func (d *schemaChanger) drop(ctx context.Context, conn *pgx.Conn, rng *rand.Rand
 // being killed.
 func (d *schemaChanger) awaitCoverage(ctx context.Context, name string) bool {
 	for range 200 {
-		if d.site.uncovered(ctx, d.load, name) == "" {
+		if _, problem := d.site.gapsIfCovered(ctx, d.load, name); problem == "" {
 			return true
 		}
 		if !d.pause(ctx, 100*time.Millisecond) {

@@ -16,7 +16,7 @@ type raftLink struct {
 	*routesLink
 	t     *testing.T
 	peers []raftstate.Peer
-	nodes [3]*raftstate.Node
+	nodes []*raftstate.Node // a, b and each machine of c
 }
 
 func newRaftLink(t *testing.T) link {
@@ -40,7 +40,7 @@ func (l *raftLink) start(i int, listen string) {
 		ID: l.peers[i].ID, Dir: l.t.TempDir(), Address: l.peers[i].Address, Listen: listen, Peers: l.peers, ElectionTimeout: 2 * time.Second,
 	})
 	must(l.t, err)
-	l.nodes[i] = n
+	l.nodes = append(l.nodes, n)
 	var running sync.WaitGroup
 	running.Go(func() { l.t.Log("a node has ended:", n.Run(l.t.Context())) })
 	l.t.Cleanup(running.Wait)
@@ -48,8 +48,10 @@ func (l *raftLink) start(i int, listen string) {
 
 // keepFollowing deposes node c if it leads, because a leader's name carries no Raft connections.
 func (l *raftLink) keepFollowing() {
-	if c := l.nodes[2]; c.Status().Role == "leader" {
-		l.t.Log("transferring the leadership:", c.TransferLeadership(l.t.Context(), "a"))
+	for _, c := range l.nodes[2:] { // the old machine can win an election until it is replaced
+		if c.Status().Role == "leader" {
+			l.t.Log("transferring the leadership:", c.TransferLeadership(l.t.Context(), "a"))
+		}
 	}
 }
 
@@ -64,7 +66,7 @@ func (l *raftLink) replicate(value string) {
 		l.keepFollowing()
 		return write(l.nodes[0]) || write(l.nodes[1])
 	})
-	devtest.Until(l.t, followLimit, "node c has the entry", func() bool { return l.nodes[2].OwnershipValue("key") == value })
+	devtest.Until(l.t, followLimit, "node c has the entry", func() bool { return l.nodes[len(l.nodes)-1].OwnershipValue("key") == value })
 }
 
 // The name then moves on to a new machine, and the old one stays up.
