@@ -50,7 +50,7 @@ func virtualAddress(t *testing.T, primary func() string) string {
 	return address
 }
 
-func must(t *testing.T, err error) {
+func must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)

@@ -122,9 +122,7 @@ func (r *killRun) kill(t testing.TB, times int) (verifiedCounts, []string) {
 func (r *killRun) insertIntoChangeable(t testing.TB) {
 	t.Helper()
 	conn, err := r.load.connect(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer func() { _ = conn.Close(t.Context()) }()
 	for _, name := range r.load.changeable() {
 		insert := func(s *step, ctx context.Context) error {
@@ -132,9 +130,7 @@ func (r *killRun) insertIntoChangeable(t testing.TB) {
 		}
 		devtest.Until(t, time.Minute, "an insert into "+name+" commits", func() bool {
 			committed, err := r.load.transact(t.Context(), conn, r.rng, insert) // rolls back at random
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			return committed
 		})
 	}

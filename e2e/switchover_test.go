@@ -54,7 +54,7 @@ func TestConnections_FollowTheirAddress(t *testing.T) {
 	t.Parallel()
 	var all sync.WaitGroup // the cases mostly wait, so they share one of the parallel slots
 	defer all.Wait()
-	// Starting all of their servers at once would starve every process for about 20 seconds.
+	// Starting all of their servers at once would starve the cases that already run.
 	starting := make(chan struct{}, 2)
 	for name, start := range map[string]func(*testing.T) link{
 		"postgres":  func(t *testing.T) link { return newSourceLink(t, "postgres") },
