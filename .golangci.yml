@@ -3,7 +3,7 @@
 version: "2"
 
 run:
-  timeout: 80m # in CI the linter runs beside the tests, at the lowest priority
+  timeout: 30m # in CI the linter runs beside the tests, at the lowest priority
   tests: true
 
 linters:
@@ -48,13 +48,13 @@ linters:
       # A default case handles the remaining values deliberately.
       default-signifies-exhaustive: true
     funlen:
-      lines: 60
-      statements: 60 # lines is the real limit; this only catches several statements per line
-      ignore-comments: true # comments do not make a function harder to read
+      # Statements, not lines: a limit on lines would punish blank lines and wrapped statements.
+      lines: -1
+      statements: 50
     revive:
       rules:
         - name: file-length-limit
-          arguments: [{max: 400}]
+          arguments: [{max: 400, skipBlankLines: true, skipComments: true}]
         - name: exported
         - name: package-comments
         - name: early-return
