@@ -1,6 +1,7 @@
 package kafkasync_test
 
 import (
+	"bytes"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -138,8 +139,9 @@ func testNames(t *testing.T, dir string) (names []string) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, match := range regexp.MustCompile(`(?m)^func (Test\w+)`).FindAllStringSubmatch(string(text), -1) {
-			names = append(names, match[1])
+		for _, declaration := range strings.Split(string(text), "\nfunc Test")[1:] {
+			name, _, _ := strings.Cut(declaration, "(")
+			names = append(names, "Test"+name)
 		}
 	}
 	return names
@@ -194,6 +196,9 @@ func TestDocs_PrintedLinksResolve(t *testing.T) {
 		text, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
+		}
+		if !bytes.Contains(text, []byte("docs/")) { // the expression is slow under the race detector
+			continue
 		}
 		for _, link := range address.FindAllStringSubmatch(string(text), -1) {
 			links++

@@ -213,6 +213,9 @@ func mayImport() map[string][]string {
 		// Which tests a run selects.
 		"internal/dev/tier": nil,
 
+		// Freezes the processes of a test run.
+		"internal/dev/stall": {"internal/lib/wait"},
+
 		// Hand-built Postgres logical replication messages.
 		"source/postgres/internal/pgoutputtest": nil,
 

@@ -183,6 +183,7 @@ func TestBench_RunsEndToEnd(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	devtest.InstallComponents(t, devstack.ComponentPostgres, devstack.ComponentKafka)
 	binary := filepath.Join(t.TempDir(), "kafkasync")
+	tier.Claim(t, "binary kafkasync")
 	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", binary, "github.com/kafkasync/kafkasync/cmd/kafkasync").CombinedOutput(); err != nil {
 		t.Fatalf("building kafkasync: %v\n%s", err, out)
 	}

@@ -9,10 +9,12 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
 )
 
 func TestBarrier_BlocksUntilConsumerHasCommittedEveryPartitionToItsEnd(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	s := newKafkaFixture(t, 3) // of which one stays empty
 	s.publish(t, 0, 0, 100)
 	s.publish(t, 1, 0, 10)
@@ -63,6 +65,7 @@ func TestBarrier_BlocksUntilConsumerHasCommittedEveryPartitionToItsEnd(t *testin
 // A barrier waits only for the named consumer, and only for the messages that were in the topic
 // when it was called.
 func TestBarrier_IgnoresOtherConsumerGroupsAndMessagesPublishedLater(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	s := newKafkaFixture(t, 1)
 	s.publish(t, 0, 0, 10)
 	var other recorder
@@ -94,6 +97,7 @@ func TestBarrier_IgnoresOtherConsumerGroupsAndMessagesPublishedLater(t *testing.
 
 // The barrier keeps waiting when a process handles some of the messages and exits.
 func TestBarrier_BlocksUntilMessagesAreHandledEvenIfConsumerRestarts(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	s := newKafkaFixture(t, 1)
 	s.publish(t, 0, 0, 10)
 	cfg := s.config()
@@ -135,6 +139,7 @@ func TestBarrier_BlocksUntilMessagesAreHandledEvenIfConsumerRestarts(t *testing.
 }
 
 func TestOffsets_CanBeReadAndReset(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	t.Run("own clients", func(t *testing.T) { testLagAndReset(t, nil) })
 	t.Run("pool", func(t *testing.T) { testLagAndReset(t, group.NewPool()) })
 }

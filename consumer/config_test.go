@@ -81,7 +81,7 @@ func TestImports_ExcludeRaftAndDatabaseDrivers(t *testing.T) {
 }
 
 func TestRun_StartsWhileKafkaIsDown(t *testing.T) {
-	tier.Set(t, tier.Outage)
+	tier.Set(t, tier.Kafka)
 	cfg := consumer.Config{Brokers: []string{"127.0.0.1:1"}, Topics: []string{"b"}, Name: "a", Kafka: map[string]string{"socket.timeout.ms": "1000"}}
 	c := run(t, cfg, &recorder{})
 	eventually(t, "it says so", func() bool {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 // reject is a handler that fails for the rows with the given ids, and counts their attempts.
@@ -78,6 +79,7 @@ func headersOf(r *kgo.Record) map[string]string {
 
 // One id out of 1000 always fails.
 func TestDeadLetters_ReceiveOnlyTheFailingMessage(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	s := newKafkaFixture(t, 1)
 	dead := s.topic + "-dead"
 	s.create(t, dead, 1)
@@ -127,6 +129,7 @@ func TestDeadLetters_ReceiveOnlyTheFailingMessage(t *testing.T) {
 }
 
 func TestFailedMessage_IsRetriedForeverWithoutDeadLetterTopic(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	s := newKafkaFixture(t, 2)
 	s.publish(t, 0, 0, 10)
 	cfg := s.config()
@@ -152,6 +155,7 @@ func TestFailedMessage_IsRetriedForeverWithoutDeadLetterTopic(t *testing.T) {
 }
 
 func TestRun_DoesNotSkipUndecodableRecord(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	s := newKafkaFixture(t, 1)
 	s.publish(t, 0, 0, 2)
 	s.raw(t, &kgo.Record{Topic: s.topic, Value: []byte(`{"id":7}`)})
@@ -166,6 +170,7 @@ func TestRun_DoesNotSkipUndecodableRecord(t *testing.T) {
 }
 
 func TestRun_FailsIfDeadLetterTopicIsMissing(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	s := newKafkaFixture(t, 1)
 	cfg := s.config()
 	cfg.DeadLetters = s.topic + "-dead"

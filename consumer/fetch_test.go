@@ -16,11 +16,13 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 // MirrorMaker copies topics in transactions. A transaction marker takes an offset but is not a
 // record.
 func TestFetch_CommitsPastTransactionMarker(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	s := newKafkaFixture(t, 1)
 	var err error
 	if s.client, err = kgo.NewClient(kgo.SeedBrokers(s.brokers), kgo.TransactionalID(s.topic)); err != nil {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 // guarded is a primary and a store shared by several processes. The store rejects a version
@@ -199,6 +200,7 @@ func ask(url string, question, answer any) error {
 // A process loads a row and is frozen for longer than its session. When it wakes up, another
 // process has stored a newer row.
 func TestVersion_PreventsStaleWriteByPausedProcess(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	tests := []struct {
 		name string
 		next func(s *kafkaFixture, first kafkasync.Message) kafkasync.Message

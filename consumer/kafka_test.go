@@ -60,6 +60,7 @@ func TestRun_DeliversEveryMessageAndResumesAfterRestart(t *testing.T) {
 }
 
 func TestRun_FailingBatchBlocksOnlyItsPartition(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	s := newKafkaFixture(t, 2)
 	s.publish(t, 0, 0, 5)
 	var failing atomic.Bool
@@ -98,6 +99,7 @@ func TestRun_FailingBatchBlocksOnlyItsPartition(t *testing.T) {
 
 // The handler takes longer than the session timeout.
 func TestRun_SlowHandlerDoesNotBlockHeartbeats(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	t.Parallel()
 	const session = 15 * time.Second // longer than a stall of a busy machine
 	s := newKafkaFixture(t, 2)
@@ -129,6 +131,7 @@ func TestRun_SlowHandlerDoesNotBlockHeartbeats(t *testing.T) {
 }
 
 func TestRevoke_WaitsForRunningHandler(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	s := newKafkaFixture(t, 2)
 	s.publish(t, 0, 0, 1)
 	s.publish(t, 1, 0, 1)
@@ -188,6 +191,7 @@ func (s *kafkaFixture) expel(t testing.TB) {
 
 // The partition is lost to another member while its batch is being handled.
 func TestLostPartition_CancelsHandlerAndIsNotCommitted(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	s := newKafkaFixture(t, 1)
 	s.publish(t, 0, 0, 3)
 	inside := make(chan context.Context, 1)
@@ -212,6 +216,7 @@ func TestLostPartition_CancelsHandlerAndIsNotCommitted(t *testing.T) {
 
 // A process that restarts with the same Instance keeps its partitions, without a rebalance.
 func TestStaticMember_RestartsWithoutRebalance(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	s := newKafkaFixture(t, 2)
 	one, two := s.config(), s.config()
 	one.Instance, two.Instance = "one", "two"
@@ -259,6 +264,7 @@ func (s *kafkaFixture) generation(t testing.TB) int32 {
 }
 
 func TestShutdown_FailsIfHandlerExceedsDrainTimeout(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	s := newKafkaFixture(t, 1)
 	s.publish(t, 0, 0, 1)
 	cfg := s.config()

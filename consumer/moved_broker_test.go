@@ -74,7 +74,7 @@ func (l *movingListener) move() {
 }
 
 func TestRun_FollowsOnlyBrokerToNewAddress(t *testing.T) {
-	tier.Set(t, tier.Outage)
+	tier.Set(t, tier.Kafka)
 	t.Parallel()
 	l := &movingListener{t: t, accepted: make(chan net.Conn)}
 	l.advertised = l.listen()

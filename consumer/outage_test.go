@@ -16,7 +16,7 @@ import (
 )
 
 func TestOutage_ConsumerResumes(t *testing.T) {
-	tier.Set(t, tier.Outage)
+	tier.Set(t, tier.Kafka)
 	t.Parallel()
 	devtest.InstallComponents(t, devstack.ComponentKafka)
 	k, err := devstack.StartKafka(t.Context(), devstack.KafkaConfig{})
@@ -71,7 +71,7 @@ func TestOutage_ConsumerResumes(t *testing.T) {
 // rdkafka.Consumer.forceConnect, one of twenty members sometimes never rejoins; four restarts in a
 // row reproduce that.
 func TestOutage_EveryMemberRejoins(t *testing.T) {
-	tier.Set(t, tier.Outage)
+	tier.Set(t, tier.Kafka)
 	t.Parallel()
 	devtest.InstallComponents(t, devstack.ComponentKafka)
 	k, err := devstack.StartKafka(t.Context(), devstack.KafkaConfig{})

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
@@ -79,6 +80,7 @@ func TestAdminPool_ReusesConnections(t *testing.T) {
 
 // The commit metadata holds the topic ID, without which a recreated topic would go unnoticed.
 func TestAdminPool_PreservesOffsetCommitMetadata(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	s := newKafkaFixture(t, 2)
 	admin := group.NewPool().Admin([]string{s.brokers}, s.topic, group.Settings{})
 	want := []rdkafka.Position{{Topic: s.topic, Offset: 7, Metadata: group.FormatMetadata("id", 2, 0)}, {Topic: s.topic, Partition: 1, Offset: -1}}

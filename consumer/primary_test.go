@@ -32,6 +32,7 @@ func wantState(t *testing.T, primary func(context.Context, string) (bool, error)
 
 // To queries, a commit that waits for a synchronous standby is an open transaction.
 func TestPrimary_TellsStateOfPostgresTransactions(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	server := devtest.Postgres(t)
 	primary := asking(connect(t, server))
 	begin := func() (m kafkasync.Message, commit func()) {
@@ -57,7 +58,7 @@ func TestPrimary_TellsStateOfPostgresTransactions(t *testing.T) {
 }
 
 func TestPrimary_WaitsForSemiSynchronousReplicaOfMySQL(t *testing.T) {
-	tier.Set(t, tier.Outage)
+	tier.Set(t, tier.Kafka)
 	devtest.InstallComponents(t, devstack.ComponentMySQL)
 	check := func(err error) {
 		t.Helper()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 func onBothBrokers(t *testing.T, partitions int, test func(*testing.T, *kafkaFixture)) {
@@ -23,6 +24,7 @@ func onBothBrokers(t *testing.T, partitions int, test func(*testing.T, *kafkaFix
 
 // Three of the four partitions are in a slow batch, so at least one of them has to move.
 func TestRebalance_SlowBatchHoldsUpOnlyItsPartition(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBothBrokers(t, 4, func(t *testing.T, s *kafkaFixture) {
 		var slow atomic.Int64
 		var mu sync.Mutex
@@ -87,6 +89,7 @@ func TestRebalance_SlowBatchHoldsUpOnlyItsPartition(t *testing.T) {
 }
 
 func TestStaticMember_ReadsTopicAddedAtRestart(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBothBrokers(t, 2, func(t *testing.T, s *kafkaFixture) {
 		t.Parallel()
 		cfg := s.config()

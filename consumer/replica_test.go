@@ -14,9 +14,11 @@ import (
 	"github.com/kafkasync/kafkasync/consumer"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 func TestAwaitReplica_WaitsUntilChangeIsVisible(t *testing.T) {
+	tier.Set(t, tier.Kafka)
 	primary, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{})
 	if err != nil {
 		t.Fatal(err)
@@ -95,6 +97,7 @@ func asking(conn *pgx.Conn) func(context.Context, string) (bool, error) {
 }
 
 func TestSeenQuery_TellsIfTransactionIsVisibleOnMySQLAndMariaDB(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	tests := map[string]struct {
 		server   func(testing.TB) *devstack.MySQL
 		position string // of the last transaction

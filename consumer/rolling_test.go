@@ -4,11 +4,14 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 // A deployment restarts one process at a time. Only the restarting process's partitions wait, and
 // no message is delivered twice.
 func TestStaticMember_RollingRestartDoesNotBlockOthers(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	const members, partitions = 5, 10
 	s := newKafkaFixture(t, partitions)
 	var r recorder

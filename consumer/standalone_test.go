@@ -13,6 +13,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
 )
 
@@ -148,6 +149,7 @@ func TestStandalone_RestoresExpiredOffsetsWhileIdle(t *testing.T) {
 
 // The member stands for a killed process, whose session has not expired yet.
 func TestStandalone_ConsumesWhileDeadMemberIsStillInGroup(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	t.Parallel()
 	s := newKafkaFixture(t, 1)
 	stuckCfg, called := s.config(), make(chan struct{}, 1)

@@ -15,9 +15,11 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 func TestStartPosition_AppliesToNewConsumerGroup(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	s := newKafkaFixture(t, 2)
 	s.publish(t, 0, 0, 3)
 	s.publish(t, 1, 0, 2)
@@ -57,6 +59,7 @@ func TestStartPosition_AppliesToNewConsumerGroup(t *testing.T) {
 
 // The first change of a table creates its topic.
 func TestStartAtLatest_SkipsNothingIfTopicIsCreatedAfterConsumerStarts(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	s := newKafkaFixture(t, 1)
 	later := *s
 	later.topic += "-later"
@@ -76,6 +79,7 @@ func TestStartAtLatest_SkipsNothingIfTopicIsCreatedAfterConsumerStarts(t *testin
 }
 
 func TestStart_ReadsAddedPartitionFromBeginning(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	s := newKafkaFixture(t, 1)
 	s.publish(t, 0, 0, 1)
 	cfg := s.config()
@@ -119,6 +123,7 @@ func (s *kafkaFixture) deleteBefore(t testing.TB, partition int32, offset int64)
 
 // The committed offset is before the oldest record.
 func TestRun_ReportsNumberOfLostMessages(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	s := newKafkaFixture(t, 1)
 	s.publish(t, 0, 0, 10)
 	var r recorder
@@ -159,6 +164,7 @@ func TestRun_ReportsNumberOfLostMessages(t *testing.T) {
 // Records are deleted while a handler works on the batch before them: the gap is found after the
 // handler.
 func TestLostMessages_AreDetectedWhileReading(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	s := newKafkaFixture(t, 1)
 	big := s.change(1)
 	big.Value = make([]byte, 600<<10)
@@ -190,6 +196,7 @@ func TestLostMessages_AreDetectedWhileReading(t *testing.T) {
 }
 
 func TestRecreatedTopic_DetectedAtStart(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	s := newKafkaFixture(t, 1)
 	s.publish(t, 0, 0, 3)
 	c := run(t, s.config(), &recorder{})
@@ -216,6 +223,7 @@ func TestRecreatedTopic_DetectedAtStart(t *testing.T) {
 
 // The topic is deleted and recreated under a running consumer.
 func TestRecreatedTopic_DetectedWhileReading(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	tests := map[string]func(t *testing.T, c *running){
 		"at once": func(*testing.T, *running) {},
 		"once the consumer knows that it is gone": func(t *testing.T, c *running) {

@@ -21,6 +21,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/delayer"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/sink"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 	"github.com/kafkasync/kafkasync/sink/sinktest"
@@ -531,6 +532,7 @@ func (x *syncBuffer) String() string {
 }
 
 func TestKafka_TwoDelaysOnOneTopicAreOnTime(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	t.Parallel()
 	short := newKafkaFixture(t, devtest.Kafka(t).Brokers(), 3, time.Second)
 	long := &kafkaFixture{
@@ -568,6 +570,7 @@ func TestKafka_TwoDelaysOnOneTopicAreOnTime(t *testing.T) {
 // Another program writes to the topic in a transaction, whose marker takes an offset. Once that is
 // deleted, it would count as a lost message.
 func TestKafka_CommitsPastTransactionMarker(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	s := newKafkaFixture(t, devtest.Kafka(t).Brokers(), 1, time.Second)
 	s.run(t, s.locate(t))
 	other, err := kgo.NewClient(kgo.SeedBrokers(s.brokers), kgo.TransactionalID(s.topic))

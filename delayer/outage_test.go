@@ -15,7 +15,7 @@ import (
 )
 
 func TestDelayer_SendsOverdueMessagesAfterKafkaOutage(t *testing.T) {
-	tier.Set(t, tier.Outage)
+	tier.Set(t, tier.Kafka)
 	t.Parallel()
 	devtest.InstallComponents(t, devstack.ComponentKafka)
 	server, err := devstack.StartKafka(t.Context(), devstack.KafkaConfig{
@@ -119,6 +119,7 @@ func missing(v *verdict) (n int) {
 }
 
 func TestDelayer_CountsRecordsDeletedWhileStoppedAsLost(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	t.Parallel()
 	s := newKafkaFixture(t, devtest.Kafka(t).Brokers(), 1, time.Second)
 	pair := s.locate(t)
@@ -159,6 +160,7 @@ func says(log *syncBuffer, wanted ...string) string {
 }
 
 func TestDelayer_CountsRecordsDeletedWhileRunningAsLost(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	t.Parallel()
 	const messages, left = 60_000, 5_000 // many more than are fetched ahead
 	s := newKafkaFixture(t, devtest.Kafka(t).Brokers(), 1, time.Second)
@@ -234,6 +236,7 @@ func (s *kafkaFixture) create(t testing.TB) {
 }
 
 func TestKafka_ReadsRecreatedTopicFromStart(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	const old, next = 300, 2000
 	tests := []struct {
 		name    string
@@ -300,6 +303,7 @@ func TestKafka_ReadsRecreatedTopicFromStart(t *testing.T) {
 }
 
 func TestDelayer_SkipsRecordsWrittenBeforeDelayWasEnabled(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	t.Parallel()
 	s := newKafkaFixture(t, devtest.Kafka(t).Brokers(), 2, time.Second)
 	s.publish(t, 0, 100) // before the pair exists: these messages get no delay messages
@@ -330,6 +334,7 @@ func TestDelayer_SkipsRecordsWrittenBeforeDelayWasEnabled(t *testing.T) {
 }
 
 func TestKafka_ReadsAddedPartitionsFromStart(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	t.Parallel()
 	s := newKafkaFixture(t, devtest.Kafka(t).Brokers(), 1, time.Second)
 	s.run(t, s.locate(t))

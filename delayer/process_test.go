@@ -258,6 +258,7 @@ func delayMessages(all []entry) (n int) {
 }
 
 func TestKilledProcess_UncommittedMessagesAreRepeated(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	t.Parallel()
 	s := newKafkaFixture(t, devtest.Kafka(t).Brokers(), 3, 2*time.Second)
 	pair := s.locate(t)
@@ -297,6 +298,7 @@ func TestKilledProcess_UncommittedMessagesAreRepeated(t *testing.T) {
 }
 
 func TestKilledProcess_NewOwnerDoesNotRestartDelay(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	t.Parallel()
 	s := newKafkaFixture(t, devtest.Kafka(t).Brokers(), 3, sessionTimeout+5*time.Second)
 	pair := s.locate(t)
@@ -322,6 +324,7 @@ func TestKilledProcess_NewOwnerDoesNotRestartDelay(t *testing.T) {
 }
 
 func TestDelayer_FreezingAProcessDuplicatesOnlyItsInFlightBatch(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	t.Parallel()
 	s := newKafkaFixture(t, devtest.Kafka(t).Brokers(), 4, time.Second)
 	pair := s.locate(t)
@@ -347,6 +350,7 @@ func TestDelayer_FreezingAProcessDuplicatesOnlyItsInFlightBatch(t *testing.T) {
 }
 
 func TestTerminatedProcess_ItsPartitionsMoveToAnotherProcessImmediately(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	t.Parallel()
 	s := newKafkaFixture(t, devtest.Kafka(t).Brokers(), 4, 2*time.Second)
 	pair := s.locate(t)
@@ -396,8 +400,10 @@ func plainBinary(t *testing.T) string {
 		}
 		return executable
 	}
+
+	tier.Claim(t, "binary without the race detector")
 	path := filepath.Join(t.TempDir(), "delayer.test")
-	cmd := exec.CommandContext(t.Context(), "go", "test", "-c", "-o", path, "github.com/kafkasync/kafkasync/delayer")
+	cmd := exec.CommandContext(t.Context(), "go", "test", "-c", "-race=false", "-o", path, "github.com/kafkasync/kafkasync/delayer")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("building: %v\n%s", err, out)
 	}

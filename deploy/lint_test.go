@@ -75,6 +75,7 @@ func linters(t *testing.T) map[string]linter {
 		storesUnit      = "deploy/systemd/kafkasync-stores.service"
 	)
 	workflows := []string{".github/workflows/ci.yml", ".github/workflows/nightly.yml", ".github/workflows/make.yml"}
+	tier.Claim(t, "binaries of linters")
 	tools := []string{"go", "-C", filepath.Join(root, "deploy", "lint")}
 	return map[string]linter{
 		"actionlint": {file: workflow, also: workflows, line: []string{actionlint, "-shellcheck", shellcheck}},

@@ -16,7 +16,7 @@ import (
 // A failed restore leaves empty tables, and perhaps a server whose WAL or binlog no longer reaches
 // back to the checkpoint.
 func TestBackfill_HoldsBackMassDeleteUntilConfirmedOrTableIsRefilled(t *testing.T) {
-	tier.Set(t, tier.Outage)
+	tier.Set(t, tier.Repair)
 	t.Parallel()
 	for name, start := range sourceDBs() {
 		t.Run(name, func(t *testing.T) {

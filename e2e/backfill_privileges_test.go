@@ -7,9 +7,11 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 func TestBackfill_WaitsForSelectPrivilege(t *testing.T) {
+	tier.Set(t, tier.Repair)
 	t.Parallel()
 	p := newMySQLDB(t, "mariadb")
 	p.exec("CREATE TABLE items (id BIGINT PRIMARY KEY, name VARCHAR(20)); INSERT INTO items VALUES (1, 'old'), (2, 'old'); " +

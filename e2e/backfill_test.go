@@ -89,13 +89,23 @@ func (p *pgClient) rows(ctx context.Context, sql string) (map[int64]string, erro
 func newMySQLDB(t *testing.T, flavour string) *sourceDB {
 	server := ownMySQL(t, flavour, nil)
 	executeMySQL(t, server, "", "CREATE DATABASE shop")
+
+	db := mysqlDB(t, server, "shop")
+	db.loseUnread = func() { purgeBinlog(t, server) }
+	return db
+}
+
+func newMySQLDBOn(t *testing.T, server *devstack.MySQL) *sourceDB {
+	return mysqlDB(t, server, devtest.DatabaseOnMySQL(t, server))
+}
+
+func mysqlDB(t *testing.T, server *devstack.MySQL, database string) *sourceDB {
 	return &sourceDB{
-		name:       "shop",
-		schema:     "shop",
-		pipeline:   func(rules string) string { return mysqlPipeline(server, rules) },
-		exec:       func(sql string) { executeMySQL(t, server, "shop", sql) },
-		rows:       mysqlRows(server, "shop"),
-		loseUnread: func() { purgeBinlog(t, server) },
+		name:     "shop",
+		schema:   database,
+		pipeline: func(rules string) string { return mysqlPipeline(server, rules) },
+		exec:     func(sql string) { executeMySQL(t, server, database, sql) },
+		rows:     mysqlRows(server, database),
 	}
 }
 
@@ -261,7 +271,7 @@ func insertSQL(table string, first, last int) string {
 }
 
 func TestBackfill_SendsExistingRowsAtStartAndAgainAfterWALOrBinlogLoss(t *testing.T) {
-	tier.Set(t, tier.Outage)
+	tier.Set(t, tier.Repair)
 	t.Parallel()
 	for name, start := range sourceDBs() {
 		t.Run(name, func(t *testing.T) {

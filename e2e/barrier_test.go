@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/consumer"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 // barrierSource is a database as seen by a client that commits and then waits for a consumer.
@@ -23,6 +24,7 @@ type barrierSource struct {
 }
 
 func TestBarrierAt_BlocksUntilConsumerHasHandledGivenLSNOrGTID(t *testing.T) {
+	tier.Set(t, tier.MySQL)
 	t.Parallel()
 	t.Run("postgres", func(t *testing.T) {
 		url, topic := devtest.Database(t), devtest.Topic(t)

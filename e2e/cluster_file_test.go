@@ -11,12 +11,14 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 // The cluster uses mutual TLS. A table is added to the config file of one node at a time. While the
 // files differ, only a node with the newer file may lead: any other leader hands over as soon as
 // such a node is available.
 func TestCluster_AddsTableByRollingConfigChange(t *testing.T) {
+	tier.Set(t, tier.Control)
 	t.Parallel()
 	url, topic, brokers := devtest.Database(t), devtest.Topic(t), devtest.Kafka(t).Brokers()
 	execute(t, url, "CREATE TABLE products (id int PRIMARY KEY)", "CREATE TABLE orders (id int PRIMARY KEY)")

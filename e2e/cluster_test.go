@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 // loadedCluster is a cluster under load, with a record of the events that the test caused.
@@ -89,6 +90,7 @@ func (s *loadedCluster) verify() []string {
 }
 
 func TestCluster_SurvivesLossOfAnyNode(t *testing.T) {
+	tier.Set(t, tier.Smoke)
 	s := newLoadedCluster(t, "trio")
 	s.checkFormsInAnyOrder()
 	s.checkEveryNodeAnswers()

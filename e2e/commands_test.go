@@ -12,9 +12,11 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 func TestRecover_AdoptsOrReplacesSlotAfterDataDirLoss(t *testing.T) {
+	tier.Set(t, tier.Repair)
 	t.Parallel()
 	forget := func(s *scenario) {
 		s.end()
@@ -68,6 +70,7 @@ func (s *scenario) startForeignReader(fsync string) process {
 }
 
 func TestSlot_OtherClientUsingSlotIsNotTerminated(t *testing.T) {
+	tier.Set(t, tier.Repair)
 	t.Parallel()
 	t.Run("and waited for", func(t *testing.T) {
 		s := newScenario(t, devtest.Postgres(t), "waited_for")
@@ -123,6 +126,7 @@ func TestSlot_OtherClientUsingSlotIsNotTerminated(t *testing.T) {
 
 // A SQL_ASCII database can hold text that is not UTF-8, which cannot be published.
 func TestRecover_SkipsUnpublishableChange(t *testing.T) {
+	tier.Set(t, tier.Repair)
 	t.Parallel()
 	s := newScenario(t, devtest.Postgres(t), "unreadable")
 	ascii := s.database() + "_ascii"
@@ -181,6 +185,7 @@ func (s *scenario) checkRejected(code int, args []string, says ...string) {
 }
 
 func TestCommands_RejectHarmfulRequests(t *testing.T) {
+	tier.Set(t, tier.Repair)
 	t.Parallel()
 	s := newScenario(t, devtest.Postgres(t), "healthy")
 	s.begin()
@@ -237,6 +242,7 @@ func TestCommands_RejectHarmfulRequests(t *testing.T) {
 }
 
 func TestForgetAndDropCommands_CleanUpPublicationAndSlot(t *testing.T) {
+	tier.Set(t, tier.Repair)
 	t.Parallel()
 	s := newScenario(t, devtest.Postgres(t), "dropped")
 	s.begin()

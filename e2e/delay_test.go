@@ -10,6 +10,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 // delayFixture is two tables that share a topic, each with its own rule.
@@ -135,6 +136,7 @@ func (d *delayFixture) late(table string, delay time.Duration) (n int) {
 }
 
 func TestDelayer_HonorsTwoDelaysOnOneTopic(t *testing.T) {
+	tier.Set(t, tier.Kafka)
 	d := newDelayFixture(t, "2s", "3s")
 	n := d.site.start(t)
 	n.awaitState(t, "streaming")
@@ -180,6 +182,7 @@ func TestDelayer_HonorsTwoDelaysOnOneTopic(t *testing.T) {
 }
 
 func TestDelayer_ReportsWaitingMessages(t *testing.T) {
+	tier.Set(t, tier.Kafka)
 	d := newDelayFixture(t, "1h", "0")
 	d.site.start(t).awaitState(t, "streaming")
 	d.write("a", 1, 500)
@@ -192,6 +195,7 @@ func TestDelayer_ReportsWaitingMessages(t *testing.T) {
 }
 
 func TestDelay_ScheduledMessagesAreStillSentAfterDelayIsChanged(t *testing.T) {
+	tier.Set(t, tier.Kafka)
 	d := newDelayFixture(t, "4s", "5s")
 	n := d.site.start(t)
 	n.awaitState(t, "streaming")

@@ -64,6 +64,7 @@ func (w *embeddedFixture) writesDuring(do func()) (index, app int) {
 // E2E_RESTARTS sets the number of restarts. Neither delay messages nor background passes can hide a
 // lost change.
 func TestEmbeddedBroker_NoChangeIsLostWhenNodeIsStoppedOrKilled(t *testing.T) {
+	tier.Set(t, tier.Control)
 	t.Parallel()
 	w := newEmbeddedFixture(t, raced)
 	w.site.write(t, withoutBackgroundPasses(w.site.text(t)))
@@ -116,6 +117,7 @@ func TestEmbeddedBroker_NoChangeIsLostWhenNodeIsStoppedOrKilled(t *testing.T) {
 }
 
 func TestEmbeddedBroker_RestartRewritesOnlyChangedDocuments(t *testing.T) {
+	tier.Set(t, tier.Control)
 	t.Parallel()
 	w := newEmbeddedFixture(t, raced)
 	w.load()
@@ -141,6 +143,7 @@ func TestEmbeddedBroker_RestartRewritesOnlyChangedDocuments(t *testing.T) {
 }
 
 func TestEmbeddedBroker_LostDelayMessagesTriggerReconciliation(t *testing.T) {
+	tier.Set(t, tier.Control)
 	t.Parallel()
 	w := newEmbeddedFixture(t, raced)
 	w.site.write(t, withoutBackgroundPasses(strings.ReplaceAll(w.site.text(t), "delay: 0", "delay: 10m")))

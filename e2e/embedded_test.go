@@ -123,6 +123,7 @@ func (w *embeddedFixture) indexName() string {
 }
 
 func TestEmbeddedBroker_StoresStayInSyncAfterNodeKillsAndMigrationToKafka(t *testing.T) {
+	tier.Set(t, tier.Control)
 	t.Parallel()
 	w := newEmbeddedFixture(t, raced)
 	w.load()
@@ -200,7 +201,7 @@ func (w *embeddedFixture) moveToKafka() {
 
 // The test restarts the node as systemd does, and gives no other command.
 func TestEmbeddedBroker_StoresSurviveFullDisk(t *testing.T) {
-	tier.Set(t, tier.Outage)
+	tier.Set(t, tier.Control)
 	t.Parallel()
 	w := newEmbeddedFixture(t, raced)
 	data := filepath.Join(w.site.dir, "data")
@@ -231,7 +232,7 @@ func TestEmbeddedBroker_StoresSurviveFullDisk(t *testing.T) {
 }
 
 func TestEmbeddedBroker_StoresCatchUpAfterMessagesExpire(t *testing.T) {
-	tier.Set(t, tier.Outage)
+	tier.Set(t, tier.Control)
 	t.Parallel()
 	w := newEmbeddedFixture(t, alwaysHurried)
 	w.load()

@@ -97,6 +97,7 @@ func TestChunks_MemoryStaysWithinDocumentedBound(t *testing.T) {
 }
 
 func TestChunks_NewColumnRestartAndReindexEmbedNothing(t *testing.T) {
+	tier.Set(t, tier.Targets)
 	t.Parallel()
 	e := newPagesFixture(t, raced, embedDimensions)
 	e.insertPages(60, 10)

@@ -155,6 +155,7 @@ func (e *embedFixture) restart() {
 }
 
 func TestEmbeddings_EachTextIsSentToProviderOnce(t *testing.T) {
+	tier.Set(t, tier.Targets)
 	t.Parallel()
 	e := newEmbedFixture(t)
 	execute(t, e.database, "ANALYZE")

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 const ephemeralQuery = "SELECT p.id, CONCAT(p.name, ':', (SELECT COUNT(*) FROM variants v WHERE v.product_id = p.id)) AS text FROM products p"
@@ -107,6 +108,7 @@ func interruptAndTerminate(t *testing.T, n *node) (code int) {
 }
 
 func TestEphemeralNode_StreamsRecreatedDatabaseAndCleansUpOnExit(t *testing.T) {
+	tier.Set(t, tier.Control)
 	t.Parallel()
 	for name, start := range sourceDBs() {
 		t.Run(name, func(t *testing.T) {

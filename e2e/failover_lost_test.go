@@ -9,7 +9,7 @@ import (
 )
 
 func TestPostgresFailover_LostCommitsLeaveTheStore(t *testing.T) {
-	tier.Set(t, tier.Outage)
+	tier.Set(t, tier.Postgres)
 	t.Parallel()
 	w := newPostgresPair(t, devtest.DefaultPostgresVersion())
 	old := w.primary.URL("shop")

@@ -121,7 +121,7 @@ func (l *ledger) of(row string) outcome {
 // A promoted replica lacks transactions that the old primary sent to the node but never
 // acknowledged to a client. The messages of these phantom transactions must not block the pipeline.
 func TestMySQLFailover_SemiSyncLosesNothing(t *testing.T) {
-	tier.Set(t, tier.Outage)
+	tier.Set(t, tier.MySQL)
 	t.Parallel()
 	for _, c := range []struct {
 		name, flavour string

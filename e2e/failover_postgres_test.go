@@ -68,7 +68,7 @@ func (s *site) awaitTimeline(t *testing.T, timeline string) {
 }
 
 func TestPostgresFailover_FollowsPromotedStandby(t *testing.T) {
-	tier.Set(t, tier.Outage)
+	tier.Set(t, tier.Postgres)
 	t.Parallel()
 	w := newPostgresPair(t, "18")
 	// Otherwise the published WAL could be ahead of the new primary's.
@@ -157,6 +157,7 @@ func (w *postgresPair) checkOldPrimaryIgnored(t *testing.T, s *site, n *node, l 
 }
 
 func TestPostgresFailover_MissingSlotStopsPipelineAndSuggestedCommandWorks(t *testing.T) {
+	tier.Set(t, tier.Postgres)
 	t.Parallel()
 	w := newPostgresPair(t, "") // a version that does not sync slots
 	s := newScenarioAt(t, w.standby, "left_behind", w.url)

@@ -12,9 +12,11 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 func TestNode_ServesStatusMetricsAndCommands(t *testing.T) {
+	tier.Set(t, tier.Control)
 	url, topic := devtest.Database(t), devtest.Topic(t)
 	execute(t, url, "CREATE TABLE products (id int PRIMARY KEY)")
 	s := newSite(t, plain, fmt.Sprintf("brokers: [%s]", devtest.Kafka(t).Brokers()),

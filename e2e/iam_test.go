@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devaws"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 // rds is a database behind a stand-in for RDS.
@@ -39,6 +40,7 @@ func mysqlOnRDS(get func(testing.TB) *devstack.MySQL) func(*testing.T, *devaws.A
 // The node, its delayer, a store and the commands reach the database and Kafka only through
 // stand-ins that verify IAM tokens.
 func TestIAM_AuthenticatesEveryConnection(t *testing.T) {
+	tier.Set(t, tier.Postgres)
 	t.Parallel()
 	for name, open := range map[string]func(*testing.T, *devaws.Account) rds{
 		"Postgres": postgresOnRDS, "MySQL": mysqlOnRDS(devtest.MySQL), "MariaDB": mysqlOnRDS(devtest.MariaDB),

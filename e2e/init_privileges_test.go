@@ -12,6 +12,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 // listedSQL returns the statements that init lists below its headings.
@@ -43,6 +44,7 @@ func unprivilegedOnPostgres(t *testing.T) unprivileged {
 }
 
 func TestInit_PrintsAllAdministratorSQLOnFirstRun(t *testing.T) {
+	tier.Set(t, tier.Delivery)
 	t.Parallel()
 	const mysqlQuery = "SELECT p.id, p.title, p.token, (SELECT sum(n) FROM parts WHERE page = p.id) AS total FROM pages p"
 	for name, tt := range map[string]struct {

@@ -10,9 +10,11 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 func TestInitAndCheck_WriteIndexMappingAndWarnThatQueryDependsOnTimeZone(t *testing.T) {
+	tier.Set(t, tier.Delivery)
 	t.Parallel()
 	url := devtest.Database(t)
 	execute(t, url, "CREATE TABLE logs (id bigint PRIMARY KEY, cost numeric, seen timestamptz)", "INSERT INTO logs VALUES (1, 10, '2026-03-02 12:00Z')",

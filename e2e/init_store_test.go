@@ -16,9 +16,11 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 func TestInit_ConfiguresStoreOverThreeTables(t *testing.T) {
+	tier.Set(t, tier.Delivery)
 	t.Parallel()
 	url := devtest.Database(t)
 	execute(t, url, "CREATE TABLE products (id bigint PRIMARY KEY, name text, category_id bigint)", "CREATE TABLE categories (id bigint PRIMARY KEY, name text, counter int)",
@@ -134,6 +136,7 @@ func newInitSite(t *testing.T, program string) *site {
 }
 
 func TestInit_RequiredSQLSufficesForUnprivilegedRole(t *testing.T) {
+	tier.Set(t, tier.Delivery)
 	t.Parallel()
 	url, role := devtest.Database(t), fmt.Sprint("newcomer", os.Getpid(), "_", sites.Add(1))
 	execute(t, url, "CREATE ROLE "+role+" LOGIN", storeSchema, teapot)

@@ -210,6 +210,7 @@ func checkGlibcDependency(t testing.TB, program, depends string) {
 }
 
 func TestInit_WritesMySQLConfigThatCheckAccepts(t *testing.T) {
+	tier.Set(t, tier.Delivery)
 	t.Parallel()
 	brokers := devtest.Kafka(t).Brokers()
 	for flavour, server := range map[string]*devstack.MySQL{"mysql": devtest.MySQL(t), "mariadb": devtest.MariaDB(t)} {
@@ -264,6 +265,7 @@ func TestGoInstall_WorksFromModulePath(t *testing.T) {
 	if err := json.Unmarshal([]byte(listed), &found); err != nil {
 		t.Fatal(err)
 	}
+	tier.Claim(t, "binary from go install")
 	cache := output(t, nil, "go", "env", "GOMODCACHE")
 	t.Cleanup(func() {
 		left, err := filepath.Glob(filepath.Join(cache, "cache/download", module, "@v", found.Version+".*"))

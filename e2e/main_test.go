@@ -14,6 +14,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/dev/patch"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 func TestMain(m *testing.M) {
@@ -88,9 +89,19 @@ func removeBinaries() error {
 	return os.RemoveAll(binaries.dir)
 }
 
+// need names the flavour for tier.Claim.
+func (f flavour) need() string {
+	if f == raced {
+		return "binary kafkasync"
+	}
+	return fmt.Sprintf("binary kafkasync %+v", f)
+}
+
 // binary builds kafkasync if necessary, and returns its path.
 func binary(t testing.TB, f flavour) string {
 	t.Helper()
+	tier.Claim(t, f.need())
+
 	f.race = f.race && raceEnabled
 	if f.hurried {
 		f = f.with("testdata/hurried.patch")

@@ -14,6 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 // misconfiguration is an operator's mistake, with the expected diagnosis and its fix.
@@ -126,6 +127,7 @@ const rolePassword = "kept in a safe"
 // Each misconfiguration produces one message that names the problem and its fix. Once the fix is
 // applied, the waiting node continues by itself.
 func TestMisconfiguration_IsReportedAndNodeResumesAfterFix(t *testing.T) {
+	tier.Set(t, tier.Control)
 	t.Parallel()
 	kafka := devtest.Kafka(t)
 	devtest.InstallComponents(t, devstack.ComponentPostgres)
@@ -272,6 +274,7 @@ func linesWith(text, part string) []string {
 }
 
 func TestInvalidConfig_IsRejectedWithAllErrors(t *testing.T) {
+	tier.Set(t, tier.Control)
 	s := newSite(t, plain, "brokers: [127.0.0.1:9092]", pipelineText("shop", "postgres://cdc@127.0.0.1/shop", "- match: public.*"))
 	s.write(t, `kafka:
   broker: [127.0.0.1:9092]

@@ -12,10 +12,12 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 )
 
 func TestRecover_ResumesAndRecordsMissedChangesAfterBinlogPurge(t *testing.T) {
+	tier.Set(t, tier.MySQL)
 	t.Parallel()
 	for flavour, start := range map[string]func(context.Context, devstack.MySQLConfig) (*devstack.MySQL, error){
 		"mysql": devstack.StartMySQL, "mariadb": devstack.StartMariaDB,

@@ -22,7 +22,7 @@ type outage struct {
 }
 
 func TestKafkaOrPostgresOutage_LosesNothing(t *testing.T) {
-	tier.Set(t, tier.Outage)
+	tier.Set(t, tier.Postgres)
 	t.Parallel()
 	o := newOutage(t)
 	t.Run("Kafka", o.kafkaAway)

@@ -20,6 +20,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 const (
@@ -36,6 +37,7 @@ type promQuery struct {
 // Prometheus scrapes a node. Each dashboard query must return data. So must each metric that an
 // alert uses, since the alert conditions themselves return nothing on a healthy node.
 func TestPrometheus_DashboardAndAlertsFindTheirMetrics(t *testing.T) {
+	tier.Set(t, tier.Delivery)
 	t.Parallel()
 	database, topic := devtest.Database(t), devtest.Topic(t)
 	execute(t, database, "CREATE TABLE products (id int PRIMARY KEY)")

@@ -20,7 +20,7 @@ import (
 // These cases affect a whole server, so they use dedicated servers that limit the WAL that a slot
 // retains.
 func TestRecover_CommandInErrorMessageWorksAfterSlotLossOrDatabaseRestore(t *testing.T) {
-	tier.Set(t, tier.Outage)
+	tier.Set(t, tier.Repair)
 	t.Parallel()
 	server, newest := ownPostgres(t, ""), ownPostgres(t, "18")
 	t.Run("a position is set back", func(t *testing.T) { testPositionSetBack(newScenario(t, server, "set_back")) })

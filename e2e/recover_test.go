@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 // lossCase is an incident that destroys the WAL that a pipeline would read next.
@@ -76,6 +77,7 @@ func lossCases() []lossCase {
 }
 
 func TestRecover_SuggestedCommandWorksAfterSlotOrPublicationLoss(t *testing.T) {
+	tier.Set(t, tier.Repair)
 	t.Parallel()
 	for _, a := range lossCases() {
 		t.Run(a.name, func(t *testing.T) {

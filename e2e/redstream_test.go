@@ -12,10 +12,12 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 // The test reads as a consumer of the gem redstream does: after its offset, which it then sets.
 func TestRedstream_ConsumersReceiveEveryID(t *testing.T) {
+	tier.Set(t, tier.Targets)
 	t.Parallel()
 	const stream, offset = "shop:redstream:stream:products", "shop:redstream:offset:products:indexer"
 	database, server := devtest.DatabaseOnPostgres(t, devtest.Postgres(t)), devtest.StartDedicatedRedis(t, devstack.RedisConfig{})

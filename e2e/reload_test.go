@@ -10,9 +10,11 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 func TestReload_AppliesStoreConfigChanges(t *testing.T) {
+	tier.Set(t, tier.Control)
 	t.Parallel()
 	url := devtest.Database(t)
 	execute(t, url, "CREATE TABLE products (id int PRIMARY KEY, name text)", "INSERT INTO products VALUES (1, 'teapot')")

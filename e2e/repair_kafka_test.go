@@ -78,7 +78,7 @@ type lossyKafka struct {
 
 // Every repair must happen without a command.
 func TestAutoRepair_ResendsRowsAfterKafkaLosesMessages(t *testing.T) {
-	tier.Set(t, tier.Outage)
+	tier.Set(t, tier.Kafka)
 	t.Parallel()
 	url := devtest.Database(t)
 	devtest.InstallComponents(t, devstack.ComponentKafka)

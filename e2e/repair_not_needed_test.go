@@ -44,7 +44,7 @@ func migrations(flavour string) []string {
 
 // E2E_RESTARTS and E2E_FAILOVERS set the number of restarts and failovers.
 func TestRepair_NotTriggeredByMigrationsRestartsOrFailovers(t *testing.T) {
-	tier.Set(t, tier.Outage)
+	tier.Set(t, tier.Repair)
 	t.Parallel()
 	onEachDatabase(t, "18", func(t *testing.T, flavour string, l *failoverDB) {
 		l.exec("CREATE TABLE items (id int PRIMARY KEY, name varchar(20)); " + insertSQL("items", 1, 500))

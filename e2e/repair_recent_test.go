@@ -18,7 +18,7 @@ import (
 )
 
 func TestAutoRepair_SendsMissedRowsBeforeWholeTable(t *testing.T) {
-	tier.Set(t, tier.Outage)
+	tier.Set(t, tier.Repair)
 	t.Parallel()
 	// On a shared server, the transactions of other tests would make older rows count as recent.
 	db, topic, brokers := newPostgresDBOn(t, ownPostgres(t, devtest.DefaultPostgresVersion())), devtest.Topic(t), devtest.Kafka(t).Brokers()

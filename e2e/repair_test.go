@@ -13,7 +13,7 @@ import (
 
 // Each loss leaves deleted rows in the mirror until the backfill removes them.
 func TestAutoRepair_ResyncsConsumerAfterDBObjectIsDropped(t *testing.T) {
-	tier.Set(t, tier.Outage)
+	tier.Set(t, tier.Repair)
 	t.Parallel()
 	p := newPostgresDB(t)
 	slot := "kafkasync_" + p.name
@@ -50,7 +50,7 @@ func TestAutoRepair_ResyncsConsumerAfterDBObjectIsDropped(t *testing.T) {
 // In each case rows change or disappear without a message, and no command is given. A purged binlog
 // is tested in TestBackfill_SendsExistingRowsAtStartAndAgainAfterWALOrBinlogLoss.
 func TestAutoRepair_ResyncsConsumerAfterChangesMissingFromBinlog(t *testing.T) {
-	tier.Set(t, tier.Outage)
+	tier.Set(t, tier.Repair)
 	t.Parallel()
 	for name, start := range map[string]func(*testing.T) *sourceDB{
 		"mysql":   func(t *testing.T) *sourceDB { return newMySQLDB(t, "mysql") },
@@ -90,7 +90,7 @@ func TestAutoRepair_ResyncsConsumerAfterChangesMissingFromBinlog(t *testing.T) {
 
 // Every repair must happen without a command.
 func TestAutoRepair_ResyncsConsumerAfterSeriesOfFaults(t *testing.T) {
-	tier.Set(t, tier.Outage)
+	tier.Set(t, tier.Repair)
 	t.Parallel()
 	onEachDatabase(t, "", func(t *testing.T, flavour string, l *failoverDB) {
 		l.exec("CREATE TABLE items (id BIGINT PRIMARY KEY, name VARCHAR(20) NOT NULL); " + insertSQL("items", 1, 1000) + "; UPDATE items SET name = concat('item ', id)")
@@ -169,7 +169,7 @@ func invalidateSlot(t *testing.T, p *sourceDB) {
 // A standby that was promoted for a trial accepts writes, and has the identity of its former
 // primary.
 func TestFailover_RejectsStalePromotedStandby(t *testing.T) {
-	tier.Set(t, tier.Outage)
+	tier.Set(t, tier.Repair)
 	t.Parallel()
 	onEachDatabase(t, "", func(t *testing.T, flavour string, l *failoverDB) {
 		l.exec("CREATE TABLE items (id BIGINT PRIMARY KEY, name VARCHAR(20)); " + insertSQL("items", 1, 900))

@@ -18,6 +18,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/consumer"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 const schemaRules = `- name: %[1]s
@@ -131,6 +132,7 @@ func (s *registryFixture) failsRow(id int) (value string) {
 }
 
 func TestSchemaRegistry_EveryMessageKindUsesFormatConfiguredForTable(t *testing.T) {
+	tier.Set(t, tier.Kafka)
 	t.Parallel()
 	s := newRegistryFixture(t)
 	s.away.Store(true)

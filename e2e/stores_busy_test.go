@@ -105,6 +105,7 @@ func (s *busySite) categories() (table api.StoreTable) {
 }
 
 func TestStore_KeepsDeferredRowAcrossRestart(t *testing.T) {
+	tier.Set(t, tier.Stores)
 	t.Parallel()
 	for name, start := range sourceDBs() {
 		t.Run(name, func(t *testing.T) {
@@ -141,6 +142,7 @@ func TestStore_KeepsDeferredRowAcrossRestart(t *testing.T) {
 }
 
 func TestStore_SkipsUnreadColumnWithDefaultIdentity(t *testing.T) {
+	tier.Set(t, tier.Stores)
 	t.Parallel()
 	// Autovacuum would make Postgres describe the table again. So can the DDL of other tests on a
 	// shared server, by overflowing the queue of cache invalidations.

@@ -12,6 +12,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 // stagingReceiver saves a document for each product in the table staged, as the manual describes.
@@ -39,6 +40,7 @@ func stagingReceiver(t *testing.T, db *sourceDB) http.HandlerFunc {
 }
 
 func TestStore_CopiesDocumentsThatReceiverHasStaged(t *testing.T) {
+	tier.Set(t, tier.Targets)
 	t.Parallel()
 	for name, start := range sourceDBs() {
 		t.Run(name, func(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 // withoutBackgroundPasses is for a test of tracing, whose mistakes those passes would hide.
@@ -81,6 +82,7 @@ func firstDifference(got, want map[int64]string) string {
 // The time bound is tested in simulated time:
 // TestBackgroundReconcile_RepairsAndReportsStaleDocuments.
 func TestBackgroundReconciliation_RepairsUntrackedChanges(t *testing.T) {
+	tier.Set(t, tier.Stores)
 	t.Parallel()
 	const query = "SELECT p.id, c.name AS text FROM products p JOIN categories c ON c.id = p.category_id"
 	for name, start := range sourceDBs() {

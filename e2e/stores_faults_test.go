@@ -391,7 +391,7 @@ func (w *storeCluster) runCommand(args ...string) (out, said string, code int) {
 
 // The nodes and store processes are the hurried build, in which edits overtake every batch.
 func TestStores_MatchQueryUnderFaults(t *testing.T) {
-	tier.Set(t, tier.Outage)
+	tier.Set(t, tier.Stores)
 	t.Parallel()
 	for name, start := range sourceDBs() {
 		t.Run(name, func(t *testing.T) {

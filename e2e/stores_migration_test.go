@@ -10,6 +10,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 // storeMigration is a store with tables of its own, and a change that no ordinary row event shows.
@@ -57,6 +58,7 @@ func storeMigrations() map[string]storeMigration {
 }
 
 func TestStore_StaysInSyncAcrossSchemaMigrations(t *testing.T) {
+	tier.Set(t, tier.Stores)
 	t.Parallel()
 	for kind, start := range sourceDBs() {
 		t.Run(kind, func(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
@@ -74,6 +75,7 @@ func (s *operatorFixture) explains(id string, want record.Reason) {
 }
 
 func TestTroubleshooting_ExplainsDocumentsAndStopsLoad(t *testing.T) {
+	tier.Set(t, tier.Stores)
 	t.Parallel()
 	s := newOperatorFixture(t)
 	s.documented("store explain search 42", 0, "not compared", `"text": "productcups1"`)
@@ -155,6 +157,7 @@ func (s *operatorFixture) checkPause() {
 
 // For an unrelated server, see TestReadReplica_IsUsedOnlyIfCaughtUpAndNotDivergedFromPrimary.
 func TestReplicaLoads_AreThrottledAndNeverStale(t *testing.T) {
+	tier.Set(t, tier.Stores)
 	t.Parallel()
 	onEachDatabase(t, devtest.DefaultPostgresVersion(), func(t *testing.T, flavour string, db *failoverDB) {
 		db.exec("CREATE TABLE brake (id INT PRIMARY KEY); CREATE TABLE products (id BIGINT PRIMARY KEY, name TEXT); INSERT INTO products VALUES " +

@@ -88,6 +88,7 @@ func (s *site) startEphemeral(t *testing.T) *node {
 }
 
 func TestStore_TakesOverTargetOfOtherInstallationOnlyAfterConfirmation(t *testing.T) {
+	tier.Set(t, tier.Targets)
 	t.Parallel()
 	x := newSharedTargets(t)
 	production, db := x.install("real")

@@ -11,9 +11,11 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 func TestStoreProcess_ExitsWhenItsNodeIsKilled(t *testing.T) {
+	tier.Set(t, tier.Control)
 	t.Parallel()
 	url := devtest.Database(t)
 	execute(t, url, "CREATE TABLE products (id int PRIMARY KEY)")

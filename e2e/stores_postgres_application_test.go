@@ -91,6 +91,7 @@ func (s *tableFixture) waitStrictly(store string) {
 }
 
 func TestTableTarget_FollowsMigrationsAndLeavesNothing(t *testing.T) {
+	tier.Set(t, tier.Targets)
 	t.Parallel()
 	s := newPricesFixture(t, binary(t, raced))
 	pooled := sharePool(t, devtest.Postgres(t), query[string](t, s.database, "SELECT current_database()"))

@@ -16,6 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/status/health"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 const (
@@ -126,6 +127,7 @@ func (s *tableFixture) awaitError(parts ...string) {
 }
 
 func TestStore_KeepsPostgresTableEqualToQuery(t *testing.T) {
+	tier.Set(t, tier.Targets)
 	t.Parallel()
 	server := devtest.Postgres(t)
 	s := &tableFixture{t: t, database: devtest.DatabaseOnPostgres(t, server), query: shopQuery}

@@ -67,6 +67,7 @@ func ownCache(t *testing.T) (cache *goredis.Client, target string) {
 const productsRule = "- {match: %s.products, topic: '%s', delay: 0}"
 
 func TestStore_StaysInSyncWithMaterializedView(t *testing.T) {
+	tier.Set(t, tier.Stores)
 	// in simulated time: TestStore_PicksUpMaterializedViewRefresh
 	tier.Set(t, tier.Soak)
 	t.Parallel()
@@ -145,6 +146,7 @@ func TestStore_QueryChangeCannotMassDeleteFromRedisOrHTTPTarget(t *testing.T) {
 
 // E2E_WAITS=1000 is the thorough run.
 func TestWaitEndpoint_ReturnsOnlyOnceCommittedChangesAreSearchable(t *testing.T) {
+	tier.Set(t, tier.Stores)
 	t.Parallel()
 	for name, start := range sourceDBs() {
 		t.Run(name, func(t *testing.T) {
@@ -182,6 +184,7 @@ func TestWaitEndpoint_ReturnsOnlyOnceCommittedChangesAreSearchable(t *testing.T)
 }
 
 func TestStore_BulkUpdateDoesNotDelaySingleEdit(t *testing.T) {
+	tier.Set(t, tier.Stores)
 	t.Parallel()
 	const rows = 60_000
 	db := newPostgresDB(t)
@@ -216,6 +219,7 @@ func TestStore_BulkUpdateDoesNotDelaySingleEdit(t *testing.T) {
 }
 
 func TestStore_NewQueryUpdatesLiveIndexAfterColumnRename(t *testing.T) {
+	tier.Set(t, tier.Stores)
 	t.Parallel()
 	for name, start := range sourceDBs() {
 		t.Run(name, func(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 const replicaQuery = "SELECT id, name AS text FROM products"
@@ -27,6 +28,7 @@ type replicaFixture struct {
 // For an unrelated server and a load balancer, see
 // TestReadReplica_IsUsedOnlyIfCaughtUpAndNotDivergedFromPrimary.
 func TestReadReplica_StaleRowsNeverReachCache(t *testing.T) {
+	tier.Set(t, tier.Stores)
 	t.Parallel()
 	onEachDatabase(t, devtest.DefaultPostgresVersion(), func(t *testing.T, flavour string, db *failoverDB) {
 		db.exec("CREATE TABLE products (id BIGINT PRIMARY KEY, name TEXT); INSERT INTO products VALUES " +

@@ -16,6 +16,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 // shapesSchema is valid on all three databases. games has no primary key, and on Postgres notes
@@ -152,6 +153,7 @@ func (l *shapesFixture) capturesCoaches(want bool) {
 }
 
 func TestStores_StayInSyncForAnyQueryShapeWithoutTableRules(t *testing.T) {
+	tier.Set(t, tier.Stores)
 	t.Parallel()
 	for name, start := range sourceDBs() {
 		t.Run(name, func(t *testing.T) {

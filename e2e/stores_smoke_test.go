@@ -20,7 +20,13 @@ import (
 func TestStore_CatchesUpAfterKafkasyncIsKilled(t *testing.T) {
 	tier.Set(t, tier.Smoke)
 	t.Parallel()
-	for name, start := range sourceDBs() {
+
+	databases := map[string]func(*testing.T) *sourceDB{
+		"postgres": newPostgresDB,
+		"mysql":    func(t *testing.T) *sourceDB { return newMySQLDBOn(t, devtest.MySQL(t)) },
+		"mariadb":  func(t *testing.T) *sourceDB { return newMySQLDBOn(t, devtest.MariaDB(t)) },
+	}
+	for name, start := range databases {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			db := start(t)

@@ -8,10 +8,12 @@ import (
 	"testing"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 // A UNION's second table needs a store of its own. An inheriting table does not.
 func TestStores_KeepIndexInSyncWithUnionQueryAndPostgresTableInheritance(t *testing.T) {
+	tier.Set(t, tier.Stores)
 	t.Parallel()
 	s := newSearchFixture(t)
 	execute(t, s.database, `CREATE TABLE articles (id int PRIMARY KEY, title text);

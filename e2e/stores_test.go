@@ -163,6 +163,7 @@ func differenceOf(got, want map[string]map[string]any) string {
 // The test takes an index through adoption, rejections, deletion, query changes and removal,
 // without any application code.
 func TestStore_ManagesIndexLifecycle(t *testing.T) {
+	tier.Set(t, tier.Stores)
 	t.Parallel()
 	s := newSearchFixture(t)
 

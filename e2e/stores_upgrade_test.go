@@ -37,6 +37,8 @@ const (
 // directory.
 func release(t *testing.T, commit string) string {
 	t.Helper()
+	tier.Claim(t, "binary of a release")
+
 	cache, err := os.UserCacheDir()
 	if err != nil {
 		t.Fatal(err)

@@ -147,6 +147,7 @@ func (w *waitFixture) waitsAndCompares(name, after string) time.Duration {
 
 // E2E_ROUNDS=1000 is the thorough run.
 func TestWaitCommand_ReturnsOnlyOnceStoreReflectsWritesAndMigrations(t *testing.T) {
+	tier.Set(t, tier.Stores)
 	t.Parallel()
 	for name, start := range sourceDBs() {
 		for mode, flags := range map[string][]string{"normal": nil, "ephemeral": {"--ephemeral"}} {

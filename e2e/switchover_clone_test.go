@@ -16,7 +16,7 @@ import (
 // A disk clone has its original's system identifier and timeline. If the original is further ahead,
 // even the clone's commits look visible there.
 func TestStore_LeavesTheOriginalOfADiskClone(t *testing.T) {
-	tier.Set(t, tier.Outage)
+	tier.Set(t, tier.Targets)
 	t.Parallel()
 	original, dir := startPostgresFrom(t, "")
 	name, url := newHostName(t, original.Addr()), original.URL("postgres")

@@ -31,6 +31,7 @@ func startCacheBehindName(t *testing.T) cacheBehindName {
 }
 
 func TestStoreWaitAndVerify_UseTheServerThatApplicationsReach(t *testing.T) {
+	tier.Set(t, tier.Targets)
 	t.Parallel()
 	s := startCacheBehindName(t)
 
@@ -47,7 +48,7 @@ func TestStoreWaitAndVerify_UseTheServerThatApplicationsReach(t *testing.T) {
 }
 
 func TestStore_WaitsUntilTargetAddressSettles(t *testing.T) {
-	tier.Set(t, tier.Outage)
+	tier.Set(t, tier.Targets)
 	t.Parallel()
 	s := startCacheBehindName(t)
 
@@ -78,6 +79,7 @@ func (c alwaysFresh) Done() <-chan struct{} {
 }
 
 func TestTableTarget_StartsReindexOnOneServer(t *testing.T) {
+	tier.Set(t, tier.Targets)
 	t.Parallel()
 	l := newTableLink(t).(*poolLink)
 	l.promote()

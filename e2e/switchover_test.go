@@ -50,7 +50,7 @@ type link interface {
 }
 
 func TestConnections_FollowTheirAddress(t *testing.T) {
-	tier.Set(t, tier.Outage)
+	tier.Set(t, tier.Targets)
 	t.Parallel()
 	var all sync.WaitGroup // the cases mostly wait, so they share one of the parallel slots
 	defer all.Wait()

@@ -7,9 +7,11 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 func TestTopics_UnusedTopicIsReported(t *testing.T) {
+	tier.Set(t, tier.Kafka)
 	url, topic := devtest.Database(t), devtest.Topic(t)
 	execute(t, url, "CREATE TABLE products (id int PRIMARY KEY)")
 	kafka := fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 1}", devtest.Kafka(t).Brokers())

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 // catalogue creates the tables, and the view "documents" that builds each product's document from
@@ -81,6 +82,7 @@ func changeCatalogue(r *rand.Rand, n int) string {
 }
 
 func TestJoinedTableChange_RepublishesParentRowsSoDocumentsStayCurrent(t *testing.T) {
+	tier.Set(t, tier.Repair)
 	t.Parallel()
 	for name, start := range sourceDBs() {
 		t.Run(name, func(t *testing.T) {

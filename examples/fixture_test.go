@@ -22,6 +22,7 @@ import (
 	"github.com/kafkasync/kafkasync/consumer"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 // waitLimit is how long a test waits for a condition.
@@ -67,6 +68,8 @@ func newFixture(t *testing.T) *fixture {
 // build builds programs of a module of this repository into dir.
 func build(t *testing.T, module, dir string, packages ...string) {
 	t.Helper()
+	tier.Claim(t, "binaries")
+
 	cmd := exec.CommandContext(t.Context(), "go", append([]string{"-C", module, "build", "-o", dir + "/"}, packages...)...)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("building %s: %v\n%s", packages, err, out)

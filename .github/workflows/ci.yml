@@ -1,4 +1,4 @@
-# What .ci/run does, with each tier on a machine of its own.
+# The gate of .ci/run, and the README's plain make test.
 name: ci
 
 on:
@@ -19,16 +19,12 @@ jobs:
       fail-fast: false
       matrix:
         arguments:
-          - lint
+          - --keep-going --jobs 3 test lint RACE=-race TIERS=smoke,integration
           - test
-          - test RACE=-race TIERS=smoke
-          - test RACE=-race TIERS=integration
-          - test RACE=-race TIERS=outage
-          - test RACE=-race TIERS=delivery
     uses: ./.github/workflows/make.yml
     with:
       arguments: ${{ matrix.arguments }}
-      minutes: 60
+      minutes: 40
 
   # The test servers are Debian's, so this job runs only tests that need none.
   macos:

@@ -35,8 +35,9 @@ jobs:
           path: |
             /go/pkg/mod
             ~/.cache/go-build
-          key: go ${{ inputs.arguments }} ${{ hashFiles('**/go.sum') }}
-          restore-keys: go ${{ inputs.arguments }}
+          # A key may hold no comma, so it cannot hold the arguments.
+          key: go ${{ github.workflow }} ${{ contains(inputs.arguments, '-race') }} ${{ hashFiles('**/go.sum') }}
+          restore-keys: go ${{ github.workflow }} ${{ contains(inputs.arguments, '-race') }}
       - name: Run make
         shell: bash
         env:

@@ -15,6 +15,8 @@ jobs:
       fail-fast: false
       matrix:
         arguments:
+          - slow RACE=-race
+          - stall
           - soak
           - chaos SOURCE=postgres
           - chaos SOURCE=mysql

@@ -119,6 +119,7 @@ func startNode(t *testing.T, brokers, registry, topic string, formats []string) 
 		rules += fmt.Sprintf(rule, format, topic+"-"+format)
 	}
 	must(t, conn.Close(t.Context()))
+	tier.Claim(t, "binary kafkasync")
 	if out, err := exec.CommandContext(t.Context(), "go", "-C", "../..", "build", "-o", bin+"/", "./cmd/kafkasync").CombinedOutput(); err != nil {
 		t.Fatalf("building kafkasync: %v\n%s", err, out)
 	}

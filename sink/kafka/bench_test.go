@@ -14,6 +14,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 	"github.com/kafkasync/kafkasync/sink/sinktest"
 )
@@ -22,6 +23,7 @@ import (
 // record (client only, seven headers a record). After the usual case come the worst
 // ones for a client or a broker.
 func BenchmarkPublish(b *testing.B) {
+	tier.Set(b, tier.Integration)
 	for _, c := range []struct{ batch, partitions, topics, key int }{
 		{1000, 6, 1, 0},
 		{8192, kafka.DefaultPartitions, 1, 0},
@@ -57,6 +59,7 @@ func BenchmarkPublish(b *testing.B) {
 // BenchmarkLatency measures how long Kafka takes to acknowledge a batch of the size
 // that is usual at 1,000 transactions/s, and shows that linger.ms adds nothing to it.
 func BenchmarkLatency(b *testing.B) {
+	tier.Set(b, tier.Integration)
 	for _, linger := range []string{"0", "1", "5"} {
 		for _, size := range []int{1, 4, 32} {
 			b.Run(fmt.Sprintf("linger=%s/batch=%d", linger, size), func(b *testing.B) {
@@ -87,6 +90,7 @@ func BenchmarkLatency(b *testing.B) {
 // BenchmarkRecordOverhead measures how much memory a record in flight takes, its
 // own bytes (about 60) included, to compare with recordOverhead. Run it with -benchtime 1x.
 func BenchmarkRecordOverhead(b *testing.B) {
+	tier.Set(b, tier.Integration)
 	const records = 200_000
 	for b.Loop() {
 		cfg := settings(b)

@@ -28,6 +28,7 @@ func find(findings []kafkasync.Finding, id string) (kafkasync.Finding, bool) {
 }
 
 func TestCheck_SuggestedCommandResolvesEachTopicProblem(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	const minute = time.Minute
 	const fails, warns = kafkasync.SeverityError, kafkasync.SeverityWarning
 	broker := map[string]string{"message.timestamp.type": "LogAppendTime"}
@@ -103,6 +104,7 @@ func TestCheck_SuggestedCommandResolvesEachTopicProblem(t *testing.T) {
 }
 
 func TestCheck_FailsIfTopicRetainsRecordsForLessThanDelay(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	const minute = time.Minute
 	limited := map[string]string{"retention.bytes": "16777216", "message.timestamp.type": "LogAppendTime"} // 16 of the largest batches
 	brief := maps.Clone(limited)
@@ -196,6 +198,7 @@ func applyFix(t *testing.T, fix string) {
 }
 
 func TestCheck_WarnsOfSingleBroker(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	topic := devtest.Topic(t)
 	createTopic(t, topic, 4, nil)
 	got, _ := find(kafka.Check(t.Context(), settings(t), []kafka.Topic{{Name: topic}}), "K03")
@@ -205,6 +208,7 @@ func TestCheck_WarnsOfSingleBroker(t *testing.T) {
 }
 
 func TestCheck_RejectsTopicWithTombstonesAndDelayMessage(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	topic := devtest.Topic(t)
 	createTopic(t, topic, 4, map[string]string{"cleanup.policy": "compact"})
 	got, _ := find(kafka.Check(t.Context(), settings(t), []kafka.Topic{{Name: topic, Delay: time.Minute, Tombstones: true}}), "K04")
@@ -235,6 +239,7 @@ func TestCheck_ReportsRefusedConnectionQuickly(t *testing.T) {
 }
 
 func TestCheck_DoesNotCreateMissingTopic(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	topic := devtest.Topic(t)
 	cfg := settings(t)
 	got, _ := find(kafka.Check(t.Context(), cfg, []kafka.Topic{{Name: topic}}), "K02")
@@ -276,6 +281,7 @@ func TestCheck_ReportsUnreachableKafkaOnce(t *testing.T) {
 }
 
 func TestCheck_FindsCompactedTopicAmongSeveral(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	a, b := devtest.Topic(t), devtest.Topic(t)
 	createTopic(t, a, 1, map[string]string{"cleanup.policy": "compact"})
 	createTopic(t, b, 1, nil)
@@ -336,6 +342,7 @@ func TestCheck_WarnsIfNewTopicsHaveTooManyPartitionsInTotal(t *testing.T) {
 
 // Two files with the default topics, on one Kafka.
 func TestCheck_WarnsIfUnknownPipelineWritesToSameTopic(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	ours := []string{"shop", "billing"}
 	var topics []kafka.Topic
 	s := open(t, settings(t), kafka.Options{})

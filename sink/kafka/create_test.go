@@ -15,6 +15,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 	"github.com/kafkasync/kafkasync/sink/sinktest"
 )
@@ -36,6 +37,7 @@ func topicOverrides(t *testing.T, topic string) map[string]string {
 }
 
 func TestCreateTopic_UsesConfiguredSettings(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	const delay = 5 * time.Minute
 	tests := []struct {
 		name  string
@@ -138,6 +140,7 @@ func rejectingCluster(t *testing.T, code int16, settings ...string) (kafka.Confi
 }
 
 func TestCreateTopic_RetriesWithoutDefaultsThatBrokerRejects(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	const invalid, policy = 40, 44
 	tests := []struct {
 		name    string
@@ -184,6 +187,7 @@ func TestCreateTopic_RetriesWithoutDefaultsThatBrokerRejects(t *testing.T) {
 }
 
 func TestCreateTopic_NeverOmitsConfiguredSettings(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	const policy = 44
 	for _, setting := range []string{"message.timestamp.type=LogAppendTime", "retention.ms=86400000"} {
 		t.Run(setting, func(t *testing.T) {

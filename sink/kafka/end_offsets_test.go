@@ -15,11 +15,13 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 	"github.com/kafkasync/kafkasync/sink/sinktest"
 )
 
 func TestPrepareDelayedTopic_MissingTopicIsRetryableIfCreationIsOff(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	topic := devtest.Topic(t)
 	cfg := settings(t)
 	cfg.Topics.Create = false

@@ -14,12 +14,14 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devfake"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 	"github.com/kafkasync/kafkasync/sink/sinktest"
 )
 
 func TestConsumerGroups_AreListedWithTheirLag(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	cfg := settings(t)
 	s := open(t, cfg, kafka.Options{})
 	a, b, other := devtest.Topic(t), devtest.Topic(t), devtest.Topic(t)
@@ -141,6 +143,7 @@ func TestConsumerGroups_ListingFailsIfKafkaDoesNotRespond(t *testing.T) {
 }
 
 func TestGroups_DeleteRequiresEmptyGroup(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	name := devtest.Topic(t)
 	if err := open(t, settings(t), kafka.Options{}).Publish(t.Context(), sinktest.Messages(name, 1, 1)); err != nil {
 		t.Fatal(err)

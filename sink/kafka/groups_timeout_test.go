@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devfake"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 	"github.com/kafkasync/kafkasync/sink/sinktest"
 )
@@ -46,6 +47,7 @@ func withGroups(t *testing.T, n int) (*kfake.Cluster, kafka.Config) {
 // librdkafka aborts the process if an admin request times out while the coordinator is looked up
 // (confluentinc/librdkafka#4605).
 func TestGroups_RequestTimeoutDoesNotCrashProcess(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	const n = 200
 	cluster, cfg := withGroups(t, n)
 	var lookups atomic.Int32

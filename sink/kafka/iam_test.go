@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kfake"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devaws"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/lib/awsiam"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 	"github.com/kafkasync/kafkasync/sink/sinktest"
@@ -30,6 +31,7 @@ func msk(t *testing.T, lifetime time.Duration, region string) (*devaws.Account, 
 }
 
 func TestIAM_SinkKeepsPublishingAfterCredentialsRotate(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	const lifetime = 1500 * time.Millisecond
 	account, cfg := msk(t, lifetime, devaws.Region)
 	s := open(t, cfg, kafka.Options{})

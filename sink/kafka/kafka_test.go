@@ -52,6 +52,7 @@ func TestSinkConformance_Kafka(t *testing.T) {
 }
 
 func TestPublish_WritesKeyValueAndHeadersInDocumentedFormat(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	topic := devtest.Topic(t)
 	at := time.UnixMilli(1700000000123)
 	msgs := []kafkasync.Message{
@@ -117,6 +118,7 @@ func golden(r record) string {
 }
 
 func TestPublish_PartitionsLikeJavaClient(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	// Computed with org.apache.kafka.common.utils.Utils.murmur2, positive, modulo 4.
 	want := map[string]int32{"1": 3, "42": 0, "products": 0, `["acme",7]`: 3}
 	topic := devtest.Topic(t)
@@ -137,6 +139,7 @@ func TestPublish_PartitionsLikeJavaClient(t *testing.T) {
 }
 
 func TestPublish_NewSinkRecoversFromFatalError(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	topic := devtest.Topic(t)
 	s := open(t, settings(t), kafka.Options{})
 	msgs := sinktest.Messages(topic, 1, 1000)
@@ -163,6 +166,7 @@ func TestPublish_NewSinkRecoversFromFatalError(t *testing.T) {
 }
 
 func TestPublish_OversizedMessageFailsWithoutLeakingContent(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	random := make([]byte, 700_000) // does not compress
 	for i := range random {
 		random[i] = byte('a' + rand.IntN(26))
@@ -199,6 +203,7 @@ func TestPublish_OversizedMessageFailsWithoutLeakingContent(t *testing.T) {
 }
 
 func TestPublish_TruncateOnCompactedTopicFailsWithAdvice(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	topic := devtest.Topic(t)
 	createTopic(t, topic, 2, map[string]string{"cleanup.policy": "compact"})
 	msgs := sinktest.Messages(topic, 1, 5)
@@ -212,6 +217,7 @@ func TestPublish_TruncateOnCompactedTopicFailsWithAdvice(t *testing.T) {
 }
 
 func TestPublish_FailsOnMissingTopicIfCreationIsOff(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	// The broker would create it: auto.create.topics.enable is true by default.
 	topic := devtest.Topic(t)
 	cfg := settings(t)
@@ -235,6 +241,7 @@ func TestPublish_FailsOnMissingTopicIfCreationIsOff(t *testing.T) {
 }
 
 func TestPublish_DoesNotAutoCreateDeletedTopic(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	topic := devtest.Topic(t)
 	cfg := settings(t)
 	cfg.Properties = map[string]string{"topic.metadata.propagation.max.ms": "1000"} // by default it waits 30 s for the topic to come back
@@ -256,6 +263,7 @@ func TestPublish_DoesNotAutoCreateDeletedTopic(t *testing.T) {
 }
 
 func TestPublish_SuccessLogsNothingAndLeavesNoBytesInFlight(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	var log bytes.Buffer
 	var began time.Time // of the Publish that is under way
 	s := open(t, settings(t), kafka.Options{
@@ -287,6 +295,7 @@ func TestPublish_SuccessLogsNothingAndLeavesNoBytesInFlight(t *testing.T) {
 // linger.ms is how long librdkafka waits for further records. None come while Publish itself waits:
 // for the last acknowledgement, for that of a partition's first record, or for room in the window.
 func TestPublish_DoesNotWaitForLinger(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	cfg := settings(t)
 	cfg.Properties = map[string]string{"linger.ms": "900000"} // 15 minutes, the maximum
 	topic := devtest.Topic(t)
@@ -303,6 +312,7 @@ func TestPublish_DoesNotWaitForLinger(t *testing.T) {
 }
 
 func TestPublish_ProducesNothingAfterCancel(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	topic := devtest.Topic(t)
 	s := open(t, settings(t), kafka.Options{})
 	if err := s.Publish(t.Context(), sinktest.Messages(topic, 1, 1)); err != nil {
@@ -319,6 +329,7 @@ func TestPublish_ProducesNothingAfterCancel(t *testing.T) {
 }
 
 func TestOpen_RejectsUnknownProperty(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	cfg := settings(t)
 	cfg.Properties = map[string]string{"no.such.property": "1"}
 	_, err := kafka.Open(context.Background(), cfg, kafka.Options{})
@@ -331,6 +342,7 @@ func TestOpen_RejectsUnknownProperty(t *testing.T) {
 // partition's leader between the first request and the second, it refuses the first and accepts the
 // second, and librdkafka reports the records of both as delivered: KAFKA-15591.
 func TestPublish_LosesNoRecordIfPartitionLeaderRejectsFirstBatch(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	topics := []string{"warm", "t1", "t2", "t3", "t4"}
 	cluster, cfg := fake(t, kfake.SeedTopics(4, topics...), kfake.MaxVersions(kversion.V4_0_0()))
 	cfg.Properties = librdkafkaOnly()

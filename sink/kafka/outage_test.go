@@ -16,7 +16,7 @@ import (
 )
 
 func TestPublish_SurvivesBrokerCrash(t *testing.T) {
-	tier.Set(t, tier.Outage)
+	tier.Set(t, tier.Kafka)
 	t.Parallel()
 	devtest.InstallComponents(t, devstack.ComponentKafka)
 	broker, err := devstack.StartKafka(t.Context(), devstack.KafkaConfig{})

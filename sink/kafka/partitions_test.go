@@ -10,11 +10,13 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devfake"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 	"github.com/kafkasync/kafkasync/sink/sinktest"
 )
 
 func TestPublish_LeaderlessPartitionBlocksOnlyItsRecords(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	cluster, cfg := fake(t, kfake.SeedTopics(2, "products"))
 	lead := devfake.MakePartitionsLeaderless(t, cluster, "products", 1)
 	notified := make(chan error, 100)

@@ -10,11 +10,13 @@ import (
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 	"github.com/kafkasync/kafkasync/sink/sinktest"
 )
 
 func TestPublish_ReportsBrokerTimestampsOnlyForLogAppendTimeTopics(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	for _, kind := range []string{"LogAppendTime", "CreateTime"} {
 		t.Run(kind, func(t *testing.T) {
 			topic := devtest.Topic(t)
@@ -89,6 +91,7 @@ func TestLogForwarder_MapsLevels(t *testing.T) {
 }
 
 func TestOpen_HealthyStartLogsNothing(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	var out bytes.Buffer
 	s, err := kafka.Open(t.Context(), settings(t), kafka.Options{Logger: slog.New(slog.NewTextHandler(&out, nil))})
 	if err != nil {

@@ -21,6 +21,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devaws"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/lib/awsiam"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
@@ -113,6 +114,7 @@ func TestWide_UnsupportedPropertySelectsLibrdkafka(t *testing.T) {
 }
 
 func TestWide_LibrdkafkaPublishesUntilFranzGoConnects(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	f, allowed := newWideFixture(t, 1), make(chan struct{}, 1)
 	f.cluster.ControlKey(int16(kmsg.InitProducerID), func(r kmsg.Request) (kmsg.Response, error, bool) {
 		f.cluster.KeepControl()

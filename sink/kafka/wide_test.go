@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/sink"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 	"github.com/kafkasync/kafkasync/sink/sinktest"
@@ -185,6 +186,7 @@ func TestWide_SendsOneRequestPerBroker(t *testing.T) {
 }
 
 func TestWide_KeepsOrderAndPartitionsBetweenProducers(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	f := newWideFixture(t, 2)
 	f.cfg.Properties["batch.size"], f.opts.InFlight = "8192", 1<<20
 	f.start(t)
@@ -210,6 +212,7 @@ func TestWide_KeepsOrderAndPartitionsBetweenProducers(t *testing.T) {
 }
 
 func TestWide_UsesAddedPartitions(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	f := newWideFixture(t, 1)
 	f.cfg.Properties["topic.metadata.refresh.interval.ms"], f.cfg.Properties["metadata.max.age.ms"] = "100", "300000"
 	f.start(t).request(t, &kmsg.CreatePartitionsRequest{Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: "t0", Count: 20}}})
@@ -223,6 +226,7 @@ func TestWide_UsesAddedPartitions(t *testing.T) {
 // sent before the previous one is accepted. franz-go has been acknowledged before, as if its state
 // had expired since. librdkafka has not, whatever franz-go has sent to the partition.
 func TestWide_NoBatchOvertakesRefusedOneAfterProducerStateExpires(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	for name, wide := range map[string]bool{"franz-go": true, "librdkafka after franz-go": false} {
 		t.Run(name, func(t *testing.T) {
 			f := newWideFixture(t, 1)
@@ -301,6 +305,7 @@ func TestWide_DuplicateWithoutOffsetIsNoTruncation(t *testing.T) {
 }
 
 func TestWide_FailureOfFranzGoSelectsLibrdkafka(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	for _, cause := range []*kerr.Error{kerr.UnknownProducerID, kerr.InvalidRecord, kerr.NotLeaderForPartition} {
 		t.Run(cause.Message, func(t *testing.T) {
 			t.Parallel()

@@ -15,11 +15,13 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql"
 )
 
 func TestLoad_ReturnsTheQueryResult(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onAll(t, func(t *testing.T, db database) {
 		db.run(t, "CREATE TABLE products (id bigint PRIMARY KEY, name text, price decimal(8, 2), data json)", "CREATE TABLE variants (product bigint, sku text)",
 			`INSERT INTO products VALUES (1, '[1]', 9.90, '{"a": [1]}'), (2, NULL, NULL, NULL), (3, 'hidden', 0, NULL)`,
@@ -45,6 +47,7 @@ func TestLoad_ReturnsTheQueryResult(t *testing.T) {
 }
 
 func TestLoad_FindsRowsByMessageKey(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onAll(t, func(t *testing.T, db database) {
 		db.run(t, "CREATE TABLE items (shop varchar(20), n bigint, code "+db.either("bytea", "varbinary(9)")+", v int NOT NULL UNIQUE, PRIMARY KEY (n, shop, code))",
 			"INSERT INTO items VALUES "+db.either(`('a "b"'',{c}\', 7, '\x0aff', 1)`, `('a "b"'',{c}\\', 7, X'0aff', 1)`)+", ('é', 7, '', 2), ('é', 8, '', 3)")
@@ -77,6 +80,7 @@ func TestLoad_FindsRowsByMessageKey(t *testing.T) {
 }
 
 func TestLoad_RequiresAnExactKeyMatch(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onAll(t, func(t *testing.T, db database) {
 		db.run(t, db.either("CREATE EXTENSION citext; CREATE TABLE users (name citext PRIMARY KEY)", "CREATE TABLE users (name varchar(9) CHARACTER SET latin1 PRIMARY KEY)"),
 			"INSERT INTO users VALUES ('bob')")
@@ -87,6 +91,7 @@ func TestLoad_RequiresAnExactKeyMatch(t *testing.T) {
 }
 
 func TestLoad_FollowsSchemaChanges(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onAll(t, func(t *testing.T, db database) {
 		db.run(t, "CREATE TABLE t (id int PRIMARY KEY, a int)", "INSERT INTO t VALUES (1, 2)")
 		all := []source.Documents{db.documents(t, "t", ""), db.documents(t, "t", "SELECT t.* FROM t")}
@@ -110,6 +115,7 @@ func TestLoad_FollowsSchemaChanges(t *testing.T) {
 }
 
 func TestLoad_RejectsOnlyTheBadKeyOrRow(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onAll(t, func(t *testing.T, db database) {
 		db.run(t, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1), (2), (3), (4), (5)",
 			"CREATE TABLE u (t int, n int)", "CREATE INDEX u_t ON u (t)", "INSERT INTO u VALUES (1, 1), (2, 1), (2, 2), (3, 0)")
@@ -121,6 +127,7 @@ func TestLoad_RejectsOnlyTheBadKeyOrRow(t *testing.T) {
 }
 
 func TestLoad_RejectsOnlyTheDocumentThatTakesTooLongToQuery(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onAll(t, func(t *testing.T, db database) {
 		// Each sleep is shorter than 5 s. MySQL's SLEEP wakes every 5 s, which is also the
 		// statement timeout, and misses a timeout that fires while it is awake
@@ -136,6 +143,7 @@ func TestLoad_RejectsOnlyTheDocumentThatTakesTooLongToQuery(t *testing.T) {
 }
 
 func TestLoad_StopsOnCallbackError(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onAll(t, func(t *testing.T, db database) {
 		db.run(t, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1), (2)")
 		d, full, calls := db.documents(t, "t", ""), errors.New("full"), 0
@@ -148,6 +156,7 @@ func TestLoad_StopsOnCallbackError(t *testing.T) {
 }
 
 func TestLoad_TimesOutOnALockedTable(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onAll(t, func(t *testing.T, db database) {
 		db.run(t, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)")
 		d := db.documents(t, "t", "")
@@ -176,6 +185,7 @@ func TestLoad_TimesOutOnALockedTable(t *testing.T) {
 // The load holds a and waits for b, and then for c. The application holds c and waits for a.
 // Postgres aborts the session whose deadlock_timeout expires while the cycle exists.
 func TestLoad_DoesNotAbortApplicationInDeadlock(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	t.Parallel()
 	db := newDatabase(t, pg)
 	db.run(t, "CREATE TABLE a (id int PRIMARY KEY)", "CREATE TABLE b (id int)", "CREATE TABLE c (id int)")
@@ -200,6 +210,7 @@ func TestLoad_DoesNotAbortApplicationInDeadlock(t *testing.T) {
 }
 
 func TestLoad_ReportsQueryErrorWithPosition(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onAll(t, func(t *testing.T, db database) {
 		db.run(t, "CREATE TABLE t (id int PRIMARY KEY, name text)", "INSERT INTO t VALUES (1, 'a')")
 		l := db.loader(t, route.Encoding{})
@@ -227,6 +238,7 @@ func TestLoad_ReportsQueryErrorWithPosition(t *testing.T) {
 }
 
 func TestLoad_IsReadOnly(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onAll(t, func(t *testing.T, db database) {
 		db.run(t, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)", "CREATE TABLE u (id int)", db.either(
 			"CREATE FUNCTION writes() RETURNS int LANGUAGE sql AS 'INSERT INTO u VALUES (1) RETURNING 1'",
@@ -256,6 +268,7 @@ func (db database) shop(t testing.TB, products int) string {
 
 // The subquery fails for all rows but one, which reveals whether the server has read others.
 func TestLoad_ReadsOnlyTheRequestedRows(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onAll(t, func(t *testing.T, db database) {
 		db.shop(t, 1024)
 		db.run(t, "CREATE TABLE pairs (shop varchar(9) "+db.either("", "CHARACTER SET latin1")+", n bigint, PRIMARY KEY (shop, n))", "INSERT INTO pairs SELECT 'é', id FROM products")
@@ -269,6 +282,7 @@ func TestLoad_ReadsOnlyTheRequestedRows(t *testing.T) {
 }
 
 func BenchmarkLoad(b *testing.B) {
+	tier.Set(b, tier.Integration)
 	const products = 32000
 	for _, kind := range []string{pg, mysql.MySQL, mysql.MariaDB} {
 		b.Run(kind, func(b *testing.B) {

@@ -4,10 +4,12 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source/documents"
 )
 
 func TestLoad_PreparesAgainOnlyAfterSchemaChange(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onAll(t, func(t *testing.T, db database) {
 		db.run(t, "CREATE TABLE t (id int PRIMARY KEY, a int NOT NULL, b json)", "INSERT INTO t VALUES (1, 2, '[]')")
 		const want = `{"id":1,"a":2,"b":[]}`

@@ -16,6 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql"
 	"github.com/kafkasync/kafkasync/source/postgres"
@@ -133,6 +134,7 @@ func wantReplicaUnusable(t *testing.T, d source.Replicated, why string) {
 const behind, diverged = "too far behind", "not in the primary's history"
 
 func TestReadReplica_IsUsedOnlyIfCaughtUpAndNotDivergedFromPrimary(t *testing.T) {
+	tier.Set(t, tier.Stores)
 	onAll(t, func(t *testing.T, unrelated database) {
 		p := newReplicaPair(t, unrelated.kind, nil)
 		server, promote := p.replica()
@@ -176,6 +178,7 @@ func TestReadReplica_IsUsedOnlyIfCaughtUpAndNotDivergedFromPrimary(t *testing.T)
 
 // An idle server does not send the WAL of an open transaction by itself.
 func TestReaderOnReplica_DoesNotWaitForWALThatPrimaryHasNotFlushed(t *testing.T) {
+	tier.Set(t, tier.Stores)
 	t.Parallel()
 	p := newReplicaPair(t, pg, nil)
 	server, _ := p.replica()
@@ -193,6 +196,7 @@ func TestReaderOnReplica_DoesNotWaitForWALThatPrimaryHasNotFlushed(t *testing.T)
 }
 
 func TestReaderOnReplica_DoesNotBlameDocumentForRecoveryConflict(t *testing.T) {
+	tier.Set(t, tier.Stores)
 	t.Parallel()
 	p := newReplicaPair(t, pg, nil)
 	server, _ := p.replica()
@@ -214,6 +218,7 @@ func TestReaderOnReplica_DoesNotBlameDocumentForRecoveryConflict(t *testing.T) {
 }
 
 func TestReadReplica_ServesDocumentsEvenIfItsOwnBinlogIsDisabled(t *testing.T) {
+	tier.Set(t, tier.Stores)
 	t.Parallel()
 	p := newReplicaPair(t, mysql.MariaDB, nil)
 	server, err := p.server.(*devstack.MySQL).StartReplica(t.Context(), devstack.MySQLConfig{Settings: map[string]string{"skip_log_bin": "1"}})
@@ -225,6 +230,7 @@ func TestReadReplica_ServesDocumentsEvenIfItsOwnBinlogIsDisabled(t *testing.T) {
 }
 
 func TestReaderOnReplica_RefusesStandbyOnAnotherTimeline(t *testing.T) {
+	tier.Set(t, tier.Stores)
 	t.Parallel()
 	p := newReplicaPair(t, pg, nil)
 	p.run(t, "CREATE ROLE reader LOGIN", "GRANT SELECT ON t TO reader")

@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
@@ -110,6 +111,7 @@ func wantWaiting(t *testing.T, d source.Documents, commits []source.Commit) {
 }
 
 func TestAwaitVisible_BlocksUntilCommitIsVisible(t *testing.T) {
+	tier.Set(t, tier.Stores)
 	t.Parallel()
 	for _, kind := range []string{pg, mysql.MySQL, mysql.MariaDB} {
 		t.Run(kind, func(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -21,6 +22,7 @@ func allKeys(t *testing.T, d source.Documents) string {
 }
 
 func TestLoad_UnionQueryYieldsDocumentsOnlyForKeysInConfiguredTable(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onAll(t, func(t *testing.T, db database) {
 		const both = "SELECT id FROM t UNION ALL SELECT id FROM pages"
 		db.run(t, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)",
@@ -40,6 +42,7 @@ func TestLoad_UnionQueryYieldsDocumentsOnlyForKeysInConfiguredTable(t *testing.T
 }
 
 func TestDocumentKeys_IncludeRowsOfChildTables(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	t.Parallel()
 	db := newDatabase(t, pg)
 	db.run(t, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1), (4)")

@@ -9,11 +9,13 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql"
 )
 
 func TestLoad_DoesNotTruncateNestedStringAggregates(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onAll(t, func(t *testing.T, db database) {
 		db.run(t, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)")
 		for charset := range strings.FieldsSeq(db.either("utf8", "utf8mb4 utf8mb3 latin1")) {
@@ -30,6 +32,7 @@ func TestLoad_DoesNotTruncateNestedStringAggregates(t *testing.T) {
 }
 
 func TestResultColumns_ReturnsNamesAndTypes(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onAll(t, func(t *testing.T, db database) {
 		db.run(t, "CREATE TABLE t (id bigint PRIMARY KEY, price decimal(8, 2), whole decimal(30, 0), weight double precision, code varchar(9), "+
 			"day date, data json, seen "+db.either("timestamptz", "timestamp NULL")+")")
@@ -72,6 +75,7 @@ func effects(t *testing.T, db database, l source.Loader, sql string) string {
 }
 
 func TestLoader_ReportsSessionSettingsThatAffectResults(t *testing.T) {
+	tier.Set(t, tier.Stores)
 	t.Parallel()
 	for _, kind := range []string{pg, mysql.MySQL, mysql.MariaDB} {
 		t.Run(kind, func(t *testing.T) {
@@ -125,6 +129,7 @@ func TestLoader_ReportsSessionSettingsThatAffectResults(t *testing.T) {
 }
 
 func TestLoad_AcceptsQueryWithSelectModifierSuchAsSQLNoCache(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onAll(t, func(t *testing.T, db database) {
 		db.run(t, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)")
 		options := db.either("ALL", "SQL_NO_CACHE SQL_CALC_FOUND_ROWS SQL_BUFFER_RESULT HIGH_PRIORITY")
@@ -135,6 +140,7 @@ func TestLoad_AcceptsQueryWithSelectModifierSuchAsSQLNoCache(t *testing.T) {
 }
 
 func TestLoad_StringAggregateOfOnlyNullsIsNull(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onAll(t, func(t *testing.T, db database) {
 		db.run(t, "CREATE TABLE people (id int PRIMARY KEY, nick varchar(9))",
 			"INSERT INTO people VALUES (1, 'x'), (2, NULL), (3, 'y')",

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -53,6 +54,7 @@ func startProxy(t *testing.T, server string, silent *atomic.Bool) string {
 // The loader's own timeout is also a context; see
 // TestLoad_TimesOutOnUnresponsiveServerAndOpensAtMostTwoConnections.
 func TestLoader_HonorsContextIfServerDoesNotRespond(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onAll(t, func(t *testing.T, db database) {
 		db.run(t, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)")
 		var silent atomic.Bool

@@ -6,12 +6,14 @@ import (
 	"testing"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql"
 )
 
 // Reconnecting to a busy server would make it start over.
 func TestSilence_TellsBusyThreadFromIdleOne(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int AUTO_INCREMENT PRIMARY KEY, body longtext)")
 		p, r := db.begin(t, columns{"t": nil}), db.reader(t, columns{"t": nil})

@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source/mysql"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
@@ -40,6 +41,7 @@ func countRequests(t *testing.T, server string, requests *writeCounter) string {
 }
 
 func TestCatalog_TakesNoRoundTripPerTable(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	for name, server := range map[string]func(testing.TB) *devstack.MySQL{"MySQL": devtest.MySQL, "MariaDB": devtest.MariaDB} {
 		t.Run(name, func(t *testing.T) {
 			p, requests := newCheckTarget(t, server(t)), &writeCounter{}

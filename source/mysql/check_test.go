@@ -19,6 +19,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
@@ -184,6 +185,7 @@ func statement(fix string) string {
 }
 
 func TestCheck_ListsPassedChecks(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		p := newCheckTarget(t, server)
 		p.do(t, "CREATE TABLE other (id INT PRIMARY KEY)")
@@ -229,6 +231,7 @@ type problemCase struct {
 }
 
 func TestCheck_SuggestedSQLGrantsMissingPrivilege(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		for _, c := range []problemCase{
 			{name: "the user may not read the log", cause: "REVOKE REPLICATION SLAVE ON *.* FROM %[1]s", severity: fails, id: "M19", what: "REPLICATION SLAVE"},
@@ -245,6 +248,7 @@ func TestCheck_SuggestedSQLGrantsMissingPrivilege(t *testing.T) {
 
 // All problems are created at once, because a check takes a second.
 func TestCheck_SuggestedSQLResolvesTableProblem(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		p := newCheckTarget(t, server)
 		capture := func(table string, payload ...string) func(*checkTarget) {
@@ -316,6 +320,7 @@ func TestCheck_SuggestedSQLResolvesTableProblem(t *testing.T) {
 }
 
 func TestCheck_ReportsTableThatBackfillCannotRead(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		p := newCheckTarget(t, server)
 		p.do(t, `CREATE TABLE beginnings (t VARCHAR(200) CHARACTER SET ascii COLLATE ascii_bin, PRIMARY KEY (t(5)));
@@ -338,6 +343,7 @@ func TestCheck_ReportsTableThatBackfillCannotRead(t *testing.T) {
 }
 
 func TestCheck_SuggestsAutoIncrementColumnIfKeyIsTooLongForAnIndex(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		p := newCheckTarget(t, server)
 		p.options.Backfill = true
@@ -352,6 +358,7 @@ func TestCheck_SuggestsAutoIncrementColumnIfKeyIsTooLongForAnIndex(t *testing.T)
 }
 
 func TestCheck_SuggestedSQLGrantsAccessToHiddenColumns(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		p := newCheckTarget(t, server)
 		p.do(t, p.named(`CREATE TABLE keyed (id INT PRIMARY KEY, name INT); CREATE TABLE coded (id INT PRIMARY KEY, code INT NOT NULL UNIQUE); REVOKE SELECT ON %[2]s.* FROM %[1]s;
@@ -382,6 +389,7 @@ func TestCheck_SuggestedSQLGrantsAccessToHiddenColumns(t *testing.T) {
 }
 
 func TestCheck_WarnsIfWhereClauseCannotRun(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		p := newCheckTarget(t, server)
 		other := devtest.DatabaseOnMySQL(t, server)
@@ -398,6 +406,7 @@ func TestCheck_WarnsIfWhereClauseCannotRun(t *testing.T) {
 }
 
 func TestCheck_ReportsUnusableAccount(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		p := newCheckTarget(t, server)
 		for _, c := range []struct{ cause, what string }{{"PASSWORD EXPIRE", "password has expired"}, {"ACCOUNT LOCK", "is locked"}} {
@@ -412,6 +421,7 @@ func TestCheck_ReportsUnusableAccount(t *testing.T) {
 }
 
 func TestCheck_DoesNotBlockOnLockedTable(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		p := newCheckTarget(t, server)
 		p.options.Backfill = true
@@ -433,6 +443,7 @@ func TestCheck_DoesNotBlockOnLockedTable(t *testing.T) {
 }
 
 func TestCheck_AcceptsOnDeleteCascadeIfTableHasPeriodicBackfill(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	p := newCheckTarget(t, devtest.MariaDB(t))
 	p.do(t, "CREATE TABLE parts (id INT PRIMARY KEY, product BIGINT, FOREIGN KEY (product) REFERENCES products (id) ON DELETE CASCADE)")
 	p.rules.payload[p.table("parts")] = nil
@@ -444,6 +455,7 @@ func TestCheck_AcceptsOnDeleteCascadeIfTableHasPeriodicBackfill(t *testing.T) {
 }
 
 func TestCheck_SuggestedSQLMakesForeignKeysVisibleToUser(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	p := newCheckTarget(t, devtest.MariaDB(t))
 	p.do(t, fmt.Sprintf(`CREATE TABLE parts (id INT PRIMARY KEY, product BIGINT, FOREIGN KEY (product) REFERENCES products (id) ON DELETE CASCADE);
 		REVOKE SELECT ON %s.* FROM %s; GRANT SELECT ON products TO %[2]s; GRANT SELECT (id) ON parts TO %[2]s`, p.database, p.user))
@@ -458,6 +470,7 @@ func TestCheck_SuggestedSQLMakesForeignKeysVisibleToUser(t *testing.T) {
 }
 
 func TestCheck_AcceptsCaseSensitiveKeyCollation(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		p := newCheckTarget(t, server)
 		p.do(t, `CREATE TABLE sizes (a ENUM('S', 'M') COLLATE utf8mb4_general_ci, b SET('x', 'y') COLLATE utf8mb4_general_ci, c DOUBLE, PRIMARY KEY (a, b, c))`)
@@ -467,6 +480,7 @@ func TestCheck_AcceptsCaseSensitiveKeyCollation(t *testing.T) {
 }
 
 func TestCheck_IgnoresKeyCollationOfUnpublishedTable(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		p := newCheckTarget(t, server)
 		p.do(t, `CREATE TABLE codes (a VARCHAR(9) CHARACTER SET utf8mb4 COLLATE utf8mb4_general_ci, b FLOAT, PRIMARY KEY (a, b))`)
@@ -497,6 +511,7 @@ func (p *checkTarget) named(sql string) string {
 }
 
 func TestCheck_SuggestedSQLCorrectsServerSetting(t *testing.T) {
+	tier.Set(t, tier.MySQL)
 	t.Parallel()
 	payload := func(columns ...string) func(*checkTarget) {
 		return func(p *checkTarget) { p.rules.payload[p.table("products")] = columns }
@@ -552,6 +567,7 @@ func TestCheck_SuggestedSQLCorrectsServerSetting(t *testing.T) {
 }
 
 func TestCheck_ReportsSettingsThatNeedRestart(t *testing.T) {
+	tier.Set(t, tier.MySQL)
 	t.Parallel()
 	hidden := problemCase{
 		severity: fails, id: "M15", what: "hidden.notes",
@@ -602,6 +618,7 @@ func TestCheck_ReportsSettingsThatNeedRestart(t *testing.T) {
 }
 
 func TestCheck_ReportsBadPasswordWrongServerTypeAndUnreachableAddress(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		p := newCheckTarget(t, server)
 		p.cfg.Password = "wrong"
@@ -621,6 +638,7 @@ func TestCheck_ReportsBadPasswordWrongServerTypeAndUnreachableAddress(t *testing
 }
 
 func TestCheck_ReportsLoadBalancer(t *testing.T) {
+	tier.Set(t, tier.MySQL)
 	t.Parallel()
 	onOwn(t, nil, func(t *testing.T, other *devstack.MySQL) {
 		server := flavours[displayName(other.Flavour())](t)
@@ -637,6 +655,7 @@ func TestCheck_ReportsLoadBalancer(t *testing.T) {
 }
 
 func TestCheck_ReportsClockSkew(t *testing.T) {
+	tier.Set(t, tier.MySQL)
 	t.Parallel()
 	onOwn(t, nil, func(t *testing.T, server *devstack.MySQL) {
 		p := newCheckTarget(t, server)
@@ -656,6 +675,7 @@ func TestCheck_ReportsClockSkew(t *testing.T) {
 }
 
 func TestCheck_ReportsWhetherConnectionIsEncrypted(t *testing.T) {
+	tier.Set(t, tier.MySQL)
 	t.Parallel()
 	p := newCheckTarget(t, ownServerWith(t, "MySQL", devstack.MySQLConfig{TLS: []string{"127.0.0.1"}}))
 	for url, want := range map[string]string{"?tls=disabled": "the connection is not encrypted", "?tls=required": "the connection is encrypted"} {
@@ -669,6 +689,7 @@ func TestCheck_ReportsWhetherConnectionIsEncrypted(t *testing.T) {
 
 // RDS uses a table and a procedure instead of server variables.
 func TestCheck_ReportsRDSRetention(t *testing.T) {
+	tier.Set(t, tier.MySQL)
 	t.Parallel()
 	p := newCheckTarget(t, ownServerWith(t, "MySQL", devstack.MySQLConfig{Dir: filepath.Join(t.TempDir(), "rdsdbdata")}))
 	p.do(t, `CREATE TABLE mysql.rds_configuration (name VARCHAR(100) PRIMARY KEY, value VARCHAR(100)); INSERT INTO mysql.rds_configuration VALUES ('binlog retention hours', NULL);
@@ -723,6 +744,7 @@ func documentedSemiSyncSettings(t *testing.T) map[string]string {
 }
 
 func TestCheck_ReportsSemiSync(t *testing.T) {
+	tier.Set(t, tier.MySQL)
 	t.Parallel()
 	start := func(t *testing.T, flavour string) *devstack.MySQL {
 		t.Helper()
@@ -754,6 +776,7 @@ func TestCheck_ReportsSemiSync(t *testing.T) {
 }
 
 func TestCheck_ReportsServerIDConflict(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		p := newCheckTarget(t, server)
 		rows, err := server.Query(t.Context(), "", "SELECT @@global.server_id")
@@ -813,6 +836,7 @@ func (p *checkTarget) wantNoProblem(t *testing.T) {
 }
 
 func TestCheck_ValidatesCheckpoint(t *testing.T) {
+	tier.Set(t, tier.MySQL)
 	t.Parallel()
 	for _, flavour := range []string{mysql.MySQL, mysql.MariaDB} {
 		t.Run(flavour, func(t *testing.T) {
@@ -836,6 +860,7 @@ func TestCheck_ValidatesCheckpoint(t *testing.T) {
 }
 
 func TestCheck_RequiresReplicaToLogUpdates(t *testing.T) {
+	tier.Set(t, tier.MySQL)
 	t.Parallel()
 	for _, flavour := range []string{mysql.MySQL, mysql.MariaDB} {
 		t.Run(flavour, func(t *testing.T) {
@@ -866,6 +891,7 @@ func TestCheck_RequiresReplicaToLogUpdates(t *testing.T) {
 
 // By default, MariaDB does not log replicated changes.
 func TestCheck_RequiresLogReplicaUpdatesOnServerThatMayBecomeReplica(t *testing.T) {
+	tier.Set(t, tier.MySQL)
 	t.Parallel()
 	p := newCheckTarget(t, ownServer(t, "MariaDB", map[string]string{"log_slave_updates": "OFF"}))
 	p.wantNoProblem(t)
@@ -879,6 +905,7 @@ func TestCheck_RequiresLogReplicaUpdatesOnServerThatMayBecomeReplica(t *testing.
 }
 
 func TestCheck_ReportsXATransactions(t *testing.T) {
+	tier.Set(t, tier.MySQL)
 	t.Parallel()
 	p := newCheckTarget(t, ownServer(t, displayName(mysql.MySQL), nil))
 	p.do(t, "XA START 'one'; INSERT INTO products (id) VALUES (1); XA END 'one'; XA PREPARE 'one'; XA COMMIT 'one'")
@@ -886,6 +913,7 @@ func TestCheck_ReportsXATransactions(t *testing.T) {
 }
 
 func TestCheck_SuggestsNarrowerGrantsIfUserHasAllPrivileges(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		p := newCheckTarget(t, server)
 		p.do(t, "GRANT ALL PRIVILEGES ON *.* TO "+p.user)

@@ -32,6 +32,7 @@ func (db *database) openWithSkips(t *testing.T, cfg mysql.Config, selector sourc
 // After each of these events, the pipeline resumes on the same server, as the supervisor would make
 // it.
 func TestRecoverFromLogLoss_ResumesAfterBinlogLoss(t *testing.T) {
+	tier.Set(t, tier.MySQL)
 	t.Parallel()
 	type loss struct {
 		name string
@@ -116,6 +117,7 @@ type repeatSelector struct {
 func (o repeatSelector) HasDelay(table string) bool { return table == o.again }
 
 func TestFailover_SkipsLostTransactions(t *testing.T) {
+	tier.Set(t, tier.MySQL)
 	t.Parallel()
 	onOwn(t, nil, func(t *testing.T, primary *devstack.MySQL) {
 		db := newDatabase(t, primary, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE single (id int PRIMARY KEY)")
@@ -171,6 +173,7 @@ func TestFailover_SkipsLostTransactions(t *testing.T) {
 }
 
 func TestRecoverFromLogLoss_RejectsServerRestoredFromOlderBackup(t *testing.T) {
+	tier.Set(t, tier.MySQL)
 	t.Parallel()
 	onOwn(t, nil, func(t *testing.T, server *devstack.MySQL) {
 		db, p := readOne(t, server)
@@ -188,6 +191,7 @@ func TestRecoverFromLogLoss_RejectsServerRestoredFromOlderBackup(t *testing.T) {
 
 // An unreadable event is skipped with a gap for its table only. The other tables continue.
 func TestMissedChanges_UnreadableEventAffectsOnlyItsTable(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, code int NOT NULL, j json)", "CREATE TABLE u (id int PRIMARY KEY, body longtext)",
 			`INSERT INTO t VALUES (1, 71, JSON_OBJECT('a', REPEAT('x', 300), 'b', 1)), (2, 72, NULL), (3, 73, NULL)`)
@@ -218,6 +222,7 @@ func TestMissedChanges_UnreadableEventAffectsOnlyItsTable(t *testing.T) {
 
 // A server can log a thousand such statements per second, and each stored gap is a Raft command.
 func TestMissedChanges_AreRecordedAtMostOncePerSecondAndBeforeCheckpoint(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, n int)", "INSERT INTO t VALUES (1, 1)", "CREATE TABLE u (id int PRIMARY KEY)")
 		p := db.follow(t, db.openWithSkips(t, db.config(), db.selector(columns{"t": nil, "u": nil})))
@@ -251,6 +256,7 @@ func TestPlantedBug_CheckpointBeforeSavingGapsIsDetected(t *testing.T) {
 
 // Without SELECT on a table, no backfill could resend it.
 func TestStream_StopsIfMissedChangeCannotBeBackfilled(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
 		user := fmt.Sprintf("reader%d", serial.Add(1))
@@ -270,6 +276,7 @@ func TestStream_StopsIfMissedChangeCannotBeBackfilled(t *testing.T) {
 
 // After the initial load, migrations, restarts and a failover cause no gap, so nothing is resent.
 func TestStream_MissesNoChangesAcrossMigrationsRestartsAndFailover(t *testing.T) {
+	tier.Set(t, tier.MySQL)
 	t.Parallel()
 	onOwn(t, nil, func(t *testing.T, primary *devstack.MySQL) {
 		db := newDatabase(t, primary, "CREATE TABLE t (id int PRIMARY KEY, name varchar(20))", "INSERT INTO t VALUES (1, 'one')", "CREATE TABLE old (id int PRIMARY KEY)", "INSERT INTO old VALUES (1)",
@@ -362,6 +369,7 @@ func TestStream_MissesNoChangesAcrossMigrationsRestartsAndFailover(t *testing.T)
 // The binlog has the same statement for both tables. Inside a procedure, both statements are even
 // flagged as using a temporary table.
 func TestStream_IgnoresTruncateOfTemporaryTable(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)", "CREATE TABLE u (id int PRIMARY KEY)", "INSERT INTO u VALUES (1)",
 			"CREATE PROCEDURE clears() BEGIN CREATE TEMPORARY TABLE aside (id int); INSERT INTO aside VALUES (1); TRUNCATE TABLE u; DROP TEMPORARY TABLE aside; END")
@@ -374,6 +382,7 @@ func TestStream_IgnoresTruncateOfTemporaryTable(t *testing.T) {
 }
 
 func TestStream_AppliesTwoPhaseAlterOnlyOnCommit(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, devtest.MariaDB(t), "CREATE TABLE t (id int PRIMARY KEY, a int)", "INSERT INTO t VALUES (1, 1), (2, 1)", "SET binlog_alter_two_phase = ON")
 	p := db.begin(t, columns{"t": nil, "v": nil})
 	if _, err := db.conn.Execute("ALTER TABLE t RENAME TO v, ADD UNIQUE (a)"); err == nil {
@@ -389,6 +398,7 @@ func TestStream_AppliesTwoPhaseAlterOnlyOnCommit(t *testing.T) {
 }
 
 func TestStream_DeletedGTIDDomainIsNotDataLoss(t *testing.T) {
+	tier.Set(t, tier.MySQL)
 	t.Parallel()
 	db, p := readOne(t, ownServer(t, "MariaDB", nil))
 	db.run(t, "SET gtid_domain_id = 9", "INSERT INTO t VALUES (2)", "SET gtid_domain_id = 0")
@@ -405,6 +415,7 @@ func TestStream_DeletedGTIDDomainIsNotDataLoss(t *testing.T) {
 // MariaDB with log_slave_updates=OFF is a replica for a while, as during an upgrade, and is
 // promoted again.
 func TestFailover_StopsIfNewPrimaryBinlogLacksTransactions(t *testing.T) {
+	tier.Set(t, tier.MySQL)
 	t.Parallel()
 	db, p := readOne(t, ownServer(t, "MariaDB", map[string]string{"log_slave_updates": "OFF"}))
 	if err := p.stream.Close(); err != nil {

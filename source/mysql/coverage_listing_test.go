@@ -10,11 +10,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 )
 
 // On MariaDB, a listing of the tables waits until a CREATE TABLE ... SELECT is done.
 func TestMonitor_KeepsMeasuringLagWhileQueryForTableNamesIsBlocked(t *testing.T) {
+	tier.Set(t, tier.MySQL)
 	t.Parallel()
 	server := ownServer(t, "MariaDB", nil)
 	db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
@@ -53,6 +55,7 @@ func TestMonitor_KeepsMeasuringLagWhileQueryForTableNamesIsBlocked(t *testing.T)
 // statement can stop a commit there, so the test builds the same state: one session owns a GTID,
 // and another one creates the table outside the binlog.
 func TestCapture_WaitsForCreateTableToFinishCommitting(t *testing.T) {
+	tier.Set(t, tier.MySQL)
 	t.Parallel()
 	server := ownServer(t, "MySQL", nil)
 	const create = "CREATE TABLE made (id int PRIMARY KEY); INSERT INTO made VALUES (1)"
@@ -115,6 +118,7 @@ func (p *streamReader) readUntil(t *testing.T, done func() bool) {
 // A table on which the user is granted access later becomes covered, with a gap for its existing
 // rows.
 func TestCapture_RecordsMissedChangesIfTableAccessIsGrantedLater(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	for name, server := range flavours {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -136,6 +140,7 @@ func TestCapture_RecordsMissedChangesIfTableAccessIsGrantedLater(t *testing.T) {
 
 // Restoring a mysqldump adds its GTIDs to gtid_executed, and logs nothing.
 func TestCapture_RecordsMissedChangesForTablesRestoredFromDump(t *testing.T) {
+	tier.Set(t, tier.MySQL)
 	t.Parallel()
 	db := newDatabase(t, ownServer(t, "MySQL", nil), "CREATE TABLE t (id int PRIMARY KEY)")
 	tables := columns{"t": nil, "restored": nil}

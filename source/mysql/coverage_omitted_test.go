@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql"
 )
@@ -55,6 +56,7 @@ func (p *streamReader) wantOmitted(t *testing.T, s *mysql.Source, want map[strin
 }
 
 func TestCapture_SkipsUnpublishableTableAndContinuesWithOthers(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE users (id int PRIMARY KEY)", "INSERT INTO users VALUES (1)", "CREATE TABLE old_copy AS SELECT * FROM users")
 		s := db.open(t, db.everything(t))
@@ -85,6 +87,7 @@ func TestCapture_SkipsUnpublishableTableAndContinuesWithOthers(t *testing.T) {
 // When the stream reaches the binlog position at which it was opened, it reads the key from the
 // catalog. Later rows in the binlog may still lack that key.
 func TestCapture_RecordsGapWhileTableHasNoPrimaryKey(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (n int PRIMARY KEY)", "CREATE TABLE log (v int)")
 		// Each source has its own server_id. With a shared one, the first dump could end the second.
@@ -103,6 +106,7 @@ func TestCapture_RecordsGapWhileTableHasNoPrimaryKey(t *testing.T) {
 
 // A waiting pipeline is restarted repeatedly, and hundreds of tables may be omitted.
 func TestCapture_LogsSkippedTableOnceAcrossRestarts(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE a (v int)", "CREATE TABLE b (v int)", "CREATE TABLE gone (id int PRIMARY KEY)")
 		var said bytes.Buffer
@@ -133,6 +137,7 @@ func TestCapture_LogsSkippedTableOnceAcrossRestarts(t *testing.T) {
 // If two tables would share a topic, the one that was registered first keeps it, whichever of them
 // is written first.
 func TestCapture_SkipsTableWhoseTopicBelongsToAnotherTable(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		first, second := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)"), devtest.DatabaseOnMySQL(t, server)
 		file := func() *route.Router {
@@ -160,6 +165,7 @@ func TestCapture_SkipsTableWhoseTopicBelongsToAnotherTable(t *testing.T) {
 }
 
 func TestCapture_RecordsMissedChangesWhenTableIsAddedBackToConfig(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE u (id int PRIMARY KEY)", "CREATE TABLE skipped (id int PRIMARY KEY)")
 		p := db.follow(t, db.open(t, db.everything(t)))
@@ -204,6 +210,7 @@ func TestCapture_RecordsMissedChangesWhenTableIsAddedBackToConfig(t *testing.T) 
 // If a rule names a table literally, the pipeline stops, so that the config file can be corrected
 // without losing a row.
 func TestCapture_StopsIfConfigExplicitlyNamesUnpublishableTable(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, a int)", "CREATE TABLE u (id int PRIMARY KEY)")
 		payload := []route.Column{{Name: "id", Source: "id"}, {Name: "b", Source: "b"}}
@@ -225,6 +232,7 @@ func TestCapture_StopsIfConfigExplicitlyNamesUnpublishableTable(t *testing.T) {
 // An application archives a table and continues with a new one, which keeps the topic, even in the
 // next run.
 func TestCapture_TableRecreatedAfterRenameTakesOverTheKafkaTopic(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		archive := devtest.DatabaseOnMySQL(t, server)
 		for _, rotate := range [][]string{
@@ -259,6 +267,7 @@ func TestCapture_TableRecreatedAfterRenameTakesOverTheKafkaTopic(t *testing.T) {
 }
 
 func TestCapture_AcceptsJoinTableWithoutPrimaryKey(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE products (id int PRIMARY KEY)", "CREATE TABLE pairs (category_id int, product_id int)")
 		file := newRouter(t, route.Rule{Match: db.prefix() + "products"}, route.Rule{

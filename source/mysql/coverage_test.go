@@ -8,6 +8,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
@@ -50,6 +51,7 @@ func (p *streamReader) wantGaps(t *testing.T, want ...string) {
 }
 
 func TestCapture_StartsAtCreateTableForNewTable(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
 		wanted := columns{"t": nil, "made": nil, "later": nil}
@@ -72,6 +74,7 @@ func TestCapture_StartsAtCreateTableForNewTable(t *testing.T) {
 }
 
 func TestCapture_RecordsMissedChangesIfExistingTableIsCapturedLater(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE late (id int PRIMARY KEY)", "INSERT INTO late VALUES (1)")
 		p := db.begin(t, columns{"t": nil})
@@ -100,6 +103,7 @@ func TestCapture_RecordsMissedChangesIfExistingTableIsCapturedLater(t *testing.T
 }
 
 func TestCapture_RecordsGapIfTableIsCapturedAfterRename(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE old (id int PRIMARY KEY)", "INSERT INTO old VALUES (1)")
 		p := db.begin(t, columns{"t": nil, "renamed": nil})
@@ -112,6 +116,7 @@ func TestCapture_RecordsGapIfTableIsCapturedAfterRename(t *testing.T) {
 
 // The binlog does not hold the earlier rows of the new table under this name.
 func TestCapture_RecordsMissedChangesForTableReplacedByRename(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		staging := devtest.DatabaseOnMySQL(t, server)
 		for _, tt := range []struct {
@@ -141,6 +146,7 @@ func TestCapture_RecordsMissedChangesForTableReplacedByRename(t *testing.T) {
 }
 
 func TestCapture_MissesNoRowsOfNewlyCreatedTables(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		ways := []string{
 			"CREATE TABLE IF NOT EXISTS made (id int PRIMARY KEY)", "CREATE TABLE IF NOT EXISTS made LIKE t", "CREATE TABLE IF NOT EXISTS made (PRIMARY KEY (id)) SELECT 1 AS id",
@@ -186,6 +192,7 @@ func TestCapture_MissesNoRowsOfNewlyCreatedTables(t *testing.T) {
 
 // Consumers may still hold rows of the former table, also if the new one has none.
 func TestCapture_RecordsMissedChangesForRecreatedTable(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		const drop, make = "DROP TABLE IF EXISTS t", "CREATE TABLE t (id int PRIMARY KEY)"
 		ways := [][]string{
@@ -243,6 +250,7 @@ func TestCapture_RecordsMissedChangesForRecreatedTable(t *testing.T) {
 }
 
 func TestCapture_RecordsMissedChangesIfRowsAreRemovedWithoutBinlogEvents(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY) PARTITION BY RANGE (id) (PARTITION a VALUES LESS THAN (10), PARTITION b VALUES LESS THAN (20))",
 			"INSERT INTO t VALUES (1), (11)")
@@ -258,6 +266,7 @@ func TestCapture_RecordsMissedChangesIfRowsAreRemovedWithoutBinlogEvents(t *test
 
 // Consumers hold the rows under obsolete ids.
 func TestCapture_RequiresBackfillWhenPrimaryKeyColumnsChange(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		tables := columns{"t": nil, "steps": nil, "named": {"id"}, "blank": nil, "copied": nil}
 		var schema, moves []string
@@ -292,6 +301,7 @@ func TestCapture_RequiresBackfillWhenPrimaryKeyColumnsChange(t *testing.T) {
 }
 
 func TestCapture_RequiresBackfillWhenKeyColumnIsRecreated(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, note text)", "CREATE TABLE pair (shop int, id int, PRIMARY KEY (shop, id))")
 		p := db.begin(t, columns{"t": nil, "pair": nil})
@@ -315,6 +325,7 @@ func TestCapture_RequiresBackfillWhenKeyColumnIsRecreated(t *testing.T) {
 }
 
 func TestCapture_RequiresBackfillOnlyIfNewPrimaryKeyDiffersFromPrevious(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, code int NOT NULL)", "CREATE TABLE u (id int PRIMARY KEY)",
 			"CREATE TABLE fresh (code int PRIMARY KEY, id int NOT NULL)", "INSERT INTO fresh VALUES (75, 5)")
@@ -342,6 +353,7 @@ func TestCapture_RequiresBackfillOnlyIfNewPrimaryKeyDiffersFromPrevious(t *testi
 
 // Without a primary key, the server uses the first unique index on whole NOT NULL columns.
 func TestStream_KeysMessagesByUniqueIndexIfTableHasNoPrimaryKey(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE migrations (version varchar(20) NOT NULL, UNIQUE (version))", "INSERT INTO migrations VALUES ('1')",
 			"CREATE TABLE t (a int, b int NOT NULL, c int NOT NULL, UNIQUE k1 (a), UNIQUE k3 (c), UNIQUE k2 (b))")
@@ -385,6 +397,7 @@ func TestStream_KeysMessagesByUniqueIndexIfTableHasNoPrimaryKey(t *testing.T) {
 // With full row metadata, the binlog describes the tables, so reading continues while the server
 // refuses new connections.
 func TestStream_ReadsSchemaChangesWithoutQueryingCatalog(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, a int, b int, UNIQUE k (a))", "CREATE TABLE keyless (a int)", "CREATE TABLE other (id int)")
 		id := "binary(16)"
@@ -412,6 +425,7 @@ func TestStream_ReadsSchemaChangesWithoutQueryingCatalog(t *testing.T) {
 
 // Thousands of tables may be omitted.
 func TestCatalogClient_SharesOneConnectionPerBinlogEvent(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE VIEW v AS SELECT 1")
 		wanted := columns{"t": nil}
@@ -439,6 +453,7 @@ func TestCatalogClient_SharesOneConnectionPerBinlogEvent(t *testing.T) {
 // Without a privilege on a table, a user can read its rows in the binlog, but does not see the
 // table.
 func TestCapture_DiscoversTableFromBinlogIfUserCannotSeeItInCatalog(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
 		user := fmt.Sprintf("blind%d", serial.Add(1))
@@ -469,6 +484,7 @@ func TestCapture_DiscoversTableFromBinlogIfUserCannotSeeItInCatalog(t *testing.T
 }
 
 func TestPrepareFirstStart_RepeatedCallKeepsListOfCapturedTables(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
 		p := db.begin(t, columns{"t": nil})
@@ -486,6 +502,7 @@ func TestPrepareFirstStart_RepeatedCallKeepsListOfCapturedTables(t *testing.T) {
 }
 
 func TestValidateSeek_ReportsWhetherSeekSkipsChanges(t *testing.T) {
+	tier.Set(t, tier.MySQL)
 	t.Parallel()
 	test := func(t *testing.T, server *devstack.MySQL) {
 		db, p := readOne(t, server)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 // schemaSelector captures all tables of a database, like the rule shop.*.
@@ -20,6 +21,7 @@ func (w schemaSelector) Captures(table string) bool { return strings.HasPrefix(t
 
 // The session has binlog_format=STATEMENT, and changes no captured table.
 func TestStatementFormatDML_IsIgnoredForUncapturedTables(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)")
 		audit := devtest.DatabaseOnMySQL(t, server)
@@ -46,6 +48,7 @@ func TestStatementFormatDML_IsIgnoredForUncapturedTables(t *testing.T) {
 }
 
 func TestStatementFormatDML_RecordsGapForIndirectlyChangedTable(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE u (id int PRIMARY KEY)")
 		audit := devtest.DatabaseOnMySQL(t, server)
@@ -72,6 +75,7 @@ func TestStatementFormatDML_RecordsGapForIndirectlyChangedTable(t *testing.T) {
 // If the user sees neither the table nor its triggers, the statement may have changed any table in
 // the databases that it used. Only MySQL logs those databases.
 func TestStatementFormatDML_RecordsMissedChangesIfUserCannotSeeTable(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE other (id int PRIMARY KEY)")
 		audit := devtest.DatabaseOnMySQL(t, server)
@@ -114,6 +118,7 @@ func TestStatementFormatDML_RecordsMissedChangesIfUserCannotSeeTable(t *testing.
 }
 
 func TestLoggedStatement_MariaDBPrefixIsIgnored(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, devtest.MariaDB(t), "CREATE TABLE t (id int PRIMARY KEY) PARTITION BY RANGE (id) (PARTITION a VALUES LESS THAN (10), PARTITION b VALUES LESS THAN (20))")
 	p := db.begin(t, columns{"t": nil})
 	db.run(t, "SET STATEMENT lock_wait_timeout = 500 FOR TRUNCATE TABLE t", "SET STATEMENT lock_wait_timeout = 500, max_statement_time = 900 FOR ALTER TABLE t DROP PARTITION a", "INSERT INTO t VALUES (11)")
@@ -123,6 +128,7 @@ func TestLoggedStatement_MariaDBPrefixIsIgnored(t *testing.T) {
 
 // A statement is logged in the charset and the sql_mode of its session.
 func TestStream_ParsesDDLWithCharsetAndSQLModeOfSessionThatRanIt(t *testing.T) {
+	tier.Set(t, tier.MySQL)
 	t.Parallel()
 	test := func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "SET NAMES utf8mb4", "CREATE TABLE größe (id int PRIMARY KEY)", "CREATE TABLE a (id int PRIMARY KEY)", "CREATE TABLE b (id int PRIMARY KEY)")

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql"
 )
@@ -15,6 +16,7 @@ import (
 // The binlog has the rows of an XA transaction at XA PREPARE, but other sessions see them only
 // after XA COMMIT, so that is when they are published.
 func TestXA_PublishedAtCommit(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
 		id := func(n int) string { return fmt.Sprintf("'%s','b%d'", db.name, n) }
@@ -59,6 +61,7 @@ func TestXA_PublishedAtCommit(t *testing.T) {
 
 // An application may have died, and left its transaction prepared for good.
 func TestXA_PreparedTransactionDoesNotBlockNewTable(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE late (id int PRIMARY KEY)", "INSERT INTO late VALUES (1)")
 		p := db.begin(t, columns{"t": nil})
@@ -83,6 +86,7 @@ func TestXA_PreparedTransactionDoesNotBlockNewTable(t *testing.T) {
 }
 
 func TestXA_RecordsMissedChangesIfPreparedBeforeStreamStarted(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
 		id := "'" + db.name + "'"
@@ -98,6 +102,7 @@ func TestXA_RecordsMissedChangesIfPreparedBeforeStreamStarted(t *testing.T) {
 }
 
 func TestXA_UncapturedTablesDoNotCountTowardBufferLimit(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, n int)", "INSERT INTO t VALUES (10, 0), (20, 0)", "CREATE TABLE facts (id int PRIMARY KEY, body longblob)")
 		p := db.begin(t, columns{"t": nil})
@@ -117,6 +122,7 @@ func TestXA_UncapturedTablesDoNotCountTowardBufferLimit(t *testing.T) {
 }
 
 func TestXA_StreamStopsIfPreparedTransactionExceedsBufferLimit(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, body longblob)")
 		p := db.begin(t, columns{"t": nil})
@@ -135,6 +141,7 @@ const manyRows = "INSERT INTO t (id) WITH RECURSIVE some AS (SELECT 1 AS n UNION
 
 // MariaDB logs these transactions, with a ROLLBACK.
 func TestRollback_ChangesAreDiscardedOrRepairedByBackfill(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	for _, c := range []struct {
 		name      string
 		run       []string
@@ -167,6 +174,7 @@ func TestRollback_ChangesAreDiscardedOrRepairedByBackfill(t *testing.T) {
 // The server logs the changes since the savepoint because of the MyISAM table, whose row is not
 // rolled back.
 func TestRollback_ToSavepointKeepsEarlierChanges(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, devtest.MariaDB(t), "CREATE TABLE t (id int PRIMARY KEY, n int)", "CREATE TABLE u (id int PRIMARY KEY)", "CREATE TABLE plain (id int PRIMARY KEY) ENGINE = MyISAM")
 	p := db.begin(t, columns{"t": nil, "u": nil, "plain": nil})
 	xid := "'" + db.name + "'"

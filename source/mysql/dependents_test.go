@@ -9,6 +9,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql"
 )
@@ -31,6 +32,7 @@ func (db *database) batchesAfter(t *testing.T, p *streamReader, statements strin
 }
 
 func TestStream_ReportsAlteredTableBeforeCheckpointPassesTheDDL(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, name text)")
 		p := db.begin(t, columns{"t": nil})
@@ -56,6 +58,7 @@ func TestStream_ReportsAlteredTableBeforeCheckpointPassesTheDDL(t *testing.T) {
 }
 
 func TestStream_FlagsChangeThatDecodedValuesHide(t *testing.T) {
+	tier.Set(t, tier.MySQL)
 	onOwn(t, map[string]string{"binlog_row_metadata": "MINIMAL"}, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "SET NAMES utf8mb4",
 			"CREATE TABLE t (id int PRIMARY KEY, vote enum('👍', '👎') COLLATE utf8mb4_bin, n int)",

@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/store/pgtable/pgtabletest"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -23,6 +24,7 @@ var unrepresentable = regexp.MustCompile(`unsupported Unicode escape|0x00|date/t
 
 // The expected values are those of ordinary documents, which other tests compare with the server's.
 func TestLoader_CopiesEveryTypeToPostgresTable(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server)
 		_, tables := createTypeTables(t, db, server)

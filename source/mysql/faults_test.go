@@ -11,6 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
@@ -65,6 +66,7 @@ func readOne(t *testing.T, server *devstack.MySQL) (*database, *streamReader) {
 }
 
 func TestStream_StopsOnPurgedBinlog(t *testing.T) {
+	tier.Set(t, tier.MySQL)
 	t.Parallel()
 	test := func(t *testing.T, server *devstack.MySQL) {
 		db, p := readOne(t, server)
@@ -101,6 +103,7 @@ func TestStream_StopsOnPurgedBinlog(t *testing.T) {
 }
 
 func TestStream_StopsOnLostTransactions(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db, p := readOne(t, server)
 		// The position is ahead of the server, as if that had been restored from a backup.
@@ -125,6 +128,7 @@ func TestStream_StopsOnLostTransactions(t *testing.T) {
 
 // The lost GTIDs have been reused, so only the binlog files show the loss.
 func TestOpen_RecordsMissedChangesIfBinlogWasTruncated(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db, p := readOne(t, server)
 		read := string(p.memory.SourceSpecificState())
@@ -143,6 +147,7 @@ func TestOpen_RecordsMissedChangesIfBinlogWasTruncated(t *testing.T) {
 
 // Local writes do not count as catching up with another server's transactions.
 func TestOpen_DoesNotCountLocalWritesAsCatchingUp(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db, p := readOne(t, devtest.MariaDB(t))
 	s := db.open(t, db.selector(columns{"t": nil}))
 	s.SetPatience(200 * time.Millisecond)
@@ -156,6 +161,7 @@ func TestOpen_DoesNotCountLocalWritesAsCatchingUp(t *testing.T) {
 }
 
 func TestStream_StopsOnBinlogReset(t *testing.T) {
+	tier.Set(t, tier.MySQL)
 	t.Parallel()
 	onOwn(t, nil, func(t *testing.T, server *devstack.MySQL) {
 		db, p := readOne(t, server)
@@ -169,6 +175,7 @@ func TestStream_StopsOnBinlogReset(t *testing.T) {
 }
 
 func TestOpen_FailsIfCheckpointCameFromAnotherServer(t *testing.T) {
+	tier.Set(t, tier.MySQL)
 	t.Parallel()
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db, _ := readOne(t, server)
@@ -197,6 +204,7 @@ func TestOpen_FailsIfCheckpointCameFromAnotherServer(t *testing.T) {
 }
 
 func TestOpen_StopsOnPositionOfOtherFlavour(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db, p := readOne(t, server)
 		other := map[string]source.Position{
@@ -208,6 +216,7 @@ func TestOpen_StopsOnPositionOfOtherFlavour(t *testing.T) {
 
 // `recover --new-slot` keeps the coverage of an earlier Postgres source, but no position.
 func TestStream_PublishesChangesAfterPipelineSwitchesFromPostgresToMySQL(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE u (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)", "INSERT INTO u VALUES (1)")
 		const before = "7380012345678901234:1:0/16B3748"
@@ -231,6 +240,7 @@ func TestStream_PublishesChangesAfterPipelineSwitchesFromPostgresToMySQL(t *test
 }
 
 func TestStream_StopsOnDMLLoggedAsStatement(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		for _, statement := range []string{
 			"INSERT INTO t VALUES (2)", "UPDATE t SET id = 3 WHERE id = 1", "DELETE FROM t WHERE id = 1", "REPLACE INTO `t` VALUES (1)", "DELETE a FROM t AS a JOIN other",
@@ -254,6 +264,7 @@ func TestStream_StopsOnDMLLoggedAsStatement(t *testing.T) {
 }
 
 func TestConnect_StopsOnWrongFlavour(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		cfg := mysql.Config{Flavour: "mysql", URL: server.URL(""), ServerID: 9000 + serial.Add(1)}
 		if server.Flavour() == "mysql" {
@@ -265,6 +276,7 @@ func TestConnect_StopsOnWrongFlavour(t *testing.T) {
 }
 
 func TestConnect_ReportsDeniedAccess(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
 		plugin := map[string]string{"mysql": "caching_sha2_password", "mariadb": "mysql_native_password"}[server.Flavour()]
@@ -309,6 +321,7 @@ func TestConnect_ReportsDeniedAccess(t *testing.T) {
 // The library does not know some authentication plugins, such as parsec and PAM. This MariaDB has
 // PAM.
 func TestConnect_ReportsUnsupportedAuthPlugin(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, devtest.MariaDB(t), "INSTALL PLUGIN IF NOT EXISTS pam SONAME 'auth_pam'")
 	user := fmt.Sprintf("pam%d", serial.Add(1))
 	db.run(t, fmt.Sprintf("CREATE USER '%s'@'%%' IDENTIFIED VIA pam", user))
@@ -332,6 +345,7 @@ func TestConnect_ReportsUnsupportedAuthPlugin(t *testing.T) {
 }
 
 func TestConnect_WaitsWhileBinlogIsDisabled(t *testing.T) {
+	tier.Set(t, tier.MySQL)
 	t.Parallel()
 	onOwn(t, map[string]string{"skip_log_bin": "1"}, func(t *testing.T, server *devstack.MySQL) {
 		_, err := open(t, mysql.Config{Flavour: server.Flavour(), URL: server.URL(""), ServerID: 7400}, sourcetest.Selector{}).PrepareFirstStart(t.Context(), sourcetest.NewState())
@@ -342,6 +356,7 @@ func TestConnect_WaitsWhileBinlogIsDisabled(t *testing.T) {
 // Of two readers with the same server_id, MariaDB disconnects the older one, as if it had
 // reconnected.
 func TestStream_ServerIDConflictIsNotFatal(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
 		cfg := db.config()
@@ -374,6 +389,7 @@ func eventually(t *testing.T, done func() bool) {
 
 // A replica restored from a backup has no binlog entries for a domain that has been idle since.
 func TestFailover_ResumesIfMariaDBBinlogLacksIdleGTIDDomain(t *testing.T) {
+	tier.Set(t, tier.MySQL)
 	t.Parallel()
 	server := ownServer(t, "MariaDB", nil)
 	db, p := readOne(t, server)
@@ -389,6 +405,7 @@ func TestFailover_ResumesIfMariaDBBinlogLacksIdleGTIDDomain(t *testing.T) {
 }
 
 func TestStream_StopsOnPartialJSONUpdate(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, devtest.MySQL(t), "CREATE TABLE t (id int PRIMARY KEY, j json)", `INSERT INTO t VALUES (1, JSON_OBJECT('a', REPEAT('x', 300), 'b', 1))`)
 	p := db.begin(t, columns{"t": {"id", "j"}})
 	db.run(t, "SET binlog_row_value_options = 'PARTIAL_JSON'", "UPDATE t SET j = JSON_SET(j, '$.b', 2)")

@@ -101,7 +101,7 @@ func (g galeraPair) insert(t *testing.T, on *database, id int) string {
 }
 
 func TestGalera_WithoutSharedGTIDsAnotherMemberCausesGap(t *testing.T) {
-	tier.Set(t, tier.Outage)
+	tier.Set(t, tier.MySQL)
 	g := newGaleraPair(t, "OFF")
 	p := g.first.follow(t, g.source(t, g.first, g.second))
 	g.first.run(t, "INSERT INTO local VALUES (1)", "INSERT INTO local VALUES (2)")
@@ -147,7 +147,7 @@ func TestGalera_WithoutSharedGTIDsAnotherMemberCausesGap(t *testing.T) {
 }
 
 func TestGalera_WithSharedGTIDsSwitchesDespiteLocalWrites(t *testing.T) {
-	tier.Set(t, tier.Outage)
+	tier.Set(t, tier.MySQL)
 	g := newGaleraPair(t, "ON")
 	p := g.first.follow(t, g.source(t, g.first))
 	for id, next := range []*database{g.second, g.first, g.second} {

@@ -162,11 +162,13 @@ func TestSourceInterfaceConformance_MariaDB(t *testing.T) {
 }
 
 func TestSourceInterfaceConformance_Galera(t *testing.T) {
+	tier.Set(t, tier.MySQL)
 	t.Parallel()
 	runConformanceSuite(t, ownServer(t, "MariaDB", map[string]string{"wsrep_on": "ON", "wsrep_gtid_mode": "ON", "wsrep_gtid_domain_id": "7"}))
 }
 
 func TestSourceInterfaceConformance_MySQLWithoutGTIDs(t *testing.T) {
+	tier.Set(t, tier.MySQL)
 	t.Parallel()
 	runConformanceSuite(t, ownServer(t, "MySQL", map[string]string{"gtid_mode": "OFF", "enforce_gtid_consistency": "OFF"}))
 }

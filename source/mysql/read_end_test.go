@@ -4,10 +4,12 @@ import (
 	"testing"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 )
 
 func TestReader_ExcludesNewRowsBeyondUpperBound(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "SET time_zone = '+00:00'", "CREATE TABLE t (n int, shop varchar(9), at timestamp NOT NULL, PRIMARY KEY (shop DESC, at))",
 			"CREATE TABLE blank (id int PRIMARY KEY)", "INSERT INTO t VALUES (1, 'x', '2020-01-01 09:00'), (4, 'b)', '2020-01-01 02:00'), (3, 'b)', '2020-01-01 01:00')")

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
@@ -17,6 +18,7 @@ import (
 // The test reads 100 rows one at a time by each kind of key, and counts the rows that the server
 // examines.
 func TestReader_ReadsEveryKeyTypeInOrder(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	var words, numbers []string
 	for i := range 100 {
 		words = append(words, fmt.Sprintf("'w%d'", i*7%100))

@@ -10,6 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
@@ -54,6 +55,7 @@ func wantLines(t *testing.T, got []string, want ...string) {
 // MySQL can give a table a primary key that neither SELECT * nor, with this setting, the catalog
 // shows.
 func TestReader_ReadsInvisiblePrimaryKey(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, devtest.MySQL(t), "SET sql_generate_invisible_primary_key = ON", "CREATE TABLE t (n int)", "INSERT INTO t VALUES (7), (8)")
 	const hides = "SET GLOBAL show_gipk_in_create_table_and_information_schema = "
 	db.run(t, hides+"OFF")
@@ -62,6 +64,7 @@ func TestReader_ReadsInvisiblePrimaryKey(t *testing.T) {
 }
 
 func TestReader_FiltersByCondition(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, name varchar(20)); INSERT INTO t VALUES (1, 'a'), (2, 'b)'), (3, NULL), (4, 'a'), (5, 'c')")
 		r := db.reader(t, columns{"t": nil})
@@ -103,6 +106,7 @@ func TestReader_FiltersByCondition(t *testing.T) {
 }
 
 func TestReader_UserSuppliedWhereClauseUsesServerTimeZone(t *testing.T) {
+	tier.Set(t, tier.MySQL)
 	t.Parallel()
 	onOwn(t, map[string]string{"default_time_zone": "-05:30"}, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "SET sql_mode = ''", "CREATE TABLE orders (id int PRIMARY KEY, made datetime)",
@@ -123,6 +127,7 @@ func TestReader_UserSuppliedWhereClauseUsesServerTimeZone(t *testing.T) {
 }
 
 func TestReader_LimitsPageSize(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, doc longtext); INSERT INTO t SELECT 1, REPEAT('x', 3000000); INSERT INTO t SELECT id + 1, doc FROM t; INSERT INTO t SELECT id + 2, doc FROM t")
 		r, page, b := db.reader(t, columns{"t": {"id", "doc"}}), source.Page{Table: db.prefix() + "t", Limit: 9}, new(source.Batch)
@@ -137,6 +142,7 @@ func TestReader_LimitsPageSize(t *testing.T) {
 }
 
 func TestDescribe_ReportsPrimaryKeyAndTextFormatOfColumns(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, `CREATE TABLE t (id BIGINT UNSIGNED, small SMALLINT, folded VARCHAR(9) COLLATE utf8mb4_general_ci, exact CHAR(9) CHARACTER SET ascii COLLATE ascii_bin,
 			padded VARCHAR(9) COLLATE utf8mb4_bin, price DECIMAL(10,2), raw BINARY(4), PRIMARY KEY (small, id))`)
@@ -159,6 +165,7 @@ func TestDescribe_ReportsPrimaryKeyAndTextFormatOfColumns(t *testing.T) {
 }
 
 func TestReader_PaginatesByUniqueIndexIfTableHasNoPrimaryKey(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server,
 			"CREATE TABLE unkeyed (n int, code varchar(9) NOT NULL, kind int NOT NULL, note text, UNIQUE KEY (n), UNIQUE KEY (kind, code)); INSERT INTO unkeyed VALUES (1, 'b', 1, 'x'), (NULL, 'a', 1, 'y'), (2, 'a', 0, 'z')",
@@ -183,6 +190,7 @@ func TestReader_PaginatesByUniqueIndexIfTableHasNoPrimaryKey(t *testing.T) {
 
 // A user who may read the binlog may lack the privilege to read rows.
 func TestReader_ReportsMissingGrant(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, secret text); INSERT INTO t VALUES (1, 'x')")
 		user := "u" + db.name[:min(len(db.name), 20)] // MySQL takes at most 32 characters
@@ -218,6 +226,7 @@ func TestReader_ReportsMissingGrant(t *testing.T) {
 }
 
 func TestReader_SchemaFingerprintChangesAfterAlter(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, code char(5) NOT NULL, note text); INSERT INTO t VALUES (1, 'c', ''), (2, 'b', ''), (3, 'a', '')")
 		r := db.reader(t, columns{"t": nil})
@@ -247,6 +256,7 @@ func TestReader_SchemaFingerprintChangesAfterAlter(t *testing.T) {
 }
 
 func TestReader_TimesOutOnLockedTable(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE other (id int PRIMARY KEY); INSERT INTO other VALUES (1)")
 		r := db.reader(t, columns{"t": nil, "other": nil})
@@ -269,6 +279,7 @@ func TestReader_TimesOutOnLockedTable(t *testing.T) {
 // By default the binlog has no column names. The catalog shows them only to users who may read the
 // table.
 func TestCapture_ResumesSkippedTableAfterSelectIsGranted(t *testing.T) {
+	tier.Set(t, tier.MySQL)
 	t.Parallel()
 	for flavour, without := range map[string]string{"MySQL": "MINIMAL", "MariaDB": "NO_LOG"} {
 		t.Run(flavour, func(t *testing.T) {

@@ -5,11 +5,13 @@ import (
 	"testing"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 )
 
 // The promoted replica has the checkpoint, but not a transaction that was published after it.
 func TestFailover_RepairsCommitsLostAfterCheckpoint(t *testing.T) {
+	tier.Set(t, tier.MySQL)
 	t.Parallel()
 	onOwn(t, nil, func(t *testing.T, primary *devstack.MySQL) {
 		db := newDatabase(t, primary, "CREATE TABLE t (id int PRIMARY KEY)")
@@ -38,6 +40,7 @@ func TestFailover_RepairsCommitsLostAfterCheckpoint(t *testing.T) {
 
 // The server was a replica, but its replication position does not show where the histories forked.
 func TestFailover_ResumesWithGapIfForkIsUnknown(t *testing.T) {
+	tier.Set(t, tier.MySQL)
 	t.Parallel()
 	db, p := readOne(t, ownServer(t, "MariaDB", nil))
 	checkpoint := p.pos + ",9-77-100"

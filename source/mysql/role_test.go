@@ -7,11 +7,13 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source/mysql"
 )
 
 // The user has only the required privileges, which on MariaDB do not show the I/O thread.
 func TestMonitor_ReportsReplicaThatReceivesNoChanges(t *testing.T) {
+	tier.Set(t, tier.MySQL)
 	t.Parallel()
 	onOwn(t, nil, func(t *testing.T, primary *devstack.MySQL) {
 		target := newCheckTarget(t, primary)

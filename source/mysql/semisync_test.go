@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql"
 )
@@ -14,6 +15,7 @@ import (
 // A semi-sync server sends a transaction to binlog readers before the replica has it. A promoted
 // replica may therefore lack the transaction.
 func TestSemiSync_PositionNeverPassesLastCommittedTransaction(t *testing.T) {
+	tier.Set(t, tier.MySQL)
 	t.Parallel()
 	onOwn(t, nil, func(t *testing.T, primary *devstack.MySQL) {
 		ctx := t.Context()

@@ -6,12 +6,14 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 )
 
 // Deployments often migrate the database while no pipeline is running. The binlog is then older
 // than both the tables and the config file.
 func TestStream_ReadsBinlogFromBeforeMigration(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	named := func(names ...string) (payload []route.Column) {
 		for _, name := range names {
 			payload = append(payload, route.Column{Name: name, Source: name})
@@ -57,6 +59,7 @@ func TestStream_ReadsBinlogFromBeforeMigration(t *testing.T) {
 }
 
 func TestStream_QuotesTableNamesWithDots(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE `v1.orders` (id int PRIMARY KEY)")
 		rules, err := route.New("shop", []route.Rule{{Match: db.prefix() + "`v1.*`"}}, route.Encoding{})
@@ -88,6 +91,7 @@ type ignoringSelector struct {
 func (i ignoringSelector) IgnoredColumns(string, []string) []string { return i.ignored }
 
 func TestStream_SkipsUpdatesOfIgnoredColumns(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, name varchar(20), body text, doc json, seen int, updated_at datetime(6))")
 		p := db.follow(t, db.open(t, ignoringSelector{db.selector(columns{"t": nil}), []string{"updated_at", "no_such_column"}}))

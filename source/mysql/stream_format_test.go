@@ -12,6 +12,7 @@ import (
 )
 
 func TestStream_ReadsCompressedMySQLTransactions(t *testing.T) {
+	tier.Set(t, tier.MySQL)
 	t.Parallel()
 	for _, gtids := range []string{"ON", "OFF"} {
 		t.Run("gtid_mode="+gtids, func(t *testing.T) {
@@ -32,6 +33,7 @@ func TestStream_ReadsCompressedMySQLTransactions(t *testing.T) {
 }
 
 func TestStream_ReadsCompressedMariaDBEvents(t *testing.T) {
+	tier.Set(t, tier.MySQL)
 	server := ownServer(t, "MariaDB", map[string]string{"log_bin_compress": "ON", "log_bin_compress_min_len": "10"})
 	db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, body longtext)")
 	p := db.begin(t, columns{"t": nil})
@@ -43,6 +45,7 @@ func TestStream_ReadsCompressedMariaDBEvents(t *testing.T) {
 // If the binlog lacks the names of columns, they are read from the server's catalog, which
 // describes the present.
 func TestStream_ReadsColumnNamesFromCatalogIfBinlogLacksThem(t *testing.T) {
+	tier.Set(t, tier.MySQL)
 	t.Parallel()
 	for flavour, without := range map[string]string{"MySQL": "MINIMAL", "MariaDB": "NO_LOG"} {
 		t.Run(flavour, func(t *testing.T) {
@@ -152,6 +155,7 @@ func wantReadWithoutClientPrivilege(t *testing.T, server *devstack.MySQL) {
 }
 
 func TestStream_HandlesNamesThatDifferInCase(t *testing.T) {
+	tier.Set(t, tier.MySQL)
 	t.Parallel()
 	for flavour, without := range map[string]string{"MySQL": "MINIMAL", "MariaDB": "NO_LOG"} {
 		t.Run(flavour+", two tables", func(t *testing.T) {
@@ -175,6 +179,7 @@ func TestStream_HandlesNamesThatDifferInCase(t *testing.T) {
 // MariaDB logs UUID and INET columns as plain bytes. Even binlog_row_metadata=FULL does not name
 // their types.
 func TestStream_ResolvesAmbiguousTypesFromCatalog(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, devtest.MariaDB(t), "CREATE TABLE t (id uuid PRIMARY KEY, a inet6, b binary(16))")
 	wanted := columns{"t": {"id", "a"}, "u": nil}
 	p := db.begin(t, wanted)

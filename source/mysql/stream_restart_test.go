@@ -37,7 +37,7 @@ func (db *database) retry(t *testing.T, from source.Position, memory *sourcetest
 }
 
 func TestStream_ResumesAfterServerRestartOrKill(t *testing.T) {
-	tier.Set(t, tier.Outage)
+	tier.Set(t, tier.MySQL)
 	t.Parallel()
 	onOwn(t, nil, func(t *testing.T, server *devstack.MySQL) {
 		db, p := readOne(t, server)
@@ -67,6 +67,7 @@ func TestStream_ResumesAfterServerRestartOrKill(t *testing.T) {
 
 // If the connection breaks inside a transaction, the transaction is reread from its first row.
 func TestStream_RereadsTransactionAfterDisconnect(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, body longtext)")
 		// With the body, a few rows fill a batch, however fast they come.
@@ -102,6 +103,7 @@ func TestStream_RereadsTransactionAfterDisconnect(t *testing.T) {
 // The server closes the connection if nothing is read for too long, as while Kafka is unavailable.
 // The stream reports that only after returning all earlier changes.
 func TestStream_ResumesAfterNetWriteTimeout(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, body longtext)")
 		s := db.open(t, db.selector(columns{"t": nil}))
@@ -156,7 +158,7 @@ func dumpThread(t *testing.T, db *database) string {
 
 // If a network drops all packets, the connection does not break.
 func TestStream_TimesOutOnSilentServer(t *testing.T) {
-	tier.Set(t, tier.Outage)
+	tier.Set(t, tier.MySQL)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		const limit = 5 * time.Second
 		took := readUntilTimeout(t, server)
@@ -206,7 +208,7 @@ func readUntilTimeout(t *testing.T, server *devstack.MySQL) time.Duration {
 
 // A server that is silent on one connection may still be alive.
 func TestStream_DoesNotTimeOutWhileServerAnswersQueries(t *testing.T) {
-	tier.Set(t, tier.Outage)
+	tier.Set(t, tier.MySQL)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
 		proxy := newProxy(t, server.Addr())
@@ -240,7 +242,7 @@ func TestStream_DoesNotTimeOutWhileServerAnswersQueries(t *testing.T) {
 
 // The monitor's connection works, which must not count as a sign that the server is seeking.
 func TestStream_EndsIfConnectionIsSilentBeforeFirstEvent(t *testing.T) {
-	tier.Set(t, tier.Outage)
+	tier.Set(t, tier.MySQL)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
 		proxy, cfg := newProxy(t, server.Addr()), db.config()
@@ -261,6 +263,7 @@ func TestStream_EndsIfConnectionIsSilentBeforeFirstEvent(t *testing.T) {
 
 // A query may take minutes, so it has no timeout of its own.
 func TestConnect_SetsTCPUserTimeout(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, devtest.MariaDB(t))
 	if after, err := mysql.GivesUpAfter(db.reader(t, columns{})); err != nil || after != 30*time.Second {
 		t.Errorf("got a limit of %s (%v), want half a minute", after, err)
@@ -268,6 +271,7 @@ func TestConnect_SetsTCPUserTimeout(t *testing.T) {
 }
 
 func TestStream_ReportsNoLagWhenIdle(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db, p := readOne(t, server)
 		watched := p.stream.(source.LagReporter)
@@ -296,6 +300,7 @@ func TestStream_ReportsNoLagWhenIdle(t *testing.T) {
 // Without GTIDs, the dump starts at a file offset, and the server first sends the header of that
 // file.
 func TestStream_StaysConnectedWhenIdleWithoutGTIDs(t *testing.T) {
+	tier.Set(t, tier.MySQL)
 	t.Parallel()
 	db := newDatabase(t, ownServer(t, "MySQL", map[string]string{"gtid_mode": "OFF", "enforce_gtid_consistency": "OFF"}), "CREATE TABLE t (id int PRIMARY KEY)")
 	p := db.begin(t, columns{"t": nil})
@@ -324,6 +329,7 @@ func TestStream_StaysConnectedWhenIdleWithoutGTIDs(t *testing.T) {
 }
 
 func TestFailover_StreamsFromWritableServer(t *testing.T) {
+	tier.Set(t, tier.MySQL)
 	t.Parallel()
 	onOwn(t, nil, func(t *testing.T, primary *devstack.MySQL) {
 		replica, err := primary.StartReplica(t.Context(), devstack.MySQLConfig{})

@@ -220,6 +220,7 @@ func rowOf(table *source.Table, row []source.Value) string {
 }
 
 func TestStream_PublishesEveryKindOfChange(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	file := filepath.Join(t.TempDir(), "rows.txt")
 	if err := os.WriteFile(file, []byte("50\tfile\n51\tfile\n"), 0o600); err != nil {
 		t.Fatal(err)
@@ -313,6 +314,7 @@ func TestStream_PublishesEveryKindOfChange(t *testing.T) {
 }
 
 func TestStream_PublishesCascadedDeletesOnMySQL(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, devtest.MySQL(t), "CREATE TABLE parent (id int PRIMARY KEY)",
 		"CREATE TABLE child (id int PRIMARY KEY, parent int, FOREIGN KEY (parent) REFERENCES parent (id) ON DELETE CASCADE)",
 		"INSERT INTO parent VALUES (1)", "INSERT INTO child VALUES (10, 1), (11, 1)")
@@ -322,6 +324,7 @@ func TestStream_PublishesCascadedDeletesOnMySQL(t *testing.T) {
 }
 
 func TestStream_HandlesMariaDBSpecificTables(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	server := devtest.MariaDB(t)
 	for _, tt := range []struct {
 		name  string
@@ -377,6 +380,7 @@ func TestStream_HandlesMariaDBSpecificTables(t *testing.T) {
 }
 
 func TestStream_ReadsTaggedGTIDs(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, devtest.MySQL(t), "CREATE TABLE t (id int PRIMARY KEY)")
 	p := db.begin(t, columns{"t": nil})
 	db.run(t, "SET gtid_next = 'AUTOMATIC:blue'", "INSERT INTO t VALUES (1)", "INSERT INTO t VALUES (2)", "SET gtid_next = 'AUTOMATIC'", "INSERT INTO t VALUES (3)")
@@ -394,6 +398,7 @@ func TestStream_ReadsTaggedGTIDs(t *testing.T) {
 }
 
 func TestStream_ReadsPartialRowImages(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		for _, image := range []string{"MINIMAL", "NOBLOB"} {
 			t.Run(image, func(t *testing.T) {
@@ -412,6 +417,7 @@ func TestStream_ReadsPartialRowImages(t *testing.T) {
 }
 
 func TestStream_StopsIfRowImageLacksKey(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, code int NOT NULL)", "INSERT INTO t VALUES (1, 7)")
 		p := db.begin(t, columns{"t": {"code"}})

@@ -18,12 +18,14 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
 func TestConnect_HonorsTLSModes(t *testing.T) {
+	tier.Set(t, tier.MySQL)
 	t.Parallel()
 	for flavour := range flavours {
 		t.Run(flavour, func(t *testing.T) {
@@ -128,6 +130,7 @@ func writeUnrelatedCA(t *testing.T) (path string) {
 }
 
 func TestConnect_ReportsServerWithoutTLS(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		cfg := mysql.Config{Flavour: server.Flavour(), URL: server.URL("") + "?tls=required", ServerID: 7400}
 		_, err := open(t, cfg, sourcetest.Selector{}).PrepareFirstStart(t.Context(), sourcetest.NewState())

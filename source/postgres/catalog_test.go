@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 // catalogConn connects to a new database, with the same settings as a source.
@@ -39,6 +40,7 @@ func connTo(t *testing.T, url string, schema ...string) *pgx.Conn {
 func all(string) bool { return true }
 
 func TestListTables_OmitsViewsAndTemporaryTables(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	conn := catalogConn(t,
 		`CREATE SCHEMA "my shop"`,
 		`CREATE TABLE "my shop"."Order.Lines" (line int, "order" uuid, gone int, sum int GENERATED ALWAYS AS (line * 2) STORED, note varchar(20) NOT NULL, PRIMARY KEY ("order", line))`,
@@ -86,6 +88,7 @@ func TestListTables_OmitsViewsAndTemporaryTables(t *testing.T) {
 }
 
 func TestTable_NeedsReplicaIdentityOnEveryPartition(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	conn := catalogConn(t,
 		`CREATE TABLE e (id int, day int, PRIMARY KEY (id, day)) PARTITION BY RANGE (day)`,
 		`CREATE TABLE e_1 PARTITION OF e FOR VALUES FROM (1) TO (2)`,
@@ -134,6 +137,7 @@ func TestTable_NeedsReplicaIdentityOnEveryPartition(t *testing.T) {
 }
 
 func TestListTables_ToleratesConcurrentDDL(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	conn := catalogConn(t, `CREATE TABLE e (id int PRIMARY KEY) PARTITION BY RANGE (id)`, `CREATE TABLE e_1 PARTITION OF e FOR VALUES FROM (1) TO (2)`)
 	other, err := pgx.ConnectConfig(t.Context(), conn.Config())
 	if err != nil {
@@ -160,6 +164,7 @@ func TestListTables_ToleratesConcurrentDDL(t *testing.T) {
 }
 
 func TestFindPublication_ReadsFiltersAndColumnLists(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	conn := catalogConn(t,
 		`CREATE SCHEMA s`, `CREATE TABLE s.a (id int PRIMARY KEY)`, `CREATE TABLE b (x int, id int PRIMARY KEY, y text)`, `CREATE TABLE c (id int PRIMARY KEY)`,
 		`CREATE PUBLICATION "My pub" FOR TABLE b WHERE (id > 5) WITH (publish = 'insert, delete', publish_via_partition_root = true)`,
@@ -207,6 +212,7 @@ func TestFindPublication_ReadsFiltersAndColumnLists(t *testing.T) {
 }
 
 func TestFindSlot_ReadsStateOrReturnsNil(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	conn := catalogConn(t)
 	name := conn.Config().Database
 	if s, err := findSlot(t.Context(), conn, name); s != nil || err != nil {
@@ -272,6 +278,7 @@ func TestCapturedTableID_ParsesOIDIfKeyNamesContainDelimiters(t *testing.T) {
 // Postgres 18 rejects UPDATE and DELETE if the replica identity contains a generated column that
 // the publication does not send.
 func TestReplicaIdentity_GeneratedColumnMustBePublished(t *testing.T) {
+	tier.Set(t, tier.Postgres)
 	conn, err := pgx.Connect(t.Context(), devtest.DatabaseOnPostgres(t, devtest.SharedPostgresOfVersion(t, "18")))
 	if err != nil {
 		t.Fatal(err)

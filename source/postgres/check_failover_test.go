@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 // failoverPair starts a Postgres 18 primary and a standby, both listed in the URL.
@@ -46,6 +47,7 @@ func closeAfter(t *testing.T, s *devstack.Postgres) {
 }
 
 func TestCheck_SuggestedFixesResolveFailoverProblems(t *testing.T) {
+	tier.Set(t, tier.Postgres)
 	t.Parallel()
 	p, standby, _, second := failoverPair(t)
 	p.withSlot(t)
@@ -132,6 +134,7 @@ func makeSlotOn(t *testing.T, standby, primary *checkFixture) {
 }
 
 func TestCheck_AcceptsCheckpointAfterPromotion(t *testing.T) {
+	tier.Set(t, tier.Postgres)
 	t.Parallel()
 	p, _, primary, second := failoverPair(t)
 	p.withSlot(t)
@@ -153,6 +156,7 @@ func TestCheck_AcceptsCheckpointAfterPromotion(t *testing.T) {
 }
 
 func TestCheck_WarnsOfIdleSlotTimeout(t *testing.T) {
+	tier.Set(t, tier.Postgres)
 	p := newCheckFixture(t, database18(t))
 	p.do(t, "ALTER SYSTEM SET idle_replication_slot_timeout = '1h'; SELECT pg_reload_conf();")
 	var fix string

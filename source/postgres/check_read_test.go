@@ -10,6 +10,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres"
 )
@@ -44,6 +45,7 @@ func (p *checkFixture) backfill(t *testing.T, table, where string) (int, error) 
 }
 
 func TestCheck_SuggestedFixesResolveBackfillProblems(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	const (
 		items   = "CREATE TABLE items (id int PRIMARY KEY, name text); INSERT INTO items VALUES (1), (2), (3); "
 		granted = "GRANT SELECT ON items TO %[1]s; "
@@ -108,6 +110,7 @@ func TestCheck_SuggestedFixesResolveBackfillProblems(t *testing.T) {
 }
 
 func TestCheck_AcceptsColumnLevelSelectPrivileges(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	p := newCheckFixture(t, sharedDatabase(t))
 	p.options.Backfill = true
 	p.do(t, "INSERT INTO products VALUES (1, 'a'); ALTER TABLE products OWNER TO postgres; GRANT SELECT (id) ON products TO "+p.role)
@@ -119,6 +122,7 @@ func TestCheck_AcceptsColumnLevelSelectPrivileges(t *testing.T) {
 // Rows of two partitions with the same seq have different keys, and a page that ends between them
 // would skip one.
 func TestBackfill_RejectsKeyThatIsUniqueOnlyWithinPartitions(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	p := newCheckFixture(t, sharedDatabase(t))
 	p.do(t, `CREATE TABLE items (id int NOT NULL, seq int, day int) PARTITION BY LIST (day);
 		CREATE TABLE items_1 PARTITION OF items (PRIMARY KEY (seq)) FOR VALUES IN (1); CREATE TABLE items_2 PARTITION OF items (PRIMARY KEY (seq)) FOR VALUES IN (2);
@@ -130,6 +134,7 @@ func TestBackfill_RejectsKeyThatIsUniqueOnlyWithinPartitions(t *testing.T) {
 }
 
 func TestCheck_TreatsUnvalidatedNotNullAsNullable(t *testing.T) {
+	tier.Set(t, tier.Postgres)
 	p := newCheckFixture(t, database18(t))
 	p.do(t, `CREATE TABLE items (id int UNIQUE); INSERT INTO items VALUES (1), (NULL); ALTER TABLE items ADD CONSTRAINT filled NOT NULL id NOT VALID;
 		ALTER TABLE items REPLICA IDENTITY FULL; ALTER TABLE items OWNER TO `+p.role)
@@ -145,6 +150,7 @@ func TestCheck_TreatsUnvalidatedNotNullAsNullable(t *testing.T) {
 // The join table has no key, and its rows are never read: it needs neither a key, nor an index, nor
 // SELECT.
 func TestCheck_SuggestedFixesResolveTouchProblems(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	p := newCheckFixture(t, sharedDatabase(t))
 	p.options.Backfill = true
 	p.do(t, `CREATE TABLE pairs (category_id int, product_id int); CREATE TABLE categories (id int PRIMARY KEY, name text);

@@ -16,6 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source/postgres"
 )
 
@@ -25,6 +26,7 @@ const (
 )
 
 func TestCheck_SuggestedFixesResolveServerProblems(t *testing.T) {
+	tier.Set(t, tier.Postgres)
 	t.Parallel()
 	s := ownServer(t, nil)
 	p := newCheckFixture(t, s.url("postgres"))
@@ -97,6 +99,7 @@ func eventually(t *testing.T, done func() bool) {
 }
 
 func TestCheck_SuggestedFixesResolveLoginErrors(t *testing.T) {
+	tier.Set(t, tier.Postgres)
 	t.Parallel()
 	s := ownServer(t, nil)
 	p := newCheckFixture(t, s.url("postgres"))
@@ -137,6 +140,7 @@ func TestCheck_SuggestedFixesResolveLoginErrors(t *testing.T) {
 }
 
 func TestCheck_ReportsNothingElseIfServerIsDown(t *testing.T) {
+	tier.Set(t, tier.Postgres)
 	t.Parallel()
 	s := ownServer(t, nil)
 	p := newCheckFixture(t, s.url("postgres"))
@@ -150,6 +154,7 @@ func TestCheck_ReportsNothingElseIfServerIsDown(t *testing.T) {
 }
 
 func TestCheck_RejectsStandbyAndFindsPrimary(t *testing.T) {
+	tier.Set(t, tier.Postgres)
 	t.Parallel()
 	primary, standby := ownServer(t, nil), ownServer(t, nil)
 	p := newCheckFixture(t, primary.url("postgres"))
@@ -173,6 +178,7 @@ func TestCheck_RejectsStandbyAndFindsPrimary(t *testing.T) {
 }
 
 func TestCheck_WarnsOfSQLASCII(t *testing.T) {
+	tier.Set(t, tier.Postgres)
 	t.Parallel()
 	s := ownServer(t, nil)
 	p := newCheckFixture(t, s.url("postgres"))
@@ -183,6 +189,7 @@ func TestCheck_WarnsOfSQLASCII(t *testing.T) {
 }
 
 func TestCheck_DetectsPooler(t *testing.T) {
+	tier.Set(t, tier.Postgres)
 	p := newCheckFixture(t, sharedDatabase(t))
 	devtest.InstallComponents(t, devstack.ComponentPgBouncer)
 	// Settings that administrators let PgBouncer ignore, so that ordinary programs can connect.
@@ -215,6 +222,7 @@ func TestCheck_DetectsPooler(t *testing.T) {
 }
 
 func TestCheck_GivesHintIfRoleIsSuperuser(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	p := newCheckFixture(t, sharedDatabase(t))
 	role := func() kafkasync.Finding {
 		t.Helper()
@@ -247,6 +255,7 @@ func TestCheck_GivesHintIfRoleIsSuperuser(t *testing.T) {
 // A message can be published while its commit still waits for a standby and is not visible yet.
 // That is unavoidable, so Check reports it. Our own commits do not wait.
 func TestCheck_ReportsThatSyncReplicationStreamsRowsBeforeTheyAreVisible(t *testing.T) {
+	tier.Set(t, tier.Postgres)
 	t.Parallel()
 	s := ownServer(t, nil)
 	connectTo(t, s.url("postgres"), "CREATE TABLE t (id int PRIMARY KEY)", "ALTER SYSTEM SET synchronous_standby_names = 'away'")

@@ -15,6 +15,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
@@ -51,6 +52,7 @@ func (p *checkFixture) passedCheckText(t *testing.T, id string) string {
 }
 
 func TestCheck_ComparesSlotAndServerWithCheckpoint(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	p := newCheckFixture(t, sharedDatabase(t))
 	p.do(t, fmt.Sprintf(`CREATE PUBLICATION shop FOR TABLE products WITH (publish_via_partition_root = true);
 		SELECT pg_create_logical_replication_slot('%s', 'pgoutput');`, p.cfg.Slot))
@@ -119,6 +121,7 @@ func TestCheck_ComparesSlotAndServerWithCheckpoint(t *testing.T) {
 }
 
 func TestCheck_WarnsOfOpenTransactionThatWouldBlockSlotCreation(t *testing.T) {
+	tier.Set(t, tier.Postgres)
 	t.Parallel()
 	s := ownServer(t, map[string]string{"max_prepared_transactions": "4"})
 	p := newCheckFixture(t, s.url("postgres"))
@@ -158,6 +161,7 @@ func TestCheck_WarnsOfOpenTransactionThatWouldBlockSlotCreation(t *testing.T) {
 }
 
 func TestCheck_WarnsBeforeSlotIsInvalidated(t *testing.T) {
+	tier.Set(t, tier.Postgres)
 	t.Parallel()
 	s := ownServer(t, map[string]string{"max_slot_wal_keep_size": "1GB", "checkpoint_timeout": "1d", "max_wal_size": "10GB"})
 	p := newCheckFixture(t, s.url("postgres"))
@@ -189,6 +193,7 @@ func TestCheck_WarnsBeforeSlotIsInvalidated(t *testing.T) {
 }
 
 func TestCheck_ReportsSlotInUseByAnotherClient(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	p := newCheckFixture(t, sharedDatabase(t))
 	p.do(t, fmt.Sprintf(`CREATE PUBLICATION shop FOR TABLE products WITH (publish_via_partition_root = true);
 		SELECT pg_create_logical_replication_slot('%s', 'pgoutput');`, p.cfg.Slot))
@@ -225,6 +230,7 @@ func TestCheck_ReportsSlotInUseByAnotherClient(t *testing.T) {
 
 // A temporary slot always has a reader: the session that made it.
 func TestCheck_NamesProcessThatHoldsTemporarySlot(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	p := newCheckFixture(t, sharedDatabase(t))
 	conn, err := pgx.Connect(t.Context(), p.adminURL)
 	if err != nil {
@@ -240,6 +246,7 @@ func TestCheck_NamesProcessThatHoldsTemporarySlot(t *testing.T) {
 }
 
 func TestCheck_RejectsSlotOfOtherDatabase(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	p, other := newCheckFixture(t, sharedDatabase(t)), newCheckFixture(t, sharedDatabase(t))
 	publication := "CREATE PUBLICATION shop FOR TABLE products WITH (publish_via_partition_root = true);"
 	p.do(t, publication)

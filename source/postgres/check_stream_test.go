@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -43,6 +44,7 @@ func walsenderShows(t *testing.T, url, setting string) string {
 }
 
 func TestCheck_SuggestedFixStopsDecodingSpillToDisk(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	p := newCheckFixture(t, sharedDatabase(t))
 	p.withSlot(t)
 	p.requireNoProblems(t)
@@ -69,6 +71,7 @@ func TestCheck_SuggestedFixStopsDecodingSpillToDisk(t *testing.T) {
 }
 
 func TestCheck_ReportsUnreadableSlotAfterPublicationIsDroppedAndRecreated(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	p := newCheckFixture(t, sharedDatabase(t))
 	p.withSlot(t)
 	p.do(t, "DROP PUBLICATION shop; INSERT INTO products VALUES (1, 'a');")
@@ -86,6 +89,7 @@ func TestCheck_ReportsUnreadableSlotAfterPublicationIsDroppedAndRecreated(t *tes
 }
 
 func TestCheck_WarnsIfPipelineDoesNotConfirmHeartbeat(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	p := newCheckFixture(t, sharedDatabase(t))
 	p.withSlot(t)
 	p.options.Checkpoint = func(context.Context) (source.Position, error) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 // database18 is sharedDatabase on a server of version 18.
@@ -21,6 +22,7 @@ func database18(t *testing.T) string {
 }
 
 func TestCheck_SuggestedFixesResolveGeneratedColumnProblems(t *testing.T) {
+	tier.Set(t, tier.Postgres)
 	const (
 		table = `CREATE TABLE "Order lines" (id int PRIMARY KEY, x int NOT NULL, g int NOT NULL GENERATED ALWAYS AS (x * 2) STORED);
 			INSERT INTO "Order lines" VALUES (1, 1); ALTER TABLE "Order lines" OWNER TO %[1]s; `
@@ -62,6 +64,7 @@ func TestCheck_SuggestedFixesResolveGeneratedColumnProblems(t *testing.T) {
 // The server checks the replica identity against every publication of the table, and FULL holds all
 // columns.
 func TestCheck_SuggestedSQLNeverBreaksApplicationUpdates(t *testing.T) {
+	tier.Set(t, tier.Postgres)
 	for _, c := range []struct {
 		name     string
 		database func(*testing.T) string
@@ -98,6 +101,7 @@ func TestCheck_SuggestedSQLNeverBreaksApplicationUpdates(t *testing.T) {
 }
 
 func TestCheck_HintsThatGeneratedColumnsBreakUpdatesOnPostgres18(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	p := newCheckFixture(t, sharedDatabase(t))
 	p.do(t, "ALTER TABLE products ADD twice bigint GENERATED ALWAYS AS (id * 2) STORED, REPLICA IDENTITY FULL;")
 	named := slices.ContainsFunc(p.check(t), func(f kafkasync.Finding) bool {
@@ -110,6 +114,7 @@ func TestCheck_HintsThatGeneratedColumnsBreakUpdatesOnPostgres18(t *testing.T) {
 
 // All rows of a TimescaleDB hypertable are in inheritance children.
 func TestCheck_WarnsIfOnlyChildTablesHaveRows(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	p := newCheckFixture(t, sharedDatabase(t))
 	p.do(t, "CREATE TABLE archive (PRIMARY KEY (id)) INHERITS (products);")
 	p.requireNoProblems(t) // nothing is missing yet
@@ -124,6 +129,7 @@ func TestCheck_WarnsIfOnlyChildTablesHaveRows(t *testing.T) {
 }
 
 func TestCheck_ReportsEachTableMisconfigurationOnlyOnce(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	const notes = "CREATE TABLE notes (a int NOT NULL, b text); "
 	only := func(match string) func(*checkFixture) {
 		return func(p *checkFixture) { p.rules.payload, p.rules.match = nil, []string{match} }
@@ -167,6 +173,7 @@ func TestCheck_ReportsEachTableMisconfigurationOnlyOnce(t *testing.T) {
 }
 
 func TestCheck_ExplainsConsequenceOfEachTableProblem(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	p := newCheckFixture(t, sharedDatabase(t))
 	why := func(what, want string) {
 		t.Helper()
@@ -188,6 +195,7 @@ func TestCheck_ExplainsConsequenceOfEachTableProblem(t *testing.T) {
 }
 
 func TestCheck_PluralizesTableCount(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	p := newCheckFixture(t, sharedDatabase(t))
 	for _, want := range []string{"1 table captured", "2 tables captured"} {
 		found := p.check(t)
@@ -201,6 +209,7 @@ func TestCheck_PluralizesTableCount(t *testing.T) {
 }
 
 func TestCheck_GivesHintIfPartitionedTableHasNoPrimaryKey(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	p := newCheckFixture(t, sharedDatabase(t))
 	p.do(t, "CREATE TABLE events (id int NOT NULL, at int) PARTITION BY RANGE (at); CREATE TABLE e1 PARTITION OF events (PRIMARY KEY (id)) FOR VALUES FROM (1) TO (2);")
 	p.rules.payload["public.events"], p.rules.key = nil, map[string][]string{"public.events": {"id"}}

@@ -15,6 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source/postgres"
 )
 
@@ -181,6 +182,7 @@ func (p *checkFixture) requireNoProblems(t testing.TB) {
 }
 
 func TestCheck_ListsPassedChecks(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	p := newCheckFixture(t, sharedDatabase(t))
 	p.do(t, "CREATE TABLE other (id int PRIMARY KEY);")
 	var ids []string
@@ -221,6 +223,7 @@ func TestCheck_ListsPassedChecks(t *testing.T) {
 }
 
 func TestCheck_ChangesNothing(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	p := newCheckFixture(t, sharedDatabase(t))
 	p.requireNoProblems(t)
 	const made = "SELECT (SELECT count(*) FROM pg_publication) + (SELECT count(*) FROM pg_replication_slots WHERE database = current_database())"
@@ -239,6 +242,7 @@ type fixCase struct {
 }
 
 func TestCheck_SuggestedFixesResolveDatabaseProblems(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	const (
 		published = "CREATE PUBLICATION shop FOR TABLE products WITH (publish_via_partition_root = true);"
 		foreign   = "CREATE TABLE orders (id int PRIMARY KEY); " // owned by the superuser
@@ -347,6 +351,7 @@ func TestCheck_SuggestedFixesResolveDatabaseProblems(t *testing.T) {
 }
 
 func TestCheck_ReportsErrorAndRemedyForEachMisconfiguredTable(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	p := newCheckFixture(t, sharedDatabase(t))
 	p.do(t, "CREATE TABLE notes (a int NOT NULL, b text); CREATE TABLE tags (id int PRIMARY KEY, name text NOT NULL UNIQUE); "+
 		"CREATE UNLOGGED TABLE cache (id int PRIMARY KEY);")
@@ -387,6 +392,7 @@ func TestCheck_ReportsErrorAndRemedyForEachMisconfiguredTable(t *testing.T) {
 }
 
 func TestCheck_SuggestedSQLFixesUpdatesBrokenByPublishingAllTables(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	p := newCheckFixture(t, sharedDatabase(t))
 	p.do(t, `CREATE TABLE audit (line text); INSERT INTO audit VALUES ('x');
 		CREATE PUBLICATION shop FOR ALL TABLES WITH (publish_via_partition_root = true);`)
@@ -400,6 +406,7 @@ func TestCheck_SuggestedSQLFixesUpdatesBrokenByPublishingAllTables(t *testing.T)
 }
 
 func TestCheck_SuggestedFixesResolveConfigProblems(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	for _, c := range []struct {
 		name     string
 		cause    string

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 func TestTimeToSlotInvalidation_IsEstimatedOnlyIfWALRateIsKnown(t *testing.T) {
@@ -113,6 +114,7 @@ func TestCheck_WarnsOfKeylessPartitionedTableOnEarlyPostgres14(t *testing.T) {
 }
 
 func TestSettingAdvice_AvoidsAlterSystemWhereItHasNoEffect(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	facts, err := inspectServer(t.Context(), catalogConn(t))
 	if err != nil {
 		t.Fatal(err)

@@ -4,10 +4,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 )
 
 func TestStream_MeasuresClockOffset(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	db.run(t, "CREATE FUNCTION clock_timestamp() RETURNS timestamptz RETURN pg_catalog.clock_timestamp() - interval '90 s'",
 		"ALTER DATABASE "+quoted(db.conn.Config().Database)+" SET search_path = public, pg_catalog")

@@ -6,9 +6,12 @@ import (
 	"testing"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 func TestConfirm_AcknowledgesNoCommitUnderWildcard(t *testing.T) {
+	tier.Set(t, tier.Postgres)
 	t.Parallel()
 	s := ownServer(t, nil)
 	url := s.url("postgres")

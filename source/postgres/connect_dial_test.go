@@ -8,9 +8,11 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 func TestLogin_DialsOnceIfTLSIsPreferred(t *testing.T) {
+	tier.Set(t, tier.Postgres)
 	t.Parallel()
 	version := devtest.DefaultPostgresVersion()
 	devtest.InstallComponents(t, devstack.PostgresComponent(version))

@@ -11,6 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
@@ -129,6 +130,7 @@ func (r *reopeningStream) Next(ctx context.Context, b *source.Batch) error {
 }
 
 func TestConnect_ChoosesPrimaryAmongSeveralHosts(t *testing.T) {
+	tier.Set(t, tier.Postgres)
 	t.Parallel()
 	db, primary, standby := primaryAndStandby(t)
 	direct := db.url
@@ -197,6 +199,7 @@ func withoutPrimary(t *testing.T, db *database, primary, standby *devstack.Postg
 // A database may set timeouts for all sessions. Reading a large transaction may take longer,
 // because it waits for Kafka.
 func TestStream_OverridesTimeoutsSetOnDatabase(t *testing.T) {
+	tier.Set(t, tier.Postgres)
 	const limit, rows = 500 * time.Millisecond, 60_000
 	db := connectTo(t, devtest.DatabaseOnPostgres(t, devtest.SharedPostgresOfVersion(t, newest)), "CREATE TABLE t (id int PRIMARY KEY, pad text)")
 	name := quoted(db.conn.Config().Database)
@@ -234,6 +237,7 @@ func TestStream_OverridesTimeoutsSetOnDatabase(t *testing.T) {
 }
 
 func TestConnect_AcceptsLibpqParametersAndReportsUnknownOnes(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	p := newCheckFixture(t, sharedDatabase(t))
 	// Some companies configure their roles this way.
 	p.do(t, fmt.Sprintf("ALTER ROLE %s SET default_transaction_read_only = on;", p.role))
@@ -263,6 +267,7 @@ func TestConnect_AcceptsLibpqParametersAndReportsUnknownOnes(t *testing.T) {
 // pg_upgrade creates a new server, and since Postgres 17 copies the slots. No change that was
 // written there since may be lost.
 func TestPgUpgrade_StreamStopsUntilOperatorAdoptsSlotOnNewServer(t *testing.T) {
+	tier.Set(t, tier.Postgres)
 	wanted := columns{"public.t": nil}
 	before := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	_, memory, from := before.prepared(t, wanted)

@@ -6,11 +6,13 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/lib/renewed"
 	"github.com/kafkasync/kafkasync/source/postgres"
 )
 
 func TestConnect_ReadsRotatedPasswordFile(t *testing.T) {
+	tier.Set(t, tier.Postgres)
 	t.Parallel()
 	s := ownServer(t, nil, "host all postgres_cdc 127.0.0.1/32 scram-sha-256")
 	p := newCheckFixture(t, s.url("postgres"))

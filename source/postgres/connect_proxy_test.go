@@ -15,6 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
@@ -24,6 +25,7 @@ import (
 const lenient = "statement_timeout,lock_timeout,idle_in_transaction_session_timeout,extra_float_digits,IntervalStyle,bytea_output,client_min_messages"
 
 func TestPooler_PgBouncerIsRejected(t *testing.T) {
+	tier.Set(t, tier.Postgres)
 	server := devtest.Postgres(t)
 	devtest.InstallComponents(t, devstack.ComponentPgBouncer)
 	for _, c := range []struct{ name, mode, ignores string }{
@@ -55,6 +57,7 @@ func TestPooler_PgBouncerIsRejected(t *testing.T) {
 
 // The proxy drops the startup parameters, as Neon's does in front of its PgBouncer.
 func TestPooler_IsRejectedBeforeAnySettingChanges(t *testing.T) {
+	tier.Set(t, tier.Postgres)
 	server := devtest.Postgres(t)
 	devtest.InstallComponents(t, devstack.ComponentPgBouncer)
 	b, err := devstack.StartPgBouncer(t.Context(), server, devstack.PgBouncerConfig{Mode: "transaction"})
@@ -84,6 +87,7 @@ func TestPooler_IsRejectedBeforeAnySettingChanges(t *testing.T) {
 
 // Neon puts such a proxy in front of every server.
 func TestConnect_AcceptsProxyThatDoesNotShareServerConnections(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	server := devtest.Postgres(t)
 	db := connectTo(t, sharedDatabase(t), "CREATE TABLE t (id int PRIMARY KEY, day date)",
 		"DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET DateStyle = German', current_database()); END $$")

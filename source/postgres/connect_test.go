@@ -7,11 +7,13 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
 // Package peer tests what the option does.
 func TestConnect_DetectsDeadHost(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	s := newDualFormatReader(t).source(t, allTablesSelector{})
 	ordinary, err := connect(t.Context(), s.conn)
 	if err != nil {
@@ -40,6 +42,7 @@ func TestConnect_DetectsDeadHost(t *testing.T) {
 
 // A walsender's client does not read while Kafka is down.
 func TestConnect_MakesServerDropVanishedClient(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	s := newDualFormatReader(t).source(t, allTablesSelector{})
 	const sql = "SELECT current_setting('tcp_user_timeout') || ' ' || current_setting('tcp_keepalives_idle')"
 	ordinary, err := connect(t.Context(), s.conn)
@@ -74,6 +77,7 @@ func TestConnect_MakesServerDropVanishedClient(t *testing.T) {
 }
 
 func TestFeedbackInterval_IsThirdOfSenderTimeout(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	r := newDualFormatReader(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	r.run(t, "ALTER ROLE postgres IN DATABASE "+quoteName(r.conn.Config().Database)+" SET wal_sender_timeout = '12s'")
 	s, memory := r.source(t, allTablesSelector{}), sourcetest.NewState()

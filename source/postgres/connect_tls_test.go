@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
@@ -142,6 +143,7 @@ func tlsServer(t *testing.T) (*devstack.Postgres, map[string]*checkFixture) {
 }
 
 func TestConnect_ReportsCauseOfTLSOrPasswordFailure(t *testing.T) {
+	tier.Set(t, tier.Postgres)
 	t.Parallel()
 	s, fixtures := tlsServer(t)
 	t.Run("TLS", func(t *testing.T) { verifyTLS(t, s, fixtures) })

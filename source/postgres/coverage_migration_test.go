@@ -9,6 +9,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -40,6 +41,7 @@ func selectorFromRules(t *testing.T, rules ...string) source.Selector {
 // A deployment migrates the database, often in one transaction, while no stream is open. Then the
 // WAL is older than the tables and the config file.
 func TestStream_ReadsWALFromBeforeMigration(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	const region = "CREATE TABLE t (id int, region text, PRIMARY KEY (region, id)) PARTITION BY LIST (region)"
 	for _, c := range []struct {
 		name          string
@@ -121,6 +123,7 @@ func TestStream_ReadsWALFromBeforeMigration(t *testing.T) {
 // The first start after a migration stores the new key column names. A later start may still have
 // to read rows with the old names.
 func TestStream_DecodesOldRowsAfterKeyColumnRename(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE whole (id int PRIMARY KEY)", "ALTER TABLE whole REPLICA IDENTITY FULL",
 		"CREATE TABLE pair (line int, tenant text, PRIMARY KEY (tenant, line))")
 	p := db.begin(t, selectorFromRules(t, "public.* - -"))
@@ -132,6 +135,7 @@ func TestStream_DecodesOldRowsAfterKeyColumnRename(t *testing.T) {
 }
 
 func TestMigration_RecordsRowsAsMissedAfterPrimaryKeyIsDropped(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE other (id int PRIMARY KEY)")
 	p := db.begin(t, selectorFromRules(t, "public.* - -"))
 	db.closeRecorder(t, p)
@@ -146,6 +150,7 @@ func TestMigration_RecordsRowsAsMissedAfterPrimaryKeyIsDropped(t *testing.T) {
 }
 
 func TestStream_CapturesPartitionedTableWithPrimaryKeysOnlyOnPartitions(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int NOT NULL, at int, v int) PARTITION BY RANGE (at)",
 		"CREATE TABLE t1 PARTITION OF t (PRIMARY KEY (id)) FOR VALUES FROM (1) TO (2)")
 	p := db.begin(t, selectorFromRules(t, "public.t id id,v"))
@@ -160,6 +165,7 @@ func TestStream_CapturesPartitionedTableWithPrimaryKeysOnlyOnPartitions(t *testi
 // The server describes a partition only before its next row. Until then the decoder knows the key
 // that it had before.
 func TestStream_ContinuesAfterPrimaryKeyOfTablePartitionChanges(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	for _, c := range []struct {
 		name       string
 		work, want []string
@@ -193,6 +199,7 @@ func TestStream_ContinuesAfterPrimaryKeyOfTablePartitionChanges(t *testing.T) {
 }
 
 func TestMigration_DetectsPartitionWhoseReplicaIdentityLacksKey(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int NOT NULL, at int, v int NOT NULL) PARTITION BY RANGE (at)",
 		"CREATE TABLE t1 PARTITION OF t (PRIMARY KEY (id), UNIQUE (v)) FOR VALUES FROM (1) TO (2)",
 		"CREATE TABLE t2 PARTITION OF t (PRIMARY KEY (id)) FOR VALUES FROM (2) TO (3)")
@@ -211,6 +218,7 @@ func TestMigration_DetectsPartitionWhoseReplicaIdentityLacksKey(t *testing.T) {
 // The error must list the table's current columns. With the columns from the WAL, the corrected
 // config would be wrong again for later changes.
 func TestStream_ListsCurrentColumnsInErrorAfterColumnRename(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, slug text)")
 	p := db.begin(t, selectorFromRules(t, "public.t - id,slug"))
 	db.run(t, "INSERT INTO t VALUES (1, 'a'); ALTER TABLE t RENAME slug TO permalink; INSERT INTO t VALUES (2, 'b')")
@@ -226,6 +234,7 @@ func TestStream_ListsCurrentColumnsInErrorAfterColumnRename(t *testing.T) {
 
 // A deployment drops tables while no stream is open. Their last changes are still in the WAL.
 func TestStream_DeliversRemainingChangesOfDroppedTable(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)",
 		"CREATE TABLE pair (line int, tenant text, PRIMARY KEY (tenant, line))",
 		"CREATE TABLE whole (id int PRIMARY KEY, n int)", "ALTER TABLE whole REPLICA IDENTITY FULL")
@@ -251,6 +260,7 @@ func TestStream_DeliversRemainingChangesOfDroppedTable(t *testing.T) {
 }
 
 func TestCapture_TracksOrderOfPrimaryKeyColumns(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, `CREATE TABLE pair (b int, "a""[b" int, PRIMARY KEY ("a""[b", b))`)
 	p := db.begin(t, columns{"public.pair": nil})
 	order := func(want string) func() bool {
@@ -266,6 +276,7 @@ func TestCapture_TracksOrderOfPrimaryKeyColumns(t *testing.T) {
 }
 
 func TestMigration_RecordsMissedChangesWhenMessageKeysChange(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	for _, c := range []struct {
 		name  string
 		work  string

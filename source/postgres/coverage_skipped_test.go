@@ -14,6 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/dev/patch"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
@@ -22,6 +23,7 @@ import (
 // A table that cannot be published is left out and reported. The others are read, and it joins as
 // soon as it can be published.
 func TestStream_TableThatCannotBeCapturedDoesNotBlockOtherTables(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	const publishAll = `DO $$ BEGIN EXECUTE format('CREATE PUBLICATION %I FOR ALL TABLES WITH (publish_via_partition_root = true)', current_database()); END $$`
 	for _, c := range []struct {
 		name         string
@@ -94,6 +96,7 @@ func (keyed) Key(_ string, primary []string) []string { return primary }
 
 // A scratch table is dropped before the catalog is read, so only the WAL contains it.
 func TestStream_ReadsPastRowsOfDroppedTableThatHadNoPrimaryKey(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	db.run(t, "CREATE PUBLICATION "+quoted(db.conn.Config().Database)+" FOR ALL TABLES WITH (publish_via_partition_root = true)")
 	wanted := keyed{"public.t", "public.scratch"}
@@ -122,6 +125,7 @@ func (db *database) openAll(t *testing.T) (*postgres.Source, *sourcetest.FakeSta
 // A topic belongs to the covered table, or else to the older one. A table of the same name in
 // another schema does not block it.
 func TestTopicConflict_SecondTableIsSkippedAndFirstIsStillPublished(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	schema := []string{"CREATE SCHEMA archive", "CREATE TABLE archive.products (id int PRIMARY KEY)"}
 	for _, first := range []bool{true, false} {
 		before, after := []string{"CREATE TABLE products (id int PRIMARY KEY)"}, schema
@@ -144,6 +148,7 @@ func TestTopicConflict_SecondTableIsSkippedAndFirstIsStillPublished(t *testing.T
 }
 
 func TestTopicConflict_NewTableTakesOverTopicOfTableMovedToAnotherSchema(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE SCHEMA archive", "CREATE TABLE events (id int PRIMARY KEY)")
 	s, memory, head := db.openAll(t)
 	p := openRecorder(t, s, head, memory.AfterPipelineRestart())
@@ -161,6 +166,7 @@ func TestTopicConflict_NewTableTakesOverTopicOfTableMovedToAnotherSchema(t *test
 
 // After the last changes of a dropped table were read, another table can get its topic.
 func TestTopicConflict_DroppingATableFreesItsTopicForAnotherTable(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE products (id int PRIMARY KEY)", "CREATE TABLE t (id int PRIMARY KEY)")
 	rules, err := route.New("shop", []route.Rule{{Match: "*.*"}}, route.Encoding{})
 	if err != nil {
@@ -183,6 +189,7 @@ func TestTopicConflict_DroppingATableFreesItsTopicForAnotherTable(t *testing.T) 
 
 // A waiting pipeline is reopened every few seconds, and must not log the same problem each time.
 func TestUncapturableTable_IsLoggedOnlyOnceAcrossStreamRestarts(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE odd (id int)")
 	s, log := sourceWithLog(t, db.url, db.conn.Config().Database, columns{"public.t": nil, "public.odd": {"id"}})
 	memory := sourcetest.NewState()
@@ -226,6 +233,7 @@ func tablesWithUnreadableRows(t *testing.T) *database {
 
 // The second change comes within minGapInterval of the first, so storing its gap is delayed.
 func TestUndecodableRow_IsRecordedAsMissedBeforePositionMovesPastIt(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := tablesWithUnreadableRows(t)
 	p := streamWithUnreadableRows(t, db, db.url, true)
 	// Unlike query and lsnOf, these two open no connection, which may take most of that second.
@@ -272,6 +280,7 @@ func TestSuite_DetectsPlantedBugThatSilentlyDropsRow(t *testing.T) {
 }
 
 func TestUndecodableRow_StopsStreamIfTableCannotBeBackfilled(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	ends := func(t *testing.T, p *streamRecorder) (err error) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
@@ -58,6 +59,7 @@ func lsnOf(t *testing.T, url, text string) uint64 {
 }
 
 func TestCapture_InitialTablesHaveNoMissedChanges(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", `CREATE TABLE "Odd.Name" (id int PRIMARY KEY)`)
 	p := db.begin(t, columns{"public.t": nil, `public."Odd.Name"`: nil})
 	db.run(t, "INSERT INTO t VALUES (1)")
@@ -73,6 +75,7 @@ func TestCapture_InitialTablesHaveNoMissedChanges(t *testing.T) {
 // A table that is created while the WAL is read is covered within seconds, and
 // the gap ends before the first change that is certain to be published.
 func TestCapture_RecordsEarlierChangesOfNewTableAsMissed(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	p := db.begin(t, columns{"public.t": nil, "public.late": nil})
 	db.run(t, "BEGIN", "CREATE TABLE late (id int PRIMARY KEY)", "INSERT INTO late VALUES (1)", "COMMIT")
@@ -95,6 +98,7 @@ func TestCapture_RecordsEarlierChangesOfNewTableAsMissed(t *testing.T) {
 // A transaction that was open when the table was added to the publication may
 // have written rows that the server does not send, and may commit them at any time.
 func TestCapture_NewTableWaitsForOlderOpenTransactions(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	for _, read := range []bool{true, false} {
 		t.Run(fmt.Sprintf("the server decodes the table before the older transaction %t", read), func(t *testing.T) {
 			olderTransaction(t, read)
@@ -149,6 +153,7 @@ func olderTransaction(t *testing.T, read bool) {
 // On an idle server, the end of a snapshot (pg_snapshot_xmax) is the id of the open transaction
 // itself, not a higher one. So this test needs a server of its own.
 func TestCapture_NewTableWaitsForOpenTransactionOnIdleServer(t *testing.T) {
+	tier.Set(t, tier.Postgres)
 	t.Parallel()
 	server := ownServer(t, map[string]string{"autovacuum": "off"})
 	if err := server.CreateDatabase(t.Context(), "shop"); err != nil {
@@ -183,6 +188,7 @@ func TestCapture_NewTableWaitsForOpenTransactionOnIdleServer(t *testing.T) {
 }
 
 func TestCapture_RecordsMissedChangesAfterTableLeavesPublication(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE u (id int PRIMARY KEY)")
 	p := db.begin(t, columns{"public.t": nil, "public.u": nil})
 	publication := pgx.Identifier{db.conn.Config().Database}.Sanitize()
@@ -203,6 +209,7 @@ func TestCapture_RecordsMissedChangesAfterTableLeavesPublication(t *testing.T) {
 }
 
 func TestCapture_RecordsMissedChangesAfterTableIsRecreated(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE u (id int PRIMARY KEY)")
 	p := db.begin(t, columns{"public.t": nil, "public.u": nil})
 	db.run(t, "DROP TABLE t; CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
@@ -228,6 +235,7 @@ func TestCapture_RecordsMissedChangesAfterTableIsRecreated(t *testing.T) {
 
 // A publication that leaves out operations interrupts the coverage of all tables.
 func TestCapture_RecordsMissedChangesIfPublicationOmitsOperations(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE u (id int PRIMARY KEY)")
 	wanted := columns{"public.t": nil, "public.u": nil}
 	p := db.begin(t, wanted)
@@ -260,6 +268,7 @@ func TestCapture_RecordsMissedChangesIfPublicationOmitsOperations(t *testing.T) 
 // The coverage is also interrupted if the publication was restored before the next refresh, or
 // while no stream was open.
 func TestCapture_RecordsMissedChangesIfPublicationBrieflyOmitsOperations(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	for _, reading := range []bool{true, false} {
 		t.Run(fmt.Sprintf("while it is read %t", reading), func(t *testing.T) {
 			db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
@@ -285,6 +294,7 @@ func TestCapture_RecordsMissedChangesIfPublicationBrieflyOmitsOperations(t *test
 }
 
 func TestCapture_RenamedTableStaysCapturedOnlyIfNewNameIsConfigured(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE u (id int PRIMARY KEY)")
 	p := db.begin(t, columns{"public.t": nil, "public.t2": nil, "public.u": nil})
 	db.run(t, "ALTER TABLE t RENAME TO t2", "ALTER TABLE u RENAME TO other", "INSERT INTO t2 VALUES (1)")
@@ -294,6 +304,7 @@ func TestCapture_RenamedTableStaysCapturedOnlyIfNewNameIsConfigured(t *testing.T
 
 // A new table is published without our help if its whole schema is.
 func TestCoverage_CapturesNewTableInPublishedSchema(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	name := pgx.Identifier{db.conn.Config().Database}.Sanitize()
 	db.run(t, "CREATE PUBLICATION "+name+" FOR TABLES IN SCHEMA public WITH (publish_via_partition_root = true)")
@@ -307,6 +318,7 @@ func TestCoverage_CapturesNewTableInPublishedSchema(t *testing.T) {
 // A table that was published before its first row has missed nothing. A gap would cause a needless
 // backfill.
 func TestCapture_NewEmptyTableHasNoMissedChanges(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	p := db.begin(t, columns{"public.t": nil, "public.late": nil, "public.parted": nil, "public.filled": nil})
 	db.run(t, "CREATE TABLE late (id int PRIMARY KEY)", "CREATE TABLE parted (id int PRIMARY KEY) PARTITION BY LIST (id)",
@@ -321,6 +333,7 @@ func TestCapture_NewEmptyTableHasNoMissedChanges(t *testing.T) {
 }
 
 func TestCapture_RecordsMissedChangesIfTableIsUnpublishedBetweenRuns(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	wanted := columns{"public.t": nil}
 	p := db.begin(t, wanted)
@@ -342,6 +355,7 @@ func (db *database) gapHolds(t *testing.T, memory *sourcetest.FakeState, at stri
 // A change of the publication between an inventory and the addition of another table must be found
 // by the next refresh.
 func TestCapture_RecordsMissedChangesIfTableIsUnpublishedWhileAnotherIsAdded(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE left_at (lsn pg_lsn)")
 	p := db.begin(t, columns{"public.t": nil, "public.late": nil})
 	publication := pgx.Identifier{db.conn.Config().Database}.Sanitize()
@@ -359,6 +373,7 @@ func TestCapture_RecordsMissedChangesIfTableIsUnpublishedWhileAnotherIsAdded(t *
 }
 
 func TestCapture_DistinguishesTableNamesThatContainDots(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, `CREATE SCHEMA "public.v1"`, `CREATE TABLE "public.v1".orders (id int PRIMARY KEY)`, `CREATE TABLE "v1.orders" (id int PRIMARY KEY)`)
 	rules, err := route.New("shop", []route.Rule{{Match: "public.*"}}, route.Encoding{})
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
@@ -90,6 +91,7 @@ func (ct *trackerFixture) covers(names ...string) bool {
 
 // refreshUntil shows that none of these tables waits for publishRetryInterval.
 func TestCoverageTracker_CapturesTableOnceItGetsPrimaryKey(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	ct := newSharedTrackerFixture(t, columnsOf{"public.t": nil, "public.bare": nil, "public.other": nil}, "CREATE TABLE t (id int PRIMARY KEY)")
 	ct.run(t, "CREATE TABLE bare (id int)", "CREATE TABLE other (id int PRIMARY KEY)")
 	ct.refreshUntil(t, func() bool { return ct.covers("public.other", "public.t") })
@@ -105,6 +107,7 @@ func TestCoverageTracker_CapturesTableOnceItGetsPrimaryKey(t *testing.T) {
 // A publication holds a partitioned table with all of its partitions. Without a key, one of them
 // makes UPDATE fail.
 func TestCoverageTracker_UnpublishesTableWithKeylessPartition(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	router, err := route.New("shop", []route.Rule{{Match: "public.t", Key: []string{"id"}, Payload: []route.Column{{Name: "id", Source: "id"}}}, {Match: "public.*"}}, route.Encoding{})
 	if err != nil {
 		t.Fatal(err)
@@ -130,6 +133,7 @@ func TestCoverageTracker_UnpublishesTableWithKeylessPartition(t *testing.T) {
 
 // A new table is in the publication at once, but counts as captured only after older transactions.
 func TestCoverageTracker_UnpublishesStoreTargetThatWasNotCapturedYet(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	router, err := route.New("shop", []route.Rule{{Match: "public.*"}}, route.Encoding{})
 	if err != nil {
 		t.Fatal(err)
@@ -149,6 +153,7 @@ func TestCoverageTracker_UnpublishesStoreTargetThatWasNotCapturedYet(t *testing.
 // Migrations fill a new table and give it the name of the old one. The WAL does not hold the rows
 // of the new table under that name.
 func TestRename_RecordsGapIfAnotherTableTakesCapturedName(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	all := columnsOf{"public.t": nil, "public.old": nil, "public.fresh": nil}
 	for _, c := range []struct {
 		name    string
@@ -194,6 +199,7 @@ func TestRename_RecordsGapIfAnotherTableTakesCapturedName(t *testing.T) {
 
 // An application archives its events table and creates a new one, which keeps the topic.
 func TestCoverageTracker_ExcludesRenamedTableOnTopicConflict(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	for _, c := range []struct {
 		name    string
 		migrate []string // between two refreshes each
@@ -245,6 +251,7 @@ func TestCoverageTracker_ExcludesRenamedTableOnTopicConflict(t *testing.T) {
 }
 
 func TestCoverageTracker_RenamedEmptyTableHasNoMissedChanges(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	ct := newSharedTrackerFixture(t, columnsOf{"public.t": nil, "public.other": nil}, "CREATE TABLE t (id int PRIMARY KEY)")
 	ct.run(t, "ALTER TABLE t RENAME TO other")
 	ct.refreshOnce(t)
@@ -256,6 +263,7 @@ func TestCoverageTracker_RenamedEmptyTableHasNoMissedChanges(t *testing.T) {
 // Earlier releases kept the dropped table in the coverage next to the one that took its name, so
 // its gap could never end.
 func TestCoverageTracker_ForgetsDroppedTableWhoseNameWasReused(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	ct := newSharedTrackerFixture(t, columnsOf{"public.t": nil}, "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
 	stored := append([]source.Coverage{{Table: "public.t", ID: "t1.2@3", Until: ct.startPosition.beginningOfSameTimeline()}}, ct.notes.CapturedTables()...)
 	if err := ct.notes.SaveCapturedTables(t.Context(), stored, nil); err != nil {
@@ -270,6 +278,7 @@ func TestCoverageTracker_ForgetsDroppedTableWhoseNameWasReused(t *testing.T) {
 }
 
 func TestCoverageTracker_RecordsMissedChangesAfterTableRewrite(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	rules := columnsOf{
 		"public.t": nil, "public.parts": nil, "public.blank": nil, "public.moved": nil, "public.emptied": nil, "public.wider": nil,
 		"public.half": nil, "public.guarded": nil, "public.hidden": nil,
@@ -312,6 +321,7 @@ func TestCoverageTracker_RecordsMissedChangesAfterTableRewrite(t *testing.T) {
 
 // The server sends TRUNCATE of a partitioned table, but not that of a partition.
 func TestCoverageTracker_RecordsMissedChangesAfterPartitionTruncate(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	ct := newSharedTrackerFixture(t, columnsOf{"public.t": nil, "public.plain": nil}, "CREATE TABLE plain (id int PRIMARY KEY)", "CREATE TABLE t (id int PRIMARY KEY) PARTITION BY RANGE (id)",
 		"CREATE TABLE a PARTITION OF t FOR VALUES FROM (0) TO (10)", "CREATE TABLE b PARTITION OF t FOR VALUES FROM (10) TO (20) PARTITION BY RANGE (id)",
 		"CREATE TABLE c PARTITION OF b FOR VALUES FROM (10) TO (20)")
@@ -348,6 +358,7 @@ func TestCoverageTracker_RecordsMissedChangesAfterPartitionTruncate(t *testing.T
 
 // Each statement locks the tables that it names, and the shared lock table is limited.
 func TestPublication_AddsAndRemovesManyTablesInSeveralTransactions(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	const many = tablesPerStatement + 1
 	r := &dualFormatReader{conn: catalogConn(t, fmt.Sprintf("DO $$ BEGIN FOR n IN 1..%d LOOP EXECUTE format('CREATE TABLE t%%s ()', n); END LOOP; END $$", many))}
 	found, err := listTables(t.Context(), r.conn, all)

@@ -49,6 +49,7 @@ func typeTables(t *testing.T) (*dualFormatReader, []route.Column, []string) {
 // A joined aggregate is the most common query, and an outer filter would make the server scan the
 // whole table for each row. No filter is pushed down into a materialized CTE.
 func TestLoader_AvoidsTableScanInGroupBySubquery(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	r := newDualFormatReader(t,
 		`CREATE TABLE things (id bigint PRIMARY KEY)`, `CREATE TABLE stars (thing bigint, n int)`,
 		`INSERT INTO things SELECT generate_series(1, 5000)`, `INSERT INTO stars SELECT n % 5000 + 1, n % 5 FROM generate_series(1, 20000) n`,

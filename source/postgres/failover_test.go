@@ -169,7 +169,7 @@ func load(t *testing.T, url string, first int) (end func()) {
 }
 
 func TestFailover_ResumesUnderLoad(t *testing.T) {
-	tier.Set(t, tier.Outage)
+	tier.Set(t, tier.Postgres)
 	t.Parallel() // it waits for the standby
 	f := newFailoverReader(t)
 	plain := f.adoptPlainSlot(t)
@@ -222,7 +222,7 @@ func (f *failoverReader) adoptPlainSlot(t *testing.T) func(t *testing.T) {
 }
 
 func TestFailover_CapturesAllWritesAfterLaggingStandbyIsPromoted(t *testing.T) {
-	tier.Set(t, tier.Outage)
+	tier.Set(t, tier.Postgres)
 	t.Parallel() // it waits for the standby
 	f := newFailoverReader(t)
 	insert := func(server *devstack.Postgres, from, to int) {

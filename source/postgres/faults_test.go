@@ -19,6 +19,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 func TestClassifyError_ClassifiesServerErrorsBySQLState(t *testing.T) {
@@ -184,6 +185,7 @@ func TestClassifyError_ExplainsNetworkAndTLSErrors(t *testing.T) {
 
 // The client tries TLS first and the server lacks it, but that is not why the role is rejected.
 func TestClassify_AuthenticationErrorDoesNotBlameTLS(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	server := devtest.Postgres(t)
 	address := "postgres://nobody_of_this_name@" + server.Addr() + "/postgres?sslmode="
 	const noRole = `role "nobody_of_this_name" does not exist`

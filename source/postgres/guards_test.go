@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
@@ -21,6 +22,7 @@ import (
 // Each of these problems would silently lose changes if the first start ignored it. Startup and
 // Check share their conditions, so the tests of Check have the full list of cases.
 func TestFirstStart_RejectsSetupThatLosesChanges(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	for _, c := range []struct {
 		name   string
 		schema []string
@@ -57,6 +59,7 @@ func TestFirstStart_RejectsSetupThatLosesChanges(t *testing.T) {
 }
 
 func TestStream_StopsWhenReplicaIdentityLosesNeededColumns(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, email text NOT NULL UNIQUE)")
 	p := db.begin(t, columns{"public.t": nil})
 	db.run(t, "INSERT INTO t VALUES (1, 'a')", "ALTER TABLE t REPLICA IDENTITY USING INDEX t_email_key", "UPDATE t SET id = 2")
@@ -71,6 +74,7 @@ func TestStream_StopsWhenReplicaIdentityLosesNeededColumns(t *testing.T) {
 }
 
 func TestFirstStart_WaitsForSlotThatIsStillBeingCreated(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	open, err := pgx.Connect(t.Context(), db.url)
 	if err != nil {
@@ -114,6 +118,7 @@ func TestFirstStart_WaitsForSlotThatIsStillBeingCreated(t *testing.T) {
 }
 
 func TestPublication_TableThatCannotBeAddedDoesNotBlockOtherTables(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	limited, _ := db.withLimitedRole(t, "FOR TABLE t")
 	s, memory, head := limited.prepared(t, columns{"public.t": nil, "public.keyless": {"n"}, "public.unlogged": nil, "public.foreign": nil})
@@ -128,6 +133,7 @@ func TestPublication_TableThatCannotBeAddedDoesNotBlockOtherTables(t *testing.T)
 // The start is repeated every few seconds, and each attempt would write an error to the server's
 // log, with a statement that names every table.
 func TestPublication_DDLIsNotAttemptedWithoutPrivileges(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	const add = "ALTER PUBLICATION %s ADD TABLE ONLY \"public\".\"t\";"
 	for _, c := range []struct{ name, prepare, want string }{
 		{"no publication, another's table", "GRANT CREATE ON DATABASE %[1]s TO %[1]s", "CREATE PUBLICATION %s FOR TABLE"},
@@ -170,6 +176,7 @@ func (d rulesSelector) AnyRuleMatches(table string) bool {
 }
 
 func TestOpen_FailsIfCapturedTableWasRemovedFromConfigFile(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE skipped (id int PRIMARY KEY)", "CREATE TABLE u (id int PRIMARY KEY)")
 	memory := sourcetest.NewState()
 	head, err := db.open(t, rulesSelector{columns{"public.t": nil, "public.u": nil, "public.skipped": nil}}).PrepareFirstStart(t.Context(), memory)
@@ -183,6 +190,7 @@ func TestOpen_FailsIfCapturedTableWasRemovedFromConfigFile(t *testing.T) {
 }
 
 func TestStream_StopsWhenPublicationIsDropped(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	s, memory := db.open(t, columns{"public.t": nil}), sourcetest.NewState()
 	head, err := s.PrepareFirstStart(t.Context(), memory)
@@ -197,6 +205,7 @@ func TestStream_StopsWhenPublicationIsDropped(t *testing.T) {
 
 // A fast shutdown waits until the client of each walsender has received the whole WAL.
 func TestStream_AllowsServerShutdownWhileNextIsNotCalled(t *testing.T) {
+	tier.Set(t, tier.Postgres)
 	t.Parallel()
 	server := ownServer(t, nil)
 	if err := server.CreateDatabase(t.Context(), "shop"); err != nil {

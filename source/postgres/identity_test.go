@@ -4,11 +4,13 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 )
 
 // A copy of the disk has the system identifier and the timeline of its original, and stale rows.
 func TestPin_RejectsDiskClone(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	s := newDualFormatReader(t).source(t, allTablesSelector{})
 	conn, original, err := s.connectForResume(t.Context(), walPosition{})
 	if err != nil {

@@ -181,6 +181,7 @@ func TestStream_DisconnectsFromSilentServerUnlessWalsenderIsBusy(t *testing.T) {
 }
 
 func TestIsWalsenderDecoding_ReportsWalsenderState(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	r := newDualFormatReader(t)
 	s := r.source(t, allTablesSelector{})
 	conn, err := s.connectReplication(t.Context(), new(messageReader), "kafkasync test")

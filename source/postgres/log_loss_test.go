@@ -11,12 +11,14 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres"
 )
 
 // Each case loses WAL that the pipeline has not read yet.
 func TestRecoverFromLogLoss_ResumesAfterWALLoss(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	const drop, create = "SELECT pg_drop_replication_slot(current_database())", "SELECT pg_create_logical_replication_slot(current_database(), 'pgoutput')"
 	for _, c := range []struct {
 		name  string
@@ -70,6 +72,7 @@ func TestRecoverFromLogLoss_ResumesAfterWALLoss(t *testing.T) {
 }
 
 func TestRecoverFromLogLoss_RejectsOtherServer(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	s, memory, head := db.prepared(t, columns{"public.t": nil})
 	db.run(t, "SELECT pg_drop_replication_slot(current_database())")
@@ -89,6 +92,7 @@ func TestRecoverFromLogLoss_RejectsOtherServer(t *testing.T) {
 }
 
 func TestOpen_StopsIfSlotIsInUseByInstanceClonedFromOurDataDir(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	s, memory, head := db.prepared(t, columns{"public.t": nil})
 	db.run(t, "INSERT INTO t VALUES (1)", "SELECT pg_replication_slot_advance(current_database(), pg_current_wal_lsn())")
@@ -125,6 +129,7 @@ func requireWALLoss(t *testing.T, db *database, p *streamRecorder, earlier sourc
 }
 
 func TestRecoverFromLogLoss_ResumesAfterServerLosesFiles(t *testing.T) {
+	tier.Set(t, tier.Postgres)
 	t.Parallel()
 	server := ownServer(t, nil)
 	if err := server.CreateDatabase(t.Context(), "shop"); err != nil {
@@ -188,6 +193,7 @@ func copied(t *testing.T, from, to string) {
 
 // If a new slot were created, the abandoned old slot would fill the server's disk.
 func TestOpen_SuggestsOldSlotAfterSlotSettingChanges(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	p := db.begin(t, columns{"public.t": nil})
 	db.closeRecorder(t, p)

@@ -53,6 +53,7 @@ func sourceWithLog(t *testing.T, url, name string, selector source.Selector) (*p
 }
 
 func TestMonitor_ReportsRetainedWALAndCause(t *testing.T) {
+	tier.Set(t, tier.Postgres)
 	t.Parallel()
 	// With these settings the server keeps only two small segments for itself.
 	server := ownServer(t, map[string]string{"min_wal_size": "32MB", "max_wal_size": "32MB", "max_slot_wal_keep_size": "120MB", "full_page_writes": "off"})
@@ -116,6 +117,7 @@ func TestMonitor_ReportsRetainedWALAndCause(t *testing.T) {
 
 // While Kafka is unavailable, Next is not called, but Behind must still show the growing lag.
 func TestMonitor_CountsUnreadWAL(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, v text)")
 	s, _ := sourceWithLog(t, db.url, "watched", columns{"public.t": nil})
 	memory := sourcetest.NewState()
@@ -260,7 +262,7 @@ func streamThroughProxy(t *testing.T) (*stallingProxy, *database, *postgres.Sour
 }
 
 func TestWatchdog_AbortsOnUnreachableServer(t *testing.T) {
-	tier.Set(t, tier.Outage)
+	tier.Set(t, tier.Postgres)
 	t.Parallel()
 	const all = 1 << 30
 	n, db, s, p := streamThroughProxy(t)
@@ -294,7 +296,7 @@ func TestWatchdog_AbortsOnUnreachableServer(t *testing.T) {
 // A walsender that decodes a huge transaction is silent for minutes, but its server accepts new
 // connections.
 func TestWatchdog_KeepsSilentStreamOpenWhileServerAcceptsNewConnections(t *testing.T) {
-	tier.Set(t, tier.Outage)
+	tier.Set(t, tier.Postgres)
 	t.Parallel()
 	n, db, _, p := streamThroughProxy(t)
 	before := n.soFar()
@@ -316,6 +318,7 @@ func TestWatchdog_KeepsSilentStreamOpenWhileServerAcceptsNewConnections(t *testi
 }
 
 func TestCheckReachable_RejectionCountsAsReachable(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t)
 	_, address, _ := strings.Cut(db.url, "@")
 	db.url = "postgres://nobody-of-that-name@" + address

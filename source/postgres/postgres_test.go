@@ -119,6 +119,7 @@ func runConformance(t *testing.T, server *devstack.Postgres, parameters string) 
 }
 
 func TestStream_FillsBatchOverTLS(t *testing.T) {
+	tier.Set(t, tier.Postgres)
 	devtest.Postgres(t) // installs it
 	server, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{Version: devtest.DefaultPostgresVersion(), TLS: []string{"localhost"}})
 	if err != nil {

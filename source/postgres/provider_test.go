@@ -7,10 +7,12 @@ import (
 	"testing"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 // The server gets the roles and functions that each provider's servers have.
 func TestCheck_FixesAreProviderSpecific(t *testing.T) {
+	tier.Set(t, tier.Postgres)
 	t.Parallel()
 	s := ownServer(t, map[string]string{"wal_level": "replica", "max_slot_wal_keep_size": "-1"})
 	p := newCheckFixture(t, s.url("postgres"))
@@ -66,6 +68,7 @@ func TestCheck_FixesAreProviderSpecific(t *testing.T) {
 }
 
 func TestCheck_DetectsStandbyMissingFromURL(t *testing.T) {
+	tier.Set(t, tier.Postgres)
 	t.Parallel()
 	s := ownServer(t, nil)
 	p := newCheckFixture(t, s.url("postgres"))
@@ -90,6 +93,7 @@ func TestCheck_DetectsStandbyMissingFromURL(t *testing.T) {
 }
 
 func TestCheck_WarnsOfExpiringPasswordAndFailsOnExpiredOne(t *testing.T) {
+	tier.Set(t, tier.Postgres)
 	t.Parallel()
 	s := ownServer(t, nil, "host all postgres_cdc 127.0.0.1/32 scram-sha-256")
 	p := newCheckFixture(t, s.url("postgres"))
@@ -109,6 +113,7 @@ func TestCheck_WarnsOfExpiringPasswordAndFailsOnExpiredOne(t *testing.T) {
 }
 
 func TestCheck_SuggestsGrantsThatLetRoleAddNewTablesToPublication(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	p := newCheckFixture(t, sharedDatabase(t))
 	app := p.database + "_app"
 	p.do(t, fmt.Sprintf(`CREATE ROLE %[1]s; GRANT CREATE ON SCHEMA public TO %[1]s; REVOKE CREATE ON DATABASE %[2]s FROM %[3]s;

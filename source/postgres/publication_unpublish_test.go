@@ -12,11 +12,13 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
 func TestUnpublishTableSQL_RemovesOnlyThatTable(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, `CREATE SCHEMA "My Shop"`, `CREATE TABLE "My Shop"."or""d.ers" (id int PRIMARY KEY)`, "CREATE TABLE kept (id int PRIMARY KEY)")
 	name := `"` + db.conn.Config().Database + `"`
 	db.run(t, `CREATE PUBLICATION `+name+` FOR TABLE "My Shop"."or""d.ers", kept`)
@@ -45,6 +47,7 @@ func (db *database) execUntilSuccess(t *testing.T, statement string) {
 // Primary keys are not inherited. If the child were published too, an UPDATE of the parent would
 // fail.
 func TestPublication_OmitsKeylessChildTableSoUpdatesOfParentStillWork(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	const (
 		schema = "CREATE TABLE events (id int PRIMARY KEY, v int)"
 		child  = "CREATE TABLE events_old () INHERITS (events)"
@@ -91,6 +94,7 @@ func TestPublication_OmitsKeylessChildTableSoUpdatesOfParentStillWork(t *testing
 // In the middle of a migration a table has no primary key. The application's updates fail until the
 // table has left the publication.
 func TestUnpublish_TableStaysUnpublishedUntilItHasKeyAgain(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, v int)", "CREATE TABLE u (id int PRIMARY KEY)")
 	s, memory := db.open(t, columns{"public.t": nil, "public.u": nil}), sourcetest.NewState()
 	head, err := s.PrepareFirstStart(t.Context(), memory)
@@ -116,6 +120,7 @@ func TestUnpublish_TableStaysUnpublishedUntilItHasKeyAgain(t *testing.T) {
 
 // A pipeline that is paused or has stopped does not open a stream.
 func TestUnpublish_RemovesKeylessTableWhileNotStreaming(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, v int)", "CREATE TABLE u (id int PRIMARY KEY)", "INSERT INTO t VALUES (1, 0)")
 	wanted := columns{"public.t": nil, "public.u": nil}
 	p := db.begin(t, wanted)
@@ -146,6 +151,7 @@ func TestUnpublish_RemovesKeylessTableWhileNotStreaming(t *testing.T) {
 // If the role lacks the privileges to take a table out, the reason in CaptureProblems contains the
 // statement that helps.
 func TestUnpublish_SuggestsSQLIfTableCannotBeRemovedFromPublication(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	for _, c := range []struct{ name, publication, want string }{
 		{"everything is published", "FOR ALL TABLES", "REPLICA IDENTITY FULL;"},
 		{"its schema is published", "FOR TABLES IN SCHEMA public", "REPLICA IDENTITY FULL;"},
@@ -176,6 +182,7 @@ func TestUnpublish_SuggestsSQLIfTableCannotBeRemovedFromPublication(t *testing.T
 
 // A publication of another role may be shared, and its tables may be there for other subscribers.
 func TestUnpublish_LeavesUncapturedTableInPublicationOwnedByAnotherRole(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE theirs (n int)")
 	name := quoted(db.conn.Config().Database)
 	other := quoted(db.conn.Config().Database + "_other")
@@ -213,6 +220,7 @@ func (db *database) lockInOtherSession(t *testing.T, statement string) {
 // Maintenance on a table holds the lock needed to add it to the publication. Other tables must
 // still be streamed and added.
 func TestPublication_LockedTableDoesNotBlockOthers(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	wanted := columns{"public.t": nil}
 	p := db.begin(t, wanted)
@@ -237,6 +245,7 @@ func TestPublication_LockedTableDoesNotBlockOthers(t *testing.T) {
 // At the first start a single statement locks all tables. While it waits for one of them, an ALTER
 // TABLE of another one waits for us, and all queries of that table wait behind the ALTER TABLE.
 func TestFirstStart_DoesNotWaitForLocks(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE a (id int PRIMARY KEY)", "CREATE TABLE b (id int PRIMARY KEY)")
 	db.lockInOtherSession(t, "LOCK TABLE b IN SHARE UPDATE EXCLUSIVE MODE")
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
@@ -250,6 +259,7 @@ func TestFirstStart_DoesNotWaitForLocks(t *testing.T) {
 // Releases before May 2025 send the changes of the new table only over a new connection, if our
 // role may not change the publication.
 func TestStream_CapturesTableThatAdministratorAddsToPublication(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	reader, role := db.withLimitedRole(t, "FOR TABLE t")
 	s, memory, head := reader.prepared(t, columns{"public.t": nil, "public.late": nil})

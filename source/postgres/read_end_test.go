@@ -3,10 +3,12 @@ package postgres
 import (
 	"testing"
 
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 )
 
 func TestReader_CanStopAtRowThatWasLastWhenScanBegan(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	r := newDualFormatReader(t, `CREATE TABLE lines (label text, shop text COLLATE "C", line int, PRIMARY KEY (shop, line))`, "CREATE TABLE empty (id int PRIMARY KEY)",
 		`INSERT INTO lines VALUES ('a', 'B', 9), ('c', 'a''\', 2), ('b', 'a''\', 1)`)
 	reader := openPages(t, r.source(t, columnsOf{"public.lines": {"label"}, "public.empty": {"id"}}))

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
@@ -64,6 +65,7 @@ func recentRows(t *testing.T, s *postgres.Source, page source.RecentPage) (rows 
 }
 
 func TestNextRecent_FindsRowsCommittedAfterHorizon(t *testing.T) {
+	tier.Set(t, tier.Postgres)
 	url := ownServer(t, nil).url("postgres")
 	db := connectTo(t, url,
 		"CREATE TABLE items (id int PRIMARY KEY, parent int)", "INSERT INTO items SELECT generate_series(1, 100), 0", "CREATE TABLE child () INHERITS (items)",
@@ -97,6 +99,7 @@ func TestNextRecent_FindsRowsCommittedAfterHorizon(t *testing.T) {
 }
 
 func TestNextRecent_SurvivesWraparoundOfTransactionIDs(t *testing.T) {
+	tier.Set(t, tier.Postgres)
 	const wrapsAfter = 100
 	server := ownServer(t, map[string]string{"autovacuum": "off"})
 	url := server.url("postgres")

@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -61,6 +62,7 @@ func ids(rows []source.Change) string {
 // A URL with several servers sets target_session_attrs=read-write (see
 // docs/get-started/postgres.md).
 func TestReader_IsReadOnlyEvenIfURLAsksForReadWrite(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	r := newDualFormatReader(t, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)", "CREATE SEQUENCE s")
 	r.cfg.URL += "?target_session_attrs=read-write"
 	reader := openPages(t, r.source(t, columnsOf{"public.t": {"id"}}))
@@ -73,6 +75,7 @@ func TestReader_IsReadOnlyEvenIfURLAsksForReadWrite(t *testing.T) {
 }
 
 func TestReader_PagesAreContiguousInKeyOrder(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	r := newDualFormatReader(t,
 		`CREATE TABLE lines (label text, shop text COLLATE "C", line int, PRIMARY KEY (shop, line))`,
 		`INSERT INTO lines SELECT s || n, s, n FROM unnest(ARRAY['b', 'a', 'c " \ ü']) s, generate_series(1, 3) n`,
@@ -123,6 +126,7 @@ func (k keyed) Key(_ string, primary []string) []string {
 }
 
 func TestReader_FilteredRowsCountTowardPageLimit(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY, stock int)`, `INSERT INTO items SELECT n, n % 10 FROM generate_series(1, 40) n`)
 	reader := openPages(t, r.source(t, columnsOf{"public.items": {"id"}}))
 	var b source.Batch
@@ -152,6 +156,7 @@ func TestReader_FilteredRowsCountTowardPageLimit(t *testing.T) {
 // The category's rows are at the end of the key range, but the planner assumes that they are spread
 // evenly.
 func TestReader_SelectiveConditionUsesIndex(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY, category int)`, `INSERT INTO items SELECT n, CASE WHEN n > 18000 THEN 7 ELSE n % 7 END FROM generate_series(1, 20000) n`,
 		`CREATE INDEX by_category ON items (category)`, `ANALYZE items`)
 	reader := openPages(t, r.source(t, columnsOf{"public.items": {"id"}})).(*pageReader)
@@ -174,6 +179,7 @@ func TestReader_SelectiveConditionUsesIndex(t *testing.T) {
 }
 
 func TestDescribe_ReportsPrimaryKeyAndTextFormatOfEachColumn(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	r := newDualFormatReader(t, `CREATE COLLATION folds (provider = icu, locale = 'und-u-ks-level2', deterministic = false);
 		CREATE TABLE t (id bigint, small smallint, name varchar(9), folded text COLLATE folds, padded char(9), price numeric(10,2), free numeric, ref uuid, PRIMARY KEY (small, id))`)
 	described, err := r.source(t, columnsOf{"public.t": {"id"}}).Describe(t.Context(), []string{"public.t", "public.none"})
@@ -197,6 +203,7 @@ func TestDescribe_ReportsPrimaryKeyAndTextFormatOfEachColumn(t *testing.T) {
 }
 
 func TestReader_BuildsDummyRowForEmptyTableWithKeyOfAnyType(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	var schema []string
 	selector := columnsOf{}
 	for i, k := range typeCases() {
@@ -223,6 +230,7 @@ func TestReader_BuildsDummyRowForEmptyTableWithKeyOfAnyType(t *testing.T) {
 }
 
 func TestReader_ErrorForUnreadableTableSuggestsRemedy(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY)`, `CREATE TABLE hidden (id int PRIMARY KEY)`, `ALTER TABLE hidden ENABLE ROW LEVEL SECURITY`,
 		`CREATE TABLE twice (id int)`)
 	role := "reads_" + r.cfg.Slot
@@ -276,6 +284,7 @@ func TestReader_AdvisesRaisingMaxLocksWhenPostgresRunsOutOfLocks(t *testing.T) {
 }
 
 func TestReader_EncodingErrorNamesTheTable(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	r := newDualFormatReader(t)
 	name := r.cfg.Slot + "_ascii"
 	r.run(t, "CREATE DATABASE "+quoteName(name)+" ENCODING 'SQL_ASCII' TEMPLATE template0 LC_COLLATE 'C' LC_CTYPE 'C'")
@@ -303,6 +312,7 @@ func TestReader_EncodingErrorNamesTheTable(t *testing.T) {
 }
 
 func TestAwaitOpenTransactions_WaitsForWritingTransaction(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY)`)
 	r.run(t, "BEGIN", "INSERT INTO items VALUES (1)")
 	reader := openPages(t, r.source(t, columnsOf{"public.items": {"id"}}))
@@ -327,6 +337,7 @@ func TestAwaitOpenTransactions_WaitsForWritingTransaction(t *testing.T) {
 // In a schema that is not on the search path, citext is compared like text, but ordered without
 // regard to case.
 func TestReader_PagesThroughAllRowsWhenPrimaryKeyIsCitextOrLtree(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	r := newDualFormatReader(t, `CREATE SCHEMA extensions`, `CREATE EXTENSION citext SCHEMA extensions`, `CREATE EXTENSION ltree SCHEMA extensions`,
 		`CREATE TABLE people (name extensions.citext COLLATE "C" PRIMARY KEY)`, `INSERT INTO people VALUES ('adam'), ('bob'), ('Carl'), ('Zed')`,
 		`CREATE TABLE paths (path extensions.ltree PRIMARY KEY)`, `INSERT INTO paths VALUES ('a'), ('a.b'), ('b')`)
@@ -341,6 +352,7 @@ func TestReader_PagesThroughAllRowsWhenPrimaryKeyIsCitextOrLtree(t *testing.T) {
 // A backfill restarts when the table's shape changes, so it must get the new shape even if its last
 // key is no longer valid.
 func TestReader_ReportsSchemaChangeIfPrimaryKeyIsAlteredBetweenPages(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	for name, change := range map[string]string{
 		"another type":        "ALTER TABLE items ALTER id TYPE uuid USING gen_random_uuid()",
 		"one more column":     "ALTER TABLE items DROP CONSTRAINT items_pkey, ADD PRIMARY KEY (shop, id)",
@@ -373,6 +385,7 @@ func TestReader_ReportsSchemaChangeIfPrimaryKeyIsAlteredBetweenPages(t *testing.
 // A different collation changes the row order, so the rows after the last key are no longer the
 // unread ones.
 func TestReader_ReportsSchemaChangeIfKeyColumnGetsAnotherCollation(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	r := newDualFormatReader(t, `CREATE TABLE items (name text PRIMARY KEY)`)
 	s := r.source(t, columnsOf{"public.items": {"name"}})
 	shape := func() string {
@@ -402,6 +415,7 @@ func TestReader_ReportsSchemaChangeIfKeyColumnGetsAnotherCollation(t *testing.T)
 }
 
 func TestReader_LockedTableFailsFast(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY)`, `CREATE TABLE others (id int PRIMARY KEY)`, `INSERT INTO others VALUES (1)`)
 	reader := openPages(t, r.source(t, columnsOf{"public.items": {"id"}, "public.others": {"id"}}))
 	r.run(t, "BEGIN", "LOCK items")
@@ -416,6 +430,7 @@ func TestReader_LockedTableFailsFast(t *testing.T) {
 }
 
 func TestReader_LimitsPageSize(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY, doc text)`, `INSERT INTO items SELECT n, repeat('x', 3000000) FROM generate_series(1, 4) n`)
 	reader, page, b := openPages(t, r.source(t, columnsOf{"public.items": {"id", "doc"}})), source.Page{Table: "public.items", Limit: 9}, new(source.Batch)
 	for _, want := range []source.Progress{{Read: 2, More: true}, {Read: 2}} {
@@ -429,6 +444,7 @@ func TestReader_LimitsPageSize(t *testing.T) {
 
 // A backfill distinguishes a page timeout from a broken connection, and asks for fewer rows.
 func TestReader_ReportsPageTimeout(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY)`, `INSERT INTO items VALUES (1)`)
 	reader := openPages(t, r.source(t, columnsOf{"public.items": {"id"}}))
 	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
@@ -442,6 +458,7 @@ func TestReader_ReportsPageTimeout(t *testing.T) {
 // Of two servers that accept writes, one is an old primary that has come back. Its rows are out of
 // date.
 func TestReader_UsesSameServerAsStream(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY)`)
 	s := r.source(t, columnsOf{"public.items": {"id"}})
 	s.streamServer.Store(&identity{walPosition: walPosition{system: "1", timeline: 1}})

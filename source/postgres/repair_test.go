@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
@@ -28,6 +29,7 @@ func (db *database) prepared(t *testing.T, selector source.Selector) (*postgres.
 }
 
 func TestValidateSeek_ChecksTargetPosition(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	s, memory, head := db.prepared(t, columns{"public.t": nil})
 	p := openRecorder(t, s, head, memory.AfterPipelineRestart())
@@ -61,6 +63,7 @@ func TestValidateSeek_ChecksTargetPosition(t *testing.T) {
 }
 
 func TestDropSlot_SucceedsOnlyOnceNoStreamReadsTheSlot(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	s, memory, head := db.prepared(t, columns{"public.t": nil})
 	p := openRecorder(t, s, head, memory.AfterPipelineRestart())
@@ -91,6 +94,7 @@ func TestDropSlot_SucceedsOnlyOnceNoStreamReadsTheSlot(t *testing.T) {
 }
 
 func TestRequireOwnSlot_RejectsCheckpointOfOtherServer(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	s := db.open(t, columns{"public.t": nil})
 	for _, at := range []source.Position{"7380012345678901234:1:0/16B3748", "mysql-bin.000001:4"} {
@@ -115,6 +119,7 @@ func TestRequireOwnSlot_RejectsCheckpointOfOtherServer(t *testing.T) {
 }
 
 func TestDropSlot_RefusesSlotCreatedByAnotherProgram(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	db.run(t, "SELECT pg_create_logical_replication_slot(current_database(), 'test_decoding')")
 	if err := db.open(t, columns{"public.t": nil}).DropSlot(t.Context()); kafkasync.ClassOf(err) != kafkasync.Stop {
@@ -126,6 +131,7 @@ func TestDropSlot_RefusesSlotCreatedByAnotherProgram(t *testing.T) {
 }
 
 func TestDropServerObjects_RemovesSlotAndPublication(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	s, _, _ := db.prepared(t, columns{"public.t": nil})
 	db.lockInOtherSession(t, "LOCK TABLE t IN SHARE UPDATE EXCLUSIVE MODE") // as VACUUM does
@@ -143,6 +149,7 @@ func TestDropServerObjects_RemovesSlotAndPublication(t *testing.T) {
 // An operator can choose to adopt a slot that the pipeline created before the cluster lost its
 // data.
 func TestFirstStart_AdoptsExistingSlotOnlyAfterInterruptedSetup(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	s, _, head := db.prepared(t, columns{"public.t": nil})
 	_, err := s.PrepareFirstStart(t.Context(), sourcetest.NewState())
@@ -166,6 +173,7 @@ func TestFirstStart_AdoptsExistingSlotOnlyAfterInterruptedSetup(t *testing.T) {
 // A table may have been added to the publication after the slot's confirmed position. Decoding
 // leaves out the changes that were written before that.
 func TestAdoptSlot_RecordsGapForTablePublishedAfterSlotPosition(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE late (id int PRIMARY KEY)")
 	db.prepared(t, columns{"public.t": nil})
 	db.run(t, "INSERT INTO t VALUES (1)", "INSERT INTO late VALUES (1)")
@@ -188,6 +196,7 @@ func TestAdoptSlot_RecordsGapForTablePublishedAfterSlotPosition(t *testing.T) {
 // Two installations have a pipeline of the same name on one database: each has a slot of its own,
 // and both have the default publication.
 func TestDropServerObjects_KeepsSharedPublication(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	first, _, _ := db.prepared(t, columns{"public.t": nil})
 	name := db.conn.Config().Database
@@ -215,6 +224,7 @@ func TestDropServerObjects_KeepsSharedPublication(t *testing.T) {
 
 // DropServerObjects returns the statement for a publication that the role does not own.
 func TestDropServerObjects_ReportsWhatRoleCannotDrop(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	limited, role := db.withLimitedRole(t, "FOR TABLE t")
 	s, _, _ := limited.prepared(t, columns{"public.t": nil})
@@ -227,6 +237,7 @@ func TestDropServerObjects_ReportsWhatRoleCannotDrop(t *testing.T) {
 // After the loss of a slot, the gap of a covered table begins where reading ended. A table that was
 // never covered has a gap from its beginning.
 func TestSlotLoss_RecordsAllEarlierChangesOfNewTableAsMissed(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE late (id int PRIMARY KEY)")
 	wanted := columns{"public.t": nil}
 	_, memory, _ := db.prepared(t, wanted)
@@ -249,6 +260,7 @@ func TestSlotLoss_RecordsAllEarlierChangesOfNewTableAsMissed(t *testing.T) {
 // A lost slot is replaced although the role may not publish the tables that are new, or that
 // somebody took out of the publication.
 func TestRecover_ReplacesSlotEvenIfSomeTablesCannotBePublished(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE removed (id int PRIMARY KEY)")
 	limited, role := db.withLimitedRole(t, "FOR TABLE t, removed")
 	wanted := columns{"public.t": nil, "public.removed": nil, "public.late": nil, "public.keyless": {"id"}}
@@ -281,6 +293,7 @@ func TestRecover_ReplacesSlotEvenIfSomeTablesCannotBePublished(t *testing.T) {
 
 // `recover --new-slot` leaves the coverage of the earlier MySQL source, and no position.
 func TestSwitchFromMySQLToPostgres_RecordsMissedChanges(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE u (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)", "INSERT INTO u VALUES (1)")
 	const before = "mysql:3e11fa47-71ca-11e1-9e33-c80aa9429562:1-23"
 	memory := sourcetest.NewStateAfterCrashInSetup()
@@ -306,6 +319,7 @@ func TestSwitchFromMySQLToPostgres_RecordsMissedChanges(t *testing.T) {
 }
 
 func TestDropObjectsOfPipeline_DropsOnlyOwnObjects(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	wanted := columns{"public.t": nil}
 	name := db.conn.Config().Database

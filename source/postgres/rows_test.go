@@ -17,6 +17,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
@@ -95,6 +96,7 @@ func scenarios() []scenario {
 }
 
 func TestDecode_ReturnsExpectedRowsInTextAndBinaryFormat(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	all := scenarios()
 	schema := make([]string, len(all))
 	for i := range all {
@@ -125,6 +127,7 @@ func TestDecode_ReturnsExpectedRowsInTextAndBinaryFormat(t *testing.T) {
 }
 
 func TestDecode_AppliesBigintAndBase64OptionsInTextAndBinaryFormat(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	r := newDualFormatReader(t, "CREATE DOMAIN raw AS bytea; CREATE TABLE t (id bigint, k raw, n int, oid oid, x xid8, PRIMARY KEY (k, id))")
 	r.run(t, `INSERT INTO t VALUES (9007199254740993, '\x00ff6b', 7, 8, '9')`)
 	payload := []route.Column{{Name: "id", Source: "id"}, {Name: "k", Source: "k"}, {Name: "n", Source: "n"}, {Name: "oid", Source: "oid"}, {Name: "x", Source: "x"}}
@@ -143,6 +146,7 @@ func TestDecode_AppliesBigintAndBase64OptionsInTextAndBinaryFormat(t *testing.T)
 // The catalog may be newer than the WAL: its column types may be readable in binary form although
 // those in the WAL are not.
 func TestBinary_FallsBackToTextForUnsupportedType(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	for _, c := range []struct{ name, was, becomes, value string }{
 		{"a built-in type", "inet", "ALTER TABLE t ALTER v TYPE text", "10.0.0.1"},
 		{"a type that is gone", "gone", "ALTER TABLE t ALTER v TYPE text; DROP TYPE gone", "(1)"},
@@ -175,6 +179,7 @@ func TestBinary_FallsBackToTextForUnsupportedType(t *testing.T) {
 }
 
 func TestDecode_FollowsColumnTypeChange(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	r := newDualFormatReader(t, "CREATE TYPE mood AS ENUM ('good'); CREATE DOMAIN small AS int; CREATE TABLE t (id int PRIMARY KEY, v text)")
 	r.run(
 		t, "INSERT INTO t VALUES (1, 'good')",
@@ -193,6 +198,7 @@ func TestDecode_FollowsColumnTypeChange(t *testing.T) {
 }
 
 func TestBinaryFormat_IsChosenByTypesOfWantedColumnsOnly(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	conn := catalogConn(t, "CREATE TABLE a (id int PRIMARY KEY, v inet)", "CREATE TABLE b (id uuid PRIMARY KEY, v int[])", "CREATE TABLE c (id inet PRIMARY KEY)")
 	found, err := listTables(t.Context(), conn, all)
 	if err != nil {
@@ -368,6 +374,7 @@ func identical(t *testing.T, text, binary []source.Change) {
 }
 
 func TestStream_SkipsUpdateOfOnlyIgnoredColumnsIfReplicaIdentityIsFull(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	const columns = " (id int PRIMARY KEY, name text, body text, updated_at timestamptz, seen int)"
 	r := newDualFormatReader(t,
 		"CREATE TABLE items"+columns, "ALTER TABLE items ALTER body SET STORAGE EXTERNAL, REPLICA IDENTITY FULL",
@@ -412,6 +419,7 @@ func TestStream_SkipsUpdateOfOnlyIgnoredColumnsIfReplicaIdentityIsFull(t *testin
 }
 
 func TestCatalogClient_ReusesConnection(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	r := &dualFormatReader{conn: catalogConn(t, "CREATE TABLE pair (a int, b int, PRIMARY KEY (b, a))")}
 	var table uint32
 	if err := r.conn.QueryRow(t.Context(), "SELECT 'pair'::regclass::oid").Scan(&table); err != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres"
 )
@@ -67,6 +68,7 @@ func (db *database) openAs(t *testing.T, role string, selector source.Selector) 
 }
 
 func TestEvict_TerminatesFrozenWalsenderOfEarlierRun(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, x text)")
 	s, memory, head := db.prepared(t, columns{"public.t": nil})
 	old := db.holdSlot(t, "postgres", "kafkasync test 5eed5eed.1")
@@ -93,6 +95,7 @@ func TestEvict_TerminatesFrozenWalsenderOfEarlierRun(t *testing.T) {
 }
 
 func TestEvict_TerminatesLiveWalsenderOfEarlierRun(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	s, memory, head := db.prepared(t, columns{"public.t": nil})
 	first := openRecorder(t, s, head, memory)
@@ -115,6 +118,7 @@ func TestEvict_TerminatesLiveWalsenderOfEarlierRun(t *testing.T) {
 }
 
 func TestDropSlot_TerminatesOnlyWalsenderOfOwnClosedStream(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	t.Run("its own", func(t *testing.T) {
 		proxy, db, s, p := streamThroughProxy(t)
 		proxy.lose(proxy.soFar()) // the walsender does not notice the close
@@ -139,6 +143,7 @@ func TestDropSlot_TerminatesOnlyWalsenderOfOwnClosedStream(t *testing.T) {
 }
 
 func TestEvict_DoesNotTerminateUnrelatedOrNewerWalsender(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	s, memory, head := db.prepared(t, columns{"public.t": nil})
 	for _, application := range []string{
@@ -159,6 +164,7 @@ func TestEvict_DoesNotTerminateUnrelatedOrNewerWalsender(t *testing.T) {
 }
 
 func TestEvictWalsender_DoesNothingAfterLeaseLoss(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	s, memory, head := db.prepared(t, columns{"public.t": nil})
 	pid := db.holdSlot(t, "postgres", "kafkasync test 5eed5eed.1")
@@ -173,6 +179,7 @@ func TestEvictWalsender_DoesNothingAfterLeaseLoss(t *testing.T) {
 }
 
 func TestEvictWalsender_NeedsGrantToTerminateWalsenderOfOtherRole(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	_, memory, head := db.prepared(t, columns{"public.t": nil})
 	name := db.conn.Config().Database

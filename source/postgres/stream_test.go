@@ -174,6 +174,7 @@ func TestStream_DeliversEveryType(t *testing.T) {
 }
 
 func TestStream_DecodesTablesWithVariousNamesKeysAndReplicaIdentities(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	for _, c := range []struct {
 		name   string
 		schema []string
@@ -264,6 +265,7 @@ func TestStream_DecodesTablesWithVariousNamesKeysAndReplicaIdentities(t *testing
 // While Next is not called, only feedback keeps the server from closing the connection.
 // TestFeedbackInterval_IsThirdOfSenderTimeout tests how often it is sent.
 func TestStream_SendsFeedbackWhileNextIsNotCalled(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	p := db.begin(t, columns{"public.t": nil})
 	const replied = "SELECT reply_time FROM pg_stat_replication JOIN pg_replication_slots ON active_pid = pid WHERE slot_name = current_database()"
@@ -286,6 +288,7 @@ func TestStream_SendsFeedbackWhileNextIsNotCalled(t *testing.T) {
 }
 
 func TestStream_StopsRatherThanLoseChanges(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	for _, c := range []struct {
 		name  string
 		cause func(t *testing.T, db *database, at source.Position) source.Position
@@ -343,6 +346,7 @@ func TestStream_StopsRatherThanLoseChanges(t *testing.T) {
 // Once the server has written enough, its WAL reaches the checkpoint again, and nothing shows the
 // loss any more.
 func TestOpen_RecordsMissedChangesIfWALEndsBeforeCheckpoint(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	s := db.open(t, columns{"public.t": nil})
 	memory := sourcetest.NewState()
@@ -363,6 +367,7 @@ func TestOpen_RecordsMissedChangesIfWALEndsBeforeCheckpoint(t *testing.T) {
 }
 
 func TestStream_KeepsCapturingOtherTablesWhenNewTableHasNoPrimaryKey(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	wanted := columns{"public.t": nil, "public.keyless": nil, "public.late": nil}
 	p := db.begin(t, wanted)

@@ -18,6 +18,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
@@ -34,6 +35,7 @@ const (
 // restarts at random. The other gets each transaction after its COMMIT. Both must see the same
 // changes.
 func TestStream_DeliversSameChangesWithStreamingOptionOnOrOff(t *testing.T) {
+	tier.Set(t, tier.Postgres)
 	for _, c := range []struct {
 		version, setting string
 		// all allows schema changes in savepoints that are rolled back. The server cannot always
@@ -175,6 +177,7 @@ func (f *slotReader) run(ctx context.Context, stream source.Stream, at *source.P
 // The server has to spill a large value to disk before the row is complete. It streams the
 // savepoint from there, and then fails to report its rollback.
 func TestStreaming_DetectsSavepointRollbackThatServerFailsToReport(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := connectTo(t, devtest.Database(t)+"?"+streamEarly, "CREATE TABLE t (id int PRIMARY KEY, filler text)", "ALTER TABLE t ALTER filler SET STORAGE EXTERNAL",
 		"INSERT INTO t VALUES (1)")
 	s, memory := db.open(t, columns{"public.t": nil}), sourcetest.NewState()
@@ -217,6 +220,7 @@ func TestStreaming_DetectsSavepointRollbackThatServerFailsToReport(t *testing.T)
 // Changes that exceed the memory limit are spooled to a file. Without a directory for it, the
 // transaction is read after it ends.
 func TestLargeTransaction_IsDeliveredWithOrWithoutTempDir(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, note text)")
 	s, missing := db.open(t, columns{"public.t": {"id", "note"}}), db.openIn(t, columns{"public.t": {"id", "note"}}, filepath.Join(t.TempDir(), "missing"))
 	memory := sourcetest.NewState()
@@ -381,6 +385,7 @@ func (w *workload) step(s *workSession) string {
 
 // If the form were chosen by the catalog alone, each attempt would fail at the same position.
 func TestStreaming_SwitchesToTextIfBinaryValueCannotBeDecoded(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, v text)")
 	reader, memory := db.open(t, columns{"public.t": {"id", "v"}}), sourcetest.NewState()
 	head, err := reader.PrepareFirstStart(t.Context(), memory)
@@ -410,6 +415,7 @@ func TestStreaming_SwitchesToTextIfBinaryValueCannotBeDecoded(t *testing.T) {
 
 // The server sends all columns of a row, also those that no rule asks for.
 func TestStreaming_FallsBackToTextIfColumnTypeHasNoBinaryFormat(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, rights aclitem[])")
 	reader, memory := db.open(t, columns{"public.t": {"id"}}), sourcetest.NewState()
 	head, err := reader.PrepareFirstStart(t.Context(), memory)
@@ -430,6 +436,7 @@ func TestStreaming_FallsBackToTextIfColumnTypeHasNoBinaryFormat(t *testing.T) {
 }
 
 func TestRowThatServerCannotSend_SuggestedFixSkipsOnlyItsTransaction(t *testing.T) {
+	tier.Set(t, tier.Postgres)
 	t.Parallel()
 	s := ownServer(t, nil)
 	for _, c := range []struct {

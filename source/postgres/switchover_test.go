@@ -96,7 +96,7 @@ func (f *failoverReader) recoverOnStandby(t *testing.T) {
 }
 
 func TestSwitchover_BackToFormerPrimaryResumesAtCheckpoint(t *testing.T) {
-	tier.Set(t, tier.Outage)
+	tier.Set(t, tier.Postgres)
 	t.Parallel()
 	f := newSwitchover(t)
 	f.recoverOnStandby(t)
@@ -111,7 +111,7 @@ func TestSwitchover_BackToFormerPrimaryResumesAtCheckpoint(t *testing.T) {
 }
 
 func TestSwitchover_SlotOnFormerPrimaryIsNamedAndThenDropped(t *testing.T) {
-	tier.Set(t, tier.Outage)
+	tier.Set(t, tier.Postgres)
 	t.Parallel()
 	f := newSwitchover(t)
 	f.recoverOnStandby(t)
@@ -130,7 +130,7 @@ func TestSwitchover_SlotOnFormerPrimaryIsNamedAndThenDropped(t *testing.T) {
 }
 
 func TestSwitchover_PromotedCloneBesideWritablePrimary(t *testing.T) {
-	tier.Set(t, tier.Outage)
+	tier.Set(t, tier.Postgres)
 	t.Parallel()
 	f := newSwitchover(t)
 	catchUp(t, f.primary, f.standby)
@@ -145,7 +145,7 @@ func TestSwitchover_PromotedCloneBesideWritablePrimary(t *testing.T) {
 }
 
 func TestFailover_NamesSettingThatWithholdsWAL(t *testing.T) {
-	tier.Set(t, tier.Outage)
+	tier.Set(t, tier.Postgres)
 	t.Parallel() // it waits for two heartbeat intervals
 	f := newFailoverReader(t)
 	query(t, f.primary.URL("shop"), "ALTER SYSTEM SET wal_sender_timeout = 0") // the standby's slot stays active
@@ -165,6 +165,7 @@ func TestFailover_NamesSettingThatWithholdsWAL(t *testing.T) {
 }
 
 func TestPrepareFirstStart_AdoptsUnreadSlotAfterOpenTransactions(t *testing.T) {
+	tier.Set(t, tier.Postgres)
 	t.Parallel()
 	url := ownServer(t, nil).url("postgres")
 	db := connectTo(t, url, "CREATE TABLE t (id int PRIMARY KEY)", "SELECT pg_create_logical_replication_slot('postgres', 'pgoutput')", "INSERT INTO t VALUES (1)")

@@ -4,10 +4,12 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 )
 
 func TestTrace_SchemaFingerprintDetectsRelevantDDL(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	const brands = `CREATE TABLE "Brands" (id int PRIMARY KEY, name text)`
 	r := newDualFormatReader(t, brands, `CREATE TABLE local_brands () INHERITS ("Brands")`,
 		`CREATE TABLE things (id int PRIMARY KEY, brand int) PARTITION BY RANGE (id)`,

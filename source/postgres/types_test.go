@@ -10,10 +10,12 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/datapath/route/routetest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 )
 
 func TestDecode_EveryTypeInTextAndBinary(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	all := typeCases()
 	schema := []string{madeTypes}
 	for i, k := range all {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
@@ -18,12 +19,14 @@ const newest = "18"
 
 // Here the server also streams every change at once, before its transaction ends.
 func TestSource_ConformanceOnNewestPostgres(t *testing.T) {
+	tier.Set(t, tier.Postgres)
 	runConformance(t, devtest.SharedPostgresOfVersion(t, newest), "?"+streamAtOnce)
 }
 
 // Postgres 17 and earlier return an error if the publication did not exist when a change was
 // written. Later versions skip the change with a warning.
 func TestStream_StopsAtChangeWrittenBeforePublicationExisted(t *testing.T) {
+	tier.Set(t, tier.Postgres)
 	for _, version := range []string{devtest.DefaultPostgresVersion(), newest} {
 		t.Run("on "+cmp.Or(version, "what Debian has"), func(t *testing.T) {
 			db := connectTo(t, devtest.DatabaseOnPostgres(t, devtest.SharedPostgresOfVersion(t, version)), "CREATE TABLE t (id int PRIMARY KEY)")

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql"
 )
@@ -35,6 +36,7 @@ func (db *database) findsRow1(t *testing.T, sql string) {
 }
 
 func TestTrace_DependsOnEveryColumnThatQueryMayName(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onAll(t, func(t *testing.T, db *database) {
 		db.script(t, "CREATE TABLE r (id int PRIMARY KEY, queried int, viewed int, total int);"+
 			"CREATE TABLE p (id int PRIMARY KEY, queried int, viewed int, net int, unread int, "+
@@ -60,6 +62,7 @@ func TestTrace_DependsOnEveryColumnThatQueryMayName(t *testing.T) {
 }
 
 func TestLookup_PreservesNonASCIILiteralsInMySQLView(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onMySQLs(t, func(t *testing.T, db *database) {
 		db.script(t, "CREATE TABLE r (id int PRIMARY KEY, x int);INSERT INTO r VALUES (1, 7);"+
 			"CREATE TABLE p (id int PRIMARY KEY, sign varchar(9) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin, "+
@@ -78,6 +81,7 @@ func TestLookup_PreservesNonASCIILiteralsInMySQLView(t *testing.T) {
 }
 
 func TestAffectedDocuments_AreFoundWhenMySQLTreatsZeroDateAsNull(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onMySQLs(t, func(t *testing.T, db *database) {
 		db.script(t, "CREATE TABLE r (id int PRIMARY KEY, x int);INSERT INTO r VALUES (1, 7);"+
 			"CREATE TABLE p (id int PRIMARY KEY, day date NOT NULL, at datetime NOT NULL);"+
@@ -89,6 +93,7 @@ func TestAffectedDocuments_AreFoundWhenMySQLTreatsZeroDateAsNull(t *testing.T) {
 }
 
 func TestAffectedDocuments_NaturalJoinIgnoresInvisibleColumns(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onMySQLs(t, func(t *testing.T, db *database) {
 		db.script(t, "CREATE TABLE r (id int PRIMARY KEY, x int, note int);INSERT INTO r VALUES (1, 7, 1);"+
 			"CREATE TABLE p (x int PRIMARY KEY, note int INVISIBLE);INSERT INTO p (x, note) VALUES (7, 2)")
@@ -98,6 +103,7 @@ func TestAffectedDocuments_NaturalJoinIgnoresInvisibleColumns(t *testing.T) {
 }
 
 func TestLookup_FindsDocumentJoinedThroughJSONArrayOfIDs(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onAll(t, func(t *testing.T, db *database) {
 		db.script(t, "CREATE TABLE r (id int PRIMARY KEY);INSERT INTO r VALUES (1), (2);"+
 			"CREATE TABLE p (id int PRIMARY KEY, ids json);"+
@@ -109,6 +115,7 @@ func TestLookup_FindsDocumentJoinedThroughJSONArrayOfIDs(t *testing.T) {
 }
 
 func TestLookup_TellsTablesApartBySchema(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onAll(t, func(t *testing.T, db *database) {
 		archive := db.schema + "_old"
 		db.script(t, "CREATE SCHEMA "+archive+";CREATE TABLE "+archive+".r (id int PRIMARY KEY, x int, y int);"+
@@ -127,6 +134,7 @@ func TestLookup_TellsTablesApartBySchema(t *testing.T) {
 }
 
 func TestTrace_QueryDependsOnAllColumnsIfPartitionRedefinesGeneratedColumn(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	t.Parallel()
 	db := newDatabase(t, pg)
 	db.script(t, shopTables+";CREATE TABLE sums (id int, net int, tax int, total int GENERATED ALWAYS AS (net) STORED) "+

@@ -7,10 +7,12 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 )
 
 func TestFilters_HoldOnlyCertainConditions(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onAll(t, func(t *testing.T, db *database) {
 		db.script(t, "CREATE TABLE r (id int PRIMARY KEY);CREATE TABLE m (id int PRIMARY KEY, owner int, k varchar(20), n int, gone date, live bool);"+
 			"CREATE VIEW prices AS SELECT * FROM m WHERE k = 'price'")
@@ -40,6 +42,7 @@ func TestFilters_HoldOnlyCertainConditions(t *testing.T) {
 }
 
 func TestFilter_PassesWhatCollationEquates(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onAll(t, func(t *testing.T, db *database) {
 		collations := []string{"utf8mb4_unicode_520_ci", "utf8mb4_general_ci", "utf8mb4_bin", "latin1_swedish_ci", "utf8mb4_roman_ci"}
 		if db.kind == pg {
@@ -63,6 +66,7 @@ func TestFilter_PassesWhatCollationEquates(t *testing.T) {
 }
 
 func TestAdvice_GivesConditionForConvertedJoinColumn(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onAll(t, func(t *testing.T, db *database) {
 		collate, toInt := db.either("", " COLLATE utf8mb4_unicode_520_ci"), db.either("::int", "")
 		db.script(t, "CREATE TABLE r (id int PRIMARY KEY, code varchar(9)"+collate+" UNIQUE);CREATE TABLE files (id int PRIMARY KEY, url text);"+

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/documents"
 	"github.com/kafkasync/kafkasync/source/mysql"
@@ -110,6 +111,7 @@ func typeCases(kind string) []typeCase {
 }
 
 func TestLookup_ComparesValuesByColumnType(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onAll(t, func(t *testing.T, db *database) {
 		if db.kind == pg {
 			db.run(t, "CREATE EXTENSION citext", "CREATE TYPE grade AS ENUM ('new', 'used')")
@@ -137,6 +139,7 @@ func TestLookup_ComparesValuesByColumnType(t *testing.T) {
 }
 
 func TestAffectedDocuments_KeysHaveSameFormatAsInChangeEvents(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onAll(t, func(t *testing.T, db *database) {
 		db.run(t, "CREATE TABLE p (id int PRIMARY KEY)", "INSERT INTO p VALUES (1)",
 			"CREATE TABLE r (a "+db.either("smallint", "int unsigned")+", b bigint, c varchar(9), d "+db.either("bytea", "binary(3)")+
@@ -166,6 +169,7 @@ func numbers(from, to int) (rows [][]source.Value) {
 }
 
 func TestAffectedDocuments_PostgresUsesIndexScanIfOneRowChanged(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	t.Parallel()
 	db := newDatabase(t, pg)
 	db.run(t, "CREATE TABLE p (id int PRIMARY KEY)", "CREATE TABLE r (id int PRIMARY KEY, x int)", "CREATE INDEX r_x ON r (x)")
@@ -181,6 +185,7 @@ func TestAffectedDocuments_PostgresUsesIndexScanIfOneRowChanged(t *testing.T) {
 }
 
 func TestFind_ReturnsEachAffectedKeyOnceAcrossBatchesAndPages(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onAll(t, func(t *testing.T, db *database) {
 		const ofFirst, total = trace.PageKeys + 10, trace.PageKeys + 4500
 		db.run(t, "CREATE TABLE p (id int PRIMARY KEY)", "CREATE TABLE r (id int PRIMARY KEY, x int)", "CREATE INDEX r_x ON r (x)")
@@ -240,6 +245,7 @@ func TestFind_RetriesOnceWithFewerRowsAfterTimeout(t *testing.T) {
 }
 
 func TestFind_DoesNotReportLockedTableAsBrokenQuery(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onAll(t, func(t *testing.T, db *database) {
 		db.run(t, "CREATE TABLE p (id int PRIMARY KEY)", "CREATE TABLE r (id int PRIMARY KEY, x int)", "INSERT INTO r VALUES (1, 1)")
 		l := db.onlyLookup(t, db.trace(t, "SELECT r.id FROM r JOIN p ON p.id = r.x"), "p")
@@ -268,6 +274,7 @@ func TestFind_DoesNotReportLockedTableAsBrokenQuery(t *testing.T) {
 }
 
 func TestLookup_NeedsNoQueryIfChangedRowHoldsDocumentKey(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onAll(t, func(t *testing.T, db *database) {
 		db.run(t, "CREATE TABLE r (id int PRIMARY KEY, x int)", "CREATE TABLE c (id int PRIMARY KEY, small smallint, big bigint, n decimal(9,2))")
 		for on, want := range map[string]string{

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source/mysql"
 )
 
@@ -18,6 +19,7 @@ func (db *database) findsKey(t *testing.T, sql, table, want string) {
 }
 
 func TestLookup_NeverUsesZerofillWithoutItsPadding(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onMySQLs(t, func(t *testing.T, db *database) {
 		db.script(t, "CREATE TABLE p (code int(5) zerofill PRIMARY KEY, d decimal(5,0) zerofill, y year);INSERT INTO p VALUES (67, 67, 0);"+
 			"CREATE TABLE r (id int PRIMARY KEY, n int, zip varchar(9));INSERT INTO r VALUES (1, 67, '00067'), (2, 5, '5')")
@@ -36,6 +38,7 @@ func TestLookup_NeverUsesZerofillWithoutItsPadding(t *testing.T) {
 }
 
 func TestLookup_FindsUnsignedKeyAboveSignedRangeByText(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onMySQLs(t, func(t *testing.T, db *database) {
 		const id = "18000000000000000001"
 		db.script(t, "CREATE TABLE r (id bigint unsigned PRIMARY KEY, body text);INSERT INTO r VALUES ("+id+", '');"+
@@ -51,6 +54,7 @@ func TestLookup_FindsUnsignedKeyAboveSignedRangeByText(t *testing.T) {
 }
 
 func TestTrace_ReportsFullTextSearchAsVolatile(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onMySQLs(t, func(t *testing.T, db *database) {
 		const score = "SELECT id, MATCH (body) AGAINST ('tea') AS score FROM r"
 		db.script(t, "CREATE TABLE r (id int PRIMARY KEY, body text, against int, FULLTEXT (body));CREATE VIEW v AS "+score)

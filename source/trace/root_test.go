@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -37,6 +38,7 @@ func TestAnalyze_WarnsIfUnionOrFullJoinAddsKeysFromOtherTables(t *testing.T) {
 }
 
 func TestTrace_FindsTheDocumentsOfInheritingTables(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	t.Parallel()
 	db := newDatabase(t, pg)
 	// Equal numerics can be spelled differently, so an ordinary lookup has to join the root table.
@@ -59,6 +61,7 @@ func TestTrace_FindsTheDocumentsOfInheritingTables(t *testing.T) {
 }
 
 func TestTrace_RejectsPartitionAsMainTableAndSuggestsItsParent(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	t.Parallel()
 	db := newDatabase(t, pg)
 	db.script(t, "CREATE TABLE r (id int PRIMARY KEY) PARTITION BY LIST (id);CREATE TABLE part PARTITION OF r DEFAULT")

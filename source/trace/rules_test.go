@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source/mysql"
 )
 
@@ -263,6 +264,7 @@ var ruleCases = []ruleCase{
 }
 
 func TestAffectedDocuments_AreFoundForEachKindOfJoinAndSubquery(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onAll(t, func(t *testing.T, db *database) {
 		w := newTestSchema(t, db)
 		for _, c := range ruleCases {

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql"
 )
@@ -28,6 +29,7 @@ func (db *database) function(t *testing.T, name, result string) {
 }
 
 func TestTrace_ReportsVolatileQueries(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onAll(t, func(t *testing.T, db *database) {
 		db.script(t, shopTables)
 		db.function(t, "doubled", "2 * n + extract(day FROM DATE '2026-01-02')")
@@ -87,6 +89,7 @@ func (db *database) hiddenCalls(t *testing.T) map[string]string {
 }
 
 func TestQueryFingerprint_ChangesOnlyAfterDDLThatCanChangeTheQueryResult(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onAll(t, func(t *testing.T, db *database) {
 		db.script(t, shopTables)
 		db.script(t, db.either("CREATE TYPE grade AS ENUM ('new');ALTER TABLE p ADD grade grade", "ALTER TABLE p ADD grade enum('new')"))
@@ -131,6 +134,7 @@ func fixes(tr *source.Trace, kind source.AdviceKind) (all []string) {
 }
 
 func TestAdvice_DisappearsAfterSuggestedIndexIsCreated(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onAll(t, func(t *testing.T, db *database) {
 		db.script(t, "CREATE TABLE p (id int PRIMARY KEY, code varchar(9) UNIQUE);CREATE TABLE r (id int PRIMARY KEY, code text, tags "+db.either("int[]", "int")+");"+
 			"CREATE TABLE games (id int PRIMARY KEY, home int, away int);"+
@@ -163,6 +167,7 @@ func TestAdvice_DisappearsAfterSuggestedIndexIsCreated(t *testing.T) {
 }
 
 func TestAnalyzeDependencies_RejectsViewAsMainTable(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onAll(t, func(t *testing.T, db *database) {
 		db.script(t, shopTables+";CREATE VIEW v AS SELECT * FROM r")
 		if _, err := db.source.AnalyzeDependencies(t.Context(), source.Query{Table: db.table("v")}); err == nil || !strings.Contains(err.Error(), "is a view") {
@@ -177,6 +182,7 @@ func TestAnalyzeDependencies_RejectsViewAsMainTable(t *testing.T) {
 }
 
 func TestAnalyzeDependencies_WarnsIfIDsFilterChangesQueryResult(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onAll(t, func(t *testing.T, db *database) {
 		db.script(t, shopTables)
 		tr := db.trace(t, "SELECT r.id, g.n FROM r JOIN (SELECT unread, count(*) AS n FROM p WHERE unread IN (42 /*ids*/) GROUP BY unread) g ON g.unread = r.id")
@@ -191,6 +197,7 @@ func TestAnalyzeDependencies_WarnsIfIDsFilterChangesQueryResult(t *testing.T) {
 }
 
 func TestLookup_UsesOnlyKeyColumnsIfWALLacksOldRows(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	t.Parallel()
 	db := newDatabase(t, pg)
 	db.script(t, "CREATE TABLE r (shop int, id int, x int, PRIMARY KEY (shop, id));"+
@@ -211,6 +218,7 @@ func TestLookup_UsesOnlyKeyColumnsIfWALLacksOldRows(t *testing.T) {
 }
 
 func TestTrace_NamesTablesAndColumnsAsInTheWAL(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	t.Parallel()
 	db := newDatabase(t, pg)
 	db.script(t, shopTables+`;INSERT INTO r VALUES (1, 6);CREATE TABLE heir () INHERITS (p);CREATE TABLE parted (id int) PARTITION BY LIST (id);
@@ -238,6 +246,7 @@ func TestTrace_NamesTablesAndColumnsAsInTheWAL(t *testing.T) {
 }
 
 func TestAnalyzeDependencies_ReportsForeignKeyCascadesThatBinlogOmits(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	t.Parallel()
 	db := newDatabase(t, mysql.MariaDB)
 	db.script(t, shopTables+";CREATE TABLE own (r int, FOREIGN KEY (r) REFERENCES r (id) ON DELETE CASCADE);"+

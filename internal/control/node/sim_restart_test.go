@@ -32,7 +32,6 @@ type simEmbedded struct {
 
 func simulateEmbedded(t *testing.T, kind targetKind, rate string, scenario func(s *simEmbedded)) {
 	t.Run(kind.name, func(t *testing.T) {
-		tier.SetIfUnset(t, tier.Integration)
 		synctest.Test(t, func(t *testing.T) {
 			keys := "tables: [{match: public.*, delay: 0}]\n    background_share: off\n    backfill_rate: " + rate
 			s := &simEmbedded{simStoreCluster: &simStoreCluster{simCluster: newSimCluster(t, keys), target: newSimTarget(kind)}}

@@ -20,7 +20,6 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/api/client"
 	"github.com/kafkasync/kafkasync/internal/control/database"
-	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/store/targets"
 	"github.com/kafkasync/kafkasync/internal/store/worker"
 	"github.com/kafkasync/kafkasync/source"
@@ -56,7 +55,6 @@ const storeRows = 200
 // simulateStore runs a scenario on three nodes and one store process.
 func simulateStore(t *testing.T, setup storeSetup, scenario func(s *simStoreCluster)) {
 	t.Helper()
-	tier.SetIfUnset(t, tier.Integration)
 	synctest.Test(t, func(t *testing.T) {
 		keys := "tables: [{match: public.items, delay: 0" + setup.rule + "}, {match: public.*, delay: 0}]"
 		if setup.rate > 0 {

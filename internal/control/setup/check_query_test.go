@@ -16,6 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/setup"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/store/query"
 	"github.com/kafkasync/kafkasync/internal/store/worker"
 )
@@ -81,6 +82,7 @@ func requireOrderAdviceWorks(t *testing.T, source, table, aggregate string) {
 }
 
 func TestCheck_AdviceOnQueryWorksOnPostgres(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	t.Parallel()
 	url := devtest.Database(t)
 	if err := devtest.Postgres(t).Exec(t.Context(), path.Base(url), taggedSchema); err != nil {
@@ -91,6 +93,7 @@ func TestCheck_AdviceOnQueryWorksOnPostgres(t *testing.T) {
 }
 
 func TestCheck_AdviceOnQueryWorksOnMySQLAndMariaDB(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	t.Parallel()
 	for _, server := range []*devstack.MySQL{devtest.MySQL(t), devtest.MariaDB(t)} {
 		name := devtest.DatabaseOnMySQL(t, server)
@@ -113,6 +116,7 @@ func TestCheck_AdviceOnQueryWorksOnMySQLAndMariaDB(t *testing.T) {
 }
 
 func TestInit_WarnsOfGeometryWhenAddingStore(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	t.Parallel()
 	server := devtest.MariaDB(t)
 	name := devtest.DatabaseOnMySQL(t, server)

@@ -14,10 +14,12 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 )
 
 func TestRegistry_RejectsLogicalTypeChangeUnlessCompatibilityIsNone(t *testing.T) {
+	tier.Set(t, tier.Kafka)
 	for name, c := range map[string]struct {
 		from, to source.Type
 		value    string
@@ -48,6 +50,7 @@ func TestRegistry_RejectsLogicalTypeChangeUnlessCompatibilityIsNone(t *testing.T
 }
 
 func TestAvro_NullableUnionsHaveTwoBranches(t *testing.T) {
+	tier.Set(t, tier.Kafka)
 	g := newRegistryProxy(t)
 	p := payloadOf(route.Avro, devtest.Topic(t), typed(source.TypeDate), source.DecimalType(4, 2), typed(source.TypeUnsigned))
 	p.Format.Nullable = true

@@ -21,6 +21,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -130,6 +131,7 @@ var (
 )
 
 func TestRegistry_OrdinaryMigrationsAreBackwardCompatible(t *testing.T) {
+	tier.Set(t, tier.Kafka)
 	for _, format := range formats {
 		t.Run(format, func(t *testing.T) {
 			g, topic := newRegistryProxy(t), devtest.Topic(t)
@@ -156,6 +158,7 @@ func TestRegistry_OrdinaryMigrationsAreBackwardCompatible(t *testing.T) {
 }
 
 func TestRegistry_FallsBackToOldSchemaIfNewOneIsRejected(t *testing.T) {
+	tier.Set(t, tier.Kafka)
 	for _, format := range formats {
 		t.Run(format, func(t *testing.T) {
 			g, topic := newRegistryProxy(t), devtest.Topic(t)
@@ -191,6 +194,7 @@ func TestRegistry_FallsBackToOldSchemaIfNewOneIsRejected(t *testing.T) {
 }
 
 func TestRegistry_FailsIfSubjectHoldsIncompatibleSchemaOfAnotherProducer(t *testing.T) {
+	tier.Set(t, tier.Kafka)
 	g := newRegistryProxy(t)
 	r, p := g.registry(), payloadOf(route.Avro, devtest.Topic(t), number)
 	if _, err := r.client.api.RegisterSchema(t.Context(), Subject(p), sr.Schema{Schema: `{"type":"record","name":"other","fields":[{"name":"a","type":"string"}]}`}, -1, -1); err != nil {
@@ -201,6 +205,7 @@ func TestRegistry_FailsIfSubjectHoldsIncompatibleSchemaOfAnotherProducer(t *test
 }
 
 func TestRegistry_RefusesSchemaChangeIfMessagesHaveNoSchemaID(t *testing.T) {
+	tier.Set(t, tier.Kafka)
 	g, event := newRegistryProxy(t), devtest.Topic(t)
 	bare := func(types ...source.Type) *route.PayloadLayout {
 		p := payloadOf(route.Avro, "events", types...)
@@ -233,6 +238,7 @@ func TestRegistry_RefusesSchemaChangeIfMessagesHaveNoSchemaID(t *testing.T) {
 
 // The change stream and a backfill can meet a table's new schema at the same time.
 func TestRegistry_ConcurrentEncodersRegisterSchemaOnce(t *testing.T) {
+	tier.Set(t, tier.Kafka)
 	g := newRegistryProxy(t)
 	requestsOf := func(callers int) int64 {
 		r, p := g.registry(), payloadOf(route.Avro, devtest.Topic(t), number)
@@ -254,6 +260,7 @@ func TestRegistry_ConcurrentEncodersRegisterSchemaOnce(t *testing.T) {
 }
 
 func TestRegistry_OutageBlocksOnlyNewSchemas(t *testing.T) {
+	tier.Set(t, tier.Kafka)
 	g := newRegistryProxy(t)
 	r, p := g.registry(), payloadOf(route.Avro, devtest.Topic(t), number)
 	g.away.Store(true)
@@ -272,6 +279,7 @@ func TestRegistry_OutageBlocksOnlyNewSchemas(t *testing.T) {
 }
 
 func TestRegistry_ErrorSaysWhichSettingIsWrong(t *testing.T) {
+	tier.Set(t, tier.Kafka)
 	g := newRegistryProxy(t)
 	good, p := g.cfg, payloadOf(route.Avro, devtest.Topic(t), number)
 	for want, change := range map[string]func(*Config){

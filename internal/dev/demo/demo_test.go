@@ -33,6 +33,8 @@ type demoProcess struct {
 // build builds the program and returns its path.
 func build(t *testing.T) string {
 	t.Helper()
+	tier.Claim(t, "binary kafkasync")
+
 	program := filepath.Join(t.TempDir(), "kafkasync")
 	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", program, "../../../cmd/kafkasync").CombinedOutput(); err != nil {
 		t.Fatalf("building the program: %v\n%s", err, out)

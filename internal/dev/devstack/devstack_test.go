@@ -22,7 +22,7 @@ func TestMain(m *testing.M) {
 
 func install(t *testing.T, what ...devstack.Component) {
 	t.Helper()
-	tier.SetIfUnset(t, tier.Delivery)
+	tier.Claim(t, "servers of its own")
 	if err := devstack.Install(t.Context(), os.Stderr, what...); err != nil {
 		t.Fatal(err)
 	}
@@ -59,6 +59,7 @@ func query(t *testing.T, url, sql string) string {
 }
 
 func TestInstall_IsSilentWhenInstalled(t *testing.T) {
+	tier.Set(t, tier.Delivery)
 	all := []devstack.Component{ // those that other tests of make test install as well
 		devstack.ComponentPostgres, devstack.PostgresComponent("18"), devstack.ComponentKafka, devstack.ComponentMySQL, devstack.ComponentMariaDB,
 		devstack.ComponentPgBouncer, devstack.ComponentPrometheus,

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 // victim is the main function of a second process of this test binary, which a test
@@ -82,6 +83,7 @@ func startVictim(t *testing.T, what string) (cmd *exec.Cmd, stdin io.Closer, dir
 }
 
 func TestCleanupProcess_StopsServerAfterParentIsKilled(t *testing.T) {
+	tier.Set(t, tier.Delivery)
 	install(t, devstack.ComponentPostgres, devstack.ComponentKafka)
 	for _, what := range []string{"postgres", "kafka", "programs"} {
 		t.Run(what, func(t *testing.T) {
@@ -99,6 +101,7 @@ func TestCleanupProcess_StopsServerAfterParentIsKilled(t *testing.T) {
 }
 
 func TestCleanupProcess_StopsServerAfterParentExitsWithoutClose(t *testing.T) {
+	tier.Set(t, tier.Delivery)
 	install(t, devstack.ComponentPostgres)
 	cmd, stdin, dir, addr := startVictim(t, "postgres")
 	if err := stdin.Close(); err != nil {
@@ -111,6 +114,7 @@ func TestCleanupProcess_StopsServerAfterParentExitsWithoutClose(t *testing.T) {
 }
 
 func TestClose_RemovesProcessesAndDir(t *testing.T) {
+	tier.Set(t, tier.Delivery)
 	p := startPostgres(t, devstack.PostgresConfig{})
 	if err := p.Close(); err != nil {
 		t.Fatal(err)

@@ -1,6 +1,7 @@
 package devstack
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -23,7 +24,11 @@ type serverInstance struct {
 
 // newServerInstance prepares the directory of a server. If dir is "", it creates a temporary
 // one, which is removed when the instance is closed or this process ends.
-func newServerInstance(name, dir, signal string) (*serverInstance, error) {
+func newServerInstance(ctx context.Context, name, dir, signal string) (*serverInstance, error) {
+	if err := checkPermit(ctx, name); err != nil {
+		return nil, err
+	}
+
 	temporary := ""
 	if dir == "" {
 		var err error

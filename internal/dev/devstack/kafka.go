@@ -59,7 +59,7 @@ func StartKafka(ctx context.Context, cfg KafkaConfig) (*Kafka, error) {
 }
 
 func startKafka(ctx context.Context, libs string, cfg KafkaConfig) (*Kafka, error) {
-	k, err := newKafka(libs, cfg)
+	k, err := newKafka(ctx, libs, cfg)
 	if err != nil {
 		return nil, err
 	}
@@ -69,14 +69,14 @@ func startKafka(ctx context.Context, libs string, cfg KafkaConfig) (*Kafka, erro
 	return k, nil
 }
 
-func newKafka(libs string, cfg KafkaConfig) (*Kafka, error) {
+func newKafka(ctx context.Context, libs string, cfg KafkaConfig) (*Kafka, error) {
 	if cfg.Heap == "" {
 		cfg.Heap = "512m"
 	}
 	if cfg.Java == nil {
 		cfg.Java = quickStartJVMOptions()
 	}
-	inst, err := newServerInstance("Kafka", cfg.Dir, "KILL")
+	inst, err := newServerInstance(ctx, "Kafka", cfg.Dir, "KILL")
 	if err != nil {
 		return nil, err
 	}

@@ -64,7 +64,7 @@ func (c *KafkaCluster) addNode(ctx context.Context, cfg KafkaConfig, certs certi
 	if err != nil {
 		return err
 	}
-	k, err := newKafka(libs, KafkaConfig{Heap: cfg.Heap, Java: cfg.Java})
+	k, err := newKafka(ctx, libs, KafkaConfig{Heap: cfg.Heap, Java: cfg.Java})
 	if err != nil {
 		return err
 	}

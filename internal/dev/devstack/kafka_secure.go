@@ -20,7 +20,7 @@ func StartSecureKafka(ctx context.Context, users ...string) (*SecureKafka, error
 	if err != nil {
 		return nil, err
 	}
-	inner, err := newKafka(libs, KafkaConfig{})
+	inner, err := newKafka(ctx, libs, KafkaConfig{})
 	if err != nil {
 		return nil, err
 	}

@@ -7,9 +7,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 func TestKafka_KeepsRecordsAndAddressAcrossRestarts(t *testing.T) {
+	tier.Set(t, tier.Delivery)
 	install(t, devstack.ComponentKafka)
 	k, err := devstack.StartKafka(t.Context(), devstack.KafkaConfig{
 		Settings: map[string]string{"num.partitions": "1"},
@@ -68,6 +70,7 @@ func first(t *testing.T, addr string) string {
 }
 
 func TestKafka_StartErrorIncludesLog(t *testing.T) {
+	tier.Set(t, tier.Delivery)
 	install(t, devstack.ComponentKafka)
 	_, err := devstack.StartKafka(t.Context(), devstack.KafkaConfig{Settings: map[string]string{"num.partitions": "-1"}})
 	if err == nil || !strings.Contains(err.Error(), "num.partitions") {

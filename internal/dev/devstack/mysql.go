@@ -50,7 +50,7 @@ func StartMariaDB(ctx context.Context, cfg MySQLConfig) (*MySQL, error) {
 }
 
 func startMySQL(ctx context.Context, f mysqlFlavour, cfg MySQLConfig) (*MySQL, error) {
-	m, err := newMySQL(f, cfg)
+	m, err := newMySQL(ctx, f, cfg)
 	if err != nil {
 		return nil, err
 	}
@@ -60,7 +60,7 @@ func startMySQL(ctx context.Context, f mysqlFlavour, cfg MySQLConfig) (*MySQL, e
 	return m, nil
 }
 
-func newMySQL(f mysqlFlavour, cfg MySQLConfig) (*MySQL, error) {
+func newMySQL(ctx context.Context, f mysqlFlavour, cfg MySQLConfig) (*MySQL, error) {
 	if !f.installed() {
 		return nil, fmt.Errorf("this machine has no %s: devstack.Install was not called", f.name)
 	}
@@ -68,7 +68,7 @@ func newMySQL(f mysqlFlavour, cfg MySQLConfig) (*MySQL, error) {
 	if err != nil {
 		return nil, err
 	}
-	inst, err := newServerInstance(f.name, cfg.Dir, "KILL") // the redo log makes SIGKILL safe
+	inst, err := newServerInstance(ctx, f.name, cfg.Dir, "KILL") // the redo log makes SIGKILL safe
 	if err != nil {
 		return nil, err
 	}

@@ -24,7 +24,7 @@ func (m *MySQL) StartReplica(ctx context.Context, cfg MySQLConfig) (*MySQL, erro
 	settings[m.flavour.dialect.semiReplica+"_enabled"] = "ON"
 	maps.Copy(settings, cfg.Settings)
 	cfg.Settings, cfg.Password, cfg.TLS = settings, m.cfg.Password, m.cfg.TLS
-	r, err := newMySQL(m.flavour, cfg)
+	r, err := newMySQL(ctx, m.flavour, cfg)
 	if err != nil {
 		return nil, err
 	}

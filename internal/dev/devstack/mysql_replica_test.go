@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 // startReplica starts a replica of m that ends with the test.
@@ -25,6 +26,7 @@ func startReplica(t *testing.T, m *devstack.MySQL, cfg devstack.MySQLConfig) *de
 }
 
 func TestReplica_ReplicatesAndIsPromoted(t *testing.T) {
+	tier.Set(t, tier.Delivery)
 	cfg := devstack.MySQLConfig{
 		Password: `it's \ "me"`, TLS: []string{"127.0.0.1"},
 		Settings: map[string]string{"max_allowed_packet": "33554432", "require_secure_transport": "ON"},
@@ -64,6 +66,7 @@ func TestReplica_ReplicatesAndIsPromoted(t *testing.T) {
 }
 
 func TestSemiSync_CommitWaitsForReplica(t *testing.T) {
+	tier.Set(t, tier.Delivery)
 	onBoth(t, devstack.MySQLConfig{}, func(t *testing.T, m *devstack.MySQL) {
 		ctx := t.Context()
 		if err := m.Exec(ctx, "", "CREATE DATABASE shop; CREATE TABLE shop.t (n INT PRIMARY KEY)"); err != nil {
@@ -108,6 +111,7 @@ func TestSemiSync_CommitWaitsForReplica(t *testing.T) {
 }
 
 func TestReplica_ReportsPurgedBinlog(t *testing.T) {
+	tier.Set(t, tier.Delivery)
 	onBoth(t, devstack.MySQLConfig{}, func(t *testing.T, m *devstack.MySQL) {
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 		defer cancel()

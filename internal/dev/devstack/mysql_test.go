@@ -8,6 +8,7 @@ import (
 	"github.com/go-mysql-org/go-mysql/client"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 // flavours holds the two servers that share the type devstack.MySQL.
@@ -70,6 +71,7 @@ func ask(t *testing.T, m *devstack.MySQL, sql string) string {
 }
 
 func TestMySQL_KeepsDataAndAddressAcrossRestarts(t *testing.T) {
+	tier.Set(t, tier.Delivery)
 	onBoth(t, devstack.MySQLConfig{}, func(t *testing.T, m *devstack.MySQL) {
 		ctx := t.Context()
 		if err := m.CreateDatabase(ctx, "shop"); err != nil {
@@ -108,6 +110,7 @@ func TestMySQL_KeepsDataAndAddressAcrossRestarts(t *testing.T) {
 }
 
 func TestMySQL_AppliesSettingsAndPasswords(t *testing.T) {
+	tier.Set(t, tier.Delivery)
 	cfg := devstack.MySQLConfig{
 		Settings: map[string]string{"binlog_row_image": "MINIMAL", "binlog_row_metadata": "MINIMAL", "init_connect": `SET @said = 'it''s "\ #1"'`},
 		Password: `s3cret/@:'"\`,
@@ -138,6 +141,7 @@ func TestMySQL_AppliesSettingsAndPasswords(t *testing.T) {
 }
 
 func TestMySQL_BundledMysqlbinlogCanReadServersBinlog(t *testing.T) {
+	tier.Set(t, tier.Delivery)
 	onBoth(t, devstack.MySQLConfig{}, func(t *testing.T, m *devstack.MySQL) {
 		if err := m.CreateDatabase(t.Context(), "shop"); err != nil {
 			t.Fatal(err)
@@ -155,6 +159,7 @@ func TestMySQL_BundledMysqlbinlogCanReadServersBinlog(t *testing.T) {
 }
 
 func TestMySQL_StartErrorIncludesLog(t *testing.T) {
+	tier.Set(t, tier.Delivery)
 	for name, flavour := range flavours {
 		install(t, flavour.component)
 		_, err := flavour.start(t, devstack.MySQLConfig{Settings: map[string]string{"binlog_format": "sideways"}})
@@ -165,6 +170,7 @@ func TestMySQL_StartErrorIncludesLog(t *testing.T) {
 }
 
 func TestMySQL_ReusesPermanentDir(t *testing.T) {
+	tier.Set(t, tier.Delivery)
 	for name := range flavours {
 		// These settings need another layout than the data directory that is usually copied, and no
 		// binlog.
@@ -181,6 +187,7 @@ func TestMySQL_ReusesPermanentDir(t *testing.T) {
 }
 
 func TestMySQL_DropDatabaseKillsSessions(t *testing.T) {
+	tier.Set(t, tier.Delivery)
 	onBoth(t, devstack.MySQLConfig{}, func(t *testing.T, m *devstack.MySQL) {
 		ctx := t.Context()
 		if err := m.CreateDatabase(ctx, "a`b"); err != nil {
@@ -207,6 +214,7 @@ func TestMySQL_DropDatabaseKillsSessions(t *testing.T) {
 }
 
 func TestMySQL_SupportsMutualTLS(t *testing.T) {
+	tier.Set(t, tier.Delivery)
 	cfg := devstack.MySQLConfig{TLS: []string{"127.0.0.1"}, Settings: map[string]string{"require_secure_transport": "ON"}}
 	onBoth(t, cfg, func(t *testing.T, m *devstack.MySQL) {
 		// Query verifies the server's certificate and its name.
@@ -249,6 +257,7 @@ func TestMySQL_SupportsMutualTLS(t *testing.T) {
 }
 
 func TestMySQL_RefusesTLSByDefault(t *testing.T) {
+	tier.Set(t, tier.Delivery)
 	onBoth(t, devstack.MySQLConfig{}, func(t *testing.T, m *devstack.MySQL) {
 		_, err := client.Connect(m.Addr(), "root", "", "", func(c *client.Conn) error {
 			c.UseSSL(true)

@@ -149,7 +149,7 @@ func (e searchEngine) start(ctx context.Context, java string) (*OpenSearch, erro
 	if err != nil || !e.installed() {
 		return nil, errors.Join(err, fmt.Errorf("this machine has no %s: devstack.Install was not called", e.name))
 	}
-	inst, err := newServerInstance(e.name, "", "KILL")
+	inst, err := newServerInstance(ctx, e.name, "", "KILL")
 	if err != nil {
 		return nil, err
 	}

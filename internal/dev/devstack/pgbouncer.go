@@ -37,7 +37,7 @@ func StartPgBouncer(ctx context.Context, upstream *Postgres, cfg PgBouncerConfig
 	if err != nil {
 		return nil, err
 	}
-	inst, err := newServerInstance("PgBouncer", "", "KILL") // stateless, so SIGKILL is safe
+	inst, err := newServerInstance(ctx, "PgBouncer", "", "KILL") // stateless, so SIGKILL is safe
 	if err != nil {
 		return nil, err
 	}

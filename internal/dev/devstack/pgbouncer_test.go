@@ -4,9 +4,11 @@ import (
 	"testing"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 func TestPgBouncer_AcceptsAnyRoleAndReusesServerConnections(t *testing.T) {
+	tier.Set(t, tier.Delivery)
 	install(t, devstack.ComponentPgBouncer)
 	p := startPostgres(t, devstack.PostgresConfig{})
 	if err := p.Exec(t.Context(), "postgres", "CREATE ROLE cdc LOGIN"); err != nil {

@@ -51,7 +51,7 @@ func StartPostgres(ctx context.Context, cfg PostgresConfig) (*Postgres, error) {
 		return nil, err
 	}
 	// On SIGQUIT, Postgres immediately stops its children and then itself.
-	inst, err := newServerInstance("Postgres", cfg.Dir, "QUIT")
+	inst, err := newServerInstance(ctx, "Postgres", cfg.Dir, "QUIT")
 	if err != nil {
 		return nil, err
 	}

@@ -23,7 +23,7 @@ func (p *Postgres) StartStandby(ctx context.Context, cfg PostgresConfig) (*Postg
 	if len(cfg.HBA) > 0 || cfg.Version != "" || cfg.Password != "" || cfg.TLS != nil {
 		return nil, errors.New("starting a standby: access rules, version, password and certificates are those of its primary")
 	}
-	inst, err := newServerInstance("Standby", cfg.Dir, "QUIT")
+	inst, err := newServerInstance(ctx, "Standby", cfg.Dir, "QUIT")
 	if err != nil {
 		return nil, err
 	}

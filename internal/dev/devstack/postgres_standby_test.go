@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 // startStandby starts a standby of p that ends with the test.
@@ -26,6 +27,7 @@ func startStandby(t *testing.T, p *devstack.Postgres, cfg devstack.PostgresConfi
 }
 
 func TestStandby_ReplicatesAndIsPromoted(t *testing.T) {
+	tier.Set(t, tier.Delivery)
 	p := startPostgres(t, devstack.PostgresConfig{Password: `it's \ "me"`, Settings: map[string]string{"work_mem": "5MB"}})
 	ctx := t.Context()
 	if err := p.Exec(ctx, "postgres", "CREATE TABLE t AS SELECT generate_series(1, 1000) AS n"); err != nil {
@@ -55,6 +57,7 @@ func TestStandby_ReplicatesAndIsPromoted(t *testing.T) {
 }
 
 func TestStandby_KeepsFailoverSlotAfterPromotion(t *testing.T) {
+	tier.Set(t, tier.Delivery)
 	install(t, devstack.PostgresComponent("18"))
 	p := startPostgres(t, devstack.PostgresConfig{Version: "18"})
 	if got := query(t, p.URL("postgres"), "SHOW server_version"); !strings.HasPrefix(got, "18.") {
@@ -75,6 +78,7 @@ func TestStandby_KeepsFailoverSlotAfterPromotion(t *testing.T) {
 }
 
 func TestPostgres_SupportsMutualTLS(t *testing.T) {
+	tier.Set(t, tier.Delivery)
 	p := startPostgres(t, devstack.PostgresConfig{
 		TLS: []string{"127.0.0.1"},
 		HBA: []string{"hostssl all cdc 127.0.0.1/32 cert", "host all cdc 127.0.0.1/32 reject"},

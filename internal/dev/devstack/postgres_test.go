@@ -10,9 +10,11 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 func TestPostgres_KeepsDataAndAddressAcrossRestarts(t *testing.T) {
+	tier.Set(t, tier.Delivery)
 	p := startPostgres(t, devstack.PostgresConfig{})
 	ctx := t.Context()
 	if err := p.CreateDatabase(ctx, "shop"); err != nil {
@@ -51,6 +53,7 @@ func firstOf(steps ...func() error) error {
 }
 
 func TestPostgres_AppliesSettingsPasswordAndHBA(t *testing.T) {
+	tier.Set(t, tier.Delivery)
 	p := startPostgres(t, devstack.PostgresConfig{
 		Settings: map[string]string{"wal_level": "replica", "max_replication_slots": "1", "application_name": "it's"},
 		HBA:      []string{"host shop reader 127.0.0.1/32 reject"},
@@ -72,6 +75,7 @@ func TestPostgres_AppliesSettingsPasswordAndHBA(t *testing.T) {
 }
 
 func TestPostgres_DropDatabaseTerminatesSlotReader(t *testing.T) {
+	tier.Set(t, tier.Delivery)
 	p := startPostgres(t, devstack.PostgresConfig{})
 	if err := p.CreateDatabase(t.Context(), "shop"); err != nil {
 		t.Fatal(err)
@@ -95,6 +99,7 @@ func TestPostgres_DropDatabaseTerminatesSlotReader(t *testing.T) {
 }
 
 func TestPostgres_StartErrorIncludesLog(t *testing.T) {
+	tier.Set(t, tier.Delivery)
 	install(t, devstack.ComponentPostgres)
 	_, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{Settings: map[string]string{"wal_level": "sideways"}})
 	if err == nil || !strings.Contains(err.Error(), `invalid value for parameter "wal_level"`) {
@@ -103,6 +108,7 @@ func TestPostgres_StartErrorIncludesLog(t *testing.T) {
 }
 
 func TestPostgres_KeepsDataWhenRestartedInSameDirectory(t *testing.T) {
+	tier.Set(t, tier.Delivery)
 	install(t, devstack.ComponentPostgres)
 	parent := t.TempDir()
 	dir := filepath.Join(parent, "pg")
@@ -141,6 +147,7 @@ func eventually(t *testing.T, ok func() bool) {
 
 // Most data directories are copies, and a source recognises another cluster by this identifier.
 func TestPostgres_HasUniqueSystemIdentifier(t *testing.T) {
+	tier.Set(t, tier.Delivery)
 	const ask = "SELECT system_identifier::text FROM pg_control_system()"
 	one := query(t, startPostgres(t, devstack.PostgresConfig{}).URL("postgres"), ask)
 	if other := query(t, startPostgres(t, devstack.PostgresConfig{}).URL("postgres"), ask); other == one {

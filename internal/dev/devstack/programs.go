@@ -39,7 +39,7 @@ type Programs struct {
 // StartPrograms starts programs at the same time and returns once all are ready. ctx
 // limits only the start; they then run until Close.
 func StartPrograms(ctx context.Context, cfg ProgramsConfig) (*Programs, error) {
-	root, err := newServerInstance(cfg.Name, "", "KILL")
+	root, err := newServerInstance(ctx, cfg.Name, "", "KILL")
 	if err != nil {
 		return nil, err
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 // scripts starts two programs, which run the same shell script in the directories left and right.
@@ -35,6 +36,7 @@ func writers(ctx context.Context) (*devstack.Programs, error) {
 }
 
 func TestPrograms_CanBeKilledRestartedAndClosed(t *testing.T) {
+	tier.Set(t, tier.Delivery)
 	both, err := writers(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -79,6 +81,7 @@ func TestPrograms_CanBeKilledRestartedAndClosed(t *testing.T) {
 }
 
 func TestStartPrograms_FailsIfOneExits(t *testing.T) {
+	tier.Set(t, tier.Delivery)
 	tmp := t.TempDir()
 	t.Setenv("TMPDIR", tmp)
 	_, err := scripts(t.Context(), false, func(string, [][]int) string {
@@ -93,6 +96,7 @@ func TestStartPrograms_FailsIfOneExits(t *testing.T) {
 }
 
 func TestStartPrograms_RetriesWithNewPortsAndEmptyDir(t *testing.T) {
+	tier.Set(t, tier.Delivery)
 	t.Setenv("TMPDIR", t.TempDir())
 	var tries [][]int
 	_, err := scripts(t.Context(), false, func(dir string, ports [][]int) string {

@@ -34,7 +34,7 @@ func StartRedis(ctx context.Context, cfg RedisConfig) (*Redis, error) {
 	if cfg.Program == "" && !Installed(ComponentRedis) {
 		return nil, errors.New("this machine has no Redis: devstack.Install was not called")
 	}
-	inst, err := newServerInstance("Redis", "", "KILL")
+	inst, err := newServerInstance(ctx, "Redis", "", "KILL")
 	if err != nil {
 		return nil, err
 	}

@@ -60,7 +60,7 @@ func StartRegistry(ctx context.Context) (*Registry, error) {
 	if err != nil || !exists(dir) {
 		return nil, errors.Join(err, errors.New("this machine has no schema registry: devstack.Install was not called"))
 	}
-	inst, err := newServerInstance("Registry", "", "KILL")
+	inst, err := newServerInstance(ctx, "Registry", "", "KILL")
 	if err != nil {
 		return nil, err
 	}

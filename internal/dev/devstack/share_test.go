@@ -5,9 +5,11 @@ import (
 	"testing"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 func TestSharedKafka_StartsOnceAndStopsWhenSharingEnds(t *testing.T) {
+	tier.Set(t, tier.Delivery)
 	install(t, devstack.ComponentKafka)
 	share, err := devstack.StartSharedServers(t.Context(), devstack.ComponentKafka)
 	if err != nil {

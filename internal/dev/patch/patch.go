@@ -24,7 +24,7 @@ import (
 // It fails t unless each of them fails.
 func AssertTestsFail(t testing.TB, patch string, packages []string, tests ...string) (output string) {
 	t.Helper()
-	tier.SetIfUnset(t, tier.Integration)
+	tier.Set(t, tier.Planted)
 	args := append([]string{"test", "-vet=off", WriteBuildOverlay(t, patch), "-count", "1", "-run", "^(" + strings.Join(tests, "|") + ")$"}, packages...)
 	cmd := exec.CommandContext(t.Context(), "go", args...)
 	cmd.Env = append(os.Environ(), tier.Variable+"=") // the named tests run whatever their tier is

@@ -1,15 +1,17 @@
 // Package tier groups tests by cost, so that a run can select some of them.
 //
-// A quick test without a server declares nothing, and is part of every run. A test that gets a
-// server from package devtest is in Integration, unless it declares another tier in its first line:
+// A quick test without a server declares nothing, and is part of every run. Any other test declares
+// its tier in its first line:
 //
-//	tier.Set(t, tier.Outage)
+//	tier.Set(t, tier.Integration)
 //
-// The environment variable TEST_TIERS selects tiers, for example "smoke,outage". Without the
-// variable, go test runs all tiers; with -short, none.
+// The environment variable TEST_TIERS selects tiers, for example "smoke,postgres". Without it, go
+// test runs the tiers of the gate, and any test whose full name is in -run. With -short it runs no
+// tier.
 package tier
 
 import (
+	"flag"
 	"fmt"
 	"os"
 	"slices"
@@ -24,32 +26,51 @@ const Variable = "TEST_TIERS"
 // Tier is a class of tests.
 type Tier string
 
-// The tiers. CI runs all but Soak, Model and Clusters on every change.
+// The tiers of the gate, which every change must pass. Their tests use only the shared servers of
+// package devtest, and what gate.txt lists for them.
 const (
-	// Smoke holds the tests against real servers that `make test` runs. For each database, they
-	// cover the conformance suites, the column types, a killed node and one store. With the unit
-	// tests, compiling and installing, they must take under ten minutes on two fresh cores.
+	// Smoke is what a plain `make test` runs beside the unit tests: the conformance suites, the
+	// column types, and a few end-to-end cases.
 	Smoke Tier = "smoke"
-	// Integration holds the tests against real servers that fit no other tier. It also holds the
-	// simulations of stores, other tests that take many seconds, and the quick mutation tests, which
-	// patch a bug into the code and expect a test to fail.
+	// Integration holds the other package tests on shared servers.
 	Integration Tier = "integration"
-	// Outage holds the tests that kill, silence or replace servers. They mostly wait for timeouts.
-	Outage Tier = "outage"
-	// Delivery holds the tests of everything that is released along with the binary: packages,
-	// manifests, the demo, the examples and the test servers.
+)
+
+// The areas of `make slow`. Their tests start their own servers, build binaries, or wait for real
+// timeouts. CONTRIBUTING.md says which folders belong to each.
+const (
+	Postgres Tier = "postgres"
+	MySQL    Tier = "mysql"
+	Kafka    Tier = "kafka"
+	Repair   Tier = "repair"
+	Stores   Tier = "stores"
+	Targets  Tier = "targets"
+	Control  Tier = "control"
 	Delivery Tier = "delivery"
-	// Soak holds the long tests, which run nightly: those with many faults or millions of rows, and
-	// the slow mutation tests.
+	Planted  Tier = "planted"
+)
+
+// The long tiers. Each has a target of its own in the Makefile.
+const (
+	// Soak holds the tests with many faults or millions of rows, and the upgrades from releases.
 	Soak Tier = "soak"
-	// Model tests download and run a real embedding model. They run nightly.
+	// Model tests download and run a real embedding model.
 	Model Tier = "model"
 	// Clusters holds the tests against replicated servers with real cluster managers, such as
-	// Patroni. They are in package e2e, are named TestClusters_*, and run nightly.
+	// Patroni. They are in package e2e, and are named TestClusters_*.
 	Clusters Tier = "clusters"
 )
 
-var declared sync.Map //nolint:gochecknoglobals // the names of the running tests that are in a selected tier; testing.TB holds no values
+func gateTiers() []Tier { return []Tier{Smoke, Integration} }
+
+func areas() []Tier {
+	return []Tier{Postgres, MySQL, Kafka, Repair, Stores, Targets, Control, Delivery, Planted}
+}
+
+func allTiers() []Tier { return slices.Concat(gateTiers(), areas(), []Tier{Soak, Model, Clusters}) }
+
+//nolint:gochecknoglobals // testing.TB holds no values
+var declared sync.Map // the tiers of the running tests, by test name
 
 // Set puts a test and its subtests into a tier, and skips the test unless the run selects the tier.
 func Set(t testing.TB, tier Tier) {
@@ -57,41 +78,55 @@ func Set(t testing.TB, tier Tier) {
 	if testing.Short() {
 		t.Skipf("-short leaves out the tier %s", tier)
 	}
-	selected, err := isTierSelected(os.Getenv(Variable), tier)
+
+	selected, err := selectedTiers(os.Getenv(Variable), isNamedByRunFlag(t))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !selected {
-		t.Skipf("%s leaves out the tier %s", Variable, tier)
+	if !slices.Contains(selected, tier) {
+		t.Skipf("%s=%s runs this test", Variable, tier)
 	}
+
 	declared.Store(t.Name(), tier)
 	t.Cleanup(func() { declared.Delete(t.Name()) })
 }
 
-// SetIfUnset puts a test into a tier, unless the test or one of its parents has already chosen one
-// with Set. Like Set, it skips the test if the run does not select that tier. Test helpers call it.
-func SetIfUnset(t testing.TB, tier Tier) {
+// Require returns the tier of a test, or else of its nearest parent. It fails a test without a tier.
+// Helpers call it before they hand out a server.
+func Require(t testing.TB) Tier {
 	t.Helper()
-	for name := t.Name(); name != ""; name = name[:max(strings.LastIndexByte(name, '/'), 0)] {
-		if _, ok := declared.Load(name); ok {
-			return
+	for name := t.Name(); name != ""; name = parentOf(name) {
+		if tier, ok := declared.Load(name); ok {
+			return tier.(Tier)
 		}
 	}
-	Set(t, tier)
+
+	t.Fatal("this test needs a server or a binary, so its first line must declare a tier with tier.Set")
+	return ""
 }
 
-// isTierSelected reports whether a value of TEST_TIERS includes a tier. A misspelled name is an
-// error: it would skip tests silently.
-func isTierSelected(list string, tier Tier) (bool, error) {
-	if list == "" {
-		return true, nil
+func parentOf(test string) string { return test[:max(strings.LastIndexByte(test, '/'), 0)] }
+
+func isNamedByRunFlag(t testing.TB) bool {
+	return strings.Contains(flag.Lookup("test.run").Value.String(), t.Name())
+}
+
+// selectedTiers returns the tiers that a value of TEST_TIERS selects, for a test that -run names or
+// not. A misspelled tier is an error: it would skip tests silently.
+func selectedTiers(list string, named bool) ([]Tier, error) {
+	switch {
+	case list == "" && named:
+		return allTiers(), nil
+	case list == "":
+		return gateTiers(), nil
 	}
-	all := []Tier{Smoke, Integration, Outage, Delivery, Soak, Model, Clusters}
-	names := strings.Split(list, ",")
-	for _, name := range names {
-		if !slices.Contains(all, Tier(name)) {
-			return false, fmt.Errorf("%s: unknown tier %q, want some of %s, separated by commas", Variable, name, all)
+
+	var selected []Tier
+	for name := range strings.SplitSeq(list, ",") {
+		if !slices.Contains(allTiers(), Tier(name)) {
+			return nil, fmt.Errorf("%s: unknown tier %q, want some of %s, separated by commas", Variable, name, allTiers())
 		}
+		selected = append(selected, Tier(name))
 	}
-	return slices.Contains(names, string(tier)), nil
+	return selected, nil
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/kafka/tail"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 	"github.com/kafkasync/kafkasync/sink/sinktest"
@@ -53,6 +54,7 @@ func seqs(t *testing.T, opts tail.Options) map[int64]int {
 }
 
 func TestRun_ReadingFromBeginningReturnsEveryMessageUnchanged(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	opts := options(t)
 	want := sinktest.Messages(opts.Topic, 1, 50)
 	publish(t, opts, want)
@@ -74,6 +76,7 @@ func TestRun_ReadingFromBeginningReturnsEveryMessageUnchanged(t *testing.T) {
 }
 
 func TestRun_StartOptionShowsLastNMessagesOfEachPartition(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	opts := options(t)
 	msgs := sinktest.Messages(opts.Topic, 1, 50)
 	for i := range msgs {
@@ -87,6 +90,7 @@ func TestRun_StartOptionShowsLastNMessagesOfEachPartition(t *testing.T) {
 }
 
 func TestRun_FromEndReturnsOnlyNewMessages(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	opts := options(t)
 	publish(t, opts, sinktest.Messages(opts.Topic, 1, 50))
 	opts.Limit = 10
@@ -119,6 +123,7 @@ func TestRun_FromEndReturnsOnlyNewMessages(t *testing.T) {
 }
 
 func TestRun_GroupResumesAtCommittedOffset(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	opts := options(t)
 	opts.FromBeginning, opts.Group = true, opts.Topic+"-group"
 	publish(t, opts, sinktest.Messages(opts.Topic, 1, 30))
@@ -136,6 +141,7 @@ func TestRun_GroupResumesAtCommittedOffset(t *testing.T) {
 }
 
 func TestRun_EndsOnCancelOrCallbackError(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	opts := options(t)
 	publish(t, opts, sinktest.Messages(opts.Topic, 1, 5))
 	opts.FromBeginning = true
@@ -185,6 +191,7 @@ func TestRun_WaitsForLeaderOfNewTopic(t *testing.T) {
 }
 
 func TestRun_MissingTopicFailsAndIsNotCreated(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	opts := options(t)
 	for range 2 { // if the first Run created the topic, the second one would find it
 		err := tail.Run(t.Context(), opts, func(kafkasync.Message) error { return nil })

@@ -13,6 +13,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 )
 
@@ -32,6 +33,7 @@ func queryRow(t *testing.T, m *devstack.MySQL, sql string) []string {
 }
 
 func TestGTIDSet_IsFormattedLikeMySQLFormatsIt(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	m := devtest.MySQL(t)
 	for text, want := range written {
 		got := queryRow(t, m, "SELECT GTID_SUBTRACT('"+text+"', '')")[0]
@@ -45,6 +47,7 @@ func TestGTIDSet_IsFormattedLikeMySQLFormatsIt(t *testing.T) {
 }
 
 func TestSet_ArithmeticMatchesServer(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	m := devtest.MySQL(t)
 	random := func() gtid.Set {
 		var s gtid.Set
@@ -75,6 +78,7 @@ func TestSet_ArithmeticMatchesServer(t *testing.T) {
 // The GTIDs in the binlog add up to gtid_executed. A go-mysql reader that starts there receives the
 // next transaction first.
 func TestGTIDSet_MatchesServerAfterReadingBinlog(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	m := devtest.MySQL(t)
 	db := devtest.DatabaseOnMySQL(t, m)
 	executed := func() gtid.Set { return mustParseSet(t, queryRow(t, m, "SELECT @@global.gtid_executed")[0]) }
@@ -112,6 +116,7 @@ func TestGTIDSet_MatchesServerAfterReadingBinlog(t *testing.T) {
 }
 
 func TestMariaPosition_MatchesServerAfterReadingBinlog(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	m := devtest.MariaDB(t)
 	db := devtest.DatabaseOnMySQL(t, m)
 	place := func() gtid.MariaPosition {

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/store/opensearch"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
@@ -26,6 +27,7 @@ func (e indexFixture) requireAliases(t *testing.T, generation string, want ...st
 }
 
 func TestSwitchToNewIndex_MovesAllAliases(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	e := open(t, "")
 	settings := func(text string) indexFixture {
 		return e.withTypedColumns(t, strings.ReplaceAll(text, "ALIAS", e.alias))
@@ -55,6 +57,7 @@ func TestSwitchToNewIndex_MovesAllAliases(t *testing.T) {
 }
 
 func TestAliasCheck_RestoresDeletedAliasAndReportsMovedAlias(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	e := open(t, "")
 	e = e.withTypedColumns(t, `{"aliases": {"`+e.alias+`_all": {}}}`)
 	e.createGeneration(t, "1")
@@ -103,6 +106,7 @@ func (e indexFixture) trial(t *testing.T, settings string) indexFixture {
 }
 
 func TestTrial_TakesLiveAliasOnlyWithConsent(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	const theirs = "20260101-000000"
 	for _, holder := range []string{"an alias", "an index", "another store"} {
 		t.Run(holder, func(t *testing.T) {
@@ -135,6 +139,7 @@ func TestTrial_TakesLiveAliasOnlyWithConsent(t *testing.T) {
 }
 
 func TestAliases_TwoStoresShareOneWithoutConsent(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	const generation, settings = "20260101-000000", `{"aliases": {"ALIAS_all": {}}}`
 	e := open(t, "")
 	for _, one := range []indexFixture{e.withTypedColumns(t, strings.ReplaceAll(settings, "ALIAS", e.alias)), e.trial(t, settings)} {
@@ -145,6 +150,7 @@ func TestAliases_TwoStoresShareOneWithoutConsent(t *testing.T) {
 }
 
 func TestSeparator_NamesIndexAndCanBeChanged(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	e := open(t, "")
 	for _, c := range []struct{ separator, suffix string }{{"", "-1"}, {"_", "_2"}, {"-", "-3"}} {
 		e.Index = newIndex(t, opensearch.Config{URL: e.url, Index: e.alias, Separator: c.separator}, "")

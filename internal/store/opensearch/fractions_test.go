@@ -4,9 +4,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 func TestCheckDecimals_WarnsIfJSONFieldWithDecimalsIsMappedAsInteger(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	const first, second = `{"price":1,"data":{"kg":1,"sizes":[{"cm":2}],"count":1,"ratio":0.5}}`,
 		`{"price":1.5,"data":{"kg":2.5,"sizes":[{"cm":2.5}],"count":2.0,"ratio":1.5}}`
 	reports := func(e indexFixture, when string, want ...string) {

@@ -8,9 +8,11 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devaws"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 func TestIAM_SignsWithRenewedCredentials(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	account := devaws.NewAccount(t, 2*time.Minute) // about to expire, so renewed
 	account.Setenv(t)
 	server := httptest.NewServer(account.RequireOpenSearchSignature(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})))

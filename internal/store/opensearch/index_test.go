@@ -132,6 +132,7 @@ func TestIndex_PassesStoreConformanceSuite(t *testing.T) {
 }
 
 func TestWrite_RejectedDocumentDoesNotBlockOthers(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	e := open(t, "\ufeff"+`{"mappings": {"properties": {"price": {"type": "integer"}}}}`)
 	must(t, e.Create(t.Context(), "1", target.Owner{}))
 	cheap, long := target.Document{ID: "2", Version: 2, Body: []byte(`{"price":"cheap"}`)}, strings.Repeat("x", 600)
@@ -151,6 +152,7 @@ func TestWrite_RejectedDocumentDoesNotBlockOthers(t *testing.T) {
 }
 
 func TestSwitchToNewIndex_NeverMovesAliasToOlderIndex(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	e := open(t, "")
 	e.createGeneration(t, "1")
 	e.createGeneration(t, "2")
@@ -166,6 +168,7 @@ func TestSwitchToNewIndex_NeverMovesAliasToOlderIndex(t *testing.T) {
 }
 
 func TestSwitchToNewIndex_ReplacesOtherProgramsIndexOnlyWithConsent(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	for name, c := range map[string]struct{ index, settings, left string }{
 		"an index": {"ALIAS", "{}", ""},
 		"an alias": {"ALIAS_theirs", `{"aliases": {"ALIAS": {}}}`, "_theirs"},
@@ -187,6 +190,7 @@ func TestSwitchToNewIndex_ReplacesOtherProgramsIndexOnlyWithConsent(t *testing.T
 }
 
 func TestContentHash_IsZeroForDocumentsWrittenByOtherPrograms(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	e := open(t, `{"mappings": {"_meta": {"owner": "shop"}}}`)
 	e.createGeneration(t, "1")
 	_, err := e.Write(t.Context(), "1", []target.Document{doc("edited")})
@@ -218,6 +222,7 @@ func TestContentHash_IsZeroForDocumentsWrittenByOtherPrograms(t *testing.T) {
 }
 
 func TestDocumentContentHashes_CanBeReadFromOldOrCustomizedIndexes(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	const released = `{"aliases": {"ALIAS-1-write": {}}, "mappings": {"_meta": {"kafkasync": {"mark": 0}}, "properties": {"kafkasync": {"properties": {
 		"v": {"type": "long", "doc_values": false}, "h": {"type": "keyword", "index": false, "doc_values": false}}}}}}`
 	for name, c := range map[string]struct{ existing, settings string }{
@@ -242,6 +247,7 @@ func TestDocumentContentHashes_CanBeReadFromOldOrCustomizedIndexes(t *testing.T)
 }
 
 func TestWrite_ToBlockedIndexFailsWholeBatchInsteadOfSingleDocuments(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	for name, block := range map[string][3]string{
 		"a full disk": {"PUT", "ALIAS-1/_settings", `{"index.blocks.read_only_allow_delete": true}`},
 		"read only":   {"PUT", "ALIAS-1/_settings", `{"index.blocks.write": true}`},
@@ -265,6 +271,7 @@ func TestWrite_ToBlockedIndexFailsWholeBatchInsteadOfSingleDocuments(t *testing.
 }
 
 func TestWrite_DoesNotRecreateDeletedIndex(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	gone := target.Document{ID: "1", Version: 11}
 	for name, docs := range map[string][]target.Document{"a document": {doc("2")}, "a delete": {gone}, "both": {gone, doc("2")}} {
 		e := open(t, "")
@@ -280,6 +287,7 @@ func TestWrite_DoesNotRecreateDeletedIndex(t *testing.T) {
 }
 
 func TestSettings_ExplainsInvalidFile(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	requireContains(t, open(t, `{"mappings": {"properties": {"price": {"type": "money"}}}}`).Create(t.Context(), "1", target.Owner{}), "money", "settings file")
 	path := filepath.Join(t.TempDir(), "settings.json")
 	for _, text := range []string{"", "[]", "null", `{"a": 1,}`, "{} {}"} {

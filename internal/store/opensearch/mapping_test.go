@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/store/opensearch"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source"
@@ -59,6 +60,7 @@ const (
 )
 
 func TestMapping_UsesColumnTypeNotFirstValue(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	for _, settings := range []string{"", opensearch.InitialIndexSettingsJSON(columns)} {
 		e := open(t, "").withTypedColumns(t, settings)
 		if refused := e.createAndServe(t, "1", `{"day":"infinity"}`, misleading, ordinary); len(refused) != 1 || refused["0"] == nil {
@@ -74,6 +76,7 @@ func TestMapping_UsesColumnTypeNotFirstValue(t *testing.T) {
 }
 
 func TestMapping_UserMappingOverridesDerivedMapping(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	const (
 		property = `{"mappings": {"properties": {"price": {"type": "float"}}}}`
 		dynamic  = `{"mappings": {"dynamic_templates": [{"numbers": {"match_mapping_type": "long", "mapping": {"type": "float"}}}]}}`
@@ -94,6 +97,7 @@ func TestMapping_UserMappingOverridesDerivedMapping(t *testing.T) {
 }
 
 func TestCheckMapping_WarnsOfGuessedTypesUntilReindex(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	warnings := func(e indexFixture) (all []string) {
 		found, err := e.CheckMapping(t.Context())
 		must(t, err)
@@ -120,6 +124,7 @@ func TestCheckMapping_WarnsOfGuessedTypesUntilReindex(t *testing.T) {
 }
 
 func TestSettingsFile_AcceptsGetIndexResponse(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	const settings = `{"settings": {"analysis": {"analyzer": {"default": {"tokenizer": "standard"}}}}, "mappings": {"properties": {"on": {"type": "boolean"}}}}`
 	original := open(t, "").withTypedColumns(t, settings)
 	original.createAndServe(t, "1", ordinary)
@@ -138,6 +143,7 @@ func TestSettingsFile_AcceptsGetIndexResponse(t *testing.T) {
 }
 
 func TestSettings_ExampleInManualWorks(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	page, err := os.ReadFile("../../../docs/guides/store-opensearch.md")
 	must(t, err)
 	e := open(t, "")

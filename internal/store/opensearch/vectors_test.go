@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/store/opensearch"
 	"github.com/kafkasync/kafkasync/internal/store/storetest"
 	"github.com/kafkasync/kafkasync/internal/store/target"
@@ -21,6 +22,7 @@ func openWithVectors(t *testing.T, settings string) indexFixture {
 
 // The OpenSearch of the tests has no k-NN plugin, so it keeps vectors as arrays.
 func TestVectors_AreKeptInTheDocument(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	settings, version := "", os.Getenv("DEVTEST_ELASTICSEARCH")
 	searchable := version != "" && version != "7.17"
 	if searchable {
@@ -43,6 +45,7 @@ func TestVectors_AreKeptInTheDocument(t *testing.T) {
 }
 
 func TestTryWrite_FailsIfVectorsCannotBeReadBack(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	e := openWithVectors(t, `{"mappings": {"_source": {"excludes": ["embedding"]}}}`)
 	doc := storetest.SampleDocument("1", 1)
 	doc.Vectors = []target.Vector{{Field: storetest.VectorField, Values: []byte("[0.5]"), Source: "a"}}
@@ -50,6 +53,7 @@ func TestTryWrite_FailsIfVectorsCannotBeReadBack(t *testing.T) {
 }
 
 func TestChunks_AreKeptInANestedField(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	field := opensearch.VectorField{Engine: opensearch.Engine{Elasticsearch: true}, Name: storetest.VectorField, Dimensions: 3, Chunks: true}
 	version := os.Getenv("DEVTEST_ELASTICSEARCH")
 	settings, searchable := `{"mappings": {"properties": {"embedding": {"type": "nested"}}}}`, version != "" && version != "7.17"
@@ -77,6 +81,7 @@ func TestChunks_AreKeptInANestedField(t *testing.T) {
 }
 
 func TestVectors_AreReusedAfterAnEditOfAnotherField(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	const generation = "20261121-103000"
 	e := openWithVectors(t, "")
 	storetest.RunVectorTests(t, e.Target(), storetest.SampleDocument)

@@ -14,6 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/store/pgtable"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
@@ -85,6 +86,7 @@ func (d database) run(input []byte, program string, args ...string) []byte {
 }
 
 func TestTarget_LeavesNoSettingInPool(t *testing.T) {
+	tier.Set(t, tier.Targets)
 	devtest.InstallComponents(t, devstack.ComponentPgBouncer)
 	for _, mode := range []string{"session", "transaction"} {
 		t.Run(mode, func(t *testing.T) {
@@ -124,6 +126,7 @@ func TestTarget_LeavesNoSettingInPool(t *testing.T) {
 }
 
 func TestAdvice_KeepsIndexesAndRows(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	admin, app := newApplication(t)
 	writer := admin.newRole("writer")
 	app.exec(`CREATE TABLE parents (id int PRIMARY KEY); INSERT INTO parents VALUES (7);
@@ -160,6 +163,7 @@ func TestAdvice_KeepsIndexesAndRows(t *testing.T) {
 }
 
 func TestAdvice_CoversChangedRoleAndRestore(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	admin, app := newApplication(t)
 	first := admin.newRole("first").openProducts("text")
 	first.exec("ALTER DEFAULT PRIVILEGES REVOKE EXECUTE ON FUNCTIONS FROM PUBLIC")
@@ -182,6 +186,7 @@ func TestAdvice_CoversChangedRoleAndRestore(t *testing.T) {
 }
 
 func TestStateTables_DoNotBreakDumps(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	admin, app := newApplication(t)
 	backup, reader, p := admin.newRole("backup"), admin.newRole("reader"), admin.newRole("writer").openProducts("text")
 	app.exec(createProducts + "CREATE TABLE secrets (); GRANT SELECT ON products, secrets TO " + backup.role() + "; GRANT SELECT ON products TO " + reader.role())
@@ -205,6 +210,7 @@ func TestStateTables_DoNotBreakDumps(t *testing.T) {
 }
 
 func TestStateTables_WaitForSubscribers(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	admin, app := newApplication(t)
 	replica, p := newDatabase(t), admin.newRole("writer").openProducts("text")
 	app.exec(createProducts)
@@ -231,6 +237,7 @@ func TestStateTables_WaitForSubscribers(t *testing.T) {
 }
 
 func TestCheckFit_OnlyWarnsLoadedStoreOfHazard(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	p := newProducts(t, createProducts+"CREATE TABLE parents (id int PRIMARY KEY)", "integer")
 	p.exec("ALTER TABLE products ADD FOREIGN KEY (id) REFERENCES parents")
 	must(t, p.Marker.Create(t.Context(), generation+"1", target.Owner{}))

@@ -7,10 +7,12 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 // A count that the server is working on must not be given up.
 func TestIsRunning_FindsStatementOfAnotherSession(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	opened, err := New(Config{URL: devtest.Database(t), Table: "public.products"}, "copy")
 	if err != nil {
 		t.Fatal(err)

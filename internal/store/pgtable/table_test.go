@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/store/pgtable"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
@@ -64,6 +65,7 @@ func (p products) requirePassRequested(want bool, after string) {
 }
 
 func TestWrite_LeavesUnchangedRowsAndOtherColumnsAlone(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	p := newProducts(t, `CREATE TABLE products (note text DEFAULT 'new', id int PRIMARY KEY, name text,
 		loud text GENERATED ALWAYS AS (upper(name)) STORED)`, "integer")
 	p.write(product("1", 1, "cup"), product("2", 1, "pot"))
@@ -79,6 +81,7 @@ func TestWrite_LeavesUnchangedRowsAndOtherColumnsAlone(t *testing.T) {
 }
 
 func TestWrite_RejectsOnlyBadRows(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	p := newProducts(t, "CREATE TABLE products (id int PRIMARY KEY, name varchar(5) CHECK (name <> 'bad'))", "integer")
 	rejected, err := p.Writer.Write(t.Context(), generation, []target.Document{
 		product("1", 1, "cup"), product("2", 1, "too long"), product("3", 1, "bad"), product("4", 1, "pot"),
@@ -107,6 +110,7 @@ func TestWrite_RejectsOnlyBadRows(t *testing.T) {
 
 // A delete that waited for an insert must see the inserted row.
 func TestWrite_RacingWritersLeaveHighestVersions(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	p := newProducts(t, "CREATE TABLE products (id int PRIMARY KEY, name text)", "integer")
 	const writers, rounds, size = 4, 10, 200
 	for round := range rounds {
@@ -128,6 +132,7 @@ func TestWrite_RacingWritersLeaveHighestVersions(t *testing.T) {
 }
 
 func TestWrite_DeleteMatchesKeyExactlyInCaseInsensitiveColumn(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	p := newProducts(t, "CREATE EXTENSION citext; CREATE TABLE products (id citext PRIMARY KEY, name text)", "public.citext")
 	p.write(product("A", 1, "cup"))
 	p.write(product("a", 2, "cup"), product("A", 2, ""))
@@ -135,6 +140,7 @@ func TestWrite_DeleteMatchesKeyExactlyInCaseInsensitiveColumn(t *testing.T) {
 }
 
 func TestWrite_PicksUpColumnAddedToQuery(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	p := newProducts(t, "CREATE TABLE products (id int PRIMARY KEY, name text)", "integer")
 	p.write(product("1", 1, "cup"))
 	wider := target.Document{ID: "2", Version: 1, Body: []byte(`{"id":"2","name":"pot","price":"1.50"}`)}
@@ -148,6 +154,7 @@ func TestWrite_PicksUpColumnAddedToQuery(t *testing.T) {
 }
 
 func TestWatch_NoticesReplacedColumn(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	p := newProducts(t, "CREATE TABLE products (note text, id int PRIMARY KEY, name text)", "integer")
 	p.exec("UPDATE " + route.BookkeepingTableNamePrefix("public", "products") + "_fill SET identity = split_part(identity, ' ', 1)")
 	p.requirePassRequested(false, "an upgrade")
@@ -160,6 +167,7 @@ func TestWatch_NoticesReplacedColumn(t *testing.T) {
 }
 
 func TestTryWrite_NamesPartitionKeyOutsideQueryKey(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t)
 	dest := open(t, pgtable.Config{URL: db.url, Table: "public.t", Columns: columns(1, "id", "integer", "day", "date")})
 	const create = "DROP TABLE IF EXISTS t; CREATE TABLE t (id int, day date) PARTITION BY "
@@ -174,6 +182,7 @@ func TestTryWrite_NamesPartitionKeyOutsideQueryKey(t *testing.T) {
 }
 
 func TestReader_DetectsRowsEditedByHand(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	p := newProducts(t, `CREATE TABLE products (id int PRIMARY KEY, name text) PARTITION BY HASH (id);
 		CREATE TABLE even PARTITION OF products FOR VALUES WITH (MODULUS 2, REMAINDER 0);
 		CREATE TABLE odd PARTITION OF products FOR VALUES WITH (MODULUS 2, REMAINDER 1)`, "integer")
@@ -215,6 +224,7 @@ func TestReader_DetectsRowsEditedByHand(t *testing.T) {
 
 // A column's type stands in for the server's start time: both are part of the identity.
 func TestWatch_NoticesReturnToFirstServer(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	p := newProducts(t, "CREATE TABLE products (id int PRIMARY KEY, name text)", "integer")
 	fill := route.BookkeepingTableNamePrefix("public", "products") + "_fill"
 	first := p.queryText("SELECT identity FROM " + fill)
@@ -226,6 +236,7 @@ func TestWatch_NoticesReturnToFirstServer(t *testing.T) {
 }
 
 func TestVersionsTable_ForgetsRowsDeletedOverAnHourAgo(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	p := newProducts(t, "CREATE TABLE products (id int PRIMARY KEY, name text)", "integer")
 	p.write(product("1", 1, "cup"), product("2", 1, ""), product("3", 1, ""))
 	versions := route.BookkeepingTableNamePrefix("public", "products") + "_versions"
@@ -235,6 +246,7 @@ func TestVersionsTable_ForgetsRowsDeletedOverAnHourAgo(t *testing.T) {
 }
 
 func TestTryWrite_PrintsSQLThatFixesTableSchema(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t)
 	const fitting = "a int, b text, price numeric(10,2)"
 	for schema, what := range map[string]string{
@@ -264,6 +276,7 @@ func TestTryWrite_PrintsSQLThatFixesTableSchema(t *testing.T) {
 // The role has only the printed grants. Its search_path begins with a schema whose functions and
 // operators fail, and the names and values contain everything that ends a quoted text.
 func TestTarget_QuotesNamesAndIgnoresSearchPath(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t)
 	role := db.queryText("current_database()") + "_writer"
 	db.exec(fmt.Sprintf(`CREATE ROLE %[1]q LOGIN PASSWORD 'secret'; ALTER ROLE %[1]q SET search_path = trap, pg_catalog;
@@ -299,6 +312,7 @@ func TestTarget_QuotesNamesAndIgnoresSearchPath(t *testing.T) {
 
 // The first and last documents of each batch are new, so the write begins without ON CONFLICT.
 func TestWrite_LargeBatchRespectsExistingKeys(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	p := newProducts(t, createProducts+"INSERT INTO products VALUES (250, 'foreign'), (360, 'foreign')", "integer")
 	p.write(product("50", 9, "newer"), product("150", 9, ""))
 	for batch := range 4 {
@@ -314,6 +328,7 @@ func TestWrite_LargeBatchRespectsExistingKeys(t *testing.T) {
 }
 
 func TestList_SkipsTableOnlyIfAllRowsAreCurrent(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	p := newProducts(t, createProducts, "integer")
 	var docs []target.Document
 	for n := range 300 {
@@ -332,6 +347,7 @@ func TestList_SkipsTableOnlyIfAllRowsAreCurrent(t *testing.T) {
 }
 
 func TestReader_DetectsRoundedValues(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	for sqlType, values := range map[string][2]string{
 		"numeric(8,2)": {"1.2300", "1.2345"}, "numeric(8,2)[]": {"{1.2}", "{1.234}"},
 		"timestamp(0) without time zone": {"2026-11-21 10:30:00", "2026-11-21 10:30:00.25"},
@@ -349,6 +365,7 @@ func TestReader_DetectsRoundedValues(t *testing.T) {
 }
 
 func TestWrite_ReportsFailedCommit(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	p := newProducts(t, createProducts+`CREATE FUNCTION fail() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE ''at commit''; END';
 		CREATE CONSTRAINT TRIGGER late AFTER INSERT ON products INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION fail()`, "integer")
 	if rejected, err := p.Writer.Write(t.Context(), generation, []target.Document{product("1", 1, "cup")}); err != nil || fmt.Sprint(rejected["1"]) != "at commit" {

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/store/pgtable"
 	"github.com/kafkasync/kafkasync/internal/store/storetest"
 	"github.com/kafkasync/kafkasync/internal/store/target"
@@ -13,6 +14,7 @@ import (
 
 // The shared server has no pgvector, so the column is text; make embeddings uses the real type.
 func TestVectors_AreKeptInAColumn(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db := newDatabase(t)
 	dest := open(t, pgtable.Config{
 		URL: db.url, Table: "public.v", Columns: columns(1, "id", "text", "name", "text"), Vectors: []string{storetest.VectorField},
@@ -34,6 +36,7 @@ func TestVectors_AreKeptInAColumn(t *testing.T) {
 }
 
 func TestVectors_SurviveChangesOfOtherColumns(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	const next = "20261122-103000"
 	db := newDatabase(t)
 	db.exec("CREATE TABLE v (id text PRIMARY KEY, name text, embedding text)")
@@ -51,6 +54,7 @@ func TestVectors_SurviveChangesOfOtherColumns(t *testing.T) {
 }
 
 func TestChunks_AreKeptInAChildTable(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	db, fields := newDatabase(t), []string{storetest.VectorField}
 	dest := open(t, pgtable.Config{URL: db.url, Table: "public.v", Columns: columns(1, "id", "text", "name", "text"), Vectors: fields, Chunks: fields})
 	_, fault := kafkasync.FaultOf(dest.Writer.TryWrite(t.Context(), storetest.ChunkedDocument("1", 1, "[1"+strings.Repeat(",1", 3071)+"]")))

@@ -8,6 +8,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/store/storetest"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
@@ -38,6 +39,7 @@ func targetWithHook(t *testing.T, hook commandHook) target.Target {
 }
 
 func TestScripts_DeclareEveryKeyForDragonfly(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	const strict = `
 local declared = {}
 for _, key in ipairs(KEYS) do declared[key] = true end
@@ -58,6 +60,7 @@ local redis = {call = checked(redis.call), pcall = checked(redis.pcall)}
 }
 
 func TestPreflightCheck_FailsIfDragonflyOrUpstashIsConfiguredToEvictKeys(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	for policy, evicts := range map[string]bool{"eviction": true, "optimistic-volatile": true, "noeviction": false, "volatile-ttl": false, "": false} {
 		made := targetWithHook(t, func(cmd goredis.Cmder, run func() error) error {
 			if info, ok := cmd.(*goredis.InfoCmd); ok {

@@ -6,10 +6,12 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
 )
 
 func TestClient_RunsCommandOnceIfConnectionHasExpired(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	var epochs redial.Epoch
 	client, key := newClient(&goredis.Options{Addr: devtest.Redis(t).Addr(), MaxRetries: -1, Protocol: 2}, &epochs), devtest.Topic(t)
 	defer func() { _ = client.Close() }()

@@ -84,6 +84,7 @@ func TestTarget_Conformance(t *testing.T) {
 }
 
 func TestWrite_StoresDocumentsAsPlainJSONWithoutTTL(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	dest, _, client := newFilledTarget(t)
 	must(t, write(t, dest, doc("1", 2), target.Document{ID: "2", Version: 2}))
 	must(t, dest.Writer.TryWrite(t.Context(), doc("3", 2)))
@@ -103,6 +104,7 @@ func TestWrite_StoresDocumentsAsPlainJSONWithoutTTL(t *testing.T) {
 }
 
 func TestDeleteBelowVersion_BlocksLateOlderWrites(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	dest, _, client := newFilledTarget(t)
 	must(t, write(t, dest, doc("1", 2)))
 	must(t, dest.Writer.DeleteBelowVersion(t.Context(), generation, 10))
@@ -114,6 +116,7 @@ func TestDeleteBelowVersion_BlocksLateOlderWrites(t *testing.T) {
 }
 
 func TestWrite_RejectsReservedID(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	dest, _, _ := newFilledTarget(t)
 	refused, err := dest.Writer.Write(t.Context(), generation, []target.Document{doc("1", 2), doc("kafkasync:versions", 2), {ID: "kafkasync:fill", Version: 2}, doc("2", 2)})
 	if err != nil || len(refused) != 1 || refused["kafkasync:versions"] == nil {
@@ -126,6 +129,7 @@ func TestWrite_RejectsReservedID(t *testing.T) {
 }
 
 func TestReader_DetectsEditsByOtherPrograms(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	dest, _, client := newFilledTarget(t)
 	must(t, write(t, dest, doc("changed", 2), doc("deleted", 2)))
 	must(t, client.MSet(t.Context(), "p:changed", "{}", "p:foreign", doc("", 0).Body).Err())
@@ -141,6 +145,7 @@ func TestReader_DetectsEditsByOtherPrograms(t *testing.T) {
 }
 
 func TestDataLossCheck_DetectsSnapshotRestoreOrFlushAll(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	dest, server, client := newFilledTarget(t)
 	ctx := t.Context()
 	must(t, dest.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 0, 1))
@@ -165,6 +170,7 @@ func TestDataLossCheck_DetectsSnapshotRestoreOrFlushAll(t *testing.T) {
 }
 
 func TestDataLossCheck_DetectsSingleWriteLostInRedisCrash(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	dest, server, client := newFilledTarget(t)
 	ctx := t.Context()
 	restart := func() {
@@ -187,6 +193,7 @@ func TestDataLossCheck_DetectsSingleWriteLostInRedisCrash(t *testing.T) {
 }
 
 func TestPreflightCheck_ReportsUnusableServer(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	dest, server, client := newFilledTarget(t)
 	ctx := t.Context()
 	try := func(settings ...any) error {
@@ -214,6 +221,7 @@ func TestPreflightCheck_ReportsUnusableServer(t *testing.T) {
 }
 
 func TestDataLossCheck_NoticesEviction(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	dest, _, client := newFilledTarget(t)
 	ctx := t.Context()
 	const fix, next = "run CONFIG SET maxmemory-policy noeviction", generation + "0"
@@ -255,6 +263,7 @@ func TestDataLossCheck_NoticesEviction(t *testing.T) {
 }
 
 func TestTryWrite_RejectsSentinel(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	server := devtest.StartDedicatedRedis(t, devstack.RedisConfig{Sentinel: true})
 	for database, fix := range map[string]string{"/0": "set the store's url to an address that always leads to the primary", "/3": "if this is a Sentinel"} {
 		dest := open(t, redis.Config{URL: "redis://" + server.Addr() + database, Prefix: "p:"})
@@ -263,6 +272,7 @@ func TestTryWrite_RejectsSentinel(t *testing.T) {
 }
 
 func TestTryWrite_RejectsRedisCluster(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	server := devtest.StartDedicatedRedis(t, devstack.RedisConfig{Cluster: true})
 	dest := open(t, redis.Config{URL: server.URL(), Prefix: "p:"})
 	requireFix(t, dest.Writer.TryWrite(t.Context(), target.Document{}), "use a Redis server without cluster mode")
@@ -272,12 +282,14 @@ func TestTryWrite_RejectsRedisCluster(t *testing.T) {
 }
 
 func TestTryWrite_NamesCauseOfBlock(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	server := devtest.StartDedicatedRedis(t, devstack.RedisConfig{Options: []string{"--min-replicas-to-write", "1"}})
 	err := open(t, redis.Config{URL: server.URL(), Prefix: "p:"}).Writer.TryWrite(t.Context(), target.Document{})
 	requireFix(t, err, "Redis blocks writes until enough replicas")
 }
 
 func TestACL_SuggestedPrivilegesSuffice(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	server := devtest.StartDedicatedRedis(t, devstack.RedisConfig{})
 	client := clientOf(t, server)
 	must(t, client.Do(t.Context(), "ACL", "SETUSER", "sync", "on", ">secret", "+select", "+info", "+eval", "~p:*").Err())
@@ -306,6 +318,7 @@ func TestACL_SuggestedPrivilegesSuffice(t *testing.T) {
 }
 
 func TestConnect_ExplainsWrongPasswordOrUnknownCA(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	server := devtest.StartDedicatedRedis(t, devstack.RedisConfig{TLS: true, Options: []string{"--requirepass", "secret"}})
 	const login = "correct the store's password, or the user name"
 	for _, test := range []struct{ name, url, password, ca, fix string }{
@@ -346,6 +359,7 @@ func TestNew_RejectsInvalidConfigWithoutLeakingPassword(t *testing.T) {
 }
 
 func TestConnect_ReadsRotatedPasswordFile(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	server := devtest.StartDedicatedRedis(t, devstack.RedisConfig{Options: []string{"--requirepass", "new"}})
 	file := filepath.Join(t.TempDir(), "password")
 	must(t, os.WriteFile(file, []byte("old\n"), 0o600))

@@ -4,10 +4,12 @@ import (
 	"encoding/json"
 	"testing"
 
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/store/storetest"
 )
 
 func TestVectors_AreKeptInTheDocument(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	target, _, client := newFilledTarget(t)
 	storetest.RunVectorTests(t, target, storetest.SampleDocument)
 	var got struct {

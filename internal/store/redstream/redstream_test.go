@@ -14,6 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/store/redstream"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
@@ -134,6 +135,7 @@ func requireErrLost(t *testing.T, err error) {
 }
 
 func TestWrite_EntryHasOnlyPayloadField(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	s := newStreamFixture(t, redstream.Config{})
 	s.requireEntries(products)
 	must(t, s.Writer.TryWrite(t.Context(), target.Document{}))
@@ -142,6 +144,7 @@ func TestWrite_EntryHasOnlyPayloadField(t *testing.T) {
 }
 
 func TestWrite_ShardsAndKeyNamesMatchRubyRedstreamGem(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	s := newStreamFixture(t, redstream.Config{Namespace: "my_app", Shards: 3})
 	must(t, s.write("1", "2", "3", "4", "5", "42"))
 	// Ruby: Digest::SHA1.hexdigest(id.to_s)[0, 4].to_i(16) % 3
@@ -157,6 +160,7 @@ func TestWrite_ShardsAndKeyNamesMatchRubyRedstreamGem(t *testing.T) {
 }
 
 func TestTrim_DeletesOnlyEntriesThatAllConsumersProcessed(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	s := newStreamFixture(t, redstream.Config{})
 	var ids []string
 	for n := range 12 {
@@ -181,6 +185,7 @@ func TestTrim_DeletesOnlyEntriesThatAllConsumersProcessed(t *testing.T) {
 }
 
 func TestWrite_AppendsNothingWhileOneStreamIsFull(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	s := newStreamFixture(t, redstream.Config{Shards: 3, MaxLength: 2})
 	must(t, s.write("2", "3"))
 	last := s.client.XRevRangeN(t.Context(), products+"-2", "+", "-", 1).Val()[0].ID
@@ -202,6 +207,7 @@ func TestWrite_AppendsNothingWhileOneStreamIsFull(t *testing.T) {
 }
 
 func TestRedisCrash_LossOfSingleStreamEntryIsDetected(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	s := newStreamFixture(t, redstream.Config{})
 	other := s.otherProcess()
 	must(t, s.write("1"))
@@ -225,6 +231,7 @@ func TestRedisCrash_LossOfSingleStreamEntryIsDetected(t *testing.T) {
 }
 
 func TestRedisDataLoss_IsDetectedByNewlyStartedProcess(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	for name, lose := range map[string]func(*streamFixture){
 		"an old snapshot":  (*streamFixture).crash,
 		"a deleted stream": func(s *streamFixture) { s.runCommand("DEL", products+"-1") },
@@ -246,6 +253,7 @@ func TestRedisDataLoss_IsDetectedByNewlyStartedProcess(t *testing.T) {
 }
 
 func TestTrim_WarnsIfTableWasTruncated(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	s := newStreamFixture(t, redstream.Config{})
 	must(t, s.write("1"))
 	must(t, s.Writer.DeleteBelowVersion(t.Context(), generation, 9))
@@ -259,6 +267,7 @@ func TestTrim_WarnsIfTableWasTruncated(t *testing.T) {
 }
 
 func TestACL_SuggestedPrivilegesSuffice(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	s := newStreamFixture(t, redstream.Config{})
 	s.runCommand("ACL", "SETUSER", "sync", "on", ">secret", "+info")
 	s.cfg.URL, s.cfg.Password, s.cfg.Namespace = strings.Replace(s.cfg.URL, "//", "//sync@", 1), "secret", "app"

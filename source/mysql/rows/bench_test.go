@@ -7,6 +7,7 @@ import (
 	"github.com/go-mysql-org/go-mysql/replication"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -42,6 +43,7 @@ func benchBinlog(b *testing.B) (r *binlogDB, format []byte, events [][]byte) {
 // BenchmarkRows decodes the same events of 5000 rows with go-mysql and with this package, for all
 // columns and for the key alone.
 func BenchmarkRows(b *testing.B) {
+	tier.Set(b, tier.Integration)
 	r, format, events := benchBinlog(b)
 	size := 0
 	for _, raw := range events {

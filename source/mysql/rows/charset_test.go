@@ -7,6 +7,7 @@ import (
 	"testing"
 	"unicode/utf8"
 
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -29,6 +30,7 @@ func codesOf(charset string) []string {
 }
 
 func TestTextDecoder_MatchesServerForEveryCharacter(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBothServers(t, func(t *testing.T, r *binlogDB) {
 		r.run(t, "CREATE TABLE n (i int); INSERT INTO n WITH RECURSIVE r AS (SELECT 0 i UNION ALL SELECT i + 1 FROM r WHERE i < 255) SELECT i FROM r")
 		for _, row := range r.query(t, "SELECT character_set_name FROM information_schema.character_sets") {
@@ -77,6 +79,7 @@ func compareCharacters(t *testing.T, charset string, convert decoder, rows [][]s
 }
 
 func TestCharsetOf_KnowsServerCollations(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBothServers(t, func(t *testing.T, r *binlogDB) {
 		sql := "SELECT id, character_set_name FROM information_schema.collations WHERE id IS NOT NULL"
 		if r.mariaDB() {

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -41,6 +42,7 @@ func jsonSamples() []string {
 }
 
 func TestDecodeJSON_MatchesServerOutput(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	r := newBinlogDB(t, devtest.MySQL(t))
 	sql := []string{"SET sql_mode = '', time_zone = '+00:00'", "CREATE TABLE j (id int PRIMARY KEY, v json)"}
 	samples := jsonSamples()

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -51,6 +52,7 @@ func (r *binlogDB) changes(t testing.TB, columns ...string) (all []string) {
 }
 
 func TestRows_DecodesEveryRowImage(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBothServers(t, func(t *testing.T, r *binlogDB) {
 		r.run(t, `CREATE TABLE a (t text, id int PRIMARY KEY, n bigint unsigned, s varchar(300))`)
 		write := `INSERT INTO a VALUES ('x', 1, 2, NULL), ('y', 2, 18446744073709551615, 's');
@@ -87,6 +89,7 @@ func TestRows_DecodesEveryRowImage(t *testing.T) {
 }
 
 func TestRows_DecodesOnlyWantedColumns(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBothServers(t, func(t *testing.T, r *binlogDB) {
 		r.run(t, `CREATE TABLE a (c char(3) CHARACTER SET swe7, id int, b blob, e enum('a', 'b'), PRIMARY KEY (id));
 			INSERT INTO a VALUES ('abc', 1, 'xyz', 'b')`)

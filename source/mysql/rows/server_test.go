@@ -14,6 +14,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source/mysql/internal/rowstest"
 )
 
@@ -57,6 +58,7 @@ func oldMariaDB(t *testing.T) *binlogDB {
 }
 
 func TestRows_DecodesMariaDBCompressedEventsAndLegacyTemporalTypes(t *testing.T) {
+	tier.Set(t, tier.MySQL)
 	r := oldMariaDB(t)
 	r.run(t, `SET sql_mode = '', time_zone = '+00:00';
 		CREATE TABLE a (id int PRIMARY KEY, t time, d datetime, s timestamp NULL, b varchar(1000));
@@ -83,6 +85,7 @@ func TestRows_DecodesMariaDBCompressedEventsAndLegacyTemporalTypes(t *testing.T)
 }
 
 func TestNewLayout_RejectsAmbiguousMariaDBColumns(t *testing.T) {
+	tier.Set(t, tier.MySQL)
 	r := oldMariaDB(t)
 	r.run(t, `CREATE TABLE a (id int PRIMARY KEY, t time(3)); INSERT INTO a VALUES (1, NULL);
 		CREATE TABLE b (id int PRIMARY KEY, c varchar(10) COMPRESSED); INSERT INTO b VALUES (1, NULL);
@@ -109,6 +112,7 @@ func TestNewLayout_RejectsAmbiguousMariaDBColumns(t *testing.T) {
 }
 
 func TestRows_SkipsCompressedColumns(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	r := newBinlogDB(t, devtest.MariaDB(t))
 	r.run(t, `CREATE TABLE a (id int PRIMARY KEY, a varchar(10) CHARACTER SET latin1 COMPRESSED, b varchar(20) CHARACTER SET ucs2, c text CHARACTER SET utf16 COMPRESSED, d decimal(10, 2),
 			e blob COMPRESSED, f enum('x', 'y'), g varchar(1000) COMPRESSED, h longtext CHARACTER SET latin1 COMPRESSED, i bit(3), j char(5) CHARACTER SET cp850, k float, l datetime(3), m mediumtext, n time(2), o timestamp(1) NULL);
@@ -138,6 +142,7 @@ func TestRows_SkipsCompressedColumns(t *testing.T) {
 }
 
 func TestRows_RejectsPartialJSONUpdateOfWantedColumn(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	r := newBinlogDB(t, devtest.MySQL(t))
 	r.run(t, `CREATE TABLE a (id int PRIMARY KEY, x json, j json, n int, y json);
 		INSERT INTO a VALUES (1, '{}', JSON_OBJECT('a', REPEAT('x', 300), 'b', 1), 5, NULL)`)
@@ -163,6 +168,7 @@ func TestRows_RejectsPartialJSONUpdateOfWantedColumn(t *testing.T) {
 }
 
 func TestRows_DecodesTablesWithInvisibleAndGeneratedColumns(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	r := newBinlogDB(t, devtest.MySQL(t))
 	r.run(t, `CREATE TABLE f (id int PRIMARY KEY, j json, v int INVISIBLE DEFAULT 9, g int AS (id + 1), s int AS (id + 2) STORED,
 			KEY ((CAST(j->'$.a' AS UNSIGNED ARRAY))), KEY ((id + 5))); INSERT INTO f (id, j) VALUES (1, '{"a": [1, 2]}');
@@ -182,6 +188,7 @@ func TestRows_DecodesTablesWithInvisibleAndGeneratedColumns(t *testing.T) {
 }
 
 func TestRows_DecodesWideTable(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBothServers(t, func(t *testing.T, r *binlogDB) {
 		columns, want := make([]string, 1000), make([]string, 1000)
 		for i := range columns {
@@ -196,6 +203,7 @@ func TestRows_DecodesWideTable(t *testing.T) {
 
 // If all columns have their defaults, a minimal image has no columns, and the row has zero bytes.
 func TestRows_DecodesEmptyRowImage(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	r := newBinlogDB(t, devtest.MySQL(t))
 	r.run(t, `SET binlog_row_image = 'MINIMAL'; CREATE TABLE a (id int DEFAULT 5 PRIMARY KEY, n int); INSERT INTO a VALUES (); DELETE FROM a`)
 	_, rows := r.all(t)
@@ -203,6 +211,7 @@ func TestRows_DecodesEmptyRowImage(t *testing.T) {
 }
 
 func TestTableInfoOf_ReadsKeyOrderAndSignedness(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBothServers(t, func(t *testing.T, r *binlogDB) {
 		r.run(t, `CREATE TABLE a (a bigint unsigned, y year, b bigint unsigned, c bigint, f float unsigned, d decimal(10,2) unsigned, bi bit(3), e int, s varchar(10), PRIMARY KEY (c, s(3), a));
 			INSERT INTO a VALUES (18446744073709551615, 2026, 18446744073709551615, -1, 1.5, 12.50, 5, -7, 's')`)
@@ -222,6 +231,7 @@ func TestTableInfoOf_ReadsKeyOrderAndSignedness(t *testing.T) {
 // A table map has separate lists for signedness, charsets and labels, each for some types only. If
 // a type is counted in the wrong list, the following columns get the wrong entries.
 func TestTableInfoOf_AssignsCharsetsAndSignednessToRightColumns(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBothServers(t, func(t *testing.T, r *binlogDB) {
 		columns := []string{"id int PRIMARY KEY"}
 		charsets := []string{"latin1", "utf16", "cp850", "utf8mb4"}
@@ -258,6 +268,7 @@ func TestTableInfoOf_AssignsCharsetsAndSignednessToRightColumns(t *testing.T) {
 
 // If the binlog lacks the names of columns, information_schema describes them.
 func TestRows_UsesCatalogIfBinlogLacksColumnNames(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBothServers(t, func(t *testing.T, r *binlogDB) {
 		least := "MINIMAL"
 		if r.mariaDB() {

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/internal/rowstest"
 )
@@ -29,6 +30,7 @@ func (r *binlogDB) clarify(t testing.TB, table string, info *TableInfo) {
 
 // The test reads a table with a column of each type. Each row has a value in one of the columns.
 func TestRows_DecodesEveryTypeAsDocumented(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	onBothServers(t, func(t *testing.T, r *binlogDB) {
 		kinds := slices.DeleteFunc(rowstest.Types(), func(k rowstest.Type) bool { return k.Only != "" && k.Only != r.server.Flavour() })
 		columns, inserts, prints, samples := []string{"id int PRIMARY KEY"}, []string{}, []string{}, []sampleOf{}

@@ -3,8 +3,8 @@
 // stops with the process. Under `make test`, processes also share the servers of a
 // devstack.SharedServers.
 //
-// Tests do not interfere, because each gets its own databases and topics. A test that asks for a
-// server is in tier.Integration, unless it has declared another tier.
+// Tests do not interfere, because each gets its own databases and topics. A test must declare
+// its tier before it asks for a server.
 package devtest
 
 import (
@@ -36,13 +36,14 @@ type sharedServer[S interface{ Close() error }] struct {
 
 func (s *sharedServer[S]) getOrStart(t testing.TB, start func(context.Context) (S, error), need ...devstack.Component) S {
 	t.Helper()
-	tier.SetIfUnset(t, tier.Integration)
+	tier.Require(t)
+
 	s.once.Do(func() {
 		// The server must outlive the test that starts it.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), 10*time.Minute)
 		defer cancel()
 		if s.err = devstack.Install(ctx, os.Stderr, need...); s.err == nil {
-			s.server, s.err = start(ctx)
+			s.server, s.err = start(devstack.WithPermit(ctx))
 		}
 		s.up = s.err == nil
 	})
@@ -147,7 +148,10 @@ func Main(m *testing.M, cleanups ...func() error) {
 // server.
 func InstallComponents(t testing.TB, components ...devstack.Component) {
 	t.Helper()
-	tier.SetIfUnset(t, tier.Integration)
+	for _, c := range components {
+		tier.Claim(t, string(c))
+	}
+
 	if err := devstack.Install(t.Context(), os.Stderr, components...); err != nil {
 		t.Fatal(err)
 	}
@@ -165,6 +169,10 @@ func Postgres(t testing.TB) *devstack.Postgres {
 // process share. See devstack.PostgresConfig.Version for the values.
 func SharedPostgresOfVersion(t testing.TB, version string) *devstack.Postgres {
 	t.Helper()
+	if version != DefaultPostgresVersion() {
+		tier.Claim(t, string(devstack.PostgresComponent(version)))
+	}
+
 	one, _ := postgres.LoadOrStore(version, new(sharedServer[*devstack.Postgres]))
 	return one.(*sharedServer[*devstack.Postgres]).getOrStart(t, func(ctx context.Context) (*devstack.Postgres, error) {
 		// Without fsync, tests are faster, and data is lost only if the machine itself crashes.
@@ -231,6 +239,7 @@ func OpenSearch(t testing.TB) *devstack.OpenSearch {
 // prefixing them with Topic.
 func Registry(t testing.TB) *devstack.Registry {
 	t.Helper()
+	tier.Claim(t, string(devstack.ComponentRegistry))
 	return registry.getOrStart(t, devstack.SharedRegistry, devstack.ComponentRegistry)
 }
 
@@ -247,6 +256,8 @@ func Redis(t testing.TB) *devstack.Redis {
 // StartDedicatedRedis starts a Redis that ends with the test.
 func StartDedicatedRedis(t testing.TB, cfg devstack.RedisConfig) *devstack.Redis {
 	t.Helper()
+	tier.Claim(t, string(devstack.ComponentRedis))
+
 	var own sharedServer[*devstack.Redis]
 	t.Cleanup(func() {
 		if err := own.close(); err != nil {

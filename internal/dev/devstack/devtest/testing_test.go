@@ -15,12 +15,13 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 func TestMain(m *testing.M) { devtest.Main(m) }
 
 func TestDatabase_IsDroppedAfterTest(t *testing.T) {
-	devtest.Postgres(t) // skips this test under -short
+	tier.Set(t, tier.Delivery)
 	var url string
 	t.Run("the test, with a NAME/that needs care", func(t *testing.T) {
 		url = devtest.Database(t)
@@ -44,6 +45,7 @@ func TestDatabase_IsDroppedAfterTest(t *testing.T) {
 }
 
 func TestDatabaseOnMySQL_IsDroppedAfterTest(t *testing.T) {
+	tier.Set(t, tier.Delivery)
 	for flavour, server := range map[string]*devstack.MySQL{"mysql": devtest.MySQL(t), "mariadb": devtest.MariaDB(t)} {
 		if got := server.Flavour(); got != flavour {
 			t.Errorf("got a %s, want a %s", got, flavour)
@@ -68,6 +70,7 @@ func TestDatabaseOnMySQL_IsDroppedAfterTest(t *testing.T) {
 }
 
 func TestServers_AreSharedBetweenTests(t *testing.T) {
+	tier.Set(t, tier.Delivery)
 	postgres, kafka, mysql, mariadb := devtest.Postgres(t), devtest.Kafka(t), devtest.MySQL(t), devtest.MariaDB(t)
 	t.Run("with another test", func(t *testing.T) {
 		if devtest.Postgres(t) != postgres || devtest.Kafka(t) != kafka || devtest.MySQL(t) != mysql || devtest.MariaDB(t) != mariadb {
@@ -85,6 +88,7 @@ func TestTopic_GeneratesUniqueLegalKafkaTopicNames(t *testing.T) {
 
 // The test runs itself in a child process, where it blocks forever.
 func TestTimeout_ReportsWhichTestHangs(t *testing.T) {
+	tier.Set(t, tier.Delivery)
 	const child = "DEVTEST_HANGS"
 	devtest.Postgres(t)
 	if os.Getenv(child) != "" {
@@ -103,6 +107,7 @@ func TestTimeout_ReportsWhichTestHangs(t *testing.T) {
 }
 
 func TestEventually_ReportsProblemBeforeTestTimeout(t *testing.T) {
+	tier.Set(t, tier.Delivery)
 	const child = "DEVTEST_WAITS"
 	devtest.Postgres(t)
 	if os.Getenv(child) != "" {

@@ -17,7 +17,7 @@ import (
 )
 
 func TestRun_ServesUntilInterrupted(t *testing.T) {
-	tier.SetIfUnset(t, tier.Delivery)
+	tier.Set(t, tier.Delivery)
 	for source, want := range map[string]string{"postgres": "UPDATE 10", "mysql": "10", "mariadb": "10"} {
 		t.Run(source, func(t *testing.T) { runUntilInterrupted(t, source, want) })
 	}

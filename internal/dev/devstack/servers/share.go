@@ -3,12 +3,10 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"os"
 	"os/exec"
 	"strings"
-	"sync"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 )
@@ -34,15 +32,7 @@ func runWithSharedServers(ctx context.Context, serverNames string, commandLine [
 		return err
 	}
 	defer func() { err = errors.Join(err, share.Close()) }()
-	// Download the servers while the tests compile. A failure does not end the run: the first test
-	// that needs the server retries the download.
-	var installing sync.WaitGroup
-	defer installing.Wait()
-	installing.Go(func() {
-		if err := installTestServers(ctx, os.Stderr); err != nil {
-			fmt.Fprintln(os.Stderr, "servers:", err)
-		}
-	})
+
 	cmd := exec.CommandContext(ctx, commandLine[0], commandLine[1:]...)
 	cmd.Env = append(os.Environ(), devstack.ShareVariable+"="+share.URL())
 	cmd.Stdout, cmd.Stderr = out, os.Stderr
