@@ -1,4 +1,5 @@
-// Package wait provides sleeps that a context cancels, and backoff and logging for retries.
+// Package wait provides sleeps that a context cancels, timeouts that outlast a stall, and backoff
+// and logging for retries.
 package wait
 
 import (
