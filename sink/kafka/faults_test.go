@@ -120,7 +120,7 @@ func TestPublish_WaitsAndNotifiesWhileUnreachable(t *testing.T) {
 func TestPublish_ReportsStallIfKafkaSendsNoAcks(t *testing.T) {
 	// A stalled machine delays the first notification of one attempt, whereas a slow sink is late
 	// in every attempt.
-	eventually(t, "a first word that nothing is acknowledged for 1s, and where to look", func() bool {
+	eventually(t, "a first word that nothing is acknowledged for 3s, and where to look", func() bool {
 		cluster, cfg := fake(t)
 		release := make(chan struct{})
 		cluster.ControlKey(int16(kmsg.Produce), func(kmsg.Request) (kmsg.Response, error, bool) {
@@ -134,7 +134,7 @@ func TestPublish_ReportsStallIfKafkaSendsNoAcks(t *testing.T) {
 		if err := next(t, returned, "Publish"); err != nil {
 			t.Errorf("once it acknowledges: got %v, want nil", err)
 		}
-		return strings.Contains(reason.Error(), "not acknowledged any message for 1s") && strings.Contains(reason.Error(), "under-min-isr")
+		return strings.Contains(reason.Error(), "not acknowledged any message for 3s") && strings.Contains(reason.Error(), "under-min-isr")
 	})
 }
 

@@ -39,8 +39,9 @@ var errClosed = errors.New("the Kafka producer is closed")
 type Options struct {
 	Logger *slog.Logger // nil: nothing is logged
 	// Notify, if set, reports stalls. While messages are pending and Kafka acknowledges none, it is
-	// called every second with the reason, a *kafkasync.Fault. It is called with nil when
-	// acknowledgements resume, or on Close. It runs on Publish's goroutine, and must not block.
+	// called every second with the reason, a *kafkasync.Fault. If Kafka is merely silent, the first
+	// call comes after three seconds. It is called with nil when acknowledgements resume, or on
+	// Close. It runs on Publish's goroutine, and must not block.
 	Notify func(error)
 	// Appended, if set, receives the newest broker timestamp (LogAppendTime) of each batch of
 	// acknowledged records. It is called from the goroutines that poll delivery reports, and must

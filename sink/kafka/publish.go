@@ -10,11 +10,16 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
-// stallAfter is how long Kafka may acknowledge nothing before Notify is called, and the interval
-// between further calls.
-const stallAfter = time.Second
+const (
+	// stallAfter is how long Kafka may acknowledge nothing before Notify is called, if a refusal or
+	// a quota explains that. It is also the interval between further calls.
+	stallAfter = time.Second
+	// unexplainedStallAfter applies instead if Kafka is merely silent.
+	unexplainedStallAfter = stallAfter + wait.MaxStall
+)
 
 // flushTimeout limits each call to Flush, which cannot be canceled. Publish may therefore take this
 // long to notice that its context has ended, or that it may send more bytes.
@@ -193,9 +198,9 @@ func (s *Sink) waitForInFlightBytesToDrop(ctx context.Context, maxBytes int64) e
 	}
 }
 
-// checkForStalledAcks calls Notify with the reason if Kafka has acknowledged nothing for
-// stallAfter. It returns an error instead if the client's certificate or key files have changed,
-// because a new client may succeed.
+// checkForStalledAcks calls Notify with the reason if Kafka has acknowledged nothing for too long.
+// It returns an error instead if the client's certificate or key files have changed, because a new
+// client may succeed.
 func (s *Sink) checkForStalledAcks(now time.Time) error {
 	if acked := s.window.acked.Load(); acked != s.stall.acked {
 		s.stall.acked, s.stall.since = acked, now
@@ -203,7 +208,7 @@ func (s *Sink) checkForStalledAcks(now time.Time) error {
 		return nil
 	}
 	silent := now.Sub(s.stall.since)
-	if silent < stallAfter || now.Sub(s.stall.notified) < stallAfter {
+	if silent < s.toleratedSilence() || now.Sub(s.stall.notified) < stallAfter {
 		return nil
 	}
 	why := s.noResponseFault(silent)
@@ -216,6 +221,17 @@ func (s *Sink) checkForStalledAcks(now time.Time) error {
 	s.stall.notified = now
 	s.notify(why)
 	return nil
+}
+
+// toleratedSilence returns how long Kafka may acknowledge nothing before that is reported.
+func (s *Sink) toleratedSilence() time.Duration {
+	err := s.window.getLastError()
+	refused := err != nil && !isTimeout(err)
+
+	if refused || s.health.isThrottled() {
+		return stallAfter
+	}
+	return unexplainedStallAfter
 }
 
 // notifyIfAcksResumed calls Notify with nil if a stall was reported, to signal that the stall is

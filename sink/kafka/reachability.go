@@ -99,8 +99,7 @@ func (s *Sink) brokerResponds(ctx context.Context, broker int) bool {
 // the admin client's timeouts. The existing clients do not reveal that: the admin client reports
 // only timeouts, and the producer reports nothing while its connections stay open.
 func (s *Sink) probeCredentials(ctx context.Context) {
-	lastError := s.window.getLastError()
-	unanswered := errors.Is(lastError, context.DeadlineExceeded) || rdkafka.IsCode(lastError, ck.ErrTimedOut)
+	unanswered := isTimeout(s.window.getLastError())
 	if !unanswered || s.window.acked.Load() == 0 || s.cfg.Properties["sasl.username"] == "" && s.cfg.Token == nil {
 		return
 	}

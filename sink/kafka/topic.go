@@ -229,6 +229,10 @@ func isTransient(err error) bool {
 		ck.ErrNotLeaderForPartition, ck.ErrUnknownLeaderEpoch, ck.ErrFencedLeaderEpoch, ck.ErrOffsetNotAvailable)
 }
 
+func isTimeout(err error) bool {
+	return errors.Is(err, context.DeadlineExceeded) || rdkafka.IsCode(err, ck.ErrTimedOut, ck.ErrTimedOutQueue)
+}
+
 func isUnknownTopic(err error) bool {
 	return rdkafka.IsCode(err, ck.ErrUnknownTopicOrPart, ck.ErrUnknownTopic, ck.ErrUnknownPartition)
 }
