@@ -14,9 +14,14 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// replayTimeout is how long a connection waits for its read replica to catch up. The connection is
-// then closed, so that a load balancer can choose another replica.
-const replayTimeout = time.Second
+const (
+	// replayTimeout is how long a connection waits for its read replica to catch up. The connection
+	// is then closed, so that a load balancer can choose another replica. Only the pauses between
+	// polls count, so a stall of either server or of this process uses up none of it.
+	replayTimeout = time.Second
+	// minReplicaTimeout is how long a replica may take to respond, however little lag is allowed.
+	minReplicaTimeout = 3*time.Second + wait.MaxStall
+)
 
 // Replica holds the database-specific functions for a read replica.
 type Replica[C Conn] struct {
@@ -82,11 +87,25 @@ func (d replicated[C]) ReaderOnReplica(ctx context.Context, timeout time.Duratio
 	if err != nil {
 		return nil, fmt.Errorf("reading the primary's position for read_url: %w", err)
 	}
+
 	admit := func(ctx context.Context, replica C) error { return d.awaitReplicaCaughtUp(ctx, replica, mark) }
-	limited, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("the replica has not responded within %s", timeout))
+	if err := d.awaitAdmittedReplica(ctx, timeout, admit); err != nil {
+		return nil, err
+	}
+	return &documents[C]{Loader: d.replica, query: d.query, maxBatch: pace.NewSize(maxKeys), cost: d.cost, checkCaughtUp: admit}, nil
+}
+
+// awaitAdmittedReplica tries connections to the replica until admit accepts one, or refuses one
+// after the timeout.
+func (d replicated[C]) awaitAdmittedReplica(ctx context.Context, timeout time.Duration, admit func(context.Context, C) error) error {
+	deadline := time.Now().Add(timeout)
+
+	limit := max(timeout, minReplicaTimeout)
+	limited, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("the replica has not responded within %s", limit))
 	defer cancel()
 	limited = source.WithTimer(limited, func(time.Duration) {}) // waiting for the replay is no load
-	var refusal error                                           // reported instead of the timeout, because it is more specific
+
+	var refusal error // reported instead of the timeout, because it is more specific
 	for {
 		err := d.replica.WithConn(limited, func(ctx context.Context, replica C) error {
 			err := admit(ctx, replica)
@@ -95,14 +114,13 @@ func (d replicated[C]) ReaderOnReplica(ctx context.Context, timeout time.Duratio
 			}
 			return err
 		})
+
 		switch {
-		case err == nil:
-			return &documents[C]{Loader: d.replica, query: d.query, maxBatch: pace.NewSize(maxKeys), cost: d.cost, checkCaughtUp: admit}, nil
-		case isReplicaBehindOrDiverged(err):
-		case refusal != nil: // a dial reports the deadline itself, possibly before limited ends
-			return nil, d.replica.db.Explain(refusal)
+		case isReplicaBehindOrDiverged(err) && time.Now().Before(deadline):
+		case err != nil && refusal != nil: // a dial reports the deadline itself, possibly before limited ends
+			return d.replica.db.Explain(refusal)
 		default:
-			return nil, err
+			return err
 		}
 	}
 }
@@ -118,12 +136,13 @@ func isReplicaBehindOrDiverged(err error) bool {
 // the primary sends it before committing it. After replayTimeout, the result is errBehind or
 // errDiverged.
 func (l *Loader[C]) awaitReplicaCaughtUp(ctx context.Context, replica C, primaryPosition source.Position) error {
-	for pause, began := 10*visibility.MinPollInterval, time.Now(); ; pause = min(2*pause, visibility.MaxPollInterval) {
+	var paused time.Duration
+	for pause := 10 * visibility.MinPollInterval; ; pause = min(2*pause, visibility.MaxPollInterval) {
 		at, reached, err := l.db.Replica.Replayed(replica, ctx, primaryPosition)
 		if err != nil {
 			return err
 		}
-		last := time.Since(began) >= replayTimeout
+		last := paused >= replayTimeout
 		if reached || last {
 			var contained bool
 			err := l.WithConn(ctx, func(ctx context.Context, primary C) (err error) {
@@ -141,9 +160,12 @@ func (l *Loader[C]) awaitReplicaCaughtUp(ctx context.Context, replica C, primary
 				return errDiverged
 			}
 		}
-		if !wait.For(ctx, pause) {
+
+		step := min(pause, replayTimeout-paused)
+		if !wait.For(ctx, step) {
 			return context.Cause(ctx)
 		}
+		paused += step
 	}
 }
 

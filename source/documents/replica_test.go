@@ -119,16 +119,9 @@ func wantScanRefused(t *testing.T, d source.Documents, why string) {
 
 func wantReplicaUnusable(t *testing.T, d source.Replicated, why string) {
 	t.Helper()
-	devtest.Until(t, time.Minute, "a response of the replica", func() bool {
-		_, err := d.ReaderOnReplica(t.Context(), 1500*time.Millisecond)
-		if err != nil && strings.Contains(err.Error(), "has not responded") {
-			return false
-		}
-		if err == nil || !strings.Contains(err.Error(), why) {
-			t.Errorf("got %v, want the error %q", err, why)
-		}
-		return true
-	})
+	if _, err := d.ReaderOnReplica(t.Context(), time.Second); err == nil || !strings.Contains(err.Error(), why) {
+		t.Errorf("got %v, want the error %q", err, why)
+	}
 }
 
 const behind, diverged = "too far behind", "not in the primary's history"
