@@ -14,7 +14,7 @@ import (
 
 // drainTimeout limits how long a shutdown waits for the stores to apply their remaining messages.
 // The whole shutdown should fit within Docker's default stop timeout of ten seconds.
-const drainTimeout = 4 * time.Second
+const drainTimeout = 4*time.Second + wait.MaxStall
 
 // Broker is the embedded broker. It is implemented by *embedded.Broker.
 type Broker interface {

@@ -11,8 +11,12 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// dropTimeout bounds how long an ephemeral node tries to drop a slot when it exits.
-const dropTimeout = 5 * time.Second
+const (
+	// dropTimeout bounds how long an ephemeral node tries to drop a slot when it exits.
+	dropTimeout = 3*time.Second + wait.MaxStall
+	// maxDropPause is short, so that the attempts continue until the end of dropTimeout.
+	maxDropPause = 200 * time.Millisecond
+)
 
 // ephemeralSlot is a pipeline's replication slot under 'run --ephemeral', which the node drops at
 // exit. A temporary Postgres slot would not work, because it would be lost at every reconnect.
@@ -47,7 +51,7 @@ func (s *ephemeralSlot) drop(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), dropTimeout)
 	defer cancel()
-	for pause := 10 * time.Millisecond; ; pause *= 2 {
+	for pause := 10 * time.Millisecond; ; pause = min(2*pause, maxDropPause) {
 		left, err := s.source.DropServerObjects(ctx)
 		if err != nil && wait.For(ctx, pause) {
 			continue

@@ -18,6 +18,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/node"
 	"github.com/kafkasync/kafkasync/internal/dev/patch"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
@@ -131,6 +132,24 @@ func TestRestart_SlowIndexRefreshDoesNotPreventCleanStop(t *testing.T) {
 		s.start()
 		s.follows(time.Minute, allItems)
 		sleep(time.Minute)
+		if passes := s.status().Stores[0].Reconciliation; passes != nil {
+			s.t.Errorf("got the passes %+v, want none", passes)
+		}
+	})
+}
+
+func TestRestart_StallDuringDrainDoesNotPreventCleanStop(t *testing.T) {
+	simulateEmbedded(t, cache, "max", func(s *simEmbedded) {
+		s.target.latency = 3*time.Second + wait.MaxStall
+		s.change(6)
+		sleep(500 * time.Millisecond) // the checkpoint is ahead of the target
+		s.terminate()
+
+		s.target.latency = 0
+		s.start()
+		s.follows(time.Minute, allItems)
+		sleep(time.Minute)
+
 		if passes := s.status().Stores[0].Reconciliation; passes != nil {
 			s.t.Errorf("got the passes %+v, want none", passes)
 		}

@@ -36,7 +36,7 @@ const (
 	inFlightGracePeriod = 5 * time.Second
 	// lastCommitTimeout limits the final checkpoint of a run. With a Raft quorum, the commit takes
 	// far less time.
-	lastCommitTimeout = 2 * time.Second
+	lastCommitTimeout = 2*time.Second + wait.MaxStall
 )
 
 // Router turns a change into its messages. *route.Router implements it.
@@ -124,7 +124,7 @@ func (p *Pipeline) Status() *Status { return p.status }
 // Run streams changes under one lease, starting at the lease's position, until ctx is canceled or
 // an error occurs. It returns the cause of ctx, or the first error. ctx must be canceled when the
 // lease ends. Reading then stops at once, the batch in flight gets 5 s to become durable, and the
-// final checkpoint another 2 s. Run must not be called concurrently.
+// final checkpoint another 4 s. Run must not be called concurrently.
 func (p *Pipeline) Run(ctx context.Context, lease Lease) error {
 	p.status.setStarting() // first, or the new epoch would show with the last run's state
 	p.status.beginRun(lease.LeaseEpoch(), lease.Position(), time.Now())

@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/sink"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
@@ -119,6 +120,31 @@ func TestRun_AbandonsInFlightBatchAfterGracePeriod(t *testing.T) {
 		}
 		if got := r.position(); got != head {
 			t.Errorf("got %q committed, want %q: nothing is acknowledged", got, head)
+		}
+	})
+}
+
+// Without the final checkpoint, the next run would publish the batch again.
+func TestRun_FinalCheckpointOutlastsStall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newBlockingSink()
+		r := start(t, h.publish)
+		r.db.Commit(insert(1))
+		synctest.Wait()
+
+		r.cluster.point = func(name string) error {
+			if name == "Commit, before" {
+				return after(t.Context(), wait.MaxStall+time.Second)
+			}
+			return nil
+		}
+		r.end(errDone)
+		synctest.Wait()
+		h.release <- nil
+		<-r.ended
+
+		if got, want := r.position(), r.db.EndPosition(); got != want {
+			t.Errorf("got %q committed, want %q", got, want)
 		}
 	})
 }
