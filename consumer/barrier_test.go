@@ -7,10 +7,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/consumer"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
+	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
 func TestBarrier_BlocksUntilConsumerHasCommittedEveryPartitionToItsEnd(t *testing.T) {
@@ -135,6 +138,26 @@ func TestBarrier_BlocksUntilMessagesAreHandledEvenIfConsumerRestarts(t *testing.
 		}
 	case <-time.After(waitTimeout):
 		t.Error("the barrier does not open")
+	}
+}
+
+func TestReset_OutlastsSlowCommit(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	t.Parallel()
+	s, cluster := newKfakeFixture(t, 1)
+	s.publish(t, 0, 0, 3)
+
+	cluster.ControlKey(kmsg.OffsetCommit.Int16(), func(kmsg.Request) (kmsg.Response, error, bool) {
+		cluster.DropControl()
+		cluster.SleepControl(func() { <-time.After(rdkafka.BlockingCallTimeout + 500*time.Millisecond) })
+		return nil, nil, false
+	})
+
+	if _, err := consumer.Reset(t.Context(), s.config(), consumer.Latest()); err != nil {
+		t.Fatalf("got %v, want nil", err)
+	}
+	if got := s.committed(t, 1)[0]; got != 3 {
+		t.Errorf("got the offset %d, want 3", got)
 	}
 }
 

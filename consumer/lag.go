@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
+
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
@@ -45,7 +47,7 @@ func Lag(ctx context.Context, cfg Config) ([]PartitionLag, error) {
 }
 
 const (
-	// groupOffsetsTimeout limits fetchGroupOffsets, including its retries.
+	// groupOffsetsTimeout limits fetchGroupOffsets and commit, including their retries.
 	groupOffsetsTimeout = 10 * time.Second
 	// leaderTimeout is how long fetchGroupOffsets waits for leader elections, which take a moment
 	// when a broker is stopped.
@@ -252,7 +254,18 @@ func (o *offsetClient) commit(ctx context.Context, positions []rdkafka.Position)
 	if o.client == nil {
 		return o.cfg.pooledAdminClient().Commit(ctx, positions)
 	}
-	return o.client.Commit(positions, true)
+
+	// The client's own timeout is sized for a shutdown. A commit that arrives late does no harm,
+	// because its repetition has the same offsets.
+	ctx, cancel := context.WithTimeout(ctx, groupOffsetsTimeout)
+	defer cancel()
+
+	for {
+		err := o.client.Commit(positions, true)
+		if !rdkafka.IsCode(err, ck.ErrTimedOut) || !wait.For(ctx, barrierPollInterval) {
+			return err
+		}
+	}
 }
 
 // authTimeout is how long to wait for the brokers to report an authentication failure.
