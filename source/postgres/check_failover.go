@@ -7,15 +7,18 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
-// standbyTimeout bounds the queries to each of the other servers in the URL.
+// standbyTimeout bounds the first attempt to query each of the other servers in the URL: see
+// wait.RetryOnTimeout.
 const standbyTimeout = 3 * time.Second
 
 // checkFailover checks that the slot survives a failover, and that no change is published before
@@ -28,12 +31,13 @@ func (c *checker) checkFailover(ctx context.Context, conn *pgx.Conn) {
 	if c.server.detectProvider().name == neon { // Neon's storage acts as a standby, and keeps slots
 		return
 	}
+
+	// Both steps wait for a silent server, so they run concurrently. Only the first adds findings.
+	var watching sync.WaitGroup
+	watching.Go(func() { c.checkOtherHosts(ctx, conn) })
 	primary, standbys := c.inspectStandbys(ctx)
-	if own, err := identify(ctx, conn.PgConn()); err == nil && isMultiHost(c.source.conn) {
-		for _, f := range (&hostWatch{source: c.source, own: own}).check(ctx, time.Now()) {
-			c.Warnf("P19", f.Risk, f.Fix, "%s", f.What)
-		}
-	}
+	watching.Wait()
+
 	if c.server.Version < 170000 {
 		c.checkSlotCopiesOnStandbys(standbys)
 		if len(standbys) == 0 {
@@ -61,18 +65,47 @@ func (c *checker) checkFailover(ctx context.Context, conn *pgx.Conn) {
 	}
 }
 
+// checkOtherHosts warns of a newer primary among the URL's servers.
+func (c *checker) checkOtherHosts(ctx context.Context, conn *pgx.Conn) {
+	own, err := identify(ctx, conn.PgConn())
+	if err != nil || !isMultiHost(c.source.conn) {
+		return
+	}
+
+	watch := &hostWatch{source: c.source, own: own}
+	for _, f := range watch.check(ctx, time.Now()) {
+		c.Warnf("P19", f.Risk, f.Fix, "%s", f.What)
+	}
+}
+
 // reportSlotWithoutFailover reports a slot without the failover option. The fix uses psql, because
 // only a replication protocol command can set the option.
 func (c *checker) reportSlotWithoutFailover(primary string, standbys bool) {
-	host, port, _ := net.SplitHostPort(primary) // cannot fail: primary comes from joinHostPort
-	fix := fmt.Sprintf(`psql "host=%s port=%s user=%s dbname=%s replication=database" -c 'ALTER_REPLICATION_SLOT "%s" (FAILOVER true)' # stop kafkasync first`,
-		host, port, c.source.conn.User, c.source.conn.Database, c.slot.Name)
+	fix := fmt.Sprintf(`psql "%s user=%s dbname=%s replication=database" -c 'ALTER_REPLICATION_SLOT "%s" (FAILOVER true)' # stop kafkasync first`,
+		conninfoOfPrimary(c.source.conn, primary), c.source.conn.User, c.source.conn.Database, c.slot.Name)
 	what := fmt.Sprintf("slot %s is not synchronized to standby servers: its failover option is off", c.slot.Name)
 	if standbys {
 		c.Warnf("P22", riskSlotNotOnStandby, fix, "%s", what)
 		return
 	}
 	c.Hintf("P22", riskSlotNotOnStandby, fix, "%s", what)
+}
+
+// conninfoOfPrimary returns the libpq parameters that lead to the primary at the given address. If
+// that is "", they let libpq find the primary among the URL's servers.
+func conninfoOfPrimary(settings *pgx.ConnConfig, primary string) string {
+	servers, choice := []string{primary}, ""
+	if primary == "" {
+		servers, choice = distinctHosts(settings), " target_session_attrs=primary"
+	}
+
+	var hosts, ports []string
+	for _, server := range servers {
+		host, port, _ := net.SplitHostPort(server) // cannot fail: server comes from joinHostPort
+		hosts = append(hosts, host)
+		ports = append(ports, port)
+	}
+	return fmt.Sprintf("host=%s port=%s%s", strings.Join(hosts, ","), strings.Join(ports, ","), choice)
 }
 
 // physicalSlot is the slot of a standby.
@@ -311,8 +344,8 @@ func joinHostPort(host string, port uint16) string {
 	return net.JoinHostPort(host, strconv.Itoa(int(port)))
 }
 
-// inspectStandbys queries all servers of the URL concurrently. It returns the primary's
-// address and the state of the others.
+// inspectStandbys queries all servers of the URL concurrently. It returns the primary's address,
+// or "" if the primary did not answer, and the state of the others.
 func (c *checker) inspectStandbys(ctx context.Context) (primary string, found []standby) {
 	all := distinctHosts(c.source.conn)
 	if len(all) == 1 {
@@ -321,7 +354,15 @@ func (c *checker) inspectStandbys(ctx context.Context) (primary string, found []
 	inspections := make([]chan *standby, len(all))
 	for i, a := range all {
 		inspections[i] = make(chan *standby, 1)
-		go func() { inspections[i] <- c.inspectStandby(ctx, configForSingleHost(c.source.conn, a), a) }()
+		go func() {
+			s, err := wait.RetryOnTimeout(ctx, standbyTimeout, func(ctx context.Context) (*standby, error) {
+				return c.inspectStandby(ctx, a)
+			})
+			if err != nil {
+				s = &standby{Address: a, Err: err}
+			}
+			inspections[i] <- s
+		}()
 	}
 	for i, l := range inspections {
 		if s := <-l; s != nil {
@@ -352,24 +393,20 @@ const standbySQL = `SELECT pg_is_in_recovery(), coalesce(current_setting('sync_r
 		EXISTS (SELECT FROM pg_settings WHERE name = 'primary_conninfo')`
 
 // inspectStandby queries one server. It returns nil if that is the primary.
-func (c *checker) inspectStandby(ctx context.Context, settings *pgx.ConnConfig, server string) *standby {
-	ctx, cancel := context.WithTimeout(ctx, standbyTimeout)
-	defer cancel()
-	s := &standby{Address: server}
-	conn, err := connect(ctx, settings)
+func (c *checker) inspectStandby(ctx context.Context, server string) (*standby, error) {
+	conn, err := connect(ctx, configForSingleHost(c.source.conn, server))
 	if err != nil {
-		s.Err = err
-		return s
+		return nil, err
 	}
 	defer closeConn(ctx, conn)
+
+	s := &standby{Address: server}
 	var recovery bool
 	err = conn.QueryRow(ctx, standbySQL).Scan(&recovery, &s.SyncOff, &s.Feedback, &s.SlotName, &s.HasDatabase, &s.Shown)
-	if err == nil && !recovery {
-		return nil
+	if err != nil || !recovery {
+		return nil, classifyError(err, "inspecting the standby")
 	}
-	if err == nil {
-		s.Slot, err = findSlot(ctx, conn, c.source.cfg.Slot)
-	}
-	s.Err = classifyError(err, "inspecting the standby")
-	return s
+
+	s.Slot, err = findSlot(ctx, conn, c.source.cfg.Slot)
+	return s, classifyError(err, "inspecting the standby")
 }

@@ -110,6 +110,24 @@ func TestCheck_SuggestedFixesResolveFailoverProblems(t *testing.T) {
 	eventually(t, recovered)
 }
 
+func TestCheck_InspectsStandbyAfterOneTimeout(t *testing.T) {
+	tier.Set(t, tier.Outage)
+	t.Parallel()
+	p, _, primary, second := failoverPair(t)
+	catchUp(t, primary.Postgres, second.Postgres) // so that it has the role
+
+	// The check opens two connections to the standby at once.
+	slow := newStallingProxy(t, second.Addr())
+	slow.lose(2)
+	p.cfg.URL = fmt.Sprintf("postgres://%s@%s,%s/postgres?sslmode=disable", p.role, primary.Addr(), slow.Addr())
+
+	for _, f := range p.problems(t) {
+		if strings.Contains(f.What, "cannot be inspected") {
+			t.Errorf("got %+v, want no problem with the standby's connection", f)
+		}
+	}
+}
+
 // makeSlotOn creates a slot on a standby with the same name as the primary's slot. Creation waits
 // for a WAL record from the primary.
 func makeSlotOn(t *testing.T, standby, primary *checkFixture) {

@@ -81,8 +81,12 @@ func (s *slotState) timeToInvalidation(now time.Time) time.Duration {
 	return time.Duration(float64(idle) * float64(s.SafeWALSize) / float64(s.Retained)).Round(time.Minute)
 }
 
-// checkpointWait is how long to wait for a Raft follower to learn the leader's latest checkpoint.
-const checkpointWait = 2 * time.Second
+const (
+	// checkpointWait is how long to wait for a Raft follower to learn the leader's latest
+	// checkpoint. Only the pauses between polls count.
+	checkpointWait         = 2*time.Second + wait.MaxStall
+	checkpointPollInterval = 200 * time.Millisecond
+)
 
 // checkPipelineCanResume checks that streaming can resume at the checkpoint. It expects the slot's
 // position <= the checkpoint <= the end of the WAL. The three are read in that order, because a
@@ -103,8 +107,10 @@ func (c *checker) checkPipelineCanResume(ctx context.Context, conn *pgx.Conn) {
 	if c.slot == nil {
 		err = c.source.missingSlotFault(ctx, conn, at, "")
 	} else {
-		deadline := time.Now().Add(checkpointWait)
-		for c.slot.ConfirmedFlush > at.lsn && time.Now().Before(deadline) && wait.For(ctx, checkpointWait/10) {
+		for range checkpointWait / checkpointPollInterval {
+			if c.slot.ConfirmedFlush <= at.lsn || !wait.For(ctx, checkpointPollInterval) {
+				break
+			}
 			if at, ok = c.fetchCheckpoint(ctx); !ok {
 				return
 			}

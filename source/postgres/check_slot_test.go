@@ -5,16 +5,15 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres"
@@ -79,17 +78,11 @@ func TestCheck_ComparesSlotAndServerWithCheckpoint(t *testing.T) {
 	if fix := p.requireProblem(t, fails, "P18", "beyond the pipeline's checkpoint").Fix; !strings.HasPrefix(fix, "kafkasync recover shop --adopt-slot") {
 		t.Errorf("got the fix %q, want the command", fix)
 	}
-	devtest.Eventually(t, time.Minute, func() string {
-		// The check waits for two seconds, which a stall may use up.
-		// A follower learns the latest checkpoint a moment later.
-		p.setCheckpoints(before, before, p.at(t, 0))
-		left := p.problems(t)
-		p.awaitUnread(t)
-		if len(left) > 0 {
-			return fmt.Sprintf("got %+v, want no problem", left)
-		}
-		return ""
-	})
+
+	// A follower learns the latest checkpoint only after the leader has stalled: 12 polls later.
+	p.setCheckpoints(append(slices.Repeat([]string{before}, 12), p.at(t, 0))...)
+	p.requireNoProblems(t)
+	p.awaitUnread(t)
 
 	system, rest, _ := strings.Cut(before, ":")
 	for name, c := range map[string]struct{ at, what, way string }{

@@ -150,8 +150,11 @@ func (c *checker) checkSlotDeliversHeartbeat(ctx context.Context, conn *pgx.Conn
 // releaseSlot closes the replication connection, and waits until the slot is free for a node.
 func (c *checker) releaseSlot(ctx context.Context, conn *pgx.Conn, replication *pgconn.PgConn) {
 	closeConn(ctx, replication)
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
+
+	// A timeout during a query closes conn, which the remaining checks need.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), queryTimeout)
 	defer cancel()
+
 	for {
 		slot, err := findSlot(ctx, conn, c.slot.Name)
 		if err != nil || slot == nil || slot.ActivePID != int32(backendPID(replication)) || !wait.For(ctx, 20*time.Millisecond) {

@@ -131,7 +131,7 @@ func (p *checkFixture) try(t testing.TB, sql string) (string, error) {
 	return string(out), err
 }
 
-// awaitUnread waits until no walsender holds the slot. Check itself waits only a second after
+// awaitUnread waits until no walsender holds the slot. Check itself waits only five seconds after
 // reading its heartbeat.
 func (p *checkFixture) awaitUnread(t *testing.T) {
 	t.Helper()

@@ -63,17 +63,31 @@ func (s *Source) noteFormerPrimary() {
 
 // visit calls do with a connection to a server, unless that server is own.
 func visit(ctx context.Context, to *pgx.ConnConfig, own identity, do func(context.Context, *pgx.Conn, identity) error) error {
-	ctx, cancel := context.WithTimeout(ctx, standbyTimeout)
-	defer cancel()
-	conn, err := login(ctx, to)
+	var id identity
+	conn, err := wait.RetryOnTimeout(ctx, standbyTimeout, func(ctx context.Context) (*pgx.Conn, error) {
+		conn, err := login(ctx, to)
+		if err != nil {
+			return nil, err
+		}
+
+		if id, err = identify(ctx, conn.PgConn()); err != nil {
+			closeConn(ctx, conn)
+			return nil, err
+		}
+		return conn, nil
+	})
 	if err != nil {
 		return err
 	}
 	defer closeConn(ctx, conn)
-	id, err := identify(ctx, conn.PgConn())
-	if err != nil || id.is(own) {
-		return err
+
+	if id.is(own) {
+		return nil
 	}
+
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+
 	return do(ctx, conn, id)
 }
 

@@ -142,6 +142,13 @@ func TestSwitchover_PromotedCloneBesideWritablePrimary(t *testing.T) {
 	if f.openLost(t).Final {
 		t.Error("got no grace period, although the primary still accepts writes")
 	}
+
+	slow := newStallingProxy(t, f.primary.Addr())
+	slow.lose(1)
+	f.source, _ = sourceWithLog(t, fmt.Sprintf("postgres://postgres@%s,%s/shop", f.standby.Addr(), slow.Addr()), "shop", columns{"public.t": nil})
+	if f.openLost(t).Final {
+		t.Error("got no grace period, although only one login to the primary has timed out")
+	}
 }
 
 func TestFailover_NamesSettingThatWithholdsWAL(t *testing.T) {
