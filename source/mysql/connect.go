@@ -112,11 +112,22 @@ func (s *Source) connect(ctx context.Context) (*session, error) {
 	return nil, best
 }
 
-// tryHost connects to one host within that host's share of connectTimeout. If the URL lists several
-// hosts, a server that is read-only or cut off from its cluster is an error.
+// timeoutPerHost returns each host's share of connectTimeout.
+func (s *Source) timeoutPerHost() time.Duration {
+	return connectTimeout / time.Duration(len(s.address.hosts))
+}
+
+// tryHost is connectIfPrimary within timeoutPerHost.
 func (s *Source) tryHost(ctx context.Context, host string) (*session, error) {
-	ctx, cancel := context.WithTimeout(ctx, connectTimeout/time.Duration(len(s.address.hosts)))
+	ctx, cancel := context.WithTimeout(ctx, s.timeoutPerHost())
 	defer cancel()
+
+	return s.connectIfPrimary(ctx, host)
+}
+
+// connectIfPrimary connects to one host. If the URL lists several hosts, a server that is read-only
+// or cut off from its cluster is an error.
+func (s *Source) connectIfPrimary(ctx context.Context, host string) (*session, error) {
 	c, err := s.connectTo(ctx, host)
 	if err != nil || len(s.address.hosts) == 1 || s.isReadReplica {
 		return c, err

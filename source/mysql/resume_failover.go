@@ -11,6 +11,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 // connectForResume connects to a server on which reading can resume at the given position. That is
@@ -86,11 +87,12 @@ func resumeRank(found server, err error) (rank int) {
 // The argument refused says why the old primary was rejected, and is returned if no server
 // qualifies. If a server is still catching up, that server's error is returned instead.
 func (s *Source) connectToNewPrimary(ctx context.Context, old *session, at position, refused error) (*session, error) {
-	// Try only the hosts that follow the old primary in the connection URL. Those before it were
-	// already tried, and are unreachable or read-only.
-	others := s.address.hosts[slices.Index(s.address.hosts, old.server.host)+1:]
+	// The hosts before the old primary were tried already, but may only have timed out.
+	others := slices.DeleteFunc(slices.Clone(s.address.hosts), func(host string) bool { return host == old.server.host })
 	for _, host := range others {
-		c, err := s.tryHost(ctx, host)
+		c, err := wait.RetryOnTimeout(ctx, s.timeoutPerHost(), func(ctx context.Context) (*session, error) {
+			return s.connectIfPrimary(ctx, host)
+		})
 		if err != nil {
 			continue // unreachable or read-only
 		}

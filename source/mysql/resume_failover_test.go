@@ -116,6 +116,8 @@ func oldPrimaryComesBack(t *testing.T, old *database, replaced *devstack.MySQL, 
 		t.Errorf("got %+v, want that the server which is read has what follows the checkpoint", found)
 	}
 
+	wantOneTimeoutIsOutlasted(t, old, replaced, again)
+
 	// Once something is written to it, each server lacks what the other one has.
 	run(old.server, "INSERT INTO t VALUES (4)")
 	_, err := open(t, cfg, old.selector(columns{"t": nil})).Open(t.Context(), again.pos, again.memory.AfterPipelineRestart())
@@ -123,5 +125,26 @@ func oldPrimaryComesBack(t *testing.T, old *database, replaced *devstack.MySQL, 
 	found = mysql.Check(t.Context(), cfg, old.selector(columns{"t": nil}), mysql.CheckOptions{Pipeline: "shop", Checkpoint: checkpoint})
 	if f := pick(t, found, fails, "M16", "each has transactions that the other lacks"); !strings.Contains(f.Fix, "read_only = ON") {
 		t.Errorf("got %+v, want the way out that the pipeline names", f)
+	}
+}
+
+// wantOneTimeoutIsOutlasted opens a stream while the old primary is writable, and the first
+// connection to the new primary gets no response.
+func wantOneTimeoutIsOutlasted(t *testing.T, old *database, replaced *devstack.MySQL, p *streamReader) {
+	t.Helper()
+	for _, order := range []string{"NEW,OLD", "OLD,NEW"} {
+		stalled := newProxy(t, replaced.Addr())
+		stalled.slow.Store(1)
+		close(stalled.since)
+		t.Cleanup(func() { close(stalled.until) })
+
+		cfg := old.config()
+		cfg.URL = "mysql://root@" + strings.NewReplacer("NEW", stalled.addr(), "OLD", old.server.Addr()).Replace(order) + "/"
+		stream, err := open(t, cfg, old.selector(columns{"t": nil})).Open(t.Context(), p.pos, p.memory.AfterPipelineRestart())
+		if err != nil {
+			t.Errorf("hosts %s: got %v, want a stream from the new primary", order, err)
+			continue
+		}
+		_ = stream.Close()
 	}
 }
