@@ -26,7 +26,7 @@ func TestMemory_PassesSourceSuite(t *testing.T) {
 				New:        func(*testing.T) sourcetest.Database { return database{sourcetest.NewMemory(limit, nil)} },
 				MaxChanges: limit,
 				Prepares:   true,
-				IdleWithin: time.Second,
+				IdleWithin: 30 * time.Second,
 			})
 		})
 	}

@@ -6,11 +6,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 )
 
 // cancelTimeout is how soon a call must return once its context has ended.
-const cancelTimeout = 2 * time.Second
+const cancelTimeout = 2*time.Second + wait.MaxStall
 
 var errEnded = errors.New("the test has ended the context")
 

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devfake"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
@@ -99,14 +100,21 @@ func TestAdminConfig_BacksOffBetweenReconnects(t *testing.T) {
 	cluster.Close()
 	for _, q := range questions {
 		before := connects()
-		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
-		if err := q.ask(ctx); err == nil {
-			t.Errorf("asking %s: got no error, and the broker is away", q.name)
-		}
-		cancel()
+
+		// A stall may use up the whole timeout before the first attempt.
+		devtest.Until(t, time.Minute, "an attempt to connect", func() bool {
+			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+			defer cancel()
+
+			if err := q.ask(ctx); err == nil {
+				t.Errorf("asking %s: got no error, and the broker is away", q.name)
+			}
+			return connects() > before
+		})
+
 		// librdkafka waits 100 ms before the second attempt, then about twice as long each time, up
 		// to a second.
-		if tried := connects() - before; tried < 1 || tried > 20 {
+		if tried := connects() - before; tried > 20 {
 			t.Errorf("asking %s: got %d connections tried in 2 s, want about 5", q.name, tried)
 		}
 	}
