@@ -117,7 +117,8 @@ func (d replicated[C]) awaitAdmittedReplica(ctx context.Context, timeout time.Du
 
 		switch {
 		case isReplicaBehindOrDiverged(err) && time.Now().Before(deadline):
-		case err != nil && refusal != nil: // a dial reports the deadline itself, possibly before limited ends
+		case err != nil && refusal != nil:
+			// A dial reports the deadline itself, possibly before limited ends.
 			return d.replica.db.Explain(refusal)
 		default:
 			return err

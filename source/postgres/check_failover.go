@@ -11,15 +11,9 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/kafkasync/kafkasync/internal/lib/human"
-	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
-
-// standbyTimeout bounds the first attempt to query each of the other servers in the URL: see
-// wait.RetryOnTimeout.
-const standbyTimeout = 3 * time.Second
 
 // checkFailover checks that the slot survives a failover, and that no change is published before
 // the standbys have received it. A slot without the failover option causes a warning. It causes
@@ -342,71 +336,4 @@ func distinctHosts(settings *pgx.ConnConfig) []string {
 
 func joinHostPort(host string, port uint16) string {
 	return net.JoinHostPort(host, strconv.Itoa(int(port)))
-}
-
-// inspectStandbys queries all servers of the URL concurrently. It returns the primary's address,
-// or "" if the primary did not answer, and the state of the others.
-func (c *checker) inspectStandbys(ctx context.Context) (primary string, found []standby) {
-	all := distinctHosts(c.source.conn)
-	if len(all) == 1 {
-		return all[0], nil
-	}
-	inspections := make([]chan *standby, len(all))
-	for i, a := range all {
-		inspections[i] = make(chan *standby, 1)
-		go func() {
-			s, err := wait.RetryOnTimeout(ctx, standbyTimeout, func(ctx context.Context) (*standby, error) {
-				return c.inspectStandby(ctx, a)
-			})
-			if err != nil {
-				s = &standby{Address: a, Err: err}
-			}
-			inspections[i] <- s
-		}()
-	}
-	for i, l := range inspections {
-		if s := <-l; s != nil {
-			found = append(found, *s)
-		} else {
-			primary = all[i]
-		}
-	}
-	return primary, found
-}
-
-// configForSingleHost returns the settings for one server in the URL, whether primary or standby.
-func configForSingleHost(settings *pgx.ConnConfig, server string) *pgx.ConnConfig {
-	one := settings.Copy()
-	one.ValidateConnect = nil
-	attempts := append([]*pgconn.FallbackConfig{{Host: one.Host, Port: one.Port, TLSConfig: one.TLSConfig}}, one.Fallbacks...)
-	attempts = slices.DeleteFunc(attempts, func(f *pgconn.FallbackConfig) bool { return joinHostPort(f.Host, f.Port) != server })
-	one.Host, one.Port, one.TLSConfig, one.Fallbacks = attempts[0].Host, attempts[0].Port, attempts[0].TLSConfig, attempts[1:]
-	return one
-}
-
-// standbySQL reads a standby's settings for slot synchronization. It must also work on versions
-// without sync_replication_slots, and for roles that may not see primary_conninfo, which can
-// contain a password.
-const standbySQL = `SELECT pg_is_in_recovery(), coalesce(current_setting('sync_replication_slots', true) = 'off', false),
-		current_setting('hot_standby_feedback')::bool, current_setting('primary_slot_name'),
-		coalesce((SELECT setting ~ '(^|\s)dbname\s*=' FROM pg_settings WHERE name = 'primary_conninfo'), false),
-		EXISTS (SELECT FROM pg_settings WHERE name = 'primary_conninfo')`
-
-// inspectStandby queries one server. It returns nil if that is the primary.
-func (c *checker) inspectStandby(ctx context.Context, server string) (*standby, error) {
-	conn, err := connect(ctx, configForSingleHost(c.source.conn, server))
-	if err != nil {
-		return nil, err
-	}
-	defer closeConn(ctx, conn)
-
-	s := &standby{Address: server}
-	var recovery bool
-	err = conn.QueryRow(ctx, standbySQL).Scan(&recovery, &s.SyncOff, &s.Feedback, &s.SlotName, &s.HasDatabase, &s.Shown)
-	if err != nil || !recovery {
-		return nil, classifyError(err, "inspecting the standby")
-	}
-
-	s.Slot, err = findSlot(ctx, conn, c.source.cfg.Slot)
-	return s, classifyError(err, "inspecting the standby")
 }
