@@ -111,7 +111,7 @@ func TestCheck_SuggestedFixesResolveFailoverProblems(t *testing.T) {
 }
 
 func TestCheck_InspectsStandbyAfterOneTimeout(t *testing.T) {
-	tier.Set(t, tier.Outage)
+	tier.Set(t, tier.Postgres)
 	t.Parallel()
 	p, _, primary, second := failoverPair(t)
 	catchUp(t, primary.Postgres, second.Postgres) // so that it has the role

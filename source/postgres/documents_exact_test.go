@@ -6,12 +6,14 @@ import (
 	"testing"
 
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/store/pgtable/pgtabletest"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres"
 )
 
 func TestLoader_CopiesEveryTypeExactlyToTable(t *testing.T) {
+	tier.Set(t, tier.Integration)
 	router, err := route.New("shop", []route.Rule{{Match: "public.*"}}, route.Encoding{BigintAsString: true, BinaryAsBase64: true})
 	if err != nil {
 		t.Fatal(err)
