@@ -208,7 +208,7 @@ func mayImport() map[string][]string {
 		"internal/dev/simnet": nil,
 
 		// Builds packages with planted bugs, for mutation tests.
-		"internal/dev/patch": {"internal/dev/tier"},
+		"internal/dev/patch": nil,
 
 		// Which tests a run selects.
 		"internal/dev/tier": nil,

@@ -13,8 +13,6 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/consumer"
 	"github.com/kafkasync/kafkasync/consumer/consumertest"
-	"github.com/kafkasync/kafkasync/internal/dev/patch"
-	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 // versioned is a primary and a store that refuses lower versions.
@@ -159,11 +157,6 @@ func TestSync_DeletesStaleRowsEvenIfLastBackfillMessageIsDeduplicated(t *testing
 	if want := map[int64]string{3: "three"}; !maps.Equal(v.rows, want) {
 		t.Errorf("got %v, want %v", v.rows, want)
 	}
-}
-
-func TestPlantedBug_DetectsDeduplicationThatLosesEndOfBackfill(t *testing.T) {
-	tier.Set(t, tier.Soak)
-	patch.AssertTestsFail(t, "testdata/fold_without_sweep.patch", []string{"."}, "TestSync_DeletesStaleRowsEvenIfLastBackfillMessageIsDeduplicated")
 }
 
 // Other consumers skip a message addressed to one consumer, so deduplication must never let it

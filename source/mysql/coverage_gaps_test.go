@@ -11,8 +11,6 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
-	"github.com/kafkasync/kafkasync/internal/dev/patch"
-	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
@@ -246,12 +244,6 @@ func TestMissedChanges_AreRecordedAtMostOncePerSecondAndBeforeCheckpoint(t *test
 			t.Errorf("got %d gaps in %d seconds, want more than %d, and at most one in each", got, took, rounds)
 		}
 	})
-}
-
-func TestPlantedBug_CheckpointBeforeSavingGapsIsDetected(t *testing.T) {
-	tier.Set(t, tier.Soak)
-	devtest.InstallComponents(t, devstack.ComponentMySQL)
-	patch.AssertTestsFail(t, "testdata/position_before_gap.patch", []string{"."}, "TestMissedChanges_AreRecordedAtMostOncePerSecondAndBeforeCheckpoint")
 }
 
 // Without SELECT on a table, no backfill could resend it.

@@ -13,7 +13,6 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
-	"github.com/kafkasync/kafkasync/internal/dev/patch"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres"
@@ -273,10 +272,6 @@ func TestUndecodableRow_IsRecordedAsMissedBeforePositionMovesPastIt(t *testing.T
 	if n, maxGaps := len(p.memory.Gaps()), int(time.Since(began)/time.Second)+1; n > maxGaps {
 		t.Errorf("got %d gaps, want at most one a second, so %d", n, maxGaps)
 	}
-}
-
-func TestSuite_DetectsPlantedBugThatSilentlyDropsRow(t *testing.T) {
-	patch.AssertTestsFail(t, "testdata/position_before_gap.patch", []string{"."}, "TestUndecodableRow_IsRecordedAsMissedBeforePositionMovesPastIt")
 }
 
 func TestUndecodableRow_StopsStreamIfTableCannotBeBackfilled(t *testing.T) {

@@ -21,8 +21,6 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
-	"github.com/kafkasync/kafkasync/internal/dev/patch"
-	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres/internal/pgoutputtest"
@@ -207,15 +205,4 @@ func TestIsWalsenderDecoding_ReportsWalsenderState(t *testing.T) {
 	}
 	cancel()
 	work.Wait()
-}
-
-// TestSuite_DetectsPlantedBugThatAdvancesWALPositionInsideTransaction runs the test above with a
-// stream whose position moves past an open transaction, and checks that it fails: a test that
-// cannot fail proves nothing.
-func TestSuite_DetectsPlantedBugThatAdvancesWALPositionInsideTransaction(t *testing.T) {
-	tier.Set(t, tier.Soak)
-	out := patch.AssertTestsFail(t, "testdata/keepalive_over_open_transaction.patch", []string{"."}, "TestKeepalive_DoesNotAdvanceStreamPositionInsideTransaction")
-	if !strings.Contains(out, `the position "1:1:0/5000"`) {
-		t.Errorf("got\n%s\nwant a position inside the transaction", out)
-	}
 }

@@ -16,7 +16,6 @@ import (
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/node"
-	"github.com/kafkasync/kafkasync/internal/dev/patch"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
@@ -208,12 +207,6 @@ func TestRestart_IgnoresStaleCleanStopMarker(t *testing.T) {
 		s.start()
 		s.follows(time.Minute, allItems)
 	})
-}
-
-func TestPlantedBug_TrustingStaleCleanStopMarkerIsDetected(t *testing.T) {
-	tier.Set(t, tier.Soak)
-	patch.AssertTestsFail(t, "../../store/record/testdata/trust_stale_mark.patch", []string{"."},
-		"TestCrashRecovery_WritesOnlyChangedDocuments", "TestRestart_IgnoresStaleCleanStopMarker")
 }
 
 func TestRestart_ReconcilesStoreIfMessagesWereLost(t *testing.T) {

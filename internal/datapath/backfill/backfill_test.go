@@ -10,8 +10,6 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
-	"github.com/kafkasync/kafkasync/internal/dev/patch"
-	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -245,17 +243,4 @@ func TestBackfill_RereadsPageAfterPublishFails(t *testing.T) {
 			t.Error(err)
 		}
 	})
-}
-
-func TestRunner_PlantedBugsAreCaught(t *testing.T) {
-	tier.Set(t, tier.Soak)
-	for bug, found := range map[string]struct{ by, with string }{
-		"progress_before_page": {"TestRunner_ResumesAfterFailover", "the sweep came, and row"},
-		"number_after_read":    {"TestGap_ClosesAfterAllRowsAndSweepAreSent", "was read before its number"},
-		"sweep_after_a_loss":   {"TestSweep_IsPostponedIfSourceTableHasLostMostOfItsRows", "want none, and why"},
-	} {
-		if out := patch.AssertTestsFail(t, "testdata/"+bug+".patch", []string{"."}, found.by); !strings.Contains(out, found.with) {
-			t.Errorf("%s: got\n%s\nwant %s to fail with %q", bug, out, found.by, found.with)
-		}
-	}
 }

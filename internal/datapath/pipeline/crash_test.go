@@ -4,14 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/kafkasync/kafkasync/internal/dev/patch"
-	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/sink"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
@@ -248,22 +245,6 @@ func TestRun_SurvivesEveryCrashPoint(t *testing.T) {
 			if nth == 1 && !t.Failed() {
 				t.Errorf("%s: no run came to %q, want every call to be crashed", m, point)
 			}
-		}
-	}
-}
-
-// TestPlantedBug_CrashTestDetectsLostChanges builds the loop with a committer that
-// runs ahead of Kafka, then with a run that skips its first batch, and expects the crash points to
-// fail: a test that cannot fail proves nothing.
-func TestPlantedBug_CrashTestDetectsLostChanges(t *testing.T) {
-	tier.Set(t, tier.Soak)
-	for bug, want := range map[string]string{
-		"confirm_before_ack": "ledger: committing",
-		"skip_first_batch":   "was published before",
-	} {
-		out := patch.AssertTestsFail(t, "testdata/"+bug+".patch", []string{"."}, "TestRun_SurvivesEveryCrashPoint")
-		if !strings.Contains(out, want) {
-			t.Errorf("%s: got\n%s\nwant TestRun_SurvivesEveryCrashPoint to fail with %q", bug, out, want)
 		}
 	}
 }

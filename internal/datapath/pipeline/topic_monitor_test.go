@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
-	"github.com/kafkasync/kafkasync/internal/dev/patch"
 	"github.com/kafkasync/kafkasync/sink"
 	"github.com/kafkasync/kafkasync/sink/sinktest"
 	"github.com/kafkasync/kafkasync/source"
@@ -288,12 +287,5 @@ func TestTopicMonitor_DetectsRecreatedTopicDespitePipelineCrash(t *testing.T) {
 				}
 			})
 		}
-	}
-}
-
-func TestPlantedBug_TestsFailIfTopicIDIsSavedTooEarly(t *testing.T) {
-	out := patch.AssertTestsFail(t, "testdata/topic_before_gap.patch", []string{"."}, "TestTopicMonitor_DetectsRecreatedTopicDespitePipelineCrash")
-	if !strings.Contains(out, "want one of the topic that was recreated") {
-		t.Errorf("got\n%s\nwant the test to miss the gap", out)
 	}
 }

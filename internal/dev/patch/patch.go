@@ -1,8 +1,19 @@
 // Package patch builds packages of this module with patches applied to their source. Tests plant a
 // bug this way, to prove that other tests find it. The files in the working tree do not change.
 //
-// A patch is the output of git diff, with a description above it. To look at the bug in an editor,
-// use git apply.
+// A patch is the output of git diff, below a header. The header of a planted bug describes the bug
+// and names the tests that catch it:
+//
+//	A lease can still be used after a newer one was granted.
+//
+//	Caught-by: ./raftstate TestLease_FencedByNewerGrant
+//	Fails-with: want ErrFenced
+//
+// There is one Caught-by line for each package, with one or more tests. TestPlantedBugs_AreCaught
+// requires each of these tests to fail, and their output to contain the text of each Fails-with
+// line. The header of any other patch must say "This is no bug."
+//
+// To look at a bug in an editor, use git apply --unidiff-zero.
 package patch
 
 import (
@@ -16,30 +27,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-
-	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
-
-// AssertTestsFail runs the named tests with the bug that a patch plants, and returns their output.
-// It fails t unless each of them fails.
-func AssertTestsFail(t testing.TB, patch string, packages []string, tests ...string) (output string) {
-	t.Helper()
-	tier.Set(t, tier.Planted)
-	args := append([]string{"test", "-vet=off", WriteBuildOverlay(t, patch), "-count", "1", "-run", "^(" + strings.Join(tests, "|") + ")$"}, packages...)
-	cmd := exec.CommandContext(t.Context(), "go", args...)
-	cmd.Env = append(os.Environ(), tier.Variable+"=") // the named tests run whatever their tier is
-	out, err := cmd.CombinedOutput()
-	var exit *exec.ExitError
-	if !errors.As(err, &exit) {
-		t.Fatalf("go test with %s: got the error %v, want failing tests\n%s", patch, err, out)
-	}
-	for _, test := range tests {
-		if !strings.Contains(string(out), "--- FAIL: "+test) {
-			t.Errorf("go test with %s: want %s to fail, got\n%s", patch, test, out)
-		}
-	}
-	return string(out)
-}
 
 // WriteBuildOverlay applies patches, in order, to copies of the source files. It returns the flag
 // that makes go build and go test use these copies. The test fails if a patch no longer applies.

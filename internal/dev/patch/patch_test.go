@@ -1,10 +1,8 @@
 package patch
 
 import (
-	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 )
@@ -64,75 +62,5 @@ func TestApply_HunkMustMatchWholeLinesExactlyOnce(t *testing.T) {
 				t.Errorf("got %q and the error %v, want %q", got, err, tt.want)
 			}
 		})
-	}
-}
-
-// The program is built with a file that exists only in the patch.
-func TestOverlay_BuildsWithPatchedFiles(t *testing.T) {
-	file := filepath.Join(t.TempDir(), "new.patch")
-	const text = "--- /dev/null\n+++ b/internal/dev/patch/new_test.go\n@@ -0,0 +1,5 @@\n" +
-		"+package patch\n+\n+import \"testing\"\n+\n+func TestPlanted(t *testing.T) { t.Error(\"planted\") }\n"
-	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if out := AssertTestsFail(t, file, []string{"."}, "TestPlanted"); !strings.Contains(out, "planted") {
-		t.Errorf("got %s, want the error of the new test", out)
-	}
-}
-
-// Builds with these patches are slow, so make test skips most of them. This test still catches a
-// patch that no longer applies.
-func TestPatchFiles_AllApplyToCurrentSource(t *testing.T) {
-	root, err := moduleRoot(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	found := 0
-	err = filepath.WalkDir(root, func(path string, _ fs.DirEntry, err error) error {
-		if err != nil || filepath.Ext(path) != ".patch" {
-			return err
-		}
-		found++
-		if _, err := apply(root, []string{path}); err != nil {
-			t.Error(err)
-		}
-		return nil
-	})
-	if err != nil || found == 0 {
-		t.Errorf("got %d patches and %v, want those of this module", found, err)
-	}
-}
-
-// Most callers of AssertTestsFail are in the soak tier, so CI would not notice a renamed test.
-func TestAssertTestsFail_CallersNameExistingTests(t *testing.T) {
-	root, err := moduleRoot(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	declaration, reference := regexp.MustCompile(`(?m)^func (Test\w+)`), regexp.MustCompile(`"(Test\w+_\w+)"`)
-	declared, referencedIn := map[string]bool{}, map[string]string{}
-	err = filepath.WalkDir(root, func(path string, _ fs.DirEntry, err error) error {
-		if err != nil || !strings.HasSuffix(path, "_test.go") {
-			return err
-		}
-		data, err := os.ReadFile(path)
-		text := string(data)
-		for _, match := range declaration.FindAllStringSubmatch(text, -1) {
-			declared[match[1]] = true
-		}
-		if strings.Contains(text, "patch.AssertTestsFail(") {
-			for _, match := range reference.FindAllStringSubmatch(text, -1) {
-				referencedIn[match[1]] = path
-			}
-		}
-		return err
-	})
-	if err != nil || len(referencedIn) == 0 {
-		t.Fatalf("got %d references and %v, want those of this module", len(referencedIn), err)
-	}
-	for name, path := range referencedIn {
-		if !declared[name] {
-			t.Errorf("%s names the test %s, which does not exist", path, name)
-		}
 	}
 }

@@ -6,7 +6,6 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/dev/memtest"
-	"github.com/kafkasync/kafkasync/internal/dev/patch"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
@@ -54,8 +53,4 @@ func TestDelayMessage_BlocksLateStaleWrite(t *testing.T) {
 			t.Errorf("%s: got %v and %s, want that the late write is refused", name, err, r.Docs[memtest.Key(0)].Body)
 		}
 	}
-}
-
-func TestPlantedBug_TestsFailIfDuplicateCheckIgnoresDocumentVersion(t *testing.T) {
-	patch.AssertTestsFail(t, "testdata/skip_by_hash_alone.patch", []string{"."}, "TestDelayMessage_BlocksLateStaleWrite")
 }

@@ -11,8 +11,6 @@ import (
 	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5/pgtype"
 
-	"github.com/kafkasync/kafkasync/internal/dev/patch"
-	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -120,11 +118,6 @@ func TestStreamed_DeliversBufferedRowsAtCommit(t *testing.T) {
 			}
 		})
 	}
-}
-
-func TestSuite_DetectsPlantedBugThatKeepsRolledBackRows(t *testing.T) {
-	tier.Set(t, tier.Soak)
-	patch.AssertTestsFail(t, "testdata/kept_savepoint.patch", []string{"."}, "TestStreamed_DeliversBufferedRowsAtCommit")
 }
 
 // A Relation message that arrived meanwhile for another transaction supersedes the streamed one.

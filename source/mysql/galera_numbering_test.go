@@ -1,0 +1,40 @@
+package mysql
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/kafkasync/kafkasync/internal/lib/gtid"
+)
+
+func TestGalera_WithoutSharedGTIDsRefusesCheckpointOfAnotherMember(t *testing.T) {
+	ownGTIDs := role{applies: true, galera: galeraMember{on: true}}
+	sharedGTIDs := role{applies: true, galera: galeraMember{on: true, sharesGTIDs: true}}
+	onlyMember := role{galera: galeraMember{on: true}}
+
+	member := &session{server: server{uuid: gtid.UUID{1}}}
+	elsewhere := filePosition{server: gtid.UUID{2}, file: "binlog.000003", offset: 157}
+	unmarked := &origin{filePosition: elsewhere}
+	marked := &origin{filePosition: elsewhere, mark: galeraMark{cluster: gtid.UUID{3}, seqno: 40}}
+
+	for name, tt := range map[string]struct {
+		role   role
+		origin *origin
+		want   error
+	}{
+		"both number alone":             {ownGTIDs, marked, errOtherNumbering},
+		"only this one numbers alone":   {ownGTIDs, unmarked, errOtherNumbering},
+		"only the other numbered alone": {sharedGTIDs, marked, errOtherNumbering},
+		"an unknown origin":             {ownGTIDs, &origin{}, errOtherNumbering},
+		"shared GTIDs":                  {sharedGTIDs, unmarked, nil},
+		"the only member":               {onlyMember, &origin{}, nil},
+		"an operator's position":        {ownGTIDs, nil, nil},
+	} {
+		checkpoint := position{kind: kindMariaDB, origin: tt.origin}
+
+		got := member.requireSameNumbering(t.Context(), tt.role, checkpoint)
+		if !errors.Is(got, tt.want) {
+			t.Errorf("%s: got the error %v, want %v", name, got, tt.want)
+		}
+	}
+}
