@@ -11,7 +11,8 @@
 //
 // There is one Caught-by line for each package, with one or more tests. TestPlantedBugs_AreCaught
 // requires each of these tests to fail, and their output to contain the text of each Fails-with
-// line. The header of any other patch must say "This is no bug."
+// line. A test that uses a server needs one, because it also fails if the server does not start.
+// The header of any other patch must say "This is no bug."
 //
 // To look at a bug in an editor, use git apply --unidiff-zero.
 package patch
