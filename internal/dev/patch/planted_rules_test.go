@@ -39,7 +39,7 @@ func TestCaughtBy_MustNameTestOfThatPackage(t *testing.T) {
 
 // Each patch adds one test to this package.
 func TestPlantedBug_IsCaughtOnlyIfNamedTestFails(t *testing.T) {
-	tier.Set(t, tier.Soak)
+	tier.Set(t, tier.Planted)
 	const text = `Caught-by: ./internal/dev/patch TestPrice
 Fails-with: too cheap
 

@@ -19,7 +19,7 @@ import (
 // A test that cannot fail proves nothing. The bugs run one after the other, so that no test fails
 // for lack of CPU.
 func TestPlantedBugs_AreCaught(t *testing.T) {
-	tier.Set(t, tier.Soak)
+	tier.Set(t, tier.Planted)
 	root, patches := findPatches(t)
 
 	for _, p := range patches {
@@ -163,6 +163,8 @@ func (p patchFile) requireCaught(t *testing.T, root string) (output string, err 
 // the packages that depend on the patch are compiled again.
 func (c catchers) run(t *testing.T, root, overlay string) ([]byte, error) {
 	t.Helper()
+	tier.Claim(t, "binaries of tests")
+
 	pattern := "^(" + strings.Join(c.tests, "|") + ")$"
 	args := []string{"test", "-json", "-vet=off", "-count=1", overlay, "-run", pattern}
 	if len(c.tests) == 1 {
@@ -171,7 +173,7 @@ func (c catchers) run(t *testing.T, root, overlay string) ([]byte, error) {
 
 	cmd := exec.CommandContext(t.Context(), "go", append(args, c.pkg)...)
 	cmd.Dir = root
-	cmd.Env = append(os.Environ(), tier.Variable+"=") // the named tests run whatever their tier is
+	cmd.Env = append(os.Environ(), tier.Variable+"=") // without it, -run selects tests of any tier
 
 	out, err := cmd.CombinedOutput()
 	if err != nil && !errors.As(err, new(*exec.ExitError)) {
