@@ -12,7 +12,7 @@ import (
 
 // Each of these files once took minutes, or would have.
 func TestParse_RejectsPathologicalFiles(t *testing.T) {
-	tier.Set(t, tier.Integration)
+	tier.Set(t, tier.Control)
 	var columns, rules strings.Builder
 	for i := range 1100 {
 		fmt.Fprintf(&columns, "c%d,", i)

@@ -87,7 +87,7 @@ func TestParse_PasswordStartingWithYAMLSyntaxGivesOneError(t *testing.T) {
 }
 
 func TestProblems_NeverLeakSecrets(t *testing.T) {
-	tier.Set(t, tier.Integration)
+	tier.Set(t, tier.Control)
 	t.Parallel()
 	if _, err := config.Parse("f", []byte(secrets), secretEnv()); err != nil {
 		t.Fatalf("the file is right, but: %v", err)

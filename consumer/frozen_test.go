@@ -200,7 +200,7 @@ func ask(url string, question, answer any) error {
 // A process loads a row and is frozen for longer than its session. When it wakes up, another
 // process has stored a newer row.
 func TestVersion_PreventsStaleWriteByPausedProcess(t *testing.T) {
-	tier.Set(t, tier.Integration)
+	tier.Set(t, tier.Kafka)
 	tests := []struct {
 		name string
 		next func(s *kafkaFixture, first kafkasync.Message) kafkasync.Message

@@ -99,7 +99,7 @@ func TestRun_FailingBatchBlocksOnlyItsPartition(t *testing.T) {
 
 // The handler takes longer than the session timeout.
 func TestRun_SlowHandlerDoesNotBlockHeartbeats(t *testing.T) {
-	tier.Set(t, tier.Integration)
+	tier.Set(t, tier.Kafka)
 	t.Parallel()
 	const session = 15 * time.Second // longer than a stall of a busy machine
 	s := newKafkaFixture(t, 2)

@@ -89,7 +89,7 @@ func TestRebalance_SlowBatchHoldsUpOnlyItsPartition(t *testing.T) {
 }
 
 func TestStaticMember_ReadsTopicAddedAtRestart(t *testing.T) {
-	tier.Set(t, tier.Integration)
+	tier.Set(t, tier.Kafka)
 	onBothBrokers(t, 2, func(t *testing.T, s *kafkaFixture) {
 		t.Parallel()
 		cfg := s.config()

@@ -160,7 +160,7 @@ func says(log *syncBuffer, wanted ...string) string {
 }
 
 func TestDelayer_CountsRecordsDeletedWhileRunningAsLost(t *testing.T) {
-	tier.Set(t, tier.Integration)
+	tier.Set(t, tier.Kafka)
 	t.Parallel()
 	const messages, left = 60_000, 5_000 // many more than are fetched ahead
 	s := newKafkaFixture(t, devtest.Kafka(t).Brokers(), 1, time.Second)
@@ -236,7 +236,7 @@ func (s *kafkaFixture) create(t testing.TB) {
 }
 
 func TestKafka_ReadsRecreatedTopicFromStart(t *testing.T) {
-	tier.Set(t, tier.Integration)
+	tier.Set(t, tier.Kafka)
 	const old, next = 300, 2000
 	tests := []struct {
 		name    string
@@ -334,7 +334,7 @@ func TestDelayer_SkipsRecordsWrittenBeforeDelayWasEnabled(t *testing.T) {
 }
 
 func TestKafka_ReadsAddedPartitionsFromStart(t *testing.T) {
-	tier.Set(t, tier.Integration)
+	tier.Set(t, tier.Kafka)
 	t.Parallel()
 	s := newKafkaFixture(t, devtest.Kafka(t).Brokers(), 1, time.Second)
 	s.run(t, s.locate(t))

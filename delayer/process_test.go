@@ -258,7 +258,7 @@ func delayMessages(all []entry) (n int) {
 }
 
 func TestKilledProcess_UncommittedMessagesAreRepeated(t *testing.T) {
-	tier.Set(t, tier.Integration)
+	tier.Set(t, tier.Kafka)
 	t.Parallel()
 	s := newKafkaFixture(t, devtest.Kafka(t).Brokers(), 3, 2*time.Second)
 	pair := s.locate(t)
@@ -298,7 +298,7 @@ func TestKilledProcess_UncommittedMessagesAreRepeated(t *testing.T) {
 }
 
 func TestKilledProcess_NewOwnerDoesNotRestartDelay(t *testing.T) {
-	tier.Set(t, tier.Integration)
+	tier.Set(t, tier.Kafka)
 	t.Parallel()
 	s := newKafkaFixture(t, devtest.Kafka(t).Brokers(), 3, sessionTimeout+5*time.Second)
 	pair := s.locate(t)
@@ -324,7 +324,7 @@ func TestKilledProcess_NewOwnerDoesNotRestartDelay(t *testing.T) {
 }
 
 func TestDelayer_FreezingAProcessDuplicatesOnlyItsInFlightBatch(t *testing.T) {
-	tier.Set(t, tier.Integration)
+	tier.Set(t, tier.Kafka)
 	t.Parallel()
 	s := newKafkaFixture(t, devtest.Kafka(t).Brokers(), 4, time.Second)
 	pair := s.locate(t)
@@ -350,7 +350,7 @@ func TestDelayer_FreezingAProcessDuplicatesOnlyItsInFlightBatch(t *testing.T) {
 }
 
 func TestTerminatedProcess_ItsPartitionsMoveToAnotherProcessImmediately(t *testing.T) {
-	tier.Set(t, tier.Integration)
+	tier.Set(t, tier.Kafka)
 	t.Parallel()
 	s := newKafkaFixture(t, devtest.Kafka(t).Brokers(), 4, 2*time.Second)
 	pair := s.locate(t)

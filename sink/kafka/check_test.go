@@ -267,7 +267,7 @@ func TestCheck_DoesNotCreateMissingTopic(t *testing.T) {
 }
 
 func TestCheck_ReportsUnreachableKafkaOnce(t *testing.T) {
-	tier.Set(t, tier.Integration)
+	tier.Set(t, tier.Kafka)
 	cfg := kafka.Config{Brokers: []string{silent(t), devtest.FreeAddress(t)}} // the first may only be slow
 	started := time.Now()
 	findings := kafka.Check(t.Context(), cfg, []kafka.Topic{{Name: "a"}, {Name: "b"}})

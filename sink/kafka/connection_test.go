@@ -86,7 +86,7 @@ func (g *gate) close() {
 }
 
 func TestMetadata_BacksOffDuringOutageAndRecovers(t *testing.T) {
-	tier.Set(t, tier.Integration)
+	tier.Set(t, tier.Kafka)
 	cfg, gates := gated(t, kfake.SeedTopics(3, "products", "orders"))
 	broker := gates[0]
 	notified, done := make(chan error, 100), make(chan error, 1)
@@ -133,7 +133,7 @@ func TestMetadata_BacksOffDuringOutageAndRecovers(t *testing.T) {
 
 // This happens when a broker loses power, or a load balancer drops a connection.
 func TestPublish_AbandonsDeadConnectionQuickly(t *testing.T) {
-	tier.Set(t, tier.Integration)
+	tier.Set(t, tier.Kafka)
 	t.Parallel()
 	cfg, gates := gated(t)
 	s := open(t, cfg, kafka.Options{})
@@ -153,7 +153,7 @@ func TestPublish_AbandonsDeadConnectionQuickly(t *testing.T) {
 }
 
 func TestCheckBrokersReachable_NamesUnreachableBroker(t *testing.T) {
-	tier.Set(t, tier.Integration)
+	tier.Set(t, tier.Kafka)
 	t.Parallel()
 	cfg, gates := gated(t, kfake.NumBrokers(3))
 	if got, _ := find(kafka.Check(t.Context(), cfg, nil), "K01"); !strings.HasSuffix(got.What, "responds: 3 brokers") {

@@ -41,7 +41,7 @@ func countRequests(t *testing.T, server string, requests *writeCounter) string {
 }
 
 func TestCatalog_TakesNoRoundTripPerTable(t *testing.T) {
-	tier.Set(t, tier.Integration)
+	tier.Set(t, tier.MySQL)
 	for name, server := range map[string]func(testing.TB) *devstack.MySQL{"MySQL": devtest.MySQL, "MariaDB": devtest.MariaDB} {
 		t.Run(name, func(t *testing.T) {
 			p, requests := newCheckTarget(t, server(t)), &writeCounter{}

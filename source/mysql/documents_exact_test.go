@@ -24,7 +24,7 @@ var unrepresentable = regexp.MustCompile(`unsupported Unicode escape|0x00|date/t
 
 // The expected values are those of ordinary documents, which other tests compare with the server's.
 func TestLoader_CopiesEveryTypeToPostgresTable(t *testing.T) {
-	tier.Set(t, tier.Integration)
+	tier.Set(t, tier.MySQL)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server)
 		_, tables := createTypeTables(t, db, server)

@@ -127,7 +127,7 @@ func TestReader_UserSuppliedWhereClauseUsesServerTimeZone(t *testing.T) {
 }
 
 func TestReader_LimitsPageSize(t *testing.T) {
-	tier.Set(t, tier.Integration)
+	tier.Set(t, tier.MySQL)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, doc longtext); INSERT INTO t SELECT 1, REPEAT('x', 3000000); INSERT INTO t SELECT id + 1, doc FROM t; INSERT INTO t SELECT id + 2, doc FROM t")
 		r, page, b := db.reader(t, columns{"t": {"id", "doc"}}), source.Page{Table: db.prefix() + "t", Limit: 9}, new(source.Batch)

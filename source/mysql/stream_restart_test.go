@@ -67,7 +67,7 @@ func TestStream_ResumesAfterServerRestartOrKill(t *testing.T) {
 
 // If the connection breaks inside a transaction, the transaction is reread from its first row.
 func TestStream_RereadsTransactionAfterDisconnect(t *testing.T) {
-	tier.Set(t, tier.Integration)
+	tier.Set(t, tier.MySQL)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, body longtext)")
 		// With the body, a few rows fill a batch, however fast they come.
@@ -103,7 +103,7 @@ func TestStream_RereadsTransactionAfterDisconnect(t *testing.T) {
 // The server closes the connection if nothing is read for too long, as while Kafka is unavailable.
 // The stream reports that only after returning all earlier changes.
 func TestStream_ResumesAfterNetWriteTimeout(t *testing.T) {
-	tier.Set(t, tier.Integration)
+	tier.Set(t, tier.MySQL)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, body longtext)")
 		s := db.open(t, db.selector(columns{"t": nil}))

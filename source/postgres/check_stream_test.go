@@ -89,7 +89,7 @@ func TestCheck_ReportsUnreadableSlotAfterPublicationIsDroppedAndRecreated(t *tes
 }
 
 func TestCheck_WarnsIfPipelineDoesNotConfirmHeartbeat(t *testing.T) {
-	tier.Set(t, tier.Integration)
+	tier.Set(t, tier.Postgres)
 	p := newCheckFixture(t, sharedDatabase(t))
 	p.withSlot(t)
 	p.options.Checkpoint = func(context.Context) (source.Position, error) {

@@ -242,7 +242,7 @@ type fixCase struct {
 }
 
 func TestCheck_SuggestedFixesResolveDatabaseProblems(t *testing.T) {
-	tier.Set(t, tier.Integration)
+	tier.Set(t, tier.Postgres)
 	const (
 		published = "CREATE PUBLICATION shop FOR TABLE products WITH (publish_via_partition_root = true);"
 		foreign   = "CREATE TABLE orders (id int PRIMARY KEY); " // owned by the superuser

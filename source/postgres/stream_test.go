@@ -265,7 +265,7 @@ func TestStream_DecodesTablesWithVariousNamesKeysAndReplicaIdentities(t *testing
 // While Next is not called, only feedback keeps the server from closing the connection.
 // TestFeedbackInterval_IsThirdOfSenderTimeout tests how often it is sent.
 func TestStream_SendsFeedbackWhileNextIsNotCalled(t *testing.T) {
-	tier.Set(t, tier.Integration)
+	tier.Set(t, tier.Postgres)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	p := db.begin(t, columns{"public.t": nil})
 	const replied = "SELECT reply_time FROM pg_stat_replication JOIN pg_replication_slots ON active_pid = pid WHERE slot_name = current_database()"

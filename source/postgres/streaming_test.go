@@ -220,7 +220,7 @@ func TestStreaming_DetectsSavepointRollbackThatServerFailsToReport(t *testing.T)
 // Changes that exceed the memory limit are spooled to a file. Without a directory for it, the
 // transaction is read after it ends.
 func TestLargeTransaction_IsDeliveredWithOrWithoutTempDir(t *testing.T) {
-	tier.Set(t, tier.Integration)
+	tier.Set(t, tier.Postgres)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, note text)")
 	s, missing := db.open(t, columns{"public.t": {"id", "note"}}), db.openIn(t, columns{"public.t": {"id", "note"}}, filepath.Join(t.TempDir(), "missing"))
 	memory := sourcetest.NewState()
