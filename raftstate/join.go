@@ -224,7 +224,7 @@ func (s *discovery) checkNoDuplicateOfThisNode(ctx context.Context, members []ra
 		}
 	}
 	for address := range addresses {
-		asking, cancel := context.WithTimeout(ctx, peerDialTimeout)
+		asking, cancel := context.WithTimeout(ctx, pollTimeout)
 		data, err := s.node.caller.call(asking, address, askProcessID, nil)
 		cancel()
 		answer := &codec.Reader{Rest: data}

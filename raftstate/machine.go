@@ -210,7 +210,34 @@ func (n *Node) propose(ctx context.Context, c state.Command) (state.PipelineStat
 
 // Barrier returns once this node has applied all committed entries. Only the leader may call it.
 func (n *Node) Barrier(ctx context.Context) error {
-	return n.awaitRaftOperation(ctx, func(r *raft.Raft) raft.Future { return r.Barrier(0) })
+	var term uint64
+	err := n.awaitRaftOperation(ctx, func(r *raft.Raft) raft.Future {
+		term = r.CurrentTerm()
+		return r.Barrier(0)
+	})
+	if err != nil {
+		return err
+	}
+
+	n.appliedTerm.Store(term)
+	return nil
+}
+
+// ConfirmLeadership returns nil once a quorum has confirmed that this node leads, and the node has
+// applied the entries of all earlier leaders. Its state is then current. Status alone proves
+// neither: a new leader may lag behind its log, and a stalled one learns late of its successor.
+//
+// It writes to the Raft log only until one Barrier of the term has passed.
+func (n *Node) ConfirmLeadership(ctx context.Context) error {
+	r, err := n.raftIfLeader()
+	if err != nil {
+		return err
+	}
+
+	if n.appliedTerm.Load() != r.CurrentTerm() {
+		return n.Barrier(ctx)
+	}
+	return n.awaitRaftOperation(ctx, (*raft.Raft).VerifyLeader)
 }
 
 // awaitRaftOperation starts a Raft operation and waits until a quorum has stored it. A raft.Future

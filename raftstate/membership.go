@@ -7,7 +7,6 @@ import (
 	"net"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -25,7 +24,7 @@ const maintainInterval = 100 * time.Millisecond
 type membership struct {
 	node *Node
 
-	mu sync.Mutex // held while the Raft configuration is being changed
+	mu wait.Mutex // held while the Raft configuration is being changed
 }
 
 // add allows a node to join: see Node.AddMember.
@@ -103,8 +102,12 @@ func (m *membership) checkRemainingQuorum(ctx context.Context, members []raft.Se
 			others = append(others, p)
 		}
 	}
-	found := m.node.caller.pollNodes(ctx, others)
+	found := m.node.caller.pollNodesWithTimeout(ctx, StallTimeout, others)
 	if reached, voters := len(found.replies)+1, len(others)+1; reached <= voters/2 {
+		// If it is this node that was cut off, the next leader has to decide.
+		if err := m.node.ConfirmLeadership(ctx); err != nil {
+			return err
+		}
 		return fmt.Errorf("the cluster would lose its quorum, because only %d of the %d remaining voting nodes can be reached: "+
 			"start the unreachable nodes first", reached, voters)
 	}

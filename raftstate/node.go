@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"fmt"
 	"sync"
+	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 
@@ -23,6 +24,8 @@ type Node struct {
 	// processID is a random ID that distinguishes this process from one that runs on a copy of the
 	// same data directory.
 	processID string
+	// appliedTerm is the last Raft term in which this node, as the leader, has passed a Barrier.
+	appliedTerm atomic.Uint64
 
 	mu      sync.Mutex
 	phase   phase

@@ -15,8 +15,13 @@ import (
 	"github.com/hashicorp/raft"
 )
 
+// StallTimeout is how long a node must be silent before a decision may rest on its absence. It
+// outlasts a machine that stalls for two seconds, whether that machine asks or answers.
+const StallTimeout = 4 * time.Second
+
 const (
-	peerDialTimeout = 2 * time.Second
+	// pollTimeout bounds one round of a poll that is repeated until it succeeds.
+	pollTimeout = 2 * time.Second
 	// peerTimeout bounds a request whose context has no deadline.
 	peerTimeout = 10 * time.Second
 	// maxPeerTimeout bounds every request: an admin command may take 25 s on the leader.
@@ -37,11 +42,11 @@ func (c *peerClient) call(ctx context.Context, address string, kind requestKind,
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	dialing, stop := context.WithTimeout(ctx, peerDialTimeout)
+	dialing, stop := context.WithTimeout(ctx, StallTimeout)
 	defer stop()
 	conn, err := dialNode(dialing, c.cfg, address)
 	if err != nil {
-		return nil, fmt.Errorf("querying the node at %s: %w", address, err)
+		return nil, fmt.Errorf("querying the node at %s: %w", address, &dialError{err})
 	}
 	defer func() { _ = conn.Close() }() // the response has been read or abandoned
 	unhook := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
@@ -66,12 +71,20 @@ func (c *peerClient) call(ctx context.Context, address string, kind requestKind,
 	return answer, nil
 }
 
+// dialError matches ErrNotSent, and has the text of its cause.
+type dialError struct{ err error }
+
+func (d *dialError) Error() string        { return d.err.Error() }
+func (d *dialError) Unwrap() error        { return d.err }
+func (d *dialError) Is(target error) bool { return target == ErrNotSent }
+
 // hangUpError means that a node accepted a connection and closed it without responding. If that
 // keeps happening, the TLS settings of the two nodes do not match.
 type hangUpError struct{ err error }
 
-func (r *hangUpError) Error() string { return r.err.Error() }
-func (r *hangUpError) Unwrap() error { return r.err }
+func (r *hangUpError) Error() string        { return r.err.Error() }
+func (r *hangUpError) Unwrap() error        { return r.err }
+func (r *hangUpError) Is(target error) bool { return target == ErrNoResponse }
 
 // newHangUpError strips from err the details that vary between attempts. Nodes log every change of
 // the error text, so one cause must always produce the same text.
@@ -100,7 +113,12 @@ func (c *peerClient) fetchNodeInfo(ctx context.Context, address string) (nodeInf
 
 // pollNodes requests the nodeInfo of the given nodes concurrently.
 func (c *peerClient) pollNodes(ctx context.Context, peers []Peer) pollResult {
-	ctx, cancel := context.WithTimeout(ctx, max(4*c.cfg.ElectionTimeout, peerDialTimeout))
+	return c.pollNodesWithTimeout(ctx, pollTimeout, peers)
+}
+
+// pollNodesWithTimeout is like pollNodes. A long election timeout extends the given timeout.
+func (c *peerClient) pollNodesWithTimeout(ctx context.Context, timeout time.Duration, peers []Peer) pollResult {
+	ctx, cancel := context.WithTimeout(ctx, max(4*c.cfg.ElectionTimeout, timeout))
 	defer cancel()
 	var (
 		mu    sync.Mutex

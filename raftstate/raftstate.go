@@ -84,6 +84,11 @@ var (
 	// ErrNoLeader is returned by calls that the leader has to serve, while this node knows of no
 	// leader.
 	ErrNoLeader = errors.New("no leader is known")
+	// ErrNotSent means that no connection to a node was made, so the request had no effect.
+	ErrNotSent = errors.New("the request was not sent")
+	// ErrNoResponse means that the connection to a node ended after the request was sent. The node
+	// may have executed the request.
+	ErrNoResponse = errors.New("the node did not respond")
 	// ErrHungUp means that another node accepted a connection and closed it without responding.
 	ErrHungUp = errors.New("the remote node closed the connection, " +
 		"probably because cluster.tls differs between nodes or a certificate was rejected")

@@ -28,6 +28,9 @@ type Status struct {
 	// Backfilled is true if a backfill command was ever written to the Raft log. That proves that
 	// every member can decode such commands.
 	Backfilled bool
+	// LeaderSeen is when this node last heard from a leader, voted for one or ceased to be one. It
+	// is zero if none of that has happened since the node started.
+	LeaderSeen time.Time
 }
 
 // Member is a node of the cluster.
@@ -61,7 +64,7 @@ func (n *Node) Status() Status {
 		return s
 	}
 	_, leader := r.LeaderWithID()
-	s.Leader = nodeIDOf(leader)
+	s.Leader, s.LeaderSeen = nodeIDOf(leader), r.LastContact()
 	roles := map[raft.RaftState]string{raft.Leader: "leader", raft.Follower: "follower", raft.Candidate: "candidate", raft.Shutdown: "stopped"}
 	s.Role = roles[r.State()]
 	s.Applied = r.AppliedIndex() // read first, so that Applied <= Committed

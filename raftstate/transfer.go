@@ -17,7 +17,8 @@ const drainTimeout = 5 * time.Second
 
 // transferAttempts is how often a requested transfer is tried. An attempt gets only one election
 // timeout, including a new TLS handshake, and the pipelines have already been stopped for it.
-const transferAttempts = 3
+// Together, the attempts outlast a successor that stalls for two seconds.
+const transferAttempts = 6
 
 // handover asks trackLeadership to transfer leadership.
 type handover struct {
@@ -98,8 +99,11 @@ func (n *Node) endLeasesAndTransferLeadership(ctx context.Context, h handover) e
 	case <-time.After(time.Until(h.deadline)):
 	}
 	for range transferAttempts {
-		if err = n.transferToBestVoter(ctx, r, h.to); err == nil || r.State() != raft.Leader {
-			return err
+		if err = n.transferToBestVoter(ctx, r, h.to); err == nil {
+			return nil
+		}
+		if r.State() != raft.Leader {
+			return fmt.Errorf("%w: %w", ErrLeadershipLost, err)
 		}
 	}
 	n.beginTerm(ctx)
