@@ -84,9 +84,6 @@ func TestNodeClient_DoesNotWaitForFrozenNode(t *testing.T) {
 		return node(t, func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
 	}
 	led := node(t, statusHandler(t, unhealthy()))
-	lost := unhealthy()
-	lost.Cluster.Leader = ""
-	alone := node(t, statusHandler(t, lost))
 	var path, body string
 	obeys := node(t, recordingHandler(t, api.Result{Done: true, Text: "Done."}, &path, &body))
 	tests := []struct {
@@ -95,7 +92,6 @@ func TestNodeClient_DoesNotWaitForFrozenNode(t *testing.T) {
 		want       string
 	}{
 		{"the first of the file", threeNodeConfig(t, frozen(), led, devtest.FreeAddress(t)), []string{"status"}, "leader a"},
-		{"two", threeNodeConfig(t, frozen(), alone, frozen()), []string{"member", "list"}, "10.0.0.1:7480"},
 		{"a command", threeNodeConfig(t, frozen(), obeys, devtest.FreeAddress(t)), []string{"member", "transfer", "--yes"}, "Done."},
 	}
 	for _, tt := range tests {

@@ -141,8 +141,8 @@ func httpAddressFinding(err error) kafkasync.Finding {
 	return f
 }
 
-// peerTimeout is how long 'kafkasync check' waits for another node.
-const peerTimeout = 2 * time.Second
+// peerTimeout is how long 'kafkasync check' waits for another node. It outlasts a stalled machine.
+const peerTimeout = 4 * time.Second
 
 // checkClusterNetwork checks whether this node could listen for its peers, and can reach
 // them. If nodeIsRunning is set, the node's Raft address is expected to be in use.

@@ -21,10 +21,8 @@ import (
 )
 
 const (
-	responseTimeout = 10 * time.Second
-	// failoverTimeout replaces responseTimeout if the client has other nodes to fail over to. It is
-	// longer than a node's own timeout for the leader's response.
-	failoverTimeout  = 5 * time.Second
+	// responseTimeout is longer than a node's own timeout for the leader's response.
+	responseTimeout  = 10 * time.Second
 	commandTimeout   = 35 * time.Second // the node answers a command within 30 s
 	maxIdleConns     = 32               // the stores of a process report concurrently
 	maxResponseBytes = 64 << 20
@@ -45,14 +43,10 @@ type Client struct {
 // http.listen. It uses the tokens and the certificate of cfg for all nodes.
 func New(cfg config.HTTP, addresses ...string) (*Client, error) {
 	c := &Client{scheme: "http", readToken: cfg.ReadToken, writeToken: cfg.Token, address: dialAddress(cfg.Listen)}
-	timeout := responseTimeout
 	if len(addresses) > 0 {
 		c.address, c.others = addresses[0], addresses[1:]
 	}
-	if len(c.others) > 0 {
-		timeout = failoverTimeout
-	}
-	dialer := &net.Dialer{Timeout: timeout}
+	dialer := &net.Dialer{Timeout: responseTimeout}
 	// No proxy: nodes are on the local network, and a proxy would see the token.
 	transport := &http.Transport{DialContext: dialer.DialContext, MaxIdleConnsPerHost: maxIdleConns}
 	if cfg.TLS.Cert != "" {
@@ -63,7 +57,7 @@ func New(cfg config.HTTP, addresses ...string) (*Client, error) {
 		}
 		transport.DialTLSContext = t.tlsDialer(dialer)
 	}
-	c.HTTP = &http.Client{Transport: redial.NewTransport(transport), Timeout: timeout, CheckRedirect: func(*http.Request, []*http.Request) error {
+	c.HTTP = &http.Client{Transport: redial.NewTransport(transport), Timeout: responseTimeout, CheckRedirect: func(*http.Request, []*http.Request) error {
 		return http.ErrUseLastResponse // nodes do not redirect, and any other server must not get the token
 	}}
 	return c, nil

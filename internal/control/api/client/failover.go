@@ -19,6 +19,10 @@ import (
 // one of its peers is frozen.
 const hedgeDelay = 1500 * time.Millisecond
 
+// statusPatience is how long the status waits for a silent node if no other node knows the leader.
+// It outlasts a stall of two seconds, and the node's wait for the election that follows.
+const statusPatience = 5 * time.Second
+
 // StatusResponse is the cluster status as returned by one node.
 type StatusResponse struct {
 	Status api.Status
@@ -29,7 +33,7 @@ type StatusResponse struct {
 // node knows a leader, it returns another response, preferably from a node that has joined the
 // cluster.
 func (c *Client) Status(ctx context.Context) (StatusResponse, error) {
-	return queryWithFailover(ctx, c, fetchNodeStatus, func(a StatusResponse) rank {
+	return queryWithFailover(ctx, c, statusPatience, fetchNodeStatus, func(a StatusResponse) rank {
 		switch {
 		case a.Status.Cluster.Leader != "":
 			return enough
@@ -63,13 +67,13 @@ func fetchNodeStatus(ctx context.Context, node *Client) (StatusResponse, error) 
 }
 
 // selectReadyNode chooses the node that will receive a command. It prefers a ready node, because a
-// node without a leader cannot execute commands, and falls back to any node that responds. The
-// command itself never fails over, because a second node could execute it again.
+// node without a leader has to wait for one, and falls back to any node that responds. The command
+// itself never fails over, because a second node could execute it again.
 func (c *Client) selectReadyNode(ctx context.Context) error {
 	if len(c.others) == 0 {
 		return nil
 	}
-	_, err := queryWithFailover(ctx, c, func(ctx context.Context, node *Client) (ready bool, err error) {
+	_, err := queryWithFailover(ctx, c, hedgeDelay, func(ctx context.Context, node *Client) (ready bool, err error) {
 		code, _, err := node.send(ctx, http.MethodGet, "/readyz", nil)
 		return code == http.StatusOK, err
 	}, func(ready bool) rank {
@@ -101,7 +105,9 @@ type reply[T any] struct {
 // rankOf. If none is, it returns the highest-ranked response. It tries the next node when the
 // previous one fails, gives an insufficient response, or has not responded within hedgeDelay. The
 // node whose response is returned becomes the current node.
-func queryWithFailover[T any](ctx context.Context, node *Client, queryNode func(context.Context, *Client) (T, error), rankOf func(T) rank) (T, error) {
+//
+// Once all nodes are asked and one has responded, it waits for the others no longer than patience.
+func queryWithFailover[T any](ctx context.Context, node *Client, patience time.Duration, queryNode func(context.Context, *Client) (T, error), rankOf func(T) rank) (T, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	left := append([]string{node.address}, node.others...)
@@ -148,7 +154,11 @@ func queryWithFailover[T any](ctx context.Context, node *Client, queryNode func(
 			next()
 			waiting++
 		}
-		timer.Reset(hedgeDelay)
+		if len(left) > 0 {
+			timer.Reset(hedgeDelay)
+		} else {
+			timer.Reset(patience)
+		}
 	}
 	if best != nil {
 		node.setCurrentNode(best.address)
