@@ -352,7 +352,7 @@ func (w *storeCluster) faults() []storeFault {
 		{"a rebuild", func() func() {
 			w.awaitHealthy(t)
 			for _, name := range slices.AppendSeq([]string{"search", "cache", "app"}, maps.Keys(w.tables)) {
-				if out, said, code := w.runCommand("store", "rebuild", name); code != 0 {
+				if out, said, code := w.any().command(w.t, "store", "rebuild", name); code != 0 {
 					t.Fatalf("store rebuild %s: got exit status %d, want 0:\n%s%s", name, code, out, said)
 				}
 			}
@@ -368,25 +368,6 @@ func (w *storeCluster) faults() []storeFault {
 			return func() {}
 		}},
 	}
-}
-
-// failedByElection reports whether a command failed because of a leader election, which happens
-// whenever the leader stalls for half a second.
-func failedByElection(said string) bool {
-	return slices.ContainsFunc([]string{"is not the leader", "the cluster has no leader", "the leader did not confirm the command"},
-		func(part string) bool { return strings.Contains(oneLine(said), part) })
-}
-
-// runCommand runs a command, and repeats it if an election left it without a result.
-func (w *storeCluster) runCommand(args ...string) (out, said string, code int) {
-	w.t.Helper()
-	eventually(w.t, 3*time.Minute, func() string {
-		if out, said, code = w.any().command(w.t, args...); code != 0 && out == "" && failedByElection(said) {
-			return said
-		}
-		return ""
-	})
-	return out, said, code
 }
 
 // The nodes and store processes are the hurried build, in which edits overtake every batch.

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/store/record"
@@ -25,7 +24,7 @@ func (w *storeCluster) findsPlantedDifferences() {
 	w.db.exec("INSERT INTO products (id, name) VALUES (5001, 'planted'), (5002, 'planted')")
 	w.awaitEqual("two new rows")
 	for _, name := range []string{"search", "cache"} { // until the checkpoint, a new leader would resend the rows
-		if out, said, code := w.runCommand("store", "wait", name); code != 0 {
+		if out, said, code := w.any().command(w.t, "store", "wait", name); code != 0 {
 			t.Fatalf("store wait %s: got exit status %d, %s%s", name, code, out, said)
 		}
 	}
@@ -47,18 +46,11 @@ func (w *storeCluster) findsPlantedDifferences() {
 // verifiesUnderLoad checks that a verification reports no difference for documents whose messages
 // are in flight.
 func (w *storeCluster) verifiesUnderLoad() {
-	var order api.Result
-	eventually(w.t, time.Minute, func() string {
-		code, result, said := w.any().post(w.t, "/api/stores/search/verify", "{}")
-		switch {
-		case code == http.StatusOK:
-			order = result
-			return ""
-		case !failedByElection(said):
-			w.t.Fatalf("ordering a verification: got %d %s", code, said)
-		}
-		return said
-	})
+	code, order, said := w.any().post(w.t, "/api/stores/search/verify", "{}")
+	if code != http.StatusOK {
+		w.t.Fatalf("ordering a verification: got %d %s", code, said)
+	}
+
 	w.any().awaitStores(w.t, "the end of the verification", func(all []api.Store) bool {
 		w.change(20)
 		v := all[2].Verification
@@ -75,7 +67,7 @@ func (w *storeCluster) verifiesUnderLoad() {
 // verify runs 'store verify', and checks what it finds.
 func (w *storeCluster) verify(name string, want record.Counts, flags ...string) {
 	w.t.Helper()
-	out, said, code := w.runCommand(append([]string{"store", "verify", name, "--json"}, flags...)...)
+	out, said, code := w.any().command(w.t, append([]string{"store", "verify", name, "--json"}, flags...)...)
 	var got record.Counts
 	if err := json.Unmarshal([]byte(out), &got); err != nil {
 		w.t.Fatalf("store verify %s: got %d %s %s", name, code, out, said)

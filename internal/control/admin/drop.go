@@ -18,10 +18,8 @@ import (
 // dropRemovedPipeline drops a pipeline that is no longer in the config file. The Raft state does
 // not hold the address of its server, so the slot is searched for on all configured servers.
 func (op *Operator) dropRemovedPipeline(ctx context.Context, cmd api.Drop, p raftstate.Pipeline) (api.Result, error) {
-	for _, c := range p.Covered {
-		if err := op.rejectIfPeerCapturesTable(ctx, api.ForgetTable{Pipeline: p.Name, Table: c.Table}); err != nil {
-			return api.Result{}, err
-		}
+	if _, err := op.rejectIfPeerCapturesTables(ctx, p.Name, cluster.TableNames(p.Covered)...); err != nil {
+		return api.Result{}, err
 	}
 	successor := op.findPipelineReusingSlot(p)
 	if cmd.DryRun {
@@ -40,7 +38,8 @@ func (op *Operator) dropRemovedPipeline(ctx context.Context, cmd api.Drop, p raf
 	ctx, cancel := context.WithTimeoutCause(ctx, cluster.CommandTimeout, cluster.ErrTimeout)
 	defer cancel()
 	result := api.Result{Done: true}
-	err := op.Hold(ctx, p.Name, func(ctx context.Context, l *raftstate.Lease) error {
+	hold := cluster.HoldOnlyAsLeader(op.Peers.Status, op.Hold)
+	err := hold(ctx, p.Name, func(ctx context.Context, l *raftstate.Lease) error {
 		if successor != "" {
 			result.Text = fmt.Sprintf("Pipeline %s was dropped. The slot and the publication are kept, because pipeline %s now uses the slot.",
 				p.Name, successor)

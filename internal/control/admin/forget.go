@@ -9,6 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/typo"
 	"github.com/kafkasync/kafkasync/raftstate"
@@ -26,9 +27,17 @@ func (op *Operator) forgetTable(ctx context.Context, cmd api.ForgetTable) (api.R
 	if err := op.checkCanForgetTable(m, cmd.Table); err != nil {
 		return api.Result{}, err
 	}
-	if err := op.rejectIfPeerCapturesTable(ctx, cmd); err != nil {
+
+	silent, err := op.rejectIfPeerCapturesTables(ctx, cmd.Pipeline, cmd.Table)
+	if err != nil {
 		return api.Result{}, err
 	}
+	caveat := ""
+	if len(silent) > 0 {
+		caveat = " There was no response from " + human.FormatNodeIDs(silent) + ". " +
+			"A node whose config file still has the table captures it again when it becomes the leader."
+	}
+
 	result := api.Result{Done: !cmd.DryRun}
 	// The operator has to remove the table from the publication; the command does not.
 	if statement := m.Source.UnpublishTableSQL(cmd.Table); statement != "" {
@@ -37,10 +46,10 @@ func (op *Operator) forgetTable(ctx context.Context, cmd api.ForgetTable) (api.R
 	if cmd.DryRun {
 		result.Text = fmt.Sprintf("Pipeline %s will remove %s from its list of captured tables, "+
 			"together with the table's gaps (missed changes). If the table is captured again later, "+
-			"the changes in between are recorded as a gap.", m.Name, cmd.Table)
+			"the changes in between are recorded as a gap.", m.Name, cmd.Table) + caveat
 		return result, nil
 	}
-	result.Text = fmt.Sprintf("Pipeline %s has removed %s from its list of captured tables.", m.Name, cmd.Table)
+	result.Text = fmt.Sprintf("Pipeline %s has removed %s from its list of captured tables.", m.Name, cmd.Table) + caveat
 	return result, op.submitToSupervisor(ctx, m, func(ctx context.Context, l *raftstate.Lease) error {
 		return l.SaveCapturedTables(ctx, slices.DeleteFunc(l.CapturedTables(), func(c source.Coverage) bool { return c.Table == cmd.Table }), nil)
 	})
@@ -66,17 +75,25 @@ func (op *Operator) checkCanForgetTable(m *supervisor.Pipeline, table string) er
 	return nil
 }
 
-// rejectIfPeerCapturesTable rejects a table that another node's rules capture, because that node
-// would capture the table again on becoming the leader.
-func (op *Operator) rejectIfPeerCapturesTable(ctx context.Context, cmd api.ForgetTable) error {
-	for id, r := range cluster.PollNodes[bool](ctx, op.Peers, cluster.OtherNodeIDs(op.Peers.Status()), cluster.AskCapturesTable, cmd) {
-		if r.Err == nil && r.Answer {
-			return api.Refuse(api.Conflict, fmt.Sprintf("in the config file of node %s, "+
-				"a table rule of pipeline %s still captures %s", id, cmd.Pipeline, cmd.Table), "",
-				"remove or skip the table in that node's config file too; then restart that node and repeat the command")
+// rejectIfPeerCapturesTables rejects a table that another node's rules capture, because that node
+// would capture the table again on becoming the leader. It returns the nodes that did not respond.
+func (op *Operator) rejectIfPeerCapturesTables(ctx context.Context, pipeline string, tables ...string) (silent []string, err error) {
+	nodes := cluster.OtherNodeIDs(op.Peers.Status())
+	for _, table := range tables {
+		replies := cluster.PollNodes[bool](ctx, op.Peers, nodes, cluster.AskCapturesTable, api.ForgetTable{Pipeline: pipeline, Table: table})
+		for id, r := range replies {
+			if r.Err == nil && r.Answer {
+				return nil, api.Refuse(api.Conflict, fmt.Sprintf("in the config file of node %s, "+
+					"a table rule of pipeline %s still captures %s", id, pipeline, table), "",
+					"remove or skip the table in that node's config file too; then restart that node and repeat the command")
+			}
 		}
+
+		// Wait for a node that hangs only once, or many tables would exhaust the command's timeout.
+		silent = append(silent, cluster.SilentNodes(replies)...)
+		nodes = slices.DeleteFunc(nodes, func(id string) bool { return replies[id].Err != nil })
 	}
-	return nil
+	return silent, nil
 }
 
 // restoreShellStrippedQuotes restores the quotes that a shell has stripped from a table name.

@@ -14,9 +14,9 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
-// forwardTimeout limits the wait for the leader's response to a forwarded command. It is longer
-// than the command's own timeout, and shorter than the HTTP server's.
-const forwardTimeout = cluster.CommandTimeout + 3*time.Second
+// responseTimeout limits a command, including its wait for a leader. It is longer than the
+// command's own timeout, and shorter than the HTTP server's.
+const responseTimeout = cluster.CommandTimeout + 3*time.Second
 
 // Forwarded is a command sent to the leader. Pipeline is set for commands whose JSON omits the
 // pipeline.
@@ -52,6 +52,8 @@ type Outcome struct {
 	Error  string           `json:"error"` // "" on success
 	Code   int              `json:"code"`  // HTTP status of a refusal, otherwise 0
 	Fault  *kafkasync.Fault `json:"fault"` // the structured error, if it is a Fault
+	// Repeatable is set if the node was no longer the leader, and the command is safe to repeat.
+	Repeatable bool `json:"repeatable,omitempty"`
 }
 
 func outcomeOf(result api.Result, err error) Outcome {
@@ -59,7 +61,7 @@ func outcomeOf(result api.Result, err error) Outcome {
 	if err == nil {
 		return v
 	}
-	v.Error = err.Error()
+	v.Error, v.Repeatable = err.Error(), errors.Is(err, cluster.ErrRepeatable)
 	if refused, ok := errors.AsType[*api.Refusal](err); ok {
 		v.Code = refused.Code
 	}
@@ -94,16 +96,27 @@ func (op *Operator) forwardToLeader(ctx context.Context, cmd api.Command) (api.R
 	if err != nil {
 		return api.Result{}, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, forwardTimeout)
-	defer cancel()
-	v, err := cluster.SendRequest[Outcome](ctx, op.Peers.AskLeader, cluster.AskCommand, d)
+
+	// Only the node that received a command knows whether it has begun. So a command that must not
+	// run twice waits for that node's answer, even after another node has been elected.
+	ask := op.Peers.AskLeader
+	if isSafeToRepeat(cmd) {
+		ask = cluster.AskLeaderUntilReplaced(op.Peers)
+	}
+
+	v, err := cluster.SendRequest[Outcome](ctx, ask, cluster.AskCommand, d)
 	switch {
-	case errors.Is(err, raftstate.ErrNoLeader), errors.Is(err, raftstate.ErrLeadershipLost), errors.Is(err, raftstate.ErrStopped):
-		return api.Result{}, api.Refuse(api.Unavailable, fmt.Sprintf("node %s reports that the cluster "+
-			"has no leader", op.Peers.Status().ID), "",
-			"retry after the election; 'kafkasync status' shows the leader")
+	case errors.Is(err, raftstate.ErrNoLeader), errors.Is(err, raftstate.ErrLeadershipLost),
+		errors.Is(err, raftstate.ErrStopped), errors.Is(err, raftstate.ErrNotSent):
+		what := fmt.Sprintf("node %s reports that the cluster has no leader", op.Peers.Status().ID)
+		refusal := api.Refuse(api.Unavailable, what, "", "retry after the election; 'kafkasync status' shows the leader")
+		return api.Result{}, cluster.Mark(refusal, cluster.ErrRepeatable)
+	case errors.Is(err, raftstate.ErrNoResponse):
+		return api.Result{}, interruptedError(cmd, err)
 	case err != nil:
-		return api.Result{}, fmt.Errorf("the leader did not confirm the command, but may have executed it (check 'kafkasync status'): %w", err)
+		return api.Result{}, unknownOutcomeError(err)
+	case v.Repeatable:
+		return api.Result{}, cluster.Mark(v.toError(), cluster.ErrRepeatable)
 	}
 	return v.Result, v.toError()
 }
@@ -114,5 +127,5 @@ func (op *Operator) ExecuteForwarded(ctx context.Context, f Forwarded) (Outcome,
 	if err != nil {
 		return Outcome{}, err
 	}
-	return outcomeOf(op.executeLocally(ctx, command)), nil
+	return outcomeOf(op.executeAsLeader(ctx, command)), nil
 }

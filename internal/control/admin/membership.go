@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"slices"
@@ -22,6 +23,26 @@ type Membership interface {
 	AddMember(ctx context.Context, p raftstate.Peer) error
 	RemoveMember(ctx context.Context, id string) error
 	TransferLeadership(ctx context.Context, to string) error
+}
+
+// changeCluster repeats a call of Membership until a leader has confirmed it. mayBeDone tells the
+// call that an earlier attempt was interrupted, and may have taken effect.
+func changeCluster(ctx context.Context, change func(mayBeDone bool) error) error {
+	var interruption error
+	err := cluster.OutlastElection(ctx, cluster.ElectionWait, func() error {
+		cause := change(interruption != nil)
+		err := cluster.RefusalIfNoLeader(cause)
+		if errors.Is(err, cluster.ErrInterrupted) && !errors.Is(cause, raftstate.ErrStopped) {
+			interruption = cause
+			return cluster.Mark(err, cluster.ErrRepeatable)
+		}
+		return err
+	})
+
+	if errors.Is(err, cluster.ErrRepeatable) && interruption != nil {
+		return unknownOutcomeError(interruption)
+	}
+	return err
 }
 
 func (op *Operator) changeMembers(ctx context.Context, cmd api.ChangeMembers) (api.Result, error) {
@@ -56,8 +77,12 @@ func (op *Operator) addMember(ctx context.Context, cmd api.ChangeMembers) (api.R
 	if cmd.DryRun {
 		return api.Result{Text: fmt.Sprintf("Node %s will be added to the cluster with the Raft address %s. %s", cmd.Add, cmd.Raft, start)}, nil
 	}
-	if err := op.Membership.AddMember(ctx, raftstate.Peer{ID: cmd.Add, Address: cmd.Raft}); err != nil {
-		return api.Result{}, cluster.RefusalIfNoLeader(err)
+
+	err := changeCluster(ctx, func(bool) error {
+		return op.Membership.AddMember(ctx, raftstate.Peer{ID: cmd.Add, Address: cmd.Raft})
+	})
+	if err != nil {
+		return api.Result{}, err
 	}
 	return api.Result{Done: true, Text: fmt.Sprintf("Node %s was added to the cluster with the Raft address %s. %s", cmd.Add, cmd.Raft, start)}, nil
 }
@@ -76,8 +101,16 @@ func (op *Operator) removeMember(ctx context.Context, cmd api.ChangeMembers) (ap
 	if cmd.DryRun {
 		return api.Result{Text: fmt.Sprintf("Node %s will be removed from the cluster, and will exit if it is running.%s %s", cmd.Remove, before, after)}, nil
 	}
-	if err := op.Membership.RemoveMember(ctx, cmd.Remove); err != nil {
-		return api.Result{}, cluster.RefusalIfNoLeader(err)
+
+	err := changeCluster(ctx, func(mayBeDone bool) error {
+		err := op.Membership.RemoveMember(ctx, cmd.Remove)
+		if mayBeDone && errors.Is(err, raftstate.ErrNotMember) {
+			return nil
+		}
+		return err
+	})
+	if err != nil {
+		return api.Result{}, err
 	}
 	return api.Result{Done: true, Text: fmt.Sprintf("Node %s was removed from the cluster, and exits if it is running. %s", cmd.Remove, after)}, nil
 }
@@ -127,7 +160,19 @@ func findMember(state raftstate.Status, id string) (raftstate.Member, error) {
 func (op *Operator) transferLeadership(ctx context.Context, cmd api.Transfer) (api.Result, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, cluster.CommandTimeout, cluster.ErrTimeout)
 	defer cancel()
-	state := op.Peers.Status()
+
+	// What a transfer means depends on which node leads.
+	var state raftstate.Status
+	err := cluster.OutlastElection(ctx, cluster.ElectionWait, func() error {
+		if state = op.Peers.Status(); state.Leader == "" {
+			return cluster.RefusalIfNoLeader(raftstate.ErrNoLeader)
+		}
+		return nil
+	})
+	if err != nil {
+		return api.Result{}, err
+	}
+
 	to := "the most up-to-date node"
 	if cmd.To != "" {
 		m, err := findMember(state, cmd.To)
@@ -149,22 +194,30 @@ func (op *Operator) transferLeadership(ctx context.Context, cmd api.Transfer) (a
 		return api.Result{Text: fmt.Sprintf("Leadership will be transferred from node %s to %s. "+
 			"The pipelines shut down gracefully and resume on the new leader. Nothing is published twice.", state.Leader, to)}, nil
 	}
-	if err := op.Membership.TransferLeadership(ctx, cmd.To); err != nil {
-		return api.Result{}, cluster.RefusalIfNoLeader(err)
+
+	err = changeCluster(ctx, func(bool) error {
+		// If any successor will do and there is one, a transfer could hand leadership back.
+		if leader := op.Peers.Status().Leader; cmd.To == "" && leader != "" && leader != state.Leader {
+			return nil
+		}
+		return op.Membership.TransferLeadership(ctx, cmd.To)
+	})
+	if err != nil {
+		return api.Result{}, err
 	}
 	return api.Result{Done: true, Text: fmt.Sprintf("Leadership was transferred from "+
-		"node %s to %s.", state.Leader, op.awaitNewLeader(ctx, state.Leader, to))}, nil
+		"node %s to %s.", state.Leader, op.awaitNewLeader(ctx, state.Leader, cmd.To, to))}, nil
 }
 
 // awaitNewLeader waits until a new leader is known, and returns "node <id>". After a timeout it
-// returns fallback. `before` is the ID of the old leader.
-func (op *Operator) awaitNewLeader(ctx context.Context, before, fallback string) string {
+// returns fallback. `before` is the ID of the old leader, and wanted that of the new one, or "".
+func (op *Operator) awaitNewLeader(ctx context.Context, before, wanted, fallback string) string {
 	ctx, cancel := context.WithTimeout(ctx, cluster.LeaderTimeout)
 	defer cancel()
 	leader := ""
 	elected := func() bool {
 		leader = op.Peers.Status().Leader
-		return leader != "" && leader != before
+		return leader != "" && leader != before && (wanted == "" || leader == wanted)
 	}
 	if !wait.Poll(ctx, 10*time.Millisecond, elected) {
 		return fallback

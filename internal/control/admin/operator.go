@@ -13,7 +13,6 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/control/status"
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
-	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -24,7 +23,7 @@ type Operator struct {
 	Peers      cluster.Peers
 	Membership Membership
 	Pipelines  supervisor.Pipelines
-	Hold       func(ctx context.Context, pipeline string, fn func(context.Context, *raftstate.Lease) error) error
+	Hold       cluster.HoldFunc
 	Stores     Stores
 	Delays     Delays
 	Reload     func(context.Context, api.Reload) (api.Result, error) // nil without a config file
@@ -51,30 +50,65 @@ type Delays interface {
 	AcknowledgeLostMessages() uint64
 }
 
-// ExecuteCommand executes a command, or describes its effect for a dry run. After an *api.Refusal
-// nothing was changed.
+// ExecuteCommand executes a command, or describes its effect for a dry run. It waits for an
+// election to end. After an *api.Refusal nothing was changed, or the command is safe to repeat.
 func (op *Operator) ExecuteCommand(ctx context.Context, cmd api.Command) (api.Result, error) {
-	if request, ok := cmd.(api.WaitForStore); ok {
-		cmd = op.awaitLeaderForStoreWait(ctx, request)
-	}
+	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
+	defer cancel()
+
 	switch cmd.(type) {
-	case api.ChangeMembers, api.Transfer: // raftstate forwards these to the leader
+	case api.ChangeMembers, api.Transfer: // raftstate forwards these; see changeCluster
+		return op.executeLocally(ctx, cmd)
 	case api.Reload: // each node has its own config file
-	default:
-		switch s := op.Peers.Status(); {
-		case cluster.IsLeader(s):
-		// Without a leader, this node's state may be stale. Report only the missing leader, because
-		// a more specific error could be wrong.
-		case s.Leader == "":
-			return api.Result{}, cluster.RequireLeader(op.Peers)
-		default:
-			if err := op.requireSupportOnAllNodes(ctx, cmd); err != nil {
-				return api.Result{}, err
-			}
-			return op.forwardToLeader(ctx, cmd)
-		}
+		return op.executeLocally(ctx, cmd)
 	}
-	return op.executeLocally(ctx, cmd)
+	if isFromStoreProcess(cmd) { // the process turns to another node, which is faster than waiting
+		return op.executeOnLeader(ctx, cmd)
+	}
+
+	began := time.Now()
+	var result api.Result
+	err := cluster.OutlastElection(ctx, electionWaitOf(cmd), func() (err error) {
+		result, err = op.executeOnLeader(ctx, withTimeSpent(cmd, time.Since(began)))
+		return err
+	})
+	return result, err
+}
+
+// executeOnLeader makes one attempt to execute a command on the node that leads.
+func (op *Operator) executeOnLeader(ctx context.Context, cmd api.Command) (api.Result, error) {
+	s := op.Peers.Status()
+
+	// Without a leader, this node's state may be stale. Report only the missing leader, because a
+	// more specific error could be wrong.
+	if s.Leader == "" {
+		return api.Result{}, cluster.NotLeaderError(s)
+	}
+	if cluster.IsLeader(s) {
+		return op.executeAsLeader(ctx, cmd)
+	}
+
+	if err := op.requireSupportOnAllNodes(ctx, cmd); err != nil {
+		return api.Result{}, err
+	}
+	return op.forwardToLeader(ctx, cmd)
+}
+
+// executeAsLeader executes a command on this node, unless another node has become the leader.
+func (op *Operator) executeAsLeader(ctx context.Context, cmd api.Command) (api.Result, error) {
+	if isFromStoreProcess(cmd) { // too frequent to ask a quorum
+		return op.executeLocally(ctx, cmd)
+	}
+
+	if err := cluster.ConfirmLeader(ctx, op.Peers); err != nil {
+		return api.Result{}, err
+	}
+
+	result, err := op.executeLocally(ctx, cmd)
+	if errors.Is(err, cluster.ErrInterrupted) || errors.Is(err, raftstate.ErrLeadershipLost) {
+		return api.Result{}, interruptedError(cmd, raftstate.ErrLeadershipLost)
+	}
+	return result, err
 }
 
 // requireSupportOnAllNodes rejects a pause, backfill or gap command if some node runs a release
@@ -107,9 +141,8 @@ func (op *Operator) executeLocally(ctx context.Context, cmd api.Command) (api.Re
 	if err == nil {
 		result, err = kind.execute(op, ctx, cmd)
 	}
-	switch cmd.(type) {
 	// These commands are too frequent to log, and their senders receive any error.
-	case api.StoreHeartbeat, api.StoreLongPoll, api.AllStoresLongPoll, api.WaitForStore:
+	if _, waits := cmd.(api.WaitForStore); waits || isFromStoreProcess(cmd) {
 		return result, err
 	}
 	switch {
@@ -166,20 +199,4 @@ func formatAfterPositionPhrase(p source.Position) string {
 		return ""
 	}
 	return " after " + string(p) + " and"
-}
-
-// awaitLeaderForStoreWait waits for a leader to be elected, so that "store wait" does not fail
-// on a node that has just started. It returns the request with its remaining timeout.
-func (op *Operator) awaitLeaderForStoreWait(ctx context.Context, request api.WaitForStore) api.WaitForStore {
-	timeout, err := request.Timeout()
-	if err != nil || op.Peers.Status().Leader != "" {
-		return request
-	}
-	began := time.Now()
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	// Ignore a timeout here: the caller refuses the request if there is still no leader.
-	_ = wait.Until(ctx, func() (bool, error) { return op.Peers.Status().Leader != "", nil })
-	request.TimeoutSeconds = max(timeout-time.Since(began), time.Millisecond).Seconds()
-	return request
 }

@@ -1,12 +1,14 @@
 package admin_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
 	"reflect"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
@@ -164,6 +166,10 @@ func TestRecover_SkipsUnreadableChanges(t *testing.T) {
 
 func TestRecover_RejectsUnneededOrInvalidRequests(t *testing.T) {
 	t.Parallel()
+	synctest.Test(t, rejectsUnneededOrInvalidRecovery)
+}
+
+func rejectsUnneededOrInvalidRecovery(t *testing.T) {
 	tests := []struct {
 		name    string
 		state   pipeline.State
@@ -197,6 +203,8 @@ func TestRecover_RejectsUnneededOrInvalidRequests(t *testing.T) {
 
 // alwaysLeader reports the node as the leader, even after it has stopped.
 type alwaysLeader struct{ cluster.Peers }
+
+func (alwaysLeader) ConfirmLeadership(context.Context) error { return nil }
 
 func (a alwaysLeader) Status() raftstate.Status {
 	s := a.Peers.Status()

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -36,9 +38,9 @@ func (op *Operator) recoverPipeline(ctx context.Context, cmd api.Recover) (api.R
 			"to start from scratch at the current position: kafkasync recover "+m.Name+" --new-slot; or, to resume at a known position, "+
 				"use --skip-to POSITION --accept-gap")
 	}
-	cause, err := checkCanRecover(m.Status.Snapshot(time.Now()), cmd.AcceptGap)
-	if err != nil {
-		return api.Result{}, err
+	cause, err := checkCanRecover(awaitPipelineStart(ctx, m), cmd.AcceptGap)
+	if err != nil { // a node that has lost leadership shows every pipeline as starting
+		return api.Result{}, cmp.Or(cluster.RequireLeader(op.Peers), err)
 	}
 	result := api.Result{Done: true}
 	err = op.submitToSupervisor(ctx, m, func(ctx context.Context, l *raftstate.Lease) error {
@@ -61,6 +63,19 @@ func (op *Operator) recoverPipeline(ctx context.Context, cmd api.Recover) (api.R
 		return err
 	})
 	return result, err
+}
+
+// awaitPipelineStart returns the pipeline's status, after a short wait if it is starting. An
+// election restarts a stopped pipeline, which then needs a moment to run into its error again.
+func awaitPipelineStart(ctx context.Context, m *supervisor.Pipeline) (s pipeline.Snapshot) {
+	ctx, cancel := context.WithTimeout(ctx, raftstate.StallTimeout)
+	defer cancel()
+
+	wait.Poll(ctx, cluster.LeaderPollInterval, func() bool {
+		s = m.Status.Snapshot(time.Now())
+		return s.State != pipeline.Starting || s.Err != nil
+	})
+	return s
 }
 
 func validateRecoverFlags(cmd api.Recover) error {

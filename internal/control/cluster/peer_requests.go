@@ -14,6 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/raftstate"
 )
 
 // Kinds of requests between nodes. They are sent as JSON over the connections of raftstate, which
@@ -85,11 +86,13 @@ func HandleRequest[Q, A any](q PeerRequest[json.RawMessage], do func(Q) (A, erro
 }
 
 const (
-	// LeaderTimeout is how long a node waits for the status of the cluster from the leader.
-	LeaderTimeout = 3 * time.Second
-	// PollTimeout is how long a node waits for the other nodes. It must be shorter than
-	// LeaderTimeout, so that the leader still answers a follower in time when another node hangs.
-	PollTimeout = time.Second
+	// LeaderTimeout is how long a node waits for the status of the cluster from the leader. It
+	// covers a stall of two seconds and the election that follows.
+	LeaderTimeout = 5 * time.Second
+	// StatusPollTimeout is how long the status waits for the other nodes. It must be shorter than
+	// the LeaderTimeout of every release, so that the leader still answers a follower in time when
+	// another node hangs. It is too short for a decision; see PollNodes.
+	StatusPollTimeout = time.Second
 )
 
 // NewSenderToNode returns a function that sends a request to one node, for use with
@@ -118,9 +121,10 @@ type Reply[T any] struct {
 	Err    error
 }
 
-// PollNodes sends a request to the given nodes concurrently, and waits at most PollTimeout.
+// PollNodes sends a request to the given nodes concurrently, and waits long enough to outlast a
+// stalled node.
 func PollNodes[T any](ctx context.Context, p Peers, nodes []string, kind string, body any) map[string]Reply[T] {
-	return PollNodesWithTimeout[T](ctx, PollTimeout, p, nodes, kind, body)
+	return PollNodesWithTimeout[T](ctx, raftstate.StallTimeout, p, nodes, kind, body)
 }
 
 // PollNodesWithTimeout is like PollNodes, with a custom timeout.

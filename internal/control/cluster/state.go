@@ -2,11 +2,7 @@ package cluster
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"time"
 
-	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
@@ -17,6 +13,7 @@ func IsLeader(s raftstate.Status) bool { return s.Leader != "" && s.Leader == s.
 // *raftstate.Node.
 type Peers interface {
 	Status() raftstate.Status
+	ConfirmLeadership(ctx context.Context) error
 	AskLeader(ctx context.Context, payload []byte) ([]byte, error)
 	AskNode(ctx context.Context, id string, payload []byte) ([]byte, error)
 }
@@ -32,19 +29,6 @@ func OtherNodeIDs(s raftstate.Status) (ids []string) {
 	return ids
 }
 
-// RefusalIfNoLeader converts an error caused by a missing or changing leader to an
-// api.Refusal with the code Unavailable. It returns other errors unchanged.
-func RefusalIfNoLeader(err error) error {
-	if errors.Is(err, raftstate.ErrNoLeader) || errors.Is(err, raftstate.ErrLeadershipLost) || errors.Is(err, raftstate.ErrStopped) {
-		return api.Refuse(api.Unavailable, "the cluster has no leader", "", "retry after the election; 'kafkasync status' shows the leader")
-	}
-	return err
-}
-
-// LeaderPollInterval is how often a node checks which node is the leader while it waits for an
-// election or for the leader's response.
-const LeaderPollInterval = 20 * time.Millisecond
-
 // PipelineState returns the Raft state of a pipeline, or the zero value if there is none.
 func PipelineState(peers Peers, name string) raftstate.Pipeline {
 	for _, p := range peers.Status().Pipelines {
@@ -53,17 +37,4 @@ func PipelineState(peers Peers, name string) raftstate.Pipeline {
 		}
 	}
 	return raftstate.Pipeline{}
-}
-
-// RequireLeader returns an api.Refusal if this node is not the leader.
-func RequireLeader(peers Peers) error {
-	s := peers.Status()
-	if IsLeader(s) {
-		return nil
-	}
-	fix := "retry once a leader has been elected"
-	if s.Leader != "" {
-		fix = "send the command to node " + s.Leader
-	}
-	return api.Refuse(api.Unavailable, fmt.Sprintf("node %s is not the leader", s.ID), "", fix)
 }

@@ -32,20 +32,23 @@ type storeCommand struct {
 // ExecuteStoreCommand executes a store command. Every command except drop only changes the Raft
 // state, and a store process does the rest.
 func (s *Leader) ExecuteStoreCommand(ctx context.Context, o api.ManageStore) (api.Result, error) {
-	if err := cluster.RequireLeader(s.records); err != nil {
-		return api.Result{}, err
-	}
 	all := s.records.Stores()
 	if all[o.Store] == "" {
 		names := slices.Sorted(maps.Keys(all))
 		fix := "'kafkasync store list' shows the stores; a new store appears only after 'kafkasync stores' has loaded it from the config file"
 		return api.Result{}, api.Refuse(api.NotFound, "there is no store "+o.Store, "", typo.DidYouMean(o.Store, names, fix))
 	}
+
+	s.awaitFirstReport(ctx, o.Store)
 	if o.Do == "drop" {
 		if err := s.awaitRemovedStoreStopped(ctx, o.Store); err != nil {
 			return api.Result{}, err
 		}
 	}
+	if err := cluster.RequireLeader(s.records); err != nil {
+		return api.Result{}, err
+	}
+
 	h, live := s.storeStateAndLiveReports(o.Store, nil)
 	h.recordMu.Lock()
 	defer h.recordMu.Unlock()
@@ -61,6 +64,18 @@ func (s *Leader) ExecuteStoreCommand(ctx context.Context, o api.ManageStore) (ap
 		return api.Result{}, api.Refuse(api.Invalid, fmt.Sprintf("unknown store command %q", o.Do), "", "use rebuild, verify, retry, adopt or drop")
 	}
 	return do(ctx)
+}
+
+// awaitFirstReport gives the processes of a store time to find a new leader. Until one has
+// reported, the store would seem to have no process, and to withhold nothing.
+func (s *Leader) awaitFirstReport(ctx context.Context, name string) {
+	ctx, cancel := context.WithTimeout(ctx, record.ProcessTimeout/2)
+	defer cancel()
+
+	wait.Poll(ctx, cluster.LeaderPollInterval, func() bool {
+		_, live := s.storeStateAndLiveReports(name, nil)
+		return len(live) > 0 || s.allProcessesHadTimeToReport()
+	})
 }
 
 // applyUnlessDryRun applies edit to the record, unless the command is a dry run, and returns text

@@ -54,7 +54,8 @@ func (s *Leader) Explain(ctx context.Context, o api.ExplainDocument) (api.Result
 	response := s.askToExplain(ctx, h, o)
 	switch {
 	case response == nil:
-		return api.Result{}, api.Refuse(api.TimedOut, "no process of store "+o.Store+" has responded", "", "kafkasync status")
+		timedOut := api.Refuse(api.TimedOut, "no process of store "+o.Store+" has responded", "", "kafkasync status")
+		return api.Result{}, cmp.Or(cluster.RequireLeader(s.records), timedOut)
 	case response.Fault != nil:
 		return api.Result{}, &api.Refusal{Code: api.Conflict, Fault: *response.Fault}
 	}
@@ -70,12 +71,17 @@ func (s *Leader) Explain(ctx context.Context, o api.ExplainDocument) (api.Result
 	return api.Result{Done: true, Text: found.Summary(), Explanation: found}, nil
 }
 
-// askToExplain passes one request at a time to the process in charge. It returns nil on a timeout.
+// askToExplain passes one request at a time to the process in charge. It returns nil on a timeout,
+// or once this node is no longer the leader: the process then reports to another node.
 func (s *Leader) askToExplain(ctx context.Context, h *storeState, o api.ExplainDocument) (response *record.ExplainResponse) {
 	ctx, cancel := context.WithTimeout(ctx, api.MaxWait)
 	defer cancel()
 	request := &record.ExplainRequest{ID: o.ID, Repair: o.Repair}
-	_ = wait.Until(ctx, func() (bool, error) { // fails only on a timeout
+	_ = wait.Until(ctx, func() (bool, error) { // after an error, response is nil
+		if err := cluster.RequireLeader(s.records); err != nil {
+			return false, err
+		}
+
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if h.explain.request == nil {

@@ -64,6 +64,9 @@ func (s *Leader) Pause(ctx context.Context, o api.PauseStore) (api.Result, error
 		return api.Result{Done: true, Text: "Resumed " + human.ListUpTo(names, 5) + ". 'kafkasync store list' shows the remaining lag."}, nil
 	}
 	if !s.awaitPause(ctx, names) {
+		if err := cluster.RequireLeader(s.records); err != nil { // the processes confirm to the new leader
+			return api.Result{}, err
+		}
 		caveat += " A store process has not confirmed the pause yet, and may still be working."
 	}
 	return api.Result{Done: true, Text: fmt.Sprintf("Paused %s. The pause survives restarts, and the pipeline keeps reading. "+
@@ -109,7 +112,9 @@ func (s *Leader) awaitPause(ctx context.Context, names []string) bool {
 		return len(live) == 0 && !s.allProcessesHadTimeToReport() ||
 			slices.ContainsFunc(live, func(r record.Report) bool { return r.Paused != nil && !*r.Paused })
 	}
-	return wait.Until(ctx, func() (bool, error) { return !slices.ContainsFunc(names, working), nil }) == nil
+	return wait.Until(ctx, func() (bool, error) {
+		return !slices.ContainsFunc(names, working), cluster.RequireLeader(s.records)
+	}) == nil
 }
 
 // retentionRisk says when the broker may delete messages that a paused store has not read.

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
@@ -145,6 +146,13 @@ func (v fakePeers) Status() raftstate.Status {
 		s.Pipelines = append(s.Pipelines, p)
 	}
 	return s
+}
+
+func (v fakePeers) ConfirmLeadership(context.Context) error {
+	if v.Status().Leader != v.id {
+		return raftstate.ErrLeadershipLost
+	}
+	return nil
 }
 
 func (v fakePeers) AskLeader(ctx context.Context, payload []byte) ([]byte, error) {
@@ -327,16 +335,23 @@ func TestForwardedCommand_HasSameResultAsOnLeader(t *testing.T) {
 			t.Errorf("%#v: got %#v, want %#v", command, err, wantErr)
 		}
 	}
-	f.gone["a"] = true
-	_, err := f.nodes["b"].operator.ExecuteCommand(t.Context(), api.Drop{Pipeline: "shop"})
-	if err == nil || !strings.Contains(err.Error(), "may have executed it") {
-		t.Errorf("got %v, want that nobody knows", err)
-	}
-	f.leader = ""
-	_, err = f.nodes["b"].operator.ExecuteCommand(t.Context(), api.Drop{Pipeline: "shop"})
-	if refusal := (*api.Refusal)(nil); !errors.As(err, &refusal) || refusal.Code != 503 {
-		t.Errorf("got %v, want a refusal", err)
-	}
+}
+
+func TestForwardedCommand_FailsWithoutLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakeCluster(map[string][]string{"a": {"t"}, "b": {"t"}})
+		f.gone["a"] = true
+		_, err := f.nodes["b"].operator.ExecuteCommand(t.Context(), api.Drop{Pipeline: "shop"})
+		if err == nil || !strings.Contains(err.Error(), "may have executed it") {
+			t.Errorf("got %v, want that nobody knows", err)
+		}
+
+		f.leader = ""
+		_, err = f.nodes["b"].operator.ExecuteCommand(t.Context(), api.Drop{Pipeline: "shop"})
+		if refusal := (*api.Refusal)(nil); !errors.As(err, &refusal) || refusal.Code != 503 {
+			t.Errorf("got %v, want a refusal", err)
+		}
+	})
 }
 
 func TestPeerRequest_UnknownKindIsRejected(t *testing.T) {

@@ -84,7 +84,7 @@ func (h *leadershipHandover) stepDownIfDisconnected(ctx context.Context, state r
 		why.Hold = min(2*last.hold, maxHold)
 	}
 	voters := followerIDs(state)
-	replies := cluster.PollNodesWithTimeout[status.Reachability](ctx, status.ProbeTimeout+cluster.PollTimeout, h.report.Peers, voters, cluster.AskReachability, covered)
+	replies := cluster.PollNodesWithTimeout[status.Reachability](ctx, status.ProbeTimeout+cluster.StatusPollTimeout, h.report.Peers, voters, cluster.AskReachability, covered)
 	if len(h.stalledPipelines()) == 0 { // the pipelines may have recovered during the poll
 		return true
 	}

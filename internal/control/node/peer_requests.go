@@ -20,7 +20,11 @@ func (n *Node) handlePeerRequest(ctx context.Context, payload []byte) ([]byte, e
 	}
 	switch q.Kind {
 	case cluster.AskStatus:
-		return json.Marshal(n.report.ClusterStatus(ctx))
+		current, err := n.report.ClusterStatus(ctx)
+		if err != nil {
+			return nil, err
+		}
+		return json.Marshal(current)
 	case cluster.AskSelfReport:
 		return json.Marshal(n.report.SelfReport())
 	case cluster.AskHistory:

@@ -21,34 +21,86 @@ import (
 
 // Status returns the status of the whole cluster, as its leader sees it. If no leader responds, it
 // returns this node's local view, in which each pipeline's error reports the missing leader.
+//
+// It waits for an election that has just begun. A node that has had no leader for longer answers at
+// once, because the status is how an operator finds out why.
 func (r *Collector) Status(ctx context.Context) api.Status {
 	asking, cancel := context.WithTimeout(ctx, cluster.LeaderTimeout)
 	defer cancel()
-	for {
+
+	var status api.Status
+	var asked string
+	var cause error
+	_ = cluster.OutlastElection(asking, cluster.LeaderTimeout, func() error { // its error is in cause
 		state := r.Peers.Status()
+		asked = state.Leader
 		if cluster.IsLeader(state) {
-			return r.ClusterStatus(ctx)
+			status, cause = r.ClusterStatus(ctx)
+		} else {
+			status, cause = cluster.SendRequest[api.Status](asking, cluster.AskLeaderUntilReplaced(r.Peers), cluster.AskStatus, nil)
 		}
-		status, err := r.fetchStatusFromLeader(asking, state.Leader)
-		switch {
-		case err == nil:
-			return status
-		case !errors.Is(err, errDeposed) || !r.awaitLeader(asking):
-			return r.leaderlessStatus(ctx, state.Leader, err)
+
+		if cause != nil && r.mayHaveLeaderSoon(cause) {
+			return cluster.ErrRepeatable
 		}
+		return nil
+	})
+
+	if cause != nil {
+		return r.leaderlessStatus(ctx, asked, cause)
 	}
+	return status
 }
 
-// ClusterStatus returns the status of the cluster. It is called on the leader.
-func (r *Collector) ClusterStatus(ctx context.Context) api.Status {
+// mayHaveLeaderSoon reports whether a failed request for the status is worth repeating.
+func (r *Collector) mayHaveLeaderSoon(err error) bool {
+	if errors.Is(err, raftstate.ErrLeadershipLost) {
+		return true
+	}
+	return time.Since(r.Peers.Status().LeaderSeen) < cluster.LeaderTimeout
+}
+
+// ClusterStatus returns the status of the cluster. It fails with raftstate.ErrLeadershipLost unless
+// this node is the leader.
+func (r *Collector) ClusterStatus(ctx context.Context) (api.Status, error) {
+	// A new leader may not have applied its predecessor's last entries. A command that has just
+	// succeeded would then seem to be undone.
+	if err := r.confirmLeadership(ctx); err != nil {
+		return api.Status{}, err
+	}
+
 	state := r.Peers.Status()
+	if !cluster.IsLeader(state) {
+		return api.Status{}, raftstate.ErrLeadershipLost
+	}
+
 	status := r.localStatus(state)
 	r.Stores.AddStoresToStatus(&status)
 	for i := range status.Stores {
 		status.Stores[i].WritesPerSecond, _ = r.history.rateAndTimeLeft(api.ChartKeyForStore(status.Stores[i].Name))
 	}
 	r.addNodes(ctx, &status, state)
-	return status
+
+	// If this node stalled during the poll, it has blamed the others, and is no longer the leader.
+	if slices.ContainsFunc(status.Cluster.Nodes, func(n api.Node) bool { return !n.Reachable }) {
+		return status, r.confirmLeadership(ctx)
+	}
+	return status, nil
+}
+
+// confirmTimeout is how long the status waits for a quorum to confirm the leader.
+const confirmTimeout = 3 * time.Second
+
+// confirmLeadership ignores a timeout. Without a quorum the node would have stepped down by then,
+// so its disk hangs, and the status must stay available to show the effects.
+func (r *Collector) confirmLeadership(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
+	defer cancel()
+
+	if err := r.Peers.ConfirmLeadership(ctx); !errors.Is(err, context.DeadlineExceeded) {
+		return err
+	}
+	return nil
 }
 
 // leaderlessStatus returns a follower's own view of the cluster, for when no leader responds. A
@@ -115,7 +167,7 @@ func noLeaderFault(id, askedLeaderID string, nodes []api.Node, cause error) *kaf
 // addNodes polls the nodes, and adds to the status each node's state and the merged reports on
 // delay messages.
 func (r *Collector) addNodes(ctx context.Context, status *api.Status, state raftstate.Status) {
-	replies := cluster.PollNodes[cluster.SelfReport](ctx, r.Peers, cluster.OtherNodeIDs(state), cluster.AskSelfReport, nil)
+	replies := cluster.PollNodesWithTimeout[cluster.SelfReport](ctx, cluster.StatusPollTimeout, r.Peers, cluster.OtherNodeIDs(state), cluster.AskSelfReport, nil)
 	if cluster.IsLeader(state) && !state.Backfilled {
 		markGapsBlocked(status.Gaps, raftstore.CheckNodesSupportBackfills(replies))
 	}
@@ -191,7 +243,7 @@ func unresponsiveFault(m raftstate.Member, err error) *kafkasync.Fault {
 	}
 	switch {
 	case errors.Is(err, context.DeadlineExceeded): // replace the unhelpful error text
-		fault.Err = fmt.Errorf("timed out after %s", cluster.PollTimeout/time.Second*time.Second)
+		fault.Err = fmt.Errorf("timed out after %s", cluster.StatusPollTimeout)
 		fault.Fix = fmt.Sprintf("check whether the node's machine is down, the process hangs, or the network drops traffic to %s; "+
 			"a restart is safe: %s", m.Address, start)
 	case errors.Is(err, syscall.ECONNREFUSED):

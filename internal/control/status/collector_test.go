@@ -64,6 +64,8 @@ type singleNode struct {
 	log     bytes.Buffer
 }
 
+func (*singleNode) ConfirmLeadership(context.Context) error { return nil }
+
 func (a *singleNode) Status() raftstate.Status {
 	shop := raftstate.Pipeline{Name: "shop"}
 	for _, table := range a.covered {

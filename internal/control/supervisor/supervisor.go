@@ -23,8 +23,10 @@ import (
 // component restarts a pipeline. A restart skips no changes, because it resumes at the checkpoint.
 type Supervisor struct {
 	name string
-	hold func(ctx context.Context, pipeline string, fn func(context.Context, *raftstate.Lease) error) error
-	run  func(ctx context.Context, lease pipeline.Lease) error
+	hold cluster.HoldFunc
+	// holdForCommand is like hold, but does not wait for this node to become the leader.
+	holdForCommand cluster.HoldFunc
+	run            func(ctx context.Context, lease pipeline.Lease) error
 	// recovery is nil if an operator must recover the pipeline after a loss of WAL or binlog.
 	recovery     *autoRecovery
 	source       source.Server
@@ -58,6 +60,7 @@ type Config struct {
 func New(cfg Config) *Supervisor {
 	log := cfg.Logger.With("pipeline", cfg.Name)
 	s := &Supervisor{name: cfg.Name, hold: cfg.Raft.HoldLease, source: cfg.Source, status: cfg.Status, log: cfg.Logger, commandQueue: newCommandQueue()}
+	s.holdForCommand = cluster.HoldOnlyAsLeader(cfg.Raft.Status, cfg.Raft.HoldLease)
 	s.run = s.withPauseHandling(cfg.Raft.PausedSince, withRenameDetection(cfg.Name, cfg.Siblings, cfg.Raft.Status, cfg.Run))
 	if cfg.Recovery != nil {
 		s.recovery = &autoRecovery{source: cfg.Source, kafka: cfg.Recovery.ReachKafka, grace: cfg.Recovery.After, status: cfg.Status, log: log}
@@ -216,6 +219,9 @@ func (s *Supervisor) executeCommand(ctx context.Context, cmd *command) {
 	// 'kafkasync recover' would record that obsolete error as its reason for skipping changes.
 	case err == nil:
 		s.status.SetState(pipeline.Starting, nil)
+	// The run that the command interrupted has not seen the loss of leadership; see awaitRestart.
+	case errors.Is(err, cluster.ErrRepeatable), errors.Is(err, cluster.ErrInterrupted):
+		s.status.ResetAfterLosingLeadership()
 	}
 	cmd.done <- err
 }
@@ -225,7 +231,7 @@ func (s *Supervisor) executeCommand(ctx context.Context, cmd *command) {
 func (s *Supervisor) runUnderLease(ctx context.Context, cmd *command) error {
 	ctx, cancel := context.WithDeadlineCause(ctx, cmd.deadline, cluster.ErrTimeout)
 	defer cancel()
-	err := s.hold(ctx, s.name, func(ctx context.Context, l *raftstate.Lease) error {
+	err := s.holdForCommand(ctx, s.name, func(ctx context.Context, l *raftstate.Lease) error {
 		if why := s.dropped.requireNotDropped(s.name, l); why != nil {
 			return why
 		}

@@ -52,6 +52,7 @@ func newSupervisorFixture(run func(n int) error) *supervisorFixture {
 		log:          slog.New(slog.NewTextHandler(&t.said, nil)),
 		commandQueue: newCommandQueue(),
 	}
+	t.holdForCommand = t.hold
 	return t
 }
 
