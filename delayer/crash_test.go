@@ -184,7 +184,7 @@ func crashAt(t *testing.T, m mode, point string, nth int, accompanied bool) (hit
 // the call takes effect, in three ways. Every message must get its delay message, in order and not
 // early, and only uncommitted messages may be repeated.
 func TestRun_LosesNothingAtAnyCrashPoint(t *testing.T) {
-	tier.Set(t, tier.Integration)
+	tier.Set(t, tier.Kafka)
 	t.Parallel()
 	if crashAt(t, failing, "nowhere", 1, false) {
 		t.Error("the run without a crash has crashed")

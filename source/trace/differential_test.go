@@ -65,7 +65,7 @@ func (f *simulatedStore) follow(t *testing.T, w *testSchema, changes []change, l
 }
 
 func TestTrace_RandomQueriesFindEveryAffectedDocument(t *testing.T) {
-	tier.Set(t, tier.Integration)
+	tier.Set(t, tier.Stores)
 	onAll(t, func(t *testing.T, db *database) {
 		w, g := newTestSchema(t, db), &generator{Rand: rand.New(rand.NewPCG(*seed, 0)), kind: db.kind}
 		start := state{}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source"
@@ -143,6 +144,7 @@ func warnsOfHandover(one api.Store) bool {
 }
 
 func TestStoreHandover_PeerTakesOverFromProcessThatLosesServer(t *testing.T) {
+	tier.Set(t, tier.Control)
 	for name, cut := range map[string]func(p *storeProcess){
 		"silent database": func(p *storeProcess) { p.toDatabase.set(silent) },
 		"silent target":   func(p *storeProcess) { p.toTarget.set(silent) },
@@ -186,6 +188,7 @@ func TestStoreHandover_EndsIfNoPeerIsLeft(t *testing.T) {
 }
 
 func TestStoreHandover_NoLoopIfAllProcessesFareAlike(t *testing.T) {
+	tier.Set(t, tier.Control)
 	for _, c := range []struct {
 		name string
 		a, b linkFault

@@ -14,6 +14,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
@@ -107,6 +108,7 @@ func TestReload_KeepsUnchangedStoresRunning(t *testing.T) {
 }
 
 func TestStore_UsesConsumerGroupOnlyWithMultipleProcesses(t *testing.T) {
+	tier.Set(t, tier.Control)
 	simulateStore(t, storeSetup{}, func(s *simStoreCluster) {
 		expectNewConsumers := func(after string, within time.Duration, wantStandalone ...bool) {
 			s.t.Helper()
@@ -129,6 +131,7 @@ func TestStore_UsesConsumerGroupOnlyWithMultipleProcesses(t *testing.T) {
 }
 
 func TestIdleStores_ShareOneLongPoll(t *testing.T) {
+	tier.Set(t, tier.Control)
 	simulateStore(t, storeSetup{}, func(s *simStoreCluster) {
 		const stores, seconds = 5, 30
 		s.reloadWith(slices.Repeat([]string{allItems}, stores-1)...)

@@ -8,10 +8,12 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
 func TestStorePause_SurvivesFailoverAndNeedsNoReindex(t *testing.T) {
+	tier.Set(t, tier.Control)
 	simulateEach(t, []targetKind{index, receiver}, func(s *simStoreCluster) {
 		before, generation := s.documents(allItems), s.servedGeneration()
 		s.order("stores/pause", api.PauseStore{})
@@ -35,6 +37,7 @@ func TestStorePause_SurvivesFailoverAndNeedsNoReindex(t *testing.T) {
 }
 
 func TestStorePause_HoldsReindex(t *testing.T) {
+	tier.Set(t, tier.Control)
 	simulateStore(t, storeSetup{rate: 10}, func(s *simStoreCluster) {
 		former := s.servedGeneration()
 		s.reindexes()

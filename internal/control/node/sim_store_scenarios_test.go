@@ -9,6 +9,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
@@ -222,6 +223,7 @@ func TestReindex_KeepsOldIndexCurrentAfterColumnRename(t *testing.T) {
 }
 
 func TestStore_PicksUpMaterializedViewRefresh(t *testing.T) {
+	tier.Set(t, tier.Control)
 	simulateStore(t, storeSetup{kind: cache, query: viewedItems}, func(s *simStoreCluster) {
 		s.change(6)
 		// Drain the topic, so that no pending message can pick up the refresh.

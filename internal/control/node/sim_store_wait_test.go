@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
@@ -79,6 +80,7 @@ func TestStoreWait_StrictModeWaitsForReconciliation(t *testing.T) {
 }
 
 func TestStoreWait_RetryReusesRunningReconciliation(t *testing.T) {
+	tier.Set(t, tier.Control)
 	simulateStore(t, storeSetup{kind: cache, query: viewedItems, latency: 30 * time.Second, loading: true}, func(s *simStoreCluster) {
 		s.follows(10*time.Minute, viewedItems)
 		s.db.refreshView(storeRows - 1)

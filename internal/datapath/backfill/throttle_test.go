@@ -278,7 +278,7 @@ func TestBackfill_BacksOffAndReportsErrorIfItsQueryKeepsTimingOut(t *testing.T) 
 
 // Each attempt takes the locks that other sessions need.
 func TestBackfill_BacksOffAndReportsWhenDatabaseIsOutOfResources(t *testing.T) {
-	tier.Set(t, tier.Integration)
+	tier.Set(t, tier.Repair)
 	for _, why := range []backfill.Why{backfill.Requested, backfill.Touch} {
 		t.Run(string(why), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -306,7 +306,7 @@ func TestBackfill_BacksOffAndReportsWhenDatabaseIsOutOfResources(t *testing.T) {
 
 // This happens on a corrupt block, or on a value that cannot be decoded.
 func TestBackfill_BacksOffAndReportsRepeatedReadErrors(t *testing.T) {
-	tier.Set(t, tier.Integration)
+	tier.Set(t, tier.Repair)
 	for _, why := range []backfill.Why{backfill.Requested, backfill.Touch} {
 		t.Run(string(why), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -96,7 +96,7 @@ func TestBusyRow_GetsDelayMessagesWithItsLastTurn(t *testing.T) {
 }
 
 func TestRepeats_OfExpensiveStoreDoNotStarveSlowStore(t *testing.T) {
-	tier.Set(t, tier.Integration)
+	tier.Set(t, tier.Stores)
 	// Store a has one turn for each row, and then lags. A turn of t1 costs 40 seconds of the budget.
 	const rows = 20
 	for name, tt := range map[string]struct{ lags, staleA, staleT1 time.Duration }{

@@ -56,7 +56,7 @@ func TestBackgroundReconcile_RepairsAndReportsStaleDocuments(t *testing.T) {
 }
 
 func TestBackgroundReconcile_BacksOffWhileNoDocumentsAreStale(t *testing.T) {
-	tier.Set(t, tier.Integration)
+	tier.Set(t, tier.Stores)
 	withBackgroundPasses(t, 10, func(t *testing.T, r *fixture) {
 		gapsFor := func(d time.Duration) (first, last time.Duration) {
 			for before, end := r.awaitNextPass(), time.Now().Add(d); time.Now().Before(end); {
@@ -81,7 +81,7 @@ func TestBackgroundReconcile_BacksOffWhileNoDocumentsAreStale(t *testing.T) {
 }
 
 func TestBackgroundReconcile_StaysWithinItsTimeBudget(t *testing.T) {
-	tier.Set(t, tier.Integration)
+	tier.Set(t, tier.Stores)
 	withBackgroundPasses(t, 20*write.MaxKeys, func(t *testing.T, r *fixture) {
 		r.Loading = 100 * time.Millisecond
 		var work time.Duration

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devembed"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
@@ -36,6 +37,7 @@ func (f *fixture) wantChunkVectors(id int, prefix string) {
 }
 
 func TestChunks_InsertedSentenceEmbedsAtMostThree(t *testing.T) {
+	tier.Set(t, tier.Targets)
 	pages, _ := filepath.Glob("../../../docs/*/*.md")
 	withFixture(t, Config{Chunk: record.Chunk{Size: DefaultChunkSize, Max: DefaultMaxChunks}}, func(t *testing.T, f *fixture) {
 		r, places := rand.New(rand.NewPCG(1, 2)), regexp.MustCompile(`\s+`)

@@ -10,12 +10,14 @@ import (
 	"testing"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devembed"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // Halving finds a size of at least half the limit.
 func TestWrite_KeepsTheRequestSizeThatWorks(t *testing.T) {
+	tier.Set(t, tier.Targets)
 	for name, c := range map[string]struct{ status, texts, tokens, requests int }{
 		"32 texts":      {http.StatusRequestEntityTooLarge, 32, 1e6, 40},
 		"100 texts":     {http.StatusBadRequest, 100, 1e6, 24},

@@ -27,7 +27,7 @@ func writeAll(t *testing.T, l *writeLimiter, docs int, send writeFunc) error {
 }
 
 func TestWriteLimiter_AdaptsToOverloadedTarget(t *testing.T) {
-	tier.Set(t, tier.Integration)
+	tier.Set(t, tier.Targets)
 	for name, limit := range map[string]struct{ docs, requests int }{
 		"small requests": {230, MaxWriters}, "single documents": {1, MaxWriters}, "one request at a time": {MaxKeys, 1},
 	} {

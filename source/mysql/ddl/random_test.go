@@ -104,7 +104,7 @@ func TestParse_IgnoresCaseQuotingAndComments(t *testing.T) {
 
 // Unclosed parentheses must not take more than linear time.
 func TestParse_HandlesDeepNesting(t *testing.T) {
-	tier.Set(t, tier.Integration)
+	tier.Set(t, tier.MySQL)
 	for _, sql := range []string{"UPDATE ", "DELETE a FROM ", "INSERT INTO t SELECT ", "CREATE TABLE t "} {
 		Parse(sql+strings.Repeat("(", 1_000_000), "shop", Dialect{})
 	}

@@ -47,7 +47,7 @@ func unboundedPacket() packetReceiver {
 }
 
 func TestPacketReceiver_ReassemblesEventOfAnySizeFromPartialWrites(t *testing.T) {
-	tier.Set(t, tier.Integration)
+	tier.Set(t, tier.MySQL)
 	p := unboundedPacket()
 	for _, kind := range []replication.EventType{replication.WRITE_ROWS_EVENTv2, replication.TRANSACTION_PAYLOAD_EVENT} {
 		for _, n := range []int{0, 1, 100, chunkSize - 30, chunkSize - 23, chunkSize - 22, chunkSize - 21, chunkSize - 19, chunkSize, 3*chunkSize - 20, 5 * chunkSize} {

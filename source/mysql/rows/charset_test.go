@@ -30,7 +30,7 @@ func codesOf(charset string) []string {
 }
 
 func TestTextDecoder_MatchesServerForEveryCharacter(t *testing.T) {
-	tier.Set(t, tier.Integration)
+	tier.Set(t, tier.MySQL)
 	onBothServers(t, func(t *testing.T, r *binlogDB) {
 		r.run(t, "CREATE TABLE n (i int); INSERT INTO n WITH RECURSIVE r AS (SELECT 0 i UNION ALL SELECT i + 1 FROM r WHERE i < 255) SELECT i FROM r")
 		for _, row := range r.query(t, "SELECT character_set_name FROM information_schema.character_sets") {
