@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"syscall"
+	"time"
 )
 
 // Network connects listeners and dialers by address. The zero value is an empty network.
@@ -17,6 +18,7 @@ type Network struct {
 	listeners map[string]*listener
 	isolated  map[string]bool // by host
 	links     map[*link]bool
+	faults    map[*Fault]bool
 }
 
 // Listen listens on an address of the form host:port.
@@ -34,11 +36,11 @@ func (n *Network) Listen(_ context.Context, address string) (net.Listener, error
 	return l, nil
 }
 
-// Dialer returns the dial function of a host. Isolate never affects connections from the host "".
+// Dialer returns the dial function of a host. Connections from the host "" suffer no faults.
 func (n *Network) Dialer(host string) func(ctx context.Context, address string) (net.Conn, error) {
 	return func(ctx context.Context, address string) (net.Conn, error) {
 		peer, _, _ := strings.Cut(address, ":")
-		joined := &link{from: host, to: peer}
+		joined := &link{network: n, from: host, to: peer}
 		client, server := joined.open()
 		n.mu.Lock()
 		l := n.listeners[address]
@@ -77,7 +79,7 @@ func (n *Network) Isolate(host string, isolated bool) {
 }
 
 func (n *Network) isLinkCut(l *link) bool {
-	return l.from != "" && l.from != l.to && (n.isolated[l.from] || n.isolated[l.to])
+	return l.isBetweenHosts() && (n.isolated[l.from] || n.isolated[l.to])
 }
 
 type addr string
@@ -117,15 +119,18 @@ func (l *listener) Close() error {
 // buffers let both peers write at the same time, as with TCP. On a bare net.Pipe they would
 // deadlock, because a write waits for the peer's read.
 type link struct {
+	network  *Network
 	from, to string
 	inner    [2]net.Conn
 }
 
+func (l *link) isBetweenHosts() bool { return l.from != "" && l.from != l.to }
+
 func (l *link) open() (client, server net.Conn) {
 	client, l.inner[0] = net.Pipe()
 	server, l.inner[1] = net.Pipe()
-	forward(l.inner[0], l.inner[1])
-	forward(l.inner[1], l.inner[0])
+	forward(l.inner[0], l.inner[1], direction{l, l.from, l.to})
+	forward(l.inner[1], l.inner[0], direction{l, l.to, l.from})
 	return client, server
 }
 
@@ -136,9 +141,14 @@ func (l *link) close() {
 }
 
 // forward copies from one pipe to another until either is closed, and then closes the destination.
-func forward(from, to net.Conn) {
+func forward(from, to net.Conn, way direction) {
 	const chunkBytes, maxChunks = 4 << 10, 64
-	chunks := make(chan []byte, maxChunks)
+	type chunk struct {
+		data []byte
+		sent time.Time
+	}
+	chunks := make(chan chunk, maxChunks)
+
 	go func() {
 		defer close(chunks)
 		buffer := make([]byte, chunkBytes)
@@ -147,15 +157,20 @@ func forward(from, to net.Conn) {
 			if err != nil {
 				return
 			}
-			chunks <- bytes.Clone(buffer[:n])
+			chunks <- chunk{bytes.Clone(buffer[:n]), time.Now()}
 		}
 	}()
+
 	go func() {
-		for chunk := range chunks {
+		for c := range chunks {
+			way.awaitArrival(c.sent)
+
 			// Ignore the error, which means that the receiver has closed its end. The goroutine for
 			// the opposite direction notices that too and closes `from`, which ends this copy.
-			_, _ = to.Write(chunk)
+			_, _ = to.Write(c.data)
 		}
+
+		way.awaitArrival(time.Now())
 		_ = to.Close() // closing a pipe cannot fail
 	}()
 }
