@@ -67,7 +67,11 @@ func NewMemory(limit int, hook func(HookPoint) error) *Memory {
 	}
 	m := &Memory{limit: max(1, limit), hook: hook, tables: make(map[string]*source.Table), changed: make(chan struct{})}
 	for _, name := range []string{Items, Lines} {
-		m.tables[name] = &source.Table{Name: name, Columns: columnsOf(name), PrimaryKey: keyColumnsOf(name)}
+		m.tables[name] = &source.Table{
+			Name: name, Columns: columnsOf(name), PrimaryKey: keyColumnsOf(name),
+			// As in Postgres, the log has the old values of only the key.
+			OldUnknown: []string{textColumnName(name)}, Identity: keyColumnsOf(name),
+		}
 	}
 	return m
 }

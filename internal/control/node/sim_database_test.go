@@ -27,21 +27,29 @@ const (
 	fewTitles    = "SELECT id, title AS name FROM items WHERE id < 10"
 	viewedItems  = "SELECT id, v.name FROM items JOIN materialized v USING (id)"
 	itemsAndLine = "SELECT id, name || (SELECT note FROM order_lines ORDER BY line DESC LIMIT 1) AS name FROM items"
+	// Two items share each order line.
+	joinedItems = "SELECT id, concat(name, note) AS name FROM items LEFT JOIN order_lines ON order_id = id / 2"
 )
 
-// simDatabase is a healthy server around an in-memory source. No scenario has a touch or a lookup,
-// so the embedded interfaces are never called.
+// retainedLog is how simDatabase describes the log that it keeps for the pipeline.
+const retainedLog = "the server retains all of its log"
+
+// simDatabase is a healthy server around an in-memory source. No scenario has a touch, so the
+// embedded interfaces are never called.
 type simDatabase struct {
 	*sourcetest.Memory
 	unused
 
 	tables      *sourcetest.Memory // for backfills; it also has the changes that are not logged
 	clockOffset atomic.Int64       // a time.Duration
+	lookups     link               // from the nodes
 
 	mu      sync.Mutex
+	epoch   uint64 // of the last pipeline run that has opened the slot
 	items   map[int64]string
 	view    map[int64]string // a materialized view of items
 	note    string           // of the last order line
+	notes   map[int64]string // by order; joinedItems expects at most one line for each
 	renamed bool             // items.name is now items.title
 }
 
@@ -52,7 +60,7 @@ type unused struct {
 
 func newSimDatabase() *simDatabase {
 	log, tables := sourcetest.NewMemory(100, nil).WithSchemaPrefix("public"), sourcetest.NewMemory(100, nil).WithSchemaPrefix("public")
-	return &simDatabase{Memory: log, tables: tables, items: map[int64]string{}}
+	return &simDatabase{Memory: log, tables: tables, items: map[int64]string{}, notes: map[int64]string{}}
 }
 
 func (*simDatabase) Tables() []string                                                     { return []string{"public.items", "public.order_lines"} }
@@ -69,15 +77,35 @@ func (d *simDatabase) NewDocumentReader(q source.Query) source.Documents {
 }
 
 func (*simDatabase) CheckLogRetained(context.Context, source.Position, time.Time) (source.RetainedLog, error) {
-	return source.RetainedLog{Bytes: -1}, nil
+	return source.RetainedLog{Bytes: -1, Data: retainedLog}, nil
 }
 
 func (d *simDatabase) Open(ctx context.Context, from source.Position, memory source.PipelineState) (source.Stream, error) {
+	d.evictEarlierRun(memory.LeaseEpoch())
+
 	stream, err := d.Memory.Open(ctx, from, memory)
 	if err != nil {
 		return nil, err
 	}
 	return &watchedStream{Stream: stream, db: d, read: from, caughtUp: time.Now()}, nil
+}
+
+// evictEarlierRun frees the slot if a deposed leader still reads it, as the Postgres source does.
+func (d *simDatabase) evictEarlierRun(epoch uint64) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+
+	if epoch > d.epoch {
+		d.epoch = epoch
+		d.Disconnect()
+	}
+}
+
+// isReadBy reports whether the newest run of the pipeline is on a host.
+func (d *simDatabase) isReadBy(host *simHost) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return host.epoch.Load() == d.epoch
 }
 
 // watchedStream implements source.LagReporter. Without that, the lag of an idle pipeline grows.
@@ -125,7 +153,7 @@ func (d *simDatabase) commitUnlogged(tx sourcetest.Tx) {
 	for _, step := range tx {
 		switch row := step.Row; {
 		case row.Table == sourcetest.Lines:
-			d.note = row.Text
+			d.note, d.notes[row.Key[0]] = row.Text, row.Text // a delete has no text
 		case step.Kind == sourcetest.Truncate:
 			clear(d.items)
 		case step.Kind == sourcetest.Delete:
@@ -170,6 +198,8 @@ func (d *simDatabase) evaluate(query string) (map[string]string, error) {
 			name, returned = d.view[id]
 		case itemsAndLine:
 			name += d.note
+		case joinedItems:
+			name += d.notes[id/2]
 		}
 		if returned {
 			result[strconv.FormatInt(id, 10)] = name
@@ -198,6 +228,9 @@ func (d *simDatabase) AnalyzeDependencies(_ context.Context, q source.Query) (*s
 		trace.Tables = append(trace.Tables, source.Dependency{Table: "public.materialized", Untraced: why, Unlogged: true})
 	case itemsAndLine:
 		trace.Tables = append(trace.Tables, source.Dependency{Table: "public.order_lines", Reads: all, Untraced: "the subquery has a LIMIT"})
+	case joinedItems:
+		lookup := source.Lookup{Reads: all, Inputs: []string{"order_id"}, SQL: "SELECT id FROM items WHERE id / 2 = $1", KeyColumns: 1}
+		trace.Tables = append(trace.Tables, source.Dependency{Table: "public.order_lines", Reads: all, Lookups: []source.Lookup{lookup}})
 	}
 	return trace, nil
 }
@@ -248,11 +281,52 @@ func pageOf(ids []string, after string, limit int) (page []string, next string) 
 	return ids, ""
 }
 
-// idleFinder is the finder of a database whose queries need no lookups.
-type idleFinder struct{ source.Finder }
+func (*simDatabase) Describe(context.Context, []string) (map[string]source.Description, error) {
+	items := source.Description{
+		Definition: source.Definition{Columns: []string{"id", "name"}, PrimaryKey: []string{"id"}},
+		Forms:      map[string]source.TextFormat{"id": source.FormBigInt},
+	}
+	return map[string]source.Description{"public.items": items}, nil
+}
 
-func (idleFinder) Close(context.Context) {}
+func (d *simDatabase) NewAffectedDocumentFinder(func() source.Position) source.Finder {
+	return simFinder{d}
+}
 
-func (*simDatabase) NewAffectedDocumentFinder(func() source.Position) source.Finder {
-	return idleFinder{}
+// simFinder runs the lookup of joinedItems.
+type simFinder struct{ db *simDatabase }
+
+func (simFinder) AwaitVisible(context.Context, []source.Commit) error { return nil }
+func (simFinder) Close(context.Context)                               {}
+
+func (f simFinder) Find(ctx context.Context, _ string, _ *source.Lookup, rows [][]source.Value, found func([][]source.Value) error) error {
+	if err := f.db.lookups.roundTrip(ctx); err != nil {
+		return err
+	}
+
+	var keys [][]source.Value
+	for _, row := range rows {
+		order, err := strconv.ParseInt(string(row[0].Bytes), 10, 64)
+		if err != nil {
+			return err
+		}
+		for _, id := range f.db.itemsOfOrder(order) {
+			keys = append(keys, []source.Value{{Kind: source.BigInt, Bytes: strconv.AppendInt(nil, id, 10)}})
+		}
+	}
+
+	if len(keys) == 0 {
+		return nil
+	}
+	return found(keys)
+}
+
+func (d *simDatabase) itemsOfOrder(order int64) []int64 {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+
+	return slices.DeleteFunc([]int64{2 * order, 2*order + 1}, func(id int64) bool {
+		_, exists := d.items[id]
+		return !exists
+	})
 }

@@ -36,6 +36,7 @@ type simKafka struct {
 	topics      *grouptest.Kafka
 	unreachable atomic.Bool  // for the probe before a recovery
 	latency     atomic.Int64 // of a publish; a time.Duration
+	fromNodes   link
 
 	mu     sync.Mutex
 	copied int             // records
@@ -58,21 +59,31 @@ func (k *simKafka) reach(context.Context) error {
 	return nil
 }
 
-func (k *simKafka) openSink(ctx context.Context) (sink.Sink, error) {
+func (k *simKafka) openSink(ctx context.Context, host *simHost) (sink.Sink, error) {
 	opened, err := k.Open(ctx)
-	return simSink{opened, k}, err
+	return simSink{opened, k, host}, err
 }
 
 type simSink struct {
 	*sinktest.MemorySink
 
 	kafka *simKafka
+	host  *simHost
 }
 
 func (s simSink) Publish(ctx context.Context, messages []kafkasync.Message) error {
 	if latency := time.Duration(s.kafka.latency.Load()); latency > 0 && !wait.For(ctx, latency) {
 		return context.Cause(ctx)
 	}
+	if err := s.kafka.fromNodes.roundTrip(ctx); err != nil {
+		return err
+	}
+	if err := s.host.alive(); err != nil {
+		return err
+	}
+
+	// The messages are on their way, so they arrive even if the lease has ended during a freeze.
+	ctx = context.WithoutCancel(ctx)
 	err, k := s.MemorySink.Publish(ctx, messages), s.kafka
 	k.mu.Lock()
 	defer k.mu.Unlock()

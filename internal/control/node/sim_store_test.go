@@ -3,7 +3,6 @@ package node_test
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -34,6 +33,9 @@ type simStoreCluster struct {
 	target    *simTarget
 	plain     string // the config file without stores
 	processes []*storeProcess
+
+	// otherEntries lists further stores in the config file, each after a comma.
+	otherEntries string
 
 	others   map[string]*simTarget // the targets of the stores besides search
 	requests requestLog            // of all processes
@@ -87,27 +89,18 @@ func simulateEach(t *testing.T, kinds []targetKind, scenario func(s *simStoreClu
 
 func (s *simStoreCluster) configWith(query string) string {
 	kind := s.target.kind
-	return s.plain + fmt.Sprintf("\nstores: [{name: search, table: public.items, query: %q, %s: %s}]", query, kind.name, kind.settings)
+	return s.plain + fmt.Sprintf("\nstores: [{name: search, table: public.items, query: %q, %s: %s}%s]", query, kind.name, kind.settings, s.otherEntries)
 }
 
 // storeProcess is a running 'kafkasync stores'.
 type storeProcess struct {
 	*worker.Process
+	simHost
 
-	killed atomic.Bool
 	opened atomic.Int64 // how often the target of search was opened
 	stop   func()
 
 	toDatabase, toTarget link
-}
-
-var errKilled = errors.New("the process was killed")
-
-func (p *storeProcess) alive() error {
-	if p.killed.Load() {
-		return errKilled
-	}
-	return nil
 }
 
 func processHost(number int) string { return fmt.Sprint("stores", number) }
@@ -164,11 +157,12 @@ func (s *simStoreCluster) startProcess(query string) {
 }
 
 // killProcess ends the newest process without a last write, commit or report.
-func (s *simStoreCluster) killProcess() {
-	newest := len(s.processes) - 1
-	s.processes[newest].killed.Store(true)
-	s.network.Isolate(processHost(newest), true)
-	s.processes[newest].stop()
+func (s *simStoreCluster) killProcess() { s.killProcessNumber(len(s.processes) - 1) }
+
+func (s *simStoreCluster) killProcessNumber(number int) {
+	s.processes[number].killed.Store(true)
+	s.network.Isolate(processHost(number), true)
+	s.processes[number].stop()
 }
 
 func (s *simStoreCluster) stopProcesses() {
@@ -190,11 +184,7 @@ func (s *simStoreCluster) deploy(query string) {
 // crashLeader ends the leader without a handover.
 func (s *simStoreCluster) crashLeader() {
 	s.t.Helper()
-	leader := s.status().Cluster.Leader
-	s.network.Isolate(leader, true)
-	if err := s.stop(leader); err != nil {
-		s.t.Fatal(err)
-	}
+	s.kill(s.status().Cluster.Leader)
 }
 
 // steps returns a step for each item from first to last.

@@ -1,6 +1,7 @@
 package node_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -31,6 +32,8 @@ type simTarget struct {
 	kind    targetKind
 	down    atomic.Bool
 	latency time.Duration // of a write
+	// turnedAway counts the requests that have found the target down.
+	turnedAway atomic.Int64
 	// snapshotting is set while no index can be deleted.
 	snapshotting atomic.Bool
 	// refreshLatency is a time.Duration.
@@ -38,6 +41,8 @@ type simTarget struct {
 	beforeCheck    atomic.Pointer[func()] // runs before each check for data loss
 	// missesWrites makes that check fail for a client that remembers writes which are gone.
 	missesWrites atomic.Pointer[func(c *targetClient, generation string) bool]
+	// writeFault returns how many of the documents of a write are stored, and the write's error.
+	writeFault atomic.Pointer[func(docs int) (stored int, err error)]
 
 	mu      sync.Mutex
 	indexes map[string]*simIndex // by generation; the other kinds of target have only the key ""
@@ -136,6 +141,7 @@ var errTargetDown = errors.New("the target is down")
 
 func (c *targetClient) request(do func() error) error {
 	if c.down.Load() {
+		c.turnedAway.Add(1)
 		return errTargetDown
 	}
 	if err := c.alive(); err != nil {
@@ -167,13 +173,22 @@ func (c *targetClient) Write(ctx context.Context, generation string, docs []targ
 	if !wait.For(ctx, c.latency) {
 		return nil, context.Cause(ctx)
 	}
-	return map[string]error{}, c.in(generation, func(p *simIndex) {
+
+	var injected error
+	err = c.in(generation, func(p *simIndex) {
+		if fault := c.writeFault.Load(); fault != nil {
+			var stored int
+			stored, injected = (*fault)(len(docs))
+			docs = docs[:stored]
+		}
+
 		for _, d := range docs {
 			if d.Version >= p.docs[d.ID].Version {
 				p.docs[d.ID] = d
 			}
 		}
 	})
+	return map[string]error{}, cmp.Or(err, injected)
 }
 
 func (c *targetClient) DeleteBelowVersion(_ context.Context, generation string, version int64) error {

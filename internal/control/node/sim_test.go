@@ -39,6 +39,7 @@ type simCluster struct {
 	network simnet.Network
 	db      *simDatabase
 	kafka   *simKafka
+	hosts   map[string]*simHost      // by node, since its last start
 	paths   map[string]*databasePath // by node; a node without one has a perfect path
 	config  string
 	dir     string
@@ -65,6 +66,7 @@ func simulate(t *testing.T, options string, scenario func(s *simCluster)) {
 // newSimCluster starts nothing. keys are those of the pipeline shop besides its source.
 func newSimCluster(t *testing.T, keys string) *simCluster {
 	s := &simCluster{t: t, dir: t.TempDir(), running: map[string]func() error{}, kafka: newSimKafka(), db: newSimDatabase()}
+	s.hosts = map[string]*simHost{}
 	s.config = `
 kafka: {brokers: ["kafka:9092"]}
 http: {token: ` + simToken + `}
@@ -118,15 +120,18 @@ func (s *simCluster) start(ids ...string) {
 }
 
 func (s *simCluster) parts(cfg *config.Config) node.Dependencies {
+	host := &simHost{}
+	s.hosts[cfg.NodeID] = host
+
 	parts := node.ProductionDependencies(cfg)
 	parts.NewSource = func(*config.Config, config.Pipeline, source.Selector, bool, *slog.Logger) (database.Source, error) {
 		if path := s.paths[cfg.NodeID]; path != nil {
 			return linkedSource{s.db, path}, nil
 		}
-		return s.db, nil
+		return hostedSource{s.db, host}, nil
 	}
 	parts.OpenSink = func(ctx context.Context, _ kafka.Options, _ *pipeline.Status) (sink.Sink, error) {
-		return s.kafka.openSink(ctx)
+		return s.kafka.openSink(ctx, host)
 	}
 	parts.ReachKafka, parts.Groups, parts.StoreGroups = s.kafka.reach, s.kafka, s.kafka
 	parts.KafkaClusterID = nil
@@ -141,6 +146,26 @@ func (s *simCluster) stop(id string) error {
 	stop := s.running[id]
 	delete(s.running, id)
 	return stop()
+}
+
+// kill ends a node without a last message, checkpoint or handover.
+func (s *simCluster) kill(id string) {
+	s.t.Helper()
+	s.hosts[id].killed.Store(true)
+	s.network.Isolate(id, true)
+
+	if err := s.stop(id); err != nil {
+		s.t.Fatalf("node %s: %v", id, err)
+	}
+}
+
+// revive starts nodes that were killed.
+func (s *simCluster) revive(ids ...string) {
+	s.t.Helper()
+	for _, id := range ids {
+		s.network.Isolate(id, false)
+	}
+	s.start(ids...)
 }
 
 func (s *simCluster) close() {
