@@ -12,6 +12,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/dev/simnet"
+	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
 // faultKind is something that can go wrong with one victim.
@@ -41,9 +42,9 @@ func faultKinds() []faultKind {
 		{"kill of a store process", processes, killStoreProcess},
 		{"restart of the leader", leader, restartNode},
 
-		{"freeze of the leader", leader, freezeHost},
-		{"freeze of a follower", followers, freezeHost},
-		{"freeze of a store process", processes, freezeHost},
+		{"freeze of the leader", leader, freezeNode},
+		{"freeze of a follower", followers, freezeNode},
+		{"freeze of a store process", processes, freezeStoreProcess},
 
 		{"partition of the leader", leader, isolateHost},
 		{"partition of a follower", followers, isolateHost},
@@ -96,14 +97,12 @@ func (l *faultLoop) liveProcesses() (hosts []string) {
 
 func (l *faultLoop) storeNames() []string { return slices.Sorted(maps.Keys(l.stores)) }
 
-// processNumber returns the number of a store process, or -1 for a node.
 func (l *faultLoop) processNumber(host string) int {
-	for number := range l.processes {
-		if processHost(number) == host {
-			return number
-		}
+	number := 0
+	for processHost(number) != host {
+		number++
 	}
-	return -1
+	return number
 }
 
 func killNode(l *faultLoop, id string, _ *fault) effect {
@@ -123,12 +122,23 @@ func killStoreProcess(l *faultLoop, host string, _ *fault) effect {
 	return effect{end: func() { l.startProcess(joinedItems) }}
 }
 
-func freezeHost(l *faultLoop, name string, _ *fault) effect {
-	host := l.hosts[name]
-	if number := l.processNumber(name); number >= 0 {
-		host = &l.processes[number].simHost
-	}
+func freezeNode(l *faultLoop, id string, _ *fault) effect { return l.freeze(id, l.hosts[id]) }
 
+// freezeStoreProcess freezes a process in the middle of its writes, until its peer has taken over.
+// The rows are deleted meanwhile, so the late writes must not bring their documents back.
+func freezeStoreProcess(l *faultLoop, host string, _ *fault) effect {
+	const first, last = 1001, 1008 // of every partition, and out of the random writer's reach
+	l.db.Commit(steps(sourcetest.Insert, first, last, "late"))
+	sleep(usualRoundTrip * 3 / 2) // the publish, and half of the write
+
+	frozen := l.freeze(host, &l.processes[l.processNumber(host)].simHost)
+	l.db.Commit(steps(sourcetest.Delete, first, last, ""))
+
+	takenOver := time.Now().Add(l.kafka.topics.Session + time.Second)
+	return effect{felt: func() bool { return frozen.felt() && time.Now().After(takenOver) }, end: frozen.end}
+}
+
+func (l *faultLoop) freeze(name string, host *simHost) effect {
 	thaw := host.freeze()
 	silence := l.inject(&simnet.Fault{Host: name, HoldSent: true, HoldReceived: true})
 

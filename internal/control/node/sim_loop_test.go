@@ -92,8 +92,8 @@ type loopStore struct {
 type fault struct {
 	faultKind
 
-	after  time.Duration // the start of its round; later if it finds no victim then
-	lasts  time.Duration // or until it is felt
+	after  time.Duration // since the start of its round; longer if it finds no victim then
+	lasts  time.Duration // at least; it does not end before it is felt
 	delay  time.Duration // of messages, for the kinds that have one
 	choice int           // among the victims
 
@@ -102,11 +102,17 @@ type fault struct {
 	began, ended time.Time
 }
 
-// usualLatency keeps some work in flight at any moment.
-func usualLatency() (time.Duration, error) { return 100 * time.Millisecond, nil }
+// usualRoundTrip to a server keeps some work in flight at any moment.
+const usualRoundTrip = 100 * time.Millisecond
+
+func usualLatency() (time.Duration, error) { return usualRoundTrip, nil }
 
 func newFaultLoop(t *testing.T, seed uint64) *faultLoop {
-	const keys = "tables: [{match: public.*, delay: 0}]\n    background_share: off\n    repeat_share: 50%\n    backfill_rate: 50"
+	// A reindex lasts long enough to meet faults, and deferred rows get their turn within seconds.
+	const keys = `tables: [{match: public.*, delay: 0}]
+    background_share: off
+    backfill_rate: 50
+    repeat_share: 50%`
 	s := &simStoreCluster{simCluster: newSimCluster(t, keys), target: newSimTarget(index)}
 	s.others = map[string]*simTarget{"cache": newSimTarget(cache), "app": newSimTarget(receiver)}
 
@@ -123,7 +129,7 @@ func newFaultLoop(t *testing.T, seed uint64) *faultLoop {
 	s.kafka.fromNodes.set(usualLatency)
 	s.db.lookups.set(usualLatency)
 	for _, store := range l.stores {
-		store.target.latency, _ = usualLatency()
+		store.target.latency = usualRoundTrip
 	}
 
 	s.insert(storeRows - 1)
@@ -142,8 +148,8 @@ func planRounds(seed uint64) [][]*fault {
 	var faults []*fault
 	for _, kind := range faultKinds() {
 		lasts := between(500*time.Millisecond, 5*time.Second)
-		if random.IntN(6) == 0 {
-			lasts += 10 * time.Second // longer than the session of a consumer
+		if random.IntN(10) == 0 {
+			lasts += 10 * time.Second // longer than most timeouts
 		}
 
 		faults = append(faults, &fault{
