@@ -3,11 +3,11 @@ package pipeline
 import (
 	"context"
 	"fmt"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 const (
@@ -29,7 +29,7 @@ const (
 // was committed to Raft beforehand. The next lease starts at that limit, so its numbers are always
 // higher.
 type sequenceAllocator struct {
-	mu   sync.Mutex
+	mu   wait.Mutex // held while Raft stores a reservation
 	last int64
 
 	// begun counts the stream's batches before they are numbered, and acked once Kafka has them.
