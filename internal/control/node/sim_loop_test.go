@@ -120,6 +120,7 @@ func newFaultLoop(t *testing.T, seed uint64) *faultLoop {
 	l.stores = map[string]*loopStore{"search": {query: joinedItems, target: s.target}}
 	for _, name := range slices.Sorted(maps.Keys(s.others)) {
 		kind := s.others[name].kind
+		s.others[name].fences = true
 		l.stores[name] = &loopStore{query: allItems, target: s.others[name]}
 		s.otherEntries += fmt.Sprintf(", {name: %s, table: public.items, query: %q, %s: %s}", name, allItems, kind.name, kind.settings)
 	}

@@ -32,6 +32,8 @@ type simTarget struct {
 	kind    targetKind
 	down    atomic.Bool
 	latency time.Duration // of a write
+	// fences makes a single index skip the late writes of a replaced generation, as Redis does.
+	fences bool
 	// turnedAway counts the requests that have found the target down.
 	turnedAway atomic.Int64
 	// snapshotting is set while no index can be deleted.
@@ -48,6 +50,7 @@ type simTarget struct {
 	indexes map[string]*simIndex // by generation; the other kinds of target have only the key ""
 	marks   map[string]int64     // by generation
 	served  string
+	newest  string // the generation of a write; only with fences
 }
 
 type simIndex struct {
@@ -176,6 +179,13 @@ func (c *targetClient) Write(ctx context.Context, generation string, docs []targ
 
 	var injected error
 	err = c.in(generation, func(p *simIndex) {
+		if c.fences {
+			c.newest = max(c.newest, generation)
+		}
+		if generation < c.newest {
+			return
+		}
+
 		if fault := c.writeFault.Load(); fault != nil {
 			var stored int
 			stored, injected = (*fault)(len(docs))
@@ -193,7 +203,7 @@ func (c *targetClient) Write(ctx context.Context, generation string, docs []targ
 
 func (c *targetClient) DeleteBelowVersion(_ context.Context, generation string, version int64) error {
 	return c.in(generation, func(p *simIndex) {
-		maps.DeleteFunc(p.docs, func(_ string, d target.Document) bool { return d.Version < version })
+		maps.DeleteFunc(p.docs, func(_ string, d target.Document) bool { return d.Body != nil && d.Version < version })
 	})
 }
 
