@@ -143,19 +143,22 @@ func HoldOnlyAsLeader(status func() raftstate.Status, hold HoldFunc) HoldFunc {
 		ctx, cancel := cancelWhen(ctx, func() bool { return !IsLeader(status()) })
 		defer cancel()
 
-		var held context.Context // nil until fn is called
+		began, interrupted := false, false
 		err := hold(ctx, pipeline, func(ctx context.Context, l *raftstate.Lease) error {
-			held = ctx
-			return fn(ctx, l)
+			began = true
+			err := fn(ctx, l)
+
+			// Libraries report only "context canceled".
+			interrupted = errors.Is(context.Cause(ctx), raftstate.ErrLeadershipLost)
+			return err
 		})
 
 		switch {
 		case err == nil:
 			return nil
-		case held == nil && errors.Is(err, raftstate.ErrLeadershipLost):
+		case !began && errors.Is(err, raftstate.ErrLeadershipLost):
 			return NotLeaderError(status())
-		// Libraries report only "context canceled".
-		case held != nil && errors.Is(context.Cause(held), raftstate.ErrLeadershipLost):
+		case interrupted:
 			return Mark(err, ErrInterrupted)
 		}
 		return err

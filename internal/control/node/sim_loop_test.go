@@ -28,7 +28,7 @@ func TestFaultLoop_StoresConverge(t *testing.T) {
 }
 
 func TestFaultLoop_StoresConvergeWithFreshSeeds(t *testing.T) {
-	tier.Set(t, tier.Soak)
+	tier.Set(t, tier.Control)
 
 	if text := os.Getenv(seedVariable); text != "" {
 		seed, err := strconv.ParseUint(text, 10, 64)

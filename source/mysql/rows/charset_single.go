@@ -8,8 +8,6 @@ const c1 = "\u0080\u0081\u0082\u0083\u0084\u0085\u0086\u0087\u0088\u0089\u008a\u
 // charsForBytes128To255 returns characters 128 to 255 of a single-byte charset, or "" for any other
 // charset. The tables follow the servers, which sometimes deviate from the standards. Unassigned
 // codes are U+FFFD.
-//
-//nolint:funlen // a table
 func charsForBytes128To255(charset string) string {
 	switch charset {
 	case "latin1": // nearly Windows-1252, not ISO 8859-1
