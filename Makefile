@@ -92,7 +92,7 @@ test: compile test-servers ## The unit, simulated and smoke tests; CI adds RACE=
 slow: ## The tests that are too slow for CI, area by area; AREA=postgres selects one
 	@$(MAKE) --keep-going $(addprefix slow-,$(AREA))
 
-# Runs the packages that have a test of the area, in this module and then in examples.
+# One area, in this module and then in examples.
 slow-%: compile test-servers
 	@internal/dev/tier/area.sh $* $(CURDIR)/bin/servers -share kafka,opensearch,registry \
 		env TEST_TIERS=$* DEVTEST_LIMIT=30m $(GO_TEST) -timeout 45m

@@ -1,19 +1,21 @@
 #!/usr/bin/env bash
-# area.sh AREA COMMAND...: runs a go test command on the packages that have a test of an area of
-# make slow, once in each module. Call it in the root of the repository.
+# area.sh AREA COMMAND...: runs a go test command on the tests of an area of make slow, once in each
+# module. Call it in the root of the repository.
 set -euo pipefail
 
 area=$1
 shift
 root=$PWD
 
-# packages prints the packages of the module in the current directory that name the area.
-packages() {
-	{ grep -rilE --include='*_test.go' --exclude-dir=examples --exclude-dir='.?*' "tier\.$area\b" . || true; } |
-		sed 's|/[^/]*$||' | sort -u
+# tests prints the package and the name of each test of the area, in the current module.
+tests() {
+	find . \( -path ./examples -o -name '.?*' \) -prune -o -name '*_test.go' -exec awk -v call="tier.set(t, tier.$area)" '
+		/^func Test/             { test = $2; sub(/\(.*/, "", test) }
+		index(tolower($0), call) { dir = FILENAME; sub(/\/[^\/]*$/, "", dir); print dir, test }
+	' {} +
 }
 
-if [[ -z $(packages) ]]; then
+if [[ -z $(tests) ]]; then
 	echo "no test is in the area '$area': CONTRIBUTING.md lists the areas" >&2
 	exit 2
 fi
@@ -21,9 +23,11 @@ fi
 status=0
 for module in . examples; do
 	cd "$root/$module"
-	mapfile -t found < <(packages)
-	if ((${#found[@]} > 0)); then
-		"$@" "${found[@]}" || status=$?
+	names=$(tests | cut -d' ' -f2 | paste -sd'|' -)
+	mapfile -t packages < <(tests | cut -d' ' -f1 | sort -u)
+
+	if [[ -n $names ]]; then
+		"$@" -run "^($names)\$" "${packages[@]}" || status=$?
 	fi
 done
 
