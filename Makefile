@@ -51,7 +51,7 @@ $(ZIG):
 # The tiers that make test runs beside the unit tests. See internal/dev/tier.
 TIERS     ?= smoke
 # The areas that make slow runs.
-AREA      ?= postgres mysql kafka repair stores targets control delivery planted
+AREA      ?= postgres mysql kafka repair stores targets control simulation delivery planted
 # RACE=-race adds the race detector.
 RACE      ?=
 # The packages that make test runs. The longest come first, or they would run alone at the end.
@@ -148,7 +148,7 @@ T       ?= 30s
 
 # The tiers of make test and make slow that have tests of the product, for the runs that repeat them
 # at a larger size or on other versions.
-EVERYDAY_TIERS := smoke,integration,postgres,mysql,kafka,repair,stores,targets,control
+EVERYDAY_TIERS := smoke,integration,postgres,mysql,kafka,repair,stores,targets,control,simulation
 
 soak: ## The soak tier, then the end-to-end tests with 100 kills, millions of rows and long outages
 	TEST_TIERS=soak go test -race -count=1 -timeout 90m ./...

@@ -135,7 +135,7 @@ func TestStatus_ReportsSilentDatabaseBeforeStreamTimesOut(t *testing.T) {
 }
 
 func TestHandover_NoLoopIfAllNodesFareAlike(t *testing.T) {
-	tier.Set(t, tier.Control)
+	tier.Set(t, tier.Simulation)
 	busy := func(uint64) linkFault { // answers nobody for 12 s in every 20
 		return func() (time.Duration, error) {
 			return max(0, 12*time.Second-time.Duration(time.Now().UnixNano())%(20*time.Second)), nil

@@ -28,7 +28,7 @@ func TestFaultLoop_StoresConverge(t *testing.T) {
 }
 
 func TestFaultLoop_StoresConvergeWithFreshSeeds(t *testing.T) {
-	tier.Set(t, tier.Control)
+	tier.Set(t, tier.Simulation)
 
 	if text := os.Getenv(seedVariable); text != "" {
 		seed, err := strconv.ParseUint(text, 10, 64)

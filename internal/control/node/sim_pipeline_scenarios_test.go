@@ -28,7 +28,7 @@ func TestAutoRecovery_ReplacesLostSlotAfterOneMinute(t *testing.T) {
 
 // Runbooks from before the automatic recovery give these commands as soon as the alert fires.
 func TestRecoverCommand_WorksWhileAutoRecoveryIsPending(t *testing.T) {
-	tier.Set(t, tier.Control)
+	tier.Set(t, tier.Simulation)
 	for name, tt := range map[string]struct {
 		options   string
 		wait      time.Duration
@@ -64,7 +64,7 @@ func TestRecoverCommand_WorksWhileAutoRecoveryIsPending(t *testing.T) {
 }
 
 func TestAutoRecovery_CanBeDisabledInConfig(t *testing.T) {
-	tier.Set(t, tier.Control)
+	tier.Set(t, tier.Simulation)
 	for options, want := range map[string]string{
 		"recover: auto": "streaming", "backfill: gaps": "streaming", "recover: manual": "stopped", "backfill: off": "stopped",
 	} {

@@ -37,7 +37,7 @@ func (s *simStoreCluster) staysWaiting(d time.Duration, generation string) {
 }
 
 func TestStore_ReindexesOnceAfterRoundRobinEnds(t *testing.T) {
-	tier.Set(t, tier.Control)
+	tier.Set(t, tier.Simulation)
 	for last, kind := range []targetKind{index, cache} {
 		t.Run(fmt.Sprint(kind.name, " on server ", last), func(t *testing.T) {
 			simulateStore(t, storeSetup{kind: kind}, func(s *simStoreCluster) {
@@ -64,7 +64,7 @@ func TestStore_ReindexesOnceAfterRoundRobinEnds(t *testing.T) {
 
 // Each of the first moves looks like a switchover, or like its rollback.
 func TestStore_StopsReindexingIfAddressKeepsMoving(t *testing.T) {
-	tier.Set(t, tier.Control)
+	tier.Set(t, tier.Simulation)
 	simulateStore(t, storeSetup{kind: cache}, func(s *simStoreCluster) {
 		const stay = 70 * time.Second
 		a := &simAddress{reached: s.target, other: newSimTarget(s.target.kind)}
@@ -85,7 +85,7 @@ func TestStore_StopsReindexingIfAddressKeepsMoving(t *testing.T) {
 }
 
 func TestStore_ReindexesIfProcessesDisagreeAboutOneServer(t *testing.T) {
-	tier.Set(t, tier.Control)
+	tier.Set(t, tier.Simulation)
 	simulateStore(t, storeSetup{kind: cache}, func(s *simStoreCluster) {
 		s.startProcess(allItems)
 		s.target.wipe() // the next loss has its reindex delayed

@@ -144,7 +144,7 @@ func warnsOfHandover(one api.Store) bool {
 }
 
 func TestStoreHandover_PeerTakesOverFromProcessThatLosesServer(t *testing.T) {
-	tier.Set(t, tier.Control)
+	tier.Set(t, tier.Simulation)
 	for name, cut := range map[string]func(p *storeProcess){
 		"silent database": func(p *storeProcess) { p.toDatabase.set(silent) },
 		"silent target":   func(p *storeProcess) { p.toTarget.set(silent) },
@@ -188,7 +188,7 @@ func TestStoreHandover_EndsIfNoPeerIsLeft(t *testing.T) {
 }
 
 func TestStoreHandover_NoLoopIfAllProcessesFareAlike(t *testing.T) {
-	tier.Set(t, tier.Control)
+	tier.Set(t, tier.Simulation)
 	for _, c := range []struct {
 		name string
 		a, b linkFault

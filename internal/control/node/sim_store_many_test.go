@@ -108,7 +108,7 @@ func TestReload_KeepsUnchangedStoresRunning(t *testing.T) {
 }
 
 func TestStore_UsesConsumerGroupOnlyWithMultipleProcesses(t *testing.T) {
-	tier.Set(t, tier.Control)
+	tier.Set(t, tier.Simulation)
 	simulateStore(t, storeSetup{}, func(s *simStoreCluster) {
 		expectNewConsumers := func(after string, within time.Duration, wantStandalone ...bool) {
 			s.t.Helper()
@@ -131,7 +131,7 @@ func TestStore_UsesConsumerGroupOnlyWithMultipleProcesses(t *testing.T) {
 }
 
 func TestIdleStores_ShareOneLongPoll(t *testing.T) {
-	tier.Set(t, tier.Control)
+	tier.Set(t, tier.Simulation)
 	simulateStore(t, storeSetup{}, func(s *simStoreCluster) {
 		const stores, seconds = 5, 30
 		s.reloadWith(slices.Repeat([]string{allItems}, stores-1)...)

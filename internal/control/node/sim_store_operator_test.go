@@ -13,7 +13,7 @@ import (
 )
 
 func TestStorePause_SurvivesFailoverAndNeedsNoReindex(t *testing.T) {
-	tier.Set(t, tier.Control)
+	tier.Set(t, tier.Simulation)
 	simulateEach(t, []targetKind{index, receiver}, func(s *simStoreCluster) {
 		before, generation := s.documents(allItems), s.servedGeneration()
 		s.order("stores/pause", api.PauseStore{})
@@ -37,7 +37,7 @@ func TestStorePause_SurvivesFailoverAndNeedsNoReindex(t *testing.T) {
 }
 
 func TestStorePause_HoldsReindex(t *testing.T) {
-	tier.Set(t, tier.Control)
+	tier.Set(t, tier.Simulation)
 	simulateStore(t, storeSetup{rate: 10}, func(s *simStoreCluster) {
 		former := s.servedGeneration()
 		s.reindexes()

@@ -223,7 +223,7 @@ func TestReindex_KeepsOldIndexCurrentAfterColumnRename(t *testing.T) {
 }
 
 func TestStore_PicksUpMaterializedViewRefresh(t *testing.T) {
-	tier.Set(t, tier.Control)
+	tier.Set(t, tier.Simulation)
 	simulateStore(t, storeSetup{kind: cache, query: viewedItems}, func(s *simStoreCluster) {
 		s.change(6)
 		// Drain the topic, so that no pending message can pick up the refresh.

@@ -24,7 +24,7 @@ func TestStoreStatus_UndeletableOldIndexIsOnlyWarning(t *testing.T) {
 }
 
 func TestStatus_LagIgnoresDatabaseClock(t *testing.T) {
-	tier.Set(t, tier.Control)
+	tier.Set(t, tier.Simulation)
 	for _, offset := range []time.Duration{-90 * time.Second, 90 * time.Second} {
 		simulateStore(t, storeSetup{latency: 12 * time.Second}, func(s *simStoreCluster) {
 			s.db.clockOffset.Store(int64(offset))

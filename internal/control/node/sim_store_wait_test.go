@@ -80,7 +80,7 @@ func TestStoreWait_StrictModeWaitsForReconciliation(t *testing.T) {
 }
 
 func TestStoreWait_RetryReusesRunningReconciliation(t *testing.T) {
-	tier.Set(t, tier.Control)
+	tier.Set(t, tier.Simulation)
 	simulateStore(t, storeSetup{kind: cache, query: viewedItems, latency: 30 * time.Second, loading: true}, func(s *simStoreCluster) {
 		s.follows(10*time.Minute, viewedItems)
 		s.db.refreshView(storeRows - 1)

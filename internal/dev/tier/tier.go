@@ -39,15 +39,16 @@ const (
 // The areas of `make slow`. Their tests start their own servers, build binaries, or wait for real
 // timeouts. CONTRIBUTING.md says which folders belong to each.
 const (
-	Postgres Tier = "postgres"
-	MySQL    Tier = "mysql"
-	Kafka    Tier = "kafka"
-	Repair   Tier = "repair"
-	Stores   Tier = "stores"
-	Targets  Tier = "targets"
-	Control  Tier = "control"
-	Delivery Tier = "delivery"
-	Planted  Tier = "planted"
+	Postgres   Tier = "postgres"
+	MySQL      Tier = "mysql"
+	Kafka      Tier = "kafka"
+	Repair     Tier = "repair"
+	Stores     Tier = "stores"
+	Targets    Tier = "targets"
+	Control    Tier = "control"
+	Simulation Tier = "simulation"
+	Delivery   Tier = "delivery"
+	Planted    Tier = "planted"
 )
 
 // The long tiers. Each has a target of its own in the Makefile.
@@ -64,7 +65,7 @@ const (
 func gateTiers() []Tier { return []Tier{Smoke, Integration} }
 
 func areas() []Tier {
-	return []Tier{Postgres, MySQL, Kafka, Repair, Stores, Targets, Control, Delivery, Planted}
+	return []Tier{Postgres, MySQL, Kafka, Repair, Stores, Targets, Control, Simulation, Delivery, Planted}
 }
 
 func allTiers() []Tier { return slices.Concat(gateTiers(), areas(), []Tier{Soak, Model, Clusters}) }
