@@ -93,6 +93,7 @@ type evidence struct {
 	messages    []message // in offset order within each partition
 	samples     []sample
 	runs        int           // number of pipeline starts that wrote the messages
+	deposed     []time.Time   // when a deposed leader had finished what was in flight
 	excused     gapExemptions // changes that may be missing
 	// positions verified in earlier rounds; further messages for them are duplicates
 	earlier  map[uint64]bool
@@ -118,7 +119,11 @@ func (e *evidence) verdict() []string {
 	txs, problems := e.transactions()
 	whole, lost := e.compare(txs)
 	problems = append(problems, lost...)
+
 	order := newOrderChecker()
+	for _, at := range e.deposed {
+		order.noteResume(at.Add(time.Millisecond - resumeWindow))
+	}
 	for i := range e.messages {
 		m := &e.messages[i]
 		order.follow(m, txs[m.Pos].lsn)

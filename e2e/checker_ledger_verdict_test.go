@@ -90,6 +90,14 @@ func TestLedgerChecker_DetectsEveryViolatedDeliveryGuarantee(t *testing.T) {
 		}, "LOST"},
 		{"a transaction has two positions", func(e *evidence) { e.messages[2].Pos = "0/C" }, "row \"1\" of the ledger"},
 		{"seq goes back", func(e *evidence) { e.messages[7].Seq = 13 }, "seq 13 after 14"},
+		{"seq goes back after a deposed leader has finished", func(e *evidence) {
+			e.messages[7].Seq = 13
+			e.deposed = []time.Time{e.messages[7].appended.Add(-time.Millisecond)}
+		}, "seq 13 after 14"},
+		{"seq goes back while a deposed leader finishes", func(e *evidence) {
+			e.messages[7].Seq = 13
+			e.deposed = []time.Time{e.messages[7].appended.Add(time.Second)}
+		}, ""},
 		{"the order within a run is not that of the log", func(e *evidence) { e.runs = 1 }, "the log goes back"},
 		{"the slot moved before the last message was in Kafka", func(e *evidence) { e.samples[2].at = at(8) }, "EARLY"},
 		{"the slot moved past a transaction of which one message came later", func(e *evidence) { e.samples[1].at = at(6) }, "EARLY"},

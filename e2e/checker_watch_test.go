@@ -128,16 +128,23 @@ func awaitDrainedWith(t testing.TB, url, slot string, inspect func()) {
 }
 
 // verifyRun reads all of Kafka and returns the violations of the delivery guarantees. runs is how
-// often the pipeline started, in a new process or after an error.
-func verifyRun(t testing.TB, l *load, brokers string, gaps []api.Gap, samples []sample, runs int) (verifiedCounts, []string) {
+// often the pipeline started, in a new process or after an error. deposed holds the times at which
+// a leader ended a run without having handed over.
+func verifyRun(t testing.TB, l *load, brokers string, gaps []api.Gap, samples []sample, runs int, deposed ...time.Time) (verifiedCounts, []string) {
 	t.Helper()
 	held := queryAll[int64](t, l.url, "SELECT id FROM ledger")
-	e := &evidence{ledgerTopic: l.topic("ledger"), samples: samples, runs: runs}
+	e := &evidence{ledgerTopic: l.topic("ledger"), samples: samples, runs: runs, deposed: deposed}
 	var problems, wrong []string
 	e.excused, problems = l.excuses(gaps)
 	e.committed, wrong = l.ledger.resolve(held)
 	problems = append(problems, wrong...)
-	readTo(t, brokers, endOffsets(t, brokers, l.topicNames()...), func(r *kgo.Record) { e.messages = append(e.messages, parse(t, r)) })
+	readTo(t, brokers, endOffsets(t, brokers, l.topicNames()...), func(r *kgo.Record) {
+		// A run of over five minutes sees delay messages. They repeat an old seq, and could hide
+		// the loss of an instant message.
+		if m := parse(t, r); m.Delayed == 0 {
+			e.messages = append(e.messages, m)
+		}
+	})
 	problems = append(problems, e.verdict()...)
 	due := 0
 	for _, did := range e.committed {

@@ -79,6 +79,22 @@ func (c *testCluster) logWarnings(t testing.TB) {
 	t.Logf("the nodes warned:\n%s", strings.Join(all, "\n"))
 }
 
+// depositions returns the times at which a leader ended a run without having handed over. A stall
+// of the machine causes that at any moment: the others elect a successor, and the old leader wakes
+// up with messages in flight.
+func (c *testCluster) depositions(t testing.TB) (times []time.Time) {
+	t.Helper()
+	for _, n := range c.ran {
+		for _, line := range linesWith(n.Log(), "the final checkpoint could not be saved") {
+			stamp, _, _ := strings.Cut(strings.TrimPrefix(line, "time="), " ")
+			at, err := time.Parse(time.RFC3339, stamp)
+			must(t, err)
+			times = append(times, at)
+		}
+	}
+	return times
+}
+
 // kill sends SIGKILL to a node.
 func (c *testCluster) kill(t testing.TB, id string) {
 	t.Helper()

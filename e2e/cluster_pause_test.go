@@ -14,7 +14,7 @@ func (s *loadedCluster) checkPauseSurvivesKills() {
 	s.t.Helper()
 	leader, asked := s.leader(s.t), s.follower(s.t)
 	s.recordEvent("pause", "on node %s, while %s leads", asked, leader)
-	s.sites[asked].mustRun(s.t, "pipeline", "pause", "trio")
+	s.sites[asked].mustRun(s.t, "pipeline", "pause", "parked")
 	before := s.awaitPaused()
 	s.kill(s.t, leader)
 	s.awaitPaused()
@@ -25,7 +25,7 @@ func (s *loadedCluster) checkPauseSurvivesKills() {
 	if after := s.awaitPaused(); after.Position != before.Position {
 		s.t.Errorf("the pipeline went from %s to %s while it was paused", before.Position, after.Position)
 	}
-	s.any(leader, asked).mustRun(s.t, "pipeline", "resume", "trio")
+	s.any(leader, asked).mustRun(s.t, "pipeline", "resume", "parked")
 	s.awaitCaughtUp()
 }
 
@@ -43,7 +43,7 @@ func (s *loadedCluster) awaitPaused() (p api.Pipeline) {
 			if p.Shown() != "paused" || s.nodes[p.Holder] == nil || p.Holder != status.Cluster.Leader {
 				return fmt.Sprintf("node %s says that the pipeline is %s, held by %q: %s", id, p.Shown(), p.Holder, p.Error)
 			}
-			return contains("the pipeline's error", p.Error, "paused by an operator", "of WAL for the pipeline", "kafkasync pipeline resume trio")
+			return contains("the pipeline's error", p.Error, "paused by an operator", "of WAL for the pipeline", "kafkasync pipeline resume parked")
 		})
 	}
 	return p

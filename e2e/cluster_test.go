@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
@@ -83,7 +84,7 @@ func (s *loadedCluster) verify() []string {
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	_, problems := verifyRun(s.t, s.load, s.brokers, s.any().gaps(s.t), s.samples.end(), int(p.Epoch))
+	_, problems := verifyRun(s.t, s.load, s.brokers, s.any().gaps(s.t), s.samples.end(), int(p.Epoch), s.depositions(s.t)...)
 	logOutages(s.t, s.brokers, s.load.topic("ledger"), s.events)
 	s.logWarnings(s.t)
 	return append(problems, s.seen.problems()...)
@@ -113,9 +114,23 @@ func TestCluster_SurvivesLossOfAnyNode(t *testing.T) {
 	s.checkWithNodeDown(follower)
 	s.start(t, follower)
 	s.awaitCaughtUp()
-	s.checkPauseSurvivesKills()
 
 	report(t, s.verify())
+	for _, id := range nodeIDs {
+		s.terminate(t, id)
+	}
+}
+
+// The gate has simulated twins of both checks. Only this test sees the real slot and the commands.
+func TestCluster_KeepsPauseAndDropAcrossLeaders(t *testing.T) {
+	tier.Set(t, tier.Control)
+	s := newLoadedCluster(t, "parked")
+	s.start(t, nodeIDs...)
+	s.begin()
+
+	s.checkPauseSurvivesKills()
+	report(t, s.verify())
+
 	s.checkStaysDropped()
 	for _, id := range nodeIDs {
 		s.terminate(t, id)
@@ -148,38 +163,76 @@ func (s *loadedCluster) checkFormsInAnyOrder() {
 	s.t.Logf("started in the order %v: %s leads, and all are ready, %s after the last one was started", order, leader, time.Since(began).Round(time.Millisecond))
 }
 
-// checkEveryNodeAnswers sends each node requests that only the leader can answer. It must run
-// before the load starts: a pipeline is waiting, not streaming, once Kafka is silent for a second.
+// checkEveryNodeAnswers sends each node requests that only the leader can answer. The right answers
+// depend on who leads and responds, so it starts over if a stall of the machine has changed that.
 func (s *loadedCluster) checkEveryNodeAnswers() {
 	s.t.Helper()
-	leader := s.leader(s.t)
-	for _, id := range nodeIDs {
-		status, err := s.sites[id].status(s.t.Context())
-		if err != nil {
-			s.t.Fatal(err)
-		}
-		for _, n := range status.Cluster.Nodes {
-			want := "follower"
-			if n.ID == leader {
-				want = "leader"
+	eventually(s.t, time.Minute, func() string {
+		leader := s.awaitHealthy(s.t)
+		epoch := s.epoch()
+
+		var problems []string
+		for _, id := range nodeIDs {
+			status, err := s.sites[id].status(s.t.Context())
+			must(s.t, err)
+			if i := slices.IndexFunc(status.Cluster.Nodes, hasTimedOut); i >= 0 {
+				return fmt.Sprintf("node %s says %+v", id, status.Cluster.Nodes[i])
 			}
-			if n.Address != s.sites[n.ID].http || n.Role != want || !n.Reachable || n.Error != "" {
-				s.t.Errorf("node %s says %+v, want a %s at %s", id, n, want, s.sites[n.ID].http)
-			}
+
+			problems = append(problems, s.wrongRoles(id, leader, status)...)
+			problems = append(problems, s.wrongAnswers(id, leader)...)
 		}
-		code, result, said := s.sites[id].post(s.t, "/api/pipelines/trio/drop", `{"dry_run": true}`)
-		if code != 200 || result.Done || !strings.Contains(result.Text, "will be stopped") {
-			s.t.Errorf("asking node %s to say what a drop does: got %d %s", id, code, said)
+
+		if s.leader(s.t) != leader || s.epoch() != epoch {
+			return "an election has interrupted the check"
 		}
-		code, _, said = s.sites[id].post(s.t, "/api/pipelines/trio/recover", `{"new_slot": true}`)
-		if code != 409 || !strings.Contains(said, "is streaming: there is nothing to recover") {
-			s.t.Errorf("asking node %s to recover what needs no recovering: got %d %s", id, code, said)
+		report(s.t, problems)
+		return ""
+	})
+}
+
+func hasTimedOut(n api.Node) bool { return strings.Contains(n.Error, "timed out") }
+
+// epoch returns the epoch of the pipeline's lease, which grows with every election.
+func (s *loadedCluster) epoch() uint64 {
+	s.t.Helper()
+	p, err := s.any().pipeline(s.t.Context())
+	must(s.t, err)
+	return p.Epoch
+}
+
+// wrongRoles checks the members in the status that a node has served.
+func (s *loadedCluster) wrongRoles(id, leader string, status api.Status) (problems []string) {
+	for _, n := range status.Cluster.Nodes {
+		want := "follower"
+		if n.ID == leader {
+			want = "leader"
 		}
-		out, errs, code := s.sites[id].command(s.t, "status")
-		if problem := contains("status", out, "leader "+leader, "streaming"); code != 0 || problem != "" {
-			s.t.Errorf("status beside node %s: got exit status %d and %s; %s", id, code, errs, problem)
+		if n.Address != s.sites[n.ID].http || n.Role != want || !n.Reachable || n.Error != "" {
+			problems = append(problems, fmt.Sprintf("node %s says %+v, want a %s at %s", id, n, want, s.sites[n.ID].http))
 		}
 	}
+	return problems
+}
+
+// wrongAnswers sends a node commands that change nothing.
+func (s *loadedCluster) wrongAnswers(id, leader string) (problems []string) {
+	s.t.Helper()
+	code, result, said := s.sites[id].post(s.t, "/api/pipelines/trio/drop", `{"dry_run": true}`)
+	if code != 200 || result.Done || !strings.Contains(result.Text, "will be stopped") {
+		problems = append(problems, fmt.Sprintf("asking node %s to say what a drop does: got %d %s", id, code, said))
+	}
+
+	code, _, said = s.sites[id].post(s.t, "/api/pipelines/trio/recover", `{"new_slot": true}`)
+	if code != 409 || !strings.Contains(said, "is streaming: there is nothing to recover") {
+		problems = append(problems, fmt.Sprintf("asking node %s to recover what needs no recovering: got %d %s", id, code, said))
+	}
+
+	out, errs, code := s.sites[id].command(s.t, "status")
+	if problem := contains("status", out, "leader "+leader, "streaming"); code != 0 || problem != "" {
+		problems = append(problems, fmt.Sprintf("status beside node %s: got exit status %d and %s; %s", id, code, errs, problem))
+	}
+	return problems
 }
 
 // checkWithNodeDown checks that an unreachable node is reported, and that removing another member
