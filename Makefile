@@ -51,7 +51,7 @@ $(ZIG):
 # The tiers that make test runs beside the unit tests. See internal/dev/tier.
 TIERS     ?= smoke
 # The areas that make slow runs.
-AREA      ?= postgres mysql kafka repair stores targets control simulation delivery planted
+AREA      ?= postgres mysql kafka repair stores targets control simulation delivery examples planted
 # RACE=-race adds the race detector.
 RACE      ?=
 # The packages that make test runs. The longest come first, or they would run alone at the end.
@@ -92,7 +92,6 @@ test: compile test-servers ## The unit, simulated and smoke tests; CI adds RACE=
 slow: ## The tests that are too slow for CI, area by area; AREA=postgres selects one
 	@$(MAKE) --keep-going $(addprefix slow-,$(AREA))
 
-# One area, in this module and then in examples.
 slow-%: compile test-servers
 	@internal/dev/tier/area.sh $* $(CURDIR)/bin/servers -share kafka,opensearch,registry \
 		env TEST_TIERS=$* DEVTEST_LIMIT=30m $(GO_TEST) -timeout 45m

@@ -33,7 +33,7 @@ type sqliteExample struct {
 }
 
 func TestExamples_StayInSyncWithSourceTable(t *testing.T) {
-	tier.Set(t, tier.Delivery)
+	tier.Set(t, tier.Examples)
 	w := newFixture(t)
 	python, modules := packages(t)
 	dir := t.TempDir()

@@ -43,7 +43,7 @@ func (r railsReader) Count(ctx context.Context, fill string) (int64, error) {
 }
 
 func TestRails_PassesWebhookConformanceSuite(t *testing.T) {
-	tier.Set(t, tier.Delivery)
+	tier.Set(t, tier.Examples)
 	w := &fixture{url: devtest.Database(t)}
 	if err := devstack.Install(t.Context(), t.Output(), devstack.ComponentRuby); err != nil {
 		t.Fatal(err)

@@ -22,7 +22,7 @@ import (
 )
 
 func TestDjangoShop_PassesRepeatedlyAndLeavesNoSlot(t *testing.T) {
-	tier.Set(t, tier.Delivery)
+	tier.Set(t, tier.Examples)
 	requirements := content(t, "django-shop/requirements.txt")
 	python, err := devstack.InstallPythonPackages(t.Context(), t.Output(), "example-django", requirements)
 	if err != nil {
@@ -36,7 +36,7 @@ func TestDjangoShop_PassesRepeatedlyAndLeavesNoSlot(t *testing.T) {
 }
 
 func TestRailsShop_PassesRepeatedlyAndLeavesNoSlot(t *testing.T) {
-	tier.Set(t, tier.Delivery)
+	tier.Set(t, tier.Examples)
 	devtest.InstallComponents(t, devstack.ComponentRuby)
 	p := newProject(t, "rails-shop")
 	p.env = append(p.env, "RAILS_ENV=test", "RUBYOPT=-W0")
@@ -52,7 +52,7 @@ func TestRailsShop_PassesRepeatedlyAndLeavesNoSlot(t *testing.T) {
 
 // The application has an ordinary role, and kafkasync has another one.
 func TestRailsShop_MigratesAndDumpsWhileStoreRuns(t *testing.T) {
-	tier.Set(t, tier.Delivery)
+	tier.Set(t, tier.Examples)
 	devtest.InstallComponents(t, devstack.ComponentRuby)
 	p := newProject(t, "rails-shop")
 	database := p.database + "_development"

@@ -10,7 +10,7 @@ import (
 )
 
 func TestWagtailBlog_StoreTakesOverLiveIndex(t *testing.T) {
-	tier.Set(t, tier.Delivery)
+	tier.Set(t, tier.Examples)
 	python, err := devstack.InstallPythonPackages(t.Context(), t.Output(), "example-wagtail", content(t, "wagtail-blog/requirements.txt"))
 	if err != nil {
 		t.Fatal(err)

@@ -86,7 +86,7 @@ func publish(ctx context.Context, broker string, stop <-chan struct{}) (map[int6
 }
 
 func TestCounter_CountsOnceAcrossKillsAndRebalances(t *testing.T) {
-	tier.Set(t, tier.Delivery)
+	tier.Set(t, tier.Examples)
 	must := func(err error) {
 		t.Helper()
 		if err != nil {

@@ -64,7 +64,7 @@ const (
 )
 
 func TestConfluentDeserializers_ReadEveryFormat(t *testing.T) {
-	tier.Set(t, tier.Delivery)
+	tier.Set(t, tier.Examples)
 	brokers, registry, topic := devtest.Kafka(t).Brokers(), devtest.Registry(t).URL(), devtest.Topic(t)
 	wants := map[string]struct{ inGo, inPython string }{
 		"avro": {

@@ -6,10 +6,12 @@ import (
 	"testing"
 
 	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 // A process that was frozen holds an old row. Its write after resuming must change nothing.
 func TestIndex_RejectsOlderVersions(t *testing.T) {
+	tier.Set(t, tier.Examples)
 	x, err := openIndex(filepath.Join(t.TempDir(), "index"))
 	if err != nil {
 		t.Fatal(err)

@@ -48,6 +48,7 @@ const (
 	Control    Tier = "control"
 	Simulation Tier = "simulation"
 	Delivery   Tier = "delivery"
+	Examples   Tier = "examples"
 	Planted    Tier = "planted"
 )
 
@@ -65,7 +66,7 @@ const (
 func gateTiers() []Tier { return []Tier{Smoke, Integration} }
 
 func areas() []Tier {
-	return []Tier{Postgres, MySQL, Kafka, Repair, Stores, Targets, Control, Simulation, Delivery, Planted}
+	return []Tier{Postgres, MySQL, Kafka, Repair, Stores, Targets, Control, Simulation, Delivery, Examples, Planted}
 }
 
 func allTiers() []Tier { return slices.Concat(gateTiers(), areas(), []Tier{Soak, Model, Clusters}) }
