@@ -13,11 +13,13 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 // StallTimeout is how long a node must be silent before a decision may rest on its absence. It
-// outlasts a machine that stalls for two seconds, whether that machine asks or answers.
-const StallTimeout = 4 * time.Second
+// outlasts a stall of the machine that asks, or of the one that answers.
+const StallTimeout = 2*time.Second + wait.MaxStall
 
 const (
 	// pollTimeout bounds one round of a poll that is repeated until it succeeds.
