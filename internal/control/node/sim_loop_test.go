@@ -85,7 +85,7 @@ type loopStore struct {
 	target *simTarget
 
 	generation string // served at the end of the last round
-	reindexed  bool   // by an order in this round
+	reindexed  bool   // by a command in this round
 }
 
 // fault is an entry of the schedule.
@@ -296,7 +296,7 @@ func (l *faultLoop) requireNoRepairs() {
 			l.t.Fatalf("store %s: got the pass %+v, want none", one.Name, *one.Reconciliation)
 		}
 		if !store.reindexed && one.Generation != store.generation {
-			l.t.Fatalf("store %s: got a reindex, want none without an order", one.Name)
+			l.t.Fatalf("store %s: got a reindex, want none without a command", one.Name)
 		}
 		store.generation, store.reindexed = one.Generation, false
 	}
