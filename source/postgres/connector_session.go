@@ -41,8 +41,14 @@ func (c *Connector) Open(ctx context.Context) (_ *Session, err error) {
 		if err != nil {
 			return fmt.Errorf("setting up the session: %w", err)
 		}
+
+		settings, err := supportedDeadClientSettings(ctx, conn)
+		if err != nil {
+			return fmt.Errorf("setting up the session: %w", err)
+		}
 		readOnlyRole := row[2] == "t"
-		s.setup = c.transactionSetup(row[0], row[1], readOnlyRole)
+		s.setup = c.transactionSetup(settings, row[0], row[1], readOnlyRole)
+
 		if c.bare.ValidateConnect != nil {
 			err = c.bare.ValidateConnect(ctx, conn)
 		}
@@ -60,15 +66,32 @@ func (c *Connector) Open(ctx context.Context) (_ *Session, err error) {
 	return s, nil
 }
 
-// transactionSetup returns Session.setup for a server with the given defaults.
-func (c *Connector) transactionSetup(synchronousCommit, transactionTimeout string, readOnlyRole bool) []string {
+// supportedDeadClientSettings returns those deadClientSettings that take effect on the server. One
+// that its platform lacks, as Windows lacks tcp_user_timeout, stays 0, and the server would log
+// that in every transaction.
+func supportedDeadClientSettings(ctx context.Context, conn *pgconn.PgConn) (map[string]string, error) {
+	settings := deadClientSettings()
+	values, err := queryRow(ctx, conn, setConfigSQL(settings, true), len(settings))
+	if err != nil {
+		return nil, err
+	}
+
+	for i, name := range slices.Sorted(maps.Keys(settings)) {
+		if values[i] == "0" {
+			delete(settings, name)
+		}
+	}
+	return settings, nil
+}
+
+// transactionSetup returns Session.setup for a server with the given defaults. It adds to settings.
+func (c *Connector) transactionSetup(settings map[string]string, synchronousCommit, transactionTimeout string, readOnlyRole bool) []string {
 	// These two settings end with the transaction even without LOCAL. SET LOCAL and SET TRANSACTION
 	// would log a warning, because the transaction is implicit.
 	setup := []string{"SET transaction_isolation = 'read committed'"}
 	if readOnlyRole {
 		setup = append(setup, "SET transaction_read_only = off")
 	}
-	settings := deadClientSettings()
 	maps.Copy(settings, c.conn.RuntimeParams)
 	if settings["synchronous_commit"] = synchronousCommit; synchronousCommit == "off" {
 		settings["synchronous_commit"] = "local"
