@@ -133,6 +133,20 @@ func (l *Lease) MarkServerSetupStarted(ctx context.Context) error {
 	return nil
 }
 
+// SlotClaim returns what this lease or an earlier one saved with SaveSlotClaim.
+func (l *Lease) SlotClaim() source.SlotClaim {
+	return bucketValue(l.node.machine, state.SlotClaimsBucket(), l.pipeline)
+}
+
+// SaveSlotClaim stores which replication slot is the pipeline's own, and waits for a quorum. The
+// zero value withdraws the claim.
+func (l *Lease) SaveSlotClaim(ctx context.Context, claim source.SlotClaim) error {
+	if _, err := l.node.propose(ctx, state.SlotClaimsBucket().BuildPutCommand(l.pipeline, claim)); err != nil {
+		return fmt.Errorf("recording the replication slot of pipeline %q: %w", l.pipeline, err)
+	}
+	return nil
+}
+
 // ReserveSequenceNumbersUpTo reserves the sequence numbers below limit for this pipeline's messages
 // (their "seq" header), and waits for a quorum. The next leader starts at limit, so it never reuses
 // a number. The call does nothing if those numbers are already reserved.

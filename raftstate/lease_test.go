@@ -102,9 +102,10 @@ func TestLease_EpochKeepsIncreasingAfterPipelineIsDropped(t *testing.T) {
 	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
 		floor = l.FirstMessageSequenceNumber() + 1_000_000_000
 		return errors.Join(l.MarkServerSetupStarted(ctx), l.ReserveSequenceNumbersUpTo(ctx, floor), l.Commit(ctx, "p1"),
-			l.SaveCapturedTables(ctx, []source.Coverage{{Table: "t"}}, []source.Gap{{Table: "t", To: "p1"}}), l.DeletePipelineState(ctx))
+			l.SaveCapturedTables(ctx, []source.Coverage{{Table: "t"}}, []source.Gap{{Table: "t", To: "p1"}}),
+			l.SaveSlotClaim(ctx, source.SlotClaim{Name: "kafkasync_shop"}), l.DeletePipelineState(ctx))
 	})
-	if got := n.Status().Pipelines[0]; got.Position != "" || got.Declared || len(got.Covered)+len(got.Gaps) != 0 {
+	if got := n.Status().Pipelines[0]; got.Position != "" || got.Declared || got.Slot != "" || len(got.Covered)+len(got.Gaps) != 0 {
 		t.Errorf("got %+v, want nothing known of it", got)
 	}
 	hold(t, n, "shop", func(_ context.Context, l *raftstate.Lease) error {
@@ -164,4 +165,21 @@ func TestVerifyLease_FailsWithoutQuorum(t *testing.T) {
 			t.Error("got no error for the old lease")
 		}
 	})
+}
+
+func TestLease_KeepsSlotClaimUntilItIsWithdrawn(t *testing.T) {
+	n, _ := run(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
+
+	for _, want := range []source.SlotClaim{{Name: "kafkasync_shop", Server: "7380012345678901234"}, {}} {
+		hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
+			return errors.Join(l.SaveSlotClaim(ctx, want), l.SkipChangesUpTo(ctx, "", "a new slot"))
+		})
+
+		hold(t, n, "shop", func(_ context.Context, l *raftstate.Lease) error {
+			if got, shown := l.SlotClaim(), n.Status().Pipelines[0].Slot; got != want || shown != want.Name {
+				t.Errorf("got the claim %+v, shown as %q, want %+v", got, shown, want)
+			}
+			return nil
+		})
+	}
 }

@@ -28,6 +28,17 @@ type SetupRecord interface {
 	// MarkServerSetupStarted returns once a quorum has recorded that this run is about to set up
 	// the database server.
 	MarkServerSetupStarted(ctx context.Context) error
+	// SlotClaim returns the claim that was saved last. It is zero if there is none.
+	SlotClaim() SlotClaim
+	// SaveSlotClaim returns once a quorum has stored the claim.
+	SaveSlotClaim(ctx context.Context, claim SlotClaim) error
+}
+
+// SlotClaim names the replication slot that is a pipeline's own. The config file cannot tell that,
+// because it may be edited to name another program's slot.
+type SlotClaim struct {
+	Name   string
+	Server string // the system identifier
 }
 
 // CaptureState stores which tables are captured, and which of their changes were missed (gaps).

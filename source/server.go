@@ -43,9 +43,9 @@ type slotManager interface {
 	// needs none.
 	UnpublishTableSQL(table string) string
 	// RequireOwnSlot returns an error if the pipeline did not create the configured slot. That can
-	// happen if the config file now points to another server, which has a slot of the same name.
-	// The pipeline's position, at, identifies the server that the pipeline has read.
-	RequireOwnSlot(ctx context.Context, at Position) error
+	// happen if the config file now names another slot, or another server that has a slot of the
+	// same name. The pipeline's position, at, identifies the server that the pipeline has read.
+	RequireOwnSlot(ctx context.Context, at Position, memory PipelineState) error
 	// DropOldSlotsSQL returns the statements that drop slots which the pipeline may have used under
 	// an earlier config.
 	DropOldSlotsSQL(ctx context.Context) (statements []string, err error)

@@ -89,6 +89,24 @@ func TruncatesBucket() Bucket[[]string] { return newTextsBucket[string]("truncat
 // HorizonsBucket holds, for each pipeline, the horizons of its checkpoint and its gaps.
 func HorizonsBucket() Bucket[[]source.Horizon] { return newTextsBucket[source.Horizon]("horizons/") }
 
+// SlotClaimsBucket holds the replication slot that each pipeline has claimed, as NAME@SERVER.
+func SlotClaimsBucket() Bucket[source.SlotClaim] {
+	texts := newStringBucket("slots/")
+	return Bucket[source.SlotClaim]{
+		prefix: texts.prefix,
+		encode: func(claim source.SlotClaim) []DelayRule {
+			if claim.Name == "" {
+				return nil
+			}
+			return texts.encode(claim.Name + "@" + claim.Server)
+		},
+		decode: func(delayRules []DelayRule) source.SlotClaim {
+			name, server, _ := strings.Cut(texts.decode(delayRules), "@")
+			return source.SlotClaim{Name: name, Server: server}
+		},
+	}
+}
+
 // StoreRecordsBucket holds the encoded state of each store (a query and the index or cache kept
 // equal to it), by store name.
 func StoreRecordsBucket() Bucket[string] { return newStringBucket("stores/") }
@@ -126,6 +144,7 @@ func CommandsToDeletePipeline(pipeline string) []SetDelayRules {
 		SlotOverflowsBucket().BuildPutCommand(pipeline, nil), DeferredRowsBucket().BuildPutCommand(pipeline, ""),
 		TruncatesBucket().BuildPutCommand(pipeline, nil),
 		HorizonsBucket().BuildPutCommand(pipeline, nil),
+		SlotClaimsBucket().BuildPutCommand(pipeline, source.SlotClaim{}),
 	}
 }
 

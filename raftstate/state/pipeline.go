@@ -20,6 +20,7 @@ type Pipeline struct {
 	Gaps      []source.Gap      // missed changes; To is empty if the end is not known yet
 	Backfills []Backfill        // must not be modified
 	Paused    time.Time         // when an operator paused the pipeline, or zero
+	Slot      string            // the replication slot that the pipeline has claimed, or ""
 }
 
 // Pipelines returns the pipelines, sorted by name. Their gaps (ranges of missed changes) include
@@ -32,7 +33,7 @@ func (s *State) Pipelines() []Pipeline {
 		all = append(all, Pipeline{
 			Name: name, Holder: r.holder, Epoch: r.Epoch, Position: r.Position, Ceiling: r.Ceiling, Declared: r.Declared,
 			Covered: present, Gaps: r.gapsOfExistingTables(), Backfills: r.Backfills,
-			Paused: PauseTimesBucket().Get(s, name),
+			Paused: PauseTimesBucket().Get(s, name), Slot: SlotClaimsBucket().Get(s, name).Name,
 		})
 	}
 	return all

@@ -17,6 +17,9 @@ type CheckOptions struct {
 	// Checkpoint asks a running node for the pipeline's position, which is "" if there is none yet.
 	// Checkpoint is nil if no node is running, because only nodes know the position.
 	Checkpoint func(context.Context) (source.Position, error)
+	// ClaimedSlot is the slot that the running node's pipeline has claimed, or "" if it has claimed
+	// none. It is nil if that is unknown.
+	ClaimedSlot *string
 	// Pipelines and Slots hold the names of all pipelines in the config file, and of their slots.
 	Pipelines, Slots []string
 	// Backfill is set if existing rows are published too, so the role must be able to read the
@@ -60,9 +63,10 @@ type checker struct {
 	tables         []table     // all tables in the database
 	captured       []table
 	pub            *publication // nil: none
-	slot           *slotState   // nil if missing, or if it belongs to another plugin or database
-	// slotConflict is set if a slot with our name belongs to another plugin or database.
+	slot           *slotState   // nil if missing, or if there is a slotConflict
+	// slotConflict is set if a slot with our name belongs to another plugin, database or program.
 	slotConflict  *kafkasync.Fault
+	adoptsSlot    bool // the first start will adopt the slot that Patroni has created
 	heldByStandby bool // the server sends no changes until a standby is back
 }
 
@@ -85,7 +89,7 @@ func (c *checker) run(ctx context.Context) {
 	c.checkInheritanceChildren(ctx, conn)
 	c.checkSelectPrivilege(ctx, conn)
 	c.checkPaginationIndexes()
-	c.checkPublication(ctx)
+	c.checkPublication()
 	c.hintIfCannotPublishNewTables(ctx, conn)
 	c.checkSlot()
 	c.checkPipelineCanResume(ctx, conn)
@@ -130,6 +134,8 @@ func (c *checker) loadServerState(ctx context.Context, conn *pgx.Conn) bool {
 	if c.slot != nil {
 		if c.slotConflict = c.source.requireCompatibleSlot(c.slot); c.slotConflict != nil {
 			c.slot = nil
+		} else {
+			c.checkSlotOwner(ctx)
 		}
 	}
 	return true

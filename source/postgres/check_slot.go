@@ -10,12 +10,43 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/findings"
 )
 
 // applicationPrefix begins the application_name of every kafkasync connection.
 const applicationPrefix = "kafkasync"
+
+// checkSlotOwner predicts whether the pipeline will take the existing slot. A slot that it will
+// refuse counts as missing for the other checks. Only a node knows which slot the pipeline has
+// claimed; without one, the caller has to look at data_dir.
+func (c *checker) checkSlotOwner(ctx context.Context) {
+	var at source.Position
+	known := c.opts.Checkpoint != nil && c.opts.ClaimedSlot != nil
+	if c.opts.Checkpoint != nil {
+		var err error
+		at, err = c.opts.Checkpoint(ctx)
+		known = known && err == nil // P18 reports the error
+	}
+
+	if at == "" && c.source.isMadeForUsByPatroni(&c.server, c.slot, c.pub) {
+		c.adoptsSlot = true
+		c.Okf("P39", "slot %s was created by Patroni, and the first start adopts it", c.slot.Name)
+		return
+	}
+	if !known {
+		return
+	}
+
+	switch claimed := *c.opts.ClaimedSlot; {
+	case claimed == c.slot.Name:
+	case at == "":
+		c.slotConflict, c.slot = foreignSlotFault(c.slot, ""), nil
+	case claimed != "": // earlier releases made no claim
+		c.slotConflict, c.slot = foreignSlotFault(c.slot, claimed), nil
+	}
+}
 
 // checkSlot checks the slot if it exists. A missing slot is not an error, because the first start
 // creates it.
@@ -228,17 +259,19 @@ func (c *checker) checkInactiveSlots(ctx context.Context, conn *pgx.Conn) {
 			// would drop the new slot.
 			c.Warnf("P30", why,
 				fmt.Sprintf("-- drop the old slot once the pipeline streams from its new slot, "+
-					"unless another kafkasync instance reads the old slot: SELECT pg_drop_replication_slot(%s);", quoteText(name)),
+					"unless another kafkasync instance reads the old slot%s: SELECT pg_drop_replication_slot(%s);",
+					c.server.patroniReminder(), quoteText(name)),
 				"slot %s is inactive: the config file now sets a different slot for pipeline %s", name, pipeline)
 			continue
 		}
 		c.Warnf("P30", why,
 			fmt.Sprintf("if the slot belongs to a pipeline that was renamed or removed from the config file: start kafkasync, "+
-				"then run kafkasync pipeline drop %s --yes; if the slot belongs to another kafkasync instance: start that instance", pipeline),
+				"then run kafkasync pipeline drop %s --yes%s; if the slot belongs to another kafkasync instance: start that instance",
+				pipeline, c.server.patroniReminder()),
 			"slot %s is inactive, and no pipeline in the config file uses it", name)
 	}
 	if len(others) > 0 {
-		c.Hintf("P30", why, "start the program that reads the slot, or drop the slot if it is no longer needed",
+		c.Hintf("P30", why, "start the program that reads the slot, or drop the slot if it is no longer needed"+c.server.patroniReminder(),
 			"inactive slots that no pipeline in the config file uses: %s", findings.JoinNames(others))
 	}
 	c.Okf("P30", "there are no inactive slots of other pipelines")

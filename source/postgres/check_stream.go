@@ -105,11 +105,8 @@ func (c *checker) checkRunningNodeAcksHeartbeat(ctx context.Context, conn *pgx.C
 	started := time.Now()
 	at, err := emitLogicalMessage(ctx, conn, "")
 	for err == nil && time.Since(started) < probeWait {
-		var slot *slotState
-		if slot, err = findSlot(ctx, conn, c.slot.Name); err != nil || slot == nil {
-			break
-		}
-		if slot.ConfirmedFlush >= at {
+		var confirmed pglogrepl.LSN
+		if confirmed, err = c.queryConfirmedLSN(ctx, conn); confirmed >= at {
 			c.Okf("P26", "the running node confirmed a heartbeat within %s", time.Since(started).Round(time.Millisecond))
 			return
 		}
@@ -117,11 +114,33 @@ func (c *checker) checkRunningNodeAcksHeartbeat(ctx context.Context, conn *pgx.C
 			return
 		}
 	}
+
 	if err != nil {
 		c.reportFailure("P26", err)
 		return
 	}
-	c.Warnf("P26", "the node is lagging or blocked; with synchronous replication, it also waits for open transactions", "kafkasync status # shows the cause", "the running node has not confirmed a heartbeat within %s", probeWait)
+	c.Warnf("P26", "the node is lagging or blocked", "kafkasync status # shows the cause", "the running node has not confirmed a heartbeat within %s", probeWait)
+}
+
+// queryConfirmedLSN returns how far the running node has got, or 0. With synchronous replication,
+// that is its checkpoint, because the confirmGate holds the slot back on purpose.
+func (c *checker) queryConfirmedLSN(ctx context.Context, conn *pgx.Conn) (pglogrepl.LSN, error) {
+	state, err := querySyncState(ctx, conn, 0)
+	if err != nil {
+		return 0, err
+	}
+
+	if state.standbys != "" {
+		position, err := c.opts.Checkpoint(ctx)
+		checkpoint, _ := parsePosition(position) // P18 reports an invalid one
+		return checkpoint.lsn, err
+	}
+
+	slot, err := findSlot(ctx, conn, c.slot.Name)
+	if slot == nil {
+		return 0, err
+	}
+	return slot.ConfirmedFlush, nil
 }
 
 // checkSlotDeliversHeartbeat writes a heartbeat and reads the slot until the heartbeat arrives. It

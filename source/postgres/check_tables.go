@@ -279,13 +279,13 @@ func (c *checker) findUncapturedChildWithRows(ctx context.Context, conn *pgx.Con
 
 // checkPublication checks that the publication includes all changes of the captured tables, or that
 // the pipeline can extend it.
-func (c *checker) checkPublication(ctx context.Context) {
+func (c *checker) checkPublication() {
 	// A suggested CREATE or ALTER PUBLICATION also lists tables whose rule has an error, so that
 	// the operator need not alter the publication again after correcting the config file.
 	publishable := slices.DeleteFunc(slices.Clone(c.captured), func(t table) bool { return !t.hasUsableReplicaIdentity() || t.isUnlogged() })
 	name, p := c.source.cfg.Publication, c.pub
 	switch {
-	case p == nil && c.slot != nil && !c.isSlotUnread(ctx):
+	case p == nil && c.slot != nil && !c.adoptsSlot:
 		c.reportFailure("P07", missingPublicationError(name))
 		return
 	case p == nil && len(publishable) == 0:

@@ -1,138 +1,181 @@
 package postgres
 
 import (
-	"context"
+	"math"
 	"strings"
-	"sync/atomic"
+	"sync"
 	"time"
 
 	"github.com/jackc/pglogrepl"
-	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 // The wildcard in synchronous_standby_names matches every walsender, and Patroni sets it when its
-// standby dies. The flush position that advances our slot would then also acknowledge commits. Two
-// rules prevent that:
+// standby dies. The flush position that advances our slot would then also acknowledge commits. The
+// setting can change at any time, so two rules always apply:
 //
 //   - A flush position is followed by a flush position of 0 (see sendFeedback). Postgres counts such
 //     a client as asynchronous, and never waits for it.
-//   - A position is flushed only when no commit before it still waits for a standby. A commit keeps
-//     its transaction ID until that wait ends, so it suffices that all transactions have ended
-//     which had an ID when the position was read. An open transaction retains its WAL anyway.
+//   - A position is flushed only once it is safe: no commit before it still waits for a standby.
+//
+// A position is safe if, after it was read, one of these was seen:
+//
+//   - The setting is empty.
+//   - All transactions have ended that had an ID at the time. A commit keeps its ID while it waits.
+//   - A commit of our own has reached the standbys (see awaitStandbys).
 
-// confirmGate holds back the flush position while a commit before it may wait for a standby. The
-// monitor's goroutine polls it.
+const (
+	// wildcardFlushInterval is the time between two flush positions under the wildcard. For each,
+	// the server may log that we are now a synchronous standby. Only a superuser can turn that off.
+	wildcardFlushInterval = time.Minute
+	// askStandbysAfter is how long an open transaction may hold the slot back.
+	askStandbysAfter = 5 * time.Second
+	// askStandbysAgainAfter applies if the standbys did not answer, because the server logs a
+	// warning for each commit that stops waiting.
+	askStandbysAgainAfter = time.Minute
+	// observationLifetime is the greatest age of the last poll while the monitor is healthy.
+	observationLifetime = walPollInterval + wait.MaxStall
+
+	everything = pglogrepl.LSN(math.MaxUint64)
+)
+
+// syncState is what one poll has seen of the server's synchronous replication.
+type syncState struct {
+	checkpoint    pglogrepl.LSN // read before the rest, so that its commits have their IDs by then
+	standbys      string        // synchronous_standby_names
+	xmin, nextXID int64         // the oldest running transaction ID, and the next one
+	at            time.Time
+}
+
+func (s syncState) hasWildcard() bool { return strings.Contains(s.standbys, "*") }
+
+// confirmGate decides how much of the checkpoint the stream may report as flushed. The monitor
+// tells it what the server shows.
 type confirmGate struct {
-	confirmed func() pglogrepl.LSN // the pipeline's checkpoint
-	release   func()               // makes the stream send its feedback
+	mu      sync.Mutex
+	last    syncState
+	polling bool // the last poll succeeded, and the monitor is connected
 
-	safe        atomic.Uint64 // no commit before this LSN is waiting
-	synchronous atomic.Bool   // synchronous_standby_names is not empty
-	wildcard    atomic.Bool   // it matches us
-	polling     atomic.Bool   // the last poll succeeded, and the monitor is connected
-	wake        atomic.Pointer[context.CancelFunc]
-
-	polled  pglogrepl.LSN // the checkpoint at the last poll
-	pending pglogrepl.LSN // becomes safe once all transactions before nextXID have ended
-	nextXID int64
-	flushed bool // the last poll released a flush position under the wildcard
+	safe       pglogrepl.LSN
+	awaited    syncState // its checkpoint becomes safe once its transactions have ended
+	askAt      time.Time // when to stop waiting for them, and ask the standbys
+	released   pglogrepl.LSN
+	quietUntil time.Time // under the wildcard, nothing is released until then
 }
 
-// positions returns what the stream may report. A server that shuts down waits for the write
-// position. It ends the monitor's session first, so the slot catches up, which pg_upgrade requires.
-func (g *confirmGate) positions() (write, flush pglogrepl.LSN) {
-	confirmed := g.confirmed()
-	safe := min(confirmed, pglogrepl.LSN(g.safe.Load()))
+// positions returns what the stream may report, given the pipeline's checkpoint.
+//
+// A server that shuts down waits for the write position. It ends the monitor's session first, so
+// holding that position back until then lets the slot catch up, which pg_upgrade requires.
+func (g *confirmGate) positions(checkpoint pglogrepl.LSN) (write, flush pglogrepl.LSN) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+
+	flush = min(checkpoint, g.released)
+	if g.polling {
+		return flush, flush
+	}
+	return checkpoint, flush
+}
+
+// observe takes the result of a poll, and reports whether it has released a new position.
+func (g *confirmGate) observe(s syncState) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+
+	g.last, g.polling = s, true
+
 	switch {
-	case g.wildcard.Load():
-		return confirmed, safe
-	case g.polling.Load():
-		return safe, safe
+	case s.standbys == "" || s.xmin >= s.nextXID:
+		g.safe = s.checkpoint
+		g.awaited = syncState{}
+		g.askAt = s.at.Add(askStandbysAfter)
+	case s.xmin >= g.awaited.nextXID:
+		g.safe = max(g.safe, g.awaited.checkpoint)
+		g.awaited = s
+		g.askAt = s.at.Add(askStandbysAfter)
 	}
-	return confirmed, confirmed
+	return g.release(s.at)
 }
 
-// stopPolling is called when the monitor has lost its connection.
-func (g *confirmGate) stopPolling() {
-	g.polling.Store(false)
-	g.release()
+// shouldAskStandbys reports whether a transaction has held the slot back for too long. It need not
+// wait for a standby at all, and retains no WAL by itself if it writes only to unlogged tables.
+func (g *confirmGate) shouldAskStandbys() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+
+	return g.safe < g.last.checkpoint && !g.last.at.Before(g.askAt)
 }
 
-// runningSQL reads the oldest running transaction ID, and how many IDs were assigned since. The
-// snapshot's xmax cannot tell that, because it follows the newest transaction that has ended.
-const runningSQL = `SELECT current_setting('synchronous_standby_names'), x::text::bigint, age(x::xid)
-	FROM pg_snapshot_xmin(pg_current_snapshot()) x`
+// observeStandbys takes the result of awaitStandbys, which must have begun after the last poll. It
+// reports whether it has released a new position.
+func (g *confirmGate) observeStandbys(answered bool, now time.Time) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
 
-// poll releases as much of the checkpoint as is safe.
-func (g *confirmGate) poll(ctx context.Context, conn *pgx.Conn) error {
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
-	defer cancel()
-	g.polled = g.confirmed() // before the query, so that its commits have their IDs by then
-	var standbys string
-	var xmin, assigned int64
-	if err := conn.QueryRow(ctx, runningSQL).Scan(&standbys, &xmin, &assigned); err != nil {
-		return classifyError(err, "looking for commits that wait for a standby")
+	if !answered {
+		g.askAt = now.Add(askStandbysAgainAfter)
+		return false
 	}
-	flushedBefore, raised := g.flushed, g.observe(standbys, xmin, xmin+assigned)
-	if g.flushed = raised && g.wildcard.Load(); raised {
-		g.release()
-	}
-	if g.flushed && wait.For(ctx, flushTakes) || flushedBefore {
-		return provokeStandbyReply(ctx, conn)
-	}
-	return nil
+
+	g.safe = g.last.checkpoint
+	g.askAt = now.Add(askStandbysAfter)
+	return g.release(now)
 }
 
-// observe takes the result of runningSQL, and reports whether the safe position has advanced.
-func (g *confirmGate) observe(standbys string, xmin, nextXID int64) bool {
-	g.synchronous.Store(standbys != "")
-	g.wildcard.Store(strings.Contains(standbys, "*"))
-	g.polling.Store(true)
-	safe := pglogrepl.LSN(g.safe.Load())
-	switch {
-	case standbys == "" || xmin >= nextXID:
-		safe, g.pending, g.nextXID = g.polled, g.polled, 0
-	case xmin >= g.nextXID:
-		safe, g.pending, g.nextXID = max(safe, g.pending), g.polled, nextXID
+func (g *confirmGate) release(now time.Time) bool {
+	g.released = min(g.released, g.safe) // undoes a wrong guess that the server shuts down
+	if g.released == g.safe {
+		return false
 	}
-	return g.safe.Swap(uint64(safe)) < uint64(safe)
-}
 
-// flushTakes is how long a walsender usually needs to get and process a flush position.
-const flushTakes = 20 * time.Millisecond
-
-// provokeStandbyReply writes a heartbeat if a transaction is open. Between our two status updates,
-// the server may have ignored the real standby's reply. A commit would then wait for the next one,
-// which takes up to wal_receiver_status_interval unless more WAL is written.
-func provokeStandbyReply(ctx context.Context, conn *pgx.Conn) error {
-	_, err := conn.Exec(ctx, `SELECT pg_logical_emit_message(true, 'kafkasync', ''::text)
-		WHERE age(pg_snapshot_xmin(pg_current_snapshot())::xid) > 0`)
-	return classifyError(err, "writing the heartbeat")
-}
-
-// checkpointMoved makes pollOnCheckpoints poll. It may be called from any goroutine.
-func (g *confirmGate) checkpointMoved() {
-	if wake := g.wake.Load(); wake != nil {
-		(*wake)()
-	}
-}
-
-// pollOnCheckpoints polls after each new checkpoint, for the given time. Under the wildcard it only
-// waits, so that flush positions stay rare. It returns as soon as the server ends the session.
-func (g *confirmGate) pollOnCheckpoints(ctx context.Context, conn *pgx.Conn, d time.Duration) (err error) {
-	for until := time.Now().Add(d); err == nil && time.Now().Before(until); {
-		idle, wake := context.WithDeadline(ctx, until)
-		g.wake.Store(&wake)
-		if g.polled != g.confirmed() && !g.wildcard.Load() {
-			err = g.poll(ctx, conn)
-		} else if err = conn.PgConn().WaitForNotification(idle); idle.Err() != nil && !conn.IsClosed() {
-			err = ctx.Err()
-		} else {
-			err = classifyError(err, "monitoring the server")
+	if g.last.hasWildcard() {
+		if now.Before(g.quietUntil) {
+			return false
 		}
-		wake()
+		g.quietUntil = now.Add(wildcardFlushInterval)
 	}
-	return err
+
+	g.released = g.safe
+	return true
+}
+
+// state returns the last observation, and whether the monitor has been connected ever since.
+func (g *confirmGate) state() (last syncState, polling bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+
+	return g.last, g.polling
+}
+
+// stopPolling is called whenever the monitor fails. Nothing more becomes safe, unless the server is
+// shutting down: it has then told all sessions to end, so no commit is left to acknowledge. Under
+// the wildcard, a session that has not yet noticed could still be released.
+func (g *confirmGate) stopPolling(shuttingDown bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+
+	g.polling = false
+
+	switch {
+	case !shuttingDown:
+		g.released = min(g.released, g.safe)
+	case g.last.hasWildcard():
+		g.released = g.safe
+	default:
+		g.released = everything
+	}
+}
+
+// close releases the stream's last position. The monitor has ended, so its last poll has to do for
+// the checkpoints that followed.
+func (g *confirmGate) close(now time.Time) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+
+	g.released = max(g.released, g.safe)
+	if g.polling && g.last.standbys == "" && now.Sub(g.last.at) < observationLifetime {
+		g.released = everything
+	}
 }

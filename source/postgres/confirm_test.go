@@ -2,59 +2,183 @@ package postgres_test
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres"
+	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-func TestConfirm_AcknowledgesNoCommitUnderWildcard(t *testing.T) {
-	tier.Set(t, tier.Postgres)
-	t.Parallel()
-	s := ownServer(t, nil)
-	url := s.url("postgres")
-	db := connectTo(t, url, "SET synchronous_commit = local", "CREATE TABLE t (id int PRIMARY KEY)")
-	p := db.begin(t, columns{"public.t": nil})
-	confirm := func() (lsn string) {
-		if err := p.stream.Confirm(t.Context(), p.pos); err != nil {
-			t.Fatal(err)
-		}
-		return "'" + strings.Split(string(p.pos), ":")[2] + "'"
-	}
-	await := func(sql string) {
-		t.Helper()
-		eventually(t, func() bool { return query(t, url, sql) == "t" })
-	}
-	db.run(t, "ALTER SYSTEM SET synchronous_standby_names = '*'", "SELECT pg_reload_conf()")
-	await("SELECT current_setting('synchronous_standby_names') = '*'")
-	db.run(t, "CHECKPOINT") // the checkpointer tells the other processes about the setting
+// syncFixture streams from its own server, as a role that cannot see other sessions' details.
+type syncFixture struct {
+	server server
+	db     *database // its commits wait for no standby
+	source *postgres.Source
+	stream *streamRecorder
+}
 
-	application, err := pgx.Connect(t.Context(), url)
-	if err != nil {
-		t.Fatal(err)
-	}
+func newSyncFixture(t *testing.T, s server) *syncFixture {
+	t.Helper()
+	f := &syncFixture{server: s}
+	f.db = connectTo(t, f.server.url("postgres"), "SET synchronous_commit = local",
+		"CREATE ROLE cdc LOGIN REPLICATION", "GRANT CREATE ON DATABASE postgres TO cdc",
+		"CREATE TABLE t (id int PRIMARY KEY)", "ALTER TABLE t OWNER TO cdc")
+
+	f.source, _ = sourceWithLog(t, strings.Replace(f.db.url, "postgres@", "cdc@", 1), "shop", columns{"public.t": nil})
+	memory := sourcetest.NewState()
+	head, err := f.source.PrepareFirstStart(t.Context(), memory)
+	must(t, err)
+
+	f.stream = openRecorder(t, f.source, head, memory.AfterPipelineRestart())
+	f.await(t, "SELECT count(*) = 1 "+monitorSessions+" AND state = 'idle' AND query LIKE '%pg_current_wal%'")
+	return f
+}
+
+const (
+	monitorSessions = "FROM pg_stat_activity WHERE usename = 'cdc' AND backend_type = 'client backend'"
+	waitingCommits  = "FROM pg_stat_activity WHERE usename <> 'cdc' AND wait_event = 'SyncRep'"
+)
+
+func (f *syncFixture) await(t *testing.T, sql string) {
+	t.Helper()
+	eventually(t, func() bool { return query(t, f.db.url, sql) == "t" })
+}
+
+func (f *syncFixture) setStandbys(t *testing.T, names string) {
+	t.Helper()
+	f.db.run(t, "ALTER SYSTEM SET synchronous_standby_names = '"+names+"'", "SELECT pg_reload_conf()")
+	f.await(t, "SELECT current_setting('synchronous_standby_names') = '"+names+"'")
+	f.db.run(t, "CHECKPOINT") // the checkpointer tells the other processes about the setting
+}
+
+// confirm confirms all that was read, and returns that LSN as an SQL literal.
+func (f *syncFixture) confirm(t *testing.T) string {
+	t.Helper()
+	must(t, f.stream.stream.Confirm(t.Context(), f.stream.pos))
+	return "'" + strings.Split(string(f.stream.pos), ":")[2] + "'"
+}
+
+// requireCommitKeepsWaiting confirms a commit for which there is no standby, and then cancels the
+// commit's wait. It returns the confirmed LSN.
+func (f *syncFixture) requireCommitKeepsWaiting(t *testing.T) string {
+	t.Helper()
+	application, err := pgx.Connect(t.Context(), f.db.url)
+	must(t, err)
 	defer func() { _ = application.Close(context.WithoutCancel(t.Context())) }()
+
 	committed := make(chan error, 1)
 	go func() {
 		_, err := application.Exec(t.Context(), "INSERT INTO t VALUES (1)")
 		committed <- err
 	}()
-	p.wants(t, "public.t c id=1")
-	// The backend wakes the walsender before it begins to wait.
-	await("SELECT count(*) = 1 FROM pg_stat_activity WHERE wait_event = 'SyncRep'")
-	lsn := confirm()
-	await("SELECT write_lsn >= " + lsn + " AND flush_lsn IS NULL FROM pg_stat_replication")
-	const state = "SELECT (SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep') || ' ' || (confirmed_flush_lsn >= %s) FROM pg_replication_slots"
-	if got := query(t, url, strings.Replace(state, "%s", lsn, 1)); got != "1 false" {
+	f.stream.wants(t, "public.t c id=1")
+	f.await(t, "SELECT count(*) = 1 "+waitingCommits) // the backend wakes the walsender before it begins to wait
+
+	lsn := f.confirm(t)
+	f.await(t, "SELECT replay_lsn >= "+lsn+" AND flush_lsn IS NULL FROM pg_stat_replication")
+	state := "SELECT (SELECT count(*) " + waitingCommits + ") || ' ' || (confirmed_flush_lsn >= " + lsn + ") FROM pg_replication_slots"
+	if got := query(t, f.db.url, state); got != "1 false" {
 		t.Errorf("got %q for the waiting commits and whether the slot has passed them, want one that waits, and false", got)
 	}
 
-	db.run(t, "SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE wait_event = 'SyncRep'")
-	if err := <-committed; err != nil {
-		t.Fatal(err)
+	f.db.run(t, "SELECT pg_cancel_backend(pid) "+waitingCommits)
+	must(t, <-committed)
+	return lsn
+}
+
+func TestConfirm_AcknowledgesNoCommitUnderWildcard(t *testing.T) {
+	tier.Set(t, tier.Postgres)
+	t.Parallel()
+	f := newSyncFixture(t, ownServer(t, nil))
+	f.setStandbys(t, "*")
+
+	lsn := f.requireCommitKeepsWaiting(t)
+
+	f.await(t, "SELECT confirmed_flush_lsn >= "+lsn+" FROM pg_replication_slots")
+	f.await(t, "SELECT sync_state = 'async' FROM pg_stat_replication")
+}
+
+func TestConfirm_AcknowledgesNoCommitWithoutMonitor(t *testing.T) {
+	tier.Set(t, tier.Postgres)
+	t.Parallel()
+	f := newSyncFixture(t, ownServer(t, nil))
+	f.db.run(t, "ALTER ROLE cdc CONNECTION LIMIT 0", "SELECT pg_terminate_backend(pid) "+monitorSessions)
+	eventually(t, func() bool {
+		problems, _ := f.source.Warnings()
+		return slices.ContainsFunc(problems, func(p kafkasync.Fault) bool { return strings.Contains(p.What, "the slot does not advance") })
+	})
+	f.setStandbys(t, "*")
+
+	lsn := f.requireCommitKeepsWaiting(t)
+
+	f.db.run(t, "ALTER ROLE cdc CONNECTION LIMIT -1")
+	f.await(t, "SELECT confirmed_flush_lsn >= "+lsn+" FROM pg_replication_slots")
+}
+
+func TestConfirm_CanceledHeartbeatReleasesNoCommit(t *testing.T) {
+	tier.Set(t, tier.Postgres)
+	t.Parallel()
+	f := newSyncFixture(t, ownServer(t, nil))
+	f.setStandbys(t, "absent")
+
+	answered := make(chan error, 1)
+	go func() { answered <- postgres.AwaitStandbys(t.Context(), f.source) }()
+	f.await(t, "SELECT count(pg_cancel_backend(pid)) > 0 FROM pg_stat_activity WHERE wait_event = 'SyncRep'")
+
+	if err := <-answered; err == nil {
+		t.Error("got an answer of the standbys, although there is none")
 	}
-	await("SELECT confirmed_flush_lsn >= " + lsn + " FROM pg_replication_slots")
-	await("SELECT sync_state = 'async' FROM pg_stat_replication")
+}
+
+func TestConfirm_SlotPassesOpenTransactionOnceStandbyHasTheWAL(t *testing.T) {
+	tier.Set(t, tier.Postgres)
+	t.Parallel()
+	f := newSyncFixture(t, ownServer(t, nil))
+	standby, err := f.server.StartStandby(t.Context(), devstack.PostgresConfig{})
+	must(t, err)
+	closeAfter(t, standby)
+	f.await(t, "SELECT count(*) = 1 FROM pg_stat_replication WHERE usename <> 'cdc'")
+	f.setStandbys(t, query(t, f.db.url, "SELECT quote_ident(application_name) FROM pg_stat_replication WHERE usename <> 'cdc'"))
+
+	f.db.run(t, "CREATE UNLOGGED TABLE staging (id int)")
+	connectTo(t, f.db.url, "BEGIN", "INSERT INTO staging VALUES (1)")
+	f.db.run(t, "INSERT INTO t VALUES (1)")
+	f.stream.wants(t, "public.t c id=1")
+
+	f.await(t, "SELECT confirmed_flush_lsn >= "+f.confirm(t)+" FROM pg_replication_slots WHERE slot_name = 'shop'")
+}
+
+// pg_upgrade requires a slot to have no unread changes. Before Postgres 17, it copies no slots, and
+// a shutdown does not save a slot's position.
+func TestConfirm_SlotCatchesUpAtShutdown(t *testing.T) {
+	tier.Set(t, tier.Postgres)
+	t.Parallel()
+	f := newSyncFixture(t, ownServerOfVersion(t, newest, nil))
+	f.db.run(t, "INSERT INTO t VALUES (1)")
+	f.stream.wants(t, "public.t c id=1")
+
+	// The pipeline confirms only after the shutdown has ended the monitor's session.
+	stopped := make(chan error, 1)
+	go func() { stopped <- f.server.Stop() }()
+	eventually(t, func() bool { return f.db.conn.Ping(t.Context()) != nil })
+	f.confirm(t)
+	for b := new(source.Batch); f.stream.stream.Next(t.Context(), b) == nil; {
+		if b.Pos != "" {
+			must(t, f.stream.stream.Confirm(t.Context(), b.Pos))
+		}
+	}
+	must(t, <-stopped)
+
+	f.server.start(t)
+	const unread = "SELECT count(*) FROM pg_logical_slot_peek_binary_changes('shop', NULL, NULL, 'proto_version', '1', 'publication_names', 'shop')"
+	if got := query(t, f.db.url, unread); got != "0" {
+		t.Errorf("got %s unread changes in the slot, want none", got)
+	}
 }

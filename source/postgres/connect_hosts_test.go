@@ -280,6 +280,7 @@ func TestPgUpgrade_StreamStopsUntilOperatorAdoptsSlotOnNewServer(t *testing.T) {
 		t.Fatalf("got %v, want a stop that says to adopt the slot, and not to drop it", err)
 	}
 	told := memory.AfterPipelineRestart() // the memory after that command
+	must(t, told.SaveSlotClaim(t.Context(), source.SlotClaim{}))
 	at, err := s.PrepareFirstStart(t.Context(), told)
 	if err != nil {
 		t.Fatal(err)

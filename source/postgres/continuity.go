@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -15,11 +16,14 @@ import (
 type history struct {
 	server    walPosition
 	ancestors []timelineAncestor
+	// unreadable is why the ancestors are unknown. Postgres runs without its history file, and so
+	// can a pipeline whose checkpoint is on the server's timeline.
+	unreadable error
 }
 
 func queryHistory(ctx context.Context, replication *pgconn.PgConn) (h history, err error) {
 	if h.server, err = identifySystem(ctx, replication); err == nil && h.server.timeline > 1 {
-		h.ancestors, err = queryTimelineHistory(ctx, replication, h.server.timeline)
+		h.ancestors, h.unreadable = queryTimelineHistory(ctx, replication, h.server.timeline)
 	}
 	return h, err
 }
@@ -117,6 +121,16 @@ func (h history) requireTimeline(slot *slotState, at walPosition) error {
 			"the server is on timeline %d, but the pipeline's checkpoint at %s is on timeline %d: "+
 				"the server is the old primary from before a failover, or was restored to an earlier point",
 			h.server.timeline, at.lsn, at.timeline)
+	case h.server.timeline > at.timeline && hasSQLState(h.unreadable, "58P01"):
+		return &kafkasync.Fault{
+			Class: kafkasync.Wait, Risk: "disk space on the database server, which retains all WAL meanwhile",
+			What: fmt.Sprintf("the server has no file pg_wal/%08X.history, so it cannot show that its timeline %d continues timeline %d, "+
+				"the timeline of the pipeline's checkpoint", h.server.timeline, h.server.timeline, at.timeline),
+			Fix: "copy the file from the WAL archive or from a standby; or skip the unread changes: kafkasync recover " +
+				pipelinePlaceholder + " --new-slot --accept-gap",
+		}
+	case h.server.timeline > at.timeline && h.unreadable != nil:
+		return h.unreadable
 	case h.end(at.timeline) == 0:
 		return newPipelineStoppingFault("changes made since the two timelines diverged may be lost",
 			fmt.Sprintf("point source.postgres.url at a server that has followed timeline %d; or, to stay on this server, run: %s", at.timeline, fixNewSlot),

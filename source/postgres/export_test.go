@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"context"
 	"testing"
 	"time"
 
@@ -24,9 +25,15 @@ func CheckOtherHosts(t *testing.T, s *Source, after ...time.Duration) (found []k
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := &hostWatch{source: s, own: *s.streamServer.Load(), promotedAt: h.promotedAt(), flushed: func() pglogrepl.LSN { return h.server.lsn }}
+	w := &hostWatch{
+		source: s, own: *s.streamServer.Load(), promotedAt: h.promotedAt(),
+		flushed: func() pglogrepl.LSN { return h.server.lsn }, refusals: map[string]refusal{},
+	}
 	for _, d := range after {
 		found = w.check(t.Context(), time.Now().Add(d))
 	}
 	return found
 }
+
+// AwaitStandbys is awaitStandbys on the source's server.
+func AwaitStandbys(ctx context.Context, s *Source) error { return awaitStandbys(ctx, s.conn) }

@@ -23,6 +23,8 @@ const (
 	staleSlotNamedAfter   = 30 * time.Second
 	staleSlotDroppedAfter = 10 * time.Minute
 	formerPrimaryNotedFor = time.Hour
+	// maxRefusedHostPause is the longest pause between the checks of a host that refuses the login.
+	maxRefusedHostPause = 10 * time.Minute
 )
 
 // failoverState is what a Source remembers across streams about the servers of its database.
@@ -133,6 +135,31 @@ type hostWatch struct {
 	promotedAt pglogrepl.LSN
 	flushed    func() pglogrepl.LSN // the position of the slot that is being read
 	staleSince map[string]time.Time // by host
+	refusals   map[string]refusal   // by host
+}
+
+// refusal is the backoff for a host that refuses the login.
+type refusal struct {
+	at    time.Time
+	pause time.Duration
+}
+
+// visit is like the function visit, but backs off from a host that refuses the login. It ignores
+// other errors: a host that is down retains no new WAL, and takes no writes.
+func (w *hostWatch) visit(ctx context.Context, host string, now time.Time, do func(context.Context, *pgx.Conn, identity) error) {
+	last := w.refusals[host]
+	if now.Sub(last.at) < last.pause {
+		return
+	}
+
+	err := visit(ctx, configForSingleHost(w.source.conn, host), w.own, do)
+	if !isLoginRefused(err) {
+		delete(w.refusals, host)
+		return
+	}
+
+	pause := 2 * max(last.pause, hostCheckInterval)
+	w.refusals[host] = refusal{at: now, pause: min(pause, maxRefusedHostPause)}
 }
 
 func (w *hostWatch) run(ctx context.Context) {
@@ -146,8 +173,7 @@ func (w *hostWatch) check(ctx context.Context, now time.Time) (found []kafkasync
 	before := w.staleSince
 	w.staleSince = map[string]time.Time{}
 	for _, host := range distinctHosts(w.source.conn) {
-		// A host that is down retains no new WAL, and takes no writes.
-		_ = visit(ctx, configForSingleHost(w.source.conn, host), w.own, func(ctx context.Context, conn *pgx.Conn, id identity) error {
+		w.visit(ctx, host, now, func(ctx context.Context, conn *pgx.Conn, id identity) error {
 			if id.system != w.own.system {
 				return nil
 			}
@@ -248,14 +274,14 @@ func (m *monitor) explainSilence(ctx context.Context, conn *pgx.Conn, at pglogre
 }
 
 // stopConfirmGate is called when the monitor fails with err.
-func (m *monitor) stopConfirmGate(err error) {
-	again := !m.gate.polling.Load()
-	m.gate.stopPolling()
-	if again && m.gate.wildcard.Load() {
-		_, cause := kafkasync.FaultOf(err)
-		m.slot.source.failover.unsafe.Store(&kafkasync.Fault{
-			Class: kafkasync.Wait, Risk: "disk space on the database server, which retains all WAL meanwhile", Fix: cause.Fix,
-			What: "the slot does not advance, because synchronous_standby_names contains * and the monitoring connection fails: " + cause.Summary(),
-		})
+func (m *monitor) stopConfirmGate(ctx context.Context, err error) {
+	if again := m.gatePoller.stop(ctx); !again {
+		return
 	}
+
+	_, cause := kafkasync.FaultOf(err)
+	m.slot.source.failover.unsafe.Store(&kafkasync.Fault{
+		Class: kafkasync.Wait, Risk: "disk space on the database server, which retains all WAL meanwhile", Fix: cause.Fix,
+		What: "the slot does not advance, because the monitoring connection fails: " + cause.Summary(),
+	})
 }

@@ -27,6 +27,7 @@ func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineSt
 		return "", err
 	}
 	defer closeConn(ctx, conn)
+
 	facts, err := inspectServer(ctx, conn)
 	if err != nil {
 		return "", err
@@ -42,14 +43,25 @@ func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineSt
 	if err := firstFault(facts.requireFreeSlotAndSender(slot)); err != nil {
 		return "", err
 	}
-	unread := slot != nil && !memory.ServerSetupStarted()
-	if unread {
-		if err := s.requireUnreadSlot(ctx, conn, slot); err != nil {
+
+	server, err := identify(ctx, conn.PgConn())
+	if err != nil {
+		return "", err
+	}
+	unclaimed := slot != nil && !s.ownsSlotBeforeStart(memory, server.system)
+	if unclaimed {
+		if err := s.requireAdoptableSlot(ctx, conn, &facts, slot); err != nil {
 			return "", err
 		}
 	}
+
 	found, err := s.tablesToPublishAtFirstStart(ctx, conn, memory.CapturedTables())
 	if err != nil {
+		return "", err
+	}
+
+	// The claim comes first: a setup without a claim is taken for an operator's adoption.
+	if err := s.claimSlot(ctx, memory, server.system); err != nil {
 		return "", err
 	}
 	if !memory.ServerSetupStarted() {
@@ -57,10 +69,11 @@ func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineSt
 			return "", err
 		}
 	}
-	if slot != nil && !unread {
+
+	if slot != nil && !unclaimed {
 		return s.adoptSlot(ctx, conn, slot, memory)
 	}
-	return s.publishAndStartSlot(ctx, conn, found, unread, memory)
+	return s.publishAndStartSlot(ctx, conn, found, unclaimed, memory)
 }
 
 // publishAndStartSlot creates the publication, and then creates the slot, or advances it if it
@@ -275,22 +288,6 @@ func nonTableRelationKind(ctx context.Context, conn *pgx.Conn, name string) (str
 	schema, short := source.SplitName(name)
 	err := conn.QueryRow(ctx, relationKindSQL, schema, short).Scan(&kind)
 	return kind, classifyError(err, "looking for "+name)
-}
-
-// foreignSlotFault returns the Fault for a slot that exists although this pipeline has never
-// created one.
-func (s *Source) foreignSlotFault(slot *slotState) error {
-	reader := ""
-	if slot.ActivePID != 0 {
-		reader = fmt.Sprintf(" (read by process %d, %s)", slot.ActivePID, slot.Application)
-	}
-	return &kafkasync.Fault{
-		Class: kafkasync.Stop,
-		What:  fmt.Sprintf("there is already a replication slot %s%s, which this pipeline did not create", slot.Name, reader),
-		Risk:  "another program may need the slot; changes that were already read from the slot would not be published",
-		Fix: fmt.Sprintf(fixOtherSlot+"; or, if the slot is from an earlier installation of this pipeline: "+
-			"kafkasync recover %s --adopt-slot (records a gap for each table); or, if nobody needs the slot: SELECT pg_drop_replication_slot(%s);", pipelinePlaceholder, quoteText(slot.Name)),
-	}
 }
 
 // adoptSlot takes over an existing slot and returns its position. If an interrupted

@@ -169,7 +169,7 @@ func TestStream_DisconnectsFromSilentServerUnlessWalsenderIsBusy(t *testing.T) {
 		began := time.Now()
 		err := s.stream.Next(t.Context(), new(source.Batch))
 		synctest.Wait()
-		if got, want := s.heard.Load(), int64(4*len(appendStatusUpdate(nil, 0, 0, began, true))); got != want {
+		if got, want := s.heard.Load(), int64(4*len(appendStatusUpdate(nil, 0, 0, 0, began, true))); got != want {
 			// Expect two keepalive requests, the new position, and the flush position 0 that follows it.
 			t.Errorf("the silent server was sent %d bytes, want %d: it does not read them", got, want)
 		}

@@ -25,12 +25,13 @@ const (
 	heartbeatEvery     = 10 * time.Second
 	queryTimeout       = 5 * time.Second
 	catalogPollTimeout = 30 * time.Second // adding a table waits for locks
+	refusedLoginPause  = 10 * time.Second // as long as between the restarts of a pipeline
 )
 
 // monitor polls the server on its own connection while a stream is open. It reads the end of the
 // WAL and the slot's state, looks for new, changed and dropped tables, and writes heartbeats while
-// the stream's position is not advancing. Correctness does not depend on the monitor, so it logs
-// each error once and retries.
+// the stream's position is not advancing. The stream goes on without the monitor, although the
+// slot stands still. So the monitor logs each error once, and retries.
 type monitor struct {
 	conn *pgx.ConnConfig
 	log  *slog.Logger
@@ -40,7 +41,7 @@ type monitor struct {
 	abort            func(error)
 	tracker          *captureTracker
 	slot             *slotWatch
-	gate             *confirmGate
+	gatePoller       *gatePoller
 	horizon          *horizonWatch
 	withoutStreaming bool // pgoutput's streaming option is off
 	walEnd           atomic.Uint64
@@ -77,13 +78,14 @@ func (m *monitor) updateCaughtUpTime(streamLSN pglogrepl.LSN) {
 func (m *monitor) pollServerUntilCanceled(ctx context.Context, streamLSN func() pglogrepl.LSN) {
 	defer m.slot.source.failover.withheld.Store(nil)
 	defer m.slot.source.failover.unsafe.Store(nil)
-	logged := ""
+
+	logged, pause := "", walPollInterval
 	for ctx.Err() == nil {
 		err := m.pollUntilError(ctx, streamLSN)
 		if ctx.Err() != nil {
 			return
 		}
-		m.stopConfirmGate(err)
+		m.stopConfirmGate(ctx, err)
 		if hasSQLState(err, "57P03") {
 			// The server is shutting down, or has restarted and no longer serves our stream.
 			m.abort(err)
@@ -93,8 +95,19 @@ func (m *monitor) pollServerUntilCanceled(ctx context.Context, streamLSN func() 
 			m.log.WarnContext(ctx, "monitoring the database failed; retrying", "err", err)
 			logged = text
 		}
-		wait.For(ctx, walPollInterval)
+
+		pause = min(2*pause, refusedLoginPause)
+		if !isLoginRefused(err) {
+			pause = walPollInterval
+		}
+		wait.For(ctx, pause)
 	}
+}
+
+// isLoginRefused reports whether the server has refused the credentials. Repeating that too often
+// can lock an LDAP account.
+func isLoginRefused(err error) bool {
+	return hasSQLState(err, "28P01") || hasSQLState(err, "28000")
 }
 
 // hasSQLState reports whether err is a server error with the given SQLSTATE.
@@ -114,7 +127,7 @@ func (m *monitor) pollUntilError(ctx context.Context, at func() pglogrepl.LSN) e
 	var refreshAt, slotCheckedAt time.Time
 	var refreshes wait.DutyCycle
 	for {
-		if err := m.gate.poll(ctx, conn); err != nil {
+		if err := m.gatePoller.poll(ctx, conn); err != nil {
 			return err
 		}
 		m.slot.source.failover.unsafe.Store(nil)
@@ -154,7 +167,7 @@ func (m *monitor) pollUntilError(ctx context.Context, at func() pglogrepl.LSN) e
 			}
 			since = time.Now()
 		}
-		if err := m.gate.pollOnCheckpoints(ctx, conn, wait.ClockAlignedPause(walPollInterval)); err != nil {
+		if err := m.gatePoller.pollOnCheckpoints(ctx, conn, wait.ClockAlignedPause(walPollInterval)); err != nil {
 			return err
 		}
 	}
@@ -247,6 +260,9 @@ func (w *watchdog) run(ctx context.Context) {
 		if silent := w.silence(); !serverResponded(err) && silent >= giveUpAfter && ctx.Err() == nil {
 			w.abort(w.unreachableFault(silent, err))
 			return
+		}
+		if isLoginRefused(err) {
+			wait.For(ctx, refusedLoginPause)
 		}
 	}
 }

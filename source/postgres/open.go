@@ -56,6 +56,10 @@ func (s *Source) open(ctx context.Context, at walPosition, memory source.Pipelin
 		}
 	}()
 	slot, err := s.findUsableSlot(ctx, conn, at, storedSlotName(memory))
+	// This comes first, because the automatic recovery would drop an invalidated slot.
+	if foreign := s.requireSlotNamedAsBefore(slot, memory); foreign != nil {
+		return nil, foreign
+	}
 	if err != nil {
 		s.markIfSlotCannotCome(ctx, err, conn, id, at)
 		return nil, err
@@ -101,6 +105,9 @@ func (s *Source) startReplication(ctx context.Context, conn *pgx.Conn, replicati
 	if err := s.requireContinuity(ctx, h, slot, at, memory); err != nil {
 		return nil, err
 	}
+	if err := s.claimSlot(ctx, memory, h.server.system); err != nil {
+		return nil, err
+	}
 	start := h.resumeAt(at)
 	ct := s.newCaptureTracker(memory)
 	published, err := ct.syncPublicationAtStreamStart(ctx, conn, start)
@@ -139,10 +146,10 @@ func (s *Source) startReplication(ctx context.Context, conn *pgx.Conn, replicati
 	}
 	st.promotedAt, st.reported = h.promotedAt(), slot.ConfirmedFlush
 	st.flushed.Store(uint64(slot.ConfirmedFlush))
-	return st, st.monitor.gate.poll(ctx, conn)
+	return st, st.monitor.gatePoller.poll(ctx, conn)
 }
 
-// findUsableSlot returns the pipeline's slot, or an error if it is missing, invalidated or
+// findUsableSlot returns the configured slot, and an error if it is missing, invalidated or
 // incompatible. at is the checkpoint (zero if there is none) and before is the previous slot name;
 // both only affect the error for a missing slot (see missingSlotFault).
 func (s *Source) findUsableSlot(ctx context.Context, conn *pgx.Conn, at walPosition, before string) (*slotState, error) {
@@ -177,7 +184,9 @@ func (s *Source) newStream(conn *pgconn.PgConn, ct *captureTracker, at walPositi
 		isDecoding:    func(ctx context.Context) (bool, error) { return isWalsenderDecoding(ctx, sameServer, backendPID(conn)) },
 		requests:      make(chan batchRequest), confirm: make(chan struct{}, 1), ended: make(chan struct{}),
 	}
-	st.monitor.gate = &confirmGate{confirmed: st.confirmedLSN, release: st.requestFeedback}
+	st.monitor.gatePoller = &gatePoller{
+		gate: &st.gate, server: sameServer, log: s.log, checkpoint: st.confirmedLSN, sendFeedback: st.requestFeedback,
+	}
 	st.confirmed.Store(uint64(at.lsn))
 	st.flushed.Store(uint64(at.lsn))
 	st.reached.Store(uint64(at.lsn))
@@ -203,6 +212,6 @@ func (s *Source) startGoroutines(ctx context.Context, st *stream, server identit
 	st.watchdog.abort = st.monitor.abort
 	st.watchers.Go(func() { st.watchdog.run(ctx) })
 	st.watchers.Go(func() { s.watchAddress(ctx, server, st.monitor.abort) })
-	hosts := &hostWatch{source: s, own: server, promotedAt: st.promotedAt, flushed: st.flushedLSN}
+	hosts := &hostWatch{source: s, own: server, promotedAt: st.promotedAt, flushed: st.flushedLSN, refusals: map[string]refusal{}}
 	st.watchers.Go(func() { hosts.run(ctx) })
 }

@@ -112,9 +112,39 @@ func (s *Source) DropServerObjects(ctx context.Context) (left []string, err erro
 		return nil, err
 	}
 	defer closeConn(ctx, conn)
+
+	server, err := inspectServer(ctx, conn)
+	if err != nil {
+		return nil, err
+	}
 	if err := s.dropSlot(ctx, conn); err != nil {
 		return nil, s.withPipelineName(err)
 	}
+
+	left, err = s.dropPublication(ctx, conn)
+	if server.Patroni {
+		left = append(left, patroniRecreatesSlotSQL(s.cfg.Slot))
+	}
+	return left, err
+}
+
+// patroniRecreatesSlotSQL returns the advice for a dropped slot, which may be a permanent slot of
+// Patroni. The server does not show that.
+func patroniRecreatesSlotSQL(slot string) string {
+	return "-- if Patroni's slots setting names " + slot + ", Patroni creates the slot again, and it retains all WAL. " +
+		"Remove the entry with patronictl edit-config; if the slot then still exists: SELECT pg_drop_replication_slot(" + quoteText(slot) + ");"
+}
+
+// patroniReminder returns a remark for any advice to drop a slot, or "" without Patroni.
+func (s *serverFacts) patroniReminder() string {
+	if !s.Patroni {
+		return ""
+	}
+	return " (first remove the slot from Patroni's slots setting, or Patroni creates it again)"
+}
+
+// dropPublication drops the publication, or returns the statement if another program may need it.
+func (s *Source) dropPublication(ctx context.Context, conn *pgx.Conn) (left []string, err error) {
 	statement := "DROP PUBLICATION IF EXISTS " + quoteName(s.cfg.Publication) + ";"
 	var foreign bool
 	var slots []string
@@ -247,36 +277,16 @@ func (s *Source) DropOldSlotsSQL(ctx context.Context) (statements []string, err 
 		return nil, err
 	}
 	defer closeConn(ctx, conn)
+
+	server, err := inspectServer(ctx, conn)
+	if err != nil {
+		return nil, err
+	}
+
 	names, err := inactiveSlots(ctx, conn, s.cfg.Slot, s.slots)
 	for _, name := range names {
-		statements = append(statements, fmt.Sprintf("-- if pipeline %s used this slot before, and no other client reads it: "+
-			"SELECT pg_drop_replication_slot(%s);", s.pipeline, quoteText(name)))
+		statements = append(statements, fmt.Sprintf("-- if pipeline %s used this slot before, and no other client reads it%s: "+
+			"SELECT pg_drop_replication_slot(%s);", s.pipeline, server.patroniReminder(), quoteText(name)))
 	}
 	return statements, err
-}
-
-// RequireOwnSlot returns an error if the slot exists but the pipeline did not create it. The
-// pipeline's position, at, identifies the server on which it created its slot. If that is not this
-// server, the config file has changed since, and the slot here belongs to someone else.
-func (s *Source) RequireOwnSlot(ctx context.Context, at source.Position) error {
-	if at == "" { // the pipeline has read nothing since its slot was created
-		return nil
-	}
-	conn, err := s.connectPrimary(ctx)
-	if err != nil {
-		return err
-	}
-	defer closeConn(ctx, conn)
-	slot, err := findSlot(ctx, conn, s.cfg.Slot)
-	if err != nil || slot == nil {
-		return s.withPipelineName(err)
-	}
-	server, err := identify(ctx, conn.PgConn())
-	if err != nil {
-		return err
-	}
-	if was, err := parsePosition(at); err != nil || was.system != server.system {
-		return s.foreignSlotFault(slot)
-	}
-	return nil
 }

@@ -98,7 +98,7 @@ func TestRequireOwnSlot_RejectsCheckpointOfOtherServer(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	s := db.open(t, columns{"public.t": nil})
 	for _, at := range []source.Position{"7380012345678901234:1:0/16B3748", "mysql-bin.000001:4"} {
-		if err := s.RequireOwnSlot(t.Context(), at); err != nil {
+		if err := s.RequireOwnSlot(t.Context(), at, sourcetest.NewState()); err != nil {
 			t.Errorf("%s, without a slot: got %v, want nil", at, err)
 		}
 	}
@@ -107,12 +107,12 @@ func TestRequireOwnSlot_RejectsCheckpointOfOtherServer(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, at := range []source.Position{"7380012345678901234:1:0/16B3748", "mysql-bin.000001:4"} {
-		if err := s.RequireOwnSlot(t.Context(), at); kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "did not create") {
+		if err := s.RequireOwnSlot(t.Context(), at, sourcetest.NewState()); kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "did not create") {
 			t.Errorf("%s: got %v, want the slot to be of somebody else", at, err)
 		}
 	}
 	for _, at := range []source.Position{head, ""} {
-		if err := s.RequireOwnSlot(t.Context(), at); err != nil {
+		if err := s.RequireOwnSlot(t.Context(), at, sourcetest.NewState()); err != nil {
 			t.Errorf("%q: got %v, want the slot to be its own", at, err)
 		}
 	}

@@ -35,10 +35,15 @@ type server struct{ *devstack.Postgres }
 // ownServer starts a server. hba are the first lines of its pg_hba.conf.
 func ownServer(t *testing.T, settings map[string]string, hba ...string) server {
 	t.Helper()
-	devtest.InstallComponents(t, devstack.PostgresComponent(devtest.DefaultPostgresVersion()))
+	return ownServerOfVersion(t, devtest.DefaultPostgresVersion(), settings, hba...)
+}
+
+func ownServerOfVersion(t *testing.T, version string, settings map[string]string, hba ...string) server {
+	t.Helper()
+	devtest.InstallComponents(t, devstack.PostgresComponent(version))
 	all := map[string]string{"max_slot_wal_keep_size": slotLimit, "fsync": "off"}
 	maps.Copy(all, settings)
-	s, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{Version: devtest.DefaultPostgresVersion(), Settings: all, HBA: hba})
+	s, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{Version: version, Settings: all, HBA: hba})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,22 +12,6 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
-// requireUnreadSlot returns an error unless a slot that exists before the first start was made for
-// this pipeline, as Patroni makes its permanent slots. An earlier reader would have a publication.
-func (s *Source) requireUnreadSlot(ctx context.Context, conn *pgx.Conn, slot *slotState) error {
-	if err := s.requireCompatibleSlot(slot); err != nil {
-		return err
-	}
-	p, err := findPublication(ctx, conn, s.cfg.Publication)
-	if err != nil {
-		return err
-	}
-	if p != nil || slot.ActivePID != 0 || s.requireUsableSlot(slot) != nil {
-		return s.foreignSlotFault(slot)
-	}
-	return nil
-}
-
 // advancePastOpenTransactions moves the slot to where a new one would start. The server cannot
 // decode a transaction that began before the publication was created.
 func (s *Source) advancePastOpenTransactions(ctx context.Context, conn *pgx.Conn) (pglogrepl.LSN, error) {
@@ -63,14 +47,4 @@ func (s *Source) advancePastOpenTransactions(ctx context.Context, conn *pgx.Conn
 // advanceSlot moves the slot to the end of the WAL, and returns its new position.
 func (s *Source) advanceSlot(ctx context.Context, conn *pgx.Conn) (pglogrepl.LSN, error) {
 	return queryLSN(ctx, conn, "moving slot "+s.cfg.Slot+" to the end of the WAL", "SELECT end_lsn FROM pg_replication_slot_advance($1, pg_current_wal_lsn())", s.cfg.Slot)
-}
-
-// isSlotUnread reports whether a slot without a publication is probably one that Patroni has made
-// before the first start.
-func (c *checker) isSlotUnread(ctx context.Context) bool {
-	if !c.server.Patroni || c.slot.ActivePID != 0 || c.opts.Checkpoint == nil {
-		return c.server.Patroni && c.slot.ActivePID == 0
-	}
-	at, _ := c.opts.Checkpoint(ctx) // no node may be running yet
-	return at == ""
 }

@@ -51,6 +51,7 @@ type stream struct {
 	confirm           chan struct{} // capacity 1; signals that there may be new feedback
 	confirmed         atomic.Uint64 // the server may remove WAL before this LSN
 	flushed           atomic.Uint64 // as much of confirmed as the server was told: see confirmGate
+	gate              confirmGate
 	reached           atomic.Uint64 // at.lsn, for other goroutines
 	openTxEnd         atomic.Uint64 // commit LSN of the transaction that is being read; 0 if there is none
 	openTxUnreadBytes atomic.Uint64 // bytes of that transaction that are still unread
@@ -67,7 +68,8 @@ type stream struct {
 	// streamedLSN is how far the server had decoded when it sent the latest chunk of an in-progress
 	// transaction.
 	streamedLSN pglogrepl.LSN
-	reported    pglogrepl.LSN
+	reported    pglogrepl.LSN // the write position of the last feedback
+	applied     pglogrepl.LSN // its applied position
 	reportedAt  time.Time
 	receivedAt  time.Time
 	unanswered  int       // keepalive requests sent since the server's last message

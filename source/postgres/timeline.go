@@ -155,6 +155,13 @@ func (s *Source) recoverFromLogLoss(ctx context.Context, from, earlier source.Po
 		return "", err
 	}
 	defer closeConn(ctx, conn)
+	slot, err := findSlot(ctx, conn, s.cfg.Slot)
+	if err != nil {
+		return "", err
+	}
+	if err := s.requireSlotNamedAsBefore(slot, memory); err != nil {
+		return "", err
+	}
 	if from == "" { // the slot was lost before the pipeline had a position
 		return "", s.dropSlot(ctx, conn)
 	}
@@ -166,10 +173,6 @@ func (s *Source) recoverFromLogLoss(ctx context.Context, from, earlier source.Po
 		return "", err
 	}
 	if err := cmp.Or(h.requireTimeline(nil, p.checkpoint), h.requireTimeline(nil, p.earlier), h.requireRecentCopy(p)); err != nil {
-		return "", err
-	}
-	slot, err := findSlot(ctx, conn, s.cfg.Slot)
-	if err != nil {
 		return "", err
 	}
 	if slot != nil {
@@ -195,6 +198,9 @@ func (s *Source) recoverFromLogLoss(ctx context.Context, from, earlier source.Po
 	}
 	if server.timeline > p.checkpoint.timeline {
 		s.noteFormerPrimary()
+	}
+	if err := s.claimSlot(ctx, memory, server.system); err != nil {
+		return "", err
 	}
 	server.lsn, err = s.createSlotReportingBlockers(ctx, conn, replication)
 	return server.position(), err

@@ -70,7 +70,7 @@ func TestProve_RequiresCommonHistory(t *testing.T) {
 		{"a slot recreated on the same timeline", at(3, 0x900), 0x500, at(3, 0x400), "has moved to 0/500", "--adopt-slot"},
 	} {
 		slot := &slotState{Name: "s", ConfirmedFlush: c.confirmed}
-		err := history{c.server, ancestors}.prove(slot, progress{checkpoint: c.checkpoint}).Err
+		err := history{server: c.server, ancestors: ancestors}.prove(slot, progress{checkpoint: c.checkpoint}).Err
 		switch {
 		case c.want == "":
 			if err != nil {
@@ -84,7 +84,7 @@ func TestProve_RequiresCommonHistory(t *testing.T) {
 
 func TestProve_TellsLostCommitsFromLostHistory(t *testing.T) {
 	at := func(timeline int32, lsn pglogrepl.LSN) walPosition { return walPosition{"7", timeline, lsn} }
-	h, unknown := history{at(5, 0x900), []timelineAncestor{{1, 0x200}, {3, 0x500}}}, walPosition{}
+	h, unknown := history{server: at(5, 0x900), ancestors: []timelineAncestor{{1, 0x200}, {3, 0x500}}}, walPosition{}
 	for name, c := range map[string]struct {
 		progress
 		want  source.Continuity

@@ -191,7 +191,7 @@ func (s *stream) Confirm(_ context.Context, p source.Position) error {
 		return fmt.Errorf("confirming the position: %w", err)
 	}
 	s.confirmed.Store(uint64(at.lsn))
-	s.monitor.gate.checkpointMoved()
+	s.monitor.gatePoller.checkpointMoved()
 	s.requestFeedback()
 	return nil
 }
@@ -204,8 +204,9 @@ func (s *stream) requestFeedback() {
 
 // hasNewFeedback reports whether a position has changed since the last feedback.
 func (s *stream) hasNewFeedback() bool {
-	write, flush := s.monitor.gate.positions()
-	return write > s.reported || flush > s.flushedLSN()
+	checkpoint := s.confirmedLSN()
+	write, flush := s.gate.positions(checkpoint)
+	return write > s.reported || flush > s.flushedLSN() || checkpoint > s.applied
 }
 
 // flushedLSN returns the slot's position, once the server has processed our feedback.
@@ -216,21 +217,25 @@ func (s *stream) confirmedLSN() pglogrepl.LSN { return pglogrepl.LSN(s.confirmed
 
 // sendFeedback advances the slot as far as the confirmGate allows. It always ends with a flush
 // position of 0, which leaves the slot where it is, and makes us no candidate for a synchronous
-// standby. If the server has been silent, the feedback also requests a keepalive.
+// standby. The applied position is the checkpoint, for those who monitor replay_lsn. If the server
+// has been silent, the feedback also requests a keepalive.
 func (s *stream) sendFeedback() error {
 	now := time.Now()
-	write, flush := s.monitor.gate.positions()
+	checkpoint := s.confirmedLSN()
+	write, flush := s.gate.positions(checkpoint)
 	write = max(write, s.reported)
 	ask := now.Sub(s.receivedAt) > s.feedbackEvery/2
+
 	var updates []byte
 	if flush > s.flushedLSN() {
-		updates = appendStatusUpdate(updates, flush, flush, now, false)
+		updates = appendStatusUpdate(updates, flush, flush, flush, now, false)
 		s.flushed.Store(uint64(flush))
 	}
-	if err := s.send(appendStatusUpdate(updates, write, 0, now, ask)); err != nil {
+	if err := s.send(appendStatusUpdate(updates, write, 0, checkpoint, now, ask)); err != nil {
 		return classifyError(err, "confirming the position to the server")
 	}
-	s.reported, s.reportedAt = write, now
+
+	s.reported, s.applied, s.reportedAt = write, checkpoint, now
 	if ask {
 		s.unanswered++
 	}
@@ -264,9 +269,9 @@ func (s *stream) send(message []byte) error {
 
 // appendStatusUpdate appends a standby status update as CopyData (manual, "Streaming
 // Replication Protocol").
-func appendStatusUpdate(m []byte, write, flush pglogrepl.LSN, now time.Time, ask bool) []byte {
+func appendStatusUpdate(m []byte, write, flush, applied pglogrepl.LSN, now time.Time, ask bool) []byte {
 	m = append(m, 'd', 0, 0, 0, 38, 'r')
-	for _, lsn := range []pglogrepl.LSN{write, flush, write} { // the third is the applied position
+	for _, lsn := range []pglogrepl.LSN{write, flush, applied} {
 		m = binary.BigEndian.AppendUint64(m, uint64(lsn))
 	}
 	m = binary.BigEndian.AppendUint64(m, uint64(now.UnixMicro()-pgoutput.Epoch))
@@ -279,9 +284,7 @@ func appendStatusUpdate(m []byte, write, flush pglogrepl.LSN, now time.Time, ask
 // endReplication sends the last confirmed position and CopyDone, and waits for ReadyForQuery. That
 // reply shows that the server has read both messages and released the slot.
 func (s *stream) endReplication() error {
-	if gate := s.monitor.gate; !gate.synchronous.Load() {
-		gate.polling.Store(false) // the monitor has ended, and no commit waits
-	}
+	s.gate.close(time.Now())
 	if err := s.sendFeedback(); err != nil {
 		return err
 	}

@@ -23,6 +23,7 @@ type FakeState struct {
 type clusterState struct {
 	mu           sync.Mutex
 	setupStarted bool
+	claim        source.SlotClaim
 	covered      []source.Coverage
 	sourceState  source.Position
 	earlier      source.Position
@@ -53,6 +54,21 @@ func (n *FakeState) MarkServerSetupStarted(context.Context) error {
 	n.state.mu.Lock()
 	defer n.state.mu.Unlock()
 	n.state.setupStarted = true
+	return nil
+}
+
+// SlotClaim implements source.SetupRecord.
+func (n *FakeState) SlotClaim() source.SlotClaim {
+	n.state.mu.Lock()
+	defer n.state.mu.Unlock()
+	return n.state.claim
+}
+
+// SaveSlotClaim implements source.SetupRecord.
+func (n *FakeState) SaveSlotClaim(_ context.Context, claim source.SlotClaim) error {
+	n.state.mu.Lock()
+	defer n.state.mu.Unlock()
+	n.state.claim = claim
 	return nil
 }
 

@@ -152,7 +152,7 @@ func (op *Operator) dropPipeline(ctx context.Context, cmd api.Drop) (api.Result,
 		result.Text = fmt.Sprintf("Pipeline %s was dropped. Remove the pipeline from the config file of every node. "+
 			"Or, to start the pipeline from scratch at the database's current position, keep it in the config files and restart every node.", m.Name)
 		if l.ServerSetupStarted() {
-			if err := m.Source.RequireOwnSlot(ctx, l.Position()); err != nil {
+			if err := m.Source.RequireOwnSlot(ctx, l.Position(), l); err != nil {
 				return err
 			}
 			left, err := m.Source.DropServerObjects(ctx)

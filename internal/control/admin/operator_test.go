@@ -108,6 +108,21 @@ func TestRecover_AdoptsExistingSlot(t *testing.T) {
 	}
 }
 
+func TestRecover_AdoptingWithdrawsClaimOfEarlierSlot(t *testing.T) {
+	t.Parallel()
+	n := admintest.NewStreamingNode(t)
+	n.InjectFatalError(t, "there is already a replication slot")
+	if got := n.State("shop").Slot; got != "first" {
+		t.Fatalf("got the slot %q before the command, want first", got)
+	}
+
+	n.MustExecute(t, api.Recover{Pipeline: "shop", AdoptSlot: true})
+
+	if got := n.State("shop").Slot; got != "" {
+		t.Errorf("got the slot %q, want none, so that the next run may take the configured one", got)
+	}
+}
+
 func TestRecoverAndDropPipeline_KeepSlotThatPipelineDidNotCreate(t *testing.T) {
 	t.Parallel()
 	n := admintest.NewNode(t)

@@ -140,7 +140,7 @@ func restartWithNewSlot(ctx context.Context, m *supervisor.Pipeline, l *raftstat
 			"fix the pipeline's error: "+cause)
 	}
 	from := l.Position()
-	if err := m.Source.RequireOwnSlot(ctx, from); err != nil {
+	if err := m.Source.RequireOwnSlot(ctx, from, l); err != nil {
 		return "", nil, err
 	}
 	if err := m.Source.DropSlot(ctx); err != nil {
@@ -161,11 +161,15 @@ func restartWithNewSlot(ctx context.Context, m *supervisor.Pipeline, l *raftstat
 		"Unpublished changes%s before the start of that slot are skipped. %s", m.Name, formatAfterPositionPhrase(from), backfillsStartLaterText), cleanupSQL, nil
 }
 
-// resumeFromExistingSlot makes the next run resume at the position of the existing slot. It is a
-// single Raft command, and therefore atomic.
+// resumeFromExistingSlot makes the next run resume at the position of the existing slot, which that
+// run claims. It withdraws the previous claim last: after a crash in between, the pipeline stops at
+// the slot again, and the command can be repeated.
 func resumeFromExistingSlot(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, cause string) (string, error) {
 	from := l.Position()
 	if err := l.SkipChangesUpTo(ctx, "", cause); err != nil {
+		return "", err
+	}
+	if err := l.SaveSlotClaim(ctx, source.SlotClaim{}); err != nil {
 		return "", err
 	}
 	return fmt.Sprintf("Pipeline %s resumes from the position of the existing slot. "+

@@ -71,6 +71,8 @@ type Pipeline struct {
 	LagBytes   int64   `json:"lag_bytes"`   // of WAL or binlog; -1 if unknown
 	LagSeconds float64 `json:"lag_seconds"` // -1 while it is not known
 	LastError
+	// Slot is the replication slot that the pipeline has created or adopted; absent if none.
+	Slot string `json:"slot,omitempty"`
 	// PausedSince is when an operator paused the pipeline; absent if it is not paused. A paused
 	// pipeline has the State "waiting", because existing clients do not know a "paused" state.
 	PausedSince *time.Time `json:"paused_since,omitempty"`

@@ -20,6 +20,8 @@ type CheckOptions struct {
 	// Checkpoint asks a running node for the pipeline's position, which is "" before the first
 	// checkpoint. It is nil if no node is running.
 	Checkpoint func(context.Context) (source.Position, error)
+	// ClaimedSlot is the slot that a running node shows for the pipeline; nil if it is unknown.
+	ClaimedSlot *string
 }
 
 // Check runs the preflight checks of `kafkasync check` on a pipeline's database.
@@ -27,7 +29,8 @@ func Check(ctx context.Context, cfg *config.Config, p config.Pipeline, sel sourc
 	backfills := backfill.AutoStartMode(p.Backfill.Mode) != backfill.Off
 	if p.MySQL.Flavour == "" {
 		found = postgres.Check(ctx, p.Postgres, sel, postgres.CheckOptions{
-			Pipeline: p.Name, Checkpoint: o.Checkpoint, Pipelines: PipelineNames(cfg), Slots: configuredSlotNames(cfg), Backfill: backfills,
+			Pipeline: p.Name, Checkpoint: o.Checkpoint, ClaimedSlot: o.ClaimedSlot,
+			Pipelines: PipelineNames(cfg), Slots: configuredSlotNames(cfg), Backfill: backfills,
 		})
 	} else {
 		found = mysql.Check(ctx, p.MySQL, sel, mysql.CheckOptions{

@@ -59,7 +59,7 @@ func (s *ephemeralSlot) drop(ctx context.Context) {
 		if err != nil {
 			s.log.WarnContext(ctx, "the ephemeral slot or publication could not be dropped; the next ephemeral run drops it", "err", err)
 		} else if len(left) > 0 {
-			s.log.InfoContext(ctx, "the ephemeral publication was kept", "sql", left)
+			s.log.InfoContext(ctx, "the ephemeral slot was dropped, but something may be left on the server", "sql", left)
 		}
 		return
 	}

@@ -68,10 +68,12 @@ func (*simDatabase) CheckReachable(context.Context) error                       
 func (*simDatabase) CaptureProblems() map[string]error                                    { return nil }
 func (*simDatabase) RetainedBytes() int64                                                 { return 0 }
 func (*simDatabase) UnpublishTablesWithFailingDML(context.Context, source.Position) error { return nil }
-func (*simDatabase) RequireOwnSlot(context.Context, source.Position) error                { return nil }
-func (*simDatabase) DropOldSlotsSQL(context.Context) ([]string, error)                    { return nil, nil }
-func (*simDatabase) Close(context.Context)                                                {}
-func (d *simDatabase) Read(ctx context.Context) (source.Reader, error)                    { return d.tables.Read(ctx) }
+func (*simDatabase) RequireOwnSlot(context.Context, source.Position, source.PipelineState) error {
+	return nil
+}
+func (*simDatabase) DropOldSlotsSQL(context.Context) ([]string, error) { return nil, nil }
+func (*simDatabase) Close(context.Context)                             {}
+func (d *simDatabase) Read(ctx context.Context) (source.Reader, error) { return d.tables.Read(ctx) }
 func (d *simDatabase) NewDocumentReader(q source.Query) source.Documents {
 	return simDocuments{d, q.SQL}
 }

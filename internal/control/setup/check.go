@@ -49,6 +49,7 @@ func Check(ctx context.Context, cfg *config.Config) ([]Finding, error) {
 		var opts database.CheckOptions
 		if answers {
 			opts.Checkpoint = checkpointFetcher(cfg.HTTP, p.Name)
+			opts.ClaimedSlot = claimedSlot(running, p.Name)
 		}
 		findings = append(findings, inPipeline(p.Name, correctSlotFinding(checkSource(ctx, cfg, p, seen, opts), p, cfg.DataDir, others))...)
 		findings = append(findings, inPipeline(p.Name, database.CheckSchemas(ctx, cfg, p, router, seen.tables))...)
@@ -130,6 +131,17 @@ func checkpointFetcher(cfg config.HTTP, pipeline string) func(context.Context) (
 		}
 		return source.Position(status.Pipelines[at].Position), nil
 	}
+}
+
+// claimedSlot returns the slot that a running node shows for a pipeline, or nil if it does not have
+// the pipeline.
+func claimedSlot(running *api.Status, pipeline string) *string {
+	for _, p := range running.Pipelines {
+		if p.Name == pipeline {
+			return &p.Slot
+		}
+	}
+	return nil
 }
 
 // recordingRouter is a Router that records the tables it captures during a database check. That

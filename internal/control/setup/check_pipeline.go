@@ -21,13 +21,15 @@ import (
 // data_dir, because Postgres does not know who owns a slot. Two cases need a correction:
 //
 // The slot exists, but no node has ever used data_dir. The slot may belong to another client, so
-// the other nodes are asked: see unknownSlotFinding.
+// the other nodes are asked: see unknownSlotFinding. The exception is a slot that Patroni has
+// created for the pipeline (P39).
 //
 // The slot is missing, but data_dir has been used. If the pipeline has run before, its unread
 // changes were lost with the slot.
 func correctSlotFinding(found []kafkasync.Finding, p config.Pipeline, dataDir string, others func() (*api.Status, error)) []kafkasync.Finding {
 	at := slices.IndexFunc(found, func(f kafkasync.Finding) bool { return f.ID == "P15" && f.Severity == kafkasync.SeverityOK })
-	if at < 0 {
+	adopted := slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.ID == "P39" })
+	if at < 0 || adopted {
 		return found
 	}
 	nodes, err := nodeDirs(dataDir)
@@ -39,6 +41,10 @@ func correctSlotFinding(found []kafkasync.Finding, p config.Pipeline, dataDir st
 	switch used := len(nodes) > 0; {
 	case exists && !used:
 		found[at] = unknownSlotFinding(p, dataDir, others)
+		if found[at].Severity == kafkasync.SeverityError {
+			// P07 would take the slot for ours, and report that its publication was dropped.
+			found = slices.DeleteFunc(found, func(f kafkasync.Finding) bool { return f.ID == "P07" })
+		}
 	case !exists && used && !slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.ID == "P18" }): // P18 is reported only if a running node was queried
 		found[at] = kafkasync.Finding{
 			ID: "P15", Severity: kafkasync.SeverityWarning,

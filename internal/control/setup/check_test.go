@@ -118,6 +118,7 @@ func TestCheckSlotOwner_InfersOwnerOfSlotFromDataDirAndPeerStatus(t *testing.T) 
 		fix           string
 	}{
 		{"a slot, never used", filepath.Join(used, "not", "yet"), there, others(), kafkasync.SeverityError, drop},
+		{"a slot that Patroni has made, never used", t.TempDir(), append(slices.Clone(there), kafkasync.Finding{ID: "P39"}), silent, kafkasync.SeverityOK, ""},
 		{"a slot, used", used, there, silent, kafkasync.SeverityOK, ""},
 		{"a slot, and a data_dir that cannot be read", filepath.Join(used, "n1", setup.StateFile), there, others(), kafkasync.SeverityOK, ""},
 		{"no slot, never used", t.TempDir(), missing, silent, kafkasync.SeverityOK, ""},
@@ -141,6 +142,20 @@ func TestCheckSlotOwner_InfersOwnerOfSlotFromDataDirAndPeerStatus(t *testing.T) 
 				t.Errorf("got the fix %q, want %q in it", got.Fix, tt.fix)
 			}
 		})
+	}
+}
+
+func TestCheckSlotOwner_BlamesNoPublicationForForeignSlot(t *testing.T) {
+	found := []kafkasync.Finding{
+		{ID: "P07", Severity: kafkasync.SeverityError, What: "the publication kafkasync_shop no longer exists"},
+		{ID: "P15", Severity: kafkasync.SeverityOK}, {ID: "P16", Severity: kafkasync.SeverityOK},
+	}
+	alone := func() (*api.Status, error) { return &api.Status{}, nil }
+
+	got := setup.CheckSlotOwner(found, config.Pipeline{Name: "shop"}, t.TempDir(), alone)
+
+	if got[0].ID != "P15" || got[0].Severity != kafkasync.SeverityError || len(got) != 2 {
+		t.Errorf("got %+v, want P15 as the only error", got)
 	}
 }
 

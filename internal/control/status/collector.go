@@ -153,7 +153,7 @@ func (r *Collector) localStatus(state raftstate.Status) api.Status {
 		}
 		shown := api.Pipeline{
 			Name: s.Name, State: string(state), PausedSince: timeOrNil(p.Paused), Holder: p.Holder, Epoch: p.Epoch,
-			Position: string(p.Position), LagBytes: s.LagBytes, LagSeconds: s.LagSeconds,
+			Position: string(p.Position), Slot: p.Slot, LagBytes: s.LagBytes, LagSeconds: s.LagSeconds,
 			LastError: api.LastErrorOf(s.Err), Tables: cluster.TableNames(p.Covered), Uncovered: uncapturedTables(r.Pipelines[i].Source),
 		}
 		if t := s.Transaction; t.Rows >= api.LargeTransaction && s.LagBytes != 0 {

@@ -143,6 +143,9 @@ func (l *fakeLease) MarkServerSetupStarted(ctx context.Context) error {
 	return l.apply(ctx, "Declare", func() { l.c.declared = true })
 }
 
+func (*fakeLease) SlotClaim() source.SlotClaim                           { return source.SlotClaim{} }
+func (*fakeLease) SaveSlotClaim(context.Context, source.SlotClaim) error { return nil }
+
 func (l *fakeLease) ReserveSequenceNumbersUpTo(ctx context.Context, ceiling int64) error {
 	return l.apply(ctx, "Raise", func() { l.c.ceiling = max(l.c.ceiling, ceiling) })
 }

@@ -59,8 +59,19 @@ func (l *Source) UnpublishTableSQL(table string) string {
 	return "ALTER PUBLICATION p DROP TABLE " + table
 }
 
+// PrepareFirstStart implements source.Source. It claims the slot "first" at the very first start.
+func (l *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineState) (source.Position, error) {
+	at, err := l.Memory.PrepareFirstStart(ctx, memory)
+	if err != nil || memory.ServerSetupStarted() {
+		return at, err
+	}
+	return at, memory.SaveSlotClaim(ctx, source.SlotClaim{Name: "first"})
+}
+
 // RequireOwnSlot implements source.Server.
-func (l *Source) RequireOwnSlot(context.Context, source.Position) error { return l.ForeignSlot }
+func (l *Source) RequireOwnSlot(context.Context, source.Position, source.PipelineState) error {
+	return l.ForeignSlot
+}
 
 // DropOldSlotsSQL implements source.Server.
 func (l *Source) DropOldSlotsSQL(context.Context) ([]string, error) { return l.OldSlots, nil }

@@ -1,0 +1,160 @@
+package postgres_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres"
+	"github.com/kafkasync/kafkasync/source/sourcetest"
+)
+
+// foreignSlot is the slot of another program, which is stopped and has a row left to read.
+type foreignSlot struct {
+	db         *database
+	name, from string
+}
+
+func newForeignSlot(t *testing.T, db *database, name string) *foreignSlot {
+	t.Helper()
+	from := query(t, db.url, "SELECT lsn FROM pg_create_logical_replication_slot('"+name+"', 'pgoutput')")
+	db.run(t, "INSERT INTO t SELECT count(*) FROM t")
+	return &foreignSlot{db: db, name: name, from: from}
+}
+
+// requireRefused requires err to stop at the slot, and the slot to be where its owner left it.
+func (f *foreignSlot) requireRefused(t *testing.T, operation string, err error) {
+	t.Helper()
+	if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "kafkasync recover shop --adopt-slot") {
+		t.Errorf("%s: got %v, want a stop that offers --adopt-slot", operation, err)
+	}
+
+	at := query(t, f.db.url, "SELECT confirmed_flush_lsn FROM pg_replication_slots WHERE slot_name = '"+f.name+"'")
+	if at != f.from {
+		t.Errorf("%s: got the slot at %q, want it at %s", operation, at, f.from)
+	}
+}
+
+func TestFirstStart_LeavesSlotOfStoppedProgramAlone(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
+	slot := newForeignSlot(t, db, db.conn.Config().Database)
+	memory := sourcetest.NewState()
+
+	_, err := db.open(t, columns{"public.t": nil}).PrepareFirstStart(t.Context(), memory)
+
+	slot.requireRefused(t, "first start", err)
+	if memory.WasServerSetupEverStarted() || query(t, db.url, "SELECT count(*) FROM pg_publication") != "0" {
+		t.Error("got a setup or a publication, want neither")
+	}
+}
+
+func TestSlotClaim_ProtectsSlotThatConfigFileNamesLater(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
+	wanted := columns{"public.t": nil}
+	slot := newForeignSlot(t, db, db.conn.Config().Database+"_other") // behind the checkpoint, so it can be read
+	_, memory, head := db.prepared(t, wanted)
+	edited, _ := sourceWithLog(t, db.url, slot.name, wanted)
+
+	upgraded := sourcetest.NewStateAfterCrashInSetup() // earlier releases stored only what they had read
+	upgraded.SetSourceSpecificState(source.Position(db.conn.Config().Database))
+
+	for _, memory := range []*sourcetest.FakeState{memory.AfterPipelineRestart(), upgraded} {
+		_, err := edited.PrepareFirstStart(t.Context(), memory)
+		slot.requireRefused(t, "interrupted first start", err)
+
+		_, err = edited.Open(t.Context(), head, memory)
+		slot.requireRefused(t, "stream", err)
+
+		_, err = edited.RecoverFromLogLoss(t.Context(), head, head, memory)
+		slot.requireRefused(t, "automatic recovery", err)
+
+		slot.requireRefused(t, "drop", edited.RequireOwnSlot(t.Context(), head, memory))
+		slot.requireRefused(t, "drop before the first checkpoint", edited.RequireOwnSlot(t.Context(), "", memory))
+	}
+}
+
+func TestSlotClaim_ProtectsSlotOfSameNameOnAnotherServer(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
+	slot := newForeignSlot(t, db, db.conn.Config().Database)
+	s := db.open(t, columns{"public.t": nil})
+	memory := sourcetest.NewStateAfterCrashInSetup()
+	must(t, memory.SaveSlotClaim(t.Context(), source.SlotClaim{Name: slot.name, Server: "7380012345678901234"}))
+
+	_, err := s.PrepareFirstStart(t.Context(), memory)
+	slot.requireRefused(t, "interrupted first start", err)
+	slot.requireRefused(t, "drop", s.RequireOwnSlot(t.Context(), "", memory))
+}
+
+func TestCheck_PredictsThatRunningNodeRefusesSlot(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	p := newCheckFixture(t, sharedDatabase(t))
+	p.withSlot(t)
+	at := p.at(t, 0)
+
+	for _, c := range []struct{ checkpoint, claimed, fix string }{
+		{"", "", "names that are not in use"},
+		{"", "earlier", "names that are not in use"},
+		{at, "earlier", "back to earlier"},
+	} {
+		p.setCheckpoints(c.checkpoint)
+		p.options.ClaimedSlot = &c.claimed
+		if fix := p.requireProblem(t, fails, "P15", "which this pipeline did not create").Fix; !strings.Contains(fix, c.fix) {
+			t.Errorf("%+v: got the fix %q", c, fix)
+		}
+	}
+
+	for _, claimed := range []string{p.cfg.Slot, ""} { // an earlier release shows no claim
+		p.options.ClaimedSlot = &claimed
+		p.requireNoProblems(t)
+		p.awaitUnread(t)
+	}
+}
+
+// This needs its own server, because one session makes a whole server look like Patroni's.
+func TestFirstStart_AdoptsOnlyUnreadSlotThatPatroniMadeForIt(t *testing.T) {
+	tier.Set(t, tier.Postgres)
+	t.Parallel()
+	server := ownServer(t, nil)
+	db := connectTo(t, server.url("postgres"), "CREATE TABLE t (id int PRIMARY KEY)")
+	wanted := columns{"public.t": nil}
+	ours, other := newForeignSlot(t, db, "kafkasync_shop"), newForeignSlot(t, db, "warehouse")
+
+	start := func(slot *foreignSlot) (*postgres.Source, error) {
+		cfg := postgres.Config{URL: db.url, Slot: slot.name, Publication: slot.name}
+		found := postgres.Check(t.Context(), cfg, wanted, postgres.CheckOptions{Pipeline: "shop"})
+		predicted := strings.Contains(fmt.Sprint(found), "the first start adopts it")
+
+		s, _ := sourceWithLog(t, db.url, slot.name, wanted)
+		_, err := s.PrepareFirstStart(t.Context(), sourcetest.NewState())
+		if predicted != (err == nil) {
+			t.Errorf("slot %s: got %v from the first start, but check predicts an adoption: %t", slot.name, err, predicted)
+		}
+		return s, err
+	}
+
+	_, err := start(ours)
+	ours.requireRefused(t, "without Patroni", err)
+
+	connectTo(t, server.url("template1")+"?application_name=Patroni%20heartbeat")
+	_, err = start(other)
+	other.requireRefused(t, "another name", err)
+
+	db.run(t, "CREATE PUBLICATION kafkasync_shop")
+	_, err = start(ours)
+	ours.requireRefused(t, "with a publication", err)
+
+	db.run(t, "DROP PUBLICATION kafkasync_shop")
+	s, err := start(ours)
+	must(t, err)
+
+	left, err := s.DropServerObjects(t.Context())
+	if err != nil || !strings.Contains(fmt.Sprint(left), "Patroni creates the slot again") {
+		t.Errorf("got %q and %v from the drop, want advice on Patroni", left, err)
+	}
+}
