@@ -25,10 +25,7 @@ func CheckOtherHosts(t *testing.T, s *Source, after ...time.Duration) (found []k
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := &hostWatch{
-		source: s, own: *s.streamServer.Load(), promotedAt: h.promotedAt(),
-		flushed: func() pglogrepl.LSN { return h.server.lsn }, refusals: map[string]refusal{},
-	}
+	w := &hostWatch{source: s, own: *s.streamServer.Load(), promotedAt: h.promotedAt(), flushed: func() pglogrepl.LSN { return h.server.lsn }}
 	for _, d := range after {
 		found = w.check(t.Context(), time.Now().Add(d))
 	}

@@ -158,6 +158,9 @@ func (w *hostWatch) visit(ctx context.Context, host string, now time.Time, do fu
 		return
 	}
 
+	if w.refusals == nil {
+		w.refusals = map[string]refusal{}
+	}
 	pause := 2 * max(last.pause, hostCheckInterval)
 	w.refusals[host] = refusal{at: now, pause: min(pause, maxRefusedHostPause)}
 }

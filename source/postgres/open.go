@@ -212,6 +212,6 @@ func (s *Source) startGoroutines(ctx context.Context, st *stream, server identit
 	st.watchdog.abort = st.monitor.abort
 	st.watchers.Go(func() { st.watchdog.run(ctx) })
 	st.watchers.Go(func() { s.watchAddress(ctx, server, st.monitor.abort) })
-	hosts := &hostWatch{source: s, own: server, promotedAt: st.promotedAt, flushed: st.flushedLSN, refusals: map[string]refusal{}}
+	hosts := &hostWatch{source: s, own: server, promotedAt: st.promotedAt, flushed: st.flushedLSN}
 	st.watchers.Go(func() { hosts.run(ctx) })
 }
