@@ -2,6 +2,7 @@ package documents_test
 
 import (
 	"slices"
+	"strconv"
 	"testing"
 
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
@@ -22,5 +23,27 @@ func TestLoad_PreparesAgainOnlyAfterSchemaChange(t *testing.T) {
 		}
 		db.run(t, "ALTER TABLE t DROP "+db.either("CONSTRAINT t_pkey", "PRIMARY KEY")+", ADD PRIMARY KEY (a)")
 		wantDocuments(t, d, "2", want, "1", "none")
+	})
+}
+
+// Postgres converts a literal when it parses a statement, and the loader reuses its statements.
+func TestLoad_SeesCurrentTimeInEachLoad(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	onAll(t, func(t *testing.T, db database) {
+		db.run(t, "CREATE TABLE t (id int PRIMARY KEY, at "+db.either("timestamptz", "timestamp(6) NULL")+")")
+		conditions := []string{"at <= current_timestamp(6)"}
+		if db.kind == pg {
+			conditions = append(conditions, "at <= 'now'", "at <= timestamptz $$NOW()$$", `at <= E'\x6eow'`,
+				"at <@ '(,now]'::tstzrange", "at <= ANY ('{now}')")
+		}
+
+		for i, condition := range conditions {
+			id := strconv.Itoa(i)
+			d := db.documents(t, "t", "SELECT id FROM t WHERE "+condition)
+			wantDocuments(t, d, id, "none")
+
+			db.run(t, "INSERT INTO t VALUES ("+id+", current_timestamp(6))")
+			wantDocuments(t, d, id, `{"id":`+id+`}`)
+		}
 	})
 }

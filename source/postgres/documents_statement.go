@@ -40,6 +40,10 @@ type documentStatement struct {
 	fields    []source.Field
 	columns   []source.ResultColumn
 
+	// parseEachRun is set if the query may have a literal such as 'now'. In the prepared statement,
+	// that literal would keep the time at which the statement was prepared.
+	parseEachRun bool
+
 	// What the statement was built from: see Renew.
 	tableVersion string
 	shape        []pgconn.FieldDescription
@@ -74,7 +78,7 @@ func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*d
 	if s.text, err = documents.ParseQueryTemplate(q, sqltree.Syntax{}); err != nil {
 		return nil, err
 	}
-	s.query = s.text.SQL
+	s.query, s.parseEachRun = s.text.SQL, sqltree.MayHaveRelativeTime(s.text.SQL)
 	if err := s.prepare(ctx, from); err != nil {
 		return nil, s.classifyError(err)
 	}
@@ -231,9 +235,9 @@ func (s *documentStatement) buildPerKeySQL(columns []pgconn.FieldDescription, ty
 // KeyKinds implements documents.Statement.
 func (s *documentStatement) KeyKinds() []source.Kind { return s.kinds }
 
-// Run implements documents.Statement. It executes two prepared statements: the first fails if the
-// query's columns have changed, and the second loads the documents. They share one round trip and
-// one transaction, so no ALTER TABLE can come between them.
+// Run implements documents.Statement. It executes two statements: the first fails if the query's
+// columns have changed, and the second loads the documents. They share one round trip and one
+// transaction, so no ALTER TABLE can come between them.
 func (s *documentStatement) Run(ctx context.Context, keys []documents.Key, commits []source.Commit, found func(int, []source.Field)) error {
 	arrays := make([][]byte, len(s.key))
 	for i := range arrays {
@@ -241,7 +245,11 @@ func (s *documentStatement) Run(ctx context.Context, keys []documents.Key, commi
 	}
 	results, err := s.c.execGuarded(ctx, commits, func(batch *pgconn.Batch) {
 		batch.ExecPrepared(s.name+shapeSuffix, nil, nil, nil)
-		batch.ExecPrepared(s.name, arrays, nil, nil)
+		if s.parseEachRun {
+			batch.ExecParams(s.sql, arrays, nil, nil, nil)
+		} else {
+			batch.ExecPrepared(s.name, arrays, nil, nil)
+		}
 	})
 	if err != nil {
 		return s.classifyError(err)

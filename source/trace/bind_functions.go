@@ -122,7 +122,7 @@ func (b *binder) describeIfVolatile(t, after *sqltree.Token) string {
 		return "a variable"
 	case b.MySQL && name == "against":
 		return "MATCH ... AGAINST, whose relevance depends on all rows of the table"
-	case !b.MySQL && t.Kind == sqltree.String && isRelativeTime(t.Text):
+	case !b.MySQL && t.IsRelativeTime():
 		return t.Text
 	case name == "age" && len(sqltree.SplitAtCommas(after.Inner)) == 1, name == "unix_timestamp" && len(after.Inner) == 0,
 		slices.Contains([]string{
@@ -132,12 +132,6 @@ func (b *binder) describeIfVolatile(t, after *sqltree.Token) string {
 		return name + "()"
 	}
 	return ""
-}
-
-// isRelativeTime reports whether Postgres would read a string literal as a time relative to now,
-// such as 'today 12:00'.
-func isRelativeTime(literal string) bool {
-	return slices.Contains([]string{"now", "today", "tomorrow", "yesterday"}, strings.Trim(strings.ToLower(literal), "' 0123456789:"))
 }
 
 func (b *binder) markQueryVolatile(reason string) {

@@ -38,7 +38,7 @@ func TestTrace_ReportsVolatileQueries(t *testing.T) {
 		db.function(t, "dated", "n + extract(day FROM now())")
 		db.run(t, "CREATE VIEW recent AS SELECT id FROM r WHERE at > current_date")
 		cases := map[string]string{
-			"doubled(x)": "", "lower('now()')": "", "wrapped(x)": "wrapped()", "dated(x)": "dated()", "now()": "now()",
+			"doubled(x)": "", "lower('curdate()')": "", "wrapped(x)": "wrapped()", "dated(x)": "dated()", "now()": "now()",
 			"(SELECT max(id) FROM recent)": "the query uses ",
 		}
 		if db.kind == pg {
@@ -46,6 +46,7 @@ func TestTrace_ReportsVolatileQueries(t *testing.T) {
 				"CREATE OPERATOR !! (FUNCTION = counted, RIGHTARG = int)")
 			cases["age(at)"], cases["age(at, at)"], cases["'today'::date"], cases["random()"], cases["!! x"] = "age()", "", "'today'", "random()", "!!"
 			cases["(SELECT name FROM m WHERE m.id = x)"], cases["(SELECT 1 FROM u WHERE u.id = x)"] = "a materialized view", "an unlogged table"
+			cases["'[now,)'::tstzrange"], cases["'Buy now'::text"] = "'[now,)'", ""
 			cases["(SELECT count(*) FROM p TABLESAMPLE SYSTEM (1))"] = "cannot analyze"
 		} else {
 			cases["unix_timestamp()"], cases["unix_timestamp(at)"], cases["@v"], cases["x /*! + 1 */"] = "unix_timestamp()", "", "a variable", "cannot analyze"
