@@ -82,6 +82,9 @@ type Dependency struct {
 	// Untraced is "" if the queries in Lookups find every document that a change to this table
 	// affects. Otherwise it holds the reason why they may miss some.
 	Untraced string `json:"untraced,omitempty"`
+	// UntracedFix says how to change the query so that the table is traced. It may be "", and is
+	// not stored.
+	UntracedFix string `json:"-"`
 	// Unlogged is set if the table's changes do not appear in the WAL or binlog, as for a
 	// materialized view. Such a table has Untraced set, and is named in Trace.Volatile.
 	Unlogged bool `json:"unlogged,omitempty"`

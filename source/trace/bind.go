@@ -314,7 +314,7 @@ func (b *blockBinder) bindClauses(parsed *sqltree.Query) {
 	if len(groups) > 0 {
 		blk.partitions = append(blk.partitions, groups)
 	}
-	if blk.synthetic || len(parsed.Limit) > 0 {
+	if blk.limited = len(parsed.Limit) > 0; blk.synthetic || blk.limited {
 		blk.partitions = append(blk.partitions, nil)
 	}
 	if blk.rollup { // GROUP BY ROLLUP (name) may name an output

@@ -69,11 +69,28 @@ func mergeColumnSets(a, b source.Reads) source.Reads {
 // key. They use only those columns of the changed rows for which canUseColumn returns true.
 func (a *analysis) findJoinPathsUsingColumns(it *fromItem, canUseColumn func(name string) bool) []*joinPath {
 	return findJoinPathsToDocumentKey(it, a.key, func(term expr, column int) bool {
-		columns := it.relation.Columns
-		return columns[column].Type != "" && !a.generatedColumnExpr(it, column).isUnsafeInGeneratedSQL() && (!columns[column].Enum || comparesText(term)) &&
-			(!columns[column].LosesPadding || term.onlyCompares(columnRef{item: it, column: column})) &&
-			!slices.ContainsFunc(a.underlyingLoggedColumns(it, column), func(i int) bool { return columns[i].Type == "" || !canUseColumn(columns[i].Name) })
+		return a.whyColumnIsUnusable(it, term, column) == "" &&
+			!slices.ContainsFunc(a.underlyingLoggedColumns(it, column), func(i int) bool { return !canUseColumn(it.relation.Columns[i].Name) })
 	})
+}
+
+// whyColumnIsUnusable returns why a lookup cannot evaluate a term with a column's value from the
+// WAL or binlog, or "" if it can. The text follows the column's name in a sentence.
+func (a *analysis) whyColumnIsUnusable(it *fromItem, term expr, column int) string {
+	columns := it.relation.Columns
+	hasUnsupportedType := func(i int) bool { return columns[i].Type == "" }
+
+	switch c := &columns[column]; {
+	case hasUnsupportedType(column):
+		return "whose type a lookup cannot take from the WAL or binlog"
+	case a.generatedColumnExpr(it, column).isUnsafeInGeneratedSQL(), slices.ContainsFunc(a.underlyingLoggedColumns(it, column), hasUnsupportedType):
+		return "a generated column whose value a lookup cannot compute"
+	case c.Enum && !comparesText(term):
+		return "an ENUM or SET that the join does not test for equality with text"
+	case c.LosesPadding && !term.onlyCompares(columnRef{item: it, column: column}):
+		return "whose ZEROFILL padding is not in the binlog"
+	}
+	return ""
 }
 
 // comparesText reports whether a term is an equality of text columns or string literals.

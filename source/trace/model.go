@@ -41,6 +41,7 @@ type selectBlock struct {
 	// an aggregate over no rows does.
 	synthetic bool
 	rollup    bool
+	limited   bool // it has LIMIT, OFFSET or FETCH
 	full      bool // its two items are the sides of a FULL JOIN
 
 	ids    []expr              // the expressions that /*ids*/ filters on

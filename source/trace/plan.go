@@ -1,6 +1,7 @@
 package trace
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
@@ -32,10 +33,13 @@ type conditionScope struct {
 	// evaluated before the join adds its rows of NULLs, so subqueries in ON see only real rows of
 	// these tables.
 	neverNullExtended []*fromItem
+	// obstacle is what has kept a join to the document key from reaching the clause, if anything.
+	obstacle obstacle
 }
 
 func (v conditionScope) excludingItems(items ...*fromItem) conditionScope {
-	return conditionScope{slices.Concat(v.excludedItems, items), v.neverNullExtended}
+	v.excludedItems = slices.Concat(v.excludedItems, items)
+	return v
 }
 
 func (v conditionScope) excludesItem(it *fromItem) bool { return slices.Contains(v.excludedItems, it) }
@@ -50,6 +54,7 @@ type term struct {
 // planner chooses a join order for a query's tables, for the analysis only. It assigns each table
 // the conditions that a row must satisfy to affect a document.
 type planner struct {
+	top    *query // the whole query
 	placed []*fromItem
 }
 
@@ -102,6 +107,7 @@ type selectPlanner struct {
 //	FROM r
 func (p *planner) planFromClause(b *selectBlock, pushed []expr, v conditionScope) {
 	if b.full {
+		v.obstacle = cmp.Or(v.obstacle, fullJoinObstacle())
 		for _, it := range b.items {
 			// Treat both tables of the FULL JOIN as inner-joined. That is right for subqueries in
 			// its ON clause, which is evaluated before the join adds its rows of NULLs.
@@ -285,9 +291,16 @@ func (p *selectPlanner) planNextFromItem() {
 			guards = append(guards, t.expr)
 		}
 	}
+
+	v := p.visibility
+	if !linked {
+		v = v.blockedBy(p.joinObstacle(it))
+	}
 	p.unplaced = slices.DeleteFunc(p.unplaced, func(other *fromItem) bool { return other == it })
-	p.planItemAfterItsSubqueries(it, guards, p.visibility)
-	p.planConditionSubqueries(p.on[it], conditionScope{p.visibility.excludedItems, append(slices.Clone(p.visibility.neverNullExtended), it)})
+	p.planItemAfterItsSubqueries(it, guards, v)
+
+	v.neverNullExtended = append(slices.Clone(v.neverNullExtended), it)
+	p.planConditionSubqueries(p.on[it], v)
 	if !it.linked && it.relation != nil && !it.staysOuterJoined() {
 		p.joinViaUnnestOrJSONTable(it)
 	}
@@ -391,7 +404,11 @@ func (p *planner) planSelectListSubqueries(b *selectBlock, e expr, v conditionSc
 		case i > 0 && e[i-1].aggregate && !b.rollup && !e[i:].anyNode(func(n *node) bool { return n.Is("over") }):
 			p.addSubqueriesToJoinOrder(e[i:i+1], false, v)
 		case e[i].sub != nil:
-			p.addSubqueriesToJoinOrder(e[i:i+1], false, v.excludingItems(b.items...))
+			scope := v.excludingItems(b.items...)
+			if e[i : i+1].referencesAny(func(it *fromItem) bool { return slices.Contains(b.items, it) }) {
+				scope = scope.blockedBy(obstacle{why: "a subquery reads the table for a row of totals, which ROLLUP or an aggregate adds"})
+			}
+			p.addSubqueriesToJoinOrder(e[i:i+1], false, scope)
 		default:
 			p.planSelectListSubqueries(b, e[i].inner, v)
 		}

@@ -17,6 +17,7 @@ import "slices"
 //
 //	SELECT r.id, u.z FROM r JOIN (SELECT x, z FROM a UNION SELECT y, z FROM b) u ON u.x = r.id
 func (p *planner) addQueryToJoinOrder(q *query, subquery *fromItem, outerConditions []expr, v conditionScope) {
+	wasLinked := slices.ContainsFunc(outerConditions, isLinkingCondition)
 	if q.limited {
 		outerConditions = nil
 	}
@@ -35,6 +36,15 @@ func (p *planner) addQueryToJoinOrder(q *query, subquery *fromItem, outerConditi
 			})
 		})
 	}
+
+	switch {
+	case !wasLinked || slices.ContainsFunc(outerConditions, isLinkingCondition):
+	case q.limited:
+		v = v.blockedBy(limitObstacle(q == p.top))
+	default:
+		v = v.blockedBy(obstacle{why: "a UNION, INTERSECT or EXCEPT may convert the value by which the table's rows are joined to a document"})
+	}
+
 	if q.recursion != nil {
 		p.planRecursiveCTE(q, subquery, outerConditions, v)
 		return
@@ -82,10 +92,14 @@ func (p *planner) addSelectToJoinOrder(b *selectBlock, subquery *fromItem, outer
 			passed = append(passed, inner.splitConjuncts()...)
 		}
 	}
-	linked := func(e expr) bool { return e.referencesAny(isJoinedToDocumentKey) }
-	if !slices.ContainsFunc(passed, linked) && !slices.ContainsFunc(b.where, linked) {
+
+	if !slices.ContainsFunc(passed, isLinkingCondition) && !slices.ContainsFunc(b.where, isLinkingCondition) {
+		if slices.ContainsFunc(outerConditions, isLinkingCondition) {
+			v = v.blockedBy(p.pushdownObstacle(b))
+		}
 		passed = append(passed, p.addSelfJoinOnGroupingColumns(b, subquery, outerConditions, v)...)
 	}
+
 	p.planFromClause(b, passed, v)
 	for _, e := range append([]expr{b.head, b.tail}, b.outputs...) {
 		p.planSelectListSubqueries(b, e, v)

@@ -39,9 +39,8 @@ func (p *planner) planRecursiveCTE(q *query, subquery *fromItem, outerConditions
 			return !recursive.outputs[at].equals(columnExpr(columnRef{item: q.recursion, column: at}))
 		})
 	})
-	linked := func(e expr) bool { return e.referencesAny(isJoinedToDocumentKey) }
 	start := anchor.outputs[s.cteColumn]
-	if slices.ContainsFunc(carried, linked) || slices.ContainsFunc(anchor.where, linked) {
+	if slices.ContainsFunc(carried, isLinkingCondition) || slices.ContainsFunc(anchor.where, isLinkingCondition) {
 		// The recursion starts at rows that are joined to the document key. To find the documents
 		// of a changed row, run the recursion backward, from that row to a starting row.
 		if start.canInlineIntoOuterQuery() && !anchor.synthetic {

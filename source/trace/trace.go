@@ -25,7 +25,8 @@
 // The binder (bind*.go) resolves names and expands views. The planner (plan.go, plan_pushdown.go,
 // recursive.go) chooses the join order. path.go builds a join back to the key for each occurrence,
 // and render.go prints its SQL. mentioned_columns.go finds the columns in use without relying on
-// the binder, and root.go checks how result rows relate to the root table.
+// the binder, root.go checks how result rows relate to the root table, and obstacle.go explains why
+// a table is untraced.
 package trace
 
 import (
@@ -59,7 +60,6 @@ type analysis struct {
 
 	key    *fromItem // the root table, which is first in the join order
 	keys   []expr    // the key columns of the root table
-	top    *query    // the whole query
 	tables map[string]*source.Dependency
 }
 
@@ -181,7 +181,10 @@ func (a *analysis) addTableDependencies(ctx context.Context, catalog Catalog, it
 		}
 		l := a.buildLookupForTable(it, table)
 		if l == nil {
-			d.Untraced = cmp.Or(d.Untraced, whyRowsCannotBeMappedToDocuments(it))
+			if d.Untraced == "" {
+				o := a.whyUntraced(it)
+				d.Untraced, d.UntracedFix = o.why, o.fix
+			}
 			continue
 		}
 		if err := a.addAffectedDocumentsQuery(ctx, catalog, table, l); errors.Is(err, source.ErrLookupFailed) {
@@ -191,17 +194,6 @@ func (a *analysis) addTableDependencies(ctx context.Context, catalog Catalog, it
 		}
 	}
 	return nil
-}
-
-func whyRowsCannotBeMappedToDocuments(it *fromItem) string {
-	switch {
-	case it.seq == 0:
-		return "the table is read by a recursive query, " +
-			"which kafkasync can analyze only if each step joins one table on a single equality condition"
-	case it.linked:
-		return "kafkasync cannot follow the query's joins from a changed row of the table to the affected documents"
-	}
-	return "no join condition links the table's rows to specific documents"
 }
 
 func (a *analysis) addAffectedDocumentsQuery(ctx context.Context, catalog Catalog, table *Relation, l *lookup) error {

@@ -33,7 +33,12 @@ func DiagnoseTableSyncModes(rules *route.Router, q source.Query, trace *source.T
 		case t.Unseen:
 			add("S05", ok, "changes to "+t.Name+" are picked up by periodic reconciliation of all documents", t.Reason, "")
 		default:
-			add("S05", ok, "a change to "+t.Name+" triggers a reconciliation of all documents", t.Reason, "")
+			// One construct, such as LIMIT, can affect all tables. It gets only one hint.
+			fix := trace.Tables[i].UntracedFix
+			if slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.Fix == fix }) {
+				fix = ""
+			}
+			add("S05", ok, "a change to "+t.Name+" triggers a reconciliation of all documents", t.Reason, fix)
 		}
 		if columns := strings.Join(t.Ignored, ", "); columns != "" {
 			add("S06", warning, "the query reads columns of "+t.Name+" ("+columns+") that the table rule lists under ignore",

@@ -38,6 +38,9 @@ func TestFindings_ListSyncModeAndProblemsPerTable(t *testing.T) {
 		{name: "a scan under a window", want: "S09 error", not: "/*ids*/", edit: func(d *source.Dependency, _ *source.Trace) {
 			d.Scanned, d.Untraced = 10_001, "a window reads all of its rows"
 		}},
+		{name: "a hint", want: "all documents; it has LIMIT; remove LIMIT", not: "warning", edit: func(d *source.Dependency, _ *source.Trace) {
+			d.Untraced, d.UntracedFix = "it has LIMIT", "remove LIMIT"
+		}},
 		{name: "the clock", want: "S10 ok: the query's results can change even if no captured table changes, so the store is reconciled periodically; the query calls now()", edit: func(_ *source.Dependency, trace *source.Trace) {
 			trace.Volatile = []string{"the query calls now()"}
 		}},
