@@ -153,6 +153,7 @@ const (
 	AdviceIdentity  AdviceKind = "identity"  // the WAL or binlog lacks old values
 	AdviceIDs       AdviceKind = "ids"       // /*ids*/ changes the result of the query
 	AdviceRows      AdviceKind = "rows"      // the query returns rows that the root table lacks
+	AdviceNamesake  AdviceKind = "namesake"  // it reads another schema's table for the root table
 )
 
 // Advice suggests how to make a store faster, or how to correct its query.

@@ -4,7 +4,67 @@ import (
 	"slices"
 
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/sqltree"
 )
+
+// warnOfNamesakeOfMainTable returns a warning if the query never reads the store's main table, but
+// a table of the same name in another schema. With a schema for each tenant, the store then serves
+// the rows of another tenant.
+func (a *analysis) warnOfNamesakeOfMainTable(in Input) []source.Advice {
+	root := a.key.relation
+	if root == nil || slices.ContainsFunc(in.Plan, func(step Access) bool { return step.Table == root.Name }) {
+		return nil
+	}
+
+	_, name := source.SplitName(root.Name)
+	isMain := func(r *Relation) bool { return r.Name == root.Name }
+	var namesake *Relation
+	for _, r := range a.tablesRead(in.SQL, name) {
+		isChild := slices.ContainsFunc(root.Children, func(child *Relation) bool { return child.Name == r.Name })
+		if isMain(r) || isChild {
+			return nil
+		}
+
+		// A materialized view or a foreign table may well hold the main table's rows.
+		if _, other := source.SplitName(r.Name); other == name && r.View == "" && r.Unlogged == "" {
+			namesake = r
+		}
+	}
+	if namesake == nil {
+		return nil
+	}
+
+	return []source.Advice{{
+		Kind: source.AdviceNamesake,
+		What: "the query never reads the store's table " + root.Name + ", but " + namesake.Name,
+		Fix: "in the query, write " + root.SQL + ", and check the schemas of the other tables too; " +
+			"or, if the query is right, set the store's table to " + namesake.Name,
+	}}
+}
+
+// tablesRead returns the tables that the query reads. The binder stops at SQL that it does not
+// support, so the function then adds the relations with the given name from the query's text.
+func (a *analysis) tablesRead(sql, name string) (all []*Relation) {
+	for _, it := range a.tableReferences() {
+		all = append(all, it.tables()...)
+	}
+	if a.unsupported == nil {
+		return all
+	}
+
+	tokens, _ := sqltree.Lex(sql, a.Syntax) // after an error, it returns the tokens so far
+	for _, path := range sqltree.TableNames(tokens) {
+		if a.err != nil || !a.sameAlias(path[len(path)-1], name) {
+			continue
+		}
+
+		var r *Relation
+		if r, a.err = a.catalogRelation(path); r != nil {
+			all = append(all, r)
+		}
+	}
+	return all
+}
 
 // readsChildOfMainTable reports whether a FROM item reads a table that inherits from the
 // store's main table (Postgres table inheritance).

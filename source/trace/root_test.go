@@ -78,3 +78,37 @@ func TestTrace_RejectsPartitionAsMainTableAndSuggestsItsParent(t *testing.T) {
 		t.Errorf("after the fix: want only the root table%s", describe(tr))
 	}
 }
+
+func TestTrace_WarnsIfQueryReadsNamesakeInsteadOfMainTable(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	onAll(t, func(t *testing.T, db *database) {
+		acme := db.schema + "_acme"
+		db.script(t, "CREATE SCHEMA "+acme+";CREATE TABLE "+acme+".r (id int PRIMARY KEY);CREATE TABLE r (id int PRIMARY KEY);"+
+			"CREATE TABLE prices (id int PRIMARY KEY);CREATE VIEW own AS SELECT id FROM "+acme+".r;CREATE VIEW foreign_rows AS SELECT id FROM r")
+		defer db.run(t, "DROP SCHEMA "+acme+db.either(" CASCADE", ""))
+
+		other, unsupported := db.table("r"), db.either(" TABLESAMPLE SYSTEM (100)", " WHERE r. id > 0")
+		for sql, want := range map[string]bool{
+			"SELECT id FROM r":                           db.kind == pg, // MySQL looks in the table's database
+			"SELECT id FROM " + other:                    true,
+			"SELECT id FROM " + db.table("foreign_rows"): true,
+			"SELECT id FROM " + other + unsupported:      true,
+
+			"": false,
+			"SELECT id FROM " + acme + ".r" + unsupported:                   false,
+			"SELECT id FROM " + db.table("own"):                             false,
+			"SELECT id FROM " + db.table("prices"):                          false,
+			"SELECT id FROM " + other + " o JOIN " + acme + ".r USING (id)": false,
+		} {
+			tr, err := db.source.AnalyzeDependencies(t.Context(), source.Query{Table: acme + ".r", SQL: sql})
+			must(t, err)
+
+			got := slices.ContainsFunc(tr.Warnings, func(a source.Advice) bool {
+				return a.Kind == source.AdviceNamesake && strings.HasSuffix(a.What, acme+".r, but "+other)
+			})
+			if got != want || !want && len(tr.Warnings) > 0 {
+				t.Errorf("%s: got the warnings %v, want one: %t", sql, tr.Warnings, want)
+			}
+		}
+	})
+}

@@ -89,6 +89,7 @@ func Analyze(ctx context.Context, catalog Catalog, in Input) (*source.Trace, err
 		a.recordColumnsNamedInQuery()
 		a.recordFilters()
 	}
+	t.Warnings = append(t.Warnings, a.warnOfNamesakeOfMainTable(in)...)
 	a.recordFullScansFromExplain(in.Plan)
 	t.Children = a.addLookupsForInheritingTables(in.Key)
 	a.checkForeignKeyCascades(in.Key)

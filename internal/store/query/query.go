@@ -66,13 +66,17 @@ func DiagnoseTableSyncModes(rules *route.Router, q source.Query, trace *source.T
 		add("S10", ok, "the query's results can change even if no captured table changes, so the store is reconciled periodically", why, "")
 	}
 	for _, a := range trace.Warnings {
-		if a.Kind == source.AdviceRows {
-			add(RowsOutsideTableID, warning, a.What, "a row gets a document only if "+q.Table+" has a row with the same key, "+
+		switch a.Kind {
+		case source.AdviceRows:
+			add(rowsOutsideTableID, warning, a.What, "a row gets a document only if "+q.Table+" has a row with the same key, "+
 				"and 'kafkasync store verify' does not count the other rows as missing", a.Fix)
-			continue
+		case source.AdviceNamesake:
+			add(namesakeID, warning, a.What, "the documents have the keys of "+q.Table+", but the data of the other table, "+
+				"which may belong to another tenant", a.Fix)
+		default:
+			add(misplacedPlaceholderID, warning, a.What, "the documents differ from what the query returns in a SQL client, "+
+				"and reconciliation does not correct the difference", a.Fix)
 		}
-		add(MisplacedPlaceholderID, warning, a.What, "the documents differ from what the query returns in a SQL client, "+
-			"and reconciliation does not correct the difference", a.Fix)
 	}
 	if !slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.ID == "S09" }) {
 		add("S09", ok, "loading one document needs no full scan of a large table", "", "")
@@ -80,13 +84,18 @@ func DiagnoseTableSyncModes(rules *route.Router, q source.Query, trace *source.T
 	return found
 }
 
-// MisplacedPlaceholderID is the ID of the warning that the /*ids*/ placeholder, where kafkasync
-// inserts the keys to load, is at a position where that filter changes the query's result.
-const MisplacedPlaceholderID = "S11"
+// The IDs of the warnings that a store's documents are wrong or missing.
+const (
+	misplacedPlaceholderID = "S11" // the filter with /*ids*/ changes the query's result
+	rowsOutsideTableID     = "S17" // the query returns keys that the store's table lacks
+	namesakeID             = "S18" // the query reads a table of the same name in another schema
+)
 
-// RowsOutsideTableID identifies the warning that the query can return rows whose key is not in the
-// store's main source table, as a UNION or FULL JOIN can. Such rows get no document.
-const RowsOutsideTableID = "S17"
+// WarnsOfWrongDocuments reports whether a finding says that a store's documents are wrong or
+// missing, rather than slow to update.
+func WarnsOfWrongDocuments(f kafkasync.Finding) bool {
+	return slices.Contains([]string{misplacedPlaceholderID, rowsOutsideTableID, namesakeID}, f.ID)
+}
 
 // firstFix returns the first fix of a kind that is advised for a table, or "".
 func firstFix(d *source.Dependency, kind source.AdviceKind) (fix string) {

@@ -47,6 +47,9 @@ func TestFindings_ListSyncModeAndProblemsPerTable(t *testing.T) {
 		{name: "rows of another table", want: "S17 warning", not: "S11", edit: func(_ *source.Dependency, trace *source.Trace) {
 			trace.Warnings = []source.Advice{{Kind: source.AdviceRows}}
 		}},
+		{name: "another schema's table", want: "S18 warning", not: "S11", edit: func(_ *source.Dependency, trace *source.Trace) {
+			trace.Warnings = []source.Advice{{Kind: source.AdviceNamesake}}
+		}},
 		{name: "misplaced ids", want: "S11 warning", edit: func(_ *source.Dependency, trace *source.Trace) {
 			trace.Warnings = []source.Advice{{Kind: source.AdviceIDs}}
 		}},

@@ -165,7 +165,7 @@ func (o *Store) checkQuery(ctx context.Context) ([]kafkasync.Finding, error) {
 		return nil, fmt.Errorf("%w: %w", store.ErrUnknownTables, err)
 	}
 	return slices.DeleteFunc(found, func(f kafkasync.Finding) bool {
-		return f.Severity != kafkasync.SeverityError && f.ID != query.MisplacedPlaceholderID && f.ID != query.RowsOutsideTableID
+		return f.Severity != kafkasync.SeverityError && !query.WarnsOfWrongDocuments(f)
 	}), nil
 }
 
