@@ -54,7 +54,7 @@ func (r *reader) readTableRules(f field, remedy string, pipelineName scalarValue
 }
 
 func (r *reader) readRule(f field, pipeline scalarValue, routes *allPipelineRules) parsedRule {
-	unlessSkipped := []string{"topic", "payload", "key", "delay", "truncate", "tombstones", "refresh", "ignore", "touches", "publish", "format", "subject", "schema_id", "avro_unions", "key_format"}
+	unlessSkipped := []string{"topic", "payload", "key", "delay", "truncate", "tombstones", "shared", "refresh", "ignore", "touches", "publish", "format", "subject", "schema_id", "avro_unions", "key_format"}
 	o := r.readMapping(f, append([]string{"match", "skip"}, unlessSkipped...)...)
 	one := parsedRule{pipeline: pipeline, path: f.path, at: o.at}
 	one.rule.Topic = "{table}"
@@ -92,7 +92,16 @@ func (r *reader) readRule(f field, pipeline scalarValue, routes *allPipelineRule
 	one.rule.Refresh, _ = o.readDuration("refresh", minRefresh, maxRefresh, "write a duration from 1m to 366d, such as 7d, "+
 		"or 0 (the default) to disable recurring backfills")
 	r.readDelayAndTombstoneSettings(o, &one, routes)
+	r.readShared(o, &one)
 	return one
+}
+
+func (r *reader) readShared(o *yamlMapping, one *parsedRule) {
+	one.rule.Shared, _ = o.readBool("shared")
+	if one.rule.Shared && one.rule.Tombstones {
+		r.reportProblem(o.fields["shared"].key, o.path+" cannot have both shared and tombstones",
+			`remove shared, and set topic: "{pipeline}.{table}", because a tombstone would also remove another pipeline's row with the same key`)
+	}
 }
 
 func (r *reader) readTablePattern(o *yamlMapping, one *parsedRule) bool {
@@ -282,7 +291,7 @@ func (r *reader) readPublishDisabled(o *yamlMapping, one *parsedRule) bool {
 		r.reportProblem(f.key, f.path+" is false and the rule lists no related tables under touches, so the rule would publish nothing",
 			"list the related tables under touches; or, to ignore the table, replace publish: false with skip: true")
 	}
-	for _, key := range []string{"topic", "payload", "delay", "truncate", "tombstones", "refresh", "format", "subject", "schema_id", "avro_unions", "key_format"} {
+	for _, key := range []string{"topic", "payload", "delay", "truncate", "tombstones", "shared", "refresh", "format", "subject", "schema_id", "avro_unions", "key_format"} {
 		if other, ok := o.get(key); ok {
 			r.reportProblem(other.key, fmt.Sprintf("%s has no effect with publish: false", other.path), "remove either this setting or publish: false; "+
 				"the related tables under touches are published with the settings of their own rules")

@@ -1,6 +1,7 @@
 // Package consumer keeps an application's own data store in sync with a database. It consumes
 // kafkasync's topics and passes their messages to a Handler. Sync is a Handler that loads, upserts
-// and deletes the rows of one table, and Tables combines the handlers of several.
+// and deletes the rows of one table. Tables combines the handlers of several tables, and Pipelines
+// those of several databases.
 //
 //	group -> partitions -> batch, each row once -> Handler -> committed offset
 //
@@ -128,8 +129,8 @@ func (c *Consumer) Run(ctx context.Context, h Handler) (err error) {
 			c.status.update(func(s *status) { s.ended = err })
 		}
 	}()
-	if _, ok := h.(Tables); ok && c.cfg.LoadOffset != nil {
-		return errTablesWithLoadOffset
+	if d, ok := h.(interface{ dispatcher() dispatcher }); ok && c.cfg.LoadOffset != nil {
+		return d.dispatcher().loadOffsetError()
 	}
 	if err := validateHandler(h); err != nil {
 		return err
@@ -159,9 +160,9 @@ type run struct {
 	lingering   map[rdkafka.PartitionKey]*partition // revoked, but their handlers still run
 	overdue     []rdkafka.PartitionKey              // lingering when the group was left, until a rejoin
 
-	// Sync is a value without state, so it finds these in its context. The keys are tables.
-	witnesses     sync.Map // see rowLoader
-	warnedOfStale sync.Map // see warnAboutStaleRows
+	// Sync is a value without state, so it finds these in its context.
+	witnesses sync.Map // see rowLoader
+	warned    sync.Map // see warnOnce
 }
 
 type runKey struct{}

@@ -24,6 +24,10 @@ import (
 // Each row comes with the version of the message that made Sync load it. The store should reject
 // lower versions (see Version). Otherwise a process could load a row, stall, and later overwrite a
 // newer row that another process wrote in the meantime.
+//
+// A Sync takes all its messages for those of one database, whatever their pipeline. With several
+// databases, such as shards, give each its own Sync in Pipelines. Otherwise a truncate or a sweep
+// in one database can delete the rows of all.
 type Sync[K comparable, Row any] struct {
 	Table string // as the source names it, such as "public.products"; other tables' messages fail
 
@@ -109,6 +113,8 @@ func (s Sync[K, Row]) handle(ctx context.Context, batch []kafkasync.Message) err
 	if err != nil {
 		return err
 	}
+	s.warnIfPipelinesMix(ctx, batch)
+
 	var failed []error // failures of individual messages
 	rows := newChangedRows[K]()
 	for i := range batch {
@@ -302,22 +308,34 @@ func (s Sync[K, Row]) syncChangedAndStaleRows(ctx context.Context, rows *changed
 		return err
 	}
 	if s.Stale == nil {
-		warnAboutStaleRows(ctx, s.Table)
+		warnOnce(ctx, s.Table, "stale rows cannot be removed after a backfill, because Sync.Stale is not set. "+
+			"Rows whose delete message was missed stay in the consumer's copy. Set Sync.Stale, or rebuild the copy from scratch")
 		return err
 	}
 	return errors.Join(err, s.reloadRowsOlderThanBackfill(ctx, *rows.sweep))
 }
 
-// warnAboutStaleRows logs a warning, once per table, if a backfill ends and the optional callback
-// Sync.Stale is nil. Without that callback, rows whose delete message was missed stay in the store.
-func warnAboutStaleRows(ctx context.Context, table string) {
+// warnIfPipelinesMix warns if a batch has messages of several pipelines. Sync cannot refuse them:
+// the messages of two shards look like those of one database whose pipeline was renamed.
+func (s Sync[K, Row]) warnIfPipelinesMix(ctx context.Context, batch []kafkasync.Message) {
+	for i := range batch {
+		if batch[i].Pipeline != batch[0].Pipeline {
+			warnOnce(ctx, s.Table, "one Sync gets the messages of several pipelines, so a truncate or a sweep in one database can delete "+
+				"the rows of all. Use consumer.Pipelines, unless a pipeline was renamed", "pipelines", batch[0].Pipeline+", "+batch[i].Pipeline)
+			return
+		}
+	}
+}
+
+// warnOnce logs a warning once for each table, if Sync was called by a Consumer.
+func warnOnce(ctx context.Context, table, warning string, attrs ...any) {
 	r, ok := ctx.Value(runKey{}).(*run)
-	if !ok { // Sync was not called by a Consumer
+	if !ok {
 		return
 	}
-	if _, warned := r.warnedOfStale.LoadOrStore(table, true); !warned {
-		r.log.WarnContext(ctx, "stale rows cannot be removed after a backfill, because Sync.Stale is not set. "+
-			"Rows whose delete message was missed stay in the consumer's copy. Set Sync.Stale, or rebuild the copy from scratch", "table", table)
+
+	if _, warned := r.warned.LoadOrStore([2]string{table, warning}, true); !warned {
+		r.log.With("table", table).WarnContext(ctx, warning, attrs...) //nolint:sloglint // callers pass constants
 	}
 }
 

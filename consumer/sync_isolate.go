@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// maxWitnesses is how many ids of existing rows are kept for each table.
+	// maxWitnesses is how many ids of existing rows are kept for each table of each pipeline.
 	maxWitnesses = 10
 	// maxFailedProbes is how many witnesses must fail to show an outage.
 	maxFailedProbes = 3
@@ -27,7 +27,8 @@ const (
 // returns. An empty result proves nothing, because Load may fail on every row that exists.
 type rowLoader[K comparable, Row any] struct {
 	sync      Sync[K, Row]
-	witnesses *sync.Map // by table, the ids of rows that Load has returned lately
+	witnesses *sync.Map // by origin, the ids of rows that Load has returned lately
+	origin    [2]string // the pipeline and the table; one shard does not have another's rows
 }
 
 // loadRows returns the rows that Load finds. With Isolate, it adds the bad ones to rows.failed.
@@ -36,7 +37,7 @@ func (s Sync[K, Row]) loadRows(ctx context.Context, rows *changedRows[K], ids []
 		return s.Load(ctx, ids)
 	}
 	r, _ := ctx.Value(runKey{}).(*run) // nil if Sync was not called by a Consumer
-	l := rowLoader[K, Row]{s, &cmp.Or(r, new(run)).witnesses}
+	l := rowLoader[K, Row]{s, &cmp.Or(r, new(run)).witnesses, [2]string{rows.newest[ids[0]].Pipeline, s.Table}}
 	all, blind := make(map[K]Row, len(ids)), 0
 	var unproven error // of a row that failed while nothing showed that Load works
 	var proven bool
@@ -71,14 +72,14 @@ func (l rowLoader[K, Row]) remember(loaded map[K]Row) {
 	for id := range loaded {
 		if !slices.Contains(ids, id) {
 			ids = append(ids, id)
-			l.witnesses.Store(l.sync.Table, ids[max(0, len(ids)-maxWitnesses):])
+			l.witnesses.Store(l.origin, ids[max(0, len(ids)-maxWitnesses):])
 			return
 		}
 	}
 }
 
 func (l rowLoader[K, Row]) witnessIDs() []K {
-	value, _ := l.witnesses.Load(l.sync.Table)
+	value, _ := l.witnesses.Load(l.origin)
 	ids, _ := value.([]K)
 	return slices.Clone(ids)
 }

@@ -49,6 +49,8 @@ func newKafka(t *testing.T, cfg consumer.Config) *Kafka {
 // partition. Publish fills in Seq, Pipeline and Committed if they are unset, so that for
 // Config.Overtake the messages of one call are one transaction. Config.Primary is asked only about
 // messages with Pos and Xid, or with a GTID in Pos; they wait for as long as it returns false.
+//
+// The default Pipeline is "test". To test consumer.Pipelines, set each message's Pipeline.
 func (k *Kafka) Publish(messages ...kafkasync.Message) []kafkasync.Message {
 	k.t.Helper()
 	k.write(messages)

@@ -50,7 +50,7 @@ func CheckForOtherPipelinesOnTopics(ctx context.Context, cfg Config, topics []To
 				"A TRUNCATE in one database would make the consumer remove the rows of both databases",
 			Fix: `set topic: "{pipeline}.{table}" in the table rules of one of the two pipelines, ` +
 				`and switch that pipeline's consumers to the new topics; ` +
-				`or, to share the topics on purpose, set topic explicitly in each rule, as in {match: public.products, topic: products}. ` +
+				`or, if every consumer keeps the pipelines apart, set shared: true in the rules. ` +
 				`No action is needed if the other pipeline was removed or renamed`,
 		})
 	}

@@ -89,8 +89,8 @@ type Pipeline struct {
 	// RefusedSchemas lists the tables that are still encoded with an old schema because the
 	// registry rejects the new one; absent if there are none.
 	RefusedSchemas []kafkasync.Fault `json:"refused_schemas,omitempty"`
-	// Warnings lists problems of the database's servers that do not stop the pipeline, and Notes
-	// advice that may not apply. Both are absent if empty.
+	// Warnings lists problems of the database's servers or of the topics that do not stop the
+	// pipeline, and Notes advice that may not apply. Both are absent if empty.
 	Warnings []kafkasync.Fault `json:"warnings,omitempty"`
 	Notes    []string          `json:"notes,omitempty"`
 	// SlowedBy describes what slows down publishing, such as a Kafka quota; absent if nothing does.

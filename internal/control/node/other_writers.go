@@ -34,7 +34,7 @@ func (o *sharedTopicCheck) warnOnceIfTopicsShared(ctx context.Context, router *r
 	found, _ := router.Topics(tables) // the pipeline reports this error itself
 	var topics []kafka.Topic
 	for _, t := range found {
-		if !t.Named {
+		if !t.Shared {
 			topics = append(topics, kafka.Topic{Name: t.Name, Pipelines: database.PipelineNames(o.cfg)})
 		}
 	}

@@ -29,7 +29,7 @@ func TestPipeline_WarnsOnceIfForeignPipelineWritesToItsTopic(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	router, err := route.New("shop", []route.Rule{{Match: "public.orders", Topic: "orders"}, {Match: "public.*", Topic: "{table}"}}, route.Encoding{})
+	router, err := route.New("shop", []route.Rule{{Match: "public.orders", Shared: true}, {Match: "public.*", Topic: "products"}}, route.Encoding{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -40,6 +40,6 @@ func TestPipeline_WarnsOnceIfForeignPipelineWritesToItsTopic(t *testing.T) {
 		o.warnOnceIfTopicsShared(t.Context(), router, []string{"public.products", "public.orders"})
 	}
 	if got := logged.String(); strings.Count(got, "level=WARN") != 1 || !strings.Contains(got, "pipeline staging") || !strings.Contains(got, "1 topic: products") {
-		t.Errorf("got the log %q, want one warning of the topic that no rule names", got)
+		t.Errorf("got the log %q, want one warning of the topic that is not declared as shared", got)
 	}
 }

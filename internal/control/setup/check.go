@@ -60,7 +60,7 @@ func Check(ctx context.Context, cfg *config.Config) ([]Finding, error) {
 		}
 		wanted.add(p.Name, found)
 	}
-	ofKafka := inPipeline("", append(wanted.sharedTopicWarnings(), checkKafka(ctx, cfg, wanted.all)...))
+	ofKafka := inPipeline("", append(wanted.sharedTopicWarnings(cfg), checkKafka(ctx, cfg, wanted.all)...))
 	return slices.Concat(findings, ofKafka, checkStores(ctx, cfg, running), storeLagFindings(running)), nil
 }
 

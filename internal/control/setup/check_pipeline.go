@@ -11,7 +11,6 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/api/client"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
-	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 	"github.com/kafkasync/kafkasync/source"
@@ -116,19 +115,13 @@ func fetchStatusFromPeers(ctx context.Context, cfg *config.Config) (*api.Status,
 type topicCollector struct {
 	all []kafka.Topic
 	at  map[string]int // by name
-	by  []pipelineTopics
+	by  []route.PipelineTopics
 
 	pipelines []string // all configured pipelines
 }
 
-// pipelineTopics holds the topics of one pipeline, sorted by name.
-type pipelineTopics struct {
-	pipeline string
-	topics   []route.Topic
-}
-
 func (t *topicCollector) add(pipeline string, found []route.Topic) {
-	t.by = append(t.by, pipelineTopics{pipeline, found})
+	t.by = append(t.by, route.PipelineTopics{Pipeline: pipeline, Topics: found})
 	for _, f := range found {
 		i, known := t.at[f.Name]
 		if !known {
@@ -136,7 +129,7 @@ func (t *topicCollector) add(pipeline string, found []route.Topic) {
 			t.at[f.Name] = i
 			t.all = append(t.all, kafka.Topic{Name: f.Name})
 		}
-		if !f.Named { // a named topic may be shared with another config file on purpose
+		if !f.Shared {
 			t.all[i].Pipelines = t.pipelines
 		}
 		t.all[i].Delay = max(t.all[i].Delay, f.Delay)
@@ -145,44 +138,20 @@ func (t *topicCollector) add(pipeline string, found []route.Topic) {
 	}
 }
 
-// sharedTopicWarnings returns a warning for each pair of pipelines that publish to the same topic.
-// There is no warning if both pipelines spell out the topic's name in their table rules. The check
-// cannot run when the config file is parsed, because the topics of a wildcard rule depend on which
-// tables exist in the database.
-func (t *topicCollector) sharedTopicWarnings() []kafkasync.Finding {
-	var found []kafkasync.Finding
-	for i, one := range t.by {
-		for _, other := range t.by[i+1:] {
-			both := one.describeTopicsSharedWith(other)
-			if len(both) == 0 {
-				continue
-			}
-			found = append(found, kafkasync.Finding{
-				ID: "K09", Severity: kafkasync.SeverityWarning,
-				What: fmt.Sprintf("pipelines %s and %s share %s, probably by accident: %s",
-					one.pipeline, other.pipeline, human.Pluralize(len(both), "topic"), joinFirstFewNames(both)),
-				Why: "consumers cannot tell the two databases apart, so a TRUNCATE in one database could remove the rows of both; " +
-					"with tombstones, a delete also removes the other database's row with the same key from the topic",
-				Fix: `in one pipeline's table rules, set the topic to "{pipeline}.{table}", and switch that pipeline's consumers to the new topics; ` +
-					`or, to share a topic on purpose, name it explicitly in both pipelines, as in {match: public.products, topic: products}`,
-			})
-		}
+// sharedTopicWarnings returns a warning for each set of pipelines whose messages consumers could
+// confuse. The check cannot run when the config file is parsed, because the topics of a wildcard
+// rule depend on which tables exist in the database.
+func (t *topicCollector) sharedTopicWarnings(cfg *config.Config) (found []kafkasync.Finding) {
+	if cfg.Embedded { // only stores read the topics
+		return nil
+	}
+
+	for _, mixed := range route.FindMixedTopics(t.by) {
+		f := kafkasync.FindingOf("K09", api.MixedTopicsWarning(mixed.Pipelines, mixed.Topics))
+		f.Severity = kafkasync.SeverityWarning
+		found = append(found, f)
 	}
 	return found
-}
-
-// describeTopicsSharedWith describes each topic that both pipelines publish to. A description names
-// the topic and each pipeline's tables in it.
-func (r pipelineTopics) describeTopicsSharedWith(other pipelineTopics) []string {
-	var both []string
-	for _, t := range r.topics {
-		at, is := slices.BinarySearchFunc(other.topics, t.Name, func(o route.Topic, name string) int { return strings.Compare(o.Name, name) })
-		if is && (!t.Named || !other.topics[at].Named) {
-			both = append(both, fmt.Sprintf("%s (from %s in pipeline %s, and %s in pipeline %s)",
-				t.Name, joinFirstFewNames(t.Tables), r.pipeline, joinFirstFewNames(other.topics[at].Tables), other.pipeline))
-		}
-	}
-	return both
 }
 
 // gapFindings returns the findings for a pipeline's gaps that no backfill will close automatically.

@@ -47,11 +47,11 @@ func InitialURL(address string) (written, password string, err error) {
 }
 
 // SharedTopics returns what check finds about topics of several pipelines, given the tables of
-// their databases.
+// their databases. A table without a rule counts as a store's table.
 func SharedTopics(cfg *config.Config, tables map[string][]string) ([]kafkasync.Finding, error) {
 	all := topicCollector{at: map[string]int{}}
 	for _, p := range cfg.Pipelines {
-		router, err := route.New(p.Name, p.Rules, p.Encoding)
+		router, err := route.NewWithCatchAllRule(cfg.Name, p.Name, p.Rules, p.Encoding)
 		if err != nil {
 			return nil, err
 		}
@@ -61,5 +61,5 @@ func SharedTopics(cfg *config.Config, tables map[string][]string) ([]kafkasync.F
 		}
 		all.add(p.Name, found)
 	}
-	return all.sharedTopicWarnings(), nil
+	return all.sharedTopicWarnings(cfg), nil
 }

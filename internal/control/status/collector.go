@@ -41,6 +41,7 @@ type Config struct {
 	KafkaClusterID func(context.Context) (string, error)
 	// PendingConfig returns the edits of the config file that are not in effect. It may be nil.
 	PendingConfig func() []kafkasync.Fault
+	Embedded      bool // the node uses the embedded broker, whose topics only stores read
 }
 
 // Delays reports on the messages that this node sends a second time after a delay.
@@ -140,6 +141,7 @@ func (r *Collector) localStatus(state raftstate.Status) api.Status {
 		remembered[p.Name] = p
 	}
 	r.addBackfills(&status, state)
+	var published []route.PipelineTopics
 	for i, s := range r.PipelineSnapshots() {
 		p := remembered[s.Name]
 		if err := r.unreachableServersFault(state, s); err != nil {
@@ -159,7 +161,9 @@ func (r *Collector) localStatus(state raftstate.Status) api.Status {
 		if t := s.Transaction; t.Rows >= api.LargeTransaction && s.LagBytes != 0 {
 			shown.Transaction = &api.Transaction{Rows: t.Rows, Committed: t.Committed.UTC()}
 		}
-		shown.Topics, shown.TouchesOnly = tableDestinations(r.Pipelines[i].Router, shown.Tables)
+		topics, _ := r.Pipelines[i].Router.Topics(shown.Tables) // the pipeline itself fails if a table has no topic
+		published = append(published, route.PipelineTopics{Pipeline: s.Name, Topics: topics})
+		shown.Topics, shown.TouchesOnly = tableDestinations(r.Pipelines[i].Router, shown.Tables, topics)
 		if refused := r.Pipelines[i].RefusedSchemas; refused != nil {
 			shown.RefusedSchemas = refused()
 		}
@@ -172,10 +176,24 @@ func (r *Collector) localStatus(state raftstate.Status) api.Status {
 		shown.MessagesPerSecond, shown.CatchUpSeconds = r.history.rateAndTimeLeft(s.Name)
 		status.Pipelines = append(status.Pipelines, shown)
 	}
+	r.warnOfMixedTopics(status.Pipelines, published)
 	status.Consumers = r.consumers.status()
 	status.ConsumersKnown = status.Consumers != nil
 	status.Pipelines = append(status.Pipelines, removedPipelineStatuses(r.Pipelines.RemovedFromConfig(state.Pipelines))...)
 	return status
+}
+
+// warnOfMixedTopics adds a warning to the first of each set of pipelines whose messages consumers
+// could confuse.
+func (r *Collector) warnOfMixedTopics(shown []api.Pipeline, published []route.PipelineTopics) {
+	if r.Embedded {
+		return
+	}
+
+	for _, mixed := range route.FindMixedTopics(published) {
+		first := &shown[slices.IndexFunc(shown, func(p api.Pipeline) bool { return p.Name == mixed.Pipelines[0] })]
+		first.Warnings = append(slices.Clip(first.Warnings), *api.MixedTopicsWarning(mixed.Pipelines, mixed.Topics))
+	}
 }
 
 func timeOrNil(t time.Time) *time.Time {
@@ -245,14 +263,13 @@ func (r *Collector) AllPipelinesAreStreaming(state raftstate.Status) bool {
 // tableDestinations returns where each table's changes go. `topics` maps each published table to
 // its topic. republishedParents maps each unpublished table to the tables whose rows are
 // republished when it changes.
-func tableDestinations(router *route.Router, tables []string) (topics map[string]string, republishedParents map[string][]string) {
+func tableDestinations(router *route.Router, tables []string, found []route.Topic) (topics map[string]string, republishedParents map[string][]string) {
 	topics, republishedParents = make(map[string]string, len(tables)), map[string][]string{}
 	for _, table := range tables {
 		if router.IsUnpublishedTable(table) {
 			republishedParents[table] = api.EmptyIfNil(router.TablesRepublishedByChangeTo(table))
 		}
 	}
-	found, _ := router.Topics(tables) // the pipeline itself fails if a table has no topic
 	for _, t := range found {
 		for _, table := range t.Tables {
 			if republishedParents[table] == nil {

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/control/delays"
+	"github.com/kafkasync/kafkasync/internal/control/status/health"
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill/raftstore"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
@@ -37,6 +39,29 @@ func TestStatus_ListsDestinationOfEachTable(t *testing.T) {
 	if !maps.Equal(got.Topics, map[string]string{"public.products": "goods"}) ||
 		!maps.EqualFunc(got.TouchesOnly, map[string][]string{"public.categories": {"public.products"}}, slices.Equal) {
 		t.Errorf("got the topics %v and the touches %v, want products published to goods, and touched by categories", got.Topics, got.TouchesOnly)
+	}
+}
+
+func TestStatus_ReportsTopicThatMixesPipelines(t *testing.T) {
+	for _, tt := range []struct{ shared, embedded, want bool }{{want: true}, {shared: true}, {embedded: true}} {
+		r, _ := newLeader("public.products")
+		r.Embedded, r.Pipelines = tt.embedded, append(r.Pipelines, r.Pipelines[0])
+		r.Pipelines[1].Name, r.Pipelines[1].Status = "outlet", pipeline.NewStatus("outlet")
+		for i := range r.Pipelines {
+			router, err := route.New(r.Pipelines[i].Name, []route.Rule{{Match: "public.products", Topic: "goods", Shared: tt.shared}}, route.Encoding{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			r.Pipelines[i].Router = router
+		}
+
+		problems := health.Evaluate(new(r.Status(t.Context())), time.Now()).Problems
+		got := slices.ContainsFunc(problems, func(p health.Problem) bool {
+			return strings.HasSuffix(p.What, "pipelines shop and outlet share 1 topic: goods")
+		})
+		if got != tt.want {
+			t.Errorf("%+v: got the problems %+v", tt, problems)
+		}
 	}
 }
 

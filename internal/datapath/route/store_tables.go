@@ -19,8 +19,9 @@ const DefaultDelay = 5 * time.Minute
 // DefaultRuleForStoreTables returns the default rule for publishing a table that a store needs, but
 // that the config file has no rule for. cluster is the cluster name from the config file. The
 // rule's pattern is *.*, so a pipeline must apply it only to the tables in StoreRequirements.Roots.
+// Pipelines may share the topic, because a store skips the messages of other pipelines.
 func DefaultRuleForStoreTables(cluster string) Rule {
-	return Rule{Match: "*.*", Topic: cluster + ".store.{schema}.{table}", Delay: DefaultDelay}
+	return Rule{Match: "*.*", Topic: cluster + ".store.{schema}.{table}", Delay: DefaultDelay, Shared: true}
 }
 
 // DelayRuleForStoreTables returns the topic pattern and the delay of the tables

@@ -21,6 +21,7 @@ type Topic struct {
 	Tombstones bool
 	Truncates  bool
 	Named      bool // the rules name it explicitly, so tables may share it
+	Shared     bool // all its rules allow other pipelines on it: see Rule.Shared
 }
 
 // Topics returns the topics of the given tables, sorted by name. It skips tables that are not
@@ -54,11 +55,12 @@ func (r *Router) Topics(tables []string) ([]Topic, error) {
 		}
 		t := found[name]
 		if t == nil {
-			t = &Topic{Name: name, Named: rule.fixedTopic}
+			t = &Topic{Name: name, Named: rule.fixedTopic, Shared: true}
 			found[name] = t
 		}
 		t.Tables = append(t.Tables, table)
 		t.Delay = max(t.Delay, rule.Delay)
+		t.Shared = t.Shared && rule.Shared
 		t.Tombstones = t.Tombstones || rule.Tombstones
 		t.Truncates = t.Truncates || rule.Truncate == SendTruncate
 	}

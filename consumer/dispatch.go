@@ -1,0 +1,73 @@
+package consumer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/kafkasync/kafkasync"
+)
+
+// dispatcher divides a batch among several handlers, for Tables and Pipelines.
+type dispatcher struct {
+	handlers map[string]Handler
+	keyOf    func(*kafkasync.Message) string
+
+	// For errors: the exported type, and what its keys are.
+	name, noun string
+}
+
+func (d dispatcher) validate() error {
+	if len(d.handlers) == 0 {
+		return fmt.Errorf("consumer: %s is empty: add a handler for each %s", d.name, d.noun)
+	}
+
+	var errs []error
+	for _, key := range slices.Sorted(maps.Keys(d.handlers)) {
+		if d.handlers[key] == nil {
+			errs = append(errs, fmt.Errorf("consumer: the handler of %s %s is nil", d.noun, key))
+		} else if err := validateHandler(d.handlers[key]); err != nil {
+			errs = append(errs, fmt.Errorf("the handler of %s %s: %w", d.noun, key, err))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+func validateHandler(h Handler) error {
+	if v, ok := h.(interface{ Validate() error }); ok {
+		return v.Validate()
+	}
+	return nil
+}
+
+func (d dispatcher) loadOffsetError() error {
+	return fmt.Errorf("consumer: %s cannot be used with Config.LoadOffset, because one handler must apply the whole batch in one transaction", d.name)
+}
+
+func (d dispatcher) handle(ctx context.Context, batch []kafkasync.Message) error {
+	if _, ok := CheckpointOf(ctx); ok {
+		return d.loadOffsetError()
+	}
+
+	var errs []error
+	var keys []string
+	parts := map[string][]kafkasync.Message{}
+	for i := range batch {
+		m, key := &batch[i], d.keyOf(&batch[i])
+		if d.handlers[key] == nil {
+			errs = append(errs, Failed(*m, fmt.Errorf("consumer.%s has no handler for the %s %s", d.name, d.noun, key)))
+		} else if parts[key] = append(parts[key], *m); len(parts[key]) == 1 {
+			keys = append(keys, key)
+		}
+	}
+
+	for _, key := range keys {
+		err := d.handlers[key].Handle(ctx, parts[key])
+		if errs = append(errs, err); !isNilOrPerMessageFailure(err) {
+			break // the whole batch is retried
+		}
+	}
+	return errors.Join(errs...)
+}

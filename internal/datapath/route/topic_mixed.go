@@ -1,0 +1,56 @@
+package route
+
+import (
+	"maps"
+	"slices"
+)
+
+// PipelineTopics holds the result of Router.Topics for one pipeline.
+type PipelineTopics struct {
+	Pipeline string
+	Topics   []Topic
+}
+
+// MixedTopics lists the topics in which consumers could confuse the messages of some pipelines.
+type MixedTopics struct {
+	Pipelines []string // at least two
+	Topics    []string // sorted
+}
+
+// FindMixedTopics returns the topics that are shared by several pipelines without the user's word
+// that this is safe. The topics are grouped by their pipelines, so that many shards give one entry.
+func FindMixedTopics(all []PipelineTopics) (found []MixedTopics) {
+	pipelines, uses := map[string][]string{}, map[string][]Topic{}
+	for _, p := range all {
+		for _, t := range p.Topics {
+			pipelines[t.Name] = append(pipelines[t.Name], p.Pipeline)
+			uses[t.Name] = append(uses[t.Name], t)
+		}
+	}
+
+	maps.DeleteFunc(uses, func(_ string, u []Topic) bool { return len(u) == 1 || isSharedSafely(u) })
+
+	for _, topic := range slices.Sorted(maps.Keys(uses)) {
+		at := slices.IndexFunc(found, func(m MixedTopics) bool { return slices.Equal(m.Pipelines, pipelines[topic]) })
+		if at < 0 {
+			at, found = len(found), append(found, MixedTopics{Pipelines: pipelines[topic]})
+		}
+		found[at].Topics = append(found[at].Topics, topic)
+	}
+	return found
+}
+
+// isSharedSafely reports whether the consumers of a topic can be trusted to keep its pipelines
+// apart. uses holds the topic as each of those pipelines sees it.
+func isSharedSafely(uses []Topic) bool {
+	shared, named := true, true
+	var tables []string
+	for _, t := range uses {
+		shared, named = shared && t.Shared, named && t.Named
+		tables = append(tables, t.Tables...)
+	}
+
+	// On a named topic, consumers expect several tables, and tell them apart by the header "table".
+	distinct := slices.Compact(slices.Sorted(slices.Values(tables)))
+	return shared || named && len(distinct) == len(tables)
+}
