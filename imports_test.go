@@ -198,7 +198,7 @@ func mayImport() map[string][]string {
 		"internal/store/pgtable/pgtabletest": {".", "source", "internal/datapath/route", "internal/store/target", "internal/store/pgtable", pgx},
 
 		// The table of all targets.
-		"internal/store/targets": {"internal/lib/awsiam", "source", "internal/store/target", "internal/store/opensearch", "internal/store/pgtable", "internal/store/redis", "internal/store/redstream", "internal/store/webhook", "internal/lib/dburl", "internal/lib/tlsclient"},
+		"internal/store/targets": {"internal/lib/awsiam", "source", "source/postgres", "internal/store/target", "internal/store/opensearch", "internal/store/pgtable", "internal/store/redis", "internal/store/redstream", "internal/store/webhook", "internal/lib/dburl", "internal/lib/tlsclient"},
 
 		// The test suites that every adapter must pass.
 		"source/sourcetest": {"internal/lib/wait", "internal/lib/slicesx", ".", "source"},
@@ -238,7 +238,7 @@ func mayImport() map[string][]string {
 		// The configuration, the node that connects all parts, and the programs.
 		"config":                           {".", "internal/lib/slicesx", "internal/lib/awsiam", "source/mysql", "source/postgres", "sink/kafka", "internal/datapath/route", "internal/datapath/schema", "source", "internal/lib/chunk", "internal/store/embedding", "internal/store/targets", "internal/lib/human", "internal/lib/typo", "github.com/goccy/go-yaml", "internal/lib/dburl", "internal/lib/renewed"},
 		"internal/control/node":            append(everyone, "internal/lib/slicesx", "internal/control/admin", "internal/datapath/backfill/raftstore", "internal/control/cluster", "internal/control/delays", "internal/datapath/dependency", "internal/control/status", "internal/control/leader", "internal/control/supervisor", "github.com/prometheus"),
-		"internal/store/worker":            {".", "config", "source", "internal/control/api", "internal/control/api/client", "internal/control/database", "internal/datapath/route", "internal/store", "internal/store/write", "internal/store/target", "internal/store/embedding", "internal/store/query", "internal/store/record", "internal/store/targets", "internal/lib/wait"},
+		"internal/store/worker":            {".", "config", "source", "internal/control/api", "internal/control/api/client", "internal/control/database", "internal/datapath/route", "internal/store", "internal/store/write", "internal/store/target", "internal/store/embedding", "internal/store/query", "internal/store/record", "internal/store/targets", "internal/lib/human", "internal/lib/wait"},
 		"internal/kafka/embedded":          {".", "internal/lib/pace", "internal/lib/wait", embedded},
 		"internal/control/reload":          {".", "config", "internal/control/api", "internal/lib/wait"},
 		"internal/control/setup":           {"internal/lib/slicesx", ".", "config", "source", "sink/kafka", "internal/control/api", "internal/control/api/client", "internal/control/database", "internal/datapath/dependency", "internal/lib/human", "internal/datapath/route", "internal/store/target", "internal/store/embedding", "internal/store/query", "internal/store/record", "internal/store/targets", "internal/store/worker", "internal/lib/typo", "internal/control/web", "internal/lib/dburl"},

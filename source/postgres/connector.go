@@ -54,24 +54,27 @@ func (c *Connector) Connect(ctx context.Context) (*pgx.Conn, error) {
 }
 
 // SameDatabase reports whether two URLs name the same database, and have a host and port in common.
-// It does not resolve host names, except localhost.
 func SameDatabase(a, b string) bool {
-	places := func(url string) (all []string) {
-		cfg, err := pgconn.ParseConfig(url)
-		if err != nil {
-			return nil
-		}
-		for _, f := range append(cfg.Fallbacks, &pgconn.FallbackConfig{Host: cfg.Host, Port: cfg.Port}) {
-			host := strings.ToLower(f.Host)
-			if host == "127.0.0.1" || host == "::1" {
-				host = "localhost"
-			}
-			all = append(all, fmt.Sprintf("%s:%d/%s", host, f.Port, cmp.Or(cfg.Database, cfg.User)))
-		}
-		return all
+	others := DatabaseAddresses(b)
+	return slices.ContainsFunc(DatabaseAddresses(a), func(address string) bool { return slices.Contains(others, address) })
+}
+
+// DatabaseAddresses returns HOST:PORT/DATABASE for each host of a URL, or nil if the URL is
+// invalid. It does not resolve host names, except localhost.
+func DatabaseAddresses(url string) (all []string) {
+	cfg, err := pgconn.ParseConfig(url)
+	if err != nil {
+		return nil
 	}
-	others := places(b)
-	return slices.ContainsFunc(places(a), func(place string) bool { return slices.Contains(others, place) })
+
+	for _, f := range append(cfg.Fallbacks, &pgconn.FallbackConfig{Host: cfg.Host, Port: cfg.Port}) {
+		host := strings.ToLower(f.Host)
+		if host == "127.0.0.1" || host == "::1" {
+			host = "localhost"
+		}
+		all = append(all, fmt.Sprintf("%s:%d/%s", host, f.Port, cmp.Or(cfg.Database, cfg.User)))
+	}
+	return all
 }
 
 // rewordErrorForTargetDatabase rewrites an error that names config keys of the source database, so

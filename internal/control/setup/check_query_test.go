@@ -135,3 +135,39 @@ func TestInit_WarnsOfGeometryWhenAddingStore(t *testing.T) {
 		t.Errorf("got %+v and %v, want the advice to select GeoJSON", result, err)
 	}
 }
+
+func TestCheck_WarnsOfRedisPrefixesThatCollideForTheirKeys(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	t.Parallel()
+	url, prefix := devtest.Database(t), devtest.Topic(t)
+	const schema = "CREATE TABLE numbered (id bigint PRIMARY KEY); CREATE TABLE random (id uuid PRIMARY KEY); CREATE TABLE named (id text PRIMARY KEY)"
+	if err := devtest.Postgres(t).Exec(t.Context(), path.Base(url), schema); err != nil {
+		t.Fatal(err)
+	}
+
+	text := fmt.Sprintf("data_dir: %q\nhttp: {listen: %q, token: t}\nkafka: embedded\npipelines: [{name: p, source: {postgres: {url: %q}}}]\nstores:\n",
+		t.TempDir(), devtest.FreeAddress(t), url)
+	for _, table := range []string{"numbered", "random", "named"} {
+		for name, rest := range map[string]string{"": "", "_1": "1", "_tags": "tags:"} {
+			text += fmt.Sprintf("- {name: %s%s, table: public.%[1]s, redis: {url: %[3]q, prefix: '%[4]s:%[1]s:%[5]s'}}\n", table, name, devtest.Redis(t).URL(), prefix, rest)
+		}
+	}
+	cfg, err := config.Parse("f", []byte(text), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	found, err := setup.Check(t.Context(), cfg)
+	var got []string
+	for _, f := range found {
+		if _, stores, ok := strings.Cut(f.What, "the stores "); ok && f.ID == "S19" && f.Severity == kafkasync.SeverityWarning {
+			stores, _, _ = strings.Cut(stores, " overlap")
+			got = append(got, stores)
+		}
+	}
+
+	want := []string{"numbered and numbered_1", "random and random_1", "named, named_1 and named_tags"}
+	if err != nil || !slices.Equal(got, want) {
+		t.Errorf("got %q and %v, want %q", got, err, want)
+	}
+}

@@ -84,6 +84,7 @@ func checkStore(ctx context.Context, cfg *config.Config, one *worker.Store) (fou
 	}
 	found = append(found, checkEmbeddings(ctx, cfg, one, &trial)...)
 	found = append(found, checkTargetHazards(ctx, one)...)
+	found = append(found, one.DiagnoseTargetOverlap(ctx)...)
 	switch err := one.Target.Writer.TryWrite(ctx, trial); {
 	case errors.Is(err, target.ErrQueryColumns) && slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.Severity == kafkasync.SeverityError }):
 		return found // checkQuery has reported the cause

@@ -84,6 +84,11 @@ func ensureChildObject(of map[string]any, key string) map[string]any {
 // dynamic templates for column types.
 func (x *Index) Settings() string { return string(x.settings) }
 
+// AliasesInSettings returns the names of the aliases that the settings file lists, sorted.
+func (x *Index) AliasesInSettings() []string {
+	return slices.Sorted(maps.Keys(ensureChildObject(x.buildCreateIndexBody(), "aliases")))
+}
+
 // buildCreateIndexBody returns the body of a create index request, built from the settings file.
 // The file may be a saved response to GET /index. Such a response is nested under the index's name,
 // and includes entries that the engine and kafkasync have added.

@@ -72,14 +72,9 @@ func New(cfg Config) (target.Target, error) {
 		return target.Target{}, fmt.Errorf("the redstream target must set stream and consumers, and may have at most %d shards", MaxShards)
 	}
 	cfg.MaxLength = cmp.Or(cfg.MaxLength, defaultMaxLength)
-	s := &streams{cfg: cfg, prefix: "redstream:", process: "writes:" + rand.Text()[:10], scriptLock: make(chan struct{}, 1)}
-	if cfg.Namespace != "" {
-		s.prefix = cfg.Namespace + ":" + s.prefix
-	}
-	s.names = cfg.streamNames()
-	s.keys = []string{s.prefix + "kafkasync:fill:" + cfg.Stream}
-	for _, name := range s.names {
-		s.keys = append(s.keys, s.streamKey(name))
+	s := &streams{
+		cfg: cfg, prefix: cfg.keyPrefix(), names: cfg.streamNames(), keys: cfg.Keys(),
+		process: "writes:" + rand.Text()[:10], scriptLock: make(chan struct{}, 1),
 	}
 	var err error
 	if s.server, err = redis.NewServer(redis.Config{URL: cfg.URL, Password: cfg.Password, CA: cfg.CA, Client: cfg.Client, Prefix: s.prefix}); err != nil {
@@ -87,6 +82,24 @@ func New(cfg Config) (target.Target, error) {
 	}
 	return target.Target{Writer: s, Marker: s, Owners: s.server.OwnerRegistry(s.keys[0]), Queue: s}, nil
 }
+
+func (c *Config) keyPrefix() string {
+	if c.Namespace == "" {
+		return "redstream:"
+	}
+	return c.Namespace + ":redstream:"
+}
+
+// Keys returns the key of the generation hash, followed by the keys of the streams.
+func (c *Config) Keys() []string {
+	keys := []string{c.keyPrefix() + "kafkasync:fill:" + c.Stream}
+	for _, name := range c.streamNames() {
+		keys = append(keys, c.streamKey(name))
+	}
+	return keys
+}
+
+func (c *Config) streamKey(name string) string { return c.keyPrefix() + "stream:" + name }
 
 // streamNames returns the names of the streams, by shard.
 func (c *Config) streamNames() []string {
@@ -110,7 +123,6 @@ func (s *streams) shardOf(id string) int {
 	return int(binary.BigEndian.Uint16(sum[:])) % len(s.names)
 }
 
-func (s *streams) streamKey(name string) string { return s.prefix + "stream:" + name }
 func (s *streams) truncateWarningKey() string {
 	return s.prefix + "kafkasync:truncated:" + s.cfg.Stream
 }

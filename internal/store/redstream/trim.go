@@ -108,9 +108,9 @@ func (s *streams) Trim(ctx context.Context, generation string) ([]kafkasync.Faul
 	oldest, locks := make([]*goredis.XMessageSliceCmd, len(all)), make([]string, len(all))
 	for i, c := range all {
 		if c.done != (entryID{}) {
-			pipe.XTrimMinID(ctx, s.streamKey(c.stream), fmt.Sprintf("%d-%d", c.done.millisecond, min(c.done.number, math.MaxUint64-1)+1))
+			pipe.XTrimMinID(ctx, s.cfg.streamKey(c.stream), fmt.Sprintf("%d-%d", c.done.millisecond, min(c.done.number, math.MaxUint64-1)+1))
 		}
-		oldest[i], locks[i] = pipe.XRangeN(ctx, s.streamKey(c.stream), "-", "+", 1), s.prefix+"lock:trimmer:"+c.stream
+		oldest[i], locks[i] = pipe.XRangeN(ctx, s.cfg.streamKey(c.stream), "-", "+", 1), s.prefix+"lock:trimmer:"+c.stream
 	}
 	trimmers, truncated := pipe.Exists(ctx, locks...), pipe.Exists(ctx, s.truncateWarningKey())
 	if _, err := pipe.Exec(ctx); err != nil {

@@ -97,7 +97,7 @@ func (s *streams) runScript(ctx context.Context, doing, script, generation strin
 		}
 		return n, nil
 	}
-	where := fmt.Sprintf("the stream %s in Redis at %s", s.streamKey(s.cfg.Stream), s.server.Options().Addr)
+	where := fmt.Sprintf("the stream %s in Redis at %s", s.cfg.streamKey(s.cfg.Stream), s.server.Options().Addr)
 	if other, _ := result.(string); other > generation { // newer generations have higher names
 		return 0, target.NewerGenerationError(where+" belongs", other, generation, "write to this stream: give each store its own stream or namespace")
 	}

@@ -110,7 +110,10 @@ separator: _   # the indexes are named ALIAS_TIME, as search libraries expect`,
 			if c.TextSetting("separator") == "_" { // a process finds only the indexes of its own form
 				place += " (" + c.TextSetting("index") + "_*)"
 			}
-			return Opened{Target: index.Target(), Place: place, Settings: index.Settings(), Booleans: index.BooleanFields()}, nil
+			return Opened{
+				Target: index.Target(), Place: place, Settings: index.Settings(), Booleans: index.BooleanFields(),
+				Footprint: indexFootprint(c, index.AliasesInSettings()),
+			}, nil
 		},
 	}
 }
@@ -182,7 +185,7 @@ func postgresTargetKind() Kind {
 				Columns: c.Columns, Keys: c.Keys, Vectors: c.Vectors, Chunks: c.Chunks,
 			}, storeName)
 			schema, table, _ := source.ParseName(c.TextSetting("table"))
-			return Opened{Target: dest, Place: "table " + source.FullName(schema, table)}, err
+			return Opened{Target: dest, Place: "table " + source.FullName(schema, table), Footprint: tableFootprint(c)}, err
 		},
 	}
 }
@@ -214,7 +217,7 @@ func redisTargetKind() Kind {
 		Destination: "under the keys {{.Name}}:ID",
 		Open: func(c Config, _ string) (Opened, error) {
 			dest, err := redis.New(redis.Config{URL: c.TextSetting("url"), Prefix: c.TextSetting("prefix"), Password: c.TextSetting("password"), CA: c.TextSetting("ca"), Client: c.clientCertificate()})
-			return Opened{Target: dest, Place: "redis " + c.TextSetting("prefix")}, err
+			return Opened{Target: dest, Place: "redis " + c.TextSetting("prefix"), Footprint: redisPrefixFootprint(c)}, err
 		},
 	}
 }
@@ -250,7 +253,7 @@ consumers: [indexer]   # your Redstream::Consumer names; a stream entry is delet
 			}
 			dest, err := redstream.New(cfg)
 			place := "redstream " + strings.TrimPrefix(cfg.Namespace+":redstream:stream:", ":") + cfg.Stream
-			return Opened{Target: dest, Place: place, Settings: strconv.Itoa(cfg.Shards)}, err
+			return Opened{Target: dest, Place: place, Settings: strconv.Itoa(cfg.Shards), Footprint: redisKeysFootprint(c, cfg.Keys()...)}, err
 		},
 	}
 }
@@ -263,7 +266,7 @@ func httpTargetKind() Kind {
 		Destination: "at your receiver",
 		Open: func(c Config, storeName string) (Opened, error) {
 			dest, err := webhook.New(webhook.Config{URL: c.TextSetting("url"), Token: c.TextSetting("token"), CA: c.TextSetting("ca"), Client: c.clientCertificate()}, storeName)
-			return Opened{Target: dest, Place: "http"}, err
+			return Opened{Target: dest, Place: "http", Footprint: endpointFootprint(c)}, err
 		},
 	}
 }

@@ -33,7 +33,7 @@ type Kind struct {
 	Exact bool
 	// Namespace lists the config keys, such as "index", that select where on the server the
 	// documents are kept. Two stores with the same url must differ in one of these settings.
-	// Namespace is empty if stores may share a url.
+	// Namespace is empty if the parser lets stores share a url. Footprint finds further overlaps.
 	Namespace []string
 	// Template is a text/template for the config lines that `kafkasync init` writes below "url".
 	// .Name is the name of the store.
@@ -99,6 +99,8 @@ type Opened struct {
 	Place    string
 	Settings string
 	Booleans []string // fields that the target expects as true or false
+
+	Footprint Footprint
 }
 
 // Find returns the kind of target with the given name.

@@ -48,6 +48,7 @@ func (o *Store) openTargetAndBuildDefinition(parts ExternalSystems) (err error) 
 		return err
 	}
 	o.Target, d.Place, d.Booleans = opened.Target, opened.Place, opened.Booleans
+	o.footprint = opened.Footprint
 	d.InPlace, d.Queue = o.Target.Switch == nil, o.Target.Queue != nil
 	rule, _ := o.Router.Rule(o.Table)
 	// Hash individual fields rather than whole structs. Otherwise a release that adds a struct

@@ -35,7 +35,9 @@ type Store struct {
 	Documents  source.Documents
 	Target     target.Target // built from Store.Target
 
-	set *Set
+	set       *Set
+	footprint targets.Footprint
+	columns   *atomic.Pointer[[]source.ResultColumn] // see learnKeyColumns
 }
 
 // Source is the database of a pipeline, whose connections its stores share.
@@ -64,7 +66,7 @@ func (s *Source) followPipeline(checkpoint source.Position, server string) {
 type Set struct {
 	All     []Store
 	sources map[string]*Source // by pipeline
-	open    sync.Map           // its keys are the stores that are built and not closed; see diagnoseFeedbackLoop
+	open    sync.Map           // its keys are the stores that are built and not closed
 }
 
 // ExternalSystems holds the functions through which stores reach the database, the targets and
@@ -141,7 +143,8 @@ func (o *Set) buildStore(cfg *config.Config, entry config.Store, parts ExternalS
 		s.Loader.Tracer = s.analyzer
 		o.sources[p.Name] = s
 	}
-	one := &Store{Store: entry, Source: o.sources[p.Name], set: o}
+	one := &Store{Store: entry, Source: o.sources[p.Name], set: o, columns: new(atomic.Pointer[[]source.ResultColumn])}
+	one.columns.Store(new([]source.ResultColumn))
 	one.Documents = one.documentLoaderFor(source.Query{Table: one.Table, SQL: one.Query})
 	if err := one.openTargetAndBuildDefinition(parts); err != nil {
 		return nil, err
@@ -160,6 +163,7 @@ func (o *Store) checkQuery(ctx context.Context) ([]kafkasync.Finding, error) {
 	if err := o.ValidateQuery(ctx); err != nil {
 		return nil, err
 	}
+	o.learnKeyColumns(ctx)
 	found, err := o.DiagnoseTablesReadByQuery(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", store.ErrUnknownTables, err)

@@ -120,7 +120,7 @@ func (r *storeRunner) storeConfig(one *Store, siblings []string, subscription *s
 		Brokers: cfg.Kafka.Brokers, Kafka: cfg.Kafka.Properties, Token: cfg.Kafka.Token, Client: r.Parts.Kafka,
 		Documents: one.documentLoaderFor, Encoding: one.Encoding, Target: one.Target, CheckQuery: one.checkQuery, Logger: r.log.With("store", one.Name),
 		Trace: one.Loader.AnalyzeDependencies, Columns: one.Loader.ResultColumns, PassShare: one.PassShare, Budgets: one.budgets,
-		Listen: subscription.awaitStoreStateChange, Warnings: r.Warnings, Connections: one.pipeline.StoreConnections, ReplicaLoads: one.pipeline.ReplicaLoads,
+		Listen: subscription.awaitStoreStateChange, Warnings: r.warningsOf(one), Connections: one.pipeline.StoreConnections, ReplicaLoads: one.pipeline.ReplicaLoads,
 		Report: func(ctx context.Context, r *record.Report) (record.Answer, error) {
 			return one.sendReportToLeader(ctx, &node, r)
 		},
@@ -130,6 +130,14 @@ func (r *storeRunner) storeConfig(one *Store, siblings []string, subscription *s
 			return err
 		},
 	}
+}
+
+// warningsOf returns the function that lists the warnings about a store's place in the config file.
+func (r *storeRunner) warningsOf(one *Store) func() []kafkasync.Fault {
+	if r.Warnings == nil {
+		return one.overlapWarnings
+	}
+	return func() []kafkasync.Fault { return append(one.overlapWarnings(), r.Warnings()...) }
 }
 
 // reportSetupError repeatedly tells the leader why the store could not be set up, so that the

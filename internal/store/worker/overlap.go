@@ -1,0 +1,72 @@
+package worker
+
+import (
+	"context"
+	"slices"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// DiagnoseTargetOverlap returns a warning if another store can use the same keys, tables or aliases
+// as this one.
+func (o *Store) DiagnoseTargetOverlap(ctx context.Context) (found []kafkasync.Finding) {
+	o.learnKeyColumns(ctx)
+
+	for _, w := range o.overlapWarnings() {
+		found = append(found, kafkasync.Finding{ID: "S19", Severity: kafkasync.SeverityWarning, What: w.What, Why: w.Risk, Fix: w.Fix})
+	}
+	return found
+}
+
+// learnKeyColumns asks the database for the types of the key, if they decide which names the target
+// uses. With integer keys, the Redis prefixes t1 and t12 collide, but shop: and shop:tags: do not.
+func (o *Store) learnKeyColumns(ctx context.Context) {
+	if !o.footprint.DependsOnIDs() {
+		return
+	}
+
+	// ValidateQuery reports an error.
+	if columns, err := o.Loader.ResultColumns(ctx, source.Query{Table: o.Table, SQL: o.Query, Exact: true}); err == nil {
+		o.columns.Store(&columns)
+	}
+}
+
+// overlapWarnings compares the store with the stores that are open now, so that its result follows
+// a reload that leaves this store running. It contacts no server.
+func (o *Store) overlapWarnings() []kafkasync.Fault {
+	overlaps := map[string]string{} // by the other store's name
+	names := []string{o.Name}
+	for key := range o.set.open.Range {
+		other, _ := key.(*Store)
+		if other.Name == o.Name {
+			continue
+		}
+
+		if what := o.footprint.Overlap(&other.footprint, *o.columns.Load()); what != "" {
+			overlaps[other.Name], names = what, append(names, other.Name)
+		}
+	}
+	if len(overlaps) == 0 {
+		return nil
+	}
+
+	// All stores with the same target get the same text, which the status shows only once.
+	example := overlaps[slices.Min(names[1:])]
+	slices.Sort(names)
+
+	fix := "give each store its own index, table, prefix or stream, and list no store's index as an alias in another's settings file"
+	switch o.Store.Target.Kind {
+	case "redis":
+		fix = `give each store a prefix that the other's keys do not begin with, such as "t1:" and "t12:"`
+	case "http":
+		fix = "give each store its own url; if the receiver keeps the stores apart by the field store, append ?store=NAME to each url"
+	}
+
+	return []kafkasync.Fault{{
+		What: "the targets of the stores " + human.ListUpTo(names, 5) + " overlap: they can use " + example,
+		Risk: "one store can overwrite or delete another's documents, and applications can get the wrong store's documents",
+		Fix:  fix,
+	}}
+}
