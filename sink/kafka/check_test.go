@@ -68,7 +68,7 @@ func TestCheck_SuggestedCommandResolvesEachTopicProblem(t *testing.T) {
 		{"the writers' clocks, without a delay", with("message.timestamp.type", "CreateTime"), kafka.Topic{}, "K06", "", ""},
 		{"the broker's clock, with a delay", broker, kafka.Topic{Delay: 5 * minute}, "K06", "", ""},
 		{"fewer partitions than the file says", broker, kafka.Topic{}, "K07", kafkasync.SeverityOK, "has 2 partitions"},
-		{"small records only", with("max.message.bytes", "100000"), kafka.Topic{}, "K08", fails, "batch.size: 100000"},
+		{"small records only", with("max.message.bytes", "100000"), kafka.Topic{}, "K08", warns, "batch.size: 100000"},
 		{"records as large as ours", broker, kafka.Topic{}, "K08", "", ""},
 	}
 	for _, test := range tests {

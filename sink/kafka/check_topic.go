@@ -14,9 +14,6 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 )
 
-// defaultBatchBytes is the default of librdkafka's batch.size, in bytes.
-const defaultBatchBytes = 1000000
-
 func (a *topicAdmin) checkReplicas(t Topic, described ck.TopicDescription, settings map[string]string, brokers int) []kafkasync.Finding {
 	replicas := brokers
 	for _, p := range described.Partitions {
@@ -144,18 +141,15 @@ func (a *topicAdmin) checkPartitions(t Topic, partitions int) []kafkasync.Findin
 }
 
 func (a *topicAdmin) checkMaxMessageSize(t Topic, settings map[string]string) []kafkasync.Finding {
-	batch := int64(defaultBatchBytes)
-	if set, err := strconv.ParseInt(a.cfg.Properties["batch.size"], 10, 64); err == nil {
-		batch = set
-	}
+	batch := a.cfg.batchBytes()
 	limit, err := strconv.ParseInt(settings["max.message.bytes"], 10, 64)
 	if err != nil || limit >= batch {
 		return nil
 	}
 	return []kafkasync.Finding{{
-		ID: "K08", Severity: kafkasync.SeverityError,
+		ID: "K08", Severity: kafkasync.SeverityWarning,
 		What: fmt.Sprintf("the topic %s accepts batches up to %d bytes, but kafkasync sends batches up to %d bytes", t.Name, limit, batch),
-		Why:  "the pipeline would stop as soon as a large transaction fills a batch beyond the topic's limit",
+		Why:  "when a large transaction fills a batch beyond the topic's limit, the pipeline restarts with smaller batches, and repeats some messages",
 		Fix:  fmt.Sprintf("set batch.size: %d under kafka.config, or run: %s", limit, a.formatAlterTopicCommand(t.Name, "max.message.bytes=1048588")),
 	}}
 }

@@ -64,8 +64,8 @@ func (s *Sink) produceFault(err error, m *kafkasync.Message) error {
 func (s *Sink) deliveryFault(refused *deliveryError, msgs []kafkasync.Message) error {
 	err := refused.err
 	switch {
-	case rdkafka.IsCode(err, ck.ErrMsgSizeTooLarge, ck.ErrRecordListTooLarge):
-		return s.tooLargeFault(err, largestMessage(msgs, refused.topic))
+	case isTooLarge(err):
+		return s.refusedSizeFault(refused, msgs)
 	case rdkafka.IsCode(err, ck.ErrFatal):
 		return s.fatalProducerFault(err)
 	case isUnknownTopic(err), rdkafka.IsCode(err, ck.ErrUnknownTopicID):
@@ -94,33 +94,6 @@ func (s *Sink) deliveryFault(refused *deliveryError, msgs []kafkasync.Message) e
 		}
 	default:
 		return s.admin.explainTopicError(refused.topic, err)
-	}
-}
-
-// largestMessage returns the largest message of a topic. A delivery report does not say which
-// message was too large. But if any message is too large, the largest one is.
-func largestMessage(msgs []kafkasync.Message, topic string) *kafkasync.Message {
-	found := &kafkasync.Message{Topic: topic}
-	for i := range msgs {
-		if m := &msgs[i]; m.Topic == topic && inFlightBytes(m) >= inFlightBytes(found) {
-			found = m
-		}
-	}
-	return found
-}
-
-// tooLargeFault names the message's table and sizes, never its content.
-func (s *Sink) tooLargeFault(err error, m *kafkasync.Message) error {
-	limit := 2 * (len(m.Key) + len(m.Value) + 1024)
-	return &kafkasync.Fault{
-		Class: kafkasync.Stop,
-		What: fmt.Sprintf("a message of table %s for topic %s is too large for Kafka (key %d bytes, value %d bytes)",
-			m.Table, m.Topic, len(m.Key), len(m.Value)),
-		Risk: "all later changes wait behind this message, and are lost if the database discards their WAL or binlog",
-		Fix: fmt.Sprintf("remove the large column from the table rule's payload, or raise both message.max.bytes (under kafka.config) and the "+
-			"topic's limit: %s (the topic's limit must be at least batch.size, which defaults to 1000000)",
-			s.admin.formatAlterTopicCommand(m.Topic, fmt.Sprintf("max.message.bytes=%d", max(limit, 1048588)))),
-		Err: err,
 	}
 }
 

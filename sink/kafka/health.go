@@ -32,6 +32,9 @@ type Health struct {
 	fallback       time.Duration
 	fallbackUntil  time.Time
 	throttledUntil time.Time
+
+	batchBytes int64  // the limit for new Sinks; 0 unless a topic has refused a batch
+	batchTopic string // that topic
 }
 
 // Notes describes each current cause of slow publishing.
@@ -46,6 +49,10 @@ func (h *Health) Notes() (notes []string) {
 	}
 	if time.Since(h.throttledUntil) < quotaShownFor {
 		notes = append(notes, whatQuota+": "+fixQuota)
+	}
+	if h.batchBytes > 0 {
+		notes = append(notes, fmt.Sprintf("batches are limited to %d bytes: the topic %s has refused a larger one (max.message.bytes)",
+			h.batchBytes, h.batchTopic))
 	}
 	slices.Sort(notes)
 	return slices.Compact(notes)
@@ -110,4 +117,27 @@ func (h *Health) isThrottled() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return time.Since(h.throttledUntil) < stallAfter
+}
+
+// limitBatches makes new Sinks send batches of at most this size, unless their limit is lower.
+func (h *Health) limitBatches(topic string, bytes int64) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+
+	if h.batchBytes == 0 || bytes < h.batchBytes {
+		h.batchBytes, h.batchTopic = bytes, topic
+	}
+}
+
+// clearBatchLimit records that a single message was too large, so that batches were not the cause.
+func (h *Health) clearBatchLimit() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.batchBytes = 0
+}
+
+func (h *Health) batchLimit() int64 {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.batchBytes
 }

@@ -92,6 +92,7 @@ func Open(_ context.Context, cfg Config, opts Options) (*Sink, error) {
 	opts.Logger = cmp.Or(opts.Logger, slog.New(slog.DiscardHandler))
 	opts.Health = cmp.Or(opts.Health, &Health{})
 	opts.InFlight = cmp.Or(opts.InFlight, DefaultInFlight)
+	cfg = cfg.withBatchLimit(opts.Health.batchLimit())
 	files := rdkafka.HashCredentialFiles(cfg.Properties)
 	producer, err := rdkafka.NewProducer(cfg.producerProperties(opts.InFlight))
 	if err != nil {

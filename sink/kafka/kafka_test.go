@@ -185,7 +185,11 @@ func TestPublish_OversizedMessageFailsWithoutLeakingContent(t *testing.T) {
 			msgs := sinktest.Messages(topic, 1, 20)
 			msgs[10].Table = "public.documents"
 			msgs[10].Value = slices.Concat([]byte(`{"id":11,"text":"`), bytes.Repeat(random, test.size/len(random)), []byte(`"}`))
-			err := open(t, settings(t), kafka.Options{}).Publish(t.Context(), msgs)
+			health := &kafka.Health{}
+			err := publishWithRestarts(t, settings(t), health, msgs)
+			if notes := health.Notes(); len(notes) > 0 {
+				t.Errorf("got the notes %q, want no limit on batches", notes)
+			}
 			var fault *kafkasync.Fault
 			if !errors.As(err, &fault) || fault.Class != kafkasync.Stop {
 				t.Fatalf("got %v, want a fault of class stop", err)

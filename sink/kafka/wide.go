@@ -282,6 +282,9 @@ func (s *Sink) wideDeliveryFault(refused *deliveryError, explained error) error 
 	if rdkafka.IsCode(refused, ck.ErrOffsetOutOfRange, ck.ErrUnknownTopicID) {
 		return explained // the topic was truncated or recreated
 	}
+	if isTooLarge(refused) && kafkasync.ClassOf(explained) == kafkasync.Retry {
+		return explained // librdkafka's batches would be as large
+	}
 	retry := s.fallBack(refused)
 	// Only librdkafka stops a pipeline: the brokers may accept the same records from it.
 	if fault, ok := errors.AsType[*kafkasync.Fault](explained); ok && fault.Class != kafkasync.Stop {
