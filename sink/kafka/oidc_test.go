@@ -2,6 +2,7 @@ package kafka_test
 
 import (
 	"encoding/base64"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -14,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devaws"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 	"github.com/kafkasync/kafkasync/sink/kafka/wide"
 )
@@ -54,6 +56,36 @@ func TestShareOIDCTokens_FetchesOneTokenForAllClients(t *testing.T) {
 	}
 	if _, err := wide.Translate(cfg.Brokers, cfg.Properties, cfg.Token); err != nil || tokens.Load() != 1 {
 		t.Errorf("got %d tokens and %v, want one token, and settings that franz-go supports", tokens.Load(), err)
+	}
+}
+
+func TestShareOIDCTokens_ReplacesTokenThatBrokersRefuse(t *testing.T) {
+	tier.Set(t, tier.Kafka)
+	t.Parallel()
+
+	var tokens atomic.Int32
+	provider := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = fmt.Fprintf(w, `{"access_token": "token%d", "expires_in": 3600}`, tokens.Add(1))
+	}))
+	defer provider.Close()
+
+	cluster, cfg := fake(t)
+	devaws.RequireOAuthBearerTokens(cluster, func(token string) (time.Time, error) {
+		if token == "token1" {
+			return time.Time{}, errors.New("the signing key was revoked")
+		}
+		return time.Now().Add(time.Hour), nil
+	})
+
+	cfg.Properties = map[string]string{
+		"security.protocol": "sasl_plaintext", "sasl.mechanism": "OAUTHBEARER", "sasl.oauthbearer.method": "oidc",
+		"sasl.oauthbearer.client.id": "cdc", "sasl.oauthbearer.client.secret": secret, "sasl.oauthbearer.token.endpoint.url": provider.URL,
+	}
+	cfg.ShareOIDCTokens()
+
+	_, returned := publishing(t, t.Context(), cfg, "products")
+	if err := next(t, returned, "Publish"); err != nil {
+		t.Errorf("got %v, want the messages published with a new token", err)
 	}
 }
 

@@ -44,7 +44,7 @@ type client struct {
 	closing       chan struct{}  // closed by Close
 	addingBrokers atomic.Bool    // restoreBootstrapBrokers is running
 
-	stopTokens func() // nil without UseTokens
+	tokens *tokenRenewer // nil without UseTokens
 }
 
 // addBrokersTries is how many times restoreBootstrapBrokers adds the bootstrap brokers, at
@@ -149,9 +149,14 @@ func (c *client) convertEvent(event *C.rd_kafka_event_t) any {
 		if code == ck.ErrAllBrokersDown {
 			c.restoreBootstrapBrokers()
 		}
-		return ck.NewError(code, C.GoString(C.rd_kafka_event_error_string(event)), false)
+
+		err := ck.NewError(code, C.GoString(C.rd_kafka_event_error_string(event)), false)
+		if c.tokens != nil && IsAuthFailure(err) && !isTokenFailure(err) {
+			c.tokens.reportRefusal()
+		}
+		return err
 	case C.RD_KAFKA_EVENT_OAUTHBEARER_TOKEN_REFRESH:
-		if c.stopTokens != nil {
+		if c.tokens != nil {
 			return nil
 		}
 		return ck.NewError(ck.ErrAuthentication, "SASL/OAUTHBEARER requires a token provider: set sasl.oauthbearer.method=oidc for OIDC, "+

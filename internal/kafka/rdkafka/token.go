@@ -72,49 +72,93 @@ type TokenClient interface {
 //
 // It uses a timer and not librdkafka's refresh event, because nothing reads the events of an admin
 // client.
-//
-//nolint:contextcheck,forbidigo,nolintlint // a client lives until Close; contextcheck reads this line to stay quiet at the callers
 func RenewTokens(client TokenClient, token TokenFunc) (stop func()) {
 	if token == nil {
 		return func() {}
 	}
-	ctx, cancel := context.WithCancel(context.Background())
-	r := &tokenRenewer{client: client, token: token}
-	go r.run(ctx)
-	return func() { // does not wait for a running TokenFunc, which may ignore its context
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		cancel()
-	}
+	return startTokenRenewer(client, token).stop
 }
 
 type tokenRenewer struct {
-	client TokenClient
-	token  TokenFunc
-	mu     sync.Mutex // held while client is in use, so that stop waits
+	client  TokenClient
+	token   TokenFunc
+	cancel  context.CancelFunc
+	refused chan struct{} // signaled when a login has failed
+	mu      sync.Mutex    // held while client is in use, so that stop waits
 }
 
+//nolint:contextcheck,forbidigo,nolintlint // a client lives until Close; contextcheck reads this line to stay quiet at the callers
+func startTokenRenewer(client TokenClient, token TokenFunc) *tokenRenewer {
+	ctx, cancel := context.WithCancel(context.Background())
+	r := &tokenRenewer{client: client, token: token, cancel: cancel, refused: make(chan struct{}, 1)}
+	go r.run(ctx)
+	return r
+}
+
+// stop does not wait for a running TokenFunc, which may ignore its context.
+func (r *tokenRenewer) stop() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.cancel()
+}
+
+// reportRefusal asks for another token, if the token comes from ShareTokens.
+func (r *tokenRenewer) reportRefusal() { wait.Notify(r.refused) }
+
 func (r *tokenRenewer) run(ctx context.Context) {
+	refused := ""
 	for retry := minTokenPause; ctx.Err() == nil; {
-		expires, err := r.renew(ctx)
+		request := &tokenRequest{refused: refused}
+		value, expires, err := r.renew(context.WithValue(ctx, tokenRequestKey{}, request))
+
 		pause := max(time.Until(expires)/2, minTokenPause)
 		if err != nil {
 			pause, retry = retry, min(2*retry, maxTokenRetry)
 		} else {
 			retry = minTokenPause
 		}
-		wait.For(ctx, pause)
+
+		// librdkafka repeats an error only after 30 seconds, so an early refusal must be kept.
+		postponed := request.retryIn > 0
+		if postponed {
+			pause = min(pause, request.retryIn)
+		}
+
+		refused = ""
+		if r.awaitRenewal(ctx, pause, request.replaced) || postponed {
+			refused = value
+		}
 	}
 }
 
-func (r *tokenRenewer) renew(ctx context.Context) (time.Time, error) {
+// awaitRenewal waits for the pause. For a shared token, whose channel replaced is not nil, it
+// returns early if the token is replaced or refused.
+func (r *tokenRenewer) awaitRenewal(ctx context.Context, pause time.Duration, replaced <-chan struct{}) (refused bool) {
+	if replaced == nil {
+		wait.For(ctx, pause)
+		return false
+	}
+
+	wait.For(ctx, minTokenPause)
+	select {
+	case <-r.refused:
+		return true
+	case <-replaced:
+	case <-time.After(pause - minTokenPause):
+	case <-ctx.Done():
+	}
+
+	return false
+}
+
+func (r *tokenRenewer) renew(ctx context.Context) (string, time.Time, error) {
 	limited, cancel := context.WithTimeout(ctx, TokenTimeout)
 	defer cancel()
 	value, expires, err := r.token(limited)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if ctx.Err() != nil {
-		return expires, ctx.Err()
+		return value, expires, ctx.Err()
 	}
 	if err == nil {
 		token, extensions := SplitToken(value)
@@ -125,7 +169,7 @@ func (r *tokenRenewer) renew(ctx context.Context) (time.Time, error) {
 		// CheckTokenProperties rules out.
 		_ = r.client.SetOAuthBearerTokenFailure(err.Error())
 	}
-	return expires, err
+	return value, expires, err
 }
 
 const tokenFailureText = "Failed to acquire SASL OAUTHBEARER token"
@@ -144,15 +188,15 @@ func isTokenFailure(err error) bool {
 // the function is nil. UseTokens must be called before the first Poll.
 func (c *client) UseTokens(token TokenFunc) {
 	if token != nil {
-		c.stopTokens = RenewTokens(tokenHandle{c.handle}, token)
+		c.tokens = startTokenRenewer(tokenHandle{c.handle}, token)
 	}
 }
 
 // shutDown ends the goroutines of a client that is being closed.
 func (c *client) shutDown() {
 	close(c.closing)
-	if c.stopTokens != nil {
-		c.stopTokens()
+	if c.tokens != nil {
+		c.tokens.stop()
 	}
 }
 

@@ -11,7 +11,6 @@ import (
 	"maps"
 	"net/http"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
@@ -23,10 +22,6 @@ type oidcClient struct {
 	url, id, secret, scope string
 	extensions             string            // in the form that follows a rdkafka.TokenFunc's token
 	ca                     map[string]string // properties that include https.ca.*
-
-	mu             sync.Mutex
-	value          string
-	renew, expires time.Time
 }
 
 // OIDCTokens returns the tokens for these properties, which any number of clients can share. It
@@ -40,7 +35,7 @@ func OIDCTokens(given map[string]string) rdkafka.TokenFunc {
 	if !strings.EqualFold(method, "oidc") || p.err != nil || len(p.left) > 0 || c.url == "" || c.id == "" || c.secret == "" {
 		return nil
 	}
-	return c.token
+	return rdkafka.ShareTokens(c.token)
 }
 
 func (p *properties) oidcClient() *oidcClient {
@@ -61,37 +56,34 @@ func (p *properties) oidcClient() *oidcClient {
 	return c
 }
 
-// token is a rdkafka.TokenFunc. It renews a token after three quarters of its lifetime, and keeps
-// it until it expires if the provider is down.
+// token is a rdkafka.TokenFunc that fetches a new token each time.
 func (c *oidcClient) token(ctx context.Context) (string, time.Time, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if !time.Now().Before(c.renew) {
-		if err := c.fetch(ctx); err != nil && !time.Now().Before(c.expires) {
-			return "", time.Time{}, fmt.Errorf("fetching a token from sasl.oauthbearer.token.endpoint.url: %w", err)
-		}
+	began := time.Now()
+	value, lifetime, err := c.fetch(ctx)
+	if err != nil {
+		return "", time.Time{}, fmt.Errorf("fetching a token from sasl.oauthbearer.token.endpoint.url: %w", err)
 	}
-	return c.value + c.extensions, c.expires, nil
+
+	return value + c.extensions, began.Add(lifetime), nil
 }
 
-func (c *oidcClient) fetch(ctx context.Context) error {
+func (c *oidcClient) fetch(ctx context.Context) (token string, lifetime time.Duration, err error) {
 	form := "grant_type=client_credentials"
 	if c.scope != "" {
 		form += "&scope=" + c.scope
 	}
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, c.url, strings.NewReader(form))
 	if err != nil {
-		return errors.New("the URL is invalid") // err quotes the URL, which may hold a secret
+		return "", 0, errors.New("the URL is invalid") // err quotes the URL, which may hold a secret
 	}
 	request.SetBasicAuth(c.id, c.secret)
 	request.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	request.Header.Set("Accept", "application/json")
 	roots := (&properties{left: maps.Clone(c.ca)}).roots("https.ca")
 	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: roots}}
-	began := time.Now()
 	response, err := transport.RoundTrip(request) // follows no redirect
 	if err != nil {
-		return err
+		return "", 0, err
 	}
 	defer func() { _ = response.Body.Close() }()
 	var body struct {
@@ -100,11 +92,9 @@ func (c *oidcClient) fetch(ctx context.Context) error {
 	}
 	err = json.NewDecoder(io.LimitReader(response.Body, 1<<20)).Decode(&body)
 	if err != nil || response.StatusCode != http.StatusOK || body.Token == "" {
-		return fmt.Errorf("got status %d, and no access token", response.StatusCode)
+		return "", 0, fmt.Errorf("got status %d, and no access token", response.StatusCode)
 	}
-	lifetime := lifetimeOf(body.Token, body.Seconds)
-	c.value, c.renew, c.expires = body.Token, began.Add(lifetime/4*3), began.Add(lifetime)
-	return nil
+	return body.Token, lifetimeOf(body.Token, body.Seconds), nil
 }
 
 // lifetimeOf returns how long a new token is valid. Brokers go by the claim in a JWT, and the

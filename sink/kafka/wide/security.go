@@ -96,7 +96,7 @@ func (p *properties) mechanism(token rdkafka.TokenFunc) sasl.Mechanism {
 func (p *properties) bearer(token rdkafka.TokenFunc) sasl.Mechanism {
 	switch oidc := p.oidcClient(); { // its properties remain beside a shared token
 	case p.choice([]string{"default", "oidc"}, "sasl.oauthbearer.method") == "oidc":
-		token = oidc.token
+		token = rdkafka.ShareTokens(oidc.token)
 	case token == nil:
 		p.fail(errors.New("only librdkafka supports OAUTHBEARER without OIDC or IAM"))
 	default:
