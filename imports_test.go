@@ -66,6 +66,9 @@ func mayImport() map[string][]string {
 		// Client certificates of targets, and the causes of TLS errors.
 		"internal/lib/tlsclient": {"internal/lib/renewed"},
 
+		// HTTP proxies, and their failures.
+		"internal/lib/proxy": {"."},
+
 		// Translates the database URLs of other programs.
 		"internal/lib/dburl": nil,
 
@@ -113,7 +116,7 @@ func mayImport() map[string][]string {
 		"internal/control/web":           {".", "internal/control/api", "internal/control/status/health", "internal/lib/human", "internal/datapath/pipeline", "internal/store/record", "internal/lib/histogram", "internal/lib/renewed", "github.com/prometheus"},
 
 		// Schema-encoded values, and the schema registry client.
-		"internal/datapath/schema": {"internal/lib/slicesx", ".", "internal/lib/redial", "source", "internal/datapath/route", "github.com/twmb/franz-go/pkg/sr"},
+		"internal/datapath/schema": {"internal/lib/proxy", "internal/lib/slicesx", ".", "internal/lib/redial", "source", "internal/datapath/route", "github.com/twmb/franz-go/pkg/sr"},
 
 		// The client for librdkafka.
 		"internal/kafka/rdkafka": {".", "internal/lib/wait", kafka},
@@ -160,7 +163,7 @@ func mayImport() map[string][]string {
 		// Adapters: one external system each. They never import each other.
 		"source/postgres": {".", "internal/lib/redial", "internal/lib/slicesx", "internal/lib/human", "internal/lib/awsiam", "source", "internal/lib/wait", "source/findings", "source/faults", "source/documents", "source/peer", "source/sqltree", "source/trace", "source/postgres/pgoutput", pgx, "github.com/jackc/pglogrepl", "internal/lib/renewed"},
 		"source/mysql":    {".", "internal/lib/redial", "internal/lib/slicesx", "internal/lib/human", "internal/lib/awsiam", "source", "internal/lib/wait", "source/findings", "source/faults", "source/documents", "source/peer", "source/sqltree", "source/trace", "source/mysql/events", "source/mysql/ddl", "source/mysql/rows", "internal/lib/gtid", "internal/lib/renewed", gomysql},
-		"sink/kafka/wide": {".", "internal/kafka/rdkafka", kafka, embedded},
+		"sink/kafka/wide": {".", "internal/lib/proxy", "internal/kafka/rdkafka", kafka, embedded},
 		"sink/kafka":      {".", "sink/kafka/wide", "internal/lib/slicesx", "internal/lib/human", "sink", "internal/kafka/rdkafka", "internal/lib/wait", kafka},
 		"raftstate":       {".", "internal/lib/redial", "source", "raftstate/state", "raftstate/internal/codec", "internal/lib/glob", "internal/lib/wait", raft, "go.etcd.io/bbolt"},
 
@@ -168,7 +171,7 @@ func mayImport() map[string][]string {
 		"delayer": {".", "sink", "internal/kafka/group", "internal/kafka/rdkafka", "internal/lib/histogram", "internal/lib/wait", kafka},
 
 		// The library for consumers: no Raft, no database driver.
-		"consumer":              {".", "internal/kafka/group/broker", "internal/kafka/group", "internal/kafka/rdkafka", "internal/kafka/overtake", "internal/kafka/tail", "internal/lib/bisect", "internal/lib/visibility", "internal/lib/gtid", "internal/lib/human", "internal/lib/slicesx", "internal/lib/wait", kafka, "golang.org/x/text"},
+		"consumer":              {".", "internal/lib/proxy", "internal/kafka/group/broker", "internal/kafka/group", "internal/kafka/rdkafka", "internal/kafka/overtake", "internal/kafka/tail", "internal/lib/bisect", "internal/lib/visibility", "internal/lib/gtid", "internal/lib/human", "internal/lib/slicesx", "internal/lib/wait", kafka, "golang.org/x/text"},
 		"consumer/metrics":      {"consumer", "github.com/prometheus"},
 		"consumer/consumertest": {".", "consumer", "internal/kafka/group/broker", "internal/kafka/group", "internal/kafka/group/grouptest", "internal/kafka/rdkafka", "internal/kafka/tail", "internal/lib/wait"},
 
@@ -184,13 +187,13 @@ func mayImport() map[string][]string {
 		// Keeps the documents of a store equal to a query, and the search engines that hold them.
 		"internal/store/query":      {".", "source", "internal/datapath/dependency", "internal/datapath/route", "source/sqltree"},
 		"internal/store":            {".", "consumer", "internal/datapath/route", "internal/kafka/group", "internal/kafka/rdkafka", "internal/kafka/tail", "internal/lib/pace", "internal/lib/redial", "internal/lib/wait", "internal/store/apply", "internal/store/compare", "internal/store/record", "internal/store/target", "internal/store/write", "source"},
-		"internal/store/embedding":  {".", "internal/lib/redial", "internal/lib/tlsclient", "internal/lib/pace", "internal/lib/chunk", "internal/lib/human", "internal/lib/wait", "internal/store/target", "internal/store/record"},
-		"internal/store/opensearch": {".", "internal/lib/redial", "internal/lib/awsiam", "source", "internal/store/target", "internal/lib/tlsclient", "internal/lib/renewed"},
+		"internal/store/embedding":  {".", "internal/lib/proxy", "internal/lib/redial", "internal/lib/tlsclient", "internal/lib/pace", "internal/lib/chunk", "internal/lib/human", "internal/lib/wait", "internal/store/target", "internal/store/record"},
+		"internal/store/opensearch": {".", "internal/lib/proxy", "internal/lib/redial", "internal/lib/awsiam", "source", "internal/store/target", "internal/lib/tlsclient", "internal/lib/renewed"},
 
 		// The other targets of a store, and the test suite that all must pass.
 		"internal/store/redis":     {".", "internal/lib/redial", "internal/store/target", "github.com/redis/go-redis/v9", "internal/lib/tlsclient", "internal/lib/renewed"},
 		"internal/store/redstream": {".", "internal/store/target", "internal/store/redis", "github.com/redis/go-redis/v9", "internal/lib/tlsclient"},
-		"internal/store/webhook":   {".", "internal/lib/redial", "internal/store/target", "internal/lib/tlsclient", "internal/lib/renewed"},
+		"internal/store/webhook":   {".", "internal/lib/proxy", "internal/lib/redial", "internal/store/target", "internal/lib/tlsclient", "internal/lib/renewed"},
 		"internal/store/pgtable":   {".", "internal/lib/redial", "internal/lib/slicesx", "source", "source/postgres", "source/postgres/pgoutput", "internal/datapath/route", "internal/store/target", "github.com/cespare/xxhash/v2", pgx},
 		"internal/store/storetest": {"internal/store/target"},
 

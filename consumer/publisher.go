@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
+	"github.com/kafkasync/kafkasync/internal/lib/proxy"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
@@ -78,7 +80,7 @@ func (p Publisher) Await(ctx context.Context, pos string) error {
 func (p Publisher) whyNotPublished(ctx context.Context, pos string) (why, err error) {
 	for _, node := range p.Nodes {
 		s, missing := p.fetchStatus(ctx, node)
-		if fault := (*kafkasync.Fault)(nil); errors.As(missing, &fault) {
+		if kafkasync.ClassOf(missing) == kafkasync.Stop {
 			return nil, missing
 		}
 		if missing == nil {
@@ -127,8 +129,8 @@ const (
 	maxStatusBytes = 16 << 20
 )
 
-// fetchStatus returns the status of a node. The error is a Fault if the address is invalid or the
-// node rejects the request.
+// fetchStatus returns the status of a node. The error has the class Stop if the address is invalid
+// or the node rejects the request.
 func (p Publisher) fetchStatus(ctx context.Context, node string) (s nodeStatus, err error) {
 	if !strings.Contains(node, "://") {
 		node = "http://" + node
@@ -148,7 +150,7 @@ func (p Publisher) fetchStatus(ctx context.Context, node string) (s nodeStatus, 
 	}
 	resp, err := client.Do(req)
 	if err != nil {
-		return s, err
+		return s, p.explainProxy(&kafkasync.Fault{What: "the request has failed", Err: err}, req.URL, 0)
 	}
 	defer func() { err = errors.Join(err, resp.Body.Close()) }()
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxStatusBytes))
@@ -162,13 +164,23 @@ func (p Publisher) fetchStatus(ctx context.Context, node string) (s nodeStatus, 
 		}
 		return s, nil
 	case resp.StatusCode < http.StatusInternalServerError:
-		return s, &kafkasync.Fault{
+		fault := &kafkasync.Fault{
 			Class: kafkasync.Stop, What: fmt.Sprintf("node %s responds with %s: %s", node, resp.Status, strings.TrimSpace(string(body))),
 			Fix: "set Publisher.Nodes to the nodes' HTTP addresses, and Publisher.Token to the nodes' http.read_token",
 		}
+		return s, p.explainProxy(fault, req.URL, resp.StatusCode)
 	default:
-		return s, fmt.Errorf("the node responds with %s: %s", resp.Status, strings.TrimSpace(string(body)))
+		fault := &kafkasync.Fault{What: fmt.Sprintf("the node responds with %s: %s", resp.Status, strings.TrimSpace(string(body)))}
+		return s, p.explainProxy(fault, req.URL, resp.StatusCode)
 	}
+}
+
+// explainProxy names the proxy of the default client. The application knows that of its own client.
+func (p Publisher) explainProxy(fault *kafkasync.Fault, address *url.URL, status int) error {
+	if p.Client == nil {
+		proxy.Explain(fault, address, status)
+	}
+	return fault
 }
 
 // positionReached reports whether a pipeline has published everything up to the target pos, which

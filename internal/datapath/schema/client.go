@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
 	"os"
 	"strings"
 	"time"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/proxy"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
 )
 
@@ -51,7 +53,7 @@ func newClient(cfg Config) (*client, error) {
 		return nil, errors.New("setting up the schema registry: registry.url is not set")
 	}
 	options := []sr.ClientOpt{sr.URLs(cfg.URL), sr.UserAgent("kafkasync")}
-	transport := http.DefaultTransport.(*http.Transport).Clone()
+	transport := proxy.Use(http.DefaultTransport.(*http.Transport).Clone())
 	switch {
 	case cfg.Token != "":
 		options = append(options, sr.BearerToken(cfg.Token))
@@ -228,9 +230,9 @@ func (c *client) wrapRequestError(doing string, err error) error {
 		f.Class, f.What = kafkasync.Wait, fmt.Sprintf("the certificate of the schema registry at %s is not trusted", c.url)
 		f.Fix = "set registry.ca to a file with the CA certificate, and use the certificate's host name in registry.url"
 	}
-	switch status := httpStatusOf(err); status {
+	status := httpStatusOf(err)
+	switch status {
 	case 0:
-		return fmt.Errorf("%s: %w", doing, f)
 	case http.StatusUnauthorized, http.StatusForbidden:
 		f.Class, f.What = kafkasync.Wait, fmt.Sprintf("the schema registry at %s rejects the credentials", c.url)
 		f.Fix = "correct registry.username and registry.password, or registry.token; the user must be allowed to read and write the subject"
@@ -240,6 +242,13 @@ func (c *client) wrapRequestError(doing string, err error) error {
 	default:
 		f.What, f.Fix = fmt.Sprintf("the schema registry at %s returned an error", c.url), "check the schema registry's log"
 	}
-	f.Err = shortenHTTPError(err)
+
+	if status != 0 {
+		f.Err = shortenHTTPError(err)
+	}
+	if address, err := url.Parse(c.url); err == nil {
+		proxy.Explain(f, address, status)
+	}
+
 	return fmt.Errorf("%s: %w", doing, f)
 }

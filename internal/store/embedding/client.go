@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/proxy"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/internal/lib/tlsclient"
 	"github.com/kafkasync/kafkasync/internal/store/target"
@@ -59,10 +60,10 @@ func newClient(cfg Config) (*client, error) {
 	}
 	base.Path = strings.TrimSuffix(strings.TrimRight(base.Path, "/"), "/embeddings") + "/embeddings"
 	return &client{cfg: cfg, endpoint: base, http: &http.Client{
-		Transport: redial.NewTransport(&http.Transport{
-			Proxy: http.ProxyFromEnvironment, TLSClientConfig: trusted,
+		Transport: redial.NewTransport(proxy.Use(&http.Transport{
+			TLSClientConfig:     trusted,
 			MaxIdleConnsPerHost: cmp.Or(cfg.Concurrency, DefaultConcurrency) + 1,
-		}),
+		})),
 		// A redirect would send the texts to a server that the config file does not name.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}}, nil
@@ -78,6 +79,11 @@ type statusError struct {
 func (e *statusError) Error() string {
 	return strings.TrimSuffix(fmt.Sprintf("status %d: %s", e.status, e.message), ": ")
 }
+
+// noResponseError is the error of a request that got no response.
+type noResponseError struct{ error }
+
+func (e noResponseError) Unwrap() error { return e.error }
 
 // httpStatusOf returns the HTTP status and the Retry-After delay of a statusError. For any other
 // error, it returns zeros.
@@ -173,7 +179,7 @@ func (c *client) post(ctx context.Context, texts []string) ([]byte, error) {
 	}
 	response, err := c.http.Do(request)
 	if err != nil {
-		return nil, cmp.Or(context.Cause(ctx), errors.Unwrap(err), err) // a url.Error repeats the URL
+		return nil, noResponseError{cmp.Or(context.Cause(ctx), errors.Unwrap(err), err)} // a url.Error repeats the URL
 	}
 	body, err = io.ReadAll(io.LimitReader(response.Body, int64(len(texts))*maxBytesPerVector))
 	if err := errors.Join(err, response.Body.Close()); err != nil {
@@ -210,7 +216,8 @@ func (c *client) explainRequestError(err error) error {
 		Risk: "new and changed texts wait for their vectors; deletes and other fields still arrive",
 		Fix:  "wait if the provider has an outage; otherwise check url, model and dimensions under embed",
 	}
-	switch status, _ := httpStatusOf(err); {
+	status, _ := httpStatusOf(err)
+	switch {
 	case status == http.StatusUnauthorized, status == http.StatusForbidden:
 		fault.Fix = "correct api_key under embed"
 	case status == http.StatusTooManyRequests:
@@ -222,6 +229,9 @@ func (c *client) explainRequestError(err error) error {
 		fault.Fix = "switch off the provider's cache; for LiteLLM, set request: {cache: {no-cache: true}} under embed"
 	case errors.Is(err, errModelChanged):
 		fault.Fix = "restore the previous model; or, to embed all texts again with the new model, set a new revision under embed"
+	}
+	if status != 0 || errors.As(err, new(noResponseError)) {
+		proxy.Explain(fault, c.endpoint, status)
 	}
 	return fault
 }

@@ -20,6 +20,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/awsiam"
+	"github.com/kafkasync/kafkasync/internal/lib/proxy"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/internal/lib/renewed"
 	"github.com/kafkasync/kafkasync/internal/lib/tlsclient"
@@ -72,14 +73,14 @@ func newClient(cfg Config) (*client, error) {
 		return nil, err
 	}
 	transport := &http.Transport{
-		Proxy: http.ProxyFromEnvironment, TLSClientConfig: trusted, MaxIdleConnsPerHost: 8,
+		TLSClientConfig: trusted, MaxIdleConnsPerHost: 8,
 		DialContext: (&net.Dialer{Timeout: connectTimeout}).DialContext, TLSHandshakeTimeout: connectTimeout,
 		DisableCompression: true, // responses are small; save the engine's CPU
 	}
 	// After a 301 or 302, net/http repeats a PUT as a GET, whose response would look like a deleted
 	// index.
 	noRedirect := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
-	c := &client{cfg: cfg, http: &http.Client{Transport: redial.NewTransport(transport), CheckRedirect: noRedirect}}
+	c := &client{cfg: cfg, http: &http.Client{Transport: redial.NewTransport(proxy.Use(transport)), CheckRedirect: noRedirect}}
 	c.username, c.password, c.apiKey = renewed.Secret(cfg.Username), renewed.Secret(cfg.Password), renewed.Secret(cfg.APIKey)
 	if cfg.AWSRegion != "" {
 		if cfg.Username != "" || cfg.APIKey != "" || strings.Contains(cfg.URL, "@") {

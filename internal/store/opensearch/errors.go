@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/proxy"
 	"github.com/kafkasync/kafkasync/internal/lib/tlsclient"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
@@ -94,7 +95,9 @@ func transportFault(ctx context.Context, address *url.URL, err error) error {
 		err = failed.Err // the rest is the URL, which may hold a password
 	}
 	if errors.Is(context.Cause(ctx), errTimeout) {
-		return &kafkasync.Fault{Class: kafkasync.Wait, What: "a request to the search engine at " + host + " has failed", Err: errTimeout, Fix: timeoutFix}
+		fault := &kafkasync.Fault{Class: kafkasync.Wait, What: "a request to the search engine at " + host + " has failed", Err: errTimeout, Fix: timeoutFix}
+		proxy.Explain(fault, address, 0)
+		return fault
 	}
 	fault := &kafkasync.Fault{
 		Class: kafkasync.Wait, What: "the search engine at " + host + " does not respond", Err: err, Unreachable: true,
@@ -106,6 +109,7 @@ func transportFault(ctx context.Context, address *url.URL, err error) error {
 		fault.What = "the TLS handshake with the search engine at " + host + " has failed"
 	}
 	fault.Fix = cmp.Or(tlsclient.Advice(err, address.Scheme == "https", "https"), fault.Fix)
+	proxy.Explain(fault, address, 0)
 	return fault
 }
 
@@ -138,6 +142,13 @@ func (c *client) responseError(doing string, response *http.Response, body []byt
 			// Show only the scheme and the host, because the URL's path or query may hold a token.
 			fault.Fix += fmt.Sprintf("; this redirect leads to %s://%s", to.Scheme, to.Host)
 		}
+	}
+
+	if f.cause.Type == "" { // the engine's own errors have a type
+		proxy.Explain(fault, response.Request.URL, f.status)
+	}
+
+	switch {
 	case f.isOverload():
 		return target.WithHTTPStatus(fault, http.StatusTooManyRequests, response.Header)
 	case fault.Fix == "":

@@ -18,6 +18,7 @@ import (
 	"unicode"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/proxy"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/internal/lib/renewed"
 	"github.com/kafkasync/kafkasync/internal/lib/tlsclient"
@@ -69,7 +70,7 @@ func New(cfg Config, name string) (target.Target, error) {
 		return target.Target{}, errors.New("the token of the http target contains a line break or another control character, " +
 			"which is not allowed in an HTTP header")
 	}
-	transport := http.DefaultTransport.(*http.Transport).Clone()
+	transport := proxy.Use(http.DefaultTransport.(*http.Transport).Clone())
 	transport.MaxIdleConnsPerHost = connections
 	if transport.TLSClientConfig, err = tlsclient.NewConfig(cfg.CA, cfg.Client, u.Scheme == "https"); err != nil {
 		return target.Target{}, err
@@ -113,18 +114,20 @@ func (r *receiver) post(ctx context.Context, body []byte) (rejected map[string]s
 	response, err := r.client.Do(request)
 	if err != nil {
 		cause := stripURLFromError(err)
-		return nil, &kafkasync.Fault{
+		fault := &kafkasync.Fault{
 			Class: kafkasync.Wait, What: doing, Operation: doing, Cause: cause.Error(), Err: cause,
 			Unreachable: !errors.As(err, new(*tls.CertificateVerificationError)),
 			Fix:         cmp.Or(tlsclient.Advice(err, request.URL.Scheme == "https", "https"), "start the receiver, or correct the store's url in the config file"),
 		}
+		proxy.Explain(fault, request.URL, 0)
+		return nil, fault
 	}
 	responseBody, err := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes))
 	if err := errors.Join(err, response.Body.Close()); err != nil {
 		return nil, fmt.Errorf("%s: %w", doing, err)
 	}
 	if response.StatusCode/100 != 2 {
-		return nil, fmt.Errorf("%s: %w", doing, target.WithHTTPStatus(statusError(response.StatusCode, responseBody), response.StatusCode, response.Header))
+		return nil, fmt.Errorf("%s: %w", doing, target.WithHTTPStatus(statusError(request.URL, response.StatusCode, responseBody), response.StatusCode, response.Header))
 	}
 	var parsed struct {
 		Refused rejections `json:"refused"`
@@ -148,7 +151,7 @@ func (r *rejections) UnmarshalJSON(text []byte) error {
 }
 
 // statusError returns the error for a response whose status is not 2xx.
-func statusError(status int, responseBody []byte) error {
+func statusError(address *url.URL, status int, responseBody []byte) error {
 	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: fmt.Sprintf("the receiver responds with %d %s", status, http.StatusText(status))}
 	// Quote the start of the body, unless it is HTML, whose start says nothing useful.
 	if text := truncateToOneLine(string(responseBody), 200); text != "" && text[0] != '<' {
@@ -167,6 +170,7 @@ func statusError(status int, responseBody []byte) error {
 		fault.Fix = cmp.Or(tlsclient.ResponseAdvice(responseBody),
 			"check the receiver's log; to reject individual documents, the receiver must respond with 200 and list them (docs/guides/store-http.md)")
 	}
+	proxy.Explain(fault, address, status)
 	return fault
 }
 

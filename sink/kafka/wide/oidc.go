@@ -10,10 +10,13 @@ import (
 	"io"
 	"maps"
 	"net/http"
+	"net/url"
 	"strings"
 	"time"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/lib/proxy"
 )
 
 // oidcClient fetches tokens with the client credentials grant. Like librdkafka, and unlike
@@ -80,10 +83,10 @@ func (c *oidcClient) fetch(ctx context.Context) (token string, lifetime time.Dur
 	request.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	request.Header.Set("Accept", "application/json")
 	roots := (&properties{left: maps.Clone(c.ca)}).roots("https.ca")
-	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: roots}}
+	transport := proxy.Use(&http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: roots}})
 	response, err := transport.RoundTrip(request) // follows no redirect
 	if err != nil {
-		return "", 0, err
+		return "", 0, requestFault(request.URL, 0, err)
 	}
 	defer func() { _ = response.Body.Close() }()
 	var body struct {
@@ -92,9 +95,17 @@ func (c *oidcClient) fetch(ctx context.Context) (token string, lifetime time.Dur
 	}
 	err = json.NewDecoder(io.LimitReader(response.Body, 1<<20)).Decode(&body)
 	if err != nil || response.StatusCode != http.StatusOK || body.Token == "" {
-		return "", 0, fmt.Errorf("got status %d, and no access token", response.StatusCode)
+		err := fmt.Errorf("got status %d, and no access token", response.StatusCode)
+		return "", 0, requestFault(request.URL, response.StatusCode, err)
 	}
 	return body.Token, lifetimeOf(body.Token, body.Seconds), nil
+}
+
+// requestFault describes a failed request. status is 0 if there was no response.
+func requestFault(address *url.URL, status int, err error) error {
+	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: "the request to " + address.Host + " has failed", Err: err}
+	proxy.Explain(fault, address, status)
+	return fault
 }
 
 // lifetimeOf returns how long a new token is valid. Brokers go by the claim in a JWT, and the
