@@ -70,6 +70,14 @@ func (c *session) queryRole(ctx context.Context, mariaDB bool) (role, error) {
 	} else {
 		err = c.queryMySQLReplication(ctx, &r)
 	}
+
+	// RESET REPLICA ALL removes the channels, and with them every sign that the server was a replica.
+	// MariaDB shows without a privilege whether it applies changes.
+	appliesNothing := !r.applies && (mariaDB || r.missingGrant == "")
+	if r.readOnly && appliesNothing {
+		r.stalled = cmp.Or(r.stalled, "it is read-only, and replicates from no other server")
+	}
+
 	r.appliesUnlogged = r.applies && r.disabledLogVariable != ""
 	return r, err
 }

@@ -51,5 +51,19 @@ func TestMonitor_ReportsReplicaThatReceivesNoChanges(t *testing.T) {
 			db.run(t, "GRANT REPLICA MONITOR ON *.* TO "+target.user)
 		}
 		stop("IO_THREAD", "I/O thread is not connected")
+
+		const detached = "replicates from no other server"
+		s := open(t, target.cfg, db.selector(columns{"products": nil}))
+		p := db.follow(t, s)
+		problem := func() error { return s.CaptureProblems()[db.prefix()+"products"] }
+
+		db.run(t, "STOP REPLICA", "RESET REPLICA ALL")
+		eventually(t, func() bool { return strings.Contains(fmt.Sprint(problem()), detached) })
+		_, err = s.NewCaughtUpCheck(t.Context(), p.pos)
+		wantFault(t, err, kafkasync.Wait, "receives no changes", detached)
+		target.wantProblem(t, fails, "M11", detached)
+
+		db.run(t, "SET GLOBAL read_only = OFF")
+		eventually(t, func() bool { return problem() == nil })
 	})
 }
