@@ -19,6 +19,9 @@ func (s *Source) proveContinuity(ctx context.Context, checkpoint position, memor
 	behind, isBehind := errors.AsType[*behindError](err)
 	switch {
 	case err == nil:
+		if c.isRenamedOrigin(ctx, checkpoint) {
+			checkpoint.origin.server = c.server.uuid
+		}
 		lost, err := s.mayLackPublished(ctx, c, checkpoint, last, known)
 		if err != nil {
 			c.close()

@@ -1,0 +1,44 @@
+package mysql
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+)
+
+// maxEventsBeforeStop bounds the unread events among which isRenamedOrigin looks for a shutdown.
+const maxEventsBeforeStop = 100
+
+// isRenamedOrigin reports whether a MariaDB server is the one from which the checkpoint was read,
+// although its identity has changed, as that of a recreated container does.
+//
+// The identity cannot omit the host name: nothing else tells a server from a copy of its disk,
+// which may lack the last commits. The binlog proves more. If the server has written the
+// checkpoint's transaction at the same offset, and a clean shutdown follows, it has lost nothing.
+// Any error proves nothing, so that the server counts as another one.
+func (c *session) isRenamedOrigin(ctx context.Context, at position) bool {
+	read := at.origin
+	if at.kind != kindMariaDB || read.file == "" || read.file == unreadFile || at.wasReadFrom(c.server) {
+		return false
+	}
+
+	// A replica's binlog can have the same offsets, but has the GTIDs of another server_id.
+	own, err := c.ownServerID(ctx)
+	if err != nil || own == 0 || at.maria.WithoutServer(own).DomainCount() > 0 {
+		return false
+	}
+
+	there, found, err := c.gtidsAt(ctx, read.file, read.offset)
+	if err != nil || !found || !there.Reached(at.maria) {
+		return false
+	}
+
+	const typeColumn, serverColumn = 2, 3
+	statement := fmt.Sprintf("SHOW BINLOG EVENTS IN %s FROM %d LIMIT %d", quoteStringLiteral(read.file), read.offset, maxEventsBeforeStop)
+	events, err := c.queryStrings(ctx, "looking for a shutdown in "+read.file, statement)
+
+	return err == nil && slices.ContainsFunc(events, func(event []string) bool {
+		return event[typeColumn] == "Stop" && event[serverColumn] == strconv.FormatUint(uint64(own), 10)
+	})
+}
