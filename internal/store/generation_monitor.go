@@ -212,6 +212,9 @@ func (gen *generation) reindexOnDataLoss(ctx context.Context, err error) error {
 	if !errors.Is(err, target.ErrDataLost) {
 		return err
 	}
+	if damage, ok := errors.AsType[target.DamageError](err); ok {
+		return gen.requestReindex(ctx, damage.Why)
+	}
 	return gen.requestReindex(ctx, target.ErrDataLost.Error())
 }
 

@@ -201,6 +201,23 @@ func TestFailingDocument_IsNamedAndHoldsUpNoOther(t *testing.T) {
 	})
 }
 
+func TestOutage_NamesNoDocument(t *testing.T) {
+	withConsumer(t, 10, func(r *consumerFixture) {
+		r.respondWith(func([]target.Document) error { return target.OutageError{Err: errors.New("the index is closed")} })
+		r.update(7, 8, "new")
+		r.kafka.Pass(time.Minute)
+
+		status := fmt.Sprint(r.kafka.Status().Partitions)
+		if !strings.Contains(status, "the index is closed") || strings.Contains(status, "the document") {
+			t.Errorf("got %s, want the cause, and no document", status)
+		}
+
+		r.respondWith(func([]target.Document) error { return nil })
+		r.kafka.Pass(time.Minute)
+		r.wantCurrent()
+	})
+}
+
 func TestOutage_RejectsNothing(t *testing.T) {
 	for name, respond := range map[string]func([]target.Document) error{
 		"all requests fail": func([]target.Document) error { return errors.New("500") },

@@ -54,6 +54,42 @@ func (c *errorCause) hasType(kind string) bool {
 	return c != nil && (c.Type == kind || c.CausedBy.hasType(kind))
 }
 
+// concernsIndex reports whether any other document would get the same error. The engine lists such
+// an error for each item of a bulk request, often with status 400, like a document's own.
+func (c *errorCause) concernsIndex() bool {
+	switch c.Type {
+	case indexClosed, clusterBlock, "security_exception":
+		return true
+	}
+	return c.lacksWriteIndex() || c.fixForIndexSetup() != ""
+}
+
+func (c *errorCause) lacksWriteIndex() bool {
+	return strings.HasPrefix(c.Reason, "no write index is defined for alias")
+}
+
+// brokenPipeline matches the reasons for an ingest pipeline that cannot run. Like the other tests
+// of a reason, it looks at the start, because the rest may quote a document.
+var brokenPipeline = regexp.MustCompile(`^(\S+Exception: )*(pipeline with id \[.*\] (does not exist|could not be loaded)|` +
+	`Pipeline processor configured for non-existent pipeline|Cycle detected for pipeline)`)
+
+// fixForIndexSetup returns the fix if the settings of an index let no document in; otherwise "".
+func (c *errorCause) fixForIndexSetup() string {
+	switch {
+	case brokenPipeline.MatchString(c.Reason):
+		return "create the ingest pipeline or repair it, or remove it from the index's default_pipeline or final_pipeline"
+	case strings.HasPrefix(c.Reason, "Model not ready"):
+		return "deploy the model that the index's ingest pipeline uses"
+	case c.Type == "routing_missing_exception":
+		return "remove _routing from the mappings in the settings file or index template: the store routes documents by their ids"
+	case c.Type == "validation_exception" && strings.Contains(c.Reason, "index.append_only.enabled"):
+		return "remove index.append_only.enabled from the settings file or index template: the store replaces and deletes documents"
+	case c.CausedBy != nil && c.Type == "exception": // wraps the error of an ingest pipeline
+		return c.CausedBy.fixForIndexSetup()
+	}
+	return ""
+}
+
 // engineError is an error response of the engine.
 type engineError struct {
 	status int
@@ -153,6 +189,8 @@ func (c *client) responseError(doing string, response *http.Response, body []byt
 		return target.WithHTTPStatus(fault, http.StatusTooManyRequests, response.Header)
 	case fault.Fix == "":
 		return fmt.Errorf("%s: %w", doing, f)
+	case f.cause.concernsIndex(), f.status == http.StatusUnauthorized:
+		return target.WithHTTPStatus(target.OutageError{Err: fault}, f.status, response.Header)
 	}
 	return target.WithHTTPStatus(fault, f.status, response.Header)
 }
@@ -195,5 +233,5 @@ func (c *client) suggestFix(f *engineError) string {
 	case f.status == http.StatusGatewayTimeout:
 		return timeoutFix
 	}
-	return ""
+	return f.cause.fixForIndexSetup()
 }

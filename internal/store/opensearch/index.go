@@ -32,6 +32,8 @@ type Index struct {
 	uuids     sync.Map    // of the indexes, by generation, as first seen
 	aliasMu   sync.Mutex  // serializes alias updates
 	outage    shardOutage
+
+	misdirected sync.Map // by generation, another index to which a write has gone
 }
 
 // New reads the files that the config names, without connecting. name is the store's name.
@@ -246,6 +248,9 @@ func (x *Index) CheckAndRaiseDataLossCounter(ctx context.Context, generation str
 	// the old cluster after the address had moved.
 	if first, _ := x.uuids.LoadOrStore(generation, index.Settings.Index.UUID); first != index.Settings.Index.UUID {
 		return target.ErrDataLost
+	}
+	if err := checkWriteRouting(index); err != nil {
+		return err
 	}
 	shards, err := x.checkShards(ctx, index)
 	if err != nil || ours.Mark >= next {

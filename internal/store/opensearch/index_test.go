@@ -261,6 +261,9 @@ func TestWrite_ToBlockedIndexFailsWholeBatchInsteadOfSingleDocuments(t *testing.
 		if err == nil || errors.Is(err, target.ErrDataLost) || len(refused) > 0 {
 			t.Errorf("%s: got %v and the refusals %v, want an error after which the store waits", name, err, refused)
 		}
+		if !errors.As(err, new(target.OutageError)) || strings.Contains(fmt.Sprint(err), "the document") {
+			t.Errorf("%s: got %v, want an error of the whole index", name, err)
+		}
 		if name == "a full disk" {
 			requireContains(t, err, "free some space")
 			continue

@@ -119,6 +119,7 @@ func (x *Index) CheckMapping(ctx context.Context) ([]kafkasync.Finding, error) {
 	inFile := ensureChildObject(ensureChildObject(x.buildCreateIndexBody(), "mappings"), "properties")
 	for _, index := range served {
 		found = append(found, x.unsearchableVectorWarnings(index)...)
+		found = append(found, x.narrowedAliasWarnings(index)...)
 		for _, c := range columns {
 			declared, _ := inFile[c.Name].(map[string]any)
 			mapped := index.Mappings.Properties[c.Name].Type

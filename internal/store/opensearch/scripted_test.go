@@ -65,6 +65,14 @@ func TestBulk_ClassifiesItemErrors(t *testing.T) {
 			item: `"index":{"_id":"7","status":400,"error":{"type":"illegal_argument_exception","reason":"Model not ready yet."}}`,
 			err:  "400 Model not ready",
 		},
+		"a missing nested pipeline": {
+			item: `"index":{"_id":"7","status":400,"error":{"type":"illegal_argument_exception","reason":"Pipeline processor configured for non-existent pipeline [x]"}}`,
+			err:  "cannot write to the index p-1",
+		},
+		"a value that looks like an error of the index": {
+			item:    `"index":{"_id":"7","status":400,"error":{"type":"mapper_parsing_exception","reason":"failed to parse 'pipeline with id [x] does not exist'"}}`,
+			refused: "failed to parse",
+		},
 		"a fail processor": {
 			item: `"index":{"_id":"7","status":500,"error":{"type":"fail_processor_exception","reason":"no price"}}`, refused: "no price",
 		},

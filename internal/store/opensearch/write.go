@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"net/http"
 	"strconv"
-	"strings"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/store/target"
@@ -23,6 +22,10 @@ func isValidID(id string) bool { return id != "" && len(id) <= maxIDBytes }
 
 // Write implements target.Writer.
 func (x *Index) Write(ctx context.Context, generation string, docs []target.Document) (map[string]error, error) {
+	if err := x.requireWriteAliasRestored(ctx, generation); err != nil {
+		return nil, err
+	}
+
 	rejections := map[string]error{}
 	return rejections, x.writeBulk(ctx, generation, docs, rejections)
 }
@@ -121,22 +124,23 @@ const hashBase = 36
 // bulkItem is the result for one document of a bulk request.
 type bulkItem struct {
 	ID     string     `json:"_id"`
-	Index  string     `json:"_index"` // only of a delete
+	Index  string     `json:"_index"`
 	Status int        `json:"status"`
 	Error  errorCause `json:"error"`
 }
 
 // sendBulk sends one request, and adds the documents that the engine rejects to rejections.
 func (x *Index) sendBulk(ctx context.Context, generation string, body []byte, rejections map[string]error) error {
-	const bulk = "/_bulk?require_alias=true&filter_path=errors,items.*._id,items.*.status,items.*.error,items.delete._index"
-	alias := x.writeAliasName(generation)
+	const bulk = "/_bulk?require_alias=true&filter_path=errors,items.*._id,items.*.status,items.*.error,items.*._index"
+	alias, index := x.writeAliasName(generation), x.indexName(generation)
 	var answer json.RawMessage
 	if err := x.client.send(ctx, http.MethodPost, indexPath(alias, bulk+"&timeout="+x.outage.bulkTimeout()), body, &answer); err != nil {
 		return err
 	}
 	// Skip decoding a response that reports no problem. Decoding its items would take as long as
 	// building the documents.
-	if bytes.HasPrefix(answer, []byte(`{"errors":false`)) && !bytes.Contains(answer, []byte(`"_index":"`+alias+`"`)) {
+	allInIndex := bytes.Count(answer, []byte(`"_index":"`)) == bytes.Count(answer, []byte(`"_index":"`+index+`"`))
+	if bytes.HasPrefix(answer, []byte(`{"errors":false`)) && allInIndex {
 		return nil
 	}
 	var all struct {
@@ -158,6 +162,9 @@ func (x *Index) sendBulk(ctx context.Context, generation string, body []byte, re
 			if item.Index == alias && item.Error.Type == "" {
 				return cmp.Or(x.client.send(ctx, http.MethodDelete, indexPath(alias, ""), nil, nil), target.ErrDataLost)
 			}
+			if item.Index != "" && item.Index != alias && item.Index != index {
+				return x.misdirectedError(ctx, generation, item.Index)
+			}
 			switch rejected := item.isDocumentRejected(); {
 			case rejected && item.Error.hasType("status_exception"):
 				rejections[item.ID] = modelError{errors.New(item.Error.text())}
@@ -178,10 +185,7 @@ func (x *Index) sendBulk(ctx context.Context, generation string, body []byte, re
 // retry would fail again.
 func (i *bulkItem) isDocumentRejected() bool {
 	return i.Error.hasType("fail_processor_exception") || // status 500
-		i.Status == http.StatusBadRequest && i.Error.Type != "" && i.Error.Type != indexClosed &&
-			// OpenSearch also returns status 400 while the ML model of an ingest pipeline is not
-			// deployed. That is not the document's fault.
-			!strings.HasPrefix(i.Error.Reason, "Model not ready")
+		i.Status == http.StatusBadRequest && i.Error.Type != "" && !i.Error.concernsIndex()
 }
 
 // itemError returns nil if the document is written, or the index has a newer version. Status 409
@@ -194,12 +198,26 @@ func (x *Index) itemError(generation string, item *bulkItem) error {
 	case indexNotFound:
 		return target.ErrDataLost
 	}
+
 	f := &engineError{item.Status, item.Error}
-	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: fmt.Sprintf("the search engine cannot write the document %q to %s", item.ID, x.indexName(generation)), Err: f,
-		Fix: cmp.Or(x.client.suggestFix(f), "see the engine's log; if the error is from an ingest pipeline or its model, "+
-			"fix the ingest pipeline, or add on_failure to the ingest pipeline"),
+	if item.Error.lacksWriteIndex() {
+		return x.writeAliasError(generation, "has no write index", f)
 	}
+
+	fault := &kafkasync.Fault{
+		Class: kafkasync.Wait, What: "the search engine cannot write to the index " + x.indexName(generation), Err: f,
+		Fix: x.client.suggestFix(f),
+	}
+	switch {
+	case item.Error.concernsIndex():
+		return target.OutageError{Err: fault}
+	case fault.Fix == "":
+		fault.What = fmt.Sprintf("the search engine cannot write the document %q to %s", item.ID, x.indexName(generation))
+		fault.Fix = "see the engine's log; if the error is from an ingest pipeline or its model, " +
+			"fix the ingest pipeline, or add on_failure to the ingest pipeline"
+	}
+
+	return fault
 }
 
 // DeleteBelowVersion implements target.Writer. It deletes all documents whose version is lower than

@@ -210,6 +210,7 @@ func (t *tableTarget) wrapWithRemedy(doing string, err error) error {
 		fault.Fix = "run 'kafkasync check', which prints the missing grants; row security must also allow all rows for the store's role"
 	case readOnly:
 		fault.Fix = fixReadOnly
+		return target.OutageError{Err: fault}
 	case lockNotAvailable:
 		fault.Fix = "end the transaction that locks the table or its rows; the store retries by itself"
 	default:

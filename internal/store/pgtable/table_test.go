@@ -80,6 +80,17 @@ func TestWrite_LeavesUnchangedRowsAndOtherColumnsAlone(t *testing.T) {
 	}
 }
 
+func TestWrite_BlamesNoRowForErrorOfWholeTable(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	p := newProducts(t, createProducts+`CREATE FUNCTION fail() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE ''frozen''; END';
+		CREATE TRIGGER frozen BEFORE INSERT ON products FOR EACH STATEMENT EXECUTE FUNCTION fail()`, "integer")
+
+	rejected, err := p.Writer.Write(t.Context(), generation, []target.Document{product("1", 1, "cup"), product("2", 1, "pot")})
+	if len(rejected) > 0 || !errors.As(err, new(target.OutageError)) || !strings.Contains(err.Error(), "frozen") {
+		t.Errorf("got %v and the rejections %v, want the trigger's error for the whole table", err, rejected)
+	}
+}
+
 func TestWrite_RejectsOnlyBadRows(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	p := newProducts(t, "CREATE TABLE products (id int PRIMARY KEY, name varchar(5) CHECK (name <> 'bad'))", "integer")

@@ -173,7 +173,7 @@ func (t *tableTarget) keyArgs(l *columnLayout, docs []target.Document) ([]any, e
 // batchArgs returns the IDs, versions, hashes, bodies and keys of documents. A delete has no hash.
 func (t *tableTarget) batchArgs(l *columnLayout, docs []target.Document) ([]any, error) {
 	ids, versions, hashes := make([]string, len(docs)), make([]int64, len(docs)), make([]*int64, len(docs))
-	size := len("]")
+	size := len("[]")
 	for i := range docs {
 		size += len(",{}") + len(docs[i].Body)
 		for _, v := range docs[i].Vectors {
@@ -181,12 +181,14 @@ func (t *tableTarget) batchArgs(l *columnLayout, docs []target.Document) ([]any,
 		}
 	}
 	bodies := make(json.RawMessage, 0, size) // growing would copy megabytes of chunks
-	separator := byte('[')
+	bodies = append(bodies, '[')
 	for i := range docs {
 		d := &docs[i]
 		ids[i], versions[i] = d.ID, d.Version
-		bodies = append(bodies, separator)
-		if separator = ','; d.Body == nil {
+		if i > 0 {
+			bodies = append(bodies, ',')
+		}
+		if d.Body == nil {
 			bodies = append(bodies, "{}"...)
 			continue
 		}
@@ -256,6 +258,12 @@ func (t *tableTarget) runIsolatingBadRows(ctx context.Context, l *columnLayout, 
 	if l, err = t.reloadLayout(ctx); err != nil { // the table may have been altered
 		return err
 	}
+
+	// An error that needs no row, as from a statement trigger or a missing privilege, is no row's.
+	if err := runStatement(l, nil); err != nil {
+		return target.OutageError{Err: err}
+	}
+
 	var bisect func(docs []target.Document) error
 	bisect = func(docs []target.Document) error {
 		switch err, half := runStatement(l, docs), len(docs)/2; {

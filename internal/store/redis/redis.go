@@ -192,7 +192,10 @@ func (t *keyspace) wrapWithRemedy(doing string, err error) error {
 	default:
 		return fmt.Errorf("%s: %w", fault.What, err)
 	}
-	return fault
+	if network != nil { // a large request can time out
+		return fault
+	}
+	return target.OutageError{Err: fault}
 }
 
 func (t *keyspace) clusterModeError(err error) error {

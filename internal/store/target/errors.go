@@ -16,6 +16,22 @@ import (
 // reindex.
 var ErrDataLost = errors.New("the store's documents were deleted or restored from a backup")
 
+// DamageError is ErrDataLost with another cause than a deletion or a backup.
+type DamageError struct{ Why string }
+
+func (e DamageError) Error() string { return e.Why }
+
+// Is makes the store start a reindex.
+func (DamageError) Is(other error) bool { return other == ErrDataLost }
+
+// OutageError means that the target would refuse any document, as a blocked index does. The store
+// retries, without looking for a document that has caused the error.
+type OutageError struct{ Err error }
+
+func (e OutageError) Error() string { return e.Err.Error() }
+
+func (e OutageError) Unwrap() error { return e.Err }
+
 // UnavailableError means that the part of a target that holds some documents is down, such as one
 // shard. The store postpones these documents, and sends the others of the request again.
 type UnavailableError struct {

@@ -136,7 +136,7 @@ type ListCursorCloser interface {
 // MappingChecker is implemented by a target whose fields are typed.
 type MappingChecker interface {
 	// CheckMapping returns a warning for each field of the live index whose type cannot hold the
-	// values of its column.
+	// values of its column, and for an alias that hides documents.
 	CheckMapping(ctx context.Context) ([]kafkasync.Finding, error)
 }
 

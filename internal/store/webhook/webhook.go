@@ -171,6 +171,12 @@ func statusError(address *url.URL, status int, responseBody []byte) error {
 			"check the receiver's log; to reject individual documents, the receiver must respond with 200 and list them (docs/guides/store-http.md)")
 	}
 	proxy.Explain(fault, address, status)
+
+	// Status 403 or 404 can be about a document: a firewall dislikes its text, or a lookup fails.
+	switch status {
+	case http.StatusUnauthorized, http.StatusMethodNotAllowed, http.StatusProxyAuthRequired:
+		return target.OutageError{Err: fault}
+	}
 	return fault
 }
 

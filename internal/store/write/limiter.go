@@ -142,7 +142,8 @@ type failure struct {
 }
 
 func mayBeCausedByDocument(ctx context.Context, err error) bool {
-	return err != nil && ctx.Err() == nil && !isOverload(err) && !errors.Is(err, target.ErrDataLost) && target.UnavailableIDs(err) == nil
+	concernsTarget := isOverload(err) || errors.Is(err, target.ErrDataLost) || errors.As(err, new(target.OutageError))
+	return err != nil && ctx.Err() == nil && !concernsTarget && target.UnavailableIDs(err) == nil
 }
 
 func (f *failures) has(id string) bool {
