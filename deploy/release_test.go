@@ -4,9 +4,10 @@ import "testing"
 
 const workflow = ".github/workflows/release.yml"
 
-func TestRelease_ManifestsUsePushedImage(t *testing.T) {
+// An older image would reject config keys that the manual and init use.
+func TestRelease_ManifestsUseImageOfNewestRelease(t *testing.T) {
 	image := onlyMatch(t, `^  IMAGE: (.*)$`, read(t, workflow))
-	release := onlyMatch(t, `image: .*:(.*)$`, read(t, "deploy/kubernetes/kafkasync.yaml"))
+	release := onlyMatch(t, `\A(?s:.*?)^## (v[0-9.]+)$`, read(t, "CHANGELOG.md"))
 	for _, file := range []string{"deploy/kubernetes/kafkasync.yaml", "deploy/kubernetes/stores.yaml"} {
 		if got := onlyMatch(t, `image: (.*)$`, read(t, file)); got != image+":"+release {
 			t.Errorf("%s: got %s, want %s:%s", file, got, image, release)

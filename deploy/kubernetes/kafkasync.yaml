@@ -114,7 +114,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: kafkasync
-          image: ghcr.io/kafkasync/kafkasync:2026-12-29
+          image: ghcr.io/kafkasync/kafkasync:v0.8.0
           args: [run, --log-format, json]
           env:
             - name: KAFKASYNC_NODE
