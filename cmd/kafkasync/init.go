@@ -31,7 +31,9 @@ If the database user cannot read the tables yet, run the SQL, then run init agai
 the same flags or with none. init then writes the index mapping, and adds one line to
 the config file.
 
-On a terminal, init prompts for what to keep in sync, and for any missing value.
+On a terminal, init asks for the database, offers its tables, and asks for any other
+missing value. If an answer does not work, init says why, and asks again.
+
 The database password is not saved. Instead, the config file refers to the environment
 variable or file that holds the password. A flag value can also refer to an environment
 variable, as in --database '${DATABASE_URL}'.

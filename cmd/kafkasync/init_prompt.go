@@ -71,6 +71,11 @@ func (q *prompter) Secret(ctx context.Context, question string) (string, error) 
 	return string(answer), nil
 }
 
+// Reject prints what is wrong with the last answer.
+func (q *prompter) Reject(problem error) {
+	_, _ = fmt.Fprintln(q.out, formatError(problem)) // the next prompt reports a broken terminal
+}
+
 // readInterruptibly returns the result of read, or an error if ctx ends first, for example on
 // Ctrl-C. A blocking read cannot be canceled, so its goroutine then runs until the program exits.
 func readInterruptibly[T any](ctx context.Context, read func() (T, error)) (T, error) {

@@ -35,6 +35,8 @@ type Init struct {
 	Embed, EmbedModel                         string
 	Properties, Tables                        []string
 	Ask                                       Prompter // nil without a terminal
+
+	typedPassword string // the database password, if the user has typed it
 }
 
 // Prompter prompts the user for the values that no flag provides.
@@ -43,6 +45,8 @@ type Prompter interface {
 	Text(ctx context.Context, question, defaultValue string) (string, error)
 	// Secret asks for a line that is not echoed. It may be empty.
 	Secret(ctx context.Context, question string) (string, error)
+	// Reject tells the user what is wrong with the last answer.
+	Reject(problem error)
 }
 
 // Result is the output of init.
@@ -74,7 +78,7 @@ func (i *Init) run(ctx context.Context) (*Result, error) {
 	if result, err := i.resumeEarlierInit(ctx); result != nil || err != nil {
 		return result, err
 	}
-	if err := i.askForStore(ctx); err != nil {
+	if err := i.interview(ctx); err != nil {
 		return nil, err
 	}
 	store, err := i.parseStoreFlags()
@@ -152,26 +156,25 @@ func (i *Init) chooseTables(ctx context.Context, d *configDraft, store *draftSto
 
 // chooseTablePatterns returns the patterns of the tables to capture.
 func (i *Init) chooseTablePatterns(ctx context.Context, d *configDraft, found catalog) ([]string, error) {
-	patterns := i.Tables
-	switch all := d.patternsForAllTables(found.tables); {
-	case len(patterns) > 0:
-	case len(found.tables) > 0 && i.Ask != nil:
-		question := fmt.Sprintf("The database has %s: %s\nTables to capture", human.Pluralize(len(found.tables), "table"), joinFirstFewNames(found.tables))
-		answer, err := i.Ask.Text(ctx, question, strings.Join(all, ","))
-		if err != nil {
-			return nil, err
-		}
-		patterns = strings.FieldsFunc(answer, func(r rune) bool { return r == ',' || r == ' ' })
-		i.Tables = patterns
-	default:
+	all := d.patternsForAllTables(found.tables)
+	switch {
+	case len(i.Tables) > 0:
+		return i.Tables, validateTablePatterns(i.Tables)
+	case len(found.tables) == 0 || i.Ask == nil:
 		return all, nil
 	}
+
+	err := i.askForTablePatterns(ctx, found.tables, all)
+	return i.Tables, err
+}
+
+func validateTablePatterns(patterns []string) error {
 	for _, pattern := range patterns {
 		if err := route.ValidateTablePattern(pattern); err != nil {
-			return nil, usageErrorf("invalid table pattern %q: %w; use the form SCHEMA.TABLE, such as public.*", pattern, err)
+			return usageErrorf("invalid table pattern %q: %w; use the form SCHEMA.TABLE, such as public.*", pattern, err)
 		}
 	}
-	return patterns, nil
+	return nil
 }
 
 // checkCanCreateFile returns an error if the file exists, or cannot be created because its
@@ -275,21 +278,15 @@ func formatNextCommands(file string) string {
 }
 
 // newDraft returns a draft with the settings that need no inspection of the servers.
-func (i *Init) newDraft(ctx context.Context, store *draftStore) (*configDraft, error) {
-	var err error
+func (i *Init) newDraft(ctx context.Context, store *draftStore) (d *configDraft, err error) {
 	if i.URL == "" {
-		if i.Ask == nil {
-			return nil, usageErrorf("no database given, and no terminal to prompt on: use --database URL")
-		}
-		if i.URL, err = i.Ask.Text(ctx, "Database URL, such as postgres://cdc@127.0.0.1:5432/shop or mysql://cdc@127.0.0.1:3306", ""); err != nil {
-			return nil, err
-		}
+		return nil, usageErrorf("no database given, and no terminal to prompt on: use --database URL")
 	}
-	d := &configDraft{DataDir: i.DataDir, Listen: i.Listen, Pipeline: i.Pipeline}
+	d = &configDraft{DataDir: i.DataDir, Listen: i.Listen, Pipeline: i.Pipeline}
 	if err := d.setDatabase(i.URL); err != nil {
 		return nil, err
 	}
-	if err := i.chooseDatabasePasswordSource(ctx, d); err != nil {
+	if err := i.chooseDatabasePasswordSource(d); err != nil {
 		return nil, err
 	}
 	if err := i.chooseKafkaBrokers(ctx, store, localKafka); err != nil {
@@ -313,7 +310,7 @@ func (i *Init) newDraft(ctx context.Context, store *draftStore) (*configDraft, e
 
 // chooseDatabasePasswordSource chooses the variable or file from which the config file will read
 // the password.
-func (i *Init) chooseDatabasePasswordSource(ctx context.Context, d *configDraft) error {
+func (i *Init) chooseDatabasePasswordSource(d *configDraft) error {
 	d.passwordEnvVar = i.passwordEnvVarName(d)
 	_, set := os.LookupEnv(d.passwordEnvVar)
 	switch {
@@ -328,12 +325,8 @@ func (i *Init) chooseDatabasePasswordSource(ctx context.Context, d *configDraft)
 		return nil
 	case !set && i.PasswordVariable != "":
 		return usageErrorf("the environment variable %s (from --password-env) is not set", i.PasswordVariable)
-	case !set && d.literalPassword == "" && !strings.HasPrefix(d.URL, "${") && i.Ask != nil:
-		var err error
-		if d.literalPassword, err = i.Ask.Secret(ctx, "Database password, if any"); err != nil {
-			return err
-		}
 	}
+	d.literalPassword = cmp.Or(d.literalPassword, i.typedPassword)
 	if set || d.literalPassword != "" {
 		d.Password = "${" + d.passwordEnvVar + "}"
 	}

@@ -188,9 +188,9 @@ func (d *configDraft) setDatabase(address string) error {
 	db, err := dburl.Parse(known)
 	switch {
 	case errors.Is(err, dburl.ErrScheme):
-		return usageErrorf("--database needs a URL that starts with postgres://, mysql:// or mariadb://")
+		return usageErrorf("the database needs a URL that starts with postgres://, mysql:// or mariadb://")
 	case err != nil:
-		return usageErrorf("the URL of --database %w", err)
+		return usageErrorf("the database URL %w", err)
 	}
 	if d.Kind = db.Kind; d.Kind != dburl.Postgres {
 		d.database = db.Database()

@@ -6,76 +6,103 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"regexp"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/lib/dburl"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/typo"
 	"github.com/kafkasync/kafkasync/internal/store/targets"
 )
 
 const (
-	// onlyTopics is the prompt answer that selects Kafka topics only, without a store.
-	onlyTopics = "topics"
 	// embeddedKafka is the value of the --brokers flag that selects the embedded broker.
 	embeddedKafka = "embedded"
 	// localKafka is the default of --brokers.
 	localKafka = "127.0.0.1:9092"
-	// noQuery is the default answer when init asks for the file with the store's query. It means
-	// that there is no query, and each document is a whole table row.
-	noQuery = "none"
 )
 
-// askForStore asks whether the user wants a store, and prompts for the store settings that no flag
-// provides. It asks nothing if --tables is given without store flags, or if --store and --table are
-// both given.
-func (i *Init) askForStore(ctx context.Context) (err error) {
-	wantsStore := i.Store != "" || i.Table != "" || i.QueryFile != "" || i.Index != ""
-	if i.Ask == nil || !wantsStore && len(i.Tables) > 0 || i.Store != "" && i.Table != "" {
-		return nil
-	}
-	if i.Store == "" {
-		if i.Store, err = i.askForTarget(ctx); err != nil || i.Store == "" {
-			return err
+// askUntilValid repeats a question until check accepts the answer, so that a typo does not cost the
+// user the earlier answers.
+func (i *Init) askUntilValid(ctx context.Context, question, defaultValue string, check func(answer string) error) (string, error) {
+	for {
+		answer, err := i.Ask.Text(ctx, question, defaultValue)
+		if err != nil {
+			return "", err
 		}
-	}
-	if i.Table == "" {
-		if i.Table, err = i.Ask.Text(ctx, "Root table (one document per row)", ""); err != nil {
-			return err
+
+		problem := check(answer)
+		if problem == nil {
+			return answer, nil
 		}
+		if err := i.rejectAnswer(ctx, problem); err != nil {
+			return "", err
+		}
+
+		// The lines before the last one list the choices, which are still on the screen.
+		question = question[strings.LastIndex(question, "\n")+1:]
 	}
-	name, _, _ := strings.Cut(i.Store, "=")
-	if kind, _ := targets.Find(name); i.QueryFile != "" || kind.IDsOnly {
-		return nil
+}
+
+// rejectAnswer shows what is wrong with an answer. It fails instead if ctx has ended, because the
+// problem is then no fault of the answer.
+func (i *Init) rejectAnswer(ctx context.Context, problem error) error {
+	if ctx.Err() != nil {
+		return fmt.Errorf("checking the answer: interrupted: %w", context.Cause(ctx))
 	}
-	file, err := i.Ask.Text(ctx, "File with the SELECT that builds the documents; by default, a document is the whole row", noQuery)
-	if file != noQuery {
-		i.QueryFile = file
+
+	if fault, ok := errors.AsType[*kafkasync.Fault](problem); ok {
+		problem = fault // without "the config file was not written", which sounds final
 	}
+	i.Ask.Reject(problem)
+	return nil
+}
+
+// offerTables returns the line that lists a database's tables before a question.
+func offerTables(tables []string) string {
+	const maxOffered = 50
+	if len(tables) == 0 {
+		return "The database has no table that this user can see.\n"
+	}
+	return fmt.Sprintf("The database has %s: %s\n", human.Pluralize(len(tables), "table"), human.AbridgedList(tables, maxOffered))
+}
+
+// askForTablePatterns sets i.Tables. all holds the patterns that match all tables.
+func (i *Init) askForTablePatterns(ctx context.Context, tables, all []string) error {
+	split := func(answer string) []string {
+		return strings.FieldsFunc(answer, func(r rune) bool { return r == ',' || r == ' ' })
+	}
+
+	answer, err := i.askUntilValid(ctx, offerTables(tables)+"Tables to capture", strings.Join(all, ","), func(answer string) error {
+		return checkTypedPatterns(split(answer), tables, all)
+	})
+	i.Tables = split(answer)
 	return err
 }
 
-// askForTarget prompts for the store's target, and returns it as a --store value. It returns "" if
-// the user wants only Kafka topics.
-func (i *Init) askForTarget(ctx context.Context) (string, error) {
-	var menu strings.Builder
-	for _, kind := range targets.All() {
-		fmt.Fprintf(&menu, "  %-14s %s\n", kind.Name, kind.Purpose)
+// checkTypedPatterns rejects invalid patterns and likely typos. Any other pattern that matches
+// nothing may name a table that is yet to be created.
+func checkTypedPatterns(patterns, tables, all []string) error {
+	if len(patterns) == 0 {
+		return errors.New("name at least one table")
 	}
-	question := fmt.Sprintf("What should be kept in sync with the database?\n%s  %-14s only Kafka topics, for your own consumers\nYour choice",
-		&menu, onlyTopics)
-	for {
-		answer, err := i.Ask.Text(ctx, question, targets.Names()[0])
-		if answer = strings.ToLower(answer); err != nil || answer == onlyTopics {
-			return "", err
-		}
-		if kind, ok := targets.Find(answer); ok {
-			url, err := i.Ask.Text(ctx, "URL of the target", kind.LocalURL)
-			return kind.Name + "=" + url, err
-		}
-		question = "Choose one of " + strings.Join(append(targets.Names(), onlyTopics), ", ")
+	if err := validateTablePatterns(patterns); err != nil {
+		return err
 	}
+
+	for _, pattern := range patterns {
+		matches := slices.ContainsFunc(tables, func(table string) bool { return route.PatternIncludes(pattern, table) })
+		near := typo.Nearest(pattern, slices.Concat(tables, all))
+		if !matches && near != "" && near != pattern {
+			return fmt.Errorf("no table matches %s: did you mean %s?", pattern, near)
+		}
+	}
+	return nil
 }
 
 // chooseKafkaBrokers sets i.Brokers if --brokers was not given. The default is localBroker. If init
@@ -86,12 +113,14 @@ func (i *Init) chooseKafkaBrokers(ctx context.Context, store *draftStore, localB
 		defaultValue, question := localBroker, "Kafka broker (HOST:PORT)"
 		if kind, _ := targets.Find(cmp.Or(store, &draftStore{}).Target); store != nil && !kind.IDsOnly && len(i.Properties) == 0 {
 			question = "Kafka: a broker's HOST:PORT, or 'embedded' for the built-in broker (single node only)"
-			if !isListening(ctx, localBroker) {
+			if !isListening(ctx, localBroker, time.Second) {
 				defaultValue = embeddedKafka
 			}
 		}
 		if i.Brokers = defaultValue; i.Ask != nil {
-			i.Brokers, err = i.Ask.Text(ctx, question, defaultValue)
+			i.Brokers, err = i.askUntilValid(ctx, question, defaultValue, func(answer string) error {
+				return checkTypedBrokers(ctx, answer)
+			})
 		}
 	}
 	if i.Brokers == embeddedKafka && len(i.Properties) > 0 {
@@ -100,8 +129,24 @@ func (i *Init) chooseKafkaBrokers(ctx context.Context, store *draftStore, localB
 	return err
 }
 
-func isListening(ctx context.Context, address string) bool {
-	conn, err := (&net.Dialer{Timeout: time.Second}).DialContext(ctx, "tcp", address)
+// checkTypedBrokers returns an error unless one of the brokers accepts a connection.
+func checkTypedBrokers(ctx context.Context, answer string) error {
+	const timeout = 5 * time.Second
+	if answer == embeddedKafka {
+		return nil
+	}
+
+	for broker := range strings.SplitSeq(os.ExpandEnv(answer), ",") {
+		if isListening(ctx, strings.TrimSpace(broker), timeout) {
+			return nil
+		}
+	}
+	return fmt.Errorf("no broker accepts connections at %s: %s", answer,
+		typo.DidYouMean(answer, []string{embeddedKafka}, "start Kafka, or correct the HOST:PORT"))
+}
+
+func isListening(ctx context.Context, address string, timeout time.Duration) bool {
+	conn, err := (&net.Dialer{Timeout: timeout}).DialContext(ctx, "tcp", address)
 	return err == nil && conn.Close() == nil
 }
 
@@ -123,14 +168,21 @@ type AnswersError struct {
 func (e *AnswersError) Error() string { return e.Err.Error() }
 func (e *AnswersError) Unwrap() error { return e.Err }
 
+// printableDatabaseURL returns a database URL without its password. It returns "" for an invalid
+// URL, which may have a password anywhere.
+func printableDatabaseURL(address string) string {
+	var d configDraft
+	if d.setDatabase(address) != nil {
+		return ""
+	}
+	if db, _ := dburl.Parse(d.URL); db.Validate() != nil && !strings.Contains(d.URL, "${") {
+		return ""
+	}
+	return d.URL
+}
+
 // commandLine returns the command line of init with these flags.
 func (i *Init) commandLine() string {
-	var database configDraft
-	if database.setDatabase(i.URL) != nil {
-		database.URL = "" // omit an unparsable URL, which may contain a password
-	} else if db, _ := dburl.Parse(database.URL); db.Validate() != nil && !strings.Contains(database.URL, "${") {
-		database.URL = "" // so may an invalid one
-	}
 	store := i.Store
 	if _, url, _ := strings.Cut(store, "="); holdsPassword(url) {
 		store = ""
@@ -146,7 +198,7 @@ func (i *Init) commandLine() string {
 		{"query", i.QueryFile},
 		{"embed", embed},
 		{"embed-model", i.EmbedModel},
-		{"database", database.URL},
+		{"database", printableDatabaseURL(i.URL)},
 		{"password-env", i.PasswordVariable},
 		{"password-file", i.PasswordFile},
 		{"brokers", i.Brokers},

@@ -16,7 +16,7 @@ import (
 )
 
 // scriptedAsker answers prompts in order. "" accepts the default.
-type scriptedAsker struct{ answers, asked []string }
+type scriptedAsker struct{ answers, asked, rejections []string }
 
 func (s *scriptedAsker) Text(_ context.Context, question, defaultValue string) (string, error) {
 	if len(s.answers) == 0 {
@@ -31,19 +31,19 @@ func (s *scriptedAsker) Secret(ctx context.Context, question string) (string, er
 	return s.Text(ctx, question, "")
 }
 
+func (s *scriptedAsker) Reject(problem error) {
+	s.rejections = append(s.rejections, problem.Error())
+}
+
 func TestInit_ErrorIncludesCommandToRetry(t *testing.T) {
 	nobody, file := devtest.FreeAddress(t), filepath.Join(t.TempDir(), "my file.yaml")
 	t.Setenv("MYSQL_PASSWORD", "hunter2")
-	ask := &scriptedAsker{answers: []string{"solr", "redis", "redis://" + nobody, "products", "", "mysql://cdc:hunter2@" + nobody + "/shop"}}
+	ask := &scriptedAsker{answers: []string{"mysql://cdc:hunter2@" + nobody + "/shop"}}
 	i := Init{File: file, Listen: DefaultListen, Brokers: embeddedKafka, Ask: ask}
 	_, err := i.Run(t.Context())
-	want := "kafkasync init --store redis=redis://" + nobody + " --table products --database mysql://cdc@" + nobody +
-		"/shop --brokers embedded --config '" + file + "'"
+	want := "kafkasync init --database mysql://cdc@" + nobody + "/shop --brokers embedded --config '" + file + "'"
 	if kept := new(AnswersError); !errors.As(err, &kept) || kept.Command != want {
 		t.Errorf("got %#v, want the command %s", err, want)
-	}
-	if len(ask.answers) > 0 || !strings.HasPrefix(ask.asked[0], "What should be kept in sync") {
-		t.Errorf("got the questions %q, with the answers %q left", ask.asked, ask.answers)
 	}
 }
 

@@ -20,12 +20,12 @@ var onlyComments = regexp.MustCompile(`^(\s|;|(--|#)[^\n]*(\n|$)|/\*([^*]|\*+[^*
 func readQuery(path string) (string, error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return "", usageErrorf("cannot read the SQL file given with --query: %w", err)
+		return "", usageErrorf("cannot read the query file: %w", err)
 	}
 	defer func() { _ = f.Close() }() // read-only, so the error does not matter
 	data, err := io.ReadAll(io.LimitReader(f, maxQueryBytes+1))
 	if err != nil {
-		return "", usageErrorf("cannot read the SQL file given with --query: %w", err)
+		return "", usageErrorf("cannot read the query file: %w", err)
 	}
 	if len(data) > maxQueryBytes {
 		return "", usageErrorf("the query file %s is larger than %d KiB", path, maxQueryBytes>>10)

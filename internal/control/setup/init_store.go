@@ -40,22 +40,17 @@ func (i *Init) parseStoreFlags() (*draftStore, error) {
 		return nil, nil
 	}
 	s := &draftStore{Table: route.UnquoteTableName(i.Table), Index: i.Index, queryFile: i.QueryFile}
-	s.Target, s.URL, _ = strings.Cut(i.Store, "=")
-	kind, known := targets.Find(s.Target)
+	kind, err := s.setTarget(i.Store)
 	switch {
-	case !known || s.URL == "":
-		return nil, usageErrorf("--store is missing or invalid: expected one of %s=URL", strings.Join(targets.Names(), "=URL, "))
-	case holdsPassword(s.URL):
-		return nil, usageErrorf("--store contains a password, which would be written to the config file: "+
-			"put the password into an environment variable, and refer to it with '%s=SCHEME://USER:${STORE_PASSWORD}@HOST'", s.Target)
+	case err != nil:
+		return nil, err
 	case s.Table == "":
-		return nil, usageErrorf("the store's root table is missing: use --table TABLE to name the table that has one row per document")
+		return nil, usageErrorf("the store's table is missing: use --table TABLE to name the table that has one row per document")
 	case i.Index != "" && !slices.Contains(kind.ConfigKeyNames(), "index"):
 		return nil, usageErrorf("--index does not apply to the target %s", s.Target)
 	case kind.IDsOnly && i.QueryFile != "":
 		return nil, usageErrorf("--query does not apply to the target %s, which receives only ids", s.Target)
 	}
-	var err error
 	if s.Embed, err = i.parseEmbedFlags(kind); err != nil {
 		return nil, err
 	}
@@ -65,6 +60,20 @@ func (i *Init) parseStoreFlags() (*draftStore, error) {
 		}
 	}
 	return s, nil
+}
+
+// setTarget reads a value of --store, and returns the kind of target that it names.
+func (s *draftStore) setTarget(flag string) (targets.Kind, error) {
+	s.Target, s.URL, _ = strings.Cut(flag, "=")
+	kind, known := targets.Find(s.Target)
+	switch {
+	case !known || s.URL == "":
+		return kind, usageErrorf("--store is missing or invalid: expected one of %s=URL", strings.Join(targets.Names(), "=URL, "))
+	case holdsPassword(s.URL):
+		return kind, usageErrorf("the target's URL contains a password, which would be written to the config file: " +
+			"put the password into an environment variable, and refer to it as in 'SCHEME://USER:${STORE_PASSWORD}@HOST'")
+	}
+	return kind, nil
 }
 
 // targetURL returns the URL as the config parser will read it.
@@ -86,7 +95,7 @@ func (s *draftStore) qualifyTableAndDeriveName(schema string, knownTables []stri
 			schema, _ = source.SplitName(named[0])
 		}
 		if schema == "" {
-			return usageErrorf("the table name must include its database: use --table DATABASE.%s", s.Table)
+			return usageErrorf("the table name must include its database, as in DATABASE.%s", s.Table)
 		}
 		s.Table = source.FullName(schema, s.Table)
 	}
@@ -142,7 +151,6 @@ func (s *draftStore) traceDependencies(ctx context.Context, cfg *config.Config, 
 
 // addStore adds a store to the draft, if the database accepts its query.
 func (d *configDraft) addStore(ctx context.Context, s *draftStore, file string, found catalog) (err error) {
-	tables := found.tables
 	if d.Store, err = s.renderYAML(); err != nil {
 		return err
 	}
@@ -150,25 +158,36 @@ func (d *configDraft) addStore(ctx context.Context, s *draftStore, file string, 
 	if err != nil {
 		return err
 	}
-	trace, _, err := s.traceDependencies(ctx, cfg, cfg.Pipelines[0])
-	denied, isDenied := errors.AsType[*source.DeniedError](err)
-	switch {
-	case isDenied && (slices.Contains(tables, s.Table) || typo.Nearest(s.Table, tables) == ""): // MySQL hides unreadable tables
-		d.dependencies = denied.Tables
-	case !slices.Contains(tables, s.Table) && !strings.Contains(fmt.Sprint(err), s.Table+" is a view"):
-		return missingTableError(s.Table, tables, err)
-	case err != nil:
-		return fmt.Errorf("the config file was not written: %w", err)
-	default:
-		for i := range trace.Tables {
-			d.dependencies = append(d.dependencies, trace.Tables[i].Table)
-		}
-	}
-	d.store, d.dependencies = s, slices.DeleteFunc(d.dependencies, func(table string) bool { return table == s.Table })
-	return nil
+
+	d.store = s
+	d.dependencies, err = s.findJoinedTables(ctx, cfg, cfg.Pipelines[0], found.tables)
+	return err
 }
 
-// missingTableError returns the error for a root table that is not among the visible tables.
+// findJoinedTables returns the other tables that the store's query reads. It fails if the database
+// lacks the store's table, or rejects the query for another reason than a missing privilege. tables
+// lists the database's tables.
+func (s *draftStore) findJoinedTables(ctx context.Context, cfg *config.Config, p config.Pipeline, tables []string) ([]string, error) {
+	trace, _, err := s.traceDependencies(ctx, cfg, p)
+	denied, isDenied := errors.AsType[*source.DeniedError](err)
+
+	var read []string
+	switch {
+	case isDenied && (slices.Contains(tables, s.Table) || typo.Nearest(s.Table, tables) == ""): // MySQL hides unreadable tables
+		read = denied.Tables
+	case !slices.Contains(tables, s.Table) && !strings.Contains(fmt.Sprint(err), s.Table+" is a view"):
+		return nil, missingTableError(s.Table, tables, err)
+	case err != nil:
+		return nil, fmt.Errorf("the config file was not written: %w", err)
+	default:
+		for i := range trace.Tables {
+			read = append(read, trace.Tables[i].Table)
+		}
+	}
+	return slices.DeleteFunc(read, func(table string) bool { return table == s.Table }), nil
+}
+
+// missingTableError returns the error for a store's table that is not among the visible tables.
 func missingTableError(table string, tables []string, cause error) error {
 	fix := typo.DidYouMean(table, tables, "the tables are "+cmp.Or(joinFirstFewNames(tables), "all hidden, or the database is empty"))
 	if errors.As(cause, new(*source.DeniedError)) {
@@ -277,24 +296,38 @@ func overrideExcludingRule(p *config.Pipeline, table string) string {
 // choosePipeline returns the pipeline in an existing config file to which a new store belongs. It
 // also qualifies the store's table with a schema, and gives the store a name that is still unused.
 func (i *Init) choosePipeline(cfg *config.Config, s *draftStore) (config.Pipeline, error) {
-	names := database.PipelineNames(cfg)
-	at := slices.Index(names, cmp.Or(i.Pipeline, names[0]))
-	if at < 0 || i.Pipeline == "" && len(names) > 1 {
-		return config.Pipeline{}, usageErrorf("cannot tell which pipeline in %s the store belongs to: use --pipeline %s",
-			i.File, strings.Join(names, " or "))
+	p, err := i.findPipeline(cfg)
+	if err != nil {
+		return p, err
 	}
-	p, schema := cfg.Pipelines[at], cfg.Pipelines[at].DefaultDatabase()
-	if len(names) > 1 {
+	if len(cfg.Pipelines) > 1 {
 		s.Pipeline = p.Name
 	}
-	if p.Postgres.URL != "" {
-		schema = "public"
-	}
-	if err := s.qualifyTableAndDeriveName(schema, nil); err != nil {
+	if err := s.qualifyTableAndDeriveName(defaultSchema(&p), nil); err != nil {
 		return p, err
 	}
 	for n, name := 2, s.Name; slices.ContainsFunc(cfg.Stores, func(other config.Store) bool { return other.Name == s.Name }); n++ {
 		s.Name = fmt.Sprintf("%.36s_%d", name, n)
 	}
 	return p, nil
+}
+
+// findPipeline returns the pipeline that --pipeline names, or the only one.
+func (i *Init) findPipeline(cfg *config.Config) (config.Pipeline, error) {
+	names := database.PipelineNames(cfg)
+	at := slices.Index(names, cmp.Or(i.Pipeline, names[0]))
+	if at < 0 || i.Pipeline == "" && len(names) > 1 {
+		return config.Pipeline{}, usageErrorf("cannot tell which pipeline in %s the store belongs to: use --pipeline %s",
+			i.File, strings.Join(names, " or "))
+	}
+	return cfg.Pipelines[at], nil
+}
+
+// defaultSchema returns the schema of a table name that has none. It is "" if a MySQL URL names no
+// database.
+func defaultSchema(p *config.Pipeline) string {
+	if p.Postgres.URL != "" {
+		return "public"
+	}
+	return p.DefaultDatabase()
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/database"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/lib/dburl"
@@ -49,6 +50,11 @@ func (d *configDraft) tryListTables(ctx context.Context) (catalog, error) {
 		db, _ := dburl.Parse(p.Postgres.URL) // the config parser has accepted it
 		d.Pipeline = pipelineName(db.Database())
 	}
+	return readCatalog(ctx, cfg, p)
+}
+
+// readCatalog lists the tables that the rules of a pipeline match.
+func readCatalog(ctx context.Context, cfg *config.Config, p config.Pipeline) (catalog, error) {
 	router, err := route.New(p.Name, p.Rules, p.Encoding)
 	if err != nil {
 		return catalog{}, fmt.Errorf("reading the table rules: %w", err)

@@ -1,0 +1,282 @@
+package setup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/typo"
+	"github.com/kafkasync/kafkasync/internal/store/targets"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+const (
+	// onlyTopics is the answer that selects Kafka topics only, without a store.
+	onlyTopics = "topics"
+	// noQuery is the default answer when init asks for the file with the store's query. It means
+	// that there is no query, and each document is a whole table row.
+	noQuery = "none"
+)
+
+// inspectedDatabase is a database that init has reached, and against which it checks answers.
+type inspectedDatabase struct {
+	cfg      *config.Config
+	pipeline config.Pipeline
+	tables   []string
+}
+
+// interview asks for the database and the store, as far as no flag names them, and fills in those
+// flags. The database comes first, so that its tables can be offered and each answer can be tried.
+func (i *Init) interview(ctx context.Context) error {
+	if i.Ask == nil {
+		return nil
+	}
+
+	if _, err := os.Lstat(i.File); err == nil {
+		return i.interviewForExistingFile(ctx)
+	}
+	if err := checkCanCreateFile(i.File); err != nil {
+		return err
+	}
+
+	db, err := i.askForDatabase(ctx)
+	if err != nil || !i.hasStoreQuestions() {
+		return err
+	}
+	return i.askForStore(ctx, db)
+}
+
+// interviewForExistingFile asks for a further store, in the database of the config file.
+func (i *Init) interviewForExistingFile(ctx context.Context) error {
+	if !i.hasStoreQuestions() {
+		return nil
+	}
+
+	cfg, err := i.loadExistingConfig()
+	if err != nil {
+		return err
+	}
+	p, err := i.findPipeline(cfg)
+	if err != nil {
+		return err
+	}
+
+	p.Rules = []route.Rule{{Match: "*.*"}} // also offer the tables that are not captured yet
+	found, err := readCatalog(ctx, cfg, p)
+	if err != nil {
+		return err
+	}
+
+	p.Rules = nil
+	return i.askForStore(ctx, &inspectedDatabase{cfg: cfg, pipeline: p, tables: found.tables})
+}
+
+// hasStoreQuestions reports whether the flags neither describe a whole store, nor ask for topics
+// alone.
+func (i *Init) hasStoreQuestions() bool {
+	if i.Store+i.Table+i.QueryFile+i.Index == "" {
+		return len(i.Tables) == 0
+	}
+	return i.Store == "" || i.Table == ""
+}
+
+// askForDatabase asks for the URL and the password until the database lists its tables.
+func (i *Init) askForDatabase(ctx context.Context) (*inspectedDatabase, error) {
+	const question = "Database URL, such as postgres://cdc@127.0.0.1:5432/shop or mysql://cdc@127.0.0.1:3306"
+
+	for askURL := i.URL == ""; ; askURL = true {
+		if askURL {
+			// After a failure, Enter keeps the URL: the password or the server may be at fault.
+			answer, err := i.Ask.Text(ctx, question, printableDatabaseURL(i.URL))
+			if err != nil {
+				return nil, err
+			}
+			i.URL = answer
+		}
+
+		askPassword := i.lacksDatabasePassword()
+		if i.typedPassword = ""; askPassword {
+			answer, err := i.Ask.Secret(ctx, "Database password, if any")
+			if err != nil {
+				return nil, err
+			}
+			i.typedPassword = answer
+		}
+
+		db, problem := i.inspectDatabase(ctx)
+		if problem == nil || !askURL && !askPassword { // without a question, there is no typo to correct
+			return db, problem
+		}
+		if err := i.rejectAnswer(ctx, problem); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// lacksDatabasePassword reports whether i.URL is valid, and neither the URL, a flag nor the
+// environment provides the password.
+func (i *Init) lacksDatabasePassword() bool {
+	var d configDraft
+	if d.setDatabase(i.URL) != nil || strings.HasPrefix(d.URL, "${") {
+		return false
+	}
+
+	_, set := os.LookupEnv(i.passwordEnvVarName(&d))
+	return !set && d.Password+d.literalPassword+i.PasswordFile+i.PasswordVariable == ""
+}
+
+// inspectDatabase connects to the database at i.URL, and lists its tables.
+func (i *Init) inspectDatabase(ctx context.Context) (*inspectedDatabase, error) {
+	// The other flags are left out, so that their errors are not blamed on the URL.
+	d := &configDraft{DataDir: ".", Listen: DefaultListen, Pipeline: "init", Rules: []draftRule{{Match: "*.*"}}}
+	d.setAdminToken()
+	if err := d.setDatabase(i.URL); err != nil {
+		return nil, err
+	}
+	if err := i.chooseDatabasePasswordSource(d); err != nil {
+		return nil, err
+	}
+
+	found, err := d.listTables(ctx)
+	if err != nil {
+		return nil, err
+	}
+	cfg, err := d.parse(i.File)
+	if err != nil {
+		return nil, err
+	}
+
+	p := cfg.Pipelines[0]
+	p.Rules = nil // a store needs none
+	return &inspectedDatabase{cfg: cfg, pipeline: p, tables: found.tables}, nil
+}
+
+// askForStore asks whether the user wants a store, and for its target, table and query. A flag is
+// checked before the next question, whose answer could not correct it.
+func (i *Init) askForStore(ctx context.Context, db *inspectedDatabase) (err error) {
+	if i.Store == "" {
+		if i.Store, err = i.askForTarget(ctx); err != nil || i.Store == "" {
+			return err
+		}
+	}
+	kind, err := new(draftStore).setTarget(i.Store)
+	if err != nil {
+		return err
+	}
+
+	checkTable := func(table string) error { return db.tryStore(ctx, table, "") }
+	if i.Table == "" {
+		i.Table, err = i.askUntilValid(ctx, offerTables(db.likelyTables())+"Table with one row for each document", "", checkTable)
+	} else {
+		err = checkTable(i.Table)
+	}
+	if err != nil || i.QueryFile != "" || kind.IDsOnly {
+		return err
+	}
+
+	const question = "File with the SELECT that builds the documents; by default, a document is the whole row"
+	file, err := i.askUntilValid(ctx, question, noQuery, func(file string) error {
+		if file == noQuery {
+			return nil
+		}
+		return db.tryStore(ctx, i.Table, file)
+	})
+	if file != noQuery {
+		i.QueryFile = file
+	}
+	return err
+}
+
+// likelyTables returns the tables to offer. A MySQL server lists those of all its databases, so
+// the database in the URL narrows them down.
+func (db *inspectedDatabase) likelyTables() []string {
+	named := db.pipeline.DefaultDatabase()
+	return slices.DeleteFunc(slices.Clone(db.tables), func(table string) bool {
+		schema, _ := source.SplitName(table)
+		return named != "" && schema != named
+	})
+}
+
+// tryStore returns an error unless the database has the table, and accepts the query in queryFile,
+// which may be "".
+func (db *inspectedDatabase) tryStore(ctx context.Context, table, queryFile string) (err error) {
+	s := &draftStore{Table: route.UnquoteTableName(table), queryFile: queryFile}
+	if queryFile != "" {
+		if s.Query, err = readQuery(queryFile); err != nil {
+			return err
+		}
+	}
+	if err := s.qualifyTableAndDeriveName(defaultSchema(&db.pipeline), db.tables); err != nil {
+		return err
+	}
+
+	_, err = s.findJoinedTables(ctx, db.cfg, db.pipeline, db.tables)
+
+	// The usual fix for a mistake in the query names the config file, which does not have it yet.
+	if fault, ok := errors.AsType[*kafkasync.Fault](err); ok && queryFile != "" && strings.HasPrefix(fault.What, queryFile+":") {
+		fault.Fix = "correct " + queryFile + ", and type its name again"
+	}
+	return err
+}
+
+// askForTarget asks for the store's target, and returns it as a --store value. It returns "" if the
+// user wants only Kafka topics.
+func (i *Init) askForTarget(ctx context.Context) (string, error) {
+	var menu strings.Builder
+	menu.WriteString("What should be kept in sync with the database?\n")
+	for _, kind := range targets.All() {
+		fmt.Fprintf(&menu, "  %-14s %s\n", kind.Name, kind.Purpose)
+	}
+	fmt.Fprintf(&menu, "  %-14s only Kafka topics, for your own consumers\n", onlyTopics)
+
+	choice, err := i.askUntilValid(ctx, menu.String()+"Your choice", targets.Names()[0], checkTargetChoice)
+	kind, isTarget := targets.Find(strings.ToLower(choice))
+	if err != nil || !isTarget {
+		return "", err
+	}
+
+	url, err := i.askUntilValid(ctx, "URL of the target", kind.LocalURL, func(url string) error {
+		return checkTargetURL(kind.Name, url)
+	})
+	if err != nil {
+		return "", err
+	}
+	return kind.Name + "=" + url, nil
+}
+
+func checkTargetChoice(answer string) error {
+	choice := strings.ToLower(answer)
+	if _, isTarget := targets.Find(choice); isTarget || choice == onlyTopics {
+		return nil
+	}
+
+	choices := append(targets.Names(), onlyTopics)
+	return fmt.Errorf("%q is not a choice: %s", answer, typo.DidYouMean(choice, choices, "type one of "+strings.Join(choices, ", ")))
+}
+
+// checkTargetURL returns an error if the config file could not hold the URL. The target need not be
+// running yet.
+func checkTargetURL(target, url string) error {
+	var s draftStore
+	kind, err := s.setTarget(target + "=" + url)
+	if err != nil {
+		return err
+	}
+
+	key := kind.Keys[0] // the key url
+	if key.Translate != nil {
+		if _, err := key.Translate(os.ExpandEnv(url)); err != nil {
+			return fmt.Errorf("the URL %w", err)
+		}
+	}
+	if what, fix := key.Check("the URL", s.targetURL(), ""); what != "" {
+		return &kafkasync.Fault{Class: kafkasync.Stop, What: what, Fix: fix}
+	}
+	return nil
+}

@@ -1,0 +1,201 @@
+package setup
+
+import (
+	"context"
+	"errors"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
+)
+
+// exchange is a part of a question, the answer, and a part of the reason for rejecting that answer.
+type exchange struct{ question, answer, rejection string }
+
+// converse lets run hold a dialogue, and checks that it goes as given.
+func converse(t *testing.T, i *Init, dialogue []exchange, run func(context.Context) error) {
+	t.Helper()
+	ask := &scriptedAsker{}
+	var questions, rejections []string
+	for _, e := range dialogue {
+		ask.answers, questions = append(ask.answers, e.answer), append(questions, e.question)
+		if e.rejection != "" {
+			rejections = append(rejections, e.rejection)
+		}
+	}
+
+	i.Ask = ask
+	if err := run(t.Context()); err != nil {
+		t.Errorf("got %v, want no error", err)
+	}
+
+	if !slices.EqualFunc(ask.asked, questions, strings.Contains) {
+		t.Fatalf("got the questions %q, want %q", ask.asked, questions)
+	}
+	if !slices.EqualFunc(ask.rejections, rejections, strings.Contains) {
+		t.Errorf("got the rejections %q, want %q", ask.rejections, rejections)
+	}
+	if said := strings.Join(append(ask.asked, ask.rejections...), "\n"); strings.Contains(said, "hunter2") {
+		t.Errorf("got %q, want no password", said)
+	}
+}
+
+func unsetenv(t *testing.T, name string) {
+	t.Helper()
+	t.Setenv(name, "") // restores the value afterwards
+	if err := os.Unsetenv(name); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestInit_OffersTablesAndSurvivesTypoInEachAnswer(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	unsetenv(t, "PGPASSWORD")
+	url, nobody := devtest.Database(t), devtest.FreeAddress(t)
+	err := devtest.Postgres(t).Exec(t.Context(), filepath.Base(url), `
+		CREATE TABLE authors (id int PRIMARY KEY);
+		CREATE TABLE books (id int PRIMARY KEY, title text)`)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	t.Chdir(t.TempDir())
+	for file, query := range map[string]string{"wrong.sql": "SELECT id, titel FROM books", "books.sql": "SELECT id, title FROM books"} {
+		if err := os.WriteFile(file, []byte(query), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	var i *Init
+	var result *Result
+	run := func(ctx context.Context) (err error) {
+		result, err = i.Run(ctx)
+		return err
+	}
+	const tables = "2 tables: public.authors, public.books"
+
+	i = &Init{File: LocalFile, Listen: devtest.FreeAddress(t), Brokers: embeddedKafka}
+	converse(t, i, []exchange{
+		{"Database URL", "postgers://cdc@" + nobody, "starts with postgres://"},
+		{"Database URL", url + "x", ""},
+		{"Database password", "", "does not exist"},
+		{"Database URL", url, ""},
+		{"Database password", "hunter2", ""},
+		{"What should be kept in sync", "reddis", "did you mean redis?"},
+		{"Your choice", "redis", ""},
+		{"URL of the target", "http://" + nobody, "redis://"},
+		{"URL of the target", "redis://:hunter2@" + nobody, "contains a password"},
+		{"URL of the target", "redis://" + nobody, ""},
+		{tables, "boks", "did you mean public.books?"},
+		{"Table with one row", "books", ""},
+		{"File with the SELECT", "book.sql", "cannot read the query file"},
+		{"File with the SELECT", "wrong.sql", "correct wrong.sql, and type its name again"},
+		{"File with the SELECT", "books.sql", ""},
+	}, run)
+
+	t.Setenv("PGPASSWORD", "hunter2")
+	cfg, err := config.Load(LocalFile)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(cfg.Stores) != 1 || cfg.Stores[0].Table != "public.books" || !strings.Contains(cfg.Stores[0].Query, "title") {
+		t.Errorf("got the stores %+v, want one with the accepted answers", cfg.Stores)
+	}
+	if !strings.Contains(result.Next, "export PGPASSWORD") {
+		t.Errorf("got the next steps %q, want one that sets the typed password", result.Next)
+	}
+
+	// The file now exists, and names the database.
+	i = &Init{File: LocalFile, Store: "redis=redis://" + nobody}
+	converse(t, i, []exchange{
+		{tables, "autors", "did you mean public.authors?"},
+		{"Table with one row", "authors", ""},
+		{"File with the SELECT", "", ""},
+	}, run)
+	if result == nil || !strings.Contains(result.Summary, "table: public.authors") {
+		t.Errorf("got %+v, want the lines of a second store", result)
+	}
+}
+
+// Applications often reach MariaDB by a mysql:// URL.
+func TestInit_OffersTablesOfMariaDB(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	unsetenv(t, "MYSQL_PASSWORD")
+	server := devtest.MariaDB(t)
+	name := devtest.DatabaseOnMySQL(t, server)
+	if err := server.Exec(t.Context(), name, "CREATE TABLE books (id int PRIMARY KEY)"); err != nil {
+		t.Fatal(err)
+	}
+
+	i := &Init{
+		File: filepath.Join(t.TempDir(), LocalFile), DataDir: t.TempDir(), Listen: devtest.FreeAddress(t),
+		Brokers: embeddedKafka, Store: "redis=redis://" + devtest.FreeAddress(t),
+	}
+	converse(t, i, []exchange{
+		{"Database URL", strings.Replace(server.URL(name), "mariadb://", "mysql://", 1), ""},
+		{"Database password", "", ""},
+		{"1 table: " + name + ".books", "boks", "did you mean " + name + ".books?"},
+		{"Table with one row", "books", ""},
+		{"File with the SELECT", "", ""},
+	}, func(ctx context.Context) error {
+		_, err := i.Run(ctx)
+		return err
+	})
+}
+
+func TestInit_AsksAgainForMistypedTablePatterns(t *testing.T) {
+	var i Init
+	converse(t, &i, []exchange{
+		{"2 tables: public.authors, public.books", "books", "no dot"},
+		{"Tables to capture", ",", "at least one"},
+		{"Tables to capture", "public.authors, public.boks", "did you mean public.books?"},
+		{"Tables to capture", "pubic.*", "did you mean public.*?"},
+		{"Tables to capture", "public.books, public.reviews", ""},
+	}, func(ctx context.Context) error {
+		return i.askForTablePatterns(ctx, []string{"public.authors", "public.books"}, []string{"public.*"})
+	})
+
+	if want := []string{"public.books", "public.reviews"}; !slices.Equal(i.Tables, want) {
+		t.Errorf("got %q, want %q", i.Tables, want)
+	}
+}
+
+func TestInit_AsksAgainIfNoBrokerListens(t *testing.T) {
+	kafka, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer kafka.Close()
+	nobody := devtest.FreeAddress(t)
+	want := nobody + "," + kafka.Addr().String()
+
+	var i Init
+	converse(t, &i, []exchange{
+		{"Kafka", "embeded", "did you mean embedded?"},
+		{"Kafka", nobody, "no broker accepts connections"},
+		{"Kafka", want, ""},
+	}, func(ctx context.Context) error {
+		return i.chooseKafkaBrokers(ctx, &draftStore{Target: "redis"}, nobody)
+	})
+
+	if i.Brokers != want {
+		t.Errorf("got %q, want %q", i.Brokers, want)
+	}
+}
+
+func TestInit_FailsWithoutQuestionIfFlagsNameUnreachableDatabase(t *testing.T) {
+	ask := &scriptedAsker{answers: []string{"an answer"}}
+	url := "postgres://cdc:hunter2@" + devtest.FreeAddress(t) + "/shop"
+	i := Init{File: filepath.Join(t.TempDir(), LocalFile), URL: url, Ask: ask}
+
+	_, err := i.Run(t.Context())
+	if err == nil || errors.As(err, new(*AnswersError)) || len(ask.asked) > 0 {
+		t.Errorf("got %v after the questions %q, want an error and no question", err, ask.asked)
+	}
+}
