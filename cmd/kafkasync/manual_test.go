@@ -60,22 +60,58 @@ func TestManual_CoversEveryCommandAndFlag(t *testing.T) {
 	}
 }
 
-func TestDocs_ListEveryCommand(t *testing.T) {
-	page, err := os.ReadFile("../../docs/reference/commands.md")
+// generatedMark separates the written part of the commands page from the generated one.
+const generatedMark = "<!-- The rest is generated: go test ./cmd/kafkasync -run TestDocs_CommandsPageIsCurrent -update -->\n"
+
+func TestDocs_CommandsPageIsCurrent(t *testing.T) {
+	const path = "../../docs/reference/commands.md"
+	page, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	var table strings.Builder
-	table.WriteString("| command | |\n|---|---|\n")
-	for _, cmd := range shown(main.NewRoot(io.Discard, io.Discard)) {
-		name, below := strings.CutPrefix(cmd.CommandPath(), "kafkasync ")
-		if below && !cmd.HasSubCommands() && cmd.Parent().Name() != "completion" {
-			fmt.Fprintf(&table, "| `%s` | %s |\n", name, cmd.Short)
+
+	written, _, _ := strings.Cut(string(page), generatedMark)
+	want := written + generatedMark + describeCommands()
+	if *update {
+		if err := os.WriteFile(path, []byte(want), 0o600); err != nil {
+			t.Fatal(err)
 		}
+	} else if string(page) != want {
+		t.Error("docs/reference/commands.md differs from the help texts; run this test with -update")
 	}
-	if !strings.Contains(string(page), table.String()+"\n") {
-		t.Errorf("docs/reference/commands.md needs this table:\n%s", &table)
+}
+
+// describeCommands returns a Markdown table of all commands, and a section for each.
+func describeCommands() string {
+	var table, sections strings.Builder
+	table.WriteString("\n## All commands\n\n| command | purpose |\n|---|---|\n")
+
+	for _, cmd := range shown(main.NewRoot(io.Discard, io.Discard)) {
+		if cmd.HasSubCommands() || cmd.Parent().Name() == "completion" {
+			continue
+		}
+
+		name := strings.TrimPrefix(cmd.CommandPath(), "kafkasync ")
+		fmt.Fprintf(&table, "| [`%s`](#%s) | %s |\n", name, strings.ReplaceAll(name, " ", "-"), cmd.Short)
+		fmt.Fprintf(&sections, "\n## %s\n\n%s.\n\n```text\n%s\n```\n", name, cmd.Short, helpText(cmd))
 	}
+	return table.String() + sections.String()
+}
+
+// helpText returns the parts of a command's help, with the flags wrapped to fit a page.
+func helpText(cmd *cobra.Command) string {
+	const width = 110
+	parts := []string{cmd.UseLine()}
+	if cmd.Long != "" {
+		parts = append(parts, cmd.Long)
+	}
+	if flags := cmd.Flags().FlagUsagesWrapped(width); flags != "" {
+		parts = append(parts, "Flags:\n"+strings.TrimRight(flags, "\n"))
+	}
+	if cmd.Example != "" {
+		parts = append(parts, "Examples:\n"+cmd.Example)
+	}
+	return strings.Join(parts, "\n\n")
 }
 
 // shown returns the command and all subcommands that the help lists.
