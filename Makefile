@@ -8,7 +8,7 @@ MAKEFLAGS     += --no-print-directory
 CACHE         := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/kafkasync
 export CGO_ENABLED := 1
 
-.PHONY: help build demo servers package try-packages darwin
+.PHONY: help build demo servers search-servers package try-packages darwin
 .PHONY: short test slow stall lint fmt compile test-servers
 .PHONY: soak soak-busy chaos chaos-consumers clusters versions embeddings page fuzz vulncheck bench
 
@@ -32,6 +32,10 @@ demo: build ## The whole system on this machine, in a minute or two
 servers: ## Real Postgres, Kafka and Redis on this machine, until Ctrl-C; SOURCE=mysql or mariadb
 	go build -o bin/servers ./internal/dev/devstack/servers
 	bin/servers -source $(SOURCE)
+
+search-servers: ## The same with OpenSearch instead of Kafka and Redis
+	go build -o bin/servers ./internal/dev/devstack/servers
+	bin/servers -source $(SOURCE) -search
 
 package: build ## dist/: a tarball, a .deb and an .rpm for ARCHS="amd64 arm64"
 	deploy/package/build.sh $(ARCHS)

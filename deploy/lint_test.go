@@ -81,7 +81,7 @@ func linters(t *testing.T) map[string]linter {
 		"actionlint": {file: workflow, also: workflows, line: []string{actionlint, "-shellcheck", shellcheck}},
 		"hadolint":   {file: "Dockerfile", line: []string{program("hadolint"), "--failure-threshold", "style"}},
 		"compose": {
-			file: "compose.yaml", line: append(tools[:3:3], "run", "."),
+			file: "compose.yaml", also: []string{searchCompose + "compose.yaml"}, line: append(tools[:3:3], "run", "."),
 			env: []string{"POSTGRES_PASSWORD=x", "CDC_PASSWORD=y", "KAFKASYNC_TOKEN=z"},
 		},
 		"kubernetes-validate": {file: manifests, also: []string{storesManifests}, line: []string{program("kubernetes-validate"), "--strict", "--quiet"}},

@@ -74,6 +74,14 @@ func writeConfig(file, listen string, db *database, kafka *devstack.Kafka) error
 	return nil
 }
 
+// writeExports writes the file with the shell commands that export the servers' addresses.
+func writeExports(file, exports string) error {
+	if err := os.WriteFile(file, []byte(mark+exports), 0o600); err != nil {
+		return fmt.Errorf("writing the addresses: %w", err)
+	}
+	return nil
+}
+
 // The port range to try for http.listen. It starts at the default port, as in the documentation.
 const (
 	firstHTTPPort = 7480

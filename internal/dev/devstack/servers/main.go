@@ -4,6 +4,8 @@
 // It writes a kafkasync.yaml and a servers.env for them, and prints commands to try. It overwrites
 // only files that it has written itself, and leaves no data behind.
 //
+// With -search, it runs the database and OpenSearch: `make search-servers`.
+//
 // With -share, it instead runs the test command of `make test`, and starts the servers that the
 // test processes share.
 package main
@@ -39,6 +41,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	flags := flag.NewFlagSet("servers", flag.ContinueOnError)
 	dir := flags.String("dir", ".", "write kafkasync.yaml into this `folder`")
 	source := flags.String("source", "postgres", "start this kind of `database`: postgres, mysql or mariadb")
+	search := flags.Bool("search", false, "start OpenSearch instead of Kafka and Redis, and write only servers.env")
 	install := flags.Bool("install", false, "only install the servers of the tests")
 	share := flags.String("share", "", "run the command after the flags; its test processes share these `servers`: kafka,opensearch,registry")
 	if err := flags.Parse(args); err != nil {
@@ -53,6 +56,9 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	kind, err := databaseKindByName(*source)
 	if err != nil {
 		return err
+	}
+	if *search {
+		return serveSearch(ctx, kind, *dir, out)
 	}
 	return serve(ctx, kind, *dir, out)
 }
@@ -92,8 +98,8 @@ func serve(ctx context.Context, kind kind, dir string, out io.Writer) (err error
 		return err
 	}
 	exports := fmt.Sprintf("export DATABASE_URL='%s' BROKERS='%s' REDIS_URL='%s' LISTEN='%s'\n", db.url, kafka.Brokers(), redis.URL(), listen)
-	if err := os.WriteFile(env, []byte(mark+exports), 0o600); err != nil {
-		return fmt.Errorf("writing the addresses: %w", err)
+	if err := writeExports(env, exports); err != nil {
+		return err
 	}
 	say.printWelcome(file, listen, db, kafka, redis)
 	if say.err == nil {

@@ -28,8 +28,8 @@ func must(t *testing.T, err error) {
 }
 
 // makeBuildServers does what `make build servers` does, in a directory of links to the checkout,
-// so that a developer's own binary and config file stay as they are.
-func makeBuildServers(t *testing.T) (clone string) {
+// so that a developer's own binary and config file stay as they are. The flags choose the servers.
+func makeBuildServers(t *testing.T, flags ...string) (clone string) {
 	root, err := filepath.Abs("../../../..")
 	must(t, err)
 	entries, err := os.ReadDir(root)
@@ -42,7 +42,7 @@ func makeBuildServers(t *testing.T) (clone string) {
 	}
 	shell(t, "go build -ldflags='-s -w' -o '"+clone+"/bin/kafkasync' ../../../../cmd/kafkasync")
 	r, w := io.Pipe()
-	go func() { _ = w.CloseWithError(run(t.Context(), []string{"-dir", clone}, w)) }()
+	go func() { _ = w.CloseWithError(run(t.Context(), append(flags, "-dir", clone), w)) }()
 	t.Cleanup(func() {
 		_, err := io.Copy(io.Discard, r)
 		must(t, err)
@@ -53,13 +53,23 @@ func makeBuildServers(t *testing.T) (clone string) {
 	return clone
 }
 
+func TestSearchTutorial_PrintsWhatItShows(t *testing.T) {
+	tier.Set(t, tier.Delivery)
+	followTutorial(t, makeBuildServers(t, "-search"), "docs/get-started/search.md")
+}
+
 func TestTutorial_PrintsWhatItShows(t *testing.T) {
 	tier.Set(t, tier.Delivery)
-	clone := makeBuildServers(t)
-	page, err := os.ReadFile(filepath.Join(clone, "docs/get-started/tutorial.md"))
+	followTutorial(t, makeBuildServers(t), "docs/get-started/tutorial.md")
+}
+
+// followTutorial runs the commands of a page in one shell, and compares their output with the page.
+func followTutorial(t *testing.T, clone, path string) {
+	t.Helper()
+	page, err := os.ReadFile(filepath.Join(clone, path))
 	must(t, err)
 	steps := tutorialStep.FindAllStringSubmatch(string(page), -1)
-	if len(steps) < 8 {
+	if len(steps) < 7 {
 		t.Fatalf("got %d steps, want those of the whole tutorial", len(steps))
 	}
 	const separator = "end of step\n"
