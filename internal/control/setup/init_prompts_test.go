@@ -39,9 +39,10 @@ func TestInit_ErrorIncludesCommandToRetry(t *testing.T) {
 	nobody, file := devtest.FreeAddress(t), filepath.Join(t.TempDir(), "my file.yaml")
 	t.Setenv("MYSQL_PASSWORD", "hunter2")
 	ask := &scriptedAsker{answers: []string{"mysql://cdc:hunter2@" + nobody + "/shop"}}
-	i := Init{File: file, Listen: DefaultListen, Brokers: embeddedKafka, Ask: ask}
+	i := Init{File: file, Listen: DefaultListen, Brokers: embeddedKafka, Store: "redis=redis://" + nobody, Table: "products", Ask: ask}
 	_, err := i.Run(t.Context())
-	want := "kafkasync init --database mysql://cdc@" + nobody + "/shop --brokers embedded --config '" + file + "'"
+	want := "kafkasync init --store redis=redis://" + nobody + " --table products --database mysql://cdc@" + nobody +
+		"/shop --brokers embedded --config '" + file + "'"
 	if kept := new(AnswersError); !errors.As(err, &kept) || kept.Command != want {
 		t.Errorf("got %#v, want the command %s", err, want)
 	}
