@@ -2,7 +2,6 @@ package config
 
 import (
 	"cmp"
-	"slices"
 
 	"github.com/kafkasync/kafkasync/internal/lib/dburl"
 )
@@ -19,15 +18,5 @@ func (o *yamlMapping) readReplicaURL(primary dburl.URL, password, region, kind s
 		t, _ := o.readString("read_url")
 		o.r.reportProblem(t.at, "read_url has a password, but "+awsRegionKey+" is set", "remove the password: IAM authentication uses a generated token instead")
 	}
-	heir := replica
-	for _, p := range primary.Params {
-		own := []string{"host", "port", "user", "password", "dbname", "target_session_attrs"}
-		if !replica.Has(p.Name) && !slices.Contains(own, p.Name) {
-			heir.Params = append(heir.Params, p)
-		}
-	}
-	if heir.Validate() != nil { // such as the primary's ssl-ca with tls=required
-		heir = replica
-	}
-	return heir.Text(), cmp.Or(replica.Password(), password, primary.Password())
+	return replica.Inherit(primary).Text(), cmp.Or(replica.Password(), password, primary.Password())
 }

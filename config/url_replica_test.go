@@ -16,8 +16,12 @@ func TestParse_ReplicaURLInheritsPrimaryPasswordAndParameters(t *testing.T) {
 			"read_url: 'postgres://cdc@r/shop'}": "postgres://cdc@r/shop?sslmode=verify-full&options=-c%20a Za1",
 		"postgres: {url: 'postgres://cdc:Za%31@db/shop?sslmode=verify-full&sslrootcert=ca', " +
 			"read_url: 'postgres://cdc@r/shop?sslmode=verify-ca'}": "postgres://cdc@r/shop?sslmode=verify-ca&sslrootcert=ca Za1",
-		"mariadb: {url: 'mysql://cdc@db/?tls=required', password: Za1, read_url: 'mysql://ro:Zb1@r/'}":         "mysql://ro:Zb1@r/?tls=required Zb1",
-		"mysql: {url: 'mysql://cdc:Za1@db/?tls=verify-ca&ssl-ca=ca', read_url: 'mysql://cdc@r/?tls=required'}": "mysql://cdc@r/?tls=required Za1",
+		"postgres: {url: 'postgres://cdc@db/shop?ssl=true', read_url: 'postgres://cdc@r/shop?sslmode=verify-full'}": "postgres://cdc@r/shop?sslmode=verify-full ",
+		"postgres: {url: 'postgres://cdc@db/shop?sslmode=verify-full', read_url: 'postgres://cdc@r/shop?ssl=true'}": "postgres://cdc@r/shop?sslmode=verify-full ",
+		"postgres: {url: 'postgres://cdc@db/shop?sslmode=disable', read_url: 'postgres://cdc@r/shop'}":              "postgres://cdc@r/shop ",
+		"mysql: {url: 'mysql://cdc@db/?tls=verify-ca', read_url: 'mysql://cdc@r/?ssl_cert=c&ssl_key=k'}":            "mysql://cdc@r/?ssl-cert=c&ssl-key=k&tls=verify-ca ",
+		"mariadb: {url: 'mysql://cdc@db/?tls=required', password: Za1, read_url: 'mysql://ro:Zb1@r/'}":              "mysql://ro:Zb1@r/?tls=required Zb1",
+		"mysql: {url: 'mysql://cdc:Za1@db/?tls=verify-ca&ssl-ca=ca', read_url: 'mysql://cdc@r/?tls=required'}":      "mysql://cdc@r/?tls=required Za1",
 	} {
 		c := mustParse(t, withIAM("config: {}", source))
 		p := c.Pipelines[0]

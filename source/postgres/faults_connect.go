@@ -29,10 +29,12 @@ func urlFault(err error) *kafkasync.Fault {
 	}
 	// The cause of a TLS error is safe to show: the only parts of the URL in it are file names.
 	if cause := parse.Unwrap(); cause != nil && strings.HasSuffix(parse.Error(), "failed to configure TLS ("+cause.Error()+")") {
-		return &kafkasync.Fault{
-			Class: kafkasync.Stop, What: "the TLS settings of the URL cannot be used: " + cause.Error(),
-			Fix: "correct sslmode, sslrootcert, sslcert and sslkey in source.postgres.url, or the files that they name",
+		fix := "correct sslmode, sslrootcert, sslcert and sslkey in source.postgres.url, or the files that they name"
+		if strings.Contains(cause.Error(), `both "sslcert" and "sslkey"`) { // pgx has no error type
+			fix += "; if sslcert is the CA file, as in Prisma, rename it to sslrootcert"
 		}
+
+		return &kafkasync.Fault{Class: kafkasync.Stop, What: "the TLS settings of the URL cannot be used: " + cause.Error(), Fix: fix}
 	}
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: "the URL cannot be parsed; the expected form is postgres://user@host:port/database?sslmode=verify-full",

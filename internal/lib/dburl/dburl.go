@@ -30,6 +30,10 @@ type URL struct {
 	Params []Param
 
 	scheme, user, password, hosts, database string
+
+	jdbc bool
+	// choosesTLS is set if a parameter names the TLS level, as opposed to implying a minimum.
+	choosesTLS bool
 }
 
 // Param is a parameter of a URL. Only Value is percent-encoded.
@@ -73,7 +77,7 @@ func kindOf(scheme string) string {
 }
 
 func parseURL(scheme, rest string) (URL, error) {
-	u := URL{Kind: kindOf(scheme)}
+	u := URL{Kind: kindOf(scheme), jdbc: strings.HasPrefix(scheme, "jdbc:")}
 	if u.Kind == "" || aboutTLS.MatchString(scheme) {
 		return URL{}, ErrScheme
 	}
@@ -93,20 +97,32 @@ func parseURL(scheme, rest string) (URL, error) {
 	if inner, ok := strings.CutPrefix(u.hosts, "tcp("); ok {
 		u.hosts = strings.TrimSuffix(inner, ")")
 	}
-	jdbc := strings.HasPrefix(scheme, "jdbc:")
-	for pair := range strings.SplitSeq(query, "&") {
-		name, value, ok := strings.Cut(pair, "=")
-		if jdbc && u.Kind == Postgres { // its driver decodes a + as a space, and allows a bare "ssl"
-			value = strings.NewReplacer("+", "%20", " ", "%20", "=", "%3D", ";", "%3B").Replace(value)
-		} else if !ok && pair != "" {
-			return u, errors.New("has invalid parameters after the ?")
-		}
-		if pair != "" {
-			u.Params = append(u.Params, Param{Unescape(name), value})
-		}
+
+	if err := u.parseQuery(query); err != nil {
+		return u, err
 	}
-	err := u.translate(jdbc)
+	err := u.translate(scheme)
 	return u, err
+}
+
+// parseQuery parses the text after the ?.
+func (u *URL) parseQuery(query string) error {
+	// Postgres's JDBC driver decodes a + as a space, and allows a flag without a value.
+	lenient := u.jdbc && u.Kind == Postgres
+
+	for pair := range strings.FieldsFuncSeq(query, func(r rune) bool { return r == '&' }) {
+		name, value, hasValue := strings.Cut(pair, "=")
+		isFlag := name == "ssl" || applicationOnly.MatchString(fold(name))
+		if !hasValue && (!lenient || !isFlag) {
+			return errors.New("has invalid parameters after the ?")
+		}
+
+		if lenient {
+			value = strings.NewReplacer("+", "%20", " ", "%20", "=", "%3D", ";", "%3B").Replace(value)
+		}
+		u.Params = append(u.Params, Param{Unescape(name), value})
+	}
+	return nil
 }
 
 // parseKeywords parses libpq's "host=db user=cdc dbname='my shop'".
@@ -143,7 +159,7 @@ func parseKeywords(text string) (URL, error) {
 	if u.hosts = strings.Join(hosts, ","); len(ports) > 0 && (len(hosts) == 0 || len(ports) > 1 && len(ports) != len(hosts)) {
 		u.Params = append(u.Params, Param{"port", strings.Join(ports, ",")})
 	}
-	err := u.translate(false)
+	err := u.translate("")
 	return u, err
 }
 

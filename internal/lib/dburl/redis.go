@@ -30,9 +30,15 @@ func Redis(text string) (string, error) {
 		given = "redis://" + host + "?" + strings.NewReplacer(",", "&", "&", "%26", "%", "%25", "#", "%23").Replace(options)
 	}
 	u, err := url.Parse(given)
-	if err != nil || !redisScheme.MatchString(u.Scheme) || u.RawQuery == "" && (u.Scheme == "redis" || u.Scheme == "rediss") {
+	switch {
+	case err != nil || !redisScheme.MatchString(u.Scheme):
 		return text, nil //nolint:nilerr // the target reports an invalid URL, without quoting it
+	case strings.Contains(u.Path+u.Fragment, "@"):
+		return "", errors.New("has an @ after the host: if the password contains /, ? or #, move it to the password key")
+	case u.RawQuery == "" && (u.Scheme == "redis" || u.Scheme == "rediss"):
+		return text, nil
 	}
+
 	secure, off := redisScheme.FindStringSubmatch(u.Scheme)[1] == "", ""
 	user := u.User.Username()
 	password, _ := u.User.Password()
@@ -53,11 +59,11 @@ func Redis(text string) (string, error) {
 			secure = true
 		case slices.Contains([]string{"ssl", "tls", "usessl"}, name) && tlsLevels(name)[fold(value)] == disabled:
 			off = p.Name
-		case aboutTLS.MatchString(name) && parameterName.MatchString(p.Name) || name == "skipverify":
+		case aboutTLS.MatchString(name) && mayName(params, i) || name == "skipverify":
 			return "", fmt.Errorf("has the TLS parameter %s, which kafkasync cannot translate: remove it, and use rediss:// "+
 				"with the target's ca, cert and key; the server's certificate is always verified", p.Name)
-		case !applicationOnly.MatchString(name) && !redisClientOnly.MatchString(name):
-			return "", unknownParamError(params, i, dialect{native: []string{"db", "username", "password", "ssl"}})
+		case aboutTLS.MatchString(name), !applicationOnly.MatchString(name) && !redisClientOnly.MatchString(name):
+			return "", unknownParamError(params, i, "db, username, password, ssl")
 		}
 	}
 	if secure && off != "" {

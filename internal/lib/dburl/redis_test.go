@@ -35,6 +35,8 @@ func TestRedis_RefusesByNameWithoutPassword(t *testing.T) {
 		"rediss://:Za1@cache?ssl=false":             "disables it with ssl",
 		"redis://:Za1@cache?key_prefix=app":         "key_prefix",
 		"redis://cache?password=a&Za":               "an unknown parameter",
+		"redis://cache?password=a&Zassl=1":          "an unknown parameter",
+		"redis://:a@Za#b@cache":                     "an @ after the host",
 		"redis://:1?Za=1@cache":                     "an unknown parameter",
 	} {
 		if _, err := dburl.Redis(given); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "Za") {

@@ -26,14 +26,18 @@ func (u URL) Validate() error {
 			return errors.New("has invalid parameters after the ?")
 		}
 	}
-	delimiters, validate := "@/", u.validatePostgres
-	if u.Kind != Postgres {
-		delimiters, validate = "@/?", u.validateMySQL
+
+	if err := u.CheckPassword(); err != nil {
+		return err
 	}
-	if strings.ContainsAny(u.user+u.password, delimiters) || strings.ContainsAny(u.Hosts()+u.Database(), "@ \t\r\n") {
-		return errors.New("has an extra @ or a space: if the password contains @, /, ? or a space, move it to the password key")
+	if strings.ContainsAny(u.Hosts()+u.Database(), "@ \t\r\n") {
+		return errExtraAt
 	}
-	return validate()
+
+	if u.Kind == Postgres {
+		return u.validatePostgres()
+	}
+	return u.validateMySQL()
 }
 
 func (u URL) validatePostgres() error {
@@ -50,13 +54,13 @@ func (u URL) validatePostgres() error {
 		return errors.New("has a / in the database name")
 	}
 	return cmp.Or(
-		u.requireOneOf("sslmode", "sslmode", "disable", "allow", "prefer", "require", "verify-ca", "verify-full"),
+		u.validateMode(),
 		u.requireOneOf("target_session_attrs", "target_session_attrs", "any", "read-write", "read-only", "primary", "standby", "prefer-standby"))
 }
 
 func (u URL) validateMySQL() error {
 	mode := Unescape(u.Get("tls"))
-	invalidMode := u.requireOneOf("tls", "tls parameter", dialectOf(u.Kind).modes[disabled:]...)
+	invalidMode := u.validateMode()
 	switch {
 	case strings.Contains(u.Text(), "#"):
 		return errors.New("contains a #: if the # is part of the password, move the password to the password key")
@@ -82,8 +86,17 @@ func (u URL) validateMySQL() error {
 	return nil
 }
 
+func (u URL) validateMode() error {
+	if u.Kind == Postgres {
+		return u.requireOneOf("sslmode", "sslmode", "disable", "allow", "prefer", "require", "verify-ca", "verify-full")
+	}
+	return u.requireOneOf("tls", "tls parameter", dialectOf(u.Kind).modes[disabled:]...)
+}
+
+// requireOneOf returns an error if any parameter of that name has another value.
 func (u URL) requireOneOf(name, label string, values ...string) error {
-	if !u.Has(name) || slices.Contains(values, Unescape(u.Get(name))) {
+	isInvalid := func(p Param) bool { return p.Name == name && !slices.Contains(values, Unescape(p.Value)) }
+	if !slices.ContainsFunc(u.Params, isInvalid) {
 		return nil
 	}
 	return fmt.Errorf("has an invalid %s: expected one of %s", label, strings.Join(values, ", "))

@@ -1,6 +1,7 @@
 package targets
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -161,7 +162,7 @@ const StarterSchema = "search"
 func postgresTargetKind() Kind {
 	url := urlConfigKey("postgres://writer@db/shop", "postgres://", "postgresql://", "", func(value string) (string, error) {
 		if db, err := dburl.Parse(value); db.Kind == dburl.Postgres {
-			return db.Text(), err
+			return db.Text(), cmp.Or(err, db.CheckPassword())
 		}
 		return value, nil // Check refuses it
 	})
