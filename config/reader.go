@@ -101,6 +101,9 @@ func (r *reader) readMappingEntries(f field, known ...string) ([]field, bool) {
 		} else if ok && strings.Contains(f.path, ".tables[") {
 			fix = "put the key match: before the table name, such as - match: public.*"
 		}
+		if f.path == "kafka" {
+			fix = "for the embedded broker, write exactly kafka: embedded; otherwise " + fix
+		}
 		r.reportProblem(f.tokenToReportErrorAt(), fmt.Sprintf("%s must be a mapping, but is %s", describeKeyPath(f.path), describeNodeType(node)), fix)
 		return nil, false
 	}

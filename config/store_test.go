@@ -80,6 +80,17 @@ func TestParse_RecordsLineAndColumnOfStoreQuery(t *testing.T) {
 	}
 }
 
+func TestParse_MisspelledEmbeddedKafkaGetsRightSpelling(t *testing.T) {
+	for _, word := range []string{"Embedded", "embeded", "true", "[embedded]"} {
+		file := strings.Replace(oneTable, "{brokers: [127.0.0.1:9092]}", word, 1)
+
+		_, err := config.Parse("f.yaml", []byte(file), nil)
+		if err == nil || !strings.Contains(err.Error(), "write exactly kafka: embedded") {
+			t.Errorf("%s: got %v, want the right spelling", word, err)
+		}
+	}
+}
+
 func TestParse_AcceptsEmbeddedKafkaOnlyWithoutCluster(t *testing.T) {
 	file := strings.Replace(oneTable, "{brokers: [127.0.0.1:9092]}", "embedded", 1)
 	const store = "  - {name: s, table: a.b, http: {url: http://s}}\n"
