@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -19,6 +20,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/tail"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/typo"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
@@ -81,8 +83,7 @@ func explainReadError(ctx context.Context, options tail.Options, err error) erro
 	case ck.ErrUnknownTopicOrPart, ck.ErrUnknownTopic:
 		return &kafkasync.Fault{
 			What: fmt.Sprintf("Kafka at %s has no topic %s", strings.Join(options.Brokers, ","), options.Topic), Err: err,
-			Fix: "check the topic name ('kafkasync check' lists the topics); " +
-				"if the name is correct, change a row in the topic's table: the first message creates the topic",
+			Fix: adviceForMissingTopic(options),
 		}
 	case ck.ErrTransport, ck.ErrAllBrokersDown, ck.ErrResolve, ck.ErrTimedOut:
 		// err does not distinguish rejected credentials from an outage, so probe the brokers.
@@ -92,6 +93,32 @@ func explainReadError(ctx context.Context, options tail.Options, err error) erro
 	default:
 		return err
 	}
+}
+
+// adviceForMissingTopic names the topics that the user may have meant. Users often type the name of
+// a table, whose topic has a prefix or lacks the schema.
+func adviceForMissingTopic(options tail.Options) string {
+	const maxListed = 20
+	const ifCorrect = "if the name is correct, change a row in the topic's table: the first message creates the topic"
+
+	topics, _ := tail.Topics(options) // without them, the rest of the advice still holds
+	topics = slices.DeleteFunc(topics, func(topic string) bool { return strings.HasPrefix(topic, "__") })
+	similar := slices.DeleteFunc(slices.Clone(topics), func(topic string) bool {
+		return !strings.HasSuffix(topic, "."+options.Topic) && !strings.HasSuffix(options.Topic, "."+topic)
+	})
+	if near := typo.Nearest(options.Topic, topics); near != "" && len(similar) == 0 {
+		similar = []string{near}
+	}
+
+	switch {
+	case len(similar) == 1:
+		return "use the topic " + similar[0] + "; or, " + ifCorrect
+	case len(similar) > 1:
+		topics = similar
+	case len(topics) == 0:
+		return "check the topic name; " + ifCorrect
+	}
+	return "use one of the topics " + human.AbridgedList(topics, maxListed) + "; or, " + ifCorrect
 }
 
 func newMessagePrinter(w io.Writer, asJSON bool) func(kafkasync.Message) error {

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kfake"
+
 	"github.com/kafkasync/kafkasync"
 	main "github.com/kafkasync/kafkasync/cmd/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
@@ -124,5 +126,27 @@ func TestConsume_PrintsPublishedMessages(t *testing.T) {
 	got = command(t.Context(), "consume", "nosuch", "--brokers", broker)
 	if got.exit != 1 || !strings.Contains(got.stderr, "has no topic nosuch") || !strings.Contains(got.stderr, "to fix: ") {
 		t.Errorf("a topic that does not exist: got %+v, want a failure with what helps", got)
+	}
+}
+
+func TestConsume_MissingTopicNamesThoseThatExist(t *testing.T) {
+	cluster, err := kfake.NewCluster(kfake.NumBrokers(1),
+		kfake.SeedTopics(1, "orders", "kafkasync.store.public.film", "eu.actor", "us.actor", "__consumer_offsets"))
+	if err != nil {
+		t.Fatalf("starting a Kafka: %v", err)
+	}
+	defer cluster.Close()
+
+	for typed, want := range map[string]string{
+		"film":          "use the topic kafkasync.store.public.film;",
+		"public.orders": "use the topic orders;",
+		"ordres":        "use the topic orders;",
+		"actor":         "use one of the topics eu.actor, us.actor;",
+		"nosuch":        "use one of the topics eu.actor, kafkasync.store.public.film, orders, us.actor;",
+	} {
+		got := command(t.Context(), "consume", typed, "--brokers", cluster.ListenAddrs()[0])
+		if got.exit != 1 || !strings.Contains(strings.Join(strings.Fields(got.stderr), " "), want) {
+			t.Errorf("%s: got %+v, want a failure with %q", typed, got, want)
+		}
 	}
 }
