@@ -72,6 +72,9 @@ func mayImport() map[string][]string {
 		// Translates the database URLs of other programs.
 		"internal/lib/dburl": nil,
 
+		// Keeps a blocked log from blocking the program.
+		"internal/lib/logqueue": nil,
+
 		// Formats numbers, durations, lists and text for display.
 		"internal/lib/human": nil,
 
@@ -186,7 +189,7 @@ func mayImport() map[string][]string {
 
 		// Keeps the documents of a store equal to a query, and the search engines that hold them.
 		"internal/store/query":      {".", "source", "internal/datapath/dependency", "internal/datapath/route", "source/sqltree"},
-		"internal/store":            {".", "consumer", "internal/datapath/route", "internal/kafka/group", "internal/kafka/rdkafka", "internal/kafka/tail", "internal/lib/pace", "internal/lib/redial", "internal/lib/wait", "internal/store/apply", "internal/store/compare", "internal/store/record", "internal/store/target", "internal/store/write", "source"},
+		"internal/store":            {".", "consumer", "internal/datapath/route", "internal/kafka/group", "internal/kafka/rdkafka", "internal/kafka/tail", "internal/lib/human", "internal/lib/pace", "internal/lib/redial", "internal/lib/slicesx", "internal/lib/wait", "internal/store/apply", "internal/store/compare", "internal/store/record", "internal/store/target", "internal/store/write", "source"},
 		"internal/store/embedding":  {".", "internal/lib/proxy", "internal/lib/redial", "internal/lib/tlsclient", "internal/lib/pace", "internal/lib/chunk", "internal/lib/human", "internal/lib/wait", "internal/store/target", "internal/store/record"},
 		"internal/store/opensearch": {".", "internal/lib/proxy", "internal/lib/redial", "internal/lib/awsiam", "source", "internal/store/target", "internal/lib/tlsclient", "internal/lib/renewed"},
 
@@ -252,7 +255,7 @@ func mayImport() map[string][]string {
 		"internal/dev/devstack/devembed":   nil,
 		"internal/dev/devstack/servers":    {"internal/dev/devstack"},
 		"internal/dev/demo":                {".", "internal/lib/human", "internal/dev/devstack", "internal/kafka/tail", pgx, gomysql, embedded, "github.com/redis/go-redis/v9", "golang.org/x/term"},
-		"cmd/kafkasync":                    append(everyone, "internal/lib/slicesx", "internal/control/node", "internal/kafka/embedded", "internal/control/reload", "internal/control/setup", "internal/store/targets", "internal/store/worker", "internal/dev/demo", "internal/dev/devstack", "internal/kafka/tail", "internal/kafka/rdkafka", pgx, kafka, embedded, "github.com/spf13/cobra", "golang.org/x/sys/unix", "golang.org/x/term"),
+		"cmd/kafkasync":                    append(everyone, "internal/lib/logqueue", "internal/lib/slicesx", "internal/control/node", "internal/kafka/embedded", "internal/control/reload", "internal/control/setup", "internal/store/targets", "internal/store/worker", "internal/dev/demo", "internal/dev/devstack", "internal/kafka/tail", "internal/kafka/rdkafka", pgx, kafka, embedded, "github.com/spf13/cobra", "golang.org/x/sys/unix", "golang.org/x/term"),
 		"deploy":                           nil,
 		"bench":                            {".", "consumer", "internal/lib/wait", "internal/control/api", "internal/lib/human", "internal/dev/devstack", "internal/dev/devstack/devembed", "internal/kafka/tail", pgx, gomysql, kafka, embedded},
 		"internal/control/admin/admintest": {".", "config", "source", "source/sourcetest", "sink", "sink/sinktest", "raftstate", "internal/control/admin", "internal/control/api", "internal/datapath/backfill", "internal/datapath/backfill/raftstore", "internal/control/cluster", "internal/dev/devstack/devtest", "internal/datapath/pipeline", "internal/datapath/route", "internal/control/status", "internal/control/leader", "internal/control/supervisor"},

@@ -9,6 +9,7 @@ import (
 
 // The functions and values that the tests of this program use.
 var (
+	Main             = main
 	Run              = run
 	NewRoot          = newRootCmd
 	PrintError       = printError

@@ -56,6 +56,9 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	root.PersistentPreRun = func(*cobra.Command, []string) { understood = true }
 
 	cmd, err := root.ExecuteContextC(ctx)
+	stderr = root.ErrOrStderr() // see openLog
+	defer flushLog(root)
+
 	var usage usageError
 	switch {
 	case err == nil:

@@ -39,19 +39,6 @@ func (f *processFlags) configPath() string {
 	return f.file
 }
 
-// newLogger returns the logger that everything in the process writes to.
-func (f *processFlags) newLogger(cmd *cobra.Command) (*slog.Logger, error) {
-	w, options := unescapedWriter(cmd.ErrOrStderr()), &slog.HandlerOptions{Level: f.level}
-	switch f.format {
-	case "text":
-		return slog.New(slog.NewTextHandler(w, options)), nil
-	case "json":
-		return slog.New(slog.NewJSONHandler(w, options)), nil
-	default:
-		return nil, usageErrorf("--log-format must be text or json, not %q", f.format)
-	}
-}
-
 // catchSIGHUP relays SIGHUP to a channel, so that it does not kill the process, until stop is
 // called.
 func catchSIGHUP() (hangups <-chan os.Signal, stop func()) {

@@ -71,10 +71,13 @@ type runFlags struct {
 func (r *runFlags) run(cmd *cobra.Command) error {
 	hangups, release := catchSIGHUP()
 	defer release()
-	log, err := r.newLogger(cmd)
+
+	output, err := r.openLog(cmd)
 	if err != nil {
 		return err
 	}
+	log := output.Logger
+
 	cfg, err := loadConfig(cmd.Context(), r.configPath())
 	if err != nil {
 		return err
@@ -88,9 +91,9 @@ func (r *runFlags) run(cmd *cobra.Command) error {
 		// little, and saves 8 MB. GOGC=20 saves only 4 to 8 MB.
 		debug.SetGCPercent(50)
 	}
-	p := &nodeProcess{cfg: cfg, log: log, hangups: hangups, file: r.file}
+	p := &nodeProcess{cfg: cfg, log: log, droppedLogLines: output.queue.Dropped, hangups: hangups, file: r.file}
 	if r.stores && len(cfg.Cluster.Nodes) < 2 {
-		p.child = &storesSupervisor{args: r.childArgs(), stderr: unescapedWriter(cmd.ErrOrStderr()), log: log, reloads: make(chan struct{}, 1)}
+		p.child = &storesSupervisor{args: r.childArgs(), stderr: output.stderr, log: log, reloads: make(chan struct{}, 1)}
 	}
 	p.watcher = reload.New(loaded, reload.Config{Path: r.configPath, Apply: p.reload, Logger: log})
 	withBroker := func(ctx context.Context) error { return withEmbeddedBroker(ctx, cfg, log, p.run) }
@@ -112,6 +115,8 @@ type nodeProcess struct {
 	watcher *reload.Watcher
 	child   *storesSupervisor // nil if the stores run elsewhere
 	node    *node.Node
+
+	droppedLogLines func() uint64
 }
 
 // run runs the node. broker is the embedded broker, or nil with an external Kafka.
@@ -127,6 +132,7 @@ func (p *nodeProcess) run(ctx context.Context, broker node.Broker) (err error) {
 		context.AfterFunc(ctx, stopChild)
 	}
 	parts.PendingConfig, parts.Reload = p.watcher.UnappliedConfigWarnings, p.watcher.Reload
+	parts.DroppedLogLines = p.droppedLogLines
 	if p.node, err = node.New(p.cfg, parts, p.log); err != nil {
 		return err
 	}

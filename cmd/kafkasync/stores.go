@@ -49,7 +49,7 @@ func runStores(cmd *cobra.Command, flags *processFlags, supervised bool, ephemer
 		defer stop()
 		cmd.SetContext(ctx)
 	}
-	log, err := flags.newLogger(cmd)
+	log, err := flags.openLog(cmd)
 	if err != nil {
 		return err
 	}
@@ -78,10 +78,12 @@ func runStores(cmd *cobra.Command, flags *processFlags, supervised bool, ephemer
 	if err != nil {
 		return err
 	}
-	process, err := worker.NewProcess(cfg, node, log)
+	process, err := worker.NewProcess(cfg, node, log.Logger)
 	if err != nil {
 		return err
 	}
+	process.DroppedLogLines = log.queue.Dropped
+
 	watcher := reload.New(loaded, reload.Config{Path: flags.configPath, Apply: process.Reload, Logger: log.With("process", "stores")})
 	if !supervised { // a supervising node reports unapplied config changes itself
 		process.Warnings = watcher.UnappliedConfigWarnings

@@ -61,6 +61,8 @@ type Config struct {
 	Listen func(ctx context.Context, knownRevision int64, timeout time.Duration) (renewed bool, err error)
 	// Warnings returns the warnings about the whole process. It may be nil.
 	Warnings func() []kafkasync.Fault
+	// DroppedLogLines counts the lines that the log of the process has lost. It may be nil.
+	DroppedLogLines func() uint64
 	// CatchUp returns nil once the store reflects every transaction that was committed before the
 	// call, and the query has been checked for schema changes up to that point: see
 	// api.WaitForStore.
@@ -213,6 +215,9 @@ func (s *Store) populateStatusReport(r *record.Report) {
 	r.Cost, r.Paused = s.meter.Total(), new(s.hasPausedLocked())
 	if embedder := s.cfg.Target.Embedder; embedder != nil {
 		r.Embedded = embedder.Counts()
+	}
+	if s.cfg.DroppedLogLines != nil {
+		r.DroppedLogLines = s.cfg.DroppedLogLines()
 	}
 	var lastError error
 	for _, name := range slices.Sorted(maps.Keys(s.generations)) {

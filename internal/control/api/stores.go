@@ -48,6 +48,8 @@ type Store struct {
 	// Drift describes the stale documents that background comparisons with the query have found in
 	// the live index; absent if they found none.
 	Drift *Drift `json:"drift,omitempty"`
+	// DroppedLogLines counts the log lines that the store's running processes have dropped.
+	DroppedLogLines uint64 `json:"dropped_log_lines,omitempty"`
 	// Embeddings is the status of the store's vector embeddings; absent if none are configured.
 	Embeddings *Embeddings `json:"embeddings,omitempty"`
 	// Reconciliation is the status of the full comparisons of the documents with the query. It is

@@ -125,6 +125,7 @@ func (s *Leader) addStoreStatus(one *api.Store, known *record.Record, decodeErr 
 			lastError = cmp.Or(lastError, s.withAdviceForConfigFile(errorOfProcess(r, live)))
 		}
 		one.Warnings = live[0].Warnings
+		one.DroppedLogLines += live[i].DroppedLogLines
 	}
 	warnOfHandovers(one, live)
 	warnIfQueryTablesUntracked(one, known, live)

@@ -82,6 +82,7 @@ func New(cfg *config.Config, parts Dependencies, log *slog.Logger) (*Node, error
 	}
 	n.handover = &leadershipHandover{report: n.report, transfer: n.raft.TransferLeadership, log: log}
 	metrics = web.NewMetrics(n.report.IsLeader, n.report.PipelineSnapshots, n.report.PipelineMetrics, n.delays.Metrics)
+	metrics.DroppedLogLines = parts.DroppedLogLines
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(metrics, web.StoreMetrics(n.report.StoresForMetrics), collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))

@@ -50,6 +50,8 @@ type Dependencies struct {
 	Drained func()
 	// PendingConfig returns the edits of the config file that are not in effect. It may be nil.
 	PendingConfig func() []kafkasync.Fault
+	// DroppedLogLines counts the lines that the log has lost. It may be nil.
+	DroppedLogLines func() uint64
 	// Reload reads the config file again. It may be nil.
 	Reload func(context.Context, api.Reload) (api.Result, error)
 }

@@ -16,6 +16,9 @@ import (
 // Metrics is a prometheus.Collector for the state of the node, its pipelines and its delayers. The
 // names and labels of the metrics are a public contract. Every collection takes new snapshots.
 type Metrics struct {
+	// DroppedLogLines counts the lines that the node's log has lost. It may be nil.
+	DroppedLogLines func() uint64
+
 	isLeader        func() bool
 	pipelines       func() []pipeline.Snapshot
 	pipelineMetrics func() map[string]api.PipelineMetrics
@@ -59,6 +62,10 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 	m.raftCommit.Collect(ch)
 	out := samples{ch: ch}
 	out.gauge("leader", boolToFloat(m.isLeader()), "1 if this node is the leader, otherwise 0.")
+	if m.DroppedLogLines != nil {
+		out.counter("log_dropped_lines_total", float64(m.DroppedLogLines()), "Log lines that the node has dropped, because its log was blocked or could not be written.")
+	}
+
 	figures := m.pipelineMetrics()
 	for _, p := range m.pipelines() {
 		collectPipeline(out.with("pipeline", p.Name), &p, figures[p.Name])

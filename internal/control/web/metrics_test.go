@@ -62,6 +62,7 @@ func TestMetrics_MatchGoldenFile(t *testing.T) {
 		func() map[string]api.PipelineMetrics {
 			return map[string]api.PipelineMetrics{"billing": {Paused: true}, "store": {Removed: true}, "shop": {GapsOpen: 2, RetainedBytes: 1 << 30, Backfills: api.BackfillCounts{Running: 3, Waiting: 1, Paused: 2}}}
 		}, func() []api.DelayMetrics { return delays })
+	m.DroppedLogLines = func() uint64 { return 12 }
 	m.ObserveRaftCommit(250 * time.Millisecond)
 	m.ObserveRaftCommit(500 * time.Millisecond)
 	got := scrape(t, m)

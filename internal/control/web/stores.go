@@ -57,6 +57,7 @@ func collectStoreState(out samples, s *api.Store) {
 	out.gauge("store_waiting", boolToFloat(s.State == api.StoreWaiting), "1 if the store is waiting for its target, the database, a store process or an operator, otherwise 0.")
 	out.gauge("store_filling", boolToFloat(s.Filling != nil), "1 during the store's initial load or a reindex, otherwise 0.")
 	out.gauge("store_processes", float64(s.Processes), "Number of 'kafkasync stores' processes that are running the store.")
+	out.gauge("store_log_dropped_lines", float64(s.DroppedLogLines), "Log lines that the store's running processes have dropped since they started.")
 	out.gaugeIfKnown("store_documents", float64(s.Documents), "Documents in the target; absent while unknown.")
 	out.gaugeIfKnown("store_behind_seconds", s.BehindSeconds, "Age of the oldest Kafka message that the store has not applied, "+
 		"or the pipeline's lag if greater; absent while unknown.")

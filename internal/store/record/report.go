@@ -61,6 +61,8 @@ type Report struct {
 	Warnings []kafkasync.Fault `json:"warnings,omitempty"`
 	// Written counts the documents that the process has written or deleted since its start.
 	Written uint64 `json:"written,omitempty"`
+	// DroppedLogLines counts the log lines that the process has dropped since its start.
+	DroppedLogLines uint64 `json:"dropped_log_lines,omitempty"`
 	// Embedded counts the process's work on vector embeddings since it last loaded its config file.
 	Embedded EmbedCounts `json:"embedded,omitzero"`
 	// Cost is the time that the process has spent since it started the store.

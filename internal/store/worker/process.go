@@ -18,6 +18,8 @@ type Process struct {
 	// Warnings returns warnings about the whole process, which are added to the status of every
 	// store. It may be nil.
 	Warnings func() []kafkasync.Fault
+	// DroppedLogLines counts the lines that the log has lost. It may be nil.
+	DroppedLogLines func() uint64
 	// Parts provides access to the database, the targets and Kafka. A test may replace it with
 	// fakes before it calls Run.
 	Parts ExternalSystems

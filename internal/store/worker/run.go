@@ -121,6 +121,7 @@ func (r *storeRunner) storeConfig(one *Store, siblings []string, subscription *s
 		Documents: one.documentLoaderFor, Encoding: one.Encoding, Target: one.Target, CheckQuery: one.checkQuery, Logger: r.log.With("store", one.Name),
 		Trace: one.Loader.AnalyzeDependencies, Columns: one.Loader.ResultColumns, PassShare: one.PassShare, Budgets: one.budgets,
 		Listen: subscription.awaitStoreStateChange, Warnings: r.warningsOf(one), Connections: one.pipeline.StoreConnections, ReplicaLoads: one.pipeline.ReplicaLoads,
+		DroppedLogLines: r.DroppedLogLines,
 		Report: func(ctx context.Context, r *record.Report) (record.Answer, error) {
 			return one.sendReportToLeader(ctx, &node, r)
 		},
