@@ -11,6 +11,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/store/compare"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
@@ -146,8 +148,35 @@ func (gen *generation) explainQuery(ctx context.Context, id string) (record.Expl
 		if err != nil { // the role may have privileges on the query's columns only
 			found.Reason, found.Detail = record.ReasonFiltered, "the row may also be missing, which could not be checked: "+err.Error()
 		}
+		if found.Reason == record.ReasonNoRow {
+			found.Detail = gen.describeIDs(ctx)
+		}
 	}
 	return found, nil
+}
+
+// describeIDs says what the IDs of the store's documents consist of, because an application may
+// know a row by another ID. It omits what the database does not tell.
+func (gen *generation) describeIDs(ctx context.Context) string {
+	cfg, table := &gen.store.cfg, source.Query{Table: gen.def.Table}
+
+	columns, err := cfg.Columns(ctx, source.Query{Table: table.Table, Exact: true}) // for KeyOrder
+	key := slices.DeleteFunc(slices.Clone(columns), func(c source.ResultColumn) bool { return !c.Key })
+	if err != nil || len(key) == 0 {
+		return ""
+	}
+
+	slices.SortFunc(key, func(a, b source.ResultColumn) int { return cmp.Compare(a.KeyOrder, b.KeyOrder) })
+	names := slicesx.Map(key, func(c source.ResultColumn) string { return c.Name })
+	text := "an id is the value of the column " + names[0]
+	if len(names) > 1 {
+		text = "an id is a JSON array of " + human.List(names)
+	}
+
+	if ids, _, err := cfg.Documents(table).Keys(ctx, "", 1); err == nil && len(ids) > 0 {
+		text += ", such as " + ids[0]
+	}
+	return text
 }
 
 // explain compares one document with the query. It calls each difference that it cannot explain

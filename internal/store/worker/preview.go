@@ -27,7 +27,9 @@ func Preview(ctx context.Context, cfg *config.Config, name, id string) (record.E
 			return record.Explanation{}, fmt.Errorf("setting up store %s: %w", name, err)
 		}
 		set.All = append(set.All, *one)
-		return store.New(store.Config{Definition: one.Definition, Documents: one.documentLoaderFor, Encoding: one.Encoding}).Preview(ctx, id)
+
+		settings := store.Config{Definition: one.Definition, Documents: one.documentLoaderFor, Columns: one.Loader.ResultColumns, Encoding: one.Encoding}
+		return store.New(settings).Preview(ctx, id)
 	}
 	return record.Explanation{}, &kafkasync.Fault{What: "the config file has no store " + name, Fix: "use a name from the file's stores section"}
 }
