@@ -66,7 +66,7 @@ func TestStore_CatchesUpAfterKafkasyncIsKilled(t *testing.T) {
 // showsDelay waits until status and check print the measured delay of a table.
 func (s *site) showsDelay(t *testing.T, table string) {
 	t.Helper()
-	delay := regexp.MustCompile(regexp.QuoteMeta(table) + `(, \S+)* \((no delay|delay up to \d|changes wait for)`)
+	delay := regexp.MustCompile(regexp.QuoteMeta(table) + `(, \S+)* \((no lag|lag up to \d|changes wait for)`)
 	for _, command := range []string{"status", "check"} {
 		eventually(t, time.Minute, func() string {
 			if out, _, _ := s.command(t, command); !delay.MatchString(oneLine(out)) {

@@ -98,7 +98,7 @@ type DeferredRows struct {
 }
 
 // NameWithMaxLag returns the table's name for display, with the longest time that a change takes to
-// reach the documents: "public.products (delay up to 0.2 s)".
+// reach the documents: "public.products (lag up to 0.2 s)".
 func (t *StoreTable) NameWithMaxLag() string {
 	if t.DelaySeconds == nil {
 		return t.Name
@@ -109,9 +109,9 @@ func (t *StoreTable) NameWithMaxLag() string {
 		return t.Name + " (changes wait for a reconciliation pass)"
 	}
 	if *t.DelaySeconds == 0 {
-		return t.Name + " (no delay)"
+		return t.Name + " (no lag)"
 	}
-	return t.Name + " (delay up to " + human.Seconds(max(*t.DelaySeconds, 0.1)) + ")"
+	return t.Name + " (lag up to " + human.Seconds(max(*t.DelaySeconds, 0.1)) + ")"
 }
 
 // The values of StoreTable.Mode: how a change to the table reaches the documents.

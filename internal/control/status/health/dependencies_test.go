@@ -26,7 +26,7 @@ func TestStoreStatus_GroupsTablesByHowTheirChangesAreTracked(t *testing.T) {
 		"one reason, and no pending change": {
 			[]api.StoreTable{reconciled("b", "old", 0), traced("a", 0), reconciled("c", "old", 0), reconciled("d", "old", 0)},
 			[]string{
-				tracks + "a (no delay), and updates only the affected documents",
+				tracks + "a (no lag), and updates only the affected documents",
 				reconciles + "b, c, d (changes wait for a reconciliation pass): old; " +
 					"to make updates faster: ALTER b; and 2 more statements, which 'kafkasync check' prints",
 			},
@@ -34,8 +34,8 @@ func TestStoreStatus_GroupsTablesByHowTheirChangesAreTracked(t *testing.T) {
 		"two reasons": {
 			[]api.StoreTable{reconciled("b", "old", 0), reconciled("c", "view", 3), reconciled("d", "old", 12)},
 			[]string{
-				reconciles + "b, d (delay up to 12 s): old; to make updates faster: ALTER b; ALTER d;",
-				reconciles + "c (delay up to 3.0 s): view; to make updates faster: ALTER c;",
+				reconciles + "b, d (lag up to 12 s): old; to make updates faster: ALTER b; ALTER d;",
+				reconciles + "c (lag up to 3.0 s): view; to make updates faster: ALTER c;",
 			},
 		},
 		"an unknown delay": {
