@@ -54,7 +54,7 @@ type driver struct {
 	name, kind string
 	forms      []string // URLs up to their parameters; HOST stands for the address
 	own        []string // each entry is one or more parameters
-	// strict is set if the driver rejects the parameters of other drivers. Otherwise it ignores them.
+	// strict is set if the driver rejects the parameters of others, instead of ignoring them.
 	strict  bool
 	protect func(query) protection
 }

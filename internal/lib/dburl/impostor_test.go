@@ -156,7 +156,7 @@ func negotiatePostgres(conn net.Conn, offersTLS bool) (upgrades bool, err error)
 		var start struct{ Length, Code uint32 }
 		switch err := binary.Read(conn, binary.BigEndian, &start); {
 		case start.Code == cancelRequest:
-			// pgx sends it in the background after a hang-up, so it can arrive during the next attempt.
+			// pgx sends it in the background after a hang-up, even during the next attempt.
 			return false, errors.New("not a login")
 		case err != nil || start.Code != sslRequest:
 			return false, err
