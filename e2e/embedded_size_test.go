@@ -124,7 +124,7 @@ func TestEmbeddedBroker_BoundsMemoryAndDisk(t *testing.T) {
 	}
 }
 
-// The test prints the times of docs/get-started/embedded.md, and asserts none of them. With -run
+// The test prints the times of docs/reference/embedded-broker.md, and asserts none. With -run
 // NAME/load it ends after the initial load.
 func TestEmbeddedBroker_LargeIndexIsRecheckedWithoutWritesAfterNodeIsKilled(t *testing.T) {
 	tier.Set(t, tier.Soak)
