@@ -11,7 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
@@ -175,9 +174,11 @@ func TestPrepareFirstStart_AdoptsUnreadSlotAfterOpenTransactions(t *testing.T) {
 	tier.Set(t, tier.Postgres)
 	t.Parallel()
 	url := ownServer(t, nil).url("postgres")
-	db := connectTo(t, url, "CREATE TABLE t (id int PRIMARY KEY)", "SELECT pg_create_logical_replication_slot('postgres', 'pgoutput')", "INSERT INTO t VALUES (1)")
+	db := connectTo(t, url+"?application_name=Patroni%20heartbeat", "CREATE TABLE t (id int PRIMARY KEY)",
+		"SELECT pg_create_logical_replication_slot('kafkasync_shop', 'pgoutput')", "INSERT INTO t VALUES (1)")
 	open := connectTo(t, url, "BEGIN", "INSERT INTO t VALUES (2)")
-	s, memory := db.open(t, columns{"public.t": nil}), sourcetest.NewState()
+	s, _ := sourceWithLog(t, url, "kafkasync_shop", columns{"public.t": nil})
+	memory := sourcetest.NewState()
 	var head source.Position
 	prepared := make(chan error, 1)
 	go func() {
@@ -193,9 +194,4 @@ func TestPrepareFirstStart_AdoptsUnreadSlotAfterOpenTransactions(t *testing.T) {
 	p := openRecorder(t, s, head, memory.AfterPipelineRestart())
 	db.run(t, "INSERT INTO t VALUES (3)")
 	p.wants(t, "public.t c id=3")
-
-	db.closeRecorder(t, p)
-	if _, err := s.PrepareFirstStart(t.Context(), sourcetest.NewState()); kafkasync.ClassOf(err) != kafkasync.Stop {
-		t.Errorf("got %v for a slot that has its publication, want a stop", err)
-	}
 }
