@@ -51,7 +51,7 @@ func TestStore_CatchesUpAfterKafkasyncIsKilled(t *testing.T) {
 			s.awaitFollowing(t)
 			w.appEquals("the first fill")
 			if name == "postgres" {
-				s.showsDelay(t, "public.variants")
+				s.showsLag(t, "public.variants")
 			}
 
 			w.change(100)
@@ -63,14 +63,14 @@ func TestStore_CatchesUpAfterKafkasyncIsKilled(t *testing.T) {
 	}
 }
 
-// showsDelay waits until status and check print the measured delay of a table.
-func (s *site) showsDelay(t *testing.T, table string) {
+// showsLag waits until status and check print the measured lag of a table.
+func (s *site) showsLag(t *testing.T, table string) {
 	t.Helper()
-	delay := regexp.MustCompile(regexp.QuoteMeta(table) + `(, \S+)* \((no lag|lag up to \d|changes wait for)`)
+	lag := regexp.MustCompile(regexp.QuoteMeta(table) + `(, \S+)* \((no lag|lag up to \d|changes wait for)`)
 	for _, command := range []string{"status", "check"} {
 		eventually(t, time.Minute, func() string {
-			if out, _, _ := s.command(t, command); !delay.MatchString(oneLine(out)) {
-				return fmt.Sprintf("%s lacks the delay of %s:\n%s", command, table, out)
+			if out, _, _ := s.command(t, command); !lag.MatchString(oneLine(out)) {
+				return fmt.Sprintf("%s lacks the lag of %s:\n%s", command, table, out)
 			}
 			return ""
 		})

@@ -67,7 +67,7 @@ func storeLagFindings(running *api.Status) (found []Finding) {
 			}
 		}
 		if len(tables) > 0 {
-			found = append(found, Finding{Finding: okFinding("S05", "store "+s.Name+": measured delay from a table change to the store: "+
+			found = append(found, Finding{Finding: okFinding("S05", "store "+s.Name+": measured lag from a table change to the store: "+
 				strings.Join(tables, ", "))})
 		}
 	}
