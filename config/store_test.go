@@ -81,7 +81,7 @@ func TestParse_RecordsLineAndColumnOfStoreQuery(t *testing.T) {
 }
 
 func TestParse_MisspelledEmbeddedKafkaGetsRightSpelling(t *testing.T) {
-	for _, word := range []string{"Embedded", "embeded", "true", "[embedded]"} {
+	for _, word := range []string{"Embedded", "embdded", "true", "[embedded]"} {
 		file := strings.Replace(oneTable, "{brokers: [127.0.0.1:9092]}", word, 1)
 
 		_, err := config.Parse("f.yaml", []byte(file), nil)

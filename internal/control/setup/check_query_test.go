@@ -145,14 +145,14 @@ func TestCheck_WarnsOfRedisPrefixesThatCollideForTheirKeys(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	text := fmt.Sprintf("data_dir: %q\nhttp: {listen: %q, token: t}\nkafka: embedded\npipelines: [{name: p, source: {postgres: {url: %q}}}]\nstores:\n",
+	text := fmt.Appendf(nil, "data_dir: %q\nhttp: {listen: %q, token: t}\nkafka: embedded\npipelines: [{name: p, source: {postgres: {url: %q}}}]\nstores:\n",
 		t.TempDir(), devtest.FreeAddress(t), url)
 	for _, table := range []string{"numbered", "random", "named"} {
 		for name, rest := range map[string]string{"": "", "_1": "1", "_tags": "tags:"} {
-			text += fmt.Sprintf("- {name: %s%s, table: public.%[1]s, redis: {url: %[3]q, prefix: '%[4]s:%[1]s:%[5]s'}}\n", table, name, devtest.Redis(t).URL(), prefix, rest)
+			text = fmt.Appendf(text, "- {name: %s%s, table: public.%[1]s, redis: {url: %[3]q, prefix: '%[4]s:%[1]s:%[5]s'}}\n", table, name, devtest.Redis(t).URL(), prefix, rest)
 		}
 	}
-	cfg, err := config.Parse("f", []byte(text), nil)
+	cfg, err := config.Parse("f", text, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -148,7 +148,8 @@ func TestCheckSlotOwner_InfersOwnerOfSlotFromDataDirAndPeerStatus(t *testing.T) 
 func TestCheckSlotOwner_BlamesNoPublicationForForeignSlot(t *testing.T) {
 	found := []kafkasync.Finding{
 		{ID: "P07", Severity: kafkasync.SeverityError, What: "the publication kafkasync_shop no longer exists"},
-		{ID: "P15", Severity: kafkasync.SeverityOK}, {ID: "P16", Severity: kafkasync.SeverityOK},
+		{ID: "P15", Severity: kafkasync.SeverityOK},
+		{ID: "P16", Severity: kafkasync.SeverityOK},
 	}
 	alone := func() (*api.Status, error) { return &api.Status{}, nil }
 

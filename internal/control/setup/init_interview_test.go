@@ -177,7 +177,7 @@ func TestInit_AsksAgainIfNoBrokerListens(t *testing.T) {
 
 	var i Init
 	converse(t, &i, []exchange{
-		{"Kafka", "embeded", "did you mean embedded?"},
+		{"Kafka", "embdded", "did you mean embedded?"},
 		{"Kafka", nobody, "no broker accepts connections"},
 		{"Kafka", want, ""},
 	}, func(ctx context.Context) error {

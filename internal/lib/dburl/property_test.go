@@ -136,11 +136,11 @@ func generatePassword(random *rand.Rand) string {
 	words := []string{"zq", "Zq7", "4711", "zqsslx", "tlsZq", "Zq_X", "Zq.X", ""}
 	delimiters := []string{"@", "@", "/", "/", "?", "?", "&", "&", "=", "=", ":", "#", ";", ",", " ", "%", "+", "'", `\`, "(", ")"}
 
-	password := pick(random, words)
+	parts := []string{pick(random, words)}
 	for range 1 + random.IntN(4) {
-		password += pick(random, delimiters) + pick(random, words)
+		parts = append(parts, pick(random, delimiters), pick(random, words))
 	}
-	return password
+	return strings.Join(parts, "")
 }
 
 // passwordForms returns URLs by the kind of their source.
@@ -231,9 +231,9 @@ func publicParts(kind, url string) string {
 		return "" // the source replaces this error
 	}
 
-	text := fmt.Sprintln(c.Host, c.Port, c.User, c.Database, c.RuntimeParams)
+	text := fmt.Appendln(nil, c.Host, c.Port, c.User, c.Database, c.RuntimeParams)
 	for _, other := range c.Fallbacks {
-		text += fmt.Sprintln(other.Host, other.Port)
+		text = fmt.Appendln(text, other.Host, other.Port)
 	}
-	return text
+	return string(text)
 }
