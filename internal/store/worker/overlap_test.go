@@ -93,10 +93,12 @@ func TestOverlap_IsFoundInEveryTarget(t *testing.T) {
 	} {
 		set := openTwoStores(t, tt.a, tt.b, tt.key)
 
-		var got string
+		var texts []string
 		for _, w := range append(set.All[0].overlapWarnings(), set.All[1].overlapWarnings()...) {
-			got += w.What
+			texts = append(texts, w.What)
 		}
+
+		got := strings.Join(texts, "\n")
 		if (got == "") != (tt.want == "") || !strings.Contains(got, tt.want) || strings.Contains(got, "secret") {
 			t.Errorf("%s and %s with the key %v: got %q, want %q", tt.a, tt.b, tt.key, got, tt.want)
 		}
