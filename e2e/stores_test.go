@@ -201,13 +201,13 @@ func TestStore_ManagesIndexLifecycle(t *testing.T) {
 	s.awaitEqual(shopQuery)
 
 	// More documents are rejected than are listed, and no message signals the end of the cause.
-	s.search.must(t, http.MethodPut, "/_settings", `{"index.default_pipeline": "absent"}`)
-	execute(t, s.database, "UPDATE products SET price = 2 WHERE id <= 150")
-	s.awaitStatusText("has rejected more than 100 documents", "absent")
-	s.search.must(t, http.MethodPut, "/_settings", `{"index.default_pipeline": null}`)
+	execute(t, s.database, "UPDATE products SET price = 1e11 WHERE id <= 150")
+	s.awaitStatusText("has rejected more than 100 documents", "out of range")
+	s.search.must(t, http.MethodPut, "/_mapping", `{"properties": {"price": {"type": "integer", "ignore_malformed": true}}}`)
 	s.mustRun(t, "store", "retry", "search")
 	s.awaitFollowing(t)
 	s.awaitEqual(shopQuery)
+	execute(t, s.database, "UPDATE products SET price = 2 WHERE id <= 150") // a new index has the old mapping
 
 	// Delete by name, because Elasticsearch 8 and later refuse wildcard deletes.
 	index := strings.TrimSpace(searchIndex{s.search.url, "_cat/indices/"}.must(t, http.MethodGet, s.search.alias+"?h=index", ""))
