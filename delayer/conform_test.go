@@ -32,7 +32,7 @@ type harness struct {
 	// purge deletes a partition's records before an offset.
 	purge func(t *testing.T, topic string, partition int32, before int64)
 	// join opens a membership in a group. It is closed at the end of the test.
-	join func(t *testing.T, name string) groupClient
+	join func(t *testing.T, name string) group.Client
 }
 
 func TestGroupClient_InMemoryFakePassesConformanceSuite(t *testing.T) {
@@ -55,7 +55,7 @@ func TestGroupClient_InMemoryFakePassesConformanceSuite(t *testing.T) {
 				purge: func(_ *testing.T, topic string, partition int32, before int64) {
 					m.DeleteRecordsBefore(topic, partition, before)
 				},
-				join: func(t *testing.T, name string) groupClient {
+				join: func(t *testing.T, name string) group.Client {
 					x := m.Group(name).Join(4, (&process{}).pass)
 					t.Cleanup(x.Close)
 					return x
@@ -135,7 +135,7 @@ func kafkaHarness(t *testing.T, brokers string, name func() string) harness {
 				t.Fatal(done, err)
 			}
 		},
-		join: func(t *testing.T, name string) groupClient {
+		join: func(t *testing.T, name string) group.Client {
 			cfg := Config{
 				Name: name, Delay: conformDelay, Brokers: strings.Split(brokers, ","), Logger: slog.New(slog.DiscardHandler),
 				Properties: map[string]string{"max.poll.interval.ms": "6000"}, // so that a silent member leaves, at the end of its session
@@ -206,7 +206,7 @@ func conform(t *testing.T, with func(*testing.T, func(*testing.T, harness))) {
 
 // testMember is a group member that the suite drives.
 type testMember struct {
-	groupClient
+	group.Client
 
 	t     *testing.T
 	topic string
@@ -216,7 +216,7 @@ type testMember struct {
 
 func enroll(t *testing.T, h harness, topic string) *testMember {
 	t.Helper()
-	x := &testMember{groupClient: h.join(t, topic), t: t, topic: topic, feeds: map[int32]group.PartitionReader{}}
+	x := &testMember{Client: h.join(t, topic), t: t, topic: topic, feeds: map[int32]group.PartitionReader{}}
 	t.Cleanup(func() { // before the group is closed
 		for _, f := range x.feeds {
 			f.Close()

@@ -61,6 +61,7 @@ func (c Config) consumerSettings(partitions int) group.Settings {
 			// This short fetch wait applies while there is a backlog; otherwise package group sets
 			// a longer one.
 			"fetch.wait.max.ms": "20",
+			"fetch.min.bytes":   "1",
 		},
 	}
 }

@@ -31,7 +31,10 @@ const (
 )
 
 // groupClient is the client of a consumer group.
-type groupClient = group.Client
+type groupClient interface {
+	group.Client
+	SetFetchMode(mode group.FetchMode)
+}
 
 // groupMember is one session in the consumer group. A single goroutine owns it and polls, reads
 // records, batches the due messages and commits. The publisher runs in another goroutine.
@@ -53,7 +56,8 @@ type groupMember struct {
 	outOfRange  map[rdkafka.PartitionKey]bool // see Delayer
 	offsetPolls <-chan offsetPoll             // the results of the poller
 
-	lastReadAt time.Time // when a record was last taken, or a partition opened
+	lastReadAt  time.Time // when a record was last taken, or a partition opened
+	urgentUntil time.Time // see chooseFetchMode
 
 	maxChunkBytes, maxRecords int             // maximum size of a chunk, in bytes and in records
 	free                      []*messageChunk // released chunks, which newChunk reuses
@@ -118,6 +122,8 @@ func (m *groupMember) runEventLoopIteration(ctx context.Context) error {
 			wait = 0
 		}
 	}
+	m.group.SetFetchMode(m.chooseFetchMode(now))
+
 	// Publishing needs a recently accepted commit as proof of group membership. So if messages are
 	// due and there is no such commit, commit even unchanged offsets.
 	if err := m.Commit(!m.isMembershipConfirmed() && m.hasDueMessage(now)); err != nil {
@@ -160,9 +166,9 @@ func (m *groupMember) readRecords(ctx context.Context) (int, error) {
 	return sum, m.RestartPartitions(ctx, ended)
 }
 
-// sendDueMessages collects the messages whose delay has passed, and hands them to the publisher
-// goroutine as one batch. It sends nothing while the previous batch is in flight. It returns how
-// long Poll may wait.
+// sendDueMessages collects the messages that were due at the last tick, and hands them to the
+// publisher goroutine as one batch. It sends nothing while the previous batch is in flight. It
+// returns how long Poll may wait.
 func (m *groupMember) sendDueMessages(now clockReading) time.Duration {
 	if m.inFlight {
 		return pollEvery
@@ -171,16 +177,18 @@ func (m *groupMember) sendDueMessages(now clockReading) time.Duration {
 	if time.Since(m.lastReadAt) > idleAfter {
 		pause = wait.ClockAlignedPause(idlePollEvery)
 	}
+
+	tick := now.atLastTick()
 	b := m.batch
 	b.reset(!m.brokerClockProbed && !now.known)
 	for i, p := range m.order {
 		if !p.canPublishNow() {
 			continue
 		}
-		if at, left := p.nextDueTime(m.delay, now); left > 0 {
-			pause = min(pause, time.Duration(left)*time.Millisecond)
+		if at, left := p.nextDueTime(m.delay, tick); left > 0 {
+			pause = min(pause, now.untilNextTick())
 		} else if at != 0 && m.checkMembershipOrScheduleCommit() {
-			b.addDueMessages(p, m.delay, now)
+			b.addDueMessages(p, m.delay, tick)
 		}
 		if b.full { // start the next batch with the partitions that were not reached
 			if p.inFlight { // p is in this batch

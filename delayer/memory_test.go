@@ -5,11 +5,13 @@ import (
 	"errors"
 	"hash/fnv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/internal/kafka/group/grouptest"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/sink"
@@ -98,6 +100,8 @@ var errDead = errors.New("the process is dead")
 // process is a node, or a part of one, that can be frozen and killed. While it is frozen, its
 // requests to Kafka are neither sent nor answered.
 type process struct {
+	fetchMode atomic.Int64 // the last group.FetchMode
+
 	now   func() time.Time   // nil: its clock is right
 	point func(string) error // called by pass, if set
 
@@ -166,6 +170,9 @@ type processMember struct {
 
 	process *process
 }
+
+// SetFetchMode records the mode. The simulated fetches take no time in any mode.
+func (s *processMember) SetFetchMode(mode group.FetchMode) { s.process.fetchMode.Store(int64(mode)) }
 
 func (s *processMember) Close() {
 	s.process.mu.Lock()

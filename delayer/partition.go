@@ -105,6 +105,14 @@ func (p *partition) firstUnbatchedMessage() (*waitingMessage, *messageChunk) {
 	return nil, nil
 }
 
+func (p *partition) countUnbatchedMessages() int {
+	sum := 0
+	for _, c := range p.chunks {
+		sum += len(c.messages)
+	}
+	return sum - p.batched
+}
+
 // advanceCommitOffset moves the offset to commit up to the first message that has not been resent
 // yet. It does nothing while messages are in flight.
 func (p *partition) advanceCommitOffset() {

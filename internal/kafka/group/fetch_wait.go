@@ -3,6 +3,8 @@ package group
 import (
 	"sync/atomic"
 	"time"
+
+	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
 const (
@@ -28,6 +30,24 @@ const (
 	// minutes.
 	tieredStorageFetchWait = 2 * time.Second
 	tieredStoragePeriod    = 10 * time.Minute
+
+	// With FetchCollected, a broker holds a fetch for at least collectWait, unless it has
+	// collectBytes to return.
+	collectWait  = 250 * time.Millisecond
+	collectBytes = 1 << 20
+)
+
+// FetchMode says how soon a member needs the records that it has not fetched yet.
+type FetchMode int
+
+const (
+	// FetchAdaptive fetches a record as soon as it is written, and expects a backlog only while
+	// the member reads a lot. It is the default.
+	FetchAdaptive FetchMode = iota
+	// FetchCollected lets the brokers collect records, so that one response carries many.
+	FetchCollected
+	// FetchUrgent expects a backlog, even if the member has read little so far.
+	FetchUrgent
 )
 
 // fetchWaitTuner chooses how long a broker may hold an empty fetch (fetch.wait.max.ms). New records
@@ -38,42 +58,57 @@ const (
 // needs a long wait: every fetch costs CPU, and every request and response lists all partitions,
 // which adds up to megabytes per second for a thousand partitions.
 type fetchWaitTuner struct {
-	busy, idle time.Duration
+	busy, idle rdkafka.FetchSettings
 	bytesRead  atomic.Int64 // bytes read in this measuring period, plus recordWeight per record
 	// tieredStorageUntil is the time, in Unix nanoseconds, until which reads may hit tiered
 	// storage.
 	tieredStorageUntil atomic.Int64
 
-	wait        time.Duration // the current wait
-	periodStart time.Time     // start of the current measuring period
+	mode        FetchMode
+	isIdle      bool
+	periodStart time.Time // start of the current measuring period
 }
 
-// newFetchWaitTuner returns a tuner that starts at backlogWait. If the user configured that value
-// (setByUser), the tuner does not lengthen it while the member is idle.
-func newFetchWaitTuner(backlogWait time.Duration, setByUser bool) *fetchWaitTuner {
-	p := &fetchWaitTuner{busy: backlogWait, idle: backlogWait, wait: backlogWait, periodStart: time.Now()}
-	if !setByUser {
-		p.idle = max(backlogWait, idleWait)
+// newFetchWaitTuner returns a tuner that starts with the settings for a backlog. If the user
+// configured their wait (setByUser), the tuner does not lengthen it while the member is idle.
+func newFetchWaitTuner(backlog rdkafka.FetchSettings, setByUser bool) *fetchWaitTuner {
+	p := &fetchWaitTuner{busy: backlog, idle: backlog, periodStart: time.Now()}
+	if !setByUser && backlog.Wait < idleWait {
+		p.idle.Wait = idleWait
+		p.idle.Backoff = max(backlog.Backoff, idleBackoff)
 	}
 	return p
 }
 
-// nextFetchWait returns the wait for the next fetches, and whether it has changed.
-func (p *fetchWaitTuner) nextFetchWait(now time.Time) (wait time.Duration, changed bool) {
+// observe decides from the bytes read since the last decision whether the member is idle.
+func (p *fetchWaitTuner) observe(now time.Time) {
 	switch {
-	case now.UnixNano() < p.tieredStorageUntil.Load():
-		wait = max(p.busy, tieredStorageFetchWait)
 	case p.bytesRead.Load() >= MinFetchBytes:
-		wait = p.busy
+		p.isIdle = false
 	case now.Sub(p.periodStart) >= quietAfter:
-		wait = p.idle
+		p.isIdle = true
 	default:
-		return p.wait, false
+		return
 	}
+
 	p.bytesRead.Store(0)
-	changed, p.wait, p.periodStart = wait != p.wait, wait, now
-	return wait, changed
+	p.periodStart = now
 }
 
-// isIdle reports whether the longer wait of an idle member is in effect.
-func (p *fetchWaitTuner) isIdle() bool { return p.wait == p.idle && p.idle != p.busy }
+// settings returns the settings for the next fetches.
+func (p *fetchWaitTuner) settings(now time.Time) rdkafka.FetchSettings {
+	s := p.busy
+	if now.UnixNano() < p.tieredStorageUntil.Load() {
+		s.Wait = max(s.Wait, tieredStorageFetchWait)
+		return s
+	}
+
+	if p.isIdle && p.mode != FetchUrgent {
+		s = p.idle
+	}
+	if p.mode == FetchCollected {
+		s.Wait = max(s.Wait, collectWait)
+		s.MinBytes = collectBytes
+	}
+	return s
+}

@@ -95,7 +95,7 @@ type Kafka struct {
 	properties         map[string]string
 	expectedPartitions int
 	fetchWait          *fetchWaitTuner
-	backoff            time.Duration // fetch.queue.backoff.ms during a backlog
+	fetchSettings      rdkafka.FetchSettings // those in effect
 }
 
 // Join creates a group member. size is the expected number of partitions, for sizing the prefetch
@@ -109,31 +109,54 @@ func Join(admin Admin, brokers []string, group string, size int, s Settings, log
 		return nil, err
 	}
 	consumer.UseTokens(s.Token)
+
 	const wait = "fetch.wait.max.ms"
-	ms, _ := strconv.Atoi(properties[wait]) // librdkafka has accepted it
-	backoff, _ := strconv.Atoi(properties["fetch.queue.backoff.ms"])
 	chosen := s.User[wait] != "" && s.Fixed[wait] == ""
+	fetch := parseFetchSettings(properties)
+
 	offsets := &rdkafka.Offsets{Admin: admin, Consumer: consumer}
 	if pooled, ok := admin.(*PoolAdmin); ok {
 		offsets.Consumer = throttledCommitReader{pooled.pool.memberRequests, consumer}
 	}
 	return &Kafka{
 		Consumer: consumer, Offsets: offsets, log: log, name: group, expectedPartitions: size,
-		admin: admin, token: s.Token, properties: properties, fetchWait: newFetchWaitTuner(time.Duration(ms)*time.Millisecond, chosen),
-		backoff: time.Duration(backoff) * time.Millisecond, detour: detour{readers: map[rdkafka.PartitionKey]*kafkaPartitionReader{}},
+		admin: admin, token: s.Token, properties: properties, fetchWait: newFetchWaitTuner(fetch, chosen),
+		fetchSettings: fetch, detour: detour{readers: map[rdkafka.PartitionKey]*kafkaPartitionReader{}},
 	}, nil
+}
+
+// parseFetchSettings reads properties that librdkafka has accepted.
+func parseFetchSettings(properties map[string]string) rdkafka.FetchSettings {
+	wait, _ := strconv.Atoi(properties["fetch.wait.max.ms"])
+	backoff, _ := strconv.Atoi(properties["fetch.queue.backoff.ms"])
+	minBytes, _ := strconv.Atoi(properties["fetch.min.bytes"])
+
+	return rdkafka.FetchSettings{
+		Wait:     time.Duration(wait) * time.Millisecond,
+		Backoff:  time.Duration(backoff) * time.Millisecond,
+		MinBytes: max(1, minBytes),
+	}
+}
+
+// SetFetchMode changes how the member fetches, starting with the next Poll.
+func (k *Kafka) SetFetchMode(mode FetchMode) { k.fetchWait.mode = mode }
+
+// tuneFetches passes the tuner's settings to librdkafka, if they have changed.
+func (k *Kafka) tuneFetches(now time.Time) error {
+	k.fetchWait.observe(now)
+	next := k.fetchWait.settings(now)
+	if next == k.fetchSettings {
+		return nil
+	}
+
+	k.fetchSettings = next
+	return k.SetFetchSettings(next)
 }
 
 // Poll implements Subscriber. It drops the events of librdkafka that do not concern a member.
 func (k *Kafka) Poll(limit time.Duration) (event any, err error) {
-	if wait, changed := k.fetchWait.nextFetchWait(time.Now()); changed {
-		backoff := k.backoff
-		if k.fetchWait.isIdle() {
-			backoff = max(backoff, idleBackoff)
-		}
-		if err := k.SetFetchWaitAndBackoff(wait, backoff); err != nil {
-			return nil, err
-		}
+	if err := k.tuneFetches(time.Now()); err != nil {
+		return nil, err
 	}
 	k.driveDetour()
 	switch e := k.Consumer.Poll(limit).(type) {

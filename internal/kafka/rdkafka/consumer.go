@@ -241,13 +241,22 @@ func (c *Consumer) sendCommit(positions []Position, queue *C.rd_kafka_queue_t) (
 	return parts, nil
 }
 
-// SetFetchWaitAndBackoff changes fetch.wait.max.ms and fetch.queue.backoff.ms, starting with the
-// next fetch. librdkafka has no API for this, but it rereads both settings for every fetch, and the
-// write of a single int cannot be torn.
-func (c *Consumer) SetFetchWaitAndBackoff(wait, backoff time.Duration) error {
+// FetchSettings are the properties of a consumer that can change while it runs.
+type FetchSettings struct {
+	Wait     time.Duration // fetch.wait.max.ms
+	Backoff  time.Duration // fetch.queue.backoff.ms
+	MinBytes int           // fetch.min.bytes
+}
+
+// SetFetchSettings changes the settings, starting with the next fetch. librdkafka has no API for
+// this, but it rereads them for every fetch, and the write of a single int cannot be torn.
+func (c *Consumer) SetFetchSettings(s FetchSettings) error {
 	conf := C.rd_kafka_conf(c.handle)
-	return errors.Join(setProperty(conf, "fetch.wait.max.ms", strconv.FormatInt(wait.Milliseconds(), 10)),
-		setProperty(conf, "fetch.queue.backoff.ms", strconv.FormatInt(backoff.Milliseconds(), 10)))
+	return errors.Join(
+		setProperty(conf, "fetch.wait.max.ms", strconv.FormatInt(s.Wait.Milliseconds(), 10)),
+		setProperty(conf, "fetch.queue.backoff.ms", strconv.FormatInt(s.Backoff.Milliseconds(), 10)),
+		setProperty(conf, "fetch.min.bytes", strconv.Itoa(s.MinBytes)),
+	)
 }
 
 // FetchedEndOffset returns a partition's end offset as of the last fetch, or -1 if it was never

@@ -1,0 +1,81 @@
+package delayer
+
+import (
+	"slices"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/kafka/group"
+)
+
+// A broker's cost depends on the number of requests far more than on the number of records. If the
+// delayer fetched and resent each message by itself, instant messages would queue behind its
+// requests. It may be a second late, and spends part of that second on batching.
+const (
+	// sendTick is the interval at which messages become ready to send. Whatever missed its tick,
+	// such as a backlog or the rest of a full batch, is sent at once.
+	sendTick = 400 * time.Millisecond
+
+	// minCollectedDelay is the shortest delay for which brokers may collect records. A record that
+	// the last offset poll has not seen is then still further than urgentLead from being due.
+	minCollectedDelay = 5 * time.Second
+	// urgentLead is how long before its records are needed a partition is fetched at full speed.
+	// It exceeds the time for which a broker can hold the fetch that is already in flight.
+	urgentLead = time.Second
+	// burstMessages is about what one fetch brings for a partition, at the least.
+	burstMessages = 100
+)
+
+// atLastTick returns the reading that the clock had at the last multiple of sendTick.
+func (r clockReading) atLastTick() clockReading {
+	since := r.node % sendTick.Milliseconds()
+	r.node -= since
+	r.broker -= since
+	return r
+}
+
+func (r clockReading) untilNextTick() time.Duration {
+	return sendTick - time.Duration(r.node-r.atLastTick().node)*time.Millisecond
+}
+
+// chooseFetchMode lets the brokers collect records, unless that could make a message late.
+func (m *groupMember) chooseFetchMode(now clockReading) group.FetchMode {
+	// While a backlog drains, there are moments at which no partition needs records. A collected
+	// fetch that started at such a moment would stall the backlog, so urgency outlasts its cause.
+	if slices.ContainsFunc(m.order, func(p *partition) bool { return m.needsRecordsSoon(p, now) }) {
+		m.urgentUntil = time.Now().Add(urgentLead)
+	}
+
+	switch {
+	case time.Now().Before(m.urgentUntil):
+		return group.FetchUrgent
+	case m.cfg.Delay >= minCollectedDelay:
+		return group.FetchCollected
+	default:
+		return group.FetchAdaptive
+	}
+}
+
+// needsRecordsSoon reports whether Kafka has records of the partition that a slow fetch could
+// deliver too late. A fetch brings only a few hundred records for each partition, and librdkafka
+// leaves a partition out of the whole fetch if its queue is full when the fetch starts.
+func (m *groupMember) needsRecordsSoon(p *partition, now clockReading) bool {
+	if p.nextReadOffset >= p.end || !p.canPublishNow() {
+		return false
+	}
+
+	// Timestamps never decrease, so no unread record is due before the last one that was read.
+	waiting := p.countUnbatchedMessages()
+	dueSoon := p.newest+m.delay <= now.broker+urgentLead.Milliseconds()
+	if waiting > 0 && !dueSoon {
+		return false
+	}
+
+	if len(p.chunks) == maxChunksPerPartition {
+		return waiting >= burstMessages
+	}
+
+	// The partition has room, so its queue is empty. If the last fetch reached the end, the unread
+	// records are new, and the broker is collecting them for the fetch in flight.
+	fetchedEnd := m.group.FetchedEndOffset(p.position.Topic, p.position.Partition)
+	return fetchedEnd < 0 || fetchedEnd > p.nextReadOffset
+}

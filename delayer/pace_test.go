@@ -1,0 +1,102 @@
+package delayer
+
+import (
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/kafka/group"
+)
+
+func (n *node) mode() group.FetchMode { return group.FetchMode(n.fetchMode.Load()) }
+
+// trickle sends a message every 10 ms, and calls each after every one.
+func (w *simulation) trickle(topic string, delay, lasts time.Duration, each func()) {
+	for range lasts / (10 * time.Millisecond) {
+		row := int(w.seq)
+		w.send(topic, row, row, delay)
+		w.sleep(10 * time.Millisecond)
+		each()
+	}
+}
+
+func TestRun_SendsSteadyMessagesOnTicks(t *testing.T) {
+	for _, delay := range []time.Duration{time.Second, 10 * time.Second} {
+		t.Run(delay.String(), func(t *testing.T) {
+			simulate(t, func(t *testing.T, w *simulation) {
+				const lasts = 20 * time.Second
+				w.topic("products", 12, delay)
+				r := w.node(nil).run(delay)
+				w.trickle("products", delay, lasts, func() {})
+				w.sleep(delay + time.Second)
+				r.stop()
+
+				a := w.audit()
+				a.flawless(t)
+
+				// What does not fit into a partition's buffers follows right after the tick.
+				moments := map[time.Time]bool{}
+				for _, p := range a.promises {
+					moments[p.delayMessages[0].Real.Truncate(50*time.Millisecond)] = true
+				}
+				if ticks := int(lasts/sendTick) + 1; len(moments) > ticks {
+					t.Errorf("got delay messages at %d moments, want at most the %d ticks", len(moments), ticks)
+				}
+			})
+		})
+	}
+}
+
+func TestFetchMode_CollectsSteadyMessagesOnlyOfLongDelays(t *testing.T) {
+	modes := map[time.Duration]group.FetchMode{
+		minCollectedDelay - time.Millisecond: group.FetchAdaptive,
+		minCollectedDelay:                    group.FetchCollected,
+		20 * time.Second:                     group.FetchCollected,
+	}
+	for delay, want := range modes {
+		t.Run(delay.String(), func(t *testing.T) {
+			simulate(t, func(t *testing.T, w *simulation) {
+				w.topic("products", 12, delay)
+				n := w.node(nil)
+				r := n.run(delay)
+				w.sleep(time.Second)
+
+				w.trickle("products", delay, 2*delay, func() {
+					if got := n.mode(); got != want {
+						t.Fatalf("got the fetch mode %d after %d messages, want %d", got, w.seq, want)
+					}
+				})
+				r.stop()
+			})
+		})
+	}
+}
+
+func TestFetchMode_IsUrgentBeforeBulkChangeFallsDue(t *testing.T) {
+	const delay = 5 * time.Minute
+	simulate(t, func(t *testing.T, w *simulation) {
+		w.topic("products", 1, delay)
+		n := w.node(nil)
+		r := n.run(delay)
+		w.sleep(time.Second)
+		w.send("products", 1, 10_000, delay)
+
+		steps := []struct {
+			name  string
+			sleep time.Duration
+			want  group.FetchMode
+		}{
+			{"long before the messages are due", delay - 10*time.Second, group.FetchCollected},
+			{"half a second before", 9500 * time.Millisecond, group.FetchUrgent},
+			{"long after", 10 * time.Second, group.FetchCollected},
+		}
+		for _, step := range steps {
+			w.sleep(step.sleep)
+			if got := n.mode(); got != step.want {
+				t.Errorf("%s: got the fetch mode %d, want %d", step.name, got, step.want)
+			}
+		}
+
+		r.stop()
+		w.audit().flawless(t)
+	})
+}

@@ -1,0 +1,44 @@
+package group
+
+import (
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+)
+
+func TestFetchWaitTuner_CombinesModeAndReadVolume(t *testing.T) {
+	const short = 20 * time.Millisecond
+	backlog := rdkafka.FetchSettings{Wait: short, Backoff: short, MinBytes: 1}
+
+	tests := []struct {
+		name   string
+		mode   FetchMode
+		read   int64
+		tiered bool
+		want   rdkafka.FetchSettings
+	}{
+		{"busy", FetchAdaptive, MinFetchBytes, false, backlog},
+		{"idle", FetchAdaptive, 0, false, rdkafka.FetchSettings{Wait: idleWait, Backoff: idleBackoff, MinBytes: 1}},
+		{"busy and collected", FetchCollected, MinFetchBytes, false, rdkafka.FetchSettings{Wait: collectWait, Backoff: short, MinBytes: collectBytes}},
+		{"idle and collected", FetchCollected, 0, false, rdkafka.FetchSettings{Wait: idleWait, Backoff: idleBackoff, MinBytes: collectBytes}},
+		{"idle but urgent", FetchUrgent, 0, false, backlog},
+		{"tiered storage", FetchCollected, 0, true, rdkafka.FetchSettings{Wait: tieredStorageFetchWait, Backoff: short, MinBytes: 1}},
+	}
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			tuner := newFetchWaitTuner(backlog, false)
+			now := tuner.periodStart.Add(quietAfter)
+			tuner.mode = tt.mode
+			tuner.bytesRead.Store(tt.read)
+			if tt.tiered {
+				tuner.tieredStorageUntil.Store(now.Add(time.Minute).UnixNano())
+			}
+
+			tuner.observe(now)
+			if got := tuner.settings(now); got != tt.want {
+				t.Errorf("got %+v, want %+v", got, tt.want)
+			}
+		})
+	}
+}
