@@ -204,7 +204,12 @@ func TestBench_RunsEndToEnd(t *testing.T) {
 			"| | kafkasync | edits | `kafka: embedded` | `delay: 10s` | two joins | `_bulk` alone | the database alone | PGSync 7.3 |",
 			"| " + categoryTime + " | ",
 		}},
-		{"cluster", "-rest 0 -only cluster -cluster one,statement -cluster-for 1s -statement 3000 -sasl-ssl -rounds 1", []string{"| `one` | 1 | 500 | ", " rows/s | "}},
+		{"cluster", "-rest 0 -only cluster -cluster one,statement -cluster-for 1s -cluster-delay 1s -statement 3000 -sasl-ssl -rounds 1", []string{
+			"| `one` | 1 | 500 | ", " rows/s | ", "delay messages from ", " times the rows/s |",
+		}},
+		{"delays", "-rest 0 -only delays -delays 1s -cluster-for 1s -statement 3000", []string{
+			"| 1s | one busy partition | 2000 | ", "| 1s | one statement | 3000 | ", "A backlog of 3000 delay messages drains",
+		}},
 		{"table", "-rest 0 -only table -products 200 -rounds 1", []string{"| " + refreshRatio + " | ", "| " + loadRatio + " | "}},
 		{"many", "-rest 0 -only many,restarts -many 3x20 -restarts 3x20 -brokers embedded -rounds 1", []string{
 			"| | 3 stores of 20 rows, embedded |", "| " + manySharedEdit + " | ", "| SIGKILL" + restartWrites + " | ",

@@ -19,13 +19,12 @@ import (
 
 // clusterRig holds the servers of partCluster.
 type clusterRig struct {
-	b       *bench
-	kafka   *devstack.KafkaCluster
-	admin   *kgo.Client
-	db      database
-	topics  []string // of the tables t1, t2, ...
-	lastID  int      // no two rows have the same ID
-	results map[[2]string][]clusterResult
+	b      *bench
+	kafka  *devstack.KafkaCluster
+	admin  *kgo.Client
+	db     database
+	topics []string // of the tables t1, t2, ...
+	lastID int      // no two rows have the same ID
 }
 
 func (r *clusterRig) start(ctx context.Context) (err error) {
@@ -37,7 +36,7 @@ func (r *clusterRig) start(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if r.admin, err = kgo.NewClient(kgo.SeedBrokers(strings.Split(r.kafka.Brokers(), ",")...)); err != nil {
+	if r.admin, err = kgo.NewClient(kgo.SeedBrokers(r.brokers()...)); err != nil {
 		return fmt.Errorf("opening a client of Kafka: %w", err)
 	}
 	if r.db, err = databaseKinds()[r.b.o.source].start(ctx, true); err != nil {
@@ -63,6 +62,8 @@ func (r *clusterRig) close(ctx context.Context) (err error) {
 	return err
 }
 
+func (r *clusterRig) brokers() []string { return strings.Split(r.kafka.Brokers(), ",") }
+
 // schema returns the prefix of the tables' names, such as "public.".
 func (r *clusterRig) schema() string {
 	return strings.TrimSuffix(r.db.labelsAndSampleHeaders().table, "products")
@@ -81,15 +82,33 @@ func (r *clusterRig) addTables(ctx context.Context, n int) error {
 	return nil
 }
 
-// startConnector starts a program without state, and returns once it has published a change.
-func (r *clusterRig) startConnector(ctx context.Context, program string, delay time.Duration) (run *publisherRun, err error) {
-	var cmd *exec.Cmd
-	if program == peerDebezium {
-		cmd, err = r.debeziumCommand(ctx)
-	} else {
-		cmd, err = r.nodeCommand(ctx, delay)
+func (r *clusterRig) startKafkasync(ctx context.Context, delay time.Duration) (*publisherRun, error) {
+	address, err := devstack.FreeAddress(ctx)
+	if err != nil {
+		return nil, err
 	}
-	if err = errors.Join(err, r.db.endReplicationConns(ctx)); err != nil {
+	dir, err := r.writeConfig(fmt.Sprintf("http: {listen: %q}", address), delay)
+	if err != nil {
+		return nil, err
+	}
+	cmd, err := r.nodeCommand(ctx, dir)
+	if err != nil {
+		return nil, err
+	}
+	return r.startConnector(ctx, ownProgram, cmd)
+}
+
+func (r *clusterRig) startDebezium(ctx context.Context) (*publisherRun, error) {
+	cmd, err := r.debeziumCommand(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return r.startConnector(ctx, peerDebezium, cmd)
+}
+
+// startConnector starts a program without state, and returns once it has published a change.
+func (r *clusterRig) startConnector(ctx context.Context, program string, cmd *exec.Cmd) (run *publisherRun, err error) {
+	if err := r.db.endReplicationConns(ctx); err != nil {
 		return nil, err
 	}
 	before, err := countTopicRecords(ctx, r.admin, r.topics[0])
@@ -118,31 +137,38 @@ func (r *clusterRig) startConnector(ctx context.Context, program string, delay t
 
 const clusterConfigText = `
 name: cluster%d
-http: {listen: %q}
+%s
 kafka: {brokers: ["%s"], config: {%s}}
 pipelines:
   - {name: %s, source: %s, backfill: off, tables: [{match: "%st*", topic: "debezium.%[7]s{table}", delay: %s}]}
 `
 
-func (r *clusterRig) nodeCommand(ctx context.Context, delay time.Duration) (*exec.Cmd, error) {
-	address, err := devstack.FreeAddress(ctx)
-	if err != nil {
-		return nil, err
-	}
+// writeConfig writes a config file into a new folder, and returns the folder. nodes is the YAML
+// with the nodes' addresses.
+func (r *clusterRig) writeConfig(nodes string, delay time.Duration) (dir string, err error) {
 	brokers, security := r.kafka.Brokers(), ""
 	if r.b.o.cluster.secure {
 		brokers = r.kafka.SecureBrokers()
 		security = fmt.Sprintf("security.protocol: SASL_SSL, ssl.ca.location: %q, sasl.mechanism: PLAIN, sasl.username: %s, sasl.password: %[2]s", r.kafka.CA(), devstack.KafkaUser)
 	}
-	text := fmt.Sprintf(clusterConfigText, r.lastID, address, strings.ReplaceAll(brokers, ",", `", "`), security, ownProgram, r.db.sourceConfig(), r.schema(), delay)
-	dir, err := os.MkdirTemp(r.b.dir, "node-")
+	text := fmt.Sprintf(clusterConfigText, r.lastID, nodes, strings.ReplaceAll(brokers, ",", `", "`), security, ownProgram, r.db.sourceConfig(), r.schema(), delay)
+
+	dir, err = os.MkdirTemp(r.b.dir, "node-")
 	if err != nil {
-		return nil, fmt.Errorf("creating a folder for kafkasync: %w", err)
+		return "", fmt.Errorf("creating a folder for kafkasync: %w", err)
 	}
+	return dir, os.WriteFile(filepath.Join(dir, "kafkasync.yaml"), []byte(text), 0o600)
+}
+
+func (r *clusterRig) nodeCommand(ctx context.Context, dir string, args ...string) (*exec.Cmd, error) {
 	binary, err := filepath.Abs(r.b.binary)
-	cmd := exec.CommandContext(ctx, binary, "run")
+	if err != nil {
+		return nil, fmt.Errorf("locating kafkasync: %w", err)
+	}
+
+	cmd := exec.CommandContext(ctx, binary, append([]string{"run"}, args...)...)
 	cmd.Dir = dir
-	return cmd, errors.Join(err, os.WriteFile(filepath.Join(dir, "kafkasync.yaml"), []byte(text), 0o600))
+	return cmd, nil
 }
 
 const debeziumSecurity = `

@@ -82,7 +82,7 @@ func (b *bench) measureLatency(
 	if err != nil {
 		return l, err
 	}
-	took, err := writeAtFixedRate(ctx, b.db, b.o.rate, t, updateSQL)
+	took, err := writeAtFixedRate(ctx, b.db, b.o.rate, t, updateSQL, func(int64) {})
 	if err != nil {
 		return l, err
 	}
@@ -198,7 +198,7 @@ func (b *bench) warmUpConnections(ctx context.Context, run process, warm <-chan 
 
 // writeAtFixedRate changes rows on a fixed schedule. A late write does not shift the rest of
 // the schedule. The result is the total duration.
-func writeAtFixedRate(ctx context.Context, db database, rate int, t *rowTimestamps, change func(id int64) string) (time.Duration, error) {
+func writeAtFixedRate(ctx context.Context, db database, rate int, t *rowTimestamps, change func(id int64) string, afterCommit func(id int64)) (time.Duration, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var conns []session
@@ -226,6 +226,7 @@ func writeAtFixedRate(ctx context.Context, db database, rate int, t *rowTimestam
 					return
 				}
 				t.committed[id].Store(time.Now().UnixNano())
+				afterCommit(id)
 			}
 		})
 	}

@@ -41,6 +41,7 @@ type options struct {
 	command                 string // the command line, for the report
 	busy                    busyOptions
 	cluster                 clusterOptions
+	delays                  []time.Duration
 	tls                     bool
 }
 
@@ -80,10 +81,15 @@ func parseFlags(args []string, out io.Writer) (options, error) {
 	flags.StringVar(&o.peer, "peer", "", "measure another `program` too: "+peerDebezium+" in the parts commit, latency and cluster, "+peerPGSync+" in stores")
 	flags.StringVar(&o.out, "out", "bench/out/result.md", "write the result into this `file` as well; \"\": nowhere")
 	flags.StringVar(&o.binary, "binary", "", "measure this kafkasync `program` instead of one built now")
-	flags.IntVar(&o.statementRows, "statement", 500_000, "`rows` of the large statement in the part "+partCluster)
+	flags.IntVar(&o.statementRows, "statement", 500_000, "`rows` of the large statement in the parts "+partCluster+" and "+partDelays)
 	flags.IntVar(&o.gapRows, "gap-rows", 20_000_000, "`rows` of all tables in the part "+partGap+", which runs only if -only names it")
 	flags.IntVar(&o.missed, "missed", 10_000, "`changes` that are missed in the part "+partGap)
 	flags.BoolVar(&o.tls, "tls", false, "use TLS to the database in all parts, not only in "+partCluster)
+	o.delays = []time.Duration{time.Second, 5 * time.Minute}
+	flags.Func("delays", "the `delays` of the part "+partDelays+", which runs only if -only names it (default 1s,5m)", func(list string) (err error) {
+		o.delays, err = parseDelays(list)
+		return err
+	})
 	o.cluster.addFlags(flags)
 	o.busy.addFlags(flags)
 	if err := flags.Parse(args); err != nil {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 )
 
 // The names of the benchmarks ("parts") that run in each round, in their order.
@@ -36,7 +35,7 @@ func benchmarkNames() []string {
 	for _, p := range pipelineBenchmarks() {
 		names = append(names, p.name)
 	}
-	return append(names, partCluster, partStores, partTable, partEdits, partBackground, partEmbeddings, partMany, partRestarts, partBusy, partReindex, partGap, partOvertake)
+	return append(names, partCluster, partDelays, partStores, partTable, partEdits, partBackground, partEmbeddings, partMany, partRestarts, partBusy, partReindex, partGap, partOvertake)
 }
 
 // selectedBenchmarks returns the per-round benchmarks that the command-line flags do not exclude.
@@ -51,13 +50,16 @@ func (o options) selectedBenchmarks() []benchmarkPart {
 }
 
 func (o options) isSelectedByFlag(name string) bool {
-	return o.only == "" || slices.Contains(strings.Split(o.only, ","), name)
+	return isListed(o.only, name)
 }
 
 // shouldRunBenchmark reports whether the named benchmark runs with these command-line flags.
 func (o options) shouldRunBenchmark(name string) bool {
 	if name == partCluster {
 		return o.isSelectedByFlag(name) && o.cluster.lasts > 0
+	}
+	if name == partDelays {
+		return o.only != "" && o.isSelectedByFlag(name) && o.cluster.lasts > 0
 	}
 	if name == partGap {
 		return o.only != "" && o.isSelectedByFlag(name) && o.source == "postgres"
@@ -105,6 +107,13 @@ func (b *bench) measureAllAndReport(ctx context.Context) (string, error) {
 			return "", err
 		}
 		table = cluster + table
+	}
+	if b.o.shouldRunBenchmark(partDelays) {
+		delays, err := b.measureDelays(ctx)
+		if err != nil {
+			return "", err
+		}
+		table += delays
 	}
 	if b.o.shouldRunBenchmark(partGap) {
 		gap, err := b.measureGapRepair(ctx)
