@@ -83,7 +83,9 @@ func (s *sharedToken) replace(ctx context.Context) error {
 	}
 
 	lifetime := expires.Sub(s.fetched)
-	s.value, s.renew, s.expires = value, s.fetched.Add(lifetime/4*3), expires
+	s.value = value
+	s.expires = expires
+	s.renew = s.fetched.Add(lifetime / 4 * 3)
 
 	return nil
 }

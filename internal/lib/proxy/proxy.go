@@ -63,7 +63,8 @@ func Explain(fault *kafkasync.Fault, address *url.URL, status int) {
 		what = name + " demands a login for requests to " + address.Host
 		fix = bypass + ", or put the proxy's user and password into " + variable
 	case refused:
-		what, fix = name+" refuses to connect to "+address.Host, allow
+		what = name + " refuses to connect to " + address.Host
+		fix = allow
 	case network != nil && network.Op == "proxyconnect":
 		what = name + " does not respond, so " + address.Host + " cannot be reached"
 		fix = bypass + ", or correct " + variable
@@ -76,7 +77,10 @@ func Explain(fault *kafkasync.Fault, address *url.URL, status int) {
 		return
 	}
 
-	fault.What, fault.Operation, fault.Cause, fault.Fix = what, "", "", fix
+	fault.What = what
+	fault.Fix = fix
+	fault.Operation = ""
+	fault.Cause = ""
 }
 
 // isTypicalOfProxies reports whether proxies use a status for a host that is denied or out of
