@@ -21,7 +21,6 @@ import (
 
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 	"github.com/spf13/cobra"
-	"github.com/spf13/cobra/doc"
 
 	"github.com/kafkasync/kafkasync/internal/control/setup"
 )
@@ -132,36 +131,6 @@ func addNodeFlag(cmd *cobra.Command, id *string) {
 	const name = "node"
 	cmd.Flags().StringVar(id, name, os.Getenv("KAFKASYNC_NODE"), "this node's `ID` under cluster.nodes in the config file (default $KAFKASYNC_NODE)")
 	cmd.Flags().Lookup(name).DefValue = "" // the help does not show the value of KAFKASYNC_NODE
-}
-
-// newManPagesCmd returns the command that generates the man pages. It is hidden, because only
-// packagers need it.
-func newManPagesCmd() *cobra.Command {
-	return &cobra.Command{
-		Use:   "manual DIRECTORY",
-		Short: "Write the man pages of all commands to a directory",
-		Long: `Writes a man page for each command to the directory. The pages are generated from the
---help texts.`,
-		Example: `  kafkasync manual /usr/local/share/man/man1`,
-		Args:    requireArgs("DIRECTORY"),
-		Hidden:  true,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return writeManPages(cmd.Root(), args[0])
-		},
-	}
-}
-
-// writeManPages writes a man page for root and for each of its subcommands.
-func writeManPages(root *cobra.Command, dir string) error {
-	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return fmt.Errorf("writing the manual pages: %w", err)
-	}
-	root.DisableAutoGenTag = true // the tag would name cobra as the author
-	header := doc.GenManHeader{Section: "1", Source: "kafkasync " + readBuildInfo().Version, Manual: "kafkasync"}
-	if err := doc.GenManTree(root, &header, dir); err != nil {
-		return fmt.Errorf("writing the manual pages: %w", err)
-	}
-	return nil
 }
 
 // buildInfo describes this program and how it was built.

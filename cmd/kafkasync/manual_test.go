@@ -30,17 +30,15 @@ func TestManual_CoversEveryCommandAndFlag(t *testing.T) {
 			continue
 		}
 		pages[name] = string(text)
-		page := strings.NewReplacer(`\-`, "-", `\&`, "", `\fB`, "", `\fP`, "").Replace(string(text))
+		page := strings.NewReplacer(`\-`, "-", `\&`, "").Replace(string(text))
 		cmd.NonInheritedFlags().VisitAll(func(f *pflag.Flag) {
 			if !f.Hidden && !strings.Contains(page, "--"+f.Name) {
 				t.Errorf("%s lacks --%s", name, f.Name)
 			}
 		})
-		// The pages are generated through Markdown, which would swallow some characters. Only
-		// cobra's own texts have headings.
 		for _, text := range []string{cmd.Long, cmd.Example} {
 			for word := range strings.FieldsSeq(text) {
-				if word != "####" && !strings.Contains(page, strings.ReplaceAll(word, `\`, `\\`)) {
+				if !strings.Contains(page, strings.ReplaceAll(word, `\`, `\\`)) {
 					t.Errorf("%s lacks the word %q of the help text", name, word)
 				}
 			}
