@@ -1,0 +1,78 @@
+package api
+
+// StaleStage says where the oldest commit that a store's documents may lack is waiting.
+type StaleStage string
+
+// The stages in which a commit can wait.
+const (
+	StageLog       StaleStage = "log"       // the pipeline has not published it
+	StageGap       StaleStage = "gap"       // the pipeline has missed it, and a backfill repairs that
+	StageLookup    StaleStage = "lookup"    // its documents are not found yet
+	StageDeferred  StaleStage = "deferred"  // it has changed a busy row
+	StageKafka     StaleStage = "kafka"     // no store process has fetched its message
+	StageBacklog   StaleStage = "backlog"   // a store process has fetched its message
+	StageEmbedding StaleStage = "embedding" // its documents lack their vectors
+	StagePass      StaleStage = "pass"      // only a pass applies it
+	StageLoad      StaleStage = "load"      // only an initial load or a reindex applies it
+	StageUpstream  StaleStage = "upstream"  // another store, whose target the query reads, lacks it
+	StagePaused    StaleStage = "paused"    // the store is paused
+	StageProcess   StaleStage = "process"   // no process runs the store
+)
+
+// Text returns what the commit waits for, as in "waits for a pass". It is "" for no stage.
+func (s StaleStage) Text() string {
+	switch s {
+	case StageLog:
+		return "the pipeline"
+	case StageGap:
+		return "the repair of a gap"
+	case StageLookup:
+		return "a lookup"
+	case StageDeferred:
+		return "deferred rows"
+	case StageKafka:
+		return "messages from the broker"
+	case StageBacklog:
+		return "the store's queries and writes"
+	case StageEmbedding:
+		return "the embedding provider"
+	case StagePass:
+		return "a pass"
+	case StageLoad:
+		return "an initial load or reindex"
+	case StageUpstream:
+		return "another store"
+	case StagePaused:
+		return "the store to be resumed"
+	case StageProcess:
+		return "a store process"
+	}
+	return string(s) // a stage of a later release
+}
+
+// Freshness is the verdict on a store's staleness.
+type Freshness int
+
+// The verdicts on a store's staleness, from best to worst.
+const (
+	InSync           Freshness = iota // the documents lack at most the commits of the last moments
+	WithinBound                       // the store is behind, but healthy
+	FreshnessUnknown                  // there is no evidence either way
+	BeyondBound                       // the store is staler than it should ever be
+)
+
+// MaxInSyncSeconds is the highest staleness at which a store is in sync.
+const MaxInSyncSeconds = 10
+
+// Freshness compares the store's staleness with its bound.
+func (s *Store) Freshness() Freshness {
+	switch {
+	case s.StaleSeconds < 0 || s.StaleBoundSeconds <= 0: // a leader of an earlier release sends neither
+		return FreshnessUnknown
+	case s.StaleSeconds > s.StaleBoundSeconds:
+		return BeyondBound
+	case s.StaleSeconds > MaxInSyncSeconds:
+		return WithinBound
+	}
+	return InSync
+}
