@@ -32,7 +32,12 @@ func (n lane) turnsOf(e *tableDependency) setID { return setID{lookupID{Group: e
 
 // isOverdrawn reports whether the repeats of a lane have used up their part of burst.
 func (d *deferredRows) isOverdrawn(e *tableDependency, n lane, burst time.Duration) bool {
-	return e.usage.repeats[n].Pause(burst/time.Duration(max(1, d.budget.Debtors()))) > 0
+	return d.pause(e, n, burst) > 0
+}
+
+// pause returns how long the lane will stay overdrawn.
+func (d *deferredRows) pause(e *tableDependency, n lane, burst time.Duration) time.Duration {
+	return e.usage.repeats[n].Pause(burst / time.Duration(max(1, d.budget.Debtors())))
 }
 
 // mustDefer reports whether a repeat has to wait. A large one is left to the worker for deferred

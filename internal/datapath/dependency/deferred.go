@@ -74,12 +74,15 @@ type deferredSet struct {
 	batch    int // rows for the next lookup
 	readyAt  time.Time
 	released time.Time // rows that were deferred until then wait for nothing
+
+	longestPause time.Duration // that the budget has demanded before a turn
 }
 
 type deferredRow struct {
 	values            string // encoded by encodeRow
 	changed, deferred time.Time
-	repeats           int // how often it was deferred again while it waited
+	committed         time.Time // see Waiting.Committed; changed is when the pipeline read the change
+	repeats           int       // how often it was deferred again while it waited
 }
 
 // add defers a job's rows. If they do not fit, it evicts the largest set, and retry reports whether
@@ -90,7 +93,7 @@ func (d *deferredRows) add(j *job, laneOf func(row string) lane) (added, retry b
 	defer d.changed.Broadcast()
 	for _, values := range slices.Sorted(maps.Keys(j.rows)) {
 		id := setID{j.group.edge.id, laneOf(values)}
-		if !d.addRow(id, values, j.column, j.created) {
+		if !d.addRow(id, values, j.column, j.created, j.committed) {
 			return false, d.evictLargest(id, len(values)) != id
 		}
 	}
@@ -111,7 +114,7 @@ func (d *deferredRows) evictLargest(growing setID, bytes int) setID {
 	return largest.id
 }
 
-func (d *deferredRows) addRow(id setID, values, column string, changed time.Time) bool {
+func (d *deferredRows) addRow(id setID, values, column string, changed, committed time.Time) bool {
 	s := d.sets[id]
 	if s == nil {
 		s = &deferredSet{id: id, waiting: map[string]*deferredRow{}, batch: 1}
@@ -121,12 +124,15 @@ func (d *deferredRows) addRow(id setID, values, column string, changed time.Time
 		if row.repeats++; changed.Before(row.changed) {
 			row.changed = changed
 		}
+		if committed.Before(row.committed) {
+			row.committed = committed
+		}
 		return true
 	}
 	if d.bytes+len(values) > maxDeferredBytes {
 		return false
 	}
-	row := &deferredRow{values: values, changed: changed, deferred: time.Now()}
+	row := &deferredRow{values: values, changed: changed, deferred: time.Now(), committed: committed}
 	s.rows, s.waiting[values], s.bytes = append(s.rows, row), row, s.bytes+len(values)
 	d.sets[id], d.bytes, d.dirty = s, d.bytes+len(values), true
 	return true
@@ -154,7 +160,7 @@ func (d *deferredRows) finish(s *deferredSet, n int, again []string) {
 		d.bytes, s.bytes = d.bytes-len(row.values), s.bytes-len(row.values)
 	}
 	for _, values := range again {
-		d.addRow(s.id, values, "", time.Now()) // it has just made room
+		d.addRow(s.id, values, "", time.Now(), time.Now()) // it has just made room
 	}
 	if s.rows, d.dirty = slices.Delete(s.rows, 0, n), true; len(s.rows) == 0 {
 		delete(d.sets, s.id)

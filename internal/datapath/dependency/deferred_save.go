@@ -50,7 +50,7 @@ func (d *deferredRows) restore(encoded string) error {
 	d.sets, d.lastSeq, d.bytes, d.unsaved = map[setID]*deferredSet{}, map[setID]int64{}, 0, nil
 	for _, s := range saved {
 		for _, row := range s.Rows {
-			d.addRow(setID{lookupID: s.lookupID}, string(row), s.Column, s.Changed) // they fitted when they were saved
+			d.addRow(setID{lookupID: s.lookupID}, string(row), s.Column, s.Changed, time.Time{}) // they fitted when they were saved
 		}
 	}
 	for _, s := range d.sets {

@@ -116,6 +116,7 @@ func (d *deferredRows) nextLookups(s *deferredSet, e *tableDependency, load Stor
 		return nil, false
 	case released:
 	case lags, d.isOverdrawn(e, s.id.lane, repeatBurst):
+		s.longestPause = max(s.longestPause, d.pause(e, s.id.lane, repeatBurst))
 		return nil, false
 	case e.lookup.Scans: // one row costs as much as many
 		n = maxRows

@@ -59,7 +59,7 @@ func (q *queue) addMissedRows(e *tableDependency, rows map[string]struct{}) {
 		return
 	}
 	group := &jobGroup{gen: e.gen, edge: e, readyAt: now.Add(e.scans.Pause(0))}
-	j := q.startNewJob(group)
+	j := q.startNewJob(group, source.Commit{At: now})
 	j.rows, j.commits = rows, []source.Commit{{At: now}}
 	for row := range rows {
 		j.bytes += len(row) + rowOverhead

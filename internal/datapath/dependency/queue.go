@@ -26,6 +26,8 @@ const (
 	// queued or running, and thus how long it holds back the checkpoint. After maxWait, a
 	// reconciliation of the whole generation replaces the lookup.
 	maxWait = time.Minute
+	// stuckAfter is how long a small job may run before the jobs of other stores stop waiting for it.
+	stuckAfter = wait.MaxStall
 )
 
 // jobGroup is the state shared by the queued jobs that do the same work for the same generation.
@@ -51,10 +53,11 @@ type jobGroup struct {
 // job is one unit of queued work: either a batch of changed rows whose affected documents must be
 // queried, or a request to reconcile a whole generation with the database.
 type job struct {
-	id      uint64
-	group   *jobGroup
-	created time.Time
-	bytes   int
+	id        uint64
+	group     *jobGroup
+	created   time.Time
+	committed time.Time // of its first change
+	bytes     int
 
 	rows    map[string]struct{} // encoded by encodeRow
 	commits []source.Commit     // a reconciliation request keeps only the last one
@@ -63,8 +66,9 @@ type job struct {
 
 	// queue.mu guards these fields.
 	state        jobState
-	large        bool // the lookup has found more than pace.Combined documents
-	publishAlone bool // the sender has failed, so the job is rerun and published on its own
+	started      time.Time // its last run
+	large        bool      // the lookup has found more than pace.Combined documents
+	publishAlone bool      // the sender has failed, so the job is rerun and published on its own
 }
 
 type jobState uint8
@@ -80,7 +84,7 @@ func (j *job) isBulk() bool { return j.large || len(j.rows) > pace.Small && !j.g
 
 func (j *job) deadline() time.Time { return j.created.Add(maxWait) }
 
-// queue holds the unfinished jobs. The publisher adds jobs, and two workers take them.
+// queue holds the unfinished jobs. The publisher adds jobs, and the workers take them.
 type queue struct {
 	wake chan struct{} // signaled when a job may have become ready
 
@@ -128,7 +132,7 @@ func (q *queue) addChangedRow(e *tableDependency, commit source.Commit, inputs [
 		l = &e.repeatJobs
 	}
 	if l.open == nil || len(l.open.rows) >= maxRows || len(l.open.commits) >= maxCommits {
-		q.startNewJob(l).rows = map[string]struct{}{}
+		q.startNewJob(l, commit).rows = map[string]struct{}{}
 	}
 	j, size := l.open, 0
 	if n := len(j.commits); n == 0 || j.commits[n-1] != commit {
@@ -153,16 +157,16 @@ func (q *queue) addReconciliation(gen *trackedGeneration, commit source.Commit, 
 
 func (q *queue) addReconciliationLocked(gen *trackedGeneration, commit source.Commit, table, whatHappened string) {
 	if gen.reconciliationJobs.open == nil {
-		q.startNewJob(&gen.reconciliationJobs).why = table + " " + whatHappened
+		q.startNewJob(&gen.reconciliationJobs, commit).why = table + " " + whatHappened
 	}
 	gen.reconciliationJobs.open.commits = append(gen.reconciliationJobs.open.commits[:0], commit)
 }
 
 // startNewJob appends an empty job to the queue, and wakes the worker. The new job collects the
 // group's further changed rows or reconciliation requests.
-func (q *queue) startNewJob(l *jobGroup) *job {
+func (q *queue) startNewJob(l *jobGroup, first source.Commit) *job {
 	q.last++
-	l.open = &job{id: q.last, group: l, created: time.Now()}
+	l.open = &job{id: q.last, group: l, created: time.Now(), committed: first.At}
 	q.jobs = append(q.jobs, l.open)
 	wait.Notify(q.wake)
 	return l.open
@@ -186,19 +190,31 @@ func (q *queue) SaveQueuedReconciliationsNow() {
 // which one will be, or zero if no job is waiting to start.
 //
 // A job starts only if no other job of its class, small or bulk, is running. So an edit does not
-// wait for a large lookup, and changes collect while a lookup runs.
+// wait for a large lookup, and changes collect while a lookup runs. A small job that is stuck, as
+// behind a lock, holds up only its own store.
 func (q *queue) takeReadyJob() (_ *job, next time.Time) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	now := time.Now()
-	var bulkRuns, smallRuns bool
+
+	var bulkRuns bool
+	var busyStores []string  // those with a running small job
+	var smallStuck time.Time // when all of those jobs count as stuck
 	for _, j := range q.jobs {
-		if j.state == running {
-			bulkRuns, smallRuns = bulkRuns || j.isBulk(), smallRuns || !j.isBulk()
+		switch {
+		case j.state != running:
+		case j.isBulk():
+			bulkRuns = true
+		default:
+			busyStores = append(busyStores, j.group.gen.Store)
+			if at := j.started.Add(stuckAfter); at.After(smallStuck) {
+				smallStuck = at
+			}
 		}
 	}
+
 	for _, j := range q.jobs {
-		if j.state != queued || j.isBulk() && bulkRuns || !j.isBulk() && smallRuns {
+		if j.state != queued || j.isBulk() && bulkRuns || !j.isBulk() && slices.Contains(busyStores, j.group.gen.Store) {
 			continue
 		}
 		at := j.group.readyAt
@@ -208,13 +224,16 @@ func (q *queue) takeReadyJob() (_ *job, next time.Time) {
 		if at.After(j.deadline()) {
 			at = j.deadline()
 		}
+		if !j.isBulk() && smallStuck.After(at) {
+			at = smallStuck
+		}
 		if !at.After(now) {
 			if j.group.open == j {
 				j.group.open = nil
 			}
-			j.state = running
+			j.state, j.started = running, now
 			if len(q.jobs) > 1 {
-				wait.Notify(q.wake) // the other worker takes over the wait for the remaining jobs
+				wait.Notify(q.wake) // another worker takes over the wait for the remaining jobs
 			}
 			return j, time.Time{}
 		}

@@ -26,8 +26,8 @@ const (
 	// suspendFor is how long a query for affected documents stays disabled after it was rejected by
 	// the server or timed out. Meanwhile changes cause a reconciliation of the whole generation.
 	suspendFor = time.Minute
-	// workers is one for small jobs and one for bulk jobs: see queue.takeReadyJob.
-	workers = 2
+	// workers is one each for small, bulk and stuck jobs: see queue.takeReadyJob.
+	workers = 3
 )
 
 // worker runs the jobs of a queue, one at a time.

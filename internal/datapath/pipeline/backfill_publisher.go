@@ -47,6 +47,7 @@ type BackfillPublisher struct {
 
 	sink          sink.Sink             // opened for the first page
 	delayedTopics *delayedTopicRegistry // uses sink
+	unwatch       func()                // see Status.watchSink
 }
 
 func (p *Pipeline) newBackfillPublisher(lease Lease, stream *publisher, topicIDs map[string]string, fail func(error)) *BackfillPublisher {
@@ -156,6 +157,7 @@ func (o *BackfillPublisher) publish(ctx context.Context, messages []kafkasync.Me
 			return err
 		}
 		o.sink, o.delayedTopics = opened, newDelayedTopicRegistry(opened, o.lease, o.topicIDs)
+		o.unwatch = o.status.watchSink(opened)
 	}
 	if err := o.delayedTopics.saveNewTopicsInRaft(ctx, messages); err != nil {
 		return err
@@ -168,6 +170,7 @@ func (o *BackfillPublisher) Close() error {
 	if o.sink == nil {
 		return nil
 	}
+	o.unwatch()
 	return o.sink.Close()
 }
 

@@ -155,6 +155,7 @@ func (p *Pipeline) run(ctx context.Context, held Lease) error {
 		return fmt.Errorf("opening the sink: %w", err)
 	}
 	defer p.closeOrWarn("sink", out)
+	defer p.status.watchSink(out)()
 	if fresh {
 		// Check Kafka before creating a slot. If Kafka is down, the unused slot would retain WAL.
 		if err := out.EnsureTopicsExist(ctx, nil); err != nil {

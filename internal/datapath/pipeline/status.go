@@ -100,6 +100,7 @@ type Status struct {
 	publish   histogram.Histogram
 	age       histogram.Histogram // from commit to publish
 	lag       lagTracker
+	run       runProgress
 	clock     source.ClockReporter // the latest stream, even if closed; may be nil
 	open      Transaction          // the last transaction published; zero once its end was read
 }
@@ -207,6 +208,7 @@ func (s *Status) ResetAfterLosingLeadership() {
 	defer s.mu.Unlock()
 	s.state, s.err, s.loss, s.stall = Starting, nil, "", nil
 	s.lag, s.open = lagTracker{}, Transaction{}
+	s.run = runProgress{}
 }
 
 func (s *Status) beginRun(epoch uint64, at source.Position, now time.Time) {
@@ -214,6 +216,7 @@ func (s *Status) beginRun(epoch uint64, at source.Position, now time.Time) {
 	defer s.mu.Unlock()
 	s.lag.resetOnPipelineStart(epoch == s.epoch+1, now)
 	s.epoch, s.position, s.open = epoch, at, Transaction{}
+	s.run = runProgress{}
 }
 
 // RecordPaused records that the pipeline is paused: it holds its lease without reading, and its lag
@@ -274,6 +277,12 @@ func (s *Status) recordPublishedBatch(b *source.Batch, msgs []kafkasync.Message,
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.lag.recordPublishedBatch(now)
+	if len(s.lag.pending) == 0 && s.lag.behind == 0 {
+		s.run.before = now
+	} else if n := len(b.Changes); n > 0 {
+		s.run.before = b.Changes[n-1].LocalTime()
+	}
+
 	if len(msgs) > 0 {
 		s.publish.Observe(took.Seconds(), 1)
 	}

@@ -191,7 +191,10 @@ func (p *publisher) publish(ctx, publishCtx context.Context, b *source.Batch) er
 	if err := p.buildMessages(b); err != nil {
 		return err
 	}
-	p.touch.add(&p.buf.TouchQueries)
+	if !p.buf.TouchQueries.Empty() {
+		p.touch.add(&p.buf.TouchQueries)
+		p.status.recordTouches(b)
+	}
 	began := time.Now()
 	if err := p.delayedTopics.saveNewTopicsInRaft(ctx, p.msgs); err != nil {
 		return err
@@ -321,10 +324,18 @@ func (c *committer) run(ctx context.Context) error {
 // changes. It then confirms that position to the database. Each step is skipped if the position has
 // not moved.
 func (c *committer) checkpoint(ctx context.Context) error {
-	if newest := c.newestCommittablePosition(); newest != "" && newest != c.committed {
-		if err := c.touch.queueBackfills(ctx, newest); err != nil {
+	// The touches do not wait for the lookups that hold the checkpoint back, which may be those of
+	// a single blocked store.
+	newest := c.newestCommittablePosition()
+	if published := c.acked.newest(); published != "" {
+		c.status.recordStoringTouches()
+		if err := c.touch.queueBackfills(ctx, published); err != nil {
 			return err
 		}
+		c.status.recordStoredTouches(published)
+	}
+
+	if newest != "" && newest != c.committed {
 		if err := c.lease.Commit(ctx, newest); err != nil {
 			return fmt.Errorf("saving the WAL or binlog position: %w", err)
 		}

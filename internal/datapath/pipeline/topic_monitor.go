@@ -52,6 +52,7 @@ type topicMonitor struct {
 	sink          sink.Sink
 	lease         *runLease
 	tablesByTopic func(tables []string) map[string][]string
+	status        *Status
 	log           *slog.Logger
 
 	known  map[string]sink.Topic // expected ID and end offsets, by topic
@@ -67,6 +68,7 @@ type topicMonitor struct {
 // stored state is ignored, because all rows are published anyway.
 func (p *Pipeline) newTopicMonitor(lease *runLease, out sink.Sink, ignoreStoredState bool) *topicMonitor {
 	m := &topicMonitor{sink: out, lease: lease, tablesByTopic: p.cfg.Carried, log: p.log, known: map[string]sink.Topic{}, routes: map[string]string{}, stored: lease.Topics()}
+	m.status = p.status
 	if ignoreStoredState {
 		return m
 	}
@@ -212,6 +214,7 @@ func (m *topicMonitor) detectLostMessages(ctx context.Context, timeout time.Dura
 		}
 	}
 	m.known = known
+	m.status.recordFetchedTopics(known, m.topicsByTable())
 	return cmp.Or(m.saveTopicIDsAndOffsets(ctx), lost)
 }
 

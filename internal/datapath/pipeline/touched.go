@@ -47,7 +47,7 @@ func (t *touchQueue) add(queries *route.TouchQuerySet) {
 }
 
 // queueBackfills queues backfills that republish the rows selected by the collected conditions.
-// checkpoint is the position that is about to be committed. If a backfill cannot be queued, for
+// checkpoint is the newest position that may be committed. If a backfill cannot be queued, for
 // example while a node of an older release is in the cluster, the whole table is recorded as having
 // missed changes instead. Every release can read that record, and a later backfill repairs the
 // table.
