@@ -130,6 +130,7 @@ func kafkaAway() api.Status {
 	s.Delays = []api.Delay{{Topic: "products", DelayMS: 300000, Waiting: -1, LastError: away("2/2 brokers are down")}}
 	s.Stores = []api.Store{{
 		Name: "search", Table: "public.products", State: api.StoreWaiting, Processes: 1, LastError: away("timed out"),
+		StaleSeconds: 46, StaleBoundSeconds: 60, StaleStage: api.StageLog,
 		Warnings: []kafkasync.Fault{{
 			What: "changes of public.brands do not reach its documents",
 			Fix:  "add to the tables of the pipeline:\n- match: public.brands\n  publish: false\n  touches:\n    - {table: public.products}",

@@ -120,10 +120,10 @@ func newStoreListCmd() *cobra.Command {
 // rejected documents.
 func appendStores(text *strings.Builder, stores []api.Store) {
 	const maxRefused = 10
-	rows := [][]string{{"STORE", "TABLE", "STATE", "DOCUMENTS", "BEHIND", "PROCESSES"}}
+	rows := [][]string{{"STORE", "TABLE", "STATE", "DOCUMENTS", "BEHIND", "PROCESSES", "STALE"}}
 	for i := range stores {
 		s := &stores[i]
-		rows = append(rows, []string{s.Name, s.Table, s.Shown(), s.DocumentsText(), human.Seconds(s.BehindSeconds), strconv.Itoa(s.Processes)})
+		rows = append(rows, []string{s.Name, s.Table, s.Shown(), s.DocumentsText(), human.Seconds(s.BehindSeconds), strconv.Itoa(s.Processes), s.StaleText()})
 	}
 	appendTableIfNotEmpty(text, rows)
 	for i := range stores {

@@ -160,13 +160,16 @@ func (gen *generation) view() target.View { return target.NewView(gen.target.Rea
 // progress returns the lag and the document counts of this generation for the status report, and
 // the error that blocks its Kafka consumer, if any.
 func (gen *generation) progress() (p record.Progress, err error) {
+	done := map[int32]int64{}
 	if c := gen.consumer.Load(); c != nil {
 		status := c.Status()
 		p, err = gen.handler.Progress(status.Partitions), status.Err
 		for _, one := range status.Partitions {
 			err = cmp.Or(err, one.Failing)
+			done[one.Partition] = one.Done
 		}
 	}
+	p.Done = done
 	p.Documents, p.Checked, p.PendingVectors = gen.documentCount.Load(), gen.verifier.Checked(), gen.vectors.pendingVectors.Load()
 	p.DocumentCost, p.Backfilled, p.Alias = gen.loader.DocumentCost(), gen.handler.Backfilled(), gen.aliasConflict.Load()
 	return p, err

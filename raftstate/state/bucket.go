@@ -119,6 +119,9 @@ func OwnershipBucket() Bucket[string] { return newStringBucket("ownership/") }
 // DeferredRowsBucket holds the deferred rows of each pipeline, in the format of package dependency.
 func DeferredRowsBucket() Bucket[string] { return newStringBucket("deferred/") }
 
+// StalenessBucket holds the staleness of the stores, in the format of package leader.
+func StalenessBucket() Bucket[string] { return newStringBucket("staleness/") }
+
 func newTextsBucket[T ~string](prefix string) Bucket[[]T] {
 	return newSliceBucket(prefix, func(text T) DelayRule { return DelayRule{Topics: " " + string(text)} },
 		func(n DelayRule) T { return T(strings.TrimPrefix(n.Topics, " ")) })

@@ -1,5 +1,11 @@
 package api
 
+import (
+	"encoding/json"
+
+	"github.com/kafkasync/kafkasync/internal/lib/human"
+)
+
 // StaleStage says where the oldest commit that a store's documents may lack is waiting.
 type StaleStage string
 
@@ -16,6 +22,7 @@ const (
 	StageLoad      StaleStage = "load"      // only an initial load or a reindex applies it
 	StageUpstream  StaleStage = "upstream"  // another store, whose target the query reads, lacks it
 	StagePaused    StaleStage = "paused"    // the store is paused
+	StageThrottle  StaleStage = "throttle"  // the pipeline's throttle holds its work
 	StageProcess   StaleStage = "process"   // no process runs the store
 )
 
@@ -44,6 +51,8 @@ func (s StaleStage) Text() string {
 		return "another store"
 	case StagePaused:
 		return "the store to be resumed"
+	case StageThrottle:
+		return "the throttle to end"
 	case StageProcess:
 		return "a store process"
 	}
@@ -61,8 +70,12 @@ const (
 	BeyondBound                       // the store is staler than it should ever be
 )
 
-// MaxInSyncSeconds is the highest staleness at which a store is in sync.
-const MaxInSyncSeconds = 10
+const (
+	// MaxInSyncSeconds is the highest staleness at which a store is in sync.
+	MaxInSyncSeconds = 10
+	// UsualStaleBoundSeconds is a store's bound while no work is postponed on purpose.
+	UsualStaleBoundSeconds = 60
+)
 
 // Freshness compares the store's staleness with its bound.
 func (s *Store) Freshness() Freshness {
@@ -75,4 +88,21 @@ func (s *Store) Freshness() Freshness {
 		return WithinBound
 	}
 	return InSync
+}
+
+// StaleText returns the staleness for display, with its stage unless the store is in sync:
+// "46 s (pass)".
+func (s *Store) StaleText() string {
+	text := human.Seconds(s.StaleSeconds)
+	if s.StaleStage == "" || s.Freshness() == InSync {
+		return text
+	}
+	return text + " (" + string(s.StaleStage) + ")"
+}
+
+// UnmarshalJSON leaves the staleness unknown if the JSON has none, as from an earlier release.
+func (s *Store) UnmarshalJSON(text []byte) error {
+	type fields Store // has no methods
+	s.StaleSeconds = -1
+	return json.Unmarshal(text, (*fields)(s))
 }

@@ -31,6 +31,7 @@ import (
 type Records interface {
 	cluster.Peers
 	Ownership
+	SavedStaleness
 	// Ready returns nil once this node has applied the Raft log.
 	Ready() error
 	Stores() map[string]string
@@ -57,6 +58,7 @@ type Leader struct {
 	changed         wait.Signal // see StoreStateChanged
 	revisionChanged wait.Signal // signaled when the revision of any store changes
 	decoded         storeStateCache
+	meter           stalenessMeter
 	starting        chan struct{} // a semaphore for resetOffsetsAndStartBackfill
 	installationMu  wait.Mutex    // held while the installation's id is created
 
@@ -103,8 +105,12 @@ type receivedReport struct {
 }
 
 // Run records when this node became the leader, and discards the in-memory state while the node is
-// a follower.
+// a follower. It also keeps the staleness of the stores measured and saved.
 func (s *Leader) Run(ctx context.Context) {
+	var saving sync.WaitGroup
+	defer saving.Wait()
+	saving.Go(func() { s.keepStalenessSaved(ctx) })
+
 	for wait.For(ctx, wait.ClockAlignedPause(record.ReportEvery)) {
 		leading := cluster.IsLeader(s.records.Status())
 		s.mu.Lock()
@@ -115,6 +121,8 @@ func (s *Leader) Run(ctx context.Context) {
 			s.leaderSince = time.Now()
 		}
 		s.mu.Unlock()
+
+		s.watchStaleness(leading)
 	}
 }
 

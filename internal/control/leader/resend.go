@@ -157,13 +157,16 @@ func isTimeToResendAllRows(gen *record.Generation, timeShare float64, now time.T
 	}
 	ended, pause := gen.LoadStartTime(), time.Duration(0) // the load was the last resend
 	if p.Last != nil {
-		// Cap the duration of the last resend. It includes any time in which the target was down,
-		// which must not lengthen the pause before the next resend.
-		worked := min(p.Last.Ended.Sub(p.Last.Began), time.Second+time.Duration(p.Last.Checked)*maxWorkPerRow)
-		ended, pause = p.Last.Ended, time.Duration(float64(worked)*(1/timeShare-1))
+		ended, pause = p.Last.Ended, time.Duration(float64(resendWork(p.Last))*(1/timeShare-1))
 	}
 	if p.Requested == nil {
 		pause = max(pause, resendInterval)
 	}
 	return now.Sub(ended) >= pause
+}
+
+// resendWork returns the capped duration of a resend. The duration includes any time in which the
+// target was down, which must not lengthen the pause before the next resend.
+func resendWork(pass *record.ReconciliationRun) time.Duration {
+	return min(pass.Ended.Sub(pass.Began), time.Second+time.Duration(pass.Checked)*maxWorkPerRow)
 }

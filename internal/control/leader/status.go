@@ -39,6 +39,7 @@ func (s *Leader) AddStoresToStatus(status *api.Status) {
 	for i := range status.Pipelines {
 		status.Pipelines[i].Throttle = s.throttleOf(status.Pipelines[i].Name)
 	}
+	stale, measured := s.measureStaleness()
 	records, shown := s.records.Stores(), map[string]api.Store{}
 	for name := range records {
 		shown[name] = api.Store{Name: name}
@@ -66,6 +67,7 @@ func (s *Leader) AddStoresToStatus(status *api.Status) {
 		})
 		s.addTableStatus(&one, &known)
 		s.addLoadStatus(&one, &known, status.Pipelines)
+		cmp.Or(stale[name], notLoaded()).addTo(&one, measured)
 		if next := known.Next; next != nil {
 			one.Filling.Total = estimateTotalRows(status.Backfills, next)
 		}

@@ -60,7 +60,7 @@ func (w *catchUpWaiter) awaitChangesPublished(ctx context.Context, m *supervisor
 		defer w.mu.Unlock()
 		w.state.analyze, w.state.published = 0, time.Now()
 	}()
-	if err := w.awaitCheckpointAtLogEnd(ctx, m); err != nil {
+	if err := w.awaitLogEnd(ctx, m); err != nil {
 		return err
 	}
 	if err := w.awaitQueryAnalysis(ctx, token); err != nil {
@@ -126,14 +126,16 @@ func (w *catchUpWaiter) updateLiveGenerationRecord(ctx context.Context, edit fun
 	})
 }
 
-// awaitCheckpointAtLogEnd waits until the pipeline's checkpoint is past the current end of the WAL
-// or binlog.
-func (w *catchUpWaiter) awaitCheckpointAtLogEnd(ctx context.Context, m *supervisor.Pipeline) error {
+// awaitLogEnd waits until the pipeline has published the WAL or binlog up to its current end, and
+// has finished the store's lookups. The checkpoint proves both, but the lookups of any other store
+// can hold the checkpoint back.
+func (w *catchUpWaiter) awaitLogEnd(ctx context.Context, m *supervisor.Pipeline) error {
 	marker, ok := m.Source.(source.CatchUpChecker)
 	if !ok {
 		return fmt.Errorf("waiting for pipeline %s: %w", m.Name, errors.ErrUnsupported)
 	}
 	var passed func(source.Position) bool
+	ownWork := ownLookups{pipeline: m, group: record.ConsumerGroupName(w.cfg.Name, w.name, w.served.Name)}
 	return w.pollUntil(ctx, "pipeline "+m.Name+" to publish the latest changes", func(*record.Record) (_ bool, err error) {
 		if m.Status.Snapshot(time.Now()).State != pipeline.Streaming {
 			return false, nil
@@ -149,16 +151,46 @@ func (w *catchUpWaiter) awaitCheckpointAtLogEnd(ctx context.Context, m *supervis
 			}
 		}
 		m.Hurry()
-		return passed(checkpoint), nil
+		return passed(checkpoint) || ownWork.isDone(passed), nil
 	})
+}
+
+// ownLookups follows the lookups that one generation has for the changes up to some position.
+type ownLookups struct {
+	pipeline *supervisor.Pipeline
+	group    string
+
+	epoch   uint64 // of the run that has published those changes; 0 until one has
+	lastJob uint64
+}
+
+// isDone reports whether the changes are published, and the generation's lookups for them are done.
+func (o *ownLookups) isDone(passed func(source.Position) bool) bool {
+	status, tracker := o.pipeline.Status, o.pipeline.Dependencies
+
+	if epoch := status.Snapshot(time.Now()).Epoch; epoch != o.epoch {
+		if published := status.PublishedPosition(); published == "" || !passed(published) {
+			return false
+		}
+		o.epoch, o.lastJob = epoch, tracker.LastQueuedJobID()
+	}
+
+	// A new run drops the jobs, and repeats them later. So the epoch is read again after the jobs.
+	return !tracker.HasJobsUpTo(o.group, o.lastJob) && status.Snapshot(time.Now()).Epoch == o.epoch
+}
+
+// isOpenTouchOf reports whether b is an unfinished touch backfill that republishes rows of a table.
+func isOpenTouchOf(m *supervisor.Pipeline, b *backfill.Backfill, table string) bool {
+	if b.Why != backfill.Touch || b.State != backfill.Running && b.State != backfill.Paused {
+		return false
+	}
+	return b.Table == table || slices.Contains(m.Router.TablesRepublishedByChangeTo(b.Table), table)
 }
 
 // awaitBackfills waits for the touch backfills, which republish rows after a change in another
 // table, and for the backfills that repair gaps (missed changes) in the given table.
 func (w *catchUpWaiter) awaitBackfills(ctx context.Context, m *supervisor.Pipeline, table string) error {
-	open := func(b backfill.Backfill) bool {
-		return b.Why == backfill.Touch && (b.State == backfill.Running || b.State == backfill.Paused)
-	}
+	open := func(b backfill.Backfill) bool { return isOpenTouchOf(m, &b, table) }
 	for range maxTouchRounds {
 		listed := slices.DeleteFunc(slices.Clone(m.Backfills.View().Backfills), func(b backfill.Backfill) bool { return !open(b) })
 		if len(listed) == 0 {

@@ -3,7 +3,6 @@ package leader
 import (
 	"context"
 	"errors"
-	"maps"
 	"slices"
 	"time"
 
@@ -23,8 +22,8 @@ type upstreamWait struct {
 // awaitUpstream waits for the stores whose targets the query reads, and then until the pipeline has
 // published their writes.
 func (w *catchUpWaiter) awaitUpstream(ctx context.Context, m *supervisor.Pipeline) error {
-	// A drift check compares the store with the tables as they are, and MySQL holds no targets.
-	if w.request.SkipPass || m.Slotless {
+	// A drift check compares the store with the tables as they are.
+	if w.request.SkipPass {
 		return nil
 	}
 	w.upstream.stores, w.upstream.except = w.findUpstream(), nil
@@ -54,23 +53,51 @@ func (w *catchUpWaiter) awaitUpstream(ctx context.Context, m *supervisor.Pipelin
 	return w.runSharedPhase(ctx, &w.state.publishPhaseBegan, time.Now(), func() error { return w.awaitChangesPublished(ctx, m) })
 }
 
-// findUpstream returns the stores in use whose targets the query reads. It compares table names and
-// not URLs, because a store may reach the captured database through a pooler.
-func (w *catchUpWaiter) findUpstream() (names []string) {
-	all := w.records.Stores()
-	own, _ := decodeStoreRaftState(all[w.name]) // pollUntil reports a corrupt record
-	for _, name := range slices.Sorted(maps.Keys(all)) {
-		known, _ := decodeStoreRaftState(all[name])
+// findUpstream returns the stores that this wait must wait for.
+func (w *catchUpWaiter) findUpstream() []string {
+	all := w.decoded.decodeAll(w.records.Stores())
+	names := w.upstreamOf(w.name, w.tableWriters(all), all)
+	return slices.DeleteFunc(names, func(name string) bool { return slices.Contains(w.upstream.readers, name) })
+}
+
+// tableWriters returns the sorted names of the stores in use whose targets are tables.
+func (s *Leader) tableWriters(all map[string]*record.Record) (names []string) {
+	for name, known := range all {
 		gen := known.NewestGeneration()
-		if gen == nil || own.Served == nil || name == w.name || slices.Contains(w.upstream.readers, name) {
+		if gen == nil {
 			continue
 		}
+		if _, ok := targetTable(gen); !ok {
+			continue
+		}
+		if _, live := s.storeStateAndLiveReports(name, nil); len(live) > 0 || s.inConfig(name) {
+			names = append(names, name)
+		}
+	}
+
+	slices.Sort(names)
+	return names
+}
+
+// upstreamOf returns the writers whose targets a store's query reads. It compares table names and
+// not URLs, because a store may reach the captured database through a pooler.
+func (s *Leader) upstreamOf(reader string, writers []string, all map[string]*record.Record) (names []string) {
+	if all[reader] == nil || all[reader].Served == nil {
+		return nil
+	}
+
+	own := all[reader].Served
+	if m := s.pipelines.Find(own.Definition.Pipeline); m != nil && m.Slotless { // MySQL holds no targets
+		return nil
+	}
+
+	for _, name := range writers {
+		gen := all[name].NewestGeneration()
+		table, _ := targetTable(gen)
+
 		// A store that also reads a table of that name copies the table to another database.
-		table, ok := targetTable(gen)
-		if !ok || !readsTarget(own.Served, table, gen.Definition.Embeds) || gen.Definition.Pipeline == own.Served.Definition.Pipeline && readsTable(gen, table) {
-			continue
-		}
-		if _, live := w.storeStateAndLiveReports(name, nil); len(live) > 0 || w.inConfig(name) {
+		copies := gen.Definition.Pipeline == own.Definition.Pipeline && readsTable(gen, table)
+		if name != reader && !copies && readsTarget(own, table, gen.Definition.Embeds) {
 			names = append(names, name)
 		}
 	}

@@ -75,6 +75,7 @@ func New(cfg *config.Config, parts Dependencies, log *slog.Logger) (*Node, error
 		Address: ownHTTPAddress(cfg), Addresses: httpAddresses(cfg), ListedPeers: settings.Peers,
 		Pipelines: n.pipelines, Delays: n.delays, Stores: n.stores, Groups: parts.Groups, ReachKafka: parts.ReachKafka, Logger: log,
 		PendingConfig: parts.PendingConfig, KafkaClusterID: parts.KafkaClusterID, Embedded: cfg.Embedded,
+		OnGroups: n.stores.RecordConsumerGroups,
 	})
 	n.operator = &admin.Operator{
 		Peers: n.raft, Membership: n.raft, Hold: n.raft.HoldLease, Pipelines: n.pipelines, Stores: n.stores, Delays: n.delays, Logger: log,

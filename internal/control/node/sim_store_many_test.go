@@ -2,6 +2,7 @@ package node_test
 
 import (
 	"fmt"
+	"io"
 	"maps"
 	"net/http"
 	"os"
@@ -22,6 +23,8 @@ import (
 type requestLog struct {
 	// released makes the nodes look like those of a release without the shared long poll.
 	released atomic.Bool
+	// withoutOffsets makes the processes look like those of a release without record.Progress.Done.
+	withoutOffsets atomic.Bool
 
 	mu     sync.Mutex
 	counts map[string]int // by the end of the path
@@ -48,6 +51,16 @@ func (t loggedTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 			r.URL.Path, r.URL.RawPath = "/api/no-such-route", ""
 		}
 	}
+
+	if kind == "report" && t.log.withoutOffsets.Load() {
+		body, err := io.ReadAll(r.Body)
+		if err != nil {
+			return nil, err
+		}
+		r = r.Clone(r.Context())
+		r.Body = io.NopCloser(strings.NewReader(strings.ReplaceAll(string(body), `"done":`, `"gone":`)))
+	}
+
 	t.log.mu.Lock()
 	if t.log.counts != nil {
 		t.log.counts[kind]++

@@ -131,7 +131,7 @@ func (s *simStoreCluster) startProcess(query string) {
 		},
 		OpenTarget: func(kind targets.Kind, _ targets.Config, name string) (targets.Opened, error) {
 			if other := s.others[name]; other != nil {
-				return targets.Opened{Target: other.connect(p.alive), Place: name}, nil
+				return targets.Opened{Target: other.connect(p.alive), Place: cmp.Or(other.place, name)}, nil
 			}
 			p.opened.Add(1)
 			target := s.target.connect(p.alive)

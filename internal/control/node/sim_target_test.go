@@ -30,6 +30,7 @@ var (
 // simTarget is the server of a target.
 type simTarget struct {
 	kind    targetKind
+	place   string // see record.Definition.Place; "": the store's name
 	down    atomic.Bool
 	latency time.Duration // of a write
 	// fences makes a single index skip the late writes of a replaced generation, as Redis does.

@@ -39,6 +39,8 @@ type Config struct {
 	Logger      *slog.Logger
 	// KafkaClusterID returns the ID of the cluster that a new client reaches. It may be nil.
 	KafkaClusterID func(context.Context) (string, error)
+	// OnGroups gets the result of each poll of the consumer groups. It may be nil.
+	OnGroups func([]kafka.Group)
 	// PendingConfig returns the edits of the config file that are not in effect. It may be nil.
 	PendingConfig func() []kafkasync.Fault
 	Embedded      bool // the node uses the embedded broker, whose topics only stores read

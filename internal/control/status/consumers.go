@@ -29,7 +29,8 @@ type consumerMonitor struct {
 	leads       func() bool
 	topics      func() map[string]bool // the topics to which tables are published
 	ask         func(ctx context.Context, topics map[string]bool) ([]kafka.Group, error)
-	closeClient func() // releases the client that ask keeps between polls
+	closeClient func()              // releases the client that ask keeps between polls
+	onGroups    func([]kafka.Group) // may be nil
 	log         *slog.Logger
 
 	found atomic.Pointer[[]api.Consumer]   // nil while nothing is known
@@ -91,6 +92,9 @@ func (c *consumerMonitor) pollOnce(ctx context.Context) error {
 		c.found.Store(nil)
 		return err
 	}
+	if c.onGroups != nil {
+		c.onGroups(groups)
+	}
 	var before consumerProgress
 	if known := c.read.Load(); known != nil {
 		before = *known
@@ -150,7 +154,7 @@ func (c *consumerMonitor) status() []api.Consumer {
 // leaves out kafkasync's own groups for delay messages, which always lag by their delay.
 func newConsumerMonitor(r *Collector) *consumerMonitor {
 	return &consumerMonitor{
-		leads: r.IsLeader, closeClient: func() { r.Groups.Close() }, log: r.Logger,
+		leads: r.IsLeader, closeClient: func() { r.Groups.Close() }, onGroups: r.OnGroups, log: r.Logger,
 		topics: func() map[string]bool {
 			covered, topics := cluster.CapturedTables(r.Peers.Status().Pipelines), map[string]bool{}
 			for _, m := range r.Pipelines {

@@ -61,6 +61,8 @@ func collectStoreState(out samples, s *api.Store) {
 	out.gaugeIfKnown("store_documents", float64(s.Documents), "Documents in the target; absent while unknown.")
 	out.gaugeIfKnown("store_behind_seconds", s.BehindSeconds, "Age of the oldest Kafka message that the store has not applied, "+
 		"or the pipeline's lag if greater; absent while unknown.")
+	out.gaugeIfKnown("store_stale_seconds", s.StaleSeconds, "Age of the oldest commit that the store's documents may lack, wherever it waits; absent while unknown.")
+	out.gauge("store_stale_bound_seconds", s.StaleBoundSeconds, "The highest staleness at which the store is healthy. Work that is postponed on purpose raises it.")
 	out.gauge("store_refused", float64(refused), "Documents that the query cannot build or the target rejects. The count is capped at 101.")
 	out.gaugeIfKnown("store_differences", float64(s.Verification.Unrepaired()), "Documents that the last verification found wrong and did not repair.")
 	out.counter("store_drift_total", float64(drift.Documents), "Stale documents that background passes found and no change explains, since the last reindex.")

@@ -20,6 +20,7 @@ func exampleStores() []api.Store {
 	began := time.Date(2026, 11, 21, 10, 30, 0, 0, time.UTC)
 	return []api.Store{{
 		Name: "search", Pipeline: "shop", Table: "public.products", State: api.StoreFilling, Processes: 2, Documents: 19998, BehindSeconds: 0.25,
+		StaleSeconds: 1.5, StaleBoundSeconds: 60, StaleStage: api.StageBacklog,
 		Filling:          &api.StoreLoadProgress{Why: "an operator has ordered it", Documents: 5000, Total: 20000},
 		Refused:          []record.Rejection{{ID: "7", Why: "<price> is out of range"}},
 		Warnings:         []kafkasync.Fault{{What: "changes of public.brands do not reach its documents", Fix: "add a rule with touches"}},
@@ -35,6 +36,7 @@ func exampleStores() []api.Store {
 		},
 	}, {
 		Name: "cache", Pipeline: "shop", Table: "public.products", State: api.StoreWaiting, Documents: -1, BehindSeconds: -1,
+		StaleSeconds: -1, StaleBoundSeconds: 60, StaleStage: api.StageLoad,
 		LastError: lastError("no process keeps it", "start one with 'kafkasync stores'"), Refused: []record.Rejection{}, Warnings: []kafkasync.Fault{},
 	}}
 }
@@ -81,7 +83,7 @@ func TestHealthSummary_DoesNotSayAllIsWellWhileAStoreIsStillLoading(t *testing.T
 
 func TestPage_ShowsStoresFirstWithCharts(t *testing.T) {
 	search := api.Store{
-		Name: "search", Table: "public.products", State: api.StoreFollowing, Documents: 7, BehindSeconds: 2,
+		Name: "search", Table: "public.products", State: api.StoreFollowing, Documents: 7, BehindSeconds: 2, StaleSeconds: 2, StaleBoundSeconds: 60,
 		Kind: "opensearch", Target: "index products", Generation: "20261121-103000", WritesPerSecond: new(40.0),
 	}
 	r := &reporter{

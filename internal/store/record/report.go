@@ -122,6 +122,10 @@ type Progress struct {
 	Unfinished   int64         `json:"unfinished,omitempty"` // seq of the oldest unfinished message
 	DocumentCost time.Duration `json:"document_cost,omitempty"`
 
+	// Done holds, for each partition that the process reads, the offset below which all messages are
+	// applied. It is nil only from a process of an earlier release.
+	Done map[int32]int64 `json:"done"`
+
 	Alias *AliasConflict `json:"alias,omitempty"`
 }
 

@@ -52,14 +52,3 @@ func describeDeferredRows(s *api.Store, t *api.StoreTable) (what, fix string) {
 	}
 	return what, "for fresher documents, remove " + cmp.Or(d.Column, "the columns that keep changing") + " from the query, or raise the pipeline's repeat_share"
 }
-
-// deferredRowsProblem returns the problem of a store whose lag is that of its deferred rows, or nil.
-func deferredRowsProblem(s *api.Store) *Problem {
-	for i := range s.Tables {
-		if d := s.Tables[i].Deferred; d != nil && d.StaleSeconds >= max(maxLag, s.BehindSeconds) {
-			what, fix := describeDeferredRows(s, &s.Tables[i])
-			return &Problem{What: "Store " + s.Name + " " + what, Fix: fix}
-		}
-	}
-	return nil
-}

@@ -10,7 +10,7 @@ import (
 
 func TestStoreStatus_NamesBusyTable(t *testing.T) {
 	for stale, problems := range map[float64]int{12: 0, 90: 1} {
-		s := &api.Store{Name: "search", BehindSeconds: stale, Tables: []api.StoreTable{
+		s := &api.Store{Name: "search", StaleSeconds: stale, StaleBoundSeconds: 60, StaleStage: api.StageDeferred, Tables: []api.StoreTable{
 			{Name: "public.products", Mode: api.TableTraced, Updates: 500},
 			{Name: "public.sellers", Mode: api.TableTraced, Updates: 9500, Deferred: &api.DeferredRows{Rows: 3, Column: "sales", StaleSeconds: stale}},
 		}}
@@ -19,7 +19,7 @@ func TestStoreStatus_NamesBusyTable(t *testing.T) {
 				t.Errorf("got %s, want %q", got, want)
 			}
 		}
-		if got := SingleStoreProblems(s); len(got) != problems || problems > 0 && !strings.Contains(got[0].What, "public.sellers.sales") {
+		if got := SingleStoreProblems(s); len(got) != problems || problems > 0 && !strings.Contains(got[0].Detail, "public.sellers.sales") {
 			t.Errorf("got the problems %+v after %v s, want %d about the column", got, stale, problems)
 		}
 	}

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
-	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
@@ -29,15 +28,6 @@ func describeBottleneck(b record.Bottleneck) (what, fix string) {
 		return "messages from the broker", "check the store process's log for Kafka errors"
 	}
 	return "", "if the lag persists, check the load on the target and the database"
-}
-
-func lagProblem(s *api.Store) Problem {
-	what, fix := describeBottleneck(s.WaitingFor)
-	p := Problem{What: "Store " + s.Name + " is " + human.Seconds(s.BehindSeconds) + " behind its topic", Fix: fix}
-	if what != "" {
-		p.Detail = "the store mostly waits for " + what
-	}
-	return p
 }
 
 const throttleEffect = "reindexes, large lookups and passes wait, and so do changes to reconciled tables"

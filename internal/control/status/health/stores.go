@@ -52,7 +52,7 @@ func ProgressLinesOfStore(s *api.Store) (all []ProgressLine) {
 			human.Pluralize(int(e.Embedded), "text"), human.Pluralize(int(e.Tokens), "token"), human.WithCommas(int64(e.Cut)),
 			human.Pluralize(int(e.Reused), "vector"), human.WithCommas(e.Pending))})
 	}
-	return slices.Concat(all, describeLoad(s), describeTableTracking(s.Tables), describeBusyTables(s), describeLastReconciliation(s.Reconciliation))
+	return slices.Concat(all, describeStaleness(s), describeLoad(s), describeTableTracking(s.Tables), describeBusyTables(s), describeLastReconciliation(s.Reconciliation))
 }
 
 // SingleStoreProblems returns the problems of a store.
@@ -63,10 +63,8 @@ func SingleStoreProblems(s *api.Store) (found []Problem) {
 		found = append(found, problemFromLastError(s.LastError, "the stores", "No store is running: "))
 	case s.Error != "":
 		found = append(found, ProblemFromStoreError(s))
-	case deferredRowsProblem(s) != nil:
-		found = append(found, *deferredRowsProblem(s))
-	case s.BehindSeconds >= maxLag && s.Filling == nil:
-		found = append(found, lagProblem(s))
+	default:
+		found = stalenessProblems(s)
 	}
 	if len(s.Refused) > 0 || s.MoreRefused {
 		found = append(found, rejectedDocumentsProblem(s))

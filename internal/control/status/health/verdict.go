@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// maxLag is how far a pipeline, a store or a delayer may fall behind before the
-	// status reports a problem.
+	// maxLag is how far a pipeline or a delayer may fall behind before the status reports a
+	// problem.
 	maxLag = 60 // seconds
 	// maxIdle is how long a consumer may make no progress: enough for a restart and a rebalance.
 	maxIdle = 120 // seconds
@@ -67,24 +67,14 @@ func Evaluate(s *api.Status, now time.Time) Verdict {
 		v.Text = "New changes are being published, but store " + human.ListUpTo(loadingStoreNames(s), 3) + " is still loading"
 	case pendingBackfillsText(s) != "":
 		v.Text = "New changes are being published, but " + pendingBackfillsText(s)
+	case len(unmeasuredStoreNames(s)) > 0:
+		v.Text = "New changes are being published, but the staleness of " + human.ListUpTo(unmeasuredStoreNames(s), 3) + " is not known yet"
 	case len(s.Pipelines) == 1:
 		v.Text = "All is well: pipeline " + s.Pipelines[0].Name + " publishes every change" + storesInSyncText(s.Stores)
 	default:
 		v.Text = fmt.Sprintf("All is well: %s publish every change", human.Pluralize(len(s.Pipelines), "pipeline")) + storesInSyncText(s.Stores)
 	}
 	return v
-}
-
-// storesInSyncText returns the last clause of a healthy cluster's verdict, which is about the
-// stores.
-func storesInSyncText(stores []api.Store) string {
-	switch len(stores) {
-	case 0:
-		return ""
-	case 1:
-		return ", and store " + stores[0].Name + " is in sync"
-	}
-	return ", and " + human.Pluralize(len(stores), "store") + " are in sync"
 }
 
 // pendingBackfillsText returns a clause for the verdict, such as "the existing rows are still being

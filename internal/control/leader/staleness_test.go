@@ -1,0 +1,79 @@
+package leader
+
+import (
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+)
+
+func TestOldestOf_LongBoundHidesNoOverdueStage(t *testing.T) {
+	now := time.Now()
+	pass := waitingSince(api.StagePass, now.Add(-5*time.Minute), time.Hour)
+
+	for age, want := range map[time.Duration]api.Freshness{30 * time.Second: api.WithinBound, 90 * time.Second: api.BeyondBound} {
+		var got api.Store
+		staleness{waiting: oldestOf(now, waitingSince(api.StageLookup, now.Add(-age), 0), pass)}.addTo(&got, now)
+
+		if got.StaleSeconds != 300 || got.Freshness() != want || (got.StaleStage == api.StageLookup) != (want == api.BeyondBound) {
+			t.Errorf("lookup of %s: got %v of %v s in %s, want 300 s and the verdict %d", age, got.StaleSeconds, got.StaleBoundSeconds, got.StaleStage, want)
+		}
+	}
+}
+
+func TestRelay_StaysSmallAndNeverTooFresh(t *testing.T) {
+	const handOffs = 10 * maxHandOffs
+	began := time.Now()
+	at := func(offset int64) time.Time { return began.Add(time.Duration(offset) * time.Second) }
+
+	r := relay{arrived: waiting{Since: began}}
+	for offset := range int64(handOffs) {
+		r.handOff(at(offset), waiting{Since: at(offset)}, []int64{0, offset})
+	}
+	if len(r.pending) > maxHandOffs {
+		t.Errorf("got %d hand-offs, want at most %d", len(r.pending), maxHandOffs)
+	}
+
+	for offset := range int64(handOffs) {
+		if r.receive(map[int32]int64{1: offset}); r.arrived.Since.After(at(offset)) {
+			t.Fatalf("at offset %d: got the work of %s, want none that the reader has not passed", offset, r.arrived.Since.Sub(began))
+		}
+	}
+	if len(r.pending) > 0 {
+		t.Errorf("got %d hand-offs at the end, want none", len(r.pending))
+	}
+}
+
+func TestRelay_RecoversFromRecreatedTopic(t *testing.T) {
+	now := time.Now()
+
+	var r relay
+	r.handOff(now, waiting{Since: now.Add(-time.Hour)}, []int64{1000})
+	r.handOff(now, waiting{Since: now}, []int64{5})
+	r.receive(map[int32]int64{0: 5})
+
+	if len(r.pending) > 0 || !r.arrived.Since.Equal(now) {
+		t.Errorf("got %+v, want that the new topic's offsets count", r)
+	}
+}
+
+func TestStaleness_PendingVectorsAreOverdueOnlyWithoutProgress(t *testing.T) {
+	began := time.Now()
+	gen := &record.Generation{Name: "a", Definition: record.Definition{Embeds: []record.Embed{{}}}}
+	state := newGenerationStaleness("group", waitingSince("", began, 0), began)
+
+	for _, step := range []struct {
+		after   time.Duration
+		pending int64
+		overdue bool
+	}{{0, 900, false}, {4 * time.Minute, 800, false}, {8 * time.Minute, 800, false}, {10 * time.Minute, 800, true}} {
+		report := record.Report{Generations: map[string]record.Progress{"a": {PendingVectors: step.pending}}}
+		m := &measurement{now: began.Add(step.after), reports: map[string][]record.Report{"search": {report}}}
+
+		got := (&stageReader{m, state, "search", &record.Record{Served: gen}, gen}).inEmbedding()
+		if len(got) != 1 || !got[0].Since.Equal(began) || got[0].Due.Before(m.now) != step.overdue {
+			t.Errorf("after %s: got %+v, want the age of the first vector, and overdue: %t", step.after, got, step.overdue)
+		}
+	}
+}
