@@ -26,7 +26,7 @@ const (
 	// queued or running, and thus how long it holds back the checkpoint. After maxWait, a
 	// reconciliation of the whole generation replaces the lookup.
 	maxWait = time.Minute
-	// stuckAfter is how long a small job may run before the jobs of other stores stop waiting for it.
+	// stuckAfter is how long the small jobs of other stores wait for a running small job.
 	stuckAfter = wait.MaxStall
 )
 
