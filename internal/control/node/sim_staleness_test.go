@@ -245,8 +245,10 @@ func blockages() []blockage {
 			return func() { c.startProcess(joinedItems) }
 		}},
 		{"search", api.StageGap, item, func(c *staleCluster) func() {
+			release := stopTargets(c.target)
 			c.loseSlotBefore(c.changeItem)
-			return stopTargets(c.target)
+			c.await(2*time.Minute, "a new slot", func(api.Status) bool { return streams(c.check()) })
+			return release
 		}},
 	}
 }
