@@ -73,6 +73,19 @@ type Source struct {
 	isReadReplica bool // the server only loads documents, so it may be read-only and have no binlog
 }
 
+// Callers find most of these by type assertion, which would miss a renamed method silently.
+var _ interface {
+	source.Source
+	source.Server
+	source.Readable
+	source.Describer
+	source.Tracer
+	source.SessionTracer
+	source.ServerIdentifier
+	source.CatchUpChecker
+	source.EarlyLoader
+} = (*Source)(nil)
+
 // New validates the settings and returns a Source. It does not connect.
 func New(cfg Config, o Options) (*Source, error) {
 	to, err := cfg.parseAddress()

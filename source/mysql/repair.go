@@ -12,8 +12,6 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-var _ source.Repairable = (*Source)(nil)
-
 // ValidateSeek implements source.Repairable. Reading can start at any position that the server has
 // reached, if it still has the binlog that follows.
 func (s *Source) ValidateSeek(ctx context.Context, from, to source.Position) (skips bool, err error) {

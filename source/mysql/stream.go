@@ -33,6 +33,12 @@ type stream struct {
 	pendingErr error
 }
 
+var _ interface {
+	source.LagReporter
+	source.SilenceReporter
+	source.ClockReporter
+} = (*stream)(nil)
+
 // newStream returns a stream that starts at the given position. waitsForReplica is true if the
 // server uses semi-synchronous replication.
 func (s *Source) newStream(from server, d *dump, at position, c *capturedTableTracker, waitsForReplica bool) *stream {
