@@ -3,9 +3,11 @@ package mysql
 import (
 	"context"
 	"fmt"
+	"net"
 	"slices"
 	"strings"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
 )
 
@@ -29,6 +31,27 @@ func (l binlogServer) connect(ctx context.Context) (*session, error) {
 	})
 }
 
+// connectForDump opens the connection that will carry the binlog, through wrap. After an error, the
+// caller must close the connection that wrap was given.
+func (l binlogServer) connectForDump(ctx context.Context, wrap func(net.Conn) (net.Conn, error)) (*session, error) {
+	host := l.server.host
+	c, err := l.source.dial(ctx, host, l.server.tlsConfig, wrap)
+	if err != nil {
+		return nil, l.source.classifyConnectError(err, host)
+	}
+
+	c.disableCausalReads(ctx)
+
+	if err := l.source.identifyServer(ctx, c); err != nil {
+		return nil, err
+	}
+	if c.server.identity != l.server.identity {
+		return nil, redial.OtherServer(&kafkasync.Fault{What: fmt.Sprintf("two consecutive connections to %s reached different servers", host)})
+	}
+
+	return c, nil
+}
+
 // watchAddress ends a stream once its host leads to another server. A switch to another host of the
 // URL is left to checkServerRole.
 func (l binlogServer) watchAddress(ctx context.Context, endStream func(error)) {
@@ -38,7 +61,7 @@ func (l binlogServer) watchAddress(ctx context.Context, endStream func(error)) {
 			return redial.Server{}, err
 		}
 		defer c.close()
-		r, err := c.queryRole(ctx, l.source.mariaDB())
+		r, err := c.queryRole(ctx)
 		return redial.Server{Same: c.server.identity == l.server.identity, Primary: r.isPrimary()}, err
 	}
 	if err := redial.Watch(ctx, probe, func(why error) { l.source.addressErr.Store(&why) }); err != nil {

@@ -46,11 +46,11 @@ func (s *Source) latestCommit(ctx context.Context, c *session) (position, error)
 		defer c.close()
 	}
 	if r.galera.on {
-		if _, err := execSQL(ctx, c.conn, "waiting for the commits of other members", "SET "+causalReads); err != nil {
+		if err := c.exec(ctx, "waiting for the commits of other members", "SET "+causalReads); err != nil {
 			return position{}, err
 		}
 	}
-	return c.currentPosition(ctx, s.mariaDB())
+	return c.currentPosition(ctx)
 }
 
 // causalReads makes a Galera member apply all of the cluster's commits before it runs a SELECT.

@@ -58,17 +58,17 @@ func (q *catalogClient) describeWithBinlogEnd(ctx context.Context, schema, table
 		return nil, nil, err
 	}
 	info, err := c.describe(ctx, schema, table)
-	if err == nil && info != nil && q.source.mariaDB() {
+	if err == nil && info != nil && c.mariaDB() {
 		err = c.addHiddenColumns(ctx, schema, table, info)
 	}
 	if err != nil {
 		return nil, nil, err
 	}
-	if q.source.mariaDB() { // MariaDB blocks SHOW MASTER STATUS while a commit waits for a replica.
-		at, err := c.currentPosition(ctx, true)
+	if c.mariaDB() { // MariaDB blocks SHOW MASTER STATUS while a commit waits for a replica.
+		at, err := c.currentPosition(ctx)
 		return info, &transactionEnd{at: at}, err
 	}
-	file, offset, err := c.binlogEnd(ctx, false)
+	file, offset, err := c.binlogEnd(ctx)
 	if isMissingPrivilege(err) {
 		return info, nil, nil
 	}
@@ -143,7 +143,7 @@ func (c *session) describe(ctx context.Context, schema, table string) (*rows.Tab
 // table, in which case the catalog hides the other columns. The server denies SHOW CREATE TABLE to
 // exactly these users.
 func (c *session) requireTableLevelPrivilege(ctx context.Context, schema, table string) error {
-	if _, err := execSQL(ctx, c.conn, "reading a table definition", "SHOW CREATE TABLE "+quoteName(schema)+"."+quoteName(table)); isMissingPrivilege(err) {
+	if err := c.exec(ctx, "reading a table definition", "SHOW CREATE TABLE "+quoteName(schema)+"."+quoteName(table)); isMissingPrivilege(err) {
 		return hiddenColumnsFault(schema, table, c.server.user)
 	}
 	return nil
@@ -183,7 +183,7 @@ func (l binlogServer) probeTablesForRows(ctx context.Context, tables []string, l
 	}
 	defer c.close()
 	const operation = "checking whether a table has rows"
-	if _, err := execSQL(ctx, c.conn, operation, "SET lock_wait_timeout = 1"); err != nil {
+	if err := c.exec(ctx, operation, "SET lock_wait_timeout = 1"); err != nil {
 		return err
 	}
 	limited, cancel := context.WithTimeout(ctx, queryTimeout)
@@ -240,7 +240,7 @@ func (q *catalogClient) describeSideEffects(ctx context.Context, table string, u
 		return table + " has triggers", nil
 	case rows[0][2] == "0":
 		return "user " + q.server.user + " lacks the privilege TRIGGER, which is required to check whether " + table + " has triggers", nil
-	case q.source.mariaDB(): // MariaDB never logs cascaded changes
+	case c.mariaDB(): // MariaDB never logs cascaded changes
 		return "", nil
 	}
 	links, err := c.queryStrings(ctx, operation, fmt.Sprintf(`SELECT CONSTRAINT_SCHEMA, TABLE_NAME FROM information_schema.REFERENTIAL_CONSTRAINTS

@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 
-	"github.com/go-mysql-org/go-mysql/client"
 	"github.com/go-mysql-org/go-mysql/mysql"
 )
 
@@ -58,7 +57,7 @@ func (f *tableFacts) loadUniqueIndexes(ctx context.Context, c *session, operatio
 			whole = append(whole, index.name)
 		}
 	}
-	first, err := firstIndexInServerOrder(ctx, c.conn, quoteName(f.schema)+"."+quoteName(f.name), whole)
+	first, err := firstIndexInServerOrder(ctx, c, quoteName(f.schema)+"."+quoteName(f.name), whole)
 	if err != nil || first == "" {
 		return err
 	}
@@ -85,14 +84,14 @@ func (f *tableFacts) addIndexColumn(index, column string, descends, unusable, vi
 
 // firstIndexInServerOrder returns which of the named indexes comes first in the server's order, or
 // "" if names is empty. information_schema does not show that order.
-func firstIndexInServerOrder(ctx context.Context, conn *client.Conn, table string, names []string) (string, error) {
+func firstIndexInServerOrder(ctx context.Context, c *session, table string, names []string) (string, error) {
 	switch len(names) {
 	case 0:
 		return "", nil
 	case 1:
 		return names[0], nil
 	}
-	rows, err := queryStrings(ctx, conn, "listing the indexes of "+table, "SHOW INDEX FROM "+table)
+	rows, err := c.queryStrings(ctx, "listing the indexes of "+table, "SHOW INDEX FROM "+table)
 	if err != nil && !hasErrorCode(err, mysql.ER_NO_SUCH_TABLE) {
 		return "", err
 	}

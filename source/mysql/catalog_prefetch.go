@@ -31,15 +31,14 @@ func (c *session) prefetch(ctx context.Context, tables []string, statements func
 	for _, name := range tables {
 		pending = append(pending, statements(source.SplitName(name))...)
 	}
-	disconnect := func() { _ = c.conn.Conn.Conn.Close() }
-	defer context.AfterFunc(ctx, disconnect)()
+	defer context.AfterFunc(ctx, c.abort)()
 	if c.setOption(mysql.MYSQL_OPTION_MULTI_STATEMENTS_ON) != nil {
 		return
 	}
 	c.prefetched = map[string]prefetchedResult{}
 	// The option must not stay on, because the session may run a user's WHERE condition.
 	if c.runTogether(pending) != nil || c.setOption(mysql.MYSQL_OPTION_MULTI_STATEMENTS_OFF) != nil {
-		disconnect()
+		c.abort()
 	}
 }
 
@@ -77,16 +76,4 @@ func (c *session) setOption(option byte) error {
 		return errors.New("the server refuses COM_SET_OPTION")
 	}
 	return err
-}
-
-func (c *session) queryStrings(ctx context.Context, operation, sql string) ([][]string, error) {
-	early, ok := c.prefetched[sql]
-	if !ok {
-		return queryStrings(ctx, c.conn, operation, sql)
-	}
-	delete(c.prefetched, sql)
-	if early.err != nil {
-		return nil, classifyError(early.err, operation)
-	}
-	return resultStrings(early.result, operation)
 }

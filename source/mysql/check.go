@@ -6,8 +6,6 @@ import (
 	"math"
 	"math/rand/v2"
 
-	"github.com/go-mysql-org/go-mysql/client"
-
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
@@ -57,7 +55,7 @@ type checker struct {
 	// binlog stream of a running pipeline.
 	source *Source
 
-	conn   *client.Conn
+	conn   *session
 	server serverFacts
 	// resumeErr is why none of the URL's servers can resume from the checkpoint. It is nil if one
 	// can, or if that is unknown.
@@ -83,12 +81,12 @@ func (c *checker) run(ctx context.Context) {
 	if !c.connect(ctx) {
 		return
 	}
-	defer closeGracefully(c.conn)
+	defer c.conn.close()
 	c.checkNetwork(ctx)
 	c.checkBinlogSettings(c.server)
 	c.checkGTIDSettings(c.server)
 	// The error is ignored: checkBinlogAccess reports why the binlog cannot be read.
-	c.server.oldestBinlogAge, _ = c.source.oldestBinlogAge(ctx, c.conn, c.server.host)
+	c.server.oldestBinlogAge, _ = c.source.oldestBinlogAge(ctx, c.conn)
 	c.checkRetention(c.server)
 	c.checkReceivesChanges(c.server)
 	c.checkReplica(ctx)

@@ -61,7 +61,7 @@ const notVirtualSchema = " NOT IN ('information_schema', 'performance_schema')"
 
 // loadTables reads the tables that are visible to the user, with their columns and keys.
 func (c *checker) loadTables(ctx context.Context) error {
-	ask := func(sql string) ([][]string, error) { return queryStrings(ctx, c.conn, "inspecting the tables", sql) }
+	ask := func(sql string) ([][]string, error) { return c.conn.queryStrings(ctx, "inspecting the tables", sql) }
 	rows, err := ask("SELECT TABLE_SCHEMA, TABLE_NAME, TABLE_TYPE, ENGINE, CREATE_OPTIONS FROM information_schema.TABLES WHERE TABLE_SCHEMA" + notVirtualSchema + " ORDER BY 1, 2")
 	if err != nil {
 		return err
@@ -147,11 +147,10 @@ func (c *checker) readForeignKeys(ctx context.Context) error {
 	show := func(schema, table string) []string {
 		return []string{"SHOW CREATE TABLE " + quoteName(schema) + "." + quoteName(table)}
 	}
-	catalog := &session{conn: c.conn}
-	catalog.prefetch(ctx, fullNames(c.captured), show)
+	c.conn.prefetch(ctx, fullNames(c.captured), show)
 	for i := range c.captured {
 		t := &c.captured[i]
-		rows, err := catalog.queryStrings(ctx, "reading the foreign keys of "+t.fullName(), show(t.schema, t.name)[0])
+		rows, err := c.conn.queryStrings(ctx, "reading the foreign keys of "+t.fullName(), show(t.schema, t.name)[0])
 		if t.columnGrantsOnly = isMissingPrivilege(err); t.columnGrantsOnly {
 			continue
 		}

@@ -1,10 +1,6 @@
 package mysql
 
-import (
-	"context"
-
-	"github.com/go-mysql-org/go-mysql/client"
-)
+import "context"
 
 // connect checks each server in the URL, and keeps the connection to the one that a pipeline would
 // read. It returns false if there is none.
@@ -25,7 +21,7 @@ func (c *checker) connect(ctx context.Context) bool {
 			c.checkReplicaSettings(server)
 			c.checkGaleraNode(server)
 			c.checkSemiSync(server)
-			closeGracefully(conn)
+			conn.close()
 		}
 	}
 	if c.conn == nil {
@@ -70,33 +66,31 @@ func (c *checker) findHostToResumeFrom(ctx context.Context) string {
 
 // connectAndCheckServer connects to one server and checks its flavour and version. The connection
 // is nil if a check fails.
-func (c *checker) connectAndCheckServer(ctx context.Context, host string) (*client.Conn, serverFacts) {
+func (c *checker) connectAndCheckServer(ctx context.Context, host string) (*session, serverFacts) {
 	limit, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
-	conn, secure, err := c.source.authenticate(limit, host)
+	conn, err := c.source.authenticate(limit, host)
 	if err != nil {
 		c.reportFailure("M19", err)
 		return nil, serverFacts{}
 	}
-	if err := c.source.requireFlavour(conn.GetServerVersion()); err != nil {
+	if err := conn.server.requireFlavour(); err != nil {
 		c.reportFailure("M02", err)
-		closeGracefully(conn)
+		conn.close()
 		return nil, serverFacts{}
 	}
-	server, err := inspectServer(ctx, conn, host)
+	server, err := conn.inspect(ctx)
 	if err != nil {
 		c.reportFailure("M19", err) // for example, an expired password
-		closeGracefully(conn)
+		conn.close()
 		return nil, serverFacts{}
 	}
 	if !c.checkVersion(server) {
-		closeGracefully(conn)
+		conn.close()
 		return nil, serverFacts{}
 	}
-	server.encrypted = secure != nil
-	probe := &session{conn: conn}
-	probe.server.host, probe.server.version, probe.server.gtid = host, server.version, server.variableIs("gtid_mode", "ON")
-	if server.role, err = c.source.queryRoleAmongHosts(ctx, probe); err != nil {
+	conn.server.gtid = server.variableIs("gtid_mode", "ON")
+	if server.role, err = c.source.queryRoleAmongHosts(ctx, conn); err != nil {
 		c.reportFailure("M11", err)
 	}
 	return conn, server
@@ -120,7 +114,7 @@ func (c *checker) checkVersion(f serverFacts) bool {
 // checkNetwork checks that the connection is encrypted, that no load balancer is in between, and
 // that the clocks agree.
 func (c *checker) checkNetwork(ctx context.Context) {
-	if !c.server.encrypted {
+	if c.conn.server.tlsConfig == nil {
 		c.Hintf("M26", "others on the network can read the changes, and can impersonate the server",
 			"set tls=verify-full and ssl-ca=/path/to/ca.pem in source."+c.cfg.Flavour+".url", "the connection is not encrypted")
 	}
@@ -132,8 +126,7 @@ func (c *checker) checkNetwork(ctx context.Context) {
 // checkForLoadBalancer checks that a second connection leads to the same server. Behind a load
 // balancer it may not.
 func (c *checker) checkForLoadBalancer(ctx context.Context) {
-	first, err := c.source.identifyServer(ctx, c.conn, c.server.host)
-	if err != nil {
+	if c.source.identifyServer(ctx, c.conn) != nil {
 		return // checkBinlogAccess reports this error
 	}
 	limit, cancel := context.WithTimeout(ctx, connectTimeout)
@@ -144,7 +137,7 @@ func (c *checker) checkForLoadBalancer(ctx context.Context) {
 		return
 	}
 	defer second.close()
-	if second.server.identity != first.identity {
+	if second.server.identity != c.conn.server.identity {
 		c.Errorf("M29", "kafkasync would read the binlog from one server, but query the binlog position on a different server",
 			"replace the load balancer or proxy with the database server's own address in source."+c.cfg.Flavour+".url; "+
 				"if there are several servers, list all of them",

@@ -8,8 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/go-mysql-org/go-mysql/client"
-
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
@@ -19,7 +17,7 @@ import (
 // checkExcessPrivileges reports a user who has all privileges. The pipeline still works, so this is
 // a hint and not a warning.
 func (c *checker) checkExcessPrivileges(ctx context.Context) {
-	rows, err := queryStrings(ctx, c.conn, "querying the user's privileges", "SHOW GRANTS")
+	rows, err := c.conn.queryStrings(ctx, "querying the user's privileges", "SHOW GRANTS")
 	if err != nil {
 		c.reportFailure("M19", err)
 		return
@@ -69,18 +67,16 @@ func (c *checker) checkBinlogAccess(ctx context.Context) {
 	if c.HasProblem("M03", "M09") {
 		return // these findings already explain why there is nothing to read
 	}
-	server, err := c.source.identifyServer(ctx, c.conn, c.server.host)
-	if err != nil {
+	if err := c.source.identifyServer(ctx, c.conn); err != nil {
 		c.reportFailure("M18", err)
 		return
 	}
-	session := &session{conn: c.conn, server: server}
-	end, err := session.currentPosition(ctx, c.mariaDB())
+	end, err := c.conn.currentPosition(ctx)
 	if err == nil {
-		_, _, err = session.binlogEnd(ctx, c.mariaDB())
+		_, _, err = c.conn.binlogEnd(ctx)
 	}
 	if err == nil {
-		_, err = session.binlogFiles(ctx)
+		_, err = c.conn.binlogFiles(ctx)
 	}
 	switch {
 	case isMissingPrivilege(err):
@@ -90,8 +86,8 @@ func (c *checker) checkBinlogAccess(ctx context.Context) {
 		c.reportFailure("M18", err)
 		return
 	}
-	c.checkBinlogDBFilters(ctx, server)
-	from := c.checkCheckpoint(ctx, session, end)
+	c.checkBinlogDBFilters(ctx)
+	from := c.checkCheckpoint(ctx, end)
 	if c.HasProblem("M16") {
 		return
 	}
@@ -108,8 +104,8 @@ func (c *checker) checkBinlogAccess(ctx context.Context) {
 }
 
 // checkBinlogDBFilters checks that binlog_do_db and binlog_ignore_db exclude no captured table.
-func (c *checker) checkBinlogDBFilters(ctx context.Context, from server) {
-	rows, err := queryStrings(ctx, c.conn, "reading the binlog filters", from.binlogStatusSQL(c.mariaDB()))
+func (c *checker) checkBinlogDBFilters(ctx context.Context) {
+	rows, err := c.conn.queryStrings(ctx, "reading the binlog filters", c.conn.server.binlogStatusSQL())
 	if err != nil || len(rows) == 0 || len(rows[0]) < 4 {
 		c.reportFailure("M15", errors.Join(errors.New("the server does not report its binlog filters"), err))
 		return
@@ -129,7 +125,7 @@ func (c *checker) checkBinlogDBFilters(ctx context.Context, from server) {
 
 // checkCheckpoint checks that the server still has the binlog after a running node's checkpoint. It
 // returns the position at which the pipeline would resume.
-func (c *checker) checkCheckpoint(ctx context.Context, server *session, end position) position {
+func (c *checker) checkCheckpoint(ctx context.Context, end position) position {
 	if c.opts.Checkpoint == nil {
 		c.Okf("M16", "kafkasync did not check whether the pipeline can resume from its checkpoint: "+
 			"only a running node can report the checkpoint")
@@ -147,7 +143,7 @@ func (c *checker) checkCheckpoint(ctx context.Context, server *session, end posi
 	}
 	at, err := c.source.parseCheckpoint(checkpoint)
 	if err = cmp.Or(err, c.resumeErr); err == nil {
-		err = c.source.verifyResume(ctx, server, at)
+		err = c.source.verifyResume(ctx, c.conn, at)
 	}
 	var behind *behindError
 	var lost *kafkasync.Fault
@@ -281,8 +277,8 @@ func (c *checker) checkCompressionAndXAUse(ctx context.Context) {
 }
 
 // queryStatusVariable returns a global status variable, or "0" if the server does not have it.
-func queryStatusVariable(ctx context.Context, conn *client.Conn, name string) (string, error) {
-	rows, err := queryStrings(ctx, conn, "reading the status variable "+name, "SHOW GLOBAL STATUS LIKE '"+name+"'")
+func queryStatusVariable(ctx context.Context, c *session, name string) (string, error) {
+	rows, err := c.queryStrings(ctx, "reading the status variable "+name, "SHOW GLOBAL STATUS LIKE '"+name+"'")
 	if err != nil || len(rows) == 0 {
 		return "0", err
 	}

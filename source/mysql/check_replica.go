@@ -14,8 +14,8 @@ import (
 
 // checkReplica checks that the server, if it is a replica, logs the changes of its primary.
 func (c *checker) checkReplica(ctx context.Context) {
-	status, _ := replicationStatusQueries(c.mariaDB(), c.server)
-	rows, err := queryStrings(ctx, c.conn, "checking whether the server is a replica", status)
+	status, _ := c.conn.server.replicationStatusQueries()
+	rows, err := c.conn.queryStrings(ctx, "checking whether the server is a replica", status)
 	replica := len(rows) > 0 || isMissingPrivilege(err) && c.server.variables["gtid_slave_pos"] != ""
 	if replica {
 		c.checkReplicaSettings(c.server)
@@ -59,12 +59,12 @@ func (c *checker) checkReceivesChanges(f serverFacts) {
 // replicationStatusQueries returns the statements that show a server's replication status and its
 // binlog readers. MySQL 8.0.22 introduced SHOW REPLICA STATUS and SHOW REPLICAS; MySQL 8.4 removed
 // the older statements.
-func replicationStatusQueries(mariaDB bool, f serverFacts) (status, readers string) {
-	switch {
-	case mariaDB:
+func (s server) replicationStatusQueries() (status, readers string) {
+	switch order, ok := compareVersion(s.version, 8, 1); {
+	case s.flavour == MariaDB:
 		// Without ALL, named (multi-source) connections are omitted.
 		return "SHOW ALL REPLICAS STATUS", "SHOW REPLICA HOSTS"
-	case f.versionAtLeast(8, 1):
+	case ok && order >= 0:
 		return "SHOW REPLICA STATUS", "SHOW REPLICAS"
 	default:
 		return "SHOW SLAVE STATUS", "SHOW SLAVE HOSTS"
@@ -176,8 +176,8 @@ func (c *checker) checkServerIDConflicts(ctx context.Context) {
 		c.Errorf("M10", why, fix, "the pipeline and the database server both use the server_id %s",
 			c.server.variables["server_id"])
 	}
-	_, readers := replicationStatusQueries(c.mariaDB(), c.server)
-	rows, err := queryStrings(ctx, c.conn, "listing the binlog readers", readers)
+	_, readers := c.conn.server.replicationStatusQueries()
+	rows, err := c.conn.queryStrings(ctx, "listing the binlog readers", readers)
 	switch {
 	case isMissingPrivilege(err):
 		c.Okf("M10", "the pipeline's server_id differs from the server's; other binlog readers were not checked, "+

@@ -5,8 +5,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/go-mysql-org/go-mysql/client"
 )
 
 // checkBinlogSettings checks that the binlog is enabled, is in row format, includes column metadata
@@ -95,7 +93,6 @@ type serverFacts struct {
 	version         string
 	user            string // quoted for SQL: 'cdc'@'%'
 	standby         bool   // one of several servers in the URL, and not the one that is read
-	encrypted       bool   // the connection uses TLS
 	variables       map[string]string
 	role            role // set only by check
 	rds             rdsRetention
@@ -113,22 +110,23 @@ const variablesSQL = `SHOW GLOBAL VARIABLES WHERE Variable_name IN ('log_bin', '
 	'binlog_space_limit', 'slave_connections_needed_for_purge', 'binlog_storage_engine', 'innodb_flush_log_at_trx_commit',
 	'aurora_version', 'cloudsql_iam_authentication', 'azure_server_name')`
 
-func inspectServer(ctx context.Context, conn *client.Conn, host string) (serverFacts, error) {
+// inspect reads the server's settings.
+func (c *session) inspect(ctx context.Context) (serverFacts, error) {
 	// MariaDB 10 prefixes its version for compatibility with MySQL replication (MDEV-4088).
-	version := strings.TrimPrefix(conn.GetServerVersion(), "5.5.5-")
-	f := serverFacts{host: host, version: version, variables: map[string]string{}}
-	rows, err := queryStrings(ctx, conn, "reading the settings of "+host, variablesSQL)
+	version := strings.TrimPrefix(c.server.version, "5.5.5-")
+	f := serverFacts{host: c.server.host, version: version, variables: map[string]string{}}
+	rows, err := c.queryStrings(ctx, "reading the settings of "+f.host, variablesSQL)
 	if err != nil {
 		return f, err
 	}
 	for _, row := range rows {
 		f.variables[strings.ToLower(row[0])] = row[1]
 	}
-	if rows, err = queryStrings(ctx, conn, "querying the current user", "SELECT CURRENT_USER()"); err != nil {
+	if rows, err = c.queryStrings(ctx, "querying the current user", "SELECT CURRENT_USER()"); err != nil {
 		return f, err
 	}
 	f.user = quoteUser(rows[0][0])
-	f.rds = queryRDSRetention(ctx, conn, f.variables["datadir"])
+	f.rds = queryRDSRetention(ctx, c, f.variables["datadir"])
 	return f, nil
 }
 

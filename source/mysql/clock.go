@@ -5,16 +5,14 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/go-mysql-org/go-mysql/client"
-
 	"github.com/kafkasync/kafkasync/source"
 )
 
 // observeClock compares the server's clock with the local clock.
-func observeClock(ctx context.Context, conn *client.Conn, clock *source.Clock) error {
+func observeClock(ctx context.Context, c *session, clock *source.Clock) error {
 	asked := time.Now()
 	// UNIX_TIMESTAMP(NOW(6)) would be wrong in the hour that repeats when daylight saving time ends.
-	seconds, err := queryValue(ctx, conn, "reading the server's clock", "SELECT @@timestamp", func(text string) (float64, error) { return strconv.ParseFloat(text, 64) })
+	seconds, err := queryValue(ctx, c, "reading the server's clock", "SELECT @@timestamp", func(text string) (float64, error) { return strconv.ParseFloat(text, 64) })
 	if err != nil {
 		return err
 	}

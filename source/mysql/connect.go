@@ -31,38 +31,68 @@ type session struct {
 	peersAsked time.Time                   // see queryRoleAmongHosts
 }
 
-func (c *session) close() { closeGracefully(c.conn) }
+// mariaDB reports whether the server is MariaDB rather than MySQL.
+func (c *session) mariaDB() bool { return c.server.flavour == MariaDB }
 
-// closeGracefully sends COM_QUIT before closing, because MariaDB logs a warning for each aborted
-// connection. Errors are ignored.
-func closeGracefully(conn *client.Conn) {
-	_ = conn.SetWriteDeadline(time.Now().Add(time.Second))
-	_ = conn.Quit() // does not close the connection if it fails
-	_ = conn.Close()
+// close sends COM_QUIT before closing, because MariaDB logs a warning for each aborted connection.
+// Errors are ignored.
+func (c *session) close() {
+	_ = c.conn.SetWriteDeadline(time.Now().Add(time.Second))
+	_ = c.conn.Quit() // does not close the connection if it fails
+	_ = c.conn.Close()
 }
 
-// execSQL runs one statement. If ctx is canceled, execSQL closes the network connection directly,
-// because the library's Close would race with the running statement.
-func execSQL(ctx context.Context, conn *client.Conn, operation, sql string) (*mysql.Result, error) {
-	stop := context.AfterFunc(ctx, func() { _ = conn.Conn.Conn.Close() })
-	result, err := conn.Execute(sql)
+// abort closes the network connection directly, because the library's Close would race with a
+// running statement.
+func (c *session) abort() { _ = c.conn.Conn.Conn.Close() }
+
+// exec runs one statement, and ignores its result.
+func (c *session) exec(ctx context.Context, operation, sql string) error {
+	_, err := c.queryResult(ctx, operation, sql)
+	return err
+}
+
+// set runs SET with each of the settings.
+func (c *session) set(ctx context.Context, operation string, settings ...string) error {
+	for _, setting := range settings {
+		if err := c.exec(ctx, operation, "SET "+setting); err != nil {
+			return err
+		}
+	}
+
+	return nil
+}
+
+// queryResult runs one statement. Canceling ctx closes the connection.
+func (c *session) queryResult(ctx context.Context, operation, sql string) (*mysql.Result, error) {
+	stop := context.AfterFunc(ctx, c.abort)
+	result, err := c.conn.Execute(sql)
 	if !stop() {
 		return nil, fmt.Errorf("%s: %w", operation, context.Cause(ctx))
 	}
+
 	return result, classifyError(err, operation)
 }
 
-func queryStrings(ctx context.Context, conn *client.Conn, operation, sql string) ([][]string, error) {
-	result, err := execSQL(ctx, conn, operation, sql)
+// queryStrings returns the rows of a statement as text, with "" for NULL.
+func (c *session) queryStrings(ctx context.Context, operation, sql string) ([][]string, error) {
+	early, ok := c.prefetched[sql]
+	delete(c.prefetched, sql)
+
+	result, err := early.result, classifyError(early.err, operation)
+	if !ok {
+		result, err = c.queryResult(ctx, operation, sql)
+	}
 	if err != nil {
 		return nil, err
 	}
+
 	return resultStrings(result, operation)
 }
 
 // queryValue runs a statement that returns one value, and parses that value.
-func queryValue[T any](ctx context.Context, conn *client.Conn, operation, sql string, parse func(string) (T, error)) (value T, err error) {
-	rows, err := queryStrings(ctx, conn, operation, sql)
+func queryValue[T any](ctx context.Context, c *session, operation, sql string, parse func(string) (T, error)) (value T, err error) {
+	rows, err := c.queryStrings(ctx, operation, sql)
 	if err != nil {
 		return value, err
 	}
@@ -141,7 +171,7 @@ func (s *Source) connectIfPrimary(ctx context.Context, host string) (*session, e
 
 func (s *Source) requirePrimary(ctx context.Context, c *session) error {
 	if !c.server.readOnly {
-		if r, err := c.queryRole(ctx, s.mariaDB()); err != nil || r.isPrimary() {
+		if r, err := c.queryRole(ctx); err != nil || r.isPrimary() {
 			return err
 		}
 	}
@@ -174,49 +204,45 @@ func (s *Source) tryHostForBinlog(ctx context.Context, host string) (*session, e
 
 // connectTo connects to one server, and identifies it.
 func (s *Source) connectTo(ctx context.Context, host string) (*session, error) {
-	conn, secure, err := s.authenticate(ctx, host)
+	c, err := s.authenticate(ctx, host)
 	if err != nil {
 		return nil, err
 	}
-	c := &session{conn: conn}
-	if c.server, err = s.identifyServer(ctx, conn, host); err != nil {
+
+	if err := s.identifyServer(ctx, c); err != nil {
 		c.close()
 		return nil, err
 	}
-	c.server.tlsConfig = secure
+
 	return c, nil
 }
 
-// authenticate connects to one server with the TLS mode of the URL. secure is the TLS configuration
-// that was used, or nil for an unencrypted connection.
-func (s *Source) authenticate(ctx context.Context, host string) (conn *client.Conn, secure *tls.Config, err error) {
-	secure = s.tls.Reload().config(host)
-	conn, err = s.dial(ctx, host, secure, func(c net.Conn) (net.Conn, error) {
+// authenticate connects to one server with the TLS mode of the URL. It does not identify the server.
+func (s *Source) authenticate(ctx context.Context, host string) (*session, error) {
+	c, err := s.dial(ctx, host, s.tls.Reload().config(host), func(c net.Conn) (net.Conn, error) {
 		if s.address.tls.mode != tlsPreferred {
 			return c, nil
 		}
-		greeted := awaitGreeting(c)
-		if greeted.lacksTLS {
-			secure = nil
-		}
-		return greeted, nil
+		return awaitGreeting(c), nil
 	})
 	if err != nil {
-		return nil, nil, s.classifyConnectError(err, host)
+		return nil, s.classifyConnectError(err, host)
 	}
-	if _, err := execSQL(ctx, conn, "preparing a connection", "SET "+sessionSettings); err != nil {
-		_ = conn.Close()
-		return nil, nil, err
+
+	if err := c.set(ctx, "preparing a connection", sessionSettings); err != nil {
+		_ = c.conn.Close()
+		return nil, err
 	}
-	s.disableCausalReads(ctx, conn)
-	return conn, secure, nil
+
+	c.disableCausalReads(ctx)
+	return c, nil
 }
 
 // disableCausalReads keeps a Galera member without a majority from failing every SELECT, also those
 // that would show its role. A server that was built without Galera lacks the variable.
-func (s *Source) disableCausalReads(ctx context.Context, conn *client.Conn) {
-	if s.mariaDB() {
-		_, _ = execSQL(ctx, conn, "preparing a connection", "SET SESSION wsrep_sync_wait = 0")
+func (c *session) disableCausalReads(ctx context.Context) {
+	if c.mariaDB() {
+		_ = c.set(ctx, "preparing a connection", "SESSION wsrep_sync_wait = 0")
 	}
 }
 
@@ -230,7 +256,7 @@ func isTLSUnsupported(err error) bool { return strings.Contains(err.Error(), "do
 
 // dial connects and authenticates. go-mysql ignores ctx during the handshake, so dial closes the
 // connection itself if ctx is canceled.
-func (s *Source) dial(ctx context.Context, host string, secure *tls.Config, wrap func(net.Conn) (net.Conn, error)) (*client.Conn, error) {
+func (s *Source) dial(ctx context.Context, host string, secure *tls.Config, wrap func(net.Conn) (net.Conn, error)) (*session, error) {
 	password, err := s.address.passwordFor(ctx, host)
 	if err != nil {
 		return nil, err
@@ -261,5 +287,10 @@ func (s *Source) dial(ctx context.Context, host string, secure *tls.Config, wrap
 	if !stop() {
 		return nil, context.Cause(ctx)
 	}
-	return conn, err
+	if err != nil {
+		return nil, err
+	}
+
+	found := server{host: host, flavour: s.cfg.Flavour, login: s.address.user, tlsConfig: secure, version: conn.GetServerVersion()}
+	return &session{conn: conn, server: found}, nil
 }

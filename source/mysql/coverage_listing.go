@@ -33,7 +33,7 @@ func (s *Source) listTablesAndBinlogEnd(ctx context.Context, c *session) (*table
 			return nil, err
 		}
 	}
-	end, err := c.currentPosition(ctx, s.mariaDB())
+	end, err := c.currentPosition(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -69,20 +69,18 @@ func (c *documentConn) setUp(ctx context.Context, checkpoint source.Position) er
 		return err
 	}
 	own := fmt.Sprintf("max_execution_time = %d", documents.Timeout.Milliseconds())
-	if c.source.mariaDB() {
+	if c.session.mariaDB() {
 		// MariaDB would turn a long IN list into a subquery, and might then scan the whole table.
 		own = fmt.Sprintf("max_statement_time = %g, in_predicate_conversion_threshold = 0", documents.Timeout.Seconds())
 		// The GTIDs of another member would not show whether a commit is visible on this one.
-		if r, err := c.session.queryRole(ctx, true); err != nil {
+		if r, err := c.session.queryRole(ctx); err != nil {
 			return err
 		} else if r.galera.numbersAlone() {
 			own += ", " + causalReads
 		}
 	}
-	for _, setting := range append(c.source.sessionSettingsForSelects(), "SESSION "+groupConcatSetting+", "+sqlToSetSQLMode()+", "+own) {
-		if _, err := execSQL(ctx, c.session.conn, "preparing to load documents", "SET "+setting); err != nil {
-			return err
-		}
+	if err := c.session.set(ctx, "preparing to load documents", append(c.session.sessionSettingsForSelects(), "SESSION "+groupConcatSetting+", "+sqlToSetSQLMode()+", "+own)...); err != nil {
+		return err
 	}
 	return nil
 }
@@ -97,7 +95,7 @@ func (c *documentConn) IsPrimaryFor(ctx context.Context, checkpoint source.Posit
 	switch {
 	case err != nil:
 		return false, err
-	case (at.kind == kindMariaDB) != c.source.mariaDB():
+	case (at.kind == kindMariaDB) != c.session.mariaDB():
 		return false, nil
 	case at.kind == kindFile:
 		return at.file.server == c.session.server.uuid, nil
@@ -107,7 +105,7 @@ func (c *documentConn) IsPrimaryFor(ctx context.Context, checkpoint source.Posit
 			return false, err
 		}
 	}
-	return c.session.binlogContains(ctx, c.source.mariaDB(), at)
+	return c.session.binlogContains(ctx, at)
 }
 
 // StreamServerID implements source.ServerIdentifier.
@@ -123,7 +121,7 @@ func (s *Source) StreamServerID() string {
 func (c *documentConn) IsCloneOf(id string) bool {
 	uuid, _, _ := strings.Cut(id, "/")
 	own := c.session.server.identity
-	return !c.source.mariaDB() && own != id && strings.HasPrefix(own, uuid+"/")
+	return !c.session.mariaDB() && own != id && strings.HasPrefix(own, uuid+"/")
 }
 
 // sampleKeys returns the keys of the first rows of a table.
@@ -177,7 +175,7 @@ func (s *Source) newCommitVisibilityCheck(commits []source.Commit) documents.Vis
 // committing (gtid_owned). A transaction that commits between these two queries is in neither
 // result, and appears to be missing until the next poll.
 func (w *commitWatch) pollVisibilityByGTID(ctx context.Context, c *session) (a documents.Visibility, err error) {
-	done, err := c.queryLastCommittedPosition(ctx, false)
+	done, err := c.queryLastCommittedPosition(ctx)
 	if err != nil {
 		return a, err
 	}
@@ -235,13 +233,13 @@ func (w *commitWatch) pollVisibilityOnMariaDB(ctx context.Context, c *session) (
 		}
 	}
 	if w.end == nil {
-		file, at, err := c.binlogEnd(ctx, true)
+		file, at, err := c.binlogEnd(ctx)
 		if err != nil {
 			return a, err
 		}
 		w.end = &transactionEnd{at: position{kind: kindMariaDB}, file: file, offset: at}
 	}
-	done, err := c.queryLastCommittedPosition(ctx, true)
+	done, err := c.queryLastCommittedPosition(ctx)
 	a.Running = !done.includes(w.end)
 	return a, err
 }

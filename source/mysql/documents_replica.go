@@ -44,7 +44,7 @@ func (c *documentConn) primaryPosition(ctx context.Context) (source.Position, er
 	if !c.session.server.gtid {
 		return "", faults.NewRetryableFault("the primary assigns no GTIDs, so a replica's position cannot be checked", "set gtid_mode to ON, or remove read_url")
 	}
-	at, err := c.session.currentPosition(ctx, c.source.mariaDB())
+	at, err := c.session.currentPosition(ctx)
 	return at.encode(), err
 }
 
@@ -57,14 +57,14 @@ func (c *documentConn) replicaPosition(ctx context.Context, primaryEnd source.Po
 		return "", false, err
 	}
 	own, variable := position{kind: at.kind}, "gtid_executed"
-	if c.source.mariaDB() {
+	if c.session.mariaDB() {
 		variable = "gtid_current_pos"
 	}
 	rows, err := c.session.queryStrings(ctx, "reading the replica's GTIDs", "SELECT @@global."+variable)
 	switch {
 	case err != nil:
 		return "", false, err
-	case c.source.mariaDB():
+	case c.session.mariaDB():
 		own.maria, err = gtid.ParseMariaPosition(rows[0][0])
 	default:
 		own.set, err = gtid.ParseSet(rows[0][0])
@@ -79,5 +79,5 @@ func (c *documentConn) binlogContainsPosition(ctx context.Context, replayed sour
 	if err != nil {
 		return false, err
 	}
-	return c.session.binlogContains(ctx, c.source.mariaDB(), at)
+	return c.session.binlogContains(ctx, at)
 }

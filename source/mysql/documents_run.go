@@ -157,7 +157,7 @@ func (s *documentStatement) emitRowIfKeyRequested(row []source.Value, asked *key
 	}
 	for i := range s.fields {
 		f := &s.fields[i]
-		if f.Value = row[i]; f.As == source.JSON && f.Value.Kind != source.Null && s.c.source.mariaDB() && !json.Valid(f.Value.Bytes) {
+		if f.Value = row[i]; f.As == source.JSON && f.Value.Kind != source.Null && s.c.session.mariaDB() && !json.Valid(f.Value.Bytes) {
 			// MariaDB accepts text as JSON that other parsers reject.
 			return &documents.RowError{Err: fmt.Errorf("column %s does not contain valid JSON", f.Name)}
 		}

@@ -61,8 +61,7 @@ func (c *documentConn) OverriddenSettings(ctx context.Context) ([]documents.Over
 
 // Set implements documents.Conn. It sends the value in hex, because quoting depends on sql_mode.
 func (c *documentConn) Set(ctx context.Context, name, value string) error {
-	_, err := execSQL(ctx, c.session.conn, "setting "+name, "SET SESSION "+name+" = _utf8mb4 X'"+hex.EncodeToString([]byte(value))+"'")
-	return err
+	return c.session.exec(ctx, "setting "+name, "SET SESSION "+name+" = _utf8mb4 X'"+hex.EncodeToString([]byte(value))+"'")
 }
 
 // Columns implements documents.Statement.

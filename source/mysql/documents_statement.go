@@ -142,7 +142,7 @@ func (s *documentStatement) detectJSONAndDecimalColumns(ctx context.Context) err
 			field.As = source.JSON
 		case f.Type == mysql.MYSQL_TYPE_NEWDECIMAL:
 			field.As = source.Decimal
-		case s.c.source.mariaDB() && wireTypeOf(f) == sentText && f.Type != mysql.MYSQL_TYPE_STRING:
+		case s.c.session.mariaDB() && wireTypeOf(f) == sentText && f.Type != mysql.MYSQL_TYPE_STRING:
 			texts, questions = append(texts, i), append(questions, "CHAR_LENGTH(JSON_ARRAY(COALESCE(q."+quoteName(field.Name)+", JSON_COMPACT('1')))) = 3")
 		}
 		s.fields = append(s.fields, field)
@@ -175,7 +175,7 @@ func (s *documentStatement) sqlForKeys(keys []documents.Key) (string, error) {
 	// Given a single key, MySQL treats the row as a constant and evaluates some subqueries wrongly:
 	// GROUP_CONCAT with ORDER BY returns "" for NULL. Repeating the key forces a range scan
 	// instead.
-	single := len(keys) == 1 && !s.c.source.mariaDB()
+	single := len(keys) == 1 && !s.c.session.mariaDB()
 	if single {
 		keys = []documents.Key{keys[0], keys[0]}
 	}

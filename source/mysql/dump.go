@@ -51,7 +51,7 @@ func (s *Source) tryDump(ctx context.Context, from server, at position) (*dump, 
 	d := &dump{binlogConn: new(binlogConn), queue: events.NewQueue(queueBytes), dir: s.tempDir, ended: make(chan struct{})}
 	d.binlogConn.timeout.Store(int64(connectTimeout))
 	stop := context.AfterFunc(ctx, d.binlogConn.close)
-	err := s.requestDump(ctx, d, from, at)
+	err := s.requestDump(ctx, d, binlogServer{s, from}, at)
 	if !stop() {
 		err = errors.Join(context.Cause(ctx), err)
 	}
@@ -67,24 +67,16 @@ func (s *Source) tryDump(ctx context.Context, from server, at position) (*dump, 
 
 // requestDump connects, registers as a replica and requests the binlog. It fails if the host name
 // now resolves to a different server than the one that was examined.
-func (s *Source) requestDump(ctx context.Context, d *dump, from server, at position) (err error) {
-	if d.conn, err = s.dial(ctx, from.host, from.tlsConfig, d.binlogConn.withReadTimeout); err != nil {
-		return s.classifyConnectError(err, from.host)
-	}
-	s.disableCausalReads(ctx, d.conn)
-	is, err := s.identifyServer(ctx, d.conn, from.host)
+func (s *Source) requestDump(ctx context.Context, d *dump, from binlogServer, at position) error {
+	c, err := from.connectForDump(ctx, d.binlogConn.withReadTimeout)
 	if err != nil {
 		return err
 	}
-	if is.identity != from.identity {
-		return redial.OtherServer(&kafkasync.Fault{What: fmt.Sprintf("two consecutive connections to %s reached different servers", from.host)})
-	}
-	d.binlogConn.thread = is.thread
+	d.conn = c.conn
+	d.binlogConn.thread = c.server.thread
 	const operation = "preparing to read the binlog"
-	for _, setting := range s.binlogDumpSessionSettings(at) {
-		if _, err := execSQL(ctx, d.conn, operation, "SET "+setting); err != nil {
-			return err
-		}
+	if err := c.set(ctx, operation, s.binlogDumpSessionSettings(at)...); err != nil {
+		return err
 	}
 	if err := sendCommand(d.conn, buildRegisterReplicaCommand(s.cfg.ServerID, s.application)); err != nil {
 		return fmt.Errorf("%s: %w", operation, err)

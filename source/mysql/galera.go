@@ -94,11 +94,11 @@ func (h *markHistory) minutesAgo() galeraMark {
 
 // requireClusterReached returns an error unless the server has passed a mark. known is false if
 // there is no mark, or the server is not a Galera member.
-func (c *session) requireClusterReached(ctx context.Context, mariaDB bool, mark galeraMark) (known bool, err error) {
+func (c *session) requireClusterReached(ctx context.Context, mark galeraMark) (known bool, err error) {
 	if mark == (galeraMark{}) {
 		return false, nil
 	}
-	r, err := c.queryRole(ctx, mariaDB)
+	r, err := c.queryRole(ctx)
 	switch {
 	case err != nil || !r.galera.on:
 		return false, err

@@ -203,15 +203,15 @@ func (m *monitor) pollServerRoleAndBinlogEnd(ctx context.Context, c *session) er
 	if err := m.onResponse(ctx, c); err != nil {
 		return err
 	}
-	if err := observeClock(ctx, c.conn, &m.clock); err != nil {
+	if err := observeClock(ctx, c, &m.clock); err != nil {
 		return err
 	}
 	read := m.streamPosition()
-	gone, err := c.queryPurgedGTIDs(ctx, m.server.source.mariaDB())
+	gone, err := c.queryPurgedGTIDs(ctx)
 	if err != nil {
 		return err
 	}
-	file, at, err := c.binlogEnd(ctx, m.server.source.mariaDB())
+	file, at, err := c.binlogEnd(ctx)
 	if err != nil {
 		return err
 	}
@@ -238,7 +238,7 @@ func (m *monitor) pollServerRoleAndBinlogEnd(ctx context.Context, c *session) er
 // the binlog ends.
 func (m *monitor) unreadBinlogFiles(ctx context.Context, c *session, file string, at uint64) ([]binlogFile, error) {
 	if isInnoDBBinlog(file) {
-		last, err := c.currentPosition(ctx, true)
+		last, err := c.currentPosition(ctx)
 		if err != nil {
 			return nil, err
 		}

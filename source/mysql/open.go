@@ -42,7 +42,7 @@ func (s *Source) open(ctx context.Context, checkpoint position, memory source.Pi
 	if err := verdict.Apply(ctx, memory, s.selector, checkpoint.encode()); err != nil {
 		return nil, s.recordGapsIfBinlogLost(ctx, err, memory, checkpoint)
 	}
-	r, err := c.queryRole(ctx, s.mariaDB())
+	r, err := c.queryRole(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -96,7 +96,7 @@ func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineSt
 		return "", err
 	}
 	defer c.close()
-	r, err := c.queryRole(ctx, s.mariaDB())
+	r, err := c.queryRole(ctx)
 	if err != nil {
 		return "", err
 	}
@@ -105,7 +105,7 @@ func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineSt
 	}
 	// Read the position before listing the tables, so that all rows of a table created in between
 	// come after the position.
-	at, err := c.currentPosition(ctx, s.mariaDB())
+	at, err := c.currentPosition(ctx)
 	if err != nil {
 		return "", err
 	}

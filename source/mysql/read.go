@@ -54,11 +54,9 @@ func (r *reader) connect(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, setting := range r.source.sessionSettingsForSelects() {
-		if _, err := execSQL(ctx, c.conn, "preparing to read rows", "SET "+setting); err != nil {
-			c.close()
-			return err
-		}
+	if err := c.set(ctx, "preparing to read rows", c.sessionSettingsForSelects()...); err != nil {
+		c.close()
+		return err
 	}
 	r.session, r.inServerTimeZone, r.utcOffset = c, false, 0
 	return nil
@@ -68,10 +66,10 @@ func (r *reader) connect(ctx context.Context) error {
 // on every server. Text arrives in the column's charset, as in the binlog. A query on a locked
 // table fails after one second, so that the backfill can read other tables and retry this one
 // later. A query whose client has vanished holds its metadata lock for net_write_timeout.
-func (s *Source) sessionSettingsForSelects() []string {
+func (c *session) sessionSettingsForSelects() []string {
 	// Without information_schema_stats_expiry = 0, row estimates could be a day old.
 	own := "max_execution_time = 0, information_schema_stats_expiry = 0"
-	if s.mariaDB() {
+	if c.mariaDB() {
 		own = "max_statement_time = 0"
 	}
 	return []string{
@@ -274,7 +272,7 @@ func (r *reader) classifyPageReadError(ctx context.Context, p *readPlan, page so
 	}
 	if denied {
 		return faults.SQLFix(fmt.Sprintf("GRANT SELECT ON %s TO %s;", p.name, r.session.server.user), "").
-			ToRetryableFault(fmt.Sprintf("user %s is not allowed to read the rows of %s", r.source.address.user, page.Table))
+			ToRetryableFault(fmt.Sprintf("user %s is not allowed to read the rows of %s", r.session.server.login, page.Table))
 	}
 	return classifyError(serverErr, "reading rows of "+page.Table)
 }
@@ -284,7 +282,7 @@ func (r *reader) classifyPageReadError(ctx context.Context, p *readPlan, page so
 func (r *reader) invisibleTableFault(table string) error {
 	schema, name := source.SplitName(table)
 	return faults.SQLFix(buildGrantSelectSQL(schema, name, r.session.server.user), " -- if the table exists").
-		ToRetryableFault(fmt.Sprintf("there is no table %s, or user %s has no privileges on it", table, r.source.address.user))
+		ToRetryableFault(fmt.Sprintf("there is no table %s, or user %s has no privileges on it", table, r.session.server.login))
 }
 
 // invalidTableRuleFault returns the fault for a rule in the config file that does not fit its

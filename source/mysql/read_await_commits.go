@@ -34,14 +34,14 @@ func (r *reader) awaitPendingCommits(ctx context.Context) error {
 	defer cancel()
 	var settled func(context.Context) (bool, error)
 	switch {
-	case r.source.mariaDB():
-		file, at, err := c.binlogEnd(first, true)
+	case r.session.mariaDB():
+		file, at, err := c.binlogEnd(first)
 		if err != nil {
 			return err
 		}
 		last := &transactionEnd{at: position{kind: kindMariaDB}, file: file, offset: at}
 		settled = func(ctx context.Context) (bool, error) {
-			done, err := c.queryLastCommittedPosition(ctx, true)
+			done, err := c.queryLastCommittedPosition(ctx)
 			return done.includes(last), err
 		}
 	case c.server.gtid:

@@ -37,7 +37,7 @@ func (r *reader) setSchemaAndTimeZone(ctx context.Context, p *readPlan, page sou
 	}
 	// The server sends TIMESTAMP values in the session's time zone, which is ambiguous for an hour
 	// when daylight saving time ends. So replace the zone with its current fixed offset.
-	minutes, err := queryValue(ctx, r.session.conn, "reading the server's time zone", "SELECT TIMESTAMPDIFF(MINUTE, UTC_TIMESTAMP(), NOW())", strconv.Atoi)
+	minutes, err := queryValue(ctx, r.session, "reading the server's time zone", "SELECT TIMESTAMPDIFF(MINUTE, UTC_TIMESTAMP(), NOW())", strconv.Atoi)
 	if err != nil {
 		return err
 	}
@@ -46,8 +46,7 @@ func (r *reader) setSchemaAndTimeZone(ctx context.Context, p *readPlan, page sou
 }
 
 func (r *reader) setTimeZone(ctx context.Context, zone string) error {
-	_, err := execSQL(ctx, r.session.conn, "setting the time zone", "SET SESSION time_zone = "+zone)
-	return err
+	return r.session.exec(ctx, "setting the time zone", "SET SESSION time_zone = "+zone)
 }
 
 func invalidConditionFault(where string, err error) error {
@@ -66,7 +65,7 @@ var deniedTable = regexp.MustCompile("['`]([^'`]+)['`]$")
 func (r *reader) subqueryDeniedFault(page source.Page, serverErr *mysql.MyError) error {
 	fault := &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("user %s lacks SELECT on a table or column used in a WHERE condition on %s",
-			r.source.address.user, page.Table), Err: serverErr,
+			r.session.server.login, page.Table), Err: serverErr,
 		Fix: "GRANT SELECT ON ... TO " + r.session.server.user + "; -- for each table that the condition reads",
 	}
 	refused := deniedTable.FindStringSubmatch(serverErr.Message)

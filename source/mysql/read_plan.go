@@ -76,7 +76,7 @@ func (r *reader) cachedPlan(ctx context.Context, table string) (*readPlan, error
 	// Check the user's privileges, because MariaDB hides the primary key from a user who may not
 	// read its columns. The backfill would then key its messages by another unique index, unlike
 	// the binlog stream.
-	if _, substitute := facts.keyColumns(); err != nil || substitute && r.source.mariaDB() && len(r.source.selector.Key(table, nil)) == 0 {
+	if _, substitute := facts.keyColumns(); err != nil || substitute && r.session.mariaDB() && len(r.source.selector.Key(table, nil)) == 0 {
 		err = cmp.Or(r.session.requireTableLevelPrivilege(ctx, facts.schema, facts.name), err)
 	}
 	if err != nil {
@@ -229,7 +229,7 @@ func (r *reader) loadTableFacts(ctx context.Context, table string) (*tableFacts,
 func (r *reader) tableFactsSQL(schema, table string) []string {
 	where := catalogWhereClause(schema, table)
 	ignored := "IS_VISIBLE = 'NO'"
-	if r.source.mariaDB() {
+	if r.session.mariaDB() {
 		ignored = "IGNORED = 'YES'"
 	}
 	return []string{
@@ -320,9 +320,9 @@ func (r *packetBuffer) readPacket(conn *client.Conn) error {
 	return nil
 }
 
-// runOrCloseOnCancel runs do, and closes the connection if ctx is canceled first. See execSQL.
+// runOrCloseOnCancel runs do, and closes the connection if ctx is canceled first.
 func (c *session) runOrCloseOnCancel(ctx context.Context, do func() error) error {
-	stop := context.AfterFunc(ctx, func() { _ = c.conn.Conn.Conn.Close() })
+	stop := context.AfterFunc(ctx, c.abort)
 	err := do()
 	if !stop() {
 		return context.Cause(ctx)

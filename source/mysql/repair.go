@@ -40,7 +40,7 @@ func (s *Source) serverForSeek(ctx context.Context, at position) (server, error)
 		return server{}, err
 	}
 	defer c.close()
-	r, err := c.queryRole(ctx, s.mariaDB())
+	r, err := c.queryRole(ctx)
 	if err != nil {
 		return server{}, err
 	}
@@ -96,7 +96,7 @@ func (s *Source) CheckReachable(ctx context.Context) error {
 		return fmt.Errorf("connecting to the server: %w", err)
 	}
 	defer c.close()
-	if _, err = execSQL(ctx, c.conn, "pinging the server", fmt.Sprintf("SELECT '%*s' AS ping", source.ProbeBytes, "")); err != nil && ctx.Err() != nil {
+	if err = c.exec(ctx, "pinging the server", fmt.Sprintf("SELECT '%*s' AS ping", source.ProbeBytes, "")); err != nil && ctx.Err() != nil {
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: "the server accepts a login, but does not answer a large request", Unreachable: true,
 			Fix: "check the MTU of the network between this machine and the server",
@@ -129,7 +129,7 @@ func (s *Source) CheckLogRetained(ctx context.Context, from source.Position, sin
 		return kept, s.withPipelineName(err)
 	}
 	defer c.close()
-	server, err := inspectServer(ctx, c.conn, c.server.host)
+	server, err := c.inspect(ctx)
 	if err != nil {
 		return kept, err
 	}

@@ -63,7 +63,7 @@ func (s *Source) proveContinuity(ctx context.Context, checkpoint position, memor
 // successor, but a stopped replica or the primary before a switchover, whose rows stay stale. If a
 // running replica gets skipped transactions after all, they are read again.
 func (s *Source) getsNewTransactions(ctx context.Context, c *session) bool {
-	r, err := c.queryRole(ctx, s.mariaDB())
+	r, err := c.queryRole(ctx)
 	return err == nil && r.cutOff == "" && (!r.readOnly || r.applies)
 }
 
@@ -78,7 +78,7 @@ func (s *Source) endOfRelatedServer(ctx context.Context, memory source.PipelineS
 	if !s.getsNewTransactions(ctx, c) {
 		return "", serverMismatchFault(c.server.host, "it receives no changes")
 	}
-	end, err := c.currentPosition(ctx, s.mariaDB())
+	end, err := c.currentPosition(ctx)
 	if err != nil {
 		return "", err
 	}
@@ -111,7 +111,7 @@ func (s *Source) mayLackPublished(ctx context.Context, c *session, checkpoint po
 	if checkpoint.origin.file == "" || checkpoint.wasReadFrom(c.server) {
 		return false, nil
 	}
-	r, err := c.queryRole(ctx, s.mariaDB())
+	r, err := c.queryRole(ctx)
 	switch {
 	case err != nil || r.galera.on || r.group != "":
 		return false, err
@@ -120,7 +120,7 @@ func (s *Source) mayLackPublished(ctx context.Context, c *session, checkpoint po
 	}
 	for _, text := range []source.Position{last.end, source.Position(string(checkpoint.kind) + ":" + last.open)} {
 		if at, err := parsePosition(text); err == nil && at.kind == checkpoint.kind {
-			if has, err := c.binlogContains(ctx, s.mariaDB(), at); err != nil || !has {
+			if has, err := c.binlogContains(ctx, at); err != nil || !has {
 				return err == nil, err
 			}
 		}

@@ -48,7 +48,7 @@ func (s *Source) connectToBestServer(ctx context.Context, at position) (best *se
 		} else if err != nil {
 			break // repeating a failed login could lock the account
 		}
-		r, err := c.queryRole(ctx, s.mariaDB())
+		r, err := c.queryRole(ctx)
 		if c.server.readOnly = !r.isPrimary(); err == nil { // a server that is cut off counts as read-only
 			err = s.verifyResume(ctx, c, at)
 		}
@@ -119,26 +119,26 @@ func (s *Source) connectToNewPrimary(ctx context.Context, old *session, at posit
 // supersedes reports whether a server has all transactions of another, or will get them because
 // both are in the same Galera cluster.
 func (s *Source) supersedes(ctx context.Context, c, other *session) (bool, error) {
-	own, err := c.queryRole(ctx, s.mariaDB())
-	theirs, otherErr := other.queryRole(ctx, s.mariaDB())
+	own, err := c.queryRole(ctx)
+	theirs, otherErr := other.queryRole(ctx)
 	if err := cmp.Or(err, otherErr); err != nil || own.galera.isInTouchWith(theirs.galera) {
 		return err == nil, err
 	}
-	end, err := other.currentPosition(ctx, s.mariaDB())
+	end, err := other.currentPosition(ctx)
 	if err != nil {
 		return false, err
 	}
-	return c.binlogContains(ctx, s.mariaDB(), end)
+	return c.binlogContains(ctx, end)
 }
 
 // binlogContains reports whether the server's binlog contains everything up to end, the end of
 // another server's binlog.
-func (c *session) binlogContains(ctx context.Context, mariaDB bool, end position) (bool, error) {
-	if mariaDB {
+func (c *session) binlogContains(ctx context.Context, end position) (bool, error) {
+	if c.mariaDB() {
 		lacks, _, _, err := c.missingGTIDs(ctx, end.maria)
 		return len(lacks) == 0, err
 	}
-	own, err := c.currentPosition(ctx, mariaDB)
+	own, err := c.currentPosition(ctx)
 	return own.hasReached(end), err
 }
 

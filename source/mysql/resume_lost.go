@@ -86,7 +86,7 @@ func (s *Source) RecoverFromLogLoss(ctx context.Context, _, earlier source.Posit
 		return "", err
 	}
 	defer c.close()
-	end, err := c.currentPosition(ctx, s.mariaDB())
+	end, err := c.currentPosition(ctx)
 	if err != nil {
 		return "", err
 	}
@@ -153,7 +153,7 @@ func (s *Source) requireSharedHistory(ctx context.Context, c *session, pos sourc
 		return err
 	}
 	read := savedOrigin(memory)
-	if known, err := c.requireClusterReached(ctx, s.mariaDB(), read.mark); known || err != nil {
+	if known, err := c.requireClusterReached(ctx, read.mark); known || err != nil {
 		return err
 	}
 	if read.server == c.server.uuid {

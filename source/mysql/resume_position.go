@@ -73,7 +73,7 @@ func verifyResumeMySQL(ctx context.Context, c *session, from position) error {
 // verifyResumeMariaDB checks that MariaDB's binlog has reached every GTID of a position. It cannot
 // detect a purged binlog, which MariaDB reports only when the binlog is requested.
 func verifyResumeMariaDB(ctx context.Context, c *session, from position) error {
-	r, err := c.queryRole(ctx, true)
+	r, err := c.queryRole(ctx)
 	if err != nil {
 		return err
 	}
@@ -93,7 +93,7 @@ func verifyResumeMariaDB(ctx context.Context, c *session, from position) error {
 		return err
 	}
 	if r.galera.on { // Galera does not advance gtid_slave_pos
-		end, err := c.currentPosition(ctx, true)
+		end, err := c.currentPosition(ctx)
 		if replicated = end.maria; err != nil {
 			return err
 		}

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/go-mysql-org/go-mysql/client"
 	"github.com/go-mysql-org/go-mysql/replication"
 )
 
@@ -110,8 +109,8 @@ type rdsRetention struct {
 
 // queryRDSRetention reads the RDS setting. On other servers, the table is missing or access is
 // denied.
-func queryRDSRetention(ctx context.Context, conn *client.Conn, dataDir string) rdsRetention {
-	rows, err := queryStrings(ctx, conn, "reading the binlog retention period of RDS",
+func queryRDSRetention(ctx context.Context, c *session, dataDir string) rdsRetention {
+	rows, err := c.queryStrings(ctx, "reading the binlog retention period of RDS",
 		"SELECT value FROM mysql.rds_configuration WHERE name = 'binlog retention hours'")
 	switch {
 	case err == nil && len(rows) == 1:
@@ -208,12 +207,11 @@ func formatRetention(d time.Duration) string {
 // oldestBinlogAge returns the age of the oldest binlog file if earlier files were purged since the
 // server started, and otherwise 0. This age is the only sign of the retention limits that many
 // hosting providers apply on their own.
-func (s *Source) oldestBinlogAge(ctx context.Context, conn *client.Conn, host string) (time.Duration, error) {
-	from, err := s.identifyServer(ctx, conn, host)
-	if err != nil {
+func (s *Source) oldestBinlogAge(ctx context.Context, c *session) (time.Duration, error) {
+	if err := s.identifyServer(ctx, c); err != nil {
 		return 0, err
 	}
-	files, err := (&session{conn: conn, server: from}).binlogFiles(ctx)
+	files, err := c.binlogFiles(ctx)
 	if err != nil || len(files) == 0 || isInnoDBBinlog(files[0].name) {
 		// The age is unknown. It would come from the file's first event, but a file of an
 		// InnoDB-based binlog cannot be requested by name.
@@ -222,11 +220,11 @@ func (s *Source) oldestBinlogAge(ctx context.Context, conn *client.Conn, host st
 	if _, number, err := splitBinlogName(files[0].name); err != nil || number == 1 {
 		return 0, err
 	}
-	began, err := s.fileCreatedAt(ctx, from, files[0].name)
+	began, err := s.fileCreatedAt(ctx, c.server, files[0].name)
 	if err != nil {
 		return 0, err
 	}
-	uptime, err := queryStatusVariable(ctx, conn, "Uptime")
+	uptime, err := queryStatusVariable(ctx, c, "Uptime")
 	if err != nil {
 		return 0, err
 	}

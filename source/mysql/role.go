@@ -49,7 +49,7 @@ func (r role) noChangesFault(host string) error {
 }
 
 // queryRole asks the server for its role. A missing privilege is no error.
-func (c *session) queryRole(ctx context.Context, mariaDB bool) (role, error) {
+func (c *session) queryRole(ctx context.Context) (role, error) {
 	v, err := c.queryNamedValues(ctx, "checking whether the server is a primary", "VARIABLES", "read_only", "gtid_slave_pos",
 		"rpl_semi_sync_source_enabled", "rpl_semi_sync_master_enabled", "log_replica_updates", "log_slave_updates",
 		"wsrep_on", "wsrep_gtid_mode", "wsrep_gtid_domain_id", "group_replication_group_name", "group_replication_single_primary_mode")
@@ -65,15 +65,15 @@ func (c *session) queryRole(ctx context.Context, mariaDB bool) (role, error) {
 			r.disabledLogVariable = name
 		}
 	}
-	if mariaDB {
-		err = c.queryMariaDBReplication(ctx, &r, v)
+	if c.mariaDB() {
+		err = r.loadMariaDBReplication(ctx, c, v)
 	} else {
-		err = c.queryMySQLReplication(ctx, &r)
+		err = r.loadMySQLReplication(ctx, c)
 	}
 
 	// RESET REPLICA ALL removes the channels, and with them every sign that the server was a replica.
 	// MariaDB shows without a privilege whether it applies changes.
-	appliesNothing := !r.applies && (mariaDB || r.missingGrant == "")
+	appliesNothing := !r.applies && (c.mariaDB() || r.missingGrant == "")
 	if r.readOnly && appliesNothing {
 		r.stalled = cmp.Or(r.stalled, "it is read-only, and replicates from no other server")
 	}
@@ -93,9 +93,9 @@ func (c *session) queryNamedValues(ctx context.Context, operation, kind string, 
 	return values, err
 }
 
-// queryMariaDBReplication starts with status variables, which unlike SHOW REPLICA STATUS need no
+// loadMariaDBReplication starts with status variables, which unlike SHOW REPLICA STATUS need no
 // privilege.
-func (c *session) queryMariaDBReplication(ctx context.Context, r *role, variables map[string]string) error {
+func (r *role) loadMariaDBReplication(ctx context.Context, c *session, variables map[string]string) error {
 	status, err := c.queryNamedValues(ctx, "checking whether the server is a replica", "STATUS",
 		"Slaves_running", "wsrep_cluster_size", "wsrep_ready", "wsrep_cluster_state_uuid", "wsrep_cluster_conf_id", "wsrep_last_committed")
 	if err != nil {
@@ -112,7 +112,7 @@ func (c *session) queryMariaDBReplication(ctx context.Context, r *role, variable
 	if !replicated && !r.applies {
 		return nil
 	}
-	if err = c.queryChannels(ctx, r, true); isMissingPrivilege(err) {
+	if err = r.loadChannels(ctx, c); isMissingPrivilege(err) {
 		if r.missingGrant, err = "REPLICA MONITOR ON *.*", nil; r.readOnly && !r.applies {
 			r.stalled = "it is read-only, and its replication SQL thread is not running"
 		}
@@ -129,8 +129,8 @@ func statusShowsReplication(variable, value string) bool {
 
 const groupMembersTable = "performance_schema.replication_group_members"
 
-func (c *session) queryMySQLReplication(ctx context.Context, r *role) error {
-	if err := c.queryChannels(ctx, r, false); isMissingPrivilege(err) {
+func (r *role) loadMySQLReplication(ctx context.Context, c *session) error {
+	if err := r.loadChannels(ctx, c); isMissingPrivilege(err) {
 		// Assume that the server applies no unlogged replicated changes.
 		r.disabledLogVariable, r.missingGrant = "", "REPLICATION CLIENT ON *.*"
 	} else if err != nil {
@@ -172,12 +172,12 @@ func (r *role) setMembership(members [][]string) {
 	}
 }
 
-// queryChannels checks the threads of the server's replication channels. A promoted replica often
+// loadChannels checks the threads of the server's replication channels. A promoted replica often
 // keeps its stopped channel, so on a writable server only an error of the SQL thread counts.
-func (c *session) queryChannels(ctx context.Context, r *role, mariaDB bool) error {
-	statement, _ := replicationStatusQueries(mariaDB, serverFacts{version: c.server.version})
+func (r *role) loadChannels(ctx context.Context, c *session) error {
+	statement, _ := c.server.replicationStatusQueries()
 	return c.unlessDenied(statement, func() error {
-		result, err := execSQL(ctx, c.conn, "checking whether the server is a replica", statement)
+		result, err := c.queryResult(ctx, "checking whether the server is a replica", statement)
 		if err != nil || result.Resultset == nil {
 			return err
 		}
@@ -234,7 +234,7 @@ const peerTimeout = 2 * time.Second
 // not list the group's members: another host is the primary, and has transactions that this one
 // lacks.
 func (s *Source) queryRoleAmongHosts(ctx context.Context, c *session) (role, error) {
-	r, err := c.queryRole(ctx, s.mariaDB())
+	r, err := c.queryRole(ctx)
 	if err != nil || r.group == "" || r.missingGrant == "" || !r.singlePrimary || r.readOnly || time.Since(c.peersAsked) < listInterval {
 		return r, err
 	}
@@ -251,7 +251,7 @@ func (s *Source) queryRoleAmongHosts(ctx context.Context, c *session) (role, err
 	if peers.Wait(); newest.Load() == nil {
 		return r, nil
 	}
-	own, err := c.currentPosition(ctx, false)
+	own, err := c.currentPosition(ctx)
 	if err == nil && newest.Load().set.Minus(own.set).HasTransactionFrom(parseUUIDOrZero(r.group)) {
 		r.cutOff = "its replication group has elected another primary"
 	}
@@ -271,6 +271,6 @@ func (s *Source) binlogEndOfGroupPrimary(ctx context.Context, host, group string
 	if err != nil || c.server.readOnly || rows[0][0] != group {
 		return position{}, false
 	}
-	end, err := c.currentPosition(ctx, false)
+	end, err := c.currentPosition(ctx)
 	return end, err == nil
 }

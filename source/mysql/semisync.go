@@ -118,7 +118,7 @@ func (s *semiSync) updateCommittedPosition(committed committedPosition) (waited 
 func (m *monitor) refreshLastCommittedPosition(ctx context.Context, c *session) error {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	done, err := c.queryLastCommittedPosition(ctx, m.server.source.mariaDB())
+	done, err := c.queryLastCommittedPosition(ctx)
 	if err != nil {
 		return err
 	}
@@ -132,10 +132,10 @@ func (m *monitor) refreshLastCommittedPosition(ctx context.Context, c *session) 
 	return nil
 }
 
-func (c *session) queryLastCommittedPosition(ctx context.Context, mariaDB bool) (committedPosition, error) {
+func (c *session) queryLastCommittedPosition(ctx context.Context) (committedPosition, error) {
 	const operation = "checking which transactions the server has committed"
-	if !mariaDB {
-		set, err := queryValue(ctx, c.conn, operation, "SELECT @@global.gtid_executed", gtid.ParseSet)
+	if !c.mariaDB() {
+		set, err := queryValue(ctx, c, operation, "SELECT @@global.gtid_executed", gtid.ParseSet)
 		return committedPosition{set: set}, err
 	}
 	rows, err := c.queryStrings(ctx, operation, "SHOW GLOBAL STATUS WHERE Variable_name IN ('Binlog_snapshot_file', 'Binlog_snapshot_position')")
@@ -157,7 +157,7 @@ func (c *session) queryLastCommittedPosition(ctx context.Context, mariaDB bool) 
 		// MariaDB can report a new Binlog_snapshot_file while the old file's last transactions are
 		// still waiting for a replica, and so are not committed. Query the end of the binlog, which
 		// blocks until they commit.
-		if _, _, err := c.binlogEnd(ctx, mariaDB); err != nil {
+		if _, _, err := c.binlogEnd(ctx); err != nil {
 			return committedPosition{}, err
 		}
 		c.binlogFile = s.file

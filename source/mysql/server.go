@@ -9,8 +9,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/go-mysql-org/go-mysql/client"
-
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 	"github.com/kafkasync/kafkasync/source/faults"
@@ -19,6 +17,8 @@ import (
 // server identifies a server, and holds the properties that matter for reading its binlog.
 type server struct {
 	host           string      // host:port, as in the URL
+	flavour        string      // MySQL or MariaDB
+	login          string      // the user in the URL
 	tlsConfig      *tls.Config // nil without TLS
 	identity       string      // unique among servers
 	uuid           gtid.UUID   // derived from identity on MariaDB, which has no server UUID
@@ -30,42 +30,44 @@ type server struct {
 	lowerCaseNames bool // table names are stored in lower case
 }
 
-// identifyServer reads the identity and the settings of a server. It fails if the server has the
-// wrong flavour, or if it writes no binlog and is not the read replica.
-func (s *Source) identifyServer(ctx context.Context, conn *client.Conn, host string) (server, error) {
-	found := server{host: host, version: conn.GetServerVersion()}
-	if err := s.requireFlavour(found.version); err != nil {
-		return server{}, err
+// identifyServer completes c.server with the server's identity and settings. It fails if the server
+// has the wrong flavour, or if it writes no binlog and is not the read replica.
+func (s *Source) identifyServer(ctx context.Context, c *session) error {
+	found := c.server
+	if err := c.server.requireFlavour(); err != nil {
+		return err
 	}
 	who, gtidMode := "@@global.server_uuid", "@@global.gtid_mode"
 	if s.mariaDB() {
 		who, gtidMode = "CONCAT_WS('/', @@global.server_id, @@hostname, @@port, @@datadir)", "'ON'"
 	}
-	rows, err := queryStrings(ctx, conn, "identifying the server",
+	rows, err := c.queryStrings(ctx, "identifying the server",
 		"SELECT "+who+", @@global.read_only, "+gtidMode+", @@global.lower_case_table_names, @@global.log_bin, CURRENT_USER(), "+
 			"CONNECTION_ID(), CONCAT_WS(':', @@hostname, @@port)")
 	if err != nil {
-		return server{}, err
+		return err
 	}
 	row := rows[0]
 	found.identity, found.readOnly, found.gtid, found.lowerCaseNames, found.user = row[0], isReadOnly(row[1]), row[2] == "ON", row[3] != "0", quoteUser(row[5])
 	found.thread = row[6]
 	if row[4] != "1" && !s.isReadReplica {
-		return server{}, &kafkasync.Fault{
-			Class: kafkasync.Wait, What: fmt.Sprintf("the server at %s writes no binary log", host),
+		return &kafkasync.Fault{
+			Class: kafkasync.Wait, What: fmt.Sprintf("the server at %s writes no binary log", found.host),
 			Fix: fixNoBinlog,
 		}
 	}
 	if s.mariaDB() {
 		sum := sha256.Sum256([]byte(found.identity))
 		copy(found.uuid[:], sum[:])
-		return found, nil
+		c.server = found
+		return nil
 	}
 	if found.uuid, err = gtid.ParseUUID(found.identity); err != nil {
-		return server{}, fmt.Errorf("identifying the server: server_uuid: %w", err)
+		return fmt.Errorf("identifying the server: server_uuid: %w", err)
 	}
 	found.identity += "/" + row[7] // a copy of the disk has the same server_uuid
-	return found, nil
+	c.server = found
+	return nil
 }
 
 // quoteUser quotes the result of CURRENT_USER() for SQL that is shown to an operator. GRANT needs
@@ -81,24 +83,24 @@ func isReadOnly(readOnly string) bool {
 	return readOnly != "" && readOnly != "0" && !strings.EqualFold(readOnly, "OFF")
 }
 
-func (s *Source) requireFlavour(version string) error {
+func (s server) requireFlavour() error {
 	is := MySQL
-	if strings.Contains(version, "MariaDB") {
+	if strings.Contains(s.version, "MariaDB") {
 		is = MariaDB
 	}
-	if is == s.cfg.Flavour {
+	if is == s.flavour {
 		return nil
 	}
 	return &kafkasync.Fault{
-		Class: kafkasync.Stop, What: fmt.Sprintf("the server is %s %s", map[string]string{MySQL: "MySQL", MariaDB: "MariaDB"}[is], version),
-		Fix: fmt.Sprintf("write %s: instead of %s: under source in the config file", is, s.cfg.Flavour),
+		Class: kafkasync.Stop, What: fmt.Sprintf("the server is %s %s", map[string]string{MySQL: "MySQL", MariaDB: "MariaDB"}[is], s.version),
+		Fix: fmt.Sprintf("write %s: instead of %s: under source in the config file", is, s.flavour),
 	}
 }
 
 // binlogStatusSQL returns the statement that shows where the binlog ends. MySQL renamed it in 8.2,
 // and dropped the old name in 8.4.
-func (s server) binlogStatusSQL(mariaDB bool) string {
-	if order, ok := compareVersion(s.version, 8, 2); mariaDB || ok && order < 0 {
+func (s server) binlogStatusSQL() string {
+	if order, ok := compareVersion(s.version, 8, 2); s.flavour == MariaDB || ok && order < 0 {
 		return "SHOW MASTER STATUS"
 	}
 	return "SHOW BINARY LOG STATUS"
@@ -117,16 +119,16 @@ func compareVersion(version string, major, minor int) (order int, ok bool) {
 }
 
 // currentPosition returns the end of the server's binlog as a position at which reading can start.
-func (c *session) currentPosition(ctx context.Context, mariaDB bool) (position, error) {
+func (c *session) currentPosition(ctx context.Context) (position, error) {
 	switch {
-	case mariaDB:
-		at, err := queryValue(ctx, c.conn, "reading the current binlog position", "SELECT @@global.gtid_binlog_pos", gtid.ParseMariaPosition)
+	case c.mariaDB():
+		at, err := queryValue(ctx, c, "reading the current binlog position", "SELECT @@global.gtid_binlog_pos", gtid.ParseMariaPosition)
 		return position{kind: kindMariaDB, maria: at}, err
 	case c.server.gtid:
-		at, err := queryValue(ctx, c.conn, "reading the current binlog position", "SELECT @@global.gtid_executed", gtid.ParseSet)
+		at, err := queryValue(ctx, c, "reading the current binlog position", "SELECT @@global.gtid_executed", gtid.ParseSet)
 		return position{kind: kindMySQL, set: at}, err
 	default:
-		file, at, err := c.binlogEnd(ctx, mariaDB)
+		file, at, err := c.binlogEnd(ctx)
 		if err == nil && at > 1<<32-1 {
 			err = fmt.Errorf("the binlog file %s is larger than 4 GiB; run FLUSH BINARY LOGS so that reading can begin in a new file", file)
 		}
@@ -137,16 +139,16 @@ func (c *session) currentPosition(ctx context.Context, mariaDB bool) (position, 
 // queryPurgedGTIDs returns gtid_purged: the transactions that MySQL has executed but that are not
 // in any binlog file. Either the files were purged, or a restored dump ran SET GLOBAL gtid_purged.
 // MariaDB has no equivalent.
-func (c *session) queryPurgedGTIDs(ctx context.Context, mariaDB bool) (gtid.Set, error) {
-	if mariaDB {
+func (c *session) queryPurgedGTIDs(ctx context.Context) (gtid.Set, error) {
+	if c.mariaDB() {
 		return gtid.Set{}, nil
 	}
-	return queryValue(ctx, c.conn, "reading the purged GTIDs", "SELECT @@global.gtid_purged", gtid.ParseSet)
+	return queryValue(ctx, c, "reading the purged GTIDs", "SELECT @@global.gtid_purged", gtid.ParseSet)
 }
 
 // binlogEnd returns the server's current binlog file and offset.
-func (c *session) binlogEnd(ctx context.Context, mariaDB bool) (file string, at uint64, err error) {
-	rows, err := c.queryStrings(ctx, "reading the current binlog position", c.server.binlogStatusSQL(mariaDB))
+func (c *session) binlogEnd(ctx context.Context) (file string, at uint64, err error) {
+	rows, err := c.queryStrings(ctx, "reading the current binlog position", c.server.binlogStatusSQL())
 	if err != nil {
 		return "", 0, err
 	}
@@ -208,7 +210,7 @@ func (c *session) werePurgedGTIDsNeverLogged(ctx context.Context, at position, p
 	if !at.wasReadFrom(c.server) || purged.HasTransactionFrom(c.server.uuid) {
 		return false, nil
 	}
-	r, err := c.queryRole(ctx, false)
+	r, err := c.queryRole(ctx)
 	return r.disabledLogVariable != "", err
 }
 
@@ -219,7 +221,7 @@ func (c *session) positionWithUnloggedGTIDs(ctx context.Context, r role, at posi
 	if r.disabledLogVariable == "" || at.kind != kindMySQL {
 		return at, nil
 	}
-	purged, err := c.queryPurgedGTIDs(ctx, false)
+	purged, err := c.queryPurgedGTIDs(ctx)
 	if err != nil || purged.Minus(at.set).HasTransactionFrom(c.server.uuid) {
 		// Leave the position unchanged: purged transactions that originated on this server were
 		// logged, and must not be skipped.

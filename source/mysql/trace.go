@@ -103,7 +103,7 @@ func (c *traceCatalog) explainTableAccesses(ctx context.Context, sql string) ([]
 	if c.mariaDB {
 		explain = "EXPLAIN "
 	}
-	result, err := execSQL(ctx, c.session.conn, tracing, explain+sql)
+	result, err := c.session.queryResult(ctx, tracing, explain+sql)
 	if err != nil {
 		return nil, classifyLookupError(err)
 	}

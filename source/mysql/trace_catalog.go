@@ -29,7 +29,7 @@ type traceCatalog struct {
 
 func newTraceCatalog(ctx context.Context, conn *documentConn, schema string) (*traceCatalog, error) {
 	c := &traceCatalog{session: conn.session, mariaDB: conn.source.mariaDB(), schema: schema}
-	server, err := inspectServer(ctx, c.session.conn, c.session.server.host)
+	server, err := c.session.inspect(ctx)
 	if err != nil {
 		return nil, err
 	}
