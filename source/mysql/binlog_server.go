@@ -11,18 +11,21 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
 )
 
-// binlogServer opens connections to the server whose binlog a stream reads, and to no other server.
+// binlogServer opens connections to one server, and to no other server that its address may lead to.
 type binlogServer struct {
-	source *Source
+	dialer *dialer
 	server server
 }
+
+// pin returns the way to connect to a session's server again.
+func (d *dialer) pin(c *session) binlogServer { return binlogServer{d, c.server} }
 
 // connect opens a session. It fails if the address now points to a different server.
 func (l binlogServer) connect(ctx context.Context) (*session, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	return redial.Find(func() (*session, error) {
-		c, err := l.source.connectTo(ctx, l.server.host)
+		c, err := l.dialer.connectTo(ctx, l.server.host)
 		if err == nil && c.server.identity != l.server.identity {
 			c.close()
 			return nil, redial.OtherServer(fmt.Errorf("the address %s now points to a different server", l.server.host))
@@ -35,14 +38,14 @@ func (l binlogServer) connect(ctx context.Context) (*session, error) {
 // caller must close the connection that wrap was given.
 func (l binlogServer) connectForDump(ctx context.Context, wrap func(net.Conn) (net.Conn, error)) (*session, error) {
 	host := l.server.host
-	c, err := l.source.dial(ctx, host, l.server.tlsConfig, wrap)
+	c, err := l.dialer.dial(ctx, host, l.server.tlsConfig, wrap)
 	if err != nil {
-		return nil, l.source.classifyConnectError(err, host)
+		return nil, l.dialer.classifyConnectError(err, host)
 	}
 
 	c.disableCausalReads(ctx)
 
-	if err := l.source.identifyServer(ctx, c); err != nil {
+	if err := l.dialer.identifyServer(ctx, c); err != nil {
 		return nil, err
 	}
 	if c.server.identity != l.server.identity {
@@ -52,11 +55,11 @@ func (l binlogServer) connectForDump(ctx context.Context, wrap func(net.Conn) (n
 	return c, nil
 }
 
-// watchAddress ends a stream once its host leads to another server. A switch to another host of the
-// URL is left to checkServerRole.
-func (l binlogServer) watchAddress(ctx context.Context, endStream func(error)) {
+// watchAddress returns an error once the server's host leads to another server; see redial.Watch.
+// It does not notice a switch to another host of the URL.
+func (l binlogServer) watchAddress(ctx context.Context, onProblem func(error)) error {
 	probe := func(ctx context.Context) (redial.Server, error) {
-		c, err := l.source.connectTo(ctx, l.server.host)
+		c, err := l.dialer.connectTo(ctx, l.server.host)
 		if err != nil {
 			return redial.Server{}, err
 		}
@@ -64,9 +67,7 @@ func (l binlogServer) watchAddress(ctx context.Context, endStream func(error)) {
 		r, err := c.queryRole(ctx)
 		return redial.Server{Same: c.server.identity == l.server.identity, Primary: r.isPrimary()}, err
 	}
-	if err := redial.Watch(ctx, probe, func(why error) { l.source.addressErr.Store(&why) }); err != nil {
-		endStream(err)
-	}
+	return redial.Watch(ctx, probe, onProblem)
 }
 
 // isRunningQuery reports whether the connection that has identified l.server is running a query.
@@ -78,6 +79,26 @@ func (l binlogServer) isRunningQuery(ctx context.Context) (bool, error) {
 	defer c.close()
 	command, _, err := c.threadState(ctx, l.server.thread)
 	return command != "" && command != "Sleep", err
+}
+
+// awaitIdleDump returns true once a dump thread is not busy, or false once ctx ends.
+func (l binlogServer) awaitIdleDump(ctx context.Context, thread string) bool {
+	busy := func(ctx context.Context) (bool, error) {
+		c, err := l.connect(ctx)
+		if err != nil {
+			return false, err
+		}
+		defer c.close()
+
+		return c.isDumpBusy(ctx, thread)
+	}
+
+	_ = redial.WhileBusy(ctx, busy, func(ctx context.Context) error {
+		<-ctx.Done()
+		return nil
+	})
+
+	return ctx.Err() == nil
 }
 
 // isDumpBusy reports whether a dump thread is reading the binlog. If its connection is dead, the

@@ -37,7 +37,7 @@ func TestSilence_TellsBusyThreadFromIdleOne(t *testing.T) {
 			return is(mysql.IsDumpBusy(ctx, r, p.stream))
 		})
 
-		running := mysql.QueryCheck(r)
+		running := mysql.QueryCheck(r, p.stream)
 		eventually(t, func() bool { return !is(running(ctx)) })
 		work.Go(func() { _, _ = mysql.AskOver(ctx, r, "SELECT SLEEP(60)") }) // ends with ctx
 		eventually(t, func() bool { return is(running(ctx)) })

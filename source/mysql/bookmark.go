@@ -10,15 +10,9 @@ import (
 // NewCaughtUpCheck implements source.CatchUpChecker. It returns a function that reports whether a
 // position has reached the current end of the binlog.
 func (s *Source) NewCaughtUpCheck(ctx context.Context, checkpoint source.Position) (func(source.Position) bool, error) {
-	// After a failover, connectForDocuments skips the old primary, whose binlog ends too early.
-	c, err := s.connectForDocuments(ctx, checkpoint)
+	end, err := s.queries.latestCommit(ctx, checkpoint, s.streamServer.Load)
 	if err != nil {
-		return nil, s.withPipelineName(err)
-	}
-	defer c.session.close()
-	end, err := s.latestCommit(ctx, c.session)
-	if err != nil {
-		return nil, s.withPipelineName(err)
+		return nil, s.dialer.withPipelineName(err)
 	}
 	return func(p source.Position) bool {
 		at, err := parsePosition(p)
@@ -28,19 +22,27 @@ func (s *Source) NewCaughtUpCheck(ctx context.Context, checkpoint source.Positio
 
 // latestCommit returns the end of the binlog. It fails if the server receives no changes, because
 // reaching that end would then prove nothing.
-func (s *Source) latestCommit(ctx context.Context, c *session) (position, error) {
-	r, err := s.queryRoleAmongHosts(ctx, c)
+func (db *database) latestCommit(ctx context.Context, checkpoint source.Position, streamServer func() *binlogServer) (position, error) {
+	// After a failover, connectForDocuments skips the old primary, whose binlog ends too early.
+	conn, err := db.connectForDocuments(ctx, checkpoint)
 	if err != nil {
 		return position{}, err
 	}
-	if err := s.requireChanges(c.server.host, r); err != nil && len(s.address.hosts) > 1 {
+	c := conn.session
+	defer c.close()
+
+	r, err := db.dialer.queryRoleAmongHosts(ctx, c)
+	if err != nil {
+		return position{}, err
+	}
+	if err := db.dialer.requireChanges(c.server.host, r); err != nil && len(db.dialer.hosts) > 1 {
 		return position{}, redial.OtherServer(err) // the pipeline is about to leave this server
 	} else if err != nil {
 		return position{}, err
 	}
-	if from := s.streamServer.Load(); r.galera.on && from != nil && from.identity != c.server.identity {
+	if from := streamServer(); r.galera.on && from != nil && from.server.identity != c.server.identity {
 		// Each member of a Galera cluster has GTIDs that the others never get.
-		if c, err = (binlogServer{s, *from}).connect(ctx); err != nil {
+		if c, err = from.connect(ctx); err != nil {
 			return position{}, redial.OtherServer(err)
 		}
 		defer c.close()

@@ -19,13 +19,13 @@ import (
 // event share a connection, which is then closed. A long-lived connection would miss a later GRANT,
 // because a connection keeps the global privileges that its user had when it was opened.
 type catalogClient struct {
-	binlogServer
+	server  binlogServer
 	current *session // nil if not connected
 }
 
 func (q *catalogClient) session(ctx context.Context) (*session, error) {
 	if q.current == nil {
-		c, err := q.connect(ctx)
+		c, err := q.server.connect(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -151,8 +151,8 @@ func (c *session) requireTableLevelPrivilege(ctx context.Context, schema, table 
 
 // findEmptyTables returns the tables that have no rows. A table that is locked, or that the user
 // may not read, does not count as empty.
-func (l binlogServer) findEmptyTables(ctx context.Context, tables []string) (found []string, err error) {
-	err = l.probeTablesForRows(ctx, tables, 1, func(table string, rows int, err error) {
+func (q *catalogClient) findEmptyTables(ctx context.Context, tables []string) (found []string, err error) {
+	err = q.probeTablesForRows(ctx, tables, 1, func(table string, rows int, err error) {
 		if err == nil && rows == 0 {
 			found = append(found, table)
 		}
@@ -161,8 +161,8 @@ func (l binlogServer) findEmptyTables(ctx context.Context, tables []string) (fou
 }
 
 // firstUnreadableTable returns the first table that the user may not read, or "" if there is none.
-func (l binlogServer) firstUnreadableTable(ctx context.Context, tables []string) (found string, err error) {
-	err = l.probeTablesForRows(ctx, tables, 0, func(table string, _ int, err error) {
+func (q *catalogClient) firstUnreadableTable(ctx context.Context, tables []string) (found string, err error) {
+	err = q.probeTablesForRows(ctx, tables, 0, func(table string, _ int, err error) {
 		if found == "" && isMissingPrivilege(err) {
 			found = table
 		}
@@ -173,11 +173,11 @@ func (l binlogServer) firstUnreadableTable(ctx context.Context, tables []string)
 // probeTablesForRows reads at most `limit` rows of each table, and passes the row count or the
 // server's error to the callback. It skips the remaining tables once queryTimeout has passed,
 // because reading an empty table is slow if millions of rows were deleted from it.
-func (l binlogServer) probeTablesForRows(ctx context.Context, tables []string, limit int, result func(table string, rows int, err error)) error {
+func (q *catalogClient) probeTablesForRows(ctx context.Context, tables []string, limit int, result func(table string, rows int, err error)) error {
 	if len(tables) == 0 {
 		return nil
 	}
-	c, err := l.connect(ctx)
+	c, err := q.server.connect(ctx)
 	if err != nil {
 		return err
 	}
@@ -208,7 +208,7 @@ func (l binlogServer) probeTablesForRows(ctx context.Context, tables []string, l
 // describeSideEffects returns the reason why a write to an uncaptured table could also change a
 // captured table. It returns "" if that is impossible. If the statement used temporary tables, a
 // table that does not exist is assumed to be temporary.
-func (q *catalogClient) describeSideEffects(ctx context.Context, table string, usesTempTables bool) (why string, err error) {
+func (q *catalogClient) describeSideEffects(ctx context.Context, selector source.Selector, table string, usesTempTables bool) (why string, err error) {
 	schema, name := source.SplitName(table)
 	if schema == "mysql" { // tables of this schema cannot have triggers
 		return "", nil
@@ -233,20 +233,20 @@ func (q *catalogClient) describeSideEffects(ctx context.Context, table string, u
 	case len(rows) == 0 && usesTempTables:
 		return "", nil
 	case len(rows) == 0:
-		return "user " + q.server.user + " cannot access " + table, nil
+		return "user " + c.server.user + " cannot access " + table, nil
 	case rows[0][0] != "BASE TABLE" && rows[0][0] != "SYSTEM VERSIONED" && rows[0][0] != "SEQUENCE":
 		return table + " is a " + strings.ToLower(rows[0][0]), nil
 	case rows[0][1] != "0":
 		return table + " has triggers", nil
 	case rows[0][2] == "0":
-		return "user " + q.server.user + " lacks the privilege TRIGGER, which is required to check whether " + table + " has triggers", nil
+		return "user " + c.server.user + " lacks the privilege TRIGGER, which is required to check whether " + table + " has triggers", nil
 	case c.mariaDB(): // MariaDB never logs cascaded changes
 		return "", nil
 	}
 	links, err := c.queryStrings(ctx, operation, fmt.Sprintf(`SELECT CONSTRAINT_SCHEMA, TABLE_NAME FROM information_schema.REFERENTIAL_CONSTRAINTS
 		WHERE UNIQUE_CONSTRAINT_SCHEMA = %s AND REFERENCED_TABLE_NAME = %s AND (DELETE_RULE NOT IN ('RESTRICT', 'NO ACTION') OR UPDATE_RULE NOT IN ('RESTRICT', 'NO ACTION'))`, in, is))
 	for _, link := range links {
-		if child := source.FullName(link[0], link[1]); q.source.selector.Captures(child) {
+		if child := source.FullName(link[0], link[1]); selector.Captures(child) {
 			return "a foreign key cascades changes from " + table + " to " + child, nil
 		}
 	}
@@ -268,7 +268,7 @@ func SystemSchemas() []string {
 }
 
 // listCapturedTables lists the existing tables that a rule captures.
-func (s *Source) listCapturedTables(ctx context.Context, c *session) ([]string, error) {
+func listCapturedTables(ctx context.Context, c *session, selector source.Selector) ([]string, error) {
 	rows, err := c.queryStrings(ctx, "listing the tables",
 		"SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES WHERE TABLE_TYPE IN ('BASE TABLE', 'SYSTEM VERSIONED') ORDER BY 1, 2")
 	if err != nil {
@@ -276,7 +276,7 @@ func (s *Source) listCapturedTables(ctx context.Context, c *session) ([]string, 
 	}
 	names := make([]string, 0, len(rows))
 	for _, row := range rows {
-		if name := source.FullName(row[0], row[1]); s.selector.Captures(name) {
+		if name := source.FullName(row[0], row[1]); selector.Captures(name) {
 			names = append(names, name)
 		}
 	}
@@ -301,9 +301,9 @@ func quoteName(name string) string { return "`" + strings.ReplaceAll(name, "`", 
 
 // Describe implements source.Describer.
 func (s *Source) Describe(ctx context.Context, names []string) (map[string]source.Description, error) {
-	c, err := s.connect(ctx)
+	c, err := s.dialer.connect(ctx)
 	if err != nil {
-		return nil, s.withPipelineName(err)
+		return nil, s.dialer.withPipelineName(err)
 	}
 	defer c.close()
 	typesSQL := func(schema, table string) string {
@@ -317,14 +317,14 @@ func (s *Source) Describe(ctx context.Context, names []string) (map[string]sourc
 		schema, table := source.SplitName(name)
 		info, err := c.describe(ctx, schema, table)
 		if err != nil {
-			return nil, s.withPipelineName(err)
+			return nil, s.dialer.withPipelineName(err)
 		}
 		if info == nil {
 			continue
 		}
 		columns, err := c.queryStrings(ctx, "querying the column types of "+name, typesSQL(schema, table))
 		if err != nil {
-			return nil, s.withPipelineName(err)
+			return nil, s.dialer.withPipelineName(err)
 		}
 		forms, types := map[string]source.TextFormat{}, map[string]source.Type{}
 		for _, row := range columns {

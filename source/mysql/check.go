@@ -48,12 +48,14 @@ func Check(ctx context.Context, cfg Config, sel source.Selector, opts CheckOptio
 type checker struct {
 	findings.List
 
-	cfg  Config
-	sel  source.Selector
-	opts CheckOptions
-	// source uses a random server_id. With the pipeline's server_id, the check would disconnect the
+	cfg    Config
+	sel    source.Selector
+	opts   CheckOptions
+	dialer *dialer
+	// dumps uses a random server_id. With the pipeline's server_id, the check would disconnect the
 	// binlog stream of a running pipeline.
-	source *Source
+	dumps   *dumper
+	servers *chooser
 
 	conn   *session
 	server serverFacts
@@ -70,14 +72,15 @@ func (c *checker) run(ctx context.Context) {
 	probe := c.cfg
 	// MariaDB disconnects a binlog reader when another one connects with the same server id.
 	probe.ServerID = math.MaxUint32 - rand.Uint32N(1<<20)
+
 	var err error
-	c.source, err = New(probe, Options{
-		Pipeline: c.opts.Pipeline, Application: "kafkasync check", Selector: c.sel, Logger: slog.New(slog.DiscardHandler),
-	})
-	if err != nil {
+	if c.dialer, err = newDialer(probe, c.opts.Pipeline, "kafkasync check", slog.New(slog.DiscardHandler)); err != nil {
 		c.reportFailure("M27", err)
 		return
 	}
+	c.dumps = newDumper(c.dialer, probe.ServerID, "")
+	c.servers = newChooser(c.dialer, c.dumps)
+
 	if !c.connect(ctx) {
 		return
 	}
@@ -86,7 +89,7 @@ func (c *checker) run(ctx context.Context) {
 	c.checkBinlogSettings(c.server)
 	c.checkGTIDSettings(c.server)
 	// The error is ignored: checkBinlogAccess reports why the binlog cannot be read.
-	c.server.oldestBinlogAge, _ = c.source.oldestBinlogAge(ctx, c.conn)
+	c.server.oldestBinlogAge, _ = c.oldestBinlogAge(ctx)
 	c.checkRetention(c.server)
 	c.checkReceivesChanges(c.server)
 	c.checkReplica(ctx)

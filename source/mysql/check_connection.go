@@ -5,7 +5,7 @@ import "context"
 // connect checks each server in the URL, and keeps the connection to the one that a pipeline would
 // read. It returns false if there is none.
 func (c *checker) connect(ctx context.Context) bool {
-	hosts, followed := c.source.address.hosts, c.findHostToResumeFrom(ctx)
+	hosts, followed := c.dialer.hosts, c.findHostToResumeFrom(ctx)
 	for _, host := range hosts {
 		conn, server := c.connectAndCheckServer(ctx, host)
 		switch {
@@ -44,7 +44,7 @@ func (c *checker) connect(ctx context.Context) bool {
 // resume from that checkpoint, or "" if unknown. Taking the first writable host could be wrong,
 // because it may be an old primary that has restarted.
 func (c *checker) findHostToResumeFrom(ctx context.Context) string {
-	if len(c.source.address.hosts) == 1 || c.opts.Checkpoint == nil {
+	if len(c.dialer.hosts) == 1 || c.opts.Checkpoint == nil {
 		return ""
 	}
 	checkpoint, err := c.opts.Checkpoint(ctx)
@@ -55,7 +55,7 @@ func (c *checker) findHostToResumeFrom(ctx context.Context) string {
 	if err != nil {
 		return ""
 	}
-	server, err := c.source.connectForResume(ctx, at)
+	server, err := c.servers.connectForResume(ctx, at)
 	if err != nil {
 		c.resumeErr = err // reported by checkCheckpoint
 		return ""
@@ -69,7 +69,7 @@ func (c *checker) findHostToResumeFrom(ctx context.Context) string {
 func (c *checker) connectAndCheckServer(ctx context.Context, host string) (*session, serverFacts) {
 	limit, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
-	conn, err := c.source.authenticate(limit, host)
+	conn, err := c.dialer.authenticate(limit, host)
 	if err != nil {
 		c.reportFailure("M19", err)
 		return nil, serverFacts{}
@@ -90,7 +90,7 @@ func (c *checker) connectAndCheckServer(ctx context.Context, host string) (*sess
 		return nil, serverFacts{}
 	}
 	conn.server.gtid = server.variableIs("gtid_mode", "ON")
-	if server.role, err = c.source.queryRoleAmongHosts(ctx, conn); err != nil {
+	if server.role, err = c.dialer.queryRoleAmongHosts(ctx, conn); err != nil {
 		c.reportFailure("M11", err)
 	}
 	return conn, server
@@ -126,12 +126,12 @@ func (c *checker) checkNetwork(ctx context.Context) {
 // checkForLoadBalancer checks that a second connection leads to the same server. Behind a load
 // balancer it may not.
 func (c *checker) checkForLoadBalancer(ctx context.Context) {
-	if c.source.identifyServer(ctx, c.conn) != nil {
+	if c.dialer.identifyServer(ctx, c.conn) != nil {
 		return // checkBinlogAccess reports this error
 	}
 	limit, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
-	second, err := c.source.connectTo(limit, c.server.host)
+	second, err := c.dialer.connectTo(limit, c.server.host)
 	if err != nil {
 		c.reportFailure("M29", err)
 		return

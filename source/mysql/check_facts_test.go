@@ -75,7 +75,7 @@ func findingFor(id, version string, purgedAt time.Duration, variables map[string
 	}}
 	maps.Copy(f.variables, variables)
 	f.rds.detected = f.detectProvider() == rds || f.detectProvider() == aurora
-	c := &checker{cfg: Config{Flavour: MySQL}, source: &Source{address: &address{hosts: []string{"db", "other"}}}}
+	c := &checker{cfg: Config{Flavour: MySQL}, dialer: &dialer{hosts: []string{"db", "other"}}}
 	if strings.Contains(version, "MariaDB") {
 		c.cfg.Flavour = MariaDB
 	}

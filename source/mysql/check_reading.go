@@ -27,15 +27,15 @@ func (c *checker) checkExcessPrivileges(ctx context.Context) {
 	})
 	if all {
 		c.Hintf("M32", "the user's password is in the config file, and gives access to the whole server",
-			"CREATE USER 'kafkasync'@'%' IDENTIFIED BY '...'; "+c.source.adviceToGrantReplication("'kafkasync'@'%'").Text+" "+c.adviceToGrantSelect("'kafkasync'@'%'").Text, "user %s has all privileges, "+
+			"CREATE USER 'kafkasync'@'%' IDENTIFIED BY '...'; "+c.dialer.adviceToGrantReplication("'kafkasync'@'%'").Text+" "+c.adviceToGrantSelect("'kafkasync'@'%'").Text, "user %s has all privileges, "+
 				"which is more than kafkasync needs", c.server.user)
 	}
 	c.Okf("M32", "user %s does not have all privileges", c.server.user)
 }
 
 // adviceToGrantReplication returns the statement that lets a user read the binlog.
-func (s *Source) adviceToGrantReplication(user string) faults.Fix {
-	return faults.SQLFix("GRANT REPLICATION SLAVE, "+s.binlogStatusPrivilege()+" ON *.* TO "+user+";", "")
+func (d *dialer) adviceToGrantReplication(user string) faults.Fix {
+	return faults.SQLFix("GRANT REPLICATION SLAVE, "+d.binlogStatusPrivilege()+" ON *.* TO "+user+";", "")
 }
 
 // adviceToGrantSelect returns the narrowest GRANT statements that let a user read the captured
@@ -67,7 +67,7 @@ func (c *checker) checkBinlogAccess(ctx context.Context) {
 	if c.HasProblem("M03", "M09") {
 		return // these findings already explain why there is nothing to read
 	}
-	if err := c.source.identifyServer(ctx, c.conn); err != nil {
+	if err := c.dialer.identifyServer(ctx, c.conn); err != nil {
 		c.reportFailure("M18", err)
 		return
 	}
@@ -80,7 +80,7 @@ func (c *checker) checkBinlogAccess(ctx context.Context) {
 	}
 	switch {
 	case isMissingPrivilege(err):
-		c.ErrorWithSQLFixf("M19", "the current binlog position cannot be queried", c.source.adviceToGrantReplication(c.server.user), "user %s lacks the privilege %s", c.server.user, c.source.binlogStatusPrivilege())
+		c.ErrorWithSQLFixf("M19", "the current binlog position cannot be queried", c.dialer.adviceToGrantReplication(c.server.user), "user %s lacks the privilege %s", c.server.user, c.dialer.binlogStatusPrivilege())
 		return
 	case err != nil:
 		c.reportFailure("M18", err)
@@ -93,9 +93,9 @@ func (c *checker) checkBinlogAccess(ctx context.Context) {
 	}
 	limit, cancel := context.WithTimeout(ctx, 15*time.Second)
 	defer cancel()
-	switch _, err := c.source.serverForSeek(limit, from); {
+	switch _, err := c.servers.serverForSeek(limit, from); {
 	case isMissingPrivilege(err):
-		c.ErrorWithSQLFixf("M19", "the server sends its binlog only to users with this privilege", c.source.adviceToGrantReplication(c.server.user), "user %s lacks the privilege REPLICATION SLAVE", c.server.user)
+		c.ErrorWithSQLFixf("M19", "the server sends its binlog only to users with this privilege", c.dialer.adviceToGrantReplication(c.server.user), "user %s lacks the privilege REPLICATION SLAVE", c.server.user)
 	case err != nil:
 		c.reportFailure("M18", err)
 	}
@@ -141,9 +141,9 @@ func (c *checker) checkCheckpoint(ctx context.Context, end position) position {
 		c.Okf("M16", "the pipeline has no checkpoint yet")
 		return end
 	}
-	at, err := c.source.parseCheckpoint(checkpoint)
+	at, err := parseCheckpoint(c.dialer, checkpoint)
 	if err = cmp.Or(err, c.resumeErr); err == nil {
-		err = c.source.verifyResume(ctx, c.conn, at)
+		err = verifyResume(ctx, c.conn, at)
 	}
 	var behind *behindError
 	var lost *kafkasync.Fault
@@ -177,8 +177,8 @@ func (c *checker) checkBackfillAccess(ctx context.Context) {
 	if len(filled) == 0 {
 		return
 	}
-	r := &reader{source: c.source, plans: map[string]*readPlan{}}
-	defer r.disconnect()
+	r := newReader(c.dialer, c.dialer.connect, c.sel)
+	defer r.Close()                                              //nolint:errcheck // it cannot fail
 	readable := r.findReadableTables(ctx, fullNames(filled[1:])) // the first one also tests PREPARE
 	for i := range filled {
 		t := &filled[i]
@@ -188,7 +188,7 @@ func (c *checker) checkBackfillAccess(ctx context.Context) {
 			continue
 		}
 		if err := r.connect(ctx); err != nil { // the reader disconnects when a table cannot be read
-			c.reportFailure("M34", c.source.withPipelineName(err))
+			c.reportFailure("M34", c.dialer.withPipelineName(err))
 			return
 		}
 		var err error
@@ -218,7 +218,7 @@ func (r *reader) findReadableTables(ctx context.Context, tables []string) map[st
 	if r.connect(ctx) != nil {
 		return nil
 	}
-	r.session.prefetch(ctx, tables, r.tableFactsSQL)
+	r.session.prefetch(ctx, tables, func(schema, table string) []string { return tableFactsSQL(r.session, schema, table) })
 	pages, readable := map[string][]string{}, map[string]bool{}
 	for _, table := range tables {
 		if p, err := r.cachedPlan(ctx, table); err == nil {

@@ -30,7 +30,7 @@ func (c *checker) checkReplica(ctx context.Context) {
 	case !replica:
 		c.Okf("M11", "the server is not a replica")
 	}
-	if name := c.server.disabledReplicaLoggingVariable(); name != "" && len(c.source.address.hosts) > 1 && !c.server.isEnabled("wsrep_on") && !replica {
+	if name := c.server.disabledReplicaLoggingVariable(); name != "" && len(c.dialer.hosts) > 1 && !c.server.isEnabled("wsrep_on") && !replica {
 		c.Warnf("M11", "while the server is a replica, its binlog omits the replicated changes. "+
 			"If the server is promoted before the pipeline has read these changes, the pipeline stops",
 			c.server.adviceToSetAndRestart(name+"=ON"), "if %s becomes a replica, it will not log replicated changes: %s is OFF", c.server.displayName(), name)
@@ -42,7 +42,7 @@ func (c *checker) checkReplica(ctx context.Context) {
 func (c *checker) checkReceivesChanges(f serverFacts) {
 	err := f.role.noChangesFault(f.host)
 	if !f.standby {
-		err = c.source.requireChanges(f.host, f.role)
+		err = c.dialer.requireChanges(f.host, f.role)
 	}
 	switch fault, found := errors.AsType[*kafkasync.Fault](err); {
 	case found && f.standby:
@@ -127,7 +127,7 @@ func (c *checker) checkGaleraNode(f serverFacts) {
 // Otherwise a promoted replica may lack published transactions.
 func (c *checker) checkSemiSync(f serverFacts) {
 	switch {
-	case len(c.source.address.hosts) == 1:
+	case len(c.dialer.hosts) == 1:
 		return
 	case f.isEnabled("wsrep_on") || f.variables["group_replication_group_name"] != "":
 		c.Okf("M33", "the servers of the database cluster commit synchronously")

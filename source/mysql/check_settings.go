@@ -80,7 +80,7 @@ func (c *checker) checkGTIDSettings(f serverFacts) {
 	}
 	fix := f.adviceToEnableGTIDs("raise gtid_mode one step at a time on all servers. A pipeline that has already run stops after this change; " +
 		"resume it with kafkasync recover PIPELINE --new-slot")
-	if len(c.source.address.hosts) > 1 {
+	if len(c.dialer.hosts) > 1 {
 		c.ErrorWithSQLFixf("M08", why, fix, "gtid_mode of %s is %s", f.displayName(), f.variables["gtid_mode"])
 		return
 	}
@@ -96,7 +96,7 @@ type serverFacts struct {
 	variables       map[string]string
 	role            role // set only by check
 	rds             rdsRetention
-	oldestBinlogAge time.Duration // see Source.oldestBinlogAge; 0 if unknown
+	oldestBinlogAge time.Duration // see checker.oldestBinlogAge; 0 if unknown
 }
 
 // variablesSQL reads the variables that the checks use. Which of them exist depends on flavour and

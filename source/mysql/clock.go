@@ -20,9 +20,6 @@ func observeClock(ctx context.Context, c *session, clock *source.Clock) error {
 	return nil
 }
 
-// ClockOffset implements source.ClockReporter.
-func (s *stream) ClockOffset() time.Duration { return s.monitor.clock.Offset() }
-
 func (c *checker) checkClock(ctx context.Context) {
 	var clock source.Clock
 	if err := observeClock(ctx, c.conn, &clock); err != nil {

@@ -6,14 +6,17 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/go-mysql-org/go-mysql/client"
 	"github.com/go-mysql-org/go-mysql/mysql"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/renewed"
 	"github.com/kafkasync/kafkasync/source/documents"
 	"github.com/kafkasync/kafkasync/source/peer"
 )
@@ -124,14 +127,67 @@ func resultStrings(result *mysql.Result, operation string) (rows [][]string, err
 	return rows, nil
 }
 
+// dialer opens sessions with the servers in a URL. It is safe for concurrent use.
+type dialer struct {
+	flavour     string
+	hosts       []string // host:port
+	application string   // the name under which the server shows the connections
+
+	cfg           Config
+	address       *address
+	tls           *renewed.FileCache[tlsSettings]
+	pipeline      string // for the commands that faults suggest
+	log           *slog.Logger
+	isReadReplica bool // the server only loads documents, so it may be read-only and have no binlog
+}
+
+// newDialer validates the settings. It does not connect.
+func newDialer(cfg Config, pipeline, application string, log *slog.Logger) (*dialer, error) {
+	to, err := cfg.parseAddress()
+	if err != nil {
+		return nil, err
+	}
+
+	return &dialer{
+		flavour:     cfg.Flavour,
+		hosts:       to.hosts,
+		application: application,
+		cfg:         cfg,
+		address:     to,
+		tls:         newReloadingTLSSettings(to.tls, cfg, log),
+		pipeline:    pipeline,
+		log:         log,
+	}, nil
+}
+
+// readReplica returns a function that returns the dialer for Config.ReadURL, or nil if there is no
+// such URL. The URL is validated at the first call.
+func (d *dialer) readReplica() func() (*dialer, error) {
+	if d.cfg.ReadURL == "" {
+		return nil
+	}
+
+	return sync.OnceValues(func() (*dialer, error) {
+		cfg := d.cfg
+		cfg.URL = cfg.ReadURL
+		cfg.Password = cfg.ReadPassword
+
+		replica, err := newDialer(cfg, d.pipeline, d.application, d.log)
+		if err == nil {
+			replica.isReadReplica = true
+		}
+		return replica, err
+	})
+}
+
 // connect opens a connection to a server whose binlog can be read. If the URL lists several
 // servers, it chooses the writable one, because a replica's binlog may lag or be incomplete.
-func (s *Source) connect(ctx context.Context) (*session, error) {
+func (d *dialer) connect(ctx context.Context) (*session, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	var best error
-	for _, host := range s.address.hosts {
-		c, err := s.tryHostForBinlog(ctx, host)
+	for _, host := range d.hosts {
+		c, err := d.tryHostForBinlog(ctx, host)
 		if err == nil {
 			return c, nil
 		}
@@ -143,73 +199,73 @@ func (s *Source) connect(ctx context.Context) (*session, error) {
 }
 
 // timeoutPerHost returns each host's share of connectTimeout.
-func (s *Source) timeoutPerHost() time.Duration {
-	return connectTimeout / time.Duration(len(s.address.hosts))
+func (d *dialer) timeoutPerHost() time.Duration {
+	return connectTimeout / time.Duration(len(d.hosts))
 }
 
 // tryHost is connectIfPrimary within timeoutPerHost.
-func (s *Source) tryHost(ctx context.Context, host string) (*session, error) {
-	ctx, cancel := context.WithTimeout(ctx, s.timeoutPerHost())
+func (d *dialer) tryHost(ctx context.Context, host string) (*session, error) {
+	ctx, cancel := context.WithTimeout(ctx, d.timeoutPerHost())
 	defer cancel()
 
-	return s.connectIfPrimary(ctx, host)
+	return d.connectIfPrimary(ctx, host)
 }
 
 // connectIfPrimary connects to one host. If the URL lists several hosts, a server that is read-only
 // or cut off from its cluster is an error.
-func (s *Source) connectIfPrimary(ctx context.Context, host string) (*session, error) {
-	c, err := s.connectTo(ctx, host)
-	if err != nil || len(s.address.hosts) == 1 || s.isReadReplica {
+func (d *dialer) connectIfPrimary(ctx context.Context, host string) (*session, error) {
+	c, err := d.connectTo(ctx, host)
+	if err != nil || len(d.hosts) == 1 || d.isReadReplica {
 		return c, err
 	}
-	if err := s.requirePrimary(ctx, c); err != nil {
+	if err := d.requirePrimary(ctx, c); err != nil {
 		c.close()
 		return nil, err
 	}
 	return c, nil
 }
 
-func (s *Source) requirePrimary(ctx context.Context, c *session) error {
+func (d *dialer) requirePrimary(ctx context.Context, c *session) error {
 	if !c.server.readOnly {
 		if r, err := c.queryRole(ctx); err != nil || r.isPrimary() {
 			return err
 		}
 	}
-	return s.noPrimaryFault()
+	return d.noPrimaryFault()
 }
 
-func (s *Source) noPrimaryFault() error {
+func (d *dialer) noPrimaryFault() error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: "no server in the URL accepts writes",
 		Fix: fmt.Sprintf("wait for the failover to finish, or add the primary to source.%s.url; "+
-			"to read from a replica, list only that replica", s.cfg.Flavour),
+			"to read from a replica, list only that replica", d.flavour),
 		Unreachable: true, // no reachable server is the primary
 	}
 }
 
 // tryHostForBinlog is tryHost, but may also consult the other hosts. That can take seconds, which a
 // document loader need not spend: the checkpoint soon tells it which server is out of date.
-func (s *Source) tryHostForBinlog(ctx context.Context, host string) (*session, error) {
-	c, err := s.tryHost(ctx, host)
-	if err != nil || len(s.address.hosts) == 1 || s.mariaDB() {
+func (d *dialer) tryHostForBinlog(ctx context.Context, host string) (*session, error) {
+	c, err := d.tryHost(ctx, host)
+	if err != nil || len(d.hosts) == 1 || d.mariaDB() {
 		return c, err
 	}
-	r, err := s.queryRoleAmongHosts(ctx, c)
+	r, err := d.queryRoleAmongHosts(ctx, c)
 	if err != nil || !r.isPrimary() {
 		c.close()
-		return nil, cmp.Or(err, s.noPrimaryFault())
+		return nil, cmp.Or(err, d.noPrimaryFault())
 	}
 	return c, nil
 }
 
 // connectTo connects to one server, and identifies it.
-func (s *Source) connectTo(ctx context.Context, host string) (*session, error) {
-	c, err := s.authenticate(ctx, host)
+func (d *dialer) connectTo(ctx context.Context, host string) (*session, error) {
+	c, err := d.authenticate(ctx, host)
 	if err != nil {
 		return nil, err
 	}
 
-	if err := s.identifyServer(ctx, c); err != nil {
+	if err := d.identifyServer(ctx, c); err != nil {
 		c.close()
 		return nil, err
 	}
@@ -218,15 +274,15 @@ func (s *Source) connectTo(ctx context.Context, host string) (*session, error) {
 }
 
 // authenticate connects to one server with the TLS mode of the URL. It does not identify the server.
-func (s *Source) authenticate(ctx context.Context, host string) (*session, error) {
-	c, err := s.dial(ctx, host, s.tls.Reload().config(host), func(c net.Conn) (net.Conn, error) {
-		if s.address.tls.mode != tlsPreferred {
+func (d *dialer) authenticate(ctx context.Context, host string) (*session, error) {
+	c, err := d.dial(ctx, host, d.tls.Reload().config(host), func(c net.Conn) (net.Conn, error) {
+		if d.address.tls.mode != tlsPreferred {
 			return c, nil
 		}
 		return awaitGreeting(c), nil
 	})
 	if err != nil {
-		return nil, s.classifyConnectError(err, host)
+		return nil, d.classifyConnectError(err, host)
 	}
 
 	if err := c.set(ctx, "preparing a connection", sessionSettings); err != nil {
@@ -256,8 +312,8 @@ func isTLSUnsupported(err error) bool { return strings.Contains(err.Error(), "do
 
 // dial connects and authenticates. go-mysql ignores ctx during the handshake, so dial closes the
 // connection itself if ctx is canceled.
-func (s *Source) dial(ctx context.Context, host string, secure *tls.Config, wrap func(net.Conn) (net.Conn, error)) (*session, error) {
-	password, err := s.address.passwordFor(ctx, host)
+func (d *dialer) dial(ctx context.Context, host string, secure *tls.Config, wrap func(net.Conn) (net.Conn, error)) (*session, error) {
+	password, err := d.address.passwordFor(ctx, host)
 	if err != nil {
 		return nil, err
 	}
@@ -279,9 +335,9 @@ func (s *Source) dial(ctx context.Context, host string, secure *tls.Config, wrap
 		}
 		return wrapped, err
 	}
-	conn, err := client.ConnectWithDialer(ctx, "tcp", host, s.address.user, password, "", dial, func(c *client.Conn) error {
+	conn, err := client.ConnectWithDialer(ctx, "tcp", host, d.address.user, password, "", dial, func(c *client.Conn) error {
 		c.SetTLSConfig(secure)
-		c.SetAttributes(map[string]string{"program_name": s.application})
+		c.SetAttributes(map[string]string{"program_name": d.application})
 		return nil
 	})
 	if !stop() {
@@ -291,6 +347,6 @@ func (s *Source) dial(ctx context.Context, host string, secure *tls.Config, wrap
 		return nil, err
 	}
 
-	found := server{host: host, flavour: s.cfg.Flavour, login: s.address.user, tlsConfig: secure, version: conn.GetServerVersion()}
+	found := server{host: host, flavour: d.flavour, login: d.address.user, tlsConfig: secure, version: conn.GetServerVersion()}
 	return &session{conn: conn, server: found}, nil
 }

@@ -36,15 +36,41 @@ const (
 	causeLost      = "the server lost the end of its binlog, and reuses the GTIDs of the lost transactions"
 )
 
+// captureState is what the trackers of a pipeline share. It outlives the streams.
+type captureState struct {
+	selector       source.Selector
+	skipUnreadable bool // skip an unreadable event and record a gap, instead of stopping
+	skipped        skippedTables
+
+	log           *slog.Logger
+	warned        warningLimiter    // rate-limits the warnings about gaps
+	originalNames map[string]string // original names of renamed tables, by current name
+}
+
+// newCaptureState returns the state for a pipeline that has had no stream yet.
+func newCaptureState(selector source.Selector, skipUnreadable bool, log *slog.Logger) *captureState {
+	return &captureState{
+		selector:       selector,
+		skipUnreadable: skipUnreadable,
+		log:            log,
+		warned:         warningLimiter{},
+		originalNames:  map[string]string{},
+	}
+}
+
+// rowProber asks the server about the rows of tables.
+type rowProber interface {
+	findEmptyTables(ctx context.Context, tables []string) ([]string, error)
+	firstUnreadableTable(ctx context.Context, tables []string) (string, error)
+}
+
 // capturedTableTracker maintains the list of captured tables that is stored in Raft. Each entry has
 // the binlog position at which capture began. If the stream read the table's CREATE TABLE, capture
 // began at that statement. Otherwise it began at the stream's start position.
 type capturedTableTracker struct {
-	memory   source.PipelineState // the pipeline's state in Raft
-	selector source.Selector
-	catalog  binlogServer
-	log      *slog.Logger
-	skipped  *skippedTables
+	state   *captureState
+	stored  *storedList
+	catalog rowProber
 	// checkPublishable returns an unpublishableError if the table, as it is defined now, cannot be
 	// published, for example because it has no key.
 	checkPublishable func(ctx context.Context, table string) error
@@ -66,51 +92,64 @@ type capturedTableTracker struct {
 	// processed. The next listing may still include them, if it was fetched before their removal.
 	removed []removedTables
 	// listed holds the captured tables of the previous table listing.
-	listed         []string
-	skipUnreadable bool                  // see Options
-	readable       map[string]bool       // tables that a backfill can read
-	pendingGaps    map[string]source.Gap // gaps not yet stored, by table; see queueGap
-	lastFlush      time.Time             // when pendingGaps was last stored
-	warned         warningLimiter        // see Source
-	originalNames  map[string]string     // see Source
-	// storedByName indexes the stored list of captured tables by name. Saving the list resets it to
-	// nil.
-	storedByName map[string]source.Coverage
+	listed      []string
+	readable    map[string]bool       // tables that a backfill can read
+	pendingGaps map[string]source.Gap // gaps not yet stored, by table; see queueGap
+	lastFlush   time.Time             // when pendingGaps was last stored
 }
 
-// newCapturedTableTracker returns the tracker of captured tables for a stream. l lists the tables
-// that exist on the server. The tracker notes which of them are not stored as captured yet.
-func (s *Source) newCapturedTableTracker(memory source.PipelineState, catalog binlogServer, from source.Position, l *tableListing) *capturedTableTracker {
+// newTracker returns the tracker of captured tables for a stream. l lists the tables that exist on
+// the server. The tracker notes which of them are not stored as captured yet.
+func (s *captureState) newTracker(memory source.PipelineState, client rowProber, from source.Position, l *tableListing) *capturedTableTracker {
 	c := &capturedTableTracker{
-		memory: memory, selector: s.selector, catalog: catalog, log: s.log, skipped: &s.skipped, from: from, notStoredYet: map[string]bool{}, binlogEndAtListing: l.end,
-		listed: slices.Clone(l.tables), skipUnreadable: s.skipUnreadable, readable: map[string]bool{}, pendingGaps: map[string]source.Gap{}, warned: s.warned, originalNames: s.originalNames,
+		state:              s,
+		stored:             &storedList{memory: memory, state: s},
+		catalog:            client,
+		from:               from,
+		notStoredYet:       map[string]bool{},
+		binlogEndAtListing: l.end,
+		listed:             slices.Clone(l.tables),
+		readable:           map[string]bool{},
+		pendingGaps:        map[string]source.Gap{},
 	}
+
 	for _, table := range l.tables {
-		if !c.isStoredAsCaptured(table) {
+		if !c.stored.isStoredAsCaptured(table) {
 			c.notStoredYet[table] = false
 		}
 	}
+
 	return c
 }
 
+// storedList is the list of captured tables in Raft.
+type storedList struct {
+	memory source.PipelineState
+	state  *captureState
+	byName map[string]source.Coverage // an index, which saving the list resets to nil
+}
+
+// entries returns a copy of the list.
+func (l *storedList) entries() []source.Coverage { return l.memory.CapturedTables() }
+
 // storedEntryForTable returns a table's entry in the stored list of captured tables. It is called
 // for every table, so it uses a map to avoid quadratic time.
-func (c *capturedTableTracker) storedEntryForTable(table string) (source.Coverage, bool) {
-	if c.storedByName == nil {
-		covered := c.memory.CapturedTables()
-		c.storedByName = make(map[string]source.Coverage, len(covered))
+func (l *storedList) storedEntryForTable(table string) (source.Coverage, bool) {
+	if l.byName == nil {
+		covered := l.memory.CapturedTables()
+		l.byName = make(map[string]source.Coverage, len(covered))
 		for _, known := range covered {
-			c.storedByName[known.Table] = known
+			l.byName[known.Table] = known
 		}
 	}
-	known, ok := c.storedByName[table]
+	known, ok := l.byName[table]
 	return known, ok
 }
 
 // isStoredAsCaptured reports whether the stored list of captured tables contains a table, and does
 // not mark it as dropped.
-func (c *capturedTableTracker) isStoredAsCaptured(table string) bool {
-	known, ok := c.storedEntryForTable(table)
+func (l *storedList) isStoredAsCaptured(table string) bool {
+	known, ok := l.storedEntryForTable(table)
 	return ok && !isDropped(known)
 }
 
@@ -126,6 +165,11 @@ func (c *capturedTableTracker) isWaitingToBeCaptured(table string) bool {
 	return ok
 }
 
+// exists reports whether a captured table is known to exist.
+func (c *capturedTableTracker) exists(table string) bool {
+	return c.stored.isStoredAsCaptured(table) || c.isWaitingToBeCaptured(table)
+}
+
 // withoutTables removes tables from a list of captured tables.
 func withoutTables(covered []source.Coverage, tables ...string) []source.Coverage {
 	return slices.DeleteFunc(covered, func(known source.Coverage) bool { return slices.Contains(tables, known.Table) })
@@ -133,20 +177,20 @@ func withoutTables(covered []source.Coverage, tables ...string) []source.Coverag
 
 // saveTablesAndGaps replaces the stored list of captured tables, and adds gaps (missed
 // changes).
-func (c *capturedTableTracker) saveTablesAndGaps(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
-	c.storedByName = nil
-	return c.memory.SaveCapturedTables(ctx, covered, gaps)
+func (l *storedList) saveTablesAndGaps(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
+	l.byName = nil
+	return l.memory.SaveCapturedTables(ctx, covered, gaps)
 }
 
 // startOrResumeCapturingTable is called when the binlog has rows of a publishable table. It stores
 // the table as captured if it is new, and resumes publishing it if it was skipped.
 func (c *capturedTableTracker) startOrResumeCapturingTable(ctx context.Context, table string, at position) error {
-	known, _ := c.storedEntryForTable(table)
+	known, _ := c.stored.storedEntryForTable(table)
 	switch {
 	case c.isWaitingToBeCaptured(table):
 		c.notStoredYet[table] = true
 		return nil
-	case c.isStoredAsCaptured(table):
+	case c.stored.isStoredAsCaptured(table):
 		return c.resumePublishingTable(ctx, table, at)
 	case isDropped(known) && isRereadingEventsBefore(known.Until, at):
 		return nil
@@ -189,7 +233,7 @@ func (c *capturedTableTracker) updateTablesIfCaughtUp(ctx context.Context, at po
 func (c *capturedTableTracker) isSkippedTableNewlyVisible(l *tableListing) bool {
 	before := c.listed
 	c.listed = l.tables
-	return slices.ContainsFunc(c.memory.CapturedTables(), func(known source.Coverage) bool {
+	return slices.ContainsFunc(c.stored.entries(), func(known source.Coverage) bool {
 		return known.Until != "" && !isDropped(known) && slices.Contains(l.tables, known.Table) && !slices.Contains(before, known.Table)
 	})
 }
@@ -209,7 +253,7 @@ func (c *capturedTableTracker) captureNewlyVisibleTables(ctx context.Context, l 
 	}
 	changed := false
 	for _, table := range l.tables {
-		if c.isStoredAsCaptured(table) || c.isWaitingToBeCaptured(table) || slices.ContainsFunc(removed, func(gone removedTables) bool { return gone.has(table) }) {
+		if c.exists(table) || slices.ContainsFunc(removed, func(gone removedTables) bool { return gone.has(table) }) {
 			continue
 		}
 		c.notStoredYet[table], changed = false, true
@@ -239,9 +283,9 @@ func (c *capturedTableTracker) storeNewTablesAsCaptured(ctx context.Context, tab
 func (c *capturedTableTracker) storeTablesAsCaptured(ctx context.Context, tables, emptyTables []string, since source.Position, cause string) error {
 	var gaps []source.Gap
 	for _, table := range tables {
-		known, _ := c.storedEntryForTable(table)
+		known, _ := c.stored.storedEntryForTable(table)
 		returns := isDropped(known)
-		if c.isSchemaChangeShadowTable(table) || slices.Contains(emptyTables, table) && !returns {
+		if c.stored.isSchemaChangeShadowTable(table) || slices.Contains(emptyTables, table) && !returns {
 			continue
 		}
 		gap := source.Gap{Table: table, To: since, Cause: cause}
@@ -250,18 +294,18 @@ func (c *capturedTableTracker) storeTablesAsCaptured(ctx context.Context, tables
 		}
 		gaps = append(gaps, gap)
 	}
-	covered := withoutTables(c.memory.CapturedTables(), tables...)
+	covered := withoutTables(c.stored.entries(), tables...)
 	for _, table := range tables {
 		covered = append(covered, newCapturedTableEntry(table, since))
 	}
-	return c.saveTablesAndLogGaps(ctx, covered, gaps)
+	return c.stored.saveTablesAndLogGaps(ctx, covered, gaps)
 }
 
 // requestBackfillForNewPrimaryKey requests a backfill of a table whose row ids changed, by queueing
 // a gap (missed changes). It does nothing for a table that is known to be empty at this position.
 // It also does nothing for a skipped (unpublishable) table, which already has a gap.
 func (c *capturedTableTracker) requestBackfillForNewPrimaryKey(ctx context.Context, table string, at position) error {
-	if !c.isStoredAsCaptured(table) || c.isTableSkipped(table) {
+	if !c.stored.isStoredAsCaptured(table) || c.stored.isTableSkipped(table) {
 		return nil
 	}
 	if c.caughtUp {
@@ -287,15 +331,15 @@ func gapsForTables(tables []source.Coverage, at source.Position, cause string) [
 
 // saveTablesAndLogGaps stores the list of captured tables with additional gaps (missed changes),
 // and logs the gaps.
-func (c *capturedTableTracker) saveTablesAndLogGaps(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
+func (l *storedList) saveTablesAndLogGaps(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
 	if len(covered) == 0 {
 		return nil
 	}
-	if err := c.saveTablesAndGaps(ctx, covered, gaps); err != nil {
+	if err := l.saveTablesAndGaps(ctx, covered, gaps); err != nil {
 		return err
 	}
 	for _, g := range gaps {
-		c.logGap(ctx, g)
+		l.state.logGap(ctx, g)
 	}
 	return nil
 }

@@ -22,15 +22,15 @@ func (c *capturedTableTracker) queueGap(ctx context.Context, at position, cause 
 	for _, table := range tables {
 		g := source.Gap{Table: table, To: noticed, Cause: cause}
 		if c.pendingGaps[table].Cause != cause {
-			c.logGap(ctx, g)
+			c.state.logGap(ctx, g)
 		}
 		c.pendingGaps[table] = g
 	}
 }
 
-func (c *capturedTableTracker) logGap(ctx context.Context, g source.Gap) {
-	if c.warned.allowOncePerHour(g.Table + " " + g.Cause) {
-		c.log.WarnContext(ctx, "some changes of a table were not published", "table", g.Table, "noticed", string(g.To), "cause", g.Cause)
+func (s *captureState) logGap(ctx context.Context, g source.Gap) {
+	if s.warned.allowOncePerHour(g.Table + " " + g.Cause) {
+		s.log.WarnContext(ctx, "some changes of a table were not published", "table", g.Table, "noticed", string(g.To), "cause", g.Cause)
 	}
 }
 
@@ -70,16 +70,16 @@ func (c *capturedTableTracker) flushQueuedGaps(ctx context.Context, streamEnded 
 	if !streamEnded && time.Now().Before(c.flushDeadline()) {
 		return false, nil
 	}
-	covered := c.memory.CapturedTables()
+	covered := c.stored.entries()
 	var gaps []source.Gap
 	for _, table := range slices.Sorted(maps.Keys(c.pendingGaps)) {
 		g := c.pendingGaps[table]
-		if gaps = append(gaps, g); !c.isStoredAsCaptured(table) {
+		if gaps = append(gaps, g); !c.stored.isStoredAsCaptured(table) {
 			delete(c.notStoredYet, table)
 			covered = append(withoutTables(covered, table), newCapturedTableEntry(table, g.To))
 		}
 	}
-	if err := c.saveTablesAndGaps(ctx, covered, gaps); err != nil {
+	if err := c.stored.saveTablesAndGaps(ctx, covered, gaps); err != nil {
 		return false, err
 	}
 	clear(c.pendingGaps)
@@ -91,8 +91,8 @@ func (c *capturedTableTracker) flushQueuedGaps(ctx context.Context, streamEnded 
 // affected tables as missed. It returns decodeErr instead if skipping is disabled (Options.Skips),
 // or if the database user may not read one of the tables, which a backfill would have to do.
 func (c *capturedTableTracker) skipUnreadableEvent(ctx context.Context, at position, decodeErr error, tables ...string) error {
-	published := slices.DeleteFunc(slices.Clone(tables), func(table string) bool { return source.IsCapturedOnlyForStores(c.selector, table) })
-	if !c.skipUnreadable && (len(published) > 0 || len(tables) == 0) {
+	published := slices.DeleteFunc(slices.Clone(tables), func(table string) bool { return source.IsCapturedOnlyForStores(c.state.selector, table) })
+	if !c.state.skipUnreadable && (len(published) > 0 || len(tables) == 0) {
 		return decodeErr
 	}
 	unseen := slices.DeleteFunc(published, func(table string) bool { return c.readable[table] })
@@ -119,7 +119,7 @@ func (c *capturedTableTracker) capturedTables() []string { return c.tablesInData
 // tablesInDatabases returns the captured tables of some databases, or of all if none are given.
 func (c *capturedTableTracker) tablesInDatabases(databases []string) []string {
 	tables := slices.Collect(maps.Keys(c.notStoredYet))
-	for _, known := range c.memory.CapturedTables() {
+	for _, known := range c.stored.entries() {
 		if !isDropped(known) {
 			tables = append(tables, known.Table)
 		}

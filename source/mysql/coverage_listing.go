@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
+	"github.com/kafkasync/kafkasync/source"
 )
 
 // tableListing holds the captured tables that exist on the server, and the end position of the
@@ -18,8 +19,8 @@ type tableListing struct {
 }
 
 // listTablesAndBinlogEnd lists the captured tables, and only then asks where the binlog ends.
-func (s *Source) listTablesAndBinlogEnd(ctx context.Context, c *session) (*tableListing, error) {
-	tables, err := s.listCapturedTables(ctx, c)
+func listTablesAndBinlogEnd(ctx context.Context, c *session, selector source.Selector) (*tableListing, error) {
+	tables, err := listCapturedTables(ctx, c, selector)
 	if err != nil {
 		return nil, err
 	}
@@ -28,8 +29,8 @@ func (s *Source) listTablesAndBinlogEnd(ctx context.Context, c *session) (*table
 	// of its CREATE TABLE may be in either variable. Read gtid_owned first, so that a GTID that
 	// moves between the two reads is not missed.
 	var owned gtid.Set
-	if !s.mariaDB() && c.server.gtid {
-		if owned, err = c.queryOwnedGTIDs(ctx); err != nil {
+	if !c.mariaDB() && c.server.gtid {
+		if owned, err = queryOwnedGTIDs(ctx, c); err != nil {
 			return nil, err
 		}
 	}
@@ -42,7 +43,7 @@ func (s *Source) listTablesAndBinlogEnd(ctx context.Context, c *session) (*table
 }
 
 // queryOwnedGTIDs returns gtid_owned as a set.
-func (c *session) queryOwnedGTIDs(ctx context.Context) (gtid.Set, error) {
+func queryOwnedGTIDs(ctx context.Context, c *session) (gtid.Set, error) {
 	ids, err := c.queryCommittingGTIDs(ctx)
 	if err != nil {
 		return gtid.Set{}, err

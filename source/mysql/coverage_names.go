@@ -15,9 +15,9 @@ import (
 // table must be known to be new: either the `proven` argument is true, or an earlier table of that
 // name was dropped. Otherwise capture starts later, and the earlier changes are recorded as missed.
 func (c *capturedTableTracker) onTableCreated(ctx context.Context, table string, at position, proven bool) error {
-	delete(c.originalNames, table) // the entry belonged to an earlier table of this name
-	known, _ := c.storedEntryForTable(table)
-	if c.isStoredAsCaptured(table) || !proven && !isDropped(known) {
+	delete(c.state.originalNames, table) // the entry belonged to an earlier table of this name
+	known, _ := c.stored.storedEntryForTable(table)
+	if c.stored.isStoredAsCaptured(table) || !proven && !isDropped(known) {
 		return nil
 	}
 	delete(c.notStoredYet, table)
@@ -29,8 +29,8 @@ func (c *capturedTableTracker) onTableCreated(ctx context.Context, table string,
 func (c *capturedTableTracker) originalTableNames(tables []string) []string {
 	first := make([]string, len(tables))
 	for i, table := range tables {
-		if known, ok := c.storedEntryForTable(table); ok && known.Until == "" && reserveTopicForTable(c.selector, table) == nil {
-			first[i] = cmp.Or(c.originalNames[table], table)
+		if known, ok := c.stored.storedEntryForTable(table); ok && known.Until == "" && reserveTopicForTable(c.state.selector, table) == nil {
+			first[i] = cmp.Or(c.state.originalNames[table], table)
 		}
 	}
 	return first
@@ -43,7 +43,7 @@ func (c *capturedTableTracker) originalTableNames(tables []string) []string {
 func (c *capturedTableTracker) captureTableUnderNewName(ctx context.Context, table, originalName string, at position) error {
 	delete(c.notStoredYet, table)
 	var err error
-	if c.isStoredAsCaptured(table) {
+	if c.stored.isStoredAsCaptured(table) {
 		// The rename replaced a table whose rows consumers still hold, so a backfill is needed even
 		// if the new table is empty.
 		err = c.storeTablesAsCaptured(ctx, []string{table}, nil, at.encode(), causeRenamed)
@@ -53,11 +53,11 @@ func (c *capturedTableTracker) captureTableUnderNewName(ctx context.Context, tab
 	if err != nil {
 		return err
 	}
-	delete(c.originalNames, table)
-	if originalName != "" && originalName != table && len(c.originalNames) < maxCached {
-		c.originalNames[table] = originalName
+	delete(c.state.originalNames, table)
+	if originalName != "" && originalName != table && len(c.state.originalNames) < maxCached {
+		c.state.originalNames[table] = originalName
 	}
-	if err := reserveTopicForTable(c.selector, table); err != nil {
+	if err := reserveTopicForTable(c.state.selector, table); err != nil {
 		return c.stopPublishingTable(ctx, table, at, err)
 	}
 	return nil
@@ -68,13 +68,13 @@ func (c *capturedTableTracker) captureTableUnderNewName(ctx context.Context, tab
 // a new shop.orders. If both tables map to the same topic, the new table gets the topic, and the
 // archived table is no longer published.
 func (c *capturedTableTracker) takeTopicFromRenamedTable(ctx context.Context, table string, at position) error {
-	topics, ok := c.selector.(topicClaimer)
-	for now, was := range c.originalNames {
+	topics, ok := c.state.selector.(topicClaimer)
+	for now, was := range c.state.originalNames {
 		if !ok || was != table {
 			continue
 		}
-		delete(c.originalNames, now)
-		if !c.isStoredAsCaptured(now) {
+		delete(c.state.originalNames, now)
+		if !c.stored.isStoredAsCaptured(now) {
 			continue // dropped or renamed again
 		}
 		topics.ReleaseTopic(now)
@@ -107,9 +107,9 @@ func (c *capturedTableTracker) markTablesAsDropped(ctx context.Context, gone rem
 	if len(c.removed) <= maxCached {
 		c.removed = append(c.removed, gone)
 	}
-	c.skipped.deleteIf(gone.has)
+	c.state.skipped.deleteIf(gone.has)
 	maps.DeleteFunc(c.pendingGaps, func(table string, _ source.Gap) bool { return gone.has(table) })
-	covered := c.memory.CapturedTables()
+	covered := c.stored.entries()
 	for table, published := range c.notStoredYet {
 		if !gone.has(table) {
 			continue
@@ -124,8 +124,8 @@ func (c *capturedTableTracker) markTablesAsDropped(ctx context.Context, gone rem
 			continue
 		}
 		changed = true
-		c.log.InfoContext(ctx, "a captured table was dropped or renamed", "table", covered[i].Table)
-		if topics, ok := c.selector.(topicClaimer); ok {
+		c.state.log.InfoContext(ctx, "a captured table was dropped or renamed", "table", covered[i].Table)
+		if topics, ok := c.state.selector.(topicClaimer); ok {
 			topics.ReleaseTopic(covered[i].Table)
 		}
 		covered[i] = covered[i].WithTableDropped(time.Now(), at.encode())
@@ -133,13 +133,13 @@ func (c *capturedTableTracker) markTablesAsDropped(ctx context.Context, gone rem
 	if !changed {
 		return nil
 	}
-	return c.saveTablesAndGaps(ctx, source.PruneDroppedTables(covered, time.Now()), nil)
+	return c.stored.saveTablesAndGaps(ctx, source.PruneDroppedTables(covered, time.Now()), nil)
 }
 
 // isSchemaChangeShadowTable reports whether an online schema change tool created a table as its
 // working copy or backup of a captured table. gh-ost, pt-online-schema-change and LHM reuse the
 // names of these copies, and no consumer stores their rows.
-func (c *capturedTableTracker) isSchemaChangeShadowTable(table string) bool {
+func (l *storedList) isSchemaChangeShadowTable(table string) bool {
 	schema, name := source.SplitName(table)
 	of := strings.TrimPrefix(name, "lhmn_")
 	if aside, ok := strings.CutPrefix(name, "lhma_"); ok { // followed by a timestamp
@@ -152,5 +152,5 @@ func (c *capturedTableTracker) isSchemaChangeShadowTable(table string) bool {
 			}
 		}
 	}
-	return of != name && c.isStoredAsCaptured(source.FullName(schema, of))
+	return of != name && l.isStoredAsCaptured(source.FullName(schema, of))
 }

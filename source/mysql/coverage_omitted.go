@@ -3,7 +3,6 @@ package mysql
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"maps"
 	"slices"
 	"sync"
@@ -62,9 +61,10 @@ func (o *skippedTables) setReason(table string, why error) bool {
 	return before == nil || before.Error() != fault.Error()
 }
 
-func (o *skippedTables) setReasonAndLogIfNew(ctx context.Context, log *slog.Logger, table string, why error) {
-	if o.setReason(table, why) {
-		log.WarnContext(ctx, "skipping a table that cannot be published; consumers do not receive its changes", "table", table, "err", why)
+// skipTable records why a table is skipped, and logs a new reason.
+func (s *captureState) skipTable(ctx context.Context, table string, why error) {
+	if s.skipped.setReason(table, why) {
+		s.log.WarnContext(ctx, "skipping a table that cannot be published; consumers do not receive its changes", "table", table, "err", why)
 	}
 }
 
@@ -72,6 +72,13 @@ func (o *skippedTables) has(table string) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.why[table] != nil
+}
+
+// reasons returns why each table is skipped.
+func (o *skippedTables) reasons() map[string]*kafkasync.Fault {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return maps.Clone(o.why)
 }
 
 func (o *skippedTables) deleteIf(gone func(table string) bool) {
@@ -84,16 +91,14 @@ func (o *skippedTables) deleteIf(gone func(table string) bool) {
 // published. It includes tables that are no longer captured.
 func (s *Source) CaptureProblems() map[string]error {
 	why := map[string]error{}
-	for _, problem := range []*error{s.addressErr.Load(), s.replicationErr.Load()} {
+	for _, problem := range []*error{s.problems.address.Load(), s.problems.replication.Load()} {
 		if problem != nil && *problem != nil {
 			for _, table := range s.Tables() {
 				why[table] = *problem
 			}
 		}
 	}
-	s.skipped.mu.Lock()
-	defer s.skipped.mu.Unlock()
-	for table, fault := range s.skipped.why {
+	for table, fault := range s.captured.skipped.reasons() {
 		why[table] = fault
 	}
 	return why
@@ -107,12 +112,12 @@ func (c *capturedTableTracker) syncWithConfigRules(ctx context.Context, at posit
 		return err
 	}
 	out := map[string]bool{}
-	for _, known := range c.memory.CapturedTables() {
+	for _, known := range c.stored.entries() {
 		out[known.Table] = known.Until != ""
 	}
 	// Keep a table's skip reason only while the stored list says that its capture is interrupted.
 	// An operator may have removed the table from that list with `kafkasync table forget`.
-	c.skipped.deleteIf(func(table string) bool { return !out[table] })
+	c.state.skipped.deleteIf(func(table string) bool { return !out[table] })
 	if err := c.reserveTopicsForAllTables(ctx, at); err != nil {
 		return err
 	}
@@ -122,46 +127,46 @@ func (c *capturedTableTracker) syncWithConfigRules(ctx context.Context, at posit
 // willSkipTable reports whether a table's changes will not be published. Either the table is
 // already skipped as unpublishable, or another table owns its Kafka topic.
 func (c *capturedTableTracker) willSkipTable(table string) bool {
-	return reserveTopicForTable(c.selector, table) != nil || c.isTableSkipped(table)
+	return reserveTopicForTable(c.state.selector, table) != nil || c.stored.isTableSkipped(table)
 }
 
 // stopPublishingTable stops publishing a table at a position, so that it does not block the other
 // tables. Its changes are missed until resumePublishingTable, which records them as a gap.
 func (c *capturedTableTracker) stopPublishingTable(ctx context.Context, table string, at position, why error) error {
-	c.skipped.setReasonAndLogIfNew(ctx, c.log, table, why)
-	if !c.isStoredAsCaptured(table) {
+	c.state.skipTable(ctx, table, why)
+	if !c.stored.isStoredAsCaptured(table) {
 		if err := c.captureTableSeenInBinlog(ctx, table); err != nil {
 			return err
 		}
 	}
-	covered := c.memory.CapturedTables()
+	covered := c.stored.entries()
 	i := slices.IndexFunc(covered, func(known source.Coverage) bool { return known.Table == table })
 	if i < 0 || covered[i].Until != "" {
 		return nil
 	}
 	covered[i].Until = at.encode()
-	return c.saveTablesAndGaps(ctx, covered, nil)
+	return c.stored.saveTablesAndGaps(ctx, covered, nil)
 }
 
 // resumePublishingTable resumes publishing a table that was skipped as unpublishable, and records
 // the changes missed in between as a gap.
 func (c *capturedTableTracker) resumePublishingTable(ctx context.Context, table string, at position) error {
-	if !c.isTableSkipped(table) {
+	if !c.stored.isTableSkipped(table) {
 		return nil
 	}
-	covered := c.memory.CapturedTables()
+	covered := c.stored.entries()
 	i := slices.IndexFunc(covered, func(known source.Coverage) bool { return known.Table == table })
 	if isRereadingEventsBefore(covered[i].Until, at) {
 		return nil
 	}
-	c.skipped.deleteIf(func(name string) bool { return name == table })
+	c.state.skipped.deleteIf(func(name string) bool { return name == table })
 	var gaps []source.Gap
 	if now := at.encode(); covered[i].Until != now {
 		gaps = append(gaps, source.Gap{Table: table, To: now, Cause: causeOmitted})
 	}
 	covered[i] = newCapturedTableEntry(table, at.encode())
-	c.log.InfoContext(ctx, "publishing has resumed for a table that was previously skipped", "table", table)
-	return c.saveTablesAndLogGaps(ctx, covered, gaps)
+	c.state.log.InfoContext(ctx, "publishing has resumed for a table that was previously skipped", "table", table)
+	return c.stored.saveTablesAndLogGaps(ctx, covered, gaps)
 }
 
 // isRereadingEventsBefore reports whether the stream is rereading events from before stoppedAt.
@@ -174,8 +179,8 @@ func isRereadingEventsBefore(stoppedAt source.Position, current position) bool {
 }
 
 // isTableSkipped reports whether the stored list of captured tables marks a table as unpublishable.
-func (c *capturedTableTracker) isTableSkipped(table string) bool {
-	known, _ := c.storedEntryForTable(table)
+func (l *storedList) isTableSkipped(table string) bool {
+	known, _ := l.storedEntryForTable(table)
 	return known.Until != "" && !isDropped(known)
 }
 
@@ -183,15 +188,15 @@ func (c *capturedTableTracker) isTableSkipped(table string) bool {
 // the cause is gone. For example, a migration may have added a primary key. It examines only the
 // tables for which changed returns true.
 func (c *capturedTableTracker) resumeFixedTables(ctx context.Context, at position, changed func(table string) bool) error {
-	for _, known := range c.memory.CapturedTables() {
-		if !c.isTableSkipped(known.Table) || !c.selector.Captures(known.Table) || !changed(known.Table) {
+	for _, known := range c.stored.entries() {
+		if !c.stored.isTableSkipped(known.Table) || !c.state.selector.Captures(known.Table) || !changed(known.Table) {
 			continue
 		}
 		err := c.checkPublishable(ctx, known.Table)
 		var unpublishable *unpublishableError
 		switch {
 		case errors.As(err, &unpublishable):
-			c.skipped.setReasonAndLogIfNew(ctx, c.log, known.Table, err)
+			c.state.skipTable(ctx, known.Table, err)
 		case err != nil:
 			return err
 		default:
@@ -207,11 +212,11 @@ func (c *capturedTableTracker) resumeFixedTables(ctx context.Context, at positio
 // the tables were stored. So if two tables would share a topic, it is always the later one that is
 // skipped.
 func (c *capturedTableTracker) reserveTopicsForAllTables(ctx context.Context, at position) error {
-	for _, known := range c.memory.CapturedTables() {
-		if known.Until != "" || !c.selector.Captures(known.Table) {
+	for _, known := range c.stored.entries() {
+		if known.Until != "" || !c.state.selector.Captures(known.Table) {
 			continue
 		}
-		if err := reserveTopicForTable(c.selector, known.Table); err != nil {
+		if err := reserveTopicForTable(c.state.selector, known.Table); err != nil {
 			if err := c.stopPublishingTable(ctx, known.Table, at, err); err != nil {
 				return err
 			}
@@ -225,17 +230,17 @@ func (c *capturedTableTracker) reserveTopicsForAllTables(ctx context.Context, at
 // tables. A table that matches no rule stays in the list, marked as interrupted. If the user
 // restores the table's rule, that entry shows which changes were missed.
 func (c *capturedTableTracker) stopCapturingUnconfiguredTables(ctx context.Context, at position) error {
-	rules, ok := c.selector.(findings.Rules)
+	rules, ok := c.state.selector.(findings.Rules)
 	if !ok {
 		return nil
 	}
-	before := c.memory.CapturedTables()
+	before := c.stored.entries()
 	after := source.PruneDroppedTables(slices.Clone(before), time.Now())
 	for i := range after {
 		known := &after[i]
 		schema, _ := source.SplitName(known.Table)
 		switch {
-		case isDropped(*known), c.selector.Captures(known.Table):
+		case isDropped(*known), c.state.selector.Captures(known.Table):
 		case rules.AnyRuleMatches(known.Table), slices.Contains(SystemSchemas(), schema):
 			known.Table = ""
 		default:
@@ -243,8 +248,8 @@ func (c *capturedTableTracker) stopCapturingUnconfiguredTables(ctx context.Conte
 				What: "the table no longer matches any rule in the config file",
 				Fix:  "restore the table's rule; or, if you removed the rule on purpose, run kafkasync table forget",
 			}
-			if c.skipped.setReason(known.Table, why) {
-				c.log.WarnContext(ctx, "a captured table is no longer published", "table", known.Table, "err", why)
+			if c.state.skipped.setReason(known.Table, why) {
+				c.state.log.WarnContext(ctx, "a captured table is no longer published", "table", known.Table, "err", why)
 			}
 			if known.Until == "" {
 				known.Until = at.encode()
@@ -255,5 +260,5 @@ func (c *capturedTableTracker) stopCapturingUnconfiguredTables(ctx context.Conte
 	if slices.Equal(before, after) {
 		return nil
 	}
-	return c.saveTablesAndGaps(ctx, after, nil)
+	return c.stored.saveTablesAndGaps(ctx, after, nil)
 }

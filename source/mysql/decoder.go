@@ -258,7 +258,7 @@ func (dec *decoder) handleRowsEvent(ctx context.Context, b *source.Batch, e *eve
 		}
 		if d.table != nil {
 			err = dec.addRows(ctx, b, e, d)
-		} else if d.skipErr != nil && !dec.coverage.skipped.has(d.name) {
+		} else if d.skipErr != nil && !dec.coverage.state.skipped.has(d.name) {
 			// These rows were written under a table definition that cannot be published, for
 			// example one without a key. Stop publishing the table, even though its current
 			// definition in the catalog can be published.

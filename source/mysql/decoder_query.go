@@ -178,7 +178,7 @@ func (dec *decoder) tablesAffectedBy(s ddl.Statement) func(table string) bool {
 	}
 	frees := slices.ContainsFunc(gone, dec.selector.Captures)
 	return func(table string) bool {
-		return slices.Contains(named, table) || slices.Contains(named, dec.coverage.originalNames[table]) || frees && dec.coverage.isTableSkipped(table)
+		return slices.Contains(named, table) || slices.Contains(named, dec.coverage.state.originalNames[table]) || frees && dec.coverage.stored.isTableSkipped(table)
 	}
 }
 
@@ -254,7 +254,7 @@ func (dec *decoder) trackCreateRenameOrDrop(ctx context.Context, s ddl.Statement
 		if slices.Contains(tables, table) {
 			continue
 		}
-		if gone.tables = append(gone.tables, table); dec.coverage.isStoredAsCaptured(table) {
+		if gone.tables = append(gone.tables, table); dec.coverage.stored.isStoredAsCaptured(table) {
 			dec.log.WarnContext(ctx, "a captured table was renamed; its messages go to the topic of its new name, unless its rule names a topic", "table", table, "now", tables[i])
 		}
 	}
@@ -302,10 +302,10 @@ func isOnlineSchemaChangeCopyOf(name, table string) bool {
 // name of a captured table. If the captured table is empty now, publishing a truncate is correct
 // either way. Otherwise the table needs a backfill.
 func (dec *decoder) handleAmbiguousTruncate(ctx context.Context, b *source.Batch, table string) error {
-	if !dec.coverage.isStoredAsCaptured(table) && !dec.coverage.isWaitingToBeCaptured(table) {
+	if !dec.coverage.exists(table) {
 		return nil
 	}
-	empty, err := dec.coverage.catalog.findEmptyTables(ctx, []string{table})
+	empty, err := dec.tables.catalog.findEmptyTables(ctx, []string{table})
 	switch {
 	case err != nil:
 		return err

@@ -33,7 +33,7 @@ type uncapturedTable struct {
 func (dec *decoder) handleStatementBasedDML(ctx context.Context, b *source.Batch, e *events.Event, edit *ddl.Edit, vars statusVars, sql string) error {
 	temporary := mayUseTemporaryTable(e)
 	for _, table := range edit.Tables {
-		if table = dec.normalizeName(table); !dec.selector.Captures(table) || temporary && !dec.coverage.isStoredAsCaptured(table) && !dec.coverage.isWaitingToBeCaptured(table) {
+		if table = dec.normalizeName(table); !dec.selector.Captures(table) || temporary && !dec.coverage.exists(table) {
 			continue
 		}
 		if !edit.Empties || temporary || dec.tx.xid != "" {
@@ -59,7 +59,7 @@ func (dec *decoder) handleStatementBasedDML(ctx context.Context, b *source.Batch
 	if err != nil || why == "" {
 		return err
 	}
-	if dec.coverage.warned.allowOncePerHour(why) {
+	if dec.coverage.state.warned.allowOncePerHour(why) {
 		dec.log.WarnContext(ctx, "the binary log contains a statement instead of the rows that it changed. "+
 			"If the statement changed captured tables, those changes are missing. To prevent this, run SET GLOBAL binlog_format = 'ROW', "+
 			"and reconnect all clients, since sessions keep the old value",
@@ -110,7 +110,7 @@ func (dec *decoder) describeSideEffects(ctx context.Context, edit *ddl.Edit, use
 		one := uncapturedTable{dec.normalizeName(table), usesTempTables}
 		why, known := dec.sideEffects[one]
 		if !known {
-			if why, err = dec.tables.catalog.describeSideEffects(ctx, one.table, usesTempTables); err != nil {
+			if why, err = dec.tables.catalog.describeSideEffects(ctx, dec.selector, one.table, usesTempTables); err != nil {
 				return "", err
 			}
 			if len(dec.sideEffects) >= maxCached {

@@ -2,9 +2,9 @@ package mysql
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"log/slog"
-	"maps"
 	"reflect"
 	"slices"
 	"strings"
@@ -16,6 +16,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/ddl"
 	"github.com/kafkasync/kafkasync/source/mysql/events"
@@ -35,10 +36,38 @@ func newEvent(t *testing.T, kind replication.EventType, flags uint16, body []byt
 	return &e
 }
 
-func newDecoder(kind kind) *decoder {
+// readableTables is a server on which every table has rows that the user may read.
+type readableTables struct{}
+
+func (readableTables) findEmptyTables(context.Context, []string) ([]string, error) { return nil, nil }
+
+func (readableTables) firstUnreadableTable(context.Context, []string) (string, error) { return "", nil }
+
+func newDecoder(kind kind) *decoder { return newDecoderWithState(kind, sourcetest.NewState(), false) }
+
+func newDecoderWithState(kind kind, memory source.PipelineState, skips bool) *decoder {
 	log := slog.New(slog.DiscardHandler)
-	c := &capturedTableTracker{memory: sourcetest.NewState(), log: log, warned: warningLimiter{}, readable: map[string]bool{}, pendingGaps: map[string]source.Gap{}}
+	c := newCaptureState(nil, skips, log).newTracker(memory, readableTables{}, "", &tableListing{})
 	return &decoder{tables: newTableCache(false, nil, nil, nil), coverage: c, log: log, at: position{kind: kind}}
+}
+
+// stateCapturing returns the state of a pipeline that has always captured the tables.
+func stateCapturing(t *testing.T, tables ...string) *sourcetest.FakeState {
+	t.Helper()
+	memory := sourcetest.NewState()
+	if err := memory.SaveCapturedTables(t.Context(), initialCapturedTables(nil, tables), nil); err != nil {
+		t.Fatal(err)
+	}
+	return memory
+}
+
+// tablesWithGaps stores the queued gaps, and returns the tables of all gaps.
+func tablesWithGaps(t *testing.T, dec *decoder, memory *sourcetest.FakeState) []string {
+	t.Helper()
+	if _, err := dec.coverage.flushQueuedGaps(t.Context(), true); err != nil {
+		t.Fatal(err)
+	}
+	return slicesx.Map(memory.Gaps(), func(g source.Gap) string { return g.Table })
 }
 
 // The events are synthetic, because no test server writes them.
@@ -85,11 +114,8 @@ func TestDecoder_RecordsGapForUnknownEventIfSkippingIsEnabled(t *testing.T) {
 		{"an event after the description of a table", 172, map[uint64]*tableDefinition{7: {name: "shop.u"}, 8: {}}, []string{"shop.u"}},
 		{"an event after the description of a table that no rule captures", 172, map[uint64]*tableDefinition{8: {}}, nil},
 	} {
-		dec := newDecoder(kindMySQL)
-		if err := dec.coverage.memory.SaveCapturedTables(t.Context(), []source.Coverage{newCapturedTableEntry("shop.t", ""), newCapturedTableEntry("shop.u", "")}, nil); err != nil {
-			t.Fatal(err)
-		}
-		dec.coverage.skipUnreadable, dec.coverage.readable = true, map[string]bool{"shop.t": true, "shop.u": true}
+		memory := stateCapturing(t, "shop.t", "shop.u")
+		dec := newDecoderWithState(kindMySQL, memory, true)
 		if tt.open != nil {
 			dec.tables.byTableID = tt.open
 		}
@@ -99,7 +125,7 @@ func TestDecoder_RecordsGapForUnknownEventIfSkippingIsEnabled(t *testing.T) {
 		if err := dec.processEvent(t.Context(), &b, newEvent(t, tt.kind, 0, nil)); err != nil {
 			t.Errorf("%s: %v", tt.name, err)
 		}
-		if got := slices.Sorted(maps.Keys(dec.coverage.pendingGaps)); !slices.Equal(got, tt.wants) {
+		if got := tablesWithGaps(t, dec, memory); !slices.Equal(got, tt.wants) {
 			t.Errorf("%s: got gaps of %q, want %q", tt.name, got, tt.wants)
 		}
 		var tx gtid.Set
@@ -160,18 +186,15 @@ func TestStream_SkipsPurgedGTIDsOnlyAtEndOfBinlog(t *testing.T) {
 		return parsed
 	}
 	const us, restored = "3e11fa47-71ca-11e1-9e33-c80aa9429562", "3e11fa47-71ca-11e1-9e33-c80aa9429563"
-	dec := newDecoder(kindMySQL)
+	memory := stateCapturing(t, "shop.t")
+	dec := newDecoderWithState(kindMySQL, memory, false)
 	dec.file, dec.offset, dec.at.set = "binlog.000001", 900, set(us+":1-5")
 	server, err := gtid.ParseUUID(us)
 	if err != nil {
 		t.Fatal(err)
 	}
 	dec.prepared.byXID = map[string]*xaBranch{"'x'": {ids: []gtid.ID{{Source: server, Number: 6}}}}
-	memory := dec.coverage.memory.(*sourcetest.FakeState)
-	if err := memory.SaveCapturedTables(t.Context(), []source.Coverage{newCapturedTableEntry("shop.t", "")}, nil); err != nil {
-		t.Fatal(err)
-	}
-	s := &stream{decoder: dec, monitor: &monitor{}}
+	s := &stream{decoder: dec, coverage: dec.coverage, monitor: &monitor{}}
 	for _, step := range []struct {
 		file, others string
 		applies      bool // without logging; the status reports that
@@ -210,10 +233,8 @@ func TestDecoder_DiscardsUnterminatedTransaction(t *testing.T) {
 // trigger.
 func TestDecoder_EmitsTruncateWhenServerRestartEmptiesMemoryTable(t *testing.T) {
 	const table = "shop." + sourcetest.Items
-	dec := newDecoder(kindMariaDB)
-	if err := dec.coverage.memory.SaveCapturedTables(t.Context(), []source.Coverage{newCapturedTableEntry(table, "")}, nil); err != nil {
-		t.Fatal(err)
-	}
+	memory := stateCapturing(t, table)
+	dec := newDecoderWithState(kindMariaDB, memory, false)
 	dec.tables.mariaDB, dec.selector = true, sourcetest.Selector{Prefix: "shop."}
 	dec.tables.published[table] = &source.Table{Name: table}
 	dec.tx = transaction{open: true, maria: gtid.MariaID{Server: 1, Sequence: 8}}
@@ -223,8 +244,8 @@ func TestDecoder_EmitsTruncateWhenServerRestartEmptiesMemoryTable(t *testing.T) 
 	if err := dec.handleStatementBasedDML(t.Context(), &b, newEvent(t, replication.QUERY_EVENT, 0, nil), edit, statusVars{}, sql); err != nil {
 		t.Fatal(err)
 	}
-	if len(b.Changes) != 1 || b.Changes[0].Op != kafkasync.Truncated || len(dec.coverage.pendingGaps) != 0 {
-		t.Errorf("got %+v and the gaps %+v, want a truncate", b.Changes, dec.coverage.pendingGaps)
+	if gaps := tablesWithGaps(t, dec, memory); len(b.Changes) != 1 || b.Changes[0].Op != kafkasync.Truncated || len(gaps) != 0 {
+		t.Errorf("got %+v and the gaps %+v, want a truncate", b.Changes, gaps)
 	}
 }
 

@@ -333,7 +333,7 @@ const maxTransactionWait = 100 * time.Millisecond
 // rollback can drop its rows before they are published. The deadline is the time `began` plus
 // maxTransactionWait.
 func (s *stream) awaitRestOfTransaction(ctx context.Context, began time.Time) bool {
-	if !s.decoder.tx.open || !s.source.mariaDB() {
+	if !s.decoder.tx.open || !s.dialer.mariaDB() {
 		return false
 	}
 	select {

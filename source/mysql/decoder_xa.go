@@ -89,7 +89,7 @@ func (dec *decoder) bufferXAEvent(e *events.Event) error {
 	if branch.tooLarge == nil {
 		branch.tooLarge = dec.prepared.buffer(dec.tx.xid, e)
 	}
-	if !dec.coverage.skipUnreadable {
+	if !dec.coverage.state.skipUnreadable {
 		return branch.tooLarge
 	}
 	if branch.tooLarge != nil {

@@ -12,43 +12,66 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/documents"
 	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/mysql/rows"
 )
 
+// database runs the queries of stores on the servers of a URL.
+type database struct {
+	dialer   *dialer
+	selector source.Selector
+}
+
+// newDatabase returns a database whose tables are keyed as the selector says. It does not connect.
+func newDatabase(d *dialer, selector source.Selector) *database { return &database{d, selector} }
+
 // documentConn implements documents.Conn.
-type documentConn struct{ *reader }
+type documentConn struct {
+	source.Reader // reads the keys of a table over session, and closes session
+
+	session *session
+	dialer  *dialer
+	keys    source.Selector
+	packet  packetBuffer
+	buffer  rows.Buffer
+}
 
 // NewLoader returns a document loader without connecting. checkpoint returns the pipeline's
 // committed position, or "" to accept any primary.
 func (s *Source) NewLoader(checkpoint func() source.Position) source.Loader {
-	return s.newLoader(checkpoint)
+	return s.queries.newLoader(checkpoint)
 }
 
-func (s *Source) newLoader(checkpoint func() source.Position) *documents.Loader[*documentConn] {
-	return documents.New(documents.Database[*documentConn]{Connect: s.connectForDocuments, Watch: s.newCommitVisibilityCheck, Explain: s.withPipelineName, Selector: s.selector, Replica: s.readReplicaCallbacks()}, checkpoint)
+func (db *database) newLoader(checkpoint func() source.Position) *documents.Loader[*documentConn] {
+	return documents.New(documents.Database[*documentConn]{Connect: db.connectForDocuments, Watch: newCommitVisibilityCheck, Explain: db.dialer.withPipelineName, Selector: db.selector, Replica: db.readReplicaCallbacks()}, checkpoint)
 }
 
 // connectForDocuments connects to the first server of the URL that accepts writes and has all
 // transactions of the checkpoint.
-func (s *Source) connectForDocuments(ctx context.Context, checkpoint source.Position) (*documentConn, error) {
-	return redial.Find(func() (*documentConn, error) { return s.tryHostsForDocuments(ctx, checkpoint) })
+func (db *database) connectForDocuments(ctx context.Context, checkpoint source.Position) (*documentConn, error) {
+	return redial.Find(func() (*documentConn, error) { return db.tryHostsForDocuments(ctx, checkpoint) })
 }
 
-func (s *Source) tryHostsForDocuments(ctx context.Context, checkpoint source.Position) (*documentConn, error) {
+func (db *database) tryHostsForDocuments(ctx context.Context, checkpoint source.Position) (*documentConn, error) {
 	var best error
-	for _, host := range s.address.hosts {
-		session, err := s.tryHost(ctx, host)
+	for _, host := range db.dialer.hosts {
+		session, err := db.dialer.tryHost(ctx, host)
 		if err == nil {
-			keys := &Source{cfg: s.cfg, address: s.address, tls: s.tls, application: s.application, selector: documents.KeyColumns{Selector: s.selector}}
-			c := &documentConn{&reader{source: keys, session: session, plans: map[string]*readPlan{}}}
+			keys := documents.KeyColumns{Selector: db.selector}
+			reader := newReader(db.dialer, db.dialer.connect, keys)
+			reader.session = session
+
+			c := &documentConn{Reader: reader, session: session, dialer: db.dialer, keys: keys}
 			if err = c.setUp(ctx, checkpoint); err == nil {
 				return c, nil
 			}
 			session.close()
 		}
+
 		if best == nil || !kafkasync.Unreachable(err) {
 			best = err
 		}
 	}
+
 	return nil, best
 }
 
@@ -62,8 +85,8 @@ func (c *documentConn) setUp(ctx context.Context, checkpoint source.Position) er
 	if !belongs {
 		err = faults.NewRetryableFault(fmt.Sprintf("the server at %s lacks transactions that were published, "+
 			"so it is not the server whose binlog is being read", c.session.server.host),
-			fmt.Sprintf("if a failover is in progress, wait for it to finish; otherwise add the primary to source.%s.url", c.source.cfg.Flavour))
-		if len(c.source.address.hosts) == 1 { // the host may alternate between servers
+			fmt.Sprintf("if a failover is in progress, wait for it to finish; otherwise add the primary to source.%s.url", c.dialer.flavour))
+		if len(c.dialer.hosts) == 1 { // the host may alternate between servers
 			return redial.OtherServer(err)
 		}
 		return err
@@ -99,7 +122,7 @@ func (c *documentConn) IsPrimaryFor(ctx context.Context, checkpoint source.Posit
 		return false, nil
 	case at.kind == kindFile:
 		return at.file.server == c.session.server.uuid, nil
-	case len(c.source.address.hosts) > 1:
+	case len(c.dialer.hosts) > 1:
 		rows, err := c.session.queryStrings(ctx, "checking whether the server accepts writes", "SELECT @@global.read_only")
 		if err != nil || isReadOnly(rows[0][0]) {
 			return false, err
@@ -111,7 +134,7 @@ func (c *documentConn) IsPrimaryFor(ctx context.Context, checkpoint source.Posit
 // StreamServerID implements source.ServerIdentifier.
 func (s *Source) StreamServerID() string {
 	if from := s.streamServer.Load(); from != nil {
-		return from.identity
+		return from.server.identity
 	}
 	return ""
 }
@@ -146,7 +169,7 @@ type commitWatch struct {
 
 // newCommitVisibilityCheck implements documents.Database.Watch. It returns a check of whether other
 // sessions can see the commits.
-func (s *Source) newCommitVisibilityCheck(commits []source.Commit) documents.VisibilityCheck[*documentConn] {
+func newCommitVisibilityCheck(commits []source.Commit) documents.VisibilityCheck[*documentConn] {
 	w := &commitWatch{}
 	for i, c := range commits {
 		if c.Pos != "" && (i == 0 || c.Pos != commits[i-1].Pos) {
@@ -161,7 +184,7 @@ func (s *Source) newCommitVisibilityCheck(commits []source.Commit) documents.Vis
 			w.server, w.waits, w.end = identity, nil, nil
 		}
 		switch {
-		case s.mariaDB():
+		case c.session.mariaDB():
 			return w.pollVisibilityOnMariaDB(ctx, c.session)
 		case c.session.server.gtid:
 			return w.pollVisibilityByGTID(ctx, c.session)

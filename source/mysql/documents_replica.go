@@ -2,7 +2,6 @@ package mysql
 
 import (
 	"context"
-	"sync"
 
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 	"github.com/kafkasync/kafkasync/source"
@@ -12,26 +11,18 @@ import (
 
 // readReplicaCallbacks returns the callbacks for loading documents from the read replica at
 // Config.ReadURL, or nil if none is configured.
-func (s *Source) readReplicaCallbacks() *documents.Replica[*documentConn] {
-	if s.cfg.ReadURL == "" {
+func (db *database) readReplicaCallbacks() *documents.Replica[*documentConn] {
+	open := db.dialer.readReplica()
+	if open == nil {
 		return nil
 	}
-	open := sync.OnceValues(func() (*Source, error) {
-		cfg := s.cfg
-		cfg.URL, cfg.Password = cfg.ReadURL, cfg.ReadPassword
-		replica, err := New(cfg, Options{Pipeline: s.pipeline, Application: s.application, Selector: s.selector, Logger: s.log})
-		if err == nil {
-			replica.isReadReplica = true
-		}
-		return replica, err
-	})
 	return &documents.Replica[*documentConn]{
 		Connect: func(ctx context.Context) (*documentConn, error) {
 			replica, err := open()
 			if err != nil {
 				return nil, err
 			}
-			return replica.connectForDocuments(ctx, "")
+			return newDatabase(replica, db.selector).connectForDocuments(ctx, "")
 		},
 		Mark: (*documentConn).primaryPosition, Replayed: (*documentConn).replicaPosition, Contains: (*documentConn).binlogContainsPosition,
 		DivergedFix: "point read_url at a replica of the primary that has no errant transactions (GTIDs that the primary lacks)",

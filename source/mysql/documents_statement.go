@@ -48,13 +48,13 @@ func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*d
 	if err != nil {
 		return nil, err
 	}
-	facts, err := c.loadTableFacts(ctx, q.Table)
+	facts, err := loadTableFacts(ctx, c.session, q.Table)
 	if err != nil {
 		return nil, err
 	}
 	s := &documentStatement{c: c, spec: q, schema: facts.schema, tableVersion: version}
 	primary, _ := facts.keyColumns()
-	if s.key, err = c.source.selector.WantedColumns(q.Table, facts.columnNames(), primary); err != nil {
+	if s.key, err = c.keys.WantedColumns(q.Table, facts.columnNames(), primary); err != nil {
 		return nil, invalidTableRuleFault(q.Table, err)
 	}
 	if err := s.resolveResultColumns(ctx, quoteName(facts.schema)+"."+quoteName(facts.name)); err != nil {

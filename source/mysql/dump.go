@@ -30,55 +30,74 @@ const queueBytes = 2 << 20
 // is unavailable, so the server's default of one minute would end the stream repeatedly.
 const netWriteTimeout = time.Hour
 
+// dumper starts dumps.
+type dumper struct {
+	// writeTimeout is the net_write_timeout of the dumps.
+	writeTimeout time.Duration
+
+	dialer   *dialer
+	serverID uint32
+	tempDir  string
+}
+
+// newDumper returns a dumper that reads the binlog under a server ID. Compressed transactions are
+// spooled to tempDir.
+func newDumper(d *dialer, serverID uint32, tempDir string) *dumper {
+	return &dumper{writeTimeout: netWriteTimeout, dialer: d, serverID: serverID, tempDir: tempDir}
+}
+
 // dump reads a server's binlog into a queue that is bounded in bytes. The library's BinlogSyncer
 // would need several times the memory of a large compressed transaction, since its buffer doubles
 // as it grows.
 type dump struct {
+	queue  *events.Queue
+	thread string // the connection's ID on the server
+
+	dialer     *dialer
+	from       server
 	binlogConn *binlogConn
 	conn       *client.Conn
-	queue      *events.Queue
-	dir        string        // for compressed transactions
-	ended      chan struct{} // closed when run returns
+	ended      chan struct{} // closed when receiveEvents returns
 }
 
-// startDump requests the binlog from a position. After it has returned, canceling ctx does not end
-// the dump.
-func (s *Source) startDump(ctx context.Context, from server, at position) (*dump, error) {
+// startDump requests the binlog of a session's server after a position. After it has returned,
+// canceling ctx does not end the dump.
+func (s *dumper) startDump(ctx context.Context, from *session, at position) (*dump, error) {
 	return redial.Find(func() (*dump, error) { return s.tryDump(ctx, from, at) })
 }
 
-func (s *Source) tryDump(ctx context.Context, from server, at position) (*dump, error) {
-	d := &dump{binlogConn: new(binlogConn), queue: events.NewQueue(queueBytes), dir: s.tempDir, ended: make(chan struct{})}
+func (s *dumper) tryDump(ctx context.Context, from *session, at position) (*dump, error) {
+	d := &dump{binlogConn: new(binlogConn), queue: events.NewQueue(queueBytes), dialer: s.dialer, from: from.server, ended: make(chan struct{})}
 	d.binlogConn.timeout.Store(int64(connectTimeout))
 	stop := context.AfterFunc(ctx, d.binlogConn.close)
-	err := s.requestDump(ctx, d, binlogServer{s, from}, at)
+	err := s.requestDump(ctx, d, s.dialer.pin(from), at)
 	if !stop() {
 		err = errors.Join(context.Cause(ctx), err)
 	}
 	if err != nil {
 		d.binlogConn.close()
-		return nil, s.classifyBinlogDumpError(d, from, err)
+		return nil, d.classifyError(err)
 	}
 	seeking, endSeek := context.WithCancel(context.WithoutCancel(ctx))
-	go d.watchSeek(seeking, binlogServer{s, from})
-	go d.receiveEvents(sync.OnceFunc(endSeek))
+	go d.watchSeek(seeking, s.dialer.pin(from))
+	go d.receiveEvents(s.tempDir, sync.OnceFunc(endSeek))
 	return d, nil
 }
 
 // requestDump connects, registers as a replica and requests the binlog. It fails if the host name
 // now resolves to a different server than the one that was examined.
-func (s *Source) requestDump(ctx context.Context, d *dump, from binlogServer, at position) error {
+func (s *dumper) requestDump(ctx context.Context, d *dump, from binlogServer, at position) error {
 	c, err := from.connectForDump(ctx, d.binlogConn.withReadTimeout)
 	if err != nil {
 		return err
 	}
 	d.conn = c.conn
-	d.binlogConn.thread = c.server.thread
+	d.thread = c.server.thread
 	const operation = "preparing to read the binlog"
 	if err := c.set(ctx, operation, s.binlogDumpSessionSettings(at)...); err != nil {
 		return err
 	}
-	if err := sendCommand(d.conn, buildRegisterReplicaCommand(s.cfg.ServerID, s.application)); err != nil {
+	if err := sendCommand(d.conn, buildRegisterReplicaCommand(s.serverID, s.dialer.application)); err != nil {
 		return fmt.Errorf("%s: %w", operation, err)
 	}
 	if _, err := d.conn.ReadOKPacket(); err != nil {
@@ -86,7 +105,7 @@ func (s *Source) requestDump(ctx context.Context, d *dump, from binlogServer, at
 	}
 	// Raise the timeout before sending the command, because the response may take that long.
 	d.binlogConn.timeout.Store(int64(seekTimeout))
-	command, err := buildBinlogDumpCommand(s.cfg.ServerID, at)
+	command, err := buildBinlogDumpCommand(s.serverID, at)
 	if err == nil {
 		err = sendCommand(d.conn, command)
 	}
@@ -98,7 +117,7 @@ func (s *Source) requestDump(ctx context.Context, d *dump, from binlogServer, at
 
 // binlogDumpSessionSettings returns the session settings that a replica sets before it requests the
 // binlog.
-func (s *Source) binlogDumpSessionSettings(at position) []string {
+func (s *dumper) binlogDumpSessionSettings(at position) []string {
 	settings := []string{
 		fmt.Sprintf("SESSION net_write_timeout = %d", int(s.writeTimeout.Seconds())),
 		// Setting these variables, even to 'NONE', announces that the reader understands checksums.
@@ -154,28 +173,19 @@ func buildBinlogDumpCommand(serverID uint32, at position) ([]byte, error) {
 
 // watchSeek closes the connection if it is silent although the server is not seeking. ctx ends with
 // the seek.
-func (d *dump) watchSeek(ctx context.Context, server binlogServer) {
-	busy := func(ctx context.Context) (bool, error) {
-		c, err := server.connect(ctx)
-		if err != nil {
-			return false, err
-		}
-		defer c.close()
-		return c.isDumpBusy(ctx, d.binlogConn.thread)
-	}
+func (d *dump) watchSeek(ctx context.Context, from binlogServer) {
 	began := time.Now()
-	_ = redial.WhileBusy(ctx, busy, func(ctx context.Context) error { <-ctx.Done(); return nil })
-	if ctx.Err() == nil {
+	if from.awaitIdleDump(ctx, d.thread) {
 		d.binlogConn.silent.Store(int64(time.Since(began)))
 		d.binlogConn.close()
 	}
 }
 
 // receiveEvents reads the connection until it ends.
-func (d *dump) receiveEvents(endSeek func()) {
+func (d *dump) receiveEvents(tempDir string, endSeek func()) {
 	defer close(d.ended)
 	defer endSeek()
-	d.queue.ReceiveBinlogEvents(d.conn, d.dir, func(kind replication.EventType) {
+	d.queue.ReceiveBinlogEvents(d.conn, tempDir, func(kind replication.EventType) {
 		if !isDumpPreambleEvent(kind) {
 			endSeek()
 			d.binlogConn.timeout.Store(int64(silenceTimeout))
@@ -195,6 +205,12 @@ func isDumpPreambleEvent(kind replication.EventType) bool {
 	}
 }
 
+// abort ends the dump with an error, which follows the events in the queue. Any goroutine may call it.
+func (d *dump) abort(err error) {
+	d.queue.End(err)
+	d.binlogConn.close()
+}
+
 // close ends the connection, waits until receiveEvents has returned, and frees the queue.
 func (d *dump) close() {
 	d.queue.Close()
@@ -203,18 +219,18 @@ func (d *dump) close() {
 	d.queue.Free()
 }
 
-// classifyBinlogDumpError returns the error for a dump that could not be started or has ended.
-func (s *Source) classifyBinlogDumpError(d *dump, from server, err error) error {
+// classifyError returns the error for a dump that could not be started or has ended.
+func (d *dump) classifyError(err error) error {
 	if silence := d.binlogConn.timeoutFault(); silence != nil {
 		return silence
 	}
 	var serverErr *mysql.MyError
 	if errors.As(err, &serverErr) && slices.Contains([]uint16{mysql.ER_ACCESS_DENIED_ERROR, mysql.ER_SPECIFIC_ACCESS_DENIED_ERROR}, serverErr.Code) {
-		fault := s.adviceToGrantReplication(from.user).ToRetryableFault(fmt.Sprintf("user %s is not allowed to read the binlog of %s", s.address.user, from.host))
+		fault := d.dialer.adviceToGrantReplication(d.from.user).ToRetryableFault(fmt.Sprintf("user %s is not allowed to read the binlog of %s", d.from.login, d.from.host))
 		fault.Err = serverErr
 		return fault
 	}
-	err = classifyError(err, "reading the binlog of "+from.host)
+	err = classifyError(err, "reading the binlog of "+d.from.host)
 	if serverErr != nil && serverErr.Code == mysql.ER_MASTER_FATAL_ERROR_READING_BINLOG {
 		if _, lost := faultForBinlogReadError(serverErr.Message); lost {
 			return source.WrapInLostError(err)
@@ -224,8 +240,8 @@ func (s *Source) classifyBinlogDumpError(d *dump, from server, err error) error 
 }
 
 // binlogStatusPrivilege returns the privilege that is needed to query the end of the binlog.
-func (s *Source) binlogStatusPrivilege() string {
-	if s.mariaDB() {
+func (d *dialer) binlogStatusPrivilege() string {
+	if d.mariaDB() {
 		return "BINLOG MONITOR"
 	}
 	return "REPLICATION CLIENT"
@@ -260,7 +276,6 @@ type binlogConn struct {
 	lastRead     atomic.Int64 // when the connection last delivered data, likewise
 	silent       atomic.Int64 // duration of the read that timed out; 0 if none did
 	overdue      atomic.Bool  // the current read has timed out at least once
-	thread       string       // the connection's ID on the server
 
 	mu     sync.Mutex
 	conn   net.Conn
@@ -302,13 +317,13 @@ func (l *binlogConn) timeoutFault() error {
 
 // recordServerResponse is called when the server has responded to the monitor's session. The
 // response excuses a long silence only if the dump thread is busy.
-func (l *binlogConn) recordServerResponse(ctx context.Context, c *session) error {
-	if l.overdue.Load() {
-		if busy, err := c.isDumpBusy(ctx, l.thread); err != nil || !busy {
+func (d *dump) recordServerResponse(ctx context.Context, c *session) error {
+	if d.binlogConn.overdue.Load() {
+		if busy, err := c.isDumpBusy(ctx, d.thread); err != nil || !busy {
 			return err
 		}
 	}
-	l.lastResponse.Store(time.Now().UnixNano())
+	d.binlogConn.lastResponse.Store(time.Now().UnixNano())
 	return nil
 }
 
@@ -316,9 +331,9 @@ func (l *binlogConn) respondedRecently() bool {
 	return time.Since(time.Unix(0, l.lastResponse.Load())) < responseTimeout
 }
 
-// Silence implements source.SilenceReporter.
-func (s *stream) Silence() time.Duration {
-	l := s.dump.binlogConn
+// silence returns for how long the server has shown no sign of life.
+func (d *dump) silence() time.Duration {
+	l := d.binlogConn
 	return time.Since(time.Unix(0, max(l.lastResponse.Load(), l.lastRead.Load())))
 }
 

@@ -5,52 +5,49 @@ import (
 	"log/slog"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
-	"github.com/kafkasync/kafkasync/source"
 )
 
 // The server is real, but the pauses between the questions to it pass in simulated time.
 func TestSeek_EndsIfServerNeverGotRequest(t *testing.T) {
 	tier.Set(t, tier.Integration)
 
-	for _, server := range []*devstack.MySQL{devtest.MySQL(t), devtest.MariaDB(t)} {
-		idle := openIdleConnection(t, server)
+	for _, db := range []*devstack.MySQL{devtest.MySQL(t), devtest.MariaDB(t)} {
+		idle := openIdleConnection(t, db)
 
 		synctest.Test(t, func(t *testing.T) {
+			const seekTimeout = 2 * time.Minute
 			ctx, cancel := context.WithTimeout(t.Context(), seekTimeout)
 			defer cancel()
 
-			d := &dump{binlogConn: &binlogConn{thread: idle.server.thread}}
-			d.watchSeek(ctx, idle)
-
-			if d.binlogConn.timeoutFault() == nil {
-				t.Errorf("%s: got a seek of %s, want it to end as silent", server.Flavour(), seekTimeout)
+			if !idle.awaitIdleDump(ctx, idle.server.thread) {
+				t.Errorf("%s: got a seek of %s, want it to end as silent", db.Flavour(), seekTimeout)
 			}
 		})
 	}
 }
 
 // openIdleConnection returns once the server shows that the connection waits for a command.
-func openIdleConnection(t *testing.T, server *devstack.MySQL) binlogServer {
+func openIdleConnection(t *testing.T, db *devstack.MySQL) binlogServer {
 	t.Helper()
-	cfg := Config{Flavour: server.Flavour(), URL: server.URL(""), ServerID: 1}
-	unused := struct{ source.Selector }{}
-	s, err := New(cfg, Options{Selector: unused, Logger: slog.New(slog.DiscardHandler)})
+	cfg := Config{Flavour: db.Flavour(), URL: db.URL(""), ServerID: 1}
+	d, err := newDialer(cfg, "", "", slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	c, err := s.connectTo(t.Context(), server.Addr())
+	c, err := d.connectTo(t.Context(), db.Addr())
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(c.close)
 
-	idle := binlogServer{source: s, server: c.server}
+	idle := d.pin(c)
 	err = wait.Until(t.Context(), func() (bool, error) {
 		running, err := idle.isRunningQuery(t.Context())
 		return !running, err

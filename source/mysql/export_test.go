@@ -15,10 +15,10 @@ import (
 const MaxPrepared = maxPreparedXABytes
 
 // SetWriteTimeout is for a test that cannot wait for netWriteTimeout.
-func (s *Source) SetWriteTimeout(d time.Duration) { s.writeTimeout = d }
+func (s *Source) SetWriteTimeout(d time.Duration) { s.dumps.writeTimeout = d }
 
 // SetPatience sets how long to wait for a server that lacks transactions and makes no progress.
-func (s *Source) SetPatience(d time.Duration) { s.catchUp.limit = d }
+func (s *Source) SetPatience(d time.Duration) { s.resumer.catchUp.limit = d }
 
 // AskOver runs a query on a reader's connection, to read that session's status counters.
 func AskOver(ctx context.Context, r source.Reader, sql string) ([][]string, error) {
@@ -39,10 +39,10 @@ func GivesUpAfter(r source.Reader) (time.Duration, error) {
 
 // IsDumpBusy asks over a reader's connection whether a stream's dump thread is busy.
 func IsDumpBusy(ctx context.Context, r source.Reader, s source.Stream) (bool, error) {
-	return r.(*reader).session.isDumpBusy(ctx, s.(*stream).dump.binlogConn.thread)
+	return r.(*reader).session.isDumpBusy(ctx, s.(*stream).dump.thread)
 }
 
 // QueryCheck returns the function that tells whether a reader's connection is running a query.
-func QueryCheck(r source.Reader) func(context.Context) (bool, error) {
-	return binlogServer{r.(*reader).source, r.(*reader).session.server}.isRunningQuery
+func QueryCheck(r source.Reader, s source.Stream) func(context.Context) (bool, error) {
+	return s.(*stream).dialer.pin(r.(*reader).session).isRunningQuery
 }

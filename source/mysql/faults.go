@@ -49,7 +49,7 @@ func hiddenColumnsFault(schema, table, user string) *kafkasync.Fault {
 }
 
 // withPipelineName inserts the pipeline's name into a Fault's suggested remedy, and returns err.
-func (s *Source) withPipelineName(err error) error { return faults.WithPipelineName(err, s.pipeline) }
+func (d *dialer) withPipelineName(err error) error { return faults.WithPipelineName(err, d.pipeline) }
 
 // classifyError wraps err with the name of the operation, and converts a known server error to a
 // Fault. See faults.Classify.
@@ -166,9 +166,9 @@ func serverMismatchFault(host, why string) error {
 
 // classifyConnectError returns the error for a failed connection attempt, as a Fault if the cause
 // is known.
-func (s *Source) classifyConnectError(err error, host string) error {
+func (d *dialer) classifyConnectError(err error, host string) error {
 	return faults.Classify(err, "connecting to "+host, func(err error) (*kafkasync.Fault, error) {
-		for _, find := range []func(error) *kafkasync.Fault{s.authFault, s.tlsFault, s.networkFault} {
+		for _, find := range []func(error) *kafkasync.Fault{d.authFault, d.tlsFault, d.networkFault} {
 			if fault := find(err); fault != nil {
 				return fault, err
 			}
@@ -177,9 +177,9 @@ func (s *Source) classifyConnectError(err error, host string) error {
 	})
 }
 
-func (s *Source) authFault(err error) *kafkasync.Fault {
+func (d *dialer) authFault(err error) *kafkasync.Fault {
 	if method := unknownMethod.FindStringSubmatch(err.Error()); method != nil {
-		return faults.NewRetryableFault(fmt.Sprintf("the server requires user %s to authenticate with %s, which is not supported", s.address.user, method[1]), s.adviceToSwitchAuthPlugin())
+		return faults.NewRetryableFault(fmt.Sprintf("the server requires user %s to authenticate with %s, which is not supported", d.address.user, method[1]), d.adviceToSwitchAuthPlugin())
 	}
 	var serverErr *mysql.MyError
 	if !errors.As(err, &serverErr) {
@@ -187,24 +187,24 @@ func (s *Source) authFault(err error) *kafkasync.Fault {
 	}
 	switch serverErr.Code {
 	case mysql.ER_ACCESS_DENIED_ERROR, erAccessDeniedNoPassword:
-		if s.address.iam != nil {
-			return faults.NewRetryableFault("the server rejects the IAM token of user "+s.address.user,
-				"ALTER USER "+quoteForDisplay(s.address.user)+"@'%' IDENTIFIED WITH AWSAuthenticationPlugin AS 'RDS'; "+
+		if d.address.iam != nil {
+			return faults.NewRetryableFault("the server rejects the IAM token of user "+d.address.user,
+				"ALTER USER "+quoteForDisplay(d.address.user)+"@'%' IDENTIFIED WITH AWSAuthenticationPlugin AS 'RDS'; "+
 					"-- also enable IAM authentication on the instance, allow rds-db:connect in the IAM policy, and check aws_iam_region")
 		}
-		return faults.NewRetryableFault(fmt.Sprintf("the server rejects user %s or the password", s.address.user),
+		return faults.NewRetryableFault(fmt.Sprintf("the server rejects user %s or the password", d.address.user),
 			fmt.Sprintf("set source.%s.password to the user's password, and restart the node (or update its ${file:...}); "+
-				"if the user does not exist, create it as described in docs/get-started/mysql.md", s.cfg.Flavour))
+				"if the user does not exist, create it as described in docs/get-started/mysql.md", d.flavour))
 	case erLocked, erLockedMariaDB, erBlocked:
-		return faults.NewRetryableFault(fmt.Sprintf("the account of user %s is locked", s.address.user),
-			"ALTER USER "+quoteForDisplay(s.address.user)+"@'%' ACCOUNT UNLOCK; -- replace '%' with the host of the user's account")
+		return faults.NewRetryableFault(fmt.Sprintf("the account of user %s is locked", d.address.user),
+			"ALTER USER "+quoteForDisplay(d.address.user)+"@'%' ACCOUNT UNLOCK; -- replace '%' with the host of the user's account")
 	case mysql.ER_HOST_NOT_PRIVILEGED:
 		return faults.NewRetryableFault("the server has no user account that is allowed to connect from this host",
-			"CREATE USER '"+s.address.user+"'@'%' IDENTIFIED BY '...';")
+			"CREATE USER '"+d.address.user+"'@'%' IDENTIFIED BY '...';")
 	case mysql.ER_HOST_IS_BLOCKED:
 		return faults.NewRetryableFault("the server has blocked this machine after too many failed connections", "run FLUSH HOSTS on the server (on MySQL 8.4 or later: TRUNCATE performance_schema.host_cache)")
 	case erSecureTransportRequired:
-		return faults.NewRetryableFault("the server accepts only TLS connections", fmt.Sprintf("set tls=%s in source.%s.url", tlsVerifyFull, s.cfg.Flavour))
+		return faults.NewRetryableFault("the server accepts only TLS connections", fmt.Sprintf("set tls=%s in source.%s.url", tlsVerifyFull, d.flavour))
 	}
 	return nil
 }
@@ -214,9 +214,9 @@ var unknownMethod = regexp.MustCompile(`auth plugin (?:name )?'([^']*)'`)
 
 // adviceToSwitchAuthPlugin returns the statement that switches the user to a supported
 // authentication plugin.
-func (s *Source) adviceToSwitchAuthPlugin() string {
-	user := quoteForDisplay(s.address.user) + "@'%'"
-	if s.mariaDB() {
+func (d *dialer) adviceToSwitchAuthPlugin() string {
+	user := quoteForDisplay(d.address.user) + "@'%'"
+	if d.mariaDB() {
 		return "ALTER USER " + user + " IDENTIFIED VIA mysql_native_password USING PASSWORD('...'); " +
 			"-- or VIA ed25519, if that plugin is installed; replace '%' with the host of the user's account"
 	}
@@ -232,7 +232,7 @@ const (
 	erLockedMariaDB           = 4151
 )
 
-func (s *Source) tlsFault(err error) *kafkasync.Fault {
+func (d *dialer) tlsFault(err error) *kafkasync.Fault {
 	var (
 		host    x509.HostnameError
 		unknown x509.UnknownAuthorityError
@@ -240,7 +240,7 @@ func (s *Source) tlsFault(err error) *kafkasync.Fault {
 		verify  *tls.CertificateVerificationError
 		network *net.OpError
 	)
-	url := fmt.Sprintf("source.%s.url", s.cfg.Flavour)
+	url := fmt.Sprintf("source.%s.url", d.flavour)
 	switch {
 	case errors.As(err, &host):
 		return faults.NewRetryableFault("the server's certificate is not valid for the host "+host.Host,
@@ -261,8 +261,8 @@ func (s *Source) tlsFault(err error) *kafkasync.Fault {
 	return nil
 }
 
-func (s *Source) networkFault(err error) *kafkasync.Fault {
-	url := fmt.Sprintf("source.%s.url", s.cfg.Flavour)
+func (d *dialer) networkFault(err error) *kafkasync.Fault {
+	url := fmt.Sprintf("source.%s.url", d.flavour)
 	var dns *net.DNSError
 	var timeout net.Error
 	switch {

@@ -94,7 +94,7 @@ func (h *markHistory) minutesAgo() galeraMark {
 
 // requireClusterReached returns an error unless the server has passed a mark. known is false if
 // there is no mark, or the server is not a Galera member.
-func (c *session) requireClusterReached(ctx context.Context, mark galeraMark) (known bool, err error) {
+func requireClusterReached(ctx context.Context, c *session, mark galeraMark) (known bool, err error) {
 	if mark == (galeraMark{}) {
 		return false, nil
 	}
@@ -117,7 +117,7 @@ var errOtherNumbering = errors.New("wsrep_gtid_mode is OFF")
 // requireSameNumbering returns an error if the GTIDs of a checkpoint may name other transactions on
 // this server. Without wsrep_gtid_mode, they are valid only in the binlog that they were read from,
 // which a state transfer replaces.
-func (c *session) requireSameNumbering(ctx context.Context, r role, at position) error {
+func requireSameNumbering(ctx context.Context, c *session, r role, at position) error {
 	o := at.origin
 	switch {
 	case o == nil, o.mark == (galeraMark{}) && !r.galera.numbersAlone():
@@ -125,7 +125,7 @@ func (c *session) requireSameNumbering(ctx context.Context, r role, at position)
 	case o.file == "" && !r.applies: // the only member
 		return nil
 	case at.wasReadFrom(c.server):
-		if intact, err := c.binlogContinues(ctx, at); intact || isMissingPrivilege(err) {
+		if intact, err := binlogContinues(ctx, c, at); intact || isMissingPrivilege(err) {
 			return nil
 		} else if err != nil {
 			return err
@@ -141,11 +141,11 @@ func (c *session) requireSameNumbering(ctx context.Context, r role, at position)
 
 // binlogContinues reports whether the binlog still has the checkpoint where it was read, or begins
 // with it. If the binlog begins even later, the request for it reports the purge.
-func (c *session) binlogContinues(ctx context.Context, at position) (bool, error) {
+func binlogContinues(ctx context.Context, c *session, at position) (bool, error) {
 	if at.origin.file == unreadFile {
 		return true, nil
 	}
-	there, found, err := c.gtidsAt(ctx, at.origin.file, at.origin.offset)
+	there, found, err := gtidsAt(ctx, c, at.origin.file, at.origin.offset)
 	if err != nil || found {
 		return found && there.Reached(at.maria), err
 	}
@@ -153,12 +153,12 @@ func (c *session) binlogContinues(ctx context.Context, at position) (bool, error
 	if err != nil || len(files) == 0 {
 		return false, err
 	}
-	there, found, err = c.gtidsAt(ctx, files[0].name, firstOffset)
+	there, found, err = gtidsAt(ctx, c, files[0].name, firstOffset)
 	return found && there.Reached(at.maria), err
 }
 
 // gtidsAt returns the GTID position at an offset of a binlog file, if an event begins there.
-func (c *session) gtidsAt(ctx context.Context, file string, offset uint32) (at gtid.MariaPosition, found bool, err error) {
+func gtidsAt(ctx context.Context, c *session, file string, offset uint32) (at gtid.MariaPosition, found bool, err error) {
 	rows, err := c.queryStrings(ctx, "reading the GTIDs of "+file, fmt.Sprintf("SELECT COALESCE(BINLOG_GTID_POS(%s, %d), 'none')", quoteStringLiteral(file), offset))
 	if err != nil || rows[0][0] == "none" {
 		return at, false, err
@@ -171,7 +171,7 @@ func (c *session) gtidsAt(ctx context.Context, file string, offset uint32) (at g
 // Writes that Galera does not replicate, as to Aria and MEMORY tables, get GTIDs in other domains.
 // This member lacks those of the other, and would send its own from its very first binlog file. So
 // these domains start with the file that has the shared GTID. Any other position is unchanged.
-func (c *session) adaptToMember(ctx context.Context, m galeraMember, at position) (position, error) {
+func adaptToMember(ctx context.Context, c *session, m galeraMember, at position) (position, error) {
 	shared, ok := at.maria.Newest(m.domain)
 	if !m.sharesGTIDs || !ok || at.wasReadFrom(c.server) {
 		return at, nil
@@ -184,7 +184,7 @@ func (c *session) adaptToMember(ctx context.Context, m galeraMember, at position
 	files, err := c.binlogFiles(ctx)
 	var start gtid.MariaPosition
 	for i := len(files) - 1; i >= 0 && err == nil; i-- {
-		if start, _, err = c.gtidsAt(ctx, files[i].name, firstOffset); start.TransactionsBehind(shared) > 0 {
+		if start, _, err = gtidsAt(ctx, c, files[i].name, firstOffset); start.TransactionsBehind(shared) > 0 {
 			break
 		}
 	}

@@ -32,7 +32,7 @@ func TestGalera_WithoutSharedGTIDsRefusesCheckpointOfAnotherMember(t *testing.T)
 	} {
 		checkpoint := position{kind: kindMariaDB, origin: tt.origin}
 
-		got := member.requireSameNumbering(t.Context(), tt.role, checkpoint)
+		got := requireSameNumbering(t.Context(), member, tt.role, checkpoint)
 		if !errors.Is(got, tt.want) {
 			t.Errorf("%s: got the error %v, want %v", name, got, tt.want)
 		}

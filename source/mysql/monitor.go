@@ -32,13 +32,16 @@ const (
 // the binlog, whether the server is writable, the committed transactions and the visible tables. A
 // failure loses no data: the monitor logs the error once and retries.
 type monitor struct {
-	server     binlogServer
-	log        *slog.Logger
-	semiSync   *semiSync
-	onResponse func(context.Context, *session) error // called when the server responds
-	endStream  func(error)
-	clock      source.Clock
-	marks      markHistory
+	dialer   *dialer
+	server   binlogServer
+	selector source.Selector
+	log      *slog.Logger
+	semiSync *semiSync
+	dump     *dump
+	problems *serverProblems
+
+	clock source.Clock
+	marks markHistory
 
 	listing atomic.Pointer[tableListing] // the latest listing; nil once the stream has taken it
 	listed  chan struct{}                // signaled after each listing
@@ -62,13 +65,15 @@ type purgedGTIDs struct {
 	appliesUnlogged bool // the server applies replicated changes without logging them
 }
 
+// serverProblems holds why all tables are missing changes. It outlives the streams.
+type serverProblems struct {
+	replication atomic.Pointer[error] // see warnIfChangesAreMissing
+	address     atomic.Pointer[error] // see redial.Watch
+}
+
 type binlogFile struct {
 	name string
 	size uint64
-}
-
-func newMonitor(server binlogServer, log *slog.Logger, semiSync *semiSync, onAnswer func(context.Context, *session) error, endStream func(error)) *monitor {
-	return &monitor{server: server, log: log, semiSync: semiSync, onResponse: onAnswer, endStream: endStream, listed: make(chan struct{}, 1)}
 }
 
 // setStreamPosition records the stream's progress. If the file is unknown, inferStreamOffset
@@ -136,7 +141,7 @@ func (m *monitor) lastCaughtUp() time.Time {
 func (m *monitor) run(ctx context.Context) {
 	var watchers sync.WaitGroup
 	watchers.Go(func() { m.watchTables(ctx) })
-	watchers.Go(func() { m.server.watchAddress(ctx, m.endStream) })
+	watchers.Go(func() { m.watchAddress(ctx) })
 	defer watchers.Wait()
 	lastWarning := ""
 	for ctx.Err() == nil {
@@ -149,6 +154,14 @@ func (m *monitor) run(ctx context.Context) {
 			lastWarning = text
 		}
 		wait.For(ctx, checkInterval)
+	}
+}
+
+// watchAddress ends the stream once its host leads to another server. A switch to another host of
+// the URL is left to checkServerRole.
+func (m *monitor) watchAddress(ctx context.Context) {
+	if err := m.server.watchAddress(ctx, func(why error) { m.problems.address.Store(&why) }); err != nil {
+		m.dump.abort(err)
 	}
 }
 
@@ -200,7 +213,7 @@ func (m *monitor) pollServerRoleAndBinlogEnd(ctx context.Context, c *session) er
 	}
 	// Tell the binlog connection now that the server is alive, so that its read does not time out.
 	// The queries below can block while the server is logging a large transaction.
-	if err := m.onResponse(ctx, c); err != nil {
+	if err := m.dump.recordServerResponse(ctx, c); err != nil {
 		return err
 	}
 	if err := observeClock(ctx, c, &m.clock); err != nil {
@@ -303,8 +316,8 @@ func (m *monitor) sendTableListToStream(ctx context.Context) error {
 		return err
 	}
 	defer c.close()
-	return redial.WhileBusy(ctx, binlogServer{m.server.source, c.server}.isRunningQuery, func(ctx context.Context) error {
-		l, err := m.server.source.listTablesAndBinlogEnd(ctx, c)
+	return redial.WhileBusy(ctx, m.dialer.pin(c).isRunningQuery, func(ctx context.Context) error {
+		l, err := listTablesAndBinlogEnd(ctx, c, m.selector)
 		if err == nil {
 			m.listing.Store(l)
 			wait.Notify(m.listed)
@@ -318,7 +331,7 @@ func (m *monitor) sendTableListToStream(ctx context.Context) error {
 // server may have been promoted, and this binlog may never grow again. It also ends the stream if
 // the server can no longer log any changes.
 func (m *monitor) checkServerRole(ctx context.Context, c *session) (role, error) {
-	r, err := m.server.source.queryRoleAmongHosts(ctx, c)
+	r, err := m.dialer.queryRoleAmongHosts(ctx, c)
 	if err != nil {
 		return r, err
 	}
@@ -329,11 +342,11 @@ func (m *monitor) checkServerRole(ctx context.Context, c *session) (role, error)
 	switch {
 	case r.isReadOnlyNonLoggingReplica():
 		return r, m.endStreamWithFault(unloggedChangesFault(c.server.host, r.disabledLogVariable))
-	case !r.isPrimary() && len(m.server.source.address.hosts) > 1:
+	case !r.isPrimary() && len(m.dialer.hosts) > 1:
 		what := fmt.Sprintf("the server at %s no longer accepts writes: %s", c.server.host, cmp.Or(r.cutOff, "it is read-only"))
 		return r, m.endStreamWithFault(&kafkasync.Fault{What: what})
 	}
-	m.server.source.warnIfChangesAreMissing(ctx, c.server.host, r)
+	m.warnIfChangesAreMissing(ctx, c.server.host, r)
 	return r, nil
 }
 
@@ -341,7 +354,7 @@ func (m *monitor) checkServerRole(ctx context.Context, c *session) (role, error)
 // same text. The fault itself is not returned, because the stream may modify it.
 func (m *monitor) endStreamWithFault(fault *kafkasync.Fault) error {
 	err := errors.New(fault.What)
-	m.endStream(fault)
+	m.dump.abort(fault)
 	return err
 }
 

@@ -22,9 +22,7 @@ import (
 	"errors"
 	"log/slog"
 	"sync/atomic"
-	"time"
 
-	"github.com/kafkasync/kafkasync/internal/lib/renewed"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -46,31 +44,17 @@ type Options struct {
 type Source struct {
 	noopReplicationSlots
 
-	cfg      Config
-	address  *address
-	tls      *renewed.FileCache[tlsSettings]
-	pipeline string
-	// application is the name that SHOW REPLICAS shows for this reader.
-	application string
-	// writeTimeout is the dump's net_write_timeout.
-	writeTimeout   time.Duration
-	tempDir        string
-	skipUnreadable bool // see Options
-	selector       source.Selector
-	log            *slog.Logger
-	tables         atomic.Pointer[[]string]
-	streamServer   atomic.Pointer[server] // the server of the latest stream; nil before the first
-	catchUp        catchUpTimer
-	readAhead      source.ReadAhead[published]
-	chosen         atomic.Pointer[chosenPosition] // see originOf
-	skipped        skippedTables
-	replicationErr atomic.Pointer[error] // why all tables are missing changes, or nil
-	addressErr     atomic.Pointer[error] // see redial.Watch
-	warned         warningLimiter        // rate-limits the warnings about gaps
-	originalNames  map[string]string     // original names of renamed tables, by current name
-	lostAt         source.Position       // the last position for which recordGapsIfBinlogLost recorded a gap
+	dialer   *dialer
+	dumps    *dumper
+	resumer  *resumer
+	queries  *database
+	captured *captureState
+	selector source.Selector
+	log      *slog.Logger
 
-	isReadReplica bool // the server only loads documents, so it may be read-only and have no binlog
+	tables       atomic.Pointer[[]string]
+	streamServer atomic.Pointer[binlogServer] // the server of the latest stream; nil before the first
+	problems     serverProblems
 }
 
 // Callers find most of these by type assertion, which would miss a renamed method silently.
@@ -88,16 +72,25 @@ var _ interface {
 
 // New validates the settings and returns a Source. It does not connect.
 func New(cfg Config, o Options) (*Source, error) {
-	to, err := cfg.parseAddress()
+	d, err := newDialer(cfg, o.Pipeline, o.Application, o.Logger)
 	if err != nil {
 		return nil, err
 	}
 	if o.Selector == nil || o.Logger == nil {
 		return nil, errors.New("mysql source: a selector and a logger must be set")
 	}
+
+	dumps := newDumper(d, cfg.ServerID, o.TempDir)
+	captured := newCaptureState(o.Selector, o.Skips, o.Logger)
+
 	return &Source{
-		cfg: cfg, address: to, tls: newReloadingTLSSettings(to.tls, cfg, o.Logger), pipeline: o.Pipeline, application: o.Application, warned: warningLimiter{}, originalNames: map[string]string{},
-		writeTimeout: netWriteTimeout, catchUp: catchUpTimer{limit: catchUpTimeout}, tempDir: o.TempDir, skipUnreadable: o.Skips, selector: o.Selector, log: o.Logger,
+		dialer:   d,
+		dumps:    dumps,
+		resumer:  newResumer(newChooser(d, dumps), captured, o.Logger),
+		queries:  newDatabase(d, o.Selector),
+		captured: captured,
+		selector: o.Selector,
+		log:      o.Logger,
 	}, nil
 }
 
@@ -110,4 +103,5 @@ func (s *Source) Tables() []string {
 	return nil
 }
 
-func (s *Source) mariaDB() bool { return s.cfg.Flavour == MariaDB }
+// mariaDB reports whether the servers are MariaDB rather than MySQL.
+func (d *dialer) mariaDB() bool { return d.flavour == MariaDB }

@@ -12,77 +12,68 @@ import (
 // Open starts reading the binlog after a position. It fails if the server never reached the
 // position, or has purged the binlog that follows it.
 func (s *Source) Open(ctx context.Context, from source.Position, memory source.PipelineState) (source.Stream, error) {
-	at, err := s.parseCheckpoint(from)
+	at, err := parseCheckpoint(s.dialer, from)
 	if err != nil {
 		return nil, err
 	}
 	st, err := s.open(ctx, at, memory)
 	if err != nil {
-		return nil, s.withPipelineName(err)
+		return nil, s.dialer.withPipelineName(err)
 	}
 	return st, nil
 }
 
 // parseCheckpoint parses the pipeline's checkpoint. If that fails, the checkpoint is assumed to
 // date from when the pipeline's source was Postgres.
-func (s *Source) parseCheckpoint(from source.Position) (position, error) {
+func parseCheckpoint(d *dialer, from source.Position) (position, error) {
 	at, err := parsePosition(from)
 	if err != nil {
-		return position{}, s.withPipelineName(faults.DatabaseKindChangedFault(s.cfg.Flavour, string(from)))
+		return position{}, d.withPipelineName(faults.DatabaseKindChangedFault(d.flavour, string(from)))
 	}
 	return at, nil
 }
 
 func (s *Source) open(ctx context.Context, checkpoint position, memory source.PipelineState) (*stream, error) {
-	checkpoint.origin = s.originOf(checkpoint, memory)
-	c, at, verdict := s.proveContinuity(ctx, checkpoint, memory)
-	if c != nil {
-		defer c.close()
-	}
-	if err := verdict.Apply(ctx, memory, s.selector, checkpoint.encode()); err != nil {
-		return nil, s.recordGapsIfBinlogLost(ctx, err, memory, checkpoint)
-	}
-	r, err := c.queryRole(ctx)
+	from, err := s.resumer.findStart(ctx, checkpoint, memory)
 	if err != nil {
 		return nil, err
 	}
-	if at, err = c.adaptToMember(ctx, r.galera, at); err != nil {
-		return nil, err
-	}
-	if r.isReadOnlyNonLoggingReplica() {
-		return nil, unloggedChangesFault(c.server.host, r.disabledLogVariable)
-	}
-	if err := s.detectBinlogTruncation(ctx, c, memory, at); err != nil {
-		return nil, err
-	}
-	listed, err := s.listTablesAndBinlogEnd(ctx, c)
+	c := from.session
+	defer c.close()
+
+	listed, err := listTablesAndBinlogEnd(ctx, c, s.selector)
 	if err != nil {
 		return nil, err
 	}
-	after, err := c.positionWithUnloggedGTIDs(ctx, r, at)
+
+	after, err := positionWithUnloggedGTIDs(ctx, c, from.role, from.at)
 	if err != nil {
 		return nil, err
 	}
-	d, err := s.startDump(ctx, c.server, after)
+	d, err := s.dumps.startDump(ctx, c, after)
 	if err != nil {
 		return nil, err
 	}
-	registry := s.newCapturedTableTracker(memory, binlogServer{s, c.server}, at.encode(), listed)
-	st := s.newStream(c.server, d, at, registry, r.semiSync)
+
+	st := s.newStream(from, d, memory, listed)
+
 	// The start position can differ from the stored checkpoint after a failover, or if the server
 	// executed transactions without logging them. Report it as new, so that the pipeline stores it.
-	st.decoder.moved = at.encode() != checkpoint.encode()
-	err = registry.syncWithConfigRules(ctx, at)
+	st.decoder.moved = from.at.encode() != checkpoint.encode()
+
+	err = st.coverage.syncWithConfigRules(ctx, from.at)
 	st.catalog.close()
 	if err != nil {
 		d.close()
 		return nil, err
 	}
-	tables := slices.DeleteFunc(listed.tables, func(table string) bool { return registry.willSkipTable(table) })
+
+	tables := slices.DeleteFunc(listed.tables, st.coverage.willSkipTable)
 	s.tables.Store(&tables)
-	s.streamServer.Store(&c.server)
-	s.lostAt = ""
-	st.rememberStart(checkpoint, listed.end, r.galera)
+	s.streamServer.Store(new(s.dialer.pin(c)))
+	s.resumer.forgetLoss()
+
+	st.rememberStart(from, listed.end)
 	st.startMonitor(ctx)
 	return st, nil
 }
@@ -90,8 +81,8 @@ func (s *Source) open(ctx context.Context, checkpoint position, memory source.Pi
 // PrepareFirstStart records the tables that are captured from now on, and returns the end of the
 // binlog. It creates nothing on the server.
 func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineState) (_ source.Position, err error) {
-	defer func() { err = s.withPipelineName(err) }()
-	c, err := s.connect(ctx)
+	defer func() { err = s.dialer.withPipelineName(err) }()
+	c, err := s.dialer.connect(ctx)
 	if err != nil {
 		return "", err
 	}
@@ -109,7 +100,7 @@ func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineSt
 	if err != nil {
 		return "", err
 	}
-	tables, err := s.listCapturedTables(ctx, c)
+	tables, err := listCapturedTables(ctx, c, s.selector)
 	if err != nil {
 		return "", err
 	}
@@ -133,7 +124,7 @@ func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineSt
 // skipUnpublishableTables marks the tables that cannot be published as skipped, before their first
 // rows arrive.
 func (s *Source) skipUnpublishableTables(ctx context.Context, c *session, covered []source.Coverage, at source.Position) error {
-	t := newTableCache(s.mariaDB(), s.selector, nil, nil)
+	t := newTableCache(s.dialer.mariaDB(), s.selector, nil, nil)
 	for i := range covered {
 		schema, table := source.SplitName(covered[i].Table)
 		info, err := c.describe(ctx, schema, table)
@@ -144,7 +135,7 @@ func (s *Source) skipUnpublishableTables(ctx context.Context, c *session, covere
 			continue
 		}
 		if _, err := t.buildDefinitionFromCatalog(info, covered[i].Table); t.shouldSkipTable(covered[i].Table, err) {
-			s.skipped.setReasonAndLogIfNew(ctx, s.log, covered[i].Table, err)
+			s.captured.skipTable(ctx, covered[i].Table, err)
 			covered[i].Until = at
 		}
 	}

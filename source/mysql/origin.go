@@ -56,9 +56,9 @@ type chosenPosition struct {
 
 // originOf returns the origin of the checkpoint. A skip clears the saved origin until the
 // checkpoint next moves, so meanwhile only the node that chose the position knows its server.
-func (s *Source) originOf(checkpoint position, memory source.CaptureState) *origin {
+func (r *resumer) originOf(checkpoint position, memory source.CaptureState) *origin {
 	o := savedOrigin(memory)
-	if chosen := s.chosen.Load(); o.file == "" && chosen != nil && chosen.at == checkpoint.encode() {
+	if chosen := r.chosen.Load(); o.file == "" && chosen != nil && chosen.at == checkpoint.encode() {
 		o.filePosition = filePosition{chosen.server, unreadFile, firstOffset}
 	}
 	return o
@@ -66,19 +66,20 @@ func (s *Source) originOf(checkpoint position, memory source.CaptureState) *orig
 
 // rememberStart records what the next stream must know if this one reads no transaction. An earlier
 // stream may have published anything up to the end of the binlog.
-func (s *stream) rememberStart(checkpoint, end position, member galeraMember) {
+func (s *stream) rememberStart(from *start, end position) {
+	member := from.role.galera
 	s.published = published{end: end.encode()}
-	s.source.readAhead.Set(s.published)
-	s.monitor.marks.earlier = checkpoint.origin.mark
+	s.readAhead.Set(s.published)
+	s.monitor.marks.earlier = from.origin.mark
 	s.monitor.marks.record(member.markIfNeeded(), time.Now())
-	if member.on && savedOrigin(s.decoder.coverage.memory).server != s.server.uuid {
+	if member.on && savedOrigin(s.memory).server != s.serverID {
 		s.saveOrigin(transactionEnd{file: unreadFile, offset: firstOffset})
 	}
 }
 
 func (s *stream) saveOrigin(e transactionEnd) {
 	if e.file != "" {
-		read := filePosition{s.server.uuid, e.file, uint32(min(e.offset, math.MaxUint32))}
-		origin{read, s.monitor.marks.minutesAgo()}.save(s.decoder.coverage.memory)
+		read := filePosition{s.serverID, e.file, uint32(min(e.offset, math.MaxUint32))}
+		origin{read, s.monitor.marks.minutesAgo()}.save(s.memory)
 	}
 }

@@ -55,6 +55,13 @@ func (p position) encode() source.Position {
 	return source.Position(string(p.kind) + ":" + text)
 }
 
+// clone returns a copy that later changes of p do not affect.
+func (p position) clone() position {
+	p.set = p.set.Clone()
+	p.maria = p.maria.Clone()
+	return p
+}
+
 func parsePosition(p source.Position) (at position, err error) {
 	name, text, _ := strings.Cut(string(p), ":")
 	at.kind = kind(name)

@@ -22,8 +22,13 @@ import (
 // reader reads table rows for backfills. It has its own connection, which it reopens after an
 // error. It returns the same values as the binlog decoder.
 type reader struct {
-	source           *Source
-	session          *session // nil until the next call connects
+	// session is nil until the next call connects. A caller may supply the first one.
+	session *session
+
+	dialer   *dialer
+	dial     func(context.Context) (*session, error)
+	selector source.Selector
+
 	plans            map[string]*readPlan
 	packet           packetBuffer
 	buffer           rows.Buffer
@@ -31,26 +36,35 @@ type reader struct {
 	utcOffset        time.Duration // the session's offset from UTC
 }
 
+// newReader returns a reader that opens its sessions with dial, which chooses among d's servers.
+func newReader(d *dialer, dial func(context.Context) (*session, error), selector source.Selector) *reader {
+	return &reader{dialer: d, dial: dial, selector: selector, plans: map[string]*readPlan{}}
+}
+
 // Read implements source.Readable.
 func (s *Source) Read(ctx context.Context) (source.Reader, error) {
-	r := &reader{source: s, plans: map[string]*readPlan{}}
+	// Read from the server whose binlog is streamed. Another server in the URL may be an old primary
+	// that has come back.
+	dial := func(ctx context.Context) (*session, error) {
+		if from := s.streamServer.Load(); from != nil {
+			return from.connect(ctx)
+		}
+		return s.dialer.connect(ctx)
+	}
+
+	r := newReader(s.dialer, dial, s.selector)
 	if err := r.connect(ctx); err != nil {
-		return nil, s.withPipelineName(err)
+		return nil, s.dialer.withPipelineName(err)
 	}
 	return r, nil
 }
 
+// connect opens the session, unless it is open.
 func (r *reader) connect(ctx context.Context) error {
 	if r.session != nil {
 		return nil
 	}
-	connect := r.source.connect
-	if from := r.source.streamServer.Load(); from != nil {
-		// Read from the server whose binlog is streamed. Another server in the URL may be an old
-		// primary that has come back.
-		connect = binlogServer{r.source, *from}.connect
-	}
-	c, err := connect(ctx)
+	c, err := r.dial(ctx)
 	if err != nil {
 		return err
 	}
@@ -98,9 +112,9 @@ func (r *reader) Next(ctx context.Context, page source.Page, b *source.Batch) (s
 	var progress source.Progress
 	if err := r.connect(ctx); err != nil {
 		b.Reset()
-		return progress, r.source.withPipelineName(err)
+		return progress, r.dialer.withPipelineName(err)
 	}
-	err := redial.WhileBusy(ctx, binlogServer{r.source, r.session.server}.isRunningQuery, func(ctx context.Context) error {
+	err := redial.WhileBusy(ctx, r.dialer.pin(r.session).isRunningQuery, func(ctx context.Context) error {
 		return r.withReadPlan(ctx, page.Table, b, func(p *readPlan) (err error) {
 			progress, err = r.readPage(ctx, p, page, b)
 			return err
@@ -145,7 +159,7 @@ func (r *reader) withReadPlan(ctx context.Context, table string, b *source.Batch
 	b.Reset()
 	err := r.connect(ctx)
 	if err != nil {
-		return r.source.withPipelineName(err)
+		return r.dialer.withPipelineName(err)
 	}
 	used := r.plans[table] != nil
 	p, err := r.cachedPlan(ctx, table)
@@ -164,7 +178,7 @@ func (r *reader) withReadPlan(ctx context.Context, table string, b *source.Batch
 		delete(r.plans, table)
 		r.disconnect()
 	}
-	return r.source.withPipelineName(err)
+	return r.dialer.withPipelineName(err)
 }
 
 // readPage reads one page. If page.After was produced before the table's key or columns changed,
@@ -279,10 +293,10 @@ func (r *reader) classifyPageReadError(ctx context.Context, p *readPlan, page so
 
 // invisibleTableFault returns the fault for a table that does not exist or is not visible to the
 // user.
-func (r *reader) invisibleTableFault(table string) error {
+func invisibleTableFault(c *session, table string) error {
 	schema, name := source.SplitName(table)
-	return faults.SQLFix(buildGrantSelectSQL(schema, name, r.session.server.user), " -- if the table exists").
-		ToRetryableFault(fmt.Sprintf("there is no table %s, or user %s has no privileges on it", table, r.session.server.login))
+	return faults.SQLFix(buildGrantSelectSQL(schema, name, c.server.user), " -- if the table exists").
+		ToRetryableFault(fmt.Sprintf("there is no table %s, or user %s has no privileges on it", table, c.server.login))
 }
 
 // invalidTableRuleFault returns the fault for a rule in the config file that does not fit its

@@ -23,7 +23,7 @@ func (r *reader) AwaitOpenTransactions(ctx context.Context) error {
 	if err != nil {
 		r.disconnect()
 	}
-	return r.source.withPipelineName(err)
+	return r.dialer.withPipelineName(err)
 }
 
 func (r *reader) awaitPendingCommits(ctx context.Context) error {

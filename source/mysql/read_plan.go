@@ -68,15 +68,15 @@ func (r *reader) cachedPlan(ctx context.Context, table string) (*readPlan, error
 	if old != nil && time.Since(old.created) < planLifetime {
 		return old, nil
 	}
-	facts, err := r.loadTableFacts(ctx, table)
+	facts, err := loadTableFacts(ctx, r.session, table)
 	if err != nil {
 		return nil, err
 	}
-	p, err := r.source.buildReadPlan(table, facts)
+	p, err := r.buildReadPlan(table, facts)
 	// Check the user's privileges, because MariaDB hides the primary key from a user who may not
 	// read its columns. The backfill would then key its messages by another unique index, unlike
 	// the binlog stream.
-	if _, substitute := facts.keyColumns(); err != nil || substitute && r.session.mariaDB() && len(r.source.selector.Key(table, nil)) == 0 {
+	if _, substitute := facts.keyColumns(); err != nil || substitute && r.session.mariaDB() && len(r.selector.Key(table, nil)) == 0 {
 		err = cmp.Or(r.session.requireTableLevelPrivilege(ctx, facts.schema, facts.name), err)
 	}
 	if err != nil {
@@ -92,17 +92,17 @@ func (r *reader) cachedPlan(ctx context.Context, table string) (*readPlan, error
 }
 
 // buildReadPlan chooses the columns and the index that a table is read with.
-func (s *Source) buildReadPlan(table string, facts *tableFacts) (*readPlan, error) {
+func (r *reader) buildReadPlan(table string, facts *tableFacts) (*readPlan, error) {
 	p := &readPlan{created: time.Now(), total: facts.total, name: quoteName(facts.schema) + "." + quoteName(facts.name)}
 	names := facts.columnNames()
 	primary, _ := facts.keyColumns()
-	wanted, err := s.selector.WantedColumns(table, names, primary)
+	wanted, err := r.selector.WantedColumns(table, names, primary)
 	if err != nil {
 		return nil, invalidTableRuleFault(table, err)
 	}
-	index := facts.chooseScanIndex(s.selector.Key(table, primary))
+	index := facts.chooseScanIndex(r.selector.Key(table, primary))
 	if index == nil {
-		return nil, noUsableIndexFault(table, p.name, names, facts.indexableColumnsOrNil(s.selector.Key(table, primary)))
+		return nil, noUsableIndexFault(table, p.name, names, facts.indexableColumnsOrNil(r.selector.Key(table, primary)))
 	}
 	p.table = &source.Table{Name: table, Columns: wanted, PrimaryKey: primary}
 	p.nameWithForceIndex, p.order = p.name+" FORCE INDEX ("+quoteName(index.name)+")", slices.Clone(index.parts)
@@ -195,17 +195,17 @@ func (i *indexFacts) consistsOfColumns(key []string) bool {
 }
 
 // loadTableFacts reads from the catalog how a table is defined.
-func (r *reader) loadTableFacts(ctx context.Context, table string) (*tableFacts, error) {
+func loadTableFacts(ctx context.Context, c *session, table string) (*tableFacts, error) {
 	schema, name := source.SplitName(table)
-	f, operation, sql := &tableFacts{schema: schema, name: name}, "reading the definition of "+table, r.tableFactsSQL(schema, name)
-	rows, err := r.session.queryStrings(ctx, operation, sql[0])
+	f, operation, sql := &tableFacts{schema: schema, name: name}, "reading the definition of "+table, tableFactsSQL(c, schema, name)
+	rows, err := c.queryStrings(ctx, operation, sql[0])
 	if err != nil || len(rows) == 0 {
-		return nil, cmp.Or(err, r.invisibleTableFault(table))
+		return nil, cmp.Or(err, invisibleTableFault(c, table))
 	}
 	if f.total, err = strconv.ParseInt(rows[0][0], 10, 64); err != nil {
 		return nil, fmt.Errorf("%s: %w", operation, err)
 	}
-	rows, err = r.session.queryStrings(ctx, operation, sql[1])
+	rows, err = c.queryStrings(ctx, operation, sql[1])
 	if err != nil {
 		return nil, err
 	}
@@ -219,17 +219,17 @@ func (r *reader) loadTableFacts(ctx context.Context, table string) (*tableFacts,
 		}
 		f.columns = append(f.columns, c)
 	}
-	if err := f.loadUniqueIndexes(ctx, r.session, operation, sql[2]); err != nil || len(f.columns) == 0 {
-		return nil, cmp.Or(err, r.invisibleTableFault(table))
+	if err := f.loadUniqueIndexes(ctx, c, operation, sql[2]); err != nil || len(f.columns) == 0 {
+		return nil, cmp.Or(err, invisibleTableFault(c, table))
 	}
 	return f, nil
 }
 
 // tableFactsSQL returns the queries for a table's size, columns and unique indexes.
-func (r *reader) tableFactsSQL(schema, table string) []string {
+func tableFactsSQL(c *session, schema, table string) []string {
 	where := catalogWhereClause(schema, table)
 	ignored := "IS_VISIBLE = 'NO'"
-	if r.session.mariaDB() {
+	if c.mariaDB() {
 		ignored = "IGNORED = 'YES'"
 	}
 	return []string{

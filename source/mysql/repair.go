@@ -12,29 +12,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// ValidateSeek implements source.Repairable. Reading can start at any position that the server has
-// reached, if it still has the binlog that follows.
-func (s *Source) ValidateSeek(ctx context.Context, from, to source.Position) (skips bool, err error) {
-	at, err := parsePosition(to)
-	if err != nil {
-		return false, &kafkasync.Fault{
-			Class: kafkasync.Stop, What: err.Error(), Fix: "write the position in the format that `kafkasync position show` prints",
-		}
-	}
-	on, err := s.serverForSeek(ctx, at)
-	if err != nil {
-		return false, s.withPipelineName(err)
-	}
-	s.chosen.Store(&chosenPosition{to, on.uuid})
-	was, err := parsePosition(from)
-	if err != nil {
-		return true, nil //nolint:nilerr // there is none yet, or it is of another kind of database
-	}
-	return !was.hasReached(at), nil
-}
-
 // serverForSeek returns the server that can send the binlog after a position.
-func (s *Source) serverForSeek(ctx context.Context, at position) (server, error) {
+func (s *chooser) serverForSeek(ctx context.Context, at position) (server, error) {
 	c, err := s.connectForResume(ctx, at)
 	if err != nil {
 		return server{}, err
@@ -44,16 +23,16 @@ func (s *Source) serverForSeek(ctx context.Context, at position) (server, error)
 	if err != nil {
 		return server{}, err
 	}
-	if at, err = c.adaptToMember(ctx, r.galera, at); err != nil {
+	if at, err = adaptToMember(ctx, c, r.galera, at); err != nil {
 		return server{}, err
 	}
-	return c.server, s.verifyBinlogReadableFrom(ctx, c, at)
+	return c.server, s.dumps.verifyBinlogReadableFrom(ctx, c, at)
 }
 
 // verifyBinlogReadableFrom briefly requests the binlog from a position. That is the only way to
 // learn whether MariaDB still has it, and whether a file is damaged.
-func (s *Source) verifyBinlogReadableFrom(ctx context.Context, c *session, at position) error {
-	d, err := s.startDump(ctx, c.server, at)
+func (s *dumper) verifyBinlogReadableFrom(ctx context.Context, c *session, at position) error {
+	d, err := s.startDump(ctx, c, at)
 	if err != nil {
 		return err
 	}
@@ -70,7 +49,7 @@ func (s *Source) verifyBinlogReadableFrom(ctx context.Context, c *session, at po
 	for {
 		_, more, err := d.queue.Pop()
 		if err != nil {
-			return s.classifyBinlogDumpError(d, c.server, err)
+			return d.classifyError(err)
 		}
 		if more {
 			continue
@@ -85,10 +64,22 @@ func (s *Source) verifyBinlogReadableFrom(ctx context.Context, c *session, at po
 	}
 }
 
+// ValidateSeek implements source.Repairable.
+func (s *Source) ValidateSeek(ctx context.Context, from, to source.Position) (skips bool, err error) {
+	skips, err = s.resumer.ValidateSeek(ctx, from, to)
+	return skips, s.dialer.withPipelineName(err)
+}
+
+// RecoverFromLogLoss implements source.Repairable.
+func (s *Source) RecoverFromLogLoss(ctx context.Context, _, earlier source.Position, memory source.PipelineState) (source.Position, error) {
+	end, err := s.resumer.RecoverFromLogLoss(ctx, earlier, memory)
+	return end, s.dialer.withPipelineName(err)
+}
+
 // CheckReachable returns nil if a usable server accepts a new connection and responds before ctx
 // ends.
 func (s *Source) CheckReachable(ctx context.Context) error {
-	c, err := s.connect(ctx)
+	c, err := s.dialer.connect(ctx)
 	if _, ok := errors.AsType[*mysql.MyError](err); ok && !kafkasync.Unreachable(err) {
 		return nil // an error response still proves that the server is reachable
 	}
@@ -112,21 +103,15 @@ func (s *Source) CheckLogRetained(ctx context.Context, from source.Position, sin
 	if from == "" {
 		return kept, nil
 	}
-	at, err := s.parseCheckpoint(from)
+	at, err := parseCheckpoint(s.dialer, from)
 	if err != nil {
 		return kept, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*connectTimeout)
 	defer cancel()
-	if s.mariaDB() { // MariaDB reveals a purge only to a dump request
-		_, err := s.serverForSeek(ctx, at)
-		if err := s.catchUp.asRetryableIfCatchingUp(err); err != nil {
-			return kept, s.withPipelineName(err)
-		}
-	}
-	c, err := s.connectForResume(ctx, at)
-	if err := s.catchUp.asRetryableIfCatchingUp(err); err != nil {
-		return kept, s.withPipelineName(err)
+	c, err := s.resumer.connectIfRetained(ctx, at)
+	if err != nil {
+		return kept, s.dialer.withPipelineName(err)
 	}
 	defer c.close()
 	server, err := c.inspect(ctx)

@@ -3,26 +3,103 @@ package mysql
 import (
 	"context"
 	"errors"
+	"log/slog"
+	"sync/atomic"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 	"github.com/kafkasync/kafkasync/source"
 )
 
+// resumer decides where the streams of a pipeline resume, and remembers what one stream must know
+// about the previous one.
+type resumer struct {
+	catchUp   catchUpTimer
+	readAhead source.ReadAhead[published]
+
+	servers  *chooser
+	captured *captureState
+	log      *slog.Logger
+	chosen   atomic.Pointer[chosenPosition] // see originOf
+	lostAt   source.Position                // the last position for which recordGapsIfBinlogLost recorded a gap
+}
+
+// newResumer returns a resumer that records missed changes in captured.
+func newResumer(servers *chooser, captured *captureState, log *slog.Logger) *resumer {
+	return &resumer{catchUp: catchUpTimer{limit: catchUpTimeout}, servers: servers, captured: captured, log: log}
+}
+
+// start is where a stream resumes.
+type start struct {
+	session *session
+	role    role
+	at      position // may differ from the checkpoint after a failover
+	origin  *origin  // of the checkpoint
+}
+
+// findStart returns where reading resumes after a checkpoint, and first records the changes that
+// this skips. The caller must close the session.
+func (r *resumer) findStart(ctx context.Context, checkpoint position, memory source.PipelineState) (_ *start, err error) {
+	checkpoint.origin = r.originOf(checkpoint, memory)
+
+	c, at, verdict := r.proveContinuity(ctx, checkpoint, memory)
+	defer func() {
+		if c != nil && err != nil {
+			c.close()
+		}
+	}()
+	if err := verdict.Apply(ctx, memory, r.captured.selector, checkpoint.encode()); err != nil {
+		return nil, r.recordGapsIfBinlogLost(ctx, err, memory, checkpoint)
+	}
+
+	role, err := c.queryRole(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if at, err = adaptToMember(ctx, c, role.galera, at); err != nil {
+		return nil, err
+	}
+	if role.isReadOnlyNonLoggingReplica() {
+		return nil, unloggedChangesFault(c.server.host, role.disabledLogVariable)
+	}
+
+	if err := r.detectBinlogTruncation(ctx, c, memory, at); err != nil {
+		return nil, err
+	}
+
+	return &start{c, role, at, checkpoint.origin}, nil
+}
+
+// forgetLoss is called once a stream is open. A later loss at the same position is a new one.
+func (r *resumer) forgetLoss() { r.lostAt = "" }
+
+// connectIfRetained connects to a server that still has the binlog after a position.
+func (r *resumer) connectIfRetained(ctx context.Context, at position) (*session, error) {
+	if r.servers.dialer.mariaDB() { // MariaDB reveals a purge only to a dump request
+		_, err := r.servers.serverForSeek(ctx, at)
+		if err := r.catchUp.asRetryableIfCatchingUp(err); err != nil {
+			return nil, err
+		}
+	}
+
+	c, err := r.servers.connectForResume(ctx, at)
+	return c, r.catchUp.asRetryableIfCatchingUp(err)
+}
+
 // proveContinuity decides where a stream resumes. It returns a server and a position only with the
 // answers Continuous and Forked. resume_position.go examines one server, and resume_failover.go
 // chooses among several.
-func (s *Source) proveContinuity(ctx context.Context, checkpoint position, memory source.PipelineState) (*session, position, source.Verdict) {
-	last, known := s.readAhead.Begin(memory)
-	c, err := s.connectForResume(ctx, checkpoint)
-	err = s.catchUp.asRetryableIfCatchingUp(err)
+func (r *resumer) proveContinuity(ctx context.Context, checkpoint position, memory source.PipelineState) (*session, position, source.Verdict) {
+	last, known := r.readAhead.Begin(memory)
+	c, err := r.servers.connectForResume(ctx, checkpoint)
+	err = r.catchUp.asRetryableIfCatchingUp(err)
 	behind, isBehind := errors.AsType[*behindError](err)
 	switch {
 	case err == nil:
-		if c.isRenamedOrigin(ctx, checkpoint) {
+		if isRenamedOrigin(ctx, c, checkpoint) {
 			checkpoint.origin.server = c.server.uuid
 		}
-		lost, err := s.mayLackPublished(ctx, c, checkpoint, last, known)
+		lost, err := r.mayLackPublished(ctx, c, checkpoint, last, known)
 		if err != nil {
 			c.close()
 			return nil, position{}, source.Verdict{Err: err}
@@ -34,21 +111,21 @@ func (s *Source) proveContinuity(ctx context.Context, checkpoint position, memor
 		return c, checkpoint, source.Verdict{Continuity: source.Continuous, Moved: read != (gtid.UUID{}) && read != c.server.uuid}
 	case source.IsLostLog(err): // RecoverFromLogLoss asks for the proof, after a grace period
 		return nil, position{}, source.Verdict{Continuity: source.Related, Err: err}
-	case !s.skipUnreadable || kafkasync.ClassOf(err) != kafkasync.Stop:
+	case !r.captured.skipUnreadable || kafkasync.ClassOf(err) != kafkasync.Stop:
 	case isBehind && behind.fork.kind != "":
-		c, connectErr := s.connectForResume(ctx, behind.fork)
+		c, connectErr := r.servers.connectForResume(ctx, behind.fork)
 		if connectErr != nil {
 			return nil, position{}, source.Verdict{Err: connectErr}
 		}
-		if s.getsNewTransactions(ctx, c) && s.requireSharedHistory(ctx, c, memory.PositionMinutesAgo(), memory) == nil {
-			s.log.WarnContext(ctx, "the server lacks transactions that were published before a failover; reading continues without them",
+		if getsNewTransactions(ctx, c) && r.servers.requireSharedHistory(ctx, c, memory.PositionMinutesAgo(), memory) == nil {
+			r.log.WarnContext(ctx, "the server lacks transactions that were published before a failover; reading continues without them",
 				"server", c.server.host, "lacks", behind.missing, "from", string(behind.fork.encode()))
 			return c, behind.fork, source.Verdict{Continuity: source.Forked}
 		}
 		c.close()
 	case isBehind && behind.hasReplicated, errors.Is(err, errOtherNumbering):
 		// Waiting would prove no more, so the error names the position, and gets no grace period.
-		end, proofErr := s.endOfRelatedServer(ctx, memory)
+		end, proofErr := r.endOfRelatedServer(ctx, memory)
 		if proofErr == nil {
 			return nil, position{}, source.Verdict{Continuity: source.Related, Err: &source.LostError{Err: err, After: end}}
 		}
@@ -62,27 +139,27 @@ func (s *Source) proveContinuity(ctx context.Context, checkpoint position, memor
 // getsNewTransactions reports whether the server is a primary or a running replica. Any other is no
 // successor, but a stopped replica or the primary before a switchover, whose rows stay stale. If a
 // running replica gets skipped transactions after all, they are read again.
-func (s *Source) getsNewTransactions(ctx context.Context, c *session) bool {
+func getsNewTransactions(ctx context.Context, c *session) bool {
 	r, err := c.queryRole(ctx)
 	return err == nil && r.cutOff == "" && (!r.readOnly || r.applies)
 }
 
 // endOfRelatedServer returns the end of the binlog of a successor that had the pipeline's position
 // of some minutes ago.
-func (s *Source) endOfRelatedServer(ctx context.Context, memory source.PipelineState) (source.Position, error) {
-	c, err := s.connectAfterLogLoss(ctx, memory.PositionMinutesAgo(), memory)
+func (r *resumer) endOfRelatedServer(ctx context.Context, memory source.PipelineState) (source.Position, error) {
+	c, err := r.servers.connectAfterLogLoss(ctx, memory.PositionMinutesAgo(), memory)
 	if err != nil {
 		return "", err
 	}
 	defer c.close()
-	if !s.getsNewTransactions(ctx, c) {
+	if !getsNewTransactions(ctx, c) {
 		return "", serverMismatchFault(c.server.host, "it receives no changes")
 	}
 	end, err := c.currentPosition(ctx)
 	if err != nil {
 		return "", err
 	}
-	s.chosen.Store(&chosenPosition{end.encode(), c.server.uuid})
+	r.chosen.Store(&chosenPosition{end.encode(), c.server.uuid})
 	return end.encode(), nil
 }
 
@@ -95,28 +172,28 @@ type published struct {
 // trackReadAhead records the progress of a batch. A transaction that still waits for a
 // semi-synchronous replica does not count: no query has seen it, so its loss leaves nothing stale.
 func (s *stream) trackReadAhead(b *source.Batch) {
-	if s.pastStart = s.pastStart || s.decoder.coverage.caughtUp; s.pastStart && b.Pos != "" {
+	if s.pastStart = s.pastStart || s.coverage.caughtUp; s.pastStart && b.Pos != "" {
 		s.published = published{end: b.Pos}
 	}
 	if n := len(b.Changes); n > 0 && (b.Pos == "" || s.decoder.tx.containsChange(&b.Changes[n-1])) && !s.semiSync.isEnabled() {
 		s.published.open = b.Changes[n-1].Place
 	}
-	s.source.readAhead.Set(s.published)
+	s.readAhead.Set(s.published)
 }
 
 // mayLackPublished reports whether another server, which has the checkpoint, may lack transactions
 // that were published after it. If last is not known, it assumes so, provided that the pipeline may
 // repair them. A Galera cluster or a group logs only what its other members have received.
-func (s *Source) mayLackPublished(ctx context.Context, c *session, checkpoint position, last published, known bool) (bool, error) {
+func (r *resumer) mayLackPublished(ctx context.Context, c *session, checkpoint position, last published, known bool) (bool, error) {
 	if checkpoint.origin.file == "" || checkpoint.wasReadFrom(c.server) {
 		return false, nil
 	}
-	r, err := c.queryRole(ctx)
+	role, err := c.queryRole(ctx)
 	switch {
-	case err != nil || r.galera.on || r.group != "":
+	case err != nil || role.galera.on || role.group != "":
 		return false, err
 	case !known:
-		return s.skipUnreadable, nil
+		return r.captured.skipUnreadable, nil
 	}
 	for _, text := range []source.Position{last.end, source.Position(string(checkpoint.kind) + ":" + last.open)} {
 		if at, err := parsePosition(text); err == nil && at.kind == checkpoint.kind {
@@ -126,4 +203,25 @@ func (s *Source) mayLackPublished(ctx context.Context, c *session, checkpoint po
 		}
 	}
 	return false, nil
+}
+
+// ValidateSeek checks a position that an operator has chosen. Reading can start at any position
+// that the server has reached, if it still has the binlog that follows.
+func (r *resumer) ValidateSeek(ctx context.Context, from, to source.Position) (skips bool, err error) {
+	at, err := parsePosition(to)
+	if err != nil {
+		return false, &kafkasync.Fault{
+			Class: kafkasync.Stop, What: err.Error(), Fix: "write the position in the format that `kafkasync position show` prints",
+		}
+	}
+	on, err := r.servers.serverForSeek(ctx, at)
+	if err != nil {
+		return false, err
+	}
+	r.chosen.Store(&chosenPosition{to, on.uuid})
+	was, err := parsePosition(from)
+	if err != nil {
+		return true, nil //nolint:nilerr // there is none yet, or it is of another kind of database
+	}
+	return !was.hasReached(at), nil
 }

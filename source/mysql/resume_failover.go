@@ -14,19 +14,28 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
+// chooser finds the server of a URL whose binlog continues a position. It remembers nothing.
+type chooser struct {
+	dialer *dialer
+	dumps  *dumper
+}
+
+// newChooser returns a chooser among the dialer's hosts.
+func newChooser(d *dialer, dumps *dumper) *chooser { return &chooser{d, dumps} }
+
 // connectForResume connects to a server on which reading can resume at the given position. That is
 // usually the first writable server, unless it is an old primary that was restarted. An old primary
 // is writable if its option file does not set read_only, but lacks the transactions read since the
 // failover.
-func (s *Source) connectForResume(ctx context.Context, at position) (*session, error) {
-	if len(s.address.hosts) == 1 {
+func (s *chooser) connectForResume(ctx context.Context, at position) (*session, error) {
+	if len(s.dialer.hosts) == 1 {
 		return s.connectToBestServer(ctx, at)
 	}
-	c, err := s.connect(ctx)
+	c, err := s.dialer.connect(ctx)
 	if err != nil {
 		return nil, err
 	}
-	err = s.verifyResume(ctx, c, at)
+	err = verifyResume(ctx, c, at)
 	if err == nil {
 		return c, nil
 	}
@@ -39,10 +48,10 @@ func (s *Source) connectForResume(ctx context.Context, at position) (*session, e
 
 // connectToBestServer is connectForResume for a single host, which may alternate between servers.
 // A writable server decides, even with an error: redial.Watch would end a stream from any other.
-func (s *Source) connectToBestServer(ctx context.Context, at position) (best *session, refused error) {
+func (s *chooser) connectToBestServer(ctx context.Context, at position) (best *session, refused error) {
 	bestRank := -1
 	for n := 0; n < redial.Attempts && (best == nil || best.server.readOnly); n++ {
-		c, err := s.connect(ctx)
+		c, err := s.dialer.connect(ctx)
 		if err != nil && best == nil {
 			return nil, err
 		} else if err != nil {
@@ -50,7 +59,7 @@ func (s *Source) connectToBestServer(ctx context.Context, at position) (best *se
 		}
 		r, err := c.queryRole(ctx)
 		if c.server.readOnly = !r.isPrimary(); err == nil { // a server that is cut off counts as read-only
-			err = s.verifyResume(ctx, c, at)
+			err = verifyResume(ctx, c, at)
 		}
 		rank := resumeRank(c.server, err)
 		if err != nil {
@@ -86,24 +95,24 @@ func resumeRank(found server, err error) (rank int) {
 //
 // The argument refused says why the old primary was rejected, and is returned if no server
 // qualifies. If a server is still catching up, that server's error is returned instead.
-func (s *Source) connectToNewPrimary(ctx context.Context, old *session, at position, refused error) (*session, error) {
+func (s *chooser) connectToNewPrimary(ctx context.Context, old *session, at position, refused error) (*session, error) {
 	// The hosts before the old primary were tried already, but may only have timed out.
-	others := slices.DeleteFunc(slices.Clone(s.address.hosts), func(host string) bool { return host == old.server.host })
+	others := slices.DeleteFunc(slices.Clone(s.dialer.hosts), func(host string) bool { return host == old.server.host })
 	for _, host := range others {
-		c, err := wait.RetryOnTimeout(ctx, s.timeoutPerHost(), func(ctx context.Context) (*session, error) {
-			return s.connectIfPrimary(ctx, host)
+		c, err := wait.RetryOnTimeout(ctx, s.dialer.timeoutPerHost(), func(ctx context.Context) (*session, error) {
+			return s.dialer.connectIfPrimary(ctx, host)
 		})
 		if err != nil {
 			continue // unreachable or read-only
 		}
-		if err := s.verifyResume(ctx, c, at); err != nil {
+		if err := verifyResume(ctx, c, at); err != nil {
 			c.close()
 			if errors.As(err, new(*behindError)) {
 				refused = err // unlike the old primary, this server may still catch up
 			}
 			continue
 		}
-		holds, err := s.supersedes(ctx, c, old)
+		holds, err := supersedes(ctx, c, old)
 		if err == nil && holds {
 			return c, nil
 		}
@@ -118,7 +127,7 @@ func (s *Source) connectToNewPrimary(ctx context.Context, old *session, at posit
 
 // supersedes reports whether a server has all transactions of another, or will get them because
 // both are in the same Galera cluster.
-func (s *Source) supersedes(ctx context.Context, c, other *session) (bool, error) {
+func supersedes(ctx context.Context, c, other *session) (bool, error) {
 	own, err := c.queryRole(ctx)
 	theirs, otherErr := other.queryRole(ctx)
 	if err := cmp.Or(err, otherErr); err != nil || own.galera.isInTouchWith(theirs.galera) {
@@ -144,10 +153,10 @@ func (c *session) binlogContains(ctx context.Context, end position) (bool, error
 
 // splitBrainFault returns the fault for two writable servers that each have transactions that the
 // other lacks, so that the current primary cannot be determined.
-func (s *Source) splitBrainFault(one, other string) error {
+func (s *chooser) splitBrainFault(one, other string) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("the servers at %s and %s both accept writes, and each has transactions that the other lacks", one, other),
-		Fix: fmt.Sprintf("make the old primary read-only (SET GLOBAL read_only = ON), or remove it from source.%s.url", s.cfg.Flavour),
+		Fix: fmt.Sprintf("make the old primary read-only (SET GLOBAL read_only = ON), or remove it from source.%s.url", s.dialer.flavour),
 	}
 }
 

@@ -32,14 +32,14 @@ func newBinlogLostError(fault error) error {
 // recordGapsIfBinlogLost records a gap (missed changes) for all tables if err is a
 // binlogLostError, and returns err. It does so once per position, because a waiting pipeline is
 // restarted repeatedly.
-func (s *Source) recordGapsIfBinlogLost(ctx context.Context, err error, memory source.PipelineState, at position) error {
-	if !errors.As(err, new(*binlogLostError)) || s.lostAt == at.encode() {
+func (r *resumer) recordGapsIfBinlogLost(ctx context.Context, err error, memory source.PipelineState, at position) error {
+	if !errors.As(err, new(*binlogLostError)) || r.lostAt == at.encode() {
 		return err
 	}
-	if err := s.recordLostBinlog(ctx, memory, memory.CapturedTables(), at); err != nil {
+	if err := r.captured.recordLostBinlog(ctx, memory, memory.CapturedTables(), at); err != nil {
 		return err
 	}
-	s.lostAt = at.encode()
+	r.lostAt = at.encode()
 	return err
 }
 
@@ -49,13 +49,13 @@ func (s *Source) recordGapsIfBinlogLost(ctx context.Context, err error, memory s
 //
 // The server may reuse the lost GTIDs, so that new transactions seem to have been read already. A
 // server reuses only its own GTIDs, so the check is skipped if the position contains none of them.
-func (s *Source) detectBinlogTruncation(ctx context.Context, c *session, memory source.PipelineState, at position) error {
+func (r *resumer) detectBinlogTruncation(ctx context.Context, c *session, memory source.PipelineState, at position) error {
 	read := savedOrigin(memory)
 	since := func(known source.Coverage) bool { return known.Since != at.encode() }
 	if read.file == "" || read.server != c.server.uuid || !slices.ContainsFunc(memory.CapturedTables(), since) {
 		return nil
 	}
-	if own, err := c.positionHasLocalGTIDs(ctx, at); err != nil || !own {
+	if own, err := positionHasLocalGTIDs(ctx, c, at); err != nil || !own {
 		return err
 	}
 	files, err := c.binlogFiles(ctx)
@@ -69,19 +69,19 @@ func (s *Source) detectBinlogTruncation(ctx context.Context, c *session, memory 
 	for i := range covered {
 		covered[i].Since = at.encode()
 	}
-	return s.recordLostBinlog(ctx, memory, covered, at)
+	return r.captured.recordLostBinlog(ctx, memory, covered, at)
 }
 
 // recordLostBinlog stores the captured tables with a gap for each, without needing an open stream.
-func (s *Source) recordLostBinlog(ctx context.Context, memory source.PipelineState, covered []source.Coverage, at position) error {
-	return (&capturedTableTracker{memory: memory, log: s.log, warned: s.warned}).saveTablesAndLogGaps(ctx, covered, gapsForTables(covered, at.encode(), causeLost))
+func (s *captureState) recordLostBinlog(ctx context.Context, memory source.PipelineState, covered []source.Coverage, at position) error {
+	stored := &storedList{memory: memory, state: s}
+	return stored.saveTablesAndLogGaps(ctx, covered, gapsForTables(covered, at.encode(), causeLost))
 }
 
-// RecoverFromLogLoss implements source.Repairable. Nothing has to be prepared: reading resumes at
-// the end of the binlog.
-func (s *Source) RecoverFromLogLoss(ctx context.Context, _, earlier source.Position, memory source.PipelineState) (_ source.Position, err error) {
-	defer func() { err = s.withPipelineName(err) }()
-	c, err := s.connectAfterLogLoss(ctx, earlier, memory)
+// RecoverFromLogLoss returns where reading resumes after a loss: at the end of the binlog. Nothing
+// has to be prepared.
+func (r *resumer) RecoverFromLogLoss(ctx context.Context, earlier source.Position, memory source.PipelineState) (source.Position, error) {
+	c, err := r.servers.connectAfterLogLoss(ctx, earlier, memory)
 	if err != nil {
 		return "", err
 	}
@@ -90,21 +90,21 @@ func (s *Source) RecoverFromLogLoss(ctx context.Context, _, earlier source.Posit
 	if err != nil {
 		return "", err
 	}
-	if err := s.verifyBinlogReadableFrom(ctx, c, end); source.IsLostLog(err) {
+	if err := r.servers.dumps.verifyBinlogReadableFrom(ctx, c, end); source.IsLostLog(err) {
 		return "", faults.NewRetryableFault("the server cannot read its current binlog file", "run FLUSH BINARY LOGS; on the server to start a new binlog file")
 	} else if err != nil {
 		return "", err
 	}
-	s.chosen.Store(&chosenPosition{end.encode(), c.server.uuid})
+	r.chosen.Store(&chosenPosition{end.encode(), c.server.uuid})
 	return end.encode(), nil
 }
 
 // connectAfterLogLoss connects to the server on which a pipeline can start over: a writable server
 // that shares the pipeline's history. If two servers qualify, one must have all transactions of the
 // other.
-func (s *Source) connectAfterLogLoss(ctx context.Context, earlier source.Position, memory source.PipelineState) (found *session, refused error) {
-	for _, host := range s.address.hosts {
-		c, err := s.tryHost(ctx, host)
+func (s *chooser) connectAfterLogLoss(ctx context.Context, earlier source.Position, memory source.PipelineState) (found *session, refused error) {
+	for _, host := range s.dialer.hosts {
+		c, err := s.dialer.tryHost(ctx, host)
 		if err == nil {
 			if err = s.requireSharedHistory(ctx, c, earlier, memory); err != nil {
 				c.close()
@@ -134,9 +134,9 @@ func (s *Source) connectAfterLogLoss(ctx context.Context, earlier source.Positio
 }
 
 // orderServersByProgress determines which of two servers has all transactions of the other.
-func (s *Source) orderServersByProgress(ctx context.Context, a, b *session) (newer, older *session, err error) {
+func (s *chooser) orderServersByProgress(ctx context.Context, a, b *session) (newer, older *session, err error) {
 	for range 2 {
-		if holds, err := s.supersedes(ctx, a, b); err != nil || holds {
+		if holds, err := supersedes(ctx, a, b); err != nil || holds {
 			return a, b, err
 		}
 		a, b = b, a
@@ -147,19 +147,19 @@ func (s *Source) orderServersByProgress(ctx context.Context, a, b *session) (new
 // requireSharedHistory returns an error unless the server's binlog once contained pos. It accepts a
 // binlog that was since purged or reset, but not a server restored from a backup older than pos. To
 // tell a reset from a restore, it checks whether the first binlog file has the number 1.
-func (s *Source) requireSharedHistory(ctx context.Context, c *session, pos source.Position, memory source.PipelineState) error {
-	at, err := s.parseCheckpoint(pos)
+func (s *chooser) requireSharedHistory(ctx context.Context, c *session, pos source.Position, memory source.PipelineState) error {
+	at, err := parseCheckpoint(s.dialer, pos)
 	if err != nil {
 		return err
 	}
 	read := savedOrigin(memory)
-	if known, err := c.requireClusterReached(ctx, read.mark); known || err != nil {
+	if known, err := requireClusterReached(ctx, c, read.mark); known || err != nil {
 		return err
 	}
 	if read.server == c.server.uuid {
 		at.origin = &origin{filePosition: filePosition{server: read.server, file: unreadFile}}
 	}
-	err = s.verifyResume(ctx, c, at)
+	err = verifyResume(ctx, c, at)
 	var lost *binlogLostError
 	if !errors.As(err, &lost) || lost.domainsGone {
 		if source.IsLostLog(err) {

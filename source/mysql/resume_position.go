@@ -16,11 +16,11 @@ import (
 
 // verifyResume checks that the server's binlog can be read from a position: it has the same
 // history, it has reached the position, and nothing after the position was purged.
-func (s *Source) verifyResume(ctx context.Context, c *session, at position) error {
+func verifyResume(ctx context.Context, c *session, at position) error {
 	switch {
-	case at.kind == kindMariaDB && s.mariaDB():
+	case at.kind == kindMariaDB && c.mariaDB():
 		return verifyResumeMariaDB(ctx, c, at)
-	case at.kind == kindMySQL && !s.mariaDB():
+	case at.kind == kindMySQL && !c.mariaDB():
 		if !c.server.gtid {
 			return &kafkasync.Fault{
 				Class: kafkasync.Stop, What: fmt.Sprintf("the stored position contains GTIDs, but gtid_mode is not ON on the server at %s", c.server.host),
@@ -28,10 +28,10 @@ func (s *Source) verifyResume(ctx context.Context, c *session, at position) erro
 			}
 		}
 		return verifyResumeMySQL(ctx, c, at)
-	case at.kind == kindFile && !s.mariaDB():
-		return s.verifyResumeAtFilePosition(ctx, c, at.file)
+	case at.kind == kindFile && !c.mariaDB():
+		return verifyResumeAtFilePosition(ctx, c, at.file)
 	}
-	return faults.DatabaseKindChangedFault(s.cfg.Flavour, string(at.encode()))
+	return faults.DatabaseKindChangedFault(c.server.flavour, string(at.encode()))
 }
 
 func verifyResumeMySQL(ctx context.Context, c *session, from position) error {
@@ -64,7 +64,7 @@ func verifyResumeMySQL(ctx context.Context, c *session, from position) error {
 	if gone.Empty() {
 		return nil
 	}
-	if never, err := c.werePurgedGTIDsNeverLogged(ctx, from, gone); err != nil || never {
+	if never, err := werePurgedGTIDsNeverLogged(ctx, c, from, gone); err != nil || never {
 		return err
 	}
 	return source.WrapInLostError(binlogPurgedFault(errors.New("missing GTIDs: " + gone.String())))
@@ -77,10 +77,10 @@ func verifyResumeMariaDB(ctx context.Context, c *session, from position) error {
 	if err != nil {
 		return err
 	}
-	if err := c.requireSameNumbering(ctx, r, from); err != nil {
+	if err := requireSameNumbering(ctx, c, r, from); err != nil {
 		return err
 	}
-	if from, err = c.adaptToMember(ctx, r.galera, from); err != nil {
+	if from, err = adaptToMember(ctx, c, r.galera, from); err != nil {
 		return err
 	}
 	at := from.maria
@@ -88,7 +88,7 @@ func verifyResumeMariaDB(ctx context.Context, c *session, from position) error {
 	if err != nil || len(lacks) == 0 {
 		return err
 	}
-	own, err := c.ownServerID(ctx)
+	own, err := ownServerID(ctx, c)
 	if err != nil {
 		return err
 	}
@@ -143,7 +143,7 @@ func transactionsNotInBinlogFault(host, setting string) *kafkasync.Fault {
 
 // ownServerID returns the server_id that this MariaDB server puts in the GTIDs of its own
 // transactions. It returns 0 in a Galera cluster, where other servers use the same id.
-func (c *session) ownServerID(ctx context.Context) (uint32, error) {
+func ownServerID(ctx context.Context, c *session) (uint32, error) {
 	const operation = "reading the server's server_id"
 	rows, err := c.queryStrings(ctx, operation, "SELECT @@global.server_id, (SELECT VARIABLE_VALUE FROM information_schema.GLOBAL_VARIABLES WHERE VARIABLE_NAME = 'WSREP_ON')")
 	if err != nil || rows[0][1] == "ON" {
@@ -179,7 +179,7 @@ func (c *session) missingGTIDs(ctx context.Context, at gtid.MariaPosition) (ids 
 	}), history, replicated, nil
 }
 
-func (s *Source) verifyResumeAtFilePosition(ctx context.Context, c *session, at filePosition) error {
+func verifyResumeAtFilePosition(ctx context.Context, c *session, at filePosition) error {
 	if at.server != c.server.uuid {
 		return serverMismatchFault(c.server.host,
 			fmt.Sprintf("its server_uuid is %s, but the stored binlog file and offset are valid only on %s", c.server.uuid, at.server))
@@ -199,11 +199,11 @@ func (s *Source) verifyResumeAtFilePosition(ctx context.Context, c *session, at 
 
 // positionHasLocalGTIDs reports whether a position contains transactions that originated on this
 // server. It applies only to GTID positions; verifyResumeAtFilePosition checks file positions.
-func (c *session) positionHasLocalGTIDs(ctx context.Context, at position) (bool, error) {
+func positionHasLocalGTIDs(ctx context.Context, c *session, at position) (bool, error) {
 	if at.kind != kindMariaDB {
 		return at.set.HasTransactionFrom(c.server.uuid), nil
 	}
-	own, err := c.ownServerID(ctx)
+	own, err := ownServerID(ctx, c)
 	return at.maria.WithoutServer(own).DomainCount() < at.maria.DomainCount(), err
 }
 

@@ -17,19 +17,19 @@ const maxEventsBeforeStop = 100
 // which may lack the last commits. The binlog proves more. If the server has written the
 // checkpoint's transaction at the same offset, and a clean shutdown follows, it has lost nothing.
 // Any error proves nothing, so that the server counts as another one.
-func (c *session) isRenamedOrigin(ctx context.Context, at position) bool {
+func isRenamedOrigin(ctx context.Context, c *session, at position) bool {
 	read := at.origin
 	if at.kind != kindMariaDB || read.file == "" || read.file == unreadFile || at.wasReadFrom(c.server) {
 		return false
 	}
 
 	// A replica's binlog can have the same offsets, but has the GTIDs of another server_id.
-	own, err := c.ownServerID(ctx)
+	own, err := ownServerID(ctx, c)
 	if err != nil || own == 0 || at.maria.WithoutServer(own).DomainCount() > 0 {
 		return false
 	}
 
-	there, found, err := c.gtidsAt(ctx, read.file, read.offset)
+	there, found, err := gtidsAt(ctx, c, read.file, read.offset)
 	if err != nil || !found || !there.Reached(at.maria) {
 		return false
 	}

@@ -207,11 +207,11 @@ func formatRetention(d time.Duration) string {
 // oldestBinlogAge returns the age of the oldest binlog file if earlier files were purged since the
 // server started, and otherwise 0. This age is the only sign of the retention limits that many
 // hosting providers apply on their own.
-func (s *Source) oldestBinlogAge(ctx context.Context, c *session) (time.Duration, error) {
-	if err := s.identifyServer(ctx, c); err != nil {
+func (c *checker) oldestBinlogAge(ctx context.Context) (time.Duration, error) {
+	if err := c.dialer.identifyServer(ctx, c.conn); err != nil {
 		return 0, err
 	}
-	files, err := c.binlogFiles(ctx)
+	files, err := c.conn.binlogFiles(ctx)
 	if err != nil || len(files) == 0 || isInnoDBBinlog(files[0].name) {
 		// The age is unknown. It would come from the file's first event, but a file of an
 		// InnoDB-based binlog cannot be requested by name.
@@ -220,11 +220,11 @@ func (s *Source) oldestBinlogAge(ctx context.Context, c *session) (time.Duration
 	if _, number, err := splitBinlogName(files[0].name); err != nil || number == 1 {
 		return 0, err
 	}
-	began, err := s.fileCreatedAt(ctx, c.server, files[0].name)
+	began, err := c.dumps.fileCreatedAt(ctx, c.conn, files[0].name)
 	if err != nil {
 		return 0, err
 	}
-	uptime, err := queryStatusVariable(ctx, c, "Uptime")
+	uptime, err := queryStatusVariable(ctx, c.conn, "Uptime")
 	if err != nil {
 		return 0, err
 	}
@@ -240,7 +240,7 @@ func (s *Source) oldestBinlogAge(ctx context.Context, c *session) (time.Duration
 }
 
 // fileCreatedAt returns when a binlog file was created, according to its first event.
-func (s *Source) fileCreatedAt(ctx context.Context, from server, file string) (time.Time, error) {
+func (s *dumper) fileCreatedAt(ctx context.Context, from *session, file string) (time.Time, error) {
 	d, err := s.startDump(ctx, from, position{kind: kindFile, file: filePosition{file: file, offset: firstOffset}})
 	if err != nil {
 		return time.Time{}, err
@@ -250,7 +250,7 @@ func (s *Source) fileCreatedAt(ctx context.Context, from server, file string) (t
 		e, ok, err := d.queue.Pop()
 		switch {
 		case err != nil:
-			return time.Time{}, s.classifyBinlogDumpError(d, from, err)
+			return time.Time{}, d.classifyError(err)
 		case ok && e.Header.EventType == replication.FORMAT_DESCRIPTION_EVENT:
 			return eventTime(&e), nil
 		case ok:

@@ -233,7 +233,7 @@ const peerTimeout = 2 * time.Second
 // queryRoleAmongHosts is queryRole, but also recognizes a group's expelled primary if the user may
 // not list the group's members: another host is the primary, and has transactions that this one
 // lacks.
-func (s *Source) queryRoleAmongHosts(ctx context.Context, c *session) (role, error) {
+func (d *dialer) queryRoleAmongHosts(ctx context.Context, c *session) (role, error) {
 	r, err := c.queryRole(ctx)
 	if err != nil || r.group == "" || r.missingGrant == "" || !r.singlePrimary || r.readOnly || time.Since(c.peersAsked) < listInterval {
 		return r, err
@@ -241,9 +241,9 @@ func (s *Source) queryRoleAmongHosts(ctx context.Context, c *session) (role, err
 	c.peersAsked = time.Now()
 	var newest atomic.Pointer[position]
 	var peers sync.WaitGroup
-	for _, host := range slices.DeleteFunc(slices.Clone(s.address.hosts), func(host string) bool { return host == c.server.host }) {
+	for _, host := range slices.DeleteFunc(slices.Clone(d.hosts), func(host string) bool { return host == c.server.host }) {
 		peers.Go(func() {
-			if end, ok := s.binlogEndOfGroupPrimary(ctx, host, r.group); ok {
+			if end, ok := d.binlogEndOfGroupPrimary(ctx, host, r.group); ok {
 				newest.Store(&end)
 			}
 		})
@@ -259,10 +259,10 @@ func (s *Source) queryRoleAmongHosts(ctx context.Context, c *session) (role, err
 }
 
 // binlogEndOfGroupPrimary returns false unless host responds, and is a writable member of a group.
-func (s *Source) binlogEndOfGroupPrimary(ctx context.Context, host, group string) (position, bool) {
+func (d *dialer) binlogEndOfGroupPrimary(ctx context.Context, host, group string) (position, bool) {
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
-	c, err := s.connectTo(ctx, host)
+	c, err := d.connectTo(ctx, host)
 	if err != nil {
 		return position{}, false
 	}

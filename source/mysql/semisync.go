@@ -70,7 +70,7 @@ func (s *semiSync) takeCommittedPosition(readLatest func() (transactionEnd, bool
 		if !moved || !s.waitsForReplica || e.at.kind == kindFile || e.at.kind == kindMariaDB && e.file == "" {
 			return e, moved
 		}
-		e.at.set, e.at.maria = e.at.set.Clone(), e.at.maria.Clone() // the decoder mutates them
+		e.at = e.at.clone() // the decoder mutates it
 		s.next, s.since = &e, time.Now()
 	}
 	if s.waitsForReplica && !s.done.includes(s.next) {

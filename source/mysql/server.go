@@ -32,13 +32,13 @@ type server struct {
 
 // identifyServer completes c.server with the server's identity and settings. It fails if the server
 // has the wrong flavour, or if it writes no binlog and is not the read replica.
-func (s *Source) identifyServer(ctx context.Context, c *session) error {
+func (d *dialer) identifyServer(ctx context.Context, c *session) error {
 	found := c.server
 	if err := c.server.requireFlavour(); err != nil {
 		return err
 	}
 	who, gtidMode := "@@global.server_uuid", "@@global.gtid_mode"
-	if s.mariaDB() {
+	if d.mariaDB() {
 		who, gtidMode = "CONCAT_WS('/', @@global.server_id, @@hostname, @@port, @@datadir)", "'ON'"
 	}
 	rows, err := c.queryStrings(ctx, "identifying the server",
@@ -50,13 +50,13 @@ func (s *Source) identifyServer(ctx context.Context, c *session) error {
 	row := rows[0]
 	found.identity, found.readOnly, found.gtid, found.lowerCaseNames, found.user = row[0], isReadOnly(row[1]), row[2] == "ON", row[3] != "0", quoteUser(row[5])
 	found.thread = row[6]
-	if row[4] != "1" && !s.isReadReplica {
+	if row[4] != "1" && !d.isReadReplica {
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: fmt.Sprintf("the server at %s writes no binary log", found.host),
 			Fix: fixNoBinlog,
 		}
 	}
-	if s.mariaDB() {
+	if d.mariaDB() {
 		sum := sha256.Sum256([]byte(found.identity))
 		copy(found.uuid[:], sum[:])
 		c.server = found
@@ -183,20 +183,20 @@ const backfillHint = "; then publish the missing changes: kafkasync backfill sta
 // warnIfChangesAreMissing warns once if the server does not receive or log the changes of other
 // servers, and saves the result for the pipeline's status. The stream goes on, because the binlog
 // may have unread transactions, and grows again once the server is repaired.
-func (s *Source) warnIfChangesAreMissing(ctx context.Context, host string, r role) {
-	why := s.requireChanges(host, r)
+func (m *monitor) warnIfChangesAreMissing(ctx context.Context, host string, r role) {
+	why := m.dialer.requireChanges(host, r)
 	if r.appliesUnlogged {
-		why = s.withPipelineName(unloggedChangesFault(host, r.disabledLogVariable))
+		why = m.dialer.withPipelineName(unloggedChangesFault(host, r.disabledLogVariable))
 	}
-	if was := s.replicationErr.Swap(&why); why != nil && (was == nil || *was == nil || (*was).Error() != why.Error()) {
-		s.log.WarnContext(ctx, "changes replicated from other servers are missing from the binlog", "err", why)
+	if was := m.problems.replication.Swap(&why); why != nil && (was == nil || *was == nil || (*was).Error() != why.Error()) {
+		m.log.WarnContext(ctx, "changes replicated from other servers are missing from the binlog", "err", why)
 	}
 }
 
 // requireChanges returns an error if the server that is read receives no changes. Of several hosts
 // the primary is read, whose own replication does not matter.
-func (s *Source) requireChanges(host string, r role) error {
-	if len(s.address.hosts) > 1 {
+func (d *dialer) requireChanges(host string, r role) error {
+	if len(d.hosts) > 1 {
 		r.stalled = ""
 	}
 	return r.noChangesFault(host)
@@ -206,7 +206,7 @@ func (s *Source) requireChanges(host string, r role) error {
 // to the binlog, rather than deleted from it. That is the case if they came from another server and
 // this server does not log replicated changes. It returns false if the position was read from a
 // different server, because the pipeline may then still need these transactions.
-func (c *session) werePurgedGTIDsNeverLogged(ctx context.Context, at position, purged gtid.Set) (bool, error) {
+func werePurgedGTIDsNeverLogged(ctx context.Context, c *session, at position, purged gtid.Set) (bool, error) {
 	if !at.wasReadFrom(c.server) || purged.HasTransactionFrom(c.server.uuid) {
 		return false, nil
 	}
@@ -217,7 +217,7 @@ func (c *session) werePurgedGTIDsNeverLogged(ctx context.Context, at position, p
 // positionWithUnloggedGTIDs returns the position to send in the binlog dump request. It extends the
 // given position by the GTIDs of transactions that MySQL applied without logging them. The server
 // would refuse a request without these GTIDs. The stream adds them to the checkpoint later.
-func (c *session) positionWithUnloggedGTIDs(ctx context.Context, r role, at position) (position, error) {
+func positionWithUnloggedGTIDs(ctx context.Context, c *session, r role, at position) (position, error) {
 	if r.disabledLogVariable == "" || at.kind != kindMySQL {
 		return at, nil
 	}

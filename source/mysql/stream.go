@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/events"
 )
@@ -15,8 +16,11 @@ import (
 // stream is an open binlog stream. The dump's goroutine fills the queue, Next drains it, and the
 // monitor polls the server in its own goroutine.
 type stream struct {
-	source     *Source
-	server     server
+	dialer     *dialer
+	serverID   gtid.UUID
+	memory     source.PipelineState
+	readAhead  *source.ReadAhead[published]
+	coverage   *capturedTableTracker
 	dump       *dump
 	decoder    *decoder
 	catalog    *catalogClient // shared with the decoder
@@ -39,22 +43,38 @@ var _ interface {
 	source.ClockReporter
 } = (*stream)(nil)
 
-// newStream returns a stream that starts at the given position. waitsForReplica is true if the
-// server uses semi-synchronous replication.
-func (s *Source) newStream(from server, d *dump, at position, c *capturedTableTracker, waitsForReplica bool) *stream {
-	acked := newSemiSync(waitsForReplica)
-	catalog := &catalogClient{binlogServer: binlogServer{s, from}}
-	at.set, at.maria = at.set.Clone(), at.maria.Clone() // the decoder mutates them
-	dec := &decoder{lowerCaseNames: from.lowerCaseNames, selector: s.selector, coverage: c, log: s.log, at: at, guesses: map[string]catalogGuess{}, sideEffects: map[uncapturedTable]string{}}
-	dec.tables = newTableCache(s.mariaDB(), s.selector, catalog, dec)
-	c.checkPublishable, c.readPosition = dec.tables.checkPublishable, dec.positionWithPreparedXA
+// newStream connects the parts of a stream.
+func (s *Source) newStream(from *start, d *dump, memory source.PipelineState, listed *tableListing) *stream {
+	pinned := s.dialer.pin(from.session)
+	client := &catalogClient{server: pinned}
+	coverage := s.captured.newTracker(memory, client, from.at.encode(), listed)
+	acked := newSemiSync(from.role.semiSync)
+
+	dec := &decoder{lowerCaseNames: pinned.server.lowerCaseNames, selector: s.selector, coverage: coverage, log: s.log, at: from.at.clone(), guesses: map[string]catalogGuess{}, sideEffects: map[uncapturedTable]string{}}
+	dec.tables = newTableCache(s.dialer.mariaDB(), s.selector, client, dec)
+	coverage.checkPublishable = dec.tables.checkPublishable
+	coverage.readPosition = dec.positionWithPreparedXA
+
 	return &stream{
-		source: s, server: from, dump: d, decoder: dec,
-		catalog: catalog, semiSync: acked,
-		monitor: newMonitor(catalog.binlogServer, s.log, acked, d.binlogConn.recordServerResponse, func(err error) {
-			d.queue.End(err)
-			d.binlogConn.close()
-		}),
+		dialer:    s.dialer,
+		serverID:  pinned.server.uuid,
+		memory:    memory,
+		readAhead: &s.resumer.readAhead,
+		dump:      d,
+		decoder:   dec,
+		coverage:  coverage,
+		catalog:   client,
+		semiSync:  acked,
+		monitor: &monitor{
+			dialer:   s.dialer,
+			server:   pinned,
+			selector: s.selector,
+			log:      s.log,
+			dump:     d,
+			semiSync: acked,
+			problems: &s.problems,
+			listed:   make(chan struct{}, 1),
+		},
 	}
 }
 
@@ -78,7 +98,7 @@ func (s *stream) Next(ctx context.Context, b *source.Batch) error {
 // 0 only if the stream has caught up, or each reconnect would reset the pipeline's lag.
 func (s *stream) knownLagBytes() int64 {
 	lag := s.monitor.lagBytes()
-	if lag < 0 && !s.decoder.coverage.caughtUp {
+	if lag < 0 && !s.coverage.caughtUp {
 		return 1
 	}
 	return max(0, lag)
@@ -94,7 +114,7 @@ func (s *stream) awaitBatch(ctx context.Context, b *source.Batch) error {
 	for {
 		changes, pos := len(b.Changes), b.Pos
 		if err := s.addQueuedEventsToBatch(ctx, b); err != nil {
-			if err = s.source.withPipelineName(err); !g.IsWaiting() {
+			if err = s.dialer.withPipelineName(err); !g.IsWaiting() {
 				return err
 			}
 			// A rollback may have removed changes.
@@ -108,7 +128,7 @@ func (s *stream) awaitBatch(ctx context.Context, b *source.Batch) error {
 		s.held.Store(g.HeldBytes(b))
 		until := g.Deadline()
 		if until.IsZero() {
-			until = s.decoder.coverage.flushDeadline()
+			until = s.coverage.flushDeadline()
 		}
 		if err := s.awaitInput(ctx, g.Busy(), until); err != nil {
 			if g.IsWaiting() {
@@ -151,19 +171,19 @@ func (s *stream) addQueuedEventsToBatch(ctx context.Context, b *source.Batch) er
 	if err := s.syncWithServerTableList(ctx); err != nil {
 		return err
 	}
-	if stored, err := s.decoder.coverage.flushQueuedGaps(ctx, ended != nil); err != nil || !stored {
+	if stored, err := s.coverage.flushQueuedGaps(ctx, ended != nil); err != nil || !stored {
 		return err
 	}
 	if e, ok := s.semiSync.takeCommittedPosition(s.decoder.takeNextCheckpoint); ok {
 		b.Pos = e.at.encode()
 		s.saveOrigin(e)
-		return s.decoder.coverage.updateTablesIfCaughtUp(ctx, e.at)
+		return s.coverage.updateTablesIfCaughtUp(ctx, e.at)
 	}
 	if !s.decoder.tx.open {
 		// The checkpoint is held back, for example by a prepared XA transaction or by a transaction
 		// that no replica has acknowledged. The capturedTableTracker must still learn how far the
 		// stream has read.
-		if err := s.decoder.coverage.updateTablesIfCaughtUp(ctx, s.decoder.at); err != nil {
+		if err := s.coverage.updateTablesIfCaughtUp(ctx, s.decoder.at); err != nil {
 			return err
 		}
 	}
@@ -173,7 +193,7 @@ func (s *stream) addQueuedEventsToBatch(ctx context.Context, b *source.Batch) er
 	case errors.Is(ended, events.ErrClosed):
 		return ended
 	}
-	return s.source.classifyBinlogDumpError(s.dump, s.server, ended)
+	return s.dump.classifyError(ended)
 }
 
 // addUnloggedGTIDsToPosition adds to the stream's position the transactions that the server has
@@ -194,7 +214,7 @@ func (s *stream) addUnloggedGTIDsToPosition(ctx context.Context) {
 	}
 	s.monitor.purged.CompareAndSwap(gone, nil)
 	if s.decoder.addPurgedGTIDs(gone.set) && !gone.appliesUnlogged {
-		s.decoder.coverage.queueGap(ctx, s.decoder.at, causeUnlogged, s.decoder.coverage.capturedTables()...)
+		s.coverage.queueGap(ctx, s.decoder.at, causeUnlogged, s.coverage.capturedTables()...)
 	}
 }
 
@@ -209,15 +229,15 @@ func (s *stream) syncWithServerTableList(ctx context.Context) error {
 	// Reconnect the catalog client: an older connection may not see a listed table that became
 	// visible through a recent GRANT.
 	s.catalog.close()
-	if s.decoder.coverage.isSkippedTableNewlyVisible(l) {
+	if s.coverage.isSkippedTableNewlyVisible(l) {
 		s.decoder.tables.invalidate() // the catalog can now describe these tables
-		if s.decoder.coverage.caughtUp {
-			if err := s.decoder.coverage.resumeFixedTables(ctx, s.decoder.at, matchEveryTable); err != nil {
+		if s.coverage.caughtUp {
+			if err := s.coverage.resumeFixedTables(ctx, s.decoder.at, matchEveryTable); err != nil {
 				return err
 			}
 		}
 	}
-	return s.decoder.coverage.captureNewlyVisibleTables(ctx, l, s.decoder.at)
+	return s.coverage.captureNewlyVisibleTables(ctx, l, s.decoder.at)
 }
 
 // readEvents processes events until the queue is empty or the batch is full. If the dump has ended,
@@ -263,6 +283,12 @@ func (s *stream) Behind() (bytes int64, since time.Time) {
 	}
 	return bytes, s.monitor.lastCaughtUp()
 }
+
+// Silence implements source.SilenceReporter.
+func (s *stream) Silence() time.Duration { return s.dump.silence() }
+
+// ClockOffset implements source.ClockReporter.
+func (s *stream) ClockOffset() time.Duration { return s.monitor.clock.Offset() }
 
 // Confirm only validates the position, because binlog retention does not depend on readers.
 func (s *stream) Confirm(_ context.Context, p source.Position) error {

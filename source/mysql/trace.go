@@ -29,8 +29,11 @@ func (s *Source) AnalyzeDependencies(ctx context.Context, q source.Query) (*sour
 }
 
 // NewTraceSession implements source.SessionTracer.
-func (s *Source) NewTraceSession() source.TraceSession {
-	return traceSession{s.newLoader(func() source.Position { return "" })}
+func (s *Source) NewTraceSession() source.TraceSession { return s.queries.NewTraceSession() }
+
+// NewTraceSession returns a session that analyzes queries on any primary.
+func (db *database) NewTraceSession() source.TraceSession {
+	return traceSession{db.newLoader(func() source.Position { return "" })}
 }
 
 // traceSession implements source.TraceSession.
@@ -127,11 +130,16 @@ func (c *traceCatalog) explainTableAccesses(ctx context.Context, sql string) ([]
 	return plan, nil
 }
 
-// NewAffectedDocumentFinder implements source.Tracer. The Finder runs the queries (lookups) that
-// find the documents affected by changed rows.
+// NewAffectedDocumentFinder implements source.Tracer.
 func (s *Source) NewAffectedDocumentFinder(checkpoint func() source.Position) source.Finder {
-	loader := s.newLoader(checkpoint)
-	loader.FollowStream(s.StreamServerID)
+	return s.queries.newFinder(checkpoint, s.StreamServerID)
+}
+
+// newFinder returns a Finder, which runs the queries (lookups) that find the documents affected by
+// changed rows.
+func (db *database) newFinder(checkpoint func() source.Position, streamServerID func() string) source.Finder {
+	loader := db.newLoader(checkpoint)
+	loader.FollowStream(streamServerID)
 	return trace.Finder[*documentConn]{Loader: loader}
 }
 

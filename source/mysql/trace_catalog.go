@@ -28,7 +28,7 @@ type traceCatalog struct {
 }
 
 func newTraceCatalog(ctx context.Context, conn *documentConn, schema string) (*traceCatalog, error) {
-	c := &traceCatalog{session: conn.session, mariaDB: conn.source.mariaDB(), schema: schema}
+	c := &traceCatalog{session: conn.session, mariaDB: conn.session.mariaDB(), schema: schema}
 	server, err := c.session.inspect(ctx)
 	if err != nil {
 		return nil, err
