@@ -5,13 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/go-mysql-org/go-mysql/mysql"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
 )
 
@@ -42,24 +43,26 @@ func (q *catalogClient) close() {
 }
 
 // describe returns the columns and the primary key of a table, or nil if the table does not exist.
-func (q *catalogClient) describe(ctx context.Context, schema, table string) (*rows.TableInfo, error) {
+func (q *catalogClient) describe(ctx context.Context, table string) (*rows.TableInfo, error) {
 	c, err := q.session(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return c.describe(ctx, schema, table)
+
+	_, info, err := describe(ctx, c, table)
+	return info, err
 }
 
 // describeWithBinlogEnd is like describe, but then also queries the end of the binlog. That
 // position is nil if the user lacks the privilege to read it.
-func (q *catalogClient) describeWithBinlogEnd(ctx context.Context, schema, table string) (*rows.TableInfo, *transactionEnd, error) {
+func (q *catalogClient) describeWithBinlogEnd(ctx context.Context, table string) (*rows.TableInfo, *transactionEnd, error) {
 	c, err := q.session(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
-	info, err := c.describe(ctx, schema, table)
+	_, info, err := describe(ctx, c, table)
 	if err == nil && info != nil && c.mariaDB() {
-		err = c.addHiddenColumns(ctx, schema, table, info)
+		err = addHiddenColumns(ctx, c, table, info)
 	}
 	if err != nil {
 		return nil, nil, err
@@ -78,75 +81,97 @@ func (q *catalogClient) describeWithBinlogEnd(ctx context.Context, schema, table
 // addHiddenColumns appends the columns that MariaDB writes to the binlog but hides from the
 // catalog: the implicit row_start and row_end of a system-versioned table, and a hash column for
 // each unique index on values that are too long for a B-tree.
-func (c *session) addHiddenColumns(ctx context.Context, schema, table string, info *rows.TableInfo) error {
-	where := catalogWhereClause(schema, table)
-	found, err := c.queryStrings(ctx, "querying the hidden columns of "+source.FullName(schema, table), "SELECT TABLE_TYPE, "+
+func addHiddenColumns(ctx context.Context, c *session, table string, info *rows.TableInfo) error {
+	where := catalogWhereClause(source.SplitName(table))
+	found, err := c.queryStrings(ctx, "querying the hidden columns of "+table, "SELECT TABLE_TYPE, "+
 		"(SELECT COUNT(DISTINCT INDEX_NAME) FROM information_schema.STATISTICS"+where+" AND INDEX_TYPE = 'HASH' AND ENGINE <> 'MEMORY') FROM information_schema.TABLES"+where)
 	if err != nil || len(found) == 0 {
 		return err
 	}
+
 	named := slices.ContainsFunc(info.Columns, func(c rows.ColumnInfo) bool { return c.RowEnd })
 	if found[0][0] == "SYSTEM VERSIONED" && !named {
 		for _, name := range []string{"row_start", "row_end"} {
 			info.Columns = append(info.Columns, rows.ColumnInfo{Name: name, DataType: "timestamp", Fraction: 6, RowEnd: name == "row_end"})
 		}
 	}
-	hashes, err := strconv.Atoi(found[0][1])
-	for i := range hashes {
+
+	for i := range number(found[0][1]) {
 		info.Columns = append(info.Columns, rows.ColumnInfo{Name: fmt.Sprintf("DB_ROW_HASH_%d", i+1), DataType: "bigint", Unsigned: true})
 	}
-	return err
+
+	return nil
 }
 
 // describeSQL returns the statements that describe runs for a table with a primary key.
 func describeSQL(schema, table string) []string {
-	columns := "SELECT COLUMN_NAME, DATA_TYPE, COLUMN_TYPE, CHARACTER_SET_NAME, COALESCE(DATETIME_PRECISION, 0), GENERATION_EXPRESSION = 'ROW END' FROM information_schema.COLUMNS" +
-		catalogWhereClause(schema, table) + " ORDER BY ORDINAL_POSITION"
-	return []string{columns, uniqueIndexesSQL(schema, table, "FALSE")}
+	where := catalogWhereClause(schema, table)
+	engine := "IF(INDEX_TYPE = 'HASH', (SELECT ENGINE FROM information_schema.TABLES" + where + "), '')"
+
+	return []string{columnsSQL(where), indexesSQL(where+uniqueIndexes, "FALSE", engine)}
 }
 
-func (c *session) describe(ctx context.Context, schema, table string) (*rows.TableInfo, error) {
-	operation, sql := fmt.Sprintf("querying the columns of %s.%s", schema, table), describeSQL(schema, table)
-	columns, err := c.queryStrings(ctx, operation, sql[0])
-	if err != nil || len(columns) == 0 {
-		return nil, err
+// describe returns a table with its columns and unique indexes, and the same in the form that
+// decoding its rows needs. Both are nil if the table does not exist.
+func describe(ctx context.Context, c *session, table string) (*Table, *rows.TableInfo, error) {
+	t := &Table{}
+	t.Schema, t.Name = source.SplitName(table)
+	sql := describeSQL(t.Schema, t.Name)
+
+	if err := t.load(ctx, c, sql[0], t.addColumn); err != nil || len(t.Columns) == 0 {
+		return nil, nil, err
 	}
-	info, facts := &rows.TableInfo{}, &tableFacts{schema: schema, name: table}
-	for _, row := range columns {
-		c := rows.DescribeColumn(row[0], strings.ToLower(row[1]), row[2], row[3])
-		if c.Fraction, err = strconv.Atoi(row[4]); err != nil {
-			return nil, fmt.Errorf("%s: parsing the fractional seconds precision of column %q: %w", operation, c.Name, err)
-		}
-		c.RowEnd = row[5] == "1"
-		info.Columns, facts.columns = append(info.Columns, c), append(facts.columns, columnFacts{name: c.Name, rowEnd: c.RowEnd})
+	if err := t.loadUniqueIndexes(ctx, c, sql[1]); err != nil {
+		return nil, nil, err
 	}
-	if err := facts.loadUniqueIndexes(ctx, c, operation, sql[1]); err != nil {
-		return nil, err
+
+	info := &rows.TableInfo{Substitute: t.HasSubstituteKey()}
+	for _, column := range t.Columns {
+		described := rows.DescribeColumn(column.Name, column.DataType, column.Type, column.Charset)
+		described.Fraction = column.Fraction
+		described.RowEnd = column.isRowEnd()
+		info.Columns = append(info.Columns, described)
 	}
-	var key []string
-	key, info.Substitute = facts.keyColumns()
+
+	key := t.Key()
 	for _, name := range key {
-		info.PrimaryKey = append(info.PrimaryKey, slices.IndexFunc(info.Columns, func(c rows.ColumnInfo) bool { return c.Name == name }))
+		info.PrimaryKey = append(info.PrimaryKey, slices.Index(t.ColumnNames(), name))
 	}
+
 	// If the user may not see a key's columns, MySQL still lists the key, but MariaDB does not.
 	hidden := slices.Contains(info.PrimaryKey, -1)
 	if hidden || len(key) == 0 {
 		info.PrimaryKey = nil
-		if info.Partial = c.requireTableLevelPrivilege(ctx, schema, table); info.Partial == nil && hidden {
-			return nil, fmt.Errorf("%s: the primary key names columns that the table does not have: %s", operation, strings.Join(key, ", "))
-		}
+		info.Partial = t.RequireTableLevelPrivilege(ctx, c)
 	}
-	return info, nil
+	if hidden && info.Partial == nil {
+		return nil, nil, fmt.Errorf("reading the definition of %s: the primary key names columns that the table does not have: %s", table, strings.Join(key, ", "))
+	}
+
+	return t, info, nil
 }
 
-// requireTableLevelPrivilege returns a fault if the user has only column-level privileges on a
+// RequireTableLevelPrivilege returns a fault if the user has only column-level privileges on the
 // table, in which case the catalog hides the other columns. The server denies SHOW CREATE TABLE to
 // exactly these users.
-func (c *session) requireTableLevelPrivilege(ctx context.Context, schema, table string) error {
-	if err := c.exec(ctx, "reading a table definition", "SHOW CREATE TABLE "+quoteName(schema)+"."+quoteName(table)); isMissingPrivilege(err) {
-		return hiddenColumnsFault(schema, table, c.server.user)
+func (t *Table) RequireTableLevelPrivilege(ctx context.Context, c *session) error {
+	if isMissingPrivilege(c.exec(ctx, "reading a table definition", "SHOW CREATE TABLE "+t.QuotedName())) {
+		return t.HiddenColumnsFault(c.server.user)
 	}
+
 	return nil
+}
+
+// HiddenColumnsFault returns the fault for a table whose required columns are hidden from the user.
+func (t *Table) HiddenColumnsFault(user string) *kafkasync.Fault {
+	return faults.SQLFix(t.GrantSelectSQL(user), " -- or grant SELECT on each column that the primary key and the rule use").
+		ToRetryableFault(fmt.Sprintf("user %s has only column-level privileges on %s, "+
+			"which do not include all columns that the primary key and the table rule use", user, t.FullName()))
+}
+
+// GrantSelectSQL returns the statement that lets a user read the table.
+func (t *Table) GrantSelectSQL(user string) string {
+	return buildGrantSelectSQL(t.Schema, t.Name, user)
 }
 
 // findEmptyTables returns the tables that have no rows. A table that is locked, or that the user
@@ -189,7 +214,7 @@ func (q *catalogClient) probeTablesForRows(ctx context.Context, tables []string,
 	limited, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	probe := func(schema, name string) []string {
-		return []string{fmt.Sprintf("SELECT 1 FROM %s.%s LIMIT %d", quoteName(schema), quoteName(name), limit)}
+		return []string{fmt.Sprintf("SELECT 1 FROM %s LIMIT %d", quoteTable(schema, name), limit)}
 	}
 	c.prefetch(limited, tables, probe)
 	for _, table := range tables {
@@ -261,28 +286,6 @@ func catalogWhereClause(schema, table string) string {
 		quoteStringLiteral(schema), quoteStringLiteral(table))
 }
 
-// SystemSchemas returns the server's system databases. A rule captures their tables only if it
-// names the database explicitly.
-func SystemSchemas() []string {
-	return []string{"mysql", "information_schema", "performance_schema", "sys"}
-}
-
-// listCapturedTables lists the existing tables that a rule captures.
-func listCapturedTables(ctx context.Context, c *session, selector source.Selector) ([]string, error) {
-	rows, err := c.queryStrings(ctx, "listing the tables",
-		"SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES WHERE TABLE_TYPE IN ('BASE TABLE', 'SYSTEM VERSIONED') ORDER BY 1, 2")
-	if err != nil {
-		return nil, err
-	}
-	names := make([]string, 0, len(rows))
-	for _, row := range rows {
-		if name := source.FullName(row[0], row[1]); selector.Captures(name) {
-			names = append(names, name)
-		}
-	}
-	return names, nil
-}
-
 // quoteStringLiteral quotes a string literal so that it means the same under every sql_mode.
 func quoteStringLiteral(text string) string {
 	if strings.ContainsAny(text, `'"\`) || !utf8.ValidString(text) {
@@ -299,6 +302,9 @@ func quoteForDisplay(text string) string { return "'" + strings.ReplaceAll(text,
 // quoteName quotes an identifier.
 func quoteName(name string) string { return "`" + strings.ReplaceAll(name, "`", "``") + "`" }
 
+// quoteTable quotes the qualified name of a table.
+func quoteTable(schema, table string) string { return quoteName(schema) + "." + quoteName(table) }
+
 // Describe implements source.Describer.
 func (s *Source) Describe(ctx context.Context, names []string) (map[string]source.Description, error) {
 	c, err := s.dialer.connect(ctx)
@@ -306,61 +312,26 @@ func (s *Source) Describe(ctx context.Context, names []string) (map[string]sourc
 		return nil, s.dialer.withPipelineName(err)
 	}
 	defer c.close()
-	typesSQL := func(schema, table string) string {
-		return "SELECT COLUMN_NAME, DATA_TYPE, COLUMN_TYPE, COALESCE(COLLATION_NAME, '') FROM information_schema.COLUMNS" + catalogWhereClause(schema, table)
-	}
-	c.prefetch(ctx, names, func(schema, table string) []string {
-		return append(describeSQL(schema, table), typesSQL(schema, table))
-	})
+
+	c.prefetch(ctx, names, describeSQL)
+
 	described := map[string]source.Description{}
 	for _, name := range names {
-		schema, table := source.SplitName(name)
-		info, err := c.describe(ctx, schema, table)
+		t, info, err := describe(ctx, c, name)
 		if err != nil {
 			return nil, s.dialer.withPipelineName(err)
 		}
-		if info == nil {
+		if t == nil {
 			continue
 		}
-		columns, err := c.queryStrings(ctx, "querying the column types of "+name, typesSQL(schema, table))
-		if err != nil {
-			return nil, s.dialer.withPipelineName(err)
-		}
-		forms, types := map[string]source.TextFormat{}, map[string]source.Type{}
-		for _, row := range columns {
-			types[row[0]] = rows.TypeFromCatalog(strings.ToLower(row[1]), row[2])
-			forms[row[0]] = textFormatOfColumnType(strings.ToLower(row[1]), strings.ToLower(row[2]), row[3])
-		}
-		described[name] = source.Description{Definition: info.Definition(), Forms: forms, Types: types}
-	}
-	return described, nil
-}
 
-// textFormatOfColumnType returns how a column's values are formatted as text, or FormUnknown for
-// types that are rare in keys.
-func textFormatOfColumnType(dataType, columnType, collation string) source.TextFormat {
-	switch dataType {
-	case "tinyint", "smallint", "mediumint", "int":
-		return source.FormInt
-	case "bigint":
-		return source.FormBigInt
-	case "char":
-		if !isCaseInsensitive(collation) {
-			return "char"
+		d := source.Description{Definition: info.Definition(), Forms: map[string]source.TextFormat{}, Types: map[string]source.Type{}}
+		for _, column := range t.Columns {
+			d.Types[column.Name] = rows.TypeFromCatalog(column.DataType, column.Type)
+			d.Forms[column.Name] = column.TextFormat()
 		}
-	case "varchar":
-		// Under these two kinds of collation, equal values have identical text. Many others ignore
-		// trailing spaces, so that 'a' equals 'a '. (CHAR values never have trailing spaces.)
-		if strings.HasSuffix(collation, "_0900_bin") || strings.HasSuffix(collation, "_nopad_bin") {
-			return "varchar"
-		}
-	case "decimal": // in "decimal(10,2) unsigned", the scale is 2
-		if _, rest, ok := strings.Cut(columnType, ","); ok {
-			scale, _, _ := strings.Cut(rest, ")")
-			return source.TextFormat("decimal " + scale)
-		}
-	case "binary", "date", "uuid":
-		return source.TextFormat(columnType)
+		described[name] = d
 	}
-	return source.FormUnknown
+
+	return described, nil
 }

@@ -1,10 +1,16 @@
 package mysql
 
 import (
+	"cmp"
 	"context"
+	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/go-mysql-org/go-mysql/mysql"
+
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/source/sqltree"
 )
 
 // primaryIndex is the name of the primary key. If a table has none, the server substitutes the
@@ -12,83 +18,125 @@ import (
 // key in the binlog.
 const primaryIndex = "PRIMARY"
 
-// indexFacts is a unique index of a table.
-type indexFacts struct {
-	name    string
-	parts   sortKey
-	usable  bool // visible to the optimizer, and on whole NOT NULL columns
+// Index is an index of a Table.
+type Index struct {
+	Name    string
+	Columns []string // as the server lists them
+	// Parts omits the ROW END column that MariaDB adds to every index of a system-versioned table.
+	// That column is not needed, because history rows are not read.
+	Parts  []IndexPart
+	Usable bool // visible to the optimizer, and on whole NOT NULL columns
+
 	virtual bool // includes a VIRTUAL generated column
 }
 
-// canServeAsPrimaryKey reports whether the index qualifies as the table's primary key. The server
+// IndexPart is a column of an Index.
+type IndexPart struct {
+	Column   string
+	Descends bool
+	Prefix   bool // only the beginning of each value is indexed
+}
+
+// IsPrimary reports whether the index is the table's declared primary key.
+func (i Index) IsPrimary() bool { return i.Name == primaryIndex }
+
+// canServeAsKey reports whether a unique index qualifies as the table's primary key. The server
 // uses the first index that qualifies.
-func (i *indexFacts) canServeAsPrimaryKey() bool {
-	return i.name == primaryIndex || i.usable && !i.virtual
+func (i Index) canServeAsKey() bool { return i.IsPrimary() || i.Usable && !i.virtual }
+
+// Key returns the columns by which the server identifies rows, or nil if there are none.
+func (t *Table) Key() []string {
+	if len(t.Indexes) == 0 || !t.Indexes[0].canServeAsKey() {
+		return nil
+	}
+
+	return slicesx.Map(t.Indexes[0].Parts, func(p IndexPart) string { return p.Column })
 }
 
-// keyColumns returns the columns by which the server identifies rows. The second result is true if
-// the table has no primary key, and the columns are those of a unique index.
-func (f *tableFacts) keyColumns() (columns []string, substitute bool) {
-	if len(f.indexes) == 0 || !f.indexes[0].canServeAsPrimaryKey() {
-		return nil, false
-	}
-	for _, k := range f.indexes[0].parts {
-		columns = append(columns, k.column)
-	}
-	return columns, f.indexes[0].name != primaryIndex
+// HasSubstituteKey reports whether the table has no primary key, so that Key is a unique index.
+func (t *Table) HasSubstituteKey() bool { return t.Key() != nil && !t.Indexes[0].IsPrimary() }
+
+// uniqueIndexes ends the WHERE clause of indexesSQL. It lists the primary key first.
+const uniqueIndexes = " AND NON_UNIQUE = 0 ORDER BY INDEX_NAME <> 'PRIMARY', INDEX_NAME, SEQ_IN_INDEX"
+
+// indexesSQL returns the query for addIndexColumn.
+//
+// invisible is an SQL condition that matches the indexes that the optimizer ignores. A primary key
+// cannot be invisible, so callers that need only the key pass FALSE. engine is an expression for
+// the table's engine, or an empty string literal if Table.Engine is already loaded.
+func indexesSQL(where, invisible, engine string) string {
+	return "SELECT TABLE_SCHEMA, TABLE_NAME, INDEX_NAME, COLUMN_NAME, COLLATION = 'D', SUB_PART, INDEX_TYPE, " + invisible + ", " + engine +
+		" FROM information_schema.STATISTICS" + where
 }
 
-// loadUniqueIndexes reads a table's unique indexes into f.indexes. The primary key, or the unique
-// index that substitutes for it, comes first. f.columns must already be loaded.
-func (f *tableFacts) loadUniqueIndexes(ctx context.Context, c *session, operation, sql string) error {
-	rows, err := c.queryStrings(ctx, operation, sql)
+// addIndexColumn needs t.Columns.
+func (t *Table) addIndexColumn(row []string) {
+	if len(t.Indexes) == 0 || t.Indexes[len(t.Indexes)-1].Name != row[2] {
+		t.Indexes = append(t.Indexes, Index{Name: row[2], Usable: true})
+	}
+	index := &t.Indexes[len(t.Indexes)-1]
+
+	part := IndexPart{Column: row[3], Descends: row[4] == "1", Prefix: row[5] != ""}
+	index.Columns = append(index.Columns, part.Column)
+
+	// t.Columns lacks an implicit ROW END column, an expression, and what the user may not see.
+	column := t.Column(part.Column)
+	if column == nil && part.Column == "row_end" || column != nil && column.isRowEnd() {
+		return
+	}
+	index.Parts = append(index.Parts, part)
+
+	// MariaDB indexes a hash of values that are too long for a B-tree.
+	hashed := row[6] == "HASH" && cmp.Or(t.Engine, row[8]) != "MEMORY"
+	invisible := row[7] == "1"
+
+	if column == nil || column.Nullable || part.Prefix || hashed || invisible {
+		index.Usable = false
+	} else if strings.Contains(column.Extra, "VIRTUAL GENERATED") {
+		index.virtual = true
+	}
+}
+
+// LoadIndexes loads every index that can find rows by value, unique or not. Key is then meaningless.
+func (t *Table) LoadIndexes(ctx context.Context, c *session) error {
+	where := catalogWhereClause(t.Schema, t.Name) + " AND INDEX_TYPE IN ('BTREE', 'HASH') ORDER BY INDEX_NAME, SEQ_IN_INDEX"
+	return t.load(ctx, c, indexesSQL(where, "FALSE", "''"), t.addIndexColumn)
+}
+
+func (t *Table) loadUniqueIndexes(ctx context.Context, c *session, sql string) error {
+	if err := t.load(ctx, c, sql, t.addIndexColumn); err != nil {
+		return err
+	}
+
+	return t.moveKeyToFront(ctx, c)
+}
+
+// moveKeyToFront puts the unique index that substitutes for a missing primary key first.
+func (t *Table) moveKeyToFront(ctx context.Context, c *session) error {
+	var candidates []string
+	for _, index := range t.Indexes {
+		if index.canServeAsKey() {
+			candidates = append(candidates, index.Name)
+		}
+	}
+	if len(candidates) == 0 || candidates[0] == primaryIndex {
+		return nil
+	}
+
+	first, err := firstIndexInServerOrder(ctx, c, t.QuotedName(), candidates)
 	if err != nil {
 		return err
 	}
-	for _, row := range rows {
-		f.addIndexColumn(row[0], row[1], row[2] == "1", row[3] == "1", row[4] == "1")
-	}
-	var whole []string
-	for _, index := range f.indexes {
-		if index.name == primaryIndex {
-			return nil
-		}
-		if index.canServeAsPrimaryKey() {
-			whole = append(whole, index.name)
-		}
-	}
-	first, err := firstIndexInServerOrder(ctx, c, quoteName(f.schema)+"."+quoteName(f.name), whole)
-	if err != nil || first == "" {
-		return err
-	}
-	at := slices.IndexFunc(f.indexes, func(i indexFacts) bool { return i.name == first })
-	f.indexes[0], f.indexes[at] = f.indexes[at], f.indexes[0]
+
+	at := slices.IndexFunc(t.Indexes, func(i Index) bool { return i.Name == first })
+	t.Indexes[0], t.Indexes[at] = t.Indexes[at], t.Indexes[0]
 	return nil
 }
 
-// addIndexColumn adds a column to an index. It skips the ROW END column that MariaDB adds to every
-// index of a system-versioned table. That column is not needed, because history rows are not read.
-// If the ROW END column is implicit, f.columns does not contain it.
-func (f *tableFacts) addIndexColumn(index, column string, descends, unusable, virtual bool) {
-	if len(f.indexes) == 0 || f.indexes[len(f.indexes)-1].name != index {
-		f.indexes = append(f.indexes, indexFacts{name: index, usable: true})
-	}
-	i := &f.indexes[len(f.indexes)-1]
-	c := f.column(column)
-	if c == nil && column == "row_end" || c != nil && c.rowEnd {
-		return
-	}
-	i.usable, i.virtual = i.usable && c != nil && !unusable, i.virtual || virtual
-	i.parts = append(i.parts, keyPart{column: column, descends: descends})
-}
-
-// firstIndexInServerOrder returns which of the named indexes comes first in the server's order, or
-// "" if names is empty. information_schema does not show that order.
+// firstIndexInServerOrder returns which of the named indexes comes first in the server's order.
+// information_schema does not show that order.
 func firstIndexInServerOrder(ctx context.Context, c *session, table string, names []string) (string, error) {
-	switch len(names) {
-	case 0:
-		return "", nil
-	case 1:
+	if len(names) == 1 {
 		return names[0], nil
 	}
 	rows, err := c.queryStrings(ctx, "listing the indexes of "+table, "SHOW INDEX FROM "+table)
@@ -104,15 +152,60 @@ func firstIndexInServerOrder(ctx context.Context, c *session, table string, name
 	return names[0], nil // the table was just dropped
 }
 
-// uniqueIndexesSQL returns the query for loadUniqueIndexes.
-//
-// invisibleSQL is an SQL condition that matches the indexes that are invisible to the optimizer. A
-// primary key cannot be invisible, so callers that need only the primary key pass FALSE.
-func uniqueIndexesSQL(schema, table, invisibleSQL string) string {
-	where := catalogWhereClause(schema, table)
-	// MariaDB indexes a hash of values that are too long for a B-tree.
-	hashed := "INDEX_TYPE = 'HASH' AND 'MEMORY' <> (SELECT ENGINE FROM information_schema.TABLES" + where + ")"
-	return "SELECT INDEX_NAME, COLUMN_NAME, COLLATION = 'D', SUB_PART IS NOT NULL OR NULLABLE = 'YES' OR " + hashed + " OR " + invisibleSQL +
-		", COLUMN_NAME IN (SELECT COLUMN_NAME FROM information_schema.COLUMNS" + where + " AND EXTRA LIKE '%VIRTUAL GENERATED%')" +
-		" FROM information_schema.STATISTICS" + where + " AND NON_UNIQUE = 0 ORDER BY INDEX_NAME <> 'PRIMARY', INDEX_NAME, SEQ_IN_INDEX"
+// ForeignKey is a foreign key through which a parent changes the rows of a table. The binlog may lack
+// these changes.
+type ForeignKey struct {
+	Name          string
+	Columns       []string
+	Parent        []string // the table, preceded by its database if that is another one
+	ParentColumns []string
+	Actions       []string // such as ON DELETE CASCADE
+}
+
+var (
+	// foreignKeyLine matches a foreign key as SHOW CREATE TABLE prints it: its name, its columns,
+	// the parent, the parent's columns and the actions.
+	foreignKeyLine = regexp.MustCompile(`(?m)^  CONSTRAINT (.*) FOREIGN KEY \((.*)\) REFERENCES (.+) \(([^()]*)\)(.*)$`)
+	// foreignKeyAction matches the actions that change rows.
+	foreignKeyAction = regexp.MustCompile(`ON (DELETE|UPDATE) (CASCADE|SET NULL|SET DEFAULT)`)
+)
+
+// LoadCascades reads SHOW CREATE TABLE, because information_schema shows a foreign key only to a
+// user who may change the table.
+func (t *Table) LoadCascades(ctx context.Context, c *session) error {
+	found, err := c.queryStrings(ctx, "reading the foreign keys of "+t.FullName(), "SHOW CREATE TABLE "+t.QuotedName())
+	if isMissingPrivilege(err) {
+		t.ColumnGrantsOnly = true
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+
+	for _, match := range foreignKeyLine.FindAllStringSubmatch(found[0][1], -1) {
+		if actions := foreignKeyAction.FindAllString(match[5], -1); len(actions) > 0 {
+			t.Cascades = append(t.Cascades, ForeignKey{
+				Name:          strings.Join(parseIdentifiers(match[1]), ""),
+				Columns:       parseIdentifiers(match[2]),
+				Parent:        parseIdentifiers(match[3]),
+				ParentColumns: parseIdentifiers(match[4]),
+				Actions:       actions,
+			})
+		}
+	}
+
+	return nil
+}
+
+// parseIdentifiers returns the unquoted identifiers in a fragment of SHOW CREATE TABLE, such as a
+// list of columns. A qualified name yields its database and its table separately.
+func parseIdentifiers(list string) (names []string) {
+	// After a lexer error, no names are returned. That is safe: a cascading foreign key with
+	// unknown columns is assumed to be able to change any document.
+	tokens, _ := sqltree.Lex(list, sqltree.Syntax{MySQL: true, ANSIQuotes: true})
+	for _, t := range tokens {
+		names = append(names, t.Path...)
+	}
+
+	return names
 }

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"math"
 	"math/rand/v2"
+	"slices"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
@@ -62,8 +63,8 @@ type checker struct {
 	// resumeErr is why none of the URL's servers can resume from the checkpoint. It is nil if one
 	// can, or if that is unknown.
 	resumeErr error
-	tables    []checkedTable // all tables visible to the user
-	captured  []checkedTable
+	tables    []*Table // all tables visible to the user
+	captured  []*Table
 	// transactionalEngines are the storage engines of the server that support transactions.
 	transactionalEngines []string
 }
@@ -108,6 +109,16 @@ func (c *checker) run(ctx context.Context) {
 	c.checkExcessPrivileges(ctx)
 	c.checkBinlogAccess(ctx)
 	c.checkBackfillAccess(ctx)
+}
+
+func (c *checker) loadTables(ctx context.Context) (err error) {
+	if c.tables, c.captured, err = List(ctx, c.conn, c.sel); err != nil {
+		return err
+	}
+
+	engines, err := c.conn.queryStrings(ctx, "inspecting the tables", "SELECT ENGINE FROM information_schema.ENGINES WHERE TRANSACTIONS = 'YES'")
+	c.transactionalEngines = slices.Concat(engines...)
+	return err
 }
 
 // reportFailure reports a check that could not be carried out.

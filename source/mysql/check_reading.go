@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/findings"
@@ -112,12 +113,11 @@ func (c *checker) checkBinlogDBFilters(ctx context.Context) {
 	}
 	only, never := rows[0][2], rows[0][3]
 	lists := func(list, schema string) bool { return slices.Contains(strings.Split(list, ","), schema) }
-	for i := range c.captured {
-		t := &c.captured[i]
-		if only != "" && !lists(only, t.schema) || lists(never, t.schema) {
+	for _, t := range c.captured {
+		if only != "" && !lists(only, t.Schema) || lists(never, t.Schema) {
 			c.Errorf("M15", "changes to the table are not published", "remove binlog_do_db and binlog_ignore_db from "+cmp.Or(c.server.detectProvider().whereToSetServerVariables(), "the server's option file")+
 				", and restart the server; or stop capturing the tables of this database",
-				"%s is excluded from the binlog (binlog_do_db=%s, binlog_ignore_db=%s)", t.fullName(), only, never)
+				"%s is excluded from the binlog (binlog_do_db=%s, binlog_ignore_db=%s)", t.FullName(), only, never)
 		}
 	}
 	c.Okf("M15", "the databases of the captured tables are in the binlog")
@@ -172,17 +172,16 @@ func (c *checker) checkCheckpoint(ctx context.Context, end position) position {
 func (c *checker) checkBackfillAccess(ctx context.Context) {
 	filled := c.captured
 	if !c.opts.Backfill {
-		filled = slices.DeleteFunc(slices.Clone(filled), func(t checkedTable) bool { return !findings.RepublishesUnchangedRows(c.sel, t.fullName()) })
+		filled = slices.DeleteFunc(slices.Clone(filled), func(t *Table) bool { return !findings.RepublishesUnchangedRows(c.sel, t.FullName()) })
 	}
 	if len(filled) == 0 {
 		return
 	}
 	r := newReader(c.dialer, c.dialer.connect, c.sel)
-	defer r.Close()                                              //nolint:errcheck // it cannot fail
-	readable := r.findReadableTables(ctx, fullNames(filled[1:])) // the first one also tests PREPARE
-	for i := range filled {
-		t := &filled[i]
-		if _, err := c.sel.WantedColumns(t.fullName(), t.columnNames(), t.primary); err != nil || len(c.sel.Key(t.fullName(), t.primary)) == 0 {
+	defer r.Close()                                                                   //nolint:errcheck // it cannot fail
+	readable := r.findReadableTables(ctx, slicesx.Map(filled[1:], (*Table).FullName)) // the first one also tests PREPARE
+	for _, t := range filled {
+		if _, err := c.sel.WantedColumns(t.FullName(), t.ColumnNames(), t.Key()); err != nil || len(c.sel.Key(t.FullName(), t.Key())) == 0 {
 			// Skip the table: check T03 reports a column error, and a table without a message key
 			// is never published or backfilled.
 			continue
@@ -192,14 +191,14 @@ func (c *checker) checkBackfillAccess(ctx context.Context) {
 			return
 		}
 		var err error
-		if !readable[t.fullName()] {
-			_, err = r.Next(ctx, source.Page{Table: t.fullName(), Limit: 0}, new(source.Batch))
+		if !readable[t.FullName()] {
+			_, err = r.Next(ctx, source.Page{Table: t.FullName(), Limit: 0}, new(source.Batch))
 		}
 		var fault *kafkasync.Fault
 		switch {
 		case err == nil:
 		case errors.Is(err, source.ErrLocked):
-			c.Hintf("M34", "a backfill waits until the lock is released", "", "%s is locked, for example by an ALTER TABLE, and was not checked", t.fullName())
+			c.Hintf("M34", "a backfill waits until the lock is released", "", "%s is locked, for example by an ALTER TABLE, and was not checked", t.FullName())
 		case errors.As(err, &fault) && fault.Fix != "":
 			c.Warnf("M34", findings.BackfillImpossible, fault.Fix, "%s", fault.What)
 		default:
@@ -218,7 +217,7 @@ func (r *reader) findReadableTables(ctx context.Context, tables []string) map[st
 	if r.connect(ctx) != nil {
 		return nil
 	}
-	r.session.prefetch(ctx, tables, func(schema, table string) []string { return tableFactsSQL(r.session, schema, table) })
+	r.session.prefetch(ctx, tables, func(schema, table string) []string { return LoadSQL(r.session, schema, table) })
 	pages, readable := map[string][]string{}, map[string]bool{}
 	for _, table := range tables {
 		if p, err := r.cachedPlan(ctx, table); err == nil {
@@ -236,13 +235,13 @@ func (r *reader) findReadableTables(ctx context.Context, tables []string) map[st
 // checkTouchWhereClauses checks the WHERE conditions of the touch rules that
 // republish rows of t. The server must accept the conditions, and the database user must be able to
 // read the tables in their subqueries.
-func (c *checker) checkTouchWhereClauses(ctx context.Context, r *reader, t *checkedTable) {
+func (c *checker) checkTouchWhereClauses(ctx context.Context, r *reader, t *Table) {
 	rules, ok := c.sel.(interface{ TouchWhereClauses(table string) []string })
 	if !ok {
 		return
 	}
-	for _, where := range rules.TouchWhereClauses(t.fullName()) {
-		_, err := r.Next(ctx, source.Page{Table: t.fullName(), Where: where, Indexed: true}, new(source.Batch))
+	for _, where := range rules.TouchWhereClauses(t.FullName()) {
+		_, err := r.Next(ctx, source.Page{Table: t.FullName(), Where: where, Indexed: true}, new(source.Batch))
 		var fault *kafkasync.Fault
 		if !errors.As(err, &fault) || fault.Class == kafkasync.Retry || errors.Is(err, source.ErrLocked) {
 			continue // no error, or one unrelated to the condition
@@ -251,7 +250,7 @@ func (c *checker) checkTouchWhereClauses(ctx context.Context, r *reader, t *chec
 			fault.Fix = "correct the where condition in the touches setting of the table rule"
 		}
 		c.Warnf("M34", "kafkasync cannot evaluate the where condition of the touches setting, so each change resends all rows of "+
-			t.fullName()+" instead of only the related rows", fault.Fix, "%s: %v", fault.What, fault.Err)
+			t.FullName()+" instead of only the related rows", fault.Fix, "%s: %v", fault.What, fault.Err)
 	}
 }
 

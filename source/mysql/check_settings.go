@@ -135,6 +135,11 @@ func (f serverFacts) storesBinlogInInnoDB() bool {
 	return f.variableIs("binlog_storage_engine", "innodb")
 }
 
+// logsCascades reports whether the binlog has the changes that foreign keys make, as since MySQL 9.6.
+func (f serverFacts) logsCascades() bool {
+	return !strings.Contains(f.version, "MariaDB") && f.versionAtLeast(9, 6) && !f.isEnabled("innodb_native_foreign_keys")
+}
+
 // variableIs reports whether a variable has one of the values, ignoring case.
 func (f serverFacts) variableIs(variable string, values ...string) bool {
 	has, ok := f.variables[variable]

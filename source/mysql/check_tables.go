@@ -17,11 +17,11 @@ import (
 // checkTableRules matches the rules against the tables that are visible to the user.
 func (c *checker) checkTableRules() {
 	var all, left []string
-	for i := range c.tables {
-		if t := &c.tables[i]; t.isBaseTable() {
-			all = append(all, t.fullName())
-			if !c.sel.Captures(t.fullName()) {
-				left = append(left, t.fullName())
+	for _, t := range c.tables {
+		if t.IsBaseTable() {
+			all = append(all, t.FullName())
+			if !c.sel.Captures(t.FullName()) {
+				left = append(left, t.FullName())
 			}
 		}
 	}
@@ -49,9 +49,9 @@ func (c *checker) checkTableRules() {
 // reportUnmatchedRule reports why a table cannot be captured, although a rule names it explicitly.
 func (c *checker) reportUnmatchedRule(name string, all []string) {
 	const why = "the rule would never publish anything"
-	if i := slices.IndexFunc(c.tables, func(t checkedTable) bool { return t.fullName() == name }); i >= 0 {
+	if i := slices.IndexFunc(c.tables, func(t *Table) bool { return t.FullName() == name }); i >= 0 {
 		c.Errorf("M20", "the binlog contains changes of base tables only", "capture the underlying tables instead, "+
-			"or remove the rule from the config file", "%s is a %s", name, strings.ToLower(c.tables[i].kind))
+			"or remove the rule from the config file", "%s is a %s", name, strings.ToLower(c.tables[i].Kind))
 		return
 	}
 	schema, table := source.SplitName(name)
@@ -65,29 +65,28 @@ func (c *checker) reportUnmatchedRule(name string, all []string) {
 // checkTables checks that each captured table fits its rule, and looks for changes to the table
 // that the binlog would lack.
 func (c *checker) checkTables() {
-	for i := range c.captured {
-		t := &c.captured[i]
+	for _, t := range c.captured {
 		switch {
-		case strings.EqualFold(t.engine, "MEMORY"):
+		case strings.EqualFold(t.Engine, "MEMORY"):
 			c.Warnf("M20", "a server restart empties the table, and the binlog records that only when the table is next used",
-				fmt.Sprintf("ALTER TABLE %s ENGINE = InnoDB;", t.quotedName()), "%s is kept in memory (ENGINE=%s)", t.fullName(), t.engine)
-		case t.engine != "" && !containsAny([]string{t.engine}, c.transactionalEngines):
+				fmt.Sprintf("ALTER TABLE %s ENGINE = InnoDB;", t.QuotedName()), "%s is kept in memory (ENGINE=%s)", t.FullName(), t.Engine)
+		case t.Engine != "" && !slices.ContainsFunc(c.transactionalEngines, func(e string) bool { return strings.EqualFold(e, t.Engine) }):
 			c.Warnf("M20", "the engine is not transactional: if a statement fails partway, its changes are not rolled back, and are published",
-				fmt.Sprintf("ALTER TABLE %s ENGINE = InnoDB;", t.quotedName()), "%s uses the engine %s", t.fullName(), t.engine)
+				fmt.Sprintf("ALTER TABLE %s ENGINE = InnoDB;", t.QuotedName()), "%s uses the engine %s", t.FullName(), t.Engine)
 		}
-		if t.kind == "SYSTEM VERSIONED" {
+		if t.Kind == "SYSTEM VERSIONED" {
 			c.Warnf("R10", "each change also sends an insert message (op=c) for the history row, and a delete arrives as an update (op=u)",
-				"have consumers load rows by id (see docs/guides/consuming.md); or set skip: true in a rule for the table", "%s is system-versioned", t.fullName())
+				"have consumers load rows by id (see docs/guides/consuming.md); or set skip: true in a rule for the table", "%s is system-versioned", t.FullName())
 		}
-		if t.partitioned {
+		if t.Partitioned {
 			c.Hintf("M24", "TRUNCATE PARTITION, DROP PARTITION and EXCHANGE PARTITION write no row events to the binlog, "+
-				"so they produce no messages. Each such statement is recorded as a gap (missed changes)", "", "%s is partitioned", t.fullName())
+				"so they produce no messages. Each such statement is recorded as a gap (missed changes)", "", "%s is partitioned", t.FullName())
 		}
-		if t.columnGrantsOnly && !c.server.variableIs("binlog_row_metadata", "FULL") {
+		if t.ColumnGrantsOnly && !c.server.variableIs("binlog_row_metadata", "FULL") {
 			c.WarnWithSQLFixf("M19", "the binlog does not include column names, so kafkasync reads them from the table definition. "+
 				"The table is skipped unless the user has privileges on all of its columns",
-				faults.SQLFix(buildGrantSelectSQL(t.schema, t.name, c.server.user), ""),
-				"user %s has only column-level privileges on %s", c.server.user, t.fullName())
+				faults.SQLFix(t.GrantSelectSQL(c.server.user), ""),
+				"user %s has only column-level privileges on %s", c.server.user, t.FullName())
 		}
 		c.checkColumns(t)
 	}
@@ -100,78 +99,68 @@ func (c *checker) checkTables() {
 	}
 }
 
-func (c *checker) checkColumns(t *checkedTable) {
-	wanted, err := c.sel.WantedColumns(t.fullName(), t.columnNames(), t.primary)
+func (c *checker) checkColumns(t *Table) {
+	wanted, err := c.sel.WantedColumns(t.FullName(), t.ColumnNames(), t.Key())
 	if err != nil {
 		c.reportRuleError(t, err)
 		return
 	}
 	for _, name := range wanted {
-		c.checkColumnDecodable(t, t.column(name))
+		c.checkColumnDecodable(t, t.Column(name))
 	}
-	for _, name := range c.sel.Key(t.fullName(), t.primary) {
-		if column := t.column(name); column != nil {
+	for _, name := range c.sel.Key(t.FullName(), t.Key()) {
+		if column := t.Column(name); column != nil {
 			c.checkKeyColumn(t, column)
 		}
 	}
 }
 
 // reportRuleError reports why a rule cannot be applied to its table.
-func (c *checker) reportRuleError(t *checkedTable, err error) {
+func (c *checker) reportRuleError(t *Table, err error) {
 	what, fix := err.Error(), ""
 	var fault *kafkasync.Fault
 	if errors.As(err, &fault) {
 		what, fix = fault.What, fault.Fix
 	}
 	keyless := false
-	if len(t.primary) == 0 && len(t.columns) > 0 {
-		_, withKey := c.sel.WantedColumns(t.fullName(), t.columnNames(), t.columnNames()[:1])
+	if len(t.Key()) == 0 && len(t.Columns) > 0 {
+		_, withKey := c.sel.WantedColumns(t.FullName(), t.ColumnNames(), t.ColumnNames()[:1])
 		keyless = withKey == nil
 	}
 	switch {
-	case t.columnGrantsOnly:
-		fault := hiddenColumnsFault(t.schema, t.name, c.server.user)
+	case t.ColumnGrantsOnly:
+		fault := t.HiddenColumnsFault(c.server.user)
 		what, fix = fault.What, fault.Fix
 	case keyless:
 		fix = adviceToAddPrimaryKey(t)
 	case fix == "":
-		fix = fmt.Sprintf("correct the rule for %s; its columns are %s", t.fullName(), strings.Join(t.columnNames(), ", "))
+		fix = fmt.Sprintf("correct the rule for %s; its columns are %s", t.FullName(), strings.Join(t.ColumnNames(), ", "))
 	}
 	c.Errorf("T03", c.consequenceOfUnpublishableTable(t, !keyless), fix, "%s", what)
 }
 
 // consequenceOfUnpublishableTable describes what happens to a table that cannot be published.
 // fixableInConfig means that a corrected rule could publish it.
-func (c *checker) consequenceOfUnpublishableTable(t *checkedTable, fixableInConfig bool) string {
-	if rules, ok := c.sel.(findings.Rules); fixableInConfig && ok && slices.Contains(rules.MissingNamedTables(nil), t.fullName()) {
+func (c *checker) consequenceOfUnpublishableTable(t *Table, fixableInConfig bool) string {
+	if rules, ok := c.sel.(findings.Rules); fixableInConfig && ok && slices.Contains(rules.MissingNamedTables(nil), t.FullName()) {
 		return "the pipeline stops at the next change to the table"
 	}
 	return "the table is skipped: its changes are not published"
 }
 
 // adviceToAddPrimaryKey returns the statement that gives a table a primary key.
-func adviceToAddPrimaryKey(t *checkedTable) string {
+func adviceToAddPrimaryKey(t *Table) string {
 	return fmt.Sprintf("ALTER TABLE %s ADD COLUMN %s BIGINT UNSIGNED NOT NULL AUTO_INCREMENT PRIMARY KEY; -- this rewrites the table. "+
 		"Alternatively, in the table's rule, set key: to columns that are NOT NULL and unique together, or set skip: true",
-		t.quotedName(), quoteName(unusedColumnName(t.columnNames())))
-}
-
-// unusedColumnName returns an unused name for an auto-increment column. Column names are
-// case-insensitive.
-func unusedColumnName(columns []string) string {
-	name := "id"
-	for containsAny([]string{name}, columns) {
-		name = "row_" + name
-	}
-	return name
+		t.QuotedName(), quoteName(t.UnusedColumnName()))
 }
 
 // checkColumnDecodable checks that the values of a column can be decoded from the binlog.
-func (c *checker) checkColumnDecodable(t *checkedTable, column *checkedColumn) {
-	if column != nil && strings.Contains(column.columnType, "COMPRESSED") {
+func (c *checker) checkColumnDecodable(t *Table, column *Column) {
+	if column != nil && strings.Contains(column.Type, "COMPRESSED") {
 		c.Errorf("R05", c.consequenceOfUnpublishableTable(t, true), fmt.Sprintf("ALTER TABLE %s MODIFY %s %s; -- or remove the column from key: and payload: in the rule",
-			t.quotedName(), quoteName(column.name), strings.TrimSpace(stripCompressedComment(column.columnType))),
-			"column %q of %s is COMPRESSED, so kafkasync cannot read its values from the binlog", column.name, t.fullName())
+			t.QuotedName(), quoteName(column.Name), strings.TrimSpace(stripCompressedComment(column.Type))),
+			"column %q of %s is COMPRESSED, so kafkasync cannot read its values from the binlog", column.Name, t.FullName())
 	}
 }
 
@@ -187,51 +176,35 @@ func stripCompressedComment(columnType string) string {
 
 // checkKeyColumn checks that a key column is NOT NULL, and that values that are equal in the
 // database produce equal message keys.
-func (c *checker) checkKeyColumn(t *checkedTable, column *checkedColumn) {
-	if column.nullable {
+func (c *checker) checkKeyColumn(t *Table, column *Column) {
+	if column.Nullable {
 		c.Errorf("M21", "a row without a key cannot be published", fmt.Sprintf("ALTER TABLE %s MODIFY %s %s NOT NULL; -- keep the rest of the column definition",
-			t.quotedName(), quoteName(column.name), column.columnType), "the key column %q of %s may be NULL", column.name, t.fullName())
+			t.QuotedName(), quoteName(column.Name), column.Type), "the key column %q of %s may be NULL", column.Name, t.FullName())
 	}
-	if slices.Contains(t.prefixed, column.name) {
+	if t.Key() != nil && slices.ContainsFunc(t.Indexes[0].Parts, func(p IndexPart) bool { return p.Prefix && p.Column == column.Name }) {
 		c.Hintf("M21", "the Kafka message key contains the whole column value, not just the prefix", "",
-			"the primary key of %s contains only a prefix of column %q", t.fullName(), column.name)
+			"the primary key of %s contains only a prefix of column %q", t.FullName(), column.Name)
 	}
-	if !findings.TableHasOwnMessages(c.sel, t.fullName()) { // no consumer sees the key
+	if !findings.TableHasOwnMessages(c.sel, t.FullName()) { // no consumer sees the key
 		return
 	}
 	const binary = "; -- keep the rest of the column definition. Alternatively, make consumers compare keys case-insensitively"
 	switch {
-	case column.dataType == "float":
+	case column.DataType == "float":
 		c.Warnf("M22", "a FLOAT does not exactly equal the decimal value in the message, so a consumer that queries by that value finds no row",
-			fmt.Sprintf("ALTER TABLE %s MODIFY %s DOUBLE NOT NULL; -- or DECIMAL", t.quotedName(), quoteName(column.name)), "the key column %q of %s is a %s", column.name, t.fullName(), column.dataType)
-	case column.preservesLetterCase() && isCaseInsensitive(column.collation):
+			fmt.Sprintf("ALTER TABLE %s MODIFY %s DOUBLE NOT NULL; -- or DECIMAL", t.QuotedName(), quoteName(column.Name)), "the key column %q of %s is a %s", column.Name, t.FullName(), column.DataType)
+	case !column.IsEnumOrSet() && column.IsCaseInsensitive(): // labels keep the spelling of the definition
 		c.Warnf("M22", "'A' and 'a' are the same key in the database, but different keys in Kafka and in a consumer's store. "+
 			"An update that changes only the case leaves a stale row under the old key",
-			fmt.Sprintf("ALTER TABLE %s MODIFY %s %s COLLATE %s_bin NOT NULL", t.quotedName(), quoteName(column.name), column.columnType, column.charset)+binary,
-			"the key column %q of %s has the collation %s, which is case-insensitive", column.name, t.fullName(), column.collation)
+			fmt.Sprintf("ALTER TABLE %s MODIFY %s %s COLLATE %s_bin NOT NULL", t.QuotedName(), quoteName(column.Name), column.Type, column.Charset)+binary,
+			"the key column %q of %s has the collation %s, which is case-insensitive", column.Name, t.FullName(), column.Collation)
 	}
 }
-
-// preservesLetterCase reports whether the column stores a value as the client wrote it, including
-// its letter case. ENUM and SET columns do not: they use the spelling in the column definition.
-func (f *checkedColumn) preservesLetterCase() bool {
-	return f.dataType != "enum" && f.dataType != "set"
-}
-
-// isCaseInsensitive reports whether a collation ignores case.
-func isCaseInsensitive(collation string) bool {
-	return collation != "" && collation != "binary" && !strings.HasSuffix(collation, "_bin") && !strings.Contains(collation, "_cs")
-}
-
-// cascadesLoggedMajor and cascadesLoggedMinor are the first MySQL version that logs cascaded
-// foreign key changes.
-const cascadesLoggedMajor, cascadesLoggedMinor = 9, 6
 
 // checkCascades reports the tables whose rows a foreign key changes without a binlog event.
 func (c *checker) checkCascades() {
 	id := c.chooseByFlavour("M23", "R09")
-	logged := !c.mariaDB() && c.server.versionAtLeast(cascadesLoggedMajor, cascadesLoggedMinor) && !c.server.isEnabled("innodb_native_foreign_keys")
-	if logged {
+	if c.server.logsCascades() {
 		c.Okf(id, "the binlog contains the changes made by cascading foreign keys")
 		return
 	}
@@ -244,24 +217,24 @@ func (c *checker) checkCascades() {
 	refreshes, _ := c.sel.(interface {
 		PeriodicBackfillInterval(table string) time.Duration
 	})
-	for i := range c.captured {
-		t := &c.captured[i]
-		if refreshes != nil && len(t.cascades) > 0 && refreshes.PeriodicBackfillInterval(t.fullName()) > 0 {
+	for _, t := range c.captured {
+		if refreshes != nil && len(t.Cascades) > 0 && refreshes.PeriodicBackfillInterval(t.FullName()) > 0 {
 			c.Hintf(id, "consumers receive these changes only when the refresh setting of the table's rule next resends all rows", "",
-				"a cascading foreign key changes rows of %s, but the server does not write these changes to the binlog", t.fullName())
+				"a cascading foreign key changes rows of %s, but the server does not write these changes to the binlog", t.FullName())
 			continue
 		}
-		if t.columnGrantsOnly {
+		if t.ColumnGrantsOnly {
 			c.Hintf(id, "if the table has a cascading foreign key, the cascaded changes produce no messages",
-				buildGrantSelectSQL(t.schema, t.name, c.server.user),
-				"user %s lacks the privileges to list the foreign keys of %s", c.server.user, t.fullName())
+				t.GrantSelectSQL(c.server.user),
+				"user %s lacks the privileges to list the foreign keys of %s", c.server.user, t.FullName())
 		}
-		for _, link := range t.cascades {
+		for _, link := range t.Cascades {
+			actions := strings.Join(link.Actions, ", ")
 			c.Warnf(id, "the server does not write cascaded changes to the binlog, so no message is ever sent for them",
 				fmt.Sprintf("ALTER TABLE %s DROP FOREIGN KEY %s; -- then add the foreign key again without %s, and have the application "+
 					"change the child rows. Or keep the foreign key and set refresh: 1d in the table's rule, "+
 					"which resends all rows once a day. %s",
-					t.quotedName(), quoteName(link.name), link.rule, instead), "foreign key %s of %s (%s) changes rows when %s changes", link.name, t.fullName(), link.rule, link.parent)
+					t.QuotedName(), quoteName(link.Name), actions, instead), "foreign key %s of %s (%s) changes rows when %s changes", link.Name, t.FullName(), actions, strings.Join(link.Parent, "."))
 		}
 	}
 	c.Okf(id, "no cascading foreign key (CASCADE or SET NULL) changes the captured tables")
@@ -273,24 +246,23 @@ func (c *checker) checkRowImages() {
 	image := c.server.variables["binlog_row_image"]
 	partial := c.server.variables["binlog_row_value_options"] != ""
 	full := c.server.adviceToSetVariables("", "binlog_row_image = 'FULL'")
-	for i := range c.captured {
-		t := &c.captured[i]
-		wanted, err := c.sel.WantedColumns(t.fullName(), t.columnNames(), t.primary)
+	for _, t := range c.captured {
+		wanted, err := c.sel.WantedColumns(t.FullName(), t.ColumnNames(), t.Key())
 		if err != nil {
 			continue // check T03 reports this error
 		}
-		key := c.sel.Key(t.fullName(), t.primary)
-		touches := source.ColumnsReferencingParents(c.sel, t.fullName())
+		key := c.sel.Key(t.FullName(), t.Key())
+		touches := source.ColumnsReferencingParents(c.sel, t.FullName())
 		var lacks, json []string
 		for _, name := range wanted {
-			column := t.column(name)
+			column := t.Column(name)
 			if column == nil {
 				continue
 			}
-			if column.dataType == "json" {
+			if column.DataType == "json" {
 				json = append(json, name)
 			}
-			if !slices.Contains(t.primary, name) && (strings.EqualFold(image, "MINIMAL") || strings.EqualFold(image, "NOBLOB") && isBlobType(column.dataType)) {
+			if !slices.Contains(t.Key(), name) && (strings.EqualFold(image, "MINIMAL") || strings.EqualFold(image, "NOBLOB") && column.IsBlob()) {
 				lacks = append(lacks, name)
 			}
 		}
@@ -300,7 +272,7 @@ func (c *checker) checkRowImages() {
 			c.ErrorWithSQLFixf("M05", "when a row is updated or deleted, kafkasync cannot identify its related rows, "+
 				"and resends all rows of the related tables instead",
 				full, "binlog_row_image is %s: the binlog does not contain column %s of %s, "+
-					"which is used under touches: in the table's rule", image, strings.Join(unknown, ", "), t.fullName())
+					"which is used under touches: in the table's rule", image, strings.Join(unknown, ", "), t.FullName())
 		}
 		lacks = slices.DeleteFunc(lacks, func(name string) bool { return slices.Contains(unknown, name) && !slices.Contains(key, name) })
 		lacks = c.warnOfMissingOldValues(t, lacks, full)
@@ -308,22 +280,22 @@ func (c *checker) checkRowImages() {
 		case len(lost) > 0:
 			c.ErrorWithSQLFixf("M05", "a change without the key column cannot be published, "+
 				"so it either causes the whole table to be resent or stops the pipeline", full, "binlog_row_image "+
-				"is %s: the binlog does not contain key column %s of %s", image, strings.Join(lost, ", "), t.fullName())
+				"is %s: the binlog does not contain key column %s of %s", image, strings.Join(lost, ", "), t.FullName())
 		case len(lacks) > 0:
 			c.WarnWithSQLFixf("M05", "the column is missing from the message payload of deletes, and of updates that do not change the column", full,
-				"binlog_row_image is %s: the binlog does not always contain column %s of %s", image, strings.Join(lacks, ", "), t.fullName())
+				"binlog_row_image is %s: the binlog does not always contain column %s of %s", image, strings.Join(lacks, ", "), t.FullName())
 		}
-		ignored := slices.DeleteFunc(source.IgnoredColumns(c.sel, t.fullName(), t.primary), func(name string) bool { return t.column(name) == nil })
+		ignored := slices.DeleteFunc(source.IgnoredColumns(c.sel, t.FullName(), t.Key()), func(name string) bool { return t.Column(name) == nil })
 		if len(ignored) > 0 && (strings.EqualFold(image, "MINIMAL") || strings.EqualFold(image, "NOBLOB")) {
 			c.WarnWithSQLFixf("M05", "the rule's ignore list has no effect: updates that change only these columns are still published", full,
 				"binlog_row_image is %s: the binlog does not show whether an update of %s changed "+
-					"only the ignored columns (%s)", image, t.fullName(), strings.Join(ignored, ", "))
+					"only the ignored columns (%s)", image, t.FullName(), strings.Join(ignored, ", "))
 		}
 		if partial && len(json) > 0 {
 			c.Errorf("M07", "a partial JSON update cannot be decoded, so it either causes the whole table to be resent or stops the pipeline",
 				c.server.adviceToSetVariables("", "binlog_row_value_options = ''").Text, "the "+
 					"binlog contains only partial updates of column %s of %s: binlog_row_value_options is %s",
-				strings.Join(json, ", "), t.fullName(), c.server.variables["binlog_row_value_options"])
+				strings.Join(json, ", "), t.FullName(), c.server.variables["binlog_row_value_options"])
 		}
 	}
 	c.Okf("M05", "the binlog contains the columns that the rules require")
@@ -333,23 +305,17 @@ func (c *checker) checkRowImages() {
 // warnOfMissingOldValues warns if the binlog omits the old value of a column that a table rule
 // watches for changes (`touches[].changed`). It takes the columns that the binlog omits, and
 // returns those that it did not warn about.
-func (c *checker) warnOfMissingOldValues(t *checkedTable, omitted []string, fix faults.Fix) []string {
+func (c *checker) warnOfMissingOldValues(t *Table, omitted []string, fix faults.Fix) []string {
 	rules, ok := c.sel.(interface{ ColumnsNeedingOldValue(table string) []string })
 	if !ok {
 		return omitted
 	}
-	compared := slices.DeleteFunc(rules.ColumnsNeedingOldValue(t.fullName()), func(name string) bool { return !slices.Contains(omitted, name) })
+	compared := slices.DeleteFunc(rules.ColumnsNeedingOldValue(t.FullName()), func(name string) bool { return !slices.Contains(omitted, name) })
 	if len(compared) > 0 {
 		c.WarnWithSQLFixf("M05", "each update that writes the column resends the related rows (touches: in the rule), even if the value is unchanged. "+
 			"The column may also be missing from the payload", fix,
 			"binlog_row_image is %s: the binlog does not contain the old value of column %s of %s, "+
-				"which is listed under changed: in the table's rule", c.server.variables["binlog_row_image"], strings.Join(compared, ", "), t.fullName())
+				"which is listed under changed: in the table's rule", c.server.variables["binlog_row_image"], strings.Join(compared, ", "), t.FullName())
 	}
 	return slices.DeleteFunc(omitted, func(name string) bool { return slices.Contains(compared, name) })
-}
-
-// isBlobType reports whether a type is stored like a BLOB. binlog_row_image=NOBLOB omits such
-// values, and an index holds only a prefix of them.
-func isBlobType(dataType string) bool {
-	return strings.HasSuffix(dataType, "blob") || strings.HasSuffix(dataType, "text") || dataType == "json" || dataType == "geometry"
 }

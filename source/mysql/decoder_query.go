@@ -319,8 +319,7 @@ func (dec *decoder) handleAmbiguousTruncate(ctx context.Context, b *source.Batch
 func (dec *decoder) addTruncate(ctx context.Context, b *source.Batch, name string) error {
 	table := dec.tables.published[name]
 	if table == nil {
-		schema, short := source.SplitName(name)
-		info, err := dec.tables.catalog.describe(ctx, schema, short)
+		info, err := dec.tables.catalog.describe(ctx, name)
 		if err != nil {
 			return err
 		}

@@ -64,12 +64,12 @@ func (dec *decoder) bufferXAEventIfTableIsCaptured(e *events.Event) error {
 	}
 	branch, id := dec.prepared.byXID[dec.tx.xid], parseTableID(body)
 	if e.Header.EventType == replication.TABLE_MAP_EVENT {
-		schema, table, err := parseTableName(body)
+		name, err := parseTableName(body)
 		if err != nil {
 			return err
 		}
 		delete(branch.uncaptured, id)
-		if name := source.FullName(schema, table); dec.selector.Captures(name) {
+		if dec.selector.Captures(name) {
 			branch.tables[name] = true
 		} else {
 			branch.uncaptured[id] = true

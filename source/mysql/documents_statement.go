@@ -48,16 +48,15 @@ func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*d
 	if err != nil {
 		return nil, err
 	}
-	facts, err := loadTableFacts(ctx, c.session, q.Table)
+	t, err := Load(ctx, c.session, q.Table)
 	if err != nil {
 		return nil, err
 	}
-	s := &documentStatement{c: c, spec: q, schema: facts.schema, tableVersion: version}
-	primary, _ := facts.keyColumns()
-	if s.key, err = c.keys.WantedColumns(q.Table, facts.columnNames(), primary); err != nil {
+	s := &documentStatement{c: c, spec: q, schema: t.Schema, tableVersion: version}
+	if s.key, err = c.keys.WantedColumns(q.Table, t.ColumnNames(), t.Key()); err != nil {
 		return nil, invalidTableRuleFault(q.Table, err)
 	}
-	if err := s.resolveResultColumns(ctx, quoteName(facts.schema)+"."+quoteName(facts.name)); err != nil {
+	if err := s.resolveResultColumns(ctx, t.QuotedName()); err != nil {
 		return nil, s.classifyError(err)
 	}
 	return s, nil

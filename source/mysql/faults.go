@@ -16,7 +16,6 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
-	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 )
 
@@ -38,14 +37,7 @@ func adviceToSetVariable(setting string) string {
 
 // buildGrantSelectSQL returns the statement that lets a user read a table.
 func buildGrantSelectSQL(schema, table, user string) string {
-	return fmt.Sprintf("GRANT SELECT ON %s.%s TO %s;", quoteName(schema), quoteName(table), user)
-}
-
-// hiddenColumnsFault returns the fault for a table whose required columns are hidden from the user.
-func hiddenColumnsFault(schema, table, user string) *kafkasync.Fault {
-	return faults.SQLFix(buildGrantSelectSQL(schema, table, user), " -- or grant SELECT on each column that the primary key and the rule use").
-		ToRetryableFault(fmt.Sprintf("user %s has only column-level privileges on %s, "+
-			"which do not include all columns that the primary key and the table rule use", user, source.FullName(schema, table)))
+	return fmt.Sprintf("GRANT SELECT ON %s TO %s;", quoteTable(schema, table), user)
 }
 
 // withPipelineName inserts the pipeline's name into a Fault's suggested remedy, and returns err.

@@ -126,8 +126,7 @@ func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineSt
 func (s *Source) skipUnpublishableTables(ctx context.Context, c *session, covered []source.Coverage, at source.Position) error {
 	t := newTableCache(s.dialer.mariaDB(), s.selector, nil, nil)
 	for i := range covered {
-		schema, table := source.SplitName(covered[i].Table)
-		info, err := c.describe(ctx, schema, table)
+		_, info, err := describe(ctx, c, covered[i].Table)
 		if err != nil {
 			return err
 		}

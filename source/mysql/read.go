@@ -1,6 +1,7 @@
 package mysql
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -291,14 +292,6 @@ func (r *reader) classifyPageReadError(ctx context.Context, p *readPlan, page so
 	return classifyError(serverErr, "reading rows of "+page.Table)
 }
 
-// invisibleTableFault returns the fault for a table that does not exist or is not visible to the
-// user.
-func invisibleTableFault(c *session, table string) error {
-	schema, name := source.SplitName(table)
-	return faults.SQLFix(buildGrantSelectSQL(schema, name, c.server.user), " -- if the table exists").
-		ToRetryableFault(fmt.Sprintf("there is no table %s, or user %s has no privileges on it", table, c.server.login))
-}
-
 // invalidTableRuleFault returns the fault for a rule in the config file that does not fit its
 // table.
 func invalidTableRuleFault(table string, err error) error {
@@ -311,17 +304,38 @@ func invalidTableRuleFault(table string, err error) error {
 
 // noUsableIndexFault returns the fault for a table that has no index for reading its rows in order.
 // The fault suggests a unique index on key, the columns of the table's message key. If no index can
-// hold those columns, key is nil, and the fault suggests an auto-increment column instead.
-func noUsableIndexFault(table, name string, columns, key []string) error {
-	numbers := "ADD COLUMN " + quoteName(unusedColumnName(columns)) + " BIGINT UNSIGNED NOT NULL AUTO_INCREMENT UNIQUE"
-	fix := fmt.Sprintf("ALTER TABLE %s %s; -- rewrites the table", name, numbers)
-	if len(key) > 0 {
+// hold those columns, it suggests an auto-increment column instead.
+func noUsableIndexFault(t *Table, key []string) error {
+	numbers := "ADD COLUMN " + quoteName(t.UnusedColumnName()) + " BIGINT UNSIGNED NOT NULL AUTO_INCREMENT UNIQUE"
+
+	fix := fmt.Sprintf("ALTER TABLE %s %s; -- rewrites the table", t.QuotedName(), numbers)
+	if canIndex(t, key) {
 		fix = fmt.Sprintf("ALTER TABLE %s ADD UNIQUE INDEX (%s); -- if these columns are NOT NULL and unique together; "+
 			"otherwise %s, which rewrites the table",
-			name, strings.Join(quoteNames(key), ", "), numbers)
+			t.QuotedName(), strings.Join(quoteNames(key), ", "), numbers)
 	}
+
 	return faults.NewRetryableFault(fmt.Sprintf("the rows of %s cannot be read in key order: the table has no primary key or unique index on NOT NULL "+
-		"columns (prefix indexes do not count)", table), fix)
+		"columns (prefix indexes do not count)", t.FullName()), fix)
+}
+
+// canIndex reports whether an index can hold all values of some columns in full.
+func canIndex(t *Table, columns []string) bool {
+	const (
+		maxKeyBytes = 3072 // InnoDB's limit for an index key
+		otherBytes  = 32   // an upper bound for the size of a column that is not a string
+	)
+
+	size := 0
+	for _, name := range columns {
+		c := t.Column(name)
+		if c == nil || c.IsBlob() {
+			return false
+		}
+		size += cmp.Or(c.Bytes, otherBytes)
+	}
+
+	return size > 0 && size <= maxKeyBytes
 }
 
 func quoteNames(names []string) []string {

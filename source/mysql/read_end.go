@@ -23,7 +23,7 @@ func (r *reader) WhereUpToCurrentLastRow(ctx context.Context, table string) (whe
 		}
 		backwards := slices.Clone(p.order)
 		for i := range backwards {
-			backwards[i].descends = !backwards[i].descends
+			backwards[i].Descends = !backwards[i].Descends
 		}
 		var found source.Progress
 		sql := fmt.Sprintf("SELECT %s FROM %s ORDER BY %s LIMIT 1", strings.Join(p.selectList, ", "), p.nameWithForceIndex, backwards.orderBySQL())

@@ -16,8 +16,8 @@ import (
 
 // keyPart is a column of the index by which the rows of a table are read in order.
 type keyPart struct {
-	column      string
-	descends    bool
+	IndexPart
+
 	at          int // index among the selected columns
 	quote       func(text string) (sql string, err error)
 	isEnumOrSet bool     // an ENUM or SET, which sorts by its numeric value
@@ -29,10 +29,11 @@ type keyPart struct {
 // type that the server reports.
 func (k *keyPart) chooseLiteralFormat(f *mysql.Field) {
 	k.timestamp = f.Type == mysql.MYSQL_TYPE_TIMESTAMP
-	switch wireTypeOf(f) {
-	case sentInteger, sentDecimal, sentFloat, sentDouble:
+	switch f.Type {
+	case mysql.MYSQL_TYPE_TINY, mysql.MYSQL_TYPE_SHORT, mysql.MYSQL_TYPE_YEAR, mysql.MYSQL_TYPE_INT24, mysql.MYSQL_TYPE_LONG, mysql.MYSQL_TYPE_LONGLONG,
+		mysql.MYSQL_TYPE_BIT, mysql.MYSQL_TYPE_NEWDECIMAL, mysql.MYSQL_TYPE_FLOAT, mysql.MYSQL_TYPE_DOUBLE:
 		k.quote = validateNumericLiteral
-	case sentDate, sentTime, sentDatetime, sentTimestamp:
+	case mysql.MYSQL_TYPE_DATE, mysql.MYSQL_TYPE_NEWDATE, mysql.MYSQL_TYPE_TIME, mysql.MYSQL_TYPE_DATETIME, mysql.MYSQL_TYPE_TIMESTAMP:
 		k.quote = quoteLiteral
 	default:
 		charset := rows.CharsetOf(uint64(f.Charset))
@@ -56,8 +57,8 @@ type sortKey []keyPart
 func (o sortKey) orderBySQL() string {
 	parts := make([]string, len(o))
 	for i, k := range o {
-		parts[i] = quoteName(k.column)
-		if k.descends {
+		parts[i] = quoteName(k.Column)
+		if k.Descends {
 			parts[i] += " DESC"
 		}
 	}
@@ -77,7 +78,7 @@ func (o sortKey) conditionAfterKey(lastKey []string) (string, error) {
 			return "", err
 		}
 		sign := ">"
-		if o[i].descends {
+		if o[i].Descends {
 			sign = "<"
 		}
 		further := o[i].comparisonSQL(sign, value)
@@ -99,7 +100,7 @@ func (o sortKey) conditionAfterKey(lastKey []string) (string, error) {
 // listed too: `c IN ('b', 'c') AND CAST(c AS UNSIGNED) > 1`. The labels alone are not enough,
 // because the label "" also matches the invalid value 0.
 func (k *keyPart) comparisonSQL(sign, value string) string {
-	column := quoteName(k.column)
+	column := quoteName(k.Column)
 	if !k.isEnumOrSet {
 		return column + " " + sign + " " + value
 	}
@@ -136,7 +137,7 @@ func (p *readPlan) encodeCursor(b *rows.Buffer) (string, error) {
 	for i := range p.order {
 		value, err := p.result.KeyValueOfLastRow(b, i)
 		if err != nil {
-			return "", fmt.Errorf("column %q: %w", p.order[i].column, err)
+			return "", fmt.Errorf("column %q: %w", p.order[i].Column, err)
 		}
 		text = append(append(text, ','), url.QueryEscape(string(value))...)
 	}

@@ -10,7 +10,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -46,38 +45,22 @@ type readPlan struct {
 	result *rows.SelectRowDecoder // decodes the result's rows
 }
 
-// tableFacts is the definition of a table in the catalog.
-type tableFacts struct {
-	schema, name string
-	total        int64
-	columns      []columnFacts
-	indexes      []indexFacts // unique indexes; the key comes first, if there is one
-}
-
-type columnFacts struct {
-	name, dataType string
-	elements       []string // of an ENUM
-	definition     string   // type, charset and collation
-	rowEnd         bool     // the ROW END column of a system-versioned table
-	bytes          int      // maximum length of a string type; 0 for other types
-}
-
 // cachedPlan returns a table's plan, which is cached for planLifetime.
 func (r *reader) cachedPlan(ctx context.Context, table string) (*readPlan, error) {
 	old := r.plans[table]
 	if old != nil && time.Since(old.created) < planLifetime {
 		return old, nil
 	}
-	facts, err := loadTableFacts(ctx, r.session, table)
+	t, err := Load(ctx, r.session, table)
 	if err != nil {
 		return nil, err
 	}
-	p, err := r.buildReadPlan(table, facts)
+	p, err := r.buildReadPlan(table, t)
 	// Check the user's privileges, because MariaDB hides the primary key from a user who may not
 	// read its columns. The backfill would then key its messages by another unique index, unlike
 	// the binlog stream.
-	if _, substitute := facts.keyColumns(); err != nil || substitute && r.session.mariaDB() && len(r.selector.Key(table, nil)) == 0 {
-		err = cmp.Or(r.session.requireTableLevelPrivilege(ctx, facts.schema, facts.name), err)
+	if err != nil || t.HasSubstituteKey() && r.session.mariaDB() && len(r.selector.Key(table, nil)) == 0 {
+		err = cmp.Or(t.RequireTableLevelPrivilege(ctx, r.session), err)
 	}
 	if err != nil {
 		return nil, err
@@ -92,152 +75,96 @@ func (r *reader) cachedPlan(ctx context.Context, table string) (*readPlan, error
 }
 
 // buildReadPlan chooses the columns and the index that a table is read with.
-func (r *reader) buildReadPlan(table string, facts *tableFacts) (*readPlan, error) {
-	p := &readPlan{created: time.Now(), total: facts.total, name: quoteName(facts.schema) + "." + quoteName(facts.name)}
-	names := facts.columnNames()
-	primary, _ := facts.keyColumns()
-	wanted, err := r.selector.WantedColumns(table, names, primary)
+func (r *reader) buildReadPlan(table string, t *Table) (*readPlan, error) {
+	primary := t.Key()
+	wanted, err := r.selector.WantedColumns(table, t.ColumnNames(), primary)
 	if err != nil {
 		return nil, invalidTableRuleFault(table, err)
 	}
-	index := facts.chooseScanIndex(r.selector.Key(table, primary))
+
+	messageKey := r.selector.Key(table, primary)
+	index := chooseScanIndex(t, messageKey)
 	if index == nil {
-		return nil, noUsableIndexFault(table, p.name, names, facts.indexableColumnsOrNil(r.selector.Key(table, primary)))
+		return nil, noUsableIndexFault(t, messageKey)
 	}
-	p.table = &source.Table{Name: table, Columns: wanted, PrimaryKey: primary}
-	p.nameWithForceIndex, p.order = p.name+" FORCE INDEX ("+quoteName(index.name)+")", slices.Clone(index.parts)
-	p.nameForFilteredRead = p.name + " IGNORE INDEX FOR ORDER BY (" + quoteName(index.name) + ")"
+
+	name := t.QuotedName()
+	p := &readPlan{
+		created:             time.Now(),
+		table:               &source.Table{Name: table, Columns: wanted, PrimaryKey: primary},
+		total:               t.Rows,
+		name:                name,
+		nameWithForceIndex:  name + " FORCE INDEX (" + quoteName(index.Name) + ")",
+		nameForFilteredRead: name + " IGNORE INDEX FOR ORDER BY (" + quoteName(index.Name) + ")",
+	}
+
 	for _, name := range wanted {
-		c := facts.column(name)
+		c := t.Column(name)
 		if c == nil {
 			return nil, invalidTableRuleFault(table, fmt.Errorf("there is no column %q", name))
 		}
-		p.selectList, p.types = append(p.selectList, quoteName(name)), append(p.types, c.dataType)
-		p.table.Types = append(p.table.Types, rows.TypeFromCatalog(c.dataType, c.definition))
+
+		p.selectList = append(p.selectList, quoteName(name))
+		p.types = append(p.types, c.DataType)
+		p.table.Types = append(p.table.Types, rows.TypeFromCatalog(c.DataType, c.Definition()))
 	}
-	shape := sha256.New()
-	_, _ = fmt.Fprintf(shape, "%q\n", primary)
-	for i := range p.order {
-		k := &p.order[i]
-		c := facts.column(k.column)
-		p.addKeyColumnToSelect(k, c)
-		_, _ = fmt.Fprintf(shape, "%q %q %t\n", c.name, c.definition, k.descends)
+
+	shape := fmt.Appendf(nil, "%q\n", primary)
+	for _, part := range index.Parts {
+		c := t.Column(part.Column)
+		p.addKeyColumn(part, c)
+		shape = fmt.Appendf(shape, "%q %q %t\n", c.Name, c.Definition(), part.Descends)
 	}
 	for _, name := range wanted {
-		_, _ = fmt.Fprintf(shape, "%q %q\n", name, facts.column(name).definition)
+		shape = fmt.Appendf(shape, "%q %q\n", name, t.Column(name).Definition())
 	}
+
 	const enough = 9 // bytes
-	p.schemaHash = base64.RawURLEncoding.EncodeToString(shape.Sum(nil)[:enough])
+	sum := sha256.Sum256(shape)
+	p.schemaHash = base64.RawURLEncoding.EncodeToString(sum[:enough])
+
 	return p, nil
 }
 
-// addKeyColumnToSelect adds a key column to the select list unless it is already there. ENUM and
-// SET are selected as numbers, which define their order.
-func (p *readPlan) addKeyColumnToSelect(k *keyPart, c *columnFacts) {
-	expression := quoteName(k.column)
-	k.elements, k.isEnumOrSet = c.elements, c.dataType == "enum" || c.dataType == "set"
+// addKeyColumn adds a column to the order, and to the select list unless it is already there. ENUM
+// and SET are selected as numbers, which define their order.
+func (p *readPlan) addKeyColumn(part IndexPart, c *Column) {
+	k := keyPart{IndexPart: part, isEnumOrSet: c.IsEnumOrSet()}
+	if c.DataType == "enum" {
+		k.elements = ddl.StringLiterals(c.Type)
+	}
+
+	expression := quoteName(c.Name)
 	if k.isEnumOrSet {
 		expression = "CAST(" + expression + " AS UNSIGNED)"
 	}
-	if k.at = slices.Index(p.selectList, expression); k.at < 0 {
+
+	k.at = slices.Index(p.selectList, expression)
+	if k.at < 0 {
 		k.at = len(p.selectList)
-		p.selectList, p.types = append(p.selectList, expression), append(p.types, c.dataType)
+		p.selectList = append(p.selectList, expression)
+		p.types = append(p.types, c.DataType)
 	}
-}
 
-func (f *tableFacts) columnNames() []string {
-	return slicesx.Map(f.columns, func(c columnFacts) string { return c.name })
-}
-
-func (f *tableFacts) column(name string) *columnFacts {
-	return slicesx.Find(f.columns, func(c columnFacts) bool { return c.name == name })
+	p.order = append(p.order, k)
 }
 
 // chooseScanIndex returns the index to read by: the primary key, otherwise the index on the message
 // key's columns, otherwise any usable index.
-func (f *tableFacts) chooseScanIndex(key []string) *indexFacts {
-	var best *indexFacts
-	for i := range f.indexes {
-		index := &f.indexes[i]
+func chooseScanIndex(t *Table, key []string) (best *Index) {
+	outsideKey := func(p IndexPart) bool { return !slices.Contains(key, p.Column) }
+
+	for _, index := range t.Indexes {
 		switch {
-		case !index.usable:
-		case index.name == primaryIndex, index.consistsOfColumns(key):
-			return index
+		case !index.Usable:
+		case index.IsPrimary(), len(index.Parts) == len(key) && !slices.ContainsFunc(index.Parts, outsideKey):
+			return &index
 		case best == nil:
-			best = index
+			best = &index
 		}
 	}
+
 	return best
-}
-
-// indexableColumnsOrNil returns the columns if an index can hold all of their values in full,
-// else nil.
-func (f *tableFacts) indexableColumnsOrNil(columns []string) []string {
-	// maxKeyBytes is InnoDB's limit for an index key. The constant named other is an upper bound
-	// for the size in bytes of a non-string column.
-	const maxKeyBytes, other = 3072, 32
-	size := 0
-	for _, name := range columns {
-		c := f.column(name)
-		if c == nil || isBlobType(c.dataType) {
-			return nil
-		}
-		size += cmp.Or(c.bytes, other)
-	}
-	if size > maxKeyBytes {
-		return nil
-	}
-	return columns
-}
-
-func (i *indexFacts) consistsOfColumns(key []string) bool {
-	return len(i.parts) == len(key) && !slices.ContainsFunc(i.parts, func(k keyPart) bool { return !slices.Contains(key, k.column) })
-}
-
-// loadTableFacts reads from the catalog how a table is defined.
-func loadTableFacts(ctx context.Context, c *session, table string) (*tableFacts, error) {
-	schema, name := source.SplitName(table)
-	f, operation, sql := &tableFacts{schema: schema, name: name}, "reading the definition of "+table, tableFactsSQL(c, schema, name)
-	rows, err := c.queryStrings(ctx, operation, sql[0])
-	if err != nil || len(rows) == 0 {
-		return nil, cmp.Or(err, invisibleTableFault(c, table))
-	}
-	if f.total, err = strconv.ParseInt(rows[0][0], 10, 64); err != nil {
-		return nil, fmt.Errorf("%s: %w", operation, err)
-	}
-	rows, err = c.queryStrings(ctx, operation, sql[1])
-	if err != nil {
-		return nil, err
-	}
-	for _, row := range rows {
-		c := columnFacts{name: row[0], dataType: strings.ToLower(row[1]), definition: row[2], rowEnd: row[3] == "1"}
-		if c.bytes, err = strconv.Atoi(row[4]); err != nil {
-			return nil, fmt.Errorf("%s: %w", operation, err)
-		}
-		if c.dataType == "enum" {
-			c.elements = ddl.StringLiterals(row[2])
-		}
-		f.columns = append(f.columns, c)
-	}
-	if err := f.loadUniqueIndexes(ctx, c, operation, sql[2]); err != nil || len(f.columns) == 0 {
-		return nil, cmp.Or(err, invisibleTableFault(c, table))
-	}
-	return f, nil
-}
-
-// tableFactsSQL returns the queries for a table's size, columns and unique indexes.
-func tableFactsSQL(c *session, schema, table string) []string {
-	where := catalogWhereClause(schema, table)
-	ignored := "IS_VISIBLE = 'NO'"
-	if c.mariaDB() {
-		ignored = "IGNORED = 'YES'"
-	}
-	return []string{
-		"SELECT COALESCE(TABLE_ROWS, -1) FROM information_schema.TABLES" + where + " AND TABLE_TYPE IN ('BASE TABLE', 'SYSTEM VERSIONED')",
-		"SELECT COLUMN_NAME, DATA_TYPE, CONCAT_WS(' ', COLUMN_TYPE, CHARACTER_SET_NAME, COLLATION_NAME), GENERATION_EXPRESSION = 'ROW END'," +
-			" COALESCE(CHARACTER_OCTET_LENGTH, 0) FROM information_schema.COLUMNS" + where + " ORDER BY ORDINAL_POSITION",
-		uniqueIndexesSQL(schema, table, ignored),
-	}
 }
 
 // emptyPageSQL returns a statement with the columns and the index of a page, but no rows.

@@ -138,30 +138,34 @@ func parseTableID(body []byte) uint64 {
 	return uint64(binary.LittleEndian.Uint32(body)) | uint64(binary.LittleEndian.Uint16(body[4:]))<<32
 }
 
-// parseTableName reads the names in a table map. Each is length-prefixed and NUL-terminated.
-func parseTableName(body []byte) (schema, table string, err error) {
+// parseTableName returns the full name in a table map. Each of its two parts is length-prefixed and
+// NUL-terminated.
+func parseTableName(body []byte) (string, error) {
+	var names [2]string
 	rest := body[8:]
-	for _, name := range []*string{&schema, &table} {
+
+	for i := range names {
 		if len(rest) == 0 || len(rest) < int(rest[0])+2 {
-			return "", "", errors.New("decoding the binlog: a table map event is truncated")
+			return "", errors.New("decoding the binlog: a table map event is truncated")
 		}
-		*name = string(rest[1 : 1+rest[0]])
+
+		names[i] = string(rest[1 : 1+rest[0]])
 		rest = rest[2+int(rest[0]):]
 	}
-	return schema, table, nil
+
+	return source.FullName(names[0], names[1]), nil
 }
 
 // resolveTableMap builds the definition for a new table map, and notifies the observer.
 func (t *tableCache) resolveTableMap(ctx context.Context, e *events.Event) (*tableDefinition, error) {
-	schema, table, err := parseTableName(e.Body())
+	name, err := parseTableName(e.Body())
 	if err != nil {
 		return nil, err
 	}
-	name := source.FullName(schema, table)
 	if !t.selector.Captures(name) {
 		return &tableDefinition{}, nil
 	}
-	d, err := t.buildDefinition(ctx, e, schema, table)
+	d, err := t.buildDefinition(ctx, e, name)
 	switch {
 	case t.shouldSkipTable(name, err):
 		delete(t.published, name)
@@ -194,8 +198,7 @@ func (t *tableCache) shouldSkipTable(table string, err error) bool {
 
 // buildDefinition builds the definition of a captured table from the binlog and the catalog. It
 // returns an unpublishableError if the table cannot be published.
-func (t *tableCache) buildDefinition(ctx context.Context, e *events.Event, schema, table string) (*tableDefinition, error) {
-	name := source.FullName(schema, table)
+func (t *tableCache) buildDefinition(ctx context.Context, e *events.Event, name string) (*tableDefinition, error) {
 	m, err := t.parseTableMap(e)
 	if err != nil {
 		return nil, fmt.Errorf("decoding the binlog: the table map event of %s: %w", name, err)
@@ -206,9 +209,9 @@ func (t *tableCache) buildDefinition(ctx context.Context, e *events.Event, schem
 	}
 	complete := named && !info.NeedsCatalog()
 	if !named {
-		info, err = t.describeFromCatalog(ctx, m, schema, table)
+		info, err = t.describeFromCatalog(ctx, m, name)
 	} else if !complete {
-		err = t.completeFromCatalog(ctx, info, schema, table)
+		err = t.completeFromCatalog(ctx, info, name)
 	}
 	if err != nil {
 		return nil, err
@@ -218,7 +221,7 @@ func (t *tableCache) buildDefinition(ctx context.Context, e *events.Event, schem
 	}
 	var catalogErr error
 	d, ordinals, err := t.selectColumns(info, name, func() (source.Definition, error) {
-		now, err := t.catalog.describe(ctx, schema, table)
+		now, err := t.catalog.describe(ctx, name)
 		if catalogErr = err; err != nil || now == nil {
 			return source.Definition{}, err
 		}
@@ -252,8 +255,7 @@ func (t *tableCache) buildDefinition(ctx context.Context, e *events.Event, schem
 // checkPublishable returns an unpublishableError if a table no longer exists or its current
 // definition cannot be published.
 func (t *tableCache) checkPublishable(ctx context.Context, name string) error {
-	schema, table := source.SplitName(name)
-	info, err := t.catalog.describe(ctx, schema, table)
+	info, err := t.catalog.describe(ctx, name)
 	if err != nil {
 		return err
 	}

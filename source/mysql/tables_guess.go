@@ -7,7 +7,6 @@ import (
 	"github.com/go-mysql-org/go-mysql/replication"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/ddl"
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
 )
@@ -73,8 +72,8 @@ func (dec *decoder) requestBackfillIfMisdecoded(ctx context.Context, table strin
 // altered since the rows were logged. A different number of columns is an error here, and a
 // different type is an error in rows.NewLayout. Other changes, such as two swapped columns of one
 // type, go unnoticed until the stream reaches the ALTER TABLE: see checkForMisdecodedRows.
-func (t *tableCache) describeFromCatalog(ctx context.Context, m *replication.TableMapEvent, schema, table string) (*rows.TableInfo, error) {
-	info, asOf, err := t.catalog.describeWithBinlogEnd(ctx, schema, table)
+func (t *tableCache) describeFromCatalog(ctx context.Context, m *replication.TableMapEvent, table string) (*rows.TableInfo, error) {
+	info, asOf, err := t.catalog.describeWithBinlogEnd(ctx, table)
 	if err != nil {
 		return nil, err
 	}
@@ -83,11 +82,11 @@ func (t *tableCache) describeFromCatalog(ctx context.Context, m *replication.Tab
 		if info != nil {
 			has = fmt.Sprintf("the table has %d columns now", len(info.Columns))
 		}
-		return nil, unknownColumnsFault(source.FullName(schema, table), fmt.Sprintf("the rows in the binlog have %d columns, but %s",
+		return nil, unknownColumnsFault(table, fmt.Sprintf("the rows in the binlog have %d columns, but %s",
 			m.ColumnCount, has))
 	}
 	if asOf != nil {
-		t.observer.recordCatalogDefinition(source.FullName(schema, table), info.Substitute, *asOf)
+		t.observer.recordCatalogDefinition(table, info.Substitute, *asOf)
 	}
 	return info, nil
 }
@@ -95,8 +94,8 @@ func (t *tableCache) describeFromCatalog(ctx context.Context, m *replication.Tab
 // completeFromCatalog adds the column details that the binlog lacks even with full row metadata. It
 // reads them from the catalog. If the table was dropped, it adds nothing, and rows.NewLayout later
 // fails if decoding needs a missing detail.
-func (t *tableCache) completeFromCatalog(ctx context.Context, info *rows.TableInfo, schema, table string) error {
-	now, err := t.catalog.describe(ctx, schema, table)
+func (t *tableCache) completeFromCatalog(ctx context.Context, info *rows.TableInfo, table string) error {
+	now, err := t.catalog.describe(ctx, table)
 	if err == nil && now != nil {
 		info.CompleteFromCatalog(now)
 	}

@@ -103,7 +103,7 @@ func (c *traceCatalog) Explain(ctx context.Context, l *source.Lookup) ([]trace.A
 // table only by alias.
 func (c *traceCatalog) explainTableAccesses(ctx context.Context, sql string) ([]trace.Access, error) {
 	explain := "EXPLAIN FORMAT=TRADITIONAL "
-	if c.mariaDB {
+	if c.session.mariaDB() {
 		explain = "EXPLAIN "
 	}
 	result, err := c.session.queryResult(ctx, tracing, explain+sql)

@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"unicode/utf8"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/sqltree"
@@ -19,7 +19,6 @@ import (
 // traceCatalog implements trace.Catalog.
 type traceCatalog struct {
 	session *session
-	mariaDB bool
 	schema  string // default schema for unqualified table names
 	dialect trace.Dialect
 
@@ -28,7 +27,7 @@ type traceCatalog struct {
 }
 
 func newTraceCatalog(ctx context.Context, conn *documentConn, schema string) (*traceCatalog, error) {
-	c := &traceCatalog{session: conn.session, mariaDB: conn.session.mariaDB(), schema: schema}
+	c := &traceCatalog{session: conn.session, schema: schema}
 	server, err := c.session.inspect(ctx)
 	if err != nil {
 		return nil, err
@@ -36,7 +35,7 @@ func newTraceCatalog(ctx context.Context, conn *documentConn, schema string) (*t
 	if !server.variableIs("binlog_row_image", "FULL", "FULL_NODUP") {
 		c.imageFix = server.adviceToSetVariables("", "binlog_row_image = 'FULL'")
 	}
-	c.unloggedCascades = c.mariaDB || !server.versionAtLeast(cascadesLoggedMajor, cascadesLoggedMinor) || server.isEnabled("innodb_native_foreign_keys")
+	c.unloggedCascades = !server.logsCascades()
 	rows, err := c.session.queryStrings(ctx, tracing, "SELECT @@session.sql_mode, @@lower_case_table_names")
 	if err != nil {
 		return nil, err
@@ -49,37 +48,74 @@ func newTraceCatalog(ctx context.Context, conn *documentConn, schema string) (*t
 
 // Relation implements trace.Catalog.
 func (c *traceCatalog) Relation(ctx context.Context, path []string) (*trace.Relation, error) {
-	path = append([]string{c.schema}, path...)
-	schema, name := path[len(path)-2], path[len(path)-1]
+	schema, name := qualify(c.schema, path)
 	if c.dialect.FoldAliases {
-		schema, name = strings.ToLower(schema), strings.ToLower(name)
+		schema = strings.ToLower(schema)
+		name = strings.ToLower(name)
 	}
-	where := catalogWhereClause(schema, name)
-	tables, err := c.session.queryStrings(ctx, tracing, "SELECT TABLE_TYPE, ENGINE FROM information_schema.TABLES"+where)
-	if err != nil || len(tables) == 0 {
+
+	t, err := Find(ctx, c.session, schema, name)
+	if err != nil || t == nil {
 		return nil, err
 	}
-	r := &trace.Relation{Name: source.FullName(schema, name), SQL: quoteName(schema) + "." + quoteName(name), Schema: schema}
-	if r.Columns, err = c.loadColumns(ctx, where); err != nil {
-		return nil, err
-	}
-	switch kind, engine := tables[0][0], strings.ToUpper(tables[0][1]); {
+	r := &trace.Relation{Name: t.FullName(), SQL: t.QuotedName(), Schema: schema, Columns: slicesx.Map(t.Columns, c.describeColumn)}
+
+	switch {
 	case slices.Contains(SystemSchemas(), schema):
 		r.Unlogged = "a system table"
-	case kind == "VIEW":
-		err := c.loadViewDefinition(ctx, r, where)
+	case t.Kind == "VIEW":
+		err := c.loadViewDefinition(ctx, r, catalogWhereClause(schema, name))
 		if r.View == "" {
 			r.Unlogged = fmt.Sprintf("a view whose definition is hidden (to show it: GRANT SHOW VIEW ON %s TO %s)", r.SQL, c.session.server.user)
 		}
 		return r, err
-	case slices.Contains([]string{"FEDERATED", "CONNECT", "SPIDER", "MRG_MYISAM"}, engine):
-		r.Unlogged = "a table with the storage engine " + tables[0][1]
+	case slices.Contains([]string{"FEDERATED", "CONNECT", "SPIDER", "MRG_MYISAM"}, strings.ToUpper(t.Engine)):
+		r.Unlogged = "a table with the storage engine " + t.Engine
 	}
-	r.WholeRow, r.IdentityFix, r.IdentitySQL = c.imageFix.Text == "", c.imageFix.Text, c.imageFix.SQL
-	if err := c.addIndexes(ctx, r, where); err != nil {
+
+	r.WholeRow = c.imageFix.Text == ""
+	r.IdentityFix = c.imageFix.Text
+	r.IdentitySQL = c.imageFix.SQL
+
+	if err := t.LoadIndexes(ctx, c.session); err != nil {
 		return nil, err
 	}
-	return r, c.loadCascadingForeignKeys(ctx, r, schema)
+	for _, index := range t.Indexes {
+		r.Indexes = append(r.Indexes, index.Columns)
+		if index.IsPrimary() {
+			r.Identity = index.Columns
+		}
+	}
+
+	if c.unloggedCascades && r.Unlogged == "" {
+		err = t.LoadCascades(ctx, c.session)
+		r.Cascades = describeCascades(t)
+	}
+
+	return r, err
+}
+
+// qualify returns the database and the name of a table, whose path may lack the database.
+func qualify(defaultSchema string, path []string) (schema, name string) {
+	path = append([]string{defaultSchema}, path...)
+	return path[max(len(path)-2, 0)], path[len(path)-1]
+}
+
+func describeCascades(t *Table) (all []trace.Cascade) {
+	if t.ColumnGrantsOnly {
+		return []trace.Cascade{{Parent: "an unknown table", Deletes: true}}
+	}
+
+	for _, link := range t.Cascades {
+		all = append(all, trace.Cascade{
+			Columns:       link.Columns,
+			Parent:        source.FullName(qualify(t.Schema, link.Parent)),
+			ParentColumns: link.ParentColumns,
+			Deletes:       slices.Contains(link.Actions, "ON DELETE CASCADE"),
+		})
+	}
+
+	return all
 }
 
 // shownName matches an identifier as SHOW CREATE VIEW prints it.
@@ -125,125 +161,90 @@ func (c *traceCatalog) loadViewDefinition(ctx context.Context, r *trace.Relation
 	return nil
 }
 
-func (c *traceCatalog) loadColumns(ctx context.Context, where string) ([]trace.Column, error) {
-	rows, err := c.session.queryStrings(ctx, tracing, "SELECT COLUMN_NAME, LOWER(DATA_TYPE), COLUMN_TYPE, CHARACTER_SET_NAME, COLLATION_NAME, "+
-		"CHARACTER_MAXIMUM_LENGTH, IS_NULLABLE, EXTRA, GENERATION_EXPRESSION FROM information_schema.COLUMNS"+where+" ORDER BY ORDINAL_POSITION")
-	columns := make([]trace.Column, len(rows))
-	for i, row := range rows {
-		length, _ := strconv.Atoi(row[5]) // NULL unless it is a string
-		column := describeColumnForTracing(row[1], row[2], row[3], row[4], length)
-		column.Name, column.NotNull, column.Hidden = row[0], row[6] == "NO", strings.Contains(row[7], "INVISIBLE")
-		column.Definition, column.Computed = row[2]+" "+row[8], row[8]
-		if !c.mariaDB { // MySQL escapes the expression like a string
-			column.Computed = strings.NewReplacer(`\\`, `\`, `\'`, `'`).Replace(row[8])
-		}
-		column.ZeroIsNull = column.NotNull && (row[1] == "date" || row[1] == "datetime")
-		// MySQL ignores ZEROFILL in the columns of JSON_TABLE.
-		column.LosesPadding = !c.mariaDB && strings.HasSuffix(row[2], "zerofill")
-		columns[i] = column
+// describeColumn describes a column for the analysis of a query's dependencies.
+func (c *traceCatalog) describeColumn(from Column) trace.Column {
+	column := describeType(from)
+	column.Name = from.Name
+	column.NotNull = !from.Nullable
+	column.ZeroIsNull = column.NotNull && (from.DataType == "date" || from.DataType == "datetime")
+	column.Hidden = strings.Contains(from.Extra, "INVISIBLE")
+	column.Definition = from.Type + " " + from.Expression
+	column.Computed = from.Expression
+
+	if !c.session.mariaDB() {
+		// MySQL escapes the expression like a string, and ignores ZEROFILL in JSON_TABLE.
+		column.Computed = strings.NewReplacer(`\\`, `\`, `\'`, `'`).Replace(from.Expression)
+		column.LosesPadding = strings.HasSuffix(from.Type, "zerofill")
 	}
-	return columns, err
+
+	return column
 }
 
-// describeColumnForTracing describes a column for the analysis of a query's dependencies: how its
-// values compare, and with which SQL type they are passed to the query that finds the affected
-// documents.
-func describeColumnForTracing(dataType, columnType, charset, collation string, length int) trace.Column {
-	c := trace.Column{Family: dataType, Type: columnType}
+// describeType returns how a column's values compare, and with which SQL type they are passed to
+// the query that finds the affected documents.
+func describeType(from Column) trace.Column {
 	const longestInRow = 4000  // JSON_TABLE is subject to the row size limit
 	const longestIndexed = 255 // three such columns fit into an InnoDB index key
-	switch dataType {
+
+	c := trace.Column{Family: from.DataType, Type: from.Type}
+	switch from.DataType {
 	case "tinyint", "smallint", "mediumint", "int", "bigint":
-		c.Family, c.Exact = "integer", !strings.Contains(columnType, "zerofill")
-		c.Bits = map[string]int{"tinyint": 7, "smallint": 15, "mediumint": 23, "int": 31, "bigint": 63}[dataType]
-		if strings.Contains(columnType, "unsigned") {
+		c.Family = "integer"
+		c.Exact = !strings.Contains(from.Type, "zerofill")
+		c.Bits = map[string]int{"tinyint": 7, "smallint": 15, "mediumint": 23, "int": 31, "bigint": 63}[from.DataType]
+		if strings.Contains(from.Type, "unsigned") {
 			c.Bits++
 		}
+
 	case "decimal", "date", "time", "datetime", "timestamp":
 		// MariaDB marks its old temporal formats with a comment.
-		c.Type, _, _ = strings.Cut(columnType, " /*")
-		c.Family, c.Exact = c.Type, true
+		c.Type, _, _ = strings.Cut(from.Type, " /*")
+		c.Family = c.Type
+		c.Exact = true
+
 	case "float", "double", "year":
+
 	case "char", "varchar", "tinytext", "text", "mediumtext", "longtext", "enum", "set":
-		c.Enum = dataType == "enum" || dataType == "set"
-		c.Prefix = !c.Enum && (strings.HasSuffix(dataType, "text") || length > longestIndexed)
-		if c.Type = fmt.Sprintf("varchar(%d)", max(length, 1)); length > longestInRow {
+		c.Type = fmt.Sprintf("varchar(%d)", max(from.Length, 1))
+		if from.Length > longestInRow {
 			c.Type = "longtext"
 		}
-		c.Type += " CHARACTER SET " + charset + " COLLATE " + collation
-		c.Family, c.Textual, c.Charset, c.Collation = "text "+collation, true, charset, collation
-		c.Exact = !c.Enum && (strings.HasSuffix(collation, "_0900_bin") || strings.HasSuffix(collation, "_nopad_bin"))
-		if c.Enum {
-			c.Family += " " + columnType
+		c.Type += " CHARACTER SET " + from.Charset + " COLLATE " + from.Collation
+
+		c.Family = "text " + from.Collation
+		c.Textual = true
+		c.Charset = from.Charset
+		c.Collation = from.Collation
+
+		if from.IsEnumOrSet() {
+			c.Enum = true
+			c.Family += " " + from.Type
+		} else {
+			c.Prefix = from.IsBlob() || from.Length > longestIndexed
+			c.Exact = from.ComparesBytes()
 		}
+
 	case "binary", "varbinary", "tinyblob", "blob", "mediumblob", "longblob":
-		if c.Type = fmt.Sprintf("%svarchar(%d)", passedHex, max(2*length, 1)); length > longestInRow {
+		c.Type = fmt.Sprintf("%svarchar(%d)", passedHex, max(2*from.Length, 1))
+		if from.Length > longestInRow {
 			c.Type = passedHex + "longtext"
 		}
-		c.Family, c.Exact, c.Textual, c.Prefix = "binary", true, true, strings.HasSuffix(dataType, "blob") || length > longestIndexed
+
+		c.Family = "binary"
+		c.Exact = true
+		c.Textual = true
+		c.Prefix = from.IsBlob() || from.Length > longestIndexed
+
 	case "json", "uuid", "inet4", "inet6":
-		c.Type, c.Exact = passedCast+dataType, dataType != "json"
+		c.Type = passedCast + from.DataType
+		c.Exact = from.DataType != "json"
+
 	default: // BIT, geometry and VECTOR values from the binlog cannot be passed back to SQL
-		c.Type, c.Textual = "", true
+		c.Type = ""
+		c.Textual = true
 	}
+
 	return c
-}
-
-func (c *traceCatalog) addIndexes(ctx context.Context, r *trace.Relation, where string) error {
-	rows, err := c.session.queryStrings(ctx, tracing, "SELECT INDEX_NAME, COLUMN_NAME FROM information_schema.STATISTICS"+where+
-		" AND INDEX_TYPE IN ('BTREE', 'HASH') ORDER BY INDEX_NAME, SEQ_IN_INDEX")
-	for i, row := range rows {
-		if i == 0 || rows[i-1][0] != row[0] {
-			r.Indexes = append(r.Indexes, nil)
-		}
-		last := &r.Indexes[len(r.Indexes)-1]
-		if *last = append(*last, row[1]); row[0] == primaryIndex {
-			r.Identity = *last
-		}
-	}
-	return err
-}
-
-// cascadeLine matches a foreign key as SHOW CREATE TABLE prints it: its columns, the parent, the
-// parent's columns and the actions.
-var cascadeLine = regexp.MustCompile(`(?m)^  CONSTRAINT .* FOREIGN KEY \((.*)\) REFERENCES (.+) \(([^()]*)\)(.*)$`)
-
-// loadCascadingForeignKeys fills r.Cascades from SHOW CREATE TABLE, because information_schema
-// shows a foreign key only to a user who may change the table.
-func (c *traceCatalog) loadCascadingForeignKeys(ctx context.Context, r *trace.Relation, schema string) error {
-	if !c.unloggedCascades || r.Unlogged != "" {
-		return nil
-	}
-	rows, err := c.session.queryStrings(ctx, tracing, "SHOW CREATE TABLE "+r.SQL)
-	if isMissingPrivilege(err) { // the user has privileges only on columns
-		r.Cascades = []trace.Cascade{{Parent: "an unknown table", Deletes: true}}
-		return nil
-	} else if err != nil {
-		return err
-	}
-	for _, match := range cascadeLine.FindAllStringSubmatch(rows[0][1], -1) {
-		if foreignKeyAction.MatchString(match[4]) {
-			parent := append([]string{schema}, c.parseIdentifiers(match[2])...)
-			r.Cascades = append(r.Cascades, trace.Cascade{
-				Columns: c.parseIdentifiers(match[1]), ParentColumns: c.parseIdentifiers(match[3]),
-				Parent:  source.FullName(parent[max(len(parent)-2, 0)], parent[len(parent)-1]),
-				Deletes: strings.Contains(match[4], "ON DELETE CASCADE"),
-			})
-		}
-	}
-	return nil
-}
-
-// parseIdentifiers returns the unquoted identifiers in a fragment of SHOW CREATE TABLE, such as a
-// list of columns. A qualified name yields its database and its table separately.
-func (c *traceCatalog) parseIdentifiers(list string) (names []string) {
-	// After a lexer error, no names are returned. That is safe: a cascading foreign key with
-	// unknown columns is assumed to be able to change any document.
-	tokens, _ := sqltree.Lex(list, c.dialect.Syntax)
-	for _, t := range tokens {
-		names = append(names, t.Path...)
-	}
-	return names
 }
 
 // Function implements trace.Catalog.

@@ -22,13 +22,12 @@ func (c *traceCatalog) missingGrantsFault(ctx context.Context, q source.Query) e
 	user, refusal := c.session.server.user, &source.DeniedError{}
 	var grants []string
 	for _, path := range slices.Concat([][]string{{name}}, sqltree.TableNames(tokens)) {
-		path = append([]string{schema}, path...)
-		schema, name := path[len(path)-2], path[len(path)-1]
+		schema, name := qualify(schema, path)
 		if slices.Contains(refusal.Tables, source.FullName(schema, name)) {
 			continue
 		}
 		refusal.Tables = append(refusal.Tables, source.FullName(schema, name))
-		_, err := c.session.queryStrings(ctx, tracing, "SELECT * FROM "+quoteName(schema)+"."+quoteName(name)+" LIMIT 0")
+		_, err := c.session.queryStrings(ctx, tracing, "SELECT * FROM "+quoteTable(schema, name)+" LIMIT 0")
 		if serverErr, ok := errors.AsType[*mysql.MyError](err); ok && (isMissingPrivilege(err) || serverErr.Code == mysql.ER_COLUMNACCESS_DENIED_ERROR) {
 			refusal.Err = cmp.Or(refusal.Err, error(serverMessage{serverErr}))
 			grants = append(grants, buildGrantSelectSQL(schema, name, user))

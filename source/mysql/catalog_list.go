@@ -1,0 +1,87 @@
+package mysql
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// List returns the tables and views that the user can see, and those base tables among them that
+// the selector captures. It asks about all of them at once. The captured ones have everything
+// loaded but their size.
+func List(ctx context.Context, c *session, selector source.Selector) (all, captured []*Table, err error) {
+	const operation = "inspecting the tables"
+	// The tables of the virtual databases never appear in the binlog.
+	const where = " WHERE TABLE_SCHEMA NOT IN ('information_schema', 'performance_schema')"
+
+	found, err := c.queryStrings(ctx, operation, tablesSQL(where+" ORDER BY 1, 2", "0", "CREATE_OPTIONS"))
+	if err != nil {
+		return nil, nil, err
+	}
+
+	byName := map[string]*Table{}
+	for _, row := range found {
+		t := newTable(row)
+		captures := selector.Captures(t.FullName())
+
+		if captures || !slices.Contains(SystemSchemas(), t.Schema) {
+			all = append(all, t)
+		}
+		if captures && t.IsBaseTable() {
+			captured = append(captured, t)
+			byName[t.FullName()] = t
+		}
+	}
+
+	load := func(sql string, add func(*Table, []string)) error {
+		found, err := c.queryStrings(ctx, operation, sql)
+		for _, row := range found {
+			if t := byName[source.FullName(row[0], row[1])]; t != nil {
+				add(t, row)
+			}
+		}
+		return err
+	}
+	if err := load(columnsSQL(where), (*Table).addColumn); err != nil {
+		return nil, nil, err
+	}
+	if err := load(indexesSQL(where+uniqueIndexes, "FALSE", "''"), (*Table).addIndexColumn); err != nil {
+		return nil, nil, err
+	}
+
+	c.prefetch(ctx, slicesx.Map(captured, (*Table).FullName), func(schema, name string) []string {
+		return []string{"SHOW CREATE TABLE " + quoteTable(schema, name)}
+	})
+	for _, t := range captured {
+		if err := cmp.Or(t.moveKeyToFront(ctx, c), t.LoadCascades(ctx, c)); err != nil {
+			return nil, nil, err
+		}
+	}
+
+	return all, captured, nil
+}
+
+// SystemSchemas returns the server's system databases. A rule captures their tables only if it
+// names the database explicitly.
+func SystemSchemas() []string {
+	return []string{"mysql", "information_schema", "performance_schema", "sys"}
+}
+
+// listCapturedTables lists the existing tables that a rule captures.
+func listCapturedTables(ctx context.Context, c *session, selector source.Selector) ([]string, error) {
+	rows, err := c.queryStrings(ctx, "listing the tables",
+		"SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES WHERE TABLE_TYPE IN ('BASE TABLE', 'SYSTEM VERSIONED') ORDER BY 1, 2")
+	if err != nil {
+		return nil, err
+	}
+	names := make([]string, 0, len(rows))
+	for _, row := range rows {
+		if name := source.FullName(row[0], row[1]); selector.Captures(name) {
+			names = append(names, name)
+		}
+	}
+	return names, nil
+}

@@ -1,0 +1,239 @@
+package mysql
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/faults"
+)
+
+// Table is what information_schema says about a table. Each query costs time, so a function that
+// returns a Table says which parts it has loaded.
+type Table struct {
+	Schema, Name string
+	Kind         string // BASE TABLE, VIEW, SYSTEM VERSIONED, SEQUENCE
+	Engine       string
+	Partitioned  bool
+	Rows         int64 // an estimate; -1 if unknown
+
+	Columns []Column
+	Indexes []Index // of unique indexes, the key comes first, if there is one
+
+	Cascades []ForeignKey
+	// ColumnGrantsOnly means that the user has only column-level privileges, and sees neither the
+	// other columns nor the foreign keys. It is loaded with Cascades.
+	ColumnGrantsOnly bool
+}
+
+// Column is a column of a Table.
+type Column struct {
+	Name               string
+	DataType           string // in lower case: "decimal"
+	Type               string // "decimal(10,2) unsigned"
+	Charset, Collation string // "" if the type has none
+	Nullable           bool
+	Extra              string // such as INVISIBLE or VIRTUAL GENERATED
+	Expression         string // of a generated column
+
+	Fraction      int // digits of the fractional seconds
+	Length, Bytes int // maximum size of a string, in characters and in bytes; 0 for other types
+}
+
+// FullName returns the name by which rules and messages refer to the table.
+func (t *Table) FullName() string { return source.FullName(t.Schema, t.Name) }
+
+// QuotedName returns the table's name for SQL.
+func (t *Table) QuotedName() string { return quoteTable(t.Schema, t.Name) }
+
+// IsBaseTable reports whether t is a base table, rather than a view or a sequence.
+func (t *Table) IsBaseTable() bool { return t.Kind == "BASE TABLE" || t.Kind == "SYSTEM VERSIONED" }
+
+// ColumnNames returns the names of the columns that the user can see.
+func (t *Table) ColumnNames() []string {
+	return slicesx.Map(t.Columns, func(c Column) string { return c.Name })
+}
+
+// Column returns the column with a name, or nil.
+func (t *Table) Column(name string) *Column {
+	return slicesx.Find(t.Columns, func(c Column) bool { return c.Name == name })
+}
+
+// UnusedColumnName returns an unused name for an auto-increment column. Column names are
+// case-insensitive.
+func (t *Table) UnusedColumnName() string {
+	name := "id"
+	for slices.ContainsFunc(t.Columns, func(c Column) bool { return strings.EqualFold(c.Name, name) }) {
+		name = "row_" + name
+	}
+	return name
+}
+
+// Definition returns the column's type, followed by its charset and collation if it has any. The
+// cursors of backfills contain a hash of this text.
+func (c *Column) Definition() string {
+	return strings.TrimSpace(c.Type + " " + c.Charset + " " + c.Collation)
+}
+
+// IsEnumOrSet reports whether the column's values are labels from its definition.
+func (c *Column) IsEnumOrSet() bool { return c.DataType == "enum" || c.DataType == "set" }
+
+// IsBlob reports whether the column is stored like a BLOB. binlog_row_image=NOBLOB omits such
+// values, and an index holds only a prefix of them.
+func (c *Column) IsBlob() bool {
+	return strings.HasSuffix(c.DataType, "blob") || strings.HasSuffix(c.DataType, "text") || c.DataType == "json" || c.DataType == "geometry"
+}
+
+// IsCaseInsensitive reports whether the column's collation ignores case.
+func (c *Column) IsCaseInsensitive() bool {
+	return c.Collation != "" && c.Collation != "binary" && !strings.HasSuffix(c.Collation, "_bin") && !strings.Contains(c.Collation, "_cs")
+}
+
+// ComparesBytes reports whether equal values have identical text under the column's collation. Many
+// other binary collations ignore trailing spaces, so that 'a' equals 'a '.
+func (c *Column) ComparesBytes() bool {
+	return strings.HasSuffix(c.Collation, "_0900_bin") || strings.HasSuffix(c.Collation, "_nopad_bin")
+}
+
+// TextFormat returns how the column's values are formatted as text, or FormUnknown for types that
+// are rare in keys.
+func (c *Column) TextFormat() source.TextFormat {
+	switch c.DataType {
+	case "tinyint", "smallint", "mediumint", "int":
+		return source.FormInt
+	case "bigint":
+		return source.FormBigInt
+	case "char": // never has trailing spaces
+		if !c.IsCaseInsensitive() {
+			return "char"
+		}
+	case "varchar":
+		if c.ComparesBytes() {
+			return "varchar"
+		}
+	case "decimal": // in "decimal(10,2) unsigned", the scale is 2
+		if _, rest, ok := strings.Cut(c.Type, ","); ok {
+			scale, _, _ := strings.Cut(rest, ")")
+			return source.TextFormat("decimal " + scale)
+		}
+	case "binary", "date", "uuid":
+		return source.TextFormat(strings.ToLower(c.Type))
+	}
+
+	return source.FormUnknown
+}
+
+// isRowEnd reports whether this is the ROW END column of a system-versioned table.
+func (c *Column) isRowEnd() bool { return c.Expression == "ROW END" }
+
+// Every query below begins with the schema and the name, so that it serves one table as well as all.
+
+// tablesSQL returns the query for newTable. The size and the options each make the server do more
+// work, so a caller that needs neither passes 0 for them.
+func tablesSQL(where, size, options string) string {
+	return "SELECT TABLE_SCHEMA, TABLE_NAME, TABLE_TYPE, ENGINE, " + size + ", " + options + " FROM information_schema.TABLES" + where
+}
+
+func newTable(row []string) *Table {
+	return &Table{
+		Schema:      row[0],
+		Name:        row[1],
+		Kind:        row[2],
+		Engine:      row[3],
+		Rows:        int64(number(row[4])),
+		Partitioned: strings.Contains(row[5], "partitioned"),
+	}
+}
+
+// columnsSQL returns the query for addColumn.
+func columnsSQL(where string) string {
+	return `SELECT TABLE_SCHEMA, TABLE_NAME, COLUMN_NAME, DATA_TYPE, COLUMN_TYPE, CHARACTER_SET_NAME, COLLATION_NAME, IS_NULLABLE,
+		EXTRA, GENERATION_EXPRESSION, DATETIME_PRECISION, CHARACTER_MAXIMUM_LENGTH, CHARACTER_OCTET_LENGTH
+		FROM information_schema.COLUMNS` + where + " ORDER BY ORDINAL_POSITION"
+}
+
+func (t *Table) addColumn(row []string) {
+	t.Columns = append(t.Columns, Column{
+		Name:       row[2],
+		DataType:   strings.ToLower(row[3]),
+		Type:       row[4],
+		Charset:    row[5],
+		Collation:  row[6],
+		Nullable:   row[7] == "YES",
+		Extra:      row[8],
+		Expression: row[9],
+		Fraction:   number(row[10]),
+		Length:     number(row[11]),
+		Bytes:      number(row[12]),
+	})
+}
+
+// number parses a numeric column of information_schema. NULL becomes 0.
+func number(text string) int {
+	n, _ := strconv.Atoi(text)
+	return n
+}
+
+// load runs a query about this table, and adds each row.
+func (t *Table) load(ctx context.Context, c *session, sql string, add func(row []string)) error {
+	found, err := c.queryStrings(ctx, "reading the definition of "+t.FullName(), sql)
+	for _, row := range found {
+		add(row)
+	}
+
+	return err
+}
+
+// find runs a tablesSQL query for one table, and loads the table's columns. It returns nil if there
+// is no such table.
+func find(ctx context.Context, c *session, schema, name, sql string) (*Table, error) {
+	found, err := c.queryStrings(ctx, "reading the definition of "+source.FullName(schema, name), sql)
+	if err != nil || len(found) == 0 {
+		return nil, err
+	}
+
+	t := newTable(found[0])
+	return t, t.load(ctx, c, columnsSQL(catalogWhereClause(schema, name)), t.addColumn)
+}
+
+// Find returns a table or a view with its kind, engine and columns, or nil if the user sees none.
+func Find(ctx context.Context, c *session, schema, name string) (*Table, error) {
+	return find(ctx, c, schema, name, tablesSQL(catalogWhereClause(schema, name), "0", "0"))
+}
+
+// LoadSQL returns the statements of Load, for prefetching.
+func LoadSQL(c *session, schema, name string) []string {
+	invisible := "IS_VISIBLE = 'NO'"
+	if c.mariaDB() {
+		invisible = "IGNORED = 'YES'"
+	}
+
+	where := catalogWhereClause(schema, name)
+	return []string{
+		tablesSQL(where+" AND TABLE_TYPE IN ('BASE TABLE', 'SYSTEM VERSIONED')", "COALESCE(TABLE_ROWS, -1)", "0"),
+		columnsSQL(where),
+		indexesSQL(where+uniqueIndexes, invisible, "''"),
+	}
+}
+
+// Load returns a base table with what reading its rows needs: its size, columns and unique indexes.
+// It fails if the user sees no such table.
+func Load(ctx context.Context, c *session, table string) (*Table, error) {
+	schema, name := source.SplitName(table)
+	sql := LoadSQL(c, schema, name)
+
+	t, err := find(ctx, c, schema, name, sql[0])
+	if err != nil {
+		return nil, err
+	}
+	if t == nil || len(t.Columns) == 0 {
+		return nil, faults.SQLFix(buildGrantSelectSQL(schema, name, c.server.user), " -- if the table exists").
+			ToRetryableFault(fmt.Sprintf("there is no table %s, or user %s has no privileges on it", table, c.server.login))
+	}
+
+	return t, t.loadUniqueIndexes(ctx, c, sql[2])
+}
