@@ -5,8 +5,10 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -40,11 +42,13 @@ const (
 type captureState struct {
 	selector       source.Selector
 	skipUnreadable bool // skip an unreadable event and record a gap, instead of stopping
-	skipped        skippedTables
 
 	log           *slog.Logger
-	warned        warningLimiter    // rate-limits the warnings about gaps
-	originalNames map[string]string // original names of renamed tables, by current name
+	warned        map[string]time.Time // when each warning was last logged
+	originalNames map[string]string    // original names of renamed tables, by current name
+
+	mu      sync.Mutex                  // status requests read skipped concurrently with the stream
+	skipped map[string]*kafkasync.Fault // why each table is skipped as unpublishable
 }
 
 // newCaptureState returns the state for a pipeline that has had no stream yet.
@@ -53,7 +57,8 @@ func newCaptureState(selector source.Selector, skipUnreadable bool, log *slog.Lo
 		selector:       selector,
 		skipUnreadable: skipUnreadable,
 		log:            log,
-		warned:         warningLimiter{},
+		warned:         map[string]time.Time{},
+		skipped:        map[string]*kafkasync.Fault{},
 		originalNames:  map[string]string{},
 	}
 }
@@ -168,6 +173,15 @@ func (c *capturedTableTracker) isWaitingToBeCaptured(table string) bool {
 // exists reports whether a captured table is known to exist.
 func (c *capturedTableTracker) exists(table string) bool {
 	return c.stored.isStoredAsCaptured(table) || c.isWaitingToBeCaptured(table)
+}
+
+// isStored reports whether a table is in the stored list, and is not marked as dropped.
+func (c *capturedTableTracker) isStored(table string) bool { return c.stored.isStoredAsCaptured(table) }
+
+// dependsOnTopicOf reports whether a statement about some tables may change who owns another table's
+// topic. frees is true if the statement removes a captured table.
+func (c *capturedTableTracker) dependsOnTopicOf(table string, named []string, frees bool) bool {
+	return slices.Contains(named, c.state.originalNames[table]) || frees && c.stored.isTableSkipped(table)
 }
 
 // withoutTables removes tables from a list of captured tables.

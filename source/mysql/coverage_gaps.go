@@ -29,24 +29,21 @@ func (c *capturedTableTracker) queueGap(ctx context.Context, at position, cause 
 }
 
 func (s *captureState) logGap(ctx context.Context, g source.Gap) {
-	if s.warned.allowOncePerHour(g.Table + " " + g.Cause) {
+	if s.allowOncePerHour(g.Table + " " + g.Cause) {
 		s.log.WarnContext(ctx, "some changes of a table were not published", "table", g.Table, "noticed", string(g.To), "cause", g.Cause)
 	}
 }
 
-// warningLimiter maps each logged warning to the time when it was logged.
-type warningLimiter map[string]time.Time
-
 // allowOncePerHour limits each warning to one per hour. It reports whether the caller should log
 // the warning now, and in that case records the time.
-func (w warningLimiter) allowOncePerHour(text string) bool {
-	if last, ok := w[text]; ok && time.Since(last) < time.Hour {
+func (s *captureState) allowOncePerHour(text string) bool {
+	if last, ok := s.warned[text]; ok && time.Since(last) < time.Hour {
 		return false
 	}
-	if len(w) >= maxCached {
-		clear(w)
+	if len(s.warned) >= maxCached {
+		clear(s.warned)
 	}
-	w[text] = time.Now()
+	s.warned[text] = time.Now()
 	return true
 }
 

@@ -107,7 +107,7 @@ func (c *capturedTableTracker) markTablesAsDropped(ctx context.Context, gone rem
 	if len(c.removed) <= maxCached {
 		c.removed = append(c.removed, gone)
 	}
-	c.state.skipped.deleteIf(gone.has)
+	c.state.forgetSkipped(gone.has)
 	maps.DeleteFunc(c.pendingGaps, func(table string, _ source.Gap) bool { return gone.has(table) })
 	covered := c.stored.entries()
 	for table, published := range c.notStoredYet {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
@@ -41,50 +40,45 @@ func reserveTopicForTable(s source.Selector, table string) error {
 	return nil
 }
 
-// skippedTables records why captured tables are skipped as unpublishable. Status requests read it
-// concurrently with the stream.
-type skippedTables struct {
-	mu  sync.Mutex
-	why map[string]*kafkasync.Fault
-}
-
 // setReason records why a table is skipped, and reports whether the reason is new.
-func (o *skippedTables) setReason(table string, why error) bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if o.why == nil {
-		o.why = map[string]*kafkasync.Fault{}
-	}
-	before := o.why[table]
+func (s *captureState) setReason(table string, why error) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	before := s.skipped[table]
 	_, fault := kafkasync.FaultOf(why)
-	o.why[table] = &fault
+	s.skipped[table] = &fault
 	return before == nil || before.Error() != fault.Error()
 }
 
 // skipTable records why a table is skipped, and logs a new reason.
 func (s *captureState) skipTable(ctx context.Context, table string, why error) {
-	if s.skipped.setReason(table, why) {
+	if s.setReason(table, why) {
 		s.log.WarnContext(ctx, "skipping a table that cannot be published; consumers do not receive its changes", "table", table, "err", why)
 	}
 }
 
-func (o *skippedTables) has(table string) bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.why[table] != nil
+// isSkipped reports whether a reason for skipping a table is on record.
+func (s *captureState) isSkipped(table string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	return s.skipped[table] != nil
 }
 
 // reasons returns why each table is skipped.
-func (o *skippedTables) reasons() map[string]*kafkasync.Fault {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return maps.Clone(o.why)
+func (s *captureState) reasons() map[string]*kafkasync.Fault {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	return maps.Clone(s.skipped)
 }
 
-func (o *skippedTables) deleteIf(gone func(table string) bool) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	maps.DeleteFunc(o.why, func(table string, _ *kafkasync.Fault) bool { return gone(table) })
+func (s *captureState) forgetSkipped(gone func(table string) bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	maps.DeleteFunc(s.skipped, func(table string, _ *kafkasync.Fault) bool { return gone(table) })
 }
 
 // CaptureProblems returns, for each table with unpublished changes, the reason why they are not
@@ -98,7 +92,7 @@ func (s *Source) CaptureProblems() map[string]error {
 			}
 		}
 	}
-	for table, fault := range s.captured.skipped.reasons() {
+	for table, fault := range s.captured.reasons() {
 		why[table] = fault
 	}
 	return why
@@ -117,7 +111,7 @@ func (c *capturedTableTracker) syncWithConfigRules(ctx context.Context, at posit
 	}
 	// Keep a table's skip reason only while the stored list says that its capture is interrupted.
 	// An operator may have removed the table from that list with `kafkasync table forget`.
-	c.state.skipped.deleteIf(func(table string) bool { return !out[table] })
+	c.state.forgetSkipped(func(table string) bool { return !out[table] })
 	if err := c.reserveTopicsForAllTables(ctx, at); err != nil {
 		return err
 	}
@@ -159,7 +153,7 @@ func (c *capturedTableTracker) resumePublishingTable(ctx context.Context, table 
 	if isRereadingEventsBefore(covered[i].Until, at) {
 		return nil
 	}
-	c.state.skipped.deleteIf(func(name string) bool { return name == table })
+	c.state.forgetSkipped(func(name string) bool { return name == table })
 	var gaps []source.Gap
 	if now := at.encode(); covered[i].Until != now {
 		gaps = append(gaps, source.Gap{Table: table, To: now, Cause: causeOmitted})
@@ -248,7 +242,7 @@ func (c *capturedTableTracker) stopCapturingUnconfiguredTables(ctx context.Conte
 				What: "the table no longer matches any rule in the config file",
 				Fix:  "restore the table's rule; or, if you removed the rule on purpose, run kafkasync table forget",
 			}
-			if c.state.skipped.setReason(known.Table, why) {
+			if c.state.setReason(known.Table, why) {
 				c.state.log.WarnContext(ctx, "a captured table is no longer published", "table", known.Table, "err", why)
 			}
 			if known.Until == "" {

@@ -4,50 +4,60 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
-	"slices"
 	"time"
 
-	gomysql "github.com/go-mysql-org/go-mysql/mysql"
 	"github.com/go-mysql-org/go-mysql/replication"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/lib/gtid"
-	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/events"
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
 )
 
-// decoder converts binlog events to batches of changes. It tracks transaction boundaries and
-// selects the captured rows. It blocks only to query the server's catalog, and to store the list of
-// captured tables in Raft.
+// decoder converts binlog events to batches of changes. It blocks only to query the server's
+// catalog, and to store the list of captured tables in Raft.
 type decoder struct {
-	lowerCaseNames bool // the server stores table names in lower case
-	selector       source.Selector
-	tables         *tableCache
-	coverage       *capturedTableTracker
-	log            *slog.Logger
+	cursor     *cursor
+	tx         *transaction // the cursor's
+	prepared   *preparedXA  // the cursor's
+	tables     *tableCache
+	statements *statementHandler
+	coverage   *capturedTableTracker
+	captured   *captureState
 
-	at               position       // the end of the last complete transaction
-	moved            bool           // at has changed since takeNextCheckpoint
-	advanced         bool           // the current event has moved the position
-	ended            transactionEnd // file and offset of the last complete transaction's end
-	file             string         // the current binlog file; "" if unknown
-	offset           uint64         // offset in file, if known
-	offsetOverflowed bool           // the file exceeds 4 GiB, so event offsets have overflowed
-	tx               transaction
-	prepared         preparedXA      // XA transactions awaiting commit or rollback
-	payload          *events.Payload // the current compressed transaction, or nil
-	// returnedChangeCount counts the changes in all earlier batches. The current batch's changes
-	// are numbered from there.
-	returnedChangeCount int
-	rowsAlreadyBatched  int                     // rows of the current event that earlier batches already contain
-	domains             []uint32                // MariaDB's GTID domains, as listed at the start of the file
-	deletedDomainGTIDs  []gtid.MariaID          // the last GTID of each domain that the server has deleted
-	guesses             map[string]catalogGuess // by table
-	// sideEffects caches the results of describeSideEffects for uncaptured tables.
-	sideEffects map[uncapturedTable]string
+	payload            *events.Payload // the current compressed transaction, or nil
+	rowsAlreadyBatched int             // rows of the current event that earlier batches already contain
+}
+
+// newDecoder returns a decoder for the binlog of a server, from the cursor's position on.
+func newDecoder(from server, cur *cursor, client *catalogClient, captured *captureState, coverage *capturedTableTracker) *decoder {
+	statements := &statementHandler{
+		lowerCaseNames: from.lowerCaseNames,
+		selector:       captured.selector,
+		captured:       captured,
+		cursor:         cur,
+		tx:             &cur.tx,
+		catalog:        client,
+		coverage:       coverage,
+		log:            cur.log,
+		guesses:        map[string]catalogGuess{},
+		sideEffects:    map[uncapturedTable]string{},
+	}
+	tables := newTableCache(from.flavour == MariaDB, captured.selector, client, statements)
+	statements.tables = tables
+
+	coverage.checkPublishable = tables.checkPublishable
+	coverage.readPosition = cur.positionWithPreparedXA
+
+	return &decoder{
+		cursor:     cur,
+		tx:         &cur.tx,
+		prepared:   &cur.prepared,
+		tables:     tables,
+		statements: statements,
+		coverage:   coverage,
+		captured:   captured,
+	}
 }
 
 // errBatchFull means that the batch is full in the middle of a rows event.
@@ -59,9 +69,8 @@ func (dec *decoder) processEvent(ctx context.Context, b *source.Batch, e *events
 	if err := dec.dispatchEvent(ctx, b, e); err != nil {
 		return err
 	}
-	if dec.advanceFileOffset(e); dec.advanced {
-		dec.advanced, dec.ended.file, dec.ended.offset = false, dec.file, dec.offset
-	}
+
+	dec.cursor.pass(e)
 	return nil
 }
 
@@ -75,9 +84,9 @@ func (dec *decoder) dispatchEvent(ctx context.Context, b *source.Batch, e *event
 		replication.MARIADB_DELETE_ROWS_COMPRESSED_EVENT_V1, replication.PARTIAL_UPDATE_ROWS_EVENT:
 		return dec.processOrBufferEvent(e, func() error { return dec.handleRowsEvent(ctx, b, e) })
 	case replication.GTID_EVENT, replication.ANONYMOUS_GTID_EVENT, replication.GTID_TAGGED_LOG_EVENT:
-		return dec.beginMySQLTransaction(e)
+		return dec.cursor.beginMySQLTransaction(e)
 	case replication.MARIADB_GTID_EVENT:
-		return dec.beginMariaDBTransaction(e)
+		return dec.cursor.beginMariaDBTransaction(e)
 	case replication.QUERY_EVENT, replication.MARIADB_QUERY_COMPRESSED_EVENT:
 		return dec.handleQueryEvent(ctx, b, e)
 	case replication.EXECUTE_LOAD_QUERY_EVENT:
@@ -91,15 +100,15 @@ func (dec *decoder) dispatchEvent(ctx context.Context, b *source.Batch, e *event
 	case replication.FORMAT_DESCRIPTION_EVENT:
 		// A crash can leave an unterminated transaction in the binlog. It was never committed.
 		dec.discardOpenTransaction(ctx, b)
-		dec.advanceToNextFile()
+		dec.cursor.advanceToNextFile()
 		return dec.tables.setFormatDescriptionEvent(e.Raw)
 	case replication.ROTATE_EVENT:
-		return dec.handleRotate(e)
+		return dec.cursor.handleRotate(e)
 	case replication.PREVIOUS_GTIDS_EVENT:
-		dec.advancePastFileHeader(e)
+		dec.cursor.advancePastFileHeader(e)
 		return nil
 	case replication.MARIADB_GTID_LIST_EVENT:
-		return dec.handleGTIDList(e)
+		return dec.cursor.handleGTIDList(e)
 	case replication.INCIDENT_EVENT:
 		return dec.handleIncident(ctx, e)
 	default:
@@ -128,7 +137,7 @@ func (dec *decoder) handleOtherEvent(ctx context.Context, e *events.Event) error
 		if !known {
 			tables = dec.coverage.capturedTables()
 		}
-		return dec.coverage.skipUnreadableEvent(ctx, dec.at, &kafkasync.Fault{
+		return dec.coverage.skipUnreadableEvent(ctx, dec.cursor.at, &kafkasync.Fault{
 			Class: kafkasync.Stop, What: fmt.Sprintf("the binlog contains an event of kind %d (%s), "+
 				"which this version of kafkasync does not support", kind, kind),
 			Risk: "any row changes in the unsupported event", Fix: "install a newer version of kafkasync; or run " + fixNewSlot,
@@ -139,7 +148,7 @@ func (dec *decoder) handleOtherEvent(ctx context.Context, e *events.Event) error
 // handleIncident handles the event by which a server reports that its binlog lacks changes. It may
 // be the only event of its transaction.
 func (dec *decoder) handleIncident(ctx context.Context, e *events.Event) error {
-	err := dec.coverage.skipUnreadableEvent(ctx, dec.at, &kafkasync.Fault{
+	err := dec.coverage.skipUnreadableEvent(ctx, dec.cursor.at, &kafkasync.Fault{
 		Class: kafkasync.Stop, What: "the server has recorded in its binlog that changes are missing (an incident event)",
 		Risk: "changes that the server could not log", Fix: fixNewSlot,
 	}, dec.coverage.capturedTables()...)
@@ -149,82 +158,9 @@ func (dec *decoder) handleIncident(ctx context.Context, e *events.Event) error {
 	return dec.endTransaction(e)
 }
 
-// advanceFileOffset moves dec.offset past an event. MariaDB 11.4 and later omit the offset from
-// some events; for those, the event's size is added instead.
-func (dec *decoder) advanceFileOffset(e *events.Event) {
-	switch {
-	case e.Header.EventType == replication.ROTATE_EVENT || e.IsArtificial() && e.Header.EventType != replication.HEARTBEAT_EVENT:
-	case e.Header.LogPos == 0 && e.Header.EventType == replication.FORMAT_DESCRIPTION_EVENT:
-		// The server resends a file's first event when a dump starts in the middle of the file.
-		dec.offset = max(dec.offset, firstOffset+uint64(e.Header.EventSize))
-	case e.Header.LogPos == 0:
-		if !dec.inCompressedTransaction(e) {
-			dec.offset += uint64(e.Header.EventSize)
-		}
-	case uint64(e.Header.LogPos)+1<<31 < dec.offset:
-		dec.offsetOverflowed = true // LogPos has 32 bits
-	default:
-		dec.offset = max(dec.offset, uint64(e.Header.LogPos))
-	}
-}
-
-// inCompressedTransaction reports whether an event is part of a compressed transaction, and so has
-// no offset of its own.
-func (dec *decoder) inCompressedTransaction(e *events.Event) bool {
-	return dec.tx.compressed && e.Header.LogPos == 0
-}
-
-func (dec *decoder) handleRotate(e *events.Event) error {
-	var r replication.RotateEvent
-	if err := e.Decode(&r); err != nil {
-		return err
-	}
-	dec.file, dec.offset, dec.offsetOverflowed = string(r.NextLogName), r.Position, false
-	if isInnoDBBinlog(dec.file) {
-		dec.file = "" // event sizes do not add up to offsets in these files
-	}
-	dec.advanceToNextFile()
-	return nil
-}
-
-// advanceToNextFile moves the stream's position to the start of the next binlog file, if the
-// position is a file and offset. It does so even if the new file is still empty, because the server
-// may purge the previous file.
-func (dec *decoder) advanceToNextFile() {
-	if dec.at.kind == kindFile && dec.at.file.file != dec.file && !dec.tx.open && dec.prepared.empty() {
-		dec.at.file.file, dec.at.file.offset, dec.moved = dec.file, firstOffset, true
-	}
-}
-
-// advancePastFileHeader moves the stream's position past the header events of a binlog file, if the
-// position is a file and offset at the start of that file. An idle MySQL server reports the offset
-// after the header events as the end of its binlog.
-func (dec *decoder) advancePastFileHeader(e *events.Event) {
-	if dec.at.kind == kindFile && dec.at.file.file == dec.file && dec.at.file.offset == firstOffset && !dec.tx.open && dec.prepared.empty() && e.Header.LogPos > firstOffset {
-		dec.at.file.offset, dec.moved = e.Header.LogPos, true
-	}
-}
-
-// handleGTIDList reads the GTID list at the start of each MariaDB binlog file. If a GTID domain was
-// in the previous file's list but is missing now, the domain was deleted on the server. The stream
-// has read all of the domain's transactions, so the domain is removed from the checkpoint.
-// Otherwise, at the next start, the server would seem to have lost those transactions.
-func (dec *decoder) handleGTIDList(e *events.Event) error {
-	if e.IsArtificial() { // only reports how far the server has skipped
-		return nil
-	}
-	var list replication.MariadbGTIDListEvent
-	if err := e.Decode(&list); err != nil {
-		return err
-	}
-	before := dec.domains
-	dec.domains = slicesx.Map(list.GTIDs, func(id gomysql.MariadbGTID) uint32 { return id.DomainID })
-	for _, domain := range before {
-		if id, ok := dec.at.maria.Newest(domain); ok && !slices.Contains(dec.domains, domain) && !slices.Contains(dec.deletedDomainGTIDs, id) {
-			dec.deletedDomainGTIDs, dec.moved, dec.advanced = append(dec.deletedDomainGTIDs, id), true, true
-		}
-	}
-	return nil
+// queueGap records that the current event has left changes of some tables unpublished.
+func (dec *decoder) queueGap(ctx context.Context, cause string, tables []string) {
+	dec.coverage.queueGap(ctx, dec.cursor.at, cause, tables...)
 }
 
 // processOrBufferEvent handles an event that is valid only inside a transaction. In an ordinary
@@ -258,11 +194,11 @@ func (dec *decoder) handleRowsEvent(ctx context.Context, b *source.Batch, e *eve
 		}
 		if d.table != nil {
 			err = dec.addRows(ctx, b, e, d)
-		} else if d.skipErr != nil && !dec.coverage.state.skipped.has(d.name) {
+		} else if d.skipErr != nil && !dec.captured.isSkipped(d.name) {
 			// These rows were written under a table definition that cannot be published, for
 			// example one without a key. Stop publishing the table, even though its current
 			// definition in the catalog can be published.
-			err = dec.stopPublishingTable(ctx, d.name, d.skipErr)
+			err = dec.statements.stopPublishingTable(ctx, d.name, d.skipErr)
 		}
 		if err != nil {
 			return err
@@ -306,10 +242,10 @@ func (dec *decoder) addRows(ctx context.Context, b *source.Batch, e *events.Even
 	case callbackErr == nil && d.fromCatalog:
 		dec.rowsAlreadyBatched = 0
 		dec.tables.markDefinitionStale(d, err)
-		return dec.stopPublishingTable(ctx, d.name, d.skipErr)
+		return dec.statements.stopPublishingTable(ctx, d.name, d.skipErr)
 	}
 	if kafkasync.ClassOf(err) == kafkasync.Stop {
-		if err = dec.coverage.skipUnreadableEvent(ctx, dec.at, err, d.name); err == nil {
+		if err = dec.coverage.skipUnreadableEvent(ctx, dec.cursor.at, err, d.name); err == nil {
 			dec.rowsAlreadyBatched = 0
 		}
 	}
@@ -367,28 +303,6 @@ func copyRow(b *source.Batch, row []source.Value) []source.Value {
 		}
 	}
 	return copied
-}
-
-// takeNextCheckpoint returns the end of the last complete transaction. It returns false if that
-// position was already returned, or if a prepared XA transaction blocks the checkpoint.
-func (dec *decoder) takeNextCheckpoint() (transactionEnd, bool) {
-	if !dec.moved || dec.preparedXABlocksCheckpoint() {
-		return transactionEnd{}, false
-	}
-	dec.moved, dec.ended.at = false, dec.at
-	// Remove deleted MariaDB GTID domains from the returned position only. dec.at keeps them,
-	// because it is compared with earlier binlog positions.
-	if len(dec.deletedDomainGTIDs) > 0 {
-		dec.ended.at.maria = dec.at.maria.WithoutIDs(dec.deletedDomainGTIDs)
-	}
-	return dec.ended, true
-}
-
-// preparedXABlocksCheckpoint reports whether prepared XA transactions keep the checkpoint from
-// advancing. They do unless the position is a MySQL GTID set. A GTID set can leave out a prepared
-// transaction, which is then read again after a restart.
-func (dec *decoder) preparedXABlocksCheckpoint() bool {
-	return dec.at.kind != kindMySQL && !dec.prepared.empty()
 }
 
 // eventTime returns the timestamp of an event, which has a resolution of one second.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
 	"strings"
@@ -38,7 +39,7 @@ func (dec *decoder) handleQueryEvent(ctx context.Context, b *source.Batch, e *ev
 		s = ddl.Statement{}
 	}
 	if !dec.tx.open { // old servers log no GTID event before a transaction
-		dec.tx = transaction{open: true, committed: eventTime(e), file: dec.file, offset: uint64(e.Header.LogPos)}
+		*dec.tx = transaction{open: true, committed: eventTime(e), file: dec.cursor.file, offset: uint64(e.Header.LogPos)}
 	}
 	switch s.Verb {
 	case ddl.Begin:
@@ -47,26 +48,26 @@ func (dec *decoder) handleQueryEvent(ctx context.Context, b *source.Batch, e *ev
 	case ddl.Commit:
 		return dec.endTransaction(e)
 	case ddl.Rollback:
-		dec.handleRollback(ctx, b)
+		dec.queueGap(ctx, causeRollback, dec.tx.handleRollback(b))
 		return dec.endTransaction(e)
 	case ddl.RollbackTo:
 		if dec.tx.xid != "" { // buffered along with the transaction's rows
 			return dec.bufferXAEvent(e)
 		}
-		dec.handleRollbackToSavepoint(ctx, b, s.Savepoint)
+		dec.queueGap(ctx, causeRollback, dec.tx.handleRollbackToSavepoint(b, s.Savepoint))
 		return nil
 	case ddl.Savepoint:
 		if dec.tx.xid != "" {
 			return dec.bufferXAEvent(e)
 		}
-		dec.setSavepoint(b, s.Savepoint)
+		dec.tx.setSavepoint(b, s.Savepoint)
 		return nil
 	case ddl.XA:
 		return dec.handleXAStatement(ctx, b, e, sql)
 	default:
 	}
 	if s.Edit != nil {
-		if err := dec.handleStatementBasedDML(ctx, b, e, s.Edit, vars, sql); err != nil {
+		if err := dec.statements.handleStatementBasedDML(ctx, b, e, s.Edit, vars, sql); err != nil {
 			return err
 		}
 	}
@@ -74,8 +75,8 @@ func (dec *decoder) handleQueryEvent(ctx context.Context, b *source.Batch, e *ev
 	// always so, because the only DDL that the server logs there is a CREATE TABLE ... SELECT of a
 	// new table.
 	s.Proven = s.Proven || vars.changedCatalog || dec.tx.untilCommit
-	dec.addAlteredTables(b, &s)
-	if err := dec.applyDDL(ctx, b, s, mayUseTemporaryTable(e)); err != nil {
+	dec.statements.addAlteredTables(b, &s)
+	if err := dec.statements.applyDDL(ctx, b, s, mayUseTemporaryTable(e)); err != nil {
 		return err
 	}
 	if dec.tx.untilCommit {
@@ -84,12 +85,30 @@ func (dec *decoder) handleQueryEvent(ctx context.Context, b *source.Batch, e *ev
 	return dec.endTransaction(e)
 }
 
+// statementHandler follows what the statements in the binlog do to the captured tables: DDL, and DML
+// that was logged instead of its rows.
+type statementHandler struct {
+	lowerCaseNames bool // the server stores table names in lower case
+	selector       source.Selector
+	cursor         *cursor
+	tx             *transaction // the cursor's
+	tables         *tableCache
+	catalog        *catalogClient
+	captured       *captureState
+	coverage       *capturedTableTracker
+	log            *slog.Logger
+
+	guesses map[string]catalogGuess // by table
+	// sideEffects caches the results of describeSideEffects for uncaptured tables.
+	sideEffects map[uncapturedTable]string
+}
+
 // addAlteredTables adds the captured tables that a statement affects to the batch.
-func (dec *decoder) addAlteredTables(b *source.Batch, s *ddl.Statement) {
-	for _, table := range dec.normalizeNames(s.AffectedTables()) {
+func (h *statementHandler) addAlteredTables(b *source.Batch, s *ddl.Statement) {
+	for _, table := range h.normalizeNames(s.AffectedTables()) {
 		noted := slices.ContainsFunc(b.Altered, func(a source.Alteration) bool { return a.Table == table })
-		if !noted && dec.selector.Captures(table) {
-			b.Altered = append(b.Altered, source.Alteration{Table: table, Commit: source.Commit{Pos: dec.tx.positionText(), At: dec.tx.committed}})
+		if !noted && h.selector.Captures(table) {
+			b.Altered = append(b.Altered, source.Alteration{Table: table, Commit: source.Commit{Pos: h.tx.positionText(), At: h.tx.committed}})
 		}
 	}
 }
@@ -111,74 +130,74 @@ func (dec *decoder) handleLoadData(ctx context.Context, b *source.Batch, e *even
 	vars := parseStatusVars(rest[:variables], dec.tables.mariaDB)
 	sql := vars.statementToUTF8(rest[variables+schema+1:])
 	if s := ddl.Parse(sql, string(rest[variables:variables+schema]), vars.dialect); s.Edit != nil {
-		return dec.handleStatementBasedDML(ctx, b, e, s.Edit, vars, sql)
+		return dec.statements.handleStatementBasedDML(ctx, b, e, s.Edit, vars, sql)
 	}
 	return nil
 }
 
 // normalizeName lowercases a name if the server does (lower_case_table_names).
-func (dec *decoder) normalizeName(table string) string {
-	if dec.lowerCaseNames {
+func (h *statementHandler) normalizeName(table string) string {
+	if h.lowerCaseNames {
 		return strings.ToLower(table)
 	}
 	return table
 }
 
 // applyDDL handles a statement that may have changed table definitions or names.
-func (dec *decoder) applyDDL(ctx context.Context, b *source.Batch, s ddl.Statement, temporary bool) error {
+func (h *statementHandler) applyDDL(ctx context.Context, b *source.Batch, s ddl.Statement, temporary bool) error {
 	switch s.Verb {
 	case ddl.Rows:
 		return nil
 	case ddl.Other:
-		clear(dec.sideEffects) // the statement may have created or exposed a trigger or a view
+		clear(h.sideEffects) // the statement may have created or exposed a trigger or a view
 		return nil
 	case ddl.Truncate:
-		switch table := dec.normalizeName(s.Tables[0]); {
-		case !dec.selector.Captures(table):
+		switch table := h.normalizeName(s.Tables[0]); {
+		case !h.selector.Captures(table):
 			return nil
 		case temporary:
-			return dec.handleAmbiguousTruncate(ctx, b, table)
+			return h.handleAmbiguousTruncate(ctx, b, table)
 		default:
-			return dec.addTruncate(ctx, b, table)
+			return h.addTruncate(ctx, b, table)
 		}
 	default:
 	}
-	changed := dec.tablesAffectedBy(s)
-	dec.tables.invalidateIf(changed)
-	clear(dec.sideEffects)
-	dec.checkForMisdecodedRows(ctx, s)
+	changed := h.tablesAffectedBy(s)
+	h.tables.invalidateIf(changed)
+	clear(h.sideEffects)
+	h.checkForMisdecodedRows(ctx, s)
 	for _, table := range s.Discard {
-		if table = dec.normalizeName(table); dec.selector.Captures(table) {
-			dec.coverage.queueGap(ctx, dec.at, causeDiscarded, table)
+		if table = h.normalizeName(table); h.selector.Captures(table) {
+			h.coverage.queueGap(ctx, h.cursor.at, causeDiscarded, table)
 		}
 	}
-	if err := dec.trackPrimaryKeyChange(ctx, s); err != nil {
+	if err := h.trackPrimaryKeyChange(ctx, s); err != nil {
 		return err
 	}
 	// The statement may have fixed a skipped table, for example by adding a key. Ask the catalog
 	// about that only if the stream has caught up, because otherwise the catalog may describe a
 	// later version of the table. Until then, a skipped table is resumed only when the binlog has
 	// rows of it that can be published.
-	if err := dec.trackCreateRenameOrDrop(ctx, s); err != nil || !dec.coverage.caughtUp {
+	if err := h.trackCreateRenameOrDrop(ctx, s); err != nil || !h.coverage.caughtUp {
 		return err
 	}
-	return dec.coverage.resumeFixedTables(ctx, dec.at, changed)
+	return h.coverage.resumeFixedTables(ctx, h.cursor.at, changed)
 }
 
 // tablesAffectedBy returns a predicate that selects the tables to check again after a DDL
 // statement. Each check may cost a query. The predicate matches the tables that the statement
 // names, and the tables that may gain or lose a Kafka topic because of it. If the statement's
 // effect is unknown, the predicate matches all tables.
-func (dec *decoder) tablesAffectedBy(s ddl.Statement) func(table string) bool {
-	gone := dec.normalizeNames(slices.Concat(s.Old, s.Dropped))
-	named := slices.Concat(gone, dec.normalizeNames(slices.Concat(s.Tables, s.Discard, []string{s.Altered, s.Reindexed})))
+func (h *statementHandler) tablesAffectedBy(s ddl.Statement) func(table string) bool {
+	gone := h.normalizeNames(slices.Concat(s.Old, s.Dropped))
+	named := slices.Concat(gone, h.normalizeNames(slices.Concat(s.Tables, s.Discard, []string{s.Altered, s.Reindexed})))
 	named = slices.DeleteFunc(named, func(table string) bool { return table == "" })
 	if s.Schema != "" || len(named) == 0 {
 		return matchEveryTable
 	}
-	frees := slices.ContainsFunc(gone, dec.selector.Captures)
+	frees := slices.ContainsFunc(gone, h.selector.Captures)
 	return func(table string) bool {
-		return slices.Contains(named, table) || slices.Contains(named, dec.coverage.state.originalNames[table]) || frees && dec.coverage.stored.isTableSkipped(table)
+		return slices.Contains(named, table) || h.coverage.dependsOnTopicOf(table, named, frees)
 	}
 }
 
@@ -187,28 +206,28 @@ func matchEveryTable(string) bool { return true }
 // trackPrimaryKeyChange requests a backfill if a statement changes which columns identify a table's
 // rows, by replacing the primary key or dropping one of its columns. A switch from the primary key
 // to a unique index is detected later, when the table's next rows are decoded.
-func (dec *decoder) trackPrimaryKeyChange(ctx context.Context, s ddl.Statement) error {
-	if table := dec.normalizeName(s.Rekeyed); table != "" && dec.selector.Captures(table) {
-		former := dec.lastKnownPrimaryKey(table)
+func (h *statementHandler) trackPrimaryKeyChange(ctx context.Context, s ddl.Statement) error {
+	if table := h.normalizeName(s.Rekeyed); table != "" && h.selector.Captures(table) {
+		former := h.lastKnownPrimaryKey(table)
 		if former == nil {
 			former = sentinelForUnknownPrimaryKey()
 		}
-		return dec.requestBackfillIfKeyChanged(ctx, table, former, s.Named)
+		return h.requestBackfillIfKeyChanged(ctx, table, former, s.Named)
 	}
-	table := dec.normalizeName(s.Reduced)
-	if table == "" || !dec.selector.Captures(table) {
+	table := h.normalizeName(s.Reduced)
+	if table == "" || !h.selector.Captures(table) {
 		return nil
 	}
-	if former := dec.lastKnownPrimaryKey(table); containsAny(former, s.Lost) {
+	if former := h.lastKnownPrimaryKey(table); containsAny(former, s.Lost) {
 		// The statement dropped a primary key column. If the key still has a column of that name,
 		// that column is a new one, and the rows may have different key values.
-		return dec.requestBackfillIfKeyChanged(ctx, table, former, s.Lost)
+		return h.requestBackfillIfKeyChanged(ctx, table, former, s.Lost)
 	}
 	return nil
 }
 
-func (dec *decoder) lastKnownPrimaryKey(table string) []string {
-	if known := dec.tables.published[table]; known != nil {
+func (h *statementHandler) lastKnownPrimaryKey(table string) []string {
+	if known := h.tables.published[table]; known != nil {
 		return known.PrimaryKey
 	}
 	return nil
@@ -218,70 +237,70 @@ func (dec *decoder) lastKnownPrimaryKey(table string) []string {
 // identify a table's rows in Kafka messages. Consumers would otherwise keep the rows under their
 // obsolete keys. It does nothing if the former key is unknown. reusedNames lists the column names
 // that now refer to a different column.
-func (dec *decoder) requestBackfillIfKeyChanged(ctx context.Context, table string, formerKey, reusedNames []string) error {
+func (h *statementHandler) requestBackfillIfKeyChanged(ctx context.Context, table string, formerKey, reusedNames []string) error {
 	if formerKey == nil {
 		return nil
 	}
-	if changed, err := dec.tables.didNewPrimaryKeyAlterMessages(ctx, table, formerKey, reusedNames); err != nil || !changed {
+	if changed, err := h.tables.didNewPrimaryKeyAlterMessages(ctx, table, formerKey, reusedNames); err != nil || !changed {
 		return err
 	}
-	return dec.coverage.requestBackfillForNewPrimaryKey(ctx, table, dec.at)
+	return h.coverage.requestBackfillForNewPrimaryKey(ctx, table, h.cursor.at)
 }
 
 // markTablePublishable starts or resumes capturing a table at the decoder's position, and requests
 // a backfill if the table's key changed. Together with stopPublishingTable, it implements
 // tableObserver.
-func (dec *decoder) markTablePublishable(ctx context.Context, table string, keyChanged bool) error {
-	if err := dec.coverage.startOrResumeCapturingTable(ctx, table, dec.at); err != nil || !keyChanged {
+func (h *statementHandler) markTablePublishable(ctx context.Context, table string, keyChanged bool) error {
+	if err := h.coverage.startOrResumeCapturingTable(ctx, table, h.cursor.at); err != nil || !keyChanged {
 		return err
 	}
-	return dec.coverage.requestBackfillForNewPrimaryKey(ctx, table, dec.at)
+	return h.coverage.requestBackfillForNewPrimaryKey(ctx, table, h.cursor.at)
 }
 
-func (dec *decoder) stopPublishingTable(ctx context.Context, table string, why error) error {
+func (h *statementHandler) stopPublishingTable(ctx context.Context, table string, why error) error {
 	// Stop tracking whether earlier rows were decoded with the wrong table definition. If the table
 	// is ever published again, it is backfilled, which corrects such rows anyway.
-	delete(dec.guesses, table)
-	return dec.coverage.stopPublishingTable(ctx, table, dec.at, why)
+	delete(h.guesses, table)
+	return h.coverage.stopPublishingTable(ctx, table, h.cursor.at, why)
 }
 
 // trackCreateRenameOrDrop updates the stored list of captured tables after a statement has created,
 // renamed or dropped tables.
-func (dec *decoder) trackCreateRenameOrDrop(ctx context.Context, s ddl.Statement) error {
-	tables, old := dec.normalizeNames(s.Tables), dec.normalizeNames(s.Old)
-	gone := removedTables{tables: dec.normalizeNames(s.Dropped), schema: dec.normalizeName(s.Schema)}
+func (h *statementHandler) trackCreateRenameOrDrop(ctx context.Context, s ddl.Statement) error {
+	tables, old := h.normalizeNames(s.Tables), h.normalizeNames(s.Old)
+	gone := removedTables{tables: h.normalizeNames(s.Dropped), schema: h.normalizeName(s.Schema)}
 	for i, table := range old {
 		if slices.Contains(tables, table) {
 			continue
 		}
-		if gone.tables = append(gone.tables, table); dec.coverage.stored.isStoredAsCaptured(table) {
-			dec.log.WarnContext(ctx, "a captured table was renamed; its messages go to the topic of its new name, unless its rule names a topic", "table", table, "now", tables[i])
+		if gone.tables = append(gone.tables, table); h.coverage.isStored(table) {
+			h.log.WarnContext(ctx, "a captured table was renamed; its messages go to the topic of its new name, unless its rule names a topic", "table", table, "now", tables[i])
 		}
 	}
-	maps.DeleteFunc(dec.tables.published, func(table string, _ *source.Table) bool { return gone.has(table) })
-	maps.DeleteFunc(dec.guesses, func(table string, _ catalogGuess) bool { return gone.has(table) })
-	first := dec.coverage.originalTableNames(old)
-	if err := dec.coverage.markTablesAsDropped(ctx, gone, dec.at); err != nil {
+	maps.DeleteFunc(h.tables.published, func(table string, _ *source.Table) bool { return gone.has(table) })
+	maps.DeleteFunc(h.guesses, func(table string, _ catalogGuess) bool { return gone.has(table) })
+	first := h.coverage.originalTableNames(old)
+	if err := h.coverage.markTablesAsDropped(ctx, gone, h.cursor.at); err != nil {
 		return err
 	}
 	for i, table := range tables {
-		if !dec.selector.Captures(table) {
+		if !h.selector.Captures(table) {
 			continue
 		}
-		err := dec.coverage.takeTopicFromRenamedTable(ctx, table, dec.at)
+		err := h.coverage.takeTopicFromRenamedTable(ctx, table, h.cursor.at)
 		switch {
 		case err != nil:
 		case s.Verb == ddl.Create:
-			err = dec.coverage.onTableCreated(ctx, table, dec.at, s.Proven)
+			err = h.coverage.onTableCreated(ctx, table, h.cursor.at, s.Proven)
 		case old[i] == table:
 		case !slices.Contains(old, table) || !isOnlineSchemaChangeCopyOf(old[i], table):
-			delete(dec.tables.published, table) // the entry describes the replaced table
-			err = dec.coverage.captureTableUnderNewName(ctx, table, first[i], dec.at)
+			delete(h.tables.published, table) // the entry describes the replaced table
+			err = h.coverage.captureTableUnderNewName(ctx, table, first[i], h.cursor.at)
 		default:
 			// An online schema change swapped in its copy of the table, which rarely has a
 			// different primary key. If the former key is unknown, assume that it is unchanged, to
 			// avoid a backfill of a table that is probably huge.
-			err = dec.requestBackfillIfKeyChanged(ctx, table, dec.lastKnownPrimaryKey(table), nil)
+			err = h.requestBackfillIfKeyChanged(ctx, table, h.lastKnownPrimaryKey(table), nil)
 		}
 		if err != nil {
 			return err
@@ -301,43 +320,43 @@ func isOnlineSchemaChangeCopyOf(name, table string) bool {
 // handleAmbiguousTruncate handles a TRUNCATE that may refer to a temporary table with the
 // name of a captured table. If the captured table is empty now, publishing a truncate is correct
 // either way. Otherwise the table needs a backfill.
-func (dec *decoder) handleAmbiguousTruncate(ctx context.Context, b *source.Batch, table string) error {
-	if !dec.coverage.exists(table) {
+func (h *statementHandler) handleAmbiguousTruncate(ctx context.Context, b *source.Batch, table string) error {
+	if !h.coverage.exists(table) {
 		return nil
 	}
-	empty, err := dec.tables.catalog.findEmptyTables(ctx, []string{table})
+	empty, err := h.catalog.findEmptyTables(ctx, []string{table})
 	switch {
 	case err != nil:
 		return err
 	case len(empty) > 0:
-		return dec.addTruncate(ctx, b, table)
+		return h.addTruncate(ctx, b, table)
 	}
-	dec.coverage.queueGap(ctx, dec.at, causeTemporary, table)
+	h.coverage.queueGap(ctx, h.cursor.at, causeTemporary, table)
 	return nil
 }
 
-func (dec *decoder) addTruncate(ctx context.Context, b *source.Batch, name string) error {
-	table := dec.tables.published[name]
+func (h *statementHandler) addTruncate(ctx context.Context, b *source.Batch, name string) error {
+	table := h.tables.published[name]
 	if table == nil {
-		info, err := dec.tables.catalog.describe(ctx, name)
+		info, err := h.catalog.describe(ctx, name)
 		if err != nil {
 			return err
 		}
 		if info == nil {
 			// The table was dropped after this TRUNCATE, so its columns are unknown. Skipping the
 			// TRUNCATE is acceptable, because a DROP TABLE is not published to Kafka either.
-			dec.log.WarnContext(ctx, "a table was truncated and later dropped: the truncate is not published", "table", name)
+			h.log.WarnContext(ctx, "a table was truncated and later dropped: the truncate is not published", "table", name)
 			return nil
 		}
-		d, err := dec.tables.buildDefinitionFromCatalog(info, name)
-		if dec.tables.shouldSkipTable(name, err) {
-			return dec.stopPublishingTable(ctx, name, err)
+		d, err := h.tables.buildDefinitionFromCatalog(info, name)
+		if h.tables.shouldSkipTable(name, err) {
+			return h.stopPublishingTable(ctx, name, err)
 		}
 		if err != nil {
 			return err
 		}
 		table = d.table
 	}
-	b.Changes = append(b.Changes, source.Change{Table: table, Op: kafkasync.Truncated, Committed: dec.tx.committed, Place: dec.tx.positionText()})
+	b.Changes = append(b.Changes, source.Change{Table: table, Op: kafkasync.Truncated, Committed: h.tx.committed, Place: h.tx.positionText()})
 	return nil
 }

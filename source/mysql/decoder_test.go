@@ -43,12 +43,13 @@ func (readableTables) findEmptyTables(context.Context, []string) ([]string, erro
 
 func (readableTables) firstUnreadableTable(context.Context, []string) (string, error) { return "", nil }
 
-func newDecoder(kind kind) *decoder { return newDecoderWithState(kind, sourcetest.NewState(), false) }
+func decoderAt(kind kind) *decoder { return decoderWithState(kind, sourcetest.NewState(), false) }
 
-func newDecoderWithState(kind kind, memory source.PipelineState, skips bool) *decoder {
+func decoderWithState(kind kind, memory source.PipelineState, skips bool) *decoder {
 	log := slog.New(slog.DiscardHandler)
-	c := newCaptureState(nil, skips, log).newTracker(memory, readableTables{}, "", &tableListing{})
-	return &decoder{tables: newTableCache(false, nil, nil, nil), coverage: c, log: log, at: position{kind: kind}}
+	captured := newCaptureState(nil, skips, log)
+	coverage := captured.newTracker(memory, readableTables{}, "", &tableListing{})
+	return newDecoder(server{flavour: MySQL}, &cursor{at: position{kind: kind}, log: log}, nil, captured, coverage)
 }
 
 // stateCapturing returns the state of a pipeline that has always captured the tables.
@@ -88,7 +89,7 @@ func TestDecoder_StopsOnUnknownEvent(t *testing.T) {
 		{replication.VIEW_CHANGE_EVENT, 0, ""},
 	} {
 		var b source.Batch
-		err := newDecoder(kindMySQL).processEvent(t.Context(), &b, newEvent(t, tt.kind, tt.flags, nil))
+		err := decoderAt(kindMySQL).processEvent(t.Context(), &b, newEvent(t, tt.kind, tt.flags, nil))
 		if tt.want == "" {
 			if err != nil {
 				t.Errorf("%s: %v", tt.kind, err)
@@ -115,12 +116,12 @@ func TestDecoder_RecordsGapForUnknownEventIfSkippingIsEnabled(t *testing.T) {
 		{"an event after the description of a table that no rule captures", 172, map[uint64]*tableDefinition{8: {}}, nil},
 	} {
 		memory := stateCapturing(t, "shop.t", "shop.u")
-		dec := newDecoderWithState(kindMySQL, memory, true)
+		dec := decoderWithState(kindMySQL, memory, true)
 		if tt.open != nil {
 			dec.tables.byTableID = tt.open
 		}
 		id := gtid.ID{Source: gtid.UUID{1}, Number: 7}
-		dec.tx = transaction{open: true, untilCommit: tt.open != nil, id: id}
+		*dec.tx = transaction{open: true, untilCommit: tt.open != nil, id: id}
 		var b source.Batch
 		if err := dec.processEvent(t.Context(), &b, newEvent(t, tt.kind, 0, nil)); err != nil {
 			t.Errorf("%s: %v", tt.name, err)
@@ -130,7 +131,7 @@ func TestDecoder_RecordsGapForUnknownEventIfSkippingIsEnabled(t *testing.T) {
 		}
 		var tx gtid.Set
 		tx.Add(id)
-		if ends := tt.kind == replication.INCIDENT_EVENT; dec.at.set.Contains(tx) != ends {
+		if ends := tt.kind == replication.INCIDENT_EVENT; dec.cursor.at.set.Contains(tx) != ends {
 			t.Errorf("%s: the transaction has ended: %t, want %t", tt.name, !ends, ends)
 		}
 	}
@@ -143,7 +144,7 @@ func TestDecoder_RejectsDamagedEvents(t *testing.T) {
 		replication.TABLE_MAP_EVENT, replication.WRITE_ROWS_EVENTv2, replication.TRANSACTION_PAYLOAD_EVENT, replication.MARIADB_QUERY_COMPRESSED_EVENT,
 	} {
 		for n := range 3 {
-			dec := newDecoder(kindMySQL)
+			dec := decoderAt(kindMySQL)
 			var b source.Batch
 			if err := dec.processEvent(t.Context(), &b, newEvent(t, kind, 0, make([]byte, n))); err == nil {
 				t.Errorf("%s with a body of %d bytes: got no error", kind, n)
@@ -159,16 +160,16 @@ func TestDecoder_RejectsDamagedEvents(t *testing.T) {
 func TestXA_WarnsOnceIfTransactionStaysPreparedTooLong(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var said bytes.Buffer
-		dec := newDecoder(kindMySQL)
-		dec.log = slog.New(slog.NewTextHandler(&said, nil))
+		dec := decoderAt(kindMySQL)
+		dec.cursor.log = slog.New(slog.NewTextHandler(&said, nil))
 		for _, xid := range []string{"'first'", "'second'"} {
 			if err := dec.prepared.begin(xid); err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(preparedXAWarnAfter / 2) //nolint:forbidigo // the bubble's time
-			dec.warnIfXAStaysPrepared(t.Context())
+			dec.cursor.warnIfXAStaysPrepared(t.Context())
 		}
-		dec.warnIfXAStaysPrepared(t.Context())
+		dec.cursor.warnIfXAStaysPrepared(t.Context())
 		if got := said.String(); strings.Count(got, "XA ROLLBACK") != 1 || !strings.Contains(got, "'first'") || strings.Contains(got, "'second'") {
 			t.Errorf("got the log %q, want the first transaction once", got)
 		}
@@ -187,14 +188,14 @@ func TestStream_SkipsPurgedGTIDsOnlyAtEndOfBinlog(t *testing.T) {
 	}
 	const us, restored = "3e11fa47-71ca-11e1-9e33-c80aa9429562", "3e11fa47-71ca-11e1-9e33-c80aa9429563"
 	memory := stateCapturing(t, "shop.t")
-	dec := newDecoderWithState(kindMySQL, memory, false)
-	dec.file, dec.offset, dec.at.set = "binlog.000001", 900, set(us+":1-5")
+	dec := decoderWithState(kindMySQL, memory, false)
+	dec.cursor.file, dec.cursor.offset, dec.cursor.at.set = "binlog.000001", 900, set(us+":1-5")
 	server, err := gtid.ParseUUID(us)
 	if err != nil {
 		t.Fatal(err)
 	}
 	dec.prepared.byXID = map[string]*xaBranch{"'x'": {ids: []gtid.ID{{Source: server, Number: 6}}}}
-	s := &stream{decoder: dec, coverage: dec.coverage, monitor: &monitor{}}
+	s := &stream{cursor: dec.cursor, coverage: dec.coverage, monitor: &monitor{}}
 	for _, step := range []struct {
 		file, others string
 		applies      bool // without logging; the status reports that
@@ -206,12 +207,12 @@ func TestStream_SkipsPurgedGTIDsOnlyAtEndOfBinlog(t *testing.T) {
 		{"binlog.000002", ":1-12", true, "mysql:" + us + ":1-5," + restored + ":1-12", 1},
 	} {
 		s.monitor.purged.Store(&purgedGTIDs{set(us + ":1-6," + restored + step.others), transactionEnd{file: "binlog.000002", offset: 157}, step.applies})
-		dec.file = step.file
+		dec.cursor.file = step.file
 		s.addUnloggedGTIDsToPosition(t.Context())
 		if _, err := dec.coverage.flushQueuedGaps(t.Context(), true); err != nil {
 			t.Fatal(err)
 		}
-		if got := dec.at.encode(); got != step.want || len(memory.Gaps()) != step.gaps {
+		if got := dec.cursor.at.encode(); got != step.want || len(memory.Gaps()) != step.gaps {
 			t.Errorf("in %s: got %s and the gaps %+v, want %s and %d", step.file, got, memory.Gaps(), step.want, step.gaps)
 		}
 	}
@@ -219,8 +220,8 @@ func TestStream_SkipsPurgedGTIDsOnlyAtEndOfBinlog(t *testing.T) {
 
 // A crash leaves an unterminated transaction in the binlog, and the server starts a new file.
 func TestDecoder_DiscardsUnterminatedTransaction(t *testing.T) {
-	dec := newDecoder(kindMariaDB)
-	dec.tx = transaction{open: true, maria: gtid.MariaID{Server: 1, Sequence: 8}}
+	dec := decoderAt(kindMariaDB)
+	*dec.tx = transaction{open: true, maria: gtid.MariaID{Server: 1, Sequence: 8}}
 	whole, cut := source.Change{Place: "0-1-7"}, source.Change{Place: "0-1-8"}
 	b := source.Batch{Changes: []source.Change{whole, cut, cut}}
 	dec.discardOpenTransaction(t.Context(), &b)
@@ -234,14 +235,14 @@ func TestDecoder_DiscardsUnterminatedTransaction(t *testing.T) {
 func TestDecoder_EmitsTruncateWhenServerRestartEmptiesMemoryTable(t *testing.T) {
 	const table = "shop." + sourcetest.Items
 	memory := stateCapturing(t, table)
-	dec := newDecoderWithState(kindMariaDB, memory, false)
-	dec.tables.mariaDB, dec.selector = true, sourcetest.Selector{Prefix: "shop."}
+	dec := decoderWithState(kindMariaDB, memory, false)
+	dec.tables.mariaDB, dec.statements.selector = true, sourcetest.Selector{Prefix: "shop."}
 	dec.tables.published[table] = &source.Table{Name: table}
-	dec.tx = transaction{open: true, maria: gtid.MariaID{Server: 1, Sequence: 8}}
+	*dec.tx = transaction{open: true, maria: gtid.MariaID{Server: 1, Sequence: 8}}
 	var b source.Batch
 	const sql = "DELETE FROM " + table
 	edit := ddl.Parse(sql, "", ddl.Dialect{MariaDB: true}).Edit
-	if err := dec.handleStatementBasedDML(t.Context(), &b, newEvent(t, replication.QUERY_EVENT, 0, nil), edit, statusVars{}, sql); err != nil {
+	if err := dec.statements.handleStatementBasedDML(t.Context(), &b, newEvent(t, replication.QUERY_EVENT, 0, nil), edit, statusVars{}, sql); err != nil {
 		t.Fatal(err)
 	}
 	if gaps := tablesWithGaps(t, dec, memory); len(b.Changes) != 1 || b.Changes[0].Op != kafkasync.Truncated || len(gaps) != 0 {
@@ -251,8 +252,8 @@ func TestDecoder_EmitsTruncateWhenServerRestartEmptiesMemoryTable(t *testing.T) 
 
 // MariaDB 11.4 and later omit the end offset of most events.
 func TestDecoder_ComputesOffsetIfEventOmitsIt(t *testing.T) {
-	dec := newDecoder(kindMariaDB)
-	dec.file, dec.offset = "binlog.000001", 1000
+	dec := decoderAt(kindMariaDB)
+	dec.cursor.file, dec.cursor.offset = "binlog.000001", 1000
 	gtid := make([]byte, 19)
 	gtid[0] = 5 // sequence number, in domain 0
 	for _, step := range []struct {
@@ -278,11 +279,11 @@ func TestDecoder_ComputesOffsetIfEventOmitsIt(t *testing.T) {
 			t.Fatalf("%s: %v", step.what, err)
 		}
 		pos := source.Position("")
-		if at, moved := dec.takeNextCheckpoint(); moved {
+		if at, moved := dec.cursor.takeNextCheckpoint(); moved {
 			pos = at.at.encode()
 		}
-		if dec.offset != step.want || pos != step.pos {
-			t.Errorf("%s: got the offset %d and the position %q, want %d and %q", step.what, dec.offset, pos, step.want, step.pos)
+		if dec.cursor.offset != step.want || pos != step.pos {
+			t.Errorf("%s: got the offset %d and the position %q, want %d and %q", step.what, dec.cursor.offset, pos, step.want, step.pos)
 		}
 	}
 }
@@ -292,8 +293,8 @@ func TestDecoder_MovesFilePositionOnRotate(t *testing.T) {
 	rotate := func(file string) *events.Event {
 		return newEvent(t, replication.ROTATE_EVENT, replication.LOG_EVENT_ARTIFICIAL_F, append([]byte{firstOffset, 7: 0}, file...))
 	}
-	dec := newDecoder(kindFile)
-	dec.at.file = filePosition{file: "binlog.000001", offset: 900}
+	dec := decoderAt(kindFile)
+	dec.cursor.at.file = filePosition{file: "binlog.000001", offset: 900}
 	for _, step := range []struct {
 		file string
 		open bool
@@ -304,7 +305,7 @@ func TestDecoder_MovesFilePositionOnRotate(t *testing.T) {
 		if err := dec.processEvent(t.Context(), &b, rotate(step.file)); err != nil {
 			t.Fatal(err)
 		}
-		if got := string(dec.at.encode()); !strings.HasSuffix(got, ":"+step.want) {
+		if got := string(dec.cursor.at.encode()); !strings.HasSuffix(got, ":"+step.want) {
 			t.Errorf("in %s: got %s, want %s", step.file, got, step.want)
 		}
 	}
@@ -313,10 +314,10 @@ func TestDecoder_MovesFilePositionOnRotate(t *testing.T) {
 func TestDecoder_RejectsAnonymousTransactionIfPositionIsAGTIDSet(t *testing.T) {
 	var b source.Batch
 	body := make([]byte, 25)
-	if err := newDecoder(kindMySQL).processEvent(t.Context(), &b, newEvent(t, replication.ANONYMOUS_GTID_EVENT, 0, body)); kafkasync.ClassOf(err) != kafkasync.Stop {
+	if err := decoderAt(kindMySQL).processEvent(t.Context(), &b, newEvent(t, replication.ANONYMOUS_GTID_EVENT, 0, body)); kafkasync.ClassOf(err) != kafkasync.Stop {
 		t.Errorf("got %v, want a stop", err)
 	}
-	if err := newDecoder(kindFile).processEvent(t.Context(), &b, newEvent(t, replication.ANONYMOUS_GTID_EVENT, 0, body)); err != nil {
+	if err := decoderAt(kindFile).processEvent(t.Context(), &b, newEvent(t, replication.ANONYMOUS_GTID_EVENT, 0, body)); err != nil {
 		t.Errorf("without GTIDs: %v", err)
 	}
 }

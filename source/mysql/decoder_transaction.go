@@ -20,17 +20,20 @@ import (
 
 // transaction is the state of the transaction being read, from its GTID event to its last event.
 type transaction struct {
-	open                bool
-	untilCommit         bool // ends with a commit, rather than with its first query
-	id                  gtid.ID
-	maria               gtid.MariaID
-	committed           time.Time
-	compressed          bool   // the transaction is compressed
-	xid                 string // set for the prepare phase of an XA transaction
-	onePhase            string // XID of an XA COMMIT ... ONE PHASE
-	file                string // file and offset identify a transaction without a GTID
-	offset              uint64
-	cachedPositionText  string         // cached result of positionText
+	open               bool
+	untilCommit        bool // ends with a commit, rather than with its first query
+	id                 gtid.ID
+	maria              gtid.MariaID
+	committed          time.Time
+	compressed         bool   // the transaction is compressed
+	xid                string // set for the prepare phase of an XA transaction
+	onePhase           string // XID of an XA COMMIT ... ONE PHASE
+	file               string // file and offset identify a transaction without a GTID
+	offset             uint64
+	cachedPositionText string // cached result of positionText
+
+	// Changes are numbered from the start of the batch in which the transaction began.
+	returnedChangeCount int            // the changes in the batches that were returned since
 	lastPublishedChange map[string]int // for each table, the number of its last change in earlier batches
 	savepoints          map[string]int // the number of the last change before each savepoint
 }
@@ -52,7 +55,7 @@ func (t *transaction) positionText() string {
 }
 
 // beginMySQLTransaction handles the GTID event that starts every MySQL transaction.
-func (dec *decoder) beginMySQLTransaction(e *events.Event) error {
+func (cur *cursor) beginMySQLTransaction(e *events.Event) error {
 	g := new(replication.GTIDEvent)
 	if e.Header.EventType == replication.GTID_TAGGED_LOG_EVENT {
 		tagged := new(replication.GtidTaggedLogEvent)
@@ -63,20 +66,20 @@ func (dec *decoder) beginMySQLTransaction(e *events.Event) error {
 	} else if err := e.Decode(g); err != nil {
 		return err
 	}
-	if err := dec.requireNoOpenTransaction(); err != nil {
+	if err := cur.requireNoOpenTransaction(); err != nil {
 		return err
 	}
-	dec.tx = transaction{open: true, committed: eventTime(e), file: dec.file, offset: uint64(e.Header.LogPos)}
+	cur.tx = transaction{open: true, committed: eventTime(e), file: cur.file, offset: uint64(e.Header.LogPos)}
 	if g.TransactionLength > uint64(e.Header.EventSize) {
 		// Use the offset at which the transaction ends, because a replica that has applied the
 		// transaction is at that position.
-		dec.tx.offset += g.TransactionLength - uint64(e.Header.EventSize)
+		cur.tx.offset += g.TransactionLength - uint64(e.Header.EventSize)
 	}
 	if g.ImmediateCommitTimestamp != 0 {
-		dec.tx.committed = time.UnixMicro(int64(g.ImmediateCommitTimestamp)).UTC()
+		cur.tx.committed = time.UnixMicro(int64(g.ImmediateCommitTimestamp)).UTC()
 	}
 	if e.Header.EventType == replication.ANONYMOUS_GTID_EVENT {
-		if dec.at.kind == kindMySQL {
+		if cur.at.kind == kindMySQL {
 			fault, _ := faultForBinlogReadError("anonymous transaction")
 			return fault
 		}
@@ -85,7 +88,7 @@ func (dec *decoder) beginMySQLTransaction(e *events.Event) error {
 	if len(g.SID) != len(gtid.UUID{}) || g.GNO < 1 {
 		return errors.New("decoding the binlog: a transaction's GTID is damaged")
 	}
-	dec.tx.id = gtid.ID{Source: gtid.UUID(g.SID), Tag: g.Tag.String(), Number: g.GNO}
+	cur.tx.id = gtid.ID{Source: gtid.UUID(g.SID), Tag: g.Tag.String(), Number: g.GNO}
 	return nil
 }
 
@@ -98,22 +101,22 @@ const (
 
 // beginMariaDBTransaction handles the GTID event that starts every MariaDB transaction. A
 // standalone transaction is a single query; the others end with a commit.
-func (dec *decoder) beginMariaDBTransaction(e *events.Event) error {
+func (cur *cursor) beginMariaDBTransaction(e *events.Event) error {
 	var g replication.MariadbGTIDEvent
 	if err := e.Decode(&g); err != nil {
 		return err
 	}
-	if err := dec.requireNoOpenTransaction(); err != nil {
+	if err := cur.requireNoOpenTransaction(); err != nil {
 		return err
 	}
 	id := gtid.MariaID{Domain: g.GTID.DomainID, Server: e.Header.ServerID, Sequence: g.GTID.SequenceNumber}
-	dec.tx = transaction{open: true, untilCommit: g.Flags&mariaStandalone == 0, maria: id, committed: eventTime(e)}
+	cur.tx = transaction{open: true, untilCommit: g.Flags&mariaStandalone == 0, maria: id, committed: eventTime(e)}
 	if g.Flags&mariaPreparedXA != 0 {
 		var err error
-		if dec.tx.xid, err = parseMariaDBXID(e.Body(), g.Flags); err != nil {
+		if cur.tx.xid, err = parseMariaDBXID(e.Body(), g.Flags); err != nil {
 			return err
 		}
-		return dec.prepared.begin(dec.tx.xid)
+		return cur.prepared.begin(cur.tx.xid)
 	}
 	return nil
 }
@@ -148,7 +151,7 @@ func (dec *decoder) readCompressedTransaction(ctx context.Context, b *source.Bat
 			return err
 		}
 		dec.tx.compressed = true
-		dec.advanceFileOffset(e) // the inner events end where e ends
+		dec.cursor.advanceFileOffset(e) // the inner events end where e ends
 	}
 	for {
 		inner, err := dec.payload.Peek()
@@ -182,16 +185,16 @@ func (dec *decoder) discardOpenTransaction(ctx context.Context, b *source.Batch)
 	if dec.tx.xid != "" {
 		dec.prepared.drop(dec.tx.xid)
 	}
-	dec.handleRollback(ctx, b)
-	dec.tx = transaction{}
+	dec.queueGap(ctx, causeRollback, dec.tx.handleRollback(b))
+	*dec.tx = transaction{}
 	dec.tables.clearTableIDs()
 }
 
 // requireNoOpenTransaction fails if a transaction begins before the previous one has ended, because
 // the binlog may lack the rest of the previous one.
-func (dec *decoder) requireNoOpenTransaction() error {
-	if dec.tx.open {
-		return fmt.Errorf("decoding the binlog: a new transaction begins before transaction %s has ended", dec.tx.positionText())
+func (cur *cursor) requireNoOpenTransaction() error {
+	if cur.tx.open {
+		return fmt.Errorf("decoding the binlog: a new transaction begins before transaction %s has ended", cur.tx.positionText())
 	}
 	return nil
 }
@@ -201,36 +204,9 @@ func (dec *decoder) endTransaction(e *events.Event) error {
 	if !dec.tx.open {
 		return fmt.Errorf("decoding the binlog: found %s outside of a transaction", e.Header.EventType)
 	}
-	return dec.advancePosition(e)
-}
 
-// advancePosition moves the position to the end of e, which ends a transaction or, on MariaDB, the
-// first phase of an XA transaction.
-func (dec *decoder) advancePosition(e *events.Event) error {
-	switch dec.at.kind {
-	case kindMySQL:
-		if dec.tx.id.Number == 0 {
-			return errors.New("decoding the binlog: a transaction has no GTID")
-		}
-		dec.at.set.Add(dec.tx.id)
-	case kindMariaDB:
-		if dec.tx.maria == (gtid.MariaID{}) {
-			return errors.New("decoding the binlog: a transaction has no GTID")
-		}
-		dec.at.maria.Add(dec.tx.maria)
-	case kindFile:
-		dec.advanceFileOffset(e)
-		if dec.offsetOverflowed || dec.offset > 1<<32-1 { // there is no position until the next file
-			dec.tx = transaction{}
-			dec.tables.clearTableIDs()
-			return nil
-		}
-		dec.at.file.file, dec.at.file.offset = dec.file, uint32(dec.offset)
-	}
-	dec.tx = transaction{}
 	dec.tables.clearTableIDs()
-	dec.moved, dec.advanced = true, true
-	return nil
+	return dec.cursor.advancePosition(e)
 }
 
 // Rolled-back changes normally do not reach the binlog, with two exceptions. MariaDB logs a whole
@@ -240,21 +216,21 @@ func (dec *decoder) advancePosition(e *events.Event) error {
 
 // trackPublishedChanges records the changes of a batch that the stream is returning, so that a
 // later rollback can tell which changes were already published.
-func (dec *decoder) trackPublishedChanges(b *source.Batch) {
-	dec.trackUncommittedRows(b)
-	dec.returnedChangeCount += len(b.Changes)
+func (t *transaction) trackPublishedChanges(b *source.Batch) {
+	t.trackUncommittedRows(b)
+	t.returnedChangeCount += len(b.Changes)
 }
 
 // trackUncommittedRows records which tables in the batch have rows from the open transaction. These
 // rows are published before the stream knows whether the transaction rolls them back.
-func (dec *decoder) trackUncommittedRows(b *source.Batch) {
+func (t *transaction) trackUncommittedRows(b *source.Batch) {
 	var last *source.Table
-	for i := len(b.Changes) - 1; i >= 0 && dec.tx.containsChange(&b.Changes[i]); i-- {
+	for i := len(b.Changes) - 1; i >= 0 && t.containsChange(&b.Changes[i]); i-- {
 		if table := b.Changes[i].Table; table != last {
-			if last = table; dec.tx.lastPublishedChange == nil {
-				dec.tx.lastPublishedChange = map[string]int{}
+			if last = table; t.lastPublishedChange == nil {
+				t.lastPublishedChange = map[string]int{}
 			}
-			dec.tx.lastPublishedChange[table.Name] = max(dec.tx.lastPublishedChange[table.Name], dec.returnedChangeCount+i+1)
+			t.lastPublishedChange[table.Name] = max(t.lastPublishedChange[table.Name], t.returnedChangeCount+i+1)
 		}
 	}
 }
@@ -264,15 +240,15 @@ func (t *transaction) containsChange(c *source.Change) bool {
 	return t.open && c.Place == t.positionText()
 }
 
-// handleRollback handles a ROLLBACK by removing the transaction's changes from the batch. Tables
-// with changes that were already published get a gap, so that a backfill corrects them.
-func (dec *decoder) handleRollback(ctx context.Context, b *source.Batch) {
+// handleRollback handles a ROLLBACK by removing the transaction's changes from the batch. It
+// returns the tables with changes that were already published, which a backfill must correct.
+func (t *transaction) handleRollback(b *source.Batch) (stale []string) {
 	n := len(b.Changes)
-	for n > 0 && dec.tx.containsChange(&b.Changes[n-1]) {
+	for n > 0 && t.containsChange(&b.Changes[n-1]) {
 		n--
 	}
 	truncateBatch(b, n)
-	dec.requestBackfillsAfterRollback(ctx, 0)
+	return t.takeRolledBackTables(0)
 }
 
 // truncateBatch keeps only the first n changes of a batch.
@@ -282,46 +258,47 @@ func truncateBatch(b *source.Batch, n int) {
 }
 
 // setSavepoint records a savepoint, replacing any older one of the same name.
-func (dec *decoder) setSavepoint(b *source.Batch, name string) {
+func (t *transaction) setSavepoint(b *source.Batch, name string) {
 	// The server ignores accents when it compares savepoint names. A savepoint with a non-ASCII
 	// name may thus have replaced any other savepoint, so forget them all.
 	beyondASCII := strings.ContainsFunc(name, func(r rune) bool { return r >= utf8.RuneSelf })
-	if beyondASCII || len(dec.tx.savepoints) >= maxCached {
-		clear(dec.tx.savepoints)
+	if beyondASCII || len(t.savepoints) >= maxCached {
+		clear(t.savepoints)
 	}
 	if name == "" || beyondASCII {
 		return
 	}
-	if dec.tx.savepoints == nil {
-		dec.tx.savepoints = map[string]int{}
+	if t.savepoints == nil {
+		t.savepoints = map[string]int{}
 	}
-	dec.tx.savepoints[name] = dec.returnedChangeCount + len(b.Changes)
+	t.savepoints[name] = t.returnedChangeCount + len(b.Changes)
 }
 
-// handleRollbackToSavepoint handles a ROLLBACK TO. If the savepoint is unknown, any change of the
-// transaction may have been rolled back.
-func (dec *decoder) handleRollbackToSavepoint(ctx context.Context, b *source.Batch, savepoint string) {
-	last, known := dec.tx.savepoints[savepoint]
+// handleRollbackToSavepoint is handleRollback for a ROLLBACK TO. If the savepoint is unknown, any
+// change of the transaction may have been rolled back.
+func (t *transaction) handleRollbackToSavepoint(b *source.Batch, savepoint string) (stale []string) {
+	last, known := t.savepoints[savepoint]
 	if known {
-		truncateBatch(b, max(0, last-dec.returnedChangeCount))
-		maps.DeleteFunc(dec.tx.savepoints, func(_ string, at int) bool { return at > last })
+		truncateBatch(b, max(0, last-t.returnedChangeCount))
+		maps.DeleteFunc(t.savepoints, func(_ string, at int) bool { return at > last })
 	} else {
-		dec.trackUncommittedRows(b)
+		t.trackUncommittedRows(b)
 	}
-	dec.requestBackfillsAfterRollback(ctx, last)
+	return t.takeRolledBackTables(last)
 }
 
-// requestBackfillsAfterRollback requests a backfill of each table whose changes were published and
-// then rolled back. Changes are numbered consecutively, and the rollback undid those after
-// lastKeptChange. Later rollbacks need not consider the same changes again, because a backfill
-// republishes the whole table.
-func (dec *decoder) requestBackfillsAfterRollback(ctx context.Context, lastKeptChange int) {
-	for table, newest := range dec.tx.lastPublishedChange {
+// takeRolledBackTables returns and forgets the tables whose changes were published and then rolled
+// back. The rollback undid the changes after lastKeptChange. Later rollbacks need not consider the
+// same changes again, because a backfill republishes the whole table.
+func (t *transaction) takeRolledBackTables(lastKeptChange int) (tables []string) {
+	for table, newest := range t.lastPublishedChange {
 		if newest > lastKeptChange {
-			dec.coverage.queueGap(ctx, dec.at, causeRollback, table)
-			delete(dec.tx.lastPublishedChange, table)
+			tables = append(tables, table)
+			delete(t.lastPublishedChange, table)
 		}
 	}
+
+	return tables
 }
 
 // maxTransactionWait limits how long a read waits for the rest of a transaction. The server sends a
@@ -333,7 +310,7 @@ const maxTransactionWait = 100 * time.Millisecond
 // rollback can drop its rows before they are published. The deadline is the time `began` plus
 // maxTransactionWait.
 func (s *stream) awaitRestOfTransaction(ctx context.Context, began time.Time) bool {
-	if !s.decoder.tx.open || !s.dialer.mariaDB() {
+	if !s.cursor.tx.open || !s.dialer.mariaDB() {
 		return false
 	}
 	select {

@@ -69,7 +69,7 @@ func (dec *decoder) bufferXAEventIfTableIsCaptured(e *events.Event) error {
 			return err
 		}
 		delete(branch.uncaptured, id)
-		if dec.selector.Captures(name) {
+		if dec.captured.selector.Captures(name) {
 			branch.tables[name] = true
 		} else {
 			branch.uncaptured[id] = true
@@ -89,7 +89,7 @@ func (dec *decoder) bufferXAEvent(e *events.Event) error {
 	if branch.tooLarge == nil {
 		branch.tooLarge = dec.prepared.buffer(dec.tx.xid, e)
 	}
-	if !dec.coverage.state.skipUnreadable {
+	if !dec.captured.skipUnreadable {
 		return branch.tooLarge
 	}
 	if branch.tooLarge != nil {
@@ -133,31 +133,31 @@ const preparedXAWarnAfter = time.Minute
 
 // warnIfXABlocksCheckpoint warns once when a prepared XA transaction has blocked the checkpoint for
 // preparedXAWarnAfter. A restart would reread the whole binlog after that checkpoint.
-func (dec *decoder) warnIfXABlocksCheckpoint(ctx context.Context) {
-	if !dec.preparedXABlocksCheckpoint() || dec.prepared.warned || time.Since(dec.prepared.since) < preparedXAWarnAfter {
+func (cur *cursor) warnIfXABlocksCheckpoint(ctx context.Context) {
+	if !cur.preparedXABlocksCheckpoint() || cur.prepared.warned || time.Since(cur.prepared.since) < preparedXAWarnAfter {
 		return
 	}
-	dec.prepared.warned = true
-	dec.log.WarnContext(ctx, "the checkpoint does not advance past a prepared XA transaction until the transaction is committed or rolled back",
-		"xids", strings.Join(slices.Sorted(maps.Keys(dec.prepared.byXID)), " "))
+	cur.prepared.warned = true
+	cur.log.WarnContext(ctx, "the checkpoint does not advance past a prepared XA transaction until the transaction is committed or rolled back",
+		"xids", strings.Join(slices.Sorted(maps.Keys(cur.prepared.byXID)), " "))
 }
 
 // warnIfXAStaysPrepared warns once about each MySQL XA transaction that has stayed prepared for
 // preparedXAWarnAfter, because its application may have died. The checkpoint still advances, but a
 // restart rereads the transaction, so the server must keep its binlog file.
-func (dec *decoder) warnIfXAStaysPrepared(ctx context.Context) {
-	if dec.at.kind != kindMySQL {
+func (cur *cursor) warnIfXAStaysPrepared(ctx context.Context) {
+	if cur.at.kind != kindMySQL {
 		return
 	}
 	var xids []string
-	for xid, b := range dec.prepared.byXID {
+	for xid, b := range cur.prepared.byXID {
 		if !b.warned && time.Since(b.since) >= preparedXAWarnAfter {
 			b.warned, xids = true, append(xids, xid)
 		}
 	}
 	if len(xids) > 0 {
 		slices.Sort(xids)
-		dec.log.WarnContext(ctx, "an XA transaction is still prepared. End it with XA COMMIT or XA ROLLBACK: "+
+		cur.log.WarnContext(ctx, "an XA transaction is still prepared. End it with XA COMMIT or XA ROLLBACK: "+
 			"if the server purges the binlog file that contains the transaction, the pipeline cannot resume after a restart",
 			"xids", strings.Join(xids, " "))
 	}
@@ -203,15 +203,15 @@ func (dec *decoder) handleXAPrepare(ctx context.Context, b *source.Batch, e *eve
 		dec.tx.xid, dec.tx.onePhase = "", xid
 		return dec.finishPreparedXA(ctx, b, e, xid, true)
 	}
-	if dec.at.kind == kindMySQL {
+	if dec.cursor.at.kind == kindMySQL {
 		// Add the GTID to the position only at XA COMMIT or XA ROLLBACK, so that a restart rereads
 		// the prepared transaction.
 		dec.prepared.byXID[xid].ids = []gtid.ID{dec.tx.id}
-		dec.tx = transaction{}
+		*dec.tx = transaction{}
 		return nil
 	}
 	dec.tx.xid = "" // its events stay in dec.prepared
-	return dec.advancePosition(e)
+	return dec.endTransaction(e)
 }
 
 // finishPreparedXA commits or rolls back an XA transaction whose events are buffered.
@@ -219,7 +219,7 @@ func (dec *decoder) finishPreparedXA(ctx context.Context, b *source.Batch, e *ev
 	branch, known := dec.prepared.byXID[xid]
 	if !known {
 		if commits {
-			dec.coverage.queueGap(ctx, dec.at, causeMissedXA+": "+xid, dec.coverage.capturedTables()...)
+			dec.queueGap(ctx, causeMissedXA+": "+xid, dec.coverage.capturedTables())
 		}
 		return dec.endTransaction(e)
 	}
@@ -231,47 +231,16 @@ func (dec *decoder) finishPreparedXA(ctx context.Context, b *source.Batch, e *ev
 	}
 	dec.prepared.drop(xid)
 	for _, id := range ids {
-		dec.at.set.Add(id)
+		dec.cursor.at.set.Add(id)
 	}
 	return dec.endTransaction(e)
-}
-
-// positionWithPreparedXA returns the stream's position plus the GTIDs of prepared XA transactions.
-// The server's gtid_executed includes these GTIDs, whereas a MySQL checkpoint does not.
-func (dec *decoder) positionWithPreparedXA() position {
-	to := dec.at
-	if to.kind != kindMySQL || dec.prepared.empty() {
-		return to
-	}
-	to.set = to.set.Clone()
-	for _, b := range dec.prepared.byXID {
-		for _, id := range b.ids {
-			to.set.Add(id)
-		}
-	}
-	return to
-}
-
-// addPurgedGTIDs adds GTIDs that no binlog file contains to the stream's position, and reports
-// whether the position changed. It leaves out the GTIDs of prepared XA transactions.
-func (dec *decoder) addPurgedGTIDs(gone gtid.Set) bool {
-	if dec.at.kind != kindMySQL {
-		return false
-	}
-	changed := gone.Minus(dec.positionWithPreparedXA().set)
-	if changed.Empty() {
-		return false
-	}
-	dec.at.set, dec.moved = dec.at.set.Union(changed), true
-	dec.ended.file, dec.ended.offset = dec.file, dec.offset
-	return true
 }
 
 // replayXAEvents processes the buffered events as part of the committing transaction. If it returns
 // errBatchFull, the next call continues with the event that did not fit.
 func (dec *decoder) replayXAEvents(ctx context.Context, b *source.Batch, branch *xaBranch) error {
 	if branch.tooLarge != nil {
-		return dec.coverage.skipUnreadableEvent(ctx, dec.at, branch.tooLarge, slices.Sorted(maps.Keys(branch.tables))...)
+		return dec.coverage.skipUnreadableEvent(ctx, dec.cursor.at, branch.tooLarge, slices.Sorted(maps.Keys(branch.tables))...)
 	}
 	for len(branch.events) > 0 {
 		e := &branch.events[0]

@@ -59,7 +59,7 @@ func (s *Source) open(ctx context.Context, checkpoint position, memory source.Pi
 
 	// The start position can differ from the stored checkpoint after a failover, or if the server
 	// executed transactions without logging them. Report it as new, so that the pipeline stores it.
-	st.decoder.moved = from.at.encode() != checkpoint.encode()
+	st.cursor.moved = from.at.encode() != checkpoint.encode()
 
 	err = st.coverage.syncWithConfigRules(ctx, from.at)
 	st.catalog.close()

@@ -38,7 +38,7 @@ func TestMonitor_EstimatesOffsetInInnoDBBinlog(t *testing.T) {
 		}
 		return p
 	}
-	j, m := newDecoder(kindMariaDB), new(monitor)
+	j, m := decoderAt(kindMariaDB), new(monitor)
 	for _, e := range []struct {
 		kind replication.EventType
 		body []byte
@@ -47,7 +47,7 @@ func TestMonitor_EstimatesOffsetInInnoDBBinlog(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	m.setStreamPosition(j.file, j.offset, at("mariadb:0-1-7"))
+	m.setStreamPosition(j.cursor.file, j.cursor.offset, at("mariadb:0-1-7"))
 	if binlogEndsBeforeReadPosition(file, 20000, m.streamPosition()) {
 		t.Errorf("got the place %+v, which is behind the end of the log", m.streamPosition())
 	}

@@ -175,7 +175,7 @@ func (s *stream) trackReadAhead(b *source.Batch) {
 	if s.pastStart = s.pastStart || s.coverage.caughtUp; s.pastStart && b.Pos != "" {
 		s.published = published{end: b.Pos}
 	}
-	if n := len(b.Changes); n > 0 && (b.Pos == "" || s.decoder.tx.containsChange(&b.Changes[n-1])) && !s.semiSync.isEnabled() {
+	if n := len(b.Changes); n > 0 && (b.Pos == "" || s.cursor.tx.containsChange(&b.Changes[n-1])) && !s.semiSync.isEnabled() {
 		s.published.open = b.Changes[n-1].Place
 	}
 	s.readAhead.Set(s.published)

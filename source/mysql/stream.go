@@ -22,6 +22,7 @@ type stream struct {
 	readAhead  *source.ReadAhead[published]
 	coverage   *capturedTableTracker
 	dump       *dump
+	cursor     *cursor
 	decoder    *decoder
 	catalog    *catalogClient // shared with the decoder
 	semiSync   *semiSync
@@ -50,10 +51,7 @@ func (s *Source) newStream(from *start, d *dump, memory source.PipelineState, li
 	coverage := s.captured.newTracker(memory, client, from.at.encode(), listed)
 	acked := newSemiSync(from.role.semiSync)
 
-	dec := &decoder{lowerCaseNames: pinned.server.lowerCaseNames, selector: s.selector, coverage: coverage, log: s.log, at: from.at.clone(), guesses: map[string]catalogGuess{}, sideEffects: map[uncapturedTable]string{}}
-	dec.tables = newTableCache(s.dialer.mariaDB(), s.selector, client, dec)
-	coverage.checkPublishable = dec.tables.checkPublishable
-	coverage.readPosition = dec.positionWithPreparedXA
+	cur := &cursor{at: from.at.clone(), log: s.log}
 
 	return &stream{
 		dialer:    s.dialer,
@@ -61,7 +59,8 @@ func (s *Source) newStream(from *start, d *dump, memory source.PipelineState, li
 		memory:    memory,
 		readAhead: &s.resumer.readAhead,
 		dump:      d,
-		decoder:   dec,
+		cursor:    cur,
+		decoder:   newDecoder(pinned.server, cur, client, s.captured, coverage),
 		coverage:  coverage,
 		catalog:   client,
 		semiSync:  acked,
@@ -89,7 +88,7 @@ func (s *stream) Next(ctx context.Context, b *source.Batch) error {
 	if err := s.awaitBatch(ctx, b); err != nil {
 		return err
 	}
-	s.decoder.trackPublishedChanges(b)
+	s.cursor.tx.trackPublishedChanges(b)
 	s.trackReadAhead(b)
 	return nil
 }
@@ -164,26 +163,26 @@ func (s *stream) addQueuedEventsToBatch(ctx context.Context, b *source.Batch) er
 	if err != nil {
 		return err
 	}
-	s.monitor.setStreamPosition(s.decoder.file, s.decoder.offset, s.decoder.at)
+	s.monitor.setStreamPosition(s.cursor.file, s.cursor.offset, s.cursor.at)
 	s.addUnloggedGTIDsToPosition(ctx)
-	s.decoder.warnIfXABlocksCheckpoint(ctx)
-	s.decoder.warnIfXAStaysPrepared(ctx)
+	s.cursor.warnIfXABlocksCheckpoint(ctx)
+	s.cursor.warnIfXAStaysPrepared(ctx)
 	if err := s.syncWithServerTableList(ctx); err != nil {
 		return err
 	}
 	if stored, err := s.coverage.flushQueuedGaps(ctx, ended != nil); err != nil || !stored {
 		return err
 	}
-	if e, ok := s.semiSync.takeCommittedPosition(s.decoder.takeNextCheckpoint); ok {
+	if e, ok := s.semiSync.takeCommittedPosition(s.cursor.takeNextCheckpoint); ok {
 		b.Pos = e.at.encode()
 		s.saveOrigin(e)
 		return s.coverage.updateTablesIfCaughtUp(ctx, e.at)
 	}
-	if !s.decoder.tx.open {
+	if !s.cursor.tx.open {
 		// The checkpoint is held back, for example by a prepared XA transaction or by a transaction
 		// that no replica has acknowledged. The capturedTableTracker must still learn how far the
 		// stream has read.
-		if err := s.coverage.updateTablesIfCaughtUp(ctx, s.decoder.at); err != nil {
+		if err := s.coverage.updateTablesIfCaughtUp(ctx, s.cursor.at); err != nil {
 			return err
 		}
 	}
@@ -209,12 +208,12 @@ func (s *stream) addQueuedEventsToBatch(ctx context.Context, b *source.Batch) er
 // status reports the problem instead (see warnIfChangesAreMissing).
 func (s *stream) addUnloggedGTIDsToPosition(ctx context.Context) {
 	gone := s.monitor.purged.Load()
-	if gone == nil || s.decoder.tx.open || s.decoder.isCurrentEventBefore(&gone.asOf) {
+	if gone == nil || s.cursor.tx.open || s.cursor.isCurrentEventBefore(&gone.asOf) {
 		return
 	}
 	s.monitor.purged.CompareAndSwap(gone, nil)
-	if s.decoder.addPurgedGTIDs(gone.set) && !gone.appliesUnlogged {
-		s.coverage.queueGap(ctx, s.decoder.at, causeUnlogged, s.coverage.capturedTables()...)
+	if s.cursor.addPurgedGTIDs(gone.set) && !gone.appliesUnlogged {
+		s.coverage.queueGap(ctx, s.cursor.at, causeUnlogged, s.coverage.capturedTables()...)
 	}
 }
 
@@ -222,7 +221,7 @@ func (s *stream) addUnloggedGTIDsToPosition(ctx context.Context) {
 // list. It does nothing in the middle of a transaction: the stream's position is then still before
 // the transaction, although some of the transaction's rows may already have been skipped.
 func (s *stream) syncWithServerTableList(ctx context.Context) error {
-	if s.decoder.tx.open || s.monitor.listing.Load() == nil {
+	if s.cursor.tx.open || s.monitor.listing.Load() == nil {
 		return nil
 	}
 	l := s.monitor.listing.Swap(nil)
@@ -232,12 +231,12 @@ func (s *stream) syncWithServerTableList(ctx context.Context) error {
 	if s.coverage.isSkippedTableNewlyVisible(l) {
 		s.decoder.tables.invalidate() // the catalog can now describe these tables
 		if s.coverage.caughtUp {
-			if err := s.coverage.resumeFixedTables(ctx, s.decoder.at, matchEveryTable); err != nil {
+			if err := s.coverage.resumeFixedTables(ctx, s.cursor.at, matchEveryTable); err != nil {
 				return err
 			}
 		}
 	}
-	return s.coverage.captureNewlyVisibleTables(ctx, l, s.decoder.at)
+	return s.coverage.captureNewlyVisibleTables(ctx, l, s.cursor.at)
 }
 
 // readEvents processes events until the queue is empty or the batch is full. If the dump has ended,

@@ -26,45 +26,35 @@ type catalogGuess struct {
 
 // recordCatalogDefinition records that a table's rows are decoded with a definition from the
 // catalog. checkForMisdecodedRows later detects whether that definition was newer than the rows.
-func (dec *decoder) recordCatalogDefinition(table string, keyIsUniqueIndex bool, binlogEnd transactionEnd) {
-	dec.guesses[table] = catalogGuess{asOf: binlogEnd, keyIsUniqueIndex: keyIsUniqueIndex}
-}
-
-// isCurrentEventBefore reports whether the current event precedes e in the same binlog.
-func (dec *decoder) isCurrentEventBefore(e *transactionEnd) bool {
-	if e.at.kind == kindMariaDB {
-		return !dec.at.hasReached(e.at)
-	}
-	_, number, err := splitBinlogName(dec.file)
-	_, last, lastErr := splitBinlogName(e.file)
-	return err != nil || lastErr != nil || number < last || number == last && dec.offset < e.offset
+func (h *statementHandler) recordCatalogDefinition(table string, keyIsUniqueIndex bool, binlogEnd transactionEnd) {
+	h.guesses[table] = catalogGuess{asOf: binlogEnd, keyIsUniqueIndex: keyIsUniqueIndex}
 }
 
 // checkForMisdecodedRows is called for each statement that may have changed a table's columns. If
 // the stream lags, the catalog may have shown the result of this statement while the stream was
 // still decoding older rows. Those rows were then decoded with the wrong definition, so the table
 // is marked for a backfill.
-func (dec *decoder) checkForMisdecodedRows(ctx context.Context, s ddl.Statement) {
-	tables := []string{dec.normalizeName(s.Redefined)}
-	if table := dec.normalizeName(s.Reindexed); dec.guesses[table].keyIsUniqueIndex {
+func (h *statementHandler) checkForMisdecodedRows(ctx context.Context, s ddl.Statement) {
+	tables := []string{h.normalizeName(s.Redefined)}
+	if table := h.normalizeName(s.Reindexed); h.guesses[table].keyIsUniqueIndex {
 		tables = append(tables, table)
 	}
 	if s.Verb == ddl.Rename { // a copy may have replaced the table
-		tables = append(tables, dec.normalizeNames(s.Tables)...)
+		tables = append(tables, h.normalizeNames(s.Tables)...)
 	}
 	for _, table := range tables {
-		dec.requestBackfillIfMisdecoded(ctx, table)
+		h.requestBackfillIfMisdecoded(ctx, table)
 	}
 }
 
 // requestBackfillIfMisdecoded is called when the current event changes a table's columns. If the
 // table's definition was read from the catalog after the server had logged this event, the
 // definition was too new for the rows before the event. The table is then marked for a backfill.
-func (dec *decoder) requestBackfillIfMisdecoded(ctx context.Context, table string) {
-	g, ok := dec.guesses[table]
-	delete(dec.guesses, table)
-	if ok && dec.isCurrentEventBefore(&g.asOf) {
-		dec.coverage.queueGap(ctx, dec.at, causeMisread, table)
+func (h *statementHandler) requestBackfillIfMisdecoded(ctx context.Context, table string) {
+	g, ok := h.guesses[table]
+	delete(h.guesses, table)
+	if ok && h.cursor.isCurrentEventBefore(&g.asOf) {
+		h.coverage.queueGap(ctx, h.cursor.at, causeMisread, table)
 	}
 }
 
