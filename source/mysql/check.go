@@ -5,7 +5,6 @@ import (
 	"log/slog"
 	"math"
 	"math/rand/v2"
-	"slices"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
@@ -39,38 +38,42 @@ type CheckOptions struct {
 // If a Fix begins with SQL, the whole Fix is SQL, and its remarks are SQL comments. An
 // administrator must run that SQL if the database user lacks the privileges.
 func Check(ctx context.Context, cfg Config, sel source.Selector, opts CheckOptions) []kafkasync.Finding {
-	c := &checker{cfg: cfg, sel: sel, opts: opts}
-	c.run(ctx)
-	return c.All()
+	r := &report{opts: opts}
+	c := &checker{report: r, settings: settingsChecker{r}, sel: sel, serverID: cfg.ServerID}
+
+	c.run(ctx, cfg)
+	return r.All()
 }
 
-// checker holds the state of one Check: the properties of the server and its tables, and the
-// findings.
-type checker struct {
+// report collects the findings of one Check.
+type report struct {
 	findings.List
 
-	cfg    Config
-	sel    source.Selector
-	opts   CheckOptions
 	dialer *dialer
+	opts   CheckOptions
+}
+
+// checker runs the checks that ask the server.
+type checker struct {
+	*report
+
+	settings settingsChecker
+	sel      source.Selector
+	serverID uint32 // of the pipeline's first node
+
 	// dumps uses a random server_id. With the pipeline's server_id, the check would disconnect the
 	// binlog stream of a running pipeline.
 	dumps   *dumper
 	servers *chooser
 
 	conn   *session
-	server serverFacts
+	server checkedServer
 	// resumeErr is why none of the URL's servers can resume from the checkpoint. It is nil if one
 	// can, or if that is unknown.
 	resumeErr error
-	tables    []*Table // all tables visible to the user
-	captured  []*Table
-	// transactionalEngines are the storage engines of the server that support transactions.
-	transactionalEngines []string
 }
 
-func (c *checker) run(ctx context.Context) {
-	probe := c.cfg
+func (c *checker) run(ctx context.Context, probe Config) {
 	// MariaDB disconnects a binlog reader when another one connects with the same server id.
 	probe.ServerID = math.MaxUint32 - rand.Uint32N(1<<20)
 
@@ -87,46 +90,45 @@ func (c *checker) run(ctx context.Context) {
 	}
 	defer c.conn.close()
 	c.checkNetwork(ctx)
-	c.checkBinlogSettings(c.server)
-	c.checkGTIDSettings(c.server)
+	c.settings.checkBinlogSettings(c.server)
+	c.settings.checkGTIDSettings(c.server)
 	// The error is ignored: checkBinlogAccess reports why the binlog cannot be read.
 	c.server.oldestBinlogAge, _ = c.oldestBinlogAge(ctx)
-	c.checkRetention(c.server)
-	c.checkReceivesChanges(c.server)
+	c.settings.checkRetention(c.server)
+	c.settings.checkReceivesChanges(c.server)
 	c.checkReplica(ctx)
-	c.checkGaleraNode(c.server)
-	c.checkSemiSync(c.server)
+	c.settings.checkGaleraNode(c.server)
+	c.settings.checkSemiSync(c.server)
 	c.checkServerIDConflicts(ctx)
 	c.checkCompressionAndXAUse(ctx)
-	if err := c.loadTables(ctx); err != nil {
+
+	tables := &tableChecker{report: c.report, sel: c.sel, server: c.server}
+	if err := tables.load(ctx, c.conn); err != nil {
 		c.reportFailure("T01", err)
 		return
 	}
-	c.checkTableRules()
-	c.checkTables()
-	c.checkRowImages()
-	c.checkCascades()
+	tables.checkTableRules()
+	tables.checkTables()
+	tables.checkRowImages()
+	tables.checkCascades()
 	c.checkExcessPrivileges(ctx)
-	c.checkBinlogAccess(ctx)
-	c.checkBackfillAccess(ctx)
-}
-
-func (c *checker) loadTables(ctx context.Context) (err error) {
-	if c.tables, c.captured, err = List(ctx, c.conn, c.sel); err != nil {
-		return err
-	}
-
-	engines, err := c.conn.queryStrings(ctx, "inspecting the tables", "SELECT ENGINE FROM information_schema.ENGINES WHERE TRANSACTIONS = 'YES'")
-	c.transactionalEngines = slices.Concat(engines...)
-	return err
+	c.checkBinlogAccess(ctx, tables.captured)
+	tables.checkBackfillAccess(ctx)
 }
 
 // reportFailure reports a check that could not be carried out.
-func (c *checker) reportFailure(id string, err error) { c.ReportFailure(id, err, c.withPipelineName) }
+func (c *report) reportFailure(id string, err error) { c.ReportFailure(id, err, c.withPipelineName) }
 
 // withPipelineName inserts the pipeline's name into the text of a suggested remedy.
-func (c *checker) withPipelineName(remedy string) string {
+func (c *report) withPipelineName(remedy string) string {
 	return faults.InsertPipelineName(remedy, c.opts.Pipeline)
 }
 
-func (c *checker) mariaDB() bool { return c.cfg.Flavour == MariaDB }
+// chooseByFlavour returns ofMariaDB for a MariaDB server, and ofMySQL otherwise. Some checks have a
+// different id for each flavour.
+func (c *report) chooseByFlavour(ofMySQL, ofMariaDB string) string {
+	if c.dialer.mariaDB() {
+		return ofMariaDB
+	}
+	return ofMySQL
+}

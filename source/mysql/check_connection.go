@@ -14,25 +14,25 @@ func (c *checker) connect(ctx context.Context) bool {
 			c.conn, c.server = conn, server
 		default:
 			server.standby = true
-			c.checkBinlogSettings(server)
-			c.checkGTIDSettings(server)
-			c.checkRetention(server)
-			c.checkReceivesChanges(server)
-			c.checkReplicaSettings(server)
-			c.checkGaleraNode(server)
-			c.checkSemiSync(server)
+			c.settings.checkBinlogSettings(server)
+			c.settings.checkGTIDSettings(server)
+			c.settings.checkRetention(server)
+			c.settings.checkReceivesChanges(server)
+			c.settings.checkReplicaSettings(server)
+			c.settings.checkGaleraNode(server)
+			c.settings.checkSemiSync(server)
 			conn.close()
 		}
 	}
 	if c.conn == nil {
 		if !c.HasProblem("M19", "M02", "M01") {
 			c.Errorf("M11", "the pipeline waits for a writable server", "wait for the failover to finish, or add the primary to source."+
-				c.cfg.Flavour+".url; to read from a replica, list only that replica",
+				c.dialer.flavour+".url; to read from a replica, list only that replica",
 				"no server in the URL accepts writes")
 		}
 		return false
 	}
-	c.Okf("M02", "the server is %s", map[string]string{MySQL: "MySQL", MariaDB: "MariaDB"}[c.cfg.Flavour])
+	c.Okf("M02", "the server is %s", map[string]string{MySQL: "MySQL", MariaDB: "MariaDB"}[c.dialer.flavour])
 	c.Okf("M01", "the server version is %s", c.server.version)
 	if isReadOnly(c.server.variables["read_only"]) {
 		c.Okf("M11", "the server is read-only; kafkasync reads from it because it is the only host in the URL")
@@ -66,28 +66,30 @@ func (c *checker) findHostToResumeFrom(ctx context.Context) string {
 
 // connectAndCheckServer connects to one server and checks its flavour and version. The connection
 // is nil if a check fails.
-func (c *checker) connectAndCheckServer(ctx context.Context, host string) (*session, serverFacts) {
+func (c *checker) connectAndCheckServer(ctx context.Context, host string) (*session, checkedServer) {
 	limit, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	conn, err := c.dialer.authenticate(limit, host)
 	if err != nil {
 		c.reportFailure("M19", err)
-		return nil, serverFacts{}
+		return nil, checkedServer{}
 	}
 	if err := conn.server.requireFlavour(); err != nil {
 		c.reportFailure("M02", err)
 		conn.close()
-		return nil, serverFacts{}
+		return nil, checkedServer{}
 	}
-	server, err := conn.inspect(ctx)
+	facts, err := conn.inspect(ctx)
 	if err != nil {
 		c.reportFailure("M19", err) // for example, an expired password
 		conn.close()
-		return nil, serverFacts{}
+		return nil, checkedServer{}
 	}
-	if !c.checkVersion(server) {
+
+	server := checkedServer{serverFacts: facts}
+	if !c.settings.checkVersion(server) {
 		conn.close()
-		return nil, serverFacts{}
+		return nil, checkedServer{}
 	}
 	conn.server.gtid = server.variableIs("gtid_mode", "ON")
 	if server.role, err = c.dialer.queryRoleAmongHosts(ctx, conn); err != nil {
@@ -97,14 +99,14 @@ func (c *checker) connectAndCheckServer(ctx context.Context, host string) (*sess
 }
 
 // checkVersion reports whether the server version is supported.
-func (c *checker) checkVersion(f serverFacts) bool {
+func (c settingsChecker) checkVersion(f checkedServer) bool {
 	const why = "the binlog of this version does not include column names and keys"
 	switch {
-	case c.mariaDB() && !f.versionAtLeast(10, 6):
+	case c.dialer.mariaDB() && !f.versionAtLeast(10, 6):
 		c.Errorf("M01", "backfills cannot read tables on this version, so missed changes cannot be repaired",
 			"upgrade the server to MariaDB 10.6 or later", "the server at %s is MariaDB %s", f.host, f.version)
 		return false
-	case !c.mariaDB() && !f.versionAtLeast(8, 0):
+	case !c.dialer.mariaDB() && !f.versionAtLeast(8, 0):
 		c.Errorf("M01", why, "upgrade the server to MySQL 8.0 or later", "the server at %s is MySQL %s", f.host, f.version)
 		return false
 	}
@@ -116,7 +118,7 @@ func (c *checker) checkVersion(f serverFacts) bool {
 func (c *checker) checkNetwork(ctx context.Context) {
 	if c.conn.server.tlsConfig == nil {
 		c.Hintf("M26", "others on the network can read the changes, and can impersonate the server",
-			"set tls=verify-full and ssl-ca=/path/to/ca.pem in source."+c.cfg.Flavour+".url", "the connection is not encrypted")
+			"set tls=verify-full and ssl-ca=/path/to/ca.pem in source."+c.dialer.flavour+".url", "the connection is not encrypted")
 	}
 	c.Okf("M26", "the connection is encrypted")
 	c.checkForLoadBalancer(ctx)
@@ -139,7 +141,7 @@ func (c *checker) checkForLoadBalancer(ctx context.Context) {
 	defer second.close()
 	if second.server.identity != c.conn.server.identity {
 		c.Errorf("M29", "kafkasync would read the binlog from one server, but query the binlog position on a different server",
-			"replace the load balancer or proxy with the database server's own address in source."+c.cfg.Flavour+".url; "+
+			"replace the load balancer or proxy with the database server's own address in source."+c.dialer.flavour+".url; "+
 				"if there are several servers, list all of them",
 			"two connections to %s reach different servers", c.server.host)
 	}

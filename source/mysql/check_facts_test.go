@@ -9,6 +9,11 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
+// checkerOf returns a checker for a URL with two servers.
+func checkerOf(flavour string) settingsChecker {
+	return settingsChecker{&report{dialer: &dialer{flavour: flavour, hosts: []string{"db", "other"}}}}
+}
+
 func TestCheckVersion_AcceptsDocumentedVersions(t *testing.T) {
 	for _, tt := range []struct {
 		flavour, version string
@@ -16,8 +21,8 @@ func TestCheckVersion_AcceptsDocumentedVersions(t *testing.T) {
 	}{
 		{MySQL, "5.7.44", false}, {MySQL, "8.0.11", true}, {MariaDB, "10.5.29-MariaDB", false}, {MariaDB, "10.6.1-MariaDB", true},
 	} {
-		c := &checker{cfg: Config{Flavour: tt.flavour}}
-		if got := c.checkVersion(serverFacts{version: tt.version}); got != tt.want {
+		c := checkerOf(tt.flavour)
+		if got := c.checkVersion(checkedServer{serverFacts: serverFacts{version: tt.version}}); got != tt.want {
 			t.Errorf("%s %s: got %t, want %t", tt.flavour, tt.version, got, tt.want)
 		}
 	}
@@ -37,11 +42,11 @@ func TestBinlogRetention_IsDerivedFromServerExpiryVariables(t *testing.T) {
 		{map[string]string{seconds: "0", days: "0"}, 0, ""},
 		{map[string]string{seconds: "172800", "binlog_expire_logs_auto_purge": "OFF"}, 0, ""},
 	} {
-		f := serverFacts{variables: tt.variables}
+		f := checkedServer{serverFacts: serverFacts{variables: tt.variables}}
 		if got, err := f.binlogRetention(); got != tt.want || err != nil {
 			t.Errorf("%v: got %v (%v), want %v", tt.variables, got, err, tt.want)
 		}
-		c := &checker{cfg: Config{Flavour: MySQL}}
+		c := checkerOf(MySQL)
 		c.checkRetention(f)
 		if fix, _, _ := strings.Cut(c.All()[0].Fix, " -- "); fix != tt.fix {
 			t.Errorf("%v: got the fix %q, want %q", tt.variables, fix, tt.fix)
@@ -70,14 +75,15 @@ func TestShowReplicaStatus_UsesSyntaxOfServerVersion(t *testing.T) {
 // findingFor returns the first finding with an id for a server that has these variables and
 // otherwise healthy settings.
 func findingFor(id, version string, purgedAt time.Duration, variables map[string]string) kafkasync.Finding {
-	f := serverFacts{host: "db", version: version, oldestBinlogAge: purgedAt, variables: map[string]string{
+	f := checkedServer{oldestBinlogAge: purgedAt}
+	f.serverFacts = serverFacts{host: "db", version: version, variables: map[string]string{
 		"log_bin": "ON", "binlog_format": "ROW", "binlog_row_metadata": "FULL", "gtid_mode": "ON", "sync_binlog": "1", "binlog_expire_logs_seconds": "2592000",
 	}}
 	maps.Copy(f.variables, variables)
 	f.rds.detected = f.detectProvider() == rds || f.detectProvider() == aurora
-	c := &checker{cfg: Config{Flavour: MySQL}, dialer: &dialer{hosts: []string{"db", "other"}}}
+	c := checkerOf(MySQL)
 	if strings.Contains(version, "MariaDB") {
-		c.cfg.Flavour = MariaDB
+		c = checkerOf(MariaDB)
 	}
 	c.checkBinlogSettings(f)
 	c.checkGTIDSettings(f)

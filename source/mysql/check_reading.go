@@ -28,7 +28,7 @@ func (c *checker) checkExcessPrivileges(ctx context.Context) {
 	})
 	if all {
 		c.Hintf("M32", "the user's password is in the config file, and gives access to the whole server",
-			"CREATE USER 'kafkasync'@'%' IDENTIFIED BY '...'; "+c.dialer.adviceToGrantReplication("'kafkasync'@'%'").Text+" "+c.adviceToGrantSelect("'kafkasync'@'%'").Text, "user %s has all privileges, "+
+			"CREATE USER 'kafkasync'@'%' IDENTIFIED BY '...'; "+c.dialer.adviceToGrantReplication("'kafkasync'@'%'").Text+" "+adviceToGrantSelect(c.sel, "'kafkasync'@'%'").Text, "user %s has all privileges, "+
 				"which is more than kafkasync needs", c.server.user)
 	}
 	c.Okf("M32", "user %s does not have all privileges", c.server.user)
@@ -41,9 +41,9 @@ func (d *dialer) adviceToGrantReplication(user string) faults.Fix {
 
 // adviceToGrantSelect returns the narrowest GRANT statements that let a user read the captured
 // tables.
-func (c *checker) adviceToGrantSelect(user string) faults.Fix {
+func adviceToGrantSelect(sel source.Selector, user string) faults.Fix {
 	wanted := [][2]string{{}}
-	if rules, ok := c.sel.(interface{ CapturedTableNames() [][2]string }); ok {
+	if rules, ok := sel.(interface{ CapturedTableNames() [][2]string }); ok {
 		wanted = rules.CapturedTableNames()
 	}
 	var grants []string
@@ -64,7 +64,7 @@ func (c *checker) adviceToGrantSelect(user string) faults.Fix {
 // checkBinlogAccess performs a pipeline's first steps: it queries the end of the binlog, checks
 // that the binlog after the checkpoint still exists, and opens the binlog. Inspecting the grants is
 // not enough, because a proxy or a managed service may still refuse.
-func (c *checker) checkBinlogAccess(ctx context.Context) {
+func (c *checker) checkBinlogAccess(ctx context.Context, captured []*Table) {
 	if c.HasProblem("M03", "M09") {
 		return // these findings already explain why there is nothing to read
 	}
@@ -87,7 +87,7 @@ func (c *checker) checkBinlogAccess(ctx context.Context) {
 		c.reportFailure("M18", err)
 		return
 	}
-	c.checkBinlogDBFilters(ctx)
+	c.checkBinlogDBFilters(ctx, captured)
 	from := c.checkCheckpoint(ctx, end)
 	if c.HasProblem("M16") {
 		return
@@ -105,7 +105,7 @@ func (c *checker) checkBinlogAccess(ctx context.Context) {
 }
 
 // checkBinlogDBFilters checks that binlog_do_db and binlog_ignore_db exclude no captured table.
-func (c *checker) checkBinlogDBFilters(ctx context.Context) {
+func (c *checker) checkBinlogDBFilters(ctx context.Context, captured []*Table) {
 	rows, err := c.conn.queryStrings(ctx, "reading the binlog filters", c.conn.server.binlogStatusSQL())
 	if err != nil || len(rows) == 0 || len(rows[0]) < 4 {
 		c.reportFailure("M15", errors.Join(errors.New("the server does not report its binlog filters"), err))
@@ -113,7 +113,7 @@ func (c *checker) checkBinlogDBFilters(ctx context.Context) {
 	}
 	only, never := rows[0][2], rows[0][3]
 	lists := func(list, schema string) bool { return slices.Contains(strings.Split(list, ","), schema) }
-	for _, t := range c.captured {
+	for _, t := range captured {
 		if only != "" && !lists(only, t.Schema) || lists(never, t.Schema) {
 			c.Errorf("M15", "changes to the table are not published", "remove binlog_do_db and binlog_ignore_db from "+cmp.Or(c.server.detectProvider().whereToSetServerVariables(), "the server's option file")+
 				", and restart the server; or stop capturing the tables of this database",
@@ -169,7 +169,7 @@ func (c *checker) checkCheckpoint(ctx context.Context, end position) position {
 // it checks only the tables that are still queried for a `refresh` or `touches` setting. It
 // requests zero rows, so the server plans the statement and checks privileges, but reads nothing.
 // Each statement runs in its own transaction, so no snapshot stays open.
-func (c *checker) checkBackfillAccess(ctx context.Context) {
+func (c *tableChecker) checkBackfillAccess(ctx context.Context) {
 	filled := c.captured
 	if !c.opts.Backfill {
 		filled = slices.DeleteFunc(slices.Clone(filled), func(t *Table) bool { return !findings.RepublishesUnchangedRows(c.sel, t.FullName()) })
@@ -235,7 +235,7 @@ func (r *reader) findReadableTables(ctx context.Context, tables []string) map[st
 // checkTouchWhereClauses checks the WHERE conditions of the touch rules that
 // republish rows of t. The server must accept the conditions, and the database user must be able to
 // read the tables in their subqueries.
-func (c *checker) checkTouchWhereClauses(ctx context.Context, r *reader, t *Table) {
+func (c *tableChecker) checkTouchWhereClauses(ctx context.Context, r *reader, t *Table) {
 	rules, ok := c.sel.(interface{ TouchWhereClauses(table string) []string })
 	if !ok {
 		return

@@ -18,12 +18,12 @@ func (c *checker) checkReplica(ctx context.Context) {
 	rows, err := c.conn.queryStrings(ctx, "checking whether the server is a replica", status)
 	replica := len(rows) > 0 || isMissingPrivilege(err) && c.server.variables["gtid_slave_pos"] != ""
 	if replica {
-		c.checkReplicaSettings(c.server)
+		c.settings.checkReplicaSettings(c.server)
 	}
 	switch {
 	case isMissingPrivilege(err):
 		c.Hintf("M11", "if the server is a replica that has lost its primary or does not log replicated changes, those changes are not published",
-			"GRANT "+c.replicaStatusPrivilege()+" ON *.* TO "+c.server.user+";",
+			"GRANT "+c.chooseByFlavour("REPLICATION CLIENT", "REPLICA MONITOR")+" ON *.* TO "+c.server.user+";",
 			"the user lacks the privilege to check whether the server is a replica")
 	case err != nil:
 		c.reportFailure("M11", err)
@@ -39,7 +39,7 @@ func (c *checker) checkReplica(ctx context.Context) {
 
 // checkReceivesChanges checks that a replica or a member of a cluster still gets the changes of the
 // other servers.
-func (c *checker) checkReceivesChanges(f serverFacts) {
+func (c settingsChecker) checkReceivesChanges(f checkedServer) {
 	err := f.role.noChangesFault(f.host)
 	if !f.standby {
 		err = c.dialer.requireChanges(f.host, f.role)
@@ -71,13 +71,9 @@ func (s server) replicationStatusQueries() (status, readers string) {
 	}
 }
 
-func (c *checker) replicaStatusPrivilege() string {
-	return c.chooseByFlavour("REPLICATION CLIENT", "REPLICA MONITOR")
-}
-
 // disabledReplicaLoggingVariable returns the name of the variable log_replica_updates (or
 // log_slave_updates) if it is off. It returns "" if the server logs replicated changes.
-func (f serverFacts) disabledReplicaLoggingVariable() string {
+func (f checkedServer) disabledReplicaLoggingVariable() string {
 	if name, _ := f.firstExistingVariable("log_replica_updates", "log_slave_updates"); !f.isEnabled(name) {
 		return name
 	}
@@ -86,7 +82,7 @@ func (f serverFacts) disabledReplicaLoggingVariable() string {
 
 // checkReplicaSettings checks that a replica or standby writes replicated changes to its binlog,
 // and commits them in their original order.
-func (c *checker) checkReplicaSettings(f serverFacts) {
+func (c settingsChecker) checkReplicaSettings(f checkedServer) {
 	if name := f.disabledReplicaLoggingVariable(); name != "" {
 		c.Errorf("M11", "the primary's changes are not in the replica's binlog, and would not be published",
 			c.withPipelineName(f.adviceToSetAndRestart(name+"=ON")+", or read from the primary"+backfillHint),
@@ -106,7 +102,7 @@ func (c *checker) checkReplicaSettings(f serverFacts) {
 
 // checkGaleraNode checks that a Galera node also logs the writes of the other nodes, and that GTIDs
 // are the same on all nodes.
-func (c *checker) checkGaleraNode(f serverFacts) {
+func (c settingsChecker) checkGaleraNode(f checkedServer) {
 	if !f.isEnabled("wsrep_on") {
 		return
 	}
@@ -125,7 +121,7 @@ func (c *checker) checkGaleraNode(f serverFacts) {
 
 // checkSemiSync checks that a server commits a transaction only after a replica has received it.
 // Otherwise a promoted replica may lack published transactions.
-func (c *checker) checkSemiSync(f serverFacts) {
+func (c settingsChecker) checkSemiSync(f checkedServer) {
 	switch {
 	case len(c.dialer.hosts) == 1:
 		return
@@ -165,10 +161,10 @@ func (c *checker) checkServerIDConflicts(ctx context.Context) {
 	nodes := max(1, c.opts.Nodes)
 	ours := func(id string) bool {
 		n, err := strconv.ParseUint(id, 10, 32)
-		return err == nil && n >= uint64(c.cfg.ServerID) && n < uint64(c.cfg.ServerID)+uint64(nodes)
+		return err == nil && n >= uint64(c.serverID) && n < uint64(c.serverID)+uint64(nodes)
 	}
 	const why = "binlog readers that share a server_id keep disconnecting each other"
-	fix := "set source." + c.cfg.Flavour + ".server_id to a number that no server or other binlog reader uses, or remove the setting"
+	fix := "set source." + c.dialer.flavour + ".server_id to a number that no server or other binlog reader uses, or remove the setting"
 	if nodes > 1 {
 		fix += "; the " + human.PluralizeWithoutCommas(nodes, "node") + " use consecutive ids, starting at this number"
 	}

@@ -7,9 +7,21 @@ import (
 	"time"
 )
 
+// checkedServer is one of the servers in the URL.
+type checkedServer struct {
+	serverFacts
+
+	role            role
+	standby         bool          // one of several servers in the URL, and not the one that is read
+	oldestBinlogAge time.Duration // see checker.oldestBinlogAge; 0 if unknown
+}
+
+// settingsChecker judges the settings of a server. It asks the server nothing.
+type settingsChecker struct{ *report }
+
 // checkBinlogSettings checks that the binlog is enabled, is in row format, includes column metadata
 // and is synced to disk.
-func (c *checker) checkBinlogSettings(f serverFacts) {
+func (c settingsChecker) checkBinlogSettings(f checkedServer) {
 	of := f.displayName()
 	if !f.variableIs("log_bin", "ON", "1") {
 		c.Errorf("M03", "there is no binlog to read", f.adviceToEnableBinlog(), "%s writes no binary log", of)
@@ -46,27 +58,18 @@ func (c *checker) checkBinlogSettings(f serverFacts) {
 	c.Okf("M35", "the binlog is synced to disk at each commit")
 }
 
-func (f serverFacts) displayName() string {
+func (f checkedServer) displayName() string {
 	if f.standby {
 		return "the standby at " + f.host
 	}
 	return "the server at " + f.host
 }
 
-// chooseByFlavour returns ofMariaDB for a MariaDB server, and ofMySQL otherwise. Some checks have a
-// different id for each flavour.
-func (c *checker) chooseByFlavour(ofMySQL, ofMariaDB string) string {
-	if c.mariaDB() {
-		return ofMariaDB
-	}
-	return ofMySQL
-}
-
 // checkGTIDSettings checks the GTID settings that are needed to resume on another server after a
 // failover.
-func (c *checker) checkGTIDSettings(f serverFacts) {
+func (c settingsChecker) checkGTIDSettings(f checkedServer) {
 	const why = "after a failover, the position on the old primary cannot be found on the new primary"
-	if c.mariaDB() {
+	if c.dialer.mariaDB() {
 		if !f.isEnabled("gtid_strict_mode") {
 			c.Warnf("R03", "two servers may use the same GTID sequence number, so after a failover the pipeline may resume at the wrong position",
 				f.adviceToSetVariables("", "gtid_strict_mode = ON").Text, "gtid_strict_mode of %s is OFF", f.displayName())
@@ -89,14 +92,11 @@ func (c *checker) checkGTIDSettings(f serverFacts) {
 
 // serverFacts holds the properties of a server and of the database user.
 type serverFacts struct {
-	host            string
-	version         string
-	user            string // quoted for SQL: 'cdc'@'%'
-	standby         bool   // one of several servers in the URL, and not the one that is read
-	variables       map[string]string
-	role            role // set only by check
-	rds             rdsRetention
-	oldestBinlogAge time.Duration // see checker.oldestBinlogAge; 0 if unknown
+	host      string
+	version   string
+	user      string // quoted for SQL: 'cdc'@'%'
+	variables map[string]string
+	rds       rdsRetention
 }
 
 // variablesSQL reads the variables that the checks use. Which of them exist depends on flavour and

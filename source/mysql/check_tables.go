@@ -1,6 +1,7 @@
 package mysql
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -14,8 +15,31 @@ import (
 	"github.com/kafkasync/kafkasync/source/findings"
 )
 
+// tableChecker checks the tables against the rules of the config file.
+type tableChecker struct {
+	*report
+
+	sel    source.Selector
+	server checkedServer
+
+	tables   []*Table // all tables visible to the user
+	captured []*Table
+	// transactionalEngines are the storage engines of the server that support transactions.
+	transactionalEngines []string
+}
+
+func (c *tableChecker) load(ctx context.Context, conn *session) (err error) {
+	if c.tables, c.captured, err = List(ctx, conn, c.sel); err != nil {
+		return err
+	}
+
+	engines, err := conn.queryStrings(ctx, "inspecting the tables", "SELECT ENGINE FROM information_schema.ENGINES WHERE TRANSACTIONS = 'YES'")
+	c.transactionalEngines = slices.Concat(engines...)
+	return err
+}
+
 // checkTableRules matches the rules against the tables that are visible to the user.
-func (c *checker) checkTableRules() {
+func (c *tableChecker) checkTableRules() {
 	var all, left []string
 	for _, t := range c.tables {
 		if t.IsBaseTable() {
@@ -34,10 +58,10 @@ func (c *checker) checkTableRules() {
 	case len(c.captured) > 0:
 		c.Okf("T01", "%s captured", human.PluralizeWithoutCommas(len(c.captured), "table"))
 	case len(c.tables) == 0:
-		c.ErrorWithSQLFixf("T01", "nothing is published until a table matches a rule", c.adviceToGrantSelect(c.server.user), "no table is visible to user %s: "+
+		c.ErrorWithSQLFixf("T01", "nothing is published until a table matches a rule", adviceToGrantSelect(c.sel, c.server.user), "no table is visible to user %s: "+
 			"either no table exists, or the user lacks the privilege SELECT", c.server.user)
 	case !c.HasProblem("T01", "M20"): // these findings would have the same cause
-		fix := c.adviceToGrantSelect(c.server.user)
+		fix := adviceToGrantSelect(c.sel, c.server.user)
 		fix.Text = "correct tables[].match in the config file, create the tables, or grant access to them:\n" + fix.Text
 		c.ErrorWithSQLFixf("T01", "nothing is published until a table matches a rule", fix, "no rule matches any table that is visible to user %s", c.server.user)
 	}
@@ -47,7 +71,7 @@ func (c *checker) checkTableRules() {
 }
 
 // reportUnmatchedRule reports why a table cannot be captured, although a rule names it explicitly.
-func (c *checker) reportUnmatchedRule(name string, all []string) {
+func (c *tableChecker) reportUnmatchedRule(name string, all []string) {
 	const why = "the rule would never publish anything"
 	if i := slices.IndexFunc(c.tables, func(t *Table) bool { return t.FullName() == name }); i >= 0 {
 		c.Errorf("M20", "the binlog contains changes of base tables only", "capture the underlying tables instead, "+
@@ -64,7 +88,7 @@ func (c *checker) reportUnmatchedRule(name string, all []string) {
 
 // checkTables checks that each captured table fits its rule, and looks for changes to the table
 // that the binlog would lack.
-func (c *checker) checkTables() {
+func (c *tableChecker) checkTables() {
 	for _, t := range c.captured {
 		switch {
 		case strings.EqualFold(t.Engine, "MEMORY"):
@@ -94,12 +118,12 @@ func (c *checker) checkTables() {
 	c.Okf("T03", "the tables have the columns that the rules require")
 	c.Okf("M21", "the key columns are NOT NULL, and no primary key uses a column prefix")
 	c.Okf("M22", "key values that the database treats as equal produce the same Kafka message key")
-	if c.mariaDB() {
+	if c.dialer.mariaDB() {
 		c.Okf("R05", "the columns that the rules require can be read")
 	}
 }
 
-func (c *checker) checkColumns(t *Table) {
+func (c *tableChecker) checkColumns(t *Table) {
 	wanted, err := c.sel.WantedColumns(t.FullName(), t.ColumnNames(), t.Key())
 	if err != nil {
 		c.reportRuleError(t, err)
@@ -116,7 +140,7 @@ func (c *checker) checkColumns(t *Table) {
 }
 
 // reportRuleError reports why a rule cannot be applied to its table.
-func (c *checker) reportRuleError(t *Table, err error) {
+func (c *tableChecker) reportRuleError(t *Table, err error) {
 	what, fix := err.Error(), ""
 	var fault *kafkasync.Fault
 	if errors.As(err, &fault) {
@@ -141,7 +165,7 @@ func (c *checker) reportRuleError(t *Table, err error) {
 
 // consequenceOfUnpublishableTable describes what happens to a table that cannot be published.
 // fixableInConfig means that a corrected rule could publish it.
-func (c *checker) consequenceOfUnpublishableTable(t *Table, fixableInConfig bool) string {
+func (c *tableChecker) consequenceOfUnpublishableTable(t *Table, fixableInConfig bool) string {
 	if rules, ok := c.sel.(findings.Rules); fixableInConfig && ok && slices.Contains(rules.MissingNamedTables(nil), t.FullName()) {
 		return "the pipeline stops at the next change to the table"
 	}
@@ -156,7 +180,7 @@ func adviceToAddPrimaryKey(t *Table) string {
 }
 
 // checkColumnDecodable checks that the values of a column can be decoded from the binlog.
-func (c *checker) checkColumnDecodable(t *Table, column *Column) {
+func (c *tableChecker) checkColumnDecodable(t *Table, column *Column) {
 	if column != nil && strings.Contains(column.Type, "COMPRESSED") {
 		c.Errorf("R05", c.consequenceOfUnpublishableTable(t, true), fmt.Sprintf("ALTER TABLE %s MODIFY %s %s; -- or remove the column from key: and payload: in the rule",
 			t.QuotedName(), quoteName(column.Name), strings.TrimSpace(stripCompressedComment(column.Type))),
@@ -176,7 +200,7 @@ func stripCompressedComment(columnType string) string {
 
 // checkKeyColumn checks that a key column is NOT NULL, and that values that are equal in the
 // database produce equal message keys.
-func (c *checker) checkKeyColumn(t *Table, column *Column) {
+func (c *tableChecker) checkKeyColumn(t *Table, column *Column) {
 	if column.Nullable {
 		c.Errorf("M21", "a row without a key cannot be published", fmt.Sprintf("ALTER TABLE %s MODIFY %s %s NOT NULL; -- keep the rest of the column definition",
 			t.QuotedName(), quoteName(column.Name), column.Type), "the key column %q of %s may be NULL", column.Name, t.FullName())
@@ -202,7 +226,7 @@ func (c *checker) checkKeyColumn(t *Table, column *Column) {
 }
 
 // checkCascades reports the tables whose rows a foreign key changes without a binlog event.
-func (c *checker) checkCascades() {
+func (c *tableChecker) checkCascades() {
 	id := c.chooseByFlavour("M23", "R09")
 	if c.server.logsCascades() {
 		c.Okf(id, "the binlog contains the changes made by cascading foreign keys")
@@ -211,7 +235,7 @@ func (c *checker) checkCascades() {
 	instead := "Or upgrade to MySQL 9.6 or later, which logs cascaded changes"
 	if c.server.isEnabled("innodb_native_foreign_keys") {
 		instead = "Or set innodb_native_foreign_keys=OFF in the server's option file, and restart the server"
-	} else if c.mariaDB() {
+	} else if c.dialer.mariaDB() {
 		instead = "Upgrading does not help: no MariaDB version logs cascaded changes"
 	}
 	refreshes, _ := c.sel.(interface {
@@ -242,7 +266,7 @@ func (c *checker) checkCascades() {
 
 // checkRowImages checks that the row images of updates and deletes contain the columns that the
 // rules need.
-func (c *checker) checkRowImages() {
+func (c *tableChecker) checkRowImages() {
 	image := c.server.variables["binlog_row_image"]
 	partial := c.server.variables["binlog_row_value_options"] != ""
 	full := c.server.adviceToSetVariables("", "binlog_row_image = 'FULL'")
@@ -305,7 +329,7 @@ func (c *checker) checkRowImages() {
 // warnOfMissingOldValues warns if the binlog omits the old value of a column that a table rule
 // watches for changes (`touches[].changed`). It takes the columns that the binlog omits, and
 // returns those that it did not warn about.
-func (c *checker) warnOfMissingOldValues(t *Table, omitted []string, fix faults.Fix) []string {
+func (c *tableChecker) warnOfMissingOldValues(t *Table, omitted []string, fix faults.Fix) []string {
 	rules, ok := c.sel.(interface{ ColumnsNeedingOldValue(table string) []string })
 	if !ok {
 		return omitted

@@ -20,7 +20,7 @@ const (
 )
 
 // checkRetention checks how long the server keeps its binlog.
-func (c *checker) checkRetention(f serverFacts) {
+func (c settingsChecker) checkRetention(f checkedServer) {
 	c.hintIfBinlogMayNeverBePurged(f)
 	if f.rds.detected {
 		c.checkRDSRetention(f)
@@ -33,7 +33,7 @@ func (c *checker) checkRetention(f serverFacts) {
 	}
 	const why = "if kafkasync is down for longer than the binlog is kept, the unread changes are lost and recorded as a gap"
 	settings := []string{"binlog_expire_logs_seconds = 604800"}
-	if days := f.variables["expire_logs_days"]; !c.mariaDB() && days != "" && days != "0" {
+	if days := f.variables["expire_logs_days"]; !c.dialer.mariaDB() && days != "" && days != "0" {
 		// MySQL 8.0 allows only one of expire_logs_days and binlog_expire_logs_seconds to be
 		// non-zero.
 		settings = []string{"expire_logs_days = 0", settings[0]}
@@ -65,7 +65,7 @@ func (c *checker) checkRetention(f serverFacts) {
 }
 
 // hintIfBinlogMayNeverBePurged adds a hint if the server may never purge its binlog.
-func (c *checker) hintIfBinlogMayNeverBePurged(f serverFacts) {
+func (c settingsChecker) hintIfBinlogMayNeverBePurged(f checkedServer) {
 	if f.needsConnectedReplicasToPurge() {
 		c.Hintf("M36", "if kafkasync is the server's only replica, the disk fills up while the pipeline is paused, stopped or removed",
 			f.adviceToSetVariables("", "slave_connections_needed_for_purge = 0").Text,
@@ -75,7 +75,7 @@ func (c *checker) hintIfBinlogMayNeverBePurged(f serverFacts) {
 }
 
 // checkRDSRetention checks how long Amazon RDS keeps the binlog.
-func (c *checker) checkRDSRetention(f serverFacts) {
+func (c settingsChecker) checkRDSRetention(f checkedServer) {
 	const (
 		why = "changes that are not read before the binlog is deleted are lost, and a gap is recorded"
 		fix = "CALL mysql.rds_set_configuration('binlog retention hours', 168);"
