@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/go-mysql-org/go-mysql/mysql"
 
@@ -276,62 +275,4 @@ func (q *catalogClient) describeSideEffects(ctx context.Context, selector source
 		}
 	}
 	return "", err
-}
-
-// catalogWhereClause returns the WHERE clause that selects a table in information_schema.
-// Comparisons there are case-insensitive, but two table names may differ only in case, so the
-// clause adds a binary comparison.
-func catalogWhereClause(schema, table string) string {
-	return fmt.Sprintf(" WHERE TABLE_SCHEMA = %[1]s AND TABLE_NAME = %[2]s AND CAST(TABLE_SCHEMA AS BINARY) = CAST(%[1]s AS BINARY) AND CAST(TABLE_NAME AS BINARY) = CAST(%[2]s AS BINARY)",
-		quoteStringLiteral(schema), quoteStringLiteral(table))
-}
-
-// quoteStringLiteral quotes a string literal so that it means the same under every sql_mode.
-func quoteStringLiteral(text string) string {
-	if strings.ContainsAny(text, `'"\`) || !utf8.ValidString(text) {
-		return fmt.Sprintf("CONVERT(0x%x USING utf8mb4)", text)
-	}
-	// Prefer a plain literal, which lets an information_schema query open only the named table
-	// instead of all tables.
-	return "'" + text + "'"
-}
-
-// quoteForDisplay quotes a string for SQL that is shown to an operator.
-func quoteForDisplay(text string) string { return "'" + strings.ReplaceAll(text, "'", "''") + "'" }
-
-// quoteName quotes an identifier.
-func quoteName(name string) string { return "`" + strings.ReplaceAll(name, "`", "``") + "`" }
-
-// quoteTable quotes the qualified name of a table.
-func quoteTable(schema, table string) string { return quoteName(schema) + "." + quoteName(table) }
-
-// Describe implements source.Describer.
-func (s *Source) Describe(ctx context.Context, names []string) (map[string]source.Description, error) {
-	c, err := s.dialer.connect(ctx)
-	if err != nil {
-		return nil, s.dialer.withPipelineName(err)
-	}
-	defer c.close()
-
-	c.prefetch(ctx, names, describeSQL)
-
-	described := map[string]source.Description{}
-	for _, name := range names {
-		t, info, err := describe(ctx, c, name)
-		if err != nil {
-			return nil, s.dialer.withPipelineName(err)
-		}
-		if t == nil {
-			continue
-		}
-
-		d := source.Description{Definition: info.Definition(), Forms: map[string]source.TextFormat{}, Types: map[string]source.Type{}}
-		for _, column := range t.Columns {
-			d.Types[column.Name] = rows.TypeFromCatalog(column.DataType, column.Type)
-			d.Forms[column.Name] = column.TextFormat()
-		}
-		described[name] = d
-	}
-
-	return described, nil
 }

@@ -2,11 +2,13 @@ package mysql
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
@@ -236,4 +238,22 @@ func Load(ctx context.Context, c *session, table string) (*Table, error) {
 	}
 
 	return t, t.loadUniqueIndexes(ctx, c, sql[2])
+}
+
+// catalogWhereClause returns the WHERE clause that selects a table in information_schema.
+// Comparisons there are case-insensitive, but two table names may differ only in case, so the
+// clause adds a binary comparison.
+func catalogWhereClause(schema, table string) string {
+	return fmt.Sprintf(" WHERE TABLE_SCHEMA = %[1]s AND TABLE_NAME = %[2]s AND CAST(TABLE_SCHEMA AS BINARY) = CAST(%[1]s AS BINARY) AND CAST(TABLE_NAME AS BINARY) = CAST(%[2]s AS BINARY)",
+		quoteStringLiteral(schema), quoteStringLiteral(table))
+}
+
+// invalidTableRuleFault returns the fault for a rule in the config file that does not fit its
+// table.
+func invalidTableRuleFault(table string, err error) error {
+	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: "the rows of " + table + " cannot be read", Err: err, Fix: "correct the rule for " + table}
+	if known := (*kafkasync.Fault)(nil); errors.As(err, &known) && known.Fix != "" {
+		fault.What, fault.Err, fault.Fix = fault.What+": "+known.What, known.Err, known.Fix
+	}
+	return fault
 }

@@ -1,6 +1,10 @@
 package mysql
 
-import "context"
+import (
+	"context"
+
+	"github.com/kafkasync/kafkasync/source"
+)
 
 // connect checks each server in the URL, and keeps the connection to the one that a pipeline would
 // read. It returns false if there is none.
@@ -146,4 +150,13 @@ func (c *checker) checkForLoadBalancer(ctx context.Context) {
 			"two connections to %s reach different servers", c.server.host)
 	}
 	c.Okf("M29", "all connections reach the same server")
+}
+
+func (c *checker) checkClock(ctx context.Context) {
+	var clock source.Clock
+	if err := observeClock(ctx, c.conn, &clock); err != nil {
+		c.reportFailure("M28", err)
+		return
+	}
+	c.CheckClock("M28", c.server.displayName(), clock.Offset())
 }

@@ -54,24 +54,6 @@ func TestBinlogRetention_IsDerivedFromServerExpiryVariables(t *testing.T) {
 	}
 }
 
-func TestShowReplicaStatus_UsesSyntaxOfServerVersion(t *testing.T) {
-	for _, tt := range []struct {
-		version         string
-		flavour         string
-		status, readers string
-	}{
-		{"8.0.11", MySQL, "SHOW SLAVE STATUS", "SHOW SLAVE HOSTS"},
-		{"8.0.45", MySQL, "SHOW SLAVE STATUS", "SHOW SLAVE HOSTS"},
-		{"8.4.0", MySQL, "SHOW REPLICA STATUS", "SHOW REPLICAS"},
-		{"9.7.4", MySQL, "SHOW REPLICA STATUS", "SHOW REPLICAS"},
-		{"10.6.1", MariaDB, "SHOW ALL REPLICAS STATUS", "SHOW REPLICA HOSTS"},
-	} {
-		if status, readers := (server{flavour: tt.flavour, version: tt.version}).replicationStatusQueries(); status != tt.status || readers != tt.readers {
-			t.Errorf("%s: got %q and %q, want %q and %q", tt.version, status, readers, tt.status, tt.readers)
-		}
-	}
-}
-
 // findingFor returns the first finding with an id for a server that has these variables and
 // otherwise healthy settings.
 func findingFor(id, version string, purgedAt time.Duration, variables map[string]string) kafkasync.Finding {

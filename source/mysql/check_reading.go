@@ -34,11 +34,6 @@ func (c *checker) checkExcessPrivileges(ctx context.Context) {
 	c.Okf("M32", "user %s does not have all privileges", c.server.user)
 }
 
-// adviceToGrantReplication returns the statement that lets a user read the binlog.
-func (d *dialer) adviceToGrantReplication(user string) faults.Fix {
-	return faults.SQLFix("GRANT REPLICATION SLAVE, "+d.binlogStatusPrivilege()+" ON *.* TO "+user+";", "")
-}
-
 // adviceToGrantSelect returns the narrowest GRANT statements that let a user read the captured
 // tables.
 func adviceToGrantSelect(sel source.Selector, user string) faults.Fix {
@@ -209,27 +204,6 @@ func (c *tableChecker) checkBackfillAccess(ctx context.Context) {
 		}
 	}
 	c.Okf("M34", "backfills can read the rows of the captured tables in key order")
-}
-
-// findReadableTables returns the tables whose first page the server accepts, in a few round trips
-// for all of them. It ignores errors, because Next explains those better.
-func (r *reader) findReadableTables(ctx context.Context, tables []string) map[string]bool {
-	if r.connect(ctx) != nil {
-		return nil
-	}
-	r.session.prefetch(ctx, tables, func(schema, table string) []string { return LoadSQL(r.session, schema, table) })
-	pages, readable := map[string][]string{}, map[string]bool{}
-	for _, table := range tables {
-		if p, err := r.cachedPlan(ctx, table); err == nil {
-			pages[table] = []string{p.emptyPageSQL()}
-		}
-	}
-	r.session.prefetch(ctx, tables, func(schema, table string) []string { return pages[source.FullName(schema, table)] })
-	for table, sql := range pages {
-		_, err := r.session.queryStrings(ctx, "reading "+table, sql[0])
-		readable[table] = err == nil
-	}
-	return readable
 }
 
 // checkTouchWhereClauses checks the WHERE conditions of the touch rules that

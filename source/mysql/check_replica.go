@@ -5,8 +5,6 @@ import (
 	"errors"
 	"strconv"
 
-	"github.com/go-mysql-org/go-mysql/mysql"
-
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/source/faults"
@@ -53,21 +51,6 @@ func (c settingsChecker) checkReceivesChanges(f checkedServer) {
 		c.WarnWithSQLFixf("M11", "if the server loses contact with its group, changes may go unpublished without a warning",
 			faults.SQLFix("GRANT "+f.role.missingGrant+" TO "+f.user+";", ""),
 			"the user lacks the privilege to check whether the server is in the majority of its replication group")
-	}
-}
-
-// replicationStatusQueries returns the statements that show a server's replication status and its
-// binlog readers. MySQL 8.0.22 introduced SHOW REPLICA STATUS and SHOW REPLICAS; MySQL 8.4 removed
-// the older statements.
-func (s server) replicationStatusQueries() (status, readers string) {
-	switch order, ok := compareVersion(s.version, 8, 1); {
-	case s.flavour == MariaDB:
-		// Without ALL, named (multi-source) connections are omitted.
-		return "SHOW ALL REPLICAS STATUS", "SHOW REPLICA HOSTS"
-	case ok && order >= 0:
-		return "SHOW REPLICA STATUS", "SHOW REPLICAS"
-	default:
-		return "SHOW SLAVE STATUS", "SHOW SLAVE HOSTS"
 	}
 }
 
@@ -148,11 +131,6 @@ func (c settingsChecker) checkSemiSync(f checkedServer) {
 			"%s does not wait for a replica before it commits", f.displayName())
 	}
 	c.Okf("M33", "a transaction commits only after a replica has received it")
-}
-
-// isMissingPrivilege reports whether err is caused by a missing privilege.
-func isMissingPrivilege(err error) bool {
-	return hasErrorCode(err, mysql.ER_SPECIFIC_ACCESS_DENIED_ERROR, mysql.ER_ACCESS_DENIED_ERROR, mysql.ER_TABLEACCESS_DENIED_ERROR, mysql.ER_DBACCESS_DENIED_ERROR)
 }
 
 // checkServerIDConflicts checks that neither the server nor another binlog reader uses one of the

@@ -8,12 +8,10 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/go-mysql-org/go-mysql/client"
-	"github.com/go-mysql-org/go-mysql/mysql"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/renewed"
@@ -23,109 +21,6 @@ import (
 
 // connectTimeout is the total time allowed for trying each host in the URL once.
 const connectTimeout = 10 * time.Second
-
-// session is an ordinary SQL connection. It is not safe for concurrent use.
-type session struct {
-	conn       *client.Conn
-	server     server
-	binlogFile uint64                      // file number last seen by queryLastCommittedPosition; initially 0
-	prefetched map[string]prefetchedResult // by statement
-	denied     map[string]denial           // see unlessDenied
-	peersAsked time.Time                   // see queryRoleAmongHosts
-}
-
-// mariaDB reports whether the server is MariaDB rather than MySQL.
-func (c *session) mariaDB() bool { return c.server.flavour == MariaDB }
-
-// close sends COM_QUIT before closing, because MariaDB logs a warning for each aborted connection.
-// Errors are ignored.
-func (c *session) close() {
-	_ = c.conn.SetWriteDeadline(time.Now().Add(time.Second))
-	_ = c.conn.Quit() // does not close the connection if it fails
-	_ = c.conn.Close()
-}
-
-// abort closes the network connection directly, because the library's Close would race with a
-// running statement.
-func (c *session) abort() { _ = c.conn.Conn.Conn.Close() }
-
-// exec runs one statement, and ignores its result.
-func (c *session) exec(ctx context.Context, operation, sql string) error {
-	_, err := c.queryResult(ctx, operation, sql)
-	return err
-}
-
-// set runs SET with each of the settings.
-func (c *session) set(ctx context.Context, operation string, settings ...string) error {
-	for _, setting := range settings {
-		if err := c.exec(ctx, operation, "SET "+setting); err != nil {
-			return err
-		}
-	}
-
-	return nil
-}
-
-// queryResult runs one statement. Canceling ctx closes the connection.
-func (c *session) queryResult(ctx context.Context, operation, sql string) (*mysql.Result, error) {
-	stop := context.AfterFunc(ctx, c.abort)
-	result, err := c.conn.Execute(sql)
-	if !stop() {
-		return nil, fmt.Errorf("%s: %w", operation, context.Cause(ctx))
-	}
-
-	return result, classifyError(err, operation)
-}
-
-// queryStrings returns the rows of a statement as text, with "" for NULL.
-func (c *session) queryStrings(ctx context.Context, operation, sql string) ([][]string, error) {
-	early, ok := c.prefetched[sql]
-	delete(c.prefetched, sql)
-
-	result, err := early.result, classifyError(early.err, operation)
-	if !ok {
-		result, err = c.queryResult(ctx, operation, sql)
-	}
-	if err != nil {
-		return nil, err
-	}
-
-	return resultStrings(result, operation)
-}
-
-// queryValue runs a statement that returns one value, and parses that value.
-func queryValue[T any](ctx context.Context, c *session, operation, sql string, parse func(string) (T, error)) (value T, err error) {
-	rows, err := c.queryStrings(ctx, operation, sql)
-	if err != nil {
-		return value, err
-	}
-	value, err = parse(rows[0][0])
-	return value, classifyError(err, operation)
-}
-
-// sendCommand sends a command for which the library has no method. WritePacket needs room for the
-// packet header before the body.
-func sendCommand(conn *client.Conn, body []byte) error {
-	const header = 4
-	conn.ResetSequence()
-	return conn.WritePacket(append(make([]byte, header, header+len(body)), body...))
-}
-
-func resultStrings(result *mysql.Result, operation string) (rows [][]string, err error) {
-	if result.Resultset == nil {
-		return nil, fmt.Errorf("%s: the server returned no result set", operation)
-	}
-	rows = make([][]string, result.RowNumber())
-	for i := range rows {
-		rows[i] = make([]string, result.ColumnNumber())
-		for j := range rows[i] {
-			if rows[i][j], err = result.GetString(i, j); err != nil {
-				return nil, fmt.Errorf("%s: reading column %d: %w", operation, j+1, err)
-			}
-		}
-	}
-	return rows, nil
-}
 
 // dialer opens sessions with the servers in a URL. It is safe for concurrent use.
 type dialer struct {
@@ -306,9 +201,6 @@ func (c *session) disableCausalReads(ctx context.Context) {
 // charset, even for table names, because it does not know the collation that go-mysql requests. The
 // second setting reveals the invisible primary keys that MySQL 8.0.30 and later can generate.
 const sessionSettings = "NAMES utf8mb4 /*!80030 , show_gipk_in_create_table_and_information_schema = ON */"
-
-// isTLSUnsupported reports whether err is the library's untyped error for a server without TLS.
-func isTLSUnsupported(err error) bool { return strings.Contains(err.Error(), "does not support TLS") }
 
 // dial connects and authenticates. go-mysql ignores ctx during the handshake, so dial closes the
 // connection itself if ctx is canceled.

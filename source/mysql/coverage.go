@@ -2,23 +2,12 @@ package mysql
 
 import (
 	"context"
-	"log/slog"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
-	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 )
-
-// newCapturedTableEntry returns the record that a table has been captured since the given position.
-// The record's ID depends only on the table's name, because only a rename can interrupt capture.
-// After any other ALTER TABLE, the binlog still contains the table's changes, as it does for all
-// tables.
-func newCapturedTableEntry(table string, since source.Position) source.Coverage {
-	return source.Coverage{Table: table, ID: "binlog/" + table, Since: since}
-}
 
 // The causes of gaps (changes that are missing from Kafka), as shown to operators.
 const (
@@ -37,31 +26,6 @@ const (
 	causeUnlogged  = "the server has changes that are not in its binlog, for example from a restored dump with GTIDs"
 	causeLost      = "the server lost the end of its binlog, and reuses the GTIDs of the lost transactions"
 )
-
-// captureState is what the trackers of a pipeline share. It outlives the streams.
-type captureState struct {
-	selector       source.Selector
-	skipUnreadable bool // skip an unreadable event and record a gap, instead of stopping
-
-	log           *slog.Logger
-	warned        map[string]time.Time // when each warning was last logged
-	originalNames map[string]string    // original names of renamed tables, by current name
-
-	mu      sync.Mutex                  // status requests read skipped concurrently with the stream
-	skipped map[string]*kafkasync.Fault // why each table is skipped as unpublishable
-}
-
-// newCaptureState returns the state for a pipeline that has had no stream yet.
-func newCaptureState(selector source.Selector, skipUnreadable bool, log *slog.Logger) *captureState {
-	return &captureState{
-		selector:       selector,
-		skipUnreadable: skipUnreadable,
-		log:            log,
-		warned:         map[string]time.Time{},
-		skipped:        map[string]*kafkasync.Fault{},
-		originalNames:  map[string]string{},
-	}
-}
 
 // rowProber asks the server about the rows of tables.
 type rowProber interface {
@@ -127,42 +91,6 @@ func (s *captureState) newTracker(memory source.PipelineState, client rowProber,
 	return c
 }
 
-// storedList is the list of captured tables in Raft.
-type storedList struct {
-	memory source.PipelineState
-	state  *captureState
-	byName map[string]source.Coverage // an index, which saving the list resets to nil
-}
-
-// entries returns a copy of the list.
-func (l *storedList) entries() []source.Coverage { return l.memory.CapturedTables() }
-
-// storedEntryForTable returns a table's entry in the stored list of captured tables. It is called
-// for every table, so it uses a map to avoid quadratic time.
-func (l *storedList) storedEntryForTable(table string) (source.Coverage, bool) {
-	if l.byName == nil {
-		covered := l.memory.CapturedTables()
-		l.byName = make(map[string]source.Coverage, len(covered))
-		for _, known := range covered {
-			l.byName[known.Table] = known
-		}
-	}
-	known, ok := l.byName[table]
-	return known, ok
-}
-
-// isStoredAsCaptured reports whether the stored list of captured tables contains a table, and does
-// not mark it as dropped.
-func (l *storedList) isStoredAsCaptured(table string) bool {
-	known, ok := l.storedEntryForTable(table)
-	return ok && !isDropped(known)
-}
-
-func isDropped(capturedTable source.Coverage) bool {
-	_, dropped := capturedTable.DroppedAt()
-	return dropped
-}
-
 // isWaitingToBeCaptured reports whether a table exists on the server, but is not in the stored
 // list of captured tables yet.
 func (c *capturedTableTracker) isWaitingToBeCaptured(table string) bool {
@@ -182,18 +110,6 @@ func (c *capturedTableTracker) isStored(table string) bool { return c.stored.isS
 // topic. frees is true if the statement removes a captured table.
 func (c *capturedTableTracker) dependsOnTopicOf(table string, named []string, frees bool) bool {
 	return slices.Contains(named, c.state.originalNames[table]) || frees && c.stored.isTableSkipped(table)
-}
-
-// withoutTables removes tables from a list of captured tables.
-func withoutTables(covered []source.Coverage, tables ...string) []source.Coverage {
-	return slices.DeleteFunc(covered, func(known source.Coverage) bool { return slices.Contains(tables, known.Table) })
-}
-
-// saveTablesAndGaps replaces the stored list of captured tables, and adds gaps (missed
-// changes).
-func (l *storedList) saveTablesAndGaps(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
-	l.byName = nil
-	return l.memory.SaveCapturedTables(ctx, covered, gaps)
 }
 
 // startOrResumeCapturingTable is called when the binlog has rows of a publishable table. It stores
@@ -331,48 +247,5 @@ func (c *capturedTableTracker) requestBackfillForNewPrimaryKey(ctx context.Conte
 	return nil
 }
 
-// gapsForTables returns a gap (a record of missed changes) for each table that is not
-// dropped.
-func gapsForTables(tables []source.Coverage, at source.Position, cause string) []source.Gap {
-	gaps := make([]source.Gap, 0, len(tables))
-	for _, known := range tables {
-		if !isDropped(known) {
-			gaps = append(gaps, source.Gap{Table: known.Table, To: at, Cause: cause})
-		}
-	}
-	return gaps
-}
-
-// saveTablesAndLogGaps stores the list of captured tables with additional gaps (missed changes),
-// and logs the gaps.
-func (l *storedList) saveTablesAndLogGaps(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
-	if len(covered) == 0 {
-		return nil
-	}
-	if err := l.saveTablesAndGaps(ctx, covered, gaps); err != nil {
-		return err
-	}
-	for _, g := range gaps {
-		l.state.logGap(ctx, g)
-	}
-	return nil
-}
-
-// initialCapturedTables returns the list of captured tables that PrepareFirstStart stores.
-// storedTables is the list, if any, that an interrupted first start has left behind. If there is
-// such a list, a table that it lacks or marks as dropped is not captured now. The stream captures
-// that table later, and records its missed changes.
-func initialCapturedTables(storedTables []source.Coverage, tables []string) []source.Coverage {
-	covered := slices.DeleteFunc(slices.Clone(storedTables), func(c source.Coverage) bool { return !isDropped(c) })
-	for _, table := range tables {
-		known := slices.IndexFunc(storedTables, func(c source.Coverage) bool { return c.Table == table })
-		switch {
-		case known >= 0 && isDropped(storedTables[known]):
-		case known >= 0 && storedTables[known].Until != "": // stays skipped until its gap is closed
-			covered = append(covered, storedTables[known])
-		case known >= 0 || len(storedTables) == 0:
-			covered = append(covered, newCapturedTableEntry(table, ""))
-		}
-	}
-	return covered
-}
+// maxCached bounds each cache, because a server may have any number of tables.
+const maxCached = 4096

@@ -28,25 +28,6 @@ func (c *capturedTableTracker) queueGap(ctx context.Context, at position, cause 
 	}
 }
 
-func (s *captureState) logGap(ctx context.Context, g source.Gap) {
-	if s.allowOncePerHour(g.Table + " " + g.Cause) {
-		s.log.WarnContext(ctx, "some changes of a table were not published", "table", g.Table, "noticed", string(g.To), "cause", g.Cause)
-	}
-}
-
-// allowOncePerHour limits each warning to one per hour. It reports whether the caller should log
-// the warning now, and in that case records the time.
-func (s *captureState) allowOncePerHour(text string) bool {
-	if last, ok := s.warned[text]; ok && time.Since(last) < time.Hour {
-		return false
-	}
-	if len(s.warned) >= maxCached {
-		clear(s.warned)
-	}
-	s.warned[text] = time.Now()
-	return true
-}
-
 // flushDeadline returns when the queued gaps (missed changes) are due to be stored, or the zero
 // time if there are none.
 func (c *capturedTableTracker) flushDeadline() time.Time {

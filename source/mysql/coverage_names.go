@@ -5,7 +5,6 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/kafkasync/kafkasync/source"
@@ -136,21 +135,4 @@ func (c *capturedTableTracker) markTablesAsDropped(ctx context.Context, gone rem
 	return c.stored.saveTablesAndGaps(ctx, source.PruneDroppedTables(covered, time.Now()), nil)
 }
 
-// isSchemaChangeShadowTable reports whether an online schema change tool created a table as its
-// working copy or backup of a captured table. gh-ost, pt-online-schema-change and LHM reuse the
-// names of these copies, and no consumer stores their rows.
-func (l *storedList) isSchemaChangeShadowTable(table string) bool {
-	schema, name := source.SplitName(table)
-	of := strings.TrimPrefix(name, "lhmn_")
-	if aside, ok := strings.CutPrefix(name, "lhma_"); ok { // followed by a timestamp
-		of = strings.TrimLeft(aside, "0123456789_")
-	}
-	if strings.HasPrefix(name, "_") {
-		for _, end := range []string{"_gho", "_ghc", "_del", "_new", "_old"} {
-			if short, ok := strings.CutSuffix(strings.TrimLeft(name, "_"), end); ok {
-				of = short
-			}
-		}
-	}
-	return of != name && l.isStoredAsCaptured(source.FullName(schema, of))
-}
+func matchEveryTable(string) bool { return true }

@@ -3,7 +3,6 @@ package mysql
 import (
 	"context"
 	"errors"
-	"maps"
 	"slices"
 	"time"
 
@@ -38,64 +37,6 @@ func reserveTopicForTable(s source.Selector, table string) error {
 		return topics.ClaimTopic(table)
 	}
 	return nil
-}
-
-// setReason records why a table is skipped, and reports whether the reason is new.
-func (s *captureState) setReason(table string, why error) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-
-	before := s.skipped[table]
-	_, fault := kafkasync.FaultOf(why)
-	s.skipped[table] = &fault
-	return before == nil || before.Error() != fault.Error()
-}
-
-// skipTable records why a table is skipped, and logs a new reason.
-func (s *captureState) skipTable(ctx context.Context, table string, why error) {
-	if s.setReason(table, why) {
-		s.log.WarnContext(ctx, "skipping a table that cannot be published; consumers do not receive its changes", "table", table, "err", why)
-	}
-}
-
-// isSkipped reports whether a reason for skipping a table is on record.
-func (s *captureState) isSkipped(table string) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-
-	return s.skipped[table] != nil
-}
-
-// reasons returns why each table is skipped.
-func (s *captureState) reasons() map[string]*kafkasync.Fault {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-
-	return maps.Clone(s.skipped)
-}
-
-func (s *captureState) forgetSkipped(gone func(table string) bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-
-	maps.DeleteFunc(s.skipped, func(table string, _ *kafkasync.Fault) bool { return gone(table) })
-}
-
-// CaptureProblems returns, for each table with unpublished changes, the reason why they are not
-// published. It includes tables that are no longer captured.
-func (s *Source) CaptureProblems() map[string]error {
-	why := map[string]error{}
-	for _, problem := range []*error{s.problems.address.Load(), s.problems.replication.Load()} {
-		if problem != nil && *problem != nil {
-			for _, table := range s.Tables() {
-				why[table] = *problem
-			}
-		}
-	}
-	for table, fault := range s.captured.reasons() {
-		why[table] = fault
-	}
-	return why
 }
 
 // syncWithConfigRules applies the table rules of the config file to the stored list of captured
@@ -170,12 +111,6 @@ func (c *capturedTableTracker) resumePublishingTable(ctx context.Context, table 
 func isRereadingEventsBefore(stoppedAt source.Position, current position) bool {
 	from, err := parsePosition(stoppedAt)
 	return err == nil && from.hasReached(current) && !current.hasReached(from)
-}
-
-// isTableSkipped reports whether the stored list of captured tables marks a table as unpublishable.
-func (l *storedList) isTableSkipped(table string) bool {
-	known, _ := l.storedEntryForTable(table)
-	return known.Until != "" && !isDropped(known)
 }
 
 // resumeFixedTables resumes publishing the tables that were skipped as unpublishable, if

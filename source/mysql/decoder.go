@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/go-mysql-org/go-mysql/replication"
 
@@ -262,7 +261,7 @@ func (dec *decoder) addChange(b *source.Batch, d *tableDefinition, old, row []so
 	case row == nil:
 		c.Op = kafkasync.Deleted
 	}
-	c.Old, c.New = copyRow(b, old), copyRow(b, row)
+	c.Old, c.New = rows.Copy(b, old), rows.Copy(b, row)
 	if c.Op == kafkasync.Updated {
 		for i := range c.New {
 			if c.New[i].Kind == source.Absent {
@@ -289,21 +288,3 @@ func missingKeyFault(table, column string) *kafkasync.Fault {
 			"temporarily remove the column from key: and payload: in the table's rule, or run " + fixNewSlot,
 	}
 }
-
-// copyRow copies a row into the memory of the batch; nil stays nil.
-func copyRow(b *source.Batch, row []source.Value) []source.Value {
-	if row == nil {
-		return nil
-	}
-	copied := b.AllocRow(len(row))
-	for i := range row {
-		copied[i].Kind = row[i].Kind
-		if len(row[i].Bytes) > 0 {
-			copied[i].Bytes = b.CopyToArena(row[i].Bytes)
-		}
-	}
-	return copied
-}
-
-// eventTime returns the timestamp of an event, which has a resolution of one second.
-func eventTime(e *events.Event) time.Time { return time.Unix(int64(e.Header.Timestamp), 0).UTC() }

@@ -1,21 +1,20 @@
 package mysql
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"fmt"
-	"log/slog"
-	"maps"
-	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/go-mysql-org/go-mysql/mysql"
 	"github.com/go-mysql-org/go-mysql/replication"
 
-	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/ddl"
 	"github.com/kafkasync/kafkasync/source/mysql/events"
+	"github.com/kafkasync/kafkasync/source/mysql/rows"
 )
 
 // handleQueryEvent handles a query event: transaction control, DDL, or DML that was logged as a
@@ -39,7 +38,7 @@ func (dec *decoder) handleQueryEvent(ctx context.Context, b *source.Batch, e *ev
 		s = ddl.Statement{}
 	}
 	if !dec.tx.open { // old servers log no GTID event before a transaction
-		*dec.tx = transaction{open: true, committed: eventTime(e), file: dec.cursor.file, offset: uint64(e.Header.LogPos)}
+		*dec.tx = transaction{open: true, committed: e.Time(), file: dec.cursor.file, offset: uint64(e.Header.LogPos)}
 	}
 	switch s.Verb {
 	case ddl.Begin:
@@ -85,34 +84,6 @@ func (dec *decoder) handleQueryEvent(ctx context.Context, b *source.Batch, e *ev
 	return dec.endTransaction(e)
 }
 
-// statementHandler follows what the statements in the binlog do to the captured tables: DDL, and DML
-// that was logged instead of its rows.
-type statementHandler struct {
-	lowerCaseNames bool // the server stores table names in lower case
-	selector       source.Selector
-	cursor         *cursor
-	tx             *transaction // the cursor's
-	tables         *tableCache
-	catalog        *catalogClient
-	captured       *captureState
-	coverage       *capturedTableTracker
-	log            *slog.Logger
-
-	guesses map[string]catalogGuess // by table
-	// sideEffects caches the results of describeSideEffects for uncaptured tables.
-	sideEffects map[uncapturedTable]string
-}
-
-// addAlteredTables adds the captured tables that a statement affects to the batch.
-func (h *statementHandler) addAlteredTables(b *source.Batch, s *ddl.Statement) {
-	for _, table := range h.normalizeNames(s.AffectedTables()) {
-		noted := slices.ContainsFunc(b.Altered, func(a source.Alteration) bool { return a.Table == table })
-		if !noted && h.selector.Captures(table) {
-			b.Altered = append(b.Altered, source.Alteration{Table: table, Commit: source.Commit{Pos: h.tx.positionText(), At: h.tx.committed}})
-		}
-	}
-}
-
 // handleLoadData handles a LOAD DATA that was logged as a statement.
 func (dec *decoder) handleLoadData(ctx context.Context, b *source.Batch, e *events.Event) error {
 	const (
@@ -135,228 +106,136 @@ func (dec *decoder) handleLoadData(ctx context.Context, b *source.Batch, e *even
 	return nil
 }
 
-// normalizeName lowercases a name if the server does (lower_case_table_names).
-func (h *statementHandler) normalizeName(table string) string {
-	if h.lowerCaseNames {
-		return strings.ToLower(table)
-	}
-	return table
+// statusVars holds the status variables of a query event: how to parse the statement, and which
+// databases it used.
+type statusVars struct {
+	dialect ddl.Dialect
+	charset string // of the statement's text
+	// databases lists the databases of all tables that the statement read or changed, including
+	// through triggers, views and functions. Only MySQL logs them, and not always.
+	databases []string
+	// changedCatalog is false for a CREATE ... IF NOT EXISTS that did nothing.
+	changedCatalog bool
+	// noEffect means that the statement changed nothing. With binlog_alter_two_phase, MariaDB logs
+	// an ALTER TABLE when it starts, and again when it commits or fails.
+	noEffect bool
 }
 
-// applyDDL handles a statement that may have changed table definitions or names.
-func (h *statementHandler) applyDDL(ctx context.Context, b *source.Batch, s ddl.Statement, temporary bool) error {
-	switch s.Verb {
-	case ddl.Rows:
-		return nil
-	case ddl.Other:
-		clear(h.sideEffects) // the statement may have created or exposed a trigger or a view
-		return nil
-	case ddl.Truncate:
-		switch table := h.normalizeName(s.Tables[0]); {
-		case !h.selector.Captures(table):
-			return nil
-		case temporary:
-			return h.handleAmbiguousTruncate(ctx, b, table)
-		default:
-			return h.addTruncate(ctx, b, table)
+// Codes of the query event's status variables that parseStatusVars interprets.
+const (
+	sqlModeVariable    = 1
+	charsetVariable    = 4
+	databasesVariable  = 12
+	ddlXIDVariable     = 17  // XID of the DDL transaction
+	mariaXIDVariable   = 129 // MariaDB's equivalent of ddlXIDVariable
+	alterPhaseVariable = 130
+)
+
+// The phases of a MariaDB two-phase ALTER TABLE, as flags in the status variable
+// alterPhaseVariable.
+const phaseStart, phaseCommit, phaseRollback = 2, 4, 8
+
+// parseStatusVars parses the status variables of a query event. It stops at the first unknown
+// variable, whose length is unknown too.
+func parseStatusVars(variables []byte, mariaDB bool) statusVars {
+	vars := statusVars{dialect: ddl.Dialect{MariaDB: mariaDB}}
+	for len(variables) > 0 {
+		code, rest := variables[0], variables[1:]
+		size := statusVariableSize(code, rest)
+		if size < 0 || size > len(rest) {
+			return vars
 		}
-	default:
-	}
-	changed := h.tablesAffectedBy(s)
-	h.tables.invalidateIf(changed)
-	clear(h.sideEffects)
-	h.checkForMisdecodedRows(ctx, s)
-	for _, table := range s.Discard {
-		if table = h.normalizeName(table); h.selector.Captures(table) {
-			h.coverage.queueGap(ctx, h.cursor.at, causeDiscarded, table)
+		switch value := rest[:size]; code {
+		case sqlModeVariable:
+			const ansiQuotes, noBackslashEscapes = 1 << 2, 1 << 20
+			mode := binary.LittleEndian.Uint64(value)
+			vars.dialect.ANSI, vars.dialect.Plain = mode&ansiQuotes != 0, mode&noBackslashEscapes != 0
+		case charsetVariable:
+			vars.charset = rows.CharsetOf(uint64(binary.LittleEndian.Uint16(value)))
+		case databasesVariable:
+			vars.databases = parseDatabaseNames(value)
+		case ddlXIDVariable, mariaXIDVariable:
+			vars.changedCatalog = true
+		case alterPhaseVariable:
+			vars.noEffect = value[0]&(phaseStart|phaseRollback) != 0
 		}
+		variables = rest[size:]
 	}
-	if err := h.trackPrimaryKeyChange(ctx, s); err != nil {
-		return err
-	}
-	// The statement may have fixed a skipped table, for example by adding a key. Ask the catalog
-	// about that only if the stream has caught up, because otherwise the catalog may describe a
-	// later version of the table. Until then, a skipped table is resumed only when the binlog has
-	// rows of it that can be published.
-	if err := h.trackCreateRenameOrDrop(ctx, s); err != nil || !h.coverage.caughtUp {
-		return err
-	}
-	return h.coverage.resumeFixedTables(ctx, h.cursor.at, changed)
+	return vars
 }
 
-// tablesAffectedBy returns a predicate that selects the tables to check again after a DDL
-// statement. Each check may cost a query. The predicate matches the tables that the statement
-// names, and the tables that may gain or lose a Kafka topic because of it. If the statement's
-// effect is unknown, the predicate matches all tables.
-func (h *statementHandler) tablesAffectedBy(s ddl.Statement) func(table string) bool {
-	gone := h.normalizeNames(slices.Concat(s.Old, s.Dropped))
-	named := slices.Concat(gone, h.normalizeNames(slices.Concat(s.Tables, s.Discard, []string{s.Altered, s.Reindexed})))
-	named = slices.DeleteFunc(named, func(table string) bool { return table == "" })
-	if s.Schema != "" || len(named) == 0 {
-		return matchEveryTable
-	}
-	frees := slices.ContainsFunc(gone, h.selector.Captures)
-	return func(table string) bool {
-		return slices.Contains(named, table) || h.coverage.dependsOnTopicOf(table, named, frees)
-	}
-}
+// tooManyDatabases is the value that the server logs in place of the database count if there are
+// too many databases to list.
+const tooManyDatabases = 254
 
-func matchEveryTable(string) bool { return true }
-
-// trackPrimaryKeyChange requests a backfill if a statement changes which columns identify a table's
-// rows, by replacing the primary key or dropping one of its columns. A switch from the primary key
-// to a unique index is detected later, when the table's next rows are decoded.
-func (h *statementHandler) trackPrimaryKeyChange(ctx context.Context, s ddl.Statement) error {
-	if table := h.normalizeName(s.Rekeyed); table != "" && h.selector.Captures(table) {
-		former := h.lastKnownPrimaryKey(table)
-		if former == nil {
-			former = sentinelForUnknownPrimaryKey()
+// statusVariableSize returns how many bytes a variable has after its code; -1 if that is not known.
+func statusVariableSize(code byte, rest []byte) int {
+	text := func(at int) int { // returns the end of a length-prefixed string
+		if at < 0 || at >= len(rest) {
+			return -1
 		}
-		return h.requestBackfillIfKeyChanged(ctx, table, former, s.Named)
+		return at + 1 + int(rest[at])
 	}
-	table := h.normalizeName(s.Reduced)
-	if table == "" || !h.selector.Captures(table) {
-		return nil
-	}
-	if former := h.lastKnownPrimaryKey(table); containsAny(former, s.Lost) {
-		// The statement dropped a primary key column. If the key still has a column of that name,
-		// that column is a new one, and the rows may have different key values.
-		return h.requestBackfillIfKeyChanged(ctx, table, former, s.Lost)
-	}
-	return nil
-}
-
-func (h *statementHandler) lastKnownPrimaryKey(table string) []string {
-	if known := h.tables.published[table]; known != nil {
-		return known.PrimaryKey
-	}
-	return nil
-}
-
-// requestBackfillIfKeyChanged requests a backfill if a new primary key changes which columns
-// identify a table's rows in Kafka messages. Consumers would otherwise keep the rows under their
-// obsolete keys. It does nothing if the former key is unknown. reusedNames lists the column names
-// that now refer to a different column.
-func (h *statementHandler) requestBackfillIfKeyChanged(ctx context.Context, table string, formerKey, reusedNames []string) error {
-	if formerKey == nil {
-		return nil
-	}
-	if changed, err := h.tables.didNewPrimaryKeyAlterMessages(ctx, table, formerKey, reusedNames); err != nil || !changed {
-		return err
-	}
-	return h.coverage.requestBackfillForNewPrimaryKey(ctx, table, h.cursor.at)
-}
-
-// markTablePublishable starts or resumes capturing a table at the decoder's position, and requests
-// a backfill if the table's key changed. Together with stopPublishingTable, it implements
-// tableObserver.
-func (h *statementHandler) markTablePublishable(ctx context.Context, table string, keyChanged bool) error {
-	if err := h.coverage.startOrResumeCapturingTable(ctx, table, h.cursor.at); err != nil || !keyChanged {
-		return err
-	}
-	return h.coverage.requestBackfillForNewPrimaryKey(ctx, table, h.cursor.at)
-}
-
-func (h *statementHandler) stopPublishingTable(ctx context.Context, table string, why error) error {
-	// Stop tracking whether earlier rows were decoded with the wrong table definition. If the table
-	// is ever published again, it is backfilled, which corrects such rows anyway.
-	delete(h.guesses, table)
-	return h.coverage.stopPublishingTable(ctx, table, h.cursor.at, why)
-}
-
-// trackCreateRenameOrDrop updates the stored list of captured tables after a statement has created,
-// renamed or dropped tables.
-func (h *statementHandler) trackCreateRenameOrDrop(ctx context.Context, s ddl.Statement) error {
-	tables, old := h.normalizeNames(s.Tables), h.normalizeNames(s.Old)
-	gone := removedTables{tables: h.normalizeNames(s.Dropped), schema: h.normalizeName(s.Schema)}
-	for i, table := range old {
-		if slices.Contains(tables, table) {
-			continue
+	switch code {
+	case 0, 3, 10:
+		return 4
+	case sqlModeVariable, 9, ddlXIDVariable, mariaXIDVariable:
+		return 8
+	case charsetVariable:
+		return 6
+	case 7, 8, 18:
+		return 2
+	case 13, 128:
+		return 3
+	case 16, 19, 20:
+		return 1
+	case alterPhaseVariable: // the end of an ALTER TABLE also carries the sequence number of its start
+		if len(rest) > 0 && rest[0]&(phaseCommit|phaseRollback) != 0 {
+			return 1 + 8
 		}
-		if gone.tables = append(gone.tables, table); h.coverage.isStored(table) {
-			h.log.WarnContext(ctx, "a captured table was renamed; its messages go to the topic of its new name, unless its rule names a topic", "table", table, "now", tables[i])
+		return 1
+	case 131: // precedes the charset, and holds pairs of numbers
+		if len(rest) > 0 {
+			return 1 + 4*int(rest[0])
 		}
+	case 5, 6:
+		return text(0)
+	case 2: // NUL-terminated
+		if end := text(0); end >= 0 {
+			return end + 1
+		}
+	case 11:
+		return text(text(0))
+	case databasesVariable:
+		if len(rest) == 0 || rest[0] == tooManyDatabases {
+			return 1
+		}
+		size := 1
+		for range rest[0] {
+			end := bytes.IndexByte(rest[min(size, len(rest)):], 0)
+			if end < 0 {
+				return -1
+			}
+			size += end + 1
+		}
+		return size
 	}
-	maps.DeleteFunc(h.tables.published, func(table string, _ *source.Table) bool { return gone.has(table) })
-	maps.DeleteFunc(h.guesses, func(table string, _ catalogGuess) bool { return gone.has(table) })
-	first := h.coverage.originalTableNames(old)
-	if err := h.coverage.markTablesAsDropped(ctx, gone, h.cursor.at); err != nil {
-		return err
-	}
-	for i, table := range tables {
-		if !h.selector.Captures(table) {
-			continue
-		}
-		err := h.coverage.takeTopicFromRenamedTable(ctx, table, h.cursor.at)
-		switch {
-		case err != nil:
-		case s.Verb == ddl.Create:
-			err = h.coverage.onTableCreated(ctx, table, h.cursor.at, s.Proven)
-		case old[i] == table:
-		case !slices.Contains(old, table) || !isOnlineSchemaChangeCopyOf(old[i], table):
-			delete(h.tables.published, table) // the entry describes the replaced table
-			err = h.coverage.captureTableUnderNewName(ctx, table, first[i], h.cursor.at)
-		default:
-			// An online schema change swapped in its copy of the table, which rarely has a
-			// different primary key. If the former key is unknown, assume that it is unchanged, to
-			// avoid a backfill of a table that is probably huge.
-			err = h.requestBackfillIfKeyChanged(ctx, table, h.lastKnownPrimaryKey(table), nil)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
+	return -1
 }
 
-// isOnlineSchemaChangeCopyOf reports whether `name` is the copy of `table` that an online schema
-// change tool (gh-ost, pt-online-schema-change or LHM) creates to replace the table.
-func isOnlineSchemaChangeCopyOf(name, table string) bool {
-	schema, short := source.SplitName(table)
-	in, name := source.SplitName(name)
-	return in == schema && (name == "_"+short+"_gho" || strings.HasPrefix(name, "_") && strings.TrimLeft(name, "_") == short+"_new" || name == "lhmn_"+short)
-}
-
-// handleAmbiguousTruncate handles a TRUNCATE that may refer to a temporary table with the
-// name of a captured table. If the captured table is empty now, publishing a truncate is correct
-// either way. Otherwise the table needs a backfill.
-func (h *statementHandler) handleAmbiguousTruncate(ctx context.Context, b *source.Batch, table string) error {
-	if !h.coverage.exists(table) {
+// parseDatabaseNames parses a count followed by NUL-terminated database names.
+func parseDatabaseNames(value []byte) []string {
+	if value[0] == 0 || value[0] == tooManyDatabases {
 		return nil
 	}
-	empty, err := h.catalog.findEmptyTables(ctx, []string{table})
-	switch {
-	case err != nil:
-		return err
-	case len(empty) > 0:
-		return h.addTruncate(ctx, b, table)
-	}
-	h.coverage.queueGap(ctx, h.cursor.at, causeTemporary, table)
-	return nil
+	return strings.Split(strings.TrimSuffix(string(value[1:]), "\x00"), "\x00")
 }
 
-func (h *statementHandler) addTruncate(ctx context.Context, b *source.Batch, name string) error {
-	table := h.tables.published[name]
-	if table == nil {
-		info, err := h.catalog.describe(ctx, name)
-		if err != nil {
-			return err
-		}
-		if info == nil {
-			// The table was dropped after this TRUNCATE, so its columns are unknown. Skipping the
-			// TRUNCATE is acceptable, because a DROP TABLE is not published to Kafka either.
-			h.log.WarnContext(ctx, "a table was truncated and later dropped: the truncate is not published", "table", name)
-			return nil
-		}
-		d, err := h.tables.buildDefinitionFromCatalog(info, name)
-		if h.tables.shouldSkipTable(name, err) {
-			return h.stopPublishingTable(ctx, name, err)
-		}
-		if err != nil {
-			return err
-		}
-		table = d.table
+// statementToUTF8 converts a statement to UTF-8. Bytes that are invalid in its charset are
+// harmless, because they cannot be part of an identifier.
+func (vars statusVars) statementToUTF8(sql []byte) string {
+	if strings.HasPrefix(vars.charset, "utf8") || !bytes.ContainsFunc(sql, func(r rune) bool { return r >= utf8.RuneSelf }) {
+		return string(sql)
 	}
-	b.Changes = append(b.Changes, source.Change{Table: table, Op: kafkasync.Truncated, Committed: h.tx.committed, Place: h.tx.positionText()})
-	return nil
+	return rows.ToUTF8(sql, vars.charset)
 }

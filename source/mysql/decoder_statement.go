@@ -1,22 +1,17 @@
 package mysql
 
 import (
-	"bytes"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/go-mysql-org/go-mysql/replication"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/ddl"
 	"github.com/kafkasync/kafkasync/source/mysql/events"
-	"github.com/kafkasync/kafkasync/source/mysql/rows"
 )
 
 // uncapturedTable is a table that is not captured, but was changed by DML that the binlog contains
@@ -123,142 +118,4 @@ func (h *statementHandler) describeSideEffects(ctx context.Context, edit *ddl.Ed
 		}
 	}
 	return "", nil
-}
-
-func (h *statementHandler) normalizeNames(names []string) []string {
-	return slicesx.Map(names, h.normalizeName)
-}
-
-// statusVars holds the status variables of a query event: how to parse the statement, and which
-// databases it used.
-type statusVars struct {
-	dialect ddl.Dialect
-	charset string // of the statement's text
-	// databases lists the databases of all tables that the statement read or changed, including
-	// through triggers, views and functions. Only MySQL logs them, and not always.
-	databases []string
-	// changedCatalog is false for a CREATE ... IF NOT EXISTS that did nothing.
-	changedCatalog bool
-	// noEffect means that the statement changed nothing. With binlog_alter_two_phase, MariaDB logs
-	// an ALTER TABLE when it starts, and again when it commits or fails.
-	noEffect bool
-}
-
-// Codes of the query event's status variables that parseStatusVars interprets.
-const (
-	sqlModeVariable    = 1
-	charsetVariable    = 4
-	databasesVariable  = 12
-	ddlXIDVariable     = 17  // XID of the DDL transaction
-	mariaXIDVariable   = 129 // MariaDB's equivalent of ddlXIDVariable
-	alterPhaseVariable = 130
-)
-
-// The phases of a MariaDB two-phase ALTER TABLE, as flags in the status variable
-// alterPhaseVariable.
-const phaseStart, phaseCommit, phaseRollback = 2, 4, 8
-
-// parseStatusVars parses the status variables of a query event. It stops at the first unknown
-// variable, whose length is unknown too.
-func parseStatusVars(variables []byte, mariaDB bool) statusVars {
-	vars := statusVars{dialect: ddl.Dialect{MariaDB: mariaDB}}
-	for len(variables) > 0 {
-		code, rest := variables[0], variables[1:]
-		size := statusVariableSize(code, rest)
-		if size < 0 || size > len(rest) {
-			return vars
-		}
-		switch value := rest[:size]; code {
-		case sqlModeVariable:
-			const ansiQuotes, noBackslashEscapes = 1 << 2, 1 << 20
-			mode := binary.LittleEndian.Uint64(value)
-			vars.dialect.ANSI, vars.dialect.Plain = mode&ansiQuotes != 0, mode&noBackslashEscapes != 0
-		case charsetVariable:
-			vars.charset = rows.CharsetOf(uint64(binary.LittleEndian.Uint16(value)))
-		case databasesVariable:
-			vars.databases = parseDatabaseNames(value)
-		case ddlXIDVariable, mariaXIDVariable:
-			vars.changedCatalog = true
-		case alterPhaseVariable:
-			vars.noEffect = value[0]&(phaseStart|phaseRollback) != 0
-		}
-		variables = rest[size:]
-	}
-	return vars
-}
-
-// tooManyDatabases is the value that the server logs in place of the database count if there are
-// too many databases to list.
-const tooManyDatabases = 254
-
-// statusVariableSize returns how many bytes a variable has after its code; -1 if that is not known.
-func statusVariableSize(code byte, rest []byte) int {
-	text := func(at int) int { // returns the end of a length-prefixed string
-		if at < 0 || at >= len(rest) {
-			return -1
-		}
-		return at + 1 + int(rest[at])
-	}
-	switch code {
-	case 0, 3, 10:
-		return 4
-	case sqlModeVariable, 9, ddlXIDVariable, mariaXIDVariable:
-		return 8
-	case charsetVariable:
-		return 6
-	case 7, 8, 18:
-		return 2
-	case 13, 128:
-		return 3
-	case 16, 19, 20:
-		return 1
-	case alterPhaseVariable: // the end of an ALTER TABLE also carries the sequence number of its start
-		if len(rest) > 0 && rest[0]&(phaseCommit|phaseRollback) != 0 {
-			return 1 + 8
-		}
-		return 1
-	case 131: // precedes the charset, and holds pairs of numbers
-		if len(rest) > 0 {
-			return 1 + 4*int(rest[0])
-		}
-	case 5, 6:
-		return text(0)
-	case 2: // NUL-terminated
-		if end := text(0); end >= 0 {
-			return end + 1
-		}
-	case 11:
-		return text(text(0))
-	case databasesVariable:
-		if len(rest) == 0 || rest[0] == tooManyDatabases {
-			return 1
-		}
-		size := 1
-		for range rest[0] {
-			end := bytes.IndexByte(rest[min(size, len(rest)):], 0)
-			if end < 0 {
-				return -1
-			}
-			size += end + 1
-		}
-		return size
-	}
-	return -1
-}
-
-// parseDatabaseNames parses a count followed by NUL-terminated database names.
-func parseDatabaseNames(value []byte) []string {
-	if value[0] == 0 || value[0] == tooManyDatabases {
-		return nil
-	}
-	return strings.Split(strings.TrimSuffix(string(value[1:]), "\x00"), "\x00")
-}
-
-// statementToUTF8 converts a statement to UTF-8. Bytes that are invalid in its charset are
-// harmless, because they cannot be part of an identifier.
-func (vars statusVars) statementToUTF8(sql []byte) string {
-	if strings.HasPrefix(vars.charset, "utf8") || !bytes.ContainsFunc(sql, func(r rune) bool { return r >= utf8.RuneSelf }) {
-		return string(sql)
-	}
-	return rows.ToUTF8(sql, vars.charset)
 }

@@ -322,56 +322,6 @@ func TestDecoder_RejectsAnonymousTransactionIfPositionIsAGTIDSet(t *testing.T) {
 	}
 }
 
-// Only the message distinguishes the causes of error 1236. These are the servers' actual messages.
-func TestBinlogFault_ClassifiesError1236(t *testing.T) {
-	for text, want := range map[string]struct {
-		class kafkasync.Class
-		what  string
-		lost  bool
-	}{
-		"Cannot replicate because the source purged required binary logs. Replicate the missing transactions from elsewhere":                                {kafkasync.Stop, "purged", true},
-		"Could not find first log file name in binary log index file":                                                                                       {kafkasync.Stop, "purged", true},
-		"Could not find GTID state requested by slave in any binlog files. Probably the slave state is too old and required binlog files have been purged.": {kafkasync.Stop, "purged", true},
-		"Replica has more GTIDs than the source has, using the source's SERVER_UUID. This may indicate that the end of the binary log was truncated":        {kafkasync.Stop, "lacks transactions", true},
-		"Error: connecting slave requested to start from GTID 0-1-900, which is not in the master's binlog":                                                 {kafkasync.Stop, "lacks transactions", true},
-		"Client requested source to start replication from position > file size":                                                                            {kafkasync.Stop, "lacks transactions", true},
-		"A replica with the same server_uuid/server_id as this replica has connected to the source; the first event 'binlog.000001' at 4":                   {kafkasync.Wait, "the pipeline's server_id", false},
-		"Binary log is not open": {kafkasync.Wait, "no binary log", false},
-		"log event entry exceeded max_allowed_packet; Increase max_allowed_packet on source":                                  {kafkasync.Wait, "max_allowed_packet", false},
-		"bogus data in log event; the first event 'binlog.000001' at 4":                                                       {kafkasync.Stop, "cannot read its own binlog", true},
-		"binlog truncated in the middle of event; consider out of disk space on source; the first event 'binlog.000001' at 4": {kafkasync.Stop, "cannot read its own binlog", true},
-		"event read from binlog did not pass crc check; the first event 'binlog.000001' at 4":                                 {kafkasync.Stop, "cannot read its own binlog", true},
-		"Cannot replicate anonymous transaction when AUTO_POSITION = 1, at file binlog.1, position 4":                         {kafkasync.Stop, "without a GTID", false},
-		"something that nobody has thought of":                                                                                {kafkasync.Stop, "refuses to send its binlog", false},
-	} {
-		if got, lost := faultForBinlogReadError(text); lost != want.lost || got.Class != want.class || !strings.Contains(got.What, want.what) || got.Fix == "" {
-			t.Errorf("%q: got %v (lost: %t), want %+v", text, got, lost, want)
-		}
-	}
-}
-
-func TestIsReadOnly_ParsesBooleanAndEnumValues(t *testing.T) {
-	for value, want := range map[string]bool{
-		"0": false, "OFF": false, "": false, "1": true, "ON": true, "NO_LOCK": true, "NO_LOCK_NO_ADMIN": true,
-	} {
-		if got := isReadOnly(value); got != want {
-			t.Errorf("read_only=%s: got %v, want %v", value, got, want)
-		}
-	}
-}
-
-// The test servers are single-node Galera clusters.
-func TestMariaDBStatus_ShowsWhetherServerIsReplicating(t *testing.T) {
-	for _, c := range []struct {
-		counter, value string
-		want           bool
-	}{{"Slaves_running", "0", false}, {"Slaves_running", "1", true}, {"wsrep_cluster_size", "0", false}, {"wsrep_cluster_size", "1", false}, {"wsrep_cluster_size", "3", true}} {
-		if got := statusShowsReplication(c.counter, c.value); got != c.want {
-			t.Errorf("%s=%s: got %t, want %t", c.counter, c.value, got, c.want)
-		}
-	}
-}
-
 func TestParseStatusVars_ReadsVariables(t *testing.T) {
 	variables := "\x00\x00\x00\x00\x00\x01\x04\x00\x10\x00\x00\x00\x00\x00\x06\x03std\x03\x01\x00\x01\x00\x04\x08\x00\x08\x00\xff\x00\x05\x03UTC" +
 		"\x07\x00\x00\x08\x08\x00\x09\x00\x00\x00\x00\x00\x00\x00\x00\x0b\x04root\x09localhost\x0c\x02shop\x00audit\x00\x11\x05"

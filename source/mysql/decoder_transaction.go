@@ -69,7 +69,7 @@ func (cur *cursor) beginMySQLTransaction(e *events.Event) error {
 	if err := cur.requireNoOpenTransaction(); err != nil {
 		return err
 	}
-	cur.tx = transaction{open: true, committed: eventTime(e), file: cur.file, offset: uint64(e.Header.LogPos)}
+	cur.tx = transaction{open: true, committed: e.Time(), file: cur.file, offset: uint64(e.Header.LogPos)}
 	if g.TransactionLength > uint64(e.Header.EventSize) {
 		// Use the offset at which the transaction ends, because a replica that has applied the
 		// transaction is at that position.
@@ -110,7 +110,7 @@ func (cur *cursor) beginMariaDBTransaction(e *events.Event) error {
 		return err
 	}
 	id := gtid.MariaID{Domain: g.GTID.DomainID, Server: e.Header.ServerID, Sequence: g.GTID.SequenceNumber}
-	cur.tx = transaction{open: true, untilCommit: g.Flags&mariaStandalone == 0, maria: id, committed: eventTime(e)}
+	cur.tx = transaction{open: true, untilCommit: g.Flags&mariaStandalone == 0, maria: id, committed: e.Time()}
 	if g.Flags&mariaPreparedXA != 0 {
 		var err error
 		if cur.tx.xid, err = parseMariaDBXID(e.Body(), g.Flags); err != nil {
@@ -299,25 +299,4 @@ func (t *transaction) takeRolledBackTables(lastKeptChange int) (tables []string)
 	}
 
 	return tables
-}
-
-// maxTransactionWait limits how long a read waits for the rest of a transaction. The server sends a
-// transaction only after logging all of it, so the rest normally arrives immediately.
-const maxTransactionWait = 100 * time.Millisecond
-
-// awaitRestOfTransaction waits for the next event of an open MariaDB transaction, and reports
-// whether an event arrived. Waiting keeps the transaction in one batch if it fits, so that a
-// rollback can drop its rows before they are published. The deadline is the time `began` plus
-// maxTransactionWait.
-func (s *stream) awaitRestOfTransaction(ctx context.Context, began time.Time) bool {
-	if !s.cursor.tx.open || !s.dialer.mariaDB() {
-		return false
-	}
-	select {
-	case <-s.dump.queue.Filled:
-		return true
-	case <-time.After(time.Until(began.Add(maxTransactionWait))):
-	case <-ctx.Done():
-	}
-	return false
 }

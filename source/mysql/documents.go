@@ -3,11 +3,9 @@ package mysql
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/documents"
@@ -33,12 +31,6 @@ type documentConn struct {
 	keys    source.Selector
 	packet  packetBuffer
 	buffer  rows.Buffer
-}
-
-// NewLoader returns a document loader without connecting. checkpoint returns the pipeline's
-// committed position, or "" to accept any primary.
-func (s *Source) NewLoader(checkpoint func() source.Position) source.Loader {
-	return s.queries.newLoader(checkpoint)
 }
 
 func (db *database) newLoader(checkpoint func() source.Position) *documents.Loader[*documentConn] {
@@ -131,14 +123,6 @@ func (c *documentConn) IsPrimaryFor(ctx context.Context, checkpoint source.Posit
 	return c.session.binlogContains(ctx, at)
 }
 
-// StreamServerID implements source.ServerIdentifier.
-func (s *Source) StreamServerID() string {
-	if from := s.streamServer.Load(); from != nil {
-		return from.server.identity
-	}
-	return ""
-}
-
 // IsCloneOf reports whether the server is not the one with the given StreamServerID, but has the
 // same server_uuid. MariaDB has none, and the nodes of a Galera cluster may share their server_id.
 func (c *documentConn) IsCloneOf(id string) bool {
@@ -157,112 +141,40 @@ func (c *documentConn) sampleKeys(ctx context.Context, table string, limit int) 
 	return keys, err
 }
 
-// commitWatch polls a server until some commits are visible to other sessions.
-type commitWatch struct {
-	commits []source.Commit // each has a position
-
-	// State from earlier polls of the same server.
-	server string
-	waits  *semiSyncCounters
-	end    *transactionEnd
-}
-
-// newCommitVisibilityCheck implements documents.Database.Watch. It returns a check of whether other
-// sessions can see the commits.
-func newCommitVisibilityCheck(commits []source.Commit) documents.VisibilityCheck[*documentConn] {
-	w := &commitWatch{}
-	for i, c := range commits {
-		if c.Pos != "" && (i == 0 || c.Pos != commits[i-1].Pos) {
-			w.commits = append(w.commits, c)
-		}
-	}
-	if len(w.commits) == 0 {
-		return nil
-	}
-	return func(ctx context.Context, c *documentConn) (documents.Visibility, error) {
-		if identity := c.session.server.identity; identity != w.server {
-			w.server, w.waits, w.end = identity, nil, nil
-		}
-		switch {
-		case c.session.mariaDB():
-			return w.pollVisibilityOnMariaDB(ctx, c.session)
-		case c.session.server.gtid:
-			return w.pollVisibilityByGTID(ctx, c.session)
-		}
-		return w.pollVisibilityWithoutGTIDs(ctx, c.session)
-	}
-}
-
-// pollVisibilityByGTID checks whether the awaited commits are visible on MySQL, by looking for
-// their GTIDs in gtid_executed. If some are not there, a second query checks whether they are still
-// committing (gtid_owned). A transaction that commits between these two queries is in neither
-// result, and appears to be missing until the next poll.
-func (w *commitWatch) pollVisibilityByGTID(ctx context.Context, c *session) (a documents.Visibility, err error) {
-	done, err := c.queryLastCommittedPosition(ctx)
+// latestCommit returns the end of the binlog. It fails if the server receives no changes, because
+// reaching that end would then prove nothing.
+func (db *database) latestCommit(ctx context.Context, checkpoint source.Position, streamServer func() *binlogServer) (position, error) {
+	// After a failover, connectForDocuments skips the old primary, whose binlog ends too early.
+	conn, err := db.connectForDocuments(ctx, checkpoint)
 	if err != nil {
-		return a, err
+		return position{}, err
 	}
-	for _, commit := range w.commits {
-		if id, err := gtid.ParseSet(commit.Pos); err == nil && !done.set.Contains(id) {
-			// The server has not committed this GTID. Positions that do not parse are ignored: they
-			// are from before GTIDs were enabled.
-			a.Lacked = append(a.Lacked, commit)
+	c := conn.session
+	defer c.close()
+
+	r, err := db.dialer.queryRoleAmongHosts(ctx, c)
+	if err != nil {
+		return position{}, err
+	}
+	if err := db.dialer.requireChanges(c.server.host, r); err != nil && len(db.dialer.hosts) > 1 {
+		return position{}, redial.OtherServer(err) // the pipeline is about to leave this server
+	} else if err != nil {
+		return position{}, err
+	}
+	if from := streamServer(); r.galera.on && from != nil && from.server.identity != c.server.identity {
+		// Each member of a Galera cluster has GTIDs that the others never get.
+		if c, err = from.connect(ctx); err != nil {
+			return position{}, redial.OtherServer(err)
+		}
+		defer c.close()
+	}
+	if r.galera.on {
+		if err := c.exec(ctx, "waiting for the commits of other members", "SET "+causalReads); err != nil {
+			return position{}, err
 		}
 	}
-	if len(a.Lacked) == 0 {
-		return a, nil
-	}
-	committing, err := c.queryCommittingGTIDs(ctx)
-	a.Running = slices.ContainsFunc(a.Lacked, func(commit source.Commit) bool {
-		return slices.ContainsFunc(committing, func(id string) bool { return strings.HasPrefix(id, commit.Pos+"#") })
-	})
-	return a, err
+	return c.currentPosition(ctx)
 }
 
-// pollVisibilityWithoutGTIDs checks whether the awaited commits have become visible to queries. It
-// is for MySQL servers that have GTIDs turned off. Such a server shows only how many commit groups
-// are waiting for a semi-sync replica.
-func (w *commitWatch) pollVisibilityWithoutGTIDs(ctx context.Context, c *session) (documents.Visibility, error) {
-	now, err := c.querySemiSyncCounters(ctx)
-	if err != nil {
-		return documents.Visibility{}, err
-	}
-	if w.waits == nil {
-		w.waits = &now
-	}
-	return documents.Visibility{Running: !now.allFinishedSince(*w.waits)}, nil
-}
-
-// pollVisibilityOnMariaDB checks whether MariaDB has committed everything that was in its binlog at
-// the first poll. MariaDB does not show which GTIDs are committed.
-func (w *commitWatch) pollVisibilityOnMariaDB(ctx context.Context, c *session) (a documents.Visibility, err error) {
-	// While commits wait for an unavailable replica, querying the end of the binlog would block and
-	// tie up a connection.
-	now, err := c.querySemiSyncCounters(ctx)
-	if err != nil {
-		return a, err
-	}
-	stuck := now.waiting > 0 && (w.waits == nil || now.ended == w.waits.ended)
-	if w.waits = &now; stuck {
-		return documents.Visibility{Running: true}, nil
-	}
-	_, history, replicated, err := c.missingGTIDs(ctx, gtid.MariaPosition{})
-	if err != nil {
-		return a, err
-	}
-	for _, commit := range w.commits {
-		if id, err := gtid.ParseMariaPosition(commit.Pos); err == nil && len(history.UnknownGTIDs(id)) > 0 && !replicated.Reached(id) {
-			a.Lacked = append(a.Lacked, commit)
-		}
-	}
-	if w.end == nil {
-		file, at, err := c.binlogEnd(ctx)
-		if err != nil {
-			return a, err
-		}
-		w.end = &transactionEnd{at: position{kind: kindMariaDB}, file: file, offset: at}
-	}
-	done, err := c.queryLastCommittedPosition(ctx)
-	a.Running = !done.includes(w.end)
-	return a, err
-}
+// causalReads makes a Galera member apply all of the cluster's commits before it runs a SELECT.
+const causalReads = "SESSION wsrep_sync_wait = 1"

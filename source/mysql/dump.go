@@ -239,14 +239,6 @@ func (d *dump) classifyError(err error) error {
 	return err
 }
 
-// binlogStatusPrivilege returns the privilege that is needed to query the end of the binlog.
-func (d *dialer) binlogStatusPrivilege() string {
-	if d.mariaDB() {
-		return "BINLOG MONITOR"
-	}
-	return "REPLICATION CLIENT"
-}
-
 const (
 	heartbeatInterval = 5 * time.Second
 	// silenceTimeout is the read timeout while streaming. An idle server sends heartbeats.

@@ -1,16 +1,10 @@
 package mysql
 
 import (
-	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
-	"net"
-	"regexp"
 	"slices"
 	"strings"
-	"syscall"
 
 	"github.com/go-mysql-org/go-mysql/mysql"
 
@@ -156,124 +150,40 @@ func serverMismatchFault(host, why string) error {
 	})
 }
 
-// classifyConnectError returns the error for a failed connection attempt, as a Fault if the cause
-// is known.
-func (d *dialer) classifyConnectError(err error, host string) error {
-	return faults.Classify(err, "connecting to "+host, func(err error) (*kafkasync.Fault, error) {
-		for _, find := range []func(error) *kafkasync.Fault{d.authFault, d.tlsFault, d.networkFault} {
-			if fault := find(err); fault != nil {
-				return fault, err
-			}
-		}
-		return faultAndCauseOf(err)
-	})
-}
-
-func (d *dialer) authFault(err error) *kafkasync.Fault {
-	if method := unknownMethod.FindStringSubmatch(err.Error()); method != nil {
-		return faults.NewRetryableFault(fmt.Sprintf("the server requires user %s to authenticate with %s, which is not supported", d.address.user, method[1]), d.adviceToSwitchAuthPlugin())
-	}
+// hasErrorCode reports whether err is a server error with one of the codes.
+func hasErrorCode(err error, codes ...uint16) bool {
 	var serverErr *mysql.MyError
-	if !errors.As(err, &serverErr) {
-		return nil
-	}
-	switch serverErr.Code {
-	case mysql.ER_ACCESS_DENIED_ERROR, erAccessDeniedNoPassword:
-		if d.address.iam != nil {
-			return faults.NewRetryableFault("the server rejects the IAM token of user "+d.address.user,
-				"ALTER USER "+quoteForDisplay(d.address.user)+"@'%' IDENTIFIED WITH AWSAuthenticationPlugin AS 'RDS'; "+
-					"-- also enable IAM authentication on the instance, allow rds-db:connect in the IAM policy, and check aws_iam_region")
-		}
-		return faults.NewRetryableFault(fmt.Sprintf("the server rejects user %s or the password", d.address.user),
-			fmt.Sprintf("set source.%s.password to the user's password, and restart the node (or update its ${file:...}); "+
-				"if the user does not exist, create it as described in docs/get-started/mysql.md", d.flavour))
-	case erLocked, erLockedMariaDB, erBlocked:
-		return faults.NewRetryableFault(fmt.Sprintf("the account of user %s is locked", d.address.user),
-			"ALTER USER "+quoteForDisplay(d.address.user)+"@'%' ACCOUNT UNLOCK; -- replace '%' with the host of the user's account")
-	case mysql.ER_HOST_NOT_PRIVILEGED:
-		return faults.NewRetryableFault("the server has no user account that is allowed to connect from this host",
-			"CREATE USER '"+d.address.user+"'@'%' IDENTIFIED BY '...';")
-	case mysql.ER_HOST_IS_BLOCKED:
-		return faults.NewRetryableFault("the server has blocked this machine after too many failed connections", "run FLUSH HOSTS on the server (on MySQL 8.4 or later: TRUNCATE performance_schema.host_cache)")
-	case erSecureTransportRequired:
-		return faults.NewRetryableFault("the server accepts only TLS connections", fmt.Sprintf("set tls=%s in source.%s.url", tlsVerifyFull, d.flavour))
-	}
-	return nil
+	return errors.As(err, &serverErr) && slices.Contains(codes, serverErr.Code)
 }
 
-// unknownMethod matches the library's error for an authentication plugin that it does not know.
-var unknownMethod = regexp.MustCompile(`auth plugin (?:name )?'([^']*)'`)
+// isMissingPrivilege reports whether err is caused by a missing privilege.
+func isMissingPrivilege(err error) bool {
+	return hasErrorCode(err, mysql.ER_SPECIFIC_ACCESS_DENIED_ERROR, mysql.ER_ACCESS_DENIED_ERROR, mysql.ER_TABLEACCESS_DENIED_ERROR, mysql.ER_DBACCESS_DENIED_ERROR)
+}
 
-// adviceToSwitchAuthPlugin returns the statement that switches the user to a supported
-// authentication plugin.
-func (d *dialer) adviceToSwitchAuthPlugin() string {
-	user := quoteForDisplay(d.address.user) + "@'%'"
+// unloggedChangesFault returns the fault for a server that applies replicated changes without
+// logging them.
+func unloggedChangesFault(host, setting string) *kafkasync.Fault {
+	return &kafkasync.Fault{
+		Class: kafkasync.Wait, What: fmt.Sprintf("the server at %s replicates changes from other servers but does not write them to "+
+			"its binlog: %s is OFF", host, setting),
+		Risk: "the replicated changes", Fix: adviceToEditOptionFile(setting+"=ON") + ", or read from the primary" + backfillHint,
+	}
+}
+
+// backfillHint is appended to the advice for a server that does not log replicated changes, because
+// the changes that it has already applied stay missing from the binlog.
+const backfillHint = "; then publish the missing changes: kafkasync backfill start " + faults.Pipeline + " --table TABLE"
+
+// adviceToGrantReplication returns the statement that lets a user read the binlog.
+func (d *dialer) adviceToGrantReplication(user string) faults.Fix {
+	return faults.SQLFix("GRANT REPLICATION SLAVE, "+d.binlogStatusPrivilege()+" ON *.* TO "+user+";", "")
+}
+
+// binlogStatusPrivilege returns the privilege that is needed to query the end of the binlog.
+func (d *dialer) binlogStatusPrivilege() string {
 	if d.mariaDB() {
-		return "ALTER USER " + user + " IDENTIFIED VIA mysql_native_password USING PASSWORD('...'); " +
-			"-- or VIA ed25519, if that plugin is installed; replace '%' with the host of the user's account"
+		return "BINLOG MONITOR"
 	}
-	return "ALTER USER " + user + " IDENTIFIED WITH caching_sha2_password BY '...'; -- replace '%' with the host of the user's account"
-}
-
-const (
-	erAccessDeniedNoPassword  = 1698
-	erPasswordExpired         = 1862
-	erLocked                  = 3118
-	erSecureTransportRequired = 3159
-	erBlocked                 = 3955 // after too many wrong passwords
-	erLockedMariaDB           = 4151
-)
-
-func (d *dialer) tlsFault(err error) *kafkasync.Fault {
-	var (
-		host    x509.HostnameError
-		unknown x509.UnknownAuthorityError
-		invalid x509.CertificateInvalidError
-		verify  *tls.CertificateVerificationError
-		network *net.OpError
-	)
-	url := fmt.Sprintf("source.%s.url", d.flavour)
-	switch {
-	case errors.As(err, &host):
-		return faults.NewRetryableFault("the server's certificate is not valid for the host "+host.Host,
-			"use a name from the certificate as the host in "+url+", or give the server a certificate for this host; or set tls=verify-ca, which does not check the name")
-	case errors.As(err, &unknown):
-		return faults.NewRetryableFault("the server's certificate is not signed by a trusted CA",
-			"set ssl-ca in "+url+" to the certificate file of the CA that signed the server's certificate")
-	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
-		return faults.NewRetryableFault("the server's certificate has expired, or is not valid yet", "renew the certificate on the server, or correct the clock of this machine")
-	case errors.As(err, &network) && network.Op == "remote error" && strings.Contains(network.Error(), "certificate"):
-		return faults.NewRetryableFault("the server rejects the client certificate of kafkasync", "set ssl-cert and ssl-key in "+url+" to a certificate signed by a CA that the server trusts")
-	case errors.As(err, &verify), errors.As(err, &invalid), errors.As(err, &network) && network.Op == "remote error":
-		return faults.NewRetryableFault("the server's TLS configuration does not match the TLS settings in the URL", "correct tls, ssl-ca, ssl-cert and ssl-key in "+url+", or the server's certificate")
-	case isTLSUnsupported(err):
-		return faults.NewRetryableFault("the server does not accept TLS",
-			"give the server a certificate (ssl_cert, ssl_key); or, on a trusted network, set tls=disabled in "+url)
-	}
-	return nil
-}
-
-func (d *dialer) networkFault(err error) *kafkasync.Fault {
-	url := fmt.Sprintf("source.%s.url", d.flavour)
-	var dns *net.DNSError
-	var timeout net.Error
-	switch {
-	case errors.Is(err, syscall.ECONNREFUSED):
-		return &kafkasync.Fault{
-			What: "nothing is listening at the server's address",
-			Fix:  "start the server, or correct host and port in " + url, Unreachable: true,
-		}
-	case errors.As(err, &dns):
-		fault := &kafkasync.Fault{What: fmt.Sprintf("the name %s cannot be resolved", dns.Name), Unreachable: true}
-		if dns.IsNotFound {
-			fault.Class, fault.Fix = kafkasync.Wait, "correct the host in "+url+", or add a DNS record for that host"
-		}
-		return fault
-	case errors.As(err, &timeout) && timeout.Timeout(), errors.Is(err, context.DeadlineExceeded), strings.Contains(err.Error(), "i/o timeout"):
-		// go-mysql keeps only the text of a read error, so a read timeout must be matched by text.
-		return &kafkasync.Fault{
-			What: "the server does not respond", Fix: "correct host and port in " + url + ", or allow the connection through the firewall", Unreachable: true,
-		}
-	}
-	return nil
+	return "REPLICATION CLIENT"
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,12 +19,10 @@ import (
 )
 
 const (
-	checkInterval      = time.Second
-	commitPollInterval = 100 * time.Millisecond
-	queryTimeout       = 10 * time.Second
-	listInterval       = 5 * time.Second  // minimum interval between table listings
-	maxListInterval    = 10 * time.Minute // maximum interval, however slow listing is
-	listTimeout        = 2 * time.Minute  // listing very many tables is slow
+	checkInterval   = time.Second
+	listInterval    = 5 * time.Second  // minimum interval between table listings
+	maxListInterval = 10 * time.Minute // maximum interval, however slow listing is
+	listTimeout     = 2 * time.Minute  // listing very many tables is slow
 )
 
 // monitor polls the server alongside the stream, over an ordinary connection. It tracks the end of
@@ -69,11 +66,6 @@ type purgedGTIDs struct {
 type serverProblems struct {
 	replication atomic.Pointer[error] // see warnIfChangesAreMissing
 	address     atomic.Pointer[error] // see redial.Watch
-}
-
-type binlogFile struct {
-	name string
-	size uint64
 }
 
 // setStreamPosition records the stream's progress. If the file is unknown, inferStreamOffset
@@ -358,19 +350,15 @@ func (m *monitor) endStreamWithFault(fault *kafkasync.Fault) error {
 	return err
 }
 
-// binlogFiles lists the files of the binlog with their sizes.
-func (c *session) binlogFiles(ctx context.Context) ([]binlogFile, error) {
-	rows, err := c.queryStrings(ctx, "listing the binlog files", "SHOW BINARY LOGS")
-	if err != nil {
-		return nil, err
+// warnIfChangesAreMissing warns once if the server does not receive or log the changes of other
+// servers, and saves the result for the pipeline's status. The stream goes on, because the binlog
+// may have unread transactions, and grows again once the server is repaired.
+func (m *monitor) warnIfChangesAreMissing(ctx context.Context, host string, r role) {
+	why := m.dialer.requireChanges(host, r)
+	if r.appliesUnlogged {
+		why = m.dialer.withPipelineName(unloggedChangesFault(host, r.disabledLogVariable))
 	}
-	files := make([]binlogFile, len(rows))
-	for i, row := range rows {
-		size, err := strconv.ParseUint(row[1], 10, 64)
-		if err != nil {
-			return nil, fmt.Errorf("listing the binlog files: %w", err)
-		}
-		files[i] = binlogFile{row[0], size}
+	if was := m.problems.replication.Swap(&why); why != nil && (was == nil || *was == nil || (*was).Error() != why.Error()) {
+		m.log.WarnContext(ctx, "changes replicated from other servers are missing from the binlog", "err", why)
 	}
-	return files, nil
 }

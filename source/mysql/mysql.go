@@ -19,11 +19,13 @@
 package mysql
 
 import (
+	"context"
 	"errors"
 	"log/slog"
 	"sync/atomic"
 
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql/rows"
 )
 
 // Options holds what a Source needs beyond its Config.
@@ -105,3 +107,69 @@ func (s *Source) Tables() []string {
 
 // mariaDB reports whether the servers are MariaDB rather than MySQL.
 func (d *dialer) mariaDB() bool { return d.flavour == MariaDB }
+
+// CaptureProblems returns, for each table with unpublished changes, the reason why they are not
+// published. It includes tables that are no longer captured.
+func (s *Source) CaptureProblems() map[string]error {
+	why := map[string]error{}
+	for _, problem := range []*error{s.problems.address.Load(), s.problems.replication.Load()} {
+		if problem != nil && *problem != nil {
+			for _, table := range s.Tables() {
+				why[table] = *problem
+			}
+		}
+	}
+	for table, fault := range s.captured.reasons() {
+		why[table] = fault
+	}
+	return why
+}
+
+// Describe implements source.Describer.
+func (s *Source) Describe(ctx context.Context, names []string) (map[string]source.Description, error) {
+	c, err := s.dialer.connect(ctx)
+	if err != nil {
+		return nil, s.dialer.withPipelineName(err)
+	}
+	defer c.close()
+
+	c.prefetch(ctx, names, describeSQL)
+
+	described := map[string]source.Description{}
+	for _, name := range names {
+		t, info, err := describe(ctx, c, name)
+		if err != nil {
+			return nil, s.dialer.withPipelineName(err)
+		}
+		if t == nil {
+			continue
+		}
+
+		d := source.Description{Definition: info.Definition(), Forms: map[string]source.TextFormat{}, Types: map[string]source.Type{}}
+		for _, column := range t.Columns {
+			d.Types[column.Name] = rows.TypeFromCatalog(column.DataType, column.Type)
+			d.Forms[column.Name] = column.TextFormat()
+		}
+		described[name] = d
+	}
+
+	return described, nil
+}
+
+// Read implements source.Readable.
+func (s *Source) Read(ctx context.Context) (source.Reader, error) {
+	// Read from the server whose binlog is streamed. Another server in the URL may be an old primary
+	// that has come back.
+	dial := func(ctx context.Context) (*session, error) {
+		if from := s.streamServer.Load(); from != nil {
+			return from.connect(ctx)
+		}
+		return s.dialer.connect(ctx)
+	}
+
+	r := newReader(s.dialer, dial, s.selector)
+	if err := r.connect(ctx); err != nil {
+		return nil, s.dialer.withPipelineName(err)
+	}
+	return r, nil
+}

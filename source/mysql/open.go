@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/kafkasync/kafkasync/source"
-	"github.com/kafkasync/kafkasync/source/faults"
 )
 
 // Open starts reading the binlog after a position. It fails if the server never reached the
@@ -21,16 +20,6 @@ func (s *Source) Open(ctx context.Context, from source.Position, memory source.P
 		return nil, s.dialer.withPipelineName(err)
 	}
 	return st, nil
-}
-
-// parseCheckpoint parses the pipeline's checkpoint. If that fails, the checkpoint is assumed to
-// date from when the pipeline's source was Postgres.
-func parseCheckpoint(d *dialer, from source.Position) (position, error) {
-	at, err := parsePosition(from)
-	if err != nil {
-		return position{}, d.withPipelineName(faults.DatabaseKindChangedFault(d.flavour, string(from)))
-	}
-	return at, nil
 }
 
 func (s *Source) open(ctx context.Context, checkpoint position, memory source.PipelineState) (*stream, error) {

@@ -2,10 +2,8 @@ package mysql
 
 import (
 	"fmt"
-	"math"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 	"github.com/kafkasync/kafkasync/source"
@@ -48,38 +46,16 @@ func savedOrigin(memory source.CaptureState) *origin {
 	return o
 }
 
-// chosenPosition is a position to which the pipeline is about to skip, and its server.
-type chosenPosition struct {
-	at     source.Position
-	server gtid.UUID
+// galeraMark is a point in the history of a Galera cluster. It means the same on every member.
+type galeraMark struct {
+	cluster gtid.UUID
+	seqno   uint64
 }
 
-// originOf returns the origin of the checkpoint. A skip clears the saved origin until the
-// checkpoint next moves, so meanwhile only the node that chose the position knows its server.
-func (r *resumer) originOf(checkpoint position, memory source.CaptureState) *origin {
-	o := savedOrigin(memory)
-	if chosen := r.chosen.Load(); o.file == "" && chosen != nil && chosen.at == checkpoint.encode() {
-		o.filePosition = filePosition{chosen.server, unreadFile, firstOffset}
+func parseUUIDOrZero(text string) gtid.UUID {
+	id, err := gtid.ParseUUID(text)
+	if err != nil {
+		return gtid.UUID{}
 	}
-	return o
-}
-
-// rememberStart records what the next stream must know if this one reads no transaction. An earlier
-// stream may have published anything up to the end of the binlog.
-func (s *stream) rememberStart(from *start, end position) {
-	member := from.role.galera
-	s.published = published{end: end.encode()}
-	s.readAhead.Set(s.published)
-	s.monitor.marks.earlier = from.origin.mark
-	s.monitor.marks.record(member.markIfNeeded(), time.Now())
-	if member.on && savedOrigin(s.memory).server != s.serverID {
-		s.saveOrigin(transactionEnd{file: unreadFile, offset: firstOffset})
-	}
-}
-
-func (s *stream) saveOrigin(e transactionEnd) {
-	if e.file != "" {
-		read := filePosition{s.serverID, e.file, uint32(min(e.offset, math.MaxUint32))}
-		origin{read, s.monitor.marks.minutesAgo()}.save(s.memory)
-	}
+	return id
 }

@@ -2,7 +2,6 @@ package mysql
 
 import (
 	"testing"
-	"time"
 
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
@@ -18,20 +17,6 @@ func TestOrigin_IsStoredAsFilePosition(t *testing.T) {
 		}
 		if at, err := parsePosition(memory.SourceSpecificState()); err != nil || at.file.server != read.server {
 			t.Errorf("as older releases read it: got %+v, %v, want the server %s", at.file, err, read.server)
-		}
-	}
-}
-
-func TestMarkHistory_KeepsMarkOfMinutesAgo(t *testing.T) {
-	h := markHistory{earlier: galeraMark{gtid.UUID{1}, 5}} // from the previous stream
-	for _, step := range []struct {
-		minute      time.Duration
-		cluster     byte
-		seqno, want uint64
-	}{{0, 1, 10, 5}, {4, 1, 20, 5}, {5, 1, 30, 10}, {9, 1, 40, 10}, {10, 1, 50, 30}, {11, 2, 1, 1}} {
-		h.record(galeraMark{gtid.UUID{step.cluster}, step.seqno}, time.Unix(1, 0).Add(step.minute*time.Minute))
-		if got := h.minutesAgo(); got != (galeraMark{gtid.UUID{step.cluster}, step.want}) {
-			t.Errorf("minute %d: got %+v, want the seqno %d", step.minute, got, step.want)
 		}
 	}
 }

@@ -184,3 +184,53 @@ func splitBinlogName(name string) (base string, number uint64, err error) {
 	}
 	return name[:at] + name[len(numbered):], number + 1 - lowest, nil
 }
+
+// transactionEnd is the end of a transaction, both as a position and as a binlog file and offset.
+type transactionEnd struct {
+	at     position
+	file   string
+	offset uint64
+}
+
+// committedPosition is how far a server has committed. It is a GTID set for MySQL, and a file and
+// offset for MariaDB, whose gtid_binlog_pos includes uncommitted transactions.
+type committedPosition struct {
+	set    gtid.Set
+	file   uint64
+	offset uint64
+}
+
+func (s *committedPosition) includes(e *transactionEnd) bool {
+	if e.at.kind == kindMySQL {
+		return s.set.Contains(e.at.set)
+	}
+	_, file, err := splitBinlogName(e.file)
+	return err == nil && (file < s.file || file == s.file && e.offset <= s.offset)
+}
+
+type binlogFile struct {
+	name string
+	size uint64
+}
+
+// describeTruncation returns an explanation for the user if this position lies beyond the end of
+// the server's binlog files, and otherwise "". A purged old file does not count as truncation.
+func (o filePosition) describeTruncation(files []binlogFile) string {
+	for _, f := range files {
+		if f.name != o.file {
+			continue
+		}
+		if f.size < uint64(o.offset) {
+			return fmt.Sprintf("the binlog file %s ends at offset %d, before the pipeline's position", f.name, f.size)
+		}
+		return ""
+	}
+	if len(files) == 0 {
+		return ""
+	}
+	last := files[len(files)-1].name
+	if order, err := o.compare(filePosition{server: o.server, file: last, offset: firstOffset}); err != nil || order <= 0 {
+		return ""
+	}
+	return fmt.Sprintf("there is no binlog file %s; the newest file is %s", o.file, last)
+}

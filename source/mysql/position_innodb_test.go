@@ -12,21 +12,6 @@ import (
 // No test server has the InnoDB-based binlog of MariaDB 12.3, so these tests simulate its
 // responses.
 
-func TestFilePosition_OrdersInnoDBBinlogFiles(t *testing.T) {
-	for name, want := range map[string]uint64{"binlog-000000.ibb": 1, "binlog-000041.ibb": 42, "binlog.000001": 1, "binlog.ibb": 0, "binlog-1.ibb": 0, "-000001.ibb": 0} {
-		if _, got, err := splitBinlogName(name); got != want || (err == nil) != (want > 0) {
-			t.Errorf("%s: got the number %d (%v), want %d", name, got, err, want)
-		}
-	}
-	// A backfill that closes a gap waits for this.
-	done := committedPosition{file: 2, offset: 20000}
-	for file, want := range map[string]bool{"binlog-000000.ibb": true, "binlog-000001.ibb": true, "binlog-000002.ibb": false} {
-		if got := done.includes(&transactionEnd{at: position{kind: kindMariaDB}, file: file, offset: 20000}); got != want {
-			t.Errorf("%s is committed: got %t, want %t", file, got, want)
-		}
-	}
-}
-
 // A large transaction is sent with the name of the file in which it ends. Its size would look like
 // an offset past the end of the binlog.
 func TestMonitor_EstimatesOffsetInInnoDBBinlog(t *testing.T) {

@@ -1,15 +1,11 @@
 package mysql
 
 import (
-	"log/slog"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 	"github.com/kafkasync/kafkasync/source"
-	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
 const (
@@ -150,23 +146,6 @@ func FuzzPosition(f *testing.F) {
 	})
 }
 
-// The error is detected before the server is contacted.
-func TestSource_StopsOnPostgresPosition(t *testing.T) {
-	s, err := New(Config{Flavour: MariaDB, URL: "mariadb://cdc@127.0.0.1:1/", ServerID: 1},
-		Options{Pipeline: "shop", Selector: sourcetest.Selector{}, Logger: slog.New(slog.DiscardHandler)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	const at = "7380012345678901234:1:0/16B3748"
-	_, opened := s.Open(t.Context(), at, sourcetest.NewStateAfterCrashInSetup())
-	_, guarded := s.CheckLogRetained(t.Context(), at, time.Now())
-	for name, err := range map[string]error{"Open": opened, "Guard": guarded} {
-		if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "is now mariadb, but the stored position is from a different kind") || !strings.Contains(err.Error(), "kafkasync recover shop --new-slot") {
-			t.Errorf("%s: got %v, want a stop with the command that starts over", name, err)
-		}
-	}
-}
-
 func TestFilePosition_DetectsBinlogThatEndsBeforeThePosition(t *testing.T) {
 	files := []binlogFile{{"binlog.000004", 900}, {"binlog.000005", 200}}
 	for _, c := range []struct {
@@ -184,6 +163,21 @@ func TestFilePosition_DetectsBinlogThatEndsBeforeThePosition(t *testing.T) {
 		read := filePosition{file: c.file, offset: c.at}
 		if got := read.describeTruncation(files) != ""; got != c.want {
 			t.Errorf("%s at %d: got %t, want %t", c.file, c.at, got, c.want)
+		}
+	}
+}
+
+func TestFilePosition_OrdersInnoDBBinlogFiles(t *testing.T) {
+	for name, want := range map[string]uint64{"binlog-000000.ibb": 1, "binlog-000041.ibb": 42, "binlog.000001": 1, "binlog.ibb": 0, "binlog-1.ibb": 0, "-000001.ibb": 0} {
+		if _, got, err := splitBinlogName(name); got != want || (err == nil) != (want > 0) {
+			t.Errorf("%s: got the number %d (%v), want %d", name, got, err, want)
+		}
+	}
+	// A backfill that closes a gap waits for this.
+	done := committedPosition{file: 2, offset: 20000}
+	for file, want := range map[string]bool{"binlog-000000.ibb": true, "binlog-000001.ibb": true, "binlog-000002.ibb": false} {
+		if got := done.includes(&transactionEnd{at: position{kind: kindMariaDB}, file: file, offset: 20000}); got != want {
+			t.Errorf("%s is committed: got %t, want %t", file, got, want)
 		}
 	}
 }

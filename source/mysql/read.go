@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -13,7 +12,6 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
-	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/mysql/ddl"
@@ -42,24 +40,6 @@ func newReader(d *dialer, dial func(context.Context) (*session, error), selector
 	return &reader{dialer: d, dial: dial, selector: selector, plans: map[string]*readPlan{}}
 }
 
-// Read implements source.Readable.
-func (s *Source) Read(ctx context.Context) (source.Reader, error) {
-	// Read from the server whose binlog is streamed. Another server in the URL may be an old primary
-	// that has come back.
-	dial := func(ctx context.Context) (*session, error) {
-		if from := s.streamServer.Load(); from != nil {
-			return from.connect(ctx)
-		}
-		return s.dialer.connect(ctx)
-	}
-
-	r := newReader(s.dialer, dial, s.selector)
-	if err := r.connect(ctx); err != nil {
-		return nil, s.dialer.withPipelineName(err)
-	}
-	return r, nil
-}
-
 // connect opens the session, unless it is open.
 func (r *reader) connect(ctx context.Context) error {
 	if r.session != nil {
@@ -75,24 +55,6 @@ func (r *reader) connect(ctx context.Context) error {
 	}
 	r.session, r.inServerTimeZone, r.utcOffset = c, false, 0
 	return nil
-}
-
-// sessionSettingsForSelects returns the session settings that make queries for rows behave the same
-// on every server. Text arrives in the column's charset, as in the binlog. A query on a locked
-// table fails after one second, so that the backfill can read other tables and retry this one
-// later. A query whose client has vanished holds its metadata lock for net_write_timeout.
-func (c *session) sessionSettingsForSelects() []string {
-	// Without information_schema_stats_expiry = 0, row estimates could be a day old.
-	own := "max_execution_time = 0, information_schema_stats_expiry = 0"
-	if c.mariaDB() {
-		own = "max_statement_time = 0"
-	}
-	return []string{
-		"NAMES utf8mb4",
-		"SESSION lock_wait_timeout = 1, character_set_results = NULL, sql_mode = 'ALLOW_INVALID_DATES', time_zone = '+00:00', autocommit = 1, " +
-			"sql_big_selects = 1, sql_select_limit = DEFAULT, wait_timeout = 86400, net_write_timeout = 25, " + own,
-		"SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED, READ ONLY",
-	}
 }
 
 // Close implements source.Reader.
@@ -138,7 +100,7 @@ func (r *reader) BuildRowWithZeroKey(ctx context.Context, table string, b *sourc
 		if err != nil {
 			return fmt.Errorf("building a sample row of %s: %w", table, err)
 		}
-		b.Changes = append(b.Changes, source.Change{Table: p.table, Op: kafkasync.Refreshed, New: copyRow(b, row), Committed: time.Now()})
+		b.Changes = append(b.Changes, source.Change{Table: p.table, Op: kafkasync.Refreshed, New: rows.Copy(b, row), Committed: time.Now()})
 		return nil
 	})
 }
@@ -246,7 +208,7 @@ func (r *reader) fetchRows(ctx context.Context, p *readPlan, sql string, b *sour
 		if err != nil || !meets {
 			return err
 		}
-		b.Changes = append(b.Changes, source.Change{Table: p.table, Op: kafkasync.Refreshed, New: copyRow(b, row), Committed: now})
+		b.Changes = append(b.Changes, source.Change{Table: p.table, Op: kafkasync.Refreshed, New: rows.Copy(b, row), Committed: now})
 		return nil
 	})
 }
@@ -255,12 +217,6 @@ func (r *reader) fetchRows(ctx context.Context, p *readPlan, sql string, b *sour
 // the catalog was read.
 func isTableAlteredError(err error) bool {
 	return errors.Is(err, rows.ErrAltered) || hasErrorCode(err, mysql.ER_BAD_FIELD_ERROR, mysql.ER_NO_SUCH_TABLE, mysql.ER_KEY_DOES_NOT_EXITS, mysql.ER_TABLE_DEF_CHANGED)
-}
-
-// hasErrorCode reports whether err is a server error with one of the codes.
-func hasErrorCode(err error, codes ...uint16) bool {
-	var serverErr *mysql.MyError
-	return errors.As(err, &serverErr) && slices.Contains(codes, serverErr.Code)
 }
 
 // classifyPageReadError returns the error for a page that could not be read. It blames page.Where
@@ -290,16 +246,6 @@ func (r *reader) classifyPageReadError(ctx context.Context, p *readPlan, page so
 			ToRetryableFault(fmt.Sprintf("user %s is not allowed to read the rows of %s", r.session.server.login, page.Table))
 	}
 	return classifyError(serverErr, "reading rows of "+page.Table)
-}
-
-// invalidTableRuleFault returns the fault for a rule in the config file that does not fit its
-// table.
-func invalidTableRuleFault(table string, err error) error {
-	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: "the rows of " + table + " cannot be read", Err: err, Fix: "correct the rule for " + table}
-	if known := (*kafkasync.Fault)(nil); errors.As(err, &known) && known.Fix != "" {
-		fault.What, fault.Err, fault.Fix = fault.What+": "+known.What, known.Err, known.Fix
-	}
-	return fault
 }
 
 // noUsableIndexFault returns the fault for a table that has no index for reading its rows in order.
@@ -338,6 +284,23 @@ func canIndex(t *Table, columns []string) bool {
 	return size > 0 && size <= maxKeyBytes
 }
 
-func quoteNames(names []string) []string {
-	return slicesx.Map(names, quoteName)
+// findReadableTables returns the tables whose first page the server accepts, in a few round trips
+// for all of them. It ignores errors, because Next explains those better.
+func (r *reader) findReadableTables(ctx context.Context, tables []string) map[string]bool {
+	if r.connect(ctx) != nil {
+		return nil
+	}
+	r.session.prefetch(ctx, tables, func(schema, table string) []string { return LoadSQL(r.session, schema, table) })
+	pages, readable := map[string][]string{}, map[string]bool{}
+	for _, table := range tables {
+		if p, err := r.cachedPlan(ctx, table); err == nil {
+			pages[table] = []string{p.emptyPageSQL()}
+		}
+	}
+	r.session.prefetch(ctx, tables, func(schema, table string) []string { return pages[source.FullName(schema, table)] })
+	for table, sql := range pages {
+		_, err := r.session.queryStrings(ctx, "reading "+table, sql[0])
+		readable[table] = err == nil
+	}
+	return readable
 }

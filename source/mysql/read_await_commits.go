@@ -2,11 +2,7 @@ package mysql
 
 import (
 	"context"
-	"fmt"
-	"maps"
 	"slices"
-	"strconv"
-	"strings"
 
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
@@ -74,56 +70,4 @@ func (r *reader) awaitPendingCommits(ctx context.Context) error {
 			return context.Cause(ctx)
 		}
 	}
-}
-
-// queryCommittingGTIDs lists the transactions that have a GTID but are not committed yet. MySQL
-// shows them as "uuid:7#12:8#13, uuid:tag:9#14", where the numbers after # are session ids.
-func (c *session) queryCommittingGTIDs(ctx context.Context) ([]string, error) {
-	rows, err := c.queryStrings(ctx, "checking which transactions are being committed", "SELECT @@global.gtid_owned")
-	if err != nil {
-		return nil, err
-	}
-	var ids []string
-	for group := range strings.SplitSeq(rows[0][0], ",") {
-		source := ""
-		for part := range strings.SplitSeq(strings.TrimSpace(group), ":") {
-			if strings.Contains(part, "#") {
-				ids = append(ids, source+part)
-			} else {
-				source += part + ":"
-			}
-		}
-	}
-	return ids, nil
-}
-
-// semiSyncCounters counts the transactions that are waiting for a replica, and those that have
-// finished waiting.
-type semiSyncCounters struct{ waiting, ended int }
-
-// allFinishedSince compares c with an earlier reading of the counters (before). It reports whether
-// all transactions that were in the binlog at that time have finished waiting for a replica. If n
-// commit groups were waiting then, n+1 must have finished, because one more group may already have
-// been in the binlog, queued behind the others.
-func (c semiSyncCounters) allFinishedSince(before semiSyncCounters) bool {
-	return c.waiting == 0 || c.ended > before.ended+before.waiting
-}
-
-// querySemiSyncCounters reads the semi-sync counters. Without GTIDs, they are MySQL's only evidence
-// of transactions that are logged but not committed.
-func (c *session) querySemiSyncCounters(ctx context.Context) (a semiSyncCounters, err error) {
-	const operation = "checking which transactions are waiting for a replica"
-	counts := map[string]*int{
-		"Rpl_semi_sync_source_wait_sessions": &a.waiting, "Rpl_semi_sync_source_yes_tx": &a.ended, "Rpl_semi_sync_source_no_tx": &a.ended,
-		"Rpl_semi_sync_master_wait_sessions": &a.waiting, "Rpl_semi_sync_master_yes_tx": &a.ended, "Rpl_semi_sync_master_no_tx": &a.ended,
-	}
-	rows, err := c.queryStrings(ctx, operation, "SHOW GLOBAL STATUS WHERE Variable_name IN ('"+strings.Join(slices.Sorted(maps.Keys(counts)), "', '")+"')")
-	for _, row := range rows {
-		n, err := strconv.Atoi(row[1])
-		if err != nil {
-			return a, fmt.Errorf("%s: %w", operation, err)
-		}
-		*counts[row[0]] += n
-	}
-	return a, err
 }

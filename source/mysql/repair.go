@@ -12,58 +12,6 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// serverForSeek returns the server that can send the binlog after a position.
-func (s *chooser) serverForSeek(ctx context.Context, at position) (server, error) {
-	c, err := s.connectForResume(ctx, at)
-	if err != nil {
-		return server{}, err
-	}
-	defer c.close()
-	r, err := c.queryRole(ctx)
-	if err != nil {
-		return server{}, err
-	}
-	if at, err = adaptToMember(ctx, c, r.galera, at); err != nil {
-		return server{}, err
-	}
-	return c.server, s.dumps.verifyBinlogReadableFrom(ctx, c, at)
-}
-
-// verifyBinlogReadableFrom briefly requests the binlog from a position. That is the only way to
-// learn whether MariaDB still has it, and whether a file is damaged.
-func (s *dumper) verifyBinlogReadableFrom(ctx context.Context, c *session, at position) error {
-	d, err := s.startDump(ctx, c, at)
-	if err != nil {
-		return err
-	}
-	defer d.close()
-	select {
-	case <-d.queue.Filled:
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
-	// The server sends a few header events even if it lacks the requested binlog, so wait another
-	// second for an error.
-	first := time.NewTimer(time.Second)
-	defer first.Stop()
-	for {
-		_, more, err := d.queue.Pop()
-		if err != nil {
-			return d.classifyError(err)
-		}
-		if more {
-			continue
-		}
-		select {
-		case <-d.queue.Filled:
-		case <-first.C:
-			return nil
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
-	}
-}
-
 // ValidateSeek implements source.Repairable.
 func (s *Source) ValidateSeek(ctx context.Context, from, to source.Position) (skips bool, err error) {
 	skips, err = s.resumer.ValidateSeek(ctx, from, to)

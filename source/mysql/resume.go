@@ -9,6 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/faults"
 )
 
 // resumer decides where the streams of a pipeline resume, and remembers what one stream must know
@@ -169,18 +170,6 @@ type published struct {
 	open string // the GTID of a transaction after end whose first changes were handed out, or ""
 }
 
-// trackReadAhead records the progress of a batch. A transaction that still waits for a
-// semi-synchronous replica does not count: no query has seen it, so its loss leaves nothing stale.
-func (s *stream) trackReadAhead(b *source.Batch) {
-	if s.pastStart = s.pastStart || s.coverage.caughtUp; s.pastStart && b.Pos != "" {
-		s.published = published{end: b.Pos}
-	}
-	if n := len(b.Changes); n > 0 && (b.Pos == "" || s.cursor.tx.containsChange(&b.Changes[n-1])) && !s.semiSync.isEnabled() {
-		s.published.open = b.Changes[n-1].Place
-	}
-	s.readAhead.Set(s.published)
-}
-
 // mayLackPublished reports whether another server, which has the checkpoint, may lack transactions
 // that were published after it. If last is not known, it assumes so, provided that the pipeline may
 // repair them. A Galera cluster or a group logs only what its other members have received.
@@ -224,4 +213,47 @@ func (r *resumer) ValidateSeek(ctx context.Context, from, to source.Position) (s
 		return true, nil //nolint:nilerr // there is none yet, or it is of another kind of database
 	}
 	return !was.hasReached(at), nil
+}
+
+// chosenPosition is a position to which the pipeline is about to skip, and its server.
+type chosenPosition struct {
+	at     source.Position
+	server gtid.UUID
+}
+
+// originOf returns the origin of the checkpoint. A skip clears the saved origin until the
+// checkpoint next moves, so meanwhile only the node that chose the position knows its server.
+func (r *resumer) originOf(checkpoint position, memory source.CaptureState) *origin {
+	o := savedOrigin(memory)
+	if chosen := r.chosen.Load(); o.file == "" && chosen != nil && chosen.at == checkpoint.encode() {
+		o.filePosition = filePosition{chosen.server, unreadFile, firstOffset}
+	}
+	return o
+}
+
+// parseCheckpoint parses the pipeline's checkpoint. If that fails, the checkpoint is assumed to
+// date from when the pipeline's source was Postgres.
+func parseCheckpoint(d *dialer, from source.Position) (position, error) {
+	at, err := parsePosition(from)
+	if err != nil {
+		return position{}, d.withPipelineName(faults.DatabaseKindChangedFault(d.flavour, string(from)))
+	}
+	return at, nil
+}
+
+// serverForSeek returns the server that can send the binlog after a position.
+func (s *chooser) serverForSeek(ctx context.Context, at position) (server, error) {
+	c, err := s.connectForResume(ctx, at)
+	if err != nil {
+		return server{}, err
+	}
+	defer c.close()
+	r, err := c.queryRole(ctx)
+	if err != nil {
+		return server{}, err
+	}
+	if at, err = adaptToMember(ctx, c, r.galera, at); err != nil {
+		return server{}, err
+	}
+	return c.server, s.dumps.verifyBinlogReadableFrom(ctx, c, at)
 }

@@ -140,17 +140,6 @@ func supersedes(ctx context.Context, c, other *session) (bool, error) {
 	return c.binlogContains(ctx, end)
 }
 
-// binlogContains reports whether the server's binlog contains everything up to end, the end of
-// another server's binlog.
-func (c *session) binlogContains(ctx context.Context, end position) (bool, error) {
-	if c.mariaDB() {
-		lacks, _, _, err := c.missingGTIDs(ctx, end.maria)
-		return len(lacks) == 0, err
-	}
-	own, err := c.currentPosition(ctx)
-	return own.hasReached(end), err
-}
-
 // splitBrainFault returns the fault for two writable servers that each have transactions that the
 // other lacks, so that the current primary cannot be determined.
 func (s *chooser) splitBrainFault(one, other string) error {

@@ -72,12 +72,6 @@ func (r *resumer) detectBinlogTruncation(ctx context.Context, c *session, memory
 	return r.captured.recordLostBinlog(ctx, memory, covered, at)
 }
 
-// recordLostBinlog stores the captured tables with a gap for each, without needing an open stream.
-func (s *captureState) recordLostBinlog(ctx context.Context, memory source.PipelineState, covered []source.Coverage, at position) error {
-	stored := &storedList{memory: memory, state: s}
-	return stored.saveTablesAndLogGaps(ctx, covered, gapsForTables(covered, at.encode(), causeLost))
-}
-
 // RecoverFromLogLoss returns where reading resumes after a loss: at the end of the binlog. Nothing
 // has to be prepared.
 func (r *resumer) RecoverFromLogLoss(ctx context.Context, earlier source.Position, memory source.PipelineState) (source.Position, error) {

@@ -156,29 +156,6 @@ func ownServerID(ctx context.Context, c *session) (uint32, error) {
 	return uint32(number), nil
 }
 
-// missingGTIDs returns the GTIDs in a position that MariaDB's binlog lacks. history is the server's
-// gtid_binlog_state, and replicated is its gtid_slave_pos.
-func (c *session) missingGTIDs(ctx context.Context, at gtid.MariaPosition) (ids []gtid.MariaID, history gtid.MariaHistory, replicated gtid.MariaPosition, err error) {
-	rows, err := c.queryStrings(ctx, "reading the binlog's GTID state", "SELECT @@global.gtid_binlog_state, @@global.gtid_slave_pos, @@global.log_slave_updates")
-	if err != nil {
-		return nil, history, replicated, err
-	}
-	if history, err = gtid.ParseMariaHistory(rows[0][0]); err != nil {
-		return nil, history, replicated, fmt.Errorf("reading the binlog's GTID state: %w", err)
-	}
-	if replicated, err = gtid.ParseMariaPosition(rows[0][1]); err != nil {
-		return nil, history, replicated, fmt.Errorf("reading the server's replication position: %w", err)
-	}
-	// A GTID is not missing if it is the last one replicated in its domain (gtid_slave_pos). The
-	// server can stream from that GTID even if its binlog lacks it, as after a restore from a
-	// backup or when replicated changes are not logged. If gtid_slave_pos is further ahead, the
-	// GTID is missing: the pipeline needs the transactions in between, and the binlog lacks them.
-	unlogged := rows[0][2] == "0"
-	return slices.DeleteFunc(history.UnknownGTIDs(at), func(id gtid.MariaID) bool {
-		return (unlogged || !history.HasDomain(id.Domain)) && replicated.IsNewestInDomain(id)
-	}), history, replicated, nil
-}
-
 func verifyResumeAtFilePosition(ctx context.Context, c *session, at filePosition) error {
 	if at.server != c.server.uuid {
 		return serverMismatchFault(c.server.host,
@@ -207,24 +184,31 @@ func positionHasLocalGTIDs(ctx context.Context, c *session, at position) (bool, 
 	return at.maria.WithoutServer(own).DomainCount() < at.maria.DomainCount(), err
 }
 
-// describeTruncation returns an explanation for the user if this position lies beyond the end of
-// the server's binlog files, and otherwise "". A purged old file does not count as truncation.
-func (o filePosition) describeTruncation(files []binlogFile) string {
-	for _, f := range files {
-		if f.name != o.file {
-			continue
-		}
-		if f.size < uint64(o.offset) {
-			return fmt.Sprintf("the binlog file %s ends at offset %d, before the pipeline's position", f.name, f.size)
-		}
-		return ""
+// werePurgedGTIDsNeverLogged reports whether transactions in MySQL's gtid_purged were never written
+// to the binlog, rather than deleted from it. That is the case if they came from another server and
+// this server does not log replicated changes. It returns false if the position was read from a
+// different server, because the pipeline may then still need these transactions.
+func werePurgedGTIDsNeverLogged(ctx context.Context, c *session, at position, purged gtid.Set) (bool, error) {
+	if !at.wasReadFrom(c.server) || purged.HasTransactionFrom(c.server.uuid) {
+		return false, nil
 	}
-	if len(files) == 0 {
-		return ""
+	r, err := c.queryRole(ctx)
+	return r.disabledLogVariable != "", err
+}
+
+// positionWithUnloggedGTIDs returns the position to send in the binlog dump request. It extends the
+// given position by the GTIDs of transactions that MySQL applied without logging them. The server
+// would refuse a request without these GTIDs. The stream adds them to the checkpoint later.
+func positionWithUnloggedGTIDs(ctx context.Context, c *session, r role, at position) (position, error) {
+	if r.disabledLogVariable == "" || at.kind != kindMySQL {
+		return at, nil
 	}
-	last := files[len(files)-1].name
-	if order, err := o.compare(filePosition{server: o.server, file: last, offset: firstOffset}); err != nil || order <= 0 {
-		return ""
+	purged, err := c.queryPurgedGTIDs(ctx)
+	if err != nil || purged.Minus(at.set).HasTransactionFrom(c.server.uuid) {
+		// Leave the position unchanged: purged transactions that originated on this server were
+		// logged, and must not be skipped.
+		return at, err
 	}
-	return fmt.Sprintf("there is no binlog file %s; the newest file is %s", o.file, last)
+	at.set = at.set.Union(purged)
+	return at, nil
 }

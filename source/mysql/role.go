@@ -230,12 +230,15 @@ func (c *session) unlessDenied(name string, query func() error) error {
 // peerTimeout limits the questions to the other members of a group, one of which may be down.
 const peerTimeout = 2 * time.Second
 
+// peerInterval is the minimum time between two rounds of these questions.
+const peerInterval = 5 * time.Second
+
 // queryRoleAmongHosts is queryRole, but also recognizes a group's expelled primary if the user may
 // not list the group's members: another host is the primary, and has transactions that this one
 // lacks.
 func (d *dialer) queryRoleAmongHosts(ctx context.Context, c *session) (role, error) {
 	r, err := c.queryRole(ctx)
-	if err != nil || r.group == "" || r.missingGrant == "" || !r.singlePrimary || r.readOnly || time.Since(c.peersAsked) < listInterval {
+	if err != nil || r.group == "" || r.missingGrant == "" || !r.singlePrimary || r.readOnly || time.Since(c.peersAsked) < peerInterval {
 		return r, err
 	}
 	c.peersAsked = time.Now()
@@ -273,4 +276,17 @@ func (d *dialer) binlogEndOfGroupPrimary(ctx context.Context, host, group string
 	}
 	end, err := c.currentPosition(ctx)
 	return end, err == nil
+}
+
+// isReadOnlyNonLoggingReplica reports whether the server is read-only and does not log the changes
+// that it replicates. No change can then reach its binlog.
+func (r role) isReadOnlyNonLoggingReplica() bool { return r.appliesUnlogged && r.readOnly }
+
+// requireChanges returns an error if the server that is read receives no changes. Of several hosts
+// the primary is read, whose own replication does not matter.
+func (d *dialer) requireChanges(host string, r role) error {
+	if len(d.hosts) > 1 {
+		r.stalled = ""
+	}
+	return r.noChangesFault(host)
 }

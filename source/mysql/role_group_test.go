@@ -32,3 +32,43 @@ func TestRole_IsCutOffOutsideGroupMajority(t *testing.T) {
 		}
 	}
 }
+
+func TestIsReadOnly_ParsesBooleanAndEnumValues(t *testing.T) {
+	for value, want := range map[string]bool{
+		"0": false, "OFF": false, "": false, "1": true, "ON": true, "NO_LOCK": true, "NO_LOCK_NO_ADMIN": true,
+	} {
+		if got := isReadOnly(value); got != want {
+			t.Errorf("read_only=%s: got %v, want %v", value, got, want)
+		}
+	}
+}
+
+// The test servers are single-node Galera clusters.
+func TestMariaDBStatus_ShowsWhetherServerIsReplicating(t *testing.T) {
+	for _, c := range []struct {
+		counter, value string
+		want           bool
+	}{{"Slaves_running", "0", false}, {"Slaves_running", "1", true}, {"wsrep_cluster_size", "0", false}, {"wsrep_cluster_size", "1", false}, {"wsrep_cluster_size", "3", true}} {
+		if got := statusShowsReplication(c.counter, c.value); got != c.want {
+			t.Errorf("%s=%s: got %t, want %t", c.counter, c.value, got, c.want)
+		}
+	}
+}
+
+func TestShowReplicaStatus_UsesSyntaxOfServerVersion(t *testing.T) {
+	for _, tt := range []struct {
+		version         string
+		flavour         string
+		status, readers string
+	}{
+		{"8.0.11", MySQL, "SHOW SLAVE STATUS", "SHOW SLAVE HOSTS"},
+		{"8.0.45", MySQL, "SHOW SLAVE STATUS", "SHOW SLAVE HOSTS"},
+		{"8.4.0", MySQL, "SHOW REPLICA STATUS", "SHOW REPLICAS"},
+		{"9.7.4", MySQL, "SHOW REPLICA STATUS", "SHOW REPLICAS"},
+		{"10.6.1", MariaDB, "SHOW ALL REPLICAS STATUS", "SHOW REPLICA HOSTS"},
+	} {
+		if status, readers := (server{flavour: tt.flavour, version: tt.version}).replicationStatusQueries(); status != tt.status || readers != tt.readers {
+			t.Errorf("%s: got %q and %q, want %q and %q", tt.version, status, readers, tt.status, tt.readers)
+		}
+	}
+}

@@ -2,12 +2,9 @@ package mysql
 
 import (
 	"context"
-	"fmt"
-	"strconv"
 	"sync"
 	"time"
 
-	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
@@ -24,29 +21,6 @@ type semiSync struct {
 	done            committedPosition // as of the last poll
 	next            *transactionEnd   // the waiting position, or nil
 	since           time.Time
-}
-
-// transactionEnd is the end of a transaction, both as a position and as a binlog file and offset.
-type transactionEnd struct {
-	at     position
-	file   string
-	offset uint64
-}
-
-// committedPosition is how far a server has committed. It is a GTID set for MySQL, and a file and
-// offset for MariaDB, whose gtid_binlog_pos includes uncommitted transactions.
-type committedPosition struct {
-	set    gtid.Set
-	file   uint64
-	offset uint64
-}
-
-func (s *committedPosition) includes(e *transactionEnd) bool {
-	if e.at.kind == kindMySQL {
-		return s.set.Contains(e.at.set)
-	}
-	_, file, err := splitBinlogName(e.file)
-	return err == nil && (file < s.file || file == s.file && e.offset <= s.offset)
 }
 
 func newSemiSync(waitsForReplica bool) *semiSync {
@@ -130,37 +104,4 @@ func (m *monitor) refreshLastCommittedPosition(ctx context.Context, c *session) 
 	}
 	m.uncommitted = waited
 	return nil
-}
-
-func (c *session) queryLastCommittedPosition(ctx context.Context) (committedPosition, error) {
-	const operation = "checking which transactions the server has committed"
-	if !c.mariaDB() {
-		set, err := queryValue(ctx, c, operation, "SELECT @@global.gtid_executed", gtid.ParseSet)
-		return committedPosition{set: set}, err
-	}
-	rows, err := c.queryStrings(ctx, operation, "SHOW GLOBAL STATUS WHERE Variable_name IN ('Binlog_snapshot_file', 'Binlog_snapshot_position')")
-	if err != nil {
-		return committedPosition{}, err
-	}
-	var s committedPosition
-	for _, row := range rows {
-		if row[0] == "Binlog_snapshot_file" {
-			_, s.file, err = splitBinlogName(row[1])
-		} else {
-			s.offset, err = strconv.ParseUint(row[1], 10, 64)
-		}
-		if err != nil {
-			return committedPosition{}, fmt.Errorf("%s: %w", operation, err)
-		}
-	}
-	if s.file != c.binlogFile {
-		// MariaDB can report a new Binlog_snapshot_file while the old file's last transactions are
-		// still waiting for a replica, and so are not committed. Query the end of the binlog, which
-		// blocks until they commit.
-		if _, _, err := c.binlogEnd(ctx); err != nil {
-			return committedPosition{}, err
-		}
-		c.binlogFile = s.file
-	}
-	return s, nil
 }

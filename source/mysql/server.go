@@ -6,12 +6,12 @@ import (
 	"crypto/sha256"
 	"crypto/tls"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
-	"github.com/kafkasync/kafkasync/source/faults"
 )
 
 // server identifies a server, and holds the properties that matter for reading its binlog.
@@ -162,71 +162,68 @@ func (c *session) binlogEnd(ctx context.Context) (file string, at uint64, err er
 	return rows[0][0], at, nil
 }
 
-// isReadOnlyNonLoggingReplica reports whether the server is read-only and does not log the changes
-// that it replicates. No change can then reach its binlog.
-func (r role) isReadOnlyNonLoggingReplica() bool { return r.appliesUnlogged && r.readOnly }
-
-// unloggedChangesFault returns the fault for a server that applies replicated changes without
-// logging them.
-func unloggedChangesFault(host, setting string) *kafkasync.Fault {
-	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: fmt.Sprintf("the server at %s replicates changes from other servers but does not write them to "+
-			"its binlog: %s is OFF", host, setting),
-		Risk: "the replicated changes", Fix: adviceToEditOptionFile(setting+"=ON") + ", or read from the primary" + backfillHint,
+// binlogFiles lists the files of the binlog with their sizes.
+func (c *session) binlogFiles(ctx context.Context) ([]binlogFile, error) {
+	rows, err := c.queryStrings(ctx, "listing the binlog files", "SHOW BINARY LOGS")
+	if err != nil {
+		return nil, err
 	}
+	files := make([]binlogFile, len(rows))
+	for i, row := range rows {
+		size, err := strconv.ParseUint(row[1], 10, 64)
+		if err != nil {
+			return nil, fmt.Errorf("listing the binlog files: %w", err)
+		}
+		files[i] = binlogFile{row[0], size}
+	}
+	return files, nil
 }
 
-// backfillHint is appended to the advice for a server that does not log replicated changes, because
-// the changes that it has already applied stay missing from the binlog.
-const backfillHint = "; then publish the missing changes: kafkasync backfill start " + faults.Pipeline + " --table TABLE"
-
-// warnIfChangesAreMissing warns once if the server does not receive or log the changes of other
-// servers, and saves the result for the pipeline's status. The stream goes on, because the binlog
-// may have unread transactions, and grows again once the server is repaired.
-func (m *monitor) warnIfChangesAreMissing(ctx context.Context, host string, r role) {
-	why := m.dialer.requireChanges(host, r)
-	if r.appliesUnlogged {
-		why = m.dialer.withPipelineName(unloggedChangesFault(host, r.disabledLogVariable))
+// binlogContains reports whether the server's binlog contains everything up to end, the end of
+// another server's binlog.
+func (c *session) binlogContains(ctx context.Context, end position) (bool, error) {
+	if c.mariaDB() {
+		lacks, _, _, err := c.missingGTIDs(ctx, end.maria)
+		return len(lacks) == 0, err
 	}
-	if was := m.problems.replication.Swap(&why); why != nil && (was == nil || *was == nil || (*was).Error() != why.Error()) {
-		m.log.WarnContext(ctx, "changes replicated from other servers are missing from the binlog", "err", why)
-	}
+	own, err := c.currentPosition(ctx)
+	return own.hasReached(end), err
 }
 
-// requireChanges returns an error if the server that is read receives no changes. Of several hosts
-// the primary is read, whose own replication does not matter.
-func (d *dialer) requireChanges(host string, r role) error {
-	if len(d.hosts) > 1 {
-		r.stalled = ""
+// missingGTIDs returns the GTIDs in a position that MariaDB's binlog lacks. history is the server's
+// gtid_binlog_state, and replicated is its gtid_slave_pos.
+func (c *session) missingGTIDs(ctx context.Context, at gtid.MariaPosition) (ids []gtid.MariaID, history gtid.MariaHistory, replicated gtid.MariaPosition, err error) {
+	rows, err := c.queryStrings(ctx, "reading the binlog's GTID state", "SELECT @@global.gtid_binlog_state, @@global.gtid_slave_pos, @@global.log_slave_updates")
+	if err != nil {
+		return nil, history, replicated, err
 	}
-	return r.noChangesFault(host)
+	if history, err = gtid.ParseMariaHistory(rows[0][0]); err != nil {
+		return nil, history, replicated, fmt.Errorf("reading the binlog's GTID state: %w", err)
+	}
+	if replicated, err = gtid.ParseMariaPosition(rows[0][1]); err != nil {
+		return nil, history, replicated, fmt.Errorf("reading the server's replication position: %w", err)
+	}
+	// A GTID is not missing if it is the last one replicated in its domain (gtid_slave_pos). The
+	// server can stream from that GTID even if its binlog lacks it, as after a restore from a
+	// backup or when replicated changes are not logged. If gtid_slave_pos is further ahead, the
+	// GTID is missing: the pipeline needs the transactions in between, and the binlog lacks them.
+	unlogged := rows[0][2] == "0"
+	return slices.DeleteFunc(history.UnknownGTIDs(at), func(id gtid.MariaID) bool {
+		return (unlogged || !history.HasDomain(id.Domain)) && replicated.IsNewestInDomain(id)
+	}), history, replicated, nil
 }
 
-// werePurgedGTIDsNeverLogged reports whether transactions in MySQL's gtid_purged were never written
-// to the binlog, rather than deleted from it. That is the case if they came from another server and
-// this server does not log replicated changes. It returns false if the position was read from a
-// different server, because the pipeline may then still need these transactions.
-func werePurgedGTIDsNeverLogged(ctx context.Context, c *session, at position, purged gtid.Set) (bool, error) {
-	if !at.wasReadFrom(c.server) || purged.HasTransactionFrom(c.server.uuid) {
-		return false, nil
+// replicationStatusQueries returns the statements that show a server's replication status and its
+// binlog readers. MySQL 8.0.22 introduced SHOW REPLICA STATUS and SHOW REPLICAS; MySQL 8.4 removed
+// the older statements.
+func (s server) replicationStatusQueries() (status, readers string) {
+	switch order, ok := compareVersion(s.version, 8, 1); {
+	case s.flavour == MariaDB:
+		// Without ALL, named (multi-source) connections are omitted.
+		return "SHOW ALL REPLICAS STATUS", "SHOW REPLICA HOSTS"
+	case ok && order >= 0:
+		return "SHOW REPLICA STATUS", "SHOW REPLICAS"
+	default:
+		return "SHOW SLAVE STATUS", "SHOW SLAVE HOSTS"
 	}
-	r, err := c.queryRole(ctx)
-	return r.disabledLogVariable != "", err
-}
-
-// positionWithUnloggedGTIDs returns the position to send in the binlog dump request. It extends the
-// given position by the GTIDs of transactions that MySQL applied without logging them. The server
-// would refuse a request without these GTIDs. The stream adds them to the checkpoint later.
-func positionWithUnloggedGTIDs(ctx context.Context, c *session, r role, at position) (position, error) {
-	if r.disabledLogVariable == "" || at.kind != kindMySQL {
-		return at, nil
-	}
-	purged, err := c.queryPurgedGTIDs(ctx)
-	if err != nil || purged.Minus(at.set).HasTransactionFrom(c.server.uuid) {
-		// Leave the position unchanged: purged transactions that originated on this server were
-		// logged, and must not be skipped.
-		return at, err
-	}
-	at.set = at.set.Union(purged)
-	return at, nil
 }

@@ -311,3 +311,24 @@ func (s *stream) Close() error {
 	})
 	return nil
 }
+
+// maxTransactionWait limits how long a read waits for the rest of a transaction. The server sends a
+// transaction only after logging all of it, so the rest normally arrives immediately.
+const maxTransactionWait = 100 * time.Millisecond
+
+// awaitRestOfTransaction waits for the next event of an open MariaDB transaction, and reports
+// whether an event arrived. Waiting keeps the transaction in one batch if it fits, so that a
+// rollback can drop its rows before they are published. The deadline is the time `began` plus
+// maxTransactionWait.
+func (s *stream) awaitRestOfTransaction(ctx context.Context, began time.Time) bool {
+	if !s.cursor.tx.open || !s.dialer.mariaDB() {
+		return false
+	}
+	select {
+	case <-s.dump.queue.Filled:
+		return true
+	case <-time.After(time.Until(began.Add(maxTransactionWait))):
+	case <-ctx.Done():
+	}
+	return false
+}

@@ -63,9 +63,6 @@ type tableObserver interface {
 // sizeOffset is the offset of the event size in an event header. The size includes the checksum.
 const sizeOffset = 9
 
-// maxCached bounds each cache, because a server may have any number of tables.
-const maxCached = 4096
-
 func newTableCache(mariaDB bool, selector source.Selector, c *catalogClient, r tableObserver) *tableCache {
 	t := &tableCache{mariaDB: mariaDB, selector: selector, catalog: c, observer: r, byTableID: map[uint64]*tableDefinition{}, published: map[string]*source.Table{}}
 	t.invalidate()

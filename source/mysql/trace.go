@@ -20,17 +20,6 @@ import (
 
 const tracing = "analyzing the query's dependencies"
 
-// AnalyzeDependencies implements source.Tracer. It analyzes a query to find which documents a
-// changed row affects.
-func (s *Source) AnalyzeDependencies(ctx context.Context, q source.Query) (*source.Trace, error) {
-	session := s.NewTraceSession()
-	defer session.Close(ctx)
-	return session.AnalyzeDependencies(ctx, q)
-}
-
-// NewTraceSession implements source.SessionTracer.
-func (s *Source) NewTraceSession() source.TraceSession { return s.queries.NewTraceSession() }
-
 // NewTraceSession returns a session that analyzes queries on any primary.
 func (db *database) NewTraceSession() source.TraceSession {
 	return traceSession{db.newLoader(func() source.Position { return "" })}
@@ -128,11 +117,6 @@ func (c *traceCatalog) explainTableAccesses(ctx context.Context, sql string) ([]
 		}
 	}
 	return plan, nil
-}
-
-// NewAffectedDocumentFinder implements source.Tracer.
-func (s *Source) NewAffectedDocumentFinder(checkpoint func() source.Position) source.Finder {
-	return s.queries.newFinder(checkpoint, s.StreamServerID)
 }
 
 // newFinder returns a Finder, which runs the queries (lookups) that find the documents affected by

@@ -11,6 +11,7 @@ package events
 import (
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/go-mysql-org/go-mysql/replication"
 )
@@ -71,3 +72,6 @@ func RecoverPanic(decode func() error) (err error) {
 	}()
 	return decode()
 }
+
+// Time returns the event's timestamp, which has a resolution of one second.
+func (e *Event) Time() time.Time { return time.Unix(int64(e.Header.Timestamp), 0).UTC() }

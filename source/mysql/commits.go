@@ -1,0 +1,101 @@
+package mysql
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/lib/gtid"
+)
+
+// commitPollInterval is the pause between two questions about which transactions are committed.
+const commitPollInterval = 100 * time.Millisecond
+
+func (c *session) queryLastCommittedPosition(ctx context.Context) (committedPosition, error) {
+	const operation = "checking which transactions the server has committed"
+	if !c.mariaDB() {
+		set, err := queryValue(ctx, c, operation, "SELECT @@global.gtid_executed", gtid.ParseSet)
+		return committedPosition{set: set}, err
+	}
+	rows, err := c.queryStrings(ctx, operation, "SHOW GLOBAL STATUS WHERE Variable_name IN ('Binlog_snapshot_file', 'Binlog_snapshot_position')")
+	if err != nil {
+		return committedPosition{}, err
+	}
+	var s committedPosition
+	for _, row := range rows {
+		if row[0] == "Binlog_snapshot_file" {
+			_, s.file, err = splitBinlogName(row[1])
+		} else {
+			s.offset, err = strconv.ParseUint(row[1], 10, 64)
+		}
+		if err != nil {
+			return committedPosition{}, fmt.Errorf("%s: %w", operation, err)
+		}
+	}
+	if s.file != c.binlogFile {
+		// MariaDB can report a new Binlog_snapshot_file while the old file's last transactions are
+		// still waiting for a replica, and so are not committed. Query the end of the binlog, which
+		// blocks until they commit.
+		if _, _, err := c.binlogEnd(ctx); err != nil {
+			return committedPosition{}, err
+		}
+		c.binlogFile = s.file
+	}
+	return s, nil
+}
+
+// queryCommittingGTIDs lists the transactions that have a GTID but are not committed yet. MySQL
+// shows them as "uuid:7#12:8#13, uuid:tag:9#14", where the numbers after # are session ids.
+func (c *session) queryCommittingGTIDs(ctx context.Context) ([]string, error) {
+	rows, err := c.queryStrings(ctx, "checking which transactions are being committed", "SELECT @@global.gtid_owned")
+	if err != nil {
+		return nil, err
+	}
+	var ids []string
+	for group := range strings.SplitSeq(rows[0][0], ",") {
+		source := ""
+		for part := range strings.SplitSeq(strings.TrimSpace(group), ":") {
+			if strings.Contains(part, "#") {
+				ids = append(ids, source+part)
+			} else {
+				source += part + ":"
+			}
+		}
+	}
+	return ids, nil
+}
+
+// semiSyncCounters counts the transactions that are waiting for a replica, and those that have
+// finished waiting.
+type semiSyncCounters struct{ waiting, ended int }
+
+// allFinishedSince compares c with an earlier reading of the counters (before). It reports whether
+// all transactions that were in the binlog at that time have finished waiting for a replica. If n
+// commit groups were waiting then, n+1 must have finished, because one more group may already have
+// been in the binlog, queued behind the others.
+func (c semiSyncCounters) allFinishedSince(before semiSyncCounters) bool {
+	return c.waiting == 0 || c.ended > before.ended+before.waiting
+}
+
+// querySemiSyncCounters reads the semi-sync counters. Without GTIDs, they are MySQL's only evidence
+// of transactions that are logged but not committed.
+func (c *session) querySemiSyncCounters(ctx context.Context) (a semiSyncCounters, err error) {
+	const operation = "checking which transactions are waiting for a replica"
+	counts := map[string]*int{
+		"Rpl_semi_sync_source_wait_sessions": &a.waiting, "Rpl_semi_sync_source_yes_tx": &a.ended, "Rpl_semi_sync_source_no_tx": &a.ended,
+		"Rpl_semi_sync_master_wait_sessions": &a.waiting, "Rpl_semi_sync_master_yes_tx": &a.ended, "Rpl_semi_sync_master_no_tx": &a.ended,
+	}
+	rows, err := c.queryStrings(ctx, operation, "SHOW GLOBAL STATUS WHERE Variable_name IN ('"+strings.Join(slices.Sorted(maps.Keys(counts)), "', '")+"')")
+	for _, row := range rows {
+		n, err := strconv.Atoi(row[1])
+		if err != nil {
+			return a, fmt.Errorf("%s: %w", operation, err)
+		}
+		*counts[row[0]] += n
+	}
+	return a, err
+}

@@ -1,0 +1,124 @@
+package mysql
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// storedList is the list of captured tables in Raft.
+type storedList struct {
+	memory source.PipelineState
+	state  *captureState
+	byName map[string]source.Coverage // an index, which saving the list resets to nil
+}
+
+// entries returns a copy of the list.
+func (l *storedList) entries() []source.Coverage { return l.memory.CapturedTables() }
+
+// storedEntryForTable returns a table's entry in the stored list of captured tables. It is called
+// for every table, so it uses a map to avoid quadratic time.
+func (l *storedList) storedEntryForTable(table string) (source.Coverage, bool) {
+	if l.byName == nil {
+		covered := l.memory.CapturedTables()
+		l.byName = make(map[string]source.Coverage, len(covered))
+		for _, known := range covered {
+			l.byName[known.Table] = known
+		}
+	}
+	known, ok := l.byName[table]
+	return known, ok
+}
+
+// isStoredAsCaptured reports whether the stored list of captured tables contains a table, and does
+// not mark it as dropped.
+func (l *storedList) isStoredAsCaptured(table string) bool {
+	known, ok := l.storedEntryForTable(table)
+	return ok && !isDropped(known)
+}
+
+// isTableSkipped reports whether the stored list of captured tables marks a table as unpublishable.
+func (l *storedList) isTableSkipped(table string) bool {
+	known, _ := l.storedEntryForTable(table)
+	return known.Until != "" && !isDropped(known)
+}
+
+// isSchemaChangeShadowTable reports whether an online schema change tool created a table as its
+// working copy or backup of a captured table. gh-ost, pt-online-schema-change and LHM reuse the
+// names of these copies, and no consumer stores their rows.
+func (l *storedList) isSchemaChangeShadowTable(table string) bool {
+	schema, name := source.SplitName(table)
+	of := strings.TrimPrefix(name, "lhmn_")
+	if aside, ok := strings.CutPrefix(name, "lhma_"); ok { // followed by a timestamp
+		of = strings.TrimLeft(aside, "0123456789_")
+	}
+	if strings.HasPrefix(name, "_") {
+		for _, end := range []string{"_gho", "_ghc", "_del", "_new", "_old"} {
+			if short, ok := strings.CutSuffix(strings.TrimLeft(name, "_"), end); ok {
+				of = short
+			}
+		}
+	}
+	return of != name && l.isStoredAsCaptured(source.FullName(schema, of))
+}
+
+// saveTablesAndGaps replaces the stored list of captured tables, and adds gaps (missed
+// changes).
+func (l *storedList) saveTablesAndGaps(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
+	l.byName = nil
+	return l.memory.SaveCapturedTables(ctx, covered, gaps)
+}
+
+// saveTablesAndLogGaps stores the list of captured tables with additional gaps (missed changes),
+// and logs the gaps.
+func (l *storedList) saveTablesAndLogGaps(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
+	if len(covered) == 0 {
+		return nil
+	}
+	if err := l.saveTablesAndGaps(ctx, covered, gaps); err != nil {
+		return err
+	}
+	for _, g := range gaps {
+		l.state.logGap(ctx, g)
+	}
+	return nil
+}
+
+func isDropped(capturedTable source.Coverage) bool {
+	_, dropped := capturedTable.DroppedAt()
+	return dropped
+}
+
+// withoutTables removes tables from a list of captured tables.
+func withoutTables(covered []source.Coverage, tables ...string) []source.Coverage {
+	return slices.DeleteFunc(covered, func(known source.Coverage) bool { return slices.Contains(tables, known.Table) })
+}
+
+// newCapturedTableEntry returns the record that a table has been captured since the given position.
+// The record's ID depends only on the table's name, because only a rename can interrupt capture.
+// After any other ALTER TABLE, the binlog still contains the table's changes, as it does for all
+// tables.
+func newCapturedTableEntry(table string, since source.Position) source.Coverage {
+	return source.Coverage{Table: table, ID: "binlog/" + table, Since: since}
+}
+
+// initialCapturedTables returns the list of captured tables that PrepareFirstStart stores.
+// storedTables is the list, if any, that an interrupted first start has left behind. If there is
+// such a list, a table that it lacks or marks as dropped is not captured now. The stream captures
+// that table later, and records its missed changes.
+func initialCapturedTables(storedTables []source.Coverage, tables []string) []source.Coverage {
+	covered := slices.DeleteFunc(slices.Clone(storedTables), func(c source.Coverage) bool { return !isDropped(c) })
+	for _, table := range tables {
+		known := slices.IndexFunc(storedTables, func(c source.Coverage) bool { return c.Table == table })
+		switch {
+		case known >= 0 && isDropped(storedTables[known]):
+		case known >= 0 && storedTables[known].Until != "": // stays skipped until its gap is closed
+			covered = append(covered, storedTables[known])
+		case known >= 0 || len(storedTables) == 0:
+			covered = append(covered, newCapturedTableEntry(table, ""))
+		}
+	}
+	return covered
+}

@@ -1,0 +1,121 @@
+package mysql
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/kafkasync/kafkasync/internal/lib/gtid"
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/documents"
+)
+
+// commitWatch polls a server until some commits are visible to other sessions.
+type commitWatch struct {
+	commits []source.Commit // each has a position
+
+	// State from earlier polls of the same server.
+	server string
+	waits  *semiSyncCounters
+	end    *transactionEnd
+}
+
+// newCommitVisibilityCheck implements documents.Database.Watch. It returns a check of whether other
+// sessions can see the commits.
+func newCommitVisibilityCheck(commits []source.Commit) documents.VisibilityCheck[*documentConn] {
+	w := &commitWatch{}
+	for i, c := range commits {
+		if c.Pos != "" && (i == 0 || c.Pos != commits[i-1].Pos) {
+			w.commits = append(w.commits, c)
+		}
+	}
+	if len(w.commits) == 0 {
+		return nil
+	}
+	return func(ctx context.Context, c *documentConn) (documents.Visibility, error) {
+		if identity := c.session.server.identity; identity != w.server {
+			w.server, w.waits, w.end = identity, nil, nil
+		}
+		switch {
+		case c.session.mariaDB():
+			return w.pollVisibilityOnMariaDB(ctx, c.session)
+		case c.session.server.gtid:
+			return w.pollVisibilityByGTID(ctx, c.session)
+		}
+		return w.pollVisibilityWithoutGTIDs(ctx, c.session)
+	}
+}
+
+// pollVisibilityByGTID checks whether the awaited commits are visible on MySQL, by looking for
+// their GTIDs in gtid_executed. If some are not there, a second query checks whether they are still
+// committing (gtid_owned). A transaction that commits between these two queries is in neither
+// result, and appears to be missing until the next poll.
+func (w *commitWatch) pollVisibilityByGTID(ctx context.Context, c *session) (a documents.Visibility, err error) {
+	done, err := c.queryLastCommittedPosition(ctx)
+	if err != nil {
+		return a, err
+	}
+	for _, commit := range w.commits {
+		if id, err := gtid.ParseSet(commit.Pos); err == nil && !done.set.Contains(id) {
+			// The server has not committed this GTID. Positions that do not parse are ignored: they
+			// are from before GTIDs were enabled.
+			a.Lacked = append(a.Lacked, commit)
+		}
+	}
+	if len(a.Lacked) == 0 {
+		return a, nil
+	}
+	committing, err := c.queryCommittingGTIDs(ctx)
+	a.Running = slices.ContainsFunc(a.Lacked, func(commit source.Commit) bool {
+		return slices.ContainsFunc(committing, func(id string) bool { return strings.HasPrefix(id, commit.Pos+"#") })
+	})
+	return a, err
+}
+
+// pollVisibilityWithoutGTIDs checks whether the awaited commits have become visible to queries. It
+// is for MySQL servers that have GTIDs turned off. Such a server shows only how many commit groups
+// are waiting for a semi-sync replica.
+func (w *commitWatch) pollVisibilityWithoutGTIDs(ctx context.Context, c *session) (documents.Visibility, error) {
+	now, err := c.querySemiSyncCounters(ctx)
+	if err != nil {
+		return documents.Visibility{}, err
+	}
+	if w.waits == nil {
+		w.waits = &now
+	}
+	return documents.Visibility{Running: !now.allFinishedSince(*w.waits)}, nil
+}
+
+// pollVisibilityOnMariaDB checks whether MariaDB has committed everything that was in its binlog at
+// the first poll. MariaDB does not show which GTIDs are committed.
+func (w *commitWatch) pollVisibilityOnMariaDB(ctx context.Context, c *session) (a documents.Visibility, err error) {
+	// While commits wait for an unavailable replica, querying the end of the binlog would block and
+	// tie up a connection.
+	now, err := c.querySemiSyncCounters(ctx)
+	if err != nil {
+		return a, err
+	}
+	stuck := now.waiting > 0 && (w.waits == nil || now.ended == w.waits.ended)
+	if w.waits = &now; stuck {
+		return documents.Visibility{Running: true}, nil
+	}
+	_, history, replicated, err := c.missingGTIDs(ctx, gtid.MariaPosition{})
+	if err != nil {
+		return a, err
+	}
+	for _, commit := range w.commits {
+		if id, err := gtid.ParseMariaPosition(commit.Pos); err == nil && len(history.UnknownGTIDs(id)) > 0 && !replicated.Reached(id) {
+			a.Lacked = append(a.Lacked, commit)
+		}
+	}
+	if w.end == nil {
+		file, at, err := c.binlogEnd(ctx)
+		if err != nil {
+			return a, err
+		}
+		w.end = &transactionEnd{at: position{kind: kindMariaDB}, file: file, offset: at}
+	}
+	done, err := c.queryLastCommittedPosition(ctx)
+	a.Running = !done.includes(w.end)
+	return a, err
+}

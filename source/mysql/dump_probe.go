@@ -1,0 +1,68 @@
+package mysql
+
+import (
+	"context"
+	"time"
+
+	"github.com/go-mysql-org/go-mysql/replication"
+)
+
+// verifyBinlogReadableFrom briefly requests the binlog from a position. That is the only way to
+// learn whether MariaDB still has it, and whether a file is damaged.
+func (s *dumper) verifyBinlogReadableFrom(ctx context.Context, c *session, at position) error {
+	d, err := s.startDump(ctx, c, at)
+	if err != nil {
+		return err
+	}
+	defer d.close()
+	select {
+	case <-d.queue.Filled:
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+	// The server sends a few header events even if it lacks the requested binlog, so wait another
+	// second for an error.
+	first := time.NewTimer(time.Second)
+	defer first.Stop()
+	for {
+		_, more, err := d.queue.Pop()
+		if err != nil {
+			return d.classifyError(err)
+		}
+		if more {
+			continue
+		}
+		select {
+		case <-d.queue.Filled:
+		case <-first.C:
+			return nil
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// fileCreatedAt returns when a binlog file was created, according to its first event.
+func (s *dumper) fileCreatedAt(ctx context.Context, from *session, file string) (time.Time, error) {
+	d, err := s.startDump(ctx, from, position{kind: kindFile, file: filePosition{file: file, offset: firstOffset}})
+	if err != nil {
+		return time.Time{}, err
+	}
+	defer d.close()
+	for {
+		e, ok, err := d.queue.Pop()
+		switch {
+		case err != nil:
+			return time.Time{}, d.classifyError(err)
+		case ok && e.Header.EventType == replication.FORMAT_DESCRIPTION_EVENT:
+			return e.Time(), nil
+		case ok:
+			continue
+		}
+		select {
+		case <-d.queue.Filled:
+		case <-ctx.Done():
+			return time.Time{}, context.Cause(ctx)
+		}
+	}
+}

@@ -1,0 +1,32 @@
+package mysql
+
+import (
+	"fmt"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+)
+
+// quoteName quotes an identifier.
+func quoteName(name string) string { return "`" + strings.ReplaceAll(name, "`", "``") + "`" }
+
+// quoteTable quotes the qualified name of a table.
+func quoteTable(schema, table string) string { return quoteName(schema) + "." + quoteName(table) }
+
+func quoteNames(names []string) []string {
+	return slicesx.Map(names, quoteName)
+}
+
+// quoteStringLiteral quotes a string literal so that it means the same under every sql_mode.
+func quoteStringLiteral(text string) string {
+	if strings.ContainsAny(text, `'"\`) || !utf8.ValidString(text) {
+		return fmt.Sprintf("CONVERT(0x%x USING utf8mb4)", text)
+	}
+	// Prefer a plain literal, which lets an information_schema query open only the named table
+	// instead of all tables.
+	return "'" + text + "'"
+}
+
+// quoteForDisplay quotes a string for SQL that is shown to an operator.
+func quoteForDisplay(text string) string { return "'" + strings.ReplaceAll(text, "'", "''") + "'" }

@@ -1,0 +1,118 @@
+package mysql
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/gtid"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// requireClusterReached returns an error unless the server has passed a mark. known is false if
+// there is no mark, or the server is not a Galera member.
+func requireClusterReached(ctx context.Context, c *session, mark galeraMark) (known bool, err error) {
+	if mark == (galeraMark{}) {
+		return false, nil
+	}
+	r, err := c.queryRole(ctx)
+	switch {
+	case err != nil || !r.galera.on:
+		return false, err
+	case r.cutOff != "":
+		return true, r.noChangesFault(c.server.host)
+	case r.galera.mark.cluster != mark.cluster:
+		return true, serverMismatchFault(c.server.host, "it is a member of another Galera cluster")
+	case r.galera.mark.seqno < mark.seqno:
+		return true, lostTransactionsFault(fmt.Errorf("the server is at seqno %d, but the cluster had reached %d", r.galera.mark.seqno, mark.seqno))
+	}
+	return true, nil
+}
+
+var errOtherNumbering = errors.New("wsrep_gtid_mode is OFF")
+
+// requireSameNumbering returns an error if the GTIDs of a checkpoint may name other transactions on
+// this server. Without wsrep_gtid_mode, they are valid only in the binlog that they were read from,
+// which a state transfer replaces.
+func requireSameNumbering(ctx context.Context, c *session, r role, at position) error {
+	o := at.origin
+	switch {
+	case o == nil, o.mark == (galeraMark{}) && !r.galera.numbersAlone():
+		return nil
+	case o.file == "" && !r.applies: // the only member
+		return nil
+	case at.wasReadFrom(c.server):
+		if intact, err := binlogContinues(ctx, c, at); intact || isMissingPrivilege(err) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+	}
+	return &kafkasync.Fault{
+		Class: kafkasync.Stop, What: fmt.Sprintf("the checkpoint is not known to come from the binlog of %s, "+
+			"and each member of the Galera cluster numbers transactions differently", c.server.host),
+		Risk: "the changes since the last checkpoint", Err: errOtherNumbering,
+		Fix: "run " + fixNewSlot + "; to avoid this, set wsrep_gtid_mode=ON on all members",
+	}
+}
+
+// binlogContinues reports whether the binlog still has the checkpoint where it was read, or begins
+// with it. If the binlog begins even later, the request for it reports the purge.
+func binlogContinues(ctx context.Context, c *session, at position) (bool, error) {
+	if at.origin.file == unreadFile {
+		return true, nil
+	}
+	there, found, err := gtidsAt(ctx, c, at.origin.file, at.origin.offset)
+	if err != nil || found {
+		return found && there.Reached(at.maria), err
+	}
+	files, err := c.binlogFiles(ctx)
+	if err != nil || len(files) == 0 {
+		return false, err
+	}
+	there, found, err = gtidsAt(ctx, c, files[0].name, firstOffset)
+	return found && there.Reached(at.maria), err
+}
+
+// gtidsAt returns the GTID position at an offset of a binlog file, if an event begins there.
+func gtidsAt(ctx context.Context, c *session, file string, offset uint32) (at gtid.MariaPosition, found bool, err error) {
+	rows, err := c.queryStrings(ctx, "reading the GTIDs of "+file, fmt.Sprintf("SELECT COALESCE(BINLOG_GTID_POS(%s, %d), 'none')", quoteStringLiteral(file), offset))
+	if err != nil || rows[0][0] == "none" {
+		return at, false, err
+	}
+	at, err = gtid.ParseMariaPosition(rows[0][0])
+	return at, err == nil, err
+}
+
+// adaptToMember converts a position from another member of a Galera cluster with shared GTIDs.
+// Writes that Galera does not replicate, as to Aria and MEMORY tables, get GTIDs in other domains.
+// This member lacks those of the other, and would send its own from its very first binlog file. So
+// these domains start with the file that has the shared GTID. Any other position is unchanged.
+func adaptToMember(ctx context.Context, c *session, m galeraMember, at position) (position, error) {
+	shared, ok := at.maria.Newest(m.domain)
+	if !m.sharesGTIDs || !ok || at.wasReadFrom(c.server) {
+		return at, nil
+	}
+	lacks, _, _, err := c.missingGTIDs(ctx, at.maria)
+	if err != nil {
+		return at, err
+	}
+	at.maria = at.maria.WithoutIDs(slices.DeleteFunc(lacks, func(id gtid.MariaID) bool { return id == shared }))
+	files, err := c.binlogFiles(ctx)
+	var start gtid.MariaPosition
+	for i := len(files) - 1; i >= 0 && err == nil; i-- {
+		if start, _, err = gtidsAt(ctx, c, files[i].name, firstOffset); start.TransactionsBehind(shared) > 0 {
+			break
+		}
+	}
+	if first, _ := start.Newest(m.domain); first.Sequence > shared.Sequence {
+		return at, source.WrapInLostError(binlogPurgedFault(errors.New("missing GTIDs after " + shared.String())))
+	}
+	if isMissingPrivilege(err) {
+		return at, nil
+	}
+	at.maria.AdvanceTo(start)
+	return at, err
+}

@@ -1,0 +1,159 @@
+package mysql
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/go-mysql-org/go-mysql/client"
+	"github.com/go-mysql-org/go-mysql/mysql"
+
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// queryTimeout limits a query that should be answered at once.
+const queryTimeout = 10 * time.Second
+
+// session is an ordinary SQL connection. It is not safe for concurrent use.
+type session struct {
+	conn       *client.Conn
+	server     server
+	binlogFile uint64                      // file number last seen by queryLastCommittedPosition; initially 0
+	prefetched map[string]prefetchedResult // by statement
+	denied     map[string]denial           // see unlessDenied
+	peersAsked time.Time                   // see queryRoleAmongHosts
+}
+
+// mariaDB reports whether the server is MariaDB rather than MySQL.
+func (c *session) mariaDB() bool { return c.server.flavour == MariaDB }
+
+// close sends COM_QUIT before closing, because MariaDB logs a warning for each aborted connection.
+// Errors are ignored.
+func (c *session) close() {
+	_ = c.conn.SetWriteDeadline(time.Now().Add(time.Second))
+	_ = c.conn.Quit() // does not close the connection if it fails
+	_ = c.conn.Close()
+}
+
+// abort closes the network connection directly, because the library's Close would race with a
+// running statement.
+func (c *session) abort() { _ = c.conn.Conn.Conn.Close() }
+
+// exec runs one statement, and ignores its result.
+func (c *session) exec(ctx context.Context, operation, sql string) error {
+	_, err := c.queryResult(ctx, operation, sql)
+	return err
+}
+
+// set runs SET with each of the settings.
+func (c *session) set(ctx context.Context, operation string, settings ...string) error {
+	for _, setting := range settings {
+		if err := c.exec(ctx, operation, "SET "+setting); err != nil {
+			return err
+		}
+	}
+
+	return nil
+}
+
+// queryResult runs one statement. Canceling ctx closes the connection.
+func (c *session) queryResult(ctx context.Context, operation, sql string) (*mysql.Result, error) {
+	stop := context.AfterFunc(ctx, c.abort)
+	result, err := c.conn.Execute(sql)
+	if !stop() {
+		return nil, fmt.Errorf("%s: %w", operation, context.Cause(ctx))
+	}
+
+	return result, classifyError(err, operation)
+}
+
+// queryStrings returns the rows of a statement as text, with "" for NULL.
+func (c *session) queryStrings(ctx context.Context, operation, sql string) ([][]string, error) {
+	early, ok := c.prefetched[sql]
+	delete(c.prefetched, sql)
+
+	result, err := early.result, classifyError(early.err, operation)
+	if !ok {
+		result, err = c.queryResult(ctx, operation, sql)
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	return resultStrings(result, operation)
+}
+
+// queryValue runs a statement that returns one value, and parses that value.
+func queryValue[T any](ctx context.Context, c *session, operation, sql string, parse func(string) (T, error)) (value T, err error) {
+	rows, err := c.queryStrings(ctx, operation, sql)
+	if err != nil {
+		return value, err
+	}
+	value, err = parse(rows[0][0])
+	return value, classifyError(err, operation)
+}
+
+// sendCommand sends a command for which the library has no method. WritePacket needs room for the
+// packet header before the body.
+func sendCommand(conn *client.Conn, body []byte) error {
+	const header = 4
+	conn.ResetSequence()
+	return conn.WritePacket(append(make([]byte, header, header+len(body)), body...))
+}
+
+func resultStrings(result *mysql.Result, operation string) (rows [][]string, err error) {
+	if result.Resultset == nil {
+		return nil, fmt.Errorf("%s: the server returned no result set", operation)
+	}
+	rows = make([][]string, result.RowNumber())
+	for i := range rows {
+		rows[i] = make([]string, result.ColumnNumber())
+		for j := range rows[i] {
+			if rows[i][j], err = result.GetString(i, j); err != nil {
+				return nil, fmt.Errorf("%s: reading column %d: %w", operation, j+1, err)
+			}
+		}
+	}
+	return rows, nil
+}
+
+// runOrCloseOnCancel runs do, and closes the connection if ctx is canceled first.
+func (c *session) runOrCloseOnCancel(ctx context.Context, do func() error) error {
+	stop := context.AfterFunc(ctx, c.abort)
+	err := do()
+	if !stop() {
+		return context.Cause(ctx)
+	}
+	return err
+}
+
+// sessionSettingsForSelects returns the session settings that make queries for rows behave the same
+// on every server. Text arrives in the column's charset, as in the binlog. A query on a locked
+// table fails after one second, so that the backfill can read other tables and retry this one
+// later. A query whose client has vanished holds its metadata lock for net_write_timeout.
+func (c *session) sessionSettingsForSelects() []string {
+	// Without information_schema_stats_expiry = 0, row estimates could be a day old.
+	own := "max_execution_time = 0, information_schema_stats_expiry = 0"
+	if c.mariaDB() {
+		own = "max_statement_time = 0"
+	}
+	return []string{
+		"NAMES utf8mb4",
+		"SESSION lock_wait_timeout = 1, character_set_results = NULL, sql_mode = 'ALLOW_INVALID_DATES', time_zone = '+00:00', autocommit = 1, " +
+			"sql_big_selects = 1, sql_select_limit = DEFAULT, wait_timeout = 86400, net_write_timeout = 25, " + own,
+		"SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED, READ ONLY",
+	}
+}
+
+// observeClock compares the server's clock with the local clock.
+func observeClock(ctx context.Context, c *session, clock *source.Clock) error {
+	asked := time.Now()
+	// UNIX_TIMESTAMP(NOW(6)) would be wrong in the hour that repeats when daylight saving time ends.
+	seconds, err := queryValue(ctx, c, "reading the server's clock", "SELECT @@timestamp", func(text string) (float64, error) { return strconv.ParseFloat(text, 64) })
+	if err != nil {
+		return err
+	}
+	clock.Observe(asked, time.UnixMicro(int64(seconds*1e6)), time.Now())
+	return nil
+}

@@ -1,0 +1,58 @@
+package mysql
+
+import (
+	"context"
+
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// NewCaughtUpCheck implements source.CatchUpChecker. It returns a function that reports whether a
+// position has reached the current end of the binlog.
+func (s *Source) NewCaughtUpCheck(ctx context.Context, checkpoint source.Position) (func(source.Position) bool, error) {
+	end, err := s.queries.latestCommit(ctx, checkpoint, s.streamServer.Load)
+	if err != nil {
+		return nil, s.dialer.withPipelineName(err)
+	}
+	return func(p source.Position) bool {
+		at, err := parsePosition(p)
+		return err == nil && at.hasReached(end)
+	}, nil
+}
+
+// MayLoadBeforeVisible implements source.EarlyLoader. It reports whether a query may read a row
+// before the row's change is visible. That can happen on MySQL without GTIDs, where the server does
+// not show whether a given transaction is visible.
+func (*Source) MayLoadBeforeVisible(checkpoint source.Position) bool {
+	at, err := parsePosition(checkpoint)
+	return err != nil || at.kind == kindFile
+}
+
+// NewLoader returns a document loader without connecting. checkpoint returns the pipeline's
+// committed position, or "" to accept any primary.
+func (s *Source) NewLoader(checkpoint func() source.Position) source.Loader {
+	return s.queries.newLoader(checkpoint)
+}
+
+// StreamServerID implements source.ServerIdentifier.
+func (s *Source) StreamServerID() string {
+	if from := s.streamServer.Load(); from != nil {
+		return from.server.identity
+	}
+	return ""
+}
+
+// AnalyzeDependencies implements source.Tracer. It analyzes a query to find which documents a
+// changed row affects.
+func (s *Source) AnalyzeDependencies(ctx context.Context, q source.Query) (*source.Trace, error) {
+	session := s.NewTraceSession()
+	defer session.Close(ctx)
+	return session.AnalyzeDependencies(ctx, q)
+}
+
+// NewTraceSession implements source.SessionTracer.
+func (s *Source) NewTraceSession() source.TraceSession { return s.queries.NewTraceSession() }
+
+// NewAffectedDocumentFinder implements source.Tracer.
+func (s *Source) NewAffectedDocumentFinder(checkpoint func() source.Position) source.Finder {
+	return s.queries.newFinder(checkpoint, s.StreamServerID)
+}

@@ -1,0 +1,67 @@
+package mysql
+
+import (
+	"math"
+	"sync"
+	"time"
+
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// rememberStart records what the next stream must know if this one reads no transaction. An earlier
+// stream may have published anything up to the end of the binlog.
+func (s *stream) rememberStart(from *start, end position) {
+	member := from.role.galera
+	s.published = published{end: end.encode()}
+	s.readAhead.Set(s.published)
+	s.monitor.marks.earlier = from.origin.mark
+	s.monitor.marks.record(member.markIfNeeded(), time.Now())
+	if member.on && savedOrigin(s.memory).server != s.serverID {
+		s.saveOrigin(transactionEnd{file: unreadFile, offset: firstOffset})
+	}
+}
+
+func (s *stream) saveOrigin(e transactionEnd) {
+	if e.file != "" {
+		read := filePosition{s.serverID, e.file, uint32(min(e.offset, math.MaxUint32))}
+		origin{read, s.monitor.marks.minutesAgo()}.save(s.memory)
+	}
+}
+
+// trackReadAhead records the progress of a batch. A transaction that still waits for a
+// semi-synchronous replica does not count: no query has seen it, so its loss leaves nothing stale.
+func (s *stream) trackReadAhead(b *source.Batch) {
+	if s.pastStart = s.pastStart || s.coverage.caughtUp; s.pastStart && b.Pos != "" {
+		s.published = published{end: b.Pos}
+	}
+	if n := len(b.Changes); n > 0 && (b.Pos == "" || s.cursor.tx.containsChange(&b.Changes[n-1])) && !s.semiSync.isEnabled() {
+		s.published.open = b.Changes[n-1].Place
+	}
+	s.readAhead.Set(s.published)
+}
+
+// markHistory keeps a mark that is five to ten minutes old, or else the oldest one known.
+type markHistory struct {
+	mu            sync.Mutex
+	earlier, next galeraMark
+	since         time.Time // when next was recorded
+}
+
+func (h *markHistory) record(m galeraMark, now time.Time) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	switch {
+	case m.cluster != h.earlier.cluster:
+		h.earlier, h.next, h.since = m, m, now
+	case h.since.IsZero():
+		h.next, h.since = m, now
+	case now.Sub(h.since) >= 5*time.Minute:
+		h.earlier, h.next, h.since = h.next, m, now
+	}
+}
+
+func (h *markHistory) minutesAgo() galeraMark {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.earlier
+}
