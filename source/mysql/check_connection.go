@@ -11,20 +11,20 @@ import (
 func (c *checker) connect(ctx context.Context) bool {
 	hosts, followed := c.dialer.hosts, c.findHostToResumeFrom(ctx)
 	for _, host := range hosts {
-		conn, server := c.connectAndCheckServer(ctx, host)
+		conn, found := c.connectAndCheckServer(ctx, host)
 		switch {
 		case conn == nil:
-		case c.conn == nil && (len(hosts) == 1 || server.role.isPrimary() && (followed == "" || followed == host)):
-			c.conn, c.server = conn, server
+		case c.conn == nil && (len(hosts) == 1 || found.role.isPrimary() && (followed == "" || followed == host)):
+			c.conn, c.server = conn, found
 		default:
-			server.standby = true
-			c.settings.checkBinlogSettings(server)
-			c.settings.checkGTIDSettings(server)
-			c.settings.checkRetention(server)
-			c.settings.checkReceivesChanges(server)
-			c.settings.checkReplicaSettings(server)
-			c.settings.checkGaleraNode(server)
-			c.settings.checkSemiSync(server)
+			found.standby = true
+			c.settings.checkBinlogSettings(found)
+			c.settings.checkGTIDSettings(found)
+			c.settings.checkRetention(found)
+			c.settings.checkReceivesChanges(found)
+			c.settings.checkReplicaSettings(found)
+			c.settings.checkGaleraNode(found)
+			c.settings.checkSemiSync(found)
 			conn.close()
 		}
 	}
@@ -59,13 +59,13 @@ func (c *checker) findHostToResumeFrom(ctx context.Context) string {
 	if err != nil {
 		return ""
 	}
-	server, err := c.servers.connectForResume(ctx, at)
+	conn, err := c.servers.connectForResume(ctx, at)
 	if err != nil {
 		c.resumeErr = err // reported by checkCheckpoint
 		return ""
 	}
-	defer server.close()
-	return server.server.host
+	defer conn.close()
+	return conn.server.host
 }
 
 // connectAndCheckServer connects to one server and checks its flavour and version. The connection
@@ -90,16 +90,16 @@ func (c *checker) connectAndCheckServer(ctx context.Context, host string) (*sess
 		return nil, checkedServer{}
 	}
 
-	server := checkedServer{serverFacts: facts}
-	if !c.settings.checkVersion(server) {
+	found := checkedServer{serverFacts: facts}
+	if !c.settings.checkVersion(found) {
 		conn.close()
 		return nil, checkedServer{}
 	}
-	conn.server.gtid = server.variableIs("gtid_mode", "ON")
-	if server.role, err = c.dialer.queryRoleAmongHosts(ctx, conn); err != nil {
+	conn.server.gtid = found.variableIs("gtid_mode", "ON")
+	if found.role, err = c.dialer.queryRoleAmongHosts(ctx, conn); err != nil {
 		c.reportFailure("M11", err)
 	}
-	return conn, server
+	return conn, found
 }
 
 // checkVersion reports whether the server version is supported.

@@ -20,7 +20,7 @@ func parseGaleraMember(variables, status map[string]string) galeraMember {
 	seqno, _ := strconv.ParseUint(status["wsrep_last_committed"], 10, 64)
 	return galeraMember{
 		on: true, sharesGTIDs: variables["wsrep_gtid_mode"] == "ON", domain: uint32(domain), view: status["wsrep_cluster_conf_id"],
-		mark: galeraMark{parseUUIDOrZero(status["wsrep_cluster_state_uuid"]), seqno},
+		mark: galeraMark{cluster: parseUUIDOrZero(status["wsrep_cluster_state_uuid"]), seqno: seqno},
 	}
 }
 

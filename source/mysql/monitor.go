@@ -247,17 +247,17 @@ func (m *monitor) unreadBinlogFiles(ctx context.Context, c *session, file string
 		if err != nil {
 			return nil, err
 		}
-		m.inferStreamOffset(transactionEnd{last, file, at})
+		m.inferStreamOffset(transactionEnd{at: last, file: file, offset: at})
 	}
 	if m.streamPosition().file == file {
-		return []binlogFile{{file, at}}, nil
+		return []binlogFile{{name: file, size: at}}, nil
 	}
 	files, err := c.binlogFiles(ctx)
 	if i := slices.IndexFunc(files, func(f binlogFile) bool { return f.name == file }); i >= 0 && isInnoDBBinlog(file) {
 		// MariaDB preallocates the files of an InnoDB-based binlog, so their listed sizes are not
 		// the bytes written. End the list at the current file, with its real end offset as its
 		// size.
-		files = append(files[:i], binlogFile{file, at})
+		files = append(files[:i], binlogFile{name: file, size: at})
 	}
 	return files, err
 }

@@ -106,7 +106,7 @@ func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineSt
 	if err := memory.SaveCapturedTables(ctx, covered, nil); err != nil {
 		return "", fmt.Errorf("storing the list of captured tables: %w", err)
 	}
-	origin{filePosition{c.server.uuid, unreadFile, firstOffset}, r.galera.markIfNeeded()}.save(memory)
+	origin{filePosition: unreadOn(c.server.uuid), mark: r.galera.markIfNeeded()}.save(memory)
 	return at.encode(), nil
 }
 

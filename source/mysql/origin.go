@@ -21,6 +21,9 @@ type origin struct {
 // unreadFile is a placeholder file name, which means that nothing has been read yet.
 const unreadFile = "unread.000001"
 
+// unreadOn returns the place of a reader that has read nothing from a server yet.
+func unreadOn(server gtid.UUID) filePosition { return filePosition{server, unreadFile, firstOffset} }
+
 // save stores the mark as the file's directory, CLUSTER/SEQNO/, so that older releases can still
 // parse the value.
 func (o origin) save(memory source.CaptureState) {

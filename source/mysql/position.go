@@ -30,8 +30,8 @@ type position struct {
 }
 
 // wasReadFrom reports whether the position is known to come from the binlog of the given server.
-func (p position) wasReadFrom(from server) bool {
-	return p.origin != nil && p.origin.server == from.uuid
+func (p position) wasReadFrom(server gtid.UUID) bool {
+	return p.origin != nil && p.origin.server == server
 }
 
 type kind string

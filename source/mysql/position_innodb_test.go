@@ -39,9 +39,9 @@ func TestMonitor_EstimatesOffsetInInnoDBBinlog(t *testing.T) {
 	for _, tt := range []struct {
 		last   transactionEnd
 		behind int64
-	}{{transactionEnd{at("mariadb:0-1-7"), file, 20000}, 0}, {transactionEnd{at("mariadb:0-1-9"), file, 20500}, 500}} {
+	}{{transactionEnd{at: at("mariadb:0-1-7"), file: file, offset: 20000}, 0}, {transactionEnd{at: at("mariadb:0-1-9"), file: file, offset: 20500}, 500}} {
 		m.inferStreamOffset(tt.last)
-		m.files = []binlogFile{{file, tt.last.offset}}
+		m.files = []binlogFile{{name: file, size: tt.last.offset}}
 		if got := m.lagBytes(); got != tt.behind {
 			t.Errorf("at %s: got %d bytes behind, want %d", tt.last.at.encode(), got, tt.behind)
 		}

@@ -62,20 +62,20 @@ func (s *Source) CheckLogRetained(ctx context.Context, from source.Position, sin
 		return kept, s.dialer.withPipelineName(err)
 	}
 	defer c.close()
-	server, err := c.inspect(ctx)
+	facts, err := c.inspect(ctx)
 	if err != nil {
 		return kept, err
 	}
-	if server.rds.hidden {
+	if facts.rds.hidden {
 		kept.Data = "changes that RDS deletes from its binlog before the pipeline reads them. " +
-			"The retention period is unknown; to let kafkasync read it, run GRANT SELECT ON mysql.rds_configuration TO " + server.user
+			"The retention period is unknown; to let kafkasync read it, run GRANT SELECT ON mysql.rds_configuration TO " + facts.user
 		return kept, nil
 	}
-	retention, err := server.binlogRetention()
+	retention, err := facts.binlogRetention()
 	if err != nil {
 		return kept, fmt.Errorf("reading the server's binlog retention period: %w", err)
 	}
-	kept.Data = server.describeChangesAtRisk(retention)
+	kept.Data = facts.describeChangesAtRisk(retention)
 	if retention > 0 && time.Since(since) > retention/2 {
 		kept.Danger = fmt.Sprintf("the server deletes binlog files %s after they were written, "+
 			"even if the pipeline still needs them", formatRetention(retention))

@@ -174,7 +174,7 @@ type published struct {
 // that were published after it. If last is not known, it assumes so, provided that the pipeline may
 // repair them. A Galera cluster or a group logs only what its other members have received.
 func (r *resumer) mayLackPublished(ctx context.Context, c *session, checkpoint position, last published, known bool) (bool, error) {
-	if checkpoint.origin.file == "" || checkpoint.wasReadFrom(c.server) {
+	if checkpoint.origin.file == "" || checkpoint.wasReadFrom(c.server.uuid) {
 		return false, nil
 	}
 	role, err := c.queryRole(ctx)
@@ -226,7 +226,7 @@ type chosenPosition struct {
 func (r *resumer) originOf(checkpoint position, memory source.CaptureState) *origin {
 	o := savedOrigin(memory)
 	if chosen := r.chosen.Load(); o.file == "" && chosen != nil && chosen.at == checkpoint.encode() {
-		o.filePosition = filePosition{chosen.server, unreadFile, firstOffset}
+		o.filePosition = unreadOn(chosen.server)
 	}
 	return o
 }

@@ -43,7 +43,7 @@ func requireSameNumbering(ctx context.Context, c *session, r role, at position) 
 		return nil
 	case o.file == "" && !r.applies: // the only member
 		return nil
-	case at.wasReadFrom(c.server):
+	case at.wasReadFrom(c.server.uuid):
 		if intact, err := binlogContinues(ctx, c, at); intact || isMissingPrivilege(err) {
 			return nil
 		} else if err != nil {
@@ -92,7 +92,7 @@ func gtidsAt(ctx context.Context, c *session, file string, offset uint32) (at gt
 // these domains start with the file that has the shared GTID. Any other position is unchanged.
 func adaptToMember(ctx context.Context, c *session, m galeraMember, at position) (position, error) {
 	shared, ok := at.maria.Newest(m.domain)
-	if !m.sharesGTIDs || !ok || at.wasReadFrom(c.server) {
+	if !m.sharesGTIDs || !ok || at.wasReadFrom(c.server.uuid) {
 		return at, nil
 	}
 	lacks, _, _, err := c.missingGTIDs(ctx, at.maria)

@@ -50,7 +50,7 @@ func verifyResumeMySQL(ctx context.Context, c *session, from position) error {
 	}
 	switch lacks := at.Minus(executed); {
 	case lacks.Empty():
-	case lacks.HasTransactionFrom(c.server.uuid), from.wasReadFrom(c.server) && !at.Overlaps(executed):
+	case lacks.HasTransactionFrom(c.server.uuid), from.wasReadFrom(c.server.uuid) && !at.Overlaps(executed):
 		// Either the binlog was reset, or the server lost transactions that originated on it. No
 		// other server will resend those, and this server will reuse their GTIDs.
 		return newBinlogLostError(lostTransactionsFault(errors.New("missing GTIDs: " + lacks.String())))
@@ -107,7 +107,7 @@ func verifyResumeMariaDB(ctx context.Context, c *session, from position) error {
 	}
 	var fault error = lostTransactionsFault(errors.New("missing GTIDs: " + strings.Join(texts, ",")))
 	switch {
-	case from.wasReadFrom(c.server) && !slices.ContainsFunc(lacks, func(id gtid.MariaID) bool { return history.HasDomain(id.Domain) }):
+	case from.wasReadFrom(c.server.uuid) && !slices.ContainsFunc(lacks, func(id gtid.MariaID) bool { return history.HasDomain(id.Domain) }):
 		return &binlogLostError{source.WrapInLostError(fault), true} // domains deleted, or binlog reset
 	case slices.ContainsFunc(lacks, func(id gtid.MariaID) bool { return id.Server == own }):
 		return newBinlogLostError(fault) // as in verifyResumeMySQL
@@ -189,7 +189,7 @@ func positionHasLocalGTIDs(ctx context.Context, c *session, at position) (bool, 
 // this server does not log replicated changes. It returns false if the position was read from a
 // different server, because the pipeline may then still need these transactions.
 func werePurgedGTIDsNeverLogged(ctx context.Context, c *session, at position, purged gtid.Set) (bool, error) {
-	if !at.wasReadFrom(c.server) || purged.HasTransactionFrom(c.server.uuid) {
+	if !at.wasReadFrom(c.server.uuid) || purged.HasTransactionFrom(c.server.uuid) {
 		return false, nil
 	}
 	r, err := c.queryRole(ctx)

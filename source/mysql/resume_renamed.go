@@ -19,7 +19,7 @@ const maxEventsBeforeStop = 100
 // Any error proves nothing, so that the server counts as another one.
 func isRenamedOrigin(ctx context.Context, c *session, at position) bool {
 	read := at.origin
-	if at.kind != kindMariaDB || read.file == "" || read.file == unreadFile || at.wasReadFrom(c.server) {
+	if at.kind != kindMariaDB || read.file == "" || read.file == unreadFile || at.wasReadFrom(c.server.uuid) {
 		return false
 	}
 

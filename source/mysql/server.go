@@ -132,7 +132,7 @@ func (c *session) currentPosition(ctx context.Context) (position, error) {
 		if err == nil && at > 1<<32-1 {
 			err = fmt.Errorf("the binlog file %s is larger than 4 GiB; run FLUSH BINARY LOGS so that reading can begin in a new file", file)
 		}
-		return position{kind: kindFile, file: filePosition{c.server.uuid, file, uint32(at)}}, err
+		return position{kind: kindFile, file: filePosition{server: c.server.uuid, file: file, offset: uint32(at)}}, err
 	}
 }
 
@@ -174,7 +174,7 @@ func (c *session) binlogFiles(ctx context.Context) ([]binlogFile, error) {
 		if err != nil {
 			return nil, fmt.Errorf("listing the binlog files: %w", err)
 		}
-		files[i] = binlogFile{row[0], size}
+		files[i] = binlogFile{name: row[0], size: size}
 	}
 	return files, nil
 }

@@ -23,8 +23,8 @@ func (s *stream) rememberStart(from *start, end position) {
 
 func (s *stream) saveOrigin(e transactionEnd) {
 	if e.file != "" {
-		read := filePosition{s.serverID, e.file, uint32(min(e.offset, math.MaxUint32))}
-		origin{read, s.monitor.marks.minutesAgo()}.save(s.memory)
+		read := filePosition{server: s.serverID, file: e.file, offset: uint32(min(e.offset, math.MaxUint32))}
+		origin{filePosition: read, mark: s.monitor.marks.minutesAgo()}.save(s.memory)
 	}
 }
 

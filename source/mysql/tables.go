@@ -234,10 +234,10 @@ func (t *tableCache) buildDefinition(ctx context.Context, e *events.Event, name 
 		if !complete {
 			return nil, unknownColumnsFault(name, err.Error())
 		}
-		return nil, &unpublishableError{&kafkasync.Fault{
+		return nil, &unpublishableError{fixableInConfig: true, err: &kafkasync.Fault{
 			Class: kafkasync.Stop, What: "the rows of " + name + " cannot be read", Err: err, Risk: "the table's changes", Fix: "remove the column " +
 				"that the error names from the table's rule, or change the column's definition",
-		}, true}
+		}}
 	}
 	d.table.Columns, d.table.Optional = source.AppendColumnsReadByStores(t.selector, name, d.table.Columns, info.Definition().Columns)
 	d.layout.AddOptionalColumns(info, d.table.Columns[len(ordinals):])
@@ -308,7 +308,7 @@ func (t *tableCache) selectColumns(info *rows.TableInfo, name string, currentDef
 	wanted, primary, err := source.ChooseColumnsToDecode(t.selector, name, logged, currentDefinition)
 	if err != nil {
 		hasKey := len(t.selector.Key(name, logged.PrimaryKey)) > 0
-		return nil, nil, &unpublishableError{fmt.Errorf("choosing the columns of %s: %w", name, err), hasKey}
+		return nil, nil, &unpublishableError{err: fmt.Errorf("choosing the columns of %s: %w", name, err), fixableInConfig: hasKey}
 	}
 	for _, want := range wanted {
 		ordinals = append(ordinals, slices.Index(logged.Columns, want))

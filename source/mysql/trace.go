@@ -33,24 +33,24 @@ type traceSession struct {
 func (s traceSession) AnalyzeDependencies(ctx context.Context, q source.Query) (t *source.Trace, err error) {
 	err = s.WithConn(ctx, func(ctx context.Context, c *documentConn) error {
 		schema, name := source.SplitName(q.Table)
-		catalog, err := newTraceCatalog(ctx, c, schema)
+		tables, err := newTraceCatalog(ctx, c, schema)
 		if err != nil {
 			return err
 		}
 		statement, err := c.prepareStatement(ctx, q)
 		if err != nil {
-			root, unknown := catalog.Relation(ctx, []string{schema, name})
+			root, unknown := tables.Relation(ctx, []string{schema, name})
 			switch {
 			case root != nil && root.View != "":
 				return trace.TableIsViewFault(root)
 			case root == nil && unknown == nil, isMissingPrivilege(err), hasErrorCode(err, mysql.ER_COLUMNACCESS_DENIED_ERROR):
-				return cmp.Or(catalog.missingGrantsFault(ctx, q), err)
+				return cmp.Or(tables.missingGrantsFault(ctx, q), err)
 			}
 			return err
 		}
-		plan, err := catalog.explainDocumentQuery(ctx, statement)
+		plan, err := tables.explainDocumentQuery(ctx, statement)
 		if err == nil {
-			t, err = trace.Analyze(ctx, catalog, trace.Input{Dialect: catalog.dialect, Table: q.Table, Key: statement.key, SQL: statement.query, Plan: plan})
+			t, err = trace.Analyze(ctx, tables, trace.Input{Dialect: tables.dialect, Table: q.Table, Key: statement.key, SQL: statement.query, Plan: plan})
 		}
 		return err
 	})

@@ -28,14 +28,14 @@ type traceCatalog struct {
 
 func newTraceCatalog(ctx context.Context, conn *documentConn, schema string) (*traceCatalog, error) {
 	c := &traceCatalog{session: conn.session, schema: schema}
-	server, err := c.session.inspect(ctx)
+	facts, err := c.session.inspect(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if !server.variableIs("binlog_row_image", "FULL", "FULL_NODUP") {
-		c.imageFix = server.adviceToSetVariables("", "binlog_row_image = 'FULL'")
+	if !facts.variableIs("binlog_row_image", "FULL", "FULL_NODUP") {
+		c.imageFix = facts.adviceToSetVariables("", "binlog_row_image = 'FULL'")
 	}
-	c.unloggedCascades = !server.logsCascades()
+	c.unloggedCascades = !facts.logsCascades()
 	rows, err := c.session.queryStrings(ctx, tracing, "SELECT @@session.sql_mode, @@lower_case_table_names")
 	if err != nil {
 		return nil, err
