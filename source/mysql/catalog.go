@@ -54,7 +54,7 @@ func (q *catalogClient) describe(ctx context.Context, table string) (*rows.Table
 
 // describeWithBinlogEnd is like describe, but then also queries the end of the binlog. That
 // position is nil if the user lacks the privilege to read it.
-func (q *catalogClient) describeWithBinlogEnd(ctx context.Context, table string) (*rows.TableInfo, *transactionEnd, error) {
+func (q *catalogClient) describeWithBinlogEnd(ctx context.Context, table string) (*rows.TableInfo, *TransactionEnd, error) {
 	c, err := q.session(ctx)
 	if err != nil {
 		return nil, nil, err
@@ -68,13 +68,13 @@ func (q *catalogClient) describeWithBinlogEnd(ctx context.Context, table string)
 	}
 	if c.mariaDB() { // MariaDB blocks SHOW MASTER STATUS while a commit waits for a replica.
 		at, err := c.currentPosition(ctx)
-		return info, &transactionEnd{at: at}, err
+		return info, &TransactionEnd{At: at}, err
 	}
 	file, offset, err := c.binlogEnd(ctx)
 	if isMissingPrivilege(err) {
 		return info, nil, nil
 	}
-	return info, &transactionEnd{file: file, offset: offset}, err
+	return info, &TransactionEnd{File: file, Offset: offset}, err
 }
 
 // addHiddenColumns appends the columns that MariaDB writes to the binlog but hides from the

@@ -55,7 +55,7 @@ func (c *checker) findHostToResumeFrom(ctx context.Context) string {
 	if err != nil {
 		return ""
 	}
-	at, err := parsePosition(checkpoint)
+	at, err := ParsePosition(checkpoint)
 	if err != nil {
 		return ""
 	}

@@ -120,7 +120,7 @@ func (c *checker) checkBinlogDBFilters(ctx context.Context, captured []*Table) {
 
 // checkCheckpoint checks that the server still has the binlog after a running node's checkpoint. It
 // returns the position at which the pipeline would resume.
-func (c *checker) checkCheckpoint(ctx context.Context, end position) position {
+func (c *checker) checkCheckpoint(ctx context.Context, end Position) Position {
 	if c.opts.Checkpoint == nil {
 		c.Okf("M16", "kafkasync did not check whether the pipeline can resume from its checkpoint: "+
 			"only a running node can report the checkpoint")

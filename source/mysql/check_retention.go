@@ -101,15 +101,15 @@ func (c *checker) oldestBinlogAge(ctx context.Context) (time.Duration, error) {
 		return 0, err
 	}
 	files, err := c.conn.binlogFiles(ctx)
-	if err != nil || len(files) == 0 || isInnoDBBinlog(files[0].name) {
+	if err != nil || len(files) == 0 || IsInnoDBFile(files[0].Name) {
 		// The age is unknown. It would come from the file's first event, but a file of an
 		// InnoDB-based binlog cannot be requested by name.
 		return 0, err
 	}
-	if _, number, err := splitBinlogName(files[0].name); err != nil || number == 1 {
+	if _, number, err := SplitFileName(files[0].Name); err != nil || number == 1 {
 		return 0, err
 	}
-	began, err := c.dumps.fileCreatedAt(ctx, c.conn, files[0].name)
+	began, err := c.dumps.fileCreatedAt(ctx, c.conn, files[0].Name)
 	if err != nil {
 		return 0, err
 	}

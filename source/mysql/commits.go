@@ -15,35 +15,35 @@ import (
 // commitPollInterval is the pause between two questions about which transactions are committed.
 const commitPollInterval = 100 * time.Millisecond
 
-func (c *session) queryLastCommittedPosition(ctx context.Context) (committedPosition, error) {
+func (c *session) queryLastCommittedPosition(ctx context.Context) (Committed, error) {
 	const operation = "checking which transactions the server has committed"
 	if !c.mariaDB() {
 		set, err := queryValue(ctx, c, operation, "SELECT @@global.gtid_executed", gtid.ParseSet)
-		return committedPosition{set: set}, err
+		return Committed{Set: set}, err
 	}
 	rows, err := c.queryStrings(ctx, operation, "SHOW GLOBAL STATUS WHERE Variable_name IN ('Binlog_snapshot_file', 'Binlog_snapshot_position')")
 	if err != nil {
-		return committedPosition{}, err
+		return Committed{}, err
 	}
-	var s committedPosition
+	var s Committed
 	for _, row := range rows {
 		if row[0] == "Binlog_snapshot_file" {
-			_, s.file, err = splitBinlogName(row[1])
+			_, s.File, err = SplitFileName(row[1])
 		} else {
-			s.offset, err = strconv.ParseUint(row[1], 10, 64)
+			s.Offset, err = strconv.ParseUint(row[1], 10, 64)
 		}
 		if err != nil {
-			return committedPosition{}, fmt.Errorf("%s: %w", operation, err)
+			return Committed{}, fmt.Errorf("%s: %w", operation, err)
 		}
 	}
-	if s.file != c.binlogFile {
+	if s.File != c.binlogFile {
 		// MariaDB can report a new Binlog_snapshot_file while the old file's last transactions are
 		// still waiting for a replica, and so are not committed. Query the end of the binlog, which
 		// blocks until they commit.
 		if _, _, err := c.binlogEnd(ctx); err != nil {
-			return committedPosition{}, err
+			return Committed{}, err
 		}
-		c.binlogFile = s.file
+		c.binlogFile = s.File
 	}
 	return s, nil
 }

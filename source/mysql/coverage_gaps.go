@@ -17,8 +17,8 @@ const gapFlushInterval = time.Second
 // queueGap queues a gap (a record of missed changes) for each table, because the current event
 // changed rows that were not published. The checkpoint stays before the event until
 // flushQueuedGaps has stored the gaps.
-func (c *capturedTableTracker) queueGap(ctx context.Context, at position, cause string, tables ...string) {
-	noticed := at.encode()
+func (c *capturedTableTracker) queueGap(ctx context.Context, at Position, cause string, tables ...string) {
+	noticed := at.Encode()
 	for _, table := range tables {
 		g := source.Gap{Table: table, To: noticed, Cause: cause}
 		if c.pendingGaps[table].Cause != cause {
@@ -68,7 +68,7 @@ func (c *capturedTableTracker) flushQueuedGaps(ctx context.Context, streamEnded 
 // skipUnreadableEvent skips an event that cannot be decoded, and records the changes of the
 // affected tables as missed. It returns decodeErr instead if skipping is disabled (Options.Skips),
 // or if the database user may not read one of the tables, which a backfill would have to do.
-func (c *capturedTableTracker) skipUnreadableEvent(ctx context.Context, at position, decodeErr error, tables ...string) error {
+func (c *capturedTableTracker) skipUnreadableEvent(ctx context.Context, at Position, decodeErr error, tables ...string) error {
 	published := slices.DeleteFunc(slices.Clone(tables), func(table string) bool { return source.IsCapturedOnlyForStores(c.state.selector, table) })
 	if !c.state.skipUnreadable && (len(published) > 0 || len(tables) == 0) {
 		return decodeErr

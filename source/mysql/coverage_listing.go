@@ -15,7 +15,7 @@ import (
 // have rows that the binlog will not deliver.
 type tableListing struct {
 	tables []string
-	end    position
+	end    Position
 }
 
 // listTablesAndBinlogEnd lists the captured tables, and only then asks where the binlog ends.
@@ -38,7 +38,7 @@ func listTablesAndBinlogEnd(ctx context.Context, c *session, selector source.Sel
 	if err != nil {
 		return nil, err
 	}
-	end.set = end.set.Union(owned)
+	end.Set = end.Set.Union(owned)
 	return &tableListing{tables, end}, nil
 }
 

@@ -13,14 +13,14 @@ import (
 // onTableCreated starts capturing a table at its CREATE TABLE, so that no changes are missed. The
 // table must be known to be new: either the `proven` argument is true, or an earlier table of that
 // name was dropped. Otherwise capture starts later, and the earlier changes are recorded as missed.
-func (c *capturedTableTracker) onTableCreated(ctx context.Context, table string, at position, proven bool) error {
+func (c *capturedTableTracker) onTableCreated(ctx context.Context, table string, at Position, proven bool) error {
 	delete(c.state.originalNames, table) // the entry belonged to an earlier table of this name
 	known, _ := c.stored.storedEntryForTable(table)
 	if c.stored.isStoredAsCaptured(table) || !proven && !isDropped(known) {
 		return nil
 	}
 	delete(c.notStoredYet, table)
-	return c.storeTablesAsCaptured(ctx, []string{table}, []string{table}, at.encode(), source.CauseRecreated)
+	return c.storeTablesAsCaptured(ctx, []string{table}, []string{table}, at.Encode(), source.CauseRecreated)
 }
 
 // originalTableNames returns each table's original name, under which it was first captured.
@@ -39,15 +39,15 @@ func (c *capturedTableTracker) originalTableNames(tables []string) []string {
 // under the new name, so they are recorded as missed changes. The table is skipped if its Kafka
 // topic belongs to another table. originalName is the name under which the table was first
 // captured, or "".
-func (c *capturedTableTracker) captureTableUnderNewName(ctx context.Context, table, originalName string, at position) error {
+func (c *capturedTableTracker) captureTableUnderNewName(ctx context.Context, table, originalName string, at Position) error {
 	delete(c.notStoredYet, table)
 	var err error
 	if c.stored.isStoredAsCaptured(table) {
 		// The rename replaced a table whose rows consumers still hold, so a backfill is needed even
 		// if the new table is empty.
-		err = c.storeTablesAsCaptured(ctx, []string{table}, nil, at.encode(), causeRenamed)
+		err = c.storeTablesAsCaptured(ctx, []string{table}, nil, at.Encode(), causeRenamed)
 	} else {
-		err = c.storeNewTablesAsCaptured(ctx, []string{table}, at.encode(), causeRenamed)
+		err = c.storeNewTablesAsCaptured(ctx, []string{table}, at.Encode(), causeRenamed)
 	}
 	if err != nil {
 		return err
@@ -66,7 +66,7 @@ func (c *capturedTableTracker) captureTableUnderNewName(ctx context.Context, tab
 // taken its old name. For example, an application moves shop.orders to archive.orders, and creates
 // a new shop.orders. If both tables map to the same topic, the new table gets the topic, and the
 // archived table is no longer published.
-func (c *capturedTableTracker) takeTopicFromRenamedTable(ctx context.Context, table string, at position) error {
+func (c *capturedTableTracker) takeTopicFromRenamedTable(ctx context.Context, table string, at Position) error {
 	topics, ok := c.state.selector.(topicClaimer)
 	for now, was := range c.state.originalNames {
 		if !ok || was != table {
@@ -99,7 +99,7 @@ func (d *removedTables) has(table string) bool {
 // markTablesAsDropped marks tables as dropped in the stored list of captured tables. The entries
 // are kept for a day. If a table of the same name is created later, the entry shows that consumers
 // may still hold rows of the dropped table.
-func (c *capturedTableTracker) markTablesAsDropped(ctx context.Context, gone removedTables, at position) error {
+func (c *capturedTableTracker) markTablesAsDropped(ctx context.Context, gone removedTables, at Position) error {
 	if gone.schema == "" && len(gone.tables) == 0 {
 		return nil
 	}
@@ -114,7 +114,7 @@ func (c *capturedTableTracker) markTablesAsDropped(ctx context.Context, gone rem
 			continue
 		}
 		if delete(c.notStoredYet, table); published {
-			covered = append(withoutTables(covered, table), newCapturedTableEntry(table, at.encode()))
+			covered = append(withoutTables(covered, table), newCapturedTableEntry(table, at.Encode()))
 		}
 	}
 	changed := false
@@ -127,7 +127,7 @@ func (c *capturedTableTracker) markTablesAsDropped(ctx context.Context, gone rem
 		if topics, ok := c.state.selector.(topicClaimer); ok {
 			topics.ReleaseTopic(covered[i].Table)
 		}
-		covered[i] = covered[i].WithTableDropped(time.Now(), at.encode())
+		covered[i] = covered[i].WithTableDropped(time.Now(), at.Encode())
 	}
 	if !changed {
 		return nil

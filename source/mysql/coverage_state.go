@@ -97,9 +97,9 @@ func (s *captureState) allowOncePerHour(text string) bool {
 }
 
 // recordLostBinlog stores the captured tables with a gap for each, without needing an open stream.
-func (s *captureState) recordLostBinlog(ctx context.Context, memory source.PipelineState, covered []source.Coverage, at position) error {
+func (s *captureState) recordLostBinlog(ctx context.Context, memory source.PipelineState, covered []source.Coverage, at Position) error {
 	stored := &storedList{memory: memory, state: s}
-	return stored.saveTablesAndLogGaps(ctx, covered, gapsForTables(covered, at.encode(), causeLost))
+	return stored.saveTablesAndLogGaps(ctx, covered, gapsForTables(covered, at.Encode(), causeLost))
 }
 
 // gapsForTables returns a gap (a record of missed changes) for each table that is not

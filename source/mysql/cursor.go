@@ -16,10 +16,10 @@ import (
 // cursor is the stream's place in the binlog. It follows the boundaries of transactions, because
 // only those can be checkpoints.
 type cursor struct {
-	at       position       // the end of the last complete transaction
+	at       Position       // the end of the last complete transaction
 	moved    bool           // at has changed since takeNextCheckpoint
 	advanced bool           // the current event has moved the position
-	ended    transactionEnd // file and offset of the last complete transaction's end
+	ended    TransactionEnd // file and offset of the last complete transaction's end
 
 	file             string // the current binlog file; "" if unknown
 	offset           uint64 // offset in file, if known
@@ -40,8 +40,8 @@ func (cur *cursor) pass(e *events.Event) {
 
 	if cur.advanced {
 		cur.advanced = false
-		cur.ended.file = cur.file
-		cur.ended.offset = cur.offset
+		cur.ended.File = cur.file
+		cur.ended.Offset = cur.offset
 	}
 }
 
@@ -52,7 +52,7 @@ func (cur *cursor) advanceFileOffset(e *events.Event) {
 	case e.Header.EventType == replication.ROTATE_EVENT || e.IsArtificial() && e.Header.EventType != replication.HEARTBEAT_EVENT:
 	case e.Header.LogPos == 0 && e.Header.EventType == replication.FORMAT_DESCRIPTION_EVENT:
 		// The server resends a file's first event when a dump starts in the middle of the file.
-		cur.offset = max(cur.offset, firstOffset+uint64(e.Header.EventSize))
+		cur.offset = max(cur.offset, FirstOffset+uint64(e.Header.EventSize))
 	case e.Header.LogPos == 0:
 		if !cur.tx.compressed { // the events in a compressed transaction have no offsets of their own
 			cur.offset += uint64(e.Header.EventSize)
@@ -70,7 +70,7 @@ func (cur *cursor) handleRotate(e *events.Event) error {
 		return err
 	}
 	cur.file, cur.offset, cur.offsetOverflowed = string(r.NextLogName), r.Position, false
-	if isInnoDBBinlog(cur.file) {
+	if IsInnoDBFile(cur.file) {
 		cur.file = "" // event sizes do not add up to offsets in these files
 	}
 	cur.advanceToNextFile()
@@ -81,8 +81,8 @@ func (cur *cursor) handleRotate(e *events.Event) error {
 // position is a file and offset. It does so even if the new file is still empty, because the server
 // may purge the previous file.
 func (cur *cursor) advanceToNextFile() {
-	if cur.at.kind == kindFile && cur.at.file.file != cur.file && !cur.tx.open && cur.prepared.empty() {
-		cur.at.file.file, cur.at.file.offset, cur.moved = cur.file, firstOffset, true
+	if cur.at.Kind == KindFile && cur.at.File.File != cur.file && !cur.tx.open && cur.prepared.empty() {
+		cur.at.File.File, cur.at.File.Offset, cur.moved = cur.file, FirstOffset, true
 	}
 }
 
@@ -90,8 +90,8 @@ func (cur *cursor) advanceToNextFile() {
 // position is a file and offset at the start of that file. An idle MySQL server reports the offset
 // after the header events as the end of its binlog.
 func (cur *cursor) advancePastFileHeader(e *events.Event) {
-	if cur.at.kind == kindFile && cur.at.file.file == cur.file && cur.at.file.offset == firstOffset && !cur.tx.open && cur.prepared.empty() && e.Header.LogPos > firstOffset {
-		cur.at.file.offset, cur.moved = e.Header.LogPos, true
+	if cur.at.Kind == KindFile && cur.at.File.File == cur.file && cur.at.File.Offset == FirstOffset && !cur.tx.open && cur.prepared.empty() && e.Header.LogPos > FirstOffset {
+		cur.at.File.Offset, cur.moved = e.Header.LogPos, true
 	}
 }
 
@@ -110,7 +110,7 @@ func (cur *cursor) handleGTIDList(e *events.Event) error {
 	before := cur.domains
 	cur.domains = slicesx.Map(list.GTIDs, func(id gomysql.MariadbGTID) uint32 { return id.DomainID })
 	for _, domain := range before {
-		if id, ok := cur.at.maria.Newest(domain); ok && !slices.Contains(cur.domains, domain) && !slices.Contains(cur.deletedDomainGTIDs, id) {
+		if id, ok := cur.at.Maria.Newest(domain); ok && !slices.Contains(cur.domains, domain) && !slices.Contains(cur.deletedDomainGTIDs, id) {
 			cur.deletedDomainGTIDs, cur.moved, cur.advanced = append(cur.deletedDomainGTIDs, id), true, true
 		}
 	}
@@ -120,24 +120,24 @@ func (cur *cursor) handleGTIDList(e *events.Event) error {
 // advancePosition moves the position to the end of e, which ends a transaction or, on MariaDB, the
 // first phase of an XA transaction.
 func (cur *cursor) advancePosition(e *events.Event) error {
-	switch cur.at.kind {
-	case kindMySQL:
+	switch cur.at.Kind {
+	case KindMySQL:
 		if cur.tx.id.Number == 0 {
 			return errors.New("decoding the binlog: a transaction has no GTID")
 		}
-		cur.at.set.Add(cur.tx.id)
-	case kindMariaDB:
+		cur.at.Set.Add(cur.tx.id)
+	case KindMariaDB:
 		if cur.tx.maria == (gtid.MariaID{}) {
 			return errors.New("decoding the binlog: a transaction has no GTID")
 		}
-		cur.at.maria.Add(cur.tx.maria)
-	case kindFile:
+		cur.at.Maria.Add(cur.tx.maria)
+	case KindFile:
 		cur.advanceFileOffset(e)
 		if cur.offsetOverflowed || cur.offset > 1<<32-1 { // there is no position until the next file
 			cur.tx = transaction{}
 			return nil
 		}
-		cur.at.file.file, cur.at.file.offset = cur.file, uint32(cur.offset)
+		cur.at.File.File, cur.at.File.Offset = cur.file, uint32(cur.offset)
 	}
 	cur.tx = transaction{}
 	cur.moved, cur.advanced = true, true
@@ -146,15 +146,15 @@ func (cur *cursor) advancePosition(e *events.Event) error {
 
 // takeNextCheckpoint returns the end of the last complete transaction. It returns false if that
 // position was already returned, or if a prepared XA transaction blocks the checkpoint.
-func (cur *cursor) takeNextCheckpoint() (transactionEnd, bool) {
+func (cur *cursor) takeNextCheckpoint() (TransactionEnd, bool) {
 	if !cur.moved || cur.preparedXABlocksCheckpoint() {
-		return transactionEnd{}, false
+		return TransactionEnd{}, false
 	}
-	cur.moved, cur.ended.at = false, cur.at
+	cur.moved, cur.ended.At = false, cur.at
 	// Remove deleted MariaDB GTID domains from the returned position only. cur.at keeps them,
 	// because it is compared with earlier binlog positions.
 	if len(cur.deletedDomainGTIDs) > 0 {
-		cur.ended.at.maria = cur.at.maria.WithoutIDs(cur.deletedDomainGTIDs)
+		cur.ended.At.Maria = cur.at.Maria.WithoutIDs(cur.deletedDomainGTIDs)
 	}
 	return cur.ended, true
 }
@@ -163,30 +163,30 @@ func (cur *cursor) takeNextCheckpoint() (transactionEnd, bool) {
 // advancing. They do unless the position is a MySQL GTID set. A GTID set can leave out a prepared
 // transaction, which is then read again after a restart.
 func (cur *cursor) preparedXABlocksCheckpoint() bool {
-	return cur.at.kind != kindMySQL && !cur.prepared.empty()
+	return cur.at.Kind != KindMySQL && !cur.prepared.empty()
 }
 
 // isCurrentEventBefore reports whether the current event precedes e in the same binlog.
-func (cur *cursor) isCurrentEventBefore(e *transactionEnd) bool {
-	if e.at.kind == kindMariaDB {
-		return !cur.at.hasReached(e.at)
+func (cur *cursor) isCurrentEventBefore(e *TransactionEnd) bool {
+	if e.At.Kind == KindMariaDB {
+		return !cur.at.HasReached(e.At)
 	}
-	_, number, err := splitBinlogName(cur.file)
-	_, last, lastErr := splitBinlogName(e.file)
-	return err != nil || lastErr != nil || number < last || number == last && cur.offset < e.offset
+	_, number, err := SplitFileName(cur.file)
+	_, last, lastErr := SplitFileName(e.File)
+	return err != nil || lastErr != nil || number < last || number == last && cur.offset < e.Offset
 }
 
 // positionWithPreparedXA returns the stream's position plus the GTIDs of prepared XA transactions.
 // The server's gtid_executed includes these GTIDs, whereas a MySQL checkpoint does not.
-func (cur *cursor) positionWithPreparedXA() position {
+func (cur *cursor) positionWithPreparedXA() Position {
 	to := cur.at
-	if to.kind != kindMySQL || cur.prepared.empty() {
+	if to.Kind != KindMySQL || cur.prepared.empty() {
 		return to
 	}
-	to.set = to.set.Clone()
+	to.Set = to.Set.Clone()
 	for _, b := range cur.prepared.byXID {
 		for _, id := range b.ids {
-			to.set.Add(id)
+			to.Set.Add(id)
 		}
 	}
 	return to
@@ -195,14 +195,14 @@ func (cur *cursor) positionWithPreparedXA() position {
 // addPurgedGTIDs adds GTIDs that no binlog file contains to the stream's position, and reports
 // whether the position changed. It leaves out the GTIDs of prepared XA transactions.
 func (cur *cursor) addPurgedGTIDs(gone gtid.Set) bool {
-	if cur.at.kind != kindMySQL {
+	if cur.at.Kind != KindMySQL {
 		return false
 	}
-	changed := gone.Minus(cur.positionWithPreparedXA().set)
+	changed := gone.Minus(cur.positionWithPreparedXA().Set)
 	if changed.Empty() {
 		return false
 	}
-	cur.at.set, cur.moved = cur.at.set.Union(changed), true
-	cur.ended.file, cur.ended.offset = cur.file, cur.offset
+	cur.at.Set, cur.moved = cur.at.Set.Union(changed), true
+	cur.ended.File, cur.ended.Offset = cur.file, cur.offset
 	return true
 }

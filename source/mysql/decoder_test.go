@@ -43,13 +43,13 @@ func (readableTables) findEmptyTables(context.Context, []string) ([]string, erro
 
 func (readableTables) firstUnreadableTable(context.Context, []string) (string, error) { return "", nil }
 
-func decoderAt(kind kind) *decoder { return decoderWithState(kind, sourcetest.NewState(), false) }
+func decoderAt(kind Kind) *decoder { return decoderWithState(kind, sourcetest.NewState(), false) }
 
-func decoderWithState(kind kind, memory source.PipelineState, skips bool) *decoder {
+func decoderWithState(kind Kind, memory source.PipelineState, skips bool) *decoder {
 	log := slog.New(slog.DiscardHandler)
 	captured := newCaptureState(nil, skips, log)
 	coverage := captured.newTracker(memory, readableTables{}, "", &tableListing{})
-	return newDecoder(server{flavour: MySQL}, &cursor{at: position{kind: kind}, log: log}, nil, captured, coverage)
+	return newDecoder(server{flavour: MySQL}, &cursor{at: Position{Kind: kind}, log: log}, nil, captured, coverage)
 }
 
 // stateCapturing returns the state of a pipeline that has always captured the tables.
@@ -89,7 +89,7 @@ func TestDecoder_StopsOnUnknownEvent(t *testing.T) {
 		{replication.VIEW_CHANGE_EVENT, 0, ""},
 	} {
 		var b source.Batch
-		err := decoderAt(kindMySQL).processEvent(t.Context(), &b, newEvent(t, tt.kind, tt.flags, nil))
+		err := decoderAt(KindMySQL).processEvent(t.Context(), &b, newEvent(t, tt.kind, tt.flags, nil))
 		if tt.want == "" {
 			if err != nil {
 				t.Errorf("%s: %v", tt.kind, err)
@@ -116,7 +116,7 @@ func TestDecoder_RecordsGapForUnknownEventIfSkippingIsEnabled(t *testing.T) {
 		{"an event after the description of a table that no rule captures", 172, map[uint64]*tableDefinition{8: {}}, nil},
 	} {
 		memory := stateCapturing(t, "shop.t", "shop.u")
-		dec := decoderWithState(kindMySQL, memory, true)
+		dec := decoderWithState(KindMySQL, memory, true)
 		if tt.open != nil {
 			dec.tables.byTableID = tt.open
 		}
@@ -131,7 +131,7 @@ func TestDecoder_RecordsGapForUnknownEventIfSkippingIsEnabled(t *testing.T) {
 		}
 		var tx gtid.Set
 		tx.Add(id)
-		if ends := tt.kind == replication.INCIDENT_EVENT; dec.cursor.at.set.Contains(tx) != ends {
+		if ends := tt.kind == replication.INCIDENT_EVENT; dec.cursor.at.Set.Contains(tx) != ends {
 			t.Errorf("%s: the transaction has ended: %t, want %t", tt.name, !ends, ends)
 		}
 	}
@@ -144,7 +144,7 @@ func TestDecoder_RejectsDamagedEvents(t *testing.T) {
 		replication.TABLE_MAP_EVENT, replication.WRITE_ROWS_EVENTv2, replication.TRANSACTION_PAYLOAD_EVENT, replication.MARIADB_QUERY_COMPRESSED_EVENT,
 	} {
 		for n := range 3 {
-			dec := decoderAt(kindMySQL)
+			dec := decoderAt(KindMySQL)
 			var b source.Batch
 			if err := dec.processEvent(t.Context(), &b, newEvent(t, kind, 0, make([]byte, n))); err == nil {
 				t.Errorf("%s with a body of %d bytes: got no error", kind, n)
@@ -160,7 +160,7 @@ func TestDecoder_RejectsDamagedEvents(t *testing.T) {
 func TestXA_WarnsOnceIfTransactionStaysPreparedTooLong(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var said bytes.Buffer
-		dec := decoderAt(kindMySQL)
+		dec := decoderAt(KindMySQL)
 		dec.cursor.log = slog.New(slog.NewTextHandler(&said, nil))
 		for _, xid := range []string{"'first'", "'second'"} {
 			if err := dec.prepared.begin(xid); err != nil {
@@ -188,8 +188,8 @@ func TestStream_SkipsPurgedGTIDsOnlyAtEndOfBinlog(t *testing.T) {
 	}
 	const us, restored = "3e11fa47-71ca-11e1-9e33-c80aa9429562", "3e11fa47-71ca-11e1-9e33-c80aa9429563"
 	memory := stateCapturing(t, "shop.t")
-	dec := decoderWithState(kindMySQL, memory, false)
-	dec.cursor.file, dec.cursor.offset, dec.cursor.at.set = "binlog.000001", 900, set(us+":1-5")
+	dec := decoderWithState(KindMySQL, memory, false)
+	dec.cursor.file, dec.cursor.offset, dec.cursor.at.Set = "binlog.000001", 900, set(us+":1-5")
 	server, err := gtid.ParseUUID(us)
 	if err != nil {
 		t.Fatal(err)
@@ -206,13 +206,13 @@ func TestStream_SkipsPurgedGTIDsOnlyAtEndOfBinlog(t *testing.T) {
 		{"binlog.000002", ":1-9", false, "mysql:" + us + ":1-5," + restored + ":1-9", 1},
 		{"binlog.000002", ":1-12", true, "mysql:" + us + ":1-5," + restored + ":1-12", 1},
 	} {
-		s.monitor.purged.Store(&purgedGTIDs{set(us + ":1-6," + restored + step.others), transactionEnd{file: "binlog.000002", offset: 157}, step.applies})
+		s.monitor.purged.Store(&purgedGTIDs{set(us + ":1-6," + restored + step.others), TransactionEnd{File: "binlog.000002", Offset: 157}, step.applies})
 		dec.cursor.file = step.file
 		s.addUnloggedGTIDsToPosition(t.Context())
 		if _, err := dec.coverage.flushQueuedGaps(t.Context(), true); err != nil {
 			t.Fatal(err)
 		}
-		if got := dec.cursor.at.encode(); got != step.want || len(memory.Gaps()) != step.gaps {
+		if got := dec.cursor.at.Encode(); got != step.want || len(memory.Gaps()) != step.gaps {
 			t.Errorf("in %s: got %s and the gaps %+v, want %s and %d", step.file, got, memory.Gaps(), step.want, step.gaps)
 		}
 	}
@@ -220,7 +220,7 @@ func TestStream_SkipsPurgedGTIDsOnlyAtEndOfBinlog(t *testing.T) {
 
 // A crash leaves an unterminated transaction in the binlog, and the server starts a new file.
 func TestDecoder_DiscardsUnterminatedTransaction(t *testing.T) {
-	dec := decoderAt(kindMariaDB)
+	dec := decoderAt(KindMariaDB)
 	*dec.tx = transaction{open: true, maria: gtid.MariaID{Server: 1, Sequence: 8}}
 	whole, cut := source.Change{Place: "0-1-7"}, source.Change{Place: "0-1-8"}
 	b := source.Batch{Changes: []source.Change{whole, cut, cut}}
@@ -235,7 +235,7 @@ func TestDecoder_DiscardsUnterminatedTransaction(t *testing.T) {
 func TestDecoder_EmitsTruncateWhenServerRestartEmptiesMemoryTable(t *testing.T) {
 	const table = "shop." + sourcetest.Items
 	memory := stateCapturing(t, table)
-	dec := decoderWithState(kindMariaDB, memory, false)
+	dec := decoderWithState(KindMariaDB, memory, false)
 	dec.tables.mariaDB, dec.statements.selector = true, sourcetest.Selector{Prefix: "shop."}
 	dec.tables.published[table] = &source.Table{Name: table}
 	*dec.tx = transaction{open: true, maria: gtid.MariaID{Server: 1, Sequence: 8}}
@@ -252,7 +252,7 @@ func TestDecoder_EmitsTruncateWhenServerRestartEmptiesMemoryTable(t *testing.T) 
 
 // MariaDB 11.4 and later omit the end offset of most events.
 func TestDecoder_ComputesOffsetIfEventOmitsIt(t *testing.T) {
-	dec := decoderAt(kindMariaDB)
+	dec := decoderAt(KindMariaDB)
 	dec.cursor.file, dec.cursor.offset = "binlog.000001", 1000
 	gtid := make([]byte, 19)
 	gtid[0] = 5 // sequence number, in domain 0
@@ -280,7 +280,7 @@ func TestDecoder_ComputesOffsetIfEventOmitsIt(t *testing.T) {
 		}
 		pos := source.Position("")
 		if at, moved := dec.cursor.takeNextCheckpoint(); moved {
-			pos = at.at.encode()
+			pos = at.At.Encode()
 		}
 		if dec.cursor.offset != step.want || pos != step.pos {
 			t.Errorf("%s: got the offset %d and the position %q, want %d and %q", step.what, dec.cursor.offset, pos, step.want, step.pos)
@@ -291,10 +291,10 @@ func TestDecoder_ComputesOffsetIfEventOmitsIt(t *testing.T) {
 // A restarted server starts a new file, and may purge the previous one before anything is written.
 func TestDecoder_MovesFilePositionOnRotate(t *testing.T) {
 	rotate := func(file string) *events.Event {
-		return newEvent(t, replication.ROTATE_EVENT, replication.LOG_EVENT_ARTIFICIAL_F, append([]byte{firstOffset, 7: 0}, file...))
+		return newEvent(t, replication.ROTATE_EVENT, replication.LOG_EVENT_ARTIFICIAL_F, append([]byte{FirstOffset, 7: 0}, file...))
 	}
-	dec := decoderAt(kindFile)
-	dec.cursor.at.file = filePosition{file: "binlog.000001", offset: 900}
+	dec := decoderAt(KindFile)
+	dec.cursor.at.File = FilePosition{File: "binlog.000001", Offset: 900}
 	for _, step := range []struct {
 		file string
 		open bool
@@ -305,7 +305,7 @@ func TestDecoder_MovesFilePositionOnRotate(t *testing.T) {
 		if err := dec.processEvent(t.Context(), &b, rotate(step.file)); err != nil {
 			t.Fatal(err)
 		}
-		if got := string(dec.cursor.at.encode()); !strings.HasSuffix(got, ":"+step.want) {
+		if got := string(dec.cursor.at.Encode()); !strings.HasSuffix(got, ":"+step.want) {
 			t.Errorf("in %s: got %s, want %s", step.file, got, step.want)
 		}
 	}
@@ -314,10 +314,10 @@ func TestDecoder_MovesFilePositionOnRotate(t *testing.T) {
 func TestDecoder_RejectsAnonymousTransactionIfPositionIsAGTIDSet(t *testing.T) {
 	var b source.Batch
 	body := make([]byte, 25)
-	if err := decoderAt(kindMySQL).processEvent(t.Context(), &b, newEvent(t, replication.ANONYMOUS_GTID_EVENT, 0, body)); kafkasync.ClassOf(err) != kafkasync.Stop {
+	if err := decoderAt(KindMySQL).processEvent(t.Context(), &b, newEvent(t, replication.ANONYMOUS_GTID_EVENT, 0, body)); kafkasync.ClassOf(err) != kafkasync.Stop {
 		t.Errorf("got %v, want a stop", err)
 	}
-	if err := decoderAt(kindFile).processEvent(t.Context(), &b, newEvent(t, replication.ANONYMOUS_GTID_EVENT, 0, body)); err != nil {
+	if err := decoderAt(KindFile).processEvent(t.Context(), &b, newEvent(t, replication.ANONYMOUS_GTID_EVENT, 0, body)); err != nil {
 		t.Errorf("without GTIDs: %v", err)
 	}
 }

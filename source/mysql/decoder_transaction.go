@@ -79,7 +79,7 @@ func (cur *cursor) beginMySQLTransaction(e *events.Event) error {
 		cur.tx.committed = time.UnixMicro(int64(g.ImmediateCommitTimestamp)).UTC()
 	}
 	if e.Header.EventType == replication.ANONYMOUS_GTID_EVENT {
-		if cur.at.kind == kindMySQL {
+		if cur.at.Kind == KindMySQL {
 			fault, _ := faultForBinlogReadError("anonymous transaction")
 			return fault
 		}

@@ -146,7 +146,7 @@ func (cur *cursor) warnIfXABlocksCheckpoint(ctx context.Context) {
 // preparedXAWarnAfter, because its application may have died. The checkpoint still advances, but a
 // restart rereads the transaction, so the server must keep its binlog file.
 func (cur *cursor) warnIfXAStaysPrepared(ctx context.Context) {
-	if cur.at.kind != kindMySQL {
+	if cur.at.Kind != KindMySQL {
 		return
 	}
 	var xids []string
@@ -203,7 +203,7 @@ func (dec *decoder) handleXAPrepare(ctx context.Context, b *source.Batch, e *eve
 		dec.tx.xid, dec.tx.onePhase = "", xid
 		return dec.finishPreparedXA(ctx, b, e, xid, true)
 	}
-	if dec.cursor.at.kind == kindMySQL {
+	if dec.cursor.at.Kind == KindMySQL {
 		// Add the GTID to the position only at XA COMMIT or XA ROLLBACK, so that a restart rereads
 		// the prepared transaction.
 		dec.prepared.byXID[xid].ids = []gtid.ID{dec.tx.id}
@@ -231,7 +231,7 @@ func (dec *decoder) finishPreparedXA(ctx context.Context, b *source.Batch, e *ev
 	}
 	dec.prepared.drop(xid)
 	for _, id := range ids {
-		dec.cursor.at.set.Add(id)
+		dec.cursor.at.Set.Add(id)
 	}
 	return dec.endTransaction(e)
 }

@@ -106,14 +106,14 @@ func (c *documentConn) IsPrimaryFor(ctx context.Context, checkpoint source.Posit
 	if checkpoint == "" {
 		return true, nil
 	}
-	at, err := parsePosition(checkpoint)
+	at, err := ParsePosition(checkpoint)
 	switch {
 	case err != nil:
 		return false, err
-	case (at.kind == kindMariaDB) != c.session.mariaDB():
+	case (at.Kind == KindMariaDB) != c.session.mariaDB():
 		return false, nil
-	case at.kind == kindFile:
-		return at.file.server == c.session.server.uuid, nil
+	case at.Kind == KindFile:
+		return at.File.Server == c.session.server.uuid, nil
 	case len(c.dialer.hosts) > 1:
 		rows, err := c.session.queryStrings(ctx, "checking whether the server accepts writes", "SELECT @@global.read_only")
 		if err != nil || isReadOnly(rows[0][0]) {
@@ -143,34 +143,34 @@ func (c *documentConn) sampleKeys(ctx context.Context, table string, limit int) 
 
 // latestCommit returns the end of the binlog. It fails if the server receives no changes, because
 // reaching that end would then prove nothing.
-func (db *database) latestCommit(ctx context.Context, checkpoint source.Position, streamServer func() *binlogServer) (position, error) {
+func (db *database) latestCommit(ctx context.Context, checkpoint source.Position, streamServer func() *binlogServer) (Position, error) {
 	// After a failover, connectForDocuments skips the old primary, whose binlog ends too early.
 	conn, err := db.connectForDocuments(ctx, checkpoint)
 	if err != nil {
-		return position{}, err
+		return Position{}, err
 	}
 	c := conn.session
 	defer c.close()
 
 	r, err := db.dialer.queryRoleAmongHosts(ctx, c)
 	if err != nil {
-		return position{}, err
+		return Position{}, err
 	}
 	if err := db.dialer.requireChanges(c.server.host, r); err != nil && len(db.dialer.hosts) > 1 {
-		return position{}, redial.OtherServer(err) // the pipeline is about to leave this server
+		return Position{}, redial.OtherServer(err) // the pipeline is about to leave this server
 	} else if err != nil {
-		return position{}, err
+		return Position{}, err
 	}
 	if from := streamServer(); r.galera.on && from != nil && from.server.identity != c.server.identity {
 		// Each member of a Galera cluster has GTIDs that the others never get.
 		if c, err = from.connect(ctx); err != nil {
-			return position{}, redial.OtherServer(err)
+			return Position{}, redial.OtherServer(err)
 		}
 		defer c.close()
 	}
 	if r.galera.on {
 		if err := c.exec(ctx, "waiting for the commits of other members", "SET "+causalReads); err != nil {
-			return position{}, err
+			return Position{}, err
 		}
 	}
 	return c.currentPosition(ctx)

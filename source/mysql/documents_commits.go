@@ -17,7 +17,7 @@ type commitWatch struct {
 	// State from earlier polls of the same server.
 	server string
 	waits  *semiSyncCounters
-	end    *transactionEnd
+	end    *TransactionEnd
 }
 
 // newCommitVisibilityCheck implements documents.Database.Watch. It returns a check of whether other
@@ -56,7 +56,7 @@ func (w *commitWatch) pollVisibilityByGTID(ctx context.Context, c *session) (a d
 		return a, err
 	}
 	for _, commit := range w.commits {
-		if id, err := gtid.ParseSet(commit.Pos); err == nil && !done.set.Contains(id) {
+		if id, err := gtid.ParseSet(commit.Pos); err == nil && !done.Set.Contains(id) {
 			// The server has not committed this GTID. Positions that do not parse are ignored: they
 			// are from before GTIDs were enabled.
 			a.Lacked = append(a.Lacked, commit)
@@ -113,9 +113,9 @@ func (w *commitWatch) pollVisibilityOnMariaDB(ctx context.Context, c *session) (
 		if err != nil {
 			return a, err
 		}
-		w.end = &transactionEnd{at: position{kind: kindMariaDB}, file: file, offset: at}
+		w.end = &TransactionEnd{At: Position{Kind: KindMariaDB}, File: file, Offset: at}
 	}
 	done, err := c.queryLastCommittedPosition(ctx)
-	a.Running = !done.includes(w.end)
+	a.Running = !done.Includes(w.end)
 	return a, err
 }

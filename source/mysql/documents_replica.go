@@ -36,18 +36,18 @@ func (c *documentConn) primaryPosition(ctx context.Context) (source.Position, er
 		return "", faults.NewRetryableFault("the primary assigns no GTIDs, so a replica's position cannot be checked", "set gtid_mode to ON, or remove read_url")
 	}
 	at, err := c.session.currentPosition(ctx)
-	return at.encode(), err
+	return at.Encode(), err
 }
 
 // replicaPosition returns the GTIDs that a replica has applied, and whether they include
 // primaryEnd. It implements documents.Replica.Replayed. MariaDB's gtid_current_pos includes the
 // replica's own writes, and needs no binlog.
 func (c *documentConn) replicaPosition(ctx context.Context, primaryEnd source.Position) (source.Position, bool, error) {
-	at, err := parsePosition(primaryEnd)
+	at, err := ParsePosition(primaryEnd)
 	if err != nil {
 		return "", false, err
 	}
-	own, variable := position{kind: at.kind}, "gtid_executed"
+	own, variable := Position{Kind: at.Kind}, "gtid_executed"
 	if c.session.mariaDB() {
 		variable = "gtid_current_pos"
 	}
@@ -56,17 +56,17 @@ func (c *documentConn) replicaPosition(ctx context.Context, primaryEnd source.Po
 	case err != nil:
 		return "", false, err
 	case c.session.mariaDB():
-		own.maria, err = gtid.ParseMariaPosition(rows[0][0])
+		own.Maria, err = gtid.ParseMariaPosition(rows[0][0])
 	default:
-		own.set, err = gtid.ParseSet(rows[0][0])
+		own.Set, err = gtid.ParseSet(rows[0][0])
 	}
-	return own.encode(), own.hasReached(at), classifyError(err, "parsing "+variable)
+	return own.Encode(), own.HasReached(at), classifyError(err, "parsing "+variable)
 }
 
 // binlogContainsPosition reports whether the primary's binlog contains a replica's position. It
 // implements documents.Replica.Contains.
 func (c *documentConn) binlogContainsPosition(ctx context.Context, replayed source.Position) (bool, error) {
-	at, err := parsePosition(replayed)
+	at, err := ParsePosition(replayed)
 	if err != nil {
 		return false, err
 	}

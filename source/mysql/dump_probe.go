@@ -9,7 +9,7 @@ import (
 
 // verifyBinlogReadableFrom briefly requests the binlog from a position. That is the only way to
 // learn whether MariaDB still has it, and whether a file is damaged.
-func (s *dumper) verifyBinlogReadableFrom(ctx context.Context, c *session, at position) error {
+func (s *dumper) verifyBinlogReadableFrom(ctx context.Context, c *session, at Position) error {
 	d, err := s.startDump(ctx, c, at)
 	if err != nil {
 		return err
@@ -44,7 +44,7 @@ func (s *dumper) verifyBinlogReadableFrom(ctx context.Context, c *session, at po
 
 // fileCreatedAt returns when a binlog file was created, according to its first event.
 func (s *dumper) fileCreatedAt(ctx context.Context, from *session, file string) (time.Time, error) {
-	d, err := s.startDump(ctx, from, position{kind: kindFile, file: filePosition{file: file, offset: firstOffset}})
+	d, err := s.startDump(ctx, from, Position{Kind: KindFile, File: FilePosition{File: file, Offset: FirstOffset}})
 	if err != nil {
 		return time.Time{}, err
 	}

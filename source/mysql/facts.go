@@ -46,7 +46,7 @@ func (c *session) inspect(ctx context.Context) (serverFacts, error) {
 	return f, nil
 }
 
-// storesBinlogInInnoDB reports whether InnoDB writes the binlog. See isInnoDBBinlog.
+// storesBinlogInInnoDB reports whether InnoDB writes the binlog. See IsInnoDBFile.
 func (f serverFacts) storesBinlogInInnoDB() bool {
 	return f.variableIs("binlog_storage_engine", "innodb")
 }

@@ -8,7 +8,7 @@ type galeraMember struct {
 	sharesGTIDs bool   // wsrep_gtid_mode: all members give a replicated transaction the same GTID
 	domain      uint32 // of those GTIDs
 	view        string // changes whenever a member joins or leaves
-	mark        galeraMark
+	mark        GaleraMark
 }
 
 func parseGaleraMember(variables, status map[string]string) galeraMember {
@@ -20,7 +20,7 @@ func parseGaleraMember(variables, status map[string]string) galeraMember {
 	seqno, _ := strconv.ParseUint(status["wsrep_last_committed"], 10, 64)
 	return galeraMember{
 		on: true, sharesGTIDs: variables["wsrep_gtid_mode"] == "ON", domain: uint32(domain), view: status["wsrep_cluster_conf_id"],
-		mark: galeraMark{cluster: parseUUIDOrZero(status["wsrep_cluster_state_uuid"]), seqno: seqno},
+		mark: GaleraMark{Cluster: ParseUUIDOrZero(status["wsrep_cluster_state_uuid"]), Seqno: seqno},
 	}
 }
 
@@ -28,14 +28,14 @@ func parseGaleraMember(variables, status map[string]string) galeraMember {
 func (m galeraMember) numbersAlone() bool { return m.on && !m.sharesGTIDs }
 
 // markIfNeeded returns the member's mark if its GTIDs cannot serve as one.
-func (m galeraMember) markIfNeeded() galeraMark {
+func (m galeraMember) markIfNeeded() GaleraMark {
 	if !m.numbersAlone() {
-		return galeraMark{}
+		return GaleraMark{}
 	}
 	return m.mark
 }
 
 // isInTouchWith reports whether two members belong to the same component of a cluster.
 func (m galeraMember) isInTouchWith(other galeraMember) bool {
-	return m.on && m.mark.cluster == other.mark.cluster && m.view == other.view
+	return m.on && m.mark.Cluster == other.mark.Cluster && m.view == other.view
 }

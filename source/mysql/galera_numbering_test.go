@@ -13,24 +13,24 @@ func TestGalera_WithoutSharedGTIDsRefusesCheckpointOfAnotherMember(t *testing.T)
 	onlyMember := role{galera: galeraMember{on: true}}
 
 	member := &session{server: server{uuid: gtid.UUID{1}}}
-	elsewhere := filePosition{server: gtid.UUID{2}, file: "binlog.000003", offset: 157}
-	unmarked := &origin{filePosition: elsewhere}
-	marked := &origin{filePosition: elsewhere, mark: galeraMark{cluster: gtid.UUID{3}, seqno: 40}}
+	elsewhere := FilePosition{Server: gtid.UUID{2}, File: "binlog.000003", Offset: 157}
+	unmarked := &Origin{FilePosition: elsewhere}
+	marked := &Origin{FilePosition: elsewhere, Mark: GaleraMark{Cluster: gtid.UUID{3}, Seqno: 40}}
 
 	for name, tt := range map[string]struct {
 		role   role
-		origin *origin
+		origin *Origin
 		want   error
 	}{
 		"both number alone":             {ownGTIDs, marked, errOtherNumbering},
 		"only this one numbers alone":   {ownGTIDs, unmarked, errOtherNumbering},
 		"only the other numbered alone": {sharedGTIDs, marked, errOtherNumbering},
-		"an unknown origin":             {ownGTIDs, &origin{}, errOtherNumbering},
+		"an unknown origin":             {ownGTIDs, &Origin{}, errOtherNumbering},
 		"shared GTIDs":                  {sharedGTIDs, unmarked, nil},
-		"the only member":               {onlyMember, &origin{}, nil},
+		"the only member":               {onlyMember, &Origin{}, nil},
 		"an operator's position":        {ownGTIDs, nil, nil},
 	} {
-		checkpoint := position{kind: kindMariaDB, origin: tt.origin}
+		checkpoint := Position{Kind: KindMariaDB, Origin: tt.origin}
 
 		got := requireSameNumbering(t.Context(), member, tt.role, checkpoint)
 		if !errors.Is(got, tt.want) {

@@ -51,14 +51,14 @@ type monitor struct {
 	file       string // the binlog file that the stream reads
 	at         uint64
 	read       gtid.MariaPosition // the stream's position, if its file is unknown
-	files      []binlogFile       // of the server, oldest first
+	files      []File             // of the server, oldest first
 	caughtUpAt time.Time          // when the stream was last caught up; zero if it never was
 }
 
 // purgedGTIDs holds MySQL's gtid_purged, and the end of the binlog, which is queried after it.
 type purgedGTIDs struct {
 	set             gtid.Set
-	asOf            transactionEnd
+	asOf            TransactionEnd
 	appliesUnlogged bool // the server applies replicated changes without logging them
 }
 
@@ -70,11 +70,11 @@ type serverProblems struct {
 
 // setStreamPosition records the stream's progress. If the file is unknown, inferStreamOffset
 // derives it from the GTID position.
-func (m *monitor) setStreamPosition(file string, at uint64, pos position) {
+func (m *monitor) setStreamPosition(file string, at uint64, pos Position) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if file == "" {
-		m.read = pos.maria.Clone()
+		m.read = pos.Maria.Clone()
 		return
 	}
 	m.file, m.at = file, at
@@ -83,19 +83,19 @@ func (m *monitor) setStreamPosition(file string, at uint64, pos position) {
 // inferStreamOffset estimates the stream's file and offset for measuring lag, because events in
 // MariaDB's InnoDB-based binlog carry no offsets. If the stream has read all GTIDs of endOfBinlog,
 // the estimate moves to endOfBinlog. Otherwise the previous estimate stays.
-func (m *monitor) inferStreamOffset(endOfBinlog transactionEnd) {
+func (m *monitor) inferStreamOffset(endOfBinlog TransactionEnd) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.read.Reached(endOfBinlog.at.maria) {
-		m.file, m.at = endOfBinlog.file, endOfBinlog.offset
+	if m.read.Reached(endOfBinlog.At.Maria) {
+		m.file, m.at = endOfBinlog.File, endOfBinlog.Offset
 	}
 }
 
 // streamPosition returns the stream's file and offset.
-func (m *monitor) streamPosition() transactionEnd {
+func (m *monitor) streamPosition() TransactionEnd {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return transactionEnd{file: m.file, offset: m.at}
+	return TransactionEnd{File: m.file, Offset: m.at}
 }
 
 // lagBytes returns the stream's lag in bytes of binlog, or -1 if it is unknown.
@@ -113,9 +113,9 @@ func (m *monitor) lagBytesLocked() int64 {
 	for _, f := range m.files {
 		switch {
 		case found:
-			left += int64(f.size)
-		case f.name == m.file:
-			left, found = max(0, int64(f.size)-int64(m.at)), true
+			left += int64(f.Size)
+		case f.Name == m.file:
+			left, found = max(0, int64(f.Size)-int64(m.at)), true
 		}
 	}
 	return left // 0 if the file is newer than the last poll
@@ -222,9 +222,9 @@ func (m *monitor) pollServerRoleAndBinlogEnd(ctx context.Context, c *session) er
 	}
 	if binlogEndsBeforeReadPosition(file, at, read) {
 		// After a binlog reset, the dump would stay on the old file, which receives no more events.
-		return m.endStreamWithFault(&kafkasync.Fault{What: fmt.Sprintf("the binlog of %s was reset: it ends in %s at offset %d, but the pipeline had read up to %s at offset %d", c.server.host, file, at, read.file, read.offset)})
+		return m.endStreamWithFault(&kafkasync.Fault{What: fmt.Sprintf("the binlog of %s was reset: it ends in %s at offset %d, but the pipeline had read up to %s at offset %d", c.server.host, file, at, read.File, read.Offset)})
 	}
-	m.purged.Store(&purgedGTIDs{gone, transactionEnd{file: file, offset: at}, r.appliesUnlogged})
+	m.purged.Store(&purgedGTIDs{gone, TransactionEnd{File: file, Offset: at}, r.appliesUnlogged})
 	files, err := m.unreadBinlogFiles(ctx, c, file, at)
 	if err != nil {
 		return err
@@ -241,33 +241,33 @@ func (m *monitor) pollServerRoleAndBinlogEnd(ctx context.Context, c *session) er
 // unreadBinlogFiles returns the binlog files from the stream's position to the end of the binlog.
 // The list may also contain other files. The arguments file and at are the name and offset where
 // the binlog ends.
-func (m *monitor) unreadBinlogFiles(ctx context.Context, c *session, file string, at uint64) ([]binlogFile, error) {
-	if isInnoDBBinlog(file) {
+func (m *monitor) unreadBinlogFiles(ctx context.Context, c *session, file string, at uint64) ([]File, error) {
+	if IsInnoDBFile(file) {
 		last, err := c.currentPosition(ctx)
 		if err != nil {
 			return nil, err
 		}
-		m.inferStreamOffset(transactionEnd{at: last, file: file, offset: at})
+		m.inferStreamOffset(TransactionEnd{At: last, File: file, Offset: at})
 	}
-	if m.streamPosition().file == file {
-		return []binlogFile{{name: file, size: at}}, nil
+	if m.streamPosition().File == file {
+		return []File{{Name: file, Size: at}}, nil
 	}
 	files, err := c.binlogFiles(ctx)
-	if i := slices.IndexFunc(files, func(f binlogFile) bool { return f.name == file }); i >= 0 && isInnoDBBinlog(file) {
+	if i := slices.IndexFunc(files, func(f File) bool { return f.Name == file }); i >= 0 && IsInnoDBFile(file) {
 		// MariaDB preallocates the files of an InnoDB-based binlog, so their listed sizes are not
 		// the bytes written. End the list at the current file, with its real end offset as its
 		// size.
-		files = append(files[:i], binlogFile{name: file, size: at})
+		files = append(files[:i], File{Name: file, Size: at})
 	}
 	return files, err
 }
 
 // binlogEndsBeforeReadPosition reports whether the binlog ends before a position that was already
 // read.
-func binlogEndsBeforeReadPosition(endFile string, endOffset uint64, read transactionEnd) bool {
-	_, last, err := splitBinlogName(endFile)
-	_, number, readErr := splitBinlogName(read.file) // read.file is initially ""
-	return err == nil && readErr == nil && (last < number || last == number && endOffset < read.offset)
+func binlogEndsBeforeReadPosition(endFile string, endOffset uint64, read TransactionEnd) bool {
+	_, last, err := SplitFileName(endFile)
+	_, number, readErr := SplitFileName(read.File) // read.file is initially ""
+	return err == nil && readErr == nil && (last < number || last == number && endOffset < read.Offset)
 }
 
 // watchTables lists the captured tables for the stream every few seconds. It runs in its own

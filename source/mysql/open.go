@@ -22,7 +22,7 @@ func (s *Source) Open(ctx context.Context, from source.Position, memory source.P
 	return st, nil
 }
 
-func (s *Source) open(ctx context.Context, checkpoint position, memory source.PipelineState) (*stream, error) {
+func (s *Source) open(ctx context.Context, checkpoint Position, memory source.PipelineState) (*stream, error) {
 	from, err := s.resumer.findStart(ctx, checkpoint, memory)
 	if err != nil {
 		return nil, err
@@ -48,7 +48,7 @@ func (s *Source) open(ctx context.Context, checkpoint position, memory source.Pi
 
 	// The start position can differ from the stored checkpoint after a failover, or if the server
 	// executed transactions without logging them. Report it as new, so that the pipeline stores it.
-	st.cursor.moved = from.at.encode() != checkpoint.encode()
+	st.cursor.moved = from.at.Encode() != checkpoint.Encode()
 
 	err = st.coverage.syncWithConfigRules(ctx, from.at)
 	st.catalog.close()
@@ -100,14 +100,14 @@ func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineSt
 	}
 	covered := initialCapturedTables(memory.CapturedTables(), tables)
 	c.prefetch(ctx, tables, describeSQL)
-	if err := s.skipUnpublishableTables(ctx, c, covered, at.encode()); err != nil {
+	if err := s.skipUnpublishableTables(ctx, c, covered, at.Encode()); err != nil {
 		return "", err
 	}
 	if err := memory.SaveCapturedTables(ctx, covered, nil); err != nil {
 		return "", fmt.Errorf("storing the list of captured tables: %w", err)
 	}
-	origin{filePosition: unreadOn(c.server.uuid), mark: r.galera.markIfNeeded()}.save(memory)
-	return at.encode(), nil
+	Origin{FilePosition: UnreadOn(c.server.uuid), Mark: r.galera.markIfNeeded()}.Save(memory)
+	return at.Encode(), nil
 }
 
 // skipUnpublishableTables marks the tables that cannot be published as skipped, before their first

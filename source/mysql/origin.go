@@ -9,53 +9,53 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// origin is the server, binlog file and offset of the end of the last transaction read. It is saved
+// Origin is the server, binlog file and offset of the end of the last transaction read. It is saved
 // with the checkpoint, in PipelineState.SourceSpecificState. The zero value means unknown.
-type origin struct {
-	filePosition
+type Origin struct {
+	FilePosition
 
-	// mark is set if the GTIDs were those of one Galera member only. It is some minutes old.
-	mark galeraMark
+	// Mark is set if the GTIDs were those of one Galera member only. It is some minutes old.
+	Mark GaleraMark
 }
 
-// unreadFile is a placeholder file name, which means that nothing has been read yet.
-const unreadFile = "unread.000001"
+// UnreadFile is a placeholder file name, which means that nothing has been read yet.
+const UnreadFile = "unread.000001"
 
-// unreadOn returns the place of a reader that has read nothing from a server yet.
-func unreadOn(server gtid.UUID) filePosition { return filePosition{server, unreadFile, firstOffset} }
+// UnreadOn returns the place of a reader that has read nothing from a server yet.
+func UnreadOn(server gtid.UUID) FilePosition { return FilePosition{server, UnreadFile, FirstOffset} }
 
-// save stores the mark as the file's directory, CLUSTER/SEQNO/, so that older releases can still
+// Save stores the mark as the file's directory, CLUSTER/SEQNO/, so that older releases can still
 // parse the value.
-func (o origin) save(memory source.CaptureState) {
-	if o.mark != (galeraMark{}) {
-		o.file = fmt.Sprintf("%s/%d/%s", o.mark.cluster, o.mark.seqno, o.file)
+func (o Origin) Save(memory source.CaptureState) {
+	if o.Mark != (GaleraMark{}) {
+		o.File = fmt.Sprintf("%s/%d/%s", o.Mark.Cluster, o.Mark.Seqno, o.File)
 	}
-	memory.SetSourceSpecificState(position{kind: kindFile, file: o.filePosition}.encode())
+	memory.SetSourceSpecificState(Position{Kind: KindFile, File: o.FilePosition}.Encode())
 }
 
-func savedOrigin(memory source.CaptureState) *origin {
+func SavedOrigin(memory source.CaptureState) *Origin {
 	// Ignore anything after a space: some versions stored additional fields there.
 	text, _, _ := strings.Cut(string(memory.SourceSpecificState()), " ")
-	at, err := parsePosition(source.Position(text))
+	at, err := ParsePosition(source.Position(text))
 	if err != nil {
-		return &origin{}
+		return &Origin{}
 	}
-	o := &origin{filePosition: at.file}
-	if parts := strings.SplitN(o.file, "/", 3); len(parts) == 3 {
+	o := &Origin{FilePosition: at.File}
+	if parts := strings.SplitN(o.File, "/", 3); len(parts) == 3 {
 		if seqno, err := strconv.ParseUint(parts[1], 10, 64); err == nil {
-			o.file, o.mark = parts[2], galeraMark{parseUUIDOrZero(parts[0]), seqno}
+			o.File, o.Mark = parts[2], GaleraMark{ParseUUIDOrZero(parts[0]), seqno}
 		}
 	}
 	return o
 }
 
-// galeraMark is a point in the history of a Galera cluster. It means the same on every member.
-type galeraMark struct {
-	cluster gtid.UUID
-	seqno   uint64
+// GaleraMark is a point in the history of a Galera cluster. It means the same on every member.
+type GaleraMark struct {
+	Cluster gtid.UUID
+	Seqno   uint64
 }
 
-func parseUUIDOrZero(text string) gtid.UUID {
+func ParseUUIDOrZero(text string) gtid.UUID {
 	id, err := gtid.ParseUUID(text)
 	if err != nil {
 		return gtid.UUID{}

@@ -16,14 +16,14 @@ import (
 // an offset past the end of the binlog.
 func TestMonitor_EstimatesOffsetInInnoDBBinlog(t *testing.T) {
 	const file = "binlog-000003.ibb"
-	at := func(position source.Position) position {
-		p, err := parsePosition(position)
+	at := func(position source.Position) Position {
+		p, err := ParsePosition(position)
 		if err != nil {
 			t.Fatal(err)
 		}
 		return p
 	}
-	j, m := decoderAt(kindMariaDB), new(monitor)
+	j, m := decoderAt(KindMariaDB), new(monitor)
 	for _, e := range []struct {
 		kind replication.EventType
 		body []byte
@@ -37,19 +37,19 @@ func TestMonitor_EstimatesOffsetInInnoDBBinlog(t *testing.T) {
 		t.Errorf("got the place %+v, which is behind the end of the log", m.streamPosition())
 	}
 	for _, tt := range []struct {
-		last   transactionEnd
+		last   TransactionEnd
 		behind int64
-	}{{transactionEnd{at: at("mariadb:0-1-7"), file: file, offset: 20000}, 0}, {transactionEnd{at: at("mariadb:0-1-9"), file: file, offset: 20500}, 500}} {
+	}{{TransactionEnd{At: at("mariadb:0-1-7"), File: file, Offset: 20000}, 0}, {TransactionEnd{At: at("mariadb:0-1-9"), File: file, Offset: 20500}, 500}} {
 		m.inferStreamOffset(tt.last)
-		m.files = []binlogFile{{name: file, size: tt.last.offset}}
+		m.files = []File{{Name: file, Size: tt.last.Offset}}
 		if got := m.lagBytes(); got != tt.behind {
-			t.Errorf("at %s: got %d bytes behind, want %d", tt.last.at.encode(), got, tt.behind)
+			t.Errorf("at %s: got %d bytes behind, want %d", tt.last.At.Encode(), got, tt.behind)
 		}
 	}
 }
 
 func TestSemiSync_DoesNotDelayMariaDBPositionWithoutFileName(t *testing.T) {
-	if _, ok := newSemiSync(true).takeCommittedPosition(func() (transactionEnd, bool) { return transactionEnd{at: position{kind: kindMariaDB}}, true }); !ok {
+	if _, ok := newSemiSync(true).takeCommittedPosition(func() (TransactionEnd, bool) { return TransactionEnd{At: Position{Kind: KindMariaDB}}, true }); !ok {
 		t.Error("got no position, and no answer of the server could release it")
 	}
 }

@@ -26,9 +26,9 @@ var positions = []source.Position{
 
 func TestParsePosition_RoundTrips(t *testing.T) {
 	for _, want := range positions {
-		at, err := parsePosition(want)
-		if err != nil || at.encode() != want {
-			t.Errorf("got %q %v, want %q", at.encode(), err, want)
+		at, err := ParsePosition(want)
+		if err != nil || at.Encode() != want {
+			t.Errorf("got %q %v, want %q", at.Encode(), err, want)
 		}
 	}
 }
@@ -67,8 +67,8 @@ func TestParsePosition_RejectsInvalidInput(t *testing.T) {
 		// Beyond 4 GiB.
 		"file:" + serverA + ":binlog.000003:4294967296": "not an offset",
 	} {
-		if at, err := parsePosition(p); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%q: got %q %v, want %q", p, at.encode(), err, want)
+		if at, err := ParsePosition(p); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: got %q %v, want %q", p, at.Encode(), err, want)
 		}
 	}
 }
@@ -102,7 +102,7 @@ func TestFilePosition_IsComparableOnlyWithPositionsOfSameServer(t *testing.T) {
 	}
 }
 
-func offsetOf(t *testing.T, text string) filePosition {
+func offsetOf(t *testing.T, text string) FilePosition {
 	t.Helper()
 	o, err := parseFilePosition(text)
 	if err != nil {
@@ -112,7 +112,7 @@ func offsetOf(t *testing.T, text string) filePosition {
 }
 
 func TestPosition_TracksTransactionsRead(t *testing.T) {
-	at, err := parsePosition("mysql:" + serverA + ":1-5")
+	at, err := ParsePosition("mysql:" + serverA + ":1-5")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -120,16 +120,16 @@ func TestPosition_TracksTransactionsRead(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	at.set.Add(gtid.ID{Source: source, Number: 7}) // a replica applies in parallel: 6 comes later
-	at.set.Add(gtid.ID{Source: source, Tag: "blue", Number: 1})
-	if got, want := string(at.encode()), "mysql:"+serverA+":1-5:7:blue:1"; got != want {
+	at.Set.Add(gtid.ID{Source: source, Number: 7}) // a replica applies in parallel: 6 comes later
+	at.Set.Add(gtid.ID{Source: source, Tag: "blue", Number: 1})
+	if got, want := string(at.Encode()), "mysql:"+serverA+":1-5:7:blue:1"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
-	if at, err = parsePosition("mariadb:"); err != nil {
+	if at, err = ParsePosition("mariadb:"); err != nil {
 		t.Fatal(err)
 	}
-	at.maria.Add(gtid.MariaID{Domain: 0, Server: 1, Sequence: 100})
-	if got, want := string(at.encode()), "mariadb:0-1-100"; got != want {
+	at.Maria.Add(gtid.MariaID{Domain: 0, Server: 1, Sequence: 100})
+	if got, want := string(at.Encode()), "mariadb:0-1-100"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
@@ -139,15 +139,15 @@ func FuzzPosition(f *testing.F) {
 		f.Add(string(p))
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		at, err := parsePosition(source.Position(text))
-		if err == nil && at.encode() != source.Position(text) {
-			t.Errorf("%q became %q", text, at.encode())
+		at, err := ParsePosition(source.Position(text))
+		if err == nil && at.Encode() != source.Position(text) {
+			t.Errorf("%q became %q", text, at.Encode())
 		}
 	})
 }
 
 func TestFilePosition_DetectsBinlogThatEndsBeforeThePosition(t *testing.T) {
-	files := []binlogFile{{"binlog.000004", 900}, {"binlog.000005", 200}}
+	files := []File{{"binlog.000004", 900}, {"binlog.000005", 200}}
 	for _, c := range []struct {
 		file string
 		at   uint32
@@ -160,8 +160,8 @@ func TestFilePosition_DetectsBinlogThatEndsBeforeThePosition(t *testing.T) {
 		{"binlog.000006", 4, true},     // restored, or reset
 		{"other.000009", 4, false},     // renamed
 	} {
-		read := filePosition{file: c.file, offset: c.at}
-		if got := read.describeTruncation(files) != ""; got != c.want {
+		read := FilePosition{File: c.file, Offset: c.at}
+		if got := read.DescribeTruncation(files) != ""; got != c.want {
 			t.Errorf("%s at %d: got %t, want %t", c.file, c.at, got, c.want)
 		}
 	}
@@ -169,14 +169,14 @@ func TestFilePosition_DetectsBinlogThatEndsBeforeThePosition(t *testing.T) {
 
 func TestFilePosition_OrdersInnoDBBinlogFiles(t *testing.T) {
 	for name, want := range map[string]uint64{"binlog-000000.ibb": 1, "binlog-000041.ibb": 42, "binlog.000001": 1, "binlog.ibb": 0, "binlog-1.ibb": 0, "-000001.ibb": 0} {
-		if _, got, err := splitBinlogName(name); got != want || (err == nil) != (want > 0) {
+		if _, got, err := SplitFileName(name); got != want || (err == nil) != (want > 0) {
 			t.Errorf("%s: got the number %d (%v), want %d", name, got, err, want)
 		}
 	}
 	// A backfill that closes a gap waits for this.
-	done := committedPosition{file: 2, offset: 20000}
+	done := Committed{File: 2, Offset: 20000}
 	for file, want := range map[string]bool{"binlog-000000.ibb": true, "binlog-000001.ibb": true, "binlog-000002.ibb": false} {
-		if got := done.includes(&transactionEnd{at: position{kind: kindMariaDB}, file: file, offset: 20000}); got != want {
+		if got := done.Includes(&TransactionEnd{At: Position{Kind: KindMariaDB}, File: file, Offset: 20000}); got != want {
 			t.Errorf("%s is committed: got %t, want %t", file, got, want)
 		}
 	}

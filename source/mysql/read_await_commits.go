@@ -35,10 +35,10 @@ func (r *reader) awaitPendingCommits(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		last := &transactionEnd{at: position{kind: kindMariaDB}, file: file, offset: at}
+		last := &TransactionEnd{At: Position{Kind: KindMariaDB}, File: file, Offset: at}
 		settled = func(ctx context.Context) (bool, error) {
 			done, err := c.queryLastCommittedPosition(ctx)
-			return done.includes(last), err
+			return done.Includes(last), err
 		}
 	case c.server.gtid:
 		before, err := c.queryCommittingGTIDs(first)

@@ -34,14 +34,14 @@ func newResumer(servers *chooser, captured *captureState, log *slog.Logger) *res
 type start struct {
 	session *session
 	role    role
-	at      position // may differ from the checkpoint after a failover
-	origin  *origin  // of the checkpoint
+	at      Position // may differ from the checkpoint after a failover
+	origin  *Origin  // of the checkpoint
 }
 
 // findStart returns where reading resumes after a checkpoint, and first records the changes that
 // this skips. The caller must close the session.
-func (r *resumer) findStart(ctx context.Context, checkpoint position, memory source.PipelineState) (_ *start, err error) {
-	checkpoint.origin = r.originOf(checkpoint, memory)
+func (r *resumer) findStart(ctx context.Context, checkpoint Position, memory source.PipelineState) (_ *start, err error) {
+	checkpoint.Origin = r.originOf(checkpoint, memory)
 
 	c, at, verdict := r.proveContinuity(ctx, checkpoint, memory)
 	defer func() {
@@ -49,7 +49,7 @@ func (r *resumer) findStart(ctx context.Context, checkpoint position, memory sou
 			c.close()
 		}
 	}()
-	if err := verdict.Apply(ctx, memory, r.captured.selector, checkpoint.encode()); err != nil {
+	if err := verdict.Apply(ctx, memory, r.captured.selector, checkpoint.Encode()); err != nil {
 		return nil, r.recordGapsIfBinlogLost(ctx, err, memory, checkpoint)
 	}
 
@@ -68,14 +68,14 @@ func (r *resumer) findStart(ctx context.Context, checkpoint position, memory sou
 		return nil, err
 	}
 
-	return &start{c, role, at, checkpoint.origin}, nil
+	return &start{c, role, at, checkpoint.Origin}, nil
 }
 
 // forgetLoss is called once a stream is open. A later loss at the same position is a new one.
 func (r *resumer) forgetLoss() { r.lostAt = "" }
 
 // connectIfRetained connects to a server that still has the binlog after a position.
-func (r *resumer) connectIfRetained(ctx context.Context, at position) (*session, error) {
+func (r *resumer) connectIfRetained(ctx context.Context, at Position) (*session, error) {
 	if r.servers.dialer.mariaDB() { // MariaDB reveals a purge only to a dump request
 		_, err := r.servers.serverForSeek(ctx, at)
 		if err := r.catchUp.asRetryableIfCatchingUp(err); err != nil {
@@ -90,7 +90,7 @@ func (r *resumer) connectIfRetained(ctx context.Context, at position) (*session,
 // proveContinuity decides where a stream resumes. It returns a server and a position only with the
 // answers Continuous and Forked. resume_position.go examines one server, and resume_failover.go
 // chooses among several.
-func (r *resumer) proveContinuity(ctx context.Context, checkpoint position, memory source.PipelineState) (*session, position, source.Verdict) {
+func (r *resumer) proveContinuity(ctx context.Context, checkpoint Position, memory source.PipelineState) (*session, Position, source.Verdict) {
 	last, known := r.readAhead.Begin(memory)
 	c, err := r.servers.connectForResume(ctx, checkpoint)
 	err = r.catchUp.asRetryableIfCatchingUp(err)
@@ -98,29 +98,29 @@ func (r *resumer) proveContinuity(ctx context.Context, checkpoint position, memo
 	switch {
 	case err == nil:
 		if isRenamedOrigin(ctx, c, checkpoint) {
-			checkpoint.origin.server = c.server.uuid
+			checkpoint.Origin.Server = c.server.uuid
 		}
 		lost, err := r.mayLackPublished(ctx, c, checkpoint, last, known)
 		if err != nil {
 			c.close()
-			return nil, position{}, source.Verdict{Err: err}
+			return nil, Position{}, source.Verdict{Err: err}
 		}
 		if lost {
 			return c, checkpoint, source.Verdict{Continuity: source.Forked}
 		}
-		read := checkpoint.origin.server
+		read := checkpoint.Origin.Server
 		return c, checkpoint, source.Verdict{Continuity: source.Continuous, Moved: read != (gtid.UUID{}) && read != c.server.uuid}
 	case source.IsLostLog(err): // RecoverFromLogLoss asks for the proof, after a grace period
-		return nil, position{}, source.Verdict{Continuity: source.Related, Err: err}
+		return nil, Position{}, source.Verdict{Continuity: source.Related, Err: err}
 	case !r.captured.skipUnreadable || kafkasync.ClassOf(err) != kafkasync.Stop:
-	case isBehind && behind.fork.kind != "":
+	case isBehind && behind.fork.Kind != "":
 		c, connectErr := r.servers.connectForResume(ctx, behind.fork)
 		if connectErr != nil {
-			return nil, position{}, source.Verdict{Err: connectErr}
+			return nil, Position{}, source.Verdict{Err: connectErr}
 		}
 		if getsNewTransactions(ctx, c) && r.servers.requireSharedHistory(ctx, c, memory.PositionMinutesAgo(), memory) == nil {
 			r.log.WarnContext(ctx, "the server lacks transactions that were published before a failover; reading continues without them",
-				"server", c.server.host, "lacks", behind.missing, "from", string(behind.fork.encode()))
+				"server", c.server.host, "lacks", behind.missing, "from", string(behind.fork.Encode()))
 			return c, behind.fork, source.Verdict{Continuity: source.Forked}
 		}
 		c.close()
@@ -128,13 +128,13 @@ func (r *resumer) proveContinuity(ctx context.Context, checkpoint position, memo
 		// Waiting would prove no more, so the error names the position, and gets no grace period.
 		end, proofErr := r.endOfRelatedServer(ctx, memory)
 		if proofErr == nil {
-			return nil, position{}, source.Verdict{Continuity: source.Related, Err: &source.LostError{Err: err, After: end}}
+			return nil, Position{}, source.Verdict{Continuity: source.Related, Err: &source.LostError{Err: err, After: end}}
 		}
 		if kafkasync.ClassOf(proofErr) != kafkasync.Stop {
 			err = proofErr
 		}
 	}
-	return nil, position{}, source.Verdict{Err: err}
+	return nil, Position{}, source.Verdict{Err: err}
 }
 
 // getsNewTransactions reports whether the server is a primary or a running replica. Any other is no
@@ -160,8 +160,8 @@ func (r *resumer) endOfRelatedServer(ctx context.Context, memory source.Pipeline
 	if err != nil {
 		return "", err
 	}
-	r.chosen.Store(&chosenPosition{end.encode(), c.server.uuid})
-	return end.encode(), nil
+	r.chosen.Store(&chosenPosition{end.Encode(), c.server.uuid})
+	return end.Encode(), nil
 }
 
 // published is how far a stream has handed out changes, which may be beyond the checkpoint.
@@ -173,8 +173,8 @@ type published struct {
 // mayLackPublished reports whether another server, which has the checkpoint, may lack transactions
 // that were published after it. If last is not known, it assumes so, provided that the pipeline may
 // repair them. A Galera cluster or a group logs only what its other members have received.
-func (r *resumer) mayLackPublished(ctx context.Context, c *session, checkpoint position, last published, known bool) (bool, error) {
-	if checkpoint.origin.file == "" || checkpoint.wasReadFrom(c.server.uuid) {
+func (r *resumer) mayLackPublished(ctx context.Context, c *session, checkpoint Position, last published, known bool) (bool, error) {
+	if checkpoint.Origin.File == "" || checkpoint.WasReadFrom(c.server.uuid) {
 		return false, nil
 	}
 	role, err := c.queryRole(ctx)
@@ -184,8 +184,8 @@ func (r *resumer) mayLackPublished(ctx context.Context, c *session, checkpoint p
 	case !known:
 		return r.captured.skipUnreadable, nil
 	}
-	for _, text := range []source.Position{last.end, source.Position(string(checkpoint.kind) + ":" + last.open)} {
-		if at, err := parsePosition(text); err == nil && at.kind == checkpoint.kind {
+	for _, text := range []source.Position{last.end, source.Position(string(checkpoint.Kind) + ":" + last.open)} {
+		if at, err := ParsePosition(text); err == nil && at.Kind == checkpoint.Kind {
 			if has, err := c.binlogContains(ctx, at); err != nil || !has {
 				return err == nil, err
 			}
@@ -197,7 +197,7 @@ func (r *resumer) mayLackPublished(ctx context.Context, c *session, checkpoint p
 // ValidateSeek checks a position that an operator has chosen. Reading can start at any position
 // that the server has reached, if it still has the binlog that follows.
 func (r *resumer) ValidateSeek(ctx context.Context, from, to source.Position) (skips bool, err error) {
-	at, err := parsePosition(to)
+	at, err := ParsePosition(to)
 	if err != nil {
 		return false, &kafkasync.Fault{
 			Class: kafkasync.Stop, What: err.Error(), Fix: "write the position in the format that `kafkasync position show` prints",
@@ -208,11 +208,11 @@ func (r *resumer) ValidateSeek(ctx context.Context, from, to source.Position) (s
 		return false, err
 	}
 	r.chosen.Store(&chosenPosition{to, on.uuid})
-	was, err := parsePosition(from)
+	was, err := ParsePosition(from)
 	if err != nil {
 		return true, nil //nolint:nilerr // there is none yet, or it is of another kind of database
 	}
-	return !was.hasReached(at), nil
+	return !was.HasReached(at), nil
 }
 
 // chosenPosition is a position to which the pipeline is about to skip, and its server.
@@ -223,26 +223,26 @@ type chosenPosition struct {
 
 // originOf returns the origin of the checkpoint. A skip clears the saved origin until the
 // checkpoint next moves, so meanwhile only the node that chose the position knows its server.
-func (r *resumer) originOf(checkpoint position, memory source.CaptureState) *origin {
-	o := savedOrigin(memory)
-	if chosen := r.chosen.Load(); o.file == "" && chosen != nil && chosen.at == checkpoint.encode() {
-		o.filePosition = unreadOn(chosen.server)
+func (r *resumer) originOf(checkpoint Position, memory source.CaptureState) *Origin {
+	o := SavedOrigin(memory)
+	if chosen := r.chosen.Load(); o.File == "" && chosen != nil && chosen.at == checkpoint.Encode() {
+		o.FilePosition = UnreadOn(chosen.server)
 	}
 	return o
 }
 
 // parseCheckpoint parses the pipeline's checkpoint. If that fails, the checkpoint is assumed to
 // date from when the pipeline's source was Postgres.
-func parseCheckpoint(d *dialer, from source.Position) (position, error) {
-	at, err := parsePosition(from)
+func parseCheckpoint(d *dialer, from source.Position) (Position, error) {
+	at, err := ParsePosition(from)
 	if err != nil {
-		return position{}, d.withPipelineName(faults.DatabaseKindChangedFault(d.flavour, string(from)))
+		return Position{}, d.withPipelineName(faults.DatabaseKindChangedFault(d.flavour, string(from)))
 	}
 	return at, nil
 }
 
 // serverForSeek returns the server that can send the binlog after a position.
-func (s *chooser) serverForSeek(ctx context.Context, at position) (server, error) {
+func (s *chooser) serverForSeek(ctx context.Context, at Position) (server, error) {
 	c, err := s.connectForResume(ctx, at)
 	if err != nil {
 		return server{}, err

@@ -13,8 +13,8 @@ import (
 
 // requireClusterReached returns an error unless the server has passed a mark. known is false if
 // there is no mark, or the server is not a Galera member.
-func requireClusterReached(ctx context.Context, c *session, mark galeraMark) (known bool, err error) {
-	if mark == (galeraMark{}) {
+func requireClusterReached(ctx context.Context, c *session, mark GaleraMark) (known bool, err error) {
+	if mark == (GaleraMark{}) {
 		return false, nil
 	}
 	r, err := c.queryRole(ctx)
@@ -23,10 +23,10 @@ func requireClusterReached(ctx context.Context, c *session, mark galeraMark) (kn
 		return false, err
 	case r.cutOff != "":
 		return true, r.noChangesFault(c.server.host)
-	case r.galera.mark.cluster != mark.cluster:
+	case r.galera.mark.Cluster != mark.Cluster:
 		return true, serverMismatchFault(c.server.host, "it is a member of another Galera cluster")
-	case r.galera.mark.seqno < mark.seqno:
-		return true, lostTransactionsFault(fmt.Errorf("the server is at seqno %d, but the cluster had reached %d", r.galera.mark.seqno, mark.seqno))
+	case r.galera.mark.Seqno < mark.Seqno:
+		return true, lostTransactionsFault(fmt.Errorf("the server is at seqno %d, but the cluster had reached %d", r.galera.mark.Seqno, mark.Seqno))
 	}
 	return true, nil
 }
@@ -36,14 +36,14 @@ var errOtherNumbering = errors.New("wsrep_gtid_mode is OFF")
 // requireSameNumbering returns an error if the GTIDs of a checkpoint may name other transactions on
 // this server. Without wsrep_gtid_mode, they are valid only in the binlog that they were read from,
 // which a state transfer replaces.
-func requireSameNumbering(ctx context.Context, c *session, r role, at position) error {
-	o := at.origin
+func requireSameNumbering(ctx context.Context, c *session, r role, at Position) error {
+	o := at.Origin
 	switch {
-	case o == nil, o.mark == (galeraMark{}) && !r.galera.numbersAlone():
+	case o == nil, o.Mark == (GaleraMark{}) && !r.galera.numbersAlone():
 		return nil
-	case o.file == "" && !r.applies: // the only member
+	case o.File == "" && !r.applies: // the only member
 		return nil
-	case at.wasReadFrom(c.server.uuid):
+	case at.WasReadFrom(c.server.uuid):
 		if intact, err := binlogContinues(ctx, c, at); intact || isMissingPrivilege(err) {
 			return nil
 		} else if err != nil {
@@ -60,20 +60,20 @@ func requireSameNumbering(ctx context.Context, c *session, r role, at position) 
 
 // binlogContinues reports whether the binlog still has the checkpoint where it was read, or begins
 // with it. If the binlog begins even later, the request for it reports the purge.
-func binlogContinues(ctx context.Context, c *session, at position) (bool, error) {
-	if at.origin.file == unreadFile {
+func binlogContinues(ctx context.Context, c *session, at Position) (bool, error) {
+	if at.Origin.File == UnreadFile {
 		return true, nil
 	}
-	there, found, err := gtidsAt(ctx, c, at.origin.file, at.origin.offset)
+	there, found, err := gtidsAt(ctx, c, at.Origin.File, at.Origin.Offset)
 	if err != nil || found {
-		return found && there.Reached(at.maria), err
+		return found && there.Reached(at.Maria), err
 	}
 	files, err := c.binlogFiles(ctx)
 	if err != nil || len(files) == 0 {
 		return false, err
 	}
-	there, found, err = gtidsAt(ctx, c, files[0].name, firstOffset)
-	return found && there.Reached(at.maria), err
+	there, found, err = gtidsAt(ctx, c, files[0].Name, FirstOffset)
+	return found && there.Reached(at.Maria), err
 }
 
 // gtidsAt returns the GTID position at an offset of a binlog file, if an event begins there.
@@ -90,20 +90,20 @@ func gtidsAt(ctx context.Context, c *session, file string, offset uint32) (at gt
 // Writes that Galera does not replicate, as to Aria and MEMORY tables, get GTIDs in other domains.
 // This member lacks those of the other, and would send its own from its very first binlog file. So
 // these domains start with the file that has the shared GTID. Any other position is unchanged.
-func adaptToMember(ctx context.Context, c *session, m galeraMember, at position) (position, error) {
-	shared, ok := at.maria.Newest(m.domain)
-	if !m.sharesGTIDs || !ok || at.wasReadFrom(c.server.uuid) {
+func adaptToMember(ctx context.Context, c *session, m galeraMember, at Position) (Position, error) {
+	shared, ok := at.Maria.Newest(m.domain)
+	if !m.sharesGTIDs || !ok || at.WasReadFrom(c.server.uuid) {
 		return at, nil
 	}
-	lacks, _, _, err := c.missingGTIDs(ctx, at.maria)
+	lacks, _, _, err := c.missingGTIDs(ctx, at.Maria)
 	if err != nil {
 		return at, err
 	}
-	at.maria = at.maria.WithoutIDs(slices.DeleteFunc(lacks, func(id gtid.MariaID) bool { return id == shared }))
+	at.Maria = at.Maria.WithoutIDs(slices.DeleteFunc(lacks, func(id gtid.MariaID) bool { return id == shared }))
 	files, err := c.binlogFiles(ctx)
 	var start gtid.MariaPosition
 	for i := len(files) - 1; i >= 0 && err == nil; i-- {
-		if start, _, err = gtidsAt(ctx, c, files[i].name, firstOffset); start.TransactionsBehind(shared) > 0 {
+		if start, _, err = gtidsAt(ctx, c, files[i].Name, FirstOffset); start.TransactionsBehind(shared) > 0 {
 			break
 		}
 	}
@@ -113,6 +113,6 @@ func adaptToMember(ctx context.Context, c *session, m galeraMember, at position)
 	if isMissingPrivilege(err) {
 		return at, nil
 	}
-	at.maria.AdvanceTo(start)
+	at.Maria.AdvanceTo(start)
 	return at, err
 }

@@ -32,14 +32,14 @@ func newBinlogLostError(fault error) error {
 // recordGapsIfBinlogLost records a gap (missed changes) for all tables if err is a
 // binlogLostError, and returns err. It does so once per position, because a waiting pipeline is
 // restarted repeatedly.
-func (r *resumer) recordGapsIfBinlogLost(ctx context.Context, err error, memory source.PipelineState, at position) error {
-	if !errors.As(err, new(*binlogLostError)) || r.lostAt == at.encode() {
+func (r *resumer) recordGapsIfBinlogLost(ctx context.Context, err error, memory source.PipelineState, at Position) error {
+	if !errors.As(err, new(*binlogLostError)) || r.lostAt == at.Encode() {
 		return err
 	}
 	if err := r.captured.recordLostBinlog(ctx, memory, memory.CapturedTables(), at); err != nil {
 		return err
 	}
-	r.lostAt = at.encode()
+	r.lostAt = at.Encode()
 	return err
 }
 
@@ -49,10 +49,10 @@ func (r *resumer) recordGapsIfBinlogLost(ctx context.Context, err error, memory 
 //
 // The server may reuse the lost GTIDs, so that new transactions seem to have been read already. A
 // server reuses only its own GTIDs, so the check is skipped if the position contains none of them.
-func (r *resumer) detectBinlogTruncation(ctx context.Context, c *session, memory source.PipelineState, at position) error {
-	read := savedOrigin(memory)
-	since := func(known source.Coverage) bool { return known.Since != at.encode() }
-	if read.file == "" || read.server != c.server.uuid || !slices.ContainsFunc(memory.CapturedTables(), since) {
+func (r *resumer) detectBinlogTruncation(ctx context.Context, c *session, memory source.PipelineState, at Position) error {
+	read := SavedOrigin(memory)
+	since := func(known source.Coverage) bool { return known.Since != at.Encode() }
+	if read.File == "" || read.Server != c.server.uuid || !slices.ContainsFunc(memory.CapturedTables(), since) {
 		return nil
 	}
 	if own, err := positionHasLocalGTIDs(ctx, c, at); err != nil || !own {
@@ -62,12 +62,12 @@ func (r *resumer) detectBinlogTruncation(ctx context.Context, c *session, memory
 	if isMissingPrivilege(err) {
 		return nil
 	}
-	if err != nil || read.describeTruncation(files) == "" {
+	if err != nil || read.DescribeTruncation(files) == "" {
 		return err
 	}
 	covered := memory.CapturedTables()
 	for i := range covered {
-		covered[i].Since = at.encode()
+		covered[i].Since = at.Encode()
 	}
 	return r.captured.recordLostBinlog(ctx, memory, covered, at)
 }
@@ -89,8 +89,8 @@ func (r *resumer) RecoverFromLogLoss(ctx context.Context, earlier source.Positio
 	} else if err != nil {
 		return "", err
 	}
-	r.chosen.Store(&chosenPosition{end.encode(), c.server.uuid})
-	return end.encode(), nil
+	r.chosen.Store(&chosenPosition{end.Encode(), c.server.uuid})
+	return end.Encode(), nil
 }
 
 // connectAfterLogLoss connects to the server on which a pipeline can start over: a writable server
@@ -146,12 +146,12 @@ func (s *chooser) requireSharedHistory(ctx context.Context, c *session, pos sour
 	if err != nil {
 		return err
 	}
-	read := savedOrigin(memory)
-	if known, err := requireClusterReached(ctx, c, read.mark); known || err != nil {
+	read := SavedOrigin(memory)
+	if known, err := requireClusterReached(ctx, c, read.Mark); known || err != nil {
 		return err
 	}
-	if read.server == c.server.uuid {
-		at.origin = &origin{filePosition: filePosition{server: read.server, file: unreadFile}}
+	if read.Server == c.server.uuid {
+		at.Origin = &Origin{FilePosition: FilePosition{Server: read.Server, File: UnreadFile}}
 	}
 	err = verifyResume(ctx, c, at)
 	var lost *binlogLostError
@@ -166,7 +166,7 @@ func (s *chooser) requireSharedHistory(ctx context.Context, c *session, pos sour
 		return filesErr
 	}
 	if len(files) > 0 {
-		if _, number, err := splitBinlogName(files[0].name); err == nil && number == 1 {
+		if _, number, err := SplitFileName(files[0].Name); err == nil && number == 1 {
 			return nil
 		}
 	}

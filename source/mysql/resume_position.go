@@ -16,11 +16,11 @@ import (
 
 // verifyResume checks that the server's binlog can be read from a position: it has the same
 // history, it has reached the position, and nothing after the position was purged.
-func verifyResume(ctx context.Context, c *session, at position) error {
+func verifyResume(ctx context.Context, c *session, at Position) error {
 	switch {
-	case at.kind == kindMariaDB && c.mariaDB():
+	case at.Kind == KindMariaDB && c.mariaDB():
 		return verifyResumeMariaDB(ctx, c, at)
-	case at.kind == kindMySQL && !c.mariaDB():
+	case at.Kind == KindMySQL && !c.mariaDB():
 		if !c.server.gtid {
 			return &kafkasync.Fault{
 				Class: kafkasync.Stop, What: fmt.Sprintf("the stored position contains GTIDs, but gtid_mode is not ON on the server at %s", c.server.host),
@@ -28,14 +28,14 @@ func verifyResume(ctx context.Context, c *session, at position) error {
 			}
 		}
 		return verifyResumeMySQL(ctx, c, at)
-	case at.kind == kindFile && !c.mariaDB():
-		return verifyResumeAtFilePosition(ctx, c, at.file)
+	case at.Kind == KindFile && !c.mariaDB():
+		return verifyResumeAtFilePosition(ctx, c, at.File)
 	}
-	return faults.DatabaseKindChangedFault(c.server.flavour, string(at.encode()))
+	return faults.DatabaseKindChangedFault(c.server.flavour, string(at.Encode()))
 }
 
-func verifyResumeMySQL(ctx context.Context, c *session, from position) error {
-	at := from.set
+func verifyResumeMySQL(ctx context.Context, c *session, from Position) error {
+	at := from.Set
 	rows, err := c.queryStrings(ctx, "reading the binlog's GTID state", "SELECT @@global.gtid_executed, @@global.gtid_purged")
 	if err != nil {
 		return err
@@ -50,14 +50,14 @@ func verifyResumeMySQL(ctx context.Context, c *session, from position) error {
 	}
 	switch lacks := at.Minus(executed); {
 	case lacks.Empty():
-	case lacks.HasTransactionFrom(c.server.uuid), from.wasReadFrom(c.server.uuid) && !at.Overlaps(executed):
+	case lacks.HasTransactionFrom(c.server.uuid), from.WasReadFrom(c.server.uuid) && !at.Overlaps(executed):
 		// Either the binlog was reset, or the server lost transactions that originated on it. No
 		// other server will resend those, and this server will reuse their GTIDs.
 		return newBinlogLostError(lostTransactionsFault(errors.New("missing GTIDs: " + lacks.String())))
 	case !at.Overlaps(executed):
 		return serverMismatchFault(c.server.host, "the server has none of the transactions that the pipeline has read")
 	default:
-		from.set = at.Minus(lacks)
+		from.Set = at.Minus(lacks)
 		return &behindError{lostTransactionsFault(errors.New("missing GTIDs: " + lacks.String())), c.server.host, uint64(lacks.Count()), from, true}
 	}
 	gone := purged.Minus(at)
@@ -72,7 +72,7 @@ func verifyResumeMySQL(ctx context.Context, c *session, from position) error {
 
 // verifyResumeMariaDB checks that MariaDB's binlog has reached every GTID of a position. It cannot
 // detect a purged binlog, which MariaDB reports only when the binlog is requested.
-func verifyResumeMariaDB(ctx context.Context, c *session, from position) error {
+func verifyResumeMariaDB(ctx context.Context, c *session, from Position) error {
 	r, err := c.queryRole(ctx)
 	if err != nil {
 		return err
@@ -83,7 +83,7 @@ func verifyResumeMariaDB(ctx context.Context, c *session, from position) error {
 	if from, err = adaptToMember(ctx, c, r.galera, from); err != nil {
 		return err
 	}
-	at := from.maria
+	at := from.Maria
 	lacks, history, replicated, err := c.missingGTIDs(ctx, at)
 	if err != nil || len(lacks) == 0 {
 		return err
@@ -94,7 +94,7 @@ func verifyResumeMariaDB(ctx context.Context, c *session, from position) error {
 	}
 	if r.galera.on { // Galera does not advance gtid_slave_pos
 		end, err := c.currentPosition(ctx)
-		if replicated = end.maria; err != nil {
+		if replicated = end.Maria; err != nil {
 			return err
 		}
 	}
@@ -107,7 +107,7 @@ func verifyResumeMariaDB(ctx context.Context, c *session, from position) error {
 	}
 	var fault error = lostTransactionsFault(errors.New("missing GTIDs: " + strings.Join(texts, ",")))
 	switch {
-	case from.wasReadFrom(c.server.uuid) && !slices.ContainsFunc(lacks, func(id gtid.MariaID) bool { return history.HasDomain(id.Domain) }):
+	case from.WasReadFrom(c.server.uuid) && !slices.ContainsFunc(lacks, func(id gtid.MariaID) bool { return history.HasDomain(id.Domain) }):
 		return &binlogLostError{source.WrapInLostError(fault), true} // domains deleted, or binlog reset
 	case slices.ContainsFunc(lacks, func(id gtid.MariaID) bool { return id.Server == own }):
 		return newBinlogLostError(fault) // as in verifyResumeMySQL
@@ -122,8 +122,8 @@ func verifyResumeMariaDB(ctx context.Context, c *session, from position) error {
 	}
 	behind := &behindError{error: fault, host: c.server.host, missing: missing, hasReplicated: !replicated.Empty()}
 	// A Galera member's position includes its own writes, so it does not show the fork.
-	from.maria = at.Clone()
-	if !r.galera.on && !slices.ContainsFunc(lacks, func(id gtid.MariaID) bool { return !from.maria.RewindDomainTo(replicated, id) }) {
+	from.Maria = at.Clone()
+	if !r.galera.on && !slices.ContainsFunc(lacks, func(id gtid.MariaID) bool { return !from.Maria.RewindDomainTo(replicated, id) }) {
 		behind.fork = from
 	}
 	return behind
@@ -156,40 +156,40 @@ func ownServerID(ctx context.Context, c *session) (uint32, error) {
 	return uint32(number), nil
 }
 
-func verifyResumeAtFilePosition(ctx context.Context, c *session, at filePosition) error {
-	if at.server != c.server.uuid {
+func verifyResumeAtFilePosition(ctx context.Context, c *session, at FilePosition) error {
+	if at.Server != c.server.uuid {
 		return serverMismatchFault(c.server.host,
-			fmt.Sprintf("its server_uuid is %s, but the stored binlog file and offset are valid only on %s", c.server.uuid, at.server))
+			fmt.Sprintf("its server_uuid is %s, but the stored binlog file and offset are valid only on %s", c.server.uuid, at.Server))
 	}
 	files, err := c.binlogFiles(ctx)
 	if err != nil {
 		return err
 	}
-	if how := at.describeTruncation(files); how != "" {
+	if how := at.DescribeTruncation(files); how != "" {
 		return newBinlogLostError(lostTransactionsFault(errors.New(how)))
 	}
-	if slices.ContainsFunc(files, func(f binlogFile) bool { return f.name == at.file }) {
+	if slices.ContainsFunc(files, func(f File) bool { return f.Name == at.File }) {
 		return nil
 	}
-	return source.WrapInLostError(binlogPurgedFault(errors.New("missing file: " + at.file)))
+	return source.WrapInLostError(binlogPurgedFault(errors.New("missing file: " + at.File)))
 }
 
 // positionHasLocalGTIDs reports whether a position contains transactions that originated on this
 // server. It applies only to GTID positions; verifyResumeAtFilePosition checks file positions.
-func positionHasLocalGTIDs(ctx context.Context, c *session, at position) (bool, error) {
-	if at.kind != kindMariaDB {
-		return at.set.HasTransactionFrom(c.server.uuid), nil
+func positionHasLocalGTIDs(ctx context.Context, c *session, at Position) (bool, error) {
+	if at.Kind != KindMariaDB {
+		return at.Set.HasTransactionFrom(c.server.uuid), nil
 	}
 	own, err := ownServerID(ctx, c)
-	return at.maria.WithoutServer(own).DomainCount() < at.maria.DomainCount(), err
+	return at.Maria.WithoutServer(own).DomainCount() < at.Maria.DomainCount(), err
 }
 
 // werePurgedGTIDsNeverLogged reports whether transactions in MySQL's gtid_purged were never written
 // to the binlog, rather than deleted from it. That is the case if they came from another server and
 // this server does not log replicated changes. It returns false if the position was read from a
 // different server, because the pipeline may then still need these transactions.
-func werePurgedGTIDsNeverLogged(ctx context.Context, c *session, at position, purged gtid.Set) (bool, error) {
-	if !at.wasReadFrom(c.server.uuid) || purged.HasTransactionFrom(c.server.uuid) {
+func werePurgedGTIDsNeverLogged(ctx context.Context, c *session, at Position, purged gtid.Set) (bool, error) {
+	if !at.WasReadFrom(c.server.uuid) || purged.HasTransactionFrom(c.server.uuid) {
 		return false, nil
 	}
 	r, err := c.queryRole(ctx)
@@ -199,16 +199,16 @@ func werePurgedGTIDsNeverLogged(ctx context.Context, c *session, at position, pu
 // positionWithUnloggedGTIDs returns the position to send in the binlog dump request. It extends the
 // given position by the GTIDs of transactions that MySQL applied without logging them. The server
 // would refuse a request without these GTIDs. The stream adds them to the checkpoint later.
-func positionWithUnloggedGTIDs(ctx context.Context, c *session, r role, at position) (position, error) {
-	if r.disabledLogVariable == "" || at.kind != kindMySQL {
+func positionWithUnloggedGTIDs(ctx context.Context, c *session, r role, at Position) (Position, error) {
+	if r.disabledLogVariable == "" || at.Kind != KindMySQL {
 		return at, nil
 	}
 	purged, err := c.queryPurgedGTIDs(ctx)
-	if err != nil || purged.Minus(at.set).HasTransactionFrom(c.server.uuid) {
+	if err != nil || purged.Minus(at.Set).HasTransactionFrom(c.server.uuid) {
 		// Leave the position unchanged: purged transactions that originated on this server were
 		// logged, and must not be skipped.
 		return at, err
 	}
-	at.set = at.set.Union(purged)
+	at.Set = at.Set.Union(purged)
 	return at, nil
 }

@@ -17,26 +17,26 @@ const maxEventsBeforeStop = 100
 // which may lack the last commits. The binlog proves more. If the server has written the
 // checkpoint's transaction at the same offset, and a clean shutdown follows, it has lost nothing.
 // Any error proves nothing, so that the server counts as another one.
-func isRenamedOrigin(ctx context.Context, c *session, at position) bool {
-	read := at.origin
-	if at.kind != kindMariaDB || read.file == "" || read.file == unreadFile || at.wasReadFrom(c.server.uuid) {
+func isRenamedOrigin(ctx context.Context, c *session, at Position) bool {
+	read := at.Origin
+	if at.Kind != KindMariaDB || read.File == "" || read.File == UnreadFile || at.WasReadFrom(c.server.uuid) {
 		return false
 	}
 
 	// A replica's binlog can have the same offsets, but has the GTIDs of another server_id.
 	own, err := ownServerID(ctx, c)
-	if err != nil || own == 0 || at.maria.WithoutServer(own).DomainCount() > 0 {
+	if err != nil || own == 0 || at.Maria.WithoutServer(own).DomainCount() > 0 {
 		return false
 	}
 
-	there, found, err := gtidsAt(ctx, c, read.file, read.offset)
-	if err != nil || !found || !there.Reached(at.maria) {
+	there, found, err := gtidsAt(ctx, c, read.File, read.Offset)
+	if err != nil || !found || !there.Reached(at.Maria) {
 		return false
 	}
 
 	const typeColumn, serverColumn = 2, 3
-	statement := fmt.Sprintf("SHOW BINLOG EVENTS IN %s FROM %d LIMIT %d", quoteStringLiteral(read.file), read.offset, maxEventsBeforeStop)
-	events, err := c.queryStrings(ctx, "looking for a shutdown in "+read.file, statement)
+	statement := fmt.Sprintf("SHOW BINLOG EVENTS IN %s FROM %d LIMIT %d", quoteStringLiteral(read.File), read.Offset, maxEventsBeforeStop)
+	events, err := c.queryStrings(ctx, "looking for a shutdown in "+read.File, statement)
 
 	return err == nil && slices.ContainsFunc(events, func(event []string) bool {
 		return event[typeColumn] == "Stop" && event[serverColumn] == strconv.FormatUint(uint64(own), 10)

@@ -17,9 +17,9 @@ type semiSync struct {
 	released chan struct{} // signaled when the position may be released
 
 	mu              sync.Mutex
-	waitsForReplica bool              // the server waits for a replica before it commits
-	done            committedPosition // as of the last poll
-	next            *transactionEnd   // the waiting position, or nil
+	waitsForReplica bool            // the server waits for a replica before it commits
+	done            Committed       // as of the last poll
+	next            *TransactionEnd // the waiting position, or nil
 	since           time.Time
 }
 
@@ -31,7 +31,7 @@ func newSemiSync(waitsForReplica bool) *semiSync {
 // there is no new position, or if the position's transactions are still waiting for a replica's
 // acknowledgement. readLatest must return the end of the last transaction that the stream has read,
 // or false if there is no new one.
-func (s *semiSync) takeCommittedPosition(readLatest func() (transactionEnd, bool)) (newest transactionEnd, ok bool) {
+func (s *semiSync) takeCommittedPosition(readLatest func() (TransactionEnd, bool)) (newest TransactionEnd, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.next == nil {
@@ -41,15 +41,15 @@ func (s *semiSync) takeCommittedPosition(readLatest func() (transactionEnd, bool
 		//   - A MariaDB GTID position without a file name. This is either the stream's start
 		//     position, which covers no newly read transaction, or a position in an InnoDB-based
 		//     binlog, which is written as part of the commit.
-		if !moved || !s.waitsForReplica || e.at.kind == kindFile || e.at.kind == kindMariaDB && e.file == "" {
+		if !moved || !s.waitsForReplica || e.At.Kind == KindFile || e.At.Kind == KindMariaDB && e.File == "" {
 			return e, moved
 		}
-		e.at = e.at.clone() // the decoder mutates it
+		e.At = e.At.Clone() // the decoder mutates it
 		s.next, s.since = &e, time.Now()
 	}
-	if s.waitsForReplica && !s.done.includes(s.next) {
+	if s.waitsForReplica && !s.done.Includes(s.next) {
 		wait.Notify(s.pending)
-		return transactionEnd{}, false
+		return TransactionEnd{}, false
 	}
 	newest, s.next = *s.next, nil
 	return newest, true
@@ -73,14 +73,14 @@ func (s *semiSync) isEnabled() bool {
 
 // updateCommittedPosition records how far the server has committed. It returns how long the pending
 // checkpoint has been waiting for a commit, or 0 if none is waiting.
-func (s *semiSync) updateCommittedPosition(committed committedPosition) (waited time.Duration) {
+func (s *semiSync) updateCommittedPosition(committed Committed) (waited time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.done = committed
 	switch {
 	case s.next == nil:
 		return 0
-	case committed.includes(s.next):
+	case committed.Includes(s.next):
 		wait.Notify(s.released)
 		return 0
 	}

@@ -119,20 +119,20 @@ func compareVersion(version string, major, minor int) (order int, ok bool) {
 }
 
 // currentPosition returns the end of the server's binlog as a position at which reading can start.
-func (c *session) currentPosition(ctx context.Context) (position, error) {
+func (c *session) currentPosition(ctx context.Context) (Position, error) {
 	switch {
 	case c.mariaDB():
 		at, err := queryValue(ctx, c, "reading the current binlog position", "SELECT @@global.gtid_binlog_pos", gtid.ParseMariaPosition)
-		return position{kind: kindMariaDB, maria: at}, err
+		return Position{Kind: KindMariaDB, Maria: at}, err
 	case c.server.gtid:
 		at, err := queryValue(ctx, c, "reading the current binlog position", "SELECT @@global.gtid_executed", gtid.ParseSet)
-		return position{kind: kindMySQL, set: at}, err
+		return Position{Kind: KindMySQL, Set: at}, err
 	default:
 		file, at, err := c.binlogEnd(ctx)
 		if err == nil && at > 1<<32-1 {
 			err = fmt.Errorf("the binlog file %s is larger than 4 GiB; run FLUSH BINARY LOGS so that reading can begin in a new file", file)
 		}
-		return position{kind: kindFile, file: filePosition{server: c.server.uuid, file: file, offset: uint32(at)}}, err
+		return Position{Kind: KindFile, File: FilePosition{Server: c.server.uuid, File: file, Offset: uint32(at)}}, err
 	}
 }
 
@@ -163,31 +163,31 @@ func (c *session) binlogEnd(ctx context.Context) (file string, at uint64, err er
 }
 
 // binlogFiles lists the files of the binlog with their sizes.
-func (c *session) binlogFiles(ctx context.Context) ([]binlogFile, error) {
+func (c *session) binlogFiles(ctx context.Context) ([]File, error) {
 	rows, err := c.queryStrings(ctx, "listing the binlog files", "SHOW BINARY LOGS")
 	if err != nil {
 		return nil, err
 	}
-	files := make([]binlogFile, len(rows))
+	files := make([]File, len(rows))
 	for i, row := range rows {
 		size, err := strconv.ParseUint(row[1], 10, 64)
 		if err != nil {
 			return nil, fmt.Errorf("listing the binlog files: %w", err)
 		}
-		files[i] = binlogFile{name: row[0], size: size}
+		files[i] = File{Name: row[0], Size: size}
 	}
 	return files, nil
 }
 
 // binlogContains reports whether the server's binlog contains everything up to end, the end of
 // another server's binlog.
-func (c *session) binlogContains(ctx context.Context, end position) (bool, error) {
+func (c *session) binlogContains(ctx context.Context, end Position) (bool, error) {
 	if c.mariaDB() {
-		lacks, _, _, err := c.missingGTIDs(ctx, end.maria)
+		lacks, _, _, err := c.missingGTIDs(ctx, end.Maria)
 		return len(lacks) == 0, err
 	}
 	own, err := c.currentPosition(ctx)
-	return own.hasReached(end), err
+	return own.HasReached(end), err
 }
 
 // missingGTIDs returns the GTIDs in a position that MariaDB's binlog lacks. history is the server's

@@ -14,8 +14,8 @@ func (s *Source) NewCaughtUpCheck(ctx context.Context, checkpoint source.Positio
 		return nil, s.dialer.withPipelineName(err)
 	}
 	return func(p source.Position) bool {
-		at, err := parsePosition(p)
-		return err == nil && at.hasReached(end)
+		at, err := ParsePosition(p)
+		return err == nil && at.HasReached(end)
 	}, nil
 }
 
@@ -23,8 +23,8 @@ func (s *Source) NewCaughtUpCheck(ctx context.Context, checkpoint source.Positio
 // before the row's change is visible. That can happen on MySQL without GTIDs, where the server does
 // not show whether a given transaction is visible.
 func (*Source) MayLoadBeforeVisible(checkpoint source.Position) bool {
-	at, err := parsePosition(checkpoint)
-	return err != nil || at.kind == kindFile
+	at, err := ParsePosition(checkpoint)
+	return err != nil || at.Kind == KindFile
 }
 
 // NewLoader returns a document loader without connecting. checkpoint returns the pipeline's

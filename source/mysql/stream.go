@@ -48,10 +48,10 @@ var _ interface {
 func (s *Source) newStream(from *start, d *dump, memory source.PipelineState, listed *tableListing) *stream {
 	pinned := s.dialer.pin(from.session)
 	client := &catalogClient{server: pinned}
-	coverage := s.captured.newTracker(memory, client, from.at.encode(), listed)
+	coverage := s.captured.newTracker(memory, client, from.at.Encode(), listed)
 	acked := newSemiSync(from.role.semiSync)
 
-	cur := &cursor{at: from.at.clone(), log: s.log}
+	cur := &cursor{at: from.at.Clone(), log: s.log}
 
 	return &stream{
 		dialer:    s.dialer,
@@ -174,9 +174,9 @@ func (s *stream) addQueuedEventsToBatch(ctx context.Context, b *source.Batch) er
 		return err
 	}
 	if e, ok := s.semiSync.takeCommittedPosition(s.cursor.takeNextCheckpoint); ok {
-		b.Pos = e.at.encode()
+		b.Pos = e.At.Encode()
 		s.saveOrigin(e)
-		return s.coverage.updateTablesIfCaughtUp(ctx, e.at)
+		return s.coverage.updateTablesIfCaughtUp(ctx, e.At)
 	}
 	if !s.cursor.tx.open {
 		// The checkpoint is held back, for example by a prepared XA transaction or by a transaction
@@ -291,7 +291,7 @@ func (s *stream) ClockOffset() time.Duration { return s.monitor.clock.Offset() }
 
 // Confirm only validates the position, because binlog retention does not depend on readers.
 func (s *stream) Confirm(_ context.Context, p source.Position) error {
-	if _, err := parsePosition(p); err != nil {
+	if _, err := ParsePosition(p); err != nil {
 		return fmt.Errorf("confirming the position: %w", err)
 	}
 	return nil

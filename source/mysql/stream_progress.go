@@ -10,21 +10,21 @@ import (
 
 // rememberStart records what the next stream must know if this one reads no transaction. An earlier
 // stream may have published anything up to the end of the binlog.
-func (s *stream) rememberStart(from *start, end position) {
+func (s *stream) rememberStart(from *start, end Position) {
 	member := from.role.galera
-	s.published = published{end: end.encode()}
+	s.published = published{end: end.Encode()}
 	s.readAhead.Set(s.published)
-	s.monitor.marks.earlier = from.origin.mark
+	s.monitor.marks.earlier = from.origin.Mark
 	s.monitor.marks.record(member.markIfNeeded(), time.Now())
-	if member.on && savedOrigin(s.memory).server != s.serverID {
-		s.saveOrigin(transactionEnd{file: unreadFile, offset: firstOffset})
+	if member.on && SavedOrigin(s.memory).Server != s.serverID {
+		s.saveOrigin(TransactionEnd{File: UnreadFile, Offset: FirstOffset})
 	}
 }
 
-func (s *stream) saveOrigin(e transactionEnd) {
-	if e.file != "" {
-		read := filePosition{server: s.serverID, file: e.file, offset: uint32(min(e.offset, math.MaxUint32))}
-		origin{filePosition: read, mark: s.monitor.marks.minutesAgo()}.save(s.memory)
+func (s *stream) saveOrigin(e TransactionEnd) {
+	if e.File != "" {
+		read := FilePosition{Server: s.serverID, File: e.File, Offset: uint32(min(e.Offset, math.MaxUint32))}
+		Origin{FilePosition: read, Mark: s.monitor.marks.minutesAgo()}.Save(s.memory)
 	}
 }
 
@@ -43,15 +43,15 @@ func (s *stream) trackReadAhead(b *source.Batch) {
 // markHistory keeps a mark that is five to ten minutes old, or else the oldest one known.
 type markHistory struct {
 	mu            sync.Mutex
-	earlier, next galeraMark
+	earlier, next GaleraMark
 	since         time.Time // when next was recorded
 }
 
-func (h *markHistory) record(m galeraMark, now time.Time) {
+func (h *markHistory) record(m GaleraMark, now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	switch {
-	case m.cluster != h.earlier.cluster:
+	case m.Cluster != h.earlier.Cluster:
 		h.earlier, h.next, h.since = m, m, now
 	case h.since.IsZero():
 		h.next, h.since = m, now
@@ -60,7 +60,7 @@ func (h *markHistory) record(m galeraMark, now time.Time) {
 	}
 }
 
-func (h *markHistory) minutesAgo() galeraMark {
+func (h *markHistory) minutesAgo() GaleraMark {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.earlier

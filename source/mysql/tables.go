@@ -57,7 +57,7 @@ type tableObserver interface {
 	// recordCatalogDefinition is called when a table's definition had to be read from the
 	// catalog. binlogEnd is where the binlog ended right after that query. keyIsUniqueIndex means
 	// that a unique index substitutes for the primary key.
-	recordCatalogDefinition(table string, keyIsUniqueIndex bool, binlogEnd transactionEnd)
+	recordCatalogDefinition(table string, keyIsUniqueIndex bool, binlogEnd TransactionEnd)
 }
 
 // sizeOffset is the offset of the event size in an event header. The size includes the checksum.

@@ -18,7 +18,7 @@ import (
 type catalogGuess struct {
 	// asOf is the end of the binlog just after the catalog was queried. An ALTER TABLE beyond this
 	// position cannot have affected the definition that was read.
-	asOf transactionEnd
+	asOf TransactionEnd
 	// keyIsUniqueIndex is true if the table has no primary key, so that a unique index identifies
 	// its rows.
 	keyIsUniqueIndex bool
@@ -26,7 +26,7 @@ type catalogGuess struct {
 
 // recordCatalogDefinition records that a table's rows are decoded with a definition from the
 // catalog. checkForMisdecodedRows later detects whether that definition was newer than the rows.
-func (h *statementHandler) recordCatalogDefinition(table string, keyIsUniqueIndex bool, binlogEnd transactionEnd) {
+func (h *statementHandler) recordCatalogDefinition(table string, keyIsUniqueIndex bool, binlogEnd TransactionEnd) {
 	h.guesses[table] = catalogGuess{asOf: binlogEnd, keyIsUniqueIndex: keyIsUniqueIndex}
 }
 
