@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
 )
 
@@ -54,7 +55,7 @@ func (q *catalogClient) describe(ctx context.Context, table string) (*rows.Table
 
 // describeWithBinlogEnd is like describe, but then also queries the end of the binlog. That
 // position is nil if the user lacks the privilege to read it.
-func (q *catalogClient) describeWithBinlogEnd(ctx context.Context, table string) (*rows.TableInfo, *TransactionEnd, error) {
+func (q *catalogClient) describeWithBinlogEnd(ctx context.Context, table string) (*rows.TableInfo, *binlog.TransactionEnd, error) {
 	c, err := q.session(ctx)
 	if err != nil {
 		return nil, nil, err
@@ -68,13 +69,13 @@ func (q *catalogClient) describeWithBinlogEnd(ctx context.Context, table string)
 	}
 	if c.mariaDB() { // MariaDB blocks SHOW MASTER STATUS while a commit waits for a replica.
 		at, err := c.currentPosition(ctx)
-		return info, &TransactionEnd{At: at}, err
+		return info, &binlog.TransactionEnd{At: at}, err
 	}
 	file, offset, err := c.binlogEnd(ctx)
 	if isMissingPrivilege(err) {
 		return info, nil, nil
 	}
-	return info, &TransactionEnd{File: file, Offset: offset}, err
+	return info, &binlog.TransactionEnd{File: file, Offset: offset}, err
 }
 
 // addHiddenColumns appends the columns that MariaDB writes to the binlog but hides from the

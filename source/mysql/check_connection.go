@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 )
 
 // connect checks each server in the URL, and keeps the connection to the one that a pipeline would
@@ -55,7 +56,7 @@ func (c *checker) findHostToResumeFrom(ctx context.Context) string {
 	if err != nil {
 		return ""
 	}
-	at, err := ParsePosition(checkpoint)
+	at, err := binlog.ParsePosition(checkpoint)
 	if err != nil {
 		return ""
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/findings"
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 )
 
 // checkExcessPrivileges reports a user who has all privileges. The pipeline still works, so this is
@@ -120,7 +121,7 @@ func (c *checker) checkBinlogDBFilters(ctx context.Context, captured []*Table) {
 
 // checkCheckpoint checks that the server still has the binlog after a running node's checkpoint. It
 // returns the position at which the pipeline would resume.
-func (c *checker) checkCheckpoint(ctx context.Context, end Position) Position {
+func (c *checker) checkCheckpoint(ctx context.Context, end binlog.Position) binlog.Position {
 	if c.opts.Checkpoint == nil {
 		c.Okf("M16", "kafkasync did not check whether the pipeline can resume from its checkpoint: "+
 			"only a running node can report the checkpoint")

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"strconv"
 	"time"
+
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 )
 
 const (
@@ -101,12 +103,12 @@ func (c *checker) oldestBinlogAge(ctx context.Context) (time.Duration, error) {
 		return 0, err
 	}
 	files, err := c.conn.binlogFiles(ctx)
-	if err != nil || len(files) == 0 || IsInnoDBFile(files[0].Name) {
+	if err != nil || len(files) == 0 || binlog.IsInnoDBFile(files[0].Name) {
 		// The age is unknown. It would come from the file's first event, but a file of an
 		// InnoDB-based binlog cannot be requested by name.
 		return 0, err
 	}
-	if _, number, err := SplitFileName(files[0].Name); err != nil || number == 1 {
+	if _, number, err := binlog.SplitFileName(files[0].Name); err != nil || number == 1 {
 		return 0, err
 	}
 	began, err := c.dumps.fileCreatedAt(ctx, c.conn, files[0].Name)

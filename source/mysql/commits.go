@@ -10,30 +10,31 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 )
 
 // commitPollInterval is the pause between two questions about which transactions are committed.
 const commitPollInterval = 100 * time.Millisecond
 
-func (c *session) queryLastCommittedPosition(ctx context.Context) (Committed, error) {
+func (c *session) queryLastCommittedPosition(ctx context.Context) (binlog.Committed, error) {
 	const operation = "checking which transactions the server has committed"
 	if !c.mariaDB() {
 		set, err := queryValue(ctx, c, operation, "SELECT @@global.gtid_executed", gtid.ParseSet)
-		return Committed{Set: set}, err
+		return binlog.Committed{Set: set}, err
 	}
 	rows, err := c.queryStrings(ctx, operation, "SHOW GLOBAL STATUS WHERE Variable_name IN ('Binlog_snapshot_file', 'Binlog_snapshot_position')")
 	if err != nil {
-		return Committed{}, err
+		return binlog.Committed{}, err
 	}
-	var s Committed
+	var s binlog.Committed
 	for _, row := range rows {
 		if row[0] == "Binlog_snapshot_file" {
-			_, s.File, err = SplitFileName(row[1])
+			_, s.File, err = binlog.SplitFileName(row[1])
 		} else {
 			s.Offset, err = strconv.ParseUint(row[1], 10, 64)
 		}
 		if err != nil {
-			return Committed{}, fmt.Errorf("%s: %w", operation, err)
+			return binlog.Committed{}, fmt.Errorf("%s: %w", operation, err)
 		}
 	}
 	if s.File != c.binlogFile {
@@ -41,7 +42,7 @@ func (c *session) queryLastCommittedPosition(ctx context.Context) (Committed, er
 		// still waiting for a replica, and so are not committed. Query the end of the binlog, which
 		// blocks until they commit.
 		if _, _, err := c.binlogEnd(ctx); err != nil {
-			return Committed{}, err
+			return binlog.Committed{}, err
 		}
 		c.binlogFile = s.File
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 )
 
 // The causes of gaps (changes that are missing from Kafka), as shown to operators.
@@ -45,7 +46,7 @@ type capturedTableTracker struct {
 	checkPublishable func(ctx context.Context, table string) error
 	// readPosition returns how far the stream has read the binlog. Unlike a checkpoint, the result
 	// contains the GTIDs of XA transactions that are prepared but not committed yet.
-	readPosition func() Position
+	readPosition func() binlog.Position
 	from         source.Position // the stream's start position
 	// notStoredYet holds the tables that match the config and exist on the server, but are not yet
 	// in the stored list of captured tables. The value is true if any row of the table was
@@ -55,7 +56,7 @@ type capturedTableTracker struct {
 	// binlog ended when the server listed them. Before that position, the stream may still read a
 	// table's CREATE TABLE, which would prove that none of the table's changes were missed.
 	notStoredYet       map[string]bool
-	binlogEndAtListing Position
+	binlogEndAtListing binlog.Position
 	caughtUp           bool // the stream has reached binlogEndAtListing
 	// removed holds the tables that were dropped or renamed since the last tableListing was
 	// processed. The next listing may still include them, if it was fetched before their removal.
@@ -114,7 +115,7 @@ func (c *capturedTableTracker) dependsOnTopicOf(table string, named []string, fr
 
 // startOrResumeCapturingTable is called when the binlog has rows of a publishable table. It stores
 // the table as captured if it is new, and resumes publishing it if it was skipped.
-func (c *capturedTableTracker) startOrResumeCapturingTable(ctx context.Context, table string, at Position) error {
+func (c *capturedTableTracker) startOrResumeCapturingTable(ctx context.Context, table string, at binlog.Position) error {
 	known, _ := c.stored.storedEntryForTable(table)
 	switch {
 	case c.isWaitingToBeCaptured(table):
@@ -144,7 +145,7 @@ func (c *capturedTableTracker) captureTableSeenInBinlog(ctx context.Context, tab
 // c.binlogEndAtListing, and does nothing before that. It adds the tables in c.notStoredYet. It also
 // resumes publishing a skipped table that has been fixed, for example by adding a key. The
 // parameter `at` is the end of the last complete transaction.
-func (c *capturedTableTracker) updateTablesIfCaughtUp(ctx context.Context, at Position) error {
+func (c *capturedTableTracker) updateTablesIfCaughtUp(ctx context.Context, at binlog.Position) error {
 	if c.caughtUp || !c.readPosition().HasReached(c.binlogEndAtListing) {
 		return nil
 	}
@@ -171,7 +172,7 @@ func (c *capturedTableTracker) isSkippedTableNewlyVisible(l *tableListing) bool 
 // captureNewlyVisibleTables looks for new tables in l, a fresh list of the server's tables. Polling
 // is needed because the binlog does not show which tables a GRANT has made visible. A new table is
 // added to the stored list of captured tables once the stream reaches l.end.
-func (c *capturedTableTracker) captureNewlyVisibleTables(ctx context.Context, l *tableListing, at Position) error {
+func (c *capturedTableTracker) captureNewlyVisibleTables(ctx context.Context, l *tableListing, at binlog.Position) error {
 	// Stop waiting for transactions that were rolled back, because they never reach the binlog.
 	// binlogEndAtListing includes the transactions that were in progress (gtid_owned) when the
 	// tables were listed earlier. If l.end lacks such a transaction, it was rolled back.
@@ -234,7 +235,7 @@ func (c *capturedTableTracker) storeTablesAsCaptured(ctx context.Context, tables
 // requestBackfillForNewPrimaryKey requests a backfill of a table whose row ids changed, by queueing
 // a gap (missed changes). It does nothing for a table that is known to be empty at this position.
 // It also does nothing for a skipped (unpublishable) table, which already has a gap.
-func (c *capturedTableTracker) requestBackfillForNewPrimaryKey(ctx context.Context, table string, at Position) error {
+func (c *capturedTableTracker) requestBackfillForNewPrimaryKey(ctx context.Context, table string, at binlog.Position) error {
 	if !c.stored.isStoredAsCaptured(table) || c.stored.isTableSkipped(table) {
 		return nil
 	}

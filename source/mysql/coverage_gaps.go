@@ -8,6 +8,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 )
 
 // gapFlushInterval is the minimum time between two writes of queued gaps (records of missed
@@ -17,7 +18,7 @@ const gapFlushInterval = time.Second
 // queueGap queues a gap (a record of missed changes) for each table, because the current event
 // changed rows that were not published. The checkpoint stays before the event until
 // flushQueuedGaps has stored the gaps.
-func (c *capturedTableTracker) queueGap(ctx context.Context, at Position, cause string, tables ...string) {
+func (c *capturedTableTracker) queueGap(ctx context.Context, at binlog.Position, cause string, tables ...string) {
 	noticed := at.Encode()
 	for _, table := range tables {
 		g := source.Gap{Table: table, To: noticed, Cause: cause}
@@ -68,7 +69,7 @@ func (c *capturedTableTracker) flushQueuedGaps(ctx context.Context, streamEnded 
 // skipUnreadableEvent skips an event that cannot be decoded, and records the changes of the
 // affected tables as missed. It returns decodeErr instead if skipping is disabled (Options.Skips),
 // or if the database user may not read one of the tables, which a backfill would have to do.
-func (c *capturedTableTracker) skipUnreadableEvent(ctx context.Context, at Position, decodeErr error, tables ...string) error {
+func (c *capturedTableTracker) skipUnreadableEvent(ctx context.Context, at binlog.Position, decodeErr error, tables ...string) error {
 	published := slices.DeleteFunc(slices.Clone(tables), func(table string) bool { return source.IsCapturedOnlyForStores(c.state.selector, table) })
 	if !c.state.skipUnreadable && (len(published) > 0 || len(tables) == 0) {
 		return decodeErr

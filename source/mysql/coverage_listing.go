@@ -7,6 +7,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 )
 
 // tableListing holds the captured tables that exist on the server, and the end position of the
@@ -15,7 +16,7 @@ import (
 // have rows that the binlog will not deliver.
 type tableListing struct {
 	tables []string
-	end    Position
+	end    binlog.Position
 }
 
 // listTablesAndBinlogEnd lists the captured tables, and only then asks where the binlog ends.

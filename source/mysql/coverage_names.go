@@ -8,12 +8,13 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 )
 
 // onTableCreated starts capturing a table at its CREATE TABLE, so that no changes are missed. The
 // table must be known to be new: either the `proven` argument is true, or an earlier table of that
 // name was dropped. Otherwise capture starts later, and the earlier changes are recorded as missed.
-func (c *capturedTableTracker) onTableCreated(ctx context.Context, table string, at Position, proven bool) error {
+func (c *capturedTableTracker) onTableCreated(ctx context.Context, table string, at binlog.Position, proven bool) error {
 	delete(c.state.originalNames, table) // the entry belonged to an earlier table of this name
 	known, _ := c.stored.storedEntryForTable(table)
 	if c.stored.isStoredAsCaptured(table) || !proven && !isDropped(known) {
@@ -39,7 +40,7 @@ func (c *capturedTableTracker) originalTableNames(tables []string) []string {
 // under the new name, so they are recorded as missed changes. The table is skipped if its Kafka
 // topic belongs to another table. originalName is the name under which the table was first
 // captured, or "".
-func (c *capturedTableTracker) captureTableUnderNewName(ctx context.Context, table, originalName string, at Position) error {
+func (c *capturedTableTracker) captureTableUnderNewName(ctx context.Context, table, originalName string, at binlog.Position) error {
 	delete(c.notStoredYet, table)
 	var err error
 	if c.stored.isStoredAsCaptured(table) {
@@ -66,7 +67,7 @@ func (c *capturedTableTracker) captureTableUnderNewName(ctx context.Context, tab
 // taken its old name. For example, an application moves shop.orders to archive.orders, and creates
 // a new shop.orders. If both tables map to the same topic, the new table gets the topic, and the
 // archived table is no longer published.
-func (c *capturedTableTracker) takeTopicFromRenamedTable(ctx context.Context, table string, at Position) error {
+func (c *capturedTableTracker) takeTopicFromRenamedTable(ctx context.Context, table string, at binlog.Position) error {
 	topics, ok := c.state.selector.(topicClaimer)
 	for now, was := range c.state.originalNames {
 		if !ok || was != table {
@@ -99,7 +100,7 @@ func (d *removedTables) has(table string) bool {
 // markTablesAsDropped marks tables as dropped in the stored list of captured tables. The entries
 // are kept for a day. If a table of the same name is created later, the entry shows that consumers
 // may still hold rows of the dropped table.
-func (c *capturedTableTracker) markTablesAsDropped(ctx context.Context, gone removedTables, at Position) error {
+func (c *capturedTableTracker) markTablesAsDropped(ctx context.Context, gone removedTables, at binlog.Position) error {
 	if gone.schema == "" && len(gone.tables) == 0 {
 		return nil
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/findings"
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 )
 
 const causeOmitted = "the table could not be published, or no rule in the config file matched it"
@@ -42,7 +43,7 @@ func reserveTopicForTable(s source.Selector, table string) error {
 // syncWithConfigRules applies the table rules of the config file to the stored list of captured
 // tables, before the binlog is read. It stops capturing the tables that no rule matches any more.
 // It assigns each remaining table its Kafka topic, so that no two tables publish to the same topic.
-func (c *capturedTableTracker) syncWithConfigRules(ctx context.Context, at Position) error {
+func (c *capturedTableTracker) syncWithConfigRules(ctx context.Context, at binlog.Position) error {
 	if err := c.stopCapturingUnconfiguredTables(ctx, at); err != nil {
 		return err
 	}
@@ -67,7 +68,7 @@ func (c *capturedTableTracker) willSkipTable(table string) bool {
 
 // stopPublishingTable stops publishing a table at a position, so that it does not block the other
 // tables. Its changes are missed until resumePublishingTable, which records them as a gap.
-func (c *capturedTableTracker) stopPublishingTable(ctx context.Context, table string, at Position, why error) error {
+func (c *capturedTableTracker) stopPublishingTable(ctx context.Context, table string, at binlog.Position, why error) error {
 	c.state.skipTable(ctx, table, why)
 	if !c.stored.isStoredAsCaptured(table) {
 		if err := c.captureTableSeenInBinlog(ctx, table); err != nil {
@@ -85,7 +86,7 @@ func (c *capturedTableTracker) stopPublishingTable(ctx context.Context, table st
 
 // resumePublishingTable resumes publishing a table that was skipped as unpublishable, and records
 // the changes missed in between as a gap.
-func (c *capturedTableTracker) resumePublishingTable(ctx context.Context, table string, at Position) error {
+func (c *capturedTableTracker) resumePublishingTable(ctx context.Context, table string, at binlog.Position) error {
 	if !c.stored.isTableSkipped(table) {
 		return nil
 	}
@@ -108,15 +109,15 @@ func (c *capturedTableTracker) resumePublishingTable(ctx context.Context, table 
 // stoppedAt is the position at which a table was dropped or stopped being published. The result is
 // false if the two positions cannot be compared, because they come from different kinds of database
 // or from unrelated servers, as after `recover --new-slot`.
-func isRereadingEventsBefore(stoppedAt source.Position, current Position) bool {
-	from, err := ParsePosition(stoppedAt)
+func isRereadingEventsBefore(stoppedAt source.Position, current binlog.Position) bool {
+	from, err := binlog.ParsePosition(stoppedAt)
 	return err == nil && from.HasReached(current) && !current.HasReached(from)
 }
 
 // resumeFixedTables resumes publishing the tables that were skipped as unpublishable, if
 // the cause is gone. For example, a migration may have added a primary key. It examines only the
 // tables for which changed returns true.
-func (c *capturedTableTracker) resumeFixedTables(ctx context.Context, at Position, changed func(table string) bool) error {
+func (c *capturedTableTracker) resumeFixedTables(ctx context.Context, at binlog.Position, changed func(table string) bool) error {
 	for _, known := range c.stored.entries() {
 		if !c.stored.isTableSkipped(known.Table) || !c.state.selector.Captures(known.Table) || !changed(known.Table) {
 			continue
@@ -140,7 +141,7 @@ func (c *capturedTableTracker) resumeFixedTables(ctx context.Context, at Positio
 // reserveTopicsForAllTables reserves a Kafka topic for each captured table, in the order in which
 // the tables were stored. So if two tables would share a topic, it is always the later one that is
 // skipped.
-func (c *capturedTableTracker) reserveTopicsForAllTables(ctx context.Context, at Position) error {
+func (c *capturedTableTracker) reserveTopicsForAllTables(ctx context.Context, at binlog.Position) error {
 	for _, known := range c.stored.entries() {
 		if known.Until != "" || !c.state.selector.Captures(known.Table) {
 			continue
@@ -158,7 +159,7 @@ func (c *capturedTableTracker) reserveTopicsForAllTables(ctx context.Context, at
 // selects. A table that a rule explicitly excludes is removed from the stored list of captured
 // tables. A table that matches no rule stays in the list, marked as interrupted. If the user
 // restores the table's rule, that entry shows which changes were missed.
-func (c *capturedTableTracker) stopCapturingUnconfiguredTables(ctx context.Context, at Position) error {
+func (c *capturedTableTracker) stopCapturingUnconfiguredTables(ctx context.Context, at binlog.Position) error {
 	rules, ok := c.state.selector.(findings.Rules)
 	if !ok {
 		return nil

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 )
 
 // captureState is what the trackers of a pipeline share. It outlives the streams.
@@ -97,7 +98,7 @@ func (s *captureState) allowOncePerHour(text string) bool {
 }
 
 // recordLostBinlog stores the captured tables with a gap for each, without needing an open stream.
-func (s *captureState) recordLostBinlog(ctx context.Context, memory source.PipelineState, covered []source.Coverage, at Position) error {
+func (s *captureState) recordLostBinlog(ctx context.Context, memory source.PipelineState, covered []source.Coverage, at binlog.Position) error {
 	stored := &storedList{memory: memory, state: s}
 	return stored.saveTablesAndLogGaps(ctx, covered, gapsForTables(covered, at.Encode(), causeLost))
 }

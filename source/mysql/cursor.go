@@ -10,16 +10,17 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 	"github.com/kafkasync/kafkasync/source/mysql/events"
 )
 
 // cursor is the stream's place in the binlog. It follows the boundaries of transactions, because
 // only those can be checkpoints.
 type cursor struct {
-	at       Position       // the end of the last complete transaction
-	moved    bool           // at has changed since takeNextCheckpoint
-	advanced bool           // the current event has moved the position
-	ended    TransactionEnd // file and offset of the last complete transaction's end
+	at       binlog.Position       // the end of the last complete transaction
+	moved    bool                  // at has changed since takeNextCheckpoint
+	advanced bool                  // the current event has moved the position
+	ended    binlog.TransactionEnd // file and offset of the last complete transaction's end
 
 	file             string // the current binlog file; "" if unknown
 	offset           uint64 // offset in file, if known
@@ -52,7 +53,7 @@ func (cur *cursor) advanceFileOffset(e *events.Event) {
 	case e.Header.EventType == replication.ROTATE_EVENT || e.IsArtificial() && e.Header.EventType != replication.HEARTBEAT_EVENT:
 	case e.Header.LogPos == 0 && e.Header.EventType == replication.FORMAT_DESCRIPTION_EVENT:
 		// The server resends a file's first event when a dump starts in the middle of the file.
-		cur.offset = max(cur.offset, FirstOffset+uint64(e.Header.EventSize))
+		cur.offset = max(cur.offset, binlog.FirstOffset+uint64(e.Header.EventSize))
 	case e.Header.LogPos == 0:
 		if !cur.tx.compressed { // the events in a compressed transaction have no offsets of their own
 			cur.offset += uint64(e.Header.EventSize)
@@ -70,7 +71,7 @@ func (cur *cursor) handleRotate(e *events.Event) error {
 		return err
 	}
 	cur.file, cur.offset, cur.offsetOverflowed = string(r.NextLogName), r.Position, false
-	if IsInnoDBFile(cur.file) {
+	if binlog.IsInnoDBFile(cur.file) {
 		cur.file = "" // event sizes do not add up to offsets in these files
 	}
 	cur.advanceToNextFile()
@@ -81,8 +82,8 @@ func (cur *cursor) handleRotate(e *events.Event) error {
 // position is a file and offset. It does so even if the new file is still empty, because the server
 // may purge the previous file.
 func (cur *cursor) advanceToNextFile() {
-	if cur.at.Kind == KindFile && cur.at.File.File != cur.file && !cur.tx.open && cur.prepared.empty() {
-		cur.at.File.File, cur.at.File.Offset, cur.moved = cur.file, FirstOffset, true
+	if cur.at.Kind == binlog.KindFile && cur.at.File.File != cur.file && !cur.tx.open && cur.prepared.empty() {
+		cur.at.File.File, cur.at.File.Offset, cur.moved = cur.file, binlog.FirstOffset, true
 	}
 }
 
@@ -90,7 +91,7 @@ func (cur *cursor) advanceToNextFile() {
 // position is a file and offset at the start of that file. An idle MySQL server reports the offset
 // after the header events as the end of its binlog.
 func (cur *cursor) advancePastFileHeader(e *events.Event) {
-	if cur.at.Kind == KindFile && cur.at.File.File == cur.file && cur.at.File.Offset == FirstOffset && !cur.tx.open && cur.prepared.empty() && e.Header.LogPos > FirstOffset {
+	if cur.at.Kind == binlog.KindFile && cur.at.File.File == cur.file && cur.at.File.Offset == binlog.FirstOffset && !cur.tx.open && cur.prepared.empty() && e.Header.LogPos > binlog.FirstOffset {
 		cur.at.File.Offset, cur.moved = e.Header.LogPos, true
 	}
 }
@@ -121,17 +122,17 @@ func (cur *cursor) handleGTIDList(e *events.Event) error {
 // first phase of an XA transaction.
 func (cur *cursor) advancePosition(e *events.Event) error {
 	switch cur.at.Kind {
-	case KindMySQL:
+	case binlog.KindMySQL:
 		if cur.tx.id.Number == 0 {
 			return errors.New("decoding the binlog: a transaction has no GTID")
 		}
 		cur.at.Set.Add(cur.tx.id)
-	case KindMariaDB:
+	case binlog.KindMariaDB:
 		if cur.tx.maria == (gtid.MariaID{}) {
 			return errors.New("decoding the binlog: a transaction has no GTID")
 		}
 		cur.at.Maria.Add(cur.tx.maria)
-	case KindFile:
+	case binlog.KindFile:
 		cur.advanceFileOffset(e)
 		if cur.offsetOverflowed || cur.offset > 1<<32-1 { // there is no position until the next file
 			cur.tx = transaction{}
@@ -146,9 +147,9 @@ func (cur *cursor) advancePosition(e *events.Event) error {
 
 // takeNextCheckpoint returns the end of the last complete transaction. It returns false if that
 // position was already returned, or if a prepared XA transaction blocks the checkpoint.
-func (cur *cursor) takeNextCheckpoint() (TransactionEnd, bool) {
+func (cur *cursor) takeNextCheckpoint() (binlog.TransactionEnd, bool) {
 	if !cur.moved || cur.preparedXABlocksCheckpoint() {
-		return TransactionEnd{}, false
+		return binlog.TransactionEnd{}, false
 	}
 	cur.moved, cur.ended.At = false, cur.at
 	// Remove deleted MariaDB GTID domains from the returned position only. cur.at keeps them,
@@ -163,24 +164,24 @@ func (cur *cursor) takeNextCheckpoint() (TransactionEnd, bool) {
 // advancing. They do unless the position is a MySQL GTID set. A GTID set can leave out a prepared
 // transaction, which is then read again after a restart.
 func (cur *cursor) preparedXABlocksCheckpoint() bool {
-	return cur.at.Kind != KindMySQL && !cur.prepared.empty()
+	return cur.at.Kind != binlog.KindMySQL && !cur.prepared.empty()
 }
 
 // isCurrentEventBefore reports whether the current event precedes e in the same binlog.
-func (cur *cursor) isCurrentEventBefore(e *TransactionEnd) bool {
-	if e.At.Kind == KindMariaDB {
+func (cur *cursor) isCurrentEventBefore(e *binlog.TransactionEnd) bool {
+	if e.At.Kind == binlog.KindMariaDB {
 		return !cur.at.HasReached(e.At)
 	}
-	_, number, err := SplitFileName(cur.file)
-	_, last, lastErr := SplitFileName(e.File)
+	_, number, err := binlog.SplitFileName(cur.file)
+	_, last, lastErr := binlog.SplitFileName(e.File)
 	return err != nil || lastErr != nil || number < last || number == last && cur.offset < e.Offset
 }
 
 // positionWithPreparedXA returns the stream's position plus the GTIDs of prepared XA transactions.
 // The server's gtid_executed includes these GTIDs, whereas a MySQL checkpoint does not.
-func (cur *cursor) positionWithPreparedXA() Position {
+func (cur *cursor) positionWithPreparedXA() binlog.Position {
 	to := cur.at
-	if to.Kind != KindMySQL || cur.prepared.empty() {
+	if to.Kind != binlog.KindMySQL || cur.prepared.empty() {
 		return to
 	}
 	to.Set = to.Set.Clone()
@@ -195,7 +196,7 @@ func (cur *cursor) positionWithPreparedXA() Position {
 // addPurgedGTIDs adds GTIDs that no binlog file contains to the stream's position, and reports
 // whether the position changed. It leaves out the GTIDs of prepared XA transactions.
 func (cur *cursor) addPurgedGTIDs(gone gtid.Set) bool {
-	if cur.at.Kind != KindMySQL {
+	if cur.at.Kind != binlog.KindMySQL {
 		return false
 	}
 	changed := gone.Minus(cur.positionWithPreparedXA().Set)

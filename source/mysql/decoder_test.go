@@ -18,6 +18,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 	"github.com/kafkasync/kafkasync/source/mysql/ddl"
 	"github.com/kafkasync/kafkasync/source/mysql/events"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
@@ -43,13 +44,15 @@ func (readableTables) findEmptyTables(context.Context, []string) ([]string, erro
 
 func (readableTables) firstUnreadableTable(context.Context, []string) (string, error) { return "", nil }
 
-func decoderAt(kind Kind) *decoder { return decoderWithState(kind, sourcetest.NewState(), false) }
+func decoderAt(kind binlog.Kind) *decoder {
+	return decoderWithState(kind, sourcetest.NewState(), false)
+}
 
-func decoderWithState(kind Kind, memory source.PipelineState, skips bool) *decoder {
+func decoderWithState(kind binlog.Kind, memory source.PipelineState, skips bool) *decoder {
 	log := slog.New(slog.DiscardHandler)
 	captured := newCaptureState(nil, skips, log)
 	coverage := captured.newTracker(memory, readableTables{}, "", &tableListing{})
-	return newDecoder(server{flavour: MySQL}, &cursor{at: Position{Kind: kind}, log: log}, nil, captured, coverage)
+	return newDecoder(server{flavour: MySQL}, &cursor{at: binlog.Position{Kind: kind}, log: log}, nil, captured, coverage)
 }
 
 // stateCapturing returns the state of a pipeline that has always captured the tables.
@@ -89,7 +92,7 @@ func TestDecoder_StopsOnUnknownEvent(t *testing.T) {
 		{replication.VIEW_CHANGE_EVENT, 0, ""},
 	} {
 		var b source.Batch
-		err := decoderAt(KindMySQL).processEvent(t.Context(), &b, newEvent(t, tt.kind, tt.flags, nil))
+		err := decoderAt(binlog.KindMySQL).processEvent(t.Context(), &b, newEvent(t, tt.kind, tt.flags, nil))
 		if tt.want == "" {
 			if err != nil {
 				t.Errorf("%s: %v", tt.kind, err)
@@ -116,7 +119,7 @@ func TestDecoder_RecordsGapForUnknownEventIfSkippingIsEnabled(t *testing.T) {
 		{"an event after the description of a table that no rule captures", 172, map[uint64]*tableDefinition{8: {}}, nil},
 	} {
 		memory := stateCapturing(t, "shop.t", "shop.u")
-		dec := decoderWithState(KindMySQL, memory, true)
+		dec := decoderWithState(binlog.KindMySQL, memory, true)
 		if tt.open != nil {
 			dec.tables.byTableID = tt.open
 		}
@@ -144,7 +147,7 @@ func TestDecoder_RejectsDamagedEvents(t *testing.T) {
 		replication.TABLE_MAP_EVENT, replication.WRITE_ROWS_EVENTv2, replication.TRANSACTION_PAYLOAD_EVENT, replication.MARIADB_QUERY_COMPRESSED_EVENT,
 	} {
 		for n := range 3 {
-			dec := decoderAt(KindMySQL)
+			dec := decoderAt(binlog.KindMySQL)
 			var b source.Batch
 			if err := dec.processEvent(t.Context(), &b, newEvent(t, kind, 0, make([]byte, n))); err == nil {
 				t.Errorf("%s with a body of %d bytes: got no error", kind, n)
@@ -160,7 +163,7 @@ func TestDecoder_RejectsDamagedEvents(t *testing.T) {
 func TestXA_WarnsOnceIfTransactionStaysPreparedTooLong(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var said bytes.Buffer
-		dec := decoderAt(KindMySQL)
+		dec := decoderAt(binlog.KindMySQL)
 		dec.cursor.log = slog.New(slog.NewTextHandler(&said, nil))
 		for _, xid := range []string{"'first'", "'second'"} {
 			if err := dec.prepared.begin(xid); err != nil {
@@ -188,7 +191,7 @@ func TestStream_SkipsPurgedGTIDsOnlyAtEndOfBinlog(t *testing.T) {
 	}
 	const us, restored = "3e11fa47-71ca-11e1-9e33-c80aa9429562", "3e11fa47-71ca-11e1-9e33-c80aa9429563"
 	memory := stateCapturing(t, "shop.t")
-	dec := decoderWithState(KindMySQL, memory, false)
+	dec := decoderWithState(binlog.KindMySQL, memory, false)
 	dec.cursor.file, dec.cursor.offset, dec.cursor.at.Set = "binlog.000001", 900, set(us+":1-5")
 	server, err := gtid.ParseUUID(us)
 	if err != nil {
@@ -206,7 +209,7 @@ func TestStream_SkipsPurgedGTIDsOnlyAtEndOfBinlog(t *testing.T) {
 		{"binlog.000002", ":1-9", false, "mysql:" + us + ":1-5," + restored + ":1-9", 1},
 		{"binlog.000002", ":1-12", true, "mysql:" + us + ":1-5," + restored + ":1-12", 1},
 	} {
-		s.monitor.purged.Store(&purgedGTIDs{set(us + ":1-6," + restored + step.others), TransactionEnd{File: "binlog.000002", Offset: 157}, step.applies})
+		s.monitor.purged.Store(&purgedGTIDs{set(us + ":1-6," + restored + step.others), binlog.TransactionEnd{File: "binlog.000002", Offset: 157}, step.applies})
 		dec.cursor.file = step.file
 		s.addUnloggedGTIDsToPosition(t.Context())
 		if _, err := dec.coverage.flushQueuedGaps(t.Context(), true); err != nil {
@@ -220,7 +223,7 @@ func TestStream_SkipsPurgedGTIDsOnlyAtEndOfBinlog(t *testing.T) {
 
 // A crash leaves an unterminated transaction in the binlog, and the server starts a new file.
 func TestDecoder_DiscardsUnterminatedTransaction(t *testing.T) {
-	dec := decoderAt(KindMariaDB)
+	dec := decoderAt(binlog.KindMariaDB)
 	*dec.tx = transaction{open: true, maria: gtid.MariaID{Server: 1, Sequence: 8}}
 	whole, cut := source.Change{Place: "0-1-7"}, source.Change{Place: "0-1-8"}
 	b := source.Batch{Changes: []source.Change{whole, cut, cut}}
@@ -235,7 +238,7 @@ func TestDecoder_DiscardsUnterminatedTransaction(t *testing.T) {
 func TestDecoder_EmitsTruncateWhenServerRestartEmptiesMemoryTable(t *testing.T) {
 	const table = "shop." + sourcetest.Items
 	memory := stateCapturing(t, table)
-	dec := decoderWithState(KindMariaDB, memory, false)
+	dec := decoderWithState(binlog.KindMariaDB, memory, false)
 	dec.tables.mariaDB, dec.statements.selector = true, sourcetest.Selector{Prefix: "shop."}
 	dec.tables.published[table] = &source.Table{Name: table}
 	*dec.tx = transaction{open: true, maria: gtid.MariaID{Server: 1, Sequence: 8}}
@@ -252,7 +255,7 @@ func TestDecoder_EmitsTruncateWhenServerRestartEmptiesMemoryTable(t *testing.T) 
 
 // MariaDB 11.4 and later omit the end offset of most events.
 func TestDecoder_ComputesOffsetIfEventOmitsIt(t *testing.T) {
-	dec := decoderAt(KindMariaDB)
+	dec := decoderAt(binlog.KindMariaDB)
 	dec.cursor.file, dec.cursor.offset = "binlog.000001", 1000
 	gtid := make([]byte, 19)
 	gtid[0] = 5 // sequence number, in domain 0
@@ -291,10 +294,10 @@ func TestDecoder_ComputesOffsetIfEventOmitsIt(t *testing.T) {
 // A restarted server starts a new file, and may purge the previous one before anything is written.
 func TestDecoder_MovesFilePositionOnRotate(t *testing.T) {
 	rotate := func(file string) *events.Event {
-		return newEvent(t, replication.ROTATE_EVENT, replication.LOG_EVENT_ARTIFICIAL_F, append([]byte{FirstOffset, 7: 0}, file...))
+		return newEvent(t, replication.ROTATE_EVENT, replication.LOG_EVENT_ARTIFICIAL_F, append([]byte{binlog.FirstOffset, 7: 0}, file...))
 	}
-	dec := decoderAt(KindFile)
-	dec.cursor.at.File = FilePosition{File: "binlog.000001", Offset: 900}
+	dec := decoderAt(binlog.KindFile)
+	dec.cursor.at.File = binlog.FilePosition{File: "binlog.000001", Offset: 900}
 	for _, step := range []struct {
 		file string
 		open bool
@@ -314,10 +317,10 @@ func TestDecoder_MovesFilePositionOnRotate(t *testing.T) {
 func TestDecoder_RejectsAnonymousTransactionIfPositionIsAGTIDSet(t *testing.T) {
 	var b source.Batch
 	body := make([]byte, 25)
-	if err := decoderAt(KindMySQL).processEvent(t.Context(), &b, newEvent(t, replication.ANONYMOUS_GTID_EVENT, 0, body)); kafkasync.ClassOf(err) != kafkasync.Stop {
+	if err := decoderAt(binlog.KindMySQL).processEvent(t.Context(), &b, newEvent(t, replication.ANONYMOUS_GTID_EVENT, 0, body)); kafkasync.ClassOf(err) != kafkasync.Stop {
 		t.Errorf("got %v, want a stop", err)
 	}
-	if err := decoderAt(KindFile).processEvent(t.Context(), &b, newEvent(t, replication.ANONYMOUS_GTID_EVENT, 0, body)); err != nil {
+	if err := decoderAt(binlog.KindFile).processEvent(t.Context(), &b, newEvent(t, replication.ANONYMOUS_GTID_EVENT, 0, body)); err != nil {
 		t.Errorf("without GTIDs: %v", err)
 	}
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 	"github.com/kafkasync/kafkasync/source/mysql/events"
 )
 
@@ -79,7 +80,7 @@ func (cur *cursor) beginMySQLTransaction(e *events.Event) error {
 		cur.tx.committed = time.UnixMicro(int64(g.ImmediateCommitTimestamp)).UTC()
 	}
 	if e.Header.EventType == replication.ANONYMOUS_GTID_EVENT {
-		if cur.at.Kind == KindMySQL {
+		if cur.at.Kind == binlog.KindMySQL {
 			fault, _ := faultForBinlogReadError("anonymous transaction")
 			return fault
 		}

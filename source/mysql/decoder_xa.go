@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 	"github.com/kafkasync/kafkasync/source/mysql/events"
 )
 
@@ -146,7 +147,7 @@ func (cur *cursor) warnIfXABlocksCheckpoint(ctx context.Context) {
 // preparedXAWarnAfter, because its application may have died. The checkpoint still advances, but a
 // restart rereads the transaction, so the server must keep its binlog file.
 func (cur *cursor) warnIfXAStaysPrepared(ctx context.Context) {
-	if cur.at.Kind != KindMySQL {
+	if cur.at.Kind != binlog.KindMySQL {
 		return
 	}
 	var xids []string
@@ -203,7 +204,7 @@ func (dec *decoder) handleXAPrepare(ctx context.Context, b *source.Batch, e *eve
 		dec.tx.xid, dec.tx.onePhase = "", xid
 		return dec.finishPreparedXA(ctx, b, e, xid, true)
 	}
-	if dec.cursor.at.Kind == KindMySQL {
+	if dec.cursor.at.Kind == binlog.KindMySQL {
 		// Add the GTID to the position only at XA COMMIT or XA ROLLBACK, so that a restart rereads
 		// the prepared transaction.
 		dec.prepared.byXID[xid].ids = []gtid.ID{dec.tx.id}

@@ -10,6 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/documents"
 	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
 )
 
@@ -106,13 +107,13 @@ func (c *documentConn) IsPrimaryFor(ctx context.Context, checkpoint source.Posit
 	if checkpoint == "" {
 		return true, nil
 	}
-	at, err := ParsePosition(checkpoint)
+	at, err := binlog.ParsePosition(checkpoint)
 	switch {
 	case err != nil:
 		return false, err
-	case (at.Kind == KindMariaDB) != c.session.mariaDB():
+	case (at.Kind == binlog.KindMariaDB) != c.session.mariaDB():
 		return false, nil
-	case at.Kind == KindFile:
+	case at.Kind == binlog.KindFile:
 		return at.File.Server == c.session.server.uuid, nil
 	case len(c.dialer.hosts) > 1:
 		rows, err := c.session.queryStrings(ctx, "checking whether the server accepts writes", "SELECT @@global.read_only")
@@ -143,34 +144,34 @@ func (c *documentConn) sampleKeys(ctx context.Context, table string, limit int) 
 
 // latestCommit returns the end of the binlog. It fails if the server receives no changes, because
 // reaching that end would then prove nothing.
-func (db *database) latestCommit(ctx context.Context, checkpoint source.Position, streamServer func() *binlogServer) (Position, error) {
+func (db *database) latestCommit(ctx context.Context, checkpoint source.Position, streamServer func() *binlogServer) (binlog.Position, error) {
 	// After a failover, connectForDocuments skips the old primary, whose binlog ends too early.
 	conn, err := db.connectForDocuments(ctx, checkpoint)
 	if err != nil {
-		return Position{}, err
+		return binlog.Position{}, err
 	}
 	c := conn.session
 	defer c.close()
 
 	r, err := db.dialer.queryRoleAmongHosts(ctx, c)
 	if err != nil {
-		return Position{}, err
+		return binlog.Position{}, err
 	}
 	if err := db.dialer.requireChanges(c.server.host, r); err != nil && len(db.dialer.hosts) > 1 {
-		return Position{}, redial.OtherServer(err) // the pipeline is about to leave this server
+		return binlog.Position{}, redial.OtherServer(err) // the pipeline is about to leave this server
 	} else if err != nil {
-		return Position{}, err
+		return binlog.Position{}, err
 	}
 	if from := streamServer(); r.galera.on && from != nil && from.server.identity != c.server.identity {
 		// Each member of a Galera cluster has GTIDs that the others never get.
 		if c, err = from.connect(ctx); err != nil {
-			return Position{}, redial.OtherServer(err)
+			return binlog.Position{}, redial.OtherServer(err)
 		}
 		defer c.close()
 	}
 	if r.galera.on {
 		if err := c.exec(ctx, "waiting for the commits of other members", "SET "+causalReads); err != nil {
-			return Position{}, err
+			return binlog.Position{}, err
 		}
 	}
 	return c.currentPosition(ctx)

@@ -8,6 +8,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/documents"
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 )
 
 // commitWatch polls a server until some commits are visible to other sessions.
@@ -17,7 +18,7 @@ type commitWatch struct {
 	// State from earlier polls of the same server.
 	server string
 	waits  *semiSyncCounters
-	end    *TransactionEnd
+	end    *binlog.TransactionEnd
 }
 
 // newCommitVisibilityCheck implements documents.Database.Watch. It returns a check of whether other
@@ -113,7 +114,7 @@ func (w *commitWatch) pollVisibilityOnMariaDB(ctx context.Context, c *session) (
 		if err != nil {
 			return a, err
 		}
-		w.end = &TransactionEnd{At: Position{Kind: KindMariaDB}, File: file, Offset: at}
+		w.end = &binlog.TransactionEnd{At: binlog.Position{Kind: binlog.KindMariaDB}, File: file, Offset: at}
 	}
 	done, err := c.queryLastCommittedPosition(ctx)
 	a.Running = !done.Includes(w.end)

@@ -7,6 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/documents"
 	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 )
 
 // readReplicaCallbacks returns the callbacks for loading documents from the read replica at
@@ -43,11 +44,11 @@ func (c *documentConn) primaryPosition(ctx context.Context) (source.Position, er
 // primaryEnd. It implements documents.Replica.Replayed. MariaDB's gtid_current_pos includes the
 // replica's own writes, and needs no binlog.
 func (c *documentConn) replicaPosition(ctx context.Context, primaryEnd source.Position) (source.Position, bool, error) {
-	at, err := ParsePosition(primaryEnd)
+	at, err := binlog.ParsePosition(primaryEnd)
 	if err != nil {
 		return "", false, err
 	}
-	own, variable := Position{Kind: at.Kind}, "gtid_executed"
+	own, variable := binlog.Position{Kind: at.Kind}, "gtid_executed"
 	if c.session.mariaDB() {
 		variable = "gtid_current_pos"
 	}
@@ -66,7 +67,7 @@ func (c *documentConn) replicaPosition(ctx context.Context, primaryEnd source.Po
 // binlogContainsPosition reports whether the primary's binlog contains a replica's position. It
 // implements documents.Replica.Contains.
 func (c *documentConn) binlogContainsPosition(ctx context.Context, replayed source.Position) (bool, error) {
-	at, err := ParsePosition(replayed)
+	at, err := binlog.ParsePosition(replayed)
 	if err != nil {
 		return false, err
 	}

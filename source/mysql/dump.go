@@ -20,6 +20,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 	"github.com/kafkasync/kafkasync/source/mysql/events"
 )
 
@@ -62,11 +63,11 @@ type dump struct {
 
 // startDump requests the binlog of a session's server after a position. After it has returned,
 // canceling ctx does not end the dump.
-func (s *dumper) startDump(ctx context.Context, from *session, at Position) (*dump, error) {
+func (s *dumper) startDump(ctx context.Context, from *session, at binlog.Position) (*dump, error) {
 	return redial.Find(func() (*dump, error) { return s.tryDump(ctx, from, at) })
 }
 
-func (s *dumper) tryDump(ctx context.Context, from *session, at Position) (*dump, error) {
+func (s *dumper) tryDump(ctx context.Context, from *session, at binlog.Position) (*dump, error) {
 	d := &dump{binlogConn: new(binlogConn), queue: events.NewQueue(queueBytes), dialer: s.dialer, from: from.server, ended: make(chan struct{})}
 	d.binlogConn.timeout.Store(int64(connectTimeout))
 	stop := context.AfterFunc(ctx, d.binlogConn.close)
@@ -86,7 +87,7 @@ func (s *dumper) tryDump(ctx context.Context, from *session, at Position) (*dump
 
 // requestDump connects, registers as a replica and requests the binlog. It fails if the host name
 // now resolves to a different server than the one that was examined.
-func (s *dumper) requestDump(ctx context.Context, d *dump, from binlogServer, at Position) error {
+func (s *dumper) requestDump(ctx context.Context, d *dump, from binlogServer, at binlog.Position) error {
 	c, err := from.connectForDump(ctx, d.binlogConn.withReadTimeout)
 	if err != nil {
 		return err
@@ -117,14 +118,14 @@ func (s *dumper) requestDump(ctx context.Context, d *dump, from binlogServer, at
 
 // binlogDumpSessionSettings returns the session settings that a replica sets before it requests the
 // binlog.
-func (s *dumper) binlogDumpSessionSettings(at Position) []string {
+func (s *dumper) binlogDumpSessionSettings(at binlog.Position) []string {
 	settings := []string{
 		fmt.Sprintf("SESSION net_write_timeout = %d", int(s.writeTimeout.Seconds())),
 		// Setting these variables, even to 'NONE', announces that the reader understands checksums.
 		"@master_binlog_checksum = 'NONE', @source_binlog_checksum = 'NONE'",
 		fmt.Sprintf("@master_heartbeat_period = %d, @source_heartbeat_period = %[1]d", heartbeatInterval.Nanoseconds()),
 	}
-	if at.Kind == KindMariaDB {
+	if at.Kind == binlog.KindMariaDB {
 		// Capability 4 announces GTID support. In strict mode, the server rejects a position from
 		// which its own history has diverged.
 		settings = append(settings, "@mariadb_slave_capability = 4", "@slave_gtid_strict_mode = 1", "@slave_connect_state = "+quoteStringLiteral(at.Maria.String()))
@@ -151,20 +152,20 @@ func buildRegisterReplicaCommand(serverID uint32, application string) []byte {
 
 // buildBinlogDumpCommand returns the command that requests the binlog after a position. MariaDB
 // receives the position through binlogDumpSessionSettings instead.
-func buildBinlogDumpCommand(serverID uint32, at Position) ([]byte, error) {
+func buildBinlogDumpCommand(serverID uint32, at binlog.Position) ([]byte, error) {
 	le := binary.LittleEndian
-	if at.Kind == KindMySQL {
+	if at.Kind == binlog.KindMySQL {
 		set, err := mysql.ParseMysqlGTIDSet(at.Set.String())
 		if err != nil {
 			return nil, err
 		}
 		gtids := set.Encode()
 		b := le.AppendUint32([]byte{mysql.COM_BINLOG_DUMP_GTID, 0, 0}, serverID)
-		b = le.AppendUint64(le.AppendUint32(b, 0), FirstOffset) // no file
+		b = le.AppendUint64(le.AppendUint32(b, 0), binlog.FirstOffset) // no file
 		return append(le.AppendUint32(b, uint32(len(gtids))), gtids...), nil
 	}
-	offset, file := uint32(FirstOffset), ""
-	if at.Kind == KindFile {
+	offset, file := uint32(binlog.FirstOffset), ""
+	if at.Kind == binlog.KindFile {
 		offset, file = at.File.Offset, at.File.File
 	}
 	b := le.AppendUint32([]byte{mysql.COM_BINLOG_DUMP}, offset)

@@ -5,11 +5,13 @@ import (
 	"time"
 
 	"github.com/go-mysql-org/go-mysql/replication"
+
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 )
 
 // verifyBinlogReadableFrom briefly requests the binlog from a position. That is the only way to
 // learn whether MariaDB still has it, and whether a file is damaged.
-func (s *dumper) verifyBinlogReadableFrom(ctx context.Context, c *session, at Position) error {
+func (s *dumper) verifyBinlogReadableFrom(ctx context.Context, c *session, at binlog.Position) error {
 	d, err := s.startDump(ctx, c, at)
 	if err != nil {
 		return err
@@ -44,7 +46,7 @@ func (s *dumper) verifyBinlogReadableFrom(ctx context.Context, c *session, at Po
 
 // fileCreatedAt returns when a binlog file was created, according to its first event.
 func (s *dumper) fileCreatedAt(ctx context.Context, from *session, file string) (time.Time, error) {
-	d, err := s.startDump(ctx, from, Position{Kind: KindFile, File: FilePosition{File: file, Offset: FirstOffset}})
+	d, err := s.startDump(ctx, from, binlog.Position{Kind: binlog.KindFile, File: binlog.FilePosition{File: file, Offset: binlog.FirstOffset}})
 	if err != nil {
 		return time.Time{}, err
 	}

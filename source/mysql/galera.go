@@ -1,6 +1,10 @@
 package mysql
 
-import "strconv"
+import (
+	"strconv"
+
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+)
 
 // galeraMember describes a member of a Galera cluster. It is zero for any other server.
 type galeraMember struct {
@@ -8,7 +12,7 @@ type galeraMember struct {
 	sharesGTIDs bool   // wsrep_gtid_mode: all members give a replicated transaction the same GTID
 	domain      uint32 // of those GTIDs
 	view        string // changes whenever a member joins or leaves
-	mark        GaleraMark
+	mark        binlog.GaleraMark
 }
 
 func parseGaleraMember(variables, status map[string]string) galeraMember {
@@ -20,7 +24,7 @@ func parseGaleraMember(variables, status map[string]string) galeraMember {
 	seqno, _ := strconv.ParseUint(status["wsrep_last_committed"], 10, 64)
 	return galeraMember{
 		on: true, sharesGTIDs: variables["wsrep_gtid_mode"] == "ON", domain: uint32(domain), view: status["wsrep_cluster_conf_id"],
-		mark: GaleraMark{Cluster: ParseUUIDOrZero(status["wsrep_cluster_state_uuid"]), Seqno: seqno},
+		mark: binlog.GaleraMark{Cluster: binlog.ParseUUIDOrZero(status["wsrep_cluster_state_uuid"]), Seqno: seqno},
 	}
 }
 
@@ -28,9 +32,9 @@ func parseGaleraMember(variables, status map[string]string) galeraMember {
 func (m galeraMember) numbersAlone() bool { return m.on && !m.sharesGTIDs }
 
 // markIfNeeded returns the member's mark if its GTIDs cannot serve as one.
-func (m galeraMember) markIfNeeded() GaleraMark {
+func (m galeraMember) markIfNeeded() binlog.GaleraMark {
 	if !m.numbersAlone() {
-		return GaleraMark{}
+		return binlog.GaleraMark{}
 	}
 	return m.mark
 }

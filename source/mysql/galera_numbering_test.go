@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 )
 
 func TestGalera_WithoutSharedGTIDsRefusesCheckpointOfAnotherMember(t *testing.T) {
@@ -13,24 +14,24 @@ func TestGalera_WithoutSharedGTIDsRefusesCheckpointOfAnotherMember(t *testing.T)
 	onlyMember := role{galera: galeraMember{on: true}}
 
 	member := &session{server: server{uuid: gtid.UUID{1}}}
-	elsewhere := FilePosition{Server: gtid.UUID{2}, File: "binlog.000003", Offset: 157}
-	unmarked := &Origin{FilePosition: elsewhere}
-	marked := &Origin{FilePosition: elsewhere, Mark: GaleraMark{Cluster: gtid.UUID{3}, Seqno: 40}}
+	elsewhere := binlog.FilePosition{Server: gtid.UUID{2}, File: "binlog.000003", Offset: 157}
+	unmarked := &binlog.Origin{FilePosition: elsewhere}
+	marked := &binlog.Origin{FilePosition: elsewhere, Mark: binlog.GaleraMark{Cluster: gtid.UUID{3}, Seqno: 40}}
 
 	for name, tt := range map[string]struct {
 		role   role
-		origin *Origin
+		origin *binlog.Origin
 		want   error
 	}{
 		"both number alone":             {ownGTIDs, marked, errOtherNumbering},
 		"only this one numbers alone":   {ownGTIDs, unmarked, errOtherNumbering},
 		"only the other numbered alone": {sharedGTIDs, marked, errOtherNumbering},
-		"an unknown origin":             {ownGTIDs, &Origin{}, errOtherNumbering},
+		"an unknown origin":             {ownGTIDs, &binlog.Origin{}, errOtherNumbering},
 		"shared GTIDs":                  {sharedGTIDs, unmarked, nil},
-		"the only member":               {onlyMember, &Origin{}, nil},
+		"the only member":               {onlyMember, &binlog.Origin{}, nil},
 		"an operator's position":        {ownGTIDs, nil, nil},
 	} {
-		checkpoint := Position{Kind: KindMariaDB, Origin: tt.origin}
+		checkpoint := binlog.Position{Kind: binlog.KindMariaDB, Origin: tt.origin}
 
 		got := requireSameNumbering(t.Context(), member, tt.role, checkpoint)
 		if !errors.Is(got, tt.want) {

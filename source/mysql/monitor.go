@@ -16,6 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 )
 
 const (
@@ -51,14 +52,14 @@ type monitor struct {
 	file       string // the binlog file that the stream reads
 	at         uint64
 	read       gtid.MariaPosition // the stream's position, if its file is unknown
-	files      []File             // of the server, oldest first
+	files      []binlog.File      // of the server, oldest first
 	caughtUpAt time.Time          // when the stream was last caught up; zero if it never was
 }
 
 // purgedGTIDs holds MySQL's gtid_purged, and the end of the binlog, which is queried after it.
 type purgedGTIDs struct {
 	set             gtid.Set
-	asOf            TransactionEnd
+	asOf            binlog.TransactionEnd
 	appliesUnlogged bool // the server applies replicated changes without logging them
 }
 
@@ -70,7 +71,7 @@ type serverProblems struct {
 
 // setStreamPosition records the stream's progress. If the file is unknown, inferStreamOffset
 // derives it from the GTID position.
-func (m *monitor) setStreamPosition(file string, at uint64, pos Position) {
+func (m *monitor) setStreamPosition(file string, at uint64, pos binlog.Position) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if file == "" {
@@ -83,7 +84,7 @@ func (m *monitor) setStreamPosition(file string, at uint64, pos Position) {
 // inferStreamOffset estimates the stream's file and offset for measuring lag, because events in
 // MariaDB's InnoDB-based binlog carry no offsets. If the stream has read all GTIDs of endOfBinlog,
 // the estimate moves to endOfBinlog. Otherwise the previous estimate stays.
-func (m *monitor) inferStreamOffset(endOfBinlog TransactionEnd) {
+func (m *monitor) inferStreamOffset(endOfBinlog binlog.TransactionEnd) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.read.Reached(endOfBinlog.At.Maria) {
@@ -92,10 +93,10 @@ func (m *monitor) inferStreamOffset(endOfBinlog TransactionEnd) {
 }
 
 // streamPosition returns the stream's file and offset.
-func (m *monitor) streamPosition() TransactionEnd {
+func (m *monitor) streamPosition() binlog.TransactionEnd {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return TransactionEnd{File: m.file, Offset: m.at}
+	return binlog.TransactionEnd{File: m.file, Offset: m.at}
 }
 
 // lagBytes returns the stream's lag in bytes of binlog, or -1 if it is unknown.
@@ -224,7 +225,7 @@ func (m *monitor) pollServerRoleAndBinlogEnd(ctx context.Context, c *session) er
 		// After a binlog reset, the dump would stay on the old file, which receives no more events.
 		return m.endStreamWithFault(&kafkasync.Fault{What: fmt.Sprintf("the binlog of %s was reset: it ends in %s at offset %d, but the pipeline had read up to %s at offset %d", c.server.host, file, at, read.File, read.Offset)})
 	}
-	m.purged.Store(&purgedGTIDs{gone, TransactionEnd{File: file, Offset: at}, r.appliesUnlogged})
+	m.purged.Store(&purgedGTIDs{gone, binlog.TransactionEnd{File: file, Offset: at}, r.appliesUnlogged})
 	files, err := m.unreadBinlogFiles(ctx, c, file, at)
 	if err != nil {
 		return err
@@ -241,32 +242,32 @@ func (m *monitor) pollServerRoleAndBinlogEnd(ctx context.Context, c *session) er
 // unreadBinlogFiles returns the binlog files from the stream's position to the end of the binlog.
 // The list may also contain other files. The arguments file and at are the name and offset where
 // the binlog ends.
-func (m *monitor) unreadBinlogFiles(ctx context.Context, c *session, file string, at uint64) ([]File, error) {
-	if IsInnoDBFile(file) {
+func (m *monitor) unreadBinlogFiles(ctx context.Context, c *session, file string, at uint64) ([]binlog.File, error) {
+	if binlog.IsInnoDBFile(file) {
 		last, err := c.currentPosition(ctx)
 		if err != nil {
 			return nil, err
 		}
-		m.inferStreamOffset(TransactionEnd{At: last, File: file, Offset: at})
+		m.inferStreamOffset(binlog.TransactionEnd{At: last, File: file, Offset: at})
 	}
 	if m.streamPosition().File == file {
-		return []File{{Name: file, Size: at}}, nil
+		return []binlog.File{{Name: file, Size: at}}, nil
 	}
 	files, err := c.binlogFiles(ctx)
-	if i := slices.IndexFunc(files, func(f File) bool { return f.Name == file }); i >= 0 && IsInnoDBFile(file) {
+	if i := slices.IndexFunc(files, func(f binlog.File) bool { return f.Name == file }); i >= 0 && binlog.IsInnoDBFile(file) {
 		// MariaDB preallocates the files of an InnoDB-based binlog, so their listed sizes are not
 		// the bytes written. End the list at the current file, with its real end offset as its
 		// size.
-		files = append(files[:i], File{Name: file, Size: at})
+		files = append(files[:i], binlog.File{Name: file, Size: at})
 	}
 	return files, err
 }
 
 // binlogEndsBeforeReadPosition reports whether the binlog ends before a position that was already
 // read.
-func binlogEndsBeforeReadPosition(endFile string, endOffset uint64, read TransactionEnd) bool {
-	_, last, err := SplitFileName(endFile)
-	_, number, readErr := SplitFileName(read.File) // read.file is initially ""
+func binlogEndsBeforeReadPosition(endFile string, endOffset uint64, read binlog.TransactionEnd) bool {
+	_, last, err := binlog.SplitFileName(endFile)
+	_, number, readErr := binlog.SplitFileName(read.File) // read.file is initially ""
 	return err == nil && readErr == nil && (last < number || last == number && endOffset < read.Offset)
 }
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 )
 
 // Open starts reading the binlog after a position. It fails if the server never reached the
@@ -22,7 +23,7 @@ func (s *Source) Open(ctx context.Context, from source.Position, memory source.P
 	return st, nil
 }
 
-func (s *Source) open(ctx context.Context, checkpoint Position, memory source.PipelineState) (*stream, error) {
+func (s *Source) open(ctx context.Context, checkpoint binlog.Position, memory source.PipelineState) (*stream, error) {
 	from, err := s.resumer.findStart(ctx, checkpoint, memory)
 	if err != nil {
 		return nil, err
@@ -106,7 +107,7 @@ func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineSt
 	if err := memory.SaveCapturedTables(ctx, covered, nil); err != nil {
 		return "", fmt.Errorf("storing the list of captured tables: %w", err)
 	}
-	Origin{FilePosition: UnreadOn(c.server.uuid), Mark: r.galera.markIfNeeded()}.Save(memory)
+	binlog.Origin{FilePosition: binlog.UnreadOn(c.server.uuid), Mark: r.galera.markIfNeeded()}.Save(memory)
 	return at.Encode(), nil
 }
 

@@ -7,6 +7,7 @@ import (
 	"github.com/go-mysql-org/go-mysql/replication"
 
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 )
 
 // No test server has the InnoDB-based binlog of MariaDB 12.3, so these tests simulate its
@@ -16,14 +17,14 @@ import (
 // an offset past the end of the binlog.
 func TestMonitor_EstimatesOffsetInInnoDBBinlog(t *testing.T) {
 	const file = "binlog-000003.ibb"
-	at := func(position source.Position) Position {
-		p, err := ParsePosition(position)
+	at := func(position source.Position) binlog.Position {
+		p, err := binlog.ParsePosition(position)
 		if err != nil {
 			t.Fatal(err)
 		}
 		return p
 	}
-	j, m := decoderAt(KindMariaDB), new(monitor)
+	j, m := decoderAt(binlog.KindMariaDB), new(monitor)
 	for _, e := range []struct {
 		kind replication.EventType
 		body []byte
@@ -37,11 +38,11 @@ func TestMonitor_EstimatesOffsetInInnoDBBinlog(t *testing.T) {
 		t.Errorf("got the place %+v, which is behind the end of the log", m.streamPosition())
 	}
 	for _, tt := range []struct {
-		last   TransactionEnd
+		last   binlog.TransactionEnd
 		behind int64
-	}{{TransactionEnd{At: at("mariadb:0-1-7"), File: file, Offset: 20000}, 0}, {TransactionEnd{At: at("mariadb:0-1-9"), File: file, Offset: 20500}, 500}} {
+	}{{binlog.TransactionEnd{At: at("mariadb:0-1-7"), File: file, Offset: 20000}, 0}, {binlog.TransactionEnd{At: at("mariadb:0-1-9"), File: file, Offset: 20500}, 500}} {
 		m.inferStreamOffset(tt.last)
-		m.files = []File{{Name: file, Size: tt.last.Offset}}
+		m.files = []binlog.File{{Name: file, Size: tt.last.Offset}}
 		if got := m.lagBytes(); got != tt.behind {
 			t.Errorf("at %s: got %d bytes behind, want %d", tt.last.At.Encode(), got, tt.behind)
 		}
@@ -49,7 +50,9 @@ func TestMonitor_EstimatesOffsetInInnoDBBinlog(t *testing.T) {
 }
 
 func TestSemiSync_DoesNotDelayMariaDBPositionWithoutFileName(t *testing.T) {
-	if _, ok := newSemiSync(true).takeCommittedPosition(func() (TransactionEnd, bool) { return TransactionEnd{At: Position{Kind: KindMariaDB}}, true }); !ok {
+	if _, ok := newSemiSync(true).takeCommittedPosition(func() (binlog.TransactionEnd, bool) {
+		return binlog.TransactionEnd{At: binlog.Position{Kind: binlog.KindMariaDB}}, true
+	}); !ok {
 		t.Error("got no position, and no answer of the server could release it")
 	}
 }

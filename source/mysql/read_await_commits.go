@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 )
 
 // AwaitOpenTransactions implements source.Reader. It waits for the transactions that were sent to
@@ -35,7 +36,7 @@ func (r *reader) awaitPendingCommits(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		last := &TransactionEnd{At: Position{Kind: KindMariaDB}, File: file, Offset: at}
+		last := &binlog.TransactionEnd{At: binlog.Position{Kind: binlog.KindMariaDB}, File: file, Offset: at}
 		settled = func(ctx context.Context) (bool, error) {
 			done, err := c.queryLastCommittedPosition(ctx)
 			return done.Includes(last), err

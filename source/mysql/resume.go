@@ -10,6 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 )
 
 // resumer decides where the streams of a pipeline resume, and remembers what one stream must know
@@ -34,13 +35,13 @@ func newResumer(servers *chooser, captured *captureState, log *slog.Logger) *res
 type start struct {
 	session *session
 	role    role
-	at      Position // may differ from the checkpoint after a failover
-	origin  *Origin  // of the checkpoint
+	at      binlog.Position // may differ from the checkpoint after a failover
+	origin  *binlog.Origin  // of the checkpoint
 }
 
 // findStart returns where reading resumes after a checkpoint, and first records the changes that
 // this skips. The caller must close the session.
-func (r *resumer) findStart(ctx context.Context, checkpoint Position, memory source.PipelineState) (_ *start, err error) {
+func (r *resumer) findStart(ctx context.Context, checkpoint binlog.Position, memory source.PipelineState) (_ *start, err error) {
 	checkpoint.Origin = r.originOf(checkpoint, memory)
 
 	c, at, verdict := r.proveContinuity(ctx, checkpoint, memory)
@@ -75,7 +76,7 @@ func (r *resumer) findStart(ctx context.Context, checkpoint Position, memory sou
 func (r *resumer) forgetLoss() { r.lostAt = "" }
 
 // connectIfRetained connects to a server that still has the binlog after a position.
-func (r *resumer) connectIfRetained(ctx context.Context, at Position) (*session, error) {
+func (r *resumer) connectIfRetained(ctx context.Context, at binlog.Position) (*session, error) {
 	if r.servers.dialer.mariaDB() { // MariaDB reveals a purge only to a dump request
 		_, err := r.servers.serverForSeek(ctx, at)
 		if err := r.catchUp.asRetryableIfCatchingUp(err); err != nil {
@@ -90,7 +91,7 @@ func (r *resumer) connectIfRetained(ctx context.Context, at Position) (*session,
 // proveContinuity decides where a stream resumes. It returns a server and a position only with the
 // answers Continuous and Forked. resume_position.go examines one server, and resume_failover.go
 // chooses among several.
-func (r *resumer) proveContinuity(ctx context.Context, checkpoint Position, memory source.PipelineState) (*session, Position, source.Verdict) {
+func (r *resumer) proveContinuity(ctx context.Context, checkpoint binlog.Position, memory source.PipelineState) (*session, binlog.Position, source.Verdict) {
 	last, known := r.readAhead.Begin(memory)
 	c, err := r.servers.connectForResume(ctx, checkpoint)
 	err = r.catchUp.asRetryableIfCatchingUp(err)
@@ -103,7 +104,7 @@ func (r *resumer) proveContinuity(ctx context.Context, checkpoint Position, memo
 		lost, err := r.mayLackPublished(ctx, c, checkpoint, last, known)
 		if err != nil {
 			c.close()
-			return nil, Position{}, source.Verdict{Err: err}
+			return nil, binlog.Position{}, source.Verdict{Err: err}
 		}
 		if lost {
 			return c, checkpoint, source.Verdict{Continuity: source.Forked}
@@ -111,12 +112,12 @@ func (r *resumer) proveContinuity(ctx context.Context, checkpoint Position, memo
 		read := checkpoint.Origin.Server
 		return c, checkpoint, source.Verdict{Continuity: source.Continuous, Moved: read != (gtid.UUID{}) && read != c.server.uuid}
 	case source.IsLostLog(err): // RecoverFromLogLoss asks for the proof, after a grace period
-		return nil, Position{}, source.Verdict{Continuity: source.Related, Err: err}
+		return nil, binlog.Position{}, source.Verdict{Continuity: source.Related, Err: err}
 	case !r.captured.skipUnreadable || kafkasync.ClassOf(err) != kafkasync.Stop:
 	case isBehind && behind.fork.Kind != "":
 		c, connectErr := r.servers.connectForResume(ctx, behind.fork)
 		if connectErr != nil {
-			return nil, Position{}, source.Verdict{Err: connectErr}
+			return nil, binlog.Position{}, source.Verdict{Err: connectErr}
 		}
 		if getsNewTransactions(ctx, c) && r.servers.requireSharedHistory(ctx, c, memory.PositionMinutesAgo(), memory) == nil {
 			r.log.WarnContext(ctx, "the server lacks transactions that were published before a failover; reading continues without them",
@@ -128,13 +129,13 @@ func (r *resumer) proveContinuity(ctx context.Context, checkpoint Position, memo
 		// Waiting would prove no more, so the error names the position, and gets no grace period.
 		end, proofErr := r.endOfRelatedServer(ctx, memory)
 		if proofErr == nil {
-			return nil, Position{}, source.Verdict{Continuity: source.Related, Err: &source.LostError{Err: err, After: end}}
+			return nil, binlog.Position{}, source.Verdict{Continuity: source.Related, Err: &source.LostError{Err: err, After: end}}
 		}
 		if kafkasync.ClassOf(proofErr) != kafkasync.Stop {
 			err = proofErr
 		}
 	}
-	return nil, Position{}, source.Verdict{Err: err}
+	return nil, binlog.Position{}, source.Verdict{Err: err}
 }
 
 // getsNewTransactions reports whether the server is a primary or a running replica. Any other is no
@@ -173,7 +174,7 @@ type published struct {
 // mayLackPublished reports whether another server, which has the checkpoint, may lack transactions
 // that were published after it. If last is not known, it assumes so, provided that the pipeline may
 // repair them. A Galera cluster or a group logs only what its other members have received.
-func (r *resumer) mayLackPublished(ctx context.Context, c *session, checkpoint Position, last published, known bool) (bool, error) {
+func (r *resumer) mayLackPublished(ctx context.Context, c *session, checkpoint binlog.Position, last published, known bool) (bool, error) {
 	if checkpoint.Origin.File == "" || checkpoint.WasReadFrom(c.server.uuid) {
 		return false, nil
 	}
@@ -185,7 +186,7 @@ func (r *resumer) mayLackPublished(ctx context.Context, c *session, checkpoint P
 		return r.captured.skipUnreadable, nil
 	}
 	for _, text := range []source.Position{last.end, source.Position(string(checkpoint.Kind) + ":" + last.open)} {
-		if at, err := ParsePosition(text); err == nil && at.Kind == checkpoint.Kind {
+		if at, err := binlog.ParsePosition(text); err == nil && at.Kind == checkpoint.Kind {
 			if has, err := c.binlogContains(ctx, at); err != nil || !has {
 				return err == nil, err
 			}
@@ -197,7 +198,7 @@ func (r *resumer) mayLackPublished(ctx context.Context, c *session, checkpoint P
 // ValidateSeek checks a position that an operator has chosen. Reading can start at any position
 // that the server has reached, if it still has the binlog that follows.
 func (r *resumer) ValidateSeek(ctx context.Context, from, to source.Position) (skips bool, err error) {
-	at, err := ParsePosition(to)
+	at, err := binlog.ParsePosition(to)
 	if err != nil {
 		return false, &kafkasync.Fault{
 			Class: kafkasync.Stop, What: err.Error(), Fix: "write the position in the format that `kafkasync position show` prints",
@@ -208,7 +209,7 @@ func (r *resumer) ValidateSeek(ctx context.Context, from, to source.Position) (s
 		return false, err
 	}
 	r.chosen.Store(&chosenPosition{to, on.uuid})
-	was, err := ParsePosition(from)
+	was, err := binlog.ParsePosition(from)
 	if err != nil {
 		return true, nil //nolint:nilerr // there is none yet, or it is of another kind of database
 	}
@@ -223,26 +224,26 @@ type chosenPosition struct {
 
 // originOf returns the origin of the checkpoint. A skip clears the saved origin until the
 // checkpoint next moves, so meanwhile only the node that chose the position knows its server.
-func (r *resumer) originOf(checkpoint Position, memory source.CaptureState) *Origin {
-	o := SavedOrigin(memory)
+func (r *resumer) originOf(checkpoint binlog.Position, memory source.CaptureState) *binlog.Origin {
+	o := binlog.SavedOrigin(memory)
 	if chosen := r.chosen.Load(); o.File == "" && chosen != nil && chosen.at == checkpoint.Encode() {
-		o.FilePosition = UnreadOn(chosen.server)
+		o.FilePosition = binlog.UnreadOn(chosen.server)
 	}
 	return o
 }
 
 // parseCheckpoint parses the pipeline's checkpoint. If that fails, the checkpoint is assumed to
 // date from when the pipeline's source was Postgres.
-func parseCheckpoint(d *dialer, from source.Position) (Position, error) {
-	at, err := ParsePosition(from)
+func parseCheckpoint(d *dialer, from source.Position) (binlog.Position, error) {
+	at, err := binlog.ParsePosition(from)
 	if err != nil {
-		return Position{}, d.withPipelineName(faults.DatabaseKindChangedFault(d.flavour, string(from)))
+		return binlog.Position{}, d.withPipelineName(faults.DatabaseKindChangedFault(d.flavour, string(from)))
 	}
 	return at, nil
 }
 
 // serverForSeek returns the server that can send the binlog after a position.
-func (s *chooser) serverForSeek(ctx context.Context, at Position) (server, error) {
+func (s *chooser) serverForSeek(ctx context.Context, at binlog.Position) (server, error) {
 	c, err := s.connectForResume(ctx, at)
 	if err != nil {
 		return server{}, err

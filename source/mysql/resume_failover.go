@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 )
 
 // chooser finds the server of a URL whose binlog continues a position. It remembers nothing.
@@ -27,7 +28,7 @@ func newChooser(d *dialer, dumps *dumper) *chooser { return &chooser{d, dumps} }
 // usually the first writable server, unless it is an old primary that was restarted. An old primary
 // is writable if its option file does not set read_only, but lacks the transactions read since the
 // failover.
-func (s *chooser) connectForResume(ctx context.Context, at Position) (*session, error) {
+func (s *chooser) connectForResume(ctx context.Context, at binlog.Position) (*session, error) {
 	if len(s.dialer.hosts) == 1 {
 		return s.connectToBestServer(ctx, at)
 	}
@@ -48,7 +49,7 @@ func (s *chooser) connectForResume(ctx context.Context, at Position) (*session, 
 
 // connectToBestServer is connectForResume for a single host, which may alternate between servers.
 // A writable server decides, even with an error: redial.Watch would end a stream from any other.
-func (s *chooser) connectToBestServer(ctx context.Context, at Position) (best *session, refused error) {
+func (s *chooser) connectToBestServer(ctx context.Context, at binlog.Position) (best *session, refused error) {
 	bestRank := -1
 	for n := 0; n < redial.Attempts && (best == nil || best.server.readOnly); n++ {
 		c, err := s.dialer.connect(ctx)
@@ -95,7 +96,7 @@ func resumeRank(found server, err error) (rank int) {
 //
 // The argument refused says why the old primary was rejected, and is returned if no server
 // qualifies. If a server is still catching up, that server's error is returned instead.
-func (s *chooser) connectToNewPrimary(ctx context.Context, old *session, at Position, refused error) (*session, error) {
+func (s *chooser) connectToNewPrimary(ctx context.Context, old *session, at binlog.Position, refused error) (*session, error) {
 	// The hosts before the old primary were tried already, but may only have timed out.
 	others := slices.DeleteFunc(slices.Clone(s.dialer.hosts), func(host string) bool { return host == old.server.host })
 	for _, host := range others {
@@ -159,9 +160,9 @@ type behindError struct {
 	error
 
 	host          string
-	missing       uint64   // number of transactions, estimated from their sequence numbers
-	fork          Position // the position without those transactions; zero if unknown
-	hasReplicated bool     // false for a server that has only ever been a primary
+	missing       uint64          // number of transactions, estimated from their sequence numbers
+	fork          binlog.Position // the position without those transactions; zero if unknown
+	hasReplicated bool            // false for a server that has only ever been a primary
 }
 
 func (e *behindError) Unwrap() error { return e.error }

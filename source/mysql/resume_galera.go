@@ -9,12 +9,13 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 )
 
 // requireClusterReached returns an error unless the server has passed a mark. known is false if
 // there is no mark, or the server is not a Galera member.
-func requireClusterReached(ctx context.Context, c *session, mark GaleraMark) (known bool, err error) {
-	if mark == (GaleraMark{}) {
+func requireClusterReached(ctx context.Context, c *session, mark binlog.GaleraMark) (known bool, err error) {
+	if mark == (binlog.GaleraMark{}) {
 		return false, nil
 	}
 	r, err := c.queryRole(ctx)
@@ -36,10 +37,10 @@ var errOtherNumbering = errors.New("wsrep_gtid_mode is OFF")
 // requireSameNumbering returns an error if the GTIDs of a checkpoint may name other transactions on
 // this server. Without wsrep_gtid_mode, they are valid only in the binlog that they were read from,
 // which a state transfer replaces.
-func requireSameNumbering(ctx context.Context, c *session, r role, at Position) error {
+func requireSameNumbering(ctx context.Context, c *session, r role, at binlog.Position) error {
 	o := at.Origin
 	switch {
-	case o == nil, o.Mark == (GaleraMark{}) && !r.galera.numbersAlone():
+	case o == nil, o.Mark == (binlog.GaleraMark{}) && !r.galera.numbersAlone():
 		return nil
 	case o.File == "" && !r.applies: // the only member
 		return nil
@@ -60,8 +61,8 @@ func requireSameNumbering(ctx context.Context, c *session, r role, at Position) 
 
 // binlogContinues reports whether the binlog still has the checkpoint where it was read, or begins
 // with it. If the binlog begins even later, the request for it reports the purge.
-func binlogContinues(ctx context.Context, c *session, at Position) (bool, error) {
-	if at.Origin.File == UnreadFile {
+func binlogContinues(ctx context.Context, c *session, at binlog.Position) (bool, error) {
+	if at.Origin.File == binlog.UnreadFile {
 		return true, nil
 	}
 	there, found, err := gtidsAt(ctx, c, at.Origin.File, at.Origin.Offset)
@@ -72,7 +73,7 @@ func binlogContinues(ctx context.Context, c *session, at Position) (bool, error)
 	if err != nil || len(files) == 0 {
 		return false, err
 	}
-	there, found, err = gtidsAt(ctx, c, files[0].Name, FirstOffset)
+	there, found, err = gtidsAt(ctx, c, files[0].Name, binlog.FirstOffset)
 	return found && there.Reached(at.Maria), err
 }
 
@@ -90,7 +91,7 @@ func gtidsAt(ctx context.Context, c *session, file string, offset uint32) (at gt
 // Writes that Galera does not replicate, as to Aria and MEMORY tables, get GTIDs in other domains.
 // This member lacks those of the other, and would send its own from its very first binlog file. So
 // these domains start with the file that has the shared GTID. Any other position is unchanged.
-func adaptToMember(ctx context.Context, c *session, m galeraMember, at Position) (Position, error) {
+func adaptToMember(ctx context.Context, c *session, m galeraMember, at binlog.Position) (binlog.Position, error) {
 	shared, ok := at.Maria.Newest(m.domain)
 	if !m.sharesGTIDs || !ok || at.WasReadFrom(c.server.uuid) {
 		return at, nil
@@ -103,7 +104,7 @@ func adaptToMember(ctx context.Context, c *session, m galeraMember, at Position)
 	files, err := c.binlogFiles(ctx)
 	var start gtid.MariaPosition
 	for i := len(files) - 1; i >= 0 && err == nil; i-- {
-		if start, _, err = gtidsAt(ctx, c, files[i].Name, FirstOffset); start.TransactionsBehind(shared) > 0 {
+		if start, _, err = gtidsAt(ctx, c, files[i].Name, binlog.FirstOffset); start.TransactionsBehind(shared) > 0 {
 			break
 		}
 	}

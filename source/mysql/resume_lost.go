@@ -8,6 +8,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 )
 
 // A server can lose the end of its binlog in a crash (with sync_binlog other than 1), a restore or
@@ -32,7 +33,7 @@ func newBinlogLostError(fault error) error {
 // recordGapsIfBinlogLost records a gap (missed changes) for all tables if err is a
 // binlogLostError, and returns err. It does so once per position, because a waiting pipeline is
 // restarted repeatedly.
-func (r *resumer) recordGapsIfBinlogLost(ctx context.Context, err error, memory source.PipelineState, at Position) error {
+func (r *resumer) recordGapsIfBinlogLost(ctx context.Context, err error, memory source.PipelineState, at binlog.Position) error {
 	if !errors.As(err, new(*binlogLostError)) || r.lostAt == at.Encode() {
 		return err
 	}
@@ -49,8 +50,8 @@ func (r *resumer) recordGapsIfBinlogLost(ctx context.Context, err error, memory 
 //
 // The server may reuse the lost GTIDs, so that new transactions seem to have been read already. A
 // server reuses only its own GTIDs, so the check is skipped if the position contains none of them.
-func (r *resumer) detectBinlogTruncation(ctx context.Context, c *session, memory source.PipelineState, at Position) error {
-	read := SavedOrigin(memory)
+func (r *resumer) detectBinlogTruncation(ctx context.Context, c *session, memory source.PipelineState, at binlog.Position) error {
+	read := binlog.SavedOrigin(memory)
 	since := func(known source.Coverage) bool { return known.Since != at.Encode() }
 	if read.File == "" || read.Server != c.server.uuid || !slices.ContainsFunc(memory.CapturedTables(), since) {
 		return nil
@@ -146,12 +147,12 @@ func (s *chooser) requireSharedHistory(ctx context.Context, c *session, pos sour
 	if err != nil {
 		return err
 	}
-	read := SavedOrigin(memory)
+	read := binlog.SavedOrigin(memory)
 	if known, err := requireClusterReached(ctx, c, read.Mark); known || err != nil {
 		return err
 	}
 	if read.Server == c.server.uuid {
-		at.Origin = &Origin{FilePosition: FilePosition{Server: read.Server, File: UnreadFile}}
+		at.Origin = &binlog.Origin{FilePosition: binlog.FilePosition{Server: read.Server, File: binlog.UnreadFile}}
 	}
 	err = verifyResume(ctx, c, at)
 	var lost *binlogLostError
@@ -166,7 +167,7 @@ func (s *chooser) requireSharedHistory(ctx context.Context, c *session, pos sour
 		return filesErr
 	}
 	if len(files) > 0 {
-		if _, number, err := SplitFileName(files[0].Name); err == nil && number == 1 {
+		if _, number, err := binlog.SplitFileName(files[0].Name); err == nil && number == 1 {
 			return nil
 		}
 	}

@@ -12,15 +12,16 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 )
 
 // verifyResume checks that the server's binlog can be read from a position: it has the same
 // history, it has reached the position, and nothing after the position was purged.
-func verifyResume(ctx context.Context, c *session, at Position) error {
+func verifyResume(ctx context.Context, c *session, at binlog.Position) error {
 	switch {
-	case at.Kind == KindMariaDB && c.mariaDB():
+	case at.Kind == binlog.KindMariaDB && c.mariaDB():
 		return verifyResumeMariaDB(ctx, c, at)
-	case at.Kind == KindMySQL && !c.mariaDB():
+	case at.Kind == binlog.KindMySQL && !c.mariaDB():
 		if !c.server.gtid {
 			return &kafkasync.Fault{
 				Class: kafkasync.Stop, What: fmt.Sprintf("the stored position contains GTIDs, but gtid_mode is not ON on the server at %s", c.server.host),
@@ -28,13 +29,13 @@ func verifyResume(ctx context.Context, c *session, at Position) error {
 			}
 		}
 		return verifyResumeMySQL(ctx, c, at)
-	case at.Kind == KindFile && !c.mariaDB():
+	case at.Kind == binlog.KindFile && !c.mariaDB():
 		return verifyResumeAtFilePosition(ctx, c, at.File)
 	}
 	return faults.DatabaseKindChangedFault(c.server.flavour, string(at.Encode()))
 }
 
-func verifyResumeMySQL(ctx context.Context, c *session, from Position) error {
+func verifyResumeMySQL(ctx context.Context, c *session, from binlog.Position) error {
 	at := from.Set
 	rows, err := c.queryStrings(ctx, "reading the binlog's GTID state", "SELECT @@global.gtid_executed, @@global.gtid_purged")
 	if err != nil {
@@ -72,7 +73,7 @@ func verifyResumeMySQL(ctx context.Context, c *session, from Position) error {
 
 // verifyResumeMariaDB checks that MariaDB's binlog has reached every GTID of a position. It cannot
 // detect a purged binlog, which MariaDB reports only when the binlog is requested.
-func verifyResumeMariaDB(ctx context.Context, c *session, from Position) error {
+func verifyResumeMariaDB(ctx context.Context, c *session, from binlog.Position) error {
 	r, err := c.queryRole(ctx)
 	if err != nil {
 		return err
@@ -156,7 +157,7 @@ func ownServerID(ctx context.Context, c *session) (uint32, error) {
 	return uint32(number), nil
 }
 
-func verifyResumeAtFilePosition(ctx context.Context, c *session, at FilePosition) error {
+func verifyResumeAtFilePosition(ctx context.Context, c *session, at binlog.FilePosition) error {
 	if at.Server != c.server.uuid {
 		return serverMismatchFault(c.server.host,
 			fmt.Sprintf("its server_uuid is %s, but the stored binlog file and offset are valid only on %s", c.server.uuid, at.Server))
@@ -168,7 +169,7 @@ func verifyResumeAtFilePosition(ctx context.Context, c *session, at FilePosition
 	if how := at.DescribeTruncation(files); how != "" {
 		return newBinlogLostError(lostTransactionsFault(errors.New(how)))
 	}
-	if slices.ContainsFunc(files, func(f File) bool { return f.Name == at.File }) {
+	if slices.ContainsFunc(files, func(f binlog.File) bool { return f.Name == at.File }) {
 		return nil
 	}
 	return source.WrapInLostError(binlogPurgedFault(errors.New("missing file: " + at.File)))
@@ -176,8 +177,8 @@ func verifyResumeAtFilePosition(ctx context.Context, c *session, at FilePosition
 
 // positionHasLocalGTIDs reports whether a position contains transactions that originated on this
 // server. It applies only to GTID positions; verifyResumeAtFilePosition checks file positions.
-func positionHasLocalGTIDs(ctx context.Context, c *session, at Position) (bool, error) {
-	if at.Kind != KindMariaDB {
+func positionHasLocalGTIDs(ctx context.Context, c *session, at binlog.Position) (bool, error) {
+	if at.Kind != binlog.KindMariaDB {
 		return at.Set.HasTransactionFrom(c.server.uuid), nil
 	}
 	own, err := ownServerID(ctx, c)
@@ -188,7 +189,7 @@ func positionHasLocalGTIDs(ctx context.Context, c *session, at Position) (bool, 
 // to the binlog, rather than deleted from it. That is the case if they came from another server and
 // this server does not log replicated changes. It returns false if the position was read from a
 // different server, because the pipeline may then still need these transactions.
-func werePurgedGTIDsNeverLogged(ctx context.Context, c *session, at Position, purged gtid.Set) (bool, error) {
+func werePurgedGTIDsNeverLogged(ctx context.Context, c *session, at binlog.Position, purged gtid.Set) (bool, error) {
 	if !at.WasReadFrom(c.server.uuid) || purged.HasTransactionFrom(c.server.uuid) {
 		return false, nil
 	}
@@ -199,8 +200,8 @@ func werePurgedGTIDsNeverLogged(ctx context.Context, c *session, at Position, pu
 // positionWithUnloggedGTIDs returns the position to send in the binlog dump request. It extends the
 // given position by the GTIDs of transactions that MySQL applied without logging them. The server
 // would refuse a request without these GTIDs. The stream adds them to the checkpoint later.
-func positionWithUnloggedGTIDs(ctx context.Context, c *session, r role, at Position) (Position, error) {
-	if r.disabledLogVariable == "" || at.Kind != KindMySQL {
+func positionWithUnloggedGTIDs(ctx context.Context, c *session, r role, at binlog.Position) (binlog.Position, error) {
+	if r.disabledLogVariable == "" || at.Kind != binlog.KindMySQL {
 		return at, nil
 	}
 	purged, err := c.queryPurgedGTIDs(ctx)

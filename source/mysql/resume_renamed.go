@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 )
 
 // maxEventsBeforeStop bounds the unread events among which isRenamedOrigin looks for a shutdown.
@@ -17,9 +19,9 @@ const maxEventsBeforeStop = 100
 // which may lack the last commits. The binlog proves more. If the server has written the
 // checkpoint's transaction at the same offset, and a clean shutdown follows, it has lost nothing.
 // Any error proves nothing, so that the server counts as another one.
-func isRenamedOrigin(ctx context.Context, c *session, at Position) bool {
+func isRenamedOrigin(ctx context.Context, c *session, at binlog.Position) bool {
 	read := at.Origin
-	if at.Kind != KindMariaDB || read.File == "" || read.File == UnreadFile || at.WasReadFrom(c.server.uuid) {
+	if at.Kind != binlog.KindMariaDB || read.File == "" || read.File == binlog.UnreadFile || at.WasReadFrom(c.server.uuid) {
 		return false
 	}
 

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 )
 
 // role is a server's role in replication.
@@ -242,7 +243,7 @@ func (d *dialer) queryRoleAmongHosts(ctx context.Context, c *session) (role, err
 		return r, err
 	}
 	c.peersAsked = time.Now()
-	var newest atomic.Pointer[Position]
+	var newest atomic.Pointer[binlog.Position]
 	var peers sync.WaitGroup
 	for _, host := range slices.DeleteFunc(slices.Clone(d.hosts), func(host string) bool { return host == c.server.host }) {
 		peers.Go(func() {
@@ -255,24 +256,24 @@ func (d *dialer) queryRoleAmongHosts(ctx context.Context, c *session) (role, err
 		return r, nil
 	}
 	own, err := c.currentPosition(ctx)
-	if err == nil && newest.Load().Set.Minus(own.Set).HasTransactionFrom(ParseUUIDOrZero(r.group)) {
+	if err == nil && newest.Load().Set.Minus(own.Set).HasTransactionFrom(binlog.ParseUUIDOrZero(r.group)) {
 		r.cutOff = "its replication group has elected another primary"
 	}
 	return r, err
 }
 
 // binlogEndOfGroupPrimary returns false unless host responds, and is a writable member of a group.
-func (d *dialer) binlogEndOfGroupPrimary(ctx context.Context, host, group string) (Position, bool) {
+func (d *dialer) binlogEndOfGroupPrimary(ctx context.Context, host, group string) (binlog.Position, bool) {
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
 	c, err := d.connectTo(ctx, host)
 	if err != nil {
-		return Position{}, false
+		return binlog.Position{}, false
 	}
 	defer c.close()
 	rows, err := c.queryStrings(ctx, "identifying the server's group", "SELECT @@global.group_replication_group_name")
 	if err != nil || c.server.readOnly || rows[0][0] != group {
-		return Position{}, false
+		return binlog.Position{}, false
 	}
 	end, err := c.currentPosition(ctx)
 	return end, err == nil

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 )
 
 // semiSync delays a checkpoint until the server has committed all transactions up to it. With
@@ -17,9 +18,9 @@ type semiSync struct {
 	released chan struct{} // signaled when the position may be released
 
 	mu              sync.Mutex
-	waitsForReplica bool            // the server waits for a replica before it commits
-	done            Committed       // as of the last poll
-	next            *TransactionEnd // the waiting position, or nil
+	waitsForReplica bool                   // the server waits for a replica before it commits
+	done            binlog.Committed       // as of the last poll
+	next            *binlog.TransactionEnd // the waiting position, or nil
 	since           time.Time
 }
 
@@ -31,7 +32,7 @@ func newSemiSync(waitsForReplica bool) *semiSync {
 // there is no new position, or if the position's transactions are still waiting for a replica's
 // acknowledgement. readLatest must return the end of the last transaction that the stream has read,
 // or false if there is no new one.
-func (s *semiSync) takeCommittedPosition(readLatest func() (TransactionEnd, bool)) (newest TransactionEnd, ok bool) {
+func (s *semiSync) takeCommittedPosition(readLatest func() (binlog.TransactionEnd, bool)) (newest binlog.TransactionEnd, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.next == nil {
@@ -41,7 +42,7 @@ func (s *semiSync) takeCommittedPosition(readLatest func() (TransactionEnd, bool
 		//   - A MariaDB GTID position without a file name. This is either the stream's start
 		//     position, which covers no newly read transaction, or a position in an InnoDB-based
 		//     binlog, which is written as part of the commit.
-		if !moved || !s.waitsForReplica || e.At.Kind == KindFile || e.At.Kind == KindMariaDB && e.File == "" {
+		if !moved || !s.waitsForReplica || e.At.Kind == binlog.KindFile || e.At.Kind == binlog.KindMariaDB && e.File == "" {
 			return e, moved
 		}
 		e.At = e.At.Clone() // the decoder mutates it
@@ -49,7 +50,7 @@ func (s *semiSync) takeCommittedPosition(readLatest func() (TransactionEnd, bool
 	}
 	if s.waitsForReplica && !s.done.Includes(s.next) {
 		wait.Notify(s.pending)
-		return TransactionEnd{}, false
+		return binlog.TransactionEnd{}, false
 	}
 	newest, s.next = *s.next, nil
 	return newest, true
@@ -73,7 +74,7 @@ func (s *semiSync) isEnabled() bool {
 
 // updateCommittedPosition records how far the server has committed. It returns how long the pending
 // checkpoint has been waiting for a commit, or 0 if none is waiting.
-func (s *semiSync) updateCommittedPosition(committed Committed) (waited time.Duration) {
+func (s *semiSync) updateCommittedPosition(committed binlog.Committed) (waited time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.done = committed

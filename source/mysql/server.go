@@ -12,6 +12,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 )
 
 // server identifies a server, and holds the properties that matter for reading its binlog.
@@ -119,20 +120,20 @@ func compareVersion(version string, major, minor int) (order int, ok bool) {
 }
 
 // currentPosition returns the end of the server's binlog as a position at which reading can start.
-func (c *session) currentPosition(ctx context.Context) (Position, error) {
+func (c *session) currentPosition(ctx context.Context) (binlog.Position, error) {
 	switch {
 	case c.mariaDB():
 		at, err := queryValue(ctx, c, "reading the current binlog position", "SELECT @@global.gtid_binlog_pos", gtid.ParseMariaPosition)
-		return Position{Kind: KindMariaDB, Maria: at}, err
+		return binlog.Position{Kind: binlog.KindMariaDB, Maria: at}, err
 	case c.server.gtid:
 		at, err := queryValue(ctx, c, "reading the current binlog position", "SELECT @@global.gtid_executed", gtid.ParseSet)
-		return Position{Kind: KindMySQL, Set: at}, err
+		return binlog.Position{Kind: binlog.KindMySQL, Set: at}, err
 	default:
 		file, at, err := c.binlogEnd(ctx)
 		if err == nil && at > 1<<32-1 {
 			err = fmt.Errorf("the binlog file %s is larger than 4 GiB; run FLUSH BINARY LOGS so that reading can begin in a new file", file)
 		}
-		return Position{Kind: KindFile, File: FilePosition{Server: c.server.uuid, File: file, Offset: uint32(at)}}, err
+		return binlog.Position{Kind: binlog.KindFile, File: binlog.FilePosition{Server: c.server.uuid, File: file, Offset: uint32(at)}}, err
 	}
 }
 
@@ -163,25 +164,25 @@ func (c *session) binlogEnd(ctx context.Context) (file string, at uint64, err er
 }
 
 // binlogFiles lists the files of the binlog with their sizes.
-func (c *session) binlogFiles(ctx context.Context) ([]File, error) {
+func (c *session) binlogFiles(ctx context.Context) ([]binlog.File, error) {
 	rows, err := c.queryStrings(ctx, "listing the binlog files", "SHOW BINARY LOGS")
 	if err != nil {
 		return nil, err
 	}
-	files := make([]File, len(rows))
+	files := make([]binlog.File, len(rows))
 	for i, row := range rows {
 		size, err := strconv.ParseUint(row[1], 10, 64)
 		if err != nil {
 			return nil, fmt.Errorf("listing the binlog files: %w", err)
 		}
-		files[i] = File{Name: row[0], Size: size}
+		files[i] = binlog.File{Name: row[0], Size: size}
 	}
 	return files, nil
 }
 
 // binlogContains reports whether the server's binlog contains everything up to end, the end of
 // another server's binlog.
-func (c *session) binlogContains(ctx context.Context, end Position) (bool, error) {
+func (c *session) binlogContains(ctx context.Context, end binlog.Position) (bool, error) {
 	if c.mariaDB() {
 		lacks, _, _, err := c.missingGTIDs(ctx, end.Maria)
 		return len(lacks) == 0, err

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 )
 
 // NewCaughtUpCheck implements source.CatchUpChecker. It returns a function that reports whether a
@@ -14,7 +15,7 @@ func (s *Source) NewCaughtUpCheck(ctx context.Context, checkpoint source.Positio
 		return nil, s.dialer.withPipelineName(err)
 	}
 	return func(p source.Position) bool {
-		at, err := ParsePosition(p)
+		at, err := binlog.ParsePosition(p)
 		return err == nil && at.HasReached(end)
 	}, nil
 }
@@ -23,8 +24,8 @@ func (s *Source) NewCaughtUpCheck(ctx context.Context, checkpoint source.Positio
 // before the row's change is visible. That can happen on MySQL without GTIDs, where the server does
 // not show whether a given transaction is visible.
 func (*Source) MayLoadBeforeVisible(checkpoint source.Position) bool {
-	at, err := ParsePosition(checkpoint)
-	return err != nil || at.Kind == KindFile
+	at, err := binlog.ParsePosition(checkpoint)
+	return err != nil || at.Kind == binlog.KindFile
 }
 
 // NewLoader returns a document loader without connecting. checkpoint returns the pipeline's

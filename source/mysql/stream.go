@@ -10,6 +10,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 	"github.com/kafkasync/kafkasync/source/mysql/events"
 )
 
@@ -291,7 +292,7 @@ func (s *stream) ClockOffset() time.Duration { return s.monitor.clock.Offset() }
 
 // Confirm only validates the position, because binlog retention does not depend on readers.
 func (s *stream) Confirm(_ context.Context, p source.Position) error {
-	if _, err := ParsePosition(p); err != nil {
+	if _, err := binlog.ParsePosition(p); err != nil {
 		return fmt.Errorf("confirming the position: %w", err)
 	}
 	return nil

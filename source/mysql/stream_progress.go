@@ -6,25 +6,26 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 )
 
 // rememberStart records what the next stream must know if this one reads no transaction. An earlier
 // stream may have published anything up to the end of the binlog.
-func (s *stream) rememberStart(from *start, end Position) {
+func (s *stream) rememberStart(from *start, end binlog.Position) {
 	member := from.role.galera
 	s.published = published{end: end.Encode()}
 	s.readAhead.Set(s.published)
 	s.monitor.marks.earlier = from.origin.Mark
 	s.monitor.marks.record(member.markIfNeeded(), time.Now())
-	if member.on && SavedOrigin(s.memory).Server != s.serverID {
-		s.saveOrigin(TransactionEnd{File: UnreadFile, Offset: FirstOffset})
+	if member.on && binlog.SavedOrigin(s.memory).Server != s.serverID {
+		s.saveOrigin(binlog.TransactionEnd{File: binlog.UnreadFile, Offset: binlog.FirstOffset})
 	}
 }
 
-func (s *stream) saveOrigin(e TransactionEnd) {
+func (s *stream) saveOrigin(e binlog.TransactionEnd) {
 	if e.File != "" {
-		read := FilePosition{Server: s.serverID, File: e.File, Offset: uint32(min(e.Offset, math.MaxUint32))}
-		Origin{FilePosition: read, Mark: s.monitor.marks.minutesAgo()}.Save(s.memory)
+		read := binlog.FilePosition{Server: s.serverID, File: e.File, Offset: uint32(min(e.Offset, math.MaxUint32))}
+		binlog.Origin{FilePosition: read, Mark: s.monitor.marks.minutesAgo()}.Save(s.memory)
 	}
 }
 
@@ -43,11 +44,11 @@ func (s *stream) trackReadAhead(b *source.Batch) {
 // markHistory keeps a mark that is five to ten minutes old, or else the oldest one known.
 type markHistory struct {
 	mu            sync.Mutex
-	earlier, next GaleraMark
+	earlier, next binlog.GaleraMark
 	since         time.Time // when next was recorded
 }
 
-func (h *markHistory) record(m GaleraMark, now time.Time) {
+func (h *markHistory) record(m binlog.GaleraMark, now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	switch {
@@ -60,7 +61,7 @@ func (h *markHistory) record(m GaleraMark, now time.Time) {
 	}
 }
 
-func (h *markHistory) minutesAgo() GaleraMark {
+func (h *markHistory) minutesAgo() binlog.GaleraMark {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.earlier

@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/findings"
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 	"github.com/kafkasync/kafkasync/source/mysql/events"
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
 )
@@ -57,7 +58,7 @@ type tableObserver interface {
 	// recordCatalogDefinition is called when a table's definition had to be read from the
 	// catalog. binlogEnd is where the binlog ended right after that query. keyIsUniqueIndex means
 	// that a unique index substitutes for the primary key.
-	recordCatalogDefinition(table string, keyIsUniqueIndex bool, binlogEnd TransactionEnd)
+	recordCatalogDefinition(table string, keyIsUniqueIndex bool, binlogEnd binlog.TransactionEnd)
 }
 
 // sizeOffset is the offset of the event size in an event header. The size includes the checksum.

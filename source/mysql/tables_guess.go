@@ -7,6 +7,7 @@ import (
 	"github.com/go-mysql-org/go-mysql/replication"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 	"github.com/kafkasync/kafkasync/source/mysql/ddl"
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
 )
@@ -18,7 +19,7 @@ import (
 type catalogGuess struct {
 	// asOf is the end of the binlog just after the catalog was queried. An ALTER TABLE beyond this
 	// position cannot have affected the definition that was read.
-	asOf TransactionEnd
+	asOf binlog.TransactionEnd
 	// keyIsUniqueIndex is true if the table has no primary key, so that a unique index identifies
 	// its rows.
 	keyIsUniqueIndex bool
@@ -26,7 +27,7 @@ type catalogGuess struct {
 
 // recordCatalogDefinition records that a table's rows are decoded with a definition from the
 // catalog. checkForMisdecodedRows later detects whether that definition was newer than the rows.
-func (h *statementHandler) recordCatalogDefinition(table string, keyIsUniqueIndex bool, binlogEnd TransactionEnd) {
+func (h *statementHandler) recordCatalogDefinition(table string, keyIsUniqueIndex bool, binlogEnd binlog.TransactionEnd) {
 	h.guesses[table] = catalogGuess{asOf: binlogEnd, keyIsUniqueIndex: keyIsUniqueIndex}
 }
 

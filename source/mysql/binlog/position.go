@@ -1,4 +1,6 @@
-package mysql
+// Package binlog names places in the binlog of MySQL and MariaDB, and compares and stores them. It
+// talks to no server.
+package binlog
 
 import (
 	"cmp"
