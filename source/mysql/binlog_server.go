@@ -11,86 +11,86 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
 )
 
-// binlogServer opens connections to one server, and to no other server that its address may lead to.
-type binlogServer struct {
-	dialer *dialer
-	server server
+// Pinned opens connections to one server, and to no other server that its address may lead to.
+type Pinned struct {
+	dialer *Dialer
+	Server Info
 }
 
-// pin returns the way to connect to a session's server again.
-func (d *dialer) pin(c *session) binlogServer { return binlogServer{d, c.server} }
+// Pin returns the way to connect to a session's server again.
+func (d *Dialer) Pin(c *Session) Pinned { return Pinned{d, c.Server} }
 
-// connect opens a session. It fails if the address now points to a different server.
-func (l binlogServer) connect(ctx context.Context) (*session, error) {
-	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
+// Connect opens a session. It fails if the address now points to a different server.
+func (l Pinned) Connect(ctx context.Context) (*Session, error) {
+	ctx, cancel := context.WithTimeout(ctx, ConnectTimeout)
 	defer cancel()
-	return redial.Find(func() (*session, error) {
-		c, err := l.dialer.connectTo(ctx, l.server.host)
-		if err == nil && c.server.identity != l.server.identity {
-			c.close()
-			return nil, redial.OtherServer(fmt.Errorf("the address %s now points to a different server", l.server.host))
+	return redial.Find(func() (*Session, error) {
+		c, err := l.dialer.ConnectTo(ctx, l.Server.Host)
+		if err == nil && c.Server.Identity != l.Server.Identity {
+			c.Close()
+			return nil, redial.OtherServer(fmt.Errorf("the address %s now points to a different server", l.Server.Host))
 		}
 		return c, err
 	})
 }
 
-// connectForDump opens the connection that will carry the binlog, through wrap. After an error, the
+// ConnectForDump opens the connection that will carry the binlog, through wrap. After an error, the
 // caller must close the connection that wrap was given.
-func (l binlogServer) connectForDump(ctx context.Context, wrap func(net.Conn) (net.Conn, error)) (*session, error) {
-	host := l.server.host
-	c, err := l.dialer.dial(ctx, host, l.server.tlsConfig, wrap)
+func (l Pinned) ConnectForDump(ctx context.Context, wrap func(net.Conn) (net.Conn, error)) (*Session, error) {
+	host := l.Server.Host
+	c, err := l.dialer.dial(ctx, host, l.Server.TLS, wrap)
 	if err != nil {
 		return nil, l.dialer.classifyConnectError(err, host)
 	}
 
 	c.disableCausalReads(ctx)
 
-	if err := l.dialer.identifyServer(ctx, c); err != nil {
+	if err := l.dialer.Identify(ctx, c); err != nil {
 		return nil, err
 	}
-	if c.server.identity != l.server.identity {
+	if c.Server.Identity != l.Server.Identity {
 		return nil, redial.OtherServer(&kafkasync.Fault{What: fmt.Sprintf("two consecutive connections to %s reached different servers", host)})
 	}
 
 	return c, nil
 }
 
-// watchAddress returns an error once the server's host leads to another server; see redial.Watch.
+// WatchAddress returns an error once the server's host leads to another server; see redial.Watch.
 // It does not notice a switch to another host of the URL.
-func (l binlogServer) watchAddress(ctx context.Context, onProblem func(error)) error {
+func (l Pinned) WatchAddress(ctx context.Context, onProblem func(error)) error {
 	probe := func(ctx context.Context) (redial.Server, error) {
-		c, err := l.dialer.connectTo(ctx, l.server.host)
+		c, err := l.dialer.ConnectTo(ctx, l.Server.Host)
 		if err != nil {
 			return redial.Server{}, err
 		}
-		defer c.close()
-		r, err := c.queryRole(ctx)
-		return redial.Server{Same: c.server.identity == l.server.identity, Primary: r.isPrimary()}, err
+		defer c.Close()
+		r, err := c.QueryRole(ctx)
+		return redial.Server{Same: c.Server.Identity == l.Server.Identity, Primary: r.IsPrimary()}, err
 	}
 	return redial.Watch(ctx, probe, onProblem)
 }
 
-// isRunningQuery reports whether the connection that has identified l.server is running a query.
-func (l binlogServer) isRunningQuery(ctx context.Context) (bool, error) {
-	c, err := l.connect(ctx)
+// IsRunningQuery reports whether the connection that has identified l.server is running a query.
+func (l Pinned) IsRunningQuery(ctx context.Context) (bool, error) {
+	c, err := l.Connect(ctx)
 	if err != nil {
 		return false, err
 	}
-	defer c.close()
-	command, _, err := c.threadState(ctx, l.server.thread)
+	defer c.Close()
+	command, _, err := c.threadState(ctx, l.Server.Thread)
 	return command != "" && command != "Sleep", err
 }
 
-// awaitIdleDump returns true once a dump thread is not busy, or false once ctx ends.
-func (l binlogServer) awaitIdleDump(ctx context.Context, thread string) bool {
+// AwaitIdleDump returns true once a dump thread is not busy, or false once ctx ends.
+func (l Pinned) AwaitIdleDump(ctx context.Context, thread string) bool {
 	busy := func(ctx context.Context) (bool, error) {
-		c, err := l.connect(ctx)
+		c, err := l.Connect(ctx)
 		if err != nil {
 			return false, err
 		}
-		defer c.close()
+		defer c.Close()
 
-		return c.isDumpBusy(ctx, thread)
+		return c.IsDumpBusy(ctx, thread)
 	}
 
 	_ = redial.WhileBusy(ctx, busy, func(ctx context.Context) error {
@@ -101,18 +101,18 @@ func (l binlogServer) awaitIdleDump(ctx context.Context, thread string) bool {
 	return ctx.Err() == nil
 }
 
-// isDumpBusy reports whether a dump thread is reading the binlog. If its connection is dead, the
+// IsDumpBusy reports whether a dump thread is reading the binlog. If its connection is dead, the
 // thread has ended, or waits for the request, for more transactions or for the network.
-func (c *session) isDumpBusy(ctx context.Context, thread string) (bool, error) {
+func (c *Session) IsDumpBusy(ctx context.Context, thread string) (bool, error) {
 	command, state, err := c.threadState(ctx, thread)
 	waits := command == "Sleep" || strings.Contains(state, "has sent all binlog") || state == "Sending to client" || state == "Writing to net"
 	return command != "" && !waits, err
 }
 
 // threadState returns what another connection of the same user is doing; "" if it has ended.
-func (c *session) threadState(ctx context.Context, thread string) (command, state string, err error) {
+func (c *Session) threadState(ctx context.Context, thread string) (command, state string, err error) {
 	const id, commandColumn, stateColumn = 0, 4, 6
-	rows, err := c.queryStrings(ctx, "checking whether the server is busy", "SHOW PROCESSLIST")
+	rows, err := c.QueryStrings(ctx, "checking whether the server is busy", "SHOW PROCESSLIST")
 	if i := slices.IndexFunc(rows, func(row []string) bool { return len(row) > stateColumn && row[id] == thread }); i >= 0 {
 		return rows[i][commandColumn], rows[i][stateColumn], nil
 	}

@@ -20,13 +20,13 @@ import (
 // event share a connection, which is then closed. A long-lived connection would miss a later GRANT,
 // because a connection keeps the global privileges that its user had when it was opened.
 type catalogClient struct {
-	server  binlogServer
-	current *session // nil if not connected
+	server  Pinned
+	current *Session // nil if not connected
 }
 
-func (q *catalogClient) session(ctx context.Context) (*session, error) {
+func (q *catalogClient) session(ctx context.Context) (*Session, error) {
 	if q.current == nil {
-		c, err := q.server.connect(ctx)
+		c, err := q.server.Connect(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -37,7 +37,7 @@ func (q *catalogClient) session(ctx context.Context) (*session, error) {
 
 func (q *catalogClient) close() {
 	if q.current != nil {
-		q.current.close()
+		q.current.Close()
 		q.current = nil
 	}
 }
@@ -61,18 +61,18 @@ func (q *catalogClient) describeWithBinlogEnd(ctx context.Context, table string)
 		return nil, nil, err
 	}
 	_, info, err := describe(ctx, c, table)
-	if err == nil && info != nil && c.mariaDB() {
+	if err == nil && info != nil && c.MariaDB() {
 		err = addHiddenColumns(ctx, c, table, info)
 	}
 	if err != nil {
 		return nil, nil, err
 	}
-	if c.mariaDB() { // MariaDB blocks SHOW MASTER STATUS while a commit waits for a replica.
-		at, err := c.currentPosition(ctx)
+	if c.MariaDB() { // MariaDB blocks SHOW MASTER STATUS while a commit waits for a replica.
+		at, err := c.CurrentPosition(ctx)
 		return info, &binlog.TransactionEnd{At: at}, err
 	}
-	file, offset, err := c.binlogEnd(ctx)
-	if isMissingPrivilege(err) {
+	file, offset, err := c.BinlogEnd(ctx)
+	if IsMissingPrivilege(err) {
 		return info, nil, nil
 	}
 	return info, &binlog.TransactionEnd{File: file, Offset: offset}, err
@@ -81,9 +81,9 @@ func (q *catalogClient) describeWithBinlogEnd(ctx context.Context, table string)
 // addHiddenColumns appends the columns that MariaDB writes to the binlog but hides from the
 // catalog: the implicit row_start and row_end of a system-versioned table, and a hash column for
 // each unique index on values that are too long for a B-tree.
-func addHiddenColumns(ctx context.Context, c *session, table string, info *rows.TableInfo) error {
+func addHiddenColumns(ctx context.Context, c *Session, table string, info *rows.TableInfo) error {
 	where := catalogWhereClause(source.SplitName(table))
-	found, err := c.queryStrings(ctx, "querying the hidden columns of "+table, "SELECT TABLE_TYPE, "+
+	found, err := c.QueryStrings(ctx, "querying the hidden columns of "+table, "SELECT TABLE_TYPE, "+
 		"(SELECT COUNT(DISTINCT INDEX_NAME) FROM information_schema.STATISTICS"+where+" AND INDEX_TYPE = 'HASH' AND ENGINE <> 'MEMORY') FROM information_schema.TABLES"+where)
 	if err != nil || len(found) == 0 {
 		return err
@@ -113,7 +113,7 @@ func describeSQL(schema, table string) []string {
 
 // describe returns a table with its columns and unique indexes, and the same in the form that
 // decoding its rows needs. Both are nil if the table does not exist.
-func describe(ctx context.Context, c *session, table string) (*Table, *rows.TableInfo, error) {
+func describe(ctx context.Context, c *Session, table string) (*Table, *rows.TableInfo, error) {
 	t := &Table{}
 	t.Schema, t.Name = source.SplitName(table)
 	sql := describeSQL(t.Schema, t.Name)
@@ -154,9 +154,9 @@ func describe(ctx context.Context, c *session, table string) (*Table, *rows.Tabl
 // RequireTableLevelPrivilege returns a fault if the user has only column-level privileges on the
 // table, in which case the catalog hides the other columns. The server denies SHOW CREATE TABLE to
 // exactly these users.
-func (t *Table) RequireTableLevelPrivilege(ctx context.Context, c *session) error {
-	if isMissingPrivilege(c.exec(ctx, "reading a table definition", "SHOW CREATE TABLE "+t.QuotedName())) {
-		return t.HiddenColumnsFault(c.server.user)
+func (t *Table) RequireTableLevelPrivilege(ctx context.Context, c *Session) error {
+	if IsMissingPrivilege(c.Exec(ctx, "reading a table definition", "SHOW CREATE TABLE "+t.QuotedName())) {
+		return t.HiddenColumnsFault(c.Server.User)
 	}
 
 	return nil
@@ -171,7 +171,7 @@ func (t *Table) HiddenColumnsFault(user string) *kafkasync.Fault {
 
 // GrantSelectSQL returns the statement that lets a user read the table.
 func (t *Table) GrantSelectSQL(user string) string {
-	return buildGrantSelectSQL(t.Schema, t.Name, user)
+	return GrantSelectSQL(t.Schema, t.Name, user)
 }
 
 // findEmptyTables returns the tables that have no rows. A table that is locked, or that the user
@@ -188,7 +188,7 @@ func (q *catalogClient) findEmptyTables(ctx context.Context, tables []string) (f
 // firstUnreadableTable returns the first table that the user may not read, or "" if there is none.
 func (q *catalogClient) firstUnreadableTable(ctx context.Context, tables []string) (found string, err error) {
 	err = q.probeTablesForRows(ctx, tables, 0, func(table string, _ int, err error) {
-		if found == "" && isMissingPrivilege(err) {
+		if found == "" && IsMissingPrivilege(err) {
 			found = table
 		}
 	})
@@ -196,29 +196,29 @@ func (q *catalogClient) firstUnreadableTable(ctx context.Context, tables []strin
 }
 
 // probeTablesForRows reads at most `limit` rows of each table, and passes the row count or the
-// server's error to the callback. It skips the remaining tables once queryTimeout has passed,
+// server's error to the callback. It skips the remaining tables once QueryTimeout has passed,
 // because reading an empty table is slow if millions of rows were deleted from it.
 func (q *catalogClient) probeTablesForRows(ctx context.Context, tables []string, limit int, result func(table string, rows int, err error)) error {
 	if len(tables) == 0 {
 		return nil
 	}
-	c, err := q.server.connect(ctx)
+	c, err := q.server.Connect(ctx)
 	if err != nil {
 		return err
 	}
-	defer c.close()
+	defer c.Close()
 	const operation = "checking whether a table has rows"
-	if err := c.exec(ctx, operation, "SET lock_wait_timeout = 1"); err != nil {
+	if err := c.Exec(ctx, operation, "SET lock_wait_timeout = 1"); err != nil {
 		return err
 	}
-	limited, cancel := context.WithTimeout(ctx, queryTimeout)
+	limited, cancel := context.WithTimeout(ctx, QueryTimeout)
 	defer cancel()
 	probe := func(schema, name string) []string {
-		return []string{fmt.Sprintf("SELECT 1 FROM %s LIMIT %d", quoteTable(schema, name), limit)}
+		return []string{fmt.Sprintf("SELECT 1 FROM %s LIMIT %d", QuoteTable(schema, name), limit)}
 	}
-	c.prefetch(limited, tables, probe)
+	c.Prefetch(limited, tables, probe)
 	for _, table := range tables {
-		rows, err := c.queryStrings(limited, operation, probe(source.SplitName(table))[0])
+		rows, err := c.QueryStrings(limited, operation, probe(source.SplitName(table))[0])
 		switch {
 		case errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil:
 			return nil
@@ -242,9 +242,9 @@ func (q *catalogClient) describeSideEffects(ctx context.Context, selector source
 	if err != nil {
 		return "", err
 	}
-	in, is := quoteStringLiteral(schema), quoteStringLiteral(name)
+	in, is := QuoteText(schema), QuoteText(name)
 	operation := "checking which other tables a change of " + table + " affects"
-	rows, err := c.queryStrings(ctx, operation, fmt.Sprintf(`SELECT TABLE_TYPE,
+	rows, err := c.QueryStrings(ctx, operation, fmt.Sprintf(`SELECT TABLE_TYPE,
 		(SELECT COUNT(*) FROM information_schema.TRIGGERS WHERE EVENT_OBJECT_SCHEMA = %[1]s AND EVENT_OBJECT_TABLE = %[2]s),
 		(SELECT COUNT(*) FROM information_schema.USER_PRIVILEGES WHERE GRANTEE = %[3]s AND PRIVILEGE_TYPE = 'TRIGGER')
 		+ (SELECT COUNT(*) FROM information_schema.SCHEMA_PRIVILEGES WHERE GRANTEE = %[3]s AND PRIVILEGE_TYPE = 'TRIGGER' AND %[1]s LIKE TABLE_SCHEMA)
@@ -258,17 +258,17 @@ func (q *catalogClient) describeSideEffects(ctx context.Context, selector source
 	case len(rows) == 0 && usesTempTables:
 		return "", nil
 	case len(rows) == 0:
-		return "user " + c.server.user + " cannot access " + table, nil
+		return "user " + c.Server.User + " cannot access " + table, nil
 	case rows[0][0] != "BASE TABLE" && rows[0][0] != "SYSTEM VERSIONED" && rows[0][0] != "SEQUENCE":
 		return table + " is a " + strings.ToLower(rows[0][0]), nil
 	case rows[0][1] != "0":
 		return table + " has triggers", nil
 	case rows[0][2] == "0":
-		return "user " + c.server.user + " lacks the privilege TRIGGER, which is required to check whether " + table + " has triggers", nil
-	case c.mariaDB(): // MariaDB never logs cascaded changes
+		return "user " + c.Server.User + " lacks the privilege TRIGGER, which is required to check whether " + table + " has triggers", nil
+	case c.MariaDB(): // MariaDB never logs cascaded changes
 		return "", nil
 	}
-	links, err := c.queryStrings(ctx, operation, fmt.Sprintf(`SELECT CONSTRAINT_SCHEMA, TABLE_NAME FROM information_schema.REFERENTIAL_CONSTRAINTS
+	links, err := c.QueryStrings(ctx, operation, fmt.Sprintf(`SELECT CONSTRAINT_SCHEMA, TABLE_NAME FROM information_schema.REFERENTIAL_CONSTRAINTS
 		WHERE UNIQUE_CONSTRAINT_SCHEMA = %s AND REFERENCED_TABLE_NAME = %s AND (DELETE_RULE NOT IN ('RESTRICT', 'NO ACTION') OR UPDATE_RULE NOT IN ('RESTRICT', 'NO ACTION'))`, in, is))
 	for _, link := range links {
 		if child := source.FullName(link[0], link[1]); selector.Captures(child) {

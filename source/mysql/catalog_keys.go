@@ -98,12 +98,12 @@ func (t *Table) addIndexColumn(row []string) {
 }
 
 // LoadIndexes loads every index that can find rows by value, unique or not. Key is then meaningless.
-func (t *Table) LoadIndexes(ctx context.Context, c *session) error {
+func (t *Table) LoadIndexes(ctx context.Context, c *Session) error {
 	where := catalogWhereClause(t.Schema, t.Name) + " AND INDEX_TYPE IN ('BTREE', 'HASH') ORDER BY INDEX_NAME, SEQ_IN_INDEX"
 	return t.load(ctx, c, indexesSQL(where, "FALSE", "''"), t.addIndexColumn)
 }
 
-func (t *Table) loadUniqueIndexes(ctx context.Context, c *session, sql string) error {
+func (t *Table) loadUniqueIndexes(ctx context.Context, c *Session, sql string) error {
 	if err := t.load(ctx, c, sql, t.addIndexColumn); err != nil {
 		return err
 	}
@@ -112,7 +112,7 @@ func (t *Table) loadUniqueIndexes(ctx context.Context, c *session, sql string) e
 }
 
 // moveKeyToFront puts the unique index that substitutes for a missing primary key first.
-func (t *Table) moveKeyToFront(ctx context.Context, c *session) error {
+func (t *Table) moveKeyToFront(ctx context.Context, c *Session) error {
 	var candidates []string
 	for _, index := range t.Indexes {
 		if index.canServeAsKey() {
@@ -135,12 +135,12 @@ func (t *Table) moveKeyToFront(ctx context.Context, c *session) error {
 
 // firstIndexInServerOrder returns which of the named indexes comes first in the server's order.
 // information_schema does not show that order.
-func firstIndexInServerOrder(ctx context.Context, c *session, table string, names []string) (string, error) {
+func firstIndexInServerOrder(ctx context.Context, c *Session, table string, names []string) (string, error) {
 	if len(names) == 1 {
 		return names[0], nil
 	}
-	rows, err := c.queryStrings(ctx, "listing the indexes of "+table, "SHOW INDEX FROM "+table)
-	if err != nil && !hasErrorCode(err, mysql.ER_NO_SUCH_TABLE) {
+	rows, err := c.QueryStrings(ctx, "listing the indexes of "+table, "SHOW INDEX FROM "+table)
+	if err != nil && !HasErrorCode(err, mysql.ER_NO_SUCH_TABLE) {
 		return "", err
 	}
 	const name = 2
@@ -172,9 +172,9 @@ var (
 
 // LoadCascades reads SHOW CREATE TABLE, because information_schema shows a foreign key only to a
 // user who may change the table.
-func (t *Table) LoadCascades(ctx context.Context, c *session) error {
-	found, err := c.queryStrings(ctx, "reading the foreign keys of "+t.FullName(), "SHOW CREATE TABLE "+t.QuotedName())
-	if isMissingPrivilege(err) {
+func (t *Table) LoadCascades(ctx context.Context, c *Session) error {
+	found, err := c.QueryStrings(ctx, "reading the foreign keys of "+t.FullName(), "SHOW CREATE TABLE "+t.QuotedName())
+	if IsMissingPrivilege(err) {
 		t.ColumnGrantsOnly = true
 		return nil
 	}

@@ -12,12 +12,12 @@ import (
 // List returns the tables and views that the user can see, and those base tables among them that
 // the selector captures. It asks about all of them at once. The captured ones have everything
 // loaded but their size.
-func List(ctx context.Context, c *session, selector source.Selector) (all, captured []*Table, err error) {
+func List(ctx context.Context, c *Session, selector source.Selector) (all, captured []*Table, err error) {
 	const operation = "inspecting the tables"
 	// The tables of the virtual databases never appear in the binlog.
 	const where = " WHERE TABLE_SCHEMA NOT IN ('information_schema', 'performance_schema')"
 
-	found, err := c.queryStrings(ctx, operation, tablesSQL(where+" ORDER BY 1, 2", "0", "CREATE_OPTIONS"))
+	found, err := c.QueryStrings(ctx, operation, tablesSQL(where+" ORDER BY 1, 2", "0", "CREATE_OPTIONS"))
 	if err != nil {
 		return nil, nil, err
 	}
@@ -37,7 +37,7 @@ func List(ctx context.Context, c *session, selector source.Selector) (all, captu
 	}
 
 	load := func(sql string, add func(*Table, []string)) error {
-		found, err := c.queryStrings(ctx, operation, sql)
+		found, err := c.QueryStrings(ctx, operation, sql)
 		for _, row := range found {
 			if t := byName[source.FullName(row[0], row[1])]; t != nil {
 				add(t, row)
@@ -52,8 +52,8 @@ func List(ctx context.Context, c *session, selector source.Selector) (all, captu
 		return nil, nil, err
 	}
 
-	c.prefetch(ctx, slicesx.Map(captured, (*Table).FullName), func(schema, name string) []string {
-		return []string{"SHOW CREATE TABLE " + quoteTable(schema, name)}
+	c.Prefetch(ctx, slicesx.Map(captured, (*Table).FullName), func(schema, name string) []string {
+		return []string{"SHOW CREATE TABLE " + QuoteTable(schema, name)}
 	})
 	for _, t := range captured {
 		if err := cmp.Or(t.moveKeyToFront(ctx, c), t.LoadCascades(ctx, c)); err != nil {
@@ -71,8 +71,8 @@ func SystemSchemas() []string {
 }
 
 // listCapturedTables lists the existing tables that a rule captures.
-func listCapturedTables(ctx context.Context, c *session, selector source.Selector) ([]string, error) {
-	rows, err := c.queryStrings(ctx, "listing the tables",
+func listCapturedTables(ctx context.Context, c *Session, selector source.Selector) ([]string, error) {
+	rows, err := c.QueryStrings(ctx, "listing the tables",
 		"SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES WHERE TABLE_TYPE IN ('BASE TABLE', 'SYSTEM VERSIONED') ORDER BY 1, 2")
 	if err != nil {
 		return nil, err

@@ -20,10 +20,10 @@ type prefetchedResult struct {
 	err    error
 }
 
-// prefetch runs the statements of many tables in a few round trips. The next call of queryStrings
-// for each statement then gets its result. If the server or a proxy cannot do this, queryStrings
+// Prefetch runs the statements of many tables in a few round trips. The next call of QueryStrings
+// for each statement then gets its result. If the server or a proxy cannot do this, QueryStrings
 // runs the statements as usual, and so also reports a broken connection.
-func (c *session) prefetch(ctx context.Context, tables []string, statements func(schema, table string) []string) {
+func (c *Session) Prefetch(ctx context.Context, tables []string, statements func(schema, table string) []string) {
 	if len(tables) < 3 { // switching the option on and off costs as much
 		return
 	}
@@ -44,9 +44,9 @@ func (c *session) prefetch(ctx context.Context, tables []string, statements func
 
 // runTogether returns only the errors of the connection. The server skips the statements that
 // follow a failed one, so the next request begins with those.
-func (c *session) runTogether(pending []string) (broken error) {
+func (c *Session) runTogether(pending []string) (broken error) {
 	for len(pending) > 0 && broken == nil {
-		_, err := c.conn.ExecuteMultiple(strings.Join(pending[:min(len(pending), maxPrefetched)], ";"), func(result *mysql.Result, err error) {
+		_, err := c.Conn.ExecuteMultiple(strings.Join(pending[:min(len(pending), maxPrefetched)], ";"), func(result *mysql.Result, err error) {
 			refused, isServerError := errors.AsType[*mysql.MyError](err)
 			switch {
 			case err != nil && !isServerError:
@@ -63,15 +63,15 @@ func (c *session) runTogether(pending []string) (broken error) {
 }
 
 func isAboutTable(err *mysql.MyError) bool {
-	return isMissingPrivilege(err) || err.Code == mysql.ER_NO_SUCH_TABLE || err.Code == mysql.ER_LOCK_WAIT_TIMEOUT
+	return IsMissingPrivilege(err) || err.Code == mysql.ER_NO_SUCH_TABLE || err.Code == mysql.ER_LOCK_WAIT_TIMEOUT
 }
 
 // setOption sends COM_SET_OPTION, which go-mysql's client lacks.
-func (c *session) setOption(option byte) error {
-	if err := sendCommand(c.conn, []byte{mysql.COM_SET_OPTION, option, 0}); err != nil {
+func (c *Session) setOption(option byte) error {
+	if err := SendCommand(c.Conn, []byte{mysql.COM_SET_OPTION, option, 0}); err != nil {
 		return err
 	}
-	response, err := c.conn.ReadPacket()
+	response, err := c.Conn.ReadPacket()
 	if err == nil && (len(response) == 0 || response[0] == mysql.ERR_HEADER) {
 		return errors.New("the server refuses COM_SET_OPTION")
 	}

@@ -50,7 +50,7 @@ type Column struct {
 func (t *Table) FullName() string { return source.FullName(t.Schema, t.Name) }
 
 // QuotedName returns the table's name for SQL.
-func (t *Table) QuotedName() string { return quoteTable(t.Schema, t.Name) }
+func (t *Table) QuotedName() string { return QuoteTable(t.Schema, t.Name) }
 
 // IsBaseTable reports whether t is a base table, rather than a view or a sequence.
 func (t *Table) IsBaseTable() bool { return t.Kind == "BASE TABLE" || t.Kind == "SYSTEM VERSIONED" }
@@ -181,8 +181,8 @@ func number(text string) int {
 }
 
 // load runs a query about this table, and adds each row.
-func (t *Table) load(ctx context.Context, c *session, sql string, add func(row []string)) error {
-	found, err := c.queryStrings(ctx, "reading the definition of "+t.FullName(), sql)
+func (t *Table) load(ctx context.Context, c *Session, sql string, add func(row []string)) error {
+	found, err := c.QueryStrings(ctx, "reading the definition of "+t.FullName(), sql)
 	for _, row := range found {
 		add(row)
 	}
@@ -192,8 +192,8 @@ func (t *Table) load(ctx context.Context, c *session, sql string, add func(row [
 
 // find runs a tablesSQL query for one table, and loads the table's columns. It returns nil if there
 // is no such table.
-func find(ctx context.Context, c *session, schema, name, sql string) (*Table, error) {
-	found, err := c.queryStrings(ctx, "reading the definition of "+source.FullName(schema, name), sql)
+func find(ctx context.Context, c *Session, schema, name, sql string) (*Table, error) {
+	found, err := c.QueryStrings(ctx, "reading the definition of "+source.FullName(schema, name), sql)
 	if err != nil || len(found) == 0 {
 		return nil, err
 	}
@@ -203,14 +203,14 @@ func find(ctx context.Context, c *session, schema, name, sql string) (*Table, er
 }
 
 // Find returns a table or a view with its kind, engine and columns, or nil if the user sees none.
-func Find(ctx context.Context, c *session, schema, name string) (*Table, error) {
+func Find(ctx context.Context, c *Session, schema, name string) (*Table, error) {
 	return find(ctx, c, schema, name, tablesSQL(catalogWhereClause(schema, name), "0", "0"))
 }
 
 // LoadSQL returns the statements of Load, for prefetching.
-func LoadSQL(c *session, schema, name string) []string {
+func LoadSQL(c *Session, schema, name string) []string {
 	invisible := "IS_VISIBLE = 'NO'"
-	if c.mariaDB() {
+	if c.MariaDB() {
 		invisible = "IGNORED = 'YES'"
 	}
 
@@ -224,7 +224,7 @@ func LoadSQL(c *session, schema, name string) []string {
 
 // Load returns a base table with what reading its rows needs: its size, columns and unique indexes.
 // It fails if the user sees no such table.
-func Load(ctx context.Context, c *session, table string) (*Table, error) {
+func Load(ctx context.Context, c *Session, table string) (*Table, error) {
 	schema, name := source.SplitName(table)
 	sql := LoadSQL(c, schema, name)
 
@@ -233,8 +233,8 @@ func Load(ctx context.Context, c *session, table string) (*Table, error) {
 		return nil, err
 	}
 	if t == nil || len(t.Columns) == 0 {
-		return nil, faults.SQLFix(buildGrantSelectSQL(schema, name, c.server.user), " -- if the table exists").
-			ToRetryableFault(fmt.Sprintf("there is no table %s, or user %s has no privileges on it", table, c.server.login))
+		return nil, faults.SQLFix(GrantSelectSQL(schema, name, c.Server.User), " -- if the table exists").
+			ToRetryableFault(fmt.Sprintf("there is no table %s, or user %s has no privileges on it", table, c.Server.Login))
 	}
 
 	return t, t.loadUniqueIndexes(ctx, c, sql[2])
@@ -245,7 +245,7 @@ func Load(ctx context.Context, c *session, table string) (*Table, error) {
 // clause adds a binary comparison.
 func catalogWhereClause(schema, table string) string {
 	return fmt.Sprintf(" WHERE TABLE_SCHEMA = %[1]s AND TABLE_NAME = %[2]s AND CAST(TABLE_SCHEMA AS BINARY) = CAST(%[1]s AS BINARY) AND CAST(TABLE_NAME AS BINARY) = CAST(%[2]s AS BINARY)",
-		quoteStringLiteral(schema), quoteStringLiteral(table))
+		QuoteText(schema), QuoteText(table))
 }
 
 // invalidTableRuleFault returns the fault for a rule in the config file that does not fit its

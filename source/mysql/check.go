@@ -49,7 +49,7 @@ func Check(ctx context.Context, cfg Config, sel source.Selector, opts CheckOptio
 type report struct {
 	findings.List
 
-	dialer *dialer
+	dialer *Dialer
 	opts   CheckOptions
 }
 
@@ -66,7 +66,7 @@ type checker struct {
 	dumps   *dumper
 	servers *chooser
 
-	conn   *session
+	conn   *Session
 	server checkedServer
 	// resumeErr is why none of the URL's servers can resume from the checkpoint. It is nil if one
 	// can, or if that is unknown.
@@ -78,7 +78,7 @@ func (c *checker) run(ctx context.Context, probe Config) {
 	probe.ServerID = math.MaxUint32 - rand.Uint32N(1<<20)
 
 	var err error
-	if c.dialer, err = newDialer(probe, c.opts.Pipeline, "kafkasync check", slog.New(slog.DiscardHandler)); err != nil {
+	if c.dialer, err = NewDialer(probe, c.opts.Pipeline, "kafkasync check", slog.New(slog.DiscardHandler)); err != nil {
 		c.reportFailure("M27", err)
 		return
 	}
@@ -88,7 +88,7 @@ func (c *checker) run(ctx context.Context, probe Config) {
 	if !c.connect(ctx) {
 		return
 	}
-	defer c.conn.close()
+	defer c.conn.Close()
 	c.checkNetwork(ctx)
 	c.settings.checkBinlogSettings(c.server)
 	c.settings.checkGTIDSettings(c.server)
@@ -119,7 +119,7 @@ func (c *checker) run(ctx context.Context, probe Config) {
 // reportFailure reports a check that could not be carried out.
 func (c *report) reportFailure(id string, err error) { c.ReportFailure(id, err, c.withPipelineName) }
 
-// withPipelineName inserts the pipeline's name into the text of a suggested remedy.
+// WithPipelineName inserts the pipeline's name into the text of a suggested remedy.
 func (c *report) withPipelineName(remedy string) string {
 	return faults.InsertPipelineName(remedy, c.opts.Pipeline)
 }
@@ -127,7 +127,7 @@ func (c *report) withPipelineName(remedy string) string {
 // chooseByFlavour returns ofMariaDB for a MariaDB server, and ofMySQL otherwise. Some checks have a
 // different id for each flavour.
 func (c *report) chooseByFlavour(ofMySQL, ofMariaDB string) string {
-	if c.dialer.mariaDB() {
+	if c.dialer.MariaDB() {
 		return ofMariaDB
 	}
 	return ofMySQL

@@ -10,12 +10,12 @@ import (
 // connect checks each server in the URL, and keeps the connection to the one that a pipeline would
 // read. It returns false if there is none.
 func (c *checker) connect(ctx context.Context) bool {
-	hosts, followed := c.dialer.hosts, c.findHostToResumeFrom(ctx)
+	hosts, followed := c.dialer.Hosts, c.findHostToResumeFrom(ctx)
 	for _, host := range hosts {
 		conn, found := c.connectAndCheckServer(ctx, host)
 		switch {
 		case conn == nil:
-		case c.conn == nil && (len(hosts) == 1 || found.role.isPrimary() && (followed == "" || followed == host)):
+		case c.conn == nil && (len(hosts) == 1 || found.role.IsPrimary() && (followed == "" || followed == host)):
 			c.conn, c.server = conn, found
 		default:
 			found.standby = true
@@ -26,20 +26,20 @@ func (c *checker) connect(ctx context.Context) bool {
 			c.settings.checkReplicaSettings(found)
 			c.settings.checkGaleraNode(found)
 			c.settings.checkSemiSync(found)
-			conn.close()
+			conn.Close()
 		}
 	}
 	if c.conn == nil {
 		if !c.HasProblem("M19", "M02", "M01") {
 			c.Errorf("M11", "the pipeline waits for a writable server", "wait for the failover to finish, or add the primary to source."+
-				c.dialer.flavour+".url; to read from a replica, list only that replica",
+				c.dialer.Flavour+".url; to read from a replica, list only that replica",
 				"no server in the URL accepts writes")
 		}
 		return false
 	}
-	c.Okf("M02", "the server is %s", map[string]string{MySQL: "MySQL", MariaDB: "MariaDB"}[c.dialer.flavour])
-	c.Okf("M01", "the server version is %s", c.server.version)
-	if isReadOnly(c.server.variables["read_only"]) {
+	c.Okf("M02", "the server is %s", map[string]string{MySQL: "MySQL", MariaDB: "MariaDB"}[c.dialer.Flavour])
+	c.Okf("M01", "the server version is %s", c.server.Version)
+	if IsReadOnly(c.server.Variables["read_only"]) {
 		c.Okf("M11", "the server is read-only; kafkasync reads from it because it is the only host in the URL")
 	}
 	return true
@@ -49,7 +49,7 @@ func (c *checker) connect(ctx context.Context) bool {
 // resume from that checkpoint, or "" if unknown. Taking the first writable host could be wrong,
 // because it may be an old primary that has restarted.
 func (c *checker) findHostToResumeFrom(ctx context.Context) string {
-	if len(c.dialer.hosts) == 1 || c.opts.Checkpoint == nil {
+	if len(c.dialer.Hosts) == 1 || c.opts.Checkpoint == nil {
 		return ""
 	}
 	checkpoint, err := c.opts.Checkpoint(ctx)
@@ -65,39 +65,39 @@ func (c *checker) findHostToResumeFrom(ctx context.Context) string {
 		c.resumeErr = err // reported by checkCheckpoint
 		return ""
 	}
-	defer conn.close()
-	return conn.server.host
+	defer conn.Close()
+	return conn.Server.Host
 }
 
 // connectAndCheckServer connects to one server and checks its flavour and version. The connection
 // is nil if a check fails.
-func (c *checker) connectAndCheckServer(ctx context.Context, host string) (*session, checkedServer) {
-	limit, cancel := context.WithTimeout(ctx, connectTimeout)
+func (c *checker) connectAndCheckServer(ctx context.Context, host string) (*Session, checkedServer) {
+	limit, cancel := context.WithTimeout(ctx, ConnectTimeout)
 	defer cancel()
-	conn, err := c.dialer.authenticate(limit, host)
+	conn, err := c.dialer.Authenticate(limit, host)
 	if err != nil {
 		c.reportFailure("M19", err)
 		return nil, checkedServer{}
 	}
-	if err := conn.server.requireFlavour(); err != nil {
+	if err := conn.Server.RequireFlavour(); err != nil {
 		c.reportFailure("M02", err)
-		conn.close()
+		conn.Close()
 		return nil, checkedServer{}
 	}
-	facts, err := conn.inspect(ctx)
+	facts, err := conn.Inspect(ctx)
 	if err != nil {
 		c.reportFailure("M19", err) // for example, an expired password
-		conn.close()
+		conn.Close()
 		return nil, checkedServer{}
 	}
 
-	found := checkedServer{serverFacts: facts}
+	found := checkedServer{Facts: facts}
 	if !c.settings.checkVersion(found) {
-		conn.close()
+		conn.Close()
 		return nil, checkedServer{}
 	}
-	conn.server.gtid = found.variableIs("gtid_mode", "ON")
-	if found.role, err = c.dialer.queryRoleAmongHosts(ctx, conn); err != nil {
+	conn.Server.GTID = found.VariableIs("gtid_mode", "ON")
+	if found.role, err = c.dialer.QueryRoleAmongHosts(ctx, conn); err != nil {
 		c.reportFailure("M11", err)
 	}
 	return conn, found
@@ -107,12 +107,12 @@ func (c *checker) connectAndCheckServer(ctx context.Context, host string) (*sess
 func (c settingsChecker) checkVersion(f checkedServer) bool {
 	const why = "the binlog of this version does not include column names and keys"
 	switch {
-	case c.dialer.mariaDB() && !f.versionAtLeast(10, 6):
+	case c.dialer.MariaDB() && !f.VersionAtLeast(10, 6):
 		c.Errorf("M01", "backfills cannot read tables on this version, so missed changes cannot be repaired",
-			"upgrade the server to MariaDB 10.6 or later", "the server at %s is MariaDB %s", f.host, f.version)
+			"upgrade the server to MariaDB 10.6 or later", "the server at %s is MariaDB %s", f.Host, f.Version)
 		return false
-	case !c.dialer.mariaDB() && !f.versionAtLeast(8, 0):
-		c.Errorf("M01", why, "upgrade the server to MySQL 8.0 or later", "the server at %s is MySQL %s", f.host, f.version)
+	case !c.dialer.MariaDB() && !f.VersionAtLeast(8, 0):
+		c.Errorf("M01", why, "upgrade the server to MySQL 8.0 or later", "the server at %s is MySQL %s", f.Host, f.Version)
 		return false
 	}
 	return true
@@ -121,9 +121,9 @@ func (c settingsChecker) checkVersion(f checkedServer) bool {
 // checkNetwork checks that the connection is encrypted, that no load balancer is in between, and
 // that the clocks agree.
 func (c *checker) checkNetwork(ctx context.Context) {
-	if c.conn.server.tlsConfig == nil {
+	if c.conn.Server.TLS == nil {
 		c.Hintf("M26", "others on the network can read the changes, and can impersonate the server",
-			"set tls=verify-full and ssl-ca=/path/to/ca.pem in source."+c.dialer.flavour+".url", "the connection is not encrypted")
+			"set tls=verify-full and ssl-ca=/path/to/ca.pem in source."+c.dialer.Flavour+".url", "the connection is not encrypted")
 	}
 	c.Okf("M26", "the connection is encrypted")
 	c.checkForLoadBalancer(ctx)
@@ -133,29 +133,29 @@ func (c *checker) checkNetwork(ctx context.Context) {
 // checkForLoadBalancer checks that a second connection leads to the same server. Behind a load
 // balancer it may not.
 func (c *checker) checkForLoadBalancer(ctx context.Context) {
-	if c.dialer.identifyServer(ctx, c.conn) != nil {
+	if c.dialer.Identify(ctx, c.conn) != nil {
 		return // checkBinlogAccess reports this error
 	}
-	limit, cancel := context.WithTimeout(ctx, connectTimeout)
+	limit, cancel := context.WithTimeout(ctx, ConnectTimeout)
 	defer cancel()
-	second, err := c.dialer.connectTo(limit, c.server.host)
+	second, err := c.dialer.ConnectTo(limit, c.server.Host)
 	if err != nil {
 		c.reportFailure("M29", err)
 		return
 	}
-	defer second.close()
-	if second.server.identity != c.conn.server.identity {
+	defer second.Close()
+	if second.Server.Identity != c.conn.Server.Identity {
 		c.Errorf("M29", "kafkasync would read the binlog from one server, but query the binlog position on a different server",
-			"replace the load balancer or proxy with the database server's own address in source."+c.dialer.flavour+".url; "+
+			"replace the load balancer or proxy with the database server's own address in source."+c.dialer.Flavour+".url; "+
 				"if there are several servers, list all of them",
-			"two connections to %s reach different servers", c.server.host)
+			"two connections to %s reach different servers", c.server.Host)
 	}
 	c.Okf("M29", "all connections reach the same server")
 }
 
 func (c *checker) checkClock(ctx context.Context) {
 	var clock source.Clock
-	if err := observeClock(ctx, c.conn, &clock); err != nil {
+	if err := ObserveClock(ctx, c.conn, &clock); err != nil {
 		c.reportFailure("M28", err)
 		return
 	}

@@ -11,7 +11,7 @@ import (
 
 // checkerOf returns a checker for a URL with two servers.
 func checkerOf(flavour string) settingsChecker {
-	return settingsChecker{&report{dialer: &dialer{flavour: flavour, hosts: []string{"db", "other"}}}}
+	return settingsChecker{&report{dialer: &Dialer{Flavour: flavour, Hosts: []string{"db", "other"}}}}
 }
 
 func TestCheckVersion_AcceptsDocumentedVersions(t *testing.T) {
@@ -22,7 +22,7 @@ func TestCheckVersion_AcceptsDocumentedVersions(t *testing.T) {
 		{MySQL, "5.7.44", false}, {MySQL, "8.0.11", true}, {MariaDB, "10.5.29-MariaDB", false}, {MariaDB, "10.6.1-MariaDB", true},
 	} {
 		c := checkerOf(tt.flavour)
-		if got := c.checkVersion(checkedServer{serverFacts: serverFacts{version: tt.version}}); got != tt.want {
+		if got := c.checkVersion(checkedServer{Facts: Facts{Version: tt.version}}); got != tt.want {
 			t.Errorf("%s %s: got %t, want %t", tt.flavour, tt.version, got, tt.want)
 		}
 	}
@@ -42,8 +42,8 @@ func TestBinlogRetention_IsDerivedFromServerExpiryVariables(t *testing.T) {
 		{map[string]string{seconds: "0", days: "0"}, 0, ""},
 		{map[string]string{seconds: "172800", "binlog_expire_logs_auto_purge": "OFF"}, 0, ""},
 	} {
-		f := checkedServer{serverFacts: serverFacts{variables: tt.variables}}
-		if got, err := f.binlogRetention(); got != tt.want || err != nil {
+		f := checkedServer{Facts: Facts{Variables: tt.variables}}
+		if got, err := f.BinlogRetention(); got != tt.want || err != nil {
 			t.Errorf("%v: got %v (%v), want %v", tt.variables, got, err, tt.want)
 		}
 		c := checkerOf(MySQL)
@@ -58,11 +58,11 @@ func TestBinlogRetention_IsDerivedFromServerExpiryVariables(t *testing.T) {
 // otherwise healthy settings.
 func findingFor(id, version string, purgedAt time.Duration, variables map[string]string) kafkasync.Finding {
 	f := checkedServer{oldestBinlogAge: purgedAt}
-	f.serverFacts = serverFacts{host: "db", version: version, variables: map[string]string{
+	f.Facts = Facts{Host: "db", Version: version, Variables: map[string]string{
 		"log_bin": "ON", "binlog_format": "ROW", "binlog_row_metadata": "FULL", "gtid_mode": "ON", "sync_binlog": "1", "binlog_expire_logs_seconds": "2592000",
 	}}
-	maps.Copy(f.variables, variables)
-	f.rds.detected = f.detectProvider() == rds || f.detectProvider() == aurora
+	maps.Copy(f.Variables, variables)
+	f.RDS.Detected = f.DetectProvider() == rds || f.DetectProvider() == Aurora
 	c := checkerOf(MySQL)
 	if strings.Contains(version, "MariaDB") {
 		c = checkerOf(MariaDB)
@@ -143,9 +143,9 @@ func TestCheckRetention_ReportsServerThatDeletesBinlogFilesTooSoon(t *testing.T)
 }
 
 func TestRetention_WarnsIfServerNeverPurgesBinlog(t *testing.T) {
-	f := serverFacts{variables: map[string]string{"binlog_space_limit": "5242880", "slave_connections_needed_for_purge": "1"}}
+	f := Facts{Variables: map[string]string{"binlog_space_limit": "5242880", "slave_connections_needed_for_purge": "1"}}
 	for _, want := range []string{"older than 10 days or more than 5 MiB behind the end of the binlog", "The server's disk may also fill up"} {
-		if got := f.describeChangesAtRisk(240 * time.Hour); !strings.Contains(got, want) {
+		if got := f.DescribeChangesAtRisk(240 * time.Hour); !strings.Contains(got, want) {
 			t.Errorf("got %q, want %q in it", got, want)
 		}
 	}

@@ -19,7 +19,7 @@ import (
 // checkExcessPrivileges reports a user who has all privileges. The pipeline still works, so this is
 // a hint and not a warning.
 func (c *checker) checkExcessPrivileges(ctx context.Context) {
-	rows, err := c.conn.queryStrings(ctx, "querying the user's privileges", "SHOW GRANTS")
+	rows, err := c.conn.QueryStrings(ctx, "querying the user's privileges", "SHOW GRANTS")
 	if err != nil {
 		c.reportFailure("M19", err)
 		return
@@ -29,10 +29,10 @@ func (c *checker) checkExcessPrivileges(ctx context.Context) {
 	})
 	if all {
 		c.Hintf("M32", "the user's password is in the config file, and gives access to the whole server",
-			"CREATE USER 'kafkasync'@'%' IDENTIFIED BY '...'; "+c.dialer.adviceToGrantReplication("'kafkasync'@'%'").Text+" "+adviceToGrantSelect(c.sel, "'kafkasync'@'%'").Text, "user %s has all privileges, "+
-				"which is more than kafkasync needs", c.server.user)
+			"CREATE USER 'kafkasync'@'%' IDENTIFIED BY '...'; "+c.dialer.AdviceToGrantReplication("'kafkasync'@'%'").Text+" "+adviceToGrantSelect(c.sel, "'kafkasync'@'%'").Text, "user %s has all privileges, "+
+				"which is more than kafkasync needs", c.server.User)
 	}
-	c.Okf("M32", "user %s does not have all privileges", c.server.user)
+	c.Okf("M32", "user %s does not have all privileges", c.server.User)
 }
 
 // adviceToGrantSelect returns the narrowest GRANT statements that let a user read the captured
@@ -48,9 +48,9 @@ func adviceToGrantSelect(sel source.Selector, user string) faults.Fix {
 		case schema == "":
 			return faults.SQLFix("GRANT SELECT ON *.* TO "+user+";", " -- or grant SELECT on the captured tables only")
 		case table == "":
-			grants = append(grants, "GRANT SELECT ON "+quoteName(schema)+".* TO "+user+";")
+			grants = append(grants, "GRANT SELECT ON "+QuoteName(schema)+".* TO "+user+";")
 		default:
-			grants = append(grants, buildGrantSelectSQL(schema, table, user))
+			grants = append(grants, GrantSelectSQL(schema, table, user))
 		}
 	}
 	slices.Sort(grants)
@@ -64,20 +64,20 @@ func (c *checker) checkBinlogAccess(ctx context.Context, captured []*Table) {
 	if c.HasProblem("M03", "M09") {
 		return // these findings already explain why there is nothing to read
 	}
-	if err := c.dialer.identifyServer(ctx, c.conn); err != nil {
+	if err := c.dialer.Identify(ctx, c.conn); err != nil {
 		c.reportFailure("M18", err)
 		return
 	}
-	end, err := c.conn.currentPosition(ctx)
+	end, err := c.conn.CurrentPosition(ctx)
 	if err == nil {
-		_, _, err = c.conn.binlogEnd(ctx)
+		_, _, err = c.conn.BinlogEnd(ctx)
 	}
 	if err == nil {
-		_, err = c.conn.binlogFiles(ctx)
+		_, err = c.conn.BinlogFiles(ctx)
 	}
 	switch {
-	case isMissingPrivilege(err):
-		c.ErrorWithSQLFixf("M19", "the current binlog position cannot be queried", c.dialer.adviceToGrantReplication(c.server.user), "user %s lacks the privilege %s", c.server.user, c.dialer.binlogStatusPrivilege())
+	case IsMissingPrivilege(err):
+		c.ErrorWithSQLFixf("M19", "the current binlog position cannot be queried", c.dialer.AdviceToGrantReplication(c.server.User), "user %s lacks the privilege %s", c.server.User, c.dialer.BinlogStatusPrivilege())
 		return
 	case err != nil:
 		c.reportFailure("M18", err)
@@ -91,18 +91,18 @@ func (c *checker) checkBinlogAccess(ctx context.Context, captured []*Table) {
 	limit, cancel := context.WithTimeout(ctx, 15*time.Second)
 	defer cancel()
 	switch _, err := c.servers.serverForSeek(limit, from); {
-	case isMissingPrivilege(err):
-		c.ErrorWithSQLFixf("M19", "the server sends its binlog only to users with this privilege", c.dialer.adviceToGrantReplication(c.server.user), "user %s lacks the privilege REPLICATION SLAVE", c.server.user)
+	case IsMissingPrivilege(err):
+		c.ErrorWithSQLFixf("M19", "the server sends its binlog only to users with this privilege", c.dialer.AdviceToGrantReplication(c.server.User), "user %s lacks the privilege REPLICATION SLAVE", c.server.User)
 	case err != nil:
 		c.reportFailure("M18", err)
 	}
 	c.Okf("M18", "the binlog can be read")
-	c.Okf("M19", "user %s has the privileges that it needs", c.server.user)
+	c.Okf("M19", "user %s has the privileges that it needs", c.server.User)
 }
 
 // checkBinlogDBFilters checks that binlog_do_db and binlog_ignore_db exclude no captured table.
 func (c *checker) checkBinlogDBFilters(ctx context.Context, captured []*Table) {
-	rows, err := c.conn.queryStrings(ctx, "reading the binlog filters", c.conn.server.binlogStatusSQL())
+	rows, err := c.conn.QueryStrings(ctx, "reading the binlog filters", c.conn.Server.BinlogStatusSQL())
 	if err != nil || len(rows) == 0 || len(rows[0]) < 4 {
 		c.reportFailure("M15", errors.Join(errors.New("the server does not report its binlog filters"), err))
 		return
@@ -111,7 +111,7 @@ func (c *checker) checkBinlogDBFilters(ctx context.Context, captured []*Table) {
 	lists := func(list, schema string) bool { return slices.Contains(strings.Split(list, ","), schema) }
 	for _, t := range captured {
 		if only != "" && !lists(only, t.Schema) || lists(never, t.Schema) {
-			c.Errorf("M15", "changes to the table are not published", "remove binlog_do_db and binlog_ignore_db from "+cmp.Or(c.server.detectProvider().whereToSetServerVariables(), "the server's option file")+
+			c.Errorf("M15", "changes to the table are not published", "remove binlog_do_db and binlog_ignore_db from "+cmp.Or(c.server.DetectProvider().WhereToSetServerVariables(), "the server's option file")+
 				", and restart the server; or stop capturing the tables of this database",
 				"%s is excluded from the binlog (binlog_do_db=%s, binlog_ignore_db=%s)", t.FullName(), only, never)
 		}
@@ -173,7 +173,7 @@ func (c *tableChecker) checkBackfillAccess(ctx context.Context) {
 	if len(filled) == 0 {
 		return
 	}
-	r := newReader(c.dialer, c.dialer.connect, c.sel)
+	r := newReader(c.dialer, c.dialer.Connect, c.sel)
 	defer r.Close()                                                                   //nolint:errcheck // it cannot fail
 	readable := r.findReadableTables(ctx, slicesx.Map(filled[1:], (*Table).FullName)) // the first one also tests PREPARE
 	for _, t := range filled {
@@ -183,7 +183,7 @@ func (c *tableChecker) checkBackfillAccess(ctx context.Context) {
 			continue
 		}
 		if err := r.connect(ctx); err != nil { // the reader disconnects when a table cannot be read
-			c.reportFailure("M34", c.dialer.withPipelineName(err))
+			c.reportFailure("M34", c.dialer.WithPipelineName(err))
 			return
 		}
 		var err error
@@ -233,7 +233,7 @@ func (c *tableChecker) checkTouchWhereClauses(ctx context.Context, r *reader, t 
 // transactions are spooled to a file while they are read, and XA transactions are buffered in
 // memory until they commit.
 func (c *checker) checkCompressionAndXAUse(ctx context.Context) {
-	if c.server.isEnabled("binlog_transaction_compression") {
+	if c.server.IsEnabled("binlog_transaction_compression") {
 		c.Hintf("M25", "data_dir needs free space for one compressed transaction, which kafkasync stores there while reading it; "+
 			"MySQL limits such a transaction to 1 GiB", "",
 			"transactions are compressed in the binlog")
@@ -251,8 +251,8 @@ func (c *checker) checkCompressionAndXAUse(ctx context.Context) {
 }
 
 // queryStatusVariable returns a global status variable, or "0" if the server does not have it.
-func queryStatusVariable(ctx context.Context, c *session, name string) (string, error) {
-	rows, err := c.queryStrings(ctx, "reading the status variable "+name, "SHOW GLOBAL STATUS LIKE '"+name+"'")
+func queryStatusVariable(ctx context.Context, c *Session, name string) (string, error) {
+	rows, err := c.QueryStrings(ctx, "reading the status variable "+name, "SHOW GLOBAL STATUS LIKE '"+name+"'")
 	if err != nil || len(rows) == 0 {
 		return "0", err
 	}

@@ -12,44 +12,44 @@ import (
 
 // checkReplica checks that the server, if it is a replica, logs the changes of its primary.
 func (c *checker) checkReplica(ctx context.Context) {
-	status, _ := c.conn.server.replicationStatusQueries()
-	rows, err := c.conn.queryStrings(ctx, "checking whether the server is a replica", status)
-	replica := len(rows) > 0 || isMissingPrivilege(err) && c.server.variables["gtid_slave_pos"] != ""
+	status, _ := c.conn.Server.ReplicationStatusQueries()
+	rows, err := c.conn.QueryStrings(ctx, "checking whether the server is a replica", status)
+	replica := len(rows) > 0 || IsMissingPrivilege(err) && c.server.Variables["gtid_slave_pos"] != ""
 	if replica {
 		c.settings.checkReplicaSettings(c.server)
 	}
 	switch {
-	case isMissingPrivilege(err):
+	case IsMissingPrivilege(err):
 		c.Hintf("M11", "if the server is a replica that has lost its primary or does not log replicated changes, those changes are not published",
-			"GRANT "+c.chooseByFlavour("REPLICATION CLIENT", "REPLICA MONITOR")+" ON *.* TO "+c.server.user+";",
+			"GRANT "+c.chooseByFlavour("REPLICATION CLIENT", "REPLICA MONITOR")+" ON *.* TO "+c.server.User+";",
 			"the user lacks the privilege to check whether the server is a replica")
 	case err != nil:
 		c.reportFailure("M11", err)
 	case !replica:
 		c.Okf("M11", "the server is not a replica")
 	}
-	if name := c.server.disabledReplicaLoggingVariable(); name != "" && len(c.dialer.hosts) > 1 && !c.server.isEnabled("wsrep_on") && !replica {
+	if name := c.server.disabledReplicaLoggingVariable(); name != "" && len(c.dialer.Hosts) > 1 && !c.server.IsEnabled("wsrep_on") && !replica {
 		c.Warnf("M11", "while the server is a replica, its binlog omits the replicated changes. "+
 			"If the server is promoted before the pipeline has read these changes, the pipeline stops",
-			c.server.adviceToSetAndRestart(name+"=ON"), "if %s becomes a replica, it will not log replicated changes: %s is OFF", c.server.displayName(), name)
+			c.server.AdviceToSetAndRestart(name+"=ON"), "if %s becomes a replica, it will not log replicated changes: %s is OFF", c.server.displayName(), name)
 	}
 }
 
 // checkReceivesChanges checks that a replica or a member of a cluster still gets the changes of the
 // other servers.
 func (c settingsChecker) checkReceivesChanges(f checkedServer) {
-	err := f.role.noChangesFault(f.host)
+	err := f.role.NoChangesFault(f.Host)
 	if !f.standby {
-		err = c.dialer.requireChanges(f.host, f.role)
+		err = c.dialer.RequireChanges(f.Host, f.role)
 	}
 	switch fault, found := errors.AsType[*kafkasync.Fault](err); {
 	case found && f.standby:
 		c.Warnf("M11", "the server cannot take over without losing changes", fault.Fix, "%s", fault.What)
 	case found:
 		c.Errorf("M11", "changes on the other servers are not published", fault.Fix, "%s", fault.What)
-	case f.role.group != "" && f.role.missingGrant != "" && !f.standby:
+	case f.role.Group != "" && f.role.MissingGrant != "" && !f.standby:
 		c.WarnWithSQLFixf("M11", "if the server loses contact with its group, changes may go unpublished without a warning",
-			faults.SQLFix("GRANT "+f.role.missingGrant+" TO "+f.user+";", ""),
+			faults.SQLFix("GRANT "+f.role.MissingGrant+" TO "+f.User+";", ""),
 			"the user lacks the privilege to check whether the server is in the majority of its replication group")
 	}
 }
@@ -57,7 +57,7 @@ func (c settingsChecker) checkReceivesChanges(f checkedServer) {
 // disabledReplicaLoggingVariable returns the name of the variable log_replica_updates (or
 // log_slave_updates) if it is off. It returns "" if the server logs replicated changes.
 func (f checkedServer) disabledReplicaLoggingVariable() string {
-	if name, _ := f.firstExistingVariable("log_replica_updates", "log_slave_updates"); !f.isEnabled(name) {
+	if name, _ := f.FirstExistingVariable("log_replica_updates", "log_slave_updates"); !f.IsEnabled(name) {
 		return name
 	}
 	return ""
@@ -68,16 +68,16 @@ func (f checkedServer) disabledReplicaLoggingVariable() string {
 func (c settingsChecker) checkReplicaSettings(f checkedServer) {
 	if name := f.disabledReplicaLoggingVariable(); name != "" {
 		c.Errorf("M11", "the primary's changes are not in the replica's binlog, and would not be published",
-			c.withPipelineName(f.adviceToSetAndRestart(name+"=ON")+", or read from the primary"+backfillHint),
+			c.withPipelineName(f.AdviceToSetAndRestart(name+"=ON")+", or read from the primary"+BackfillHint),
 			"%s is a replica, and does not log replicated changes: %s is OFF", f.displayName(), name)
 	}
 	c.Okf("M11", "the server is a replica, and logs replicated changes")
-	workers, count := f.firstExistingVariable("replica_parallel_workers", "slave_parallel_workers")
+	workers, count := f.FirstExistingVariable("replica_parallel_workers", "slave_parallel_workers")
 	n, err := strconv.Atoi(count)
-	order, _ := f.firstExistingVariable("replica_preserve_commit_order", "slave_preserve_commit_order")
-	if order != "" && err == nil && n > 1 && !f.isEnabled(order) {
+	order, _ := f.FirstExistingVariable("replica_preserve_commit_order", "slave_preserve_commit_order")
+	if order != "" && err == nil && n > 1 && !f.IsEnabled(order) {
 		c.Hintf("M12", "transactions that change different rows may be published out of commit order; changes to the same row stay in order",
-			f.adviceToSetVariables("run this between STOP REPLICA SQL_THREAD and START REPLICA SQL_THREAD", order+" = ON").Text,
+			f.AdviceToSetVariables("run this between STOP REPLICA SQL_THREAD and START REPLICA SQL_THREAD", order+" = ON").Text,
 			"%s applies transactions in parallel (%s=%d) and does not preserve their commit order", f.displayName(), workers, n)
 	}
 	c.Okf("M12", "the server does not reorder replicated commits")
@@ -86,17 +86,17 @@ func (c settingsChecker) checkReplicaSettings(f checkedServer) {
 // checkGaleraNode checks that a Galera node also logs the writes of the other nodes, and that GTIDs
 // are the same on all nodes.
 func (c settingsChecker) checkGaleraNode(f checkedServer) {
-	if !f.isEnabled("wsrep_on") {
+	if !f.IsEnabled("wsrep_on") {
 		return
 	}
-	if !f.isEnabled("log_slave_updates") {
-		c.Errorf("R08", "writes to the other servers of the cluster are not in this server's binlog, and would not be published", c.withPipelineName(adviceToEditOptionFile("log_slave_updates=ON")+backfillHint),
+	if !f.IsEnabled("log_slave_updates") {
+		c.Errorf("R08", "writes to the other servers of the cluster are not in this server's binlog, and would not be published", c.withPipelineName(AdviceToEditOptionFile("log_slave_updates=ON")+BackfillHint),
 			"%s is a member of a Galera cluster, and logs only its own writes: log_slave_updates is OFF", f.displayName())
 	}
-	if !f.isEnabled("wsrep_gtid_mode") {
+	if !f.IsEnabled("wsrep_gtid_mode") {
 		c.Warnf("R08", "each server of the cluster numbers transactions differently. After a failover, "+
 			"the pipeline cannot find its stored position, so it resends all tables or stops",
-			adviceToEditOptionFile("wsrep_gtid_mode=ON, wsrep_gtid_domain_id (the same on all servers) and gtid_domain_id (different on each server)"),
+			AdviceToEditOptionFile("wsrep_gtid_mode=ON, wsrep_gtid_domain_id (the same on all servers) and gtid_domain_id (different on each server)"),
 			"%s is a member of a Galera cluster, and wsrep_gtid_mode is OFF", f.displayName())
 	}
 	c.Okf("R08", "the server logs all writes of its Galera cluster, with the cluster's GTIDs")
@@ -106,27 +106,27 @@ func (c settingsChecker) checkGaleraNode(f checkedServer) {
 // Otherwise a promoted replica may lack published transactions.
 func (c settingsChecker) checkSemiSync(f checkedServer) {
 	switch {
-	case len(c.dialer.hosts) == 1:
+	case len(c.dialer.Hosts) == 1:
 		return
-	case f.isEnabled("wsrep_on") || f.variables["group_replication_group_name"] != "":
+	case f.IsEnabled("wsrep_on") || f.Variables["group_replication_group_name"] != "":
 		c.Okf("M33", "the servers of the database cluster commit synchronously")
 		return
 	}
-	enabled, _ := f.firstExistingVariable("rpl_semi_sync_source_enabled", "rpl_semi_sync_master_enabled")
-	point, waits := f.firstExistingVariable("rpl_semi_sync_source_wait_point", "rpl_semi_sync_master_wait_point")
+	enabled, _ := f.FirstExistingVariable("rpl_semi_sync_source_enabled", "rpl_semi_sync_master_enabled")
+	point, waits := f.FirstExistingVariable("rpl_semi_sync_source_wait_point", "rpl_semi_sync_master_wait_point")
 	const why = "after a failover, the new primary may lack changes that were already published, " +
 		"so consumers may keep values that the database no longer has"
-	if f.storesBinlogInInnoDB() {
+	if f.StoresBinlogInInnoDB() {
 		c.Hintf("M33", why, "remove binlog_storage_engine from the server's option file, "+
 			"and enable semi-synchronous replication; see docs/get-started/mysql.md",
 			"%s cannot wait for a replica before it commits, because its binlog is stored in InnoDB (binlog_storage_engine)", f.displayName())
 		return
 	}
-	if f.isEnabled(enabled) && !f.variableIs(point, "AFTER_SYNC") {
-		c.Warnf("M33", why, f.adviceToSetVariables("", point+" = 'AFTER_SYNC'").Text,
+	if f.IsEnabled(enabled) && !f.VariableIs(point, "AFTER_SYNC") {
+		c.Warnf("M33", why, f.AdviceToSetVariables("", point+" = 'AFTER_SYNC'").Text,
 			"%s commits each transaction before a replica has acknowledged it: %s is %s", f.displayName(), point, waits)
 	}
-	if !f.isEnabled(enabled) && !f.standby {
+	if !f.IsEnabled(enabled) && !f.standby {
 		c.Hintf("M33", why, "enable semi-synchronous replication, with AFTER_SYNC as the wait point and a long timeout; see docs/get-started/mysql.md",
 			"%s does not wait for a replica before it commits", f.displayName())
 	}
@@ -142,18 +142,18 @@ func (c *checker) checkServerIDConflicts(ctx context.Context) {
 		return err == nil && n >= uint64(c.serverID) && n < uint64(c.serverID)+uint64(nodes)
 	}
 	const why = "binlog readers that share a server_id keep disconnecting each other"
-	fix := "set source." + c.dialer.flavour + ".server_id to a number that no server or other binlog reader uses, or remove the setting"
+	fix := "set source." + c.dialer.Flavour + ".server_id to a number that no server or other binlog reader uses, or remove the setting"
 	if nodes > 1 {
 		fix += "; the " + human.PluralizeWithoutCommas(nodes, "node") + " use consecutive ids, starting at this number"
 	}
-	if ours(c.server.variables["server_id"]) {
+	if ours(c.server.Variables["server_id"]) {
 		c.Errorf("M10", why, fix, "the pipeline and the database server both use the server_id %s",
-			c.server.variables["server_id"])
+			c.server.Variables["server_id"])
 	}
-	_, readers := c.conn.server.replicationStatusQueries()
-	rows, err := c.conn.queryStrings(ctx, "listing the binlog readers", readers)
+	_, readers := c.conn.Server.ReplicationStatusQueries()
+	rows, err := c.conn.QueryStrings(ctx, "listing the binlog readers", readers)
 	switch {
-	case isMissingPrivilege(err):
+	case IsMissingPrivilege(err):
 		c.Okf("M10", "the pipeline's server_id differs from the server's; other binlog readers were not checked, "+
 			"because the user lacks the privilege to list them")
 		return

@@ -18,28 +18,28 @@ const (
 // checkRetention checks how long the server keeps its binlog.
 func (c settingsChecker) checkRetention(f checkedServer) {
 	c.hintIfBinlogMayNeverBePurged(f)
-	if f.rds.detected {
+	if f.RDS.Detected {
 		c.checkRDSRetention(f)
 		return
 	}
-	kept, err := f.binlogRetention()
+	kept, err := f.BinlogRetention()
 	if err != nil {
 		c.reportFailure("M13", fmt.Errorf("reading the binlog retention period of %s: %w", f.displayName(), err))
 		return
 	}
 	const why = "if kafkasync is down for longer than the binlog is kept, the unread changes are lost and recorded as a gap"
 	settings := []string{"binlog_expire_logs_seconds = 604800"}
-	if days := f.variables["expire_logs_days"]; !c.dialer.mariaDB() && days != "" && days != "0" {
+	if days := f.Variables["expire_logs_days"]; !c.dialer.MariaDB() && days != "" && days != "0" {
 		// MySQL 8.0 allows only one of expire_logs_days and binlog_expire_logs_seconds to be
 		// non-zero.
 		settings = []string{"expire_logs_days = 0", settings[0]}
 	}
-	fix := f.adviceToSetVariables("this keeps 7 days of binlog; make sure that the disk has room for it", settings...).Text
-	limit := f.binlogSizeLimit()
-	more := f.adviceToSetVariables("0 means no limit; if you need a limit, choose a size that holds 7 days of binlog", "binlog_space_limit = 0").Text
+	fix := f.AdviceToSetVariables("this keeps 7 days of binlog; make sure that the disk has room for it", settings...).Text
+	limit := f.BinlogSizeLimit()
+	more := f.AdviceToSetVariables("0 means no limit; if you need a limit, choose a size that holds 7 days of binlog", "binlog_space_limit = 0").Text
 	early := f.oldestBinlogAge > 0 && f.oldestBinlogAge < min(cmp.Or(kept, goodRetention), goodRetention)
 	switch {
-	case f.purgesBinlogImmediately():
+	case f.PurgesBinlogImmediately():
 		c.Errorf("M13", why, fix, "Azure deletes the binlog of %s as soon as no client is reading it: binlog_expire_logs_seconds is 0", f.displayName())
 	case kept > 0 && kept < minRetention:
 		c.Errorf("M13", why, fix, "%s keeps its binlog for only %s", f.displayName(), kept)
@@ -62,11 +62,11 @@ func (c settingsChecker) checkRetention(f checkedServer) {
 
 // hintIfBinlogMayNeverBePurged adds a hint if the server may never purge its binlog.
 func (c settingsChecker) hintIfBinlogMayNeverBePurged(f checkedServer) {
-	if f.needsConnectedReplicasToPurge() {
+	if f.NeedsConnectedReplicasToPurge() {
 		c.Hintf("M36", "if kafkasync is the server's only replica, the disk fills up while the pipeline is paused, stopped or removed",
-			f.adviceToSetVariables("", "slave_connections_needed_for_purge = 0").Text,
+			f.AdviceToSetVariables("", "slave_connections_needed_for_purge = 0").Text,
 			"%s does not purge binlog files while too few replicas are connected: slave_connections_needed_for_purge is %s",
-			f.displayName(), f.variables["slave_connections_needed_for_purge"])
+			f.displayName(), f.Variables["slave_connections_needed_for_purge"])
 	}
 }
 
@@ -76,15 +76,15 @@ func (c settingsChecker) checkRDSRetention(f checkedServer) {
 		why = "changes that are not read before the binlog is deleted are lost, and a gap is recorded"
 		fix = "CALL mysql.rds_set_configuration('binlog retention hours', 168);"
 	)
-	hours, err := strconv.Atoi(f.rds.hours)
+	hours, err := strconv.Atoi(f.RDS.Hours)
 	switch {
-	case f.rds.hidden:
-		c.Hintf("M14", why, "GRANT SELECT ON mysql.rds_configuration TO "+f.user+
+	case f.RDS.Hidden:
+		c.Hintf("M14", why, "GRANT SELECT ON mysql.rds_configuration TO "+f.User+
 			"; -- or check the retention yourself: CALL mysql.rds_show_configuration;",
-			"the user lacks the privilege to check how long RDS keeps the binlog of %s", f.host)
-	case f.rds.hours == "" && f.detectProvider() == aurora:
+			"the user lacks the privilege to check how long RDS keeps the binlog of %s", f.Host)
+	case f.RDS.Hours == "" && f.DetectProvider() == Aurora:
 		c.Errorf("M14", why, fix, "Aurora may delete its binlog at any time, and usually does within a day")
-	case f.rds.hours == "":
+	case f.RDS.Hours == "":
 		c.Errorf("M14", why, fix, "RDS deletes binlog files within minutes: 'binlog retention hours' is not set")
 	case err != nil:
 		c.reportFailure("M14", fmt.Errorf("reading the binlog retention period of RDS: %w", err))
@@ -99,10 +99,10 @@ func (c settingsChecker) checkRDSRetention(f checkedServer) {
 // server started, and otherwise 0. This age is the only sign of the retention limits that many
 // hosting providers apply on their own.
 func (c *checker) oldestBinlogAge(ctx context.Context) (time.Duration, error) {
-	if err := c.dialer.identifyServer(ctx, c.conn); err != nil {
+	if err := c.dialer.Identify(ctx, c.conn); err != nil {
 		return 0, err
 	}
-	files, err := c.conn.binlogFiles(ctx)
+	files, err := c.conn.BinlogFiles(ctx)
 	if err != nil || len(files) == 0 || binlog.IsInnoDBFile(files[0].Name) {
 		// The age is unknown. It would come from the file's first event, but a file of an
 		// InnoDB-based binlog cannot be requested by name.

@@ -28,12 +28,12 @@ type tableChecker struct {
 	transactionalEngines []string
 }
 
-func (c *tableChecker) load(ctx context.Context, conn *session) (err error) {
+func (c *tableChecker) load(ctx context.Context, conn *Session) (err error) {
 	if c.tables, c.captured, err = List(ctx, conn, c.sel); err != nil {
 		return err
 	}
 
-	engines, err := conn.queryStrings(ctx, "inspecting the tables", "SELECT ENGINE FROM information_schema.ENGINES WHERE TRANSACTIONS = 'YES'")
+	engines, err := conn.QueryStrings(ctx, "inspecting the tables", "SELECT ENGINE FROM information_schema.ENGINES WHERE TRANSACTIONS = 'YES'")
 	c.transactionalEngines = slices.Concat(engines...)
 	return err
 }
@@ -58,12 +58,12 @@ func (c *tableChecker) checkTableRules() {
 	case len(c.captured) > 0:
 		c.Okf("T01", "%s captured", human.PluralizeWithoutCommas(len(c.captured), "table"))
 	case len(c.tables) == 0:
-		c.ErrorWithSQLFixf("T01", "nothing is published until a table matches a rule", adviceToGrantSelect(c.sel, c.server.user), "no table is visible to user %s: "+
-			"either no table exists, or the user lacks the privilege SELECT", c.server.user)
+		c.ErrorWithSQLFixf("T01", "nothing is published until a table matches a rule", adviceToGrantSelect(c.sel, c.server.User), "no table is visible to user %s: "+
+			"either no table exists, or the user lacks the privilege SELECT", c.server.User)
 	case !c.HasProblem("T01", "M20"): // these findings would have the same cause
-		fix := adviceToGrantSelect(c.sel, c.server.user)
+		fix := adviceToGrantSelect(c.sel, c.server.User)
 		fix.Text = "correct tables[].match in the config file, create the tables, or grant access to them:\n" + fix.Text
-		c.ErrorWithSQLFixf("T01", "nothing is published until a table matches a rule", fix, "no rule matches any table that is visible to user %s", c.server.user)
+		c.ErrorWithSQLFixf("T01", "nothing is published until a table matches a rule", fix, "no rule matches any table that is visible to user %s", c.server.User)
 	}
 	if len(left) > 0 {
 		c.Okf("T02", "not captured: %s", findings.JoinNames(left))
@@ -79,11 +79,11 @@ func (c *tableChecker) reportUnmatchedRule(name string, all []string) {
 		return
 	}
 	schema, table := source.SplitName(name)
-	fix := faults.SQLFix(buildGrantSelectSQL(schema, table, c.server.user), " -- if the table does not exist, create it, or remove the rule from the config file")
+	fix := faults.SQLFix(GrantSelectSQL(schema, table, c.server.User), " -- if the table does not exist, create it, or remove the rule from the config file")
 	if misspelled := findings.MissingTableAdvice(name, all, ""); misspelled != "" {
 		fix = faults.Fix{Text: misspelled}
 	}
-	c.ErrorWithSQLFixf("T01", why, fix, "there is no table %s, or user %s has no privileges on it", name, c.server.user)
+	c.ErrorWithSQLFixf("T01", why, fix, "there is no table %s, or user %s has no privileges on it", name, c.server.User)
 }
 
 // checkTables checks that each captured table fits its rule, and looks for changes to the table
@@ -106,11 +106,11 @@ func (c *tableChecker) checkTables() {
 			c.Hintf("M24", "TRUNCATE PARTITION, DROP PARTITION and EXCHANGE PARTITION write no row events to the binlog, "+
 				"so they produce no messages. Each such statement is recorded as a gap (missed changes)", "", "%s is partitioned", t.FullName())
 		}
-		if t.ColumnGrantsOnly && !c.server.variableIs("binlog_row_metadata", "FULL") {
+		if t.ColumnGrantsOnly && !c.server.VariableIs("binlog_row_metadata", "FULL") {
 			c.WarnWithSQLFixf("M19", "the binlog does not include column names, so kafkasync reads them from the table definition. "+
 				"The table is skipped unless the user has privileges on all of its columns",
-				faults.SQLFix(t.GrantSelectSQL(c.server.user), ""),
-				"user %s has only column-level privileges on %s", c.server.user, t.FullName())
+				faults.SQLFix(t.GrantSelectSQL(c.server.User), ""),
+				"user %s has only column-level privileges on %s", c.server.User, t.FullName())
 		}
 		c.checkColumns(t)
 	}
@@ -118,7 +118,7 @@ func (c *tableChecker) checkTables() {
 	c.Okf("T03", "the tables have the columns that the rules require")
 	c.Okf("M21", "the key columns are NOT NULL, and no primary key uses a column prefix")
 	c.Okf("M22", "key values that the database treats as equal produce the same Kafka message key")
-	if c.dialer.mariaDB() {
+	if c.dialer.MariaDB() {
 		c.Okf("R05", "the columns that the rules require can be read")
 	}
 }
@@ -153,7 +153,7 @@ func (c *tableChecker) reportRuleError(t *Table, err error) {
 	}
 	switch {
 	case t.ColumnGrantsOnly:
-		fault := t.HiddenColumnsFault(c.server.user)
+		fault := t.HiddenColumnsFault(c.server.User)
 		what, fix = fault.What, fault.Fix
 	case keyless:
 		fix = adviceToAddPrimaryKey(t)
@@ -176,14 +176,14 @@ func (c *tableChecker) consequenceOfUnpublishableTable(t *Table, fixableInConfig
 func adviceToAddPrimaryKey(t *Table) string {
 	return fmt.Sprintf("ALTER TABLE %s ADD COLUMN %s BIGINT UNSIGNED NOT NULL AUTO_INCREMENT PRIMARY KEY; -- this rewrites the table. "+
 		"Alternatively, in the table's rule, set key: to columns that are NOT NULL and unique together, or set skip: true",
-		t.QuotedName(), quoteName(t.UnusedColumnName()))
+		t.QuotedName(), QuoteName(t.UnusedColumnName()))
 }
 
 // checkColumnDecodable checks that the values of a column can be decoded from the binlog.
 func (c *tableChecker) checkColumnDecodable(t *Table, column *Column) {
 	if column != nil && strings.Contains(column.Type, "COMPRESSED") {
 		c.Errorf("R05", c.consequenceOfUnpublishableTable(t, true), fmt.Sprintf("ALTER TABLE %s MODIFY %s %s; -- or remove the column from key: and payload: in the rule",
-			t.QuotedName(), quoteName(column.Name), strings.TrimSpace(stripCompressedComment(column.Type))),
+			t.QuotedName(), QuoteName(column.Name), strings.TrimSpace(stripCompressedComment(column.Type))),
 			"column %q of %s is COMPRESSED, so kafkasync cannot read its values from the binlog", column.Name, t.FullName())
 	}
 }
@@ -203,7 +203,7 @@ func stripCompressedComment(columnType string) string {
 func (c *tableChecker) checkKeyColumn(t *Table, column *Column) {
 	if column.Nullable {
 		c.Errorf("M21", "a row without a key cannot be published", fmt.Sprintf("ALTER TABLE %s MODIFY %s %s NOT NULL; -- keep the rest of the column definition",
-			t.QuotedName(), quoteName(column.Name), column.Type), "the key column %q of %s may be NULL", column.Name, t.FullName())
+			t.QuotedName(), QuoteName(column.Name), column.Type), "the key column %q of %s may be NULL", column.Name, t.FullName())
 	}
 	if t.Key() != nil && slices.ContainsFunc(t.Indexes[0].Parts, func(p IndexPart) bool { return p.Prefix && p.Column == column.Name }) {
 		c.Hintf("M21", "the Kafka message key contains the whole column value, not just the prefix", "",
@@ -216,11 +216,11 @@ func (c *tableChecker) checkKeyColumn(t *Table, column *Column) {
 	switch {
 	case column.DataType == "float":
 		c.Warnf("M22", "a FLOAT does not exactly equal the decimal value in the message, so a consumer that queries by that value finds no row",
-			fmt.Sprintf("ALTER TABLE %s MODIFY %s DOUBLE NOT NULL; -- or DECIMAL", t.QuotedName(), quoteName(column.Name)), "the key column %q of %s is a %s", column.Name, t.FullName(), column.DataType)
+			fmt.Sprintf("ALTER TABLE %s MODIFY %s DOUBLE NOT NULL; -- or DECIMAL", t.QuotedName(), QuoteName(column.Name)), "the key column %q of %s is a %s", column.Name, t.FullName(), column.DataType)
 	case !column.IsEnumOrSet() && column.IsCaseInsensitive(): // labels keep the spelling of the definition
 		c.Warnf("M22", "'A' and 'a' are the same key in the database, but different keys in Kafka and in a consumer's store. "+
 			"An update that changes only the case leaves a stale row under the old key",
-			fmt.Sprintf("ALTER TABLE %s MODIFY %s %s COLLATE %s_bin NOT NULL", t.QuotedName(), quoteName(column.Name), column.Type, column.Charset)+binary,
+			fmt.Sprintf("ALTER TABLE %s MODIFY %s %s COLLATE %s_bin NOT NULL", t.QuotedName(), QuoteName(column.Name), column.Type, column.Charset)+binary,
 			"the key column %q of %s has the collation %s, which is case-insensitive", column.Name, t.FullName(), column.Collation)
 	}
 }
@@ -228,14 +228,14 @@ func (c *tableChecker) checkKeyColumn(t *Table, column *Column) {
 // checkCascades reports the tables whose rows a foreign key changes without a binlog event.
 func (c *tableChecker) checkCascades() {
 	id := c.chooseByFlavour("M23", "R09")
-	if c.server.logsCascades() {
+	if c.server.LogsCascades() {
 		c.Okf(id, "the binlog contains the changes made by cascading foreign keys")
 		return
 	}
 	instead := "Or upgrade to MySQL 9.6 or later, which logs cascaded changes"
-	if c.server.isEnabled("innodb_native_foreign_keys") {
+	if c.server.IsEnabled("innodb_native_foreign_keys") {
 		instead = "Or set innodb_native_foreign_keys=OFF in the server's option file, and restart the server"
-	} else if c.dialer.mariaDB() {
+	} else if c.dialer.MariaDB() {
 		instead = "Upgrading does not help: no MariaDB version logs cascaded changes"
 	}
 	refreshes, _ := c.sel.(interface {
@@ -249,8 +249,8 @@ func (c *tableChecker) checkCascades() {
 		}
 		if t.ColumnGrantsOnly {
 			c.Hintf(id, "if the table has a cascading foreign key, the cascaded changes produce no messages",
-				t.GrantSelectSQL(c.server.user),
-				"user %s lacks the privileges to list the foreign keys of %s", c.server.user, t.FullName())
+				t.GrantSelectSQL(c.server.User),
+				"user %s lacks the privileges to list the foreign keys of %s", c.server.User, t.FullName())
 		}
 		for _, link := range t.Cascades {
 			actions := strings.Join(link.Actions, ", ")
@@ -258,7 +258,7 @@ func (c *tableChecker) checkCascades() {
 				fmt.Sprintf("ALTER TABLE %s DROP FOREIGN KEY %s; -- then add the foreign key again without %s, and have the application "+
 					"change the child rows. Or keep the foreign key and set refresh: 1d in the table's rule, "+
 					"which resends all rows once a day. %s",
-					t.QuotedName(), quoteName(link.Name), actions, instead), "foreign key %s of %s (%s) changes rows when %s changes", link.Name, t.FullName(), actions, strings.Join(link.Parent, "."))
+					t.QuotedName(), QuoteName(link.Name), actions, instead), "foreign key %s of %s (%s) changes rows when %s changes", link.Name, t.FullName(), actions, strings.Join(link.Parent, "."))
 		}
 	}
 	c.Okf(id, "no cascading foreign key (CASCADE or SET NULL) changes the captured tables")
@@ -267,9 +267,9 @@ func (c *tableChecker) checkCascades() {
 // checkRowImages checks that the row images of updates and deletes contain the columns that the
 // rules need.
 func (c *tableChecker) checkRowImages() {
-	image := c.server.variables["binlog_row_image"]
-	partial := c.server.variables["binlog_row_value_options"] != ""
-	full := c.server.adviceToSetVariables("", "binlog_row_image = 'FULL'")
+	image := c.server.Variables["binlog_row_image"]
+	partial := c.server.Variables["binlog_row_value_options"] != ""
+	full := c.server.AdviceToSetVariables("", "binlog_row_image = 'FULL'")
 	for _, t := range c.captured {
 		wanted, err := c.sel.WantedColumns(t.FullName(), t.ColumnNames(), t.Key())
 		if err != nil {
@@ -317,9 +317,9 @@ func (c *tableChecker) checkRowImages() {
 		}
 		if partial && len(json) > 0 {
 			c.Errorf("M07", "a partial JSON update cannot be decoded, so it either causes the whole table to be resent or stops the pipeline",
-				c.server.adviceToSetVariables("", "binlog_row_value_options = ''").Text, "the "+
+				c.server.AdviceToSetVariables("", "binlog_row_value_options = ''").Text, "the "+
 					"binlog contains only partial updates of column %s of %s: binlog_row_value_options is %s",
-				strings.Join(json, ", "), t.FullName(), c.server.variables["binlog_row_value_options"])
+				strings.Join(json, ", "), t.FullName(), c.server.Variables["binlog_row_value_options"])
 		}
 	}
 	c.Okf("M05", "the binlog contains the columns that the rules require")
@@ -339,7 +339,7 @@ func (c *tableChecker) warnOfMissingOldValues(t *Table, omitted []string, fix fa
 		c.WarnWithSQLFixf("M05", "each update that writes the column resends the related rows (touches: in the rule), even if the value is unchanged. "+
 			"The column may also be missing from the payload", fix,
 			"binlog_row_image is %s: the binlog does not contain the old value of column %s of %s, "+
-				"which is listed under changed: in the table's rule", c.server.variables["binlog_row_image"], strings.Join(compared, ", "), t.FullName())
+				"which is listed under changed: in the table's rule", c.server.Variables["binlog_row_image"], strings.Join(compared, ", "), t.FullName())
 	}
 	return slices.DeleteFunc(omitted, func(name string) bool { return slices.Contains(compared, name) })
 }

@@ -13,16 +13,16 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 )
 
-// commitPollInterval is the pause between two questions about which transactions are committed.
-const commitPollInterval = 100 * time.Millisecond
+// CommitPollInterval is the pause between two questions about which transactions are committed.
+const CommitPollInterval = 100 * time.Millisecond
 
-func (c *session) queryLastCommittedPosition(ctx context.Context) (binlog.Committed, error) {
+func (c *Session) QueryLastCommittedPosition(ctx context.Context) (binlog.Committed, error) {
 	const operation = "checking which transactions the server has committed"
-	if !c.mariaDB() {
-		set, err := queryValue(ctx, c, operation, "SELECT @@global.gtid_executed", gtid.ParseSet)
+	if !c.MariaDB() {
+		set, err := QueryValue(ctx, c, operation, "SELECT @@global.gtid_executed", gtid.ParseSet)
 		return binlog.Committed{Set: set}, err
 	}
-	rows, err := c.queryStrings(ctx, operation, "SHOW GLOBAL STATUS WHERE Variable_name IN ('Binlog_snapshot_file', 'Binlog_snapshot_position')")
+	rows, err := c.QueryStrings(ctx, operation, "SHOW GLOBAL STATUS WHERE Variable_name IN ('Binlog_snapshot_file', 'Binlog_snapshot_position')")
 	if err != nil {
 		return binlog.Committed{}, err
 	}
@@ -41,7 +41,7 @@ func (c *session) queryLastCommittedPosition(ctx context.Context) (binlog.Commit
 		// MariaDB can report a new Binlog_snapshot_file while the old file's last transactions are
 		// still waiting for a replica, and so are not committed. Query the end of the binlog, which
 		// blocks until they commit.
-		if _, _, err := c.binlogEnd(ctx); err != nil {
+		if _, _, err := c.BinlogEnd(ctx); err != nil {
 			return binlog.Committed{}, err
 		}
 		c.binlogFile = s.File
@@ -49,10 +49,10 @@ func (c *session) queryLastCommittedPosition(ctx context.Context) (binlog.Commit
 	return s, nil
 }
 
-// queryCommittingGTIDs lists the transactions that have a GTID but are not committed yet. MySQL
+// QueryCommittingGTIDs lists the transactions that have a GTID but are not committed yet. MySQL
 // shows them as "uuid:7#12:8#13, uuid:tag:9#14", where the numbers after # are session ids.
-func (c *session) queryCommittingGTIDs(ctx context.Context) ([]string, error) {
-	rows, err := c.queryStrings(ctx, "checking which transactions are being committed", "SELECT @@global.gtid_owned")
+func (c *Session) QueryCommittingGTIDs(ctx context.Context) ([]string, error) {
+	rows, err := c.QueryStrings(ctx, "checking which transactions are being committed", "SELECT @@global.gtid_owned")
 	if err != nil {
 		return nil, err
 	}
@@ -70,27 +70,27 @@ func (c *session) queryCommittingGTIDs(ctx context.Context) ([]string, error) {
 	return ids, nil
 }
 
-// semiSyncCounters counts the transactions that are waiting for a replica, and those that have
+// SemiSyncCounters counts the transactions that are waiting for a replica, and those that have
 // finished waiting.
-type semiSyncCounters struct{ waiting, ended int }
+type SemiSyncCounters struct{ Waiting, Ended int }
 
-// allFinishedSince compares c with an earlier reading of the counters (before). It reports whether
+// AllFinishedSince compares c with an earlier reading of the counters (before). It reports whether
 // all transactions that were in the binlog at that time have finished waiting for a replica. If n
 // commit groups were waiting then, n+1 must have finished, because one more group may already have
 // been in the binlog, queued behind the others.
-func (c semiSyncCounters) allFinishedSince(before semiSyncCounters) bool {
-	return c.waiting == 0 || c.ended > before.ended+before.waiting
+func (c SemiSyncCounters) AllFinishedSince(before SemiSyncCounters) bool {
+	return c.Waiting == 0 || c.Ended > before.Ended+before.Waiting
 }
 
-// querySemiSyncCounters reads the semi-sync counters. Without GTIDs, they are MySQL's only evidence
+// QuerySemiSyncCounters reads the semi-sync counters. Without GTIDs, they are MySQL's only evidence
 // of transactions that are logged but not committed.
-func (c *session) querySemiSyncCounters(ctx context.Context) (a semiSyncCounters, err error) {
+func (c *Session) QuerySemiSyncCounters(ctx context.Context) (a SemiSyncCounters, err error) {
 	const operation = "checking which transactions are waiting for a replica"
 	counts := map[string]*int{
-		"Rpl_semi_sync_source_wait_sessions": &a.waiting, "Rpl_semi_sync_source_yes_tx": &a.ended, "Rpl_semi_sync_source_no_tx": &a.ended,
-		"Rpl_semi_sync_master_wait_sessions": &a.waiting, "Rpl_semi_sync_master_yes_tx": &a.ended, "Rpl_semi_sync_master_no_tx": &a.ended,
+		"Rpl_semi_sync_source_wait_sessions": &a.Waiting, "Rpl_semi_sync_source_yes_tx": &a.Ended, "Rpl_semi_sync_source_no_tx": &a.Ended,
+		"Rpl_semi_sync_master_wait_sessions": &a.Waiting, "Rpl_semi_sync_master_yes_tx": &a.Ended, "Rpl_semi_sync_master_no_tx": &a.Ended,
 	}
-	rows, err := c.queryStrings(ctx, operation, "SHOW GLOBAL STATUS WHERE Variable_name IN ('"+strings.Join(slices.Sorted(maps.Keys(counts)), "', '")+"')")
+	rows, err := c.QueryStrings(ctx, operation, "SHOW GLOBAL STATUS WHERE Variable_name IN ('"+strings.Join(slices.Sorted(maps.Keys(counts)), "', '")+"')")
 	for _, row := range rows {
 		n, err := strconv.Atoi(row[1])
 		if err != nil {

@@ -19,14 +19,14 @@ import (
 	"github.com/kafkasync/kafkasync/source/peer"
 )
 
-// connectTimeout is the total time allowed for trying each host in the URL once.
-const connectTimeout = 10 * time.Second
+// ConnectTimeout is the total time allowed for trying each host in the URL once.
+const ConnectTimeout = 10 * time.Second
 
-// dialer opens sessions with the servers in a URL. It is safe for concurrent use.
-type dialer struct {
-	flavour     string
-	hosts       []string // host:port
-	application string   // the name under which the server shows the connections
+// Dialer opens sessions with the servers in a URL. It is safe for concurrent use.
+type Dialer struct {
+	Flavour     string
+	Hosts       []string // host:port
+	Application string   // the name under which the server shows the connections
 
 	cfg           Config
 	address       *address
@@ -36,17 +36,17 @@ type dialer struct {
 	isReadReplica bool // the server only loads documents, so it may be read-only and have no binlog
 }
 
-// newDialer validates the settings. It does not connect.
-func newDialer(cfg Config, pipeline, application string, log *slog.Logger) (*dialer, error) {
+// NewDialer validates the settings. It does not connect.
+func NewDialer(cfg Config, pipeline, application string, log *slog.Logger) (*Dialer, error) {
 	to, err := cfg.parseAddress()
 	if err != nil {
 		return nil, err
 	}
 
-	return &dialer{
-		flavour:     cfg.Flavour,
-		hosts:       to.hosts,
-		application: application,
+	return &Dialer{
+		Flavour:     cfg.Flavour,
+		Hosts:       to.hosts,
+		Application: application,
 		cfg:         cfg,
 		address:     to,
 		tls:         newReloadingTLSSettings(to.tls, cfg, log),
@@ -55,19 +55,19 @@ func newDialer(cfg Config, pipeline, application string, log *slog.Logger) (*dia
 	}, nil
 }
 
-// readReplica returns a function that returns the dialer for Config.ReadURL, or nil if there is no
+// ReadReplica returns a function that returns the dialer for Config.ReadURL, or nil if there is no
 // such URL. The URL is validated at the first call.
-func (d *dialer) readReplica() func() (*dialer, error) {
+func (d *Dialer) ReadReplica() func() (*Dialer, error) {
 	if d.cfg.ReadURL == "" {
 		return nil
 	}
 
-	return sync.OnceValues(func() (*dialer, error) {
+	return sync.OnceValues(func() (*Dialer, error) {
 		cfg := d.cfg
 		cfg.URL = cfg.ReadURL
 		cfg.Password = cfg.ReadPassword
 
-		replica, err := newDialer(cfg, d.pipeline, d.application, d.log)
+		replica, err := NewDialer(cfg, d.pipeline, d.Application, d.log)
 		if err == nil {
 			replica.isReadReplica = true
 		}
@@ -75,13 +75,16 @@ func (d *dialer) readReplica() func() (*dialer, error) {
 	})
 }
 
-// connect opens a connection to a server whose binlog can be read. If the URL lists several
+// MariaDB reports whether the servers are MariaDB rather than MySQL.
+func (d *Dialer) MariaDB() bool { return d.Flavour == MariaDB }
+
+// Connect opens a connection to a server whose binlog can be read. If the URL lists several
 // servers, it chooses the writable one, because a replica's binlog may lag or be incomplete.
-func (d *dialer) connect(ctx context.Context) (*session, error) {
-	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
+func (d *Dialer) Connect(ctx context.Context) (*Session, error) {
+	ctx, cancel := context.WithTimeout(ctx, ConnectTimeout)
 	defer cancel()
 	var best error
-	for _, host := range d.hosts {
+	for _, host := range d.Hosts {
 		c, err := d.tryHostForBinlog(ctx, host)
 		if err == nil {
 			return c, nil
@@ -93,83 +96,83 @@ func (d *dialer) connect(ctx context.Context) (*session, error) {
 	return nil, best
 }
 
-// timeoutPerHost returns each host's share of connectTimeout.
-func (d *dialer) timeoutPerHost() time.Duration {
-	return connectTimeout / time.Duration(len(d.hosts))
+// TimeoutPerHost returns each host's share of ConnectTimeout.
+func (d *Dialer) TimeoutPerHost() time.Duration {
+	return ConnectTimeout / time.Duration(len(d.Hosts))
 }
 
-// tryHost is connectIfPrimary within timeoutPerHost.
-func (d *dialer) tryHost(ctx context.Context, host string) (*session, error) {
-	ctx, cancel := context.WithTimeout(ctx, d.timeoutPerHost())
+// TryHost is ConnectIfPrimary within TimeoutPerHost.
+func (d *Dialer) TryHost(ctx context.Context, host string) (*Session, error) {
+	ctx, cancel := context.WithTimeout(ctx, d.TimeoutPerHost())
 	defer cancel()
 
-	return d.connectIfPrimary(ctx, host)
+	return d.ConnectIfPrimary(ctx, host)
 }
 
-// connectIfPrimary connects to one host. If the URL lists several hosts, a server that is read-only
+// ConnectIfPrimary connects to one host. If the URL lists several hosts, a server that is read-only
 // or cut off from its cluster is an error.
-func (d *dialer) connectIfPrimary(ctx context.Context, host string) (*session, error) {
-	c, err := d.connectTo(ctx, host)
-	if err != nil || len(d.hosts) == 1 || d.isReadReplica {
+func (d *Dialer) ConnectIfPrimary(ctx context.Context, host string) (*Session, error) {
+	c, err := d.ConnectTo(ctx, host)
+	if err != nil || len(d.Hosts) == 1 || d.isReadReplica {
 		return c, err
 	}
 	if err := d.requirePrimary(ctx, c); err != nil {
-		c.close()
+		c.Close()
 		return nil, err
 	}
 	return c, nil
 }
 
-func (d *dialer) requirePrimary(ctx context.Context, c *session) error {
-	if !c.server.readOnly {
-		if r, err := c.queryRole(ctx); err != nil || r.isPrimary() {
+func (d *Dialer) requirePrimary(ctx context.Context, c *Session) error {
+	if !c.Server.ReadOnly {
+		if r, err := c.QueryRole(ctx); err != nil || r.IsPrimary() {
 			return err
 		}
 	}
 	return d.noPrimaryFault()
 }
 
-func (d *dialer) noPrimaryFault() error {
+func (d *Dialer) noPrimaryFault() error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: "no server in the URL accepts writes",
 		Fix: fmt.Sprintf("wait for the failover to finish, or add the primary to source.%s.url; "+
-			"to read from a replica, list only that replica", d.flavour),
+			"to read from a replica, list only that replica", d.Flavour),
 		Unreachable: true, // no reachable server is the primary
 	}
 }
 
-// tryHostForBinlog is tryHost, but may also consult the other hosts. That can take seconds, which a
+// tryHostForBinlog is TryHost, but may also consult the other hosts. That can take seconds, which a
 // document loader need not spend: the checkpoint soon tells it which server is out of date.
-func (d *dialer) tryHostForBinlog(ctx context.Context, host string) (*session, error) {
-	c, err := d.tryHost(ctx, host)
-	if err != nil || len(d.hosts) == 1 || d.mariaDB() {
+func (d *Dialer) tryHostForBinlog(ctx context.Context, host string) (*Session, error) {
+	c, err := d.TryHost(ctx, host)
+	if err != nil || len(d.Hosts) == 1 || d.MariaDB() {
 		return c, err
 	}
-	r, err := d.queryRoleAmongHosts(ctx, c)
-	if err != nil || !r.isPrimary() {
-		c.close()
+	r, err := d.QueryRoleAmongHosts(ctx, c)
+	if err != nil || !r.IsPrimary() {
+		c.Close()
 		return nil, cmp.Or(err, d.noPrimaryFault())
 	}
 	return c, nil
 }
 
-// connectTo connects to one server, and identifies it.
-func (d *dialer) connectTo(ctx context.Context, host string) (*session, error) {
-	c, err := d.authenticate(ctx, host)
+// ConnectTo connects to one server, and identifies it.
+func (d *Dialer) ConnectTo(ctx context.Context, host string) (*Session, error) {
+	c, err := d.Authenticate(ctx, host)
 	if err != nil {
 		return nil, err
 	}
 
-	if err := d.identifyServer(ctx, c); err != nil {
-		c.close()
+	if err := d.Identify(ctx, c); err != nil {
+		c.Close()
 		return nil, err
 	}
 
 	return c, nil
 }
 
-// authenticate connects to one server with the TLS mode of the URL. It does not identify the server.
-func (d *dialer) authenticate(ctx context.Context, host string) (*session, error) {
+// Authenticate connects to one server with the TLS mode of the URL. It does not identify the server.
+func (d *Dialer) Authenticate(ctx context.Context, host string) (*Session, error) {
 	c, err := d.dial(ctx, host, d.tls.Reload().config(host), func(c net.Conn) (net.Conn, error) {
 		if d.address.tls.mode != tlsPreferred {
 			return c, nil
@@ -180,8 +183,8 @@ func (d *dialer) authenticate(ctx context.Context, host string) (*session, error
 		return nil, d.classifyConnectError(err, host)
 	}
 
-	if err := c.set(ctx, "preparing a connection", sessionSettings); err != nil {
-		_ = c.conn.Close()
+	if err := c.Set(ctx, "preparing a connection", sessionSettings); err != nil {
+		_ = c.Conn.Close()
 		return nil, err
 	}
 
@@ -191,9 +194,9 @@ func (d *dialer) authenticate(ctx context.Context, host string) (*session, error
 
 // disableCausalReads keeps a Galera member without a majority from failing every SELECT, also those
 // that would show its role. A server that was built without Galera lacks the variable.
-func (c *session) disableCausalReads(ctx context.Context) {
-	if c.mariaDB() {
-		_ = c.set(ctx, "preparing a connection", "SESSION wsrep_sync_wait = 0")
+func (c *Session) disableCausalReads(ctx context.Context) {
+	if c.MariaDB() {
+		_ = c.Set(ctx, "preparing a connection", "SESSION wsrep_sync_wait = 0")
 	}
 }
 
@@ -204,7 +207,7 @@ const sessionSettings = "NAMES utf8mb4 /*!80030 , show_gipk_in_create_table_and_
 
 // dial connects and authenticates. go-mysql ignores ctx during the handshake, so dial closes the
 // connection itself if ctx is canceled.
-func (d *dialer) dial(ctx context.Context, host string, secure *tls.Config, wrap func(net.Conn) (net.Conn, error)) (*session, error) {
+func (d *Dialer) dial(ctx context.Context, host string, secure *tls.Config, wrap func(net.Conn) (net.Conn, error)) (*Session, error) {
 	password, err := d.address.passwordFor(ctx, host)
 	if err != nil {
 		return nil, err
@@ -229,7 +232,7 @@ func (d *dialer) dial(ctx context.Context, host string, secure *tls.Config, wrap
 	}
 	conn, err := client.ConnectWithDialer(ctx, "tcp", host, d.address.user, password, "", dial, func(c *client.Conn) error {
 		c.SetTLSConfig(secure)
-		c.SetAttributes(map[string]string{"program_name": d.application})
+		c.SetAttributes(map[string]string{"program_name": d.Application})
 		return nil
 	})
 	if !stop() {
@@ -239,6 +242,6 @@ func (d *dialer) dial(ctx context.Context, host string, secure *tls.Config, wrap
 		return nil, err
 	}
 
-	found := server{host: host, flavour: d.flavour, login: d.address.user, tlsConfig: secure, version: conn.GetServerVersion()}
-	return &session{conn: conn, server: found}, nil
+	found := Info{Host: host, Flavour: d.Flavour, Login: d.address.user, TLS: secure, version: conn.GetServerVersion()}
+	return &Session{Conn: conn, Server: found}, nil
 }

@@ -19,7 +19,7 @@ import (
 
 // classifyConnectError returns the error for a failed connection attempt, as a Fault if the cause
 // is known.
-func (d *dialer) classifyConnectError(err error, host string) error {
+func (d *Dialer) classifyConnectError(err error, host string) error {
 	return faults.Classify(err, "connecting to "+host, func(err error) (*kafkasync.Fault, error) {
 		for _, find := range []func(error) *kafkasync.Fault{d.authFault, d.tlsFault, d.networkFault} {
 			if fault := find(err); fault != nil {
@@ -30,7 +30,7 @@ func (d *dialer) classifyConnectError(err error, host string) error {
 	})
 }
 
-func (d *dialer) authFault(err error) *kafkasync.Fault {
+func (d *Dialer) authFault(err error) *kafkasync.Fault {
 	if method := unknownMethod.FindStringSubmatch(err.Error()); method != nil {
 		return faults.NewRetryableFault(fmt.Sprintf("the server requires user %s to authenticate with %s, which is not supported", d.address.user, method[1]), d.adviceToSwitchAuthPlugin())
 	}
@@ -47,7 +47,7 @@ func (d *dialer) authFault(err error) *kafkasync.Fault {
 		}
 		return faults.NewRetryableFault(fmt.Sprintf("the server rejects user %s or the password", d.address.user),
 			fmt.Sprintf("set source.%s.password to the user's password, and restart the node (or update its ${file:...}); "+
-				"if the user does not exist, create it as described in docs/get-started/mysql.md", d.flavour))
+				"if the user does not exist, create it as described in docs/get-started/mysql.md", d.Flavour))
 	case erLocked, erLockedMariaDB, erBlocked:
 		return faults.NewRetryableFault(fmt.Sprintf("the account of user %s is locked", d.address.user),
 			"ALTER USER "+quoteForDisplay(d.address.user)+"@'%' ACCOUNT UNLOCK; -- replace '%' with the host of the user's account")
@@ -57,7 +57,7 @@ func (d *dialer) authFault(err error) *kafkasync.Fault {
 	case mysql.ER_HOST_IS_BLOCKED:
 		return faults.NewRetryableFault("the server has blocked this machine after too many failed connections", "run FLUSH HOSTS on the server (on MySQL 8.4 or later: TRUNCATE performance_schema.host_cache)")
 	case erSecureTransportRequired:
-		return faults.NewRetryableFault("the server accepts only TLS connections", fmt.Sprintf("set tls=%s in source.%s.url", tlsVerifyFull, d.flavour))
+		return faults.NewRetryableFault("the server accepts only TLS connections", fmt.Sprintf("set tls=%s in source.%s.url", tlsVerifyFull, d.Flavour))
 	}
 	return nil
 }
@@ -67,9 +67,9 @@ var unknownMethod = regexp.MustCompile(`auth plugin (?:name )?'([^']*)'`)
 
 // adviceToSwitchAuthPlugin returns the statement that switches the user to a supported
 // authentication plugin.
-func (d *dialer) adviceToSwitchAuthPlugin() string {
+func (d *Dialer) adviceToSwitchAuthPlugin() string {
 	user := quoteForDisplay(d.address.user) + "@'%'"
-	if d.mariaDB() {
+	if d.MariaDB() {
 		return "ALTER USER " + user + " IDENTIFIED VIA mysql_native_password USING PASSWORD('...'); " +
 			"-- or VIA ed25519, if that plugin is installed; replace '%' with the host of the user's account"
 	}
@@ -85,7 +85,7 @@ const (
 	erLockedMariaDB           = 4151
 )
 
-func (d *dialer) tlsFault(err error) *kafkasync.Fault {
+func (d *Dialer) tlsFault(err error) *kafkasync.Fault {
 	var (
 		host    x509.HostnameError
 		unknown x509.UnknownAuthorityError
@@ -93,7 +93,7 @@ func (d *dialer) tlsFault(err error) *kafkasync.Fault {
 		verify  *tls.CertificateVerificationError
 		network *net.OpError
 	)
-	url := fmt.Sprintf("source.%s.url", d.flavour)
+	url := fmt.Sprintf("source.%s.url", d.Flavour)
 	switch {
 	case errors.As(err, &host):
 		return faults.NewRetryableFault("the server's certificate is not valid for the host "+host.Host,
@@ -117,8 +117,8 @@ func (d *dialer) tlsFault(err error) *kafkasync.Fault {
 // isTLSUnsupported reports whether err is the library's untyped error for a server without TLS.
 func isTLSUnsupported(err error) bool { return strings.Contains(err.Error(), "does not support TLS") }
 
-func (d *dialer) networkFault(err error) *kafkasync.Fault {
-	url := fmt.Sprintf("source.%s.url", d.flavour)
+func (d *Dialer) networkFault(err error) *kafkasync.Fault {
+	url := fmt.Sprintf("source.%s.url", d.Flavour)
 	var dns *net.DNSError
 	var timeout net.Error
 	switch {

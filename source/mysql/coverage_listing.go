@@ -20,7 +20,7 @@ type tableListing struct {
 }
 
 // listTablesAndBinlogEnd lists the captured tables, and only then asks where the binlog ends.
-func listTablesAndBinlogEnd(ctx context.Context, c *session, selector source.Selector) (*tableListing, error) {
+func listTablesAndBinlogEnd(ctx context.Context, c *Session, selector source.Selector) (*tableListing, error) {
 	tables, err := listCapturedTables(ctx, c, selector)
 	if err != nil {
 		return nil, err
@@ -30,12 +30,12 @@ func listTablesAndBinlogEnd(ctx context.Context, c *session, selector source.Sel
 	// of its CREATE TABLE may be in either variable. Read gtid_owned first, so that a GTID that
 	// moves between the two reads is not missed.
 	var owned gtid.Set
-	if !c.mariaDB() && c.server.gtid {
+	if !c.MariaDB() && c.Server.GTID {
 		if owned, err = queryOwnedGTIDs(ctx, c); err != nil {
 			return nil, err
 		}
 	}
-	end, err := c.currentPosition(ctx)
+	end, err := c.CurrentPosition(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -44,8 +44,8 @@ func listTablesAndBinlogEnd(ctx context.Context, c *session, selector source.Sel
 }
 
 // queryOwnedGTIDs returns gtid_owned as a set.
-func queryOwnedGTIDs(ctx context.Context, c *session) (gtid.Set, error) {
-	ids, err := c.queryCommittingGTIDs(ctx)
+func queryOwnedGTIDs(ctx context.Context, c *Session) (gtid.Set, error) {
+	ids, err := c.QueryCommittingGTIDs(ctx)
 	if err != nil {
 		return gtid.Set{}, err
 	}

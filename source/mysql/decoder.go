@@ -29,9 +29,9 @@ type decoder struct {
 }
 
 // newDecoder returns a decoder for the binlog of a server, from the cursor's position on.
-func newDecoder(from server, cur *cursor, client *catalogClient, captured *captureState, coverage *capturedTableTracker) *decoder {
+func newDecoder(from Info, cur *cursor, client *catalogClient, captured *captureState, coverage *capturedTableTracker) *decoder {
 	statements := &statementHandler{
-		lowerCaseNames: from.lowerCaseNames,
+		lowerCaseNames: from.LowerCaseNames,
 		selector:       captured.selector,
 		captured:       captured,
 		cursor:         cur,
@@ -42,7 +42,7 @@ func newDecoder(from server, cur *cursor, client *catalogClient, captured *captu
 		guesses:        map[string]catalogGuess{},
 		sideEffects:    map[uncapturedTable]string{},
 	}
-	tables := newTableCache(from.flavour == MariaDB, captured.selector, client, statements)
+	tables := newTableCache(from.Flavour == MariaDB, captured.selector, client, statements)
 	statements.tables = tables
 
 	coverage.checkPublishable = tables.checkPublishable
@@ -139,7 +139,7 @@ func (dec *decoder) handleOtherEvent(ctx context.Context, e *events.Event) error
 		return dec.coverage.skipUnreadableEvent(ctx, dec.cursor.at, &kafkasync.Fault{
 			Class: kafkasync.Stop, What: fmt.Sprintf("the binlog contains an event of kind %d (%s), "+
 				"which this version of kafkasync does not support", kind, kind),
-			Risk: "any row changes in the unsupported event", Fix: "install a newer version of kafkasync; or run " + fixNewSlot,
+			Risk: "any row changes in the unsupported event", Fix: "install a newer version of kafkasync; or run " + FixNewSlot,
 		}, tables...)
 	}
 }
@@ -149,7 +149,7 @@ func (dec *decoder) handleOtherEvent(ctx context.Context, e *events.Event) error
 func (dec *decoder) handleIncident(ctx context.Context, e *events.Event) error {
 	err := dec.coverage.skipUnreadableEvent(ctx, dec.cursor.at, &kafkasync.Fault{
 		Class: kafkasync.Stop, What: "the server has recorded in its binlog that changes are missing (an incident event)",
-		Risk: "changes that the server could not log", Fix: fixNewSlot,
+		Risk: "changes that the server could not log", Fix: FixNewSlot,
 	}, dec.coverage.capturedTables()...)
 	if err != nil || !dec.tx.open || dec.tx.untilCommit {
 		return err
@@ -235,8 +235,8 @@ func (dec *decoder) addRows(ctx context.Context, b *source.Batch, e *events.Even
 	case errors.Is(err, rows.ErrPartial):
 		err = &kafkasync.Fault{
 			Class: kafkasync.Stop, What: "a row of " + d.table.Name + " cannot be read", Err: err, Risk: "the change to this row",
-			Fix: adviceToSetVariable("binlog_row_value_options = ''") + ". To get past the changes that are already in the binlog, " +
-				"temporarily remove the column from payload: in the table's rule, or run " + fixNewSlot,
+			Fix: AdviceToSetVariable("binlog_row_value_options = ''") + ". To get past the changes that are already in the binlog, " +
+				"temporarily remove the column from payload: in the table's rule, or run " + FixNewSlot,
 		}
 	case callbackErr == nil && d.fromCatalog:
 		dec.rowsAlreadyBatched = 0
@@ -284,7 +284,7 @@ func missingKeyFault(table, column string) *kafkasync.Fault {
 		Class: kafkasync.Stop, What: fmt.Sprintf("the binlog does not contain column %q of a row of %s, but the message key needs that column",
 			column, table),
 		Risk: "the change to this row",
-		Fix: adviceToSetVariable("binlog_row_image = 'FULL'") + ". To get past the changes that are already in the binlog, " +
-			"temporarily remove the column from key: and payload: in the table's rule, or run " + fixNewSlot,
+		Fix: AdviceToSetVariable("binlog_row_image = 'FULL'") + ". To get past the changes that are already in the binlog, " +
+			"temporarily remove the column from key: and payload: in the table's rule, or run " + FixNewSlot,
 	}
 }

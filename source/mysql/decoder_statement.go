@@ -87,8 +87,8 @@ func statementBasedBinlogFault(table, redactedSQL string) *kafkasync.Fault {
 		Class: kafkasync.Stop, Err: errors.New(redactedSQL),
 		What: fmt.Sprintf("a change of %s was written to the binlog as a statement instead of as rows", table),
 		Risk: "the rows of " + table + " that this statement changed",
-		Fix: "SET GLOBAL binlog_format = 'ROW' (" + hostedServerHint + "), and reconnect all clients, since sessions keep the old value; " +
-			"then run " + fixNewSlot,
+		Fix: "SET GLOBAL binlog_format = 'ROW' (" + HostedHint + "), and reconnect all clients, since sessions keep the old value; " +
+			"then run " + FixNewSlot,
 	}
 }
 

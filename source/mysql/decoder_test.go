@@ -52,7 +52,7 @@ func decoderWithState(kind binlog.Kind, memory source.PipelineState, skips bool)
 	log := slog.New(slog.DiscardHandler)
 	captured := newCaptureState(nil, skips, log)
 	coverage := captured.newTracker(memory, readableTables{}, "", &tableListing{})
-	return newDecoder(server{flavour: MySQL}, &cursor{at: binlog.Position{Kind: kind}, log: log}, nil, captured, coverage)
+	return newDecoder(Info{Flavour: MySQL}, &cursor{at: binlog.Position{Kind: kind}, log: log}, nil, captured, coverage)
 }
 
 // stateCapturing returns the state of a pipeline that has always captured the tables.

@@ -81,7 +81,7 @@ func (cur *cursor) beginMySQLTransaction(e *events.Event) error {
 	}
 	if e.Header.EventType == replication.ANONYMOUS_GTID_EVENT {
 		if cur.at.Kind == binlog.KindMySQL {
-			fault, _ := faultForBinlogReadError("anonymous transaction")
+			fault, _ := FaultForBinlogReadError("anonymous transaction")
 			return fault
 		}
 		return nil

@@ -106,7 +106,7 @@ func (p *preparedXA) buffer(xid string, e *events.Event) error {
 		return &kafkasync.Fault{
 			Class: kafkasync.Stop, What: fmt.Sprintf("the prepared XA transactions hold more than %d MiB", maxPreparedXABytes>>20),
 			Risk: "the changes of these transactions, which kafkasync must hold in memory until they commit",
-			Fix:  "commit or roll back the prepared transactions (XA RECOVER lists them), and use smaller XA transactions; then run " + fixNewSlot,
+			Fix:  "commit or roll back the prepared transactions (XA RECOVER lists them), and use smaller XA transactions; then run " + FixNewSlot,
 		}
 	}
 	p.bytes += len(e.Raw)

@@ -16,26 +16,26 @@ import (
 
 // database runs the queries of stores on the servers of a URL.
 type database struct {
-	dialer   *dialer
+	dialer   *Dialer
 	selector source.Selector
 }
 
 // newDatabase returns a database whose tables are keyed as the selector says. It does not connect.
-func newDatabase(d *dialer, selector source.Selector) *database { return &database{d, selector} }
+func newDatabase(d *Dialer, selector source.Selector) *database { return &database{d, selector} }
 
 // documentConn implements documents.Conn.
 type documentConn struct {
 	source.Reader // reads the keys of a table over session, and closes session
 
-	session *session
-	dialer  *dialer
+	session *Session
+	dialer  *Dialer
 	keys    source.Selector
-	packet  packetBuffer
+	packet  PacketBuffer
 	buffer  rows.Buffer
 }
 
 func (db *database) newLoader(checkpoint func() source.Position) *documents.Loader[*documentConn] {
-	return documents.New(documents.Database[*documentConn]{Connect: db.connectForDocuments, Watch: newCommitVisibilityCheck, Explain: db.dialer.withPipelineName, Selector: db.selector, Replica: db.readReplicaCallbacks()}, checkpoint)
+	return documents.New(documents.Database[*documentConn]{Connect: db.connectForDocuments, Watch: newCommitVisibilityCheck, Explain: db.dialer.WithPipelineName, Selector: db.selector, Replica: db.readReplicaCallbacks()}, checkpoint)
 }
 
 // connectForDocuments connects to the first server of the URL that accepts writes and has all
@@ -46,18 +46,18 @@ func (db *database) connectForDocuments(ctx context.Context, checkpoint source.P
 
 func (db *database) tryHostsForDocuments(ctx context.Context, checkpoint source.Position) (*documentConn, error) {
 	var best error
-	for _, host := range db.dialer.hosts {
-		session, err := db.dialer.tryHost(ctx, host)
+	for _, host := range db.dialer.Hosts {
+		session, err := db.dialer.TryHost(ctx, host)
 		if err == nil {
 			keys := documents.KeyColumns{Selector: db.selector}
-			reader := newReader(db.dialer, db.dialer.connect, keys)
+			reader := newReader(db.dialer, db.dialer.Connect, keys)
 			reader.session = session
 
 			c := &documentConn{Reader: reader, session: session, dialer: db.dialer, keys: keys}
 			if err = c.setUp(ctx, checkpoint); err == nil {
 				return c, nil
 			}
-			session.close()
+			session.Close()
 		}
 
 		if best == nil || !kafkasync.Unreachable(err) {
@@ -77,25 +77,25 @@ func (c *documentConn) setUp(ctx context.Context, checkpoint source.Position) er
 	}
 	if !belongs {
 		err = faults.NewRetryableFault(fmt.Sprintf("the server at %s lacks transactions that were published, "+
-			"so it is not the server whose binlog is being read", c.session.server.host),
-			fmt.Sprintf("if a failover is in progress, wait for it to finish; otherwise add the primary to source.%s.url", c.dialer.flavour))
-		if len(c.dialer.hosts) == 1 { // the host may alternate between servers
+			"so it is not the server whose binlog is being read", c.session.Server.Host),
+			fmt.Sprintf("if a failover is in progress, wait for it to finish; otherwise add the primary to source.%s.url", c.dialer.Flavour))
+		if len(c.dialer.Hosts) == 1 { // the host may alternate between servers
 			return redial.OtherServer(err)
 		}
 		return err
 	}
 	own := fmt.Sprintf("max_execution_time = %d", documents.Timeout.Milliseconds())
-	if c.session.mariaDB() {
+	if c.session.MariaDB() {
 		// MariaDB would turn a long IN list into a subquery, and might then scan the whole table.
 		own = fmt.Sprintf("max_statement_time = %g, in_predicate_conversion_threshold = 0", documents.Timeout.Seconds())
 		// The GTIDs of another member would not show whether a commit is visible on this one.
-		if r, err := c.session.queryRole(ctx); err != nil {
+		if r, err := c.session.QueryRole(ctx); err != nil {
 			return err
-		} else if r.galera.numbersAlone() {
+		} else if r.Galera.NumbersAlone() {
 			own += ", " + causalReads
 		}
 	}
-	if err := c.session.set(ctx, "preparing to load documents", append(c.session.sessionSettingsForSelects(), "SESSION "+groupConcatSetting+", "+sqlToSetSQLMode()+", "+own)...); err != nil {
+	if err := c.session.Set(ctx, "preparing to load documents", append(c.session.SessionSettingsForSelects(), "SESSION "+groupConcatSetting+", "+sqlToSetSQLMode()+", "+own)...); err != nil {
 		return err
 	}
 	return nil
@@ -111,25 +111,25 @@ func (c *documentConn) IsPrimaryFor(ctx context.Context, checkpoint source.Posit
 	switch {
 	case err != nil:
 		return false, err
-	case (at.Kind == binlog.KindMariaDB) != c.session.mariaDB():
+	case (at.Kind == binlog.KindMariaDB) != c.session.MariaDB():
 		return false, nil
 	case at.Kind == binlog.KindFile:
-		return at.File.Server == c.session.server.uuid, nil
-	case len(c.dialer.hosts) > 1:
-		rows, err := c.session.queryStrings(ctx, "checking whether the server accepts writes", "SELECT @@global.read_only")
-		if err != nil || isReadOnly(rows[0][0]) {
+		return at.File.Server == c.session.Server.UUID, nil
+	case len(c.dialer.Hosts) > 1:
+		rows, err := c.session.QueryStrings(ctx, "checking whether the server accepts writes", "SELECT @@global.read_only")
+		if err != nil || IsReadOnly(rows[0][0]) {
 			return false, err
 		}
 	}
-	return c.session.binlogContains(ctx, at)
+	return c.session.BinlogContains(ctx, at)
 }
 
 // IsCloneOf reports whether the server is not the one with the given StreamServerID, but has the
 // same server_uuid. MariaDB has none, and the nodes of a Galera cluster may share their server_id.
 func (c *documentConn) IsCloneOf(id string) bool {
 	uuid, _, _ := strings.Cut(id, "/")
-	own := c.session.server.identity
-	return !c.session.mariaDB() && own != id && strings.HasPrefix(own, uuid+"/")
+	own := c.session.Server.Identity
+	return !c.session.MariaDB() && own != id && strings.HasPrefix(own, uuid+"/")
 }
 
 // sampleKeys returns the keys of the first rows of a table.
@@ -144,37 +144,37 @@ func (c *documentConn) sampleKeys(ctx context.Context, table string, limit int) 
 
 // latestCommit returns the end of the binlog. It fails if the server receives no changes, because
 // reaching that end would then prove nothing.
-func (db *database) latestCommit(ctx context.Context, checkpoint source.Position, streamServer func() *binlogServer) (binlog.Position, error) {
+func (db *database) latestCommit(ctx context.Context, checkpoint source.Position, streamServer func() *Pinned) (binlog.Position, error) {
 	// After a failover, connectForDocuments skips the old primary, whose binlog ends too early.
 	conn, err := db.connectForDocuments(ctx, checkpoint)
 	if err != nil {
 		return binlog.Position{}, err
 	}
 	c := conn.session
-	defer c.close()
+	defer c.Close()
 
-	r, err := db.dialer.queryRoleAmongHosts(ctx, c)
+	r, err := db.dialer.QueryRoleAmongHosts(ctx, c)
 	if err != nil {
 		return binlog.Position{}, err
 	}
-	if err := db.dialer.requireChanges(c.server.host, r); err != nil && len(db.dialer.hosts) > 1 {
+	if err := db.dialer.RequireChanges(c.Server.Host, r); err != nil && len(db.dialer.Hosts) > 1 {
 		return binlog.Position{}, redial.OtherServer(err) // the pipeline is about to leave this server
 	} else if err != nil {
 		return binlog.Position{}, err
 	}
-	if from := streamServer(); r.galera.on && from != nil && from.server.identity != c.server.identity {
+	if from := streamServer(); r.Galera.On && from != nil && from.Server.Identity != c.Server.Identity {
 		// Each member of a Galera cluster has GTIDs that the others never get.
-		if c, err = from.connect(ctx); err != nil {
+		if c, err = from.Connect(ctx); err != nil {
 			return binlog.Position{}, redial.OtherServer(err)
 		}
-		defer c.close()
+		defer c.Close()
 	}
-	if r.galera.on {
-		if err := c.exec(ctx, "waiting for the commits of other members", "SET "+causalReads); err != nil {
+	if r.Galera.On {
+		if err := c.Exec(ctx, "waiting for the commits of other members", "SET "+causalReads); err != nil {
 			return binlog.Position{}, err
 		}
 	}
-	return c.currentPosition(ctx)
+	return c.CurrentPosition(ctx)
 }
 
 // causalReads makes a Galera member apply all of the cluster's commits before it runs a SELECT.

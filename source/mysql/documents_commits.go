@@ -17,7 +17,7 @@ type commitWatch struct {
 
 	// State from earlier polls of the same server.
 	server string
-	waits  *semiSyncCounters
+	waits  *SemiSyncCounters
 	end    *binlog.TransactionEnd
 }
 
@@ -34,13 +34,13 @@ func newCommitVisibilityCheck(commits []source.Commit) documents.VisibilityCheck
 		return nil
 	}
 	return func(ctx context.Context, c *documentConn) (documents.Visibility, error) {
-		if identity := c.session.server.identity; identity != w.server {
+		if identity := c.session.Server.Identity; identity != w.server {
 			w.server, w.waits, w.end = identity, nil, nil
 		}
 		switch {
-		case c.session.mariaDB():
+		case c.session.MariaDB():
 			return w.pollVisibilityOnMariaDB(ctx, c.session)
-		case c.session.server.gtid:
+		case c.session.Server.GTID:
 			return w.pollVisibilityByGTID(ctx, c.session)
 		}
 		return w.pollVisibilityWithoutGTIDs(ctx, c.session)
@@ -51,8 +51,8 @@ func newCommitVisibilityCheck(commits []source.Commit) documents.VisibilityCheck
 // their GTIDs in gtid_executed. If some are not there, a second query checks whether they are still
 // committing (gtid_owned). A transaction that commits between these two queries is in neither
 // result, and appears to be missing until the next poll.
-func (w *commitWatch) pollVisibilityByGTID(ctx context.Context, c *session) (a documents.Visibility, err error) {
-	done, err := c.queryLastCommittedPosition(ctx)
+func (w *commitWatch) pollVisibilityByGTID(ctx context.Context, c *Session) (a documents.Visibility, err error) {
+	done, err := c.QueryLastCommittedPosition(ctx)
 	if err != nil {
 		return a, err
 	}
@@ -66,7 +66,7 @@ func (w *commitWatch) pollVisibilityByGTID(ctx context.Context, c *session) (a d
 	if len(a.Lacked) == 0 {
 		return a, nil
 	}
-	committing, err := c.queryCommittingGTIDs(ctx)
+	committing, err := c.QueryCommittingGTIDs(ctx)
 	a.Running = slices.ContainsFunc(a.Lacked, func(commit source.Commit) bool {
 		return slices.ContainsFunc(committing, func(id string) bool { return strings.HasPrefix(id, commit.Pos+"#") })
 	})
@@ -76,31 +76,31 @@ func (w *commitWatch) pollVisibilityByGTID(ctx context.Context, c *session) (a d
 // pollVisibilityWithoutGTIDs checks whether the awaited commits have become visible to queries. It
 // is for MySQL servers that have GTIDs turned off. Such a server shows only how many commit groups
 // are waiting for a semi-sync replica.
-func (w *commitWatch) pollVisibilityWithoutGTIDs(ctx context.Context, c *session) (documents.Visibility, error) {
-	now, err := c.querySemiSyncCounters(ctx)
+func (w *commitWatch) pollVisibilityWithoutGTIDs(ctx context.Context, c *Session) (documents.Visibility, error) {
+	now, err := c.QuerySemiSyncCounters(ctx)
 	if err != nil {
 		return documents.Visibility{}, err
 	}
 	if w.waits == nil {
 		w.waits = &now
 	}
-	return documents.Visibility{Running: !now.allFinishedSince(*w.waits)}, nil
+	return documents.Visibility{Running: !now.AllFinishedSince(*w.waits)}, nil
 }
 
 // pollVisibilityOnMariaDB checks whether MariaDB has committed everything that was in its binlog at
 // the first poll. MariaDB does not show which GTIDs are committed.
-func (w *commitWatch) pollVisibilityOnMariaDB(ctx context.Context, c *session) (a documents.Visibility, err error) {
+func (w *commitWatch) pollVisibilityOnMariaDB(ctx context.Context, c *Session) (a documents.Visibility, err error) {
 	// While commits wait for an unavailable replica, querying the end of the binlog would block and
 	// tie up a connection.
-	now, err := c.querySemiSyncCounters(ctx)
+	now, err := c.QuerySemiSyncCounters(ctx)
 	if err != nil {
 		return a, err
 	}
-	stuck := now.waiting > 0 && (w.waits == nil || now.ended == w.waits.ended)
+	stuck := now.Waiting > 0 && (w.waits == nil || now.Ended == w.waits.Ended)
 	if w.waits = &now; stuck {
 		return documents.Visibility{Running: true}, nil
 	}
-	_, history, replicated, err := c.missingGTIDs(ctx, gtid.MariaPosition{})
+	_, history, replicated, err := c.MissingGTIDs(ctx, gtid.MariaPosition{})
 	if err != nil {
 		return a, err
 	}
@@ -110,13 +110,13 @@ func (w *commitWatch) pollVisibilityOnMariaDB(ctx context.Context, c *session) (
 		}
 	}
 	if w.end == nil {
-		file, at, err := c.binlogEnd(ctx)
+		file, at, err := c.BinlogEnd(ctx)
 		if err != nil {
 			return a, err
 		}
 		w.end = &binlog.TransactionEnd{At: binlog.Position{Kind: binlog.KindMariaDB}, File: file, Offset: at}
 	}
-	done, err := c.queryLastCommittedPosition(ctx)
+	done, err := c.QueryLastCommittedPosition(ctx)
 	a.Running = !done.Includes(w.end)
 	return a, err
 }

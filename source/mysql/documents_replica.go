@@ -13,7 +13,7 @@ import (
 // readReplicaCallbacks returns the callbacks for loading documents from the read replica at
 // Config.ReadURL, or nil if none is configured.
 func (db *database) readReplicaCallbacks() *documents.Replica[*documentConn] {
-	open := db.dialer.readReplica()
+	open := db.dialer.ReadReplica()
 	if open == nil {
 		return nil
 	}
@@ -33,10 +33,10 @@ func (db *database) readReplicaCallbacks() *documents.Replica[*documentConn] {
 // primaryPosition returns the end of the primary's binlog, which a replica must reach before it is
 // queried. It implements documents.Replica.Mark.
 func (c *documentConn) primaryPosition(ctx context.Context) (source.Position, error) {
-	if !c.session.server.gtid {
+	if !c.session.Server.GTID {
 		return "", faults.NewRetryableFault("the primary assigns no GTIDs, so a replica's position cannot be checked", "set gtid_mode to ON, or remove read_url")
 	}
-	at, err := c.session.currentPosition(ctx)
+	at, err := c.session.CurrentPosition(ctx)
 	return at.Encode(), err
 }
 
@@ -49,19 +49,19 @@ func (c *documentConn) replicaPosition(ctx context.Context, primaryEnd source.Po
 		return "", false, err
 	}
 	own, variable := binlog.Position{Kind: at.Kind}, "gtid_executed"
-	if c.session.mariaDB() {
+	if c.session.MariaDB() {
 		variable = "gtid_current_pos"
 	}
-	rows, err := c.session.queryStrings(ctx, "reading the replica's GTIDs", "SELECT @@global."+variable)
+	rows, err := c.session.QueryStrings(ctx, "reading the replica's GTIDs", "SELECT @@global."+variable)
 	switch {
 	case err != nil:
 		return "", false, err
-	case c.session.mariaDB():
+	case c.session.MariaDB():
 		own.Maria, err = gtid.ParseMariaPosition(rows[0][0])
 	default:
 		own.Set, err = gtid.ParseSet(rows[0][0])
 	}
-	return own.Encode(), own.HasReached(at), classifyError(err, "parsing "+variable)
+	return own.Encode(), own.HasReached(at), Classify(err, "parsing "+variable)
 }
 
 // binlogContainsPosition reports whether the primary's binlog contains a replica's position. It
@@ -71,5 +71,5 @@ func (c *documentConn) binlogContainsPosition(ctx context.Context, replayed sour
 	if err != nil {
 		return false, err
 	}
-	return c.session.binlogContains(ctx, at)
+	return c.session.BinlogContains(ctx, at)
 }

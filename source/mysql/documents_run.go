@@ -20,8 +20,8 @@ import (
 
 // prepareInSchema prepares a statement in the schema of the table.
 func (s *documentStatement) prepareInSchema(ctx context.Context, sql string) (stmt *client.Stmt, err error) {
-	conn := s.c.session.conn
-	err = s.c.session.runOrCloseOnCancel(ctx, func() error {
+	conn := s.c.session.Conn
+	err = s.c.session.RunOrCloseOnCancel(ctx, func() error {
 		if err := conn.UseDB(s.schema); err != nil { // no round trip if the schema is unchanged
 			return err
 		}
@@ -66,7 +66,7 @@ func (s *documentStatement) Run(ctx context.Context, keys []documents.Key, _ []s
 	}
 	asked := newKeyIndex(keys)
 	var unusable error
-	err = s.c.session.runOrCloseOnCancel(ctx, func() error {
+	err = s.c.session.RunOrCloseOnCancel(ctx, func() error {
 		err := s.execute(stmt, func(row []source.Value) {
 			if unusable == nil {
 				unusable = s.emitRowIfKeyRequested(row, asked, found)
@@ -81,19 +81,19 @@ func (s *documentStatement) Run(ctx context.Context, keys []documents.Key, _ []s
 	return unusable
 }
 
-// execute is like session.executePrepared, but takes the column types from the result set. An
+// execute is like session.ExecutePrepared, but takes the column types from the result set. An
 // expression's type at execution can differ from the type that was reported for the prepared
 // statement.
 func (s *documentStatement) execute(stmt *client.Stmt, each func([]source.Value)) error {
-	conn, packet := s.c.session.conn, &s.c.packet
-	if err := sendExecute(conn, stmt); err != nil {
+	conn, packet := s.c.session.Conn, &s.c.packet
+	if err := SendExecute(conn, stmt); err != nil {
 		return err
 	}
 	result, err := s.readColumns()
 	if err != nil {
 		return err
 	}
-	return packet.readRows(conn, func(raw []byte) error {
+	return packet.ReadRows(conn, func(raw []byte) error {
 		row, _, err := result.DecodeRow(&s.c.buffer, raw, len(s.columns))
 		if err == nil {
 			each(row)
@@ -105,8 +105,8 @@ func (s *documentStatement) execute(stmt *client.Stmt, each func([]source.Value)
 // readColumns reads the column definitions at the start of a result set. It fails if they no longer
 // match the query's columns.
 func (s *documentStatement) readColumns() (*rows.SelectRowDecoder, error) {
-	conn, packet := s.c.session.conn, &s.c.packet
-	if err := packet.readPacket(conn); err != nil {
+	conn, packet := s.c.session.Conn, &s.c.packet
+	if err := packet.ReadPacket(conn); err != nil {
 		return nil, err
 	}
 	if n, _, _ := mysql.LengthEncodedInt(*packet); n != uint64(len(s.columns)) {
@@ -115,7 +115,7 @@ func (s *documentStatement) readColumns() (*rows.SelectRowDecoder, error) {
 	result := rows.NewSelectRowDecoder(fieldNames(s.columns), nil)
 	for i := range s.columns {
 		var f mysql.Field
-		if err := packet.readPacket(conn); err != nil {
+		if err := packet.ReadPacket(conn); err != nil {
 			return nil, err
 		}
 		if err := f.Parse([]byte(*packet)); err != nil {
@@ -157,7 +157,7 @@ func (s *documentStatement) emitRowIfKeyRequested(row []source.Value, asked *key
 	}
 	for i := range s.fields {
 		f := &s.fields[i]
-		if f.Value = row[i]; f.As == source.JSON && f.Value.Kind != source.Null && s.c.session.mariaDB() && !json.Valid(f.Value.Bytes) {
+		if f.Value = row[i]; f.As == source.JSON && f.Value.Kind != source.Null && s.c.session.MariaDB() && !json.Valid(f.Value.Bytes) {
 			// MariaDB accepts text as JSON that other parsers reject.
 			return &documents.RowError{Err: fmt.Errorf("column %s does not contain valid JSON", f.Name)}
 		}
@@ -183,18 +183,18 @@ const (
 	erImpossibleCharset = 3988
 )
 
-// classifyRunError is like classifyError, but also recognizes errors that a particular key or row
+// classifyRunError is like Classify, but also recognizes errors that a particular key or row
 // caused.
 func (s *documentStatement) classifyRunError(err error) error {
 	var serverErr *mysql.MyError
 	switch {
 	case !errors.As(err, &serverErr):
-	case hasErrorCode(err, erMySQLTimeout, erMariaDBTimeout):
+	case HasErrorCode(err, erMySQLTimeout, erMariaDBTimeout):
 		return &documents.RowError{Slow: true, Err: serverMessage{serverErr}}
 	// Cardinality violation, data exception, or SIGNAL in a function.
 	case slices.Contains([]string{"21", "22", "45"}, sqlStateClass(serverErr)),
 		serverErr.Code >= erFirstOfRegexp && serverErr.Code <= erLastOfRegexp,
-		hasErrorCode(err, mysql.ER_CANT_AGGREGATE_2COLLATIONS, mysql.ER_CANT_AGGREGATE_3COLLATIONS, mysql.ER_CANT_AGGREGATE_NCOLLATIONS, mysql.ER_INVALID_CHARACTER_STRING,
+		HasErrorCode(err, mysql.ER_CANT_AGGREGATE_2COLLATIONS, mysql.ER_CANT_AGGREGATE_3COLLATIONS, mysql.ER_CANT_AGGREGATE_NCOLLATIONS, mysql.ER_INVALID_CHARACTER_STRING,
 			mysql.ER_OUT_OF_SORTMEMORY, mysql.ER_REGEXP_ERROR, erInvalidValue, erCannotConvert, erImpossibleCharset):
 		return &documents.RowError{Err: serverMessage{serverErr}}
 	}
@@ -206,19 +206,19 @@ func sqlStateClass(serverErr *mysql.MyError) string {
 	return serverErr.State[:min(2, len(serverErr.State))]
 }
 
-// classifyError reports err as a fault in the user's query, unless the server or the connection
+// Classify reports err as a fault in the user's query, unless the server or the connection
 // caused it.
 func (s *documentStatement) classifyError(err error) error {
 	var serverErr *mysql.MyError
 	switch {
 	case errors.As(err, new(*source.QueryError)):
 		return err
-	case hasErrorCode(err, mysql.ER_LOCK_WAIT_TIMEOUT):
+	case HasErrorCode(err, mysql.ER_LOCK_WAIT_TIMEOUT):
 		return documents.TableLockedFault(s.spec)
 	case errors.As(err, &serverErr) && isQueryError(serverErr):
 		return documents.InvalidQueryFault(s.spec, -1, serverMessage{serverErr})
 	}
-	return classifyError(err, "loading documents of "+s.spec.Table)
+	return Classify(err, "loading documents of "+s.spec.Table)
 }
 
 // isQueryError reports whether the statement itself caused an error. Most errors share the generic
@@ -226,7 +226,7 @@ func (s *documentStatement) classifyError(err error) error {
 func isQueryError(serverErr *mysql.MyError) bool {
 	// The SQLSTATE classes are 08 (connection error), 40 (deadlock) and 70 (interrupted by KILL).
 	return !slices.Contains([]string{"08", "40", "70"}, sqlStateClass(serverErr)) &&
-		!hasErrorCode(serverErr, mysql.ER_LOCK_WAIT_TIMEOUT, mysql.ER_TABLE_DEF_CHANGED, mysql.ER_NEED_REPREPARE, mysql.ER_MAX_PREPARED_STMT_COUNT_REACHED, mysql.ER_OUTOFMEMORY,
+		!HasErrorCode(serverErr, mysql.ER_LOCK_WAIT_TIMEOUT, mysql.ER_TABLE_DEF_CHANGED, mysql.ER_NEED_REPREPARE, mysql.ER_MAX_PREPARED_STMT_COUNT_REACHED, mysql.ER_OUTOFMEMORY,
 			mysql.ER_OUT_OF_RESOURCES, mysql.ER_DISK_FULL, mysql.ER_RECORD_FILE_FULL, mysql.ER_ERROR_ON_WRITE, mysql.ER_GET_ERRNO, erMySQLTimeout)
 }
 

@@ -38,7 +38,7 @@ func sqlToSetSQLMode() string {
 // OverriddenSettings implements documents.Conn. UTC has many names, so the server's time zone
 // counts as UTC if its offset is zero both now and in six months.
 func (c *documentConn) OverriddenSettings(ctx context.Context) ([]documents.OverriddenSetting, error) {
-	rows, err := c.session.queryStrings(ctx, "reading the default session settings", `SELECT @@session.sql_mode, @@global.sql_mode,
+	rows, err := c.session.QueryStrings(ctx, "reading the default session settings", `SELECT @@session.sql_mode, @@global.sql_mode,
 		@@session.time_zone, @@global.time_zone,
 		CONVERT_TZ(NOW(), '+00:00', @@global.time_zone) = NOW() AND
 		CONVERT_TZ(NOW() + INTERVAL 6 MONTH, '+00:00', @@global.time_zone) = NOW() + INTERVAL 6 MONTH`)
@@ -61,7 +61,7 @@ func (c *documentConn) OverriddenSettings(ctx context.Context) ([]documents.Over
 
 // Set implements documents.Conn. It sends the value in hex, because quoting depends on sql_mode.
 func (c *documentConn) Set(ctx context.Context, name, value string) error {
-	return c.session.exec(ctx, "setting "+name, "SET SESSION "+name+" = _utf8mb4 X'"+hex.EncodeToString([]byte(value))+"'")
+	return c.session.Exec(ctx, "setting "+name, "SET SESSION "+name+" = _utf8mb4 X'"+hex.EncodeToString([]byte(value))+"'")
 }
 
 // Columns implements documents.Statement.
@@ -97,14 +97,14 @@ func resultType(f *mysql.Field) source.BaseType {
 func (c *documentConn) QueryValue(ctx context.Context, sql string) (string, error) {
 	const doing = "running the statement"
 	// The client buffers a whole result. After an error the connection is closed, limit and all.
-	if err := c.session.exec(ctx, doing, "SET SESSION sql_select_limit = 1"); err != nil {
+	if err := c.session.Exec(ctx, doing, "SET SESSION sql_select_limit = 1"); err != nil {
 		return "", err
 	}
-	rows, err := c.session.queryStrings(ctx, doing, sql)
+	rows, err := c.session.QueryStrings(ctx, doing, sql)
 	if err != nil {
 		return "", err
 	}
-	if err := c.session.exec(ctx, doing, "SET SESSION sql_select_limit = 18446744073709551615"); err != nil || len(rows) == 0 {
+	if err := c.session.Exec(ctx, doing, "SET SESSION sql_select_limit = 18446744073709551615"); err != nil || len(rows) == 0 {
 		return "", err
 	}
 	return rows[0][0], nil

@@ -64,7 +64,7 @@ func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*d
 
 // resolveResultColumns determines the query's result columns.
 func (s *documentStatement) resolveResultColumns(ctx context.Context, table string) error {
-	keysSQL := "SELECT " + strings.Join(quoteNames(s.key), ", ") + " FROM " + table
+	keysSQL := "SELECT " + strings.Join(QuoteNames(s.key), ", ") + " FROM " + table
 	own, err := s.resultColumns(ctx, keysSQL)
 	if err != nil {
 		return err
@@ -119,7 +119,7 @@ func (s *documentStatement) MainTableFilter() documents.MainTableFilter { return
 func (s *documentStatement) wholeRowQuerySQL(ctx context.Context, table string) (string, error) {
 	visible, err := s.resultColumns(ctx, "SELECT * FROM "+table)
 	hidden := slices.DeleteFunc(slices.Clone(s.key), func(name string) bool { return slices.Contains(fieldNames(visible), name) })
-	return "SELECT " + strings.Join(append([]string{"*"}, quoteNames(hidden)...), ", ") + " FROM " + table, err
+	return "SELECT " + strings.Join(append([]string{"*"}, QuoteNames(hidden)...), ", ") + " FROM " + table, err
 }
 
 // detectJSONAndDecimalColumns fills s.fields, and marks the columns that hold JSON or decimals.
@@ -141,8 +141,8 @@ func (s *documentStatement) detectJSONAndDecimalColumns(ctx context.Context) err
 			field.As = source.JSON
 		case f.Type == mysql.MYSQL_TYPE_NEWDECIMAL:
 			field.As = source.Decimal
-		case s.c.session.mariaDB() && wireTypeOf(f) == sentText && f.Type != mysql.MYSQL_TYPE_STRING:
-			texts, questions = append(texts, i), append(questions, "CHAR_LENGTH(JSON_ARRAY(COALESCE(q."+quoteName(field.Name)+", JSON_COMPACT('1')))) = 3")
+		case s.c.session.MariaDB() && wireTypeOf(f) == sentText && f.Type != mysql.MYSQL_TYPE_STRING:
+			texts, questions = append(texts, i), append(questions, "CHAR_LENGTH(JSON_ARRAY(COALESCE(q."+QuoteName(field.Name)+", JSON_COMPACT('1')))) = 3")
 		}
 		s.fields = append(s.fields, field)
 	}
@@ -151,7 +151,7 @@ func (s *documentStatement) detectJSONAndDecimalColumns(ctx context.Context) err
 	}
 	// Use a NULL key: with a real key, the server would read the row while planning the query.
 	none := "(NULL" + strings.Repeat(", NULL", len(s.key)-1) + ")"
-	rows, err := s.c.session.queryStrings(ctx, "checking which columns contain JSON",
+	rows, err := s.c.session.QueryStrings(ctx, "checking which columns contain JSON",
 		"SELECT "+strings.Join(questions, ", ")+" FROM (SELECT 1) one LEFT JOIN (SELECT * FROM ("+s.text.SubstituteIDs(none)+") q LIMIT 0) q ON FALSE")
 	if err != nil {
 		return err
@@ -174,7 +174,7 @@ func (s *documentStatement) sqlForKeys(keys []documents.Key) (string, error) {
 	// Given a single key, MySQL treats the row as a constant and evaluates some subqueries wrongly:
 	// GROUP_CONCAT with ORDER BY returns "" for NULL. Repeating the key forces a range scan
 	// instead.
-	single := len(keys) == 1 && !s.c.session.mariaDB()
+	single := len(keys) == 1 && !s.c.session.MariaDB()
 	if single {
 		keys = []documents.Key{keys[0], keys[0]}
 	}
@@ -191,13 +191,13 @@ func (s *documentStatement) sqlForKeys(keys []documents.Key) (string, error) {
 			return "", &documents.RowError{Err: err}
 		}
 	}
-	return s.filteredQuerySQL(string(list), "q."+quoteName(s.key[0])+" IN ("+string(list)+")"), nil
+	return s.filteredQuerySQL(string(list), "q."+QuoteName(s.key[0])+" IN ("+string(list)+")"), nil
 }
 
 // sqlForCompositeKeys is sqlForKeys for composite keys. The condition compares individual columns,
 // which the optimizer pushes down into more kinds of queries than (a, b) IN (...).
 func (s *documentStatement) sqlForCompositeKeys(keys []documents.Key, single bool) (string, error) {
-	columns := quoteNames(s.key)
+	columns := QuoteNames(s.key)
 	var list, where, literal []byte
 	for n, key := range keys {
 		if n > 0 {

@@ -36,14 +36,14 @@ type dumper struct {
 	// writeTimeout is the net_write_timeout of the dumps.
 	writeTimeout time.Duration
 
-	dialer   *dialer
+	dialer   *Dialer
 	serverID uint32
 	tempDir  string
 }
 
 // newDumper returns a dumper that reads the binlog under a server ID. Compressed transactions are
 // spooled to tempDir.
-func newDumper(d *dialer, serverID uint32, tempDir string) *dumper {
+func newDumper(d *Dialer, serverID uint32, tempDir string) *dumper {
 	return &dumper{writeTimeout: netWriteTimeout, dialer: d, serverID: serverID, tempDir: tempDir}
 }
 
@@ -54,8 +54,8 @@ type dump struct {
 	queue  *events.Queue
 	thread string // the connection's ID on the server
 
-	dialer     *dialer
-	from       server
+	dialer     *Dialer
+	from       Info
 	binlogConn *binlogConn
 	conn       *client.Conn
 	ended      chan struct{} // closed when receiveEvents returns
@@ -63,15 +63,15 @@ type dump struct {
 
 // startDump requests the binlog of a session's server after a position. After it has returned,
 // canceling ctx does not end the dump.
-func (s *dumper) startDump(ctx context.Context, from *session, at binlog.Position) (*dump, error) {
+func (s *dumper) startDump(ctx context.Context, from *Session, at binlog.Position) (*dump, error) {
 	return redial.Find(func() (*dump, error) { return s.tryDump(ctx, from, at) })
 }
 
-func (s *dumper) tryDump(ctx context.Context, from *session, at binlog.Position) (*dump, error) {
-	d := &dump{binlogConn: new(binlogConn), queue: events.NewQueue(queueBytes), dialer: s.dialer, from: from.server, ended: make(chan struct{})}
-	d.binlogConn.timeout.Store(int64(connectTimeout))
+func (s *dumper) tryDump(ctx context.Context, from *Session, at binlog.Position) (*dump, error) {
+	d := &dump{binlogConn: new(binlogConn), queue: events.NewQueue(queueBytes), dialer: s.dialer, from: from.Server, ended: make(chan struct{})}
+	d.binlogConn.timeout.Store(int64(ConnectTimeout))
 	stop := context.AfterFunc(ctx, d.binlogConn.close)
-	err := s.requestDump(ctx, d, s.dialer.pin(from), at)
+	err := s.requestDump(ctx, d, s.dialer.Pin(from), at)
 	if !stop() {
 		err = errors.Join(context.Cause(ctx), err)
 	}
@@ -80,25 +80,25 @@ func (s *dumper) tryDump(ctx context.Context, from *session, at binlog.Position)
 		return nil, d.classifyError(err)
 	}
 	seeking, endSeek := context.WithCancel(context.WithoutCancel(ctx))
-	go d.watchSeek(seeking, s.dialer.pin(from))
+	go d.watchSeek(seeking, s.dialer.Pin(from))
 	go d.receiveEvents(s.tempDir, sync.OnceFunc(endSeek))
 	return d, nil
 }
 
 // requestDump connects, registers as a replica and requests the binlog. It fails if the host name
 // now resolves to a different server than the one that was examined.
-func (s *dumper) requestDump(ctx context.Context, d *dump, from binlogServer, at binlog.Position) error {
-	c, err := from.connectForDump(ctx, d.binlogConn.withReadTimeout)
+func (s *dumper) requestDump(ctx context.Context, d *dump, from Pinned, at binlog.Position) error {
+	c, err := from.ConnectForDump(ctx, d.binlogConn.withReadTimeout)
 	if err != nil {
 		return err
 	}
-	d.conn = c.conn
-	d.thread = c.server.thread
+	d.conn = c.Conn
+	d.thread = c.Server.Thread
 	const operation = "preparing to read the binlog"
-	if err := c.set(ctx, operation, s.binlogDumpSessionSettings(at)...); err != nil {
+	if err := c.Set(ctx, operation, s.binlogDumpSessionSettings(at)...); err != nil {
 		return err
 	}
-	if err := sendCommand(d.conn, buildRegisterReplicaCommand(s.serverID, s.dialer.application)); err != nil {
+	if err := SendCommand(d.conn, buildRegisterReplicaCommand(s.serverID, s.dialer.Application)); err != nil {
 		return fmt.Errorf("%s: %w", operation, err)
 	}
 	if _, err := d.conn.ReadOKPacket(); err != nil {
@@ -108,7 +108,7 @@ func (s *dumper) requestDump(ctx context.Context, d *dump, from binlogServer, at
 	d.binlogConn.timeout.Store(int64(seekTimeout))
 	command, err := buildBinlogDumpCommand(s.serverID, at)
 	if err == nil {
-		err = sendCommand(d.conn, command)
+		err = SendCommand(d.conn, command)
 	}
 	if err != nil {
 		return fmt.Errorf("requesting the binlog: %w", err)
@@ -128,7 +128,7 @@ func (s *dumper) binlogDumpSessionSettings(at binlog.Position) []string {
 	if at.Kind == binlog.KindMariaDB {
 		// Capability 4 announces GTID support. In strict mode, the server rejects a position from
 		// which its own history has diverged.
-		settings = append(settings, "@mariadb_slave_capability = 4", "@slave_gtid_strict_mode = 1", "@slave_connect_state = "+quoteStringLiteral(at.Maria.String()))
+		settings = append(settings, "@mariadb_slave_capability = 4", "@slave_gtid_strict_mode = 1", "@slave_connect_state = "+QuoteText(at.Maria.String()))
 	}
 	return settings
 }
@@ -174,9 +174,9 @@ func buildBinlogDumpCommand(serverID uint32, at binlog.Position) ([]byte, error)
 
 // watchSeek closes the connection if it is silent although the server is not seeking. ctx ends with
 // the seek.
-func (d *dump) watchSeek(ctx context.Context, from binlogServer) {
+func (d *dump) watchSeek(ctx context.Context, from Pinned) {
 	began := time.Now()
-	if from.awaitIdleDump(ctx, d.thread) {
+	if from.AwaitIdleDump(ctx, d.thread) {
 		d.binlogConn.silent.Store(int64(time.Since(began)))
 		d.binlogConn.close()
 	}
@@ -220,20 +220,20 @@ func (d *dump) close() {
 	d.queue.Free()
 }
 
-// classifyError returns the error for a dump that could not be started or has ended.
+// Classify returns the error for a dump that could not be started or has ended.
 func (d *dump) classifyError(err error) error {
 	if silence := d.binlogConn.timeoutFault(); silence != nil {
 		return silence
 	}
 	var serverErr *mysql.MyError
 	if errors.As(err, &serverErr) && slices.Contains([]uint16{mysql.ER_ACCESS_DENIED_ERROR, mysql.ER_SPECIFIC_ACCESS_DENIED_ERROR}, serverErr.Code) {
-		fault := d.dialer.adviceToGrantReplication(d.from.user).ToRetryableFault(fmt.Sprintf("user %s is not allowed to read the binlog of %s", d.from.login, d.from.host))
+		fault := d.dialer.AdviceToGrantReplication(d.from.User).ToRetryableFault(fmt.Sprintf("user %s is not allowed to read the binlog of %s", d.from.Login, d.from.Host))
 		fault.Err = serverErr
 		return fault
 	}
-	err = classifyError(err, "reading the binlog of "+d.from.host)
+	err = Classify(err, "reading the binlog of "+d.from.Host)
 	if serverErr != nil && serverErr.Code == mysql.ER_MASTER_FATAL_ERROR_READING_BINLOG {
-		if _, lost := faultForBinlogReadError(serverErr.Message); lost {
+		if _, lost := FaultForBinlogReadError(serverErr.Message); lost {
 			return source.WrapInLostError(err)
 		}
 	}
@@ -310,9 +310,9 @@ func (l *binlogConn) timeoutFault() error {
 
 // recordServerResponse is called when the server has responded to the monitor's session. The
 // response excuses a long silence only if the dump thread is busy.
-func (d *dump) recordServerResponse(ctx context.Context, c *session) error {
+func (d *dump) recordServerResponse(ctx context.Context, c *Session) error {
 	if d.binlogConn.overdue.Load() {
-		if busy, err := c.isDumpBusy(ctx, d.thread); err != nil || !busy {
+		if busy, err := c.IsDumpBusy(ctx, d.thread); err != nil || !busy {
 			return err
 		}
 	}

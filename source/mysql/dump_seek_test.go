@@ -25,7 +25,7 @@ func TestSeek_EndsIfServerNeverGotRequest(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), seekTimeout)
 			defer cancel()
 
-			if !idle.awaitIdleDump(ctx, idle.server.thread) {
+			if !idle.AwaitIdleDump(ctx, idle.Server.Thread) {
 				t.Errorf("%s: got a seek of %s, want it to end as silent", db.Flavour(), seekTimeout)
 			}
 		})
@@ -33,23 +33,23 @@ func TestSeek_EndsIfServerNeverGotRequest(t *testing.T) {
 }
 
 // openIdleConnection returns once the server shows that the connection waits for a command.
-func openIdleConnection(t *testing.T, db *devstack.MySQL) binlogServer {
+func openIdleConnection(t *testing.T, db *devstack.MySQL) Pinned {
 	t.Helper()
 	cfg := Config{Flavour: db.Flavour(), URL: db.URL(""), ServerID: 1}
-	d, err := newDialer(cfg, "", "", slog.New(slog.DiscardHandler))
+	d, err := NewDialer(cfg, "", "", slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	c, err := d.connectTo(t.Context(), db.Addr())
+	c, err := d.ConnectTo(t.Context(), db.Addr())
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(c.close)
+	t.Cleanup(c.Close)
 
-	idle := d.pin(c)
+	idle := d.Pin(c)
 	err = wait.Until(t.Context(), func() (bool, error) {
-		running, err := idle.isRunningQuery(t.Context())
+		running, err := idle.IsRunningQuery(t.Context())
 		return !running, err
 	})
 	if err != nil {

@@ -6,13 +6,13 @@ import (
 	"strings"
 )
 
-// serverFacts holds the properties of a server and of the database user.
-type serverFacts struct {
-	host      string
-	version   string
-	user      string // quoted for SQL: 'cdc'@'%'
-	variables map[string]string
-	rds       rdsRetention
+// Facts holds the properties of a server and of the database user.
+type Facts struct {
+	Host      string
+	Version   string
+	User      string // quoted for SQL: 'cdc'@'%'
+	Variables map[string]string
+	RDS       RDSRetention
 }
 
 // variablesSQL reads the variables that the checks use. Which of them exist depends on flavour and
@@ -26,60 +26,60 @@ const variablesSQL = `SHOW GLOBAL VARIABLES WHERE Variable_name IN ('log_bin', '
 	'binlog_space_limit', 'slave_connections_needed_for_purge', 'binlog_storage_engine', 'innodb_flush_log_at_trx_commit',
 	'aurora_version', 'cloudsql_iam_authentication', 'azure_server_name')`
 
-// inspect reads the server's settings.
-func (c *session) inspect(ctx context.Context) (serverFacts, error) {
+// Inspect reads the server's settings.
+func (c *Session) Inspect(ctx context.Context) (Facts, error) {
 	// MariaDB 10 prefixes its version for compatibility with MySQL replication (MDEV-4088).
-	version := strings.TrimPrefix(c.server.version, "5.5.5-")
-	f := serverFacts{host: c.server.host, version: version, variables: map[string]string{}}
-	rows, err := c.queryStrings(ctx, "reading the settings of "+f.host, variablesSQL)
+	version := strings.TrimPrefix(c.Server.version, "5.5.5-")
+	f := Facts{Host: c.Server.Host, Version: version, Variables: map[string]string{}}
+	rows, err := c.QueryStrings(ctx, "reading the settings of "+f.Host, variablesSQL)
 	if err != nil {
 		return f, err
 	}
 	for _, row := range rows {
-		f.variables[strings.ToLower(row[0])] = row[1]
+		f.Variables[strings.ToLower(row[0])] = row[1]
 	}
-	if rows, err = c.queryStrings(ctx, "querying the current user", "SELECT CURRENT_USER()"); err != nil {
+	if rows, err = c.QueryStrings(ctx, "querying the current user", "SELECT CURRENT_USER()"); err != nil {
 		return f, err
 	}
-	f.user = quoteUser(rows[0][0])
-	f.rds = queryRDSRetention(ctx, c, f.variables["datadir"])
+	f.User = quoteUser(rows[0][0])
+	f.RDS = queryRDSRetention(ctx, c, f.Variables["datadir"])
 	return f, nil
 }
 
-// storesBinlogInInnoDB reports whether InnoDB writes the binlog. See IsInnoDBFile.
-func (f serverFacts) storesBinlogInInnoDB() bool {
-	return f.variableIs("binlog_storage_engine", "innodb")
+// StoresBinlogInInnoDB reports whether InnoDB writes the binlog. See IsInnoDBFile.
+func (f Facts) StoresBinlogInInnoDB() bool {
+	return f.VariableIs("binlog_storage_engine", "innodb")
 }
 
-// logsCascades reports whether the binlog has the changes that foreign keys make, as since MySQL 9.6.
-func (f serverFacts) logsCascades() bool {
-	return !strings.Contains(f.version, "MariaDB") && f.versionAtLeast(9, 6) && !f.isEnabled("innodb_native_foreign_keys")
+// LogsCascades reports whether the binlog has the changes that foreign keys make, as since MySQL 9.6.
+func (f Facts) LogsCascades() bool {
+	return !strings.Contains(f.Version, "MariaDB") && f.VersionAtLeast(9, 6) && !f.IsEnabled("innodb_native_foreign_keys")
 }
 
-// variableIs reports whether a variable has one of the values, ignoring case.
-func (f serverFacts) variableIs(variable string, values ...string) bool {
-	has, ok := f.variables[variable]
+// VariableIs reports whether a variable has one of the values, ignoring case.
+func (f Facts) VariableIs(variable string, values ...string) bool {
+	has, ok := f.Variables[variable]
 	return ok && slices.ContainsFunc(values, func(value string) bool { return strings.EqualFold(has, value) })
 }
 
-// firstExistingVariable returns the first of the variables that exists. Many variables were renamed
+// FirstExistingVariable returns the first of the variables that exists. Many variables were renamed
 // between versions.
-func (f serverFacts) firstExistingVariable(names ...string) (name, value string) {
+func (f Facts) FirstExistingVariable(names ...string) (name, value string) {
 	for _, name := range names {
-		if value, ok := f.variables[name]; ok {
+		if value, ok := f.Variables[name]; ok {
 			return name, value
 		}
 	}
 	return "", ""
 }
 
-func (f serverFacts) isEnabled(names ...string) bool {
-	_, value := f.firstExistingVariable(names...)
+func (f Facts) IsEnabled(names ...string) bool {
+	_, value := f.FirstExistingVariable(names...)
 	return strings.EqualFold(value, "ON") || value == "1"
 }
 
-// versionAtLeast reports whether the server version is major.minor or later.
-func (f serverFacts) versionAtLeast(major, minor int) bool {
-	order, ok := compareVersion(f.version, major, minor)
+// VersionAtLeast reports whether the server version is major.minor or later.
+func (f Facts) VersionAtLeast(major, minor int) bool {
+	order, ok := compareVersion(f.Version, major, minor)
 	return ok && order >= 0
 }

@@ -15,31 +15,31 @@ import (
 
 // Suggested remedies (Fault.Fix) that several faults share.
 const (
-	fixNewSlot  = faults.NewSlot
-	fixNoBinlog = "start the server with log_bin=binlog, binlog_format=ROW and binlog_row_metadata=FULL; " + hostedServerHint
-	// fixGTIDs tells the operator of a running pipeline how to enable GTIDs. `kafkasync check` uses
-	// serverFacts.adviceToEnableGTIDs instead, which knows the hosting provider.
-	fixGTIDs = "SET PERSIST enforce_gtid_consistency = ON; SET PERSIST gtid_mode = OFF_PERMISSIVE; " +
-		"SET PERSIST gtid_mode = ON_PERMISSIVE; SET PERSIST gtid_mode = ON /* " + hostedServerHint + " */;"
+	FixNewSlot  = faults.NewSlot
+	fixNoBinlog = "start the server with log_bin=binlog, binlog_format=ROW and binlog_row_metadata=FULL; " + HostedHint
+	// FixGTIDs tells the operator of a running pipeline how to enable GTIDs. `kafkasync check` uses
+	// Facts.AdviceToEnableGTIDs instead, which knows the hosting provider.
+	FixGTIDs = "SET PERSIST enforce_gtid_consistency = ON; SET PERSIST gtid_mode = OFF_PERMISSIVE; " +
+		"SET PERSIST gtid_mode = ON_PERMISSIVE; SET PERSIST gtid_mode = ON /* " + HostedHint + " */;"
 )
 
-// adviceToSetVariable returns the advice to set a server variable. The advice is generic, because a
+// AdviceToSetVariable returns the advice to set a server variable. The advice is generic, because a
 // running pipeline does not know the hosting provider.
-func adviceToSetVariable(setting string) string {
-	return "SET PERSIST " + setting + " (on MariaDB, use SET GLOBAL and also edit the server's option file; " + hostedServerHint + ")"
+func AdviceToSetVariable(setting string) string {
+	return "SET PERSIST " + setting + " (on MariaDB, use SET GLOBAL and also edit the server's option file; " + HostedHint + ")"
 }
 
-// buildGrantSelectSQL returns the statement that lets a user read a table.
-func buildGrantSelectSQL(schema, table, user string) string {
-	return fmt.Sprintf("GRANT SELECT ON %s TO %s;", quoteTable(schema, table), user)
+// GrantSelectSQL returns the statement that lets a user read a table.
+func GrantSelectSQL(schema, table, user string) string {
+	return fmt.Sprintf("GRANT SELECT ON %s TO %s;", QuoteTable(schema, table), user)
 }
 
-// withPipelineName inserts the pipeline's name into a Fault's suggested remedy, and returns err.
-func (d *dialer) withPipelineName(err error) error { return faults.WithPipelineName(err, d.pipeline) }
+// WithPipelineName inserts the pipeline's name into a Fault's suggested remedy, and returns err.
+func (d *Dialer) WithPipelineName(err error) error { return faults.WithPipelineName(err, d.pipeline) }
 
-// classifyError wraps err with the name of the operation, and converts a known server error to a
+// Classify wraps err with the name of the operation, and converts a known server error to a
 // Fault. See faults.Classify.
-func classifyError(err error, operation string) error {
+func Classify(err error, operation string) error {
 	return faults.Classify(err, operation, faultAndCauseOf)
 }
 
@@ -49,19 +49,19 @@ func faultAndCauseOf(err error) (*kafkasync.Fault, error) {
 	var serverErr *mysql.MyError
 	switch {
 	case errors.As(err, &serverErr):
-		return serverErrorFault(serverErr), serverErr
+		return FaultOf(serverErr), serverErr
 	case errors.Is(err, mysql.ErrBadConn):
 		return &kafkasync.Fault{What: "the server, or a proxy or firewall in between, has closed the connection"}, err
 	}
 	return nil, err
 }
 
-// serverErrorFault returns the fault for a server error that can occur on any connection, or nil if
+// FaultOf returns the fault for a server error that can occur on any connection, or nil if
 // the error is unknown.
-func serverErrorFault(serverErr *mysql.MyError) *kafkasync.Fault {
+func FaultOf(serverErr *mysql.MyError) *kafkasync.Fault {
 	switch serverErr.Code {
 	case mysql.ER_MASTER_FATAL_ERROR_READING_BINLOG:
-		fault, _ := faultForBinlogReadError(serverErr.Message)
+		fault, _ := FaultForBinlogReadError(serverErr.Message)
 		return fault
 	case mysql.ER_SPECIFIC_ACCESS_DENIED_ERROR, mysql.ER_TABLEACCESS_DENIED_ERROR, mysql.ER_DBACCESS_DENIED_ERROR:
 		return faults.NewRetryableFault("the user lacks a privilege", faults.Check)
@@ -84,10 +84,10 @@ func serverErrorFault(serverErr *mysql.MyError) *kafkasync.Fault {
 // erConnectionKilled is a MariaDB error code for which the library has no constant.
 const erConnectionKilled = 1927
 
-// faultForBinlogReadError returns the fault for error 1236. lost means that a needed part of the
+// FaultForBinlogReadError returns the fault for error 1236. lost means that a needed part of the
 // binlog is gone. MySQL and MariaDB use this code for every failure to send the binlog, so only the
 // message, which is never localized, identifies the cause.
-func faultForBinlogReadError(text string) (fault *kafkasync.Fault, lost bool) {
+func FaultForBinlogReadError(text string) (fault *kafkasync.Fault, lost bool) {
 	has := func(words ...string) bool {
 		return slices.ContainsFunc(words, func(w string) bool { return strings.Contains(text, w) })
 	}
@@ -96,13 +96,13 @@ func faultForBinlogReadError(text string) (fault *kafkasync.Fault, lost bool) {
 	}
 	switch {
 	case has("purged", "Could not find first log file", "could not find next log"):
-		return binlogPurgedFault(nil), true
+		return BinlogPurgedFault(nil), true
 	case has("more GTIDs than", "not in the master's binlog", "impossible position", "position > file size"):
-		return lostTransactionsFault(nil), true
+		return LostTransactionsFault(nil), true
 	case has("anonymous transaction"):
 		fault = stop("the binlog contains transactions without a GTID, which a GTID position cannot identify",
-			"the changes of these transactions", fixGTIDs+" then run "+fixNewSlot)
-		fault.SQL = fixGTIDs
+			"the changes of these transactions", FixGTIDs+" then run "+FixNewSlot)
+		fault.SQL = FixGTIDs
 		return fault, false
 	case has("same server_uuid/server_id", "same server_uuid", "same server_id"):
 		return faults.NewRetryableFault("another binlog reader uses the pipeline's server_id",
@@ -110,79 +110,79 @@ func faultForBinlogReadError(text string) (fault *kafkasync.Fault, lost bool) {
 	case has("Binary log is not open"):
 		return faults.NewRetryableFault("the server writes no binary log", fixNoBinlog), false
 	case has("max_allowed_packet"):
-		return faults.NewRetryableFault("a binlog event is larger than the server's max_allowed_packet", adviceToSetVariable("max_allowed_packet = 1073741824")), false
+		return faults.NewRetryableFault("a binlog event is larger than the server's max_allowed_packet", AdviceToSetVariable("max_allowed_packet = 1073741824")), false
 	case has("bogus data", "truncated in the middle", "checksum", "crc check", "corrupt"):
-		return stop("the server cannot read its own binlog", "the changes in the damaged file", fixNewSlot), true
+		return stop("the server cannot read its own binlog", "the changes in the damaged file", FixNewSlot), true
 	}
 	return stop("the server refuses to send its binlog",
-		"changes after the last checkpoint", "fix the cause that the server's error message names; if that is not possible, run "+fixNewSlot), false
+		"changes after the last checkpoint", "fix the cause that the server's error message names; if that is not possible, run "+FixNewSlot), false
 }
 
-// binlogPurgedFault returns the fault for a purged binlog. Fault.What must stay the same, because
+// BinlogPurgedFault returns the fault for a purged binlog. Fault.What must stay the same, because
 // repeats of a fault are recognized by that text. So it omits the missing range, which may grow
 // while the pipeline waits.
-func binlogPurgedFault(missing error) *kafkasync.Fault {
+func BinlogPurgedFault(missing error) *kafkasync.Fault {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: "the server has purged binlog files that are still needed", Risk: "changes between the last checkpoint and the " +
 			"beginning of the server's binlog",
-		Fix: fixNewSlot, Err: missing,
+		Fix: FixNewSlot, Err: missing,
 	}
 }
 
-// lostTransactionsFault returns the fault for a server that lacks transactions that were already
+// LostTransactionsFault returns the fault for a server that lacks transactions that were already
 // read. missing lists them.
-func lostTransactionsFault(missing error) *kafkasync.Fault {
+func LostTransactionsFault(missing error) *kafkasync.Fault {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: "the server lacks transactions that were published: the server was promoted before it received " +
 			"them, or was restored from a backup",
 		Risk: "consumers have changes that the database has lost, and the server's newer changes may not be published",
-		Fix:  "point the source URL at a server that has these transactions; or run " + fixNewSlot, Err: missing,
+		Fix:  "point the source URL at a server that has these transactions; or run " + FixNewSlot, Err: missing,
 	}
 }
 
-// serverMismatchFault returns the fault for a server whose binlog is not a continuation of the one
+// MismatchFault returns the fault for a server whose binlog is not a continuation of the one
 // that was read.
-func serverMismatchFault(host, why string) error {
+func MismatchFault(host, why string) error {
 	return redial.OtherServer(&kafkasync.Fault{
 		Class: kafkasync.Stop, What: fmt.Sprintf("the server at %s is not the server whose binlog the pipeline was reading: %s", host, why),
 		Risk: "changes may be missed, because the last checkpoint is not a position in this server's binlog",
-		Fix:  "correct the source URL; or, if this server replaces the previous one, run " + fixNewSlot,
+		Fix:  "correct the source URL; or, if this server replaces the previous one, run " + FixNewSlot,
 	})
 }
 
-// hasErrorCode reports whether err is a server error with one of the codes.
-func hasErrorCode(err error, codes ...uint16) bool {
+// HasErrorCode reports whether err is a server error with one of the codes.
+func HasErrorCode(err error, codes ...uint16) bool {
 	var serverErr *mysql.MyError
 	return errors.As(err, &serverErr) && slices.Contains(codes, serverErr.Code)
 }
 
-// isMissingPrivilege reports whether err is caused by a missing privilege.
-func isMissingPrivilege(err error) bool {
-	return hasErrorCode(err, mysql.ER_SPECIFIC_ACCESS_DENIED_ERROR, mysql.ER_ACCESS_DENIED_ERROR, mysql.ER_TABLEACCESS_DENIED_ERROR, mysql.ER_DBACCESS_DENIED_ERROR)
+// IsMissingPrivilege reports whether err is caused by a missing privilege.
+func IsMissingPrivilege(err error) bool {
+	return HasErrorCode(err, mysql.ER_SPECIFIC_ACCESS_DENIED_ERROR, mysql.ER_ACCESS_DENIED_ERROR, mysql.ER_TABLEACCESS_DENIED_ERROR, mysql.ER_DBACCESS_DENIED_ERROR)
 }
 
-// unloggedChangesFault returns the fault for a server that applies replicated changes without
+// UnloggedChangesFault returns the fault for a server that applies replicated changes without
 // logging them.
-func unloggedChangesFault(host, setting string) *kafkasync.Fault {
+func UnloggedChangesFault(host, setting string) *kafkasync.Fault {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("the server at %s replicates changes from other servers but does not write them to "+
 			"its binlog: %s is OFF", host, setting),
-		Risk: "the replicated changes", Fix: adviceToEditOptionFile(setting+"=ON") + ", or read from the primary" + backfillHint,
+		Risk: "the replicated changes", Fix: AdviceToEditOptionFile(setting+"=ON") + ", or read from the primary" + BackfillHint,
 	}
 }
 
-// backfillHint is appended to the advice for a server that does not log replicated changes, because
+// BackfillHint is appended to the advice for a server that does not log replicated changes, because
 // the changes that it has already applied stay missing from the binlog.
-const backfillHint = "; then publish the missing changes: kafkasync backfill start " + faults.Pipeline + " --table TABLE"
+const BackfillHint = "; then publish the missing changes: kafkasync backfill start " + faults.Pipeline + " --table TABLE"
 
-// adviceToGrantReplication returns the statement that lets a user read the binlog.
-func (d *dialer) adviceToGrantReplication(user string) faults.Fix {
-	return faults.SQLFix("GRANT REPLICATION SLAVE, "+d.binlogStatusPrivilege()+" ON *.* TO "+user+";", "")
+// AdviceToGrantReplication returns the statement that lets a user read the binlog.
+func (d *Dialer) AdviceToGrantReplication(user string) faults.Fix {
+	return faults.SQLFix("GRANT REPLICATION SLAVE, "+d.BinlogStatusPrivilege()+" ON *.* TO "+user+";", "")
 }
 
-// binlogStatusPrivilege returns the privilege that is needed to query the end of the binlog.
-func (d *dialer) binlogStatusPrivilege() string {
-	if d.mariaDB() {
+// BinlogStatusPrivilege returns the privilege that is needed to query the end of the binlog.
+func (d *Dialer) BinlogStatusPrivilege() string {
+	if d.MariaDB() {
 		return "BINLOG MONITOR"
 	}
 	return "REPLICATION CLIENT"

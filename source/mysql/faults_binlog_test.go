@@ -29,7 +29,7 @@ func TestBinlogFault_ClassifiesError1236(t *testing.T) {
 		"Cannot replicate anonymous transaction when AUTO_POSITION = 1, at file binlog.1, position 4":                         {kafkasync.Stop, "without a GTID", false},
 		"something that nobody has thought of":                                                                                {kafkasync.Stop, "refuses to send its binlog", false},
 	} {
-		if got, lost := faultForBinlogReadError(text); lost != want.lost || got.Class != want.class || !strings.Contains(got.What, want.what) || got.Fix == "" {
+		if got, lost := FaultForBinlogReadError(text); lost != want.lost || got.Class != want.class || !strings.Contains(got.What, want.what) || got.Fix == "" {
 			t.Errorf("%q: got %v (lost: %t), want %+v", text, got, lost, want)
 		}
 	}

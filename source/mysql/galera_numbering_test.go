@@ -9,17 +9,17 @@ import (
 )
 
 func TestGalera_WithoutSharedGTIDsRefusesCheckpointOfAnotherMember(t *testing.T) {
-	ownGTIDs := role{applies: true, galera: galeraMember{on: true}}
-	sharedGTIDs := role{applies: true, galera: galeraMember{on: true, sharesGTIDs: true}}
-	onlyMember := role{galera: galeraMember{on: true}}
+	ownGTIDs := Role{Applies: true, Galera: GaleraMember{On: true}}
+	sharedGTIDs := Role{Applies: true, Galera: GaleraMember{On: true, SharesGTIDs: true}}
+	onlyMember := Role{Galera: GaleraMember{On: true}}
 
-	member := &session{server: server{uuid: gtid.UUID{1}}}
+	member := &Session{Server: Info{UUID: gtid.UUID{1}}}
 	elsewhere := binlog.FilePosition{Server: gtid.UUID{2}, File: "binlog.000003", Offset: 157}
 	unmarked := &binlog.Origin{FilePosition: elsewhere}
 	marked := &binlog.Origin{FilePosition: elsewhere, Mark: binlog.GaleraMark{Cluster: gtid.UUID{3}, Seqno: 40}}
 
 	for name, tt := range map[string]struct {
-		role   role
+		role   Role
 		origin *binlog.Origin
 		want   error
 	}{

@@ -30,8 +30,8 @@ const (
 // the binlog, whether the server is writable, the committed transactions and the visible tables. A
 // failure loses no data: the monitor logs the error once and retries.
 type monitor struct {
-	dialer   *dialer
-	server   binlogServer
+	dialer   *Dialer
+	server   Pinned
 	selector source.Selector
 	log      *slog.Logger
 	semiSync *semiSync
@@ -150,21 +150,21 @@ func (m *monitor) run(ctx context.Context) {
 	}
 }
 
-// watchAddress ends the stream once its host leads to another server. A switch to another host of
+// WatchAddress ends the stream once its host leads to another server. A switch to another host of
 // the URL is left to checkServerRole.
 func (m *monitor) watchAddress(ctx context.Context) {
-	if err := m.server.watchAddress(ctx, func(why error) { m.problems.address.Store(&why) }); err != nil {
+	if err := m.server.WatchAddress(ctx, func(why error) { m.problems.address.Store(&why) }); err != nil {
 		m.dump.abort(err)
 	}
 }
 
 // pollUntilError watches the server over one connection, until that fails.
 func (m *monitor) pollUntilError(ctx context.Context) error {
-	c, err := m.server.connect(ctx)
+	c, err := m.server.Connect(ctx)
 	if err != nil {
 		return err
 	}
-	defer c.close()
+	defer c.Close()
 	for {
 		if err := m.pollServerRoleAndBinlogEnd(ctx, c); err != nil {
 			return err
@@ -176,8 +176,8 @@ func (m *monitor) pollUntilError(ctx context.Context) error {
 }
 
 // awaitNextPoll waits for the next regular poll. Meanwhile, if the checkpoint is waiting for
-// transactions to commit (see semiSync), it keeps querying how far the server has committed.
-func (m *monitor) awaitNextPoll(ctx context.Context, c *session) error {
+// transactions to commit (see SemiSync), it keeps querying how far the server has committed.
+func (m *monitor) awaitNextPoll(ctx context.Context, c *Session) error {
 	next := time.NewTimer(checkInterval)
 	defer next.Stop()
 	for {
@@ -191,14 +191,14 @@ func (m *monitor) awaitNextPoll(ctx context.Context, c *session) error {
 		if err := m.refreshLastCommittedPosition(ctx, c); err != nil {
 			return err
 		}
-		if !wait.For(ctx, commitPollInterval) {
+		if !wait.For(ctx, CommitPollInterval) {
 			return ctx.Err()
 		}
 	}
 }
 
-func (m *monitor) pollServerRoleAndBinlogEnd(ctx context.Context, c *session) error {
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+func (m *monitor) pollServerRoleAndBinlogEnd(ctx context.Context, c *Session) error {
+	ctx, cancel := context.WithTimeout(ctx, QueryTimeout)
 	defer cancel()
 	r, err := m.checkServerRole(ctx, c)
 	if err != nil {
@@ -209,23 +209,23 @@ func (m *monitor) pollServerRoleAndBinlogEnd(ctx context.Context, c *session) er
 	if err := m.dump.recordServerResponse(ctx, c); err != nil {
 		return err
 	}
-	if err := observeClock(ctx, c, &m.clock); err != nil {
+	if err := ObserveClock(ctx, c, &m.clock); err != nil {
 		return err
 	}
 	read := m.streamPosition()
-	gone, err := c.queryPurgedGTIDs(ctx)
+	gone, err := c.QueryPurgedGTIDs(ctx)
 	if err != nil {
 		return err
 	}
-	file, at, err := c.binlogEnd(ctx)
+	file, at, err := c.BinlogEnd(ctx)
 	if err != nil {
 		return err
 	}
 	if binlogEndsBeforeReadPosition(file, at, read) {
 		// After a binlog reset, the dump would stay on the old file, which receives no more events.
-		return m.endStreamWithFault(&kafkasync.Fault{What: fmt.Sprintf("the binlog of %s was reset: it ends in %s at offset %d, but the pipeline had read up to %s at offset %d", c.server.host, file, at, read.File, read.Offset)})
+		return m.endStreamWithFault(&kafkasync.Fault{What: fmt.Sprintf("the binlog of %s was reset: it ends in %s at offset %d, but the pipeline had read up to %s at offset %d", c.Server.Host, file, at, read.File, read.Offset)})
 	}
-	m.purged.Store(&purgedGTIDs{gone, binlog.TransactionEnd{File: file, Offset: at}, r.appliesUnlogged})
+	m.purged.Store(&purgedGTIDs{gone, binlog.TransactionEnd{File: file, Offset: at}, r.AppliesUnlogged})
 	files, err := m.unreadBinlogFiles(ctx, c, file, at)
 	if err != nil {
 		return err
@@ -242,9 +242,9 @@ func (m *monitor) pollServerRoleAndBinlogEnd(ctx context.Context, c *session) er
 // unreadBinlogFiles returns the binlog files from the stream's position to the end of the binlog.
 // The list may also contain other files. The arguments file and at are the name and offset where
 // the binlog ends.
-func (m *monitor) unreadBinlogFiles(ctx context.Context, c *session, file string, at uint64) ([]binlog.File, error) {
+func (m *monitor) unreadBinlogFiles(ctx context.Context, c *Session, file string, at uint64) ([]binlog.File, error) {
 	if binlog.IsInnoDBFile(file) {
-		last, err := c.currentPosition(ctx)
+		last, err := c.CurrentPosition(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -253,7 +253,7 @@ func (m *monitor) unreadBinlogFiles(ctx context.Context, c *session, file string
 	if m.streamPosition().File == file {
 		return []binlog.File{{Name: file, Size: at}}, nil
 	}
-	files, err := c.binlogFiles(ctx)
+	files, err := c.BinlogFiles(ctx)
 	if i := slices.IndexFunc(files, func(f binlog.File) bool { return f.Name == file }); i >= 0 && binlog.IsInnoDBFile(file) {
 		// MariaDB preallocates the files of an InnoDB-based binlog, so their listed sizes are not
 		// the bytes written. End the list at the current file, with its real end offset as its
@@ -304,12 +304,12 @@ func (m *monitor) watchTables(ctx context.Context) {
 func (m *monitor) sendTableListToStream(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
-	c, err := m.server.connect(ctx)
+	c, err := m.server.Connect(ctx)
 	if err != nil {
 		return err
 	}
-	defer c.close()
-	return redial.WhileBusy(ctx, m.dialer.pin(c).isRunningQuery, func(ctx context.Context) error {
+	defer c.Close()
+	return redial.WhileBusy(ctx, m.dialer.Pin(c).IsRunningQuery, func(ctx context.Context) error {
 		l, err := listTablesAndBinlogEnd(ctx, c, m.selector)
 		if err == nil {
 			m.listing.Store(l)
@@ -323,23 +323,23 @@ func (m *monitor) sendTableListToStream(ctx context.Context) error {
 // server is read-only or cut off and the URL lists others, checkServerRole ends the stream: another
 // server may have been promoted, and this binlog may never grow again. It also ends the stream if
 // the server can no longer log any changes.
-func (m *monitor) checkServerRole(ctx context.Context, c *session) (role, error) {
-	r, err := m.dialer.queryRoleAmongHosts(ctx, c)
+func (m *monitor) checkServerRole(ctx context.Context, c *Session) (Role, error) {
+	r, err := m.dialer.QueryRoleAmongHosts(ctx, c)
 	if err != nil {
 		return r, err
 	}
-	m.semiSync.setWaitsForReplica(r.semiSync)
-	if r.cutOff == "" {
-		m.marks.record(r.galera.markIfNeeded(), time.Now())
+	m.semiSync.setWaitsForReplica(r.SemiSync)
+	if r.CutOff == "" {
+		m.marks.record(r.Galera.MarkIfNeeded(), time.Now())
 	}
 	switch {
-	case r.isReadOnlyNonLoggingReplica():
-		return r, m.endStreamWithFault(unloggedChangesFault(c.server.host, r.disabledLogVariable))
-	case !r.isPrimary() && len(m.dialer.hosts) > 1:
-		what := fmt.Sprintf("the server at %s no longer accepts writes: %s", c.server.host, cmp.Or(r.cutOff, "it is read-only"))
+	case r.IsReadOnlyNonLoggingReplica():
+		return r, m.endStreamWithFault(UnloggedChangesFault(c.Server.Host, r.DisabledLogVariable))
+	case !r.IsPrimary() && len(m.dialer.Hosts) > 1:
+		what := fmt.Sprintf("the server at %s no longer accepts writes: %s", c.Server.Host, cmp.Or(r.CutOff, "it is read-only"))
 		return r, m.endStreamWithFault(&kafkasync.Fault{What: what})
 	}
-	m.warnIfChangesAreMissing(ctx, c.server.host, r)
+	m.warnIfChangesAreMissing(ctx, c.Server.Host, r)
 	return r, nil
 }
 
@@ -354,10 +354,10 @@ func (m *monitor) endStreamWithFault(fault *kafkasync.Fault) error {
 // warnIfChangesAreMissing warns once if the server does not receive or log the changes of other
 // servers, and saves the result for the pipeline's status. The stream goes on, because the binlog
 // may have unread transactions, and grows again once the server is repaired.
-func (m *monitor) warnIfChangesAreMissing(ctx context.Context, host string, r role) {
-	why := m.dialer.requireChanges(host, r)
-	if r.appliesUnlogged {
-		why = m.dialer.withPipelineName(unloggedChangesFault(host, r.disabledLogVariable))
+func (m *monitor) warnIfChangesAreMissing(ctx context.Context, host string, r Role) {
+	why := m.dialer.RequireChanges(host, r)
+	if r.AppliesUnlogged {
+		why = m.dialer.WithPipelineName(UnloggedChangesFault(host, r.DisabledLogVariable))
 	}
 	if was := m.problems.replication.Swap(&why); why != nil && (was == nil || *was == nil || (*was).Error() != why.Error()) {
 		m.log.WarnContext(ctx, "changes replicated from other servers are missing from the binlog", "err", why)

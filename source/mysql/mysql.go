@@ -46,7 +46,7 @@ type Options struct {
 type Source struct {
 	noopReplicationSlots
 
-	dialer   *dialer
+	dialer   *Dialer
 	dumps    *dumper
 	resumer  *resumer
 	queries  *database
@@ -55,7 +55,7 @@ type Source struct {
 	log      *slog.Logger
 
 	tables       atomic.Pointer[[]string]
-	streamServer atomic.Pointer[binlogServer] // the server of the latest stream; nil before the first
+	streamServer atomic.Pointer[Pinned] // the server of the latest stream; nil before the first
 	problems     serverProblems
 }
 
@@ -74,7 +74,7 @@ var _ interface {
 
 // New validates the settings and returns a Source. It does not connect.
 func New(cfg Config, o Options) (*Source, error) {
-	d, err := newDialer(cfg, o.Pipeline, o.Application, o.Logger)
+	d, err := NewDialer(cfg, o.Pipeline, o.Application, o.Logger)
 	if err != nil {
 		return nil, err
 	}
@@ -105,9 +105,6 @@ func (s *Source) Tables() []string {
 	return nil
 }
 
-// mariaDB reports whether the servers are MariaDB rather than MySQL.
-func (d *dialer) mariaDB() bool { return d.flavour == MariaDB }
-
 // CaptureProblems returns, for each table with unpublished changes, the reason why they are not
 // published. It includes tables that are no longer captured.
 func (s *Source) CaptureProblems() map[string]error {
@@ -127,19 +124,19 @@ func (s *Source) CaptureProblems() map[string]error {
 
 // Describe implements source.Describer.
 func (s *Source) Describe(ctx context.Context, names []string) (map[string]source.Description, error) {
-	c, err := s.dialer.connect(ctx)
+	c, err := s.dialer.Connect(ctx)
 	if err != nil {
-		return nil, s.dialer.withPipelineName(err)
+		return nil, s.dialer.WithPipelineName(err)
 	}
-	defer c.close()
+	defer c.Close()
 
-	c.prefetch(ctx, names, describeSQL)
+	c.Prefetch(ctx, names, describeSQL)
 
 	described := map[string]source.Description{}
 	for _, name := range names {
 		t, info, err := describe(ctx, c, name)
 		if err != nil {
-			return nil, s.dialer.withPipelineName(err)
+			return nil, s.dialer.WithPipelineName(err)
 		}
 		if t == nil {
 			continue
@@ -160,16 +157,16 @@ func (s *Source) Describe(ctx context.Context, names []string) (map[string]sourc
 func (s *Source) Read(ctx context.Context) (source.Reader, error) {
 	// Read from the server whose binlog is streamed. Another server in the URL may be an old primary
 	// that has come back.
-	dial := func(ctx context.Context) (*session, error) {
+	dial := func(ctx context.Context) (*Session, error) {
 		if from := s.streamServer.Load(); from != nil {
-			return from.connect(ctx)
+			return from.Connect(ctx)
 		}
-		return s.dialer.connect(ctx)
+		return s.dialer.Connect(ctx)
 	}
 
 	r := newReader(s.dialer, dial, s.selector)
 	if err := r.connect(ctx); err != nil {
-		return nil, s.dialer.withPipelineName(err)
+		return nil, s.dialer.WithPipelineName(err)
 	}
 	return r, nil
 }

@@ -18,7 +18,7 @@ func (s *Source) Open(ctx context.Context, from source.Position, memory source.P
 	}
 	st, err := s.open(ctx, at, memory)
 	if err != nil {
-		return nil, s.dialer.withPipelineName(err)
+		return nil, s.dialer.WithPipelineName(err)
 	}
 	return st, nil
 }
@@ -29,7 +29,7 @@ func (s *Source) open(ctx context.Context, checkpoint binlog.Position, memory so
 		return nil, err
 	}
 	c := from.session
-	defer c.close()
+	defer c.Close()
 
 	listed, err := listTablesAndBinlogEnd(ctx, c, s.selector)
 	if err != nil {
@@ -60,7 +60,7 @@ func (s *Source) open(ctx context.Context, checkpoint binlog.Position, memory so
 
 	tables := slices.DeleteFunc(listed.tables, st.coverage.willSkipTable)
 	s.tables.Store(&tables)
-	s.streamServer.Store(new(s.dialer.pin(c)))
+	s.streamServer.Store(new(s.dialer.Pin(c)))
 	s.resumer.forgetLoss()
 
 	st.rememberStart(from, listed.end)
@@ -71,22 +71,22 @@ func (s *Source) open(ctx context.Context, checkpoint binlog.Position, memory so
 // PrepareFirstStart records the tables that are captured from now on, and returns the end of the
 // binlog. It creates nothing on the server.
 func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineState) (_ source.Position, err error) {
-	defer func() { err = s.dialer.withPipelineName(err) }()
-	c, err := s.dialer.connect(ctx)
+	defer func() { err = s.dialer.WithPipelineName(err) }()
+	c, err := s.dialer.Connect(ctx)
 	if err != nil {
 		return "", err
 	}
-	defer c.close()
-	r, err := c.queryRole(ctx)
+	defer c.Close()
+	r, err := c.QueryRole(ctx)
 	if err != nil {
 		return "", err
 	}
-	if r.isReadOnlyNonLoggingReplica() {
-		return "", unloggedChangesFault(c.server.host, r.disabledLogVariable)
+	if r.IsReadOnlyNonLoggingReplica() {
+		return "", UnloggedChangesFault(c.Server.Host, r.DisabledLogVariable)
 	}
 	// Read the position before listing the tables, so that all rows of a table created in between
 	// come after the position.
-	at, err := c.currentPosition(ctx)
+	at, err := c.CurrentPosition(ctx)
 	if err != nil {
 		return "", err
 	}
@@ -100,21 +100,21 @@ func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineSt
 		}
 	}
 	covered := initialCapturedTables(memory.CapturedTables(), tables)
-	c.prefetch(ctx, tables, describeSQL)
+	c.Prefetch(ctx, tables, describeSQL)
 	if err := s.skipUnpublishableTables(ctx, c, covered, at.Encode()); err != nil {
 		return "", err
 	}
 	if err := memory.SaveCapturedTables(ctx, covered, nil); err != nil {
 		return "", fmt.Errorf("storing the list of captured tables: %w", err)
 	}
-	binlog.Origin{FilePosition: binlog.UnreadOn(c.server.uuid), Mark: r.galera.markIfNeeded()}.Save(memory)
+	binlog.Origin{FilePosition: binlog.UnreadOn(c.Server.UUID), Mark: r.Galera.MarkIfNeeded()}.Save(memory)
 	return at.Encode(), nil
 }
 
 // skipUnpublishableTables marks the tables that cannot be published as skipped, before their first
 // rows arrive.
-func (s *Source) skipUnpublishableTables(ctx context.Context, c *session, covered []source.Coverage, at source.Position) error {
-	t := newTableCache(s.dialer.mariaDB(), s.selector, nil, nil)
+func (s *Source) skipUnpublishableTables(ctx context.Context, c *Session, covered []source.Coverage, at source.Position) error {
+	t := newTableCache(s.dialer.MariaDB(), s.selector, nil, nil)
 	for i := range covered {
 		_, info, err := describe(ctx, c, covered[i].Table)
 		if err != nil {

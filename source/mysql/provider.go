@@ -7,32 +7,32 @@ import (
 	"github.com/kafkasync/kafkasync/source/faults"
 )
 
-// hostedServerHint is appended to advice that needs administrator privileges or the server's option
+// HostedHint is appended to advice that needs administrator privileges or the server's option
 // file, neither of which is available on a hosted server.
-const hostedServerHint = "for a hosted server, see docs/get-started/hosted.md"
+const HostedHint = "for a hosted server, see docs/get-started/hosted.md"
 
-// hostingProvider is a managed database service.
-type hostingProvider int
+// Provider is a managed database service.
+type Provider int
 
 const (
-	noProvider hostingProvider = iota // none detected, although there may be one
+	noProvider Provider = iota // none detected, although there may be one
 	rds
-	aurora
+	Aurora
 	cloudSQL
 	azure
 )
 
-// detectProvider detects the hosting provider from the server's variables and version.
-func (f serverFacts) detectProvider() hostingProvider {
-	has := func(variable string) bool { _, ok := f.variables[variable]; return ok }
+// DetectProvider detects the hosting provider from the server's variables and version.
+func (f Facts) DetectProvider() Provider {
+	has := func(variable string) bool { _, ok := f.Variables[variable]; return ok }
 	switch {
 	case has("aurora_version"):
-		return aurora
-	case f.rds.detected || strings.Contains(f.variables["datadir"], rdsDataDir):
+		return Aurora
+	case f.RDS.Detected || strings.Contains(f.Variables["datadir"], rdsDataDir):
 		return rds
-	case has("cloudsql_iam_authentication") || strings.Contains(f.version, "-google"):
+	case has("cloudsql_iam_authentication") || strings.Contains(f.Version, "-google"):
 		return cloudSQL
-	case has("azure_server_name") || strings.Contains(f.version, "-azure"):
+	case has("azure_server_name") || strings.Contains(f.Version, "-azure"):
 		return azure
 	}
 	return noProvider
@@ -41,68 +41,68 @@ func (f serverFacts) detectProvider() hostingProvider {
 // rdsDataDir is part of datadir on RDS and Aurora.
 const rdsDataDir = "/rdsdbdata"
 
-// whereToSetServerVariables returns where a provider's customers set server variables, or "" for
+// WhereToSetServerVariables returns where a provider's customers set server variables, or "" for
 // noProvider.
-func (p hostingProvider) whereToSetServerVariables() string {
-	return map[hostingProvider]string{
-		rds: "the DB parameter group of RDS", aurora: "the DB cluster parameter group of Aurora",
+func (p Provider) WhereToSetServerVariables() string {
+	return map[Provider]string{
+		rds: "the DB parameter group of RDS", Aurora: "the DB cluster parameter group of Aurora",
 		cloudSQL: "the database flags of Cloud SQL", azure: "the server parameters of the Azure portal",
 	}[p]
 }
 
-// adviceToSetVariables returns the advice for setting variables persistently. Each setting is "name
+// AdviceToSetVariables returns the advice for setting variables persistently. Each setting is "name
 // = value". remark may be "".
-func (f serverFacts) adviceToSetVariables(remark string, settings ...string) faults.Fix {
+func (f Facts) AdviceToSetVariables(remark string, settings ...string) faults.Fix {
 	if remark != "" {
 		remark += "; "
 	}
-	if where := f.detectProvider().whereToSetServerVariables(); where != "" {
+	if where := f.DetectProvider().WhereToSetServerVariables(); where != "" {
 		values := strings.NewReplacer(" = ''", " to an empty value", " = ", "=", "'", "").Replace(strings.Join(settings, ", "))
 		return faults.Fix{Text: strings.TrimSuffix(fmt.Sprintf("in %s, set %s; %s", where, values, remark), "; ")}
 	}
 	verb := "SET PERSIST "
-	if strings.Contains(f.version, "MariaDB") { // MariaDB has no SET PERSIST
+	if strings.Contains(f.Version, "MariaDB") { // MariaDB has no SET PERSIST
 		verb, remark = "SET GLOBAL ", "also set this in the server's option file, so that it survives a restart; "+remark
 	}
-	return faults.SQLFix(verb+strings.Join(settings, "; "+verb)+";", " -- "+remark+hostedServerHint)
+	return faults.SQLFix(verb+strings.Join(settings, "; "+verb)+";", " -- "+remark+HostedHint)
 }
 
-// adviceToSetAndRestart returns the advice for setting variables that cannot be changed while the
+// AdviceToSetAndRestart returns the advice for setting variables that cannot be changed while the
 // server runs.
-func (f serverFacts) adviceToSetAndRestart(settings string) string {
-	if where := f.detectProvider().whereToSetServerVariables(); where != "" {
+func (f Facts) AdviceToSetAndRestart(settings string) string {
+	if where := f.DetectProvider().WhereToSetServerVariables(); where != "" {
 		return fmt.Sprintf("in %s, set %s, then restart the server", where, settings)
 	}
-	return adviceToEditOptionFile(settings)
+	return AdviceToEditOptionFile(settings)
 }
 
-// adviceToEditOptionFile returns the advice to add settings to the option file and restart the
+// AdviceToEditOptionFile returns the advice to add settings to the option file and restart the
 // server. It is used if the hosting provider is unknown.
-func adviceToEditOptionFile(settings string) string {
-	return fmt.Sprintf("add %s to the server's option file, under [mysqld], and restart the server (%s)", settings, hostedServerHint)
+func AdviceToEditOptionFile(settings string) string {
+	return fmt.Sprintf("add %s to the server's option file, under [mysqld], and restart the server (%s)", settings, HostedHint)
 }
 
-// adviceToEnableBinlog returns the advice for enabling the binlog. No provider lets customers set
+// AdviceToEnableBinlog returns the advice for enabling the binlog. No provider lets customers set
 // log_bin.
-func (f serverFacts) adviceToEnableBinlog() string {
-	switch f.detectProvider() {
+func (f Facts) AdviceToEnableBinlog() string {
+	switch f.DetectProvider() {
 	case rds:
 		return "enable automated backups on RDS: set the backup retention period above 0"
-	case aurora:
-		return f.adviceToSetAndRestart("binlog_format=ROW")
+	case Aurora:
+		return f.AdviceToSetAndRestart("binlog_format=ROW")
 	case cloudSQL:
 		return "enable point-in-time recovery: gcloud sql instances patch INSTANCE --enable-bin-log"
 	default:
-		return adviceToEditOptionFile("log_bin=binlog and server_id=1")
+		return AdviceToEditOptionFile("log_bin=binlog and server_id=1")
 	}
 }
 
-// adviceToEnableGTIDs returns the fix that enables GTIDs on MySQL. gtid_mode can change only one
+// AdviceToEnableGTIDs returns the fix that enables GTIDs on MySQL. gtid_mode can change only one
 // step at a time.
-func (f serverFacts) adviceToEnableGTIDs(remark string) faults.Fix {
+func (f Facts) AdviceToEnableGTIDs(remark string) faults.Fix {
 	mode := "gtid_mode"
-	if p := f.detectProvider(); p == rds || p == aurora {
+	if p := f.DetectProvider(); p == rds || p == Aurora {
 		mode = "gtid-mode" // as their parameter groups spell it
 	}
-	return f.adviceToSetVariables(remark, "enforce_gtid_consistency = ON", mode+" = OFF_PERMISSIVE", mode+" = ON_PERMISSIVE", mode+" = ON")
+	return f.AdviceToSetVariables(remark, "enforce_gtid_consistency = ON", mode+" = OFF_PERMISSIVE", mode+" = ON_PERMISSIVE", mode+" = ON")
 }

@@ -8,18 +8,18 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
-// quoteName quotes an identifier.
-func quoteName(name string) string { return "`" + strings.ReplaceAll(name, "`", "``") + "`" }
+// QuoteName quotes an identifier.
+func QuoteName(name string) string { return "`" + strings.ReplaceAll(name, "`", "``") + "`" }
 
-// quoteTable quotes the qualified name of a table.
-func quoteTable(schema, table string) string { return quoteName(schema) + "." + quoteName(table) }
+// QuoteTable quotes the qualified name of a table.
+func QuoteTable(schema, table string) string { return QuoteName(schema) + "." + QuoteName(table) }
 
-func quoteNames(names []string) []string {
-	return slicesx.Map(names, quoteName)
+func QuoteNames(names []string) []string {
+	return slicesx.Map(names, QuoteName)
 }
 
-// quoteStringLiteral quotes a string literal so that it means the same under every sql_mode.
-func quoteStringLiteral(text string) string {
+// QuoteText quotes a string literal so that it means the same under every sql_mode.
+func QuoteText(text string) string {
 	if strings.ContainsAny(text, `'"\`) || !utf8.ValidString(text) {
 		return fmt.Sprintf("CONVERT(0x%x USING utf8mb4)", text)
 	}

@@ -22,21 +22,21 @@ import (
 // error. It returns the same values as the binlog decoder.
 type reader struct {
 	// session is nil until the next call connects. A caller may supply the first one.
-	session *session
+	session *Session
 
-	dialer   *dialer
-	dial     func(context.Context) (*session, error)
+	dialer   *Dialer
+	dial     func(context.Context) (*Session, error)
 	selector source.Selector
 
 	plans            map[string]*readPlan
-	packet           packetBuffer
+	packet           PacketBuffer
 	buffer           rows.Buffer
 	inServerTimeZone bool          // the session is not in UTC; see setSchemaAndTimeZone
 	utcOffset        time.Duration // the session's offset from UTC
 }
 
 // newReader returns a reader that opens its sessions with dial, which chooses among d's servers.
-func newReader(d *dialer, dial func(context.Context) (*session, error), selector source.Selector) *reader {
+func newReader(d *Dialer, dial func(context.Context) (*Session, error), selector source.Selector) *reader {
 	return &reader{dialer: d, dial: dial, selector: selector, plans: map[string]*readPlan{}}
 }
 
@@ -49,8 +49,8 @@ func (r *reader) connect(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := c.set(ctx, "preparing to read rows", c.sessionSettingsForSelects()...); err != nil {
-		c.close()
+	if err := c.Set(ctx, "preparing to read rows", c.SessionSettingsForSelects()...); err != nil {
+		c.Close()
 		return err
 	}
 	r.session, r.inServerTimeZone, r.utcOffset = c, false, 0
@@ -65,7 +65,7 @@ func (r *reader) Close() error {
 
 func (r *reader) disconnect() {
 	if r.session != nil {
-		r.session.close()
+		r.session.Close()
 		r.session = nil
 	}
 }
@@ -75,9 +75,9 @@ func (r *reader) Next(ctx context.Context, page source.Page, b *source.Batch) (s
 	var progress source.Progress
 	if err := r.connect(ctx); err != nil {
 		b.Reset()
-		return progress, r.dialer.withPipelineName(err)
+		return progress, r.dialer.WithPipelineName(err)
 	}
-	err := redial.WhileBusy(ctx, r.dialer.pin(r.session).isRunningQuery, func(ctx context.Context) error {
+	err := redial.WhileBusy(ctx, r.dialer.Pin(r.session).IsRunningQuery, func(ctx context.Context) error {
 		return r.withReadPlan(ctx, page.Table, b, func(p *readPlan) (err error) {
 			progress, err = r.readPage(ctx, p, page, b)
 			return err
@@ -122,7 +122,7 @@ func (r *reader) withReadPlan(ctx context.Context, table string, b *source.Batch
 	b.Reset()
 	err := r.connect(ctx)
 	if err != nil {
-		return r.dialer.withPipelineName(err)
+		return r.dialer.WithPipelineName(err)
 	}
 	used := r.plans[table] != nil
 	p, err := r.cachedPlan(ctx, table)
@@ -141,7 +141,7 @@ func (r *reader) withReadPlan(ctx context.Context, table string, b *source.Batch
 		delete(r.plans, table)
 		r.disconnect()
 	}
-	return r.dialer.withPipelineName(err)
+	return r.dialer.WithPipelineName(err)
 }
 
 // readPage reads one page. If page.After was produced before the table's key or columns changed,
@@ -198,7 +198,7 @@ func (r *reader) fetchRows(ctx context.Context, p *readPlan, sql string, b *sour
 	p.result.Ahead = r.utcOffset
 	now := time.Now()
 	defer func() { progress.Took = time.Since(now) }()
-	return r.session.executePrepared(ctx, stmt, &r.packet, func(proxy []byte) error {
+	return r.session.ExecutePrepared(ctx, stmt, &r.packet, func(proxy []byte) error {
 		if b.Size() >= source.MaxBatchBytes {
 			progress.More = true
 			return nil // discard the remaining rows; the next page asks for fewer
@@ -216,7 +216,7 @@ func (r *reader) fetchRows(ctx context.Context, p *readPlan, sql string, b *sour
 // isTableAlteredError reports whether a statement has failed because the table was altered since
 // the catalog was read.
 func isTableAlteredError(err error) bool {
-	return errors.Is(err, rows.ErrAltered) || hasErrorCode(err, mysql.ER_BAD_FIELD_ERROR, mysql.ER_NO_SUCH_TABLE, mysql.ER_KEY_DOES_NOT_EXITS, mysql.ER_TABLE_DEF_CHANGED)
+	return errors.Is(err, rows.ErrAltered) || HasErrorCode(err, mysql.ER_BAD_FIELD_ERROR, mysql.ER_NO_SUCH_TABLE, mysql.ER_KEY_DOES_NOT_EXITS, mysql.ER_TABLE_DEF_CHANGED)
 }
 
 // classifyPageReadError returns the error for a page that could not be read. It blames page.Where
@@ -226,14 +226,14 @@ func (r *reader) classifyPageReadError(ctx context.Context, p *readPlan, page so
 	if !errors.As(err, &serverErr) {
 		return fmt.Errorf("reading rows of %s: %w", page.Table, err)
 	}
-	if hasErrorCode(err, mysql.ER_LOCK_WAIT_TIMEOUT) {
+	if HasErrorCode(err, mysql.ER_LOCK_WAIT_TIMEOUT) {
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: page.Table + " is locked, for example by an ALTER TABLE", Err: source.ErrLocked,
 			Fix: "kafkasync retries the read automatically. If the lock persists, end the session that holds the lock (see SHOW PROCESSLIST)",
 		}
 	}
-	denied := hasErrorCode(err, mysql.ER_TABLEACCESS_DENIED_ERROR, mysql.ER_COLUMNACCESS_DENIED_ERROR, mysql.ER_DBACCESS_DENIED_ERROR)
-	if page.Where != "" && (denied || serverErrorFault(serverErr) == nil) {
+	denied := HasErrorCode(err, mysql.ER_TABLEACCESS_DENIED_ERROR, mysql.ER_COLUMNACCESS_DENIED_ERROR, mysql.ER_DBACCESS_DENIED_ERROR)
+	if page.Where != "" && (denied || FaultOf(serverErr) == nil) {
 		if _, err := r.prepare(ctx, p, p.emptyPageSQL()); err == nil {
 			if denied {
 				return r.subqueryDeniedFault(page, serverErr)
@@ -242,23 +242,23 @@ func (r *reader) classifyPageReadError(ctx context.Context, p *readPlan, page so
 		}
 	}
 	if denied {
-		return faults.SQLFix(fmt.Sprintf("GRANT SELECT ON %s TO %s;", p.name, r.session.server.user), "").
-			ToRetryableFault(fmt.Sprintf("user %s is not allowed to read the rows of %s", r.session.server.login, page.Table))
+		return faults.SQLFix(fmt.Sprintf("GRANT SELECT ON %s TO %s;", p.name, r.session.Server.User), "").
+			ToRetryableFault(fmt.Sprintf("user %s is not allowed to read the rows of %s", r.session.Server.Login, page.Table))
 	}
-	return classifyError(serverErr, "reading rows of "+page.Table)
+	return Classify(serverErr, "reading rows of "+page.Table)
 }
 
 // noUsableIndexFault returns the fault for a table that has no index for reading its rows in order.
 // The fault suggests a unique index on key, the columns of the table's message key. If no index can
 // hold those columns, it suggests an auto-increment column instead.
 func noUsableIndexFault(t *Table, key []string) error {
-	numbers := "ADD COLUMN " + quoteName(t.UnusedColumnName()) + " BIGINT UNSIGNED NOT NULL AUTO_INCREMENT UNIQUE"
+	numbers := "ADD COLUMN " + QuoteName(t.UnusedColumnName()) + " BIGINT UNSIGNED NOT NULL AUTO_INCREMENT UNIQUE"
 
 	fix := fmt.Sprintf("ALTER TABLE %s %s; -- rewrites the table", t.QuotedName(), numbers)
 	if canIndex(t, key) {
 		fix = fmt.Sprintf("ALTER TABLE %s ADD UNIQUE INDEX (%s); -- if these columns are NOT NULL and unique together; "+
 			"otherwise %s, which rewrites the table",
-			t.QuotedName(), strings.Join(quoteNames(key), ", "), numbers)
+			t.QuotedName(), strings.Join(QuoteNames(key), ", "), numbers)
 	}
 
 	return faults.NewRetryableFault(fmt.Sprintf("the rows of %s cannot be read in key order: the table has no primary key or unique index on NOT NULL "+
@@ -290,16 +290,16 @@ func (r *reader) findReadableTables(ctx context.Context, tables []string) map[st
 	if r.connect(ctx) != nil {
 		return nil
 	}
-	r.session.prefetch(ctx, tables, func(schema, table string) []string { return LoadSQL(r.session, schema, table) })
+	r.session.Prefetch(ctx, tables, func(schema, table string) []string { return LoadSQL(r.session, schema, table) })
 	pages, readable := map[string][]string{}, map[string]bool{}
 	for _, table := range tables {
 		if p, err := r.cachedPlan(ctx, table); err == nil {
 			pages[table] = []string{p.emptyPageSQL()}
 		}
 	}
-	r.session.prefetch(ctx, tables, func(schema, table string) []string { return pages[source.FullName(schema, table)] })
+	r.session.Prefetch(ctx, tables, func(schema, table string) []string { return pages[source.FullName(schema, table)] })
 	for table, sql := range pages {
-		_, err := r.session.queryStrings(ctx, "reading "+table, sql[0])
+		_, err := r.session.QueryStrings(ctx, "reading "+table, sql[0])
 		readable[table] = err == nil
 	}
 	return readable

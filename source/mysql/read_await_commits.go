@@ -20,44 +20,44 @@ func (r *reader) AwaitOpenTransactions(ctx context.Context) error {
 	if err != nil {
 		r.disconnect()
 	}
-	return r.dialer.withPipelineName(err)
+	return r.dialer.WithPipelineName(err)
 }
 
 func (r *reader) awaitPendingCommits(ctx context.Context) error {
 	c := r.session
 	// The wait has no timeout, so each query needs one in case the connection is silent.
-	const timeout = 3 * queryTimeout
+	const timeout = 3 * QueryTimeout
 	first, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	var settled func(context.Context) (bool, error)
 	switch {
-	case r.session.mariaDB():
-		file, at, err := c.binlogEnd(first)
+	case r.session.MariaDB():
+		file, at, err := c.BinlogEnd(first)
 		if err != nil {
 			return err
 		}
 		last := &binlog.TransactionEnd{At: binlog.Position{Kind: binlog.KindMariaDB}, File: file, Offset: at}
 		settled = func(ctx context.Context) (bool, error) {
-			done, err := c.queryLastCommittedPosition(ctx)
+			done, err := c.QueryLastCommittedPosition(ctx)
 			return done.Includes(last), err
 		}
-	case c.server.gtid:
-		before, err := c.queryCommittingGTIDs(first)
+	case c.Server.GTID:
+		before, err := c.QueryCommittingGTIDs(first)
 		if err != nil {
 			return err
 		}
 		settled = func(ctx context.Context) (bool, error) {
-			now, err := c.queryCommittingGTIDs(ctx)
+			now, err := c.QueryCommittingGTIDs(ctx)
 			return !slices.ContainsFunc(before, func(id string) bool { return slices.Contains(now, id) }), err
 		}
 	default:
-		before, err := c.querySemiSyncCounters(first)
+		before, err := c.QuerySemiSyncCounters(first)
 		if err != nil {
 			return err
 		}
 		settled = func(ctx context.Context) (bool, error) {
-			now, err := c.querySemiSyncCounters(ctx)
-			return now.allFinishedSince(before), err
+			now, err := c.QuerySemiSyncCounters(ctx)
+			return now.AllFinishedSince(before), err
 		}
 	}
 	for {
@@ -67,7 +67,7 @@ func (r *reader) awaitPendingCommits(ctx context.Context) error {
 		if done || err != nil {
 			return err
 		}
-		if !wait.For(ctx, commitPollInterval) {
+		if !wait.For(ctx, CommitPollInterval) {
 			return context.Cause(ctx)
 		}
 	}

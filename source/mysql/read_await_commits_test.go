@@ -3,14 +3,14 @@ package mysql
 import "testing"
 
 func TestSemiSync_WaitsForQueuedCommitGroup(t *testing.T) {
-	before := semiSyncCounters{waiting: 1, ended: 10}
-	for now, want := range map[semiSyncCounters]bool{
-		{waiting: 1, ended: 10}: false,
-		{waiting: 1, ended: 11}: false, // the group that was queued behind the first
-		{waiting: 1, ended: 12}: true,
-		{waiting: 0, ended: 11}: true,
+	before := SemiSyncCounters{Waiting: 1, Ended: 10}
+	for now, want := range map[SemiSyncCounters]bool{
+		{Waiting: 1, Ended: 10}: false,
+		{Waiting: 1, Ended: 11}: false, // the group that was queued behind the first
+		{Waiting: 1, Ended: 12}: true,
+		{Waiting: 0, Ended: 11}: true,
 	} {
-		if got := now.allFinishedSince(before); got != want {
+		if got := now.AllFinishedSince(before); got != want {
 			t.Errorf("%+v after %+v: got %v, want %v", now, before, got, want)
 		}
 	}

@@ -19,8 +19,8 @@ import (
 // in the mysql client. Unqualified table names in its subqueries then refer to the database of the
 // table being read. If a user wrote the condition, its timestamps are in the server's time zone.
 func (r *reader) setSchemaAndTimeZone(ctx context.Context, p *readPlan, page source.Page) error {
-	if schema, _ := source.SplitName(page.Table); page.Where != "" && r.session.conn.GetDB() != schema {
-		if err := r.session.runOrCloseOnCancel(ctx, func() error { return r.session.conn.UseDB(schema) }); err != nil {
+	if schema, _ := source.SplitName(page.Table); page.Where != "" && r.session.Conn.GetDB() != schema {
+		if err := r.session.RunOrCloseOnCancel(ctx, func() error { return r.session.Conn.UseDB(schema) }); err != nil {
 			return err
 		}
 	}
@@ -37,7 +37,7 @@ func (r *reader) setSchemaAndTimeZone(ctx context.Context, p *readPlan, page sou
 	}
 	// The server sends TIMESTAMP values in the session's time zone, which is ambiguous for an hour
 	// when daylight saving time ends. So replace the zone with its current fixed offset.
-	minutes, err := queryValue(ctx, r.session, "reading the server's time zone", "SELECT TIMESTAMPDIFF(MINUTE, UTC_TIMESTAMP(), NOW())", strconv.Atoi)
+	minutes, err := QueryValue(ctx, r.session, "reading the server's time zone", "SELECT TIMESTAMPDIFF(MINUTE, UTC_TIMESTAMP(), NOW())", strconv.Atoi)
 	if err != nil {
 		return err
 	}
@@ -46,7 +46,7 @@ func (r *reader) setSchemaAndTimeZone(ctx context.Context, p *readPlan, page sou
 }
 
 func (r *reader) setTimeZone(ctx context.Context, zone string) error {
-	return r.session.exec(ctx, "setting the time zone", "SET SESSION time_zone = "+zone)
+	return r.session.Exec(ctx, "setting the time zone", "SET SESSION time_zone = "+zone)
 }
 
 func invalidConditionFault(where string, err error) error {
@@ -65,8 +65,8 @@ var deniedTable = regexp.MustCompile("['`]([^'`]+)['`]$")
 func (r *reader) subqueryDeniedFault(page source.Page, serverErr *mysql.MyError) error {
 	fault := &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("user %s lacks SELECT on a table or column used in a WHERE condition on %s",
-			r.session.server.login, page.Table), Err: serverErr,
-		Fix: "GRANT SELECT ON ... TO " + r.session.server.user + "; -- for each table that the condition reads",
+			r.session.Server.Login, page.Table), Err: serverErr,
+		Fix: "GRANT SELECT ON ... TO " + r.session.Server.User + "; -- for each table that the condition reads",
 	}
 	refused := deniedTable.FindStringSubmatch(serverErr.Message)
 	if refused == nil || serverErr.Code == mysql.ER_DBACCESS_DENIED_ERROR {
@@ -79,7 +79,7 @@ func (r *reader) subqueryDeniedFault(page source.Page, serverErr *mysql.MyError)
 	if named := qualified.FindStringSubmatch(page.Where); named != nil {
 		schema = strings.Trim(named[1], "`")
 	}
-	fault.SQL = buildGrantSelectSQL(schema, refused[1], r.session.server.user)
+	fault.SQL = GrantSelectSQL(schema, refused[1], r.session.Server.User)
 	fault.Fix = fault.SQL
 	return fault
 }

@@ -57,7 +57,7 @@ func (r *reader) cachedPlan(ctx context.Context, table string) (*readPlan, error
 	// Check the user's privileges, because MariaDB hides the primary key from a user who may not
 	// read its columns. The backfill would then key its messages by another unique index, unlike
 	// the binlog stream.
-	if err != nil || t.HasSubstituteKey() && r.session.mariaDB() && len(r.selector.Key(table, nil)) == 0 {
+	if err != nil || t.HasSubstituteKey() && r.session.MariaDB() && len(r.selector.Key(table, nil)) == 0 {
 		err = cmp.Or(t.RequireTableLevelPrivilege(ctx, r.session), err)
 	}
 	if err != nil {
@@ -92,8 +92,8 @@ func (r *reader) buildReadPlan(table string, t *Table) (*readPlan, error) {
 		table:               &source.Table{Name: table, Columns: wanted, PrimaryKey: primary},
 		total:               t.Rows,
 		name:                name,
-		nameWithForceIndex:  name + " FORCE INDEX (" + quoteName(index.Name) + ")",
-		nameForFilteredRead: name + " IGNORE INDEX FOR ORDER BY (" + quoteName(index.Name) + ")",
+		nameWithForceIndex:  name + " FORCE INDEX (" + QuoteName(index.Name) + ")",
+		nameForFilteredRead: name + " IGNORE INDEX FOR ORDER BY (" + QuoteName(index.Name) + ")",
 	}
 
 	for _, name := range wanted {
@@ -102,7 +102,7 @@ func (r *reader) buildReadPlan(table string, t *Table) (*readPlan, error) {
 			return nil, invalidTableRuleFault(table, fmt.Errorf("there is no column %q", name))
 		}
 
-		p.selectList = append(p.selectList, quoteName(name))
+		p.selectList = append(p.selectList, QuoteName(name))
 		p.types = append(p.types, c.DataType)
 		p.table.Types = append(p.table.Types, rows.TypeFromCatalog(c.DataType, c.Definition()))
 	}
@@ -132,7 +132,7 @@ func (p *readPlan) addKeyColumn(part IndexPart, c *Column) {
 		k.elements = ddl.StringLiterals(c.Type)
 	}
 
-	expression := quoteName(c.Name)
+	expression := QuoteName(c.Name)
 	if k.isEnumOrSet {
 		expression = "CAST(" + expression + " AS UNSIGNED)"
 	}
@@ -182,7 +182,7 @@ func (p *readPlan) pageSQL(table, selects string, limit int, after string) strin
 // prepare prepares a statement. If the statement's result columns differ from those that the
 // readPlan last saw, it rebuilds the readPlan's row decoder.
 func (r *reader) prepare(ctx context.Context, p *readPlan, sql string) (*client.Stmt, error) {
-	stmt, err := r.session.prepare(ctx, sql)
+	stmt, err := r.session.Prepare(ctx, sql)
 	if err != nil {
 		return nil, err
 	}

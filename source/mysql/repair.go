@@ -15,27 +15,27 @@ import (
 // ValidateSeek implements source.Repairable.
 func (s *Source) ValidateSeek(ctx context.Context, from, to source.Position) (skips bool, err error) {
 	skips, err = s.resumer.ValidateSeek(ctx, from, to)
-	return skips, s.dialer.withPipelineName(err)
+	return skips, s.dialer.WithPipelineName(err)
 }
 
 // RecoverFromLogLoss implements source.Repairable.
 func (s *Source) RecoverFromLogLoss(ctx context.Context, _, earlier source.Position, memory source.PipelineState) (source.Position, error) {
 	end, err := s.resumer.RecoverFromLogLoss(ctx, earlier, memory)
-	return end, s.dialer.withPipelineName(err)
+	return end, s.dialer.WithPipelineName(err)
 }
 
 // CheckReachable returns nil if a usable server accepts a new connection and responds before ctx
 // ends.
 func (s *Source) CheckReachable(ctx context.Context) error {
-	c, err := s.dialer.connect(ctx)
+	c, err := s.dialer.Connect(ctx)
 	if _, ok := errors.AsType[*mysql.MyError](err); ok && !kafkasync.Unreachable(err) {
 		return nil // an error response still proves that the server is reachable
 	}
 	if err != nil {
 		return fmt.Errorf("connecting to the server: %w", err)
 	}
-	defer c.close()
-	if err = c.exec(ctx, "pinging the server", fmt.Sprintf("SELECT '%*s' AS ping", source.ProbeBytes, "")); err != nil && ctx.Err() != nil {
+	defer c.Close()
+	if err = c.Exec(ctx, "pinging the server", fmt.Sprintf("SELECT '%*s' AS ping", source.ProbeBytes, "")); err != nil && ctx.Err() != nil {
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: "the server accepts a login, but does not answer a large request", Unreachable: true,
 			Fix: "check the MTU of the network between this machine and the server",
@@ -55,30 +55,30 @@ func (s *Source) CheckLogRetained(ctx context.Context, from source.Position, sin
 	if err != nil {
 		return kept, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, 2*connectTimeout)
+	ctx, cancel := context.WithTimeout(ctx, 2*ConnectTimeout)
 	defer cancel()
 	c, err := s.resumer.connectIfRetained(ctx, at)
 	if err != nil {
-		return kept, s.dialer.withPipelineName(err)
+		return kept, s.dialer.WithPipelineName(err)
 	}
-	defer c.close()
-	facts, err := c.inspect(ctx)
+	defer c.Close()
+	facts, err := c.Inspect(ctx)
 	if err != nil {
 		return kept, err
 	}
-	if facts.rds.hidden {
+	if facts.RDS.Hidden {
 		kept.Data = "changes that RDS deletes from its binlog before the pipeline reads them. " +
-			"The retention period is unknown; to let kafkasync read it, run GRANT SELECT ON mysql.rds_configuration TO " + facts.user
+			"The retention period is unknown; to let kafkasync read it, run GRANT SELECT ON mysql.rds_configuration TO " + facts.User
 		return kept, nil
 	}
-	retention, err := facts.binlogRetention()
+	retention, err := facts.BinlogRetention()
 	if err != nil {
 		return kept, fmt.Errorf("reading the server's binlog retention period: %w", err)
 	}
-	kept.Data = facts.describeChangesAtRisk(retention)
+	kept.Data = facts.DescribeChangesAtRisk(retention)
 	if retention > 0 && time.Since(since) > retention/2 {
 		kept.Danger = fmt.Sprintf("the server deletes binlog files %s after they were written, "+
-			"even if the pipeline still needs them", formatRetention(retention))
+			"even if the pipeline still needs them", FormatRetention(retention))
 	}
 	return kept, nil
 }

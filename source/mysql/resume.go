@@ -33,8 +33,8 @@ func newResumer(servers *chooser, captured *captureState, log *slog.Logger) *res
 
 // start is where a stream resumes.
 type start struct {
-	session *session
-	role    role
+	session *Session
+	role    Role
 	at      binlog.Position // may differ from the checkpoint after a failover
 	origin  *binlog.Origin  // of the checkpoint
 }
@@ -47,22 +47,22 @@ func (r *resumer) findStart(ctx context.Context, checkpoint binlog.Position, mem
 	c, at, verdict := r.proveContinuity(ctx, checkpoint, memory)
 	defer func() {
 		if c != nil && err != nil {
-			c.close()
+			c.Close()
 		}
 	}()
 	if err := verdict.Apply(ctx, memory, r.captured.selector, checkpoint.Encode()); err != nil {
 		return nil, r.recordGapsIfBinlogLost(ctx, err, memory, checkpoint)
 	}
 
-	role, err := c.queryRole(ctx)
+	role, err := c.QueryRole(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if at, err = adaptToMember(ctx, c, role.galera, at); err != nil {
+	if at, err = adaptToMember(ctx, c, role.Galera, at); err != nil {
 		return nil, err
 	}
-	if role.isReadOnlyNonLoggingReplica() {
-		return nil, unloggedChangesFault(c.server.host, role.disabledLogVariable)
+	if role.IsReadOnlyNonLoggingReplica() {
+		return nil, UnloggedChangesFault(c.Server.Host, role.DisabledLogVariable)
 	}
 
 	if err := r.detectBinlogTruncation(ctx, c, memory, at); err != nil {
@@ -76,8 +76,8 @@ func (r *resumer) findStart(ctx context.Context, checkpoint binlog.Position, mem
 func (r *resumer) forgetLoss() { r.lostAt = "" }
 
 // connectIfRetained connects to a server that still has the binlog after a position.
-func (r *resumer) connectIfRetained(ctx context.Context, at binlog.Position) (*session, error) {
-	if r.servers.dialer.mariaDB() { // MariaDB reveals a purge only to a dump request
+func (r *resumer) connectIfRetained(ctx context.Context, at binlog.Position) (*Session, error) {
+	if r.servers.dialer.MariaDB() { // MariaDB reveals a purge only to a dump request
 		_, err := r.servers.serverForSeek(ctx, at)
 		if err := r.catchUp.asRetryableIfCatchingUp(err); err != nil {
 			return nil, err
@@ -91,7 +91,7 @@ func (r *resumer) connectIfRetained(ctx context.Context, at binlog.Position) (*s
 // proveContinuity decides where a stream resumes. It returns a server and a position only with the
 // answers Continuous and Forked. resume_position.go examines one server, and resume_failover.go
 // chooses among several.
-func (r *resumer) proveContinuity(ctx context.Context, checkpoint binlog.Position, memory source.PipelineState) (*session, binlog.Position, source.Verdict) {
+func (r *resumer) proveContinuity(ctx context.Context, checkpoint binlog.Position, memory source.PipelineState) (*Session, binlog.Position, source.Verdict) {
 	last, known := r.readAhead.Begin(memory)
 	c, err := r.servers.connectForResume(ctx, checkpoint)
 	err = r.catchUp.asRetryableIfCatchingUp(err)
@@ -99,18 +99,18 @@ func (r *resumer) proveContinuity(ctx context.Context, checkpoint binlog.Positio
 	switch {
 	case err == nil:
 		if isRenamedOrigin(ctx, c, checkpoint) {
-			checkpoint.Origin.Server = c.server.uuid
+			checkpoint.Origin.Server = c.Server.UUID
 		}
 		lost, err := r.mayLackPublished(ctx, c, checkpoint, last, known)
 		if err != nil {
-			c.close()
+			c.Close()
 			return nil, binlog.Position{}, source.Verdict{Err: err}
 		}
 		if lost {
 			return c, checkpoint, source.Verdict{Continuity: source.Forked}
 		}
 		read := checkpoint.Origin.Server
-		return c, checkpoint, source.Verdict{Continuity: source.Continuous, Moved: read != (gtid.UUID{}) && read != c.server.uuid}
+		return c, checkpoint, source.Verdict{Continuity: source.Continuous, Moved: read != (gtid.UUID{}) && read != c.Server.UUID}
 	case source.IsLostLog(err): // RecoverFromLogLoss asks for the proof, after a grace period
 		return nil, binlog.Position{}, source.Verdict{Continuity: source.Related, Err: err}
 	case !r.captured.skipUnreadable || kafkasync.ClassOf(err) != kafkasync.Stop:
@@ -121,10 +121,10 @@ func (r *resumer) proveContinuity(ctx context.Context, checkpoint binlog.Positio
 		}
 		if getsNewTransactions(ctx, c) && r.servers.requireSharedHistory(ctx, c, memory.PositionMinutesAgo(), memory) == nil {
 			r.log.WarnContext(ctx, "the server lacks transactions that were published before a failover; reading continues without them",
-				"server", c.server.host, "lacks", behind.missing, "from", string(behind.fork.Encode()))
+				"server", c.Server.Host, "lacks", behind.missing, "from", string(behind.fork.Encode()))
 			return c, behind.fork, source.Verdict{Continuity: source.Forked}
 		}
-		c.close()
+		c.Close()
 	case isBehind && behind.hasReplicated, errors.Is(err, errOtherNumbering):
 		// Waiting would prove no more, so the error names the position, and gets no grace period.
 		end, proofErr := r.endOfRelatedServer(ctx, memory)
@@ -141,9 +141,9 @@ func (r *resumer) proveContinuity(ctx context.Context, checkpoint binlog.Positio
 // getsNewTransactions reports whether the server is a primary or a running replica. Any other is no
 // successor, but a stopped replica or the primary before a switchover, whose rows stay stale. If a
 // running replica gets skipped transactions after all, they are read again.
-func getsNewTransactions(ctx context.Context, c *session) bool {
-	r, err := c.queryRole(ctx)
-	return err == nil && r.cutOff == "" && (!r.readOnly || r.applies)
+func getsNewTransactions(ctx context.Context, c *Session) bool {
+	r, err := c.QueryRole(ctx)
+	return err == nil && r.CutOff == "" && (!r.ReadOnly || r.Applies)
 }
 
 // endOfRelatedServer returns the end of the binlog of a successor that had the pipeline's position
@@ -153,15 +153,15 @@ func (r *resumer) endOfRelatedServer(ctx context.Context, memory source.Pipeline
 	if err != nil {
 		return "", err
 	}
-	defer c.close()
+	defer c.Close()
 	if !getsNewTransactions(ctx, c) {
-		return "", serverMismatchFault(c.server.host, "it receives no changes")
+		return "", MismatchFault(c.Server.Host, "it receives no changes")
 	}
-	end, err := c.currentPosition(ctx)
+	end, err := c.CurrentPosition(ctx)
 	if err != nil {
 		return "", err
 	}
-	r.chosen.Store(&chosenPosition{end.Encode(), c.server.uuid})
+	r.chosen.Store(&chosenPosition{end.Encode(), c.Server.UUID})
 	return end.Encode(), nil
 }
 
@@ -174,20 +174,20 @@ type published struct {
 // mayLackPublished reports whether another server, which has the checkpoint, may lack transactions
 // that were published after it. If last is not known, it assumes so, provided that the pipeline may
 // repair them. A Galera cluster or a group logs only what its other members have received.
-func (r *resumer) mayLackPublished(ctx context.Context, c *session, checkpoint binlog.Position, last published, known bool) (bool, error) {
-	if checkpoint.Origin.File == "" || checkpoint.WasReadFrom(c.server.uuid) {
+func (r *resumer) mayLackPublished(ctx context.Context, c *Session, checkpoint binlog.Position, last published, known bool) (bool, error) {
+	if checkpoint.Origin.File == "" || checkpoint.WasReadFrom(c.Server.UUID) {
 		return false, nil
 	}
-	role, err := c.queryRole(ctx)
+	role, err := c.QueryRole(ctx)
 	switch {
-	case err != nil || role.galera.on || role.group != "":
+	case err != nil || role.Galera.On || role.Group != "":
 		return false, err
 	case !known:
 		return r.captured.skipUnreadable, nil
 	}
 	for _, text := range []source.Position{last.end, source.Position(string(checkpoint.Kind) + ":" + last.open)} {
 		if at, err := binlog.ParsePosition(text); err == nil && at.Kind == checkpoint.Kind {
-			if has, err := c.binlogContains(ctx, at); err != nil || !has {
+			if has, err := c.BinlogContains(ctx, at); err != nil || !has {
 				return err == nil, err
 			}
 		}
@@ -208,7 +208,7 @@ func (r *resumer) ValidateSeek(ctx context.Context, from, to source.Position) (s
 	if err != nil {
 		return false, err
 	}
-	r.chosen.Store(&chosenPosition{to, on.uuid})
+	r.chosen.Store(&chosenPosition{to, on.UUID})
 	was, err := binlog.ParsePosition(from)
 	if err != nil {
 		return true, nil //nolint:nilerr // there is none yet, or it is of another kind of database
@@ -234,27 +234,27 @@ func (r *resumer) originOf(checkpoint binlog.Position, memory source.CaptureStat
 
 // parseCheckpoint parses the pipeline's checkpoint. If that fails, the checkpoint is assumed to
 // date from when the pipeline's source was Postgres.
-func parseCheckpoint(d *dialer, from source.Position) (binlog.Position, error) {
+func parseCheckpoint(d *Dialer, from source.Position) (binlog.Position, error) {
 	at, err := binlog.ParsePosition(from)
 	if err != nil {
-		return binlog.Position{}, d.withPipelineName(faults.DatabaseKindChangedFault(d.flavour, string(from)))
+		return binlog.Position{}, d.WithPipelineName(faults.DatabaseKindChangedFault(d.Flavour, string(from)))
 	}
 	return at, nil
 }
 
 // serverForSeek returns the server that can send the binlog after a position.
-func (s *chooser) serverForSeek(ctx context.Context, at binlog.Position) (server, error) {
+func (s *chooser) serverForSeek(ctx context.Context, at binlog.Position) (Info, error) {
 	c, err := s.connectForResume(ctx, at)
 	if err != nil {
-		return server{}, err
+		return Info{}, err
 	}
-	defer c.close()
-	r, err := c.queryRole(ctx)
+	defer c.Close()
+	r, err := c.QueryRole(ctx)
 	if err != nil {
-		return server{}, err
+		return Info{}, err
 	}
-	if at, err = adaptToMember(ctx, c, r.galera, at); err != nil {
-		return server{}, err
+	if at, err = adaptToMember(ctx, c, r.Galera, at); err != nil {
+		return Info{}, err
 	}
-	return c.server, s.dumps.verifyBinlogReadableFrom(ctx, c, at)
+	return c.Server, s.dumps.verifyBinlogReadableFrom(ctx, c, at)
 }

@@ -32,7 +32,7 @@ func TestCatchUpTimer_WaitsWhileServerProgresses(t *testing.T) {
 			time.Sleep(step.after) //nolint:forbidigo // the bubble's time
 			err := errors.New("nobody answers")
 			if step.lacks > 0 {
-				err = &behindError{lostTransactionsFault(nil), "db2:3306", step.lacks, binlog.Position{}, true}
+				err = &behindError{LostTransactionsFault(nil), "db2:3306", step.lacks, binlog.Position{}, true}
 			}
 			if got := p.asRetryableIfCatchingUp(err); kafkasync.ClassOf(got) != step.want {
 				t.Errorf("step %d: got the error %v, want one of class %v", i+1, got, step.want)

@@ -17,22 +17,22 @@ import (
 
 // chooser finds the server of a URL whose binlog continues a position. It remembers nothing.
 type chooser struct {
-	dialer *dialer
+	dialer *Dialer
 	dumps  *dumper
 }
 
 // newChooser returns a chooser among the dialer's hosts.
-func newChooser(d *dialer, dumps *dumper) *chooser { return &chooser{d, dumps} }
+func newChooser(d *Dialer, dumps *dumper) *chooser { return &chooser{d, dumps} }
 
 // connectForResume connects to a server on which reading can resume at the given position. That is
 // usually the first writable server, unless it is an old primary that was restarted. An old primary
 // is writable if its option file does not set read_only, but lacks the transactions read since the
 // failover.
-func (s *chooser) connectForResume(ctx context.Context, at binlog.Position) (*session, error) {
-	if len(s.dialer.hosts) == 1 {
+func (s *chooser) connectForResume(ctx context.Context, at binlog.Position) (*Session, error) {
+	if len(s.dialer.Hosts) == 1 {
 		return s.connectToBestServer(ctx, at)
 	}
-	c, err := s.dialer.connect(ctx)
+	c, err := s.dialer.Connect(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -40,8 +40,8 @@ func (s *chooser) connectForResume(ctx context.Context, at binlog.Position) (*se
 	if err == nil {
 		return c, nil
 	}
-	defer c.close()
-	if kafkasync.ClassOf(err) != kafkasync.Stop || !c.server.gtid {
+	defer c.Close()
+	if kafkasync.ClassOf(err) != kafkasync.Stop || !c.Server.GTID {
 		return nil, err
 	}
 	return s.connectToNewPrimary(ctx, c, at, err)
@@ -49,43 +49,43 @@ func (s *chooser) connectForResume(ctx context.Context, at binlog.Position) (*se
 
 // connectToBestServer is connectForResume for a single host, which may alternate between servers.
 // A writable server decides, even with an error: redial.Watch would end a stream from any other.
-func (s *chooser) connectToBestServer(ctx context.Context, at binlog.Position) (best *session, refused error) {
+func (s *chooser) connectToBestServer(ctx context.Context, at binlog.Position) (best *Session, refused error) {
 	bestRank := -1
-	for n := 0; n < redial.Attempts && (best == nil || best.server.readOnly); n++ {
-		c, err := s.dialer.connect(ctx)
+	for n := 0; n < redial.Attempts && (best == nil || best.Server.ReadOnly); n++ {
+		c, err := s.dialer.Connect(ctx)
 		if err != nil && best == nil {
 			return nil, err
 		} else if err != nil {
 			break // repeating a failed login could lock the account
 		}
-		r, err := c.queryRole(ctx)
-		if c.server.readOnly = !r.isPrimary(); err == nil { // a server that is cut off counts as read-only
+		r, err := c.QueryRole(ctx)
+		if c.Server.ReadOnly = !r.IsPrimary(); err == nil { // a server that is cut off counts as read-only
 			err = verifyResume(ctx, c, at)
 		}
-		rank := resumeRank(c.server, err)
+		rank := resumeRank(c.Server, err)
 		if err != nil {
-			c.close()
+			c.Close()
 			c = nil
 		}
 		if rank > bestRank {
 			best, c, bestRank, refused = c, best, rank, err
 		}
 		if c != nil {
-			c.close()
+			c.Close()
 		}
 	}
 	return best, refused
 }
 
 // resumeRank orders servers by whether they accept writes, and then by the result of verifyResume.
-func resumeRank(found server, err error) (rank int) {
+func resumeRank(found Info, err error) (rank int) {
 	switch {
 	case err == nil:
 		rank = 2
 	case kafkasync.ClassOf(err) != kafkasync.Stop || errors.As(err, new(*behindError)):
 		rank = 1 // may still become usable
 	}
-	if !found.readOnly {
+	if !found.ReadOnly {
 		rank += 3
 	}
 	return rank
@@ -96,18 +96,18 @@ func resumeRank(found server, err error) (rank int) {
 //
 // The argument refused says why the old primary was rejected, and is returned if no server
 // qualifies. If a server is still catching up, that server's error is returned instead.
-func (s *chooser) connectToNewPrimary(ctx context.Context, old *session, at binlog.Position, refused error) (*session, error) {
+func (s *chooser) connectToNewPrimary(ctx context.Context, old *Session, at binlog.Position, refused error) (*Session, error) {
 	// The hosts before the old primary were tried already, but may only have timed out.
-	others := slices.DeleteFunc(slices.Clone(s.dialer.hosts), func(host string) bool { return host == old.server.host })
+	others := slices.DeleteFunc(slices.Clone(s.dialer.Hosts), func(host string) bool { return host == old.Server.Host })
 	for _, host := range others {
-		c, err := wait.RetryOnTimeout(ctx, s.dialer.timeoutPerHost(), func(ctx context.Context) (*session, error) {
-			return s.dialer.connectIfPrimary(ctx, host)
+		c, err := wait.RetryOnTimeout(ctx, s.dialer.TimeoutPerHost(), func(ctx context.Context) (*Session, error) {
+			return s.dialer.ConnectIfPrimary(ctx, host)
 		})
 		if err != nil {
 			continue // unreachable or read-only
 		}
 		if err := verifyResume(ctx, c, at); err != nil {
-			c.close()
+			c.Close()
 			if errors.As(err, new(*behindError)) {
 				refused = err // unlike the old primary, this server may still catch up
 			}
@@ -117,9 +117,9 @@ func (s *chooser) connectToNewPrimary(ctx context.Context, old *session, at binl
 		if err == nil && holds {
 			return c, nil
 		}
-		c.close()
+		c.Close()
 		if err == nil {
-			err = s.splitBrainFault(old.server.host, host)
+			err = s.splitBrainFault(old.Server.Host, host)
 		}
 		return nil, err
 	}
@@ -128,17 +128,17 @@ func (s *chooser) connectToNewPrimary(ctx context.Context, old *session, at binl
 
 // supersedes reports whether a server has all transactions of another, or will get them because
 // both are in the same Galera cluster.
-func supersedes(ctx context.Context, c, other *session) (bool, error) {
-	own, err := c.queryRole(ctx)
-	theirs, otherErr := other.queryRole(ctx)
-	if err := cmp.Or(err, otherErr); err != nil || own.galera.isInTouchWith(theirs.galera) {
+func supersedes(ctx context.Context, c, other *Session) (bool, error) {
+	own, err := c.QueryRole(ctx)
+	theirs, otherErr := other.QueryRole(ctx)
+	if err := cmp.Or(err, otherErr); err != nil || own.Galera.IsInTouchWith(theirs.Galera) {
 		return err == nil, err
 	}
-	end, err := other.currentPosition(ctx)
+	end, err := other.CurrentPosition(ctx)
 	if err != nil {
 		return false, err
 	}
-	return c.binlogContains(ctx, end)
+	return c.BinlogContains(ctx, end)
 }
 
 // splitBrainFault returns the fault for two writable servers that each have transactions that the
@@ -146,7 +146,7 @@ func supersedes(ctx context.Context, c, other *session) (bool, error) {
 func (s *chooser) splitBrainFault(one, other string) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("the servers at %s and %s both accept writes, and each has transactions that the other lacks", one, other),
-		Fix: fmt.Sprintf("make the old primary read-only (SET GLOBAL read_only = ON), or remove it from source.%s.url", s.dialer.flavour),
+		Fix: fmt.Sprintf("make the old primary read-only (SET GLOBAL read_only = ON), or remove it from source.%s.url", s.dialer.Flavour),
 	}
 }
 

@@ -14,20 +14,20 @@ import (
 
 // requireClusterReached returns an error unless the server has passed a mark. known is false if
 // there is no mark, or the server is not a Galera member.
-func requireClusterReached(ctx context.Context, c *session, mark binlog.GaleraMark) (known bool, err error) {
+func requireClusterReached(ctx context.Context, c *Session, mark binlog.GaleraMark) (known bool, err error) {
 	if mark == (binlog.GaleraMark{}) {
 		return false, nil
 	}
-	r, err := c.queryRole(ctx)
+	r, err := c.QueryRole(ctx)
 	switch {
-	case err != nil || !r.galera.on:
+	case err != nil || !r.Galera.On:
 		return false, err
-	case r.cutOff != "":
-		return true, r.noChangesFault(c.server.host)
-	case r.galera.mark.Cluster != mark.Cluster:
-		return true, serverMismatchFault(c.server.host, "it is a member of another Galera cluster")
-	case r.galera.mark.Seqno < mark.Seqno:
-		return true, lostTransactionsFault(fmt.Errorf("the server is at seqno %d, but the cluster had reached %d", r.galera.mark.Seqno, mark.Seqno))
+	case r.CutOff != "":
+		return true, r.NoChangesFault(c.Server.Host)
+	case r.Galera.Mark.Cluster != mark.Cluster:
+		return true, MismatchFault(c.Server.Host, "it is a member of another Galera cluster")
+	case r.Galera.Mark.Seqno < mark.Seqno:
+		return true, LostTransactionsFault(fmt.Errorf("the server is at seqno %d, but the cluster had reached %d", r.Galera.Mark.Seqno, mark.Seqno))
 	}
 	return true, nil
 }
@@ -37,15 +37,15 @@ var errOtherNumbering = errors.New("wsrep_gtid_mode is OFF")
 // requireSameNumbering returns an error if the GTIDs of a checkpoint may name other transactions on
 // this server. Without wsrep_gtid_mode, they are valid only in the binlog that they were read from,
 // which a state transfer replaces.
-func requireSameNumbering(ctx context.Context, c *session, r role, at binlog.Position) error {
+func requireSameNumbering(ctx context.Context, c *Session, r Role, at binlog.Position) error {
 	o := at.Origin
 	switch {
-	case o == nil, o.Mark == (binlog.GaleraMark{}) && !r.galera.numbersAlone():
+	case o == nil, o.Mark == (binlog.GaleraMark{}) && !r.Galera.NumbersAlone():
 		return nil
-	case o.File == "" && !r.applies: // the only member
+	case o.File == "" && !r.Applies: // the only member
 		return nil
-	case at.WasReadFrom(c.server.uuid):
-		if intact, err := binlogContinues(ctx, c, at); intact || isMissingPrivilege(err) {
+	case at.WasReadFrom(c.Server.UUID):
+		if intact, err := binlogContinues(ctx, c, at); intact || IsMissingPrivilege(err) {
 			return nil
 		} else if err != nil {
 			return err
@@ -53,15 +53,15 @@ func requireSameNumbering(ctx context.Context, c *session, r role, at binlog.Pos
 	}
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: fmt.Sprintf("the checkpoint is not known to come from the binlog of %s, "+
-			"and each member of the Galera cluster numbers transactions differently", c.server.host),
+			"and each member of the Galera cluster numbers transactions differently", c.Server.Host),
 		Risk: "the changes since the last checkpoint", Err: errOtherNumbering,
-		Fix: "run " + fixNewSlot + "; to avoid this, set wsrep_gtid_mode=ON on all members",
+		Fix: "run " + FixNewSlot + "; to avoid this, set wsrep_gtid_mode=ON on all members",
 	}
 }
 
 // binlogContinues reports whether the binlog still has the checkpoint where it was read, or begins
 // with it. If the binlog begins even later, the request for it reports the purge.
-func binlogContinues(ctx context.Context, c *session, at binlog.Position) (bool, error) {
+func binlogContinues(ctx context.Context, c *Session, at binlog.Position) (bool, error) {
 	if at.Origin.File == binlog.UnreadFile {
 		return true, nil
 	}
@@ -69,7 +69,7 @@ func binlogContinues(ctx context.Context, c *session, at binlog.Position) (bool,
 	if err != nil || found {
 		return found && there.Reached(at.Maria), err
 	}
-	files, err := c.binlogFiles(ctx)
+	files, err := c.BinlogFiles(ctx)
 	if err != nil || len(files) == 0 {
 		return false, err
 	}
@@ -78,8 +78,8 @@ func binlogContinues(ctx context.Context, c *session, at binlog.Position) (bool,
 }
 
 // gtidsAt returns the GTID position at an offset of a binlog file, if an event begins there.
-func gtidsAt(ctx context.Context, c *session, file string, offset uint32) (at gtid.MariaPosition, found bool, err error) {
-	rows, err := c.queryStrings(ctx, "reading the GTIDs of "+file, fmt.Sprintf("SELECT COALESCE(BINLOG_GTID_POS(%s, %d), 'none')", quoteStringLiteral(file), offset))
+func gtidsAt(ctx context.Context, c *Session, file string, offset uint32) (at gtid.MariaPosition, found bool, err error) {
+	rows, err := c.QueryStrings(ctx, "reading the GTIDs of "+file, fmt.Sprintf("SELECT COALESCE(BINLOG_GTID_POS(%s, %d), 'none')", QuoteText(file), offset))
 	if err != nil || rows[0][0] == "none" {
 		return at, false, err
 	}
@@ -91,27 +91,27 @@ func gtidsAt(ctx context.Context, c *session, file string, offset uint32) (at gt
 // Writes that Galera does not replicate, as to Aria and MEMORY tables, get GTIDs in other domains.
 // This member lacks those of the other, and would send its own from its very first binlog file. So
 // these domains start with the file that has the shared GTID. Any other position is unchanged.
-func adaptToMember(ctx context.Context, c *session, m galeraMember, at binlog.Position) (binlog.Position, error) {
-	shared, ok := at.Maria.Newest(m.domain)
-	if !m.sharesGTIDs || !ok || at.WasReadFrom(c.server.uuid) {
+func adaptToMember(ctx context.Context, c *Session, m GaleraMember, at binlog.Position) (binlog.Position, error) {
+	shared, ok := at.Maria.Newest(m.Domain)
+	if !m.SharesGTIDs || !ok || at.WasReadFrom(c.Server.UUID) {
 		return at, nil
 	}
-	lacks, _, _, err := c.missingGTIDs(ctx, at.Maria)
+	lacks, _, _, err := c.MissingGTIDs(ctx, at.Maria)
 	if err != nil {
 		return at, err
 	}
 	at.Maria = at.Maria.WithoutIDs(slices.DeleteFunc(lacks, func(id gtid.MariaID) bool { return id == shared }))
-	files, err := c.binlogFiles(ctx)
+	files, err := c.BinlogFiles(ctx)
 	var start gtid.MariaPosition
 	for i := len(files) - 1; i >= 0 && err == nil; i-- {
 		if start, _, err = gtidsAt(ctx, c, files[i].Name, binlog.FirstOffset); start.TransactionsBehind(shared) > 0 {
 			break
 		}
 	}
-	if first, _ := start.Newest(m.domain); first.Sequence > shared.Sequence {
-		return at, source.WrapInLostError(binlogPurgedFault(errors.New("missing GTIDs after " + shared.String())))
+	if first, _ := start.Newest(m.Domain); first.Sequence > shared.Sequence {
+		return at, source.WrapInLostError(BinlogPurgedFault(errors.New("missing GTIDs after " + shared.String())))
 	}
-	if isMissingPrivilege(err) {
+	if IsMissingPrivilege(err) {
 		return at, nil
 	}
 	at.Maria.AdvanceTo(start)

@@ -50,17 +50,17 @@ func (r *resumer) recordGapsIfBinlogLost(ctx context.Context, err error, memory 
 //
 // The server may reuse the lost GTIDs, so that new transactions seem to have been read already. A
 // server reuses only its own GTIDs, so the check is skipped if the position contains none of them.
-func (r *resumer) detectBinlogTruncation(ctx context.Context, c *session, memory source.PipelineState, at binlog.Position) error {
+func (r *resumer) detectBinlogTruncation(ctx context.Context, c *Session, memory source.PipelineState, at binlog.Position) error {
 	read := binlog.SavedOrigin(memory)
 	since := func(known source.Coverage) bool { return known.Since != at.Encode() }
-	if read.File == "" || read.Server != c.server.uuid || !slices.ContainsFunc(memory.CapturedTables(), since) {
+	if read.File == "" || read.Server != c.Server.UUID || !slices.ContainsFunc(memory.CapturedTables(), since) {
 		return nil
 	}
 	if own, err := positionHasLocalGTIDs(ctx, c, at); err != nil || !own {
 		return err
 	}
-	files, err := c.binlogFiles(ctx)
-	if isMissingPrivilege(err) {
+	files, err := c.BinlogFiles(ctx)
+	if IsMissingPrivilege(err) {
 		return nil
 	}
 	if err != nil || read.DescribeTruncation(files) == "" {
@@ -80,8 +80,8 @@ func (r *resumer) RecoverFromLogLoss(ctx context.Context, earlier source.Positio
 	if err != nil {
 		return "", err
 	}
-	defer c.close()
-	end, err := c.currentPosition(ctx)
+	defer c.Close()
+	end, err := c.CurrentPosition(ctx)
 	if err != nil {
 		return "", err
 	}
@@ -90,19 +90,19 @@ func (r *resumer) RecoverFromLogLoss(ctx context.Context, earlier source.Positio
 	} else if err != nil {
 		return "", err
 	}
-	r.chosen.Store(&chosenPosition{end.Encode(), c.server.uuid})
+	r.chosen.Store(&chosenPosition{end.Encode(), c.Server.UUID})
 	return end.Encode(), nil
 }
 
 // connectAfterLogLoss connects to the server on which a pipeline can start over: a writable server
 // that shares the pipeline's history. If two servers qualify, one must have all transactions of the
 // other.
-func (s *chooser) connectAfterLogLoss(ctx context.Context, earlier source.Position, memory source.PipelineState) (found *session, refused error) {
-	for _, host := range s.dialer.hosts {
-		c, err := s.dialer.tryHost(ctx, host)
+func (s *chooser) connectAfterLogLoss(ctx context.Context, earlier source.Position, memory source.PipelineState) (found *Session, refused error) {
+	for _, host := range s.dialer.Hosts {
+		c, err := s.dialer.TryHost(ctx, host)
 		if err == nil {
 			if err = s.requireSharedHistory(ctx, c, earlier, memory); err != nil {
-				c.close()
+				c.Close()
 			}
 		}
 		switch {
@@ -114,9 +114,9 @@ func (s *chooser) connectAfterLogLoss(ctx context.Context, earlier source.Positi
 			found = c
 		default:
 			newer, older, err := s.orderServersByProgress(ctx, found, c)
-			older.close()
+			older.Close()
 			if err != nil {
-				newer.close()
+				newer.Close()
 				return nil, err
 			}
 			found = newer
@@ -129,20 +129,20 @@ func (s *chooser) connectAfterLogLoss(ctx context.Context, earlier source.Positi
 }
 
 // orderServersByProgress determines which of two servers has all transactions of the other.
-func (s *chooser) orderServersByProgress(ctx context.Context, a, b *session) (newer, older *session, err error) {
+func (s *chooser) orderServersByProgress(ctx context.Context, a, b *Session) (newer, older *Session, err error) {
 	for range 2 {
 		if holds, err := supersedes(ctx, a, b); err != nil || holds {
 			return a, b, err
 		}
 		a, b = b, a
 	}
-	return a, b, s.splitBrainFault(a.server.host, b.server.host)
+	return a, b, s.splitBrainFault(a.Server.Host, b.Server.Host)
 }
 
 // requireSharedHistory returns an error unless the server's binlog once contained pos. It accepts a
 // binlog that was since purged or reset, but not a server restored from a backup older than pos. To
 // tell a reset from a restore, it checks whether the first binlog file has the number 1.
-func (s *chooser) requireSharedHistory(ctx context.Context, c *session, pos source.Position, memory source.PipelineState) error {
+func (s *chooser) requireSharedHistory(ctx context.Context, c *Session, pos source.Position, memory source.PipelineState) error {
 	at, err := parseCheckpoint(s.dialer, pos)
 	if err != nil {
 		return err
@@ -151,7 +151,7 @@ func (s *chooser) requireSharedHistory(ctx context.Context, c *session, pos sour
 	if known, err := requireClusterReached(ctx, c, read.Mark); known || err != nil {
 		return err
 	}
-	if read.Server == c.server.uuid {
+	if read.Server == c.Server.UUID {
 		at.Origin = &binlog.Origin{FilePosition: binlog.FilePosition{Server: read.Server, File: binlog.UnreadFile}}
 	}
 	err = verifyResume(ctx, c, at)
@@ -162,7 +162,7 @@ func (s *chooser) requireSharedHistory(ctx context.Context, c *session, pos sour
 		}
 		return err
 	}
-	files, filesErr := c.binlogFiles(ctx)
+	files, filesErr := c.BinlogFiles(ctx)
 	if filesErr != nil {
 		return filesErr
 	}

@@ -17,27 +17,27 @@ import (
 
 // verifyResume checks that the server's binlog can be read from a position: it has the same
 // history, it has reached the position, and nothing after the position was purged.
-func verifyResume(ctx context.Context, c *session, at binlog.Position) error {
+func verifyResume(ctx context.Context, c *Session, at binlog.Position) error {
 	switch {
-	case at.Kind == binlog.KindMariaDB && c.mariaDB():
+	case at.Kind == binlog.KindMariaDB && c.MariaDB():
 		return verifyResumeMariaDB(ctx, c, at)
-	case at.Kind == binlog.KindMySQL && !c.mariaDB():
-		if !c.server.gtid {
+	case at.Kind == binlog.KindMySQL && !c.MariaDB():
+		if !c.Server.GTID {
 			return &kafkasync.Fault{
-				Class: kafkasync.Stop, What: fmt.Sprintf("the stored position contains GTIDs, but gtid_mode is not ON on the server at %s", c.server.host),
-				Risk: "transactions without a GTID, because a GTID position cannot track them", Fix: fixGTIDs + " or run " + fixNewSlot, SQL: fixGTIDs,
+				Class: kafkasync.Stop, What: fmt.Sprintf("the stored position contains GTIDs, but gtid_mode is not ON on the server at %s", c.Server.Host),
+				Risk: "transactions without a GTID, because a GTID position cannot track them", Fix: FixGTIDs + " or run " + FixNewSlot, SQL: FixGTIDs,
 			}
 		}
 		return verifyResumeMySQL(ctx, c, at)
-	case at.Kind == binlog.KindFile && !c.mariaDB():
+	case at.Kind == binlog.KindFile && !c.MariaDB():
 		return verifyResumeAtFilePosition(ctx, c, at.File)
 	}
-	return faults.DatabaseKindChangedFault(c.server.flavour, string(at.Encode()))
+	return faults.DatabaseKindChangedFault(c.Server.Flavour, string(at.Encode()))
 }
 
-func verifyResumeMySQL(ctx context.Context, c *session, from binlog.Position) error {
+func verifyResumeMySQL(ctx context.Context, c *Session, from binlog.Position) error {
 	at := from.Set
-	rows, err := c.queryStrings(ctx, "reading the binlog's GTID state", "SELECT @@global.gtid_executed, @@global.gtid_purged")
+	rows, err := c.QueryStrings(ctx, "reading the binlog's GTID state", "SELECT @@global.gtid_executed, @@global.gtid_purged")
 	if err != nil {
 		return err
 	}
@@ -51,15 +51,15 @@ func verifyResumeMySQL(ctx context.Context, c *session, from binlog.Position) er
 	}
 	switch lacks := at.Minus(executed); {
 	case lacks.Empty():
-	case lacks.HasTransactionFrom(c.server.uuid), from.WasReadFrom(c.server.uuid) && !at.Overlaps(executed):
+	case lacks.HasTransactionFrom(c.Server.UUID), from.WasReadFrom(c.Server.UUID) && !at.Overlaps(executed):
 		// Either the binlog was reset, or the server lost transactions that originated on it. No
 		// other server will resend those, and this server will reuse their GTIDs.
-		return newBinlogLostError(lostTransactionsFault(errors.New("missing GTIDs: " + lacks.String())))
+		return newBinlogLostError(LostTransactionsFault(errors.New("missing GTIDs: " + lacks.String())))
 	case !at.Overlaps(executed):
-		return serverMismatchFault(c.server.host, "the server has none of the transactions that the pipeline has read")
+		return MismatchFault(c.Server.Host, "the server has none of the transactions that the pipeline has read")
 	default:
 		from.Set = at.Minus(lacks)
-		return &behindError{lostTransactionsFault(errors.New("missing GTIDs: " + lacks.String())), c.server.host, uint64(lacks.Count()), from, true}
+		return &behindError{LostTransactionsFault(errors.New("missing GTIDs: " + lacks.String())), c.Server.Host, uint64(lacks.Count()), from, true}
 	}
 	gone := purged.Minus(at)
 	if gone.Empty() {
@@ -68,24 +68,24 @@ func verifyResumeMySQL(ctx context.Context, c *session, from binlog.Position) er
 	if never, err := werePurgedGTIDsNeverLogged(ctx, c, from, gone); err != nil || never {
 		return err
 	}
-	return source.WrapInLostError(binlogPurgedFault(errors.New("missing GTIDs: " + gone.String())))
+	return source.WrapInLostError(BinlogPurgedFault(errors.New("missing GTIDs: " + gone.String())))
 }
 
 // verifyResumeMariaDB checks that MariaDB's binlog has reached every GTID of a position. It cannot
 // detect a purged binlog, which MariaDB reports only when the binlog is requested.
-func verifyResumeMariaDB(ctx context.Context, c *session, from binlog.Position) error {
-	r, err := c.queryRole(ctx)
+func verifyResumeMariaDB(ctx context.Context, c *Session, from binlog.Position) error {
+	r, err := c.QueryRole(ctx)
 	if err != nil {
 		return err
 	}
 	if err := requireSameNumbering(ctx, c, r, from); err != nil {
 		return err
 	}
-	if from, err = adaptToMember(ctx, c, r.galera, from); err != nil {
+	if from, err = adaptToMember(ctx, c, r.Galera, from); err != nil {
 		return err
 	}
 	at := from.Maria
-	lacks, history, replicated, err := c.missingGTIDs(ctx, at)
+	lacks, history, replicated, err := c.MissingGTIDs(ctx, at)
 	if err != nil || len(lacks) == 0 {
 		return err
 	}
@@ -93,8 +93,8 @@ func verifyResumeMariaDB(ctx context.Context, c *session, from binlog.Position) 
 	if err != nil {
 		return err
 	}
-	if r.galera.on { // Galera does not advance gtid_slave_pos
-		end, err := c.currentPosition(ctx)
+	if r.Galera.On { // Galera does not advance gtid_slave_pos
+		end, err := c.CurrentPosition(ctx)
 		if replicated = end.Maria; err != nil {
 			return err
 		}
@@ -106,25 +106,25 @@ func verifyResumeMariaDB(ctx context.Context, c *session, from binlog.Position) 
 		foreign = foreign && !history.HasServerAndDomain(id)
 		missing += replicated.TransactionsBehind(id) // local writes do not count as catching up
 	}
-	var fault error = lostTransactionsFault(errors.New("missing GTIDs: " + strings.Join(texts, ",")))
+	var fault error = LostTransactionsFault(errors.New("missing GTIDs: " + strings.Join(texts, ",")))
 	switch {
-	case from.WasReadFrom(c.server.uuid) && !slices.ContainsFunc(lacks, func(id gtid.MariaID) bool { return history.HasDomain(id.Domain) }):
+	case from.WasReadFrom(c.Server.UUID) && !slices.ContainsFunc(lacks, func(id gtid.MariaID) bool { return history.HasDomain(id.Domain) }):
 		return &binlogLostError{source.WrapInLostError(fault), true} // domains deleted, or binlog reset
 	case slices.ContainsFunc(lacks, func(id gtid.MariaID) bool { return id.Server == own }):
 		return newBinlogLostError(fault) // as in verifyResumeMySQL
 	case foreign && len(lacks) == at.DomainCount():
 		// The server has none of the position's GTIDs, so it is probably unrelated. It may also be
 		// a replica that has not yet applied its new primary's first transaction.
-		fault = serverMismatchFault(c.server.host,
+		fault = MismatchFault(c.Server.Host,
 			"its binlog has no transactions from the servers that generated the GTIDs "+strings.Join(texts, ","))
 	}
-	if missing == 0 && r.disabledLogVariable != "" {
-		return transactionsNotInBinlogFault(c.server.host, r.disabledLogVariable)
+	if missing == 0 && r.DisabledLogVariable != "" {
+		return transactionsNotInBinlogFault(c.Server.Host, r.DisabledLogVariable)
 	}
-	behind := &behindError{error: fault, host: c.server.host, missing: missing, hasReplicated: !replicated.Empty()}
+	behind := &behindError{error: fault, host: c.Server.Host, missing: missing, hasReplicated: !replicated.Empty()}
 	// A Galera member's position includes its own writes, so it does not show the fork.
 	from.Maria = at.Clone()
-	if !r.galera.on && !slices.ContainsFunc(lacks, func(id gtid.MariaID) bool { return !from.Maria.RewindDomainTo(replicated, id) }) {
+	if !r.Galera.On && !slices.ContainsFunc(lacks, func(id gtid.MariaID) bool { return !from.Maria.RewindDomainTo(replicated, id) }) {
 		behind.fork = from
 	}
 	return behind
@@ -137,16 +137,16 @@ func transactionsNotInBinlogFault(host, setting string) *kafkasync.Fault {
 		Class: kafkasync.Stop, What: fmt.Sprintf("the server at %s applied transactions without writing them to its binlog, "+
 			"so the pipeline cannot read them: %s is OFF", host, setting),
 		Risk: "the changes made by the transactions that are missing from the binlog",
-		Fix: "point the source URL at a server that has these transactions in its binlog; or " + adviceToEditOptionFile(setting+"=ON") +
-			", and then run " + fixNewSlot,
+		Fix: "point the source URL at a server that has these transactions in its binlog; or " + AdviceToEditOptionFile(setting+"=ON") +
+			", and then run " + FixNewSlot,
 	}
 }
 
 // ownServerID returns the server_id that this MariaDB server puts in the GTIDs of its own
 // transactions. It returns 0 in a Galera cluster, where other servers use the same id.
-func ownServerID(ctx context.Context, c *session) (uint32, error) {
+func ownServerID(ctx context.Context, c *Session) (uint32, error) {
 	const operation = "reading the server's server_id"
-	rows, err := c.queryStrings(ctx, operation, "SELECT @@global.server_id, (SELECT VARIABLE_VALUE FROM information_schema.GLOBAL_VARIABLES WHERE VARIABLE_NAME = 'WSREP_ON')")
+	rows, err := c.QueryStrings(ctx, operation, "SELECT @@global.server_id, (SELECT VARIABLE_VALUE FROM information_schema.GLOBAL_VARIABLES WHERE VARIABLE_NAME = 'WSREP_ON')")
 	if err != nil || rows[0][1] == "ON" {
 		return 0, err
 	}
@@ -157,29 +157,29 @@ func ownServerID(ctx context.Context, c *session) (uint32, error) {
 	return uint32(number), nil
 }
 
-func verifyResumeAtFilePosition(ctx context.Context, c *session, at binlog.FilePosition) error {
-	if at.Server != c.server.uuid {
-		return serverMismatchFault(c.server.host,
-			fmt.Sprintf("its server_uuid is %s, but the stored binlog file and offset are valid only on %s", c.server.uuid, at.Server))
+func verifyResumeAtFilePosition(ctx context.Context, c *Session, at binlog.FilePosition) error {
+	if at.Server != c.Server.UUID {
+		return MismatchFault(c.Server.Host,
+			fmt.Sprintf("its server_uuid is %s, but the stored binlog file and offset are valid only on %s", c.Server.UUID, at.Server))
 	}
-	files, err := c.binlogFiles(ctx)
+	files, err := c.BinlogFiles(ctx)
 	if err != nil {
 		return err
 	}
 	if how := at.DescribeTruncation(files); how != "" {
-		return newBinlogLostError(lostTransactionsFault(errors.New(how)))
+		return newBinlogLostError(LostTransactionsFault(errors.New(how)))
 	}
 	if slices.ContainsFunc(files, func(f binlog.File) bool { return f.Name == at.File }) {
 		return nil
 	}
-	return source.WrapInLostError(binlogPurgedFault(errors.New("missing file: " + at.File)))
+	return source.WrapInLostError(BinlogPurgedFault(errors.New("missing file: " + at.File)))
 }
 
 // positionHasLocalGTIDs reports whether a position contains transactions that originated on this
 // server. It applies only to GTID positions; verifyResumeAtFilePosition checks file positions.
-func positionHasLocalGTIDs(ctx context.Context, c *session, at binlog.Position) (bool, error) {
+func positionHasLocalGTIDs(ctx context.Context, c *Session, at binlog.Position) (bool, error) {
 	if at.Kind != binlog.KindMariaDB {
-		return at.Set.HasTransactionFrom(c.server.uuid), nil
+		return at.Set.HasTransactionFrom(c.Server.UUID), nil
 	}
 	own, err := ownServerID(ctx, c)
 	return at.Maria.WithoutServer(own).DomainCount() < at.Maria.DomainCount(), err
@@ -189,23 +189,23 @@ func positionHasLocalGTIDs(ctx context.Context, c *session, at binlog.Position) 
 // to the binlog, rather than deleted from it. That is the case if they came from another server and
 // this server does not log replicated changes. It returns false if the position was read from a
 // different server, because the pipeline may then still need these transactions.
-func werePurgedGTIDsNeverLogged(ctx context.Context, c *session, at binlog.Position, purged gtid.Set) (bool, error) {
-	if !at.WasReadFrom(c.server.uuid) || purged.HasTransactionFrom(c.server.uuid) {
+func werePurgedGTIDsNeverLogged(ctx context.Context, c *Session, at binlog.Position, purged gtid.Set) (bool, error) {
+	if !at.WasReadFrom(c.Server.UUID) || purged.HasTransactionFrom(c.Server.UUID) {
 		return false, nil
 	}
-	r, err := c.queryRole(ctx)
-	return r.disabledLogVariable != "", err
+	r, err := c.QueryRole(ctx)
+	return r.DisabledLogVariable != "", err
 }
 
 // positionWithUnloggedGTIDs returns the position to send in the binlog dump request. It extends the
 // given position by the GTIDs of transactions that MySQL applied without logging them. The server
 // would refuse a request without these GTIDs. The stream adds them to the checkpoint later.
-func positionWithUnloggedGTIDs(ctx context.Context, c *session, r role, at binlog.Position) (binlog.Position, error) {
-	if r.disabledLogVariable == "" || at.Kind != binlog.KindMySQL {
+func positionWithUnloggedGTIDs(ctx context.Context, c *Session, r Role, at binlog.Position) (binlog.Position, error) {
+	if r.DisabledLogVariable == "" || at.Kind != binlog.KindMySQL {
 		return at, nil
 	}
-	purged, err := c.queryPurgedGTIDs(ctx)
-	if err != nil || purged.Minus(at.Set).HasTransactionFrom(c.server.uuid) {
+	purged, err := c.QueryPurgedGTIDs(ctx)
+	if err != nil || purged.Minus(at.Set).HasTransactionFrom(c.Server.UUID) {
 		// Leave the position unchanged: purged transactions that originated on this server were
 		// logged, and must not be skipped.
 		return at, err

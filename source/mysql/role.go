@@ -15,30 +15,30 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 )
 
-// role is a server's role in replication.
-type role struct {
-	readOnly            bool
-	semiSync            bool   // commits wait for a replica's acknowledgement
-	disabledLogVariable string // the variable that keeps replicated changes out of the binlog, or ""
-	applies             bool   // currently applies changes of other servers
-	appliesUnlogged     bool   // and does not log them
-	galera              galeraMember
-	group               string // the name of its Group Replication group, or ""
+// Role is a server's role in replication.
+type Role struct {
+	ReadOnly            bool
+	SemiSync            bool   // commits wait for a replica's acknowledgement
+	DisabledLogVariable string // the variable that keeps replicated changes out of the binlog, or ""
+	Applies             bool   // currently applies changes of other servers
+	AppliesUnlogged     bool   // and does not log them
+	Galera              GaleraMember
+	Group               string // the name of its Group Replication group, or ""
 	singlePrimary       bool   // only one member of the group accepts writes
 
-	// cutOff says why the server's cluster commits nothing on it, whatever read_only says. stalled
+	// CutOff says why the server's cluster commits nothing on it, whatever read_only says. stalled
 	// says why it replicates nothing. Both are "" if there is no such reason.
-	cutOff, stalled string
-	// missingGrant is the privilege without which cutOff or stalled may be unknown, or "".
-	missingGrant string
+	CutOff, stalled string
+	// MissingGrant is the privilege without which CutOff or stalled may be unknown, or "".
+	MissingGrant string
 }
 
-// isPrimary reports whether the application can write to the server.
-func (r role) isPrimary() bool { return !r.readOnly && r.cutOff == "" }
+// IsPrimary reports whether the application can write to the server.
+func (r Role) IsPrimary() bool { return !r.ReadOnly && r.CutOff == "" }
 
-// noChangesFault returns the fault for a server that receives no changes, and otherwise nil.
-func (r role) noChangesFault(host string) error {
-	why, fix := r.cutOff, "let the server rejoin its cluster, or list all members in the source URL"
+// NoChangesFault returns the fault for a server that receives no changes, and otherwise nil.
+func (r Role) NoChangesFault(host string) error {
+	why, fix := r.CutOff, "let the server rejoin its cluster, or list all members in the source URL"
 	if why == "" {
 		why, fix = r.stalled, "repair and start replication (see SHOW REPLICA STATUS), or point the source URL at the primary; "+
 			"if this server is the primary now, turn read_only off and run RESET REPLICA ALL"
@@ -49,24 +49,24 @@ func (r role) noChangesFault(host string) error {
 	return &kafkasync.Fault{Class: kafkasync.Wait, What: fmt.Sprintf("the server at %s receives no changes: %s", host, why), Fix: fix}
 }
 
-// queryRole asks the server for its role. A missing privilege is no error.
-func (c *session) queryRole(ctx context.Context) (role, error) {
+// QueryRole asks the server for its role. A missing privilege is no error.
+func (c *Session) QueryRole(ctx context.Context) (Role, error) {
 	v, err := c.queryNamedValues(ctx, "checking whether the server is a primary", "VARIABLES", "read_only", "gtid_slave_pos",
 		"rpl_semi_sync_source_enabled", "rpl_semi_sync_master_enabled", "log_replica_updates", "log_slave_updates",
 		"wsrep_on", "wsrep_gtid_mode", "wsrep_gtid_domain_id", "group_replication_group_name", "group_replication_single_primary_mode")
 	if err != nil {
-		return role{}, err
+		return Role{}, err
 	}
-	r := role{
-		readOnly: isReadOnly(v["read_only"]), semiSync: v["rpl_semi_sync_source_enabled"] == "ON" || v["rpl_semi_sync_master_enabled"] == "ON",
-		group: v["group_replication_group_name"], singlePrimary: v["group_replication_single_primary_mode"] == "ON",
+	r := Role{
+		ReadOnly: IsReadOnly(v["read_only"]), SemiSync: v["rpl_semi_sync_source_enabled"] == "ON" || v["rpl_semi_sync_master_enabled"] == "ON",
+		Group: v["group_replication_group_name"], singlePrimary: v["group_replication_single_primary_mode"] == "ON",
 	}
 	for _, name := range []string{"log_slave_updates", "log_replica_updates"} { // newer MySQL versions have both
 		if v[name] == "OFF" {
-			r.disabledLogVariable = name
+			r.DisabledLogVariable = name
 		}
 	}
-	if c.mariaDB() {
+	if c.MariaDB() {
 		err = r.loadMariaDBReplication(ctx, c, v)
 	} else {
 		err = r.loadMySQLReplication(ctx, c)
@@ -74,19 +74,19 @@ func (c *session) queryRole(ctx context.Context) (role, error) {
 
 	// RESET REPLICA ALL removes the channels, and with them every sign that the server was a replica.
 	// MariaDB shows without a privilege whether it applies changes.
-	appliesNothing := !r.applies && (c.mariaDB() || r.missingGrant == "")
-	if r.readOnly && appliesNothing {
+	appliesNothing := !r.Applies && (c.MariaDB() || r.MissingGrant == "")
+	if r.ReadOnly && appliesNothing {
 		r.stalled = cmp.Or(r.stalled, "it is read-only, and replicates from no other server")
 	}
 
-	r.appliesUnlogged = r.applies && r.disabledLogVariable != ""
+	r.AppliesUnlogged = r.Applies && r.DisabledLogVariable != ""
 	return r, err
 }
 
 // queryNamedValues returns those of some global VARIABLES or STATUS values that the server has, by
 // their names in lower case.
-func (c *session) queryNamedValues(ctx context.Context, operation, kind string, names ...string) (map[string]string, error) {
-	rows, err := c.queryStrings(ctx, operation, "SHOW GLOBAL "+kind+" WHERE Variable_name IN ('"+strings.Join(names, "', '")+"')")
+func (c *Session) queryNamedValues(ctx context.Context, operation, kind string, names ...string) (map[string]string, error) {
+	rows, err := c.QueryStrings(ctx, operation, "SHOW GLOBAL "+kind+" WHERE Variable_name IN ('"+strings.Join(names, "', '")+"')")
 	values := make(map[string]string, len(rows))
 	for _, row := range rows {
 		values[strings.ToLower(row[0])] = row[1]
@@ -96,25 +96,25 @@ func (c *session) queryNamedValues(ctx context.Context, operation, kind string, 
 
 // loadMariaDBReplication starts with status variables, which unlike SHOW REPLICA STATUS need no
 // privilege.
-func (r *role) loadMariaDBReplication(ctx context.Context, c *session, variables map[string]string) error {
+func (r *Role) loadMariaDBReplication(ctx context.Context, c *Session, variables map[string]string) error {
 	status, err := c.queryNamedValues(ctx, "checking whether the server is a replica", "STATUS",
 		"Slaves_running", "wsrep_cluster_size", "wsrep_ready", "wsrep_cluster_state_uuid", "wsrep_cluster_conf_id", "wsrep_last_committed")
 	if err != nil {
 		return err
 	}
-	r.applies = statusShowsReplication("Slaves_running", status["slaves_running"]) || statusShowsReplication("wsrep_cluster_size", status["wsrep_cluster_size"])
-	if r.galera = parseGaleraMember(variables, status); r.galera.on {
+	r.Applies = statusShowsReplication("Slaves_running", status["slaves_running"]) || statusShowsReplication("wsrep_cluster_size", status["wsrep_cluster_size"])
+	if r.Galera = parseGaleraMember(variables, status); r.Galera.On {
 		if status["wsrep_ready"] != "ON" {
-			r.cutOff = "it is not in the primary component of its Galera cluster (wsrep_ready is OFF)"
+			r.CutOff = "it is not in the primary component of its Galera cluster (wsrep_ready is OFF)"
 		}
 		return nil
 	}
 	replicated := variables["gtid_slave_pos"] != ""
-	if !replicated && !r.applies {
+	if !replicated && !r.Applies {
 		return nil
 	}
-	if err = r.loadChannels(ctx, c); isMissingPrivilege(err) {
-		if r.missingGrant, err = "REPLICA MONITOR ON *.*", nil; r.readOnly && !r.applies {
+	if err = r.loadChannels(ctx, c); IsMissingPrivilege(err) {
+		if r.MissingGrant, err = "REPLICA MONITOR ON *.*", nil; r.ReadOnly && !r.Applies {
 			r.stalled = "it is read-only, and its replication SQL thread is not running"
 		}
 	}
@@ -130,24 +130,24 @@ func statusShowsReplication(variable, value string) bool {
 
 const groupMembersTable = "performance_schema.replication_group_members"
 
-func (r *role) loadMySQLReplication(ctx context.Context, c *session) error {
-	if err := r.loadChannels(ctx, c); isMissingPrivilege(err) {
+func (r *Role) loadMySQLReplication(ctx context.Context, c *Session) error {
+	if err := r.loadChannels(ctx, c); IsMissingPrivilege(err) {
 		// Assume that the server applies no unlogged replicated changes.
-		r.disabledLogVariable, r.missingGrant = "", "REPLICATION CLIENT ON *.*"
+		r.DisabledLogVariable, r.MissingGrant = "", "REPLICATION CLIENT ON *.*"
 	} else if err != nil {
 		return err
 	}
-	if r.group == "" {
+	if r.Group == "" {
 		return nil
 	}
 	r.stalled = "" // only the group's primary runs the channels that its members have
 	var members [][]string
 	err := c.unlessDenied(groupMembersTable, func() (err error) {
-		members, err = c.queryStrings(ctx, "listing the members of the server's group", "SELECT MEMBER_STATE, MEMBER_ID = @@global.server_uuid FROM "+groupMembersTable)
+		members, err = c.QueryStrings(ctx, "listing the members of the server's group", "SELECT MEMBER_STATE, MEMBER_ID = @@global.server_uuid FROM "+groupMembersTable)
 		return err
 	})
-	if isMissingPrivilege(err) {
-		r.missingGrant = "SELECT ON " + groupMembersTable
+	if IsMissingPrivilege(err) {
+		r.MissingGrant = "SELECT ON " + groupMembersTable
 		return nil
 	}
 	r.setMembership(members)
@@ -155,7 +155,7 @@ func (r *role) loadMySQLReplication(ctx context.Context, c *session) error {
 }
 
 // setMembership takes the state of each member of the group, and "1" if that member is the server.
-func (r *role) setMembership(members [][]string) {
+func (r *Role) setMembership(members [][]string) {
 	joined, unreachable := false, 0
 	for _, m := range members {
 		joined = joined || m[1] == "1" && (m[0] == "ONLINE" || m[0] == "RECOVERING")
@@ -165,20 +165,20 @@ func (r *role) setMembership(members [][]string) {
 	}
 	switch {
 	case joined && 2*unreachable >= len(members):
-		r.cutOff = "it cannot reach a majority of its replication group"
+		r.CutOff = "it cannot reach a majority of its replication group"
 	case joined:
-		r.applies = r.applies || len(members) > 1
-	case r.readOnly && !r.applies: // a writable server is on its own, and merely has the plugin
-		r.cutOff = "it has left its replication group"
+		r.Applies = r.Applies || len(members) > 1
+	case r.ReadOnly && !r.Applies: // a writable server is on its own, and merely has the plugin
+		r.CutOff = "it has left its replication group"
 	}
 }
 
 // loadChannels checks the threads of the server's replication channels. A promoted replica often
 // keeps its stopped channel, so on a writable server only an error of the SQL thread counts.
-func (r *role) loadChannels(ctx context.Context, c *session) error {
-	statement, _ := c.server.replicationStatusQueries()
+func (r *Role) loadChannels(ctx context.Context, c *Session) error {
+	statement, _ := c.Server.ReplicationStatusQueries()
 	return c.unlessDenied(statement, func() error {
-		result, err := c.queryResult(ctx, "checking whether the server is a replica", statement)
+		result, err := c.QueryResult(ctx, "checking whether the server is a replica", statement)
 		if err != nil || result.Resultset == nil {
 			return err
 		}
@@ -192,10 +192,10 @@ func (r *role) loadChannels(ctx context.Context, c *session) error {
 				return text
 			}
 			applies, errno := value("Replica_SQL_Running", "Slave_SQL_Running") == "Yes", value("Last_SQL_Errno")
-			switch r.applies = r.applies || applies; {
+			switch r.Applies = r.Applies || applies; {
 			case !applies && errno != "0":
 				r.stalled = "its replication SQL thread has stopped with error " + errno
-			case !r.readOnly:
+			case !r.ReadOnly:
 			case !applies:
 				r.stalled = "its replication SQL thread is not running"
 			case value("Replica_IO_Running", "Slave_IO_Running") != "Yes":
@@ -214,12 +214,12 @@ type denial struct {
 
 // unlessDenied runs a query, or repeats its denial of the last minute. The server counts and may
 // audit each denial, and the monitor polls every second.
-func (c *session) unlessDenied(name string, query func() error) error {
+func (c *Session) unlessDenied(name string, query func() error) error {
 	if last, ok := c.denied[name]; ok && time.Since(last.at) < time.Minute {
 		return last.err
 	}
 	err := query()
-	if isMissingPrivilege(err) {
+	if IsMissingPrivilege(err) {
 		if c.denied == nil {
 			c.denied = map[string]denial{}
 		}
@@ -234,20 +234,20 @@ const peerTimeout = 2 * time.Second
 // peerInterval is the minimum time between two rounds of these questions.
 const peerInterval = 5 * time.Second
 
-// queryRoleAmongHosts is queryRole, but also recognizes a group's expelled primary if the user may
+// QueryRoleAmongHosts is QueryRole, but also recognizes a group's expelled primary if the user may
 // not list the group's members: another host is the primary, and has transactions that this one
 // lacks.
-func (d *dialer) queryRoleAmongHosts(ctx context.Context, c *session) (role, error) {
-	r, err := c.queryRole(ctx)
-	if err != nil || r.group == "" || r.missingGrant == "" || !r.singlePrimary || r.readOnly || time.Since(c.peersAsked) < peerInterval {
+func (d *Dialer) QueryRoleAmongHosts(ctx context.Context, c *Session) (Role, error) {
+	r, err := c.QueryRole(ctx)
+	if err != nil || r.Group == "" || r.MissingGrant == "" || !r.singlePrimary || r.ReadOnly || time.Since(c.peersAsked) < peerInterval {
 		return r, err
 	}
 	c.peersAsked = time.Now()
 	var newest atomic.Pointer[binlog.Position]
 	var peers sync.WaitGroup
-	for _, host := range slices.DeleteFunc(slices.Clone(d.hosts), func(host string) bool { return host == c.server.host }) {
+	for _, host := range slices.DeleteFunc(slices.Clone(d.Hosts), func(host string) bool { return host == c.Server.Host }) {
 		peers.Go(func() {
-			if end, ok := d.binlogEndOfGroupPrimary(ctx, host, r.group); ok {
+			if end, ok := d.binlogEndOfGroupPrimary(ctx, host, r.Group); ok {
 				newest.Store(&end)
 			}
 		})
@@ -255,39 +255,39 @@ func (d *dialer) queryRoleAmongHosts(ctx context.Context, c *session) (role, err
 	if peers.Wait(); newest.Load() == nil {
 		return r, nil
 	}
-	own, err := c.currentPosition(ctx)
-	if err == nil && newest.Load().Set.Minus(own.Set).HasTransactionFrom(binlog.ParseUUIDOrZero(r.group)) {
-		r.cutOff = "its replication group has elected another primary"
+	own, err := c.CurrentPosition(ctx)
+	if err == nil && newest.Load().Set.Minus(own.Set).HasTransactionFrom(binlog.ParseUUIDOrZero(r.Group)) {
+		r.CutOff = "its replication group has elected another primary"
 	}
 	return r, err
 }
 
 // binlogEndOfGroupPrimary returns false unless host responds, and is a writable member of a group.
-func (d *dialer) binlogEndOfGroupPrimary(ctx context.Context, host, group string) (binlog.Position, bool) {
+func (d *Dialer) binlogEndOfGroupPrimary(ctx context.Context, host, group string) (binlog.Position, bool) {
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
-	c, err := d.connectTo(ctx, host)
+	c, err := d.ConnectTo(ctx, host)
 	if err != nil {
 		return binlog.Position{}, false
 	}
-	defer c.close()
-	rows, err := c.queryStrings(ctx, "identifying the server's group", "SELECT @@global.group_replication_group_name")
-	if err != nil || c.server.readOnly || rows[0][0] != group {
+	defer c.Close()
+	rows, err := c.QueryStrings(ctx, "identifying the server's group", "SELECT @@global.group_replication_group_name")
+	if err != nil || c.Server.ReadOnly || rows[0][0] != group {
 		return binlog.Position{}, false
 	}
-	end, err := c.currentPosition(ctx)
+	end, err := c.CurrentPosition(ctx)
 	return end, err == nil
 }
 
-// isReadOnlyNonLoggingReplica reports whether the server is read-only and does not log the changes
+// IsReadOnlyNonLoggingReplica reports whether the server is read-only and does not log the changes
 // that it replicates. No change can then reach its binlog.
-func (r role) isReadOnlyNonLoggingReplica() bool { return r.appliesUnlogged && r.readOnly }
+func (r Role) IsReadOnlyNonLoggingReplica() bool { return r.AppliesUnlogged && r.ReadOnly }
 
-// requireChanges returns an error if the server that is read receives no changes. Of several hosts
+// RequireChanges returns an error if the server that is read receives no changes. Of several hosts
 // the primary is read, whose own replication does not matter.
-func (d *dialer) requireChanges(host string, r role) error {
-	if len(d.hosts) > 1 {
+func (d *Dialer) RequireChanges(host string, r Role) error {
+	if len(d.Hosts) > 1 {
 		r.stalled = ""
 	}
-	return r.noChangesFault(host)
+	return r.NoChangesFault(host)
 }

@@ -8,18 +8,18 @@ import (
 func TestRole_IsCutOffOutsideGroupMajority(t *testing.T) {
 	for _, c := range []struct {
 		states string // the first is the server's own
-		role   role
+		role   Role
 		want   bool
 	}{
-		{"ONLINE ONLINE ONLINE", role{}, false},
-		{"ONLINE ONLINE UNREACHABLE", role{}, false},
-		{"ONLINE UNREACHABLE UNREACHABLE", role{}, true},
-		{"ONLINE UNREACHABLE", role{}, true},
-		{"RECOVERING ONLINE", role{readOnly: true}, false},
-		{"ERROR", role{readOnly: true}, true},
-		{"OFFLINE", role{readOnly: true}, true},
-		{"OFFLINE", role{readOnly: true, applies: true}, false}, // now an ordinary replica
-		{"OFFLINE", role{}, false},
+		{"ONLINE ONLINE ONLINE", Role{}, false},
+		{"ONLINE ONLINE UNREACHABLE", Role{}, false},
+		{"ONLINE UNREACHABLE UNREACHABLE", Role{}, true},
+		{"ONLINE UNREACHABLE", Role{}, true},
+		{"RECOVERING ONLINE", Role{ReadOnly: true}, false},
+		{"ERROR", Role{ReadOnly: true}, true},
+		{"OFFLINE", Role{ReadOnly: true}, true},
+		{"OFFLINE", Role{ReadOnly: true, Applies: true}, false}, // now an ordinary replica
+		{"OFFLINE", Role{}, false},
 	} {
 		var members [][]string
 		own := "1"
@@ -27,8 +27,8 @@ func TestRole_IsCutOffOutsideGroupMajority(t *testing.T) {
 			members, own = append(members, []string{state, own}), "0"
 		}
 		r := c.role
-		if r.setMembership(members); (r.cutOff != "") != c.want {
-			t.Errorf("%s, %+v: got the reason %q, want cut off: %t", c.states, c.role, r.cutOff, c.want)
+		if r.setMembership(members); (r.CutOff != "") != c.want {
+			t.Errorf("%s, %+v: got the reason %q, want cut off: %t", c.states, c.role, r.CutOff, c.want)
 		}
 	}
 }
@@ -37,7 +37,7 @@ func TestIsReadOnly_ParsesBooleanAndEnumValues(t *testing.T) {
 	for value, want := range map[string]bool{
 		"0": false, "OFF": false, "": false, "1": true, "ON": true, "NO_LOCK": true, "NO_LOCK_NO_ADMIN": true,
 	} {
-		if got := isReadOnly(value); got != want {
+		if got := IsReadOnly(value); got != want {
 			t.Errorf("read_only=%s: got %v, want %v", value, got, want)
 		}
 	}
@@ -67,7 +67,7 @@ func TestShowReplicaStatus_UsesSyntaxOfServerVersion(t *testing.T) {
 		{"9.7.4", MySQL, "SHOW REPLICA STATUS", "SHOW REPLICAS"},
 		{"10.6.1", MariaDB, "SHOW ALL REPLICAS STATUS", "SHOW REPLICA HOSTS"},
 	} {
-		if status, readers := (server{flavour: tt.flavour, version: tt.version}).replicationStatusQueries(); status != tt.status || readers != tt.readers {
+		if status, readers := (Info{Flavour: tt.flavour, version: tt.version}).ReplicationStatusQueries(); status != tt.status || readers != tt.readers {
 			t.Errorf("%s: got %q and %q, want %q and %q", tt.version, status, readers, tt.status, tt.readers)
 		}
 	}

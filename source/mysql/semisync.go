@@ -9,7 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 )
 
-// semiSync delays a checkpoint until the server has committed all transactions up to it. With
+// SemiSync delays a checkpoint until the server has committed all transactions up to it. With
 // semi-synchronous replication, the server sends a transaction to binlog readers immediately, but
 // commits it only after a replica acknowledges it. If the server fails in between, the promoted
 // replica may lack the transaction, and a checkpoint that includes it would be invalid there.
@@ -89,11 +89,11 @@ func (s *semiSync) updateCommittedPosition(committed binlog.Committed) (waited t
 	return time.Since(s.since)
 }
 
-// refreshLastCommittedPosition queries how far the server has committed, and updates semiSync.
-func (m *monitor) refreshLastCommittedPosition(ctx context.Context, c *session) error {
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+// refreshLastCommittedPosition queries how far the server has committed, and updates SemiSync.
+func (m *monitor) refreshLastCommittedPosition(ctx context.Context, c *Session) error {
+	ctx, cancel := context.WithTimeout(ctx, QueryTimeout)
 	defer cancel()
-	done, err := c.queryLastCommittedPosition(ctx)
+	done, err := c.QueryLastCommittedPosition(ctx)
 	if err != nil {
 		return err
 	}

@@ -15,59 +15,59 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 )
 
-// server identifies a server, and holds the properties that matter for reading its binlog.
-type server struct {
-	host           string      // host:port, as in the URL
-	flavour        string      // MySQL or MariaDB
-	login          string      // the user in the URL
-	tlsConfig      *tls.Config // nil without TLS
-	identity       string      // unique among servers
-	uuid           gtid.UUID   // derived from identity on MariaDB, which has no server UUID
-	thread         string      // the ID of the connection that has identified the server
+// Info identifies a server, and holds the properties that matter for reading its binlog.
+type Info struct {
+	Host           string      // host:port, as in the URL
+	Flavour        string      // MySQL or MariaDB
+	Login          string      // the user in the URL
+	TLS            *tls.Config // nil without TLS
+	Identity       string      // unique among servers
+	UUID           gtid.UUID   // derived from identity on MariaDB, which has no server UUID
+	Thread         string      // the ID of the connection that has identified the server
 	version        string
-	user           string // the current user, quoted for SQL: 'cdc'@'%'
-	readOnly       bool
-	gtid           bool // every transaction has a GTID
-	lowerCaseNames bool // table names are stored in lower case
+	User           string // the current user, quoted for SQL: 'cdc'@'%'
+	ReadOnly       bool
+	GTID           bool // every transaction has a GTID
+	LowerCaseNames bool // table names are stored in lower case
 }
 
-// identifyServer completes c.server with the server's identity and settings. It fails if the server
+// Identify completes c.server with the server's identity and settings. It fails if the server
 // has the wrong flavour, or if it writes no binlog and is not the read replica.
-func (d *dialer) identifyServer(ctx context.Context, c *session) error {
-	found := c.server
-	if err := c.server.requireFlavour(); err != nil {
+func (d *Dialer) Identify(ctx context.Context, c *Session) error {
+	found := c.Server
+	if err := c.Server.RequireFlavour(); err != nil {
 		return err
 	}
 	who, gtidMode := "@@global.server_uuid", "@@global.gtid_mode"
-	if d.mariaDB() {
+	if d.MariaDB() {
 		who, gtidMode = "CONCAT_WS('/', @@global.server_id, @@hostname, @@port, @@datadir)", "'ON'"
 	}
-	rows, err := c.queryStrings(ctx, "identifying the server",
+	rows, err := c.QueryStrings(ctx, "identifying the server",
 		"SELECT "+who+", @@global.read_only, "+gtidMode+", @@global.lower_case_table_names, @@global.log_bin, CURRENT_USER(), "+
 			"CONNECTION_ID(), CONCAT_WS(':', @@hostname, @@port)")
 	if err != nil {
 		return err
 	}
 	row := rows[0]
-	found.identity, found.readOnly, found.gtid, found.lowerCaseNames, found.user = row[0], isReadOnly(row[1]), row[2] == "ON", row[3] != "0", quoteUser(row[5])
-	found.thread = row[6]
+	found.Identity, found.ReadOnly, found.GTID, found.LowerCaseNames, found.User = row[0], IsReadOnly(row[1]), row[2] == "ON", row[3] != "0", quoteUser(row[5])
+	found.Thread = row[6]
 	if row[4] != "1" && !d.isReadReplica {
 		return &kafkasync.Fault{
-			Class: kafkasync.Wait, What: fmt.Sprintf("the server at %s writes no binary log", found.host),
+			Class: kafkasync.Wait, What: fmt.Sprintf("the server at %s writes no binary log", found.Host),
 			Fix: fixNoBinlog,
 		}
 	}
-	if d.mariaDB() {
-		sum := sha256.Sum256([]byte(found.identity))
-		copy(found.uuid[:], sum[:])
-		c.server = found
+	if d.MariaDB() {
+		sum := sha256.Sum256([]byte(found.Identity))
+		copy(found.UUID[:], sum[:])
+		c.Server = found
 		return nil
 	}
-	if found.uuid, err = gtid.ParseUUID(found.identity); err != nil {
+	if found.UUID, err = gtid.ParseUUID(found.Identity); err != nil {
 		return fmt.Errorf("identifying the server: server_uuid: %w", err)
 	}
-	found.identity += "/" + row[7] // a copy of the disk has the same server_uuid
-	c.server = found
+	found.Identity += "/" + row[7] // a copy of the disk has the same server_uuid
+	c.Server = found
 	return nil
 }
 
@@ -78,30 +78,30 @@ func quoteUser(user string) string {
 	return quoteForDisplay(user[:at]) + "@" + quoteForDisplay(user[at+1:])
 }
 
-// isReadOnly parses read_only. The value is a boolean or, in MariaDB 12 and later, one of OFF, ON,
+// IsReadOnly parses read_only. The value is a boolean or, in MariaDB 12 and later, one of OFF, ON,
 // NO_LOCK and NO_LOCK_NO_ADMIN, of which only OFF allows writes.
-func isReadOnly(readOnly string) bool {
+func IsReadOnly(readOnly string) bool {
 	return readOnly != "" && readOnly != "0" && !strings.EqualFold(readOnly, "OFF")
 }
 
-func (s server) requireFlavour() error {
+func (s Info) RequireFlavour() error {
 	is := MySQL
 	if strings.Contains(s.version, "MariaDB") {
 		is = MariaDB
 	}
-	if is == s.flavour {
+	if is == s.Flavour {
 		return nil
 	}
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: fmt.Sprintf("the server is %s %s", map[string]string{MySQL: "MySQL", MariaDB: "MariaDB"}[is], s.version),
-		Fix: fmt.Sprintf("write %s: instead of %s: under source in the config file", is, s.flavour),
+		Fix: fmt.Sprintf("write %s: instead of %s: under source in the config file", is, s.Flavour),
 	}
 }
 
-// binlogStatusSQL returns the statement that shows where the binlog ends. MySQL renamed it in 8.2,
+// BinlogStatusSQL returns the statement that shows where the binlog ends. MySQL renamed it in 8.2,
 // and dropped the old name in 8.4.
-func (s server) binlogStatusSQL() string {
-	if order, ok := compareVersion(s.version, 8, 2); s.flavour == MariaDB || ok && order < 0 {
+func (s Info) BinlogStatusSQL() string {
+	if order, ok := compareVersion(s.version, 8, 2); s.Flavour == MariaDB || ok && order < 0 {
 		return "SHOW MASTER STATUS"
 	}
 	return "SHOW BINARY LOG STATUS"
@@ -119,37 +119,37 @@ func compareVersion(version string, major, minor int) (order int, ok bool) {
 	return cmp.Or(cmp.Compare(hasMajor, major), cmp.Compare(hasMinor, minor)), majorErr == nil && minorErr == nil
 }
 
-// currentPosition returns the end of the server's binlog as a position at which reading can start.
-func (c *session) currentPosition(ctx context.Context) (binlog.Position, error) {
+// CurrentPosition returns the end of the server's binlog as a position at which reading can start.
+func (c *Session) CurrentPosition(ctx context.Context) (binlog.Position, error) {
 	switch {
-	case c.mariaDB():
-		at, err := queryValue(ctx, c, "reading the current binlog position", "SELECT @@global.gtid_binlog_pos", gtid.ParseMariaPosition)
+	case c.MariaDB():
+		at, err := QueryValue(ctx, c, "reading the current binlog position", "SELECT @@global.gtid_binlog_pos", gtid.ParseMariaPosition)
 		return binlog.Position{Kind: binlog.KindMariaDB, Maria: at}, err
-	case c.server.gtid:
-		at, err := queryValue(ctx, c, "reading the current binlog position", "SELECT @@global.gtid_executed", gtid.ParseSet)
+	case c.Server.GTID:
+		at, err := QueryValue(ctx, c, "reading the current binlog position", "SELECT @@global.gtid_executed", gtid.ParseSet)
 		return binlog.Position{Kind: binlog.KindMySQL, Set: at}, err
 	default:
-		file, at, err := c.binlogEnd(ctx)
+		file, at, err := c.BinlogEnd(ctx)
 		if err == nil && at > 1<<32-1 {
 			err = fmt.Errorf("the binlog file %s is larger than 4 GiB; run FLUSH BINARY LOGS so that reading can begin in a new file", file)
 		}
-		return binlog.Position{Kind: binlog.KindFile, File: binlog.FilePosition{Server: c.server.uuid, File: file, Offset: uint32(at)}}, err
+		return binlog.Position{Kind: binlog.KindFile, File: binlog.FilePosition{Server: c.Server.UUID, File: file, Offset: uint32(at)}}, err
 	}
 }
 
-// queryPurgedGTIDs returns gtid_purged: the transactions that MySQL has executed but that are not
+// QueryPurgedGTIDs returns gtid_purged: the transactions that MySQL has executed but that are not
 // in any binlog file. Either the files were purged, or a restored dump ran SET GLOBAL gtid_purged.
 // MariaDB has no equivalent.
-func (c *session) queryPurgedGTIDs(ctx context.Context) (gtid.Set, error) {
-	if c.mariaDB() {
+func (c *Session) QueryPurgedGTIDs(ctx context.Context) (gtid.Set, error) {
+	if c.MariaDB() {
 		return gtid.Set{}, nil
 	}
-	return queryValue(ctx, c, "reading the purged GTIDs", "SELECT @@global.gtid_purged", gtid.ParseSet)
+	return QueryValue(ctx, c, "reading the purged GTIDs", "SELECT @@global.gtid_purged", gtid.ParseSet)
 }
 
-// binlogEnd returns the server's current binlog file and offset.
-func (c *session) binlogEnd(ctx context.Context) (file string, at uint64, err error) {
-	rows, err := c.queryStrings(ctx, "reading the current binlog position", c.server.binlogStatusSQL())
+// BinlogEnd returns the server's current binlog file and offset.
+func (c *Session) BinlogEnd(ctx context.Context) (file string, at uint64, err error) {
+	rows, err := c.QueryStrings(ctx, "reading the current binlog position", c.Server.BinlogStatusSQL())
 	if err != nil {
 		return "", 0, err
 	}
@@ -163,9 +163,9 @@ func (c *session) binlogEnd(ctx context.Context) (file string, at uint64, err er
 	return rows[0][0], at, nil
 }
 
-// binlogFiles lists the files of the binlog with their sizes.
-func (c *session) binlogFiles(ctx context.Context) ([]binlog.File, error) {
-	rows, err := c.queryStrings(ctx, "listing the binlog files", "SHOW BINARY LOGS")
+// BinlogFiles lists the files of the binlog with their sizes.
+func (c *Session) BinlogFiles(ctx context.Context) ([]binlog.File, error) {
+	rows, err := c.QueryStrings(ctx, "listing the binlog files", "SHOW BINARY LOGS")
 	if err != nil {
 		return nil, err
 	}
@@ -180,21 +180,21 @@ func (c *session) binlogFiles(ctx context.Context) ([]binlog.File, error) {
 	return files, nil
 }
 
-// binlogContains reports whether the server's binlog contains everything up to end, the end of
+// BinlogContains reports whether the server's binlog contains everything up to end, the end of
 // another server's binlog.
-func (c *session) binlogContains(ctx context.Context, end binlog.Position) (bool, error) {
-	if c.mariaDB() {
-		lacks, _, _, err := c.missingGTIDs(ctx, end.Maria)
+func (c *Session) BinlogContains(ctx context.Context, end binlog.Position) (bool, error) {
+	if c.MariaDB() {
+		lacks, _, _, err := c.MissingGTIDs(ctx, end.Maria)
 		return len(lacks) == 0, err
 	}
-	own, err := c.currentPosition(ctx)
+	own, err := c.CurrentPosition(ctx)
 	return own.HasReached(end), err
 }
 
-// missingGTIDs returns the GTIDs in a position that MariaDB's binlog lacks. history is the server's
+// MissingGTIDs returns the GTIDs in a position that MariaDB's binlog lacks. history is the server's
 // gtid_binlog_state, and replicated is its gtid_slave_pos.
-func (c *session) missingGTIDs(ctx context.Context, at gtid.MariaPosition) (ids []gtid.MariaID, history gtid.MariaHistory, replicated gtid.MariaPosition, err error) {
-	rows, err := c.queryStrings(ctx, "reading the binlog's GTID state", "SELECT @@global.gtid_binlog_state, @@global.gtid_slave_pos, @@global.log_slave_updates")
+func (c *Session) MissingGTIDs(ctx context.Context, at gtid.MariaPosition) (ids []gtid.MariaID, history gtid.MariaHistory, replicated gtid.MariaPosition, err error) {
+	rows, err := c.QueryStrings(ctx, "reading the binlog's GTID state", "SELECT @@global.gtid_binlog_state, @@global.gtid_slave_pos, @@global.log_slave_updates")
 	if err != nil {
 		return nil, history, replicated, err
 	}
@@ -214,12 +214,12 @@ func (c *session) missingGTIDs(ctx context.Context, at gtid.MariaPosition) (ids 
 	}), history, replicated, nil
 }
 
-// replicationStatusQueries returns the statements that show a server's replication status and its
+// ReplicationStatusQueries returns the statements that show a server's replication status and its
 // binlog readers. MySQL 8.0.22 introduced SHOW REPLICA STATUS and SHOW REPLICAS; MySQL 8.4 removed
 // the older statements.
-func (s server) replicationStatusQueries() (status, readers string) {
+func (s Info) ReplicationStatusQueries() (status, readers string) {
 	switch order, ok := compareVersion(s.version, 8, 1); {
-	case s.flavour == MariaDB:
+	case s.Flavour == MariaDB:
 		// Without ALL, named (multi-source) connections are omitted.
 		return "SHOW ALL REPLICAS STATUS", "SHOW REPLICA HOSTS"
 	case ok && order >= 0:

@@ -12,44 +12,44 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// queryTimeout limits a query that should be answered at once.
-const queryTimeout = 10 * time.Second
+// QueryTimeout limits a query that should be answered at once.
+const QueryTimeout = 10 * time.Second
 
-// session is an ordinary SQL connection. It is not safe for concurrent use.
-type session struct {
-	conn       *client.Conn
-	server     server
-	binlogFile uint64                      // file number last seen by queryLastCommittedPosition; initially 0
+// Session is an ordinary SQL connection. It is not safe for concurrent use.
+type Session struct {
+	Conn       *client.Conn
+	Server     Info
+	binlogFile uint64                      // file number last seen by QueryLastCommittedPosition; initially 0
 	prefetched map[string]prefetchedResult // by statement
 	denied     map[string]denial           // see unlessDenied
-	peersAsked time.Time                   // see queryRoleAmongHosts
+	peersAsked time.Time                   // see QueryRoleAmongHosts
 }
 
-// mariaDB reports whether the server is MariaDB rather than MySQL.
-func (c *session) mariaDB() bool { return c.server.flavour == MariaDB }
+// MariaDB reports whether the server is MariaDB rather than MySQL.
+func (c *Session) MariaDB() bool { return c.Server.Flavour == MariaDB }
 
-// close sends COM_QUIT before closing, because MariaDB logs a warning for each aborted connection.
+// Close sends COM_QUIT before closing, because MariaDB logs a warning for each aborted connection.
 // Errors are ignored.
-func (c *session) close() {
-	_ = c.conn.SetWriteDeadline(time.Now().Add(time.Second))
-	_ = c.conn.Quit() // does not close the connection if it fails
-	_ = c.conn.Close()
+func (c *Session) Close() {
+	_ = c.Conn.SetWriteDeadline(time.Now().Add(time.Second))
+	_ = c.Conn.Quit() // does not close the connection if it fails
+	_ = c.Conn.Close()
 }
 
 // abort closes the network connection directly, because the library's Close would race with a
 // running statement.
-func (c *session) abort() { _ = c.conn.Conn.Conn.Close() }
+func (c *Session) abort() { _ = c.Conn.Conn.Conn.Close() }
 
-// exec runs one statement, and ignores its result.
-func (c *session) exec(ctx context.Context, operation, sql string) error {
-	_, err := c.queryResult(ctx, operation, sql)
+// Exec runs one statement, and ignores its result.
+func (c *Session) Exec(ctx context.Context, operation, sql string) error {
+	_, err := c.QueryResult(ctx, operation, sql)
 	return err
 }
 
-// set runs SET with each of the settings.
-func (c *session) set(ctx context.Context, operation string, settings ...string) error {
+// Set runs SET with each of the settings.
+func (c *Session) Set(ctx context.Context, operation string, settings ...string) error {
 	for _, setting := range settings {
-		if err := c.exec(ctx, operation, "SET "+setting); err != nil {
+		if err := c.Exec(ctx, operation, "SET "+setting); err != nil {
 			return err
 		}
 	}
@@ -57,25 +57,25 @@ func (c *session) set(ctx context.Context, operation string, settings ...string)
 	return nil
 }
 
-// queryResult runs one statement. Canceling ctx closes the connection.
-func (c *session) queryResult(ctx context.Context, operation, sql string) (*mysql.Result, error) {
+// QueryResult runs one statement. Canceling ctx closes the connection.
+func (c *Session) QueryResult(ctx context.Context, operation, sql string) (*mysql.Result, error) {
 	stop := context.AfterFunc(ctx, c.abort)
-	result, err := c.conn.Execute(sql)
+	result, err := c.Conn.Execute(sql)
 	if !stop() {
 		return nil, fmt.Errorf("%s: %w", operation, context.Cause(ctx))
 	}
 
-	return result, classifyError(err, operation)
+	return result, Classify(err, operation)
 }
 
-// queryStrings returns the rows of a statement as text, with "" for NULL.
-func (c *session) queryStrings(ctx context.Context, operation, sql string) ([][]string, error) {
+// QueryStrings returns the rows of a statement as text, with "" for NULL.
+func (c *Session) QueryStrings(ctx context.Context, operation, sql string) ([][]string, error) {
 	early, ok := c.prefetched[sql]
 	delete(c.prefetched, sql)
 
-	result, err := early.result, classifyError(early.err, operation)
+	result, err := early.result, Classify(early.err, operation)
 	if !ok {
-		result, err = c.queryResult(ctx, operation, sql)
+		result, err = c.QueryResult(ctx, operation, sql)
 	}
 	if err != nil {
 		return nil, err
@@ -84,19 +84,19 @@ func (c *session) queryStrings(ctx context.Context, operation, sql string) ([][]
 	return resultStrings(result, operation)
 }
 
-// queryValue runs a statement that returns one value, and parses that value.
-func queryValue[T any](ctx context.Context, c *session, operation, sql string, parse func(string) (T, error)) (value T, err error) {
-	rows, err := c.queryStrings(ctx, operation, sql)
+// QueryValue runs a statement that returns one value, and parses that value.
+func QueryValue[T any](ctx context.Context, c *Session, operation, sql string, parse func(string) (T, error)) (value T, err error) {
+	rows, err := c.QueryStrings(ctx, operation, sql)
 	if err != nil {
 		return value, err
 	}
 	value, err = parse(rows[0][0])
-	return value, classifyError(err, operation)
+	return value, Classify(err, operation)
 }
 
-// sendCommand sends a command for which the library has no method. WritePacket needs room for the
+// SendCommand sends a command for which the library has no method. WritePacket needs room for the
 // packet header before the body.
-func sendCommand(conn *client.Conn, body []byte) error {
+func SendCommand(conn *client.Conn, body []byte) error {
 	const header = 4
 	conn.ResetSequence()
 	return conn.WritePacket(append(make([]byte, header, header+len(body)), body...))
@@ -118,8 +118,8 @@ func resultStrings(result *mysql.Result, operation string) (rows [][]string, err
 	return rows, nil
 }
 
-// runOrCloseOnCancel runs do, and closes the connection if ctx is canceled first.
-func (c *session) runOrCloseOnCancel(ctx context.Context, do func() error) error {
+// RunOrCloseOnCancel runs do, and closes the connection if ctx is canceled first.
+func (c *Session) RunOrCloseOnCancel(ctx context.Context, do func() error) error {
 	stop := context.AfterFunc(ctx, c.abort)
 	err := do()
 	if !stop() {
@@ -128,14 +128,14 @@ func (c *session) runOrCloseOnCancel(ctx context.Context, do func() error) error
 	return err
 }
 
-// sessionSettingsForSelects returns the session settings that make queries for rows behave the same
+// SessionSettingsForSelects returns the session settings that make queries for rows behave the same
 // on every server. Text arrives in the column's charset, as in the binlog. A query on a locked
 // table fails after one second, so that the backfill can read other tables and retry this one
 // later. A query whose client has vanished holds its metadata lock for net_write_timeout.
-func (c *session) sessionSettingsForSelects() []string {
+func (c *Session) SessionSettingsForSelects() []string {
 	// Without information_schema_stats_expiry = 0, row estimates could be a day old.
 	own := "max_execution_time = 0, information_schema_stats_expiry = 0"
-	if c.mariaDB() {
+	if c.MariaDB() {
 		own = "max_statement_time = 0"
 	}
 	return []string{
@@ -146,11 +146,11 @@ func (c *session) sessionSettingsForSelects() []string {
 	}
 }
 
-// observeClock compares the server's clock with the local clock.
-func observeClock(ctx context.Context, c *session, clock *source.Clock) error {
+// ObserveClock compares the server's clock with the local clock.
+func ObserveClock(ctx context.Context, c *Session, clock *source.Clock) error {
 	asked := time.Now()
 	// UNIX_TIMESTAMP(NOW(6)) would be wrong in the hour that repeats when daylight saving time ends.
-	seconds, err := queryValue(ctx, c, "reading the server's clock", "SELECT @@timestamp", func(text string) (float64, error) { return strconv.ParseFloat(text, 64) })
+	seconds, err := QueryValue(ctx, c, "reading the server's clock", "SELECT @@timestamp", func(text string) (float64, error) { return strconv.ParseFloat(text, 64) })
 	if err != nil {
 		return err
 	}

@@ -12,7 +12,7 @@ import (
 func (s *Source) NewCaughtUpCheck(ctx context.Context, checkpoint source.Position) (func(source.Position) bool, error) {
 	end, err := s.queries.latestCommit(ctx, checkpoint, s.streamServer.Load)
 	if err != nil {
-		return nil, s.dialer.withPipelineName(err)
+		return nil, s.dialer.WithPipelineName(err)
 	}
 	return func(p source.Position) bool {
 		at, err := binlog.ParsePosition(p)
@@ -37,7 +37,7 @@ func (s *Source) NewLoader(checkpoint func() source.Position) source.Loader {
 // StreamServerID implements source.ServerIdentifier.
 func (s *Source) StreamServerID() string {
 	if from := s.streamServer.Load(); from != nil {
-		return from.server.identity
+		return from.Server.Identity
 	}
 	return ""
 }

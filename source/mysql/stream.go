@@ -17,7 +17,7 @@ import (
 // stream is an open binlog stream. The dump's goroutine fills the queue, Next drains it, and the
 // monitor polls the server in its own goroutine.
 type stream struct {
-	dialer     *dialer
+	dialer     *Dialer
 	serverID   gtid.UUID
 	memory     source.PipelineState
 	readAhead  *source.ReadAhead[published]
@@ -47,21 +47,21 @@ var _ interface {
 
 // newStream connects the parts of a stream.
 func (s *Source) newStream(from *start, d *dump, memory source.PipelineState, listed *tableListing) *stream {
-	pinned := s.dialer.pin(from.session)
+	pinned := s.dialer.Pin(from.session)
 	client := &catalogClient{server: pinned}
 	coverage := s.captured.newTracker(memory, client, from.at.Encode(), listed)
-	acked := newSemiSync(from.role.semiSync)
+	acked := newSemiSync(from.role.SemiSync)
 
 	cur := &cursor{at: from.at.Clone(), log: s.log}
 
 	return &stream{
 		dialer:    s.dialer,
-		serverID:  pinned.server.uuid,
+		serverID:  pinned.Server.UUID,
 		memory:    memory,
 		readAhead: &s.resumer.readAhead,
 		dump:      d,
 		cursor:    cur,
-		decoder:   newDecoder(pinned.server, cur, client, s.captured, coverage),
+		decoder:   newDecoder(pinned.Server, cur, client, s.captured, coverage),
 		coverage:  coverage,
 		catalog:   client,
 		semiSync:  acked,
@@ -114,7 +114,7 @@ func (s *stream) awaitBatch(ctx context.Context, b *source.Batch) error {
 	for {
 		changes, pos := len(b.Changes), b.Pos
 		if err := s.addQueuedEventsToBatch(ctx, b); err != nil {
-			if err = s.dialer.withPipelineName(err); !g.IsWaiting() {
+			if err = s.dialer.WithPipelineName(err); !g.IsWaiting() {
 				return err
 			}
 			// A rollback may have removed changes.
@@ -322,7 +322,7 @@ const maxTransactionWait = 100 * time.Millisecond
 // rollback can drop its rows before they are published. The deadline is the time `began` plus
 // maxTransactionWait.
 func (s *stream) awaitRestOfTransaction(ctx context.Context, began time.Time) bool {
-	if !s.cursor.tx.open || !s.dialer.mariaDB() {
+	if !s.cursor.tx.open || !s.dialer.MariaDB() {
 		return false
 	}
 	select {

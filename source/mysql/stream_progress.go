@@ -12,12 +12,12 @@ import (
 // rememberStart records what the next stream must know if this one reads no transaction. An earlier
 // stream may have published anything up to the end of the binlog.
 func (s *stream) rememberStart(from *start, end binlog.Position) {
-	member := from.role.galera
+	member := from.role.Galera
 	s.published = published{end: end.Encode()}
 	s.readAhead.Set(s.published)
 	s.monitor.marks.earlier = from.origin.Mark
-	s.monitor.marks.record(member.markIfNeeded(), time.Now())
-	if member.on && binlog.SavedOrigin(s.memory).Server != s.serverID {
+	s.monitor.marks.record(member.MarkIfNeeded(), time.Now())
+	if member.On && binlog.SavedOrigin(s.memory).Server != s.serverID {
 		s.saveOrigin(binlog.TransactionEnd{File: binlog.UnreadFile, Offset: binlog.FirstOffset})
 	}
 }

@@ -56,7 +56,7 @@ type tableObserver interface {
 	markTablePublishable(ctx context.Context, table string, keyChanged bool) error
 	stopPublishingTable(ctx context.Context, table string, why error) error
 	// recordCatalogDefinition is called when a table's definition had to be read from the
-	// catalog. binlogEnd is where the binlog ended right after that query. keyIsUniqueIndex means
+	// catalog. BinlogEnd is where the binlog ended right after that query. keyIsUniqueIndex means
 	// that a unique index substitutes for the primary key.
 	recordCatalogDefinition(table string, keyIsUniqueIndex bool, binlogEnd binlog.TransactionEnd)
 }

@@ -100,7 +100,7 @@ func unknownColumnsFault(table, why string) error {
 		Class: kafkasync.Stop, What: fmt.Sprintf("the binlog does not fully describe the columns of %s, "+
 			"and the current table definition cannot be used instead: %s", table, why),
 		Risk: "the changes of " + table + " that were written before the table was altered",
-		Fix: adviceToSetVariable("binlog_row_metadata = 'FULL'") + ". This setting prevents the problem from recurring. " +
+		Fix: AdviceToSetVariable("binlog_row_metadata = 'FULL'") + ". This setting prevents the problem from recurring. " +
 			"The table's rows are resent automatically, unless backfills are disabled",
 	}}
 }

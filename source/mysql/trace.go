@@ -43,7 +43,7 @@ func (s traceSession) AnalyzeDependencies(ctx context.Context, q source.Query) (
 			switch {
 			case root != nil && root.View != "":
 				return trace.TableIsViewFault(root)
-			case root == nil && unknown == nil, isMissingPrivilege(err), hasErrorCode(err, mysql.ER_COLUMNACCESS_DENIED_ERROR):
+			case root == nil && unknown == nil, IsMissingPrivilege(err), HasErrorCode(err, mysql.ER_COLUMNACCESS_DENIED_ERROR):
 				return cmp.Or(tables.missingGrantsFault(ctx, q), err)
 			}
 			return err
@@ -92,10 +92,10 @@ func (c *traceCatalog) Explain(ctx context.Context, l *source.Lookup) ([]trace.A
 // table only by alias.
 func (c *traceCatalog) explainTableAccesses(ctx context.Context, sql string) ([]trace.Access, error) {
 	explain := "EXPLAIN FORMAT=TRADITIONAL "
-	if c.session.mariaDB() {
+	if c.session.MariaDB() {
 		explain = "EXPLAIN "
 	}
-	result, err := c.session.queryResult(ctx, tracing, explain+sql)
+	result, err := c.session.QueryResult(ctx, tracing, explain+sql)
 	if err != nil {
 		return nil, classifyLookupError(err)
 	}
@@ -217,7 +217,7 @@ func (c *documentConn) FindAffectedDocumentKeys(ctx context.Context, page trace.
 	s.schema, _ = source.SplitName(page.Table)
 	stmt, err := s.prepareInSchema(ctx, affectedDocumentKeysSQL(page))
 	if err == nil {
-		err = c.session.runOrCloseOnCancel(ctx, func() error {
+		err = c.session.RunOrCloseOnCancel(ctx, func() error {
 			defer stmt.Close() //nolint:errcheck // it has no answer; the next use notices a broken connection
 			s.columns = make([]mysql.Field, len(stmt.RawColumnFields))
 			for i, raw := range stmt.RawColumnFields {
@@ -236,7 +236,7 @@ func (c *documentConn) FindAffectedDocumentKeys(ctx context.Context, page trace.
 		})
 	}
 	if err = classifyLookupError(err); err != nil && !errors.Is(err, source.ErrLookupFailed) {
-		err = classifyError(err, "looking up documents of "+page.Table)
+		err = Classify(err, "looking up documents of "+page.Table)
 	}
 	return keys, last, err
 }
@@ -245,7 +245,7 @@ func (c *documentConn) FindAffectedDocumentKeys(ctx context.Context, page trace.
 // than the connection, a lock or the server's state.
 func classifyLookupError(err error) error {
 	var serverErr *mysql.MyError
-	if slow := hasErrorCode(err, erMySQLTimeout, erMariaDBTimeout); errors.As(err, &serverErr) && (slow || isQueryError(serverErr)) {
+	if slow := HasErrorCode(err, erMySQLTimeout, erMariaDBTimeout); errors.As(err, &serverErr) && (slow || isQueryError(serverErr)) {
 		return &trace.LookupError{Slow: slow, Err: serverMessage{serverErr}}
 	}
 	return err

@@ -18,7 +18,7 @@ import (
 
 // traceCatalog implements trace.Catalog.
 type traceCatalog struct {
-	session *session
+	session *Session
 	schema  string // default schema for unqualified table names
 	dialect trace.Dialect
 
@@ -28,15 +28,15 @@ type traceCatalog struct {
 
 func newTraceCatalog(ctx context.Context, conn *documentConn, schema string) (*traceCatalog, error) {
 	c := &traceCatalog{session: conn.session, schema: schema}
-	facts, err := c.session.inspect(ctx)
+	facts, err := c.session.Inspect(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if !facts.variableIs("binlog_row_image", "FULL", "FULL_NODUP") {
-		c.imageFix = facts.adviceToSetVariables("", "binlog_row_image = 'FULL'")
+	if !facts.VariableIs("binlog_row_image", "FULL", "FULL_NODUP") {
+		c.imageFix = facts.AdviceToSetVariables("", "binlog_row_image = 'FULL'")
 	}
-	c.unloggedCascades = !facts.logsCascades()
-	rows, err := c.session.queryStrings(ctx, tracing, "SELECT @@session.sql_mode, @@lower_case_table_names")
+	c.unloggedCascades = !facts.LogsCascades()
+	rows, err := c.session.QueryStrings(ctx, tracing, "SELECT @@session.sql_mode, @@lower_case_table_names")
 	if err != nil {
 		return nil, err
 	}
@@ -66,7 +66,7 @@ func (c *traceCatalog) Relation(ctx context.Context, path []string) (*trace.Rela
 	case t.Kind == "VIEW":
 		err := c.loadViewDefinition(ctx, r, catalogWhereClause(schema, name))
 		if r.View == "" {
-			r.Unlogged = fmt.Sprintf("a view whose definition is hidden (to show it: GRANT SHOW VIEW ON %s TO %s)", r.SQL, c.session.server.user)
+			r.Unlogged = fmt.Sprintf("a view whose definition is hidden (to show it: GRANT SHOW VIEW ON %s TO %s)", r.SQL, c.session.Server.User)
 		}
 		return r, err
 	case slices.Contains([]string{"FEDERATED", "CONNECT", "SPIDER", "MRG_MYISAM"}, strings.ToUpper(t.Engine)):
@@ -132,7 +132,7 @@ var shownView = regexp.MustCompile(`(?s)^CREATE .*? VIEW ` + shownName + `(?:\.`
 // which keeps both. Its table names are unambiguous too: it omits only the session's default
 // database.
 func (c *traceCatalog) loadViewDefinition(ctx context.Context, r *trace.Relation, where string) error {
-	rows, err := c.session.queryStrings(ctx, tracing, "SELECT VIEW_DEFINITION FROM information_schema.VIEWS"+where)
+	rows, err := c.session.QueryStrings(ctx, tracing, "SELECT VIEW_DEFINITION FROM information_schema.VIEWS"+where)
 	if err != nil || len(rows) == 0 {
 		return err
 	}
@@ -140,7 +140,7 @@ func (c *traceCatalog) loadViewDefinition(ctx context.Context, r *trace.Relation
 	if !strings.Contains(r.View, "'") {
 		return nil
 	}
-	rows, err = c.session.queryStrings(ctx, tracing, "SHOW CREATE VIEW "+r.SQL)
+	rows, err = c.session.QueryStrings(ctx, tracing, "SHOW CREATE VIEW "+r.SQL)
 	// The server may refuse SHOW CREATE VIEW, for example because of a missing privilege.
 	refused := errors.Is(classifyLookupError(err), source.ErrLookupFailed)
 	if err != nil && !refused {
@@ -171,7 +171,7 @@ func (c *traceCatalog) describeColumn(from Column) trace.Column {
 	column.Definition = from.Type + " " + from.Expression
 	column.Computed = from.Expression
 
-	if !c.session.mariaDB() {
+	if !c.session.MariaDB() {
 		// MySQL escapes the expression like a string, and ignores ZEROFILL in JSON_TABLE.
 		column.Computed = strings.NewReplacer(`\\`, `\`, `\'`, `'`).Replace(from.Expression)
 		column.LosesPadding = strings.HasSuffix(from.Type, "zerofill")
@@ -253,8 +253,8 @@ func (c *traceCatalog) Function(ctx context.Context, t *sqltree.Token) (f trace.
 		"stddev", "stddev_pop", "stddev_samp", "sum", "var_pop", "var_samp", "variance", "grouping") {
 		return trace.Function{Aggregate: true}, nil
 	}
-	rows, err := c.session.queryStrings(ctx, tracing, "SELECT ROUTINE_DEFINITION FROM information_schema.ROUTINES WHERE ROUTINE_TYPE = 'FUNCTION' AND "+
-		"LOWER(ROUTINE_NAME) = "+quoteStringLiteral(strings.ToLower(t.Path[len(t.Path)-1]))+" AND ROUTINE_SCHEMA <> 'sys' ORDER BY ROUTINE_SCHEMA")
+	rows, err := c.session.QueryStrings(ctx, tracing, "SELECT ROUTINE_DEFINITION FROM information_schema.ROUTINES WHERE ROUTINE_TYPE = 'FUNCTION' AND "+
+		"LOWER(ROUTINE_NAME) = "+QuoteText(strings.ToLower(t.Path[len(t.Path)-1]))+" AND ROUTINE_SCHEMA <> 'sys' ORDER BY ROUTINE_SCHEMA")
 	// If the catalog has no function of this name and the name is quoted, assume that the function
 	// is volatile. A view's definition quotes the names of stored functions, and may call one that
 	// the user cannot see.

@@ -19,7 +19,7 @@ import (
 func (c *traceCatalog) missingGrantsFault(ctx context.Context, q source.Query) error {
 	schema, name := source.SplitName(q.Table)
 	tokens, _ := sqltree.Lex(q.SQL, c.dialect.Syntax)
-	user, refusal := c.session.server.user, &source.DeniedError{}
+	user, refusal := c.session.Server.User, &source.DeniedError{}
 	var grants []string
 	for _, path := range slices.Concat([][]string{{name}}, sqltree.TableNames(tokens)) {
 		schema, name := qualify(schema, path)
@@ -27,10 +27,10 @@ func (c *traceCatalog) missingGrantsFault(ctx context.Context, q source.Query) e
 			continue
 		}
 		refusal.Tables = append(refusal.Tables, source.FullName(schema, name))
-		_, err := c.session.queryStrings(ctx, tracing, "SELECT * FROM "+quoteTable(schema, name)+" LIMIT 0")
-		if serverErr, ok := errors.AsType[*mysql.MyError](err); ok && (isMissingPrivilege(err) || serverErr.Code == mysql.ER_COLUMNACCESS_DENIED_ERROR) {
+		_, err := c.session.QueryStrings(ctx, tracing, "SELECT * FROM "+QuoteTable(schema, name)+" LIMIT 0")
+		if serverErr, ok := errors.AsType[*mysql.MyError](err); ok && (IsMissingPrivilege(err) || serverErr.Code == mysql.ER_COLUMNACCESS_DENIED_ERROR) {
 			refusal.Err = cmp.Or(refusal.Err, error(serverMessage{serverErr}))
-			grants = append(grants, buildGrantSelectSQL(schema, name, user))
+			grants = append(grants, GrantSelectSQL(schema, name, user))
 		}
 	}
 	if len(grants) == 0 {
