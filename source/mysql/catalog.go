@@ -14,17 +14,18 @@ import (
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 // catalogClient queries the catalog of the server that a stream reads. All queries for one binlog
 // event share a connection, which is then closed. A long-lived connection would miss a later GRANT,
 // because a connection keeps the global privileges that its user had when it was opened.
 type catalogClient struct {
-	server  Pinned
-	current *Session // nil if not connected
+	server  server.Pinned
+	current *server.Session // nil if not connected
 }
 
-func (q *catalogClient) session(ctx context.Context) (*Session, error) {
+func (q *catalogClient) session(ctx context.Context) (*server.Session, error) {
 	if q.current == nil {
 		c, err := q.server.Connect(ctx)
 		if err != nil {
@@ -72,7 +73,7 @@ func (q *catalogClient) describeWithBinlogEnd(ctx context.Context, table string)
 		return info, &binlog.TransactionEnd{At: at}, err
 	}
 	file, offset, err := c.BinlogEnd(ctx)
-	if IsMissingPrivilege(err) {
+	if server.IsMissingPrivilege(err) {
 		return info, nil, nil
 	}
 	return info, &binlog.TransactionEnd{File: file, Offset: offset}, err
@@ -81,7 +82,7 @@ func (q *catalogClient) describeWithBinlogEnd(ctx context.Context, table string)
 // addHiddenColumns appends the columns that MariaDB writes to the binlog but hides from the
 // catalog: the implicit row_start and row_end of a system-versioned table, and a hash column for
 // each unique index on values that are too long for a B-tree.
-func addHiddenColumns(ctx context.Context, c *Session, table string, info *rows.TableInfo) error {
+func addHiddenColumns(ctx context.Context, c *server.Session, table string, info *rows.TableInfo) error {
 	where := catalogWhereClause(source.SplitName(table))
 	found, err := c.QueryStrings(ctx, "querying the hidden columns of "+table, "SELECT TABLE_TYPE, "+
 		"(SELECT COUNT(DISTINCT INDEX_NAME) FROM information_schema.STATISTICS"+where+" AND INDEX_TYPE = 'HASH' AND ENGINE <> 'MEMORY') FROM information_schema.TABLES"+where)
@@ -113,7 +114,7 @@ func describeSQL(schema, table string) []string {
 
 // describe returns a table with its columns and unique indexes, and the same in the form that
 // decoding its rows needs. Both are nil if the table does not exist.
-func describe(ctx context.Context, c *Session, table string) (*Table, *rows.TableInfo, error) {
+func describe(ctx context.Context, c *server.Session, table string) (*Table, *rows.TableInfo, error) {
 	t := &Table{}
 	t.Schema, t.Name = source.SplitName(table)
 	sql := describeSQL(t.Schema, t.Name)
@@ -154,8 +155,8 @@ func describe(ctx context.Context, c *Session, table string) (*Table, *rows.Tabl
 // RequireTableLevelPrivilege returns a fault if the user has only column-level privileges on the
 // table, in which case the catalog hides the other columns. The server denies SHOW CREATE TABLE to
 // exactly these users.
-func (t *Table) RequireTableLevelPrivilege(ctx context.Context, c *Session) error {
-	if IsMissingPrivilege(c.Exec(ctx, "reading a table definition", "SHOW CREATE TABLE "+t.QuotedName())) {
+func (t *Table) RequireTableLevelPrivilege(ctx context.Context, c *server.Session) error {
+	if server.IsMissingPrivilege(c.Exec(ctx, "reading a table definition", "SHOW CREATE TABLE "+t.QuotedName())) {
 		return t.HiddenColumnsFault(c.Server.User)
 	}
 
@@ -171,7 +172,7 @@ func (t *Table) HiddenColumnsFault(user string) *kafkasync.Fault {
 
 // GrantSelectSQL returns the statement that lets a user read the table.
 func (t *Table) GrantSelectSQL(user string) string {
-	return GrantSelectSQL(t.Schema, t.Name, user)
+	return server.GrantSelectSQL(t.Schema, t.Name, user)
 }
 
 // findEmptyTables returns the tables that have no rows. A table that is locked, or that the user
@@ -188,7 +189,7 @@ func (q *catalogClient) findEmptyTables(ctx context.Context, tables []string) (f
 // firstUnreadableTable returns the first table that the user may not read, or "" if there is none.
 func (q *catalogClient) firstUnreadableTable(ctx context.Context, tables []string) (found string, err error) {
 	err = q.probeTablesForRows(ctx, tables, 0, func(table string, _ int, err error) {
-		if found == "" && IsMissingPrivilege(err) {
+		if found == "" && server.IsMissingPrivilege(err) {
 			found = table
 		}
 	})
@@ -211,10 +212,10 @@ func (q *catalogClient) probeTablesForRows(ctx context.Context, tables []string,
 	if err := c.Exec(ctx, operation, "SET lock_wait_timeout = 1"); err != nil {
 		return err
 	}
-	limited, cancel := context.WithTimeout(ctx, QueryTimeout)
+	limited, cancel := context.WithTimeout(ctx, server.QueryTimeout)
 	defer cancel()
 	probe := func(schema, name string) []string {
-		return []string{fmt.Sprintf("SELECT 1 FROM %s LIMIT %d", QuoteTable(schema, name), limit)}
+		return []string{fmt.Sprintf("SELECT 1 FROM %s LIMIT %d", server.QuoteTable(schema, name), limit)}
 	}
 	c.Prefetch(limited, tables, probe)
 	for _, table := range tables {
@@ -242,7 +243,7 @@ func (q *catalogClient) describeSideEffects(ctx context.Context, selector source
 	if err != nil {
 		return "", err
 	}
-	in, is := QuoteText(schema), QuoteText(name)
+	in, is := server.QuoteText(schema), server.QuoteText(name)
 	operation := "checking which other tables a change of " + table + " affects"
 	rows, err := c.QueryStrings(ctx, operation, fmt.Sprintf(`SELECT TABLE_TYPE,
 		(SELECT COUNT(*) FROM information_schema.TRIGGERS WHERE EVENT_OBJECT_SCHEMA = %[1]s AND EVENT_OBJECT_TABLE = %[2]s),

@@ -10,6 +10,7 @@ import (
 	"github.com/go-mysql-org/go-mysql/mysql"
 
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 	"github.com/kafkasync/kafkasync/source/sqltree"
 )
 
@@ -98,12 +99,12 @@ func (t *Table) addIndexColumn(row []string) {
 }
 
 // LoadIndexes loads every index that can find rows by value, unique or not. Key is then meaningless.
-func (t *Table) LoadIndexes(ctx context.Context, c *Session) error {
+func (t *Table) LoadIndexes(ctx context.Context, c *server.Session) error {
 	where := catalogWhereClause(t.Schema, t.Name) + " AND INDEX_TYPE IN ('BTREE', 'HASH') ORDER BY INDEX_NAME, SEQ_IN_INDEX"
 	return t.load(ctx, c, indexesSQL(where, "FALSE", "''"), t.addIndexColumn)
 }
 
-func (t *Table) loadUniqueIndexes(ctx context.Context, c *Session, sql string) error {
+func (t *Table) loadUniqueIndexes(ctx context.Context, c *server.Session, sql string) error {
 	if err := t.load(ctx, c, sql, t.addIndexColumn); err != nil {
 		return err
 	}
@@ -112,7 +113,7 @@ func (t *Table) loadUniqueIndexes(ctx context.Context, c *Session, sql string) e
 }
 
 // moveKeyToFront puts the unique index that substitutes for a missing primary key first.
-func (t *Table) moveKeyToFront(ctx context.Context, c *Session) error {
+func (t *Table) moveKeyToFront(ctx context.Context, c *server.Session) error {
 	var candidates []string
 	for _, index := range t.Indexes {
 		if index.canServeAsKey() {
@@ -135,12 +136,12 @@ func (t *Table) moveKeyToFront(ctx context.Context, c *Session) error {
 
 // firstIndexInServerOrder returns which of the named indexes comes first in the server's order.
 // information_schema does not show that order.
-func firstIndexInServerOrder(ctx context.Context, c *Session, table string, names []string) (string, error) {
+func firstIndexInServerOrder(ctx context.Context, c *server.Session, table string, names []string) (string, error) {
 	if len(names) == 1 {
 		return names[0], nil
 	}
 	rows, err := c.QueryStrings(ctx, "listing the indexes of "+table, "SHOW INDEX FROM "+table)
-	if err != nil && !HasErrorCode(err, mysql.ER_NO_SUCH_TABLE) {
+	if err != nil && !server.HasErrorCode(err, mysql.ER_NO_SUCH_TABLE) {
 		return "", err
 	}
 	const name = 2
@@ -172,9 +173,9 @@ var (
 
 // LoadCascades reads SHOW CREATE TABLE, because information_schema shows a foreign key only to a
 // user who may change the table.
-func (t *Table) LoadCascades(ctx context.Context, c *Session) error {
+func (t *Table) LoadCascades(ctx context.Context, c *server.Session) error {
 	found, err := c.QueryStrings(ctx, "reading the foreign keys of "+t.FullName(), "SHOW CREATE TABLE "+t.QuotedName())
-	if IsMissingPrivilege(err) {
+	if server.IsMissingPrivilege(err) {
 		t.ColumnGrantsOnly = true
 		return nil
 	}

@@ -7,12 +7,13 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 // List returns the tables and views that the user can see, and those base tables among them that
 // the selector captures. It asks about all of them at once. The captured ones have everything
 // loaded but their size.
-func List(ctx context.Context, c *Session, selector source.Selector) (all, captured []*Table, err error) {
+func List(ctx context.Context, c *server.Session, selector source.Selector) (all, captured []*Table, err error) {
 	const operation = "inspecting the tables"
 	// The tables of the virtual databases never appear in the binlog.
 	const where = " WHERE TABLE_SCHEMA NOT IN ('information_schema', 'performance_schema')"
@@ -53,7 +54,7 @@ func List(ctx context.Context, c *Session, selector source.Selector) (all, captu
 	}
 
 	c.Prefetch(ctx, slicesx.Map(captured, (*Table).FullName), func(schema, name string) []string {
-		return []string{"SHOW CREATE TABLE " + QuoteTable(schema, name)}
+		return []string{"SHOW CREATE TABLE " + server.QuoteTable(schema, name)}
 	})
 	for _, t := range captured {
 		if err := cmp.Or(t.moveKeyToFront(ctx, c), t.LoadCascades(ctx, c)); err != nil {
@@ -71,7 +72,7 @@ func SystemSchemas() []string {
 }
 
 // listCapturedTables lists the existing tables that a rule captures.
-func listCapturedTables(ctx context.Context, c *Session, selector source.Selector) ([]string, error) {
+func listCapturedTables(ctx context.Context, c *server.Session, selector source.Selector) ([]string, error) {
 	rows, err := c.QueryStrings(ctx, "listing the tables",
 		"SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES WHERE TABLE_TYPE IN ('BASE TABLE', 'SYSTEM VERSIONED') ORDER BY 1, 2")
 	if err != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 // Table is what information_schema says about a table. Each query costs time, so a function that
@@ -50,7 +51,7 @@ type Column struct {
 func (t *Table) FullName() string { return source.FullName(t.Schema, t.Name) }
 
 // QuotedName returns the table's name for SQL.
-func (t *Table) QuotedName() string { return QuoteTable(t.Schema, t.Name) }
+func (t *Table) QuotedName() string { return server.QuoteTable(t.Schema, t.Name) }
 
 // IsBaseTable reports whether t is a base table, rather than a view or a sequence.
 func (t *Table) IsBaseTable() bool { return t.Kind == "BASE TABLE" || t.Kind == "SYSTEM VERSIONED" }
@@ -181,7 +182,7 @@ func number(text string) int {
 }
 
 // load runs a query about this table, and adds each row.
-func (t *Table) load(ctx context.Context, c *Session, sql string, add func(row []string)) error {
+func (t *Table) load(ctx context.Context, c *server.Session, sql string, add func(row []string)) error {
 	found, err := c.QueryStrings(ctx, "reading the definition of "+t.FullName(), sql)
 	for _, row := range found {
 		add(row)
@@ -192,7 +193,7 @@ func (t *Table) load(ctx context.Context, c *Session, sql string, add func(row [
 
 // find runs a tablesSQL query for one table, and loads the table's columns. It returns nil if there
 // is no such table.
-func find(ctx context.Context, c *Session, schema, name, sql string) (*Table, error) {
+func find(ctx context.Context, c *server.Session, schema, name, sql string) (*Table, error) {
 	found, err := c.QueryStrings(ctx, "reading the definition of "+source.FullName(schema, name), sql)
 	if err != nil || len(found) == 0 {
 		return nil, err
@@ -203,12 +204,12 @@ func find(ctx context.Context, c *Session, schema, name, sql string) (*Table, er
 }
 
 // Find returns a table or a view with its kind, engine and columns, or nil if the user sees none.
-func Find(ctx context.Context, c *Session, schema, name string) (*Table, error) {
+func Find(ctx context.Context, c *server.Session, schema, name string) (*Table, error) {
 	return find(ctx, c, schema, name, tablesSQL(catalogWhereClause(schema, name), "0", "0"))
 }
 
 // LoadSQL returns the statements of Load, for prefetching.
-func LoadSQL(c *Session, schema, name string) []string {
+func LoadSQL(c *server.Session, schema, name string) []string {
 	invisible := "IS_VISIBLE = 'NO'"
 	if c.MariaDB() {
 		invisible = "IGNORED = 'YES'"
@@ -224,7 +225,7 @@ func LoadSQL(c *Session, schema, name string) []string {
 
 // Load returns a base table with what reading its rows needs: its size, columns and unique indexes.
 // It fails if the user sees no such table.
-func Load(ctx context.Context, c *Session, table string) (*Table, error) {
+func Load(ctx context.Context, c *server.Session, table string) (*Table, error) {
 	schema, name := source.SplitName(table)
 	sql := LoadSQL(c, schema, name)
 
@@ -233,7 +234,7 @@ func Load(ctx context.Context, c *Session, table string) (*Table, error) {
 		return nil, err
 	}
 	if t == nil || len(t.Columns) == 0 {
-		return nil, faults.SQLFix(GrantSelectSQL(schema, name, c.Server.User), " -- if the table exists").
+		return nil, faults.SQLFix(server.GrantSelectSQL(schema, name, c.Server.User), " -- if the table exists").
 			ToRetryableFault(fmt.Sprintf("there is no table %s, or user %s has no privileges on it", table, c.Server.Login))
 	}
 
@@ -245,7 +246,7 @@ func Load(ctx context.Context, c *Session, table string) (*Table, error) {
 // clause adds a binary comparison.
 func catalogWhereClause(schema, table string) string {
 	return fmt.Sprintf(" WHERE TABLE_SCHEMA = %[1]s AND TABLE_NAME = %[2]s AND CAST(TABLE_SCHEMA AS BINARY) = CAST(%[1]s AS BINARY) AND CAST(TABLE_NAME AS BINARY) = CAST(%[2]s AS BINARY)",
-		QuoteText(schema), QuoteText(table))
+		server.QuoteText(schema), server.QuoteText(table))
 }
 
 // invalidTableRuleFault returns the fault for a rule in the config file that does not fit its

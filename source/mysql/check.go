@@ -10,6 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/findings"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 // CheckOptions holds the pipeline settings that Check needs in addition to Config.
@@ -37,7 +38,7 @@ type CheckOptions struct {
 //
 // If a Fix begins with SQL, the whole Fix is SQL, and its remarks are SQL comments. An
 // administrator must run that SQL if the database user lacks the privileges.
-func Check(ctx context.Context, cfg Config, sel source.Selector, opts CheckOptions) []kafkasync.Finding {
+func Check(ctx context.Context, cfg server.Config, sel source.Selector, opts CheckOptions) []kafkasync.Finding {
 	r := &report{opts: opts}
 	c := &checker{report: r, settings: settingsChecker{r}, sel: sel, serverID: cfg.ServerID}
 
@@ -49,7 +50,7 @@ func Check(ctx context.Context, cfg Config, sel source.Selector, opts CheckOptio
 type report struct {
 	findings.List
 
-	dialer *Dialer
+	dialer *server.Dialer
 	opts   CheckOptions
 }
 
@@ -66,19 +67,19 @@ type checker struct {
 	dumps   *dumper
 	servers *chooser
 
-	conn   *Session
+	conn   *server.Session
 	server checkedServer
 	// resumeErr is why none of the URL's servers can resume from the checkpoint. It is nil if one
 	// can, or if that is unknown.
 	resumeErr error
 }
 
-func (c *checker) run(ctx context.Context, probe Config) {
+func (c *checker) run(ctx context.Context, probe server.Config) {
 	// MariaDB disconnects a binlog reader when another one connects with the same server id.
 	probe.ServerID = math.MaxUint32 - rand.Uint32N(1<<20)
 
 	var err error
-	if c.dialer, err = NewDialer(probe, c.opts.Pipeline, "kafkasync check", slog.New(slog.DiscardHandler)); err != nil {
+	if c.dialer, err = server.NewDialer(probe, c.opts.Pipeline, "kafkasync check", slog.New(slog.DiscardHandler)); err != nil {
 		c.reportFailure("M27", err)
 		return
 	}

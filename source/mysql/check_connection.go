@@ -5,6 +5,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 // connect checks each server in the URL, and keeps the connection to the one that a pipeline would
@@ -37,9 +38,9 @@ func (c *checker) connect(ctx context.Context) bool {
 		}
 		return false
 	}
-	c.Okf("M02", "the server is %s", map[string]string{MySQL: "MySQL", MariaDB: "MariaDB"}[c.dialer.Flavour])
+	c.Okf("M02", "the server is %s", map[string]string{server.MySQL: "MySQL", server.MariaDB: "MariaDB"}[c.dialer.Flavour])
 	c.Okf("M01", "the server version is %s", c.server.Version)
-	if IsReadOnly(c.server.Variables["read_only"]) {
+	if server.IsReadOnly(c.server.Variables["read_only"]) {
 		c.Okf("M11", "the server is read-only; kafkasync reads from it because it is the only host in the URL")
 	}
 	return true
@@ -71,8 +72,8 @@ func (c *checker) findHostToResumeFrom(ctx context.Context) string {
 
 // connectAndCheckServer connects to one server and checks its flavour and version. The connection
 // is nil if a check fails.
-func (c *checker) connectAndCheckServer(ctx context.Context, host string) (*Session, checkedServer) {
-	limit, cancel := context.WithTimeout(ctx, ConnectTimeout)
+func (c *checker) connectAndCheckServer(ctx context.Context, host string) (*server.Session, checkedServer) {
+	limit, cancel := context.WithTimeout(ctx, server.ConnectTimeout)
 	defer cancel()
 	conn, err := c.dialer.Authenticate(limit, host)
 	if err != nil {
@@ -136,7 +137,7 @@ func (c *checker) checkForLoadBalancer(ctx context.Context) {
 	if c.dialer.Identify(ctx, c.conn) != nil {
 		return // checkBinlogAccess reports this error
 	}
-	limit, cancel := context.WithTimeout(ctx, ConnectTimeout)
+	limit, cancel := context.WithTimeout(ctx, server.ConnectTimeout)
 	defer cancel()
 	second, err := c.dialer.ConnectTo(limit, c.server.Host)
 	if err != nil {
@@ -155,7 +156,7 @@ func (c *checker) checkForLoadBalancer(ctx context.Context) {
 
 func (c *checker) checkClock(ctx context.Context) {
 	var clock source.Clock
-	if err := ObserveClock(ctx, c.conn, &clock); err != nil {
+	if err := server.ObserveClock(ctx, c.conn, &clock); err != nil {
 		c.reportFailure("M28", err)
 		return
 	}

@@ -7,11 +7,12 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 // checkerOf returns a checker for a URL with two servers.
 func checkerOf(flavour string) settingsChecker {
-	return settingsChecker{&report{dialer: &Dialer{Flavour: flavour, Hosts: []string{"db", "other"}}}}
+	return settingsChecker{&report{dialer: &server.Dialer{Flavour: flavour, Hosts: []string{"db", "other"}}}}
 }
 
 func TestCheckVersion_AcceptsDocumentedVersions(t *testing.T) {
@@ -19,10 +20,10 @@ func TestCheckVersion_AcceptsDocumentedVersions(t *testing.T) {
 		flavour, version string
 		want             bool
 	}{
-		{MySQL, "5.7.44", false}, {MySQL, "8.0.11", true}, {MariaDB, "10.5.29-MariaDB", false}, {MariaDB, "10.6.1-MariaDB", true},
+		{server.MySQL, "5.7.44", false}, {server.MySQL, "8.0.11", true}, {server.MariaDB, "10.5.29-MariaDB", false}, {server.MariaDB, "10.6.1-MariaDB", true},
 	} {
 		c := checkerOf(tt.flavour)
-		if got := c.checkVersion(checkedServer{Facts: Facts{Version: tt.version}}); got != tt.want {
+		if got := c.checkVersion(checkedServer{Facts: server.Facts{Version: tt.version}}); got != tt.want {
 			t.Errorf("%s %s: got %t, want %t", tt.flavour, tt.version, got, tt.want)
 		}
 	}
@@ -42,11 +43,11 @@ func TestBinlogRetention_IsDerivedFromServerExpiryVariables(t *testing.T) {
 		{map[string]string{seconds: "0", days: "0"}, 0, ""},
 		{map[string]string{seconds: "172800", "binlog_expire_logs_auto_purge": "OFF"}, 0, ""},
 	} {
-		f := checkedServer{Facts: Facts{Variables: tt.variables}}
+		f := checkedServer{Facts: server.Facts{Variables: tt.variables}}
 		if got, err := f.BinlogRetention(); got != tt.want || err != nil {
 			t.Errorf("%v: got %v (%v), want %v", tt.variables, got, err, tt.want)
 		}
-		c := checkerOf(MySQL)
+		c := checkerOf(server.MySQL)
 		c.checkRetention(f)
 		if fix, _, _ := strings.Cut(c.All()[0].Fix, " -- "); fix != tt.fix {
 			t.Errorf("%v: got the fix %q, want %q", tt.variables, fix, tt.fix)
@@ -58,14 +59,14 @@ func TestBinlogRetention_IsDerivedFromServerExpiryVariables(t *testing.T) {
 // otherwise healthy settings.
 func findingFor(id, version string, purgedAt time.Duration, variables map[string]string) kafkasync.Finding {
 	f := checkedServer{oldestBinlogAge: purgedAt}
-	f.Facts = Facts{Host: "db", Version: version, Variables: map[string]string{
+	f.Facts = server.Facts{Host: "db", Version: version, Variables: map[string]string{
 		"log_bin": "ON", "binlog_format": "ROW", "binlog_row_metadata": "FULL", "gtid_mode": "ON", "sync_binlog": "1", "binlog_expire_logs_seconds": "2592000",
 	}}
 	maps.Copy(f.Variables, variables)
-	f.RDS.Detected = f.DetectProvider() == rds || f.DetectProvider() == Aurora
-	c := checkerOf(MySQL)
+	f.RDS.Detected = variables["datadir"] != "" || variables["aurora_version"] != ""
+	c := checkerOf(server.MySQL)
 	if strings.Contains(version, "MariaDB") {
-		c = checkerOf(MariaDB)
+		c = checkerOf(server.MariaDB)
 	}
 	c.checkBinlogSettings(f)
 	c.checkGTIDSettings(f)
@@ -107,7 +108,7 @@ func TestCheck_SuggestedRemediesMatchHostingProvider(t *testing.T) {
 			t.Errorf("%s %v: got %+v, want the fix %q", tt.version, tt.variables, got, tt.want)
 		}
 		for name := range tt.variables {
-			if !strings.Contains(variablesSQL, "'"+name+"'") {
+			if !strings.Contains(server.VariablesSQL, "'"+name+"'") {
 				t.Errorf("no server is asked for %s", name)
 			}
 		}
@@ -143,7 +144,7 @@ func TestCheckRetention_ReportsServerThatDeletesBinlogFilesTooSoon(t *testing.T)
 }
 
 func TestRetention_WarnsIfServerNeverPurgesBinlog(t *testing.T) {
-	f := Facts{Variables: map[string]string{"binlog_space_limit": "5242880", "slave_connections_needed_for_purge": "1"}}
+	f := server.Facts{Variables: map[string]string{"binlog_space_limit": "5242880", "slave_connections_needed_for_purge": "1"}}
 	for _, want := range []string{"older than 10 days or more than 5 MiB behind the end of the binlog", "The server's disk may also fill up"} {
 		if got := f.DescribeChangesAtRisk(240 * time.Hour); !strings.Contains(got, want) {
 			t.Errorf("got %q, want %q in it", got, want)

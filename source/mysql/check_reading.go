@@ -14,6 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/findings"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 // checkExcessPrivileges reports a user who has all privileges. The pipeline still works, so this is
@@ -48,9 +49,9 @@ func adviceToGrantSelect(sel source.Selector, user string) faults.Fix {
 		case schema == "":
 			return faults.SQLFix("GRANT SELECT ON *.* TO "+user+";", " -- or grant SELECT on the captured tables only")
 		case table == "":
-			grants = append(grants, "GRANT SELECT ON "+QuoteName(schema)+".* TO "+user+";")
+			grants = append(grants, "GRANT SELECT ON "+server.QuoteName(schema)+".* TO "+user+";")
 		default:
-			grants = append(grants, GrantSelectSQL(schema, table, user))
+			grants = append(grants, server.GrantSelectSQL(schema, table, user))
 		}
 	}
 	slices.Sort(grants)
@@ -76,7 +77,7 @@ func (c *checker) checkBinlogAccess(ctx context.Context, captured []*Table) {
 		_, err = c.conn.BinlogFiles(ctx)
 	}
 	switch {
-	case IsMissingPrivilege(err):
+	case server.IsMissingPrivilege(err):
 		c.ErrorWithSQLFixf("M19", "the current binlog position cannot be queried", c.dialer.AdviceToGrantReplication(c.server.User), "user %s lacks the privilege %s", c.server.User, c.dialer.BinlogStatusPrivilege())
 		return
 	case err != nil:
@@ -91,7 +92,7 @@ func (c *checker) checkBinlogAccess(ctx context.Context, captured []*Table) {
 	limit, cancel := context.WithTimeout(ctx, 15*time.Second)
 	defer cancel()
 	switch _, err := c.servers.serverForSeek(limit, from); {
-	case IsMissingPrivilege(err):
+	case server.IsMissingPrivilege(err):
 		c.ErrorWithSQLFixf("M19", "the server sends its binlog only to users with this privilege", c.dialer.AdviceToGrantReplication(c.server.User), "user %s lacks the privilege REPLICATION SLAVE", c.server.User)
 	case err != nil:
 		c.reportFailure("M18", err)
@@ -251,7 +252,7 @@ func (c *checker) checkCompressionAndXAUse(ctx context.Context) {
 }
 
 // queryStatusVariable returns a global status variable, or "0" if the server does not have it.
-func queryStatusVariable(ctx context.Context, c *Session, name string) (string, error) {
+func queryStatusVariable(ctx context.Context, c *server.Session, name string) (string, error) {
 	rows, err := c.QueryStrings(ctx, "reading the status variable "+name, "SHOW GLOBAL STATUS LIKE '"+name+"'")
 	if err != nil || len(rows) == 0 {
 		return "0", err

@@ -8,18 +8,19 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 // checkReplica checks that the server, if it is a replica, logs the changes of its primary.
 func (c *checker) checkReplica(ctx context.Context) {
 	status, _ := c.conn.Server.ReplicationStatusQueries()
 	rows, err := c.conn.QueryStrings(ctx, "checking whether the server is a replica", status)
-	replica := len(rows) > 0 || IsMissingPrivilege(err) && c.server.Variables["gtid_slave_pos"] != ""
+	replica := len(rows) > 0 || server.IsMissingPrivilege(err) && c.server.Variables["gtid_slave_pos"] != ""
 	if replica {
 		c.settings.checkReplicaSettings(c.server)
 	}
 	switch {
-	case IsMissingPrivilege(err):
+	case server.IsMissingPrivilege(err):
 		c.Hintf("M11", "if the server is a replica that has lost its primary or does not log replicated changes, those changes are not published",
 			"GRANT "+c.chooseByFlavour("REPLICATION CLIENT", "REPLICA MONITOR")+" ON *.* TO "+c.server.User+";",
 			"the user lacks the privilege to check whether the server is a replica")
@@ -68,7 +69,7 @@ func (f checkedServer) disabledReplicaLoggingVariable() string {
 func (c settingsChecker) checkReplicaSettings(f checkedServer) {
 	if name := f.disabledReplicaLoggingVariable(); name != "" {
 		c.Errorf("M11", "the primary's changes are not in the replica's binlog, and would not be published",
-			c.withPipelineName(f.AdviceToSetAndRestart(name+"=ON")+", or read from the primary"+BackfillHint),
+			c.withPipelineName(f.AdviceToSetAndRestart(name+"=ON")+", or read from the primary"+server.BackfillHint),
 			"%s is a replica, and does not log replicated changes: %s is OFF", f.displayName(), name)
 	}
 	c.Okf("M11", "the server is a replica, and logs replicated changes")
@@ -90,13 +91,13 @@ func (c settingsChecker) checkGaleraNode(f checkedServer) {
 		return
 	}
 	if !f.IsEnabled("log_slave_updates") {
-		c.Errorf("R08", "writes to the other servers of the cluster are not in this server's binlog, and would not be published", c.withPipelineName(AdviceToEditOptionFile("log_slave_updates=ON")+BackfillHint),
+		c.Errorf("R08", "writes to the other servers of the cluster are not in this server's binlog, and would not be published", c.withPipelineName(server.AdviceToEditOptionFile("log_slave_updates=ON")+server.BackfillHint),
 			"%s is a member of a Galera cluster, and logs only its own writes: log_slave_updates is OFF", f.displayName())
 	}
 	if !f.IsEnabled("wsrep_gtid_mode") {
 		c.Warnf("R08", "each server of the cluster numbers transactions differently. After a failover, "+
 			"the pipeline cannot find its stored position, so it resends all tables or stops",
-			AdviceToEditOptionFile("wsrep_gtid_mode=ON, wsrep_gtid_domain_id (the same on all servers) and gtid_domain_id (different on each server)"),
+			server.AdviceToEditOptionFile("wsrep_gtid_mode=ON, wsrep_gtid_domain_id (the same on all servers) and gtid_domain_id (different on each server)"),
 			"%s is a member of a Galera cluster, and wsrep_gtid_mode is OFF", f.displayName())
 	}
 	c.Okf("R08", "the server logs all writes of its Galera cluster, with the cluster's GTIDs")
@@ -153,7 +154,7 @@ func (c *checker) checkServerIDConflicts(ctx context.Context) {
 	_, readers := c.conn.Server.ReplicationStatusQueries()
 	rows, err := c.conn.QueryStrings(ctx, "listing the binlog readers", readers)
 	switch {
-	case IsMissingPrivilege(err):
+	case server.IsMissingPrivilege(err):
 		c.Okf("M10", "the pipeline's server_id differs from the server's; other binlog readers were not checked, "+
 			"because the user lacks the privilege to list them")
 		return

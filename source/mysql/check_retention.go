@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 const (
@@ -82,7 +83,7 @@ func (c settingsChecker) checkRDSRetention(f checkedServer) {
 		c.Hintf("M14", why, "GRANT SELECT ON mysql.rds_configuration TO "+f.User+
 			"; -- or check the retention yourself: CALL mysql.rds_show_configuration;",
 			"the user lacks the privilege to check how long RDS keeps the binlog of %s", f.Host)
-	case f.RDS.Hours == "" && f.DetectProvider() == Aurora:
+	case f.RDS.Hours == "" && f.DetectProvider() == server.Aurora:
 		c.Errorf("M14", why, fix, "Aurora may delete its binlog at any time, and usually does within a day")
 	case f.RDS.Hours == "":
 		c.Errorf("M14", why, fix, "RDS deletes binlog files within minutes: 'binlog retention hours' is not set")

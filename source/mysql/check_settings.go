@@ -1,12 +1,16 @@
 package mysql
 
-import "time"
+import (
+	"time"
+
+	"github.com/kafkasync/kafkasync/source/mysql/server"
+)
 
 // checkedServer is one of the servers in the URL.
 type checkedServer struct {
-	Facts
+	server.Facts
 
-	role            Role
+	role            server.Role
 	standby         bool          // one of several servers in the URL, and not the one that is read
 	oldestBinlogAge time.Duration // see checker.oldestBinlogAge; 0 if unknown
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/findings"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 // tableChecker checks the tables against the rules of the config file.
@@ -28,7 +29,7 @@ type tableChecker struct {
 	transactionalEngines []string
 }
 
-func (c *tableChecker) load(ctx context.Context, conn *Session) (err error) {
+func (c *tableChecker) load(ctx context.Context, conn *server.Session) (err error) {
 	if c.tables, c.captured, err = List(ctx, conn, c.sel); err != nil {
 		return err
 	}
@@ -79,7 +80,7 @@ func (c *tableChecker) reportUnmatchedRule(name string, all []string) {
 		return
 	}
 	schema, table := source.SplitName(name)
-	fix := faults.SQLFix(GrantSelectSQL(schema, table, c.server.User), " -- if the table does not exist, create it, or remove the rule from the config file")
+	fix := faults.SQLFix(server.GrantSelectSQL(schema, table, c.server.User), " -- if the table does not exist, create it, or remove the rule from the config file")
 	if misspelled := findings.MissingTableAdvice(name, all, ""); misspelled != "" {
 		fix = faults.Fix{Text: misspelled}
 	}
@@ -176,14 +177,14 @@ func (c *tableChecker) consequenceOfUnpublishableTable(t *Table, fixableInConfig
 func adviceToAddPrimaryKey(t *Table) string {
 	return fmt.Sprintf("ALTER TABLE %s ADD COLUMN %s BIGINT UNSIGNED NOT NULL AUTO_INCREMENT PRIMARY KEY; -- this rewrites the table. "+
 		"Alternatively, in the table's rule, set key: to columns that are NOT NULL and unique together, or set skip: true",
-		t.QuotedName(), QuoteName(t.UnusedColumnName()))
+		t.QuotedName(), server.QuoteName(t.UnusedColumnName()))
 }
 
 // checkColumnDecodable checks that the values of a column can be decoded from the binlog.
 func (c *tableChecker) checkColumnDecodable(t *Table, column *Column) {
 	if column != nil && strings.Contains(column.Type, "COMPRESSED") {
 		c.Errorf("R05", c.consequenceOfUnpublishableTable(t, true), fmt.Sprintf("ALTER TABLE %s MODIFY %s %s; -- or remove the column from key: and payload: in the rule",
-			t.QuotedName(), QuoteName(column.Name), strings.TrimSpace(stripCompressedComment(column.Type))),
+			t.QuotedName(), server.QuoteName(column.Name), strings.TrimSpace(stripCompressedComment(column.Type))),
 			"column %q of %s is COMPRESSED, so kafkasync cannot read its values from the binlog", column.Name, t.FullName())
 	}
 }
@@ -203,7 +204,7 @@ func stripCompressedComment(columnType string) string {
 func (c *tableChecker) checkKeyColumn(t *Table, column *Column) {
 	if column.Nullable {
 		c.Errorf("M21", "a row without a key cannot be published", fmt.Sprintf("ALTER TABLE %s MODIFY %s %s NOT NULL; -- keep the rest of the column definition",
-			t.QuotedName(), QuoteName(column.Name), column.Type), "the key column %q of %s may be NULL", column.Name, t.FullName())
+			t.QuotedName(), server.QuoteName(column.Name), column.Type), "the key column %q of %s may be NULL", column.Name, t.FullName())
 	}
 	if t.Key() != nil && slices.ContainsFunc(t.Indexes[0].Parts, func(p IndexPart) bool { return p.Prefix && p.Column == column.Name }) {
 		c.Hintf("M21", "the Kafka message key contains the whole column value, not just the prefix", "",
@@ -216,11 +217,11 @@ func (c *tableChecker) checkKeyColumn(t *Table, column *Column) {
 	switch {
 	case column.DataType == "float":
 		c.Warnf("M22", "a FLOAT does not exactly equal the decimal value in the message, so a consumer that queries by that value finds no row",
-			fmt.Sprintf("ALTER TABLE %s MODIFY %s DOUBLE NOT NULL; -- or DECIMAL", t.QuotedName(), QuoteName(column.Name)), "the key column %q of %s is a %s", column.Name, t.FullName(), column.DataType)
+			fmt.Sprintf("ALTER TABLE %s MODIFY %s DOUBLE NOT NULL; -- or DECIMAL", t.QuotedName(), server.QuoteName(column.Name)), "the key column %q of %s is a %s", column.Name, t.FullName(), column.DataType)
 	case !column.IsEnumOrSet() && column.IsCaseInsensitive(): // labels keep the spelling of the definition
 		c.Warnf("M22", "'A' and 'a' are the same key in the database, but different keys in Kafka and in a consumer's store. "+
 			"An update that changes only the case leaves a stale row under the old key",
-			fmt.Sprintf("ALTER TABLE %s MODIFY %s %s COLLATE %s_bin NOT NULL", t.QuotedName(), QuoteName(column.Name), column.Type, column.Charset)+binary,
+			fmt.Sprintf("ALTER TABLE %s MODIFY %s %s COLLATE %s_bin NOT NULL", t.QuotedName(), server.QuoteName(column.Name), column.Type, column.Charset)+binary,
 			"the key column %q of %s has the collation %s, which is case-insensitive", column.Name, t.FullName(), column.Collation)
 	}
 }
@@ -258,7 +259,7 @@ func (c *tableChecker) checkCascades() {
 				fmt.Sprintf("ALTER TABLE %s DROP FOREIGN KEY %s; -- then add the foreign key again without %s, and have the application "+
 					"change the child rows. Or keep the foreign key and set refresh: 1d in the table's rule, "+
 					"which resends all rows once a day. %s",
-					t.QuotedName(), QuoteName(link.Name), actions, instead), "foreign key %s of %s (%s) changes rows when %s changes", link.Name, t.FullName(), actions, strings.Join(link.Parent, "."))
+					t.QuotedName(), server.QuoteName(link.Name), actions, instead), "foreign key %s of %s (%s) changes rows when %s changes", link.Name, t.FullName(), actions, strings.Join(link.Parent, "."))
 		}
 	}
 	c.Okf(id, "no cascading foreign key (CASCADE or SET NULL) changes the captured tables")

@@ -8,6 +8,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 // tableListing holds the captured tables that exist on the server, and the end position of the
@@ -20,7 +21,7 @@ type tableListing struct {
 }
 
 // listTablesAndBinlogEnd lists the captured tables, and only then asks where the binlog ends.
-func listTablesAndBinlogEnd(ctx context.Context, c *Session, selector source.Selector) (*tableListing, error) {
+func listTablesAndBinlogEnd(ctx context.Context, c *server.Session, selector source.Selector) (*tableListing, error) {
 	tables, err := listCapturedTables(ctx, c, selector)
 	if err != nil {
 		return nil, err
@@ -44,7 +45,7 @@ func listTablesAndBinlogEnd(ctx context.Context, c *Session, selector source.Sel
 }
 
 // queryOwnedGTIDs returns gtid_owned as a set.
-func queryOwnedGTIDs(ctx context.Context, c *Session) (gtid.Set, error) {
+func queryOwnedGTIDs(ctx context.Context, c *server.Session) (gtid.Set, error) {
 	ids, err := c.QueryCommittingGTIDs(ctx)
 	if err != nil {
 		return gtid.Set{}, err

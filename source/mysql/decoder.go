@@ -11,6 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/events"
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 // decoder converts binlog events to batches of changes. It blocks only to query the server's
@@ -29,7 +30,7 @@ type decoder struct {
 }
 
 // newDecoder returns a decoder for the binlog of a server, from the cursor's position on.
-func newDecoder(from Info, cur *cursor, client *catalogClient, captured *captureState, coverage *capturedTableTracker) *decoder {
+func newDecoder(from server.Info, cur *cursor, client *catalogClient, captured *captureState, coverage *capturedTableTracker) *decoder {
 	statements := &statementHandler{
 		lowerCaseNames: from.LowerCaseNames,
 		selector:       captured.selector,
@@ -139,7 +140,7 @@ func (dec *decoder) handleOtherEvent(ctx context.Context, e *events.Event) error
 		return dec.coverage.skipUnreadableEvent(ctx, dec.cursor.at, &kafkasync.Fault{
 			Class: kafkasync.Stop, What: fmt.Sprintf("the binlog contains an event of kind %d (%s), "+
 				"which this version of kafkasync does not support", kind, kind),
-			Risk: "any row changes in the unsupported event", Fix: "install a newer version of kafkasync; or run " + FixNewSlot,
+			Risk: "any row changes in the unsupported event", Fix: "install a newer version of kafkasync; or run " + server.FixNewSlot,
 		}, tables...)
 	}
 }
@@ -149,7 +150,7 @@ func (dec *decoder) handleOtherEvent(ctx context.Context, e *events.Event) error
 func (dec *decoder) handleIncident(ctx context.Context, e *events.Event) error {
 	err := dec.coverage.skipUnreadableEvent(ctx, dec.cursor.at, &kafkasync.Fault{
 		Class: kafkasync.Stop, What: "the server has recorded in its binlog that changes are missing (an incident event)",
-		Risk: "changes that the server could not log", Fix: FixNewSlot,
+		Risk: "changes that the server could not log", Fix: server.FixNewSlot,
 	}, dec.coverage.capturedTables()...)
 	if err != nil || !dec.tx.open || dec.tx.untilCommit {
 		return err
@@ -235,8 +236,8 @@ func (dec *decoder) addRows(ctx context.Context, b *source.Batch, e *events.Even
 	case errors.Is(err, rows.ErrPartial):
 		err = &kafkasync.Fault{
 			Class: kafkasync.Stop, What: "a row of " + d.table.Name + " cannot be read", Err: err, Risk: "the change to this row",
-			Fix: AdviceToSetVariable("binlog_row_value_options = ''") + ". To get past the changes that are already in the binlog, " +
-				"temporarily remove the column from payload: in the table's rule, or run " + FixNewSlot,
+			Fix: server.AdviceToSetVariable("binlog_row_value_options = ''") + ". To get past the changes that are already in the binlog, " +
+				"temporarily remove the column from payload: in the table's rule, or run " + server.FixNewSlot,
 		}
 	case callbackErr == nil && d.fromCatalog:
 		dec.rowsAlreadyBatched = 0
@@ -284,7 +285,7 @@ func missingKeyFault(table, column string) *kafkasync.Fault {
 		Class: kafkasync.Stop, What: fmt.Sprintf("the binlog does not contain column %q of a row of %s, but the message key needs that column",
 			column, table),
 		Risk: "the change to this row",
-		Fix: AdviceToSetVariable("binlog_row_image = 'FULL'") + ". To get past the changes that are already in the binlog, " +
-			"temporarily remove the column from key: and payload: in the table's rule, or run " + FixNewSlot,
+		Fix: server.AdviceToSetVariable("binlog_row_image = 'FULL'") + ". To get past the changes that are already in the binlog, " +
+			"temporarily remove the column from key: and payload: in the table's rule, or run " + server.FixNewSlot,
 	}
 }

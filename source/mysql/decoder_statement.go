@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/ddl"
 	"github.com/kafkasync/kafkasync/source/mysql/events"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 // uncapturedTable is a table that is not captured, but was changed by DML that the binlog contains
@@ -87,8 +88,8 @@ func statementBasedBinlogFault(table, redactedSQL string) *kafkasync.Fault {
 		Class: kafkasync.Stop, Err: errors.New(redactedSQL),
 		What: fmt.Sprintf("a change of %s was written to the binlog as a statement instead of as rows", table),
 		Risk: "the rows of " + table + " that this statement changed",
-		Fix: "SET GLOBAL binlog_format = 'ROW' (" + HostedHint + "), and reconnect all clients, since sessions keep the old value; " +
-			"then run " + FixNewSlot,
+		Fix: "SET GLOBAL binlog_format = 'ROW' (" + server.HostedHint + "), and reconnect all clients, since sessions keep the old value; " +
+			"then run " + server.FixNewSlot,
 	}
 }
 

@@ -21,6 +21,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 	"github.com/kafkasync/kafkasync/source/mysql/ddl"
 	"github.com/kafkasync/kafkasync/source/mysql/events"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
@@ -52,7 +53,7 @@ func decoderWithState(kind binlog.Kind, memory source.PipelineState, skips bool)
 	log := slog.New(slog.DiscardHandler)
 	captured := newCaptureState(nil, skips, log)
 	coverage := captured.newTracker(memory, readableTables{}, "", &tableListing{})
-	return newDecoder(Info{Flavour: MySQL}, &cursor{at: binlog.Position{Kind: kind}, log: log}, nil, captured, coverage)
+	return newDecoder(server.Info{Flavour: MySQL}, &cursor{at: binlog.Position{Kind: kind}, log: log}, nil, captured, coverage)
 }
 
 // stateCapturing returns the state of a pipeline that has always captured the tables.

@@ -17,6 +17,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 	"github.com/kafkasync/kafkasync/source/mysql/events"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 // transaction is the state of the transaction being read, from its GTID event to its last event.
@@ -81,7 +82,7 @@ func (cur *cursor) beginMySQLTransaction(e *events.Event) error {
 	}
 	if e.Header.EventType == replication.ANONYMOUS_GTID_EVENT {
 		if cur.at.Kind == binlog.KindMySQL {
-			fault, _ := FaultForBinlogReadError("anonymous transaction")
+			fault, _ := server.FaultForBinlogReadError("anonymous transaction")
 			return fault
 		}
 		return nil

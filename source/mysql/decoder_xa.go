@@ -15,6 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 	"github.com/kafkasync/kafkasync/source/mysql/events"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 // maxPreparedXABytes limits the memory for prepared XA transactions, in bytes of binlog events.
@@ -106,7 +107,7 @@ func (p *preparedXA) buffer(xid string, e *events.Event) error {
 		return &kafkasync.Fault{
 			Class: kafkasync.Stop, What: fmt.Sprintf("the prepared XA transactions hold more than %d MiB", maxPreparedXABytes>>20),
 			Risk: "the changes of these transactions, which kafkasync must hold in memory until they commit",
-			Fix:  "commit or roll back the prepared transactions (XA RECOVER lists them), and use smaller XA transactions; then run " + FixNewSlot,
+			Fix:  "commit or roll back the prepared transactions (XA RECOVER lists them), and use smaller XA transactions; then run " + server.FixNewSlot,
 		}
 	}
 	p.bytes += len(e.Raw)

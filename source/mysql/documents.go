@@ -12,25 +12,26 @@ import (
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 // database runs the queries of stores on the servers of a URL.
 type database struct {
-	dialer   *Dialer
+	dialer   *server.Dialer
 	selector source.Selector
 }
 
 // newDatabase returns a database whose tables are keyed as the selector says. It does not connect.
-func newDatabase(d *Dialer, selector source.Selector) *database { return &database{d, selector} }
+func newDatabase(d *server.Dialer, selector source.Selector) *database { return &database{d, selector} }
 
 // documentConn implements documents.Conn.
 type documentConn struct {
 	source.Reader // reads the keys of a table over session, and closes session
 
-	session *Session
-	dialer  *Dialer
+	session *server.Session
+	dialer  *server.Dialer
 	keys    source.Selector
-	packet  PacketBuffer
+	packet  server.PacketBuffer
 	buffer  rows.Buffer
 }
 
@@ -117,7 +118,7 @@ func (c *documentConn) IsPrimaryFor(ctx context.Context, checkpoint source.Posit
 		return at.File.Server == c.session.Server.UUID, nil
 	case len(c.dialer.Hosts) > 1:
 		rows, err := c.session.QueryStrings(ctx, "checking whether the server accepts writes", "SELECT @@global.read_only")
-		if err != nil || IsReadOnly(rows[0][0]) {
+		if err != nil || server.IsReadOnly(rows[0][0]) {
 			return false, err
 		}
 	}
@@ -144,7 +145,7 @@ func (c *documentConn) sampleKeys(ctx context.Context, table string, limit int) 
 
 // latestCommit returns the end of the binlog. It fails if the server receives no changes, because
 // reaching that end would then prove nothing.
-func (db *database) latestCommit(ctx context.Context, checkpoint source.Position, streamServer func() *Pinned) (binlog.Position, error) {
+func (db *database) latestCommit(ctx context.Context, checkpoint source.Position, streamServer func() *server.Pinned) (binlog.Position, error) {
 	// After a failover, connectForDocuments skips the old primary, whose binlog ends too early.
 	conn, err := db.connectForDocuments(ctx, checkpoint)
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/documents"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 // commitWatch polls a server until some commits are visible to other sessions.
@@ -17,7 +18,7 @@ type commitWatch struct {
 
 	// State from earlier polls of the same server.
 	server string
-	waits  *SemiSyncCounters
+	waits  *server.SemiSyncCounters
 	end    *binlog.TransactionEnd
 }
 
@@ -51,7 +52,7 @@ func newCommitVisibilityCheck(commits []source.Commit) documents.VisibilityCheck
 // their GTIDs in gtid_executed. If some are not there, a second query checks whether they are still
 // committing (gtid_owned). A transaction that commits between these two queries is in neither
 // result, and appears to be missing until the next poll.
-func (w *commitWatch) pollVisibilityByGTID(ctx context.Context, c *Session) (a documents.Visibility, err error) {
+func (w *commitWatch) pollVisibilityByGTID(ctx context.Context, c *server.Session) (a documents.Visibility, err error) {
 	done, err := c.QueryLastCommittedPosition(ctx)
 	if err != nil {
 		return a, err
@@ -76,7 +77,7 @@ func (w *commitWatch) pollVisibilityByGTID(ctx context.Context, c *Session) (a d
 // pollVisibilityWithoutGTIDs checks whether the awaited commits have become visible to queries. It
 // is for MySQL servers that have GTIDs turned off. Such a server shows only how many commit groups
 // are waiting for a semi-sync replica.
-func (w *commitWatch) pollVisibilityWithoutGTIDs(ctx context.Context, c *Session) (documents.Visibility, error) {
+func (w *commitWatch) pollVisibilityWithoutGTIDs(ctx context.Context, c *server.Session) (documents.Visibility, error) {
 	now, err := c.QuerySemiSyncCounters(ctx)
 	if err != nil {
 		return documents.Visibility{}, err
@@ -89,7 +90,7 @@ func (w *commitWatch) pollVisibilityWithoutGTIDs(ctx context.Context, c *Session
 
 // pollVisibilityOnMariaDB checks whether MariaDB has committed everything that was in its binlog at
 // the first poll. MariaDB does not show which GTIDs are committed.
-func (w *commitWatch) pollVisibilityOnMariaDB(ctx context.Context, c *Session) (a documents.Visibility, err error) {
+func (w *commitWatch) pollVisibilityOnMariaDB(ctx context.Context, c *server.Session) (a documents.Visibility, err error) {
 	// While commits wait for an unavailable replica, querying the end of the binlog would block and
 	// tie up a connection.
 	now, err := c.QuerySemiSyncCounters(ctx)

@@ -8,6 +8,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/documents"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 // readReplicaCallbacks returns the callbacks for loading documents from the read replica at
@@ -61,7 +62,7 @@ func (c *documentConn) replicaPosition(ctx context.Context, primaryEnd source.Po
 	default:
 		own.Set, err = gtid.ParseSet(rows[0][0])
 	}
-	return own.Encode(), own.HasReached(at), Classify(err, "parsing "+variable)
+	return own.Encode(), own.HasReached(at), server.Classify(err, "parsing "+variable)
 }
 
 // binlogContainsPosition reports whether the primary's binlog contains a replica's position. It

@@ -16,6 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/documents"
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 // prepareInSchema prepares a statement in the schema of the table.
@@ -86,7 +87,7 @@ func (s *documentStatement) Run(ctx context.Context, keys []documents.Key, _ []s
 // statement.
 func (s *documentStatement) execute(stmt *client.Stmt, each func([]source.Value)) error {
 	conn, packet := s.c.session.Conn, &s.c.packet
-	if err := SendExecute(conn, stmt); err != nil {
+	if err := server.SendExecute(conn, stmt); err != nil {
 		return err
 	}
 	result, err := s.readColumns()
@@ -189,12 +190,12 @@ func (s *documentStatement) classifyRunError(err error) error {
 	var serverErr *mysql.MyError
 	switch {
 	case !errors.As(err, &serverErr):
-	case HasErrorCode(err, erMySQLTimeout, erMariaDBTimeout):
+	case server.HasErrorCode(err, erMySQLTimeout, erMariaDBTimeout):
 		return &documents.RowError{Slow: true, Err: serverMessage{serverErr}}
 	// Cardinality violation, data exception, or SIGNAL in a function.
 	case slices.Contains([]string{"21", "22", "45"}, sqlStateClass(serverErr)),
 		serverErr.Code >= erFirstOfRegexp && serverErr.Code <= erLastOfRegexp,
-		HasErrorCode(err, mysql.ER_CANT_AGGREGATE_2COLLATIONS, mysql.ER_CANT_AGGREGATE_3COLLATIONS, mysql.ER_CANT_AGGREGATE_NCOLLATIONS, mysql.ER_INVALID_CHARACTER_STRING,
+		server.HasErrorCode(err, mysql.ER_CANT_AGGREGATE_2COLLATIONS, mysql.ER_CANT_AGGREGATE_3COLLATIONS, mysql.ER_CANT_AGGREGATE_NCOLLATIONS, mysql.ER_INVALID_CHARACTER_STRING,
 			mysql.ER_OUT_OF_SORTMEMORY, mysql.ER_REGEXP_ERROR, erInvalidValue, erCannotConvert, erImpossibleCharset):
 		return &documents.RowError{Err: serverMessage{serverErr}}
 	}
@@ -213,12 +214,12 @@ func (s *documentStatement) classifyError(err error) error {
 	switch {
 	case errors.As(err, new(*source.QueryError)):
 		return err
-	case HasErrorCode(err, mysql.ER_LOCK_WAIT_TIMEOUT):
+	case server.HasErrorCode(err, mysql.ER_LOCK_WAIT_TIMEOUT):
 		return documents.TableLockedFault(s.spec)
 	case errors.As(err, &serverErr) && isQueryError(serverErr):
 		return documents.InvalidQueryFault(s.spec, -1, serverMessage{serverErr})
 	}
-	return Classify(err, "loading documents of "+s.spec.Table)
+	return server.Classify(err, "loading documents of "+s.spec.Table)
 }
 
 // isQueryError reports whether the statement itself caused an error. Most errors share the generic
@@ -226,7 +227,7 @@ func (s *documentStatement) classifyError(err error) error {
 func isQueryError(serverErr *mysql.MyError) bool {
 	// The SQLSTATE classes are 08 (connection error), 40 (deadlock) and 70 (interrupted by KILL).
 	return !slices.Contains([]string{"08", "40", "70"}, sqlStateClass(serverErr)) &&
-		!HasErrorCode(serverErr, mysql.ER_LOCK_WAIT_TIMEOUT, mysql.ER_TABLE_DEF_CHANGED, mysql.ER_NEED_REPREPARE, mysql.ER_MAX_PREPARED_STMT_COUNT_REACHED, mysql.ER_OUTOFMEMORY,
+		!server.HasErrorCode(serverErr, mysql.ER_LOCK_WAIT_TIMEOUT, mysql.ER_TABLE_DEF_CHANGED, mysql.ER_NEED_REPREPARE, mysql.ER_MAX_PREPARED_STMT_COUNT_REACHED, mysql.ER_OUTOFMEMORY,
 			mysql.ER_OUT_OF_RESOURCES, mysql.ER_DISK_FULL, mysql.ER_RECORD_FILE_FULL, mysql.ER_ERROR_ON_WRITE, mysql.ER_GET_ERRNO, erMySQLTimeout)
 }
 

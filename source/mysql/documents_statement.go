@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/documents"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 	"github.com/kafkasync/kafkasync/source/sqltree"
 )
 
@@ -64,7 +65,7 @@ func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*d
 
 // resolveResultColumns determines the query's result columns.
 func (s *documentStatement) resolveResultColumns(ctx context.Context, table string) error {
-	keysSQL := "SELECT " + strings.Join(QuoteNames(s.key), ", ") + " FROM " + table
+	keysSQL := "SELECT " + strings.Join(server.QuoteNames(s.key), ", ") + " FROM " + table
 	own, err := s.resultColumns(ctx, keysSQL)
 	if err != nil {
 		return err
@@ -119,7 +120,7 @@ func (s *documentStatement) MainTableFilter() documents.MainTableFilter { return
 func (s *documentStatement) wholeRowQuerySQL(ctx context.Context, table string) (string, error) {
 	visible, err := s.resultColumns(ctx, "SELECT * FROM "+table)
 	hidden := slices.DeleteFunc(slices.Clone(s.key), func(name string) bool { return slices.Contains(fieldNames(visible), name) })
-	return "SELECT " + strings.Join(append([]string{"*"}, QuoteNames(hidden)...), ", ") + " FROM " + table, err
+	return "SELECT " + strings.Join(append([]string{"*"}, server.QuoteNames(hidden)...), ", ") + " FROM " + table, err
 }
 
 // detectJSONAndDecimalColumns fills s.fields, and marks the columns that hold JSON or decimals.
@@ -142,7 +143,7 @@ func (s *documentStatement) detectJSONAndDecimalColumns(ctx context.Context) err
 		case f.Type == mysql.MYSQL_TYPE_NEWDECIMAL:
 			field.As = source.Decimal
 		case s.c.session.MariaDB() && wireTypeOf(f) == sentText && f.Type != mysql.MYSQL_TYPE_STRING:
-			texts, questions = append(texts, i), append(questions, "CHAR_LENGTH(JSON_ARRAY(COALESCE(q."+QuoteName(field.Name)+", JSON_COMPACT('1')))) = 3")
+			texts, questions = append(texts, i), append(questions, "CHAR_LENGTH(JSON_ARRAY(COALESCE(q."+server.QuoteName(field.Name)+", JSON_COMPACT('1')))) = 3")
 		}
 		s.fields = append(s.fields, field)
 	}
@@ -191,13 +192,13 @@ func (s *documentStatement) sqlForKeys(keys []documents.Key) (string, error) {
 			return "", &documents.RowError{Err: err}
 		}
 	}
-	return s.filteredQuerySQL(string(list), "q."+QuoteName(s.key[0])+" IN ("+string(list)+")"), nil
+	return s.filteredQuerySQL(string(list), "q."+server.QuoteName(s.key[0])+" IN ("+string(list)+")"), nil
 }
 
 // sqlForCompositeKeys is sqlForKeys for composite keys. The condition compares individual columns,
 // which the optimizer pushes down into more kinds of queries than (a, b) IN (...).
 func (s *documentStatement) sqlForCompositeKeys(keys []documents.Key, single bool) (string, error) {
-	columns := QuoteNames(s.key)
+	columns := server.QuoteNames(s.key)
 	var list, where, literal []byte
 	for n, key := range keys {
 		if n > 0 {

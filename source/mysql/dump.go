@@ -22,6 +22,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 	"github.com/kafkasync/kafkasync/source/mysql/events"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 // queueBytes is how much of the binlog is read ahead.
@@ -36,14 +37,14 @@ type dumper struct {
 	// writeTimeout is the net_write_timeout of the dumps.
 	writeTimeout time.Duration
 
-	dialer   *Dialer
+	dialer   *server.Dialer
 	serverID uint32
 	tempDir  string
 }
 
 // newDumper returns a dumper that reads the binlog under a server ID. Compressed transactions are
 // spooled to tempDir.
-func newDumper(d *Dialer, serverID uint32, tempDir string) *dumper {
+func newDumper(d *server.Dialer, serverID uint32, tempDir string) *dumper {
 	return &dumper{writeTimeout: netWriteTimeout, dialer: d, serverID: serverID, tempDir: tempDir}
 }
 
@@ -54,8 +55,8 @@ type dump struct {
 	queue  *events.Queue
 	thread string // the connection's ID on the server
 
-	dialer     *Dialer
-	from       Info
+	dialer     *server.Dialer
+	from       server.Info
 	binlogConn *binlogConn
 	conn       *client.Conn
 	ended      chan struct{} // closed when receiveEvents returns
@@ -63,13 +64,13 @@ type dump struct {
 
 // startDump requests the binlog of a session's server after a position. After it has returned,
 // canceling ctx does not end the dump.
-func (s *dumper) startDump(ctx context.Context, from *Session, at binlog.Position) (*dump, error) {
+func (s *dumper) startDump(ctx context.Context, from *server.Session, at binlog.Position) (*dump, error) {
 	return redial.Find(func() (*dump, error) { return s.tryDump(ctx, from, at) })
 }
 
-func (s *dumper) tryDump(ctx context.Context, from *Session, at binlog.Position) (*dump, error) {
+func (s *dumper) tryDump(ctx context.Context, from *server.Session, at binlog.Position) (*dump, error) {
 	d := &dump{binlogConn: new(binlogConn), queue: events.NewQueue(queueBytes), dialer: s.dialer, from: from.Server, ended: make(chan struct{})}
-	d.binlogConn.timeout.Store(int64(ConnectTimeout))
+	d.binlogConn.timeout.Store(int64(server.ConnectTimeout))
 	stop := context.AfterFunc(ctx, d.binlogConn.close)
 	err := s.requestDump(ctx, d, s.dialer.Pin(from), at)
 	if !stop() {
@@ -87,7 +88,7 @@ func (s *dumper) tryDump(ctx context.Context, from *Session, at binlog.Position)
 
 // requestDump connects, registers as a replica and requests the binlog. It fails if the host name
 // now resolves to a different server than the one that was examined.
-func (s *dumper) requestDump(ctx context.Context, d *dump, from Pinned, at binlog.Position) error {
+func (s *dumper) requestDump(ctx context.Context, d *dump, from server.Pinned, at binlog.Position) error {
 	c, err := from.ConnectForDump(ctx, d.binlogConn.withReadTimeout)
 	if err != nil {
 		return err
@@ -98,7 +99,7 @@ func (s *dumper) requestDump(ctx context.Context, d *dump, from Pinned, at binlo
 	if err := c.Set(ctx, operation, s.binlogDumpSessionSettings(at)...); err != nil {
 		return err
 	}
-	if err := SendCommand(d.conn, buildRegisterReplicaCommand(s.serverID, s.dialer.Application)); err != nil {
+	if err := server.SendCommand(d.conn, buildRegisterReplicaCommand(s.serverID, s.dialer.Application)); err != nil {
 		return fmt.Errorf("%s: %w", operation, err)
 	}
 	if _, err := d.conn.ReadOKPacket(); err != nil {
@@ -108,7 +109,7 @@ func (s *dumper) requestDump(ctx context.Context, d *dump, from Pinned, at binlo
 	d.binlogConn.timeout.Store(int64(seekTimeout))
 	command, err := buildBinlogDumpCommand(s.serverID, at)
 	if err == nil {
-		err = SendCommand(d.conn, command)
+		err = server.SendCommand(d.conn, command)
 	}
 	if err != nil {
 		return fmt.Errorf("requesting the binlog: %w", err)
@@ -128,7 +129,7 @@ func (s *dumper) binlogDumpSessionSettings(at binlog.Position) []string {
 	if at.Kind == binlog.KindMariaDB {
 		// Capability 4 announces GTID support. In strict mode, the server rejects a position from
 		// which its own history has diverged.
-		settings = append(settings, "@mariadb_slave_capability = 4", "@slave_gtid_strict_mode = 1", "@slave_connect_state = "+QuoteText(at.Maria.String()))
+		settings = append(settings, "@mariadb_slave_capability = 4", "@slave_gtid_strict_mode = 1", "@slave_connect_state = "+server.QuoteText(at.Maria.String()))
 	}
 	return settings
 }
@@ -174,7 +175,7 @@ func buildBinlogDumpCommand(serverID uint32, at binlog.Position) ([]byte, error)
 
 // watchSeek closes the connection if it is silent although the server is not seeking. ctx ends with
 // the seek.
-func (d *dump) watchSeek(ctx context.Context, from Pinned) {
+func (d *dump) watchSeek(ctx context.Context, from server.Pinned) {
 	began := time.Now()
 	if from.AwaitIdleDump(ctx, d.thread) {
 		d.binlogConn.silent.Store(int64(time.Since(began)))
@@ -231,9 +232,9 @@ func (d *dump) classifyError(err error) error {
 		fault.Err = serverErr
 		return fault
 	}
-	err = Classify(err, "reading the binlog of "+d.from.Host)
+	err = server.Classify(err, "reading the binlog of "+d.from.Host)
 	if serverErr != nil && serverErr.Code == mysql.ER_MASTER_FATAL_ERROR_READING_BINLOG {
-		if _, lost := FaultForBinlogReadError(serverErr.Message); lost {
+		if _, lost := server.FaultForBinlogReadError(serverErr.Message); lost {
 			return source.WrapInLostError(err)
 		}
 	}
@@ -310,7 +311,7 @@ func (l *binlogConn) timeoutFault() error {
 
 // recordServerResponse is called when the server has responded to the monitor's session. The
 // response excuses a long silence only if the dump thread is busy.
-func (d *dump) recordServerResponse(ctx context.Context, c *Session) error {
+func (d *dump) recordServerResponse(ctx context.Context, c *server.Session) error {
 	if d.binlogConn.overdue.Load() {
 		if busy, err := c.IsDumpBusy(ctx, d.thread); err != nil || !busy {
 			return err

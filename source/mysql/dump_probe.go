@@ -7,11 +7,12 @@ import (
 	"github.com/go-mysql-org/go-mysql/replication"
 
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 // verifyBinlogReadableFrom briefly requests the binlog from a position. That is the only way to
 // learn whether MariaDB still has it, and whether a file is damaged.
-func (s *dumper) verifyBinlogReadableFrom(ctx context.Context, c *Session, at binlog.Position) error {
+func (s *dumper) verifyBinlogReadableFrom(ctx context.Context, c *server.Session, at binlog.Position) error {
 	d, err := s.startDump(ctx, c, at)
 	if err != nil {
 		return err
@@ -45,7 +46,7 @@ func (s *dumper) verifyBinlogReadableFrom(ctx context.Context, c *Session, at bi
 }
 
 // fileCreatedAt returns when a binlog file was created, according to its first event.
-func (s *dumper) fileCreatedAt(ctx context.Context, from *Session, file string) (time.Time, error) {
+func (s *dumper) fileCreatedAt(ctx context.Context, from *server.Session, file string) (time.Time, error) {
 	d, err := s.startDump(ctx, from, binlog.Position{Kind: binlog.KindFile, File: binlog.FilePosition{File: file, Offset: binlog.FirstOffset}})
 	if err != nil {
 		return time.Time{}, err

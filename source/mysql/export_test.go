@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"reflect"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -27,7 +28,8 @@ func AskOver(ctx context.Context, r source.Reader, sql string) ([][]string, erro
 
 // GivesUpAfter returns the TCP_USER_TIMEOUT of a reader's connection.
 func GivesUpAfter(r source.Reader) (time.Duration, error) {
-	raw, err := r.(*reader).session.Conn.Conn.Conn.(*greetedConn).Conn.(*net.TCPConn).SyscallConn()
+	greeted := reflect.ValueOf(r.(*reader).session.Conn.Conn.Conn).Elem()
+	raw, err := greeted.FieldByName("Conn").Interface().(*net.TCPConn).SyscallConn()
 	if err != nil {
 		return 0, err
 	}

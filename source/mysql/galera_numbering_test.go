@@ -6,20 +6,21 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 func TestGalera_WithoutSharedGTIDsRefusesCheckpointOfAnotherMember(t *testing.T) {
-	ownGTIDs := Role{Applies: true, Galera: GaleraMember{On: true}}
-	sharedGTIDs := Role{Applies: true, Galera: GaleraMember{On: true, SharesGTIDs: true}}
-	onlyMember := Role{Galera: GaleraMember{On: true}}
+	ownGTIDs := server.Role{Applies: true, Galera: server.GaleraMember{On: true}}
+	sharedGTIDs := server.Role{Applies: true, Galera: server.GaleraMember{On: true, SharesGTIDs: true}}
+	onlyMember := server.Role{Galera: server.GaleraMember{On: true}}
 
-	member := &Session{Server: Info{UUID: gtid.UUID{1}}}
+	member := &server.Session{Server: server.Info{UUID: gtid.UUID{1}}}
 	elsewhere := binlog.FilePosition{Server: gtid.UUID{2}, File: "binlog.000003", Offset: 157}
 	unmarked := &binlog.Origin{FilePosition: elsewhere}
 	marked := &binlog.Origin{FilePosition: elsewhere, Mark: binlog.GaleraMark{Cluster: gtid.UUID{3}, Seqno: 40}}
 
 	for name, tt := range map[string]struct {
-		role   Role
+		role   server.Role
 		origin *binlog.Origin
 		want   error
 	}{

@@ -17,6 +17,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 const (
@@ -30,8 +31,8 @@ const (
 // the binlog, whether the server is writable, the committed transactions and the visible tables. A
 // failure loses no data: the monitor logs the error once and retries.
 type monitor struct {
-	dialer   *Dialer
-	server   Pinned
+	dialer   *server.Dialer
+	server   server.Pinned
 	selector source.Selector
 	log      *slog.Logger
 	semiSync *semiSync
@@ -177,7 +178,7 @@ func (m *monitor) pollUntilError(ctx context.Context) error {
 
 // awaitNextPoll waits for the next regular poll. Meanwhile, if the checkpoint is waiting for
 // transactions to commit (see SemiSync), it keeps querying how far the server has committed.
-func (m *monitor) awaitNextPoll(ctx context.Context, c *Session) error {
+func (m *monitor) awaitNextPoll(ctx context.Context, c *server.Session) error {
 	next := time.NewTimer(checkInterval)
 	defer next.Stop()
 	for {
@@ -191,14 +192,14 @@ func (m *monitor) awaitNextPoll(ctx context.Context, c *Session) error {
 		if err := m.refreshLastCommittedPosition(ctx, c); err != nil {
 			return err
 		}
-		if !wait.For(ctx, CommitPollInterval) {
+		if !wait.For(ctx, server.CommitPollInterval) {
 			return ctx.Err()
 		}
 	}
 }
 
-func (m *monitor) pollServerRoleAndBinlogEnd(ctx context.Context, c *Session) error {
-	ctx, cancel := context.WithTimeout(ctx, QueryTimeout)
+func (m *monitor) pollServerRoleAndBinlogEnd(ctx context.Context, c *server.Session) error {
+	ctx, cancel := context.WithTimeout(ctx, server.QueryTimeout)
 	defer cancel()
 	r, err := m.checkServerRole(ctx, c)
 	if err != nil {
@@ -209,7 +210,7 @@ func (m *monitor) pollServerRoleAndBinlogEnd(ctx context.Context, c *Session) er
 	if err := m.dump.recordServerResponse(ctx, c); err != nil {
 		return err
 	}
-	if err := ObserveClock(ctx, c, &m.clock); err != nil {
+	if err := server.ObserveClock(ctx, c, &m.clock); err != nil {
 		return err
 	}
 	read := m.streamPosition()
@@ -242,7 +243,7 @@ func (m *monitor) pollServerRoleAndBinlogEnd(ctx context.Context, c *Session) er
 // unreadBinlogFiles returns the binlog files from the stream's position to the end of the binlog.
 // The list may also contain other files. The arguments file and at are the name and offset where
 // the binlog ends.
-func (m *monitor) unreadBinlogFiles(ctx context.Context, c *Session, file string, at uint64) ([]binlog.File, error) {
+func (m *monitor) unreadBinlogFiles(ctx context.Context, c *server.Session, file string, at uint64) ([]binlog.File, error) {
 	if binlog.IsInnoDBFile(file) {
 		last, err := c.CurrentPosition(ctx)
 		if err != nil {
@@ -323,7 +324,7 @@ func (m *monitor) sendTableListToStream(ctx context.Context) error {
 // server is read-only or cut off and the URL lists others, checkServerRole ends the stream: another
 // server may have been promoted, and this binlog may never grow again. It also ends the stream if
 // the server can no longer log any changes.
-func (m *monitor) checkServerRole(ctx context.Context, c *Session) (Role, error) {
+func (m *monitor) checkServerRole(ctx context.Context, c *server.Session) (server.Role, error) {
 	r, err := m.dialer.QueryRoleAmongHosts(ctx, c)
 	if err != nil {
 		return r, err
@@ -334,7 +335,7 @@ func (m *monitor) checkServerRole(ctx context.Context, c *Session) (Role, error)
 	}
 	switch {
 	case r.IsReadOnlyNonLoggingReplica():
-		return r, m.endStreamWithFault(UnloggedChangesFault(c.Server.Host, r.DisabledLogVariable))
+		return r, m.endStreamWithFault(server.UnloggedChangesFault(c.Server.Host, r.DisabledLogVariable))
 	case !r.IsPrimary() && len(m.dialer.Hosts) > 1:
 		what := fmt.Sprintf("the server at %s no longer accepts writes: %s", c.Server.Host, cmp.Or(r.CutOff, "it is read-only"))
 		return r, m.endStreamWithFault(&kafkasync.Fault{What: what})
@@ -354,10 +355,10 @@ func (m *monitor) endStreamWithFault(fault *kafkasync.Fault) error {
 // warnIfChangesAreMissing warns once if the server does not receive or log the changes of other
 // servers, and saves the result for the pipeline's status. The stream goes on, because the binlog
 // may have unread transactions, and grows again once the server is repaired.
-func (m *monitor) warnIfChangesAreMissing(ctx context.Context, host string, r Role) {
+func (m *monitor) warnIfChangesAreMissing(ctx context.Context, host string, r server.Role) {
 	why := m.dialer.RequireChanges(host, r)
 	if r.AppliesUnlogged {
-		why = m.dialer.WithPipelineName(UnloggedChangesFault(host, r.DisabledLogVariable))
+		why = m.dialer.WithPipelineName(server.UnloggedChangesFault(host, r.DisabledLogVariable))
 	}
 	if was := m.problems.replication.Swap(&why); why != nil && (was == nil || *was == nil || (*was).Error() != why.Error()) {
 		m.log.WarnContext(ctx, "changes replicated from other servers are missing from the binlog", "err", why)

@@ -26,6 +26,16 @@ import (
 
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
+)
+
+// Config holds the settings under pipelines[].source.mysql or .mariadb.
+type Config = server.Config
+
+// Values of Config.Flavour.
+const (
+	MySQL   = server.MySQL
+	MariaDB = server.MariaDB
 )
 
 // Options holds what a Source needs beyond its Config.
@@ -46,7 +56,7 @@ type Options struct {
 type Source struct {
 	noopReplicationSlots
 
-	dialer   *Dialer
+	dialer   *server.Dialer
 	dumps    *dumper
 	resumer  *resumer
 	queries  *database
@@ -55,7 +65,7 @@ type Source struct {
 	log      *slog.Logger
 
 	tables       atomic.Pointer[[]string]
-	streamServer atomic.Pointer[Pinned] // the server of the latest stream; nil before the first
+	streamServer atomic.Pointer[server.Pinned] // the server of the latest stream; nil before the first
 	problems     serverProblems
 }
 
@@ -74,7 +84,7 @@ var _ interface {
 
 // New validates the settings and returns a Source. It does not connect.
 func New(cfg Config, o Options) (*Source, error) {
-	d, err := NewDialer(cfg, o.Pipeline, o.Application, o.Logger)
+	d, err := server.NewDialer(cfg, o.Pipeline, o.Application, o.Logger)
 	if err != nil {
 		return nil, err
 	}
@@ -157,7 +167,7 @@ func (s *Source) Describe(ctx context.Context, names []string) (map[string]sourc
 func (s *Source) Read(ctx context.Context) (source.Reader, error) {
 	// Read from the server whose binlog is streamed. Another server in the URL may be an old primary
 	// that has come back.
-	dial := func(ctx context.Context) (*Session, error) {
+	dial := func(ctx context.Context) (*server.Session, error) {
 		if from := s.streamServer.Load(); from != nil {
 			return from.Connect(ctx)
 		}

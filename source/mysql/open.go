@@ -7,6 +7,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 // Open starts reading the binlog after a position. It fails if the server never reached the
@@ -82,7 +83,7 @@ func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineSt
 		return "", err
 	}
 	if r.IsReadOnlyNonLoggingReplica() {
-		return "", UnloggedChangesFault(c.Server.Host, r.DisabledLogVariable)
+		return "", server.UnloggedChangesFault(c.Server.Host, r.DisabledLogVariable)
 	}
 	// Read the position before listing the tables, so that all rows of a table created in between
 	// come after the position.
@@ -113,7 +114,7 @@ func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineSt
 
 // skipUnpublishableTables marks the tables that cannot be published as skipped, before their first
 // rows arrive.
-func (s *Source) skipUnpublishableTables(ctx context.Context, c *Session, covered []source.Coverage, at source.Position) error {
+func (s *Source) skipUnpublishableTables(ctx context.Context, c *server.Session, covered []source.Coverage, at source.Position) error {
 	t := newTableCache(s.dialer.MariaDB(), s.selector, nil, nil)
 	for i := range covered {
 		_, info, err := describe(ctx, c, covered[i].Table)

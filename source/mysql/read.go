@@ -16,27 +16,28 @@ import (
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/mysql/ddl"
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 // reader reads table rows for backfills. It has its own connection, which it reopens after an
 // error. It returns the same values as the binlog decoder.
 type reader struct {
 	// session is nil until the next call connects. A caller may supply the first one.
-	session *Session
+	session *server.Session
 
-	dialer   *Dialer
-	dial     func(context.Context) (*Session, error)
+	dialer   *server.Dialer
+	dial     func(context.Context) (*server.Session, error)
 	selector source.Selector
 
 	plans            map[string]*readPlan
-	packet           PacketBuffer
+	packet           server.PacketBuffer
 	buffer           rows.Buffer
 	inServerTimeZone bool          // the session is not in UTC; see setSchemaAndTimeZone
 	utcOffset        time.Duration // the session's offset from UTC
 }
 
 // newReader returns a reader that opens its sessions with dial, which chooses among d's servers.
-func newReader(d *Dialer, dial func(context.Context) (*Session, error), selector source.Selector) *reader {
+func newReader(d *server.Dialer, dial func(context.Context) (*server.Session, error), selector source.Selector) *reader {
 	return &reader{dialer: d, dial: dial, selector: selector, plans: map[string]*readPlan{}}
 }
 
@@ -216,7 +217,7 @@ func (r *reader) fetchRows(ctx context.Context, p *readPlan, sql string, b *sour
 // isTableAlteredError reports whether a statement has failed because the table was altered since
 // the catalog was read.
 func isTableAlteredError(err error) bool {
-	return errors.Is(err, rows.ErrAltered) || HasErrorCode(err, mysql.ER_BAD_FIELD_ERROR, mysql.ER_NO_SUCH_TABLE, mysql.ER_KEY_DOES_NOT_EXITS, mysql.ER_TABLE_DEF_CHANGED)
+	return errors.Is(err, rows.ErrAltered) || server.HasErrorCode(err, mysql.ER_BAD_FIELD_ERROR, mysql.ER_NO_SUCH_TABLE, mysql.ER_KEY_DOES_NOT_EXITS, mysql.ER_TABLE_DEF_CHANGED)
 }
 
 // classifyPageReadError returns the error for a page that could not be read. It blames page.Where
@@ -226,14 +227,14 @@ func (r *reader) classifyPageReadError(ctx context.Context, p *readPlan, page so
 	if !errors.As(err, &serverErr) {
 		return fmt.Errorf("reading rows of %s: %w", page.Table, err)
 	}
-	if HasErrorCode(err, mysql.ER_LOCK_WAIT_TIMEOUT) {
+	if server.HasErrorCode(err, mysql.ER_LOCK_WAIT_TIMEOUT) {
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: page.Table + " is locked, for example by an ALTER TABLE", Err: source.ErrLocked,
 			Fix: "kafkasync retries the read automatically. If the lock persists, end the session that holds the lock (see SHOW PROCESSLIST)",
 		}
 	}
-	denied := HasErrorCode(err, mysql.ER_TABLEACCESS_DENIED_ERROR, mysql.ER_COLUMNACCESS_DENIED_ERROR, mysql.ER_DBACCESS_DENIED_ERROR)
-	if page.Where != "" && (denied || FaultOf(serverErr) == nil) {
+	denied := server.HasErrorCode(err, mysql.ER_TABLEACCESS_DENIED_ERROR, mysql.ER_COLUMNACCESS_DENIED_ERROR, mysql.ER_DBACCESS_DENIED_ERROR)
+	if page.Where != "" && (denied || server.FaultOf(serverErr) == nil) {
 		if _, err := r.prepare(ctx, p, p.emptyPageSQL()); err == nil {
 			if denied {
 				return r.subqueryDeniedFault(page, serverErr)
@@ -245,20 +246,20 @@ func (r *reader) classifyPageReadError(ctx context.Context, p *readPlan, page so
 		return faults.SQLFix(fmt.Sprintf("GRANT SELECT ON %s TO %s;", p.name, r.session.Server.User), "").
 			ToRetryableFault(fmt.Sprintf("user %s is not allowed to read the rows of %s", r.session.Server.Login, page.Table))
 	}
-	return Classify(serverErr, "reading rows of "+page.Table)
+	return server.Classify(serverErr, "reading rows of "+page.Table)
 }
 
 // noUsableIndexFault returns the fault for a table that has no index for reading its rows in order.
 // The fault suggests a unique index on key, the columns of the table's message key. If no index can
 // hold those columns, it suggests an auto-increment column instead.
 func noUsableIndexFault(t *Table, key []string) error {
-	numbers := "ADD COLUMN " + QuoteName(t.UnusedColumnName()) + " BIGINT UNSIGNED NOT NULL AUTO_INCREMENT UNIQUE"
+	numbers := "ADD COLUMN " + server.QuoteName(t.UnusedColumnName()) + " BIGINT UNSIGNED NOT NULL AUTO_INCREMENT UNIQUE"
 
 	fix := fmt.Sprintf("ALTER TABLE %s %s; -- rewrites the table", t.QuotedName(), numbers)
 	if canIndex(t, key) {
 		fix = fmt.Sprintf("ALTER TABLE %s ADD UNIQUE INDEX (%s); -- if these columns are NOT NULL and unique together; "+
 			"otherwise %s, which rewrites the table",
-			t.QuotedName(), strings.Join(QuoteNames(key), ", "), numbers)
+			t.QuotedName(), strings.Join(server.QuoteNames(key), ", "), numbers)
 	}
 
 	return faults.NewRetryableFault(fmt.Sprintf("the rows of %s cannot be read in key order: the table has no primary key or unique index on NOT NULL "+

@@ -6,6 +6,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 // AwaitOpenTransactions implements source.Reader. It waits for the transactions that were sent to
@@ -26,7 +27,7 @@ func (r *reader) AwaitOpenTransactions(ctx context.Context) error {
 func (r *reader) awaitPendingCommits(ctx context.Context) error {
 	c := r.session
 	// The wait has no timeout, so each query needs one in case the connection is silent.
-	const timeout = 3 * QueryTimeout
+	const timeout = 3 * server.QueryTimeout
 	first, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	var settled func(context.Context) (bool, error)
@@ -67,7 +68,7 @@ func (r *reader) awaitPendingCommits(ctx context.Context) error {
 		if done || err != nil {
 			return err
 		}
-		if !wait.For(ctx, CommitPollInterval) {
+		if !wait.For(ctx, server.CommitPollInterval) {
 			return context.Cause(ctx)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 // setSchemaAndTimeZone sets up the session so that the SQL condition page.Where means the same as
@@ -37,7 +38,7 @@ func (r *reader) setSchemaAndTimeZone(ctx context.Context, p *readPlan, page sou
 	}
 	// The server sends TIMESTAMP values in the session's time zone, which is ambiguous for an hour
 	// when daylight saving time ends. So replace the zone with its current fixed offset.
-	minutes, err := QueryValue(ctx, r.session, "reading the server's time zone", "SELECT TIMESTAMPDIFF(MINUTE, UTC_TIMESTAMP(), NOW())", strconv.Atoi)
+	minutes, err := server.QueryValue(ctx, r.session, "reading the server's time zone", "SELECT TIMESTAMPDIFF(MINUTE, UTC_TIMESTAMP(), NOW())", strconv.Atoi)
 	if err != nil {
 		return err
 	}
@@ -79,7 +80,7 @@ func (r *reader) subqueryDeniedFault(page source.Page, serverErr *mysql.MyError)
 	if named := qualified.FindStringSubmatch(page.Where); named != nil {
 		schema = strings.Trim(named[1], "`")
 	}
-	fault.SQL = GrantSelectSQL(schema, refused[1], r.session.Server.User)
+	fault.SQL = server.GrantSelectSQL(schema, refused[1], r.session.Server.User)
 	fault.Fix = fault.SQL
 	return fault
 }

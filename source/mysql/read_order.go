@@ -12,6 +12,7 @@ import (
 	"github.com/go-mysql-org/go-mysql/mysql"
 
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 // keyPart is a column of the index by which the rows of a table are read in order.
@@ -41,7 +42,7 @@ func (k *keyPart) chooseLiteralFormat(f *mysql.Field) {
 	}
 }
 
-func quoteLiteral(text string) (string, error) { return QuoteText(text), nil }
+func quoteLiteral(text string) (string, error) { return server.QuoteText(text), nil }
 
 func validateNumericLiteral(text string) (string, error) {
 	if text == "" || strings.Trim(text, "0123456789+-.e") != "" {
@@ -57,7 +58,7 @@ type sortKey []keyPart
 func (o sortKey) orderBySQL() string {
 	parts := make([]string, len(o))
 	for i, k := range o {
-		parts[i] = QuoteName(k.Column)
+		parts[i] = server.QuoteName(k.Column)
 		if k.Descends {
 			parts[i] += " DESC"
 		}
@@ -100,7 +101,7 @@ func (o sortKey) conditionAfterKey(lastKey []string) (string, error) {
 // listed too: `c IN ('b', 'c') AND CAST(c AS UNSIGNED) > 1`. The labels alone are not enough,
 // because the label "" also matches the invalid value 0.
 func (k *keyPart) comparisonSQL(sign, value string) string {
-	column := QuoteName(k.Column)
+	column := server.QuoteName(k.Column)
 	if !k.isEnumOrSet {
 		return column + " " + sign + " " + value
 	}
@@ -115,7 +116,7 @@ func (k *keyPart) comparisonSQL(sign, value string) string {
 	var words, found []string
 	for i, word := range k.elements {
 		if fits(i + 1) {
-			words = append(words, QuoteText(word))
+			words = append(words, server.QuoteText(word))
 		}
 	}
 	if len(words) > 0 {

@@ -18,6 +18,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/ddl"
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 // planLifetime is how long a plan is cached before the catalog is queried again.
@@ -92,8 +93,8 @@ func (r *reader) buildReadPlan(table string, t *Table) (*readPlan, error) {
 		table:               &source.Table{Name: table, Columns: wanted, PrimaryKey: primary},
 		total:               t.Rows,
 		name:                name,
-		nameWithForceIndex:  name + " FORCE INDEX (" + QuoteName(index.Name) + ")",
-		nameForFilteredRead: name + " IGNORE INDEX FOR ORDER BY (" + QuoteName(index.Name) + ")",
+		nameWithForceIndex:  name + " FORCE INDEX (" + server.QuoteName(index.Name) + ")",
+		nameForFilteredRead: name + " IGNORE INDEX FOR ORDER BY (" + server.QuoteName(index.Name) + ")",
 	}
 
 	for _, name := range wanted {
@@ -102,7 +103,7 @@ func (r *reader) buildReadPlan(table string, t *Table) (*readPlan, error) {
 			return nil, invalidTableRuleFault(table, fmt.Errorf("there is no column %q", name))
 		}
 
-		p.selectList = append(p.selectList, QuoteName(name))
+		p.selectList = append(p.selectList, server.QuoteName(name))
 		p.types = append(p.types, c.DataType)
 		p.table.Types = append(p.table.Types, rows.TypeFromCatalog(c.DataType, c.Definition()))
 	}
@@ -132,7 +133,7 @@ func (p *readPlan) addKeyColumn(part IndexPart, c *Column) {
 		k.elements = ddl.StringLiterals(c.Type)
 	}
 
-	expression := QuoteName(c.Name)
+	expression := server.QuoteName(c.Name)
 	if k.isEnumOrSet {
 		expression = "CAST(" + expression + " AS UNSIGNED)"
 	}

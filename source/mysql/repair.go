@@ -10,6 +10,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 // ValidateSeek implements source.Repairable.
@@ -55,7 +56,7 @@ func (s *Source) CheckLogRetained(ctx context.Context, from source.Position, sin
 	if err != nil {
 		return kept, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, 2*ConnectTimeout)
+	ctx, cancel := context.WithTimeout(ctx, 2*server.ConnectTimeout)
 	defer cancel()
 	c, err := s.resumer.connectIfRetained(ctx, at)
 	if err != nil {
@@ -78,7 +79,7 @@ func (s *Source) CheckLogRetained(ctx context.Context, from source.Position, sin
 	kept.Data = facts.DescribeChangesAtRisk(retention)
 	if retention > 0 && time.Since(since) > retention/2 {
 		kept.Danger = fmt.Sprintf("the server deletes binlog files %s after they were written, "+
-			"even if the pipeline still needs them", FormatRetention(retention))
+			"even if the pipeline still needs them", server.FormatRetention(retention))
 	}
 	return kept, nil
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 // resumer decides where the streams of a pipeline resume, and remembers what one stream must know
@@ -33,8 +34,8 @@ func newResumer(servers *chooser, captured *captureState, log *slog.Logger) *res
 
 // start is where a stream resumes.
 type start struct {
-	session *Session
-	role    Role
+	session *server.Session
+	role    server.Role
 	at      binlog.Position // may differ from the checkpoint after a failover
 	origin  *binlog.Origin  // of the checkpoint
 }
@@ -62,7 +63,7 @@ func (r *resumer) findStart(ctx context.Context, checkpoint binlog.Position, mem
 		return nil, err
 	}
 	if role.IsReadOnlyNonLoggingReplica() {
-		return nil, UnloggedChangesFault(c.Server.Host, role.DisabledLogVariable)
+		return nil, server.UnloggedChangesFault(c.Server.Host, role.DisabledLogVariable)
 	}
 
 	if err := r.detectBinlogTruncation(ctx, c, memory, at); err != nil {
@@ -76,7 +77,7 @@ func (r *resumer) findStart(ctx context.Context, checkpoint binlog.Position, mem
 func (r *resumer) forgetLoss() { r.lostAt = "" }
 
 // connectIfRetained connects to a server that still has the binlog after a position.
-func (r *resumer) connectIfRetained(ctx context.Context, at binlog.Position) (*Session, error) {
+func (r *resumer) connectIfRetained(ctx context.Context, at binlog.Position) (*server.Session, error) {
 	if r.servers.dialer.MariaDB() { // MariaDB reveals a purge only to a dump request
 		_, err := r.servers.serverForSeek(ctx, at)
 		if err := r.catchUp.asRetryableIfCatchingUp(err); err != nil {
@@ -91,7 +92,7 @@ func (r *resumer) connectIfRetained(ctx context.Context, at binlog.Position) (*S
 // proveContinuity decides where a stream resumes. It returns a server and a position only with the
 // answers Continuous and Forked. resume_position.go examines one server, and resume_failover.go
 // chooses among several.
-func (r *resumer) proveContinuity(ctx context.Context, checkpoint binlog.Position, memory source.PipelineState) (*Session, binlog.Position, source.Verdict) {
+func (r *resumer) proveContinuity(ctx context.Context, checkpoint binlog.Position, memory source.PipelineState) (*server.Session, binlog.Position, source.Verdict) {
 	last, known := r.readAhead.Begin(memory)
 	c, err := r.servers.connectForResume(ctx, checkpoint)
 	err = r.catchUp.asRetryableIfCatchingUp(err)
@@ -141,7 +142,7 @@ func (r *resumer) proveContinuity(ctx context.Context, checkpoint binlog.Positio
 // getsNewTransactions reports whether the server is a primary or a running replica. Any other is no
 // successor, but a stopped replica or the primary before a switchover, whose rows stay stale. If a
 // running replica gets skipped transactions after all, they are read again.
-func getsNewTransactions(ctx context.Context, c *Session) bool {
+func getsNewTransactions(ctx context.Context, c *server.Session) bool {
 	r, err := c.QueryRole(ctx)
 	return err == nil && r.CutOff == "" && (!r.ReadOnly || r.Applies)
 }
@@ -155,7 +156,7 @@ func (r *resumer) endOfRelatedServer(ctx context.Context, memory source.Pipeline
 	}
 	defer c.Close()
 	if !getsNewTransactions(ctx, c) {
-		return "", MismatchFault(c.Server.Host, "it receives no changes")
+		return "", server.MismatchFault(c.Server.Host, "it receives no changes")
 	}
 	end, err := c.CurrentPosition(ctx)
 	if err != nil {
@@ -174,7 +175,7 @@ type published struct {
 // mayLackPublished reports whether another server, which has the checkpoint, may lack transactions
 // that were published after it. If last is not known, it assumes so, provided that the pipeline may
 // repair them. A Galera cluster or a group logs only what its other members have received.
-func (r *resumer) mayLackPublished(ctx context.Context, c *Session, checkpoint binlog.Position, last published, known bool) (bool, error) {
+func (r *resumer) mayLackPublished(ctx context.Context, c *server.Session, checkpoint binlog.Position, last published, known bool) (bool, error) {
 	if checkpoint.Origin.File == "" || checkpoint.WasReadFrom(c.Server.UUID) {
 		return false, nil
 	}
@@ -234,7 +235,7 @@ func (r *resumer) originOf(checkpoint binlog.Position, memory source.CaptureStat
 
 // parseCheckpoint parses the pipeline's checkpoint. If that fails, the checkpoint is assumed to
 // date from when the pipeline's source was Postgres.
-func parseCheckpoint(d *Dialer, from source.Position) (binlog.Position, error) {
+func parseCheckpoint(d *server.Dialer, from source.Position) (binlog.Position, error) {
 	at, err := binlog.ParsePosition(from)
 	if err != nil {
 		return binlog.Position{}, d.WithPipelineName(faults.DatabaseKindChangedFault(d.Flavour, string(from)))
@@ -243,18 +244,18 @@ func parseCheckpoint(d *Dialer, from source.Position) (binlog.Position, error) {
 }
 
 // serverForSeek returns the server that can send the binlog after a position.
-func (s *chooser) serverForSeek(ctx context.Context, at binlog.Position) (Info, error) {
+func (s *chooser) serverForSeek(ctx context.Context, at binlog.Position) (server.Info, error) {
 	c, err := s.connectForResume(ctx, at)
 	if err != nil {
-		return Info{}, err
+		return server.Info{}, err
 	}
 	defer c.Close()
 	r, err := c.QueryRole(ctx)
 	if err != nil {
-		return Info{}, err
+		return server.Info{}, err
 	}
 	if at, err = adaptToMember(ctx, c, r.Galera, at); err != nil {
-		return Info{}, err
+		return server.Info{}, err
 	}
 	return c.Server, s.dumps.verifyBinlogReadableFrom(ctx, c, at)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 func TestCatchUpTimer_WaitsWhileServerProgresses(t *testing.T) {
@@ -32,7 +33,7 @@ func TestCatchUpTimer_WaitsWhileServerProgresses(t *testing.T) {
 			time.Sleep(step.after) //nolint:forbidigo // the bubble's time
 			err := errors.New("nobody answers")
 			if step.lacks > 0 {
-				err = &behindError{LostTransactionsFault(nil), "db2:3306", step.lacks, binlog.Position{}, true}
+				err = &behindError{server.LostTransactionsFault(nil), "db2:3306", step.lacks, binlog.Position{}, true}
 			}
 			if got := p.asRetryableIfCatchingUp(err); kafkasync.ClassOf(got) != step.want {
 				t.Errorf("step %d: got the error %v, want one of class %v", i+1, got, step.want)

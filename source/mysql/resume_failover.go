@@ -13,22 +13,23 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 // chooser finds the server of a URL whose binlog continues a position. It remembers nothing.
 type chooser struct {
-	dialer *Dialer
+	dialer *server.Dialer
 	dumps  *dumper
 }
 
 // newChooser returns a chooser among the dialer's hosts.
-func newChooser(d *Dialer, dumps *dumper) *chooser { return &chooser{d, dumps} }
+func newChooser(d *server.Dialer, dumps *dumper) *chooser { return &chooser{d, dumps} }
 
 // connectForResume connects to a server on which reading can resume at the given position. That is
 // usually the first writable server, unless it is an old primary that was restarted. An old primary
 // is writable if its option file does not set read_only, but lacks the transactions read since the
 // failover.
-func (s *chooser) connectForResume(ctx context.Context, at binlog.Position) (*Session, error) {
+func (s *chooser) connectForResume(ctx context.Context, at binlog.Position) (*server.Session, error) {
 	if len(s.dialer.Hosts) == 1 {
 		return s.connectToBestServer(ctx, at)
 	}
@@ -49,7 +50,7 @@ func (s *chooser) connectForResume(ctx context.Context, at binlog.Position) (*Se
 
 // connectToBestServer is connectForResume for a single host, which may alternate between servers.
 // A writable server decides, even with an error: redial.Watch would end a stream from any other.
-func (s *chooser) connectToBestServer(ctx context.Context, at binlog.Position) (best *Session, refused error) {
+func (s *chooser) connectToBestServer(ctx context.Context, at binlog.Position) (best *server.Session, refused error) {
 	bestRank := -1
 	for n := 0; n < redial.Attempts && (best == nil || best.Server.ReadOnly); n++ {
 		c, err := s.dialer.Connect(ctx)
@@ -78,7 +79,7 @@ func (s *chooser) connectToBestServer(ctx context.Context, at binlog.Position) (
 }
 
 // resumeRank orders servers by whether they accept writes, and then by the result of verifyResume.
-func resumeRank(found Info, err error) (rank int) {
+func resumeRank(found server.Info, err error) (rank int) {
 	switch {
 	case err == nil:
 		rank = 2
@@ -96,11 +97,11 @@ func resumeRank(found Info, err error) (rank int) {
 //
 // The argument refused says why the old primary was rejected, and is returned if no server
 // qualifies. If a server is still catching up, that server's error is returned instead.
-func (s *chooser) connectToNewPrimary(ctx context.Context, old *Session, at binlog.Position, refused error) (*Session, error) {
+func (s *chooser) connectToNewPrimary(ctx context.Context, old *server.Session, at binlog.Position, refused error) (*server.Session, error) {
 	// The hosts before the old primary were tried already, but may only have timed out.
 	others := slices.DeleteFunc(slices.Clone(s.dialer.Hosts), func(host string) bool { return host == old.Server.Host })
 	for _, host := range others {
-		c, err := wait.RetryOnTimeout(ctx, s.dialer.TimeoutPerHost(), func(ctx context.Context) (*Session, error) {
+		c, err := wait.RetryOnTimeout(ctx, s.dialer.TimeoutPerHost(), func(ctx context.Context) (*server.Session, error) {
 			return s.dialer.ConnectIfPrimary(ctx, host)
 		})
 		if err != nil {
@@ -128,7 +129,7 @@ func (s *chooser) connectToNewPrimary(ctx context.Context, old *Session, at binl
 
 // supersedes reports whether a server has all transactions of another, or will get them because
 // both are in the same Galera cluster.
-func supersedes(ctx context.Context, c, other *Session) (bool, error) {
+func supersedes(ctx context.Context, c, other *server.Session) (bool, error) {
 	own, err := c.QueryRole(ctx)
 	theirs, otherErr := other.QueryRole(ctx)
 	if err := cmp.Or(err, otherErr); err != nil || own.Galera.IsInTouchWith(theirs.Galera) {

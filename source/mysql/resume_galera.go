@@ -10,11 +10,12 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 // requireClusterReached returns an error unless the server has passed a mark. known is false if
 // there is no mark, or the server is not a Galera member.
-func requireClusterReached(ctx context.Context, c *Session, mark binlog.GaleraMark) (known bool, err error) {
+func requireClusterReached(ctx context.Context, c *server.Session, mark binlog.GaleraMark) (known bool, err error) {
 	if mark == (binlog.GaleraMark{}) {
 		return false, nil
 	}
@@ -25,9 +26,9 @@ func requireClusterReached(ctx context.Context, c *Session, mark binlog.GaleraMa
 	case r.CutOff != "":
 		return true, r.NoChangesFault(c.Server.Host)
 	case r.Galera.Mark.Cluster != mark.Cluster:
-		return true, MismatchFault(c.Server.Host, "it is a member of another Galera cluster")
+		return true, server.MismatchFault(c.Server.Host, "it is a member of another Galera cluster")
 	case r.Galera.Mark.Seqno < mark.Seqno:
-		return true, LostTransactionsFault(fmt.Errorf("the server is at seqno %d, but the cluster had reached %d", r.Galera.Mark.Seqno, mark.Seqno))
+		return true, server.LostTransactionsFault(fmt.Errorf("the server is at seqno %d, but the cluster had reached %d", r.Galera.Mark.Seqno, mark.Seqno))
 	}
 	return true, nil
 }
@@ -37,7 +38,7 @@ var errOtherNumbering = errors.New("wsrep_gtid_mode is OFF")
 // requireSameNumbering returns an error if the GTIDs of a checkpoint may name other transactions on
 // this server. Without wsrep_gtid_mode, they are valid only in the binlog that they were read from,
 // which a state transfer replaces.
-func requireSameNumbering(ctx context.Context, c *Session, r Role, at binlog.Position) error {
+func requireSameNumbering(ctx context.Context, c *server.Session, r server.Role, at binlog.Position) error {
 	o := at.Origin
 	switch {
 	case o == nil, o.Mark == (binlog.GaleraMark{}) && !r.Galera.NumbersAlone():
@@ -45,7 +46,7 @@ func requireSameNumbering(ctx context.Context, c *Session, r Role, at binlog.Pos
 	case o.File == "" && !r.Applies: // the only member
 		return nil
 	case at.WasReadFrom(c.Server.UUID):
-		if intact, err := binlogContinues(ctx, c, at); intact || IsMissingPrivilege(err) {
+		if intact, err := binlogContinues(ctx, c, at); intact || server.IsMissingPrivilege(err) {
 			return nil
 		} else if err != nil {
 			return err
@@ -55,13 +56,13 @@ func requireSameNumbering(ctx context.Context, c *Session, r Role, at binlog.Pos
 		Class: kafkasync.Stop, What: fmt.Sprintf("the checkpoint is not known to come from the binlog of %s, "+
 			"and each member of the Galera cluster numbers transactions differently", c.Server.Host),
 		Risk: "the changes since the last checkpoint", Err: errOtherNumbering,
-		Fix: "run " + FixNewSlot + "; to avoid this, set wsrep_gtid_mode=ON on all members",
+		Fix: "run " + server.FixNewSlot + "; to avoid this, set wsrep_gtid_mode=ON on all members",
 	}
 }
 
 // binlogContinues reports whether the binlog still has the checkpoint where it was read, or begins
 // with it. If the binlog begins even later, the request for it reports the purge.
-func binlogContinues(ctx context.Context, c *Session, at binlog.Position) (bool, error) {
+func binlogContinues(ctx context.Context, c *server.Session, at binlog.Position) (bool, error) {
 	if at.Origin.File == binlog.UnreadFile {
 		return true, nil
 	}
@@ -78,8 +79,8 @@ func binlogContinues(ctx context.Context, c *Session, at binlog.Position) (bool,
 }
 
 // gtidsAt returns the GTID position at an offset of a binlog file, if an event begins there.
-func gtidsAt(ctx context.Context, c *Session, file string, offset uint32) (at gtid.MariaPosition, found bool, err error) {
-	rows, err := c.QueryStrings(ctx, "reading the GTIDs of "+file, fmt.Sprintf("SELECT COALESCE(BINLOG_GTID_POS(%s, %d), 'none')", QuoteText(file), offset))
+func gtidsAt(ctx context.Context, c *server.Session, file string, offset uint32) (at gtid.MariaPosition, found bool, err error) {
+	rows, err := c.QueryStrings(ctx, "reading the GTIDs of "+file, fmt.Sprintf("SELECT COALESCE(BINLOG_GTID_POS(%s, %d), 'none')", server.QuoteText(file), offset))
 	if err != nil || rows[0][0] == "none" {
 		return at, false, err
 	}
@@ -91,7 +92,7 @@ func gtidsAt(ctx context.Context, c *Session, file string, offset uint32) (at gt
 // Writes that Galera does not replicate, as to Aria and MEMORY tables, get GTIDs in other domains.
 // This member lacks those of the other, and would send its own from its very first binlog file. So
 // these domains start with the file that has the shared GTID. Any other position is unchanged.
-func adaptToMember(ctx context.Context, c *Session, m GaleraMember, at binlog.Position) (binlog.Position, error) {
+func adaptToMember(ctx context.Context, c *server.Session, m server.GaleraMember, at binlog.Position) (binlog.Position, error) {
 	shared, ok := at.Maria.Newest(m.Domain)
 	if !m.SharesGTIDs || !ok || at.WasReadFrom(c.Server.UUID) {
 		return at, nil
@@ -109,9 +110,9 @@ func adaptToMember(ctx context.Context, c *Session, m GaleraMember, at binlog.Po
 		}
 	}
 	if first, _ := start.Newest(m.Domain); first.Sequence > shared.Sequence {
-		return at, source.WrapInLostError(BinlogPurgedFault(errors.New("missing GTIDs after " + shared.String())))
+		return at, source.WrapInLostError(server.BinlogPurgedFault(errors.New("missing GTIDs after " + shared.String())))
 	}
-	if IsMissingPrivilege(err) {
+	if server.IsMissingPrivilege(err) {
 		return at, nil
 	}
 	at.Maria.AdvanceTo(start)

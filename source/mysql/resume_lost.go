@@ -9,6 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 // A server can lose the end of its binlog in a crash (with sync_binlog other than 1), a restore or
@@ -50,7 +51,7 @@ func (r *resumer) recordGapsIfBinlogLost(ctx context.Context, err error, memory 
 //
 // The server may reuse the lost GTIDs, so that new transactions seem to have been read already. A
 // server reuses only its own GTIDs, so the check is skipped if the position contains none of them.
-func (r *resumer) detectBinlogTruncation(ctx context.Context, c *Session, memory source.PipelineState, at binlog.Position) error {
+func (r *resumer) detectBinlogTruncation(ctx context.Context, c *server.Session, memory source.PipelineState, at binlog.Position) error {
 	read := binlog.SavedOrigin(memory)
 	since := func(known source.Coverage) bool { return known.Since != at.Encode() }
 	if read.File == "" || read.Server != c.Server.UUID || !slices.ContainsFunc(memory.CapturedTables(), since) {
@@ -60,7 +61,7 @@ func (r *resumer) detectBinlogTruncation(ctx context.Context, c *Session, memory
 		return err
 	}
 	files, err := c.BinlogFiles(ctx)
-	if IsMissingPrivilege(err) {
+	if server.IsMissingPrivilege(err) {
 		return nil
 	}
 	if err != nil || read.DescribeTruncation(files) == "" {
@@ -97,7 +98,7 @@ func (r *resumer) RecoverFromLogLoss(ctx context.Context, earlier source.Positio
 // connectAfterLogLoss connects to the server on which a pipeline can start over: a writable server
 // that shares the pipeline's history. If two servers qualify, one must have all transactions of the
 // other.
-func (s *chooser) connectAfterLogLoss(ctx context.Context, earlier source.Position, memory source.PipelineState) (found *Session, refused error) {
+func (s *chooser) connectAfterLogLoss(ctx context.Context, earlier source.Position, memory source.PipelineState) (found *server.Session, refused error) {
 	for _, host := range s.dialer.Hosts {
 		c, err := s.dialer.TryHost(ctx, host)
 		if err == nil {
@@ -129,7 +130,7 @@ func (s *chooser) connectAfterLogLoss(ctx context.Context, earlier source.Positi
 }
 
 // orderServersByProgress determines which of two servers has all transactions of the other.
-func (s *chooser) orderServersByProgress(ctx context.Context, a, b *Session) (newer, older *Session, err error) {
+func (s *chooser) orderServersByProgress(ctx context.Context, a, b *server.Session) (newer, older *server.Session, err error) {
 	for range 2 {
 		if holds, err := supersedes(ctx, a, b); err != nil || holds {
 			return a, b, err
@@ -142,7 +143,7 @@ func (s *chooser) orderServersByProgress(ctx context.Context, a, b *Session) (ne
 // requireSharedHistory returns an error unless the server's binlog once contained pos. It accepts a
 // binlog that was since purged or reset, but not a server restored from a backup older than pos. To
 // tell a reset from a restore, it checks whether the first binlog file has the number 1.
-func (s *chooser) requireSharedHistory(ctx context.Context, c *Session, pos source.Position, memory source.PipelineState) error {
+func (s *chooser) requireSharedHistory(ctx context.Context, c *server.Session, pos source.Position, memory source.PipelineState) error {
 	at, err := parseCheckpoint(s.dialer, pos)
 	if err != nil {
 		return err

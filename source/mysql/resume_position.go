@@ -13,11 +13,12 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 // verifyResume checks that the server's binlog can be read from a position: it has the same
 // history, it has reached the position, and nothing after the position was purged.
-func verifyResume(ctx context.Context, c *Session, at binlog.Position) error {
+func verifyResume(ctx context.Context, c *server.Session, at binlog.Position) error {
 	switch {
 	case at.Kind == binlog.KindMariaDB && c.MariaDB():
 		return verifyResumeMariaDB(ctx, c, at)
@@ -25,7 +26,7 @@ func verifyResume(ctx context.Context, c *Session, at binlog.Position) error {
 		if !c.Server.GTID {
 			return &kafkasync.Fault{
 				Class: kafkasync.Stop, What: fmt.Sprintf("the stored position contains GTIDs, but gtid_mode is not ON on the server at %s", c.Server.Host),
-				Risk: "transactions without a GTID, because a GTID position cannot track them", Fix: FixGTIDs + " or run " + FixNewSlot, SQL: FixGTIDs,
+				Risk: "transactions without a GTID, because a GTID position cannot track them", Fix: server.FixGTIDs + " or run " + server.FixNewSlot, SQL: server.FixGTIDs,
 			}
 		}
 		return verifyResumeMySQL(ctx, c, at)
@@ -35,7 +36,7 @@ func verifyResume(ctx context.Context, c *Session, at binlog.Position) error {
 	return faults.DatabaseKindChangedFault(c.Server.Flavour, string(at.Encode()))
 }
 
-func verifyResumeMySQL(ctx context.Context, c *Session, from binlog.Position) error {
+func verifyResumeMySQL(ctx context.Context, c *server.Session, from binlog.Position) error {
 	at := from.Set
 	rows, err := c.QueryStrings(ctx, "reading the binlog's GTID state", "SELECT @@global.gtid_executed, @@global.gtid_purged")
 	if err != nil {
@@ -54,12 +55,12 @@ func verifyResumeMySQL(ctx context.Context, c *Session, from binlog.Position) er
 	case lacks.HasTransactionFrom(c.Server.UUID), from.WasReadFrom(c.Server.UUID) && !at.Overlaps(executed):
 		// Either the binlog was reset, or the server lost transactions that originated on it. No
 		// other server will resend those, and this server will reuse their GTIDs.
-		return newBinlogLostError(LostTransactionsFault(errors.New("missing GTIDs: " + lacks.String())))
+		return newBinlogLostError(server.LostTransactionsFault(errors.New("missing GTIDs: " + lacks.String())))
 	case !at.Overlaps(executed):
-		return MismatchFault(c.Server.Host, "the server has none of the transactions that the pipeline has read")
+		return server.MismatchFault(c.Server.Host, "the server has none of the transactions that the pipeline has read")
 	default:
 		from.Set = at.Minus(lacks)
-		return &behindError{LostTransactionsFault(errors.New("missing GTIDs: " + lacks.String())), c.Server.Host, uint64(lacks.Count()), from, true}
+		return &behindError{server.LostTransactionsFault(errors.New("missing GTIDs: " + lacks.String())), c.Server.Host, uint64(lacks.Count()), from, true}
 	}
 	gone := purged.Minus(at)
 	if gone.Empty() {
@@ -68,12 +69,12 @@ func verifyResumeMySQL(ctx context.Context, c *Session, from binlog.Position) er
 	if never, err := werePurgedGTIDsNeverLogged(ctx, c, from, gone); err != nil || never {
 		return err
 	}
-	return source.WrapInLostError(BinlogPurgedFault(errors.New("missing GTIDs: " + gone.String())))
+	return source.WrapInLostError(server.BinlogPurgedFault(errors.New("missing GTIDs: " + gone.String())))
 }
 
 // verifyResumeMariaDB checks that MariaDB's binlog has reached every GTID of a position. It cannot
 // detect a purged binlog, which MariaDB reports only when the binlog is requested.
-func verifyResumeMariaDB(ctx context.Context, c *Session, from binlog.Position) error {
+func verifyResumeMariaDB(ctx context.Context, c *server.Session, from binlog.Position) error {
 	r, err := c.QueryRole(ctx)
 	if err != nil {
 		return err
@@ -106,7 +107,7 @@ func verifyResumeMariaDB(ctx context.Context, c *Session, from binlog.Position) 
 		foreign = foreign && !history.HasServerAndDomain(id)
 		missing += replicated.TransactionsBehind(id) // local writes do not count as catching up
 	}
-	var fault error = LostTransactionsFault(errors.New("missing GTIDs: " + strings.Join(texts, ",")))
+	var fault error = server.LostTransactionsFault(errors.New("missing GTIDs: " + strings.Join(texts, ",")))
 	switch {
 	case from.WasReadFrom(c.Server.UUID) && !slices.ContainsFunc(lacks, func(id gtid.MariaID) bool { return history.HasDomain(id.Domain) }):
 		return &binlogLostError{source.WrapInLostError(fault), true} // domains deleted, or binlog reset
@@ -115,7 +116,7 @@ func verifyResumeMariaDB(ctx context.Context, c *Session, from binlog.Position) 
 	case foreign && len(lacks) == at.DomainCount():
 		// The server has none of the position's GTIDs, so it is probably unrelated. It may also be
 		// a replica that has not yet applied its new primary's first transaction.
-		fault = MismatchFault(c.Server.Host,
+		fault = server.MismatchFault(c.Server.Host,
 			"its binlog has no transactions from the servers that generated the GTIDs "+strings.Join(texts, ","))
 	}
 	if missing == 0 && r.DisabledLogVariable != "" {
@@ -137,14 +138,14 @@ func transactionsNotInBinlogFault(host, setting string) *kafkasync.Fault {
 		Class: kafkasync.Stop, What: fmt.Sprintf("the server at %s applied transactions without writing them to its binlog, "+
 			"so the pipeline cannot read them: %s is OFF", host, setting),
 		Risk: "the changes made by the transactions that are missing from the binlog",
-		Fix: "point the source URL at a server that has these transactions in its binlog; or " + AdviceToEditOptionFile(setting+"=ON") +
-			", and then run " + FixNewSlot,
+		Fix: "point the source URL at a server that has these transactions in its binlog; or " + server.AdviceToEditOptionFile(setting+"=ON") +
+			", and then run " + server.FixNewSlot,
 	}
 }
 
 // ownServerID returns the server_id that this MariaDB server puts in the GTIDs of its own
 // transactions. It returns 0 in a Galera cluster, where other servers use the same id.
-func ownServerID(ctx context.Context, c *Session) (uint32, error) {
+func ownServerID(ctx context.Context, c *server.Session) (uint32, error) {
 	const operation = "reading the server's server_id"
 	rows, err := c.QueryStrings(ctx, operation, "SELECT @@global.server_id, (SELECT VARIABLE_VALUE FROM information_schema.GLOBAL_VARIABLES WHERE VARIABLE_NAME = 'WSREP_ON')")
 	if err != nil || rows[0][1] == "ON" {
@@ -157,9 +158,9 @@ func ownServerID(ctx context.Context, c *Session) (uint32, error) {
 	return uint32(number), nil
 }
 
-func verifyResumeAtFilePosition(ctx context.Context, c *Session, at binlog.FilePosition) error {
+func verifyResumeAtFilePosition(ctx context.Context, c *server.Session, at binlog.FilePosition) error {
 	if at.Server != c.Server.UUID {
-		return MismatchFault(c.Server.Host,
+		return server.MismatchFault(c.Server.Host,
 			fmt.Sprintf("its server_uuid is %s, but the stored binlog file and offset are valid only on %s", c.Server.UUID, at.Server))
 	}
 	files, err := c.BinlogFiles(ctx)
@@ -167,17 +168,17 @@ func verifyResumeAtFilePosition(ctx context.Context, c *Session, at binlog.FileP
 		return err
 	}
 	if how := at.DescribeTruncation(files); how != "" {
-		return newBinlogLostError(LostTransactionsFault(errors.New(how)))
+		return newBinlogLostError(server.LostTransactionsFault(errors.New(how)))
 	}
 	if slices.ContainsFunc(files, func(f binlog.File) bool { return f.Name == at.File }) {
 		return nil
 	}
-	return source.WrapInLostError(BinlogPurgedFault(errors.New("missing file: " + at.File)))
+	return source.WrapInLostError(server.BinlogPurgedFault(errors.New("missing file: " + at.File)))
 }
 
 // positionHasLocalGTIDs reports whether a position contains transactions that originated on this
 // server. It applies only to GTID positions; verifyResumeAtFilePosition checks file positions.
-func positionHasLocalGTIDs(ctx context.Context, c *Session, at binlog.Position) (bool, error) {
+func positionHasLocalGTIDs(ctx context.Context, c *server.Session, at binlog.Position) (bool, error) {
 	if at.Kind != binlog.KindMariaDB {
 		return at.Set.HasTransactionFrom(c.Server.UUID), nil
 	}
@@ -189,7 +190,7 @@ func positionHasLocalGTIDs(ctx context.Context, c *Session, at binlog.Position) 
 // to the binlog, rather than deleted from it. That is the case if they came from another server and
 // this server does not log replicated changes. It returns false if the position was read from a
 // different server, because the pipeline may then still need these transactions.
-func werePurgedGTIDsNeverLogged(ctx context.Context, c *Session, at binlog.Position, purged gtid.Set) (bool, error) {
+func werePurgedGTIDsNeverLogged(ctx context.Context, c *server.Session, at binlog.Position, purged gtid.Set) (bool, error) {
 	if !at.WasReadFrom(c.Server.UUID) || purged.HasTransactionFrom(c.Server.UUID) {
 		return false, nil
 	}
@@ -200,7 +201,7 @@ func werePurgedGTIDsNeverLogged(ctx context.Context, c *Session, at binlog.Posit
 // positionWithUnloggedGTIDs returns the position to send in the binlog dump request. It extends the
 // given position by the GTIDs of transactions that MySQL applied without logging them. The server
 // would refuse a request without these GTIDs. The stream adds them to the checkpoint later.
-func positionWithUnloggedGTIDs(ctx context.Context, c *Session, r Role, at binlog.Position) (binlog.Position, error) {
+func positionWithUnloggedGTIDs(ctx context.Context, c *server.Session, r server.Role, at binlog.Position) (binlog.Position, error) {
 	if r.DisabledLogVariable == "" || at.Kind != binlog.KindMySQL {
 		return at, nil
 	}

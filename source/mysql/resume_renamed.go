@@ -7,6 +7,7 @@ import (
 	"strconv"
 
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 // maxEventsBeforeStop bounds the unread events among which isRenamedOrigin looks for a shutdown.
@@ -19,7 +20,7 @@ const maxEventsBeforeStop = 100
 // which may lack the last commits. The binlog proves more. If the server has written the
 // checkpoint's transaction at the same offset, and a clean shutdown follows, it has lost nothing.
 // Any error proves nothing, so that the server counts as another one.
-func isRenamedOrigin(ctx context.Context, c *Session, at binlog.Position) bool {
+func isRenamedOrigin(ctx context.Context, c *server.Session, at binlog.Position) bool {
 	read := at.Origin
 	if at.Kind != binlog.KindMariaDB || read.File == "" || read.File == binlog.UnreadFile || at.WasReadFrom(c.Server.UUID) {
 		return false
@@ -37,7 +38,7 @@ func isRenamedOrigin(ctx context.Context, c *Session, at binlog.Position) bool {
 	}
 
 	const typeColumn, serverColumn = 2, 3
-	statement := fmt.Sprintf("SHOW BINLOG EVENTS IN %s FROM %d LIMIT %d", QuoteText(read.File), read.Offset, maxEventsBeforeStop)
+	statement := fmt.Sprintf("SHOW BINLOG EVENTS IN %s FROM %d LIMIT %d", server.QuoteText(read.File), read.Offset, maxEventsBeforeStop)
 	events, err := c.QueryStrings(ctx, "looking for a shutdown in "+read.File, statement)
 
 	return err == nil && slices.ContainsFunc(events, func(event []string) bool {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 // SemiSync delays a checkpoint until the server has committed all transactions up to it. With
@@ -90,8 +91,8 @@ func (s *semiSync) updateCommittedPosition(committed binlog.Committed) (waited t
 }
 
 // refreshLastCommittedPosition queries how far the server has committed, and updates SemiSync.
-func (m *monitor) refreshLastCommittedPosition(ctx context.Context, c *Session) error {
-	ctx, cancel := context.WithTimeout(ctx, QueryTimeout)
+func (m *monitor) refreshLastCommittedPosition(ctx context.Context, c *server.Session) error {
+	ctx, cancel := context.WithTimeout(ctx, server.QueryTimeout)
 	defer cancel()
 	done, err := c.QueryLastCommittedPosition(ctx)
 	if err != nil {

@@ -12,12 +12,13 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 	"github.com/kafkasync/kafkasync/source/mysql/events"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 // stream is an open binlog stream. The dump's goroutine fills the queue, Next drains it, and the
 // monitor polls the server in its own goroutine.
 type stream struct {
-	dialer     *Dialer
+	dialer     *server.Dialer
 	serverID   gtid.UUID
 	memory     source.PipelineState
 	readAhead  *source.ReadAhead[published]

@@ -10,6 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 	"github.com/kafkasync/kafkasync/source/mysql/ddl"
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 // catalogGuess records that rows were decoded with the table definition from the catalog, because
@@ -100,7 +101,7 @@ func unknownColumnsFault(table, why string) error {
 		Class: kafkasync.Stop, What: fmt.Sprintf("the binlog does not fully describe the columns of %s, "+
 			"and the current table definition cannot be used instead: %s", table, why),
 		Risk: "the changes of " + table + " that were written before the table was altered",
-		Fix: AdviceToSetVariable("binlog_row_metadata = 'FULL'") + ". This setting prevents the problem from recurring. " +
+		Fix: server.AdviceToSetVariable("binlog_row_metadata = 'FULL'") + ". This setting prevents the problem from recurring. " +
 			"The table's rows are resent automatically, unless backfills are disabled",
 	}}
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/documents"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 	"github.com/kafkasync/kafkasync/source/trace"
 )
 
@@ -43,7 +44,7 @@ func (s traceSession) AnalyzeDependencies(ctx context.Context, q source.Query) (
 			switch {
 			case root != nil && root.View != "":
 				return trace.TableIsViewFault(root)
-			case root == nil && unknown == nil, IsMissingPrivilege(err), HasErrorCode(err, mysql.ER_COLUMNACCESS_DENIED_ERROR):
+			case root == nil && unknown == nil, server.IsMissingPrivilege(err), server.HasErrorCode(err, mysql.ER_COLUMNACCESS_DENIED_ERROR):
 				return cmp.Or(tables.missingGrantsFault(ctx, q), err)
 			}
 			return err
@@ -236,7 +237,7 @@ func (c *documentConn) FindAffectedDocumentKeys(ctx context.Context, page trace.
 		})
 	}
 	if err = classifyLookupError(err); err != nil && !errors.Is(err, source.ErrLookupFailed) {
-		err = Classify(err, "looking up documents of "+page.Table)
+		err = server.Classify(err, "looking up documents of "+page.Table)
 	}
 	return keys, last, err
 }
@@ -245,7 +246,7 @@ func (c *documentConn) FindAffectedDocumentKeys(ctx context.Context, page trace.
 // than the connection, a lock or the server's state.
 func classifyLookupError(err error) error {
 	var serverErr *mysql.MyError
-	if slow := HasErrorCode(err, erMySQLTimeout, erMariaDBTimeout); errors.As(err, &serverErr) && (slow || isQueryError(serverErr)) {
+	if slow := server.HasErrorCode(err, erMySQLTimeout, erMariaDBTimeout); errors.As(err, &serverErr) && (slow || isQueryError(serverErr)) {
 		return &trace.LookupError{Slow: slow, Err: serverMessage{serverErr}}
 	}
 	return err

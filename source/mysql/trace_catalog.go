@@ -12,13 +12,14 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 	"github.com/kafkasync/kafkasync/source/sqltree"
 	"github.com/kafkasync/kafkasync/source/trace"
 )
 
 // traceCatalog implements trace.Catalog.
 type traceCatalog struct {
-	session *Session
+	session *server.Session
 	schema  string // default schema for unqualified table names
 	dialect trace.Dialect
 
@@ -254,7 +255,7 @@ func (c *traceCatalog) Function(ctx context.Context, t *sqltree.Token) (f trace.
 		return trace.Function{Aggregate: true}, nil
 	}
 	rows, err := c.session.QueryStrings(ctx, tracing, "SELECT ROUTINE_DEFINITION FROM information_schema.ROUTINES WHERE ROUTINE_TYPE = 'FUNCTION' AND "+
-		"LOWER(ROUTINE_NAME) = "+QuoteText(strings.ToLower(t.Path[len(t.Path)-1]))+" AND ROUTINE_SCHEMA <> 'sys' ORDER BY ROUTINE_SCHEMA")
+		"LOWER(ROUTINE_NAME) = "+server.QuoteText(strings.ToLower(t.Path[len(t.Path)-1]))+" AND ROUTINE_SCHEMA <> 'sys' ORDER BY ROUTINE_SCHEMA")
 	// If the catalog has no function of this name and the name is quoted, assume that the function
 	// is volatile. A view's definition quotes the names of stored functions, and may call one that
 	// the user cannot see.

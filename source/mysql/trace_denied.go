@@ -11,6 +11,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 	"github.com/kafkasync/kafkasync/source/sqltree"
 )
 
@@ -27,10 +28,10 @@ func (c *traceCatalog) missingGrantsFault(ctx context.Context, q source.Query) e
 			continue
 		}
 		refusal.Tables = append(refusal.Tables, source.FullName(schema, name))
-		_, err := c.session.QueryStrings(ctx, tracing, "SELECT * FROM "+QuoteTable(schema, name)+" LIMIT 0")
-		if serverErr, ok := errors.AsType[*mysql.MyError](err); ok && (IsMissingPrivilege(err) || serverErr.Code == mysql.ER_COLUMNACCESS_DENIED_ERROR) {
+		_, err := c.session.QueryStrings(ctx, tracing, "SELECT * FROM "+server.QuoteTable(schema, name)+" LIMIT 0")
+		if serverErr, ok := errors.AsType[*mysql.MyError](err); ok && (server.IsMissingPrivilege(err) || serverErr.Code == mysql.ER_COLUMNACCESS_DENIED_ERROR) {
 			refusal.Err = cmp.Or(refusal.Err, error(serverMessage{serverErr}))
-			grants = append(grants, GrantSelectSQL(schema, name, user))
+			grants = append(grants, server.GrantSelectSQL(schema, name, user))
 		}
 	}
 	if len(grants) == 0 {

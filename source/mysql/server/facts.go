@@ -1,4 +1,4 @@
-package mysql
+package server
 
 import (
 	"context"
@@ -15,9 +15,9 @@ type Facts struct {
 	RDS       RDSRetention
 }
 
-// variablesSQL reads the variables that the checks use. Which of them exist depends on flavour and
+// VariablesSQL reads the variables that the checks use. Which of them exist depends on flavour and
 // version.
-const variablesSQL = `SHOW GLOBAL VARIABLES WHERE Variable_name IN ('log_bin', 'binlog_format', 'binlog_row_image', 'binlog_row_metadata',
+const VariablesSQL = `SHOW GLOBAL VARIABLES WHERE Variable_name IN ('log_bin', 'binlog_format', 'binlog_row_image', 'binlog_row_metadata',
 	'binlog_row_value_options', 'gtid_mode', 'enforce_gtid_consistency', 'gtid_strict_mode', 'server_id', 'read_only',
 	'log_replica_updates', 'log_slave_updates', 'replica_parallel_workers', 'slave_parallel_workers', 'replica_preserve_commit_order',
 	'slave_preserve_commit_order', 'binlog_expire_logs_seconds', 'binlog_expire_logs_auto_purge', 'expire_logs_days',
@@ -31,7 +31,7 @@ func (c *Session) Inspect(ctx context.Context) (Facts, error) {
 	// MariaDB 10 prefixes its version for compatibility with MySQL replication (MDEV-4088).
 	version := strings.TrimPrefix(c.Server.version, "5.5.5-")
 	f := Facts{Host: c.Server.Host, Version: version, Variables: map[string]string{}}
-	rows, err := c.QueryStrings(ctx, "reading the settings of "+f.Host, variablesSQL)
+	rows, err := c.QueryStrings(ctx, "reading the settings of "+f.Host, VariablesSQL)
 	if err != nil {
 		return f, err
 	}

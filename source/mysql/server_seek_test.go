@@ -11,6 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 // The server is real, but the pauses between the questions to it pass in simulated time.
@@ -33,10 +34,10 @@ func TestSeek_EndsIfServerNeverGotRequest(t *testing.T) {
 }
 
 // openIdleConnection returns once the server shows that the connection waits for a command.
-func openIdleConnection(t *testing.T, db *devstack.MySQL) Pinned {
+func openIdleConnection(t *testing.T, db *devstack.MySQL) server.Pinned {
 	t.Helper()
 	cfg := Config{Flavour: db.Flavour(), URL: db.URL(""), ServerID: 1}
-	d, err := NewDialer(cfg, "", "", slog.New(slog.DiscardHandler))
+	d, err := server.NewDialer(cfg, "", "", slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
