@@ -64,7 +64,7 @@ type checker struct {
 
 	// dumps uses a random server_id. With the pipeline's server_id, the check would disconnect the
 	// binlog stream of a running pipeline.
-	dumps   *dumper
+	dumps   *Dumper
 	servers *chooser
 
 	conn   *server.Session
@@ -83,7 +83,7 @@ func (c *checker) run(ctx context.Context, probe server.Config) {
 		c.reportFailure("M27", err)
 		return
 	}
-	c.dumps = newDumper(c.dialer, probe.ServerID, "")
+	c.dumps = NewDumper(c.dialer, probe.ServerID, "")
 	c.servers = newChooser(c.dialer, c.dumps)
 
 	if !c.connect(ctx) {

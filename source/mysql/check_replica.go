@@ -163,7 +163,7 @@ func (c *checker) checkServerIDConflicts(ctx context.Context) {
 		return
 	}
 	for _, row := range rows {
-		if len(row) > 1 && ours(row[0]) && row[1] != reportedReplicaHostName(c.opts.Application) {
+		if len(row) > 1 && ours(row[0]) && row[1] != ReportedReplicaHostName(c.opts.Application) {
 			c.Errorf("M10", why, fix, "another binlog reader (%q) uses the pipeline's server_id %s", row[1], row[0])
 		}
 	}

@@ -112,7 +112,7 @@ func (c *checker) oldestBinlogAge(ctx context.Context) (time.Duration, error) {
 	if _, number, err := binlog.SplitFileName(files[0].Name); err != nil || number == 1 {
 		return 0, err
 	}
-	began, err := c.dumps.fileCreatedAt(ctx, c.conn, files[0].Name)
+	began, err := c.dumps.FileCreatedAt(ctx, c.conn, files[0].Name)
 	if err != nil {
 		return 0, err
 	}

@@ -32,28 +32,28 @@ const queueBytes = 2 << 20
 // is unavailable, so the server's default of one minute would end the stream repeatedly.
 const netWriteTimeout = time.Hour
 
-// dumper starts dumps.
-type dumper struct {
-	// writeTimeout is the net_write_timeout of the dumps.
-	writeTimeout time.Duration
+// Dumper starts dumps.
+type Dumper struct {
+	// WriteTimeout is the net_write_timeout of the dumps.
+	WriteTimeout time.Duration
 
 	dialer   *server.Dialer
 	serverID uint32
 	tempDir  string
 }
 
-// newDumper returns a dumper that reads the binlog under a server ID. Compressed transactions are
+// NewDumper returns a dumper that reads the binlog under a server ID. Compressed transactions are
 // spooled to tempDir.
-func newDumper(d *server.Dialer, serverID uint32, tempDir string) *dumper {
-	return &dumper{writeTimeout: netWriteTimeout, dialer: d, serverID: serverID, tempDir: tempDir}
+func NewDumper(d *server.Dialer, serverID uint32, tempDir string) *Dumper {
+	return &Dumper{WriteTimeout: netWriteTimeout, dialer: d, serverID: serverID, tempDir: tempDir}
 }
 
-// dump reads a server's binlog into a queue that is bounded in bytes. The library's BinlogSyncer
+// Dump reads a server's binlog into a queue that is bounded in bytes. The library's BinlogSyncer
 // would need several times the memory of a large compressed transaction, since its buffer doubles
 // as it grows.
-type dump struct {
-	queue  *events.Queue
-	thread string // the connection's ID on the server
+type Dump struct {
+	Queue  *events.Queue
+	Thread string // the connection's ID on the server
 
 	dialer     *server.Dialer
 	from       server.Info
@@ -62,14 +62,14 @@ type dump struct {
 	ended      chan struct{} // closed when receiveEvents returns
 }
 
-// startDump requests the binlog of a session's server after a position. After it has returned,
+// Start requests the binlog of a session's server after a position. After it has returned,
 // canceling ctx does not end the dump.
-func (s *dumper) startDump(ctx context.Context, from *server.Session, at binlog.Position) (*dump, error) {
-	return redial.Find(func() (*dump, error) { return s.tryDump(ctx, from, at) })
+func (s *Dumper) Start(ctx context.Context, from *server.Session, at binlog.Position) (*Dump, error) {
+	return redial.Find(func() (*Dump, error) { return s.tryDump(ctx, from, at) })
 }
 
-func (s *dumper) tryDump(ctx context.Context, from *server.Session, at binlog.Position) (*dump, error) {
-	d := &dump{binlogConn: new(binlogConn), queue: events.NewQueue(queueBytes), dialer: s.dialer, from: from.Server, ended: make(chan struct{})}
+func (s *Dumper) tryDump(ctx context.Context, from *server.Session, at binlog.Position) (*Dump, error) {
+	d := &Dump{binlogConn: new(binlogConn), Queue: events.NewQueue(queueBytes), dialer: s.dialer, from: from.Server, ended: make(chan struct{})}
 	d.binlogConn.timeout.Store(int64(server.ConnectTimeout))
 	stop := context.AfterFunc(ctx, d.binlogConn.close)
 	err := s.requestDump(ctx, d, s.dialer.Pin(from), at)
@@ -78,7 +78,7 @@ func (s *dumper) tryDump(ctx context.Context, from *server.Session, at binlog.Po
 	}
 	if err != nil {
 		d.binlogConn.close()
-		return nil, d.classifyError(err)
+		return nil, d.Classify(err)
 	}
 	seeking, endSeek := context.WithCancel(context.WithoutCancel(ctx))
 	go d.watchSeek(seeking, s.dialer.Pin(from))
@@ -88,13 +88,13 @@ func (s *dumper) tryDump(ctx context.Context, from *server.Session, at binlog.Po
 
 // requestDump connects, registers as a replica and requests the binlog. It fails if the host name
 // now resolves to a different server than the one that was examined.
-func (s *dumper) requestDump(ctx context.Context, d *dump, from server.Pinned, at binlog.Position) error {
+func (s *Dumper) requestDump(ctx context.Context, d *Dump, from server.Pinned, at binlog.Position) error {
 	c, err := from.ConnectForDump(ctx, d.binlogConn.withReadTimeout)
 	if err != nil {
 		return err
 	}
 	d.conn = c.Conn
-	d.thread = c.Server.Thread
+	d.Thread = c.Server.Thread
 	const operation = "preparing to read the binlog"
 	if err := c.Set(ctx, operation, s.binlogDumpSessionSettings(at)...); err != nil {
 		return err
@@ -119,9 +119,9 @@ func (s *dumper) requestDump(ctx context.Context, d *dump, from server.Pinned, a
 
 // binlogDumpSessionSettings returns the session settings that a replica sets before it requests the
 // binlog.
-func (s *dumper) binlogDumpSessionSettings(at binlog.Position) []string {
+func (s *Dumper) binlogDumpSessionSettings(at binlog.Position) []string {
 	settings := []string{
-		fmt.Sprintf("SESSION net_write_timeout = %d", int(s.writeTimeout.Seconds())),
+		fmt.Sprintf("SESSION net_write_timeout = %d", int(s.WriteTimeout.Seconds())),
 		// Setting these variables, even to 'NONE', announces that the reader understands checksums.
 		"@master_binlog_checksum = 'NONE', @source_binlog_checksum = 'NONE'",
 		fmt.Sprintf("@master_heartbeat_period = %d, @source_heartbeat_period = %[1]d", heartbeatInterval.Nanoseconds()),
@@ -134,9 +134,9 @@ func (s *dumper) binlogDumpSessionSettings(at binlog.Position) []string {
 	return settings
 }
 
-// reportedReplicaHostName returns the host name under which the application appears in the server's
+// ReportedReplicaHostName returns the host name under which the application appears in the server's
 // list of replicas.
-func reportedReplicaHostName(application string) string {
+func ReportedReplicaHostName(application string) string {
 	const maxBytes = 60 // the longest host name that the server accepts
 	return strings.ToValidUTF8(application[:min(len(application), maxBytes)], "")
 }
@@ -144,7 +144,7 @@ func reportedReplicaHostName(application string) string {
 // buildRegisterReplicaCommand returns the COM_REGISTER_SLAVE command, which adds the reader to the
 // server's list of replicas.
 func buildRegisterReplicaCommand(serverID uint32, application string) []byte {
-	name := reportedReplicaHostName(application)
+	name := ReportedReplicaHostName(application)
 	b := append([]byte{mysql.COM_REGISTER_SLAVE}, binary.LittleEndian.AppendUint32(nil, serverID)...)
 	b = append(append(b, byte(len(name))), name...)
 	// Empty user, password and port, and two obsolete fields.
@@ -175,19 +175,19 @@ func buildBinlogDumpCommand(serverID uint32, at binlog.Position) ([]byte, error)
 
 // watchSeek closes the connection if it is silent although the server is not seeking. ctx ends with
 // the seek.
-func (d *dump) watchSeek(ctx context.Context, from server.Pinned) {
+func (d *Dump) watchSeek(ctx context.Context, from server.Pinned) {
 	began := time.Now()
-	if from.AwaitIdleDump(ctx, d.thread) {
+	if from.AwaitIdleDump(ctx, d.Thread) {
 		d.binlogConn.silent.Store(int64(time.Since(began)))
 		d.binlogConn.close()
 	}
 }
 
 // receiveEvents reads the connection until it ends.
-func (d *dump) receiveEvents(tempDir string, endSeek func()) {
+func (d *Dump) receiveEvents(tempDir string, endSeek func()) {
 	defer close(d.ended)
 	defer endSeek()
-	d.queue.ReceiveBinlogEvents(d.conn, tempDir, func(kind replication.EventType) {
+	d.Queue.ReceiveBinlogEvents(d.conn, tempDir, func(kind replication.EventType) {
 		if !isDumpPreambleEvent(kind) {
 			endSeek()
 			d.binlogConn.timeout.Store(int64(silenceTimeout))
@@ -207,22 +207,22 @@ func isDumpPreambleEvent(kind replication.EventType) bool {
 	}
 }
 
-// abort ends the dump with an error, which follows the events in the queue. Any goroutine may call it.
-func (d *dump) abort(err error) {
-	d.queue.End(err)
+// Abort ends the dump with an error, which follows the events in the queue. Any goroutine may call it.
+func (d *Dump) Abort(err error) {
+	d.Queue.End(err)
 	d.binlogConn.close()
 }
 
-// close ends the connection, waits until receiveEvents has returned, and frees the queue.
-func (d *dump) close() {
-	d.queue.Close()
+// Close ends the connection, waits until receiveEvents has returned, and frees the queue.
+func (d *Dump) Close() {
+	d.Queue.Close()
 	d.binlogConn.close()
 	<-d.ended
-	d.queue.Free()
+	d.Queue.Free()
 }
 
 // Classify returns the error for a dump that could not be started or has ended.
-func (d *dump) classifyError(err error) error {
+func (d *Dump) Classify(err error) error {
 	if silence := d.binlogConn.timeoutFault(); silence != nil {
 		return silence
 	}
@@ -309,11 +309,11 @@ func (l *binlogConn) timeoutFault() error {
 	}
 }
 
-// recordServerResponse is called when the server has responded to the monitor's session. The
+// RecordServerResponse is called when the server has responded to the monitor's session. The
 // response excuses a long silence only if the dump thread is busy.
-func (d *dump) recordServerResponse(ctx context.Context, c *server.Session) error {
+func (d *Dump) RecordServerResponse(ctx context.Context, c *server.Session) error {
 	if d.binlogConn.overdue.Load() {
-		if busy, err := c.IsDumpBusy(ctx, d.thread); err != nil || !busy {
+		if busy, err := c.IsDumpBusy(ctx, d.Thread); err != nil || !busy {
 			return err
 		}
 	}
@@ -325,8 +325,8 @@ func (l *binlogConn) respondedRecently() bool {
 	return time.Since(time.Unix(0, l.lastResponse.Load())) < responseTimeout
 }
 
-// silence returns for how long the server has shown no sign of life.
-func (d *dump) silence() time.Duration {
+// Silence returns for how long the server has shown no sign of life.
+func (d *Dump) Silence() time.Duration {
 	l := d.binlogConn
 	return time.Since(time.Unix(0, max(l.lastResponse.Load(), l.lastRead.Load())))
 }

@@ -10,16 +10,16 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
-// verifyBinlogReadableFrom briefly requests the binlog from a position. That is the only way to
+// VerifyReadable briefly requests the binlog from a position. That is the only way to
 // learn whether MariaDB still has it, and whether a file is damaged.
-func (s *dumper) verifyBinlogReadableFrom(ctx context.Context, c *server.Session, at binlog.Position) error {
-	d, err := s.startDump(ctx, c, at)
+func (s *Dumper) VerifyReadable(ctx context.Context, c *server.Session, at binlog.Position) error {
+	d, err := s.Start(ctx, c, at)
 	if err != nil {
 		return err
 	}
-	defer d.close()
+	defer d.Close()
 	select {
-	case <-d.queue.Filled:
+	case <-d.Queue.Filled:
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
@@ -28,15 +28,15 @@ func (s *dumper) verifyBinlogReadableFrom(ctx context.Context, c *server.Session
 	first := time.NewTimer(time.Second)
 	defer first.Stop()
 	for {
-		_, more, err := d.queue.Pop()
+		_, more, err := d.Queue.Pop()
 		if err != nil {
-			return d.classifyError(err)
+			return d.Classify(err)
 		}
 		if more {
 			continue
 		}
 		select {
-		case <-d.queue.Filled:
+		case <-d.Queue.Filled:
 		case <-first.C:
 			return nil
 		case <-ctx.Done():
@@ -45,25 +45,25 @@ func (s *dumper) verifyBinlogReadableFrom(ctx context.Context, c *server.Session
 	}
 }
 
-// fileCreatedAt returns when a binlog file was created, according to its first event.
-func (s *dumper) fileCreatedAt(ctx context.Context, from *server.Session, file string) (time.Time, error) {
-	d, err := s.startDump(ctx, from, binlog.Position{Kind: binlog.KindFile, File: binlog.FilePosition{File: file, Offset: binlog.FirstOffset}})
+// FileCreatedAt returns when a binlog file was created, according to its first event.
+func (s *Dumper) FileCreatedAt(ctx context.Context, from *server.Session, file string) (time.Time, error) {
+	d, err := s.Start(ctx, from, binlog.Position{Kind: binlog.KindFile, File: binlog.FilePosition{File: file, Offset: binlog.FirstOffset}})
 	if err != nil {
 		return time.Time{}, err
 	}
-	defer d.close()
+	defer d.Close()
 	for {
-		e, ok, err := d.queue.Pop()
+		e, ok, err := d.Queue.Pop()
 		switch {
 		case err != nil:
-			return time.Time{}, d.classifyError(err)
+			return time.Time{}, d.Classify(err)
 		case ok && e.Header.EventType == replication.FORMAT_DESCRIPTION_EVENT:
 			return e.Time(), nil
 		case ok:
 			continue
 		}
 		select {
-		case <-d.queue.Filled:
+		case <-d.Queue.Filled:
 		case <-ctx.Done():
 			return time.Time{}, context.Cause(ctx)
 		}

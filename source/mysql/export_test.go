@@ -16,7 +16,7 @@ import (
 const MaxPrepared = maxPreparedXABytes
 
 // SetWriteTimeout is for a test that cannot wait for netWriteTimeout.
-func (s *Source) SetWriteTimeout(d time.Duration) { s.dumps.writeTimeout = d }
+func (s *Source) SetWriteTimeout(d time.Duration) { s.dumps.WriteTimeout = d }
 
 // SetPatience sets how long to wait for a server that lacks transactions and makes no progress.
 func (s *Source) SetPatience(d time.Duration) { s.resumer.catchUp.limit = d }
@@ -41,7 +41,7 @@ func GivesUpAfter(r source.Reader) (time.Duration, error) {
 
 // IsDumpBusy asks over a reader's connection whether a stream's dump thread is busy.
 func IsDumpBusy(ctx context.Context, r source.Reader, s source.Stream) (bool, error) {
-	return r.(*reader).session.IsDumpBusy(ctx, s.(*stream).dump.thread)
+	return r.(*reader).session.IsDumpBusy(ctx, s.(*stream).dump.Thread)
 }
 
 // QueryCheck returns the function that tells whether a reader's connection is running a query.

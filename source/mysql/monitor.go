@@ -36,7 +36,7 @@ type monitor struct {
 	selector source.Selector
 	log      *slog.Logger
 	semiSync *semiSync
-	dump     *dump
+	dump     *Dump
 	problems *serverProblems
 
 	clock source.Clock
@@ -155,7 +155,7 @@ func (m *monitor) run(ctx context.Context) {
 // the URL is left to checkServerRole.
 func (m *monitor) watchAddress(ctx context.Context) {
 	if err := m.server.WatchAddress(ctx, func(why error) { m.problems.address.Store(&why) }); err != nil {
-		m.dump.abort(err)
+		m.dump.Abort(err)
 	}
 }
 
@@ -207,7 +207,7 @@ func (m *monitor) pollServerRoleAndBinlogEnd(ctx context.Context, c *server.Sess
 	}
 	// Tell the binlog connection now that the server is alive, so that its read does not time out.
 	// The queries below can block while the server is logging a large transaction.
-	if err := m.dump.recordServerResponse(ctx, c); err != nil {
+	if err := m.dump.RecordServerResponse(ctx, c); err != nil {
 		return err
 	}
 	if err := server.ObserveClock(ctx, c, &m.clock); err != nil {
@@ -348,7 +348,7 @@ func (m *monitor) checkServerRole(ctx context.Context, c *server.Session) (serve
 // same text. The fault itself is not returned, because the stream may modify it.
 func (m *monitor) endStreamWithFault(fault *kafkasync.Fault) error {
 	err := errors.New(fault.What)
-	m.dump.abort(fault)
+	m.dump.Abort(fault)
 	return err
 }
 

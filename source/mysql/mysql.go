@@ -57,7 +57,7 @@ type Source struct {
 	noopReplicationSlots
 
 	dialer   *server.Dialer
-	dumps    *dumper
+	dumps    *Dumper
 	resumer  *resumer
 	queries  *database
 	captured *captureState
@@ -92,7 +92,7 @@ func New(cfg Config, o Options) (*Source, error) {
 		return nil, errors.New("mysql source: a selector and a logger must be set")
 	}
 
-	dumps := newDumper(d, cfg.ServerID, o.TempDir)
+	dumps := NewDumper(d, cfg.ServerID, o.TempDir)
 	captured := newCaptureState(o.Selector, o.Skips, o.Logger)
 
 	return &Source{

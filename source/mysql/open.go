@@ -41,7 +41,7 @@ func (s *Source) open(ctx context.Context, checkpoint binlog.Position, memory so
 	if err != nil {
 		return nil, err
 	}
-	d, err := s.dumps.startDump(ctx, c, after)
+	d, err := s.dumps.Start(ctx, c, after)
 	if err != nil {
 		return nil, err
 	}
@@ -55,7 +55,7 @@ func (s *Source) open(ctx context.Context, checkpoint binlog.Position, memory so
 	err = st.coverage.syncWithConfigRules(ctx, from.at)
 	st.catalog.close()
 	if err != nil {
-		d.close()
+		d.Close()
 		return nil, err
 	}
 

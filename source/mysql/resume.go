@@ -257,5 +257,5 @@ func (s *chooser) serverForSeek(ctx context.Context, at binlog.Position) (server
 	if at, err = adaptToMember(ctx, c, r.Galera, at); err != nil {
 		return server.Info{}, err
 	}
-	return c.Server, s.dumps.verifyBinlogReadableFrom(ctx, c, at)
+	return c.Server, s.dumps.VerifyReadable(ctx, c, at)
 }

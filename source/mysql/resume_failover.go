@@ -19,11 +19,11 @@ import (
 // chooser finds the server of a URL whose binlog continues a position. It remembers nothing.
 type chooser struct {
 	dialer *server.Dialer
-	dumps  *dumper
+	dumps  *Dumper
 }
 
 // newChooser returns a chooser among the dialer's hosts.
-func newChooser(d *server.Dialer, dumps *dumper) *chooser { return &chooser{d, dumps} }
+func newChooser(d *server.Dialer, dumps *Dumper) *chooser { return &chooser{d, dumps} }
 
 // connectForResume connects to a server on which reading can resume at the given position. That is
 // usually the first writable server, unless it is an old primary that was restarted. An old primary

@@ -86,7 +86,7 @@ func (r *resumer) RecoverFromLogLoss(ctx context.Context, earlier source.Positio
 	if err != nil {
 		return "", err
 	}
-	if err := r.servers.dumps.verifyBinlogReadableFrom(ctx, c, end); source.IsLostLog(err) {
+	if err := r.servers.dumps.VerifyReadable(ctx, c, end); source.IsLostLog(err) {
 		return "", faults.NewRetryableFault("the server cannot read its current binlog file", "run FLUSH BINARY LOGS; on the server to start a new binlog file")
 	} else if err != nil {
 		return "", err

@@ -23,7 +23,7 @@ type stream struct {
 	memory     source.PipelineState
 	readAhead  *source.ReadAhead[published]
 	coverage   *capturedTableTracker
-	dump       *dump
+	dump       *Dump
 	cursor     *cursor
 	decoder    *decoder
 	catalog    *catalogClient // shared with the decoder
@@ -47,7 +47,7 @@ var _ interface {
 } = (*stream)(nil)
 
 // newStream connects the parts of a stream.
-func (s *Source) newStream(from *start, d *dump, memory source.PipelineState, listed *tableListing) *stream {
+func (s *Source) newStream(from *start, d *Dump, memory source.PipelineState, listed *tableListing) *stream {
 	pinned := s.dialer.Pin(from.session)
 	client := &catalogClient{server: pinned}
 	coverage := s.captured.newTracker(memory, client, from.at.Encode(), listed)
@@ -147,7 +147,7 @@ func (s *stream) awaitInput(ctx context.Context, busy <-chan struct{}, until tim
 		late = time.After(time.Until(until))
 	}
 	select {
-	case <-s.dump.queue.Filled:
+	case <-s.dump.Queue.Filled:
 	case <-s.semiSync.released:
 	case <-s.monitor.listed:
 	case <-busy:
@@ -194,7 +194,7 @@ func (s *stream) addQueuedEventsToBatch(ctx context.Context, b *source.Batch) er
 	case errors.Is(ended, events.ErrClosed):
 		return ended
 	}
-	return s.dump.classifyError(ended)
+	return s.dump.Classify(ended)
 }
 
 // addUnloggedGTIDsToPosition adds to the stream's position the transactions that the server has
@@ -248,7 +248,7 @@ func (s *stream) readEvents(ctx context.Context, b *source.Batch) (ended, err er
 	for !b.IsFull() {
 		e := s.waiting
 		if e == nil {
-			next, ok, ended := s.dump.queue.Pop()
+			next, ok, ended := s.dump.Queue.Pop()
 			if !ok && ended == nil && s.awaitRestOfTransaction(ctx, began) {
 				continue
 			}
@@ -286,7 +286,7 @@ func (s *stream) Behind() (bytes int64, since time.Time) {
 }
 
 // Silence implements source.SilenceReporter.
-func (s *stream) Silence() time.Duration { return s.dump.silence() }
+func (s *stream) Silence() time.Duration { return s.dump.Silence() }
 
 // ClockOffset implements source.ClockReporter.
 func (s *stream) ClockOffset() time.Duration { return s.monitor.clock.Offset() }
@@ -303,7 +303,7 @@ func (s *stream) Confirm(_ context.Context, p source.Position) error {
 func (s *stream) Close() error {
 	s.closing.Do(func() {
 		s.cancel()
-		s.dump.close()
+		s.dump.Close()
 		s.monitoring.Wait()
 		if s.waiting != nil {
 			s.waiting.Free()
@@ -327,7 +327,7 @@ func (s *stream) awaitRestOfTransaction(ctx context.Context, began time.Time) bo
 		return false
 	}
 	select {
-	case <-s.dump.queue.Filled:
+	case <-s.dump.Queue.Filled:
 		return true
 	case <-time.After(time.Until(began.Add(maxTransactionWait))):
 	case <-ctx.Done():
