@@ -10,6 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/findings"
+	"github.com/kafkasync/kafkasync/source/mysql/dump"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
@@ -64,7 +65,7 @@ type checker struct {
 
 	// dumps uses a random server_id. With the pipeline's server_id, the check would disconnect the
 	// binlog stream of a running pipeline.
-	dumps   *Dumper
+	dumps   *dump.Dumper
 	servers *chooser
 
 	conn   *server.Session
@@ -83,7 +84,7 @@ func (c *checker) run(ctx context.Context, probe server.Config) {
 		c.reportFailure("M27", err)
 		return
 	}
-	c.dumps = NewDumper(c.dialer, probe.ServerID, "")
+	c.dumps = dump.NewDumper(c.dialer, probe.ServerID, "")
 	c.servers = newChooser(c.dialer, c.dumps)
 
 	if !c.connect(ctx) {

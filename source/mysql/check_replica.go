@@ -8,6 +8,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/mysql/dump"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
@@ -163,7 +164,7 @@ func (c *checker) checkServerIDConflicts(ctx context.Context) {
 		return
 	}
 	for _, row := range rows {
-		if len(row) > 1 && ours(row[0]) && row[1] != ReportedReplicaHostName(c.opts.Application) {
+		if len(row) > 1 && ours(row[0]) && row[1] != dump.ReportedReplicaHostName(c.opts.Application) {
 			c.Errorf("M10", why, fix, "another binlog reader (%q) uses the pipeline's server_id %s", row[1], row[0])
 		}
 	}

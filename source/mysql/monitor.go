@@ -17,6 +17,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+	"github.com/kafkasync/kafkasync/source/mysql/dump"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
@@ -36,7 +37,7 @@ type monitor struct {
 	selector source.Selector
 	log      *slog.Logger
 	semiSync *semiSync
-	dump     *Dump
+	dump     *dump.Dump
 	problems *serverProblems
 
 	clock source.Clock

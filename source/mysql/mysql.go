@@ -25,6 +25,7 @@ import (
 	"sync/atomic"
 
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql/dump"
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
@@ -57,7 +58,7 @@ type Source struct {
 	noopReplicationSlots
 
 	dialer   *server.Dialer
-	dumps    *Dumper
+	dumps    *dump.Dumper
 	resumer  *resumer
 	queries  *database
 	captured *captureState
@@ -92,7 +93,7 @@ func New(cfg Config, o Options) (*Source, error) {
 		return nil, errors.New("mysql source: a selector and a logger must be set")
 	}
 
-	dumps := NewDumper(d, cfg.ServerID, o.TempDir)
+	dumps := dump.NewDumper(d, cfg.ServerID, o.TempDir)
 	captured := newCaptureState(o.Selector, o.Skips, o.Logger)
 
 	return &Source{

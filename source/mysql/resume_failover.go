@@ -13,17 +13,18 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+	"github.com/kafkasync/kafkasync/source/mysql/dump"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 // chooser finds the server of a URL whose binlog continues a position. It remembers nothing.
 type chooser struct {
 	dialer *server.Dialer
-	dumps  *Dumper
+	dumps  *dump.Dumper
 }
 
 // newChooser returns a chooser among the dialer's hosts.
-func newChooser(d *server.Dialer, dumps *Dumper) *chooser { return &chooser{d, dumps} }
+func newChooser(d *server.Dialer, dumps *dump.Dumper) *chooser { return &chooser{d, dumps} }
 
 // connectForResume connects to a server on which reading can resume at the given position. That is
 // usually the first writable server, unless it is an old primary that was restarted. An old primary

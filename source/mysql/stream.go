@@ -11,6 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+	"github.com/kafkasync/kafkasync/source/mysql/dump"
 	"github.com/kafkasync/kafkasync/source/mysql/events"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
@@ -23,7 +24,7 @@ type stream struct {
 	memory     source.PipelineState
 	readAhead  *source.ReadAhead[published]
 	coverage   *capturedTableTracker
-	dump       *Dump
+	dump       *dump.Dump
 	cursor     *cursor
 	decoder    *decoder
 	catalog    *catalogClient // shared with the decoder
@@ -47,7 +48,7 @@ var _ interface {
 } = (*stream)(nil)
 
 // newStream connects the parts of a stream.
-func (s *Source) newStream(from *start, d *Dump, memory source.PipelineState, listed *tableListing) *stream {
+func (s *Source) newStream(from *start, d *dump.Dump, memory source.PipelineState, listed *tableListing) *stream {
 	pinned := s.dialer.Pin(from.session)
 	client := &catalogClient{server: pinned}
 	coverage := s.captured.newTracker(memory, client, from.at.Encode(), listed)

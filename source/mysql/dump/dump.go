@@ -1,4 +1,6 @@
-package mysql
+// Package dump requests the binlog from a server, as a replica does, and reads its events into a
+// queue. It tells a busy server from one that has gone silent.
+package dump
 
 import (
 	"context"
