@@ -17,17 +17,17 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
-// catalogClient queries the catalog of the server that a stream reads. All queries for one binlog
+// Client queries the catalog of the server that a stream reads. All queries for one binlog
 // event share a connection, which is then closed. A long-lived connection would miss a later GRANT,
 // because a connection keeps the global privileges that its user had when it was opened.
-type catalogClient struct {
-	server  server.Pinned
+type Client struct {
+	Server  server.Pinned
 	current *server.Session // nil if not connected
 }
 
-func (q *catalogClient) session(ctx context.Context) (*server.Session, error) {
+func (q *Client) session(ctx context.Context) (*server.Session, error) {
 	if q.current == nil {
-		c, err := q.server.Connect(ctx)
+		c, err := q.Server.Connect(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -36,32 +36,32 @@ func (q *catalogClient) session(ctx context.Context) (*server.Session, error) {
 	return q.current, nil
 }
 
-func (q *catalogClient) close() {
+func (q *Client) Close() {
 	if q.current != nil {
 		q.current.Close()
 		q.current = nil
 	}
 }
 
-// describe returns the columns and the primary key of a table, or nil if the table does not exist.
-func (q *catalogClient) describe(ctx context.Context, table string) (*rows.TableInfo, error) {
+// Describe returns the columns and the primary key of a table, or nil if the table does not exist.
+func (q *Client) Describe(ctx context.Context, table string) (*rows.TableInfo, error) {
 	c, err := q.session(ctx)
 	if err != nil {
 		return nil, err
 	}
 
-	_, info, err := describe(ctx, c, table)
+	_, info, err := Describe(ctx, c, table)
 	return info, err
 }
 
-// describeWithBinlogEnd is like describe, but then also queries the end of the binlog. That
+// DescribeWithBinlogEnd is like describe, but then also queries the end of the binlog. That
 // position is nil if the user lacks the privilege to read it.
-func (q *catalogClient) describeWithBinlogEnd(ctx context.Context, table string) (*rows.TableInfo, *binlog.TransactionEnd, error) {
+func (q *Client) DescribeWithBinlogEnd(ctx context.Context, table string) (*rows.TableInfo, *binlog.TransactionEnd, error) {
 	c, err := q.session(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
-	_, info, err := describe(ctx, c, table)
+	_, info, err := Describe(ctx, c, table)
 	if err == nil && info != nil && c.MariaDB() {
 		err = addHiddenColumns(ctx, c, table, info)
 	}
@@ -83,7 +83,7 @@ func (q *catalogClient) describeWithBinlogEnd(ctx context.Context, table string)
 // catalog: the implicit row_start and row_end of a system-versioned table, and a hash column for
 // each unique index on values that are too long for a B-tree.
 func addHiddenColumns(ctx context.Context, c *server.Session, table string, info *rows.TableInfo) error {
-	where := catalogWhereClause(source.SplitName(table))
+	where := Where(source.SplitName(table))
 	found, err := c.QueryStrings(ctx, "querying the hidden columns of "+table, "SELECT TABLE_TYPE, "+
 		"(SELECT COUNT(DISTINCT INDEX_NAME) FROM information_schema.STATISTICS"+where+" AND INDEX_TYPE = 'HASH' AND ENGINE <> 'MEMORY') FROM information_schema.TABLES"+where)
 	if err != nil || len(found) == 0 {
@@ -104,20 +104,20 @@ func addHiddenColumns(ctx context.Context, c *server.Session, table string, info
 	return nil
 }
 
-// describeSQL returns the statements that describe runs for a table with a primary key.
-func describeSQL(schema, table string) []string {
-	where := catalogWhereClause(schema, table)
+// DescribeSQL returns the statements that describe runs for a table with a primary key.
+func DescribeSQL(schema, table string) []string {
+	where := Where(schema, table)
 	engine := "IF(INDEX_TYPE = 'HASH', (SELECT ENGINE FROM information_schema.TABLES" + where + "), '')"
 
 	return []string{columnsSQL(where), indexesSQL(where+uniqueIndexes, "FALSE", engine)}
 }
 
-// describe returns a table with its columns and unique indexes, and the same in the form that
+// Describe returns a table with its columns and unique indexes, and the same in the form that
 // decoding its rows needs. Both are nil if the table does not exist.
-func describe(ctx context.Context, c *server.Session, table string) (*Table, *rows.TableInfo, error) {
+func Describe(ctx context.Context, c *server.Session, table string) (*Table, *rows.TableInfo, error) {
 	t := &Table{}
 	t.Schema, t.Name = source.SplitName(table)
-	sql := describeSQL(t.Schema, t.Name)
+	sql := DescribeSQL(t.Schema, t.Name)
 
 	if err := t.load(ctx, c, sql[0], t.addColumn); err != nil || len(t.Columns) == 0 {
 		return nil, nil, err
@@ -175,9 +175,9 @@ func (t *Table) GrantSelectSQL(user string) string {
 	return server.GrantSelectSQL(t.Schema, t.Name, user)
 }
 
-// findEmptyTables returns the tables that have no rows. A table that is locked, or that the user
+// FindEmptyTables returns the tables that have no rows. A table that is locked, or that the user
 // may not read, does not count as empty.
-func (q *catalogClient) findEmptyTables(ctx context.Context, tables []string) (found []string, err error) {
+func (q *Client) FindEmptyTables(ctx context.Context, tables []string) (found []string, err error) {
 	err = q.probeTablesForRows(ctx, tables, 1, func(table string, rows int, err error) {
 		if err == nil && rows == 0 {
 			found = append(found, table)
@@ -186,8 +186,8 @@ func (q *catalogClient) findEmptyTables(ctx context.Context, tables []string) (f
 	return found, err
 }
 
-// firstUnreadableTable returns the first table that the user may not read, or "" if there is none.
-func (q *catalogClient) firstUnreadableTable(ctx context.Context, tables []string) (found string, err error) {
+// FirstUnreadableTable returns the first table that the user may not read, or "" if there is none.
+func (q *Client) FirstUnreadableTable(ctx context.Context, tables []string) (found string, err error) {
 	err = q.probeTablesForRows(ctx, tables, 0, func(table string, _ int, err error) {
 		if found == "" && server.IsMissingPrivilege(err) {
 			found = table
@@ -199,11 +199,11 @@ func (q *catalogClient) firstUnreadableTable(ctx context.Context, tables []strin
 // probeTablesForRows reads at most `limit` rows of each table, and passes the row count or the
 // server's error to the callback. It skips the remaining tables once QueryTimeout has passed,
 // because reading an empty table is slow if millions of rows were deleted from it.
-func (q *catalogClient) probeTablesForRows(ctx context.Context, tables []string, limit int, result func(table string, rows int, err error)) error {
+func (q *Client) probeTablesForRows(ctx context.Context, tables []string, limit int, result func(table string, rows int, err error)) error {
 	if len(tables) == 0 {
 		return nil
 	}
-	c, err := q.server.Connect(ctx)
+	c, err := q.Server.Connect(ctx)
 	if err != nil {
 		return err
 	}
@@ -231,10 +231,10 @@ func (q *catalogClient) probeTablesForRows(ctx context.Context, tables []string,
 	return nil
 }
 
-// describeSideEffects returns the reason why a write to an uncaptured table could also change a
+// DescribeSideEffects returns the reason why a write to an uncaptured table could also change a
 // captured table. It returns "" if that is impossible. If the statement used temporary tables, a
 // table that does not exist is assumed to be temporary.
-func (q *catalogClient) describeSideEffects(ctx context.Context, selector source.Selector, table string, usesTempTables bool) (why string, err error) {
+func (q *Client) DescribeSideEffects(ctx context.Context, selector source.Selector, table string, usesTempTables bool) (why string, err error) {
 	schema, name := source.SplitName(table)
 	if schema == "mysql" { // tables of this schema cannot have triggers
 		return "", nil
@@ -251,7 +251,7 @@ func (q *catalogClient) describeSideEffects(ctx context.Context, selector source
 		+ (SELECT COUNT(*) FROM information_schema.SCHEMA_PRIVILEGES WHERE GRANTEE = %[3]s AND PRIVILEGE_TYPE = 'TRIGGER' AND %[1]s LIKE TABLE_SCHEMA)
 		+ (SELECT COUNT(*) FROM information_schema.TABLE_PRIVILEGES WHERE GRANTEE = %[3]s AND PRIVILEGE_TYPE = 'TRIGGER' AND TABLE_SCHEMA = %[1]s AND TABLE_NAME = %[2]s)
 		FROM information_schema.TABLES`,
-		in, is, `CONCAT('''', SUBSTRING_INDEX(CURRENT_USER(), '@', 1), '''@''', SUBSTRING_INDEX(CURRENT_USER(), '@', -1), '''')`)+catalogWhereClause(schema, name))
+		in, is, `CONCAT('''', SUBSTRING_INDEX(CURRENT_USER(), '@', 1), '''@''', SUBSTRING_INDEX(CURRENT_USER(), '@', -1), '''')`)+Where(schema, name))
 	if err != nil {
 		return "", err
 	}

@@ -71,8 +71,8 @@ func SystemSchemas() []string {
 	return []string{"mysql", "information_schema", "performance_schema", "sys"}
 }
 
-// listCapturedTables lists the existing tables that a rule captures.
-func listCapturedTables(ctx context.Context, c *server.Session, selector source.Selector) ([]string, error) {
+// CapturedNames lists the existing tables that a rule captures.
+func CapturedNames(ctx context.Context, c *server.Session, selector source.Selector) ([]string, error) {
 	rows, err := c.QueryStrings(ctx, "listing the tables",
 		"SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES WHERE TABLE_TYPE IN ('BASE TABLE', 'SYSTEM VERSIONED') ORDER BY 1, 2")
 	if err != nil {

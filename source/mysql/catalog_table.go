@@ -200,12 +200,12 @@ func find(ctx context.Context, c *server.Session, schema, name, sql string) (*Ta
 	}
 
 	t := newTable(found[0])
-	return t, t.load(ctx, c, columnsSQL(catalogWhereClause(schema, name)), t.addColumn)
+	return t, t.load(ctx, c, columnsSQL(Where(schema, name)), t.addColumn)
 }
 
 // Find returns a table or a view with its kind, engine and columns, or nil if the user sees none.
 func Find(ctx context.Context, c *server.Session, schema, name string) (*Table, error) {
-	return find(ctx, c, schema, name, tablesSQL(catalogWhereClause(schema, name), "0", "0"))
+	return find(ctx, c, schema, name, tablesSQL(Where(schema, name), "0", "0"))
 }
 
 // LoadSQL returns the statements of Load, for prefetching.
@@ -215,7 +215,7 @@ func LoadSQL(c *server.Session, schema, name string) []string {
 		invisible = "IGNORED = 'YES'"
 	}
 
-	where := catalogWhereClause(schema, name)
+	where := Where(schema, name)
 	return []string{
 		tablesSQL(where+" AND TABLE_TYPE IN ('BASE TABLE', 'SYSTEM VERSIONED')", "COALESCE(TABLE_ROWS, -1)", "0"),
 		columnsSQL(where),
@@ -241,17 +241,17 @@ func Load(ctx context.Context, c *server.Session, table string) (*Table, error) 
 	return t, t.loadUniqueIndexes(ctx, c, sql[2])
 }
 
-// catalogWhereClause returns the WHERE clause that selects a table in information_schema.
+// Where returns the WHERE clause that selects a table in information_schema.
 // Comparisons there are case-insensitive, but two table names may differ only in case, so the
 // clause adds a binary comparison.
-func catalogWhereClause(schema, table string) string {
+func Where(schema, table string) string {
 	return fmt.Sprintf(" WHERE TABLE_SCHEMA = %[1]s AND TABLE_NAME = %[2]s AND CAST(TABLE_SCHEMA AS BINARY) = CAST(%[1]s AS BINARY) AND CAST(TABLE_NAME AS BINARY) = CAST(%[2]s AS BINARY)",
 		server.QuoteText(schema), server.QuoteText(table))
 }
 
-// invalidTableRuleFault returns the fault for a rule in the config file that does not fit its
+// InvalidRuleFault returns the fault for a rule in the config file that does not fit its
 // table.
-func invalidTableRuleFault(table string, err error) error {
+func InvalidRuleFault(table string, err error) error {
 	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: "the rows of " + table + " cannot be read", Err: err, Fix: "correct the rule for " + table}
 	if known := (*kafkasync.Fault)(nil); errors.As(err, &known) && known.Fix != "" {
 		fault.What, fault.Err, fault.Fix = fault.What+": "+known.What, known.Err, known.Fix

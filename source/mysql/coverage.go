@@ -30,8 +30,8 @@ const (
 
 // rowProber asks the server about the rows of tables.
 type rowProber interface {
-	findEmptyTables(ctx context.Context, tables []string) ([]string, error)
-	firstUnreadableTable(ctx context.Context, tables []string) (string, error)
+	FindEmptyTables(ctx context.Context, tables []string) ([]string, error)
+	FirstUnreadableTable(ctx context.Context, tables []string) (string, error)
 }
 
 // capturedTableTracker maintains the list of captured tables that is stored in Raft. Each entry has
@@ -201,7 +201,7 @@ func (c *capturedTableTracker) captureNewlyVisibleTables(ctx context.Context, l 
 // their existing rows. A table that is empty now needs no backfill: any rows that it had when
 // capture began were deleted later, and the stream publishes those deletes.
 func (c *capturedTableTracker) storeNewTablesAsCaptured(ctx context.Context, tables []string, since source.Position, cause string) error {
-	empty, err := c.catalog.findEmptyTables(ctx, tables)
+	empty, err := c.catalog.FindEmptyTables(ctx, tables)
 	if err != nil {
 		return err
 	}
@@ -240,7 +240,7 @@ func (c *capturedTableTracker) requestBackfillForNewPrimaryKey(ctx context.Conte
 		return nil
 	}
 	if c.caughtUp {
-		if empty, err := c.catalog.findEmptyTables(ctx, []string{table}); err != nil || len(empty) > 0 {
+		if empty, err := c.catalog.FindEmptyTables(ctx, []string{table}); err != nil || len(empty) > 0 {
 			return err
 		}
 	}

@@ -75,7 +75,7 @@ func (c *capturedTableTracker) skipUnreadableEvent(ctx context.Context, at binlo
 		return decodeErr
 	}
 	unseen := slices.DeleteFunc(published, func(table string) bool { return c.readable[table] })
-	refused, err := c.catalog.firstUnreadableTable(ctx, unseen)
+	refused, err := c.catalog.FirstUnreadableTable(ctx, unseen)
 	switch {
 	case err != nil:
 		return err

@@ -22,7 +22,7 @@ type tableListing struct {
 
 // listTablesAndBinlogEnd lists the captured tables, and only then asks where the binlog ends.
 func listTablesAndBinlogEnd(ctx context.Context, c *server.Session, selector source.Selector) (*tableListing, error) {
-	tables, err := listCapturedTables(ctx, c, selector)
+	tables, err := CapturedNames(ctx, c, selector)
 	if err != nil {
 		return nil, err
 	}

@@ -30,7 +30,7 @@ type decoder struct {
 }
 
 // newDecoder returns a decoder for the binlog of a server, from the cursor's position on.
-func newDecoder(from server.Info, cur *cursor, client *catalogClient, captured *captureState, coverage *capturedTableTracker) *decoder {
+func newDecoder(from server.Info, cur *cursor, client *Client, captured *captureState, coverage *capturedTableTracker) *decoder {
 	statements := &statementHandler{
 		lowerCaseNames: from.LowerCaseNames,
 		selector:       captured.selector,

@@ -21,13 +21,13 @@ type statementHandler struct {
 	cursor         *cursor
 	tx             *transaction // the cursor's
 	tables         *tableCache
-	catalog        *catalogClient
+	catalog        *Client
 	captured       *captureState
 	coverage       *capturedTableTracker
 	log            *slog.Logger
 
 	guesses map[string]catalogGuess // by table
-	// sideEffects caches the results of describeSideEffects for uncaptured tables.
+	// sideEffects caches the results of DescribeSideEffects for uncaptured tables.
 	sideEffects map[uncapturedTable]string
 }
 
@@ -232,7 +232,7 @@ func (h *statementHandler) handleAmbiguousTruncate(ctx context.Context, b *sourc
 	if !h.coverage.exists(table) {
 		return nil
 	}
-	empty, err := h.catalog.findEmptyTables(ctx, []string{table})
+	empty, err := h.catalog.FindEmptyTables(ctx, []string{table})
 	switch {
 	case err != nil:
 		return err
@@ -246,7 +246,7 @@ func (h *statementHandler) handleAmbiguousTruncate(ctx context.Context, b *sourc
 func (h *statementHandler) addTruncate(ctx context.Context, b *source.Batch, name string) error {
 	table := h.tables.published[name]
 	if table == nil {
-		info, err := h.catalog.describe(ctx, name)
+		info, err := h.catalog.Describe(ctx, name)
 		if err != nil {
 			return err
 		}

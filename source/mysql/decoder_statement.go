@@ -93,7 +93,7 @@ func statementBasedBinlogFault(table, redactedSQL string) *kafkasync.Fault {
 	}
 }
 
-// describeSideEffects returns why a statement may have changed tables that it does not name, or
+// DescribeSideEffects returns why a statement may have changed tables that it does not name, or
 // "" if it cannot have.
 func (h *statementHandler) describeSideEffects(ctx context.Context, edit *ddl.Edit, usesTempTables bool) (why string, err error) {
 	switch {
@@ -106,7 +106,7 @@ func (h *statementHandler) describeSideEffects(ctx context.Context, edit *ddl.Ed
 		one := uncapturedTable{h.normalizeName(table), usesTempTables}
 		why, known := h.sideEffects[one]
 		if !known {
-			if why, err = h.catalog.describeSideEffects(ctx, h.selector, one.table, usesTempTables); err != nil {
+			if why, err = h.catalog.DescribeSideEffects(ctx, h.selector, one.table, usesTempTables); err != nil {
 				return "", err
 			}
 			if len(h.sideEffects) >= maxCached {

@@ -41,9 +41,9 @@ func newEvent(t *testing.T, kind replication.EventType, flags uint16, body []byt
 // readableTables is a server on which every table has rows that the user may read.
 type readableTables struct{}
 
-func (readableTables) findEmptyTables(context.Context, []string) ([]string, error) { return nil, nil }
+func (readableTables) FindEmptyTables(context.Context, []string) ([]string, error) { return nil, nil }
 
-func (readableTables) firstUnreadableTable(context.Context, []string) (string, error) { return "", nil }
+func (readableTables) FirstUnreadableTable(context.Context, []string) (string, error) { return "", nil }
 
 func decoderAt(kind binlog.Kind) *decoder {
 	return decoderWithState(kind, sourcetest.NewState(), false)

@@ -14,7 +14,7 @@ import (
 
 // tableVersion returns a text that changes with a table's columns and unique indexes.
 func (c *documentConn) tableVersion(ctx context.Context, table string) (string, error) {
-	where := catalogWhereClause(source.SplitName(table))
+	where := Where(source.SplitName(table))
 	rows, err := c.session.QueryStrings(ctx, "reading the definition of "+table,
 		"SELECT HEX(COLUMN_NAME), HEX(COLUMN_TYPE), HEX(EXTRA), HEX(IS_NULLABLE) FROM information_schema.COLUMNS"+where+
 			" UNION ALL SELECT HEX(COLUMN_NAME), HEX(INDEX_NAME), HEX(SEQ_IN_INDEX), HEX(SUB_PART) FROM information_schema.STATISTICS"+where+" AND NON_UNIQUE = 0")

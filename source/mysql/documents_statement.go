@@ -55,7 +55,7 @@ func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*d
 	}
 	s := &documentStatement{c: c, spec: q, schema: t.Schema, tableVersion: version}
 	if s.key, err = c.keys.WantedColumns(q.Table, t.ColumnNames(), t.Key()); err != nil {
-		return nil, invalidTableRuleFault(q.Table, err)
+		return nil, InvalidRuleFault(q.Table, err)
 	}
 	if err := s.resolveResultColumns(ctx, t.QuotedName()); err != nil {
 		return nil, s.classifyError(err)

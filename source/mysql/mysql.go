@@ -141,11 +141,11 @@ func (s *Source) Describe(ctx context.Context, names []string) (map[string]sourc
 	}
 	defer c.Close()
 
-	c.Prefetch(ctx, names, describeSQL)
+	c.Prefetch(ctx, names, DescribeSQL)
 
 	described := map[string]source.Description{}
 	for _, name := range names {
-		t, info, err := describe(ctx, c, name)
+		t, info, err := Describe(ctx, c, name)
 		if err != nil {
 			return nil, s.dialer.WithPipelineName(err)
 		}

@@ -53,7 +53,7 @@ func (s *Source) open(ctx context.Context, checkpoint binlog.Position, memory so
 	st.cursor.moved = from.at.Encode() != checkpoint.Encode()
 
 	err = st.coverage.syncWithConfigRules(ctx, from.at)
-	st.catalog.close()
+	st.catalog.Close()
 	if err != nil {
 		d.Close()
 		return nil, err
@@ -91,7 +91,7 @@ func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineSt
 	if err != nil {
 		return "", err
 	}
-	tables, err := listCapturedTables(ctx, c, s.selector)
+	tables, err := CapturedNames(ctx, c, s.selector)
 	if err != nil {
 		return "", err
 	}
@@ -101,7 +101,7 @@ func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineSt
 		}
 	}
 	covered := initialCapturedTables(memory.CapturedTables(), tables)
-	c.Prefetch(ctx, tables, describeSQL)
+	c.Prefetch(ctx, tables, DescribeSQL)
 	if err := s.skipUnpublishableTables(ctx, c, covered, at.Encode()); err != nil {
 		return "", err
 	}
@@ -117,7 +117,7 @@ func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineSt
 func (s *Source) skipUnpublishableTables(ctx context.Context, c *server.Session, covered []source.Coverage, at source.Position) error {
 	t := newTableCache(s.dialer.MariaDB(), s.selector, nil, nil)
 	for i := range covered {
-		_, info, err := describe(ctx, c, covered[i].Table)
+		_, info, err := Describe(ctx, c, covered[i].Table)
 		if err != nil {
 			return err
 		}

@@ -78,7 +78,7 @@ func (r *reader) buildReadPlan(table string, t *Table) (*readPlan, error) {
 	primary := t.Key()
 	wanted, err := r.selector.WantedColumns(table, t.ColumnNames(), primary)
 	if err != nil {
-		return nil, invalidTableRuleFault(table, err)
+		return nil, InvalidRuleFault(table, err)
 	}
 
 	messageKey := r.selector.Key(table, primary)
@@ -100,7 +100,7 @@ func (r *reader) buildReadPlan(table string, t *Table) (*readPlan, error) {
 	for _, name := range wanted {
 		c := t.Column(name)
 		if c == nil {
-			return nil, invalidTableRuleFault(table, fmt.Errorf("there is no column %q", name))
+			return nil, InvalidRuleFault(table, fmt.Errorf("there is no column %q", name))
 		}
 
 		p.selectList = append(p.selectList, server.QuoteName(name))

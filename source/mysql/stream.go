@@ -27,7 +27,7 @@ type stream struct {
 	dump       *dump.Dump
 	cursor     *cursor
 	decoder    *decoder
-	catalog    *catalogClient // shared with the decoder
+	catalog    *Client // shared with the decoder
 	semiSync   *semiSync
 	monitor    *monitor
 	cancel     context.CancelFunc
@@ -50,7 +50,7 @@ var _ interface {
 // newStream connects the parts of a stream.
 func (s *Source) newStream(from *start, d *dump.Dump, memory source.PipelineState, listed *tableListing) *stream {
 	pinned := s.dialer.Pin(from.session)
-	client := &catalogClient{server: pinned}
+	client := &Client{Server: pinned}
 	coverage := s.captured.newTracker(memory, client, from.at.Encode(), listed)
 	acked := newSemiSync(from.role.SemiSync)
 
@@ -161,7 +161,7 @@ func (s *stream) awaitInput(ctx context.Context, busy <-chan struct{}, until tim
 
 // addQueuedEventsToBatch reads the events that have arrived, up to the limit of a batch.
 func (s *stream) addQueuedEventsToBatch(ctx context.Context, b *source.Batch) error {
-	defer s.catalog.close()
+	defer s.catalog.Close()
 	ended, err := s.readEvents(ctx, b)
 	if err != nil {
 		return err
@@ -230,7 +230,7 @@ func (s *stream) syncWithServerTableList(ctx context.Context) error {
 	l := s.monitor.listing.Swap(nil)
 	// Reconnect the catalog client: an older connection may not see a listed table that became
 	// visible through a recent GRANT.
-	s.catalog.close()
+	s.catalog.Close()
 	if s.coverage.isSkippedTableNewlyVisible(l) {
 		s.decoder.tables.invalidate() // the catalog can now describe these tables
 		if s.coverage.caughtUp {
@@ -272,7 +272,7 @@ func (s *stream) readEvents(ctx context.Context, b *source.Batch) (ended, err er
 		if err := s.syncWithServerTableList(ctx); err != nil {
 			return nil, err
 		}
-		s.catalog.close()
+		s.catalog.Close()
 	}
 	return nil, nil
 }

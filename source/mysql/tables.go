@@ -36,7 +36,7 @@ type tableDefinition struct {
 type tableCache struct {
 	mariaDB  bool
 	selector source.Selector
-	catalog  *catalogClient // supplies the table metadata that the binlog lacks, once per schema change
+	catalog  *Client // supplies the table metadata that the binlog lacks, once per schema change
 	observer tableObserver
 
 	format []byte // the current file's format description event
@@ -64,7 +64,7 @@ type tableObserver interface {
 // sizeOffset is the offset of the event size in an event header. The size includes the checksum.
 const sizeOffset = 9
 
-func newTableCache(mariaDB bool, selector source.Selector, c *catalogClient, r tableObserver) *tableCache {
+func newTableCache(mariaDB bool, selector source.Selector, c *Client, r tableObserver) *tableCache {
 	t := &tableCache{mariaDB: mariaDB, selector: selector, catalog: c, observer: r, byTableID: map[uint64]*tableDefinition{}, published: map[string]*source.Table{}}
 	t.invalidate()
 	return t
@@ -219,7 +219,7 @@ func (t *tableCache) buildDefinition(ctx context.Context, e *events.Event, name 
 	}
 	var catalogErr error
 	d, ordinals, err := t.selectColumns(info, name, func() (source.Definition, error) {
-		now, err := t.catalog.describe(ctx, name)
+		now, err := t.catalog.Describe(ctx, name)
 		if catalogErr = err; err != nil || now == nil {
 			return source.Definition{}, err
 		}
@@ -253,7 +253,7 @@ func (t *tableCache) buildDefinition(ctx context.Context, e *events.Event, name 
 // checkPublishable returns an unpublishableError if a table no longer exists or its current
 // definition cannot be published.
 func (t *tableCache) checkPublishable(ctx context.Context, name string) error {
-	info, err := t.catalog.describe(ctx, name)
+	info, err := t.catalog.Describe(ctx, name)
 	if err != nil {
 		return err
 	}

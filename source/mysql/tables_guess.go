@@ -65,7 +65,7 @@ func (h *statementHandler) requestBackfillIfMisdecoded(ctx context.Context, tabl
 // different type is an error in rows.NewLayout. Other changes, such as two swapped columns of one
 // type, go unnoticed until the stream reaches the ALTER TABLE: see checkForMisdecodedRows.
 func (t *tableCache) describeFromCatalog(ctx context.Context, m *replication.TableMapEvent, table string) (*rows.TableInfo, error) {
-	info, asOf, err := t.catalog.describeWithBinlogEnd(ctx, table)
+	info, asOf, err := t.catalog.DescribeWithBinlogEnd(ctx, table)
 	if err != nil {
 		return nil, err
 	}
@@ -87,7 +87,7 @@ func (t *tableCache) describeFromCatalog(ctx context.Context, m *replication.Tab
 // reads them from the catalog. If the table was dropped, it adds nothing, and rows.NewLayout later
 // fails if decoding needs a missing detail.
 func (t *tableCache) completeFromCatalog(ctx context.Context, info *rows.TableInfo, table string) error {
-	now, err := t.catalog.describe(ctx, table)
+	now, err := t.catalog.Describe(ctx, table)
 	if err == nil && now != nil {
 		info.CompleteFromCatalog(now)
 	}

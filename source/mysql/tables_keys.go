@@ -26,7 +26,7 @@ func containsAny(columns, others []string) bool {
 // reusedNames lists the column names that now refer to a different column, as after dropping a
 // column and adding one of the same name. A key with such a column counts as a new key.
 func (t *tableCache) didNewPrimaryKeyAlterMessages(ctx context.Context, name string, formerKey, reusedNames []string) (bool, error) {
-	info, err := t.catalog.describe(ctx, name)
+	info, err := t.catalog.Describe(ctx, name)
 	if err != nil || info == nil {
 		return true, err
 	}
@@ -38,7 +38,7 @@ func (t *tableCache) didNewPrimaryKeyAlterMessages(ctx context.Context, name str
 // the primary key. If the table has a primary key, a column was merely renamed, and the result is
 // false. If the table has none, a different unique index may now serve as the key.
 func (t *tableCache) didNewUniqueKeyAlterMessages(ctx context.Context, name string, formerKey []string) (bool, error) {
-	info, err := t.catalog.describe(ctx, name)
+	info, err := t.catalog.Describe(ctx, name)
 	if err != nil || info == nil || !info.Substitute {
 		return false, err
 	}

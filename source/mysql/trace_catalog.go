@@ -65,7 +65,7 @@ func (c *traceCatalog) Relation(ctx context.Context, path []string) (*trace.Rela
 	case slices.Contains(SystemSchemas(), schema):
 		r.Unlogged = "a system table"
 	case t.Kind == "VIEW":
-		err := c.loadViewDefinition(ctx, r, catalogWhereClause(schema, name))
+		err := c.loadViewDefinition(ctx, r, Where(schema, name))
 		if r.View == "" {
 			r.Unlogged = fmt.Sprintf("a view whose definition is hidden (to show it: GRANT SHOW VIEW ON %s TO %s)", r.SQL, c.session.Server.User)
 		}
