@@ -14,6 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/findings"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+	"github.com/kafkasync/kafkasync/source/mysql/catalog"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
@@ -61,7 +62,7 @@ func adviceToGrantSelect(sel source.Selector, user string) faults.Fix {
 // checkBinlogAccess performs a pipeline's first steps: it queries the end of the binlog, checks
 // that the binlog after the checkpoint still exists, and opens the binlog. Inspecting the grants is
 // not enough, because a proxy or a managed service may still refuse.
-func (c *checker) checkBinlogAccess(ctx context.Context, captured []*Table) {
+func (c *checker) checkBinlogAccess(ctx context.Context, captured []*catalog.Table) {
 	if c.HasProblem("M03", "M09") {
 		return // these findings already explain why there is nothing to read
 	}
@@ -102,7 +103,7 @@ func (c *checker) checkBinlogAccess(ctx context.Context, captured []*Table) {
 }
 
 // checkBinlogDBFilters checks that binlog_do_db and binlog_ignore_db exclude no captured table.
-func (c *checker) checkBinlogDBFilters(ctx context.Context, captured []*Table) {
+func (c *checker) checkBinlogDBFilters(ctx context.Context, captured []*catalog.Table) {
 	rows, err := c.conn.QueryStrings(ctx, "reading the binlog filters", c.conn.Server.BinlogStatusSQL())
 	if err != nil || len(rows) == 0 || len(rows[0]) < 4 {
 		c.reportFailure("M15", errors.Join(errors.New("the server does not report its binlog filters"), err))
@@ -169,14 +170,14 @@ func (c *checker) checkCheckpoint(ctx context.Context, end binlog.Position) binl
 func (c *tableChecker) checkBackfillAccess(ctx context.Context) {
 	filled := c.captured
 	if !c.opts.Backfill {
-		filled = slices.DeleteFunc(slices.Clone(filled), func(t *Table) bool { return !findings.RepublishesUnchangedRows(c.sel, t.FullName()) })
+		filled = slices.DeleteFunc(slices.Clone(filled), func(t *catalog.Table) bool { return !findings.RepublishesUnchangedRows(c.sel, t.FullName()) })
 	}
 	if len(filled) == 0 {
 		return
 	}
 	r := newReader(c.dialer, c.dialer.Connect, c.sel)
-	defer r.Close()                                                                   //nolint:errcheck // it cannot fail
-	readable := r.findReadableTables(ctx, slicesx.Map(filled[1:], (*Table).FullName)) // the first one also tests PREPARE
+	defer r.Close()                                                                           //nolint:errcheck // it cannot fail
+	readable := r.findReadableTables(ctx, slicesx.Map(filled[1:], (*catalog.Table).FullName)) // the first one also tests PREPARE
 	for _, t := range filled {
 		if _, err := c.sel.WantedColumns(t.FullName(), t.ColumnNames(), t.Key()); err != nil || len(c.sel.Key(t.FullName(), t.Key())) == 0 {
 			// Skip the table: check T03 reports a column error, and a table without a message key
@@ -211,7 +212,7 @@ func (c *tableChecker) checkBackfillAccess(ctx context.Context) {
 // checkTouchWhereClauses checks the WHERE conditions of the touch rules that
 // republish rows of t. The server must accept the conditions, and the database user must be able to
 // read the tables in their subqueries.
-func (c *tableChecker) checkTouchWhereClauses(ctx context.Context, r *reader, t *Table) {
+func (c *tableChecker) checkTouchWhereClauses(ctx context.Context, r *reader, t *catalog.Table) {
 	rules, ok := c.sel.(interface{ TouchWhereClauses(table string) []string })
 	if !ok {
 		return

@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/findings"
+	"github.com/kafkasync/kafkasync/source/mysql/catalog"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
@@ -23,14 +24,14 @@ type tableChecker struct {
 	sel    source.Selector
 	server checkedServer
 
-	tables   []*Table // all tables visible to the user
-	captured []*Table
+	tables   []*catalog.Table // all tables visible to the user
+	captured []*catalog.Table
 	// transactionalEngines are the storage engines of the server that support transactions.
 	transactionalEngines []string
 }
 
 func (c *tableChecker) load(ctx context.Context, conn *server.Session) (err error) {
-	if c.tables, c.captured, err = List(ctx, conn, c.sel); err != nil {
+	if c.tables, c.captured, err = catalog.List(ctx, conn, c.sel); err != nil {
 		return err
 	}
 
@@ -74,7 +75,7 @@ func (c *tableChecker) checkTableRules() {
 // reportUnmatchedRule reports why a table cannot be captured, although a rule names it explicitly.
 func (c *tableChecker) reportUnmatchedRule(name string, all []string) {
 	const why = "the rule would never publish anything"
-	if i := slices.IndexFunc(c.tables, func(t *Table) bool { return t.FullName() == name }); i >= 0 {
+	if i := slices.IndexFunc(c.tables, func(t *catalog.Table) bool { return t.FullName() == name }); i >= 0 {
 		c.Errorf("M20", "the binlog contains changes of base tables only", "capture the underlying tables instead, "+
 			"or remove the rule from the config file", "%s is a %s", name, strings.ToLower(c.tables[i].Kind))
 		return
@@ -124,7 +125,7 @@ func (c *tableChecker) checkTables() {
 	}
 }
 
-func (c *tableChecker) checkColumns(t *Table) {
+func (c *tableChecker) checkColumns(t *catalog.Table) {
 	wanted, err := c.sel.WantedColumns(t.FullName(), t.ColumnNames(), t.Key())
 	if err != nil {
 		c.reportRuleError(t, err)
@@ -141,7 +142,7 @@ func (c *tableChecker) checkColumns(t *Table) {
 }
 
 // reportRuleError reports why a rule cannot be applied to its table.
-func (c *tableChecker) reportRuleError(t *Table, err error) {
+func (c *tableChecker) reportRuleError(t *catalog.Table, err error) {
 	what, fix := err.Error(), ""
 	var fault *kafkasync.Fault
 	if errors.As(err, &fault) {
@@ -166,7 +167,7 @@ func (c *tableChecker) reportRuleError(t *Table, err error) {
 
 // consequenceOfUnpublishableTable describes what happens to a table that cannot be published.
 // fixableInConfig means that a corrected rule could publish it.
-func (c *tableChecker) consequenceOfUnpublishableTable(t *Table, fixableInConfig bool) string {
+func (c *tableChecker) consequenceOfUnpublishableTable(t *catalog.Table, fixableInConfig bool) string {
 	if rules, ok := c.sel.(findings.Rules); fixableInConfig && ok && slices.Contains(rules.MissingNamedTables(nil), t.FullName()) {
 		return "the pipeline stops at the next change to the table"
 	}
@@ -174,14 +175,14 @@ func (c *tableChecker) consequenceOfUnpublishableTable(t *Table, fixableInConfig
 }
 
 // adviceToAddPrimaryKey returns the statement that gives a table a primary key.
-func adviceToAddPrimaryKey(t *Table) string {
+func adviceToAddPrimaryKey(t *catalog.Table) string {
 	return fmt.Sprintf("ALTER TABLE %s ADD COLUMN %s BIGINT UNSIGNED NOT NULL AUTO_INCREMENT PRIMARY KEY; -- this rewrites the table. "+
 		"Alternatively, in the table's rule, set key: to columns that are NOT NULL and unique together, or set skip: true",
 		t.QuotedName(), server.QuoteName(t.UnusedColumnName()))
 }
 
 // checkColumnDecodable checks that the values of a column can be decoded from the binlog.
-func (c *tableChecker) checkColumnDecodable(t *Table, column *Column) {
+func (c *tableChecker) checkColumnDecodable(t *catalog.Table, column *catalog.Column) {
 	if column != nil && strings.Contains(column.Type, "COMPRESSED") {
 		c.Errorf("R05", c.consequenceOfUnpublishableTable(t, true), fmt.Sprintf("ALTER TABLE %s MODIFY %s %s; -- or remove the column from key: and payload: in the rule",
 			t.QuotedName(), server.QuoteName(column.Name), strings.TrimSpace(stripCompressedComment(column.Type))),
@@ -201,12 +202,12 @@ func stripCompressedComment(columnType string) string {
 
 // checkKeyColumn checks that a key column is NOT NULL, and that values that are equal in the
 // database produce equal message keys.
-func (c *tableChecker) checkKeyColumn(t *Table, column *Column) {
+func (c *tableChecker) checkKeyColumn(t *catalog.Table, column *catalog.Column) {
 	if column.Nullable {
 		c.Errorf("M21", "a row without a key cannot be published", fmt.Sprintf("ALTER TABLE %s MODIFY %s %s NOT NULL; -- keep the rest of the column definition",
 			t.QuotedName(), server.QuoteName(column.Name), column.Type), "the key column %q of %s may be NULL", column.Name, t.FullName())
 	}
-	if t.Key() != nil && slices.ContainsFunc(t.Indexes[0].Parts, func(p IndexPart) bool { return p.Prefix && p.Column == column.Name }) {
+	if t.Key() != nil && slices.ContainsFunc(t.Indexes[0].Parts, func(p catalog.IndexPart) bool { return p.Prefix && p.Column == column.Name }) {
 		c.Hintf("M21", "the Kafka message key contains the whole column value, not just the prefix", "",
 			"the primary key of %s contains only a prefix of column %q", t.FullName(), column.Name)
 	}
@@ -330,7 +331,7 @@ func (c *tableChecker) checkRowImages() {
 // warnOfMissingOldValues warns if the binlog omits the old value of a column that a table rule
 // watches for changes (`touches[].changed`). It takes the columns that the binlog omits, and
 // returns those that it did not warn about.
-func (c *tableChecker) warnOfMissingOldValues(t *Table, omitted []string, fix faults.Fix) []string {
+func (c *tableChecker) warnOfMissingOldValues(t *catalog.Table, omitted []string, fix faults.Fix) []string {
 	rules, ok := c.sel.(interface{ ColumnsNeedingOldValue(table string) []string })
 	if !ok {
 		return omitted

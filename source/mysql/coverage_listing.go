@@ -8,6 +8,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+	"github.com/kafkasync/kafkasync/source/mysql/catalog"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
@@ -22,7 +23,7 @@ type tableListing struct {
 
 // listTablesAndBinlogEnd lists the captured tables, and only then asks where the binlog ends.
 func listTablesAndBinlogEnd(ctx context.Context, c *server.Session, selector source.Selector) (*tableListing, error) {
-	tables, err := CapturedNames(ctx, c, selector)
+	tables, err := catalog.CapturedNames(ctx, c, selector)
 	if err != nil {
 		return nil, err
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/findings"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+	"github.com/kafkasync/kafkasync/source/mysql/catalog"
 )
 
 const causeOmitted = "the table could not be published, or no rule in the config file matched it"
@@ -171,7 +172,7 @@ func (c *capturedTableTracker) stopCapturingUnconfiguredTables(ctx context.Conte
 		schema, _ := source.SplitName(known.Table)
 		switch {
 		case isDropped(*known), c.state.selector.Captures(known.Table):
-		case rules.AnyRuleMatches(known.Table), slices.Contains(SystemSchemas(), schema):
+		case rules.AnyRuleMatches(known.Table), slices.Contains(catalog.SystemSchemas(), schema):
 			known.Table = ""
 		default:
 			why := &kafkasync.Fault{

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql/catalog"
 	"github.com/kafkasync/kafkasync/source/mysql/events"
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
@@ -30,7 +31,7 @@ type decoder struct {
 }
 
 // newDecoder returns a decoder for the binlog of a server, from the cursor's position on.
-func newDecoder(from server.Info, cur *cursor, client *Client, captured *captureState, coverage *capturedTableTracker) *decoder {
+func newDecoder(from server.Info, cur *cursor, client *catalog.Client, captured *captureState, coverage *capturedTableTracker) *decoder {
 	statements := &statementHandler{
 		lowerCaseNames: from.LowerCaseNames,
 		selector:       captured.selector,

@@ -10,6 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql/catalog"
 	"github.com/kafkasync/kafkasync/source/mysql/ddl"
 )
 
@@ -21,7 +22,7 @@ type statementHandler struct {
 	cursor         *cursor
 	tx             *transaction // the cursor's
 	tables         *tableCache
-	catalog        *Client
+	catalog        *catalog.Client
 	captured       *captureState
 	coverage       *capturedTableTracker
 	log            *slog.Logger

@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/documents"
+	"github.com/kafkasync/kafkasync/source/mysql/catalog"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 	"github.com/kafkasync/kafkasync/source/sqltree"
 )
@@ -49,13 +50,13 @@ func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*d
 	if err != nil {
 		return nil, err
 	}
-	t, err := Load(ctx, c.session, q.Table)
+	t, err := catalog.Load(ctx, c.session, q.Table)
 	if err != nil {
 		return nil, err
 	}
 	s := &documentStatement{c: c, spec: q, schema: t.Schema, tableVersion: version}
 	if s.key, err = c.keys.WantedColumns(q.Table, t.ColumnNames(), t.Key()); err != nil {
-		return nil, InvalidRuleFault(q.Table, err)
+		return nil, catalog.InvalidRuleFault(q.Table, err)
 	}
 	if err := s.resolveResultColumns(ctx, t.QuotedName()); err != nil {
 		return nil, s.classifyError(err)

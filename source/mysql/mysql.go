@@ -25,6 +25,7 @@ import (
 	"sync/atomic"
 
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql/catalog"
 	"github.com/kafkasync/kafkasync/source/mysql/dump"
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
@@ -82,6 +83,10 @@ var _ interface {
 	source.CatchUpChecker
 	source.EarlyLoader
 } = (*Source)(nil)
+
+// SystemSchemas returns the server's system databases. A rule captures their tables only if it
+// names the database explicitly.
+func SystemSchemas() []string { return catalog.SystemSchemas() }
 
 // New validates the settings and returns a Source. It does not connect.
 func New(cfg Config, o Options) (*Source, error) {
@@ -141,11 +146,11 @@ func (s *Source) Describe(ctx context.Context, names []string) (map[string]sourc
 	}
 	defer c.Close()
 
-	c.Prefetch(ctx, names, DescribeSQL)
+	c.Prefetch(ctx, names, catalog.DescribeSQL)
 
 	described := map[string]source.Description{}
 	for _, name := range names {
-		t, info, err := Describe(ctx, c, name)
+		t, info, err := catalog.Describe(ctx, c, name)
 		if err != nil {
 			return nil, s.dialer.WithPipelineName(err)
 		}

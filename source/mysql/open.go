@@ -7,6 +7,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+	"github.com/kafkasync/kafkasync/source/mysql/catalog"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
@@ -91,7 +92,7 @@ func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineSt
 	if err != nil {
 		return "", err
 	}
-	tables, err := CapturedNames(ctx, c, s.selector)
+	tables, err := catalog.CapturedNames(ctx, c, s.selector)
 	if err != nil {
 		return "", err
 	}
@@ -101,7 +102,7 @@ func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineSt
 		}
 	}
 	covered := initialCapturedTables(memory.CapturedTables(), tables)
-	c.Prefetch(ctx, tables, DescribeSQL)
+	c.Prefetch(ctx, tables, catalog.DescribeSQL)
 	if err := s.skipUnpublishableTables(ctx, c, covered, at.Encode()); err != nil {
 		return "", err
 	}
@@ -117,7 +118,7 @@ func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineSt
 func (s *Source) skipUnpublishableTables(ctx context.Context, c *server.Session, covered []source.Coverage, at source.Position) error {
 	t := newTableCache(s.dialer.MariaDB(), s.selector, nil, nil)
 	for i := range covered {
-		_, info, err := Describe(ctx, c, covered[i].Table)
+		_, info, err := catalog.Describe(ctx, c, covered[i].Table)
 		if err != nil {
 			return err
 		}

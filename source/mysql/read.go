@@ -14,6 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/mysql/catalog"
 	"github.com/kafkasync/kafkasync/source/mysql/ddl"
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
@@ -252,7 +253,7 @@ func (r *reader) classifyPageReadError(ctx context.Context, p *readPlan, page so
 // noUsableIndexFault returns the fault for a table that has no index for reading its rows in order.
 // The fault suggests a unique index on key, the columns of the table's message key. If no index can
 // hold those columns, it suggests an auto-increment column instead.
-func noUsableIndexFault(t *Table, key []string) error {
+func noUsableIndexFault(t *catalog.Table, key []string) error {
 	numbers := "ADD COLUMN " + server.QuoteName(t.UnusedColumnName()) + " BIGINT UNSIGNED NOT NULL AUTO_INCREMENT UNIQUE"
 
 	fix := fmt.Sprintf("ALTER TABLE %s %s; -- rewrites the table", t.QuotedName(), numbers)
@@ -267,7 +268,7 @@ func noUsableIndexFault(t *Table, key []string) error {
 }
 
 // canIndex reports whether an index can hold all values of some columns in full.
-func canIndex(t *Table, columns []string) bool {
+func canIndex(t *catalog.Table, columns []string) bool {
 	const (
 		maxKeyBytes = 3072 // InnoDB's limit for an index key
 		otherBytes  = 32   // an upper bound for the size of a column that is not a string
@@ -291,7 +292,7 @@ func (r *reader) findReadableTables(ctx context.Context, tables []string) map[st
 	if r.connect(ctx) != nil {
 		return nil
 	}
-	r.session.Prefetch(ctx, tables, func(schema, table string) []string { return LoadSQL(r.session, schema, table) })
+	r.session.Prefetch(ctx, tables, func(schema, table string) []string { return catalog.LoadSQL(r.session, schema, table) })
 	pages, readable := map[string][]string{}, map[string]bool{}
 	for _, table := range tables {
 		if p, err := r.cachedPlan(ctx, table); err == nil {

@@ -11,13 +11,14 @@ import (
 
 	"github.com/go-mysql-org/go-mysql/mysql"
 
+	"github.com/kafkasync/kafkasync/source/mysql/catalog"
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 // keyPart is a column of the index by which the rows of a table are read in order.
 type keyPart struct {
-	IndexPart
+	catalog.IndexPart
 
 	at          int // index among the selected columns
 	quote       func(text string) (sql string, err error)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql/catalog"
 	"github.com/kafkasync/kafkasync/source/mysql/ddl"
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
@@ -50,7 +51,7 @@ func (r *reader) cachedPlan(ctx context.Context, table string) (*readPlan, error
 	if old != nil && time.Since(old.created) < planLifetime {
 		return old, nil
 	}
-	t, err := Load(ctx, r.session, table)
+	t, err := catalog.Load(ctx, r.session, table)
 	if err != nil {
 		return nil, err
 	}
@@ -74,11 +75,11 @@ func (r *reader) cachedPlan(ctx context.Context, table string) (*readPlan, error
 }
 
 // buildReadPlan chooses the columns and the index that a table is read with.
-func (r *reader) buildReadPlan(table string, t *Table) (*readPlan, error) {
+func (r *reader) buildReadPlan(table string, t *catalog.Table) (*readPlan, error) {
 	primary := t.Key()
 	wanted, err := r.selector.WantedColumns(table, t.ColumnNames(), primary)
 	if err != nil {
-		return nil, InvalidRuleFault(table, err)
+		return nil, catalog.InvalidRuleFault(table, err)
 	}
 
 	messageKey := r.selector.Key(table, primary)
@@ -100,7 +101,7 @@ func (r *reader) buildReadPlan(table string, t *Table) (*readPlan, error) {
 	for _, name := range wanted {
 		c := t.Column(name)
 		if c == nil {
-			return nil, InvalidRuleFault(table, fmt.Errorf("there is no column %q", name))
+			return nil, catalog.InvalidRuleFault(table, fmt.Errorf("there is no column %q", name))
 		}
 
 		p.selectList = append(p.selectList, server.QuoteName(name))
@@ -127,7 +128,7 @@ func (r *reader) buildReadPlan(table string, t *Table) (*readPlan, error) {
 
 // addKeyColumn adds a column to the order, and to the select list unless it is already there. ENUM
 // and SET are selected as numbers, which define their order.
-func (p *readPlan) addKeyColumn(part IndexPart, c *Column) {
+func (p *readPlan) addKeyColumn(part catalog.IndexPart, c *catalog.Column) {
 	k := keyPart{IndexPart: part, isEnumOrSet: c.IsEnumOrSet()}
 	if c.DataType == "enum" {
 		k.elements = ddl.StringLiterals(c.Type)
@@ -150,8 +151,8 @@ func (p *readPlan) addKeyColumn(part IndexPart, c *Column) {
 
 // chooseScanIndex returns the index to read by: the primary key, otherwise the index on the message
 // key's columns, otherwise any usable index.
-func chooseScanIndex(t *Table, key []string) (best *Index) {
-	outsideKey := func(p IndexPart) bool { return !slices.Contains(key, p.Column) }
+func chooseScanIndex(t *catalog.Table, key []string) (best *catalog.Index) {
+	outsideKey := func(p catalog.IndexPart) bool { return !slices.Contains(key, p.Column) }
 
 	for _, index := range t.Indexes {
 		switch {

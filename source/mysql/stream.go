@@ -11,6 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+	"github.com/kafkasync/kafkasync/source/mysql/catalog"
 	"github.com/kafkasync/kafkasync/source/mysql/dump"
 	"github.com/kafkasync/kafkasync/source/mysql/events"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
@@ -27,7 +28,7 @@ type stream struct {
 	dump       *dump.Dump
 	cursor     *cursor
 	decoder    *decoder
-	catalog    *Client // shared with the decoder
+	catalog    *catalog.Client // shared with the decoder
 	semiSync   *semiSync
 	monitor    *monitor
 	cancel     context.CancelFunc
@@ -50,7 +51,7 @@ var _ interface {
 // newStream connects the parts of a stream.
 func (s *Source) newStream(from *start, d *dump.Dump, memory source.PipelineState, listed *tableListing) *stream {
 	pinned := s.dialer.Pin(from.session)
-	client := &Client{Server: pinned}
+	client := &catalog.Client{Server: pinned}
 	coverage := s.captured.newTracker(memory, client, from.at.Encode(), listed)
 	acked := newSemiSync(from.role.SemiSync)
 

@@ -14,6 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/findings"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+	"github.com/kafkasync/kafkasync/source/mysql/catalog"
 	"github.com/kafkasync/kafkasync/source/mysql/events"
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
 )
@@ -36,7 +37,7 @@ type tableDefinition struct {
 type tableCache struct {
 	mariaDB  bool
 	selector source.Selector
-	catalog  *Client // supplies the table metadata that the binlog lacks, once per schema change
+	catalog  *catalog.Client // supplies the table metadata that the binlog lacks, once per schema change
 	observer tableObserver
 
 	format []byte // the current file's format description event
@@ -64,7 +65,7 @@ type tableObserver interface {
 // sizeOffset is the offset of the event size in an event header. The size includes the checksum.
 const sizeOffset = 9
 
-func newTableCache(mariaDB bool, selector source.Selector, c *Client, r tableObserver) *tableCache {
+func newTableCache(mariaDB bool, selector source.Selector, c *catalog.Client, r tableObserver) *tableCache {
 	t := &tableCache{mariaDB: mariaDB, selector: selector, catalog: c, observer: r, byTableID: map[uint64]*tableDefinition{}, published: map[string]*source.Table{}}
 	t.invalidate()
 	return t

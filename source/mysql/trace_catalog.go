@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/mysql/catalog"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 	"github.com/kafkasync/kafkasync/source/sqltree"
 	"github.com/kafkasync/kafkasync/source/trace"
@@ -55,17 +56,17 @@ func (c *traceCatalog) Relation(ctx context.Context, path []string) (*trace.Rela
 		name = strings.ToLower(name)
 	}
 
-	t, err := Find(ctx, c.session, schema, name)
+	t, err := catalog.Find(ctx, c.session, schema, name)
 	if err != nil || t == nil {
 		return nil, err
 	}
 	r := &trace.Relation{Name: t.FullName(), SQL: t.QuotedName(), Schema: schema, Columns: slicesx.Map(t.Columns, c.describeColumn)}
 
 	switch {
-	case slices.Contains(SystemSchemas(), schema):
+	case slices.Contains(catalog.SystemSchemas(), schema):
 		r.Unlogged = "a system table"
 	case t.Kind == "VIEW":
-		err := c.loadViewDefinition(ctx, r, Where(schema, name))
+		err := c.loadViewDefinition(ctx, r, catalog.Where(schema, name))
 		if r.View == "" {
 			r.Unlogged = fmt.Sprintf("a view whose definition is hidden (to show it: GRANT SHOW VIEW ON %s TO %s)", r.SQL, c.session.Server.User)
 		}
@@ -102,7 +103,7 @@ func qualify(defaultSchema string, path []string) (schema, name string) {
 	return path[max(len(path)-2, 0)], path[len(path)-1]
 }
 
-func describeCascades(t *Table) (all []trace.Cascade) {
+func describeCascades(t *catalog.Table) (all []trace.Cascade) {
 	if t.ColumnGrantsOnly {
 		return []trace.Cascade{{Parent: "an unknown table", Deletes: true}}
 	}
@@ -163,7 +164,7 @@ func (c *traceCatalog) loadViewDefinition(ctx context.Context, r *trace.Relation
 }
 
 // describeColumn describes a column for the analysis of a query's dependencies.
-func (c *traceCatalog) describeColumn(from Column) trace.Column {
+func (c *traceCatalog) describeColumn(from catalog.Column) trace.Column {
 	column := describeType(from)
 	column.Name = from.Name
 	column.NotNull = !from.Nullable
@@ -183,7 +184,7 @@ func (c *traceCatalog) describeColumn(from Column) trace.Column {
 
 // describeType returns how a column's values compare, and with which SQL type they are passed to
 // the query that finds the affected documents.
-func describeType(from Column) trace.Column {
+func describeType(from catalog.Column) trace.Column {
 	const longestInRow = 4000  // JSON_TABLE is subject to the row size limit
 	const longestIndexed = 255 // three such columns fit into an InnoDB index key
 

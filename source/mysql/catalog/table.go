@@ -1,4 +1,6 @@
-package mysql
+// Package catalog asks information_schema about tables: their columns, keys and foreign keys. It
+// knows only the present, while the binlog may be older.
+package catalog
 
 import (
 	"context"
