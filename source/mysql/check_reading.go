@@ -175,16 +175,16 @@ func (c *tableChecker) checkBackfillAccess(ctx context.Context) {
 	if len(filled) == 0 {
 		return
 	}
-	r := newReader(c.dialer, c.dialer.Connect, c.sel)
+	r := NewReader(c.dialer, c.dialer.Connect, c.sel)
 	defer r.Close()                                                                           //nolint:errcheck // it cannot fail
-	readable := r.findReadableTables(ctx, slicesx.Map(filled[1:], (*catalog.Table).FullName)) // the first one also tests PREPARE
+	readable := r.FindReadableTables(ctx, slicesx.Map(filled[1:], (*catalog.Table).FullName)) // the first one also tests PREPARE
 	for _, t := range filled {
 		if _, err := c.sel.WantedColumns(t.FullName(), t.ColumnNames(), t.Key()); err != nil || len(c.sel.Key(t.FullName(), t.Key())) == 0 {
 			// Skip the table: check T03 reports a column error, and a table without a message key
 			// is never published or backfilled.
 			continue
 		}
-		if err := r.connect(ctx); err != nil { // the reader disconnects when a table cannot be read
+		if err := r.Connect(ctx); err != nil { // the reader disconnects when a table cannot be read
 			c.reportFailure("M34", c.dialer.WithPipelineName(err))
 			return
 		}
@@ -212,7 +212,7 @@ func (c *tableChecker) checkBackfillAccess(ctx context.Context) {
 // checkTouchWhereClauses checks the WHERE conditions of the touch rules that
 // republish rows of t. The server must accept the conditions, and the database user must be able to
 // read the tables in their subqueries.
-func (c *tableChecker) checkTouchWhereClauses(ctx context.Context, r *reader, t *catalog.Table) {
+func (c *tableChecker) checkTouchWhereClauses(ctx context.Context, r *Reader, t *catalog.Table) {
 	rules, ok := c.sel.(interface{ TouchWhereClauses(table string) []string })
 	if !ok {
 		return

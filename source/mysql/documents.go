@@ -51,8 +51,8 @@ func (db *database) tryHostsForDocuments(ctx context.Context, checkpoint source.
 		session, err := db.dialer.TryHost(ctx, host)
 		if err == nil {
 			keys := documents.KeyColumns{Selector: db.selector}
-			reader := newReader(db.dialer, db.dialer.Connect, keys)
-			reader.session = session
+			reader := NewReader(db.dialer, db.dialer.Connect, keys)
+			reader.Session = session
 
 			c := &documentConn{Reader: reader, session: session, dialer: db.dialer, keys: keys}
 			if err = c.setUp(ctx, checkpoint); err == nil {

@@ -180,8 +180,8 @@ func (s *Source) Read(ctx context.Context) (source.Reader, error) {
 		return s.dialer.Connect(ctx)
 	}
 
-	r := newReader(s.dialer, dial, s.selector)
-	if err := r.connect(ctx); err != nil {
+	r := NewReader(s.dialer, dial, s.selector)
+	if err := r.Connect(ctx); err != nil {
 		return nil, s.dialer.WithPipelineName(err)
 	}
 	return r, nil

@@ -20,11 +20,11 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
-// reader reads table rows for backfills. It has its own connection, which it reopens after an
+// Reader reads table rows for backfills. It has its own connection, which it reopens after an
 // error. It returns the same values as the binlog decoder.
-type reader struct {
-	// session is nil until the next call connects. A caller may supply the first one.
-	session *server.Session
+type Reader struct {
+	// Session is nil until the next call connects. A caller may supply the first one.
+	Session *server.Session
 
 	dialer   *server.Dialer
 	dial     func(context.Context) (*server.Session, error)
@@ -37,14 +37,14 @@ type reader struct {
 	utcOffset        time.Duration // the session's offset from UTC
 }
 
-// newReader returns a reader that opens its sessions with dial, which chooses among d's servers.
-func newReader(d *server.Dialer, dial func(context.Context) (*server.Session, error), selector source.Selector) *reader {
-	return &reader{dialer: d, dial: dial, selector: selector, plans: map[string]*readPlan{}}
+// NewReader returns a reader that opens its sessions with dial, which chooses among d's servers.
+func NewReader(d *server.Dialer, dial func(context.Context) (*server.Session, error), selector source.Selector) *Reader {
+	return &Reader{dialer: d, dial: dial, selector: selector, plans: map[string]*readPlan{}}
 }
 
-// connect opens the session, unless it is open.
-func (r *reader) connect(ctx context.Context) error {
-	if r.session != nil {
+// Connect opens the session, unless it is open.
+func (r *Reader) Connect(ctx context.Context) error {
+	if r.Session != nil {
 		return nil
 	}
 	c, err := r.dial(ctx)
@@ -55,31 +55,31 @@ func (r *reader) connect(ctx context.Context) error {
 		c.Close()
 		return err
 	}
-	r.session, r.inServerTimeZone, r.utcOffset = c, false, 0
+	r.Session, r.inServerTimeZone, r.utcOffset = c, false, 0
 	return nil
 }
 
 // Close implements source.Reader.
-func (r *reader) Close() error {
+func (r *Reader) Close() error {
 	r.disconnect()
 	return nil
 }
 
-func (r *reader) disconnect() {
-	if r.session != nil {
-		r.session.Close()
-		r.session = nil
+func (r *Reader) disconnect() {
+	if r.Session != nil {
+		r.Session.Close()
+		r.Session = nil
 	}
 }
 
 // Next implements source.Reader.
-func (r *reader) Next(ctx context.Context, page source.Page, b *source.Batch) (source.Progress, error) {
+func (r *Reader) Next(ctx context.Context, page source.Page, b *source.Batch) (source.Progress, error) {
 	var progress source.Progress
-	if err := r.connect(ctx); err != nil {
+	if err := r.Connect(ctx); err != nil {
 		b.Reset()
 		return progress, r.dialer.WithPipelineName(err)
 	}
-	err := redial.WhileBusy(ctx, r.dialer.Pin(r.session).IsRunningQuery, func(ctx context.Context) error {
+	err := redial.WhileBusy(ctx, r.dialer.Pin(r.Session).IsRunningQuery, func(ctx context.Context) error {
 		return r.withReadPlan(ctx, page.Table, b, func(p *readPlan) (err error) {
 			progress, err = r.readPage(ctx, p, page, b)
 			return err
@@ -93,7 +93,7 @@ func (r *reader) Next(ctx context.Context, page source.Page, b *source.Batch) (s
 
 // BuildRowWithZeroKey implements source.Reader. It fills b with one row whose key columns have zero
 // values, for a message about an empty table.
-func (r *reader) BuildRowWithZeroKey(ctx context.Context, table string, b *source.Batch) error {
+func (r *Reader) BuildRowWithZeroKey(ctx context.Context, table string, b *source.Batch) error {
 	return r.withReadPlan(ctx, table, b, func(p *readPlan) error {
 		if err := r.initRowDecoder(ctx, p); err != nil {
 			return err
@@ -109,7 +109,7 @@ func (r *reader) BuildRowWithZeroKey(ctx context.Context, table string, b *sourc
 
 // initRowDecoder sets up the decoder for a table's rows (p.result). It learns the column types
 // by preparing the SELECT, and reads no rows.
-func (r *reader) initRowDecoder(ctx context.Context, p *readPlan) error {
+func (r *Reader) initRowDecoder(ctx context.Context, p *readPlan) error {
 	stmt, err := r.prepare(ctx, p, p.emptyPageSQL())
 	if err != nil {
 		return err
@@ -120,9 +120,9 @@ func (r *reader) initRowDecoder(ctx context.Context, p *readPlan) error {
 // withReadPlan calls read with a table's readPlan, which says which columns to select and
 // which index to scan. If the table was altered after the plan was cached, read runs again with a
 // new plan. On failure the connection is closed, because part of a result may still be in flight.
-func (r *reader) withReadPlan(ctx context.Context, table string, b *source.Batch, read func(*readPlan) error) error {
+func (r *Reader) withReadPlan(ctx context.Context, table string, b *source.Batch, read func(*readPlan) error) error {
 	b.Reset()
-	err := r.connect(ctx)
+	err := r.Connect(ctx)
 	if err != nil {
 		return r.dialer.WithPipelineName(err)
 	}
@@ -148,7 +148,7 @@ func (r *reader) withReadPlan(ctx context.Context, table string, b *source.Batch
 
 // readPage reads one page. If page.After was produced before the table's key or columns changed,
 // the page starts at the first row.
-func (r *reader) readPage(ctx context.Context, p *readPlan, page source.Page, b *source.Batch) (source.Progress, error) {
+func (r *Reader) readPage(ctx context.Context, p *readPlan, page source.Page, b *source.Batch) (source.Progress, error) {
 	progress := source.Progress{Last: page.After, Shape: p.schemaHash, Total: p.total}
 	if !ddl.HasNoStrayCloseParen(page.Where) {
 		return progress, invalidConditionFault(page.Where, errors.New("the condition has an unmatched closing parenthesis"))
@@ -192,7 +192,7 @@ func (r *reader) readPage(ctx context.Context, p *readPlan, page source.Page, b 
 
 // fetchRows runs a SELECT, and adds its rows to the batch. If the SELECT has a backfill's filter as
 // an extra boolean column, only the rows for which that column is true are added.
-func (r *reader) fetchRows(ctx context.Context, p *readPlan, sql string, b *source.Batch, progress *source.Progress) error {
+func (r *Reader) fetchRows(ctx context.Context, p *readPlan, sql string, b *source.Batch, progress *source.Progress) error {
 	stmt, err := r.prepare(ctx, p, sql)
 	if err != nil {
 		return err
@@ -200,7 +200,7 @@ func (r *reader) fetchRows(ctx context.Context, p *readPlan, sql string, b *sour
 	p.result.Ahead = r.utcOffset
 	now := time.Now()
 	defer func() { progress.Took = time.Since(now) }()
-	return r.session.ExecutePrepared(ctx, stmt, &r.packet, func(proxy []byte) error {
+	return r.Session.ExecutePrepared(ctx, stmt, &r.packet, func(proxy []byte) error {
 		if b.Size() >= source.MaxBatchBytes {
 			progress.More = true
 			return nil // discard the remaining rows; the next page asks for fewer
@@ -223,7 +223,7 @@ func isTableAlteredError(err error) bool {
 
 // classifyPageReadError returns the error for a page that could not be read. It blames page.Where
 // if the table can be read without that condition.
-func (r *reader) classifyPageReadError(ctx context.Context, p *readPlan, page source.Page, err error) error {
+func (r *Reader) classifyPageReadError(ctx context.Context, p *readPlan, page source.Page, err error) error {
 	var serverErr *mysql.MyError
 	if !errors.As(err, &serverErr) {
 		return fmt.Errorf("reading rows of %s: %w", page.Table, err)
@@ -244,8 +244,8 @@ func (r *reader) classifyPageReadError(ctx context.Context, p *readPlan, page so
 		}
 	}
 	if denied {
-		return faults.SQLFix(fmt.Sprintf("GRANT SELECT ON %s TO %s;", p.name, r.session.Server.User), "").
-			ToRetryableFault(fmt.Sprintf("user %s is not allowed to read the rows of %s", r.session.Server.Login, page.Table))
+		return faults.SQLFix(fmt.Sprintf("GRANT SELECT ON %s TO %s;", p.name, r.Session.Server.User), "").
+			ToRetryableFault(fmt.Sprintf("user %s is not allowed to read the rows of %s", r.Session.Server.Login, page.Table))
 	}
 	return server.Classify(serverErr, "reading rows of "+page.Table)
 }
@@ -286,22 +286,22 @@ func canIndex(t *catalog.Table, columns []string) bool {
 	return size > 0 && size <= maxKeyBytes
 }
 
-// findReadableTables returns the tables whose first page the server accepts, in a few round trips
+// FindReadableTables returns the tables whose first page the server accepts, in a few round trips
 // for all of them. It ignores errors, because Next explains those better.
-func (r *reader) findReadableTables(ctx context.Context, tables []string) map[string]bool {
-	if r.connect(ctx) != nil {
+func (r *Reader) FindReadableTables(ctx context.Context, tables []string) map[string]bool {
+	if r.Connect(ctx) != nil {
 		return nil
 	}
-	r.session.Prefetch(ctx, tables, func(schema, table string) []string { return catalog.LoadSQL(r.session, schema, table) })
+	r.Session.Prefetch(ctx, tables, func(schema, table string) []string { return catalog.LoadSQL(r.Session, schema, table) })
 	pages, readable := map[string][]string{}, map[string]bool{}
 	for _, table := range tables {
 		if p, err := r.cachedPlan(ctx, table); err == nil {
 			pages[table] = []string{p.emptyPageSQL()}
 		}
 	}
-	r.session.Prefetch(ctx, tables, func(schema, table string) []string { return pages[source.FullName(schema, table)] })
+	r.Session.Prefetch(ctx, tables, func(schema, table string) []string { return pages[source.FullName(schema, table)] })
 	for table, sql := range pages {
-		_, err := r.session.QueryStrings(ctx, "reading "+table, sql[0])
+		_, err := r.Session.QueryStrings(ctx, "reading "+table, sql[0])
 		readable[table] = err == nil
 	}
 	return readable

@@ -13,8 +13,8 @@ import (
 // binlog readers but are not yet visible to other sessions. The wait is short, unless
 // semi-synchronous replication is waiting for a replica. Later transactions need no wait, because
 // they are read from the binlog in full.
-func (r *reader) AwaitOpenTransactions(ctx context.Context) error {
-	err := r.connect(ctx)
+func (r *Reader) AwaitOpenTransactions(ctx context.Context) error {
+	err := r.Connect(ctx)
 	if err == nil {
 		err = r.awaitPendingCommits(ctx)
 	}
@@ -24,15 +24,15 @@ func (r *reader) AwaitOpenTransactions(ctx context.Context) error {
 	return r.dialer.WithPipelineName(err)
 }
 
-func (r *reader) awaitPendingCommits(ctx context.Context) error {
-	c := r.session
+func (r *Reader) awaitPendingCommits(ctx context.Context) error {
+	c := r.Session
 	// The wait has no timeout, so each query needs one in case the connection is silent.
 	const timeout = 3 * server.QueryTimeout
 	first, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	var settled func(context.Context) (bool, error)
 	switch {
-	case r.session.MariaDB():
+	case r.Session.MariaDB():
 		file, at, err := c.BinlogEnd(first)
 		if err != nil {
 			return err

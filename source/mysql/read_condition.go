@@ -19,9 +19,9 @@ import (
 // setSchemaAndTimeZone sets up the session so that the SQL condition page.Where means the same as
 // in the mysql client. Unqualified table names in its subqueries then refer to the database of the
 // table being read. If a user wrote the condition, its timestamps are in the server's time zone.
-func (r *reader) setSchemaAndTimeZone(ctx context.Context, p *readPlan, page source.Page) error {
-	if schema, _ := source.SplitName(page.Table); page.Where != "" && r.session.Conn.GetDB() != schema {
-		if err := r.session.RunOrCloseOnCancel(ctx, func() error { return r.session.Conn.UseDB(schema) }); err != nil {
+func (r *Reader) setSchemaAndTimeZone(ctx context.Context, p *readPlan, page source.Page) error {
+	if schema, _ := source.SplitName(page.Table); page.Where != "" && r.Session.Conn.GetDB() != schema {
+		if err := r.Session.RunOrCloseOnCancel(ctx, func() error { return r.Session.Conn.UseDB(schema) }); err != nil {
 			return err
 		}
 	}
@@ -38,7 +38,7 @@ func (r *reader) setSchemaAndTimeZone(ctx context.Context, p *readPlan, page sou
 	}
 	// The server sends TIMESTAMP values in the session's time zone, which is ambiguous for an hour
 	// when daylight saving time ends. So replace the zone with its current fixed offset.
-	minutes, err := server.QueryValue(ctx, r.session, "reading the server's time zone", "SELECT TIMESTAMPDIFF(MINUTE, UTC_TIMESTAMP(), NOW())", strconv.Atoi)
+	minutes, err := server.QueryValue(ctx, r.Session, "reading the server's time zone", "SELECT TIMESTAMPDIFF(MINUTE, UTC_TIMESTAMP(), NOW())", strconv.Atoi)
 	if err != nil {
 		return err
 	}
@@ -46,8 +46,8 @@ func (r *reader) setSchemaAndTimeZone(ctx context.Context, p *readPlan, page sou
 	return r.setTimeZone(ctx, time.Now().In(time.FixedZone("", minutes*60)).Format("'-07:00'"))
 }
 
-func (r *reader) setTimeZone(ctx context.Context, zone string) error {
-	return r.session.Exec(ctx, "setting the time zone", "SET SESSION time_zone = "+zone)
+func (r *Reader) setTimeZone(ctx context.Context, zone string) error {
+	return r.Session.Exec(ctx, "setting the time zone", "SET SESSION time_zone = "+zone)
 }
 
 func invalidConditionFault(where string, err error) error {
@@ -63,11 +63,11 @@ var deniedTable = regexp.MustCompile("['`]([^'`]+)['`]$")
 
 // subqueryDeniedFault returns the fault for a condition that reads a table or column that the user
 // may not read.
-func (r *reader) subqueryDeniedFault(page source.Page, serverErr *mysql.MyError) error {
+func (r *Reader) subqueryDeniedFault(page source.Page, serverErr *mysql.MyError) error {
 	fault := &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("user %s lacks SELECT on a table or column used in a WHERE condition on %s",
-			r.session.Server.Login, page.Table), Err: serverErr,
-		Fix: "GRANT SELECT ON ... TO " + r.session.Server.User + "; -- for each table that the condition reads",
+			r.Session.Server.Login, page.Table), Err: serverErr,
+		Fix: "GRANT SELECT ON ... TO " + r.Session.Server.User + "; -- for each table that the condition reads",
 	}
 	refused := deniedTable.FindStringSubmatch(serverErr.Message)
 	if refused == nil || serverErr.Code == mysql.ER_DBACCESS_DENIED_ERROR {
@@ -80,7 +80,7 @@ func (r *reader) subqueryDeniedFault(page source.Page, serverErr *mysql.MyError)
 	if named := qualified.FindStringSubmatch(page.Where); named != nil {
 		schema = strings.Trim(named[1], "`")
 	}
-	fault.SQL = server.GrantSelectSQL(schema, refused[1], r.session.Server.User)
+	fault.SQL = server.GrantSelectSQL(schema, refused[1], r.Session.Server.User)
 	fault.Fix = fault.SQL
 	return fault
 }

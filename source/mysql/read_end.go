@@ -9,11 +9,11 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-var _ source.EndReader = (*reader)(nil)
+var _ source.EndReader = (*Reader)(nil)
 
 // WhereUpToCurrentLastRow implements source.EndReader. It returns an SQL condition that matches the
 // rows up to the table's current last key.
-func (r *reader) WhereUpToCurrentLastRow(ctx context.Context, table string) (where, shape string, err error) {
+func (r *Reader) WhereUpToCurrentLastRow(ctx context.Context, table string) (where, shape string, err error) {
 	b := new(source.Batch)
 	err = r.withReadPlan(ctx, table, b, func(p *readPlan) error {
 		// Switch the session to UTC. The returned condition may contain TIMESTAMP literals, and the

@@ -46,12 +46,12 @@ type readPlan struct {
 }
 
 // cachedPlan returns a table's plan, which is cached for planLifetime.
-func (r *reader) cachedPlan(ctx context.Context, table string) (*readPlan, error) {
+func (r *Reader) cachedPlan(ctx context.Context, table string) (*readPlan, error) {
 	old := r.plans[table]
 	if old != nil && time.Since(old.created) < planLifetime {
 		return old, nil
 	}
-	t, err := catalog.Load(ctx, r.session, table)
+	t, err := catalog.Load(ctx, r.Session, table)
 	if err != nil {
 		return nil, err
 	}
@@ -59,8 +59,8 @@ func (r *reader) cachedPlan(ctx context.Context, table string) (*readPlan, error
 	// Check the user's privileges, because MariaDB hides the primary key from a user who may not
 	// read its columns. The backfill would then key its messages by another unique index, unlike
 	// the binlog stream.
-	if err != nil || t.HasSubstituteKey() && r.session.MariaDB() && len(r.selector.Key(table, nil)) == 0 {
-		err = cmp.Or(t.RequireTableLevelPrivilege(ctx, r.session), err)
+	if err != nil || t.HasSubstituteKey() && r.Session.MariaDB() && len(r.selector.Key(table, nil)) == 0 {
+		err = cmp.Or(t.RequireTableLevelPrivilege(ctx, r.Session), err)
 	}
 	if err != nil {
 		return nil, err
@@ -75,7 +75,7 @@ func (r *reader) cachedPlan(ctx context.Context, table string) (*readPlan, error
 }
 
 // buildReadPlan chooses the columns and the index that a table is read with.
-func (r *reader) buildReadPlan(table string, t *catalog.Table) (*readPlan, error) {
+func (r *Reader) buildReadPlan(table string, t *catalog.Table) (*readPlan, error) {
 	primary := t.Key()
 	wanted, err := r.selector.WantedColumns(table, t.ColumnNames(), primary)
 	if err != nil {
@@ -183,8 +183,8 @@ func (p *readPlan) pageSQL(table, selects string, limit int, after string) strin
 
 // prepare prepares a statement. If the statement's result columns differ from those that the
 // readPlan last saw, it rebuilds the readPlan's row decoder.
-func (r *reader) prepare(ctx context.Context, p *readPlan, sql string) (*client.Stmt, error) {
-	stmt, err := r.session.Prepare(ctx, sql)
+func (r *Reader) prepare(ctx context.Context, p *readPlan, sql string) (*client.Stmt, error) {
+	stmt, err := r.Session.Prepare(ctx, sql)
 	if err != nil {
 		return nil, err
 	}
