@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/findings"
+	"github.com/kafkasync/kafkasync/source/mysql/backfill"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 	"github.com/kafkasync/kafkasync/source/mysql/catalog"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
@@ -175,7 +176,7 @@ func (c *tableChecker) checkBackfillAccess(ctx context.Context) {
 	if len(filled) == 0 {
 		return
 	}
-	r := NewReader(c.dialer, c.dialer.Connect, c.sel)
+	r := backfill.NewReader(c.dialer, c.dialer.Connect, c.sel)
 	defer r.Close()                                                                           //nolint:errcheck // it cannot fail
 	readable := r.FindReadableTables(ctx, slicesx.Map(filled[1:], (*catalog.Table).FullName)) // the first one also tests PREPARE
 	for _, t := range filled {
@@ -212,7 +213,7 @@ func (c *tableChecker) checkBackfillAccess(ctx context.Context) {
 // checkTouchWhereClauses checks the WHERE conditions of the touch rules that
 // republish rows of t. The server must accept the conditions, and the database user must be able to
 // read the tables in their subqueries.
-func (c *tableChecker) checkTouchWhereClauses(ctx context.Context, r *Reader, t *catalog.Table) {
+func (c *tableChecker) checkTouchWhereClauses(ctx context.Context, r *backfill.Reader, t *catalog.Table) {
 	rules, ok := c.sel.(interface{ TouchWhereClauses(table string) []string })
 	if !ok {
 		return

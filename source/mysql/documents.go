@@ -10,6 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/documents"
 	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/mysql/backfill"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
@@ -51,7 +52,7 @@ func (db *database) tryHostsForDocuments(ctx context.Context, checkpoint source.
 		session, err := db.dialer.TryHost(ctx, host)
 		if err == nil {
 			keys := documents.KeyColumns{Selector: db.selector}
-			reader := NewReader(db.dialer, db.dialer.Connect, keys)
+			reader := backfill.NewReader(db.dialer, db.dialer.Connect, keys)
 			reader.Session = session
 
 			c := &documentConn{Reader: reader, session: session, dialer: db.dialer, keys: keys}

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql/backfill"
 )
 
 // MaxPrepared exports maxPreparedXABytes to the tests in package mysql_test.
@@ -23,12 +24,12 @@ func (s *Source) SetPatience(d time.Duration) { s.resumer.catchUp.limit = d }
 
 // AskOver runs a query on a reader's connection, to read that session's status counters.
 func AskOver(ctx context.Context, r source.Reader, sql string) ([][]string, error) {
-	return r.(*Reader).Session.QueryStrings(ctx, "counting", sql)
+	return r.(*backfill.Reader).Session.QueryStrings(ctx, "counting", sql)
 }
 
 // GivesUpAfter returns the TCP_USER_TIMEOUT of a reader's connection.
 func GivesUpAfter(r source.Reader) (time.Duration, error) {
-	greeted := reflect.ValueOf(r.(*Reader).Session.Conn.Conn.Conn).Elem()
+	greeted := reflect.ValueOf(r.(*backfill.Reader).Session.Conn.Conn.Conn).Elem()
 	raw, err := greeted.FieldByName("Conn").Interface().(*net.TCPConn).SyscallConn()
 	if err != nil {
 		return 0, err
@@ -41,10 +42,10 @@ func GivesUpAfter(r source.Reader) (time.Duration, error) {
 
 // IsDumpBusy asks over a reader's connection whether a stream's dump thread is busy.
 func IsDumpBusy(ctx context.Context, r source.Reader, s source.Stream) (bool, error) {
-	return r.(*Reader).Session.IsDumpBusy(ctx, s.(*stream).dump.Thread)
+	return r.(*backfill.Reader).Session.IsDumpBusy(ctx, s.(*stream).dump.Thread)
 }
 
 // QueryCheck returns the function that tells whether a reader's connection is running a query.
 func QueryCheck(r source.Reader, s source.Stream) func(context.Context) (bool, error) {
-	return s.(*stream).dialer.Pin(r.(*Reader).Session).IsRunningQuery
+	return s.(*stream).dialer.Pin(r.(*backfill.Reader).Session).IsRunningQuery
 }

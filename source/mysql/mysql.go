@@ -25,6 +25,7 @@ import (
 	"sync/atomic"
 
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql/backfill"
 	"github.com/kafkasync/kafkasync/source/mysql/catalog"
 	"github.com/kafkasync/kafkasync/source/mysql/dump"
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
@@ -180,7 +181,7 @@ func (s *Source) Read(ctx context.Context) (source.Reader, error) {
 		return s.dialer.Connect(ctx)
 	}
 
-	r := NewReader(s.dialer, dial, s.selector)
+	r := backfill.NewReader(s.dialer, dial, s.selector)
 	if err := r.Connect(ctx); err != nil {
 		return nil, s.dialer.WithPipelineName(err)
 	}

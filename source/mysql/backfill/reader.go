@@ -1,4 +1,6 @@
-package mysql
+// Package backfill reads the existing rows of a table, a page at a time and in key order. It takes
+// no locks and keeps no snapshot, and returns the same values as the binlog does.
+package backfill
 
 import (
 	"cmp"
