@@ -16,14 +16,14 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
-// database runs the queries of stores on the servers of a URL.
-type database struct {
+// Database runs the queries of stores on the servers of a URL.
+type Database struct {
 	dialer   *server.Dialer
 	selector source.Selector
 }
 
-// newDatabase returns a database whose tables are keyed as the selector says. It does not connect.
-func newDatabase(d *server.Dialer, selector source.Selector) *database { return &database{d, selector} }
+// NewDatabase returns a database whose tables are keyed as the selector says. It does not connect.
+func NewDatabase(d *server.Dialer, selector source.Selector) *Database { return &Database{d, selector} }
 
 // documentConn implements documents.Conn.
 type documentConn struct {
@@ -36,17 +36,17 @@ type documentConn struct {
 	buffer  rows.Buffer
 }
 
-func (db *database) newLoader(checkpoint func() source.Position) *documents.Loader[*documentConn] {
+func (db *Database) NewLoader(checkpoint func() source.Position) *documents.Loader[*documentConn] {
 	return documents.New(documents.Database[*documentConn]{Connect: db.connectForDocuments, Watch: newCommitVisibilityCheck, Explain: db.dialer.WithPipelineName, Selector: db.selector, Replica: db.readReplicaCallbacks()}, checkpoint)
 }
 
 // connectForDocuments connects to the first server of the URL that accepts writes and has all
 // transactions of the checkpoint.
-func (db *database) connectForDocuments(ctx context.Context, checkpoint source.Position) (*documentConn, error) {
+func (db *Database) connectForDocuments(ctx context.Context, checkpoint source.Position) (*documentConn, error) {
 	return redial.Find(func() (*documentConn, error) { return db.tryHostsForDocuments(ctx, checkpoint) })
 }
 
-func (db *database) tryHostsForDocuments(ctx context.Context, checkpoint source.Position) (*documentConn, error) {
+func (db *Database) tryHostsForDocuments(ctx context.Context, checkpoint source.Position) (*documentConn, error) {
 	var best error
 	for _, host := range db.dialer.Hosts {
 		session, err := db.dialer.TryHost(ctx, host)
@@ -144,9 +144,9 @@ func (c *documentConn) sampleKeys(ctx context.Context, table string, limit int) 
 	return keys, err
 }
 
-// latestCommit returns the end of the binlog. It fails if the server receives no changes, because
+// LatestCommit returns the end of the binlog. It fails if the server receives no changes, because
 // reaching that end would then prove nothing.
-func (db *database) latestCommit(ctx context.Context, checkpoint source.Position, streamServer func() *server.Pinned) (binlog.Position, error) {
+func (db *Database) LatestCommit(ctx context.Context, checkpoint source.Position, streamServer func() *server.Pinned) (binlog.Position, error) {
 	// After a failover, connectForDocuments skips the old primary, whose binlog ends too early.
 	conn, err := db.connectForDocuments(ctx, checkpoint)
 	if err != nil {

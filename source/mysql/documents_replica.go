@@ -13,7 +13,7 @@ import (
 
 // readReplicaCallbacks returns the callbacks for loading documents from the read replica at
 // Config.ReadURL, or nil if none is configured.
-func (db *database) readReplicaCallbacks() *documents.Replica[*documentConn] {
+func (db *Database) readReplicaCallbacks() *documents.Replica[*documentConn] {
 	open := db.dialer.ReadReplica()
 	if open == nil {
 		return nil
@@ -24,7 +24,7 @@ func (db *database) readReplicaCallbacks() *documents.Replica[*documentConn] {
 			if err != nil {
 				return nil, err
 			}
-			return newDatabase(replica, db.selector).connectForDocuments(ctx, "")
+			return NewDatabase(replica, db.selector).connectForDocuments(ctx, "")
 		},
 		Mark: (*documentConn).primaryPosition, Replayed: (*documentConn).replicaPosition, Contains: (*documentConn).binlogContainsPosition,
 		DivergedFix: "point read_url at a replica of the primary that has no errant transactions (GTIDs that the primary lacks)",

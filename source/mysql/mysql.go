@@ -62,7 +62,7 @@ type Source struct {
 	dialer   *server.Dialer
 	dumps    *dump.Dumper
 	resumer  *resumer
-	queries  *database
+	queries  *Database
 	captured *captureState
 	selector source.Selector
 	log      *slog.Logger
@@ -106,7 +106,7 @@ func New(cfg Config, o Options) (*Source, error) {
 		dialer:   d,
 		dumps:    dumps,
 		resumer:  newResumer(newChooser(d, dumps), captured, o.Logger),
-		queries:  newDatabase(d, o.Selector),
+		queries:  NewDatabase(d, o.Selector),
 		captured: captured,
 		selector: o.Selector,
 		log:      o.Logger,

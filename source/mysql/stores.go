@@ -10,7 +10,7 @@ import (
 // NewCaughtUpCheck implements source.CatchUpChecker. It returns a function that reports whether a
 // position has reached the current end of the binlog.
 func (s *Source) NewCaughtUpCheck(ctx context.Context, checkpoint source.Position) (func(source.Position) bool, error) {
-	end, err := s.queries.latestCommit(ctx, checkpoint, s.streamServer.Load)
+	end, err := s.queries.LatestCommit(ctx, checkpoint, s.streamServer.Load)
 	if err != nil {
 		return nil, s.dialer.WithPipelineName(err)
 	}
@@ -31,7 +31,7 @@ func (*Source) MayLoadBeforeVisible(checkpoint source.Position) bool {
 // NewLoader returns a document loader without connecting. checkpoint returns the pipeline's
 // committed position, or "" to accept any primary.
 func (s *Source) NewLoader(checkpoint func() source.Position) source.Loader {
-	return s.queries.newLoader(checkpoint)
+	return s.queries.NewLoader(checkpoint)
 }
 
 // StreamServerID implements source.ServerIdentifier.
@@ -55,5 +55,5 @@ func (s *Source) NewTraceSession() source.TraceSession { return s.queries.NewTra
 
 // NewAffectedDocumentFinder implements source.Tracer.
 func (s *Source) NewAffectedDocumentFinder(checkpoint func() source.Position) source.Finder {
-	return s.queries.newFinder(checkpoint, s.StreamServerID)
+	return s.queries.NewFinder(checkpoint, s.StreamServerID)
 }

@@ -22,8 +22,8 @@ import (
 const tracing = "analyzing the query's dependencies"
 
 // NewTraceSession returns a session that analyzes queries on any primary.
-func (db *database) NewTraceSession() source.TraceSession {
-	return traceSession{db.newLoader(func() source.Position { return "" })}
+func (db *Database) NewTraceSession() source.TraceSession {
+	return traceSession{db.NewLoader(func() source.Position { return "" })}
 }
 
 // traceSession implements source.TraceSession.
@@ -120,10 +120,10 @@ func (c *traceCatalog) explainTableAccesses(ctx context.Context, sql string) ([]
 	return plan, nil
 }
 
-// newFinder returns a Finder, which runs the queries (lookups) that find the documents affected by
+// NewFinder returns a Finder, which runs the queries (lookups) that find the documents affected by
 // changed rows.
-func (db *database) newFinder(checkpoint func() source.Position, streamServerID func() string) source.Finder {
-	loader := db.newLoader(checkpoint)
+func (db *Database) NewFinder(checkpoint func() source.Position, streamServerID func() string) source.Finder {
+	loader := db.NewLoader(checkpoint)
 	loader.FollowStream(streamServerID)
 	return trace.Finder[*documentConn]{Loader: loader}
 }
