@@ -28,6 +28,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/backfill"
 	"github.com/kafkasync/kafkasync/source/mysql/catalog"
 	"github.com/kafkasync/kafkasync/source/mysql/dump"
+	"github.com/kafkasync/kafkasync/source/mysql/query"
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
@@ -62,7 +63,7 @@ type Source struct {
 	dialer   *server.Dialer
 	dumps    *dump.Dumper
 	resumer  *resumer
-	queries  *Database
+	queries  *query.Database
 	captured *captureState
 	selector source.Selector
 	log      *slog.Logger
@@ -106,7 +107,7 @@ func New(cfg Config, o Options) (*Source, error) {
 		dialer:   d,
 		dumps:    dumps,
 		resumer:  newResumer(newChooser(d, dumps), captured, o.Logger),
-		queries:  NewDatabase(d, o.Selector),
+		queries:  query.NewDatabase(d, o.Selector),
 		captured: captured,
 		selector: o.Selector,
 		log:      o.Logger,

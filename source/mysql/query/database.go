@@ -1,4 +1,7 @@
-package mysql
+// Package query runs the queries of stores on MySQL and MariaDB. It supplies the SQL for the two
+// engines that all sources share: source/documents loads documents, and source/trace finds the
+// documents that a changed row affects.
+package query
 
 import (
 	"context"
