@@ -166,7 +166,7 @@ func (c *tableChecker) reportRuleError(t *catalog.Table, err error) {
 }
 
 // consequenceOfUnpublishableTable describes what happens to a table that cannot be published.
-// fixableInConfig means that a corrected rule could publish it.
+// FixableInConfig means that a corrected rule could publish it.
 func (c *tableChecker) consequenceOfUnpublishableTable(t *catalog.Table, fixableInConfig bool) string {
 	if rules, ok := c.sel.(findings.Rules); fixableInConfig && ok && slices.Contains(rules.MissingNamedTables(nil), t.FullName()) {
 		return "the pipeline stops at the next change to the table"

@@ -15,16 +15,16 @@ const (
 	causeLate      = "capture of the table began later (after a new rule or new privileges), and earlier changes were not published"
 	causeUnseen    = "the table is not visible to the database user, so changes may have been missed"
 	causeRenamed   = "the table was renamed, and its existing rows were not published under the new name"
-	causeDiscarded = "a statement dropped, truncated or exchanged a partition or tablespace of the table, " +
+	CauseDiscarded = "a statement dropped, truncated or exchanged a partition or tablespace of the table, " +
 		"and the binlog does not contain the affected rows"
 	causeRekeyed         = "the table's primary key moved to another column, so its rows have new ids"
-	causeStatementLogged = "the binlog contains a statement instead of row events, and the statement may have changed the table: " +
+	CauseStatementLogged = "the binlog contains a statement instead of row events, and the statement may have changed the table: " +
 		"a session has binlog_format=STATEMENT or MIXED"
-	causeTemporary = "the binlog does not show whether a TRUNCATE emptied this table or a temporary table of the same name"
-	causeMisread   = "the binlog lacks the table's column names (binlog_row_metadata), so rows were decoded with a newer table definition"
-	causeRollback  = "changes of the table were published before the binlog showed that they were rolled back"
-	causeMissedXA  = "the changes of a committed XA transaction were missed, because it was prepared before kafkasync began to read the binlog"
-	causeUnlogged  = "the server has changes that are not in its binlog, for example from a restored dump with GTIDs"
+	CauseTemporary = "the binlog does not show whether a TRUNCATE emptied this table or a temporary table of the same name"
+	CauseMisread   = "the binlog lacks the table's column names (binlog_row_metadata), so rows were decoded with a newer table definition"
+	CauseRollback  = "changes of the table were published before the binlog showed that they were rolled back"
+	CauseMissedXA  = "the changes of a committed XA transaction were missed, because it was prepared before kafkasync began to read the binlog"
+	CauseUnlogged  = "the server has changes that are not in its binlog, for example from a restored dump with GTIDs"
 	causeLost      = "the server lost the end of its binlog, and reuses the GTIDs of the lost transactions"
 )
 
@@ -34,19 +34,19 @@ type rowProber interface {
 	FirstUnreadableTable(ctx context.Context, tables []string) (string, error)
 }
 
-// capturedTableTracker maintains the list of captured tables that is stored in Raft. Each entry has
+// Tracker maintains the list of captured tables that is stored in Raft. Each entry has
 // the binlog position at which capture began. If the stream read the table's CREATE TABLE, capture
 // began at that statement. Otherwise it began at the stream's start position.
-type capturedTableTracker struct {
-	state   *captureState
+type Tracker struct {
+	state   *State
 	stored  *storedList
 	catalog rowProber
-	// checkPublishable returns an unpublishableError if the table, as it is defined now, cannot be
+	// CheckPublishable returns an UnpublishableError if the table, as it is defined now, cannot be
 	// published, for example because it has no key.
-	checkPublishable func(ctx context.Context, table string) error
-	// readPosition returns how far the stream has read the binlog. Unlike a checkpoint, the result
+	CheckPublishable func(ctx context.Context, table string) error
+	// ReadPosition returns how far the stream has read the binlog. Unlike a checkpoint, the result
 	// contains the GTIDs of XA transactions that are prepared but not committed yet.
-	readPosition func() binlog.Position
+	ReadPosition func() binlog.Position
 	from         source.Position // the stream's start position
 	// notStoredYet holds the tables that match the config and exist on the server, but are not yet
 	// in the stored list of captured tables. The value is true if any row of the table was
@@ -57,33 +57,33 @@ type capturedTableTracker struct {
 	// table's CREATE TABLE, which would prove that none of the table's changes were missed.
 	notStoredYet       map[string]bool
 	binlogEndAtListing binlog.Position
-	caughtUp           bool // the stream has reached binlogEndAtListing
-	// removed holds the tables that were dropped or renamed since the last tableListing was
+	CaughtUp           bool // the stream has reached binlogEndAtListing
+	// removed holds the tables that were dropped or renamed since the last Listing was
 	// processed. The next listing may still include them, if it was fetched before their removal.
-	removed []removedTables
+	removed []RemovedTables
 	// listed holds the captured tables of the previous table listing.
 	listed      []string
 	readable    map[string]bool       // tables that a backfill can read
-	pendingGaps map[string]source.Gap // gaps not yet stored, by table; see queueGap
+	pendingGaps map[string]source.Gap // gaps not yet stored, by table; see QueueGap
 	lastFlush   time.Time             // when pendingGaps was last stored
 }
 
-// newTracker returns the tracker of captured tables for a stream. l lists the tables that exist on
+// NewTracker returns the tracker of captured tables for a stream. l lists the tables that exist on
 // the server. The tracker notes which of them are not stored as captured yet.
-func (s *captureState) newTracker(memory source.PipelineState, client rowProber, from source.Position, l *tableListing) *capturedTableTracker {
-	c := &capturedTableTracker{
+func (s *State) NewTracker(memory source.PipelineState, client rowProber, from source.Position, l *Listing) *Tracker {
+	c := &Tracker{
 		state:              s,
 		stored:             &storedList{memory: memory, state: s},
 		catalog:            client,
 		from:               from,
 		notStoredYet:       map[string]bool{},
-		binlogEndAtListing: l.end,
-		listed:             slices.Clone(l.tables),
+		binlogEndAtListing: l.End,
+		listed:             slices.Clone(l.Tables),
 		readable:           map[string]bool{},
 		pendingGaps:        map[string]source.Gap{},
 	}
 
-	for _, table := range l.tables {
+	for _, table := range l.Tables {
 		if !c.stored.isStoredAsCaptured(table) {
 			c.notStoredYet[table] = false
 		}
@@ -94,28 +94,28 @@ func (s *captureState) newTracker(memory source.PipelineState, client rowProber,
 
 // isWaitingToBeCaptured reports whether a table exists on the server, but is not in the stored
 // list of captured tables yet.
-func (c *capturedTableTracker) isWaitingToBeCaptured(table string) bool {
+func (c *Tracker) isWaitingToBeCaptured(table string) bool {
 	_, ok := c.notStoredYet[table]
 	return ok
 }
 
-// exists reports whether a captured table is known to exist.
-func (c *capturedTableTracker) exists(table string) bool {
+// Exists reports whether a captured table is known to exist.
+func (c *Tracker) Exists(table string) bool {
 	return c.stored.isStoredAsCaptured(table) || c.isWaitingToBeCaptured(table)
 }
 
-// isStored reports whether a table is in the stored list, and is not marked as dropped.
-func (c *capturedTableTracker) isStored(table string) bool { return c.stored.isStoredAsCaptured(table) }
+// IsStored reports whether a table is in the stored list, and is not marked as dropped.
+func (c *Tracker) IsStored(table string) bool { return c.stored.isStoredAsCaptured(table) }
 
-// dependsOnTopicOf reports whether a statement about some tables may change who owns another table's
+// DependsOnTopicOf reports whether a statement about some tables may change who owns another table's
 // topic. frees is true if the statement removes a captured table.
-func (c *capturedTableTracker) dependsOnTopicOf(table string, named []string, frees bool) bool {
+func (c *Tracker) DependsOnTopicOf(table string, named []string, frees bool) bool {
 	return slices.Contains(named, c.state.originalNames[table]) || frees && c.stored.isTableSkipped(table)
 }
 
-// startOrResumeCapturingTable is called when the binlog has rows of a publishable table. It stores
+// StartOrResumeCapturingTable is called when the binlog has rows of a publishable table. It stores
 // the table as captured if it is new, and resumes publishing it if it was skipped.
-func (c *capturedTableTracker) startOrResumeCapturingTable(ctx context.Context, table string, at binlog.Position) error {
+func (c *Tracker) StartOrResumeCapturingTable(ctx context.Context, table string, at binlog.Position) error {
 	known, _ := c.stored.storedEntryForTable(table)
 	switch {
 	case c.isWaitingToBeCaptured(table):
@@ -132,7 +132,7 @@ func (c *capturedTableTracker) startOrResumeCapturingTable(ctx context.Context, 
 // captureTableSeenInBinlog adds a table whose rows appeared in the binlog to the stored list of
 // captured tables. The table's earlier changes are recorded as missed. If the server's list of
 // tables lacked this table, the recorded cause is that the database user cannot see it.
-func (c *capturedTableTracker) captureTableSeenInBinlog(ctx context.Context, table string) error {
+func (c *Tracker) captureTableSeenInBinlog(ctx context.Context, table string) error {
 	cause := causeUnseen
 	if c.isWaitingToBeCaptured(table) {
 		delete(c.notStoredYet, table)
@@ -141,16 +141,16 @@ func (c *capturedTableTracker) captureTableSeenInBinlog(ctx context.Context, tab
 	return c.storeTablesAsCaptured(ctx, []string{table}, nil, c.from, cause)
 }
 
-// updateTablesIfCaughtUp updates the stored list of captured tables once the stream has reached
+// UpdateTablesIfCaughtUp updates the stored list of captured tables once the stream has reached
 // c.binlogEndAtListing, and does nothing before that. It adds the tables in c.notStoredYet. It also
 // resumes publishing a skipped table that has been fixed, for example by adding a key. The
 // parameter `at` is the end of the last complete transaction.
-func (c *capturedTableTracker) updateTablesIfCaughtUp(ctx context.Context, at binlog.Position) error {
-	if c.caughtUp || !c.readPosition().HasReached(c.binlogEndAtListing) {
+func (c *Tracker) UpdateTablesIfCaughtUp(ctx context.Context, at binlog.Position) error {
+	if c.CaughtUp || !c.ReadPosition().HasReached(c.binlogEndAtListing) {
 		return nil
 	}
-	c.caughtUp = true
-	if err := c.resumeFixedTables(ctx, at, matchEveryTable); err != nil || len(c.notStoredYet) == 0 {
+	c.CaughtUp = true
+	if err := c.ResumeFixedTables(ctx, at, MatchEveryTable); err != nil || len(c.notStoredYet) == 0 {
 		return err
 	}
 	tables := slices.Sorted(maps.Keys(c.notStoredYet))
@@ -158,33 +158,33 @@ func (c *capturedTableTracker) updateTablesIfCaughtUp(ctx context.Context, at bi
 	return c.storeNewTablesAsCaptured(ctx, tables, c.from, causeLate)
 }
 
-// isSkippedTableNewlyVisible reports whether a skipped (unpublishable) table is new in the listing
+// IsSkippedTableNewlyVisible reports whether a skipped (unpublishable) table is new in the listing
 // l, compared with the previous listing. That happens, for example, when the database user is
 // granted access to the table. The function also saves l for the next comparison.
-func (c *capturedTableTracker) isSkippedTableNewlyVisible(l *tableListing) bool {
+func (c *Tracker) IsSkippedTableNewlyVisible(l *Listing) bool {
 	before := c.listed
-	c.listed = l.tables
+	c.listed = l.Tables
 	return slices.ContainsFunc(c.stored.entries(), func(known source.Coverage) bool {
-		return known.Until != "" && !isDropped(known) && slices.Contains(l.tables, known.Table) && !slices.Contains(before, known.Table)
+		return known.Until != "" && !isDropped(known) && slices.Contains(l.Tables, known.Table) && !slices.Contains(before, known.Table)
 	})
 }
 
-// captureNewlyVisibleTables looks for new tables in l, a fresh list of the server's tables. Polling
+// CaptureNewlyVisibleTables looks for new tables in l, a fresh list of the server's tables. Polling
 // is needed because the binlog does not show which tables a GRANT has made visible. A new table is
 // added to the stored list of captured tables once the stream reaches l.end.
-func (c *capturedTableTracker) captureNewlyVisibleTables(ctx context.Context, l *tableListing, at binlog.Position) error {
+func (c *Tracker) CaptureNewlyVisibleTables(ctx context.Context, l *Listing, at binlog.Position) error {
 	// Stop waiting for transactions that were rolled back, because they never reach the binlog.
 	// binlogEndAtListing includes the transactions that were in progress (gtid_owned) when the
 	// tables were listed earlier. If l.end lacks such a transaction, it was rolled back.
-	c.binlogEndAtListing.Set = c.binlogEndAtListing.Set.Intersect(l.end.Set)
+	c.binlogEndAtListing.Set = c.binlogEndAtListing.Set.Intersect(l.End.Set)
 	removed := c.removed
 	c.removed = nil
-	if len(removed) > maxCached { // the list hit its size limit: wait for the next listing
+	if len(removed) > MaxCached { // the list hit its size limit: wait for the next listing
 		return nil
 	}
 	changed := false
-	for _, table := range l.tables {
-		if c.exists(table) || slices.ContainsFunc(removed, func(gone removedTables) bool { return gone.has(table) }) {
+	for _, table := range l.Tables {
+		if c.Exists(table) || slices.ContainsFunc(removed, func(gone RemovedTables) bool { return gone.Has(table) }) {
 			continue
 		}
 		c.notStoredYet[table], changed = false, true
@@ -192,15 +192,15 @@ func (c *capturedTableTracker) captureNewlyVisibleTables(ctx context.Context, l 
 	if !changed {
 		return nil
 	}
-	c.binlogEndAtListing, c.caughtUp = l.end, false
-	return c.updateTablesIfCaughtUp(ctx, at)
+	c.binlogEndAtListing, c.CaughtUp = l.End, false
+	return c.UpdateTablesIfCaughtUp(ctx, at)
 }
 
 // storeNewTablesAsCaptured adds tables to the stored list of captured tables. The tables must never
 // have been published. Their earlier changes are recorded as missed, so that a backfill publishes
 // their existing rows. A table that is empty now needs no backfill: any rows that it had when
 // capture began were deleted later, and the stream publishes those deletes.
-func (c *capturedTableTracker) storeNewTablesAsCaptured(ctx context.Context, tables []string, since source.Position, cause string) error {
+func (c *Tracker) storeNewTablesAsCaptured(ctx context.Context, tables []string, since source.Position, cause string) error {
 	empty, err := c.catalog.FindEmptyTables(ctx, tables)
 	if err != nil {
 		return err
@@ -211,7 +211,7 @@ func (c *capturedTableTracker) storeNewTablesAsCaptured(ctx context.Context, tab
 // storeTablesAsCaptured records that tables are captured from the given position onward. Each table
 // gets a gap, which marks its earlier changes as missed. A table in emptyTables gets no gap, unless
 // it was recreated: consumers may still hold rows of the dropped table.
-func (c *capturedTableTracker) storeTablesAsCaptured(ctx context.Context, tables, emptyTables []string, since source.Position, cause string) error {
+func (c *Tracker) storeTablesAsCaptured(ctx context.Context, tables, emptyTables []string, since source.Position, cause string) error {
 	var gaps []source.Gap
 	for _, table := range tables {
 		known, _ := c.stored.storedEntryForTable(table)
@@ -232,21 +232,21 @@ func (c *capturedTableTracker) storeTablesAsCaptured(ctx context.Context, tables
 	return c.stored.saveTablesAndLogGaps(ctx, covered, gaps)
 }
 
-// requestBackfillForNewPrimaryKey requests a backfill of a table whose row ids changed, by queueing
+// RequestBackfillForNewPrimaryKey requests a backfill of a table whose row ids changed, by queueing
 // a gap (missed changes). It does nothing for a table that is known to be empty at this position.
 // It also does nothing for a skipped (unpublishable) table, which already has a gap.
-func (c *capturedTableTracker) requestBackfillForNewPrimaryKey(ctx context.Context, table string, at binlog.Position) error {
+func (c *Tracker) RequestBackfillForNewPrimaryKey(ctx context.Context, table string, at binlog.Position) error {
 	if !c.stored.isStoredAsCaptured(table) || c.stored.isTableSkipped(table) {
 		return nil
 	}
-	if c.caughtUp {
+	if c.CaughtUp {
 		if empty, err := c.catalog.FindEmptyTables(ctx, []string{table}); err != nil || len(empty) > 0 {
 			return err
 		}
 	}
-	c.queueGap(ctx, at, causeRekeyed, table)
+	c.QueueGap(ctx, at, causeRekeyed, table)
 	return nil
 }
 
-// maxCached bounds each cache, because a server may have any number of tables.
-const maxCached = 4096
+// MaxCached bounds each cache, because a server may have any number of tables.
+const MaxCached = 4096

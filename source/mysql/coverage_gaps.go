@@ -15,10 +15,10 @@ import (
 // changes) to Raft. Thousands of events per second may each cause a gap.
 const gapFlushInterval = time.Second
 
-// queueGap queues a gap (a record of missed changes) for each table, because the current event
+// QueueGap queues a gap (a record of missed changes) for each table, because the current event
 // changed rows that were not published. The checkpoint stays before the event until
-// flushQueuedGaps has stored the gaps.
-func (c *capturedTableTracker) queueGap(ctx context.Context, at binlog.Position, cause string, tables ...string) {
+// FlushQueuedGaps has stored the gaps.
+func (c *Tracker) QueueGap(ctx context.Context, at binlog.Position, cause string, tables ...string) {
 	noticed := at.Encode()
 	for _, table := range tables {
 		g := source.Gap{Table: table, To: noticed, Cause: cause}
@@ -29,24 +29,24 @@ func (c *capturedTableTracker) queueGap(ctx context.Context, at binlog.Position,
 	}
 }
 
-// flushDeadline returns when the queued gaps (missed changes) are due to be stored, or the zero
+// FlushDeadline returns when the queued gaps (missed changes) are due to be stored, or the zero
 // time if there are none.
-func (c *capturedTableTracker) flushDeadline() time.Time {
+func (c *Tracker) FlushDeadline() time.Time {
 	if len(c.pendingGaps) == 0 {
 		return time.Time{}
 	}
 	return c.lastFlush.Add(gapFlushInterval)
 }
 
-// flushQueuedGaps writes the queued gaps (missed changes) to Raft. It reports whether the queue is
+// FlushQueuedGaps writes the queued gaps (missed changes) to Raft. It reports whether the queue is
 // now empty; only then may the checkpoint advance. Until the stream ends, it writes at most once
 // per gapFlushInterval. If a gap belongs to a new table, the same write adds that table to the list
 // of captured tables.
-func (c *capturedTableTracker) flushQueuedGaps(ctx context.Context, streamEnded bool) (bool, error) {
+func (c *Tracker) FlushQueuedGaps(ctx context.Context, streamEnded bool) (bool, error) {
 	if len(c.pendingGaps) == 0 {
 		return true, nil
 	}
-	if !streamEnded && time.Now().Before(c.flushDeadline()) {
+	if !streamEnded && time.Now().Before(c.FlushDeadline()) {
 		return false, nil
 	}
 	covered := c.stored.entries()
@@ -66,12 +66,12 @@ func (c *capturedTableTracker) flushQueuedGaps(ctx context.Context, streamEnded 
 	return true, nil
 }
 
-// skipUnreadableEvent skips an event that cannot be decoded, and records the changes of the
+// SkipUnreadableEvent skips an event that cannot be decoded, and records the changes of the
 // affected tables as missed. It returns decodeErr instead if skipping is disabled (Options.Skips),
 // or if the database user may not read one of the tables, which a backfill would have to do.
-func (c *capturedTableTracker) skipUnreadableEvent(ctx context.Context, at binlog.Position, decodeErr error, tables ...string) error {
-	published := slices.DeleteFunc(slices.Clone(tables), func(table string) bool { return source.IsCapturedOnlyForStores(c.state.selector, table) })
-	if !c.state.skipUnreadable && (len(published) > 0 || len(tables) == 0) {
+func (c *Tracker) SkipUnreadableEvent(ctx context.Context, at binlog.Position, decodeErr error, tables ...string) error {
+	published := slices.DeleteFunc(slices.Clone(tables), func(table string) bool { return source.IsCapturedOnlyForStores(c.state.Selector, table) })
+	if !c.state.SkipUnreadable && (len(published) > 0 || len(tables) == 0) {
 		return decodeErr
 	}
 	unseen := slices.DeleteFunc(published, func(table string) bool { return c.readable[table] })
@@ -88,15 +88,15 @@ func (c *capturedTableTracker) skipUnreadableEvent(ctx context.Context, at binlo
 		c.readable[table] = true
 	}
 	_, fault := kafkasync.FaultOf(decodeErr)
-	c.queueGap(ctx, at, fault.What, tables...)
+	c.QueueGap(ctx, at, fault.What, tables...)
 	return nil
 }
 
-// capturedTables returns the captured tables that are known to exist.
-func (c *capturedTableTracker) capturedTables() []string { return c.tablesInDatabases(nil) }
+// CapturedTables returns the captured tables that are known to exist.
+func (c *Tracker) CapturedTables() []string { return c.TablesInDatabases(nil) }
 
-// tablesInDatabases returns the captured tables of some databases, or of all if none are given.
-func (c *capturedTableTracker) tablesInDatabases(databases []string) []string {
+// TablesInDatabases returns the captured tables of some databases, or of all if none are given.
+func (c *Tracker) TablesInDatabases(databases []string) []string {
 	tables := slices.Collect(maps.Keys(c.notStoredYet))
 	for _, known := range c.stored.entries() {
 		if !isDropped(known) {

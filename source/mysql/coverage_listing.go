@@ -12,17 +12,17 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
-// tableListing holds the captured tables that exist on the server, and the end position of the
+// Listing holds the captured tables that exist on the server, and the end position of the
 // binlog right after they were listed. The position shows whether a new table is older than the
 // stream: it is if the stream gets there without reading the table's CREATE TABLE. Such a table may
 // have rows that the binlog will not deliver.
-type tableListing struct {
-	tables []string
-	end    binlog.Position
+type Listing struct {
+	Tables []string
+	End    binlog.Position
 }
 
-// listTablesAndBinlogEnd lists the captured tables, and only then asks where the binlog ends.
-func listTablesAndBinlogEnd(ctx context.Context, c *server.Session, selector source.Selector) (*tableListing, error) {
+// List lists the captured tables, and only then asks where the binlog ends.
+func List(ctx context.Context, c *server.Session, selector source.Selector) (*Listing, error) {
 	tables, err := catalog.CapturedNames(ctx, c, selector)
 	if err != nil {
 		return nil, err
@@ -42,7 +42,7 @@ func listTablesAndBinlogEnd(ctx context.Context, c *server.Session, selector sou
 		return nil, err
 	}
 	end.Set = end.Set.Union(owned)
-	return &tableListing{tables, end}, nil
+	return &Listing{tables, end}, nil
 }
 
 // queryOwnedGTIDs returns gtid_owned as a set.

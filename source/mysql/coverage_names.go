@@ -11,10 +11,10 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 )
 
-// onTableCreated starts capturing a table at its CREATE TABLE, so that no changes are missed. The
+// OnTableCreated starts capturing a table at its CREATE TABLE, so that no changes are missed. The
 // table must be known to be new: either the `proven` argument is true, or an earlier table of that
 // name was dropped. Otherwise capture starts later, and the earlier changes are recorded as missed.
-func (c *capturedTableTracker) onTableCreated(ctx context.Context, table string, at binlog.Position, proven bool) error {
+func (c *Tracker) OnTableCreated(ctx context.Context, table string, at binlog.Position, proven bool) error {
 	delete(c.state.originalNames, table) // the entry belonged to an earlier table of this name
 	known, _ := c.stored.storedEntryForTable(table)
 	if c.stored.isStoredAsCaptured(table) || !proven && !isDropped(known) {
@@ -24,23 +24,23 @@ func (c *capturedTableTracker) onTableCreated(ctx context.Context, table string,
 	return c.storeTablesAsCaptured(ctx, []string{table}, []string{table}, at.Encode(), source.CauseRecreated)
 }
 
-// originalTableNames returns each table's original name, under which it was first captured.
+// OriginalTableNames returns each table's original name, under which it was first captured.
 // The name is "" for a table that is not being published, or whose topic belongs to another table.
-func (c *capturedTableTracker) originalTableNames(tables []string) []string {
+func (c *Tracker) OriginalTableNames(tables []string) []string {
 	first := make([]string, len(tables))
 	for i, table := range tables {
-		if known, ok := c.stored.storedEntryForTable(table); ok && known.Until == "" && reserveTopicForTable(c.state.selector, table) == nil {
+		if known, ok := c.stored.storedEntryForTable(table); ok && known.Until == "" && ReserveTopicForTable(c.state.Selector, table) == nil {
 			first[i] = cmp.Or(c.state.originalNames[table], table)
 		}
 	}
 	return first
 }
 
-// captureTableUnderNewName starts capturing a renamed table. Its existing rows were not published
+// CaptureTableUnderNewName starts capturing a renamed table. Its existing rows were not published
 // under the new name, so they are recorded as missed changes. The table is skipped if its Kafka
 // topic belongs to another table. originalName is the name under which the table was first
 // captured, or "".
-func (c *capturedTableTracker) captureTableUnderNewName(ctx context.Context, table, originalName string, at binlog.Position) error {
+func (c *Tracker) CaptureTableUnderNewName(ctx context.Context, table, originalName string, at binlog.Position) error {
 	delete(c.notStoredYet, table)
 	var err error
 	if c.stored.isStoredAsCaptured(table) {
@@ -54,21 +54,21 @@ func (c *capturedTableTracker) captureTableUnderNewName(ctx context.Context, tab
 		return err
 	}
 	delete(c.state.originalNames, table)
-	if originalName != "" && originalName != table && len(c.state.originalNames) < maxCached {
+	if originalName != "" && originalName != table && len(c.state.originalNames) < MaxCached {
 		c.state.originalNames[table] = originalName
 	}
-	if err := reserveTopicForTable(c.state.selector, table); err != nil {
-		return c.stopPublishingTable(ctx, table, at, err)
+	if err := ReserveTopicForTable(c.state.Selector, table); err != nil {
+		return c.StopPublishingTable(ctx, table, at, err)
 	}
 	return nil
 }
 
-// takeTopicFromRenamedTable moves a Kafka topic from a renamed table to the new table that has
+// TakeTopicFromRenamedTable moves a Kafka topic from a renamed table to the new table that has
 // taken its old name. For example, an application moves shop.orders to archive.orders, and creates
 // a new shop.orders. If both tables map to the same topic, the new table gets the topic, and the
 // archived table is no longer published.
-func (c *capturedTableTracker) takeTopicFromRenamedTable(ctx context.Context, table string, at binlog.Position) error {
-	topics, ok := c.state.selector.(topicClaimer)
+func (c *Tracker) TakeTopicFromRenamedTable(ctx context.Context, table string, at binlog.Position) error {
+	topics, ok := c.state.Selector.(topicClaimer)
 	for now, was := range c.state.originalNames {
 		if !ok || was != table {
 			continue
@@ -80,38 +80,38 @@ func (c *capturedTableTracker) takeTopicFromRenamedTable(ctx context.Context, ta
 		topics.ReleaseTopic(now)
 		taken := topics.ClaimTopic(table) != nil // by a third table
 		if err := topics.ClaimTopic(now); err != nil && !taken {
-			return c.stopPublishingTable(ctx, now, at, err)
+			return c.StopPublishingTable(ctx, now, at, err)
 		}
 	}
 	return nil
 }
 
-// removedTables holds the names of tables that were dropped or renamed, or of a dropped database.
-type removedTables struct {
-	tables []string
-	schema string // a dropped database
+// RemovedTables holds the names of tables that were dropped or renamed, or of a dropped database.
+type RemovedTables struct {
+	Tables []string
+	Schema string // a dropped database
 }
 
-func (d *removedTables) has(table string) bool {
+func (d *RemovedTables) Has(table string) bool {
 	schema, _ := source.SplitName(table)
-	return schema == d.schema || slices.Contains(d.tables, table)
+	return schema == d.Schema || slices.Contains(d.Tables, table)
 }
 
-// markTablesAsDropped marks tables as dropped in the stored list of captured tables. The entries
+// MarkTablesAsDropped marks tables as dropped in the stored list of captured tables. The entries
 // are kept for a day. If a table of the same name is created later, the entry shows that consumers
 // may still hold rows of the dropped table.
-func (c *capturedTableTracker) markTablesAsDropped(ctx context.Context, gone removedTables, at binlog.Position) error {
-	if gone.schema == "" && len(gone.tables) == 0 {
+func (c *Tracker) MarkTablesAsDropped(ctx context.Context, gone RemovedTables, at binlog.Position) error {
+	if gone.Schema == "" && len(gone.Tables) == 0 {
 		return nil
 	}
-	if len(c.removed) <= maxCached {
+	if len(c.removed) <= MaxCached {
 		c.removed = append(c.removed, gone)
 	}
-	c.state.forgetSkipped(gone.has)
-	maps.DeleteFunc(c.pendingGaps, func(table string, _ source.Gap) bool { return gone.has(table) })
+	c.state.forgetSkipped(gone.Has)
+	maps.DeleteFunc(c.pendingGaps, func(table string, _ source.Gap) bool { return gone.Has(table) })
 	covered := c.stored.entries()
 	for table, published := range c.notStoredYet {
-		if !gone.has(table) {
+		if !gone.Has(table) {
 			continue
 		}
 		if delete(c.notStoredYet, table); published {
@@ -120,12 +120,12 @@ func (c *capturedTableTracker) markTablesAsDropped(ctx context.Context, gone rem
 	}
 	changed := false
 	for i := range covered {
-		if !gone.has(covered[i].Table) || isDropped(covered[i]) {
+		if !gone.Has(covered[i].Table) || isDropped(covered[i]) {
 			continue
 		}
 		changed = true
 		c.state.log.InfoContext(ctx, "a captured table was dropped or renamed", "table", covered[i].Table)
-		if topics, ok := c.state.selector.(topicClaimer); ok {
+		if topics, ok := c.state.Selector.(topicClaimer); ok {
 			topics.ReleaseTopic(covered[i].Table)
 		}
 		covered[i] = covered[i].WithTableDropped(time.Now(), at.Encode())
@@ -136,4 +136,4 @@ func (c *capturedTableTracker) markTablesAsDropped(ctx context.Context, gone rem
 	return c.stored.saveTablesAndGaps(ctx, source.PruneDroppedTables(covered, time.Now()), nil)
 }
 
-func matchEveryTable(string) bool { return true }
+func MatchEveryTable(string) bool { return true }

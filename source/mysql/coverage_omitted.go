@@ -15,16 +15,16 @@ import (
 
 const causeOmitted = "the table could not be published, or no rule in the config file matched it"
 
-// unpublishableError is the error for a table whose rows cannot be published.
-type unpublishableError struct {
-	err error
-	// fixableInConfig is true if the user can make the table publishable by correcting its rule in
+// UnpublishableError is the error for a table whose rows cannot be published.
+type UnpublishableError struct {
+	Err error
+	// FixableInConfig is true if the user can make the table publishable by correcting its rule in
 	// the config file.
-	fixableInConfig bool
+	FixableInConfig bool
 }
 
-func (m *unpublishableError) Error() string { return m.err.Error() }
-func (m *unpublishableError) Unwrap() error { return m.err }
+func (m *UnpublishableError) Error() string { return m.Err.Error() }
+func (m *UnpublishableError) Unwrap() error { return m.Err }
 
 // topicClaimer assigns each table a Kafka topic that no other table may use. It is an optional
 // interface of a source.Selector, which represents the table rules of the config file.
@@ -33,18 +33,18 @@ type topicClaimer interface {
 	ReleaseTopic(table string)
 }
 
-// reserveTopicForTable reserves a table's topic. It fails if another table owns the topic.
-func reserveTopicForTable(s source.Selector, table string) error {
+// ReserveTopicForTable reserves a table's topic. It fails if another table owns the topic.
+func ReserveTopicForTable(s source.Selector, table string) error {
 	if topics, ok := s.(topicClaimer); ok {
 		return topics.ClaimTopic(table)
 	}
 	return nil
 }
 
-// syncWithConfigRules applies the table rules of the config file to the stored list of captured
+// SyncWithConfigRules applies the table rules of the config file to the stored list of captured
 // tables, before the binlog is read. It stops capturing the tables that no rule matches any more.
 // It assigns each remaining table its Kafka topic, so that no two tables publish to the same topic.
-func (c *capturedTableTracker) syncWithConfigRules(ctx context.Context, at binlog.Position) error {
+func (c *Tracker) SyncWithConfigRules(ctx context.Context, at binlog.Position) error {
 	if err := c.stopCapturingUnconfiguredTables(ctx, at); err != nil {
 		return err
 	}
@@ -58,19 +58,19 @@ func (c *capturedTableTracker) syncWithConfigRules(ctx context.Context, at binlo
 	if err := c.reserveTopicsForAllTables(ctx, at); err != nil {
 		return err
 	}
-	return c.updateTablesIfCaughtUp(ctx, at)
+	return c.UpdateTablesIfCaughtUp(ctx, at)
 }
 
-// willSkipTable reports whether a table's changes will not be published. Either the table is
+// WillSkipTable reports whether a table's changes will not be published. Either the table is
 // already skipped as unpublishable, or another table owns its Kafka topic.
-func (c *capturedTableTracker) willSkipTable(table string) bool {
-	return reserveTopicForTable(c.state.selector, table) != nil || c.stored.isTableSkipped(table)
+func (c *Tracker) WillSkipTable(table string) bool {
+	return ReserveTopicForTable(c.state.Selector, table) != nil || c.stored.isTableSkipped(table)
 }
 
-// stopPublishingTable stops publishing a table at a position, so that it does not block the other
+// StopPublishingTable stops publishing a table at a position, so that it does not block the other
 // tables. Its changes are missed until resumePublishingTable, which records them as a gap.
-func (c *capturedTableTracker) stopPublishingTable(ctx context.Context, table string, at binlog.Position, why error) error {
-	c.state.skipTable(ctx, table, why)
+func (c *Tracker) StopPublishingTable(ctx context.Context, table string, at binlog.Position, why error) error {
+	c.state.SkipTable(ctx, table, why)
 	if !c.stored.isStoredAsCaptured(table) {
 		if err := c.captureTableSeenInBinlog(ctx, table); err != nil {
 			return err
@@ -87,7 +87,7 @@ func (c *capturedTableTracker) stopPublishingTable(ctx context.Context, table st
 
 // resumePublishingTable resumes publishing a table that was skipped as unpublishable, and records
 // the changes missed in between as a gap.
-func (c *capturedTableTracker) resumePublishingTable(ctx context.Context, table string, at binlog.Position) error {
+func (c *Tracker) resumePublishingTable(ctx context.Context, table string, at binlog.Position) error {
 	if !c.stored.isTableSkipped(table) {
 		return nil
 	}
@@ -115,19 +115,19 @@ func isRereadingEventsBefore(stoppedAt source.Position, current binlog.Position)
 	return err == nil && from.HasReached(current) && !current.HasReached(from)
 }
 
-// resumeFixedTables resumes publishing the tables that were skipped as unpublishable, if
+// ResumeFixedTables resumes publishing the tables that were skipped as unpublishable, if
 // the cause is gone. For example, a migration may have added a primary key. It examines only the
 // tables for which changed returns true.
-func (c *capturedTableTracker) resumeFixedTables(ctx context.Context, at binlog.Position, changed func(table string) bool) error {
+func (c *Tracker) ResumeFixedTables(ctx context.Context, at binlog.Position, changed func(table string) bool) error {
 	for _, known := range c.stored.entries() {
-		if !c.stored.isTableSkipped(known.Table) || !c.state.selector.Captures(known.Table) || !changed(known.Table) {
+		if !c.stored.isTableSkipped(known.Table) || !c.state.Selector.Captures(known.Table) || !changed(known.Table) {
 			continue
 		}
-		err := c.checkPublishable(ctx, known.Table)
-		var unpublishable *unpublishableError
+		err := c.CheckPublishable(ctx, known.Table)
+		var unpublishable *UnpublishableError
 		switch {
 		case errors.As(err, &unpublishable):
-			c.state.skipTable(ctx, known.Table, err)
+			c.state.SkipTable(ctx, known.Table, err)
 		case err != nil:
 			return err
 		default:
@@ -142,13 +142,13 @@ func (c *capturedTableTracker) resumeFixedTables(ctx context.Context, at binlog.
 // reserveTopicsForAllTables reserves a Kafka topic for each captured table, in the order in which
 // the tables were stored. So if two tables would share a topic, it is always the later one that is
 // skipped.
-func (c *capturedTableTracker) reserveTopicsForAllTables(ctx context.Context, at binlog.Position) error {
+func (c *Tracker) reserveTopicsForAllTables(ctx context.Context, at binlog.Position) error {
 	for _, known := range c.stored.entries() {
-		if known.Until != "" || !c.state.selector.Captures(known.Table) {
+		if known.Until != "" || !c.state.Selector.Captures(known.Table) {
 			continue
 		}
-		if err := reserveTopicForTable(c.state.selector, known.Table); err != nil {
-			if err := c.stopPublishingTable(ctx, known.Table, at, err); err != nil {
+		if err := ReserveTopicForTable(c.state.Selector, known.Table); err != nil {
+			if err := c.StopPublishingTable(ctx, known.Table, at, err); err != nil {
 				return err
 			}
 		}
@@ -160,8 +160,8 @@ func (c *capturedTableTracker) reserveTopicsForAllTables(ctx context.Context, at
 // selects. A table that a rule explicitly excludes is removed from the stored list of captured
 // tables. A table that matches no rule stays in the list, marked as interrupted. If the user
 // restores the table's rule, that entry shows which changes were missed.
-func (c *capturedTableTracker) stopCapturingUnconfiguredTables(ctx context.Context, at binlog.Position) error {
-	rules, ok := c.state.selector.(findings.Rules)
+func (c *Tracker) stopCapturingUnconfiguredTables(ctx context.Context, at binlog.Position) error {
+	rules, ok := c.state.Selector.(findings.Rules)
 	if !ok {
 		return nil
 	}
@@ -171,7 +171,7 @@ func (c *capturedTableTracker) stopCapturingUnconfiguredTables(ctx context.Conte
 		known := &after[i]
 		schema, _ := source.SplitName(known.Table)
 		switch {
-		case isDropped(*known), c.state.selector.Captures(known.Table):
+		case isDropped(*known), c.state.Selector.Captures(known.Table):
 		case rules.AnyRuleMatches(known.Table), slices.Contains(catalog.SystemSchemas(), schema):
 			known.Table = ""
 		default:

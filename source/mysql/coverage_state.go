@@ -12,10 +12,10 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 )
 
-// captureState is what the trackers of a pipeline share. It outlives the streams.
-type captureState struct {
-	selector       source.Selector
-	skipUnreadable bool // skip an unreadable event and record a gap, instead of stopping
+// State is what the trackers of a pipeline share. It outlives the streams.
+type State struct {
+	Selector       source.Selector
+	SkipUnreadable bool // skip an unreadable event and record a gap, instead of stopping
 
 	log           *slog.Logger
 	warned        map[string]time.Time // when each warning was last logged
@@ -25,11 +25,11 @@ type captureState struct {
 	skipped map[string]*kafkasync.Fault // why each table is skipped as unpublishable
 }
 
-// newCaptureState returns the state for a pipeline that has had no stream yet.
-func newCaptureState(selector source.Selector, skipUnreadable bool, log *slog.Logger) *captureState {
-	return &captureState{
-		selector:       selector,
-		skipUnreadable: skipUnreadable,
+// NewState returns the state for a pipeline that has had no stream yet.
+func NewState(selector source.Selector, skipUnreadable bool, log *slog.Logger) *State {
+	return &State{
+		Selector:       selector,
+		SkipUnreadable: skipUnreadable,
 		log:            log,
 		warned:         map[string]time.Time{},
 		skipped:        map[string]*kafkasync.Fault{},
@@ -37,15 +37,15 @@ func newCaptureState(selector source.Selector, skipUnreadable bool, log *slog.Lo
 	}
 }
 
-// skipTable records why a table is skipped, and logs a new reason.
-func (s *captureState) skipTable(ctx context.Context, table string, why error) {
+// SkipTable records why a table is skipped, and logs a new reason.
+func (s *State) SkipTable(ctx context.Context, table string, why error) {
 	if s.setReason(table, why) {
 		s.log.WarnContext(ctx, "skipping a table that cannot be published; consumers do not receive its changes", "table", table, "err", why)
 	}
 }
 
 // setReason records why a table is skipped, and reports whether the reason is new.
-func (s *captureState) setReason(table string, why error) bool {
+func (s *State) setReason(table string, why error) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -55,50 +55,50 @@ func (s *captureState) setReason(table string, why error) bool {
 	return before == nil || before.Error() != fault.Error()
 }
 
-// isSkipped reports whether a reason for skipping a table is on record.
-func (s *captureState) isSkipped(table string) bool {
+// IsSkipped reports whether a reason for skipping a table is on record.
+func (s *State) IsSkipped(table string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	return s.skipped[table] != nil
 }
 
-// reasons returns why each table is skipped.
-func (s *captureState) reasons() map[string]*kafkasync.Fault {
+// Reasons returns why each table is skipped.
+func (s *State) Reasons() map[string]*kafkasync.Fault {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	return maps.Clone(s.skipped)
 }
 
-func (s *captureState) forgetSkipped(gone func(table string) bool) {
+func (s *State) forgetSkipped(gone func(table string) bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	maps.DeleteFunc(s.skipped, func(table string, _ *kafkasync.Fault) bool { return gone(table) })
 }
 
-func (s *captureState) logGap(ctx context.Context, g source.Gap) {
-	if s.allowOncePerHour(g.Table + " " + g.Cause) {
+func (s *State) logGap(ctx context.Context, g source.Gap) {
+	if s.AllowOncePerHour(g.Table + " " + g.Cause) {
 		s.log.WarnContext(ctx, "some changes of a table were not published", "table", g.Table, "noticed", string(g.To), "cause", g.Cause)
 	}
 }
 
-// allowOncePerHour limits each warning to one per hour. It reports whether the caller should log
+// AllowOncePerHour limits each warning to one per hour. It reports whether the caller should log
 // the warning now, and in that case records the time.
-func (s *captureState) allowOncePerHour(text string) bool {
+func (s *State) AllowOncePerHour(text string) bool {
 	if last, ok := s.warned[text]; ok && time.Since(last) < time.Hour {
 		return false
 	}
-	if len(s.warned) >= maxCached {
+	if len(s.warned) >= MaxCached {
 		clear(s.warned)
 	}
 	s.warned[text] = time.Now()
 	return true
 }
 
-// recordLostBinlog stores the captured tables with a gap for each, without needing an open stream.
-func (s *captureState) recordLostBinlog(ctx context.Context, memory source.PipelineState, covered []source.Coverage, at binlog.Position) error {
+// RecordLostBinlog stores the captured tables with a gap for each, without needing an open stream.
+func (s *State) RecordLostBinlog(ctx context.Context, memory source.PipelineState, covered []source.Coverage, at binlog.Position) error {
 	stored := &storedList{memory: memory, state: s}
 	return stored.saveTablesAndLogGaps(ctx, covered, gapsForTables(covered, at.Encode(), causeLost))
 }

@@ -11,7 +11,7 @@ import (
 // storedList is the list of captured tables in Raft.
 type storedList struct {
 	memory source.PipelineState
-	state  *captureState
+	state  *State
 	byName map[string]source.Coverage // an index, which saving the list resets to nil
 }
 
@@ -104,11 +104,11 @@ func newCapturedTableEntry(table string, since source.Position) source.Coverage 
 	return source.Coverage{Table: table, ID: "binlog/" + table, Since: since}
 }
 
-// initialCapturedTables returns the list of captured tables that PrepareFirstStart stores.
+// InitialCapturedTables returns the list of captured tables that PrepareFirstStart stores.
 // storedTables is the list, if any, that an interrupted first start has left behind. If there is
 // such a list, a table that it lacks or marks as dropped is not captured now. The stream captures
 // that table later, and records its missed changes.
-func initialCapturedTables(storedTables []source.Coverage, tables []string) []source.Coverage {
+func InitialCapturedTables(storedTables []source.Coverage, tables []string) []source.Coverage {
 	covered := slices.DeleteFunc(slices.Clone(storedTables), func(c source.Coverage) bool { return !isDropped(c) })
 	for _, table := range tables {
 		known := slices.IndexFunc(storedTables, func(c source.Coverage) bool { return c.Table == table })

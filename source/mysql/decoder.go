@@ -23,18 +23,18 @@ type decoder struct {
 	prepared   *preparedXA  // the cursor's
 	tables     *tableCache
 	statements *statementHandler
-	coverage   *capturedTableTracker
-	captured   *captureState
+	coverage   *Tracker
+	captured   *State
 
 	payload            *events.Payload // the current compressed transaction, or nil
 	rowsAlreadyBatched int             // rows of the current event that earlier batches already contain
 }
 
 // newDecoder returns a decoder for the binlog of a server, from the cursor's position on.
-func newDecoder(from server.Info, cur *cursor, client *catalog.Client, captured *captureState, coverage *capturedTableTracker) *decoder {
+func newDecoder(from server.Info, cur *cursor, client *catalog.Client, captured *State, coverage *Tracker) *decoder {
 	statements := &statementHandler{
 		lowerCaseNames: from.LowerCaseNames,
-		selector:       captured.selector,
+		selector:       captured.Selector,
 		captured:       captured,
 		cursor:         cur,
 		tx:             &cur.tx,
@@ -44,11 +44,11 @@ func newDecoder(from server.Info, cur *cursor, client *catalog.Client, captured 
 		guesses:        map[string]catalogGuess{},
 		sideEffects:    map[uncapturedTable]string{},
 	}
-	tables := newTableCache(from.Flavour == MariaDB, captured.selector, client, statements)
+	tables := newTableCache(from.Flavour == MariaDB, captured.Selector, client, statements)
 	statements.tables = tables
 
-	coverage.checkPublishable = tables.checkPublishable
-	coverage.readPosition = cur.positionWithPreparedXA
+	coverage.CheckPublishable = tables.checkPublishable
+	coverage.ReadPosition = cur.positionWithPreparedXA
 
 	return &decoder{
 		cursor:     cur,
@@ -118,7 +118,7 @@ func (dec *decoder) dispatchEvent(ctx context.Context, b *source.Batch, e *event
 }
 
 // handleOtherEvent ignores the known event types that carry no changes. An event of unknown type
-// may contain rows of the tables that the current statement changes. skipUnreadableEvent then
+// may contain rows of the tables that the current statement changes. SkipUnreadableEvent then
 // either records these changes as missed or stops the pipeline.
 func (dec *decoder) handleOtherEvent(ctx context.Context, e *events.Event) error {
 	switch kind := e.Header.EventType; kind {
@@ -136,9 +136,9 @@ func (dec *decoder) handleOtherEvent(ctx context.Context, e *events.Event) error
 		}
 		tables, known := dec.tables.tablesOfCurrentStatement()
 		if !known {
-			tables = dec.coverage.capturedTables()
+			tables = dec.coverage.CapturedTables()
 		}
-		return dec.coverage.skipUnreadableEvent(ctx, dec.cursor.at, &kafkasync.Fault{
+		return dec.coverage.SkipUnreadableEvent(ctx, dec.cursor.at, &kafkasync.Fault{
 			Class: kafkasync.Stop, What: fmt.Sprintf("the binlog contains an event of kind %d (%s), "+
 				"which this version of kafkasync does not support", kind, kind),
 			Risk: "any row changes in the unsupported event", Fix: "install a newer version of kafkasync; or run " + server.FixNewSlot,
@@ -149,19 +149,19 @@ func (dec *decoder) handleOtherEvent(ctx context.Context, e *events.Event) error
 // handleIncident handles the event by which a server reports that its binlog lacks changes. It may
 // be the only event of its transaction.
 func (dec *decoder) handleIncident(ctx context.Context, e *events.Event) error {
-	err := dec.coverage.skipUnreadableEvent(ctx, dec.cursor.at, &kafkasync.Fault{
+	err := dec.coverage.SkipUnreadableEvent(ctx, dec.cursor.at, &kafkasync.Fault{
 		Class: kafkasync.Stop, What: "the server has recorded in its binlog that changes are missing (an incident event)",
 		Risk: "changes that the server could not log", Fix: server.FixNewSlot,
-	}, dec.coverage.capturedTables()...)
+	}, dec.coverage.CapturedTables()...)
 	if err != nil || !dec.tx.open || dec.tx.untilCommit {
 		return err
 	}
 	return dec.endTransaction(e)
 }
 
-// queueGap records that the current event has left changes of some tables unpublished.
+// QueueGap records that the current event has left changes of some tables unpublished.
 func (dec *decoder) queueGap(ctx context.Context, cause string, tables []string) {
-	dec.coverage.queueGap(ctx, dec.cursor.at, cause, tables...)
+	dec.coverage.QueueGap(ctx, dec.cursor.at, cause, tables...)
 }
 
 // processOrBufferEvent handles an event that is valid only inside a transaction. In an ordinary
@@ -195,7 +195,7 @@ func (dec *decoder) handleRowsEvent(ctx context.Context, b *source.Batch, e *eve
 		}
 		if d.table != nil {
 			err = dec.addRows(ctx, b, e, d)
-		} else if d.skipErr != nil && !dec.captured.isSkipped(d.name) {
+		} else if d.skipErr != nil && !dec.captured.IsSkipped(d.name) {
 			// These rows were written under a table definition that cannot be published, for
 			// example one without a key. Stop publishing the table, even though its current
 			// definition in the catalog can be published.
@@ -246,7 +246,7 @@ func (dec *decoder) addRows(ctx context.Context, b *source.Batch, e *events.Even
 		return dec.statements.stopPublishingTable(ctx, d.name, d.skipErr)
 	}
 	if kafkasync.ClassOf(err) == kafkasync.Stop {
-		if err = dec.coverage.skipUnreadableEvent(ctx, dec.cursor.at, err, d.name); err == nil {
+		if err = dec.coverage.SkipUnreadableEvent(ctx, dec.cursor.at, err, d.name); err == nil {
 			dec.rowsAlreadyBatched = 0
 		}
 	}

@@ -23,8 +23,8 @@ type statementHandler struct {
 	tx             *transaction // the cursor's
 	tables         *tableCache
 	catalog        *catalog.Client
-	captured       *captureState
-	coverage       *capturedTableTracker
+	captured       *State
+	coverage       *Tracker
 	log            *slog.Logger
 
 	guesses map[string]catalogGuess // by table
@@ -79,7 +79,7 @@ func (h *statementHandler) applyDDL(ctx context.Context, b *source.Batch, s ddl.
 	h.checkForMisdecodedRows(ctx, s)
 	for _, table := range s.Discard {
 		if table = h.normalizeName(table); h.selector.Captures(table) {
-			h.coverage.queueGap(ctx, h.cursor.at, causeDiscarded, table)
+			h.coverage.QueueGap(ctx, h.cursor.at, CauseDiscarded, table)
 		}
 	}
 	if err := h.trackPrimaryKeyChange(ctx, s); err != nil {
@@ -89,10 +89,10 @@ func (h *statementHandler) applyDDL(ctx context.Context, b *source.Batch, s ddl.
 	// about that only if the stream has caught up, because otherwise the catalog may describe a
 	// later version of the table. Until then, a skipped table is resumed only when the binlog has
 	// rows of it that can be published.
-	if err := h.trackCreateRenameOrDrop(ctx, s); err != nil || !h.coverage.caughtUp {
+	if err := h.trackCreateRenameOrDrop(ctx, s); err != nil || !h.coverage.CaughtUp {
 		return err
 	}
-	return h.coverage.resumeFixedTables(ctx, h.cursor.at, changed)
+	return h.coverage.ResumeFixedTables(ctx, h.cursor.at, changed)
 }
 
 // tablesAffectedBy returns a predicate that selects the tables to check again after a DDL
@@ -104,11 +104,11 @@ func (h *statementHandler) tablesAffectedBy(s ddl.Statement) func(table string) 
 	named := slices.Concat(gone, h.normalizeNames(slices.Concat(s.Tables, s.Discard, []string{s.Altered, s.Reindexed})))
 	named = slices.DeleteFunc(named, func(table string) bool { return table == "" })
 	if s.Schema != "" || len(named) == 0 {
-		return matchEveryTable
+		return MatchEveryTable
 	}
 	frees := slices.ContainsFunc(gone, h.selector.Captures)
 	return func(table string) bool {
-		return slices.Contains(named, table) || h.coverage.dependsOnTopicOf(table, named, frees)
+		return slices.Contains(named, table) || h.coverage.DependsOnTopicOf(table, named, frees)
 	}
 }
 
@@ -153,58 +153,58 @@ func (h *statementHandler) requestBackfillIfKeyChanged(ctx context.Context, tabl
 	if changed, err := h.tables.didNewPrimaryKeyAlterMessages(ctx, table, formerKey, reusedNames); err != nil || !changed {
 		return err
 	}
-	return h.coverage.requestBackfillForNewPrimaryKey(ctx, table, h.cursor.at)
+	return h.coverage.RequestBackfillForNewPrimaryKey(ctx, table, h.cursor.at)
 }
 
 // markTablePublishable starts or resumes capturing a table at the decoder's position, and requests
-// a backfill if the table's key changed. Together with stopPublishingTable, it implements
+// a backfill if the table's key changed. Together with StopPublishingTable, it implements
 // tableObserver.
 func (h *statementHandler) markTablePublishable(ctx context.Context, table string, keyChanged bool) error {
-	if err := h.coverage.startOrResumeCapturingTable(ctx, table, h.cursor.at); err != nil || !keyChanged {
+	if err := h.coverage.StartOrResumeCapturingTable(ctx, table, h.cursor.at); err != nil || !keyChanged {
 		return err
 	}
-	return h.coverage.requestBackfillForNewPrimaryKey(ctx, table, h.cursor.at)
+	return h.coverage.RequestBackfillForNewPrimaryKey(ctx, table, h.cursor.at)
 }
 
 func (h *statementHandler) stopPublishingTable(ctx context.Context, table string, why error) error {
 	// Stop tracking whether earlier rows were decoded with the wrong table definition. If the table
 	// is ever published again, it is backfilled, which corrects such rows anyway.
 	delete(h.guesses, table)
-	return h.coverage.stopPublishingTable(ctx, table, h.cursor.at, why)
+	return h.coverage.StopPublishingTable(ctx, table, h.cursor.at, why)
 }
 
 // trackCreateRenameOrDrop updates the stored list of captured tables after a statement has created,
 // renamed or dropped tables.
 func (h *statementHandler) trackCreateRenameOrDrop(ctx context.Context, s ddl.Statement) error {
 	tables, old := h.normalizeNames(s.Tables), h.normalizeNames(s.Old)
-	gone := removedTables{tables: h.normalizeNames(s.Dropped), schema: h.normalizeName(s.Schema)}
+	gone := RemovedTables{Tables: h.normalizeNames(s.Dropped), Schema: h.normalizeName(s.Schema)}
 	for i, table := range old {
 		if slices.Contains(tables, table) {
 			continue
 		}
-		if gone.tables = append(gone.tables, table); h.coverage.isStored(table) {
+		if gone.Tables = append(gone.Tables, table); h.coverage.IsStored(table) {
 			h.log.WarnContext(ctx, "a captured table was renamed; its messages go to the topic of its new name, unless its rule names a topic", "table", table, "now", tables[i])
 		}
 	}
-	maps.DeleteFunc(h.tables.published, func(table string, _ *source.Table) bool { return gone.has(table) })
-	maps.DeleteFunc(h.guesses, func(table string, _ catalogGuess) bool { return gone.has(table) })
-	first := h.coverage.originalTableNames(old)
-	if err := h.coverage.markTablesAsDropped(ctx, gone, h.cursor.at); err != nil {
+	maps.DeleteFunc(h.tables.published, func(table string, _ *source.Table) bool { return gone.Has(table) })
+	maps.DeleteFunc(h.guesses, func(table string, _ catalogGuess) bool { return gone.Has(table) })
+	first := h.coverage.OriginalTableNames(old)
+	if err := h.coverage.MarkTablesAsDropped(ctx, gone, h.cursor.at); err != nil {
 		return err
 	}
 	for i, table := range tables {
 		if !h.selector.Captures(table) {
 			continue
 		}
-		err := h.coverage.takeTopicFromRenamedTable(ctx, table, h.cursor.at)
+		err := h.coverage.TakeTopicFromRenamedTable(ctx, table, h.cursor.at)
 		switch {
 		case err != nil:
 		case s.Verb == ddl.Create:
-			err = h.coverage.onTableCreated(ctx, table, h.cursor.at, s.Proven)
+			err = h.coverage.OnTableCreated(ctx, table, h.cursor.at, s.Proven)
 		case old[i] == table:
 		case !slices.Contains(old, table) || !isOnlineSchemaChangeCopyOf(old[i], table):
 			delete(h.tables.published, table) // the entry describes the replaced table
-			err = h.coverage.captureTableUnderNewName(ctx, table, first[i], h.cursor.at)
+			err = h.coverage.CaptureTableUnderNewName(ctx, table, first[i], h.cursor.at)
 		default:
 			// An online schema change swapped in its copy of the table, which rarely has a
 			// different primary key. If the former key is unknown, assume that it is unchanged, to
@@ -230,7 +230,7 @@ func isOnlineSchemaChangeCopyOf(name, table string) bool {
 // name of a captured table. If the captured table is empty now, publishing a truncate is correct
 // either way. Otherwise the table needs a backfill.
 func (h *statementHandler) handleAmbiguousTruncate(ctx context.Context, b *source.Batch, table string) error {
-	if !h.coverage.exists(table) {
+	if !h.coverage.Exists(table) {
 		return nil
 	}
 	empty, err := h.catalog.FindEmptyTables(ctx, []string{table})
@@ -240,7 +240,7 @@ func (h *statementHandler) handleAmbiguousTruncate(ctx context.Context, b *sourc
 	case len(empty) > 0:
 		return h.addTruncate(ctx, b, table)
 	}
-	h.coverage.queueGap(ctx, h.cursor.at, causeTemporary, table)
+	h.coverage.QueueGap(ctx, h.cursor.at, CauseTemporary, table)
 	return nil
 }
 

@@ -47,13 +47,13 @@ func (dec *decoder) handleQueryEvent(ctx context.Context, b *source.Batch, e *ev
 	case ddl.Commit:
 		return dec.endTransaction(e)
 	case ddl.Rollback:
-		dec.queueGap(ctx, causeRollback, dec.tx.handleRollback(b))
+		dec.queueGap(ctx, CauseRollback, dec.tx.handleRollback(b))
 		return dec.endTransaction(e)
 	case ddl.RollbackTo:
 		if dec.tx.xid != "" { // buffered along with the transaction's rows
 			return dec.bufferXAEvent(e)
 		}
-		dec.queueGap(ctx, causeRollback, dec.tx.handleRollbackToSavepoint(b, s.Savepoint))
+		dec.queueGap(ctx, CauseRollback, dec.tx.handleRollbackToSavepoint(b, s.Savepoint))
 		return nil
 	case ddl.Savepoint:
 		if dec.tx.xid != "" {

@@ -29,13 +29,13 @@ type uncapturedTable struct {
 func (h *statementHandler) handleStatementBasedDML(ctx context.Context, b *source.Batch, e *events.Event, edit *ddl.Edit, vars statusVars, sql string) error {
 	temporary := mayUseTemporaryTable(e)
 	for _, table := range edit.Tables {
-		if table = h.normalizeName(table); !h.selector.Captures(table) || temporary && !h.coverage.exists(table) {
+		if table = h.normalizeName(table); !h.selector.Captures(table) || temporary && !h.coverage.Exists(table) {
 			continue
 		}
 		if !edit.Empties || temporary || h.tx.xid != "" {
 			// The statement cannot be published as a truncate: it may leave rows, target a
 			// temporary table, or belong to an XA transaction that may still be rolled back.
-			if err := h.coverage.skipUnreadableEvent(ctx, h.cursor.at, statementBasedBinlogFault(table, ddl.RedactLiterals(sql, vars.dialect)), table); err != nil {
+			if err := h.coverage.SkipUnreadableEvent(ctx, h.cursor.at, statementBasedBinlogFault(table, ddl.RedactLiterals(sql, vars.dialect)), table); err != nil {
 				return err
 			}
 			continue
@@ -47,7 +47,7 @@ func (h *statementHandler) handleStatementBasedDML(ctx context.Context, b *sourc
 	if edit.Empties && h.isServerGeneratedDelete(sql) {
 		return nil
 	}
-	within := h.coverage.tablesInDatabases(h.normalizeNames(vars.databases))
+	within := h.coverage.TablesInDatabases(h.normalizeNames(vars.databases))
 	if len(within) == 0 {
 		return nil
 	}
@@ -55,13 +55,13 @@ func (h *statementHandler) handleStatementBasedDML(ctx context.Context, b *sourc
 	if err != nil || why == "" {
 		return err
 	}
-	if h.captured.allowOncePerHour(why) {
+	if h.captured.AllowOncePerHour(why) {
 		h.log.WarnContext(ctx, "the binary log contains a statement instead of the rows that it changed. "+
 			"If the statement changed captured tables, those changes are missing. To prevent this, run SET GLOBAL binlog_format = 'ROW', "+
 			"and reconnect all clients, since sessions keep the old value",
 			"why", why, "statement", ddl.RedactLiterals(sql, vars.dialect), "tables", len(within))
 	}
-	h.coverage.queueGap(ctx, h.cursor.at, causeStatementLogged, within...)
+	h.coverage.QueueGap(ctx, h.cursor.at, CauseStatementLogged, within...)
 	return nil
 }
 
@@ -109,7 +109,7 @@ func (h *statementHandler) describeSideEffects(ctx context.Context, edit *ddl.Ed
 			if why, err = h.catalog.DescribeSideEffects(ctx, h.selector, one.table, usesTempTables); err != nil {
 				return "", err
 			}
-			if len(h.sideEffects) >= maxCached {
+			if len(h.sideEffects) >= MaxCached {
 				clear(h.sideEffects)
 			}
 			h.sideEffects[one] = why

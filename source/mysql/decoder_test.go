@@ -51,8 +51,8 @@ func decoderAt(kind binlog.Kind) *decoder {
 
 func decoderWithState(kind binlog.Kind, memory source.PipelineState, skips bool) *decoder {
 	log := slog.New(slog.DiscardHandler)
-	captured := newCaptureState(nil, skips, log)
-	coverage := captured.newTracker(memory, readableTables{}, "", &tableListing{})
+	captured := NewState(nil, skips, log)
+	coverage := captured.NewTracker(memory, readableTables{}, "", &Listing{})
 	return newDecoder(server.Info{Flavour: MySQL}, &cursor{at: binlog.Position{Kind: kind}, log: log}, nil, captured, coverage)
 }
 
@@ -60,7 +60,7 @@ func decoderWithState(kind binlog.Kind, memory source.PipelineState, skips bool)
 func stateCapturing(t *testing.T, tables ...string) *sourcetest.FakeState {
 	t.Helper()
 	memory := sourcetest.NewState()
-	if err := memory.SaveCapturedTables(t.Context(), initialCapturedTables(nil, tables), nil); err != nil {
+	if err := memory.SaveCapturedTables(t.Context(), InitialCapturedTables(nil, tables), nil); err != nil {
 		t.Fatal(err)
 	}
 	return memory
@@ -69,7 +69,7 @@ func stateCapturing(t *testing.T, tables ...string) *sourcetest.FakeState {
 // tablesWithGaps stores the queued gaps, and returns the tables of all gaps.
 func tablesWithGaps(t *testing.T, dec *decoder, memory *sourcetest.FakeState) []string {
 	t.Helper()
-	if _, err := dec.coverage.flushQueuedGaps(t.Context(), true); err != nil {
+	if _, err := dec.coverage.FlushQueuedGaps(t.Context(), true); err != nil {
 		t.Fatal(err)
 	}
 	return slicesx.Map(memory.Gaps(), func(g source.Gap) string { return g.Table })
@@ -213,7 +213,7 @@ func TestStream_SkipsPurgedGTIDsOnlyAtEndOfBinlog(t *testing.T) {
 		s.monitor.purged.Store(&purgedGTIDs{set(us + ":1-6," + restored + step.others), binlog.TransactionEnd{File: "binlog.000002", Offset: 157}, step.applies})
 		dec.cursor.file = step.file
 		s.addUnloggedGTIDsToPosition(t.Context())
-		if _, err := dec.coverage.flushQueuedGaps(t.Context(), true); err != nil {
+		if _, err := dec.coverage.FlushQueuedGaps(t.Context(), true); err != nil {
 			t.Fatal(err)
 		}
 		if got := dec.cursor.at.Encode(); got != step.want || len(memory.Gaps()) != step.gaps {

@@ -187,7 +187,7 @@ func (dec *decoder) discardOpenTransaction(ctx context.Context, b *source.Batch)
 	if dec.tx.xid != "" {
 		dec.prepared.drop(dec.tx.xid)
 	}
-	dec.queueGap(ctx, causeRollback, dec.tx.handleRollback(b))
+	dec.queueGap(ctx, CauseRollback, dec.tx.handleRollback(b))
 	*dec.tx = transaction{}
 	dec.tables.clearTableIDs()
 }
@@ -264,7 +264,7 @@ func (t *transaction) setSavepoint(b *source.Batch, name string) {
 	// The server ignores accents when it compares savepoint names. A savepoint with a non-ASCII
 	// name may thus have replaced any other savepoint, so forget them all.
 	beyondASCII := strings.ContainsFunc(name, func(r rune) bool { return r >= utf8.RuneSelf })
-	if beyondASCII || len(t.savepoints) >= maxCached {
+	if beyondASCII || len(t.savepoints) >= MaxCached {
 		clear(t.savepoints)
 	}
 	if name == "" || beyondASCII {

@@ -71,7 +71,7 @@ func (dec *decoder) bufferXAEventIfTableIsCaptured(e *events.Event) error {
 			return err
 		}
 		delete(branch.uncaptured, id)
-		if dec.captured.selector.Captures(name) {
+		if dec.captured.Selector.Captures(name) {
 			branch.tables[name] = true
 		} else {
 			branch.uncaptured[id] = true
@@ -91,7 +91,7 @@ func (dec *decoder) bufferXAEvent(e *events.Event) error {
 	if branch.tooLarge == nil {
 		branch.tooLarge = dec.prepared.buffer(dec.tx.xid, e)
 	}
-	if !dec.captured.skipUnreadable {
+	if !dec.captured.SkipUnreadable {
 		return branch.tooLarge
 	}
 	if branch.tooLarge != nil {
@@ -221,7 +221,7 @@ func (dec *decoder) finishPreparedXA(ctx context.Context, b *source.Batch, e *ev
 	branch, known := dec.prepared.byXID[xid]
 	if !known {
 		if commits {
-			dec.queueGap(ctx, causeMissedXA+": "+xid, dec.coverage.capturedTables())
+			dec.queueGap(ctx, CauseMissedXA+": "+xid, dec.coverage.CapturedTables())
 		}
 		return dec.endTransaction(e)
 	}
@@ -242,7 +242,7 @@ func (dec *decoder) finishPreparedXA(ctx context.Context, b *source.Batch, e *ev
 // errBatchFull, the next call continues with the event that did not fit.
 func (dec *decoder) replayXAEvents(ctx context.Context, b *source.Batch, branch *xaBranch) error {
 	if branch.tooLarge != nil {
-		return dec.coverage.skipUnreadableEvent(ctx, dec.cursor.at, branch.tooLarge, slices.Sorted(maps.Keys(branch.tables))...)
+		return dec.coverage.SkipUnreadableEvent(ctx, dec.cursor.at, branch.tooLarge, slices.Sorted(maps.Keys(branch.tables))...)
 	}
 	for len(branch.events) > 0 {
 		e := &branch.events[0]

@@ -43,8 +43,8 @@ type monitor struct {
 	clock source.Clock
 	marks markHistory
 
-	listing atomic.Pointer[tableListing] // the latest listing; nil once the stream has taken it
-	listed  chan struct{}                // signaled after each listing
+	listing atomic.Pointer[Listing] // the latest listing; nil once the stream has taken it
+	listed  chan struct{}           // signaled after each listing
 
 	purged atomic.Pointer[purgedGTIDs] // from the last poll; nil once the stream has taken it
 
@@ -312,7 +312,7 @@ func (m *monitor) sendTableListToStream(ctx context.Context) error {
 	}
 	defer c.Close()
 	return redial.WhileBusy(ctx, m.dialer.Pin(c).IsRunningQuery, func(ctx context.Context) error {
-		l, err := listTablesAndBinlogEnd(ctx, c, m.selector)
+		l, err := List(ctx, c, m.selector)
 		if err == nil {
 			m.listing.Store(l)
 			wait.Notify(m.listed)

@@ -64,7 +64,7 @@ type Source struct {
 	dumps    *dump.Dumper
 	resumer  *resumer
 	queries  *query.Database
-	captured *captureState
+	captured *State
 	selector source.Selector
 	log      *slog.Logger
 
@@ -101,7 +101,7 @@ func New(cfg Config, o Options) (*Source, error) {
 	}
 
 	dumps := dump.NewDumper(d, cfg.ServerID, o.TempDir)
-	captured := newCaptureState(o.Selector, o.Skips, o.Logger)
+	captured := NewState(o.Selector, o.Skips, o.Logger)
 
 	return &Source{
 		dialer:   d,
@@ -134,7 +134,7 @@ func (s *Source) CaptureProblems() map[string]error {
 			}
 		}
 	}
-	for table, fault := range s.captured.reasons() {
+	for table, fault := range s.captured.Reasons() {
 		why[table] = fault
 	}
 	return why

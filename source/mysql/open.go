@@ -33,7 +33,7 @@ func (s *Source) open(ctx context.Context, checkpoint binlog.Position, memory so
 	c := from.session
 	defer c.Close()
 
-	listed, err := listTablesAndBinlogEnd(ctx, c, s.selector)
+	listed, err := List(ctx, c, s.selector)
 	if err != nil {
 		return nil, err
 	}
@@ -53,19 +53,19 @@ func (s *Source) open(ctx context.Context, checkpoint binlog.Position, memory so
 	// executed transactions without logging them. Report it as new, so that the pipeline stores it.
 	st.cursor.moved = from.at.Encode() != checkpoint.Encode()
 
-	err = st.coverage.syncWithConfigRules(ctx, from.at)
+	err = st.coverage.SyncWithConfigRules(ctx, from.at)
 	st.catalog.Close()
 	if err != nil {
 		d.Close()
 		return nil, err
 	}
 
-	tables := slices.DeleteFunc(listed.tables, st.coverage.willSkipTable)
+	tables := slices.DeleteFunc(listed.Tables, st.coverage.WillSkipTable)
 	s.tables.Store(&tables)
 	s.streamServer.Store(new(s.dialer.Pin(c)))
 	s.resumer.forgetLoss()
 
-	st.rememberStart(from, listed.end)
+	st.rememberStart(from, listed.End)
 	st.startMonitor(ctx)
 	return st, nil
 }
@@ -101,7 +101,7 @@ func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineSt
 			return "", err
 		}
 	}
-	covered := initialCapturedTables(memory.CapturedTables(), tables)
+	covered := InitialCapturedTables(memory.CapturedTables(), tables)
 	c.Prefetch(ctx, tables, catalog.DescribeSQL)
 	if err := s.skipUnpublishableTables(ctx, c, covered, at.Encode()); err != nil {
 		return "", err
@@ -126,7 +126,7 @@ func (s *Source) skipUnpublishableTables(ctx context.Context, c *server.Session,
 			continue
 		}
 		if _, err := t.buildDefinitionFromCatalog(info, covered[i].Table); t.shouldSkipTable(covered[i].Table, err) {
-			s.captured.skipTable(ctx, covered[i].Table, err)
+			s.captured.SkipTable(ctx, covered[i].Table, err)
 			covered[i].Until = at
 		}
 	}

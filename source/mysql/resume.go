@@ -21,14 +21,14 @@ type resumer struct {
 	readAhead source.ReadAhead[published]
 
 	servers  *chooser
-	captured *captureState
+	captured *State
 	log      *slog.Logger
 	chosen   atomic.Pointer[chosenPosition] // see originOf
 	lostAt   source.Position                // the last position for which recordGapsIfBinlogLost recorded a gap
 }
 
 // newResumer returns a resumer that records missed changes in captured.
-func newResumer(servers *chooser, captured *captureState, log *slog.Logger) *resumer {
+func newResumer(servers *chooser, captured *State, log *slog.Logger) *resumer {
 	return &resumer{catchUp: catchUpTimer{limit: catchUpTimeout}, servers: servers, captured: captured, log: log}
 }
 
@@ -51,7 +51,7 @@ func (r *resumer) findStart(ctx context.Context, checkpoint binlog.Position, mem
 			c.Close()
 		}
 	}()
-	if err := verdict.Apply(ctx, memory, r.captured.selector, checkpoint.Encode()); err != nil {
+	if err := verdict.Apply(ctx, memory, r.captured.Selector, checkpoint.Encode()); err != nil {
 		return nil, r.recordGapsIfBinlogLost(ctx, err, memory, checkpoint)
 	}
 
@@ -114,7 +114,7 @@ func (r *resumer) proveContinuity(ctx context.Context, checkpoint binlog.Positio
 		return c, checkpoint, source.Verdict{Continuity: source.Continuous, Moved: read != (gtid.UUID{}) && read != c.Server.UUID}
 	case source.IsLostLog(err): // RecoverFromLogLoss asks for the proof, after a grace period
 		return nil, binlog.Position{}, source.Verdict{Continuity: source.Related, Err: err}
-	case !r.captured.skipUnreadable || kafkasync.ClassOf(err) != kafkasync.Stop:
+	case !r.captured.SkipUnreadable || kafkasync.ClassOf(err) != kafkasync.Stop:
 	case isBehind && behind.fork.Kind != "":
 		c, connectErr := r.servers.connectForResume(ctx, behind.fork)
 		if connectErr != nil {
@@ -184,7 +184,7 @@ func (r *resumer) mayLackPublished(ctx context.Context, c *server.Session, check
 	case err != nil || role.Galera.On || role.Group != "":
 		return false, err
 	case !known:
-		return r.captured.skipUnreadable, nil
+		return r.captured.SkipUnreadable, nil
 	}
 	for _, text := range []source.Position{last.end, source.Position(string(checkpoint.Kind) + ":" + last.open)} {
 		if at, err := binlog.ParsePosition(text); err == nil && at.Kind == checkpoint.Kind {

@@ -38,7 +38,7 @@ func (r *resumer) recordGapsIfBinlogLost(ctx context.Context, err error, memory 
 	if !errors.As(err, new(*binlogLostError)) || r.lostAt == at.Encode() {
 		return err
 	}
-	if err := r.captured.recordLostBinlog(ctx, memory, memory.CapturedTables(), at); err != nil {
+	if err := r.captured.RecordLostBinlog(ctx, memory, memory.CapturedTables(), at); err != nil {
 		return err
 	}
 	r.lostAt = at.Encode()
@@ -71,7 +71,7 @@ func (r *resumer) detectBinlogTruncation(ctx context.Context, c *server.Session,
 	for i := range covered {
 		covered[i].Since = at.Encode()
 	}
-	return r.captured.recordLostBinlog(ctx, memory, covered, at)
+	return r.captured.RecordLostBinlog(ctx, memory, covered, at)
 }
 
 // RecoverFromLogLoss returns where reading resumes after a loss: at the end of the binlog. Nothing

@@ -24,7 +24,7 @@ type stream struct {
 	serverID   gtid.UUID
 	memory     source.PipelineState
 	readAhead  *source.ReadAhead[published]
-	coverage   *capturedTableTracker
+	coverage   *Tracker
 	dump       *dump.Dump
 	cursor     *cursor
 	decoder    *decoder
@@ -49,10 +49,10 @@ var _ interface {
 } = (*stream)(nil)
 
 // newStream connects the parts of a stream.
-func (s *Source) newStream(from *start, d *dump.Dump, memory source.PipelineState, listed *tableListing) *stream {
+func (s *Source) newStream(from *start, d *dump.Dump, memory source.PipelineState, listed *Listing) *stream {
 	pinned := s.dialer.Pin(from.session)
 	client := &catalog.Client{Server: pinned}
-	coverage := s.captured.newTracker(memory, client, from.at.Encode(), listed)
+	coverage := s.captured.NewTracker(memory, client, from.at.Encode(), listed)
 	acked := newSemiSync(from.role.SemiSync)
 
 	cur := &cursor{at: from.at.Clone(), log: s.log}
@@ -101,7 +101,7 @@ func (s *stream) Next(ctx context.Context, b *source.Batch) error {
 // 0 only if the stream has caught up, or each reconnect would reset the pipeline's lag.
 func (s *stream) knownLagBytes() int64 {
 	lag := s.monitor.lagBytes()
-	if lag < 0 && !s.coverage.caughtUp {
+	if lag < 0 && !s.coverage.CaughtUp {
 		return 1
 	}
 	return max(0, lag)
@@ -131,7 +131,7 @@ func (s *stream) awaitBatch(ctx context.Context, b *source.Batch) error {
 		s.held.Store(g.HeldBytes(b))
 		until := g.Deadline()
 		if until.IsZero() {
-			until = s.coverage.flushDeadline()
+			until = s.coverage.FlushDeadline()
 		}
 		if err := s.awaitInput(ctx, g.Busy(), until); err != nil {
 			if g.IsWaiting() {
@@ -174,19 +174,19 @@ func (s *stream) addQueuedEventsToBatch(ctx context.Context, b *source.Batch) er
 	if err := s.syncWithServerTableList(ctx); err != nil {
 		return err
 	}
-	if stored, err := s.coverage.flushQueuedGaps(ctx, ended != nil); err != nil || !stored {
+	if stored, err := s.coverage.FlushQueuedGaps(ctx, ended != nil); err != nil || !stored {
 		return err
 	}
 	if e, ok := s.semiSync.takeCommittedPosition(s.cursor.takeNextCheckpoint); ok {
 		b.Pos = e.At.Encode()
 		s.saveOrigin(e)
-		return s.coverage.updateTablesIfCaughtUp(ctx, e.At)
+		return s.coverage.UpdateTablesIfCaughtUp(ctx, e.At)
 	}
 	if !s.cursor.tx.open {
 		// The checkpoint is held back, for example by a prepared XA transaction or by a transaction
-		// that no replica has acknowledged. The capturedTableTracker must still learn how far the
+		// that no replica has acknowledged. The Tracker must still learn how far the
 		// stream has read.
-		if err := s.coverage.updateTablesIfCaughtUp(ctx, s.cursor.at); err != nil {
+		if err := s.coverage.UpdateTablesIfCaughtUp(ctx, s.cursor.at); err != nil {
 			return err
 		}
 	}
@@ -217,7 +217,7 @@ func (s *stream) addUnloggedGTIDsToPosition(ctx context.Context) {
 	}
 	s.monitor.purged.CompareAndSwap(gone, nil)
 	if s.cursor.addPurgedGTIDs(gone.set) && !gone.appliesUnlogged {
-		s.coverage.queueGap(ctx, s.cursor.at, causeUnlogged, s.coverage.capturedTables()...)
+		s.coverage.QueueGap(ctx, s.cursor.at, CauseUnlogged, s.coverage.CapturedTables()...)
 	}
 }
 
@@ -232,15 +232,15 @@ func (s *stream) syncWithServerTableList(ctx context.Context) error {
 	// Reconnect the catalog client: an older connection may not see a listed table that became
 	// visible through a recent GRANT.
 	s.catalog.Close()
-	if s.coverage.isSkippedTableNewlyVisible(l) {
+	if s.coverage.IsSkippedTableNewlyVisible(l) {
 		s.decoder.tables.invalidate() // the catalog can now describe these tables
-		if s.coverage.caughtUp {
-			if err := s.coverage.resumeFixedTables(ctx, s.cursor.at, matchEveryTable); err != nil {
+		if s.coverage.CaughtUp {
+			if err := s.coverage.ResumeFixedTables(ctx, s.cursor.at, MatchEveryTable); err != nil {
 				return err
 			}
 		}
 	}
-	return s.coverage.captureNewlyVisibleTables(ctx, l, s.cursor.at)
+	return s.coverage.CaptureNewlyVisibleTables(ctx, l, s.cursor.at)
 }
 
 // readEvents processes events until the queue is empty or the batch is full. If the dump has ended,

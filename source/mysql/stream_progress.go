@@ -32,7 +32,7 @@ func (s *stream) saveOrigin(e binlog.TransactionEnd) {
 // trackReadAhead records the progress of a batch. A transaction that still waits for a
 // semi-synchronous replica does not count: no query has seen it, so its loss leaves nothing stale.
 func (s *stream) trackReadAhead(b *source.Batch) {
-	if s.pastStart = s.pastStart || s.coverage.caughtUp; s.pastStart && b.Pos != "" {
+	if s.pastStart = s.pastStart || s.coverage.CaughtUp; s.pastStart && b.Pos != "" {
 		s.published = published{end: b.Pos}
 	}
 	if n := len(b.Changes); n > 0 && (b.Pos == "" || s.cursor.tx.containsChange(&b.Changes[n-1])) && !s.semiSync.isEnabled() {

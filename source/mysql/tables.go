@@ -123,7 +123,7 @@ func (t *tableCache) handleTableMap(ctx context.Context, e *events.Event) error 
 		if d, err = t.resolveTableMap(ctx, e); err != nil {
 			return err
 		}
-		if len(t.known) >= maxCached {
+		if len(t.known) >= MaxCached {
 			t.invalidate()
 		}
 		t.known[string(body[fixed:])] = d
@@ -187,16 +187,16 @@ func (t *tableCache) resolveTableMap(ctx context.Context, e *events.Event) (*tab
 // config mistake, such as an unknown column. The pipeline stops instead, so that the rows can still
 // be read after the fix.
 func (t *tableCache) shouldSkipTable(table string, err error) bool {
-	var unpublishable *unpublishableError
+	var unpublishable *UnpublishableError
 	if !errors.As(err, &unpublishable) {
 		return false
 	}
 	rules, ok := t.selector.(findings.Rules)
-	return !unpublishable.fixableInConfig || !ok || !slices.Contains(rules.MissingNamedTables(nil), table)
+	return !unpublishable.FixableInConfig || !ok || !slices.Contains(rules.MissingNamedTables(nil), table)
 }
 
 // buildDefinition builds the definition of a captured table from the binlog and the catalog. It
-// returns an unpublishableError if the table cannot be published.
+// returns an UnpublishableError if the table cannot be published.
 func (t *tableCache) buildDefinition(ctx context.Context, e *events.Event, name string) (*tableDefinition, error) {
 	m, err := t.parseTableMap(e)
 	if err != nil {
@@ -236,7 +236,7 @@ func (t *tableCache) buildDefinition(ctx context.Context, e *events.Event, name 
 		if !complete {
 			return nil, unknownColumnsFault(name, err.Error())
 		}
-		return nil, &unpublishableError{fixableInConfig: true, err: &kafkasync.Fault{
+		return nil, &UnpublishableError{FixableInConfig: true, Err: &kafkasync.Fault{
 			Class: kafkasync.Stop, What: "the rows of " + name + " cannot be read", Err: err, Risk: "the table's changes", Fix: "remove the column " +
 				"that the error names from the table's rule, or change the column's definition",
 		}}
@@ -251,7 +251,7 @@ func (t *tableCache) buildDefinition(ctx context.Context, e *events.Event, name 
 	return d, nil
 }
 
-// checkPublishable returns an unpublishableError if a table no longer exists or its current
+// CheckPublishable returns an UnpublishableError if a table no longer exists or its current
 // definition cannot be published.
 func (t *tableCache) checkPublishable(ctx context.Context, name string) error {
 	info, err := t.catalog.Describe(ctx, name)
@@ -269,7 +269,7 @@ func (t *tableCache) checkPublishable(ctx context.Context, name string) error {
 func (t *tableCache) buildDefinitionFromCatalog(info *rows.TableInfo, name string) (*tableDefinition, error) {
 	d, _, err := t.selectColumns(info, name, func() (source.Definition, error) { return info.Definition(), nil })
 	if err != nil && info.Partial != nil {
-		return nil, &unpublishableError{err: info.Partial}
+		return nil, &UnpublishableError{Err: info.Partial}
 	}
 	return d, err
 }
@@ -278,7 +278,7 @@ func (t *tableCache) parseTableMap(e *events.Event) (*replication.TableMapEvent,
 	if t.parser == nil {
 		return nil, errors.New("the binlog does not begin with a format description event")
 	}
-	if t.parsed++; t.parsed > maxCached {
+	if t.parsed++; t.parsed > MaxCached {
 		if err := t.resetParser(); err != nil {
 			return nil, err
 		}
@@ -304,13 +304,13 @@ func (t *tableCache) parseTableMap(e *events.Event) (*replication.TableMapEvent,
 // in the binlog's rows, or -1 for a column that the binlog lacks.
 func (t *tableCache) selectColumns(info *rows.TableInfo, name string, currentDefinition func() (source.Definition, error)) (d *tableDefinition, ordinals []int, err error) {
 	logged := info.Definition()
-	if err := reserveTopicForTable(t.selector, name); err != nil {
-		return nil, nil, &unpublishableError{err: err}
+	if err := ReserveTopicForTable(t.selector, name); err != nil {
+		return nil, nil, &UnpublishableError{Err: err}
 	}
 	wanted, primary, err := source.ChooseColumnsToDecode(t.selector, name, logged, currentDefinition)
 	if err != nil {
 		hasKey := len(t.selector.Key(name, logged.PrimaryKey)) > 0
-		return nil, nil, &unpublishableError{err: fmt.Errorf("choosing the columns of %s: %w", name, err), fixableInConfig: hasKey}
+		return nil, nil, &UnpublishableError{Err: fmt.Errorf("choosing the columns of %s: %w", name, err), FixableInConfig: hasKey}
 	}
 	for _, want := range wanted {
 		ordinals = append(ordinals, slices.Index(logged.Columns, want))

@@ -56,7 +56,7 @@ func (h *statementHandler) requestBackfillIfMisdecoded(ctx context.Context, tabl
 	g, ok := h.guesses[table]
 	delete(h.guesses, table)
 	if ok && h.cursor.isCurrentEventBefore(&g.asOf) {
-		h.coverage.queueGap(ctx, h.cursor.at, causeMisread, table)
+		h.coverage.QueueGap(ctx, h.cursor.at, CauseMisread, table)
 	}
 }
 
@@ -97,7 +97,7 @@ func (t *tableCache) completeFromCatalog(ctx context.Context, info *rows.TableIn
 // unknownColumnsFault returns the fault for rows whose columns neither the binlog nor the catalog
 // describes.
 func unknownColumnsFault(table, why string) error {
-	return &unpublishableError{err: &kafkasync.Fault{
+	return &UnpublishableError{Err: &kafkasync.Fault{
 		Class: kafkasync.Stop, What: fmt.Sprintf("the binlog does not fully describe the columns of %s, "+
 			"and the current table definition cannot be used instead: %s", table, why),
 		Risk: "the changes of " + table + " that were written before the table was altered",
