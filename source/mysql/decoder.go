@@ -9,6 +9,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql/capture"
 	"github.com/kafkasync/kafkasync/source/mysql/catalog"
 	"github.com/kafkasync/kafkasync/source/mysql/events"
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
@@ -23,15 +24,15 @@ type decoder struct {
 	prepared   *preparedXA  // the cursor's
 	tables     *tableCache
 	statements *statementHandler
-	coverage   *Tracker
-	captured   *State
+	coverage   *capture.Tracker
+	captured   *capture.State
 
 	payload            *events.Payload // the current compressed transaction, or nil
 	rowsAlreadyBatched int             // rows of the current event that earlier batches already contain
 }
 
 // newDecoder returns a decoder for the binlog of a server, from the cursor's position on.
-func newDecoder(from server.Info, cur *cursor, client *catalog.Client, captured *State, coverage *Tracker) *decoder {
+func newDecoder(from server.Info, cur *cursor, client *catalog.Client, captured *capture.State, coverage *capture.Tracker) *decoder {
 	statements := &statementHandler{
 		lowerCaseNames: from.LowerCaseNames,
 		selector:       captured.Selector,

@@ -10,6 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql/capture"
 	"github.com/kafkasync/kafkasync/source/mysql/catalog"
 	"github.com/kafkasync/kafkasync/source/mysql/ddl"
 )
@@ -23,8 +24,8 @@ type statementHandler struct {
 	tx             *transaction // the cursor's
 	tables         *tableCache
 	catalog        *catalog.Client
-	captured       *State
-	coverage       *Tracker
+	captured       *capture.State
+	coverage       *capture.Tracker
 	log            *slog.Logger
 
 	guesses map[string]catalogGuess // by table
@@ -79,7 +80,7 @@ func (h *statementHandler) applyDDL(ctx context.Context, b *source.Batch, s ddl.
 	h.checkForMisdecodedRows(ctx, s)
 	for _, table := range s.Discard {
 		if table = h.normalizeName(table); h.selector.Captures(table) {
-			h.coverage.QueueGap(ctx, h.cursor.at, CauseDiscarded, table)
+			h.coverage.QueueGap(ctx, h.cursor.at, capture.CauseDiscarded, table)
 		}
 	}
 	if err := h.trackPrimaryKeyChange(ctx, s); err != nil {
@@ -104,7 +105,7 @@ func (h *statementHandler) tablesAffectedBy(s ddl.Statement) func(table string) 
 	named := slices.Concat(gone, h.normalizeNames(slices.Concat(s.Tables, s.Discard, []string{s.Altered, s.Reindexed})))
 	named = slices.DeleteFunc(named, func(table string) bool { return table == "" })
 	if s.Schema != "" || len(named) == 0 {
-		return MatchEveryTable
+		return capture.MatchEveryTable
 	}
 	frees := slices.ContainsFunc(gone, h.selector.Captures)
 	return func(table string) bool {
@@ -177,7 +178,7 @@ func (h *statementHandler) stopPublishingTable(ctx context.Context, table string
 // renamed or dropped tables.
 func (h *statementHandler) trackCreateRenameOrDrop(ctx context.Context, s ddl.Statement) error {
 	tables, old := h.normalizeNames(s.Tables), h.normalizeNames(s.Old)
-	gone := RemovedTables{Tables: h.normalizeNames(s.Dropped), Schema: h.normalizeName(s.Schema)}
+	gone := capture.RemovedTables{Tables: h.normalizeNames(s.Dropped), Schema: h.normalizeName(s.Schema)}
 	for i, table := range old {
 		if slices.Contains(tables, table) {
 			continue
@@ -240,7 +241,7 @@ func (h *statementHandler) handleAmbiguousTruncate(ctx context.Context, b *sourc
 	case len(empty) > 0:
 		return h.addTruncate(ctx, b, table)
 	}
-	h.coverage.QueueGap(ctx, h.cursor.at, CauseTemporary, table)
+	h.coverage.QueueGap(ctx, h.cursor.at, capture.CauseTemporary, table)
 	return nil
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/go-mysql-org/go-mysql/replication"
 
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql/capture"
 	"github.com/kafkasync/kafkasync/source/mysql/ddl"
 	"github.com/kafkasync/kafkasync/source/mysql/events"
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
@@ -47,13 +48,13 @@ func (dec *decoder) handleQueryEvent(ctx context.Context, b *source.Batch, e *ev
 	case ddl.Commit:
 		return dec.endTransaction(e)
 	case ddl.Rollback:
-		dec.queueGap(ctx, CauseRollback, dec.tx.handleRollback(b))
+		dec.queueGap(ctx, capture.CauseRollback, dec.tx.handleRollback(b))
 		return dec.endTransaction(e)
 	case ddl.RollbackTo:
 		if dec.tx.xid != "" { // buffered along with the transaction's rows
 			return dec.bufferXAEvent(e)
 		}
-		dec.queueGap(ctx, CauseRollback, dec.tx.handleRollbackToSavepoint(b, s.Savepoint))
+		dec.queueGap(ctx, capture.CauseRollback, dec.tx.handleRollbackToSavepoint(b, s.Savepoint))
 		return nil
 	case ddl.Savepoint:
 		if dec.tx.xid != "" {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql/capture"
 	"github.com/kafkasync/kafkasync/source/mysql/ddl"
 	"github.com/kafkasync/kafkasync/source/mysql/events"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
@@ -61,7 +62,7 @@ func (h *statementHandler) handleStatementBasedDML(ctx context.Context, b *sourc
 			"and reconnect all clients, since sessions keep the old value",
 			"why", why, "statement", ddl.RedactLiterals(sql, vars.dialect), "tables", len(within))
 	}
-	h.coverage.QueueGap(ctx, h.cursor.at, CauseStatementLogged, within...)
+	h.coverage.QueueGap(ctx, h.cursor.at, capture.CauseStatementLogged, within...)
 	return nil
 }
 
@@ -109,7 +110,7 @@ func (h *statementHandler) describeSideEffects(ctx context.Context, edit *ddl.Ed
 			if why, err = h.catalog.DescribeSideEffects(ctx, h.selector, one.table, usesTempTables); err != nil {
 				return "", err
 			}
-			if len(h.sideEffects) >= MaxCached {
+			if len(h.sideEffects) >= capture.MaxCached {
 				clear(h.sideEffects)
 			}
 			h.sideEffects[one] = why

@@ -19,6 +19,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+	"github.com/kafkasync/kafkasync/source/mysql/capture"
 	"github.com/kafkasync/kafkasync/source/mysql/ddl"
 	"github.com/kafkasync/kafkasync/source/mysql/events"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
@@ -51,8 +52,8 @@ func decoderAt(kind binlog.Kind) *decoder {
 
 func decoderWithState(kind binlog.Kind, memory source.PipelineState, skips bool) *decoder {
 	log := slog.New(slog.DiscardHandler)
-	captured := NewState(nil, skips, log)
-	coverage := captured.NewTracker(memory, readableTables{}, "", &Listing{})
+	captured := capture.NewState(nil, skips, log)
+	coverage := captured.NewTracker(memory, readableTables{}, "", &capture.Listing{})
 	return newDecoder(server.Info{Flavour: MySQL}, &cursor{at: binlog.Position{Kind: kind}, log: log}, nil, captured, coverage)
 }
 
@@ -60,7 +61,7 @@ func decoderWithState(kind binlog.Kind, memory source.PipelineState, skips bool)
 func stateCapturing(t *testing.T, tables ...string) *sourcetest.FakeState {
 	t.Helper()
 	memory := sourcetest.NewState()
-	if err := memory.SaveCapturedTables(t.Context(), InitialCapturedTables(nil, tables), nil); err != nil {
+	if err := memory.SaveCapturedTables(t.Context(), capture.InitialCapturedTables(nil, tables), nil); err != nil {
 		t.Fatal(err)
 	}
 	return memory

@@ -16,6 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+	"github.com/kafkasync/kafkasync/source/mysql/capture"
 	"github.com/kafkasync/kafkasync/source/mysql/events"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
@@ -187,7 +188,7 @@ func (dec *decoder) discardOpenTransaction(ctx context.Context, b *source.Batch)
 	if dec.tx.xid != "" {
 		dec.prepared.drop(dec.tx.xid)
 	}
-	dec.queueGap(ctx, CauseRollback, dec.tx.handleRollback(b))
+	dec.queueGap(ctx, capture.CauseRollback, dec.tx.handleRollback(b))
 	*dec.tx = transaction{}
 	dec.tables.clearTableIDs()
 }
@@ -264,7 +265,7 @@ func (t *transaction) setSavepoint(b *source.Batch, name string) {
 	// The server ignores accents when it compares savepoint names. A savepoint with a non-ASCII
 	// name may thus have replaced any other savepoint, so forget them all.
 	beyondASCII := strings.ContainsFunc(name, func(r rune) bool { return r >= utf8.RuneSelf })
-	if beyondASCII || len(t.savepoints) >= MaxCached {
+	if beyondASCII || len(t.savepoints) >= capture.MaxCached {
 		clear(t.savepoints)
 	}
 	if name == "" || beyondASCII {

@@ -14,6 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+	"github.com/kafkasync/kafkasync/source/mysql/capture"
 	"github.com/kafkasync/kafkasync/source/mysql/events"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
@@ -221,7 +222,7 @@ func (dec *decoder) finishPreparedXA(ctx context.Context, b *source.Batch, e *ev
 	branch, known := dec.prepared.byXID[xid]
 	if !known {
 		if commits {
-			dec.queueGap(ctx, CauseMissedXA+": "+xid, dec.coverage.CapturedTables())
+			dec.queueGap(ctx, capture.CauseMissedXA+": "+xid, dec.coverage.CapturedTables())
 		}
 		return dec.endTransaction(e)
 	}

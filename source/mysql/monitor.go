@@ -17,6 +17,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+	"github.com/kafkasync/kafkasync/source/mysql/capture"
 	"github.com/kafkasync/kafkasync/source/mysql/dump"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
@@ -43,8 +44,8 @@ type monitor struct {
 	clock source.Clock
 	marks markHistory
 
-	listing atomic.Pointer[Listing] // the latest listing; nil once the stream has taken it
-	listed  chan struct{}           // signaled after each listing
+	listing atomic.Pointer[capture.Listing] // the latest listing; nil once the stream has taken it
+	listed  chan struct{}                   // signaled after each listing
 
 	purged atomic.Pointer[purgedGTIDs] // from the last poll; nil once the stream has taken it
 
@@ -312,7 +313,7 @@ func (m *monitor) sendTableListToStream(ctx context.Context) error {
 	}
 	defer c.Close()
 	return redial.WhileBusy(ctx, m.dialer.Pin(c).IsRunningQuery, func(ctx context.Context) error {
-		l, err := List(ctx, c, m.selector)
+		l, err := capture.List(ctx, c, m.selector)
 		if err == nil {
 			m.listing.Store(l)
 			wait.Notify(m.listed)

@@ -26,6 +26,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/backfill"
+	"github.com/kafkasync/kafkasync/source/mysql/capture"
 	"github.com/kafkasync/kafkasync/source/mysql/catalog"
 	"github.com/kafkasync/kafkasync/source/mysql/dump"
 	"github.com/kafkasync/kafkasync/source/mysql/query"
@@ -64,7 +65,7 @@ type Source struct {
 	dumps    *dump.Dumper
 	resumer  *resumer
 	queries  *query.Database
-	captured *State
+	captured *capture.State
 	selector source.Selector
 	log      *slog.Logger
 
@@ -101,7 +102,7 @@ func New(cfg Config, o Options) (*Source, error) {
 	}
 
 	dumps := dump.NewDumper(d, cfg.ServerID, o.TempDir)
-	captured := NewState(o.Selector, o.Skips, o.Logger)
+	captured := capture.NewState(o.Selector, o.Skips, o.Logger)
 
 	return &Source{
 		dialer:   d,

@@ -7,6 +7,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+	"github.com/kafkasync/kafkasync/source/mysql/capture"
 	"github.com/kafkasync/kafkasync/source/mysql/catalog"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
@@ -33,7 +34,7 @@ func (s *Source) open(ctx context.Context, checkpoint binlog.Position, memory so
 	c := from.session
 	defer c.Close()
 
-	listed, err := List(ctx, c, s.selector)
+	listed, err := capture.List(ctx, c, s.selector)
 	if err != nil {
 		return nil, err
 	}
@@ -101,7 +102,7 @@ func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineSt
 			return "", err
 		}
 	}
-	covered := InitialCapturedTables(memory.CapturedTables(), tables)
+	covered := capture.InitialCapturedTables(memory.CapturedTables(), tables)
 	c.Prefetch(ctx, tables, catalog.DescribeSQL)
 	if err := s.skipUnpublishableTables(ctx, c, covered, at.Encode()); err != nil {
 		return "", err

@@ -11,6 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+	"github.com/kafkasync/kafkasync/source/mysql/capture"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
@@ -21,14 +22,14 @@ type resumer struct {
 	readAhead source.ReadAhead[published]
 
 	servers  *chooser
-	captured *State
+	captured *capture.State
 	log      *slog.Logger
 	chosen   atomic.Pointer[chosenPosition] // see originOf
 	lostAt   source.Position                // the last position for which recordGapsIfBinlogLost recorded a gap
 }
 
 // newResumer returns a resumer that records missed changes in captured.
-func newResumer(servers *chooser, captured *State, log *slog.Logger) *resumer {
+func newResumer(servers *chooser, captured *capture.State, log *slog.Logger) *resumer {
 	return &resumer{catchUp: catchUpTimer{limit: catchUpTimeout}, servers: servers, captured: captured, log: log}
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+	"github.com/kafkasync/kafkasync/source/mysql/capture"
 	"github.com/kafkasync/kafkasync/source/mysql/catalog"
 	"github.com/kafkasync/kafkasync/source/mysql/dump"
 	"github.com/kafkasync/kafkasync/source/mysql/events"
@@ -24,7 +25,7 @@ type stream struct {
 	serverID   gtid.UUID
 	memory     source.PipelineState
 	readAhead  *source.ReadAhead[published]
-	coverage   *Tracker
+	coverage   *capture.Tracker
 	dump       *dump.Dump
 	cursor     *cursor
 	decoder    *decoder
@@ -49,7 +50,7 @@ var _ interface {
 } = (*stream)(nil)
 
 // newStream connects the parts of a stream.
-func (s *Source) newStream(from *start, d *dump.Dump, memory source.PipelineState, listed *Listing) *stream {
+func (s *Source) newStream(from *start, d *dump.Dump, memory source.PipelineState, listed *capture.Listing) *stream {
 	pinned := s.dialer.Pin(from.session)
 	client := &catalog.Client{Server: pinned}
 	coverage := s.captured.NewTracker(memory, client, from.at.Encode(), listed)
@@ -217,7 +218,7 @@ func (s *stream) addUnloggedGTIDsToPosition(ctx context.Context) {
 	}
 	s.monitor.purged.CompareAndSwap(gone, nil)
 	if s.cursor.addPurgedGTIDs(gone.set) && !gone.appliesUnlogged {
-		s.coverage.QueueGap(ctx, s.cursor.at, CauseUnlogged, s.coverage.CapturedTables()...)
+		s.coverage.QueueGap(ctx, s.cursor.at, capture.CauseUnlogged, s.coverage.CapturedTables()...)
 	}
 }
 
@@ -235,7 +236,7 @@ func (s *stream) syncWithServerTableList(ctx context.Context) error {
 	if s.coverage.IsSkippedTableNewlyVisible(l) {
 		s.decoder.tables.invalidate() // the catalog can now describe these tables
 		if s.coverage.CaughtUp {
-			if err := s.coverage.ResumeFixedTables(ctx, s.cursor.at, MatchEveryTable); err != nil {
+			if err := s.coverage.ResumeFixedTables(ctx, s.cursor.at, capture.MatchEveryTable); err != nil {
 				return err
 			}
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/findings"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+	"github.com/kafkasync/kafkasync/source/mysql/capture"
 	"github.com/kafkasync/kafkasync/source/mysql/catalog"
 	"github.com/kafkasync/kafkasync/source/mysql/events"
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
@@ -123,7 +124,7 @@ func (t *tableCache) handleTableMap(ctx context.Context, e *events.Event) error 
 		if d, err = t.resolveTableMap(ctx, e); err != nil {
 			return err
 		}
-		if len(t.known) >= MaxCached {
+		if len(t.known) >= capture.MaxCached {
 			t.invalidate()
 		}
 		t.known[string(body[fixed:])] = d
@@ -187,7 +188,7 @@ func (t *tableCache) resolveTableMap(ctx context.Context, e *events.Event) (*tab
 // config mistake, such as an unknown column. The pipeline stops instead, so that the rows can still
 // be read after the fix.
 func (t *tableCache) shouldSkipTable(table string, err error) bool {
-	var unpublishable *UnpublishableError
+	var unpublishable *capture.UnpublishableError
 	if !errors.As(err, &unpublishable) {
 		return false
 	}
@@ -236,7 +237,7 @@ func (t *tableCache) buildDefinition(ctx context.Context, e *events.Event, name 
 		if !complete {
 			return nil, unknownColumnsFault(name, err.Error())
 		}
-		return nil, &UnpublishableError{FixableInConfig: true, Err: &kafkasync.Fault{
+		return nil, &capture.UnpublishableError{FixableInConfig: true, Err: &kafkasync.Fault{
 			Class: kafkasync.Stop, What: "the rows of " + name + " cannot be read", Err: err, Risk: "the table's changes", Fix: "remove the column " +
 				"that the error names from the table's rule, or change the column's definition",
 		}}
@@ -269,7 +270,7 @@ func (t *tableCache) checkPublishable(ctx context.Context, name string) error {
 func (t *tableCache) buildDefinitionFromCatalog(info *rows.TableInfo, name string) (*tableDefinition, error) {
 	d, _, err := t.selectColumns(info, name, func() (source.Definition, error) { return info.Definition(), nil })
 	if err != nil && info.Partial != nil {
-		return nil, &UnpublishableError{Err: info.Partial}
+		return nil, &capture.UnpublishableError{Err: info.Partial}
 	}
 	return d, err
 }
@@ -278,7 +279,7 @@ func (t *tableCache) parseTableMap(e *events.Event) (*replication.TableMapEvent,
 	if t.parser == nil {
 		return nil, errors.New("the binlog does not begin with a format description event")
 	}
-	if t.parsed++; t.parsed > MaxCached {
+	if t.parsed++; t.parsed > capture.MaxCached {
 		if err := t.resetParser(); err != nil {
 			return nil, err
 		}
@@ -304,13 +305,13 @@ func (t *tableCache) parseTableMap(e *events.Event) (*replication.TableMapEvent,
 // in the binlog's rows, or -1 for a column that the binlog lacks.
 func (t *tableCache) selectColumns(info *rows.TableInfo, name string, currentDefinition func() (source.Definition, error)) (d *tableDefinition, ordinals []int, err error) {
 	logged := info.Definition()
-	if err := ReserveTopicForTable(t.selector, name); err != nil {
-		return nil, nil, &UnpublishableError{Err: err}
+	if err := capture.ReserveTopicForTable(t.selector, name); err != nil {
+		return nil, nil, &capture.UnpublishableError{Err: err}
 	}
 	wanted, primary, err := source.ChooseColumnsToDecode(t.selector, name, logged, currentDefinition)
 	if err != nil {
 		hasKey := len(t.selector.Key(name, logged.PrimaryKey)) > 0
-		return nil, nil, &UnpublishableError{Err: fmt.Errorf("choosing the columns of %s: %w", name, err), FixableInConfig: hasKey}
+		return nil, nil, &capture.UnpublishableError{Err: fmt.Errorf("choosing the columns of %s: %w", name, err), FixableInConfig: hasKey}
 	}
 	for _, want := range wanted {
 		ordinals = append(ordinals, slices.Index(logged.Columns, want))

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+	"github.com/kafkasync/kafkasync/source/mysql/capture"
 	"github.com/kafkasync/kafkasync/source/mysql/ddl"
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
@@ -56,7 +57,7 @@ func (h *statementHandler) requestBackfillIfMisdecoded(ctx context.Context, tabl
 	g, ok := h.guesses[table]
 	delete(h.guesses, table)
 	if ok && h.cursor.isCurrentEventBefore(&g.asOf) {
-		h.coverage.QueueGap(ctx, h.cursor.at, CauseMisread, table)
+		h.coverage.QueueGap(ctx, h.cursor.at, capture.CauseMisread, table)
 	}
 }
 
@@ -97,7 +98,7 @@ func (t *tableCache) completeFromCatalog(ctx context.Context, info *rows.TableIn
 // unknownColumnsFault returns the fault for rows whose columns neither the binlog nor the catalog
 // describes.
 func unknownColumnsFault(table, why string) error {
-	return &UnpublishableError{Err: &kafkasync.Fault{
+	return &capture.UnpublishableError{Err: &kafkasync.Fault{
 		Class: kafkasync.Stop, What: fmt.Sprintf("the binlog does not fully describe the columns of %s, "+
 			"and the current table definition cannot be used instead: %s", table, why),
 		Risk: "the changes of " + table + " that were written before the table was altered",

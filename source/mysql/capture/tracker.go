@@ -1,4 +1,9 @@
-package mysql
+// Package capture keeps the list of captured tables in Raft, and records a gap whenever changes of
+// a table may have been missed.
+//
+// The binlog has the changes of all tables, so nothing is set up on the server. The Tracker follows
+// the stream as it creates, renames and drops tables, and skips those that cannot be published.
+package capture
 
 import (
 	"context"
