@@ -66,7 +66,7 @@ type checker struct {
 	// dumps uses a random server_id. With the pipeline's server_id, the check would disconnect the
 	// binlog stream of a running pipeline.
 	dumps   *dump.Dumper
-	servers *chooser
+	servers *Chooser
 
 	conn   *server.Session
 	server checkedServer
@@ -85,7 +85,7 @@ func (c *checker) run(ctx context.Context, probe server.Config) {
 		return
 	}
 	c.dumps = dump.NewDumper(c.dialer, probe.ServerID, "")
-	c.servers = newChooser(c.dialer, c.dumps)
+	c.servers = NewChooser(c.dialer, c.dumps)
 
 	if !c.connect(ctx) {
 		return

@@ -61,7 +61,7 @@ func (c *checker) findHostToResumeFrom(ctx context.Context) string {
 	if err != nil {
 		return ""
 	}
-	conn, err := c.servers.connectForResume(ctx, at)
+	conn, err := c.servers.Connect(ctx, at)
 	if err != nil {
 		c.resumeErr = err // reported by checkCheckpoint
 		return ""

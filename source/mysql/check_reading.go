@@ -93,7 +93,7 @@ func (c *checker) checkBinlogAccess(ctx context.Context, captured []*catalog.Tab
 	}
 	limit, cancel := context.WithTimeout(ctx, 15*time.Second)
 	defer cancel()
-	switch _, err := c.servers.serverForSeek(limit, from); {
+	switch _, err := c.servers.ServerForSeek(limit, from); {
 	case server.IsMissingPrivilege(err):
 		c.ErrorWithSQLFixf("M19", "the server sends its binlog only to users with this privilege", c.dialer.AdviceToGrantReplication(c.server.User), "user %s lacks the privilege REPLICATION SLAVE", c.server.User)
 	case err != nil:
@@ -140,21 +140,21 @@ func (c *checker) checkCheckpoint(ctx context.Context, end binlog.Position) binl
 		c.Okf("M16", "the pipeline has no checkpoint yet")
 		return end
 	}
-	at, err := parseCheckpoint(c.dialer, checkpoint)
+	at, err := ParseCheckpoint(c.dialer, checkpoint)
 	if err = cmp.Or(err, c.resumeErr); err == nil {
-		err = verifyResume(ctx, c.conn, at)
+		err = Verify(ctx, c.conn, at)
 	}
-	var behind *behindError
+	var behind *BehindError
 	var lost *kafkasync.Fault
 	switch {
 	case errors.As(err, &behind) && errors.As(err, &lost):
 		// The server lacks transactions that the pipeline has read. It may still be applying them,
 		// or it may have lost them. A single check cannot decide, so the finding describes both.
 		c.Errorf("M16", "the pipeline waits while the server applies the missing transactions. "+
-			"If the server makes no progress for "+catchUpTimeout.String()+", the pipeline either stops or continues without "+
+			"If the server makes no progress for "+CatchUpTimeout.String()+", the pipeline either stops or continues without "+
 			"the missing transactions",
 			c.withPipelineName("no action is needed while the pipeline waits; if the pipeline stops: "+lost.Fix),
-			"the server at %s lacks transactions that the pipeline has already read", behind.host)
+			"the server at %s lacks transactions that the pipeline has already read", behind.Host)
 		return end
 	case err != nil:
 		c.reportFailure("M16", err)

@@ -20,7 +20,7 @@ const MaxPrepared = maxPreparedXABytes
 func (s *Source) SetWriteTimeout(d time.Duration) { s.dumps.WriteTimeout = d }
 
 // SetPatience sets how long to wait for a server that lacks transactions and makes no progress.
-func (s *Source) SetPatience(d time.Duration) { s.resumer.catchUp.limit = d }
+func (s *Source) SetPatience(d time.Duration) { s.resumer.CatchUp.Limit = d }
 
 // AskOver runs a query on a reader's connection, to read that session's status counters.
 func AskOver(ctx context.Context, r source.Reader, sql string) ([][]string, error) {

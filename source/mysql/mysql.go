@@ -63,7 +63,7 @@ type Source struct {
 
 	dialer   *server.Dialer
 	dumps    *dump.Dumper
-	resumer  *resumer
+	resumer  *Resumer
 	queries  *query.Database
 	captured *capture.State
 	selector source.Selector
@@ -107,7 +107,7 @@ func New(cfg Config, o Options) (*Source, error) {
 	return &Source{
 		dialer:   d,
 		dumps:    dumps,
-		resumer:  newResumer(newChooser(d, dumps), captured, o.Logger),
+		resumer:  NewResumer(NewChooser(d, dumps), captured, o.Logger),
 		queries:  query.NewDatabase(d, o.Selector),
 		captured: captured,
 		selector: o.Selector,

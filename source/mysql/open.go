@@ -15,7 +15,7 @@ import (
 // Open starts reading the binlog after a position. It fails if the server never reached the
 // position, or has purged the binlog that follows it.
 func (s *Source) Open(ctx context.Context, from source.Position, memory source.PipelineState) (source.Stream, error) {
-	at, err := parseCheckpoint(s.dialer, from)
+	at, err := ParseCheckpoint(s.dialer, from)
 	if err != nil {
 		return nil, err
 	}
@@ -27,11 +27,11 @@ func (s *Source) Open(ctx context.Context, from source.Position, memory source.P
 }
 
 func (s *Source) open(ctx context.Context, checkpoint binlog.Position, memory source.PipelineState) (*stream, error) {
-	from, err := s.resumer.findStart(ctx, checkpoint, memory)
+	from, err := s.resumer.FindStart(ctx, checkpoint, memory)
 	if err != nil {
 		return nil, err
 	}
-	c := from.session
+	c := from.Session
 	defer c.Close()
 
 	listed, err := capture.List(ctx, c, s.selector)
@@ -39,7 +39,7 @@ func (s *Source) open(ctx context.Context, checkpoint binlog.Position, memory so
 		return nil, err
 	}
 
-	after, err := positionWithUnloggedGTIDs(ctx, c, from.role, from.at)
+	after, err := PositionWithUnloggedGTIDs(ctx, c, from.Role, from.At)
 	if err != nil {
 		return nil, err
 	}
@@ -52,9 +52,9 @@ func (s *Source) open(ctx context.Context, checkpoint binlog.Position, memory so
 
 	// The start position can differ from the stored checkpoint after a failover, or if the server
 	// executed transactions without logging them. Report it as new, so that the pipeline stores it.
-	st.cursor.moved = from.at.Encode() != checkpoint.Encode()
+	st.cursor.moved = from.At.Encode() != checkpoint.Encode()
 
-	err = st.coverage.SyncWithConfigRules(ctx, from.at)
+	err = st.coverage.SyncWithConfigRules(ctx, from.At)
 	st.catalog.Close()
 	if err != nil {
 		d.Close()
@@ -64,7 +64,7 @@ func (s *Source) open(ctx context.Context, checkpoint binlog.Position, memory so
 	tables := slices.DeleteFunc(listed.Tables, st.coverage.WillSkipTable)
 	s.tables.Store(&tables)
 	s.streamServer.Store(new(s.dialer.Pin(c)))
-	s.resumer.forgetLoss()
+	s.resumer.ForgetLoss()
 
 	st.rememberStart(from, listed.End)
 	st.startMonitor(ctx)

@@ -52,13 +52,13 @@ func (s *Source) CheckLogRetained(ctx context.Context, from source.Position, sin
 	if from == "" {
 		return kept, nil
 	}
-	at, err := parseCheckpoint(s.dialer, from)
+	at, err := ParseCheckpoint(s.dialer, from)
 	if err != nil {
 		return kept, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*server.ConnectTimeout)
 	defer cancel()
-	c, err := s.resumer.connectIfRetained(ctx, at)
+	c, err := s.resumer.ConnectIfRetained(ctx, at)
 	if err != nil {
 		return kept, s.dialer.WithPipelineName(err)
 	}

@@ -15,35 +15,35 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
-// resumer decides where the streams of a pipeline resume, and remembers what one stream must know
+// Resumer decides where the streams of a pipeline resume, and remembers what one stream must know
 // about the previous one.
-type resumer struct {
-	catchUp   catchUpTimer
-	readAhead source.ReadAhead[published]
+type Resumer struct {
+	CatchUp   CatchUpTimer
+	ReadAhead source.ReadAhead[Published]
 
-	servers  *chooser
+	servers  *Chooser
 	captured *capture.State
 	log      *slog.Logger
 	chosen   atomic.Pointer[chosenPosition] // see originOf
 	lostAt   source.Position                // the last position for which recordGapsIfBinlogLost recorded a gap
 }
 
-// newResumer returns a resumer that records missed changes in captured.
-func newResumer(servers *chooser, captured *capture.State, log *slog.Logger) *resumer {
-	return &resumer{catchUp: catchUpTimer{limit: catchUpTimeout}, servers: servers, captured: captured, log: log}
+// NewResumer returns a resumer that records missed changes in captured.
+func NewResumer(servers *Chooser, captured *capture.State, log *slog.Logger) *Resumer {
+	return &Resumer{CatchUp: CatchUpTimer{Limit: CatchUpTimeout}, servers: servers, captured: captured, log: log}
 }
 
-// start is where a stream resumes.
-type start struct {
-	session *server.Session
-	role    server.Role
-	at      binlog.Position // may differ from the checkpoint after a failover
-	origin  *binlog.Origin  // of the checkpoint
+// Start is where a stream resumes.
+type Start struct {
+	Session *server.Session
+	Role    server.Role
+	At      binlog.Position // may differ from the checkpoint after a failover
+	Origin  *binlog.Origin  // of the checkpoint
 }
 
-// findStart returns where reading resumes after a checkpoint, and first records the changes that
+// FindStart returns where reading resumes after a checkpoint, and first records the changes that
 // this skips. The caller must close the session.
-func (r *resumer) findStart(ctx context.Context, checkpoint binlog.Position, memory source.PipelineState) (_ *start, err error) {
+func (r *Resumer) FindStart(ctx context.Context, checkpoint binlog.Position, memory source.PipelineState) (_ *Start, err error) {
 	checkpoint.Origin = r.originOf(checkpoint, memory)
 
 	c, at, verdict := r.proveContinuity(ctx, checkpoint, memory)
@@ -71,33 +71,33 @@ func (r *resumer) findStart(ctx context.Context, checkpoint binlog.Position, mem
 		return nil, err
 	}
 
-	return &start{c, role, at, checkpoint.Origin}, nil
+	return &Start{c, role, at, checkpoint.Origin}, nil
 }
 
-// forgetLoss is called once a stream is open. A later loss at the same position is a new one.
-func (r *resumer) forgetLoss() { r.lostAt = "" }
+// ForgetLoss is called once a stream is open. A later loss at the same position is a new one.
+func (r *Resumer) ForgetLoss() { r.lostAt = "" }
 
-// connectIfRetained connects to a server that still has the binlog after a position.
-func (r *resumer) connectIfRetained(ctx context.Context, at binlog.Position) (*server.Session, error) {
+// ConnectIfRetained connects to a server that still has the binlog after a position.
+func (r *Resumer) ConnectIfRetained(ctx context.Context, at binlog.Position) (*server.Session, error) {
 	if r.servers.dialer.MariaDB() { // MariaDB reveals a purge only to a dump request
-		_, err := r.servers.serverForSeek(ctx, at)
-		if err := r.catchUp.asRetryableIfCatchingUp(err); err != nil {
+		_, err := r.servers.ServerForSeek(ctx, at)
+		if err := r.CatchUp.asRetryableIfCatchingUp(err); err != nil {
 			return nil, err
 		}
 	}
 
-	c, err := r.servers.connectForResume(ctx, at)
-	return c, r.catchUp.asRetryableIfCatchingUp(err)
+	c, err := r.servers.Connect(ctx, at)
+	return c, r.CatchUp.asRetryableIfCatchingUp(err)
 }
 
 // proveContinuity decides where a stream resumes. It returns a server and a position only with the
 // answers Continuous and Forked. resume_position.go examines one server, and resume_failover.go
 // chooses among several.
-func (r *resumer) proveContinuity(ctx context.Context, checkpoint binlog.Position, memory source.PipelineState) (*server.Session, binlog.Position, source.Verdict) {
-	last, known := r.readAhead.Begin(memory)
-	c, err := r.servers.connectForResume(ctx, checkpoint)
-	err = r.catchUp.asRetryableIfCatchingUp(err)
-	behind, isBehind := errors.AsType[*behindError](err)
+func (r *Resumer) proveContinuity(ctx context.Context, checkpoint binlog.Position, memory source.PipelineState) (*server.Session, binlog.Position, source.Verdict) {
+	last, known := r.ReadAhead.Begin(memory)
+	c, err := r.servers.Connect(ctx, checkpoint)
+	err = r.CatchUp.asRetryableIfCatchingUp(err)
+	behind, isBehind := errors.AsType[*BehindError](err)
 	switch {
 	case err == nil:
 		if isRenamedOrigin(ctx, c, checkpoint) {
@@ -117,7 +117,7 @@ func (r *resumer) proveContinuity(ctx context.Context, checkpoint binlog.Positio
 		return nil, binlog.Position{}, source.Verdict{Continuity: source.Related, Err: err}
 	case !r.captured.SkipUnreadable || kafkasync.ClassOf(err) != kafkasync.Stop:
 	case isBehind && behind.fork.Kind != "":
-		c, connectErr := r.servers.connectForResume(ctx, behind.fork)
+		c, connectErr := r.servers.Connect(ctx, behind.fork)
 		if connectErr != nil {
 			return nil, binlog.Position{}, source.Verdict{Err: connectErr}
 		}
@@ -150,7 +150,7 @@ func getsNewTransactions(ctx context.Context, c *server.Session) bool {
 
 // endOfRelatedServer returns the end of the binlog of a successor that had the pipeline's position
 // of some minutes ago.
-func (r *resumer) endOfRelatedServer(ctx context.Context, memory source.PipelineState) (source.Position, error) {
+func (r *Resumer) endOfRelatedServer(ctx context.Context, memory source.PipelineState) (source.Position, error) {
 	c, err := r.servers.connectAfterLogLoss(ctx, memory.PositionMinutesAgo(), memory)
 	if err != nil {
 		return "", err
@@ -167,16 +167,16 @@ func (r *resumer) endOfRelatedServer(ctx context.Context, memory source.Pipeline
 	return end.Encode(), nil
 }
 
-// published is how far a stream has handed out changes, which may be beyond the checkpoint.
-type published struct {
-	end  source.Position
-	open string // the GTID of a transaction after end whose first changes were handed out, or ""
+// Published is how far a stream has handed out changes, which may be beyond the checkpoint.
+type Published struct {
+	End  source.Position
+	Open string // the GTID of a transaction after end whose first changes were handed out, or ""
 }
 
 // mayLackPublished reports whether another server, which has the checkpoint, may lack transactions
 // that were published after it. If last is not known, it assumes so, provided that the pipeline may
 // repair them. A Galera cluster or a group logs only what its other members have received.
-func (r *resumer) mayLackPublished(ctx context.Context, c *server.Session, checkpoint binlog.Position, last published, known bool) (bool, error) {
+func (r *Resumer) mayLackPublished(ctx context.Context, c *server.Session, checkpoint binlog.Position, last Published, known bool) (bool, error) {
 	if checkpoint.Origin.File == "" || checkpoint.WasReadFrom(c.Server.UUID) {
 		return false, nil
 	}
@@ -187,7 +187,7 @@ func (r *resumer) mayLackPublished(ctx context.Context, c *server.Session, check
 	case !known:
 		return r.captured.SkipUnreadable, nil
 	}
-	for _, text := range []source.Position{last.end, source.Position(string(checkpoint.Kind) + ":" + last.open)} {
+	for _, text := range []source.Position{last.End, source.Position(string(checkpoint.Kind) + ":" + last.Open)} {
 		if at, err := binlog.ParsePosition(text); err == nil && at.Kind == checkpoint.Kind {
 			if has, err := c.BinlogContains(ctx, at); err != nil || !has {
 				return err == nil, err
@@ -199,14 +199,14 @@ func (r *resumer) mayLackPublished(ctx context.Context, c *server.Session, check
 
 // ValidateSeek checks a position that an operator has chosen. Reading can start at any position
 // that the server has reached, if it still has the binlog that follows.
-func (r *resumer) ValidateSeek(ctx context.Context, from, to source.Position) (skips bool, err error) {
+func (r *Resumer) ValidateSeek(ctx context.Context, from, to source.Position) (skips bool, err error) {
 	at, err := binlog.ParsePosition(to)
 	if err != nil {
 		return false, &kafkasync.Fault{
 			Class: kafkasync.Stop, What: err.Error(), Fix: "write the position in the format that `kafkasync position show` prints",
 		}
 	}
-	on, err := r.servers.serverForSeek(ctx, at)
+	on, err := r.servers.ServerForSeek(ctx, at)
 	if err != nil {
 		return false, err
 	}
@@ -226,7 +226,7 @@ type chosenPosition struct {
 
 // originOf returns the origin of the checkpoint. A skip clears the saved origin until the
 // checkpoint next moves, so meanwhile only the node that chose the position knows its server.
-func (r *resumer) originOf(checkpoint binlog.Position, memory source.CaptureState) *binlog.Origin {
+func (r *Resumer) originOf(checkpoint binlog.Position, memory source.CaptureState) *binlog.Origin {
 	o := binlog.SavedOrigin(memory)
 	if chosen := r.chosen.Load(); o.File == "" && chosen != nil && chosen.at == checkpoint.Encode() {
 		o.FilePosition = binlog.UnreadOn(chosen.server)
@@ -234,9 +234,9 @@ func (r *resumer) originOf(checkpoint binlog.Position, memory source.CaptureStat
 	return o
 }
 
-// parseCheckpoint parses the pipeline's checkpoint. If that fails, the checkpoint is assumed to
+// ParseCheckpoint parses the pipeline's checkpoint. If that fails, the checkpoint is assumed to
 // date from when the pipeline's source was Postgres.
-func parseCheckpoint(d *server.Dialer, from source.Position) (binlog.Position, error) {
+func ParseCheckpoint(d *server.Dialer, from source.Position) (binlog.Position, error) {
 	at, err := binlog.ParsePosition(from)
 	if err != nil {
 		return binlog.Position{}, d.WithPipelineName(faults.DatabaseKindChangedFault(d.Flavour, string(from)))
@@ -244,9 +244,9 @@ func parseCheckpoint(d *server.Dialer, from source.Position) (binlog.Position, e
 	return at, nil
 }
 
-// serverForSeek returns the server that can send the binlog after a position.
-func (s *chooser) serverForSeek(ctx context.Context, at binlog.Position) (server.Info, error) {
-	c, err := s.connectForResume(ctx, at)
+// ServerForSeek returns the server that can send the binlog after a position.
+func (s *Chooser) ServerForSeek(ctx context.Context, at binlog.Position) (server.Info, error) {
+	c, err := s.Connect(ctx, at)
 	if err != nil {
 		return server.Info{}, err
 	}

@@ -13,7 +13,7 @@ import (
 
 func TestCatchUpTimer_WaitsWhileServerProgresses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := catchUpTimer{limit: catchUpTimeout}
+		p := CatchUpTimer{Limit: CatchUpTimeout}
 		for i, step := range []struct {
 			after time.Duration
 			lacks uint64 // 0: the server does not answer
@@ -26,14 +26,14 @@ func TestCatchUpTimer_WaitsWhileServerProgresses(t *testing.T) {
 			{time.Second, 500, kafkasync.Stop},
 			{time.Minute, 600, kafkasync.Stop},
 			{time.Hour, 900, kafkasync.Wait}, // a later failover, after another leader
-			{catchUpTimeout, 900, kafkasync.Stop},
+			{CatchUpTimeout, 900, kafkasync.Stop},
 			{time.Second, 0, kafkasync.Retry},
 			{time.Second, 500, kafkasync.Wait}, // restarted, and making progress
 		} {
 			time.Sleep(step.after) //nolint:forbidigo // the bubble's time
 			err := errors.New("nobody answers")
 			if step.lacks > 0 {
-				err = &behindError{server.LostTransactionsFault(nil), "db2:3306", step.lacks, binlog.Position{}, true}
+				err = &BehindError{server.LostTransactionsFault(nil), "db2:3306", step.lacks, binlog.Position{}, true}
 			}
 			if got := p.asRetryableIfCatchingUp(err); kafkasync.ClassOf(got) != step.want {
 				t.Errorf("step %d: got the error %v, want one of class %v", i+1, got, step.want)

@@ -17,20 +17,20 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
-// chooser finds the server of a URL whose binlog continues a position. It remembers nothing.
-type chooser struct {
+// Chooser finds the server of a URL whose binlog continues a position. It remembers nothing.
+type Chooser struct {
 	dialer *server.Dialer
 	dumps  *dump.Dumper
 }
 
-// newChooser returns a chooser among the dialer's hosts.
-func newChooser(d *server.Dialer, dumps *dump.Dumper) *chooser { return &chooser{d, dumps} }
+// NewChooser returns a chooser among the dialer's hosts.
+func NewChooser(d *server.Dialer, dumps *dump.Dumper) *Chooser { return &Chooser{d, dumps} }
 
-// connectForResume connects to a server on which reading can resume at the given position. That is
+// Connect connects to a server on which reading can resume at the given position. That is
 // usually the first writable server, unless it is an old primary that was restarted. An old primary
 // is writable if its option file does not set read_only, but lacks the transactions read since the
 // failover.
-func (s *chooser) connectForResume(ctx context.Context, at binlog.Position) (*server.Session, error) {
+func (s *Chooser) Connect(ctx context.Context, at binlog.Position) (*server.Session, error) {
 	if len(s.dialer.Hosts) == 1 {
 		return s.connectToBestServer(ctx, at)
 	}
@@ -38,7 +38,7 @@ func (s *chooser) connectForResume(ctx context.Context, at binlog.Position) (*se
 	if err != nil {
 		return nil, err
 	}
-	err = verifyResume(ctx, c, at)
+	err = Verify(ctx, c, at)
 	if err == nil {
 		return c, nil
 	}
@@ -49,9 +49,9 @@ func (s *chooser) connectForResume(ctx context.Context, at binlog.Position) (*se
 	return s.connectToNewPrimary(ctx, c, at, err)
 }
 
-// connectToBestServer is connectForResume for a single host, which may alternate between servers.
+// connectToBestServer is Connect for a single host, which may alternate between servers.
 // A writable server decides, even with an error: redial.Watch would end a stream from any other.
-func (s *chooser) connectToBestServer(ctx context.Context, at binlog.Position) (best *server.Session, refused error) {
+func (s *Chooser) connectToBestServer(ctx context.Context, at binlog.Position) (best *server.Session, refused error) {
 	bestRank := -1
 	for n := 0; n < redial.Attempts && (best == nil || best.Server.ReadOnly); n++ {
 		c, err := s.dialer.Connect(ctx)
@@ -62,7 +62,7 @@ func (s *chooser) connectToBestServer(ctx context.Context, at binlog.Position) (
 		}
 		r, err := c.QueryRole(ctx)
 		if c.Server.ReadOnly = !r.IsPrimary(); err == nil { // a server that is cut off counts as read-only
-			err = verifyResume(ctx, c, at)
+			err = Verify(ctx, c, at)
 		}
 		rank := resumeRank(c.Server, err)
 		if err != nil {
@@ -79,12 +79,12 @@ func (s *chooser) connectToBestServer(ctx context.Context, at binlog.Position) (
 	return best, refused
 }
 
-// resumeRank orders servers by whether they accept writes, and then by the result of verifyResume.
+// resumeRank orders servers by whether they accept writes, and then by the result of Verify.
 func resumeRank(found server.Info, err error) (rank int) {
 	switch {
 	case err == nil:
 		rank = 2
-	case kafkasync.ClassOf(err) != kafkasync.Stop || errors.As(err, new(*behindError)):
+	case kafkasync.ClassOf(err) != kafkasync.Stop || errors.As(err, new(*BehindError)):
 		rank = 1 // may still become usable
 	}
 	if !found.ReadOnly {
@@ -98,7 +98,7 @@ func resumeRank(found server.Info, err error) (rank int) {
 //
 // The argument refused says why the old primary was rejected, and is returned if no server
 // qualifies. If a server is still catching up, that server's error is returned instead.
-func (s *chooser) connectToNewPrimary(ctx context.Context, old *server.Session, at binlog.Position, refused error) (*server.Session, error) {
+func (s *Chooser) connectToNewPrimary(ctx context.Context, old *server.Session, at binlog.Position, refused error) (*server.Session, error) {
 	// The hosts before the old primary were tried already, but may only have timed out.
 	others := slices.DeleteFunc(slices.Clone(s.dialer.Hosts), func(host string) bool { return host == old.Server.Host })
 	for _, host := range others {
@@ -108,9 +108,9 @@ func (s *chooser) connectToNewPrimary(ctx context.Context, old *server.Session, 
 		if err != nil {
 			continue // unreachable or read-only
 		}
-		if err := verifyResume(ctx, c, at); err != nil {
+		if err := Verify(ctx, c, at); err != nil {
 			c.Close()
-			if errors.As(err, new(*behindError)) {
+			if errors.As(err, new(*BehindError)) {
 				refused = err // unlike the old primary, this server may still catch up
 			}
 			continue
@@ -145,38 +145,38 @@ func supersedes(ctx context.Context, c, other *server.Session) (bool, error) {
 
 // splitBrainFault returns the fault for two writable servers that each have transactions that the
 // other lacks, so that the current primary cannot be determined.
-func (s *chooser) splitBrainFault(one, other string) error {
+func (s *Chooser) splitBrainFault(one, other string) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("the servers at %s and %s both accept writes, and each has transactions that the other lacks", one, other),
 		Fix: fmt.Sprintf("make the old primary read-only (SET GLOBAL read_only = ON), or remove it from source.%s.url", s.dialer.Flavour),
 	}
 }
 
-// catchUpTimeout is how long to wait for a server that lacks transactions that the pipeline has
+// CatchUpTimeout is how long to wait for a server that lacks transactions that the pipeline has
 // read, if the server makes no progress in applying them.
-const catchUpTimeout = 30 * time.Second
+const CatchUpTimeout = 30 * time.Second
 
-// behindError is the error for a server that lacks transactions that were already read, but may
+// BehindError is the error for a server that lacks transactions that were already read, but may
 // still be applying them.
-type behindError struct {
+type BehindError struct {
 	error
 
-	host          string
+	Host          string
 	missing       uint64          // number of transactions, estimated from their sequence numbers
 	fork          binlog.Position // the position without those transactions; zero if unknown
 	hasReplicated bool            // false for a server that has only ever been a primary
 }
 
-func (e *behindError) Unwrap() error { return e.error }
+func (e *BehindError) Unwrap() error { return e.error }
 
 // Is lets a stopped pipeline resume once its address leads to a server that has the transactions.
-func (*behindError) Is(target error) bool { return target == redial.ErrOtherServer }
+func (*BehindError) Is(target error) bool { return target == redial.ErrOtherServer }
 
-// catchUpTimer distinguishes a server that is still applying transactions from one that has lost
+// CatchUpTimer distinguishes a server that is still applying transactions from one that has lost
 // them. After a failover under load, the new primary may accept writes before it has applied its
 // relay log. A replica may lag, too.
-type catchUpTimer struct {
-	limit time.Duration
+type CatchUpTimer struct {
+	Limit time.Duration
 
 	mu    sync.Mutex
 	least uint64    // number of missing transactions when the server last made progress
@@ -184,21 +184,21 @@ type catchUpTimer struct {
 	last  time.Time // when the timer was last consulted
 }
 
-// catchUpTimerExpiry is how long a catchUpTimer may go unused before it resets. The Raft leader
+// catchUpTimerExpiry is how long a CatchUpTimer may go unused before it resets. The Raft leader
 // uses its timer more often than this, even for a paused pipeline. So if the timer was unused for
 // longer, another node was the leader meanwhile, and the timer's state may date from an earlier
 // database failover.
 const catchUpTimerExpiry = 5 * time.Minute
 
-// asRetryableIfCatchingUp makes the error of verifyResume retryable if the server lacks
+// asRetryableIfCatchingUp makes the error of Verify retryable if the server lacks
 // transactions but may still be applying them. It returns err unchanged for any other error, or
 // once the server has made no progress for p.limit.
-func (p *catchUpTimer) asRetryableIfCatchingUp(err error) error {
+func (p *CatchUpTimer) asRetryableIfCatchingUp(err error) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	pause := time.Since(p.last)
 	p.last = time.Now()
-	var behind *behindError
+	var behind *BehindError
 	if !errors.As(err, &behind) {
 		p.since = time.Time{}
 		return err
@@ -206,11 +206,11 @@ func (p *catchUpTimer) asRetryableIfCatchingUp(err error) error {
 	if p.since.IsZero() || pause > catchUpTimerExpiry || behind.missing < p.least {
 		p.least, p.since = behind.missing, time.Now()
 	}
-	if time.Since(p.since) >= p.limit {
+	if time.Since(p.since) >= p.Limit {
 		return err
 	}
 	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: fmt.Sprintf("the server at %s does not yet have all transactions that the pipeline has read", behind.host),
+		Class: kafkasync.Wait, What: fmt.Sprintf("the server at %s does not yet have all transactions that the pipeline has read", behind.Host),
 		Fix: "no action is needed if the server is still applying the transactions: reading resumes as soon as the server has them",
 	}
 }

@@ -34,7 +34,7 @@ func newBinlogLostError(fault error) error {
 // recordGapsIfBinlogLost records a gap (missed changes) for all tables if err is a
 // binlogLostError, and returns err. It does so once per position, because a waiting pipeline is
 // restarted repeatedly.
-func (r *resumer) recordGapsIfBinlogLost(ctx context.Context, err error, memory source.PipelineState, at binlog.Position) error {
+func (r *Resumer) recordGapsIfBinlogLost(ctx context.Context, err error, memory source.PipelineState, at binlog.Position) error {
 	if !errors.As(err, new(*binlogLostError)) || r.lostAt == at.Encode() {
 		return err
 	}
@@ -51,7 +51,7 @@ func (r *resumer) recordGapsIfBinlogLost(ctx context.Context, err error, memory 
 //
 // The server may reuse the lost GTIDs, so that new transactions seem to have been read already. A
 // server reuses only its own GTIDs, so the check is skipped if the position contains none of them.
-func (r *resumer) detectBinlogTruncation(ctx context.Context, c *server.Session, memory source.PipelineState, at binlog.Position) error {
+func (r *Resumer) detectBinlogTruncation(ctx context.Context, c *server.Session, memory source.PipelineState, at binlog.Position) error {
 	read := binlog.SavedOrigin(memory)
 	since := func(known source.Coverage) bool { return known.Since != at.Encode() }
 	if read.File == "" || read.Server != c.Server.UUID || !slices.ContainsFunc(memory.CapturedTables(), since) {
@@ -76,7 +76,7 @@ func (r *resumer) detectBinlogTruncation(ctx context.Context, c *server.Session,
 
 // RecoverFromLogLoss returns where reading resumes after a loss: at the end of the binlog. Nothing
 // has to be prepared.
-func (r *resumer) RecoverFromLogLoss(ctx context.Context, earlier source.Position, memory source.PipelineState) (source.Position, error) {
+func (r *Resumer) RecoverFromLogLoss(ctx context.Context, earlier source.Position, memory source.PipelineState) (source.Position, error) {
 	c, err := r.servers.connectAfterLogLoss(ctx, earlier, memory)
 	if err != nil {
 		return "", err
@@ -98,7 +98,7 @@ func (r *resumer) RecoverFromLogLoss(ctx context.Context, earlier source.Positio
 // connectAfterLogLoss connects to the server on which a pipeline can start over: a writable server
 // that shares the pipeline's history. If two servers qualify, one must have all transactions of the
 // other.
-func (s *chooser) connectAfterLogLoss(ctx context.Context, earlier source.Position, memory source.PipelineState) (found *server.Session, refused error) {
+func (s *Chooser) connectAfterLogLoss(ctx context.Context, earlier source.Position, memory source.PipelineState) (found *server.Session, refused error) {
 	for _, host := range s.dialer.Hosts {
 		c, err := s.dialer.TryHost(ctx, host)
 		if err == nil {
@@ -130,7 +130,7 @@ func (s *chooser) connectAfterLogLoss(ctx context.Context, earlier source.Positi
 }
 
 // orderServersByProgress determines which of two servers has all transactions of the other.
-func (s *chooser) orderServersByProgress(ctx context.Context, a, b *server.Session) (newer, older *server.Session, err error) {
+func (s *Chooser) orderServersByProgress(ctx context.Context, a, b *server.Session) (newer, older *server.Session, err error) {
 	for range 2 {
 		if holds, err := supersedes(ctx, a, b); err != nil || holds {
 			return a, b, err
@@ -143,8 +143,8 @@ func (s *chooser) orderServersByProgress(ctx context.Context, a, b *server.Sessi
 // requireSharedHistory returns an error unless the server's binlog once contained pos. It accepts a
 // binlog that was since purged or reset, but not a server restored from a backup older than pos. To
 // tell a reset from a restore, it checks whether the first binlog file has the number 1.
-func (s *chooser) requireSharedHistory(ctx context.Context, c *server.Session, pos source.Position, memory source.PipelineState) error {
-	at, err := parseCheckpoint(s.dialer, pos)
+func (s *Chooser) requireSharedHistory(ctx context.Context, c *server.Session, pos source.Position, memory source.PipelineState) error {
+	at, err := ParseCheckpoint(s.dialer, pos)
 	if err != nil {
 		return err
 	}
@@ -155,7 +155,7 @@ func (s *chooser) requireSharedHistory(ctx context.Context, c *server.Session, p
 	if read.Server == c.Server.UUID {
 		at.Origin = &binlog.Origin{FilePosition: binlog.FilePosition{Server: read.Server, File: binlog.UnreadFile}}
 	}
-	err = verifyResume(ctx, c, at)
+	err = Verify(ctx, c, at)
 	var lost *binlogLostError
 	if !errors.As(err, &lost) || lost.domainsGone {
 		if source.IsLostLog(err) {

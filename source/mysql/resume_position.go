@@ -16,9 +16,9 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
-// verifyResume checks that the server's binlog can be read from a position: it has the same
+// Verify checks that the server's binlog can be read from a position: it has the same
 // history, it has reached the position, and nothing after the position was purged.
-func verifyResume(ctx context.Context, c *server.Session, at binlog.Position) error {
+func Verify(ctx context.Context, c *server.Session, at binlog.Position) error {
 	switch {
 	case at.Kind == binlog.KindMariaDB && c.MariaDB():
 		return verifyResumeMariaDB(ctx, c, at)
@@ -60,7 +60,7 @@ func verifyResumeMySQL(ctx context.Context, c *server.Session, from binlog.Posit
 		return server.MismatchFault(c.Server.Host, "the server has none of the transactions that the pipeline has read")
 	default:
 		from.Set = at.Minus(lacks)
-		return &behindError{server.LostTransactionsFault(errors.New("missing GTIDs: " + lacks.String())), c.Server.Host, uint64(lacks.Count()), from, true}
+		return &BehindError{server.LostTransactionsFault(errors.New("missing GTIDs: " + lacks.String())), c.Server.Host, uint64(lacks.Count()), from, true}
 	}
 	gone := purged.Minus(at)
 	if gone.Empty() {
@@ -122,7 +122,7 @@ func verifyResumeMariaDB(ctx context.Context, c *server.Session, from binlog.Pos
 	if missing == 0 && r.DisabledLogVariable != "" {
 		return transactionsNotInBinlogFault(c.Server.Host, r.DisabledLogVariable)
 	}
-	behind := &behindError{error: fault, host: c.Server.Host, missing: missing, hasReplicated: !replicated.Empty()}
+	behind := &BehindError{error: fault, Host: c.Server.Host, missing: missing, hasReplicated: !replicated.Empty()}
 	// A Galera member's position includes its own writes, so it does not show the fork.
 	from.Maria = at.Clone()
 	if !r.Galera.On && !slices.ContainsFunc(lacks, func(id gtid.MariaID) bool { return !from.Maria.RewindDomainTo(replicated, id) }) {
@@ -198,10 +198,10 @@ func werePurgedGTIDsNeverLogged(ctx context.Context, c *server.Session, at binlo
 	return r.DisabledLogVariable != "", err
 }
 
-// positionWithUnloggedGTIDs returns the position to send in the binlog dump request. It extends the
+// PositionWithUnloggedGTIDs returns the position to send in the binlog dump request. It extends the
 // given position by the GTIDs of transactions that MySQL applied without logging them. The server
 // would refuse a request without these GTIDs. The stream adds them to the checkpoint later.
-func positionWithUnloggedGTIDs(ctx context.Context, c *server.Session, r server.Role, at binlog.Position) (binlog.Position, error) {
+func PositionWithUnloggedGTIDs(ctx context.Context, c *server.Session, r server.Role, at binlog.Position) (binlog.Position, error) {
 	if r.DisabledLogVariable == "" || at.Kind != binlog.KindMySQL {
 		return at, nil
 	}

@@ -24,7 +24,7 @@ type stream struct {
 	dialer     *server.Dialer
 	serverID   gtid.UUID
 	memory     source.PipelineState
-	readAhead  *source.ReadAhead[published]
+	readAhead  *source.ReadAhead[Published]
 	coverage   *capture.Tracker
 	dump       *dump.Dump
 	cursor     *cursor
@@ -37,7 +37,7 @@ type stream struct {
 	monitoring sync.WaitGroup
 	closing    sync.Once
 	held       atomic.Int64 // see source.BatchLinger.HeldBytes
-	published  published    // see trackReadAhead
+	published  Published    // see trackReadAhead
 	pastStart  bool         // the stream has reached the end that the binlog had at Open
 	// pendingErr is an error that followed the changes of the last batch. Next returns it.
 	pendingErr error
@@ -50,19 +50,19 @@ var _ interface {
 } = (*stream)(nil)
 
 // newStream connects the parts of a stream.
-func (s *Source) newStream(from *start, d *dump.Dump, memory source.PipelineState, listed *capture.Listing) *stream {
-	pinned := s.dialer.Pin(from.session)
+func (s *Source) newStream(from *Start, d *dump.Dump, memory source.PipelineState, listed *capture.Listing) *stream {
+	pinned := s.dialer.Pin(from.Session)
 	client := &catalog.Client{Server: pinned}
-	coverage := s.captured.NewTracker(memory, client, from.at.Encode(), listed)
-	acked := newSemiSync(from.role.SemiSync)
+	coverage := s.captured.NewTracker(memory, client, from.At.Encode(), listed)
+	acked := newSemiSync(from.Role.SemiSync)
 
-	cur := &cursor{at: from.at.Clone(), log: s.log}
+	cur := &cursor{at: from.At.Clone(), log: s.log}
 
 	return &stream{
 		dialer:    s.dialer,
 		serverID:  pinned.Server.UUID,
 		memory:    memory,
-		readAhead: &s.resumer.readAhead,
+		readAhead: &s.resumer.ReadAhead,
 		dump:      d,
 		cursor:    cur,
 		decoder:   newDecoder(pinned.Server, cur, client, s.captured, coverage),

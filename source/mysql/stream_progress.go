@@ -11,11 +11,11 @@ import (
 
 // rememberStart records what the next stream must know if this one reads no transaction. An earlier
 // stream may have published anything up to the end of the binlog.
-func (s *stream) rememberStart(from *start, end binlog.Position) {
-	member := from.role.Galera
-	s.published = published{end: end.Encode()}
+func (s *stream) rememberStart(from *Start, end binlog.Position) {
+	member := from.Role.Galera
+	s.published = Published{End: end.Encode()}
 	s.readAhead.Set(s.published)
-	s.monitor.marks.earlier = from.origin.Mark
+	s.monitor.marks.earlier = from.Origin.Mark
 	s.monitor.marks.record(member.MarkIfNeeded(), time.Now())
 	if member.On && binlog.SavedOrigin(s.memory).Server != s.serverID {
 		s.saveOrigin(binlog.TransactionEnd{File: binlog.UnreadFile, Offset: binlog.FirstOffset})
@@ -33,10 +33,10 @@ func (s *stream) saveOrigin(e binlog.TransactionEnd) {
 // semi-synchronous replica does not count: no query has seen it, so its loss leaves nothing stale.
 func (s *stream) trackReadAhead(b *source.Batch) {
 	if s.pastStart = s.pastStart || s.coverage.CaughtUp; s.pastStart && b.Pos != "" {
-		s.published = published{end: b.Pos}
+		s.published = Published{End: b.Pos}
 	}
 	if n := len(b.Changes); n > 0 && (b.Pos == "" || s.cursor.tx.containsChange(&b.Changes[n-1])) && !s.semiSync.isEnabled() {
-		s.published.open = b.Changes[n-1].Place
+		s.published.Open = b.Changes[n-1].Place
 	}
 	s.readAhead.Set(s.published)
 }
