@@ -11,6 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/findings"
 	"github.com/kafkasync/kafkasync/source/mysql/dump"
+	"github.com/kafkasync/kafkasync/source/mysql/resume"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
@@ -66,7 +67,7 @@ type checker struct {
 	// dumps uses a random server_id. With the pipeline's server_id, the check would disconnect the
 	// binlog stream of a running pipeline.
 	dumps   *dump.Dumper
-	servers *Chooser
+	servers *resume.Chooser
 
 	conn   *server.Session
 	server checkedServer
@@ -85,7 +86,7 @@ func (c *checker) run(ctx context.Context, probe server.Config) {
 		return
 	}
 	c.dumps = dump.NewDumper(c.dialer, probe.ServerID, "")
-	c.servers = NewChooser(c.dialer, c.dumps)
+	c.servers = resume.NewChooser(c.dialer, c.dumps)
 
 	if !c.connect(ctx) {
 		return

@@ -16,6 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/backfill"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 	"github.com/kafkasync/kafkasync/source/mysql/catalog"
+	"github.com/kafkasync/kafkasync/source/mysql/resume"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
@@ -140,18 +141,18 @@ func (c *checker) checkCheckpoint(ctx context.Context, end binlog.Position) binl
 		c.Okf("M16", "the pipeline has no checkpoint yet")
 		return end
 	}
-	at, err := ParseCheckpoint(c.dialer, checkpoint)
+	at, err := resume.ParseCheckpoint(c.dialer, checkpoint)
 	if err = cmp.Or(err, c.resumeErr); err == nil {
-		err = Verify(ctx, c.conn, at)
+		err = resume.Verify(ctx, c.conn, at)
 	}
-	var behind *BehindError
+	var behind *resume.BehindError
 	var lost *kafkasync.Fault
 	switch {
 	case errors.As(err, &behind) && errors.As(err, &lost):
 		// The server lacks transactions that the pipeline has read. It may still be applying them,
 		// or it may have lost them. A single check cannot decide, so the finding describes both.
 		c.Errorf("M16", "the pipeline waits while the server applies the missing transactions. "+
-			"If the server makes no progress for "+CatchUpTimeout.String()+", the pipeline either stops or continues without "+
+			"If the server makes no progress for "+resume.CatchUpTimeout.String()+", the pipeline either stops or continues without "+
 			"the missing transactions",
 			c.withPipelineName("no action is needed while the pipeline waits; if the pipeline stops: "+lost.Fix),
 			"the server at %s lacks transactions that the pipeline has already read", behind.Host)

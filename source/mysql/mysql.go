@@ -30,6 +30,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/catalog"
 	"github.com/kafkasync/kafkasync/source/mysql/dump"
 	"github.com/kafkasync/kafkasync/source/mysql/query"
+	"github.com/kafkasync/kafkasync/source/mysql/resume"
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
@@ -63,7 +64,7 @@ type Source struct {
 
 	dialer   *server.Dialer
 	dumps    *dump.Dumper
-	resumer  *Resumer
+	resumer  *resume.Resumer
 	queries  *query.Database
 	captured *capture.State
 	selector source.Selector
@@ -107,7 +108,7 @@ func New(cfg Config, o Options) (*Source, error) {
 	return &Source{
 		dialer:   d,
 		dumps:    dumps,
-		resumer:  NewResumer(NewChooser(d, dumps), captured, o.Logger),
+		resumer:  resume.NewResumer(resume.NewChooser(d, dumps), captured, o.Logger),
 		queries:  query.NewDatabase(d, o.Selector),
 		captured: captured,
 		selector: o.Selector,

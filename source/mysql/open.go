@@ -9,13 +9,14 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 	"github.com/kafkasync/kafkasync/source/mysql/capture"
 	"github.com/kafkasync/kafkasync/source/mysql/catalog"
+	"github.com/kafkasync/kafkasync/source/mysql/resume"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 // Open starts reading the binlog after a position. It fails if the server never reached the
 // position, or has purged the binlog that follows it.
 func (s *Source) Open(ctx context.Context, from source.Position, memory source.PipelineState) (source.Stream, error) {
-	at, err := ParseCheckpoint(s.dialer, from)
+	at, err := resume.ParseCheckpoint(s.dialer, from)
 	if err != nil {
 		return nil, err
 	}
@@ -39,7 +40,7 @@ func (s *Source) open(ctx context.Context, checkpoint binlog.Position, memory so
 		return nil, err
 	}
 
-	after, err := PositionWithUnloggedGTIDs(ctx, c, from.Role, from.At)
+	after, err := resume.PositionWithUnloggedGTIDs(ctx, c, from.Role, from.At)
 	if err != nil {
 		return nil, err
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql/resume"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
@@ -52,7 +53,7 @@ func (s *Source) CheckLogRetained(ctx context.Context, from source.Position, sin
 	if from == "" {
 		return kept, nil
 	}
-	at, err := ParseCheckpoint(s.dialer, from)
+	at, err := resume.ParseCheckpoint(s.dialer, from)
 	if err != nil {
 		return kept, err
 	}

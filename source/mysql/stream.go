@@ -15,6 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/catalog"
 	"github.com/kafkasync/kafkasync/source/mysql/dump"
 	"github.com/kafkasync/kafkasync/source/mysql/events"
+	"github.com/kafkasync/kafkasync/source/mysql/resume"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
@@ -24,7 +25,7 @@ type stream struct {
 	dialer     *server.Dialer
 	serverID   gtid.UUID
 	memory     source.PipelineState
-	readAhead  *source.ReadAhead[Published]
+	readAhead  *source.ReadAhead[resume.Published]
 	coverage   *capture.Tracker
 	dump       *dump.Dump
 	cursor     *cursor
@@ -36,9 +37,9 @@ type stream struct {
 	waiting    *events.Event // the event that did not fit into the last batch, or nil
 	monitoring sync.WaitGroup
 	closing    sync.Once
-	held       atomic.Int64 // see source.BatchLinger.HeldBytes
-	published  Published    // see trackReadAhead
-	pastStart  bool         // the stream has reached the end that the binlog had at Open
+	held       atomic.Int64     // see source.BatchLinger.HeldBytes
+	published  resume.Published // see trackReadAhead
+	pastStart  bool             // the stream has reached the end that the binlog had at Open
 	// pendingErr is an error that followed the changes of the last batch. Next returns it.
 	pendingErr error
 }
@@ -50,7 +51,7 @@ var _ interface {
 } = (*stream)(nil)
 
 // newStream connects the parts of a stream.
-func (s *Source) newStream(from *Start, d *dump.Dump, memory source.PipelineState, listed *capture.Listing) *stream {
+func (s *Source) newStream(from *resume.Start, d *dump.Dump, memory source.PipelineState, listed *capture.Listing) *stream {
 	pinned := s.dialer.Pin(from.Session)
 	client := &catalog.Client{Server: pinned}
 	coverage := s.captured.NewTracker(memory, client, from.At.Encode(), listed)

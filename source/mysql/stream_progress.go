@@ -7,13 +7,14 @@ import (
 
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+	"github.com/kafkasync/kafkasync/source/mysql/resume"
 )
 
 // rememberStart records what the next stream must know if this one reads no transaction. An earlier
 // stream may have published anything up to the end of the binlog.
-func (s *stream) rememberStart(from *Start, end binlog.Position) {
+func (s *stream) rememberStart(from *resume.Start, end binlog.Position) {
 	member := from.Role.Galera
-	s.published = Published{End: end.Encode()}
+	s.published = resume.Published{End: end.Encode()}
 	s.readAhead.Set(s.published)
 	s.monitor.marks.earlier = from.Origin.Mark
 	s.monitor.marks.record(member.MarkIfNeeded(), time.Now())
@@ -33,7 +34,7 @@ func (s *stream) saveOrigin(e binlog.TransactionEnd) {
 // semi-synchronous replica does not count: no query has seen it, so its loss leaves nothing stale.
 func (s *stream) trackReadAhead(b *source.Batch) {
 	if s.pastStart = s.pastStart || s.coverage.CaughtUp; s.pastStart && b.Pos != "" {
-		s.published = Published{End: b.Pos}
+		s.published = resume.Published{End: b.Pos}
 	}
 	if n := len(b.Changes); n > 0 && (b.Pos == "" || s.cursor.tx.containsChange(&b.Changes[n-1])) && !s.semiSync.isEnabled() {
 		s.published.Open = b.Changes[n-1].Place

@@ -1,4 +1,9 @@
-package mysql
+// Package resume decides on which server, and at which position, a stream continues after a
+// checkpoint.
+//
+// A server must prove that its binlog continues the one that was read. It may instead be another
+// server, lag behind, have lost transactions in a crash, or have purged its binlog.
+package resume
 
 import (
 	"context"
