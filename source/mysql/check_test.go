@@ -22,6 +22,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql"
+	"github.com/kafkasync/kafkasync/source/mysql/check"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
@@ -44,10 +45,10 @@ type checkTarget struct {
 	user     string
 	cfg      mysql.Config
 	rules    rules
-	options  mysql.CheckOptions
+	options  check.Options
 }
 
-// rules is a Selector with the optional methods that Check uses.
+// rules is a Selector with the optional methods that check.Run uses.
 type rules struct {
 	payload map[string][]string // by table; nil: the primary key
 	key     map[string][]string
@@ -109,7 +110,7 @@ func (r rules) MissingNamedTables(tables []string) []string {
 	return slices.DeleteFunc(slices.Clone(r.match), func(m string) bool { return slices.Contains(tables, m) })
 }
 
-// newCheckTarget makes a checkTarget on a server, in which Check finds no problem.
+// newCheckTarget makes a checkTarget on a server, in which check.Run finds no problem.
 func newCheckTarget(t *testing.T, server *devstack.MySQL) *checkTarget {
 	t.Helper()
 	p := &checkTarget{server: server, database: devtest.DatabaseOnMySQL(t, server)}
@@ -128,7 +129,7 @@ func newCheckTarget(t *testing.T, server *devstack.MySQL) *checkTarget {
 	p.cfg = mysql.Config{
 		Flavour: server.Flavour(), URL: "mysql://" + p.user + "@" + server.Addr() + "/?tls=disabled", Password: "secret", ServerID: 1 << 30,
 	}
-	p.options = mysql.CheckOptions{Pipeline: "shop", Application: "kafkasync test/shop"}
+	p.options = check.Options{Pipeline: "shop", Application: "kafkasync test/shop"}
 	p.rules = rules{payload: map[string][]string{p.table("products"): nil}}
 	return p
 }
@@ -149,7 +150,7 @@ func (p *checkTarget) check(t testing.TB) []kafkasync.Finding {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	return mysql.Check(ctx, p.cfg, p.rules, p.options)
+	return check.Run(ctx, p.cfg, p.rules, p.options)
 }
 
 // problems returns the findings that are not ok.

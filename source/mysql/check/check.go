@@ -1,4 +1,5 @@
-package mysql
+// Package check implements kafkasync check for MySQL and MariaDB.
+package check
 
 import (
 	"context"
@@ -15,8 +16,8 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
-// CheckOptions holds the pipeline settings that Check needs in addition to Config.
-type CheckOptions struct {
+// Options holds the pipeline settings that Run needs in addition to Config.
+type Options struct {
 	// Pipeline is the pipeline's name, as passed to `kafkasync recover`.
 	Pipeline string
 	// Application is the Options.Application of the pipeline's nodes. The server lists their binlog
@@ -31,16 +32,16 @@ type CheckOptions struct {
 	Backfill bool
 }
 
-// Check examines the servers in the URL, then the tables that sel captures. It changes nothing, but
+// Run examines the servers in the URL, then the tables that sel captures. It changes nothing, but
 // briefly opens the binlog under a server id of its own.
 //
 // The result lists errors and warnings first, each with its fix. Then comes one finding for each
 // check that passed; such a finding may include a hint. If the connection fails or the server is
-// unsupported, Check reports that as its last finding and skips the remaining checks.
+// unsupported, Run reports that as its last finding and skips the remaining checks.
 //
 // If a Fix begins with SQL, the whole Fix is SQL, and its remarks are SQL comments. An
 // administrator must run that SQL if the database user lacks the privileges.
-func Check(ctx context.Context, cfg server.Config, sel source.Selector, opts CheckOptions) []kafkasync.Finding {
+func Run(ctx context.Context, cfg server.Config, sel source.Selector, opts Options) []kafkasync.Finding {
 	r := &report{opts: opts}
 	c := &checker{report: r, settings: settingsChecker{r}, sel: sel, serverID: cfg.ServerID}
 
@@ -48,12 +49,12 @@ func Check(ctx context.Context, cfg server.Config, sel source.Selector, opts Che
 	return r.All()
 }
 
-// report collects the findings of one Check.
+// report collects the findings of one Run.
 type report struct {
 	findings.List
 
 	dialer *server.Dialer
-	opts   CheckOptions
+	opts   Options
 }
 
 // checker runs the checks that ask the server.

@@ -1,4 +1,4 @@
-package mysql
+package check
 
 import (
 	"context"
