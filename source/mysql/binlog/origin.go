@@ -40,12 +40,15 @@ func SavedOrigin(memory source.CaptureState) *Origin {
 	if err != nil {
 		return &Origin{}
 	}
+
 	o := &Origin{FilePosition: at.File}
 	if parts := strings.SplitN(o.File, "/", 3); len(parts) == 3 {
 		if seqno, err := strconv.ParseUint(parts[1], 10, 64); err == nil {
-			o.File, o.Mark = parts[2], GaleraMark{ParseUUIDOrZero(parts[0]), seqno}
+			o.File = parts[2]
+			o.Mark = GaleraMark{ParseUUIDOrZero(parts[0]), seqno}
 		}
 	}
+
 	return o
 }
 

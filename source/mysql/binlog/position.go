@@ -54,6 +54,7 @@ func (p Position) Encode() source.Position {
 	case KindFile:
 		text = p.File.String()
 	}
+
 	return source.Position(string(p.Kind) + ":" + text)
 }
 
@@ -67,6 +68,7 @@ func (p Position) Clone() Position {
 func ParsePosition(p source.Position) (at Position, err error) {
 	name, text, _ := strings.Cut(string(p), ":")
 	at.Kind = Kind(name)
+
 	switch at.Kind {
 	case KindMySQL:
 		at.Set, err = gtid.ParseSet(text)
@@ -81,9 +83,11 @@ func ParsePosition(p source.Position) (at Position, err error) {
 	if err != nil {
 		return Position{}, fmt.Errorf("position %q: %w", p, err)
 	}
+
 	if as := at.Encode(); as != p { // equal positions must be equal strings
 		return Position{}, fmt.Errorf("position %q is not in canonical form: write it as %q", p, as)
 	}
+
 	return at, nil
 }
 
@@ -93,6 +97,7 @@ func (p Position) HasReached(other Position) bool {
 	if p.Kind != other.Kind {
 		return false
 	}
+
 	switch p.Kind {
 	case KindMySQL:
 		return p.Set.Contains(other.Set)
@@ -127,6 +132,7 @@ func parseFilePosition(text string) (o FilePosition, err error) {
 	if o.Server, err = gtid.ParseUUID(server); err != nil {
 		return FilePosition{}, fmt.Errorf("reading the server UUID of a file position: %w", err)
 	}
+
 	// Split at the last colon, because the file name may also contain colons.
 	colon := strings.LastIndexByte(rest, ':')
 	if colon < 0 {
@@ -136,10 +142,12 @@ func parseFilePosition(text string) (o FilePosition, err error) {
 	if _, _, err := SplitFileName(o.File); err != nil {
 		return FilePosition{}, err
 	}
+
 	at, err := strconv.ParseUint(rest[colon+1:], 10, 32)
 	if err != nil || at < FirstOffset {
 		return FilePosition{}, fmt.Errorf("%q is not an offset in a binlog file: expected %d to 4294967295", rest[colon+1:], FirstOffset)
 	}
+
 	o.Offset = uint32(at)
 	return o, nil
 }
@@ -150,6 +158,7 @@ func (o FilePosition) compare(other FilePosition) (int, error) {
 	if o.Server != other.Server {
 		return 0, fmt.Errorf("the positions %s and %s cannot be compared: they are from different servers", o, other)
 	}
+
 	base, number, err := SplitFileName(o.File)
 	if err != nil {
 		return 0, err
@@ -158,9 +167,11 @@ func (o FilePosition) compare(other FilePosition) (int, error) {
 	if err != nil {
 		return 0, err
 	}
+
 	if base != otherBase {
 		return 0, fmt.Errorf("the positions %s and %s cannot be compared: their binlog files have different base names", o, other)
 	}
+
 	return cmp.Or(cmp.Compare(number, otherNumber), cmp.Compare(o.Offset, other.Offset)), nil
 }
 
@@ -173,10 +184,13 @@ const engineSuffix = ".ibb"
 // SplitFileName splits a binlog file name into its base name and its number, which is 1 for the
 // first file. Names cannot be compared as strings: binlog.1000000 follows binlog.999999.
 func SplitFileName(name string) (base string, number uint64, err error) {
-	separator, lowest := byte('.'), uint64(1)
+	separator := byte('.')
+	lowest := uint64(1)
 	if IsInnoDBFile(name) {
-		separator, lowest = '-', 0 // binlog-000000.ibb
+		separator = '-' // binlog-000000.ibb
+		lowest = 0
 	}
+
 	numbered := strings.TrimSuffix(name, engineSuffix)
 	at := strings.LastIndexByte(numbered, separator)
 	// ParseUint also rejects a leading + or -.
@@ -184,6 +198,7 @@ func SplitFileName(name string) (base string, number uint64, err error) {
 	if at <= 0 || err != nil || number < lowest || fmt.Sprintf("%06d", number) != numbered[at+1:] {
 		return "", 0, fmt.Errorf("%q is not the name of a binlog file: expected a name like binlog.000003", name)
 	}
+
 	return name[:at] + name[len(numbered):], number + 1 - lowest, nil
 }
 
@@ -227,12 +242,15 @@ func (o FilePosition) DescribeTruncation(files []File) string {
 		}
 		return ""
 	}
+
 	if len(files) == 0 {
 		return ""
 	}
+
 	last := files[len(files)-1].Name
 	if order, err := o.compare(FilePosition{Server: o.Server, File: last, Offset: FirstOffset}); err != nil || order <= 0 {
 		return ""
 	}
+
 	return fmt.Sprintf("there is no binlog file %s; the newest file is %s", o.File, last)
 }

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -71,8 +70,15 @@ func (s *Dumper) Start(ctx context.Context, from *server.Session, at binlog.Posi
 }
 
 func (s *Dumper) tryDump(ctx context.Context, from *server.Session, at binlog.Position) (*Dump, error) {
-	d := &Dump{binlogConn: new(binlogConn), Queue: events.NewQueue(queueBytes), dialer: s.dialer, from: from.Server, ended: make(chan struct{})}
+	d := &Dump{
+		binlogConn: new(binlogConn),
+		Queue:      events.NewQueue(queueBytes),
+		dialer:     s.dialer,
+		from:       from.Server,
+		ended:      make(chan struct{}),
+	}
 	d.binlogConn.timeout.Store(int64(server.ConnectTimeout))
+
 	stop := context.AfterFunc(ctx, d.binlogConn.close)
 	err := s.requestDump(ctx, d, s.dialer.Pin(from), at)
 	if !stop() {
@@ -82,9 +88,11 @@ func (s *Dumper) tryDump(ctx context.Context, from *server.Session, at binlog.Po
 		d.binlogConn.close()
 		return nil, d.Classify(err)
 	}
+
 	seeking, endSeek := context.WithCancel(context.WithoutCancel(ctx))
 	go d.watchSeek(seeking, s.dialer.Pin(from))
 	go d.receiveEvents(s.tempDir, sync.OnceFunc(endSeek))
+
 	return d, nil
 }
 
@@ -97,16 +105,19 @@ func (s *Dumper) requestDump(ctx context.Context, d *Dump, from server.Pinned, a
 	}
 	d.conn = c.Conn
 	d.Thread = c.Server.Thread
+
 	const operation = "preparing to read the binlog"
 	if err := c.Set(ctx, operation, s.binlogDumpSessionSettings(at)...); err != nil {
 		return err
 	}
+
 	if err := server.SendCommand(d.conn, buildRegisterReplicaCommand(s.serverID, s.dialer.Application)); err != nil {
 		return fmt.Errorf("%s: %w", operation, err)
 	}
 	if _, err := d.conn.ReadOKPacket(); err != nil {
 		return err
 	}
+
 	// Raise the timeout before sending the command, because the response may take that long.
 	d.binlogConn.timeout.Store(int64(seekTimeout))
 	command, err := buildBinlogDumpCommand(s.serverID, at)
@@ -116,6 +127,7 @@ func (s *Dumper) requestDump(ctx context.Context, d *Dump, from server.Pinned, a
 	if err != nil {
 		return fmt.Errorf("requesting the binlog: %w", err)
 	}
+
 	return nil
 }
 
@@ -128,11 +140,13 @@ func (s *Dumper) binlogDumpSessionSettings(at binlog.Position) []string {
 		"@master_binlog_checksum = 'NONE', @source_binlog_checksum = 'NONE'",
 		fmt.Sprintf("@master_heartbeat_period = %d, @source_heartbeat_period = %[1]d", heartbeatInterval.Nanoseconds()),
 	}
+
 	if at.Kind == binlog.KindMariaDB {
 		// Capability 4 announces GTID support. In strict mode, the server rejects a position from
 		// which its own history has diverged.
 		settings = append(settings, "@mariadb_slave_capability = 4", "@slave_gtid_strict_mode = 1", "@slave_connect_state = "+server.QuoteText(at.Maria.String()))
 	}
+
 	return settings
 }
 
@@ -157,20 +171,27 @@ func buildRegisterReplicaCommand(serverID uint32, application string) []byte {
 // receives the position through binlogDumpSessionSettings instead.
 func buildBinlogDumpCommand(serverID uint32, at binlog.Position) ([]byte, error) {
 	le := binary.LittleEndian
+
 	if at.Kind == binlog.KindMySQL {
 		set, err := mysql.ParseMysqlGTIDSet(at.Set.String())
 		if err != nil {
 			return nil, err
 		}
+
 		gtids := set.Encode()
 		b := le.AppendUint32([]byte{mysql.COM_BINLOG_DUMP_GTID, 0, 0}, serverID)
-		b = le.AppendUint64(le.AppendUint32(b, 0), binlog.FirstOffset) // no file
+		b = le.AppendUint32(b, 0) // no file
+		b = le.AppendUint64(b, binlog.FirstOffset)
 		return append(le.AppendUint32(b, uint32(len(gtids))), gtids...), nil
 	}
-	offset, file := uint32(binlog.FirstOffset), ""
+
+	offset := uint32(binlog.FirstOffset)
+	file := ""
 	if at.Kind == binlog.KindFile {
-		offset, file = at.File.Offset, at.File.File
+		offset = at.File.Offset
+		file = at.File.File
 	}
+
 	b := le.AppendUint32([]byte{mysql.COM_BINLOG_DUMP}, offset)
 	return append(le.AppendUint32(append(b, 0, 0), serverID), file...), nil
 }
@@ -189,6 +210,7 @@ func (d *Dump) watchSeek(ctx context.Context, from server.Pinned) {
 func (d *Dump) receiveEvents(tempDir string, endSeek func()) {
 	defer close(d.ended)
 	defer endSeek()
+
 	d.Queue.ReceiveBinlogEvents(d.conn, tempDir, func(kind replication.EventType) {
 		if !isDumpPreambleEvent(kind) {
 			endSeek()
@@ -228,18 +250,21 @@ func (d *Dump) Classify(err error) error {
 	if silence := d.binlogConn.timeoutFault(); silence != nil {
 		return silence
 	}
-	var serverErr *mysql.MyError
-	if errors.As(err, &serverErr) && slices.Contains([]uint16{mysql.ER_ACCESS_DENIED_ERROR, mysql.ER_SPECIFIC_ACCESS_DENIED_ERROR}, serverErr.Code) {
+
+	serverErr, _ := errors.AsType[*mysql.MyError](err)
+	if server.HasErrorCode(err, mysql.ER_ACCESS_DENIED_ERROR, mysql.ER_SPECIFIC_ACCESS_DENIED_ERROR) {
 		fault := d.dialer.AdviceToGrantReplication(d.from.User).ToRetryableFault(fmt.Sprintf("user %s is not allowed to read the binlog of %s", d.from.Login, d.from.Host))
 		fault.Err = serverErr
 		return fault
 	}
+
 	err = server.Classify(err, "reading the binlog of "+d.from.Host)
 	if serverErr != nil && serverErr.Code == mysql.ER_MASTER_FATAL_ERROR_READING_BINLOG {
 		if _, lost := server.FaultForBinlogReadError(serverErr.Message); lost {
 			return source.WrapInLostError(err)
 		}
 	}
+
 	return err
 }
 
@@ -283,6 +308,7 @@ type binlogConn struct {
 func (l *binlogConn) withReadTimeout(c net.Conn) (net.Conn, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if l.closed {
 		return nil, errors.Join(events.ErrClosed, c.Close())
 	}
@@ -293,6 +319,7 @@ func (l *binlogConn) withReadTimeout(c net.Conn) (net.Conn, error) {
 func (l *binlogConn) close() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	l.closed = true
 	if l.conn != nil {
 		_ = l.conn.Close()
@@ -305,9 +332,12 @@ func (l *binlogConn) timeoutFault() error {
 	if silent == 0 {
 		return nil
 	}
+
 	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: "the server has sent nothing for " + silent.Round(time.Second).String(), Unreachable: true,
-		Fix: "check the network between this machine and the server; in a kafkasync cluster, a node that can reach the server takes over",
+		Class:       kafkasync.Wait,
+		What:        "the server has sent nothing for " + silent.Round(time.Second).String(),
+		Unreachable: true,
+		Fix:         "check the network between this machine and the server; in a kafkasync cluster, a node that can reach the server takes over",
 	}
 }
 
@@ -319,6 +349,7 @@ func (d *Dump) RecordServerResponse(ctx context.Context, c *server.Session) erro
 			return err
 		}
 	}
+
 	d.binlogConn.lastResponse.Store(time.Now().UnixNano())
 	return nil
 }
@@ -341,10 +372,12 @@ type deadlineConn struct {
 
 func (c *deadlineConn) Read(p []byte) (int, error) {
 	defer c.binlogConn.overdue.Store(false)
+
 	for began := time.Now(); ; c.binlogConn.overdue.Store(true) {
 		if err := c.SetReadDeadline(time.Now().Add(time.Duration(c.binlogConn.timeout.Load()))); err != nil {
 			return 0, err
 		}
+
 		n, err := c.Conn.Read(p)
 		if n > 0 {
 			c.binlogConn.lastRead.Store(time.Now().UnixNano())
@@ -352,6 +385,7 @@ func (c *deadlineConn) Read(p []byte) (int, error) {
 		if n > 0 || !errors.Is(err, os.ErrDeadlineExceeded) {
 			return n, err
 		}
+
 		if silent := time.Since(began); silent > deadTimeout || !c.binlogConn.respondedRecently() {
 			c.binlogConn.silent.Store(int64(silent))
 			return 0, err

@@ -18,15 +18,18 @@ func (s *Dumper) VerifyReadable(ctx context.Context, c *server.Session, at binlo
 		return err
 	}
 	defer d.Close()
+
 	select {
 	case <-d.Queue.Filled:
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
+
 	// The server sends a few header events even if it lacks the requested binlog, so wait another
 	// second for an error.
 	first := time.NewTimer(time.Second)
 	defer first.Stop()
+
 	for {
 		_, more, err := d.Queue.Pop()
 		if err != nil {
@@ -35,6 +38,7 @@ func (s *Dumper) VerifyReadable(ctx context.Context, c *server.Session, at binlo
 		if more {
 			continue
 		}
+
 		select {
 		case <-d.Queue.Filled:
 		case <-first.C:
@@ -52,6 +56,7 @@ func (s *Dumper) FileCreatedAt(ctx context.Context, from *server.Session, file s
 		return time.Time{}, err
 	}
 	defer d.Close()
+
 	for {
 		e, ok, err := d.Queue.Pop()
 		switch {
@@ -62,6 +67,7 @@ func (s *Dumper) FileCreatedAt(ctx context.Context, from *server.Session, file s
 		case ok:
 			continue
 		}
+
 		select {
 		case <-d.Queue.Filled:
 		case <-ctx.Done():

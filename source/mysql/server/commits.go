@@ -18,14 +18,17 @@ const CommitPollInterval = 100 * time.Millisecond
 
 func (c *Session) QueryLastCommittedPosition(ctx context.Context) (binlog.Committed, error) {
 	const operation = "checking which transactions the server has committed"
+
 	if !c.MariaDB() {
 		set, err := QueryValue(ctx, c, operation, "SELECT @@global.gtid_executed", gtid.ParseSet)
 		return binlog.Committed{Set: set}, err
 	}
+
 	rows, err := c.QueryStrings(ctx, operation, "SHOW GLOBAL STATUS WHERE Variable_name IN ('Binlog_snapshot_file', 'Binlog_snapshot_position')")
 	if err != nil {
 		return binlog.Committed{}, err
 	}
+
 	var s binlog.Committed
 	for _, row := range rows {
 		if row[0] == "Binlog_snapshot_file" {
@@ -37,6 +40,7 @@ func (c *Session) QueryLastCommittedPosition(ctx context.Context) (binlog.Commit
 			return binlog.Committed{}, fmt.Errorf("%s: %w", operation, err)
 		}
 	}
+
 	if s.File != c.binlogFile {
 		// MariaDB can report a new Binlog_snapshot_file while the old file's last transactions are
 		// still waiting for a replica, and so are not committed. Query the end of the binlog, which
@@ -46,6 +50,7 @@ func (c *Session) QueryLastCommittedPosition(ctx context.Context) (binlog.Commit
 		}
 		c.binlogFile = s.File
 	}
+
 	return s, nil
 }
 
@@ -56,6 +61,7 @@ func (c *Session) QueryCommittingGTIDs(ctx context.Context) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var ids []string
 	for group := range strings.SplitSeq(rows[0][0], ",") {
 		source := ""
@@ -67,6 +73,7 @@ func (c *Session) QueryCommittingGTIDs(ctx context.Context) ([]string, error) {
 			}
 		}
 	}
+
 	return ids, nil
 }
 
@@ -90,6 +97,7 @@ func (c *Session) QuerySemiSyncCounters(ctx context.Context) (a SemiSyncCounters
 		"Rpl_semi_sync_source_wait_sessions": &a.Waiting, "Rpl_semi_sync_source_yes_tx": &a.Ended, "Rpl_semi_sync_source_no_tx": &a.Ended,
 		"Rpl_semi_sync_master_wait_sessions": &a.Waiting, "Rpl_semi_sync_master_yes_tx": &a.Ended, "Rpl_semi_sync_master_no_tx": &a.Ended,
 	}
+
 	rows, err := c.QueryStrings(ctx, operation, "SHOW GLOBAL STATUS WHERE Variable_name IN ('"+strings.Join(slices.Sorted(maps.Keys(counts)), "', '")+"')")
 	for _, row := range rows {
 		n, err := strconv.Atoi(row[1])
@@ -98,5 +106,6 @@ func (c *Session) QuerySemiSyncCounters(ctx context.Context) (a SemiSyncCounters
 		}
 		*counts[row[0]] += n
 	}
+
 	return a, err
 }

@@ -55,10 +55,12 @@ func (c Config) parseAddress() (*address, error) {
 	if c.ServerID == 0 {
 		return nil, c.configFault("server_id is not set", "set server_id to a number that no server or other binlog reader uses")
 	}
+
 	to, err := parseURL(c.URL)
 	if err != nil {
 		return nil, c.configFault("url cannot be used: "+err.Error(), "correct the URL; example: mysql://cdc@db1:3306,db2:3306/?tls=verify-full")
 	}
+
 	to.currentPassword = renewed.Secret(cmp.Or(c.Password, to.password))
 	if c.AWSRegion != "" {
 		if to.tls.mode == tlsDisabled || to.tls.mode == tlsPreferred {
@@ -67,6 +69,7 @@ func (c Config) parseAddress() (*address, error) {
 		}
 		to.iam = awsiam.New(c.AWSRegion)
 	}
+
 	return to, nil
 }
 
@@ -115,14 +118,17 @@ func parseURL(text string) (*address, error) {
 	if !ok || scheme != MySQL && scheme != MariaDB {
 		return nil, errors.New("the URL does not begin with mysql://")
 	}
+
 	end := strings.IndexAny(rest, "/?")
 	if end < 0 {
 		end = len(rest)
 	}
-	authority, tail := rest[:end], rest[end:]
+	authority := rest[:end]
+	tail := rest[end:]
 	if strings.ContainsRune(tail, '#') {
 		return nil, errors.New("the URL contains a # character, which must be written as %23")
 	}
+
 	var to address
 	at := strings.LastIndexByte(authority, '@')
 	if at < 0 {
@@ -131,6 +137,7 @@ func parseURL(text string) (*address, error) {
 	if err := to.parseUser(authority[:at]); err != nil {
 		return nil, err
 	}
+
 	for host := range strings.SplitSeq(authority[at+1:], ",") {
 		h, err := parseHost(host)
 		if err != nil {
@@ -138,43 +145,53 @@ func parseURL(text string) (*address, error) {
 		}
 		to.hosts = append(to.hosts, h)
 	}
+
 	_, query, _ := strings.Cut(tail, "?")
 	settings, err := parseURLQuery(query)
 	if err != nil {
 		return nil, err
 	}
+
 	to.tls, err = parseTLSSettings(settings)
 	return &to, err
 }
 
 func (a *address) parseUser(text string) error {
 	user, password, _ := strings.Cut(text, ":")
+
 	var err, passwordErr error
 	a.user, err = url.PathUnescape(user)
 	a.password, passwordErr = url.PathUnescape(password)
+
 	switch {
 	case err != nil || passwordErr != nil: // these errors would quote the credentials
 		return errors.New("the user or the password contains a % that is not part of an escape such as %25")
 	case a.user == "":
 		return errors.New("the URL names no user")
 	}
+
 	return nil
 }
 
 // parseHost returns host:port, using the default port if text has none.
 func parseHost(text string) (string, error) {
-	host, port := text, defaultPort
+	host := text
+	port := defaultPort
 	// The colons of an IPv6 address are inside brackets.
 	if colon := strings.LastIndexByte(text, ':'); colon > strings.LastIndexByte(text, ']') {
-		host, port = text[:colon], text[colon+1:]
+		host = text[:colon]
+		port = text[colon+1:]
 	}
+
 	host = strings.TrimSuffix(strings.TrimPrefix(host, "["), "]")
 	if host == "" {
 		return "", errors.New("the URL has an empty host")
 	}
+
 	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
 		return "", fmt.Errorf("%q is not a port number (in the address of host %s)", port, host)
 	}
+
 	return net.JoinHostPort(host, port), nil
 }
 
@@ -185,6 +202,7 @@ func parseURLQuery(query string) (map[string]string, error) {
 	if err != nil {
 		return nil, errors.New("the URL's query string cannot be parsed")
 	}
+
 	settings := make(map[string]string, len(values))
 	for name, all := range values {
 		if !slices.Contains(known, name) {
@@ -193,8 +211,10 @@ func parseURLQuery(query string) (map[string]string, error) {
 		if len(all) != 1 || all[0] == "" {
 			return nil, fmt.Errorf("the URL parameter %s must have exactly one value", name)
 		}
+
 		settings[name] = all[0]
 	}
+
 	return settings, nil
 }
 
@@ -225,20 +245,25 @@ func parseTLSSettings(settings map[string]string) (s tlsSettings, err error) {
 		return s, fmt.Errorf("tls=%s is not a valid TLS mode; use %s, %s, %s, %s or %s",
 			s.mode, tlsVerifyFull, tlsVerifyCA, tlsRequired, tlsPreferred, tlsDisabled)
 	}
+
 	if path := settings["ssl-ca"]; path != "" {
 		if s.mode != tlsVerifyCA && s.mode != tlsVerifyFull {
 			return s, fmt.Errorf("ssl-ca has no effect without tls=%s or tls=%s", tlsVerifyFull, tlsVerifyCA)
 		}
+
 		text, err := os.ReadFile(path)
 		if err != nil {
 			return s, fmt.Errorf("reading ssl-ca: %w", err)
 		}
+
 		s.roots = x509.NewCertPool()
 		if !s.roots.AppendCertsFromPEM(text) {
 			return s, fmt.Errorf("ssl-ca: there is no certificate in %s", path)
 		}
 	}
-	cert, key := settings["ssl-cert"], settings["ssl-key"]
+
+	cert := settings["ssl-cert"]
+	key := settings["ssl-key"]
 	switch {
 	case cert == "" && key == "":
 		return s, nil
@@ -247,10 +272,12 @@ func parseTLSSettings(settings map[string]string) (s tlsSettings, err error) {
 	case s.mode == tlsDisabled:
 		return s, errors.New("ssl-cert has no effect with tls=disabled")
 	}
+
 	pair, err := tls.LoadX509KeyPair(cert, key)
 	if err != nil {
 		return s, fmt.Errorf("reading ssl-cert and ssl-key: %w", err)
 	}
+
 	s.clientCerts = []tls.Certificate{pair}
 	return s, nil
 }
@@ -265,6 +292,7 @@ func newReloadingTLSSettings(initial tlsSettings, cfg Config, log *slog.Logger) 
 		}
 		return to.tls, nil
 	}
+
 	return renewed.New(initial, read, func(err error) {
 		log.Warn("the TLS files in the source's url cannot be reloaded; the previously loaded versions stay in use", "err", err)
 	})
@@ -276,6 +304,7 @@ func (s tlsSettings) config(address string) *tls.Config {
 	if err != nil {
 		host = address
 	}
+
 	c := &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: s.roots, Certificates: s.clientCerts, ServerName: host}
 	switch s.mode {
 	case tlsDisabled:
@@ -288,11 +317,13 @@ func (s tlsSettings) config(address string) *tls.Config {
 			for _, cert := range state.PeerCertificates[1:] {
 				intermediates.AddCert(cert)
 			}
+
 			_, err := state.PeerCertificates[0].Verify(x509.VerifyOptions{Roots: s.roots, Intermediates: intermediates})
 			return err
 		}
 	default:
 		c.InsecureSkipVerify = true // these modes do not verify the certificate
 	}
+
 	return c
 }

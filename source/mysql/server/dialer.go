@@ -88,16 +88,19 @@ func (d *Dialer) MariaDB() bool { return d.Flavour == MariaDB }
 func (d *Dialer) Connect(ctx context.Context) (*Session, error) {
 	ctx, cancel := context.WithTimeout(ctx, ConnectTimeout)
 	defer cancel()
+
 	var best error
 	for _, host := range d.Hosts {
 		c, err := d.tryHostForBinlog(ctx, host)
 		if err == nil {
 			return c, nil
 		}
+
 		if best == nil || !kafkasync.Unreachable(err) {
 			best = err // an error from a reachable server is more informative
 		}
 	}
+
 	return nil, best
 }
 
@@ -121,10 +124,12 @@ func (d *Dialer) ConnectIfPrimary(ctx context.Context, host string) (*Session, e
 	if err != nil || len(d.Hosts) == 1 || d.isReadReplica {
 		return c, err
 	}
+
 	if err := d.requirePrimary(ctx, c); err != nil {
 		c.Close()
 		return nil, err
 	}
+
 	return c, nil
 }
 
@@ -134,12 +139,14 @@ func (d *Dialer) requirePrimary(ctx context.Context, c *Session) error {
 			return err
 		}
 	}
+
 	return d.noPrimaryFault()
 }
 
 func (d *Dialer) noPrimaryFault() error {
 	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: "no server in the URL accepts writes",
+		Class: kafkasync.Wait,
+		What:  "no server in the URL accepts writes",
 		Fix: fmt.Sprintf("wait for the failover to finish, or add the primary to source.%s.url; "+
 			"to read from a replica, list only that replica", d.Flavour),
 		Unreachable: true, // no reachable server is the primary
@@ -153,11 +160,13 @@ func (d *Dialer) tryHostForBinlog(ctx context.Context, host string) (*Session, e
 	if err != nil || len(d.Hosts) == 1 || d.MariaDB() {
 		return c, err
 	}
+
 	r, err := d.QueryRoleAmongHosts(ctx, c)
 	if err != nil || !r.IsPrimary() {
 		c.Close()
 		return nil, cmp.Or(err, d.noPrimaryFault())
 	}
+
 	return c, nil
 }
 
@@ -217,24 +226,29 @@ func (d *Dialer) dial(ctx context.Context, host string, secure *tls.Config, wrap
 	if err != nil {
 		return nil, err
 	}
+
 	stop := func() bool { return true }
 	dial := func(ctx context.Context, network, to string) (net.Conn, error) {
 		c, err := (&net.Dialer{}).DialContext(ctx, network, to)
 		if err != nil {
 			return nil, err
 		}
+
 		// Most queries have no timeout, because listing the tables may take minutes. So rely on a
 		// TCP timeout to end a query whose server has become unreachable.
 		if err := peer.SetTCPUserTimeout(c); err != nil {
 			return nil, errors.Join(err, c.Close())
 		}
+
 		stop = context.AfterFunc(ctx, func() { _ = c.Close() })
 		wrapped, err := wrap(documents.Metered(ctx, c))
 		if greeted, ok := wrapped.(*greetedConn); ok && greeted.lacksTLS {
 			secure = nil
 		}
+
 		return wrapped, err
 	}
+
 	conn, err := client.ConnectWithDialer(ctx, "tcp", host, d.address.user, password, "", dial, func(c *client.Conn) error {
 		c.SetTLSConfig(secure)
 		c.SetAttributes(map[string]string{"program_name": d.Application})
@@ -247,6 +261,12 @@ func (d *Dialer) dial(ctx context.Context, host string, secure *tls.Config, wrap
 		return nil, err
 	}
 
-	found := Info{Host: host, Flavour: d.Flavour, Login: d.address.user, TLS: secure, version: conn.GetServerVersion()}
+	found := Info{
+		Host:    host,
+		Flavour: d.Flavour,
+		Login:   d.address.user,
+		TLS:     secure,
+		version: conn.GetServerVersion(),
+	}
 	return &Session{Conn: conn, Server: found}, nil
 }

@@ -26,6 +26,7 @@ func (d *Dialer) classifyConnectError(err error, host string) error {
 				return fault, err
 			}
 		}
+
 		return faultAndCauseOf(err)
 	})
 }
@@ -34,10 +35,12 @@ func (d *Dialer) authFault(err error) *kafkasync.Fault {
 	if method := unknownMethod.FindStringSubmatch(err.Error()); method != nil {
 		return faults.NewRetryableFault(fmt.Sprintf("the server requires user %s to authenticate with %s, which is not supported", d.address.user, method[1]), d.adviceToSwitchAuthPlugin())
 	}
-	var serverErr *mysql.MyError
-	if !errors.As(err, &serverErr) {
+
+	serverErr, ok := errors.AsType[*mysql.MyError](err)
+	if !ok {
 		return nil
 	}
+
 	switch serverErr.Code {
 	case mysql.ER_ACCESS_DENIED_ERROR, erAccessDeniedNoPassword:
 		if d.address.iam != nil {
@@ -59,6 +62,7 @@ func (d *Dialer) authFault(err error) *kafkasync.Fault {
 	case erSecureTransportRequired:
 		return faults.NewRetryableFault("the server accepts only TLS connections", fmt.Sprintf("set tls=%s in source.%s.url", tlsVerifyFull, d.Flavour))
 	}
+
 	return nil
 }
 
@@ -73,6 +77,7 @@ func (d *Dialer) adviceToSwitchAuthPlugin() string {
 		return "ALTER USER " + user + " IDENTIFIED VIA mysql_native_password USING PASSWORD('...'); " +
 			"-- or VIA ed25519, if that plugin is installed; replace '%' with the host of the user's account"
 	}
+
 	return "ALTER USER " + user + " IDENTIFIED WITH caching_sha2_password BY '...'; -- replace '%' with the host of the user's account"
 }
 
@@ -94,6 +99,7 @@ func (d *Dialer) tlsFault(err error) *kafkasync.Fault {
 		network *net.OpError
 	)
 	url := fmt.Sprintf("source.%s.url", d.Flavour)
+
 	switch {
 	case errors.As(err, &host):
 		return faults.NewRetryableFault("the server's certificate is not valid for the host "+host.Host,
@@ -111,6 +117,7 @@ func (d *Dialer) tlsFault(err error) *kafkasync.Fault {
 		return faults.NewRetryableFault("the server does not accept TLS",
 			"give the server a certificate (ssl_cert, ssl_key); or, on a trusted network, set tls=disabled in "+url)
 	}
+
 	return nil
 }
 
@@ -124,20 +131,26 @@ func (d *Dialer) networkFault(err error) *kafkasync.Fault {
 	switch {
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return &kafkasync.Fault{
-			What: "nothing is listening at the server's address",
-			Fix:  "start the server, or correct host and port in " + url, Unreachable: true,
+			What:        "nothing is listening at the server's address",
+			Fix:         "start the server, or correct host and port in " + url,
+			Unreachable: true,
 		}
 	case errors.As(err, &dns):
 		fault := &kafkasync.Fault{What: fmt.Sprintf("the name %s cannot be resolved", dns.Name), Unreachable: true}
 		if dns.IsNotFound {
-			fault.Class, fault.Fix = kafkasync.Wait, "correct the host in "+url+", or add a DNS record for that host"
+			fault.Class = kafkasync.Wait
+			fault.Fix = "correct the host in " + url + ", or add a DNS record for that host"
 		}
+
 		return fault
 	case errors.As(err, &timeout) && timeout.Timeout(), errors.Is(err, context.DeadlineExceeded), strings.Contains(err.Error(), "i/o timeout"):
 		// go-mysql keeps only the text of a read error, so a read timeout must be matched by text.
 		return &kafkasync.Fault{
-			What: "the server does not respond", Fix: "correct host and port in " + url + ", or allow the connection through the firewall", Unreachable: true,
+			What:        "the server does not respond",
+			Fix:         "correct host and port in " + url + ", or allow the connection through the firewall",
+			Unreachable: true,
 		}
 	}
+
 	return nil
 }

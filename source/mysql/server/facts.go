@@ -31,6 +31,7 @@ func (c *Session) Inspect(ctx context.Context) (Facts, error) {
 	// MariaDB 10 prefixes its version for compatibility with MySQL replication (MDEV-4088).
 	version := strings.TrimPrefix(c.Server.version, "5.5.5-")
 	f := Facts{Host: c.Server.Host, Version: version, Variables: map[string]string{}}
+
 	rows, err := c.QueryStrings(ctx, "reading the settings of "+f.Host, VariablesSQL)
 	if err != nil {
 		return f, err
@@ -38,10 +39,12 @@ func (c *Session) Inspect(ctx context.Context) (Facts, error) {
 	for _, row := range rows {
 		f.Variables[strings.ToLower(row[0])] = row[1]
 	}
+
 	if rows, err = c.QueryStrings(ctx, "querying the current user", "SELECT CURRENT_USER()"); err != nil {
 		return f, err
 	}
 	f.User = quoteUser(rows[0][0])
+
 	f.RDS = queryRDSRetention(ctx, c, f.Variables["datadir"])
 	return f, nil
 }

@@ -23,6 +23,12 @@ const (
 		"SET PERSIST gtid_mode = ON_PERMISSIVE; SET PERSIST gtid_mode = ON /* " + HostedHint + " */;"
 )
 
+// StopFault returns a fault that stops the pipeline: what has happened, which changes are at risk,
+// and what to do.
+func StopFault(what, risk, fix string) *kafkasync.Fault {
+	return &kafkasync.Fault{Class: kafkasync.Stop, What: what, Risk: risk, Fix: fix}
+}
+
 // AdviceToSetVariable returns the advice to set a server variable. The advice is generic, because a
 // running pipeline does not know the hosting provider.
 func AdviceToSetVariable(setting string) string {
@@ -53,6 +59,7 @@ func faultAndCauseOf(err error) (*kafkasync.Fault, error) {
 	case errors.Is(err, mysql.ErrBadConn):
 		return &kafkasync.Fault{What: "the server, or a proxy or firewall in between, has closed the connection"}, err
 	}
+
 	return nil, err
 }
 
@@ -78,6 +85,7 @@ func FaultOf(serverErr *mysql.MyError) *kafkasync.Fault {
 	case mysql.ER_CON_COUNT_ERROR, mysql.ER_TOO_MANY_USER_CONNECTIONS:
 		return faults.NewRetryableFault("the server has reached its connection limit", "close unused connections, or raise max_connections")
 	}
+
 	return nil
 }
 
@@ -91,16 +99,14 @@ func FaultForBinlogReadError(text string) (fault *kafkasync.Fault, lost bool) {
 	has := func(words ...string) bool {
 		return slices.ContainsFunc(words, func(w string) bool { return strings.Contains(text, w) })
 	}
-	stop := func(what, risk, fix string) *kafkasync.Fault {
-		return &kafkasync.Fault{Class: kafkasync.Stop, What: what, Risk: risk, Fix: fix}
-	}
+
 	switch {
 	case has("purged", "Could not find first log file", "could not find next log"):
 		return BinlogPurgedFault(nil), true
 	case has("more GTIDs than", "not in the master's binlog", "impossible position", "position > file size"):
 		return LostTransactionsFault(nil), true
 	case has("anonymous transaction"):
-		fault = stop("the binlog contains transactions without a GTID, which a GTID position cannot identify",
+		fault = StopFault("the binlog contains transactions without a GTID, which a GTID position cannot identify",
 			"the changes of these transactions", FixGTIDs+" then run "+FixNewSlot)
 		fault.SQL = FixGTIDs
 		return fault, false
@@ -112,9 +118,10 @@ func FaultForBinlogReadError(text string) (fault *kafkasync.Fault, lost bool) {
 	case has("max_allowed_packet"):
 		return faults.NewRetryableFault("a binlog event is larger than the server's max_allowed_packet", AdviceToSetVariable("max_allowed_packet = 1073741824")), false
 	case has("bogus data", "truncated in the middle", "checksum", "crc check", "corrupt"):
-		return stop("the server cannot read its own binlog", "the changes in the damaged file", FixNewSlot), true
+		return StopFault("the server cannot read its own binlog", "the changes in the damaged file", FixNewSlot), true
 	}
-	return stop("the server refuses to send its binlog",
+
+	return StopFault("the server refuses to send its binlog",
 		"changes after the last checkpoint", "fix the cause that the server's error message names; if that is not possible, run "+FixNewSlot), false
 }
 

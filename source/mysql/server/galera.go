@@ -19,12 +19,17 @@ func parseGaleraMember(variables, status map[string]string) GaleraMember {
 	if variables["wsrep_on"] != "ON" {
 		return GaleraMember{}
 	}
+
 	// A member that has not joined yet reports a seqno of -1, which becomes 0.
 	domain, _ := strconv.ParseUint(variables["wsrep_gtid_domain_id"], 10, 32)
 	seqno, _ := strconv.ParseUint(status["wsrep_last_committed"], 10, 64)
+
 	return GaleraMember{
-		On: true, SharesGTIDs: variables["wsrep_gtid_mode"] == "ON", Domain: uint32(domain), view: status["wsrep_cluster_conf_id"],
-		Mark: binlog.GaleraMark{Cluster: binlog.ParseUUIDOrZero(status["wsrep_cluster_state_uuid"]), Seqno: seqno},
+		On:          true,
+		SharesGTIDs: variables["wsrep_gtid_mode"] == "ON",
+		Domain:      uint32(domain),
+		view:        status["wsrep_cluster_conf_id"],
+		Mark:        binlog.GaleraMark{Cluster: binlog.ParseUUIDOrZero(status["wsrep_cluster_state_uuid"]), Seqno: seqno},
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
+	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 )
 
@@ -34,39 +35,47 @@ type Info struct {
 // Identify completes c.server with the server's identity and settings. It fails if the server
 // has the wrong flavour, or if it writes no binlog and is not the read replica.
 func (d *Dialer) Identify(ctx context.Context, c *Session) error {
-	found := c.Server
 	if err := c.Server.RequireFlavour(); err != nil {
 		return err
 	}
-	who, gtidMode := "@@global.server_uuid", "@@global.gtid_mode"
+
+	who := "@@global.server_uuid"
+	gtidMode := "@@global.gtid_mode"
 	if d.MariaDB() {
-		who, gtidMode = "CONCAT_WS('/', @@global.server_id, @@hostname, @@port, @@datadir)", "'ON'"
+		who = "CONCAT_WS('/', @@global.server_id, @@hostname, @@port, @@datadir)"
+		gtidMode = "'ON'"
 	}
+
 	rows, err := c.QueryStrings(ctx, "identifying the server",
 		"SELECT "+who+", @@global.read_only, "+gtidMode+", @@global.lower_case_table_names, @@global.log_bin, CURRENT_USER(), "+
 			"CONNECTION_ID(), CONCAT_WS(':', @@hostname, @@port)")
 	if err != nil {
 		return err
 	}
+
+	found := c.Server
 	row := rows[0]
-	found.Identity, found.ReadOnly, found.GTID, found.LowerCaseNames, found.User = row[0], IsReadOnly(row[1]), row[2] == "ON", row[3] != "0", quoteUser(row[5])
+	found.Identity = row[0]
+	found.ReadOnly = IsReadOnly(row[1])
+	found.GTID = row[2] == "ON"
+	found.LowerCaseNames = row[3] != "0"
+	found.User = quoteUser(row[5])
 	found.Thread = row[6]
+
 	if row[4] != "1" && !d.isReadReplica {
-		return &kafkasync.Fault{
-			Class: kafkasync.Wait, What: fmt.Sprintf("the server at %s writes no binary log", found.Host),
-			Fix: fixNoBinlog,
-		}
+		return faults.NewRetryableFault(fmt.Sprintf("the server at %s writes no binary log", found.Host), fixNoBinlog)
 	}
+
 	if d.MariaDB() {
 		sum := sha256.Sum256([]byte(found.Identity))
 		copy(found.UUID[:], sum[:])
-		c.Server = found
-		return nil
+	} else {
+		if found.UUID, err = gtid.ParseUUID(found.Identity); err != nil {
+			return fmt.Errorf("identifying the server: server_uuid: %w", err)
+		}
+		found.Identity += "/" + row[7] // a copy of the disk has the same server_uuid
 	}
-	if found.UUID, err = gtid.ParseUUID(found.Identity); err != nil {
-		return fmt.Errorf("identifying the server: server_uuid: %w", err)
-	}
-	found.Identity += "/" + row[7] // a copy of the disk has the same server_uuid
+
 	c.Server = found
 	return nil
 }
@@ -89,12 +98,15 @@ func (s Info) RequireFlavour() error {
 	if strings.Contains(s.version, "MariaDB") {
 		is = MariaDB
 	}
+
 	if is == s.Flavour {
 		return nil
 	}
+
 	return &kafkasync.Fault{
-		Class: kafkasync.Stop, What: fmt.Sprintf("the server is %s %s", map[string]string{MySQL: "MySQL", MariaDB: "MariaDB"}[is], s.version),
-		Fix: fmt.Sprintf("write %s: instead of %s: under source in the config file", is, s.Flavour),
+		Class: kafkasync.Stop,
+		What:  fmt.Sprintf("the server is %s %s", map[string]string{MySQL: "MySQL", MariaDB: "MariaDB"}[is], s.version),
+		Fix:   fmt.Sprintf("write %s: instead of %s: under source in the config file", is, s.Flavour),
 	}
 }
 
@@ -114,9 +126,12 @@ func compareVersion(version string, major, minor int) (order int, ok bool) {
 	if len(parts) < 2 {
 		return 0, false
 	}
+
 	hasMajor, majorErr := strconv.Atoi(parts[0])
 	hasMinor, minorErr := strconv.Atoi(parts[1])
-	return cmp.Or(cmp.Compare(hasMajor, major), cmp.Compare(hasMinor, minor)), majorErr == nil && minorErr == nil
+
+	order = cmp.Or(cmp.Compare(hasMajor, major), cmp.Compare(hasMinor, minor))
+	return order, majorErr == nil && minorErr == nil
 }
 
 // CurrentPosition returns the end of the server's binlog as a position at which reading can start.
@@ -156,10 +171,12 @@ func (c *Session) BinlogEnd(ctx context.Context) (file string, at uint64, err er
 	if len(rows) == 0 || len(rows[0]) < 2 {
 		return "", 0, fmt.Errorf("reading the current binlog position: the server reports no binlog position")
 	}
+
 	at, err = strconv.ParseUint(rows[0][1], 10, 64)
 	if err != nil {
 		return "", 0, fmt.Errorf("reading the current binlog position: %w", err)
 	}
+
 	return rows[0][0], at, nil
 }
 
@@ -169,6 +186,7 @@ func (c *Session) BinlogFiles(ctx context.Context) ([]binlog.File, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	files := make([]binlog.File, len(rows))
 	for i, row := range rows {
 		size, err := strconv.ParseUint(row[1], 10, 64)
@@ -177,6 +195,7 @@ func (c *Session) BinlogFiles(ctx context.Context) ([]binlog.File, error) {
 		}
 		files[i] = binlog.File{Name: row[0], Size: size}
 	}
+
 	return files, nil
 }
 
@@ -187,6 +206,7 @@ func (c *Session) BinlogContains(ctx context.Context, end binlog.Position) (bool
 		lacks, _, _, err := c.MissingGTIDs(ctx, end.Maria)
 		return len(lacks) == 0, err
 	}
+
 	own, err := c.CurrentPosition(ctx)
 	return own.HasReached(end), err
 }
@@ -198,20 +218,24 @@ func (c *Session) MissingGTIDs(ctx context.Context, at gtid.MariaPosition) (ids 
 	if err != nil {
 		return nil, history, replicated, err
 	}
+
 	if history, err = gtid.ParseMariaHistory(rows[0][0]); err != nil {
 		return nil, history, replicated, fmt.Errorf("reading the binlog's GTID state: %w", err)
 	}
 	if replicated, err = gtid.ParseMariaPosition(rows[0][1]); err != nil {
 		return nil, history, replicated, fmt.Errorf("reading the server's replication position: %w", err)
 	}
+
 	// A GTID is not missing if it is the last one replicated in its domain (gtid_slave_pos). The
 	// server can stream from that GTID even if its binlog lacks it, as after a restore from a
 	// backup or when replicated changes are not logged. If gtid_slave_pos is further ahead, the
 	// GTID is missing: the pipeline needs the transactions in between, and the binlog lacks them.
 	unlogged := rows[0][2] == "0"
-	return slices.DeleteFunc(history.UnknownGTIDs(at), func(id gtid.MariaID) bool {
+	ids = slices.DeleteFunc(history.UnknownGTIDs(at), func(id gtid.MariaID) bool {
 		return (unlogged || !history.HasDomain(id.Domain)) && replicated.IsNewestInDomain(id)
-	}), history, replicated, nil
+	})
+
+	return ids, history, replicated, nil
 }
 
 // ReplicationStatusQueries returns the statements that show a server's replication status and its

@@ -24,6 +24,7 @@ func (d *Dialer) Pin(c *Session) Pinned { return Pinned{d, c.Server} }
 func (l Pinned) Connect(ctx context.Context) (*Session, error) {
 	ctx, cancel := context.WithTimeout(ctx, ConnectTimeout)
 	defer cancel()
+
 	return redial.Find(func() (*Session, error) {
 		c, err := l.dialer.ConnectTo(ctx, l.Server.Host)
 		if err == nil && c.Server.Identity != l.Server.Identity {
@@ -64,9 +65,11 @@ func (l Pinned) WatchAddress(ctx context.Context, onProblem func(error)) error {
 			return redial.Server{}, err
 		}
 		defer c.Close()
+
 		r, err := c.QueryRole(ctx)
 		return redial.Server{Same: c.Server.Identity == l.Server.Identity, Primary: r.IsPrimary()}, err
 	}
+
 	return redial.Watch(ctx, probe, onProblem)
 }
 
@@ -77,6 +80,7 @@ func (l Pinned) IsRunningQuery(ctx context.Context) (bool, error) {
 		return false, err
 	}
 	defer c.Close()
+
 	command, _, err := c.threadState(ctx, l.Server.Thread)
 	return command != "" && command != "Sleep", err
 }
@@ -113,8 +117,10 @@ func (c *Session) IsDumpBusy(ctx context.Context, thread string) (bool, error) {
 func (c *Session) threadState(ctx context.Context, thread string) (command, state string, err error) {
 	const id, commandColumn, stateColumn = 0, 4, 6
 	rows, err := c.QueryStrings(ctx, "checking whether the server is busy", "SHOW PROCESSLIST")
+
 	if i := slices.IndexFunc(rows, func(row []string) bool { return len(row) > stateColumn && row[id] == thread }); i >= 0 {
 		return rows[i][commandColumn], rows[i][stateColumn], nil
 	}
+
 	return "", "", err
 }

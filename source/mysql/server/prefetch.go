@@ -27,14 +27,17 @@ func (c *Session) Prefetch(ctx context.Context, tables []string, statements func
 	if len(tables) < 3 { // switching the option on and off costs as much
 		return
 	}
+
 	var pending []string
 	for _, name := range tables {
 		pending = append(pending, statements(source.SplitName(name))...)
 	}
+
 	defer context.AfterFunc(ctx, c.abort)()
 	if c.setOption(mysql.MYSQL_OPTION_MULTI_STATEMENTS_ON) != nil {
 		return
 	}
+
 	c.prefetched = map[string]prefetchedResult{}
 	// The option must not stay on, because the session may run a user's WHERE condition.
 	if c.runTogether(pending) != nil || c.setOption(mysql.MYSQL_OPTION_MULTI_STATEMENTS_OFF) != nil {
@@ -54,11 +57,13 @@ func (c *Session) runTogether(pending []string) (broken error) {
 			case len(pending) == 0 || isServerError && !isAboutTable(refused): // a proxy may ignore the option
 				pending = nil
 			default:
-				c.prefetched[pending[0]], pending = prefetchedResult{result, err}, pending[1:]
+				c.prefetched[pending[0]] = prefetchedResult{result, err}
+				pending = pending[1:]
 			}
 		})
 		broken = errors.Join(broken, err)
 	}
+
 	return broken
 }
 
@@ -71,9 +76,11 @@ func (c *Session) setOption(option byte) error {
 	if err := SendCommand(c.Conn, []byte{mysql.COM_SET_OPTION, option, 0}); err != nil {
 		return err
 	}
+
 	response, err := c.Conn.ReadPacket()
 	if err == nil && (len(response) == 0 || response[0] == mysql.ERR_HEADER) {
 		return errors.New("the server refuses COM_SET_OPTION")
 	}
+
 	return err
 }

@@ -28,14 +28,17 @@ func (c *Session) ExecutePrepared(ctx context.Context, stmt *client.Stmt, packet
 		if err := SendExecute(c.Conn, stmt); err != nil {
 			return err
 		}
+
 		for range 1 + stmt.ColumnNum() { // skip the column count and definitions, known from stmt
 			if err := packet.ReadPacket(c.Conn); err != nil {
 				return err
 			}
 		}
+
 		if err := packet.ReadRows(c.Conn, onRow); err != nil {
 			return err
 		}
+
 		return stmt.Close()
 	})
 }
@@ -64,6 +67,7 @@ func (r *PacketBuffer) ReadPacket(conn *client.Conn) error {
 		*r = nil
 	}
 	*r = (*r)[:0]
+
 	if err := conn.ReadPacketTo(r); err != nil {
 		return err
 	}
@@ -73,6 +77,7 @@ func (r *PacketBuffer) ReadPacket(conn *client.Conn) error {
 	if (*r)[0] == mysql.ERR_HEADER {
 		return conn.HandleErrorPacket(*r)
 	}
+
 	return nil
 }
 
@@ -80,10 +85,12 @@ func (r *PacketBuffer) ReadPacket(conn *client.Conn) error {
 func (r *PacketBuffer) ReadRows(conn *client.Conn, onRow func(row []byte) error) error {
 	// Size of the EOF packet that older servers send after the column definitions.
 	const eofPacketSize = 5
+
 	for first := true; ; first = false {
 		if err := r.ReadPacket(conn); err != nil {
 			return err
 		}
+
 		switch (*r)[0] {
 		case mysql.OK_HEADER:
 			if err := onRow((*r)[1:]); err != nil {

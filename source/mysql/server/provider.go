@@ -25,6 +25,7 @@ const (
 // DetectProvider detects the hosting provider from the server's variables and version.
 func (f Facts) DetectProvider() Provider {
 	has := func(variable string) bool { _, ok := f.Variables[variable]; return ok }
+
 	switch {
 	case has("aurora_version"):
 		return Aurora
@@ -35,6 +36,7 @@ func (f Facts) DetectProvider() Provider {
 	case has("azure_server_name") || strings.Contains(f.Version, "-azure"):
 		return azure
 	}
+
 	return noProvider
 }
 
@@ -56,14 +58,18 @@ func (f Facts) AdviceToSetVariables(remark string, settings ...string) faults.Fi
 	if remark != "" {
 		remark += "; "
 	}
+
 	if where := f.DetectProvider().WhereToSetServerVariables(); where != "" {
 		values := strings.NewReplacer(" = ''", " to an empty value", " = ", "=", "'", "").Replace(strings.Join(settings, ", "))
 		return faults.Fix{Text: strings.TrimSuffix(fmt.Sprintf("in %s, set %s; %s", where, values, remark), "; ")}
 	}
+
 	verb := "SET PERSIST "
 	if strings.Contains(f.Version, "MariaDB") { // MariaDB has no SET PERSIST
-		verb, remark = "SET GLOBAL ", "also set this in the server's option file, so that it survives a restart; "+remark
+		verb = "SET GLOBAL "
+		remark = "also set this in the server's option file, so that it survives a restart; " + remark
 	}
+
 	return faults.SQLFix(verb+strings.Join(settings, "; "+verb)+";", " -- "+remark+HostedHint)
 }
 

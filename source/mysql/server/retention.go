@@ -25,6 +25,7 @@ type RDSRetention struct {
 func queryRDSRetention(ctx context.Context, c *Session, dataDir string) RDSRetention {
 	rows, err := c.QueryStrings(ctx, "reading the binlog retention period of RDS",
 		"SELECT value FROM mysql.rds_configuration WHERE name = 'binlog retention hours'")
+
 	switch {
 	case err == nil && len(rows) == 1:
 		return RDSRetention{Detected: true, Hours: rows[0][0]}
@@ -47,6 +48,7 @@ func (f Facts) BinlogRetention() (time.Duration, error) {
 	case f.VariableIs("binlog_expire_logs_auto_purge", "OFF"):
 		return 0, nil
 	}
+
 	// MySQL 8.0 has two settings, and uses the one that is not 0.
 	for _, setting := range []struct {
 		name string
@@ -56,11 +58,13 @@ func (f Facts) BinlogRetention() (time.Duration, error) {
 		if value == "" {
 			continue
 		}
+
 		n, err := strconv.ParseFloat(value, 64) // MariaDB allows fractional days
 		if n != 0 || err != nil {
 			return time.Duration(n * float64(setting.unit)), err
 		}
 	}
+
 	return 0, nil
 }
 
@@ -96,14 +100,17 @@ func (f Facts) DescribeChangesAtRisk(retention time.Duration) string {
 	if limit := f.BinlogSizeLimit(); limit != "" {
 		which = append(which, "more than "+limit+" behind the end of the binlog")
 	}
+
 	if which == nil {
 		return ""
 	}
+
 	risk := "unread changes that are " + strings.Join(which, " or ") + ", because the server purges them from its binlog"
 	if f.NeedsConnectedReplicasToPurge() {
 		risk += ". The server's disk may also fill up, because the server does not purge binlog files while too few replicas are " +
 			"connected (slave_connections_needed_for_purge)"
 	}
+
 	return risk
 }
 

@@ -38,14 +38,18 @@ func (r Role) IsPrimary() bool { return !r.ReadOnly && r.CutOff == "" }
 
 // NoChangesFault returns the fault for a server that receives no changes, and otherwise nil.
 func (r Role) NoChangesFault(host string) error {
-	why, fix := r.CutOff, "let the server rejoin its cluster, or list all members in the source URL"
+	why := r.CutOff
+	fix := "let the server rejoin its cluster, or list all members in the source URL"
 	if why == "" {
-		why, fix = r.stalled, "repair and start replication (see SHOW REPLICA STATUS), or point the source URL at the primary; "+
+		why = r.stalled
+		fix = "repair and start replication (see SHOW REPLICA STATUS), or point the source URL at the primary; " +
 			"if this server is the primary now, turn read_only off and run RESET REPLICA ALL"
 	}
+
 	if why == "" {
 		return nil
 	}
+
 	return &kafkasync.Fault{Class: kafkasync.Wait, What: fmt.Sprintf("the server at %s receives no changes: %s", host, why), Fix: fix}
 }
 
@@ -57,15 +61,20 @@ func (c *Session) QueryRole(ctx context.Context) (Role, error) {
 	if err != nil {
 		return Role{}, err
 	}
+
 	r := Role{
-		ReadOnly: IsReadOnly(v["read_only"]), SemiSync: v["rpl_semi_sync_source_enabled"] == "ON" || v["rpl_semi_sync_master_enabled"] == "ON",
-		Group: v["group_replication_group_name"], singlePrimary: v["group_replication_single_primary_mode"] == "ON",
+		ReadOnly:      IsReadOnly(v["read_only"]),
+		SemiSync:      v["rpl_semi_sync_source_enabled"] == "ON" || v["rpl_semi_sync_master_enabled"] == "ON",
+		Group:         v["group_replication_group_name"],
+		singlePrimary: v["group_replication_single_primary_mode"] == "ON",
 	}
+
 	for _, name := range []string{"log_slave_updates", "log_replica_updates"} { // newer MySQL versions have both
 		if v[name] == "OFF" {
 			r.DisabledLogVariable = name
 		}
 	}
+
 	if c.MariaDB() {
 		err = r.loadMariaDBReplication(ctx, c, v)
 	} else {
@@ -87,6 +96,7 @@ func (c *Session) QueryRole(ctx context.Context) (Role, error) {
 // their names in lower case.
 func (c *Session) queryNamedValues(ctx context.Context, operation, kind string, names ...string) (map[string]string, error) {
 	rows, err := c.QueryStrings(ctx, operation, "SHOW GLOBAL "+kind+" WHERE Variable_name IN ('"+strings.Join(names, "', '")+"')")
+
 	values := make(map[string]string, len(rows))
 	for _, row := range rows {
 		values[strings.ToLower(row[0])] = row[1]
@@ -102,22 +112,30 @@ func (r *Role) loadMariaDBReplication(ctx context.Context, c *Session, variables
 	if err != nil {
 		return err
 	}
+
 	r.Applies = statusShowsReplication("Slaves_running", status["slaves_running"]) || statusShowsReplication("wsrep_cluster_size", status["wsrep_cluster_size"])
-	if r.Galera = parseGaleraMember(variables, status); r.Galera.On {
+
+	r.Galera = parseGaleraMember(variables, status)
+	if r.Galera.On {
 		if status["wsrep_ready"] != "ON" {
 			r.CutOff = "it is not in the primary component of its Galera cluster (wsrep_ready is OFF)"
 		}
 		return nil
 	}
+
 	replicated := variables["gtid_slave_pos"] != ""
 	if !replicated && !r.Applies {
 		return nil
 	}
+
 	if err = r.loadChannels(ctx, c); IsMissingPrivilege(err) {
-		if r.MissingGrant, err = "REPLICA MONITOR ON *.*", nil; r.ReadOnly && !r.Applies {
+		err = nil
+		r.MissingGrant = "REPLICA MONITOR ON *.*"
+		if r.ReadOnly && !r.Applies {
 			r.stalled = "it is read-only, and its replication SQL thread is not running"
 		}
 	}
+
 	return err
 }
 
@@ -133,14 +151,17 @@ const groupMembersTable = "performance_schema.replication_group_members"
 func (r *Role) loadMySQLReplication(ctx context.Context, c *Session) error {
 	if err := r.loadChannels(ctx, c); IsMissingPrivilege(err) {
 		// Assume that the server applies no unlogged replicated changes.
-		r.DisabledLogVariable, r.MissingGrant = "", "REPLICATION CLIENT ON *.*"
+		r.DisabledLogVariable = ""
+		r.MissingGrant = "REPLICATION CLIENT ON *.*"
 	} else if err != nil {
 		return err
 	}
+
 	if r.Group == "" {
 		return nil
 	}
 	r.stalled = "" // only the group's primary runs the channels that its members have
+
 	var members [][]string
 	err := c.unlessDenied(groupMembersTable, func() (err error) {
 		members, err = c.QueryStrings(ctx, "listing the members of the server's group", "SELECT MEMBER_STATE, MEMBER_ID = @@global.server_uuid FROM "+groupMembersTable)
@@ -150,19 +171,22 @@ func (r *Role) loadMySQLReplication(ctx context.Context, c *Session) error {
 		r.MissingGrant = "SELECT ON " + groupMembersTable
 		return nil
 	}
+
 	r.setMembership(members)
 	return err
 }
 
 // setMembership takes the state of each member of the group, and "1" if that member is the server.
 func (r *Role) setMembership(members [][]string) {
-	joined, unreachable := false, 0
+	joined := false
+	unreachable := 0
 	for _, m := range members {
 		joined = joined || m[1] == "1" && (m[0] == "ONLINE" || m[0] == "RECOVERING")
 		if m[0] == "UNREACHABLE" {
 			unreachable++
 		}
 	}
+
 	switch {
 	case joined && 2*unreachable >= len(members):
 		r.CutOff = "it cannot reach a majority of its replication group"
@@ -182,6 +206,7 @@ func (r *Role) loadChannels(ctx context.Context, c *Session) error {
 		if err != nil || result.Resultset == nil {
 			return err
 		}
+
 		for i := range result.RowNumber() {
 			value := func(columns ...string) (text string) { // a column's name depends on the version
 				for _, column := range columns {
@@ -191,8 +216,11 @@ func (r *Role) loadChannels(ctx context.Context, c *Session) error {
 				}
 				return text
 			}
-			applies, errno := value("Replica_SQL_Running", "Slave_SQL_Running") == "Yes", value("Last_SQL_Errno")
-			switch r.Applies = r.Applies || applies; {
+
+			applies := value("Replica_SQL_Running", "Slave_SQL_Running") == "Yes"
+			errno := value("Last_SQL_Errno")
+			r.Applies = r.Applies || applies
+			switch {
 			case !applies && errno != "0":
 				r.stalled = "its replication SQL thread has stopped with error " + errno
 			case !r.ReadOnly:
@@ -202,6 +230,7 @@ func (r *Role) loadChannels(ctx context.Context, c *Session) error {
 				r.stalled = cmp.Or(r.stalled, "its replication I/O thread is not connected to the primary")
 			}
 		}
+
 		return nil
 	})
 }
@@ -218,6 +247,7 @@ func (c *Session) unlessDenied(name string, query func() error) error {
 	if last, ok := c.denied[name]; ok && time.Since(last.at) < time.Minute {
 		return last.err
 	}
+
 	err := query()
 	if IsMissingPrivilege(err) {
 		if c.denied == nil {
@@ -225,6 +255,7 @@ func (c *Session) unlessDenied(name string, query func() error) error {
 		}
 		c.denied[name] = denial{err, time.Now()}
 	}
+
 	return err
 }
 
@@ -243,6 +274,7 @@ func (d *Dialer) QueryRoleAmongHosts(ctx context.Context, c *Session) (Role, err
 		return r, err
 	}
 	c.peersAsked = time.Now()
+
 	var newest atomic.Pointer[binlog.Position]
 	var peers sync.WaitGroup
 	for _, host := range slices.DeleteFunc(slices.Clone(d.Hosts), func(host string) bool { return host == c.Server.Host }) {
@@ -252,13 +284,17 @@ func (d *Dialer) QueryRoleAmongHosts(ctx context.Context, c *Session) (Role, err
 			}
 		})
 	}
-	if peers.Wait(); newest.Load() == nil {
+
+	peers.Wait()
+	if newest.Load() == nil {
 		return r, nil
 	}
+
 	own, err := c.CurrentPosition(ctx)
 	if err == nil && newest.Load().Set.Minus(own.Set).HasTransactionFrom(binlog.ParseUUIDOrZero(r.Group)) {
 		r.CutOff = "its replication group has elected another primary"
 	}
+
 	return r, err
 }
 
@@ -266,15 +302,18 @@ func (d *Dialer) QueryRoleAmongHosts(ctx context.Context, c *Session) (Role, err
 func (d *Dialer) binlogEndOfGroupPrimary(ctx context.Context, host, group string) (binlog.Position, bool) {
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
+
 	c, err := d.ConnectTo(ctx, host)
 	if err != nil {
 		return binlog.Position{}, false
 	}
 	defer c.Close()
+
 	rows, err := c.QueryStrings(ctx, "identifying the server's group", "SELECT @@global.group_replication_group_name")
 	if err != nil || c.Server.ReadOnly || rows[0][0] != group {
 		return binlog.Position{}, false
 	}
+
 	end, err := c.CurrentPosition(ctx)
 	return end, err == nil
 }

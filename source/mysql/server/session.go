@@ -73,7 +73,8 @@ func (c *Session) QueryStrings(ctx context.Context, operation, sql string) ([][]
 	early, ok := c.prefetched[sql]
 	delete(c.prefetched, sql)
 
-	result, err := early.result, Classify(early.err, operation)
+	result := early.result
+	err := Classify(early.err, operation)
 	if !ok {
 		result, err = c.QueryResult(ctx, operation, sql)
 	}
@@ -90,6 +91,7 @@ func QueryValue[T any](ctx context.Context, c *Session, operation, sql string, p
 	if err != nil {
 		return value, err
 	}
+
 	value, err = parse(rows[0][0])
 	return value, Classify(err, operation)
 }
@@ -106,6 +108,7 @@ func resultStrings(result *mysql.Result, operation string) (rows [][]string, err
 	if result.Resultset == nil {
 		return nil, fmt.Errorf("%s: the server returned no result set", operation)
 	}
+
 	rows = make([][]string, result.RowNumber())
 	for i := range rows {
 		rows[i] = make([]string, result.ColumnNumber())
@@ -115,6 +118,7 @@ func resultStrings(result *mysql.Result, operation string) (rows [][]string, err
 			}
 		}
 	}
+
 	return rows, nil
 }
 
@@ -125,6 +129,7 @@ func (c *Session) RunOrCloseOnCancel(ctx context.Context, do func() error) error
 	if !stop() {
 		return context.Cause(ctx)
 	}
+
 	return err
 }
 
@@ -138,6 +143,7 @@ func (c *Session) SessionSettingsForSelects() []string {
 	if c.MariaDB() {
 		own = "max_statement_time = 0"
 	}
+
 	return []string{
 		"NAMES utf8mb4",
 		"SESSION lock_wait_timeout = 1, character_set_results = NULL, sql_mode = 'ALLOW_INVALID_DATES', time_zone = '+00:00', autocommit = 1, " +
@@ -154,6 +160,7 @@ func ObserveClock(ctx context.Context, c *Session, clock *source.Clock) error {
 	if err != nil {
 		return err
 	}
+
 	clock.Observe(asked, time.UnixMicro(int64(seconds*1e6)), time.Now())
 	return nil
 }
