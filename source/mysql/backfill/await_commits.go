@@ -21,18 +21,21 @@ func (r *Reader) AwaitOpenTransactions(ctx context.Context) error {
 	if err != nil {
 		r.disconnect()
 	}
+
 	return r.dialer.WithPipelineName(err)
 }
 
 func (r *Reader) awaitPendingCommits(ctx context.Context) error {
 	c := r.Session
+
 	// The wait has no timeout, so each query needs one in case the connection is silent.
 	const timeout = 3 * server.QueryTimeout
 	first, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+
 	var settled func(context.Context) (bool, error)
 	switch {
-	case r.Session.MariaDB():
+	case c.MariaDB():
 		file, at, err := c.BinlogEnd(first)
 		if err != nil {
 			return err
@@ -42,6 +45,7 @@ func (r *Reader) awaitPendingCommits(ctx context.Context) error {
 			done, err := c.QueryLastCommittedPosition(ctx)
 			return done.Includes(last), err
 		}
+
 	case c.Server.GTID:
 		before, err := c.QueryCommittingGTIDs(first)
 		if err != nil {
@@ -51,6 +55,7 @@ func (r *Reader) awaitPendingCommits(ctx context.Context) error {
 			now, err := c.QueryCommittingGTIDs(ctx)
 			return !slices.ContainsFunc(before, func(id string) bool { return slices.Contains(now, id) }), err
 		}
+
 	default:
 		before, err := c.QuerySemiSyncCounters(first)
 		if err != nil {
@@ -61,6 +66,7 @@ func (r *Reader) awaitPendingCommits(ctx context.Context) error {
 			return now.AllFinishedSince(before), err
 		}
 	}
+
 	for {
 		poll, cancel := context.WithTimeout(ctx, timeout)
 		done, err := settled(poll)
@@ -68,6 +74,7 @@ func (r *Reader) awaitPendingCommits(ctx context.Context) error {
 		if done || err != nil {
 			return err
 		}
+
 		if !wait.For(ctx, server.CommitPollInterval) {
 			return context.Cause(ctx)
 		}

@@ -25,23 +25,28 @@ func (r *Reader) setSchemaAndTimeZone(ctx context.Context, p *readPlan, page sou
 			return err
 		}
 	}
+
 	local := page.Local && page.Where != ""
 	if !local && !r.inServerTimeZone {
 		return nil
 	}
-	r.inServerTimeZone, r.utcOffset = local, 0
+
+	r.inServerTimeZone = local
+	r.utcOffset = 0
 	if !local {
 		return r.setTimeZone(ctx, "'+00:00'")
 	}
 	if err := r.setTimeZone(ctx, "DEFAULT"); err != nil || !slices.Contains(p.types, "timestamp") {
 		return err
 	}
+
 	// The server sends TIMESTAMP values in the session's time zone, which is ambiguous for an hour
 	// when daylight saving time ends. So replace the zone with its current fixed offset.
 	minutes, err := server.QueryValue(ctx, r.Session, "reading the server's time zone", "SELECT TIMESTAMPDIFF(MINUTE, UTC_TIMESTAMP(), NOW())", strconv.Atoi)
 	if err != nil {
 		return err
 	}
+
 	r.utcOffset = time.Duration(minutes) * time.Minute
 	return r.setTimeZone(ctx, time.Now().In(time.FixedZone("", minutes*60)).Format("'-07:00'"))
 }
@@ -69,10 +74,12 @@ func (r *Reader) subqueryDeniedFault(page source.Page, serverErr *mysql.MyError)
 			r.Session.Server.Login, page.Table), Err: serverErr,
 		Fix: "GRANT SELECT ON ... TO " + r.Session.Server.User + "; -- for each table that the condition reads",
 	}
+
 	refused := deniedTable.FindStringSubmatch(serverErr.Message)
 	if refused == nil || serverErr.Code == mysql.ER_DBACCESS_DENIED_ERROR {
 		return fault
 	}
+
 	// MySQL's error names the denied table, but not its database. Use the database that qualifies
 	// the table in the WHERE condition, or else that of the table being backfilled.
 	schema, _ := source.SplitName(page.Table)
@@ -80,6 +87,7 @@ func (r *Reader) subqueryDeniedFault(page source.Page, serverErr *mysql.MyError)
 	if named := qualified.FindStringSubmatch(page.Where); named != nil {
 		schema = strings.Trim(named[1], "`")
 	}
+
 	fault.SQL = server.GrantSelectSQL(schema, refused[1], r.Session.Server.User)
 	fault.Fix = fault.SQL
 	return fault

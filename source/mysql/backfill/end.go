@@ -21,25 +21,31 @@ func (r *Reader) WhereUpToCurrentLastRow(ctx context.Context, table string) (whe
 		if err := r.setSchemaAndTimeZone(ctx, p, source.Page{}); err != nil {
 			return err
 		}
+
 		backwards := slices.Clone(p.order)
 		for i := range backwards {
 			backwards[i].Descends = !backwards[i].Descends
 		}
+
 		var found source.Progress
 		sql := fmt.Sprintf("SELECT %s FROM %s ORDER BY %s LIMIT 1", strings.Join(p.selectList, ", "), p.nameWithForceIndex, backwards.orderBySQL())
 		if err := r.fetchRows(ctx, p, sql, b, &found); err != nil || found.Read == 0 {
 			return err
 		}
+
 		last, err := p.encodeCursor(&r.buffer)
 		if err != nil {
 			return err
 		}
+
 		behind, err := p.conditionAfterCursor(last, 0)
-		where, shape = "NOT ("+behind+")", p.schemaHash
+		where = "NOT (" + behind + ")"
+		shape = p.schemaHash
 		return err
 	})
 	if err != nil {
 		return "", "", fmt.Errorf("finding the last row of %s: %w", table, err)
 	}
+
 	return where, shape, nil
 }

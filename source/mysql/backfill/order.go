@@ -31,6 +31,7 @@ type keyPart struct {
 // type that the server reports.
 func (k *keyPart) chooseLiteralFormat(f *mysql.Field) {
 	k.timestamp = f.Type == mysql.MYSQL_TYPE_TIMESTAMP
+
 	switch f.Type {
 	case mysql.MYSQL_TYPE_TINY, mysql.MYSQL_TYPE_SHORT, mysql.MYSQL_TYPE_YEAR, mysql.MYSQL_TYPE_INT24, mysql.MYSQL_TYPE_LONG, mysql.MYSQL_TYPE_LONGLONG,
 		mysql.MYSQL_TYPE_BIT, mysql.MYSQL_TYPE_NEWDECIMAL, mysql.MYSQL_TYPE_FLOAT, mysql.MYSQL_TYPE_DOUBLE:
@@ -64,6 +65,7 @@ func (o sortKey) orderBySQL() string {
 			parts[i] += " DESC"
 		}
 	}
+
 	return strings.Join(parts, ", ")
 }
 
@@ -73,16 +75,19 @@ func (o sortKey) conditionAfterKey(lastKey []string) (string, error) {
 	if len(lastKey) != len(o) {
 		return "", errors.New("the table's key now has a different number of columns")
 	}
+
 	condition := ""
 	for i := range slices.Backward(o) {
 		value, err := o[i].quote(lastKey[i])
 		if err != nil {
 			return "", err
 		}
+
 		sign := ">"
 		if o[i].Descends {
 			sign = "<"
 		}
+
 		further := o[i].comparisonSQL(sign, value)
 		if condition == "" {
 			condition = further
@@ -90,6 +95,7 @@ func (o sortKey) conditionAfterKey(lastKey []string) (string, error) {
 		}
 		condition = fmt.Sprintf("%s AND (%s OR %s AND %s)", o[i].comparisonSQL(sign+"=", value), further, o[i].comparisonSQL("=", value), condition)
 	}
+
 	return condition, nil
 }
 
@@ -106,20 +112,24 @@ func (k *keyPart) comparisonSQL(sign, value string) string {
 	if !k.isEnumOrSet {
 		return column + " " + sign + " " + value
 	}
+
 	condition := fmt.Sprintf("CAST(%s AS UNSIGNED) %s %s", column, sign, value)
 	at, err := strconv.Atoi(value)
 	if k.elements == nil || err != nil {
 		return condition
 	}
+
 	fits := func(n int) bool {
 		return n == at && strings.HasSuffix(sign, "=") || n > at && sign[0] == '>' || n < at && sign[0] == '<'
 	}
+
 	var words, found []string
 	for i, word := range k.elements {
 		if fits(i + 1) {
 			words = append(words, server.QuoteText(word))
 		}
 	}
+
 	if len(words) > 0 {
 		found = append(found, column+" IN ("+strings.Join(words, ", ")+")")
 	}
@@ -129,6 +139,7 @@ func (k *keyPart) comparisonSQL(sign, value string) string {
 	if len(found) == 0 {
 		return "FALSE"
 	}
+
 	return "(" + strings.Join(found, " OR ") + ") AND " + condition
 }
 
@@ -143,6 +154,7 @@ func (p *readPlan) encodeCursor(b *rows.Buffer) (string, error) {
 		}
 		text = append(append(text, ','), url.QueryEscape(string(value))...)
 	}
+
 	return string(text), nil
 }
 
@@ -154,11 +166,13 @@ func (p *readPlan) conditionAfterCursor(last string, sessionUTCOffset time.Durat
 	if parts[0] != p.schemaHash {
 		return "", nil
 	}
+
 	for i := range parts[1:] {
 		text, err := url.QueryUnescape(parts[i+1])
 		if err != nil {
 			return "", err
 		}
+
 		const layout = time.DateTime + ".000000"
 		if at, err := time.Parse(layout, text); err == nil && i < len(p.order) && p.order[i].timestamp {
 			// Convert from UTC. A zero date fails to parse above, and needs no conversion.
@@ -166,5 +180,6 @@ func (p *readPlan) conditionAfterCursor(last string, sessionUTCOffset time.Durat
 		}
 		parts[i+1] = text
 	}
+
 	return p.order.conditionAfterKey(parts[1:])
 }

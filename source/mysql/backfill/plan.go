@@ -51,10 +51,12 @@ func (r *Reader) cachedPlan(ctx context.Context, table string) (*readPlan, error
 	if old != nil && time.Since(old.created) < planLifetime {
 		return old, nil
 	}
+
 	t, err := catalog.Load(ctx, r.Session, table)
 	if err != nil {
 		return nil, err
 	}
+
 	p, err := r.buildReadPlan(table, t)
 	// Check the user's privileges, because MariaDB hides the primary key from a user who may not
 	// read its columns. The backfill would then key its messages by another unique index, unlike
@@ -65,11 +67,16 @@ func (r *Reader) cachedPlan(ctx context.Context, table string) (*readPlan, error
 	if err != nil {
 		return nil, err
 	}
+
 	if old != nil && old.schemaHash == p.schemaHash {
 		// Keep the old plan, because callers identify the table by the pointer old.table.
-		old.created, old.total, old.nameWithForceIndex, old.nameForFilteredRead = p.created, p.total, p.nameWithForceIndex, p.nameForFilteredRead
+		old.created = p.created
+		old.total = p.total
+		old.nameWithForceIndex = p.nameWithForceIndex
+		old.nameForFilteredRead = p.nameForFilteredRead
 		return old, nil
 	}
+
 	r.plans[table] = p
 	return p, nil
 }
@@ -188,19 +195,22 @@ func (r *Reader) prepare(ctx context.Context, p *readPlan, sql string) (*client.
 	if err != nil {
 		return nil, err
 	}
+
 	if len(stmt.RawColumnFields) < len(p.selectList) {
 		return nil, fmt.Errorf("the server sent %d columns, but the query selects %d", len(stmt.RawColumnFields), len(p.selectList))
 	}
 	if sent := stmt.RawColumnFields[:len(p.selectList)]; !slices.EqualFunc(p.fields, sent, bytes.Equal) {
 		return stmt, p.buildRowDecoder(sent)
 	}
+
 	return stmt, nil
 }
 
 // buildRowDecoder builds the result decoder from the server's column definitions.
 func (p *readPlan) buildRowDecoder(columnDefinitions [][]byte) error {
 	key := slicesx.Map(p.order, func(k keyPart) int { return k.at })
-	result, fields := rows.NewSelectRowDecoder(p.table.Columns, key), make([]mysql.Field, len(columnDefinitions))
+	result := rows.NewSelectRowDecoder(p.table.Columns, key)
+	fields := make([]mysql.Field, len(columnDefinitions))
 	for i, raw := range columnDefinitions {
 		err := fields[i].Parse(raw)
 		if err == nil {
@@ -210,9 +220,12 @@ func (p *readPlan) buildRowDecoder(columnDefinitions [][]byte) error {
 			return fmt.Errorf("column %s: %w", p.selectList[i], err)
 		}
 	}
+
 	for i := range p.order {
 		p.order[i].chooseLiteralFormat(&fields[key[i]])
 	}
-	p.fields, p.result = columnDefinitions, result
+
+	p.fields = columnDefinitions
+	p.result = result
 	return nil
 }

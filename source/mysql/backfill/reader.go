@@ -49,15 +49,20 @@ func (r *Reader) Connect(ctx context.Context) error {
 	if r.Session != nil {
 		return nil
 	}
+
 	c, err := r.dial(ctx)
 	if err != nil {
 		return err
 	}
+
 	if err := c.Set(ctx, "preparing to read rows", c.SessionSettingsForSelects()...); err != nil {
 		c.Close()
 		return err
 	}
-	r.Session, r.inServerTimeZone, r.utcOffset = c, false, 0
+
+	r.Session = c
+	r.inServerTimeZone = false
+	r.utcOffset = 0
 	return nil
 }
 
@@ -81,6 +86,7 @@ func (r *Reader) Next(ctx context.Context, page source.Page, b *source.Batch) (s
 		b.Reset()
 		return progress, r.dialer.WithPipelineName(err)
 	}
+
 	err := redial.WhileBusy(ctx, r.dialer.Pin(r.Session).IsRunningQuery, func(ctx context.Context) error {
 		return r.withReadPlan(ctx, page.Table, b, func(p *readPlan) (err error) {
 			progress, err = r.readPage(ctx, p, page, b)
@@ -90,6 +96,7 @@ func (r *Reader) Next(ctx context.Context, page source.Page, b *source.Batch) (s
 	if err != nil {
 		return source.Progress{}, err
 	}
+
 	return progress, nil
 }
 
@@ -100,10 +107,12 @@ func (r *Reader) BuildRowWithZeroKey(ctx context.Context, table string, b *sourc
 		if err := r.initRowDecoder(ctx, p); err != nil {
 			return err
 		}
+
 		row, err := p.result.SampleRow(&r.buffer)
 		if err != nil {
 			return fmt.Errorf("building a sample row of %s: %w", table, err)
 		}
+
 		b.Changes = append(b.Changes, source.Change{Table: p.table, Op: kafkasync.Refreshed, New: rows.Copy(b, row), Committed: time.Now()})
 		return nil
 	})
@@ -124,15 +133,18 @@ func (r *Reader) initRowDecoder(ctx context.Context, p *readPlan) error {
 // new plan. On failure the connection is closed, because part of a result may still be in flight.
 func (r *Reader) withReadPlan(ctx context.Context, table string, b *source.Batch, read func(*readPlan) error) error {
 	b.Reset()
+
 	err := r.Connect(ctx)
 	if err != nil {
 		return r.dialer.WithPipelineName(err)
 	}
+
 	used := r.plans[table] != nil
 	p, err := r.cachedPlan(ctx, table)
 	if err == nil {
 		err = read(p)
 	}
+
 	if used && isTableAlteredError(err) {
 		b.Reset()
 		delete(r.plans, table)
@@ -140,11 +152,13 @@ func (r *Reader) withReadPlan(ctx context.Context, table string, b *source.Batch
 			err = read(p)
 		}
 	}
+
 	if err != nil {
 		b.Reset()
 		delete(r.plans, table)
 		r.disconnect()
 	}
+
 	return r.dialer.WithPipelineName(err)
 }
 
@@ -152,9 +166,11 @@ func (r *Reader) withReadPlan(ctx context.Context, table string, b *source.Batch
 // the page starts at the first row.
 func (r *Reader) readPage(ctx context.Context, p *readPlan, page source.Page, b *source.Batch) (source.Progress, error) {
 	progress := source.Progress{Last: page.After, Shape: p.schemaHash, Total: p.total}
+
 	if !ddl.HasNoStrayCloseParen(page.Where) {
 		return progress, invalidConditionFault(page.Where, errors.New("the condition has an unmatched closing parenthesis"))
 	}
+
 	if err := r.setSchemaAndTimeZone(ctx, p, page); err != nil {
 		return progress, r.classifyPageReadError(ctx, p, page, err)
 	}
@@ -165,10 +181,12 @@ func (r *Reader) readPage(ctx context.Context, p *readPlan, page source.Page, b 
 			return progress, r.classifyPageReadError(ctx, p, page, err)
 		}
 	}
+
 	after, err := p.conditionAfterCursor(page.After, r.utcOffset)
 	if err != nil {
 		return progress, fmt.Errorf("reading rows of %s after %q: %w", page.Table, page.After, err)
 	}
+
 	// If page.Where cannot use an index, select it as an extra boolean column instead of filtering
 	// by it. Each query then reads at most page.Limit rows. As a WHERE clause, a condition that
 	// matches few rows would make the server scan for minutes to fill one page.
@@ -178,14 +196,17 @@ func (r *Reader) readPage(ctx context.Context, p *readPlan, page source.Page, b 
 		if after != "" {
 			after = "(" + after + ") AND "
 		}
-		from, after = p.nameForFilteredRead, after+"("+page.Where+"\n)"
+		from = p.nameForFilteredRead
+		after = after + "(" + page.Where + "\n)"
 	} else if page.Where != "" {
 		// The line break ends a trailing comment in the condition.
 		list += ", (" + page.Where + "\n) IS TRUE"
 	}
+
 	if err = r.fetchRows(ctx, p, p.pageSQL(from, list, page.Limit, after), b, &progress); err != nil {
 		return progress, r.classifyPageReadError(ctx, p, page, err)
 	}
+
 	if progress.Read > 0 {
 		progress.Last, err = p.encodeCursor(&r.buffer)
 	}
@@ -199,19 +220,23 @@ func (r *Reader) fetchRows(ctx context.Context, p *readPlan, sql string, b *sour
 	if err != nil {
 		return err
 	}
+
 	p.result.Ahead = r.utcOffset
 	now := time.Now()
 	defer func() { progress.Took = time.Since(now) }()
+
 	return r.Session.ExecutePrepared(ctx, stmt, &r.packet, func(proxy []byte) error {
 		if b.Size() >= source.MaxBatchBytes {
 			progress.More = true
 			return nil // discard the remaining rows; the next page asks for fewer
 		}
+
 		progress.Read++
 		row, meets, err := p.result.DecodeRow(&r.buffer, proxy, stmt.ColumnNum())
 		if err != nil || !meets {
 			return err
 		}
+
 		b.Changes = append(b.Changes, source.Change{Table: p.table, Op: kafkasync.Refreshed, New: rows.Copy(b, row), Committed: now})
 		return nil
 	})
@@ -226,16 +251,18 @@ func isTableAlteredError(err error) bool {
 // classifyPageReadError returns the error for a page that could not be read. It blames page.Where
 // if the table can be read without that condition.
 func (r *Reader) classifyPageReadError(ctx context.Context, p *readPlan, page source.Page, err error) error {
-	var serverErr *mysql.MyError
-	if !errors.As(err, &serverErr) {
+	serverErr, ok := errors.AsType[*mysql.MyError](err)
+	if !ok {
 		return fmt.Errorf("reading rows of %s: %w", page.Table, err)
 	}
+
 	if server.HasErrorCode(err, mysql.ER_LOCK_WAIT_TIMEOUT) {
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: page.Table + " is locked, for example by an ALTER TABLE", Err: source.ErrLocked,
 			Fix: "kafkasync retries the read automatically. If the lock persists, end the session that holds the lock (see SHOW PROCESSLIST)",
 		}
 	}
+
 	denied := server.HasErrorCode(err, mysql.ER_TABLEACCESS_DENIED_ERROR, mysql.ER_COLUMNACCESS_DENIED_ERROR, mysql.ER_DBACCESS_DENIED_ERROR)
 	if page.Where != "" && (denied || server.FaultOf(serverErr) == nil) {
 		if _, err := r.prepare(ctx, p, p.emptyPageSQL()); err == nil {
@@ -245,10 +272,12 @@ func (r *Reader) classifyPageReadError(ctx context.Context, p *readPlan, page so
 			return invalidConditionFault(page.Where, serverErr)
 		}
 	}
+
 	if denied {
 		return faults.SQLFix(fmt.Sprintf("GRANT SELECT ON %s TO %s;", p.name, r.Session.Server.User), "").
 			ToRetryableFault(fmt.Sprintf("user %s is not allowed to read the rows of %s", r.Session.Server.Login, page.Table))
 	}
+
 	return server.Classify(serverErr, "reading rows of "+page.Table)
 }
 
@@ -294,17 +323,21 @@ func (r *Reader) FindReadableTables(ctx context.Context, tables []string) map[st
 	if r.Connect(ctx) != nil {
 		return nil
 	}
+
 	r.Session.Prefetch(ctx, tables, func(schema, table string) []string { return catalog.LoadSQL(r.Session, schema, table) })
-	pages, readable := map[string][]string{}, map[string]bool{}
+	pages := map[string][]string{}
+	readable := map[string]bool{}
 	for _, table := range tables {
 		if p, err := r.cachedPlan(ctx, table); err == nil {
 			pages[table] = []string{p.emptyPageSQL()}
 		}
 	}
+
 	r.Session.Prefetch(ctx, tables, func(schema, table string) []string { return pages[source.FullName(schema, table)] })
 	for table, sql := range pages {
 		_, err := r.Session.QueryStrings(ctx, "reading "+table, sql[0])
 		readable[table] = err == nil
 	}
+
 	return readable
 }

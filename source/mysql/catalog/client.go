@@ -33,6 +33,7 @@ func (q *Client) session(ctx context.Context) (*server.Session, error) {
 		}
 		q.current = c
 	}
+
 	return q.current, nil
 }
 
@@ -61,6 +62,7 @@ func (q *Client) DescribeWithBinlogEnd(ctx context.Context, table string) (*rows
 	if err != nil {
 		return nil, nil, err
 	}
+
 	_, info, err := Describe(ctx, c, table)
 	if err == nil && info != nil && c.MariaDB() {
 		err = addHiddenColumns(ctx, c, table, info)
@@ -68,10 +70,12 @@ func (q *Client) DescribeWithBinlogEnd(ctx context.Context, table string) (*rows
 	if err != nil {
 		return nil, nil, err
 	}
+
 	if c.MariaDB() { // MariaDB blocks SHOW MASTER STATUS while a commit waits for a replica.
 		at, err := c.CurrentPosition(ctx)
 		return info, &binlog.TransactionEnd{At: at}, err
 	}
+
 	file, offset, err := c.BinlogEnd(ctx)
 	if server.IsMissingPrivilege(err) {
 		return info, nil, nil
@@ -203,21 +207,26 @@ func (q *Client) probeTablesForRows(ctx context.Context, tables []string, limit 
 	if len(tables) == 0 {
 		return nil
 	}
+
 	c, err := q.Server.Connect(ctx)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
+
 	const operation = "checking whether a table has rows"
 	if err := c.Exec(ctx, operation, "SET lock_wait_timeout = 1"); err != nil {
 		return err
 	}
+
 	limited, cancel := context.WithTimeout(ctx, server.QueryTimeout)
 	defer cancel()
+
 	probe := func(schema, name string) []string {
 		return []string{fmt.Sprintf("SELECT 1 FROM %s LIMIT %d", server.QuoteTable(schema, name), limit)}
 	}
 	c.Prefetch(limited, tables, probe)
+
 	for _, table := range tables {
 		rows, err := c.QueryStrings(limited, operation, probe(source.SplitName(table))[0])
 		switch {
@@ -228,6 +237,7 @@ func (q *Client) probeTablesForRows(ctx context.Context, tables []string, limit 
 		}
 		result(table, len(rows), err)
 	}
+
 	return nil
 }
 
@@ -239,11 +249,14 @@ func (q *Client) DescribeSideEffects(ctx context.Context, selector source.Select
 	if schema == "mysql" { // tables of this schema cannot have triggers
 		return "", nil
 	}
+
 	c, err := q.session(ctx)
 	if err != nil {
 		return "", err
 	}
-	in, is := server.QuoteText(schema), server.QuoteText(name)
+
+	in := server.QuoteText(schema)
+	is := server.QuoteText(name)
 	operation := "checking which other tables a change of " + table + " affects"
 	rows, err := c.QueryStrings(ctx, operation, fmt.Sprintf(`SELECT TABLE_TYPE,
 		(SELECT COUNT(*) FROM information_schema.TRIGGERS WHERE EVENT_OBJECT_SCHEMA = %[1]s AND EVENT_OBJECT_TABLE = %[2]s),
@@ -255,6 +268,7 @@ func (q *Client) DescribeSideEffects(ctx context.Context, selector source.Select
 	if err != nil {
 		return "", err
 	}
+
 	switch {
 	case len(rows) == 0 && usesTempTables:
 		return "", nil
@@ -269,6 +283,7 @@ func (q *Client) DescribeSideEffects(ctx context.Context, selector source.Select
 	case c.MariaDB(): // MariaDB never logs cascaded changes
 		return "", nil
 	}
+
 	links, err := c.QueryStrings(ctx, operation, fmt.Sprintf(`SELECT CONSTRAINT_SCHEMA, TABLE_NAME FROM information_schema.REFERENTIAL_CONSTRAINTS
 		WHERE UNIQUE_CONSTRAINT_SCHEMA = %s AND REFERENCED_TABLE_NAME = %s AND (DELETE_RULE NOT IN ('RESTRICT', 'NO ACTION') OR UPDATE_RULE NOT IN ('RESTRICT', 'NO ACTION'))`, in, is))
 	for _, link := range links {
@@ -276,5 +291,6 @@ func (q *Client) DescribeSideEffects(ctx context.Context, selector source.Select
 			return "a foreign key cascades changes from " + table + " to " + child, nil
 		}
 	}
+
 	return "", err
 }

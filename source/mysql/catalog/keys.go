@@ -140,16 +140,19 @@ func firstIndexInServerOrder(ctx context.Context, c *server.Session, table strin
 	if len(names) == 1 {
 		return names[0], nil
 	}
+
 	rows, err := c.QueryStrings(ctx, "listing the indexes of "+table, "SHOW INDEX FROM "+table)
 	if err != nil && !server.HasErrorCode(err, mysql.ER_NO_SUCH_TABLE) {
 		return "", err
 	}
+
 	const name = 2
 	for _, row := range rows {
 		if slices.Contains(names, row[name]) {
 			return row[name], nil
 		}
 	}
+
 	return names[0], nil // the table was just dropped
 }
 

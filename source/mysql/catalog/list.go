@@ -78,11 +78,13 @@ func CapturedNames(ctx context.Context, c *server.Session, selector source.Selec
 	if err != nil {
 		return nil, err
 	}
+
 	names := make([]string, 0, len(rows))
 	for _, row := range rows {
 		if name := source.FullName(row[0], row[1]); selector.Captures(name) {
 			names = append(names, name)
 		}
 	}
+
 	return names, nil
 }

@@ -255,8 +255,11 @@ func Where(schema, table string) string {
 // table.
 func InvalidRuleFault(table string, err error) error {
 	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: "the rows of " + table + " cannot be read", Err: err, Fix: "correct the rule for " + table}
-	if known := (*kafkasync.Fault)(nil); errors.As(err, &known) && known.Fix != "" {
-		fault.What, fault.Err, fault.Fix = fault.What+": "+known.What, known.Err, known.Fix
+	if known, ok := errors.AsType[*kafkasync.Fault](err); ok && known.Fix != "" {
+		fault.What = fault.What + ": " + known.What
+		fault.Err = known.Err
+		fault.Fix = known.Fix
 	}
+
 	return fault
 }

@@ -34,10 +34,14 @@ func newCommitVisibilityCheck(commits []source.Commit) documents.VisibilityCheck
 	if len(w.commits) == 0 {
 		return nil
 	}
+
 	return func(ctx context.Context, c *documentConn) (documents.Visibility, error) {
 		if identity := c.session.Server.Identity; identity != w.server {
-			w.server, w.waits, w.end = identity, nil, nil
+			w.server = identity
+			w.waits = nil
+			w.end = nil
 		}
+
 		switch {
 		case c.session.MariaDB():
 			return w.pollVisibilityOnMariaDB(ctx, c.session)
@@ -57,6 +61,7 @@ func (w *commitWatch) pollVisibilityByGTID(ctx context.Context, c *server.Sessio
 	if err != nil {
 		return a, err
 	}
+
 	for _, commit := range w.commits {
 		if id, err := gtid.ParseSet(commit.Pos); err == nil && !done.Set.Contains(id) {
 			// The server has not committed this GTID. Positions that do not parse are ignored: they
@@ -67,10 +72,12 @@ func (w *commitWatch) pollVisibilityByGTID(ctx context.Context, c *server.Sessio
 	if len(a.Lacked) == 0 {
 		return a, nil
 	}
+
 	committing, err := c.QueryCommittingGTIDs(ctx)
 	a.Running = slices.ContainsFunc(a.Lacked, func(commit source.Commit) bool {
 		return slices.ContainsFunc(committing, func(id string) bool { return strings.HasPrefix(id, commit.Pos+"#") })
 	})
+
 	return a, err
 }
 
@@ -82,6 +89,7 @@ func (w *commitWatch) pollVisibilityWithoutGTIDs(ctx context.Context, c *server.
 	if err != nil {
 		return documents.Visibility{}, err
 	}
+
 	if w.waits == nil {
 		w.waits = &now
 	}
@@ -97,10 +105,13 @@ func (w *commitWatch) pollVisibilityOnMariaDB(ctx context.Context, c *server.Ses
 	if err != nil {
 		return a, err
 	}
+
 	stuck := now.Waiting > 0 && (w.waits == nil || now.Ended == w.waits.Ended)
-	if w.waits = &now; stuck {
+	w.waits = &now
+	if stuck {
 		return documents.Visibility{Running: true}, nil
 	}
+
 	_, history, replicated, err := c.MissingGTIDs(ctx, gtid.MariaPosition{})
 	if err != nil {
 		return a, err
@@ -110,6 +121,7 @@ func (w *commitWatch) pollVisibilityOnMariaDB(ctx context.Context, c *server.Ses
 			a.Lacked = append(a.Lacked, commit)
 		}
 	}
+
 	if w.end == nil {
 		file, at, err := c.BinlogEnd(ctx)
 		if err != nil {
@@ -117,6 +129,7 @@ func (w *commitWatch) pollVisibilityOnMariaDB(ctx context.Context, c *server.Ses
 		}
 		w.end = &binlog.TransactionEnd{At: binlog.Position{Kind: binlog.KindMariaDB}, File: file, Offset: at}
 	}
+
 	done, err := c.QueryLastCommittedPosition(ctx)
 	a.Running = !done.Includes(w.end)
 	return a, err

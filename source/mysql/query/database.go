@@ -89,10 +89,12 @@ func (c *documentConn) setUp(ctx context.Context, checkpoint source.Position) er
 		}
 		return err
 	}
+
 	own := fmt.Sprintf("max_execution_time = %d", documents.Timeout.Milliseconds())
 	if c.session.MariaDB() {
 		// MariaDB would turn a long IN list into a subquery, and might then scan the whole table.
 		own = fmt.Sprintf("max_statement_time = %g, in_predicate_conversion_threshold = 0", documents.Timeout.Seconds())
+
 		// The GTIDs of another member would not show whether a commit is visible on this one.
 		if r, err := c.session.QueryRole(ctx); err != nil {
 			return err
@@ -100,10 +102,9 @@ func (c *documentConn) setUp(ctx context.Context, checkpoint source.Position) er
 			own += ", " + causalReads
 		}
 	}
-	if err := c.session.Set(ctx, "preparing to load documents", append(c.session.SessionSettingsForSelects(), "SESSION "+groupConcatSetting+", "+sqlToSetSQLMode()+", "+own)...); err != nil {
-		return err
-	}
-	return nil
+
+	settings := append(c.session.SessionSettingsForSelects(), "SESSION "+groupConcatSetting+", "+sqlToSetSQLMode()+", "+own)
+	return c.session.Set(ctx, "preparing to load documents", settings...)
 }
 
 // IsPrimaryFor implements documents.Conn. It recognizes a former primary by either of two signs:
@@ -112,6 +113,7 @@ func (c *documentConn) IsPrimaryFor(ctx context.Context, checkpoint source.Posit
 	if checkpoint == "" {
 		return true, nil
 	}
+
 	at, err := binlog.ParsePosition(checkpoint)
 	switch {
 	case err != nil:
@@ -126,6 +128,7 @@ func (c *documentConn) IsPrimaryFor(ctx context.Context, checkpoint source.Posit
 			return false, err
 		}
 	}
+
 	return c.session.BinlogContains(ctx, at)
 }
 
@@ -144,6 +147,7 @@ func (c *documentConn) sampleKeys(ctx context.Context, table string, limit int) 
 	for _, row := range b.Changes {
 		keys = append(keys, row.New)
 	}
+
 	return keys, err
 }
 
@@ -162,11 +166,13 @@ func (db *Database) LatestCommit(ctx context.Context, checkpoint source.Position
 	if err != nil {
 		return binlog.Position{}, err
 	}
+
 	if err := db.dialer.RequireChanges(c.Server.Host, r); err != nil && len(db.dialer.Hosts) > 1 {
 		return binlog.Position{}, redial.OtherServer(err) // the pipeline is about to leave this server
 	} else if err != nil {
 		return binlog.Position{}, err
 	}
+
 	if from := streamServer(); r.Galera.On && from != nil && from.Server.Identity != c.Server.Identity {
 		// Each member of a Galera cluster has GTIDs that the others never get.
 		if c, err = from.Connect(ctx); err != nil {
@@ -174,11 +180,13 @@ func (db *Database) LatestCommit(ctx context.Context, checkpoint source.Position
 		}
 		defer c.Close()
 	}
+
 	if r.Galera.On {
 		if err := c.Exec(ctx, "waiting for the commits of other members", "SET "+causalReads); err != nil {
 			return binlog.Position{}, err
 		}
 	}
+
 	return c.CurrentPosition(ctx)
 }
 

@@ -15,6 +15,7 @@ func equivalentPostgresType(f *mysql.Field, as source.JSONFormat) string {
 	if as == source.JSON {
 		return "jsonb"
 	}
+
 	if t := wireTypeOf(f); t != sentInteger {
 		// TIME maps to interval, because it ranges from -838 to 838 hours.
 		return map[wireType]string{
@@ -22,6 +23,7 @@ func equivalentPostgresType(f *mysql.Field, as source.JSONFormat) string {
 			sentTime: "interval", sentDatetime: "timestamp without time zone", sentTimestamp: "timestamp with time zone",
 		}[t]
 	}
+
 	const maxSignedBits = 63
 	switch unsigned := f.Flag&mysql.UNSIGNED_FLAG != 0; {
 	case f.Type == mysql.MYSQL_TYPE_TINY, f.Type == mysql.MYSQL_TYPE_YEAR, f.Type == mysql.MYSQL_TYPE_SHORT && !unsigned:
@@ -31,6 +33,7 @@ func equivalentPostgresType(f *mysql.Field, as source.JSONFormat) string {
 	case f.Type == mysql.MYSQL_TYPE_LONGLONG && unsigned, f.Type == mysql.MYSQL_TYPE_BIT && f.ColumnLength > maxSignedBits:
 		return "numeric"
 	}
+
 	return "bigint"
 }
 
@@ -47,7 +50,9 @@ func (s *documentStatement) fieldsInPostgresFormat() []source.Field {
 		case f.Value.Kind == source.Binary:
 			value.Bytes = hex.AppendEncode([]byte(`\x`), value.Bytes)
 		}
+
 		fields[i] = source.Field{Name: f.Name, Value: value}
 	}
+
 	return fields
 }

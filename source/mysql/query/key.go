@@ -32,6 +32,7 @@ const (
 
 func wireTypeOf(f *mysql.Field) wireType {
 	const binaryCharset = 63
+
 	switch f.Type {
 	case mysql.MYSQL_TYPE_TINY, mysql.MYSQL_TYPE_SHORT, mysql.MYSQL_TYPE_YEAR, mysql.MYSQL_TYPE_INT24, mysql.MYSQL_TYPE_LONG, mysql.MYSQL_TYPE_LONGLONG, mysql.MYSQL_TYPE_BIT:
 		return sentInteger
@@ -52,6 +53,7 @@ func wireTypeOf(f *mysql.Field) wireType {
 	case mysql.MYSQL_TYPE_JSON:
 		return sentText
 	}
+
 	if f.Charset == binaryCharset && f.Flag&(mysql.ENUM_FLAG|mysql.SET_FLAG) == 0 {
 		return sentBinary
 	}
@@ -79,27 +81,33 @@ func (t wireType) appendLiteral(dst, value []byte) ([]byte, error) {
 		return append(hex.AppendEncode(append(dst, "_utf8mb4 X'"...), value), '\''), nil
 	case sentBinary:
 		return append(hex.AppendEncode(append(dst, "_binary X'"...), value), '\''), nil
+
 	case sentInteger, sentDecimal:
 		if !decimalNumber.Match(value) {
 			return dst, fmt.Errorf("%.100q is not a number", value)
 		}
 		return append(dst, value...), nil
+
 	case sentFloat, sentDouble:
 		bits := 64
 		if t == sentFloat {
 			bits = 32 // the server widens a FLOAT to a DOUBLE to compare it
 		}
+
 		f, err := strconv.ParseFloat(string(value), bits)
 		if err != nil || bytes.ContainsAny(value, "NI") {
 			// The servers have neither NaN nor Infinity.
 			return dst, fmt.Errorf("%.100q is not a number", value)
 		}
 		return strconv.AppendFloat(dst, f, 'e', -1, 64), nil
+
 	default:
 		if len(value) == 0 || len(bytes.Trim(value, "0123456789-:. TZ")) > 0 {
 			return dst, fmt.Errorf("%.100q is not a date or time", value)
 		}
-		return append(append(append(dst, '\''), bytes.Replace(bytes.TrimSuffix(value, []byte("Z")), []byte("T"), []byte(" "), 1)...), '\''), nil
+
+		text := bytes.Replace(bytes.TrimSuffix(value, []byte("Z")), []byte("T"), []byte(" "), 1)
+		return fmt.Appendf(dst, "'%s'", text), nil
 	}
 }
 
@@ -115,17 +123,22 @@ type keyIndex struct {
 func newKeyIndex(keys []documents.Key) *keyIndex {
 	x := &keyIndex{last: make(map[string]int, len(keys)), prevDuplicate: make([]int, len(keys))}
 	ends := make([]int, len(keys))
+
 	for n, key := range keys {
 		for _, v := range key {
 			x.appendKeyColumn(v)
 		}
 		ends[n] = len(x.buffer)
 	}
-	all, from := string(x.buffer), 0
+
+	all := string(x.buffer)
+	from := 0
 	for n, to := range ends {
 		x.prevDuplicate[n] = x.find(x.buffer[from:to])
-		x.last[all[from:to]], from = n, to
+		x.last[all[from:to]] = n
+		from = to
 	}
+
 	return x
 }
 

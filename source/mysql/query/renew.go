@@ -19,6 +19,7 @@ func (c *documentConn) tableVersion(ctx context.Context, table string) (string, 
 	rows, err := c.session.QueryStrings(ctx, "reading the definition of "+table,
 		"SELECT HEX(COLUMN_NAME), HEX(COLUMN_TYPE), HEX(EXTRA), HEX(IS_NULLABLE) FROM information_schema.COLUMNS"+where+
 			" UNION ALL SELECT HEX(COLUMN_NAME), HEX(INDEX_NAME), HEX(SEQ_IN_INDEX), HEX(SUB_PART) FROM information_schema.STATISTICS"+where+" AND NON_UNIQUE = 0")
+
 	slices.SortFunc(rows, slices.Compare)
 	return fmt.Sprint(rows), err
 }
@@ -30,13 +31,16 @@ func (s *documentStatement) Renew(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	columns, err := s.resultColumns(ctx, s.query)
 	if err != nil {
 		return s.classifyError(err)
 	}
+
 	if version != s.tableVersion || !slices.EqualFunc(columns, s.bare, func(a, b mysql.Field) bool { return bytes.Equal(a.Data, b.Data) }) {
 		return documents.ErrOutdated
 	}
+
 	s.fields = nil
 	return s.classifyError(s.detectJSONAndDecimalColumns(ctx))
 }

@@ -18,6 +18,7 @@ func (db *Database) readReplicaCallbacks() *documents.Replica[*documentConn] {
 	if open == nil {
 		return nil
 	}
+
 	return &documents.Replica[*documentConn]{
 		Connect: func(ctx context.Context) (*documentConn, error) {
 			replica, err := open()
@@ -26,7 +27,9 @@ func (db *Database) readReplicaCallbacks() *documents.Replica[*documentConn] {
 			}
 			return NewDatabase(replica, db.selector).connectForDocuments(ctx, "")
 		},
-		Mark: (*documentConn).primaryPosition, Replayed: (*documentConn).replicaPosition, Contains: (*documentConn).binlogContainsPosition,
+		Mark:        (*documentConn).primaryPosition,
+		Replayed:    (*documentConn).replicaPosition,
+		Contains:    (*documentConn).binlogContainsPosition,
 		DivergedFix: "point read_url at a replica of the primary that has no errant transactions (GTIDs that the primary lacks)",
 	}
 }
@@ -49,10 +52,13 @@ func (c *documentConn) replicaPosition(ctx context.Context, primaryEnd source.Po
 	if err != nil {
 		return "", false, err
 	}
-	own, variable := binlog.Position{Kind: at.Kind}, "gtid_executed"
+
+	own := binlog.Position{Kind: at.Kind}
+	variable := "gtid_executed"
 	if c.session.MariaDB() {
 		variable = "gtid_current_pos"
 	}
+
 	rows, err := c.session.QueryStrings(ctx, "reading the replica's GTIDs", "SELECT @@global."+variable)
 	switch {
 	case err != nil:
@@ -62,6 +68,7 @@ func (c *documentConn) replicaPosition(ctx context.Context, primaryEnd source.Po
 	default:
 		own.Set, err = gtid.ParseSet(rows[0][0])
 	}
+
 	return own.Encode(), own.HasReached(at), server.Classify(err, "parsing "+variable)
 }
 

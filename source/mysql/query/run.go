@@ -29,6 +29,7 @@ func (s *documentStatement) prepareInSchema(ctx context.Context, sql string) (st
 		stmt, err = conn.Prepare(sql)
 		return err
 	})
+
 	return stmt, err
 }
 
@@ -38,17 +39,29 @@ func (s *documentStatement) resultColumns(ctx context.Context, sql string) ([]my
 	if err != nil {
 		return nil, err
 	}
+
 	if stmt.ParamNum() > 0 {
 		return nil, documents.InvalidQueryFault(s.spec, -1, errors.New("the query has a parameter (?), which is not allowed. Remove the id filter, "+
 			"because kafkasync adds its own. To filter a subquery, write id IN (42 /*ids*/); kafkasync replaces 42 with the ids that it loads"))
 	}
+
+	columns, err := parseColumns(stmt)
+	if err != nil {
+		return nil, err
+	}
+
+	return columns, stmt.Close()
+}
+
+func parseColumns(stmt *client.Stmt) ([]mysql.Field, error) {
 	columns := make([]mysql.Field, len(stmt.RawColumnFields))
 	for i, raw := range stmt.RawColumnFields {
 		if err := columns[i].Parse(raw); err != nil {
 			return nil, err
 		}
 	}
-	return columns, stmt.Close()
+
+	return columns, nil
 }
 
 func fieldNames(columns []mysql.Field) []string {
@@ -61,10 +74,12 @@ func (s *documentStatement) Run(ctx context.Context, keys []documents.Key, _ []s
 	if err != nil {
 		return err
 	}
+
 	stmt, err := s.prepareInSchema(ctx, sql)
 	if err != nil {
 		return s.classifyRunError(err)
 	}
+
 	asked := newKeyIndex(keys)
 	var unusable error
 	err = s.c.session.RunOrCloseOnCancel(ctx, func() error {
@@ -73,12 +88,14 @@ func (s *documentStatement) Run(ctx context.Context, keys []documents.Key, _ []s
 				unusable = s.emitRowIfKeyRequested(row, asked, found)
 			}
 		})
+
 		_ = stmt.Close() // COM_STMT_CLOSE has no response; the next use detects a broken connection
 		return err
 	})
 	if err != nil {
 		return s.classifyRunError(err)
 	}
+
 	return unusable
 }
 
@@ -86,14 +103,18 @@ func (s *documentStatement) Run(ctx context.Context, keys []documents.Key, _ []s
 // expression's type at execution can differ from the type that was reported for the prepared
 // statement.
 func (s *documentStatement) execute(stmt *client.Stmt, each func([]source.Value)) error {
-	conn, packet := s.c.session.Conn, &s.c.packet
+	conn := s.c.session.Conn
+	packet := &s.c.packet
+
 	if err := server.SendExecute(conn, stmt); err != nil {
 		return err
 	}
+
 	result, err := s.readColumns()
 	if err != nil {
 		return err
 	}
+
 	return packet.ReadRows(conn, func(raw []byte) error {
 		row, _, err := result.DecodeRow(&s.c.buffer, raw, len(s.columns))
 		if err == nil {
@@ -106,13 +127,16 @@ func (s *documentStatement) execute(stmt *client.Stmt, each func([]source.Value)
 // readColumns reads the column definitions at the start of a result set. It fails if they no longer
 // match the query's columns.
 func (s *documentStatement) readColumns() (*rows.SelectRowDecoder, error) {
-	conn, packet := s.c.session.Conn, &s.c.packet
+	conn := s.c.session.Conn
+	packet := &s.c.packet
+
 	if err := packet.ReadPacket(conn); err != nil {
 		return nil, err
 	}
 	if n, _, _ := mysql.LengthEncodedInt(*packet); n != uint64(len(s.columns)) {
 		return nil, rows.ErrAltered
 	}
+
 	result := rows.NewSelectRowDecoder(fieldNames(s.columns), nil)
 	for i := range s.columns {
 		var f mysql.Field
@@ -122,7 +146,9 @@ func (s *documentStatement) readColumns() (*rows.SelectRowDecoder, error) {
 		if err := f.Parse([]byte(*packet)); err != nil {
 			return nil, err
 		}
-		was, dataType := &s.columns[i], "text"
+
+		was := &s.columns[i]
+		dataType := "text"
 		switch {
 		case string(f.Name) != string(was.Name), wireTypeOf(&f) != wireTypeOf(was), (f.Type == mysql.MYSQL_TYPE_JSON) != (was.Type == mysql.MYSQL_TYPE_JSON):
 			return nil, rows.ErrAltered
@@ -133,12 +159,14 @@ func (s *documentStatement) readColumns() (*rows.SelectRowDecoder, error) {
 		case f.Flag&(mysql.ENUM_FLAG|mysql.SET_FLAG) != 0:
 			dataType = "enum"
 		}
+
 		const maxDigits = 6 // fractional seconds; an expression may report more
 		f.Decimal = min(f.Decimal, maxDigits)
 		if err := result.AddColumn(&f, dataType); err != nil {
 			return nil, fmt.Errorf("column %s: %w", f.Name, err)
 		}
 	}
+
 	return result, nil
 }
 
@@ -152,24 +180,30 @@ func (s *documentStatement) emitRowIfKeyRequested(row []source.Value, asked *key
 		}
 		asked.appendKeyColumn(row[at])
 	}
+
 	n := asked.find(asked.buffer)
 	if n < 0 {
 		return nil
 	}
+
 	for i := range s.fields {
 		f := &s.fields[i]
-		if f.Value = row[i]; f.As == source.JSON && f.Value.Kind != source.Null && s.c.session.MariaDB() && !json.Valid(f.Value.Bytes) {
+		f.Value = row[i]
+		if f.As == source.JSON && f.Value.Kind != source.Null && s.c.session.MariaDB() && !json.Valid(f.Value.Bytes) {
 			// MariaDB accepts text as JSON that other parsers reject.
 			return &documents.RowError{Err: fmt.Errorf("column %s does not contain valid JSON", f.Name)}
 		}
 	}
+
 	fields := s.fields
 	if s.spec.Exact {
 		fields = s.fieldsInPostgresFormat()
 	}
+
 	for ; n >= 0; n = asked.prevDuplicate[n] {
 		found(n, fields)
 	}
+
 	return nil
 }
 
@@ -199,6 +233,7 @@ func (s *documentStatement) classifyRunError(err error) error {
 			mysql.ER_OUT_OF_SORTMEMORY, mysql.ER_REGEXP_ERROR, erInvalidValue, erCannotConvert, erImpossibleCharset):
 		return &documents.RowError{Err: serverMessage{serverErr}}
 	}
+
 	return s.classifyError(err)
 }
 
@@ -219,6 +254,7 @@ func (s *documentStatement) classifyError(err error) error {
 	case errors.As(err, &serverErr) && isQueryError(serverErr):
 		return documents.InvalidQueryFault(s.spec, -1, serverMessage{serverErr})
 	}
+
 	return server.Classify(err, "loading documents of "+s.spec.Table)
 }
 
@@ -245,11 +281,13 @@ func errorOffset(serverErr *mysql.MyError, query string) int {
 		}
 		return strings.Index(query, near[1])
 	}
+
 	if column := unknownColumn.FindStringSubmatch(serverErr.Message); column != nil {
 		if found := regexp.MustCompile(`\b`+regexp.QuoteMeta(strings.ToValidUTF8(column[1], ""))+`\b`).FindAllStringIndex(query, 2); len(found) == 1 {
 			return found[0][0]
 		}
 	}
+
 	return -1
 }
 

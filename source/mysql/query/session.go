@@ -32,6 +32,7 @@ func sqlToSetSQLMode() string {
 	} {
 		modes = append(modes, fmt.Sprintf("IF(FIND_IN_SET('%[1]s', @@global.sql_mode), '%[1]s', NULL)", mode))
 	}
+
 	return "sql_mode = CONCAT_WS(',', " + strings.Join(modes, ", ") + ")"
 }
 
@@ -45,6 +46,7 @@ func (c *documentConn) OverriddenSettings(ctx context.Context) ([]documents.Over
 	if err != nil {
 		return nil, err
 	}
+
 	row := rows[0]
 	all := []documents.OverriddenSetting{{
 		Name: "sql_mode", Value: row[0], Default: row[1],
@@ -52,10 +54,15 @@ func (c *documentConn) OverriddenSettings(ctx context.Context) ([]documents.Over
 	}}
 	if row[4] != "1" {
 		all = append(all, documents.OverriddenSetting{
-			Name: "time_zone", Value: row[2], Default: row[3], Trials: []string{"+13:00", "-12:00"}, Formats: []source.BaseType{source.TypeTimestamp},
-			Fix: "name the time zone in the query, as in DATE(CONVERT_TZ(created_at, @@session.time_zone, 'Europe/Berlin'))",
+			Name:    "time_zone",
+			Value:   row[2],
+			Default: row[3],
+			Trials:  []string{"+13:00", "-12:00"},
+			Formats: []source.BaseType{source.TypeTimestamp},
+			Fix:     "name the time zone in the query, as in DATE(CONVERT_TZ(created_at, @@session.time_zone, 'Europe/Berlin'))",
 		})
 	}
+
 	return all, nil
 }
 
@@ -68,14 +75,20 @@ func (c *documentConn) Set(ctx context.Context, name, value string) error {
 func (s *documentStatement) Columns() []source.ResultColumn {
 	columns := make([]source.ResultColumn, len(s.columns))
 	for i, f := range s.fields {
-		columns[i] = source.ResultColumn{Name: f.Name, Key: slices.Contains(s.keyIndexes, i), Spatial: !s.spec.Exact && s.columns[i].Type == mysql.MYSQL_TYPE_GEOMETRY}
+		columns[i] = source.ResultColumn{
+			Name:    f.Name,
+			Key:     slices.Contains(s.keyIndexes, i),
+			Spatial: !s.spec.Exact && s.columns[i].Type == mysql.MYSQL_TYPE_GEOMETRY,
+		}
 		if f.As != source.JSON {
 			columns[i].Type = resultType(&s.columns[i])
 		}
 		if s.spec.Exact {
-			columns[i].SQLType, columns[i].KeyOrder = equivalentPostgresType(&s.columns[i], f.As), slices.Index(s.keyIndexes, i)+1
+			columns[i].SQLType = equivalentPostgresType(&s.columns[i], f.As)
+			columns[i].KeyOrder = slices.Index(s.keyIndexes, i) + 1
 		}
 	}
+
 	return columns
 }
 
@@ -96,16 +109,20 @@ func resultType(f *mysql.Field) source.BaseType {
 // QueryValue supports source.Pool. The session is read-only.
 func (c *documentConn) QueryValue(ctx context.Context, sql string) (string, error) {
 	const doing = "running the statement"
+
 	// The client buffers a whole result. After an error the connection is closed, limit and all.
 	if err := c.session.Exec(ctx, doing, "SET SESSION sql_select_limit = 1"); err != nil {
 		return "", err
 	}
+
 	rows, err := c.session.QueryStrings(ctx, doing, sql)
 	if err != nil {
 		return "", err
 	}
+
 	if err := c.session.Exec(ctx, doing, "SET SESSION sql_select_limit = 18446744073709551615"); err != nil || len(rows) == 0 {
 		return "", err
 	}
+
 	return rows[0][0], nil
 }

@@ -50,17 +50,21 @@ func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*d
 	if err != nil {
 		return nil, err
 	}
+
 	t, err := catalog.Load(ctx, c.session, q.Table)
 	if err != nil {
 		return nil, err
 	}
+
 	s := &documentStatement{c: c, spec: q, schema: t.Schema, tableVersion: version}
 	if s.key, err = c.keys.WantedColumns(q.Table, t.ColumnNames(), t.Key()); err != nil {
 		return nil, catalog.InvalidRuleFault(q.Table, err)
 	}
+
 	if err := s.resolveResultColumns(ctx, t.QuotedName()); err != nil {
 		return nil, s.classifyError(err)
 	}
+
 	return s, nil
 }
 
@@ -71,6 +75,7 @@ func (s *documentStatement) resolveResultColumns(ctx context.Context, table stri
 	if err != nil {
 		return err
 	}
+
 	q := s.spec
 	if q.SQL == "" {
 		if q.SQL, err = s.wholeRowQuerySQL(ctx, table); err != nil {
@@ -81,28 +86,33 @@ func (s *documentStatement) resolveResultColumns(ctx context.Context, table stri
 		return err
 	}
 	s.query = s.text.SQL
+
 	// Prepare the bare query first, so that an error's text and offset refer to the user's SQL.
 	alone, err := s.resultColumns(ctx, s.query)
-	if serverErr := (*mysql.MyError)(nil); errors.As(err, &serverErr) && isQueryError(serverErr) {
+	if serverErr, ok := errors.AsType[*mysql.MyError](err); ok && isQueryError(serverErr) {
 		return documents.InvalidQueryFault(s.spec, errorOffset(serverErr, s.query), serverMessage{serverErr})
 	} else if err != nil {
 		return err
 	}
 	s.bare = alone
+
 	if s.keyIndexes, err = documents.KeyColumnIndexes(s.spec, fieldNames(alone), s.key); err != nil {
 		return err
 	}
 	if s.columns, err = s.resultColumns(ctx, "SELECT * FROM ("+s.query+") q"); err != nil {
 		return err
 	}
+
 	for i := range own {
-		if s.types = append(s.types, wireTypeOf(&own[i])); s.types[i] != wireTypeOf(&s.columns[s.keyIndexes[i]]) {
+		s.types = append(s.types, wireTypeOf(&own[i]))
+		if s.types[i] != wireTypeOf(&s.columns[s.keyIndexes[i]]) {
 			return documents.KeyTypeChangedFault(s.spec, s.key[i])
 		}
 		if !isSameTableColumn(&own[i], &alone[s.keyIndexes[i]]) {
 			s.scope.KeysSQL = keysSQL
 		}
 	}
+
 	return s.detectJSONAndDecimalColumns(ctx)
 }
 
@@ -121,6 +131,7 @@ func (s *documentStatement) MainTableFilter() documents.MainTableFilter { return
 func (s *documentStatement) wholeRowQuerySQL(ctx context.Context, table string) (string, error) {
 	visible, err := s.resultColumns(ctx, "SELECT * FROM "+table)
 	hidden := slices.DeleteFunc(slices.Clone(s.key), func(name string) bool { return slices.Contains(fieldNames(visible), name) })
+
 	return "SELECT " + strings.Join(append([]string{"*"}, server.QuoteNames(hidden)...), ", ") + " FROM " + table, err
 }
 
@@ -135,6 +146,7 @@ func (s *documentStatement) wholeRowQuerySQL(ctx context.Context, table string) 
 func (s *documentStatement) detectJSONAndDecimalColumns(ctx context.Context) error {
 	var texts []int
 	var questions []string
+
 	for i := range s.columns {
 		f := &s.columns[i]
 		field := source.Field{Name: string(f.Name)}
@@ -144,13 +156,16 @@ func (s *documentStatement) detectJSONAndDecimalColumns(ctx context.Context) err
 		case f.Type == mysql.MYSQL_TYPE_NEWDECIMAL:
 			field.As = source.Decimal
 		case s.c.session.MariaDB() && wireTypeOf(f) == sentText && f.Type != mysql.MYSQL_TYPE_STRING:
-			texts, questions = append(texts, i), append(questions, "CHAR_LENGTH(JSON_ARRAY(COALESCE(q."+server.QuoteName(field.Name)+", JSON_COMPACT('1')))) = 3")
+			texts = append(texts, i)
+			questions = append(questions, "CHAR_LENGTH(JSON_ARRAY(COALESCE(q."+server.QuoteName(field.Name)+", JSON_COMPACT('1')))) = 3")
 		}
 		s.fields = append(s.fields, field)
 	}
+
 	if len(texts) == 0 {
 		return nil
 	}
+
 	// Use a NULL key: with a real key, the server would read the row while planning the query.
 	none := "(NULL" + strings.Repeat(", NULL", len(s.key)-1) + ")"
 	rows, err := s.c.session.QueryStrings(ctx, "checking which columns contain JSON",
@@ -158,11 +173,13 @@ func (s *documentStatement) detectJSONAndDecimalColumns(ctx context.Context) err
 	if err != nil {
 		return err
 	}
+
 	for n, i := range texts {
 		if rows[0][n] == "1" {
 			s.fields[i].As = source.JSON
 		}
 	}
+
 	return nil
 }
 
@@ -180,19 +197,23 @@ func (s *documentStatement) sqlForKeys(keys []documents.Key) (string, error) {
 	if single {
 		keys = []documents.Key{keys[0], keys[0]}
 	}
+
 	if len(s.key) > 1 {
 		return s.sqlForCompositeKeys(keys, single)
 	}
+
 	var list []byte
 	for n, key := range keys {
 		if n > 0 {
 			list = append(list, ',')
 		}
+
 		var err error
 		if list, err = s.types[0].appendLiteral(list, key[0].Bytes); err != nil {
 			return "", &documents.RowError{Err: err}
 		}
 	}
+
 	return s.filteredQuerySQL(string(list), "q."+server.QuoteName(s.key[0])+" IN ("+string(list)+")"), nil
 }
 
@@ -201,26 +222,36 @@ func (s *documentStatement) sqlForKeys(keys []documents.Key) (string, error) {
 func (s *documentStatement) sqlForCompositeKeys(keys []documents.Key, single bool) (string, error) {
 	columns := server.QuoteNames(s.key)
 	var list, where, literal []byte
+
 	for n, key := range keys {
 		if n > 0 {
-			list, where = append(list, ','), append(where, " OR "...)
+			list = append(list, ',')
+			where = append(where, " OR "...)
 		}
-		open, and := "(", "q."
+
+		open := "("
+		and := "q."
 		for i, v := range key {
 			var err error
 			if literal, err = s.types[i].appendLiteral(literal[:0], v.Bytes); err != nil {
 				return "", &documents.RowError{Err: err}
 			}
+
 			list = append(append(list, open...), literal...)
-			if where = append(append(where, and...), columns[i]...); single {
+
+			where = append(append(where, and...), columns[i]...)
+			if single {
 				where = fmt.Appendf(where, " IN (%s,%[1]s)", literal)
 			} else {
 				where = append(append(where, '='), literal...)
 			}
-			open, and = ",", " AND q."
+			open = ","
+			and = " AND q."
 		}
+
 		list = append(list, ')')
 	}
+
 	return s.filteredQuerySQL(string(list), string(where)), nil
 }
 

@@ -38,6 +38,7 @@ func (s traceSession) AnalyzeDependencies(ctx context.Context, q source.Query) (
 		if err != nil {
 			return err
 		}
+
 		statement, err := c.prepareStatement(ctx, q)
 		if err != nil {
 			root, unknown := tables.Relation(ctx, []string{schema, name})
@@ -49,12 +50,14 @@ func (s traceSession) AnalyzeDependencies(ctx context.Context, q source.Query) (
 			}
 			return err
 		}
+
 		plan, err := tables.explainDocumentQuery(ctx, statement)
 		if err == nil {
 			t, err = trace.Analyze(ctx, tables, trace.Input{Dialect: tables.dialect, Table: q.Table, Key: statement.key, SQL: statement.query, Plan: plan})
 		}
 		return err
 	})
+
 	return t, err
 }
 
@@ -66,11 +69,13 @@ func (c *traceCatalog) explainDocumentQuery(ctx context.Context, s *documentStat
 	if err != nil || len(keys) == 0 {
 		return nil, err
 	}
+
 	for _, n := range []int{1, len(keys)} {
 		sql, err := s.sqlForKeys(keys[:n])
 		if err != nil {
 			return nil, err
 		}
+
 		plan, err := c.explainTableAccesses(ctx, sql)
 		if errors.Is(err, source.ErrLookupFailed) {
 			// Return the plans so far. EXPLAIN fails if the user may not see a view, or if the
@@ -81,6 +86,7 @@ func (c *traceCatalog) explainDocumentQuery(ctx context.Context, s *documentStat
 		}
 		all = append(all, plan...)
 	}
+
 	return all, nil
 }
 
@@ -96,10 +102,12 @@ func (c *traceCatalog) explainTableAccesses(ctx context.Context, sql string) ([]
 	if c.session.MariaDB() {
 		explain = "EXPLAIN "
 	}
+
 	result, err := c.session.QueryResult(ctx, tracing, explain+sql)
 	if err != nil {
 		return nil, classifyLookupError(err)
 	}
+
 	plan := make([]trace.Access, result.RowNumber())
 	for i := range plan {
 		alias, aliasErr := result.GetStringByName(i, "table")
@@ -109,14 +117,17 @@ func (c *traceCatalog) explainTableAccesses(ctx context.Context, sql string) ([]
 		if err := errors.Join(aliasErr, accessErr, rowsErr, refErr); err != nil {
 			return nil, fmt.Errorf("%s: reading a plan: %w", tracing, err)
 		}
+
 		n, _ := strconv.ParseInt(rows, 10, 64) // NULL where no table is read
-		switch plan[i].Alias = strings.Clone(alias); {
+		plan[i].Alias = strings.Clone(alias)
+		switch {
 		case access == "ALL" || access == "index" || access == "range":
 			plan[i].Scanned = n
 		case strings.ReplaceAll(ref, "const,", "") == "const":
 			plan[i].Matched = n
 		}
 	}
+
 	return plan, nil
 }
 
@@ -146,13 +157,16 @@ func jsonTableColumnSQL(sqlType, name string) (columnType, value string) {
 	if digits, ok := strings.CutPrefix(sqlType, passedHex); ok {
 		return digits + " CHARACTER SET ascii", "UNHEX(" + name + ")"
 	}
+
 	if precision, ok := strings.CutPrefix(sqlType, passedTimestamp); ok {
 		// COALESCE keeps a zero date, for which CONVERT_TZ returns NULL.
 		return "datetime" + precision, "COALESCE(CONVERT_TZ(" + name + ", '+00:00', @@session.time_zone), " + name + ")"
 	}
+
 	if to, ok := strings.CutPrefix(sqlType, passedCast); ok {
 		return "longtext CHARACTER SET utf8mb4", "CAST(" + name + " AS " + to + ")"
 	}
+
 	return sqlType, name
 }
 
@@ -174,9 +188,11 @@ func changedRowsJSON(l *source.Lookup, rows [][]source.Value) []byte {
 			case strings.HasPrefix(passed, passedTimestamp), strings.HasPrefix(passed, "datetime"):
 				text = strings.Replace(strings.TrimSuffix(text, "Z"), "T", " ", 1)
 			}
+
 			objects[n]["c"+strconv.Itoa(i+1)] = text
 		}
 	}
+
 	text, _ := json.Marshal(objects) // maps of strings cannot fail
 	return text
 }
@@ -196,10 +212,12 @@ func affectedDocumentKeysSQL(page trace.Page) string {
 		columns = append(columns, fmt.Sprintf("%s %s PATH '$.%[1]s' NULL ON EMPTY ERROR ON ERROR", name, columnType))
 		values = append(values, value+" AS "+name)
 	}
+
 	for i := range page.Lookup.KeyColumns {
 		parts = append(parts, fmt.Sprintf("HEX(CAST(k.k%d AS BINARY))", i+1))
 	}
 	cursor := "SHA2(CONCAT_WS(',', " + strings.Join(parts, ", ") + "), 256)"
+
 	rows := fmt.Sprintf("SELECT %s FROM JSON_TABLE(_utf8mb4 X'%x', '$[*]' COLUMNS (%s)) j",
 		strings.Join(values, ", "), changedRowsJSON(page.Lookup, page.Rows), strings.Join(columns, ", "))
 	if strings.Contains(strings.ToLower(page.Lookup.SQL), "json_table") {
@@ -207,6 +225,7 @@ func affectedDocumentKeysSQL(page trace.Page) string {
 		// derived table into the outer query. LIMIT prevents the merge.
 		rows += " LIMIT " + strconv.Itoa(max(len(page.Rows), 1))
 	}
+
 	return trace.ChangedRowsCTE(page.Lookup, rows) + fmt.Sprintf("SELECT DISTINCT %s AS page, k.* FROM (%s) k WHERE %[1]s > _utf8mb4 X'%[3]x' ORDER BY 1 LIMIT %d",
 		cursor, page.Lookup.SQL, page.After, trace.PageKeys)
 }
@@ -216,26 +235,28 @@ func affectedDocumentKeysSQL(page trace.Page) string {
 func (c *documentConn) FindAffectedDocumentKeys(ctx context.Context, page trace.Page) (keys [][]source.Value, last string, err error) {
 	s := &documentStatement{c: c}
 	s.schema, _ = source.SplitName(page.Table)
+
 	stmt, err := s.prepareInSchema(ctx, affectedDocumentKeysSQL(page))
 	if err == nil {
 		err = c.session.RunOrCloseOnCancel(ctx, func() error {
 			defer stmt.Close() //nolint:errcheck // it has no answer; the next use notices a broken connection
-			s.columns = make([]mysql.Field, len(stmt.RawColumnFields))
-			for i, raw := range stmt.RawColumnFields {
-				if err := s.columns[i].Parse(raw); err != nil {
-					return err
-				}
+
+			if s.columns, err = parseColumns(stmt); err != nil {
+				return err
 			}
+
 			var values source.Batch
 			return s.execute(stmt, func(row []source.Value) {
 				key := slices.Clone(row[1:])
 				for i := range key {
 					key[i].Bytes = values.CopyToArena(key[i].Bytes)
 				}
-				keys, last = append(keys, key), string(row[0].Bytes)
+				keys = append(keys, key)
+				last = string(row[0].Bytes)
 			})
 		})
 	}
+
 	if err = classifyLookupError(err); err != nil && !errors.Is(err, source.ErrLookupFailed) {
 		err = server.Classify(err, "looking up documents of "+page.Table)
 	}

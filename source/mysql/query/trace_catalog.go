@@ -30,6 +30,7 @@ type traceCatalog struct {
 
 func newTraceCatalog(ctx context.Context, conn *documentConn, schema string) (*traceCatalog, error) {
 	c := &traceCatalog{session: conn.session, schema: schema}
+
 	facts, err := c.session.Inspect(ctx)
 	if err != nil {
 		return nil, err
@@ -38,13 +39,16 @@ func newTraceCatalog(ctx context.Context, conn *documentConn, schema string) (*t
 		c.imageFix = facts.AdviceToSetVariables("", "binlog_row_image = 'FULL'")
 	}
 	c.unloggedCascades = !facts.LogsCascades()
+
 	rows, err := c.session.QueryStrings(ctx, tracing, "SELECT @@session.sql_mode, @@lower_case_table_names")
 	if err != nil {
 		return nil, err
 	}
+
 	modes := strings.Split(rows[0][0], ",")
 	c.dialect.Syntax = sqltree.Syntax{MySQL: true, ANSIQuotes: slices.Contains(modes, "ANSI_QUOTES"), PipesAsConcat: slices.Contains(modes, "PIPES_AS_CONCAT")}
 	c.dialect.FoldAliases = rows[0][1] != "0"
+
 	return c, nil
 }
 
@@ -138,28 +142,35 @@ func (c *traceCatalog) loadViewDefinition(ctx context.Context, r *trace.Relation
 	if err != nil || len(rows) == 0 {
 		return err
 	}
-	r.View, r.Definition = rows[0][0], rows[0][0]
+
+	r.View = rows[0][0]
+	r.Definition = rows[0][0]
 	if !strings.Contains(r.View, "'") {
 		return nil
 	}
+
 	rows, err = c.session.QueryStrings(ctx, tracing, "SHOW CREATE VIEW "+r.SQL)
 	// The server may refuse SHOW CREATE VIEW, for example because of a missing privilege.
 	refused := errors.Is(classifyLookupError(err), source.ErrLookupFailed)
 	if err != nil && !refused {
 		return err
 	}
+
 	var match []string
 	if len(rows) > 0 && utf8.ValidString(rows[0][1]) {
 		match = shownView.FindStringSubmatch(rows[0][1])
 	}
+
 	switch {
 	case match != nil:
-		if r.View = match[1]; strings.Count(r.View, "?") != strings.Count(r.Definition, "?") {
+		r.View = match[1]
+		if strings.Count(r.View, "?") != strings.Count(r.Definition, "?") {
 			r.Definition = r.View // so that the fingerprint tells one emoji from another
 		}
 	case strings.ContainsFunc(r.View, func(c rune) bool { return c == '?' || c >= utf8.RuneSelf }):
 		r.View = ""
 	}
+
 	return nil
 }
 
@@ -255,14 +266,18 @@ func (c *traceCatalog) Function(ctx context.Context, t *sqltree.Token) (f trace.
 		"stddev", "stddev_pop", "stddev_samp", "sum", "var_pop", "var_samp", "variance", "grouping") {
 		return trace.Function{Aggregate: true}, nil
 	}
+
 	rows, err := c.session.QueryStrings(ctx, tracing, "SELECT ROUTINE_DEFINITION FROM information_schema.ROUTINES WHERE ROUTINE_TYPE = 'FUNCTION' AND "+
 		"LOWER(ROUTINE_NAME) = "+server.QuoteText(strings.ToLower(t.Path[len(t.Path)-1]))+" AND ROUTINE_SCHEMA <> 'sys' ORDER BY ROUTINE_SCHEMA")
+
 	// If the catalog has no function of this name and the name is quoted, assume that the function
 	// is volatile. A view's definition quotes the names of stored functions, and may call one that
 	// the user cannot see.
 	f.Volatile = len(rows) == 0 && t.Word == ""
 	for _, row := range rows {
-		f.Volatile, f.Bodies = f.Volatile || row[0] == "", append(f.Bodies, row[0])
+		f.Volatile = f.Volatile || row[0] == ""
+		f.Bodies = append(f.Bodies, row[0])
 	}
+
 	return f, err
 }

@@ -20,7 +20,9 @@ import (
 func (c *traceCatalog) missingGrantsFault(ctx context.Context, q source.Query) error {
 	schema, name := source.SplitName(q.Table)
 	tokens, _ := sqltree.Lex(q.SQL, c.dialect.Syntax)
-	user, refusal := c.session.Server.User, &source.DeniedError{}
+
+	user := c.session.Server.User
+	refusal := &source.DeniedError{}
 	var grants []string
 	for _, path := range slices.Concat([][]string{{name}}, sqltree.TableNames(tokens)) {
 		schema, name := qualify(schema, path)
@@ -28,17 +30,23 @@ func (c *traceCatalog) missingGrantsFault(ctx context.Context, q source.Query) e
 			continue
 		}
 		refusal.Tables = append(refusal.Tables, source.FullName(schema, name))
+
 		_, err := c.session.QueryStrings(ctx, tracing, "SELECT * FROM "+server.QuoteTable(schema, name)+" LIMIT 0")
 		if serverErr, ok := errors.AsType[*mysql.MyError](err); ok && (server.IsMissingPrivilege(err) || serverErr.Code == mysql.ER_COLUMNACCESS_DENIED_ERROR) {
 			refusal.Err = cmp.Or(refusal.Err, error(serverMessage{serverErr}))
 			grants = append(grants, server.GrantSelectSQL(schema, name, user))
 		}
 	}
+
 	if len(grants) == 0 {
 		return nil
 	}
+
 	return &kafkasync.Fault{
-		Class: kafkasync.Wait, Err: refusal, Fix: strings.Join(grants, "\n"), SQL: strings.Join(grants, "\n"),
-		What: "user " + user + " is not allowed to run the query, or a table of the query does not exist",
+		Class: kafkasync.Wait,
+		Err:   refusal,
+		Fix:   strings.Join(grants, "\n"),
+		SQL:   strings.Join(grants, "\n"),
+		What:  "user " + user + " is not allowed to run the query, or a table of the query does not exist",
 	}
 }
