@@ -49,18 +49,22 @@ func (c *Tracker) FlushQueuedGaps(ctx context.Context, streamEnded bool) (bool, 
 	if !streamEnded && time.Now().Before(c.FlushDeadline()) {
 		return false, nil
 	}
+
 	covered := c.stored.entries()
 	var gaps []source.Gap
 	for _, table := range slices.Sorted(maps.Keys(c.pendingGaps)) {
 		g := c.pendingGaps[table]
-		if gaps = append(gaps, g); !c.stored.isStoredAsCaptured(table) {
+		gaps = append(gaps, g)
+		if !c.stored.isStoredAsCaptured(table) {
 			delete(c.notStoredYet, table)
 			covered = append(withoutTables(covered, table), newCapturedTableEntry(table, g.To))
 		}
 	}
+
 	if err := c.stored.saveTablesAndGaps(ctx, covered, gaps); err != nil {
 		return false, err
 	}
+
 	clear(c.pendingGaps)
 	c.lastFlush = time.Now()
 	return true, nil
@@ -74,6 +78,7 @@ func (c *Tracker) SkipUnreadableEvent(ctx context.Context, at binlog.Position, d
 	if !c.state.SkipUnreadable && (len(published) > 0 || len(tables) == 0) {
 		return decodeErr
 	}
+
 	unseen := slices.DeleteFunc(published, func(table string) bool { return c.readable[table] })
 	refused, err := c.catalog.FirstUnreadableTable(ctx, unseen)
 	switch {
@@ -84,9 +89,11 @@ func (c *Tracker) SkipUnreadableEvent(ctx context.Context, at binlog.Position, d
 		fault.Fix = "grant the database user SELECT on " + refused + ", so that a backfill can resend the table; or " + fault.Fix
 		return &fault
 	}
+
 	for _, table := range unseen {
 		c.readable[table] = true
 	}
+
 	_, fault := kafkasync.FaultOf(decodeErr)
 	c.QueueGap(ctx, at, fault.What, tables...)
 	return nil
@@ -103,6 +110,7 @@ func (c *Tracker) TablesInDatabases(databases []string) []string {
 			tables = append(tables, known.Table)
 		}
 	}
+
 	if len(databases) == 0 {
 		return tables
 	}

@@ -27,6 +27,7 @@ func List(ctx context.Context, c *server.Session, selector source.Selector) (*Li
 	if err != nil {
 		return nil, err
 	}
+
 	// MySQL commits in three steps: it writes the binlog, commits in InnoDB, and moves the GTID
 	// from gtid_owned to gtid_executed. A new table is visible after the second step, so the GTID
 	// of its CREATE TABLE may be in either variable. Read gtid_owned first, so that a GTID that
@@ -37,10 +38,12 @@ func List(ctx context.Context, c *server.Session, selector source.Selector) (*Li
 			return nil, err
 		}
 	}
+
 	end, err := c.CurrentPosition(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	end.Set = end.Set.Union(owned)
 	return &Listing{tables, end}, nil
 }
@@ -51,6 +54,7 @@ func queryOwnedGTIDs(ctx context.Context, c *server.Session) (gtid.Set, error) {
 	if err != nil {
 		return gtid.Set{}, err
 	}
+
 	for i, id := range ids {
 		ids[i], _, _ = strings.Cut(id, "#")
 	}
@@ -58,5 +62,6 @@ func queryOwnedGTIDs(ctx context.Context, c *server.Session) (gtid.Set, error) {
 	if err != nil {
 		return gtid.Set{}, fmt.Errorf("reading gtid_owned: %w", err)
 	}
+
 	return set, nil
 }

@@ -16,10 +16,12 @@ import (
 // name was dropped. Otherwise capture starts later, and the earlier changes are recorded as missed.
 func (c *Tracker) OnTableCreated(ctx context.Context, table string, at binlog.Position, proven bool) error {
 	delete(c.state.originalNames, table) // the entry belonged to an earlier table of this name
+
 	known, _ := c.stored.storedEntryForTable(table)
 	if c.stored.isStoredAsCaptured(table) || !proven && !isDropped(known) {
 		return nil
 	}
+
 	delete(c.notStoredYet, table)
 	return c.storeTablesAsCaptured(ctx, []string{table}, []string{table}, at.Encode(), source.CauseRecreated)
 }
@@ -33,6 +35,7 @@ func (c *Tracker) OriginalTableNames(tables []string) []string {
 			first[i] = cmp.Or(c.state.originalNames[table], table)
 		}
 	}
+
 	return first
 }
 
@@ -42,6 +45,7 @@ func (c *Tracker) OriginalTableNames(tables []string) []string {
 // captured, or "".
 func (c *Tracker) CaptureTableUnderNewName(ctx context.Context, table, originalName string, at binlog.Position) error {
 	delete(c.notStoredYet, table)
+
 	var err error
 	if c.stored.isStoredAsCaptured(table) {
 		// The rename replaced a table whose rows consumers still hold, so a backfill is needed even
@@ -53,10 +57,12 @@ func (c *Tracker) CaptureTableUnderNewName(ctx context.Context, table, originalN
 	if err != nil {
 		return err
 	}
+
 	delete(c.state.originalNames, table)
 	if originalName != "" && originalName != table && len(c.state.originalNames) < MaxCached {
 		c.state.originalNames[table] = originalName
 	}
+
 	if err := ReserveTopicForTable(c.state.Selector, table); err != nil {
 		return c.StopPublishingTable(ctx, table, at, err)
 	}
@@ -74,15 +80,18 @@ func (c *Tracker) TakeTopicFromRenamedTable(ctx context.Context, table string, a
 			continue
 		}
 		delete(c.state.originalNames, now)
+
 		if !c.stored.isStoredAsCaptured(now) {
 			continue // dropped or renamed again
 		}
+
 		topics.ReleaseTopic(now)
 		taken := topics.ClaimTopic(table) != nil // by a third table
 		if err := topics.ClaimTopic(now); err != nil && !taken {
 			return c.StopPublishingTable(ctx, now, at, err)
 		}
 	}
+
 	return nil
 }
 
@@ -104,25 +113,30 @@ func (c *Tracker) MarkTablesAsDropped(ctx context.Context, gone RemovedTables, a
 	if gone.Schema == "" && len(gone.Tables) == 0 {
 		return nil
 	}
+
 	if len(c.removed) <= MaxCached {
 		c.removed = append(c.removed, gone)
 	}
 	c.state.forgetSkipped(gone.Has)
 	maps.DeleteFunc(c.pendingGaps, func(table string, _ source.Gap) bool { return gone.Has(table) })
+
 	covered := c.stored.entries()
 	for table, published := range c.notStoredYet {
 		if !gone.Has(table) {
 			continue
 		}
-		if delete(c.notStoredYet, table); published {
+		delete(c.notStoredYet, table)
+		if published {
 			covered = append(withoutTables(covered, table), newCapturedTableEntry(table, at.Encode()))
 		}
 	}
+
 	changed := false
 	for i := range covered {
 		if !gone.Has(covered[i].Table) || isDropped(covered[i]) {
 			continue
 		}
+
 		changed = true
 		c.state.log.InfoContext(ctx, "a captured table was dropped or renamed", "table", covered[i].Table)
 		if topics, ok := c.state.Selector.(topicClaimer); ok {
@@ -130,6 +144,7 @@ func (c *Tracker) MarkTablesAsDropped(ctx context.Context, gone RemovedTables, a
 		}
 		covered[i] = covered[i].WithTableDropped(time.Now(), at.Encode())
 	}
+
 	if !changed {
 		return nil
 	}

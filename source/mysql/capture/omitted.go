@@ -48,6 +48,7 @@ func (c *Tracker) SyncWithConfigRules(ctx context.Context, at binlog.Position) e
 	if err := c.stopCapturingUnconfiguredTables(ctx, at); err != nil {
 		return err
 	}
+
 	out := map[string]bool{}
 	for _, known := range c.stored.entries() {
 		out[known.Table] = known.Until != ""
@@ -55,6 +56,7 @@ func (c *Tracker) SyncWithConfigRules(ctx context.Context, at binlog.Position) e
 	// Keep a table's skip reason only while the stored list says that its capture is interrupted.
 	// An operator may have removed the table from that list with `kafkasync table forget`.
 	c.state.forgetSkipped(func(table string) bool { return !out[table] })
+
 	if err := c.reserveTopicsForAllTables(ctx, at); err != nil {
 		return err
 	}
@@ -71,16 +73,19 @@ func (c *Tracker) WillSkipTable(table string) bool {
 // tables. Its changes are missed until resumePublishingTable, which records them as a gap.
 func (c *Tracker) StopPublishingTable(ctx context.Context, table string, at binlog.Position, why error) error {
 	c.state.SkipTable(ctx, table, why)
+
 	if !c.stored.isStoredAsCaptured(table) {
 		if err := c.captureTableSeenInBinlog(ctx, table); err != nil {
 			return err
 		}
 	}
+
 	covered := c.stored.entries()
 	i := slices.IndexFunc(covered, func(known source.Coverage) bool { return known.Table == table })
 	if i < 0 || covered[i].Until != "" {
 		return nil
 	}
+
 	covered[i].Until = at.Encode()
 	return c.stored.saveTablesAndGaps(ctx, covered, nil)
 }
@@ -91,16 +96,19 @@ func (c *Tracker) resumePublishingTable(ctx context.Context, table string, at bi
 	if !c.stored.isTableSkipped(table) {
 		return nil
 	}
+
 	covered := c.stored.entries()
 	i := slices.IndexFunc(covered, func(known source.Coverage) bool { return known.Table == table })
 	if isRereadingEventsBefore(covered[i].Until, at) {
 		return nil
 	}
 	c.state.forgetSkipped(func(name string) bool { return name == table })
+
 	var gaps []source.Gap
 	if now := at.Encode(); covered[i].Until != now {
 		gaps = append(gaps, source.Gap{Table: table, To: now, Cause: causeOmitted})
 	}
+
 	covered[i] = newCapturedTableEntry(table, at.Encode())
 	c.state.log.InfoContext(ctx, "publishing has resumed for a table that was previously skipped", "table", table)
 	return c.stored.saveTablesAndLogGaps(ctx, covered, gaps)
@@ -123,10 +131,10 @@ func (c *Tracker) ResumeFixedTables(ctx context.Context, at binlog.Position, cha
 		if !c.stored.isTableSkipped(known.Table) || !c.state.Selector.Captures(known.Table) || !changed(known.Table) {
 			continue
 		}
+
 		err := c.CheckPublishable(ctx, known.Table)
-		var unpublishable *UnpublishableError
 		switch {
-		case errors.As(err, &unpublishable):
+		case errors.As(err, new(*UnpublishableError)):
 			c.state.SkipTable(ctx, known.Table, err)
 		case err != nil:
 			return err
@@ -136,6 +144,7 @@ func (c *Tracker) ResumeFixedTables(ctx context.Context, at binlog.Position, cha
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -147,12 +156,14 @@ func (c *Tracker) reserveTopicsForAllTables(ctx context.Context, at binlog.Posit
 		if known.Until != "" || !c.state.Selector.Captures(known.Table) {
 			continue
 		}
+
 		if err := ReserveTopicForTable(c.state.Selector, known.Table); err != nil {
 			if err := c.StopPublishingTable(ctx, known.Table, at, err); err != nil {
 				return err
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -165,11 +176,13 @@ func (c *Tracker) stopCapturingUnconfiguredTables(ctx context.Context, at binlog
 	if !ok {
 		return nil
 	}
+
 	before := c.stored.entries()
 	after := source.PruneDroppedTables(slices.Clone(before), time.Now())
 	for i := range after {
 		known := &after[i]
 		schema, _ := source.SplitName(known.Table)
+
 		switch {
 		case isDropped(*known), c.state.Selector.Captures(known.Table):
 		case rules.AnyRuleMatches(known.Table), slices.Contains(catalog.SystemSchemas(), schema):
@@ -187,6 +200,7 @@ func (c *Tracker) stopCapturingUnconfiguredTables(ctx context.Context, at binlog
 			}
 		}
 	}
+
 	after = slices.DeleteFunc(after, func(known source.Coverage) bool { return known.Table == "" })
 	if slices.Equal(before, after) {
 		return nil

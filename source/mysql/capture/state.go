@@ -90,6 +90,7 @@ func (s *State) AllowOncePerHour(text string) bool {
 	if last, ok := s.warned[text]; ok && time.Since(last) < time.Hour {
 		return false
 	}
+
 	if len(s.warned) >= MaxCached {
 		clear(s.warned)
 	}
@@ -112,5 +113,6 @@ func gapsForTables(tables []source.Coverage, at source.Position, cause string) [
 			gaps = append(gaps, source.Gap{Table: known.Table, To: at, Cause: cause})
 		}
 	}
+
 	return gaps
 }

@@ -28,6 +28,7 @@ func (l *storedList) storedEntryForTable(table string) (source.Coverage, bool) {
 			l.byName[known.Table] = known
 		}
 	}
+
 	known, ok := l.byName[table]
 	return known, ok
 }
@@ -50,10 +51,12 @@ func (l *storedList) isTableSkipped(table string) bool {
 // names of these copies, and no consumer stores their rows.
 func (l *storedList) isSchemaChangeShadowTable(table string) bool {
 	schema, name := source.SplitName(table)
+
 	of := strings.TrimPrefix(name, "lhmn_")
 	if aside, ok := strings.CutPrefix(name, "lhma_"); ok { // followed by a timestamp
 		of = strings.TrimLeft(aside, "0123456789_")
 	}
+
 	if strings.HasPrefix(name, "_") {
 		for _, end := range []string{"_gho", "_ghc", "_del", "_new", "_old"} {
 			if short, ok := strings.CutSuffix(strings.TrimLeft(name, "_"), end); ok {
@@ -61,6 +64,7 @@ func (l *storedList) isSchemaChangeShadowTable(table string) bool {
 			}
 		}
 	}
+
 	return of != name && l.isStoredAsCaptured(source.FullName(schema, of))
 }
 
@@ -77,12 +81,15 @@ func (l *storedList) saveTablesAndLogGaps(ctx context.Context, covered []source.
 	if len(covered) == 0 {
 		return nil
 	}
+
 	if err := l.saveTablesAndGaps(ctx, covered, gaps); err != nil {
 		return err
 	}
+
 	for _, g := range gaps {
 		l.state.logGap(ctx, g)
 	}
+
 	return nil
 }
 
@@ -110,6 +117,7 @@ func newCapturedTableEntry(table string, since source.Position) source.Coverage 
 // that table later, and records its missed changes.
 func InitialCapturedTables(storedTables []source.Coverage, tables []string) []source.Coverage {
 	covered := slices.DeleteFunc(slices.Clone(storedTables), func(c source.Coverage) bool { return !isDropped(c) })
+
 	for _, table := range tables {
 		known := slices.IndexFunc(storedTables, func(c source.Coverage) bool { return c.Table == table })
 		switch {
@@ -120,5 +128,6 @@ func InitialCapturedTables(storedTables []source.Coverage, tables []string) []so
 			covered = append(covered, newCapturedTableEntry(table, ""))
 		}
 	}
+
 	return covered
 }

@@ -131,6 +131,7 @@ func (c *Tracker) StartOrResumeCapturingTable(ctx context.Context, table string,
 	case isDropped(known) && isRereadingEventsBefore(known.Until, at):
 		return nil
 	}
+
 	return c.captureTableSeenInBinlog(ctx, table)
 }
 
@@ -143,6 +144,7 @@ func (c *Tracker) captureTableSeenInBinlog(ctx context.Context, table string) er
 		delete(c.notStoredYet, table)
 		cause = causeLate
 	}
+
 	return c.storeTablesAsCaptured(ctx, []string{table}, nil, c.from, cause)
 }
 
@@ -155,9 +157,11 @@ func (c *Tracker) UpdateTablesIfCaughtUp(ctx context.Context, at binlog.Position
 		return nil
 	}
 	c.CaughtUp = true
+
 	if err := c.ResumeFixedTables(ctx, at, MatchEveryTable); err != nil || len(c.notStoredYet) == 0 {
 		return err
 	}
+
 	tables := slices.Sorted(maps.Keys(c.notStoredYet))
 	clear(c.notStoredYet)
 	return c.storeNewTablesAsCaptured(ctx, tables, c.from, causeLate)
@@ -182,22 +186,27 @@ func (c *Tracker) CaptureNewlyVisibleTables(ctx context.Context, l *Listing, at 
 	// binlogEndAtListing includes the transactions that were in progress (gtid_owned) when the
 	// tables were listed earlier. If l.end lacks such a transaction, it was rolled back.
 	c.binlogEndAtListing.Set = c.binlogEndAtListing.Set.Intersect(l.End.Set)
+
 	removed := c.removed
 	c.removed = nil
 	if len(removed) > MaxCached { // the list hit its size limit: wait for the next listing
 		return nil
 	}
+
 	changed := false
 	for _, table := range l.Tables {
 		if c.Exists(table) || slices.ContainsFunc(removed, func(gone RemovedTables) bool { return gone.Has(table) }) {
 			continue
 		}
-		c.notStoredYet[table], changed = false, true
+		c.notStoredYet[table] = false
+		changed = true
 	}
 	if !changed {
 		return nil
 	}
-	c.binlogEndAtListing, c.CaughtUp = l.End, false
+
+	c.binlogEndAtListing = l.End
+	c.CaughtUp = false
 	return c.UpdateTablesIfCaughtUp(ctx, at)
 }
 
@@ -224,16 +233,19 @@ func (c *Tracker) storeTablesAsCaptured(ctx context.Context, tables, emptyTables
 		if c.stored.isSchemaChangeShadowTable(table) || slices.Contains(emptyTables, table) && !returns {
 			continue
 		}
+
 		gap := source.Gap{Table: table, To: since, Cause: cause}
 		if returns && cause != causeRenamed {
 			gap.Cause = source.CauseRecreated
 		}
 		gaps = append(gaps, gap)
 	}
+
 	covered := withoutTables(c.stored.entries(), tables...)
 	for _, table := range tables {
 		covered = append(covered, newCapturedTableEntry(table, since))
 	}
+
 	return c.stored.saveTablesAndLogGaps(ctx, covered, gaps)
 }
 
@@ -244,11 +256,13 @@ func (c *Tracker) RequestBackfillForNewPrimaryKey(ctx context.Context, table str
 	if !c.stored.isStoredAsCaptured(table) || c.stored.isTableSkipped(table) {
 		return nil
 	}
+
 	if c.CaughtUp {
 		if empty, err := c.catalog.FindEmptyTables(ctx, []string{table}); err != nil || len(empty) > 0 {
 			return err
 		}
 	}
+
 	c.QueueGap(ctx, at, causeRekeyed, table)
 	return nil
 }

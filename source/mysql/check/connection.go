@@ -11,13 +11,16 @@ import (
 // connect checks each server in the URL, and keeps the connection to the one that a pipeline would
 // read. It returns false if there is none.
 func (c *checker) connect(ctx context.Context) bool {
-	hosts, followed := c.dialer.Hosts, c.findHostToResumeFrom(ctx)
+	hosts := c.dialer.Hosts
+	followed := c.findHostToResumeFrom(ctx)
+
 	for _, host := range hosts {
 		conn, found := c.connectAndCheckServer(ctx, host)
 		switch {
 		case conn == nil:
 		case c.conn == nil && (len(hosts) == 1 || found.role.IsPrimary() && (followed == "" || followed == host)):
-			c.conn, c.server = conn, found
+			c.conn = conn
+			c.server = found
 		default:
 			found.standby = true
 			c.settings.checkBinlogSettings(found)
@@ -30,6 +33,7 @@ func (c *checker) connect(ctx context.Context) bool {
 			conn.Close()
 		}
 	}
+
 	if c.conn == nil {
 		if !c.HasProblem("M19", "M02", "M01") {
 			c.Errorf("M11", "the pipeline waits for a writable server", "wait for the failover to finish, or add the primary to source."+
@@ -38,11 +42,13 @@ func (c *checker) connect(ctx context.Context) bool {
 		}
 		return false
 	}
+
 	c.Okf("M02", "the server is %s", map[string]string{server.MySQL: "MySQL", server.MariaDB: "MariaDB"}[c.dialer.Flavour])
 	c.Okf("M01", "the server version is %s", c.server.Version)
 	if server.IsReadOnly(c.server.Variables["read_only"]) {
 		c.Okf("M11", "the server is read-only; kafkasync reads from it because it is the only host in the URL")
 	}
+
 	return true
 }
 
@@ -53,20 +59,24 @@ func (c *checker) findHostToResumeFrom(ctx context.Context) string {
 	if len(c.dialer.Hosts) == 1 || c.opts.Checkpoint == nil {
 		return ""
 	}
+
 	checkpoint, err := c.opts.Checkpoint(ctx)
 	if err != nil {
 		return ""
 	}
+
 	at, err := binlog.ParsePosition(checkpoint)
 	if err != nil {
 		return ""
 	}
+
 	conn, err := c.servers.Connect(ctx, at)
 	if err != nil {
 		c.resumeErr = err // reported by checkCheckpoint
 		return ""
 	}
 	defer conn.Close()
+
 	return conn.Server.Host
 }
 
@@ -116,6 +126,7 @@ func (c settingsChecker) checkVersion(f checkedServer) bool {
 		c.Errorf("M01", why, "upgrade the server to MySQL 8.0 or later", "the server at %s is MySQL %s", f.Host, f.Version)
 		return false
 	}
+
 	return true
 }
 
@@ -127,6 +138,7 @@ func (c *checker) checkNetwork(ctx context.Context) {
 			"set tls=verify-full and ssl-ca=/path/to/ca.pem in source."+c.dialer.Flavour+".url", "the connection is not encrypted")
 	}
 	c.Okf("M26", "the connection is encrypted")
+
 	c.checkForLoadBalancer(ctx)
 	c.checkClock(ctx)
 }
@@ -137,6 +149,7 @@ func (c *checker) checkForLoadBalancer(ctx context.Context) {
 	if c.dialer.Identify(ctx, c.conn) != nil {
 		return // checkBinlogAccess reports this error
 	}
+
 	limit, cancel := context.WithTimeout(ctx, server.ConnectTimeout)
 	defer cancel()
 	second, err := c.dialer.ConnectTo(limit, c.server.Host)
@@ -145,12 +158,14 @@ func (c *checker) checkForLoadBalancer(ctx context.Context) {
 		return
 	}
 	defer second.Close()
+
 	if second.Server.Identity != c.conn.Server.Identity {
 		c.Errorf("M29", "kafkasync would read the binlog from one server, but query the binlog position on a different server",
 			"replace the load balancer or proxy with the database server's own address in source."+c.dialer.Flavour+".url; "+
 				"if there are several servers, list all of them",
 			"two connections to %s reach different servers", c.server.Host)
 	}
+
 	c.Okf("M29", "all connections reach the same server")
 }
 
@@ -160,5 +175,6 @@ func (c *checker) checkClock(ctx context.Context) {
 		c.reportFailure("M28", err)
 		return
 	}
+
 	c.CheckClock("M28", c.server.displayName(), clock.Offset())
 }

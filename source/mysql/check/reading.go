@@ -28,6 +28,7 @@ func (c *checker) checkExcessPrivileges(ctx context.Context) {
 		c.reportFailure("M19", err)
 		return
 	}
+
 	all := slices.ContainsFunc(rows, func(row []string) bool {
 		return strings.HasPrefix(row[0], "GRANT ALL PRIVILEGES ON *.*") || strings.HasPrefix(row[0], "GRANT SELECT, INSERT, UPDATE, DELETE, CREATE, DROP, RELOAD, SHUTDOWN")
 	})
@@ -36,6 +37,7 @@ func (c *checker) checkExcessPrivileges(ctx context.Context) {
 			"CREATE USER 'kafkasync'@'%' IDENTIFIED BY '...'; "+c.dialer.AdviceToGrantReplication("'kafkasync'@'%'").Text+" "+adviceToGrantSelect(c.sel, "'kafkasync'@'%'").Text, "user %s has all privileges, "+
 				"which is more than kafkasync needs", c.server.User)
 	}
+
 	c.Okf("M32", "user %s does not have all privileges", c.server.User)
 }
 
@@ -46,6 +48,7 @@ func adviceToGrantSelect(sel source.Selector, user string) faults.Fix {
 	if rules, ok := sel.(interface{ CapturedTableNames() [][2]string }); ok {
 		wanted = rules.CapturedTableNames()
 	}
+
 	var grants []string
 	for _, w := range wanted {
 		switch schema, table := w[0], w[1]; {
@@ -57,6 +60,7 @@ func adviceToGrantSelect(sel source.Selector, user string) faults.Fix {
 			grants = append(grants, server.GrantSelectSQL(schema, table, user))
 		}
 	}
+
 	slices.Sort(grants)
 	return faults.SQLFix(strings.Join(slices.Compact(grants), " "), "")
 }
@@ -68,10 +72,12 @@ func (c *checker) checkBinlogAccess(ctx context.Context, captured []*catalog.Tab
 	if c.HasProblem("M03", "M09") {
 		return // these findings already explain why there is nothing to read
 	}
+
 	if err := c.dialer.Identify(ctx, c.conn); err != nil {
 		c.reportFailure("M18", err)
 		return
 	}
+
 	end, err := c.conn.CurrentPosition(ctx)
 	if err == nil {
 		_, _, err = c.conn.BinlogEnd(ctx)
@@ -79,6 +85,7 @@ func (c *checker) checkBinlogAccess(ctx context.Context, captured []*catalog.Tab
 	if err == nil {
 		_, err = c.conn.BinlogFiles(ctx)
 	}
+
 	switch {
 	case server.IsMissingPrivilege(err):
 		c.ErrorWithSQLFixf("M19", "the current binlog position cannot be queried", c.dialer.AdviceToGrantReplication(c.server.User), "user %s lacks the privilege %s", c.server.User, c.dialer.BinlogStatusPrivilege())
@@ -87,11 +94,13 @@ func (c *checker) checkBinlogAccess(ctx context.Context, captured []*catalog.Tab
 		c.reportFailure("M18", err)
 		return
 	}
+
 	c.checkBinlogDBFilters(ctx, captured)
 	from := c.checkCheckpoint(ctx, end)
 	if c.HasProblem("M16") {
 		return
 	}
+
 	limit, cancel := context.WithTimeout(ctx, 15*time.Second)
 	defer cancel()
 	switch _, err := c.servers.ServerForSeek(limit, from); {
@@ -100,6 +109,7 @@ func (c *checker) checkBinlogAccess(ctx context.Context, captured []*catalog.Tab
 	case err != nil:
 		c.reportFailure("M18", err)
 	}
+
 	c.Okf("M18", "the binlog can be read")
 	c.Okf("M19", "user %s has the privileges that it needs", c.server.User)
 }
@@ -111,8 +121,11 @@ func (c *checker) checkBinlogDBFilters(ctx context.Context, captured []*catalog.
 		c.reportFailure("M15", errors.Join(errors.New("the server does not report its binlog filters"), err))
 		return
 	}
-	only, never := rows[0][2], rows[0][3]
+
+	only := rows[0][2]
+	never := rows[0][3]
 	lists := func(list, schema string) bool { return slices.Contains(strings.Split(list, ","), schema) }
+
 	for _, t := range captured {
 		if only != "" && !lists(only, t.Schema) || lists(never, t.Schema) {
 			c.Errorf("M15", "changes to the table are not published", "remove binlog_do_db and binlog_ignore_db from "+cmp.Or(c.server.DetectProvider().WhereToSetServerVariables(), "the server's option file")+
@@ -120,6 +133,7 @@ func (c *checker) checkBinlogDBFilters(ctx context.Context, captured []*catalog.
 				"%s is excluded from the binlog (binlog_do_db=%s, binlog_ignore_db=%s)", t.FullName(), only, never)
 		}
 	}
+
 	c.Okf("M15", "the databases of the captured tables are in the binlog")
 }
 
@@ -131,6 +145,7 @@ func (c *checker) checkCheckpoint(ctx context.Context, end binlog.Position) binl
 			"only a running node can report the checkpoint")
 		return end
 	}
+
 	checkpoint, err := c.opts.Checkpoint(ctx)
 	switch {
 	case err != nil:
@@ -141,10 +156,12 @@ func (c *checker) checkCheckpoint(ctx context.Context, end binlog.Position) binl
 		c.Okf("M16", "the pipeline has no checkpoint yet")
 		return end
 	}
+
 	at, err := resume.ParseCheckpoint(c.dialer, checkpoint)
 	if err = cmp.Or(err, c.resumeErr); err == nil {
 		err = resume.Verify(ctx, c.conn, at)
 	}
+
 	var behind *resume.BehindError
 	var lost *kafkasync.Fault
 	switch {
@@ -161,6 +178,7 @@ func (c *checker) checkCheckpoint(ctx context.Context, end binlog.Position) binl
 		c.reportFailure("M16", err)
 		return end
 	}
+
 	c.Okf("M16", "the server still has the binlog from the checkpoint onward")
 	return at
 }
@@ -174,26 +192,32 @@ func (c *tableChecker) checkBackfillAccess(ctx context.Context) {
 	if !c.opts.Backfill {
 		filled = slices.DeleteFunc(slices.Clone(filled), func(t *catalog.Table) bool { return !findings.RepublishesUnchangedRows(c.sel, t.FullName()) })
 	}
+
 	if len(filled) == 0 {
 		return
 	}
+
 	r := backfill.NewReader(c.dialer, c.dialer.Connect, c.sel)
 	defer r.Close()                                                                           //nolint:errcheck // it cannot fail
 	readable := r.FindReadableTables(ctx, slicesx.Map(filled[1:], (*catalog.Table).FullName)) // the first one also tests PREPARE
+
 	for _, t := range filled {
 		if _, err := c.sel.WantedColumns(t.FullName(), t.ColumnNames(), t.Key()); err != nil || len(c.sel.Key(t.FullName(), t.Key())) == 0 {
 			// Skip the table: check T03 reports a column error, and a table without a message key
 			// is never published or backfilled.
 			continue
 		}
+
 		if err := r.Connect(ctx); err != nil { // the reader disconnects when a table cannot be read
 			c.reportFailure("M34", c.dialer.WithPipelineName(err))
 			return
 		}
+
 		var err error
 		if !readable[t.FullName()] {
 			_, err = r.Next(ctx, source.Page{Table: t.FullName(), Limit: 0}, new(source.Batch))
 		}
+
 		var fault *kafkasync.Fault
 		switch {
 		case err == nil:
@@ -204,10 +228,12 @@ func (c *tableChecker) checkBackfillAccess(ctx context.Context) {
 		default:
 			c.reportFailure("M34", err)
 		}
+
 		if err == nil {
 			c.checkTouchWhereClauses(ctx, r, t)
 		}
 	}
+
 	c.Okf("M34", "backfills can read the rows of the captured tables in key order")
 }
 
@@ -219,12 +245,14 @@ func (c *tableChecker) checkTouchWhereClauses(ctx context.Context, r *backfill.R
 	if !ok {
 		return
 	}
+
 	for _, where := range rules.TouchWhereClauses(t.FullName()) {
 		_, err := r.Next(ctx, source.Page{Table: t.FullName(), Where: where, Indexed: true}, new(source.Batch))
 		var fault *kafkasync.Fault
 		if !errors.As(err, &fault) || fault.Class == kafkasync.Retry || errors.Is(err, source.ErrLocked) {
 			continue // no error, or one unrelated to the condition
 		}
+
 		if fault.Class == kafkasync.Stop {
 			fault.Fix = "correct the where condition in the touches setting of the table rule"
 		}
@@ -243,6 +271,7 @@ func (c *checker) checkCompressionAndXAUse(ctx context.Context) {
 			"transactions are compressed in the binlog")
 	}
 	c.Okf("M25", "binlog_transaction_compression is not enabled")
+
 	if used, err := queryStatusVariable(ctx, c.conn, "Com_xa_prepare"); err != nil {
 		c.reportFailure("M31", err)
 	} else if used != "0" {

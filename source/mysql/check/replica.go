@@ -16,10 +16,12 @@ import (
 func (c *checker) checkReplica(ctx context.Context) {
 	status, _ := c.conn.Server.ReplicationStatusQueries()
 	rows, err := c.conn.QueryStrings(ctx, "checking whether the server is a replica", status)
+
 	replica := len(rows) > 0 || server.IsMissingPrivilege(err) && c.server.Variables["gtid_slave_pos"] != ""
 	if replica {
 		c.settings.checkReplicaSettings(c.server)
 	}
+
 	switch {
 	case server.IsMissingPrivilege(err):
 		c.Hintf("M11", "if the server is a replica that has lost its primary or does not log replicated changes, those changes are not published",
@@ -30,6 +32,7 @@ func (c *checker) checkReplica(ctx context.Context) {
 	case !replica:
 		c.Okf("M11", "the server is not a replica")
 	}
+
 	if name := c.server.disabledReplicaLoggingVariable(); name != "" && len(c.dialer.Hosts) > 1 && !c.server.IsEnabled("wsrep_on") && !replica {
 		c.Warnf("M11", "while the server is a replica, its binlog omits the replicated changes. "+
 			"If the server is promoted before the pipeline has read these changes, the pipeline stops",
@@ -44,6 +47,7 @@ func (c settingsChecker) checkReceivesChanges(f checkedServer) {
 	if !f.standby {
 		err = c.dialer.RequireChanges(f.Host, f.role)
 	}
+
 	switch fault, found := errors.AsType[*kafkasync.Fault](err); {
 	case found && f.standby:
 		c.Warnf("M11", "the server cannot take over without losing changes", fault.Fix, "%s", fault.What)
@@ -74,6 +78,7 @@ func (c settingsChecker) checkReplicaSettings(f checkedServer) {
 			"%s is a replica, and does not log replicated changes: %s is OFF", f.displayName(), name)
 	}
 	c.Okf("M11", "the server is a replica, and logs replicated changes")
+
 	workers, count := f.FirstExistingVariable("replica_parallel_workers", "slave_parallel_workers")
 	n, err := strconv.Atoi(count)
 	order, _ := f.FirstExistingVariable("replica_preserve_commit_order", "slave_preserve_commit_order")
@@ -82,6 +87,7 @@ func (c settingsChecker) checkReplicaSettings(f checkedServer) {
 			f.AdviceToSetVariables("run this between STOP REPLICA SQL_THREAD and START REPLICA SQL_THREAD", order+" = ON").Text,
 			"%s applies transactions in parallel (%s=%d) and does not preserve their commit order", f.displayName(), workers, n)
 	}
+
 	c.Okf("M12", "the server does not reorder replicated commits")
 }
 
@@ -91,16 +97,19 @@ func (c settingsChecker) checkGaleraNode(f checkedServer) {
 	if !f.IsEnabled("wsrep_on") {
 		return
 	}
+
 	if !f.IsEnabled("log_slave_updates") {
 		c.Errorf("R08", "writes to the other servers of the cluster are not in this server's binlog, and would not be published", c.withPipelineName(server.AdviceToEditOptionFile("log_slave_updates=ON")+server.BackfillHint),
 			"%s is a member of a Galera cluster, and logs only its own writes: log_slave_updates is OFF", f.displayName())
 	}
+
 	if !f.IsEnabled("wsrep_gtid_mode") {
 		c.Warnf("R08", "each server of the cluster numbers transactions differently. After a failover, "+
 			"the pipeline cannot find its stored position, so it resends all tables or stops",
 			server.AdviceToEditOptionFile("wsrep_gtid_mode=ON, wsrep_gtid_domain_id (the same on all servers) and gtid_domain_id (different on each server)"),
 			"%s is a member of a Galera cluster, and wsrep_gtid_mode is OFF", f.displayName())
 	}
+
 	c.Okf("R08", "the server logs all writes of its Galera cluster, with the cluster's GTIDs")
 }
 
@@ -114,24 +123,29 @@ func (c settingsChecker) checkSemiSync(f checkedServer) {
 		c.Okf("M33", "the servers of the database cluster commit synchronously")
 		return
 	}
+
 	enabled, _ := f.FirstExistingVariable("rpl_semi_sync_source_enabled", "rpl_semi_sync_master_enabled")
 	point, waits := f.FirstExistingVariable("rpl_semi_sync_source_wait_point", "rpl_semi_sync_master_wait_point")
 	const why = "after a failover, the new primary may lack changes that were already published, " +
 		"so consumers may keep values that the database no longer has"
+
 	if f.StoresBinlogInInnoDB() {
 		c.Hintf("M33", why, "remove binlog_storage_engine from the server's option file, "+
 			"and enable semi-synchronous replication; see docs/get-started/mysql.md",
 			"%s cannot wait for a replica before it commits, because its binlog is stored in InnoDB (binlog_storage_engine)", f.displayName())
 		return
 	}
+
 	if f.IsEnabled(enabled) && !f.VariableIs(point, "AFTER_SYNC") {
 		c.Warnf("M33", why, f.AdviceToSetVariables("", point+" = 'AFTER_SYNC'").Text,
 			"%s commits each transaction before a replica has acknowledged it: %s is %s", f.displayName(), point, waits)
 	}
+
 	if !f.IsEnabled(enabled) && !f.standby {
 		c.Hintf("M33", why, "enable semi-synchronous replication, with AFTER_SYNC as the wait point and a long timeout; see docs/get-started/mysql.md",
 			"%s does not wait for a replica before it commits", f.displayName())
 	}
+
 	c.Okf("M33", "a transaction commits only after a replica has received it")
 }
 
@@ -143,15 +157,18 @@ func (c *checker) checkServerIDConflicts(ctx context.Context) {
 		n, err := strconv.ParseUint(id, 10, 32)
 		return err == nil && n >= uint64(c.serverID) && n < uint64(c.serverID)+uint64(nodes)
 	}
+
 	const why = "binlog readers that share a server_id keep disconnecting each other"
 	fix := "set source." + c.dialer.Flavour + ".server_id to a number that no server or other binlog reader uses, or remove the setting"
 	if nodes > 1 {
 		fix += "; the " + human.PluralizeWithoutCommas(nodes, "node") + " use consecutive ids, starting at this number"
 	}
+
 	if ours(c.server.Variables["server_id"]) {
 		c.Errorf("M10", why, fix, "the pipeline and the database server both use the server_id %s",
 			c.server.Variables["server_id"])
 	}
+
 	_, readers := c.conn.Server.ReplicationStatusQueries()
 	rows, err := c.conn.QueryStrings(ctx, "listing the binlog readers", readers)
 	switch {
@@ -163,10 +180,12 @@ func (c *checker) checkServerIDConflicts(ctx context.Context) {
 		c.reportFailure("M10", err)
 		return
 	}
+
 	for _, row := range rows {
 		if len(row) > 1 && ours(row[0]) && row[1] != dump.ReportedReplicaHostName(c.opts.Application) {
 			c.Errorf("M10", why, fix, "another binlog reader (%q) uses the pipeline's server_id %s", row[1], row[0])
 		}
 	}
+
 	c.Okf("M10", "no other binlog reader uses the pipeline's server_id")
 }

@@ -19,15 +19,18 @@ const (
 // checkRetention checks how long the server keeps its binlog.
 func (c settingsChecker) checkRetention(f checkedServer) {
 	c.hintIfBinlogMayNeverBePurged(f)
+
 	if f.RDS.Detected {
 		c.checkRDSRetention(f)
 		return
 	}
+
 	kept, err := f.BinlogRetention()
 	if err != nil {
 		c.reportFailure("M13", fmt.Errorf("reading the binlog retention period of %s: %w", f.displayName(), err))
 		return
 	}
+
 	const why = "if kafkasync is down for longer than the binlog is kept, the unread changes are lost and recorded as a gap"
 	settings := []string{"binlog_expire_logs_seconds = 604800"}
 	if days := f.Variables["expire_logs_days"]; !c.dialer.MariaDB() && days != "" && days != "0" {
@@ -36,9 +39,11 @@ func (c settingsChecker) checkRetention(f checkedServer) {
 		settings = []string{"expire_logs_days = 0", settings[0]}
 	}
 	fix := f.AdviceToSetVariables("this keeps 7 days of binlog; make sure that the disk has room for it", settings...).Text
+
 	limit := f.BinlogSizeLimit()
 	more := f.AdviceToSetVariables("0 means no limit; if you need a limit, choose a size that holds 7 days of binlog", "binlog_space_limit = 0").Text
 	early := f.oldestBinlogAge > 0 && f.oldestBinlogAge < min(cmp.Or(kept, goodRetention), goodRetention)
+
 	switch {
 	case f.PurgesBinlogImmediately():
 		c.Errorf("M13", why, fix, "Azure deletes the binlog of %s as soon as no client is reading it: binlog_expire_logs_seconds is 0", f.displayName())
@@ -77,6 +82,7 @@ func (c settingsChecker) checkRDSRetention(f checkedServer) {
 		why = "changes that are not read before the binlog is deleted are lost, and a gap is recorded"
 		fix = "CALL mysql.rds_set_configuration('binlog retention hours', 168);"
 	)
+
 	hours, err := strconv.Atoi(f.RDS.Hours)
 	switch {
 	case f.RDS.Hidden:
@@ -103,6 +109,7 @@ func (c *checker) oldestBinlogAge(ctx context.Context) (time.Duration, error) {
 	if err := c.dialer.Identify(ctx, c.conn); err != nil {
 		return 0, err
 	}
+
 	files, err := c.conn.BinlogFiles(ctx)
 	if err != nil || len(files) == 0 || binlog.IsInnoDBFile(files[0].Name) {
 		// The age is unknown. It would come from the file's first event, but a file of an
@@ -112,10 +119,12 @@ func (c *checker) oldestBinlogAge(ctx context.Context) (time.Duration, error) {
 	if _, number, err := binlog.SplitFileName(files[0].Name); err != nil || number == 1 {
 		return 0, err
 	}
+
 	began, err := c.dumps.FileCreatedAt(ctx, c.conn, files[0].Name)
 	if err != nil {
 		return 0, err
 	}
+
 	uptime, err := queryStatusVariable(ctx, c.conn, "Uptime")
 	if err != nil {
 		return 0, err
@@ -124,9 +133,11 @@ func (c *checker) oldestBinlogAge(ctx context.Context) (time.Duration, error) {
 	if err != nil {
 		return 0, fmt.Errorf("reading the status variable Uptime: %w", err)
 	}
+
 	const starting = time.Minute // ignore files from startup: a restored server starts above file 1
 	if age := time.Since(began); age < running-starting {
 		return max(age.Round(time.Second), time.Second), nil
 	}
+
 	return 0, nil
 }

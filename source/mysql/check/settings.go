@@ -22,11 +22,13 @@ type settingsChecker struct{ *report }
 // and is synced to disk.
 func (c settingsChecker) checkBinlogSettings(f checkedServer) {
 	of := f.displayName()
+
 	if !f.VariableIs("log_bin", "ON", "1") {
 		c.Errorf("M03", "there is no binlog to read", f.AdviceToEnableBinlog(), "%s writes no binary log", of)
 		return // the other binlog settings are irrelevant
 	}
 	c.Okf("M03", "the server writes a binary log")
+
 	if format := f.Variables["binlog_format"]; !f.VariableIs("binlog_format", "ROW", "") && format != "" {
 		c.ErrorWithSQLFixf("M04", "the binlog contains SQL statements instead of row changes. Each such statement either causes "+
 			"the whole table to be resent or stops the pipeline",
@@ -34,21 +36,25 @@ func (c settingsChecker) checkBinlogSettings(f checkedServer) {
 			"binlog_format of %s is %s", of, format)
 	}
 	c.Okf("M04", "the binlog is in row format")
+
 	if image := f.Variables["binlog_row_metadata"]; !f.VariableIs("binlog_row_metadata", "FULL") {
 		c.WarnWithSQLFixf(c.chooseByFlavour("M06", "R02"), "the binlog omits column names and keys, so kafkasync uses the current schema. "+
 			"Changes that are still unread when an ALTER TABLE runs are recorded as a gap (missed changes)",
 			f.AdviceToSetVariables("", "binlog_row_metadata = 'FULL'"), "binlog_row_metadata of %s is %s", of, image)
 	}
 	c.Okf(c.chooseByFlavour("M06", "R02"), "the binlog includes column names")
+
 	if f.VariableIs("server_id", "0") {
 		c.Errorf("M09", "a server with server_id 0 refuses to send its binlog",
 			f.AdviceToSetVariables("instead of 1, you can use any positive number that no other server uses", "server_id = 1").Text, "server_id of %s is 0", of)
 	}
 	c.Okf("M09", "the server has a server_id")
+
 	flush := "sync_binlog"
 	if f.StoresBinlogInInnoDB() {
 		flush = "innodb_flush_log_at_trx_commit"
 	}
+
 	if !f.VariableIs(flush, "1") {
 		c.Hintf("M35", "if the server's machine crashes, the binlog may lose transactions that were already published. In that case, "+
 			"all tables are resent or the pipeline stops", f.AdviceToSetVariables("with this setting, each commit waits for a disk sync", flush+" = 1").Text,
@@ -68,6 +74,7 @@ func (f checkedServer) displayName() string {
 // failover.
 func (c settingsChecker) checkGTIDSettings(f checkedServer) {
 	const why = "after a failover, the position on the old primary cannot be found on the new primary"
+
 	if c.dialer.MariaDB() {
 		if !f.IsEnabled("gtid_strict_mode") {
 			c.Warnf("R03", "two servers may use the same GTID sequence number, so after a failover the pipeline may resume at the wrong position",
@@ -76,15 +83,18 @@ func (c settingsChecker) checkGTIDSettings(f checkedServer) {
 		c.Okf("R03", "GTID sequence numbers only increase")
 		return
 	}
+
 	if f.VariableIs("gtid_mode", "ON") {
 		c.Okf("M08", "every transaction has a GTID")
 		return
 	}
+
 	fix := f.AdviceToEnableGTIDs("raise gtid_mode one step at a time on all servers. A pipeline that has already run stops after this change; " +
 		"resume it with kafkasync recover PIPELINE --new-slot")
 	if len(c.dialer.Hosts) > 1 {
 		c.ErrorWithSQLFixf("M08", why, fix, "gtid_mode of %s is %s", f.displayName(), f.Variables["gtid_mode"])
 		return
 	}
+
 	c.WarnWithSQLFixf("M08", why, fix, "gtid_mode of %s is %s", f.displayName(), f.Variables["gtid_mode"])
 }

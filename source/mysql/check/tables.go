@@ -51,11 +51,13 @@ func (c *tableChecker) checkTableRules() {
 			}
 		}
 	}
+
 	if rules, ok := c.sel.(findings.Rules); ok {
 		for _, name := range rules.MissingNamedTables(all) {
 			c.reportUnmatchedRule(name, all)
 		}
 	}
+
 	switch {
 	case len(c.captured) > 0:
 		c.Okf("T01", "%s captured", human.PluralizeWithoutCommas(len(c.captured), "table"))
@@ -67,6 +69,7 @@ func (c *tableChecker) checkTableRules() {
 		fix.Text = "correct tables[].match in the config file, create the tables, or grant access to them:\n" + fix.Text
 		c.ErrorWithSQLFixf("T01", "nothing is published until a table matches a rule", fix, "no rule matches any table that is visible to user %s", c.server.User)
 	}
+
 	if len(left) > 0 {
 		c.Okf("T02", "not captured: %s", findings.JoinNames(left))
 	}
@@ -75,16 +78,19 @@ func (c *tableChecker) checkTableRules() {
 // reportUnmatchedRule reports why a table cannot be captured, although a rule names it explicitly.
 func (c *tableChecker) reportUnmatchedRule(name string, all []string) {
 	const why = "the rule would never publish anything"
+
 	if i := slices.IndexFunc(c.tables, func(t *catalog.Table) bool { return t.FullName() == name }); i >= 0 {
 		c.Errorf("M20", "the binlog contains changes of base tables only", "capture the underlying tables instead, "+
 			"or remove the rule from the config file", "%s is a %s", name, strings.ToLower(c.tables[i].Kind))
 		return
 	}
+
 	schema, table := source.SplitName(name)
 	fix := faults.SQLFix(server.GrantSelectSQL(schema, table, c.server.User), " -- if the table does not exist, create it, or remove the rule from the config file")
 	if misspelled := findings.MissingTableAdvice(name, all, ""); misspelled != "" {
 		fix = faults.Fix{Text: misspelled}
 	}
+
 	c.ErrorWithSQLFixf("T01", why, fix, "there is no table %s, or user %s has no privileges on it", name, c.server.User)
 }
 
@@ -100,22 +106,27 @@ func (c *tableChecker) checkTables() {
 			c.Warnf("M20", "the engine is not transactional: if a statement fails partway, its changes are not rolled back, and are published",
 				fmt.Sprintf("ALTER TABLE %s ENGINE = InnoDB;", t.QuotedName()), "%s uses the engine %s", t.FullName(), t.Engine)
 		}
+
 		if t.Kind == "SYSTEM VERSIONED" {
 			c.Warnf("R10", "each change also sends an insert message (op=c) for the history row, and a delete arrives as an update (op=u)",
 				"have consumers load rows by id (see docs/guides/consuming.md); or set skip: true in a rule for the table", "%s is system-versioned", t.FullName())
 		}
+
 		if t.Partitioned {
 			c.Hintf("M24", "TRUNCATE PARTITION, DROP PARTITION and EXCHANGE PARTITION write no row events to the binlog, "+
 				"so they produce no messages. Each such statement is recorded as a gap (missed changes)", "", "%s is partitioned", t.FullName())
 		}
+
 		if t.ColumnGrantsOnly && !c.server.VariableIs("binlog_row_metadata", "FULL") {
 			c.WarnWithSQLFixf("M19", "the binlog does not include column names, so kafkasync reads them from the table definition. "+
 				"The table is skipped unless the user has privileges on all of its columns",
 				faults.SQLFix(t.GrantSelectSQL(c.server.User), ""),
 				"user %s has only column-level privileges on %s", c.server.User, t.FullName())
 		}
+
 		c.checkColumns(t)
 	}
+
 	c.Okf("M20", "the tables are transactional")
 	c.Okf("T03", "the tables have the columns that the rules require")
 	c.Okf("M21", "the key columns are NOT NULL, and no primary key uses a column prefix")
@@ -131,9 +142,11 @@ func (c *tableChecker) checkColumns(t *catalog.Table) {
 		c.reportRuleError(t, err)
 		return
 	}
+
 	for _, name := range wanted {
 		c.checkColumnDecodable(t, t.Column(name))
 	}
+
 	for _, name := range c.sel.Key(t.FullName(), t.Key()) {
 		if column := t.Column(name); column != nil {
 			c.checkKeyColumn(t, column)
@@ -143,25 +156,30 @@ func (c *tableChecker) checkColumns(t *catalog.Table) {
 
 // reportRuleError reports why a rule cannot be applied to its table.
 func (c *tableChecker) reportRuleError(t *catalog.Table, err error) {
-	what, fix := err.Error(), ""
-	var fault *kafkasync.Fault
-	if errors.As(err, &fault) {
-		what, fix = fault.What, fault.Fix
+	what := err.Error()
+	fix := ""
+	if fault, ok := errors.AsType[*kafkasync.Fault](err); ok {
+		what = fault.What
+		fix = fault.Fix
 	}
+
 	keyless := false
 	if len(t.Key()) == 0 && len(t.Columns) > 0 {
 		_, withKey := c.sel.WantedColumns(t.FullName(), t.ColumnNames(), t.ColumnNames()[:1])
 		keyless = withKey == nil
 	}
+
 	switch {
 	case t.ColumnGrantsOnly:
 		fault := t.HiddenColumnsFault(c.server.User)
-		what, fix = fault.What, fault.Fix
+		what = fault.What
+		fix = fault.Fix
 	case keyless:
 		fix = adviceToAddPrimaryKey(t)
 	case fix == "":
 		fix = fmt.Sprintf("correct the rule for %s; its columns are %s", t.FullName(), strings.Join(t.ColumnNames(), ", "))
 	}
+
 	c.Errorf("T03", c.consequenceOfUnpublishableTable(t, !keyless), fix, "%s", what)
 }
 
@@ -197,6 +215,7 @@ func stripCompressedComment(columnType string) string {
 	if !found || !ended {
 		return columnType
 	}
+
 	return strings.TrimSpace(before) + after
 }
 
@@ -207,13 +226,16 @@ func (c *tableChecker) checkKeyColumn(t *catalog.Table, column *catalog.Column) 
 		c.Errorf("M21", "a row without a key cannot be published", fmt.Sprintf("ALTER TABLE %s MODIFY %s %s NOT NULL; -- keep the rest of the column definition",
 			t.QuotedName(), server.QuoteName(column.Name), column.Type), "the key column %q of %s may be NULL", column.Name, t.FullName())
 	}
+
 	if t.Key() != nil && slices.ContainsFunc(t.Indexes[0].Parts, func(p catalog.IndexPart) bool { return p.Prefix && p.Column == column.Name }) {
 		c.Hintf("M21", "the Kafka message key contains the whole column value, not just the prefix", "",
 			"the primary key of %s contains only a prefix of column %q", t.FullName(), column.Name)
 	}
+
 	if !findings.TableHasOwnMessages(c.sel, t.FullName()) { // no consumer sees the key
 		return
 	}
+
 	const binary = "; -- keep the rest of the column definition. Alternatively, make consumers compare keys case-insensitively"
 	switch {
 	case column.DataType == "float":
@@ -234,26 +256,31 @@ func (c *tableChecker) checkCascades() {
 		c.Okf(id, "the binlog contains the changes made by cascading foreign keys")
 		return
 	}
+
 	instead := "Or upgrade to MySQL 9.6 or later, which logs cascaded changes"
 	if c.server.IsEnabled("innodb_native_foreign_keys") {
 		instead = "Or set innodb_native_foreign_keys=OFF in the server's option file, and restart the server"
 	} else if c.dialer.MariaDB() {
 		instead = "Upgrading does not help: no MariaDB version logs cascaded changes"
 	}
+
 	refreshes, _ := c.sel.(interface {
 		PeriodicBackfillInterval(table string) time.Duration
 	})
+
 	for _, t := range c.captured {
 		if refreshes != nil && len(t.Cascades) > 0 && refreshes.PeriodicBackfillInterval(t.FullName()) > 0 {
 			c.Hintf(id, "consumers receive these changes only when the refresh setting of the table's rule next resends all rows", "",
 				"a cascading foreign key changes rows of %s, but the server does not write these changes to the binlog", t.FullName())
 			continue
 		}
+
 		if t.ColumnGrantsOnly {
 			c.Hintf(id, "if the table has a cascading foreign key, the cascaded changes produce no messages",
 				t.GrantSelectSQL(c.server.User),
 				"user %s lacks the privileges to list the foreign keys of %s", c.server.User, t.FullName())
 		}
+
 		for _, link := range t.Cascades {
 			actions := strings.Join(link.Actions, ", ")
 			c.Warnf(id, "the server does not write cascaded changes to the binlog, so no message is ever sent for them",
@@ -263,6 +290,7 @@ func (c *tableChecker) checkCascades() {
 					t.QuotedName(), server.QuoteName(link.Name), actions, instead), "foreign key %s of %s (%s) changes rows when %s changes", link.Name, t.FullName(), actions, strings.Join(link.Parent, "."))
 		}
 	}
+
 	c.Okf(id, "no cascading foreign key (CASCADE or SET NULL) changes the captured tables")
 }
 
@@ -272,11 +300,13 @@ func (c *tableChecker) checkRowImages() {
 	image := c.server.Variables["binlog_row_image"]
 	partial := c.server.Variables["binlog_row_value_options"] != ""
 	full := c.server.AdviceToSetVariables("", "binlog_row_image = 'FULL'")
+
 	for _, t := range c.captured {
 		wanted, err := c.sel.WantedColumns(t.FullName(), t.ColumnNames(), t.Key())
 		if err != nil {
 			continue // check T03 reports this error
 		}
+
 		key := c.sel.Key(t.FullName(), t.Key())
 		touches := source.ColumnsReferencingParents(c.sel, t.FullName())
 		var lacks, json []string
@@ -292,6 +322,7 @@ func (c *tableChecker) checkRowImages() {
 				lacks = append(lacks, name)
 			}
 		}
+
 		lost := slices.DeleteFunc(slices.Clone(lacks), func(name string) bool { return !slices.Contains(key, name) })
 		unknown := slices.DeleteFunc(slices.Clone(lacks), func(name string) bool { return !slices.Contains(touches, name) })
 		if len(unknown) > 0 {
@@ -300,6 +331,7 @@ func (c *tableChecker) checkRowImages() {
 				full, "binlog_row_image is %s: the binlog does not contain column %s of %s, "+
 					"which is used under touches: in the table's rule", image, strings.Join(unknown, ", "), t.FullName())
 		}
+
 		lacks = slices.DeleteFunc(lacks, func(name string) bool { return slices.Contains(unknown, name) && !slices.Contains(key, name) })
 		lacks = c.warnOfMissingOldValues(t, lacks, full)
 		switch {
@@ -311,12 +343,14 @@ func (c *tableChecker) checkRowImages() {
 			c.WarnWithSQLFixf("M05", "the column is missing from the message payload of deletes, and of updates that do not change the column", full,
 				"binlog_row_image is %s: the binlog does not always contain column %s of %s", image, strings.Join(lacks, ", "), t.FullName())
 		}
+
 		ignored := slices.DeleteFunc(source.IgnoredColumns(c.sel, t.FullName(), t.Key()), func(name string) bool { return t.Column(name) == nil })
 		if len(ignored) > 0 && (strings.EqualFold(image, "MINIMAL") || strings.EqualFold(image, "NOBLOB")) {
 			c.WarnWithSQLFixf("M05", "the rule's ignore list has no effect: updates that change only these columns are still published", full,
 				"binlog_row_image is %s: the binlog does not show whether an update of %s changed "+
 					"only the ignored columns (%s)", image, t.FullName(), strings.Join(ignored, ", "))
 		}
+
 		if partial && len(json) > 0 {
 			c.Errorf("M07", "a partial JSON update cannot be decoded, so it either causes the whole table to be resent or stops the pipeline",
 				c.server.AdviceToSetVariables("", "binlog_row_value_options = ''").Text, "the "+
@@ -324,6 +358,7 @@ func (c *tableChecker) checkRowImages() {
 				strings.Join(json, ", "), t.FullName(), c.server.Variables["binlog_row_value_options"])
 		}
 	}
+
 	c.Okf("M05", "the binlog contains the columns that the rules require")
 	c.Okf("M07", "the binlog contains whole column values, not partial JSON updates")
 }
@@ -336,6 +371,7 @@ func (c *tableChecker) warnOfMissingOldValues(t *catalog.Table, omitted []string
 	if !ok {
 		return omitted
 	}
+
 	compared := slices.DeleteFunc(rules.ColumnsNeedingOldValue(t.FullName()), func(name string) bool { return !slices.Contains(omitted, name) })
 	if len(compared) > 0 {
 		c.WarnWithSQLFixf("M05", "each update that writes the column resends the related rows (touches: in the rule), even if the value is unchanged. "+
@@ -343,5 +379,6 @@ func (c *tableChecker) warnOfMissingOldValues(t *catalog.Table, omitted []string
 			"binlog_row_image is %s: the binlog does not contain the old value of column %s of %s, "+
 				"which is listed under changed: in the table's rule", c.server.Variables["binlog_row_image"], strings.Join(compared, ", "), t.FullName())
 	}
+
 	return slices.DeleteFunc(omitted, func(name string) bool { return slices.Contains(compared, name) })
 }

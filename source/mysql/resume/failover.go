@@ -34,18 +34,22 @@ func (s *Chooser) Connect(ctx context.Context, at binlog.Position) (*server.Sess
 	if len(s.dialer.Hosts) == 1 {
 		return s.connectToBestServer(ctx, at)
 	}
+
 	c, err := s.dialer.Connect(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	err = Verify(ctx, c, at)
 	if err == nil {
 		return c, nil
 	}
 	defer c.Close()
+
 	if kafkasync.ClassOf(err) != kafkasync.Stop || !c.Server.GTID {
 		return nil, err
 	}
+
 	return s.connectToNewPrimary(ctx, c, at, err)
 }
 
@@ -53,6 +57,7 @@ func (s *Chooser) Connect(ctx context.Context, at binlog.Position) (*server.Sess
 // A writable server decides, even with an error: redial.Watch would end a stream from any other.
 func (s *Chooser) connectToBestServer(ctx context.Context, at binlog.Position) (best *server.Session, refused error) {
 	bestRank := -1
+
 	for n := 0; n < redial.Attempts && (best == nil || best.Server.ReadOnly); n++ {
 		c, err := s.dialer.Connect(ctx)
 		if err != nil && best == nil {
@@ -60,22 +65,29 @@ func (s *Chooser) connectToBestServer(ctx context.Context, at binlog.Position) (
 		} else if err != nil {
 			break // repeating a failed login could lock the account
 		}
+
 		r, err := c.QueryRole(ctx)
-		if c.Server.ReadOnly = !r.IsPrimary(); err == nil { // a server that is cut off counts as read-only
+		c.Server.ReadOnly = !r.IsPrimary() // a server that is cut off counts as read-only
+		if err == nil {
 			err = Verify(ctx, c, at)
 		}
+
 		rank := resumeRank(c.Server, err)
 		if err != nil {
 			c.Close()
 			c = nil
 		}
+
 		if rank > bestRank {
-			best, c, bestRank, refused = c, best, rank, err
+			best, c = c, best
+			bestRank = rank
+			refused = err
 		}
 		if c != nil {
 			c.Close()
 		}
 	}
+
 	return best, refused
 }
 
@@ -87,6 +99,7 @@ func resumeRank(found server.Info, err error) (rank int) {
 	case kafkasync.ClassOf(err) != kafkasync.Stop || errors.As(err, new(*BehindError)):
 		rank = 1 // may still become usable
 	}
+
 	if !found.ReadOnly {
 		rank += 3
 	}
@@ -101,6 +114,7 @@ func resumeRank(found server.Info, err error) (rank int) {
 func (s *Chooser) connectToNewPrimary(ctx context.Context, old *server.Session, at binlog.Position, refused error) (*server.Session, error) {
 	// The hosts before the old primary were tried already, but may only have timed out.
 	others := slices.DeleteFunc(slices.Clone(s.dialer.Hosts), func(host string) bool { return host == old.Server.Host })
+
 	for _, host := range others {
 		c, err := wait.RetryOnTimeout(ctx, s.dialer.TimeoutPerHost(), func(ctx context.Context) (*server.Session, error) {
 			return s.dialer.ConnectIfPrimary(ctx, host)
@@ -108,6 +122,7 @@ func (s *Chooser) connectToNewPrimary(ctx context.Context, old *server.Session, 
 		if err != nil {
 			continue // unreachable or read-only
 		}
+
 		if err := Verify(ctx, c, at); err != nil {
 			c.Close()
 			if errors.As(err, new(*BehindError)) {
@@ -115,16 +130,19 @@ func (s *Chooser) connectToNewPrimary(ctx context.Context, old *server.Session, 
 			}
 			continue
 		}
+
 		holds, err := supersedes(ctx, c, old)
 		if err == nil && holds {
 			return c, nil
 		}
+
 		c.Close()
 		if err == nil {
 			err = s.splitBrainFault(old.Server.Host, host)
 		}
 		return nil, err
 	}
+
 	return nil, refused
 }
 
@@ -136,6 +154,7 @@ func supersedes(ctx context.Context, c, other *server.Session) (bool, error) {
 	if err := cmp.Or(err, otherErr); err != nil || own.Galera.IsInTouchWith(theirs.Galera) {
 		return err == nil, err
 	}
+
 	end, err := other.CurrentPosition(ctx)
 	if err != nil {
 		return false, err
@@ -196,19 +215,24 @@ const catchUpTimerExpiry = 5 * time.Minute
 func (p *CatchUpTimer) asRetryableIfCatchingUp(err error) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	pause := time.Since(p.last)
 	p.last = time.Now()
-	var behind *BehindError
-	if !errors.As(err, &behind) {
+
+	behind, ok := errors.AsType[*BehindError](err)
+	if !ok {
 		p.since = time.Time{}
 		return err
 	}
+
 	if p.since.IsZero() || pause > catchUpTimerExpiry || behind.missing < p.least {
-		p.least, p.since = behind.missing, time.Now()
+		p.least = behind.missing
+		p.since = time.Now()
 	}
 	if time.Since(p.since) >= p.Limit {
 		return err
 	}
+
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("the server at %s does not yet have all transactions that the pipeline has read", behind.Host),
 		Fix: "no action is needed if the server is still applying the transactions: reading resumes as soon as the server has them",

@@ -19,6 +19,7 @@ func requireClusterReached(ctx context.Context, c *server.Session, mark binlog.G
 	if mark == (binlog.GaleraMark{}) {
 		return false, nil
 	}
+
 	r, err := c.QueryRole(ctx)
 	switch {
 	case err != nil || !r.Galera.On:
@@ -30,6 +31,7 @@ func requireClusterReached(ctx context.Context, c *server.Session, mark binlog.G
 	case r.Galera.Mark.Seqno < mark.Seqno:
 		return true, server.LostTransactionsFault(fmt.Errorf("the server is at seqno %d, but the cluster had reached %d", r.Galera.Mark.Seqno, mark.Seqno))
 	}
+
 	return true, nil
 }
 
@@ -52,11 +54,14 @@ func requireSameNumbering(ctx context.Context, c *server.Session, r server.Role,
 			return err
 		}
 	}
+
 	return &kafkasync.Fault{
-		Class: kafkasync.Stop, What: fmt.Sprintf("the checkpoint is not known to come from the binlog of %s, "+
+		Class: kafkasync.Stop,
+		What: fmt.Sprintf("the checkpoint is not known to come from the binlog of %s, "+
 			"and each member of the Galera cluster numbers transactions differently", c.Server.Host),
-		Risk: "the changes since the last checkpoint", Err: errOtherNumbering,
-		Fix: "run " + server.FixNewSlot + "; to avoid this, set wsrep_gtid_mode=ON on all members",
+		Risk: "the changes since the last checkpoint",
+		Err:  errOtherNumbering,
+		Fix:  "run " + server.FixNewSlot + "; to avoid this, set wsrep_gtid_mode=ON on all members",
 	}
 }
 
@@ -66,14 +71,17 @@ func binlogContinues(ctx context.Context, c *server.Session, at binlog.Position)
 	if at.Origin.File == binlog.UnreadFile {
 		return true, nil
 	}
+
 	there, found, err := gtidsAt(ctx, c, at.Origin.File, at.Origin.Offset)
 	if err != nil || found {
 		return found && there.Reached(at.Maria), err
 	}
+
 	files, err := c.BinlogFiles(ctx)
 	if err != nil || len(files) == 0 {
 		return false, err
 	}
+
 	there, found, err = gtidsAt(ctx, c, files[0].Name, binlog.FirstOffset)
 	return found && there.Reached(at.Maria), err
 }
@@ -84,6 +92,7 @@ func gtidsAt(ctx context.Context, c *server.Session, file string, offset uint32)
 	if err != nil || rows[0][0] == "none" {
 		return at, false, err
 	}
+
 	at, err = gtid.ParseMariaPosition(rows[0][0])
 	return at, err == nil, err
 }
@@ -97,11 +106,13 @@ func adaptToMember(ctx context.Context, c *server.Session, m server.GaleraMember
 	if !m.SharesGTIDs || !ok || at.WasReadFrom(c.Server.UUID) {
 		return at, nil
 	}
+
 	lacks, _, _, err := c.MissingGTIDs(ctx, at.Maria)
 	if err != nil {
 		return at, err
 	}
 	at.Maria = at.Maria.WithoutIDs(slices.DeleteFunc(lacks, func(id gtid.MariaID) bool { return id == shared }))
+
 	files, err := c.BinlogFiles(ctx)
 	var start gtid.MariaPosition
 	for i := len(files) - 1; i >= 0 && err == nil; i-- {
@@ -109,12 +120,14 @@ func adaptToMember(ctx context.Context, c *server.Session, m server.GaleraMember
 			break
 		}
 	}
+
 	if first, _ := start.Newest(m.Domain); first.Sequence > shared.Sequence {
 		return at, source.WrapInLostError(server.BinlogPurgedFault(errors.New("missing GTIDs after " + shared.String())))
 	}
 	if server.IsMissingPrivilege(err) {
 		return at, nil
 	}
+
 	at.Maria.AdvanceTo(start)
 	return at, err
 }

@@ -38,9 +38,11 @@ func (r *Resumer) recordGapsIfBinlogLost(ctx context.Context, err error, memory 
 	if !errors.As(err, new(*binlogLostError)) || r.lostAt == at.Encode() {
 		return err
 	}
+
 	if err := r.captured.RecordLostBinlog(ctx, memory, memory.CapturedTables(), at); err != nil {
 		return err
 	}
+
 	r.lostAt = at.Encode()
 	return err
 }
@@ -57,9 +59,11 @@ func (r *Resumer) detectBinlogTruncation(ctx context.Context, c *server.Session,
 	if read.File == "" || read.Server != c.Server.UUID || !slices.ContainsFunc(memory.CapturedTables(), since) {
 		return nil
 	}
+
 	if own, err := positionHasLocalGTIDs(ctx, c, at); err != nil || !own {
 		return err
 	}
+
 	files, err := c.BinlogFiles(ctx)
 	if server.IsMissingPrivilege(err) {
 		return nil
@@ -67,10 +71,12 @@ func (r *Resumer) detectBinlogTruncation(ctx context.Context, c *server.Session,
 	if err != nil || read.DescribeTruncation(files) == "" {
 		return err
 	}
+
 	covered := memory.CapturedTables()
 	for i := range covered {
 		covered[i].Since = at.Encode()
 	}
+
 	return r.captured.RecordLostBinlog(ctx, memory, covered, at)
 }
 
@@ -82,15 +88,18 @@ func (r *Resumer) RecoverFromLogLoss(ctx context.Context, earlier source.Positio
 		return "", err
 	}
 	defer c.Close()
+
 	end, err := c.CurrentPosition(ctx)
 	if err != nil {
 		return "", err
 	}
+
 	if err := r.servers.dumps.VerifyReadable(ctx, c, end); source.IsLostLog(err) {
 		return "", faults.NewRetryableFault("the server cannot read its current binlog file", "run FLUSH BINARY LOGS; on the server to start a new binlog file")
 	} else if err != nil {
 		return "", err
 	}
+
 	r.chosen.Store(&chosenPosition{end.Encode(), c.Server.UUID})
 	return end.Encode(), nil
 }
@@ -106,6 +115,7 @@ func (s *Chooser) connectAfterLogLoss(ctx context.Context, earlier source.Positi
 				c.Close()
 			}
 		}
+
 		switch {
 		case err != nil:
 			if refused == nil || !kafkasync.Unreachable(err) {
@@ -123,6 +133,7 @@ func (s *Chooser) connectAfterLogLoss(ctx context.Context, earlier source.Positi
 			found = newer
 		}
 	}
+
 	if found != nil {
 		return found, nil
 	}
@@ -135,8 +146,10 @@ func (s *Chooser) orderServersByProgress(ctx context.Context, a, b *server.Sessi
 		if holds, err := supersedes(ctx, a, b); err != nil || holds {
 			return a, b, err
 		}
+
 		a, b = b, a
 	}
+
 	return a, b, s.splitBrainFault(a.Server.Host, b.Server.Host)
 }
 
@@ -148,21 +161,23 @@ func (s *Chooser) requireSharedHistory(ctx context.Context, c *server.Session, p
 	if err != nil {
 		return err
 	}
+
 	read := binlog.SavedOrigin(memory)
 	if known, err := requireClusterReached(ctx, c, read.Mark); known || err != nil {
 		return err
 	}
+
 	if read.Server == c.Server.UUID {
 		at.Origin = &binlog.Origin{FilePosition: binlog.FilePosition{Server: read.Server, File: binlog.UnreadFile}}
 	}
 	err = Verify(ctx, c, at)
-	var lost *binlogLostError
-	if !errors.As(err, &lost) || lost.domainsGone {
+	if lost, ok := errors.AsType[*binlogLostError](err); !ok || lost.domainsGone {
 		if source.IsLostLog(err) {
 			return nil
 		}
 		return err
 	}
+
 	files, filesErr := c.BinlogFiles(ctx)
 	if filesErr != nil {
 		return filesErr
@@ -172,5 +187,6 @@ func (s *Chooser) requireSharedHistory(ctx context.Context, c *server.Session, p
 			return nil
 		}
 	}
+
 	return err
 }

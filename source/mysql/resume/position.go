@@ -22,6 +22,7 @@ func Verify(ctx context.Context, c *server.Session, at binlog.Position) error {
 	switch {
 	case at.Kind == binlog.KindMariaDB && c.MariaDB():
 		return verifyResumeMariaDB(ctx, c, at)
+
 	case at.Kind == binlog.KindMySQL && !c.MariaDB():
 		if !c.Server.GTID {
 			return &kafkasync.Fault{
@@ -30,18 +31,22 @@ func Verify(ctx context.Context, c *server.Session, at binlog.Position) error {
 			}
 		}
 		return verifyResumeMySQL(ctx, c, at)
+
 	case at.Kind == binlog.KindFile && !c.MariaDB():
 		return verifyResumeAtFilePosition(ctx, c, at.File)
 	}
+
 	return faults.DatabaseKindChangedFault(c.Server.Flavour, string(at.Encode()))
 }
 
 func verifyResumeMySQL(ctx context.Context, c *server.Session, from binlog.Position) error {
 	at := from.Set
+
 	rows, err := c.QueryStrings(ctx, "reading the binlog's GTID state", "SELECT @@global.gtid_executed, @@global.gtid_purged")
 	if err != nil {
 		return err
 	}
+
 	executed, err := gtid.ParseSet(rows[0][0])
 	if err != nil {
 		return fmt.Errorf("reading the binlog's GTID state: %w", err)
@@ -50,6 +55,7 @@ func verifyResumeMySQL(ctx context.Context, c *server.Session, from binlog.Posit
 	if err != nil {
 		return fmt.Errorf("reading the binlog's GTID state: %w", err)
 	}
+
 	switch lacks := at.Minus(executed); {
 	case lacks.Empty():
 	case lacks.HasTransactionFrom(c.Server.UUID), from.WasReadFrom(c.Server.UUID) && !at.Overlaps(executed):
@@ -62,6 +68,7 @@ func verifyResumeMySQL(ctx context.Context, c *server.Session, from binlog.Posit
 		from.Set = at.Minus(lacks)
 		return &BehindError{server.LostTransactionsFault(errors.New("missing GTIDs: " + lacks.String())), c.Server.Host, uint64(lacks.Count()), from, true}
 	}
+
 	gone := purged.Minus(at)
 	if gone.Empty() {
 		return nil
@@ -69,6 +76,7 @@ func verifyResumeMySQL(ctx context.Context, c *server.Session, from binlog.Posit
 	if never, err := werePurgedGTIDsNeverLogged(ctx, c, from, gone); err != nil || never {
 		return err
 	}
+
 	return source.WrapInLostError(server.BinlogPurgedFault(errors.New("missing GTIDs: " + gone.String())))
 }
 
@@ -79,34 +87,42 @@ func verifyResumeMariaDB(ctx context.Context, c *server.Session, from binlog.Pos
 	if err != nil {
 		return err
 	}
+
 	if err := requireSameNumbering(ctx, c, r, from); err != nil {
 		return err
 	}
 	if from, err = adaptToMember(ctx, c, r.Galera, from); err != nil {
 		return err
 	}
+
 	at := from.Maria
 	lacks, history, replicated, err := c.MissingGTIDs(ctx, at)
 	if err != nil || len(lacks) == 0 {
 		return err
 	}
+
 	own, err := ownServerID(ctx, c)
 	if err != nil {
 		return err
 	}
+
 	if r.Galera.On { // Galera does not advance gtid_slave_pos
 		end, err := c.CurrentPosition(ctx)
-		if replicated = end.Maria; err != nil {
+		replicated = end.Maria
+		if err != nil {
 			return err
 		}
 	}
+
 	var texts []string
-	foreign, missing := true, uint64(0)
+	foreign := true
+	missing := uint64(0)
 	for _, id := range lacks {
 		texts = append(texts, id.String())
 		foreign = foreign && !history.HasServerAndDomain(id)
 		missing += replicated.TransactionsBehind(id) // local writes do not count as catching up
 	}
+
 	var fault error = server.LostTransactionsFault(errors.New("missing GTIDs: " + strings.Join(texts, ",")))
 	switch {
 	case from.WasReadFrom(c.Server.UUID) && !slices.ContainsFunc(lacks, func(id gtid.MariaID) bool { return history.HasDomain(id.Domain) }):
@@ -119,15 +135,18 @@ func verifyResumeMariaDB(ctx context.Context, c *server.Session, from binlog.Pos
 		fault = server.MismatchFault(c.Server.Host,
 			"its binlog has no transactions from the servers that generated the GTIDs "+strings.Join(texts, ","))
 	}
+
 	if missing == 0 && r.DisabledLogVariable != "" {
 		return transactionsNotInBinlogFault(c.Server.Host, r.DisabledLogVariable)
 	}
+
 	behind := &BehindError{error: fault, Host: c.Server.Host, missing: missing, hasReplicated: !replicated.Empty()}
 	// A Galera member's position includes its own writes, so it does not show the fork.
 	from.Maria = at.Clone()
 	if !r.Galera.On && !slices.ContainsFunc(lacks, func(id gtid.MariaID) bool { return !from.Maria.RewindDomainTo(replicated, id) }) {
 		behind.fork = from
 	}
+
 	return behind
 }
 
@@ -147,10 +166,12 @@ func transactionsNotInBinlogFault(host, setting string) *kafkasync.Fault {
 // transactions. It returns 0 in a Galera cluster, where other servers use the same id.
 func ownServerID(ctx context.Context, c *server.Session) (uint32, error) {
 	const operation = "reading the server's server_id"
+
 	rows, err := c.QueryStrings(ctx, operation, "SELECT @@global.server_id, (SELECT VARIABLE_VALUE FROM information_schema.GLOBAL_VARIABLES WHERE VARIABLE_NAME = 'WSREP_ON')")
 	if err != nil || rows[0][1] == "ON" {
 		return 0, err
 	}
+
 	number, err := strconv.ParseUint(rows[0][0], 10, 32)
 	if err != nil {
 		return 0, fmt.Errorf("%s: %w", operation, err)
@@ -163,13 +184,16 @@ func verifyResumeAtFilePosition(ctx context.Context, c *server.Session, at binlo
 		return server.MismatchFault(c.Server.Host,
 			fmt.Sprintf("its server_uuid is %s, but the stored binlog file and offset are valid only on %s", c.Server.UUID, at.Server))
 	}
+
 	files, err := c.BinlogFiles(ctx)
 	if err != nil {
 		return err
 	}
+
 	if how := at.DescribeTruncation(files); how != "" {
 		return newBinlogLostError(server.LostTransactionsFault(errors.New(how)))
 	}
+
 	if slices.ContainsFunc(files, func(f binlog.File) bool { return f.Name == at.File }) {
 		return nil
 	}
@@ -205,12 +229,14 @@ func PositionWithUnloggedGTIDs(ctx context.Context, c *server.Session, r server.
 	if r.DisabledLogVariable == "" || at.Kind != binlog.KindMySQL {
 		return at, nil
 	}
+
 	purged, err := c.QueryPurgedGTIDs(ctx)
 	if err != nil || purged.Minus(at.Set).HasTransactionFrom(c.Server.UUID) {
 		// Leave the position unchanged: purged transactions that originated on this server were
 		// logged, and must not be skipped.
 		return at, err
 	}
+
 	at.Set = at.Set.Union(purged)
 	return at, nil
 }

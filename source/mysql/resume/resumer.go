@@ -100,14 +100,17 @@ func (r *Resumer) ConnectIfRetained(ctx context.Context, at binlog.Position) (*s
 // chooses among several.
 func (r *Resumer) proveContinuity(ctx context.Context, checkpoint binlog.Position, memory source.PipelineState) (*server.Session, binlog.Position, source.Verdict) {
 	last, known := r.ReadAhead.Begin(memory)
+
 	c, err := r.servers.Connect(ctx, checkpoint)
 	err = r.CatchUp.asRetryableIfCatchingUp(err)
 	behind, isBehind := errors.AsType[*BehindError](err)
+
 	switch {
 	case err == nil:
 		if isRenamedOrigin(ctx, c, checkpoint) {
 			checkpoint.Origin.Server = c.Server.UUID
 		}
+
 		lost, err := r.mayLackPublished(ctx, c, checkpoint, last, known)
 		if err != nil {
 			c.Close()
@@ -116,22 +119,28 @@ func (r *Resumer) proveContinuity(ctx context.Context, checkpoint binlog.Positio
 		if lost {
 			return c, checkpoint, source.Verdict{Continuity: source.Forked}
 		}
+
 		read := checkpoint.Origin.Server
 		return c, checkpoint, source.Verdict{Continuity: source.Continuous, Moved: read != (gtid.UUID{}) && read != c.Server.UUID}
+
 	case source.IsLostLog(err): // RecoverFromLogLoss asks for the proof, after a grace period
 		return nil, binlog.Position{}, source.Verdict{Continuity: source.Related, Err: err}
+
 	case !r.captured.SkipUnreadable || kafkasync.ClassOf(err) != kafkasync.Stop:
+
 	case isBehind && behind.fork.Kind != "":
 		c, connectErr := r.servers.Connect(ctx, behind.fork)
 		if connectErr != nil {
 			return nil, binlog.Position{}, source.Verdict{Err: connectErr}
 		}
+
 		if getsNewTransactions(ctx, c) && r.servers.requireSharedHistory(ctx, c, memory.PositionMinutesAgo(), memory) == nil {
 			r.log.WarnContext(ctx, "the server lacks transactions that were published before a failover; reading continues without them",
 				"server", c.Server.Host, "lacks", behind.missing, "from", string(behind.fork.Encode()))
 			return c, behind.fork, source.Verdict{Continuity: source.Forked}
 		}
 		c.Close()
+
 	case isBehind && behind.hasReplicated, errors.Is(err, errOtherNumbering):
 		// Waiting would prove no more, so the error names the position, and gets no grace period.
 		end, proofErr := r.endOfRelatedServer(ctx, memory)
@@ -142,6 +151,7 @@ func (r *Resumer) proveContinuity(ctx context.Context, checkpoint binlog.Positio
 			err = proofErr
 		}
 	}
+
 	return nil, binlog.Position{}, source.Verdict{Err: err}
 }
 
@@ -161,13 +171,16 @@ func (r *Resumer) endOfRelatedServer(ctx context.Context, memory source.Pipeline
 		return "", err
 	}
 	defer c.Close()
+
 	if !getsNewTransactions(ctx, c) {
 		return "", server.MismatchFault(c.Server.Host, "it receives no changes")
 	}
+
 	end, err := c.CurrentPosition(ctx)
 	if err != nil {
 		return "", err
 	}
+
 	r.chosen.Store(&chosenPosition{end.Encode(), c.Server.UUID})
 	return end.Encode(), nil
 }
@@ -185,6 +198,7 @@ func (r *Resumer) mayLackPublished(ctx context.Context, c *server.Session, check
 	if checkpoint.Origin.File == "" || checkpoint.WasReadFrom(c.Server.UUID) {
 		return false, nil
 	}
+
 	role, err := c.QueryRole(ctx)
 	switch {
 	case err != nil || role.Galera.On || role.Group != "":
@@ -192,6 +206,7 @@ func (r *Resumer) mayLackPublished(ctx context.Context, c *server.Session, check
 	case !known:
 		return r.captured.SkipUnreadable, nil
 	}
+
 	for _, text := range []source.Position{last.End, source.Position(string(checkpoint.Kind) + ":" + last.Open)} {
 		if at, err := binlog.ParsePosition(text); err == nil && at.Kind == checkpoint.Kind {
 			if has, err := c.BinlogContains(ctx, at); err != nil || !has {
@@ -199,6 +214,7 @@ func (r *Resumer) mayLackPublished(ctx context.Context, c *server.Session, check
 			}
 		}
 	}
+
 	return false, nil
 }
 
@@ -211,11 +227,13 @@ func (r *Resumer) ValidateSeek(ctx context.Context, from, to source.Position) (s
 			Class: kafkasync.Stop, What: err.Error(), Fix: "write the position in the format that `kafkasync position show` prints",
 		}
 	}
+
 	on, err := r.servers.ServerForSeek(ctx, at)
 	if err != nil {
 		return false, err
 	}
 	r.chosen.Store(&chosenPosition{to, on.UUID})
+
 	was, err := binlog.ParsePosition(from)
 	if err != nil {
 		return true, nil //nolint:nilerr // there is none yet, or it is of another kind of database
@@ -256,12 +274,15 @@ func (s *Chooser) ServerForSeek(ctx context.Context, at binlog.Position) (server
 		return server.Info{}, err
 	}
 	defer c.Close()
+
 	r, err := c.QueryRole(ctx)
 	if err != nil {
 		return server.Info{}, err
 	}
+
 	if at, err = adaptToMember(ctx, c, r.Galera, at); err != nil {
 		return server.Info{}, err
 	}
+
 	return c.Server, s.dumps.VerifyReadable(ctx, c, at)
 }
