@@ -12,6 +12,7 @@ func (s *Statement) AffectedTables() []string {
 	if s.Harmless || s.Verb == Truncate || s.Verb == Create && !s.Proven {
 		return nil
 	}
+
 	named := slices.Concat(s.Tables, s.Old, s.Discard, s.Dropped, s.Repaired, []string{s.Altered, s.Reindexed})
 	return slices.DeleteFunc(named, func(table string) bool { return table == "" })
 }
@@ -20,10 +21,12 @@ func (s *Statement) AffectedTables() []string {
 // table's rows and columns. It consumes no tokens.
 func (p *parser) alterKeepsRowsAndColumns() bool {
 	ahead := &parser{rest: p.rest}
+
 	if ahead.accept("WAIT") {
 		ahead.skipTokenOrParenGroup() // the timeout
 	}
 	ahead.accept("NOWAIT")
+
 	for len(ahead.rest) > 0 {
 		switch {
 		case ahead.accept("ANALYZE", "PARTITION"), ahead.accept("OPTIMIZE", "PARTITION"), ahead.accept("CHECK", "PARTITION"):
@@ -39,10 +42,12 @@ func (p *parser) alterKeepsRowsAndColumns() bool {
 		default:
 			return false
 		}
+
 		for len(ahead.rest) > 0 && !ahead.acceptPunct(",") {
 			ahead.skipTokenOrParenGroup()
 		}
 	}
+
 	return true
 }
 
@@ -58,9 +63,11 @@ func (p *parser) parseRepair() Statement {
 // parseTableList parses a comma-separated list of table names.
 func (p *parser) parseTableList() (names []string) {
 	for name, ok := p.parseTableName(); ok; name, ok = p.parseTableName() {
-		if names = append(names, name); !p.acceptPunct(",") {
+		names = append(names, name)
+		if !p.acceptPunct(",") {
 			break
 		}
 	}
+
 	return names
 }

@@ -28,6 +28,7 @@ func (p *parser) parseDDL() (Statement, bool) {
 	default:
 		return Statement{}, false
 	}
+
 	return Statement{Verb: Alter}, true
 }
 
@@ -36,10 +37,12 @@ func (p *parser) parseCreate() Statement {
 	if p.accept("UNIQUE") {
 		return p.parseIndexDDL()
 	}
+
 	temporary := p.accept("TEMPORARY")
 	if !p.accept("TABLE") {
 		return Statement{}
 	}
+
 	exists := p.accept("IF", "NOT", "EXISTS")
 	name, ok := p.parseTableName()
 	switch {
@@ -48,6 +51,7 @@ func (p *parser) parseCreate() Statement {
 	case temporary:
 		return Statement{Edit: p.parseCreateSelect()}
 	}
+
 	s := Statement{Verb: Create, Proven: !exists, Tables: []string{name}, Edit: p.parseCreateSelect()}
 	if s.Edit != nil {
 		s.Edit.Tables = []string{name}
@@ -55,6 +59,7 @@ func (p *parser) parseCreate() Statement {
 	if replaces {
 		s.Dropped = []string{name}
 	}
+
 	return s
 }
 
@@ -81,6 +86,7 @@ func (p *parser) parseCreateSelect() *Edit {
 			p.skipTokenOrParenGroup()
 		}
 	}
+
 	return nil
 }
 
@@ -99,6 +105,7 @@ func (p *parser) parseDrop() Statement {
 		p.accept("IF", "EXISTS")
 		s.Dropped = p.parseTableList()
 	}
+
 	return s
 }
 
@@ -111,6 +118,7 @@ func (p *parser) parseRename() Statement {
 		if !ok {
 			return s
 		}
+
 		if p.accept("WAIT") {
 			p.parseIdentifier() // the timeout
 		}
@@ -118,15 +126,19 @@ func (p *parser) parseRename() Statement {
 		if !p.accept("TO") {
 			return s
 		}
+
 		to, ok := p.parseTableName()
 		if !ok {
 			return s
 		}
+
 		if at := slices.Index(s.Tables, from); at >= 0 {
 			s.Tables[at] = to
 		} else {
-			s.Old, s.Tables = append(s.Old, from), append(s.Tables, to)
+			s.Old = append(s.Old, from)
+			s.Tables = append(s.Tables, to)
 		}
+
 		if !p.acceptPunct(",") {
 			return s
 		}
@@ -141,26 +153,37 @@ func (p *parser) parseAlter() Statement {
 	if !p.accept("TABLE") {
 		return Statement{Verb: Alter}
 	}
+
 	p.accept("IF", "EXISTS")
 	name, ok := p.parseTableName()
 	if !ok {
 		return Statement{Verb: Alter}
 	}
-	s := Statement{Verb: Alter, Altered: name, Redefined: p.tableNameIfColumnsChange(name), Reindexed: p.tableNameIfIndexesChange(name), Harmless: !ignores && p.alterKeepsRowsAndColumns()}
+
+	s := Statement{
+		Verb:      Alter,
+		Altered:   name,
+		Redefined: p.tableNameIfColumnsChange(name),
+		Reindexed: p.tableNameIfIndexesChange(name),
+		Harmless:  !ignores && p.alterKeepsRowsAndColumns(),
+	}
 	if ignores { // rows that violate the new definition are dropped
 		s.Discard = []string{name}
 	}
+
 	var named []string
 	for len(p.rest) > 0 {
 		switch {
 		case p.accept("DROP", "PARTITION"), p.accept("TRUNCATE", "PARTITION"), p.accept("DISCARD", "TABLESPACE"), p.accept("IMPORT", "TABLESPACE"),
 			p.accept("DISCARD", "PARTITION"), p.accept("IMPORT", "PARTITION"):
 			s.Discard = []string{name}
+
 		case p.accept("CONVERT", "TABLE"):
 			s.Discard = []string{name}
 			if other, ok := p.parseTableName(); ok {
 				s.Dropped = []string{other}
 			}
+
 		case p.accept("EXCHANGE", "PARTITION"), p.accept("CONVERT", "PARTITION"):
 			s.Discard = []string{name}
 			p.parseIdentifier()
@@ -169,30 +192,40 @@ func (p *parser) parseAlter() Statement {
 					s.Discard = append(s.Discard, other)
 				}
 			}
+
 		case p.accept("ADD") && p.nextTokenStartsAColumn():
 			named = append(named, p.parseColumnName())
+
 		case p.accept("CHANGE"), p.accept("RENAME", "COLUMN"):
 			old := p.parseColumnName()
 			p.accept("TO")
 			if now := p.parseColumnName(); !strings.EqualFold(now, old) {
 				named = append(named, now)
 			}
+
 		case p.accept("RENAME", "INDEX"), p.accept("RENAME", "KEY"), p.accept("DROP", "PRIMARY", "KEY"):
 		case p.accept("DROP") && p.nextTokenStartsAColumn():
-			s.Reduced, s.Lost = name, append(s.Lost, p.parseColumnName())
+			s.Reduced = name
+			s.Lost = append(s.Lost, p.parseColumnName())
+
 		case p.accept("PRIMARY", "KEY"): // in ADD PRIMARY KEY or a column definition
 			s.Rekeyed = name
+
 		case p.accept("RENAME"):
 			if !p.accept("TO") && !p.accept("AS") {
 				p.acceptPunct("=")
 			}
 			if to, ok := p.parseTableName(); ok {
-				s.Verb, s.Old, s.Tables = Rename, []string{name}, []string{to}
+				s.Verb = Rename
+				s.Old = []string{name}
+				s.Tables = []string{to}
 			}
+
 		default:
 			p.skipTokenOrParenGroup()
 		}
 	}
+
 	if s.Rekeyed != "" {
 		s.Named = named
 	}
@@ -213,6 +246,7 @@ func (p *parser) tableNameIfColumnsChange(table string) string {
 			ahead.skipTokenOrParenGroup()
 		}
 	}
+
 	return ""
 }
 
@@ -228,6 +262,7 @@ func (p *parser) tableNameIfIndexesChange(table string) string {
 			ahead.skipTokenOrParenGroup()
 		}
 	}
+
 	return ""
 }
 

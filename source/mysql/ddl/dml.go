@@ -20,6 +20,7 @@ type tableRef struct{ table, alias string }
 
 func (p *parser) parseDML() *Edit {
 	e := &Edit{Calls: p.firstStoredRoutine()}
+
 	for p.acceptPunct("(") {
 	}
 	if p.accept("WITH") { // skip common table expressions, which are not tables
@@ -27,27 +28,33 @@ func (p *parser) parseDML() *Edit {
 			p.skipTokenOrParenGroup()
 		}
 	}
+
 	switch {
 	case p.accept("INSERT"), p.accept("REPLACE"):
 		p.skipKeywords("LOW_PRIORITY", "DELAYED", "HIGH_PRIORITY", "IGNORE", "INTO")
 		e.addParsedTable(p.parseTableName())
+
 	case p.accept("UPDATE"):
 		p.skipKeywords("LOW_PRIORITY", "IGNORE")
 		p.parseUpdateTargets(e)
+
 	case p.accept("DELETE"):
 		all := p.peekKeyword("FROM") // DELETE HISTORY and DELETE IGNORE may leave rows
 		p.skipKeywords("LOW_PRIORITY", "QUICK", "IGNORE", "HISTORY")
 		p.parseDeleteTargets(e)
 		e.Empties = e.Empties && all
+
 	case p.accept("LOAD"):
 		for len(p.rest) > 0 && !p.accept("INTO", "TABLE") {
 			p.skipTokenOrParenGroup()
 		}
 		e.addParsedTable(p.parseTableName())
+
 	case p.accept("SELECT"), p.accept("DO"), p.accept("VALUES"):
 	default:
 		e.Unclear = true
 	}
+
 	return e
 }
 
@@ -67,16 +74,20 @@ func (p *parser) parseUpdateTargets(e *Edit) {
 		e.Unclear = true
 		return
 	}
+
 	for {
-		names, owners := p.parseDottedName(), used
+		names := p.parseDottedName()
+		owners := used
 		if len(names) > 1 && len(used) > 1 {
 			if owner, ok := p.resolveTableRef(used, names[:len(names)-1]); ok {
 				owners = []tableRef{owner}
 			}
 		}
+
 		for _, owner := range owners {
 			e.Tables = slicesx.AppendNew(e.Tables, owner.table)
 		}
+
 		for len(p.rest) > 0 && !p.peekPunct(",") && !p.peekKeyword("WHERE", "ORDER", "RETURNING") {
 			p.skipTokenOrParenGroup()
 		}
@@ -90,6 +101,7 @@ func (p *parser) parseUpdateTargets(e *Edit) {
 // by name or alias before FROM or USING.
 func (p *parser) parseDeleteTargets(e *Edit) {
 	before := !p.accept("FROM")
+
 	var names [][]string
 	for {
 		name := p.parseDottedName()
@@ -98,15 +110,19 @@ func (p *parser) parseDeleteTargets(e *Edit) {
 			e.Unclear = true
 			return
 		}
-		if names = append(names, name); !p.acceptPunct(",") {
+
+		names = append(names, name)
+		if !p.acceptPunct(",") {
 			break
 		}
 	}
 	e.Empties = !before && len(names) == 1 && len(p.rest) == 0
+
 	var used []tableRef
 	if before && p.accept("FROM") || !before && p.accept("USING") {
 		used = p.parseTableRefs()
 	}
+
 	for _, name := range names {
 		owner, ok := p.resolveTableRef(used, name)
 		if !ok {
@@ -121,10 +137,12 @@ func (p *parser) parseDeleteTargets(e *Edit) {
 
 func (p *parser) parseDottedName() (parts []string) {
 	for part, ok := p.parseIdentifier(); ok; part, ok = p.parseIdentifier() {
-		if parts = append(parts, part); !p.acceptPunct(".") {
+		parts = append(parts, part)
+		if !p.acceptPunct(".") {
 			break
 		}
 	}
+
 	return parts
 }
 
@@ -139,6 +157,7 @@ func (p *parser) resolveTableRef(used []tableRef, name []string) (tableRef, bool
 			return u, true
 		}
 	}
+
 	return tableRef{}, false
 }
 
@@ -147,6 +166,7 @@ func (p *parser) parseTableRefs() []tableRef {
 	var used []tableRef
 	for {
 		p.accept("LATERAL")
+
 		switch {
 		case p.peekPunct("("):
 			if inner := (&parser{rest: p.rest[1:]}); inner.peekKeyword("SELECT", "WITH", "VALUES", "TABLE") {
@@ -155,9 +175,11 @@ func (p *parser) parseTableRefs() []tableRef {
 			}
 			p.acceptPunct("(")
 			continue
+
 		case p.acceptPunct("{"): // ODBC syntax: { OJ ... }
 			p.accept("OJ")
 			continue
+
 		default:
 			table, ok := p.parseTableName()
 			if !ok {
@@ -169,6 +191,7 @@ func (p *parser) parseTableRefs() []tableRef {
 			}
 			used = append(used, tableRef{table, p.parseAlias()})
 		}
+
 		if !p.skipToNextTable() {
 			return used
 		}
@@ -180,9 +203,11 @@ func (p *parser) parseAlias() string {
 	if p.accept("PARTITION") {
 		p.skipTokenOrParenGroup()
 	}
+
 	if !p.accept("AS") && (len(p.rest) == 0 || p.rest[0].kind == wordToken && isReserved(p.rest[0].text)) {
 		return ""
 	}
+
 	name, _ := p.parseIdentifier()
 	return name
 }
@@ -195,6 +220,7 @@ func (p *parser) skipToNextTable() bool {
 		}
 		p.skipTokenOrParenGroup()
 	}
+
 	return false
 }
 
@@ -203,25 +229,32 @@ func (p *parser) skipToNextTable() bool {
 func (p *parser) firstStoredRoutine() string {
 	// Cache the built-in names: a statement may call the same function for thousands of rows.
 	harmless := map[string]bool{}
+
 	for i := 1; i < len(p.rest); i++ {
-		name, opens := p.rest[i-1], p.rest[i]
+		name := p.rest[i-1]
+		opens := p.rest[i]
 		if opens != (token{"(", punctToken}) || name.kind != wordToken && name.kind != quotedToken {
 			continue
 		}
+
 		first := i - 1
 		for first >= 2 && p.rest[first-1] == (token{".", punctToken}) {
 			first -= 2
 		}
+
 		if first == i-1 && name.kind == wordToken {
 			if harmless[name.text] || isBuiltin(name.text, p.mariaDB) || isReserved(name.text) {
 				harmless[name.text] = true
 				continue
 			}
 		}
+
 		if first > 0 && p.rest[first-1].kind == wordToken && precedesObjectName(p.rest[first-1].text) {
 			continue
 		}
+
 		return name.text
 	}
+
 	return ""
 }

@@ -29,6 +29,7 @@ func containsWord(words, word string) bool {
 			return true
 		}
 	}
+
 	return false
 }
 

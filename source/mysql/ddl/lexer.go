@@ -26,34 +26,44 @@ func lex(sql string, d Dialect) []token {
 		switch {
 		case strings.IndexByte(" \t\r\n\f\v", c) >= 0:
 			i++
+
 		case c == '#' || strings.HasPrefix(sql[i:], "--") && (i+2 == len(sql) || sql[i+2] <= ' '):
 			i = indexAfter(sql, i, "\n")
+
 		case strings.HasPrefix(sql[i:], "/*!"), strings.HasPrefix(sql[i:], "/*M!"):
 			i += strings.IndexByte(sql[i:], '!') + 1
 			for i < len(sql) && sql[i] >= '0' && sql[i] <= '9' {
 				i++
 			}
+
 		case strings.HasPrefix(sql[i:], "/*"):
 			i = indexAfter(sql, i+2, "*/")
 		case strings.HasPrefix(sql[i:], "*/"): // the end of an executable comment
 			i += 2
+
 		case c == '`' || c == '"' || c == '\'':
 			kind := stringToken
 			if c == '`' || d.ANSI && c == '"' {
 				kind = quotedToken
 			}
 			text, next := unquote(sql, i, kind == stringToken && !d.Plain)
-			all, i = append(all, token{text, kind}), next
+			all = append(all, token{text, kind})
+			i = next
+
 		case isIdentifierByte(c):
 			next := i + 1
 			for next < len(sql) && isIdentifierByte(sql[next]) {
 				next++
 			}
-			all, i = append(all, token{sql[i:next], wordToken}), next
+			all = append(all, token{sql[i:next], wordToken})
+			i = next
+
 		default:
-			all, i = append(all, token{sql[i : i+1], punctToken}), i+1
+			all = append(all, token{sql[i : i+1], punctToken})
+			i = i + 1
 		}
 	}
+
 	return all
 }
 
@@ -65,6 +75,7 @@ func StringLiterals(sql string) []string {
 			all = append(all, t.text)
 		}
 	}
+
 	return all
 }
 
@@ -76,15 +87,18 @@ func HasNoStrayCloseParen(where string) bool {
 		if t.kind != punctToken {
 			continue
 		}
+
 		switch t.text {
 		case "(":
 			depth++
 		case ")":
-			if depth--; depth < 0 {
+			depth--
+			if depth < 0 {
 				return false
 			}
 		}
 	}
+
 	return true
 }
 
@@ -107,6 +121,7 @@ func indexAfter(sql string, at int, end string) int {
 func unquote(sql string, at int, backslash bool) (text string, next int) {
 	quote := sql[at]
 	var b strings.Builder
+
 	for i := at + 1; i < len(sql); i++ {
 		switch {
 		case backslash && sql[i] == '\\' && i+1 < len(sql):
@@ -121,6 +136,7 @@ func unquote(sql string, at int, backslash bool) (text string, next int) {
 			return b.String(), i + 1
 		}
 	}
+
 	return b.String(), len(sql)
 }
 

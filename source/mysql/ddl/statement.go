@@ -72,8 +72,10 @@ func Parse(sql, schema string, d Dialect) Statement {
 		}
 		return Statement{Verb: Commit}
 	}
+
 	p := &parser{rest: lex(sql, d), schema: schema, mariaDB: d.MariaDB}
 	p.skipMariaDBStatementPrefixes()
+
 	switch {
 	case p.accept("BEGIN"), p.accept("START", "TRANSACTION"):
 		return Statement{Verb: Begin}
@@ -92,12 +94,14 @@ func Parse(sql, schema string, d Dialect) Statement {
 	case p.accept("XA"):
 		return Statement{Verb: XA}
 	}
+
 	if s, ok := p.parseDDL(); ok {
 		return s
 	}
 	if len(p.rest) == 0 || p.isAdminStatement() {
 		return Statement{}
 	}
+
 	return Statement{Verb: Rows, Edit: p.parseDML()}
 }
 
@@ -135,6 +139,7 @@ func (p *parser) isAdminStatement() bool {
 		ahead := &parser{rest: p.rest[1:]}
 		return ahead.peekKeyword("TABLE", "TABLES", "LOCAL", "NO_WRITE_TO_BINLOG")
 	}
+
 	return p.peekKeyword("FLUSH", "GRANT", "REVOKE", "SET", "OPTIMIZE", "CHECK", "CHECKSUM", "INSTALL", "UNINSTALL", "RESET", "PURGE", "KILL", "USE", "SHOW",
 		"LOCK", "UNLOCK", "CACHE", "CHANGE", "START", "STOP", "BACKUP", "SHUTDOWN", "RESTART")
 }
@@ -150,11 +155,13 @@ func (p *parser) accept(words ...string) bool {
 	if len(p.rest) < len(words) {
 		return false
 	}
+
 	for i, w := range words {
 		if p.rest[i].kind != wordToken || !strings.EqualFold(p.rest[i].text, w) {
 			return false
 		}
 	}
+
 	p.rest = p.rest[len(words):]
 	return true
 }
@@ -193,6 +200,7 @@ func (p *parser) skipTokenOrParenGroup() {
 		case p.peekPunct(".") && len(p.rest) > 1 && p.rest[1].kind != punctToken:
 			p.rest = p.rest[1:]
 		}
+
 		p.rest = p.rest[1:]
 		if depth <= 0 {
 			return
@@ -206,9 +214,11 @@ func (p *parser) parseTableName() (string, bool) {
 	if !ok {
 		return "", false
 	}
+
 	if !p.acceptPunct(".") {
 		return source.FullName(p.schema, first), true
 	}
+
 	second, ok := p.parseIdentifier()
 	return source.FullName(first, second), ok
 }
@@ -222,6 +232,7 @@ func (p *parser) parseIdentifier() (string, bool) {
 	if len(p.rest) == 0 || p.rest[0].kind != wordToken && p.rest[0].kind != quotedToken {
 		return "", false
 	}
+
 	name := p.rest[0].text
 	p.rest = p.rest[1:]
 	return name, true
@@ -241,6 +252,7 @@ func RedactLiterals(sql string, d Dialect) string {
 			words = append(words, t.text)
 		}
 	}
+
 	const maxBytes = 200
 	text := []rune(strings.Join(words, " "))
 	if len(text) > maxBytes {

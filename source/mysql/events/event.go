@@ -40,9 +40,11 @@ func New(raw []byte) (e Event, err error) {
 	if err := e.Header.Decode(raw); err != nil {
 		return e, fmt.Errorf("reading the binlog: %w", err)
 	}
+
 	if int(e.Header.EventSize) != len(raw) {
 		return e, fmt.Errorf("reading the binlog: an event has %d bytes, but its header says %d", len(raw), e.Header.EventSize)
 	}
+
 	return e, nil
 }
 
@@ -70,6 +72,7 @@ func RecoverPanic(decode func() error) (err error) {
 			err = errors.New("the event is truncated")
 		}
 	}()
+
 	return decode()
 }
 

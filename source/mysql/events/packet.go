@@ -40,32 +40,41 @@ func (p *packetReceiver) Write(b []byte) (n int, err error) {
 
 func (p *packetReceiver) write(b []byte) (int, error) {
 	n := len(b)
+
 	if len(p.status) == 0 && n > 0 {
-		p.status, b = append(p.status, b[0]), b[1:]
+		p.status = append(p.status, b[0])
+		b = b[1:]
 	}
 	if len(b) == 0 {
 		return n, nil
 	}
+
 	if p.status[0] != mysql.OK_HEADER {
 		if len(p.status)+len(b) > maxResponse {
 			return 0, fmt.Errorf("the server's response is longer than %d bytes", maxResponse)
 		}
+
 		p.status = append(p.status, b...)
 		return n, nil
 	}
-	if b = p.readHeader(b); p.err != nil {
+
+	b = p.readHeader(b)
+	if p.err != nil {
 		return 0, p.err
 	}
+
 	for len(b) > 0 {
 		if p.left == 0 {
 			return 0, errors.New("the server sent a packet that is longer than the binlog event in it")
 		}
+
 		took, err := p.appendBody(b)
 		if err != nil {
 			return 0, err
 		}
 		b = b[took:]
 	}
+
 	return n, nil
 }
 
@@ -75,26 +84,34 @@ func (p *packetReceiver) readHeader(b []byte) []byte {
 	if p.event.Raw != nil {
 		return b
 	}
+
 	took := min(replication.EventHeaderSize-len(p.head), len(b))
-	p.head, b = append(p.head, b[:took]...), b[took:]
+	p.head = append(p.head, b[:took]...)
+	b = b[took:]
 	if len(p.head) < replication.EventHeaderSize {
 		return b
 	}
-	if p.err = p.event.Header.Decode(p.head); p.err != nil {
+
+	p.err = p.event.Header.Decode(p.head)
+	if p.err != nil {
 		return nil
 	}
+
 	size := int(p.event.Header.EventSize)
 	if size > maxEvent {
 		p.err = fmt.Errorf("the server sent an event of %d bytes, which exceeds the limit of %d bytes", size, maxEvent)
 		return nil
 	}
-	if p.err = p.reserve(size); p.err != nil {
+	p.err = p.reserve(size)
+	if p.err != nil {
 		return nil
 	}
+
 	first := size
 	if p.event.Header.EventType == replication.TRANSACTION_PAYLOAD_EVENT {
 		first = min(size, chunkSize)
 	}
+
 	p.event.Raw = append(p.alloc(first), p.head...)
 	p.left = size - len(p.head)
 	return b
@@ -104,6 +121,7 @@ func (p *packetReceiver) readHeader(b []byte) []byte {
 // returns how many bytes it consumed.
 func (p *packetReceiver) appendBody(b []byte) (took int, err error) {
 	b = b[:min(len(b), p.left)]
+
 	if raw := &p.event.Raw; len(*raw) < cap(*raw) {
 		took = min(cap(*raw)-len(*raw), len(b))
 		*raw = append(*raw, b[:took]...)
@@ -115,6 +133,7 @@ func (p *packetReceiver) appendBody(b []byte) (took int, err error) {
 		}
 		took, err = p.event.overflow.Write(b)
 	}
+
 	p.left -= took
 	return took, err
 }
@@ -128,7 +147,11 @@ func (p *packetReceiver) takeEvent(checksum bool) (Event, error) {
 	if p.left > 0 || e.Raw == nil {
 		return Event{}, errors.New("a binlog event is truncated")
 	}
-	p.status, p.head, p.event = p.status[:0], p.head[:0], Event{}
+
+	p.status = p.status[:0]
+	p.head = p.head[:0]
+	p.event = Event{}
+
 	if !checksum || e.Header.EventType == replication.FORMAT_DESCRIPTION_EVENT {
 		return e, nil
 	}
@@ -136,6 +159,7 @@ func (p *packetReceiver) takeEvent(checksum bool) (Event, error) {
 		e.overflow.free()
 		return Event{}, err
 	}
+
 	return e, nil
 }
 
@@ -145,17 +169,20 @@ func (e *Event) verifyAndStripChecksum() error {
 	if left < replication.EventHeaderSize {
 		return errors.New("a binlog event is too short to contain a header and a checksum")
 	}
+
 	here := min(left, len(e.Raw))
 	sum, rest, err := e.overflow.updateCRC(crc32.ChecksumIEEE(e.Raw[:here]), left-here)
 	if err != nil {
 		return err
 	}
+
 	// The checksum may begin in memory (e.Raw) and end in the temporary file.
 	stored := append(e.Raw[here:len(e.Raw):len(e.Raw)], rest...)
 	if sum != binary.LittleEndian.Uint32(stored) {
 		return fmt.Errorf("the checksum of a binlog event (%s, %d bytes) does not match: "+
 			"the event was corrupted in transit or in the binlog file", e.Header.EventType, e.size())
 	}
+
 	e.Raw = e.Raw[:len(e.Raw)-e.overflow.trimEnd(len(stored))]
 	return nil
 }

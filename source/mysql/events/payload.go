@@ -36,15 +36,20 @@ func OpenPayload(e *Event) (*Payload, error) {
 		endField, sizeField, kindField = 0, 1, 2
 		zstdKind                       = 0
 	)
-	rest, kind := e.Body(), uint64(zstdKind)
+
+	rest := e.Body()
+	kind := uint64(zstdKind)
 	for {
 		field, r, err := readPackedInt(rest)
 		if err != nil {
 			return nil, err
 		}
-		if rest = r; field == endField {
+
+		rest = r
+		if field == endField {
 			break
 		}
+
 		length, r, err := readPackedInt(rest)
 		if err != nil || uint64(len(r)) < length {
 			return nil, errors.New("decoding the binlog: a compressed transaction is truncated")
@@ -54,15 +59,19 @@ func OpenPayload(e *Event) (*Payload, error) {
 				return nil, err
 			}
 		}
+
 		rest = r[length:]
 	}
+
 	if kind != zstdKind {
 		return nil, fmt.Errorf("decoding the binlog: a transaction is compressed with the unknown algorithm %d; only zstd is supported", kind)
 	}
+
 	decoder, err := zstd.NewReader(io.MultiReader(bytes.NewReader(rest), e.overflow), zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true), zstd.WithDecoderMaxWindow(maxWindow))
 	if err != nil {
 		return nil, fmt.Errorf("decompressing a transaction: %w", err)
 	}
+
 	return &Payload{wire: e.overflow, zstd: decoder}, nil
 }
 
@@ -72,6 +81,7 @@ func readPackedInt(p []byte) (n uint64, rest []byte, err error) {
 	if len(p) == 0 {
 		return 0, nil, short
 	}
+
 	size := map[byte]int{0xfc: 2, 0xfd: 3, 0xfe: 8}[p[0]]
 	if size == 0 {
 		return uint64(p[0]), p[1:], nil
@@ -79,6 +89,7 @@ func readPackedInt(p []byte) (n uint64, rest []byte, err error) {
 	if len(p) < 1+size {
 		return 0, nil, short
 	}
+
 	var wide [8]byte
 	copy(wide[:], p[1:1+size])
 	return binary.LittleEndian.Uint64(wide[:]), p[1+size:], nil
@@ -90,6 +101,7 @@ func (p *Payload) Peek() (*Event, error) {
 	if p.next != nil {
 		return p.next, nil
 	}
+
 	p.buf = slices.Grow(p.buf[:0], replication.EventHeaderSize)
 	raw := p.buf[:replication.EventHeaderSize]
 	if _, err := io.ReadFull(p.zstd, raw); err != nil {
@@ -98,19 +110,23 @@ func (p *Payload) Peek() (*Event, error) {
 		}
 		return nil, fmt.Errorf("decompressing a transaction: %w", err)
 	}
+
 	size := binary.LittleEndian.Uint32(raw[9:])
 	if size < replication.EventHeaderSize || size > maxInnerEventSize {
 		return nil, fmt.Errorf("decompressing a transaction: an event has the invalid size of %d bytes", size)
 	}
+
 	p.buf = slices.Grow(raw, int(size)-len(raw))
 	raw = p.buf[:size]
 	if _, err := io.ReadFull(p.zstd, raw[replication.EventHeaderSize:]); err != nil {
 		return nil, fmt.Errorf("decompressing a transaction: %w", err)
 	}
+
 	e, err := New(raw)
 	if err != nil {
 		return nil, err
 	}
+
 	e.Header.LogPos = 0 // meaningless: the server set it before knowing the binlog offset
 	p.next = &e
 	return p.next, nil

@@ -53,15 +53,18 @@ func (q *Queue) reserve(size int) error {
 			return ErrClosed
 		}
 	}
+
 	return nil
 }
 
 func (q *Queue) tryReserve(size int) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	if q.bytes > 0 && q.bytes+size > q.limit {
 		return false
 	}
+
 	q.bytes += size
 	return true
 }
@@ -70,12 +73,15 @@ func (q *Queue) tryReserve(size int) bool {
 func (q *Queue) push(e Event) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	if len(q.events) == cap(q.events) && q.head >= len(q.events)/2 {
 		// Compact the slice, which would otherwise grow as long as the queue is never empty.
 		left := copy(q.events, q.events[q.head:])
 		clear(q.events[left:])
-		q.events, q.head = q.events[:left], 0
+		q.events = q.events[:left]
+		q.head = 0
 	}
+
 	q.events = append(q.events, e)
 	wait.Notify(q.Filled)
 }
@@ -85,15 +91,18 @@ func (q *Queue) push(e Event) {
 func (q *Queue) Pop() (e Event, ok bool, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	if n := q.taken.declaredSize(); n > 0 {
 		q.bytes -= n
 		q.recycle(q.taken.Raw)
 		q.taken = Event{}
 		wait.Notify(q.room)
 	}
+
 	if q.head == len(q.events) {
 		return Event{}, false, q.err
 	}
+
 	e = q.events[q.head]
 	q.events[q.head] = Event{}
 	q.head++
@@ -108,6 +117,7 @@ func (q *Queue) recycle(raw []byte) {
 	if n == 0 || bits.OnesCount(uint(n)) != 1 || n > 1<<maxSpareSizeLog2 || q.spares+n > spareLimitFactor*q.limit {
 		return
 	}
+
 	power := bits.TrailingZeros(uint(n))
 	q.spare[power] = append(q.spare[power], raw[:0])
 	q.spares += n
@@ -119,14 +129,17 @@ func (q *Queue) alloc(size int) []byte {
 	if size < 1 || power > maxSpareSizeLog2 {
 		return make([]byte, 0, size)
 	}
+
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	if n := len(q.spare[power]); n > 0 {
 		raw := q.spare[power][n-1]
 		q.spare[power] = q.spare[power][:n-1]
 		q.spares -= cap(raw)
 		return raw
 	}
+
 	return make([]byte, 0, 1<<power)
 }
 
@@ -149,8 +162,10 @@ func (q *Queue) Close() {
 func (q *Queue) Free() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	for i := range q.events {
 		q.events[i].overflow.free()
 	}
-	q.events, q.head = nil, 0
+	q.events = nil
+	q.head = 0
 }

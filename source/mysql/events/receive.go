@@ -19,11 +19,13 @@ func (q *Queue) ReceiveBinlogEvents(conn *client.Conn, spoolDir string, onEvent 
 func (q *Queue) receive(conn *client.Conn, spoolDir string, onEvent func(replication.EventType)) error {
 	p := packetReceiver{reserve: q.reserve, alloc: q.alloc, spill: func(size int) (*spool, error) { return newSpool(spoolDir, size) }}
 	defer p.discardPartialEvent()
+
 	checksums := false
 	for {
 		if err := conn.ReadPacketTo(&p); err != nil {
 			return cmp.Or(p.err, err)
 		}
+
 		switch {
 		case len(p.status) == 0:
 			return errors.New("the server sent an empty packet")
@@ -32,15 +34,18 @@ func (q *Queue) receive(conn *client.Conn, spoolDir string, onEvent func(replica
 		case p.status[0] != mysql.OK_HEADER:
 			return errors.New("the server has ended the binlog stream")
 		}
+
 		e, err := p.takeEvent(checksums)
 		if err != nil {
 			return err
 		}
+
 		if e.Header.EventType == replication.FORMAT_DESCRIPTION_EVENT {
 			if checksums, err = hasChecksums(e.Raw); err != nil {
 				return err
 			}
 		}
+
 		onEvent(e.Header.EventType)
 		q.push(e)
 	}

@@ -39,9 +39,11 @@ func newSpool(dir string, size int) (s *spool, err error) {
 		s.inMemory = true
 		s.file, err = memoryFile()
 	}
+
 	if err != nil {
 		return nil, fmt.Errorf("writing a compressed transaction to a temporary file: %w", err)
 	}
+
 	return s, nil
 }
 
@@ -53,7 +55,9 @@ func (s *spool) Write(b []byte) (n int, err error) {
 			n, err = s.file.WriteAt(b, s.to)
 		}
 	}
+
 	s.to += int64(n)
+
 	if err != nil {
 		return n, fmt.Errorf("writing a compressed transaction to a temporary file: %w", err)
 	}
@@ -66,11 +70,14 @@ func (s *spool) moveToMemory() error {
 	if err != nil {
 		return err
 	}
+
 	if _, err := io.Copy(io.NewOffsetWriter(file, s.from), io.NewSectionReader(s.file, s.from, s.to-s.from)); err != nil {
 		return errors.Join(err, file.Close())
 	}
+
 	_ = s.file.Close()
-	s.file, s.inMemory = file, true
+	s.file = file
+	s.inMemory = true
 	return nil
 }
 
@@ -79,11 +86,13 @@ func (s *spool) Read(b []byte) (int, error) {
 	if s.size() == 0 {
 		return 0, io.EOF
 	}
+
 	n, err := s.file.ReadAt(b[:min(len(b), s.size())], s.from)
 	s.from += int64(n)
 	if err != nil {
 		return n, fmt.Errorf("reading a compressed transaction from its temporary file: %w", err)
 	}
+
 	return n, nil
 }
 
@@ -101,15 +110,18 @@ func (s *spool) updateCRC(crc uint32, n int) (sum uint32, rest []byte, err error
 	if s == nil {
 		return crc, nil, nil
 	}
+
 	all := io.NewSectionReader(s.file, s.from, s.to-s.from)
 	for buf := make([]byte, 64<<10); n > 0; {
 		took, err := io.ReadFull(all, buf[:min(n, len(buf))])
 		if err != nil {
 			return 0, nil, fmt.Errorf("reading a compressed transaction from its temporary file: %w", err)
 		}
+
 		crc = crc32.Update(crc, crc32.IEEETable, buf[:took])
 		n -= took
 	}
+
 	rest, err = io.ReadAll(all)
 	return crc, rest, err
 }

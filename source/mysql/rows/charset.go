@@ -32,12 +32,14 @@ func textDecoder(charset string) (decoder, error) {
 	case "":
 		return nil, errors.New("the column's charset is unknown")
 	}
+
 	if high := charsForBytes128To255(charset); high != "" {
 		return singleByteDecoder(charset, high), nil
 	}
 	if d := multiByteCharsetByName(charset); d != nil {
 		return d.newDecoder(), nil
 	}
+
 	return nil, fmt.Errorf("the column's charset %s cannot be converted to UTF-8: change the column with ALTER TABLE ... "+
 		"MODIFY ... CHARACTER SET utf8mb4", charset)
 }
@@ -48,11 +50,13 @@ func ToUTF8(text []byte, charset string) string {
 	if err != nil {
 		return string(text)
 	}
+
 	var a arena
 	value, err := decode(&a, text)
 	if err != nil {
 		return string(text)
 	}
+
 	return string(value.Bytes)
 }
 
@@ -69,11 +73,13 @@ func singleByteDecoder(charset, charsAbove127 string) decoder {
 		}
 	}
 	copy(table[128:], []rune(charsAbove127))
+
 	return func(a *arena, wire []byte) (source.Value, error) {
 		at := len(a.bytes)
 		for _, b := range wire {
 			a.bytes = utf8.AppendRune(a.bytes, table[b])
 		}
+
 		return a.valueAppendedSince(source.Text, at)
 	}
 }
@@ -82,19 +88,23 @@ func singleByteDecoder(charset, charsAbove127 string) decoder {
 // for the characters that MySQL maps differently (d.exceptions).
 func (d *multiByteCharset) newDecoder() decoder {
 	convert := d.encoding.NewDecoder()
+
 	return func(a *arena, wire []byte) (source.Value, error) {
-		at, from := len(a.bytes), 0
+		at := len(a.bytes)
+		from := 0
 		for i := 0; i < len(wire); {
 			if wire[i] < utf8.RuneSelf {
 				i++
 				continue
 			}
+
 			n := min(d.length(wire[i:]), len(wire)-i)
 			r, ok := d.mySQLSpecificRune(uint32(bigEndian(wire[i : i+n])))
 			if !ok {
 				i += n
 				continue
 			}
+
 			if err := a.appendAsUTF8(convert, wire[from:i]); err != nil {
 				return source.Value{}, err
 			}
@@ -102,24 +112,29 @@ func (d *multiByteCharset) newDecoder() decoder {
 			i += n
 			from = i
 		}
+
 		if err := a.appendAsUTF8(convert, wire[from:]); err != nil {
 			return source.Value{}, err
 		}
+
 		return a.valueAppendedSince(source.Text, at)
 	}
 }
 
 func (a *arena) appendAsUTF8(t transform.Transformer, text []byte) error {
 	t.Reset()
+
 	for {
 		wrote, read, err := t.Transform(a.bytes[len(a.bytes):cap(a.bytes)], text, true)
-		a.bytes, text = a.bytes[:len(a.bytes)+wrote], text[read:]
+		a.bytes = a.bytes[:len(a.bytes)+wrote]
+		text = text[read:]
 		switch {
 		case err == nil:
 			return nil
 		case !errors.Is(err, transform.ErrShortDst):
 			return fmt.Errorf("converting text to UTF-8: %w", err)
 		}
+
 		a.bytes = slices.Grow(a.bytes, 2*len(text)+utf8.UTFMax)
 	}
 }
@@ -131,16 +146,19 @@ func utf16Decoder(readCodeUnit func([]byte) uint64) decoder {
 		if len(wire)%2 != 0 {
 			return source.Value{}, fmt.Errorf("converting text to UTF-8: the UTF-16 value has an odd length of %d bytes", len(wire))
 		}
+
 		at := len(a.bytes)
 		for ; len(wire) > 0; wire = wire[2:] {
 			r := rune(readCodeUnit(wire[:2]))
 			if utf16.IsSurrogate(r) && len(wire) >= 4 {
 				if both := utf16.DecodeRune(r, rune(readCodeUnit(wire[2:4]))); both != utf8.RuneError {
-					r, wire = both, wire[2:]
+					r = both
+					wire = wire[2:]
 				}
 			}
 			a.bytes = utf8.AppendRune(a.bytes, r) // U+FFFD for an unpaired surrogate
 		}
+
 		return a.valueAppendedSince(source.Text, at)
 	}
 }
@@ -149,9 +167,11 @@ func decodeUTF32(a *arena, wire []byte) (source.Value, error) {
 	if len(wire)%4 != 0 {
 		return source.Value{}, fmt.Errorf("converting text to UTF-8: the UTF-32 value has %d bytes, which is not a multiple of 4", len(wire))
 	}
+
 	at := len(a.bytes)
 	for ; len(wire) > 0; wire = wire[4:] {
 		a.bytes = utf8.AppendRune(a.bytes, rune(bigEndian(wire[:4])))
 	}
+
 	return a.valueAppendedSince(source.Text, at)
 }

@@ -29,27 +29,33 @@ type codeRange struct {
 
 // runeForCode returns the character for a code, or false if the code is outside the range.
 func (b *codeRange) runeForCode(code uint32) (rune, bool) {
-	lead, trail := code>>8, code&0xff
+	lead := code >> 8
+	trail := code & 0xff
 	if lead < b.first>>8 || lead > b.last>>8 || trail < b.first&0xff || trail > b.last&0xff {
 		return 0, false
 	}
-	column, row := trail-b.first&0xff, b.last&0xff-b.first&0xff+1
+
+	column := trail - b.first&0xff
+	row := b.last&0xff - b.first&0xff + 1
 	if b.first&0xff < 0x7f && b.last&0xff > 0x7f {
 		row--
 		if trail > 0x7f {
 			column--
 		}
 	}
+
 	at := (lead-b.first>>8)*row + column
 	if b.text == "" {
 		return b.to + rune(at), true
 	}
+
 	for _, r := range b.text {
 		if at == 0 {
 			return r, true
 		}
 		at--
 	}
+
 	return utf8.RuneError, true
 }
 
@@ -59,6 +65,7 @@ func (d *multiByteCharset) mySQLSpecificRune(code uint32) (rune, bool) {
 			return r, true
 		}
 	}
+
 	return 0, false
 }
 

@@ -17,11 +17,13 @@ func CharsetOf(collation uint64) string {
 	case collation > 250 && collation < 512:
 		return "utf8mb4"
 	}
+
 	for _, c := range charsets() {
 		if slices.Contains(c.collations, uint8(collation)) && collation < 256 {
 			return c.name
 		}
 	}
+
 	switch {
 	case collation >= 101 && collation <= 127:
 		return "utf16"
@@ -34,6 +36,7 @@ func CharsetOf(collation uint64) string {
 	case collation >= 224 && collation <= 247:
 		return "utf8mb4"
 	}
+
 	return ""
 }
 

@@ -24,7 +24,8 @@ type rowsEvent struct {
 // the column bitmaps of one or two images.
 func parseRows(kind replication.EventType, body []byte, columns int) (e rowsEvent, err error) {
 	e = rowsEvent{rest: rowReader{rest: body}}
-	before, after, extra := false, false, false
+
+	var before, after, extra bool
 	switch kind {
 	case replication.WRITE_ROWS_EVENTv2:
 		after, extra = true, true
@@ -49,11 +50,13 @@ func parseRows(kind replication.EventType, body []byte, columns int) (e rowsEven
 	default:
 		return rowsEvent{}, fmt.Errorf("event %s (%d) is not a supported rows event", kind, byte(kind))
 	}
+
 	r := &e.rest
 	r.take(8)
 	if extra {
 		r.take(int(littleEndian(r.take(2))) - 2)
 	}
+
 	width := r.readPackedInt()
 	if r.broken {
 		return rowsEvent{}, errTruncated
@@ -61,6 +64,7 @@ func parseRows(kind replication.EventType, body []byte, columns int) (e rowsEven
 	if width != uint64(columns) {
 		return rowsEvent{}, fmt.Errorf("the event has %d columns, but its table map event has %d", width, columns)
 	}
+
 	if before {
 		e.before = r.take((columns + 7) / 8)
 	}
@@ -70,12 +74,14 @@ func parseRows(kind replication.EventType, body []byte, columns int) (e rowsEven
 	if r.broken {
 		return rowsEvent{}, errTruncated
 	}
+
 	if before {
 		e.beforeCount = countBits(e.before, columns)
 	}
 	if after {
 		e.afterCount = countBits(e.after, columns)
 	}
+
 	return e, nil
 }
 
@@ -88,9 +94,11 @@ type rowReader struct {
 
 func (r *rowReader) take(n int) []byte {
 	if n < 0 || n > len(r.rest) {
-		r.rest, r.broken = nil, true
+		r.rest = nil
+		r.broken = true
 		return nil
 	}
+
 	taken := r.rest[:n:n]
 	r.rest = r.rest[n:]
 	return taken
@@ -113,7 +121,8 @@ func (r *rowReader) readPackedInt() uint64 {
 	case 0xfe:
 		return littleEndian(r.take(8))
 	case 0xfb, 0xff: // NULL and the error marker are not numbers
-		r.rest, r.broken = nil, true
+		r.rest = nil
+		r.broken = true
 		return 0
 	default:
 		return uint64(first)
@@ -130,6 +139,7 @@ func (r *rowReader) readRawValue(f *field) []byte {
 	default:
 		n = int(littleEndian(r.take(f.prefix)))
 	}
+
 	return r.take(n)
 }
 
@@ -138,16 +148,19 @@ func (r *rowReader) readRawValue(f *field) []byte {
 func (r *rowReader) readPartialJSONBitmap(json int) ([]byte, error) {
 	const partialJSON = 1
 	options := r.readPackedInt()
+
 	var partial []byte
 	if options&partialJSON != 0 {
 		partial = r.take((json + 7) / 8)
 	}
+
 	switch {
 	case r.broken:
 		return nil, errTruncated
 	case options&^partialJSON != 0:
 		return nil, fmt.Errorf("the event has the unsupported row value options %#x: expected 0 or 1", options)
 	}
+
 	return partial, nil
 }
 
@@ -180,14 +193,17 @@ type inflater struct {
 func (f *inflater) inflate(packed []byte) ([]byte, error) {
 	r := rowReader{rest: packed}
 	head := r.byte()
+
 	const zlibMethod = 0
 	if method := head >> 4 & 7; method != zlibMethod {
 		return nil, fmt.Errorf("the rows are compressed by method %d, which is not supported", method)
 	}
+
 	size := bigEndian(r.take(int(head & 7)))
 	if r.broken {
 		return nil, errTruncated
 	}
+
 	f.in.Reset(r.rest)
 	if f.zlib == nil {
 		z, err := zlib.NewReader(&f.in)
@@ -198,10 +214,12 @@ func (f *inflater) inflate(packed []byte) ([]byte, error) {
 	} else if err := f.zlib.(zlib.Resetter).Reset(&f.in, nil); err != nil {
 		return nil, fmt.Errorf("decompressing rows: %w", err)
 	}
+
 	if f.out.Cap() > maxKeptMemory {
 		f.out = bytes.Buffer{}
 	}
 	f.out.Reset()
+
 	// The length may be corrupt, so allocate only for data that actually arrives.
 	n, err := io.Copy(&f.out, io.LimitReader(f.zlib, int64(min(size, 1<<32))+1))
 	if err == nil && uint64(n) != size {
@@ -210,5 +228,6 @@ func (f *inflater) inflate(packed []byte) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("decompressing rows: %w", err)
 	}
+
 	return f.out.Bytes(), nil
 }

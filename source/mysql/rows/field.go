@@ -26,7 +26,9 @@ const (
 // Field::save_field_metadata and calc_field_size).
 func newField(code byte, meta uint16) (field, error) {
 	f := field{code: code, meta: meta}
-	low, high := int(meta&0xff), int(meta>>8)
+	low := int(meta & 0xff)
+	high := int(meta >> 8)
+
 	switch code {
 	case mysql.MYSQL_TYPE_NULL:
 	case mysql.MYSQL_TYPE_TINY, mysql.MYSQL_TYPE_YEAR:
@@ -46,7 +48,8 @@ func newField(code byte, meta uint16) (field, error) {
 	case mysql.MYSQL_TYPE_DATETIME2:
 		f.width = 5 + (low+1)/2
 	case mysql.MYSQL_TYPE_BIT: // whole bytes, plus leftover bits
-		if f.width = high + (low+7)/8; f.width > 8 {
+		f.width = high + (low+7)/8
+		if f.width > 8 {
 			return field{}, fmt.Errorf("in the binlog, the BIT column has %d bits, but the maximum is 64", 8*high+low)
 		}
 	case mysql.MYSQL_TYPE_NEWDECIMAL:
@@ -55,7 +58,8 @@ func newField(code byte, meta uint16) (field, error) {
 		}
 		f.width = decimalSize(high-low) + decimalSize(low)
 	case mysql.MYSQL_TYPE_VARCHAR, mysql.MYSQL_TYPE_VAR_STRING:
-		f.width, f.prefix = int(meta), lengthPrefixSize(int(meta))
+		f.width = int(meta)
+		f.prefix = lengthPrefixSize(int(meta))
 	case mysql.MYSQL_TYPE_BLOB, mysql.MYSQL_TYPE_GEOMETRY, mysql.MYSQL_TYPE_JSON, mysql.MYSQL_TYPE_VECTOR:
 		if low < 1 || low > 4 {
 			return field{}, fmt.Errorf("in the binlog, the column has type %d with a length prefix of %d bytes, but only 1 to 4 are valid",
@@ -68,17 +72,20 @@ func newField(code byte, meta uint16) (field, error) {
 		if meta == 0 {
 			return field{}, errors.New("the column is COMPRESSED, and the binlog does not give its length")
 		}
-		if f.prefix = low; code == typeVarcharCompressed {
+		f.prefix = low
+		if code == typeVarcharCompressed {
 			f.prefix = lengthPrefixSize(int(meta))
 		}
 	default:
 		return field{}, fmt.Errorf("in the binlog, the column has type %d, which is not supported", code)
 	}
+
 	if code == mysql.MYSQL_TYPE_TIME2 || code == mysql.MYSQL_TYPE_TIMESTAMP2 || code == mysql.MYSQL_TYPE_DATETIME2 {
 		if low > 6 {
 			return field{}, fmt.Errorf("in the binlog, the column has a fractional seconds precision of %d, but the maximum is 6", low)
 		}
 	}
+
 	return f, nil
 }
 
@@ -98,6 +105,7 @@ func newStringField(kind, length int) (field, error) {
 			return field{}, fmt.Errorf("in the binlog, the column has the string type %d, which is not supported", code)
 		}
 	}
+
 	return field{code: mysql.MYSQL_TYPE_STRING, width: length, prefix: lengthPrefixSize(length)}, nil
 }
 
@@ -129,6 +137,7 @@ func (f *field) checkAgainstCatalog(info *ColumnInfo) error {
 		return errors.New("the column has fractional seconds in the format of MariaDB before 10.1, which cannot be read from the binlog: " +
 			"run ALTER TABLE ... MODIFY on the column with mysql56_temporal_format=ON")
 	}
+
 	return nil
 }
 

@@ -19,14 +19,17 @@ func (l *Layout) DecodedValuesHideChange() bool { return l.concealed }
 func (l *Layout) hasChangeLostInDecoding() bool {
 	for i := range l.columns {
 		c := &l.columns[i]
-		before, after := c.raw[imageBefore], c.raw[imageAfter]
+		before := c.raw[imageBefore]
+		after := c.raw[imageAfter]
 		if before == nil || after == nil || c.slot < 0 && !c.isMaxRowEndValue(before) || bytes.Equal(before, after) {
 			continue
 		}
+
 		if c.isMaxRowEndValue(before) || equalValues(l.old[c.slot], l.new[c.slot]) {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -45,6 +48,7 @@ func (c *column) isMaxRowEndValue(raw []byte) bool {
 	case c.code == mysql.MYSQL_TYPE_LONGLONG && c.unsigned:
 		return string(raw) == "\xff\xff\xff\xff\xff\xff\xff\xff"
 	}
+
 	return false
 }
 
@@ -56,5 +60,6 @@ func (t *TableInfo) ColumnsWithLossyLabels() (columns []string) {
 			columns = append(columns, c.Name)
 		}
 	}
+
 	return columns
 }

@@ -22,8 +22,11 @@ func (l *Layout) skipIgnoredUpdate(e *rowsEvent) bool {
 	if !l.ignores || e.before == nil || e.after == nil || e.beforeCount != len(l.columns) {
 		return false
 	}
-	old, now := e.rest, e.rest
+
+	old := e.rest
+	now := e.rest
 	l.skipRowImage(&now, e.before, e.beforeCount)
+
 	var partial []byte
 	if e.partial {
 		var err error
@@ -31,30 +34,38 @@ func (l *Layout) skipIgnoredUpdate(e *rowsEvent) bool {
 			return false
 		}
 	}
-	wasNull, isNull := old.take((e.beforeCount+7)/8), now.take((e.afterCount+7)/8)
+
+	wasNull := old.take((e.beforeCount + 7) / 8)
+	isNull := now.take((e.afterCount + 7) / 8)
 	if old.broken || now.broken {
 		return false
 	}
-	at, json := 0, 0
+
+	at := 0
+	json := 0
 	for i := range l.columns {
 		c := &l.columns[i]
 		var before, after []byte
 		if !isBitSet(wasNull, i) {
 			before = old.readRawValue(&c.field)
 		}
+
 		isPartial := false
 		if partial != nil && c.isJSON() {
 			isPartial = isBitSet(partial, json)
 			json++
 		}
+
 		if !isBitSet(e.after, i) { // the image omits unchanged columns
 			continue
 		}
+
 		null := isBitSet(isNull, at)
 		at++
 		if !null {
 			after = now.readRawValue(&c.field)
 		}
+
 		same := null == isBitSet(wasNull, i) && bytes.Equal(before, after)
 		if isPartial && !null { // the image holds a diff of the value
 			same = len(after) == 0
@@ -63,13 +74,15 @@ func (l *Layout) skipIgnoredUpdate(e *rowsEvent) bool {
 			return false
 		}
 	}
+
 	e.rest = now
 	return true
 }
 
 // skipRowImage moves past one image of a row.
 func (l *Layout) skipRowImage(r *rowReader, columnBitmap []byte, columnCount int) {
-	nulls, at := r.take((columnCount+7)/8), 0
+	nulls := r.take((columnCount + 7) / 8)
+	at := 0
 	for i := range l.columns {
 		if r.broken {
 			return
@@ -77,6 +90,7 @@ func (l *Layout) skipRowImage(r *rowReader, columnBitmap []byte, columnCount int
 		if !isBitSet(columnBitmap, i) {
 			continue
 		}
+
 		if !isBitSet(nulls, at) {
 			r.readRawValue(&l.columns[i].field)
 		}

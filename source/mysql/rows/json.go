@@ -40,6 +40,7 @@ func decodeJSON(a *arena, wire []byte) (source.Value, error) {
 		a.bytes = append(a.bytes, "null"...)
 		return a.valueAppendedSince(source.Text, at)
 	}
+
 	d := jsonPrinter{arena: a, budget: len(wire)}
 	err := d.printValue(wire[0], wire[1:], 0)
 	if err == nil && !utf8.Valid(a.bytesAppendedSince(at)) {
@@ -48,6 +49,7 @@ func decodeJSON(a *arena, wire []byte) (source.Value, error) {
 	if err != nil {
 		return source.Value{}, fmt.Errorf("decoding a JSON document of %d bytes: %w", len(wire), err)
 	}
+
 	return a.valueAppendedSince(source.Text, at)
 }
 
@@ -77,6 +79,7 @@ func (d *jsonPrinter) printValue(kind byte, data []byte, depth int) error {
 			return fmt.Errorf("the document is nested more than %d levels deep", maxJSONDepth)
 		}
 		return d.printContainer(kind, data, depth+1)
+
 	case jsonString:
 		text, err := d.readLengthPrefixed(data)
 		if err != nil {
@@ -84,6 +87,7 @@ func (d *jsonPrinter) printValue(kind byte, data []byte, depth int) error {
 		}
 		d.bytes = source.AppendJSONString(d.bytes, text)
 		return nil
+
 	case jsonOpaque:
 		if len(data) == 0 {
 			return errJSON
@@ -94,6 +98,7 @@ func (d *jsonPrinter) printValue(kind byte, data []byte, depth int) error {
 		}
 		return d.printOpaque(data[0], raw)
 	}
+
 	return d.printScalar(kind, data)
 }
 
@@ -108,11 +113,14 @@ func (d *jsonPrinter) printScalar(kind byte, data []byte) error {
 	case jsonInt64, jsonUint64, jsonDouble:
 		size = 8
 	}
+
 	if len(data) < size {
 		return errJSON
 	}
+
 	n := littleEndian(data[:size])
 	unused := 64 - 8*size
+
 	switch kind {
 	case jsonLiteral:
 		literals := [...]string{"null", "true", "false"}
@@ -129,6 +137,7 @@ func (d *jsonPrinter) printScalar(kind byte, data []byte) error {
 	default:
 		return fmt.Errorf("the document has a value of the unknown type %d", kind)
 	}
+
 	return nil
 }
 
@@ -141,27 +150,36 @@ func (d *jsonPrinter) printContainer(kind byte, data []byte, depth int) error {
 	if kind == jsonLargeObject || kind == jsonLargeArray {
 		size = 4
 	}
+
 	isObject := kind == jsonSmallObject || kind == jsonLargeObject
 	if len(data) < 2*size {
 		return errJSON
 	}
-	count, whole := littleEndian(data[:size]), littleEndian(data[size:2*size])
+
+	count := littleEndian(data[:size])
+	whole := littleEndian(data[size : 2*size])
 	if whole > uint64(len(data)) {
 		return errJSON
 	}
 	data = data[:whole]
-	keys, values := uint64(2*size), uint64(2*size)
+
+	keys := uint64(2 * size)
+	values := uint64(2 * size)
 	if isObject {
 		values += count * uint64(size+2)
 	}
 	if head := values + count*uint64(size+1); head > whole {
 		return errJSON
 	}
-	open, closed := byte('['), byte(']')
+
+	open := byte('[')
+	closed := byte(']')
 	if isObject {
-		open, closed = '{', '}'
+		open = '{'
+		closed = '}'
 	}
 	d.bytes = append(d.bytes, open)
+
 	for i := range count {
 		if i > 0 {
 			d.bytes = append(d.bytes, ", "...)
@@ -175,19 +193,23 @@ func (d *jsonPrinter) printContainer(kind byte, data []byte, depth int) error {
 			return err
 		}
 	}
+
 	d.bytes = append(d.bytes, closed)
 	return nil
 }
 
 // printKey prints a key of an object; entry holds its offset and its length.
 func (d *jsonPrinter) printKey(data, entry []byte, size int) error {
-	at, n := littleEndian(entry[:size]), littleEndian(entry[size:size+2])
+	at := littleEndian(entry[:size])
+	n := littleEndian(entry[size : size+2])
 	if at+n > uint64(len(data)) {
 		return errJSON
 	}
+
 	if err := d.consumeByteBudget(size + 2 + int(n)); err != nil {
 		return err
 	}
+
 	d.bytes = source.AppendJSONString(d.bytes, data[at:at+n])
 	d.bytes = append(d.bytes, ": "...)
 	return nil
@@ -199,7 +221,9 @@ func (d *jsonPrinter) printElement(data, entry []byte, depth int) error {
 	if err := d.consumeByteBudget(len(entry)); err != nil {
 		return err
 	}
-	kind, slot := entry[0], entry[1:]
+
+	kind := entry[0]
+	slot := entry[1:]
 	switch kind {
 	case jsonLiteral, jsonInt16, jsonUint16:
 		return d.printScalar(kind, slot)
@@ -208,6 +232,7 @@ func (d *jsonPrinter) printElement(data, entry []byte, depth int) error {
 			return d.printScalar(kind, slot)
 		}
 	}
+
 	at := littleEndian(slot)
 	if at > uint64(len(data)) {
 		return errJSON

@@ -17,6 +17,7 @@ func (d *jsonPrinter) printDouble(f float64) {
 	var buf [32]byte
 	digits, power, _ := bytes.Cut(strconv.AppendFloat(buf[:0], f, 'e', -1, 64), []byte("e"))
 	exponent, _ := strconv.Atoi(string(power))
+
 	whole := f == math.Trunc(f)
 	if f == 0 || exponent >= -farthest && (exponent < farthest || !whole) {
 		d.bytes = strconv.AppendFloat(d.bytes, f, 'f', -1, 64)
@@ -25,6 +26,7 @@ func (d *jsonPrinter) printDouble(f float64) {
 		}
 		return
 	}
+
 	d.bytes = append(append(d.bytes, digits...), 'e')
 	d.bytes = strconv.AppendInt(d.bytes, int64(exponent), 10)
 }
@@ -36,6 +38,7 @@ func (d *jsonPrinter) printOpaque(kind byte, raw []byte) error {
 		if len(raw) < 2 {
 			return errJSON
 		}
+
 		f, err := newField(kind, uint16(raw[0])<<8|uint16(raw[1]))
 		if err != nil {
 			return err
@@ -43,8 +46,10 @@ func (d *jsonPrinter) printOpaque(kind byte, raw []byte) error {
 		if f.width != len(raw)-2 {
 			return errJSON
 		}
+
 		_, err = d.decodeDecimal(raw[2:], int(raw[0]), int(raw[1]))
 		return err
+
 	case mysql.MYSQL_TYPE_DATE, mysql.MYSQL_TYPE_TIME, mysql.MYSQL_TYPE_DATETIME, mysql.MYSQL_TYPE_TIMESTAMP:
 		if len(raw) != 8 {
 			return errJSON
@@ -52,14 +57,17 @@ func (d *jsonPrinter) printOpaque(kind byte, raw []byte) error {
 		d.printTemporal(kind, int64(littleEndian(raw)))
 		return nil
 	}
+
 	d.bytes = append(d.bytes, `"base64:type`...)
 	d.bytes = strconv.AppendInt(d.bytes, int64(kind), 10)
 	d.bytes = append(d.bytes, ':')
+
 	const line = 57 // bytes per line: the server wraps base64 at 76 characters
 	for ; len(raw) > line; raw = raw[line:] {
 		d.bytes = base64.StdEncoding.AppendEncode(d.bytes, raw[:line])
 		d.bytes = append(d.bytes, `\n`...)
 	}
+
 	d.bytes = base64.StdEncoding.AppendEncode(d.bytes, raw)
 	d.bytes = append(d.bytes, '"')
 	return nil
@@ -73,6 +81,7 @@ func (d *jsonPrinter) printTemporal(kind byte, packed int64) {
 		packed = -packed
 		d.bytes = append(d.bytes, '-')
 	}
+
 	whole := packed >> 24
 	months := int(whole >> 22)
 	c := dateTimeFields{
@@ -80,11 +89,13 @@ func (d *jsonPrinter) printTemporal(kind byte, packed int64) {
 		hour: int(whole >> 12 & 31), minute: int(whole >> 6 & 63), second: int(whole & 63),
 		micros: int(packed & (1<<24 - 1)),
 	}
+
 	if kind == mysql.MYSQL_TYPE_TIME {
 		c.hour = int(whole >> 12 & 1023)
 	} else {
 		d.appendDate(c)
 	}
+
 	switch kind {
 	case mysql.MYSQL_TYPE_DATETIME, mysql.MYSQL_TYPE_TIMESTAMP:
 		d.bytes = append(d.bytes, ' ')
@@ -93,5 +104,6 @@ func (d *jsonPrinter) printTemporal(kind byte, packed int64) {
 		d.appendTimeOfDay(c)
 		d.appendFraction(c.micros, 6)
 	}
+
 	d.bytes = append(d.bytes, '"')
 }

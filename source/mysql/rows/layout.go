@@ -62,13 +62,18 @@ func NewLayout(m *replication.TableMapEvent, info *TableInfo, wanted []int) (*La
 		old:   make([]source.Value, len(wanted)),
 		new:   make([]source.Value, len(wanted)),
 	}
+
 	if len(info.Columns) != len(m.ColumnType) || len(m.ColumnMeta) != len(m.ColumnType) {
 		return nil, fmt.Errorf("the binlog has %d columns for the rows of %s, but the table definition has %d", len(m.ColumnType), l.table, len(info.Columns))
 	}
+
 	l.columns = make([]column, len(m.ColumnType))
 	for i := range l.columns {
 		c := &l.columns[i]
-		c.name, c.slot, c.unsigned = info.Columns[i].Name, -1, info.Columns[i].Unsigned
+		c.name = info.Columns[i].Name
+		c.slot = -1
+		c.unsigned = info.Columns[i].Unsigned
+
 		var err error
 		if c.field, err = newField(m.ColumnType[i], m.ColumnMeta[i]); err == nil {
 			err = c.checkAgainstCatalog(&info.Columns[i])
@@ -76,10 +81,12 @@ func NewLayout(m *replication.TableMapEvent, info *TableInfo, wanted []int) (*La
 		if err != nil {
 			return nil, fmt.Errorf("column %q of %s: %w", c.name, l.table, err)
 		}
+
 		if c.isJSON() {
 			l.json++
 		}
 	}
+
 	return l, l.selectColumns(info, wanted)
 }
 
@@ -93,6 +100,7 @@ func (l *Layout) selectColumns(info *TableInfo, wanted []int) error {
 			return fmt.Errorf("choosing the columns of %s: column index %d is repeated or out of range (the table has %d columns)",
 				l.table, i, len(l.columns))
 		}
+
 		c := &l.columns[i]
 		c.slot = slot
 		var err error
@@ -100,6 +108,7 @@ func (l *Layout) selectColumns(info *TableInfo, wanted []int) error {
 			return fmt.Errorf("column %q of %s: %w", c.name, l.table, err)
 		}
 	}
+
 	return nil
 }
 
@@ -109,13 +118,16 @@ func (l *Layout) AddOptionalColumns(info *TableInfo, names []string) {
 	for _, name := range names {
 		if i := slices.IndexFunc(l.columns, func(c column) bool { return c.name == name }); i >= 0 {
 			c := &l.columns[i]
-			c.slot, c.optional = len(l.old), true
+			c.slot = len(l.old)
+			c.optional = true
+
 			var err error
 			if c.decode, err = decoderOf(c.field, &info.Columns[i]); err != nil {
 				c.decode = leaveUndecoded
 			}
 		}
-		l.old, l.new = append(l.old, source.Value{}), append(l.new, source.Value{})
+		l.old = append(l.old, source.Value{})
+		l.new = append(l.new, source.Value{})
 	}
 }
 
@@ -132,15 +144,18 @@ func (l *Layout) DecodeRows(kind replication.EventType, body []byte, each func(o
 	if err != nil {
 		return fmt.Errorf("decoding rows of %s: %w", l.table, err)
 	}
+
 	if e.compressed {
 		if e.rest.rest, err = l.inflater.inflate(e.rest.rest); err != nil {
 			return fmt.Errorf("decoding rows of %s: %w", l.table, err)
 		}
 	}
+
 	defer l.dropEventReferences()
 	for {
 		l.arena.reset()
 		left := len(e.rest.rest)
+
 		if !l.skipIgnoredUpdate(&e) {
 			old, now, err := l.decodeRow(&e)
 			if err != nil {
@@ -150,6 +165,7 @@ func (l *Layout) DecodeRows(kind replication.EventType, body []byte, each func(o
 				return err
 			}
 		}
+
 		switch len(e.rest.rest) {
 		case 0: // end of the event; a row can have zero bytes, as when it has only defaults
 			return nil
@@ -170,24 +186,29 @@ func (l *Layout) dropEventReferences() {
 // decodeRow decodes the images of one row.
 func (l *Layout) decodeRow(e *rowsEvent) (old, now []source.Value, err error) {
 	l.concealed = false
+
 	if e.before != nil {
 		if err := l.decodeImage(&e.rest, e.before, e.beforeCount, nil, imageBefore); err != nil {
 			return nil, nil, err
 		}
 		old = l.old
 	}
+
 	if e.after == nil {
 		return old, nil, nil
 	}
+
 	var partial []byte
 	if e.partial {
 		if partial, err = e.rest.readPartialJSONBitmap(l.json); err != nil {
 			return nil, nil, err
 		}
 	}
+
 	if err := l.decodeImage(&e.rest, e.after, e.afterCount, partial, imageAfter); err != nil {
 		return nil, nil, err
 	}
+
 	l.concealed = e.before != nil && l.hasChangeLostInDecoding()
 	return old, l.new, nil
 }
@@ -204,21 +225,28 @@ func (l *Layout) decodeImage(r *rowReader, present []byte, count int, partial []
 		row = l.new
 	}
 	clear(row) // every column starts as source.Absent
+
 	nulls := r.take((count + 7) / 8)
 	if r.broken {
 		return errTruncated
 	}
-	at, json := 0, 0
+
+	at := 0
+	json := 0
 	for i := range l.columns {
 		c := &l.columns[i]
+
 		isPartial := false
 		if partial != nil && c.isJSON() {
 			isPartial = isBitSet(partial, json)
 			json++
 		}
-		if c.raw[which] = nil; !isBitSet(present, i) {
+
+		c.raw[which] = nil
+		if !isBitSet(present, i) {
 			continue
 		}
+
 		null := isBitSet(nulls, at)
 		at++
 		if null {
@@ -227,10 +255,12 @@ func (l *Layout) decodeImage(r *rowReader, present []byte, count int, partial []
 			}
 			continue
 		}
+
 		wire := r.readRawValue(&c.field)
 		if !isPartial {
 			c.raw[which] = wire
 		}
+
 		switch {
 		case r.broken:
 			return fmt.Errorf("column %q: %w", c.name, errTruncated)
@@ -245,6 +275,7 @@ func (l *Layout) decodeImage(r *rowReader, present []byte, count int, partial []
 		case isPartial:
 			return fmt.Errorf("column %q: %w", c.name, ErrPartial)
 		}
+
 		var err error
 		if row[c.slot], err = c.decode(&l.arena, wire); err != nil && c.optional {
 			row[c.slot], err = leaveUndecoded(nil, wire)
@@ -253,6 +284,7 @@ func (l *Layout) decodeImage(r *rowReader, present []byte, count int, partial []
 			return fmt.Errorf("column %q: %w", c.name, err)
 		}
 	}
+
 	return nil
 }
 
@@ -267,5 +299,6 @@ func countBits(bitmap []byte, n int) int {
 	if n%8 != 0 {
 		count += bits.OnesCount8(bitmap[n/8] & (1<<(n%8) - 1))
 	}
+
 	return count
 }

@@ -18,8 +18,10 @@ func integerDecoder(kind source.Kind, unsigned bool) decoder {
 			return a.valueAppendedSince(kind, at)
 		}
 	}
+
 	return func(a *arena, wire []byte) (source.Value, error) {
-		at, unused := len(a.bytes), 64-8*len(wire)
+		at := len(a.bytes)
+		unused := 64 - 8*len(wire)
 		a.bytes = strconv.AppendInt(a.bytes, int64(littleEndian(wire)<<unused)>>unused, 10)
 		return a.valueAppendedSince(kind, at)
 	}
@@ -27,10 +29,12 @@ func integerDecoder(kind source.Kind, unsigned bool) decoder {
 
 // decodeYear decodes a YEAR, which is stored as the years since 1900. 0 means the year 0000.
 func decodeYear(a *arena, wire []byte) (source.Value, error) {
-	at, year := len(a.bytes), uint64(wire[0])
+	at := len(a.bytes)
+	year := uint64(wire[0])
 	if year != 0 {
 		year += 1900
 	}
+
 	a.bytes = strconv.AppendUint(a.bytes, year, 10)
 	return a.valueAppendedSince(source.Int, at)
 }
@@ -42,6 +46,7 @@ func bitDecoder(width int) decoder {
 	if width > 4 {
 		kind = source.BigInt
 	}
+
 	return func(a *arena, wire []byte) (source.Value, error) {
 		at := len(a.bytes)
 		a.bytes = strconv.AppendUint(a.bytes, bigEndian(wire), 10)
@@ -80,36 +85,44 @@ func decimalDecoder(precision, scale int) decoder {
 // decodeDecimal decodes a DECIMAL(precision, scale). To make the bytes sort like the numbers, the
 // encoding inverts all bits of a negative number, and then flips the first bit of every number.
 func (a *arena) decodeDecimal(wire []byte, precision, scale int) (source.Value, error) {
-	first, whole := bytesForLeftoverDigits((precision-scale)%groupDigits), decimalSize(precision-scale)
+	first := bytesForLeftoverDigits((precision - scale) % groupDigits)
+	whole := decimalSize(precision - scale)
 	last := whole + scale/groupDigits*4
 	at := len(a.bytes)
+
 	if len(wire) == 0 {
 		return source.Value{}, wrongSizeError("DECIMAL", wire, 1)
 	}
+
 	var invert byte
 	if wire[0]&0x80 == 0 {
 		invert = 0xff
 		a.bytes = append(a.bytes, '-')
 	}
+
 	var plain [32]byte // 65 digits need 30
 	n := copy(plain[:], wire)
 	plain[0] ^= 0x80
 	for i := range plain[:n] {
 		plain[i] ^= invert
 	}
+
 	digits := len(a.bytes)
 	ok := a.tryAppendZeroPaddedDigits(plain[:first], (precision-scale)%groupDigits)
 	ok = a.tryAppendDecimalDigits(plain[first:whole]) && ok
 	a.trimLeadingZeros(digits)
+
 	if scale > 0 {
 		a.bytes = append(a.bytes, '.')
 		ok = a.tryAppendDecimalDigits(plain[whole:last]) && ok
 		ok = a.tryAppendZeroPaddedDigits(plain[last:n], scale%groupDigits) && ok
 	}
+
 	if !ok {
 		return source.Value{}, fmt.Errorf("decoding a DECIMAL(%d,%d): the bytes %x are invalid: a digit group is out of range",
 			precision, scale, wire)
 	}
+
 	return a.valueAppendedSince(source.Text, at)
 }
 
@@ -126,13 +139,16 @@ func (a *arena) tryAppendDecimalDigits(packedDigits []byte) bool {
 func (a *arena) tryAppendZeroPaddedDigits(group []byte, digits int) bool {
 	n := bigEndian(group)
 	end := len(a.bytes) + digits
+
 	for range digits {
 		a.bytes = append(a.bytes, '0')
 	}
+
 	for i := end - 1; i >= end-digits; i-- {
 		a.bytes[i] = byte('0' + n%10)
 		n /= 10
 	}
+
 	return n == 0
 }
 
@@ -143,9 +159,11 @@ func (a *arena) trimLeadingZeros(at int) {
 		a.bytes = append(a.bytes, '0')
 		return
 	}
+
 	zeros := 0
 	for zeros < len(a.bytes)-at-1 && a.bytes[at+zeros] == '0' {
 		zeros++
 	}
+
 	a.bytes = append(a.bytes[:at], a.bytes[at+zeros:]...)
 }

@@ -14,6 +14,7 @@ import (
 func uuidOrInetDecoder(dataType string, width int) (decoder, error) {
 	var write func(a *arena, whole [16]byte) // an array, because a slice would be allocated
 	want := 16
+
 	switch dataType {
 	case "uuid":
 		write = (*arena).appendUUID
@@ -23,16 +24,20 @@ func uuidOrInetDecoder(dataType string, width int) (decoder, error) {
 		want = 4
 		write = func(a *arena, whole [16]byte) { a.appendIPv4(whole[:4]) }
 	}
+
 	if width != want {
 		return nil, fmt.Errorf("the column now has type %s, but is %d bytes wide in the binlog: "+
 			"the row was written when the table had a different definition", dataType, width)
 	}
+
 	return func(a *arena, wire []byte) (source.Value, error) {
 		if len(wire) > want {
 			return source.Value{}, wrongSizeError(dataType, wire, want)
 		}
+
 		var whole [16]byte
 		copy(whole[:], wire)
+
 		at := len(a.bytes)
 		write(a, whole)
 		return a.valueAppendedSince(source.Text, at)
@@ -42,6 +47,7 @@ func uuidOrInetDecoder(dataType string, width int) (decoder, error) {
 func (a *arena) appendUUID(u [16]byte) {
 	at := len(a.bytes)
 	a.bytes = append(a.bytes, "00000000-0000-0000-0000-000000000000"...)
+
 	out := a.bytes[at:]
 	hex.Encode(out[0:], u[0:4])
 	hex.Encode(out[9:], u[4:6])
@@ -59,6 +65,7 @@ func (a *arena) appendIPv4(whole []byte) {
 func (a *arena) appendIPv6(whole [16]byte) {
 	const groups = 8
 	gap, zeros := longestZeroRun(whole[:])
+
 	for i := 0; i < groups; i++ {
 		switch {
 		case i == gap:
@@ -90,8 +97,10 @@ func longestZeroRun(whole []byte) (at, n int) {
 			run++
 		}
 		if run > n {
-			at, n = i, run
+			at = i
+			n = run
 		}
 	}
+
 	return at, n
 }

@@ -55,9 +55,11 @@ func (r *SelectRowDecoder) AddColumn(f *mysql.Field, dataType string) error {
 	if err != nil {
 		return err
 	}
+
 	c.keyIndex = slices.Index(r.keyIndexes, len(r.cells))
 	c.decodeKey = paginationKeyDecoder(f, c.decode)
 	r.cells = append(r.cells, c)
+
 	return nil
 }
 
@@ -71,31 +73,37 @@ func (r *SelectRowDecoder) DecodeRow(b *Buffer, wire []byte, columns int) (row [
 	if rest.broken {
 		return nil, false, errTruncated
 	}
+
 	b.reset()
 	for i := range r.cells {
 		c := &r.cells[i]
+
 		value := source.Value{Kind: source.Null}
 		if !isBitSet(nulls, i+reserved) {
 			sent := c.readRawValue(&rest)
 			if rest.broken {
 				return nil, false, errTruncated
 			}
+
 			if c.timestamp && r.Ahead != 0 {
 				sent = shiftDatetime(sent, -r.Ahead)
 			}
 			if c.keyIndex >= 0 {
 				r.rawKey[c.keyIndex] = append(r.rawKey[c.keyIndex][:0], sent...)
 			}
+
 			if i < len(r.columns) {
 				if value, err = c.decode(&b.arena, sent); err != nil {
 					return nil, false, fmt.Errorf("column %q: %w", r.columns[i], err)
 				}
 			}
 		}
+
 		if i < len(r.columns) {
 			b.row = append(b.row, value)
 		}
 	}
+
 	return b.row, columns == len(r.cells) || rest.byte() != 0, nil
 }
 
@@ -117,5 +125,6 @@ func (r *SelectRowDecoder) SampleRow(b *Buffer) ([]source.Value, error) {
 		}
 		b.row = append(b.row, value)
 	}
+
 	return b.row, nil
 }

@@ -31,6 +31,7 @@ func newResultColumn(f *mysql.Field, dataType string) (resultColumn, error) {
 	fixed := func(width int, d decoder) (resultColumn, error) {
 		return resultColumn{width: width, decode: d, blank: make([]byte, width)}, nil
 	}
+
 	unsigned := f.Flag&mysql.UNSIGNED_FLAG != 0
 	switch f.Type {
 	case mysql.MYSQL_TYPE_TINY:
@@ -63,6 +64,7 @@ func newResultColumn(f *mysql.Field, dataType string) (resultColumn, error) {
 	case mysql.MYSQL_TYPE_TIME:
 		return resultColumn{decode: decodeResultTime}, nil
 	}
+
 	return newTextResultColumn(f, dataType)
 }
 
@@ -78,13 +80,16 @@ func newTextResultColumn(f *mysql.Field, dataType string) (c resultColumn, err e
 		}
 		c.decode, err = textDecoder(charset)
 	case "binary":
-		c.decode, c.blank = decodeBytes, make([]byte, f.ColumnLength)
+		c.decode = decodeBytes
+		c.blank = make([]byte, f.ColumnLength)
 	case "varbinary", "tinyblob", "blob", "mediumblob", "longblob":
 		c.decode = decodeBytes
 	case "json":
-		c.decode, c.blank = decodeUTF8, []byte("null")
+		c.decode = decodeUTF8
+		c.blank = []byte("null")
 	case "uuid", "inet4", "inet6":
-		c.decode, c.blank = decodeUTF8, []byte(map[string]string{"uuid": "00000000-0000-0000-0000-000000000000", "inet4": "0.0.0.0", "inet6": "::"}[dataType])
+		c.decode = decodeUTF8
+		c.blank = []byte(map[string]string{"uuid": "00000000-0000-0000-0000-000000000000", "inet4": "0.0.0.0", "inet6": "::"}[dataType])
 	default:
 		switch codes := binlogTypeCodes(dataType); {
 		case len(codes) == 0:
@@ -94,6 +99,7 @@ func newTextResultColumn(f *mysql.Field, dataType string) (c resultColumn, err e
 		}
 		c.decode = decodeBytes
 	}
+
 	return c, err
 }
 
@@ -109,11 +115,14 @@ func (c *resultColumn) readRawValue(r *rowReader) []byte {
 func decodeNumberAndTrimZerofill(a *arena, wire []byte) (source.Value, error) {
 	at := len(a.bytes)
 	if len(wire) > 0 && wire[0] == '-' {
-		a.bytes, wire = append(a.bytes, '-'), wire[1:]
+		a.bytes = append(a.bytes, '-')
+		wire = wire[1:]
 	}
+
 	for len(wire) > 1 && wire[0] == '0' && wire[1] != '.' {
 		wire = wire[1:]
 	}
+
 	a.bytes = append(a.bytes, wire...)
 	return a.valueAppendedSince(source.Text, at)
 }
@@ -127,6 +136,7 @@ func parseResultDatetime(wire []byte) (dateTimeFields, error) {
 	if len(wire) > len(whole) {
 		return dateTimeFields{}, wrongSizeError("date", wire, len(whole))
 	}
+
 	copy(whole[:], wire)
 	return dateTimeFields{
 		year: int(binary.LittleEndian.Uint16(whole[:])), month: int(whole[2]), day: int(whole[3]),
@@ -141,6 +151,7 @@ func shiftDatetime(wire []byte, by time.Duration) []byte {
 	if err != nil || c.isZeroDate() {
 		return wire
 	}
+
 	t := time.Date(c.year, time.Month(c.month), c.day, c.hour, c.minute, c.second, 0, time.UTC).Add(by)
 	later := binary.LittleEndian.AppendUint16(nil, uint16(t.Year()))
 	later = append(later, byte(t.Month()), byte(t.Day()), byte(t.Hour()), byte(t.Minute()), byte(t.Second()))
@@ -152,6 +163,7 @@ func decodeResultDate(a *arena, wire []byte) (source.Value, error) {
 	if err != nil {
 		return source.Value{}, err
 	}
+
 	at := len(a.bytes)
 	a.appendDate(c)
 	return a.valueAppendedSince(source.Text, at)
@@ -165,6 +177,7 @@ func resultDatetimeDecoder(digits int, zone string) decoder {
 		if err != nil {
 			return source.Value{}, err
 		}
+
 		at := len(a.bytes)
 		if _, err := a.datetimeValue(c, digits); err != nil {
 			return source.Value{}, err
@@ -172,6 +185,7 @@ func resultDatetimeDecoder(digits int, zone string) decoder {
 		if !c.isZeroDate() {
 			a.bytes = append(a.bytes, zone...)
 		}
+
 		return a.valueAppendedSince(source.Text, at)
 	}
 }
@@ -182,6 +196,7 @@ func parseResultTime(wire []byte) (c dateTimeFields, negative bool, err error) {
 	if len(wire) > len(whole) {
 		return c, false, wrongSizeError("TIME", wire, len(whole))
 	}
+
 	copy(whole[:], wire)
 	return dateTimeFields{
 		hour: int(binary.LittleEndian.Uint32(whole[1:]))*24 + int(whole[5]), minute: int(whole[6]), second: int(whole[7]),
@@ -215,6 +230,7 @@ func paginationKeyDecoder(f *mysql.Field, decode decoder) decoder {
 	case mysql.MYSQL_TYPE_DATETIME, mysql.MYSQL_TYPE_TIMESTAMP:
 		return decodeDatetimeAsSQLText
 	}
+
 	return decodeBytes
 }
 
@@ -230,9 +246,11 @@ func (a *arena) appendFloatAsDouble(f float64) (source.Value, error) {
 func decodeDatetimeAsSQLText(a *arena, wire []byte) (source.Value, error) {
 	c, err := parseResultDatetime(wire)
 	at := len(a.bytes)
+
 	a.appendDate(c)
 	a.bytes = append(a.bytes, ' ')
 	a.appendTimeOfDay(c)
 	a.appendFraction(c.micros, 6)
+
 	return source.Value{Kind: source.Text, Bytes: a.bytesAppendedSince(at)}, err
 }

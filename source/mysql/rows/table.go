@@ -63,6 +63,7 @@ func DescribeColumn(name, dataType, columnType, charset string) ColumnInfo {
 	default:
 		c.Unsigned = strings.Contains(strings.ToLower(columnType), "unsigned")
 	}
+
 	return c
 }
 
@@ -72,10 +73,12 @@ func TableInfoOf(m *replication.TableMapEvent, mariaDB bool) (info *TableInfo, h
 	if len(m.ColumnName) == 0 && len(m.ColumnType) > 0 {
 		return nil, false, nil
 	}
+
 	info, err = readTableInfo(m, mariaDB)
 	if err != nil {
 		return nil, false, fmt.Errorf("decoding the table map event of %s.%s: %w", m.Schema, m.Table, err)
 	}
+
 	return info, true, nil
 }
 
@@ -92,11 +95,14 @@ func (t *TableInfo) CompleteFromCatalog(now *TableInfo) {
 		c := &t.Columns[i]
 		at := slices.IndexFunc(now.Columns, func(n ColumnInfo) bool { return n.Name == c.Name })
 		if c.ambiguous && at >= 0 {
-			c.DataType, c.Fraction = now.Columns[at].DataType, now.Columns[at].Fraction
+			c.DataType = now.Columns[at].DataType
+			c.Fraction = now.Columns[at].Fraction
 		}
+
 		// An implicit row_end column is not in the catalog.
 		c.RowEnd = at >= 0 && now.Columns[at].RowEnd || at < 0 && c.Name == "row_end"
 	}
+
 	t.versioned = false
 	t.PrimaryKey = slices.DeleteFunc(t.PrimaryKey, func(i int) bool { return t.Columns[i].RowEnd })
 }
@@ -116,11 +122,13 @@ func readTableInfo(m *replication.TableMapEvent, mariaDB bool) (*TableInfo, erro
 	if len(m.ColumnName) != len(m.ColumnType) || len(m.ColumnMeta) != len(m.ColumnType) {
 		return nil, fmt.Errorf("the event has %d column names for %d columns", len(m.ColumnName), len(m.ColumnType))
 	}
+
 	info := &TableInfo{Columns: make([]ColumnInfo, len(m.ColumnType))}
-	numbers, texts, choices, enums, sets := 0, 0, 0, 0, 0
+	var numbers, texts, choices, enums, sets int
 	for i := range info.Columns {
 		c := &info.Columns[i]
 		c.Name = string(m.ColumnName[i])
+
 		var err error
 		switch code := realColumnType(m, i); {
 		case isNumeric(code):
@@ -130,10 +138,12 @@ func readTableInfo(m *replication.TableMapEvent, mariaDB bool) (*TableInfo, erro
 			numbers++
 		case code == mysql.MYSQL_TYPE_ENUM:
 			c.Charset, c.Elements, err = enumOrSetInfo(m, choices, m.EnumStrValue, enums)
-			choices, enums = choices+1, enums+1
+			choices++
+			enums++
 		case code == mysql.MYSQL_TYPE_SET:
 			c.Charset, c.Elements, err = enumOrSetInfo(m, choices, m.SetStrValue, sets)
-			choices, sets = choices+1, sets+1
+			choices++
+			sets++
 		case hasCollation(code, mariaDB):
 			c.Charset = CharsetOf(collationAt(m.DefaultCharset, m.ColumnCharset, texts))
 			c.ambiguous = mariaDB && mayBeUUIDOrInetColumn(m, i, c.Charset)
@@ -145,22 +155,26 @@ func readTableInfo(m *replication.TableMapEvent, mariaDB bool) (*TableInfo, erro
 			return nil, fmt.Errorf("column %q: %w", c.Name, err)
 		}
 	}
+
 	for _, i := range m.PrimaryKey {
 		if i >= uint64(len(info.Columns)) {
 			return nil, fmt.Errorf("the primary key refers to column index %d, but the table has %d columns", i, len(info.Columns))
 		}
 		info.PrimaryKey = append(info.PrimaryKey, int(i))
 	}
+
 	if n := len(info.PrimaryKey); mariaDB && n > 1 {
 		info.versioned = info.mayBeRowEndColumn(m, info.PrimaryKey[n-1])
 	}
+
 	return info, nil
 }
 
 // realColumnType returns the type of a column. A table map lists ENUM and SET as strings, with the
 // real type in the metadata.
 func realColumnType(m *replication.TableMapEvent, i int) byte {
-	code, kind := m.ColumnType[i], byte(m.ColumnMeta[i]>>8)
+	code := m.ColumnType[i]
+	kind := byte(m.ColumnMeta[i] >> 8)
 	if code == mysql.MYSQL_TYPE_STRING && (kind == mysql.MYSQL_TYPE_ENUM || kind == mysql.MYSQL_TYPE_SET) {
 		return kind
 	}
@@ -206,11 +220,13 @@ func collationAt(defaultAndOverrides, perColumn []uint64, n int) uint64 {
 		}
 		return 0
 	}
+
 	for i := 1; i+1 < len(defaultAndOverrides); i += 2 {
 		if defaultAndOverrides[i] == uint64(n) {
 			return defaultAndOverrides[i+1]
 		}
 	}
+
 	return defaultAndOverrides[0]
 }
 
@@ -224,9 +240,11 @@ func enumOrSetInfo(m *replication.TableMapEvent, n int, lists [][][]byte, listIn
 		// enumOrSetLabels reports it then.
 		return charset, nil, nil
 	}
+
 	if charset == charsetBinary {
 		convert = decodeUTF8 // labels are text, even with the binary charset
 	}
+
 	var a arena
 	for _, raw := range lists[listIndex] {
 		text, err := convert(&a, raw)
@@ -235,6 +253,7 @@ func enumOrSetInfo(m *replication.TableMapEvent, n int, lists [][][]byte, listIn
 		}
 		elements = append(elements, string(text.Bytes))
 	}
+
 	return charset, elements, nil
 }
 
@@ -245,12 +264,14 @@ func FixCompressedColumnMeta(m *replication.TableMapEvent, body []byte) error {
 	if !slices.Contains(m.ColumnType, typeBlobCompressed) && !slices.Contains(m.ColumnType, typeVarcharCompressed) {
 		return nil
 	}
+
 	r := rowReader{rest: body}
 	r.take(8) // table id and flags
 	for range 2 {
 		r.take(int(r.byte()) + 1) // a NUL-terminated name
 	}
 	r.take(int(r.readPackedInt())) // the types
+
 	lengths := rowReader{rest: r.take(int(r.readPackedInt()))}
 	meta := make([]uint16, len(m.ColumnType))
 	for i, code := range m.ColumnType {
@@ -264,9 +285,11 @@ func FixCompressedColumnMeta(m *replication.TableMapEvent, body []byte) error {
 			meta[i] = uint16(lengths.byte())
 		}
 	}
+
 	if r.broken || lengths.broken || len(lengths.rest) != 0 {
 		return fmt.Errorf("decoding the table map event of %s.%s: the column metadata does not match the column types", m.Schema, m.Table)
 	}
+
 	m.ColumnMeta = meta
 	return nil
 }

@@ -16,6 +16,7 @@ func decoderForEnumColumn(width int, info *ColumnInfo) (decoder, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	return func(_ *arena, wire []byte) (source.Value, error) {
 		n := littleEndian(wire)
 		switch {
@@ -24,6 +25,7 @@ func decoderForEnumColumn(width int, info *ColumnInfo) (decoder, error) {
 		case n > uint64(len(elements)):
 			return source.Value{}, fmt.Errorf("decoding an ENUM: the row contains value number %d, but the type has %d values", n, len(elements))
 		}
+
 		return source.Value{Kind: source.Text, Bytes: elements[n-1]}, nil
 	}, nil
 }
@@ -34,11 +36,14 @@ func decoderForSetColumn(width int, info *ColumnInfo) (decoder, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	return func(a *arena, wire []byte) (source.Value, error) {
-		at, n := len(a.bytes), littleEndian(wire)
+		at := len(a.bytes)
+		n := littleEndian(wire)
 		if n>>len(elements) != 0 {
 			return source.Value{}, fmt.Errorf("decoding a SET: the row contains the bitmask %#x, but the type has only %d elements", n, len(elements))
 		}
+
 		for i := range elements {
 			if n>>i&1 == 0 {
 				continue
@@ -48,6 +53,7 @@ func decoderForSetColumn(width int, info *ColumnInfo) (decoder, error) {
 			}
 			a.bytes = append(a.bytes, elements[i]...)
 		}
+
 		return a.valueAppendedSince(source.Text, at)
 	}, nil
 }
@@ -59,12 +65,14 @@ func enumOrSetLabels(info *ColumnInfo, width, maxElements int) ([][]byte, error)
 		return nil, fmt.Errorf("the column now has %d ENUM or SET values, too many for its %d-byte width in the binlog: "+
 			"the row was written when the table had a different definition", len(info.Elements), width)
 	}
+
 	if len(info.Elements) == 0 {
 		if _, err := textDecoder(info.Charset); err != nil {
 			return nil, err
 		}
 		return nil, errors.New("the column's ENUM or SET values are unknown")
 	}
+
 	return slicesx.Map(info.Elements, func(e string) []byte { return []byte(e) }), nil
 }
 
@@ -74,11 +82,13 @@ func decodeUTF8(a *arena, wire []byte) (source.Value, error) {
 	if utf8.Valid(wire) {
 		return source.Value{Kind: source.Text, Bytes: wire}, nil
 	}
+
 	at := len(a.bytes)
 	for len(wire) > 0 {
 		r, n := utf8.DecodeRune(wire)
 		a.bytes = utf8.AppendRune(a.bytes, r)
 		wire = wire[n:]
 	}
+
 	return a.valueAppendedSince(source.Text, at)
 }

@@ -38,12 +38,14 @@ func datetimeDecoder(digits int) decoder {
 			return source.Value{}, fmt.Errorf("decoding a DATETIME: the bytes %x encode a negative value, which is invalid", wire)
 		}
 		n &^= sign
+
 		months := int(n >> 22)
 		c := dateTimeFields{
 			year: months / 13, month: months % 13, day: int(n >> 17 & 31),
 			hour: int(n >> 12 & 31), minute: int(n >> 6 & 63), second: int(n & 63),
 			micros: readMicros(wire[5:], digits),
 		}
+
 		return a.datetimeValue(c, digits)
 	}
 }
@@ -60,6 +62,7 @@ func (a *arena) timestampValue(seconds int64, micros, digits int) (source.Value,
 	if seconds == 0 {
 		return a.datetimeValue(dateTimeFields{micros: micros}, digits)
 	}
+
 	t := time.Unix(seconds, 0).UTC()
 	at := len(a.bytes)
 	c := dateTimeFields{micros: micros}
@@ -67,9 +70,11 @@ func (a *arena) timestampValue(seconds int64, micros, digits int) (source.Value,
 	c.year, month, c.day = t.Date()
 	c.month = int(month)
 	c.hour, c.minute, c.second = t.Clock()
+
 	if _, err := a.datetimeValue(c, digits); err != nil {
 		return source.Value{}, err
 	}
+
 	a.bytes = append(a.bytes, 'Z')
 	return a.valueAppendedSince(source.Text, at)
 }
@@ -84,9 +89,11 @@ func timeDecoder(digits int) decoder {
 		if negative {
 			n = -n
 		}
+
 		whole := n >> fractionBits
 		c := dateTimeFields{hour: int(whole >> 12 & 1023), minute: int(whole >> 6 & 63), second: int(whole & 63)}
 		c.micros = toMicros(uint64(n&(1<<fractionBits-1)), digits)
+
 		return a.durationValue(c, negative)
 	}
 }
@@ -98,16 +105,19 @@ func decodeOldTime(a *arena, wire []byte) (source.Value, error) {
 	if negative {
 		n = -n
 	}
+
 	return a.durationValue(dateTimeFields{hour: int(n / 10000), minute: int(n / 100 % 100), second: int(n % 100)}, negative)
 }
 
 // decodeOldDatetime decodes the format used before MySQL 5.6: YYYYMMDDhhmmss as a decimal number.
 func decodeOldDatetime(a *arena, wire []byte) (source.Value, error) {
 	n := littleEndian(wire)
-	day, second := int(n/1_000_000), int(n%1_000_000)
+	day := int(n / 1_000_000)
+	second := int(n % 1_000_000)
 	if n > 99991231_235959 {
 		return source.Value{}, fmt.Errorf("decoding a DATETIME: %d is invalid", n)
 	}
+
 	return a.datetimeValue(dateTimeFields{
 		year: day / 10000, month: day / 100 % 100, day: day % 100,
 		hour: second / 10000, minute: second / 100 % 100, second: second % 100,
@@ -136,6 +146,7 @@ func (a *arena) datetimeValue(c dateTimeFields, digits int) (source.Value, error
 	if c.hour > 23 || c.minute > 59 || c.second > 59 || c.micros > 999_999 {
 		return source.Value{}, fmt.Errorf("decoding a time: %02d:%02d:%02d.%06d is invalid", c.hour, c.minute, c.second, c.micros)
 	}
+
 	at := len(a.bytes)
 	a.appendDate(c)
 	if c.isZeroDate() {
@@ -147,6 +158,7 @@ func (a *arena) datetimeValue(c dateTimeFields, digits int) (source.Value, error
 		a.appendTimeOfDay(c)
 		a.appendTrimmedFraction(c.micros)
 	}
+
 	return a.valueAppendedSince(source.Text, at)
 }
 
@@ -154,12 +166,14 @@ func (a *arena) durationValue(c dateTimeFields, negative bool) (source.Value, er
 	if c.minute > 59 || c.second > 59 || c.micros > 999_999 {
 		return source.Value{}, fmt.Errorf("decoding a TIME: %d:%02d:%02d.%06d is invalid", c.hour, c.minute, c.second, c.micros)
 	}
+
 	at := len(a.bytes)
 	if negative {
 		a.bytes = append(a.bytes, '-')
 	}
 	a.appendTimeOfDay(c)
 	a.appendTrimmedFraction(c.micros)
+
 	return a.valueAppendedSince(source.Text, at)
 }
 
@@ -176,6 +190,7 @@ func (a *arena) appendTimeOfDay(c dateTimeFields) {
 	if c.hour > 99 { // only in a duration
 		a.bytes = append(a.bytes, byte('0'+c.hour/100%10))
 	}
+
 	a.appendTwoDigits(c.hour % 100)
 	a.bytes = append(a.bytes, ':')
 	a.appendTwoDigits(c.minute)
@@ -202,6 +217,7 @@ func (a *arena) appendFraction(micros, digits int) {
 	if digits == 0 {
 		return
 	}
+
 	a.bytes = append(a.bytes, '.')
 	for unit := 100_000; digits > 0; digits-- {
 		a.bytes = append(a.bytes, byte('0'+micros/unit%10))

@@ -18,6 +18,7 @@ func (l *Layout) Types(info *TableInfo) []source.Type {
 			types[c.slot] = sourceTypeOf(c.field, &info.Columns[i])
 		}
 	}
+
 	return types
 }
 
@@ -28,13 +29,16 @@ func TypeFromCatalog(dataType, columnType string) source.Type {
 	if len(codes) == 0 {
 		return source.Type{Base: source.TypeText}
 	}
+
 	var size, scale int
 	// A missing size or scale stays 0.
 	_, _ = fmt.Sscanf(strings.ToLower(columnType), dataType+"(%d,%d)", &size, &scale)
+
 	info := DescribeColumn("", dataType, columnType, "")
 	if dataType == "vector" { // MariaDB logs it as a VARBINARY
 		info.Charset = charsetBinary
 	}
+
 	return sourceTypeOf(field{code: codes[0], meta: uint16(size<<8 | scale), width: (size + 7) / 8}, &info)
 }
 
@@ -47,11 +51,13 @@ func sourceTypeOf(f field, info *ColumnInfo) source.Type {
 	case mysql.MYSQL_TYPE_TINY, mysql.MYSQL_TYPE_SHORT, mysql.MYSQL_TYPE_INT24, mysql.MYSQL_TYPE_LONG, mysql.MYSQL_TYPE_YEAR:
 		base = source.TypeInt
 	case mysql.MYSQL_TYPE_LONGLONG:
-		if base = source.TypeBigInt; info.Unsigned {
+		base = source.TypeBigInt
+		if info.Unsigned {
 			base = source.TypeUnsigned
 		}
 	case mysql.MYSQL_TYPE_BIT:
-		if base = source.TypeInt; f.width > 4 {
+		base = source.TypeInt
+		if f.width > 4 {
 			base = source.TypeUnsigned
 		}
 	case mysql.MYSQL_TYPE_FLOAT, mysql.MYSQL_TYPE_DOUBLE:
@@ -71,5 +77,6 @@ func sourceTypeOf(f field, info *ColumnInfo) source.Type {
 			base = source.TypeBinary
 		}
 	}
+
 	return source.Type{Base: base}
 }

@@ -41,6 +41,7 @@ func decoderOf(f field, info *ColumnInfo) (decoder, error) {
 	if info.DataType != "" && len(binlogTypeCodes(info.DataType)) == 0 {
 		return nil, fmt.Errorf("the column's type %s is not supported", info.DataType)
 	}
+
 	switch f.code {
 	case mysql.MYSQL_TYPE_TINY, mysql.MYSQL_TYPE_SHORT, mysql.MYSQL_TYPE_INT24, mysql.MYSQL_TYPE_LONG:
 		return integerDecoder(source.Int, info.Unsigned), nil
@@ -86,6 +87,7 @@ func decoderOf(f field, info *ColumnInfo) (decoder, error) {
 	case mysql.MYSQL_TYPE_VARCHAR, mysql.MYSQL_TYPE_VAR_STRING, mysql.MYSQL_TYPE_BLOB:
 		return textDecoder(info.Charset)
 	}
+
 	return nil, fmt.Errorf("in the binlog, the column has type %d, which cannot be decoded", f.code)
 }
 
@@ -100,6 +102,7 @@ func fixedLengthStringDecoder(f field, info *ColumnInfo) (decoder, error) {
 	case info.Charset == charsetBinary:
 		return binaryDecoder(f.width), nil
 	}
+
 	return textDecoder(info.Charset) // the server, too, prints CHAR without its padding
 }
 
@@ -114,11 +117,13 @@ func binaryDecoder(width int) decoder {
 		if len(wire) > width {
 			return source.Value{}, wrongSizeError("BINARY", wire, width)
 		}
+
 		at := len(a.bytes)
 		a.bytes = append(a.bytes, wire...)
 		for range width - len(wire) {
 			a.bytes = append(a.bytes, 0)
 		}
+
 		return a.valueAppendedSince(source.Binary, at)
 	}
 }
@@ -133,6 +138,7 @@ func Copy(b *source.Batch, row []source.Value) []source.Value {
 	if row == nil {
 		return nil
 	}
+
 	copied := b.AllocRow(len(row))
 	for i := range row {
 		copied[i].Kind = row[i].Kind
@@ -140,5 +146,6 @@ func Copy(b *source.Batch, row []source.Value) []source.Value {
 			copied[i].Bytes = b.CopyToArena(row[i].Bytes)
 		}
 	}
+
 	return copied
 }
