@@ -70,10 +70,14 @@ func (cur *cursor) handleRotate(e *events.Event) error {
 	if err := e.Decode(&r); err != nil {
 		return err
 	}
-	cur.file, cur.offset, cur.offsetOverflowed = string(r.NextLogName), r.Position, false
+
+	cur.file = string(r.NextLogName)
+	cur.offset = r.Position
+	cur.offsetOverflowed = false
 	if binlog.IsInnoDBFile(cur.file) {
 		cur.file = "" // event sizes do not add up to offsets in these files
 	}
+
 	cur.advanceToNextFile()
 	return nil
 }
@@ -83,7 +87,9 @@ func (cur *cursor) handleRotate(e *events.Event) error {
 // may purge the previous file.
 func (cur *cursor) advanceToNextFile() {
 	if cur.at.Kind == binlog.KindFile && cur.at.File.File != cur.file && !cur.tx.open && cur.prepared.empty() {
-		cur.at.File.File, cur.at.File.Offset, cur.moved = cur.file, binlog.FirstOffset, true
+		cur.at.File.File = cur.file
+		cur.at.File.Offset = binlog.FirstOffset
+		cur.moved = true
 	}
 }
 
@@ -92,7 +98,8 @@ func (cur *cursor) advanceToNextFile() {
 // after the header events as the end of its binlog.
 func (cur *cursor) advancePastFileHeader(e *events.Event) {
 	if cur.at.Kind == binlog.KindFile && cur.at.File.File == cur.file && cur.at.File.Offset == binlog.FirstOffset && !cur.tx.open && cur.prepared.empty() && e.Header.LogPos > binlog.FirstOffset {
-		cur.at.File.Offset, cur.moved = e.Header.LogPos, true
+		cur.at.File.Offset = e.Header.LogPos
+		cur.moved = true
 	}
 }
 
@@ -104,17 +111,23 @@ func (cur *cursor) handleGTIDList(e *events.Event) error {
 	if e.IsArtificial() { // only reports how far the server has skipped
 		return nil
 	}
+
 	var list replication.MariadbGTIDListEvent
 	if err := e.Decode(&list); err != nil {
 		return err
 	}
+
 	before := cur.domains
 	cur.domains = slicesx.Map(list.GTIDs, func(id gomysql.MariadbGTID) uint32 { return id.DomainID })
+
 	for _, domain := range before {
 		if id, ok := cur.at.Maria.Newest(domain); ok && !slices.Contains(cur.domains, domain) && !slices.Contains(cur.deletedDomainGTIDs, id) {
-			cur.deletedDomainGTIDs, cur.moved, cur.advanced = append(cur.deletedDomainGTIDs, id), true, true
+			cur.deletedDomainGTIDs = append(cur.deletedDomainGTIDs, id)
+			cur.moved = true
+			cur.advanced = true
 		}
 	}
+
 	return nil
 }
 
@@ -127,21 +140,26 @@ func (cur *cursor) advancePosition(e *events.Event) error {
 			return errors.New("decoding the binlog: a transaction has no GTID")
 		}
 		cur.at.Set.Add(cur.tx.id)
+
 	case binlog.KindMariaDB:
 		if cur.tx.maria == (gtid.MariaID{}) {
 			return errors.New("decoding the binlog: a transaction has no GTID")
 		}
 		cur.at.Maria.Add(cur.tx.maria)
+
 	case binlog.KindFile:
 		cur.advanceFileOffset(e)
 		if cur.offsetOverflowed || cur.offset > 1<<32-1 { // there is no position until the next file
 			cur.tx = transaction{}
 			return nil
 		}
-		cur.at.File.File, cur.at.File.Offset = cur.file, uint32(cur.offset)
+		cur.at.File.File = cur.file
+		cur.at.File.Offset = uint32(cur.offset)
 	}
+
 	cur.tx = transaction{}
-	cur.moved, cur.advanced = true, true
+	cur.moved = true
+	cur.advanced = true
 	return nil
 }
 
@@ -151,12 +169,16 @@ func (cur *cursor) takeNextCheckpoint() (binlog.TransactionEnd, bool) {
 	if !cur.moved || cur.preparedXABlocksCheckpoint() {
 		return binlog.TransactionEnd{}, false
 	}
-	cur.moved, cur.ended.At = false, cur.at
+
+	cur.moved = false
+	cur.ended.At = cur.at
+
 	// Remove deleted MariaDB GTID domains from the returned position only. cur.at keeps them,
 	// because it is compared with earlier binlog positions.
 	if len(cur.deletedDomainGTIDs) > 0 {
 		cur.ended.At.Maria = cur.at.Maria.WithoutIDs(cur.deletedDomainGTIDs)
 	}
+
 	return cur.ended, true
 }
 
@@ -172,6 +194,7 @@ func (cur *cursor) isCurrentEventBefore(e *binlog.TransactionEnd) bool {
 	if e.At.Kind == binlog.KindMariaDB {
 		return !cur.at.HasReached(e.At)
 	}
+
 	_, number, err := binlog.SplitFileName(cur.file)
 	_, last, lastErr := binlog.SplitFileName(e.File)
 	return err != nil || lastErr != nil || number < last || number == last && cur.offset < e.Offset
@@ -184,12 +207,14 @@ func (cur *cursor) positionWithPreparedXA() binlog.Position {
 	if to.Kind != binlog.KindMySQL || cur.prepared.empty() {
 		return to
 	}
+
 	to.Set = to.Set.Clone()
 	for _, b := range cur.prepared.byXID {
 		for _, id := range b.ids {
 			to.Set.Add(id)
 		}
 	}
+
 	return to
 }
 
@@ -199,11 +224,16 @@ func (cur *cursor) addPurgedGTIDs(gone gtid.Set) bool {
 	if cur.at.Kind != binlog.KindMySQL {
 		return false
 	}
+
 	changed := gone.Minus(cur.positionWithPreparedXA().Set)
 	if changed.Empty() {
 		return false
 	}
-	cur.at.Set, cur.moved = cur.at.Set.Union(changed), true
-	cur.ended.File, cur.ended.Offset = cur.file, cur.offset
+
+	cur.at.Set = cur.at.Set.Union(changed)
+	cur.moved = true
+	cur.ended.File = cur.file
+	cur.ended.Offset = cur.offset
+
 	return true
 }

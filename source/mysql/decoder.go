@@ -85,20 +85,24 @@ func (dec *decoder) dispatchEvent(ctx context.Context, b *source.Batch, e *event
 		replication.MARIADB_WRITE_ROWS_COMPRESSED_EVENT_V1, replication.MARIADB_UPDATE_ROWS_COMPRESSED_EVENT_V1,
 		replication.MARIADB_DELETE_ROWS_COMPRESSED_EVENT_V1, replication.PARTIAL_UPDATE_ROWS_EVENT:
 		return dec.processOrBufferEvent(e, func() error { return dec.handleRowsEvent(ctx, b, e) })
+
 	case replication.GTID_EVENT, replication.ANONYMOUS_GTID_EVENT, replication.GTID_TAGGED_LOG_EVENT:
 		return dec.cursor.beginMySQLTransaction(e)
 	case replication.MARIADB_GTID_EVENT:
 		return dec.cursor.beginMariaDBTransaction(e)
+
 	case replication.QUERY_EVENT, replication.MARIADB_QUERY_COMPRESSED_EVENT:
 		return dec.handleQueryEvent(ctx, b, e)
 	case replication.EXECUTE_LOAD_QUERY_EVENT:
 		return dec.handleLoadData(ctx, b, e)
+
 	case replication.XID_EVENT:
 		return dec.endTransaction(e)
 	case replication.XA_PREPARE_LOG_EVENT:
 		return dec.handleXAPrepare(ctx, b, e)
 	case replication.TRANSACTION_PAYLOAD_EVENT:
 		return dec.readCompressedTransaction(ctx, b, e)
+
 	case replication.FORMAT_DESCRIPTION_EVENT:
 		// A crash can leave an unterminated transaction in the binlog. It was never committed.
 		dec.discardOpenTransaction(ctx, b)
@@ -113,6 +117,7 @@ func (dec *decoder) dispatchEvent(ctx context.Context, b *source.Batch, e *event
 		return dec.cursor.handleGTIDList(e)
 	case replication.INCIDENT_EVENT:
 		return dec.handleIncident(ctx, e)
+
 	default:
 		return dec.handleOtherEvent(ctx, e)
 	}
@@ -131,10 +136,12 @@ func (dec *decoder) handleOtherEvent(ctx context.Context, e *events.Event) error
 		replication.BEGIN_LOAD_QUERY_EVENT, replication.APPEND_BLOCK_EVENT, replication.DELETE_FILE_EVENT,
 		replication.MARIADB_ANNOTATE_ROWS_EVENT, replication.MARIADB_BINLOG_CHECKPOINT_EVENT, replication.MARIADB_START_ENCRYPTION_EVENT:
 		return nil
+
 	default:
 		if e.Header.Flags&replication.LOG_EVENT_IGNORABLE_F != 0 {
 			return nil // the server has marked the event as safe to ignore
 		}
+
 		tables, known := dec.tables.tablesOfCurrentStatement()
 		if !known {
 			tables = dec.coverage.CapturedTables()
@@ -154,6 +161,7 @@ func (dec *decoder) handleIncident(ctx context.Context, e *events.Event) error {
 		Class: kafkasync.Stop, What: "the server has recorded in its binlog that changes are missing (an incident event)",
 		Risk: "changes that the server could not log", Fix: server.FixNewSlot,
 	}, dec.coverage.CapturedTables()...)
+
 	if err != nil || !dec.tx.open || dec.tx.untilCommit {
 		return err
 	}
@@ -172,9 +180,11 @@ func (dec *decoder) processOrBufferEvent(e *events.Event, do func() error) error
 	if !dec.tx.open {
 		return fmt.Errorf("decoding the binlog: found %s outside of a transaction", e.Header.EventType)
 	}
+
 	if dec.tx.xid != "" {
 		return dec.bufferXAEventIfTableIsCaptured(e)
 	}
+
 	return do()
 }
 
@@ -188,6 +198,7 @@ func (dec *decoder) handleRowsEvent(ctx context.Context, b *source.Batch, e *eve
 	}
 	id := parseTableID(body)
 	ends := body[6]&byte(replication.RowsEventStmtEndFlag) != 0
+
 	const dummyTableID = 0xffffff // dummy table id: only the flag matters
 	if id != dummyTableID {
 		d, err := dec.tables.definitionByTableID(id)
@@ -206,9 +217,11 @@ func (dec *decoder) handleRowsEvent(ctx context.Context, b *source.Batch, e *eve
 			return err
 		}
 	}
+
 	if ends {
 		dec.tables.clearTableIDs()
 	}
+
 	return nil
 }
 
@@ -220,51 +233,70 @@ func (dec *decoder) handleRowsEvent(ctx context.Context, b *source.Batch, e *eve
 func (dec *decoder) addRows(ctx context.Context, b *source.Batch, e *events.Event, d *tableDefinition) error {
 	seen := 0
 	var callbackErr error // set by the callback, so not a decoding error
+
 	err := d.layout.DecodeRows(e.Header.EventType, e.Body(), func(old, row []source.Value) error {
-		if seen++; seen <= dec.rowsAlreadyBatched {
+		seen++
+		if seen <= dec.rowsAlreadyBatched {
 			return nil
 		}
 		if b.IsFull() {
 			callbackErr = errBatchFull
 			return callbackErr
 		}
+
 		dec.rowsAlreadyBatched = seen
 		callbackErr = dec.addChange(b, d, old, row)
 		return callbackErr
 	})
+
 	switch {
 	case err == nil:
 		dec.rowsAlreadyBatched = 0
+
 	case errors.Is(err, rows.ErrPartial):
 		err = &kafkasync.Fault{
-			Class: kafkasync.Stop, What: "a row of " + d.table.Name + " cannot be read", Err: err, Risk: "the change to this row",
+			Class: kafkasync.Stop,
+			What:  "a row of " + d.table.Name + " cannot be read",
+			Err:   err,
+			Risk:  "the change to this row",
 			Fix: server.AdviceToSetVariable("binlog_row_value_options = ''") + ". To get past the changes that are already in the binlog, " +
 				"temporarily remove the column from payload: in the table's rule, or run " + server.FixNewSlot,
 		}
+
 	case callbackErr == nil && d.fromCatalog:
 		dec.rowsAlreadyBatched = 0
 		dec.tables.markDefinitionStale(d, err)
 		return dec.statements.stopPublishingTable(ctx, d.name, d.skipErr)
 	}
+
 	if kafkasync.ClassOf(err) == kafkasync.Stop {
 		if err = dec.coverage.SkipUnreadableEvent(ctx, dec.cursor.at, err, d.name); err == nil {
 			dec.rowsAlreadyBatched = 0
 		}
 	}
+
 	return err
 }
 
 // addChange copies a row into the batch. The after image of an update may contain only the changed
 // columns; the others are taken from the before image.
 func (dec *decoder) addChange(b *source.Batch, d *tableDefinition, old, row []source.Value) error {
-	c := source.Change{Table: d.table, Op: kafkasync.Updated, Committed: dec.tx.committed, Place: dec.tx.positionText(), Concealed: d.layout.DecodedValuesHideChange()}
+	c := source.Change{
+		Table:     d.table,
+		Op:        kafkasync.Updated,
+		Committed: dec.tx.committed,
+		Place:     dec.tx.positionText(),
+		Concealed: d.layout.DecodedValuesHideChange(),
+	}
 	switch {
 	case old == nil:
 		c.Op = kafkasync.Created
 	case row == nil:
 		c.Op = kafkasync.Deleted
 	}
-	c.Old, c.New = rows.Copy(b, old), rows.Copy(b, row)
+
+	c.Old = rows.Copy(b, old)
+	c.New = rows.Copy(b, row)
 	if c.Op == kafkasync.Updated {
 		for i := range c.New {
 			if c.New[i].Kind == source.Absent {
@@ -272,11 +304,13 @@ func (dec *decoder) addChange(b *source.Batch, d *tableDefinition, old, row []so
 			}
 		}
 	}
+
 	for _, at := range d.key {
 		if c.Old != nil && c.Old[at].Kind == source.Absent || c.New != nil && c.New[at].Kind == source.Absent {
 			return missingKeyFault(d.table.Name, d.table.Columns[at])
 		}
 	}
+
 	b.Changes = append(b.Changes, c)
 	return nil
 }

@@ -63,6 +63,7 @@ func (h *statementHandler) applyDDL(ctx context.Context, b *source.Batch, s ddl.
 	case ddl.Other:
 		clear(h.sideEffects) // the statement may have created or exposed a trigger or a view
 		return nil
+
 	case ddl.Truncate:
 		switch table := h.normalizeName(s.Tables[0]); {
 		case !h.selector.Captures(table):
@@ -72,20 +73,25 @@ func (h *statementHandler) applyDDL(ctx context.Context, b *source.Batch, s ddl.
 		default:
 			return h.addTruncate(ctx, b, table)
 		}
+
 	default:
 	}
+
 	changed := h.tablesAffectedBy(s)
 	h.tables.invalidateIf(changed)
 	clear(h.sideEffects)
+
 	h.checkForMisdecodedRows(ctx, s)
 	for _, table := range s.Discard {
 		if table = h.normalizeName(table); h.selector.Captures(table) {
 			h.coverage.QueueGap(ctx, h.cursor.at, capture.CauseDiscarded, table)
 		}
 	}
+
 	if err := h.trackPrimaryKeyChange(ctx, s); err != nil {
 		return err
 	}
+
 	// The statement may have fixed a skipped table, for example by adding a key. Ask the catalog
 	// about that only if the stream has caught up, because otherwise the catalog may describe a
 	// later version of the table. Until then, a skipped table is resumed only when the binlog has
@@ -107,6 +113,7 @@ func (h *statementHandler) tablesAffectedBy(s ddl.Statement) func(table string) 
 	if s.Schema != "" || len(named) == 0 {
 		return capture.MatchEveryTable
 	}
+
 	frees := slices.ContainsFunc(gone, h.selector.Captures)
 	return func(table string) bool {
 		return slices.Contains(named, table) || h.coverage.DependsOnTopicOf(table, named, frees)
@@ -124,6 +131,7 @@ func (h *statementHandler) trackPrimaryKeyChange(ctx context.Context, s ddl.Stat
 		}
 		return h.requestBackfillIfKeyChanged(ctx, table, former, s.Named)
 	}
+
 	table := h.normalizeName(s.Reduced)
 	if table == "" || !h.selector.Captures(table) {
 		return nil
@@ -133,6 +141,7 @@ func (h *statementHandler) trackPrimaryKeyChange(ctx context.Context, s ddl.Stat
 		// that column is a new one, and the rows may have different key values.
 		return h.requestBackfillIfKeyChanged(ctx, table, former, s.Lost)
 	}
+
 	return nil
 }
 
@@ -151,9 +160,11 @@ func (h *statementHandler) requestBackfillIfKeyChanged(ctx context.Context, tabl
 	if formerKey == nil {
 		return nil
 	}
+
 	if changed, err := h.tables.didNewPrimaryKeyAlterMessages(ctx, table, formerKey, reusedNames); err != nil || !changed {
 		return err
 	}
+
 	return h.coverage.RequestBackfillForNewPrimaryKey(ctx, table, h.cursor.at)
 }
 
@@ -177,26 +188,34 @@ func (h *statementHandler) stopPublishingTable(ctx context.Context, table string
 // trackCreateRenameOrDrop updates the stored list of captured tables after a statement has created,
 // renamed or dropped tables.
 func (h *statementHandler) trackCreateRenameOrDrop(ctx context.Context, s ddl.Statement) error {
-	tables, old := h.normalizeNames(s.Tables), h.normalizeNames(s.Old)
+	tables := h.normalizeNames(s.Tables)
+	old := h.normalizeNames(s.Old)
 	gone := capture.RemovedTables{Tables: h.normalizeNames(s.Dropped), Schema: h.normalizeName(s.Schema)}
+
 	for i, table := range old {
 		if slices.Contains(tables, table) {
 			continue
 		}
-		if gone.Tables = append(gone.Tables, table); h.coverage.IsStored(table) {
+
+		gone.Tables = append(gone.Tables, table)
+		if h.coverage.IsStored(table) {
 			h.log.WarnContext(ctx, "a captured table was renamed; its messages go to the topic of its new name, unless its rule names a topic", "table", table, "now", tables[i])
 		}
 	}
+
 	maps.DeleteFunc(h.tables.published, func(table string, _ *source.Table) bool { return gone.Has(table) })
 	maps.DeleteFunc(h.guesses, func(table string, _ catalogGuess) bool { return gone.Has(table) })
+
 	first := h.coverage.OriginalTableNames(old)
 	if err := h.coverage.MarkTablesAsDropped(ctx, gone, h.cursor.at); err != nil {
 		return err
 	}
+
 	for i, table := range tables {
 		if !h.selector.Captures(table) {
 			continue
 		}
+
 		err := h.coverage.TakeTopicFromRenamedTable(ctx, table, h.cursor.at)
 		switch {
 		case err != nil:
@@ -216,6 +235,7 @@ func (h *statementHandler) trackCreateRenameOrDrop(ctx context.Context, s ddl.St
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -234,6 +254,7 @@ func (h *statementHandler) handleAmbiguousTruncate(ctx context.Context, b *sourc
 	if !h.coverage.Exists(table) {
 		return nil
 	}
+
 	empty, err := h.catalog.FindEmptyTables(ctx, []string{table})
 	switch {
 	case err != nil:
@@ -241,6 +262,7 @@ func (h *statementHandler) handleAmbiguousTruncate(ctx context.Context, b *sourc
 	case len(empty) > 0:
 		return h.addTruncate(ctx, b, table)
 	}
+
 	h.coverage.QueueGap(ctx, h.cursor.at, capture.CauseTemporary, table)
 	return nil
 }
@@ -258,6 +280,7 @@ func (h *statementHandler) addTruncate(ctx context.Context, b *source.Batch, nam
 			h.log.WarnContext(ctx, "a table was truncated and later dropped: the truncate is not published", "table", name)
 			return nil
 		}
+
 		d, err := h.tables.buildDefinitionFromCatalog(info, name)
 		if h.tables.shouldSkipTable(name, err) {
 			return h.stopPublishingTable(ctx, name, err)
@@ -267,6 +290,7 @@ func (h *statementHandler) addTruncate(ctx context.Context, b *source.Batch, nam
 		}
 		table = d.table
 	}
+
 	b.Changes = append(b.Changes, source.Change{Table: table, Op: kafkasync.Truncated, Committed: h.tx.committed, Place: h.tx.positionText()})
 	return nil
 }

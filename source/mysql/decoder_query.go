@@ -32,45 +32,55 @@ func (dec *decoder) handleQueryEvent(ctx context.Context, b *source.Batch, e *ev
 		}
 		q.Query = plain
 	}
+
 	vars := parseStatusVars(q.StatusVars, dec.tables.mariaDB)
 	sql := vars.statementToUTF8(q.Query)
 	s := ddl.Parse(sql, string(q.Schema), vars.dialect)
 	if vars.noEffect {
 		s = ddl.Statement{}
 	}
+
 	if !dec.tx.open { // old servers log no GTID event before a transaction
 		*dec.tx = transaction{open: true, committed: e.Time(), file: dec.cursor.file, offset: uint64(e.Header.LogPos)}
 	}
+
 	switch s.Verb {
 	case ddl.Begin:
 		dec.tx.untilCommit = true
 		return nil
+
 	case ddl.Commit:
 		return dec.endTransaction(e)
+
 	case ddl.Rollback:
 		dec.queueGap(ctx, capture.CauseRollback, dec.tx.handleRollback(b))
 		return dec.endTransaction(e)
+
 	case ddl.RollbackTo:
 		if dec.tx.xid != "" { // buffered along with the transaction's rows
 			return dec.bufferXAEvent(e)
 		}
 		dec.queueGap(ctx, capture.CauseRollback, dec.tx.handleRollbackToSavepoint(b, s.Savepoint))
 		return nil
+
 	case ddl.Savepoint:
 		if dec.tx.xid != "" {
 			return dec.bufferXAEvent(e)
 		}
 		dec.tx.setSavepoint(b, s.Savepoint)
 		return nil
+
 	case ddl.XA:
 		return dec.handleXAStatement(ctx, b, e, sql)
 	default:
 	}
+
 	if s.Edit != nil {
 		if err := dec.statements.handleStatementBasedDML(ctx, b, e, s.Edit, vars, sql); err != nil {
 			return err
 		}
 	}
+
 	// s.Proven means that a CREATE TABLE really created the table. Inside a transaction that is
 	// always so, because the only DDL that the server logs there is a CREATE TABLE ... SELECT of a
 	// new table.
@@ -79,6 +89,7 @@ func (dec *decoder) handleQueryEvent(ctx context.Context, b *source.Batch, e *ev
 	if err := dec.statements.applyDDL(ctx, b, s, mayUseTemporaryTable(e)); err != nil {
 		return err
 	}
+
 	if dec.tx.untilCommit {
 		return nil
 	}
@@ -87,23 +98,26 @@ func (dec *decoder) handleQueryEvent(ctx context.Context, b *source.Batch, e *ev
 
 // handleLoadData handles a LOAD DATA that was logged as a statement.
 func (dec *decoder) handleLoadData(ctx context.Context, b *source.Batch, e *events.Event) error {
-	const (
-		schemaAt, variablesAt, fixed = 8, 11, 26 // offsets of the two lengths and of the data
-	)
+	const schemaAt, variablesAt, fixed = 8, 11, 26 // offsets of the two lengths and of the data
+
 	body := e.Body()
 	if len(body) < fixed {
 		return fmt.Errorf("decoding the binlog: %s is truncated", e.Header.EventType)
 	}
+
 	rest := body[fixed:]
-	variables, schema := int(binary.LittleEndian.Uint16(body[variablesAt:])), int(body[schemaAt])
+	variables := int(binary.LittleEndian.Uint16(body[variablesAt:]))
+	schema := int(body[schemaAt])
 	if len(rest) < variables+schema+1 {
 		return fmt.Errorf("decoding the binlog: %s is truncated", e.Header.EventType)
 	}
+
 	vars := parseStatusVars(rest[:variables], dec.tables.mariaDB)
 	sql := vars.statementToUTF8(rest[variables+schema+1:])
 	if s := ddl.Parse(sql, string(rest[variables:variables+schema]), vars.dialect); s.Edit != nil {
 		return dec.statements.handleStatementBasedDML(ctx, b, e, s.Edit, vars, sql)
 	}
+
 	return nil
 }
 
@@ -141,16 +155,19 @@ const phaseStart, phaseCommit, phaseRollback = 2, 4, 8
 func parseStatusVars(variables []byte, mariaDB bool) statusVars {
 	vars := statusVars{dialect: ddl.Dialect{MariaDB: mariaDB}}
 	for len(variables) > 0 {
-		code, rest := variables[0], variables[1:]
+		code := variables[0]
+		rest := variables[1:]
 		size := statusVariableSize(code, rest)
 		if size < 0 || size > len(rest) {
 			return vars
 		}
+
 		switch value := rest[:size]; code {
 		case sqlModeVariable:
 			const ansiQuotes, noBackslashEscapes = 1 << 2, 1 << 20
 			mode := binary.LittleEndian.Uint64(value)
-			vars.dialect.ANSI, vars.dialect.Plain = mode&ansiQuotes != 0, mode&noBackslashEscapes != 0
+			vars.dialect.ANSI = mode&ansiQuotes != 0
+			vars.dialect.Plain = mode&noBackslashEscapes != 0
 		case charsetVariable:
 			vars.charset = rows.CharsetOf(uint64(binary.LittleEndian.Uint16(value)))
 		case databasesVariable:
@@ -160,8 +177,10 @@ func parseStatusVars(variables []byte, mariaDB bool) statusVars {
 		case alterPhaseVariable:
 			vars.noEffect = value[0]&(phaseStart|phaseRollback) != 0
 		}
+
 		variables = rest[size:]
 	}
+
 	return vars
 }
 
@@ -177,6 +196,7 @@ func statusVariableSize(code byte, rest []byte) int {
 		}
 		return at + 1 + int(rest[at])
 	}
+
 	switch code {
 	case 0, 3, 10:
 		return 4
@@ -211,6 +231,7 @@ func statusVariableSize(code byte, rest []byte) int {
 		if len(rest) == 0 || rest[0] == tooManyDatabases {
 			return 1
 		}
+
 		size := 1
 		for range rest[0] {
 			end := bytes.IndexByte(rest[min(size, len(rest)):], 0)
@@ -221,6 +242,7 @@ func statusVariableSize(code byte, rest []byte) int {
 		}
 		return size
 	}
+
 	return -1
 }
 

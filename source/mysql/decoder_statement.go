@@ -29,10 +29,13 @@ type uncapturedTable struct {
 // trigger, a view or a function.
 func (h *statementHandler) handleStatementBasedDML(ctx context.Context, b *source.Batch, e *events.Event, edit *ddl.Edit, vars statusVars, sql string) error {
 	temporary := mayUseTemporaryTable(e)
+
 	for _, table := range edit.Tables {
-		if table = h.normalizeName(table); !h.selector.Captures(table) || temporary && !h.coverage.Exists(table) {
+		table = h.normalizeName(table)
+		if !h.selector.Captures(table) || temporary && !h.coverage.Exists(table) {
 			continue
 		}
+
 		if !edit.Empties || temporary || h.tx.xid != "" {
 			// The statement cannot be published as a truncate: it may leave rows, target a
 			// temporary table, or belong to an XA transaction that may still be rolled back.
@@ -41,27 +44,33 @@ func (h *statementHandler) handleStatementBasedDML(ctx context.Context, b *sourc
 			}
 			continue
 		}
+
 		if err := h.addTruncate(ctx, b, table); err != nil {
 			return err
 		}
 	}
+
 	if edit.Empties && h.isServerGeneratedDelete(sql) {
 		return nil
 	}
+
 	within := h.coverage.TablesInDatabases(h.normalizeNames(vars.databases))
 	if len(within) == 0 {
 		return nil
 	}
+
 	why, err := h.describeSideEffects(ctx, edit, temporary)
 	if err != nil || why == "" {
 		return err
 	}
+
 	if h.captured.AllowOncePerHour(why) {
 		h.log.WarnContext(ctx, "the binary log contains a statement instead of the rows that it changed. "+
 			"If the statement changed captured tables, those changes are missing. To prevent this, run SET GLOBAL binlog_format = 'ROW', "+
 			"and reconnect all clients, since sessions keep the old value",
 			"why", why, "statement", ddl.RedactLiterals(sql, vars.dialect), "tables", len(within))
 	}
+
 	h.coverage.QueueGap(ctx, h.cursor.at, capture.CauseStatementLogged, within...)
 	return nil
 }
@@ -103,6 +112,7 @@ func (h *statementHandler) describeSideEffects(ctx context.Context, edit *ddl.Ed
 	case edit.Calls != "":
 		return "the statement calls the function " + edit.Calls, nil
 	}
+
 	for _, table := range edit.Tables {
 		one := uncapturedTable{h.normalizeName(table), usesTempTables}
 		why, known := h.sideEffects[one]
@@ -110,14 +120,17 @@ func (h *statementHandler) describeSideEffects(ctx context.Context, edit *ddl.Ed
 			if why, err = h.catalog.DescribeSideEffects(ctx, h.selector, one.table, usesTempTables); err != nil {
 				return "", err
 			}
+
 			if len(h.sideEffects) >= capture.MaxCached {
 				clear(h.sideEffects)
 			}
 			h.sideEffects[one] = why
 		}
+
 		if why != "" {
 			return why, nil
 		}
 	}
+
 	return "", nil
 }

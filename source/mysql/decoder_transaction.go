@@ -46,6 +46,7 @@ func (t *transaction) positionText() string {
 	if t.cachedPositionText != "" {
 		return t.cachedPositionText
 	}
+
 	switch {
 	case t.id.Number != 0:
 		t.cachedPositionText = t.id.String()
@@ -54,6 +55,7 @@ func (t *transaction) positionText() string {
 	default:
 		t.cachedPositionText = t.file + ":" + strconv.FormatUint(t.offset, 10)
 	}
+
 	return t.cachedPositionText
 }
 
@@ -69,9 +71,11 @@ func (cur *cursor) beginMySQLTransaction(e *events.Event) error {
 	} else if err := e.Decode(g); err != nil {
 		return err
 	}
+
 	if err := cur.requireNoOpenTransaction(); err != nil {
 		return err
 	}
+
 	cur.tx = transaction{open: true, committed: e.Time(), file: cur.file, offset: uint64(e.Header.LogPos)}
 	if g.TransactionLength > uint64(e.Header.EventSize) {
 		// Use the offset at which the transaction ends, because a replica that has applied the
@@ -81,6 +85,7 @@ func (cur *cursor) beginMySQLTransaction(e *events.Event) error {
 	if g.ImmediateCommitTimestamp != 0 {
 		cur.tx.committed = time.UnixMicro(int64(g.ImmediateCommitTimestamp)).UTC()
 	}
+
 	if e.Header.EventType == replication.ANONYMOUS_GTID_EVENT {
 		if cur.at.Kind == binlog.KindMySQL {
 			fault, _ := server.FaultForBinlogReadError("anonymous transaction")
@@ -88,9 +93,11 @@ func (cur *cursor) beginMySQLTransaction(e *events.Event) error {
 		}
 		return nil
 	}
+
 	if len(g.SID) != len(gtid.UUID{}) || g.GNO < 1 {
 		return errors.New("decoding the binlog: a transaction's GTID is damaged")
 	}
+
 	cur.tx.id = gtid.ID{Source: gtid.UUID(g.SID), Tag: g.Tag.String(), Number: g.GNO}
 	return nil
 }
@@ -109,11 +116,14 @@ func (cur *cursor) beginMariaDBTransaction(e *events.Event) error {
 	if err := e.Decode(&g); err != nil {
 		return err
 	}
+
 	if err := cur.requireNoOpenTransaction(); err != nil {
 		return err
 	}
+
 	id := gtid.MariaID{Domain: g.GTID.DomainID, Server: e.Header.ServerID, Sequence: g.GTID.SequenceNumber}
 	cur.tx = transaction{open: true, untilCommit: g.Flags&mariaStandalone == 0, maria: id, committed: e.Time()}
+
 	if g.Flags&mariaPreparedXA != 0 {
 		var err error
 		if cur.tx.xid, err = parseMariaDBXID(e.Body(), g.Flags); err != nil {
@@ -121,6 +131,7 @@ func (cur *cursor) beginMariaDBTransaction(e *events.Event) error {
 		}
 		return cur.prepared.begin(cur.tx.xid)
 	}
+
 	return nil
 }
 
@@ -130,15 +141,20 @@ func parseMariaDBXID(body []byte, flags byte) (string, error) {
 	if flags&mariaGroupCommit != 0 {
 		at += 8
 	}
+
 	const fixed = 6 // format, and two lengths
 	if len(body) < at+fixed {
 		return "", errors.New("decoding the binlog: the id of an XA transaction is truncated")
 	}
-	format, global, branch := binary.LittleEndian.Uint32(body[at:]), int(body[at+4]), int(body[at+5])
+
+	format := binary.LittleEndian.Uint32(body[at:])
+	global := int(body[at+4])
+	branch := int(body[at+5])
 	data := body[at+fixed:]
 	if len(data) < global+branch {
 		return "", errors.New("decoding the binlog: the id of an XA transaction is truncated")
 	}
+
 	return fmt.Sprintf("X'%X',X'%X',%d", data[:global], data[global:global+branch], format), nil
 }
 
@@ -148,6 +164,7 @@ func (dec *decoder) readCompressedTransaction(ctx context.Context, b *source.Bat
 	if !dec.tx.open {
 		return fmt.Errorf("decoding the binlog: found %s outside of a transaction", e.Header.EventType)
 	}
+
 	if dec.payload == nil {
 		var err error
 		if dec.payload, err = events.OpenPayload(e); err != nil {
@@ -156,6 +173,7 @@ func (dec *decoder) readCompressedTransaction(ctx context.Context, b *source.Bat
 		dec.tx.compressed = true
 		dec.cursor.advanceFileOffset(e) // the inner events end where e ends
 	}
+
 	for {
 		inner, err := dec.payload.Peek()
 		if err != nil {
@@ -168,6 +186,7 @@ func (dec *decoder) readCompressedTransaction(ctx context.Context, b *source.Bat
 			}
 			return nil
 		}
+
 		if err := dec.dispatchEvent(ctx, b, inner); err != nil {
 			return err
 		}
@@ -188,6 +207,7 @@ func (dec *decoder) discardOpenTransaction(ctx context.Context, b *source.Batch)
 	if dec.tx.xid != "" {
 		dec.prepared.drop(dec.tx.xid)
 	}
+
 	dec.queueGap(ctx, capture.CauseRollback, dec.tx.handleRollback(b))
 	*dec.tx = transaction{}
 	dec.tables.clearTableIDs()
@@ -230,9 +250,11 @@ func (t *transaction) trackUncommittedRows(b *source.Batch) {
 	var last *source.Table
 	for i := len(b.Changes) - 1; i >= 0 && t.containsChange(&b.Changes[i]); i-- {
 		if table := b.Changes[i].Table; table != last {
-			if last = table; t.lastPublishedChange == nil {
+			last = table
+			if t.lastPublishedChange == nil {
 				t.lastPublishedChange = map[string]int{}
 			}
+
 			t.lastPublishedChange[table.Name] = max(t.lastPublishedChange[table.Name], t.returnedChangeCount+i+1)
 		}
 	}
@@ -250,6 +272,7 @@ func (t *transaction) handleRollback(b *source.Batch) (stale []string) {
 	for n > 0 && t.containsChange(&b.Changes[n-1]) {
 		n--
 	}
+
 	truncateBatch(b, n)
 	return t.takeRolledBackTables(0)
 }
@@ -268,9 +291,11 @@ func (t *transaction) setSavepoint(b *source.Batch, name string) {
 	if beyondASCII || len(t.savepoints) >= capture.MaxCached {
 		clear(t.savepoints)
 	}
+
 	if name == "" || beyondASCII {
 		return
 	}
+
 	if t.savepoints == nil {
 		t.savepoints = map[string]int{}
 	}
@@ -287,6 +312,7 @@ func (t *transaction) handleRollbackToSavepoint(b *source.Batch, savepoint strin
 	} else {
 		t.trackUncommittedRows(b)
 	}
+
 	return t.takeRolledBackTables(last)
 }
 

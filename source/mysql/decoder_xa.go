@@ -50,9 +50,12 @@ func (p *preparedXA) begin(xid string) error {
 	if _, twice := p.byXID[xid]; twice {
 		return fmt.Errorf("decoding the binlog: the XA transaction %s begins again while it is still prepared", xid)
 	}
+
 	if p.empty() {
-		p.since, p.warned = time.Now(), false
+		p.since = time.Now()
+		p.warned = false
 	}
+
 	p.byXID[xid] = &xaBranch{uncaptured: map[uint64]bool{}, tables: map[string]bool{}, since: time.Now()}
 	return nil
 }
@@ -65,12 +68,15 @@ func (dec *decoder) bufferXAEventIfTableIsCaptured(e *events.Event) error {
 	if len(body) < fixed {
 		return fmt.Errorf("decoding the binlog: %s is truncated", e.Header.EventType)
 	}
-	branch, id := dec.prepared.byXID[dec.tx.xid], parseTableID(body)
+
+	branch := dec.prepared.byXID[dec.tx.xid]
+	id := parseTableID(body)
 	if e.Header.EventType == replication.TABLE_MAP_EVENT {
 		name, err := parseTableName(body)
 		if err != nil {
 			return err
 		}
+
 		delete(branch.uncaptured, id)
 		if dec.captured.Selector.Captures(name) {
 			branch.tables[name] = true
@@ -78,6 +84,7 @@ func (dec *decoder) bufferXAEventIfTableIsCaptured(e *events.Event) error {
 			branch.uncaptured[id] = true
 		}
 	}
+
 	if branch.uncaptured[id] {
 		return nil
 	}
@@ -92,6 +99,7 @@ func (dec *decoder) bufferXAEvent(e *events.Event) error {
 	if branch.tooLarge == nil {
 		branch.tooLarge = dec.prepared.buffer(dec.tx.xid, e)
 	}
+
 	if !dec.captured.SkipUnreadable {
 		return branch.tooLarge
 	}
@@ -111,6 +119,7 @@ func (p *preparedXA) buffer(xid string, e *events.Event) error {
 			Fix:  "commit or roll back the prepared transactions (XA RECOVER lists them), and use smaller XA transactions; then run " + server.FixNewSlot,
 		}
 	}
+
 	p.bytes += len(e.Raw)
 	b := p.byXID[xid]
 	b.events = append(b.events, events.Event{Header: e.Header, Raw: slices.Clone(e.Raw)})
@@ -140,6 +149,7 @@ func (cur *cursor) warnIfXABlocksCheckpoint(ctx context.Context) {
 	if !cur.preparedXABlocksCheckpoint() || cur.prepared.warned || time.Since(cur.prepared.since) < preparedXAWarnAfter {
 		return
 	}
+
 	cur.prepared.warned = true
 	cur.log.WarnContext(ctx, "the checkpoint does not advance past a prepared XA transaction until the transaction is committed or rolled back",
 		"xids", strings.Join(slices.Sorted(maps.Keys(cur.prepared.byXID)), " "))
@@ -152,12 +162,15 @@ func (cur *cursor) warnIfXAStaysPrepared(ctx context.Context) {
 	if cur.at.Kind != binlog.KindMySQL {
 		return
 	}
+
 	var xids []string
 	for xid, b := range cur.prepared.byXID {
 		if !b.warned && time.Since(b.since) >= preparedXAWarnAfter {
-			b.warned, xids = true, append(xids, xid)
+			b.warned = true
+			xids = append(xids, xid)
 		}
 	}
+
 	if len(xids) > 0 {
 		slices.Sort(xids)
 		cur.log.WarnContext(ctx, "an XA transaction is still prepared. End it with XA COMMIT or XA ROLLBACK: "+
@@ -171,6 +184,7 @@ func (dec *decoder) handleXAStatement(ctx context.Context, b *source.Batch, e *e
 	words = strings.Join(strings.Fields(words), " ")
 	verb, xid, _ := strings.Cut(strings.TrimPrefix(words, "XA "), " ")
 	xid = strings.ReplaceAll(xid, " ", "")
+
 	switch verb {
 	case "START", "BEGIN":
 		dec.tx.untilCommit = true
@@ -179,16 +193,20 @@ func (dec *decoder) handleXAStatement(ctx context.Context, b *source.Batch, e *e
 		}
 		dec.tx.xid = xid
 		return dec.prepared.begin(xid)
+
 	case "END":
 		return nil
+
 	case "COMMIT":
 		if onePhase {
 			return dec.endTransaction(e)
 		}
 		return dec.finishPreparedXA(ctx, b, e, xid, true)
+
 	case "ROLLBACK":
 		return dec.finishPreparedXA(ctx, b, e, xid, false)
 	}
+
 	return fmt.Errorf("decoding the binlog: unknown XA statement: %s", words)
 }
 
@@ -198,14 +216,18 @@ func (dec *decoder) handleXAPrepare(ctx context.Context, b *source.Batch, e *eve
 	if dec.tx.onePhase != "" { // the previous batch was full
 		return dec.finishPreparedXA(ctx, b, e, dec.tx.onePhase, true)
 	}
+
 	xid := dec.tx.xid
 	if xid == "" || len(e.Body()) == 0 {
 		return fmt.Errorf("decoding the binlog: found %s outside of an XA transaction", e.Header.EventType)
 	}
+
 	if e.Body()[0] != 0 { // one-phase commit
-		dec.tx.xid, dec.tx.onePhase = "", xid
+		dec.tx.xid = ""
+		dec.tx.onePhase = xid
 		return dec.finishPreparedXA(ctx, b, e, xid, true)
 	}
+
 	if dec.cursor.at.Kind == binlog.KindMySQL {
 		// Add the GTID to the position only at XA COMMIT or XA ROLLBACK, so that a restart rereads
 		// the prepared transaction.
@@ -213,6 +235,7 @@ func (dec *decoder) handleXAPrepare(ctx context.Context, b *source.Batch, e *eve
 		*dec.tx = transaction{}
 		return nil
 	}
+
 	dec.tx.xid = "" // its events stay in dec.prepared
 	return dec.endTransaction(e)
 }
@@ -226,16 +249,19 @@ func (dec *decoder) finishPreparedXA(ctx context.Context, b *source.Batch, e *ev
 		}
 		return dec.endTransaction(e)
 	}
+
 	ids := branch.ids
 	if commits {
 		if err := dec.replayXAEvents(ctx, b, branch); err != nil {
 			return err
 		}
 	}
+
 	dec.prepared.drop(xid)
 	for _, id := range ids {
 		dec.cursor.at.Set.Add(id)
 	}
+
 	return dec.endTransaction(e)
 }
 
@@ -245,13 +271,16 @@ func (dec *decoder) replayXAEvents(ctx context.Context, b *source.Batch, branch 
 	if branch.tooLarge != nil {
 		return dec.coverage.SkipUnreadableEvent(ctx, dec.cursor.at, branch.tooLarge, slices.Sorted(maps.Keys(branch.tables))...)
 	}
+
 	for len(branch.events) > 0 {
 		e := &branch.events[0]
 		if err := dec.dispatchEvent(ctx, b, e); err != nil {
 			return err
 		}
+
 		dec.prepared.bytes -= len(e.Raw)
 		branch.events = branch.events[1:]
 	}
+
 	return nil
 }

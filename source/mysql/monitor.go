@@ -77,11 +77,13 @@ type serverProblems struct {
 func (m *monitor) setStreamPosition(file string, at uint64, pos binlog.Position) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if file == "" {
 		m.read = pos.Maria.Clone()
 		return
 	}
-	m.file, m.at = file, at
+	m.file = file
+	m.at = at
 }
 
 // inferStreamOffset estimates the stream's file and offset for measuring lag, because events in
@@ -90,8 +92,10 @@ func (m *monitor) setStreamPosition(file string, at uint64, pos binlog.Position)
 func (m *monitor) inferStreamOffset(endOfBinlog binlog.TransactionEnd) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if m.read.Reached(endOfBinlog.At.Maria) {
-		m.file, m.at = endOfBinlog.File, endOfBinlog.Offset
+		m.file = endOfBinlog.File
+		m.at = endOfBinlog.Offset
 	}
 }
 
@@ -113,15 +117,19 @@ func (m *monitor) lagBytesLocked() int64 {
 	if m.file == "" || len(m.files) == 0 {
 		return -1
 	}
-	left, found := int64(0), false
+
+	left := int64(0)
+	found := false
 	for _, f := range m.files {
 		switch {
 		case found:
 			left += int64(f.Size)
 		case f.Name == m.file:
-			left, found = max(0, int64(f.Size)-int64(m.at)), true
+			left = max(0, int64(f.Size)-int64(m.at))
+			found = true
 		}
 	}
+
 	return left // 0 if the file is newer than the last poll
 }
 
@@ -139,16 +147,19 @@ func (m *monitor) run(ctx context.Context) {
 	watchers.Go(func() { m.watchTables(ctx) })
 	watchers.Go(func() { m.watchAddress(ctx) })
 	defer watchers.Wait()
+
 	lastWarning := ""
 	for ctx.Err() == nil {
 		err := m.pollUntilError(ctx)
 		if ctx.Err() != nil {
 			return
 		}
+
 		if text := err.Error(); text != lastWarning {
 			m.log.WarnContext(ctx, "the database cannot be monitored; retrying", "err", err)
 			lastWarning = text
 		}
+
 		wait.For(ctx, checkInterval)
 	}
 }
@@ -168,6 +179,7 @@ func (m *monitor) pollUntilError(ctx context.Context) error {
 		return err
 	}
 	defer c.Close()
+
 	for {
 		if err := m.pollServerRoleAndBinlogEnd(ctx, c); err != nil {
 			return err
@@ -183,6 +195,7 @@ func (m *monitor) pollUntilError(ctx context.Context) error {
 func (m *monitor) awaitNextPoll(ctx context.Context, c *server.Session) error {
 	next := time.NewTimer(checkInterval)
 	defer next.Stop()
+
 	for {
 		select {
 		case <-m.semiSync.pending:
@@ -191,6 +204,7 @@ func (m *monitor) awaitNextPoll(ctx context.Context, c *server.Session) error {
 		case <-ctx.Done():
 			return ctx.Err()
 		}
+
 		if err := m.refreshLastCommittedPosition(ctx, c); err != nil {
 			return err
 		}
@@ -203,10 +217,12 @@ func (m *monitor) awaitNextPoll(ctx context.Context, c *server.Session) error {
 func (m *monitor) pollServerRoleAndBinlogEnd(ctx context.Context, c *server.Session) error {
 	ctx, cancel := context.WithTimeout(ctx, server.QueryTimeout)
 	defer cancel()
+
 	r, err := m.checkServerRole(ctx, c)
 	if err != nil {
 		return err
 	}
+
 	// Tell the binlog connection now that the server is alive, so that its read does not time out.
 	// The queries below can block while the server is logging a large transaction.
 	if err := m.dump.RecordServerResponse(ctx, c); err != nil {
@@ -215,6 +231,7 @@ func (m *monitor) pollServerRoleAndBinlogEnd(ctx context.Context, c *server.Sess
 	if err := server.ObserveClock(ctx, c, &m.clock); err != nil {
 		return err
 	}
+
 	read := m.streamPosition()
 	gone, err := c.QueryPurgedGTIDs(ctx)
 	if err != nil {
@@ -224,6 +241,7 @@ func (m *monitor) pollServerRoleAndBinlogEnd(ctx context.Context, c *server.Sess
 	if err != nil {
 		return err
 	}
+
 	if binlogEndsBeforeReadPosition(file, at, read) {
 		// After a binlog reset, the dump would stay on the old file, which receives no more events.
 		return m.endStreamWithFault(&kafkasync.Fault{What: fmt.Sprintf("the binlog of %s was reset: it ends in %s at offset %d, but the pipeline had read up to %s at offset %d", c.Server.Host, file, at, read.File, read.Offset)})
@@ -233,12 +251,14 @@ func (m *monitor) pollServerRoleAndBinlogEnd(ctx context.Context, c *server.Sess
 	if err != nil {
 		return err
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.files = files
 	if m.lagBytesLocked() == 0 {
 		m.caughtUpAt = time.Now()
 	}
+
 	return nil
 }
 
@@ -253,9 +273,11 @@ func (m *monitor) unreadBinlogFiles(ctx context.Context, c *server.Session, file
 		}
 		m.inferStreamOffset(binlog.TransactionEnd{At: last, File: file, Offset: at})
 	}
+
 	if m.streamPosition().File == file {
 		return []binlog.File{{Name: file, Size: at}}, nil
 	}
+
 	files, err := c.BinlogFiles(ctx)
 	if i := slices.IndexFunc(files, func(f binlog.File) bool { return f.Name == file }); i >= 0 && binlog.IsInnoDBFile(file) {
 		// MariaDB preallocates the files of an InnoDB-based binlog, so their listed sizes are not
@@ -263,6 +285,7 @@ func (m *monitor) unreadBinlogFiles(ctx context.Context, c *server.Session, file
 		// size.
 		files = append(files[:i], binlog.File{Name: file, Size: at})
 	}
+
 	return files, err
 }
 
@@ -280,6 +303,7 @@ func binlogEndsBeforeReadPosition(endFile string, endOffset uint64, read binlog.
 func (m *monitor) watchTables(ctx context.Context) {
 	lastWarning := ""
 	var listings wait.DutyCycle
+
 	for rest := time.Duration(0); wait.For(ctx, rest); {
 		rest = listInterval
 		if m.listing.Load() != nil {
@@ -289,6 +313,7 @@ func (m *monitor) watchTables(ctx context.Context) {
 			// the dropped table back.
 			continue
 		}
+
 		began := time.Now()
 		err := m.sendTableListToStream(ctx)
 		if ctx.Err() != nil {
@@ -298,6 +323,7 @@ func (m *monitor) watchTables(ctx context.Context) {
 			m.log.WarnContext(ctx, "the tables of the database cannot be listed; retrying", "err", err)
 			lastWarning = err.Error()
 		}
+
 		rest = min(max(listInterval, listings.NextPause(time.Since(began))), maxListInterval)
 	}
 }
@@ -307,11 +333,13 @@ func (m *monitor) watchTables(ctx context.Context) {
 func (m *monitor) sendTableListToStream(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
+
 	c, err := m.server.Connect(ctx)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
+
 	return redial.WhileBusy(ctx, m.dialer.Pin(c).IsRunningQuery, func(ctx context.Context) error {
 		l, err := capture.List(ctx, c, m.selector)
 		if err == nil {
@@ -331,10 +359,12 @@ func (m *monitor) checkServerRole(ctx context.Context, c *server.Session) (serve
 	if err != nil {
 		return r, err
 	}
+
 	m.semiSync.setWaitsForReplica(r.SemiSync)
 	if r.CutOff == "" {
 		m.marks.record(r.Galera.MarkIfNeeded(), time.Now())
 	}
+
 	switch {
 	case r.IsReadOnlyNonLoggingReplica():
 		return r, m.endStreamWithFault(server.UnloggedChangesFault(c.Server.Host, r.DisabledLogVariable))
@@ -342,6 +372,7 @@ func (m *monitor) checkServerRole(ctx context.Context, c *server.Session) (serve
 		what := fmt.Sprintf("the server at %s no longer accepts writes: %s", c.Server.Host, cmp.Or(r.CutOff, "it is read-only"))
 		return r, m.endStreamWithFault(&kafkasync.Fault{What: what})
 	}
+
 	m.warnIfChangesAreMissing(ctx, c.Server.Host, r)
 	return r, nil
 }
@@ -362,6 +393,7 @@ func (m *monitor) warnIfChangesAreMissing(ctx context.Context, host string, r se
 	if r.AppliesUnlogged {
 		why = m.dialer.WithPipelineName(server.UnloggedChangesFault(host, r.DisabledLogVariable))
 	}
+
 	if was := m.problems.replication.Swap(&why); why != nil && (was == nil || *was == nil || (*was).Error() != why.Error()) {
 		m.log.WarnContext(ctx, "changes replicated from other servers are missing from the binlog", "err", why)
 	}

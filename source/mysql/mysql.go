@@ -136,9 +136,11 @@ func (s *Source) CaptureProblems() map[string]error {
 			}
 		}
 	}
+
 	for table, fault := range s.captured.Reasons() {
 		why[table] = fault
 	}
+
 	return why
 }
 

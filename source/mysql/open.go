@@ -20,10 +20,12 @@ func (s *Source) Open(ctx context.Context, from source.Position, memory source.P
 	if err != nil {
 		return nil, err
 	}
+
 	st, err := s.open(ctx, at, memory)
 	if err != nil {
 		return nil, s.dialer.WithPipelineName(err)
 	}
+
 	return st, nil
 }
 
@@ -76,11 +78,13 @@ func (s *Source) open(ctx context.Context, checkpoint binlog.Position, memory so
 // binlog. It creates nothing on the server.
 func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineState) (_ source.Position, err error) {
 	defer func() { err = s.dialer.WithPipelineName(err) }()
+
 	c, err := s.dialer.Connect(ctx)
 	if err != nil {
 		return "", err
 	}
 	defer c.Close()
+
 	r, err := c.QueryRole(ctx)
 	if err != nil {
 		return "", err
@@ -88,6 +92,7 @@ func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineSt
 	if r.IsReadOnlyNonLoggingReplica() {
 		return "", server.UnloggedChangesFault(c.Server.Host, r.DisabledLogVariable)
 	}
+
 	// Read the position before listing the tables, so that all rows of a table created in between
 	// come after the position.
 	at, err := c.CurrentPosition(ctx)
@@ -98,19 +103,23 @@ func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineSt
 	if err != nil {
 		return "", err
 	}
+
 	if !memory.ServerSetupStarted() {
 		if err := memory.MarkServerSetupStarted(ctx); err != nil {
 			return "", err
 		}
 	}
+
 	covered := capture.InitialCapturedTables(memory.CapturedTables(), tables)
 	c.Prefetch(ctx, tables, catalog.DescribeSQL)
 	if err := s.skipUnpublishableTables(ctx, c, covered, at.Encode()); err != nil {
 		return "", err
 	}
+
 	if err := memory.SaveCapturedTables(ctx, covered, nil); err != nil {
 		return "", fmt.Errorf("storing the list of captured tables: %w", err)
 	}
+
 	binlog.Origin{FilePosition: binlog.UnreadOn(c.Server.UUID), Mark: r.Galera.MarkIfNeeded()}.Save(memory)
 	return at.Encode(), nil
 }
@@ -119,6 +128,7 @@ func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineSt
 // rows arrive.
 func (s *Source) skipUnpublishableTables(ctx context.Context, c *server.Session, covered []source.Coverage, at source.Position) error {
 	t := newTableCache(s.dialer.MariaDB(), s.selector, nil, nil)
+
 	for i := range covered {
 		_, info, err := catalog.Describe(ctx, c, covered[i].Table)
 		if err != nil {
@@ -127,10 +137,12 @@ func (s *Source) skipUnpublishableTables(ctx context.Context, c *server.Session,
 		if info == nil || covered[i].Until != "" {
 			continue
 		}
+
 		if _, err := t.buildDefinitionFromCatalog(info, covered[i].Table); t.shouldSkipTable(covered[i].Table, err) {
 			s.captured.SkipTable(ctx, covered[i].Table, err)
 			covered[i].Until = at
 		}
 	}
+
 	return nil
 }

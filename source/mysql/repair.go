@@ -37,12 +37,16 @@ func (s *Source) CheckReachable(ctx context.Context) error {
 		return fmt.Errorf("connecting to the server: %w", err)
 	}
 	defer c.Close()
+
 	if err = c.Exec(ctx, "pinging the server", fmt.Sprintf("SELECT '%*s' AS ping", source.ProbeBytes, "")); err != nil && ctx.Err() != nil {
 		return &kafkasync.Fault{
-			Class: kafkasync.Wait, What: "the server accepts a login, but does not answer a large request", Unreachable: true,
-			Fix: "check the MTU of the network between this machine and the server",
+			Class:       kafkasync.Wait,
+			What:        "the server accepts a login, but does not answer a large request",
+			Unreachable: true,
+			Fix:         "check the MTU of the network between this machine and the server",
 		}
 	}
+
 	return nil
 }
 
@@ -53,10 +57,12 @@ func (s *Source) CheckLogRetained(ctx context.Context, from source.Position, sin
 	if from == "" {
 		return kept, nil
 	}
+
 	at, err := resume.ParseCheckpoint(s.dialer, from)
 	if err != nil {
 		return kept, err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, 2*server.ConnectTimeout)
 	defer cancel()
 	c, err := s.resumer.ConnectIfRetained(ctx, at)
@@ -64,6 +70,7 @@ func (s *Source) CheckLogRetained(ctx context.Context, from source.Position, sin
 		return kept, s.dialer.WithPipelineName(err)
 	}
 	defer c.Close()
+
 	facts, err := c.Inspect(ctx)
 	if err != nil {
 		return kept, err
@@ -73,14 +80,17 @@ func (s *Source) CheckLogRetained(ctx context.Context, from source.Position, sin
 			"The retention period is unknown; to let kafkasync read it, run GRANT SELECT ON mysql.rds_configuration TO " + facts.User
 		return kept, nil
 	}
+
 	retention, err := facts.BinlogRetention()
 	if err != nil {
 		return kept, fmt.Errorf("reading the server's binlog retention period: %w", err)
 	}
+
 	kept.Data = facts.DescribeChangesAtRisk(retention)
 	if retention > 0 && time.Since(since) > retention/2 {
 		kept.Danger = fmt.Sprintf("the server deletes binlog files %s after they were written, "+
 			"even if the pipeline still needs them", server.FormatRetention(retention))
 	}
+
 	return kept, nil
 }

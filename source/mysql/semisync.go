@@ -36,8 +36,10 @@ func newSemiSync(waitsForReplica bool) *semiSync {
 func (s *semiSync) takeCommittedPosition(readLatest func() (binlog.TransactionEnd, bool)) (newest binlog.TransactionEnd, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.next == nil {
 		e, moved := readLatest()
+
 		// Two kinds of position are returned without waiting for the server's commit:
 		//   - A file and offset without GTIDs. Such a position is useless after a failover anyway.
 		//   - A MariaDB GTID position without a file name. This is either the stream's start
@@ -46,14 +48,19 @@ func (s *semiSync) takeCommittedPosition(readLatest func() (binlog.TransactionEn
 		if !moved || !s.waitsForReplica || e.At.Kind == binlog.KindFile || e.At.Kind == binlog.KindMariaDB && e.File == "" {
 			return e, moved
 		}
+
 		e.At = e.At.Clone() // the decoder mutates it
-		s.next, s.since = &e, time.Now()
+		s.next = &e
+		s.since = time.Now()
 	}
+
 	if s.waitsForReplica && !s.done.Includes(s.next) {
 		wait.Notify(s.pending)
 		return binlog.TransactionEnd{}, false
 	}
-	newest, s.next = *s.next, nil
+
+	newest = *s.next
+	s.next = nil
 	return newest, true
 }
 
@@ -62,7 +69,9 @@ func (s *semiSync) takeCommittedPosition(readLatest func() (binlog.TransactionEn
 func (s *semiSync) setWaitsForReplica(replica bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.waitsForReplica = replica; !replica && s.next != nil {
+
+	s.waitsForReplica = replica
+	if !replica && s.next != nil {
 		wait.Notify(s.released)
 	}
 }
@@ -78,6 +87,7 @@ func (s *semiSync) isEnabled() bool {
 func (s *semiSync) updateCommittedPosition(committed binlog.Committed) (waited time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.done = committed
 	switch {
 	case s.next == nil:
@@ -86,6 +96,7 @@ func (s *semiSync) updateCommittedPosition(committed binlog.Committed) (waited t
 		wait.Notify(s.released)
 		return 0
 	}
+
 	wait.Notify(s.pending)
 	return time.Since(s.since)
 }
@@ -94,16 +105,19 @@ func (s *semiSync) updateCommittedPosition(committed binlog.Committed) (waited t
 func (m *monitor) refreshLastCommittedPosition(ctx context.Context, c *server.Session) error {
 	ctx, cancel := context.WithTimeout(ctx, server.QueryTimeout)
 	defer cancel()
+
 	done, err := c.QueryLastCommittedPosition(ctx)
 	if err != nil {
 		return err
 	}
+
 	const long = time.Minute
 	waited := m.semiSync.updateCommittedPosition(done)
 	if waited >= long && m.uncommitted < long {
 		m.log.WarnContext(ctx, "the pipeline's binlog position cannot advance until a replica acknowledges the pending transactions, "+
 			"or rpl_semi_sync_source_timeout expires", "since", waited.Round(time.Second))
 	}
+
 	m.uncommitted = waited
 	return nil
 }

@@ -14,6 +14,7 @@ func (s *Source) NewCaughtUpCheck(ctx context.Context, checkpoint source.Positio
 	if err != nil {
 		return nil, s.dialer.WithPipelineName(err)
 	}
+
 	return func(p source.Position) bool {
 		at, err := binlog.ParsePosition(p)
 		return err == nil && at.HasReached(end)

@@ -94,6 +94,7 @@ func (s *stream) Next(ctx context.Context, b *source.Batch) error {
 	if err := s.awaitBatch(ctx, b); err != nil {
 		return err
 	}
+
 	s.cursor.tx.trackPublishedChanges(b)
 	s.trackReadAhead(b)
 	return nil
@@ -114,27 +115,37 @@ func (s *stream) awaitBatch(ctx context.Context, b *source.Batch) error {
 	if s.pendingErr != nil {
 		return s.pendingErr
 	}
+
 	defer s.held.Store(0)
 	var g source.BatchLinger
+
 	for {
-		changes, pos := len(b.Changes), b.Pos
+		changes := len(b.Changes)
+		pos := b.Pos
 		if err := s.addQueuedEventsToBatch(ctx, b); err != nil {
-			if err = s.dialer.WithPipelineName(err); !g.IsWaiting() {
+			err = s.dialer.WithPipelineName(err)
+			if !g.IsWaiting() {
 				return err
 			}
+
 			// A rollback may have removed changes.
-			b.Changes, b.Pos, s.pendingErr = b.Changes[:min(changes, len(b.Changes))], pos, err
+			b.Changes = b.Changes[:min(changes, len(b.Changes))]
+			b.Pos = pos
+			s.pendingErr = err
 			return nil
 		}
+
 		b.Behind = s.knownLagBytes()
 		if g.IsBatchReady(b, time.Now()) {
 			return nil
 		}
+
 		s.held.Store(g.HeldBytes(b))
 		until := g.Deadline()
 		if until.IsZero() {
 			until = s.coverage.FlushDeadline()
 		}
+
 		if err := s.awaitInput(ctx, g.Busy(), until); err != nil {
 			if g.IsWaiting() {
 				return nil // return the batch: its changes would not be read again
@@ -150,6 +161,7 @@ func (s *stream) awaitInput(ctx context.Context, busy <-chan struct{}, until tim
 	if !until.IsZero() {
 		late = time.After(time.Until(until))
 	}
+
 	select {
 	case <-s.dump.Queue.Filled:
 	case <-s.semiSync.released:
@@ -159,31 +171,37 @@ func (s *stream) awaitInput(ctx context.Context, busy <-chan struct{}, until tim
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
+
 	return nil
 }
 
 // addQueuedEventsToBatch reads the events that have arrived, up to the limit of a batch.
 func (s *stream) addQueuedEventsToBatch(ctx context.Context, b *source.Batch) error {
 	defer s.catalog.Close()
+
 	ended, err := s.readEvents(ctx, b)
 	if err != nil {
 		return err
 	}
+
 	s.monitor.setStreamPosition(s.cursor.file, s.cursor.offset, s.cursor.at)
 	s.addUnloggedGTIDsToPosition(ctx)
 	s.cursor.warnIfXABlocksCheckpoint(ctx)
 	s.cursor.warnIfXAStaysPrepared(ctx)
+
 	if err := s.syncWithServerTableList(ctx); err != nil {
 		return err
 	}
 	if stored, err := s.coverage.FlushQueuedGaps(ctx, ended != nil); err != nil || !stored {
 		return err
 	}
+
 	if e, ok := s.semiSync.takeCommittedPosition(s.cursor.takeNextCheckpoint); ok {
 		b.Pos = e.At.Encode()
 		s.saveOrigin(e)
 		return s.coverage.UpdateTablesIfCaughtUp(ctx, e.At)
 	}
+
 	if !s.cursor.tx.open {
 		// The checkpoint is held back, for example by a prepared XA transaction or by a transaction
 		// that no replica has acknowledged. The Tracker must still learn how far the
@@ -192,12 +210,14 @@ func (s *stream) addQueuedEventsToBatch(ctx context.Context, b *source.Batch) er
 			return err
 		}
 	}
+
 	switch {
 	case ended == nil || len(b.Changes) > 0 || b.Pos != "":
 		return nil
 	case errors.Is(ended, events.ErrClosed):
 		return ended
 	}
+
 	return s.dump.Classify(ended)
 }
 
@@ -217,6 +237,7 @@ func (s *stream) addUnloggedGTIDsToPosition(ctx context.Context) {
 	if gone == nil || s.cursor.tx.open || s.cursor.isCurrentEventBefore(&gone.asOf) {
 		return
 	}
+
 	s.monitor.purged.CompareAndSwap(gone, nil)
 	if s.cursor.addPurgedGTIDs(gone.set) && !gone.appliesUnlogged {
 		s.coverage.QueueGap(ctx, s.cursor.at, capture.CauseUnlogged, s.coverage.CapturedTables()...)
@@ -230,10 +251,12 @@ func (s *stream) syncWithServerTableList(ctx context.Context) error {
 	if s.cursor.tx.open || s.monitor.listing.Load() == nil {
 		return nil
 	}
+
 	l := s.monitor.listing.Swap(nil)
 	// Reconnect the catalog client: an older connection may not see a listed table that became
 	// visible through a recent GRANT.
 	s.catalog.Close()
+
 	if s.coverage.IsSkippedTableNewlyVisible(l) {
 		s.decoder.tables.invalidate() // the catalog can now describe these tables
 		if s.coverage.CaughtUp {
@@ -242,6 +265,7 @@ func (s *stream) syncWithServerTableList(ctx context.Context) error {
 			}
 		}
 	}
+
 	return s.coverage.CaptureNewlyVisibleTables(ctx, l, s.cursor.at)
 }
 
@@ -249,6 +273,7 @@ func (s *stream) syncWithServerTableList(ctx context.Context) error {
 // ended is the cause.
 func (s *stream) readEvents(ctx context.Context, b *source.Batch) (ended, err error) {
 	began := time.Now()
+
 	for !b.IsFull() {
 		e := s.waiting
 		if e == nil {
@@ -261,6 +286,7 @@ func (s *stream) readEvents(ctx context.Context, b *source.Batch) (ended, err er
 			}
 			e = &next
 		}
+
 		s.waiting = e
 		err := s.decoder.processEvent(ctx, b, e)
 		if errors.Is(err, errBatchFull) {
@@ -270,6 +296,7 @@ func (s *stream) readEvents(ctx context.Context, b *source.Batch) (ended, err er
 			return nil, err
 		}
 		s.waiting = nil
+
 		// Check for newly visible tables after each event, not each batch: the check works only
 		// between transactions, and under load every batch ends inside a transaction.
 		if err := s.syncWithServerTableList(ctx); err != nil {
@@ -277,6 +304,7 @@ func (s *stream) readEvents(ctx context.Context, b *source.Batch) (ended, err er
 		}
 		s.catalog.Close()
 	}
+
 	return nil, nil
 }
 
@@ -309,12 +337,14 @@ func (s *stream) Close() error {
 		s.cancel()
 		s.dump.Close()
 		s.monitoring.Wait()
+
 		if s.waiting != nil {
 			s.waiting.Free()
 			s.waiting = nil
 		}
 		s.decoder.freeCompressedTransaction()
 	})
+
 	return nil
 }
 
@@ -330,11 +360,13 @@ func (s *stream) awaitRestOfTransaction(ctx context.Context, began time.Time) bo
 	if !s.cursor.tx.open || !s.dialer.MariaDB() {
 		return false
 	}
+
 	select {
 	case <-s.dump.Queue.Filled:
 		return true
 	case <-time.After(time.Until(began.Add(maxTransactionWait))):
 	case <-ctx.Done():
 	}
+
 	return false
 }

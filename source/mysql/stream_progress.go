@@ -16,8 +16,10 @@ func (s *stream) rememberStart(from *resume.Start, end binlog.Position) {
 	member := from.Role.Galera
 	s.published = resume.Published{End: end.Encode()}
 	s.readAhead.Set(s.published)
+
 	s.monitor.marks.earlier = from.Origin.Mark
 	s.monitor.marks.record(member.MarkIfNeeded(), time.Now())
+
 	if member.On && binlog.SavedOrigin(s.memory).Server != s.serverID {
 		s.saveOrigin(binlog.TransactionEnd{File: binlog.UnreadFile, Offset: binlog.FirstOffset})
 	}
@@ -33,12 +35,15 @@ func (s *stream) saveOrigin(e binlog.TransactionEnd) {
 // trackReadAhead records the progress of a batch. A transaction that still waits for a
 // semi-synchronous replica does not count: no query has seen it, so its loss leaves nothing stale.
 func (s *stream) trackReadAhead(b *source.Batch) {
-	if s.pastStart = s.pastStart || s.coverage.CaughtUp; s.pastStart && b.Pos != "" {
+	s.pastStart = s.pastStart || s.coverage.CaughtUp
+	if s.pastStart && b.Pos != "" {
 		s.published = resume.Published{End: b.Pos}
 	}
+
 	if n := len(b.Changes); n > 0 && (b.Pos == "" || s.cursor.tx.containsChange(&b.Changes[n-1])) && !s.semiSync.isEnabled() {
 		s.published.Open = b.Changes[n-1].Place
 	}
+
 	s.readAhead.Set(s.published)
 }
 
@@ -52,13 +57,19 @@ type markHistory struct {
 func (h *markHistory) record(m binlog.GaleraMark, now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	switch {
 	case m.Cluster != h.earlier.Cluster:
-		h.earlier, h.next, h.since = m, m, now
+		h.earlier = m
+		h.next = m
+		h.since = now
 	case h.since.IsZero():
-		h.next, h.since = m, now
+		h.next = m
+		h.since = now
 	case now.Sub(h.since) >= 5*time.Minute:
-		h.earlier, h.next, h.since = h.next, m, now
+		h.earlier = h.next
+		h.next = m
+		h.since = now
 	}
 }
 

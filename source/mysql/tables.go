@@ -87,6 +87,7 @@ func (t *tableCache) setFormatDescriptionEvent(format []byte) error {
 	if len(format) < events.AlgorithmOffset {
 		return errors.New("decoding the binlog: the format description event is truncated")
 	}
+
 	t.format = slices.Clone(format)
 	t.format[len(format)-events.AlgorithmOffset] = byte(replication.BINLOG_CHECKSUM_ALG_OFF)
 	return t.resetParser()
@@ -98,8 +99,11 @@ func (t *tableCache) resetParser() error {
 	if t.mariaDB {
 		flavour = MariaDB
 	}
-	t.parser, t.parsed = replication.NewBinlogParser(), 0
+
+	t.parser = replication.NewBinlogParser()
+	t.parsed = 0
 	t.parser.SetFlavor(flavour)
+
 	err := events.RecoverPanic(func() error {
 		_, err := t.parser.Parse(t.format)
 		return err
@@ -107,6 +111,7 @@ func (t *tableCache) resetParser() error {
 	if err != nil {
 		return fmt.Errorf("reading the binlog's format description event: %w", err)
 	}
+
 	return nil
 }
 
@@ -118,17 +123,20 @@ func (t *tableCache) handleTableMap(ctx context.Context, e *events.Event) error 
 		return errors.New("decoding the binlog: a table map event is truncated")
 	}
 	id := parseTableID(body)
+
 	d, ok := t.known[string(body[fixed:])]
 	if !ok {
 		var err error
 		if d, err = t.resolveTableMap(ctx, e); err != nil {
 			return err
 		}
+
 		if len(t.known) >= capture.MaxCached {
 			t.invalidate()
 		}
 		t.known[string(body[fixed:])] = d
 	}
+
 	t.byTableID[id] = d
 	return nil
 }
@@ -165,6 +173,7 @@ func (t *tableCache) resolveTableMap(ctx context.Context, e *events.Event) (*tab
 	if !t.selector.Captures(name) {
 		return &tableDefinition{}, nil
 	}
+
 	d, err := t.buildDefinition(ctx, e, name)
 	switch {
 	case t.shouldSkipTable(name, err):
@@ -173,12 +182,14 @@ func (t *tableCache) resolveTableMap(ctx context.Context, e *events.Event) (*tab
 	case err != nil || d.table == nil:
 		return d, err
 	}
+
 	rekeyed := false
 	if former := t.published[name]; former != nil && !slices.Equal(former.PrimaryKey, d.table.PrimaryKey) {
 		if rekeyed, err = t.didNewUniqueKeyAlterMessages(ctx, name, former.PrimaryKey); err != nil {
 			return nil, err
 		}
 	}
+
 	t.published[name] = d.table
 	return d, t.observer.markTablePublishable(ctx, name, rekeyed)
 }
@@ -188,10 +199,11 @@ func (t *tableCache) resolveTableMap(ctx context.Context, e *events.Event) (*tab
 // config mistake, such as an unknown column. The pipeline stops instead, so that the rows can still
 // be read after the fix.
 func (t *tableCache) shouldSkipTable(table string, err error) bool {
-	var unpublishable *capture.UnpublishableError
-	if !errors.As(err, &unpublishable) {
+	unpublishable, ok := errors.AsType[*capture.UnpublishableError](err)
+	if !ok {
 		return false
 	}
+
 	rules, ok := t.selector.(findings.Rules)
 	return !unpublishable.FixableInConfig || !ok || !slices.Contains(rules.MissingNamedTables(nil), table)
 }
@@ -203,10 +215,12 @@ func (t *tableCache) buildDefinition(ctx context.Context, e *events.Event, name 
 	if err != nil {
 		return nil, fmt.Errorf("decoding the binlog: the table map event of %s: %w", name, err)
 	}
+
 	info, named, err := rows.TableInfoOf(m, t.mariaDB)
 	if err != nil {
 		return nil, err
 	}
+
 	complete := named && !info.NeedsCatalog()
 	if !named {
 		info, err = t.describeFromCatalog(ctx, m, name)
@@ -216,13 +230,16 @@ func (t *tableCache) buildDefinition(ctx context.Context, e *events.Event, name 
 	if err != nil {
 		return nil, err
 	}
+
 	if t.mariaDB && info.IsSequence() {
 		return &tableDefinition{name: name}, nil // its only row is the state of NEXTVAL
 	}
+
 	var catalogErr error
 	d, ordinals, err := t.selectColumns(info, name, func() (source.Definition, error) {
 		now, err := t.catalog.Describe(ctx, name)
-		if catalogErr = err; err != nil || now == nil {
+		catalogErr = err
+		if err != nil || now == nil {
 			return source.Definition{}, err
 		}
 		return now.Definition(), nil
@@ -233,21 +250,29 @@ func (t *tableCache) buildDefinition(ctx context.Context, e *events.Event, name 
 	if err != nil {
 		return nil, err
 	}
+
 	if d.layout, err = rows.NewLayout(m, info, ordinals); err != nil {
 		if !complete {
 			return nil, unknownColumnsFault(name, err.Error())
 		}
 		return nil, &capture.UnpublishableError{FixableInConfig: true, Err: &kafkasync.Fault{
-			Class: kafkasync.Stop, What: "the rows of " + name + " cannot be read", Err: err, Risk: "the table's changes", Fix: "remove the column " +
+			Class: kafkasync.Stop,
+			What:  "the rows of " + name + " cannot be read",
+			Err:   err,
+			Risk:  "the table's changes",
+			Fix: "remove the column " +
 				"that the error names from the table's rule, or change the column's definition",
 		}}
 	}
+
 	d.table.Columns, d.table.Optional = source.AppendColumnsReadByStores(t.selector, name, d.table.Columns, info.Definition().Columns)
 	d.layout.AddOptionalColumns(info, d.table.Columns[len(ordinals):])
-	d.fromCatalog, d.table.Types = !complete, d.layout.Types(info)
+	d.fromCatalog = !complete
+	d.table.Types = d.layout.Types(info)
 	if !named {
 		d.table.Lossy = info.ColumnsWithLossyLabels()
 	}
+
 	d.layout.IgnoreColumns(source.IgnoredColumns(t.selector, name, d.table.PrimaryKey))
 	return d, nil
 }
@@ -259,6 +284,7 @@ func (t *tableCache) checkPublishable(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
+
 	if info == nil {
 		return unknownColumnsFault(name, "the table no longer exists")
 	}
@@ -279,11 +305,14 @@ func (t *tableCache) parseTableMap(e *events.Event) (*replication.TableMapEvent,
 	if t.parser == nil {
 		return nil, errors.New("the binlog does not begin with a format description event")
 	}
-	if t.parsed++; t.parsed > capture.MaxCached {
+
+	t.parsed++
+	if t.parsed > capture.MaxCached {
 		if err := t.resetParser(); err != nil {
 			return nil, err
 		}
 	}
+
 	raw := slices.Clone(e.Raw) // the parser's result shares its memory
 	binary.LittleEndian.PutUint32(raw[sizeOffset:], uint32(len(raw)))
 	var parsed *replication.BinlogEvent
@@ -294,10 +323,12 @@ func (t *tableCache) parseTableMap(e *events.Event) (*replication.TableMapEvent,
 	if err != nil {
 		return nil, err
 	}
+
 	m, ok := parsed.Event.(*replication.TableMapEvent)
 	if !ok {
 		return nil, fmt.Errorf("the event was decoded as %T instead of as a table map event", parsed.Event)
 	}
+
 	return m, rows.FixCompressedColumnMeta(m, e.Body())
 }
 
@@ -305,23 +336,28 @@ func (t *tableCache) parseTableMap(e *events.Event) (*replication.TableMapEvent,
 // in the binlog's rows, or -1 for a column that the binlog lacks.
 func (t *tableCache) selectColumns(info *rows.TableInfo, name string, currentDefinition func() (source.Definition, error)) (d *tableDefinition, ordinals []int, err error) {
 	logged := info.Definition()
+
 	if err := capture.ReserveTopicForTable(t.selector, name); err != nil {
 		return nil, nil, &capture.UnpublishableError{Err: err}
 	}
+
 	wanted, primary, err := source.ChooseColumnsToDecode(t.selector, name, logged, currentDefinition)
 	if err != nil {
 		hasKey := len(t.selector.Key(name, logged.PrimaryKey)) > 0
 		return nil, nil, &capture.UnpublishableError{Err: fmt.Errorf("choosing the columns of %s: %w", name, err), FixableInConfig: hasKey}
 	}
+
 	for _, want := range wanted {
 		ordinals = append(ordinals, slices.Index(logged.Columns, want))
 	}
+
 	d = &tableDefinition{name: name, table: &source.Table{Name: name, Columns: wanted, PrimaryKey: primary}}
 	for _, column := range t.selector.Key(name, primary) {
 		if at := slices.Index(wanted, column); at >= 0 {
 			d.key = append(d.key, at)
 		}
 	}
+
 	return d, ordinals, nil
 }
 
@@ -342,6 +378,7 @@ func (t *tableCache) tablesOfCurrentStatement() (names []string, known bool) {
 			names = append(names, d.name)
 		}
 	}
+
 	return names, len(t.byTableID) > 0
 }
 

@@ -45,6 +45,7 @@ func (h *statementHandler) checkForMisdecodedRows(ctx context.Context, s ddl.Sta
 	if s.Verb == ddl.Rename { // a copy may have replaced the table
 		tables = append(tables, h.normalizeNames(s.Tables)...)
 	}
+
 	for _, table := range tables {
 		h.requestBackfillIfMisdecoded(ctx, table)
 	}
@@ -70,6 +71,7 @@ func (t *tableCache) describeFromCatalog(ctx context.Context, m *replication.Tab
 	if err != nil {
 		return nil, err
 	}
+
 	if info == nil || len(info.Columns) != int(m.ColumnCount) {
 		has := "the table no longer exists"
 		if info != nil {
@@ -78,9 +80,11 @@ func (t *tableCache) describeFromCatalog(ctx context.Context, m *replication.Tab
 		return nil, unknownColumnsFault(table, fmt.Sprintf("the rows in the binlog have %d columns, but %s",
 			m.ColumnCount, has))
 	}
+
 	if asOf != nil {
 		t.observer.recordCatalogDefinition(table, info.Substitute, *asOf)
 	}
+
 	return info, nil
 }
 

@@ -50,14 +50,17 @@ func (t *tableCache) didNewKeyAlterMessages(info *rows.TableInfo, name string, f
 	if d, err := t.buildDefinitionFromCatalog(info, name); err == nil {
 		t.published[name] = d.table
 	}
+
 	now := info.Definition()
 	if containsAny(now.PrimaryKey, reusedNames) {
 		formerKey = sentinelForUnknownPrimaryKey()
 	}
+
 	is, err := t.selector.WantedColumns(name, now.Columns, now.PrimaryKey)
 	if err != nil {
 		return false // the table is unpublishable, so it is skipped and gets a gap anyway
 	}
+
 	was, err := t.selector.WantedColumns(name, slices.Concat(now.Columns, formerKey), formerKey)
 	return err == nil && !slices.Equal(was, is)
 }
