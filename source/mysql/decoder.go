@@ -146,21 +146,21 @@ func (dec *decoder) handleOtherEvent(ctx context.Context, e *events.Event) error
 		if !known {
 			tables = dec.coverage.CapturedTables()
 		}
-		return dec.coverage.SkipUnreadableEvent(ctx, dec.cursor.at, &kafkasync.Fault{
-			Class: kafkasync.Stop, What: fmt.Sprintf("the binlog contains an event of kind %d (%s), "+
+		return dec.coverage.SkipUnreadableEvent(ctx, dec.cursor.at, server.StopFault(
+			fmt.Sprintf("the binlog contains an event of kind %d (%s), "+
 				"which this version of kafkasync does not support", kind, kind),
-			Risk: "any row changes in the unsupported event", Fix: "install a newer version of kafkasync; or run " + server.FixNewSlot,
-		}, tables...)
+			"any row changes in the unsupported event",
+			"install a newer version of kafkasync; or run "+server.FixNewSlot), tables...)
 	}
 }
 
 // handleIncident handles the event by which a server reports that its binlog lacks changes. It may
 // be the only event of its transaction.
 func (dec *decoder) handleIncident(ctx context.Context, e *events.Event) error {
-	err := dec.coverage.SkipUnreadableEvent(ctx, dec.cursor.at, &kafkasync.Fault{
-		Class: kafkasync.Stop, What: "the server has recorded in its binlog that changes are missing (an incident event)",
-		Risk: "changes that the server could not log", Fix: server.FixNewSlot,
-	}, dec.coverage.CapturedTables()...)
+	err := dec.coverage.SkipUnreadableEvent(ctx, dec.cursor.at, server.StopFault(
+		"the server has recorded in its binlog that changes are missing (an incident event)",
+		"changes that the server could not log",
+		server.FixNewSlot), dec.coverage.CapturedTables()...)
 
 	if err != nil || !dec.tx.open || dec.tx.untilCommit {
 		return err
@@ -317,11 +317,10 @@ func (dec *decoder) addChange(b *source.Batch, d *tableDefinition, old, row []so
 
 // missingKeyFault returns the fault for a row image that lacks a column of the message key.
 func missingKeyFault(table, column string) *kafkasync.Fault {
-	return &kafkasync.Fault{
-		Class: kafkasync.Stop, What: fmt.Sprintf("the binlog does not contain column %q of a row of %s, but the message key needs that column",
+	return server.StopFault(
+		fmt.Sprintf("the binlog does not contain column %q of a row of %s, but the message key needs that column",
 			column, table),
-		Risk: "the change to this row",
-		Fix: server.AdviceToSetVariable("binlog_row_image = 'FULL'") + ". To get past the changes that are already in the binlog, " +
-			"temporarily remove the column from key: and payload: in the table's rule, or run " + server.FixNewSlot,
-	}
+		"the change to this row",
+		server.AdviceToSetVariable("binlog_row_image = 'FULL'")+". To get past the changes that are already in the binlog, "+
+			"temporarily remove the column from key: and payload: in the table's rule, or run "+server.FixNewSlot)
 }

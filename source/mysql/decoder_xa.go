@@ -10,7 +10,6 @@ import (
 
 	"github.com/go-mysql-org/go-mysql/replication"
 
-	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
@@ -113,11 +112,10 @@ func (dec *decoder) bufferXAEvent(e *events.Event) error {
 // maxPreparedXABytes.
 func (p *preparedXA) buffer(xid string, e *events.Event) error {
 	if p.bytes+len(e.Raw) > maxPreparedXABytes {
-		return &kafkasync.Fault{
-			Class: kafkasync.Stop, What: fmt.Sprintf("the prepared XA transactions hold more than %d MiB", maxPreparedXABytes>>20),
-			Risk: "the changes of these transactions, which kafkasync must hold in memory until they commit",
-			Fix:  "commit or roll back the prepared transactions (XA RECOVER lists them), and use smaller XA transactions; then run " + server.FixNewSlot,
-		}
+		return server.StopFault(
+			fmt.Sprintf("the prepared XA transactions hold more than %d MiB", maxPreparedXABytes>>20),
+			"the changes of these transactions, which kafkasync must hold in memory until they commit",
+			"commit or roll back the prepared transactions (XA RECOVER lists them), and use smaller XA transactions; then run "+server.FixNewSlot)
 	}
 
 	p.bytes += len(e.Raw)

@@ -237,17 +237,17 @@ func (m *monitor) pollServerRoleAndBinlogEnd(ctx context.Context, c *server.Sess
 	if err != nil {
 		return err
 	}
-	file, at, err := c.BinlogEnd(ctx)
+	end, err := c.BinlogEnd(ctx)
 	if err != nil {
 		return err
 	}
 
-	if binlogEndsBeforeReadPosition(file, at, read) {
+	if binlogEndsBeforeReadPosition(end, read) {
 		// After a binlog reset, the dump would stay on the old file, which receives no more events.
-		return m.endStreamWithFault(&kafkasync.Fault{What: fmt.Sprintf("the binlog of %s was reset: it ends in %s at offset %d, but the pipeline had read up to %s at offset %d", c.Server.Host, file, at, read.File, read.Offset)})
+		return m.endStreamWithFault(&kafkasync.Fault{What: fmt.Sprintf("the binlog of %s was reset: it ends in %s at offset %d, but the pipeline had read up to %s at offset %d", c.Server.Host, end.File, end.Offset, read.File, read.Offset)})
 	}
-	m.purged.Store(&purgedGTIDs{gone, binlog.TransactionEnd{File: file, Offset: at}, r.AppliesUnlogged})
-	files, err := m.unreadBinlogFiles(ctx, c, file, at)
+	m.purged.Store(&purgedGTIDs{gone, end, r.AppliesUnlogged})
+	files, err := m.unreadBinlogFiles(ctx, c, end)
 	if err != nil {
 		return err
 	}
@@ -263,27 +263,27 @@ func (m *monitor) pollServerRoleAndBinlogEnd(ctx context.Context, c *server.Sess
 }
 
 // unreadBinlogFiles returns the binlog files from the stream's position to the end of the binlog.
-// The list may also contain other files. The arguments file and at are the name and offset where
-// the binlog ends.
-func (m *monitor) unreadBinlogFiles(ctx context.Context, c *server.Session, file string, at uint64) ([]binlog.File, error) {
-	if binlog.IsInnoDBFile(file) {
-		last, err := c.CurrentPosition(ctx)
-		if err != nil {
+// The list may also contain other files.
+func (m *monitor) unreadBinlogFiles(ctx context.Context, c *server.Session, end binlog.TransactionEnd) (files []binlog.File, err error) {
+	inInnoDB := binlog.IsInnoDBFile(end.File)
+	if inInnoDB {
+		if end.At, err = c.CurrentPosition(ctx); err != nil {
 			return nil, err
 		}
-		m.inferStreamOffset(binlog.TransactionEnd{At: last, File: file, Offset: at})
+		m.inferStreamOffset(end)
 	}
 
-	if m.streamPosition().File == file {
-		return []binlog.File{{Name: file, Size: at}}, nil
+	current := binlog.File{Name: end.File, Size: end.Offset}
+	if m.streamPosition().File == end.File {
+		return []binlog.File{current}, nil
 	}
 
-	files, err := c.BinlogFiles(ctx)
-	if i := slices.IndexFunc(files, func(f binlog.File) bool { return f.Name == file }); i >= 0 && binlog.IsInnoDBFile(file) {
+	files, err = c.BinlogFiles(ctx)
+	if i := slices.IndexFunc(files, func(f binlog.File) bool { return f.Name == end.File }); i >= 0 && inInnoDB {
 		// MariaDB preallocates the files of an InnoDB-based binlog, so their listed sizes are not
 		// the bytes written. End the list at the current file, with its real end offset as its
 		// size.
-		files = append(files[:i], binlog.File{Name: file, Size: at})
+		files = append(files[:i], current)
 	}
 
 	return files, err
@@ -291,10 +291,10 @@ func (m *monitor) unreadBinlogFiles(ctx context.Context, c *server.Session, file
 
 // binlogEndsBeforeReadPosition reports whether the binlog ends before a position that was already
 // read.
-func binlogEndsBeforeReadPosition(endFile string, endOffset uint64, read binlog.TransactionEnd) bool {
-	_, last, err := binlog.SplitFileName(endFile)
+func binlogEndsBeforeReadPosition(end, read binlog.TransactionEnd) bool {
+	_, last, err := binlog.SplitFileName(end.File)
 	_, number, readErr := binlog.SplitFileName(read.File) // read.file is initially ""
-	return err == nil && readErr == nil && (last < number || last == number && endOffset < read.Offset)
+	return err == nil && readErr == nil && (last < number || last == number && end.Offset < read.Offset)
 }
 
 // watchTables lists the captured tables for the stream every few seconds. It runs in its own

@@ -127,7 +127,7 @@ func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineSt
 // skipUnpublishableTables marks the tables that cannot be published as skipped, before their first
 // rows arrive.
 func (s *Source) skipUnpublishableTables(ctx context.Context, c *server.Session, covered []source.Coverage, at source.Position) error {
-	t := newTableCache(s.dialer.MariaDB(), s.selector, nil, nil)
+	t := newTableCache(s.dialer.MariaDB, s.selector, nil, nil)
 
 	for i := range covered {
 		_, info, err := catalog.Describe(ctx, c, covered[i].Table)

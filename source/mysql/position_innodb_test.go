@@ -34,7 +34,7 @@ func TestMonitor_EstimatesOffsetInInnoDBBinlog(t *testing.T) {
 		}
 	}
 	m.setStreamPosition(j.cursor.file, j.cursor.offset, at("mariadb:0-1-7"))
-	if binlogEndsBeforeReadPosition(file, 20000, m.streamPosition()) {
+	if binlogEndsBeforeReadPosition(binlog.TransactionEnd{File: file, Offset: 20000}, m.streamPosition()) {
 		t.Errorf("got the place %+v, which is behind the end of the log", m.streamPosition())
 	}
 	for _, tt := range []struct {

@@ -357,7 +357,7 @@ const maxTransactionWait = 100 * time.Millisecond
 // rollback can drop its rows before they are published. The deadline is the time `began` plus
 // maxTransactionWait.
 func (s *stream) awaitRestOfTransaction(ctx context.Context, began time.Time) bool {
-	if !s.cursor.tx.open || !s.dialer.MariaDB() {
+	if !s.cursor.tx.open || !s.dialer.MariaDB {
 		return false
 	}
 

@@ -6,7 +6,6 @@ import (
 
 	"github.com/go-mysql-org/go-mysql/replication"
 
-	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 	"github.com/kafkasync/kafkasync/source/mysql/capture"
 	"github.com/kafkasync/kafkasync/source/mysql/ddl"
@@ -102,13 +101,12 @@ func (t *tableCache) completeFromCatalog(ctx context.Context, info *rows.TableIn
 // unknownColumnsFault returns the fault for rows whose columns neither the binlog nor the catalog
 // describes.
 func unknownColumnsFault(table, why string) error {
-	return &capture.UnpublishableError{Err: &kafkasync.Fault{
-		Class: kafkasync.Stop, What: fmt.Sprintf("the binlog does not fully describe the columns of %s, "+
+	return &capture.UnpublishableError{Err: server.StopFault(
+		fmt.Sprintf("the binlog does not fully describe the columns of %s, "+
 			"and the current table definition cannot be used instead: %s", table, why),
-		Risk: "the changes of " + table + " that were written before the table was altered",
-		Fix: server.AdviceToSetVariable("binlog_row_metadata = 'FULL'") + ". This setting prevents the problem from recurring. " +
-			"The table's rows are resent automatically, unless backfills are disabled",
-	}}
+		"the changes of "+table+" that were written before the table was altered",
+		server.AdviceToSetVariable("binlog_row_metadata = 'FULL'")+". This setting prevents the problem from recurring. "+
+			"The table's rows are resent automatically, unless backfills are disabled")}
 }
 
 // markDefinitionStale marks a cached table definition as unusable, so that the decoder skips

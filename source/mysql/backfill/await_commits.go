@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
-	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
@@ -35,15 +34,14 @@ func (r *Reader) awaitPendingCommits(ctx context.Context) error {
 
 	var settled func(context.Context) (bool, error)
 	switch {
-	case c.MariaDB():
-		file, at, err := c.BinlogEnd(first)
+	case c.MariaDB:
+		last, err := c.BinlogEnd(first)
 		if err != nil {
 			return err
 		}
-		last := &binlog.TransactionEnd{At: binlog.Position{Kind: binlog.KindMariaDB}, File: file, Offset: at}
 		settled = func(ctx context.Context) (bool, error) {
 			done, err := c.QueryLastCommittedPosition(ctx)
-			return done.Includes(last), err
+			return done.Includes(&last), err
 		}
 
 	case c.Server.GTID:

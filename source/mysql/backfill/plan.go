@@ -61,7 +61,7 @@ func (r *Reader) cachedPlan(ctx context.Context, table string) (*readPlan, error
 	// Check the user's privileges, because MariaDB hides the primary key from a user who may not
 	// read its columns. The backfill would then key its messages by another unique index, unlike
 	// the binlog stream.
-	if err != nil || t.HasSubstituteKey() && r.Session.MariaDB() && len(r.selector.Key(table, nil)) == 0 {
+	if err != nil || t.HasSubstituteKey() && r.Session.MariaDB && len(r.selector.Key(table, nil)) == 0 {
 		err = cmp.Or(t.RequireTableLevelPrivilege(ctx, r.Session), err)
 	}
 	if err != nil {
@@ -95,7 +95,7 @@ func (r *Reader) buildReadPlan(table string, t *catalog.Table) (*readPlan, error
 		return nil, noUsableIndexFault(t, messageKey)
 	}
 
-	name := t.QuotedName()
+	name := t.QuotedName
 	p := &readPlan{
 		created:             time.Now(),
 		table:               &source.Table{Name: table, Columns: wanted, PrimaryKey: primary},

@@ -287,15 +287,15 @@ func (r *Reader) classifyPageReadError(ctx context.Context, p *readPlan, page so
 func noUsableIndexFault(t *catalog.Table, key []string) error {
 	numbers := "ADD COLUMN " + server.QuoteName(t.UnusedColumnName()) + " BIGINT UNSIGNED NOT NULL AUTO_INCREMENT UNIQUE"
 
-	fix := fmt.Sprintf("ALTER TABLE %s %s; -- rewrites the table", t.QuotedName(), numbers)
+	fix := fmt.Sprintf("ALTER TABLE %s %s; -- rewrites the table", t.QuotedName, numbers)
 	if canIndex(t, key) {
 		fix = fmt.Sprintf("ALTER TABLE %s ADD UNIQUE INDEX (%s); -- if these columns are NOT NULL and unique together; "+
 			"otherwise %s, which rewrites the table",
-			t.QuotedName(), strings.Join(server.QuoteNames(key), ", "), numbers)
+			t.QuotedName, strings.Join(server.QuoteNames(key), ", "), numbers)
 	}
 
 	return faults.NewRetryableFault(fmt.Sprintf("the rows of %s cannot be read in key order: the table has no primary key or unique index on NOT NULL "+
-		"columns (prefix indexes do not count)", t.FullName()), fix)
+		"columns (prefix indexes do not count)", t.FullName), fix)
 }
 
 // canIndex reports whether an index can hold all values of some columns in full.

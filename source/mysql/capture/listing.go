@@ -33,7 +33,7 @@ func List(ctx context.Context, c *server.Session, selector source.Selector) (*Li
 	// of its CREATE TABLE may be in either variable. Read gtid_owned first, so that a GTID that
 	// moves between the two reads is not missed.
 	var owned gtid.Set
-	if !c.MariaDB() && c.Server.GTID {
+	if !c.MariaDB && c.Server.GTID {
 		if owned, err = queryOwnedGTIDs(ctx, c); err != nil {
 			return nil, err
 		}

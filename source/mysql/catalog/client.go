@@ -64,23 +64,23 @@ func (q *Client) DescribeWithBinlogEnd(ctx context.Context, table string) (*rows
 	}
 
 	_, info, err := Describe(ctx, c, table)
-	if err == nil && info != nil && c.MariaDB() {
+	if err == nil && info != nil && c.MariaDB {
 		err = addHiddenColumns(ctx, c, table, info)
 	}
 	if err != nil {
 		return nil, nil, err
 	}
 
-	if c.MariaDB() { // MariaDB blocks SHOW MASTER STATUS while a commit waits for a replica.
+	if c.MariaDB { // MariaDB blocks SHOW MASTER STATUS while a commit waits for a replica.
 		at, err := c.CurrentPosition(ctx)
 		return info, &binlog.TransactionEnd{At: at}, err
 	}
 
-	file, offset, err := c.BinlogEnd(ctx)
+	end, err := c.BinlogEnd(ctx)
 	if server.IsMissingPrivilege(err) {
 		return info, nil, nil
 	}
-	return info, &binlog.TransactionEnd{File: file, Offset: offset}, err
+	return info, &end, err
 }
 
 // addHiddenColumns appends the columns that MariaDB writes to the binlog but hides from the
@@ -119,8 +119,7 @@ func DescribeSQL(schema, table string) []string {
 // Describe returns a table with its columns and unique indexes, and the same in the form that
 // decoding its rows needs. Both are nil if the table does not exist.
 func Describe(ctx context.Context, c *server.Session, table string) (*Table, *rows.TableInfo, error) {
-	t := &Table{}
-	t.Schema, t.Name = source.SplitName(table)
+	t := named(source.SplitName(table))
 	sql := DescribeSQL(t.Schema, t.Name)
 
 	if err := t.load(ctx, c, sql[0], t.addColumn); err != nil || len(t.Columns) == 0 {
@@ -160,7 +159,7 @@ func Describe(ctx context.Context, c *server.Session, table string) (*Table, *ro
 // table, in which case the catalog hides the other columns. The server denies SHOW CREATE TABLE to
 // exactly these users.
 func (t *Table) RequireTableLevelPrivilege(ctx context.Context, c *server.Session) error {
-	if server.IsMissingPrivilege(c.Exec(ctx, "reading a table definition", "SHOW CREATE TABLE "+t.QuotedName())) {
+	if server.IsMissingPrivilege(c.Exec(ctx, "reading a table definition", "SHOW CREATE TABLE "+t.QuotedName)) {
 		return t.HiddenColumnsFault(c.Server.User)
 	}
 
@@ -171,7 +170,7 @@ func (t *Table) RequireTableLevelPrivilege(ctx context.Context, c *server.Sessio
 func (t *Table) HiddenColumnsFault(user string) *kafkasync.Fault {
 	return faults.SQLFix(t.GrantSelectSQL(user), " -- or grant SELECT on each column that the primary key and the rule use").
 		ToRetryableFault(fmt.Sprintf("user %s has only column-level privileges on %s, "+
-			"which do not include all columns that the primary key and the table rule use", user, t.FullName()))
+			"which do not include all columns that the primary key and the table rule use", user, t.FullName))
 }
 
 // GrantSelectSQL returns the statement that lets a user read the table.
@@ -280,7 +279,7 @@ func (q *Client) DescribeSideEffects(ctx context.Context, selector source.Select
 		return table + " has triggers", nil
 	case rows[0][2] == "0":
 		return "user " + c.Server.User + " lacks the privilege TRIGGER, which is required to check whether " + table + " has triggers", nil
-	case c.MariaDB(): // MariaDB never logs cascaded changes
+	case c.MariaDB: // MariaDB never logs cascaded changes
 		return "", nil
 	}
 

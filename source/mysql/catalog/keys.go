@@ -124,7 +124,7 @@ func (t *Table) moveKeyToFront(ctx context.Context, c *server.Session) error {
 		return nil
 	}
 
-	first, err := firstIndexInServerOrder(ctx, c, t.QuotedName(), candidates)
+	first, err := firstIndexInServerOrder(ctx, c, t.QuotedName, candidates)
 	if err != nil {
 		return err
 	}
@@ -177,7 +177,7 @@ var (
 // LoadCascades reads SHOW CREATE TABLE, because information_schema shows a foreign key only to a
 // user who may change the table.
 func (t *Table) LoadCascades(ctx context.Context, c *server.Session) error {
-	found, err := c.QueryStrings(ctx, "reading the foreign keys of "+t.FullName(), "SHOW CREATE TABLE "+t.QuotedName())
+	found, err := c.QueryStrings(ctx, "reading the foreign keys of "+t.FullName, "SHOW CREATE TABLE "+t.QuotedName)
 	if server.IsMissingPrivilege(err) {
 		t.ColumnGrantsOnly = true
 		return nil

@@ -26,14 +26,14 @@ func List(ctx context.Context, c *server.Session, selector source.Selector) (all
 	byName := map[string]*Table{}
 	for _, row := range found {
 		t := newTable(row)
-		captures := selector.Captures(t.FullName())
+		captures := selector.Captures(t.FullName)
 
 		if captures || !slices.Contains(SystemSchemas(), t.Schema) {
 			all = append(all, t)
 		}
 		if captures && t.IsBaseTable() {
 			captured = append(captured, t)
-			byName[t.FullName()] = t
+			byName[t.FullName] = t
 		}
 	}
 
@@ -53,7 +53,7 @@ func List(ctx context.Context, c *server.Session, selector source.Selector) (all
 		return nil, nil, err
 	}
 
-	c.Prefetch(ctx, slicesx.Map(captured, (*Table).FullName), func(schema, name string) []string {
+	c.Prefetch(ctx, FullNames(captured), func(schema, name string) []string {
 		return []string{"SHOW CREATE TABLE " + server.QuoteTable(schema, name)}
 	})
 	for _, t := range captured {
@@ -87,4 +87,9 @@ func CapturedNames(ctx context.Context, c *server.Session, selector source.Selec
 	}
 
 	return names, nil
+}
+
+// FullNames returns the names of some tables.
+func FullNames(tables []*Table) []string {
+	return slicesx.Map(tables, func(t *Table) string { return t.FullName })
 }

@@ -21,10 +21,13 @@ import (
 // returns a Table says which parts it has loaded.
 type Table struct {
 	Schema, Name string
-	Kind         string // BASE TABLE, VIEW, SYSTEM VERSIONED, SEQUENCE
-	Engine       string
-	Partitioned  bool
-	Rows         int64 // an estimate; -1 if unknown
+	FullName     string // as rules and messages refer to the table
+	QuotedName   string // for SQL
+
+	Kind        string // BASE TABLE, VIEW, SYSTEM VERSIONED, SEQUENCE
+	Engine      string
+	Partitioned bool
+	Rows        int64 // an estimate; -1 if unknown
 
 	Columns []Column
 	Indexes []Index // of unique indexes, the key comes first, if there is one
@@ -48,12 +51,6 @@ type Column struct {
 	Fraction      int // digits of the fractional seconds
 	Length, Bytes int // maximum size of a string, in characters and in bytes; 0 for other types
 }
-
-// FullName returns the name by which rules and messages refer to the table.
-func (t *Table) FullName() string { return source.FullName(t.Schema, t.Name) }
-
-// QuotedName returns the table's name for SQL.
-func (t *Table) QuotedName() string { return server.QuoteTable(t.Schema, t.Name) }
 
 // IsBaseTable reports whether t is a base table, rather than a view or a sequence.
 func (t *Table) IsBaseTable() bool { return t.Kind == "BASE TABLE" || t.Kind == "SYSTEM VERSIONED" }
@@ -143,15 +140,18 @@ func tablesSQL(where, size, options string) string {
 	return "SELECT TABLE_SCHEMA, TABLE_NAME, TABLE_TYPE, ENGINE, " + size + ", " + options + " FROM information_schema.TABLES" + where
 }
 
+func named(schema, name string) *Table {
+	return &Table{Schema: schema, Name: name, FullName: source.FullName(schema, name), QuotedName: server.QuoteTable(schema, name)}
+}
+
 func newTable(row []string) *Table {
-	return &Table{
-		Schema:      row[0],
-		Name:        row[1],
-		Kind:        row[2],
-		Engine:      row[3],
-		Rows:        int64(number(row[4])),
-		Partitioned: strings.Contains(row[5], "partitioned"),
-	}
+	t := named(row[0], row[1])
+	t.Kind = row[2]
+	t.Engine = row[3]
+	t.Rows = int64(number(row[4]))
+	t.Partitioned = strings.Contains(row[5], "partitioned")
+
+	return t
 }
 
 // columnsSQL returns the query for addColumn.
@@ -185,7 +185,7 @@ func number(text string) int {
 
 // load runs a query about this table, and adds each row.
 func (t *Table) load(ctx context.Context, c *server.Session, sql string, add func(row []string)) error {
-	found, err := c.QueryStrings(ctx, "reading the definition of "+t.FullName(), sql)
+	found, err := c.QueryStrings(ctx, "reading the definition of "+t.FullName, sql)
 	for _, row := range found {
 		add(row)
 	}
@@ -213,7 +213,7 @@ func Find(ctx context.Context, c *server.Session, schema, name string) (*Table, 
 // LoadSQL returns the statements of Load, for prefetching.
 func LoadSQL(c *server.Session, schema, name string) []string {
 	invisible := "IS_VISIBLE = 'NO'"
-	if c.MariaDB() {
+	if c.MariaDB {
 		invisible = "IGNORED = 'YES'"
 	}
 

@@ -131,7 +131,7 @@ func (c *report) withPipelineName(remedy string) string {
 // chooseByFlavour returns ofMariaDB for a MariaDB server, and ofMySQL otherwise. Some checks have a
 // different id for each flavour.
 func (c *report) chooseByFlavour(ofMySQL, ofMariaDB string) string {
-	if c.dialer.MariaDB() {
+	if c.dialer.MariaDB {
 		return ofMariaDB
 	}
 	return ofMySQL

@@ -23,6 +23,8 @@ func (c *checker) connect(ctx context.Context) bool {
 			c.server = found
 		default:
 			found.standby = true
+			found.name = "the standby at " + host
+
 			c.settings.checkBinlogSettings(found)
 			c.settings.checkGTIDSettings(found)
 			c.settings.checkRetention(found)
@@ -102,7 +104,7 @@ func (c *checker) connectAndCheckServer(ctx context.Context, host string) (*serv
 		return nil, checkedServer{}
 	}
 
-	found := checkedServer{Facts: facts}
+	found := checkedServer{Facts: facts, name: "the server at " + host}
 	if !c.settings.checkVersion(found) {
 		conn.Close()
 		return nil, checkedServer{}
@@ -118,11 +120,11 @@ func (c *checker) connectAndCheckServer(ctx context.Context, host string) (*serv
 func (c settingsChecker) checkVersion(f checkedServer) bool {
 	const why = "the binlog of this version does not include column names and keys"
 	switch {
-	case c.dialer.MariaDB() && !f.VersionAtLeast(10, 6):
+	case c.dialer.MariaDB && !f.VersionAtLeast(10, 6):
 		c.Errorf("M01", "backfills cannot read tables on this version, so missed changes cannot be repaired",
 			"upgrade the server to MariaDB 10.6 or later", "the server at %s is MariaDB %s", f.Host, f.Version)
 		return false
-	case !c.dialer.MariaDB() && !f.VersionAtLeast(8, 0):
+	case !c.dialer.MariaDB && !f.VersionAtLeast(8, 0):
 		c.Errorf("M01", why, "upgrade the server to MySQL 8.0 or later", "the server at %s is MySQL %s", f.Host, f.Version)
 		return false
 	}
@@ -176,5 +178,5 @@ func (c *checker) checkClock(ctx context.Context) {
 		return
 	}
 
-	c.CheckClock("M28", c.server.displayName(), clock.Offset())
+	c.CheckClock("M28", c.server.name, clock.Offset())
 }

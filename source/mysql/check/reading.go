@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/findings"
@@ -80,7 +79,7 @@ func (c *checker) checkBinlogAccess(ctx context.Context, captured []*catalog.Tab
 
 	end, err := c.conn.CurrentPosition(ctx)
 	if err == nil {
-		_, _, err = c.conn.BinlogEnd(ctx)
+		_, err = c.conn.BinlogEnd(ctx)
 	}
 	if err == nil {
 		_, err = c.conn.BinlogFiles(ctx)
@@ -130,7 +129,7 @@ func (c *checker) checkBinlogDBFilters(ctx context.Context, captured []*catalog.
 		if only != "" && !lists(only, t.Schema) || lists(never, t.Schema) {
 			c.Errorf("M15", "changes to the table are not published", "remove binlog_do_db and binlog_ignore_db from "+cmp.Or(c.server.DetectProvider().WhereToSetServerVariables(), "the server's option file")+
 				", and restart the server; or stop capturing the tables of this database",
-				"%s is excluded from the binlog (binlog_do_db=%s, binlog_ignore_db=%s)", t.FullName(), only, never)
+				"%s is excluded from the binlog (binlog_do_db=%s, binlog_ignore_db=%s)", t.FullName, only, never)
 		}
 	}
 
@@ -190,7 +189,7 @@ func (c *checker) checkCheckpoint(ctx context.Context, end binlog.Position) binl
 func (c *tableChecker) checkBackfillAccess(ctx context.Context) {
 	filled := c.captured
 	if !c.opts.Backfill {
-		filled = slices.DeleteFunc(slices.Clone(filled), func(t *catalog.Table) bool { return !findings.RepublishesUnchangedRows(c.sel, t.FullName()) })
+		filled = slices.DeleteFunc(slices.Clone(filled), func(t *catalog.Table) bool { return !findings.RepublishesUnchangedRows(c.sel, t.FullName) })
 	}
 
 	if len(filled) == 0 {
@@ -198,11 +197,11 @@ func (c *tableChecker) checkBackfillAccess(ctx context.Context) {
 	}
 
 	r := backfill.NewReader(c.dialer, c.dialer.Connect, c.sel)
-	defer r.Close()                                                                           //nolint:errcheck // it cannot fail
-	readable := r.FindReadableTables(ctx, slicesx.Map(filled[1:], (*catalog.Table).FullName)) // the first one also tests PREPARE
+	defer r.Close()                                                      //nolint:errcheck // it cannot fail
+	readable := r.FindReadableTables(ctx, catalog.FullNames(filled[1:])) // the first one also tests PREPARE
 
 	for _, t := range filled {
-		if _, err := c.sel.WantedColumns(t.FullName(), t.ColumnNames(), t.Key()); err != nil || len(c.sel.Key(t.FullName(), t.Key())) == 0 {
+		if _, err := c.sel.WantedColumns(t.FullName, t.ColumnNames(), t.Key()); err != nil || len(c.sel.Key(t.FullName, t.Key())) == 0 {
 			// Skip the table: check T03 reports a column error, and a table without a message key
 			// is never published or backfilled.
 			continue
@@ -214,15 +213,15 @@ func (c *tableChecker) checkBackfillAccess(ctx context.Context) {
 		}
 
 		var err error
-		if !readable[t.FullName()] {
-			_, err = r.Next(ctx, source.Page{Table: t.FullName(), Limit: 0}, new(source.Batch))
+		if !readable[t.FullName] {
+			_, err = r.Next(ctx, source.Page{Table: t.FullName, Limit: 0}, new(source.Batch))
 		}
 
 		var fault *kafkasync.Fault
 		switch {
 		case err == nil:
 		case errors.Is(err, source.ErrLocked):
-			c.Hintf("M34", "a backfill waits until the lock is released", "", "%s is locked, for example by an ALTER TABLE, and was not checked", t.FullName())
+			c.Hintf("M34", "a backfill waits until the lock is released", "", "%s is locked, for example by an ALTER TABLE, and was not checked", t.FullName)
 		case errors.As(err, &fault) && fault.Fix != "":
 			c.Warnf("M34", findings.BackfillImpossible, fault.Fix, "%s", fault.What)
 		default:
@@ -246,8 +245,8 @@ func (c *tableChecker) checkTouchWhereClauses(ctx context.Context, r *backfill.R
 		return
 	}
 
-	for _, where := range rules.TouchWhereClauses(t.FullName()) {
-		_, err := r.Next(ctx, source.Page{Table: t.FullName(), Where: where, Indexed: true}, new(source.Batch))
+	for _, where := range rules.TouchWhereClauses(t.FullName) {
+		_, err := r.Next(ctx, source.Page{Table: t.FullName, Where: where, Indexed: true}, new(source.Batch))
 		var fault *kafkasync.Fault
 		if !errors.As(err, &fault) || fault.Class == kafkasync.Retry || errors.Is(err, source.ErrLocked) {
 			continue // no error, or one unrelated to the condition
@@ -257,7 +256,7 @@ func (c *tableChecker) checkTouchWhereClauses(ctx context.Context, r *backfill.R
 			fault.Fix = "correct the where condition in the touches setting of the table rule"
 		}
 		c.Warnf("M34", "kafkasync cannot evaluate the where condition of the touches setting, so each change resends all rows of "+
-			t.FullName()+" instead of only the related rows", fault.Fix, "%s: %v", fault.What, fault.Err)
+			t.FullName+" instead of only the related rows", fault.Fix, "%s: %v", fault.What, fault.Err)
 	}
 }
 

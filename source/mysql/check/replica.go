@@ -36,7 +36,7 @@ func (c *checker) checkReplica(ctx context.Context) {
 	if name := c.server.disabledReplicaLoggingVariable(); name != "" && len(c.dialer.Hosts) > 1 && !c.server.IsEnabled("wsrep_on") && !replica {
 		c.Warnf("M11", "while the server is a replica, its binlog omits the replicated changes. "+
 			"If the server is promoted before the pipeline has read these changes, the pipeline stops",
-			c.server.AdviceToSetAndRestart(name+"=ON"), "if %s becomes a replica, it will not log replicated changes: %s is OFF", c.server.displayName(), name)
+			c.server.AdviceToSetAndRestart(name+"=ON"), "if %s becomes a replica, it will not log replicated changes: %s is OFF", c.server.name, name)
 	}
 }
 
@@ -75,7 +75,7 @@ func (c settingsChecker) checkReplicaSettings(f checkedServer) {
 	if name := f.disabledReplicaLoggingVariable(); name != "" {
 		c.Errorf("M11", "the primary's changes are not in the replica's binlog, and would not be published",
 			c.withPipelineName(f.AdviceToSetAndRestart(name+"=ON")+", or read from the primary"+server.BackfillHint),
-			"%s is a replica, and does not log replicated changes: %s is OFF", f.displayName(), name)
+			"%s is a replica, and does not log replicated changes: %s is OFF", f.name, name)
 	}
 	c.Okf("M11", "the server is a replica, and logs replicated changes")
 
@@ -85,7 +85,7 @@ func (c settingsChecker) checkReplicaSettings(f checkedServer) {
 	if order != "" && err == nil && n > 1 && !f.IsEnabled(order) {
 		c.Hintf("M12", "transactions that change different rows may be published out of commit order; changes to the same row stay in order",
 			f.AdviceToSetVariables("run this between STOP REPLICA SQL_THREAD and START REPLICA SQL_THREAD", order+" = ON").Text,
-			"%s applies transactions in parallel (%s=%d) and does not preserve their commit order", f.displayName(), workers, n)
+			"%s applies transactions in parallel (%s=%d) and does not preserve their commit order", f.name, workers, n)
 	}
 
 	c.Okf("M12", "the server does not reorder replicated commits")
@@ -100,14 +100,14 @@ func (c settingsChecker) checkGaleraNode(f checkedServer) {
 
 	if !f.IsEnabled("log_slave_updates") {
 		c.Errorf("R08", "writes to the other servers of the cluster are not in this server's binlog, and would not be published", c.withPipelineName(server.AdviceToEditOptionFile("log_slave_updates=ON")+server.BackfillHint),
-			"%s is a member of a Galera cluster, and logs only its own writes: log_slave_updates is OFF", f.displayName())
+			"%s is a member of a Galera cluster, and logs only its own writes: log_slave_updates is OFF", f.name)
 	}
 
 	if !f.IsEnabled("wsrep_gtid_mode") {
 		c.Warnf("R08", "each server of the cluster numbers transactions differently. After a failover, "+
 			"the pipeline cannot find its stored position, so it resends all tables or stops",
 			server.AdviceToEditOptionFile("wsrep_gtid_mode=ON, wsrep_gtid_domain_id (the same on all servers) and gtid_domain_id (different on each server)"),
-			"%s is a member of a Galera cluster, and wsrep_gtid_mode is OFF", f.displayName())
+			"%s is a member of a Galera cluster, and wsrep_gtid_mode is OFF", f.name)
 	}
 
 	c.Okf("R08", "the server logs all writes of its Galera cluster, with the cluster's GTIDs")
@@ -132,18 +132,18 @@ func (c settingsChecker) checkSemiSync(f checkedServer) {
 	if f.StoresBinlogInInnoDB() {
 		c.Hintf("M33", why, "remove binlog_storage_engine from the server's option file, "+
 			"and enable semi-synchronous replication; see docs/get-started/mysql.md",
-			"%s cannot wait for a replica before it commits, because its binlog is stored in InnoDB (binlog_storage_engine)", f.displayName())
+			"%s cannot wait for a replica before it commits, because its binlog is stored in InnoDB (binlog_storage_engine)", f.name)
 		return
 	}
 
 	if f.IsEnabled(enabled) && !f.VariableIs(point, "AFTER_SYNC") {
 		c.Warnf("M33", why, f.AdviceToSetVariables("", point+" = 'AFTER_SYNC'").Text,
-			"%s commits each transaction before a replica has acknowledged it: %s is %s", f.displayName(), point, waits)
+			"%s commits each transaction before a replica has acknowledged it: %s is %s", f.name, point, waits)
 	}
 
 	if !f.IsEnabled(enabled) && !f.standby {
 		c.Hintf("M33", why, "enable semi-synchronous replication, with AFTER_SYNC as the wait point and a long timeout; see docs/get-started/mysql.md",
-			"%s does not wait for a replica before it commits", f.displayName())
+			"%s does not wait for a replica before it commits", f.name)
 	}
 
 	c.Okf("M33", "a transaction commits only after a replica has received it")

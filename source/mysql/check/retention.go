@@ -27,13 +27,13 @@ func (c settingsChecker) checkRetention(f checkedServer) {
 
 	kept, err := f.BinlogRetention()
 	if err != nil {
-		c.reportFailure("M13", fmt.Errorf("reading the binlog retention period of %s: %w", f.displayName(), err))
+		c.reportFailure("M13", fmt.Errorf("reading the binlog retention period of %s: %w", f.name, err))
 		return
 	}
 
 	const why = "if kafkasync is down for longer than the binlog is kept, the unread changes are lost and recorded as a gap"
 	settings := []string{"binlog_expire_logs_seconds = 604800"}
-	if days := f.Variables["expire_logs_days"]; !c.dialer.MariaDB() && days != "" && days != "0" {
+	if days := f.Variables["expire_logs_days"]; !c.dialer.MariaDB && days != "" && days != "0" {
 		// MySQL 8.0 allows only one of expire_logs_days and binlog_expire_logs_seconds to be
 		// non-zero.
 		settings = []string{"expire_logs_days = 0", settings[0]}
@@ -46,19 +46,19 @@ func (c settingsChecker) checkRetention(f checkedServer) {
 
 	switch {
 	case f.PurgesBinlogImmediately():
-		c.Errorf("M13", why, fix, "Azure deletes the binlog of %s as soon as no client is reading it: binlog_expire_logs_seconds is 0", f.displayName())
+		c.Errorf("M13", why, fix, "Azure deletes the binlog of %s as soon as no client is reading it: binlog_expire_logs_seconds is 0", f.name)
 	case kept > 0 && kept < minRetention:
-		c.Errorf("M13", why, fix, "%s keeps its binlog for only %s", f.displayName(), kept)
+		c.Errorf("M13", why, fix, "%s keeps its binlog for only %s", f.name, kept)
 	case early && limit != "":
-		c.Warnf("M13", why, more, "%s keeps only %s of binlog, which covers the last %s", f.displayName(), limit, f.oldestBinlogAge)
+		c.Warnf("M13", why, more, "%s keeps only %s of binlog, which covers the last %s", f.name, limit, f.oldestBinlogAge)
 	case early:
 		c.Warnf("M13", why, "if a hosting provider or a scheduled job purges the binlog, configure it to keep 7 days (see docs/get-started/hosted.md). "+
 			"After a one-time purge, or if you recently raised the retention, ignore this warning",
-			"%s has binlog files for only the last %s, although its retention settings allow more", f.displayName(), f.oldestBinlogAge)
+			"%s has binlog files for only the last %s, although its retention settings allow more", f.name, f.oldestBinlogAge)
 	case kept > 0 && kept < goodRetention:
-		c.Warnf("M13", why, fix, "%s keeps its binlog for only %s", f.displayName(), kept)
+		c.Warnf("M13", why, fix, "%s keeps its binlog for only %s", f.name, kept)
 	case limit != "":
-		c.Hintf("M13", "after a period of heavy writes, the binlog covers less time than its retention period", more, "%s keeps only %s of binlog", f.displayName(), limit)
+		c.Hintf("M13", "after a period of heavy writes, the binlog covers less time than its retention period", more, "%s keeps only %s of binlog", f.name, limit)
 	case kept == 0:
 		c.Okf("M13", "the server keeps its binlog until it is purged manually")
 	default:
@@ -72,7 +72,7 @@ func (c settingsChecker) hintIfBinlogMayNeverBePurged(f checkedServer) {
 		c.Hintf("M36", "if kafkasync is the server's only replica, the disk fills up while the pipeline is paused, stopped or removed",
 			f.AdviceToSetVariables("", "slave_connections_needed_for_purge = 0").Text,
 			"%s does not purge binlog files while too few replicas are connected: slave_connections_needed_for_purge is %s",
-			f.displayName(), f.Variables["slave_connections_needed_for_purge"])
+			f.name, f.Variables["slave_connections_needed_for_purge"])
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 
 // checkerOf returns a checker for a URL with two servers.
 func checkerOf(flavour string) settingsChecker {
-	return settingsChecker{&report{dialer: &server.Dialer{Flavour: flavour, Hosts: []string{"db", "other"}}}}
+	return settingsChecker{&report{dialer: &server.Dialer{Flavour: flavour, MariaDB: flavour == server.MariaDB, Hosts: []string{"db", "other"}}}}
 }
 
 func TestCheckVersion_AcceptsDocumentedVersions(t *testing.T) {
@@ -58,7 +58,7 @@ func TestBinlogRetention_IsDerivedFromServerExpiryVariables(t *testing.T) {
 // findingFor returns the first finding with an id for a server that has these variables and
 // otherwise healthy settings.
 func findingFor(id, version string, purgedAt time.Duration, variables map[string]string) kafkasync.Finding {
-	f := checkedServer{oldestBinlogAge: purgedAt}
+	f := checkedServer{name: "the server at db", oldestBinlogAge: purgedAt}
 	f.Facts = server.Facts{Host: "db", Version: version, Variables: map[string]string{
 		"log_bin": "ON", "binlog_format": "ROW", "binlog_row_metadata": "FULL", "gtid_mode": "ON", "sync_binlog": "1", "binlog_expire_logs_seconds": "2592000",
 	}}

@@ -45,9 +45,9 @@ func (c *tableChecker) checkTableRules() {
 	var all, left []string
 	for _, t := range c.tables {
 		if t.IsBaseTable() {
-			all = append(all, t.FullName())
-			if !c.sel.Captures(t.FullName()) {
-				left = append(left, t.FullName())
+			all = append(all, t.FullName)
+			if !c.sel.Captures(t.FullName) {
+				left = append(left, t.FullName)
 			}
 		}
 	}
@@ -79,7 +79,7 @@ func (c *tableChecker) checkTableRules() {
 func (c *tableChecker) reportUnmatchedRule(name string, all []string) {
 	const why = "the rule would never publish anything"
 
-	if i := slices.IndexFunc(c.tables, func(t *catalog.Table) bool { return t.FullName() == name }); i >= 0 {
+	if i := slices.IndexFunc(c.tables, func(t *catalog.Table) bool { return t.FullName == name }); i >= 0 {
 		c.Errorf("M20", "the binlog contains changes of base tables only", "capture the underlying tables instead, "+
 			"or remove the rule from the config file", "%s is a %s", name, strings.ToLower(c.tables[i].Kind))
 		return
@@ -101,27 +101,27 @@ func (c *tableChecker) checkTables() {
 		switch {
 		case strings.EqualFold(t.Engine, "MEMORY"):
 			c.Warnf("M20", "a server restart empties the table, and the binlog records that only when the table is next used",
-				fmt.Sprintf("ALTER TABLE %s ENGINE = InnoDB;", t.QuotedName()), "%s is kept in memory (ENGINE=%s)", t.FullName(), t.Engine)
+				fmt.Sprintf("ALTER TABLE %s ENGINE = InnoDB;", t.QuotedName), "%s is kept in memory (ENGINE=%s)", t.FullName, t.Engine)
 		case t.Engine != "" && !slices.ContainsFunc(c.transactionalEngines, func(e string) bool { return strings.EqualFold(e, t.Engine) }):
 			c.Warnf("M20", "the engine is not transactional: if a statement fails partway, its changes are not rolled back, and are published",
-				fmt.Sprintf("ALTER TABLE %s ENGINE = InnoDB;", t.QuotedName()), "%s uses the engine %s", t.FullName(), t.Engine)
+				fmt.Sprintf("ALTER TABLE %s ENGINE = InnoDB;", t.QuotedName), "%s uses the engine %s", t.FullName, t.Engine)
 		}
 
 		if t.Kind == "SYSTEM VERSIONED" {
 			c.Warnf("R10", "each change also sends an insert message (op=c) for the history row, and a delete arrives as an update (op=u)",
-				"have consumers load rows by id (see docs/guides/consuming.md); or set skip: true in a rule for the table", "%s is system-versioned", t.FullName())
+				"have consumers load rows by id (see docs/guides/consuming.md); or set skip: true in a rule for the table", "%s is system-versioned", t.FullName)
 		}
 
 		if t.Partitioned {
 			c.Hintf("M24", "TRUNCATE PARTITION, DROP PARTITION and EXCHANGE PARTITION write no row events to the binlog, "+
-				"so they produce no messages. Each such statement is recorded as a gap (missed changes)", "", "%s is partitioned", t.FullName())
+				"so they produce no messages. Each such statement is recorded as a gap (missed changes)", "", "%s is partitioned", t.FullName)
 		}
 
 		if t.ColumnGrantsOnly && !c.server.VariableIs("binlog_row_metadata", "FULL") {
 			c.WarnWithSQLFixf("M19", "the binlog does not include column names, so kafkasync reads them from the table definition. "+
 				"The table is skipped unless the user has privileges on all of its columns",
 				faults.SQLFix(t.GrantSelectSQL(c.server.User), ""),
-				"user %s has only column-level privileges on %s", c.server.User, t.FullName())
+				"user %s has only column-level privileges on %s", c.server.User, t.FullName)
 		}
 
 		c.checkColumns(t)
@@ -131,13 +131,13 @@ func (c *tableChecker) checkTables() {
 	c.Okf("T03", "the tables have the columns that the rules require")
 	c.Okf("M21", "the key columns are NOT NULL, and no primary key uses a column prefix")
 	c.Okf("M22", "key values that the database treats as equal produce the same Kafka message key")
-	if c.dialer.MariaDB() {
+	if c.dialer.MariaDB {
 		c.Okf("R05", "the columns that the rules require can be read")
 	}
 }
 
 func (c *tableChecker) checkColumns(t *catalog.Table) {
-	wanted, err := c.sel.WantedColumns(t.FullName(), t.ColumnNames(), t.Key())
+	wanted, err := c.sel.WantedColumns(t.FullName, t.ColumnNames(), t.Key())
 	if err != nil {
 		c.reportRuleError(t, err)
 		return
@@ -147,7 +147,7 @@ func (c *tableChecker) checkColumns(t *catalog.Table) {
 		c.checkColumnDecodable(t, t.Column(name))
 	}
 
-	for _, name := range c.sel.Key(t.FullName(), t.Key()) {
+	for _, name := range c.sel.Key(t.FullName, t.Key()) {
 		if column := t.Column(name); column != nil {
 			c.checkKeyColumn(t, column)
 		}
@@ -165,7 +165,7 @@ func (c *tableChecker) reportRuleError(t *catalog.Table, err error) {
 
 	keyless := false
 	if len(t.Key()) == 0 && len(t.Columns) > 0 {
-		_, withKey := c.sel.WantedColumns(t.FullName(), t.ColumnNames(), t.ColumnNames()[:1])
+		_, withKey := c.sel.WantedColumns(t.FullName, t.ColumnNames(), t.ColumnNames()[:1])
 		keyless = withKey == nil
 	}
 
@@ -177,7 +177,7 @@ func (c *tableChecker) reportRuleError(t *catalog.Table, err error) {
 	case keyless:
 		fix = adviceToAddPrimaryKey(t)
 	case fix == "":
-		fix = fmt.Sprintf("correct the rule for %s; its columns are %s", t.FullName(), strings.Join(t.ColumnNames(), ", "))
+		fix = fmt.Sprintf("correct the rule for %s; its columns are %s", t.FullName, strings.Join(t.ColumnNames(), ", "))
 	}
 
 	c.Errorf("T03", c.consequenceOfUnpublishableTable(t, !keyless), fix, "%s", what)
@@ -186,7 +186,7 @@ func (c *tableChecker) reportRuleError(t *catalog.Table, err error) {
 // consequenceOfUnpublishableTable describes what happens to a table that cannot be published.
 // FixableInConfig means that a corrected rule could publish it.
 func (c *tableChecker) consequenceOfUnpublishableTable(t *catalog.Table, fixableInConfig bool) string {
-	if rules, ok := c.sel.(findings.Rules); fixableInConfig && ok && slices.Contains(rules.MissingNamedTables(nil), t.FullName()) {
+	if rules, ok := c.sel.(findings.Rules); fixableInConfig && ok && slices.Contains(rules.MissingNamedTables(nil), t.FullName) {
 		return "the pipeline stops at the next change to the table"
 	}
 	return "the table is skipped: its changes are not published"
@@ -196,15 +196,15 @@ func (c *tableChecker) consequenceOfUnpublishableTable(t *catalog.Table, fixable
 func adviceToAddPrimaryKey(t *catalog.Table) string {
 	return fmt.Sprintf("ALTER TABLE %s ADD COLUMN %s BIGINT UNSIGNED NOT NULL AUTO_INCREMENT PRIMARY KEY; -- this rewrites the table. "+
 		"Alternatively, in the table's rule, set key: to columns that are NOT NULL and unique together, or set skip: true",
-		t.QuotedName(), server.QuoteName(t.UnusedColumnName()))
+		t.QuotedName, server.QuoteName(t.UnusedColumnName()))
 }
 
 // checkColumnDecodable checks that the values of a column can be decoded from the binlog.
 func (c *tableChecker) checkColumnDecodable(t *catalog.Table, column *catalog.Column) {
 	if column != nil && strings.Contains(column.Type, "COMPRESSED") {
 		c.Errorf("R05", c.consequenceOfUnpublishableTable(t, true), fmt.Sprintf("ALTER TABLE %s MODIFY %s %s; -- or remove the column from key: and payload: in the rule",
-			t.QuotedName(), server.QuoteName(column.Name), strings.TrimSpace(stripCompressedComment(column.Type))),
-			"column %q of %s is COMPRESSED, so kafkasync cannot read its values from the binlog", column.Name, t.FullName())
+			t.QuotedName, server.QuoteName(column.Name), strings.TrimSpace(stripCompressedComment(column.Type))),
+			"column %q of %s is COMPRESSED, so kafkasync cannot read its values from the binlog", column.Name, t.FullName)
 	}
 }
 
@@ -224,15 +224,15 @@ func stripCompressedComment(columnType string) string {
 func (c *tableChecker) checkKeyColumn(t *catalog.Table, column *catalog.Column) {
 	if column.Nullable {
 		c.Errorf("M21", "a row without a key cannot be published", fmt.Sprintf("ALTER TABLE %s MODIFY %s %s NOT NULL; -- keep the rest of the column definition",
-			t.QuotedName(), server.QuoteName(column.Name), column.Type), "the key column %q of %s may be NULL", column.Name, t.FullName())
+			t.QuotedName, server.QuoteName(column.Name), column.Type), "the key column %q of %s may be NULL", column.Name, t.FullName)
 	}
 
 	if t.Key() != nil && slices.ContainsFunc(t.Indexes[0].Parts, func(p catalog.IndexPart) bool { return p.Prefix && p.Column == column.Name }) {
 		c.Hintf("M21", "the Kafka message key contains the whole column value, not just the prefix", "",
-			"the primary key of %s contains only a prefix of column %q", t.FullName(), column.Name)
+			"the primary key of %s contains only a prefix of column %q", t.FullName, column.Name)
 	}
 
-	if !findings.TableHasOwnMessages(c.sel, t.FullName()) { // no consumer sees the key
+	if !findings.TableHasOwnMessages(c.sel, t.FullName) { // no consumer sees the key
 		return
 	}
 
@@ -240,12 +240,12 @@ func (c *tableChecker) checkKeyColumn(t *catalog.Table, column *catalog.Column) 
 	switch {
 	case column.DataType == "float":
 		c.Warnf("M22", "a FLOAT does not exactly equal the decimal value in the message, so a consumer that queries by that value finds no row",
-			fmt.Sprintf("ALTER TABLE %s MODIFY %s DOUBLE NOT NULL; -- or DECIMAL", t.QuotedName(), server.QuoteName(column.Name)), "the key column %q of %s is a %s", column.Name, t.FullName(), column.DataType)
+			fmt.Sprintf("ALTER TABLE %s MODIFY %s DOUBLE NOT NULL; -- or DECIMAL", t.QuotedName, server.QuoteName(column.Name)), "the key column %q of %s is a %s", column.Name, t.FullName, column.DataType)
 	case !column.IsEnumOrSet() && column.IsCaseInsensitive(): // labels keep the spelling of the definition
 		c.Warnf("M22", "'A' and 'a' are the same key in the database, but different keys in Kafka and in a consumer's store. "+
 			"An update that changes only the case leaves a stale row under the old key",
-			fmt.Sprintf("ALTER TABLE %s MODIFY %s %s COLLATE %s_bin NOT NULL", t.QuotedName(), server.QuoteName(column.Name), column.Type, column.Charset)+binary,
-			"the key column %q of %s has the collation %s, which is case-insensitive", column.Name, t.FullName(), column.Collation)
+			fmt.Sprintf("ALTER TABLE %s MODIFY %s %s COLLATE %s_bin NOT NULL", t.QuotedName, server.QuoteName(column.Name), column.Type, column.Charset)+binary,
+			"the key column %q of %s has the collation %s, which is case-insensitive", column.Name, t.FullName, column.Collation)
 	}
 }
 
@@ -260,7 +260,7 @@ func (c *tableChecker) checkCascades() {
 	instead := "Or upgrade to MySQL 9.6 or later, which logs cascaded changes"
 	if c.server.IsEnabled("innodb_native_foreign_keys") {
 		instead = "Or set innodb_native_foreign_keys=OFF in the server's option file, and restart the server"
-	} else if c.dialer.MariaDB() {
+	} else if c.dialer.MariaDB {
 		instead = "Upgrading does not help: no MariaDB version logs cascaded changes"
 	}
 
@@ -269,16 +269,16 @@ func (c *tableChecker) checkCascades() {
 	})
 
 	for _, t := range c.captured {
-		if refreshes != nil && len(t.Cascades) > 0 && refreshes.PeriodicBackfillInterval(t.FullName()) > 0 {
+		if refreshes != nil && len(t.Cascades) > 0 && refreshes.PeriodicBackfillInterval(t.FullName) > 0 {
 			c.Hintf(id, "consumers receive these changes only when the refresh setting of the table's rule next resends all rows", "",
-				"a cascading foreign key changes rows of %s, but the server does not write these changes to the binlog", t.FullName())
+				"a cascading foreign key changes rows of %s, but the server does not write these changes to the binlog", t.FullName)
 			continue
 		}
 
 		if t.ColumnGrantsOnly {
 			c.Hintf(id, "if the table has a cascading foreign key, the cascaded changes produce no messages",
 				t.GrantSelectSQL(c.server.User),
-				"user %s lacks the privileges to list the foreign keys of %s", c.server.User, t.FullName())
+				"user %s lacks the privileges to list the foreign keys of %s", c.server.User, t.FullName)
 		}
 
 		for _, link := range t.Cascades {
@@ -287,7 +287,7 @@ func (c *tableChecker) checkCascades() {
 				fmt.Sprintf("ALTER TABLE %s DROP FOREIGN KEY %s; -- then add the foreign key again without %s, and have the application "+
 					"change the child rows. Or keep the foreign key and set refresh: 1d in the table's rule, "+
 					"which resends all rows once a day. %s",
-					t.QuotedName(), server.QuoteName(link.Name), actions, instead), "foreign key %s of %s (%s) changes rows when %s changes", link.Name, t.FullName(), actions, strings.Join(link.Parent, "."))
+					t.QuotedName, server.QuoteName(link.Name), actions, instead), "foreign key %s of %s (%s) changes rows when %s changes", link.Name, t.FullName, actions, strings.Join(link.Parent, "."))
 		}
 	}
 
@@ -302,13 +302,13 @@ func (c *tableChecker) checkRowImages() {
 	full := c.server.AdviceToSetVariables("", "binlog_row_image = 'FULL'")
 
 	for _, t := range c.captured {
-		wanted, err := c.sel.WantedColumns(t.FullName(), t.ColumnNames(), t.Key())
+		wanted, err := c.sel.WantedColumns(t.FullName, t.ColumnNames(), t.Key())
 		if err != nil {
 			continue // check T03 reports this error
 		}
 
-		key := c.sel.Key(t.FullName(), t.Key())
-		touches := source.ColumnsReferencingParents(c.sel, t.FullName())
+		key := c.sel.Key(t.FullName, t.Key())
+		touches := source.ColumnsReferencingParents(c.sel, t.FullName)
 		var lacks, json []string
 		for _, name := range wanted {
 			column := t.Column(name)
@@ -329,7 +329,7 @@ func (c *tableChecker) checkRowImages() {
 			c.ErrorWithSQLFixf("M05", "when a row is updated or deleted, kafkasync cannot identify its related rows, "+
 				"and resends all rows of the related tables instead",
 				full, "binlog_row_image is %s: the binlog does not contain column %s of %s, "+
-					"which is used under touches: in the table's rule", image, strings.Join(unknown, ", "), t.FullName())
+					"which is used under touches: in the table's rule", image, strings.Join(unknown, ", "), t.FullName)
 		}
 
 		lacks = slices.DeleteFunc(lacks, func(name string) bool { return slices.Contains(unknown, name) && !slices.Contains(key, name) })
@@ -338,24 +338,24 @@ func (c *tableChecker) checkRowImages() {
 		case len(lost) > 0:
 			c.ErrorWithSQLFixf("M05", "a change without the key column cannot be published, "+
 				"so it either causes the whole table to be resent or stops the pipeline", full, "binlog_row_image "+
-				"is %s: the binlog does not contain key column %s of %s", image, strings.Join(lost, ", "), t.FullName())
+				"is %s: the binlog does not contain key column %s of %s", image, strings.Join(lost, ", "), t.FullName)
 		case len(lacks) > 0:
 			c.WarnWithSQLFixf("M05", "the column is missing from the message payload of deletes, and of updates that do not change the column", full,
-				"binlog_row_image is %s: the binlog does not always contain column %s of %s", image, strings.Join(lacks, ", "), t.FullName())
+				"binlog_row_image is %s: the binlog does not always contain column %s of %s", image, strings.Join(lacks, ", "), t.FullName)
 		}
 
-		ignored := slices.DeleteFunc(source.IgnoredColumns(c.sel, t.FullName(), t.Key()), func(name string) bool { return t.Column(name) == nil })
+		ignored := slices.DeleteFunc(source.IgnoredColumns(c.sel, t.FullName, t.Key()), func(name string) bool { return t.Column(name) == nil })
 		if len(ignored) > 0 && (strings.EqualFold(image, "MINIMAL") || strings.EqualFold(image, "NOBLOB")) {
 			c.WarnWithSQLFixf("M05", "the rule's ignore list has no effect: updates that change only these columns are still published", full,
 				"binlog_row_image is %s: the binlog does not show whether an update of %s changed "+
-					"only the ignored columns (%s)", image, t.FullName(), strings.Join(ignored, ", "))
+					"only the ignored columns (%s)", image, t.FullName, strings.Join(ignored, ", "))
 		}
 
 		if partial && len(json) > 0 {
 			c.Errorf("M07", "a partial JSON update cannot be decoded, so it either causes the whole table to be resent or stops the pipeline",
 				c.server.AdviceToSetVariables("", "binlog_row_value_options = ''").Text, "the "+
 					"binlog contains only partial updates of column %s of %s: binlog_row_value_options is %s",
-				strings.Join(json, ", "), t.FullName(), c.server.Variables["binlog_row_value_options"])
+				strings.Join(json, ", "), t.FullName, c.server.Variables["binlog_row_value_options"])
 		}
 	}
 
@@ -372,12 +372,12 @@ func (c *tableChecker) warnOfMissingOldValues(t *catalog.Table, omitted []string
 		return omitted
 	}
 
-	compared := slices.DeleteFunc(rules.ColumnsNeedingOldValue(t.FullName()), func(name string) bool { return !slices.Contains(omitted, name) })
+	compared := slices.DeleteFunc(rules.ColumnsNeedingOldValue(t.FullName), func(name string) bool { return !slices.Contains(omitted, name) })
 	if len(compared) > 0 {
 		c.WarnWithSQLFixf("M05", "each update that writes the column resends the related rows (touches: in the rule), even if the value is unchanged. "+
 			"The column may also be missing from the payload", fix,
 			"binlog_row_image is %s: the binlog does not contain the old value of column %s of %s, "+
-				"which is listed under changed: in the table's rule", c.server.Variables["binlog_row_image"], strings.Join(compared, ", "), t.FullName())
+				"which is listed under changed: in the table's rule", c.server.Variables["binlog_row_image"], strings.Join(compared, ", "), t.FullName)
 	}
 
 	return slices.DeleteFunc(omitted, func(name string) bool { return slices.Contains(compared, name) })

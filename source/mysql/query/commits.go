@@ -43,7 +43,7 @@ func newCommitVisibilityCheck(commits []source.Commit) documents.VisibilityCheck
 		}
 
 		switch {
-		case c.session.MariaDB():
+		case c.session.MariaDB:
 			return w.pollVisibilityOnMariaDB(ctx, c.session)
 		case c.session.Server.GTID:
 			return w.pollVisibilityByGTID(ctx, c.session)
@@ -123,11 +123,11 @@ func (w *commitWatch) pollVisibilityOnMariaDB(ctx context.Context, c *server.Ses
 	}
 
 	if w.end == nil {
-		file, at, err := c.BinlogEnd(ctx)
+		end, err := c.BinlogEnd(ctx)
 		if err != nil {
 			return a, err
 		}
-		w.end = &binlog.TransactionEnd{At: binlog.Position{Kind: binlog.KindMariaDB}, File: file, Offset: at}
+		w.end = &end
 	}
 
 	done, err := c.QueryLastCommittedPosition(ctx)

@@ -91,7 +91,7 @@ func (c *documentConn) setUp(ctx context.Context, checkpoint source.Position) er
 	}
 
 	own := fmt.Sprintf("max_execution_time = %d", documents.Timeout.Milliseconds())
-	if c.session.MariaDB() {
+	if c.session.MariaDB {
 		// MariaDB would turn a long IN list into a subquery, and might then scan the whole table.
 		own = fmt.Sprintf("max_statement_time = %g, in_predicate_conversion_threshold = 0", documents.Timeout.Seconds())
 
@@ -118,7 +118,7 @@ func (c *documentConn) IsPrimaryFor(ctx context.Context, checkpoint source.Posit
 	switch {
 	case err != nil:
 		return false, err
-	case (at.Kind == binlog.KindMariaDB) != c.session.MariaDB():
+	case (at.Kind == binlog.KindMariaDB) != c.session.MariaDB:
 		return false, nil
 	case at.Kind == binlog.KindFile:
 		return at.File.Server == c.session.Server.UUID, nil
@@ -137,7 +137,7 @@ func (c *documentConn) IsPrimaryFor(ctx context.Context, checkpoint source.Posit
 func (c *documentConn) IsCloneOf(id string) bool {
 	uuid, _, _ := strings.Cut(id, "/")
 	own := c.session.Server.Identity
-	return !c.session.MariaDB() && own != id && strings.HasPrefix(own, uuid+"/")
+	return !c.session.MariaDB && own != id && strings.HasPrefix(own, uuid+"/")
 }
 
 // sampleKeys returns the keys of the first rows of a table.

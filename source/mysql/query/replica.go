@@ -55,7 +55,7 @@ func (c *documentConn) replicaPosition(ctx context.Context, primaryEnd source.Po
 
 	own := binlog.Position{Kind: at.Kind}
 	variable := "gtid_executed"
-	if c.session.MariaDB() {
+	if c.session.MariaDB {
 		variable = "gtid_current_pos"
 	}
 
@@ -63,7 +63,7 @@ func (c *documentConn) replicaPosition(ctx context.Context, primaryEnd source.Po
 	switch {
 	case err != nil:
 		return "", false, err
-	case c.session.MariaDB():
+	case c.session.MariaDB:
 		own.Maria, err = gtid.ParseMariaPosition(rows[0][0])
 	default:
 		own.Set, err = gtid.ParseSet(rows[0][0])

@@ -189,7 +189,7 @@ func (s *documentStatement) emitRowIfKeyRequested(row []source.Value, asked *key
 	for i := range s.fields {
 		f := &s.fields[i]
 		f.Value = row[i]
-		if f.As == source.JSON && f.Value.Kind != source.Null && s.c.session.MariaDB() && !json.Valid(f.Value.Bytes) {
+		if f.As == source.JSON && f.Value.Kind != source.Null && s.c.session.MariaDB && !json.Valid(f.Value.Bytes) {
 			// MariaDB accepts text as JSON that other parsers reject.
 			return &documents.RowError{Err: fmt.Errorf("column %s does not contain valid JSON", f.Name)}
 		}

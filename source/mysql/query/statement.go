@@ -61,7 +61,7 @@ func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*d
 		return nil, catalog.InvalidRuleFault(q.Table, err)
 	}
 
-	if err := s.resolveResultColumns(ctx, t.QuotedName()); err != nil {
+	if err := s.resolveResultColumns(ctx, t.QuotedName); err != nil {
 		return nil, s.classifyError(err)
 	}
 
@@ -155,7 +155,7 @@ func (s *documentStatement) detectJSONAndDecimalColumns(ctx context.Context) err
 			field.As = source.JSON
 		case f.Type == mysql.MYSQL_TYPE_NEWDECIMAL:
 			field.As = source.Decimal
-		case s.c.session.MariaDB() && wireTypeOf(f) == sentText && f.Type != mysql.MYSQL_TYPE_STRING:
+		case s.c.session.MariaDB && wireTypeOf(f) == sentText && f.Type != mysql.MYSQL_TYPE_STRING:
 			texts = append(texts, i)
 			questions = append(questions, "CHAR_LENGTH(JSON_ARRAY(COALESCE(q."+server.QuoteName(field.Name)+", JSON_COMPACT('1')))) = 3")
 		}
@@ -193,7 +193,7 @@ func (s *documentStatement) sqlForKeys(keys []documents.Key) (string, error) {
 	// Given a single key, MySQL treats the row as a constant and evaluates some subqueries wrongly:
 	// GROUP_CONCAT with ORDER BY returns "" for NULL. Repeating the key forces a range scan
 	// instead.
-	single := len(keys) == 1 && !s.c.session.MariaDB()
+	single := len(keys) == 1 && !s.c.session.MariaDB
 	if single {
 		keys = []documents.Key{keys[0], keys[0]}
 	}

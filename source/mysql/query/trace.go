@@ -99,7 +99,7 @@ func (c *traceCatalog) Explain(ctx context.Context, l *source.Lookup) ([]trace.A
 // table only by alias.
 func (c *traceCatalog) explainTableAccesses(ctx context.Context, sql string) ([]trace.Access, error) {
 	explain := "EXPLAIN FORMAT=TRADITIONAL "
-	if c.session.MariaDB() {
+	if c.session.MariaDB {
 		explain = "EXPLAIN "
 	}
 

@@ -64,7 +64,7 @@ func (c *traceCatalog) Relation(ctx context.Context, path []string) (*trace.Rela
 	if err != nil || t == nil {
 		return nil, err
 	}
-	r := &trace.Relation{Name: t.FullName(), SQL: t.QuotedName(), Schema: schema, Columns: slicesx.Map(t.Columns, c.describeColumn)}
+	r := &trace.Relation{Name: t.FullName, SQL: t.QuotedName, Schema: schema, Columns: slicesx.Map(t.Columns, c.describeColumn)}
 
 	switch {
 	case slices.Contains(catalog.SystemSchemas(), schema):
@@ -184,7 +184,7 @@ func (c *traceCatalog) describeColumn(from catalog.Column) trace.Column {
 	column.Definition = from.Type + " " + from.Expression
 	column.Computed = from.Expression
 
-	if !c.session.MariaDB() {
+	if !c.session.MariaDB {
 		// MySQL escapes the expression like a string, and ignores ZEROFILL in JSON_TABLE.
 		column.Computed = strings.NewReplacer(`\\`, `\`, `\'`, `'`).Replace(from.Expression)
 		column.LosesPadding = strings.HasSuffix(from.Type, "zerofill")

@@ -20,10 +20,10 @@ import (
 // history, it has reached the position, and nothing after the position was purged.
 func Verify(ctx context.Context, c *server.Session, at binlog.Position) error {
 	switch {
-	case at.Kind == binlog.KindMariaDB && c.MariaDB():
+	case at.Kind == binlog.KindMariaDB && c.MariaDB:
 		return verifyResumeMariaDB(ctx, c, at)
 
-	case at.Kind == binlog.KindMySQL && !c.MariaDB():
+	case at.Kind == binlog.KindMySQL && !c.MariaDB:
 		if !c.Server.GTID {
 			return &kafkasync.Fault{
 				Class: kafkasync.Stop, What: fmt.Sprintf("the stored position contains GTIDs, but gtid_mode is not ON on the server at %s", c.Server.Host),
@@ -32,7 +32,7 @@ func Verify(ctx context.Context, c *server.Session, at binlog.Position) error {
 		}
 		return verifyResumeMySQL(ctx, c, at)
 
-	case at.Kind == binlog.KindFile && !c.MariaDB():
+	case at.Kind == binlog.KindFile && !c.MariaDB:
 		return verifyResumeAtFilePosition(ctx, c, at.File)
 	}
 
@@ -153,13 +153,12 @@ func verifyResumeMariaDB(ctx context.Context, c *server.Session, from binlog.Pos
 // transactionsNotInBinlogFault returns the fault for a server that applied unread transactions
 // without logging them.
 func transactionsNotInBinlogFault(host, setting string) *kafkasync.Fault {
-	return &kafkasync.Fault{
-		Class: kafkasync.Stop, What: fmt.Sprintf("the server at %s applied transactions without writing them to its binlog, "+
+	return server.StopFault(
+		fmt.Sprintf("the server at %s applied transactions without writing them to its binlog, "+
 			"so the pipeline cannot read them: %s is OFF", host, setting),
-		Risk: "the changes made by the transactions that are missing from the binlog",
-		Fix: "point the source URL at a server that has these transactions in its binlog; or " + server.AdviceToEditOptionFile(setting+"=ON") +
-			", and then run " + server.FixNewSlot,
-	}
+		"the changes made by the transactions that are missing from the binlog",
+		"point the source URL at a server that has these transactions in its binlog; or "+server.AdviceToEditOptionFile(setting+"=ON")+
+			", and then run "+server.FixNewSlot)
 }
 
 // ownServerID returns the server_id that this MariaDB server puts in the GTIDs of its own

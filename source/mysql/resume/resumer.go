@@ -84,7 +84,7 @@ func (r *Resumer) ForgetLoss() { r.lostAt = "" }
 
 // ConnectIfRetained connects to a server that still has the binlog after a position.
 func (r *Resumer) ConnectIfRetained(ctx context.Context, at binlog.Position) (*server.Session, error) {
-	if r.servers.dialer.MariaDB() { // MariaDB reveals a purge only to a dump request
+	if r.servers.dialer.MariaDB { // MariaDB reveals a purge only to a dump request
 		_, err := r.servers.ServerForSeek(ctx, at)
 		if err := r.CatchUp.asRetryableIfCatchingUp(err); err != nil {
 			return nil, err

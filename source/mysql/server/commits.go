@@ -19,7 +19,7 @@ const CommitPollInterval = 100 * time.Millisecond
 func (c *Session) QueryLastCommittedPosition(ctx context.Context) (binlog.Committed, error) {
 	const operation = "checking which transactions the server has committed"
 
-	if !c.MariaDB() {
+	if !c.MariaDB {
 		set, err := QueryValue(ctx, c, operation, "SELECT @@global.gtid_executed", gtid.ParseSet)
 		return binlog.Committed{Set: set}, err
 	}
@@ -45,7 +45,7 @@ func (c *Session) QueryLastCommittedPosition(ctx context.Context) (binlog.Commit
 		// MariaDB can report a new Binlog_snapshot_file while the old file's last transactions are
 		// still waiting for a replica, and so are not committed. Query the end of the binlog, which
 		// blocks until they commit.
-		if _, _, err := c.BinlogEnd(ctx); err != nil {
+		if _, err := c.BinlogEnd(ctx); err != nil {
 			return binlog.Committed{}, err
 		}
 		c.binlogFile = s.File

@@ -30,6 +30,7 @@ const ConnectTimeout = 10 * time.Second
 // Dialer opens sessions with the servers in a URL. It is safe for concurrent use.
 type Dialer struct {
 	Flavour     string
+	MariaDB     bool     // Flavour is MariaDB
 	Hosts       []string // host:port
 	Application string   // the name under which the server shows the connections
 
@@ -50,6 +51,7 @@ func NewDialer(cfg Config, pipeline, application string, log *slog.Logger) (*Dia
 
 	return &Dialer{
 		Flavour:     cfg.Flavour,
+		MariaDB:     cfg.Flavour == MariaDB,
 		Hosts:       to.hosts,
 		Application: application,
 		cfg:         cfg,
@@ -79,9 +81,6 @@ func (d *Dialer) ReadReplica() func() (*Dialer, error) {
 		return replica, err
 	})
 }
-
-// MariaDB reports whether the servers are MariaDB rather than MySQL.
-func (d *Dialer) MariaDB() bool { return d.Flavour == MariaDB }
 
 // Connect opens a connection to a server whose binlog can be read. If the URL lists several
 // servers, it chooses the writable one, because a replica's binlog may lag or be incomplete.
@@ -157,7 +156,7 @@ func (d *Dialer) noPrimaryFault() error {
 // document loader need not spend: the checkpoint soon tells it which server is out of date.
 func (d *Dialer) tryHostForBinlog(ctx context.Context, host string) (*Session, error) {
 	c, err := d.TryHost(ctx, host)
-	if err != nil || len(d.Hosts) == 1 || d.MariaDB() {
+	if err != nil || len(d.Hosts) == 1 || d.MariaDB {
 		return c, err
 	}
 
@@ -209,7 +208,7 @@ func (d *Dialer) Authenticate(ctx context.Context, host string) (*Session, error
 // disableCausalReads keeps a Galera member without a majority from failing every SELECT, also those
 // that would show its role. A server that was built without Galera lacks the variable.
 func (c *Session) disableCausalReads(ctx context.Context) {
-	if c.MariaDB() {
+	if c.MariaDB {
 		_ = c.Set(ctx, "preparing a connection", "SESSION wsrep_sync_wait = 0")
 	}
 }
@@ -268,5 +267,5 @@ func (d *Dialer) dial(ctx context.Context, host string, secure *tls.Config, wrap
 		TLS:     secure,
 		version: conn.GetServerVersion(),
 	}
-	return &Session{Conn: conn, Server: found}, nil
+	return &Session{Conn: conn, MariaDB: d.MariaDB, Server: found}, nil
 }

@@ -73,7 +73,7 @@ var unknownMethod = regexp.MustCompile(`auth plugin (?:name )?'([^']*)'`)
 // authentication plugin.
 func (d *Dialer) adviceToSwitchAuthPlugin() string {
 	user := quoteForDisplay(d.address.user) + "@'%'"
-	if d.MariaDB() {
+	if d.MariaDB {
 		return "ALTER USER " + user + " IDENTIFIED VIA mysql_native_password USING PASSWORD('...'); " +
 			"-- or VIA ed25519, if that plugin is installed; replace '%' with the host of the user's account"
 	}

@@ -150,11 +150,10 @@ func LostTransactionsFault(missing error) *kafkasync.Fault {
 // MismatchFault returns the fault for a server whose binlog is not a continuation of the one
 // that was read.
 func MismatchFault(host, why string) error {
-	return redial.OtherServer(&kafkasync.Fault{
-		Class: kafkasync.Stop, What: fmt.Sprintf("the server at %s is not the server whose binlog the pipeline was reading: %s", host, why),
-		Risk: "changes may be missed, because the last checkpoint is not a position in this server's binlog",
-		Fix:  "correct the source URL; or, if this server replaces the previous one, run " + FixNewSlot,
-	})
+	return redial.OtherServer(StopFault(
+		fmt.Sprintf("the server at %s is not the server whose binlog the pipeline was reading: %s", host, why),
+		"changes may be missed, because the last checkpoint is not a position in this server's binlog",
+		"correct the source URL; or, if this server replaces the previous one, run "+FixNewSlot))
 }
 
 // HasErrorCode reports whether err is a server error with one of the codes.
@@ -189,7 +188,7 @@ func (d *Dialer) AdviceToGrantReplication(user string) faults.Fix {
 
 // BinlogStatusPrivilege returns the privilege that is needed to query the end of the binlog.
 func (d *Dialer) BinlogStatusPrivilege() string {
-	if d.MariaDB() {
+	if d.MariaDB {
 		return "BINLOG MONITOR"
 	}
 	return "REPLICATION CLIENT"

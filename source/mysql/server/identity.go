@@ -5,7 +5,9 @@ import (
 	"context"
 	"crypto/sha256"
 	"crypto/tls"
+	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -41,7 +43,7 @@ func (d *Dialer) Identify(ctx context.Context, c *Session) error {
 
 	who := "@@global.server_uuid"
 	gtidMode := "@@global.gtid_mode"
-	if d.MariaDB() {
+	if d.MariaDB {
 		who = "CONCAT_WS('/', @@global.server_id, @@hostname, @@port, @@datadir)"
 		gtidMode = "'ON'"
 	}
@@ -66,7 +68,7 @@ func (d *Dialer) Identify(ctx context.Context, c *Session) error {
 		return faults.NewRetryableFault(fmt.Sprintf("the server at %s writes no binary log", found.Host), fixNoBinlog)
 	}
 
-	if d.MariaDB() {
+	if d.MariaDB {
 		sum := sha256.Sum256([]byte(found.Identity))
 		copy(found.UUID[:], sum[:])
 	} else {
@@ -137,18 +139,18 @@ func compareVersion(version string, major, minor int) (order int, ok bool) {
 // CurrentPosition returns the end of the server's binlog as a position at which reading can start.
 func (c *Session) CurrentPosition(ctx context.Context) (binlog.Position, error) {
 	switch {
-	case c.MariaDB():
+	case c.MariaDB:
 		at, err := QueryValue(ctx, c, "reading the current binlog position", "SELECT @@global.gtid_binlog_pos", gtid.ParseMariaPosition)
 		return binlog.Position{Kind: binlog.KindMariaDB, Maria: at}, err
 	case c.Server.GTID:
 		at, err := QueryValue(ctx, c, "reading the current binlog position", "SELECT @@global.gtid_executed", gtid.ParseSet)
 		return binlog.Position{Kind: binlog.KindMySQL, Set: at}, err
 	default:
-		file, at, err := c.BinlogEnd(ctx)
-		if err == nil && at > 1<<32-1 {
-			err = fmt.Errorf("the binlog file %s is larger than 4 GiB; run FLUSH BINARY LOGS so that reading can begin in a new file", file)
+		end, err := c.BinlogEnd(ctx)
+		if err == nil && end.Offset > math.MaxUint32 {
+			err = fmt.Errorf("the binlog file %s is larger than 4 GiB; run FLUSH BINARY LOGS so that reading can begin in a new file", end.File)
 		}
-		return binlog.Position{Kind: binlog.KindFile, File: binlog.FilePosition{Server: c.Server.UUID, File: file, Offset: uint32(at)}}, err
+		return binlog.Position{Kind: binlog.KindFile, File: binlog.FilePosition{Server: c.Server.UUID, File: end.File, Offset: uint32(end.Offset)}}, err
 	}
 }
 
@@ -156,28 +158,27 @@ func (c *Session) CurrentPosition(ctx context.Context) (binlog.Position, error) 
 // in any binlog file. Either the files were purged, or a restored dump ran SET GLOBAL gtid_purged.
 // MariaDB has no equivalent.
 func (c *Session) QueryPurgedGTIDs(ctx context.Context) (gtid.Set, error) {
-	if c.MariaDB() {
+	if c.MariaDB {
 		return gtid.Set{}, nil
 	}
 	return QueryValue(ctx, c, "reading the purged GTIDs", "SELECT @@global.gtid_purged", gtid.ParseSet)
 }
 
 // BinlogEnd returns the server's current binlog file and offset.
-func (c *Session) BinlogEnd(ctx context.Context) (file string, at uint64, err error) {
-	rows, err := c.QueryStrings(ctx, "reading the current binlog position", c.Server.BinlogStatusSQL())
+func (c *Session) BinlogEnd(ctx context.Context) (end binlog.TransactionEnd, err error) {
+	const operation = "reading the current binlog position"
+
+	rows, err := c.QueryStrings(ctx, operation, c.Server.BinlogStatusSQL())
 	if err != nil {
-		return "", 0, err
+		return end, err
 	}
 	if len(rows) == 0 || len(rows[0]) < 2 {
-		return "", 0, fmt.Errorf("reading the current binlog position: the server reports no binlog position")
+		return end, errors.New(operation + ": the server reports no binlog position")
 	}
 
-	at, err = strconv.ParseUint(rows[0][1], 10, 64)
-	if err != nil {
-		return "", 0, fmt.Errorf("reading the current binlog position: %w", err)
-	}
-
-	return rows[0][0], at, nil
+	end.File = rows[0][0]
+	end.Offset, err = strconv.ParseUint(rows[0][1], 10, 64)
+	return end, Classify(err, operation)
 }
 
 // BinlogFiles lists the files of the binlog with their sizes.
@@ -202,7 +203,7 @@ func (c *Session) BinlogFiles(ctx context.Context) ([]binlog.File, error) {
 // BinlogContains reports whether the server's binlog contains everything up to end, the end of
 // another server's binlog.
 func (c *Session) BinlogContains(ctx context.Context, end binlog.Position) (bool, error) {
-	if c.MariaDB() {
+	if c.MariaDB {
 		lacks, _, _, err := c.MissingGTIDs(ctx, end.Maria)
 		return len(lacks) == 0, err
 	}

@@ -75,7 +75,7 @@ func (c *Session) QueryRole(ctx context.Context) (Role, error) {
 		}
 	}
 
-	if c.MariaDB() {
+	if c.MariaDB {
 		err = r.loadMariaDBReplication(ctx, c, v)
 	} else {
 		err = r.loadMySQLReplication(ctx, c)
@@ -83,7 +83,7 @@ func (c *Session) QueryRole(ctx context.Context) (Role, error) {
 
 	// RESET REPLICA ALL removes the channels, and with them every sign that the server was a replica.
 	// MariaDB shows without a privilege whether it applies changes.
-	appliesNothing := !r.Applies && (c.MariaDB() || r.MissingGrant == "")
+	appliesNothing := !r.Applies && (c.MariaDB || r.MissingGrant == "")
 	if r.ReadOnly && appliesNothing {
 		r.stalled = cmp.Or(r.stalled, "it is read-only, and replicates from no other server")
 	}

@@ -18,15 +18,13 @@ const QueryTimeout = 10 * time.Second
 // Session is an ordinary SQL connection. It is not safe for concurrent use.
 type Session struct {
 	Conn       *client.Conn
+	MariaDB    bool // rather than MySQL
 	Server     Info
 	binlogFile uint64                      // file number last seen by QueryLastCommittedPosition; initially 0
 	prefetched map[string]prefetchedResult // by statement
 	denied     map[string]denial           // see unlessDenied
 	peersAsked time.Time                   // see QueryRoleAmongHosts
 }
-
-// MariaDB reports whether the server is MariaDB rather than MySQL.
-func (c *Session) MariaDB() bool { return c.Server.Flavour == MariaDB }
 
 // Close sends COM_QUIT before closing, because MariaDB logs a warning for each aborted connection.
 // Errors are ignored.
@@ -140,7 +138,7 @@ func (c *Session) RunOrCloseOnCancel(ctx context.Context, do func() error) error
 func (c *Session) SessionSettingsForSelects() []string {
 	// Without information_schema_stats_expiry = 0, row estimates could be a day old.
 	own := "max_execution_time = 0, information_schema_stats_expiry = 0"
-	if c.MariaDB() {
+	if c.MariaDB {
 		own = "max_statement_time = 0"
 	}
 
