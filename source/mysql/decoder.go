@@ -146,7 +146,7 @@ func (dec *decoder) handleOtherEvent(ctx context.Context, e *events.Event) error
 		if !known {
 			tables = dec.coverage.CapturedTables()
 		}
-		return dec.coverage.SkipUnreadableEvent(ctx, dec.cursor.at, server.StopFault(
+		return dec.coverage.SkipUnreadableEvent(ctx, server.StopFault(
 			fmt.Sprintf("the binlog contains an event of kind %d (%s), "+
 				"which this version of kafkasync does not support", kind, kind),
 			"any row changes in the unsupported event",
@@ -157,7 +157,7 @@ func (dec *decoder) handleOtherEvent(ctx context.Context, e *events.Event) error
 // handleIncident handles the event by which a server reports that its binlog lacks changes. It may
 // be the only event of its transaction.
 func (dec *decoder) handleIncident(ctx context.Context, e *events.Event) error {
-	err := dec.coverage.SkipUnreadableEvent(ctx, dec.cursor.at, server.StopFault(
+	err := dec.coverage.SkipUnreadableEvent(ctx, server.StopFault(
 		"the server has recorded in its binlog that changes are missing (an incident event)",
 		"changes that the server could not log",
 		server.FixNewSlot), dec.coverage.CapturedTables()...)
@@ -166,11 +166,6 @@ func (dec *decoder) handleIncident(ctx context.Context, e *events.Event) error {
 		return err
 	}
 	return dec.endTransaction(e)
-}
-
-// QueueGap records that the current event has left changes of some tables unpublished.
-func (dec *decoder) queueGap(ctx context.Context, cause string, tables []string) {
-	dec.coverage.QueueGap(ctx, dec.cursor.at, cause, tables...)
 }
 
 // processOrBufferEvent handles an event that is valid only inside a transaction. In an ordinary
@@ -270,7 +265,7 @@ func (dec *decoder) addRows(ctx context.Context, b *source.Batch, e *events.Even
 	}
 
 	if kafkasync.ClassOf(err) == kafkasync.Stop {
-		if err = dec.coverage.SkipUnreadableEvent(ctx, dec.cursor.at, err, d.name); err == nil {
+		if err = dec.coverage.SkipUnreadableEvent(ctx, err, d.name); err == nil {
 			dec.rowsAlreadyBatched = 0
 		}
 	}

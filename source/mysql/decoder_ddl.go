@@ -84,7 +84,7 @@ func (h *statementHandler) applyDDL(ctx context.Context, b *source.Batch, s ddl.
 	h.checkForMisdecodedRows(ctx, s)
 	for _, table := range s.Discard {
 		if table = h.normalizeName(table); h.selector.Captures(table) {
-			h.coverage.QueueGap(ctx, h.cursor.at, capture.CauseDiscarded, table)
+			h.coverage.QueueGap(ctx, capture.CauseDiscarded, table)
 		}
 	}
 
@@ -161,28 +161,28 @@ func (h *statementHandler) requestBackfillIfKeyChanged(ctx context.Context, tabl
 		return nil
 	}
 
-	if changed, err := h.tables.didNewPrimaryKeyAlterMessages(ctx, table, formerKey, reusedNames); err != nil || !changed {
+	if changed, err := h.tables.adoptPrimaryKey(ctx, table, formerKey, reusedNames); err != nil || !changed {
 		return err
 	}
 
-	return h.coverage.RequestBackfillForNewPrimaryKey(ctx, table, h.cursor.at)
+	return h.coverage.RequestBackfillForNewPrimaryKey(ctx, table)
 }
 
 // markTablePublishable starts or resumes capturing a table at the decoder's position, and requests
 // a backfill if the table's key changed. Together with StopPublishingTable, it implements
 // tableObserver.
 func (h *statementHandler) markTablePublishable(ctx context.Context, table string, keyChanged bool) error {
-	if err := h.coverage.StartOrResumeCapturingTable(ctx, table, h.cursor.at); err != nil || !keyChanged {
+	if err := h.coverage.StartOrResumeCapturingTable(ctx, table); err != nil || !keyChanged {
 		return err
 	}
-	return h.coverage.RequestBackfillForNewPrimaryKey(ctx, table, h.cursor.at)
+	return h.coverage.RequestBackfillForNewPrimaryKey(ctx, table)
 }
 
 func (h *statementHandler) stopPublishingTable(ctx context.Context, table string, why error) error {
 	// Stop tracking whether earlier rows were decoded with the wrong table definition. If the table
 	// is ever published again, it is backfilled, which corrects such rows anyway.
 	delete(h.guesses, table)
-	return h.coverage.StopPublishingTable(ctx, table, h.cursor.at, why)
+	return h.coverage.StopPublishingTable(ctx, table, why)
 }
 
 // trackCreateRenameOrDrop updates the stored list of captured tables after a statement has created,
@@ -207,7 +207,7 @@ func (h *statementHandler) trackCreateRenameOrDrop(ctx context.Context, s ddl.St
 	maps.DeleteFunc(h.guesses, func(table string, _ catalogGuess) bool { return gone.Has(table) })
 
 	first := h.coverage.OriginalTableNames(old)
-	if err := h.coverage.MarkTablesAsDropped(ctx, gone, h.cursor.at); err != nil {
+	if err := h.coverage.MarkTablesAsDropped(ctx, gone); err != nil {
 		return err
 	}
 
@@ -216,15 +216,15 @@ func (h *statementHandler) trackCreateRenameOrDrop(ctx context.Context, s ddl.St
 			continue
 		}
 
-		err := h.coverage.TakeTopicFromRenamedTable(ctx, table, h.cursor.at)
+		err := h.coverage.TakeTopicFromRenamedTable(ctx, table)
 		switch {
 		case err != nil:
 		case s.Verb == ddl.Create:
-			err = h.coverage.OnTableCreated(ctx, table, h.cursor.at, s.Proven)
+			err = h.coverage.OnTableCreated(ctx, table, s.Proven)
 		case old[i] == table:
 		case !slices.Contains(old, table) || !isOnlineSchemaChangeCopyOf(old[i], table):
 			delete(h.tables.published, table) // the entry describes the replaced table
-			err = h.coverage.CaptureTableUnderNewName(ctx, table, first[i], h.cursor.at)
+			err = h.coverage.CaptureTableUnderNewName(ctx, table, first[i])
 		default:
 			// An online schema change swapped in its copy of the table, which rarely has a
 			// different primary key. If the former key is unknown, assume that it is unchanged, to
@@ -263,7 +263,7 @@ func (h *statementHandler) handleAmbiguousTruncate(ctx context.Context, b *sourc
 		return h.addTruncate(ctx, b, table)
 	}
 
-	h.coverage.QueueGap(ctx, h.cursor.at, capture.CauseTemporary, table)
+	h.coverage.QueueGap(ctx, capture.CauseTemporary, table)
 	return nil
 }
 

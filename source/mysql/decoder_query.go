@@ -53,14 +53,14 @@ func (dec *decoder) handleQueryEvent(ctx context.Context, b *source.Batch, e *ev
 		return dec.endTransaction(e)
 
 	case ddl.Rollback:
-		dec.queueGap(ctx, capture.CauseRollback, dec.tx.handleRollback(b))
+		dec.coverage.QueueGap(ctx, capture.CauseRollback, dec.tx.handleRollback(b)...)
 		return dec.endTransaction(e)
 
 	case ddl.RollbackTo:
 		if dec.tx.xid != "" { // buffered along with the transaction's rows
 			return dec.bufferXAEvent(e)
 		}
-		dec.queueGap(ctx, capture.CauseRollback, dec.tx.handleRollbackToSavepoint(b, s.Savepoint))
+		dec.coverage.QueueGap(ctx, capture.CauseRollback, dec.tx.handleRollbackToSavepoint(b, s.Savepoint)...)
 		return nil
 
 	case ddl.Savepoint:

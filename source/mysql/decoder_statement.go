@@ -39,7 +39,7 @@ func (h *statementHandler) handleStatementBasedDML(ctx context.Context, b *sourc
 		if !edit.Empties || temporary || h.tx.xid != "" {
 			// The statement cannot be published as a truncate: it may leave rows, target a
 			// temporary table, or belong to an XA transaction that may still be rolled back.
-			if err := h.coverage.SkipUnreadableEvent(ctx, h.cursor.at, statementBasedBinlogFault(table, ddl.RedactLiterals(sql, vars.dialect)), table); err != nil {
+			if err := h.coverage.SkipUnreadableEvent(ctx, statementBasedBinlogFault(table, ddl.RedactLiterals(sql, vars.dialect)), table); err != nil {
 				return err
 			}
 			continue
@@ -71,7 +71,7 @@ func (h *statementHandler) handleStatementBasedDML(ctx context.Context, b *sourc
 			"why", why, "statement", ddl.RedactLiterals(sql, vars.dialect), "tables", len(within))
 	}
 
-	h.coverage.QueueGap(ctx, h.cursor.at, capture.CauseStatementLogged, within...)
+	h.coverage.QueueGap(ctx, capture.CauseStatementLogged, within...)
 	return nil
 }
 

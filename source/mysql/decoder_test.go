@@ -53,8 +53,9 @@ func decoderAt(kind binlog.Kind) *decoder {
 func decoderWithState(kind binlog.Kind, memory source.PipelineState, skips bool) *decoder {
 	log := slog.New(slog.DiscardHandler)
 	captured := capture.NewState(nil, skips, log)
-	coverage := captured.NewTracker(memory, readableTables{}, "", &capture.Listing{})
-	return newDecoder(server.Info{Flavour: MySQL}, &cursor{at: binlog.Position{Kind: kind}, log: log}, nil, captured, coverage)
+	cur := &cursor{at: binlog.Position{Kind: kind}, log: log}
+	coverage := captured.NewTracker(memory, readableTables{}, &cur.at, &capture.Listing{})
+	return newDecoder(server.Info{Flavour: MySQL}, cur, nil, captured, coverage)
 }
 
 // stateCapturing returns the state of a pipeline that has always captured the tables.

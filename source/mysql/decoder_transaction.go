@@ -208,7 +208,7 @@ func (dec *decoder) discardOpenTransaction(ctx context.Context, b *source.Batch)
 		dec.prepared.drop(dec.tx.xid)
 	}
 
-	dec.queueGap(ctx, capture.CauseRollback, dec.tx.handleRollback(b))
+	dec.coverage.QueueGap(ctx, capture.CauseRollback, dec.tx.handleRollback(b)...)
 	*dec.tx = transaction{}
 	dec.tables.clearTableIDs()
 }

@@ -243,7 +243,7 @@ func (dec *decoder) finishPreparedXA(ctx context.Context, b *source.Batch, e *ev
 	branch, known := dec.prepared.byXID[xid]
 	if !known {
 		if commits {
-			dec.queueGap(ctx, capture.CauseMissedXA+": "+xid, dec.coverage.CapturedTables())
+			dec.coverage.QueueGap(ctx, capture.CauseMissedXA+": "+xid, dec.coverage.CapturedTables()...)
 		}
 		return dec.endTransaction(e)
 	}
@@ -267,7 +267,7 @@ func (dec *decoder) finishPreparedXA(ctx context.Context, b *source.Batch, e *ev
 // errBatchFull, the next call continues with the event that did not fit.
 func (dec *decoder) replayXAEvents(ctx context.Context, b *source.Batch, branch *xaBranch) error {
 	if branch.tooLarge != nil {
-		return dec.coverage.SkipUnreadableEvent(ctx, dec.cursor.at, branch.tooLarge, slices.Sorted(maps.Keys(branch.tables))...)
+		return dec.coverage.SkipUnreadableEvent(ctx, branch.tooLarge, slices.Sorted(maps.Keys(branch.tables))...)
 	}
 
 	for len(branch.events) > 0 {

@@ -42,7 +42,7 @@ type monitor struct {
 	problems *serverProblems
 
 	clock source.Clock
-	marks markHistory
+	marks *markHistory
 
 	listing atomic.Pointer[capture.Listing] // the latest listing; nil once the stream has taken it
 	listed  chan struct{}                   // signaled after each listing

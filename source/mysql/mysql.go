@@ -108,7 +108,7 @@ func New(cfg Config, o Options) (*Source, error) {
 	return &Source{
 		dialer:   d,
 		dumps:    dumps,
-		resumer:  resume.NewResumer(resume.NewChooser(d, dumps), captured, o.Logger),
+		resumer:  resume.NewResumer(d, dumps, captured, o.Logger),
 		queries:  query.NewDatabase(d, o.Selector),
 		captured: captured,
 		selector: o.Selector,

@@ -57,14 +57,14 @@ func (s *Source) open(ctx context.Context, checkpoint binlog.Position, memory so
 	// executed transactions without logging them. Report it as new, so that the pipeline stores it.
 	st.cursor.moved = from.At.Encode() != checkpoint.Encode()
 
-	err = st.coverage.SyncWithConfigRules(ctx, from.At)
+	err = st.coverage.SyncWithConfigRules(ctx)
 	st.catalog.Close()
 	if err != nil {
 		d.Close()
 		return nil, err
 	}
 
-	tables := slices.DeleteFunc(listed.Tables, st.coverage.WillSkipTable)
+	tables := slices.DeleteFunc(listed.Tables, st.coverage.ReserveTopicOrSkip)
 	s.tables.Store(&tables)
 	s.streamServer.Store(new(s.dialer.Pin(c)))
 	s.resumer.ForgetLoss()

@@ -30,6 +30,7 @@ type stream struct {
 	dump       *dump.Dump
 	cursor     *cursor
 	decoder    *decoder
+	marks      *markHistory    // which the monitor keeps current
 	catalog    *catalog.Client // shared with the decoder
 	semiSync   *semiSync
 	monitor    *monitor
@@ -54,10 +55,10 @@ var _ interface {
 func (s *Source) newStream(from *resume.Start, d *dump.Dump, memory source.PipelineState, listed *capture.Listing) *stream {
 	pinned := s.dialer.Pin(from.Session)
 	client := &catalog.Client{Server: pinned}
-	coverage := s.captured.NewTracker(memory, client, from.At.Encode(), listed)
-	acked := newSemiSync(from.Role.SemiSync)
-
 	cur := &cursor{at: from.At.Clone(), log: s.log}
+	coverage := s.captured.NewTracker(memory, client, &cur.at, listed)
+	acked := newSemiSync(from.Role.SemiSync)
+	marks := &markHistory{earlier: from.Origin.Mark}
 
 	return &stream{
 		dialer:    s.dialer,
@@ -70,6 +71,7 @@ func (s *Source) newStream(from *resume.Start, d *dump.Dump, memory source.Pipel
 		coverage:  coverage,
 		catalog:   client,
 		semiSync:  acked,
+		marks:     marks,
 		monitor: &monitor{
 			dialer:   s.dialer,
 			server:   pinned,
@@ -77,6 +79,7 @@ func (s *Source) newStream(from *resume.Start, d *dump.Dump, memory source.Pipel
 			log:      s.log,
 			dump:     d,
 			semiSync: acked,
+			marks:    marks,
 			problems: &s.problems,
 			listed:   make(chan struct{}, 1),
 		},
@@ -240,7 +243,7 @@ func (s *stream) addUnloggedGTIDsToPosition(ctx context.Context) {
 
 	s.monitor.purged.CompareAndSwap(gone, nil)
 	if s.cursor.addPurgedGTIDs(gone.set) && !gone.appliesUnlogged {
-		s.coverage.QueueGap(ctx, s.cursor.at, capture.CauseUnlogged, s.coverage.CapturedTables()...)
+		s.coverage.QueueGap(ctx, capture.CauseUnlogged, s.coverage.CapturedTables()...)
 	}
 }
 
@@ -266,7 +269,7 @@ func (s *stream) syncWithServerTableList(ctx context.Context) error {
 		}
 	}
 
-	return s.coverage.CaptureNewlyVisibleTables(ctx, l, s.cursor.at)
+	return s.coverage.CaptureNewlyVisibleTables(ctx, l)
 }
 
 // readEvents processes events until the queue is empty or the batch is full. If the dump has ended,

@@ -17,8 +17,7 @@ func (s *stream) rememberStart(from *resume.Start, end binlog.Position) {
 	s.published = resume.Published{End: end.Encode()}
 	s.readAhead.Set(s.published)
 
-	s.monitor.marks.earlier = from.Origin.Mark
-	s.monitor.marks.record(member.MarkIfNeeded(), time.Now())
+	s.marks.record(member.MarkIfNeeded(), time.Now())
 
 	if member.On && binlog.SavedOrigin(s.memory).Server != s.serverID {
 		s.saveOrigin(binlog.TransactionEnd{File: binlog.UnreadFile, Offset: binlog.FirstOffset})
@@ -28,7 +27,7 @@ func (s *stream) rememberStart(from *resume.Start, end binlog.Position) {
 func (s *stream) saveOrigin(e binlog.TransactionEnd) {
 	if e.File != "" {
 		read := binlog.FilePosition{Server: s.serverID, File: e.File, Offset: uint32(min(e.Offset, math.MaxUint32))}
-		binlog.Origin{FilePosition: read, Mark: s.monitor.marks.minutesAgo()}.Save(s.memory)
+		binlog.Origin{FilePosition: read, Mark: s.marks.minutesAgo()}.Save(s.memory)
 	}
 }
 

@@ -185,7 +185,7 @@ func (t *tableCache) resolveTableMap(ctx context.Context, e *events.Event) (*tab
 
 	rekeyed := false
 	if former := t.published[name]; former != nil && !slices.Equal(former.PrimaryKey, d.table.PrimaryKey) {
-		if rekeyed, err = t.didNewUniqueKeyAlterMessages(ctx, name, former.PrimaryKey); err != nil {
+		if rekeyed, err = t.adoptUniqueKey(ctx, name, former.PrimaryKey); err != nil {
 			return nil, err
 		}
 	}

@@ -57,7 +57,7 @@ func (h *statementHandler) requestBackfillIfMisdecoded(ctx context.Context, tabl
 	g, ok := h.guesses[table]
 	delete(h.guesses, table)
 	if ok && h.cursor.isCurrentEventBefore(&g.asOf) {
-		h.coverage.QueueGap(ctx, h.cursor.at, capture.CauseMisread, table)
+		h.coverage.QueueGap(ctx, capture.CauseMisread, table)
 	}
 }
 

@@ -19,33 +19,32 @@ func containsAny(columns, others []string) bool {
 	})
 }
 
-// didNewPrimaryKeyAlterMessages reports whether the table's Kafka messages contain different
-// columns now that its primary key was replaced. It returns true if the table is missing from the
-// catalog. It records the new key for the next comparison.
+// adoptPrimaryKey records a table's key after its primary key was replaced, and reports whether the
+// table's Kafka messages now contain different columns. It returns true if the table is missing
+// from the catalog.
 //
 // reusedNames lists the column names that now refer to a different column, as after dropping a
 // column and adding one of the same name. A key with such a column counts as a new key.
-func (t *tableCache) didNewPrimaryKeyAlterMessages(ctx context.Context, name string, formerKey, reusedNames []string) (bool, error) {
+func (t *tableCache) adoptPrimaryKey(ctx context.Context, name string, formerKey, reusedNames []string) (bool, error) {
 	info, err := t.catalog.Describe(ctx, name)
 	if err != nil || info == nil {
 		return true, err
 	}
-	return t.didNewKeyAlterMessages(info, name, formerKey, reusedNames), nil
+	return t.adoptKey(info, name, formerKey, reusedNames), nil
 }
 
-// didNewUniqueKeyAlterMessages reports whether different columns now identify a table's rows in
-// Kafka messages. It is called when the names of the key columns change, but no statement replaced
-// the primary key. If the table has a primary key, a column was merely renamed, and the result is
-// false. If the table has none, a different unique index may now serve as the key.
-func (t *tableCache) didNewUniqueKeyAlterMessages(ctx context.Context, name string, formerKey []string) (bool, error) {
+// adoptUniqueKey is adoptPrimaryKey for when the names of the key columns change, but no statement
+// replaced the primary key. If the table has a primary key, a column was merely renamed, and the
+// result is false. If the table has none, a different unique index may now serve as the key.
+func (t *tableCache) adoptUniqueKey(ctx context.Context, name string, formerKey []string) (bool, error) {
 	info, err := t.catalog.Describe(ctx, name)
 	if err != nil || info == nil || !info.Substitute {
 		return false, err
 	}
-	return t.didNewKeyAlterMessages(info, name, formerKey, nil), nil
+	return t.adoptKey(info, name, formerKey, nil), nil
 }
 
-func (t *tableCache) didNewKeyAlterMessages(info *rows.TableInfo, name string, formerKey, reusedNames []string) bool {
+func (t *tableCache) adoptKey(info *rows.TableInfo, name string, formerKey, reusedNames []string) bool {
 	delete(t.published, name)
 	if d, err := t.buildDefinitionFromCatalog(info, name); err == nil {
 		t.published[name] = d.table

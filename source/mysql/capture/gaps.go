@@ -8,7 +8,6 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
-	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 )
 
 // gapFlushInterval is the minimum time between two writes of queued gaps (records of missed
@@ -18,8 +17,8 @@ const gapFlushInterval = time.Second
 // QueueGap queues a gap (a record of missed changes) for each table, because the current event
 // changed rows that were not published. The checkpoint stays before the event until
 // FlushQueuedGaps has stored the gaps.
-func (c *Tracker) QueueGap(ctx context.Context, at binlog.Position, cause string, tables ...string) {
-	noticed := at.Encode()
+func (c *Tracker) QueueGap(ctx context.Context, cause string, tables ...string) {
+	noticed := c.at.Encode()
 	for _, table := range tables {
 		g := source.Gap{Table: table, To: noticed, Cause: cause}
 		if c.pendingGaps[table].Cause != cause {
@@ -73,8 +72,8 @@ func (c *Tracker) FlushQueuedGaps(ctx context.Context, streamEnded bool) (bool, 
 // SkipUnreadableEvent skips an event that cannot be decoded, and records the changes of the
 // affected tables as missed. It returns decodeErr instead if skipping is disabled (Options.Skips),
 // or if the database user may not read one of the tables, which a backfill would have to do.
-func (c *Tracker) SkipUnreadableEvent(ctx context.Context, at binlog.Position, decodeErr error, tables ...string) error {
-	published := slices.DeleteFunc(slices.Clone(tables), func(table string) bool { return source.IsCapturedOnlyForStores(c.state.Selector, table) })
+func (c *Tracker) SkipUnreadableEvent(ctx context.Context, decodeErr error, tables ...string) error {
+	published := slices.DeleteFunc(slices.Clone(tables), func(table string) bool { return source.IsCapturedOnlyForStores(c.selector, table) })
 	if !c.state.SkipUnreadable && (len(published) > 0 || len(tables) == 0) {
 		return decodeErr
 	}
@@ -95,7 +94,7 @@ func (c *Tracker) SkipUnreadableEvent(ctx context.Context, at binlog.Position, d
 	}
 
 	_, fault := kafkasync.FaultOf(decodeErr)
-	c.QueueGap(ctx, at, fault.What, tables...)
+	c.QueueGap(ctx, fault.What, tables...)
 	return nil
 }
 

@@ -8,13 +8,12 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/source"
-	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 )
 
 // OnTableCreated starts capturing a table at its CREATE TABLE, so that no changes are missed. The
 // table must be known to be new: either the `proven` argument is true, or an earlier table of that
 // name was dropped. Otherwise capture starts later, and the earlier changes are recorded as missed.
-func (c *Tracker) OnTableCreated(ctx context.Context, table string, at binlog.Position, proven bool) error {
+func (c *Tracker) OnTableCreated(ctx context.Context, table string, proven bool) error {
 	delete(c.state.originalNames, table) // the entry belonged to an earlier table of this name
 
 	known, _ := c.stored.storedEntryForTable(table)
@@ -23,7 +22,7 @@ func (c *Tracker) OnTableCreated(ctx context.Context, table string, at binlog.Po
 	}
 
 	delete(c.notStoredYet, table)
-	return c.storeTablesAsCaptured(ctx, []string{table}, []string{table}, at.Encode(), source.CauseRecreated)
+	return c.storeTablesAsCaptured(ctx, []string{table}, []string{table}, c.at.Encode(), source.CauseRecreated)
 }
 
 // OriginalTableNames returns each table's original name, under which it was first captured.
@@ -31,7 +30,7 @@ func (c *Tracker) OnTableCreated(ctx context.Context, table string, at binlog.Po
 func (c *Tracker) OriginalTableNames(tables []string) []string {
 	first := make([]string, len(tables))
 	for i, table := range tables {
-		if known, ok := c.stored.storedEntryForTable(table); ok && known.Until == "" && ReserveTopicForTable(c.state.Selector, table) == nil {
+		if known, ok := c.stored.storedEntryForTable(table); ok && known.Until == "" && ReserveTopicForTable(c.selector, table) == nil {
 			first[i] = cmp.Or(c.state.originalNames[table], table)
 		}
 	}
@@ -43,16 +42,16 @@ func (c *Tracker) OriginalTableNames(tables []string) []string {
 // under the new name, so they are recorded as missed changes. The table is skipped if its Kafka
 // topic belongs to another table. originalName is the name under which the table was first
 // captured, or "".
-func (c *Tracker) CaptureTableUnderNewName(ctx context.Context, table, originalName string, at binlog.Position) error {
+func (c *Tracker) CaptureTableUnderNewName(ctx context.Context, table, originalName string) error {
 	delete(c.notStoredYet, table)
 
 	var err error
 	if c.stored.isStoredAsCaptured(table) {
 		// The rename replaced a table whose rows consumers still hold, so a backfill is needed even
 		// if the new table is empty.
-		err = c.storeTablesAsCaptured(ctx, []string{table}, nil, at.Encode(), causeRenamed)
+		err = c.storeTablesAsCaptured(ctx, []string{table}, nil, c.at.Encode(), causeRenamed)
 	} else {
-		err = c.storeNewTablesAsCaptured(ctx, []string{table}, at.Encode(), causeRenamed)
+		err = c.storeNewTablesAsCaptured(ctx, []string{table}, c.at.Encode(), causeRenamed)
 	}
 	if err != nil {
 		return err
@@ -63,8 +62,8 @@ func (c *Tracker) CaptureTableUnderNewName(ctx context.Context, table, originalN
 		c.state.originalNames[table] = originalName
 	}
 
-	if err := ReserveTopicForTable(c.state.Selector, table); err != nil {
-		return c.StopPublishingTable(ctx, table, at, err)
+	if err := ReserveTopicForTable(c.selector, table); err != nil {
+		return c.StopPublishingTable(ctx, table, err)
 	}
 	return nil
 }
@@ -73,8 +72,8 @@ func (c *Tracker) CaptureTableUnderNewName(ctx context.Context, table, originalN
 // taken its old name. For example, an application moves shop.orders to archive.orders, and creates
 // a new shop.orders. If both tables map to the same topic, the new table gets the topic, and the
 // archived table is no longer published.
-func (c *Tracker) TakeTopicFromRenamedTable(ctx context.Context, table string, at binlog.Position) error {
-	topics, ok := c.state.Selector.(topicClaimer)
+func (c *Tracker) TakeTopicFromRenamedTable(ctx context.Context, table string) error {
+	topics, ok := c.selector.(topicClaimer)
 	for now, was := range c.state.originalNames {
 		if !ok || was != table {
 			continue
@@ -88,7 +87,7 @@ func (c *Tracker) TakeTopicFromRenamedTable(ctx context.Context, table string, a
 		topics.ReleaseTopic(now)
 		taken := topics.ClaimTopic(table) != nil // by a third table
 		if err := topics.ClaimTopic(now); err != nil && !taken {
-			return c.StopPublishingTable(ctx, now, at, err)
+			return c.StopPublishingTable(ctx, now, err)
 		}
 	}
 
@@ -109,7 +108,7 @@ func (d *RemovedTables) Has(table string) bool {
 // MarkTablesAsDropped marks tables as dropped in the stored list of captured tables. The entries
 // are kept for a day. If a table of the same name is created later, the entry shows that consumers
 // may still hold rows of the dropped table.
-func (c *Tracker) MarkTablesAsDropped(ctx context.Context, gone RemovedTables, at binlog.Position) error {
+func (c *Tracker) MarkTablesAsDropped(ctx context.Context, gone RemovedTables) error {
 	if gone.Schema == "" && len(gone.Tables) == 0 {
 		return nil
 	}
@@ -127,7 +126,7 @@ func (c *Tracker) MarkTablesAsDropped(ctx context.Context, gone RemovedTables, a
 		}
 		delete(c.notStoredYet, table)
 		if published {
-			covered = append(withoutTables(covered, table), newCapturedTableEntry(table, at.Encode()))
+			covered = append(withoutTables(covered, table), newCapturedTableEntry(table, c.at.Encode()))
 		}
 	}
 
@@ -138,11 +137,11 @@ func (c *Tracker) MarkTablesAsDropped(ctx context.Context, gone RemovedTables, a
 		}
 
 		changed = true
-		c.state.log.InfoContext(ctx, "a captured table was dropped or renamed", "table", covered[i].Table)
-		if topics, ok := c.state.Selector.(topicClaimer); ok {
+		c.log.InfoContext(ctx, "a captured table was dropped or renamed", "table", covered[i].Table)
+		if topics, ok := c.selector.(topicClaimer); ok {
 			topics.ReleaseTopic(covered[i].Table)
 		}
-		covered[i] = covered[i].WithTableDropped(time.Now(), at.Encode())
+		covered[i] = covered[i].WithTableDropped(time.Now(), c.at.Encode())
 	}
 
 	if !changed {

@@ -44,8 +44,8 @@ func ReserveTopicForTable(s source.Selector, table string) error {
 // SyncWithConfigRules applies the table rules of the config file to the stored list of captured
 // tables, before the binlog is read. It stops capturing the tables that no rule matches any more.
 // It assigns each remaining table its Kafka topic, so that no two tables publish to the same topic.
-func (c *Tracker) SyncWithConfigRules(ctx context.Context, at binlog.Position) error {
-	if err := c.stopCapturingUnconfiguredTables(ctx, at); err != nil {
+func (c *Tracker) SyncWithConfigRules(ctx context.Context) error {
+	if err := c.stopCapturingUnconfiguredTables(ctx); err != nil {
 		return err
 	}
 
@@ -57,21 +57,21 @@ func (c *Tracker) SyncWithConfigRules(ctx context.Context, at binlog.Position) e
 	// An operator may have removed the table from that list with `kafkasync table forget`.
 	c.state.forgetSkipped(func(table string) bool { return !out[table] })
 
-	if err := c.reserveTopicsForAllTables(ctx, at); err != nil {
+	if err := c.reserveTopicsForAllTables(ctx); err != nil {
 		return err
 	}
-	return c.UpdateTablesIfCaughtUp(ctx, at)
+	return c.UpdateTablesIfCaughtUp(ctx, *c.at)
 }
 
-// WillSkipTable reports whether a table's changes will not be published. Either the table is
-// already skipped as unpublishable, or another table owns its Kafka topic.
-func (c *Tracker) WillSkipTable(table string) bool {
-	return ReserveTopicForTable(c.state.Selector, table) != nil || c.stored.isTableSkipped(table)
+// ReserveTopicOrSkip reserves a table's Kafka topic, and returns true if the table's changes will
+// not be published: another table owns the topic, or the table is already skipped as unpublishable.
+func (c *Tracker) ReserveTopicOrSkip(table string) bool {
+	return ReserveTopicForTable(c.selector, table) != nil || c.stored.isTableSkipped(table)
 }
 
 // StopPublishingTable stops publishing a table at a position, so that it does not block the other
 // tables. Its changes are missed until resumePublishingTable, which records them as a gap.
-func (c *Tracker) StopPublishingTable(ctx context.Context, table string, at binlog.Position, why error) error {
+func (c *Tracker) StopPublishingTable(ctx context.Context, table string, why error) error {
 	c.state.SkipTable(ctx, table, why)
 
 	if !c.stored.isStoredAsCaptured(table) {
@@ -86,7 +86,7 @@ func (c *Tracker) StopPublishingTable(ctx context.Context, table string, at binl
 		return nil
 	}
 
-	covered[i].Until = at.Encode()
+	covered[i].Until = c.at.Encode()
 	return c.stored.saveTablesAndGaps(ctx, covered, nil)
 }
 
@@ -110,7 +110,7 @@ func (c *Tracker) resumePublishingTable(ctx context.Context, table string, at bi
 	}
 
 	covered[i] = newCapturedTableEntry(table, at.Encode())
-	c.state.log.InfoContext(ctx, "publishing has resumed for a table that was previously skipped", "table", table)
+	c.log.InfoContext(ctx, "publishing has resumed for a table that was previously skipped", "table", table)
 	return c.stored.saveTablesAndLogGaps(ctx, covered, gaps)
 }
 
@@ -128,7 +128,7 @@ func isRereadingEventsBefore(stoppedAt source.Position, current binlog.Position)
 // tables for which changed returns true.
 func (c *Tracker) ResumeFixedTables(ctx context.Context, at binlog.Position, changed func(table string) bool) error {
 	for _, known := range c.stored.entries() {
-		if !c.stored.isTableSkipped(known.Table) || !c.state.Selector.Captures(known.Table) || !changed(known.Table) {
+		if !c.stored.isTableSkipped(known.Table) || !c.selector.Captures(known.Table) || !changed(known.Table) {
 			continue
 		}
 
@@ -151,14 +151,14 @@ func (c *Tracker) ResumeFixedTables(ctx context.Context, at binlog.Position, cha
 // reserveTopicsForAllTables reserves a Kafka topic for each captured table, in the order in which
 // the tables were stored. So if two tables would share a topic, it is always the later one that is
 // skipped.
-func (c *Tracker) reserveTopicsForAllTables(ctx context.Context, at binlog.Position) error {
+func (c *Tracker) reserveTopicsForAllTables(ctx context.Context) error {
 	for _, known := range c.stored.entries() {
-		if known.Until != "" || !c.state.Selector.Captures(known.Table) {
+		if known.Until != "" || !c.selector.Captures(known.Table) {
 			continue
 		}
 
-		if err := ReserveTopicForTable(c.state.Selector, known.Table); err != nil {
-			if err := c.StopPublishingTable(ctx, known.Table, at, err); err != nil {
+		if err := ReserveTopicForTable(c.selector, known.Table); err != nil {
+			if err := c.StopPublishingTable(ctx, known.Table, err); err != nil {
 				return err
 			}
 		}
@@ -171,8 +171,8 @@ func (c *Tracker) reserveTopicsForAllTables(ctx context.Context, at binlog.Posit
 // selects. A table that a rule explicitly excludes is removed from the stored list of captured
 // tables. A table that matches no rule stays in the list, marked as interrupted. If the user
 // restores the table's rule, that entry shows which changes were missed.
-func (c *Tracker) stopCapturingUnconfiguredTables(ctx context.Context, at binlog.Position) error {
-	rules, ok := c.state.Selector.(findings.Rules)
+func (c *Tracker) stopCapturingUnconfiguredTables(ctx context.Context) error {
+	rules, ok := c.selector.(findings.Rules)
 	if !ok {
 		return nil
 	}
@@ -184,7 +184,7 @@ func (c *Tracker) stopCapturingUnconfiguredTables(ctx context.Context, at binlog
 		schema, _ := source.SplitName(known.Table)
 
 		switch {
-		case isDropped(*known), c.state.Selector.Captures(known.Table):
+		case isDropped(*known), c.selector.Captures(known.Table):
 		case rules.AnyRuleMatches(known.Table), slices.Contains(catalog.SystemSchemas(), schema):
 			known.Table = ""
 		default:
@@ -193,10 +193,10 @@ func (c *Tracker) stopCapturingUnconfiguredTables(ctx context.Context, at binlog
 				Fix:  "restore the table's rule; or, if you removed the rule on purpose, run kafkasync table forget",
 			}
 			if c.state.setReason(known.Table, why) {
-				c.state.log.WarnContext(ctx, "a captured table is no longer published", "table", known.Table, "err", why)
+				c.log.WarnContext(ctx, "a captured table is no longer published", "table", known.Table, "err", why)
 			}
 			if known.Until == "" {
-				known.Until = at.Encode()
+				known.Until = c.at.Encode()
 			}
 		}
 	}

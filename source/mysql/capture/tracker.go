@@ -7,6 +7,7 @@ package capture
 
 import (
 	"context"
+	"log/slog"
 	"maps"
 	"slices"
 	"time"
@@ -43,9 +44,12 @@ type rowProber interface {
 // the binlog position at which capture began. If the stream read the table's CREATE TABLE, capture
 // began at that statement. Otherwise it began at the stream's start position.
 type Tracker struct {
-	state   *State
-	stored  *storedList
-	catalog rowProber
+	at       *binlog.Position // the stream's: the end of the last complete transaction
+	selector source.Selector
+	log      *slog.Logger
+	state    *State
+	stored   *storedList
+	catalog  rowProber
 	// CheckPublishable returns an UnpublishableError if the table, as it is defined now, cannot be
 	// published, for example because it has no key.
 	CheckPublishable func(ctx context.Context, table string) error
@@ -73,14 +77,18 @@ type Tracker struct {
 	lastFlush   time.Time             // when pendingGaps was last stored
 }
 
-// NewTracker returns the tracker of captured tables for a stream. l lists the tables that exist on
-// the server. The tracker notes which of them are not stored as captured yet.
-func (s *State) NewTracker(memory source.PipelineState, client rowProber, from source.Position, l *Listing) *Tracker {
+// NewTracker returns the tracker of captured tables for a stream, which keeps its position in at.
+// l lists the tables that exist on the server. The tracker notes which of them are not stored as
+// captured yet.
+func (s *State) NewTracker(memory source.PipelineState, client rowProber, at *binlog.Position, l *Listing) *Tracker {
 	c := &Tracker{
+		selector:           s.Selector,
+		log:                s.log,
 		state:              s,
 		stored:             &storedList{memory: memory, state: s},
 		catalog:            client,
-		from:               from,
+		at:                 at,
+		from:               at.Encode(),
 		notStoredYet:       map[string]bool{},
 		binlogEndAtListing: l.End,
 		listed:             slices.Clone(l.Tables),
@@ -120,15 +128,15 @@ func (c *Tracker) DependsOnTopicOf(table string, named []string, frees bool) boo
 
 // StartOrResumeCapturingTable is called when the binlog has rows of a publishable table. It stores
 // the table as captured if it is new, and resumes publishing it if it was skipped.
-func (c *Tracker) StartOrResumeCapturingTable(ctx context.Context, table string, at binlog.Position) error {
+func (c *Tracker) StartOrResumeCapturingTable(ctx context.Context, table string) error {
 	known, _ := c.stored.storedEntryForTable(table)
 	switch {
 	case c.isWaitingToBeCaptured(table):
 		c.notStoredYet[table] = true
 		return nil
 	case c.stored.isStoredAsCaptured(table):
-		return c.resumePublishingTable(ctx, table, at)
-	case isDropped(known) && isRereadingEventsBefore(known.Until, at):
+		return c.resumePublishingTable(ctx, table, *c.at)
+	case isDropped(known) && isRereadingEventsBefore(known.Until, *c.at):
 		return nil
 	}
 
@@ -169,19 +177,19 @@ func (c *Tracker) UpdateTablesIfCaughtUp(ctx context.Context, at binlog.Position
 
 // IsSkippedTableNewlyVisible reports whether a skipped (unpublishable) table is new in the listing
 // l, compared with the previous listing. That happens, for example, when the database user is
-// granted access to the table. The function also saves l for the next comparison.
+// granted access to the table.
 func (c *Tracker) IsSkippedTableNewlyVisible(l *Listing) bool {
-	before := c.listed
-	c.listed = l.Tables
 	return slices.ContainsFunc(c.stored.entries(), func(known source.Coverage) bool {
-		return known.Until != "" && !isDropped(known) && slices.Contains(l.Tables, known.Table) && !slices.Contains(before, known.Table)
+		return known.Until != "" && !isDropped(known) && slices.Contains(l.Tables, known.Table) && !slices.Contains(c.listed, known.Table)
 	})
 }
 
 // CaptureNewlyVisibleTables looks for new tables in l, a fresh list of the server's tables. Polling
 // is needed because the binlog does not show which tables a GRANT has made visible. A new table is
 // added to the stored list of captured tables once the stream reaches l.end.
-func (c *Tracker) CaptureNewlyVisibleTables(ctx context.Context, l *Listing, at binlog.Position) error {
+func (c *Tracker) CaptureNewlyVisibleTables(ctx context.Context, l *Listing) error {
+	c.listed = l.Tables
+
 	// Stop waiting for transactions that were rolled back, because they never reach the binlog.
 	// binlogEndAtListing includes the transactions that were in progress (gtid_owned) when the
 	// tables were listed earlier. If l.end lacks such a transaction, it was rolled back.
@@ -207,7 +215,7 @@ func (c *Tracker) CaptureNewlyVisibleTables(ctx context.Context, l *Listing, at 
 
 	c.binlogEndAtListing = l.End
 	c.CaughtUp = false
-	return c.UpdateTablesIfCaughtUp(ctx, at)
+	return c.UpdateTablesIfCaughtUp(ctx, *c.at)
 }
 
 // storeNewTablesAsCaptured adds tables to the stored list of captured tables. The tables must never
@@ -252,7 +260,7 @@ func (c *Tracker) storeTablesAsCaptured(ctx context.Context, tables, emptyTables
 // RequestBackfillForNewPrimaryKey requests a backfill of a table whose row ids changed, by queueing
 // a gap (missed changes). It does nothing for a table that is known to be empty at this position.
 // It also does nothing for a skipped (unpublishable) table, which already has a gap.
-func (c *Tracker) RequestBackfillForNewPrimaryKey(ctx context.Context, table string, at binlog.Position) error {
+func (c *Tracker) RequestBackfillForNewPrimaryKey(ctx context.Context, table string) error {
 	if !c.stored.isStoredAsCaptured(table) || c.stored.isTableSkipped(table) {
 		return nil
 	}
@@ -263,7 +271,7 @@ func (c *Tracker) RequestBackfillForNewPrimaryKey(ctx context.Context, table str
 		}
 	}
 
-	c.QueueGap(ctx, at, causeRekeyed, table)
+	c.QueueGap(ctx, causeRekeyed, table)
 	return nil
 }
 

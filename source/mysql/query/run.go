@@ -21,8 +21,8 @@ import (
 
 // prepareInSchema prepares a statement in the schema of the table.
 func (s *documentStatement) prepareInSchema(ctx context.Context, sql string) (stmt *client.Stmt, err error) {
-	conn := s.c.session.Conn
-	err = s.c.session.RunOrCloseOnCancel(ctx, func() error {
+	conn := s.session.Conn
+	err = s.session.RunOrCloseOnCancel(ctx, func() error {
 		if err := conn.UseDB(s.schema); err != nil { // no round trip if the schema is unchanged
 			return err
 		}
@@ -82,7 +82,7 @@ func (s *documentStatement) Run(ctx context.Context, keys []documents.Key, _ []s
 
 	asked := newKeyIndex(keys)
 	var unusable error
-	err = s.c.session.RunOrCloseOnCancel(ctx, func() error {
+	err = s.session.RunOrCloseOnCancel(ctx, func() error {
 		err := s.execute(stmt, func(row []source.Value) {
 			if unusable == nil {
 				unusable = s.emitRowIfKeyRequested(row, asked, found)
@@ -103,7 +103,7 @@ func (s *documentStatement) Run(ctx context.Context, keys []documents.Key, _ []s
 // expression's type at execution can differ from the type that was reported for the prepared
 // statement.
 func (s *documentStatement) execute(stmt *client.Stmt, each func([]source.Value)) error {
-	conn := s.c.session.Conn
+	conn := s.session.Conn
 	packet := &s.c.packet
 
 	if err := server.SendExecute(conn, stmt); err != nil {
@@ -127,7 +127,7 @@ func (s *documentStatement) execute(stmt *client.Stmt, each func([]source.Value)
 // readColumns reads the column definitions at the start of a result set. It fails if they no longer
 // match the query's columns.
 func (s *documentStatement) readColumns() (*rows.SelectRowDecoder, error) {
-	conn := s.c.session.Conn
+	conn := s.session.Conn
 	packet := &s.c.packet
 
 	if err := packet.ReadPacket(conn); err != nil {
@@ -189,7 +189,7 @@ func (s *documentStatement) emitRowIfKeyRequested(row []source.Value, asked *key
 	for i := range s.fields {
 		f := &s.fields[i]
 		f.Value = row[i]
-		if f.As == source.JSON && f.Value.Kind != source.Null && s.c.session.MariaDB && !json.Valid(f.Value.Bytes) {
+		if f.As == source.JSON && f.Value.Kind != source.Null && s.session.MariaDB && !json.Valid(f.Value.Bytes) {
 			// MariaDB accepts text as JSON that other parsers reject.
 			return &documents.RowError{Err: fmt.Errorf("column %s does not contain valid JSON", f.Name)}
 		}

@@ -22,13 +22,14 @@ import (
 // the keys as literals, because the optimizer chooses indexes by value, and a cached statement
 // would not notice a new column.
 type documentStatement struct {
-	c      *documentConn
-	spec   source.Query
-	schema string // default schema of the query's tables
-	text   documents.QueryTemplate
-	query  string     // as the user wrote it
-	key    []string   // columns of the message key
-	types  []wireType // types of the key columns in the table
+	c       *documentConn
+	session *server.Session // of c
+	spec    source.Query
+	schema  string // default schema of the query's tables
+	text    documents.QueryTemplate
+	query   string     // as the user wrote it
+	key     []string   // columns of the message key
+	types   []wireType // types of the key columns in the table
 
 	columns    []mysql.Field // of the query
 	keyIndexes []int         // indexes of the key columns in columns
@@ -56,7 +57,7 @@ func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*d
 		return nil, err
 	}
 
-	s := &documentStatement{c: c, spec: q, schema: t.Schema, tableVersion: version}
+	s := &documentStatement{c: c, session: c.session, spec: q, schema: t.Schema, tableVersion: version}
 	if s.key, err = c.keys.WantedColumns(q.Table, t.ColumnNames(), t.Key()); err != nil {
 		return nil, catalog.InvalidRuleFault(q.Table, err)
 	}
@@ -155,7 +156,7 @@ func (s *documentStatement) detectJSONAndDecimalColumns(ctx context.Context) err
 			field.As = source.JSON
 		case f.Type == mysql.MYSQL_TYPE_NEWDECIMAL:
 			field.As = source.Decimal
-		case s.c.session.MariaDB && wireTypeOf(f) == sentText && f.Type != mysql.MYSQL_TYPE_STRING:
+		case s.session.MariaDB && wireTypeOf(f) == sentText && f.Type != mysql.MYSQL_TYPE_STRING:
 			texts = append(texts, i)
 			questions = append(questions, "CHAR_LENGTH(JSON_ARRAY(COALESCE(q."+server.QuoteName(field.Name)+", JSON_COMPACT('1')))) = 3")
 		}
@@ -168,7 +169,7 @@ func (s *documentStatement) detectJSONAndDecimalColumns(ctx context.Context) err
 
 	// Use a NULL key: with a real key, the server would read the row while planning the query.
 	none := "(NULL" + strings.Repeat(", NULL", len(s.key)-1) + ")"
-	rows, err := s.c.session.QueryStrings(ctx, "checking which columns contain JSON",
+	rows, err := s.session.QueryStrings(ctx, "checking which columns contain JSON",
 		"SELECT "+strings.Join(questions, ", ")+" FROM (SELECT 1) one LEFT JOIN (SELECT * FROM ("+s.text.SubstituteIDs(none)+") q LIMIT 0) q ON FALSE")
 	if err != nil {
 		return err
@@ -193,7 +194,7 @@ func (s *documentStatement) sqlForKeys(keys []documents.Key) (string, error) {
 	// Given a single key, MySQL treats the row as a constant and evaluates some subqueries wrongly:
 	// GROUP_CONCAT with ORDER BY returns "" for NULL. Repeating the key forces a range scan
 	// instead.
-	single := len(keys) == 1 && !s.c.session.MariaDB
+	single := len(keys) == 1 && !s.session.MariaDB
 	if single {
 		keys = []documents.Key{keys[0], keys[0]}
 	}

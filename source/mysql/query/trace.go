@@ -233,7 +233,7 @@ func affectedDocumentKeysSQL(page trace.Page) string {
 // FindAffectedDocumentKeys implements trace.Conn. It finds the documents that are affected by the
 // changed rows in page, and returns one page of their keys.
 func (c *documentConn) FindAffectedDocumentKeys(ctx context.Context, page trace.Page) (keys [][]source.Value, last string, err error) {
-	s := &documentStatement{c: c}
+	s := &documentStatement{c: c, session: c.session}
 	s.schema, _ = source.SplitName(page.Table)
 
 	stmt, err := s.prepareInSchema(ctx, affectedDocumentKeysSQL(page))

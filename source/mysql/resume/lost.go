@@ -94,7 +94,7 @@ func (r *Resumer) RecoverFromLogLoss(ctx context.Context, earlier source.Positio
 		return "", err
 	}
 
-	if err := r.servers.dumps.VerifyReadable(ctx, c, end); source.IsLostLog(err) {
+	if err := r.dumps.VerifyReadable(ctx, c, end); source.IsLostLog(err) {
 		return "", faults.NewRetryableFault("the server cannot read its current binlog file", "run FLUSH BINARY LOGS; on the server to start a new binlog file")
 	} else if err != nil {
 		return "", err

@@ -17,6 +17,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 	"github.com/kafkasync/kafkasync/source/mysql/capture"
+	"github.com/kafkasync/kafkasync/source/mysql/dump"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
@@ -26,6 +27,8 @@ type Resumer struct {
 	CatchUp   CatchUpTimer
 	ReadAhead source.ReadAhead[Published]
 
+	dialer   *server.Dialer
+	dumps    *dump.Dumper
 	servers  *Chooser
 	captured *capture.State
 	log      *slog.Logger
@@ -34,8 +37,15 @@ type Resumer struct {
 }
 
 // NewResumer returns a resumer that records missed changes in captured.
-func NewResumer(servers *Chooser, captured *capture.State, log *slog.Logger) *Resumer {
-	return &Resumer{CatchUp: CatchUpTimer{Limit: CatchUpTimeout}, servers: servers, captured: captured, log: log}
+func NewResumer(d *server.Dialer, dumps *dump.Dumper, captured *capture.State, log *slog.Logger) *Resumer {
+	return &Resumer{
+		CatchUp:  CatchUpTimer{Limit: CatchUpTimeout},
+		dialer:   d,
+		dumps:    dumps,
+		servers:  NewChooser(d, dumps),
+		captured: captured,
+		log:      log,
+	}
 }
 
 // Start is where a stream resumes.
@@ -84,7 +94,7 @@ func (r *Resumer) ForgetLoss() { r.lostAt = "" }
 
 // ConnectIfRetained connects to a server that still has the binlog after a position.
 func (r *Resumer) ConnectIfRetained(ctx context.Context, at binlog.Position) (*server.Session, error) {
-	if r.servers.dialer.MariaDB { // MariaDB reveals a purge only to a dump request
+	if r.dialer.MariaDB { // MariaDB reveals a purge only to a dump request
 		_, err := r.servers.ServerForSeek(ctx, at)
 		if err := r.CatchUp.asRetryableIfCatchingUp(err); err != nil {
 			return nil, err
