@@ -19,9 +19,7 @@ func (s *Statement) AffectedTables() []string {
 
 // alterKeepsRowsAndColumns reports whether all clauses of an ALTER TABLE are known to keep the
 // table's rows and columns. It consumes no tokens.
-func (p *parser) alterKeepsRowsAndColumns() bool {
-	ahead := &parser{rest: p.rest}
-
+func alterKeepsRowsAndColumns(ahead parser) bool {
 	if ahead.accept("WAIT") {
 		ahead.skipTokenOrParenGroup() // the timeout
 	}

@@ -163,9 +163,9 @@ func (p *parser) parseAlter() Statement {
 	s := Statement{
 		Verb:      Alter,
 		Altered:   name,
-		Redefined: p.tableNameIfColumnsChange(name),
-		Reindexed: p.tableNameIfIndexesChange(name),
-		Harmless:  !ignores && p.alterKeepsRowsAndColumns(),
+		Redefined: tableNameIfColumnsChange(*p, name),
+		Reindexed: tableNameIfIndexesChange(*p, name),
+		Harmless:  !ignores && alterKeepsRowsAndColumns(*p),
 	}
 	if ignores { // rows that violate the new definition are dropped
 		s.Discard = []string{name}
@@ -217,8 +217,7 @@ func (p *parser) parseAlter() Statement {
 			}
 			if to, ok := p.parseTableName(); ok {
 				s.Verb = Rename
-				s.Old = []string{name}
-				s.Tables = []string{to}
+				s.Old, s.Tables = []string{name}, []string{to}
 			}
 
 		default:
@@ -235,8 +234,8 @@ func (p *parser) parseAlter() Statement {
 // tableNameIfColumnsChange returns its argument if the rest of an ALTER TABLE changes how rows are
 // decoded, and "" otherwise. Decoding depends on the columns, their order, types and charsets, and
 // the primary key.
-func (p *parser) tableNameIfColumnsChange(table string) string {
-	for ahead := (&parser{rest: p.rest}); len(ahead.rest) > 0; {
+func tableNameIfColumnsChange(ahead parser, table string) string {
+	for len(ahead.rest) > 0 {
 		switch {
 		case ahead.accept("DROP", "PRIMARY"):
 		case ahead.accept("MODIFY"), ahead.accept("CHANGE"), ahead.accept("RENAME", "COLUMN"), ahead.accept("CONVERT", "TO"),
@@ -252,8 +251,8 @@ func (p *parser) tableNameIfColumnsChange(table string) string {
 
 // tableNameIfIndexesChange returns its argument if the rest of an ALTER TABLE may change the unique
 // indexes or the nullability of their columns, and "" otherwise.
-func (p *parser) tableNameIfIndexesChange(table string) string {
-	for ahead := (&parser{rest: p.rest}); len(ahead.rest) > 0; {
+func tableNameIfIndexesChange(ahead parser, table string) string {
+	for len(ahead.rest) > 0 {
 		switch {
 		case ahead.accept("DROP", "PRIMARY"), ahead.accept("DROP", "INDEX"), ahead.accept("DROP", "KEY"), ahead.accept("DROP", "CONSTRAINT"),
 			ahead.accept("MODIFY"), ahead.accept("CHANGE"), ahead.accept("UNIQUE"):

@@ -79,7 +79,7 @@ func (p *parser) parseUpdateTargets(e *Edit) {
 		names := p.parseDottedName()
 		owners := used
 		if len(names) > 1 && len(used) > 1 {
-			if owner, ok := p.resolveTableRef(used, names[:len(names)-1]); ok {
+			if owner, ok := resolveTableRef(used, names[:len(names)-1]); ok {
 				owners = []tableRef{owner}
 			}
 		}
@@ -124,7 +124,7 @@ func (p *parser) parseDeleteTargets(e *Edit) {
 	}
 
 	for _, name := range names {
-		owner, ok := p.resolveTableRef(used, name)
+		owner, ok := resolveTableRef(used, name)
 		if !ok {
 			owner.table = source.FullName(p.schema, name[0])
 			if len(name) > 1 {
@@ -147,7 +147,7 @@ func (p *parser) parseDottedName() (parts []string) {
 }
 
 // resolveTableRef finds the table reference for an alias or a table name, which may be qualified.
-func (p *parser) resolveTableRef(used []tableRef, name []string) (tableRef, bool) {
+func resolveTableRef(used []tableRef, name []string) (tableRef, bool) {
 	for _, u := range used {
 		_, table := source.SplitName(u.table)
 		switch {

@@ -66,10 +66,10 @@ type Statement struct {
 
 // Parse parses a statement. schema is the default database for unqualified names.
 func Parse(sql, schema string, d Dialect) Statement {
-	if plain := strings.ToUpper(strings.TrimSpace(sql[:min(len(sql), 16)])); plain == "BEGIN" || plain == "COMMIT" {
-		if plain == "BEGIN" { // by far the most frequent statement
-			return Statement{Verb: Begin}
-		}
+	switch strings.ToUpper(strings.TrimSpace(sql[:min(len(sql), 16)])) {
+	case "BEGIN": // by far the most frequent statement
+		return Statement{Verb: Begin}
+	case "COMMIT":
 		return Statement{Verb: Commit}
 	}
 

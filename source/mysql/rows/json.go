@@ -65,7 +65,8 @@ var errJSON = errors.New("the document is damaged")
 
 // consumeByteBudget fails if more bytes are consumed than the document has.
 func (d *jsonPrinter) consumeByteBudget(n int) error {
-	if d.budget -= n; d.budget < 0 {
+	d.budget -= n
+	if d.budget < 0 {
 		return errJSON
 	}
 	return nil
@@ -133,7 +134,7 @@ func (d *jsonPrinter) printScalar(kind byte, data []byte) error {
 	case jsonUint16, jsonUint32, jsonUint64:
 		d.bytes = strconv.AppendUint(d.bytes, n, 10)
 	case jsonDouble:
-		d.printDouble(math.Float64frombits(n))
+		d.bytes = appendJSONDouble(d.bytes, math.Float64frombits(n))
 	default:
 		return fmt.Errorf("the document has a value of the unknown type %d", kind)
 	}

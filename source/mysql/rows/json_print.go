@@ -9,10 +9,10 @@ import (
 	"github.com/go-mysql-org/go-mysql/mysql"
 )
 
-// printDouble prints a number so that it cannot be mistaken for an integer (MySQL source, my_gcvt),
+// appendJSONDouble appends a number so that it cannot be mistaken for an integer (MySQL source, my_gcvt),
 // using the shortest digits that round-trip. It uses scientific notation if the exponent is below
 // -15, or if the number is whole and the exponent is at least 15.
-func (d *jsonPrinter) printDouble(f float64) {
+func appendJSONDouble(dst []byte, f float64) []byte {
 	const farthest = 15
 	var buf [32]byte
 	digits, power, _ := bytes.Cut(strconv.AppendFloat(buf[:0], f, 'e', -1, 64), []byte("e"))
@@ -20,15 +20,15 @@ func (d *jsonPrinter) printDouble(f float64) {
 
 	whole := f == math.Trunc(f)
 	if f == 0 || exponent >= -farthest && (exponent < farthest || !whole) {
-		d.bytes = strconv.AppendFloat(d.bytes, f, 'f', -1, 64)
+		dst = strconv.AppendFloat(dst, f, 'f', -1, 64)
 		if whole {
-			d.bytes = append(d.bytes, ".0"...)
+			dst = append(dst, ".0"...)
 		}
-		return
+		return dst
 	}
 
-	d.bytes = append(append(d.bytes, digits...), 'e')
-	d.bytes = strconv.AppendInt(d.bytes, int64(exponent), 10)
+	dst = append(append(dst, digits...), 'e')
+	return strconv.AppendInt(dst, int64(exponent), 10)
 }
 
 // printOpaque prints a value of a non-JSON MySQL type.
