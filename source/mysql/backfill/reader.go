@@ -324,7 +324,7 @@ func (r *Reader) FindReadableTables(ctx context.Context, tables []string) map[st
 		return nil
 	}
 
-	r.Session.Prefetch(ctx, tables, func(schema, table string) []string { return catalog.LoadSQL(r.Session, schema, table) })
+	r.Session.Prefetch(ctx, tables, func(table string) []string { return catalog.LoadSQL(r.Session, table) })
 	pages := map[string][]string{}
 	readable := map[string]bool{}
 	for _, table := range tables {
@@ -333,7 +333,7 @@ func (r *Reader) FindReadableTables(ctx context.Context, tables []string) map[st
 		}
 	}
 
-	r.Session.Prefetch(ctx, tables, func(schema, table string) []string { return pages[source.FullName(schema, table)] })
+	r.Session.Prefetch(ctx, tables, func(table string) []string { return pages[table] })
 	for table, sql := range pages {
 		_, err := r.Session.QueryStrings(ctx, "reading "+table, sql[0])
 		readable[table] = err == nil

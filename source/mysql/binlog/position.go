@@ -160,11 +160,8 @@ func (o FilePosition) compare(other FilePosition) (int, error) {
 	}
 
 	base, number, err := SplitFileName(o.File)
-	if err != nil {
-		return 0, err
-	}
-	otherBase, otherNumber, err := SplitFileName(other.File)
-	if err != nil {
+	otherBase, otherNumber, otherErr := SplitFileName(other.File)
+	if err := cmp.Or(err, otherErr); err != nil {
 		return 0, err
 	}
 

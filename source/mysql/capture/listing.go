@@ -2,7 +2,6 @@ package capture
 
 import (
 	"context"
-	"fmt"
 	"strings"
 
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
@@ -49,19 +48,15 @@ func List(ctx context.Context, c *server.Session, selector source.Selector) (*Li
 }
 
 // queryOwnedGTIDs returns gtid_owned as a set.
-func queryOwnedGTIDs(ctx context.Context, c *server.Session) (gtid.Set, error) {
+func queryOwnedGTIDs(ctx context.Context, c *server.Session) (set gtid.Set, err error) {
 	ids, err := c.QueryCommittingGTIDs(ctx)
 	if err != nil {
-		return gtid.Set{}, err
+		return set, err
 	}
 
 	for i, id := range ids {
 		ids[i], _, _ = strings.Cut(id, "#")
 	}
-	set, err := gtid.ParseSet(strings.Join(ids, ","))
-	if err != nil {
-		return gtid.Set{}, fmt.Errorf("reading gtid_owned: %w", err)
-	}
-
-	return set, nil
+	set, err = gtid.ParseSet(strings.Join(ids, ","))
+	return set, server.Classify(err, "reading gtid_owned")
 }

@@ -87,7 +87,7 @@ func (q *Client) DescribeWithBinlogEnd(ctx context.Context, table string) (*rows
 // catalog: the implicit row_start and row_end of a system-versioned table, and a hash column for
 // each unique index on values that are too long for a B-tree.
 func addHiddenColumns(ctx context.Context, c *server.Session, table string, info *rows.TableInfo) error {
-	where := Where(source.SplitName(table))
+	where := Where(table)
 	found, err := c.QueryStrings(ctx, "querying the hidden columns of "+table, "SELECT TABLE_TYPE, "+
 		"(SELECT COUNT(DISTINCT INDEX_NAME) FROM information_schema.STATISTICS"+where+" AND INDEX_TYPE = 'HASH' AND ENGINE <> 'MEMORY') FROM information_schema.TABLES"+where)
 	if err != nil || len(found) == 0 {
@@ -109,8 +109,8 @@ func addHiddenColumns(ctx context.Context, c *server.Session, table string, info
 }
 
 // DescribeSQL returns the statements that describe runs for a table with a primary key.
-func DescribeSQL(schema, table string) []string {
-	where := Where(schema, table)
+func DescribeSQL(table string) []string {
+	where := Where(table)
 	engine := "IF(INDEX_TYPE = 'HASH', (SELECT ENGINE FROM information_schema.TABLES" + where + "), '')"
 
 	return []string{columnsSQL(where), indexesSQL(where+uniqueIndexes, "FALSE", engine)}
@@ -120,7 +120,7 @@ func DescribeSQL(schema, table string) []string {
 // decoding its rows needs. Both are nil if the table does not exist.
 func Describe(ctx context.Context, c *server.Session, table string) (*Table, *rows.TableInfo, error) {
 	t := named(source.SplitName(table))
-	sql := DescribeSQL(t.Schema, t.Name)
+	sql := DescribeSQL(table)
 
 	if err := t.load(ctx, c, sql[0], t.addColumn); err != nil || len(t.Columns) == 0 {
 		return nil, nil, err
@@ -221,13 +221,13 @@ func (q *Client) probeTablesForRows(ctx context.Context, tables []string, limit 
 	limited, cancel := context.WithTimeout(ctx, server.QueryTimeout)
 	defer cancel()
 
-	probe := func(schema, name string) []string {
-		return []string{fmt.Sprintf("SELECT 1 FROM %s LIMIT %d", server.QuoteTable(schema, name), limit)}
+	probe := func(table string) []string {
+		return []string{fmt.Sprintf("SELECT 1 FROM %s LIMIT %d", server.QuoteTable(source.SplitName(table)), limit)}
 	}
 	c.Prefetch(limited, tables, probe)
 
 	for _, table := range tables {
-		rows, err := c.QueryStrings(limited, operation, probe(source.SplitName(table))[0])
+		rows, err := c.QueryStrings(limited, operation, probe(table)[0])
 		switch {
 		case errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil:
 			return nil
@@ -263,7 +263,7 @@ func (q *Client) DescribeSideEffects(ctx context.Context, selector source.Select
 		+ (SELECT COUNT(*) FROM information_schema.SCHEMA_PRIVILEGES WHERE GRANTEE = %[3]s AND PRIVILEGE_TYPE = 'TRIGGER' AND %[1]s LIKE TABLE_SCHEMA)
 		+ (SELECT COUNT(*) FROM information_schema.TABLE_PRIVILEGES WHERE GRANTEE = %[3]s AND PRIVILEGE_TYPE = 'TRIGGER' AND TABLE_SCHEMA = %[1]s AND TABLE_NAME = %[2]s)
 		FROM information_schema.TABLES`,
-		in, is, `CONCAT('''', SUBSTRING_INDEX(CURRENT_USER(), '@', 1), '''@''', SUBSTRING_INDEX(CURRENT_USER(), '@', -1), '''')`)+Where(schema, name))
+		in, is, `CONCAT('''', SUBSTRING_INDEX(CURRENT_USER(), '@', 1), '''@''', SUBSTRING_INDEX(CURRENT_USER(), '@', -1), '''')`)+Where(table))
 	if err != nil {
 		return "", err
 	}

@@ -100,7 +100,7 @@ func (t *Table) addIndexColumn(row []string) {
 
 // LoadIndexes loads every index that can find rows by value, unique or not. Key is then meaningless.
 func (t *Table) LoadIndexes(ctx context.Context, c *server.Session) error {
-	where := Where(t.Schema, t.Name) + " AND INDEX_TYPE IN ('BTREE', 'HASH') ORDER BY INDEX_NAME, SEQ_IN_INDEX"
+	where := Where(t.FullName) + " AND INDEX_TYPE IN ('BTREE', 'HASH') ORDER BY INDEX_NAME, SEQ_IN_INDEX"
 	return t.load(ctx, c, indexesSQL(where, "FALSE", "''"), t.addIndexColumn)
 }
 

@@ -53,8 +53,8 @@ func List(ctx context.Context, c *server.Session, selector source.Selector) (all
 		return nil, nil, err
 	}
 
-	c.Prefetch(ctx, FullNames(captured), func(schema, name string) []string {
-		return []string{"SHOW CREATE TABLE " + server.QuoteTable(schema, name)}
+	c.Prefetch(ctx, FullNames(captured), func(table string) []string {
+		return []string{"SHOW CREATE TABLE " + byName[table].QuotedName}
 	})
 	for _, t := range captured {
 		if err := cmp.Or(t.moveKeyToFront(ctx, c), t.LoadCascades(ctx, c)); err != nil {

@@ -195,29 +195,29 @@ func (t *Table) load(ctx context.Context, c *server.Session, sql string, add fun
 
 // find runs a tablesSQL query for one table, and loads the table's columns. It returns nil if there
 // is no such table.
-func find(ctx context.Context, c *server.Session, schema, name, sql string) (*Table, error) {
-	found, err := c.QueryStrings(ctx, "reading the definition of "+source.FullName(schema, name), sql)
+func find(ctx context.Context, c *server.Session, table, sql string) (*Table, error) {
+	found, err := c.QueryStrings(ctx, "reading the definition of "+table, sql)
 	if err != nil || len(found) == 0 {
 		return nil, err
 	}
 
 	t := newTable(found[0])
-	return t, t.load(ctx, c, columnsSQL(Where(schema, name)), t.addColumn)
+	return t, t.load(ctx, c, columnsSQL(Where(table)), t.addColumn)
 }
 
 // Find returns a table or a view with its kind, engine and columns, or nil if the user sees none.
-func Find(ctx context.Context, c *server.Session, schema, name string) (*Table, error) {
-	return find(ctx, c, schema, name, tablesSQL(Where(schema, name), "0", "0"))
+func Find(ctx context.Context, c *server.Session, table string) (*Table, error) {
+	return find(ctx, c, table, tablesSQL(Where(table), "0", "0"))
 }
 
 // LoadSQL returns the statements of Load, for prefetching.
-func LoadSQL(c *server.Session, schema, name string) []string {
+func LoadSQL(c *server.Session, table string) []string {
 	invisible := "IS_VISIBLE = 'NO'"
 	if c.MariaDB {
 		invisible = "IGNORED = 'YES'"
 	}
 
-	where := Where(schema, name)
+	where := Where(table)
 	return []string{
 		tablesSQL(where+" AND TABLE_TYPE IN ('BASE TABLE', 'SYSTEM VERSIONED')", "COALESCE(TABLE_ROWS, -1)", "0"),
 		columnsSQL(where),
@@ -228,14 +228,14 @@ func LoadSQL(c *server.Session, schema, name string) []string {
 // Load returns a base table with what reading its rows needs: its size, columns and unique indexes.
 // It fails if the user sees no such table.
 func Load(ctx context.Context, c *server.Session, table string) (*Table, error) {
-	schema, name := source.SplitName(table)
-	sql := LoadSQL(c, schema, name)
+	sql := LoadSQL(c, table)
 
-	t, err := find(ctx, c, schema, name, sql[0])
+	t, err := find(ctx, c, table, sql[0])
 	if err != nil {
 		return nil, err
 	}
 	if t == nil || len(t.Columns) == 0 {
+		schema, name := source.SplitName(table)
 		return nil, faults.SQLFix(server.GrantSelectSQL(schema, name, c.Server.User), " -- if the table exists").
 			ToRetryableFault(fmt.Sprintf("there is no table %s, or user %s has no privileges on it", table, c.Server.Login))
 	}
@@ -246,9 +246,10 @@ func Load(ctx context.Context, c *server.Session, table string) (*Table, error) 
 // Where returns the WHERE clause that selects a table in information_schema.
 // Comparisons there are case-insensitive, but two table names may differ only in case, so the
 // clause adds a binary comparison.
-func Where(schema, table string) string {
+func Where(table string) string {
+	schema, name := source.SplitName(table)
 	return fmt.Sprintf(" WHERE TABLE_SCHEMA = %[1]s AND TABLE_NAME = %[2]s AND CAST(TABLE_SCHEMA AS BINARY) = CAST(%[1]s AS BINARY) AND CAST(TABLE_NAME AS BINARY) = CAST(%[2]s AS BINARY)",
-		server.QuoteText(schema), server.QuoteText(table))
+		server.QuoteText(schema), server.QuoteText(name))
 }
 
 // InvalidRuleFault returns the fault for a rule in the config file that does not fit its
@@ -256,7 +257,7 @@ func Where(schema, table string) string {
 func InvalidRuleFault(table string, err error) error {
 	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: "the rows of " + table + " cannot be read", Err: err, Fix: "correct the rule for " + table}
 	if known, ok := errors.AsType[*kafkasync.Fault](err); ok && known.Fix != "" {
-		fault.What = fault.What + ": " + known.What
+		fault.What += ": " + known.What
 		fault.Err = known.Err
 		fault.Fix = known.Fix
 	}

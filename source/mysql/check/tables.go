@@ -323,8 +323,8 @@ func (c *tableChecker) checkRowImages() {
 			}
 		}
 
-		lost := slices.DeleteFunc(slices.Clone(lacks), func(name string) bool { return !slices.Contains(key, name) })
-		unknown := slices.DeleteFunc(slices.Clone(lacks), func(name string) bool { return !slices.Contains(touches, name) })
+		lost := common(lacks, key)
+		unknown := common(lacks, touches)
 		if len(unknown) > 0 {
 			c.ErrorWithSQLFixf("M05", "when a row is updated or deleted, kafkasync cannot identify its related rows, "+
 				"and resends all rows of the related tables instead",
@@ -372,7 +372,7 @@ func (c *tableChecker) warnOfMissingOldValues(t *catalog.Table, omitted []string
 		return omitted
 	}
 
-	compared := slices.DeleteFunc(rules.ColumnsNeedingOldValue(t.FullName), func(name string) bool { return !slices.Contains(omitted, name) })
+	compared := common(rules.ColumnsNeedingOldValue(t.FullName), omitted)
 	if len(compared) > 0 {
 		c.WarnWithSQLFixf("M05", "each update that writes the column resends the related rows (touches: in the rule), even if the value is unchanged. "+
 			"The column may also be missing from the payload", fix,
@@ -381,4 +381,9 @@ func (c *tableChecker) warnOfMissingOldValues(t *catalog.Table, omitted []string
 	}
 
 	return slices.DeleteFunc(omitted, func(name string) bool { return slices.Contains(compared, name) })
+}
+
+// common returns those of the names that are also in others.
+func common(names, others []string) []string {
+	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !slices.Contains(others, name) })
 }

@@ -50,10 +50,10 @@ func (s *Dumper) VerifyReadable(ctx context.Context, c *server.Session, at binlo
 }
 
 // FileCreatedAt returns when a binlog file was created, according to its first event.
-func (s *Dumper) FileCreatedAt(ctx context.Context, from *server.Session, file string) (time.Time, error) {
+func (s *Dumper) FileCreatedAt(ctx context.Context, from *server.Session, file string) (at time.Time, err error) {
 	d, err := s.Start(ctx, from, binlog.Position{Kind: binlog.KindFile, File: binlog.FilePosition{File: file, Offset: binlog.FirstOffset}})
 	if err != nil {
-		return time.Time{}, err
+		return at, err
 	}
 	defer d.Close()
 
@@ -61,7 +61,7 @@ func (s *Dumper) FileCreatedAt(ctx context.Context, from *server.Session, file s
 		e, ok, err := d.Queue.Pop()
 		switch {
 		case err != nil:
-			return time.Time{}, d.Classify(err)
+			return at, d.Classify(err)
 		case ok && e.Header.EventType == replication.FORMAT_DESCRIPTION_EVENT:
 			return e.Time(), nil
 		case ok:
@@ -71,7 +71,7 @@ func (s *Dumper) FileCreatedAt(ctx context.Context, from *server.Session, file s
 		select {
 		case <-d.Queue.Filled:
 		case <-ctx.Done():
-			return time.Time{}, context.Cause(ctx)
+			return at, context.Cause(ctx)
 		}
 	}
 }

@@ -153,37 +153,37 @@ func (c *documentConn) sampleKeys(ctx context.Context, table string, limit int) 
 
 // LatestCommit returns the end of the binlog. It fails if the server receives no changes, because
 // reaching that end would then prove nothing.
-func (db *Database) LatestCommit(ctx context.Context, checkpoint source.Position, streamServer func() *server.Pinned) (binlog.Position, error) {
+func (db *Database) LatestCommit(ctx context.Context, checkpoint source.Position, streamServer func() *server.Pinned) (end binlog.Position, err error) {
 	// After a failover, connectForDocuments skips the old primary, whose binlog ends too early.
 	conn, err := db.connectForDocuments(ctx, checkpoint)
 	if err != nil {
-		return binlog.Position{}, err
+		return end, err
 	}
 	c := conn.session
 	defer c.Close()
 
 	r, err := db.dialer.QueryRoleAmongHosts(ctx, c)
 	if err != nil {
-		return binlog.Position{}, err
+		return end, err
 	}
 
 	if err := db.dialer.RequireChanges(c.Server.Host, r); err != nil && len(db.dialer.Hosts) > 1 {
-		return binlog.Position{}, redial.OtherServer(err) // the pipeline is about to leave this server
+		return end, redial.OtherServer(err) // the pipeline is about to leave this server
 	} else if err != nil {
-		return binlog.Position{}, err
+		return end, err
 	}
 
 	if from := streamServer(); r.Galera.On && from != nil && from.Server.Identity != c.Server.Identity {
 		// Each member of a Galera cluster has GTIDs that the others never get.
 		if c, err = from.Connect(ctx); err != nil {
-			return binlog.Position{}, redial.OtherServer(err)
+			return end, redial.OtherServer(err)
 		}
 		defer c.Close()
 	}
 
 	if r.Galera.On {
 		if err := c.Exec(ctx, "waiting for the commits of other members", "SET "+causalReads); err != nil {
-			return binlog.Position{}, err
+			return end, err
 		}
 	}
 

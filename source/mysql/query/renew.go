@@ -8,14 +8,13 @@ import (
 
 	"github.com/go-mysql-org/go-mysql/mysql"
 
-	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/documents"
 	"github.com/kafkasync/kafkasync/source/mysql/catalog"
 )
 
 // tableVersion returns a text that changes with a table's columns and unique indexes.
 func (c *documentConn) tableVersion(ctx context.Context, table string) (string, error) {
-	where := catalog.Where(source.SplitName(table))
+	where := catalog.Where(table)
 	rows, err := c.session.QueryStrings(ctx, "reading the definition of "+table,
 		"SELECT HEX(COLUMN_NAME), HEX(COLUMN_TYPE), HEX(EXTRA), HEX(IS_NULLABLE) FROM information_schema.COLUMNS"+where+
 			" UNION ALL SELECT HEX(COLUMN_NAME), HEX(INDEX_NAME), HEX(SEQ_IN_INDEX), HEX(SUB_PART) FROM information_schema.STATISTICS"+where+" AND NON_UNIQUE = 0")

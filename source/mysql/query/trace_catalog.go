@@ -60,7 +60,7 @@ func (c *traceCatalog) Relation(ctx context.Context, path []string) (*trace.Rela
 		name = strings.ToLower(name)
 	}
 
-	t, err := catalog.Find(ctx, c.session, schema, name)
+	t, err := catalog.Find(ctx, c.session, source.FullName(schema, name))
 	if err != nil || t == nil {
 		return nil, err
 	}
@@ -70,7 +70,7 @@ func (c *traceCatalog) Relation(ctx context.Context, path []string) (*trace.Rela
 	case slices.Contains(catalog.SystemSchemas(), schema):
 		r.Unlogged = "a system table"
 	case t.Kind == "VIEW":
-		err := c.loadViewDefinition(ctx, r, catalog.Where(schema, name))
+		err := c.loadViewDefinition(ctx, r)
 		if r.View == "" {
 			r.Unlogged = fmt.Sprintf("a view whose definition is hidden (to show it: GRANT SHOW VIEW ON %s TO %s)", r.SQL, c.session.Server.User)
 		}
@@ -137,8 +137,8 @@ var shownView = regexp.MustCompile(`(?s)^CREATE .*? VIEW ` + shownName + `(?:\.`
 // introducers such as _binary. So a view with string literals is read again with SHOW CREATE VIEW,
 // which keeps both. Its table names are unambiguous too: it omits only the session's default
 // database.
-func (c *traceCatalog) loadViewDefinition(ctx context.Context, r *trace.Relation, where string) error {
-	rows, err := c.session.QueryStrings(ctx, tracing, "SELECT VIEW_DEFINITION FROM information_schema.VIEWS"+where)
+func (c *traceCatalog) loadViewDefinition(ctx context.Context, r *trace.Relation) error {
+	rows, err := c.session.QueryStrings(ctx, tracing, "SELECT VIEW_DEFINITION FROM information_schema.VIEWS"+catalog.Where(r.Name))
 	if err != nil || len(rows) == 0 {
 		return err
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 	"github.com/kafkasync/kafkasync/source/mysql/dump"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
@@ -165,10 +166,9 @@ func supersedes(ctx context.Context, c, other *server.Session) (bool, error) {
 // splitBrainFault returns the fault for two writable servers that each have transactions that the
 // other lacks, so that the current primary cannot be determined.
 func (s *Chooser) splitBrainFault(one, other string) error {
-	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: fmt.Sprintf("the servers at %s and %s both accept writes, and each has transactions that the other lacks", one, other),
-		Fix: fmt.Sprintf("make the old primary read-only (SET GLOBAL read_only = ON), or remove it from source.%s.url", s.dialer.Flavour),
-	}
+	return faults.NewRetryableFault(
+		fmt.Sprintf("the servers at %s and %s both accept writes, and each has transactions that the other lacks", one, other),
+		fmt.Sprintf("make the old primary read-only (SET GLOBAL read_only = ON), or remove it from source.%s.url", s.dialer.Flavour))
 }
 
 // CatchUpTimeout is how long to wait for a server that lacks transactions that the pipeline has
@@ -233,8 +233,7 @@ func (p *CatchUpTimer) asRetryableIfCatchingUp(err error) error {
 		return err
 	}
 
-	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: fmt.Sprintf("the server at %s does not yet have all transactions that the pipeline has read", behind.Host),
-		Fix: "no action is needed if the server is still applying the transactions: reading resumes as soon as the server has them",
-	}
+	return faults.NewRetryableFault(
+		fmt.Sprintf("the server at %s does not yet have all transactions that the pipeline has read", behind.Host),
+		"no action is needed if the server is still applying the transactions: reading resumes as soon as the server has them")
 }

@@ -1,6 +1,7 @@
 package resume
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -47,12 +48,9 @@ func verifyResumeMySQL(ctx context.Context, c *server.Session, from binlog.Posit
 		return err
 	}
 
-	executed, err := gtid.ParseSet(rows[0][0])
-	if err != nil {
-		return fmt.Errorf("reading the binlog's GTID state: %w", err)
-	}
-	purged, err := gtid.ParseSet(rows[0][1])
-	if err != nil {
+	executed, executedErr := gtid.ParseSet(rows[0][0])
+	purged, purgedErr := gtid.ParseSet(rows[0][1])
+	if err := cmp.Or(executedErr, purgedErr); err != nil {
 		return fmt.Errorf("reading the binlog's GTID state: %w", err)
 	}
 

@@ -278,20 +278,20 @@ func ParseCheckpoint(d *server.Dialer, from source.Position) (binlog.Position, e
 }
 
 // ServerForSeek returns the server that can send the binlog after a position.
-func (s *Chooser) ServerForSeek(ctx context.Context, at binlog.Position) (server.Info, error) {
+func (s *Chooser) ServerForSeek(ctx context.Context, at binlog.Position) (on server.Info, err error) {
 	c, err := s.Connect(ctx, at)
 	if err != nil {
-		return server.Info{}, err
+		return on, err
 	}
 	defer c.Close()
 
 	r, err := c.QueryRole(ctx)
 	if err != nil {
-		return server.Info{}, err
+		return on, err
 	}
 
 	if at, err = adaptToMember(ctx, c, r.Galera, at); err != nil {
-		return server.Info{}, err
+		return on, err
 	}
 
 	return c.Server, s.dumps.VerifyReadable(ctx, c, at)

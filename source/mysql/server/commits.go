@@ -16,20 +16,21 @@ import (
 // CommitPollInterval is the pause between two questions about which transactions are committed.
 const CommitPollInterval = 100 * time.Millisecond
 
-func (c *Session) QueryLastCommittedPosition(ctx context.Context) (binlog.Committed, error) {
+// QueryLastCommittedPosition returns how far the server has committed, which may be before the end
+// of its binlog.
+func (c *Session) QueryLastCommittedPosition(ctx context.Context) (s binlog.Committed, err error) {
 	const operation = "checking which transactions the server has committed"
 
 	if !c.MariaDB {
-		set, err := QueryValue(ctx, c, operation, "SELECT @@global.gtid_executed", gtid.ParseSet)
-		return binlog.Committed{Set: set}, err
+		s.Set, err = QueryValue(ctx, c, operation, "SELECT @@global.gtid_executed", gtid.ParseSet)
+		return s, err
 	}
 
 	rows, err := c.QueryStrings(ctx, operation, "SHOW GLOBAL STATUS WHERE Variable_name IN ('Binlog_snapshot_file', 'Binlog_snapshot_position')")
 	if err != nil {
-		return binlog.Committed{}, err
+		return s, err
 	}
 
-	var s binlog.Committed
 	for _, row := range rows {
 		if row[0] == "Binlog_snapshot_file" {
 			_, s.File, err = binlog.SplitFileName(row[1])
@@ -37,7 +38,7 @@ func (c *Session) QueryLastCommittedPosition(ctx context.Context) (binlog.Commit
 			s.Offset, err = strconv.ParseUint(row[1], 10, 64)
 		}
 		if err != nil {
-			return binlog.Committed{}, fmt.Errorf("%s: %w", operation, err)
+			return s, fmt.Errorf("%s: %w", operation, err)
 		}
 	}
 
@@ -46,7 +47,7 @@ func (c *Session) QueryLastCommittedPosition(ctx context.Context) (binlog.Commit
 		// still waiting for a replica, and so are not committed. Query the end of the binlog, which
 		// blocks until they commit.
 		if _, err := c.BinlogEnd(ctx); err != nil {
-			return binlog.Committed{}, err
+			return s, err
 		}
 		c.binlogFile = s.File
 	}

@@ -6,8 +6,6 @@ import (
 	"strings"
 
 	"github.com/go-mysql-org/go-mysql/mysql"
-
-	"github.com/kafkasync/kafkasync/source"
 )
 
 // maxPrefetched is how many statements one request holds. They stay far below the smallest usual
@@ -23,14 +21,14 @@ type prefetchedResult struct {
 // Prefetch runs the statements of many tables in a few round trips. The next call of QueryStrings
 // for each statement then gets its result. If the server or a proxy cannot do this, QueryStrings
 // runs the statements as usual, and so also reports a broken connection.
-func (c *Session) Prefetch(ctx context.Context, tables []string, statements func(schema, table string) []string) {
+func (c *Session) Prefetch(ctx context.Context, tables []string, statements func(table string) []string) {
 	if len(tables) < 3 { // switching the option on and off costs as much
 		return
 	}
 
 	var pending []string
 	for _, name := range tables {
-		pending = append(pending, statements(source.SplitName(name))...)
+		pending = append(pending, statements(name)...)
 	}
 
 	defer context.AfterFunc(ctx, c.abort)()

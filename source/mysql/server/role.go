@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 )
 
@@ -50,7 +50,7 @@ func (r Role) NoChangesFault(host string) error {
 		return nil
 	}
 
-	return &kafkasync.Fault{Class: kafkasync.Wait, What: fmt.Sprintf("the server at %s receives no changes: %s", host, why), Fix: fix}
+	return faults.NewRetryableFault(fmt.Sprintf("the server at %s receives no changes: %s", host, why), fix)
 }
 
 // QueryRole asks the server for its role. A missing privilege is no error.
@@ -299,22 +299,22 @@ func (d *Dialer) QueryRoleAmongHosts(ctx context.Context, c *Session) (Role, err
 }
 
 // binlogEndOfGroupPrimary returns false unless host responds, and is a writable member of a group.
-func (d *Dialer) binlogEndOfGroupPrimary(ctx context.Context, host, group string) (binlog.Position, bool) {
+func (d *Dialer) binlogEndOfGroupPrimary(ctx context.Context, host, group string) (end binlog.Position, ok bool) {
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
 
 	c, err := d.ConnectTo(ctx, host)
 	if err != nil {
-		return binlog.Position{}, false
+		return end, false
 	}
 	defer c.Close()
 
 	rows, err := c.QueryStrings(ctx, "identifying the server's group", "SELECT @@global.group_replication_group_name")
 	if err != nil || c.Server.ReadOnly || rows[0][0] != group {
-		return binlog.Position{}, false
+		return end, false
 	}
 
-	end, err := c.CurrentPosition(ctx)
+	end, err = c.CurrentPosition(ctx)
 	return end, err == nil
 }
 
