@@ -163,9 +163,20 @@ func mayImport() map[string][]string {
 		"source/mysql/ddl":    {"internal/lib/slicesx", "source"},
 		"source/mysql/rows":   {"internal/lib/slicesx", "source", "source/mysql/ddl", gomysql, "golang.org/x/text"},
 
+		// The parts of the MySQL source.
+		"source/mysql/binlog":   {"internal/lib/gtid", "source"},
+		"source/mysql/server":   {".", "internal/lib/awsiam", "internal/lib/gtid", "internal/lib/human", "internal/lib/redial", "internal/lib/renewed", "internal/lib/slicesx", "source", "source/documents", "source/faults", "source/mysql/binlog", "source/peer", gomysql},
+		"source/mysql/dump":     {".", "internal/lib/redial", "source", "source/mysql/binlog", "source/mysql/events", "source/mysql/server", gomysql},
+		"source/mysql/catalog":  {".", "internal/lib/slicesx", "source", "source/faults", "source/mysql/binlog", "source/mysql/rows", "source/mysql/server", "source/sqltree", gomysql},
+		"source/mysql/backfill": {".", "internal/lib/redial", "internal/lib/slicesx", "internal/lib/wait", "source", "source/faults", "source/mysql/catalog", "source/mysql/ddl", "source/mysql/rows", "source/mysql/server", gomysql},
+		"source/mysql/query":    {".", "internal/lib/gtid", "internal/lib/redial", "internal/lib/slicesx", "source", "source/documents", "source/faults", "source/mysql/backfill", "source/mysql/binlog", "source/mysql/catalog", "source/mysql/rows", "source/mysql/server", "source/sqltree", "source/trace", gomysql},
+		"source/mysql/capture":  {".", "internal/lib/gtid", "source", "source/findings", "source/mysql/binlog", "source/mysql/catalog", "source/mysql/server"},
+		"source/mysql/resume":   {".", "internal/lib/gtid", "internal/lib/redial", "internal/lib/wait", "source", "source/faults", "source/mysql/binlog", "source/mysql/capture", "source/mysql/dump", "source/mysql/server"},
+		"source/mysql/check":    {".", "internal/lib/human", "source", "source/faults", "source/findings", "source/mysql/backfill", "source/mysql/binlog", "source/mysql/catalog", "source/mysql/dump", "source/mysql/resume", "source/mysql/server"},
+
 		// Adapters: one external system each. They never import each other.
 		"source/postgres": {".", "internal/lib/redial", "internal/lib/slicesx", "internal/lib/human", "internal/lib/awsiam", "source", "internal/lib/wait", "source/findings", "source/faults", "source/documents", "source/peer", "source/sqltree", "source/trace", "source/postgres/pgoutput", pgx, "github.com/jackc/pglogrepl", "internal/lib/renewed"},
-		"source/mysql":    {".", "internal/lib/redial", "internal/lib/slicesx", "internal/lib/human", "internal/lib/awsiam", "source", "internal/lib/wait", "source/findings", "source/faults", "source/documents", "source/peer", "source/sqltree", "source/trace", "source/mysql/events", "source/mysql/ddl", "source/mysql/rows", "internal/lib/gtid", "internal/lib/renewed", gomysql},
+		"source/mysql":    {".", "internal/lib/gtid", "internal/lib/redial", "internal/lib/slicesx", "internal/lib/wait", "source", "source/findings", "source/mysql/backfill", "source/mysql/binlog", "source/mysql/capture", "source/mysql/catalog", "source/mysql/check", "source/mysql/ddl", "source/mysql/dump", "source/mysql/events", "source/mysql/query", "source/mysql/resume", "source/mysql/rows", "source/mysql/server", gomysql},
 		"sink/kafka/wide": {".", "internal/lib/proxy", "internal/kafka/rdkafka", kafka, embedded},
 		"sink/kafka":      {".", "sink/kafka/wide", "internal/lib/slicesx", "internal/lib/human", "sink", "internal/kafka/rdkafka", "internal/lib/wait", kafka},
 		"raftstate":       {".", "internal/lib/redial", "source", "raftstate/state", "raftstate/internal/codec", "internal/lib/glob", "internal/lib/wait", raft, "go.etcd.io/bbolt"},

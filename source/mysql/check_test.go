@@ -22,7 +22,6 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql"
-	"github.com/kafkasync/kafkasync/source/mysql/check"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
@@ -45,10 +44,10 @@ type checkTarget struct {
 	user     string
 	cfg      mysql.Config
 	rules    rules
-	options  check.Options
+	options  mysql.CheckOptions
 }
 
-// rules is a Selector with the optional methods that check.Run uses.
+// rules is a Selector with the optional methods that Check uses.
 type rules struct {
 	payload map[string][]string // by table; nil: the primary key
 	key     map[string][]string
@@ -110,7 +109,7 @@ func (r rules) MissingNamedTables(tables []string) []string {
 	return slices.DeleteFunc(slices.Clone(r.match), func(m string) bool { return slices.Contains(tables, m) })
 }
 
-// newCheckTarget makes a checkTarget on a server, in which check.Run finds no problem.
+// newCheckTarget makes a checkTarget on a server, in which Check finds no problem.
 func newCheckTarget(t *testing.T, server *devstack.MySQL) *checkTarget {
 	t.Helper()
 	p := &checkTarget{server: server, database: devtest.DatabaseOnMySQL(t, server)}
@@ -129,7 +128,7 @@ func newCheckTarget(t *testing.T, server *devstack.MySQL) *checkTarget {
 	p.cfg = mysql.Config{
 		Flavour: server.Flavour(), URL: "mysql://" + p.user + "@" + server.Addr() + "/?tls=disabled", Password: "secret", ServerID: 1 << 30,
 	}
-	p.options = check.Options{Pipeline: "shop", Application: "kafkasync test/shop"}
+	p.options = mysql.CheckOptions{Pipeline: "shop", Application: "kafkasync test/shop"}
 	p.rules = rules{payload: map[string][]string{p.table("products"): nil}}
 	return p
 }
@@ -150,7 +149,7 @@ func (p *checkTarget) check(t testing.TB) []kafkasync.Finding {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	return check.Run(ctx, p.cfg, p.rules, p.options)
+	return mysql.Check(ctx, p.cfg, p.rules, p.options)
 }
 
 // problems returns the findings that are not ok.

@@ -15,7 +15,6 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql"
-	"github.com/kafkasync/kafkasync/source/mysql/check"
 )
 
 // newRouter returns the selector for a config file with these rules.
@@ -279,7 +278,7 @@ func TestCapture_AcceptsJoinTableWithoutPrimaryKey(t *testing.T) {
 		db.run(t, "INSERT INTO pairs VALUES (10, 1)", "DELETE FROM pairs")
 		p.wants(t, "pairs c product_id=1", "pairs d <- product_id=1")
 		p.wantOmitted(t, s, nil)
-		for _, f := range check.Run(t.Context(), db.config(), file, check.Options{Backfill: true}) {
+		for _, f := range mysql.Check(t.Context(), db.config(), file, mysql.CheckOptions{Backfill: true}) {
 			if f.Severity != kafkasync.SeverityOK && strings.Contains(f.What, "pairs") {
 				t.Errorf("got %+v, want no problem of the join table", f)
 			}

@@ -16,7 +16,6 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql"
-	"github.com/kafkasync/kafkasync/source/mysql/check"
 )
 
 // galeraPair is a Galera cluster of two members. The second keeps the quorum on its own.
@@ -187,6 +186,6 @@ func TestGalera_WithSharedGTIDsSwitchesDespiteLocalWrites(t *testing.T) {
 	}
 	g.second.run(t, "INSERT INTO t VALUES (51)")
 	g.second.reads(t, s, p.pos, p.memory).wants(t, "t c id=51")
-	found := check.Run(t.Context(), g.config(g.first), g.first.selector(columns{"t": nil}), check.Options{Pipeline: "shop"})
+	found := mysql.Check(t.Context(), g.config(g.first), g.first.selector(columns{"t": nil}), mysql.CheckOptions{Pipeline: "shop"})
 	pick(t, found, fails, "M11", "wsrep_ready is OFF")
 }

@@ -1,21 +1,3 @@
-// Package mysql is the change data capture source for MySQL and MariaDB. It reads the binlog.
-//
-// A position is always the end of a transaction, and identifies the servers on which it is valid:
-// GTIDs are valid on every server of a replication topology; a file and an offset include the
-// identity of their server. Memory does not grow with the size of a transaction: rows are read as
-// they arrive.
-//
-// The package writes nothing to the server, and never guesses. An unknown event, or DML on a
-// captured table that was logged as a statement, is skipped and recorded as a gap for a backfill to
-// repair. If no backfill is allowed, the stream ends instead. A table that cannot be published is
-// skipped ("omitted"), and the other tables continue.
-//
-// Start reading at stream.go. A stream takes events from the binlog dump (dump.go, package events)
-// and passes them to the decoder (decoder*.go), which converts them to changes. The decoder gets
-// table definitions from tables*.go, decodes rows with package rows, and parses statements with
-// package ddl. coverage*.go keep the list of captured tables and their gaps, monitor.go
-// monitors the server, and resume.go decides where reading can resume. read*.go read existing rows
-// for backfills, and check*.go implement kafkasync check.
 package mysql
 
 import (
@@ -24,10 +6,12 @@ import (
 	"log/slog"
 	"sync/atomic"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/backfill"
 	"github.com/kafkasync/kafkasync/source/mysql/capture"
 	"github.com/kafkasync/kafkasync/source/mysql/catalog"
+	"github.com/kafkasync/kafkasync/source/mysql/check"
 	"github.com/kafkasync/kafkasync/source/mysql/dump"
 	"github.com/kafkasync/kafkasync/source/mysql/query"
 	"github.com/kafkasync/kafkasync/source/mysql/resume"
@@ -37,6 +21,9 @@ import (
 
 // Config holds the settings under pipelines[].source.mysql or .mariadb.
 type Config = server.Config
+
+// CheckOptions holds the pipeline settings that Check needs in addition to Config.
+type CheckOptions = check.Options
 
 // Values of Config.Flavour.
 const (
@@ -191,4 +178,9 @@ func (s *Source) Read(ctx context.Context) (source.Reader, error) {
 		return nil, s.dialer.WithPipelineName(err)
 	}
 	return r, nil
+}
+
+// Check runs the checks of `kafkasync check` on a pipeline's database: see check.Run.
+func Check(ctx context.Context, cfg Config, sel source.Selector, opts CheckOptions) []kafkasync.Finding {
+	return check.Run(ctx, cfg, sel, opts)
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql"
-	"github.com/kafkasync/kafkasync/source/mysql/check"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
@@ -110,7 +109,7 @@ func oldPrimaryComesBack(t *testing.T, old *database, replaced *devstack.MySQL, 
 	run(replaced, "INSERT INTO t VALUES (3)")
 	again.wants(t, "t c id=3")
 	checkpoint := func(context.Context) (source.Position, error) { return again.pos, nil }
-	found := check.Run(t.Context(), cfg, old.selector(columns{"t": nil}), check.Options{Pipeline: "shop", Checkpoint: checkpoint})
+	found := mysql.Check(t.Context(), cfg, old.selector(columns{"t": nil}), mysql.CheckOptions{Pipeline: "shop", Checkpoint: checkpoint})
 	if !slices.ContainsFunc(found, func(f kafkasync.Finding) bool {
 		return f.ID == "M16" && strings.Contains(f.What, "has the binlog from the checkpoint onward")
 	}) {
@@ -123,7 +122,7 @@ func oldPrimaryComesBack(t *testing.T, old *database, replaced *devstack.MySQL, 
 	run(old.server, "INSERT INTO t VALUES (4)")
 	_, err := open(t, cfg, old.selector(columns{"t": nil})).Open(t.Context(), again.pos, again.memory.AfterPipelineRestart())
 	wantFault(t, err, kafkasync.Wait, old.server.Addr(), replaced.Addr(), "each has transactions that the other lacks", "read_only = ON")
-	found = check.Run(t.Context(), cfg, old.selector(columns{"t": nil}), check.Options{Pipeline: "shop", Checkpoint: checkpoint})
+	found = mysql.Check(t.Context(), cfg, old.selector(columns{"t": nil}), mysql.CheckOptions{Pipeline: "shop", Checkpoint: checkpoint})
 	if f := pick(t, found, fails, "M16", "each has transactions that the other lacks"); !strings.Contains(f.Fix, "read_only = ON") {
 		t.Errorf("got %+v, want the way out that the pipeline names", f)
 	}

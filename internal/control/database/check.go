@@ -11,7 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/datapath/schema"
 	"github.com/kafkasync/kafkasync/source"
-	mysqlcheck "github.com/kafkasync/kafkasync/source/mysql/check"
+	"github.com/kafkasync/kafkasync/source/mysql"
 	"github.com/kafkasync/kafkasync/source/postgres"
 )
 
@@ -33,7 +33,7 @@ func Check(ctx context.Context, cfg *config.Config, p config.Pipeline, sel sourc
 			Pipelines: PipelineNames(cfg), Slots: configuredSlotNames(cfg), Backfill: backfills,
 		})
 	} else {
-		found = mysqlcheck.Run(ctx, p.MySQL, sel, mysqlcheck.Options{
+		found = mysql.Check(ctx, p.MySQL, sel, mysql.CheckOptions{
 			Pipeline: p.Name, Application: applicationName(cfg, p.Name), Nodes: max(1, len(cfg.Cluster.Nodes)), Checkpoint: o.Checkpoint, Backfill: backfills,
 		})
 	}

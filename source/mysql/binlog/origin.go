@@ -33,6 +33,7 @@ func (o Origin) Save(memory source.CaptureState) {
 	memory.SetSourceSpecificState(Position{Kind: KindFile, File: o.FilePosition}.Encode())
 }
 
+// SavedOrigin returns the origin that Save has stored, or the zero value.
 func SavedOrigin(memory source.CaptureState) *Origin {
 	// Ignore anything after a space: some versions stored additional fields there.
 	text, _, _ := strings.Cut(string(memory.SourceSpecificState()), " ")
@@ -58,6 +59,7 @@ type GaleraMark struct {
 	Seqno   uint64
 }
 
+// ParseUUIDOrZero returns the zero UUID for a text that is none.
 func ParseUUIDOrZero(text string) gtid.UUID {
 	id, err := gtid.ParseUUID(text)
 	if err != nil {

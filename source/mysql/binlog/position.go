@@ -44,6 +44,7 @@ const (
 	KindFile    Kind = "file"
 )
 
+// Encode returns the text that is stored as a checkpoint.
 func (p Position) Encode() source.Position {
 	var text string
 	switch p.Kind {
@@ -65,6 +66,7 @@ func (p Position) Clone() Position {
 	return p
 }
 
+// ParsePosition parses the result of Encode.
 func ParsePosition(p source.Position) (at Position, err error) {
 	name, text, _ := strings.Cut(string(p), ":")
 	at.Kind = Kind(name)
@@ -214,6 +216,7 @@ type Committed struct {
 	Offset uint64
 }
 
+// Includes reports whether the transactions up to e are committed.
 func (s *Committed) Includes(e *TransactionEnd) bool {
 	if e.At.Kind == KindMySQL {
 		return s.Set.Contains(e.At.Set)

@@ -100,6 +100,7 @@ type RemovedTables struct {
 	Schema string // a dropped database
 }
 
+// Has reports whether a table is among the removed ones.
 func (d *RemovedTables) Has(table string) bool {
 	schema, _ := source.SplitName(table)
 	return schema == d.Schema || slices.Contains(d.Tables, table)
@@ -150,4 +151,5 @@ func (c *Tracker) MarkTablesAsDropped(ctx context.Context, gone RemovedTables) e
 	return c.stored.saveTablesAndGaps(ctx, source.PruneDroppedTables(covered, time.Now()), nil)
 }
 
+// MatchEveryTable is the predicate for a change that may affect any table.
 func MatchEveryTable(string) bool { return true }

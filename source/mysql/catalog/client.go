@@ -37,6 +37,7 @@ func (q *Client) session(ctx context.Context) (*server.Session, error) {
 	return q.current, nil
 }
 
+// Close closes the shared connection. The next query opens a new one.
 func (q *Client) Close() {
 	if q.current != nil {
 		q.current.Close()

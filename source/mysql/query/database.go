@@ -39,6 +39,8 @@ type documentConn struct {
 	buffer  rows.Buffer
 }
 
+// NewLoader returns a document loader without connecting. checkpoint returns the pipeline's
+// committed position, or "" to accept any primary.
 func (db *Database) NewLoader(checkpoint func() source.Position) *documents.Loader[*documentConn] {
 	return documents.New(documents.Database[*documentConn]{Connect: db.connectForDocuments, Watch: newCommitVisibilityCheck, Explain: db.dialer.WithPipelineName, Selector: db.selector, Replica: db.readReplicaCallbacks()}, checkpoint)
 }

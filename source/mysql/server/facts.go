@@ -76,6 +76,7 @@ func (f Facts) FirstExistingVariable(names ...string) (name, value string) {
 	return "", ""
 }
 
+// IsEnabled reports whether the first of the variables that exists is on.
 func (f Facts) IsEnabled(names ...string) bool {
 	_, value := f.FirstExistingVariable(names...)
 	return strings.EqualFold(value, "ON") || value == "1"

@@ -95,6 +95,7 @@ func IsReadOnly(readOnly string) bool {
 	return readOnly != "" && readOnly != "0" && !strings.EqualFold(readOnly, "OFF")
 }
 
+// RequireFlavour returns a fault if the server is not of the flavour that the config file names.
 func (s Info) RequireFlavour() error {
 	is := MySQL
 	if strings.Contains(s.version, "MariaDB") {

@@ -14,6 +14,7 @@ func QuoteName(name string) string { return "`" + strings.ReplaceAll(name, "`", 
 // QuoteTable quotes the qualified name of a table.
 func QuoteTable(schema, table string) string { return QuoteName(schema) + "." + QuoteName(table) }
 
+// QuoteNames quotes each identifier.
 func QuoteNames(names []string) []string {
 	return slicesx.Map(names, QuoteName)
 }
