@@ -86,7 +86,7 @@ func failCausalReads(ctx context.Context, client net.Conn, address string) {
 	}
 }
 
-// ReadPacket reads a packet of the MySQL protocol.
+// readPacket reads a packet of the MySQL protocol.
 func readPacket(r io.Reader) (header, payload []byte, err error) {
 	header = make([]byte, 4)
 	if _, err := io.ReadFull(r, header); err != nil {

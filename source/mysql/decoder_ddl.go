@@ -15,8 +15,8 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/ddl"
 )
 
-// statementHandler follows what the statements in the binlog do to the captured tables: DDL, and DML
-// that was logged instead of its rows.
+// statementHandler follows what the statements in the binlog do to the captured tables: DDL, and
+// DML that was logged instead of its rows.
 type statementHandler struct {
 	lowerCaseNames bool // the server stores table names in lower case
 	selector       source.Selector
@@ -29,7 +29,7 @@ type statementHandler struct {
 	log            *slog.Logger
 
 	guesses map[string]catalogGuess // by table
-	// sideEffects caches the results of DescribeSideEffects for uncaptured tables.
+	// sideEffects caches the results of describeSideEffects for uncaptured tables.
 	sideEffects map[uncapturedTable]string
 }
 

@@ -103,7 +103,7 @@ func statementBasedBinlogFault(table, redactedSQL string) *kafkasync.Fault {
 	}
 }
 
-// DescribeSideEffects returns why a statement may have changed tables that it does not name, or
+// describeSideEffects returns why a statement may have changed tables that it does not name, or
 // "" if it cannot have.
 func (h *statementHandler) describeSideEffects(ctx context.Context, edit *ddl.Edit, usesTempTables bool) (why string, err error) {
 	switch {

@@ -15,15 +15,15 @@
 //     does not grow with the size of a transaction.
 //  4. A statement may begin or roll back a transaction (decoder_query.go, decoder_transaction.go),
 //     or create, alter, rename or drop a table (decoder_ddl.go).
-//  5. A commit moves the cursor (cursor.go), whose position the batch gets. A position is always the
-//     end of a transaction. GTIDs are valid on every server of a replication topology; a file and an
-//     offset only on the server that they name.
+//  5. A commit moves the cursor (cursor.go), whose position the batch gets. A position is always
+//     the end of a transaction. GTIDs are valid on every server of a replication topology; a file
+//     and an offset only on the server that they name.
 //
 // # What can go wrong
 //
 // A crash before the checkpoint is stored repeats changes, but loses none. What cannot be read is
-// recorded as a gap: a range of missed changes, which a backfill repairs. If no backfill is allowed,
-// an unreadable event ends the stream instead.
+// recorded as a gap: a range of missed changes, which a backfill repairs. If no backfill is
+// allowed, an unreadable event ends the stream instead.
 //
 //   - The server purges its binlog by age or size, whether or not we have read it (repair.go).
 //   - The server goes silent, or stops being the primary, and its binlog never grows (monitor.go).

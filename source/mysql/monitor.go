@@ -164,7 +164,7 @@ func (m *monitor) run(ctx context.Context) {
 	}
 }
 
-// WatchAddress ends the stream once its host leads to another server. A switch to another host of
+// watchAddress ends the stream once its host leads to another server. A switch to another host of
 // the URL is left to checkServerRole.
 func (m *monitor) watchAddress(ctx context.Context) {
 	if err := m.server.WatchAddress(ctx, func(why error) { m.problems.address.Store(&why) }); err != nil {
@@ -191,7 +191,7 @@ func (m *monitor) pollUntilError(ctx context.Context) error {
 }
 
 // awaitNextPoll waits for the next regular poll. Meanwhile, if the checkpoint is waiting for
-// transactions to commit (see SemiSync), it keeps querying how far the server has committed.
+// transactions to commit (see semiSync), it keeps querying how far the server has committed.
 func (m *monitor) awaitNextPoll(ctx context.Context, c *server.Session) error {
 	next := time.NewTimer(checkInterval)
 	defer next.Stop()

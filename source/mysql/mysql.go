@@ -164,8 +164,8 @@ func (s *Source) Describe(ctx context.Context, names []string) (map[string]sourc
 
 // Read implements source.Readable.
 func (s *Source) Read(ctx context.Context) (source.Reader, error) {
-	// Read from the server whose binlog is streamed. Another server in the URL may be an old primary
-	// that has come back.
+	// Read from the server whose binlog is streamed. Another server in the URL may be an old
+	// primary that has come back.
 	dial := func(ctx context.Context) (*server.Session, error) {
 		if from := s.streamServer.Load(); from != nil {
 			return from.Connect(ctx)

@@ -10,7 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
-// SemiSync delays a checkpoint until the server has committed all transactions up to it. With
+// semiSync delays a checkpoint until the server has committed all transactions up to it. With
 // semi-synchronous replication, the server sends a transaction to binlog readers immediately, but
 // commits it only after a replica acknowledges it. If the server fails in between, the promoted
 // replica may lack the transaction, and a checkpoint that includes it would be invalid there.
@@ -101,7 +101,7 @@ func (s *semiSync) updateCommittedPosition(committed binlog.Committed) (waited t
 	return time.Since(s.since)
 }
 
-// refreshLastCommittedPosition queries how far the server has committed, and updates SemiSync.
+// refreshLastCommittedPosition queries how far the server has committed, and updates semiSync.
 func (m *monitor) refreshLastCommittedPosition(ctx context.Context, c *server.Session) error {
 	ctx, cancel := context.WithTimeout(ctx, server.QueryTimeout)
 	defer cancel()

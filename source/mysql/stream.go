@@ -22,27 +22,31 @@ import (
 // stream is an open binlog stream. The dump's goroutine fills the queue, Next drains it, and the
 // monitor polls the server in its own goroutine.
 type stream struct {
-	dialer     *server.Dialer
-	serverID   gtid.UUID
-	memory     source.PipelineState
-	readAhead  *source.ReadAhead[resume.Published]
-	coverage   *capture.Tracker
-	dump       *dump.Dump
-	cursor     *cursor
-	decoder    *decoder
-	marks      *markHistory    // which the monitor keeps current
-	catalog    *catalog.Client // shared with the decoder
-	semiSync   *semiSync
-	monitor    *monitor
-	cancel     context.CancelFunc
-	waiting    *events.Event // the event that did not fit into the last batch, or nil
-	monitoring sync.WaitGroup
-	closing    sync.Once
-	held       atomic.Int64     // see source.BatchLinger.HeldBytes
-	published  resume.Published // see trackReadAhead
-	pastStart  bool             // the stream has reached the end that the binlog had at Open
+	dump     *dump.Dump
+	decoder  *decoder
+	cursor   *cursor          // shared with the decoder
+	coverage *capture.Tracker // likewise
+	catalog  *catalog.Client  // likewise
+	semiSync *semiSync
+	dialer   *server.Dialer
+
+	waiting *events.Event // the event that did not fit into the last batch, or nil
+	held    atomic.Int64  // see source.BatchLinger.HeldBytes
 	// pendingErr is an error that followed the changes of the last batch. Next returns it.
 	pendingErr error
+
+	// What the next stream must know: see stream_progress.go.
+	serverID  gtid.UUID
+	memory    source.PipelineState
+	marks     *markHistory // which the monitor keeps current
+	readAhead *source.ReadAhead[resume.Published]
+	published resume.Published
+	pastStart bool // the stream has reached the end that the binlog had at Open
+
+	monitor    *monitor
+	monitoring sync.WaitGroup
+	cancel     context.CancelFunc
+	closing    sync.Once
 }
 
 var _ interface {

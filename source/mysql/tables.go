@@ -277,7 +277,7 @@ func (t *tableCache) buildDefinition(ctx context.Context, e *events.Event, name 
 	return d, nil
 }
 
-// CheckPublishable returns an UnpublishableError if a table no longer exists or its current
+// checkPublishable returns an UnpublishableError if a table no longer exists or its current
 // definition cannot be published.
 func (t *tableCache) checkPublishable(ctx context.Context, name string) error {
 	info, err := t.catalog.Describe(ctx, name)

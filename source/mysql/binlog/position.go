@@ -36,8 +36,10 @@ func (p Position) WasReadFrom(server gtid.UUID) bool {
 	return p.Origin != nil && p.Origin.Server == server
 }
 
+// Kind says how a Position names its place.
 type Kind string
 
+// The kinds of position.
 const (
 	KindMySQL   Kind = "mysql"
 	KindMariaDB Kind = "mariadb"
@@ -225,6 +227,7 @@ func (s *Committed) Includes(e *TransactionEnd) bool {
 	return err == nil && (file < s.File || file == s.File && e.Offset <= s.Offset)
 }
 
+// File is a binlog file with its size in bytes.
 type File struct {
 	Name string
 	Size uint64

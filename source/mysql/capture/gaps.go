@@ -70,7 +70,7 @@ func (c *Tracker) FlushQueuedGaps(ctx context.Context, streamEnded bool) (bool, 
 }
 
 // SkipUnreadableEvent skips an event that cannot be decoded, and records the changes of the
-// affected tables as missed. It returns decodeErr instead if skipping is disabled (Options.Skips),
+// affected tables as missed. It returns decodeErr instead if skipping is disabled (SkipUnreadable),
 // or if the database user may not read one of the tables, which a backfill would have to do.
 func (c *Tracker) SkipUnreadableEvent(ctx context.Context, decodeErr error, tables ...string) error {
 	published := slices.DeleteFunc(slices.Clone(tables), func(table string) bool { return source.IsCapturedOnlyForStores(c.selector, table) })

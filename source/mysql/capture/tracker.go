@@ -50,13 +50,15 @@ type Tracker struct {
 	state    *State
 	stored   *storedList
 	catalog  rowProber
+
 	// CheckPublishable returns an UnpublishableError if the table, as it is defined now, cannot be
 	// published, for example because it has no key.
 	CheckPublishable func(ctx context.Context, table string) error
 	// ReadPosition returns how far the stream has read the binlog. Unlike a checkpoint, the result
 	// contains the GTIDs of XA transactions that are prepared but not committed yet.
 	ReadPosition func() binlog.Position
-	from         source.Position // the stream's start position
+
+	from source.Position // the stream's start position
 	// notStoredYet holds the tables that match the config and exist on the server, but are not yet
 	// in the stored list of captured tables. The value is true if any row of the table was
 	// published.
@@ -67,11 +69,13 @@ type Tracker struct {
 	notStoredYet       map[string]bool
 	binlogEndAtListing binlog.Position
 	CaughtUp           bool // the stream has reached binlogEndAtListing
+
 	// removed holds the tables that were dropped or renamed since the last Listing was
 	// processed. The next listing may still include them, if it was fetched before their removal.
 	removed []RemovedTables
 	// listed holds the captured tables of the previous table listing.
-	listed      []string
+	listed []string
+
 	readable    map[string]bool       // tables that a backfill can read
 	pendingGaps map[string]source.Gap // gaps not yet stored, by table; see QueueGap
 	lastFlush   time.Time             // when pendingGaps was last stored
@@ -120,8 +124,8 @@ func (c *Tracker) Exists(table string) bool {
 // IsStored reports whether a table is in the stored list, and is not marked as dropped.
 func (c *Tracker) IsStored(table string) bool { return c.stored.isStoredAsCaptured(table) }
 
-// DependsOnTopicOf reports whether a statement about some tables may change who owns another table's
-// topic. frees is true if the statement removes a captured table.
+// DependsOnTopicOf reports whether a statement about some tables may change who owns another
+// table's topic. frees is true if the statement removes a captured table.
 func (c *Tracker) DependsOnTopicOf(table string, named []string, frees bool) bool {
 	return slices.Contains(named, c.state.originalNames[table]) || frees && c.stored.isTableSkipped(table)
 }

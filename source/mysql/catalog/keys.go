@@ -98,7 +98,8 @@ func (t *Table) addIndexColumn(row []string) {
 	}
 }
 
-// LoadIndexes loads every index that can find rows by value, unique or not. Key is then meaningless.
+// LoadIndexes loads every index that can find rows by value, unique or not. Key is then
+// meaningless.
 func (t *Table) LoadIndexes(ctx context.Context, c *server.Session) error {
 	where := Where(t.FullName) + " AND INDEX_TYPE IN ('BTREE', 'HASH') ORDER BY INDEX_NAME, SEQ_IN_INDEX"
 	return t.load(ctx, c, indexesSQL(where, "FALSE", "''"), t.addIndexColumn)
@@ -156,8 +157,8 @@ func firstIndexInServerOrder(ctx context.Context, c *server.Session, table strin
 	return names[0], nil // the table was just dropped
 }
 
-// ForeignKey is a foreign key through which a parent changes the rows of a table. The binlog may lack
-// these changes.
+// ForeignKey is a foreign key through which a parent changes the rows of a table. The binlog may
+// lack these changes.
 type ForeignKey struct {
 	Name          string
 	Columns       []string

@@ -132,7 +132,8 @@ func (c *Column) TextFormat() source.TextFormat {
 // isRowEnd reports whether this is the ROW END column of a system-versioned table.
 func (c *Column) isRowEnd() bool { return c.Expression == "ROW END" }
 
-// Every query below begins with the schema and the name, so that it serves one table as well as all.
+// Every query below begins with the schema and the name, so that it serves one table as well as
+// all.
 
 // tablesSQL returns the query for newTable. The size and the options each make the server do more
 // work, so a caller that needs neither passes 0 for them.

@@ -20,8 +20,8 @@ import (
 type Options struct {
 	// Pipeline is the pipeline's name, as passed to `kafkasync recover`.
 	Pipeline string
-	// Application is the Options.Application of the pipeline's nodes. The server lists their binlog
-	// readers under this name.
+	// Application is the name under which the server lists the binlog readers of the pipeline's
+	// nodes.
 	Application string
 	// Nodes is the cluster size. The nodes use consecutive server ids, starting at Config.ServerID.
 	Nodes int
@@ -93,16 +93,20 @@ func (c *checker) run(ctx context.Context, probe server.Config) {
 		return
 	}
 	defer c.conn.Close()
+
 	c.checkNetwork(ctx)
 	c.settings.checkBinlogSettings(c.server)
 	c.settings.checkGTIDSettings(c.server)
+
 	// The error is ignored: checkBinlogAccess reports why the binlog cannot be read.
 	c.server.oldestBinlogAge, _ = c.oldestBinlogAge(ctx)
 	c.settings.checkRetention(c.server)
+
 	c.settings.checkReceivesChanges(c.server)
 	c.checkReplica(ctx)
 	c.settings.checkGaleraNode(c.server)
 	c.settings.checkSemiSync(c.server)
+
 	c.checkServerIDConflicts(ctx)
 	c.checkCompressionAndXAUse(ctx)
 
@@ -111,10 +115,12 @@ func (c *checker) run(ctx context.Context, probe server.Config) {
 		c.reportFailure("T01", err)
 		return
 	}
+
 	tables.checkTableRules()
 	tables.checkTables()
 	tables.checkRowImages()
 	tables.checkCascades()
+
 	c.checkExcessPrivileges(ctx)
 	c.checkBinlogAccess(ctx, tables.captured)
 	tables.checkBackfillAccess(ctx)
@@ -123,7 +129,7 @@ func (c *checker) run(ctx context.Context, probe server.Config) {
 // reportFailure reports a check that could not be carried out.
 func (c *report) reportFailure(id string, err error) { c.ReportFailure(id, err, c.withPipelineName) }
 
-// WithPipelineName inserts the pipeline's name into the text of a suggested remedy.
+// withPipelineName inserts the pipeline's name into the text of a suggested remedy.
 func (c *report) withPipelineName(remedy string) string {
 	return faults.InsertPipelineName(remedy, c.opts.Pipeline)
 }

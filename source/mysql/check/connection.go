@@ -87,6 +87,7 @@ func (c *checker) findHostToResumeFrom(ctx context.Context) string {
 func (c *checker) connectAndCheckServer(ctx context.Context, host string) (*server.Session, checkedServer) {
 	limit, cancel := context.WithTimeout(ctx, server.ConnectTimeout)
 	defer cancel()
+
 	conn, err := c.dialer.Authenticate(limit, host)
 	if err != nil {
 		c.reportFailure("M19", err)
@@ -97,6 +98,7 @@ func (c *checker) connectAndCheckServer(ctx context.Context, host string) (*serv
 		conn.Close()
 		return nil, checkedServer{}
 	}
+
 	facts, err := conn.Inspect(ctx)
 	if err != nil {
 		c.reportFailure("M19", err) // for example, an expired password
@@ -109,10 +111,12 @@ func (c *checker) connectAndCheckServer(ctx context.Context, host string) (*serv
 		conn.Close()
 		return nil, checkedServer{}
 	}
+
 	conn.Server.GTID = found.VariableIs("gtid_mode", "ON")
 	if found.role, err = c.dialer.QueryRoleAmongHosts(ctx, conn); err != nil {
 		c.reportFailure("M11", err)
 	}
+
 	return conn, found
 }
 

@@ -231,7 +231,8 @@ func isDumpPreambleEvent(kind replication.EventType) bool {
 	}
 }
 
-// Abort ends the dump with an error, which follows the events in the queue. Any goroutine may call it.
+// Abort ends the dump with an error, which follows the events in the queue. Any goroutine may call
+// it.
 func (d *Dump) Abort(err error) {
 	d.Queue.End(err)
 	d.binlogConn.close()

@@ -218,7 +218,7 @@ const (
 	erImpossibleCharset = 3988
 )
 
-// classifyRunError is like Classify, but also recognizes errors that a particular key or row
+// classifyRunError is like classifyError, but also recognizes errors that a particular key or row
 // caused.
 func (s *documentStatement) classifyRunError(err error) error {
 	var serverErr *mysql.MyError

@@ -106,7 +106,7 @@ func (r *Resumer) ConnectIfRetained(ctx context.Context, at binlog.Position) (*s
 }
 
 // proveContinuity decides where a stream resumes. It returns a server and a position only with the
-// answers Continuous and Forked. resume_position.go examines one server, and resume_failover.go
+// answers Continuous and Forked. position.go examines one server, and failover.go
 // chooses among several.
 func (r *Resumer) proveContinuity(ctx context.Context, checkpoint binlog.Position, memory source.PipelineState) (*server.Session, binlog.Position, source.Verdict) {
 	last, known := r.ReadAhead.Begin(memory)

@@ -9,9 +9,9 @@ import (
 	"github.com/go-mysql-org/go-mysql/mysql"
 )
 
-// appendJSONDouble appends a number so that it cannot be mistaken for an integer (MySQL source, my_gcvt),
-// using the shortest digits that round-trip. It uses scientific notation if the exponent is below
-// -15, or if the number is whole and the exponent is at least 15.
+// appendJSONDouble appends a number so that it cannot be mistaken for an integer (MySQL source,
+// my_gcvt), using the shortest digits that round-trip. It uses scientific notation if the exponent
+// is below -15, or if the number is whole and the exponent is at least 15.
 func appendJSONDouble(dst []byte, f float64) []byte {
 	const farthest = 15
 	var buf [32]byte

@@ -184,7 +184,8 @@ func (d *Dialer) ConnectTo(ctx context.Context, host string) (*Session, error) {
 	return c, nil
 }
 
-// Authenticate connects to one server with the TLS mode of the URL. It does not identify the server.
+// Authenticate connects to one server with the TLS mode of the URL. It does not identify the
+// server.
 func (d *Dialer) Authenticate(ctx context.Context, host string) (*Session, error) {
 	c, err := d.dial(ctx, host, d.tls.Reload().config(host), func(c net.Conn) (net.Conn, error) {
 		if d.address.tls.mode != tlsPreferred {

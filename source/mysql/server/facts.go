@@ -54,7 +54,8 @@ func (f Facts) StoresBinlogInInnoDB() bool {
 	return f.VariableIs("binlog_storage_engine", "innodb")
 }
 
-// LogsCascades reports whether the binlog has the changes that foreign keys make, as since MySQL 9.6.
+// LogsCascades reports whether the binlog has the changes that foreign keys make, as since MySQL
+// 9.6.
 func (f Facts) LogsCascades() bool {
 	return !strings.Contains(f.Version, "MariaDB") && f.VersionAtLeast(9, 6) && !f.IsEnabled("innodb_native_foreign_keys")
 }

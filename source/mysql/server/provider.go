@@ -14,6 +14,7 @@ const HostedHint = "for a hosted server, see docs/get-started/hosted.md"
 // Provider is a managed database service.
 type Provider int
 
+// The providers that can be detected.
 const (
 	noProvider Provider = iota // none detected, although there may be one
 	rds

@@ -153,7 +153,8 @@ func (c *Session) SessionSettingsForSelects() []string {
 // ObserveClock compares the server's clock with the local clock.
 func ObserveClock(ctx context.Context, c *Session, clock *source.Clock) error {
 	asked := time.Now()
-	// UNIX_TIMESTAMP(NOW(6)) would be wrong in the hour that repeats when daylight saving time ends.
+	// UNIX_TIMESTAMP(NOW(6)) would be wrong in the hour that repeats when daylight saving time
+	// ends.
 	seconds, err := QueryValue(ctx, c, "reading the server's clock", "SELECT @@timestamp", func(text string) (float64, error) { return strconv.ParseFloat(text, 64) })
 	if err != nil {
 		return err
