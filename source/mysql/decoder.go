@@ -150,7 +150,8 @@ func (dec *decoder) handleOtherEvent(ctx context.Context, e *events.Event) error
 			fmt.Sprintf("the binlog contains an event of kind %d (%s), "+
 				"which this version of kafkasync does not support", kind, kind),
 			"any row changes in the unsupported event",
-			"install a newer version of kafkasync; or run "+server.FixNewSlot), tables...)
+			"install a newer version of kafkasync; or run "+server.FixNewSlot,
+		), tables...)
 	}
 }
 
@@ -160,7 +161,8 @@ func (dec *decoder) handleIncident(ctx context.Context, e *events.Event) error {
 	err := dec.coverage.SkipUnreadableEvent(ctx, server.StopFault(
 		"the server has recorded in its binlog that changes are missing (an incident event)",
 		"changes that the server could not log",
-		server.FixNewSlot), dec.coverage.CapturedTables()...)
+		server.FixNewSlot,
+	), dec.coverage.CapturedTables()...)
 
 	if err != nil || !dec.tx.open || dec.tx.untilCommit {
 		return err
@@ -317,5 +319,6 @@ func missingKeyFault(table, column string) *kafkasync.Fault {
 			column, table),
 		"the change to this row",
 		server.AdviceToSetVariable("binlog_row_image = 'FULL'")+". To get past the changes that are already in the binlog, "+
-			"temporarily remove the column from key: and payload: in the table's rule, or run "+server.FixNewSlot)
+			"temporarily remove the column from key: and payload: in the table's rule, or run "+server.FixNewSlot,
+	)
 }

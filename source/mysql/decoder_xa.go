@@ -115,7 +115,8 @@ func (p *preparedXA) buffer(xid string, e *events.Event) error {
 		return server.StopFault(
 			fmt.Sprintf("the prepared XA transactions hold more than %d MiB", maxPreparedXABytes>>20),
 			"the changes of these transactions, which kafkasync must hold in memory until they commit",
-			"commit or roll back the prepared transactions (XA RECOVER lists them), and use smaller XA transactions; then run "+server.FixNewSlot)
+			"commit or roll back the prepared transactions (XA RECOVER lists them), and use smaller XA transactions; then run "+server.FixNewSlot,
+		)
 	}
 
 	p.bytes += len(e.Raw)

@@ -106,7 +106,8 @@ func unknownColumnsFault(table, why string) error {
 			"and the current table definition cannot be used instead: %s", table, why),
 		"the changes of "+table+" that were written before the table was altered",
 		server.AdviceToSetVariable("binlog_row_metadata = 'FULL'")+". This setting prevents the problem from recurring. "+
-			"The table's rows are resent automatically, unless backfills are disabled")}
+			"The table's rows are resent automatically, unless backfills are disabled",
+	)}
 }
 
 // markDefinitionStale marks a cached table definition as unusable, so that the decoder skips

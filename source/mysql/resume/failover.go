@@ -168,7 +168,8 @@ func supersedes(ctx context.Context, c, other *server.Session) (bool, error) {
 func (s *Chooser) splitBrainFault(one, other string) error {
 	return faults.NewRetryableFault(
 		fmt.Sprintf("the servers at %s and %s both accept writes, and each has transactions that the other lacks", one, other),
-		fmt.Sprintf("make the old primary read-only (SET GLOBAL read_only = ON), or remove it from source.%s.url", s.dialer.Flavour))
+		fmt.Sprintf("make the old primary read-only (SET GLOBAL read_only = ON), or remove it from source.%s.url", s.dialer.Flavour),
+	)
 }
 
 // CatchUpTimeout is how long to wait for a server that lacks transactions that the pipeline has
@@ -235,5 +236,6 @@ func (p *CatchUpTimer) asRetryableIfCatchingUp(err error) error {
 
 	return faults.NewRetryableFault(
 		fmt.Sprintf("the server at %s does not yet have all transactions that the pipeline has read", behind.Host),
-		"no action is needed if the server is still applying the transactions: reading resumes as soon as the server has them")
+		"no action is needed if the server is still applying the transactions: reading resumes as soon as the server has them",
+	)
 }

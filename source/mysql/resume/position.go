@@ -156,7 +156,8 @@ func transactionsNotInBinlogFault(host, setting string) *kafkasync.Fault {
 			"so the pipeline cannot read them: %s is OFF", host, setting),
 		"the changes made by the transactions that are missing from the binlog",
 		"point the source URL at a server that has these transactions in its binlog; or "+server.AdviceToEditOptionFile(setting+"=ON")+
-			", and then run "+server.FixNewSlot)
+			", and then run "+server.FixNewSlot,
+	)
 }
 
 // ownServerID returns the server_id that this MariaDB server puts in the GTIDs of its own

@@ -153,7 +153,8 @@ func MismatchFault(host, why string) error {
 	return redial.OtherServer(StopFault(
 		fmt.Sprintf("the server at %s is not the server whose binlog the pipeline was reading: %s", host, why),
 		"changes may be missed, because the last checkpoint is not a position in this server's binlog",
-		"correct the source URL; or, if this server replaces the previous one, run "+FixNewSlot))
+		"correct the source URL; or, if this server replaces the previous one, run "+FixNewSlot,
+	))
 }
 
 // HasErrorCode reports whether err is a server error with one of the codes.
