@@ -4,50 +4,62 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
-	"slices"
-	"time"
 
-	gomysql "github.com/go-mysql-org/go-mysql/mysql"
 	"github.com/go-mysql-org/go-mysql/replication"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/lib/gtid"
-	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql/capture"
+	"github.com/kafkasync/kafkasync/source/mysql/catalog"
 	"github.com/kafkasync/kafkasync/source/mysql/events"
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
-// decoder converts binlog events to batches of changes. It tracks transaction boundaries and
-// selects the captured rows. It blocks only to query the server's catalog, and to store the list of
-// captured tables in Raft.
+// decoder converts binlog events to batches of changes. It blocks only to query the server's
+// catalog, and to store the list of captured tables in Raft.
 type decoder struct {
-	lowerCaseNames bool // the server stores table names in lower case
-	selector       source.Selector
-	tables         *tableCache
-	coverage       *capturedTableTracker
-	log            *slog.Logger
+	cursor     *cursor
+	tx         *transaction // the cursor's
+	prepared   *preparedXA  // the cursor's
+	tables     *tableCache
+	statements *statementHandler
+	coverage   *capture.Tracker
+	captured   *capture.State
 
-	at               position       // the end of the last complete transaction
-	moved            bool           // at has changed since takeNextCheckpoint
-	advanced         bool           // the current event has moved the position
-	ended            transactionEnd // file and offset of the last complete transaction's end
-	file             string         // the current binlog file; "" if unknown
-	offset           uint64         // offset in file, if known
-	offsetOverflowed bool           // the file exceeds 4 GiB, so event offsets have overflowed
-	tx               transaction
-	prepared         preparedXA      // XA transactions awaiting commit or rollback
-	payload          *events.Payload // the current compressed transaction, or nil
-	// returnedChangeCount counts the changes in all earlier batches. The current batch's changes
-	// are numbered from there.
-	returnedChangeCount int
-	rowsAlreadyBatched  int                     // rows of the current event that earlier batches already contain
-	domains             []uint32                // MariaDB's GTID domains, as listed at the start of the file
-	deletedDomainGTIDs  []gtid.MariaID          // the last GTID of each domain that the server has deleted
-	guesses             map[string]catalogGuess // by table
-	// sideEffects caches the results of describeSideEffects for uncaptured tables.
-	sideEffects map[uncapturedTable]string
+	payload            *events.Payload // the current compressed transaction, or nil
+	rowsAlreadyBatched int             // rows of the current event that earlier batches already contain
+}
+
+// newDecoder returns a decoder for the binlog of a server, from the cursor's position on.
+func newDecoder(from server.Info, cur *cursor, client *catalog.Client, captured *capture.State, coverage *capture.Tracker) *decoder {
+	statements := &statementHandler{
+		lowerCaseNames: from.LowerCaseNames,
+		selector:       captured.Selector,
+		captured:       captured,
+		cursor:         cur,
+		tx:             &cur.tx,
+		catalog:        client,
+		coverage:       coverage,
+		log:            cur.log,
+		guesses:        map[string]catalogGuess{},
+		sideEffects:    map[uncapturedTable]string{},
+	}
+	tables := newTableCache(from.Flavour == MariaDB, captured.Selector, client, statements)
+	statements.tables = tables
+
+	coverage.CheckPublishable = tables.checkPublishable
+	coverage.ReadPosition = cur.positionWithPreparedXA
+
+	return &decoder{
+		cursor:     cur,
+		tx:         &cur.tx,
+		prepared:   &cur.prepared,
+		tables:     tables,
+		statements: statements,
+		coverage:   coverage,
+		captured:   captured,
+	}
 }
 
 // errBatchFull means that the batch is full in the middle of a rows event.
@@ -59,9 +71,8 @@ func (dec *decoder) processEvent(ctx context.Context, b *source.Batch, e *events
 	if err := dec.dispatchEvent(ctx, b, e); err != nil {
 		return err
 	}
-	if dec.advanceFileOffset(e); dec.advanced {
-		dec.advanced, dec.ended.file, dec.ended.offset = false, dec.file, dec.offset
-	}
+
+	dec.cursor.pass(e)
 	return nil
 }
 
@@ -74,41 +85,46 @@ func (dec *decoder) dispatchEvent(ctx context.Context, b *source.Batch, e *event
 		replication.MARIADB_WRITE_ROWS_COMPRESSED_EVENT_V1, replication.MARIADB_UPDATE_ROWS_COMPRESSED_EVENT_V1,
 		replication.MARIADB_DELETE_ROWS_COMPRESSED_EVENT_V1, replication.PARTIAL_UPDATE_ROWS_EVENT:
 		return dec.processOrBufferEvent(e, func() error { return dec.handleRowsEvent(ctx, b, e) })
+
 	case replication.GTID_EVENT, replication.ANONYMOUS_GTID_EVENT, replication.GTID_TAGGED_LOG_EVENT:
-		return dec.beginMySQLTransaction(e)
+		return dec.cursor.beginMySQLTransaction(e)
 	case replication.MARIADB_GTID_EVENT:
-		return dec.beginMariaDBTransaction(e)
+		return dec.cursor.beginMariaDBTransaction(e)
+
 	case replication.QUERY_EVENT, replication.MARIADB_QUERY_COMPRESSED_EVENT:
 		return dec.handleQueryEvent(ctx, b, e)
 	case replication.EXECUTE_LOAD_QUERY_EVENT:
 		return dec.handleLoadData(ctx, b, e)
+
 	case replication.XID_EVENT:
 		return dec.endTransaction(e)
 	case replication.XA_PREPARE_LOG_EVENT:
 		return dec.handleXAPrepare(ctx, b, e)
 	case replication.TRANSACTION_PAYLOAD_EVENT:
 		return dec.readCompressedTransaction(ctx, b, e)
+
 	case replication.FORMAT_DESCRIPTION_EVENT:
 		// A crash can leave an unterminated transaction in the binlog. It was never committed.
 		dec.discardOpenTransaction(ctx, b)
-		dec.advanceToNextFile()
+		dec.cursor.advanceToNextFile()
 		return dec.tables.setFormatDescriptionEvent(e.Raw)
 	case replication.ROTATE_EVENT:
-		return dec.handleRotate(e)
+		return dec.cursor.handleRotate(e)
 	case replication.PREVIOUS_GTIDS_EVENT:
-		dec.advancePastFileHeader(e)
+		dec.cursor.advancePastFileHeader(e)
 		return nil
 	case replication.MARIADB_GTID_LIST_EVENT:
-		return dec.handleGTIDList(e)
+		return dec.cursor.handleGTIDList(e)
 	case replication.INCIDENT_EVENT:
 		return dec.handleIncident(ctx, e)
+
 	default:
 		return dec.handleOtherEvent(ctx, e)
 	}
 }
 
 // handleOtherEvent ignores the known event types that carry no changes. An event of unknown type
-// may contain rows of the tables that the current statement changes. skipUnreadableEvent then
+// may contain rows of the tables that the current statement changes. SkipUnreadableEvent then
 // either records these changes as missed or stops the pipeline.
 func (dec *decoder) handleOtherEvent(ctx context.Context, e *events.Event) error {
 	switch kind := e.Header.EventType; kind {
@@ -120,111 +136,38 @@ func (dec *decoder) handleOtherEvent(ctx context.Context, e *events.Event) error
 		replication.BEGIN_LOAD_QUERY_EVENT, replication.APPEND_BLOCK_EVENT, replication.DELETE_FILE_EVENT,
 		replication.MARIADB_ANNOTATE_ROWS_EVENT, replication.MARIADB_BINLOG_CHECKPOINT_EVENT, replication.MARIADB_START_ENCRYPTION_EVENT:
 		return nil
+
 	default:
 		if e.Header.Flags&replication.LOG_EVENT_IGNORABLE_F != 0 {
 			return nil // the server has marked the event as safe to ignore
 		}
+
 		tables, known := dec.tables.tablesOfCurrentStatement()
 		if !known {
-			tables = dec.coverage.capturedTables()
+			tables = dec.coverage.CapturedTables()
 		}
-		return dec.coverage.skipUnreadableEvent(ctx, dec.at, &kafkasync.Fault{
-			Class: kafkasync.Stop, What: fmt.Sprintf("the binlog contains an event of kind %d (%s), "+
+		return dec.coverage.SkipUnreadableEvent(ctx, server.StopFault(
+			fmt.Sprintf("the binlog contains an event of kind %d (%s), "+
 				"which this version of kafkasync does not support", kind, kind),
-			Risk: "any row changes in the unsupported event", Fix: "install a newer version of kafkasync; or run " + fixNewSlot,
-		}, tables...)
+			"any row changes in the unsupported event",
+			"install a newer version of kafkasync; or run "+server.FixNewSlot,
+		), tables...)
 	}
 }
 
 // handleIncident handles the event by which a server reports that its binlog lacks changes. It may
 // be the only event of its transaction.
 func (dec *decoder) handleIncident(ctx context.Context, e *events.Event) error {
-	err := dec.coverage.skipUnreadableEvent(ctx, dec.at, &kafkasync.Fault{
-		Class: kafkasync.Stop, What: "the server has recorded in its binlog that changes are missing (an incident event)",
-		Risk: "changes that the server could not log", Fix: fixNewSlot,
-	}, dec.coverage.capturedTables()...)
+	err := dec.coverage.SkipUnreadableEvent(ctx, server.StopFault(
+		"the server has recorded in its binlog that changes are missing (an incident event)",
+		"changes that the server could not log",
+		server.FixNewSlot,
+	), dec.coverage.CapturedTables()...)
+
 	if err != nil || !dec.tx.open || dec.tx.untilCommit {
 		return err
 	}
 	return dec.endTransaction(e)
-}
-
-// advanceFileOffset moves dec.offset past an event. MariaDB 11.4 and later omit the offset from
-// some events; for those, the event's size is added instead.
-func (dec *decoder) advanceFileOffset(e *events.Event) {
-	switch {
-	case e.Header.EventType == replication.ROTATE_EVENT || e.IsArtificial() && e.Header.EventType != replication.HEARTBEAT_EVENT:
-	case e.Header.LogPos == 0 && e.Header.EventType == replication.FORMAT_DESCRIPTION_EVENT:
-		// The server resends a file's first event when a dump starts in the middle of the file.
-		dec.offset = max(dec.offset, firstOffset+uint64(e.Header.EventSize))
-	case e.Header.LogPos == 0:
-		if !dec.inCompressedTransaction(e) {
-			dec.offset += uint64(e.Header.EventSize)
-		}
-	case uint64(e.Header.LogPos)+1<<31 < dec.offset:
-		dec.offsetOverflowed = true // LogPos has 32 bits
-	default:
-		dec.offset = max(dec.offset, uint64(e.Header.LogPos))
-	}
-}
-
-// inCompressedTransaction reports whether an event is part of a compressed transaction, and so has
-// no offset of its own.
-func (dec *decoder) inCompressedTransaction(e *events.Event) bool {
-	return dec.tx.compressed && e.Header.LogPos == 0
-}
-
-func (dec *decoder) handleRotate(e *events.Event) error {
-	var r replication.RotateEvent
-	if err := e.Decode(&r); err != nil {
-		return err
-	}
-	dec.file, dec.offset, dec.offsetOverflowed = string(r.NextLogName), r.Position, false
-	if isInnoDBBinlog(dec.file) {
-		dec.file = "" // event sizes do not add up to offsets in these files
-	}
-	dec.advanceToNextFile()
-	return nil
-}
-
-// advanceToNextFile moves the stream's position to the start of the next binlog file, if the
-// position is a file and offset. It does so even if the new file is still empty, because the server
-// may purge the previous file.
-func (dec *decoder) advanceToNextFile() {
-	if dec.at.kind == kindFile && dec.at.file.file != dec.file && !dec.tx.open && dec.prepared.empty() {
-		dec.at.file.file, dec.at.file.offset, dec.moved = dec.file, firstOffset, true
-	}
-}
-
-// advancePastFileHeader moves the stream's position past the header events of a binlog file, if the
-// position is a file and offset at the start of that file. An idle MySQL server reports the offset
-// after the header events as the end of its binlog.
-func (dec *decoder) advancePastFileHeader(e *events.Event) {
-	if dec.at.kind == kindFile && dec.at.file.file == dec.file && dec.at.file.offset == firstOffset && !dec.tx.open && dec.prepared.empty() && e.Header.LogPos > firstOffset {
-		dec.at.file.offset, dec.moved = e.Header.LogPos, true
-	}
-}
-
-// handleGTIDList reads the GTID list at the start of each MariaDB binlog file. If a GTID domain was
-// in the previous file's list but is missing now, the domain was deleted on the server. The stream
-// has read all of the domain's transactions, so the domain is removed from the checkpoint.
-// Otherwise, at the next start, the server would seem to have lost those transactions.
-func (dec *decoder) handleGTIDList(e *events.Event) error {
-	if e.IsArtificial() { // only reports how far the server has skipped
-		return nil
-	}
-	var list replication.MariadbGTIDListEvent
-	if err := e.Decode(&list); err != nil {
-		return err
-	}
-	before := dec.domains
-	dec.domains = slicesx.Map(list.GTIDs, func(id gomysql.MariadbGTID) uint32 { return id.DomainID })
-	for _, domain := range before {
-		if id, ok := dec.at.maria.Newest(domain); ok && !slices.Contains(dec.domains, domain) && !slices.Contains(dec.deletedDomainGTIDs, id) {
-			dec.deletedDomainGTIDs, dec.moved, dec.advanced = append(dec.deletedDomainGTIDs, id), true, true
-		}
-	}
-	return nil
 }
 
 // processOrBufferEvent handles an event that is valid only inside a transaction. In an ordinary
@@ -234,9 +177,11 @@ func (dec *decoder) processOrBufferEvent(e *events.Event, do func() error) error
 	if !dec.tx.open {
 		return fmt.Errorf("decoding the binlog: found %s outside of a transaction", e.Header.EventType)
 	}
+
 	if dec.tx.xid != "" {
 		return dec.bufferXAEventIfTableIsCaptured(e)
 	}
+
 	return do()
 }
 
@@ -250,6 +195,7 @@ func (dec *decoder) handleRowsEvent(ctx context.Context, b *source.Batch, e *eve
 	}
 	id := parseTableID(body)
 	ends := body[6]&byte(replication.RowsEventStmtEndFlag) != 0
+
 	const dummyTableID = 0xffffff // dummy table id: only the flag matters
 	if id != dummyTableID {
 		d, err := dec.tables.definitionByTableID(id)
@@ -258,19 +204,21 @@ func (dec *decoder) handleRowsEvent(ctx context.Context, b *source.Batch, e *eve
 		}
 		if d.table != nil {
 			err = dec.addRows(ctx, b, e, d)
-		} else if d.skipErr != nil && !dec.coverage.skipped.has(d.name) {
+		} else if d.skipErr != nil && !dec.captured.IsSkipped(d.name) {
 			// These rows were written under a table definition that cannot be published, for
 			// example one without a key. Stop publishing the table, even though its current
 			// definition in the catalog can be published.
-			err = dec.stopPublishingTable(ctx, d.name, d.skipErr)
+			err = dec.statements.stopPublishingTable(ctx, d.name, d.skipErr)
 		}
 		if err != nil {
 			return err
 		}
 	}
+
 	if ends {
 		dec.tables.clearTableIDs()
 	}
+
 	return nil
 }
 
@@ -282,51 +230,70 @@ func (dec *decoder) handleRowsEvent(ctx context.Context, b *source.Batch, e *eve
 func (dec *decoder) addRows(ctx context.Context, b *source.Batch, e *events.Event, d *tableDefinition) error {
 	seen := 0
 	var callbackErr error // set by the callback, so not a decoding error
+
 	err := d.layout.DecodeRows(e.Header.EventType, e.Body(), func(old, row []source.Value) error {
-		if seen++; seen <= dec.rowsAlreadyBatched {
+		seen++
+		if seen <= dec.rowsAlreadyBatched {
 			return nil
 		}
 		if b.IsFull() {
 			callbackErr = errBatchFull
 			return callbackErr
 		}
+
 		dec.rowsAlreadyBatched = seen
 		callbackErr = dec.addChange(b, d, old, row)
 		return callbackErr
 	})
+
 	switch {
 	case err == nil:
 		dec.rowsAlreadyBatched = 0
+
 	case errors.Is(err, rows.ErrPartial):
 		err = &kafkasync.Fault{
-			Class: kafkasync.Stop, What: "a row of " + d.table.Name + " cannot be read", Err: err, Risk: "the change to this row",
-			Fix: adviceToSetVariable("binlog_row_value_options = ''") + ". To get past the changes that are already in the binlog, " +
-				"temporarily remove the column from payload: in the table's rule, or run " + fixNewSlot,
+			Class: kafkasync.Stop,
+			What:  "a row of " + d.table.Name + " cannot be read",
+			Err:   err,
+			Risk:  "the change to this row",
+			Fix: server.AdviceToSetVariable("binlog_row_value_options = ''") + ". To get past the changes that are already in the binlog, " +
+				"temporarily remove the column from payload: in the table's rule, or run " + server.FixNewSlot,
 		}
+
 	case callbackErr == nil && d.fromCatalog:
 		dec.rowsAlreadyBatched = 0
 		dec.tables.markDefinitionStale(d, err)
-		return dec.stopPublishingTable(ctx, d.name, d.skipErr)
+		return dec.statements.stopPublishingTable(ctx, d.name, d.skipErr)
 	}
+
 	if kafkasync.ClassOf(err) == kafkasync.Stop {
-		if err = dec.coverage.skipUnreadableEvent(ctx, dec.at, err, d.name); err == nil {
+		if err = dec.coverage.SkipUnreadableEvent(ctx, err, d.name); err == nil {
 			dec.rowsAlreadyBatched = 0
 		}
 	}
+
 	return err
 }
 
 // addChange copies a row into the batch. The after image of an update may contain only the changed
 // columns; the others are taken from the before image.
 func (dec *decoder) addChange(b *source.Batch, d *tableDefinition, old, row []source.Value) error {
-	c := source.Change{Table: d.table, Op: kafkasync.Updated, Committed: dec.tx.committed, Place: dec.tx.positionText(), Concealed: d.layout.DecodedValuesHideChange()}
+	c := source.Change{
+		Table:     d.table,
+		Op:        kafkasync.Updated,
+		Committed: dec.tx.committed,
+		Place:     dec.tx.positionText(),
+		Concealed: d.layout.DecodedValuesHideChange(),
+	}
 	switch {
 	case old == nil:
 		c.Op = kafkasync.Created
 	case row == nil:
 		c.Op = kafkasync.Deleted
 	}
-	c.Old, c.New = copyRow(b, old), copyRow(b, row)
+
+	c.Old = rows.Copy(b, old)
+	c.New = rows.Copy(b, row)
 	if c.Op == kafkasync.Updated {
 		for i := range c.New {
 			if c.New[i].Kind == source.Absent {
@@ -334,62 +301,24 @@ func (dec *decoder) addChange(b *source.Batch, d *tableDefinition, old, row []so
 			}
 		}
 	}
+
 	for _, at := range d.key {
 		if c.Old != nil && c.Old[at].Kind == source.Absent || c.New != nil && c.New[at].Kind == source.Absent {
 			return missingKeyFault(d.table.Name, d.table.Columns[at])
 		}
 	}
+
 	b.Changes = append(b.Changes, c)
 	return nil
 }
 
 // missingKeyFault returns the fault for a row image that lacks a column of the message key.
 func missingKeyFault(table, column string) *kafkasync.Fault {
-	return &kafkasync.Fault{
-		Class: kafkasync.Stop, What: fmt.Sprintf("the binlog does not contain column %q of a row of %s, but the message key needs that column",
+	return server.StopFault(
+		fmt.Sprintf("the binlog does not contain column %q of a row of %s, but the message key needs that column",
 			column, table),
-		Risk: "the change to this row",
-		Fix: adviceToSetVariable("binlog_row_image = 'FULL'") + ". To get past the changes that are already in the binlog, " +
-			"temporarily remove the column from key: and payload: in the table's rule, or run " + fixNewSlot,
-	}
+		"the change to this row",
+		server.AdviceToSetVariable("binlog_row_image = 'FULL'")+". To get past the changes that are already in the binlog, "+
+			"temporarily remove the column from key: and payload: in the table's rule, or run "+server.FixNewSlot,
+	)
 }
-
-// copyRow copies a row into the memory of the batch; nil stays nil.
-func copyRow(b *source.Batch, row []source.Value) []source.Value {
-	if row == nil {
-		return nil
-	}
-	copied := b.AllocRow(len(row))
-	for i := range row {
-		copied[i].Kind = row[i].Kind
-		if len(row[i].Bytes) > 0 {
-			copied[i].Bytes = b.CopyToArena(row[i].Bytes)
-		}
-	}
-	return copied
-}
-
-// takeNextCheckpoint returns the end of the last complete transaction. It returns false if that
-// position was already returned, or if a prepared XA transaction blocks the checkpoint.
-func (dec *decoder) takeNextCheckpoint() (transactionEnd, bool) {
-	if !dec.moved || dec.preparedXABlocksCheckpoint() {
-		return transactionEnd{}, false
-	}
-	dec.moved, dec.ended.at = false, dec.at
-	// Remove deleted MariaDB GTID domains from the returned position only. dec.at keeps them,
-	// because it is compared with earlier binlog positions.
-	if len(dec.deletedDomainGTIDs) > 0 {
-		dec.ended.at.maria = dec.at.maria.WithoutIDs(dec.deletedDomainGTIDs)
-	}
-	return dec.ended, true
-}
-
-// preparedXABlocksCheckpoint reports whether prepared XA transactions keep the checkpoint from
-// advancing. They do unless the position is a MySQL GTID set. A GTID set can leave out a prepared
-// transaction, which is then read again after a restart.
-func (dec *decoder) preparedXABlocksCheckpoint() bool {
-	return dec.at.kind != kindMySQL && !dec.prepared.empty()
-}
-
-// eventTime returns the timestamp of an event, which has a resolution of one second.
-func eventTime(e *events.Event) time.Time { return time.Unix(int64(e.Header.Timestamp), 0).UTC() }

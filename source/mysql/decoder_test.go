@@ -2,9 +2,9 @@ package mysql
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"log/slog"
-	"maps"
 	"reflect"
 	"slices"
 	"strings"
@@ -16,9 +16,13 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+	"github.com/kafkasync/kafkasync/source/mysql/capture"
 	"github.com/kafkasync/kafkasync/source/mysql/ddl"
 	"github.com/kafkasync/kafkasync/source/mysql/events"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
@@ -35,10 +39,42 @@ func newEvent(t *testing.T, kind replication.EventType, flags uint16, body []byt
 	return &e
 }
 
-func newDecoder(kind kind) *decoder {
+// readableTables is a server on which every table has rows that the user may read.
+type readableTables struct{}
+
+func (readableTables) FindEmptyTables(context.Context, []string) ([]string, error) { return nil, nil }
+
+func (readableTables) FirstUnreadableTable(context.Context, []string) (string, error) { return "", nil }
+
+func decoderAt(kind binlog.Kind) *decoder {
+	return decoderWithState(kind, sourcetest.NewState(), false)
+}
+
+func decoderWithState(kind binlog.Kind, memory source.PipelineState, skips bool) *decoder {
 	log := slog.New(slog.DiscardHandler)
-	c := &capturedTableTracker{memory: sourcetest.NewState(), log: log, warned: warningLimiter{}, readable: map[string]bool{}, pendingGaps: map[string]source.Gap{}}
-	return &decoder{tables: newTableCache(false, nil, nil, nil), coverage: c, log: log, at: position{kind: kind}}
+	captured := capture.NewState(nil, skips, log)
+	cur := &cursor{at: binlog.Position{Kind: kind}, log: log}
+	coverage := captured.NewTracker(memory, readableTables{}, &cur.at, &capture.Listing{})
+	return newDecoder(server.Info{Flavour: MySQL}, cur, nil, captured, coverage)
+}
+
+// stateCapturing returns the state of a pipeline that has always captured the tables.
+func stateCapturing(t *testing.T, tables ...string) *sourcetest.FakeState {
+	t.Helper()
+	memory := sourcetest.NewState()
+	if err := memory.SaveCapturedTables(t.Context(), capture.InitialCapturedTables(nil, tables), nil); err != nil {
+		t.Fatal(err)
+	}
+	return memory
+}
+
+// tablesWithGaps stores the queued gaps, and returns the tables of all gaps.
+func tablesWithGaps(t *testing.T, dec *decoder, memory *sourcetest.FakeState) []string {
+	t.Helper()
+	if _, err := dec.coverage.FlushQueuedGaps(t.Context(), true); err != nil {
+		t.Fatal(err)
+	}
+	return slicesx.Map(memory.Gaps(), func(g source.Gap) string { return g.Table })
 }
 
 // The events are synthetic, because no test server writes them.
@@ -59,7 +95,7 @@ func TestDecoder_StopsOnUnknownEvent(t *testing.T) {
 		{replication.VIEW_CHANGE_EVENT, 0, ""},
 	} {
 		var b source.Batch
-		err := newDecoder(kindMySQL).processEvent(t.Context(), &b, newEvent(t, tt.kind, tt.flags, nil))
+		err := decoderAt(binlog.KindMySQL).processEvent(t.Context(), &b, newEvent(t, tt.kind, tt.flags, nil))
 		if tt.want == "" {
 			if err != nil {
 				t.Errorf("%s: %v", tt.kind, err)
@@ -85,26 +121,23 @@ func TestDecoder_RecordsGapForUnknownEventIfSkippingIsEnabled(t *testing.T) {
 		{"an event after the description of a table", 172, map[uint64]*tableDefinition{7: {name: "shop.u"}, 8: {}}, []string{"shop.u"}},
 		{"an event after the description of a table that no rule captures", 172, map[uint64]*tableDefinition{8: {}}, nil},
 	} {
-		dec := newDecoder(kindMySQL)
-		if err := dec.coverage.memory.SaveCapturedTables(t.Context(), []source.Coverage{newCapturedTableEntry("shop.t", ""), newCapturedTableEntry("shop.u", "")}, nil); err != nil {
-			t.Fatal(err)
-		}
-		dec.coverage.skipUnreadable, dec.coverage.readable = true, map[string]bool{"shop.t": true, "shop.u": true}
+		memory := stateCapturing(t, "shop.t", "shop.u")
+		dec := decoderWithState(binlog.KindMySQL, memory, true)
 		if tt.open != nil {
 			dec.tables.byTableID = tt.open
 		}
 		id := gtid.ID{Source: gtid.UUID{1}, Number: 7}
-		dec.tx = transaction{open: true, untilCommit: tt.open != nil, id: id}
+		*dec.tx = transaction{open: true, untilCommit: tt.open != nil, id: id}
 		var b source.Batch
 		if err := dec.processEvent(t.Context(), &b, newEvent(t, tt.kind, 0, nil)); err != nil {
 			t.Errorf("%s: %v", tt.name, err)
 		}
-		if got := slices.Sorted(maps.Keys(dec.coverage.pendingGaps)); !slices.Equal(got, tt.wants) {
+		if got := tablesWithGaps(t, dec, memory); !slices.Equal(got, tt.wants) {
 			t.Errorf("%s: got gaps of %q, want %q", tt.name, got, tt.wants)
 		}
 		var tx gtid.Set
 		tx.Add(id)
-		if ends := tt.kind == replication.INCIDENT_EVENT; dec.at.set.Contains(tx) != ends {
+		if ends := tt.kind == replication.INCIDENT_EVENT; dec.cursor.at.Set.Contains(tx) != ends {
 			t.Errorf("%s: the transaction has ended: %t, want %t", tt.name, !ends, ends)
 		}
 	}
@@ -117,7 +150,7 @@ func TestDecoder_RejectsDamagedEvents(t *testing.T) {
 		replication.TABLE_MAP_EVENT, replication.WRITE_ROWS_EVENTv2, replication.TRANSACTION_PAYLOAD_EVENT, replication.MARIADB_QUERY_COMPRESSED_EVENT,
 	} {
 		for n := range 3 {
-			dec := newDecoder(kindMySQL)
+			dec := decoderAt(binlog.KindMySQL)
 			var b source.Batch
 			if err := dec.processEvent(t.Context(), &b, newEvent(t, kind, 0, make([]byte, n))); err == nil {
 				t.Errorf("%s with a body of %d bytes: got no error", kind, n)
@@ -133,16 +166,16 @@ func TestDecoder_RejectsDamagedEvents(t *testing.T) {
 func TestXA_WarnsOnceIfTransactionStaysPreparedTooLong(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var said bytes.Buffer
-		dec := newDecoder(kindMySQL)
-		dec.log = slog.New(slog.NewTextHandler(&said, nil))
+		dec := decoderAt(binlog.KindMySQL)
+		dec.cursor.log = slog.New(slog.NewTextHandler(&said, nil))
 		for _, xid := range []string{"'first'", "'second'"} {
 			if err := dec.prepared.begin(xid); err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(preparedXAWarnAfter / 2) //nolint:forbidigo // the bubble's time
-			dec.warnIfXAStaysPrepared(t.Context())
+			dec.cursor.warnIfXAStaysPrepared(t.Context())
 		}
-		dec.warnIfXAStaysPrepared(t.Context())
+		dec.cursor.warnIfXAStaysPrepared(t.Context())
 		if got := said.String(); strings.Count(got, "XA ROLLBACK") != 1 || !strings.Contains(got, "'first'") || strings.Contains(got, "'second'") {
 			t.Errorf("got the log %q, want the first transaction once", got)
 		}
@@ -160,18 +193,15 @@ func TestStream_SkipsPurgedGTIDsOnlyAtEndOfBinlog(t *testing.T) {
 		return parsed
 	}
 	const us, restored = "3e11fa47-71ca-11e1-9e33-c80aa9429562", "3e11fa47-71ca-11e1-9e33-c80aa9429563"
-	dec := newDecoder(kindMySQL)
-	dec.file, dec.offset, dec.at.set = "binlog.000001", 900, set(us+":1-5")
+	memory := stateCapturing(t, "shop.t")
+	dec := decoderWithState(binlog.KindMySQL, memory, false)
+	dec.cursor.file, dec.cursor.offset, dec.cursor.at.Set = "binlog.000001", 900, set(us+":1-5")
 	server, err := gtid.ParseUUID(us)
 	if err != nil {
 		t.Fatal(err)
 	}
 	dec.prepared.byXID = map[string]*xaBranch{"'x'": {ids: []gtid.ID{{Source: server, Number: 6}}}}
-	memory := dec.coverage.memory.(*sourcetest.FakeState)
-	if err := memory.SaveCapturedTables(t.Context(), []source.Coverage{newCapturedTableEntry("shop.t", "")}, nil); err != nil {
-		t.Fatal(err)
-	}
-	s := &stream{decoder: dec, monitor: &monitor{}}
+	s := &stream{cursor: dec.cursor, coverage: dec.coverage, monitor: &monitor{}}
 	for _, step := range []struct {
 		file, others string
 		applies      bool // without logging; the status reports that
@@ -182,13 +212,13 @@ func TestStream_SkipsPurgedGTIDsOnlyAtEndOfBinlog(t *testing.T) {
 		{"binlog.000002", ":1-9", false, "mysql:" + us + ":1-5," + restored + ":1-9", 1},
 		{"binlog.000002", ":1-12", true, "mysql:" + us + ":1-5," + restored + ":1-12", 1},
 	} {
-		s.monitor.purged.Store(&purgedGTIDs{set(us + ":1-6," + restored + step.others), transactionEnd{file: "binlog.000002", offset: 157}, step.applies})
-		dec.file = step.file
+		s.monitor.purged.Store(&purgedGTIDs{set(us + ":1-6," + restored + step.others), binlog.TransactionEnd{File: "binlog.000002", Offset: 157}, step.applies})
+		dec.cursor.file = step.file
 		s.addUnloggedGTIDsToPosition(t.Context())
-		if _, err := dec.coverage.flushQueuedGaps(t.Context(), true); err != nil {
+		if _, err := dec.coverage.FlushQueuedGaps(t.Context(), true); err != nil {
 			t.Fatal(err)
 		}
-		if got := dec.at.encode(); got != step.want || len(memory.Gaps()) != step.gaps {
+		if got := dec.cursor.at.Encode(); got != step.want || len(memory.Gaps()) != step.gaps {
 			t.Errorf("in %s: got %s and the gaps %+v, want %s and %d", step.file, got, memory.Gaps(), step.want, step.gaps)
 		}
 	}
@@ -196,8 +226,8 @@ func TestStream_SkipsPurgedGTIDsOnlyAtEndOfBinlog(t *testing.T) {
 
 // A crash leaves an unterminated transaction in the binlog, and the server starts a new file.
 func TestDecoder_DiscardsUnterminatedTransaction(t *testing.T) {
-	dec := newDecoder(kindMariaDB)
-	dec.tx = transaction{open: true, maria: gtid.MariaID{Server: 1, Sequence: 8}}
+	dec := decoderAt(binlog.KindMariaDB)
+	*dec.tx = transaction{open: true, maria: gtid.MariaID{Server: 1, Sequence: 8}}
 	whole, cut := source.Change{Place: "0-1-7"}, source.Change{Place: "0-1-8"}
 	b := source.Batch{Changes: []source.Change{whole, cut, cut}}
 	dec.discardOpenTransaction(t.Context(), &b)
@@ -210,28 +240,26 @@ func TestDecoder_DiscardsUnterminatedTransaction(t *testing.T) {
 // trigger.
 func TestDecoder_EmitsTruncateWhenServerRestartEmptiesMemoryTable(t *testing.T) {
 	const table = "shop." + sourcetest.Items
-	dec := newDecoder(kindMariaDB)
-	if err := dec.coverage.memory.SaveCapturedTables(t.Context(), []source.Coverage{newCapturedTableEntry(table, "")}, nil); err != nil {
-		t.Fatal(err)
-	}
-	dec.tables.mariaDB, dec.selector = true, sourcetest.Selector{Prefix: "shop."}
+	memory := stateCapturing(t, table)
+	dec := decoderWithState(binlog.KindMariaDB, memory, false)
+	dec.tables.mariaDB, dec.statements.selector = true, sourcetest.Selector{Prefix: "shop."}
 	dec.tables.published[table] = &source.Table{Name: table}
-	dec.tx = transaction{open: true, maria: gtid.MariaID{Server: 1, Sequence: 8}}
+	*dec.tx = transaction{open: true, maria: gtid.MariaID{Server: 1, Sequence: 8}}
 	var b source.Batch
 	const sql = "DELETE FROM " + table
 	edit := ddl.Parse(sql, "", ddl.Dialect{MariaDB: true}).Edit
-	if err := dec.handleStatementBasedDML(t.Context(), &b, newEvent(t, replication.QUERY_EVENT, 0, nil), edit, statusVars{}, sql); err != nil {
+	if err := dec.statements.handleStatementBasedDML(t.Context(), &b, newEvent(t, replication.QUERY_EVENT, 0, nil), edit, statusVars{}, sql); err != nil {
 		t.Fatal(err)
 	}
-	if len(b.Changes) != 1 || b.Changes[0].Op != kafkasync.Truncated || len(dec.coverage.pendingGaps) != 0 {
-		t.Errorf("got %+v and the gaps %+v, want a truncate", b.Changes, dec.coverage.pendingGaps)
+	if gaps := tablesWithGaps(t, dec, memory); len(b.Changes) != 1 || b.Changes[0].Op != kafkasync.Truncated || len(gaps) != 0 {
+		t.Errorf("got %+v and the gaps %+v, want a truncate", b.Changes, gaps)
 	}
 }
 
 // MariaDB 11.4 and later omit the end offset of most events.
 func TestDecoder_ComputesOffsetIfEventOmitsIt(t *testing.T) {
-	dec := newDecoder(kindMariaDB)
-	dec.file, dec.offset = "binlog.000001", 1000
+	dec := decoderAt(binlog.KindMariaDB)
+	dec.cursor.file, dec.cursor.offset = "binlog.000001", 1000
 	gtid := make([]byte, 19)
 	gtid[0] = 5 // sequence number, in domain 0
 	for _, step := range []struct {
@@ -257,11 +285,11 @@ func TestDecoder_ComputesOffsetIfEventOmitsIt(t *testing.T) {
 			t.Fatalf("%s: %v", step.what, err)
 		}
 		pos := source.Position("")
-		if at, moved := dec.takeNextCheckpoint(); moved {
-			pos = at.at.encode()
+		if at, moved := dec.cursor.takeNextCheckpoint(); moved {
+			pos = at.At.Encode()
 		}
-		if dec.offset != step.want || pos != step.pos {
-			t.Errorf("%s: got the offset %d and the position %q, want %d and %q", step.what, dec.offset, pos, step.want, step.pos)
+		if dec.cursor.offset != step.want || pos != step.pos {
+			t.Errorf("%s: got the offset %d and the position %q, want %d and %q", step.what, dec.cursor.offset, pos, step.want, step.pos)
 		}
 	}
 }
@@ -269,10 +297,10 @@ func TestDecoder_ComputesOffsetIfEventOmitsIt(t *testing.T) {
 // A restarted server starts a new file, and may purge the previous one before anything is written.
 func TestDecoder_MovesFilePositionOnRotate(t *testing.T) {
 	rotate := func(file string) *events.Event {
-		return newEvent(t, replication.ROTATE_EVENT, replication.LOG_EVENT_ARTIFICIAL_F, append([]byte{firstOffset, 7: 0}, file...))
+		return newEvent(t, replication.ROTATE_EVENT, replication.LOG_EVENT_ARTIFICIAL_F, append([]byte{binlog.FirstOffset, 7: 0}, file...))
 	}
-	dec := newDecoder(kindFile)
-	dec.at.file = filePosition{file: "binlog.000001", offset: 900}
+	dec := decoderAt(binlog.KindFile)
+	dec.cursor.at.File = binlog.FilePosition{File: "binlog.000001", Offset: 900}
 	for _, step := range []struct {
 		file string
 		open bool
@@ -283,7 +311,7 @@ func TestDecoder_MovesFilePositionOnRotate(t *testing.T) {
 		if err := dec.processEvent(t.Context(), &b, rotate(step.file)); err != nil {
 			t.Fatal(err)
 		}
-		if got := string(dec.at.encode()); !strings.HasSuffix(got, ":"+step.want) {
+		if got := string(dec.cursor.at.Encode()); !strings.HasSuffix(got, ":"+step.want) {
 			t.Errorf("in %s: got %s, want %s", step.file, got, step.want)
 		}
 	}
@@ -292,61 +320,11 @@ func TestDecoder_MovesFilePositionOnRotate(t *testing.T) {
 func TestDecoder_RejectsAnonymousTransactionIfPositionIsAGTIDSet(t *testing.T) {
 	var b source.Batch
 	body := make([]byte, 25)
-	if err := newDecoder(kindMySQL).processEvent(t.Context(), &b, newEvent(t, replication.ANONYMOUS_GTID_EVENT, 0, body)); kafkasync.ClassOf(err) != kafkasync.Stop {
+	if err := decoderAt(binlog.KindMySQL).processEvent(t.Context(), &b, newEvent(t, replication.ANONYMOUS_GTID_EVENT, 0, body)); kafkasync.ClassOf(err) != kafkasync.Stop {
 		t.Errorf("got %v, want a stop", err)
 	}
-	if err := newDecoder(kindFile).processEvent(t.Context(), &b, newEvent(t, replication.ANONYMOUS_GTID_EVENT, 0, body)); err != nil {
+	if err := decoderAt(binlog.KindFile).processEvent(t.Context(), &b, newEvent(t, replication.ANONYMOUS_GTID_EVENT, 0, body)); err != nil {
 		t.Errorf("without GTIDs: %v", err)
-	}
-}
-
-// Only the message distinguishes the causes of error 1236. These are the servers' actual messages.
-func TestBinlogFault_ClassifiesError1236(t *testing.T) {
-	for text, want := range map[string]struct {
-		class kafkasync.Class
-		what  string
-		lost  bool
-	}{
-		"Cannot replicate because the source purged required binary logs. Replicate the missing transactions from elsewhere":                                {kafkasync.Stop, "purged", true},
-		"Could not find first log file name in binary log index file":                                                                                       {kafkasync.Stop, "purged", true},
-		"Could not find GTID state requested by slave in any binlog files. Probably the slave state is too old and required binlog files have been purged.": {kafkasync.Stop, "purged", true},
-		"Replica has more GTIDs than the source has, using the source's SERVER_UUID. This may indicate that the end of the binary log was truncated":        {kafkasync.Stop, "lacks transactions", true},
-		"Error: connecting slave requested to start from GTID 0-1-900, which is not in the master's binlog":                                                 {kafkasync.Stop, "lacks transactions", true},
-		"Client requested source to start replication from position > file size":                                                                            {kafkasync.Stop, "lacks transactions", true},
-		"A replica with the same server_uuid/server_id as this replica has connected to the source; the first event 'binlog.000001' at 4":                   {kafkasync.Wait, "the pipeline's server_id", false},
-		"Binary log is not open": {kafkasync.Wait, "no binary log", false},
-		"log event entry exceeded max_allowed_packet; Increase max_allowed_packet on source":                                  {kafkasync.Wait, "max_allowed_packet", false},
-		"bogus data in log event; the first event 'binlog.000001' at 4":                                                       {kafkasync.Stop, "cannot read its own binlog", true},
-		"binlog truncated in the middle of event; consider out of disk space on source; the first event 'binlog.000001' at 4": {kafkasync.Stop, "cannot read its own binlog", true},
-		"event read from binlog did not pass crc check; the first event 'binlog.000001' at 4":                                 {kafkasync.Stop, "cannot read its own binlog", true},
-		"Cannot replicate anonymous transaction when AUTO_POSITION = 1, at file binlog.1, position 4":                         {kafkasync.Stop, "without a GTID", false},
-		"something that nobody has thought of":                                                                                {kafkasync.Stop, "refuses to send its binlog", false},
-	} {
-		if got, lost := faultForBinlogReadError(text); lost != want.lost || got.Class != want.class || !strings.Contains(got.What, want.what) || got.Fix == "" {
-			t.Errorf("%q: got %v (lost: %t), want %+v", text, got, lost, want)
-		}
-	}
-}
-
-func TestIsReadOnly_ParsesBooleanAndEnumValues(t *testing.T) {
-	for value, want := range map[string]bool{
-		"0": false, "OFF": false, "": false, "1": true, "ON": true, "NO_LOCK": true, "NO_LOCK_NO_ADMIN": true,
-	} {
-		if got := isReadOnly(value); got != want {
-			t.Errorf("read_only=%s: got %v, want %v", value, got, want)
-		}
-	}
-}
-
-// The test servers are single-node Galera clusters.
-func TestMariaDBStatus_ShowsWhetherServerIsReplicating(t *testing.T) {
-	for _, c := range []struct {
-		counter, value string
-		want           bool
-	}{{"Slaves_running", "0", false}, {"Slaves_running", "1", true}, {"wsrep_cluster_size", "0", false}, {"wsrep_cluster_size", "1", false}, {"wsrep_cluster_size", "3", true}} {
-		if got := statusShowsReplication(c.counter, c.value); got != c.want {
-			t.Errorf("%s=%s: got %t, want %t", c.counter, c.value, got, c.want)
-		}
 	}
 }
 

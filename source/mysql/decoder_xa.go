@@ -10,10 +10,12 @@ import (
 
 	"github.com/go-mysql-org/go-mysql/replication"
 
-	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+	"github.com/kafkasync/kafkasync/source/mysql/capture"
 	"github.com/kafkasync/kafkasync/source/mysql/events"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 // maxPreparedXABytes limits the memory for prepared XA transactions, in bytes of binlog events.
@@ -47,9 +49,12 @@ func (p *preparedXA) begin(xid string) error {
 	if _, twice := p.byXID[xid]; twice {
 		return fmt.Errorf("decoding the binlog: the XA transaction %s begins again while it is still prepared", xid)
 	}
+
 	if p.empty() {
-		p.since, p.warned = time.Now(), false
+		p.since = time.Now()
+		p.warned = false
 	}
+
 	p.byXID[xid] = &xaBranch{uncaptured: map[uint64]bool{}, tables: map[string]bool{}, since: time.Now()}
 	return nil
 }
@@ -62,19 +67,23 @@ func (dec *decoder) bufferXAEventIfTableIsCaptured(e *events.Event) error {
 	if len(body) < fixed {
 		return fmt.Errorf("decoding the binlog: %s is truncated", e.Header.EventType)
 	}
-	branch, id := dec.prepared.byXID[dec.tx.xid], parseTableID(body)
+
+	branch := dec.prepared.byXID[dec.tx.xid]
+	id := parseTableID(body)
 	if e.Header.EventType == replication.TABLE_MAP_EVENT {
-		schema, table, err := parseTableName(body)
+		name, err := parseTableName(body)
 		if err != nil {
 			return err
 		}
+
 		delete(branch.uncaptured, id)
-		if name := source.FullName(schema, table); dec.selector.Captures(name) {
+		if dec.captured.Selector.Captures(name) {
 			branch.tables[name] = true
 		} else {
 			branch.uncaptured[id] = true
 		}
 	}
+
 	if branch.uncaptured[id] {
 		return nil
 	}
@@ -89,7 +98,8 @@ func (dec *decoder) bufferXAEvent(e *events.Event) error {
 	if branch.tooLarge == nil {
 		branch.tooLarge = dec.prepared.buffer(dec.tx.xid, e)
 	}
-	if !dec.coverage.skipUnreadable {
+
+	if !dec.captured.SkipUnreadable {
 		return branch.tooLarge
 	}
 	if branch.tooLarge != nil {
@@ -102,12 +112,13 @@ func (dec *decoder) bufferXAEvent(e *events.Event) error {
 // maxPreparedXABytes.
 func (p *preparedXA) buffer(xid string, e *events.Event) error {
 	if p.bytes+len(e.Raw) > maxPreparedXABytes {
-		return &kafkasync.Fault{
-			Class: kafkasync.Stop, What: fmt.Sprintf("the prepared XA transactions hold more than %d MiB", maxPreparedXABytes>>20),
-			Risk: "the changes of these transactions, which kafkasync must hold in memory until they commit",
-			Fix:  "commit or roll back the prepared transactions (XA RECOVER lists them), and use smaller XA transactions; then run " + fixNewSlot,
-		}
+		return server.StopFault(
+			fmt.Sprintf("the prepared XA transactions hold more than %d MiB", maxPreparedXABytes>>20),
+			"the changes of these transactions, which kafkasync must hold in memory until they commit",
+			"commit or roll back the prepared transactions (XA RECOVER lists them), and use smaller XA transactions; then run "+server.FixNewSlot,
+		)
 	}
+
 	p.bytes += len(e.Raw)
 	b := p.byXID[xid]
 	b.events = append(b.events, events.Event{Header: e.Header, Raw: slices.Clone(e.Raw)})
@@ -133,31 +144,35 @@ const preparedXAWarnAfter = time.Minute
 
 // warnIfXABlocksCheckpoint warns once when a prepared XA transaction has blocked the checkpoint for
 // preparedXAWarnAfter. A restart would reread the whole binlog after that checkpoint.
-func (dec *decoder) warnIfXABlocksCheckpoint(ctx context.Context) {
-	if !dec.preparedXABlocksCheckpoint() || dec.prepared.warned || time.Since(dec.prepared.since) < preparedXAWarnAfter {
+func (cur *cursor) warnIfXABlocksCheckpoint(ctx context.Context) {
+	if !cur.preparedXABlocksCheckpoint() || cur.prepared.warned || time.Since(cur.prepared.since) < preparedXAWarnAfter {
 		return
 	}
-	dec.prepared.warned = true
-	dec.log.WarnContext(ctx, "the checkpoint does not advance past a prepared XA transaction until the transaction is committed or rolled back",
-		"xids", strings.Join(slices.Sorted(maps.Keys(dec.prepared.byXID)), " "))
+
+	cur.prepared.warned = true
+	cur.log.WarnContext(ctx, "the checkpoint does not advance past a prepared XA transaction until the transaction is committed or rolled back",
+		"xids", strings.Join(slices.Sorted(maps.Keys(cur.prepared.byXID)), " "))
 }
 
 // warnIfXAStaysPrepared warns once about each MySQL XA transaction that has stayed prepared for
 // preparedXAWarnAfter, because its application may have died. The checkpoint still advances, but a
 // restart rereads the transaction, so the server must keep its binlog file.
-func (dec *decoder) warnIfXAStaysPrepared(ctx context.Context) {
-	if dec.at.kind != kindMySQL {
+func (cur *cursor) warnIfXAStaysPrepared(ctx context.Context) {
+	if cur.at.Kind != binlog.KindMySQL {
 		return
 	}
+
 	var xids []string
-	for xid, b := range dec.prepared.byXID {
+	for xid, b := range cur.prepared.byXID {
 		if !b.warned && time.Since(b.since) >= preparedXAWarnAfter {
-			b.warned, xids = true, append(xids, xid)
+			b.warned = true
+			xids = append(xids, xid)
 		}
 	}
+
 	if len(xids) > 0 {
 		slices.Sort(xids)
-		dec.log.WarnContext(ctx, "an XA transaction is still prepared. End it with XA COMMIT or XA ROLLBACK: "+
+		cur.log.WarnContext(ctx, "an XA transaction is still prepared. End it with XA COMMIT or XA ROLLBACK: "+
 			"if the server purges the binlog file that contains the transaction, the pipeline cannot resume after a restart",
 			"xids", strings.Join(xids, " "))
 	}
@@ -168,6 +183,7 @@ func (dec *decoder) handleXAStatement(ctx context.Context, b *source.Batch, e *e
 	words = strings.Join(strings.Fields(words), " ")
 	verb, xid, _ := strings.Cut(strings.TrimPrefix(words, "XA "), " ")
 	xid = strings.ReplaceAll(xid, " ", "")
+
 	switch verb {
 	case "START", "BEGIN":
 		dec.tx.untilCommit = true
@@ -176,16 +192,20 @@ func (dec *decoder) handleXAStatement(ctx context.Context, b *source.Batch, e *e
 		}
 		dec.tx.xid = xid
 		return dec.prepared.begin(xid)
+
 	case "END":
 		return nil
+
 	case "COMMIT":
 		if onePhase {
 			return dec.endTransaction(e)
 		}
 		return dec.finishPreparedXA(ctx, b, e, xid, true)
+
 	case "ROLLBACK":
 		return dec.finishPreparedXA(ctx, b, e, xid, false)
 	}
+
 	return fmt.Errorf("decoding the binlog: unknown XA statement: %s", words)
 }
 
@@ -195,23 +215,28 @@ func (dec *decoder) handleXAPrepare(ctx context.Context, b *source.Batch, e *eve
 	if dec.tx.onePhase != "" { // the previous batch was full
 		return dec.finishPreparedXA(ctx, b, e, dec.tx.onePhase, true)
 	}
+
 	xid := dec.tx.xid
 	if xid == "" || len(e.Body()) == 0 {
 		return fmt.Errorf("decoding the binlog: found %s outside of an XA transaction", e.Header.EventType)
 	}
+
 	if e.Body()[0] != 0 { // one-phase commit
-		dec.tx.xid, dec.tx.onePhase = "", xid
+		dec.tx.xid = ""
+		dec.tx.onePhase = xid
 		return dec.finishPreparedXA(ctx, b, e, xid, true)
 	}
-	if dec.at.kind == kindMySQL {
+
+	if dec.cursor.at.Kind == binlog.KindMySQL {
 		// Add the GTID to the position only at XA COMMIT or XA ROLLBACK, so that a restart rereads
 		// the prepared transaction.
 		dec.prepared.byXID[xid].ids = []gtid.ID{dec.tx.id}
-		dec.tx = transaction{}
+		*dec.tx = transaction{}
 		return nil
 	}
+
 	dec.tx.xid = "" // its events stay in dec.prepared
-	return dec.advancePosition(e)
+	return dec.endTransaction(e)
 }
 
 // finishPreparedXA commits or rolls back an XA transaction whose events are buffered.
@@ -219,67 +244,42 @@ func (dec *decoder) finishPreparedXA(ctx context.Context, b *source.Batch, e *ev
 	branch, known := dec.prepared.byXID[xid]
 	if !known {
 		if commits {
-			dec.coverage.queueGap(ctx, dec.at, causeMissedXA+": "+xid, dec.coverage.capturedTables()...)
+			dec.coverage.QueueGap(ctx, capture.CauseMissedXA+": "+xid, dec.coverage.CapturedTables()...)
 		}
 		return dec.endTransaction(e)
 	}
+
 	ids := branch.ids
 	if commits {
 		if err := dec.replayXAEvents(ctx, b, branch); err != nil {
 			return err
 		}
 	}
+
 	dec.prepared.drop(xid)
 	for _, id := range ids {
-		dec.at.set.Add(id)
+		dec.cursor.at.Set.Add(id)
 	}
+
 	return dec.endTransaction(e)
-}
-
-// positionWithPreparedXA returns the stream's position plus the GTIDs of prepared XA transactions.
-// The server's gtid_executed includes these GTIDs, whereas a MySQL checkpoint does not.
-func (dec *decoder) positionWithPreparedXA() position {
-	to := dec.at
-	if to.kind != kindMySQL || dec.prepared.empty() {
-		return to
-	}
-	to.set = to.set.Clone()
-	for _, b := range dec.prepared.byXID {
-		for _, id := range b.ids {
-			to.set.Add(id)
-		}
-	}
-	return to
-}
-
-// addPurgedGTIDs adds GTIDs that no binlog file contains to the stream's position, and reports
-// whether the position changed. It leaves out the GTIDs of prepared XA transactions.
-func (dec *decoder) addPurgedGTIDs(gone gtid.Set) bool {
-	if dec.at.kind != kindMySQL {
-		return false
-	}
-	changed := gone.Minus(dec.positionWithPreparedXA().set)
-	if changed.Empty() {
-		return false
-	}
-	dec.at.set, dec.moved = dec.at.set.Union(changed), true
-	dec.ended.file, dec.ended.offset = dec.file, dec.offset
-	return true
 }
 
 // replayXAEvents processes the buffered events as part of the committing transaction. If it returns
 // errBatchFull, the next call continues with the event that did not fit.
 func (dec *decoder) replayXAEvents(ctx context.Context, b *source.Batch, branch *xaBranch) error {
 	if branch.tooLarge != nil {
-		return dec.coverage.skipUnreadableEvent(ctx, dec.at, branch.tooLarge, slices.Sorted(maps.Keys(branch.tables))...)
+		return dec.coverage.SkipUnreadableEvent(ctx, branch.tooLarge, slices.Sorted(maps.Keys(branch.tables))...)
 	}
+
 	for len(branch.events) > 0 {
 		e := &branch.events[0]
 		if err := dec.dispatchEvent(ctx, b, e); err != nil {
 			return err
 		}
+
 		dec.prepared.bytes -= len(e.Raw)
 		branch.events = branch.events[1:]
 	}
+
 	return nil
 }

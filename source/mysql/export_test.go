@@ -4,30 +4,33 @@ import (
 	"context"
 	"errors"
 	"net"
+	"reflect"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql/backfill"
 )
 
 // MaxPrepared exports maxPreparedXABytes to the tests in package mysql_test.
 const MaxPrepared = maxPreparedXABytes
 
 // SetWriteTimeout is for a test that cannot wait for netWriteTimeout.
-func (s *Source) SetWriteTimeout(d time.Duration) { s.writeTimeout = d }
+func (s *Source) SetWriteTimeout(d time.Duration) { s.dumps.WriteTimeout = d }
 
 // SetPatience sets how long to wait for a server that lacks transactions and makes no progress.
-func (s *Source) SetPatience(d time.Duration) { s.catchUp.limit = d }
+func (s *Source) SetPatience(d time.Duration) { s.resumer.CatchUp.Limit = d }
 
 // AskOver runs a query on a reader's connection, to read that session's status counters.
 func AskOver(ctx context.Context, r source.Reader, sql string) ([][]string, error) {
-	return r.(*reader).session.queryStrings(ctx, "counting", sql)
+	return r.(*backfill.Reader).Session.QueryStrings(ctx, "counting", sql)
 }
 
 // GivesUpAfter returns the TCP_USER_TIMEOUT of a reader's connection.
 func GivesUpAfter(r source.Reader) (time.Duration, error) {
-	raw, err := r.(*reader).session.conn.Conn.Conn.(*greetedConn).Conn.(*net.TCPConn).SyscallConn()
+	greeted := reflect.ValueOf(r.(*backfill.Reader).Session.Conn.Conn.Conn).Elem()
+	raw, err := greeted.FieldByName("Conn").Interface().(*net.TCPConn).SyscallConn()
 	if err != nil {
 		return 0, err
 	}
@@ -39,10 +42,10 @@ func GivesUpAfter(r source.Reader) (time.Duration, error) {
 
 // IsDumpBusy asks over a reader's connection whether a stream's dump thread is busy.
 func IsDumpBusy(ctx context.Context, r source.Reader, s source.Stream) (bool, error) {
-	return r.(*reader).session.isDumpBusy(ctx, s.(*stream).dump.binlogConn.thread)
+	return r.(*backfill.Reader).Session.IsDumpBusy(ctx, s.(*stream).dump.Thread)
 }
 
 // QueryCheck returns the function that tells whether a reader's connection is running a query.
-func QueryCheck(r source.Reader) func(context.Context) (bool, error) {
-	return binlogServer{r.(*reader).source, r.(*reader).session.server}.isRunningQuery
+func QueryCheck(r source.Reader, s source.Stream) func(context.Context) (bool, error) {
+	return s.(*stream).dialer.Pin(r.(*backfill.Reader).Session).IsRunningQuery
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,31 +16,36 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+	"github.com/kafkasync/kafkasync/source/mysql/capture"
+	"github.com/kafkasync/kafkasync/source/mysql/dump"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 const (
-	checkInterval      = time.Second
-	commitPollInterval = 100 * time.Millisecond
-	queryTimeout       = 10 * time.Second
-	listInterval       = 5 * time.Second  // minimum interval between table listings
-	maxListInterval    = 10 * time.Minute // maximum interval, however slow listing is
-	listTimeout        = 2 * time.Minute  // listing very many tables is slow
+	checkInterval   = time.Second
+	listInterval    = 5 * time.Second  // minimum interval between table listings
+	maxListInterval = 10 * time.Minute // maximum interval, however slow listing is
+	listTimeout     = 2 * time.Minute  // listing very many tables is slow
 )
 
 // monitor polls the server alongside the stream, over an ordinary connection. It tracks the end of
 // the binlog, whether the server is writable, the committed transactions and the visible tables. A
 // failure loses no data: the monitor logs the error once and retries.
 type monitor struct {
-	server     binlogServer
-	log        *slog.Logger
-	semiSync   *semiSync
-	onResponse func(context.Context, *session) error // called when the server responds
-	endStream  func(error)
-	clock      source.Clock
-	marks      markHistory
+	dialer   *server.Dialer
+	server   server.Pinned
+	selector source.Selector
+	log      *slog.Logger
+	semiSync *semiSync
+	dump     *dump.Dump
+	problems *serverProblems
 
-	listing atomic.Pointer[tableListing] // the latest listing; nil once the stream has taken it
-	listed  chan struct{}                // signaled after each listing
+	clock source.Clock
+	marks *markHistory
+
+	listing atomic.Pointer[capture.Listing] // the latest listing; nil once the stream has taken it
+	listed  chan struct{}                   // signaled after each listing
 
 	purged atomic.Pointer[purgedGTIDs] // from the last poll; nil once the stream has taken it
 
@@ -51,54 +55,55 @@ type monitor struct {
 	file       string // the binlog file that the stream reads
 	at         uint64
 	read       gtid.MariaPosition // the stream's position, if its file is unknown
-	files      []binlogFile       // of the server, oldest first
+	files      []binlog.File      // of the server, oldest first
 	caughtUpAt time.Time          // when the stream was last caught up; zero if it never was
 }
 
 // purgedGTIDs holds MySQL's gtid_purged, and the end of the binlog, which is queried after it.
 type purgedGTIDs struct {
 	set             gtid.Set
-	asOf            transactionEnd
+	asOf            binlog.TransactionEnd
 	appliesUnlogged bool // the server applies replicated changes without logging them
 }
 
-type binlogFile struct {
-	name string
-	size uint64
-}
-
-func newMonitor(server binlogServer, log *slog.Logger, semiSync *semiSync, onAnswer func(context.Context, *session) error, endStream func(error)) *monitor {
-	return &monitor{server: server, log: log, semiSync: semiSync, onResponse: onAnswer, endStream: endStream, listed: make(chan struct{}, 1)}
+// serverProblems holds why all tables are missing changes. It outlives the streams.
+type serverProblems struct {
+	replication atomic.Pointer[error] // see warnIfChangesAreMissing
+	address     atomic.Pointer[error] // see redial.Watch
 }
 
 // setStreamPosition records the stream's progress. If the file is unknown, inferStreamOffset
 // derives it from the GTID position.
-func (m *monitor) setStreamPosition(file string, at uint64, pos position) {
+func (m *monitor) setStreamPosition(file string, at uint64, pos binlog.Position) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if file == "" {
-		m.read = pos.maria.Clone()
+		m.read = pos.Maria.Clone()
 		return
 	}
-	m.file, m.at = file, at
+	m.file = file
+	m.at = at
 }
 
 // inferStreamOffset estimates the stream's file and offset for measuring lag, because events in
 // MariaDB's InnoDB-based binlog carry no offsets. If the stream has read all GTIDs of endOfBinlog,
 // the estimate moves to endOfBinlog. Otherwise the previous estimate stays.
-func (m *monitor) inferStreamOffset(endOfBinlog transactionEnd) {
+func (m *monitor) inferStreamOffset(endOfBinlog binlog.TransactionEnd) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.read.Reached(endOfBinlog.at.maria) {
-		m.file, m.at = endOfBinlog.file, endOfBinlog.offset
+
+	if m.read.Reached(endOfBinlog.At.Maria) {
+		m.file = endOfBinlog.File
+		m.at = endOfBinlog.Offset
 	}
 }
 
 // streamPosition returns the stream's file and offset.
-func (m *monitor) streamPosition() transactionEnd {
+func (m *monitor) streamPosition() binlog.TransactionEnd {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return transactionEnd{file: m.file, offset: m.at}
+	return binlog.TransactionEnd{File: m.file, Offset: m.at}
 }
 
 // lagBytes returns the stream's lag in bytes of binlog, or -1 if it is unknown.
@@ -112,15 +117,19 @@ func (m *monitor) lagBytesLocked() int64 {
 	if m.file == "" || len(m.files) == 0 {
 		return -1
 	}
-	left, found := int64(0), false
+
+	left := int64(0)
+	found := false
 	for _, f := range m.files {
 		switch {
 		case found:
-			left += int64(f.size)
-		case f.name == m.file:
-			left, found = max(0, int64(f.size)-int64(m.at)), true
+			left += int64(f.Size)
+		case f.Name == m.file:
+			left = max(0, int64(f.Size)-int64(m.at))
+			found = true
 		}
 	}
+
 	return left // 0 if the file is newer than the last poll
 }
 
@@ -136,29 +145,41 @@ func (m *monitor) lastCaughtUp() time.Time {
 func (m *monitor) run(ctx context.Context) {
 	var watchers sync.WaitGroup
 	watchers.Go(func() { m.watchTables(ctx) })
-	watchers.Go(func() { m.server.watchAddress(ctx, m.endStream) })
+	watchers.Go(func() { m.watchAddress(ctx) })
 	defer watchers.Wait()
+
 	lastWarning := ""
 	for ctx.Err() == nil {
 		err := m.pollUntilError(ctx)
 		if ctx.Err() != nil {
 			return
 		}
+
 		if text := err.Error(); text != lastWarning {
 			m.log.WarnContext(ctx, "the database cannot be monitored; retrying", "err", err)
 			lastWarning = text
 		}
+
 		wait.For(ctx, checkInterval)
+	}
+}
+
+// watchAddress ends the stream once its host leads to another server. A switch to another host of
+// the URL is left to checkServerRole.
+func (m *monitor) watchAddress(ctx context.Context) {
+	if err := m.server.WatchAddress(ctx, func(why error) { m.problems.address.Store(&why) }); err != nil {
+		m.dump.Abort(err)
 	}
 }
 
 // pollUntilError watches the server over one connection, until that fails.
 func (m *monitor) pollUntilError(ctx context.Context) error {
-	c, err := m.server.connect(ctx)
+	c, err := m.server.Connect(ctx)
 	if err != nil {
 		return err
 	}
-	defer c.close()
+	defer c.Close()
+
 	for {
 		if err := m.pollServerRoleAndBinlogEnd(ctx, c); err != nil {
 			return err
@@ -171,9 +192,10 @@ func (m *monitor) pollUntilError(ctx context.Context) error {
 
 // awaitNextPoll waits for the next regular poll. Meanwhile, if the checkpoint is waiting for
 // transactions to commit (see semiSync), it keeps querying how far the server has committed.
-func (m *monitor) awaitNextPoll(ctx context.Context, c *session) error {
+func (m *monitor) awaitNextPoll(ctx context.Context, c *server.Session) error {
 	next := time.NewTimer(checkInterval)
 	defer next.Stop()
+
 	for {
 		select {
 		case <-m.semiSync.pending:
@@ -182,87 +204,97 @@ func (m *monitor) awaitNextPoll(ctx context.Context, c *session) error {
 		case <-ctx.Done():
 			return ctx.Err()
 		}
+
 		if err := m.refreshLastCommittedPosition(ctx, c); err != nil {
 			return err
 		}
-		if !wait.For(ctx, commitPollInterval) {
+		if !wait.For(ctx, server.CommitPollInterval) {
 			return ctx.Err()
 		}
 	}
 }
 
-func (m *monitor) pollServerRoleAndBinlogEnd(ctx context.Context, c *session) error {
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+func (m *monitor) pollServerRoleAndBinlogEnd(ctx context.Context, c *server.Session) error {
+	ctx, cancel := context.WithTimeout(ctx, server.QueryTimeout)
 	defer cancel()
+
 	r, err := m.checkServerRole(ctx, c)
 	if err != nil {
 		return err
 	}
+
 	// Tell the binlog connection now that the server is alive, so that its read does not time out.
 	// The queries below can block while the server is logging a large transaction.
-	if err := m.onResponse(ctx, c); err != nil {
+	if err := m.dump.RecordServerResponse(ctx, c); err != nil {
 		return err
 	}
-	if err := observeClock(ctx, c.conn, &m.clock); err != nil {
+	if err := server.ObserveClock(ctx, c, &m.clock); err != nil {
 		return err
 	}
+
 	read := m.streamPosition()
-	gone, err := c.queryPurgedGTIDs(ctx, m.server.source.mariaDB())
+	gone, err := c.QueryPurgedGTIDs(ctx)
 	if err != nil {
 		return err
 	}
-	file, at, err := c.binlogEnd(ctx, m.server.source.mariaDB())
+	end, err := c.BinlogEnd(ctx)
 	if err != nil {
 		return err
 	}
-	if binlogEndsBeforeReadPosition(file, at, read) {
+
+	if binlogEndsBeforeReadPosition(end, read) {
 		// After a binlog reset, the dump would stay on the old file, which receives no more events.
-		return m.endStreamWithFault(&kafkasync.Fault{What: fmt.Sprintf("the binlog of %s was reset: it ends in %s at offset %d, but the pipeline had read up to %s at offset %d", c.server.host, file, at, read.file, read.offset)})
+		return m.endStreamWithFault(&kafkasync.Fault{What: fmt.Sprintf("the binlog of %s was reset: it ends in %s at offset %d, but the pipeline had read up to %s at offset %d", c.Server.Host, end.File, end.Offset, read.File, read.Offset)})
 	}
-	m.purged.Store(&purgedGTIDs{gone, transactionEnd{file: file, offset: at}, r.appliesUnlogged})
-	files, err := m.unreadBinlogFiles(ctx, c, file, at)
+	m.purged.Store(&purgedGTIDs{gone, end, r.AppliesUnlogged})
+	files, err := m.unreadBinlogFiles(ctx, c, end)
 	if err != nil {
 		return err
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.files = files
 	if m.lagBytesLocked() == 0 {
 		m.caughtUpAt = time.Now()
 	}
+
 	return nil
 }
 
 // unreadBinlogFiles returns the binlog files from the stream's position to the end of the binlog.
-// The list may also contain other files. The arguments file and at are the name and offset where
-// the binlog ends.
-func (m *monitor) unreadBinlogFiles(ctx context.Context, c *session, file string, at uint64) ([]binlogFile, error) {
-	if isInnoDBBinlog(file) {
-		last, err := c.currentPosition(ctx, true)
-		if err != nil {
+// The list may also contain other files.
+func (m *monitor) unreadBinlogFiles(ctx context.Context, c *server.Session, end binlog.TransactionEnd) (files []binlog.File, err error) {
+	inInnoDB := binlog.IsInnoDBFile(end.File)
+	if inInnoDB {
+		if end.At, err = c.CurrentPosition(ctx); err != nil {
 			return nil, err
 		}
-		m.inferStreamOffset(transactionEnd{last, file, at})
+		m.inferStreamOffset(end)
 	}
-	if m.streamPosition().file == file {
-		return []binlogFile{{file, at}}, nil
+
+	current := binlog.File{Name: end.File, Size: end.Offset}
+	if m.streamPosition().File == end.File {
+		return []binlog.File{current}, nil
 	}
-	files, err := c.binlogFiles(ctx)
-	if i := slices.IndexFunc(files, func(f binlogFile) bool { return f.name == file }); i >= 0 && isInnoDBBinlog(file) {
+
+	files, err = c.BinlogFiles(ctx)
+	if i := slices.IndexFunc(files, func(f binlog.File) bool { return f.Name == end.File }); i >= 0 && inInnoDB {
 		// MariaDB preallocates the files of an InnoDB-based binlog, so their listed sizes are not
 		// the bytes written. End the list at the current file, with its real end offset as its
 		// size.
-		files = append(files[:i], binlogFile{file, at})
+		files = append(files[:i], current)
 	}
+
 	return files, err
 }
 
 // binlogEndsBeforeReadPosition reports whether the binlog ends before a position that was already
 // read.
-func binlogEndsBeforeReadPosition(endFile string, endOffset uint64, read transactionEnd) bool {
-	_, last, err := splitBinlogName(endFile)
-	_, number, readErr := splitBinlogName(read.file) // read.file is initially ""
-	return err == nil && readErr == nil && (last < number || last == number && endOffset < read.offset)
+func binlogEndsBeforeReadPosition(end, read binlog.TransactionEnd) bool {
+	_, last, err := binlog.SplitFileName(end.File)
+	_, number, readErr := binlog.SplitFileName(read.File) // read.file is initially ""
+	return err == nil && readErr == nil && (last < number || last == number && end.Offset < read.Offset)
 }
 
 // watchTables lists the captured tables for the stream every few seconds. It runs in its own
@@ -271,6 +303,7 @@ func binlogEndsBeforeReadPosition(endFile string, endOffset uint64, read transac
 func (m *monitor) watchTables(ctx context.Context) {
 	lastWarning := ""
 	var listings wait.DutyCycle
+
 	for rest := time.Duration(0); wait.For(ctx, rest); {
 		rest = listInterval
 		if m.listing.Load() != nil {
@@ -280,6 +313,7 @@ func (m *monitor) watchTables(ctx context.Context) {
 			// the dropped table back.
 			continue
 		}
+
 		began := time.Now()
 		err := m.sendTableListToStream(ctx)
 		if ctx.Err() != nil {
@@ -289,6 +323,7 @@ func (m *monitor) watchTables(ctx context.Context) {
 			m.log.WarnContext(ctx, "the tables of the database cannot be listed; retrying", "err", err)
 			lastWarning = err.Error()
 		}
+
 		rest = min(max(listInterval, listings.NextPause(time.Since(began))), maxListInterval)
 	}
 }
@@ -298,13 +333,15 @@ func (m *monitor) watchTables(ctx context.Context) {
 func (m *monitor) sendTableListToStream(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
-	c, err := m.server.connect(ctx)
+
+	c, err := m.server.Connect(ctx)
 	if err != nil {
 		return err
 	}
-	defer c.close()
-	return redial.WhileBusy(ctx, binlogServer{m.server.source, c.server}.isRunningQuery, func(ctx context.Context) error {
-		l, err := m.server.source.listTablesAndBinlogEnd(ctx, c)
+	defer c.Close()
+
+	return redial.WhileBusy(ctx, m.dialer.Pin(c).IsRunningQuery, func(ctx context.Context) error {
+		l, err := capture.List(ctx, c, m.selector)
 		if err == nil {
 			m.listing.Store(l)
 			wait.Notify(m.listed)
@@ -317,23 +354,26 @@ func (m *monitor) sendTableListToStream(ctx context.Context) error {
 // server is read-only or cut off and the URL lists others, checkServerRole ends the stream: another
 // server may have been promoted, and this binlog may never grow again. It also ends the stream if
 // the server can no longer log any changes.
-func (m *monitor) checkServerRole(ctx context.Context, c *session) (role, error) {
-	r, err := m.server.source.queryRoleAmongHosts(ctx, c)
+func (m *monitor) checkServerRole(ctx context.Context, c *server.Session) (server.Role, error) {
+	r, err := m.dialer.QueryRoleAmongHosts(ctx, c)
 	if err != nil {
 		return r, err
 	}
-	m.semiSync.setWaitsForReplica(r.semiSync)
-	if r.cutOff == "" {
-		m.marks.record(r.galera.markIfNeeded(), time.Now())
+
+	m.semiSync.setWaitsForReplica(r.SemiSync)
+	if r.CutOff == "" {
+		m.marks.record(r.Galera.MarkIfNeeded(), time.Now())
 	}
+
 	switch {
-	case r.isReadOnlyNonLoggingReplica():
-		return r, m.endStreamWithFault(unloggedChangesFault(c.server.host, r.disabledLogVariable))
-	case !r.isPrimary() && len(m.server.source.address.hosts) > 1:
-		what := fmt.Sprintf("the server at %s no longer accepts writes: %s", c.server.host, cmp.Or(r.cutOff, "it is read-only"))
+	case r.IsReadOnlyNonLoggingReplica():
+		return r, m.endStreamWithFault(server.UnloggedChangesFault(c.Server.Host, r.DisabledLogVariable))
+	case !r.IsPrimary() && len(m.dialer.Hosts) > 1:
+		what := fmt.Sprintf("the server at %s no longer accepts writes: %s", c.Server.Host, cmp.Or(r.CutOff, "it is read-only"))
 		return r, m.endStreamWithFault(&kafkasync.Fault{What: what})
 	}
-	m.server.source.warnIfChangesAreMissing(ctx, c.server.host, r)
+
+	m.warnIfChangesAreMissing(ctx, c.Server.Host, r)
 	return r, nil
 }
 
@@ -341,23 +381,20 @@ func (m *monitor) checkServerRole(ctx context.Context, c *session) (role, error)
 // same text. The fault itself is not returned, because the stream may modify it.
 func (m *monitor) endStreamWithFault(fault *kafkasync.Fault) error {
 	err := errors.New(fault.What)
-	m.endStream(fault)
+	m.dump.Abort(fault)
 	return err
 }
 
-// binlogFiles lists the files of the binlog with their sizes.
-func (c *session) binlogFiles(ctx context.Context) ([]binlogFile, error) {
-	rows, err := c.queryStrings(ctx, "listing the binlog files", "SHOW BINARY LOGS")
-	if err != nil {
-		return nil, err
+// warnIfChangesAreMissing warns once if the server does not receive or log the changes of other
+// servers, and saves the result for the pipeline's status. The stream goes on, because the binlog
+// may have unread transactions, and grows again once the server is repaired.
+func (m *monitor) warnIfChangesAreMissing(ctx context.Context, host string, r server.Role) {
+	why := m.dialer.RequireChanges(host, r)
+	if r.AppliesUnlogged {
+		why = m.dialer.WithPipelineName(server.UnloggedChangesFault(host, r.DisabledLogVariable))
 	}
-	files := make([]binlogFile, len(rows))
-	for i, row := range rows {
-		size, err := strconv.ParseUint(row[1], 10, 64)
-		if err != nil {
-			return nil, fmt.Errorf("listing the binlog files: %w", err)
-		}
-		files[i] = binlogFile{row[0], size}
+
+	if was := m.problems.replication.Swap(&why); why != nil && (was == nil || *was == nil || (*was).Error() != why.Error()) {
+		m.log.WarnContext(ctx, "changes replicated from other servers are missing from the binlog", "err", why)
 	}
-	return files, nil
 }

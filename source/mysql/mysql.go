@@ -1,31 +1,34 @@
-// Package mysql is the change data capture source for MySQL and MariaDB. It reads the binlog.
-//
-// A position is always the end of a transaction, and identifies the servers on which it is valid:
-// GTIDs are valid on every server of a replication topology; a file and an offset include the
-// identity of their server. Memory does not grow with the size of a transaction: rows are read as
-// they arrive.
-//
-// The package writes nothing to the server, and never guesses. An unknown event, or DML on a
-// captured table that was logged as a statement, is skipped and recorded as a gap for a backfill to
-// repair. If no backfill is allowed, the stream ends instead. A table that cannot be published is
-// skipped ("omitted"), and the other tables continue.
-//
-// Start reading at stream.go. A stream takes events from the binlog dump (dump.go, package events)
-// and passes them to the decoder (decoder*.go), which converts them to changes. The decoder gets
-// table definitions from tables*.go, decodes rows with package rows, and parses statements with
-// package ddl. coverage*.go keep the list of captured tables and their gaps, monitor.go
-// monitors the server, and resume.go decides where reading can resume. read*.go read existing rows
-// for backfills, and check*.go implement kafkasync check.
 package mysql
 
 import (
+	"context"
 	"errors"
 	"log/slog"
 	"sync/atomic"
-	"time"
 
-	"github.com/kafkasync/kafkasync/internal/lib/renewed"
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql/backfill"
+	"github.com/kafkasync/kafkasync/source/mysql/capture"
+	"github.com/kafkasync/kafkasync/source/mysql/catalog"
+	"github.com/kafkasync/kafkasync/source/mysql/check"
+	"github.com/kafkasync/kafkasync/source/mysql/dump"
+	"github.com/kafkasync/kafkasync/source/mysql/query"
+	"github.com/kafkasync/kafkasync/source/mysql/resume"
+	"github.com/kafkasync/kafkasync/source/mysql/rows"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
+)
+
+// Config holds the settings under pipelines[].source.mysql or .mariadb.
+type Config = server.Config
+
+// CheckOptions holds the pipeline settings that Check needs in addition to Config.
+type CheckOptions = check.Options
+
+// Values of Config.Flavour.
+const (
+	MySQL   = server.MySQL
+	MariaDB = server.MariaDB
 )
 
 // Options holds what a Source needs beyond its Config.
@@ -46,45 +49,57 @@ type Options struct {
 type Source struct {
 	noopReplicationSlots
 
-	cfg      Config
-	address  *address
-	tls      *renewed.FileCache[tlsSettings]
-	pipeline string
-	// application is the name that SHOW REPLICAS shows for this reader.
-	application string
-	// writeTimeout is the dump's net_write_timeout.
-	writeTimeout   time.Duration
-	tempDir        string
-	skipUnreadable bool // see Options
-	selector       source.Selector
-	log            *slog.Logger
-	tables         atomic.Pointer[[]string]
-	streamServer   atomic.Pointer[server] // the server of the latest stream; nil before the first
-	catchUp        catchUpTimer
-	readAhead      source.ReadAhead[published]
-	chosen         atomic.Pointer[chosenPosition] // see originOf
-	skipped        skippedTables
-	replicationErr atomic.Pointer[error] // why all tables are missing changes, or nil
-	addressErr     atomic.Pointer[error] // see redial.Watch
-	warned         warningLimiter        // rate-limits the warnings about gaps
-	originalNames  map[string]string     // original names of renamed tables, by current name
-	lostAt         source.Position       // the last position for which recordGapsIfBinlogLost recorded a gap
+	dialer   *server.Dialer
+	dumps    *dump.Dumper
+	resumer  *resume.Resumer
+	queries  *query.Database
+	captured *capture.State
+	selector source.Selector
+	log      *slog.Logger
 
-	isReadReplica bool // the server only loads documents, so it may be read-only and have no binlog
+	tables       atomic.Pointer[[]string]
+	streamServer atomic.Pointer[server.Pinned] // the server of the latest stream; nil before the first
+	problems     serverProblems
 }
+
+// Callers find most of these by type assertion, which would miss a renamed method silently.
+var _ interface {
+	source.Source
+	source.Server
+	source.Readable
+	source.Describer
+	source.Tracer
+	source.SessionTracer
+	source.ServerIdentifier
+	source.CatchUpChecker
+	source.EarlyLoader
+} = (*Source)(nil)
+
+// SystemSchemas returns the server's system databases. A rule captures their tables only if it
+// names the database explicitly.
+func SystemSchemas() []string { return catalog.SystemSchemas() }
 
 // New validates the settings and returns a Source. It does not connect.
 func New(cfg Config, o Options) (*Source, error) {
-	to, err := cfg.parseAddress()
+	d, err := server.NewDialer(cfg, o.Pipeline, o.Application, o.Logger)
 	if err != nil {
 		return nil, err
 	}
 	if o.Selector == nil || o.Logger == nil {
 		return nil, errors.New("mysql source: a selector and a logger must be set")
 	}
+
+	dumps := dump.NewDumper(d, cfg.ServerID, o.TempDir)
+	captured := capture.NewState(o.Selector, o.Skips, o.Logger)
+
 	return &Source{
-		cfg: cfg, address: to, tls: newReloadingTLSSettings(to.tls, cfg, o.Logger), pipeline: o.Pipeline, application: o.Application, warned: warningLimiter{}, originalNames: map[string]string{},
-		writeTimeout: netWriteTimeout, catchUp: catchUpTimer{limit: catchUpTimeout}, tempDir: o.TempDir, skipUnreadable: o.Skips, selector: o.Selector, log: o.Logger,
+		dialer:   d,
+		dumps:    dumps,
+		resumer:  resume.NewResumer(d, dumps, captured, o.Logger),
+		queries:  query.NewDatabase(d, o.Selector),
+		captured: captured,
+		selector: o.Selector,
+		log:      o.Logger,
 	}, nil
 }
 
@@ -97,4 +112,75 @@ func (s *Source) Tables() []string {
 	return nil
 }
 
-func (s *Source) mariaDB() bool { return s.cfg.Flavour == MariaDB }
+// CaptureProblems returns, for each table with unpublished changes, the reason why they are not
+// published. It includes tables that are no longer captured.
+func (s *Source) CaptureProblems() map[string]error {
+	why := map[string]error{}
+	for _, problem := range []*error{s.problems.address.Load(), s.problems.replication.Load()} {
+		if problem != nil && *problem != nil {
+			for _, table := range s.Tables() {
+				why[table] = *problem
+			}
+		}
+	}
+
+	for table, fault := range s.captured.Reasons() {
+		why[table] = fault
+	}
+
+	return why
+}
+
+// Describe implements source.Describer.
+func (s *Source) Describe(ctx context.Context, names []string) (map[string]source.Description, error) {
+	c, err := s.dialer.Connect(ctx)
+	if err != nil {
+		return nil, s.dialer.WithPipelineName(err)
+	}
+	defer c.Close()
+
+	c.Prefetch(ctx, names, catalog.DescribeSQL)
+
+	described := map[string]source.Description{}
+	for _, name := range names {
+		t, info, err := catalog.Describe(ctx, c, name)
+		if err != nil {
+			return nil, s.dialer.WithPipelineName(err)
+		}
+		if t == nil {
+			continue
+		}
+
+		d := source.Description{Definition: info.Definition(), Forms: map[string]source.TextFormat{}, Types: map[string]source.Type{}}
+		for _, column := range t.Columns {
+			d.Types[column.Name] = rows.TypeFromCatalog(column.DataType, column.Type)
+			d.Forms[column.Name] = column.TextFormat()
+		}
+		described[name] = d
+	}
+
+	return described, nil
+}
+
+// Read implements source.Readable.
+func (s *Source) Read(ctx context.Context) (source.Reader, error) {
+	// Read from the server whose binlog is streamed. Another server in the URL may be an old
+	// primary that has come back.
+	dial := func(ctx context.Context) (*server.Session, error) {
+		if from := s.streamServer.Load(); from != nil {
+			return from.Connect(ctx)
+		}
+		return s.dialer.Connect(ctx)
+	}
+
+	r := backfill.NewReader(s.dialer, dial, s.selector)
+	if err := r.Connect(ctx); err != nil {
+		return nil, s.dialer.WithPipelineName(err)
+	}
+	return r, nil
+}
+
+// Check runs the checks of `kafkasync check` on a pipeline's database: see check.Run.
+func Check(ctx context.Context, cfg Config, sel source.Selector, opts CheckOptions) []kafkasync.Finding {
+	return check.Run(ctx, cfg, sel, opts)
+}

@@ -6,83 +6,70 @@ import (
 	"slices"
 
 	"github.com/kafkasync/kafkasync/source"
-	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+	"github.com/kafkasync/kafkasync/source/mysql/capture"
+	"github.com/kafkasync/kafkasync/source/mysql/catalog"
+	"github.com/kafkasync/kafkasync/source/mysql/resume"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 // Open starts reading the binlog after a position. It fails if the server never reached the
 // position, or has purged the binlog that follows it.
 func (s *Source) Open(ctx context.Context, from source.Position, memory source.PipelineState) (source.Stream, error) {
-	at, err := s.parseCheckpoint(from)
+	at, err := resume.ParseCheckpoint(s.dialer, from)
 	if err != nil {
 		return nil, err
 	}
+
 	st, err := s.open(ctx, at, memory)
 	if err != nil {
-		return nil, s.withPipelineName(err)
+		return nil, s.dialer.WithPipelineName(err)
 	}
+
 	return st, nil
 }
 
-// parseCheckpoint parses the pipeline's checkpoint. If that fails, the checkpoint is assumed to
-// date from when the pipeline's source was Postgres.
-func (s *Source) parseCheckpoint(from source.Position) (position, error) {
-	at, err := parsePosition(from)
+func (s *Source) open(ctx context.Context, checkpoint binlog.Position, memory source.PipelineState) (*stream, error) {
+	from, err := s.resumer.FindStart(ctx, checkpoint, memory)
 	if err != nil {
-		return position{}, s.withPipelineName(faults.DatabaseKindChangedFault(s.cfg.Flavour, string(from)))
+		return nil, err
 	}
-	return at, nil
-}
+	c := from.Session
+	defer c.Close()
 
-func (s *Source) open(ctx context.Context, checkpoint position, memory source.PipelineState) (*stream, error) {
-	checkpoint.origin = s.originOf(checkpoint, memory)
-	c, at, verdict := s.proveContinuity(ctx, checkpoint, memory)
-	if c != nil {
-		defer c.close()
-	}
-	if err := verdict.Apply(ctx, memory, s.selector, checkpoint.encode()); err != nil {
-		return nil, s.recordGapsIfBinlogLost(ctx, err, memory, checkpoint)
-	}
-	r, err := c.queryRole(ctx, s.mariaDB())
+	listed, err := capture.List(ctx, c, s.selector)
 	if err != nil {
 		return nil, err
 	}
-	if at, err = c.adaptToMember(ctx, r.galera, at); err != nil {
-		return nil, err
-	}
-	if r.isReadOnlyNonLoggingReplica() {
-		return nil, unloggedChangesFault(c.server.host, r.disabledLogVariable)
-	}
-	if err := s.detectBinlogTruncation(ctx, c, memory, at); err != nil {
-		return nil, err
-	}
-	listed, err := s.listTablesAndBinlogEnd(ctx, c)
+
+	after, err := resume.PositionWithUnloggedGTIDs(ctx, c, from.Role, from.At)
 	if err != nil {
 		return nil, err
 	}
-	after, err := c.positionWithUnloggedGTIDs(ctx, r, at)
+	d, err := s.dumps.Start(ctx, c, after)
 	if err != nil {
 		return nil, err
 	}
-	d, err := s.startDump(ctx, c.server, after)
-	if err != nil {
-		return nil, err
-	}
-	registry := s.newCapturedTableTracker(memory, binlogServer{s, c.server}, at.encode(), listed)
-	st := s.newStream(c.server, d, at, registry, r.semiSync)
+
+	st := s.newStream(from, d, memory, listed)
+
 	// The start position can differ from the stored checkpoint after a failover, or if the server
 	// executed transactions without logging them. Report it as new, so that the pipeline stores it.
-	st.decoder.moved = at.encode() != checkpoint.encode()
-	err = registry.syncWithConfigRules(ctx, at)
-	st.catalog.close()
+	st.cursor.moved = from.At.Encode() != checkpoint.Encode()
+
+	err = st.coverage.SyncWithConfigRules(ctx)
+	st.catalog.Close()
 	if err != nil {
-		d.close()
+		d.Close()
 		return nil, err
 	}
-	tables := slices.DeleteFunc(listed.tables, func(table string) bool { return registry.willSkipTable(table) })
+
+	tables := slices.DeleteFunc(listed.Tables, st.coverage.ReserveTopicOrSkip)
 	s.tables.Store(&tables)
-	s.streamServer.Store(&c.server)
-	s.lostAt = ""
-	st.rememberStart(checkpoint, listed.end, r.galera)
+	s.streamServer.Store(new(s.dialer.Pin(c)))
+	s.resumer.ForgetLoss()
+
+	st.rememberStart(from, listed.End)
 	st.startMonitor(ctx)
 	return st, nil
 }
@@ -90,63 +77,72 @@ func (s *Source) open(ctx context.Context, checkpoint position, memory source.Pi
 // PrepareFirstStart records the tables that are captured from now on, and returns the end of the
 // binlog. It creates nothing on the server.
 func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineState) (_ source.Position, err error) {
-	defer func() { err = s.withPipelineName(err) }()
-	c, err := s.connect(ctx)
+	defer func() { err = s.dialer.WithPipelineName(err) }()
+
+	c, err := s.dialer.Connect(ctx)
 	if err != nil {
 		return "", err
 	}
-	defer c.close()
-	r, err := c.queryRole(ctx, s.mariaDB())
+	defer c.Close()
+
+	r, err := c.QueryRole(ctx)
 	if err != nil {
 		return "", err
 	}
-	if r.isReadOnlyNonLoggingReplica() {
-		return "", unloggedChangesFault(c.server.host, r.disabledLogVariable)
+	if r.IsReadOnlyNonLoggingReplica() {
+		return "", server.UnloggedChangesFault(c.Server.Host, r.DisabledLogVariable)
 	}
+
 	// Read the position before listing the tables, so that all rows of a table created in between
 	// come after the position.
-	at, err := c.currentPosition(ctx, s.mariaDB())
+	at, err := c.CurrentPosition(ctx)
 	if err != nil {
 		return "", err
 	}
-	tables, err := s.listCapturedTables(ctx, c)
+	tables, err := catalog.CapturedNames(ctx, c, s.selector)
 	if err != nil {
 		return "", err
 	}
+
 	if !memory.ServerSetupStarted() {
 		if err := memory.MarkServerSetupStarted(ctx); err != nil {
 			return "", err
 		}
 	}
-	covered := initialCapturedTables(memory.CapturedTables(), tables)
-	c.prefetch(ctx, tables, describeSQL)
-	if err := s.skipUnpublishableTables(ctx, c, covered, at.encode()); err != nil {
+
+	covered := capture.InitialCapturedTables(memory.CapturedTables(), tables)
+	c.Prefetch(ctx, tables, catalog.DescribeSQL)
+	if err := s.skipUnpublishableTables(ctx, c, covered, at.Encode()); err != nil {
 		return "", err
 	}
+
 	if err := memory.SaveCapturedTables(ctx, covered, nil); err != nil {
 		return "", fmt.Errorf("storing the list of captured tables: %w", err)
 	}
-	origin{filePosition{c.server.uuid, unreadFile, firstOffset}, r.galera.markIfNeeded()}.save(memory)
-	return at.encode(), nil
+
+	binlog.Origin{FilePosition: binlog.UnreadOn(c.Server.UUID), Mark: r.Galera.MarkIfNeeded()}.Save(memory)
+	return at.Encode(), nil
 }
 
 // skipUnpublishableTables marks the tables that cannot be published as skipped, before their first
 // rows arrive.
-func (s *Source) skipUnpublishableTables(ctx context.Context, c *session, covered []source.Coverage, at source.Position) error {
-	t := newTableCache(s.mariaDB(), s.selector, nil, nil)
+func (s *Source) skipUnpublishableTables(ctx context.Context, c *server.Session, covered []source.Coverage, at source.Position) error {
+	t := newTableCache(s.dialer.MariaDB, s.selector, nil, nil)
+
 	for i := range covered {
-		schema, table := source.SplitName(covered[i].Table)
-		info, err := c.describe(ctx, schema, table)
+		_, info, err := catalog.Describe(ctx, c, covered[i].Table)
 		if err != nil {
 			return err
 		}
 		if info == nil || covered[i].Until != "" {
 			continue
 		}
+
 		if _, err := t.buildDefinitionFromCatalog(info, covered[i].Table); t.shouldSkipTable(covered[i].Table, err) {
-			s.skipped.setReasonAndLogIfNew(ctx, s.log, covered[i].Table, err)
+			s.captured.SkipTable(ctx, covered[i].Table, err)
 			covered[i].Until = at
 		}
 	}
+
 	return nil
 }

@@ -7,38 +7,24 @@ import (
 	"github.com/go-mysql-org/go-mysql/replication"
 
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 )
 
 // No test server has the InnoDB-based binlog of MariaDB 12.3, so these tests simulate its
 // responses.
 
-func TestFilePosition_OrdersInnoDBBinlogFiles(t *testing.T) {
-	for name, want := range map[string]uint64{"binlog-000000.ibb": 1, "binlog-000041.ibb": 42, "binlog.000001": 1, "binlog.ibb": 0, "binlog-1.ibb": 0, "-000001.ibb": 0} {
-		if _, got, err := splitBinlogName(name); got != want || (err == nil) != (want > 0) {
-			t.Errorf("%s: got the number %d (%v), want %d", name, got, err, want)
-		}
-	}
-	// A backfill that closes a gap waits for this.
-	done := committedPosition{file: 2, offset: 20000}
-	for file, want := range map[string]bool{"binlog-000000.ibb": true, "binlog-000001.ibb": true, "binlog-000002.ibb": false} {
-		if got := done.includes(&transactionEnd{at: position{kind: kindMariaDB}, file: file, offset: 20000}); got != want {
-			t.Errorf("%s is committed: got %t, want %t", file, got, want)
-		}
-	}
-}
-
 // A large transaction is sent with the name of the file in which it ends. Its size would look like
 // an offset past the end of the binlog.
 func TestMonitor_EstimatesOffsetInInnoDBBinlog(t *testing.T) {
 	const file = "binlog-000003.ibb"
-	at := func(position source.Position) position {
-		p, err := parsePosition(position)
+	at := func(position source.Position) binlog.Position {
+		p, err := binlog.ParsePosition(position)
 		if err != nil {
 			t.Fatal(err)
 		}
 		return p
 	}
-	j, m := newDecoder(kindMariaDB), new(monitor)
+	j, m := decoderAt(binlog.KindMariaDB), new(monitor)
 	for _, e := range []struct {
 		kind replication.EventType
 		body []byte
@@ -47,24 +33,26 @@ func TestMonitor_EstimatesOffsetInInnoDBBinlog(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	m.setStreamPosition(j.file, j.offset, at("mariadb:0-1-7"))
-	if binlogEndsBeforeReadPosition(file, 20000, m.streamPosition()) {
+	m.setStreamPosition(j.cursor.file, j.cursor.offset, at("mariadb:0-1-7"))
+	if binlogEndsBeforeReadPosition(binlog.TransactionEnd{File: file, Offset: 20000}, m.streamPosition()) {
 		t.Errorf("got the place %+v, which is behind the end of the log", m.streamPosition())
 	}
 	for _, tt := range []struct {
-		last   transactionEnd
+		last   binlog.TransactionEnd
 		behind int64
-	}{{transactionEnd{at("mariadb:0-1-7"), file, 20000}, 0}, {transactionEnd{at("mariadb:0-1-9"), file, 20500}, 500}} {
+	}{{binlog.TransactionEnd{At: at("mariadb:0-1-7"), File: file, Offset: 20000}, 0}, {binlog.TransactionEnd{At: at("mariadb:0-1-9"), File: file, Offset: 20500}, 500}} {
 		m.inferStreamOffset(tt.last)
-		m.files = []binlogFile{{file, tt.last.offset}}
+		m.files = []binlog.File{{Name: file, Size: tt.last.Offset}}
 		if got := m.lagBytes(); got != tt.behind {
-			t.Errorf("at %s: got %d bytes behind, want %d", tt.last.at.encode(), got, tt.behind)
+			t.Errorf("at %s: got %d bytes behind, want %d", tt.last.At.Encode(), got, tt.behind)
 		}
 	}
 }
 
 func TestSemiSync_DoesNotDelayMariaDBPositionWithoutFileName(t *testing.T) {
-	if _, ok := newSemiSync(true).takeCommittedPosition(func() (transactionEnd, bool) { return transactionEnd{at: position{kind: kindMariaDB}}, true }); !ok {
+	if _, ok := newSemiSync(true).takeCommittedPosition(func() (binlog.TransactionEnd, bool) {
+		return binlog.TransactionEnd{At: binlog.Position{Kind: binlog.KindMariaDB}}, true
+	}); !ok {
 		t.Error("got no position, and no answer of the server could release it")
 	}
 }

@@ -2,13 +2,12 @@ package mysql
 
 import (
 	"context"
-	"fmt"
-	"strconv"
 	"sync"
 	"time"
 
-	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 // semiSync delays a checkpoint until the server has committed all transactions up to it. With
@@ -20,33 +19,10 @@ type semiSync struct {
 	released chan struct{} // signaled when the position may be released
 
 	mu              sync.Mutex
-	waitsForReplica bool              // the server waits for a replica before it commits
-	done            committedPosition // as of the last poll
-	next            *transactionEnd   // the waiting position, or nil
+	waitsForReplica bool                   // the server waits for a replica before it commits
+	done            binlog.Committed       // as of the last poll
+	next            *binlog.TransactionEnd // the waiting position, or nil
 	since           time.Time
-}
-
-// transactionEnd is the end of a transaction, both as a position and as a binlog file and offset.
-type transactionEnd struct {
-	at     position
-	file   string
-	offset uint64
-}
-
-// committedPosition is how far a server has committed. It is a GTID set for MySQL, and a file and
-// offset for MariaDB, whose gtid_binlog_pos includes uncommitted transactions.
-type committedPosition struct {
-	set    gtid.Set
-	file   uint64
-	offset uint64
-}
-
-func (s *committedPosition) includes(e *transactionEnd) bool {
-	if e.at.kind == kindMySQL {
-		return s.set.Contains(e.at.set)
-	}
-	_, file, err := splitBinlogName(e.file)
-	return err == nil && (file < s.file || file == s.file && e.offset <= s.offset)
 }
 
 func newSemiSync(waitsForReplica bool) *semiSync {
@@ -57,27 +33,34 @@ func newSemiSync(waitsForReplica bool) *semiSync {
 // there is no new position, or if the position's transactions are still waiting for a replica's
 // acknowledgement. readLatest must return the end of the last transaction that the stream has read,
 // or false if there is no new one.
-func (s *semiSync) takeCommittedPosition(readLatest func() (transactionEnd, bool)) (newest transactionEnd, ok bool) {
+func (s *semiSync) takeCommittedPosition(readLatest func() (binlog.TransactionEnd, bool)) (newest binlog.TransactionEnd, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.next == nil {
 		e, moved := readLatest()
+
 		// Two kinds of position are returned without waiting for the server's commit:
 		//   - A file and offset without GTIDs. Such a position is useless after a failover anyway.
 		//   - A MariaDB GTID position without a file name. This is either the stream's start
 		//     position, which covers no newly read transaction, or a position in an InnoDB-based
 		//     binlog, which is written as part of the commit.
-		if !moved || !s.waitsForReplica || e.at.kind == kindFile || e.at.kind == kindMariaDB && e.file == "" {
+		if !moved || !s.waitsForReplica || e.At.Kind == binlog.KindFile || e.At.Kind == binlog.KindMariaDB && e.File == "" {
 			return e, moved
 		}
-		e.at.set, e.at.maria = e.at.set.Clone(), e.at.maria.Clone() // the decoder mutates them
-		s.next, s.since = &e, time.Now()
+
+		e.At = e.At.Clone() // the decoder mutates it
+		s.next = &e
+		s.since = time.Now()
 	}
-	if s.waitsForReplica && !s.done.includes(s.next) {
+
+	if s.waitsForReplica && !s.done.Includes(s.next) {
 		wait.Notify(s.pending)
-		return transactionEnd{}, false
+		return binlog.TransactionEnd{}, false
 	}
-	newest, s.next = *s.next, nil
+
+	newest = *s.next
+	s.next = nil
 	return newest, true
 }
 
@@ -86,7 +69,9 @@ func (s *semiSync) takeCommittedPosition(readLatest func() (transactionEnd, bool
 func (s *semiSync) setWaitsForReplica(replica bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.waitsForReplica = replica; !replica && s.next != nil {
+
+	s.waitsForReplica = replica
+	if !replica && s.next != nil {
 		wait.Notify(s.released)
 	}
 }
@@ -99,68 +84,40 @@ func (s *semiSync) isEnabled() bool {
 
 // updateCommittedPosition records how far the server has committed. It returns how long the pending
 // checkpoint has been waiting for a commit, or 0 if none is waiting.
-func (s *semiSync) updateCommittedPosition(committed committedPosition) (waited time.Duration) {
+func (s *semiSync) updateCommittedPosition(committed binlog.Committed) (waited time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.done = committed
 	switch {
 	case s.next == nil:
 		return 0
-	case committed.includes(s.next):
+	case committed.Includes(s.next):
 		wait.Notify(s.released)
 		return 0
 	}
+
 	wait.Notify(s.pending)
 	return time.Since(s.since)
 }
 
 // refreshLastCommittedPosition queries how far the server has committed, and updates semiSync.
-func (m *monitor) refreshLastCommittedPosition(ctx context.Context, c *session) error {
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+func (m *monitor) refreshLastCommittedPosition(ctx context.Context, c *server.Session) error {
+	ctx, cancel := context.WithTimeout(ctx, server.QueryTimeout)
 	defer cancel()
-	done, err := c.queryLastCommittedPosition(ctx, m.server.source.mariaDB())
+
+	done, err := c.QueryLastCommittedPosition(ctx)
 	if err != nil {
 		return err
 	}
+
 	const long = time.Minute
 	waited := m.semiSync.updateCommittedPosition(done)
 	if waited >= long && m.uncommitted < long {
 		m.log.WarnContext(ctx, "the pipeline's binlog position cannot advance until a replica acknowledges the pending transactions, "+
 			"or rpl_semi_sync_source_timeout expires", "since", waited.Round(time.Second))
 	}
+
 	m.uncommitted = waited
 	return nil
-}
-
-func (c *session) queryLastCommittedPosition(ctx context.Context, mariaDB bool) (committedPosition, error) {
-	const operation = "checking which transactions the server has committed"
-	if !mariaDB {
-		set, err := queryValue(ctx, c.conn, operation, "SELECT @@global.gtid_executed", gtid.ParseSet)
-		return committedPosition{set: set}, err
-	}
-	rows, err := c.queryStrings(ctx, operation, "SHOW GLOBAL STATUS WHERE Variable_name IN ('Binlog_snapshot_file', 'Binlog_snapshot_position')")
-	if err != nil {
-		return committedPosition{}, err
-	}
-	var s committedPosition
-	for _, row := range rows {
-		if row[0] == "Binlog_snapshot_file" {
-			_, s.file, err = splitBinlogName(row[1])
-		} else {
-			s.offset, err = strconv.ParseUint(row[1], 10, 64)
-		}
-		if err != nil {
-			return committedPosition{}, fmt.Errorf("%s: %w", operation, err)
-		}
-	}
-	if s.file != c.binlogFile {
-		// MariaDB can report a new Binlog_snapshot_file while the old file's last transactions are
-		// still waiting for a replica, and so are not committed. Query the end of the binlog, which
-		// blocks until they commit.
-		if _, _, err := c.binlogEnd(ctx, mariaDB); err != nil {
-			return committedPosition{}, err
-		}
-		c.binlogFile = s.file
-	}
-	return s, nil
 }

@@ -8,47 +8,85 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+	"github.com/kafkasync/kafkasync/source/mysql/capture"
+	"github.com/kafkasync/kafkasync/source/mysql/catalog"
+	"github.com/kafkasync/kafkasync/source/mysql/dump"
 	"github.com/kafkasync/kafkasync/source/mysql/events"
+	"github.com/kafkasync/kafkasync/source/mysql/resume"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 // stream is an open binlog stream. The dump's goroutine fills the queue, Next drains it, and the
 // monitor polls the server in its own goroutine.
 type stream struct {
-	source     *Source
-	server     server
-	dump       *dump
-	decoder    *decoder
-	catalog    *catalogClient // shared with the decoder
-	semiSync   *semiSync
-	monitor    *monitor
-	cancel     context.CancelFunc
-	waiting    *events.Event // the event that did not fit into the last batch, or nil
-	monitoring sync.WaitGroup
-	closing    sync.Once
-	held       atomic.Int64 // see source.BatchLinger.HeldBytes
-	published  published    // see trackReadAhead
-	pastStart  bool         // the stream has reached the end that the binlog had at Open
+	dump     *dump.Dump
+	decoder  *decoder
+	cursor   *cursor          // shared with the decoder
+	coverage *capture.Tracker // likewise
+	catalog  *catalog.Client  // likewise
+	semiSync *semiSync
+	dialer   *server.Dialer
+
+	waiting *events.Event // the event that did not fit into the last batch, or nil
+	held    atomic.Int64  // see source.BatchLinger.HeldBytes
 	// pendingErr is an error that followed the changes of the last batch. Next returns it.
 	pendingErr error
+
+	// What the next stream must know: see stream_progress.go.
+	serverID  gtid.UUID
+	memory    source.PipelineState
+	marks     *markHistory // which the monitor keeps current
+	readAhead *source.ReadAhead[resume.Published]
+	published resume.Published
+	pastStart bool // the stream has reached the end that the binlog had at Open
+
+	monitor    *monitor
+	monitoring sync.WaitGroup
+	cancel     context.CancelFunc
+	closing    sync.Once
 }
 
-// newStream returns a stream that starts at the given position. waitsForReplica is true if the
-// server uses semi-synchronous replication.
-func (s *Source) newStream(from server, d *dump, at position, c *capturedTableTracker, waitsForReplica bool) *stream {
-	acked := newSemiSync(waitsForReplica)
-	catalog := &catalogClient{binlogServer: binlogServer{s, from}}
-	at.set, at.maria = at.set.Clone(), at.maria.Clone() // the decoder mutates them
-	dec := &decoder{lowerCaseNames: from.lowerCaseNames, selector: s.selector, coverage: c, log: s.log, at: at, guesses: map[string]catalogGuess{}, sideEffects: map[uncapturedTable]string{}}
-	dec.tables = newTableCache(s.mariaDB(), s.selector, catalog, dec)
-	c.checkPublishable, c.readPosition = dec.tables.checkPublishable, dec.positionWithPreparedXA
+var _ interface {
+	source.LagReporter
+	source.SilenceReporter
+	source.ClockReporter
+} = (*stream)(nil)
+
+// newStream connects the parts of a stream.
+func (s *Source) newStream(from *resume.Start, d *dump.Dump, memory source.PipelineState, listed *capture.Listing) *stream {
+	pinned := s.dialer.Pin(from.Session)
+	client := &catalog.Client{Server: pinned}
+	cur := &cursor{at: from.At.Clone(), log: s.log}
+	coverage := s.captured.NewTracker(memory, client, &cur.at, listed)
+	acked := newSemiSync(from.Role.SemiSync)
+	marks := &markHistory{earlier: from.Origin.Mark}
+
 	return &stream{
-		source: s, server: from, dump: d, decoder: dec,
-		catalog: catalog, semiSync: acked,
-		monitor: newMonitor(catalog.binlogServer, s.log, acked, d.binlogConn.recordServerResponse, func(err error) {
-			d.queue.End(err)
-			d.binlogConn.close()
-		}),
+		dialer:    s.dialer,
+		serverID:  pinned.Server.UUID,
+		memory:    memory,
+		readAhead: &s.resumer.ReadAhead,
+		dump:      d,
+		cursor:    cur,
+		decoder:   newDecoder(pinned.Server, cur, client, s.captured, coverage),
+		coverage:  coverage,
+		catalog:   client,
+		semiSync:  acked,
+		marks:     marks,
+		monitor: &monitor{
+			dialer:   s.dialer,
+			server:   pinned,
+			selector: s.selector,
+			log:      s.log,
+			dump:     d,
+			semiSync: acked,
+			marks:    marks,
+			problems: &s.problems,
+			listed:   make(chan struct{}, 1),
+		},
 	}
 }
 
@@ -63,7 +101,8 @@ func (s *stream) Next(ctx context.Context, b *source.Batch) error {
 	if err := s.awaitBatch(ctx, b); err != nil {
 		return err
 	}
-	s.decoder.trackPublishedChanges(b)
+
+	s.cursor.tx.trackPublishedChanges(b)
 	s.trackReadAhead(b)
 	return nil
 }
@@ -72,7 +111,7 @@ func (s *stream) Next(ctx context.Context, b *source.Batch) error {
 // 0 only if the stream has caught up, or each reconnect would reset the pipeline's lag.
 func (s *stream) knownLagBytes() int64 {
 	lag := s.monitor.lagBytes()
-	if lag < 0 && !s.decoder.coverage.caughtUp {
+	if lag < 0 && !s.coverage.CaughtUp {
 		return 1
 	}
 	return max(0, lag)
@@ -83,27 +122,37 @@ func (s *stream) awaitBatch(ctx context.Context, b *source.Batch) error {
 	if s.pendingErr != nil {
 		return s.pendingErr
 	}
+
 	defer s.held.Store(0)
 	var g source.BatchLinger
+
 	for {
-		changes, pos := len(b.Changes), b.Pos
+		changes := len(b.Changes)
+		pos := b.Pos
 		if err := s.addQueuedEventsToBatch(ctx, b); err != nil {
-			if err = s.source.withPipelineName(err); !g.IsWaiting() {
+			err = s.dialer.WithPipelineName(err)
+			if !g.IsWaiting() {
 				return err
 			}
+
 			// A rollback may have removed changes.
-			b.Changes, b.Pos, s.pendingErr = b.Changes[:min(changes, len(b.Changes))], pos, err
+			b.Changes = b.Changes[:min(changes, len(b.Changes))]
+			b.Pos = pos
+			s.pendingErr = err
 			return nil
 		}
+
 		b.Behind = s.knownLagBytes()
 		if g.IsBatchReady(b, time.Now()) {
 			return nil
 		}
+
 		s.held.Store(g.HeldBytes(b))
 		until := g.Deadline()
 		if until.IsZero() {
-			until = s.decoder.coverage.flushDeadline()
+			until = s.coverage.FlushDeadline()
 		}
+
 		if err := s.awaitInput(ctx, g.Busy(), until); err != nil {
 			if g.IsWaiting() {
 				return nil // return the batch: its changes would not be read again
@@ -119,8 +168,9 @@ func (s *stream) awaitInput(ctx context.Context, busy <-chan struct{}, until tim
 	if !until.IsZero() {
 		late = time.After(time.Until(until))
 	}
+
 	select {
-	case <-s.dump.queue.Filled:
+	case <-s.dump.Queue.Filled:
 	case <-s.semiSync.released:
 	case <-s.monitor.listed:
 	case <-busy:
@@ -128,46 +178,54 @@ func (s *stream) awaitInput(ctx context.Context, busy <-chan struct{}, until tim
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
+
 	return nil
 }
 
 // addQueuedEventsToBatch reads the events that have arrived, up to the limit of a batch.
 func (s *stream) addQueuedEventsToBatch(ctx context.Context, b *source.Batch) error {
-	defer s.catalog.close()
+	defer s.catalog.Close()
+
 	ended, err := s.readEvents(ctx, b)
 	if err != nil {
 		return err
 	}
-	s.monitor.setStreamPosition(s.decoder.file, s.decoder.offset, s.decoder.at)
+
+	s.monitor.setStreamPosition(s.cursor.file, s.cursor.offset, s.cursor.at)
 	s.addUnloggedGTIDsToPosition(ctx)
-	s.decoder.warnIfXABlocksCheckpoint(ctx)
-	s.decoder.warnIfXAStaysPrepared(ctx)
+	s.cursor.warnIfXABlocksCheckpoint(ctx)
+	s.cursor.warnIfXAStaysPrepared(ctx)
+
 	if err := s.syncWithServerTableList(ctx); err != nil {
 		return err
 	}
-	if stored, err := s.decoder.coverage.flushQueuedGaps(ctx, ended != nil); err != nil || !stored {
+	if stored, err := s.coverage.FlushQueuedGaps(ctx, ended != nil); err != nil || !stored {
 		return err
 	}
-	if e, ok := s.semiSync.takeCommittedPosition(s.decoder.takeNextCheckpoint); ok {
-		b.Pos = e.at.encode()
+
+	if e, ok := s.semiSync.takeCommittedPosition(s.cursor.takeNextCheckpoint); ok {
+		b.Pos = e.At.Encode()
 		s.saveOrigin(e)
-		return s.decoder.coverage.updateTablesIfCaughtUp(ctx, e.at)
+		return s.coverage.UpdateTablesIfCaughtUp(ctx, e.At)
 	}
-	if !s.decoder.tx.open {
+
+	if !s.cursor.tx.open {
 		// The checkpoint is held back, for example by a prepared XA transaction or by a transaction
-		// that no replica has acknowledged. The capturedTableTracker must still learn how far the
+		// that no replica has acknowledged. The Tracker must still learn how far the
 		// stream has read.
-		if err := s.decoder.coverage.updateTablesIfCaughtUp(ctx, s.decoder.at); err != nil {
+		if err := s.coverage.UpdateTablesIfCaughtUp(ctx, s.cursor.at); err != nil {
 			return err
 		}
 	}
+
 	switch {
 	case ended == nil || len(b.Changes) > 0 || b.Pos != "":
 		return nil
 	case errors.Is(ended, events.ErrClosed):
 		return ended
 	}
-	return s.source.classifyBinlogDumpError(s.dump, s.server, ended)
+
+	return s.dump.Classify(ended)
 }
 
 // addUnloggedGTIDsToPosition adds to the stream's position the transactions that the server has
@@ -183,12 +241,13 @@ func (s *stream) addQueuedEventsToBatch(ctx context.Context, b *source.Batch) er
 // status reports the problem instead (see warnIfChangesAreMissing).
 func (s *stream) addUnloggedGTIDsToPosition(ctx context.Context) {
 	gone := s.monitor.purged.Load()
-	if gone == nil || s.decoder.tx.open || s.decoder.isCurrentEventBefore(&gone.asOf) {
+	if gone == nil || s.cursor.tx.open || s.cursor.isCurrentEventBefore(&gone.asOf) {
 		return
 	}
+
 	s.monitor.purged.CompareAndSwap(gone, nil)
-	if s.decoder.addPurgedGTIDs(gone.set) && !gone.appliesUnlogged {
-		s.decoder.coverage.queueGap(ctx, s.decoder.at, causeUnlogged, s.decoder.coverage.capturedTables()...)
+	if s.cursor.addPurgedGTIDs(gone.set) && !gone.appliesUnlogged {
+		s.coverage.QueueGap(ctx, capture.CauseUnlogged, s.coverage.CapturedTables()...)
 	}
 }
 
@@ -196,32 +255,36 @@ func (s *stream) addUnloggedGTIDsToPosition(ctx context.Context) {
 // list. It does nothing in the middle of a transaction: the stream's position is then still before
 // the transaction, although some of the transaction's rows may already have been skipped.
 func (s *stream) syncWithServerTableList(ctx context.Context) error {
-	if s.decoder.tx.open || s.monitor.listing.Load() == nil {
+	if s.cursor.tx.open || s.monitor.listing.Load() == nil {
 		return nil
 	}
+
 	l := s.monitor.listing.Swap(nil)
 	// Reconnect the catalog client: an older connection may not see a listed table that became
 	// visible through a recent GRANT.
-	s.catalog.close()
-	if s.decoder.coverage.isSkippedTableNewlyVisible(l) {
+	s.catalog.Close()
+
+	if s.coverage.IsSkippedTableNewlyVisible(l) {
 		s.decoder.tables.invalidate() // the catalog can now describe these tables
-		if s.decoder.coverage.caughtUp {
-			if err := s.decoder.coverage.resumeFixedTables(ctx, s.decoder.at, matchEveryTable); err != nil {
+		if s.coverage.CaughtUp {
+			if err := s.coverage.ResumeFixedTables(ctx, s.cursor.at, capture.MatchEveryTable); err != nil {
 				return err
 			}
 		}
 	}
-	return s.decoder.coverage.captureNewlyVisibleTables(ctx, l, s.decoder.at)
+
+	return s.coverage.CaptureNewlyVisibleTables(ctx, l)
 }
 
 // readEvents processes events until the queue is empty or the batch is full. If the dump has ended,
 // ended is the cause.
 func (s *stream) readEvents(ctx context.Context, b *source.Batch) (ended, err error) {
 	began := time.Now()
+
 	for !b.IsFull() {
 		e := s.waiting
 		if e == nil {
-			next, ok, ended := s.dump.queue.Pop()
+			next, ok, ended := s.dump.Queue.Pop()
 			if !ok && ended == nil && s.awaitRestOfTransaction(ctx, began) {
 				continue
 			}
@@ -230,6 +293,7 @@ func (s *stream) readEvents(ctx context.Context, b *source.Batch) (ended, err er
 			}
 			e = &next
 		}
+
 		s.waiting = e
 		err := s.decoder.processEvent(ctx, b, e)
 		if errors.Is(err, errBatchFull) {
@@ -239,13 +303,15 @@ func (s *stream) readEvents(ctx context.Context, b *source.Batch) (ended, err er
 			return nil, err
 		}
 		s.waiting = nil
+
 		// Check for newly visible tables after each event, not each batch: the check works only
 		// between transactions, and under load every batch ends inside a transaction.
 		if err := s.syncWithServerTableList(ctx); err != nil {
 			return nil, err
 		}
-		s.catalog.close()
+		s.catalog.Close()
 	}
+
 	return nil, nil
 }
 
@@ -258,9 +324,15 @@ func (s *stream) Behind() (bytes int64, since time.Time) {
 	return bytes, s.monitor.lastCaughtUp()
 }
 
+// Silence implements source.SilenceReporter.
+func (s *stream) Silence() time.Duration { return s.dump.Silence() }
+
+// ClockOffset implements source.ClockReporter.
+func (s *stream) ClockOffset() time.Duration { return s.monitor.clock.Offset() }
+
 // Confirm only validates the position, because binlog retention does not depend on readers.
 func (s *stream) Confirm(_ context.Context, p source.Position) error {
-	if _, err := parsePosition(p); err != nil {
+	if _, err := binlog.ParsePosition(p); err != nil {
 		return fmt.Errorf("confirming the position: %w", err)
 	}
 	return nil
@@ -270,13 +342,38 @@ func (s *stream) Confirm(_ context.Context, p source.Position) error {
 func (s *stream) Close() error {
 	s.closing.Do(func() {
 		s.cancel()
-		s.dump.close()
+		s.dump.Close()
 		s.monitoring.Wait()
+
 		if s.waiting != nil {
 			s.waiting.Free()
 			s.waiting = nil
 		}
 		s.decoder.freeCompressedTransaction()
 	})
+
 	return nil
+}
+
+// maxTransactionWait limits how long a read waits for the rest of a transaction. The server sends a
+// transaction only after logging all of it, so the rest normally arrives immediately.
+const maxTransactionWait = 100 * time.Millisecond
+
+// awaitRestOfTransaction waits for the next event of an open MariaDB transaction, and reports
+// whether an event arrived. Waiting keeps the transaction in one batch if it fits, so that a
+// rollback can drop its rows before they are published. The deadline is the time `began` plus
+// maxTransactionWait.
+func (s *stream) awaitRestOfTransaction(ctx context.Context, began time.Time) bool {
+	if !s.cursor.tx.open || !s.dialer.MariaDB {
+		return false
+	}
+
+	select {
+	case <-s.dump.Queue.Filled:
+		return true
+	case <-time.After(time.Until(began.Add(maxTransactionWait))):
+	case <-ctx.Done():
+	}
+
+	return false
 }

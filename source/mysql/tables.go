@@ -13,6 +13,9 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/findings"
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+	"github.com/kafkasync/kafkasync/source/mysql/capture"
+	"github.com/kafkasync/kafkasync/source/mysql/catalog"
 	"github.com/kafkasync/kafkasync/source/mysql/events"
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
 )
@@ -35,7 +38,7 @@ type tableDefinition struct {
 type tableCache struct {
 	mariaDB  bool
 	selector source.Selector
-	catalog  *catalogClient // supplies the table metadata that the binlog lacks, once per schema change
+	catalog  *catalog.Client // supplies the table metadata that the binlog lacks, once per schema change
 	observer tableObserver
 
 	format []byte // the current file's format description event
@@ -55,18 +58,15 @@ type tableObserver interface {
 	markTablePublishable(ctx context.Context, table string, keyChanged bool) error
 	stopPublishingTable(ctx context.Context, table string, why error) error
 	// recordCatalogDefinition is called when a table's definition had to be read from the
-	// catalog. binlogEnd is where the binlog ended right after that query. keyIsUniqueIndex means
+	// catalog. BinlogEnd is where the binlog ended right after that query. keyIsUniqueIndex means
 	// that a unique index substitutes for the primary key.
-	recordCatalogDefinition(table string, keyIsUniqueIndex bool, binlogEnd transactionEnd)
+	recordCatalogDefinition(table string, keyIsUniqueIndex bool, binlogEnd binlog.TransactionEnd)
 }
 
 // sizeOffset is the offset of the event size in an event header. The size includes the checksum.
 const sizeOffset = 9
 
-// maxCached bounds each cache, because a server may have any number of tables.
-const maxCached = 4096
-
-func newTableCache(mariaDB bool, selector source.Selector, c *catalogClient, r tableObserver) *tableCache {
+func newTableCache(mariaDB bool, selector source.Selector, c *catalog.Client, r tableObserver) *tableCache {
 	t := &tableCache{mariaDB: mariaDB, selector: selector, catalog: c, observer: r, byTableID: map[uint64]*tableDefinition{}, published: map[string]*source.Table{}}
 	t.invalidate()
 	return t
@@ -87,6 +87,7 @@ func (t *tableCache) setFormatDescriptionEvent(format []byte) error {
 	if len(format) < events.AlgorithmOffset {
 		return errors.New("decoding the binlog: the format description event is truncated")
 	}
+
 	t.format = slices.Clone(format)
 	t.format[len(format)-events.AlgorithmOffset] = byte(replication.BINLOG_CHECKSUM_ALG_OFF)
 	return t.resetParser()
@@ -98,8 +99,11 @@ func (t *tableCache) resetParser() error {
 	if t.mariaDB {
 		flavour = MariaDB
 	}
-	t.parser, t.parsed = replication.NewBinlogParser(), 0
+
+	t.parser = replication.NewBinlogParser()
+	t.parsed = 0
 	t.parser.SetFlavor(flavour)
+
 	err := events.RecoverPanic(func() error {
 		_, err := t.parser.Parse(t.format)
 		return err
@@ -107,6 +111,7 @@ func (t *tableCache) resetParser() error {
 	if err != nil {
 		return fmt.Errorf("reading the binlog's format description event: %w", err)
 	}
+
 	return nil
 }
 
@@ -118,17 +123,20 @@ func (t *tableCache) handleTableMap(ctx context.Context, e *events.Event) error 
 		return errors.New("decoding the binlog: a table map event is truncated")
 	}
 	id := parseTableID(body)
+
 	d, ok := t.known[string(body[fixed:])]
 	if !ok {
 		var err error
 		if d, err = t.resolveTableMap(ctx, e); err != nil {
 			return err
 		}
-		if len(t.known) >= maxCached {
+
+		if len(t.known) >= capture.MaxCached {
 			t.invalidate()
 		}
 		t.known[string(body[fixed:])] = d
 	}
+
 	t.byTableID[id] = d
 	return nil
 }
@@ -138,30 +146,35 @@ func parseTableID(body []byte) uint64 {
 	return uint64(binary.LittleEndian.Uint32(body)) | uint64(binary.LittleEndian.Uint16(body[4:]))<<32
 }
 
-// parseTableName reads the names in a table map. Each is length-prefixed and NUL-terminated.
-func parseTableName(body []byte) (schema, table string, err error) {
+// parseTableName returns the full name in a table map. Each of its two parts is length-prefixed and
+// NUL-terminated.
+func parseTableName(body []byte) (string, error) {
+	var names [2]string
 	rest := body[8:]
-	for _, name := range []*string{&schema, &table} {
+
+	for i := range names {
 		if len(rest) == 0 || len(rest) < int(rest[0])+2 {
-			return "", "", errors.New("decoding the binlog: a table map event is truncated")
+			return "", errors.New("decoding the binlog: a table map event is truncated")
 		}
-		*name = string(rest[1 : 1+rest[0]])
+
+		names[i] = string(rest[1 : 1+rest[0]])
 		rest = rest[2+int(rest[0]):]
 	}
-	return schema, table, nil
+
+	return source.FullName(names[0], names[1]), nil
 }
 
 // resolveTableMap builds the definition for a new table map, and notifies the observer.
 func (t *tableCache) resolveTableMap(ctx context.Context, e *events.Event) (*tableDefinition, error) {
-	schema, table, err := parseTableName(e.Body())
+	name, err := parseTableName(e.Body())
 	if err != nil {
 		return nil, err
 	}
-	name := source.FullName(schema, table)
 	if !t.selector.Captures(name) {
 		return &tableDefinition{}, nil
 	}
-	d, err := t.buildDefinition(ctx, e, schema, table)
+
+	d, err := t.buildDefinition(ctx, e, name)
 	switch {
 	case t.shouldSkipTable(name, err):
 		delete(t.published, name)
@@ -169,12 +182,14 @@ func (t *tableCache) resolveTableMap(ctx context.Context, e *events.Event) (*tab
 	case err != nil || d.table == nil:
 		return d, err
 	}
+
 	rekeyed := false
 	if former := t.published[name]; former != nil && !slices.Equal(former.PrimaryKey, d.table.PrimaryKey) {
-		if rekeyed, err = t.didNewUniqueKeyAlterMessages(ctx, name, former.PrimaryKey); err != nil {
+		if rekeyed, err = t.adoptUniqueKey(ctx, name, former.PrimaryKey); err != nil {
 			return nil, err
 		}
 	}
+
 	t.published[name] = d.table
 	return d, t.observer.markTablePublishable(ctx, name, rekeyed)
 }
@@ -184,42 +199,47 @@ func (t *tableCache) resolveTableMap(ctx context.Context, e *events.Event) (*tab
 // config mistake, such as an unknown column. The pipeline stops instead, so that the rows can still
 // be read after the fix.
 func (t *tableCache) shouldSkipTable(table string, err error) bool {
-	var unpublishable *unpublishableError
-	if !errors.As(err, &unpublishable) {
+	unpublishable, ok := errors.AsType[*capture.UnpublishableError](err)
+	if !ok {
 		return false
 	}
+
 	rules, ok := t.selector.(findings.Rules)
-	return !unpublishable.fixableInConfig || !ok || !slices.Contains(rules.MissingNamedTables(nil), table)
+	return !unpublishable.FixableInConfig || !ok || !slices.Contains(rules.MissingNamedTables(nil), table)
 }
 
 // buildDefinition builds the definition of a captured table from the binlog and the catalog. It
-// returns an unpublishableError if the table cannot be published.
-func (t *tableCache) buildDefinition(ctx context.Context, e *events.Event, schema, table string) (*tableDefinition, error) {
-	name := source.FullName(schema, table)
+// returns an UnpublishableError if the table cannot be published.
+func (t *tableCache) buildDefinition(ctx context.Context, e *events.Event, name string) (*tableDefinition, error) {
 	m, err := t.parseTableMap(e)
 	if err != nil {
 		return nil, fmt.Errorf("decoding the binlog: the table map event of %s: %w", name, err)
 	}
+
 	info, named, err := rows.TableInfoOf(m, t.mariaDB)
 	if err != nil {
 		return nil, err
 	}
+
 	complete := named && !info.NeedsCatalog()
 	if !named {
-		info, err = t.describeFromCatalog(ctx, m, schema, table)
+		info, err = t.describeFromCatalog(ctx, m, name)
 	} else if !complete {
-		err = t.completeFromCatalog(ctx, info, schema, table)
+		err = t.completeFromCatalog(ctx, info, name)
 	}
 	if err != nil {
 		return nil, err
 	}
+
 	if t.mariaDB && info.IsSequence() {
 		return &tableDefinition{name: name}, nil // its only row is the state of NEXTVAL
 	}
+
 	var catalogErr error
 	d, ordinals, err := t.selectColumns(info, name, func() (source.Definition, error) {
-		now, err := t.catalog.describe(ctx, schema, table)
-		if catalogErr = err; err != nil || now == nil {
+		now, err := t.catalog.Describe(ctx, name)
+		catalogErr = err
+		if err != nil || now == nil {
 			return source.Definition{}, err
 		}
 		return now.Definition(), nil
@@ -230,33 +250,41 @@ func (t *tableCache) buildDefinition(ctx context.Context, e *events.Event, schem
 	if err != nil {
 		return nil, err
 	}
+
 	if d.layout, err = rows.NewLayout(m, info, ordinals); err != nil {
 		if !complete {
 			return nil, unknownColumnsFault(name, err.Error())
 		}
-		return nil, &unpublishableError{&kafkasync.Fault{
-			Class: kafkasync.Stop, What: "the rows of " + name + " cannot be read", Err: err, Risk: "the table's changes", Fix: "remove the column " +
+		return nil, &capture.UnpublishableError{FixableInConfig: true, Err: &kafkasync.Fault{
+			Class: kafkasync.Stop,
+			What:  "the rows of " + name + " cannot be read",
+			Err:   err,
+			Risk:  "the table's changes",
+			Fix: "remove the column " +
 				"that the error names from the table's rule, or change the column's definition",
-		}, true}
+		}}
 	}
+
 	d.table.Columns, d.table.Optional = source.AppendColumnsReadByStores(t.selector, name, d.table.Columns, info.Definition().Columns)
 	d.layout.AddOptionalColumns(info, d.table.Columns[len(ordinals):])
-	d.fromCatalog, d.table.Types = !complete, d.layout.Types(info)
+	d.fromCatalog = !complete
+	d.table.Types = d.layout.Types(info)
 	if !named {
 		d.table.Lossy = info.ColumnsWithLossyLabels()
 	}
+
 	d.layout.IgnoreColumns(source.IgnoredColumns(t.selector, name, d.table.PrimaryKey))
 	return d, nil
 }
 
-// checkPublishable returns an unpublishableError if a table no longer exists or its current
+// checkPublishable returns an UnpublishableError if a table no longer exists or its current
 // definition cannot be published.
 func (t *tableCache) checkPublishable(ctx context.Context, name string) error {
-	schema, table := source.SplitName(name)
-	info, err := t.catalog.describe(ctx, schema, table)
+	info, err := t.catalog.Describe(ctx, name)
 	if err != nil {
 		return err
 	}
+
 	if info == nil {
 		return unknownColumnsFault(name, "the table no longer exists")
 	}
@@ -268,7 +296,7 @@ func (t *tableCache) checkPublishable(ctx context.Context, name string) error {
 func (t *tableCache) buildDefinitionFromCatalog(info *rows.TableInfo, name string) (*tableDefinition, error) {
 	d, _, err := t.selectColumns(info, name, func() (source.Definition, error) { return info.Definition(), nil })
 	if err != nil && info.Partial != nil {
-		return nil, &unpublishableError{err: info.Partial}
+		return nil, &capture.UnpublishableError{Err: info.Partial}
 	}
 	return d, err
 }
@@ -277,11 +305,14 @@ func (t *tableCache) parseTableMap(e *events.Event) (*replication.TableMapEvent,
 	if t.parser == nil {
 		return nil, errors.New("the binlog does not begin with a format description event")
 	}
-	if t.parsed++; t.parsed > maxCached {
+
+	t.parsed++
+	if t.parsed > capture.MaxCached {
 		if err := t.resetParser(); err != nil {
 			return nil, err
 		}
 	}
+
 	raw := slices.Clone(e.Raw) // the parser's result shares its memory
 	binary.LittleEndian.PutUint32(raw[sizeOffset:], uint32(len(raw)))
 	var parsed *replication.BinlogEvent
@@ -292,10 +323,12 @@ func (t *tableCache) parseTableMap(e *events.Event) (*replication.TableMapEvent,
 	if err != nil {
 		return nil, err
 	}
+
 	m, ok := parsed.Event.(*replication.TableMapEvent)
 	if !ok {
 		return nil, fmt.Errorf("the event was decoded as %T instead of as a table map event", parsed.Event)
 	}
+
 	return m, rows.FixCompressedColumnMeta(m, e.Body())
 }
 
@@ -303,23 +336,28 @@ func (t *tableCache) parseTableMap(e *events.Event) (*replication.TableMapEvent,
 // in the binlog's rows, or -1 for a column that the binlog lacks.
 func (t *tableCache) selectColumns(info *rows.TableInfo, name string, currentDefinition func() (source.Definition, error)) (d *tableDefinition, ordinals []int, err error) {
 	logged := info.Definition()
-	if err := reserveTopicForTable(t.selector, name); err != nil {
-		return nil, nil, &unpublishableError{err: err}
+
+	if err := capture.ReserveTopicForTable(t.selector, name); err != nil {
+		return nil, nil, &capture.UnpublishableError{Err: err}
 	}
+
 	wanted, primary, err := source.ChooseColumnsToDecode(t.selector, name, logged, currentDefinition)
 	if err != nil {
 		hasKey := len(t.selector.Key(name, logged.PrimaryKey)) > 0
-		return nil, nil, &unpublishableError{fmt.Errorf("choosing the columns of %s: %w", name, err), hasKey}
+		return nil, nil, &capture.UnpublishableError{Err: fmt.Errorf("choosing the columns of %s: %w", name, err), FixableInConfig: hasKey}
 	}
+
 	for _, want := range wanted {
 		ordinals = append(ordinals, slices.Index(logged.Columns, want))
 	}
+
 	d = &tableDefinition{name: name, table: &source.Table{Name: name, Columns: wanted, PrimaryKey: primary}}
 	for _, column := range t.selector.Key(name, primary) {
 		if at := slices.Index(wanted, column); at >= 0 {
 			d.key = append(d.key, at)
 		}
 	}
+
 	return d, ordinals, nil
 }
 
@@ -340,6 +378,7 @@ func (t *tableCache) tablesOfCurrentStatement() (names []string, known bool) {
 			names = append(names, d.name)
 		}
 	}
+
 	return names, len(t.byTableID) > 0
 }
 

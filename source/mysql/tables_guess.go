@@ -6,10 +6,11 @@ import (
 
 	"github.com/go-mysql-org/go-mysql/replication"
 
-	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+	"github.com/kafkasync/kafkasync/source/mysql/capture"
 	"github.com/kafkasync/kafkasync/source/mysql/ddl"
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 // catalogGuess records that rows were decoded with the table definition from the catalog, because
@@ -19,7 +20,7 @@ import (
 type catalogGuess struct {
 	// asOf is the end of the binlog just after the catalog was queried. An ALTER TABLE beyond this
 	// position cannot have affected the definition that was read.
-	asOf transactionEnd
+	asOf binlog.TransactionEnd
 	// keyIsUniqueIndex is true if the table has no primary key, so that a unique index identifies
 	// its rows.
 	keyIsUniqueIndex bool
@@ -27,45 +28,36 @@ type catalogGuess struct {
 
 // recordCatalogDefinition records that a table's rows are decoded with a definition from the
 // catalog. checkForMisdecodedRows later detects whether that definition was newer than the rows.
-func (dec *decoder) recordCatalogDefinition(table string, keyIsUniqueIndex bool, binlogEnd transactionEnd) {
-	dec.guesses[table] = catalogGuess{asOf: binlogEnd, keyIsUniqueIndex: keyIsUniqueIndex}
-}
-
-// isCurrentEventBefore reports whether the current event precedes e in the same binlog.
-func (dec *decoder) isCurrentEventBefore(e *transactionEnd) bool {
-	if e.at.kind == kindMariaDB {
-		return !dec.at.hasReached(e.at)
-	}
-	_, number, err := splitBinlogName(dec.file)
-	_, last, lastErr := splitBinlogName(e.file)
-	return err != nil || lastErr != nil || number < last || number == last && dec.offset < e.offset
+func (h *statementHandler) recordCatalogDefinition(table string, keyIsUniqueIndex bool, binlogEnd binlog.TransactionEnd) {
+	h.guesses[table] = catalogGuess{asOf: binlogEnd, keyIsUniqueIndex: keyIsUniqueIndex}
 }
 
 // checkForMisdecodedRows is called for each statement that may have changed a table's columns. If
 // the stream lags, the catalog may have shown the result of this statement while the stream was
 // still decoding older rows. Those rows were then decoded with the wrong definition, so the table
 // is marked for a backfill.
-func (dec *decoder) checkForMisdecodedRows(ctx context.Context, s ddl.Statement) {
-	tables := []string{dec.normalizeName(s.Redefined)}
-	if table := dec.normalizeName(s.Reindexed); dec.guesses[table].keyIsUniqueIndex {
+func (h *statementHandler) checkForMisdecodedRows(ctx context.Context, s ddl.Statement) {
+	tables := []string{h.normalizeName(s.Redefined)}
+	if table := h.normalizeName(s.Reindexed); h.guesses[table].keyIsUniqueIndex {
 		tables = append(tables, table)
 	}
 	if s.Verb == ddl.Rename { // a copy may have replaced the table
-		tables = append(tables, dec.normalizeNames(s.Tables)...)
+		tables = append(tables, h.normalizeNames(s.Tables)...)
 	}
+
 	for _, table := range tables {
-		dec.requestBackfillIfMisdecoded(ctx, table)
+		h.requestBackfillIfMisdecoded(ctx, table)
 	}
 }
 
 // requestBackfillIfMisdecoded is called when the current event changes a table's columns. If the
 // table's definition was read from the catalog after the server had logged this event, the
 // definition was too new for the rows before the event. The table is then marked for a backfill.
-func (dec *decoder) requestBackfillIfMisdecoded(ctx context.Context, table string) {
-	g, ok := dec.guesses[table]
-	delete(dec.guesses, table)
-	if ok && dec.isCurrentEventBefore(&g.asOf) {
-		dec.coverage.queueGap(ctx, dec.at, causeMisread, table)
+func (h *statementHandler) requestBackfillIfMisdecoded(ctx context.Context, table string) {
+	g, ok := h.guesses[table]
+	delete(h.guesses, table)
+	if ok && h.cursor.isCurrentEventBefore(&g.asOf) {
+		h.coverage.QueueGap(ctx, capture.CauseMisread, table)
 	}
 }
 
@@ -73,30 +65,33 @@ func (dec *decoder) requestBackfillIfMisdecoded(ctx context.Context, table strin
 // altered since the rows were logged. A different number of columns is an error here, and a
 // different type is an error in rows.NewLayout. Other changes, such as two swapped columns of one
 // type, go unnoticed until the stream reaches the ALTER TABLE: see checkForMisdecodedRows.
-func (t *tableCache) describeFromCatalog(ctx context.Context, m *replication.TableMapEvent, schema, table string) (*rows.TableInfo, error) {
-	info, asOf, err := t.catalog.describeWithBinlogEnd(ctx, schema, table)
+func (t *tableCache) describeFromCatalog(ctx context.Context, m *replication.TableMapEvent, table string) (*rows.TableInfo, error) {
+	info, asOf, err := t.catalog.DescribeWithBinlogEnd(ctx, table)
 	if err != nil {
 		return nil, err
 	}
+
 	if info == nil || len(info.Columns) != int(m.ColumnCount) {
 		has := "the table no longer exists"
 		if info != nil {
 			has = fmt.Sprintf("the table has %d columns now", len(info.Columns))
 		}
-		return nil, unknownColumnsFault(source.FullName(schema, table), fmt.Sprintf("the rows in the binlog have %d columns, but %s",
+		return nil, unknownColumnsFault(table, fmt.Sprintf("the rows in the binlog have %d columns, but %s",
 			m.ColumnCount, has))
 	}
+
 	if asOf != nil {
-		t.observer.recordCatalogDefinition(source.FullName(schema, table), info.Substitute, *asOf)
+		t.observer.recordCatalogDefinition(table, info.Substitute, *asOf)
 	}
+
 	return info, nil
 }
 
 // completeFromCatalog adds the column details that the binlog lacks even with full row metadata. It
 // reads them from the catalog. If the table was dropped, it adds nothing, and rows.NewLayout later
 // fails if decoding needs a missing detail.
-func (t *tableCache) completeFromCatalog(ctx context.Context, info *rows.TableInfo, schema, table string) error {
-	now, err := t.catalog.describe(ctx, schema, table)
+func (t *tableCache) completeFromCatalog(ctx context.Context, info *rows.TableInfo, table string) error {
+	now, err := t.catalog.Describe(ctx, table)
 	if err == nil && now != nil {
 		info.CompleteFromCatalog(now)
 	}
@@ -106,13 +101,13 @@ func (t *tableCache) completeFromCatalog(ctx context.Context, info *rows.TableIn
 // unknownColumnsFault returns the fault for rows whose columns neither the binlog nor the catalog
 // describes.
 func unknownColumnsFault(table, why string) error {
-	return &unpublishableError{err: &kafkasync.Fault{
-		Class: kafkasync.Stop, What: fmt.Sprintf("the binlog does not fully describe the columns of %s, "+
+	return &capture.UnpublishableError{Err: server.StopFault(
+		fmt.Sprintf("the binlog does not fully describe the columns of %s, "+
 			"and the current table definition cannot be used instead: %s", table, why),
-		Risk: "the changes of " + table + " that were written before the table was altered",
-		Fix: adviceToSetVariable("binlog_row_metadata = 'FULL'") + ". This setting prevents the problem from recurring. " +
+		"the changes of "+table+" that were written before the table was altered",
+		server.AdviceToSetVariable("binlog_row_metadata = 'FULL'")+". This setting prevents the problem from recurring. "+
 			"The table's rows are resent automatically, unless backfills are disabled",
-	}}
+	)}
 }
 
 // markDefinitionStale marks a cached table definition as unusable, so that the decoder skips

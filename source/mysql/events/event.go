@@ -11,6 +11,7 @@ package events
 import (
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/go-mysql-org/go-mysql/replication"
 )
@@ -39,9 +40,11 @@ func New(raw []byte) (e Event, err error) {
 	if err := e.Header.Decode(raw); err != nil {
 		return e, fmt.Errorf("reading the binlog: %w", err)
 	}
+
 	if int(e.Header.EventSize) != len(raw) {
 		return e, fmt.Errorf("reading the binlog: an event has %d bytes, but its header says %d", len(raw), e.Header.EventSize)
 	}
+
 	return e, nil
 }
 
@@ -69,5 +72,9 @@ func RecoverPanic(decode func() error) (err error) {
 			err = errors.New("the event is truncated")
 		}
 	}()
+
 	return decode()
 }
+
+// Time returns the event's timestamp, which has a resolution of one second.
+func (e *Event) Time() time.Time { return time.Unix(int64(e.Header.Timestamp), 0).UTC() }

@@ -1,0 +1,62 @@
+package capture
+
+import (
+	"context"
+	"strings"
+
+	"github.com/kafkasync/kafkasync/internal/lib/gtid"
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+	"github.com/kafkasync/kafkasync/source/mysql/catalog"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
+)
+
+// Listing holds the captured tables that exist on the server, and the end position of the
+// binlog right after they were listed. The position shows whether a new table is older than the
+// stream: it is if the stream gets there without reading the table's CREATE TABLE. Such a table may
+// have rows that the binlog will not deliver.
+type Listing struct {
+	Tables []string
+	End    binlog.Position
+}
+
+// List lists the captured tables, and only then asks where the binlog ends.
+func List(ctx context.Context, c *server.Session, selector source.Selector) (*Listing, error) {
+	tables, err := catalog.CapturedNames(ctx, c, selector)
+	if err != nil {
+		return nil, err
+	}
+
+	// MySQL commits in three steps: it writes the binlog, commits in InnoDB, and moves the GTID
+	// from gtid_owned to gtid_executed. A new table is visible after the second step, so the GTID
+	// of its CREATE TABLE may be in either variable. Read gtid_owned first, so that a GTID that
+	// moves between the two reads is not missed.
+	var owned gtid.Set
+	if !c.MariaDB && c.Server.GTID {
+		if owned, err = queryOwnedGTIDs(ctx, c); err != nil {
+			return nil, err
+		}
+	}
+
+	end, err := c.CurrentPosition(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	end.Set = end.Set.Union(owned)
+	return &Listing{tables, end}, nil
+}
+
+// queryOwnedGTIDs returns gtid_owned as a set.
+func queryOwnedGTIDs(ctx context.Context, c *server.Session) (set gtid.Set, err error) {
+	ids, err := c.QueryCommittingGTIDs(ctx)
+	if err != nil {
+		return set, err
+	}
+
+	for i, id := range ids {
+		ids[i], _, _ = strings.Cut(id, "#")
+	}
+	set, err = gtid.ParseSet(strings.Join(ids, ","))
+	return set, server.Classify(err, "reading gtid_owned")
+}

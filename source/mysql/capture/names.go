@@ -1,0 +1,155 @@
+package capture
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// OnTableCreated starts capturing a table at its CREATE TABLE, so that no changes are missed. The
+// table must be known to be new: either the `proven` argument is true, or an earlier table of that
+// name was dropped. Otherwise capture starts later, and the earlier changes are recorded as missed.
+func (c *Tracker) OnTableCreated(ctx context.Context, table string, proven bool) error {
+	delete(c.state.originalNames, table) // the entry belonged to an earlier table of this name
+
+	known, _ := c.stored.storedEntryForTable(table)
+	if c.stored.isStoredAsCaptured(table) || !proven && !isDropped(known) {
+		return nil
+	}
+
+	delete(c.notStoredYet, table)
+	return c.storeTablesAsCaptured(ctx, []string{table}, []string{table}, c.at.Encode(), source.CauseRecreated)
+}
+
+// OriginalTableNames returns each table's original name, under which it was first captured.
+// The name is "" for a table that is not being published, or whose topic belongs to another table.
+func (c *Tracker) OriginalTableNames(tables []string) []string {
+	first := make([]string, len(tables))
+	for i, table := range tables {
+		if known, ok := c.stored.storedEntryForTable(table); ok && known.Until == "" && ReserveTopicForTable(c.selector, table) == nil {
+			first[i] = cmp.Or(c.state.originalNames[table], table)
+		}
+	}
+
+	return first
+}
+
+// CaptureTableUnderNewName starts capturing a renamed table. Its existing rows were not published
+// under the new name, so they are recorded as missed changes. The table is skipped if its Kafka
+// topic belongs to another table. originalName is the name under which the table was first
+// captured, or "".
+func (c *Tracker) CaptureTableUnderNewName(ctx context.Context, table, originalName string) error {
+	delete(c.notStoredYet, table)
+
+	var err error
+	if c.stored.isStoredAsCaptured(table) {
+		// The rename replaced a table whose rows consumers still hold, so a backfill is needed even
+		// if the new table is empty.
+		err = c.storeTablesAsCaptured(ctx, []string{table}, nil, c.at.Encode(), causeRenamed)
+	} else {
+		err = c.storeNewTablesAsCaptured(ctx, []string{table}, c.at.Encode(), causeRenamed)
+	}
+	if err != nil {
+		return err
+	}
+
+	delete(c.state.originalNames, table)
+	if originalName != "" && originalName != table && len(c.state.originalNames) < MaxCached {
+		c.state.originalNames[table] = originalName
+	}
+
+	if err := ReserveTopicForTable(c.selector, table); err != nil {
+		return c.StopPublishingTable(ctx, table, err)
+	}
+	return nil
+}
+
+// TakeTopicFromRenamedTable moves a Kafka topic from a renamed table to the new table that has
+// taken its old name. For example, an application moves shop.orders to archive.orders, and creates
+// a new shop.orders. If both tables map to the same topic, the new table gets the topic, and the
+// archived table is no longer published.
+func (c *Tracker) TakeTopicFromRenamedTable(ctx context.Context, table string) error {
+	topics, ok := c.selector.(topicClaimer)
+	for now, was := range c.state.originalNames {
+		if !ok || was != table {
+			continue
+		}
+		delete(c.state.originalNames, now)
+
+		if !c.stored.isStoredAsCaptured(now) {
+			continue // dropped or renamed again
+		}
+
+		topics.ReleaseTopic(now)
+		taken := topics.ClaimTopic(table) != nil // by a third table
+		if err := topics.ClaimTopic(now); err != nil && !taken {
+			return c.StopPublishingTable(ctx, now, err)
+		}
+	}
+
+	return nil
+}
+
+// RemovedTables holds the names of tables that were dropped or renamed, or of a dropped database.
+type RemovedTables struct {
+	Tables []string
+	Schema string // a dropped database
+}
+
+// Has reports whether a table is among the removed ones.
+func (d *RemovedTables) Has(table string) bool {
+	schema, _ := source.SplitName(table)
+	return schema == d.Schema || slices.Contains(d.Tables, table)
+}
+
+// MarkTablesAsDropped marks tables as dropped in the stored list of captured tables. The entries
+// are kept for a day. If a table of the same name is created later, the entry shows that consumers
+// may still hold rows of the dropped table.
+func (c *Tracker) MarkTablesAsDropped(ctx context.Context, gone RemovedTables) error {
+	if gone.Schema == "" && len(gone.Tables) == 0 {
+		return nil
+	}
+
+	if len(c.removed) <= MaxCached {
+		c.removed = append(c.removed, gone)
+	}
+	c.state.forgetSkipped(gone.Has)
+	maps.DeleteFunc(c.pendingGaps, func(table string, _ source.Gap) bool { return gone.Has(table) })
+
+	covered := c.stored.entries()
+	for table, published := range c.notStoredYet {
+		if !gone.Has(table) {
+			continue
+		}
+		delete(c.notStoredYet, table)
+		if published {
+			covered = append(withoutTables(covered, table), newCapturedTableEntry(table, c.at.Encode()))
+		}
+	}
+
+	changed := false
+	for i := range covered {
+		if !gone.Has(covered[i].Table) || isDropped(covered[i]) {
+			continue
+		}
+
+		changed = true
+		c.log.InfoContext(ctx, "a captured table was dropped or renamed", "table", covered[i].Table)
+		if topics, ok := c.selector.(topicClaimer); ok {
+			topics.ReleaseTopic(covered[i].Table)
+		}
+		covered[i] = covered[i].WithTableDropped(time.Now(), c.at.Encode())
+	}
+
+	if !changed {
+		return nil
+	}
+	return c.stored.saveTablesAndGaps(ctx, source.PruneDroppedTables(covered, time.Now()), nil)
+}
+
+// MatchEveryTable is the predicate for a change that may affect any table.
+func MatchEveryTable(string) bool { return true }

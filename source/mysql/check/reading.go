@@ -1,0 +1,292 @@
+package check
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/findings"
+	"github.com/kafkasync/kafkasync/source/mysql/backfill"
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+	"github.com/kafkasync/kafkasync/source/mysql/catalog"
+	"github.com/kafkasync/kafkasync/source/mysql/resume"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
+)
+
+// checkExcessPrivileges reports a user who has all privileges. The pipeline still works, so this is
+// a hint and not a warning.
+func (c *checker) checkExcessPrivileges(ctx context.Context) {
+	rows, err := c.conn.QueryStrings(ctx, "querying the user's privileges", "SHOW GRANTS")
+	if err != nil {
+		c.reportFailure("M19", err)
+		return
+	}
+
+	all := slices.ContainsFunc(rows, func(row []string) bool {
+		return strings.HasPrefix(row[0], "GRANT ALL PRIVILEGES ON *.*") || strings.HasPrefix(row[0], "GRANT SELECT, INSERT, UPDATE, DELETE, CREATE, DROP, RELOAD, SHUTDOWN")
+	})
+	if all {
+		c.Hintf("M32", "the user's password is in the config file, and gives access to the whole server",
+			"CREATE USER 'kafkasync'@'%' IDENTIFIED BY '...'; "+c.dialer.AdviceToGrantReplication("'kafkasync'@'%'").Text+" "+adviceToGrantSelect(c.sel, "'kafkasync'@'%'").Text, "user %s has all privileges, "+
+				"which is more than kafkasync needs", c.server.User)
+	}
+
+	c.Okf("M32", "user %s does not have all privileges", c.server.User)
+}
+
+// adviceToGrantSelect returns the narrowest GRANT statements that let a user read the captured
+// tables.
+func adviceToGrantSelect(sel source.Selector, user string) faults.Fix {
+	wanted := [][2]string{{}}
+	if rules, ok := sel.(interface{ CapturedTableNames() [][2]string }); ok {
+		wanted = rules.CapturedTableNames()
+	}
+
+	var grants []string
+	for _, w := range wanted {
+		switch schema, table := w[0], w[1]; {
+		case schema == "":
+			return faults.SQLFix("GRANT SELECT ON *.* TO "+user+";", " -- or grant SELECT on the captured tables only")
+		case table == "":
+			grants = append(grants, "GRANT SELECT ON "+server.QuoteName(schema)+".* TO "+user+";")
+		default:
+			grants = append(grants, server.GrantSelectSQL(schema, table, user))
+		}
+	}
+
+	slices.Sort(grants)
+	return faults.SQLFix(strings.Join(slices.Compact(grants), " "), "")
+}
+
+// checkBinlogAccess performs a pipeline's first steps: it queries the end of the binlog, checks
+// that the binlog after the checkpoint still exists, and opens the binlog. Inspecting the grants is
+// not enough, because a proxy or a managed service may still refuse.
+func (c *checker) checkBinlogAccess(ctx context.Context, captured []*catalog.Table) {
+	if c.HasProblem("M03", "M09") {
+		return // these findings already explain why there is nothing to read
+	}
+
+	if err := c.dialer.Identify(ctx, c.conn); err != nil {
+		c.reportFailure("M18", err)
+		return
+	}
+
+	end, err := c.conn.CurrentPosition(ctx)
+	if err == nil {
+		_, err = c.conn.BinlogEnd(ctx)
+	}
+	if err == nil {
+		_, err = c.conn.BinlogFiles(ctx)
+	}
+
+	switch {
+	case server.IsMissingPrivilege(err):
+		c.ErrorWithSQLFixf("M19", "the current binlog position cannot be queried", c.dialer.AdviceToGrantReplication(c.server.User), "user %s lacks the privilege %s", c.server.User, c.dialer.BinlogStatusPrivilege())
+		return
+	case err != nil:
+		c.reportFailure("M18", err)
+		return
+	}
+
+	c.checkBinlogDBFilters(ctx, captured)
+	from := c.checkCheckpoint(ctx, end)
+	if c.HasProblem("M16") {
+		return
+	}
+
+	limit, cancel := context.WithTimeout(ctx, 15*time.Second)
+	defer cancel()
+	switch _, err := c.servers.ServerForSeek(limit, from); {
+	case server.IsMissingPrivilege(err):
+		c.ErrorWithSQLFixf("M19", "the server sends its binlog only to users with this privilege", c.dialer.AdviceToGrantReplication(c.server.User), "user %s lacks the privilege REPLICATION SLAVE", c.server.User)
+	case err != nil:
+		c.reportFailure("M18", err)
+	}
+
+	c.Okf("M18", "the binlog can be read")
+	c.Okf("M19", "user %s has the privileges that it needs", c.server.User)
+}
+
+// checkBinlogDBFilters checks that binlog_do_db and binlog_ignore_db exclude no captured table.
+func (c *checker) checkBinlogDBFilters(ctx context.Context, captured []*catalog.Table) {
+	rows, err := c.conn.QueryStrings(ctx, "reading the binlog filters", c.conn.Server.BinlogStatusSQL())
+	if err != nil || len(rows) == 0 || len(rows[0]) < 4 {
+		c.reportFailure("M15", errors.Join(errors.New("the server does not report its binlog filters"), err))
+		return
+	}
+
+	only := rows[0][2]
+	never := rows[0][3]
+	lists := func(list, schema string) bool { return slices.Contains(strings.Split(list, ","), schema) }
+
+	for _, t := range captured {
+		if only != "" && !lists(only, t.Schema) || lists(never, t.Schema) {
+			c.Errorf("M15", "changes to the table are not published", "remove binlog_do_db and binlog_ignore_db from "+cmp.Or(c.server.DetectProvider().WhereToSetServerVariables(), "the server's option file")+
+				", and restart the server; or stop capturing the tables of this database",
+				"%s is excluded from the binlog (binlog_do_db=%s, binlog_ignore_db=%s)", t.FullName, only, never)
+		}
+	}
+
+	c.Okf("M15", "the databases of the captured tables are in the binlog")
+}
+
+// checkCheckpoint checks that the server still has the binlog after a running node's checkpoint. It
+// returns the position at which the pipeline would resume.
+func (c *checker) checkCheckpoint(ctx context.Context, end binlog.Position) binlog.Position {
+	if c.opts.Checkpoint == nil {
+		c.Okf("M16", "kafkasync did not check whether the pipeline can resume from its checkpoint: "+
+			"only a running node can report the checkpoint")
+		return end
+	}
+
+	checkpoint, err := c.opts.Checkpoint(ctx)
+	switch {
+	case err != nil:
+		c.Okf("M16", "kafkasync did not check whether the pipeline can resume from its checkpoint: %s",
+			strings.Join(strings.Fields(err.Error()), " "))
+		return end
+	case checkpoint == "":
+		c.Okf("M16", "the pipeline has no checkpoint yet")
+		return end
+	}
+
+	at, err := resume.ParseCheckpoint(c.dialer, checkpoint)
+	if err = cmp.Or(err, c.resumeErr); err == nil {
+		err = resume.Verify(ctx, c.conn, at)
+	}
+
+	var behind *resume.BehindError
+	var lost *kafkasync.Fault
+	switch {
+	case errors.As(err, &behind) && errors.As(err, &lost):
+		// The server lacks transactions that the pipeline has read. It may still be applying them,
+		// or it may have lost them. A single check cannot decide, so the finding describes both.
+		c.Errorf("M16", "the pipeline waits while the server applies the missing transactions. "+
+			"If the server makes no progress for "+resume.CatchUpTimeout.String()+", the pipeline either stops or continues without "+
+			"the missing transactions",
+			c.withPipelineName("no action is needed while the pipeline waits; if the pipeline stops: "+lost.Fix),
+			"the server at %s lacks transactions that the pipeline has already read", behind.Host)
+		return end
+	case err != nil:
+		c.reportFailure("M16", err)
+		return end
+	}
+
+	c.Okf("M16", "the server still has the binlog from the checkpoint onward")
+	return at
+}
+
+// checkBackfillAccess checks that a backfill could read the captured tables. If backfills are off,
+// it checks only the tables that are still queried for a `refresh` or `touches` setting. It
+// requests zero rows, so the server plans the statement and checks privileges, but reads nothing.
+// Each statement runs in its own transaction, so no snapshot stays open.
+func (c *tableChecker) checkBackfillAccess(ctx context.Context) {
+	filled := c.captured
+	if !c.opts.Backfill {
+		filled = slices.DeleteFunc(slices.Clone(filled), func(t *catalog.Table) bool { return !findings.RepublishesUnchangedRows(c.sel, t.FullName) })
+	}
+
+	if len(filled) == 0 {
+		return
+	}
+
+	r := backfill.NewReader(c.dialer, c.dialer.Connect, c.sel)
+	defer r.Close()                                                      //nolint:errcheck // it cannot fail
+	readable := r.FindReadableTables(ctx, catalog.FullNames(filled[1:])) // the first one also tests PREPARE
+
+	for _, t := range filled {
+		if _, err := c.sel.WantedColumns(t.FullName, t.ColumnNames(), t.Key()); err != nil || len(c.sel.Key(t.FullName, t.Key())) == 0 {
+			// Skip the table: check T03 reports a column error, and a table without a message key
+			// is never published or backfilled.
+			continue
+		}
+
+		if err := r.Connect(ctx); err != nil { // the reader disconnects when a table cannot be read
+			c.reportFailure("M34", c.dialer.WithPipelineName(err))
+			return
+		}
+
+		var err error
+		if !readable[t.FullName] {
+			_, err = r.Next(ctx, source.Page{Table: t.FullName, Limit: 0}, new(source.Batch))
+		}
+
+		var fault *kafkasync.Fault
+		switch {
+		case err == nil:
+		case errors.Is(err, source.ErrLocked):
+			c.Hintf("M34", "a backfill waits until the lock is released", "", "%s is locked, for example by an ALTER TABLE, and was not checked", t.FullName)
+		case errors.As(err, &fault) && fault.Fix != "":
+			c.Warnf("M34", findings.BackfillImpossible, fault.Fix, "%s", fault.What)
+		default:
+			c.reportFailure("M34", err)
+		}
+
+		if err == nil {
+			c.checkTouchWhereClauses(ctx, r, t)
+		}
+	}
+
+	c.Okf("M34", "backfills can read the rows of the captured tables in key order")
+}
+
+// checkTouchWhereClauses checks the WHERE conditions of the touch rules that
+// republish rows of t. The server must accept the conditions, and the database user must be able to
+// read the tables in their subqueries.
+func (c *tableChecker) checkTouchWhereClauses(ctx context.Context, r *backfill.Reader, t *catalog.Table) {
+	rules, ok := c.sel.(interface{ TouchWhereClauses(table string) []string })
+	if !ok {
+		return
+	}
+
+	for _, where := range rules.TouchWhereClauses(t.FullName) {
+		_, err := r.Next(ctx, source.Page{Table: t.FullName, Where: where, Indexed: true}, new(source.Batch))
+		var fault *kafkasync.Fault
+		if !errors.As(err, &fault) || fault.Class == kafkasync.Retry || errors.Is(err, source.ErrLocked) {
+			continue // no error, or one unrelated to the condition
+		}
+
+		if fault.Class == kafkasync.Stop {
+			fault.Fix = "correct the where condition in the touches setting of the table rule"
+		}
+		c.Warnf("M34", "kafkasync cannot evaluate the where condition of the touches setting, so each change resends all rows of "+
+			t.FullName+" instead of only the related rows", fault.Fix, "%s: %v", fault.What, fault.Err)
+	}
+}
+
+// checkCompressionAndXAUse looks for transactions that need disk space or memory: compressed
+// transactions are spooled to a file while they are read, and XA transactions are buffered in
+// memory until they commit.
+func (c *checker) checkCompressionAndXAUse(ctx context.Context) {
+	if c.server.IsEnabled("binlog_transaction_compression") {
+		c.Hintf("M25", "data_dir needs free space for one compressed transaction, which kafkasync stores there while reading it; "+
+			"MySQL limits such a transaction to 1 GiB", "",
+			"transactions are compressed in the binlog")
+	}
+	c.Okf("M25", "binlog_transaction_compression is not enabled")
+
+	if used, err := queryStatusVariable(ctx, c.conn, "Com_xa_prepare"); err != nil {
+		c.reportFailure("M31", err)
+	} else if used != "0" {
+		c.Warnf("M31", "kafkasync holds the changes of an XA transaction in memory until XA COMMIT. "+
+			"If the changes are too large, the affected tables are resent",
+			"keep XA transactions short; to list the prepared transactions, run XA RECOVER;",
+			"XA transactions are in use: %s were prepared since the server started", used)
+	}
+	c.Okf("M31", "no XA transaction was prepared since the server started")
+}
+
+// queryStatusVariable returns a global status variable, or "0" if the server does not have it.
+func queryStatusVariable(ctx context.Context, c *server.Session, name string) (string, error) {
+	rows, err := c.QueryStrings(ctx, "reading the status variable "+name, "SHOW GLOBAL STATUS LIKE '"+name+"'")
+	if err != nil || len(rows) == 0 {
+		return "0", err
+	}
+	return rows[0][1], nil
+}

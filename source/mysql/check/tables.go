@@ -1,0 +1,389 @@
+package check
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/findings"
+	"github.com/kafkasync/kafkasync/source/mysql/catalog"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
+)
+
+// tableChecker checks the tables against the rules of the config file.
+type tableChecker struct {
+	*report
+
+	sel    source.Selector
+	server checkedServer
+
+	tables   []*catalog.Table // all tables visible to the user
+	captured []*catalog.Table
+	// transactionalEngines are the storage engines of the server that support transactions.
+	transactionalEngines []string
+}
+
+func (c *tableChecker) load(ctx context.Context, conn *server.Session) (err error) {
+	if c.tables, c.captured, err = catalog.List(ctx, conn, c.sel); err != nil {
+		return err
+	}
+
+	engines, err := conn.QueryStrings(ctx, "inspecting the tables", "SELECT ENGINE FROM information_schema.ENGINES WHERE TRANSACTIONS = 'YES'")
+	c.transactionalEngines = slices.Concat(engines...)
+	return err
+}
+
+// checkTableRules matches the rules against the tables that are visible to the user.
+func (c *tableChecker) checkTableRules() {
+	var all, left []string
+	for _, t := range c.tables {
+		if t.IsBaseTable() {
+			all = append(all, t.FullName)
+			if !c.sel.Captures(t.FullName) {
+				left = append(left, t.FullName)
+			}
+		}
+	}
+
+	if rules, ok := c.sel.(findings.Rules); ok {
+		for _, name := range rules.MissingNamedTables(all) {
+			c.reportUnmatchedRule(name, all)
+		}
+	}
+
+	switch {
+	case len(c.captured) > 0:
+		c.Okf("T01", "%s captured", human.PluralizeWithoutCommas(len(c.captured), "table"))
+	case len(c.tables) == 0:
+		c.ErrorWithSQLFixf("T01", "nothing is published until a table matches a rule", adviceToGrantSelect(c.sel, c.server.User), "no table is visible to user %s: "+
+			"either no table exists, or the user lacks the privilege SELECT", c.server.User)
+	case !c.HasProblem("T01", "M20"): // these findings would have the same cause
+		fix := adviceToGrantSelect(c.sel, c.server.User)
+		fix.Text = "correct tables[].match in the config file, create the tables, or grant access to them:\n" + fix.Text
+		c.ErrorWithSQLFixf("T01", "nothing is published until a table matches a rule", fix, "no rule matches any table that is visible to user %s", c.server.User)
+	}
+
+	if len(left) > 0 {
+		c.Okf("T02", "not captured: %s", findings.JoinNames(left))
+	}
+}
+
+// reportUnmatchedRule reports why a table cannot be captured, although a rule names it explicitly.
+func (c *tableChecker) reportUnmatchedRule(name string, all []string) {
+	const why = "the rule would never publish anything"
+
+	if i := slices.IndexFunc(c.tables, func(t *catalog.Table) bool { return t.FullName == name }); i >= 0 {
+		c.Errorf("M20", "the binlog contains changes of base tables only", "capture the underlying tables instead, "+
+			"or remove the rule from the config file", "%s is a %s", name, strings.ToLower(c.tables[i].Kind))
+		return
+	}
+
+	schema, table := source.SplitName(name)
+	fix := faults.SQLFix(server.GrantSelectSQL(schema, table, c.server.User), " -- if the table does not exist, create it, or remove the rule from the config file")
+	if misspelled := findings.MissingTableAdvice(name, all, ""); misspelled != "" {
+		fix = faults.Fix{Text: misspelled}
+	}
+
+	c.ErrorWithSQLFixf("T01", why, fix, "there is no table %s, or user %s has no privileges on it", name, c.server.User)
+}
+
+// checkTables checks that each captured table fits its rule, and looks for changes to the table
+// that the binlog would lack.
+func (c *tableChecker) checkTables() {
+	for _, t := range c.captured {
+		switch {
+		case strings.EqualFold(t.Engine, "MEMORY"):
+			c.Warnf("M20", "a server restart empties the table, and the binlog records that only when the table is next used",
+				fmt.Sprintf("ALTER TABLE %s ENGINE = InnoDB;", t.QuotedName), "%s is kept in memory (ENGINE=%s)", t.FullName, t.Engine)
+		case t.Engine != "" && !slices.ContainsFunc(c.transactionalEngines, func(e string) bool { return strings.EqualFold(e, t.Engine) }):
+			c.Warnf("M20", "the engine is not transactional: if a statement fails partway, its changes are not rolled back, and are published",
+				fmt.Sprintf("ALTER TABLE %s ENGINE = InnoDB;", t.QuotedName), "%s uses the engine %s", t.FullName, t.Engine)
+		}
+
+		if t.Kind == "SYSTEM VERSIONED" {
+			c.Warnf("R10", "each change also sends an insert message (op=c) for the history row, and a delete arrives as an update (op=u)",
+				"have consumers load rows by id (see docs/guides/consuming.md); or set skip: true in a rule for the table", "%s is system-versioned", t.FullName)
+		}
+
+		if t.Partitioned {
+			c.Hintf("M24", "TRUNCATE PARTITION, DROP PARTITION and EXCHANGE PARTITION write no row events to the binlog, "+
+				"so they produce no messages. Each such statement is recorded as a gap (missed changes)", "", "%s is partitioned", t.FullName)
+		}
+
+		if t.ColumnGrantsOnly && !c.server.VariableIs("binlog_row_metadata", "FULL") {
+			c.WarnWithSQLFixf("M19", "the binlog does not include column names, so kafkasync reads them from the table definition. "+
+				"The table is skipped unless the user has privileges on all of its columns",
+				faults.SQLFix(t.GrantSelectSQL(c.server.User), ""),
+				"user %s has only column-level privileges on %s", c.server.User, t.FullName)
+		}
+
+		c.checkColumns(t)
+	}
+
+	c.Okf("M20", "the tables are transactional")
+	c.Okf("T03", "the tables have the columns that the rules require")
+	c.Okf("M21", "the key columns are NOT NULL, and no primary key uses a column prefix")
+	c.Okf("M22", "key values that the database treats as equal produce the same Kafka message key")
+	if c.dialer.MariaDB {
+		c.Okf("R05", "the columns that the rules require can be read")
+	}
+}
+
+func (c *tableChecker) checkColumns(t *catalog.Table) {
+	wanted, err := c.sel.WantedColumns(t.FullName, t.ColumnNames(), t.Key())
+	if err != nil {
+		c.reportRuleError(t, err)
+		return
+	}
+
+	for _, name := range wanted {
+		c.checkColumnDecodable(t, t.Column(name))
+	}
+
+	for _, name := range c.sel.Key(t.FullName, t.Key()) {
+		if column := t.Column(name); column != nil {
+			c.checkKeyColumn(t, column)
+		}
+	}
+}
+
+// reportRuleError reports why a rule cannot be applied to its table.
+func (c *tableChecker) reportRuleError(t *catalog.Table, err error) {
+	what := err.Error()
+	fix := ""
+	if fault, ok := errors.AsType[*kafkasync.Fault](err); ok {
+		what = fault.What
+		fix = fault.Fix
+	}
+
+	keyless := false
+	if len(t.Key()) == 0 && len(t.Columns) > 0 {
+		_, withKey := c.sel.WantedColumns(t.FullName, t.ColumnNames(), t.ColumnNames()[:1])
+		keyless = withKey == nil
+	}
+
+	switch {
+	case t.ColumnGrantsOnly:
+		fault := t.HiddenColumnsFault(c.server.User)
+		what = fault.What
+		fix = fault.Fix
+	case keyless:
+		fix = adviceToAddPrimaryKey(t)
+	case fix == "":
+		fix = fmt.Sprintf("correct the rule for %s; its columns are %s", t.FullName, strings.Join(t.ColumnNames(), ", "))
+	}
+
+	c.Errorf("T03", c.consequenceOfUnpublishableTable(t, !keyless), fix, "%s", what)
+}
+
+// consequenceOfUnpublishableTable describes what happens to a table that cannot be published.
+// FixableInConfig means that a corrected rule could publish it.
+func (c *tableChecker) consequenceOfUnpublishableTable(t *catalog.Table, fixableInConfig bool) string {
+	if rules, ok := c.sel.(findings.Rules); fixableInConfig && ok && slices.Contains(rules.MissingNamedTables(nil), t.FullName) {
+		return "the pipeline stops at the next change to the table"
+	}
+	return "the table is skipped: its changes are not published"
+}
+
+// adviceToAddPrimaryKey returns the statement that gives a table a primary key.
+func adviceToAddPrimaryKey(t *catalog.Table) string {
+	return fmt.Sprintf("ALTER TABLE %s ADD COLUMN %s BIGINT UNSIGNED NOT NULL AUTO_INCREMENT PRIMARY KEY; -- this rewrites the table. "+
+		"Alternatively, in the table's rule, set key: to columns that are NOT NULL and unique together, or set skip: true",
+		t.QuotedName, server.QuoteName(t.UnusedColumnName()))
+}
+
+// checkColumnDecodable checks that the values of a column can be decoded from the binlog.
+func (c *tableChecker) checkColumnDecodable(t *catalog.Table, column *catalog.Column) {
+	if column != nil && strings.Contains(column.Type, "COMPRESSED") {
+		c.Errorf("R05", c.consequenceOfUnpublishableTable(t, true), fmt.Sprintf("ALTER TABLE %s MODIFY %s %s; -- or remove the column from key: and payload: in the rule",
+			t.QuotedName, server.QuoteName(column.Name), strings.TrimSpace(stripCompressedComment(column.Type))),
+			"column %q of %s is COMPRESSED, so kafkasync cannot read its values from the binlog", column.Name, t.FullName)
+	}
+}
+
+// stripCompressedComment strips the COMPRESSED comment from a MariaDB column type.
+func stripCompressedComment(columnType string) string {
+	before, rest, found := strings.Cut(columnType, "/*")
+	_, after, ended := strings.Cut(rest, "*/")
+	if !found || !ended {
+		return columnType
+	}
+
+	return strings.TrimSpace(before) + after
+}
+
+// checkKeyColumn checks that a key column is NOT NULL, and that values that are equal in the
+// database produce equal message keys.
+func (c *tableChecker) checkKeyColumn(t *catalog.Table, column *catalog.Column) {
+	if column.Nullable {
+		c.Errorf("M21", "a row without a key cannot be published", fmt.Sprintf("ALTER TABLE %s MODIFY %s %s NOT NULL; -- keep the rest of the column definition",
+			t.QuotedName, server.QuoteName(column.Name), column.Type), "the key column %q of %s may be NULL", column.Name, t.FullName)
+	}
+
+	if t.Key() != nil && slices.ContainsFunc(t.Indexes[0].Parts, func(p catalog.IndexPart) bool { return p.Prefix && p.Column == column.Name }) {
+		c.Hintf("M21", "the Kafka message key contains the whole column value, not just the prefix", "",
+			"the primary key of %s contains only a prefix of column %q", t.FullName, column.Name)
+	}
+
+	if !findings.TableHasOwnMessages(c.sel, t.FullName) { // no consumer sees the key
+		return
+	}
+
+	const binary = "; -- keep the rest of the column definition. Alternatively, make consumers compare keys case-insensitively"
+	switch {
+	case column.DataType == "float":
+		c.Warnf("M22", "a FLOAT does not exactly equal the decimal value in the message, so a consumer that queries by that value finds no row",
+			fmt.Sprintf("ALTER TABLE %s MODIFY %s DOUBLE NOT NULL; -- or DECIMAL", t.QuotedName, server.QuoteName(column.Name)), "the key column %q of %s is a %s", column.Name, t.FullName, column.DataType)
+	case !column.IsEnumOrSet() && column.IsCaseInsensitive(): // labels keep the spelling of the definition
+		c.Warnf("M22", "'A' and 'a' are the same key in the database, but different keys in Kafka and in a consumer's store. "+
+			"An update that changes only the case leaves a stale row under the old key",
+			fmt.Sprintf("ALTER TABLE %s MODIFY %s %s COLLATE %s_bin NOT NULL", t.QuotedName, server.QuoteName(column.Name), column.Type, column.Charset)+binary,
+			"the key column %q of %s has the collation %s, which is case-insensitive", column.Name, t.FullName, column.Collation)
+	}
+}
+
+// checkCascades reports the tables whose rows a foreign key changes without a binlog event.
+func (c *tableChecker) checkCascades() {
+	id := c.chooseByFlavour("M23", "R09")
+	if c.server.LogsCascades() {
+		c.Okf(id, "the binlog contains the changes made by cascading foreign keys")
+		return
+	}
+
+	instead := "Or upgrade to MySQL 9.6 or later, which logs cascaded changes"
+	if c.server.IsEnabled("innodb_native_foreign_keys") {
+		instead = "Or set innodb_native_foreign_keys=OFF in the server's option file, and restart the server"
+	} else if c.dialer.MariaDB {
+		instead = "Upgrading does not help: no MariaDB version logs cascaded changes"
+	}
+
+	refreshes, _ := c.sel.(interface {
+		PeriodicBackfillInterval(table string) time.Duration
+	})
+
+	for _, t := range c.captured {
+		if refreshes != nil && len(t.Cascades) > 0 && refreshes.PeriodicBackfillInterval(t.FullName) > 0 {
+			c.Hintf(id, "consumers receive these changes only when the refresh setting of the table's rule next resends all rows", "",
+				"a cascading foreign key changes rows of %s, but the server does not write these changes to the binlog", t.FullName)
+			continue
+		}
+
+		if t.ColumnGrantsOnly {
+			c.Hintf(id, "if the table has a cascading foreign key, the cascaded changes produce no messages",
+				t.GrantSelectSQL(c.server.User),
+				"user %s lacks the privileges to list the foreign keys of %s", c.server.User, t.FullName)
+		}
+
+		for _, link := range t.Cascades {
+			actions := strings.Join(link.Actions, ", ")
+			c.Warnf(id, "the server does not write cascaded changes to the binlog, so no message is ever sent for them",
+				fmt.Sprintf("ALTER TABLE %s DROP FOREIGN KEY %s; -- then add the foreign key again without %s, and have the application "+
+					"change the child rows. Or keep the foreign key and set refresh: 1d in the table's rule, "+
+					"which resends all rows once a day. %s",
+					t.QuotedName, server.QuoteName(link.Name), actions, instead), "foreign key %s of %s (%s) changes rows when %s changes", link.Name, t.FullName, actions, strings.Join(link.Parent, "."))
+		}
+	}
+
+	c.Okf(id, "no cascading foreign key (CASCADE or SET NULL) changes the captured tables")
+}
+
+// checkRowImages checks that the row images of updates and deletes contain the columns that the
+// rules need.
+func (c *tableChecker) checkRowImages() {
+	image := c.server.Variables["binlog_row_image"]
+	partial := c.server.Variables["binlog_row_value_options"] != ""
+	full := c.server.AdviceToSetVariables("", "binlog_row_image = 'FULL'")
+
+	for _, t := range c.captured {
+		wanted, err := c.sel.WantedColumns(t.FullName, t.ColumnNames(), t.Key())
+		if err != nil {
+			continue // check T03 reports this error
+		}
+
+		key := c.sel.Key(t.FullName, t.Key())
+		touches := source.ColumnsReferencingParents(c.sel, t.FullName)
+		var lacks, json []string
+		for _, name := range wanted {
+			column := t.Column(name)
+			if column == nil {
+				continue
+			}
+			if column.DataType == "json" {
+				json = append(json, name)
+			}
+			if !slices.Contains(t.Key(), name) && (strings.EqualFold(image, "MINIMAL") || strings.EqualFold(image, "NOBLOB") && column.IsBlob()) {
+				lacks = append(lacks, name)
+			}
+		}
+
+		lost := common(lacks, key)
+		unknown := common(lacks, touches)
+		if len(unknown) > 0 {
+			c.ErrorWithSQLFixf("M05", "when a row is updated or deleted, kafkasync cannot identify its related rows, "+
+				"and resends all rows of the related tables instead",
+				full, "binlog_row_image is %s: the binlog does not contain column %s of %s, "+
+					"which is used under touches: in the table's rule", image, strings.Join(unknown, ", "), t.FullName)
+		}
+
+		lacks = slices.DeleteFunc(lacks, func(name string) bool { return slices.Contains(unknown, name) && !slices.Contains(key, name) })
+		lacks = c.warnOfMissingOldValues(t, lacks, full)
+		switch {
+		case len(lost) > 0:
+			c.ErrorWithSQLFixf("M05", "a change without the key column cannot be published, "+
+				"so it either causes the whole table to be resent or stops the pipeline", full, "binlog_row_image "+
+				"is %s: the binlog does not contain key column %s of %s", image, strings.Join(lost, ", "), t.FullName)
+		case len(lacks) > 0:
+			c.WarnWithSQLFixf("M05", "the column is missing from the message payload of deletes, and of updates that do not change the column", full,
+				"binlog_row_image is %s: the binlog does not always contain column %s of %s", image, strings.Join(lacks, ", "), t.FullName)
+		}
+
+		ignored := slices.DeleteFunc(source.IgnoredColumns(c.sel, t.FullName, t.Key()), func(name string) bool { return t.Column(name) == nil })
+		if len(ignored) > 0 && (strings.EqualFold(image, "MINIMAL") || strings.EqualFold(image, "NOBLOB")) {
+			c.WarnWithSQLFixf("M05", "the rule's ignore list has no effect: updates that change only these columns are still published", full,
+				"binlog_row_image is %s: the binlog does not show whether an update of %s changed "+
+					"only the ignored columns (%s)", image, t.FullName, strings.Join(ignored, ", "))
+		}
+
+		if partial && len(json) > 0 {
+			c.Errorf("M07", "a partial JSON update cannot be decoded, so it either causes the whole table to be resent or stops the pipeline",
+				c.server.AdviceToSetVariables("", "binlog_row_value_options = ''").Text, "the "+
+					"binlog contains only partial updates of column %s of %s: binlog_row_value_options is %s",
+				strings.Join(json, ", "), t.FullName, c.server.Variables["binlog_row_value_options"])
+		}
+	}
+
+	c.Okf("M05", "the binlog contains the columns that the rules require")
+	c.Okf("M07", "the binlog contains whole column values, not partial JSON updates")
+}
+
+// warnOfMissingOldValues warns if the binlog omits the old value of a column that a table rule
+// watches for changes (`touches[].changed`). It takes the columns that the binlog omits, and
+// returns those that it did not warn about.
+func (c *tableChecker) warnOfMissingOldValues(t *catalog.Table, omitted []string, fix faults.Fix) []string {
+	rules, ok := c.sel.(interface{ ColumnsNeedingOldValue(table string) []string })
+	if !ok {
+		return omitted
+	}
+
+	compared := common(rules.ColumnsNeedingOldValue(t.FullName), omitted)
+	if len(compared) > 0 {
+		c.WarnWithSQLFixf("M05", "each update that writes the column resends the related rows (touches: in the rule), even if the value is unchanged. "+
+			"The column may also be missing from the payload", fix,
+			"binlog_row_image is %s: the binlog does not contain the old value of column %s of %s, "+
+				"which is listed under changed: in the table's rule", c.server.Variables["binlog_row_image"], strings.Join(compared, ", "), t.FullName)
+	}
+
+	return slices.DeleteFunc(omitted, func(name string) bool { return slices.Contains(compared, name) })
+}
+
+// common returns those of the names that are also in others.
+func common(names, others []string) []string {
+	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !slices.Contains(others, name) })
+}

@@ -1,0 +1,83 @@
+package query
+
+import (
+	"context"
+
+	"github.com/kafkasync/kafkasync/internal/lib/gtid"
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/documents"
+	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
+)
+
+// readReplicaCallbacks returns the callbacks for loading documents from the read replica at
+// Config.ReadURL, or nil if none is configured.
+func (db *Database) readReplicaCallbacks() *documents.Replica[*documentConn] {
+	open := db.dialer.ReadReplica()
+	if open == nil {
+		return nil
+	}
+
+	return &documents.Replica[*documentConn]{
+		Connect: func(ctx context.Context) (*documentConn, error) {
+			replica, err := open()
+			if err != nil {
+				return nil, err
+			}
+			return NewDatabase(replica, db.selector).connectForDocuments(ctx, "")
+		},
+		Mark:        (*documentConn).primaryPosition,
+		Replayed:    (*documentConn).replicaPosition,
+		Contains:    (*documentConn).binlogContainsPosition,
+		DivergedFix: "point read_url at a replica of the primary that has no errant transactions (GTIDs that the primary lacks)",
+	}
+}
+
+// primaryPosition returns the end of the primary's binlog, which a replica must reach before it is
+// queried. It implements documents.Replica.Mark.
+func (c *documentConn) primaryPosition(ctx context.Context) (source.Position, error) {
+	if !c.session.Server.GTID {
+		return "", faults.NewRetryableFault("the primary assigns no GTIDs, so a replica's position cannot be checked", "set gtid_mode to ON, or remove read_url")
+	}
+	at, err := c.session.CurrentPosition(ctx)
+	return at.Encode(), err
+}
+
+// replicaPosition returns the GTIDs that a replica has applied, and whether they include
+// primaryEnd. It implements documents.Replica.Replayed. MariaDB's gtid_current_pos includes the
+// replica's own writes, and needs no binlog.
+func (c *documentConn) replicaPosition(ctx context.Context, primaryEnd source.Position) (source.Position, bool, error) {
+	at, err := binlog.ParsePosition(primaryEnd)
+	if err != nil {
+		return "", false, err
+	}
+
+	own := binlog.Position{Kind: at.Kind}
+	variable := "gtid_executed"
+	if c.session.MariaDB {
+		variable = "gtid_current_pos"
+	}
+
+	rows, err := c.session.QueryStrings(ctx, "reading the replica's GTIDs", "SELECT @@global."+variable)
+	switch {
+	case err != nil:
+		return "", false, err
+	case c.session.MariaDB:
+		own.Maria, err = gtid.ParseMariaPosition(rows[0][0])
+	default:
+		own.Set, err = gtid.ParseSet(rows[0][0])
+	}
+
+	return own.Encode(), own.HasReached(at), server.Classify(err, "parsing "+variable)
+}
+
+// binlogContainsPosition reports whether the primary's binlog contains a replica's position. It
+// implements documents.Replica.Contains.
+func (c *documentConn) binlogContainsPosition(ctx context.Context, replayed source.Position) (bool, error) {
+	at, err := binlog.ParsePosition(replayed)
+	if err != nil {
+		return false, err
+	}
+	return c.session.BinlogContains(ctx, at)
+}

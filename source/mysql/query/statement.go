@@ -1,0 +1,263 @@
+package query
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/go-mysql-org/go-mysql/mysql"
+
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/documents"
+	"github.com/kafkasync/kafkasync/source/mysql/catalog"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
+	"github.com/kafkasync/kafkasync/source/sqltree"
+)
+
+// documentStatement implements documents.Statement. It prepares a new statement for each run, with
+// the keys as literals, because the optimizer chooses indexes by value, and a cached statement
+// would not notice a new column.
+type documentStatement struct {
+	c       *documentConn
+	session *server.Session // of c
+	spec    source.Query
+	schema  string // default schema of the query's tables
+	text    documents.QueryTemplate
+	query   string     // as the user wrote it
+	key     []string   // columns of the message key
+	types   []wireType // types of the key columns in the table
+
+	columns    []mysql.Field // of the query
+	keyIndexes []int         // indexes of the key columns in columns
+	fields     []source.Field
+	scope      documents.MainTableFilter
+
+	// What the statement was built from: see Renew.
+	tableVersion string
+	bare         []mysql.Field // unlike columns, these name their tables
+}
+
+// Prepare implements documents.Conn.
+func (c *documentConn) Prepare(ctx context.Context, q source.Query) (documents.Statement, error) {
+	return c.prepareStatement(ctx, q)
+}
+
+func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*documentStatement, error) {
+	version, err := c.tableVersion(ctx, q.Table) // first, so that Renew notices DDL that runs meanwhile
+	if err != nil {
+		return nil, err
+	}
+
+	t, err := catalog.Load(ctx, c.session, q.Table)
+	if err != nil {
+		return nil, err
+	}
+
+	s := &documentStatement{c: c, session: c.session, spec: q, schema: t.Schema, tableVersion: version}
+	if s.key, err = c.keys.WantedColumns(q.Table, t.ColumnNames(), t.Key()); err != nil {
+		return nil, catalog.InvalidRuleFault(q.Table, err)
+	}
+
+	if err := s.resolveResultColumns(ctx, t.QuotedName); err != nil {
+		return nil, s.classifyError(err)
+	}
+
+	return s, nil
+}
+
+// resolveResultColumns determines the query's result columns.
+func (s *documentStatement) resolveResultColumns(ctx context.Context, table string) error {
+	keysSQL := "SELECT " + strings.Join(server.QuoteNames(s.key), ", ") + " FROM " + table
+	own, err := s.resultColumns(ctx, keysSQL)
+	if err != nil {
+		return err
+	}
+
+	q := s.spec
+	if q.SQL == "" {
+		if q.SQL, err = s.wholeRowQuerySQL(ctx, table); err != nil {
+			return err
+		}
+	}
+	if s.text, err = documents.ParseQueryTemplate(q, sqltree.Syntax{MySQL: true}); err != nil {
+		return err
+	}
+	s.query = s.text.SQL
+
+	// Prepare the bare query first, so that an error's text and offset refer to the user's SQL.
+	alone, err := s.resultColumns(ctx, s.query)
+	if serverErr, ok := errors.AsType[*mysql.MyError](err); ok && isQueryError(serverErr) {
+		return documents.InvalidQueryFault(s.spec, errorOffset(serverErr, s.query), serverMessage{serverErr})
+	} else if err != nil {
+		return err
+	}
+	s.bare = alone
+
+	if s.keyIndexes, err = documents.KeyColumnIndexes(s.spec, fieldNames(alone), s.key); err != nil {
+		return err
+	}
+	if s.columns, err = s.resultColumns(ctx, "SELECT * FROM ("+s.query+") q"); err != nil {
+		return err
+	}
+
+	for i := range own {
+		s.types = append(s.types, wireTypeOf(&own[i]))
+		if s.types[i] != wireTypeOf(&s.columns[s.keyIndexes[i]]) {
+			return documents.KeyTypeChangedFault(s.spec, s.key[i])
+		}
+		if !isSameTableColumn(&own[i], &alone[s.keyIndexes[i]]) {
+			s.scope.KeysSQL = keysSQL
+		}
+	}
+
+	return s.detectJSONAndDecimalColumns(ctx)
+}
+
+// isSameTableColumn reports whether two result columns are the same column of the same table.
+func isSameTableColumn(a, b *mysql.Field) bool {
+	return bytes.Equal(a.Schema, b.Schema) && bytes.Equal(a.OrgTable, b.OrgTable) && bytes.Equal(a.OrgName, b.OrgName)
+}
+
+// MainTableFilter implements documents.Statement. The filter restricts the query's result to the
+// keys that exist in its main table.
+func (s *documentStatement) MainTableFilter() documents.MainTableFilter { return s.scope }
+
+// wholeRowQuerySQL returns the default query, which selects the whole row. SELECT * omits
+// invisible columns, such as MySQL's generated primary key, so invisible key columns are listed
+// explicitly.
+func (s *documentStatement) wholeRowQuerySQL(ctx context.Context, table string) (string, error) {
+	visible, err := s.resultColumns(ctx, "SELECT * FROM "+table)
+	hidden := slices.DeleteFunc(slices.Clone(s.key), func(name string) bool { return slices.Contains(fieldNames(visible), name) })
+
+	return "SELECT " + strings.Join(append([]string{"*"}, server.QuoteNames(hidden)...), ", ") + " FROM " + table, err
+}
+
+// detectJSONAndDecimalColumns fills s.fields, and marks the columns that hold JSON or decimals.
+//
+// MariaDB reports JSON columns as text, so a query tests each text column with this expression:
+//
+//	JSON_ARRAY(COALESCE(column, JSON_COMPACT('1')))
+//
+// The column is NULL in that query, so COALESCE returns the 1, converted to the column's type. The
+// result is therefore [1] for a JSON column, and ["1"] for a text column.
+func (s *documentStatement) detectJSONAndDecimalColumns(ctx context.Context) error {
+	var texts []int
+	var questions []string
+
+	for i := range s.columns {
+		f := &s.columns[i]
+		field := source.Field{Name: string(f.Name)}
+		switch {
+		case f.Type == mysql.MYSQL_TYPE_JSON:
+			field.As = source.JSON
+		case f.Type == mysql.MYSQL_TYPE_NEWDECIMAL:
+			field.As = source.Decimal
+		case s.session.MariaDB && wireTypeOf(f) == sentText && f.Type != mysql.MYSQL_TYPE_STRING:
+			texts = append(texts, i)
+			questions = append(questions, "CHAR_LENGTH(JSON_ARRAY(COALESCE(q."+server.QuoteName(field.Name)+", JSON_COMPACT('1')))) = 3")
+		}
+		s.fields = append(s.fields, field)
+	}
+
+	if len(texts) == 0 {
+		return nil
+	}
+
+	// Use a NULL key: with a real key, the server would read the row while planning the query.
+	none := "(NULL" + strings.Repeat(", NULL", len(s.key)-1) + ")"
+	rows, err := s.session.QueryStrings(ctx, "checking which columns contain JSON",
+		"SELECT "+strings.Join(questions, ", ")+" FROM (SELECT 1) one LEFT JOIN (SELECT * FROM ("+s.text.SubstituteIDs(none)+") q LIMIT 0) q ON FALSE")
+	if err != nil {
+		return err
+	}
+
+	for n, i := range texts {
+		if rows[0][n] == "1" {
+			s.fields[i].As = source.JSON
+		}
+	}
+
+	return nil
+}
+
+// KeyKinds implements documents.Statement.
+func (s *documentStatement) KeyKinds() []source.Kind {
+	return slicesx.Map(s.types, wireType.kind)
+}
+
+// sqlForKeys returns the SQL that loads the documents with the given keys.
+func (s *documentStatement) sqlForKeys(keys []documents.Key) (string, error) {
+	// Given a single key, MySQL treats the row as a constant and evaluates some subqueries wrongly:
+	// GROUP_CONCAT with ORDER BY returns "" for NULL. Repeating the key forces a range scan
+	// instead.
+	single := len(keys) == 1 && !s.session.MariaDB
+	if single {
+		keys = []documents.Key{keys[0], keys[0]}
+	}
+
+	if len(s.key) > 1 {
+		return s.sqlForCompositeKeys(keys, single)
+	}
+
+	var list []byte
+	for n, key := range keys {
+		if n > 0 {
+			list = append(list, ',')
+		}
+
+		var err error
+		if list, err = s.types[0].appendLiteral(list, key[0].Bytes); err != nil {
+			return "", &documents.RowError{Err: err}
+		}
+	}
+
+	return s.filteredQuerySQL(string(list), "q."+server.QuoteName(s.key[0])+" IN ("+string(list)+")"), nil
+}
+
+// sqlForCompositeKeys is sqlForKeys for composite keys. The condition compares individual columns,
+// which the optimizer pushes down into more kinds of queries than (a, b) IN (...).
+func (s *documentStatement) sqlForCompositeKeys(keys []documents.Key, single bool) (string, error) {
+	columns := server.QuoteNames(s.key)
+	var list, where, literal []byte
+
+	for n, key := range keys {
+		if n > 0 {
+			list = append(list, ',')
+			where = append(where, " OR "...)
+		}
+
+		open := "("
+		and := "q."
+		for i, v := range key {
+			var err error
+			if literal, err = s.types[i].appendLiteral(literal[:0], v.Bytes); err != nil {
+				return "", &documents.RowError{Err: err}
+			}
+
+			list = append(append(list, open...), literal...)
+
+			where = append(append(where, and...), columns[i]...)
+			if single {
+				where = fmt.Appendf(where, " IN (%s,%[1]s)", literal)
+			} else {
+				where = append(append(where, '='), literal...)
+			}
+			open = ","
+			and = " AND q."
+		}
+
+		list = append(list, ')')
+	}
+
+	return s.filteredQuerySQL(string(list), string(where)), nil
+}
+
+// filteredQuerySQL substitutes idList for the query's id placeholders, and wraps the query in a
+// SELECT with the given WHERE condition.
+func (s *documentStatement) filteredQuerySQL(idList, where string) string {
+	return "SELECT * FROM (" + s.text.SubstituteIDs(idList) + ") q WHERE " + where
+}

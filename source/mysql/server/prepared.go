@@ -1,0 +1,107 @@
+package server
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+
+	"github.com/go-mysql-org/go-mysql/client"
+	"github.com/go-mysql-org/go-mysql/mysql"
+)
+
+// Prepare prepares a statement. Only the results of prepared statements come in the binary
+// protocol, which encodes numbers as the binlog does.
+func (c *Session) Prepare(ctx context.Context, sql string) (stmt *client.Stmt, err error) {
+	err = c.RunOrCloseOnCancel(ctx, func() error {
+		stmt, err = c.Conn.Prepare(sql)
+		return err
+	})
+	return stmt, err
+}
+
+// ExecutePrepared executes a prepared SELECT once and closes it. It calls onRow with the raw bytes
+// of each row, without the header byte. The bytes are valid only during that call. go-mysql's
+// Stmt.Execute is not used, because it decodes values differently from the binlog decoder.
+func (c *Session) ExecutePrepared(ctx context.Context, stmt *client.Stmt, packet *PacketBuffer, onRow func(row []byte) error) error {
+	return c.RunOrCloseOnCancel(ctx, func() error {
+		if err := SendExecute(c.Conn, stmt); err != nil {
+			return err
+		}
+
+		for range 1 + stmt.ColumnNum() { // skip the column count and definitions, known from stmt
+			if err := packet.ReadPacket(c.Conn); err != nil {
+				return err
+			}
+		}
+
+		if err := packet.ReadRows(c.Conn, onRow); err != nil {
+			return err
+		}
+
+		return stmt.Close()
+	})
+}
+
+// SendExecute starts a prepared statement that has no parameters.
+func SendExecute(conn *client.Conn, stmt *client.Stmt) error {
+	command := binary.LittleEndian.AppendUint32([]byte{mysql.COM_STMT_EXECUTE}, stmt.ID)
+	return SendCommand(conn, append(command, 0, 1, 0, 0, 0)) // no cursor, one iteration
+}
+
+// maxKeptPacket is the largest capacity that a PacketBuffer retains between packets.
+const maxKeptPacket = 1 << 20
+
+// PacketBuffer is a reusable buffer for one packet.
+type PacketBuffer []byte
+
+// Write implements io.Writer.
+func (r *PacketBuffer) Write(b []byte) (int, error) {
+	*r = append(*r, b...)
+	return len(b), nil
+}
+
+// ReadPacket reads a packet into r. An error packet is returned as an error.
+func (r *PacketBuffer) ReadPacket(conn *client.Conn) error {
+	if cap(*r) > maxKeptPacket {
+		*r = nil
+	}
+	*r = (*r)[:0]
+
+	if err := conn.ReadPacketTo(r); err != nil {
+		return err
+	}
+	if len(*r) == 0 {
+		return errors.New("the server sent an empty packet")
+	}
+	if (*r)[0] == mysql.ERR_HEADER {
+		return conn.HandleErrorPacket(*r)
+	}
+
+	return nil
+}
+
+// ReadRows reads the rest of a result set after its column definitions.
+func (r *PacketBuffer) ReadRows(conn *client.Conn, onRow func(row []byte) error) error {
+	// Size of the EOF packet that older servers send after the column definitions.
+	const eofPacketSize = 5
+
+	for first := true; ; first = false {
+		if err := r.ReadPacket(conn); err != nil {
+			return err
+		}
+
+		switch (*r)[0] {
+		case mysql.OK_HEADER:
+			if err := onRow((*r)[1:]); err != nil {
+				return err
+			}
+		case mysql.EOF_HEADER:
+			if !first || len(*r) != eofPacketSize {
+				return nil
+			}
+		default:
+			return fmt.Errorf("the server sent a row that begins with the unexpected byte %#x", (*r)[0])
+		}
+	}
+}
