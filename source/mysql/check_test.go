@@ -687,6 +687,23 @@ func TestCheck_ReportsWhetherConnectionIsEncrypted(t *testing.T) {
 	}
 }
 
+// To find the age of the oldest binlog file, Check opens a second connection.
+func TestCheck_ReadsPurgedBinlogOverTLS(t *testing.T) {
+	tier.Set(t, tier.MySQL)
+	t.Parallel()
+	p := newCheckTarget(t, ownServerWith(t, "MySQL", devstack.MySQLConfig{TLS: []string{"127.0.0.1"}}))
+	p.do(t, "ALTER USER "+p.user+" REQUIRE SSL")
+	p.cfg.URL = "mysql://" + p.user + "@" + p.server.Addr() + "/?tls=required"
+
+	// Date the next file long after the server's start.
+	db := &database{server: p.server, name: p.database}
+	db.connect(t)
+	db.run(t, "SET timestamp = UNIX_TIMESTAMP() + 600")
+	purge(t, db)
+
+	p.wantProblem(t, warns, "M13", "has binlog files for only the last")
+}
+
 // RDS uses a table and a procedure instead of server variables.
 func TestCheck_ReportsRDSRetention(t *testing.T) {
 	tier.Set(t, tier.MySQL)
