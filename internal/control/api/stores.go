@@ -48,6 +48,10 @@ type Store struct {
 	// Drift describes the stale documents that background comparisons with the query have found in
 	// the live index; absent if they found none.
 	Drift *Drift `json:"drift,omitempty"`
+	// Damage is absent unless spot checks miss documents in the live index.
+	Damage *Damage `json:"damage,omitempty"`
+	// SpotChecks is absent for a store that is not loaded yet, or whose target cannot be read.
+	SpotChecks *SpotChecks `json:"spot_checks,omitempty"`
 	// DroppedLogLines counts the log lines that the store's running processes have dropped.
 	DroppedLogLines uint64 `json:"dropped_log_lines,omitempty"`
 	// Embeddings is the status of the store's vector embeddings; absent if none are configured.
