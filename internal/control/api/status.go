@@ -25,6 +25,9 @@ type Status struct {
 	Consumers []Consumer `json:"consumers"`
 	Repairs   []Repair   `json:"repairs"`
 	Stores    []Store    `json:"stores"`
+	// Problems says since when each problem has lasted. It is absent if there is none, or if the
+	// leader runs an earlier release.
+	Problems []Problem `json:"problems,omitempty"`
 	// ConsumersKnown is false while Kafka has not answered the leader. The Consumers list is then
 	// empty, even if consumer groups exist.
 	ConsumersKnown bool `json:"consumers_known"`

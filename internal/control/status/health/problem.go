@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 )
@@ -17,6 +18,11 @@ type Problem struct {
 	Risk    string             // which data may be lost; "" if none
 	Fix     string             // what to do; "" if unknown
 	Buttons []StatusPageButton // the commands of Fix that the status page can send
+
+	// IDs identify the problem from one status to the next, whatever its wording: one for each
+	// affected component. Since is when the first of them began; zero if unknown. See AddSince.
+	IDs   []string
+	Since time.Time
 
 	who   string // the affected component, as listed in Also
 	cause string // What, without the component; "" if no other component can share the cause
@@ -60,6 +66,7 @@ func mergeByCause(all []Problem) (joined []Problem) {
 			continue
 		}
 		first := &joined[at]
+		first.IDs = slices.Concat(first.IDs, p.IDs)
 		if p.who != first.who && !slices.Contains(first.Also, p.who) {
 			first.Also = append(first.Also, p.who)
 		}

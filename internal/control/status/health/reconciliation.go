@@ -42,7 +42,7 @@ func reconciliationProblems(s *api.Store) (found []Problem) {
 		hold := record.NewDeleteGuardError(s.Name, "the query no longer returns "+count)
 		p := problemFromLastError(api.LastErrorOf(hold), "store "+s.Name, "Store "+s.Name+": ")
 		p.Buttons = []StatusPageButton{storeButton("Delete", "All documents that the query does not return are deleted.", api.ManageStore{Store: s.Name, Do: "adopt"})}
-		found = append(found, p)
+		found = append(found, p.as("store", s.Name, "held-deletes"))
 	}
 	// Unstable counts the documents that differ on every load, as when the query uses now(). A
 	// frequently updated row also differs on every load, so the thresholds ignore small counts.

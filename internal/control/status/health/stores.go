@@ -60,16 +60,16 @@ func SingleStoreProblems(s *api.Store) (found []Problem) {
 	about := "Store " + s.Name
 	switch {
 	case s.Name == "":
-		found = append(found, problemFromLastError(s.LastError, "the stores", "No store is running: "))
+		found = append(found, problemFromLastError(s.LastError, "the stores", "No store is running: ").as("cluster", "all", "stores"))
 	case s.Error != "":
 		found = append(found, ProblemFromStoreError(s))
 	case deferredRowsProblem(s) != nil:
-		found = append(found, *deferredRowsProblem(s))
+		found = append(found, deferredRowsProblem(s).as("store", s.Name, "lag"))
 	case s.BehindSeconds >= maxLag && s.Filling == nil:
-		found = append(found, lagProblem(s))
+		found = append(found, lagProblem(s).as("store", s.Name, "lag"))
 	}
 	if len(s.Refused) > 0 || s.MoreRefused {
-		found = append(found, rejectedDocumentsProblem(s))
+		found = append(found, rejectedDocumentsProblem(s).as("store", s.Name, "rejected"))
 	}
 	if HasUnrepairedDocuments(s) {
 		found = append(found, verificationProblem(s))
@@ -81,7 +81,7 @@ func SingleStoreProblems(s *api.Store) (found []Problem) {
 	for i := 1; s.PausedSince != nil && i < len(found); i++ {
 		found[i].Buttons = nil // the first problem is the pause, which blocks the other commands
 	}
-	return found
+	return identifyByText(found, "store", s.Name)
 }
 
 // ProblemFromStoreError returns the problem of a store that has an error.
@@ -91,7 +91,7 @@ func ProblemFromStoreError(s *api.Store) Problem {
 	if s.PausedSince != nil {
 		p.Buttons = PauseButtons(s)
 	}
-	return p
+	return p.as("store", s.Name, "error")
 }
 
 func rejectedDocumentsProblem(s *api.Store) Problem {

@@ -37,15 +37,22 @@ type Verdict struct {
 	Problems []Problem // grave problems first; empty if healthy
 }
 
-// Evaluate returns the verdict on a status, with every problem that needs an operator's attention.
-func Evaluate(s *api.Status, now time.Time) Verdict {
+// UnmergedProblems returns the problems of a status before those with one cause are merged.
+func UnmergedProblems(s *api.Status, now time.Time) []Problem {
 	found := slices.Concat(
 		pipelineErrorProblems(s), nodeProblems(s), serverProblems(s), pipelineLagProblems(s), missingTableProblems(s), rejectedSchemaProblems(s),
 		backfillProblems(s, now), allStoreProblems(s), unrepairedGapProblems(s), delayProblems(s), unusedTopicProblems(s), idleConsumerProblems(s),
 	)
+	return identifyByText(found, "cluster", "all")
+}
+
+// Evaluate returns the verdict on a status, with every problem that needs an operator's attention.
+func Evaluate(s *api.Status, now time.Time) Verdict {
+	found := UnmergedProblems(s, now)
 	grave := slices.DeleteFunc(slices.Clone(found), func(p Problem) bool { return !p.Grave })
 	found = append(grave, slices.DeleteFunc(found, func(p Problem) bool { return p.Grave })...)
 	v := Verdict{Problems: mergeByCause(found)}
+	AddSince(v.Problems, s)
 	if len(found) > 0 {
 		v.Text = found[0].What
 		return v
@@ -148,6 +155,7 @@ func pipelineErrorProblems(s *api.Status) (found []Problem) {
 		}
 		p := problemFromLastError(group[0].LastError, "pipeline "+human.ListUpTo(names, 5), about)
 		for _, name := range names {
+			p = p.as("pipeline", name, "error")
 			if b := resumeButton(name); strings.HasSuffix(p.Fix, b.Command) {
 				p.Buttons = append(p.Buttons, b)
 			}
@@ -180,7 +188,7 @@ func nodeProblems(s *api.Status) (found []Problem) {
 		} else {
 			one.What = "Node " + n.ID + ": " + one.What
 		}
-		found = append(found, one)
+		found = append(found, one.as("node", n.ID, "error"))
 	}
 	return found
 }
@@ -188,7 +196,8 @@ func nodeProblems(s *api.Status) (found []Problem) {
 func serverProblems(s *api.Status) (found []Problem) {
 	for i := range s.Pipelines {
 		for _, f := range s.Pipelines[i].Warnings {
-			found = append(found, Problem{What: "Pipeline " + s.Pipelines[i].Name + ": " + f.What, Risk: f.Risk, Fix: f.Fix})
+			one := Problem{What: "Pipeline " + s.Pipelines[i].Name + ": " + f.What, Risk: f.Risk, Fix: f.Fix}
+			found = append(found, one.as("pipeline", s.Pipelines[i].Name, fingerprint(f.What)))
 		}
 	}
 	return found
@@ -209,26 +218,28 @@ func pipelineLagProblems(s *api.Status) (found []Problem) {
 		default:
 			one.Fix = "if the lag persists, run 'kafkasync check', which tests the database and Kafka"
 		}
-		found = append(found, one)
+		found = append(found, one.as("pipeline", p.Name, "lag"))
 	}
 	return found
 }
 
 func delayProblems(s *api.Status) (found []Problem) {
 	for _, d := range SummarizeDelayMessagesByDelay(s.Delays) {
-		due := "(due " + human.Duration(d.DelayMS) + " after each change)"
+		delay := human.Duration(d.DelayMS)
+		due := "(due " + delay + " after each change)"
 		for _, e := range d.Errors {
 			which := due
 			if len(e.Topics) < len(d.Topics) {
 				which = "of " + human.ListUpTo(e.Topics, 3) + " " + which
 			}
-			found = append(found, problemFromLastError(e.LastError, "the delay messages "+which, "The delay messages "+which+" are blocked: "))
+			one := problemFromLastError(e.LastError, "the delay messages "+which, "The delay messages "+which+" are blocked: ")
+			found = append(found, one.as("delay", delay, "error"))
 		}
 		if d.LateSeconds >= maxLag && len(d.Errors) == 0 {
 			found = append(found, Problem{
 				What: fmt.Sprintf("The delay messages %s are being sent %s late", due, human.Seconds(d.LateSeconds)),
 				Fix:  "if the lag persists, check the node logs and the load on Kafka",
-			})
+			}.as("delay", delay, "lag"))
 		}
 		if d.Lost > 0 {
 			found = append(found, Problem{
@@ -238,7 +249,7 @@ func delayProblems(s *api.Status) (found []Problem) {
 				Fix: "resend the rows with 'kafkasync backfill start', unless they were already resent or no consumer needs them\nthen " +
 					"clear this warning: " + api.Acknowledge{}.CommandLine(),
 				Buttons: []StatusPageButton{acknowledgeButton()},
-			})
+			}.as("delay", delay, "lost"))
 		}
 	}
 	return found
@@ -265,6 +276,7 @@ func unusedTopicProblems(s *api.Status) (found []Problem) {
 		What: "Consumers of " + which + " get no new messages", Detail: "the table was renamed, dropped or routed to a different topic",
 		Fix: "if the table was renamed, switch the consumers to the table's new topic, or set 'topic: " + topics[0] + "' in the table's " +
 			"rule\nif the table was dropped, no action is needed",
+		IDs: []string{"cluster/all/unused-topics"},
 	}}
 }
 
@@ -283,7 +295,7 @@ func idleConsumerProblems(s *api.Status) (found []Problem) {
 			one.What = fmt.Sprintf("Consumer %s is not running, and is %s behind", c.Group, human.Pluralize(int(c.Behind), "message"))
 			one.Fix = "start the consumer\nif the consumer is no longer needed, delete its consumer group"
 		}
-		found = append(found, one)
+		found = append(found, one.as("consumer", c.Group, "idle"))
 	}
 	return found
 }

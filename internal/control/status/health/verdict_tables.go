@@ -21,7 +21,7 @@ func missingTableProblems(s *api.Status) (found []Problem) {
 				What: "Pipeline " + p.Name + " publishes nothing", Detail: "no table matches the pipeline's table rules, " +
 					"or the database user lacks the privileges to see the tables",
 				Fix: "kafkasync check",
-			})
+			}.as("pipeline", p.Name, "no-tables"))
 		}
 		if len(p.Uncovered) == 0 {
 			continue
@@ -40,7 +40,7 @@ func missingTableProblems(s *api.Status) (found []Problem) {
 			one.What = fmt.Sprintf("%s of pipeline %s are not fully published", human.Pluralize(len(all), "table"), p.Name)
 			one.Detail, one.cause = "for example: "+one.Detail, "" // the others may have other causes
 		}
-		found = append(found, one)
+		found = append(found, one.as("pipeline", p.Name, "uncaptured"))
 	}
 	return found
 }
@@ -52,7 +52,8 @@ func rejectedSchemaProblems(s *api.Status) (found []Problem) {
 		p := &s.Pipelines[i]
 		for _, f := range p.RefusedSchemas {
 			if p.Error == "" {
-				found = append(found, Problem{What: "The schema registry rejects a schema change in pipeline " + p.Name, Detail: f.What, Risk: f.Risk, Fix: f.Fix})
+				one := Problem{What: "The schema registry rejects a schema change in pipeline " + p.Name, Detail: f.What, Risk: f.Risk, Fix: f.Fix}
+				found = append(found, one.as("pipeline", p.Name, "schema"))
 			}
 		}
 	}
@@ -128,9 +129,9 @@ func backfillProblems(s *api.Status, now time.Time) (found []Problem) {
 		for i, b := range of {
 			all[i] = problemFromLastError(b.LastError, human.Pluralize(len(of), "backfill"), "the backfill of "+b.Table+": ")
 		}
-		does, do := "is waiting", "are waiting"
+		does, do, aspect := "is waiting", "are waiting", "backfill-waiting"
 		if of[0].Ended != nil {
-			does, do = "has failed", "have failed"
+			does, do, aspect = "has failed", "have failed", "backfill-failed"
 		}
 		one := mergeIntoOneProblem(all)
 		if len(of) > 1 {
@@ -143,7 +144,7 @@ func backfillProblems(s *api.Status, now time.Time) (found []Problem) {
 			one = problemFromLastError(of[0].LastError, "the backfill of "+of[0].Table, fmt.Sprintf("Backfill %d of %s %s: ", of[0].ID, of[0].Table, does))
 		}
 		one.Fix = appendIfMissing(one.Fix, "\n", formatDismissCommands(of))
-		found = append(found, one)
+		found = append(found, one.as("pipeline", of[0].Pipeline, aspect))
 	}
 	return found
 }
@@ -180,7 +181,7 @@ func unrepairedGapProblems(s *api.Status) (found []Problem) {
 		}
 		found = append(found, Problem{
 			What: "Changes to " + what + " were not published", Detail: first.Cause + " (" + formatGapRanges(all, len(tables) > 1) + ")", Fix: joinFixes(fixes),
-		})
+		}.as("pipeline", first.Pipeline, "gap-"+fingerprint(first.Cause)))
 	}
 	return found
 }

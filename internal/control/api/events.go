@@ -1,0 +1,49 @@
+package api
+
+import (
+	"slices"
+	"time"
+)
+
+// Event is something that has happened in the cluster. GET /api/events lists the last few hundred,
+// the oldest first. Its JSON is a public contract.
+type Event struct {
+	Time     time.Time `json:"time"`
+	Kind     EventKind `json:"kind"`
+	Pipeline string    `json:"pipeline,omitempty"`
+	Store    string    `json:"store,omitempty"`
+	// OtherStores lists the stores to which the same thing happened at the same time.
+	OtherStores []string `json:"other_stores,omitempty"`
+	Text        string   `json:"text"` // one sentence, without a full stop
+	// Detail can quote row data, as a server's error does. It is absent without a token.
+	Detail string `json:"detail,omitempty"`
+}
+
+// ConcernsStore reports whether the event is about the named store.
+func (e *Event) ConcernsStore(name string) bool {
+	return e.Store == name || slices.Contains(e.OtherStores, name)
+}
+
+// EventKind says what an Event is about. Later releases may add kinds.
+type EventKind string
+
+// The values of Event.Kind.
+const (
+	EventProblem  EventKind = "problem"  // a problem began
+	EventResolved EventKind = "resolved" // a problem ended
+	EventLeader   EventKind = "leader"   // a node became the leader, or had no leader
+	EventNode     EventKind = "node"     // a node started
+	EventGap      EventKind = "gap"      // changes were missed, or their rows were sent again
+	EventBackfill EventKind = "backfill" // a backfill began or ended
+	EventLoad     EventKind = "load"     // a store's initial load, reindex or repair began or ended
+	EventCommand  EventKind = "command"  // an operator's command was executed
+	EventReload   EventKind = "reload"   // a node reloaded its config file, or rejected it
+)
+
+// Problem says since when one pipeline, store or other part of the cluster has had a problem.
+type Problem struct {
+	// ID is the same for as long as the problem lasts, such as "store/search/error".
+	ID    string    `json:"id"`
+	Since time.Time `json:"since"`
+	Text  string    `json:"text"` // the headline
+}
