@@ -40,7 +40,9 @@ type Fault struct { //nolint:errname // a term of the domain: it is data for an 
 	// that has failed, without a library's error. Each is "" if What has no such separate part.
 	Operation string `json:"operation,omitempty"`
 	Cause     string `json:"cause,omitempty"`
-	Risk      string `json:"risk"` // which data may be lost; "" if none
+	// Verbatim is set if Cause is a library's or a server's error, which may not be a sentence.
+	Verbatim bool   `json:"verbatim,omitempty"`
+	Risk     string `json:"risk"` // which data may be lost; "" if none
 	// Fix is a command, or what to change in the config file; "" if nothing needs to be done.
 	Fix string `json:"fix"`
 	Err error  `json:"-"` // the error of the server or the library; may be nil
@@ -100,6 +102,7 @@ func Flatten(err error) Fault {
 	if flat.Cause == flat.What || !strings.Contains(flat.What, flat.Cause) { // What may have been reworded
 		flat.Cause = ""
 	}
+	flat.Verbatim = f.Verbatim || f.Err != nil && f.Cause == f.Err.Error()
 	return flat
 }
 

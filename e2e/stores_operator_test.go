@@ -113,7 +113,7 @@ func (s *operatorFixture) checkExplain() {
 	execute(t, s.url, "UPDATE products SET stock = 0 WHERE id = 4")
 	s.mustRun(t, "store", "wait", "search")
 	s.explains("4", record.ReasonRejected)
-	s.documented("store list", 0, "division by zero", "rows or the store's query", "used the database for")
+	s.documented("store list", 0, "division by zero", "rows or the store's query", "to the database")
 }
 
 func (s *operatorFixture) checkPause() {

@@ -69,6 +69,9 @@ func appendProblem(text *strings.Builder, p *health.Problem) {
 	if p.Detail != "" {
 		lines = append(lines, human.IndentAfterFirstLine("  ", withLabel("details", p.Detail)))
 	}
+	if len(p.Tables) > 0 {
+		lines = append(lines, withLabel("tables", human.AbridgedList(p.Tables, maxListedTables)))
+	}
 	if len(p.Also) > 0 {
 		lines = append(lines, withLabel("also affects", human.ListUpTo(p.Also, 5)))
 	}
@@ -165,16 +168,6 @@ func appendPipelineDetails(text *strings.Builder, s *api.Status, p *api.Pipeline
 			line += ", " + a.Left + " left"
 		}
 		fmt.Fprintf(text, "  %s\n", line)
-	}
-	if len(p.Uncovered) < 2 { // a single table is already named in the list of problems
-		return
-	}
-	for _, u := range p.Uncovered[:min(maxListedTables, len(p.Uncovered))] {
-		why := health.UncapturedTableProblem(u)
-		fmt.Fprintf(text, "  %s\n", human.IndentAfterFirstLine("  ", withLabel("not captured", strings.TrimSuffix(u.Table+": "+why.What+": "+why.Detail, ": "))))
-	}
-	if more := len(p.Uncovered) - maxListedTables; more > 0 {
-		fmt.Fprintf(text, "  and %d more tables that are not captured\n", more)
 	}
 }
 

@@ -110,6 +110,8 @@ const (
 	// checkQueryInterval is how often the query is rechecked, because indexes get dropped and
 	// tables grow.
 	checkQueryInterval = 10 * time.Minute
+
+	probeTask, queryTask = "test target", "examine query"
 )
 
 // New returns a store; it starts nothing.
@@ -220,9 +222,10 @@ func (s *Store) populateStatusReport(r *record.Report) {
 		r.DroppedLogLines = s.cfg.DroppedLogLines()
 	}
 	var lastError error
+	consumerErrs := map[string]error{}
 	for _, name := range slices.Sorted(maps.Keys(s.generations)) {
 		progress, err := s.generations[name].progress()
-		r.Generations[name] = progress
+		r.Generations[name], consumerErrs[name] = progress, err
 		r.Warnings = slices.Concat(r.Warnings, s.generations[name].aliasWarnings(), s.generations[name].loader.ReplicaWarnings(), s.generations[name].vectors.costWarnings())
 		if check := s.generations[name].mapping.Load(); check != nil {
 			r.Warnings = append(r.Warnings, check.warnings...)
@@ -259,6 +262,7 @@ func (s *Store) populateStatusReport(r *record.Report) {
 		_, r.Foreign = errors.AsType[ownershipConflictError](lastError)
 		r.LastError = record.FaultFor(lastError)
 	}
+	r.Updates = s.updatesLocked(consumerErrs)
 	addFit(r, s.currentFit())
 }
 
@@ -356,8 +360,8 @@ func (s *Store) runChecksUntilPaused(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	counting := s.meter.Charging(ctx, write.Loads)
-	tasks.Go(func() { s.repeatTask(ctx, "test target", checkQueryInterval, s.probeTarget) })
-	tasks.Go(func() { s.repeatTask(ctx, "examine query", checkQueryInterval, s.checkQuery) })
+	tasks.Go(func() { s.repeatTask(ctx, probeTask, checkQueryInterval, s.probeTarget) })
+	tasks.Go(func() { s.repeatTask(ctx, queryTask, checkQueryInterval, s.checkQuery) })
 	tasks.Go(func() { s.repeatTask(ctx, "hand over", afterReport, (&handover{store: s}).check) })
 	tasks.Go(func() { s.repeatTask(ctx, cleanupTask, afterReport, s.removeReplacedGenerations) })
 	tasks.Go(func() { s.repeatTask(counting, "count new query", afterReport, s.blockDestructiveQueryChange) })

@@ -131,6 +131,14 @@ func (p Pipeline) Shown() string {
 	return p.State
 }
 
+// FaultOfItsStores returns the error that the pipeline's stores have while it is not streaming.
+func (p Pipeline) FaultOfItsStores() *kafkasync.Fault {
+	return &kafkasync.Fault{
+		What: "pipeline " + p.Name + " is " + p.Shown() + ", so no changes reach the store",
+		Fix:  cmp.Or(p.AsFault().Fix, "kafkasync check"),
+	}
+}
+
 // UncapturedTable is a table that is not captured, or only in part.
 type UncapturedTable struct {
 	Table string `json:"table"`

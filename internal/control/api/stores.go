@@ -41,6 +41,10 @@ type Store struct {
 	StaleBoundSeconds float64    `json:"stale_bound_seconds"`
 	StaleStage        StaleStage `json:"stale_stage"`
 	LastError
+	// Updates says whether changes reach the live documents; absent if that is not known.
+	Updates record.Updates `json:"updates,omitempty"`
+	// Query built the live documents. It is absent for a store without one, and without a token.
+	Query string `json:"query,omitempty"`
 	// Filling is the initial load or reindex in progress; null if there is none.
 	Filling *StoreLoadProgress `json:"filling"`
 	// Refused lists rejected documents, which are missing or stale in the target; MoreRefused is
@@ -123,6 +127,10 @@ func (t *StoreTable) NameWithMaxLag() string {
 	}
 	return t.Name + " (lag up to " + human.Seconds(max(*t.DelaySeconds, 0.1)) + ")"
 }
+
+// ReasonNotCaptured is how StoreTable.Reason starts for a table that is listed in its pipeline's
+// Uncovered. The cause follows, after a colon.
+const ReasonNotCaptured = "the table is not captured"
 
 // The values of StoreTable.Mode: how a change to the table reaches the documents.
 const (

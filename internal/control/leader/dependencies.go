@@ -155,7 +155,7 @@ func (s *Leader) classifyQueryTables(gen *record.Generation, m *supervisor.Pipel
 			return ""
 		case reasons[table] != nil:
 			_, fault := kafkasync.FaultOf(reasons[table])
-			return "the table is not captured: " + fault.What
+			return api.ReasonNotCaptured + ": " + fault.What
 		}
 		return "the table is not captured yet"
 	})

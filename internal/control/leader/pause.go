@@ -138,7 +138,7 @@ func (s *Leader) addPauseStatus(one *api.Store, known *record.Record, live []rec
 	one.State, one.PausedSince = api.StoreWaiting, &known.Paused
 	one.LastError = api.LastErrorOf(&kafkasync.Fault{
 		What: "an operator paused the store at " + known.Paused.Format(time.DateTime+" MST"),
-		Risk: "the documents are not updated; " + s.retentionRisk(known.Paused), Fix: resumeCommand(one.Name),
+		Risk: s.retentionRisk(known.Paused), Fix: resumeCommand(one.Name),
 	})
 	if fault := outdatedProcessFault(live, "store pause"); fault != nil {
 		one.Warnings = append(slices.Clone(one.Warnings), *fault)

@@ -85,12 +85,13 @@ func addPipelineStatus(one *api.Store, pipelines []api.Pipeline) {
 		one.BehindSeconds = max(one.BehindSeconds, p.LagSeconds)
 	}
 	retrying := p.State == string(pipeline.Starting) && p.Error != ""
-	if one.Fault == nil && (retrying || p.State == string(pipeline.Waiting) || p.State == string(pipeline.Stopped)) {
+	stalled := retrying || p.State == string(pipeline.Waiting) || p.State == string(pipeline.Stopped)
+	if one.Fault == nil && stalled {
 		one.State = api.StoreWaiting
-		one.LastError = api.LastErrorOf(&kafkasync.Fault{
-			What: fmt.Sprintf("pipeline %s is %s, so no changes reach the store", p.Name, p.Shown()),
-			Fix:  cmp.Or(p.AsFault().Fix, "kafkasync check"),
-		})
+		one.LastError = api.LastErrorOf(p.FaultOfItsStores())
+	}
+	if stalled && one.Updates != record.UpdatesIncomplete {
+		one.Updates = record.UpdatesStopped
 	}
 }
 
@@ -119,6 +120,7 @@ func (s *Leader) addStoreStatus(one *api.Store, known *record.Record, decodeErr 
 	s.mu.Unlock()
 	one.Embeddings = embeddingStatus(embedded, known, live)
 	one.Processes, one.Documents, one.BehindSeconds = len(live), -1, -1
+	one.Updates = record.MergeUpdates(known, live)
 	addGenerationProgressToStatus(one, known, live)
 	for i := range live {
 		if r := &live[i]; r.LastError != nil {
@@ -228,6 +230,7 @@ func addGenerationProgressToStatus(one *api.Store, known *record.Record, live []
 		// so show those of the generation being built.
 		if gen == known.Served || known.Served == nil {
 			one.Documents, one.Target, one.Generation = p.Documents, gen.Definition.Place, gen.Name
+			one.Query = gen.Definition.Query
 			if len(live) > 0 {
 				one.BehindSeconds = p.Behind.Seconds()
 			}

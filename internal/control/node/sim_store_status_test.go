@@ -7,6 +7,8 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
 func TestStoreStatus_UndeletableOldIndexIsOnlyWarning(t *testing.T) {
@@ -45,4 +47,24 @@ func TestStatus_LagIgnoresDatabaseClock(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestStoreStatus_SaysWhetherABlockedStoreIsStillUpdated(t *testing.T) {
+	waitsAnd := func(want record.Updates) func(api.Store) bool {
+		return func(one api.Store) bool { return one.State == api.StoreWaiting && one.Updates == want }
+	}
+
+	simulateStore(t, storeSetup{}, func(s *simStoreCluster) {
+		s.deploy(fewTitles) // it names a column that does not exist
+		s.shows(time.Minute, "a waiting store that is still updated", waitsAnd(record.UpdatesAsBefore))
+		s.change(6)
+		s.equals(time.Minute, allItems)
+
+		s.deploy(allItems)
+		s.follows(time.Minute, allItems)
+
+		s.db.renameColumn()
+		s.db.Commit(steps(sourcetest.Update, 1, 1, "teapot"))
+		s.shows(time.Minute, "a waiting store that is not updated", waitsAnd(record.UpdatesStopped))
+	})
 }

@@ -43,6 +43,7 @@ func (h *handlers) statusFor(r *http.Request) api.Status {
 			fault.Operation, fault.Cause = keptIn(fault.What, fault.Operation), keptIn(fault.What, fault.Cause)
 			s.LastError = api.LastErrorOf(&fault)
 		}
+		s.Query = "" // its literals can be keys or personal data
 		s.Throttle, s.Refused = redactThrottle(s.Throttle), slices.Clone(s.Refused)
 		for j := range s.Refused {
 			s.Refused[j].Why = hiddenReason

@@ -54,6 +54,8 @@ type Report struct {
 	Foreign bool `json:"foreign,omitempty"`
 	// LastError is the error that blocks the process, or nil.
 	LastError *kafkasync.Fault `json:"trouble,omitempty"`
+	// Updates says whether the process applies changes to the live generation.
+	Updates Updates `json:"updates,omitempty"`
 	// Mismatch is set while the target table does not fit the query: see target.Fit.
 	Mismatch *kafkasync.Fault `json:"mismatch,omitempty"`
 	// Warnings describe problems that do not block the process, such as database changes that the

@@ -15,6 +15,7 @@ type Problem struct {
 	What    string             // one short sentence, without a full stop
 	Detail  string             // details, such as a driver's error message; "" if none
 	Also    []string           // other components with the same cause, such as "store search"
+	Tables  []string           // the tables with this cause, if there are several
 	Risk    string             // which data may be lost; "" if none
 	Fix     string             // what to do; "" if unknown
 	Buttons []StatusPageButton // the commands of Fix that the status page can send
@@ -26,34 +27,18 @@ type Problem struct {
 
 	who   string // the affected component, as listed in Also
 	cause string // What, without the component; "" if no other component can share the cause
+
+	blocked   []*api.Store // the stores that wait because of the problem
+	otherRisk string       // Risk, without what it says about the documents of those stores
 }
 
-// problemFromLastError converts a component's last error to a Problem. The Problem's headline is
-// headlinePrefix followed by the cause of the error.
-func problemFromLastError(t api.LastError, component, headlinePrefix string) Problem {
-	fault := t.AsFault()
-	cause, failed := firstClause(cmp.Or(fault.Cause, fault.What)), ""
-	if fault.Operation != "" && fault.Fix == "" && fault.Risk == "" { // the cause is a library's error
-		cause, _, _ = strings.Cut(fault.Operation, ": ")
-		failed = " failed"
+// Affects reports whether the problem concerns the named store, alone or among others.
+func (p *Problem) Affects(store string) bool {
+	concerns := func(id string) bool {
+		_, name := SubjectOf(id)
+		return name == store
 	}
-	before, after, _ := strings.Cut(fault.What, cause)
-	detail := strings.Trim(before+strings.TrimLeft(after, ": "), ": ")
-	return Problem{What: headlinePrefix + cause + failed, Detail: detail, Risk: fault.Risk, Fix: fault.Fix, who: component, cause: cause + failed}
-}
-
-// firstClause shortens a cause for a headline. It cuts at the first colon that is not in
-// parentheses or quotes, and does not follow a config key.
-func firstClause(text string) (clause string) {
-	for piece := range strings.SplitAfterSeq(text, ": ") {
-		clause += piece
-		words := strings.Fields(clause) // "ERROR" or "dial tcp" is too short for a cause
-		if len(words) >= 3 && strings.Count(clause, "(") <= strings.Count(clause, ")") && strings.Count(clause, `"`)%2 == 0 &&
-			!slices.Contains([]string{"changed:", "publish:", "stores:", "touches:"}, words[len(words)-1]) {
-			break
-		}
-	}
-	return strings.TrimSuffix(clause, ": ")
+	return slices.Contains(p.Also, "store "+store) || slices.ContainsFunc(p.IDs, concerns)
 }
 
 // mergeByCause merges problems with the same cause into the first of them. For example, a Kafka
@@ -67,11 +52,14 @@ func mergeByCause(all []Problem) (joined []Problem) {
 		}
 		first := &joined[at]
 		first.IDs = slices.Concat(first.IDs, p.IDs)
-		if p.who != first.who && !slices.Contains(first.Also, p.who) {
-			first.Also = append(first.Also, p.who)
+		for _, other := range slices.Concat([]string{p.who}, p.Also) {
+			if other != first.who && !slices.Contains(first.Also, other) {
+				first.Also = append(first.Also, other)
+			}
 		}
 		first.Detail, first.Buttons = cmp.Or(first.Detail, p.Detail), append(first.Buttons, p.Buttons...)
-		first.Risk, first.Fix = appendIfMissing(first.Risk, "; ", p.Risk), appendIfMissing(first.Fix, "\n", p.Fix)
+		first.Fix = appendIfMissing(first.Fix, "\n", p.Fix)
+		first.mergeRisk(&p)
 	}
 	return joined
 }
@@ -84,9 +72,4 @@ func appendIfMissing(list, separator, item string) string {
 		return list
 	}
 	return strings.TrimPrefix(list+separator, separator) + item
-}
-
-// UncapturedTableProblem returns the problem of a table that is not fully published.
-func UncapturedTableProblem(u api.UncapturedTable) Problem {
-	return problemFromLastError(api.LastError{Error: u.Why, Fault: u.Fault}, "table "+u.Table, "")
 }

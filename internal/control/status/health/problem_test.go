@@ -84,7 +84,8 @@ func TestEvaluate_MergesProblemsWithSameCause(t *testing.T) {
 		t.Fatalf("got %+v, want one problem", all)
 	}
 	got, also := all[0], []string{"pipeline billing", "store search", "the delay messages (due 5m after each change)"}
-	if !slices.Equal(got.Also, also) || got.Risk != "delay messages come late" || got.Fix != s.Pipelines[0].Fault.Fix {
+	const risk = "the documents of store search may not be updated until this is fixed; delay messages come late"
+	if !slices.Equal(got.Also, also) || got.Risk != risk || got.Fix != s.Pipelines[0].Fault.Fix {
 		t.Errorf("got %+v, want it also for %q, with every risk, and the fix once", got, also)
 	}
 }

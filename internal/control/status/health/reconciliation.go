@@ -19,7 +19,7 @@ func describeLastReconciliation(r *api.Reconciliation) []ProgressLine {
 		text := "was last compared with its query " + human.Seconds(r.AgeSeconds) + " ago"
 		return []ProgressLine{{Text: text, Share: -1}}
 	}
-	text := "is reconciled with its query (" + cmp.Or(r.Regular, r.Pending) + "): "
+	text := "is reconciled with its query (" + WithoutCaptureError(cmp.Or(r.Regular, r.Pending)) + "): "
 	if r.AgeSeconds < 0 {
 		text += "no reconciliation has finished yet"
 	} else {

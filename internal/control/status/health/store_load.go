@@ -3,6 +3,7 @@ package health
 import (
 	"fmt"
 	"net/url"
+	"strings"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
@@ -63,11 +64,43 @@ func describeLoad(s *api.Store) (all []ProgressLine) {
 		add("mostly waits for " + what)
 	}
 	if s.Cost != nil && s.Cost.Recent != (record.Cost{}) {
-		c := s.Cost.Recent
-		add(fmt.Sprintf("used the database for %.2f s in the last %.0f s (changes %.2f, lookups %.2f, loads %.2f, passes %.2f), and the target for %.2f s",
-			c.Database(), s.Cost.RecentSeconds, c.Changes, c.Lookups, c.Loads, c.Passes, c.Target))
+		add(describeCost(s.Cost))
 	}
 	return all
+}
+
+// describeCost gives a store's recent cost in connections. A sum of seconds would exceed the time
+// that it covers, because a store uses several connections at once.
+func describeCost(cost *api.StoreCost) string {
+	c := cost.Recent
+
+	var parts []string
+	for _, work := range []struct {
+		name    string
+		seconds float64
+	}{{"changes", c.Changes}, {"lookups", c.Lookups}, {"loads", c.Loads}, {"passes", c.Passes}} {
+		if work.seconds > 0 {
+			parts = append(parts, fmt.Sprintf("%s %.0f%%", work.name, 100*work.seconds/c.Database()))
+		}
+	}
+
+	database := FormatConnections(c.Database(), cost.RecentSeconds) + " to the database"
+	if len(parts) > 0 {
+		database += " (" + strings.Join(parts, ", ") + ")"
+	}
+
+	return fmt.Sprintf("used %s and %s to the target, on average over the last %.0f s",
+		database, FormatConnections(c.Target, cost.RecentSeconds), max(cost.RecentSeconds, 1))
+}
+
+// FormatConnections says how many connections were busy on average, if together they worked for
+// busy of the elapsed seconds.
+func FormatConnections(busy, elapsed float64) string {
+	average := busy / max(elapsed, 1)
+	if average > 1 {
+		return fmt.Sprintf("%.1f connections", average)
+	}
+	return fmt.Sprintf("%.1f%% of a connection", 100*average)
 }
 
 // PauseButtons returns the button that pauses or resumes a store, if either is possible.

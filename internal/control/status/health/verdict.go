@@ -49,6 +49,7 @@ func UnmergedProblems(s *api.Status, now time.Time) []Problem {
 // Evaluate returns the verdict on a status, with every problem that needs an operator's attention.
 func Evaluate(s *api.Status, now time.Time) Verdict {
 	found := UnmergedProblems(s, now)
+	blamePipelines(found, s)
 	grave := slices.DeleteFunc(slices.Clone(found), func(p Problem) bool { return !p.Grave })
 	found = append(grave, slices.DeleteFunc(found, func(p Problem) bool { return p.Grave })...)
 	v := Verdict{Problems: mergeByCause(found)}

@@ -23,24 +23,7 @@ func missingTableProblems(s *api.Status) (found []Problem) {
 				Fix: "kafkasync check",
 			}.as("pipeline", p.Name, "no-tables"))
 		}
-		if len(p.Uncovered) == 0 {
-			continue
-		}
-		all := make([]Problem, len(p.Uncovered))
-		for i, u := range p.Uncovered {
-			all[i] = UncapturedTableProblem(u)
-			all[i].Detail = appendIfMissing(all[i].What, ": ", all[i].Detail)
-			if len(all) > 1 && !strings.Contains(all[i].Detail, u.Table) {
-				all[i].Detail = u.Table + ": " + all[i].Detail
-			}
-		}
-		one := mergeIntoOneProblem(all)
-		one.What = fmt.Sprintf("Table %s of pipeline %s is not fully published", p.Uncovered[0].Table, p.Name)
-		if len(all) > 1 {
-			one.What = fmt.Sprintf("%s of pipeline %s are not fully published", human.Pluralize(len(all), "table"), p.Name)
-			one.Detail, one.cause = "for example: "+one.Detail, "" // the others may have other causes
-		}
-		found = append(found, one.as("pipeline", p.Name, "uncaptured"))
+		found = append(found, uncapturedTableProblems(&p, s.Stores)...)
 	}
 	return found
 }

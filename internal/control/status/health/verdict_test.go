@@ -78,21 +78,21 @@ func TestEvaluate_SummarizesClusterHealth(t *testing.T) {
 		{
 			"several tables that lack the same", api.Status{Pipelines: with(func(p *api.Pipeline) {
 				p.Uncovered = []api.UncapturedTable{
-					api.NewUncapturedTable("a", errors.New("it is published, and covered once a transaction has ended")),
 					api.NewUncapturedTable("b", &kafkasync.Fault{What: "no right", Fix: "ADD b; -- as a superuser"}),
 					api.NewUncapturedTable("c", &kafkasync.Fault{What: "no right", Fix: "ADD c; -- as a superuser"}),
+					api.NewUncapturedTable("a", errors.New("it is published, and covered once a transaction has ended")),
 				}
-			})}, "3 tables of pipeline shop are not fully published: for example: b: no right | ADD b;\nADD c; -- as a superuser", 1, false,
+			})}, "2 tables of pipeline shop are not fully published: for example: b: no right | ADD b;\nADD c; -- as a superuser", 2, false,
 		},
 		{
-			"tables that lack different things, and many of them", api.Status{Pipelines: with(func(p *api.Pipeline) {
-				p.Uncovered = []api.UncapturedTable{api.NewUncapturedTable("a", &kafkasync.Fault{What: "a is odd", Fix: "mend a; -- slow"})}
+			"many tables that need different statements", api.Status{Pipelines: with(func(p *api.Pipeline) {
+				p.Uncovered = []api.UncapturedTable{api.NewUncapturedTable("a", &kafkasync.Fault{What: "no right", Fix: "mend a; -- slow"})}
 				for range 2 {
 					for i := range 21 {
 						p.Uncovered = append(p.Uncovered, api.NewUncapturedTable("b", &kafkasync.Fault{What: "no right", Fix: strconv.Itoa(i)}))
 					}
 				}
-			})}, "43 tables of pipeline shop are not fully published: for example: a is odd | " +
+			})}, "43 tables of pipeline shop are not fully published: for example: a: no right | " +
 				"mend a; -- slow\n0\n1\n2\n3\n4\n5\n6\n7\n8\n9\n10\n11\n12\n13\n14\n15\n16\n17\n18\n-- and 2 more, which will be listed once you have run the statements above", 1, false,
 		},
 		{

@@ -1,0 +1,100 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
+)
+
+// maxUncapturedCauses is how many problems the uncaptured tables of one pipeline can make. The last
+// problem stands for all further causes.
+const maxUncapturedCauses = 10
+
+// UncapturedTableProblem returns the problem of a table that is not fully published.
+func UncapturedTableProblem(u api.UncapturedTable) Problem {
+	return problemFromLastError(api.LastError{Error: u.Why, Fault: u.Fault}, "table "+u.Table, "")
+}
+
+// uncapturedTableProblems returns one problem for each reason why tables of a pipeline are not
+// fully published.
+func uncapturedTableProblems(p *api.Pipeline, stores []api.Store) (found []Problem) {
+	groups := groupBy(p.Uncovered, func(u *api.UncapturedTable) (string, bool) { return causeOfUncaptured(u), true })
+	if last := maxUncapturedCauses - 1; len(groups) > maxUncapturedCauses {
+		groups = append(groups[:last:last], slices.Concat(groups[last:]...))
+	}
+
+	for _, group := range groups {
+		one, tables := mergeUncaptured(group)
+
+		one.What = fmt.Sprintf("Table %s of pipeline %s is not fully published", tables[0], p.Name)
+		if len(tables) > 1 {
+			one.What = fmt.Sprintf("%s of pipeline %s are not fully published", human.Pluralize(len(tables), "table"), p.Name)
+			one.Detail, one.Tables = "for example: "+one.Detail, tables
+			one.cause = "" // it names only one of the tables
+		}
+
+		for _, name := range storesThatRead(p.Name, tables, stores) {
+			one.Also = append(one.Also, "store "+name)
+		}
+		if len(one.Also) > 0 {
+			one.Risk = appendIfMissing(one.Risk, "; ", "changes reach the stores late, because only passes find them")
+		}
+
+		found = append(found, one.as("pipeline", p.Name, "uncaptured-"+causeOfUncaptured(group[0])))
+	}
+
+	return found
+}
+
+// causeOfUncaptured returns a key that is equal for tables whose errors differ only in their names.
+func causeOfUncaptured(u *api.UncapturedTable) string {
+	what := api.LastError{Error: u.Why, Fault: u.Fault}.AsFault().What
+
+	words := slices.DeleteFunc(strings.Fields(what), func(word string) bool { return strings.Trim(word, `,:;."()`) == u.Table })
+	return fingerprint(strings.Join(words, " "))
+}
+
+// mergeUncaptured returns a problem with the first table's error and the fixes of all the tables.
+func mergeUncaptured(group []*api.UncapturedTable) (one Problem, tables []string) {
+	all := make([]Problem, len(group))
+
+	for i, u := range group {
+		all[i] = UncapturedTableProblem(*u)
+		all[i].Detail = appendIfMissing(all[i].What, ": ", all[i].Detail)
+		if len(all) > 1 && !strings.Contains(all[i].Detail, u.Table) {
+			all[i].Detail = u.Table + ": " + all[i].Detail
+		}
+		tables = append(tables, u.Table)
+	}
+
+	return mergeIntoOneProblem(all), tables
+}
+
+// storesThatRead returns the names of the pipeline's stores whose queries read any of the tables.
+func storesThatRead(pipeline string, tables []string, stores []api.Store) (names []string) {
+	listed := make(map[string]bool, len(tables))
+	for _, table := range tables {
+		listed[table] = true
+	}
+
+	for i := range stores {
+		s := &stores[i]
+		reads := listed[s.Table] || slices.ContainsFunc(s.Tables, func(t api.StoreTable) bool { return listed[t.Name] })
+		if reads && s.Pipeline == pipeline {
+			names = append(names, s.Name)
+		}
+	}
+	return names
+}
+
+// WithoutCaptureError shortens the reason for a store's passes. It omits why a table is not
+// captured, which the table's problem says.
+func WithoutCaptureError(reason string) string {
+	if before, _, found := strings.Cut(reason, api.ReasonNotCaptured+": "); found {
+		return before + api.ReasonNotCaptured
+	}
+	return reason
+}
