@@ -179,6 +179,9 @@ func TestDocs_ListEveryMetric(t *testing.T) {
 	for _, name := range names(web+"stores.go", `table\.\w+\("(\w+)"`) {
 		want = append(want, "kafkasync_"+name)
 	}
+	for _, name := range names("consumer/metrics/metrics.go", `describe\("(\w+)"`) {
+		want = append(want, "kafkasync_consumer_"+name)
+	}
 	slices.Sort(want)
 	if got := names("docs/reference/metrics.md", "(?m)^\\| `(kafkasync_\\w+)`"); !slices.Equal(got, want) {
 		t.Errorf("the metrics page has\n%q\nwant\n%q", got, want)

@@ -4,6 +4,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -33,5 +34,19 @@ func TestAlerts_PassPromtoolTests(t *testing.T) {
 		if !strings.Contains(expected, `{labels: 'ALERTS{alertname="`+name[1]+`"`) {
 			t.Errorf("no test expects that %s fires", name[1])
 		}
+	}
+}
+
+func TestAlerts_AreInTheManual(t *testing.T) {
+	rules := regexp.MustCompile(`(?m)^ +- alert: (\w+)$`).FindAllString(read(t, "deploy/prometheus/alerts.yaml"), -1)
+	entries := regexp.MustCompile("(?m)^\\| \\**`Kafkasync\\w+`").FindAllString(read(t, "docs/reference/metrics.md"), -1)
+
+	name := regexp.MustCompile(`Kafkasync\w+`)
+	got, want := name.FindAllString(strings.Join(entries, " "), -1), name.FindAllString(strings.Join(rules, " "), -1)
+	slices.Sort(got)
+	slices.Sort(want)
+
+	if len(want) == 0 || !slices.Equal(got, want) {
+		t.Errorf("got the entries %q, want one for each of the alerts %q", got, want)
 	}
 }

@@ -121,7 +121,7 @@ func testBarrierAt(t *testing.T, topic string, p barrierSource) {
 }
 
 // startConsumer runs a consumer until the test ends.
-func startConsumer(t *testing.T, cfg consumer.Config, handle func([]kafkasync.Message)) {
+func startConsumer(t *testing.T, cfg consumer.Config, handle func([]kafkasync.Message)) *consumer.Consumer {
 	t.Helper()
 	c, err := consumer.New(cfg)
 	if err != nil {
@@ -141,4 +141,5 @@ func startConsumer(t *testing.T, cfg consumer.Config, handle func([]kafkasync.Me
 			t.Errorf("the consumer ended: %v", err)
 		}
 	})
+	return c
 }

@@ -7,6 +7,7 @@ import (
 	"io"
 	"maps"
 	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -17,7 +18,12 @@ import (
 	"time"
 
 	"github.com/goccy/go-yaml"
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/consumer/metrics"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
@@ -34,8 +40,8 @@ type promQuery struct {
 	labels        []string
 }
 
-// Prometheus scrapes a node. Each dashboard query must return data. So must each metric that an
-// alert uses, since the alert conditions themselves return nothing on a healthy node.
+// Prometheus scrapes a node and a consumer. Each dashboard query must return data. So must each
+// metric that an alert uses, since the alert conditions themselves return nothing on a healthy node.
 func TestPrometheus_DashboardAndAlertsFindTheirMetrics(t *testing.T) {
 	tier.Set(t, tier.Delivery)
 	t.Parallel()
@@ -51,7 +57,7 @@ func TestPrometheus_DashboardAndAlertsFindTheirMetrics(t *testing.T) {
 	n := s.start(t)
 	n.awaitState(t, "streaming")
 	s.awaitFollowing(t)
-	prometheus := startPrometheus(t, s.http)
+	server := startPrometheus(t, s.http, startScrapedConsumer(t, topic))
 	execute(t, database, "INSERT INTO products SELECT generate_series(1, 100)",
 		// The restart counter appears only after a restart.
 		"SELECT pg_terminate_backend(active_pid, 10000) FROM pg_replication_slots WHERE slot_name = 'kafkasync_scraped'")
@@ -62,18 +68,32 @@ func TestPrometheus_DashboardAndAlertsFindTheirMetrics(t *testing.T) {
 	}
 	eventually(t, 3*time.Minute, func() string {
 		for len(queries) > 0 {
-			if problem := queries[0].unanswered(t.Context(), prometheus); problem != "" {
+			if problem := queries[0].unanswered(t.Context(), server); problem != "" {
 				return problem
 			}
 			queries = queries[1:]
 		}
-		return unhealthyRule(t.Context(), prometheus)
+		return unhealthyRule(t.Context(), server)
 	})
 }
 
-// startPrometheus starts a Prometheus with the alerts, which scrapes a node, and returns its
-// address.
-func startPrometheus(t *testing.T, target string) string {
+// startScrapedConsumer runs a consumer of the topic, and returns the address of its metrics.
+func startScrapedConsumer(t *testing.T, topic string) string {
+	t.Helper()
+	cfg := consumer.Config{Brokers: []string{devtest.Kafka(t).Brokers()}, Topics: []string{topic}, Name: topic + "-indexer"}
+	c := startConsumer(t, cfg, func([]kafkasync.Message) {})
+
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(metrics.Of("indexer", c))
+
+	server := httptest.NewServer(promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
+	t.Cleanup(server.Close)
+	return server.Listener.Addr().String()
+}
+
+// startPrometheus starts a Prometheus with the alerts, which scrapes a node and an application, and
+// returns its address.
+func startPrometheus(t *testing.T, node, application string) string {
 	t.Helper()
 	devtest.InstallComponents(t, devstack.ComponentPrometheus)
 	program, err := devstack.PrometheusProgramPath("prometheus")
@@ -89,7 +109,8 @@ func startPrometheus(t *testing.T, target string) string {
 		Lines: func(dir string, ports [][]int) ([][]string, error) {
 			file := filepath.Join(dir, "prometheus.yml")
 			text := fmt.Sprintf("global: {scrape_interval: 1s, evaluation_interval: 1s}\nrule_files: [%q]\n"+
-				"scrape_configs: [{job_name: kafkasync, static_configs: [{targets: [%q]}]}]\n", alerts, target)
+				"scrape_configs: [{job_name: kafkasync, static_configs: [{targets: [%q]}]}, "+
+				"{job_name: application, static_configs: [{targets: [%q]}]}]\n", alerts, node, application)
 			return [][]string{{
 				program, "--config.file=" + file, "--storage.tsdb.path=" + filepath.Join(dir, "data"),
 				fmt.Sprintf("--web.listen-address=127.0.0.1:%d", ports[0][0]), "--log.level=warn",
@@ -130,13 +151,13 @@ func fetch(ctx context.Context, address, path string, into any) error {
 }
 
 // unanswered describes what is wrong with the query's result, or returns "".
-func (q promQuery) unanswered(ctx context.Context, prometheus string) string {
+func (q promQuery) unanswered(ctx context.Context, server string) string {
 	var answer struct {
 		Data struct {
 			Result []struct{ Metric map[string]string }
 		}
 	}
-	if err := fetch(ctx, prometheus, "/api/v1/query?query="+url.QueryEscape(q.query), &answer); err != nil {
+	if err := fetch(ctx, server, "/api/v1/query?query="+url.QueryEscape(q.query), &answer); err != nil {
 		return fmt.Sprintf("%s: %s: %v", q.usedBy, q.query, err)
 	}
 	if len(answer.Data.Result) == 0 {
@@ -153,7 +174,7 @@ func (q promQuery) unanswered(ctx context.Context, prometheus string) string {
 
 // unhealthyRule names an alert that Prometheus cannot evaluate, or has not evaluated yet; "" if
 // there is none.
-func unhealthyRule(ctx context.Context, prometheus string) string {
+func unhealthyRule(ctx context.Context, server string) string {
 	var answer struct {
 		Data struct {
 			Groups []struct {
@@ -161,7 +182,7 @@ func unhealthyRule(ctx context.Context, prometheus string) string {
 			}
 		}
 	}
-	if err := fetch(ctx, prometheus, "/api/v1/rules", &answer); err != nil {
+	if err := fetch(ctx, server, "/api/v1/rules", &answer); err != nil {
 		return err.Error()
 	}
 	if len(answer.Data.Groups) == 0 {
@@ -235,16 +256,18 @@ func alertQueries(t *testing.T) []promQuery {
 	metric, by := regexp.MustCompile(`kafkasync_\w+({[^}]*})?`), regexp.MustCompile(`by \(([^)]*)\)`)
 	spoken := regexp.MustCompile(`\$labels\.(\w+)`)
 	var all []promQuery
-	for _, rule := range file.Groups[0].Rules {
-		var labels []string
-		for _, list := range matched(by, rule.Expr) {
-			labels = append(labels, strings.Split(list, ", ")...)
-		}
-		for _, annotation := range rule.Annotations {
-			labels = append(labels, matched(spoken, annotation)...)
-		}
-		for _, name := range metric.FindAllString(rule.Expr, -1) {
-			all = append(all, promQuery{"the alert " + rule.Alert, name, labels})
+	for _, group := range file.Groups {
+		for _, rule := range group.Rules {
+			var labels []string
+			for _, list := range matched(by, rule.Expr) {
+				labels = append(labels, strings.Split(list, ", ")...)
+			}
+			for _, annotation := range rule.Annotations {
+				labels = append(labels, matched(spoken, annotation)...)
+			}
+			for _, name := range metric.FindAllString(rule.Expr, -1) {
+				all = append(all, promQuery{"the alert " + rule.Alert, name, labels})
+			}
 		}
 	}
 	return all

@@ -150,11 +150,59 @@ groups:
             operator, and gives the fix.
           runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/guides/stores.md#processes
 
+      - alert: KafkasyncStoreStale
+        expr: >-
+          max by (job, store) (kafkasync_store_stale_seconds > kafkasync_store_stale_bound_seconds)
+          unless max by (job, store) (kafkasync_store_waiting) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Store {{ $labels.store }} lacks changes that are {{ $value | humanizeDuration }} old
+          description: >-
+            That is more than its bound. `kafkasync status` says where the oldest change waits, and gives the fix.
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/reference/metrics.md#alerts-for-stores
+
+      - alert: KafkasyncStoreStalenessUnknown
+        expr: >-
+          max by (job, store) (kafkasync_store_stale_bound_seconds unless kafkasync_store_stale_seconds)
+          unless max by (job, store) (kafkasync_store_filling + kafkasync_store_waiting) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The staleness of store {{ $labels.store }} is not known
+          description: >-
+            Its documents could be stale without an alert. See `kafkasync status` and the leader's log.
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/reference/metrics.md#alerts-for-stores
+
+      - alert: KafkasyncStoreDamaged
+        expr: max by (job, store) (kafkasync_store_damaged) == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: Documents are missing from the target of store {{ $labels.store }}
+          description: >-
+            Applications do not find them. `kafkasync status` says whether a repair is running, is postponed or cannot help.
+            Find the program that deletes the documents.
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/reference/metrics.md#alerts-for-stores
+
+      - alert: KafkasyncStoreWasDamaged
+        # A small store is repaired before the alert above fires.
+        expr: >-
+          max by (job, store) (increase(kafkasync_store_damage_total[1h])) > 0
+          unless max by (job, store) (kafkasync_store_damaged) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: Documents of store {{ $labels.store }} went missing in the last hour
+          description: >-
+            They were restored. `kafkasync events` says when. Find the program that deleted them.
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/reference/metrics.md#alerts-for-stores
+
       - alert: KafkasyncStoreBehind
-        # 60: the staleness that you tolerate, in seconds.
+        # 60: the lag that you tolerate, in seconds, even if the store is within its bound.
         expr: >-
           max by (job, store) (kafkasync_store_behind_seconds) > 60
           unless max by (job, store) (kafkasync_store_filling + kafkasync_store_waiting) > 0
+          unless max by (job, store) (kafkasync_store_stale_seconds > kafkasync_store_stale_bound_seconds)
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -215,3 +263,58 @@ groups:
           description: >-
             Stale documents would go unnoticed. Check `kafkasync store list` for a replica or throttle warning, or raise background_share.
           runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/reference/reconciliation.md#background-passes
+
+  # These never fire unless you scrape a program that registers the collector of package consumer/metrics.
+  - name: kafkasync-consumers
+    rules:
+      - alert: KafkasyncConsumerDown
+        expr: min by (job, instance, consumer) (kafkasync_consumer_up) == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: Consumer {{ $labels.consumer }} on {{ $labels.instance }} is not consuming
+          description: >-
+            It is not in its group, or cannot use Kafka. Its log gives the cause and the fix.
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/reference/go-library.md#status
+
+      - alert: KafkasyncConsumerBlocked
+        expr: >-
+          max by (job, consumer, topic, partition) (kafkasync_consumer_failing_seconds) > 0
+          or max by (job, consumer, topic, partition) (kafkasync_consumer_stuck) == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: Consumer {{ $labels.consumer }} is blocked in partition {{ $labels.partition }} of {{ $labels.topic }}
+          description: >-
+            Its handler keeps failing or does not return, so the partition's later messages wait. See the consumer's log.
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/reference/go-library.md#failures
+
+      - alert: KafkasyncConsumerBehind
+        # 10000: the lag that you tolerate, in messages. A consumer that is catching up does not fire.
+        expr: >-
+          sum by (job, consumer) (kafkasync_consumer_lag_messages) > 10000
+          unless sum by (job, consumer) (kafkasync_consumer_lag_messages)
+          < sum by (job, consumer) (kafkasync_consumer_lag_messages offset 10m)
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Consumer {{ $labels.consumer }} lags by {{ $value | humanize }} messages
+          description: >-
+            The lag is not shrinking. `kafkasync consumer lag {{ $labels.consumer }}` shows the partitions. Make the handler
+            faster, or raise the consumer's concurrency.
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/reference/metrics.md#alerts-for-consumers
+
+      - alert: KafkasyncConsumerDeadLetters
+        # A counter whose first sample is above 0 has not increased.
+        expr: >-
+          sum by (job, consumer) (
+            increase(kafkasync_consumer_dead_letters_total[1h]) > 0
+            or (kafkasync_consumer_dead_letters_total > 0 unless kafkasync_consumer_dead_letters_total offset 1h)
+          )
+        labels: {severity: warning}
+        annotations:
+          summary: Consumer {{ $labels.consumer }} has sent messages to its dead-letter topic
+          description: >-
+            Their rows are stale in the consumer's destination. `kafkasync dlq list` shows the errors, and `kafkasync dlq redrive`
+            sends the messages again.
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/reference/go-library.md#dead-letters

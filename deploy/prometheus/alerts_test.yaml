@@ -188,3 +188,72 @@ tests:
           - {labels: 'ALERTS{alertname="KafkasyncStorePaused", alertstate="firing", job="k", severity="warning", store="paused"}', value: 1}
           - {labels: 'ALERTS{alertname="KafkasyncStoreThrottled", alertstate="firing", job="k", severity="warning", store="held"}', value: 1}
           - {labels: 'ALERTS{alertname="KafkasyncStoreUnchecked", alertstate="firing", job="k", severity="warning", store="old"}', value: 1}
+
+  - name: stores beyond their bound or without a staleness, beside one within a raised bound, a brief excess and an initial load
+    interval: 1m
+    input_series:
+      - {series: 'kafkasync_store_stale_seconds{job="k", instance="a", store="pass"}', values: 0+60x30}
+      - {series: 'kafkasync_store_stale_bound_seconds{job="k", instance="a", store="pass"}', values: 300x30}
+      - {series: 'kafkasync_store_behind_seconds{job="k", instance="a", store="pass"}', values: 0x30}
+      - {series: 'kafkasync_store_stale_seconds{job="k", instance="a", store="slow"}', values: 90x30}
+      - {series: 'kafkasync_store_stale_bound_seconds{job="k", instance="a", store="slow"}', values: 60x30}
+      - {series: 'kafkasync_store_behind_seconds{job="k", instance="a", store="slow"}', values: 90x30}
+      - {series: 'kafkasync_store_stale_seconds{job="k", instance="a", store="away"}', values: 0+60x30}
+      - {series: 'kafkasync_store_stale_bound_seconds{job="k", instance="a", store="away"}', values: 60x30}
+      - {series: 'kafkasync_store_waiting{job="k", instance="a", store="away"}', values: 1x30}
+      - {series: 'kafkasync_store_stale_seconds{job="k", instance="a", store="large"}', values: 900x30}
+      - {series: 'kafkasync_store_stale_bound_seconds{job="k", instance="a", store="large"}', values: 1200x30}
+      - {series: 'kafkasync_store_stale_seconds{job="k", instance="a", store="brief"}', values: 0x27 90x3}
+      - {series: 'kafkasync_store_stale_bound_seconds{job="k", instance="a", store="brief"}', values: 60x30}
+      - {series: 'kafkasync_store_stale_bound_seconds{job="k", instance="a", store="blind"}', values: 60x30}
+      - {series: 'kafkasync_store_stale_bound_seconds{job="k", instance="a", store="new"}', values: 60x30}
+      - {series: 'kafkasync_store_filling{job="k", instance="a", store="new"}', values: 1x30}
+      - {series: 'kafkasync_store_waiting{job="k", instance="a", store="new"}', values: 0x30}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing", store!=""}
+        eval_time: 30m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KafkasyncStoreStale", alertstate="firing", job="k", severity="warning", store="pass"}', value: 1}
+          - {labels: 'ALERTS{alertname="KafkasyncStoreStale", alertstate="firing", job="k", severity="warning", store="slow"}', value: 1}
+          - {labels: 'ALERTS{alertname="KafkasyncStoreWaits", alertstate="firing", job="k", severity="critical", store="away"}', value: 1}
+          - {labels: 'ALERTS{alertname="KafkasyncStoreStalenessUnknown", alertstate="firing", job="k", severity="warning", store="blind"}', value: 1}
+
+  - name: a damaged store and a repaired one, beside one whose damage is old
+    interval: 1m
+    input_series:
+      - {series: 'kafkasync_store_damaged{job="k", instance="a", store="emptied"}', values: 0x20 1x10}
+      - {series: 'kafkasync_store_damage_total{job="k", instance="a", store="emptied"}', values: 0x20 1x10}
+      - {series: 'kafkasync_store_damaged{job="k", instance="a", store="repaired"}', values: 0x30}
+      - {series: 'kafkasync_store_damage_total{job="k", instance="a", store="repaired"}', values: 0x20 1x10}
+      - {series: 'kafkasync_store_damaged{job="k", instance="a", store="well"}', values: 0x30}
+      - {series: 'kafkasync_store_damage_total{job="k", instance="a", store="well"}', values: 2x30}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing", store!=""}
+        eval_time: 30m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KafkasyncStoreDamaged", alertstate="firing", job="k", severity="critical", store="emptied"}', value: 1}
+          - {labels: 'ALERTS{alertname="KafkasyncStoreWasDamaged", alertstate="firing", job="k", severity="warning", store="repaired"}', value: 1}
+
+  - name: consumers with troubles, beside one that has rebalanced, has retried and is catching up
+    interval: 1m
+    input_series:
+      - {series: 'kafkasync_consumer_up{job="app", instance="x", consumer="down"}', values: 0x30}
+      - {series: 'kafkasync_consumer_failing_seconds{job="app", instance="x", consumer="failing", topic="t", partition="0"}', values: 0+60x30}
+      - {series: 'kafkasync_consumer_stuck{job="app", instance="x", consumer="hanging", topic="t", partition="0"}', values: 1x30}
+      - {series: 'kafkasync_consumer_failing_seconds{job="app", instance="x", consumer="hanging", topic="t", partition="0"}', values: 0x30}
+      - {series: 'kafkasync_consumer_lag_messages{job="app", instance="x", consumer="slow", topic="t", partition="0"}', values: 20000+100x30}
+      - {series: 'kafkasync_consumer_dead_letters_total{job="app", instance="x", consumer="picky"}', values: 0x20 3x10}
+      - {series: 'kafkasync_consumer_up{job="app", instance="x", consumer="well"}', values: 1x27 0x1 1x1}
+      - {series: 'kafkasync_consumer_failing_seconds{job="app", instance="x", consumer="well", topic="t", partition="0"}', values: 0x27 30x2}
+      - {series: 'kafkasync_consumer_stuck{job="app", instance="x", consumer="well", topic="t", partition="0"}', values: 0x30}
+      - {series: 'kafkasync_consumer_lag_messages{job="app", instance="x", consumer="well", topic="t", partition="0"}', values: 900000-1000x30}
+      - {series: 'kafkasync_consumer_dead_letters_total{job="app", instance="x", consumer="well"}', values: 0x30}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing", consumer!=""}
+        eval_time: 30m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KafkasyncConsumerDown", alertstate="firing", consumer="down", instance="x", job="app", severity="critical"}', value: 1}
+          - {labels: 'ALERTS{alertname="KafkasyncConsumerBlocked", alertstate="firing", consumer="failing", job="app", partition="0", severity="critical", topic="t"}', value: 1}
+          - {labels: 'ALERTS{alertname="KafkasyncConsumerBlocked", alertstate="firing", consumer="hanging", job="app", partition="0", severity="critical", topic="t"}', value: 1}
+          - {labels: 'ALERTS{alertname="KafkasyncConsumerBehind", alertstate="firing", consumer="slow", job="app", severity="warning"}', value: 1}
+          - {labels: 'ALERTS{alertname="KafkasyncConsumerDeadLetters", alertstate="firing", consumer="picky", job="app", severity="warning"}', value: 1}
