@@ -20,6 +20,7 @@ type Status struct {
 	ID        string // of this node
 	Role      string // of this node: leader, follower, candidate, starting or stopped
 	Leader    string // id of the leader; "" if none is known
+	Term      uint64 // rises with every election
 	Applied   uint64 // index of the last log entry that this node has applied
 	Committed uint64 // commit index as known to this node; may trail the leader's
 	Nodes     []Member
@@ -66,7 +67,7 @@ func (n *Node) Status() Status {
 	_, leader := r.LeaderWithID()
 	s.Leader, s.LeaderSeen = nodeIDOf(leader), r.LastContact()
 	roles := map[raft.RaftState]string{raft.Leader: "leader", raft.Follower: "follower", raft.Candidate: "candidate", raft.Shutdown: "stopped"}
-	s.Role = roles[r.State()]
+	s.Role, s.Term = roles[r.State()], r.CurrentTerm()
 	s.Applied = r.AppliedIndex() // read first, so that Applied <= Committed
 	s.Committed = r.CommitIndex()
 	s.Nodes = membersOf(n.addressOverrides.membersWithCurrentAddresses(r), leader)

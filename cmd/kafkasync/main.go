@@ -97,7 +97,7 @@ All settings are in one config file, which 'kafkasync init' writes.`,
 	root.SetOut(stdout)
 	root.SetErr(stderr)
 	root.AddCommand(newRunCmd(), newRunStoresCmd(), newStoreCmd(), newCheckCmd(), newStatusCmd(), newConsumeCmd(), newRecoverCmd(), newPositionCmd(), newBackfillCmd(), newGapCmd(), newTableCmd(), newPipelineCmd(), newConsumerCmd(), newDLQCmd(), newMemberCmd(),
-		newAcknowledgeLostMessagesCmd(), newReloadCmd(), newDemoCmd(), newVersionCmd(), newInitCmd(), newManPagesCmd())
+		newAcknowledgeLostMessagesCmd(), newReloadCmd(), newEventsCmd(), newDemoCmd(), newVersionCmd(), newInitCmd(), newManPagesCmd())
 	addVersionFlag(root)
 	root.SetHelpCommand(newHelpCmd())
 	root.InitDefaultCompletionCmd()

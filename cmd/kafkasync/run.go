@@ -95,7 +95,7 @@ func (r *runFlags) run(cmd *cobra.Command) error {
 	if r.stores && len(cfg.Cluster.Nodes) < 2 {
 		p.child = &storesSupervisor{args: r.childArgs(), stderr: output.stderr, log: log, reloads: make(chan struct{}, 1)}
 	}
-	p.watcher = reload.New(loaded, reload.Config{Path: r.configPath, Apply: p.reload, Logger: log})
+	p.watcher = reload.New(loaded, reload.Config{Path: r.configPath, Apply: p.reload, Reloaded: p.recordReload, Logger: log})
 	withBroker := func(ctx context.Context) error { return withEmbeddedBroker(ctx, cfg, log, p.run) }
 	switch {
 	case r.ephemeral:
@@ -171,4 +171,9 @@ func (p *nodeProcess) reload(ctx context.Context, stores []config.Store) error {
 	}
 	p.node.SetStores(stores)
 	return nil
+}
+
+// recordReload defers the use of p.node, which is created after the watcher.
+func (p *nodeProcess) recordReload(storesChanged bool, rejection string) {
+	p.node.RecordReload(storesChanged, rejection)
 }

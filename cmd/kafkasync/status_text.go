@@ -66,6 +66,10 @@ func appendUnappliedConfigEdits(text *strings.Builder, c api.Cluster) {
 // appendProblem prints a problem's summary, and below it the details, risk and fix.
 func appendProblem(text *strings.Builder, p *health.Problem) {
 	lines := []string{p.What}
+	if !p.Since.IsZero() {
+		ago := human.Seconds(max(0, time.Since(p.Since).Seconds()))
+		lines = append(lines, withLabel("since", p.Since.UTC().Format(momentLayout)+" ("+ago+" ago)"))
+	}
 	if p.Detail != "" {
 		lines = append(lines, human.IndentAfterFirstLine("  ", withLabel("details", p.Detail)))
 	}

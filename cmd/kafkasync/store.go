@@ -101,7 +101,9 @@ func newStoreListCmd() *cobra.Command {
 			escapeNewlines(&status)
 			var text strings.Builder
 			appendStores(&text, status.Stores)
-			for _, p := range health.MergedStoreProblems(status.Stores) {
+			problems := health.MergedStoreProblems(status.Stores)
+			health.AddSince(problems, &status)
+			for _, p := range problems {
 				text.WriteByte('\n')
 				appendProblem(&text, &p)
 			}

@@ -119,6 +119,9 @@ func OwnershipBucket() Bucket[string] { return newStringBucket("ownership/") }
 // DeferredRowsBucket holds the deferred rows of each pipeline, in the format of package dependency.
 func DeferredRowsBucket() Bucket[string] { return newStringBucket("deferred/") }
 
+// EventsBucket holds the cluster's last events, in the format of package events.
+func EventsBucket() Bucket[string] { return newStringBucket("events/") }
+
 func newTextsBucket[T ~string](prefix string) Bucket[[]T] {
 	return newSliceBucket(prefix, func(text T) DelayRule { return DelayRule{Topics: " " + string(text)} },
 		func(n DelayRule) T { return T(strings.TrimPrefix(n.Topics, " ")) })

@@ -28,6 +28,9 @@ type Operator struct {
 	Delays     Delays
 	Reload     func(context.Context, api.Reload) (api.Result, error) // nil without a config file
 	Logger     *slog.Logger
+	// Executed is told of each operator's command that has been executed on this node, except for
+	// dry runs and 'store wait'. It must not block, and may be nil.
+	Executed func(api.Command, api.Result)
 }
 
 // Stores executes the commands about stores. It is implemented by *leader.Leader.
@@ -145,6 +148,11 @@ func (op *Operator) executeLocally(ctx context.Context, cmd api.Command) (api.Re
 	if _, waits := cmd.(api.WaitForStore); waits || isFromStoreProcess(cmd) {
 		return result, err
 	}
+
+	if err == nil && result.Done && op.Executed != nil {
+		op.Executed(cmd, result)
+	}
+
 	switch {
 	case err != nil:
 		op.Logger.InfoContext(ctx, "admin command not executed", "order", cmd.CommandLine(), "err", err)

@@ -12,7 +12,8 @@ type Event struct {
 	Kind     EventKind `json:"kind"`
 	Pipeline string    `json:"pipeline,omitempty"`
 	Store    string    `json:"store,omitempty"`
-	// OtherStores lists the stores to which the same thing happened at the same time.
+	// OtherStores lists the stores to which the same thing happened at the same time. Text
+	// names the first few.
 	OtherStores []string `json:"other_stores,omitempty"`
 	Text        string   `json:"text"` // one sentence, without a full stop
 	// Detail can quote row data, as a server's error does. It is absent without a token.
@@ -34,7 +35,7 @@ const (
 	EventLeader   EventKind = "leader"   // a node became the leader, or had no leader
 	EventNode     EventKind = "node"     // a node started
 	EventGap      EventKind = "gap"      // changes were missed, or their rows were sent again
-	EventBackfill EventKind = "backfill" // a backfill began or ended
+	EventBackfill EventKind = "backfill" // an initial snapshot is due, or a backfill ended
 	EventLoad     EventKind = "load"     // a store's initial load, reindex or repair began or ended
 	EventCommand  EventKind = "command"  // an operator's command was executed
 	EventReload   EventKind = "reload"   // a node reloaded its config file, or rejected it
@@ -45,5 +46,5 @@ type Problem struct {
 	// ID is the same for as long as the problem lasts, such as "store/search/error".
 	ID    string    `json:"id"`
 	Since time.Time `json:"since"`
-	Text  string    `json:"text"` // the headline
+	Text  string    `json:"text"` // the headline, without row data
 }

@@ -44,6 +44,8 @@ const (
 	// AskDropped tells a node that a pipeline is being dropped. The node responds whether the
 	// pipeline is in its config file.
 	AskDropped = "dropped/1"
+	// AskRecordEvents passes the leader a list of events that have happened on another node.
+	AskRecordEvents = "events/1"
 
 	// AskAcknowledge tells a node that an operator has acknowledged the delay messages that
 	// the node failed to send. The node responds with the number of these losses.

@@ -18,8 +18,10 @@ import (
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/delayer"
 	"github.com/kafkasync/kafkasync/internal/control/admin"
+	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/control/delays"
+	"github.com/kafkasync/kafkasync/internal/control/events"
 	"github.com/kafkasync/kafkasync/internal/control/leader"
 	"github.com/kafkasync/kafkasync/internal/control/status"
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
@@ -37,6 +39,7 @@ type Node struct {
 	raft      *raftstate.Node
 	web       *web.Server
 	report    *status.Collector
+	events    *events.Recorder
 	operator  *admin.Operator
 	handover  *leadershipHandover
 	pipelines supervisor.Pipelines
@@ -70,15 +73,16 @@ func New(cfg *config.Config, parts Dependencies, log *slog.Logger) (*Node, error
 	n.delays = delays.New(n.raft, n.openDelayer, parts.Timing.ReleaseDelayAfter, log)
 	n.stores = leader.New(cfg, n.raft, parts.StoreGroups, n.pipelines, log)
 	n.stores.EmbeddedRetention = EmbeddedRetention(cfg)
+	n.events = events.New(n.raft, func(ctx context.Context) (api.Status, error) { return n.report.ClusterStatus(ctx) }, log)
 	n.report = status.New(status.Config{
 		Name: cfg.Name, Peers: n.raft, CheckReady: n.raft.Ready, Pairs: n.raft.DelayedTopics,
 		Address: ownHTTPAddress(cfg), Addresses: httpAddresses(cfg), ListedPeers: settings.Peers,
 		Pipelines: n.pipelines, Delays: n.delays, Stores: n.stores, Groups: parts.Groups, ReachKafka: parts.ReachKafka, Logger: log,
-		PendingConfig: parts.PendingConfig, KafkaClusterID: parts.KafkaClusterID, Embedded: cfg.Embedded,
+		PendingConfig: parts.PendingConfig, KafkaClusterID: parts.KafkaClusterID, Embedded: cfg.Embedded, Journal: n.events,
 	})
 	n.operator = &admin.Operator{
 		Peers: n.raft, Membership: n.raft, Hold: n.raft.HoldLease, Pipelines: n.pipelines, Stores: n.stores, Delays: n.delays, Logger: log,
-		Reload: parts.Reload,
+		Reload: parts.Reload, Executed: n.events.RecordCommand,
 	}
 	n.handover = &leadershipHandover{report: n.report, transfer: n.raft.TransferLeadership, log: log}
 	metrics = web.NewMetrics(n.report.IsLeader, n.report.PipelineSnapshots, n.report.PipelineMetrics, n.delays.Metrics)
@@ -101,6 +105,11 @@ func New(cfg *config.Config, parts Dependencies, log *slog.Logger) (*Node, error
 
 // SetStores applies a reloaded stores section of the config file.
 func (n *Node) SetStores(stores []config.Store) { n.stores.SetStores(stores) }
+
+// RecordReload records the outcome of a reload as an event. See reload.Config.Reloaded.
+func (n *Node) RecordReload(storesChanged bool, rejection string) {
+	n.events.RecordReload(storesChanged, rejection)
+}
 
 // AwaitReady returns once the node knows a leader and has caught up with it, or ctx has ended.
 func (n *Node) AwaitReady(ctx context.Context) {
@@ -135,7 +144,7 @@ func (n *Node) Run(ctx context.Context) error {
 			pipelines.Go(func() { m.Supervisor.Run(ctx) })
 		}
 	})
-	for _, run := range []func(context.Context){n.delays.Run, n.registerDelayRules, n.handover.run, n.warnOfRemovedPipelines, n.report.Run, n.stores.Run} {
+	for _, run := range []func(context.Context){n.delays.Run, n.registerDelayRules, n.handover.run, n.warnOfRemovedPipelines, n.report.Run, n.stores.Run, n.events.Run} {
 		services.Go(func() { run(ctx) })
 	}
 	n.log.InfoContext(ctx, "running", "node", n.cfg.NodeID, "http", listener.Addr().String())

@@ -29,6 +29,11 @@ func (n *Node) handlePeerRequest(ctx context.Context, payload []byte) ([]byte, e
 		return json.Marshal(n.report.SelfReport())
 	case cluster.AskHistory:
 		return json.Marshal(n.report.History())
+	case cluster.AskRecordEvents:
+		return cluster.HandleRequest(q, func(events []api.Event) (bool, error) {
+			n.events.Record(events...)
+			return true, nil
+		})
 	case cluster.AskAcknowledge:
 		return json.Marshal(n.operator.Delays.AcknowledgeLostMessages())
 	case cluster.AskCommand:

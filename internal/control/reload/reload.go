@@ -34,6 +34,9 @@ type Config struct {
 	// called only if the stores have changed.
 	Apply  func(ctx context.Context, stores []config.Store) error
 	Logger *slog.Logger
+	// Reloaded is told the outcome of each reload. rejection is "" if the file was accepted. It may
+	// be nil.
+	Reloaded func(storesChanged bool, rejection string)
 }
 
 // Watcher reloads the stores in the config file on request, and detects changes to the file that
@@ -88,6 +91,11 @@ func (w *Watcher) reloadAndLog(ctx context.Context) outcome {
 	} else {
 		w.cfg.Logger.InfoContext(ctx, "config reloaded", "stores_changed", o.storesChanged, "needs_restart", o.needsRestart)
 	}
+
+	if w.cfg.Reloaded != nil {
+		w.cfg.Reloaded(o.storesChanged, firstProblem(o.err))
+	}
+
 	w.updateConfigWarnings()
 	return o
 }
@@ -166,13 +174,21 @@ func (w *Watcher) updateConfigWarnings() {
 	}
 }
 
-func invalidConfigFault(err error) kafkasync.Fault {
-	text := err.Error()
-	if problems := (config.Problems{}); errors.As(err, &problems) {
-		text = fmt.Sprintf("line %d: %s", problems[0].Line, problems[0].What)
+// firstProblem describes why a config file was rejected, without an excerpt. It is "" for nil.
+func firstProblem(err error) string {
+	if err == nil {
+		return ""
 	}
+	if problems, ok := errors.AsType[config.Problems](err); ok {
+		return fmt.Sprintf("line %d: %s", problems[0].Line, problems[0].What)
+	}
+	return err.Error()
+}
+
+func invalidConfigFault(err error) kafkasync.Fault {
 	return kafkasync.Fault{
-		What: "the config file has changed and cannot be applied: " + text, Fix: "kafkasync check # lists the problems; fix them, then run 'kafkasync reload'",
+		What: "the config file has changed and cannot be applied: " + firstProblem(err),
+		Fix:  "kafkasync check # lists the problems; fix them, then run 'kafkasync reload'",
 	}
 }
 

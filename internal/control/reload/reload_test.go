@@ -61,6 +61,7 @@ func TestWatcher_DetectsAndAppliesEdits(t *testing.T) {
 			}
 			synctest.Test(t, func(t *testing.T) {
 				applied, hangups := "", make(chan os.Signal)
+				var rejections []string
 				w := reload.New(*loaded, reload.Config{
 					Path: func() string { return path }, Logger: slog.New(slog.DiscardHandler),
 					Apply: func(_ context.Context, stores []config.Store) error {
@@ -69,6 +70,7 @@ func TestWatcher_DetectsAndAppliesEdits(t *testing.T) {
 						}
 						return tt.applyErr
 					},
+					Reloaded: func(_ bool, rejection string) { rejections = append(rejections, rejection) },
 				})
 				go func() { _ = w.Run(t.Context(), hangups) }()
 				pending := func(when, want string) {
@@ -93,6 +95,9 @@ func TestWatcher_DetectsAndAppliesEdits(t *testing.T) {
 				}
 				if restart := strings.Contains(result.Text, "pipelines take effect"); restart != (name == "a rule") {
 					t.Errorf("Reload: got %q, want a restart advised only for a changed rule", result.Text)
+				}
+				if len(rejections) != 3 || (rejections[0] != "") != (tt.rejected != "") {
+					t.Errorf("got the outcomes %q, want three, with the rejection %q", rejections, tt.rejected)
 				}
 				pending("after SIGHUP", tt.after)
 				if applied != tt.applied {

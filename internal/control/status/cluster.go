@@ -83,8 +83,12 @@ func (r *Collector) ClusterStatus(ctx context.Context) (api.Status, error) {
 
 	// If this node stalled during the poll, it has blamed the others, and is no longer the leader.
 	if slices.ContainsFunc(status.Cluster.Nodes, func(n api.Node) bool { return !n.Reachable }) {
-		return status, r.confirmLeadership(ctx)
+		if err := r.confirmLeadership(ctx); err != nil {
+			return api.Status{}, err
+		}
 	}
+
+	r.addProblems(&status)
 	return status, nil
 }
 
@@ -126,6 +130,8 @@ func (r *Collector) leaderlessStatus(ctx context.Context, askedLeaderID string, 
 		p := &status.Pipelines[i]
 		p.State, p.LastError, p.LagBytes, p.LagSeconds = string(shows), api.LastErrorOf(fault), -1, -1
 	}
+
+	r.addProblems(&status)
 	return status
 }
 

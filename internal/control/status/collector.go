@@ -42,6 +42,14 @@ type Config struct {
 	// PendingConfig returns the edits of the config file that are not in effect. It may be nil.
 	PendingConfig func() []kafkasync.Fault
 	Embedded      bool // the node uses the embedded broker, whose topics only stores read
+	// Journal may be nil. The status then does not say since when its problems have lasted.
+	Journal Journal
+}
+
+// Journal remembers what has happened in the cluster. It is implemented by *events.Recorder.
+type Journal interface {
+	AddProblems(status *api.Status)
+	Events() []api.Event
 }
 
 // Delays reports on the messages that this node sends a second time after a delay.
@@ -100,6 +108,21 @@ func (r *Collector) Ready() error { return r.CheckReady() }
 
 // History returns the last hour's per-minute throughput and lag by pipeline, oldest minute first.
 func (r *Collector) History() map[string][]api.Minute { return r.history.perMinuteStatsOfLastHour() }
+
+// Events returns the last events, the oldest first.
+func (r *Collector) Events() []api.Event {
+	if r.Journal == nil {
+		return nil
+	}
+	return r.Journal.Events()
+}
+
+// addProblems completes a status with the start of each of its problems.
+func (r *Collector) addProblems(status *api.Status) {
+	if r.Journal != nil {
+		r.Journal.AddProblems(status)
+	}
+}
 
 // PipelineSnapshots returns the state of each pipeline, in the order of r.Pipelines. On a follower
 // it reports the lag as unknown (-1). A former leader may still hold its last lag measurement,

@@ -40,6 +40,7 @@ func (h *handlers) routes(metrics prometheus.Gatherer) http.Handler {
 	read.HandleFunc("GET /api/status", h.serveStatus)
 	read.HandleFunc("GET /api/backfills", h.serveBackfills)
 	read.HandleFunc("GET /api/stores", h.serveStores)
+	read.HandleFunc("GET /api/events", h.serveEvents)
 	read.Handle("GET /metrics", promhttp.HandlerFor(metrics, promhttp.HandlerOpts{
 		ErrorLog: slog.NewLogLogger(h.log.Handler(), slog.LevelWarn),
 	}))

@@ -2,7 +2,6 @@ package web
 
 import (
 	"net/http"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -11,12 +10,6 @@ import (
 
 // hiddenReason replaces the reason for a rejection, which often quotes a field's value.
 const hiddenReason = "the reason needs a token, because it can quote row data; 'kafkasync store list' shows it"
-
-// quotedResponse matches the response that an error quotes from an HTTP target, an embedding
-// provider, a search engine's bulk item or a throttle query, any of which may echo row data. Store
-// processes send their errors as text.
-var quotedResponse = regexp.MustCompile(`(?s)((?:responds with|status) \d{3}[^:]*|unexpected body|` +
-	`cannot write the document ".*?" to [^:]*|the throttle query fails): .*`)
 
 // hasReadAccess reports whether a request carries http.read_token or http.token.
 func (h *handlers) hasReadAccess(r *http.Request) bool {
@@ -38,8 +31,8 @@ func (h *handlers) statusFor(r *http.Request) api.Status {
 	}
 	for i := range status.Stores {
 		s := &status.Stores[i]
-		if fault := s.AsFault(); quotedResponse.MatchString(fault.What) {
-			fault.What = quotedResponse.ReplaceAllString(fault.What, "$1")
+		if fault := s.AsFault(); api.OmitQuotedResponse(fault.What) != fault.What {
+			fault.What = api.OmitQuotedResponse(fault.What)
 			fault.Operation, fault.Cause = keptIn(fault.What, fault.Operation), keptIn(fault.What, fault.Cause)
 			s.LastError = api.LastErrorOf(&fault)
 		}
@@ -53,7 +46,7 @@ func (h *handlers) statusFor(r *http.Request) api.Status {
 
 // keptIn returns what is left of a part of an error in its redacted text.
 func keptIn(redacted, part string) string {
-	if part = quotedResponse.ReplaceAllString(part, "$1"); strings.Contains(redacted, part) {
+	if part = api.OmitQuotedResponse(part); strings.Contains(redacted, part) {
 		return part
 	}
 	return ""
@@ -64,6 +57,6 @@ func redactThrottle(t *api.Throttle) *api.Throttle {
 		return nil
 	}
 	redacted := *t
-	redacted.Why = quotedResponse.ReplaceAllString(t.Why, "$1")
+	redacted.Why = api.OmitQuotedResponse(t.Why)
 	return &redacted
 }

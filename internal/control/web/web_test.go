@@ -39,6 +39,8 @@ type reporter struct {
 	asked  chan struct{} // if set: receives a value when Status is called
 	answer chan struct{} // if set: Status waits until it is closed
 
+	events []api.Event
+
 	commands []api.Command // the commands received
 	result   api.Result
 	refuse   error
@@ -58,6 +60,8 @@ func (r *reporter) Status(context.Context) api.Status {
 }
 
 func (r *reporter) History() map[string][]api.Minute { return r.hours }
+
+func (r *reporter) Events() []api.Event { return r.events }
 
 func (r *reporter) Ready() error { return r.ready }
 

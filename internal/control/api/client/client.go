@@ -79,19 +79,25 @@ func dialAddress(listen string) string {
 
 // Get requests path and returns the response body. Any status other than 200 is an error.
 func (c *Client) Get(ctx context.Context, path string) ([]byte, error) {
-	code, body, err := c.send(ctx, http.MethodGet, path, nil)
+	_, body, err := c.get(ctx, path)
+	return body, err
+}
+
+// get is Get, and also returns the status code, or 0 if the node has not responded.
+func (c *Client) get(ctx context.Context, path string) (code int, body []byte, err error) {
+	code, body, err = c.send(ctx, http.MethodGet, path, nil)
 	switch {
 	case err != nil:
-		return nil, err
+		return 0, nil, err
 	case code == http.StatusOK:
-		return body, nil
+		return code, body, nil
 	case code == http.StatusUnauthorized:
-		return nil, &kafkasync.Fault{
+		return code, nil, &kafkasync.Fault{
 			What: fmt.Sprintf("the node at %s rejected the read token (http.read_token)", c.address),
 			Fix:  "set http.read_token in the config file to the node's token, and pass that file with -c FILE",
 		}
 	default:
-		return nil, c.unexpectedStatusError(code, path, body)
+		return code, nil, c.unexpectedStatusError(code, path, body)
 	}
 }
 

@@ -1,0 +1,67 @@
+package events
+
+import "github.com/kafkasync/kafkasync/internal/control/api"
+
+// RecordCommand records a command that has been executed, unless it has changed nothing.
+func (r *Recorder) RecordCommand(cmd api.Command, result api.Result) {
+	e := api.Event{Kind: api.EventCommand, Detail: result.Text}
+
+	switch c := cmd.(type) {
+	case api.Reload: // recorded where it joins SIGHUP
+		return
+	case api.ExplainDocument:
+		if !c.Repair {
+			return
+		}
+		e.Detail, c.ID = "document "+c.ID, "ID"
+		e.Store, cmd = c.Store, c
+	case api.StartBackfill:
+		if c.Where != "" {
+			e.Detail, c.Where = joinNonEmpty("where "+c.Where, e.Detail), "CONDITION"
+		}
+		e.Pipeline, cmd = c.Pipeline, c
+	case api.ManageStore:
+		e.Store = c.Store
+	case api.PauseStore:
+		e.Store = c.Store
+	default:
+		e.Pipeline = pipelineOf(cmd)
+	}
+
+	e.Text = "An operator ran: " + cmd.CommandLine()
+	r.Record(e)
+}
+
+func pipelineOf(cmd api.Command) string {
+	switch c := cmd.(type) {
+	case api.Recover:
+		return c.Pipeline
+	case api.SetPosition:
+		return c.Pipeline
+	case api.ForgetTable:
+		return c.Pipeline
+	case api.Drop:
+		return c.Pipeline
+	case api.Pause:
+		return c.Pipeline
+	case api.Resume:
+		return c.Pipeline
+	case api.CloseGap:
+		return c.Pipeline
+	}
+	return ""
+}
+
+// RecordReload records that this node has read its config file again. rejection is the reason why
+// the file is not in effect, or "".
+func (r *Recorder) RecordReload(storesChanged bool, rejection string) {
+	does := "reloaded its config file, and the stores are unchanged"
+	switch {
+	case rejection != "":
+		does = "rejected its config file, so the previous config stays in effect"
+	case storesChanged:
+		does = "reloaded its config file, and the stores have changed"
+	}
+
+	r.Record(api.Event{Kind: api.EventReload, Text: "Node " + r.raft.Status().ID + " " + does, Detail: rejection})
+}

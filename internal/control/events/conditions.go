@@ -1,0 +1,187 @@
+package events
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/status/health"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+)
+
+// condition is something that a status shows. Its appearance is an event.
+type condition struct {
+	key   string     // identifies it in successive statuses, and is stored
+	event api.Event  // has a time only if the status tells it
+	end   *api.Event // the event of its disappearance; nil if that is none
+}
+
+// newCondition returns a condition whose event shows no row data outside Detail.
+func newCondition(key string, e api.Event) condition {
+	full := e.Text
+	if e.Text = withoutRowData(full); e.Text != full {
+		e.Detail = joinNonEmpty(full, e.Detail)
+	}
+
+	e.Text, e.Detail = tidy(e.Text), tidy(e.Detail)
+	return condition{key: key, event: e}
+}
+
+func (c condition) endingWith(kind api.EventKind, text string) condition {
+	c.end = &api.Event{Kind: kind, Pipeline: c.event.Pipeline, Store: c.event.Store, Text: text}
+	return c
+}
+
+// problemsOf returns a condition for each ID of each problem.
+func problemsOf(status *api.Status, now time.Time) (all []condition) {
+	listed := map[string]bool{}
+
+	for _, p := range health.UnmergedProblems(status, now) {
+		for _, id := range p.IDs {
+			if listed[id] {
+				continue
+			}
+			listed[id] = true
+
+			pipeline, store := health.SubjectOf(id)
+			c := newCondition(id, api.Event{Kind: api.EventProblem, Pipeline: pipeline, Store: store, Text: p.What, Detail: p.Detail})
+			all = append(all, c.endingWith(api.EventResolved, "Resolved: "+c.event.Text))
+		}
+	}
+	return all
+}
+
+// leadershipOf includes the Raft term, because a node can be its own successor.
+func leadershipOf(status *api.Status, term uint64) []condition {
+	text := "Node " + status.Cluster.Leader + " became the leader"
+	return []condition{newCondition(fmt.Sprint("leader/", term), api.Event{Kind: api.EventLeader, Text: text})}
+}
+
+// activitiesOf returns the conditions that are neither problems nor the leadership. Work can begin
+// and end between two statuses, so its result is a condition too.
+func activitiesOf(status *api.Status) []condition {
+	return slices.Concat(snapshotsOf(status.Gaps), gapsOf(status), backfillsOf(status.Backfills), loadsOf(status.Stores))
+}
+
+// loadsOf returns each store's load in progress, or else the generation that it has loaded.
+func loadsOf(stores []api.Store) (all []condition) {
+	for i := range stores {
+		s := &stores[i]
+		if s.Generation == "" {
+			continue
+		}
+
+		var stage, does string
+		switch {
+		case s.Filling == nil:
+			stage, does = "loaded", "is fully loaded"
+		case s.Filling.Why == "":
+			stage, does = "loading", "began its initial load"
+		case s.Filling.Why == record.WhyRepair:
+			stage, does = "repairing", "began a repair, because "+s.Filling.Why
+		default:
+			stage, does = "reindexing", "began a reindex, because "+s.Filling.Why
+		}
+
+		e := api.Event{Kind: api.EventLoad, Store: s.Name, Text: "Store " + s.Name + " " + does}
+		all = append(all, newCondition("load/"+s.Name+"/"+s.Generation+"/"+stage, e))
+	}
+	return all
+}
+
+// backfillsOf returns the backfills that an operator has started, once they are done. Their start
+// is a command, their failure is a problem, and the other backfills are routine or repair gaps.
+func backfillsOf(backfills []api.Backfill) (all []condition) {
+	for i := range backfills {
+		b := &backfills[i]
+		if b.Why != "order" || b.State != "done" || b.Ended == nil {
+			continue
+		}
+
+		text := fmt.Sprintf("Backfill %d of %s has sent %s", b.ID, b.Table, human.Pluralize(int(b.Rows), "row"))
+		e := api.Event{Time: *b.Ended, Kind: api.EventBackfill, Pipeline: b.Pipeline, Text: text}
+		all = append(all, newCondition(fmt.Sprint("backfill/", b.ID), e))
+	}
+	return all
+}
+
+// snapshotsOf returns the pipelines whose initial snapshot is incomplete.
+func snapshotsOf(gaps []api.Gap) (all []condition) {
+	listed := map[string]bool{}
+
+	for i := range gaps {
+		g := &gaps[i]
+		if !g.IsInitialSnapshot() || listed[g.Pipeline] {
+			continue
+		}
+		listed[g.Pipeline] = true
+
+		about := "The initial snapshot of pipeline " + g.Pipeline
+		c := newCondition("snapshot/"+g.Pipeline, api.Event{Kind: api.EventBackfill, Pipeline: g.Pipeline, Text: about + " is due"})
+		all = append(all, c.endingWith(api.EventBackfill, about+" has ended"))
+	}
+	return all
+}
+
+// loss is a set of gaps that were recorded together.
+type loss struct {
+	pipeline, from, cause string
+
+	tables          []string
+	isOpen          bool
+	began, repaired time.Time // of the first and the last repair
+}
+
+// gapsOf returns the losses, and those that are completely repaired.
+func gapsOf(status *api.Status) (all []condition) {
+	for _, l := range lossesOf(status) {
+		key := l.pipeline + "/" + l.from + "/" + l.cause
+		tables := human.ListUpTo(slices.Compact(slices.Sorted(slices.Values(l.tables))), 3)
+
+		text := fmt.Sprintf("Pipeline %s has missed changes to %s: %s", l.pipeline, tables, l.cause)
+		all = append(all, newCondition("gap/"+key, api.Event{Time: l.began, Kind: api.EventGap, Pipeline: l.pipeline, Text: text}))
+
+		if !l.isOpen {
+			text = fmt.Sprintf("Pipeline %s has repaired the gap by sending %s again", l.pipeline, tables)
+			all = append(all, newCondition("repair/"+key, api.Event{Time: l.repaired, Kind: api.EventGap, Pipeline: l.pipeline, Text: text}))
+		}
+	}
+	return all
+}
+
+// lossesOf groups the open and the repaired gaps.
+func lossesOf(status *api.Status) (all []*loss) {
+	known := map[[3]string]*loss{}
+	add := func(pipeline, from, cause, table string) *loss {
+		key := [3]string{pipeline, from, cause}
+		if known[key] == nil {
+			known[key] = &loss{pipeline: pipeline, from: from, cause: cause}
+			all = append(all, known[key])
+		}
+
+		known[key].tables = append(known[key].tables, table)
+		return known[key]
+	}
+
+	for i := range status.Gaps {
+		if g := &status.Gaps[i]; !g.IsInitialSnapshot() {
+			add(g.Pipeline, g.From, g.Cause, g.Table).isOpen = true
+		}
+	}
+
+	for i := range status.Repairs {
+		r := &status.Repairs[i]
+		l := add(r.Pipeline, r.From, r.Cause, r.Table)
+
+		if l.began = cmp.Or(l.began, r.Began); r.Began.Before(l.began) {
+			l.began = r.Began
+		}
+		if r.Ended.After(l.repaired) {
+			l.repaired = r.Ended
+		}
+	}
+	return all
+}

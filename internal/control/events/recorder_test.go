@@ -1,0 +1,349 @@
+package events_test
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/events"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/raftstate"
+)
+
+// world is the Raft state and the status that the recorder of node a sees.
+type world struct {
+	*events.Recorder
+
+	t *testing.T
+
+	mu     sync.Mutex
+	state  raftstate.Status
+	status api.Status
+	stored string
+	writes int
+	// saveErr is the error of a write. The write takes effect anyway if storesOnError is set.
+	saveErr       error
+	storesOnError bool
+}
+
+// raftOf is the events.Raft of a world.
+type raftOf struct{ w *world }
+
+func (r raftOf) Status() raftstate.Status {
+	r.w.mu.Lock()
+	defer r.w.mu.Unlock()
+	return r.w.state
+}
+
+func (r raftOf) Events() string {
+	r.w.mu.Lock()
+	defer r.w.mu.Unlock()
+	return r.w.stored
+}
+
+func (r raftOf) SaveEvents(_ context.Context, encoded string) error {
+	r.w.mu.Lock()
+	defer r.w.mu.Unlock()
+
+	if r.w.writes++; r.w.saveErr == nil || r.w.storesOnError {
+		r.w.stored = encoded
+	}
+	return r.w.saveErr
+}
+
+func (raftOf) ConfirmLeadership(context.Context) error { return nil }
+
+// AskLeader responds like a leader of an earlier release.
+func (raftOf) AskLeader(context.Context, []byte) ([]byte, error) {
+	return nil, errors.New("this release does not support the request")
+}
+
+func (raftOf) AskNode(context.Context, string, []byte) ([]byte, error) {
+	return nil, raftstate.ErrNoResponse
+}
+
+func simulate(t *testing.T, scenario func(w *world)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		w := &world{t: t, state: raftstate.Status{ID: "a", Leader: "a", Term: 1}}
+		status := func(context.Context) (api.Status, error) { return w.currentStatus(), nil }
+		w.Recorder = events.New(raftOf{w}, status, slog.New(slog.DiscardHandler))
+
+		go w.Run(t.Context())
+		w.pass(time.Minute)
+		scenario(w)
+	})
+}
+
+func (w *world) pass(d time.Duration) {
+	wait.For(w.t.Context(), d)
+	synctest.Wait()
+}
+
+func (w *world) edit(change func()) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	change()
+}
+
+func (w *world) currentStatus() (status api.Status) {
+	w.edit(func() {
+		status = w.status
+		status.Cluster.Leader = w.state.Leader
+	})
+
+	w.AddProblems(&status)
+	return status
+}
+
+// block gives the named stores an error, and removes the other stores.
+func (w *world) block(err error, names ...string) {
+	var stores []api.Store
+	for _, name := range names {
+		stores = append(stores, api.Store{Name: name, State: api.StoreWaiting, LastError: api.LastErrorOf(err)})
+	}
+	w.edit(func() { w.status.Stores = stores })
+}
+
+func (w *world) countWrites() (n int) {
+	w.edit(func() { n = w.writes })
+	return n
+}
+
+func (w *world) ofKind(kind api.EventKind) []api.Event {
+	return slices.DeleteFunc(w.Events(), func(e api.Event) bool { return e.Kind != kind })
+}
+
+func (w *world) expect(kind api.EventKind, want ...string) {
+	w.t.Helper()
+
+	var got []string
+	for _, e := range w.ofKind(kind) {
+		got = append(got, e.Text)
+	}
+	if !slices.Equal(got, want) {
+		w.t.Errorf("got the %s events %q, want %q", kind, got, want)
+	}
+}
+
+func targetDown() error { return &kafkasync.Fault{What: "the target is down"} }
+
+func TestRecorder_WritesNothingWhileOnlyNumbersChange(t *testing.T) {
+	simulate(t, func(w *world) {
+		began, before := time.Now(), w.countWrites()
+
+		for i := range 100 {
+			warning := kafkasync.Fault{What: fmt.Sprintf("the replica is %.1f min behind", float64(i)/3)}
+			w.edit(func() {
+				w.status.Stores = []api.Store{{Name: "search", BehindSeconds: float64(60 + 100*i), Warnings: []kafkasync.Fault{warning}}}
+			})
+			w.pass(10 * time.Second)
+		}
+
+		problems := w.currentStatus().Problems
+		if len(problems) != 2 || problems[0].Since.Sub(began) > 10*time.Second || !problems[1].Since.Equal(problems[0].Since) {
+			t.Errorf("got %+v, want two problems since %s", problems, began)
+		}
+		if got := w.countWrites() - before; got != 1 {
+			t.Errorf("got %d writes, want 1", got)
+		}
+	})
+}
+
+func TestRecorder_TakesFlappingProblemForOne(t *testing.T) {
+	simulate(t, func(w *world) {
+		before := w.countWrites()
+
+		for range 50 {
+			w.block(targetDown(), "search")
+			w.currentStatus()
+			w.pass(7 * time.Second)
+			w.block(nil)
+			w.pass(18 * time.Second)
+		}
+		ended := time.Now().Add(-18 * time.Second)
+		w.pass(time.Minute)
+
+		w.expect(api.EventProblem, "Store search is waiting: the target is down")
+		w.expect(api.EventResolved, "Resolved: Store search is waiting: the target is down")
+		if got := w.ofKind(api.EventResolved)[0].Time; got.Before(ended) || got.Sub(ended) > 10*time.Second {
+			t.Errorf("got the end at %s, want %s", got, ended)
+		}
+		if got := w.countWrites() - before; got != 2 {
+			t.Errorf("got %d writes, want 2", got)
+		}
+	})
+}
+
+func TestRecorder_KeepsRareEventsAmongFrequentOnes(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.RecordCommand(api.Pause{Pipeline: "shop"}, api.Result{})
+		w.block(targetDown(), "rare")
+		w.pass(time.Minute)
+
+		for round := range 8 { // 480 events with a source each
+			for i := range 60 {
+				w.Record(api.Event{Kind: api.EventBackfill, Text: fmt.Sprint("Backfill ", round, "/", i)})
+			}
+			w.pass(time.Minute)
+		}
+		for range 30 {
+			w.block(targetDown(), "flapping")
+			w.pass(time.Minute)
+			w.block(nil)
+			w.pass(time.Minute)
+		}
+
+		flaps := slices.DeleteFunc(w.Events(), func(e api.Event) bool { return e.Store != "flapping" })
+		if got := len(w.Events()); got != 500 || len(flaps) != 20 {
+			t.Errorf("got %d events and %d of the flapping problem, want 500 and 20", got, len(flaps))
+		}
+		if got := w.ofKind(api.EventProblem)[0]; got.Store != "rare" {
+			t.Errorf("got %+v as the first problem, want that of the store rare", got)
+		}
+		w.expect(api.EventCommand, "An operator ran: kafkasync pipeline pause shop")
+		w.expect(api.EventLeader, "Node a became the leader")
+	})
+}
+
+func TestRecorder_SaysOneThingOnceForAllStores(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.block(targetDown(), "a", "b")
+		w.pass(10 * time.Second)
+		w.block(targetDown(), "a", "b", "c")
+		w.pass(10 * time.Second)
+
+		if got := w.currentStatus().Problems; len(got) != 3 || !got[2].Since.After(got[0].Since) {
+			t.Errorf("got %+v, want a problem for each store, with its own start", got)
+		}
+
+		w.block(nil)
+		w.pass(time.Minute)
+		w.expect(api.EventProblem, "Store a is waiting: the target is down (likewise b and c)")
+		w.expect(api.EventResolved, "Resolved: Store a is waiting: the target is down (likewise b and c)")
+	})
+}
+
+func TestRecorder_KeepsStartWhileNewLeaderCannotSeeProblemYet(t *testing.T) {
+	simulate(t, func(w *world) {
+		stalled := []api.Consumer{{Group: "indexer", Behind: 5, IdleSeconds: 120}}
+		w.edit(func() { w.status.Consumers = stalled })
+		w.pass(time.Hour)
+		want := w.currentStatus().Problems
+
+		w.edit(func() { w.state.Term, w.status.Consumers = 2, nil })
+		w.pass(140 * time.Second)
+		w.edit(func() { w.status.Consumers = stalled })
+
+		if got := w.currentStatus().Problems; len(got) != 1 || !got[0].Since.Equal(want[0].Since) {
+			t.Errorf("got %+v, want %+v", got, want)
+		}
+		w.expect(api.EventResolved)
+	})
+}
+
+func TestRecorder_StoresEachEventOnceAfterFailedWrites(t *testing.T) {
+	for _, storesOnError := range []bool{false, true} {
+		simulate(t, func(w *world) {
+			w.edit(func() { w.saveErr, w.storesOnError = raftstate.ErrLeadershipLost, storesOnError })
+			w.RecordCommand(api.Acknowledge{}, api.Result{})
+			w.block(targetDown(), "search")
+			w.pass(time.Minute)
+
+			w.edit(func() { w.saveErr = nil })
+			w.pass(time.Minute)
+
+			w.Recorder = events.New(raftOf{w}, nil, nil) // knows only what is stored
+			w.expect(api.EventCommand, "An operator ran: kafkasync acknowledge")
+			w.expect(api.EventProblem, "Store search is waiting: the target is down")
+		})
+	}
+}
+
+func TestRecorder_HoldsEventsWhileLeaderRunsEarlierRelease(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.edit(func() { w.state.Leader, w.state.Term = "b", 2 })
+		w.RecordReload(true, "")
+		w.pass(time.Hour)
+
+		w.edit(func() { w.state.Leader, w.state.Term = "a", 3 })
+		w.pass(time.Minute)
+
+		stored := events.New(raftOf{w}, nil, nil).Events()
+		if !slices.ContainsFunc(stored, func(e api.Event) bool { return e.Kind == api.EventReload && time.Since(e.Time) > time.Hour }) {
+			t.Errorf("got %+v, want the reload of an hour ago", stored)
+		}
+	})
+}
+
+func TestRecorder_ReplacesUnreadableJournal(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.edit(func() { w.stored = "not a journal" })
+		w.pass(time.Minute)
+
+		w.expect(api.EventLeader, "Node a became the leader")
+	})
+}
+
+func TestRecorder_QuotesRowDataOnlyInDetail(t *testing.T) {
+	const secret = "ann@example"
+	fault := func(what string) error { return &kafkasync.Fault{What: what} }
+
+	for _, err := range []error{
+		fmt.Errorf("writing the document %q: %w", secret, errors.New("EOF")),
+		fmt.Errorf("deleting the row %s from public.search: %w", secret, errors.New("EOF")),
+		fault("the search engine rejects the document x " + secret),
+		fault("the backfill cannot read the rows of public.users after the key " + secret),
+		fault("reading document " + secret + " of users-1"),
+		fault("unexpected body: " + secret),
+		fault("the receiver responds with 500 Internal Server Error: " + secret),
+		fault(`ERROR: value "a"` + secret + `" is out of range`),
+		fault("Duplicate entry 'o'" + secret + "' for an index"),
+		fault("ERROR: Key (email)=(" + secret + ") already exists"),
+	} {
+		simulate(t, func(w *world) {
+			w.block(err, "search")
+			w.RecordCommand(api.ExplainDocument{Store: "search", ID: secret, Repair: true}, api.Result{})
+			w.RecordCommand(api.StartBackfill{Pipeline: "shop", Table: "public.users", Where: "email = " + secret}, api.Result{})
+			w.pass(time.Minute)
+			problems := w.currentStatus().Problems
+			w.block(nil)
+			w.pass(time.Minute)
+
+			all := w.Events()
+			for i, e := range all {
+				if (e.Kind == api.EventProblem || e.Kind == api.EventCommand) && !strings.Contains(e.Detail, secret) {
+					t.Errorf("%v: got the detail %q, want the row data in it", err, e.Detail)
+				}
+				all[i].Detail = ""
+			}
+
+			if public := fmt.Sprint(all, problems); strings.Contains(public, secret) {
+				t.Errorf("%v: got %s, want no row data", err, public)
+			}
+		})
+	}
+}
+
+func TestRecorder_StoresNoCredentials(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.block(errors.New("cannot reach https://admin:s3cret@search/bulk?api_key=s3cret at all: redis://:s3@s3cret@cache is down"), "search")
+		w.RecordReload(false, "postgres://cdc:s3cret@db/shop is wrong")
+		w.pass(time.Minute)
+
+		text, err := json.Marshal(w.Events())
+		if err != nil || strings.Contains(string(text), "s3cret") || !strings.Contains(string(text), "https://search/bulk") {
+			t.Errorf("got %s and %v, want the URLs without credentials", text, err)
+		}
+	})
+}
