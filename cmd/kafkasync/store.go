@@ -101,7 +101,7 @@ func newStoreListCmd() *cobra.Command {
 			escapeNewlines(&status)
 			var text strings.Builder
 			appendStores(&text, status.Stores)
-			problems := health.MergedStoreProblems(status.Stores)
+			problems := append(health.MergedStoreProblems(status.Stores), health.UncapturedTablesOfStores(&status)...)
 			health.AddSince(problems, &status)
 			for _, p := range problems {
 				text.WriteByte('\n')

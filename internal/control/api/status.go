@@ -100,6 +100,9 @@ type Pipeline struct {
 	SlowedBy []string `json:"slowed_by,omitempty"`
 	// MessagesPerSecond is the rate over the last 30 seconds; null if unknown.
 	MessagesPerSecond *float64 `json:"messages_per_second"`
+	// ChangesPerSecond is the rate of each table that has changed in about the last 30 seconds;
+	// absent if unknown.
+	ChangesPerSecond map[string]float64 `json:"changes_per_second,omitzero"`
 	// CatchUpSeconds estimates the time until lag_bytes reaches 0, from the last 30 seconds; null
 	// if the lag is not shrinking.
 	CatchUpSeconds *float64 `json:"catch_up_seconds"`

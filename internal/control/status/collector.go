@@ -78,6 +78,7 @@ type Collector struct {
 	unreached atomic.Pointer[Reachability] // see RecordUnreachableServers
 
 	kafkaMoved atomic.Pointer[kafkasync.Fault] // see watchKafkaCluster
+	tableRates atomic.Pointer[tableRates]      // see measureTableRates
 }
 
 // New returns the collector of a node.
@@ -91,6 +92,7 @@ func New(cfg Config) *Collector {
 func (r *Collector) Run(ctx context.Context) {
 	var tasks sync.WaitGroup
 	tasks.Go(func() { r.history.run(ctx) })
+	tasks.Go(func() { r.measureTableRates(ctx) })
 	tasks.Go(func() { r.consumers.run(ctx) })
 	tasks.Go(func() { r.watchUnusedTopics(ctx) })
 	if r.KafkaClusterID != nil {
@@ -197,6 +199,7 @@ func (r *Collector) localStatus(state raftstate.Status) api.Status {
 			shown.SlowedBy = slowed()
 		}
 		shown.MessagesPerSecond, shown.CatchUpSeconds = r.history.rateAndTimeLeft(s.Name)
+		shown.ChangesPerSecond = r.ratesOfTables(s.Name)
 		status.Pipelines = append(status.Pipelines, shown)
 	}
 	r.warnOfMixedTopics(status.Pipelines, published)

@@ -51,22 +51,56 @@ func TestPage_WorksInBrowser(t *testing.T) {
 		many.Pipelines[0].Tables = append(many.Pipelines[0].Tables, fmt.Sprintf("a_schema_with_a_long_name.and_a_table_with_a_longer_one_%05d", i))
 		many.Delays = append(many.Delays, api.Delay{Topic: fmt.Sprintf("and_a_table_with_a_longer_one_%05d", i), DelayMS: 300000})
 	}
+	charted := func(s api.Status) *reporter { return &reporter{status: s, hours: hour} }
 	for _, view := range []struct {
 		name, path string
-		status     api.Status
-	}{{"well", "/", well}, {"first", "/", firstStart()}, {"away", "/", kafkaAway()}, {"trouble", "/", withButtons()}, {"many", "/", many}, {"tables", "/tables", many}} {
-		site := framed(t, start(t, web.Config{}, &reporter{status: view.status, hours: hour}, prometheus.NewRegistry()))
+		node       *reporter
+	}{
+		{"well", "/", charted(well)}, {"first", "/", charted(firstStart())}, {"away", "/", charted(kafkaAway())}, {"trouble", "/", charted(withButtons())},
+		{"many", "/", charted(many)}, {"tables", "/tables", charted(many)},
+		{"1-store", "/", healthyStores(1)}, {"1-store-trouble", "/", troubledStores(1)},
+		{"40-stores", "/", healthyStores(40)}, {"40-stores-trouble", "/", troubledStores(40)},
+		{"store-well", "/store?name=products", healthyStores(1)}, {"store-trouble", "/store?name=products", troubledStores(40)},
+		{"events", "/events", troubledStores(40)}, {"rates", "/tables?sort=rate", healthyStores(40)},
+	} {
+		site := framed(t, start(t, web.Config{Token: "s3cret"}, view.node, prometheus.NewRegistry()))
 		for _, scheme := range []string{"dark", "light"} {
 			t.Run(view.name+"-"+scheme, func(t *testing.T) {
 				got := show(t, site+"/frame?path="+url.QueryEscape(view.path), view.name, scheme)
-				if want := "width 390, As of; width 1200, As of; "; got != want {
-					t.Errorf("got %q, want %q: the page is no wider than the screen, and its script runs", got, want)
+				if got != fitsAndRuns {
+					t.Errorf("got %q, want %q: the page is no wider than the screen, and its script runs", got, fitsAndRuns)
 				}
 			})
 		}
 	}
+	t.Run("twenty stores", fitTwentyStores)
+	t.Run("login", logInOnStorePage)
 	t.Run("buttons", pressButtons)
 	t.Run("store", func(t *testing.T) { useStorePage(t, hour["shop"]) })
+}
+
+// fitsAndRuns is what /frame records of a page that fits both widths, and whose script runs.
+const fitsAndRuns = "width 390, As of; width 1200, As of; "
+
+// fitTwentyStores counts the stores that a small laptop shows without scrolling.
+func fitTwentyStores(t *testing.T) {
+	site := framed(t, start(t, web.Config{Token: "s3cret"}, healthyStores(20), prometheus.NewRegistry()))
+
+	got := show(t, site+"/frame?path=/&screen=720", "20-stores", "light")
+	if want := fitsAndRuns + "20 stores on the screen; "; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+// logInOnStorePage answers the login's request for a password. The browser must then send the
+// password by itself, although the page does not demand one.
+func logInOnStorePage(t *testing.T) {
+	site := framed(t, start(t, web.Config{Token: "s3cret"}, troubledStores(1), prometheus.NewRegistry()))
+
+	got := show(t, site+"/frame?password=s3cret&path="+url.QueryEscape("/store?name=products"), "login", "light")
+	if want := fitsAndRuns + "no query; SELECT; "; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
 }
 
 // useStorePage explains a document whose values must stay as they are, and presses every button.
@@ -95,14 +129,15 @@ func pressButtons(t *testing.T) {
 	site := framed(t, start(t, web.Config{Token: "s3cret"}, r, prometheus.NewRegistry()))
 	got := show(t, site+"/frame?path=/&token=s3cret", "buttons", "light")
 	want := "width 390, As of; width 1200, As of; Resume billing: Invalid token.; Resume billing: Done.; Retry: Done.; Repair: Done.; " +
-		"Acknowledge: Done.; Verify: Done.; Rebuild: Done.; Resume: Done.; Rebuild: Done.; "
-	if got != want || len(r.commands) != 8 {
+		"Acknowledge: Done.; Resume: Done.; Rebuild: Done.; "
+	if got != want || len(r.commands) != 6 {
 		t.Errorf("got %q and the orders %v, want %q and one order for each button", got, r.commands, want)
 	}
 }
 
-// frameScript measures the framed pages. With a token it presses their buttons, and leaves the last
-// dialog open for the picture.
+// frameScript measures the framed pages. With a screen's height it counts the visible stores, and
+// with a password it logs in. With a token it presses the buttons, and leaves the last dialog open
+// for the picture.
 const frameScript = `
 const note = (text) => document.querySelector("pre").append(text + "; ");
 async function press(page, button, token) {
@@ -124,11 +159,25 @@ async function explain(part, token) {
   note(outcome.textContent);
   note(part.querySelector("pre").textContent);
 }
+async function logIn(frame, password) {
+  const shown = () => frame.contentDocument.querySelector("#query pre")?.textContent.slice(0, 6) ?? "no query";
+  note(shown());
+  const request = new XMLHttpRequest();
+  request.open("GET", frame.contentDocument.querySelector("a.login").href, true, "anyone", password);
+  await new Promise((resolve) => Object.assign(request, { onloadend: resolve }).send());
+  await new Promise((resolve) => Object.assign(frame, { onload: resolve }).contentWindow.location.reload());
+  note(shown());
+}
 const frames = [...document.querySelectorAll("iframe")], query = new URLSearchParams(location.search);
 Promise.all(frames.map((frame) => new Promise((resolve) => Object.assign(frame, { onload: resolve, src: query.get("path") })))).then(async () => {
   for (const { contentDocument: page } of frames) {
     note("width " + page.documentElement.scrollWidth + ", " + page.getElementById("updated").textContent.slice(0, 5));
   }
+  if (query.has("screen")) {
+    const rows = [...frames[1].contentDocument.querySelectorAll(".stores tbody tr")];
+    note(rows.filter((row) => row.getBoundingClientRect().bottom <= query.get("screen")).length + " stores on the screen");
+  }
+  if (query.has("password")) await logIn(frames[1], query.get("password"));
   const page = frames[0].contentDocument, buttons = () => page.querySelectorAll("button[data-path]");
   if (!query.has("token")) return;
   for (const part of frames[1].contentDocument.querySelectorAll("#explain")) await explain(part, query.get("token"));
@@ -167,7 +216,7 @@ func framed(t *testing.T, node string) string {
 	})
 	mux.HandleFunc("/frame", func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprintf(w, `<!doctype html><style>body { margin: 0 } iframe { border: 0 }</style><link rel="icon" href="data:,">
-<iframe width="390" height="1700"></iframe><iframe width="1200" height="1700"></iframe><pre></pre><img src="/held"><script>%s</script>`, frameScript)
+<iframe width="390" height="2600"></iframe><iframe width="1200" height="2600"></iframe><pre></pre><img src="/held"><script>%s</script>`, frameScript)
 	})
 	server := httptest.NewServer(mux)
 	t.Cleanup(server.Close)
@@ -186,7 +235,7 @@ func show(t *testing.T, address, name, scheme string) string {
 		// Chromium contacts update servers unless all other host names are made unresolvable.
 		"--disable-background-networking", "--disable-component-update", "--no-first-run", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
 		"--headless", "--disable-gpu", "--hide-scrollbars", "--enable-logging=stderr", "--user-data-dir=" + t.TempDir(),
-		"--blink-settings=preferredColorScheme=" + preferred, "--window-size=1600,1700",
+		"--blink-settings=preferredColorScheme=" + preferred, "--window-size=1600,2600",
 		"--screenshot=" + picture, "--dump-dom", address,
 	}
 	if os.Getuid() == 0 {

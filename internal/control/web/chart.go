@@ -32,13 +32,15 @@ const (
 	minBarHeight = 0.5 // keeps a minute with 0 distinct from one without data
 )
 
-// rateChart builds a chart of a per-second rate. `what` is the chart's label. `current` is the
-// current rate, or nil if unknown.
-func rateChart(what string, current *float64, minutes []api.Minute, now time.Time) chart {
-	c := newChart(minutes, now, api.Minute.Rate, human.FormatRate)
-	c.Now = "not known"
+// rateChart builds a chart of a per-second rate. `what` is the chart's label, and `unit` what is
+// counted. `current` is the current rate, or nil if unknown.
+func rateChart(what, unit string, current *float64, minutes []api.Minute, now time.Time) chart {
+	text := func(rate float64) string { return formatRate(rate) + " " + unit + "/s" }
+
+	c := newChart(minutes, now, api.Minute.Rate, text)
+	c.Top, c.Now = strings.Replace(c.Top, " "+unit, "", 1), "not known"
 	if current != nil {
-		c.Now = human.FormatRate(*current)
+		c.Now = text(*current)
 	}
 	c.Title = fmt.Sprintf("%s in the last hour: now %s, peak %s", what, c.Now, c.Most)
 	return c
@@ -72,7 +74,7 @@ func newChart(minutes []api.Minute, now time.Time, value func(api.Minute) float6
 		peak = max(peak, value(m))
 	}
 	top := axisTop(peak)
-	c := chart{Most: text(peak), Top: strings.Replace(text(top), " messages", "", 1)}
+	c := chart{Most: text(peak), Top: text(top)}
 	for _, m := range minutes {
 		ago, v := age(m), value(m)
 		height := max(minBarHeight, chartHeight*v/top)
@@ -92,4 +94,45 @@ func axisTop(peak float64) float64 {
 	peak = max(peak, 1)
 	unit := math.Pow10(int(math.Log10(peak)))
 	return math.Ceil(peak/unit) * unit
+}
+
+// formatRate formats a rate without its unit. A negative rate is unknown.
+func formatRate(rate float64) string {
+	return strings.TrimSuffix(human.FormatRate(rate), " messages/s")
+}
+
+// sparkline is a chart without axes, for a row of a table. Each series is one SVG path, because the
+// page has a sparkline for every store.
+type sparkline struct {
+	Title  string
+	Rate   string // the bars
+	Behind string // the minutes in which the store lagged, as bars of the full height
+}
+
+func newSparkline(minutes []api.Minute, now time.Time) sparkline {
+	rates := rateChart("Documents written", "documents", nil, minutes, now)
+	lags := newChart(minutes, now, func(m api.Minute) float64 { return m.Lag }, human.Seconds)
+
+	lagging := func(m api.Minute) float64 {
+		if m.Lag > api.MaxInSyncSeconds {
+			return 1
+		}
+		return -1
+	}
+
+	return sparkline{
+		Title:  "In the last hour, the peak rate was " + rates.Most + ", and the peak lag " + lags.Most,
+		Rate:   pathOf(rates.Bars),
+		Behind: pathOf(newChart(minutes, now, lagging, human.Seconds).Bars),
+	}
+}
+
+// pathOf returns the SVG path of vertical lines that stand for the bars.
+func pathOf(bars []bar) string {
+	var path strings.Builder
+
+	for _, b := range bars {
+		fmt.Fprintf(&path, "M%.0f %dv-%.0f", b.X+barStep/2, chartHeight, max(b.Height, 1))
+	}
+	return path.String()
 }

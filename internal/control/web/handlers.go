@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"net/http"
 	"strings"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
@@ -37,6 +36,8 @@ func (h *handlers) routes(metrics prometheus.Gatherer) http.Handler {
 	read.HandleFunc("GET /{$}", h.serveOverview)
 	read.HandleFunc("GET /tables", h.serveTablesPage)
 	read.HandleFunc("GET /store", h.serveStorePage)
+	read.HandleFunc("GET /events", h.serveEventsPage)
+	read.HandleFunc("GET /login", h.serveLogin)
 	read.HandleFunc("GET /api/status", h.serveStatus)
 	read.HandleFunc("GET /api/backfills", h.serveBackfills)
 	read.HandleFunc("GET /api/stores", h.serveStores)
@@ -136,17 +137,17 @@ func (h *handlers) writeJSON(w http.ResponseWriter, code int, v any) {
 
 func (h *handlers) serveOverview(w http.ResponseWriter, r *http.Request) {
 	status := h.statusFor(r)
-	o := newOverview(&status, h.report.History(), time.Now())
-	o.TakesOrders = h.cfg.Token != ""
+	o := newOverview(h.newPageLayout(r, "overview", &status), &status, h.report.History())
+	o.Events = o.viewEvents(h.eventsFor(r), "", maxRecentEvents)
 	h.writeHTML(w, "overview", o)
 }
 
 func (h *handlers) serveTablesPage(w http.ResponseWriter, r *http.Request) {
 	status := h.statusFor(r)
-	h.writeHTML(w, "tables", newTablesPage(&status, r.URL.Query(), time.Now()))
+	h.writeHTML(w, "tables", newTablesPage(h.newPageLayout(r, "tables", &status), &status, r.URL.Query()))
 }
 
-// writeHTML renders one of the templates: "overview", "store" or "tables".
+// writeHTML renders one of the templates: "overview", "store", "tables" or "events".
 func (h *handlers) writeHTML(w http.ResponseWriter, template string, data any) {
 	var body bytes.Buffer
 	if err := h.page.template.ExecuteTemplate(&body, template, data); err != nil {

@@ -6,6 +6,8 @@ import (
 	"encoding/base64"
 	"fmt"
 	"html/template"
+	"net/http"
+	"strings"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
@@ -22,8 +24,8 @@ var pageCSS string
 //go:embed page.js
 var pageJS string
 
-// page renders the overview, and the store and tables pages. They work without JavaScript; the
-// script refetches the page and swaps in the parts that changed. The pages load no external
+// page renders the overview, and the store, tables and events pages. They work without JavaScript;
+// the script refetches the page and swaps in the parts that changed. The pages load no external
 // resources, so they work without internet access.
 type page struct {
 	template *template.Template
@@ -35,7 +37,7 @@ type page struct {
 func newPage() (*page, error) {
 	t, err := template.New("page").Funcs(template.FuncMap{
 		"size": human.Size, "seconds": human.Seconds, "span": human.Duration, "grouped": human.WithCommas[int64], "count": human.Pluralize, "joined": human.ListUpTo,
-		"steps": splitIntoSteps,
+		"steps": splitIntoSteps, "rate": formatRate, "reason": health.WithoutCaptureError,
 	}).Parse(pageHTML)
 	if err != nil {
 		return nil, fmt.Errorf("parsing the status page: %w", err)
@@ -55,17 +57,75 @@ func cspHash(text string) string {
 // pageLayout is the layout data that all pages share.
 type pageLayout struct {
 	Title string
+	Page  string // the name of the template
 	// Live makes the page reload itself if JavaScript is off. It is unset on the page with a search
 	// box, where a reload would discard the input.
-	Live    bool
-	Cluster api.Cluster
-	Verdict health.Verdict
-	CSS     template.CSS
-	JS      template.JS
+	Live bool
+	// Login is the link that asks for a token, and then returns to the page. It is "" if the request
+	// has a token, or if the node has none.
+	Login       string
+	Authorized  bool // the request may see row data
+	TakesOrders bool // this node has http.token
+	Cluster     api.Cluster
+	Verdict     health.Verdict
+	CSS         template.CSS
+	JS          template.JS
+
+	now time.Time
 }
 
-func newPageLayout(s *api.Status, now time.Time) pageLayout {
-	f := pageLayout{Cluster: s.Cluster, Verdict: health.Evaluate(s, now), CSS: template.CSS(pageCSS), JS: template.JS(pageJS)}
+func (h *handlers) newPageLayout(r *http.Request, name string, s *api.Status) pageLayout {
+	now := time.Now()
+	f := pageLayout{
+		Page: name, Authorized: h.hasReadAccess(r), TakesOrders: h.cfg.Token != "",
+		Cluster: s.Cluster, Verdict: health.Evaluate(s, now), CSS: template.CSS(pageCSS), JS: template.JS(pageJS), now: now,
+	}
 	f.Title = f.Verdict.Text + " · kafkasync"
+
+	if !f.Authorized && f.TakesOrders {
+		f.Login = loginLink(name, r.URL.Query())
+	}
 	return f
+}
+
+// problemView is a problem as the pages show it.
+type problemView struct {
+	health.Problem
+	Began string // when the problem began, and how long ago; "" if unknown
+	Login string // see pageLayout.Login; "" unless a token would show more of the problem
+}
+
+func (f *pageLayout) viewProblems(problems []health.Problem) []problemView {
+	views := make([]problemView, len(problems))
+
+	for i := range problems {
+		p := &problems[i]
+		views[i].Problem = *p
+
+		if !p.Since.IsZero() {
+			views[i].Began = f.formatMoment(p.Since)
+		}
+		if start, hidden := strings.CutSuffix(p.Detail, hiddenReason); hidden && f.Login != "" {
+			views[i].Detail, views[i].Login = start+"the reason can quote row data.", f.Login
+		}
+	}
+
+	return views
+}
+
+// formatTime formats a time in UTC, as the logs of servers have it. It omits the date of today.
+func (f *pageLayout) formatTime(t time.Time) string {
+	if t = t.UTC(); t.Format(time.DateOnly) == f.now.UTC().Format(time.DateOnly) {
+		return t.Format(time.TimeOnly) + " UTC"
+	}
+	return t.Format(time.DateTime) + " UTC"
+}
+
+// formatAge formats the time since t, which another node's clock may have put into the future.
+func (f *pageLayout) formatAge(t time.Time) string {
+	return human.Seconds(max(0, f.now.Sub(t).Round(time.Second).Seconds())) + " ago"
+}
+
+func (f *pageLayout) formatMoment(t time.Time) string {
+	return f.formatTime(t) + " (" + f.formatAge(t) + ")"
 }

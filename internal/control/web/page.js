@@ -36,7 +36,7 @@ function show(html) {
 }
 
 function tell(problem) {
-  const stale = document.getElementById("stale"), time = updated.toLocaleTimeString();
+  const stale = document.getElementById("stale"), time = updated.toISOString().slice(11, 19) + " UTC";
   document.body.classList.toggle("old", problem !== "");
   stale.hidden = problem === "";
   const text = problem && "This node does not respond (" + problem + "). The data below is from " + time + ".";

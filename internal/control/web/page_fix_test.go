@@ -61,7 +61,8 @@ func TestPage_ButtonsSendTheirCommands(t *testing.T) {
 	url := start(t, web.Config{Token: "s3cret"}, r, prometheus.NewRegistry())
 	var shown []string
 	buttons := regexp.MustCompile(`data-path="(.*?)" data-bodies="(.*?)" data-command="(.*?)"`)
-	for _, b := range buttons.FindAllStringSubmatch(ask(t, http.MethodGet, url+"/", "").body, -1) {
+	pages := ask(t, http.MethodGet, url+"/", "").body + ask(t, http.MethodGet, url+"/store?name=search", "").body
+	for _, b := range buttons.FindAllStringSubmatch(pages, -1) {
 		var bodies []json.RawMessage
 		if err := json.Unmarshal([]byte(html.UnescapeString(b[2])), &bodies); err != nil || len(bodies) != 1 {
 			t.Fatalf("got %s (%v), want one body", b[2], err)
@@ -80,7 +81,8 @@ func TestPage_ButtonsSendTheirCommands(t *testing.T) {
 	}
 	want := []string{
 		"pipeline resume billing", "store retry search", "store verify search --repair", "acknowledge",
-		"store verify search", "store rebuild search", "backfill resume 3", "consumer rebuild indexer",
+		"backfill resume 3", "consumer rebuild indexer",
+		"store verify search", "store rebuild search", "store retry search", "store verify search --repair",
 	}
 	if !slices.Equal(shown, want) {
 		t.Errorf("got the buttons %q, want %q", shown, want)
@@ -89,7 +91,7 @@ func TestPage_ButtonsSendTheirCommands(t *testing.T) {
 	for _, o := range r.commands {
 		given = append(given, strings.TrimPrefix(o.CommandLine(), "kafkasync "))
 	}
-	if want[len(want)-1] = "backfill start shop --table public.products --for indexer"; !slices.Equal(given, want) {
+	if want[slices.Index(want, "consumer rebuild indexer")] = "backfill start shop --table public.products --for indexer"; !slices.Equal(given, want) {
 		t.Errorf("got the orders %q, want %q", given, want)
 	}
 }

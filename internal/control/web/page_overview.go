@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/status/health"
@@ -16,11 +15,12 @@ const maxProblems = 10
 // overview is the data of the status page.
 type overview struct {
 	pageLayout
-	Top       *health.Problem  // the most severe problem; nil if there is none
-	More      []health.Problem // the next ones
-	Hidden    int              // how many more there are
+	Top       *problemView  // the most severe problem; nil if there is none
+	More      []problemView // the next ones
+	Hidden    int           // how many more there are
 	Pipelines []pipelineView
-	Stores    []storeView
+	Stores    []storeRow
+	Events    []eventView
 	Consumers []consumerView
 	Idle      int // consumers that are not listed
 	Delays    []delayView
@@ -29,7 +29,6 @@ type overview struct {
 	Repairs   []health.RepairSum
 
 	ConsumersKnown bool
-	TakesOrders    bool // this node has http.token
 }
 
 type pipelineView struct {
@@ -62,25 +61,22 @@ type nodeView struct {
 	Behind string
 }
 
-func newOverview(s *api.Status, history map[string][]api.Minute, now time.Time) *overview {
-	o := &overview{pageLayout: newPageLayout(s, now), ConsumersKnown: s.ConsumersKnown}
+func newOverview(layout pageLayout, s *api.Status, history map[string][]api.Minute) *overview {
+	o, now := &overview{pageLayout: layout, ConsumersKnown: s.ConsumersKnown}, layout.now
 	o.Live = true
 	if problems := o.Verdict.Problems; len(problems) > 0 {
-		o.Top = &problems[0]
-		o.More = problems[1:min(len(problems), maxProblems)]
-		o.Hidden = max(0, len(problems)-maxProblems)
+		shown := o.viewProblems(problems[:min(len(problems), maxProblems)])
+		o.Top, o.More, o.Hidden = &shown[0], shown[1:], len(problems)-len(shown)
 	}
 	for i := range s.Pipelines {
 		p := &s.Pipelines[i]
 		o.Pipelines = append(o.Pipelines, pipelineView{
 			Pipeline: *p, Activities: health.PipelineProgressLines(s, p, now),
-			Rate: rateChart("Messages published by "+p.Name, p.MessagesPerSecond, history[p.Name], now),
+			Rate: rateChart("Messages published by "+p.Name, "messages", p.MessagesPerSecond, history[p.Name], now),
 			Lag:  lagChart(p.Name, p.LagSeconds, history[p.Name], now),
 		})
 	}
-	for i := range s.Stores {
-		o.Stores = append(o.Stores, newStoreView(&s.Stores[i], history, now))
-	}
+	o.Stores = o.storeRows(s.Stores, history)
 	o.addConsumers(s)
 	for _, d := range health.SummarizeDelayMessagesByDelay(s.Delays) {
 		shown := delayView{DelaySum: d, Due: human.TimeUntilDue(d.Waiting, d.NextDue, now)}

@@ -30,13 +30,45 @@ func busyStore() api.Status {
 func TestStorePage_ShowsTablesAndCost(t *testing.T) {
 	url := start(t, web.Config{}, &reporter{status: busyStore()}, prometheus.NewRegistry())
 	got := textOf(between(t, ask(t, http.MethodGet, url+"/store?name=search", "").body, "<main>", "</main>"))
-	for _, want := range []string{"public.products traced 25%", "public.sellers traced 75%", "Database: loads 75.0% 400.0 s"} {
+	for _, want := range []string{
+		"public.products traced not known 25%", "public.sellers traced not known 75%",
+		"Database: loads 75.0% of a connection 400.0 s", "Target 1.3 connections 700.0 s",
+	} {
 		if !strings.Contains(got, want) {
 			t.Errorf("got %q, want %q in it", got, want)
 		}
 	}
 	if code := ask(t, http.MethodGet, url+"/store?name=other", "").code; code != http.StatusNotFound {
 		t.Errorf("got %d for an unknown store, want 404", code)
+	}
+}
+
+func TestStorePage_LabelsItsDetails(t *testing.T) {
+	examples, troubled := &reporter{status: api.Status{Stores: exampleStores()}}, troubledStores(10)
+
+	for _, test := range []struct {
+		of          *reporter
+		store, want string
+	}{
+		{examples, "search", "Reindex or repair 5,000 of about 20,000 documents because an operator has ordered it"},
+		{examples, "search", "19,999 documents checked: 1 missing, 0 different, 0 extra (examples: 7)"},
+		{examples, "search", "Pending vectors 4 Embedded texts 300 1 were cut Tokens 9,000 Reused vectors 20"},
+		{troubled, "reviews", "Staleness 46 s healthy up to 3.3 min Oldest change waits for a pass"},
+		{troubled, "products", "Last spot check 4.0 s ago of 64 documents Damage 13 of 64 sampled documents were missing found at "},
+		{troubled, "products", "Target opensearch products Table public.products Pipeline shop Processes 1 Fill 20261121-103000"},
+	} {
+		got := textOf(between(t, pageAt(t, "/store?name="+test.store, test.of).body, `<section id="fields">`, "</section>"))
+		if !strings.Contains(got, test.want) {
+			t.Errorf("%s: got %q, want %q in it", test.store, got, test.want)
+		}
+	}
+}
+
+func TestStorePage_ShowsAProblemThatItSharesWithOtherStores(t *testing.T) {
+	got := textOf(between(t, pageAt(t, "/store?name=users_cache", troubledStores(20)).body, `<section id="problems"`, "</section>"))
+
+	if !strings.Contains(got, "connection refused") || strings.Contains(got, "nmae") {
+		t.Errorf("got %q, want the outage of its target, and no problem of another store", got)
 	}
 }
 
@@ -64,7 +96,7 @@ func TestStorePage_IsGreenOnlyIfHealthyAndOffersOnlyPossibleActions(t *testing.T
 		for _, found := range regexp.MustCompile(`data-path="api/stores/search/(\w+)"`).FindAllStringSubmatch(page, -1) {
 			actions = append(actions, found[1])
 		}
-		if got, green := strings.Join(slices.Compact(actions), " "), strings.Contains(page, `"state following"`); got != test.actions || green != test.green {
+		if got, green := strings.Join(slices.Compact(actions), " "), strings.Contains(page, `"state good"`); got != test.actions || green != test.green {
 			t.Errorf("%s: got %q and green: %t, want %q and %t", name, got, green, test.actions, test.green)
 		}
 	}

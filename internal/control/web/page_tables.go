@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/status/health"
@@ -23,6 +22,7 @@ type tablesPage struct {
 	Search    string
 	Pipeline  string   // the selected pipeline; "": all
 	Pipelines []string // the choices for Pipeline
+	ByRate    bool     // the busiest tables come first
 	Found     int
 	Rows      []tableRow
 	Range     string // the range of rows shown, if the result has several pages
@@ -34,7 +34,8 @@ type tableRow struct {
 	Pipeline, Table string
 	State           string
 	Bad             bool
-	Notes           []health.Problem
+	Notes           []problemView
+	Rate            float64 // changes per second; -1 if unknown
 	// fraction of rows backfilled; -1 without a running backfill of known size
 	Share float64
 	rank  int // sort order; tables with a problem come first
@@ -42,8 +43,8 @@ type tableRow struct {
 
 // newTablesPage builds the page that lists the tables matching the search words. Tables with a
 // problem come first.
-func newTablesPage(s *api.Status, query url.Values, now time.Time) *tablesPage {
-	t := &tablesPage{pageLayout: newPageLayout(s, now), Search: strings.TrimSpace(query.Get("q")), Pipeline: query.Get("pipeline")}
+func newTablesPage(layout pageLayout, s *api.Status, query url.Values) *tablesPage {
+	t := &tablesPage{pageLayout: layout, Search: strings.TrimSpace(query.Get("q")), Pipeline: query.Get("pipeline")}
 	t.Title = "Tables · kafkasync"
 	for _, p := range s.Pipelines {
 		t.Pipelines = append(t.Pipelines, p.Name)
@@ -53,6 +54,9 @@ func newTablesPage(s *api.Status, query url.Values, now time.Time) *tablesPage {
 		return t.Pipeline != "" && r.Pipeline != t.Pipeline ||
 			slices.ContainsFunc(words, func(word string) bool { return !strings.Contains(strings.ToLower(r.Table), word) })
 	})
+	if t.ByRate = query.Get("sort") == "rate"; t.ByRate {
+		slices.SortStableFunc(rows, func(a, b tableRow) int { return cmp.Compare(b.Rate, a.Rate) })
+	}
 	t.Found = len(rows)
 	number, err := strconv.Atoi(query.Get("page"))
 	if err != nil {
@@ -82,6 +86,9 @@ func (t *tablesPage) pageURL(page int) string {
 	if t.Pipeline != "" {
 		query.Set("pipeline", t.Pipeline)
 	}
+	if t.ByRate {
+		query.Set("sort", "rate")
+	}
 	return "tables?" + query.Encode()
 }
 
@@ -92,7 +99,7 @@ func tableRows(s *api.Status) []tableRow {
 	at := func(pipeline, table string) *tableRow {
 		k := key{pipeline, table}
 		if rows[k] == nil {
-			rows[k] = &tableRow{Pipeline: pipeline, Table: table, State: "not published", Share: -1, rank: 1}
+			rows[k] = &tableRow{Pipeline: pipeline, Table: table, State: "not published", Rate: -1, Share: -1, rank: 1}
 		}
 		return rows[k]
 	}
@@ -100,6 +107,9 @@ func tableRows(s *api.Status) []tableRow {
 		for _, table := range p.Tables {
 			r := at(p.Name, table)
 			r.State, r.rank = describeDestination(&p, table), 3
+			if p.ChangesPerSecond != nil {
+				r.Rate = p.ChangesPerSecond[table]
+			}
 		}
 		for _, u := range p.Uncovered {
 			at(p.Name, u.Table).addProblem(health.UncapturedTableProblem(u))
@@ -118,7 +128,7 @@ func tableRows(s *api.Status) []tableRow {
 			note.What = "the initial backfill of the existing rows is not complete yet"
 		}
 		if r := at(g.Pipeline, g.Table); g.Closing || g.IsInitialSnapshot() {
-			r.Notes, r.rank = append(r.Notes, note), min(r.rank, 2)
+			r.Notes, r.rank = append(r.Notes, problemView{Problem: note}), min(r.rank, 2)
 		} else {
 			r.addProblem(note)
 		}
@@ -147,5 +157,5 @@ func describeDestination(p *api.Pipeline, table string) string {
 }
 
 func (r *tableRow) addProblem(p health.Problem) {
-	r.Notes, r.Bad, r.rank = append(r.Notes, p), true, 0
+	r.Notes, r.Bad, r.rank = append(r.Notes, problemView{Problem: p}), true, 0
 }

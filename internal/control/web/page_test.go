@@ -104,7 +104,7 @@ func TestPage_ShowsInitialLoadAsProgressAndHidesRaftDetailsWhileHealthy(t *testi
 		},
 		"its tables": {
 			firstStart(), "/tables",
-			[]string{"public.categories shop each change publishes the ids of related rows in public.products", "public.orders shop published to orders"},
+			[]string{"public.categories shop not known each change publishes the ids of related rows in public.products", "public.orders shop not known published to orders"},
 			[]string{"were not published"},
 		},
 		"a silent node": {silent, "/", []string{"6c1e", "Raft entries behind"}, nil},
@@ -131,7 +131,7 @@ func TestPage_CountsTableWithSeveralGapsOnce(t *testing.T) {
 }
 
 func TestPage_LoadsNoExternalResources(t *testing.T) {
-	for _, path := range []string{"/", "/tables"} {
+	for _, path := range []string{"/", "/tables", "/events"} {
 		body := pageAt(t, path, &reporter{status: exampleStatus()}).body
 		if found := regexp.MustCompile(`(?i)\w+://|src=|@import|(?-i:url)\(|(href|action)="/`).FindString(body); found != "" {
 			t.Errorf("%s refers to something outside itself, or not relative to itself: %q", path, found)
@@ -163,9 +163,11 @@ func TestPage_EscapesMarkupInNames(t *testing.T) {
 	s := api.Status{
 		Pipelines: []api.Pipeline{{Name: evil, LastError: lastError(evil, ""), Tables: []string{evil}}},
 		Consumers: []api.Consumer{{Group: evil}},
+		Stores:    []api.Store{{Name: "search", Kind: evil, Table: evil, StaleStage: evil}},
 	}
-	for _, path := range []string{"/", "/tables", "/tables?q=%22%3E%3Cscript%3Ealert(1)"} {
-		body := pageAt(t, path, &reporter{status: s}).body
+	events := []api.Event{{Kind: evil, Store: "search", Text: evil}}
+	for _, path := range []string{"/", "/tables", "/tables?q=%22%3E%3Cscript%3Ealert(1)", "/store?name=search", "/events"} {
+		body := pageAt(t, path, &reporter{status: s, events: events}).body
 		if strings.Contains(body, "<script>alert") || strings.Contains(body, "<!--") {
 			t.Errorf("%s: a name became HTML", path)
 		}
@@ -248,6 +250,17 @@ func TestPage_StaysCompactWithThousandsOfTables(t *testing.T) {
 		}
 		if tt.count > 0 && len(rows) != tt.count {
 			t.Errorf("%s: got %d rows, want %d", tt.query, len(rows), tt.count)
+		}
+	}
+}
+
+func TestTablesPage_ShowsRatesAndSortsByThem(t *testing.T) {
+	for query, want := range map[string]string{
+		"":           "public.brands shop 0 published public.customers shop 75 published public.orders shop 38 published public.products shop 0.5 published",
+		"?sort=rate": "public.customers shop 75 published public.orders shop 38 published public.products shop 0.5 published public.brands shop 0 published",
+	} {
+		if got := textOf(between(t, pageAt(t, "/tables"+query, healthyStores(3)).body, "<tbody>", "</tbody>")); got != want {
+			t.Errorf("%q: got %q, want %q", query, got, want)
 		}
 	}
 }

@@ -14,6 +14,9 @@ const (
 	UpdatesIncomplete Updates = "incomplete" // the initial load is unfinished, or data was lost
 )
 
+// Continue reports whether changes are known to reach the live documents.
+func (u Updates) Continue() bool { return u == UpdatesContinue || u == UpdatesAsBefore }
+
 // MergeUpdates combines the reports of a store's live processes. Each process has its own
 // partitions, so one process that is stuck leaves documents stale.
 func MergeUpdates(known *Record, live []Report) Updates {

@@ -11,6 +11,7 @@ import (
 
 // blocking returns the problem with a risk that says what happens to the documents of the store.
 func (p Problem) blocking(s *api.Store) Problem {
+	p.Urgent = s.PausedSince == nil && !s.Updates.Continue()
 	p.mergeRisk(&Problem{blocked: []*api.Store{s}})
 	return p
 }

@@ -26,6 +26,17 @@ func TestEvaluate_SaysWhichBlockedStoresAreStillUpdated(t *testing.T) {
 	}
 }
 
+func TestEvaluate_PutsAFrozenStoreBeforeOneThatIsStillUpdated(t *testing.T) {
+	s := api.Status{Stores: []api.Store{
+		{Name: "a", LastError: lastError("the new query cannot be used", "", ""), Updates: record.UpdatesAsBefore},
+		{Name: "b", LastError: lastError("the target is down", "", ""), Updates: record.UpdatesStopped},
+	}}
+
+	if got, want := health.Evaluate(&s, time.Now()).Text, "Store b is waiting: the target is down"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
 func TestStoreError_KeepsItsOwnRiskAndClaimsNothingUnknown(t *testing.T) {
 	got := health.ProblemFromStoreError(&api.Store{Name: "a", LastError: lastError("it is odd", "the disk fills", "")})
 

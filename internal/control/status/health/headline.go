@@ -6,12 +6,11 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/api"
 )
 
-// maxQuotedReason is the length, in characters, of the longest error text that a headline quotes.
-const maxQuotedReason = 80
+// maxGist is the length, in characters, of the longest library's error in a headline.
+const maxGist = 80
 
 // problemFromLastError converts a component's last error to a Problem, whose headline starts with
 // headlinePrefix. Only kafkasync's own texts are known to be sentences. If the cause is a library's
@@ -28,7 +27,7 @@ func problemFromLastError(t api.LastError, component, headlinePrefix string) Pro
 	case fault.Operation == "":
 	case fault.Verbatim:
 		said = lastClause(fault.Operation)
-		headline = said + " failed" + quoteReason(&fault)
+		headline = said + " failed" + gistOf(fault.Cause)
 	case fault.Fix == "" && fault.Risk == "": // kafkasync has only wrapped the error
 		said, _, _ = strings.Cut(fault.Operation, ": ")
 		headline = said + " failed"
@@ -41,14 +40,14 @@ func problemFromLastError(t api.LastError, component, headlinePrefix string) Pro
 	return p
 }
 
-// quoteReason returns the gist of a library's error, as in ` with "connection refused"`. It returns
-// "" if the error has no short one.
-func quoteReason(fault *kafkasync.Fault) string {
-	reason := lastClause(firstClause(fault.Cause))
-	if reason == "" || utf8.RuneCountInString(reason) > maxQuotedReason || strings.ContainsAny(reason, "\"\n") {
+// gistOf returns the gist of a library's error, as in " (connection refused)". It returns "" if the
+// error has no short one.
+func gistOf(text string) string {
+	gist, _, _ := strings.Cut(lastClause(firstClause(text)), " (")
+	if gist == "" || utf8.RuneCountInString(gist) > maxGist || strings.ContainsAny(gist, "\"()\n") {
 		return ""
 	}
-	return ` with "` + strings.TrimSuffix(reason, ".") + `"`
+	return " (" + strings.TrimSuffix(gist, ".") + ")"
 }
 
 // firstClause shortens a cause for a headline. It cuts at the first colon after a statement that is

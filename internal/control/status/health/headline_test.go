@@ -21,14 +21,15 @@ func targetError(text string) api.LastError {
 
 func TestHeadline_SaysWhatFailedIfTheCauseIsALibrarysError(t *testing.T) {
 	for text, want := range map[string]string{
-		"dial tcp 127.0.0.1:17590: connect: connection refused":                     ` with "connection refused"`,
-		"dial tcp [::1]:6379: i/o timeout":                                          ` with "i/o timeout"`,
-		"dial tcp: lookup cache on 127.0.0.11:53: no such host":                     ` with "no such host"`,
-		"read tcp 10.0.0.1:5555->10.0.0.2:6379: read: connection reset by peer":     ` with "connection reset by peer"`,
-		"tls: failed to verify certificate: x509: certificate is not valid anymore": ` with "failed to verify certificate"`,
-		"NOAUTH Authentication required.":                                           ` with "NOAUTH Authentication required"`,
-		"EOF":                                                                       ` with "EOF"`,
-		`cannot parse the reply "a: b"`:                                             "",
+		"dial tcp 127.0.0.1:17590: connect: connection refused":                     " (connection refused)",
+		"dial tcp [::1]:6379: i/o timeout":                                          " (i/o timeout)",
+		"dial tcp: lookup cache on 127.0.0.11:53: no such host":                     " (no such host)",
+		"read tcp 10.0.0.1:5555->10.0.0.2:6379: read: connection reset by peer":     " (connection reset by peer)",
+		"tls: failed to verify certificate: x509: certificate is not valid anymore": " (failed to verify certificate)",
+		"NOAUTH Authentication required.":                                           " (NOAUTH Authentication required)",
+		"ERROR: permission denied for table t (SQLSTATE 42501)":                     " (permission denied for table t)",
+		"EOF":                           " (EOF)",
+		`cannot parse the reply "a: b"`: "",
 	} {
 		got := health.ProblemFromStoreError(&api.Store{Name: "cache", LastError: targetError(text)})
 

@@ -12,6 +12,7 @@ import (
 // Problem describes a fault for an operator.
 type Problem struct {
 	Grave   bool               // the problem keeps changes from being published
+	Urgent  bool               // the problem leaves a store frozen or incomplete
 	What    string             // one short sentence, without a full stop
 	Detail  string             // details, such as a driver's error message; "" if none
 	Also    []string           // other components with the same cause, such as "store search"
@@ -39,6 +40,12 @@ func (p *Problem) Affects(store string) bool {
 		return name == store
 	}
 	return slices.Contains(p.Also, "store "+store) || slices.ContainsFunc(p.IDs, concerns)
+}
+
+// moveToFront returns the problems for which first returns true, followed by the others.
+func moveToFront(all []Problem, first func(Problem) bool) []Problem {
+	front := slices.DeleteFunc(slices.Clone(all), func(p Problem) bool { return !first(p) })
+	return append(front, slices.DeleteFunc(all, first)...)
 }
 
 // mergeByCause merges problems with the same cause into the first of them. For example, a Kafka

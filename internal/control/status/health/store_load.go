@@ -32,6 +32,12 @@ func describeBottleneck(b record.Bottleneck) (what, fix string) {
 	return "", "if the lag persists, check the load on the target and the database"
 }
 
+// DescribeBottleneck returns what a store mostly waits for, or "" if it does not lag.
+func DescribeBottleneck(s *api.Store) string {
+	what, _ := describeBottleneck(s.WaitingFor)
+	return what
+}
+
 func lagProblem(s *api.Store) Problem {
 	what, fix := describeBottleneck(s.WaitingFor)
 	p := Problem{What: "Store " + s.Name + " is " + human.Seconds(s.BehindSeconds) + " behind its topic", Fix: fix}

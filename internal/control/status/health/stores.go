@@ -166,6 +166,7 @@ func allStoreProblems(s *api.Status) (found []Problem) {
 	for i := range s.Stores {
 		found = append(found, SingleStoreProblems(&s.Stores[i])...)
 	}
+	found = moveToFront(found, func(p Problem) bool { return p.Urgent })
 	if many := api.TooManyStoresWarning(len(s.Stores)); many != nil {
 		found = append(found, Problem{What: "The cluster has too many stores", Detail: many.What, Risk: many.Risk, Fix: many.Fix})
 	}

@@ -18,6 +18,14 @@ func UncapturedTableProblem(u api.UncapturedTable) Problem {
 	return problemFromLastError(api.LastError{Error: u.Why, Fault: u.Fault}, "table "+u.Table, "")
 }
 
+// UncapturedTablesOfStores returns the problems of the uncaptured tables that stores read.
+func UncapturedTablesOfStores(s *api.Status) (found []Problem) {
+	for i := range s.Pipelines {
+		found = append(found, uncapturedTableProblems(&s.Pipelines[i], s.Stores)...)
+	}
+	return slices.DeleteFunc(found, func(p Problem) bool { return len(p.Also) == 0 })
+}
+
 // uncapturedTableProblems returns one problem for each reason why tables of a pipeline are not
 // fully published.
 func uncapturedTableProblems(p *api.Pipeline, stores []api.Store) (found []Problem) {

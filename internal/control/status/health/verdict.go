@@ -50,8 +50,7 @@ func UnmergedProblems(s *api.Status, now time.Time) []Problem {
 func Evaluate(s *api.Status, now time.Time) Verdict {
 	found := UnmergedProblems(s, now)
 	blamePipelines(found, s)
-	grave := slices.DeleteFunc(slices.Clone(found), func(p Problem) bool { return !p.Grave })
-	found = append(grave, slices.DeleteFunc(found, func(p Problem) bool { return p.Grave })...)
+	found = moveToFront(found, func(p Problem) bool { return p.Grave })
 	v := Verdict{Problems: mergeByCause(found)}
 	AddSince(v.Problems, s)
 	if len(found) > 0 {

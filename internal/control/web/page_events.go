@@ -1,0 +1,51 @@
+package web
+
+import (
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+)
+
+// maxRecentEvents is how many events the overview and a store's page show.
+const maxRecentEvents = 8
+
+// eventsPage is the data of the page with all events.
+type eventsPage struct {
+	pageLayout
+	Store  string // the store whose events are shown; "": all events
+	Events []eventView
+}
+
+type eventView struct {
+	*api.Event
+	When, Age string
+	Stamp     string // Time, for machines
+	Tone      string // the CSS class of Kind
+}
+
+func (h *handlers) serveEventsPage(w http.ResponseWriter, r *http.Request) {
+	status, events := h.statusFor(r), h.eventsFor(r)
+
+	p := &eventsPage{pageLayout: h.newPageLayout(r, "events", &status), Store: r.URL.Query().Get("store")}
+	p.Title, p.Live = "Events · kafkasync", true
+	p.Events = p.viewEvents(events, p.Store, len(events))
+
+	h.writeHTML(w, "events", p)
+}
+
+// viewEvents returns up to limit events, the newest first. Unless store is "", it returns only the
+// events of that store.
+func (f *pageLayout) viewEvents(events []api.Event, store string, limit int) (views []eventView) {
+	tones := map[api.EventKind]string{api.EventProblem: toneBad, api.EventGap: toneWarn, api.EventResolved: toneGood}
+
+	for i := range slices.Backward(events) {
+		e := &events[i]
+		if len(views) < limit && (store == "" || e.ConcernsStore(store)) {
+			views = append(views, eventView{e, f.formatTime(e.Time), f.formatAge(e.Time), e.Time.UTC().Format(time.RFC3339), tones[e.Kind]})
+		}
+	}
+
+	return views
+}
