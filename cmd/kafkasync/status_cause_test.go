@@ -27,13 +27,17 @@ func TestStatus_SaysOnceWhyTablesAreNotCaptured(t *testing.T) {
 		status.Stores = append(status.Stores, api.Store{Name: name, Pipeline: "shop", Table: "public.film", Tables: tables, Reconciliation: passes})
 	}
 
+	for _, table := range tables {
+		status.Gaps = append(status.Gaps, api.Gap{Pipeline: "shop", Table: table.Name, Cause: "it has left the publication", Closing: true})
+	}
+
 	var out strings.Builder
 	if err := main.WriteStatus(&out, status, time.Now()); err != nil {
 		t.Fatal(err)
 	}
 
 	for _, want := range []string{
-		cause, "tables: public.actor, public.category, public.language\n", "also affects: store films and store titles\n", "ADD TABLE public.language;",
+		cause, "it has left the publication", "tables: public.actor, public.category, public.language\n", "also affects: store films and store titles\n", "ADD TABLE public.language;",
 	} {
 		if got := strings.Count(out.String(), want); got != 1 {
 			t.Errorf("got %q %d times, want it once in\n%s", want, got, out.String())

@@ -235,7 +235,7 @@ func gapTableRows(gaps []api.Gap) [][]string {
 	for _, g := range gaps {
 		similar[gapGroupKey(g)]++
 	}
-	listed := map[[4]string]int{}
+	listed, previousCause := map[[4]string]int{}, ""
 	for _, g := range gaps {
 		kind := gapGroupKey(g)
 		listed[kind]++
@@ -251,6 +251,11 @@ func gapTableRows(gaps []api.Gap) [][]string {
 		cause := wrapText(g.Cause, 72)
 		if fix := g.SuggestedRemedy(); fix != "" {
 			cause += "\n" + withLabel("to fix", fix)
+		}
+		if cause == previousCause {
+			cause = "as above"
+		} else {
+			previousCause = cause
 		}
 		rows = append(rows, []string{g.Pipeline, g.Table, cmp.Or(g.From, "the beginning"), cmp.Or(g.To, "not ended"), cause})
 	}

@@ -30,7 +30,7 @@ func TestStoreVerify_PrintsSuggestedRemedyForTransientError(t *testing.T) {
 			t.Errorf("answering: %v", err)
 		}
 	})
-	const want = "Store search is waiting: verifying failed\n  details: unexpected EOF\n  to fix: wait: kafkasync retries automatically"
+	const want = "Store search is waiting: verifying failed\n  details: unexpected EOF\n  at risk: the documents may not be updated until this is fixed\n  to fix: wait: kafkasync retries automatically"
 	if got := command(t.Context(), "status", "--address", address); !strings.Contains(got.stdout, want) {
 		t.Errorf("status: got %+v, want %q", got, want)
 	}
