@@ -37,6 +37,8 @@
 //     See package compare.
 //   - Drift: a background comparison has found stale documents that no change explains. Comparisons
 //     then run more often, until they have found none for an hour.
+//   - Damage: spot checks have missed several documents of the Sample in the target. The leader
+//     requests a pass, and backs off if the damage returns.
 //   - Adopt: an operator has run 'store adopt', which lifts the delete guard. A
 //     broker restart clears the field.
 package store

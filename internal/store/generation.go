@@ -40,6 +40,8 @@ type generation struct {
 	handler    *apply.Handler
 	reconciler *compare.Reconciler
 	verifier   *compare.Verifier
+	sample     *compare.Sample
+	spots      *compare.SpotChecker
 	vectors    *vectorizer
 
 	group    consumer.Config
@@ -49,7 +51,7 @@ type generation struct {
 
 	// Tasks keep their own state. These are their results, for the status report.
 	documentCount atomic.Int64                 // documents in the target; -1 if unknown
-	counts        *pace.Account                // see checkForDataLoss
+	counts        *pace.Account                // see countDocuments
 	mapping       atomic.Pointer[mappingCheck] // the latest result; nil before the first
 
 	aliasConflict atomic.Pointer[record.AliasConflict] // see checkAlias
@@ -73,6 +75,10 @@ func newGeneration(s *Store, known *record.Generation, end context.CancelFunc) *
 		Embeds: gen.vectors.embeddingSettings(), Target: gen.target, Leader: leader, MayRun: mayRun,
 		Slots: s.slots, Memory: &s.cfg.Memory.documents, Meter: &s.meter, Written: &s.written, Logger: s.cfg.Logger,
 	}
+	gen.sample = compare.NewSample(known, leader)
+	if gen.target.Reader != nil {
+		writing.OnWritten = gen.sample.RecordWrites
+	}
 	gen.loader = write.NewLoader(writing, s.cfg.Documents(source.Query{Table: d.Table, SQL: d.Query}))
 	gen.writer = write.NewWriter(writing, gen.loader)
 	gen.handler = apply.New(apply.Config{
@@ -85,7 +91,10 @@ func newGeneration(s *Store, known *record.Generation, end context.CancelFunc) *
 		Generation: gen.name, Target: gen.target, Loader: gen.loader, Writer: gen.writer, Leader: leader, Backlog: gen,
 		Pacers: s.pacers, Meter: &s.meter, MayRun: mayRun, CatchUp: s.cfg.CatchUp, LossDelay: checkInterval + time.Second,
 		OnRetry: func() { s.setLastError("reconcile "+gen.name, nil) }, Logger: s.cfg.Logger,
+		Sample: gen.sample, Wake: leader.wakeTasks.Broadcast,
 	}
+	gen.spots = compare.NewSpotChecker(scanning)
+	scanning.OnMissing = gen.spots.Suspect
 	gen.reconciler, gen.verifier = compare.NewReconciler(scanning), compare.NewVerifier(scanning)
 	return gen
 }
@@ -119,10 +128,12 @@ func (gen *generation) backgroundTasks() []task {
 		{"load", afterReport, false, []step{fill.createPlannedGeneration, gen.charged(write.Changes, fill.retryRejectedDocuments), gen.charged(write.Loads, fill.sweepStaleDocsAndGoLive)}},
 		{"consume", afterReport, true, []step{gen.consume}},
 		{"read ahead", afterReport, true, []step{gen.tailSmallTxnsWhileLagging}},
-		{"monitor", checkInterval, true, []step{watch.delayChecksWhileIdle, gen.checkForDataLoss, gen.surveyWhileLost, watch.reconcileAfterExternalChange, watch.claimIfUnowned, watch.checkAlias, watch.checkMappingFitsQuery}},
+		{"monitor", checkInterval, true, []step{watch.delayChecksWhileIdle, watch.checkTarget, gen.saveSample, gen.surveyWhileLost, watch.reconcileAfterExternalChange, watch.claimIfUnowned, watch.checkAlias, watch.checkMappingFitsQuery}},
 		{"analyze", afterReport, false, []step{analyze.refreshDependencies, analyze.replaceBrokenQuery}},
 		{"reconcile", afterReport, false, []step{gen.charged(write.Passes, gen.reconciler.RunDue)}},
 		{"verify", afterReport, false, []step{gen.charged(write.Passes, gen.verifier.RunDue)}},
+		{"draw", afterReport, false, []step{gen.charged(write.Passes, gen.spots.DrawIfNeeded)}},
+		{"spot check", afterReport, false, []step{gen.charged(write.Passes, gen.spots.RunDue)}},
 		{"catch up", afterReport, false, []step{gen.drainTopicForShutdown, gen.serveCatchUpRequest}},
 	}
 	if gen.target.Queue != nil {

@@ -22,6 +22,7 @@ type filler struct {
 	retriedAt     time.Time // see retryFailingDocuments
 	gen           *generation
 	ownerConflict error // what blocks createIfTargetIsOurs
+	created       bool  // this process has created the generation
 }
 
 // createPlannedGeneration creates the generation for a planned initial load or reindex. The
@@ -40,6 +41,7 @@ func (f *filler) createPlannedGeneration(ctx context.Context, answer *record.Ans
 	if err := f.gen.vectors.announceCost(ctx, &answer.Record); err != nil {
 		return err
 	}
+	f.created = true
 	return f.gen.leader.Send(ctx, record.Event{Generation: f.gen.name, Created: true})
 }
 
@@ -128,7 +130,10 @@ func (f *filler) sweepStaleDocsByVersion(ctx context.Context, version int64) err
 // one.
 func (f *filler) makeLive(ctx context.Context, answer *record.Answer) error {
 	next, former := answer.Record.Next, answer.Record.Served
-	if err := f.gen.checkForDataLoss(ctx, answer, next); err != nil {
+	if err := f.gen.checkMark(ctx, answer, next); err != nil {
+		return err
+	}
+	if err := f.gen.countDocuments(ctx, answer, next); err != nil {
 		return err
 	}
 	if f.gen.target.Switch != nil {
@@ -150,6 +155,9 @@ func (f *filler) makeLive(ctx context.Context, answer *record.Answer) error {
 		if err := f.gen.requireOnAllServers(ctx, next); err != nil {
 			return err
 		}
+	}
+	if err := f.saveLoadedSample(ctx, answer); err != nil {
+		return err
 	}
 	if f.gen.target.Switch != nil {
 		if err := f.moveAliasIfTargetIsOurs(ctx, answer); err != nil {

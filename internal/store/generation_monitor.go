@@ -32,6 +32,7 @@ type monitor struct {
 	gen           *generation
 	monitored     bool // the first check is done
 	ownerRecorded bool
+	activity      activity
 }
 
 // delayChecksWhileIdle sleeps before an idle store checks its target for data loss, so that
@@ -51,11 +52,11 @@ func (m *monitor) delayChecksWhileIdle(ctx context.Context, _ *record.Answer, _ 
 	return context.Cause(ctx)
 }
 
-// checkForDataLoss returns ErrDataLost if the target was emptied or restored from a backup. It
-// detects that from a counter that is kept both in the target and in Raft (see Marker): the
-// target's copy is then missing or lower. If this process is in charge of the store,
-// checkForDataLoss also increments the counter and counts the documents.
-func (gen *generation) checkForDataLoss(ctx context.Context, answer *record.Answer, known *record.Generation) error {
+// checkMark returns ErrDataLost if the target was wiped or restored from a backup. It detects that
+// from a counter that is kept both in the target and in Raft (see Marker): the target's copy is
+// then missing or lower. If this process is in charge of the store, checkMark also increments the
+// counter.
+func (gen *generation) checkMark(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	if known.Stage == record.Planned {
 		return nil
 	}
@@ -73,7 +74,12 @@ func (gen *generation) checkForDataLoss(ctx context.Context, answer *record.Answ
 			}
 		}
 	}
-	if gen.target.Reader == nil || !answer.InCharge {
+	return nil
+}
+
+// countDocuments counts the documents in the target, if this process is in charge of the store.
+func (gen *generation) countDocuments(ctx context.Context, answer *record.Answer, known *record.Generation) error {
+	if known.Stage == record.Planned || gen.target.Reader == nil || !answer.InCharge {
 		return nil
 	}
 	// Count less often if the target is a SQL table (only those have a Watcher). Counting its rows
@@ -101,7 +107,7 @@ func (gen *generation) checkCurrentServer(ctx context.Context, known *record.Gen
 }
 
 // reconcileAfterExternalChange requests a full comparison of the target with the query after a bulk
-// change that checkForDataLoss cannot detect, such as a TRUNCATE of the target table.
+// change that checkMark cannot detect, such as a TRUNCATE of the target table.
 func (m *monitor) reconcileAfterExternalChange(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	if m.gen.target.Watcher == nil || !answer.InCharge || known.Stage == record.Planned || known.Outdated != "" {
 		return nil

@@ -50,7 +50,7 @@ func (l *leaderLink) report(ctx context.Context, r record.Report) (*record.Answe
 		return nil, fmt.Errorf("reporting the store's status to the nodes: %w", err)
 	}
 	l.clock.Observe(asked, cmp.Or(answer.Now, asked), time.Now())
-	r.Event, r.Number, r.Explained = nil, false, nil
+	r.Event, r.Number, r.Explained, r.SpotChecked = nil, false, nil, time.Time{}
 	l.reported.Store(&r)
 	l.answer.Store(&answer)
 	return &answer, nil
@@ -137,5 +137,6 @@ func (s *Store) isIdle(last *record.Answer) bool {
 	}
 	var now record.Report
 	s.populateStatusReport(&now)
+	now.SpotChecked = time.Time{}
 	return now.Ready && now.LastError == nil && reflect.DeepEqual(&now, s.leader.reported.Load())
 }

@@ -260,6 +260,7 @@ func (s *Store) populateStatusReport(r *record.Report) {
 		r.LastError = record.FaultFor(lastError)
 	}
 	addFit(r, s.currentFit())
+	s.addSpotCheckLocked(r)
 }
 
 // startAndStopGenerationWorkers runs a set of goroutines for each generation that the store's Raft

@@ -1,12 +1,16 @@
 package api
 
-import "time"
+import (
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/store/record"
+)
 
 // Damage describes documents that spot checks have found missing from a store's target, although
 // the query returns them. Another program has usually deleted them.
 type Damage struct {
 	Since time.Time `json:"since"` // when the damage was found
-	// Missing of the Sampled documents were missing at the last spot check that found any.
+	// Missing of the Sampled documents were missing at the worst spot check since then.
 	Missing int `json:"missing"`
 	Sampled int `json:"sampled"`
 
@@ -32,4 +36,38 @@ type SpotChecks struct {
 	Sampled    int     `json:"sampled"`     // the size of the sample
 	// DamageFound counts how often damage was found since the initial load or the last reindex.
 	DamageFound int `json:"damage_found"`
+}
+
+// NewDamageStatus returns the Damage of a live index, or nil if it has none. check is the report of
+// the process in charge, and may be nil.
+func NewDamageStatus(gen *record.Generation, check *record.SpotCheck, now time.Time) *Damage {
+	describe := func(f *record.Finding, since time.Time, state DamageState) *Damage {
+		return &Damage{Since: since, Missing: f.Missing, Sampled: f.Sampled, State: state, Examples: EmptyIfNil(f.Examples)}
+	}
+
+	switch {
+	case gen.Damage.IsOpen():
+		d := describe(&gen.Damage.Worst, gen.Damage.Since, DamageRepairing)
+		if next := gen.NextRepairTime(); gen.Passes.ReasonForRequestedRun() == "" && next.After(now) {
+			d.State, d.RepairAt = DamageWaiting, &next
+		}
+		return d
+	case check != nil && check.Dropped.Missing > 0:
+		return describe(&check.Dropped, check.DroppedSince, DamageUnrepairable)
+	}
+	return nil
+}
+
+// NewSpotCheckStatus returns the SpotChecks of a live index, from the report of the process in
+// charge. It returns nil if that process runs no spot checks.
+func NewSpotCheckStatus(gen *record.Generation, r *record.Report, now time.Time) *SpotChecks {
+	if r.SpotCheck == nil {
+		return nil
+	}
+
+	checks := &SpotChecks{AgeSeconds: -1, Sampled: r.SpotCheck.Sampled, DamageFound: gen.Damage.Count}
+	if !r.SpotChecked.IsZero() {
+		checks.AgeSeconds = max(0, now.Sub(r.SpotChecked).Seconds())
+	}
+	return checks
 }

@@ -50,7 +50,7 @@ type Store struct {
 	Drift *Drift `json:"drift,omitempty"`
 	// Damage is absent unless spot checks miss documents in the live index.
 	Damage *Damage `json:"damage,omitempty"`
-	// SpotChecks is absent for a store that is not loaded yet, or whose target cannot be read.
+	// SpotChecks is absent unless the store is loaded and running, and its target can be read.
 	SpotChecks *SpotChecks `json:"spot_checks,omitempty"`
 	// DroppedLogLines counts the log lines that the store's running processes have dropped.
 	DroppedLogLines uint64 `json:"dropped_log_lines,omitempty"`

@@ -230,7 +230,7 @@ func (s *Leader) handleStatusReport(ctx context.Context, name string, r *record.
 	h, live := s.storeStateAndLiveReports(name, r)
 	h.recordMu.Lock()
 	defer h.recordMu.Unlock()
-	answer := record.Answer{Now: time.Now().UTC().Truncate(time.Millisecond), Unpublished: -1, Background: true, Processes: len(live)}
+	answer := record.Answer{Now: time.Now().UTC().Truncate(time.Millisecond), Unpublished: -1, Background: true, SpotChecks: true, Processes: len(live)}
 	addPeerReach(&answer, r, live)
 	if e := r.Event; e != nil && e.Removed {
 		e.Removed = s.tryDeleteOldConsumerGroup(ctx, h, name, e.Generation)
@@ -259,6 +259,7 @@ func (s *Leader) handleStatusReport(ctx context.Context, name string, r *record.
 			known.StartVerificationIfDue(answer.Now)
 		}
 		s.updateTrackedDependencies(name, known)
+		known.RepairDamage(answer.Now, s.cfg.Ephemeral)
 	})
 	if err != nil {
 		return answer, err
@@ -274,6 +275,7 @@ func (s *Leader) handleStatusReport(ctx context.Context, name string, r *record.
 	s.mu.Lock()
 	answer.Explain, answer.Throttled = h.explain.request, s.throttles[m.Name].Why != ""
 	answer.News, answer.CatchUp, answer.Drain, answer.Analyze = h.revision, h.waits.catchUp, h.waits.drain, h.waits.analyze
+	answer.SpotCheck = h.waits.spotCheck
 	answer.Hurry = h.waits.lastAwaitedReconciliationID(answer.Record.Served)
 	if r.Event != nil && r.Event.Trace != nil && answer.Record.Served != nil {
 		h.waits.traced = time.Now()

@@ -120,6 +120,7 @@ func (s *Leader) addStoreStatus(one *api.Store, known *record.Record, decodeErr 
 	one.Embeddings = embeddingStatus(embedded, known, live)
 	one.Processes, one.Documents, one.BehindSeconds = len(live), -1, -1
 	addGenerationProgressToStatus(one, known, live)
+	addDamageStatus(one, known, live)
 	for i := range live {
 		if r := &live[i]; r.LastError != nil {
 			lastError = cmp.Or(lastError, s.withAdviceForConfigFile(errorOfProcess(r, live)))

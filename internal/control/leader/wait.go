@@ -31,6 +31,7 @@ type sharedWaitState struct {
 	published                               time.Time // when the first phase last ended
 
 	catchUp, drain, analyze int64                   // request IDs: see record.Answer
+	spotCheck               int64                   // likewise
 	lastRequestID           int64                   // the last request ID issued
 	traced                  time.Time               // when a process last reported changed dependencies
 	awaitedReconciliations  []awaitedReconciliation // the last few, oldest first
@@ -105,6 +106,9 @@ func (w *catchUpWaiter) run(ctx context.Context) error {
 	}
 	if err == nil {
 		err = w.awaitUpstream(ctx, m)
+	}
+	if err == nil {
+		err = w.awaitSpotCheck(ctx)
 	}
 	if err == nil {
 		err = w.awaitReconciliation(ctx, m)
@@ -236,6 +240,7 @@ func (w *catchUpWaiter) result() (api.Result, error) {
 		}
 		result.Except = append(result.Except, fmt.Sprintf("rejected documents, such as %q", ids))
 	}
+	result.Except = append(result.Except, w.describeDroppedDocuments(&known)...)
 	result.Except = append(result.Except, w.describeMissingEmbeddings(&known)...)
 	if w.skipped != "" {
 		result.Except = append(result.Except, "changes that are left to a later reconciliation pass: "+w.skipped)

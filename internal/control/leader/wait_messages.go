@@ -69,8 +69,8 @@ func (w *catchUpWaiter) awaitChangesPublished(ctx context.Context, m *supervisor
 	return w.awaitBackfills(ctx, m, w.served.Definition.Table)
 }
 
-// sendRequestToProcesses asks the store's processes to analyze the query, catch up or drain.
-// requestField selects the request: it points to w.state.analyze, catchUp or drain. The function
+// sendRequestToProcesses asks the store's processes to do something, such as to catch up.
+// requestField selects the request: it points to a field like w.state.catchUp. The function
 // stores a new request ID in that field, and returns the ID. A process that has finished echoes the
 // ID in its status report.
 func (w *catchUpWaiter) sendRequestToProcesses(requestField *int64) int64 {

@@ -98,6 +98,9 @@ func (w *catchUpWaiter) whyReconciliationIsNeeded(gen *record.Generation, m *sup
 		// (gen.Passes.Regular) does not show that yet.
 		return "a table that the query reads is not captured", true
 	}
+	if current := gen.Passes.Current; gen.Damage.IsOpen() {
+		return record.WhyDamage, current != nil && current.Began.Before(gen.Damage.Found)
+	}
 	return gen.Passes.ReasonForRequestedRun(), false
 }
 

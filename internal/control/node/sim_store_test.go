@@ -46,6 +46,7 @@ type storeSetup struct {
 	kind    targetKind
 	query   string
 	rule    string        // further keys of the rule for items
+	keys    string        // a further key of the pipeline
 	rate    int           // of backfills; 0: the default
 	latency time.Duration // of a write to the target
 	loading bool          // the scenario starts before the initial load is complete
@@ -59,6 +60,7 @@ func simulateStore(t *testing.T, setup storeSetup, scenario func(s *simStoreClus
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		keys := "tables: [{match: public.items, delay: 0" + setup.rule + "}, {match: public.*, delay: 0}]"
+		keys += "\n    " + setup.keys
 		if setup.rate > 0 {
 			keys += fmt.Sprint("\n    backfill_rate: ", setup.rate)
 		}

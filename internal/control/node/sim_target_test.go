@@ -36,6 +36,9 @@ type simTarget struct {
 	fences bool
 	// turnedAway counts the requests that have found the target down.
 	turnedAway atomic.Int64
+	requests   atomic.Int64
+	// rejects and drops select the documents that the target refuses, or accepts but does not keep.
+	rejects, drops atomic.Pointer[func(target.Document) bool]
 	// snapshotting is set while no index can be deleted.
 	snapshotting atomic.Bool
 	// refreshLatency is a time.Duration.
@@ -143,6 +146,7 @@ type targetClient struct {
 var errTargetDown = errors.New("the target is down")
 
 func (c *targetClient) request(do func() error) error {
+	c.requests.Add(1)
 	if c.down.Load() {
 		c.turnedAway.Add(1)
 		return errTargetDown
@@ -177,6 +181,8 @@ func (c *targetClient) Write(ctx context.Context, generation string, docs []targ
 		return nil, context.Cause(ctx)
 	}
 
+	docs, refused = c.screen(docs)
+
 	var injected error
 	err = c.in(generation, func(p *simIndex) {
 		if c.fences {
@@ -198,7 +204,23 @@ func (c *targetClient) Write(ctx context.Context, generation string, docs []targ
 			}
 		}
 	})
-	return map[string]error{}, cmp.Or(err, injected)
+	return refused, cmp.Or(err, injected)
+}
+
+// screen returns the documents of a write that the target keeps, and those that it rejects.
+func (t *simTarget) screen(docs []target.Document) (kept []target.Document, refused map[string]error) {
+	rejects, drops := t.rejects.Load(), t.drops.Load()
+	refused = map[string]error{}
+
+	for _, d := range docs {
+		switch {
+		case d.Body != nil && rejects != nil && (*rejects)(d):
+			refused[d.ID] = errors.New("the document does not fit the mapping")
+		case d.Body == nil || drops == nil || !(*drops)(d):
+			kept = append(kept, d)
+		}
+	}
+	return kept, refused
 }
 
 func (c *targetClient) DeleteBelowVersion(_ context.Context, generation string, version int64) error {

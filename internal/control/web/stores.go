@@ -45,6 +45,7 @@ func (stores StoreMetrics) Collect(ch chan<- prometheus.Metric) {
 		out := samples{ch: ch}.with("store", s.Name)
 		collectStoreState(out, &s)
 		collectStoreLoad(out, &s)
+		collectStoreDamage(out, &s)
 	}
 }
 
@@ -68,6 +69,15 @@ func collectStoreState(out samples, s *api.Store) {
 	out.gaugeIfKnown("store_pass_age_seconds", passes.AgeSeconds, "Time since the start of the last complete reconciliation pass; absent before the first.")
 	if s.UncheckedSeconds != nil {
 		out.gauge("store_unchecked_seconds", *s.UncheckedSeconds, "Time since the last pass ended, or else since the fill began; absent without background passes.")
+	}
+}
+
+func collectStoreDamage(out samples, s *api.Store) {
+	out.gauge("store_damaged", boolToFloat(s.Damage != nil), "1 from when spot checks miss documents in the target until those are restored, otherwise 0.")
+
+	if c := s.SpotChecks; c != nil {
+		out.counter("store_damage_total", float64(c.DamageFound), "Times that spot checks found the target damaged, since the last reindex.")
+		out.gaugeIfKnown("store_spot_check_age_seconds", c.AgeSeconds, "Time since the last spot check; absent before the first.")
 	}
 }
 

@@ -1,5 +1,6 @@
 // Package compare finds and repairs the documents of a generation that differ from the query. A
-// Reconciler runs the passes, and a Verifier runs 'store verify'. Both use a scan.
+// Reconciler runs the passes, and a Verifier runs 'store verify'. Both use a scan. A SpotChecker
+// reads only a Sample of the documents.
 package compare
 
 import (
@@ -24,12 +25,15 @@ type Config struct {
 	Backlog    Backlog
 	Pacers     *Pacers
 	Meter      *write.Meter
+	Sample     *Sample
 	MayRun     func() error // returns why the query must not run
 	// CatchUp returns nil once the store reflects every transaction committed before the call.
 	CatchUp func(context.Context) error
 	// LossDelay is how long the store's processes need to detect data loss in the target.
 	LossDelay time.Duration
 	OnRetry   func() // clears the error of the previous attempt at a pass
+	OnMissing func() // is called if a background pass misses documents in the target
+	Wake      func() // runs the generation's tasks without waiting for the next report
 	Logger    *slog.Logger
 }
 
@@ -80,7 +84,7 @@ func runScan(ctx context.Context, leader Leader, run func(context.Context) error
 func Count(ctx context.Context, loader *write.Loader, leader Leader, stopAt int64) (int64, error) {
 	pace := newScanPacer(1)
 	counter := scan{cfg: &Config{Loader: loader, Leader: leader}, pacer: func() *pacer { return pace }}
-	return counter.countOnPrimary(ctx, stopAt, func(d documentState) bool { return d.exists && d.hash != rejectedHash })
+	return counter.countOnPrimary(ctx, stopAt, documentState.isDocument)
 }
 
 func (s *scan) countOnPrimary(ctx context.Context, stopAt int64, counts func(documentState) bool) (n int64, _ error) {
@@ -116,6 +120,9 @@ type documentState struct {
 	exists bool
 	hash   uint64
 }
+
+// isDocument reports whether the query returns a document that can be built.
+func (d documentState) isDocument() bool { return d.exists && d.hash != rejectedHash }
 
 // rejectedHash is the placeholder hash of a document that cannot be built. Real hashes are odd (see
 // Hash), so such a document never matches the target's copy.

@@ -43,6 +43,10 @@ func (p *reconciliation) findDriftedDocuments(ctx context.Context) (found drift,
 			}
 		}
 	}
+	// Missing documents may be damage, which a spot check must report before they pass for drift.
+	if slices.ContainsFunc(slices.Collect(maps.Values(found.documents)), func(c comparison) bool { return !c.got.exists }) {
+		p.cfg.OnMissing()
+	}
 	var versions map[string]int64
 	err = p.recheckMismatches(ctx, found.documents, func(ctx context.Context) (err error) {
 		if versions != nil { // gives every process time to detect data loss in the target

@@ -40,11 +40,14 @@ func withFixture(t *testing.T, rows int, test func(*testing.T, *fixture)) {
 // restart replaces the process, and keeps the record.
 func (r *fixture) restart() {
 	c := r.WriteConfig()
+	sample := NewSample(r.Record.Served, r)
+	c.OnWritten = sample.RecordWrites
 	loader := write.NewLoader(c, r.World)
 	r.cfg = &Config{
 		Generation: c.Generation, Target: c.Target, Loader: loader, Writer: write.NewWriter(c, loader), Leader: r, Backlog: r,
 		Pacers: NewBudgets(r.backgroundShare, 0).NewPacers(record.DefaultReconcileShare), Meter: c.Meter, MayRun: c.MayRun,
 		CatchUp: func(context.Context) error { return r.catchUp() }, LossDelay: 6 * time.Second, OnRetry: func() {}, Logger: c.Logger,
+		Sample: sample, OnMissing: func() {}, Wake: func() {},
 	}
 	r.reconciler, r.verifier = NewReconciler(r.cfg), NewVerifier(r.cfg)
 }

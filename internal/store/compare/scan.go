@@ -162,6 +162,7 @@ func (s *scan) scanTable(ctx context.Context, each func(map[string]comparison) e
 		if err := each(page.comparisons); err != nil {
 			return err
 		}
+		s.cfg.Sample.recordComparisons(page.comparisons)
 		for id, p := range page.comparisons {
 			if p.want.exists && p.got.exists {
 				s.matchedSums.add(id)

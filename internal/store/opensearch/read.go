@@ -280,6 +280,16 @@ func (x *Index) Count(ctx context.Context, generation string) (int64, error) {
 	return result.Count, err
 }
 
+// CountOf implements target.SampleCounter.
+func (x *Index) CountOf(ctx context.Context, generation string, ids []string) (int, error) {
+	ids = slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return !isValidID(id) })
+	query := map[string]any{"query": map[string]any{"ids": map[string]any{"values": ids}}}
+
+	var result searchResult
+	err := x.search(ctx, generation, "/_count?filter_path=count,_shards", query, &result)
+	return int(result.Count), err
+}
+
 // Get implements target.Getter.
 func (x *Index) Get(ctx context.Context, generation string, ids []string) (docs []target.Document, err error) {
 	query := ""

@@ -221,6 +221,17 @@ func (t *tableTarget) Count(ctx context.Context, _ string) (n int64, err error) 
 	return n, t.wrapWithRemedy("counting the rows of", err)
 }
 
+// CountOf implements target.SampleCounter.
+func (t *tableTarget) CountOf(ctx context.Context, _ string, ids []string) (int, error) {
+	query := func(l *columnLayout) string {
+		return l.forEachKeySQL("SELECT FROM %s t WHERE %s", t.table, l.joinOnKeySQL())
+	}
+
+	found := make(map[string]bool, len(ids))
+	err := t.queryByKey(ctx, "", ids, query, nil, func(id string, _ *columnLayout) { found[id] = true })
+	return len(found), err
+}
+
 // isRunning asks over a new connection whether the server may be running a statement. It goes by
 // the text, because behind a pooler a session has no backend of its own.
 func (t *tableTarget) isRunning(ctx context.Context, statement string) (running bool, err error) {

@@ -42,10 +42,7 @@ func (gen *Generation) steadySince() time.Time {
 // The delay starts again whenever the address alternates, because a reindex repairs only one
 // server. Reindexes thus end once the delay exceeds the time that the address stays on each.
 func (gen *Generation) EarliestReindexTime() time.Time {
-	var delay time.Duration
-	if gen.Losses > 0 {
-		delay = 15 * time.Second << min(gen.Losses-1, 7) // up to half an hour
-	}
+	delay := repairBackoff(gen.Losses)
 	if !gen.Alternated.IsZero() {
 		delay = max(delay, settleTime)
 	}
@@ -53,4 +50,12 @@ func (gen *Generation) EarliestReindexTime() time.Time {
 		return time.Time{}
 	}
 	return gen.steadySince().Add(delay)
+}
+
+// repairBackoff returns the pause before a repair that follows so many recent ones.
+func repairBackoff(repairs int) time.Duration {
+	if repairs == 0 {
+		return 0
+	}
+	return 15 * time.Second << min(repairs-1, 7) // up to half an hour
 }

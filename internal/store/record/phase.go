@@ -41,7 +41,7 @@ func (p Phase) AllowsPasses() bool { return p == Repairing || p == Following }
 // IsSettled reports whether nothing in the record explains a document that differs from the query.
 func (r *Record) IsSettled() bool {
 	gen := r.Served
-	return gen.Phase() == Following && r.Next == nil && !gen.MoreRefused &&
+	return gen.Phase() == Following && r.Next == nil && !gen.MoreRefused && !gen.Damage.IsOpen() &&
 		!gen.HasUnhandledSchemaChange() && gen.Passes.Regular == "" && gen.Passes.Requested == nil
 }
 

@@ -147,6 +147,8 @@ type Generation struct {
 
 	Passes ReconciliationState `json:"passes,omitzero"`
 	Drift  Drift               `json:"drift,omitzero"`
+	Sample Sample              `json:"sample,omitzero"`
+	Damage Damage              `json:"damage,omitzero"`
 	// LoadWork is the time that the process in charge (see Answer.InCharge) spent on first loading
 	// this generation. It serves as an estimate of how long a reconciliation takes.
 	LoadWork time.Duration `json:"load_work,omitempty"`
@@ -333,6 +335,7 @@ func (r *Record) ApplyStoreEvent(e *Event, now time.Time) {
 	if e.Drift != nil && e.Drift.Documents > gen.Drift.Documents {
 		gen.Drift = *e.Drift
 	}
+	gen.applySpotCheckEvent(e, now)
 	if e.RequestPass != "" {
 		gen.RequestReconciliation(e.RequestPass, source.Commit{})
 	}

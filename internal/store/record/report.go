@@ -71,6 +71,10 @@ type Report struct {
 	// an earlier release, which also does not support Answer.Explain.
 	Paused *bool `json:"paused,omitempty"`
 	Reach  Reach `json:"reach,omitzero"`
+	// SpotCheck is nil if the target cannot be read back, and from a process of an earlier release.
+	// SpotChecked is the time of the last check, by the leader's clock. It alone causes no report.
+	SpotCheck   *SpotCheck `json:"spot_check,omitempty"`
+	SpotChecked time.Time  `json:"spot_checked,omitzero"`
 	// Explained answers Answer.Explain. It is sent once.
 	Explained *ExplainResponse `json:"explained,omitempty"`
 	// Generations holds the progress of the live generation and of the generation being built, by
@@ -165,6 +169,9 @@ type Event struct {
 	Drift       *Drift               `json:"drift,omitempty"`
 	LoadWork    time.Duration        `json:"load_work,omitempty"` // with Served: see Generation.LoadWork
 
+	Sample *SampleChange `json:"sample,omitempty"`
+	Damage *Finding      `json:"damage,omitempty"`
+
 	Embedding *Embedding `json:"embedding,omitempty"` // new model fingerprints, and tokens used
 }
 
@@ -229,6 +236,10 @@ type Answer struct {
 	// Background is set if the leader supports background reconciliation, the slow routine
 	// comparison of all documents with the query.
 	Background bool `json:"background,omitempty"`
+	// SpotChecks is set if the leader stores samples and damage. SpotCheck is the ID of the latest
+	// request for a spot check, from a 'store wait' command.
+	SpotChecks bool  `json:"spot_checks,omitempty"`
+	SpotCheck  int64 `json:"spot_check,omitempty"`
 	// News is the revision number on which a process long-polls. The leader changes it whenever one
 	// of the fields Record, CatchUp, Drain and Analyze changes: see api.StoreLongPoll. A leader of
 	// an earlier release leaves it 0.

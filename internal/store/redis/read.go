@@ -98,6 +98,18 @@ func (t *keyspace) Count(ctx context.Context, _ string) (int64, error) {
 	return n, t.wrapWithRemedy("counting the documents in", err)
 }
 
+// CountOf implements target.SampleCounter. It looks for the documents' own keys, because the sorted
+// set of versions outlasts another program's deletes.
+func (t *keyspace) CountOf(ctx context.Context, _ string, ids []string) (int, error) {
+	keys := make([]string, len(ids))
+	for i, id := range ids {
+		keys[i] = t.prefix + id
+	}
+
+	n, err := t.client.Exists(ctx, keys...).Result()
+	return int(n), t.wrapWithRemedy("looking for documents in", err)
+}
+
 // Get implements target.Getter. If the sorted set has a document's version but the document's key
 // is missing, another program has deleted the key.
 func (t *keyspace) Get(ctx context.Context, _ string, ids []string) (docs []target.Document, err error) {

@@ -125,6 +125,10 @@ func (gen generation) requireDocuments(t *testing.T, docs ...target.Document) {
 	if len(got) != len(want) {
 		t.Fatalf("got %d hashes, want %d: none of a document that does not exist", len(got), len(want))
 	}
+	some := ids[:min(len(ids), 100)]
+	if got, err := target.NewView(gen.Reader, gen.name).CountOf(t.Context(), append(slices.Clone(some), "never written")); err != nil || got != len(some) {
+		t.Fatalf("got a count of %d among the sampled IDs and %v, want %d", got, err, len(some))
+	}
 	if getter, ok := gen.Reader.(target.Getter); ok && len(docs) > 0 {
 		d := docs[0]
 		got, err := getter.Get(t.Context(), gen.name, []string{"never written", d.ID})

@@ -111,6 +111,13 @@ type HashLister interface {
 	ListHashes(ctx context.Context, generation string, ids []string) ([]Stored, error)
 }
 
+// SampleCounter is a Reader that can tell how many of some documents exist, without reading them.
+type SampleCounter interface {
+	// CountOf returns how many of the listed documents exist. It may miss writes that a Refresher
+	// has not yet made searchable.
+	CountOf(ctx context.Context, generation string, ids []string) (int, error)
+}
+
 // Getter is a Reader that returns whole documents, to inspect the few that seem to be stale.
 type Getter interface {
 	// Get returns the listed documents that exist, and sees every acknowledged write. A body may
@@ -229,6 +236,20 @@ func (v View) MatchHashes(ctx context.Context, want map[string]uint64) (map[stri
 		}
 	}
 	return equal, err
+}
+
+// CountOf returns how many of the listed documents exist, as of the last refresh.
+func (v View) CountOf(ctx context.Context, ids []string) (int, error) {
+	if len(ids) == 0 {
+		return 0, nil
+	}
+
+	if counter, ok := v.reader.(SampleCounter); ok {
+		return counter.CountOf(ctx, v.generation, ids)
+	}
+
+	hashes, err := v.reader.DocumentHashes(ctx, v.generation, ids)
+	return len(hashes), err
 }
 
 // Refresh refreshes the index, if the target has such an operation.

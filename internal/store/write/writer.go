@@ -64,11 +64,19 @@ func (w *Writer) write(ctx context.Context, loaded []target.Document, rejected m
 			if n > 0 && mayBeCausedByDocument(ctx, err) {
 				unwritten.Suspects = indexOf(toWrite[n-1]) + 1 - unwritten.Done
 			}
-			return cmp.Or(w.reportRejections(ctx, loaded[:unwritten.Done], rejected), error(unwritten))
+			return cmp.Or(w.finish(ctx, loaded[:unwritten.Done], rejected), error(unwritten))
 		}
 		toWrite = toWrite[n:]
 	}
-	return w.reportRejections(ctx, loaded, rejected)
+	return w.finish(ctx, loaded, rejected)
+}
+
+// finish records the outcome for documents that are written or rejected.
+func (w *Writer) finish(ctx context.Context, docs []target.Document, rejected map[string]error) error {
+	if w.cfg.OnWritten != nil {
+		w.cfg.OnWritten(docs, rejected)
+	}
+	return w.reportRejections(ctx, docs, rejected)
 }
 
 // writeRequest writes the first n documents, and adds those that the target rejects to rejected.

@@ -74,7 +74,7 @@ func SingleStoreProblems(s *api.Store) (found []Problem) {
 	if HasUnrepairedDocuments(s) {
 		found = append(found, verificationProblem(s))
 	}
-	found = slices.Concat(found, throttleProblems(s), reconciliationProblems(s), driftProblems(s))
+	found = slices.Concat(found, throttleProblems(s), reconciliationProblems(s), damageProblems(s), driftProblems(s))
 	for _, w := range s.Warnings {
 		found = append(found, problemFromLastError(api.LastError{Fault: &w}, "store "+s.Name, about+": "))
 	}

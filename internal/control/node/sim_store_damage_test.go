@@ -1,0 +1,332 @@
+package node_test
+
+import (
+	"bytes"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/status/health"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/target"
+	"github.com/kafkasync/kafkasync/source/sourcetest"
+)
+
+const (
+	// spotRows is the size of a table that is many times larger than the sample.
+	spotRows = 1000
+	// noticeWithin is the time within which damage must be reported.
+	noticeWithin = 30 * time.Second
+	// noBackgroundPasses keeps those passes from repairing what a spot check has missed.
+	noBackgroundPasses = "background_share: off"
+)
+
+// simulateSpotChecks runs a scenario on a store that has grown to spotRows after its initial load.
+func simulateSpotChecks(t *testing.T, setup storeSetup, scenario func(s *simStoreCluster)) {
+	t.Helper()
+	simulateStore(t, setup, func(s *simStoreCluster) {
+		s.db.Commit(steps(sourcetest.Insert, s.lastID+1, spotRows, "an item"))
+		s.lastID = spotRows
+		s.equals(time.Minute, allItems)
+
+		sleep(record.IdleReportEvery) // the sample is saved
+		scenario(s)
+	})
+}
+
+// fifth returns the IDs of the oldest, the newest or a random fifth of the rows.
+func fifth(which string, seed uint64) []int {
+	ids := make([]int, spotRows)
+	for i := range ids {
+		ids[i] = i + 1
+	}
+
+	switch which {
+	case "newest":
+		return ids[spotRows*4/5:]
+	case "random":
+		rand.New(rand.NewPCG(seed, 0)).Shuffle(len(ids), func(i, j int) { ids[i], ids[j] = ids[j], ids[i] })
+	}
+	return ids[:spotRows/5]
+}
+
+// deleteDocuments deletes documents as another program would.
+func (s *simStoreCluster) deleteDocuments(ids ...int) {
+	for _, id := range ids {
+		s.target.edit(strconv.Itoa(id), nil)
+	}
+}
+
+// reportsDamage waits until the store's damage has a state, and is listed as a problem.
+func (s *simStoreCluster) reportsDamage(timeout time.Duration, state api.DamageState) *api.Damage {
+	s.t.Helper()
+	one := s.shows(timeout, "damage that is "+string(state), func(one api.Store) bool { return one.Damage != nil && one.Damage.State == state })
+
+	if problems := fmt.Sprint(health.SingleStoreProblems(&one)); !strings.Contains(problems, "is damaged") {
+		s.t.Errorf("got the problems %s, want the damage", problems)
+	}
+	return one.Damage
+}
+
+// foundDamage waits until the store has found damage so many times.
+func (s *simStoreCluster) foundDamage(times int) {
+	s.t.Helper()
+	s.shows(noticeWithin, fmt.Sprint("damage number ", times), func(one api.Store) bool {
+		return one.SpotChecks != nil && one.SpotChecks.DamageFound == times
+	})
+}
+
+// recovers waits until the damage has ended. The same index must then be whole, without drift.
+func (s *simStoreCluster) recovers(timeout time.Duration, generation string) {
+	s.t.Helper()
+	one := s.shows(timeout, "no damage", func(one api.Store) bool { return one.Damage == nil })
+	s.equals(0, allItems)
+
+	if one.Generation != generation || one.Drift != nil {
+		s.t.Errorf("got fill %s and the drift %+v, want fill %s and no drift", one.Generation, one.Drift, generation)
+	}
+}
+
+func TestSpotCheck_ReportsAndRepairsDeletedDocuments(t *testing.T) {
+	for which, kind := range map[string]targetKind{"oldest": index, "newest": cache, "random": index} {
+		t.Run(which, func(t *testing.T) {
+			simulateSpotChecks(t, storeSetup{kind: kind, keys: noBackgroundPasses, latency: time.Second}, func(s *simStoreCluster) {
+				generation := s.servedGeneration()
+				s.deleteDocuments(fifth(which, 1)...)
+
+				damage := s.reportsDamage(noticeWithin, api.DamageRepairing)
+				if damage.Sampled != record.SampleSize || damage.Missing < 3 || damage.Missing > record.SampleSize/2 {
+					t.Errorf("got %+v, want about a fifth of the sample missing", damage)
+				}
+
+				s.recovers(time.Minute, generation)
+			})
+		})
+	}
+}
+
+func TestSpotCheck_NoticesDeletesWhileStoreWasDown(t *testing.T) {
+	for _, which := range []string{"oldest", "newest"} {
+		t.Run(which, func(t *testing.T) {
+			simulateSpotChecks(t, storeSetup{keys: noBackgroundPasses}, func(s *simStoreCluster) {
+				generation := s.servedGeneration()
+				s.killProcess()
+				s.deleteDocuments(fifth(which, 0)...)
+				s.startProcess(allItems)
+
+				s.foundDamage(1)
+				s.recovers(time.Minute, generation)
+			})
+		})
+	}
+}
+
+func TestSpotCheck_SamplesWritesOfAllProcesses(t *testing.T) {
+	tier.Set(t, tier.Simulation)
+	simulateStore(t, storeSetup{keys: noBackgroundPasses, loading: true}, func(s *simStoreCluster) {
+		s.startProcess(allItems)
+		s.follows(time.Minute, allItems)
+		sleep(time.Minute)
+
+		s.db.Commit(steps(sourcetest.Insert, s.lastID+1, spotRows, "an item"))
+		s.equals(time.Minute, allItems)
+		sleep(2 * record.IdleReportEvery)
+
+		generation := s.servedGeneration()
+		s.deleteDocuments(fifth("newest", 0)...)
+		s.foundDamage(1)
+		s.recovers(time.Minute, generation)
+	})
+}
+
+// The first pass ends while documents are still being deleted, and the last few deletes are too few
+// for the sample.
+func TestSpotCheck_RepairsSlowDeletionCompletely(t *testing.T) {
+	tier.Set(t, tier.Simulation)
+	simulateSpotChecks(t, storeSetup{keys: noBackgroundPasses}, func(s *simStoreCluster) {
+		generation, ids := s.servedGeneration(), fifth("random", 2)
+
+		for i, id := range ids {
+			s.deleteDocuments(id)
+			sleep(time.Minute / time.Duration(len(ids)))
+
+			if i == len(ids)/2 && s.status().Stores[0].SpotChecks.DamageFound == 0 {
+				t.Errorf("got no damage after %s, want it reported", noticeWithin)
+			}
+		}
+
+		s.recovers(5*time.Minute, generation)
+	})
+}
+
+func TestSpotCheck_BacksOffIfDamageReturns(t *testing.T) {
+	tier.Set(t, tier.Simulation)
+	simulateSpotChecks(t, storeSetup{keys: noBackgroundPasses}, func(s *simStoreCluster) {
+		generation := s.servedGeneration()
+
+		var repairs []time.Time
+		for range 5 {
+			s.deleteDocuments(fifth("oldest", 0)...)
+			if len(repairs) > 0 {
+				s.reportsDamage(noticeWithin, api.DamageWaiting)
+			}
+
+			s.equals(5*time.Minute, allItems)
+			repairs = append(repairs, time.Now())
+		}
+
+		for i, want := range []time.Duration{15 * time.Second, 30 * time.Second, time.Minute, 2 * time.Minute} {
+			if got := repairs[i+1].Sub(repairs[i]); (got - want).Abs() > 3*time.Second {
+				t.Errorf("got %s between the repairs %d and %d, want %s", got, i+1, i+2, want)
+			}
+		}
+
+		s.deleteDocuments(fifth("oldest", 0)...)
+		s.reportsDamage(noticeWithin, api.DamageWaiting)
+		s.crashLeader()
+		s.reportsDamage(time.Minute, api.DamageWaiting)
+
+		s.waits(api.WaitForStore{Strict: true}) // need not wait for the backoff
+		s.equals(0, allItems)
+		s.recovers(10*time.Minute, generation)
+	})
+}
+
+func TestSpotCheck_OnlyReportsDocumentsThatTargetDrops(t *testing.T) {
+	simulateSpotChecks(t, storeSetup{keys: noBackgroundPasses}, func(s *simStoreCluster) {
+		generation := s.servedGeneration()
+		s.target.drops.Store(new(func(d target.Document) bool { return bytes.Contains(d.Body, []byte("dropped")) }))
+		s.db.Commit(steps(sourcetest.Insert, spotRows+1, spotRows+400, "dropped"))
+		s.reportsDamage(noticeWithin, api.DamageUnrepairable)
+
+		sleep(time.Minute)
+		if one := s.status().Stores[0]; one.Reconciliation != nil || one.Damage == nil {
+			t.Errorf("got the passes %+v and the damage %+v, want no pass, and the damage still reported", one.Reconciliation, one.Damage)
+		}
+
+		if refusal := s.command("stores/search/wait", api.WaitForStore{Strict: true}); !strings.Contains(refusal, "does not keep") {
+			t.Errorf("got %q from a strict wait, want a refusal that names the dropped documents", refusal)
+		}
+
+		s.target.drops.Store(nil)
+		s.waits(api.WaitForStore{Strict: true})
+		s.recovers(noticeWithin, generation)
+	})
+}
+
+func TestStrictWait_RepairsTargetThatWasJustEmptied(t *testing.T) {
+	for _, kind := range []targetKind{index, cache} {
+		t.Run(kind.name, func(t *testing.T) {
+			simulateStore(t, storeSetup{kind: kind, keys: noBackgroundPasses}, func(s *simStoreCluster) {
+				for range 3 { // the later rounds would have to back off
+					for id := range storeRows {
+						s.deleteDocuments(id + 1)
+					}
+
+					s.waits(api.WaitForStore{Strict: true})
+					if got := s.target.visible(false); !maps.Equal(got, s.documents(allItems)) {
+						t.Fatalf("got %d documents after a strict wait, want %d", len(got), storeRows)
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestSpotCheck_ReportsDamageBeforeBackgroundPassCallsItDrift(t *testing.T) {
+	tier.Set(t, tier.Simulation)
+	simulateSpotChecks(t, storeSetup{}, func(s *simStoreCluster) {
+		generation := s.servedGeneration()
+		s.killProcess()
+		sleep(2 * time.Minute) // a background pass is due at the start
+		s.deleteDocuments(fifth("random", 3)...)
+		s.startProcess(allItems)
+
+		s.foundDamage(1)
+		s.recovers(time.Minute, generation)
+	})
+}
+
+// The rows of a bulk insert are in the table before their documents are in the target.
+func TestSpotCheck_DoesNotMistakeLagForDamage(t *testing.T) {
+	simulateSpotChecks(t, storeSetup{keys: noBackgroundPasses, latency: 8 * time.Second}, func(s *simStoreCluster) {
+		s.db.Commit(sourcetest.Tx{{Kind: sourcetest.Truncate, Row: sourcetest.ItemRow(0, "")}})
+		s.db.Commit(steps(sourcetest.Insert, 1, spotRows, "again"))
+		s.equals(time.Minute, allItems)
+
+		sleep(noticeWithin)
+		if one := s.status().Stores[0]; one.Damage != nil || one.SpotChecks.DamageFound != 0 {
+			t.Errorf("got the damage %+v and %+v, want none", one.Damage, one.SpotChecks)
+		}
+	})
+}
+
+func TestSpotCheck_FindsNoDamageUnderChangesRejectionsAndReindex(t *testing.T) {
+	tier.Set(t, tier.Simulation)
+	for _, kind := range []targetKind{index, cache} {
+		t.Run(kind.name, func(t *testing.T) {
+			simulateSpotChecks(t, storeSetup{kind: kind, latency: 300 * time.Millisecond}, churnForTenMinutes)
+		})
+	}
+}
+
+// churnForTenMinutes deletes and inserts random ranges of rows. It also adds more rejected
+// documents than a store lists, a second process and a reindex.
+func churnForTenMinutes(s *simStoreCluster) {
+	random, first := rand.New(rand.NewPCG(4, 0)), s.servedGeneration()
+	s.target.rejects.Store(new(func(d target.Document) bool { return bytes.Contains(d.Body, []byte("bad")) }))
+
+	const rounds = 200
+	for round := range rounds {
+		switch round {
+		case rounds / 4:
+			s.order("stores/search/rebuild", api.ManageStore{})
+		case rounds / 2:
+			s.startProcess(allItems)
+		}
+
+		name := "good"
+		if round > rounds/3 && round%8 == 0 {
+			name = "bad"
+		}
+
+		from := 1 + random.Int64N(spotRows-100)
+		s.db.Commit(steps(sourcetest.Delete, from, from+99, ""))
+		sleep(time.Duration(random.Int64N(int64(4 * time.Second))))
+		s.db.Commit(steps(sourcetest.Insert, from, from+99, name))
+		s.insert(2)
+		sleep(time.Second)
+
+		if one := s.status().Stores[0]; one.Damage != nil || one.SpotChecks != nil && one.SpotChecks.DamageFound > 0 {
+			s.t.Fatalf("round %d: got the damage %+v and %+v, want none", round, one.Damage, one.SpotChecks)
+		}
+	}
+
+	one := s.status().Stores[0]
+	if checks := one.SpotChecks; one.Generation == first || !one.MoreRefused || checks.Sampled < 32 || checks.AgeSeconds > noticeWithin.Seconds() {
+		s.t.Errorf("got %+v with %+v, want a new fill with many rejections, whose spot checks are running", one, checks)
+	}
+}
+
+func TestSpotCheck_CostsIdleStoreNoRequest(t *testing.T) {
+	simulateSpotChecks(t, storeSetup{keys: noBackgroundPasses}, func(s *simStoreCluster) {
+		sleep(noticeWithin)
+		before := s.target.requests.Load()
+		sleep(2 * time.Minute)
+
+		// Every five seconds, one request reads the mark, and another the count or the sample.
+		if got, want := s.target.requests.Load()-before, int64(2*24); got > want {
+			t.Errorf("got %d requests in two minutes, want at most %d", got, want)
+		}
+
+		if one := s.status().Stores[0]; one.Documents != spotRows || one.SpotChecks.AgeSeconds > noticeWithin.Seconds() {
+			t.Errorf("got %d documents and %+v, want %d and a recent spot check", one.Documents, one.SpotChecks, spotRows)
+		}
+	})
+}

@@ -1,0 +1,117 @@
+package compare
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/dev/memtest"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+)
+
+// drawSample returns a checker that has drawn its sample from the query. The fixture's leader is one
+// of an earlier release, which stores neither samples nor damage.
+func (r *fixture) drawSample() *SpotChecker {
+	r.t.Helper()
+	r.Record.Served.Trace, r.catchUp = nil, func() error { return nil }
+
+	c := NewSpotChecker(r.cfg)
+	if err := r.run(r.t.Context(), c.DrawIfNeeded); err != nil {
+		r.t.Fatal(err)
+	}
+	return c
+}
+
+// spotCheck runs a periodic check and what follows from it, and reports whether a pass is requested.
+func (r *fixture) spotCheck(c *SpotChecker) bool {
+	r.t.Helper()
+	answer, err := r.Poll(r.t.Context())
+	if err == nil {
+		_, err = c.Check(r.t.Context(), answer, answer.Record.Served)
+	}
+	if err == nil {
+		err = r.run(r.t.Context(), c.RunDue)
+	}
+	if err != nil {
+		r.t.Fatal(err)
+	}
+
+	requested := r.Record.Served.Passes.Requested
+	r.Record.Served.Passes.Requested = nil
+	return requested != nil && requested.Why == record.WhyDamage
+}
+
+func (r *fixture) deleteDocuments(from, to int) {
+	for i := from; i < to; i++ {
+		delete(r.Docs, memtest.Key(i))
+	}
+}
+
+func TestDraw_SamplesWholeQueryAndLoadsFewDocuments(t *testing.T) {
+	const rows = 3*drawPageSize + 1
+	withFixture(t, rows, func(t *testing.T, r *fixture) {
+		r.SetRows(0, rows/2, "hidden")
+		r.deleteDocuments(0, rows) // the sample must not depend on the target
+		r.drawSample()
+
+		var want record.Sample
+		for i := rows / 2; i < rows; i++ {
+			want.Add(memtest.Key(i))
+		}
+
+		if got := r.cfg.Sample.snapshot(); !slices.Equal(got.IDs, want.IDs) || got.NeedsDraw() {
+			t.Errorf("got %+v, want %q", got, want.IDs)
+		}
+
+		// Until the query has returned documents, the draw has to load every key.
+		if most := drawPageSize + 2*1000; r.Loads > most {
+			t.Errorf("got %d loads, want at most %d", r.Loads, most)
+		}
+	})
+}
+
+func TestDraw_SkipsDocumentsThatAwaitPass(t *testing.T) {
+	withFixture(t, 1000, func(t *testing.T, r *fixture) {
+		r.Record.Served.Passes.Regular = "the query reads a materialized view"
+		r.SetRows(1000, 2000, "new")
+
+		if r.spotCheck(r.drawSample()) {
+			t.Error("got damage, want none for documents that the next pass writes")
+		}
+	})
+}
+
+func TestSpotCheck_RunsNoQueryWhileSampleIsNearlyWhole(t *testing.T) {
+	withFixture(t, 1000, func(t *testing.T, r *fixture) {
+		c := r.drawSample()
+		for _, id := range r.cfg.Sample.snapshot().IDs[:minMissing-1] {
+			delete(r.Docs, id)
+		}
+
+		loads := r.Loads
+		if r.spotCheck(c) || r.Loads != loads {
+			t.Errorf("got a pass or %d loads, want neither", r.Loads-loads)
+		}
+	})
+}
+
+func TestSpotCheck_RequestsPassFromEarlierLeader(t *testing.T) {
+	withFixture(t, 1000, func(t *testing.T, r *fixture) {
+		c := r.drawSample()
+		r.deleteDocuments(0, 200)
+		if !r.spotCheck(c) {
+			t.Fatal("got no request for a pass, want one")
+		}
+
+		r.deleteDocuments(0, 200)
+		if r.spotCheck(c) {
+			t.Fatal("got a second request at once, want a pause")
+		}
+
+		wait.For(t.Context(), fallbackRepairPause+time.Second)
+		if !r.spotCheck(c) {
+			t.Error("got no request after the pause, want one")
+		}
+	})
+}

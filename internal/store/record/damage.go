@@ -1,0 +1,141 @@
+package record
+
+import (
+	"time"
+
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// WhyDamage is the reason for the pass that repairs damage.
+const WhyDamage = "spot checks have found missing documents"
+
+const (
+	// damageMemory is how long damage counts as having returned, rather than as new.
+	damageMemory = time.Hour
+	// growthWindow is the longest time between two findings that one deletion is assumed to cause.
+	growthWindow = time.Minute
+)
+
+// Finding describes sampled documents that are missing from the target, although the query returns
+// them.
+type Finding struct {
+	Missing  int      `json:"missing,omitempty"`
+	Sampled  int      `json:"sampled,omitempty"`
+	Examples []string `json:"examples,omitempty"` // some IDs
+}
+
+// SpotCheck is what a process reports about its spot checks of the live generation.
+type SpotCheck struct {
+	Sampled int `json:"sampled"`
+	// Request echoes Answer.SpotCheck once the check has ended, and its finding is recorded.
+	Request int64 `json:"request,omitempty"`
+	// Dropped describes the documents that were still missing right after they were written again.
+	// No pass can repair those.
+	Dropped      Finding   `json:"dropped,omitzero"`
+	DroppedSince time.Time `json:"dropped_since,omitzero"`
+}
+
+// Damage is the state of the repair of documents that spot checks have found missing.
+type Damage struct {
+	Count int       `json:"count,omitempty"` // how often damage began in this generation
+	Since time.Time `json:"since,omitzero"`  // zero once the damage is repaired
+	Found time.Time `json:"found,omitzero"`  // the time of the last finding
+	Worst Finding   `json:"worst,omitzero"`  // the largest finding since Since
+	// Growing is set if the last finding has closely followed another. The deletion may then still
+	// go on behind the pass, and its last few documents would escape the sample.
+	Growing bool `json:"growing,omitempty"`
+
+	// Repairs counts the passes that were requested without a quiet hour between them, and
+	// Requested is the time of the last.
+	Repairs   int       `json:"repairs,omitempty"`
+	Requested time.Time `json:"requested,omitzero"`
+}
+
+// IsOpen reports whether the damage still awaits its repair.
+func (d *Damage) IsOpen() bool { return !d.Since.IsZero() }
+
+// IsRecent reports whether damage was found within the last hour.
+func (d *Damage) IsRecent(now time.Time) bool {
+	return !d.Found.IsZero() && now.Sub(d.Found) < damageMemory
+}
+
+func (d *Damage) record(f *Finding, now time.Time) {
+	if !d.IsOpen() {
+		d.Count++
+		d.Since, d.Worst = now, Finding{}
+	}
+
+	if !d.IsRecent(now) {
+		d.Repairs = 0
+	}
+
+	if f.Missing >= d.Worst.Missing {
+		d.Worst = *f
+	}
+
+	d.Growing = now.Sub(d.Found) < growthWindow
+	d.Found = now
+}
+
+// settledAt returns the time from which a pass ends the damage.
+func (d *Damage) settledAt() time.Time {
+	if d.Growing {
+		return d.Found.Add(growthWindow)
+	}
+	return d.Found
+}
+
+// hasRepairedSince reports whether the last pass began at the given time or later, and has restored
+// all that was missing. A background pass may leave the deletes of other programs alone.
+func (p *ReconciliationState) hasRepairedSince(at time.Time) bool {
+	return p.Last != nil && !p.Last.IsRoutineDriftCheck() && !p.Last.Began.Before(at)
+}
+
+// NextRepairTime returns the earliest time for the next pass that repairs the generation's damage.
+// Damage that returns backs off like repeated data loss.
+func (gen *Generation) NextRepairTime() time.Time {
+	d := &gen.Damage
+
+	next := d.Found
+	if gen.Passes.hasRepairedSince(d.Found) {
+		next = d.settledAt()
+	}
+
+	if backoff := d.Requested.Add(repairBackoff(d.Repairs)); d.Repairs > 0 && backoff.After(next) {
+		return backoff
+	}
+	return next
+}
+
+// RepairDamage requests the pass that the live generation's damage needs, once that is due, and
+// ends the damage after the pass. An ephemeral run never waits: tests empty targets repeatedly.
+func (r *Record) RepairDamage(now time.Time, ephemeral bool) {
+	gen := r.Served
+	if gen == nil || !gen.Damage.IsOpen() {
+		return
+	}
+
+	d := &gen.Damage
+	if ephemeral {
+		d.Repairs, d.Growing = 0, false
+	}
+
+	switch {
+	case gen.Passes.hasRepairedSince(d.settledAt()):
+		d.Since, d.Worst, d.Growing = time.Time{}, Finding{}, false
+	case gen.Passes.ReasonForRequestedRun() == "" && !now.Before(gen.NextRepairTime()):
+		gen.RequestReconciliation(WhyDamage, source.Commit{})
+		d.Repairs, d.Requested = d.Repairs+1, now
+	}
+}
+
+// applySpotCheckEvent records a change of the sample, and a finding.
+func (gen *Generation) applySpotCheckEvent(e *Event, now time.Time) {
+	if e.Sample != nil {
+		gen.Sample.Apply(e.Sample)
+	}
+
+	if e.Damage != nil {
+		gen.Damage.record(e.Damage, now)
+	}
+}
