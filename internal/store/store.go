@@ -264,6 +264,7 @@ func (s *Store) populateStatusReport(r *record.Report) {
 	}
 	r.Updates = s.updatesLocked(consumerErrs)
 	addFit(r, s.currentFit())
+	s.addSpotCheckLocked(r)
 }
 
 // startAndStopGenerationWorkers runs a set of goroutines for each generation that the store's Raft

@@ -122,6 +122,7 @@ func (s *Leader) addStoreStatus(one *api.Store, known *record.Record, decodeErr 
 	one.Processes, one.Documents, one.BehindSeconds = len(live), -1, -1
 	one.Updates = record.MergeUpdates(known, live)
 	addGenerationProgressToStatus(one, known, live)
+	addDamageStatus(one, known, live)
 	for i := range live {
 		if r := &live[i]; r.LastError != nil {
 			lastError = cmp.Or(lastError, s.withAdviceForConfigFile(errorOfProcess(r, live)))
