@@ -122,6 +122,9 @@ func DeferredRowsBucket() Bucket[string] { return newStringBucket("deferred/") }
 // EventsBucket holds the cluster's last events, in the format of package events.
 func EventsBucket() Bucket[string] { return newStringBucket("events/") }
 
+// StalenessBucket holds the staleness of the stores, in the format of package leader.
+func StalenessBucket() Bucket[string] { return newStringBucket("staleness/") }
+
 func newTextsBucket[T ~string](prefix string) Bucket[[]T] {
 	return newSliceBucket(prefix, func(text T) DelayRule { return DelayRule{Topics: " " + string(text)} },
 		func(n DelayRule) T { return T(strings.TrimPrefix(n.Topics, " ")) })
