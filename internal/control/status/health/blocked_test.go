@@ -63,6 +63,19 @@ func TestEvaluate_ReportsStoresWithTheirWaitingPipeline(t *testing.T) {
 	}
 }
 
+func TestEvaluate_ReportsStaleStoresWithTheirLaggingPipeline(t *testing.T) {
+	s := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "streaming", Tables: []string{"t"}, LagSeconds: 90}}}
+	for _, stage := range []api.StaleStage{api.StageLog, api.StageLog, api.StageLookup} {
+		name := string(rune('a' + len(s.Stores)))
+		s.Stores = append(s.Stores, api.Store{Name: name, Pipeline: "shop", StaleSeconds: 90, StaleBoundSeconds: 60, StaleStage: stage})
+	}
+
+	got := health.Evaluate(&s, time.Now()).Problems
+	if len(got) != 2 || !slices.Equal(got[0].Also, []string{"store a", "store b"}) || !got[1].Affects("c") {
+		t.Errorf("got %+v, want the pipeline's lag with the stores a and b, and a problem of store c", got)
+	}
+}
+
 func TestStoreCost_NeverExceedsItsTimeSpan(t *testing.T) {
 	cost := &api.StoreCost{Recent: record.Cost{Changes: 0.39, Passes: 0.13, Target: 51.98}, RecentSeconds: 26}
 

@@ -17,6 +17,7 @@ func damageProblems(s *api.Store) []Problem {
 		What:   "Store " + s.Name + " is damaged: documents are missing from its target",
 		Detail: fmt.Sprintf("a spot check missed %d of %d sampled documents; ids: %s", d.Missing, d.Sampled, strings.Join(d.Examples, ", ")),
 		Risk:   "applications do not find the missing documents",
+		Urgent: true,
 	}
 
 	const findCause = "find out which program deletes the documents"
@@ -34,5 +35,5 @@ func damageProblems(s *api.Store) []Problem {
 		p.Fix = "check whether an ingest pipeline or a trigger drops the documents; if that is intended, exclude them in the store's query\n" +
 			"otherwise correct the target, and then: kafkasync store verify " + s.Name + " --repair"
 	}
-	return []Problem{p}
+	return []Problem{p.as("store", s.Name, "damage")}
 }

@@ -86,7 +86,16 @@ func stalenessProblems(s *api.Store) []Problem {
 		Risk: "applications may get stale documents",
 	}
 	p.Detail, p.Fix = explainStage(s)
+
+	if s.StaleStage == api.StageLog || s.StaleStage == api.StageKafka { // all stores of a pipeline share these
+		p.who, p.cause = "store "+s.Name, sharedStageCause(s.Pipeline, s.StaleStage)
+	}
 	return []Problem{p.as("store", s.Name, "lag")}
+}
+
+// sharedStageCause returns the cause of all problems that a slow stage of a pipeline brings about.
+func sharedStageCause(pipeline string, stage api.StaleStage) string {
+	return "pipeline " + pipeline + " is slow in the stage " + string(stage)
 }
 
 // explainStage returns the details of the stage in which a store's oldest work waits, and advice.

@@ -22,7 +22,7 @@ func describeBottleneck(b record.Bottleneck) (what, fix string) {
 	case record.OnProvider:
 		return "the embedding provider", "check the provider's latency and rate limits"
 	case record.OnPipeline:
-		return "its pipeline", "see the pipeline's lag and errors in 'kafkasync status'"
+		return "its pipeline", fixPipelineLag
 	case record.OnLookups:
 		return "lookups of changed rows in joined tables", "run 'kafkasync check', which lists missing indexes; or remove frequently changing columns from the query"
 	case record.OnKafka:

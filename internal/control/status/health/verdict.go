@@ -31,6 +31,9 @@ const (
 // fixWait is the default fix for an error that may be transient.
 const fixWait = "wait: kafkasync retries automatically\nif the problem persists, run 'kafkasync check', which tests the config file and the servers"
 
+// fixPipelineLag is the fix for a pipeline that lags without a known reason, and for its stores.
+const fixPipelineLag = "if the lag persists, run 'kafkasync check', which tests the database and Kafka"
+
 // Verdict summarizes the health of a cluster.
 type Verdict struct {
 	Text     string    // one sentence, without a full stop
@@ -200,13 +203,14 @@ func pipelineLagProblems(s *api.Status) (found []Problem) {
 			continue
 		}
 		one := Problem{What: fmt.Sprintf("Pipeline %s is %s behind its database", p.Name, human.Seconds(p.LagSeconds))}
+		one.who, one.cause = "pipeline "+p.Name, sharedStageCause(p.Name, api.StageLog)
 		switch {
 		case p.CatchUpSeconds != nil:
 			one.Fix = "wait: the pipeline will catch up in about " + human.Seconds(*p.CatchUpSeconds)
 		case p.Transaction != nil:
 			one.Fix = "wait: the pipeline is publishing a large transaction"
 		default:
-			one.Fix = "if the lag persists, run 'kafkasync check', which tests the database and Kafka"
+			one.Fix = fixPipelineLag
 		}
 		found = append(found, one.as("pipeline", p.Name, "lag"))
 	}
