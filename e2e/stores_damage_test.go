@@ -78,7 +78,7 @@ type damageSite struct {
 }
 
 func newDamageSite(t *testing.T, db *sourceDB, target sharedTarget) *damageSite {
-	s := &damageSite{target: target, rows: envInt(t, "E2E_DAMAGE_ROWS", 2000), random: rand.New(rand.NewPCG(uint64(envInt(t, "E2E_SEED", 1)), 0))}
+	s := &damageSite{target: target, rows: envInt(t, "E2E_DAMAGE_ROWS", 2000), random: rand.New(rand.NewPCG(testSeed(t), 0))}
 
 	db.exec("CREATE TABLE products (id BIGINT PRIMARY KEY, price BIGINT); INSERT INTO products VALUES (1, 1)")
 	for n := 1; n < s.rows; n *= 2 {
@@ -229,7 +229,7 @@ func TestDamage_IsNotReportedForChangesRejectionsOrReindex(t *testing.T) {
 	}
 	s.awaitStores(t, "rejections and spot checks", func(all []api.Store) bool { first = all; return areChecked(all) })
 
-	random, seconds := rand.New(rand.NewPCG(uint64(envInt(t, "E2E_SEED", 1)), 0)), envInt(t, "E2E_NO_DAMAGE_SECONDS", 30)
+	random, seconds := rand.New(rand.NewPCG(testSeed(t), 0)), envInt(t, "E2E_NO_DAMAGE_SECONDS", 30)
 	for second := range seconds {
 		if second == seconds/3 {
 			for name := range targets {

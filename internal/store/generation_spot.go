@@ -72,7 +72,7 @@ func (f *filler) saveLoadedSample(ctx context.Context, answer *record.Answer) er
 	return f.gen.sample.Save(ctx)
 }
 
-// addSpotCheckLocked adds the spot checks of the live generation to a report. The caller holds s.mu.
+// addSpotCheckLocked adds the spot checks of the live generation to a report.
 func (s *Store) addSpotCheckLocked(r *record.Report) {
 	if s.cfg.Target.Reader == nil {
 		return

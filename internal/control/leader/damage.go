@@ -27,9 +27,9 @@ func addDamageStatus(one *api.Store, known *record.Record, live []record.Report)
 	one.SpotChecks = api.NewSpotCheckStatus(gen, &r, time.Now())
 }
 
-// awaitSpotCheck makes a strict wait notice damage that is older than the call, but that no periodic
-// spot check has found yet. It must not hold the turn of the waits: a spot check that misses
-// documents starts a wait of its own.
+// awaitSpotCheck makes a strict wait notice damage that is older than the call, but that no
+// periodic spot check has found yet. It must not hold the turn of the waits: a spot check that
+// misses documents starts a wait of its own.
 func (w *catchUpWaiter) awaitSpotCheck(ctx context.Context) error {
 	if !w.request.Strict || w.request.SkipPass {
 		return nil

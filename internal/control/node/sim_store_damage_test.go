@@ -269,39 +269,35 @@ func TestSpotCheck_DoesNotMistakeLagForDamage(t *testing.T) {
 
 func TestSpotCheck_FindsNoDamageUnderChangesRejectionsAndReindex(t *testing.T) {
 	tier.Set(t, tier.Simulation)
-	for _, kind := range []targetKind{index, cache} {
-		t.Run(kind.name, func(t *testing.T) {
-			simulateSpotChecks(t, storeSetup{kind: kind, latency: 300 * time.Millisecond}, churnForTenMinutes)
-		})
-	}
+	simulateStore(t, storeSetup{latency: 300 * time.Millisecond}, churnForTenMinutes)
 }
 
-// churnForTenMinutes deletes and inserts random ranges of rows. It also adds more rejected
-// documents than a store lists, a second process and a reindex.
+// churnForTenMinutes deletes and inserts random ranges of rows. It also adds a reindex, a second
+// process and rejected documents, in the end more than a store lists.
 func churnForTenMinutes(s *simStoreCluster) {
 	random, first := rand.New(rand.NewPCG(4, 0)), s.servedGeneration()
 	s.target.rejects.Store(new(func(d target.Document) bool { return bytes.Contains(d.Body, []byte("bad")) }))
 
-	const rounds = 200
+	const rounds, batch = 60, 40
 	for round := range rounds {
 		switch round {
 		case rounds / 4:
 			s.order("stores/search/rebuild", api.ManageStore{})
-		case rounds / 2:
+		case rounds * 3 / 4:
 			s.startProcess(allItems)
 		}
 
-		name := "good"
-		if round > rounds/3 && round%8 == 0 {
-			name = "bad"
-		}
-
-		from := 1 + random.Int64N(spotRows-100)
-		s.db.Commit(steps(sourcetest.Delete, from, from+99, ""))
-		sleep(time.Duration(random.Int64N(int64(4 * time.Second))))
-		s.db.Commit(steps(sourcetest.Insert, from, from+99, name))
+		from, pause := 1+random.Int64N(storeRows-batch), time.Duration(random.Int64N(int64(8*time.Second)))
+		s.db.Commit(steps(sourcetest.Delete, from, from+batch, ""))
+		sleep(pause)
+		s.db.Commit(steps(sourcetest.Insert, from, from+batch-2, "good"))
+		s.db.Commit(steps(sourcetest.Insert, from+batch-1, from+batch, "bad"))
 		s.insert(2)
-		sleep(time.Second)
+
+		if round == rounds-4 {
+			s.db.Commit(steps(sourcetest.Insert, spotRows, spotRows+2*record.MaxListedRejections, "bad"))
+		}
+		sleep(10*time.Second - pause)
 
 		if one := s.status().Stores[0]; one.Damage != nil || one.SpotChecks != nil && one.SpotChecks.DamageFound > 0 {
 			s.t.Fatalf("round %d: got the damage %+v and %+v, want none", round, one.Damage, one.SpotChecks)

@@ -10,8 +10,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// drawSample returns a checker that has drawn its sample from the query. The fixture's leader is one
-// of an earlier release, which stores neither samples nor damage.
+// drawSample returns a checker that has drawn its sample from the query. The fixture's leader is
+// one of an earlier release, which stores neither samples nor damage.
 func (r *fixture) drawSample() *SpotChecker {
 	r.t.Helper()
 	r.Record.Served.Trace, r.catchUp = nil, func() error { return nil }
@@ -23,7 +23,7 @@ func (r *fixture) drawSample() *SpotChecker {
 	return c
 }
 
-// spotCheck runs a periodic check and what follows from it, and reports whether a pass is requested.
+// spotCheck runs a periodic check to its end, and reports whether a pass is requested.
 func (r *fixture) spotCheck(c *SpotChecker) bool {
 	r.t.Helper()
 	answer, err := r.Poll(r.t.Context())

@@ -45,7 +45,7 @@ type Damage struct {
 	// go on behind the pass, and its last few documents would escape the sample.
 	Growing bool `json:"growing,omitempty"`
 
-	// Repairs counts the passes that were requested without a quiet hour between them, and
+	// Repairs counts the repairs that were requested without a quiet hour between them, and
 	// Requested is the time of the last.
 	Repairs   int       `json:"repairs,omitempty"`
 	Requested time.Time `json:"requested,omitzero"`
@@ -92,19 +92,17 @@ func (p *ReconciliationState) hasRepairedSince(at time.Time) bool {
 }
 
 // NextRepairTime returns the earliest time for the next pass that repairs the generation's damage.
-// Damage that returns backs off like repeated data loss.
+// Damage that returns backs off like repeated data loss. The last pass after a growing damage is
+// part of the same repair.
 func (gen *Generation) NextRepairTime() time.Time {
 	d := &gen.Damage
-
-	next := d.Found
-	if gen.Passes.hasRepairedSince(d.Found) {
-		next = d.settledAt()
+	switch {
+	case gen.Passes.hasRepairedSince(d.Found):
+		return d.settledAt()
+	case d.Repairs == 0:
+		return d.Found
 	}
-
-	if backoff := d.Requested.Add(repairBackoff(d.Repairs)); d.Repairs > 0 && backoff.After(next) {
-		return backoff
-	}
-	return next
+	return d.Requested.Add(repairBackoff(d.Repairs))
 }
 
 // RepairDamage requests the pass that the live generation's damage needs, once that is due, and
@@ -125,7 +123,9 @@ func (r *Record) RepairDamage(now time.Time, ephemeral bool) {
 		d.Since, d.Worst, d.Growing = time.Time{}, Finding{}, false
 	case gen.Passes.ReasonForRequestedRun() == "" && !now.Before(gen.NextRepairTime()):
 		gen.RequestReconciliation(WhyDamage, source.Commit{})
-		d.Repairs, d.Requested = d.Repairs+1, now
+		if !gen.Passes.hasRepairedSince(d.Found) {
+			d.Repairs, d.Requested = d.Repairs+1, now
+		}
 	}
 }
 

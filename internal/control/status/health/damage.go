@@ -27,7 +27,7 @@ func damageProblems(s *api.Store) []Problem {
 		p.Risk += " until the running pass has restored them"
 		p.Fix = findCause + "\nto speed up the repair, and wait for it: " + wait
 	case api.DamageWaiting:
-		p.Risk += "; this has happened before, so the next repair starts at " + d.RepairAt.UTC().Format("15:04:05 MST")
+		p.Risk += "; documents have gone missing repeatedly, so the next repair starts at " + d.RepairAt.UTC().Format("15:04:05 MST")
 		p.Fix = findCause + "\nto repair now: " + wait
 	case api.DamageUnrepairable:
 		p.Risk += ", and no repair can restore them: the target accepts these documents, but does not keep them"
