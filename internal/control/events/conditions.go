@@ -93,11 +93,12 @@ func loadsOf(stores []api.Store) (all []condition) {
 }
 
 // backfillsOf returns the backfills that an operator has started, once they are done. Their start
-// is a command, their failure is a problem, and the other backfills are routine or repair gaps.
+// is a command, and their failure is a problem. The other backfills are routine, repair gaps, or
+// are part of a store's load.
 func backfillsOf(backfills []api.Backfill) (all []condition) {
 	for i := range backfills {
 		b := &backfills[i]
-		if b.Why != "order" || b.State != "done" || b.Ended == nil {
+		if b.Why != "order" || b.State != "done" || b.Ended == nil || record.IsGroupOfAnyStore(b.For) {
 			continue
 		}
 

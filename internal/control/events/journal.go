@@ -124,17 +124,20 @@ func (c *openCondition) settleTime() time.Duration {
 func (j *journal) addOrMerge(e entry) {
 	j.changed = true
 
-	for i := range j.Entries {
+	for i := range slices.Backward(j.Entries) {
 		first := &j.Entries[i]
+		if e.Store != "" && first.ConcernsStore(e.Store) {
+			break // a store's events stay in their order
+		}
 		if first.Kind != e.Kind || e.Time.Sub(first.Time).Abs() > mergeWithin || wording(&first.Event) != wording(&e.Event) {
 			continue
 		}
 
-		if e.Store != "" && !first.ConcernsStore(e.Store) {
+		if e.Store != "" {
 			first.OtherStores = append(first.OtherStores, e.Store)
 			return
 		}
-		if e.Store == "" && e.Pipeline != first.Pipeline { // one text names both pipelines
+		if e.Pipeline != first.Pipeline { // one text names both pipelines
 			return
 		}
 	}

@@ -234,6 +234,19 @@ func TestRecorder_SaysOneThingOnceForAllStores(t *testing.T) {
 	})
 }
 
+func TestRecorder_KeepsEventsOfOneStoreInOrder(t *testing.T) {
+	simulate(t, func(w *world) {
+		for _, load := range []*api.StoreLoadProgress{{}, nil} {
+			w.edit(func() {
+				w.status.Stores = []api.Store{{Name: "a", Generation: "1"}, {Name: "b", Generation: "1", Filling: load}}
+			})
+			w.pass(10 * time.Second)
+		}
+
+		w.expect(api.EventLoad, "Store a is fully loaded", "Store b began its initial load", "Store b is fully loaded")
+	})
+}
+
 func TestRecorder_KeepsStartWhileNewLeaderCannotSeeProblemYet(t *testing.T) {
 	simulate(t, func(w *world) {
 		stalled := []api.Consumer{{Group: "indexer", Behind: 5, IdleSeconds: 120}}

@@ -146,6 +146,10 @@ func TestEvents_ListCommandsReindexesAndGaps(t *testing.T) {
 		s.expectEvents(2, api.EventLoad, "Store search is fully loaded")
 		s.expectEvents(1, api.EventBackfill, "The initial snapshot of pipeline shop has ended")
 
+		s.execute(leader, "backfills", api.StartBackfill{Pipeline: "shop", Table: "public.order_lines"})
+		sleep(15 * time.Second)
+		s.expectEvents(1, api.EventBackfill, "Backfill ") // the reindex has run one too
+
 		// The node that executes this command is not the leader afterwards.
 		s.execute(leader, "transfer", api.Transfer{})
 		sleep(15 * time.Second)

@@ -234,6 +234,12 @@ func IsStoreGroup(group, cluster, store string) bool {
 	return found && err == nil
 }
 
+// IsGroupOfAnyStore is like IsStoreGroup, for a store of any name, even one that was dropped.
+func IsGroupOfAnyStore(group string) bool {
+	_, err := time.Parse(nameLayout, group[max(0, len(group)-len(nameLayout)):])
+	return err == nil && strings.Contains(group, "-store-")
+}
+
 // StartReindexIfNeeded starts a new generation, unless the newest generation has the
 // definition d and needs no rebuild. Every reindex starts here.
 func (r *Record) StartReindexIfNeeded(d Definition, now time.Time) {
