@@ -19,15 +19,22 @@ type condition struct {
 	end   *api.Event // the event of its disappearance; nil if that is none
 }
 
-// newCondition returns a condition whose event shows no row data outside Detail.
-func newCondition(key string, e api.Event) condition {
-	full := e.Text
-	if e.Text = withoutRowData(full); e.Text != full {
-		e.Detail = joinNonEmpty(full, e.Detail)
-	}
+func newCondition(key string, e api.Event) condition { return condition{key: key, event: e} }
 
-	e.Text, e.Detail = tidy(e.Text), tidy(e.Detail)
-	return condition{key: key, event: e}
+// redacted returns the condition as it may be stored, with no row data outside Detail. That is too
+// costly to do for every condition of every status.
+func (c condition) redacted() condition {
+	full, detail := c.event.Text, c.event.Detail
+	public := withoutRowData(full)
+	if public != full {
+		detail = joinNonEmpty(full, detail)
+	}
+	c.event.Text, c.event.Detail = tidy(public), tidy(detail)
+
+	if c.end != nil {
+		return c.endingWith(c.end.Kind, tidy(withoutRowData(c.end.Text)))
+	}
+	return c
 }
 
 func (c condition) endingWith(kind api.EventKind, text string) condition {
@@ -48,7 +55,7 @@ func problemsOf(status *api.Status, now time.Time) (all []condition) {
 
 			pipeline, store := health.SubjectOf(id)
 			c := newCondition(id, api.Event{Kind: api.EventProblem, Pipeline: pipeline, Store: store, Text: p.What, Detail: p.Detail})
-			all = append(all, c.endingWith(api.EventResolved, "Resolved: "+c.event.Text))
+			all = append(all, c.endingWith(api.EventResolved, "Resolved: "+p.What))
 		}
 	}
 	return all

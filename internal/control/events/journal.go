@@ -68,6 +68,7 @@ func (j *journal) begin(current []condition, now time.Time) (found bool) {
 		}
 
 		if !known {
+			c = c.redacted()
 			c.event.Time = cmp.Or(c.event.Time, now)
 			open, found = openCondition{Since: c.event.Time, End: c.end}, true
 			j.addOrMerge(entry{c.event, c.key})

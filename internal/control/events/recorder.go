@@ -119,7 +119,7 @@ func (r *Recorder) AddProblems(status *api.Status) {
 
 	for _, p := range problems {
 		since := cmp.Or(known.Open[p.key].Since, now)
-		status.Problems = append(status.Problems, api.Problem{ID: p.key, Since: since, Text: p.event.Text})
+		status.Problems = append(status.Problems, api.Problem{ID: p.key, Since: since, Text: p.redacted().event.Text})
 	}
 }
 
