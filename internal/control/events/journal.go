@@ -68,6 +68,7 @@ func (j *journal) begin(current []condition, now time.Time) (found bool) {
 		}
 
 		if !known {
+			c = c.redacted()
 			c.event.Time = cmp.Or(c.event.Time, now)
 			open, found = openCondition{Since: c.event.Time, End: c.end}, true
 			j.addOrMerge(entry{c.event, c.key})
@@ -124,17 +125,20 @@ func (c *openCondition) settleTime() time.Duration {
 func (j *journal) addOrMerge(e entry) {
 	j.changed = true
 
-	for i := range j.Entries {
+	for i := range slices.Backward(j.Entries) {
 		first := &j.Entries[i]
+		if e.Store != "" && first.ConcernsStore(e.Store) {
+			break // a store's events stay in their order
+		}
 		if first.Kind != e.Kind || e.Time.Sub(first.Time).Abs() > mergeWithin || wording(&first.Event) != wording(&e.Event) {
 			continue
 		}
 
-		if e.Store != "" && !first.ConcernsStore(e.Store) {
+		if e.Store != "" {
 			first.OtherStores = append(first.OtherStores, e.Store)
 			return
 		}
-		if e.Store == "" && e.Pipeline != first.Pipeline { // one text names both pipelines
+		if e.Pipeline != first.Pipeline { // one text names both pipelines
 			return
 		}
 	}
