@@ -145,7 +145,7 @@ func TestRecorder_WritesNothingWhileOnlyNumbersChange(t *testing.T) {
 		for i := range 100 {
 			warning := kafkasync.Fault{What: fmt.Sprintf("the replica is %.1f min behind", float64(i)/3)}
 			w.edit(func() {
-				w.status.Stores = []api.Store{{Name: "search", BehindSeconds: float64(60 + 100*i), Warnings: []kafkasync.Fault{warning}}}
+				w.status.Stores = []api.Store{{Name: "search", BehindSeconds: float64(90 + 100*i), Warnings: []kafkasync.Fault{warning}}}
 			})
 			w.pass(10 * time.Second)
 		}
