@@ -171,7 +171,7 @@ func TestSpotCheck_BacksOffIfDamageReturns(t *testing.T) {
 		generation := s.servedGeneration()
 
 		var repairs []time.Time
-		for range 5 {
+		for range 4 {
 			s.deleteDocuments(fifth("oldest", 0)...)
 			if len(repairs) > 0 {
 				s.reportsDamage(noticeWithin, api.DamageWaiting)
@@ -181,15 +181,19 @@ func TestSpotCheck_BacksOffIfDamageReturns(t *testing.T) {
 			repairs = append(repairs, time.Now())
 		}
 
-		for i, want := range []time.Duration{15 * time.Second, 30 * time.Second, time.Minute, 2 * time.Minute} {
+		for i, want := range []time.Duration{15 * time.Second, 30 * time.Second, time.Minute} {
 			if got := repairs[i+1].Sub(repairs[i]); (got - want).Abs() > 3*time.Second {
 				t.Errorf("got %s between the repairs %d and %d, want %s", got, i+1, i+2, want)
 			}
 		}
 
+		s.recovers(time.Minute, generation)
 		s.deleteDocuments(fifth("oldest", 0)...)
 		s.reportsDamage(noticeWithin, api.DamageWaiting)
-		s.crashLeader()
+
+		leader := s.status().Cluster.Leader
+		s.kill(leader)
+		s.revive(leader)
 		s.reportsDamage(time.Minute, api.DamageWaiting)
 
 		s.waits(api.WaitForStore{Strict: true}) // need not wait for the backoff

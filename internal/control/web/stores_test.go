@@ -24,6 +24,7 @@ func exampleStores() []api.Store {
 		Refused:          []record.Rejection{{ID: "7", Why: "<price> is out of range"}},
 		Warnings:         []kafkasync.Fault{{What: "changes of public.brands do not reach its documents", Fix: "add a rule with touches"}},
 		Reconciliation:   &api.Reconciliation{AgeSeconds: 42},
+		SpotChecks:       &api.SpotChecks{AgeSeconds: 4, Sampled: 64},
 		UncheckedSeconds: new(40.0),
 		Cost: &api.StoreCost{
 			Total: record.Cost{Changes: 120, Lookups: 30, Loads: 400, Passes: 9, Target: 700}, Recent: record.Cost{Changes: 3, Loads: 45, Target: 80}, RecentSeconds: 60,
