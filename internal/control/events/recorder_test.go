@@ -247,6 +247,19 @@ func TestRecorder_KeepsEventsOfOneStoreInOrder(t *testing.T) {
 	})
 }
 
+func TestRecorder_DatesOutageAfterPauseAnew(t *testing.T) {
+	simulate(t, func(w *world) {
+		paused := api.Store{Name: "search", PausedSince: new(time.Now()), LastError: api.LastError{Error: "it is paused"}}
+		w.edit(func() { w.status.Stores = []api.Store{paused} })
+		w.pass(time.Hour)
+
+		w.block(targetDown(), "search")
+		if got := w.currentStatus().Problems; len(got) != 1 || !got[0].Since.Equal(time.Now()) {
+			t.Errorf("got %+v, want a problem since %s", got, time.Now())
+		}
+	})
+}
+
 func TestRecorder_KeepsStartWhileNewLeaderCannotSeeProblemYet(t *testing.T) {
 	simulate(t, func(w *world) {
 		stalled := []api.Consumer{{Group: "indexer", Behind: 5, IdleSeconds: 120}}

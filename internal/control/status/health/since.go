@@ -44,6 +44,14 @@ func (p Problem) as(kind, name, aspect string) Problem {
 	return p
 }
 
+// aspectOfState tells a pause from an error, so that an outage after a pause has its own start.
+func aspectOfState(shown string) string {
+	if shown == "paused" {
+		return "paused"
+	}
+	return "error"
+}
+
 // identifyByText gives an ID to each problem that has none, such as a warning, of which one
 // subject can have several.
 func identifyByText(problems []Problem, kind, name string) []Problem {

@@ -91,7 +91,7 @@ func ProblemFromStoreError(s *api.Store) Problem {
 	if s.PausedSince != nil {
 		p.Buttons = PauseButtons(s)
 	}
-	return p.as("store", s.Name, "error")
+	return p.as("store", s.Name, aspectOfState(s.Shown()))
 }
 
 func rejectedDocumentsProblem(s *api.Store) Problem {

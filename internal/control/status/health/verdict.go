@@ -155,7 +155,7 @@ func pipelineErrorProblems(s *api.Status) (found []Problem) {
 		}
 		p := problemFromLastError(group[0].LastError, "pipeline "+human.ListUpTo(names, 5), about)
 		for _, name := range names {
-			p = p.as("pipeline", name, "error")
+			p = p.as("pipeline", name, aspectOfState(state))
 			if b := resumeButton(name); strings.HasSuffix(p.Fix, b.Command) {
 				p.Buttons = append(p.Buttons, b)
 			}
