@@ -160,7 +160,8 @@ func (r *Recorder) Run(ctx context.Context) {
 	}
 }
 
-// watchLeader records once that this node has had no leader for a while, and reports whether it has.
+// watchLeader records, once, that this node has had no leader for a while. It returns whether that
+// is recorded.
 func (r *Recorder) watchLeader(state raftstate.Status, reported bool) bool {
 	r.mu.Lock()
 	if state.Leader != "" {

@@ -23,7 +23,7 @@ func (s *simCluster) eventsOf(id string) (events []api.Event) {
 	return events
 }
 
-// expectEvents checks how many events of a kind each running node has with a text, and returns them.
+// expectEvents checks on each running node how many events of a kind have a text, and returns them.
 func (s *simCluster) expectEvents(want int, kind api.EventKind, text string) (found []api.Event) {
 	s.t.Helper()
 
