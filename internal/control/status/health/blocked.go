@@ -75,7 +75,7 @@ func formatStoreNames(names []string) string {
 func blamePipelines(all []Problem, s *api.Status) {
 	for i := range s.Pipelines {
 		pipeline := &s.Pipelines[i]
-		id := Problem{}.as("pipeline", pipeline.Name, "error").IDs[0]
+		id := Problem{}.as("pipeline", pipeline.Name, aspectOfState(pipeline.Shown())).IDs[0]
 
 		at := slices.IndexFunc(all, func(p Problem) bool { return slices.Contains(p.IDs, id) })
 		if at < 0 {
