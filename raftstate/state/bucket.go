@@ -119,6 +119,9 @@ func OwnershipBucket() Bucket[string] { return newStringBucket("ownership/") }
 // DeferredRowsBucket holds the deferred rows of each pipeline, in the format of package dependency.
 func DeferredRowsBucket() Bucket[string] { return newStringBucket("deferred/") }
 
+// EventsBucket holds the cluster's last events, in the format of package events.
+func EventsBucket() Bucket[string] { return newStringBucket("events/") }
+
 // StalenessBucket holds the staleness of the stores, in the format of package leader.
 func StalenessBucket() Bucket[string] { return newStringBucket("staleness/") }
 

@@ -41,6 +41,10 @@ type Store struct {
 	StaleBoundSeconds float64    `json:"stale_bound_seconds"`
 	StaleStage        StaleStage `json:"stale_stage"`
 	LastError
+	// Updates says whether changes reach the live documents; absent if that is not known.
+	Updates record.Updates `json:"updates,omitempty"`
+	// Query built the live documents. It is absent for a store without one, and without a token.
+	Query string `json:"query,omitempty"`
 	// Filling is the initial load or reindex in progress; null if there is none.
 	Filling *StoreLoadProgress `json:"filling"`
 	// Refused lists rejected documents, which are missing or stale in the target; MoreRefused is
@@ -54,6 +58,10 @@ type Store struct {
 	// Drift describes the stale documents that background comparisons with the query have found in
 	// the live index; absent if they found none.
 	Drift *Drift `json:"drift,omitempty"`
+	// Damage is absent unless spot checks miss documents in the live index.
+	Damage *Damage `json:"damage,omitempty"`
+	// SpotChecks is absent unless the store is loaded and running, and its target can be read.
+	SpotChecks *SpotChecks `json:"spot_checks,omitempty"`
 	// DroppedLogLines counts the log lines that the store's running processes have dropped.
 	DroppedLogLines uint64 `json:"dropped_log_lines,omitempty"`
 	// Embeddings is the status of the store's vector embeddings; absent if none are configured.
@@ -119,6 +127,10 @@ func (t *StoreTable) NameWithMaxLag() string {
 	}
 	return t.Name + " (lag up to " + human.Seconds(max(*t.DelaySeconds, 0.1)) + ")"
 }
+
+// ReasonNotCaptured is how StoreTable.Reason starts for a table that is listed in its pipeline's
+// Uncovered. The cause follows, after a colon.
+const ReasonNotCaptured = "the table is not captured"
 
 // The values of StoreTable.Mode: how a change to the table reaches the documents.
 const (

@@ -147,6 +147,8 @@ type Generation struct {
 
 	Passes ReconciliationState `json:"passes,omitzero"`
 	Drift  Drift               `json:"drift,omitzero"`
+	Sample Sample              `json:"sample,omitzero"`
+	Damage Damage              `json:"damage,omitzero"`
 	// LoadWork is the time that the process in charge (see Answer.InCharge) spent on first loading
 	// this generation. It serves as an estimate of how long a reconciliation takes.
 	LoadWork time.Duration `json:"load_work,omitempty"`
@@ -232,6 +234,12 @@ func IsStoreGroup(group, cluster, store string) bool {
 	generation, found := strings.CutPrefix(group, ConsumerGroupName(cluster, store, ""))
 	_, err := time.Parse(nameLayout, generation)
 	return found && err == nil
+}
+
+// IsGroupOfAnyStore is like IsStoreGroup, for a store of any name, even one that was dropped.
+func IsGroupOfAnyStore(group string) bool {
+	_, err := time.Parse(nameLayout, group[max(0, len(group)-len(nameLayout)):])
+	return err == nil && strings.Contains(group, "-store-")
 }
 
 // StartReindexIfNeeded starts a new generation, unless the newest generation has the
@@ -333,6 +341,7 @@ func (r *Record) ApplyStoreEvent(e *Event, now time.Time) {
 	if e.Drift != nil && e.Drift.Documents > gen.Drift.Documents {
 		gen.Drift = *e.Drift
 	}
+	gen.applySpotCheckEvent(e, now)
 	if e.RequestPass != "" {
 		gen.RequestReconciliation(e.RequestPass, source.Commit{})
 	}

@@ -54,6 +54,8 @@ type Report struct {
 	Foreign bool `json:"foreign,omitempty"`
 	// LastError is the error that blocks the process, or nil.
 	LastError *kafkasync.Fault `json:"trouble,omitempty"`
+	// Updates says whether the process applies changes to the live generation.
+	Updates Updates `json:"updates,omitempty"`
 	// Mismatch is set while the target table does not fit the query: see target.Fit.
 	Mismatch *kafkasync.Fault `json:"mismatch,omitempty"`
 	// Warnings describe problems that do not block the process, such as database changes that the
@@ -71,6 +73,10 @@ type Report struct {
 	// an earlier release, which also does not support Answer.Explain.
 	Paused *bool `json:"paused,omitempty"`
 	Reach  Reach `json:"reach,omitzero"`
+	// SpotCheck is nil if the target cannot be read back, and from a process of an earlier release.
+	// SpotChecked is the time of the last check, by the leader's clock. It alone causes no report.
+	SpotCheck   *SpotCheck `json:"spot_check,omitempty"`
+	SpotChecked time.Time  `json:"spot_checked,omitzero"`
 	// Explained answers Answer.Explain. It is sent once.
 	Explained *ExplainResponse `json:"explained,omitempty"`
 	// Generations holds the progress of the live generation and of the generation being built, by
@@ -169,6 +175,9 @@ type Event struct {
 	Drift       *Drift               `json:"drift,omitempty"`
 	LoadWork    time.Duration        `json:"load_work,omitempty"` // with Served: see Generation.LoadWork
 
+	Sample *SampleChange `json:"sample,omitempty"`
+	Damage *Finding      `json:"damage,omitempty"`
+
 	Embedding *Embedding `json:"embedding,omitempty"` // new model fingerprints, and tokens used
 }
 
@@ -233,6 +242,10 @@ type Answer struct {
 	// Background is set if the leader supports background reconciliation, the slow routine
 	// comparison of all documents with the query.
 	Background bool `json:"background,omitempty"`
+	// SpotChecks is set if the leader stores samples and damage. SpotCheck is the ID of the latest
+	// request for a spot check, from a 'store wait' command.
+	SpotChecks bool  `json:"spot_checks,omitempty"`
+	SpotCheck  int64 `json:"spot_check,omitempty"`
 	// News is the revision number on which a process long-polls. The leader changes it whenever one
 	// of the fields Record, CatchUp, Drain and Analyze changes: see api.StoreLongPoll. A leader of
 	// an earlier release leaves it 0.
