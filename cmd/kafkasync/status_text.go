@@ -66,8 +66,15 @@ func appendUnappliedConfigEdits(text *strings.Builder, c api.Cluster) {
 // appendProblem prints a problem's summary, and below it the details, risk and fix.
 func appendProblem(text *strings.Builder, p *health.Problem) {
 	lines := []string{p.What}
+	if !p.Since.IsZero() {
+		ago := human.Seconds(max(0, time.Since(p.Since).Seconds()))
+		lines = append(lines, withLabel("since", p.Since.UTC().Format(momentLayout)+" ("+ago+" ago)"))
+	}
 	if p.Detail != "" {
 		lines = append(lines, human.IndentAfterFirstLine("  ", withLabel("details", p.Detail)))
+	}
+	if len(p.Tables) > 0 {
+		lines = append(lines, withLabel("tables", human.AbridgedList(p.Tables, maxListedTables)))
 	}
 	if len(p.Also) > 0 {
 		lines = append(lines, withLabel("also affects", human.ListUpTo(p.Also, 5)))
@@ -166,16 +173,6 @@ func appendPipelineDetails(text *strings.Builder, s *api.Status, p *api.Pipeline
 		}
 		fmt.Fprintf(text, "  %s\n", line)
 	}
-	if len(p.Uncovered) < 2 { // a single table is already named in the list of problems
-		return
-	}
-	for _, u := range p.Uncovered[:min(maxListedTables, len(p.Uncovered))] {
-		why := health.UncapturedTableProblem(u)
-		fmt.Fprintf(text, "  %s\n", human.IndentAfterFirstLine("  ", withLabel("not captured", strings.TrimSuffix(u.Table+": "+why.What+": "+why.Detail, ": "))))
-	}
-	if more := len(p.Uncovered) - maxListedTables; more > 0 {
-		fmt.Fprintf(text, "  and %d more tables that are not captured\n", more)
-	}
 }
 
 // maxListedTables is the maximum number of table names in each list of a pipeline's status.
@@ -238,7 +235,7 @@ func gapTableRows(gaps []api.Gap) [][]string {
 	for _, g := range gaps {
 		similar[gapGroupKey(g)]++
 	}
-	listed := map[[4]string]int{}
+	listed, previousCause := map[[4]string]int{}, ""
 	for _, g := range gaps {
 		kind := gapGroupKey(g)
 		listed[kind]++
@@ -254,6 +251,11 @@ func gapTableRows(gaps []api.Gap) [][]string {
 		cause := wrapText(g.Cause, 72)
 		if fix := g.SuggestedRemedy(); fix != "" {
 			cause += "\n" + withLabel("to fix", fix)
+		}
+		if cause == previousCause {
+			cause = "as above"
+		} else {
+			previousCause = cause
 		}
 		rows = append(rows, []string{g.Pipeline, g.Table, cmp.Or(g.From, "the beginning"), cmp.Or(g.To, "not ended"), cause})
 	}

@@ -25,6 +25,9 @@ type Status struct {
 	Consumers []Consumer `json:"consumers"`
 	Repairs   []Repair   `json:"repairs"`
 	Stores    []Store    `json:"stores"`
+	// Problems says since when each problem has lasted. It is absent if there is none, or if the
+	// leader runs an earlier release.
+	Problems []Problem `json:"problems,omitempty"`
 	// ConsumersKnown is false while Kafka has not answered the leader. The Consumers list is then
 	// empty, even if consumer groups exist.
 	ConsumersKnown bool `json:"consumers_known"`
@@ -97,6 +100,9 @@ type Pipeline struct {
 	SlowedBy []string `json:"slowed_by,omitempty"`
 	// MessagesPerSecond is the rate over the last 30 seconds; null if unknown.
 	MessagesPerSecond *float64 `json:"messages_per_second"`
+	// ChangesPerSecond is the rate of each table that has changed in about the last 30 seconds;
+	// absent if unknown.
+	ChangesPerSecond map[string]float64 `json:"changes_per_second,omitzero"`
 	// CatchUpSeconds estimates the time until lag_bytes reaches 0, from the last 30 seconds; null
 	// if the lag is not shrinking.
 	CatchUpSeconds *float64 `json:"catch_up_seconds"`
@@ -126,6 +132,14 @@ func (p Pipeline) Shown() string {
 		return "paused"
 	}
 	return p.State
+}
+
+// FaultOfItsStores returns the error that the pipeline's stores have while it is not streaming.
+func (p Pipeline) FaultOfItsStores() *kafkasync.Fault {
+	return &kafkasync.Fault{
+		What: "pipeline " + p.Name + " is " + p.Shown() + ", so no changes reach the store",
+		Fix:  cmp.Or(p.AsFault().Fix, "kafkasync check"),
+	}
 }
 
 // UncapturedTable is a table that is not captured, or only in part.

@@ -60,26 +60,26 @@ func SingleStoreProblems(s *api.Store) (found []Problem) {
 	about := "Store " + s.Name
 	switch {
 	case s.Name == "":
-		found = append(found, problemFromLastError(s.LastError, "the stores", "No store is running: "))
+		found = append(found, problemFromLastError(s.LastError, "the stores", "No store is running: ").as("cluster", "all", "stores"))
 	case s.Error != "":
 		found = append(found, ProblemFromStoreError(s))
 	default:
 		found = stalenessProblems(s)
 	}
 	if len(s.Refused) > 0 || s.MoreRefused {
-		found = append(found, rejectedDocumentsProblem(s))
+		found = append(found, rejectedDocumentsProblem(s).as("store", s.Name, "rejected"))
 	}
 	if HasUnrepairedDocuments(s) {
 		found = append(found, verificationProblem(s))
 	}
-	found = slices.Concat(found, throttleProblems(s), reconciliationProblems(s), driftProblems(s))
+	found = slices.Concat(found, throttleProblems(s), reconciliationProblems(s), damageProblems(s), driftProblems(s))
 	for _, w := range s.Warnings {
 		found = append(found, problemFromLastError(api.LastError{Fault: &w}, "store "+s.Name, about+": "))
 	}
 	for i := 1; s.PausedSince != nil && i < len(found); i++ {
 		found[i].Buttons = nil // the first problem is the pause, which blocks the other commands
 	}
-	return found
+	return identifyByText(found, "store", s.Name)
 }
 
 // ProblemFromStoreError returns the problem of a store that has an error.
@@ -89,7 +89,7 @@ func ProblemFromStoreError(s *api.Store) Problem {
 	if s.PausedSince != nil {
 		p.Buttons = PauseButtons(s)
 	}
-	return p
+	return p.blocking(s).as("store", s.Name, "error")
 }
 
 func rejectedDocumentsProblem(s *api.Store) Problem {
@@ -164,6 +164,7 @@ func allStoreProblems(s *api.Status) (found []Problem) {
 	for i := range s.Stores {
 		found = append(found, SingleStoreProblems(&s.Stores[i])...)
 	}
+	found = moveToFront(found, func(p Problem) bool { return p.Urgent })
 	if many := api.TooManyStoresWarning(len(s.Stores)); many != nil {
 		found = append(found, Problem{What: "The cluster has too many stores", Detail: many.What, Risk: many.Risk, Fix: many.Fix})
 	}
