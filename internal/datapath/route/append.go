@@ -27,6 +27,7 @@ func (r *Router) Append(dst []kafkasync.Message, buf *Buffer, c *source.Change) 
 	if err := p.validateChange(c); err != nil {
 		return dst, err
 	}
+
 	before := len(dst)
 	if !p.rule.Unpublished {
 		if dst, err = p.appendChangedRow(dst, buf, c); err != nil {
@@ -34,7 +35,7 @@ func (r *Router) Append(dst []kafkasync.Message, buf *Buffer, c *source.Change) 
 		}
 	}
 	if len(p.rule.Touches) > 0 {
-		if dst, err = p.appendTouchMessages(dst, buf, c); err != nil {
+		if dst, err = r.appendTouchMessages(dst, buf, p, c); err != nil {
 			return dst[:before], err
 		}
 	}
@@ -62,19 +63,25 @@ func (p *tableMessageLayout) appendChangedRow(dst []kafkasync.Message, buf *Buff
 	default:
 		err = fmt.Errorf("a change to %s has the unknown operation %q", c.Table.Name, byte(c.Op))
 	}
-	if p.isTouchTarget && err == nil && c.Op != kafkasync.Truncated {
+	if err != nil {
+		return dst, err
+	}
+
+	if p.isTouchTarget && c.Op != kafkasync.Truncated {
 		for i := before; i < len(dst); i++ {
 			buf.sentRows.addIfNew(&dst[i])
 		}
 	}
-	return dst, err
+	return dst, nil
 }
 
 // validateChange returns an error if a change lacks the rows that its operation requires, which
 // only a bug in the source can cause. Later code relies on the length of these rows.
 func (p *tableMessageLayout) validateChange(c *source.Change) error {
 	columns := len(p.table.Columns)
-	hasNew, hasOld := len(c.New) == columns, len(c.Old) == columns
+	hasNew := len(c.New) == columns
+	hasOld := len(c.Old) == columns
+
 	var ok bool
 	switch c.Op {
 	case kafkasync.Created, kafkasync.Refreshed:
@@ -86,6 +93,7 @@ func (p *tableMessageLayout) validateChange(c *source.Change) error {
 	default:
 		ok = true
 	}
+
 	if !ok {
 		return fmt.Errorf("a change to %s with operation %s has %d columns in the new row and %d in the old row, but the table has %d",
 			p.table.Name, c.Op, len(c.New), len(c.Old), columns)
@@ -100,6 +108,7 @@ func (p *tableMessageLayout) rowIdentityChanged(c *source.Change) bool {
 	if c.Old == nil {
 		return false
 	}
+
 	for _, i := range p.identity {
 		was, is := &c.Old[i], &c.New[i]
 		if was.Kind == source.Absent || is.Kind == source.Absent {
@@ -114,9 +123,13 @@ func (p *tableMessageLayout) rowIdentityChanged(c *source.Change) bool {
 
 func (p *tableMessageLayout) appendDelete(dst []kafkasync.Message, buf *Buffer, c *source.Change) ([]kafkasync.Message, error) {
 	dst, err := p.appendRowMessage(dst, buf, c, kafkasync.Deleted, c.Old, nil)
-	if err != nil || !p.rule.Tombstones {
+	if err != nil {
 		return dst, err
 	}
+	if !p.rule.Tombstones {
+		return dst, nil
+	}
+
 	tombstone := dst[len(dst)-1]
 	tombstone.Value = nil
 	return append(dst, tombstone), nil
@@ -126,11 +139,17 @@ func (p *tableMessageLayout) appendTruncate(dst []kafkasync.Message, buf *Buffer
 	if p.rule.Truncate == SkipTruncate {
 		return dst
 	}
+
 	at := len(buf.bytes)
 	buf.bytes = append(buf.bytes, p.truncatePayload...)
+
 	dst = append(dst, p.messageTemplate)
 	m := &dst[len(dst)-1]
-	m.Value, m.Op, m.Committed, m.Pos, m.Xid = buf.bytesFromOffset(at), c.Op, c.Committed, c.Place, c.Xid
+	m.Value = buf.bytesFromOffset(at)
+	m.Op = c.Op
+	m.Committed = c.Committed
+	m.Pos = c.Place
+	m.Xid = c.Xid
 	m.Delay = 0 // by the time a delayed message arrived, the table might have rows again
 	return dst
 }
@@ -142,14 +161,20 @@ func (p *tableMessageLayout) appendRowMessage(dst []kafkasync.Message, buf *Buff
 	if err := p.appendKey(buf, row, fallback); err != nil {
 		return dst, err
 	}
+
 	middle := len(buf.bytes)
 	if err := p.appendPayload(buf, row, fallback); err != nil {
 		return dst, err
 	}
+
 	dst = append(dst, p.messageTemplate)
 	m := &dst[len(dst)-1]
-	m.Key, m.Value = buf.bytes[at:middle:middle], buf.bytesFromOffset(middle)
-	m.Op, m.Committed, m.Pos, m.Xid = op, c.Committed, c.Place, c.Xid
+	m.Key = buf.bytes[at:middle:middle]
+	m.Value = buf.bytesFromOffset(middle)
+	m.Op = op
+	m.Committed = c.Committed
+	m.Pos = c.Place
+	m.Xid = c.Xid
 	return dst, nil
 }
 
@@ -158,6 +183,7 @@ func (p *tableMessageLayout) appendPayload(buf *Buffer, row, fallback []source.V
 	if p.encoder != nil {
 		return p.appendSchemaEncodedPayload(buf, row, fallback)
 	}
+
 	out := append(buf.bytes, '{')
 	first := true
 	for i := range p.payload {
@@ -166,15 +192,18 @@ func (p *tableMessageLayout) appendPayload(buf *Buffer, row, fallback []source.V
 		if v.Kind == source.Absent {
 			continue
 		}
+
 		if !first {
 			out = append(out, ',')
 		}
 		first = false
+
 		var problem string
-		if out, problem = appendJSON(append(out, f.name...), v, p.router.enc); problem != "" {
+		if out, problem = appendJSON(append(out, f.name...), v, p.enc); problem != "" {
 			return p.unencodableValueError(f.column, problem)
 		}
 	}
+
 	buf.bytes = append(out, '}')
 	return nil
 }
@@ -203,7 +232,10 @@ type Buffer struct {
 }
 
 // Reset lets the Buffer reuse the bytes of all messages.
-func (b *Buffer) Reset() { b.bytes, b.TouchQueries = b.bytes[:0], TouchQuerySet{} }
+func (b *Buffer) Reset() {
+	b.bytes = b.bytes[:0]
+	b.TouchQueries = TouchQuerySet{}
+}
 
 // bytesFromOffset returns b.bytes[at:]. The result has no spare capacity, so that appending to it
 // cannot overwrite the next message. When b.bytes grows, earlier messages keep the old array alive.
@@ -215,20 +247,24 @@ func (b *Buffer) messageLayoutFor(r *Router, table *source.Table) (*tableMessage
 	if p := b.last; p != nil && p.table == table && p.router == r {
 		return p, nil
 	}
+
 	p := b.plans[table.Name]
 	if p == nil || p.table != table || p.router != r {
 		var err error
 		if p, err = r.reserveTopicAndBuildLayout(table); err != nil {
 			return nil, err
 		}
+
 		if b.plans == nil {
 			b.plans = map[string]*tableMessageLayout{}
 		}
 		b.plans[table.Name] = p
+
 		if p.isTouchTarget || len(p.rule.Touches) > 0 {
 			r.outdated.Store(true) // the table may have been altered
 		}
 	}
+
 	b.last = p
 	return p, nil
 }
@@ -258,16 +294,19 @@ func (r *rowsSentInTransaction) addIfNew(m *kafkasync.Message) bool {
 	if m.Pos != r.position || len(r.bytes) > maxSentRowsBytes {
 		r.beginTransaction(m.Pos)
 	}
+
 	at := len(r.bytes)
 	for _, part := range [...][]byte{m.Key, m.Value} {
 		r.bytes = append(append(r.bytes, part...), 0)
 	}
 	r.bytes = append(append(append(r.bytes, m.Table...), 0), m.For...)
+
 	hash := maphash.Bytes(r.seed, r.bytes[at:])
 	if known, found := r.rows[hash]; found && bytes.Equal(r.bytes[known[0]:known[1]], r.bytes[at:]) {
 		r.bytes = r.bytes[:at]
 		return false
 	}
+
 	r.rows[hash] = [2]int{at, len(r.bytes)}
 	return true
 }
@@ -275,8 +314,11 @@ func (r *rowsSentInTransaction) addIfNew(m *kafkasync.Message) bool {
 func (r *rowsSentInTransaction) beginTransaction(position string) {
 	const small = 1000 // clearing a large map is slow even if it is nearly empty
 	if r.rows == nil || len(r.rows) > small {
-		r.rows, r.seed = map[uint64][2]int{}, maphash.MakeSeed()
+		r.rows = map[uint64][2]int{}
+		r.seed = maphash.MakeSeed()
 	}
+
 	clear(r.rows)
-	r.position, r.bytes = position, r.bytes[:0]
+	r.position = position
+	r.bytes = r.bytes[:0]
 }

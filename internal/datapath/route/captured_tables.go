@@ -16,11 +16,13 @@ func (r *Router) CapturedTableNames() (wanted [][2]string) {
 		}
 		return part
 	}
+
 	for _, rule := range r.rules {
 		if !rule.Skip {
 			wanted = append(wanted, [2]string{plain(rule.match.schema), plain(rule.match.table)})
 		}
 	}
+
 	if n := r.needs.Load(); n != nil {
 		for _, root := range n.Roots {
 			schema, table := source.SplitName(root)

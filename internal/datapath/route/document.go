@@ -22,11 +22,13 @@ func AppendDocument(dst []byte, fields []source.Field, enc Encoding, booleans []
 			out = append(out, ',')
 		}
 		out = append(source.AppendJSONString(out, f.Name), ':')
+
 		at := len(out)
 		var problem string
 		if out, problem = appendDocumentField(out, f, enc); problem != "" {
 			return dst, fmt.Errorf("column %s contains %s", f.Name, problem)
 		}
+
 		if slices.Contains(booleans, f.Name) && (f.Value.Kind == source.BigInt || isNumber(out[at:])) {
 			out = strconv.AppendBool(out[:at], bytes.ContainsAny(f.Value.Bytes, "123456789"))
 		}
@@ -40,10 +42,12 @@ func DocumentFields(row []source.Field, column string) ([]source.Field, error) {
 	if column == "" {
 		return row, nil
 	}
+
 	at := slices.IndexFunc(row, func(f source.Field) bool { return f.Name == column })
 	if at < 0 {
 		return nil, fmt.Errorf("the query returns no column %s", column)
 	}
+
 	var members map[string]json.RawMessage
 	switch value := &row[at].Value; {
 	case value.Kind == source.Null:
@@ -53,6 +57,7 @@ func DocumentFields(row []source.Field, column string) ([]source.Field, error) {
 	case json.Unmarshal(value.Bytes, &members) != nil || members == nil:
 		return nil, fmt.Errorf("column %s is not a JSON object", column)
 	}
+
 	fields := make([]source.Field, 0, len(members))
 	for _, name := range slices.Sorted(maps.Keys(members)) {
 		fields = append(fields, source.Field{Name: name, Value: source.Value{Kind: source.Text, Bytes: members[name]}, As: source.JSON})
@@ -69,6 +74,7 @@ func appendDocumentField(dst []byte, f *source.Field, enc Encoding) (out []byte,
 			return dst, notUTF8
 		}
 		out = append(dst, text...)
+
 		// In valid JSON, a line break occurs only between tokens, where a space is equivalent.
 		for _, c := range []byte("\n\r") {
 			for rest := out[len(dst):]; ; {
@@ -76,7 +82,8 @@ func appendDocumentField(dst []byte, f *source.Field, enc Encoding) (out []byte,
 				if at < 0 {
 					break
 				}
-				rest[at], rest = ' ', rest[at+1:]
+				rest[at] = ' '
+				rest = rest[at+1:]
 			}
 		}
 		return out, ""

@@ -14,7 +14,8 @@ import (
 // AppendKey appends the message key for the given values of the key columns. A single value is
 // written on its own, and several values as a JSON array. AppendKey implements source.KeyCodec.
 func (r *Router) AppendKey(dst []byte, values []source.Value) ([]byte, error) {
-	out, open := dst, byte('[')
+	out := dst
+	open := byte('[')
 	for i := range values {
 		var problem string
 		switch {
@@ -25,10 +26,12 @@ func (r *Router) AppendKey(dst []byte, values []source.Value) ([]byte, error) {
 		default:
 			out, problem = appendJSON(append(out, open), &values[i], r.enc)
 		}
-		if open = ','; problem != "" {
+		if problem != "" {
 			return dst, errors.New("the key contains " + problem)
 		}
+		open = ','
 	}
+
 	if len(values) > 1 {
 		out = append(out, ']')
 	}
@@ -43,16 +46,20 @@ func (r *Router) ParseKey(b *source.Batch, key string, kinds []source.Kind) (val
 		values[0], err = r.parseKeyColumn(b, key, kinds[0])
 		return values, err
 	}
-	rest, open := key, "["
+
+	rest := key
+	open := "["
 	for i, kind := range kinds {
 		var part string
 		var ok bool
 		if rest, ok = strings.CutPrefix(rest, open); ok {
 			part, rest, ok = cutJSONArrayElement(rest)
 		}
-		if open = ","; !ok || i == len(kinds)-1 && rest != "]" {
+		if !ok || i == len(kinds)-1 && rest != "]" {
 			return nil, fmt.Errorf("the key must be a JSON array of %d values", len(kinds))
 		}
+		open = ","
+
 		if values[i], err = r.parseKeyColumn(b, part, kind); err != nil {
 			return nil, err
 		}
@@ -70,11 +77,13 @@ func cutJSONArrayElement(text string) (element, rest string, ok bool) {
 		}
 		return text[:end], text[end:], true
 	}
+
 	escaped := false
 	for i := 1; i < len(text); i++ {
 		switch {
 		case text[i] == '\\':
-			i, escaped = i+1, true
+			escaped = true
+			i++
 		case text[i] != '"':
 		case escaped:
 			var plain string
@@ -97,10 +106,12 @@ func (r *Router) parseKeyColumn(b *source.Batch, text string, kind source.Kind) 
 		}
 		return v, nil
 	}
+
 	decode := hex.Decode
 	if r.enc.BinaryAsBase64 {
 		decode = base64.StdEncoding.Decode
 	}
+
 	raw := b.CopyToArena(v.Bytes) // the decoded value is never longer than the encoded one
 	n, err := decode(raw, v.Bytes)
 	return source.Value{Kind: kind, Bytes: raw[:n]}, err

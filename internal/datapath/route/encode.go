@@ -17,6 +17,7 @@ func appendJSON(dst []byte, v *source.Value, enc Encoding) (out []byte, problem 
 	switch v.Kind {
 	case source.Null:
 		return append(dst, "null"...), ""
+
 	case source.Int, source.BigInt:
 		if !isInteger(v.Bytes) {
 			return dst, notInteger
@@ -25,6 +26,7 @@ func appendJSON(dst []byte, v *source.Value, enc Encoding) (out []byte, problem 
 			return appendQuotedWithoutEscaping(dst, v.Bytes), ""
 		}
 		return append(dst, v.Bytes...), ""
+
 	case source.Float:
 		switch string(v.Bytes) {
 		case "NaN", "Infinity", "-Infinity":
@@ -34,18 +36,22 @@ func appendJSON(dst []byte, v *source.Value, enc Encoding) (out []byte, problem 
 			return dst, "a malformed floating-point number"
 		}
 		return append(dst, v.Bytes...), ""
+
 	case source.Bool:
 		if s := string(v.Bytes); s != "true" && s != "false" {
 			return dst, "a bool that is neither true nor false"
 		}
 		return append(dst, v.Bytes...), ""
+
 	case source.Text:
 		if !utf8.Valid(v.Bytes) {
 			return dst, notUTF8
 		}
 		return source.AppendJSONString(dst, v.Bytes), ""
+
 	case source.Binary:
 		return append(appendBinary(append(dst, '"'), v.Bytes, enc), '"'), ""
+
 	default:
 		return dst, "a value of an unknown type"
 	}
@@ -80,6 +86,7 @@ func leadingIntegerLen(b []byte) int {
 	if len(b) > 0 && b[0] == '-' {
 		i = 1
 	}
+
 	n := countLeadingDigits(b[i:])
 	if n == 0 || n > 1 && b[i] == '0' {
 		return 0
@@ -103,12 +110,14 @@ func isNumber(b []byte) bool {
 		return false
 	}
 	b = b[n:]
+
 	if len(b) > 0 && b[0] == '.' {
 		if n = countLeadingDigits(b[1:]); n == 0 {
 			return false
 		}
 		b = b[1+n:]
 	}
+
 	if len(b) > 0 && (b[0] == 'e' || b[0] == 'E') {
 		b = b[1:]
 		if len(b) > 0 && (b[0] == '+' || b[0] == '-') {
@@ -119,6 +128,7 @@ func isNumber(b []byte) bool {
 		}
 		b = b[n:]
 	}
+
 	return len(b) == 0
 }
 
@@ -128,31 +138,37 @@ func (p *tableMessageLayout) appendKey(buf *Buffer, row, fallback []source.Value
 	if p.keyTexts != nil {
 		return p.appendKeyFromTemplate(buf, row, fallback)
 	}
+
 	if len(p.key) == 1 {
 		i := p.key[0]
 		v, err := p.keyColumnValue(i, row, fallback)
 		if err != nil {
 			return err
 		}
-		out, problem := appendUnquotedKeyValue(buf.bytes, v, p.router.enc)
+
+		out, problem := appendUnquotedKeyValue(buf.bytes, v, p.enc)
 		if problem != "" {
 			return p.unencodableValueError(i, problem)
 		}
 		buf.bytes = out
 		return nil
 	}
+
 	open := byte('[')
 	for _, i := range p.key {
 		v, err := p.keyColumnValue(i, row, fallback)
 		if err != nil {
 			return err
 		}
-		out, problem := appendJSON(append(buf.bytes, open), v, p.router.enc)
+
+		out, problem := appendJSON(append(buf.bytes, open), v, p.enc)
 		if problem != "" {
 			return p.unencodableValueError(i, problem)
 		}
-		buf.bytes, open = out, ','
+		buf.bytes = out
+		open = ','
 	}
+
 	buf.bytes = append(buf.bytes, ']')
 	return nil
 }
@@ -180,13 +196,16 @@ func appendUnquotedKeyValue(dst []byte, v *source.Value, enc Encoding) (out []by
 			return dst, notUTF8
 		}
 		return append(dst, v.Bytes...), ""
+
 	case source.BigInt:
 		if !isInteger(v.Bytes) {
 			return dst, notInteger
 		}
 		return append(dst, v.Bytes...), ""
+
 	case source.Binary:
 		return appendBinary(dst, v.Bytes, enc), ""
+
 	case source.Float:
 		// NaN and the infinities are not quoted in a key.
 		at := len(dst)
@@ -195,6 +214,7 @@ func appendUnquotedKeyValue(dst []byte, v *source.Value, enc Encoding) (out []by
 			dst = append(dst[:at], v.Bytes...)
 		}
 		return dst, problem
+
 	default:
 		return appendJSON(dst, v, enc)
 	}

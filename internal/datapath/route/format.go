@@ -72,10 +72,12 @@ func (r *Router) PayloadLayoutOf(table string, definition source.Description) (P
 	if rule == nil {
 		return PayloadLayout{}, fmt.Errorf("describing the payload of %s: no table rule matches the table", table)
 	}
+
 	_, columns, err := rule.chooseKeyAndPayload(table, definition.Columns, definition.PrimaryKey)
 	if err != nil {
 		return PayloadLayout{}, err
 	}
+
 	topic, err := r.topicName(table, rule)
 	return r.newPayloadLayout(table, rule, topic, columns, definition.Types), err
 }
@@ -83,24 +85,30 @@ func (r *Router) PayloadLayoutOf(table string, definition source.Description) (P
 func (r *Router) newPayloadLayout(table string, rule *rule, topic string, columns []Column, types map[string]source.Type) PayloadLayout {
 	result := PayloadLayout{Format: rule.Format, Encoding: r.enc, Pipeline: r.pipeline, Table: table, Topic: topic}
 	result.Event, _, _ = strings.Cut(r.keyTemplateLiterals(table, rule)[0], "#")
+
 	for _, c := range columns {
-		result.Names, result.Types = append(result.Names, c.Name), append(result.Types, types[c.Source])
+		result.Names = append(result.Names, c.Name)
+		result.Types = append(result.Types, types[c.Source])
 	}
 	return result
 }
 
 // initEncoder creates the table's Avro, Protobuf or JSON Schema encoder, if its rule has a Format.
-func (p *tableMessageLayout) initEncoder(columns []Column, types map[string]source.Type) (err error) {
+func (r *Router) initEncoder(p *tableMessageLayout, columns []Column, types map[string]source.Type) (err error) {
 	if p.rule.Format.Name == "" {
 		return nil
 	}
-	encoderOf := p.router.encoderOf.Load()
+
+	encoderOf := r.encoderOf.Load()
 	if encoderOf == nil {
 		return fmt.Errorf("preparing messages for table %s: the table rule sets format, but no schema registry is configured", p.table.Name)
 	}
-	if p.encoder, err = (*encoderOf)(p.router.newPayloadLayout(p.table.Name, p.rule, p.messageTemplate.Topic, columns, types)); err != nil {
+
+	payload := r.newPayloadLayout(p.table.Name, p.rule, p.messageTemplate.Topic, columns, types)
+	if p.encoder, err = (*encoderOf)(payload); err != nil {
 		return err
 	}
+
 	p.values = slices.Repeat([]source.Value{{Kind: source.Null}}, len(columns))
 	p.truncatePayload, err = p.encoder.Append(nil, p.values)
 	return err
@@ -111,11 +119,13 @@ func (p *tableMessageLayout) appendSchemaEncodedPayload(buf *Buffer, row, fallba
 	for i := range p.payload {
 		p.values[i] = *columnValueOrFallback(p.payload[i].column, row, fallback)
 	}
+
 	out, err := p.encoder.Append(buf.bytes, p.values)
-	if err == nil {
-		buf.bytes = out
+	if err != nil {
+		return err
 	}
-	return err
+	buf.bytes = out
+	return nil
 }
 
 // AppendJSON appends a value in the format of a JSON payload. It reports false if the value cannot
@@ -132,13 +142,16 @@ var placeholder = regexp.MustCompile(`\{[^{}]+\}`)
 // template is invalid.
 func ColumnsInKeyTemplate(format string) ([]string, error) {
 	format = expandTemplate(format, "-", "-", "-")
+
 	var columns []string
 	for _, name := range placeholder.FindAllString(format, -1) {
-		if name = name[1 : len(name)-1]; slices.Contains(columns, name) {
+		name = name[1 : len(name)-1]
+		if slices.Contains(columns, name) {
 			return nil, fmt.Errorf("the template names the column %s twice", name)
 		}
 		columns = append(columns, name)
 	}
+
 	switch {
 	case strings.ContainsAny(placeholder.ReplaceAllString(format, ""), "{}"):
 		return nil, errors.New("the template has a brace that is not part of a {column} placeholder")
@@ -154,6 +167,7 @@ func ColumnsInKeyTemplate(format string) ([]string, error) {
 // columns.
 func (r *Router) keyTemplateLiterals(table string, rule *rule) []string {
 	schema, name := source.SplitName(table)
+
 	var texts []string
 	rest := rule.KeyFormat
 	for _, column := range rule.Key {
@@ -171,12 +185,14 @@ func (p *tableMessageLayout) appendKeyFromTemplate(buf *Buffer, row, fallback []
 		if err != nil {
 			return err
 		}
-		out, problem := appendUnquotedKeyValue(append(buf.bytes, p.keyTexts[n]...), v, p.router.enc)
+
+		out, problem := appendUnquotedKeyValue(append(buf.bytes, p.keyTexts[n]...), v, p.enc)
 		if problem != "" {
 			return p.unencodableValueError(i, problem)
 		}
 		buf.bytes = out
 	}
+
 	buf.bytes = append(buf.bytes, p.keyTexts[len(p.key)]...)
 	return nil
 }

@@ -16,9 +16,11 @@ func (r *Router) IgnoredColumns(table string, primaryKey []string) []string {
 	if rule == nil || len(rule.Ignore) == 0 {
 		return nil
 	}
+
 	needed := slices.Concat(r.Key(table, primaryKey), primaryKey, sourcesOf(rule.Payload))
 	for i := range rule.Touches {
 		needed = slices.Concat(needed, rule.Touches[i].joinColumnsOfChangedRow(), rule.Touches[i].Changed)
 	}
+
 	return slices.DeleteFunc(slices.Clone(rule.Ignore), func(column string) bool { return slices.Contains(needed, column) })
 }

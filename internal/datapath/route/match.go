@@ -19,6 +19,7 @@ func ValidateTablePattern(pattern string) error {
 	if _, _, ok := source.ParseName(pattern); ok {
 		return nil
 	}
+
 	schema, table, dot := strings.Cut(pattern, ".")
 	switch {
 	case !dot:

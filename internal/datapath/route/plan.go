@@ -12,7 +12,8 @@ import (
 // tableMessageLayout is a rule applied to one table: the parts of its messages that are the same
 // for every row.
 type tableMessageLayout struct {
-	router *Router
+	router *Router // only to tell whether a cached layout belongs to the caller
+	enc    Encoding
 	rule   *rule
 	table  *source.Table
 
@@ -51,6 +52,7 @@ func (r *Router) WantedColumns(table string, available, primaryKey []string) ([]
 	if _, err := r.topicName(table, rule); err != nil && !rule.Unpublished {
 		return nil, err
 	}
+
 	key, payload, err := rule.chooseKeyAndPayload(table, available, primaryKey)
 	if err != nil {
 		return nil, err
@@ -67,6 +69,7 @@ func (r *Router) reserveTopicAndBuildLayout(table *source.Table) (*tableMessageL
 	if rule == nil {
 		return nil, fmt.Errorf("preparing messages for table %s: no table rule matches the table", table.Name)
 	}
+
 	key, payload, err := rule.chooseKeyAndPayload(table.Name, table.Columns, table.PrimaryKey)
 	if err != nil {
 		return nil, err
@@ -75,22 +78,27 @@ func (r *Router) reserveTopicAndBuildLayout(table *source.Table) (*tableMessageL
 	if err != nil {
 		return nil, err
 	}
-	p, types := r.buildMessageLayout(table, rule, topic, key, payload), map[string]source.Type{}
+
+	types := map[string]source.Type{}
 	for i, t := range table.Types {
 		types[table.Columns[i]] = t
 	}
-	return p, p.initEncoder(payload, types)
+
+	p := r.buildMessageLayout(table, rule, topic, key, payload)
+	return p, r.initEncoder(p, payload, types)
 }
 
 // buildMessageLayout returns the message layout of a table for the given topic, key and payload.
 // Unlike reserveTopicAndBuildLayout, it reserves no topic.
 func (r *Router) buildMessageLayout(table *source.Table, rule *rule, topic string, key []string, payload []Column) *tableMessageLayout {
-	p := &tableMessageLayout{router: r, rule: rule, table: table, isTouchTarget: r.isTouchTarget(table.Name)}
+	p := &tableMessageLayout{router: r, enc: r.enc, rule: rule, table: table, isTouchTarget: r.isTouchTarget(table.Name)}
 	p.messageTemplate = kafkasync.Message{Topic: topic, Pipeline: r.pipeline, Table: table.Name, Delay: rule.Delay}
+
 	p.key = p.columnIndexes(key)
 	if rule.KeyFormat != "" {
 		p.keyTexts = r.keyTemplateLiterals(table.Name, rule)
 	}
+
 	p.identity = slices.Clone(p.key)
 	for _, c := range payload {
 		f := field{name: append(source.AppendJSONString(nil, c.Name), ':'), column: slices.Index(table.Columns, c.Source)}
@@ -99,6 +107,7 @@ func (r *Router) buildMessageLayout(table *source.Table, rule *rule, topic strin
 			p.identity = append(p.identity, f.column)
 		}
 	}
+
 	p.truncatePayload = p.appendTruncatePayload(nil)
 	return p
 }
@@ -113,6 +122,7 @@ func (p *tableMessageLayout) columnIndexes(names []string) []int {
 func (p *tableMessageLayout) appendTruncatePayload(dst []byte) []byte {
 	isID := func(f field) bool { return slices.Contains(p.identity, f.column) }
 	all := !slices.ContainsFunc(p.payload, isID)
+
 	open := byte('{')
 	for _, f := range p.payload {
 		if all || isID(f) {

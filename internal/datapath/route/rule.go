@@ -100,7 +100,8 @@ func (r *rule) chooseKeyAndPayload(table string, columns, primaryKey []string) (
 	if r.joinOnly {
 		return nil, nil, nil
 	}
-	key, payload = r.Key, r.Payload
+
+	key = r.Key
 	if len(key) == 0 {
 		key = primaryKey
 	}
@@ -117,6 +118,8 @@ func (r *rule) chooseKeyAndPayload(table string, columns, primaryKey []string) (
 				"key: in the table rule; or set skip: true",
 		}
 	}
+
+	payload = r.Payload
 	if len(payload) == 0 {
 		names := primaryKey
 		if len(names) == 0 {
@@ -124,6 +127,7 @@ func (r *rule) chooseKeyAndPayload(table string, columns, primaryKey []string) (
 		}
 		payload = slicesx.Map(names, func(name string) Column { return Column{Name: name, Source: name} })
 	}
+
 	return key, payload, r.checkColumnsExist(table, columns, key, payload)
 }
 
@@ -148,6 +152,7 @@ func (r *rule) checkColumnsExist(table string, columns, key []string, payload []
 	if absent == nil {
 		return nil
 	}
+
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
 		What:  fmt.Sprintf("%s has no column %s, which its table rule (match: %s) refers to", table, strings.Join(absent, " or "), r.Match),
@@ -172,7 +177,9 @@ func (r *Router) DelayRules() []DelayRule {
 		if rule.Skip || rule.Unpublished || rule.Delay == 0 {
 			continue
 		}
-		all = append(all, DelayRule{Topics: expandTemplate(rule.Topic, r.pipeline, rule.match.schema, rule.match.table), Delay: rule.Delay})
+
+		topics := expandTemplate(rule.Topic, r.pipeline, rule.match.schema, rule.match.table)
+		all = append(all, DelayRule{Topics: topics, Delay: rule.Delay})
 	}
 	return all
 }

@@ -75,6 +75,7 @@ func (r *Router) ruleForStoreOnlyTable(table string) *rule {
 	if n == nil || isStoreBookkeepingTable(table) {
 		return nil
 	}
+
 	if slices.Contains(n.Roots, table) {
 		return n.root
 	}
@@ -109,6 +110,7 @@ func (r *Router) ColumnsReadByStores(table string, columns []string) []string {
 	if n == nil {
 		return nil
 	}
+
 	reads := n.Reads[table]
 	return slices.DeleteFunc(slices.Clone(columns), func(name string) bool { return !reads.All && !slices.Contains(reads.Columns, name) })
 }
@@ -136,13 +138,16 @@ func (r *Router) NewUpdateMessageBuilder(table string, definition source.Descrip
 	if rule == nil || rule.Unpublished {
 		return nil, fmt.Errorf("preparing messages for table %s: no table rule publishes the table", table)
 	}
+
 	p, payload, err := r.layoutFromDefinition(table, rule, definition)
 	if err != nil {
 		return nil, err
 	}
 	p.messageTemplate.For = consumer
+
 	kinds := slicesx.Map(p.key, func(i int) source.Kind { return integerKindOf(definition.Forms[p.table.Columns[i]]) })
-	return &UpdateMessageBuilder{plan: p, kinds: kinds, row: make([]source.Value, len(p.table.Columns))}, p.initEncoder(payload, definition.Types)
+	builder := &UpdateMessageBuilder{plan: p, kinds: kinds, row: make([]source.Value, len(p.table.Columns))}
+	return builder, r.initEncoder(p, payload, definition.Types)
 }
 
 // AppendUpdateForKey appends an update message for the row with the given key. trigger is the
@@ -152,11 +157,14 @@ func (w *UpdateMessageBuilder) AppendUpdateForKey(dst []kafkasync.Message, buf *
 	if len(key) != len(w.kinds) {
 		return dst, fmt.Errorf("a row key for %s has %d columns, but the table's key has %d columns", w.plan.table.Name, len(key), len(w.kinds))
 	}
+
 	for i, kind := range w.kinds {
-		if w.row[i] = key[i]; kind != 0 {
+		w.row[i] = key[i]
+		if kind != 0 {
 			w.row[i].Kind = kind
 		}
 	}
+
 	return w.plan.appendUpdateOnce(dst, buf, trigger, w.row)
 }
 
@@ -165,11 +173,16 @@ func (w *UpdateMessageBuilder) AppendUpdateForKey(dst []kafkasync.Message, buf *
 func (p *tableMessageLayout) appendUpdateOnce(dst []kafkasync.Message, buf *Buffer, trigger *source.Change, row []source.Value) ([]kafkasync.Message, error) {
 	at := len(buf.bytes)
 	dst, err := p.appendRowMessage(dst, buf, trigger, kafkasync.Updated, row, nil)
-	if last := len(dst) - 1; err == nil && !buf.sentRows.addIfNew(&dst[last]) {
+	if err != nil {
+		return dst, err
+	}
+
+	last := len(dst) - 1
+	if !buf.sentRows.addIfNew(&dst[last]) {
 		buf.bytes = buf.bytes[:at]
 		return dst[:last], nil
 	}
-	return dst, err
+	return dst, nil
 }
 
 // layoutFromDefinition returns the message layout, without an encoder, for rows that have the
@@ -183,11 +196,14 @@ func (r *Router) layoutFromDefinition(table string, rule *rule, definition sourc
 	if err != nil {
 		return nil, nil, err
 	}
+
 	columns := slices.Clone(key)
 	for _, c := range payload {
 		columns = slicesx.AppendNew(columns, c.Source)
 	}
-	return r.buildMessageLayout(&source.Table{Name: table, Columns: columns, PrimaryKey: definition.PrimaryKey}, rule, topic, key, payload), payload, nil
+
+	narrowed := &source.Table{Name: table, Columns: columns, PrimaryKey: definition.PrimaryKey}
+	return r.buildMessageLayout(narrowed, rule, topic, key, payload), payload, nil
 }
 
 // integerKindOf returns source.Int or source.BigInt for an integer column, and 0 for any other
@@ -214,6 +230,7 @@ func (r *Router) TouchRuleCoversJoin(table, root string, key []string, l *source
 	if l.Direct {
 		equals = key
 	}
+
 	return slices.ContainsFunc(written.Touches, func(t TouchRule) bool {
 		pairs := t.equiJoinColumns()
 		if t.Table != root || len(equals) == 0 || len(pairs) != len(equals) {
@@ -224,6 +241,7 @@ func (r *Router) TouchRuleCoversJoin(table, root string, key []string, l *source
 				return false
 			}
 		}
+
 		compared := slices.Concat(t.Changed, t.joinColumnsOfChangedRow())
 		uncompared := func(name string) bool { return !slices.Contains(compared, name) }
 		return len(t.Changed) == 0 || !l.Reads.All && !slices.ContainsFunc(l.Reads.Columns, uncompared)
@@ -241,6 +259,7 @@ func (t *TouchRule) equiJoinColumns() (pairs []Column) {
 	if t.Where == "" {
 		return t.Columns
 	}
+
 	for term := range strings.SplitSeq(t.Where, " AND ") {
 		found := equality.FindStringSubmatch(term)
 		if found == nil {

@@ -39,6 +39,7 @@ func (r *Router) Topics(tables []string) ([]Topic, error) {
 	for _, table := range tables {
 		wanted[table] = true
 	}
+
 	// Reserve the topics in a separate map, so that the running pipeline is not affected.
 	claims := map[string]topicReservation{}
 	found := map[string]*Topic{}
@@ -48,22 +49,26 @@ func (r *Router) Topics(tables []string) ([]Topic, error) {
 		if rule == nil || rule.Unpublished {
 			continue
 		}
+
 		name, err := r.reserveTopicInMap(claims, table, rule)
 		if err != nil {
 			problems = append(problems, err)
 			continue
 		}
+
 		t := found[name]
 		if t == nil {
 			t = &Topic{Name: name, Named: rule.fixedTopic, Shared: true}
 			found[name] = t
 		}
+
 		t.Tables = append(t.Tables, table)
 		t.Delay = max(t.Delay, rule.Delay)
 		t.Shared = t.Shared && rule.Shared
 		t.Tombstones = t.Tombstones || rule.Tombstones
 		t.Truncates = t.Truncates || rule.Truncate == SendTruncate
 	}
+
 	var all []Topic
 	for _, name := range slices.Sorted(maps.Keys(found)) {
 		all = append(all, *found[name])
@@ -84,7 +89,9 @@ type topicReservation struct {
 func (r *Router) ResetTopicReservations(capturedTables func() []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.claims, r.capturedTables = maps.Clone(r.literalClaims), capturedTables
+
+	r.claims = maps.Clone(r.literalClaims)
+	r.capturedTables = capturedTables
 }
 
 // reserveTopicsOfExplicitTables claims the topics of all tables that rules name without
@@ -108,6 +115,7 @@ func (r *Router) ClaimTopic(table string) error {
 	if rule == nil {
 		return fmt.Errorf("assigning a topic to %s: no table rule matches the table", table)
 	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	_, err := r.reserveTopicInMap(r.claims, table, rule)
@@ -129,12 +137,21 @@ func (r *Router) ReleaseTopic(removedTable string) {
 func (r *Router) reserveTopicForChange(table string, rule *rule) (string, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	topic, err := r.reserveTopicInMap(r.claims, table, rule)
-	if err == nil || r.capturedTables == nil {
-		return topic, err
+	if err == nil {
+		return topic, nil
 	}
+	if r.capturedTables == nil {
+		return "", err
+	}
+
+	captured := r.capturedTables()
 	topic, nameErr := r.topicName(table, rule)
-	if covered := r.capturedTables(); nameErr != nil || slices.Contains(covered, table) && slices.Contains(covered, r.claims[topic].table) {
+	if nameErr != nil {
+		return "", err
+	}
+	if slices.Contains(captured, table) && slices.Contains(captured, r.claims[topic].table) {
 		return "", err
 	}
 	return topic, nil
@@ -156,7 +173,8 @@ func (r *Router) topicNameWithoutReserving(table string, rule *rule) (string, er
 // also be invalid. The method reserves no topics, so a source can use it to exclude a table before
 // its first change.
 func (r *Router) TablesWithUnusableTopic(tables []string) map[string]error {
-	claims, refused := maps.Clone(r.literalClaims), map[string]error{}
+	claims := maps.Clone(r.literalClaims)
+	refused := map[string]error{}
 	for _, table := range tables {
 		if rule := r.findRule(table); rule != nil {
 			if _, err := r.reserveTopicInMap(claims, table, rule); err != nil {
@@ -174,10 +192,12 @@ func (r *Router) reserveTopicInMap(claims map[string]topicReservation, table str
 	if rule.Unpublished {
 		return "", nil
 	}
+
 	topic, err := r.topicName(table, rule)
 	if err != nil {
 		return "", err
 	}
+
 	first, taken := claims[topic]
 	switch {
 	case !taken:
@@ -186,8 +206,10 @@ func (r *Router) reserveTopicInMap(claims map[string]topicReservation, table str
 	default:
 		if why, risk, fix := TopicSharingProblem(first.rule.Rule, rule.Rule); why != "" {
 			return "", &kafkasync.Fault{
-				Class: kafkasync.Stop, What: fmt.Sprintf("topic %s would be shared by %s "+
-					"and %s, but %s", topic, first.table, table, why), Risk: risk, Fix: fix,
+				Class: kafkasync.Stop,
+				What:  fmt.Sprintf("topic %s would be shared by %s and %s, but %s", topic, first.table, table, why),
+				Risk:  risk,
+				Fix:   fix,
 			}
 		}
 	}
@@ -199,8 +221,9 @@ func (r *Router) reserveTopicInMap(claims map[string]topicReservation, table str
 func TopicSharingProblem(a, b Rule) (why, risk, fix string) {
 	switch {
 	case a.Tombstones || b.Tombstones:
-		return "a table with tombstones needs its own topic", "a tombstone for a row of one table would remove a row of " +
-			"the other table", "set a different topic for one of the tables"
+		return "a table with tombstones needs its own topic",
+			"a tombstone for a row of one table would remove a row of the other table",
+			"set a different topic for one of the tables"
 	case !a.HasFixedTopic() || !b.HasFixedTopic():
 		return "tables can share a topic only if both table rules name the topic explicitly",
 			"a consumer could mistake rows of one table for rows of the other",
@@ -233,6 +256,7 @@ func (r *Router) topicName(table string, rule *rule) (string, error) {
 	if IsValidTopicName(topic) {
 		return topic, nil
 	}
+
 	return "", &kafkasync.Fault{
 		Class: kafkasync.Stop,
 		What:  fmt.Sprintf("the topic of %s would be %q, which is not a valid Kafka topic name", table, topic),

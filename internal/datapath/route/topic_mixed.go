@@ -20,7 +20,8 @@ type MixedTopics struct {
 // FindMixedTopics returns the topics that are shared by several pipelines without the user's word
 // that this is safe. The topics are grouped by their pipelines, so that many shards give one entry.
 func FindMixedTopics(all []PipelineTopics) (found []MixedTopics) {
-	pipelines, uses := map[string][]string{}, map[string][]Topic{}
+	pipelines := map[string][]string{}
+	uses := map[string][]Topic{}
 	for _, p := range all {
 		for _, t := range p.Topics {
 			pipelines[t.Name] = append(pipelines[t.Name], p.Pipeline)
@@ -33,7 +34,8 @@ func FindMixedTopics(all []PipelineTopics) (found []MixedTopics) {
 	for _, topic := range slices.Sorted(maps.Keys(uses)) {
 		at := slices.IndexFunc(found, func(m MixedTopics) bool { return slices.Equal(m.Pipelines, pipelines[topic]) })
 		if at < 0 {
-			at, found = len(found), append(found, MixedTopics{Pipelines: pipelines[topic]})
+			at = len(found)
+			found = append(found, MixedTopics{Pipelines: pipelines[topic]})
 		}
 		found[at].Topics = append(found[at].Topics, topic)
 	}
@@ -46,7 +48,8 @@ func isSharedSafely(uses []Topic) bool {
 	shared, named := true, true
 	var tables []string
 	for _, t := range uses {
-		shared, named = shared && t.Shared, named && t.Named
+		shared = shared && t.Shared
+		named = named && t.Named
 		tables = append(tables, t.Tables...)
 	}
 

@@ -41,6 +41,7 @@ func (t *TouchRule) joinColumnsOfChangedRow() []string {
 	for _, name := range columnPlaceholder.FindAllString(t.Where, -1) {
 		names = append(names, name[1:])
 	}
+
 	slices.Sort(names)
 	return slices.Compact(names)
 }
@@ -52,6 +53,7 @@ func ValidateTouchRule(rules []Rule, t TouchRule) (what, fix string) {
 	if !ok || strings.ContainsAny(schema+table, "*?") {
 		return fmt.Sprintf("%q is not the name of a table", t.Table), "write the table name as schema.table, as in public.products: {id: product_id}"
 	}
+
 	if strings.Contains(t.Where, "--") || strings.Contains(t.Where, "/*") {
 		return "the where condition contains a comment", "remove the comment from the condition"
 	}
@@ -68,6 +70,7 @@ func ValidateTouchRule(rules []Rule, t TouchRule) (what, fix string) {
 			fmt.Sprintf("write %[1]s without quotes, because values are quoted automatically; to use the value inside a string, "+
 				"concatenate it, as in path LIKE concat(%[1]s, '%%')", name)
 	}
+
 	r := &Router{rules: compileRules(rules)}
 	touched := r.findRule(t.Table)
 	switch {
@@ -81,8 +84,8 @@ func ValidateTouchRule(rules []Rule, t TouchRule) (what, fix string) {
 			"remove tombstones: true from that rule, because a message that the touches setting sends after a tombstone " +
 				"would bring the deleted key back"
 	case slices.Contains(r.TablesRepublishedByChangeTo(t.Table), t.Table):
-		return fmt.Sprintf("the touches settings form a cycle that leads from %s back to %[1]s", t.Table), "remove one of the touches " +
-			"entries in the cycle"
+		return fmt.Sprintf("the touches settings form a cycle that leads from %s back to %[1]s", t.Table),
+			"remove one of the touches entries in the cycle"
 	}
 	return "", ""
 }
@@ -102,6 +105,7 @@ func findPlaceholderInsideQuotes(where string) string {
 				open = 0
 			}
 		}
+
 		if open != 0 {
 			return where[at[0]:at[1]]
 		}
@@ -118,9 +122,11 @@ func (r *Router) TablesRepublishedByChangeTo(table string) []string {
 		if rule == nil {
 			continue
 		}
+
 		for _, t := range rule.Touches {
 			if !slices.Contains(all, t.Table) {
-				all, next = append(all, t.Table), append(next, t.Table)
+				all = append(all, t.Table)
+				next = append(next, t.Table)
 			}
 		}
 	}
@@ -148,10 +154,12 @@ func (r *Router) collectTouchColumns(table string, columnsOf func(*TouchRule) []
 	if rule == nil {
 		return nil
 	}
+
 	var names []string
 	for i := range rule.Touches {
 		names = append(names, columnsOf(&rule.Touches[i])...)
 	}
+
 	slices.Sort(names)
 	return slices.Compact(names)
 }
@@ -212,11 +220,13 @@ func (r *Router) TouchSourceAndTargetTables(candidates []string) []string {
 			related = append(related, rule.match.name())
 		}
 	}
+
 	for _, table := range candidates {
 		if len(r.ColumnsReferencingParents(table)) > 0 {
 			related = append(related, table)
 		}
 	}
+
 	slices.Sort(related)
 	return slices.Compact(related)
 }
@@ -227,20 +237,23 @@ func (r *Router) CheckTouchRules(described map[string]source.Description) []kafk
 	if !r.HasTouchRules() {
 		return nil
 	}
+
 	var found []kafkasync.Finding
 	report := func(severity kafkasync.Severity, why, fix, what string, args ...any) {
 		found = append(found, kafkasync.Finding{ID: "T04", Severity: severity, What: fmt.Sprintf(what, args...), Why: why, Fix: fix})
 	}
+
 	for _, rule := range r.rules {
 		for i := range rule.Touches {
 			t := &rule.Touches[i]
 			parent, exists := described[t.Table]
 			if !exists {
-				report(kafkasync.SeverityError, "the related rows (touches) cannot be published", "correct the rule's touches "+
-					"setting, create the table, or grant SELECT on it",
+				report(kafkasync.SeverityError, "the related rows (touches) cannot be published",
+					"correct the rule's touches setting, create the table, or grant SELECT on it",
 					"table %s (under touches in the rule for %s) does not exist, or is not visible to the database user", t.Table, rule.Match)
 				continue
 			}
+
 			unknown := slices.DeleteFunc(slices.Clone(t.Columns), func(c Column) bool { return slices.Contains(parent.Columns, c.Name) })
 			if len(unknown) > 0 {
 				report(kafkasync.SeverityError, "the related rows (touches) cannot be published", "in each column pair under "+
@@ -248,6 +261,7 @@ func (r *Router) CheckTouchRules(described map[string]source.Description) []kafk
 					"%s has no column %s, which is named under touches: in the rule for %s", t.Table, unknown[0].Name, rule.Match)
 				continue
 			}
+
 			if own, known := described[rule.match.name()]; known && t.Where == "" {
 				if why, fix := r.whyParentNeedsQuery(t, own, parent); why != "" {
 					report(kafkasync.SeverityOK, why+", so kafkasync must query the database for the related rows, "+
@@ -257,6 +271,7 @@ func (r *Router) CheckTouchRules(described map[string]source.Description) []kafk
 			}
 		}
 	}
+
 	if found == nil {
 		report(kafkasync.SeverityOK, "", "", "all tables and columns named under touches exist")
 	}
@@ -271,12 +286,14 @@ func (r *Router) whyParentNeedsQuery(t *TouchRule, child, parent source.Descript
 	if err != nil {
 		return "", "" // 'kafkasync check' reports this error as finding T03
 	}
+
 	for _, name := range slices.Concat(key, sourcesOf(payload)) {
 		at := slices.IndexFunc(t.Columns, func(c Column) bool { return c.Name == name })
 		if at < 0 {
 			return fmt.Sprintf("the touches setting provides no value for column %s, which every message of %s must contain",
 				name, t.Table), "if the changed table has a column with that value, map the two columns under touches, as in {id: product_id}"
 		}
+
 		if from := t.Columns[at].Source; !child.Forms[from].FormatsValuesSameAs(parent.Forms[name]) {
 			return fmt.Sprintf("the columns %s and %s.%s may format the same value differently", from, t.Table, name),
 				"use the same type for both columns; for text columns, use a deterministic (binary) collation"

@@ -63,20 +63,24 @@ func (r *Router) AppendTouchMessages(dst []kafkasync.Message, buf *Buffer, c *so
 	if err := p.validateChange(c); err != nil {
 		return dst, err
 	}
-	return p.appendTouchMessages(dst, buf, c)
+
+	return r.appendTouchMessages(dst, buf, p, c)
 }
 
-func (p *tableMessageLayout) appendTouchMessages(dst []kafkasync.Message, buf *Buffer, c *source.Change) ([]kafkasync.Message, error) {
-	if described := p.router.described.Load(); p.touch == nil || p.touch.described != described {
-		p.touch = p.buildTouchPlan(described)
+func (r *Router) appendTouchMessages(dst []kafkasync.Message, buf *Buffer, p *tableMessageLayout, c *source.Change) ([]kafkasync.Message, error) {
+	if described := r.described.Load(); p.touch == nil || p.touch.described != described {
+		p.touch = r.buildTouchPlan(p, described)
 	}
+
 	before := len(dst)
 	var err error
 	for i := range p.touch.all {
 		t := &p.touch.all[i]
-		if len(t.changed) > 0 && c.Op == kafkasync.Updated && c.Old != nil && !c.Concealed && !anyColumnChanged(c, t.changed) && !anyColumnChanged(c, t.columns) {
+		canCompare := c.Op == kafkasync.Updated && c.Old != nil && !c.Concealed
+		if canCompare && len(t.changed) > 0 && !anyColumnChanged(c, t.changed) && !anyColumnChanged(c, t.columns) {
 			continue
 		}
+
 		switch c.Op {
 		case kafkasync.Created, kafkasync.Updated:
 			if c.Op == kafkasync.Updated && c.Old == nil && p.table.LacksOld {
@@ -127,21 +131,27 @@ func (t *touchRulePlan) appendParentMessageOrQuery(dst []kafkasync.Message, buf 
 		default:
 		}
 	}
+
 	if t.direct == nil {
 		t.addTouchQuery(buf, row, fallback, false)
 		return dst, nil
 	}
+
 	for i, from := range t.parentColumns {
 		t.row[i] = *columnValueOrFallback(from.column, row, fallback)
 		if from.kind != 0 {
 			t.row[i].Kind = from.kind
 		}
 	}
+
 	dst, err := t.direct.appendUpdateOnce(dst, buf, c, t.row)
-	if err == nil && t.chained {
+	if err != nil {
+		return dst, err
+	}
+	if t.chained {
 		t.addTouchQuery(buf, row, fallback, true)
 	}
-	return dst, err
+	return dst, nil
 }
 
 // addTouchQuery adds a query to buf that selects the rows of t.table that a changed
@@ -157,23 +167,27 @@ func (t *touchRulePlan) addTouchQuery(buf *Buffer, row, fallback []source.Value,
 
 // buildTouchPlan prepares the table's touch rules, by which its changes republish rows
 // of other tables. It resolves the column names in the rules to indexes.
-func (p *tableMessageLayout) buildTouchPlan(described *map[string]source.Description) *touchPlan {
-	result := &touchPlan{described: described}
+func (r *Router) buildTouchPlan(p *tableMessageLayout, described *map[string]source.Description) *touchPlan {
 	var tables map[string]source.Description
 	if described != nil {
 		tables = *described
 	}
+
+	result := &touchPlan{described: described}
 	for i := range p.rule.Touches {
 		given := &p.rule.Touches[i]
 		t := touchRulePlan{table: given.Table, hasCustomWhere: given.Where != ""}
-		t.where = newWhereTemplate(given, p.table.Columns, tables[p.table.Name].Padded, tables[given.Table].Forms, p.router.enc.MySQL)
-		t.columns, t.changed = p.columnIndexes(given.joinColumnsOfChangedRow()), p.columnIndexes(given.Changed)
-		if touched := p.router.findRule(given.Table); touched != nil {
+		t.where = newWhereTemplate(given, p.table.Columns, tables[p.table.Name].Padded, tables[given.Table].Forms, p.enc.MySQL)
+		t.columns = p.columnIndexes(given.joinColumnsOfChangedRow())
+		t.changed = p.columnIndexes(given.Changed)
+
+		if touched := r.findRule(given.Table); touched != nil {
 			t.chained = len(touched.Touches) > 0
 		}
 		if given.Where == "" && described != nil {
-			p.prepareParentMessage(&t, given, tables)
+			r.prepareParentMessage(p, &t, given, tables)
 		}
+
 		result.all = append(result.all, t)
 	}
 	return result
@@ -183,22 +197,30 @@ func (p *tableMessageLayout) buildTouchPlan(described *map[string]source.Descrip
 // child row, without querying the database. The child row must contain every column of the parent's
 // message key and payload, each in the same text format as in the parent table. Otherwise t is left
 // unchanged.
-func (p *tableMessageLayout) prepareParentMessage(t *touchRulePlan, given *TouchRule, described map[string]source.Description) {
-	own, parent := described[p.table.Name], described[t.table]
-	direct, payload, err := p.router.layoutFromDefinition(t.table, p.router.findRule(t.table), parent)
+func (r *Router) prepareParentMessage(p *tableMessageLayout, t *touchRulePlan, given *TouchRule, described map[string]source.Description) {
+	own := described[p.table.Name]
+	parent := described[t.table]
+
+	direct, payload, err := r.layoutFromDefinition(t.table, r.findRule(t.table), parent)
 	if err != nil {
 		return // the parent table cannot be published; the source reports why
 	}
-	if why, _ := p.router.whyParentNeedsQuery(given, own, parent); why != "" {
+	if why, _ := r.whyParentNeedsQuery(given, own, parent); why != "" {
 		return
 	}
+
 	var cells []parentColumnSource
 	for _, name := range direct.table.Columns {
 		at := slices.IndexFunc(given.Columns, func(c Column) bool { return c.Name == name })
-		cells = append(cells, parentColumnSource{column: slices.Index(p.table.Columns, given.Columns[at].Source), kind: integerKindOf(parent.Forms[name])})
+		column := slices.Index(p.table.Columns, given.Columns[at].Source)
+		cells = append(cells, parentColumnSource{column: column, kind: integerKindOf(parent.Forms[name])})
 	}
-	if direct.initEncoder(payload, parent.Types) != nil {
+
+	if r.initEncoder(direct, payload, parent.Types) != nil {
 		return // the touch backfill reports the error, and retries
 	}
-	t.direct, t.parentColumns, t.row = direct, cells, make([]source.Value, len(cells))
+
+	t.direct = direct
+	t.parentColumns = cells
+	t.row = make([]source.Value, len(cells))
 }

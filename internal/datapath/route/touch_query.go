@@ -57,9 +57,11 @@ func (l *TouchQuerySet) Add(query TouchQuery) {
 		c = &conditions{texts: map[string]struct{}{}}
 		l.conditions[at] = c
 	}
+
 	if _, known := c.texts[query.Where]; known || c.texts == nil {
 		return
 	}
+
 	c.texts[query.Where] = struct{}{}
 	c.bytes += len(query.Where)
 	if query.Where == "" || len(c.texts) > maxConditions || c.bytes > maxConditionBytes {
@@ -97,6 +99,7 @@ func (r *Router) CombineTouchQueries(set *TouchQuerySet) []TouchQuery {
 			whole[table] = true
 		}
 	}
+
 	var all []TouchQuery
 	for table, is := range whole {
 		if is {
@@ -105,9 +108,11 @@ func (r *Router) CombineTouchQueries(set *TouchQuerySet) []TouchQuery {
 	}
 	for at, c := range set.conditions {
 		if c.texts != nil && (at.through || !whole[at.table]) {
-			all = append(all, TouchQuery{at.table, strings.Join(slices.Sorted(maps.Keys(c.texts)), " OR "), at.through})
+			where := strings.Join(slices.Sorted(maps.Keys(c.texts)), " OR ")
+			all = append(all, TouchQuery{at.table, where, at.through})
 		}
 	}
+
 	slices.SortFunc(all, func(a, b TouchQuery) int { return strings.Compare(a.Table+a.Where, b.Table+b.Where) })
 	return all
 }
@@ -132,10 +137,13 @@ func newWhereTemplate(touch *TouchRule, columns, spacePadded []string, targetFor
 	c := whereTemplate{mySQL: mySQL}
 	text := "("
 	add := func(column string, equals source.TextFormat) {
-		c.texts, c.columns = append(c.texts, text), append(c.columns, slices.Index(columns, column))
-		c.padded, c.forms = append(c.padded, slices.Contains(spacePadded, column)), append(c.forms, equals)
+		c.texts = append(c.texts, text)
+		c.columns = append(c.columns, slices.Index(columns, column))
+		c.padded = append(c.padded, slices.Contains(spacePadded, column))
+		c.forms = append(c.forms, equals)
 		text = ""
 	}
+
 	for i, one := range touch.Columns {
 		if i > 0 {
 			text += " AND "
@@ -143,12 +151,14 @@ func newWhereTemplate(touch *TouchRule, columns, spacePadded []string, targetFor
 		text += c.quoteColumn(one.Name) + " = "
 		add(one.Source, targetForms[one.Name])
 	}
+
 	rest := touch.Where
 	for _, at := range columnPlaceholder.FindAllStringIndex(touch.Where, -1) {
 		text += touch.Where[len(touch.Where)-len(rest) : at[0]]
 		add(touch.Where[at[0]+1:at[1]], source.FormUnknown)
 		rest = touch.Where[at[1]:]
 	}
+
 	c.texts = append(c.texts, text+rest+")")
 	return c
 }
@@ -169,6 +179,7 @@ func (c *whereTemplate) renderWithRowValues(row, fallback []source.Value) (sql s
 	var text strings.Builder
 	for i, column := range c.columns {
 		text.WriteString(c.texts[i])
+
 		v := *columnValueOrFallback(column, row, fallback)
 		if c.padded[i] {
 			v.Bytes = bytes.TrimRight(v.Bytes, " ")
@@ -180,6 +191,7 @@ func (c *whereTemplate) renderWithRowValues(row, fallback []source.Value) (sql s
 		}
 		text.WriteString(c.sqlLiteral(&v))
 	}
+
 	text.WriteString(c.texts[len(c.columns)])
 	return text.String(), true
 }
@@ -200,16 +212,19 @@ func convertTextToColumnType(v source.Value, to source.TextFormat) (source.Value
 			text = whole
 		}
 		text = strings.ReplaceAll(text, "_", "") // Postgres 16 reads 1_000 and 0x1f as numbers, too
+
 		n, err := strconv.ParseInt(text, 10, 64)
 		if err != nil {
 			n, err = strconv.ParseInt(text, 0, 64)
 		}
 		return source.Value{Kind: source.BigInt, Bytes: strconv.AppendInt(nil, n, 10)}, err == nil
+
 	case source.FormUUID:
 		const size = 16
 		digits := strings.NewReplacer("-", "", "{", "", "}", "").Replace(text)
 		id, err := hex.DecodeString(digits)
 		return source.Value{Kind: source.Text, Bytes: []byte(digits)}, err == nil && len(id) == size
+
 	default:
 		return v, true
 	}
