@@ -22,23 +22,27 @@ func (n *Node) HoldLease(ctx context.Context, pipeline string, fn func(ctx conte
 	if pipeline == "" {
 		return errors.New("acquiring a pipeline's lease: the pipeline has no name")
 	}
+
 	leave, err := n.registerHoldLeaseCall(pipeline)
 	if err != nil {
 		return fmt.Errorf("acquiring the lease of pipeline %q: %w", pipeline, err)
 	}
 	defer leave()
+
 	for {
 		t, err := n.awaitLeadership(ctx)
 		if err != nil {
 			return fmt.Errorf("waiting for the lease of pipeline %q: %w", pipeline, err)
 		}
+
 		l, err := n.acquireLease(ctx, t, pipeline)
-		switch {
-		case err == nil && n.tryRegisterLeaseHolder(t):
-			return callWithLease(ctx, t, l, fn)
-		case err != nil && !errors.Is(err, ErrLeadershipLost):
+		if err != nil && !errors.Is(err, ErrLeadershipLost) {
 			return fmt.Errorf("acquiring the lease of pipeline %q: %w", pipeline, err)
 		}
+		if err == nil && n.tryRegisterLeaseHolder(t) {
+			return callWithLease(ctx, t, l, fn)
+		}
+
 		// Raft rejected the command because this node is losing leadership, but trackLeadership may
 		// not have noticed yet. Wait until it closes t.ended, instead of retrying in a busy loop.
 		// The timeout is for a failed leadership transfer: Raft then rejects commands briefly
@@ -56,14 +60,17 @@ func (n *Node) HoldLease(ctx context.Context, pipeline string, fn func(ctx conte
 func (n *Node) registerHoldLeaseCall(pipeline string) (leave func(), err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	if n.phase >= closing {
 		return nil, ErrStopped
 	}
 	if _, ok := n.held[pipeline]; ok {
 		return nil, ErrHeld
 	}
+
 	n.held[pipeline] = struct{}{}
 	n.holds.Add(1)
+
 	return func() {
 		n.mu.Lock()
 		delete(n.held, pipeline)
@@ -76,14 +83,18 @@ func (n *Node) registerHoldLeaseCall(pipeline string) (leave func(), err error) 
 func (n *Node) awaitLeadership(ctx context.Context) (*leadershipTerm, error) {
 	for {
 		n.mu.Lock()
-		phase, t, changed := n.phase, n.term, n.changed.Next()
+		phase := n.phase
+		t := n.term
+		changed := n.changed.Next()
 		n.mu.Unlock()
+
 		if phase >= closing {
 			return nil, ErrStopped
 		}
 		if ctx.Err() == nil && t != nil {
 			return t, nil
 		}
+
 		select {
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
@@ -97,9 +108,11 @@ func (n *Node) awaitLeadership(ctx context.Context) (*leadershipTerm, error) {
 func (n *Node) tryRegisterLeaseHolder(t *leadershipTerm) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	if n.term != t {
 		return false
 	}
+
 	t.holders.Add(1)
 	return true
 }
@@ -116,10 +129,12 @@ func (n *Node) acquireLease(ctx context.Context, t *leadershipTerm, pipeline str
 			return nil, err
 		}
 	}
+
 	r, err := n.propose(ctx, state.GrantLease{Pipeline: pipeline, Holder: n.cfg.ID, Micros: time.Now().UnixMicro()})
 	if err != nil {
 		return nil, err
 	}
+
 	return newLease(n, pipeline, r), nil
 }
 
@@ -132,7 +147,9 @@ func (n *Node) assignClusterID(ctx context.Context, t *leadershipTerm) error {
 		if err != nil {
 			return err
 		}
-		voters, members := 0, r.GetConfiguration().Configuration().Servers
+
+		members := r.GetConfiguration().Configuration().Servers
+		voters := 0
 		for _, m := range members {
 			if m.Suffrage == raft.Voter {
 				voters++
@@ -141,6 +158,7 @@ func (n *Node) assignClusterID(ctx context.Context, t *leadershipTerm) error {
 		if voters > len(members)/2 {
 			break
 		}
+
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)
@@ -149,6 +167,7 @@ func (n *Node) assignClusterID(ctx context.Context, t *leadershipTerm) error {
 		case <-time.After(maintainInterval):
 		}
 	}
+
 	// The loop above has waited for nodes to be promoted to voters. This entry follows those
 	// promotions in the Raft log, so a quorum of all the voters must store it. The cluster ID
 	// therefore survives the loss of this node's disk.
@@ -168,6 +187,7 @@ func callWithLease(ctx context.Context, t *leadershipTerm, l *Lease, fn func(con
 		<-watched
 		t.holders.Done()
 	}()
+
 	go func() {
 		defer close(watched)
 		select {
@@ -176,6 +196,7 @@ func callWithLease(ctx context.Context, t *leadershipTerm, l *Lease, fn func(con
 		case <-held.Done():
 		}
 	}()
+
 	return fn(held, l)
 }
 

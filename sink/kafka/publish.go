@@ -35,6 +35,7 @@ func (s *Sink) Publish(ctx context.Context, msgs []kafkasync.Message) error {
 	if s.broken != nil {
 		return fmt.Errorf("publishing after the Kafka producer has failed: %w", s.broken)
 	}
+
 	if err := s.publish(ctx, msgs); err != nil {
 		err = s.explainKafkaError(err, msgs)
 		s.broken = err
@@ -49,11 +50,13 @@ func (s *Sink) publish(ctx context.Context, msgs []kafkasync.Message) error {
 	if err := s.openTopics(ctx, s.unopenedTopics(msgs)); err != nil {
 		return err
 	}
-	producer := s.wideProducerFor(ctx, msgs)
+
+	producer := s.prepareWideBatch(ctx, msgs)
 	s.stall.since = time.Now()
 	if producer != nil {
 		return s.publishWide(ctx, producer, msgs)
 	}
+
 	for i := range msgs {
 		if err := s.enqueueMessage(ctx, s.topics[msgs[i].Topic], &msgs[i]); err != nil {
 			return err
@@ -91,6 +94,7 @@ func (s *Sink) sendToAllPartitions(ctx context.Context, topic *rdkafka.Topic, m 
 	if err != nil {
 		return err
 	}
+
 	for p := range partitions {
 		if err := s.enqueueRecord(ctx, topic, p, m); err != nil {
 			return err
@@ -103,17 +107,21 @@ func (s *Sink) sendToAllPartitions(ctx context.Context, topic *rdkafka.Topic, m 
 // bytes, enqueueRecord first waits for acknowledgements.
 func (s *Sink) enqueueRecord(ctx context.Context, topic *rdkafka.Topic, partition int32, m *kafkasync.Message) error {
 	charge := inFlightBytes(m)
-	if held := s.window.held.Load() + s.batch.memoryBytes; held > 0 && held+charge > s.maxInFlightBytes {
+	held := s.window.held.Load() + s.batch.memoryBytes
+	if held > 0 && held+charge > s.maxInFlightBytes {
 		if err := s.produceBatch(ctx); err != nil {
 			return err
 		}
+
 		// Wait until half of the in-flight limit is free. Otherwise every delivery report would
 		// wake this goroutine to send a single record. A record larger than the limit waits until
 		// nothing is in flight.
-		if err := s.waitForInFlightBytesToDrop(ctx, max(0, min(s.maxInFlightBytes/2, s.maxInFlightBytes-charge))); err != nil {
+		remaining := max(0, min(s.maxInFlightBytes/2, s.maxInFlightBytes-charge))
+		if err := s.waitForInFlightBytesToDrop(ctx, remaining); err != nil {
 			return err
 		}
 	}
+
 	s.batch.add(topic, partition, m, charge)
 	if s.batch.full() {
 		return s.produceBatch(ctx)
@@ -125,11 +133,14 @@ func (s *Sink) enqueueRecord(ctx context.Context, topic *rdkafka.Topic, partitio
 func (s *Sink) produceBatch(ctx context.Context) error {
 	b := &s.batch
 	defer b.reset()
+
 	for taken := 0; taken < b.records.Len(); {
 		if ctx.Err() != nil {
 			return fmt.Errorf("publishing: %w", context.Cause(ctx))
 		}
+
 		alone := s.window.held.Load() == 0
+
 		// Count the bytes as in flight before Produce, because the goroutine that polls delivery
 		// reports may subtract them before Produce returns.
 		s.window.held.Add(b.memoryBytes)
@@ -140,6 +151,7 @@ func (s *Sink) produceBatch(ctx context.Context) error {
 		if err == nil {
 			return nil
 		}
+
 		if errors.Is(err, rdkafka.ErrFirstRecordPending) {
 			if held == 0 { // no acknowledgement is pending that the record could wait for
 				s.producer.UnblockAllPartitions()
@@ -149,10 +161,13 @@ func (s *Sink) produceBatch(ctx context.Context) error {
 			}
 			continue
 		}
+
 		// If the queue was empty and still reports full, the record is larger than the queue.
-		if !rdkafka.IsCode(err, ck.ErrQueueFull) || alone && n == 0 {
+		neverFits := alone && n == 0
+		if !rdkafka.IsCode(err, ck.ErrQueueFull) || neverFits {
 			return s.produceFault(err, b.messages[taken])
 		}
+
 		// librdkafka's queue is full (Config.producerProperties sets its size). Wait until Kafka
 		// has acknowledged half of the bytes in flight, and then try again.
 		if err := s.waitForInFlightBytesToDrop(ctx, held/2); err != nil {
@@ -183,6 +198,7 @@ func (s *Sink) waitForInFlightBytesToDrop(ctx context.Context, maxBytes int64) e
 		if ctx.Err() != nil {
 			return fmt.Errorf("waiting for Kafka's acknowledgements: %w", context.Cause(ctx))
 		}
+
 		// Flush returns true at once if librdkafka has nothing in flight. The polling goroutine may
 		// not have subtracted the bytes yet, so wait for its signal rather than spin.
 		if s.producer.Flush(flushTimeout) {
@@ -192,6 +208,7 @@ func (s *Sink) waitForInFlightBytesToDrop(ctx context.Context, maxBytes int64) e
 			case <-ctx.Done():
 			}
 		}
+
 		if err := s.checkForStalledAcks(time.Now()); err != nil {
 			return err
 		}
@@ -203,14 +220,17 @@ func (s *Sink) waitForInFlightBytesToDrop(ctx context.Context, maxBytes int64) e
 // client may succeed.
 func (s *Sink) checkForStalledAcks(now time.Time) error {
 	if acked := s.window.acked.Load(); acked != s.stall.acked {
-		s.stall.acked, s.stall.since = acked, now
+		s.stall.acked = acked
+		s.stall.since = now
 		s.notifyIfAcksResumed()
 		return nil
 	}
+
 	silent := now.Sub(s.stall.since)
 	if silent < s.toleratedSilence() || now.Sub(s.stall.notified) < stallAfter {
 		return nil
 	}
+
 	why := s.noResponseFault(silent)
 	if err := s.files.CheckUnchanged(why); err != nil {
 		return err
@@ -218,6 +238,7 @@ func (s *Sink) checkForStalledAcks(now time.Time) error {
 	if s.health.isFallingBack() {
 		s.health.resetBackoff()
 	}
+
 	s.stall.notified = now
 	s.notify(why)
 	return nil

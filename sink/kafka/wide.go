@@ -60,9 +60,9 @@ type place struct {
 	partition int32
 }
 
-// wideProducerFor returns the producer for a wide batch, or nil if librdkafka must send the whole
-// batch. The topics must be open.
-func (s *Sink) wideProducerFor(ctx context.Context, msgs []kafkasync.Message) *wide.Producer {
+// prepareWideBatch assigns the messages of a wide batch to partitions, and returns the connected
+// producer. It returns nil if librdkafka must send the whole batch. The topics must be open.
+func (s *Sink) prepareWideBatch(ctx context.Context, msgs []kafkasync.Message) *wide.Producer {
 	w := &s.wide
 	if len(msgs) < minWidePartitions || s.health.isFallingBack() {
 		return nil
@@ -71,6 +71,7 @@ func (s *Sink) wideProducerFor(ctx context.Context, msgs []kafkasync.Message) *w
 		s.reportFallback(w.unsupported)
 		return nil
 	}
+
 	// librdkafka reveals added partitions only when it produces or is asked. A failed request
 	// leaves the old counts, which are safe to use.
 	if every := w.cfg.RefreshEvery; every > 0 && time.Since(w.refreshed) > every {
@@ -80,6 +81,7 @@ func (s *Sink) wideProducerFor(ctx context.Context, msgs []kafkasync.Message) *w
 	if w.assignPartitions(msgs, s.topics) < minWidePartitions {
 		return nil
 	}
+
 	// franz-go fails a record for a partition that it has not heard of.
 	if slices.ContainsFunc(w.used, func(t *wideTopic) bool { return t.known > 0 && len(t.records) > t.known }) {
 		w.close()
@@ -87,6 +89,7 @@ func (s *Sink) wideProducerFor(ctx context.Context, msgs []kafkasync.Message) *w
 	for _, t := range w.used {
 		t.known = max(t.known, len(t.records))
 	}
+
 	s.connectWide(ctx)
 	producer, err := w.connector.await(ctx)
 	s.reportFallback(err)
@@ -105,20 +108,26 @@ func (w *wideState) assignPartitions(msgs []kafkasync.Message, open map[string]*
 	for _, t := range w.used {
 		t.records = t.records[:0]
 	}
-	w.used, w.places, w.sample = w.used[:0], w.places[:0], place{}
+	w.used = w.used[:0]
+	w.places = w.places[:0]
+	w.sample = place{}
+
 	var t *wideTopic
 	for i := range msgs {
 		m := &msgs[i]
 		if t == nil || t.Name() != m.Topic {
 			t = w.use(open[m.Topic])
 		}
+		t.narrow = t.narrow || m.Op == kafkasync.Truncated || len(m.Key) == 0 || w.cfg.IsTooLarge(m)
+
 		at := place{topic: t}
-		if t.narrow = t.narrow || m.Op == kafkasync.Truncated || len(m.Key) == 0 || w.cfg.IsTooLarge(m); !t.narrow {
+		if !t.narrow {
 			at.partition = t.PartitionForKey(m.Key)
 			t.records[at.partition]++
 		}
 		w.places = append(w.places, at)
 	}
+
 	for _, t := range w.used {
 		for _, n := range t.records {
 			if n > 0 && !t.narrow {
@@ -136,8 +145,10 @@ func (w *wideState) use(handle *rdkafka.Topic) *wideTopic {
 		t = &wideTopic{Topic: handle}
 		w.topics[handle.Name()] = t
 	}
+
 	if len(t.records) == 0 {
-		t.records, t.narrow = append(t.records, make([]int, t.Partitions())...), t.Partitions() == 0
+		t.records = append(t.records, make([]int, t.Partitions())...)
+		t.narrow = t.Partitions() == 0
 		w.used = append(w.used, t)
 	}
 	return t
@@ -147,7 +158,9 @@ func (w *wideState) use(handle *rdkafka.Topic) *wideTopic {
 // because some may not have broker timestamps.
 func (w *wideState) chooseClockSample(now time.Time) {
 	t := slices.MinFunc(w.used, func(a, b *wideTopic) int { return a.sampled.Compare(b.sampled) })
-	w.sampled, t.sampled = now, now
+	w.sampled = now
+	t.sampled = now
+
 	for p, n := range t.records {
 		if n > 0 && (w.sample.topic == nil || n < t.records[w.sample.partition]) {
 			w.sample = place{t, int32(p)}
@@ -155,16 +168,20 @@ func (w *wideState) chooseClockSample(now time.Time) {
 	}
 }
 
-// publishWide publishes the batch for which wideProducerFor has returned the producer.
+// publishWide publishes the batch for which prepareWideBatch has returned the producer.
 func (s *Sink) publishWide(ctx context.Context, producer *wide.Producer, msgs []kafkasync.Message) (err error) {
 	w := &s.wide
 	if now := time.Now(); s.appended != nil && now.Sub(w.sampled) > clockSampleEvery {
 		w.chooseClockSample(now)
 	}
+
 	var held int64 // by both producers, since the last flush
-	for i := 0; i < len(msgs) && err == nil; {
-		m, at := &msgs[i], w.places[i]
-		size, fits := inFlightBytes(m), true
+	for i := 0; i < len(msgs); {
+		m := &msgs[i]
+		at := w.places[i]
+		size := inFlightBytes(m)
+
+		fits := true
 		switch {
 		case held > 0 && held+size > s.maxInFlightBytes:
 			fits = false
@@ -175,15 +192,23 @@ func (s *Sink) publishWide(ctx context.Context, producer *wide.Producer, msgs []
 		default:
 			fits = producer.Add(at.topic.Topic, at.partition, m)
 		}
-		if fits {
-			i, held = i+1, held+size
-		} else {
-			held, err = 0, s.flushBoth(ctx, producer)
+		if err != nil {
+			return err
 		}
+
+		if fits {
+			held += size
+			i++
+			continue
+		}
+
+		// Make room, and then try the same message again.
+		if err := s.flushBoth(ctx, producer); err != nil {
+			return err
+		}
+		held = 0
 	}
-	if err != nil {
-		return err
-	}
+
 	return s.flushBoth(ctx, producer)
 }
 
@@ -192,14 +217,17 @@ func (s *Sink) flushBoth(ctx context.Context, producer *wide.Producer) error {
 	if ctx.Err() != nil {
 		return fmt.Errorf("publishing: %w", context.Cause(ctx))
 	}
+
 	flushed := producer.Flush(ctx)
 	if s.batch.records.Len() > 0 || s.window.held.Load() > 0 {
 		if err := s.flush(ctx); err != nil {
 			return err
 		}
 	}
+
 	tick := time.NewTicker(stallAfter / 4)
 	defer tick.Stop()
+
 	var probe stallProbe
 	for {
 		select {
@@ -210,6 +238,7 @@ func (s *Sink) flushBoth(ctx context.Context, producer *wide.Producer) error {
 			return s.waitForInFlightBytesToDrop(ctx, 0) // reports a refused record
 		case <-tick.C:
 		}
+
 		if err := s.window.failure(); err != nil {
 			return err
 		}
@@ -239,8 +268,10 @@ func (s *Sink) probeStall(ctx context.Context, p *stallProbe) error {
 	if time.Since(p.last) < stallAfter {
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, metadataTimeout)
 	defer cancel()
+
 	names := slicesx.Map(s.wide.used, (*wideTopic).Name)
 	described := s.admin.describeTopics(ctx, names)
 	for i, t := range s.wide.used {
@@ -250,19 +281,23 @@ func (s *Sink) probeStall(ctx context.Context, p *stallProbe) error {
 			return s.admin.topicDeletedFault(t.Name(), described[i].err)
 		}
 	}
+
 	found, err := s.FetchTopics(ctx, names)
 	reached := err == nil && !slices.ContainsFunc(found, func(t sink.Topic) bool { return slices.Contains(t.Ends, -1) }) &&
 		!slices.ContainsFunc(described, description.lacksReplicas)
-	if p.last = time.Now(); !reached {
+	p.last = time.Now()
+	if !reached {
 		p.reachedSince = time.Time{}
 		return nil
 	}
+
 	if p.reachedSince.IsZero() {
 		p.reachedSince = p.last
 	}
 	if p.last.Sub(p.reachedSince) <= s.wide.cfg.Timeout+stallAfter {
 		return nil
 	}
+
 	cause := errors.New("it got no acknowledgement from brokers that librdkafka reaches")
 	if last := s.window.getLastError(); last != nil {
 		cause = fmt.Errorf("%w: %w", cause, last)
@@ -285,6 +320,7 @@ func (s *Sink) wideDeliveryFault(refused *deliveryError, explained error) error 
 	if isTooLarge(refused) && kafkasync.ClassOf(explained) == kafkasync.Retry {
 		return explained // librdkafka's batches would be as large
 	}
+
 	retry := s.fallBack(refused)
 	// Only librdkafka stops a pipeline: the brokers may accept the same records from it.
 	if fault, ok := errors.AsType[*kafkasync.Fault](explained); ok && fault.Class != kafkasync.Stop {
@@ -297,6 +333,8 @@ func (s *Sink) wideDeliveryFault(refused *deliveryError, explained error) error 
 // records, because franz-go's requests may still arrive, and they would be out of order.
 func (s *Sink) fallBack(cause error) error {
 	cause = fmt.Errorf("franz-go has failed: %w", cause)
-	s.log.Warn(whatFallback, "for", s.health.fallBack(cause).Round(time.Second).String(), "err", cause)
+	duration := s.health.fallBack(cause)
+	s.log.Warn(whatFallback, "for", duration.Round(time.Second).String(), "err", cause)
+
 	return &kafkasync.Fault{Class: kafkasync.Retry, What: "the Kafka producer failed and is being replaced", Err: cause}
 }

@@ -98,6 +98,7 @@ func New(cfg Config) (*Pipeline, error) {
 	case cfg.CommitEvery == 0:
 		cfg.CommitEvery = defaultCommitInterval
 	}
+
 	if cfg.CheckTopicsEvery <= 0 {
 		cfg.CheckTopicsEvery = time.Minute
 	}
@@ -110,7 +111,13 @@ func New(cfg Config) (*Pipeline, error) {
 	if cfg.Dependents == nil {
 		cfg.Dependents = noopDependencyTracker{}
 	}
-	return &Pipeline{cfg: cfg, log: cfg.Logger.With("pipeline", cfg.Name), status: NewStatus(cfg.Name), checkpointNow: make(chan struct{}, 1)}, nil
+
+	return &Pipeline{
+		cfg:           cfg,
+		log:           cfg.Logger.With("pipeline", cfg.Name),
+		status:        NewStatus(cfg.Name),
+		checkpointNow: make(chan struct{}, 1),
+	}, nil
 }
 
 // RequestCheckpoint asks for a checkpoint ahead of the next regular one. It does not block.
@@ -128,15 +135,18 @@ func (p *Pipeline) Status() *Status { return p.status }
 func (p *Pipeline) Run(ctx context.Context, lease Lease) error {
 	p.status.setStarting() // first, or the new epoch would show with the last run's state
 	p.status.beginRun(lease.LeaseEpoch(), lease.Position(), time.Now())
+
 	err := p.run(ctx, lease)
 	if ctx.Err() != nil && errors.Is(err, ctx.Err()) {
 		// Libraries return "context canceled", which hides the real reason.
 		err = context.Cause(ctx)
 	}
+
 	if errors.Is(err, ErrRestart) {
 		p.status.SetState(Starting, nil)
 		return err
 	}
+
 	shown := err
 	if ctx.Err() != nil && errors.Is(err, context.Cause(ctx)) {
 		shown = nil // the caller ended the run, so this is no failure
@@ -146,16 +156,19 @@ func (p *Pipeline) Run(ctx context.Context, lease Lease) error {
 }
 
 func (p *Pipeline) run(ctx context.Context, held Lease) error {
-	lease, fresh := &runLease{Lease: held, router: p.cfg.Router, dependents: p.cfg.Dependents}, held.Position() == ""
+	fresh := held.Position() == ""
+	lease := &runLease{Lease: held, router: p.cfg.Router, dependents: p.cfg.Dependents}
 	if err := p.cfg.Dependents.SelectTablesToCapture(ctx, lease); err != nil {
 		return err
 	}
+
 	out, err := p.cfg.OpenSink(ctx)
 	if err != nil {
 		return fmt.Errorf("opening the sink: %w", err)
 	}
 	defer p.closeOrWarn("sink", out)
 	defer p.status.watchSink(out)()
+
 	if fresh {
 		// Check Kafka before creating a slot. If Kafka is down, the unused slot would retain WAL.
 		if err := out.EnsureTopicsExist(ctx, nil); err != nil {
@@ -166,6 +179,7 @@ func (p *Pipeline) run(ctx context.Context, held Lease) error {
 	if err != nil {
 		return err
 	}
+
 	stream, err := p.cfg.Source.Open(ctx, from, lease)
 	if err != nil {
 		return fmt.Errorf("opening the source: %w", err)
@@ -173,6 +187,7 @@ func (p *Pipeline) run(ctx context.Context, held Lease) error {
 	defer p.closeOrWarn("source", stream)
 	p.status.setStream(stream, time.Now())
 	defer func() { p.status.setStream(nil, time.Now()) }()
+
 	topics, err := p.cfg.Topics(ctx)
 	if err != nil {
 		return fmt.Errorf("resolving the topic names: %w", err)
@@ -180,10 +195,12 @@ func (p *Pipeline) run(ctx context.Context, held Lease) error {
 	if err := out.EnsureTopicsExist(ctx, topics); err != nil {
 		return fmt.Errorf("preparing the topics: %w", err)
 	}
+
 	known := p.newTopicMonitor(lease, out, fresh)
 	if err := known.checkTopicsAtStart(ctx); err != nil {
 		return err
 	}
+
 	p.cfg.Dependents.BeginTracking(ctx)
 	p.status.SetState(Streaming, nil)
 	return p.streamChanges(ctx, lease, from, stream, out, known)
@@ -196,6 +213,7 @@ func (p *Pipeline) ensureStartPosition(ctx context.Context, lease Lease) (source
 	if from := lease.Position(); from != "" {
 		return from, nil
 	}
+
 	head, err := p.cfg.Source.PrepareFirstStart(ctx, lease)
 	if err != nil {
 		return "", fmt.Errorf("preparing the source: %w", err)
@@ -203,6 +221,7 @@ func (p *Pipeline) ensureStartPosition(ctx context.Context, lease Lease) (source
 	if head == "" {
 		return "", errors.New("preparing the source: the database reports no WAL or binlog position")
 	}
+
 	// Record that the tables need an initial backfill before committing the position. In the
 	// opposite order, a crash in between would leave the existing rows unpublished forever. Both
 	// steps must happen in the same run.
@@ -211,6 +230,7 @@ func (p *Pipeline) ensureStartPosition(ctx context.Context, lease Lease) (source
 			return "", err
 		}
 	}
+
 	if err := lease.Commit(ctx, head); err != nil {
 		return "", fmt.Errorf("saving the initial WAL or binlog position: %w", err)
 	}
@@ -228,6 +248,7 @@ func markTablesForInitialBackfill(ctx context.Context, lease Lease, head source.
 	if len(gaps) == 0 {
 		return nil
 	}
+
 	if err := lease.SaveCapturedTables(ctx, covered, gaps); err != nil {
 		return fmt.Errorf("recording which tables need an initial backfill: %w", err)
 	}

@@ -43,10 +43,12 @@ func newSequenceAllocator(floor int64) *sequenceAllocator { return &sequenceAllo
 func (s *sequenceAllocator) assignNumbers(ctx context.Context, c SequenceReservation, msgs []kafkasync.Message, now time.Time) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	first, err := s.ensureNextRangeReserved(ctx, c, int64(len(msgs)), now)
 	if err != nil {
 		return err
 	}
+
 	for i := range msgs {
 		if msgs[i].Value != nil || i == 0 {
 			s.last = max(s.last+1, first)
@@ -60,10 +62,12 @@ func (s *sequenceAllocator) assignNumbers(ctx context.Context, c SequenceReserva
 func (s *sequenceAllocator) reserve(ctx context.Context, c SequenceReservation, n int64, now time.Time) (int64, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	first, err := s.ensureNextRangeReserved(ctx, c, n, now)
 	if err != nil {
 		return 0, err
 	}
+
 	s.last = first + n - 1
 	return first, nil
 }
@@ -79,6 +83,7 @@ func (s *sequenceAllocator) ensureNextRangeReserved(ctx context.Context, c Seque
 			Fix:   "correct the system clocks of the nodes: sequence numbers are derived from the time",
 		}
 	}
+
 	if raise > 0 {
 		if err := c.ReserveSequenceNumbersUpTo(ctx, raise); err != nil {
 			return 0, fmt.Errorf("reserving sequence numbers: %w", err)
@@ -87,6 +92,7 @@ func (s *sequenceAllocator) ensureNextRangeReserved(ctx context.Context, c Seque
 			return 0, fmt.Errorf("reserving sequence numbers: the cluster reserved numbers only up to %d, but %d was requested", got, raise)
 		}
 	}
+
 	return first, nil
 }
 

@@ -25,20 +25,40 @@ func (p *Pipeline) streamChanges(ctx context.Context, lease *runLease, from sour
 	topicIDs := topics.fetchedIDs // read before the monitor's goroutine can replace it
 	acked := &ackedPosition{moved: make(chan struct{}, 1)}
 	touched := &touchQueue{queueBackfill: p.cfg.QueueTouchQuery, lease: lease, log: p.log}
+
 	read := &reader{stream: stream, status: p.status}
 	publish := &publisher{
-		router: p.cfg.Router, dependents: p.cfg.Dependents, sink: out, lease: lease, acked: acked, status: p.status,
-		seq: newSequenceAllocator(lease.FirstMessageSequenceNumber()), delayedTopics: newDelayedTopicRegistry(out, lease, topicIDs),
-		tombstones: newRecentTombstones(), recentlyChanged: newRecentlyChangedRows(), touch: touched, truncates: newTruncateLog(lease),
+		router:          p.cfg.Router,
+		dependents:      p.cfg.Dependents,
+		sink:            out,
+		lease:           lease,
+		acked:           acked,
+		status:          p.status,
+		seq:             newSequenceAllocator(lease.FirstMessageSequenceNumber()),
+		delayedTopics:   newDelayedTopicRegistry(out, lease, topicIDs),
+		tombstones:      newRecentTombstones(),
+		recentlyChanged: newRecentlyChangedRows(),
+		touch:           touched,
+		truncates:       newTruncateLog(lease),
 	}
 	commit := &committer{
-		every: p.cfg.CommitEvery, checkpointNow: p.checkpointNow, lease: lease, stream: stream, acked: acked, status: p.status, touch: touched,
+		every:         p.cfg.CommitEvery,
+		checkpointNow: p.checkpointNow,
+		lease:         lease,
+		stream:        stream,
+		acked:         acked,
+		status:        p.status,
+		touch:         touched,
+		dependents:    p.cfg.Dependents,
+
 		// Opening the stream has already confirmed the start position to the database.
-		dependents: p.cfg.Dependents, committed: from, confirmed: from,
+		committed: from,
+		confirmed: from,
 	}
 
 	// A run has only these two batches, so the reader is at most one batch ahead of the publisher.
-	free, full := make(chan *source.Batch, 2), make(chan readBatch, 2)
+	free := make(chan *source.Batch, 2)
+	full := make(chan readBatch, 2)
 	free <- &source.Batch{}
 	free <- &source.Batch{}
 
@@ -50,6 +70,7 @@ func (p *Pipeline) streamChanges(ctx context.Context, lease *runLease, from sour
 			}
 		})
 	}
+
 	start(func() error { return read.run(ctx, free, full) })
 	start(func() error {
 		if err := publish.publishBatches(ctx, publishCtx, full, free); err != nil {
@@ -60,11 +81,14 @@ func (p *Pipeline) streamChanges(ctx context.Context, lease *runLease, from sour
 	start(func() error { return commit.run(ctx) })
 	start(func() error { return publish.truncates.expire(ctx) })
 	start(func() error { return topics.checkPeriodically(ctx, p.cfg.CheckTopicsEvery) })
+
 	// Messages for documents affected by changes to joined tables (lookups) have their own Kafka
 	// producer, so that they do not wait behind the pages of a backfill.
-	backfills, lookups := p.newBackfillPublisher(lease, publish, topicIDs, end), p.newBackfillPublisher(lease, publish, topicIDs, end)
+	backfills := p.newBackfillPublisher(lease, publish, topicIDs, end)
+	lookups := p.newBackfillPublisher(lease, publish, topicIDs, end)
 	defer p.closeOrWarn("Kafka producer for backfills", backfills)
 	defer p.closeOrWarn("Kafka producer for changes to joined tables", lookups)
+
 	start(func() error { return p.cfg.Dependents.Run(ctx, lookups) })
 	if p.cfg.RunBackfills != nil {
 		start(func() error { return p.cfg.RunBackfills(ctx, backfills) })
@@ -130,6 +154,7 @@ type reader struct {
 // stream fails.
 func (r *reader) run(ctx context.Context, free <-chan *source.Batch, full chan<- readBatch) error {
 	defer close(full)
+
 	var published chan struct{}
 	for {
 		var b *source.Batch
@@ -138,6 +163,7 @@ func (r *reader) run(ctx context.Context, free <-chan *source.Batch, full chan<-
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
+
 		b.Busy = published
 		if err := r.stream.Next(ctx, b); err != nil { // the error already names the operation
 			if kafkasync.ClassOf(err) == kafkasync.Stop {
@@ -146,6 +172,7 @@ func (r *reader) run(ctx context.Context, free <-chan *source.Batch, full chan<-
 			}
 			return err
 		}
+
 		b.SetClockOffset(r.status.ClockOffset())
 		r.status.recordReadBatch(b)
 		published = make(chan struct{})
@@ -181,6 +208,7 @@ func (p *publisher) publishBatches(ctx, inFlightCtx context.Context, filled <-ch
 		if err := p.publish(ctx, inFlightCtx, b.batch); err != nil {
 			return err
 		}
+
 		close(b.published)
 		emptied <- b.batch // never blocks: the channel has room for all batches
 	}
@@ -195,6 +223,7 @@ func (p *publisher) publish(ctx, publishCtx context.Context, b *source.Batch) er
 		p.touch.add(&p.buf.TouchQueries)
 		p.status.recordTouches(b)
 	}
+
 	began := time.Now()
 	if err := p.delayedTopics.saveNewTopicsInRaft(ctx, p.msgs); err != nil {
 		return err
@@ -202,6 +231,7 @@ func (p *publisher) publish(ctx, publishCtx context.Context, b *source.Batch) er
 	if err := p.truncates.record(ctx, b); err != nil {
 		return err
 	}
+
 	if len(p.msgs) > 0 {
 		// Add the rows to recentlyChanged before assigning sequence numbers. A concurrent backfill
 		// may publish one of these rows with a higher number than the change. That row then needs
@@ -213,6 +243,7 @@ func (p *publisher) publish(ctx, publishCtx context.Context, b *source.Batch) er
 			return err
 		}
 	}
+
 	if ctx.Err() != nil { // the lease has ended, so do not start a publish
 		return context.Cause(ctx)
 	}
@@ -225,8 +256,10 @@ func (p *publisher) publish(ctx, publishCtx context.Context, b *source.Batch) er
 		}
 		p.seq.acked.Add(1)
 	}
+
 	now := time.Now()
 	p.status.recordPublishedBatch(b, p.msgs, now.Sub(began), now) // before a checkpoint can cover it
+
 	// Mark the batch's position as ready for a checkpoint, even if the batch had no messages. That
 	// is safe because batches are published in order, so all earlier changes are in Kafka by now.
 	if b.Pos != "" {
@@ -238,9 +271,11 @@ func (p *publisher) publish(ctx, publishCtx context.Context, b *source.Batch) er
 func (p *publisher) buildMessages(b *source.Batch) error {
 	p.buf.Reset()
 	p.msgs = p.msgs[:0]
+
 	if len(b.Altered) > 0 {
 		p.dependents.HandleDDL(b.Altered)
 	}
+
 	var err error
 	for i := range b.Changes {
 		c := &b.Changes[i]
@@ -278,20 +313,25 @@ type heldPosition struct {
 	lastJobID uint64
 }
 
-// newestCommittablePosition returns the newest acknowledged position whose lookups (queries for the
-// affected documents) are done, or "" while they are still running.
-func (c *committer) newestCommittablePosition() (pos source.Position) {
+// releaseHeldPosition returns the newest acknowledged position whose lookups (queries for the
+// affected documents) are done, or "" while they are still running. A newer position whose lookups
+// are not done becomes the held position.
+func (c *committer) releaseHeldPosition() (pos source.Position) {
 	if c.held.pos != "" {
 		if !c.dependents.JobsDoneUpTo(c.held.lastJobID) {
 			return ""
 		}
 		pos = c.held.pos
 	}
+
 	// Read the acknowledged position first, and the last job ID second. A batch queues its jobs
 	// before its position is acknowledged, so the ID then covers all jobs up to that position.
 	c.held.pos = c.acked.newest()
-	if c.held.lastJobID = c.dependents.LastQueuedJobID(); c.dependents.JobsDoneUpTo(c.held.lastJobID) {
-		pos, c.held.pos = c.held.pos, ""
+	c.held.lastJobID = c.dependents.LastQueuedJobID()
+
+	if c.dependents.JobsDoneUpTo(c.held.lastJobID) {
+		pos = c.held.pos
+		c.held.pos = ""
 	}
 	return pos
 }
@@ -300,6 +340,7 @@ func (c *committer) newestCommittablePosition() (pos source.Position) {
 func (c *committer) run(ctx context.Context) error {
 	tick := time.NewTicker(c.every)
 	defer tick.Stop()
+
 	for {
 		if c.held.pos == "" { // an idle pipeline needs no ticks
 			select {
@@ -308,12 +349,14 @@ func (c *committer) run(ctx context.Context) error {
 				return context.Cause(ctx)
 			}
 		}
+
 		select {
 		case <-tick.C:
 		case <-c.checkpointNow:
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
+
 		if err := c.checkpoint(ctx); err != nil {
 			return err
 		}
@@ -326,7 +369,7 @@ func (c *committer) run(ctx context.Context) error {
 func (c *committer) checkpoint(ctx context.Context) error {
 	// The touches do not wait for the lookups that hold the checkpoint back, which may be those of
 	// a single blocked store.
-	newest := c.newestCommittablePosition()
+	newest := c.releaseHeldPosition()
 	if published := c.acked.newest(); published != "" {
 		c.status.recordStoringTouches()
 		if err := c.touch.queueBackfills(ctx, published); err != nil {
@@ -342,6 +385,7 @@ func (c *committer) checkpoint(ctx context.Context) error {
 		c.committed = newest
 		c.status.recordCheckpoint(newest)
 	}
+
 	if c.confirmed != c.committed {
 		if err := c.stream.Confirm(ctx, c.committed); err != nil {
 			return fmt.Errorf("confirming the WAL or binlog position to the database: %w", err)
