@@ -63,7 +63,7 @@ func (gen *generation) drainTopicForShutdown(ctx context.Context, answer *record
 // this process consumes all non-empty partitions, it watches its own consumer's progress. Otherwise
 // it waits for the consumer group's committed offsets, which is slower.
 func (gen *generation) AwaitHandled(ctx context.Context) error {
-	endOffsets, err := gen.store.cfg.Client.Ends(ctx, gen.group)
+	endOffsets, err := gen.kafka.Ends(ctx, gen.group)
 	if err != nil || len(endOffsets) == 0 {
 		return gen.AwaitCommitted(ctx) // this call retries, or returns a clearer error
 	}
@@ -106,5 +106,5 @@ func compareWithEndOffsets(endOffsets []rdkafka.PartitionOffsets, assigned []con
 // AwaitCommitted waits until the consumer group of this generation, across all processes, has
 // handled every message that is now in the topic.
 func (gen *generation) AwaitCommitted(ctx context.Context) error {
-	return gen.store.cfg.Client.Barrier(ctx, gen.group)
+	return gen.kafka.Barrier(ctx, gen.group)
 }

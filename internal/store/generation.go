@@ -44,6 +44,7 @@ type generation struct {
 	spots      *compare.SpotChecker
 	vectors    *vectorizer
 
+	kafka    *Client
 	group    consumer.Config
 	consumer atomic.Pointer[consumer.Consumer] // nil while not consuming
 
@@ -61,7 +62,7 @@ type generation struct {
 func newGeneration(s *Store, known *record.Generation, end context.CancelFunc) *generation {
 	gen := &generation{
 		store: s, leader: s.leader, log: s.cfg.Logger, name: known.Name, def: known.Definition, target: s.cfg.Target, cancel: end,
-		group: s.consumerConfig(known), counts: pace.NewAccount(pace.ScanShare),
+		kafka: &s.cfg.Client, group: s.consumerConfig(known), counts: pace.NewAccount(pace.ScanShare),
 	}
 	gen.vectors = &vectorizer{gen: gen}
 	gen.documentCount.Store(-1)

@@ -21,13 +21,16 @@ const standaloneAfter = 2 * record.ProcessTimeout
 
 // consume reads the table's topic until ctx ends, or the consumer must change its mode.
 func (gen *generation) consume(ctx context.Context, _ *record.Answer, known *record.Generation) error {
-	// Do not consume in the stages Planned and Created, because the group's initial offsets are not
-	// set yet. Also, a process that cannot run the query must not take partitions from the other
-	// processes.
-	if known.Stage == record.Planned || known.Stage == record.Created || gen.store.whyQueryMustNotRun(gen.def.Query) != nil || gen.store.hasHandedOver() {
+	// The group's initial offsets are not set yet in these stages.
+	if known.Stage == record.Planned || known.Stage == record.Created {
 		return nil
 	}
-	lags, err := gen.store.cfg.Client.Lag(ctx, gen.group)
+	// A process that cannot run the query must not take partitions from the other processes.
+	if gen.store.whyQueryMustNotRun(gen.def.Query) != nil || gen.store.hasHandedOver() {
+		return nil
+	}
+
+	lags, err := gen.kafka.Lag(ctx, gen.group)
 	if lags == nil && err != nil {
 		return err
 	}
@@ -36,8 +39,10 @@ func (gen *generation) consume(ctx context.Context, _ *record.Answer, known *rec
 			return err
 		}
 	}
+
 	handling, abandon := context.WithCancel(context.WithoutCancel(ctx))
 	defer abandon()
+
 	cfg := gen.group.WithDelivery(group.Delivery{Handle: gen.until(handling), Deduplicate: gen.target.Queue != nil})
 	cfg.OnGap = func(ctx context.Context, gap consumer.Gap) error {
 		if gap.From == gap.To { // Kafka lost the messages; the pipeline resends all rows
@@ -45,17 +50,21 @@ func (gen *generation) consume(ctx context.Context, _ *record.Answer, known *rec
 		}
 		return gen.requestReindex(ctx, "Kafka deleted messages before the store had read them")
 	}
+
 	standalone := gen.leader.CachedState().Processes == 1
-	c, err := gen.store.cfg.Client.NewConsumer(cfg, standalone)
+	c, err := gen.kafka.NewConsumer(cfg, standalone)
 	if err != nil {
 		return err
 	}
+
 	// From now on, errors come from the consumer's status.
 	gen.store.setLastError("consume "+gen.name, nil)
 	gen.log.InfoContext(ctx, "the store is following changes to its table", "table", gen.def.Table, "fill", gen.name, "standalone", standalone)
+
 	gen.handler.ForgetProgress()
 	gen.consumer.Store(c)
 	defer gen.consumer.Store(nil)
+
 	consuming, stop := context.WithCancel(ctx)
 	defer stop()
 	go func() {
@@ -66,7 +75,9 @@ func (gen *generation) consume(ctx context.Context, _ *record.Answer, known *rec
 			abandon() // the batches cannot finish, so do not wait for them
 		}
 	}()
-	if err := c.Run(consuming, nil); consuming.Err() == nil {
+
+	err = c.Run(consuming, nil)
+	if consuming.Err() == nil {
 		return err
 	}
 	return nil
@@ -78,16 +89,19 @@ func (gen *generation) until(handling context.Context) func(context.Context, *gr
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		defer context.AfterFunc(handling, cancel)()
+
 		err := gen.handler.Apply(ctx, cursor, batch)
 		return cmp.Or(gen.reindexOnDataLoss(ctx, err), err) // the batch is retried either way
 	}
 }
 
 func (gen *generation) tailSmallTxnsWhileLagging(ctx context.Context, _ *record.Answer, _ *record.Generation) error {
-	cfg := &gen.store.cfg
-	options := tail.Options{Brokers: cfg.Brokers, Properties: cfg.Kafka, Token: cfg.Token, Topic: gen.def.Topic}
-	gen.handler.Tail(ctx, cfg.Client.Tail, options, gen.group.Name)
+	gen.handler.Tail(ctx, gen.kafka.Tail, gen.store.tailOptions(gen.def.Topic), gen.group.Name)
 	return nil
+}
+
+func (s *Store) tailOptions(topic string) tail.Options {
+	return tail.Options{Brokers: s.cfg.Brokers, Properties: s.cfg.Kafka, Token: s.cfg.Token, Topic: topic}
 }
 
 // awaitConsumerModeChange blocks until the consumer must restart in the other mode, the process
@@ -104,7 +118,10 @@ func (s *Store) awaitConsumerModeChange(ctx context.Context, standalone bool) {
 		if !alone {
 			lastShared = time.Now()
 		}
-		return standalone && !alone || !standalone && time.Since(lastShared) > standaloneAfter || s.hasHandedOver()
+
+		mustJoin := standalone && !alone
+		mayLeave := !standalone && time.Since(lastShared) > standaloneAfter
+		return mustJoin || mayLeave || s.hasHandedOver()
 	})
 }
 

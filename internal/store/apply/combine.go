@@ -17,6 +17,18 @@ import (
 
 // combiner holds the small writes that wait for a writer slot. The first to get a slot takes the
 // others along, so that they share one visibility check, one load and one request.
+//
+// Each write has its own goroutine in writeCombined. Suppose that A and B find all slots busy:
+//
+//  1. A and B add themselves to waiting, and both wait for a slot.
+//  2. A gets a slot. It takes the documents of both into one combinedWrite, and wakes B.
+//  3. B stops waiting without a slot. It finds that it was taken, and waits for A's write.
+//  4. A writes the documents and closes done. A and B return the same result.
+//
+// Step 2 can race with B in two ways, and mu decides both. If B gets a slot too, the second to call
+// combine finds itself taken, and releases its slot unused. If B gives up, it either removes itself
+// first, so that A never sees it, or it is taken first, and continues with step 3.
+// A write that does not fit into A's is not taken, and keeps waiting for a slot.
 type combiner struct {
 	mu      sync.Mutex
 	waiting []*smallWrite
@@ -44,15 +56,19 @@ var errWriteAlone = errors.New("the documents cannot be written together with ot
 // writeCombined writes the documents that take returns when a slot is free: one of writers, which
 // may be nil, or the one reserved for small transactions. It gives up if waiting ends before that.
 // If ctx ends, as when the partition is revoked, it aborts the write and waits for its end.
+// The others in that write then get errWriteAlone, unless it has already succeeded.
 func (h *Handler) writeCombined(ctx, waiting context.Context, writers write.Slots, take takeFunc) error {
 	waiting, wake := context.WithCancel(waiting)
 	defer wake()
+
 	own := &smallWrite{take: take, wake: wake}
 	h.combiner.add(own)
+
 	var reserved write.Slots
 	if h.isReadByApplications() {
 		reserved = h.cfg.SmallSlot
 	}
+
 	release, err := wait.Acquire(waiting, writers, reserved)
 	if err == nil {
 		writing, abort := context.WithCancel(ctx)
@@ -63,10 +79,14 @@ func (h *Handler) writeCombined(ctx, waiting context.Context, writers write.Slot
 		abort()
 		release()
 	}
+
+	// Acquire also fails if another goroutine has taken this write and woken it. Its error
+	// therefore counts only if nobody has taken the write.
 	c := h.combiner.remove(own)
 	if c == nil {
 		return err
 	}
+
 	defer context.AfterFunc(ctx, c.abort)()
 	<-c.done
 	return c.err
@@ -77,6 +97,7 @@ func (h *Handler) writeIfVisible(ctx context.Context, w *work) error {
 		_, err := h.loadAndWrite(ctx, from, h.cfg.Writer.WriteLoaded, w.docs)
 		return err
 	}
+
 	err := h.cfg.Loader.IfVisible(w.commits, load)
 	if errors.Is(err, source.ErrNotVisible) {
 		visible, cancel := context.WithTimeout(ctx, overtake.MaxWait)
@@ -86,6 +107,7 @@ func (h *Handler) writeIfVisible(ctx context.Context, w *work) error {
 		}
 		err = load(h.cfg.Loader)
 	}
+
 	if err != nil && ctx.Err() != nil {
 		return errWriteAlone
 	}
@@ -110,14 +132,17 @@ func (c *combiner) remove(s *smallWrite) *combinedWrite {
 func (c *combiner) combine(first *smallWrite, abort func()) *combinedWrite {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if first.in != nil {
 		return nil
 	}
+
 	all := &combinedWrite{abort: abort, done: make(chan struct{})}
 	for _, s := range append([]*smallWrite{first}, c.waiting...) {
 		if s.in != nil || len(all.docs)+pace.Small > pace.Combined {
 			continue
 		}
+
 		docs, commits := s.take()
 		for _, d := range docs {
 			if same := all.byID[d.id]; same != nil { // the topic has gained partitions
@@ -126,7 +151,9 @@ func (c *combiner) combine(first *smallWrite, abort func()) *combinedWrite {
 				all.insert(new(*d))
 			}
 		}
-		s.in, all.commits = all, append(all.commits, commits...)
+		all.commits = append(all.commits, commits...)
+
+		s.in = all
 		s.wake()
 	}
 	return all
@@ -160,10 +187,19 @@ func (h *Handler) startOvertaking(ctx context.Context, w *work, beingWritten []*
 	if !h.isReadByApplications() {
 		return func() {}
 	}
-	b := &overtake.Batch{Partition: w.partition, Offset: w.offset, Lag: w.lag, Began: w.began, Held: h.cfg.Writer.IsFailing, OnLag: h.cfg.OnLag}
+
+	b := &overtake.Batch{
+		Partition: w.partition,
+		Offset:    w.offset,
+		Lag:       w.lag,
+		Began:     w.began,
+		Held:      h.cfg.Writer.IsFailing,
+		OnLag:     h.cfg.OnLag,
+	}
 	for _, d := range beingWritten {
 		b.Busy = append(b.Busy, d.id)
 	}
+
 	b.Handle = func(waiting context.Context, take func() []kafkasync.Message) error {
 		err := h.writeCombined(ctx, waiting, nil, func() ([]*pendingDoc, []source.Commit) {
 			edits := work{Handler: h}
@@ -176,5 +212,6 @@ func (h *Handler) startOvertaking(ctx context.Context, w *work, beingWritten []*
 		}
 		return err
 	}
+
 	return h.smallTxns.Start(ctx, b)
 }

@@ -39,13 +39,16 @@ type Handler struct {
 // the message's operation, decides whether a document is written or deleted. After an error, the
 // caller must repeat the call with the same cursor.
 func (h *Handler) Apply(ctx context.Context, cursor *group.Cursor, batch []kafkasync.Message) error {
-	apply, account := h.applyBatch, write.Changes
+	apply := h.applyBatch
 	if h.cfg.Queue {
 		apply = h.forwardMessagesToQueueTarget
 	}
+
+	account := write.Changes
 	if isBackfill(batch) {
 		account = write.Loads
 	}
+
 	if err := apply(h.cfg.Meter.Charging(ctx, account), cursor, batch); err != nil {
 		return err
 	}
@@ -74,7 +77,9 @@ func (h *Handler) applyBatch(ctx context.Context, cursor *group.Cursor, batch []
 		w.add(batch)
 		h.inFlight.Store(w.partition, h.newUnfinished(&batch[0]))
 	}
-	w.retry, w.began = retry, time.Now()
+	w.retry = retry
+	w.began = time.Now()
+
 	if err := h.cfg.Writer.LongPause(); err != nil {
 		return err
 	}
@@ -87,6 +92,7 @@ func (h *Handler) applyBatch(ctx context.Context, cursor *group.Cursor, batch []
 	if err := h.writePending(ctx, w); err != nil {
 		return err
 	}
+
 	if w.truncate > 0 { // the documents of later messages have higher versions, and survive
 		h.truncating.Lock()
 		err := h.cfg.Writer.Truncate(ctx, w.truncate)
@@ -95,6 +101,7 @@ func (h *Handler) applyBatch(ctx context.Context, cursor *group.Cursor, batch []
 			return fmt.Errorf("deleting the documents of the truncated table %s: %w", h.cfg.Definition.Table, err)
 		}
 	}
+
 	if w.sweep > h.cfg.state().Sweep || w.reconcileReason != "" {
 		return h.cfg.Leader.Send(ctx, record.Event{Generation: h.cfg.Generation, Sweep: w.sweep, RequestPass: w.reconcileReason})
 	}
@@ -109,27 +116,36 @@ func (h *Handler) mergeBacklog(ctx context.Context, w *work, batch []kafkasync.M
 	if lag == 0 || lag <= pace.Small && !w.retry {
 		return nil
 	}
+
 	defer h.startOvertaking(ctx, w, nil)()
+
 	memory := h.cfg.Memory
 	memory.Release(w.reserved)
-	limit, backfill := memory.Take(), isBackfill(batch)
+	limit := memory.Take()
 	defer func() {
 		w.reserved = w.size
 		memory.Release(limit - w.size)
 	}()
-	for fetched := time.Now(); lag > 0 && w.size < limit && time.Since(w.began) < maxMergeTime; lag = min(lag, w.cursor.Lag()) {
+
+	backfill := isBackfill(batch)
+	fetched := time.Now()
+	for ; lag > 0 && w.size < limit && time.Since(w.began) < maxMergeTime; lag = min(lag, w.cursor.Lag()) {
 		if backfill && len(w.docs) >= write.MaxKeys/2 { // a backfill repeats no document
 			break
 		}
+
 		if len(w.commits) >= write.MaxKeys {
 			if err := h.cfg.Loader.AwaitVisible(ctx, w.commits); err != nil {
 				return err
 			}
 			w.commits = nil
 		}
+
 		if more := w.cursor.Next(); len(more) > 0 {
 			w.add(more)
-			lag, fetched, backfill = lag-int64(len(more)), time.Now(), isBackfill(more)
+			lag -= int64(len(more))
+			fetched = time.Now()
+			backfill = isBackfill(more)
 		} else if backfill || time.Since(fetched) > overtake.MaxWait || !wait.For(ctx, fetchPollInterval) {
 			break
 		}
@@ -144,15 +160,22 @@ func (h *Handler) writePending(ctx context.Context, w *work) error {
 			return err
 		}
 	}
+
 	if err := h.cfg.Loader.AwaitVisible(ctx, w.commitsToAwait()); err != nil {
 		return err
 	}
+
 	for len(w.byID) > 0 {
 		untried := len(w.docs)
-		// Once unavailable documents are set aside, the others need not wait for the next attempt.
-		if err := h.writeAlone(ctx, w, w.nextDocs()); err != nil && (target.UnavailableIDs(err) == nil || len(w.docs) == untried) {
-			return err
+		if err := h.writeAlone(ctx, w, w.nextDocs()); err != nil {
+			// Once unavailable documents are set aside, the others need not wait for the next
+			// attempt.
+			setAside := target.UnavailableIDs(err) != nil && len(w.docs) != untried
+			if !setAside {
+				return err
+			}
 		}
+
 		if len(w.byID) > 0 && w.isStopping() {
 			return group.ErrStopped
 		}
@@ -165,15 +188,20 @@ func (h *Handler) writeSmall(ctx context.Context, w *work, docs []*pendingDoc) e
 	if slices.ContainsFunc(docs, func(d *pendingDoc) bool { return h.cfg.Writer.IsFailing(d.id) }) {
 		return errWriteAlone
 	}
+
 	defer h.startOvertaking(ctx, w, docs)()
 	err := h.writeCombined(ctx, ctx, h.cfg.Slots, func() ([]*pendingDoc, []source.Commit) { return docs, w.commitsToAwait() })
 	if err == nil {
 		w.commits = nil
 		w.finish(docs, nil)
-	} else if target.UnavailableIDs(err) != nil {
+		return nil
+	}
+
+	if target.UnavailableIDs(err) != nil {
 		w.finish(nil, unavailableAmong(docs, err))
 		return errWriteAlone
-	} else if _, ok := errors.AsType[write.UnwrittenError](err); ok {
+	}
+	if _, ok := errors.AsType[write.UnwrittenError](err); ok {
 		w.finish(nil, docs)
 	}
 	return err
@@ -190,16 +218,20 @@ func (h *Handler) writeAlone(ctx context.Context, w *work, docs []*pendingDoc) e
 	if err != nil {
 		return err
 	}
+
 	defer h.startOvertaking(ctx, w, docs)()
 	defer release()
+
 	send := h.cfg.Writer.WriteLoaded
 	if len(w.docs) == 0 {
 		send = h.cfg.Writer.WriteSuspects
 	}
 	from := h.cfg.Loader.ForBatch(ctx, len(docs))
 	done, err := h.loadAndWrite(ctx, from, send, docs)
+
 	unwritten, _ := errors.AsType[write.UnwrittenError](err)
-	w.finish(docs[:done], slices.Concat(docs[done:done+unwritten.Suspects], unavailableAmong(docs[done:], err)))
+	failed := slices.Concat(docs[done:done+unwritten.Suspects], unavailableAmong(docs[done:], err))
+	w.finish(docs[:done], failed)
 	return err
 }
 
@@ -211,12 +243,14 @@ func (h *Handler) loadAndWrite(ctx context.Context, from *write.Loader, send sen
 	for i, d := range pending {
 		docs[i] = target.Document{ID: d.id, Version: d.version}
 	}
+
 	ctx, elapsed := source.WithStopwatch(ctx)
 	var began time.Duration
 	err := from.LoadInSlot(ctx, docs, func(loaded []target.Document, rejected map[string]error) error {
 		h.chargeRepeats(pending[done:done+len(loaded)], elapsed()-began)
 		err := send(ctx, loaded, rejected)
 		began = elapsed()
+
 		if err == nil {
 			done += len(loaded)
 		} else if unwritten, ok := errors.AsType[write.UnwrittenError](err); ok {
@@ -241,11 +275,17 @@ func (h *Handler) markRepeats(w *work, added []*pendingDoc, messages []kafkasync
 	for _, d := range added {
 		d.repeat = true
 	}
+
 	counted := map[*pendingDoc]bool{}
 	for i := range messages {
-		if d := w.byID[string(messages[i].Key)]; d != nil && messages[i].Delayed == 0 && !counted[d] {
-			d.repeat, counted[d] = h.recent.Add(d.id) >= 2 && d.repeat, true
+		d := w.byID[string(messages[i].Key)]
+		if d == nil || messages[i].Delayed != 0 || counted[d] {
+			continue
 		}
+
+		counted[d] = true
+		earlier := h.recent.Add(d.id)
+		d.repeat = d.repeat && earlier >= 2
 	}
 }
 
@@ -256,14 +296,17 @@ func (h *Handler) collectRepeats(ctx context.Context, w *work, batch []kafkasync
 	if account == nil || w.retry || len(w.docs) > pace.Small {
 		return nil
 	}
+
 	h.markRepeats(w, w.docs, batch)
 	until := time.Now().Add(min(account.Pause(repeatBurst), maxRepeatPause))
+
 	// With a backlog, the changes have collected already, and a pause would add to the lag.
 	for time.Now().Before(until) && len(w.docs) < write.MaxKeys && !overtake.IsBacklog(w.cursor.Lag()) && !w.endsWithDeletes() && !w.isStopping() {
 		edits := slices.DeleteFunc(slices.Clone(w.docs), func(d *pendingDoc) bool { return d.repeat })
 		if len(edits) == len(w.docs) || len(edits) > pace.Small {
 			break
 		}
+
 		if len(edits) == 0 {
 			if !wait.For(ctx, fetchPollInterval) {
 				return context.Cause(ctx)
@@ -273,7 +316,9 @@ func (h *Handler) collectRepeats(ctx context.Context, w *work, batch []kafkasync
 		} else if err != nil {
 			return err
 		}
-		known, messages := len(w.docs), w.cursor.Next()
+
+		known := len(w.docs)
+		messages := w.cursor.Next()
 		w.add(messages)
 		h.markRepeats(w, w.docs[known:], messages)
 		w.began = time.Now()
@@ -289,6 +334,7 @@ func (h *Handler) chargeRepeats(docs []*pendingDoc, took time.Duration) {
 			cost += took / time.Duration(len(docs))
 		}
 	}
+
 	// More debt would only outlast the changes that caused it.
 	if account := h.repeatAccount(); cost > 0 && account.Pause(repeatBurst) < maxRepeatPause {
 		account.Charge(min(cost, repeatBurst))

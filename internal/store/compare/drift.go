@@ -24,12 +24,12 @@ type drift struct {
 	fields    []string
 }
 
-// findDriftedDocuments rechecks the mismatched documents in p.suspects, and returns the ones that
-// no pending Kafka message will update. It also removes the false alarms from p.suspects.
+// confirmDrift rechecks the mismatched documents in p.suspects, and returns the ones that no
+// pending Kafka message will update. It also removes the false alarms from p.suspects.
 //
 // The result triggers a warning, so it omits doubtful documents: a wrong warning costs more than a
 // missing warning. The omitted documents are still repaired.
-func (p *reconciliation) findDriftedDocuments(ctx context.Context) (found drift, err error) {
+func (p *reconciliation) confirmDrift(ctx context.Context) (found drift, err error) {
 	// Compare again: most mismatches were changes in flight, which have been applied by now.
 	if found.documents, err = p.compareAgain(ctx, p.suspects); err != nil {
 		return found, err
@@ -43,15 +43,18 @@ func (p *reconciliation) findDriftedDocuments(ctx context.Context) (found drift,
 			}
 		}
 	}
+
 	// Missing documents may be damage, which a spot check must report before they pass for drift.
 	if slices.ContainsFunc(slices.Collect(maps.Values(found.documents)), func(c comparison) bool { return !c.got.exists }) {
 		p.cfg.OnMissing()
 	}
+
 	var versions map[string]int64
 	err = p.recheckMismatches(ctx, found.documents, func(ctx context.Context) (err error) {
 		if versions != nil { // gives every process time to detect data loss in the target
 			wait.For(ctx, p.cfg.LossDelay)
 		}
+
 		if p.staleDocumentsAreExpected() || p.cfg.CatchUp(ctx) != nil || p.staleDocumentsAreExpected() {
 			// The mismatches may be changes that have not reached the store yet, so report none,
 			// and leave the deletes to a later reconciliation. If the pipeline merely lags,
@@ -61,21 +64,30 @@ func (p *reconciliation) findDriftedDocuments(ctx context.Context) (found drift,
 			maps.DeleteFunc(p.suspects, func(_ string, one comparison) bool { return !one.want.exists })
 			clear(found.documents)
 		} else if versions == nil {
-			versions, err = p.readVersions(ctx, found.documents)
+			var deleted []string
+			versions, deleted, err = p.readVersions(ctx, found.documents)
+			p.forgetDeleted(found, deleted)
 		}
 		return err
 	})
-	if err != nil || len(found.documents) == 0 {
+	if err != nil {
 		return drift{}, err
 	}
+	if len(found.documents) == 0 {
+		return drift{}, nil
+	}
+
 	// Ignore the documents whose version has changed between the comparisons. A row that keeps
 	// flipping between two values can look equally stale at every comparison. But each flip sends a
 	// message that raises the document's version, which proves that changes do arrive.
-	now, err := p.readVersions(ctx, found.documents)
+	now, deleted, err := p.readVersions(ctx, found.documents)
+	p.forgetDeleted(found, deleted)
 	maps.DeleteFunc(found.documents, func(id string, _ comparison) bool { return now[id] != versions[id] })
-	if err == nil {
-		found.fields, err = p.findDifferingFields(ctx, exampleIDs(found.documents))
+	if err != nil {
+		return found, err
 	}
+
+	found.fields, err = p.findDifferingFields(ctx, exampleIDs(found.documents))
 	return found, err
 }
 
@@ -86,20 +98,28 @@ func (p *reconciliation) staleDocumentsAreExpected() bool {
 	return !p.cfg.Leader.CachedState().Record.IsSettled() || p.progress.Held > 0
 }
 
-// readVersions returns the version that each document has in the target. If another program has
-// deleted a document, readVersions removes it from the documents map, so that it is not reported as
-// a missed change.
-func (p *reconciliation) readVersions(ctx context.Context, documents map[string]comparison) (map[string]int64, error) {
-	versions := map[string]int64{}
-	return versions, p.readDocuments(ctx, slices.Collect(maps.Keys(documents)), func(d target.Document) {
+// readVersions returns the version that each document has in the target, and the IDs of those that
+// another program has deleted. After an error, it returns what it has read so far.
+func (p *reconciliation) readVersions(ctx context.Context, documents map[string]comparison) (versions map[string]int64, deleted []string, err error) {
+	versions = map[string]int64{}
+	err = p.readDocuments(ctx, slices.Collect(maps.Keys(documents)), func(d target.Document) {
 		versions[d.ID] = d.Version
 		if d.Body == nil {
-			delete(documents, d.ID)
-			if p.cfg.Target.Watcher == nil {
-				delete(p.suspects, d.ID)
-			}
+			deleted = append(deleted, d.ID)
 		}
 	})
+	return versions, deleted, err
+}
+
+// forgetDeleted drops the documents that another program has deleted, so that they are not reported
+// as missed changes.
+func (p *reconciliation) forgetDeleted(found drift, deleted []string) {
+	for _, id := range deleted {
+		delete(found.documents, id)
+		if p.cfg.Target.Watcher == nil {
+			delete(p.suspects, id)
+		}
+	}
 }
 
 func (p *reconciliation) readDocuments(ctx context.Context, ids []string, each func(target.Document)) error {
@@ -107,6 +127,7 @@ func (p *reconciliation) readDocuments(ctx context.Context, ids []string, each f
 	if !ok {
 		return nil
 	}
+
 	defer p.recordTimeSpentOnTarget(time.Now(), 0)
 	for some := range slices.Chunk(ids, getBatchSize) {
 		docs, err := getter.Get(ctx, p.cfg.Generation, some)
@@ -127,6 +148,7 @@ func (p *reconciliation) findDifferingFields(ctx context.Context, ids []string) 
 	if err := p.readDocuments(ctx, ids, func(d target.Document) { stored[d.ID] = d.Body }); err != nil {
 		return nil, err
 	}
+
 	err = p.cfg.Loader.Load(ctx, target.NewDocuments(ids, 0), func(loaded []target.Document, _ map[string]error) error {
 		for _, d := range loaded {
 			fields = append(fields, differingFields(stored[d.ID], d.Body)...)
@@ -143,6 +165,7 @@ func differingFields(a, b []byte) (names []string) {
 	if json.Unmarshal(a, &before) != nil || json.Unmarshal(b, &after) != nil {
 		return nil
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(after)) {
 		if value, both := before[name]; both && !bytes.Equal(value, after[name]) {
 			names = append(names, record.Truncate(name, record.MaxReasonBytes))
@@ -165,23 +188,33 @@ func (p *reconciliation) recordDrift(ctx context.Context, found drift) error {
 	if len(found.documents) == 0 || p.staleDocumentsAreExpected() {
 		return nil
 	}
+
 	now, err := p.compareAgain(ctx, found.documents)
 	if err != nil {
 		return err
 	}
-	n, unrepaired := int64(len(found.documents)), int64(0)
+
+	n := int64(len(found.documents))
+	var unrepaired int64
 	for id, before := range found.documents {
 		if now[id] == before {
 			unrepaired++
 		}
 	}
+
 	total := cmp.Or(p.drift, &record.Drift{Documents: known.Drift.Documents, Repaired: known.Drift.Repaired})
-	total.Documents, total.Unrepaired, total.Found = total.Documents+n, total.Unrepaired+unrepaired, p.cfg.Leader.CachedState().Now
+	total.Documents += n
+	total.Unrepaired += unrepaired
+	total.Found = p.cfg.Leader.CachedState().Now
 	if unrepaired < n {
 		total.Repaired = total.Found
 	}
+
 	examples := exampleIDs(found.documents)
-	total.Examples, total.Fields, p.drift = Examples(total.Examples, examples), Examples(total.Fields, found.fields), total
+	total.Examples = Examples(total.Examples, examples)
+	total.Fields = Examples(total.Fields, found.fields)
+	p.drift = total
+
 	p.cfg.Logger.WarnContext(ctx, "a background pass has found stale documents that no change explains (drift)",
 		"documents", n, "unrepaired", unrepaired, "ids", Examples(examples), "fields", Examples(found.fields))
 	p.savedAt = time.Time{}

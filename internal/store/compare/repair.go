@@ -17,7 +17,7 @@ import (
 func (p *reconciliation) recheckAndRepairMismatches(ctx context.Context) (err error) {
 	var found drift
 	if p.policy().Routine && len(p.suspects) > 0 {
-		if found, err = p.findDriftedDocuments(ctx); err != nil {
+		if found, err = p.confirmDrift(ctx); err != nil {
 			return err
 		}
 	}

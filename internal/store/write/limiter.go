@@ -51,22 +51,26 @@ type writeFunc func(context.Context, []target.Document) (rejected map[string]err
 func (l *writeLimiter) writeNext(ctx context.Context, docs []target.Document, send writeFunc, suspects bool) (n int, rejected map[string]error, err error) {
 	queued, cancel := context.WithTimeoutCause(ctx, target.MaxLoadToWriteDelay/2, errTargetBusy)
 	defer cancel()
+
 	if resumeAt, _ := l.pause(); time.Since(resumeAt) >= overloadWindow {
 		if n, rejected, err = l.send(ctx, docs, send, suspects); !isOverload(err) {
 			return n, rejected, err
 		}
 	}
+
 	release, busy := wait.Acquire(queued, l.turn, nil)
 	if busy != nil {
 		_, overload := l.pause()
 		return 0, nil, cmp.Or(overload, busy)
 	}
 	defer release()
+
 	for {
 		resumeAt, overload := l.pause()
 		if time.Until(resumeAt) > overloadWindow || !wait.For(queued, time.Until(resumeAt)) || queued.Err() != nil {
 			return 0, nil, cmp.Or(overload, context.Cause(queued), errTargetBusy)
 		}
+
 		if n, rejected, err = l.send(ctx, docs, send, suspects); !isOverload(err) {
 			return n, rejected, err
 		}
@@ -81,27 +85,34 @@ var errTargetBusy = errors.New("the target is overloaded, so it gets one request
 
 // send sends one request, and learns from its result.
 func (l *writeLimiter) send(ctx context.Context, docs []target.Document, send writeFunc, suspects bool) (n int, rejected map[string]error, err error) {
-	n, began := min(len(docs), l.size.Get()), time.Now()
+	n = min(len(docs), l.size.Get())
+	began := time.Now()
 	rejected, err = send(ctx, docs[:n])
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if !began.Before(l.resumeAt) {
 		l.overload = nil
 	}
 	if began.Sub(l.acceptedAt) > overloadWindow {
 		l.accepted = 0
 	}
+
 	switch overload, overloaded := errors.AsType[target.OverloadError](err); {
 	case overloaded:
-		l.overload, l.resumeAt = err, time.Now().Add(max(overload.Pause, time.Until(l.resumeAt)))
+		l.overload = err
+		l.resumeAt = time.Now().Add(max(overload.Pause, time.Until(l.resumeAt)))
 	case err == nil && time.Since(began) < slowRequest:
 		l.size.Grow(n)
 		if n >= l.accepted {
-			l.accepted, l.acceptedAt = n, time.Now()
+			l.accepted = n
+			l.acceptedAt = time.Now()
 		}
 	case n > l.accepted && !suspects && mayBeCausedByDocument(ctx, err):
 		l.shrink(n)
 	}
+
 	return n, rejected, err
 }
 
@@ -155,9 +166,11 @@ func (f *failures) has(id string) bool {
 func (f *failures) recordSuccess(docs []target.Document, rejected map[string]error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	for i := range docs {
 		delete(f.byID, docs[i].ID)
 	}
+
 	// A full target still accepts deletes, and a receiver may skip a delay message as outdated.
 	if slices.ContainsFunc(docs, func(d target.Document) bool { return d.Body != nil && !hasDelayMessage(&d) && rejected[d.ID] == nil }) {
 		f.stored++
@@ -167,6 +180,7 @@ func (f *failures) recordSuccess(docs []target.Document, rejected map[string]err
 func (f *failures) recordFailure(id string) failure {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	one, known := f.byID[id]
 	if !known {
 		one.since = time.Now()
@@ -176,7 +190,9 @@ func (f *failures) recordFailure(id string) failure {
 	} else if one.stored != f.stored {
 		one.strikes++
 	}
-	one.times, one.stored = one.times+1, f.stored
+
+	one.times++
+	one.stored = f.stored
 	f.byID[id] = one
 	return one
 }
@@ -184,7 +200,9 @@ func (f *failures) recordFailure(id string) failure {
 // blame handles the failure of a request with one document. It either adds the document to rejected
 // and returns nil, or returns the error to report.
 func (w *Writer) blame(id string, err error, rejected map[string]error) error {
-	one, known := w.failures.recordFailure(id), w.cfg.state()
+	one := w.failures.recordFailure(id)
+	known := w.cfg.state()
+
 	switch why := known.Rejections()[id]; {
 	case strings.HasPrefix(why, failingReason):
 		rejected[id] = errors.New(why)

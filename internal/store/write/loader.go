@@ -85,11 +85,13 @@ func (l *Loader) Load(ctx context.Context, docs []target.Document, use func(load
 	if len(docs) == 0 {
 		return nil
 	}
+
 	release, err := wait.Acquire(ctx, l.cfg.Slots, nil)
 	if err != nil {
 		return err
 	}
 	defer release()
+
 	return l.LoadInSlot(ctx, docs, use)
 }
 
@@ -99,9 +101,12 @@ func (l *Loader) LoadInSlot(ctx context.Context, docs []target.Document, use fun
 	if err := l.cfg.MayRun(); err != nil {
 		return err
 	}
+
 	listed := l.cfg.state().Rejections()
-	for maxDocs := l.docsPerLoad.Load(); len(docs) > 0; {
-		done, err := l.loadPart(ctx, nextChunkToLoad(docs, int(maxDocs), listed), &maxDocs, use)
+	maxDocs := l.docsPerLoad.Load()
+	for len(docs) > 0 {
+		part := nextChunkToLoad(docs, int(maxDocs), listed)
+		done, err := l.loadPart(ctx, part, &maxDocs, use)
 		if err != nil {
 			return err
 		}
@@ -114,15 +119,22 @@ func (l *Loader) LoadInSlot(ctx context.Context, docs []target.Document, use fun
 // returns how many are done, and adapts maxDocs.
 func (l *Loader) loadPart(ctx context.Context, part []target.Document, maxDocs *int64, use func([]target.Document, map[string]error) error) (done int, _ error) {
 	memory := l.cfg.Memory
-	limit, began := memory.Take(), time.Now()
-	part = part[:min(len(part), max(1, limit*3/4/max(1, int(l.docBytes.Load()))))]
+	limit := memory.Take()
+	began := time.Now()
+
+	docBytes := max(1, int(l.docBytes.Load()))
+	fitting := max(1, limit*3/4/docBytes)
+	part = part[:min(len(part), fitting)]
+
 	rejected, size, err := l.LoadBodies(ctx, part, limit)
 	memory.Release(limit - size)
 	defer memory.Release(size)
 	l.docBytes.Store(int64(size / len(part)))
+
 	// Use the wall clock: the monotonic clock stops while the machine is suspended.
 	age := time.Now().Round(0).Sub(began)
 	l.loadDuration.Add(int64(min(age, MaxCountedQueryTime)))
+
 	switch {
 	case errors.Is(err, errBatchTooLarge), err == nil && age > target.MaxLoadToWriteDelay && len(part) > 1:
 		// The part was too large for memory, or took so long to load that its documents may be
@@ -139,6 +151,7 @@ func (l *Loader) loadPart(ctx context.Context, part []target.Document, maxDocs *
 		*maxDocs = min(MaxKeys, 2**maxDocs)
 		l.docsPerLoad.Store(*maxDocs)
 	}
+
 	err = use(part, rejected)
 	if unwritten, ok := errors.AsType[UnwrittenError](err); ok && errors.Is(err, ErrSlowTarget) {
 		return unwritten.Done, nil
@@ -167,6 +180,7 @@ var errBatchTooLarge = errors.New("the batch of documents is too large to load i
 func (l *Loader) LoadBodies(ctx context.Context, docs []target.Document, limit int) (rejected map[string]error, size int, err error) {
 	rejected = map[string]error{}
 	defer l.cfg.Meter.waitFor(record.OnDatabase)()
+
 	var scratch []byte
 	set := func(d *target.Document, fields []source.Field, why error) error {
 		if why == nil {
@@ -179,19 +193,28 @@ func (l *Loader) LoadBodies(ctx context.Context, docs []target.Document, limit i
 			rejected[d.ID] = why
 			return nil //nolint:nilerr // a rejected document does not block the others
 		}
-		if size += len(scratch); size > limit && len(docs) > 1 {
+
+		size += len(scratch)
+		if size > limit && len(docs) > 1 {
 			return errBatchTooLarge
 		}
+
 		d.Body = slices.Clone(scratch)
 		delete(rejected, d.ID)
 		return nil
 	}
-	// A panic would crash this process, and then every process that receives the same messages.
-	err = bisect.Run(docs, func(part []target.Document) error {
-		return l.documents.Load(ctx, target.IDs(part), func(i int, fields []source.Field, why error) error { return set(&part[i], fields, why) })
-	}, bisect.IsPanic, func(d target.Document, err error) {
+
+	load := func(part []target.Document) error {
+		return l.documents.Load(ctx, target.IDs(part), func(i int, fields []source.Field, why error) error {
+			return set(&part[i], fields, why)
+		})
+	}
+	reject := func(d target.Document, err error) {
 		bug, _ := errors.AsType[*bisect.PanicError](err)
 		rejected[d.ID] = fmt.Errorf("kafkasync cannot process the document because of a bug: %v", bug.Value)
-	})
+	}
+
+	// A panic would crash this process, and then every process that receives the same messages.
+	err = bisect.Run(docs, load, bisect.IsPanic, reject)
 	return rejected, size, err
 }

@@ -50,15 +50,19 @@ func (w *Writer) write(ctx context.Context, loaded []target.Document, rejected m
 	if len(rejected) > 0 {
 		toWrite = slices.DeleteFunc(slices.Clone(loaded), func(d target.Document) bool { return rejected[d.ID] != nil })
 	}
+
 	done := w.cfg.Meter.waitFor(record.OnTarget)
 	toWrite = w.dropRedundantWrites(ctx, toWrite)
 	done()
+
 	indexOf := func(d target.Document) int { return slices.Index(target.IDs(loaded), d.ID) }
-	for began := time.Now().Round(0); len(toWrite) > 0; { // the wall clock, as in the loader
+	began := time.Now().Round(0) // the wall clock, as in the loader
+	for len(toWrite) > 0 {
 		n, err := 0, ErrSlowTarget
 		if time.Since(began) <= target.MaxLoadToWriteDelay/2 {
 			n, err = w.writeRequest(ctx, toWrite, rejected, suspects)
 		}
+
 		if err != nil {
 			unwritten := UnwrittenError{error: err, Done: indexOf(toWrite[0])}
 			if n > 0 && mayBeCausedByDocument(ctx, err) {
@@ -66,8 +70,10 @@ func (w *Writer) write(ctx context.Context, loaded []target.Document, rejected m
 			}
 			return cmp.Or(w.finish(ctx, loaded[:unwritten.Done], rejected), error(unwritten))
 		}
+
 		toWrite = toWrite[n:]
 	}
+
 	return w.finish(ctx, loaded, rejected)
 }
 
@@ -85,12 +91,14 @@ func (w *Writer) writeRequest(ctx context.Context, docs []target.Document, rejec
 	if n == 1 && mayBeCausedByDocument(ctx, err) {
 		return n, w.blame(docs[0].ID, err, rejected)
 	}
-	if err == nil {
-		w.failures.recordSuccess(docs[:n], rejectedByTarget)
-		maps.Copy(rejected, rejectedByTarget)
-		w.cfg.Written.Add(uint64(n - len(rejectedByTarget)))
+	if err != nil {
+		return n, err
 	}
-	return n, err
+
+	w.failures.recordSuccess(docs[:n], rejectedByTarget)
+	maps.Copy(rejected, rejectedByTarget)
+	w.cfg.Written.Add(uint64(n - len(rejectedByTarget)))
+	return n, nil
 }
 
 // writeToTarget sends one request. If the generation has vector fields, it embeds them first.
@@ -101,6 +109,7 @@ func (w *Writer) writeToTarget(ctx context.Context, docs []target.Document) (ref
 		defer done()
 		return c.Target.Embedder.EmbedAndWrite(ctx, c.Leader, c.Generation, c.Embeds, docs)
 	}
+
 	defer c.Meter.waitFor(record.OnTarget)()
 	return c.Target.Writer.Write(ctx, c.Generation, docs)
 }
@@ -111,6 +120,7 @@ func (w *Writer) Append(ctx context.Context, entries []target.Document) (n int, 
 	if err != nil {
 		return 0, err
 	}
+
 	w.cfg.Written.Add(uint64(n))
 	return n, nil
 }
@@ -148,8 +158,10 @@ func (w *Writer) reportRejections(ctx context.Context, docs []target.Document, r
 	if len(rejected) == 0 && len(known.Refused) == 0 {
 		return nil
 	}
+
 	before := known.Rejections()
-	e, room := record.Event{Generation: w.cfg.Generation}, record.MaxListedRejections-len(known.Refused)
+	room := record.MaxListedRejections - len(known.Refused)
+	e := record.Event{Generation: w.cfg.Generation}
 	for i := range docs {
 		id := docs[i].ID
 		was, listed := before[id]
@@ -159,6 +171,7 @@ func (w *Writer) reportRejections(ctx context.Context, docs []target.Document, r
 			}
 			continue
 		}
+
 		switch why := record.Truncate(rejected[id].Error(), record.MaxReasonBytes); {
 		case listed && why == was:
 		case listed, len(e.Refused) < room:
@@ -167,12 +180,13 @@ func (w *Writer) reportRejections(ctx context.Context, docs []target.Document, r
 			e.MoreRefused = !known.MoreRefused
 		}
 	}
+
 	if len(e.Refused) == 0 && len(e.Accepted) == 0 && !e.MoreRefused {
 		return nil
 	}
 	if len(e.Refused) > 0 {
-		w.cfg.Logger.WarnContext(ctx, "documents "+
-			"were rejected", "fill", w.cfg.Generation, "count", len(rejected), "id", e.Refused[0].ID, "why", e.Refused[0].Why)
+		w.cfg.Logger.WarnContext(ctx, "documents were rejected",
+			"fill", w.cfg.Generation, "count", len(rejected), "id", e.Refused[0].ID, "why", e.Refused[0].Why)
 	}
 	return w.cfg.Leader.Send(ctx, e)
 }
@@ -204,6 +218,7 @@ func (w *Writer) dropRedundantWrites(ctx context.Context, docs []target.Document
 	if !ok {
 		return docs
 	}
+
 	candidates := map[string]uint64{}
 	for i := range docs {
 		if d := &docs[i]; hasDelayMessage(d) && d.Body != nil {
@@ -213,11 +228,13 @@ func (w *Writer) dropRedundantWrites(ctx context.Context, docs []target.Document
 	if len(candidates) == 0 {
 		return docs
 	}
+
 	stored, err := target.NewView(w.cfg.Target.Reader, w.cfg.Generation).MatchHashes(ctx, candidates)
 	if err != nil {
 		return docs
 	}
 	docs = slices.DeleteFunc(slices.Clone(docs), func(d target.Document) bool { return isRedundantWrite(&d, stored[d.ID]) })
+
 	var unrefreshed []string
 	for i := range docs {
 		if _, candidate := candidates[docs[i].ID]; candidate {
