@@ -18,8 +18,6 @@ import (
 // rows of up to that much time before the gap.
 const horizonInterval = 10 * time.Second
 
-var _ source.HorizonTracker = (*Source)(nil)
-
 // horizon is the xmin of a snapshot, with a position that was read after the snapshot was taken. A
 // transaction that commits after that position had not ended in the snapshot, so its ID and the IDs
 // of its subtransactions are at least xmin.

@@ -114,6 +114,18 @@ type Source struct {
 	horizon         atomic.Pointer[horizonWatch] // of the last stream
 }
 
+// Callers find these interfaces by type assertion, so a missing method would go unnoticed.
+var _ interface {
+	source.Warner
+	source.CatchUpChecker
+	source.CatalogPoller
+	source.HorizonTracker
+	source.ServerIdentifier
+	source.SessionTracer
+	source.Describer
+	NotifyBlocked(func(error))
+} = (*Source)(nil)
+
 // New validates the settings. It does not connect.
 func New(cfg Config, o Options) (*Source, error) {
 	if cfg.Slot == "" || cfg.Publication == "" {

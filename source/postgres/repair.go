@@ -13,8 +13,6 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-var _ source.Repairable = (*Source)(nil)
-
 // ValidateSeek implements source.Repairable. The server can be read from any position
 // between the slot's confirmed LSN and the end of the WAL.
 func (s *Source) ValidateSeek(ctx context.Context, from, to source.Position) (skips bool, err error) {

@@ -86,6 +86,13 @@ type stream struct {
 	received atomic.Int64
 }
 
+// The pipeline finds these interfaces by type assertion.
+var _ interface {
+	source.LagReporter
+	source.ClockReporter
+	source.SilenceReporter
+} = (*stream)(nil)
+
 // batchRequest is sent by Next to the goroutine in stream.run, to have a batch filled. That
 // goroutine always replies on the done channel. To cancel a request, close its stop channel and
 // then call interruptRead.
