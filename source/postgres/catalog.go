@@ -1,13 +1,11 @@
 package postgres
 
 import (
-	"context"
 	"slices"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
-	"github.com/kafkasync/kafkasync/source"
 )
 
 // relation is a table or a partition. The server logs the changes of a partition with the
@@ -160,185 +158,30 @@ func (h *relation) replicaIdentityProblem() string {
 	return "it has no primary key and no other replica identity"
 }
 
-// listTables returns the ordinary and partitioned user tables for which captures returns true,
-// ordered by name. Partitions are returned in their parent's Leaves, and are not passed to
-// captures. It runs a fixed number of queries, and locks no table.
-func listTables(ctx context.Context, conn *pgx.Conn, captures func(name string) bool) ([]table, error) {
-	heaps, err := queryTablesOrPartitions(ctx, conn, rootsSQL)
-	if err != nil {
-		return nil, classifyError(err, "listing the tables")
-	}
-	var found []table
-	for _, h := range heaps {
-		if captures(h.Name) {
-			found = append(found, table{relation: h.relation})
-		}
-	}
-	leaves, err := queryPartitions(ctx, conn, tableOIDs(found)...)
-	if err != nil {
-		return nil, err
-	}
-	columns, err := queryColumns(ctx, conn, tableOIDs(found)...)
-	if err != nil {
-		return nil, err
-	}
-	indexes, err := queryIndexes(ctx, conn, tableOIDs(found)...)
-	if err != nil {
-		return nil, err
-	}
-	for i := range found {
-		t := &found[i]
-		t.Leaves, t.Columns, t.Indexes = leaves[t.OID], columns[t.OID], indexes[t.OID]
-	}
-	return found, nil
+func attributeNames(columns []attribute) []string {
+	return slicesx.Map(columns, func(a attribute) string { return a.Name })
 }
 
-// loadColumnsAndIndexes adds the columns and indexes of a single table.
-func (t *table) loadColumnsAndIndexes(ctx context.Context, conn *pgx.Conn) error {
-	columns, err := queryColumns(ctx, conn, t.OID)
-	if err != nil {
-		return err
+func containsAll(set, wanted []string) bool {
+	return !slices.ContainsFunc(wanted, func(w string) bool { return !slices.Contains(set, w) })
+}
+
+func sameSet(a, b []string) bool {
+	return slices.Equal(slices.Sorted(slices.Values(a)), slices.Sorted(slices.Values(b)))
+}
+
+func tableNames(found []table) []string {
+	return slicesx.Map(found, func(t table) string { return t.Name })
+}
+
+func tableOIDs(found []table) []uint32 {
+	return slicesx.Map(found, func(t table) uint32 { return t.OID })
+}
+
+// fromClause returns the quoted name that reads a table's partitions, but not its child tables.
+func (t *table) fromClause() string {
+	if t.Kind == 'p' {
+		return t.quotedName()
 	}
-	indexes, err := queryIndexes(ctx, conn, t.OID)
-	t.Columns, t.Indexes = columns[t.OID], indexes[t.OID]
-	return err
-}
-
-// queryPartitions returns the partitions of tables, with their indexes, by the table's OID.
-func queryPartitions(ctx context.Context, conn *pgx.Conn, oids ...uint32) (map[uint32][]relation, error) {
-	leaves, err := queryTablesOrPartitions(ctx, conn, leavesSQL, oids)
-	if err != nil || len(leaves) == 0 {
-		return nil, classifyError(err, "listing the partitions")
-	}
-	indexes, err := queryIndexes(ctx, conn, slicesx.Map(leaves, func(l relationWithRoot) uint32 { return l.OID })...)
-	found := map[uint32][]relation{}
-	for _, l := range leaves {
-		l.Indexes = indexes[l.OID]
-		found[l.root] = append(found[l.root], l.relation)
-	}
-	return found, err
-}
-
-const relationColumnsSQL = `c.oid, n.nspname, c.relname, c.relkind::text, c.relpersistence::text,
-	c.relreplident::text, pg_has_role(c.relowner, 'USAGE'), (
-		SELECT ARRAY[coalesce(max(a.attgenerated::text) FILTER (WHERE c.relreplident = 'f' OR EXISTS (
-				SELECT FROM pg_index i WHERE i.indrelid = c.oid AND a.attnum = ANY(i.indkey::int2[])
-				AND (c.relreplident = 'd' AND i.indisprimary OR c.relreplident = 'i' AND i.indisreplident))), ''),
-			coalesce(max(a.attgenerated::text), '')]
-		FROM pg_attribute a
-		WHERE current_setting('server_version_num')::int >= 180000
-		  AND a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped AND a.attgenerated <> ''),
-	c.oid ` + hasColumnList + ` OR coalesce(pg_partition_root(c.oid)::oid, c.oid) ` + hasColumnList
-
-// hasColumnList is an SQL predicate to append to a table's OID. It is true if a publication has a
-// column list for the table. Postgres 14 lacks pg_publication_rel.prattrs, so there the name
-// prattrs resolves to the NULL column of the subquery named fallback.
-const hasColumnList = `IN (SELECT listed.prrelid FROM (SELECT NULL::int2vector AS prattrs) fallback,
-	LATERAL (SELECT prrelid FROM pg_publication_rel WHERE prattrs IS NOT NULL) listed)`
-
-// userTablesWhereSQL restricts pg_class c and pg_namespace n to the tables that a rule can match.
-// Schemas named pg_* are reserved for the system and for temporary tables.
-const userTablesWhereSQL = `
-	WHERE c.relkind IN ('r', 'p') AND NOT c.relispartition
-	  AND n.nspname <> 'information_schema' AND NOT starts_with(n.nspname, 'pg_')`
-
-const rootsSQL = `SELECT c.oid, ` + relationColumnsSQL + `
-	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace` + userTablesWhereSQL + `
-	ORDER BY n.nspname, c.relname`
-
-// leavesSQL lists the leaf partitions of tables. It avoids pg_partition_tree, which would lock
-// every partition and wait behind DDL.
-const leavesSQL = `WITH RECURSIVE tree (root, oid) AS (
-		SELECT c.oid, c.oid FROM pg_class c WHERE c.oid = ANY($1::oid[]) AND c.relkind = 'p'
-		UNION ALL
-		SELECT t.root, i.inhrelid FROM tree t JOIN pg_inherits i ON i.inhparent = t.oid)
-	SELECT t.root, ` + relationColumnsSQL + `
-	FROM tree t JOIN pg_class c ON c.oid = t.oid JOIN pg_namespace n ON n.oid = c.relnamespace
-	WHERE c.relkind <> 'p'
-	ORDER BY n.nspname, c.relname`
-
-// relationWithRoot is a table or partition, with the OID of its partition root.
-type relationWithRoot struct {
-	relation
-	root uint32
-}
-
-func queryTablesOrPartitions(ctx context.Context, conn *pgx.Conn, sql string, args ...any) ([]relationWithRoot, error) {
-	rows, _ := conn.Query(ctx, sql, args...) // the rows have the error, too
-	return pgx.CollectRows(rows, func(row pgx.CollectableRow) (relationWithRoot, error) {
-		var h relationWithRoot
-		var kind, persistence, identity string
-		var generated []string // attgenerated: [0] in the replica identity, [1] in any column
-		var listed bool
-		err := row.Scan(&h.root, &h.OID, &h.Schema, &h.Rel, &kind, &persistence, &identity, &h.Owned, &generated, &listed)
-		if err == nil {
-			h.Name = source.FullName(h.Schema, h.Rel)
-			h.Kind, h.Persistence, h.Identity = kind[0], persistence[0], identity[0]
-			h.Unsent, h.UnsentIfFull = parseAttgenerated(generated[0]), listed || generated[1] != ""
-		}
-		return h, err
-	})
-}
-
-// parseAttgenerated converts attgenerated to a byte, which is 0 for an ordinary column.
-func parseAttgenerated(generated string) byte {
-	if generated == "" {
-		return 0
-	}
-	return generated[0]
-}
-
-// joinUnvalidated joins a column (alias a) with its NOT NULL constraint (alias nn), if the
-// constraint is NOT VALID. Postgres 18 sets attnotnull for such a column, although older rows may
-// contain NULL.
-const joinUnvalidated = ` LEFT JOIN pg_constraint nn ON nn.conrelid = a.attrelid AND nn.contype = 'n' AND NOT nn.convalidated AND nn.conkey[1] = a.attnum`
-
-const columnsSQL = `SELECT attrelid, attname, atttypid, format_type(atttypid, atttypmod), attnotnull AND nn.oid IS NULL, attgenerated::text, attcollation,
-		coalesce(NOT collisdeterministic, false), coalesce(nn.conname::text, '')
-	FROM pg_attribute a LEFT JOIN pg_collation c ON c.oid = attcollation` + joinUnvalidated + `
-	WHERE attrelid = ANY($1::oid[]) AND attnum > 0 AND NOT attisdropped
-	ORDER BY attrelid, attnum`
-
-func queryColumns(ctx context.Context, conn *pgx.Conn, oids ...uint32) (map[uint32][]attribute, error) {
-	rows, _ := conn.Query(ctx, columnsSQL, oids) // the rows have the error, too
-	found := map[uint32][]attribute{}
-	var oid uint32
-	var a attribute
-	var generated string
-	into := []any{&oid, &a.Name, &a.TypeOID, &a.TypeName, &a.NotNull, &generated, &a.Collation, &a.Folds, &a.Unvalidated}
-	_, err := pgx.ForEachRow(rows, into, func() error {
-		a.Generated = parseAttgenerated(generated)
-		found[oid] = append(found[oid], a)
-		return nil
-	})
-	return found, classifyError(err, "listing the columns")
-}
-
-// indexesSQL lists the unique indexes of tables, except expression indexes. It omits INCLUDE
-// columns, which are not part of the key.
-const indexesSQL = `SELECT i.indrelid, c.relname, k.columns, i.indisprimary, i.indisreplident,
-		i.indisvalid AND i.indimmediate AND i.indpred IS NULL, NOT i.indimmediate, k.not_null, k.generated
-	FROM pg_index i
-	JOIN pg_class c ON c.oid = i.indexrelid
-	CROSS JOIN LATERAL (
-		SELECT array_agg(a.attname::text ORDER BY u.n) AS columns, bool_and(a.attnotnull AND nn.oid IS NULL) AS not_null,
-			bool_or(a.attgenerated <> '') AS generated
-		FROM unnest(i.indkey::int2[]) WITH ORDINALITY u (attnum, n)
-		JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = u.attnum` + joinUnvalidated + `
-		WHERE u.n <= i.indnkeyatts) k
-	WHERE i.indrelid = ANY($1::oid[]) AND i.indisunique AND i.indexprs IS NULL
-	ORDER BY i.indrelid, c.relname`
-
-func queryIndexes(ctx context.Context, conn *pgx.Conn, oids ...uint32) (map[uint32][]index, error) {
-	rows, _ := conn.Query(ctx, indexesSQL, oids) // the rows have the error, too
-	found := map[uint32][]index{}
-	var oid uint32
-	var x index
-	into := []any{&oid, &x.Name, &x.Columns, &x.Primary, &x.ReplicaIdentity, &x.Usable, &x.Deferrable, &x.NotNull, &x.Generated}
-	_, err := pgx.ForEachRow(rows, into, func() error {
-		found[oid] = append(found[oid], x)
-		x.Columns = nil // so that the next Scan does not overwrite the stored slice
-		return nil
-	})
-	return found, classifyError(err, "listing the indexes")
+	return "ONLY " + t.quotedName()
 }

@@ -2,13 +2,10 @@ package postgres
 
 import (
 	"context"
-	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
@@ -127,67 +124,4 @@ func (c *catalogClient) AnyRolledBack(ctx context.Context, ids []uint32) (rolled
 		return classifyError(conn.QueryRow(ctx, rolledBackSQL, wide).Scan(&rolledBack), "checking which savepoints were rolled back")
 	})
 	return rolledBack, err
-}
-
-// Describe returns the current columns, column types and primary key of each named table that
-// exists. It implements source.Describer.
-func (s *Source) Describe(ctx context.Context, names []string) (map[string]source.Description, error) {
-	conn, err := connect(ctx, s.conn)
-	if err != nil {
-		return nil, err
-	}
-	defer closeConn(ctx, conn)
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
-	defer cancel()
-	found, err := listTables(ctx, conn, func(name string) bool { return slices.Contains(names, name) })
-	if err != nil {
-		return nil, err
-	}
-	described := map[string]source.Description{}
-	for i := range found {
-		d := found[i].describe()
-		if d.Types, err = found[i].columnTypes(ctx, conn); err != nil {
-			return nil, err
-		}
-		described[found[i].Name] = d
-	}
-	return described, nil
-}
-
-func (t *table) describe() source.Description {
-	d := source.Description{Definition: source.Definition{Columns: attributeNames(t.Columns), PrimaryKey: t.primaryKey()}, Forms: map[string]source.TextFormat{}}
-	for i := range t.Columns {
-		d.Forms[t.Columns[i].Name] = t.Columns[i].valueTextFormat()
-		if t.Columns[i].TypeOID == pgtype.BPCharOID {
-			d.Padded = append(d.Padded, t.Columns[i].Name)
-		}
-	}
-	return d
-}
-
-// valueTextFormat returns how the column's values are formatted, or FormUnknown for types that are
-// rare in keys.
-func (a *attribute) valueTextFormat() source.TextFormat {
-	if a.Folds {
-		return source.FormUnknown
-	}
-	switch a.TypeOID {
-	case pgtype.Int2OID, pgtype.Int4OID:
-		return source.FormInt
-	case pgtype.Int8OID:
-		return source.FormBigInt
-	case pgtype.TextOID, pgtype.VarcharOID:
-		return "text"
-	case pgtype.BPCharOID: // "character(8)": the values are padded to their length
-		return source.TextFormat(a.TypeName)
-	case pgtype.NumericOID:
-		// Values of "numeric(10,2)" always have two decimal places. Without a declared scale, the
-		// number of decimal places varies.
-		if _, scale, ok := strings.Cut(a.TypeName, ","); ok {
-			return source.TextFormat("numeric " + strings.TrimSuffix(scale, ")"))
-		}
-	case pgtype.UUIDOID, pgtype.ByteaOID, pgtype.DateOID, pgtype.BoolOID:
-		return source.TextFormat(a.TypeName)
-	}
-	return source.FormUnknown
 }

@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
@@ -32,4 +34,76 @@ func (t *table) columnTypes(ctx context.Context, conn *pgx.Conn) (map[string]sou
 		types[a.Name] = pgoutput.TypeOf(cmp.Or(bases[a.TypeOID].oid, a.TypeOID), precision, scale)
 	}
 	return types, nil
+}
+
+// firstUserTypeOID exceeds all built-in type OIDs. pgoutput sends no Type message for a lower OID.
+const firstUserTypeOID = 10_000
+
+// baseType is the underlying type of a domain. Any other type is its own base type.
+type baseType struct {
+	oid     uint32
+	textual bool // its binary format equals its text format, as for an enum or citext
+}
+
+const baseTypesSQL = `WITH RECURSIVE base (oid, at) AS (
+		SELECT oid, oid FROM unnest($1::oid[]) made (oid)
+		UNION ALL
+		SELECT b.oid, t.typbasetype FROM base b JOIN pg_type t ON t.oid = b.at WHERE t.typtype = 'd')
+	SELECT b.oid, t.oid, p.proname IN ('enum_send', 'citextsend')
+	FROM base b JOIN pg_type t ON t.oid = b.at JOIN pg_proc p ON p.oid = t.typsend
+	WHERE t.typtype <> 'd'`
+
+// baseTypes returns the base types of the given types. A type that was dropped, or has no binary
+// form, is missing in the result.
+func baseTypes(ctx context.Context, conn *pgx.Conn, oids []uint32) (map[uint32]baseType, error) {
+	found := map[uint32]baseType{}
+	if len(oids) == 0 {
+		return found, nil
+	}
+	rows, _ := conn.Query(ctx, baseTypesSQL, oids) // ForEachRow returns the error
+	var oid uint32
+	var base baseType
+	_, err := pgx.ForEachRow(rows, []any{&oid, &base.oid, &base.textual}, func() error {
+		found[oid] = base
+		return nil
+	})
+	return found, classifyError(err, "reading the column types")
+}
+
+func (t *table) describe() source.Description {
+	d := source.Description{Definition: source.Definition{Columns: attributeNames(t.Columns), PrimaryKey: t.primaryKey()}, Forms: map[string]source.TextFormat{}}
+	for i := range t.Columns {
+		d.Forms[t.Columns[i].Name] = t.Columns[i].valueTextFormat()
+		if t.Columns[i].TypeOID == pgtype.BPCharOID {
+			d.Padded = append(d.Padded, t.Columns[i].Name)
+		}
+	}
+	return d
+}
+
+// valueTextFormat returns how the column's values are formatted, or FormUnknown for types that are
+// rare in keys.
+func (a *attribute) valueTextFormat() source.TextFormat {
+	if a.Folds {
+		return source.FormUnknown
+	}
+	switch a.TypeOID {
+	case pgtype.Int2OID, pgtype.Int4OID:
+		return source.FormInt
+	case pgtype.Int8OID:
+		return source.FormBigInt
+	case pgtype.TextOID, pgtype.VarcharOID:
+		return "text"
+	case pgtype.BPCharOID: // "character(8)": the values are padded to their length
+		return source.TextFormat(a.TypeName)
+	case pgtype.NumericOID:
+		// Values of "numeric(10,2)" always have two decimal places. Without a declared scale, the
+		// number of decimal places varies.
+		if _, scale, ok := strings.Cut(a.TypeName, ","); ok {
+			return source.TextFormat("numeric " + strings.TrimSuffix(scale, ")"))
+		}
+	case pgtype.UUIDOID, pgtype.ByteaOID, pgtype.DateOID, pgtype.BoolOID:
+		return source.TextFormat(a.TypeName)
+	}
+	return source.FormUnknown
 }

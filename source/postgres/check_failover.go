@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -100,34 +99,6 @@ func conninfoOfPrimary(settings *pgx.ConnConfig, primary string) string {
 		ports = append(ports, port)
 	}
 	return fmt.Sprintf("host=%s port=%s%s", strings.Join(hosts, ","), strings.Join(ports, ","), choice)
-}
-
-// physicalSlot is the slot of a standby.
-type physicalSlot struct {
-	Name   string
-	Active bool
-}
-
-const physicalSlotsSQL = `SELECT slot_name, active FROM pg_replication_slots WHERE slot_type = 'physical' AND NOT temporary ORDER BY 1`
-
-// physicalSlots returns the slots of standbys, and the names in synchronized_standby_slots.
-func physicalSlots(ctx context.Context, conn *pgx.Conn) ([]physicalSlot, []string, error) {
-	rows, _ := conn.Query(ctx, physicalSlotsSQL) // CollectRows returns the error
-	found, err := pgx.CollectRows(rows, pgx.RowToStructByPos[physicalSlot])
-	if err != nil {
-		return nil, nil, classifyError(err, "listing the slots of standbys")
-	}
-	var setting string
-	if err := conn.QueryRow(ctx, "SELECT current_setting('synchronized_standby_slots')").Scan(&setting); err != nil {
-		return nil, nil, classifyError(err, "reading synchronized_standby_slots")
-	}
-	var listed []string
-	for name := range strings.SplitSeq(setting, ",") {
-		if name = strings.Trim(strings.TrimSpace(name), `"`); name != "" {
-			listed = append(listed, name)
-		}
-	}
-	return found, listed, nil
 }
 
 // checkSynchronizedStandbySlots checks synchronized_standby_slots, which lists the standbys that
@@ -321,19 +292,4 @@ func (c *checker) checkPatroni() {
 		return
 	}
 	c.Warnf("P36", why, fix, "Patroni drops slot %s at each restart, unless its configuration names the slot", c.source.cfg.Slot)
-}
-
-// distinctHosts returns the URL's servers without duplicates; pgx lists each once per TLS mode.
-func distinctHosts(settings *pgx.ConnConfig) []string {
-	all := []string{joinHostPort(settings.Host, settings.Port)}
-	for _, f := range settings.Fallbacks {
-		if a := joinHostPort(f.Host, f.Port); !slices.Contains(all, a) {
-			all = append(all, a)
-		}
-	}
-	return all
-}
-
-func joinHostPort(host string, port uint16) string {
-	return net.JoinHostPort(host, strconv.Itoa(int(port)))
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 
@@ -12,101 +11,8 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
-	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source"
 )
-
-// serverFacts holds the result of serverSQL: facts about the server and our role.
-type serverFacts struct {
-	Version     int
-	VersionText string
-	Recovery    bool
-	ReadOnly    bool // transaction_read_only, which a primary can have too
-	WALLevel    string
-	Encoding    string // of the database
-	Database    string
-	Role        string
-	Superuser   bool
-	Creates     bool // the role may create a publication in the database
-
-	Slots, MaxSlots     int
-	Senders, MaxSenders int
-	SlotKeepMB          int // -1: no limit
-	SenderTimeout       time.Duration
-	SlotIdle            time.Duration // idle_replication_slot_timeout (Postgres 18); 0: none
-
-	PasswordLeft time.Duration // until the role's password expires, at most a year
-
-	ProviderRoles   []string // the hosting providers' roles that exist on this server
-	Aurora, Patroni bool
-	NoAlterSystem   bool     // allow_alter_system is off, since Postgres 17
-	Commanded       []string // the settings on the server's command line
-}
-
-const serverSQL = `SELECT current_setting('server_version_num')::int, version(), pg_is_in_recovery(), current_setting('transaction_read_only')::bool,
-		current_setting('wal_level'), current_setting('server_encoding'), current_database(), current_user,
-		(SELECT rolsuper FROM pg_roles WHERE rolname = current_user), has_database_privilege(current_database(), 'CREATE'),
-		(SELECT count(*)::int FROM pg_replication_slots), current_setting('max_replication_slots')::int,
-		(SELECT count(*)::int FROM pg_stat_replication), current_setting('max_wal_senders')::int,
-		(SELECT setting::int FROM pg_settings WHERE name = 'max_slot_wal_keep_size'),
-		(SELECT setting::int FROM pg_settings WHERE name = 'wal_sender_timeout'),
-		coalesce(extract(epoch FROM current_setting('idle_replication_slot_timeout', true)::interval), 0)::bigint,
-		(SELECT extract(epoch FROM greatest(least(rolvaliduntil, now() + '365 days'), now()) - now())::bigint FROM pg_roles WHERE rolname = session_user),
-		ARRAY(SELECT rolname::text FROM pg_roles WHERE rolname = ANY($1::text[])),
-		EXISTS (SELECT FROM pg_proc WHERE proname = 'aurora_version'), EXISTS (SELECT FROM pg_stat_activity WHERE starts_with(application_name, 'Patroni')),
-		coalesce(current_setting('allow_alter_system', true) = 'off', false), ARRAY(SELECT name FROM pg_settings WHERE source = 'command line')`
-
-func inspectServer(ctx context.Context, conn *pgx.Conn) (serverFacts, error) {
-	var s serverFacts
-	var timeoutMS, idleSeconds, passwordSeconds int64
-	err := conn.QueryRow(ctx, serverSQL, hostingProviderRoleNames()).Scan(&s.Version, &s.VersionText, &s.Recovery, &s.ReadOnly,
-		&s.WALLevel, &s.Encoding, &s.Database, &s.Role, &s.Superuser, &s.Creates,
-		&s.Slots, &s.MaxSlots, &s.Senders, &s.MaxSenders, &s.SlotKeepMB, &timeoutMS, &idleSeconds,
-		&passwordSeconds, &s.ProviderRoles, &s.Aurora, &s.Patroni, &s.NoAlterSystem, &s.Commanded)
-	s.PasswordLeft = time.Duration(passwordSeconds) * time.Second
-	s.SenderTimeout = time.Duration(timeoutMS) * time.Millisecond
-	s.SlotIdle = time.Duration(idleSeconds) * time.Second
-	return s, classifyError(err, "inspecting the server")
-}
-
-// requireVersion rejects an unsupported server. Other databases speak the Postgres protocol too,
-// but report a different name in version().
-func (s *serverFacts) requireVersion() *kafkasync.Fault {
-	if s.Version >= 140000 && strings.HasPrefix(s.VersionText, "PostgreSQL") {
-		return nil
-	}
-	return faults.NewRetryableFault("the server is "+s.VersionText+", but kafkasync requires Postgres 14 or later",
-		"upgrade the server to Postgres 14 or later")
-}
-
-// requireLogicalWAL rejects a server whose wal_level is too low for logical decoding.
-func (s *serverFacts) requireLogicalWAL() *kafkasync.Fault {
-	if s.WALLevel == "logical" {
-		return nil
-	}
-	return s.adviseSettingChange(setting{name: "wal_level", value: "logical", restart: true}).
-		ToRetryableFault(fmt.Sprintf("wal_level is %s, but kafkasync requires wal_level = logical", s.WALLevel))
-}
-
-// requireFreeSlotAndSender rejects a server without a free walsender, or without a free slot if the
-// pipeline has none yet.
-func (s *serverFacts) requireFreeSlotAndSender(slot *slotState) *kafkasync.Fault {
-	switch {
-	case slot == nil && s.Slots >= s.MaxSlots:
-		return faults.NewRetryableFault(fmt.Sprintf("all %d replication slots are in use", s.MaxSlots),
-			s.adviseSettingChange(setting{name: "max_replication_slots", value: strconv.Itoa(s.MaxSlots + 10), restart: true, remark: "or drop an unused slot"}).Text)
-	case s.Senders >= s.MaxSenders:
-		return faults.NewRetryableFault(fmt.Sprintf("all %d walsenders are in use", s.MaxSenders),
-			s.adviseSettingChange(setting{name: "max_wal_senders", value: strconv.Itoa(s.MaxSenders + 10), restart: true}).Text)
-	}
-	return nil
-}
-
-func rejectStandby(recovery bool) *kafkasync.Fault {
-	if !recovery {
-		return nil
-	}
-	return faults.NewRetryableFault("the server is a standby, but kafkasync needs the primary for its publication, slot and heartbeat", fixStandby)
-}
 
 const (
 	minSenderTimeout = 10 * time.Second
@@ -198,11 +104,6 @@ func (c *checker) checkRetention() {
 			"idle_replication_slot_timeout is only %v", s.SlotIdle)
 	}
 	c.Okf("P21", "the server keeps an inactive slot for at least a day")
-}
-
-// adviceToSetWALRetention returns the advice for the operator to set max_slot_wal_keep_size.
-func (s *serverFacts) adviceToSetWALRetention(megabytes int, remark string) string {
-	return s.adviseSettingChange(setting{name: "max_slot_wal_keep_size", value: strconv.Itoa(megabytes), remark: "the size is in MB; " + remark}).Text
 }
 
 // reportConnectError reports a failed connection: under check ID P05 if a connection pooler caused
@@ -298,4 +199,13 @@ func (c *checker) checkSyncReplication(ctx context.Context, conn *pgx.Conn) {
 	}
 	c.Hintf("P31", "while a standby is down, messages are published before their rows are visible, so consumers load the old rows",
 		fix, "commits wait for standbys (synchronous_standby_names is %s), but kafkasync publishes the changes without waiting", standbys)
+}
+
+func (c *checker) checkClock(ctx context.Context, conn *pgx.Conn) {
+	var clock source.Clock
+	if err := observeClock(ctx, conn, &clock); err != nil {
+		c.reportFailure("P38", err)
+		return
+	}
+	c.CheckClock("P38", "the server", clock.Offset())
 }

@@ -101,17 +101,6 @@ func (c *checker) checkWALHeadroom() {
 	}
 }
 
-// timeToInvalidation estimates how long the slot's SafeWALSize will last, from the WAL rate since
-// the slot became inactive. It returns 0 if the rate is unknown. It also returns 0 during the first
-// minute of inactivity, because the server's clock may differ from ours.
-func (s *slotState) timeToInvalidation(now time.Time) time.Duration {
-	idle := now.Sub(s.InactiveSince)
-	if s.InactiveSince.IsZero() || idle < time.Minute || s.Retained <= 0 {
-		return 0
-	}
-	return time.Duration(float64(idle) * float64(s.SafeWALSize) / float64(s.Retained)).Round(time.Minute)
-}
-
 const (
 	// checkpointWait is how long to wait for a Raft follower to learn the leader's latest
 	// checkpoint. Only the pauses between polls count.
@@ -189,19 +178,6 @@ func (c *checker) fetchCheckpoint(ctx context.Context) (walPosition, bool) {
 // fillInPipelineName replaces the placeholder in a suggested remedy with the pipeline's name.
 func (c *checker) fillInPipelineName(remedy string) string {
 	return faults.InsertPipelineName(remedy, c.opts.Pipeline)
-}
-
-// formatBytes formats a size with a unit.
-func formatBytes(n int64) string {
-	switch {
-	case n < 10<<10:
-		return fmt.Sprintf("%d bytes", n)
-	case n < 10<<20:
-		return fmt.Sprintf("%d kB", n>>10)
-	case n < 10<<30:
-		return fmt.Sprintf("%d MB", n>>20)
-	}
-	return fmt.Sprintf("%d GB", n>>30)
 }
 
 const transactionWait = time.Second

@@ -2,18 +2,9 @@ package postgres
 
 import (
 	"context"
-	"slices"
-	"time"
-
-	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
-
-// standbyTimeout bounds the first attempt to query each of the other servers in the URL: see
-// wait.RetryOnTimeout.
-const standbyTimeout = 3 * time.Second
 
 // inspectStandbys queries all servers of the URL concurrently. It returns the primary's address,
 // or "" if the primary did not answer, and the state of the others.
@@ -43,16 +34,6 @@ func (c *checker) inspectStandbys(ctx context.Context) (primary string, found []
 		}
 	}
 	return primary, found
-}
-
-// configForSingleHost returns the settings for one server in the URL, whether primary or standby.
-func configForSingleHost(settings *pgx.ConnConfig, server string) *pgx.ConnConfig {
-	one := settings.Copy()
-	one.ValidateConnect = nil
-	attempts := append([]*pgconn.FallbackConfig{{Host: one.Host, Port: one.Port, TLSConfig: one.TLSConfig}}, one.Fallbacks...)
-	attempts = slices.DeleteFunc(attempts, func(f *pgconn.FallbackConfig) bool { return joinHostPort(f.Host, f.Port) != server })
-	one.Host, one.Port, one.TLSConfig, one.Fallbacks = attempts[0].Host, attempts[0].Port, attempts[0].TLSConfig, attempts[1:]
-	return one
 }
 
 // standbySQL reads a standby's settings for slot synchronization. It must also work on versions

@@ -11,7 +11,6 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
-	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/findings"
 )
@@ -122,10 +121,6 @@ func (c *checker) hintIfPostgres18BreaksDML() {
 
 func (c *checker) isInPublication(t *table) bool { return c.pub != nil && c.pub.includesTable(t) }
 
-func containsAll(set, wanted []string) bool {
-	return !slices.ContainsFunc(wanted, func(w string) bool { return !slices.Contains(set, w) })
-}
-
 // checkKeyNotNull checks that the key columns are NOT NULL. The pipeline starts with a nullable
 // key, but stops at the first row whose key is NULL.
 func (c *checker) checkKeyNotNull(t *table) {
@@ -135,10 +130,6 @@ func (c *checker) checkKeyNotNull(t *table) {
 			c.Errorf("P12", "a row without a key cannot be published", t.enforceNotNullSQL(a), "the key column %q of %s may be NULL", a.Name, t.Name)
 		}
 	}
-}
-
-func attributeNames(columns []attribute) []string {
-	return slicesx.Map(columns, func(a attribute) string { return a.Name })
 }
 
 // checkTouchColumnsHaveOldValues checks that the WAL contains the old values of the columns that

@@ -5,30 +5,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
-
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
-
-func TestTimeToSlotInvalidation_IsEstimatedOnlyIfWALRateIsKnown(t *testing.T) {
-	now := time.Now()
-	for name, c := range map[string]struct {
-		slot slotState
-		want time.Duration
-	}{
-		"left an hour ago, a quarter used": {slotState{InactiveSince: now.Add(-time.Hour), Retained: 1 << 30, SafeWALSize: 3 << 30}, 3 * time.Hour},
-		"read at the moment":               {slotState{Retained: 1 << 30, SafeWALSize: 3 << 30}, 0},
-		"left just now":                    {slotState{InactiveSince: now.Add(-time.Second), Retained: 1 << 30, SafeWALSize: 3 << 30}, 0},
-		"nothing written":                  {slotState{InactiveSince: now.Add(-time.Hour), SafeWALSize: 3 << 30}, 0},
-	} {
-		if got := c.slot.timeToInvalidation(now); got != c.want {
-			t.Errorf("%s: got %s, want %s", name, got, c.want)
-		}
-	}
-}
 
 func TestCheck_DistinguishesAbandonedStandbySlotFromSyncedCopy(t *testing.T) {
 	const gb = 1 << 30
@@ -113,35 +92,33 @@ func TestCheck_WarnsOfKeylessPartitionedTableOnEarlyPostgres14(t *testing.T) {
 	}
 }
 
-func TestSettingAdvice_AvoidsAlterSystemWhereItHasNoEffect(t *testing.T) {
-	tier.Set(t, tier.Integration)
-	facts, err := inspectServer(t.Context(), catalogConn(t))
-	if err != nil {
-		t.Fatal(err)
-	}
-	for name, c := range map[string]struct {
-		facts serverFacts
-		want  string
+func TestRequireVersion_RejectsUnsupportedServer(t *testing.T) {
+	for _, c := range []struct {
+		version int
+		text    string
+		want    bool
 	}{
-		"on the command line, where test servers have their port": {facts, "set port = 1 on the command line"},
-		"refused":                         {serverFacts{NoAlterSystem: true}, "set port = 1 in the server's configuration file"},
-		"with the roles of a dump of RDS": {serverFacts{ProviderRoles: []string{"rds_superuser"}, Superuser: true}, "ALTER SYSTEM SET port"},
+		{140000, "PostgreSQL 14.0 on x86_64-pc-linux-gnu", true},
+		{180004, "PostgreSQL 18.4 on x86_64-pc-linux-gnu", true},
+		{130022, "PostgreSQL 13.22 on x86_64-pc-linux-gnu", false},
+		{130000, "CockroachDB CCL v24.1.0", false},
+		{150000, "CockroachDB CCL v30.1.0", false},
 	} {
-		if got := c.facts.adviseSettingChange(setting{name: "port", value: "1"}).Text; !strings.HasPrefix(got, c.want) {
-			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		u := &checker{server: serverFacts{Version: c.version, VersionText: c.text}}
+		if got := u.checkIsSupportedPrimary(); got != c.want {
+			t.Errorf("%s: got %v, want %v", c.text, got, c.want)
+		}
+		if !c.want && (len(u.All()) != 1 || u.All()[0].ID != "P01") {
+			t.Errorf("%s: got %+v, want P01", c.text, u.All())
 		}
 	}
 }
 
-func TestLoginError_GivesRDSOrAzureAdviceDependingOnHostName(t *testing.T) {
-	const hba, noRole = `no pg_hba.conf entry for host "10.0.0.1"`, `role "cdc" does not exist`
-	for _, c := range []struct{ host, message, want string }{
-		{"shop.abc.eu-west-1.rds.amazonaws.com", noRole, `CREATE ROLE "cdc" LOGIN PASSWORD '...'; GRANT rds_replication TO "cdc";`},
-		{"shop.postgres.database.azure.com", hba, "Azure: allow this machine through the server's firewall"},
-		{"db", hba, "10.0.0.1/32 scram-sha-256 # on a managed server, see docs/get-started/hosted.md"},
-	} {
-		if got := loginFault(&pgconn.PgError{Code: "28000", Message: c.message}, &pgconn.Config{Host: c.host, User: "cdc"}).Fix; !strings.Contains(got, c.want) {
-			t.Errorf("%s: got %q, want %q in it", c.host, got, c.want)
+func TestCheck_WarnsOfPostgresVersionsWithKnownLogicalDecodingBug(t *testing.T) {
+	for version, want := range map[int]bool{150012: false, 150013: true, 150014: false, 170005: true, 180000: false} {
+		c := &checker{server: serverFacts{Version: version, VersionText: "PostgreSQL"}}
+		if !c.checkIsSupportedPrimary() || c.HasProblem("P01") != want {
+			t.Errorf("%d: got %+v, want a warning: %t", version, c.All(), want)
 		}
 	}
 }

@@ -2,7 +2,6 @@ package postgres
 
 import (
 	"math"
-	"strings"
 	"sync"
 	"time"
 
@@ -39,16 +38,6 @@ const (
 
 	everything = pglogrepl.LSN(math.MaxUint64)
 )
-
-// syncState is what one poll has seen of the server's synchronous replication.
-type syncState struct {
-	checkpoint    pglogrepl.LSN // read before the rest, so that its commits have their IDs by then
-	standbys      string        // synchronous_standby_names
-	xmin, nextXID int64         // the oldest running transaction ID, and the next one
-	at            time.Time
-}
-
-func (s syncState) hasWildcard() bool { return strings.Contains(s.standbys, "*") }
 
 // confirmGate decides how much of the checkpoint the stream may report as flushed. The monitor
 // tells it what the server shows.

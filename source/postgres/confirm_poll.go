@@ -35,23 +35,6 @@ type gatePoller struct {
 	flushed bool // the last poll released a flush position under the wildcard
 }
 
-// runningSQL reads the oldest running transaction ID, and how many IDs were assigned since. The
-// snapshot's xmax cannot tell that, because it follows the newest transaction that has ended.
-const runningSQL = `SELECT current_setting('synchronous_standby_names'), x::text::bigint, age(x::xid)
-	FROM pg_snapshot_xmin(pg_current_snapshot()) x`
-
-func querySyncState(ctx context.Context, conn *pgx.Conn, checkpoint pglogrepl.LSN) (syncState, error) {
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
-	defer cancel()
-
-	s := syncState{checkpoint: checkpoint, at: time.Now()}
-	var assigned int64
-	err := conn.QueryRow(ctx, runningSQL).Scan(&s.standbys, &s.xmin, &assigned)
-	s.nextXID = s.xmin + assigned
-
-	return s, classifyError(err, "looking for commits that wait for a standby")
-}
-
 // poll releases as much of the checkpoint as is safe.
 func (p *gatePoller) poll(ctx context.Context, conn *pgx.Conn) error {
 	state, err := querySyncState(ctx, conn, p.checkpoint())

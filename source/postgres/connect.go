@@ -6,7 +6,6 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net"
 	"slices"
 	"strings"
@@ -18,7 +17,6 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/source/documents"
 	"github.com/kafkasync/kafkasync/source/peer"
 )
@@ -160,24 +158,6 @@ func closeConn(ctx context.Context, c interface{ Close(context.Context) error })
 	_ = c.Close(ctx)
 }
 
-// requirePrimaryIfMultiHost makes a URL with several servers connect to the primary, unless the
-// URL sets target_session_attrs. The publication and the heartbeat cannot be written on a standby.
-func requirePrimaryIfMultiHost(conn *pgx.ConnConfig) {
-	if conn.ValidateConnect == nil && isMultiHost(conn) {
-		conn.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsPrimary
-	}
-}
-
-func isMultiHost(conn *pgx.ConnConfig) bool { return len(distinctHosts(conn)) > 1 }
-
-// splitTimeoutAmongHosts divides limit among the servers in the URL, so that a server that drops
-// packets does not use up the time of the next one.
-func splitTimeoutAmongHosts(conn *pgx.ConnConfig, limit time.Duration) {
-	if share := limit / time.Duration(len(distinctHosts(conn))); conn.ConnectTimeout == 0 || conn.ConnectTimeout > share {
-		conn.ConnectTimeout = share
-	}
-}
-
 // sessionSQL overrides settings that would end our session during a large transaction, or prevent
 // changes to the publication. It also sets synchronous_commit to local, so that our commits
 // (heartbeats, publication changes) do not block while a synchronous standby is down. Startup
@@ -295,18 +275,3 @@ func rejectedURLParameterFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasyn
 	}
 	return fault
 }
-
-// String formats the settings without the password and without the URL, which may
-// contain one.
-func (c Config) String() string {
-	return fmt.Sprintf("{URL:%s Password:%s Slot:%s Publication:%s}", human.RedactSecret(c.URL), human.RedactSecret(c.Password), c.Slot, c.Publication)
-}
-
-// GoString returns the same text as String, so that %#v does not reveal secrets.
-func (c Config) GoString() string { return c.String() }
-
-// MarshalText returns the same text as String, so that encoders do not reveal secrets.
-func (c Config) MarshalText() ([]byte, error) { return []byte(c.String()), nil }
-
-// LogValue returns the same text as String, so that logs do not reveal secrets.
-func (c Config) LogValue() slog.Value { return slog.StringValue(c.String()) }

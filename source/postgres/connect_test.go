@@ -1,12 +1,15 @@
 package postgres
 
 import (
+	"log/slog"
 	"net"
+	"strings"
 	"testing"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
@@ -95,24 +98,19 @@ func TestFeedbackInterval_IsThirdOfSenderTimeout(t *testing.T) {
 	}
 }
 
-func TestConnect_SplitsTimeoutAmongHosts(t *testing.T) {
-	for url, want := range map[string]time.Duration{
-		"postgres://cdc@db1/shop":                                  10 * time.Second,
-		"postgres://cdc@db1/shop?sslmode=disable":                  10 * time.Second,
-		"postgres://cdc@db1/shop?connect_timeout=2":                2 * time.Second,
-		"postgres://cdc@db1,db2/shop":                              5 * time.Second,
-		"postgres://cdc@db:5432,db:5433/shop?sslmode=verify-full":  5 * time.Second,
-		"postgres://cdc@db1,db2,db3,db4,db5/shop":                  2 * time.Second,
-		"postgres://cdc@db1,db2/shop?connect_timeout=60":           5 * time.Second,
-		"postgres://cdc@db1,db2/shop?connect_timeout=3":            3 * time.Second,
-		"postgres://cdc@db1,db2/shop?target_session_attrs=primary": 5 * time.Second,
-	} {
-		conn, err := connConfig(Config{URL: url}, "test")
-		if err != nil {
-			t.Fatal(err)
-		}
-		if conn.ConnectTimeout != want {
-			t.Errorf("%s: got %v for each server, want %v", url, conn.ConnectTimeout, want)
+// The error is detected before any query to the server.
+func TestOpen_FailsIfStoredCheckpointIsFromMySQL(t *testing.T) {
+	s, err := New(Config{URL: "postgres://cdc@127.0.0.1:1/shop", Slot: "s", Publication: "p"},
+		Options{Pipeline: "shop", Selector: sourcetest.Selector{}, Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	const at = "mysql:3e11fa47-71ca-11e1-9e33-c80aa9429562:1-23"
+	_, opened := s.Open(t.Context(), at, sourcetest.NewStateAfterCrashInSetup())
+	_, guarded := s.CheckLogRetained(t.Context(), at, time.Now())
+	for name, err := range map[string]error{"Open": opened, "Guard": guarded} {
+		if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "is now postgres, but the stored position is from a different kind") || !strings.Contains(err.Error(), "kafkasync recover shop --new-slot") {
+			t.Errorf("%s: got %v, want a stop with the command that starts over", name, err)
 		}
 	}
 }

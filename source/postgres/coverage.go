@@ -325,13 +325,6 @@ func (ct *captureTracker) updateCapturedTableFromCatalog(ctx context.Context, c 
 	return c, true, nil
 }
 
-// lsnToPosition returns the position of an LSN on the server and timeline of this run.
-func (ct *captureTracker) lsnToPosition(lsn pglogrepl.LSN) source.Position {
-	at := ct.startPosition
-	at.lsn = lsn
-	return at.position()
-}
-
 // requireConfigRuleForTable returns a Fault if the config file no longer has a rule for a captured
 // table. Usually the rule was mistyped or deleted by accident, and the table's changes would be
 // lost once the position advances.

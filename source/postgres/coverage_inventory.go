@@ -5,7 +5,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync/source"
@@ -151,14 +150,3 @@ func (inv *tableInventory) findIfStillInPublication(id string) *inventoryEntry {
 func (inv *tableInventory) byName(name string) *inventoryEntry { return inv.names[name] }
 
 func (inv *tableInventory) hasTable(name string) bool { return inv.byName(name) != nil }
-
-// endOfWAL returns the server's WAL insert position.
-func endOfWAL(ctx context.Context, conn *pgx.Conn) (pglogrepl.LSN, error) {
-	return queryLSN(ctx, conn, "reading the current WAL position", "pg_current_wal_insert_lsn()")
-}
-
-// queryLSN evaluates an SQL expression of type pg_lsn.
-func queryLSN(ctx context.Context, conn *pgx.Conn, doing, expression string, args ...any) (lsn pglogrepl.LSN, err error) {
-	err = conn.QueryRow(ctx, "SELECT ("+expression+")::text", args...).Scan(&lsn)
-	return lsn, classifyError(err, doing)
-}

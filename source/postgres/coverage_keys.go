@@ -148,31 +148,6 @@ func (ct *captureTracker) storePrimaryKeys(ctx context.Context, conn *pgx.Conn, 
 	return nil
 }
 
-// appendGapUnlessTableEmpty appends a gap for a table whose rows or keys were changed by DDL, which
-// writes no row changes to the WAL. An empty table needs no gap: if it ever had rows, their
-// deletion is in the WAL.
-func (ct *captureTracker) appendGapUnlessTableEmpty(ctx context.Context, conn *pgx.Conn, gaps []source.Gap, c source.Coverage, cause string) ([]source.Gap, error) {
-	if c.Until != "" {
-		return gaps, nil // its capture is interrupted, so it is resent anyway when capture resumes
-	}
-	empty, err := isTableEmpty(ctx, conn, parseOIDFromCapturedTableID(c.ID))
-	if err != nil || empty {
-		return gaps, err
-	}
-	return ct.appendGapToEndOfWAL(ctx, conn, gaps, c, cause)
-}
-
-// appendGapToEndOfWAL appends a gap for a table, up to the current end of the WAL.
-func (ct *captureTracker) appendGapToEndOfWAL(ctx context.Context, conn *pgx.Conn, gaps []source.Gap, c source.Coverage, cause string) ([]source.Gap, error) {
-	end, err := endOfWAL(ctx, conn) // past the DDL, which the catalog already shows
-	if err != nil {
-		return gaps, err
-	}
-	ct.source.log.WarnContext(ctx, "a table's rows or ids have changed, but the WAL does not contain the individual row changes; "+
-		"recording a gap (missed changes)", "table", c.Table, "why", cause)
-	return append(gaps, source.Gap{Table: c.Table, To: ct.lsnToPosition(end), Cause: cause}), nil
-}
-
 // causeKeyChanged tells the user why a table must be resent after its primary key changed.
 const causeKeyChanged = "the table's primary key moved to another column, so its rows have new ids"
 
@@ -243,8 +218,4 @@ func (s *Source) doesNewKeyAlterMessages(t *table, oldKey []string) bool {
 	}
 	was, err := s.selector.WantedColumns(t.Name, slices.Concat(columns, oldKey), oldKey)
 	return err == nil && !sameSet(was, is)
-}
-
-func sameSet(a, b []string) bool {
-	return slices.Equal(slices.Sorted(slices.Values(a)), slices.Sorted(slices.Values(b)))
 }

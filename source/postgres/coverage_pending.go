@@ -5,7 +5,6 @@ import (
 	"errors"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -180,16 +179,6 @@ func (ct *captureTracker) invalidateWalsenderCache(ctx context.Context, conn *pg
 // errStaleCache ends the stream to force a new replication connection.
 var errStaleCache = errors.New("the pipeline must reconnect before the server sends the changes of a new table")
 
-// hasWalsenderCacheBug reports whether a server of this version can keep omitting the changes of a
-// table that was just added to the publication (see invalidateWalsenderCache).
-func hasWalsenderCacheBug(version int) bool {
-	return slices.ContainsFunc(may2025Releases(), func(fixed int) bool { return version/10000 == fixed/10000 && version < fixed })
-}
-
-// may2025Releases have fixed the bug of the walsender's cache, and introduced the one of
-// hasConcurrentDDLDecodingBug.
-func may2025Releases() []int { return []int{140018, 150013, 160009, 170005} }
-
 // capturedTableMembershipIDs returns the IDs of the captured tables' entries in the publication.
 // It omits tables whose capture is interrupted.
 func capturedTableMembershipIDs(covered []source.Coverage) map[string]bool {
@@ -280,42 +269,6 @@ func (ct *captureTracker) queryXIDsForPendingTables(ctx context.Context, conn *p
 	return oldest, 0, err
 }
 
-// oldestOpenXID returns the id of the oldest open transaction of the server, or the next id if
-// none is open.
-func oldestOpenXID(ctx context.Context, conn *pgx.Conn) (oldest int64, err error) {
-	err = conn.QueryRow(ctx, "SELECT pg_snapshot_xmin(pg_current_snapshot())::text::bigint").Scan(&oldest)
-	return oldest, classifyError(err, "checking for open transactions")
-}
-
-// queryOldestAndNewXID returns the oldest open transaction's ID, and allocates an ID higher
-// than all earlier ones. pg_snapshot_xmax is no substitute, because open transactions can have that
-// ID or higher ones. Each call writes a small WAL record, so use it sparingly.
-func queryOldestAndNewXID(ctx context.Context, conn *pgx.Conn) (oldestOpen, allocated int64, err error) {
-	err = conn.QueryRow(ctx, `SELECT pg_snapshot_xmin(pg_current_snapshot())::text::bigint, pg_current_xact_id()::text::bigint`).Scan(&oldestOpen, &allocated)
-	return oldestOpen, allocated, classifyError(err, "allocating a transaction id")
-}
-
-// emptySQL sums the sizes of a table and its partitions. Inheritance children are separate tables
-// and do not count.
-const emptySQL = partitionTreeSQL + `
-	SELECT coalesce(sum(pg_relation_size(oid)), 0) = 0 FROM tree`
-
-// isTableEmpty reports whether a table takes no space, so that it has never had a row or was
-// truncated. This query needs no SELECT privilege and is cheap. It returns false for a locked
-// table.
-func isTableEmpty(ctx context.Context, conn *pgx.Conn, table uint32) (empty bool, err error) {
-	err = pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error {
-		if _, err := tx.Exec(ctx, "SET LOCAL lock_timeout = 100"); err != nil {
-			return err
-		}
-		return tx.QueryRow(ctx, emptySQL, table).Scan(&empty)
-	})
-	if hasSQLState(err, "55P03") {
-		return false, nil
-	}
-	return empty, classifyError(err, "checking whether a table is empty")
-}
-
 // logBlockingTransaction logs each open transaction that delays a new table's capture, once.
 func (ct *captureTracker) logBlockingTransaction(ctx context.Context, conn *pgx.Conn, e inventoryEntry, c *tableAwaitingCapture) {
 	if time.Since(c.since) < explainWaitAfter {
@@ -328,45 +281,6 @@ func (ct *captureTracker) logBlockingTransaction(ctx context.Context, conn *pgx.
 	c.loggedBlockingTx = holder
 	ct.source.log.WarnContext(ctx, "a table is in the publication, but its capture cannot start until an open transaction ends",
 		"table", e.Name, "transaction", holder)
-}
-
-// loggedProblems remembers which reasons for not capturing a table were already logged. It is kept
-// across restarts of the pipeline, because each retry finds the same problems.
-type loggedProblems struct {
-	mu     sync.Mutex
-	logged map[string]string // by table
-}
-
-// recordIfNew stores text as the problem last logged for a table, and reports whether it differs
-// from the previous text.
-func (n *loggedProblems) recordIfNew(table, text string) bool {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.logged[table] == text {
-		return false
-	}
-	if n.logged == nil {
-		n.logged = map[string]string{}
-	}
-	n.logged[table] = text
-	return true
-}
-
-// forgetResolved forgets the tables that have no problem any more.
-func (n *loggedProblems) forgetResolved(problems map[string]error) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	maps.DeleteFunc(n.logged, func(table, _ string) bool { return problems[table] == nil })
-}
-
-// CaptureProblems returns the configured tables whose changes are not all captured, each with the
-// reason. The result is as of the last catalog poll, and is empty if there are no problems.
-func (s *Source) CaptureProblems() map[string]error {
-	why := s.addressProblemByTable()
-	if tables := s.captureProblems.Load(); tables != nil {
-		maps.Copy(why, *tables)
-	}
-	return why
 }
 
 // saveCaptureProblems saves the reasons why tables were not captured at the last catalog poll.

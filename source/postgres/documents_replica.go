@@ -119,8 +119,3 @@ func (c *documentConn) walContainsPosition(ctx context.Context, replayed source.
 	own, err := c.queryVisibleWALPosition(ctx)
 	return own.includes(at), err
 }
-
-// includes reports whether other is at or before p, on the same timeline.
-func (p walPosition) includes(other walPosition) bool {
-	return p.system == other.system && p.timeline == other.timeline && p.lsn >= other.lsn
-}

@@ -13,18 +13,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
-)
-
-const (
-	hostCheckInterval = 15 * time.Second
-	// staleSlotNamedAfter leaves tools that copy slots the time to advance them after a promotion.
-	staleSlotNamedAfter   = 30 * time.Second
-	staleSlotDroppedAfter = 10 * time.Minute
-	formerPrimaryNotedFor = time.Hour
-	// maxRefusedHostPause is the longest pause between the checks of a host that refuses the login.
-	maxRefusedHostPause = 10 * time.Minute
 )
 
 // failoverState is what a Source remembers across streams about the servers of its database.
@@ -63,36 +52,6 @@ func (s *Source) noteFormerPrimary() {
 	}
 }
 
-// visit calls do with a connection to a server, unless that server is own.
-func visit(ctx context.Context, to *pgx.ConnConfig, own identity, do func(context.Context, *pgx.Conn, identity) error) error {
-	var id identity
-	conn, err := wait.RetryOnTimeout(ctx, standbyTimeout, func(ctx context.Context) (*pgx.Conn, error) {
-		conn, err := login(ctx, to)
-		if err != nil {
-			return nil, err
-		}
-
-		if id, err = identify(ctx, conn.PgConn()); err != nil {
-			closeConn(ctx, conn)
-			return nil, err
-		}
-		return conn, nil
-	})
-	if err != nil {
-		return err
-	}
-	defer closeConn(ctx, conn)
-
-	if id.is(own) {
-		return nil
-	}
-
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
-	defer cancel()
-
-	return do(ctx, conn, id)
-}
-
 // markIfSlotCannotCome sets LostError.Final in the error for a missing slot, if the server is
 // certainly the successor: a promoted clone has no slot either, but its original is still writable.
 func (s *Source) markIfSlotCannotCome(ctx context.Context, err error, conn *pgx.Conn, own identity, at walPosition) {
@@ -125,121 +84,6 @@ func (s *Source) markIfSlotCannotCome(ctx context.Context, err error, conn *pgx.
 		})
 		return writable || err != nil && serverResponded(err) && !hasSQLState(err, "57P03")
 	}) && ctx.Err() == nil
-}
-
-// hostWatch checks the URL's other servers while a stream is open, for a newer primary and for a
-// slot that was left behind.
-type hostWatch struct {
-	source     *Source
-	own        identity
-	promotedAt pglogrepl.LSN
-	flushed    func() pglogrepl.LSN // the position of the slot that is being read
-	staleSince map[string]time.Time // by host
-	refusals   map[string]refusal   // by host
-}
-
-// refusal is the backoff for a host that refuses the login.
-type refusal struct {
-	at    time.Time
-	pause time.Duration
-}
-
-// visit is like the function visit, but backs off from a host that refuses the login. It ignores
-// other errors: a host that is down retains no new WAL, and takes no writes.
-func (w *hostWatch) visit(ctx context.Context, host string, now time.Time, do func(context.Context, *pgx.Conn, identity) error) {
-	last := w.refusals[host]
-	if now.Sub(last.at) < last.pause {
-		return
-	}
-
-	err := visit(ctx, configForSingleHost(w.source.conn, host), w.own, do)
-	if !isLoginRefused(err) {
-		delete(w.refusals, host)
-		return
-	}
-
-	if w.refusals == nil {
-		w.refusals = map[string]refusal{}
-	}
-	pause := 2 * max(last.pause, hostCheckInterval)
-	w.refusals[host] = refusal{at: now, pause: min(pause, maxRefusedHostPause)}
-}
-
-func (w *hostWatch) run(ctx context.Context) {
-	defer w.source.failover.hosts.Store(nil)
-	for isMultiHost(w.source.conn) && wait.For(ctx, hostCheckInterval) {
-		w.source.failover.hosts.Store(new(w.check(ctx, time.Now())))
-	}
-}
-
-func (w *hostWatch) check(ctx context.Context, now time.Time) (found []kafkasync.Fault) {
-	before := w.staleSince
-	w.staleSince = map[string]time.Time{}
-	for _, host := range distinctHosts(w.source.conn) {
-		w.visit(ctx, host, now, func(ctx context.Context, conn *pgx.Conn, id identity) error {
-			if id.system != w.own.system {
-				return nil
-			}
-			if id.writable && id.timeline > w.own.timeline {
-				found = append(found, *newerPrimaryFault(host))
-			}
-			slot, err := w.findStaleSlot(ctx, conn)
-			if slot == nil {
-				return err
-			}
-			since, known := before[host]
-			if !known {
-				since = now
-			}
-			if now.Sub(since) >= staleSlotDroppedAfter {
-				if _, err = conn.Exec(ctx, "SELECT pg_drop_replication_slot($1)", slot.Name); err == nil {
-					w.source.log.InfoContext(ctx, "dropped the slot that a former primary had kept", "slot", slot.Name, "server", host)
-					return nil
-				}
-			}
-			if w.staleSince[host] = since; now.Sub(since) >= staleSlotNamedAfter {
-				found = append(found, staleSlotFault(slot, host, err))
-			}
-			return nil
-		})
-	}
-	return found
-}
-
-// findStaleSlot returns a standby's slot with our name, if it has not moved since the promotion
-// although our slot and the standby have. Patroni's live copies have our name too.
-func (w *hostWatch) findStaleSlot(ctx context.Context, conn *pgx.Conn) (*slotState, error) {
-	slot, err := findSlot(ctx, conn, w.source.cfg.Slot)
-	if slot == nil || slot.ActivePID != 0 || slot.Synced || w.source.requireCompatibleSlot(slot) != nil ||
-		w.promotedAt == 0 || slot.ConfirmedFlush > w.promotedAt || w.flushed() <= w.promotedAt {
-		return nil, err
-	}
-	replayed, err := queryLSN(ctx, conn, "reading the standby's position", "CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE '0/0' END")
-	if replayed <= w.promotedAt {
-		return nil, err
-	}
-	return slot, nil
-}
-
-func staleSlotFault(slot *slotState, host string, dropErr error) kafkasync.Fault {
-	drop := fmt.Sprintf("SELECT pg_drop_replication_slot(%s); -- on %s", quoteText(slot.Name), host)
-	f := kafkasync.Fault{
-		Class: kafkasync.Wait, What: fmt.Sprintf("the standby %s still has the slot %s from before the last promotion", host, slot.Name),
-		Risk: fmt.Sprintf("disk space on that server, which retains %s of WAL for the slot", formatBytes(slot.Retained)),
-		Fix:  "wait: kafkasync drops the slot after ten minutes; or run: " + drop,
-	}
-	if dropErr != nil {
-		f.What, f.Fix = fmt.Sprintf("%s, and dropping it failed: %s", f.What, oneLineError{dropErr}), drop
-	}
-	return f
-}
-
-func newerPrimaryFault(host string) *kafkasync.Fault {
-	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: fmt.Sprintf("the server %s was promoted, but the former primary still accepts writes, and is the one that is read", host),
-		Risk: "changes on the promoted server are not published",
-		Fix:  "stop the former primary, or make it read-only; or remove the wrong server from source.postgres.url",
-	}
 }
 
 // explainSilence warns if the server withholds its WAL until a standby has it, and that standby is
@@ -287,4 +131,57 @@ func (m *monitor) stopConfirmGate(ctx context.Context, err error) {
 		Class: kafkasync.Wait, Risk: "disk space on the database server, which retains all WAL meanwhile", Fix: cause.Fix,
 		What: "the slot does not advance, because the monitoring connection fails: " + cause.Summary(),
 	})
+}
+
+// requireContinuity acts on what the server proves, and returns nil if the stream may open.
+func (s *Source) requireContinuity(ctx context.Context, h history, slot *slotState, at walPosition, memory source.PipelineState) error {
+	p := progress{checkpoint: at}
+	p.earlier, _ = parsePosition(memory.PositionMinutesAgo()) // zero if there is none
+	if published, known := s.failover.published.Begin(memory); known {
+		p.published = published
+	}
+	verdict := h.prove(slot, p)
+	if verdict.Continuity == source.Related && h.server.lsn < at.lsn {
+		if err := recordGapsForTruncatedWAL(ctx, memory, at); err != nil {
+			return err
+		}
+	}
+	if err := verdict.Apply(ctx, memory, s.selector, at.position()); err != nil {
+		return err
+	}
+	if !h.has(p.published) {
+		s.failover.published.Set(h.server) // another node may have published everything so far
+	}
+	if h.server.timeline == at.timeline {
+		return nil
+	}
+	s.noteFormerPrimary()
+	about := []any{
+		"slot", slot.Name, "timeline", h.server.timeline, "switch", h.end(at.timeline).String(),
+		"checkpoint", string(at.position()), "start", string(h.resumeAt(at).position()),
+	}
+	switch {
+	case verdict.Continuity == source.Continuous:
+		s.log.InfoContext(ctx, "a standby was promoted; reading resumes on the new primary", about...)
+	case h.has(at) && p.published == walPosition{}:
+		s.log.InfoContext(ctx, "a standby was promoted, and may lack the last changes that an earlier leader published; they will be repaired", about...)
+	default:
+		s.log.WarnContext(ctx, "the failover lost changes that were already published: "+
+			"the new primary had not received the end of the old primary's WAL. Their rows will be repaired", about...)
+	}
+	return nil
+}
+
+// recordGapsForTruncatedWAL records a gap for every captured table, when the server's WAL ends
+// before the checkpoint, as after a restore. This cannot wait: new writes soon extend the WAL past
+// the checkpoint, and a restarted pipeline would then resume without noticing the loss.
+func recordGapsForTruncatedWAL(ctx context.Context, memory source.PipelineState, at walPosition) error {
+	const cause = "the server's WAL ends before the position that was already read: " +
+		"the server was restored to an earlier point, or lost the end of its WAL"
+	covered := memory.CapturedTables()
+	gaps := make([]source.Gap, len(covered))
+	for i, c := range covered {
+		gaps[i] = source.Gap{Table: c.Table, To: at.position(), Cause: cause}
+	}
+	return memory.SaveCapturedTables(ctx, covered, gaps)
 }

@@ -3,10 +3,12 @@ package postgres
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgproto3"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
@@ -32,12 +34,6 @@ const (
 		"failover), then: ALTER SYSTEM RESET default_transaction_read_only;\nSELECT pg_reload_conf(); -- " + managedServerNote
 	fixLocks = "raise max_locks_per_transaction, which is 64 by default, and restart Postgres"
 )
-
-// withPipelineName puts the pipeline's name into the suggested remedy of a Fault. It
-// returns err.
-func (s *Source) withPipelineName(err error) error {
-	return faults.WithPipelineName(err, s.pipeline)
-}
 
 // firstFault returns the first non-nil Fault as an error. If there is none, it returns an untyped
 // nil rather than an error that holds a nil pointer.
@@ -278,4 +274,31 @@ func walOlderThanPublicationFault() *kafkasync.Fault {
 func missingPublicationError(name string) error {
 	return source.WrapInLostError(newPipelineStoppingFault("changes made after the publication was dropped are not published", fixNewSlot,
 		"the publication %s no longer exists", name))
+}
+
+// hasSQLState reports whether err is a server error with the given SQLSTATE.
+func hasSQLState(err error, code string) bool {
+	var pg *pgconn.PgError
+	return errors.As(err, &pg) && pg.Code == code
+}
+
+// newPipelineStoppingFault returns a Fault that stops the pipeline until an operator intervenes.
+// The description is formatted as by fmt.Sprintf.
+func newPipelineStoppingFault(risk, fix, format string, args ...any) error {
+	return &kafkasync.Fault{Class: kafkasync.Stop, What: fmt.Sprintf(format, args...), Risk: risk, Fix: fix}
+}
+
+// errorIfServerSkippedChanges returns an error for the warning that the server skipped changes, or
+// nil for any other notice. The server skips changes that were written while the publication did
+// not exist. Postgres 18 and later report that with a warning instead of an error.
+func errorIfServerSkippedChanges(m *pgproto3.NoticeResponse) error {
+	if m.Routine != "LoadPublications" && !strings.Contains(m.Message, "skipped loading publication") {
+		// The notice is not about skipped changes. Its text may be localized, so the condition also
+		// checks Routine, the name of the server's C function that raised the notice.
+		return nil
+	}
+	fault := walOlderThanPublicationFault()
+	fault.Operation, fault.Cause = "reading the WAL", fault.What
+	fault.What, fault.Err = fault.Operation+": "+fault.Cause, fmt.Errorf("%s: %s", m.Severity, m.Message)
+	return source.WrapInLostError(fault)
 }

@@ -101,34 +101,6 @@ func TestClassifyError_ClassifiesServerErrorsBySQLState(t *testing.T) {
 	}
 }
 
-func TestRowThatServerCannotSend_ErrorSuggestsSkippingItsTransaction(t *testing.T) {
-	large := pgconn.PgError{Code: "54000", Message: "out of memory", Detail: "Cannot enlarge string buffer containing 629145636 bytes by 629145600 more bytes."}
-	// A value that is too large in text format causes the same error.
-	overflow := pgconn.PgError{Code: "XX000", Message: "invalid memory alloc request size 1258291203"}
-	for _, test := range []struct {
-		version   int
-		err       pgconn.PgError
-		class     kafkasync.Class
-		what, fix string
-	}{
-		{170006, large, kafkasync.Stop, "larger than the server's limit of 1 GB", "--new-slot"},
-		{170006, overflow, kafkasync.Stop, "larger than the server's limit of 1 GB", "--new-slot"},
-		{170006, pgconn.PgError{Code: "22P05"}, kafkasync.Stop, "cannot convert to UTF-8", "--new-slot"},
-		{170005, large, kafkasync.Stop, "larger than the server's limit of 1 GB", "--new-slot"},
-		{170005, overflow, kafkasync.Stop, "because of a Postgres bug", "update Postgres to 14.19, 15.14, 16.10, 17.6 or later"},
-		{140018, overflow, kafkasync.Stop, "because of a Postgres bug", "update Postgres"},
-		{180000, overflow, kafkasync.Stop, "larger than the server's limit of 1 GB", "--new-slot"},
-		{170005, pgconn.PgError{Code: "57P01"}, kafkasync.Retry, "shutting down", ""},
-	} {
-		s := &stream{serverVersion: test.version}
-		err := s.explainIfServerCannotSendTx(classifyError(&test.err, "reading the WAL"))
-		var fault *kafkasync.Fault
-		if !errors.As(err, &fault) || fault.Class != test.class || !strings.Contains(fault.What, test.what) || !strings.Contains(fault.Fix, test.fix) {
-			t.Errorf("%d, %v: got %v, want %v, %q and %q", test.version, &test.err, err, test.class, test.what, test.fix)
-		}
-	}
-}
-
 func TestSkippedChangesWarning_IsRecognizedWhenLocalized(t *testing.T) {
 	skipped := pgproto3.NoticeResponse{Severity: "WARNUNG", Code: "55000", Message: "Laden der Publikation »p« übersprungen", Routine: "LoadPublications"} //nolint:misspell // German
 	if err := errorIfServerSkippedChanges(&skipped); kafkasync.ClassOf(err) != kafkasync.Stop {
@@ -136,15 +108,6 @@ func TestSkippedChangesWarning_IsRecognizedWhenLocalized(t *testing.T) {
 	}
 	if err := errorIfServerSkippedChanges(&pgproto3.NoticeResponse{Severity: "WARNUNG", Code: "55000", Message: "etwas anderes"}); err != nil {
 		t.Errorf("another warning: got %v, want nil", err)
-	}
-}
-
-func TestCheck_WarnsOfPostgresVersionsWithKnownLogicalDecodingBug(t *testing.T) {
-	for version, want := range map[int]bool{150012: false, 150013: true, 150014: false, 170005: true, 180000: false} {
-		c := &checker{server: serverFacts{Version: version, VersionText: "PostgreSQL"}}
-		if !c.checkIsSupportedPrimary() || c.HasProblem("P01") != want {
-			t.Errorf("%d: got %+v, want a warning: %t", version, c.All(), want)
-		}
 	}
 }
 

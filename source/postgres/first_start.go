@@ -2,19 +2,12 @@ package postgres
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"slices"
-	"time"
 
-	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
-	"github.com/kafkasync/kafkasync/source/faults"
-	"github.com/kafkasync/kafkasync/source/findings"
 )
 
 // PrepareFirstStart creates the publication, then the slot. The order matters: decoding reads the
@@ -105,191 +98,6 @@ func (s *Source) publishAndStartSlot(ctx context.Context, conn *pgx.Conn, found 
 	return server.position(), err
 }
 
-// tablesToPublishBeforeSlot returns the tables that must be in the publication before a new slot is
-// created. These are the tables that are already captured or, if there are none, all configured
-// tables. Other tables are added after streaming has started, so that a missing privilege on a new
-// table cannot block the creation of the slot.
-func tablesToPublishBeforeSlot(configured []table, alreadyCaptured []source.Coverage) []table {
-	covered := make(map[uint32]bool, len(alreadyCaptured))
-	for _, c := range alreadyCaptured {
-		if c.Until == "" {
-			covered[parseOIDFromCapturedTableID(c.ID)] = true
-		}
-	}
-	if known := slices.DeleteFunc(slices.Clone(configured), func(t table) bool { return !covered[t.OID] }); len(known) > 0 {
-		return known
-	}
-	return configured
-}
-
-// saveInitialCapturedTables saves the list of captured tables before the slot is created. At the
-// very first start, the list consists of the given tables that are in the publication.
-//
-// A list may already exist after a crash, or after `kafkasync recover` has skipped some WAL. No
-// table is added to such a list here, because `recover` records only the skipped WAL as missed. An
-// unlisted table is instead added later as a new table, which records all its earlier changes as
-// missed. A listed table that was dropped, or whose capture was interrupted, keeps that state until
-// it is added again.
-func (s *Source) saveInitialCapturedTables(ctx context.Context, conn *pgx.Conn, memory source.PipelineState, found []table, server walPosition) error {
-	names := make(map[string]bool, len(found))
-	for i := range found {
-		names[found[i].Name] = true
-	}
-	before := memory.CapturedTables()
-	covered, err := s.buildCapturedTableList(ctx, conn, before, func(table string) bool { return names[table] })
-	if err != nil {
-		return err
-	}
-	registered := make(map[string]bool, len(covered))
-	for _, c := range covered {
-		registered[c.Table] = true
-	}
-	for _, c := range before {
-		if !registered[c.Table] {
-			covered = append(covered, c.WithTableDropped(time.Now(), server.beginningOfSameTimeline()))
-		}
-	}
-	return memory.SaveCapturedTables(ctx, covered, nil)
-}
-
-// buildCapturedTableList builds the new list of captured tables from the previous list and the
-// publication. It leaves out the tables that the filter function rejects. If a previous list
-// exists, no table is added to it; saveInitialCapturedTables explains why.
-func (s *Source) buildCapturedTableList(ctx context.Context, conn *pgx.Conn, previous []source.Coverage, filter func(table string) bool) (covered []source.Coverage, err error) {
-	inv, err := readTableInventory(ctx, conn, s.cfg.Publication)
-	if err != nil {
-		return nil, err
-	}
-	previousByOID := make(map[uint32]source.Coverage, len(previous))
-	for _, c := range previous {
-		if _, dropped := c.DroppedAt(); !dropped {
-			previousByOID[parseOIDFromCapturedTableID(c.ID)] = c
-		}
-	}
-	for _, e := range inv.entries {
-		was, known := previousByOID[e.OID]
-		switch {
-		case !filter(e.Name):
-		case known && was.Until != "":
-			covered = append(covered, was)
-		case e.Published && (known || len(previous) == 0):
-			covered = append(covered, source.Coverage{Table: e.Name, ID: e.Membership})
-		}
-	}
-	return covered, nil
-}
-
-// connectPrimary connects to the server and rejects a standby, because only a primary's WAL is
-// complete.
-func (s *Source) connectPrimary(ctx context.Context) (*pgx.Conn, error) {
-	conn, err := connect(ctx, s.conn)
-	if err != nil {
-		return nil, err
-	}
-	var standby bool
-	err = conn.QueryRow(ctx, "SELECT pg_is_in_recovery()").Scan(&standby)
-	if err == nil {
-		err = firstFault(rejectStandby(standby))
-	}
-	if err != nil {
-		closeConn(ctx, conn)
-		return nil, classifyError(err, "checking whether the server is a primary")
-	}
-	return conn, nil
-}
-
-// tablesToPublishAtFirstStart returns the configured tables that can be published at the first
-// start. A table that cannot be published yet is reported when the stream opens, and is added
-// later.
-//
-// The function fails if no table can be published. It also fails if the config file names a table
-// that does not exist, which is usually a typo. That check is skipped if the pipeline has captured
-// tables before, because the table may have been dropped since.
-func (s *Source) tablesToPublishAtFirstStart(ctx context.Context, conn *pgx.Conn, covered []source.Coverage) ([]table, error) {
-	all, err := listTables(ctx, conn, func(string) bool { return true })
-	if err != nil {
-		return nil, err
-	}
-	found := slices.DeleteFunc(slices.Clone(all), func(t table) bool { return !s.selector.Captures(t.Name) })
-	var errs []error
-	if len(covered) == 0 {
-		unmatched, err := s.findMissingConfiguredTables(ctx, conn, all)
-		if err != nil {
-			return nil, err
-		}
-		for _, u := range unmatched {
-			errs = append(errs, u.fault)
-		}
-	}
-	if len(found) == 0 && len(errs) == 0 {
-		return nil, s.noMatchingTablesFault()
-	}
-	p, err := findPublication(ctx, conn, s.cfg.Publication)
-	if err != nil {
-		return nil, err
-	}
-	p.allowPublishedGeneratedColumns(found)
-	exists := func(name string) bool { return slices.ContainsFunc(all, func(t table) bool { return t.Name == name }) }
-	uncoverable := s.uncapturableTables(p, tablesWithAssignedTopics(covered, exists), found)
-	fit := slices.DeleteFunc(slices.Clone(found), func(t table) bool { return uncoverable[t.Name] != nil })
-	if len(fit) == 0 {
-		for i := range found {
-			errs = append(errs, uncoverable[found[i].Name])
-		}
-	}
-	return fit, errors.Join(errs...)
-}
-
-func (s *Source) noMatchingTablesFault() error {
-	return faults.NewRetryableFault(fmt.Sprintf("no table of database %s matches a rule in the config file", s.conn.Database),
-		"correct pipelines[].tables[].match, or create the table")
-}
-
-// findMissingConfiguredTables returns a problem for each table that the config file names without
-// wildcards, but that is not among the given tables of the database.
-func (s *Source) findMissingConfiguredTables(ctx context.Context, conn *pgx.Conn, all []table) (found []problem, err error) {
-	rules, ok := s.selector.(findings.Rules)
-	if !ok {
-		return nil, nil
-	}
-	names := tableNames(all)
-	for _, name := range rules.MissingNamedTables(names) {
-		partition := slices.IndexFunc(all, func(t table) bool {
-			return slices.ContainsFunc(t.Leaves, func(h relation) bool { return h.Name == name })
-		})
-		kind, err := nonTableRelationKind(ctx, conn, name)
-		switch {
-		case err != nil:
-			return nil, err
-		case partition >= 0:
-			found = append(found, problem{"T01", faults.NewRetryableFault(fmt.Sprintf("%s is a partition of %s, "+
-				"but a rule must match the parent table", name, names[partition]),
-				"change the rule to match: "+names[partition])})
-		case kind != "":
-			found = append(found, problem{"P14", faults.NewRetryableFault(fmt.Sprintf("%s is %s, but only regular and partitioned tables can be captured", name, kind),
-				"capture the underlying tables instead, or remove the rule from the config file")})
-		default:
-			found = append(found, problem{"T01", faults.NewRetryableFault(fmt.Sprintf("there is no table %s in database %s", name, s.conn.Database),
-				findings.MissingTableAdvice(name, names, fmt.Sprintf("create %s, or remove the rule from the config file", name)))})
-		}
-	}
-	return found, nil
-}
-
-const relationKindSQL = `SELECT coalesce((SELECT CASE c.relkind WHEN 'v' THEN 'a view' WHEN 'm' THEN 'a materialized view'
-		WHEN 'f' THEN 'a foreign table' WHEN 'S' THEN 'a sequence' ELSE '' END
-	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
-	WHERE n.nspname = $1 AND c.relname = $2 LIMIT 1), '')`
-
-// nonTableRelationKind returns the kind of the relation with that name if it is not a table, else
-// "".
-func nonTableRelationKind(ctx context.Context, conn *pgx.Conn, name string) (string, error) {
-	var kind string
-	schema, short := source.SplitName(name)
-	err := conn.QueryRow(ctx, relationKindSQL, schema, short).Scan(&kind)
-	return kind, classifyError(err, "looking for "+name)
-}
-
 // adoptSlot takes over an existing slot and returns its position. If an interrupted
 // PrepareFirstStart left the slot behind, the list of captured tables is already stored. If the
 // operator ran `recover --adopt-slot`, there is no list yet, and adoptSlot stores one.
@@ -315,33 +123,15 @@ func (s *Source) adoptSlot(ctx context.Context, conn *pgx.Conn, slot *slotState,
 	return at.position(), s.saveTablesAsNotYetCaptured(ctx, conn, memory, at)
 }
 
-// saveTablesAsNotYetCaptured saves the configured tables of the publication, each marked as not
-// being captured yet. The running stream later starts to capture each one like a new table, and
-// records all its earlier changes as missed.
-//
-// This is needed when taking over an existing slot. A table may have joined the publication after
-// the slot's position, and the server sends none of the changes from before it joined.
-func (s *Source) saveTablesAsNotYetCaptured(ctx context.Context, conn *pgx.Conn, memory source.PipelineState, at walPosition) error {
-	covered, err := s.buildCapturedTableList(ctx, conn, nil, s.selector.Captures)
-	if err != nil {
+// requireAdoptableSlot returns a Fault unless the first start may take a slot that already exists.
+func (s *Source) requireAdoptableSlot(ctx context.Context, conn *pgx.Conn, server *serverFacts, slot *slotState) error {
+	p, err := findPublication(ctx, conn, s.cfg.Publication)
+	if err != nil || s.isMadeForUsByPatroni(server, slot, p) {
 		return err
 	}
-	for i := range covered {
-		covered[i].Until = at.beginningOfSameTimeline()
-	}
-	return memory.SaveCapturedTables(ctx, covered, nil)
+	return firstFault(s.requireCompatibleSlot(slot), foreignSlotFault(slot, ""))
 }
 
-// connectReplication opens a replication connection. All of its bytes are read through w.
-func (s *Source) connectReplication(ctx context.Context, w *messageReader, application string) (*pgconn.PgConn, error) {
-	return connectWalsender(ctx, s.replicationConfig(w, application))
-}
-
-// identifySystem returns the server's system identifier, its timeline and the end of its WAL.
-func identifySystem(ctx context.Context, conn *pgconn.PgConn) (walPosition, error) {
-	system, err := pglogrepl.IdentifySystem(ctx, conn)
-	if err != nil {
-		return walPosition{}, classifyError(err, "identifying the server")
-	}
-	return walPosition{system: system.SystemID, timeline: system.Timeline, lsn: system.XLogPos}, nil
-}
+// NotifyBlocked sets a function that is called with the cause while another session blocks the
+// creation of the slot, and with nil afterwards. Call it before the source is used.
+func (s *Source) NotifyBlocked(notify func(error)) { s.blocked = notify }

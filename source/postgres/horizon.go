@@ -2,9 +2,6 @@ package postgres
 
 import (
 	"context"
-	"fmt"
-	"strconv"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -17,24 +14,6 @@ import (
 // horizonInterval is how often a horizon is observed. The first stage of a gap's repair sends the
 // rows of up to that much time before the gap.
 const horizonInterval = 10 * time.Second
-
-// horizon is the xmin of a snapshot, with a position that was read after the snapshot was taken. A
-// transaction that commits after that position had not ended in the snapshot, so its ID and the IDs
-// of its subtransactions are at least xmin.
-type horizon struct {
-	xmin int64 // includes the epoch
-	at   walPosition
-}
-
-// parseHorizon parses XMIN@POSITION.
-func parseHorizon(text source.Horizon) (h horizon, err error) {
-	xmin, position, _ := strings.Cut(string(text), "@")
-	if h.xmin, err = strconv.ParseInt(xmin, 10, 64); err != nil {
-		return h, fmt.Errorf("horizon %q is invalid: expected XMIN@POSITION", text)
-	}
-	h.at, err = parsePosition(source.Position(position))
-	return h, err
-}
 
 // horizonWatch observes the horizon of one stream's server.
 type horizonWatch struct {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
@@ -38,14 +39,6 @@ func identify(ctx context.Context, conn *pgconn.PgConn) (identity, error) {
 // is reports whether both are the same running server.
 func (id identity) is(other identity) bool {
 	return id.system == other.system && id.timeline == other.timeline && id.started == other.started
-}
-
-// StreamServerID implements source.ServerIdentifier.
-func (s *Source) StreamServerID() string {
-	if id := s.streamServer.Load(); id != nil {
-		return id.started
-	}
-	return ""
 }
 
 // mayContinue reports whether the server is on the timeline of at, or on a later one.
@@ -109,60 +102,11 @@ func markIfNotPrimary(err error) error {
 	return err
 }
 
-// connectForResume connects to the best of the URL's servers for resuming at a checkpoint. The
-// caller checks whether that server is good enough.
-func (s *Source) connectForResume(ctx context.Context, at walPosition) (conn *pgx.Conn, id identity, err error) {
-	// Among several hosts, applications write to the first writable one. If that is a former primary,
-	// an operator must hear of it.
-	conn, err = connect(ctx, pin(s.conn, func(id identity) bool { return id.isPrimary(at) || id.writable && isMultiHost(s.conn) }))
-	if errors.Is(err, errOtherServer) {
-		conn, err = s.connectPrimary(ctx)
-	}
+// identifySystem returns the server's system identifier, its timeline and the end of its WAL.
+func identifySystem(ctx context.Context, conn *pgconn.PgConn) (walPosition, error) {
+	system, err := pglogrepl.IdentifySystem(ctx, conn)
 	if err != nil {
-		return nil, id, err
+		return walPosition{}, classifyError(err, "identifying the server")
 	}
-	if id, err = identify(ctx, conn.PgConn()); err != nil {
-		closeConn(ctx, conn)
-		return nil, id, err
-	}
-	return conn, id, nil
-}
-
-// watchAddress ends a stream once the URL no longer leads to its server.
-func (s *Source) watchAddress(ctx context.Context, own identity, abort func(error)) {
-	probe := func(ctx context.Context) (redial.Server, error) { return s.probeAddress(ctx, own) }
-	if err := redial.Watch(ctx, probe, func(why error) { s.addressProblem.Store(&why) }); err != nil {
-		abort(err)
-	}
-}
-
-// probeAddress reports where the URL leads now. Among several hosts, it prefers a primary, and then
-// the stream's own server.
-func (s *Source) probeAddress(ctx context.Context, own identity) (best redial.Server, err error) {
-	reached := false
-	conn, err := login(ctx, pin(s.conn, func(id identity) bool {
-		server := redial.Server{Same: id.is(own), Primary: id.isPrimary(own.walPosition)}
-		if reached = true; server.Primary || server.Same && !best.Primary {
-			best = server
-		}
-		return server.Same && server.Primary
-	}))
-	if err == nil {
-		closeConn(ctx, conn)
-	}
-	if reached {
-		return best, nil
-	}
-	return best, markIfNotPrimary(err)
-}
-
-// addressProblemByTable returns the warning of watchAddress, if any, for each captured table.
-func (s *Source) addressProblemByTable() map[string]error {
-	why := map[string]error{}
-	if problem := s.addressProblem.Load(); problem != nil && *problem != nil {
-		for _, table := range s.Tables() {
-			why[table] = *problem
-		}
-	}
-	return why
+	return walPosition{system: system.SystemID, timeline: system.Timeline, lsn: system.XLogPos}, nil
 }

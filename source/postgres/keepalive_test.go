@@ -207,3 +207,31 @@ func TestIsWalsenderDecoding_ReportsWalsenderState(t *testing.T) {
 	cancel()
 	work.Wait()
 }
+
+func TestRowThatServerCannotSend_ErrorSuggestsSkippingItsTransaction(t *testing.T) {
+	large := pgconn.PgError{Code: "54000", Message: "out of memory", Detail: "Cannot enlarge string buffer containing 629145636 bytes by 629145600 more bytes."}
+	// A value that is too large in text format causes the same error.
+	overflow := pgconn.PgError{Code: "XX000", Message: "invalid memory alloc request size 1258291203"}
+	for _, test := range []struct {
+		version   int
+		err       pgconn.PgError
+		class     kafkasync.Class
+		what, fix string
+	}{
+		{170006, large, kafkasync.Stop, "larger than the server's limit of 1 GB", "--new-slot"},
+		{170006, overflow, kafkasync.Stop, "larger than the server's limit of 1 GB", "--new-slot"},
+		{170006, pgconn.PgError{Code: "22P05"}, kafkasync.Stop, "cannot convert to UTF-8", "--new-slot"},
+		{170005, large, kafkasync.Stop, "larger than the server's limit of 1 GB", "--new-slot"},
+		{170005, overflow, kafkasync.Stop, "because of a Postgres bug", "update Postgres to 14.19, 15.14, 16.10, 17.6 or later"},
+		{140018, overflow, kafkasync.Stop, "because of a Postgres bug", "update Postgres"},
+		{180000, overflow, kafkasync.Stop, "larger than the server's limit of 1 GB", "--new-slot"},
+		{170005, pgconn.PgError{Code: "57P01"}, kafkasync.Retry, "shutting down", ""},
+	} {
+		s := &stream{serverVersion: test.version}
+		err := s.explainIfServerCannotSendTx(classifyError(&test.err, "reading the WAL"))
+		var fault *kafkasync.Fault
+		if !errors.As(err, &fault) || fault.Class != test.class || !strings.Contains(fault.What, test.what) || !strings.Contains(fault.Fix, test.fix) {
+			t.Errorf("%d, %v: got %v, want %v, %q and %q", test.version, &test.err, err, test.class, test.what, test.fix)
+		}
+	}
+}

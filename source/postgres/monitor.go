@@ -1,19 +1,15 @@
 package postgres
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
-	"net"
 	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
@@ -102,18 +98,6 @@ func (m *monitor) pollServerUntilCanceled(ctx context.Context, streamLSN func() 
 		}
 		wait.For(ctx, pause)
 	}
-}
-
-// isLoginRefused reports whether the server has refused the credentials. Repeating that too often
-// can lock an LDAP account.
-func isLoginRefused(err error) bool {
-	return hasSQLState(err, "28P01") || hasSQLState(err, "28000")
-}
-
-// hasSQLState reports whether err is a server error with the given SQLSTATE.
-func hasSQLState(err error, code string) bool {
-	var pg *pgconn.PgError
-	return errors.As(err, &pg) && pg.Code == code
 }
 
 // pollUntilError polls the server until the connection fails.
@@ -208,133 +192,4 @@ func (m *monitor) refreshEndOfWAL(ctx context.Context, conn *pgx.Conn) error {
 	now := time.Now()
 	m.answeredAt.Store(&now)
 	return nil
-}
-
-// writeHeartbeat commits a transaction that contains only a logical message. This advances the
-// position of an idle database, so that the server can remove WAL written by other databases and by
-// maintenance. The message must be transactional: the slot does not advance for a non-transactional
-// one (PeerDB #3904).
-func writeHeartbeat(ctx context.Context, conn *pgx.Conn) error {
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
-	defer cancel()
-	_, err := emitLogicalMessage(ctx, conn, "")
-	return err
-}
-
-// emitLogicalMessage writes a transaction with a logical message, which the decoder ignores. The
-// LSN that it returns lies before the commit.
-func emitLogicalMessage(ctx context.Context, conn *pgx.Conn, content string) (pglogrepl.LSN, error) {
-	return queryLSN(ctx, conn, "writing the heartbeat", "pg_logical_emit_message(true, 'kafkasync', $1::text)", content)
-}
-
-const (
-	watchdogEvery = time.Second
-	// probeAfter is how long the server may be silent on all connections before the watchdog tries
-	// a new connection. A healthy server sends a replication message, or answers the monitor,
-	// within half this time.
-	probeAfter = 5 * time.Second
-	// giveUpAfter is how long the server may be silent before the watchdog ends the stream,
-	// provided that a new connection gets no answer either.
-	giveUpAfter = 10 * time.Second
-)
-
-// watchdog ends the stream if the server becomes unreachable while the connections stay open, as
-// when the network drops packets. Silence on the stream is not enough, because a walsender is also
-// silent while it decodes a huge transaction. In that case the server still answers the monitor or
-// a new connection, and the stream stays open.
-type watchdog struct {
-	conn    *pgx.ConnConfig
-	server  net.Addr
-	node    string
-	silence func() time.Duration // since the server last sent something on any open connection
-	abort   func(error)          // ends the stream
-}
-
-// run watches the server until ctx ends.
-func (w *watchdog) run(ctx context.Context) {
-	for wait.For(ctx, wait.ClockAlignedPause(watchdogEvery)) {
-		if w.silence() < probeAfter {
-			continue
-		}
-		err := ping(ctx, w.conn)
-		if silent := w.silence(); !serverResponded(err) && silent >= giveUpAfter && ctx.Err() == nil {
-			w.abort(w.unreachableFault(silent, err))
-			return
-		}
-		if isLoginRefused(err) {
-			wait.For(ctx, refusedLoginPause)
-		}
-	}
-}
-
-// serverResponded reports whether the server responded to a new connection, even with an error. A
-// standby that responds instead of the primary does not count.
-func serverResponded(err error) bool {
-	return err == nil || errors.As(err, new(*pgconn.PgError))
-}
-
-// unreachableFault returns the Fault for a server that has been silent for the given duration, and
-// that the watchdog then failed to connect to. err is the error of that connection attempt.
-func (w *watchdog) unreachableFault(silent time.Duration, err error) error {
-	to := ""
-	if w.node != "" {
-		to = " to node " + w.node
-	}
-	if known, ok := errors.AsType[*kafkasync.Fault](err); ok {
-		err = known.Err // drop its advice, which Fix below replaces
-	}
-	return &kafkasync.Fault{
-		Class: kafkasync.Wait, Unreachable: true, Err: err,
-		What: fmt.Sprintf("the server at %s does not respond%s: it has sent nothing for %s, and accepts no new connection", w.server, to, silent.Round(time.Second)),
-		Fix:  "check the network between this machine and the server (in a cluster, another node takes over if it can reach the server)",
-	}
-}
-
-// ping opens a new connection and pings the server.
-func ping(ctx context.Context, to *pgx.ConnConfig) error {
-	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
-	defer cancel()
-	conn, err := connect(ctx, to)
-	if err != nil {
-		return err
-	}
-	defer closeConn(ctx, conn)
-	payload := bytes.Repeat([]byte("x"), source.ProbeBytes)
-	return classifyError(conn.PgConn().ExecParams(ctx, "SELECT $1::text", [][]byte{payload}, nil, nil, nil).Read().Err, "pinging the server")
-}
-
-// isWalsenderDecoding reports whether the walsender with this PID is busy, rather than waiting for
-// WAL or for us. This tells two causes of a silent stream apart. A walsender that is decoding a
-// huge transaction is busy. A walsender whose connection is broken has exited, or is waiting for
-// us.
-func isWalsenderDecoding(ctx context.Context, to *pgx.ConnConfig, pid uint32) (bool, error) {
-	return isBackendBusy(ctx, to, pid, "coalesce(wait_event_type, '') NOT IN ('Activity', 'Client')")
-}
-
-// isBackendBusy reports whether a backend's row in pg_stat_activity meets the condition.
-func isBackendBusy(ctx context.Context, to *pgx.ConnConfig, pid uint32, condition string) (busy bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
-	defer cancel()
-	conn, err := connect(ctx, to)
-	if err != nil {
-		return false, err
-	}
-	defer closeConn(ctx, conn)
-	err = conn.QueryRow(ctx, "SELECT EXISTS (SELECT FROM pg_stat_activity WHERE pid = $1::bigint AND "+condition+")", pid).Scan(&busy)
-	return busy, classifyError(err, "checking whether the server is busy")
-}
-
-// CheckReachable returns nil if the server accepts a new connection and answers before ctx is done.
-// If the URL lists several servers, it chooses among them as the pipeline does, and divides the
-// timeout among them.
-func (s *Source) CheckReachable(ctx context.Context) error {
-	to := s.conn.Copy()
-	if until, ok := ctx.Deadline(); ok {
-		splitTimeoutAmongHosts(to, time.Until(until))
-	}
-	err := ping(ctx, to)
-	if serverResponded(err) || errors.As(err, new(*kafkasync.Fault)) {
-		return err
-	}
-	return &kafkasync.Fault{Class: kafkasync.Wait, What: "the server does not respond", Unreachable: true, Err: oneLineError{err}}
 }

@@ -11,7 +11,6 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/source"
-	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
 )
 
@@ -28,16 +27,6 @@ func (s *Source) Open(ctx context.Context, from source.Position, memory source.P
 		return nil, s.withPipelineName(err)
 	}
 	return st, nil
-}
-
-// parseCheckpoint parses the pipeline's position. An unparsable position means that the pipeline
-// previously read MySQL or MariaDB.
-func parseCheckpoint(from source.Position) (walPosition, error) {
-	at, err := parsePosition(from)
-	if err != nil {
-		return walPosition{}, faults.DatabaseKindChangedFault("postgres", string(from))
-	}
-	return at, nil
 }
 
 func (s *Source) open(ctx context.Context, at walPosition, memory source.PipelineState) (_ *stream, err error) {
@@ -86,13 +75,6 @@ func (s *Source) open(ctx context.Context, at walPosition, memory source.Pipelin
 	s.failover.shutDown.Store(false)
 	s.startGoroutines(ctx, st, id)
 	return st, nil
-}
-
-// connectReplicationTo opens a replication connection to the server whose slot was examined.
-func (s *Source) connectReplicationTo(ctx context.Context, id identity, w *messageReader, application string) (*pgconn.PgConn, error) {
-	cfg := s.replicationConfig(w, application)
-	cfg.ValidateConnect = thenRequireServer(cfg.ValidateConnect, id.is)
-	return findServer(s.conn, func() (*pgconn.PgConn, error) { return connectWalsender(ctx, cfg) })
 }
 
 // startReplication determines the start position, brings the publication up to date, and starts
@@ -147,22 +129,6 @@ func (s *Source) startReplication(ctx context.Context, conn *pgx.Conn, replicati
 	st.promotedAt, st.reported = h.promotedAt(), slot.ConfirmedFlush
 	st.flushed.Store(uint64(slot.ConfirmedFlush))
 	return st, st.monitor.gatePoller.poll(ctx, conn)
-}
-
-// findUsableSlot returns the configured slot, and an error if it is missing, invalidated or
-// incompatible. at is the checkpoint (zero if there is none) and before is the previous slot name;
-// both only affect the error for a missing slot (see missingSlotFault).
-func (s *Source) findUsableSlot(ctx context.Context, conn *pgx.Conn, at walPosition, before string) (*slotState, error) {
-	slot, err := findSlot(ctx, conn, s.cfg.Slot)
-	if err != nil {
-		return nil, err
-	}
-	if slot == nil {
-		return nil, s.missingSlotFault(ctx, conn, at, before)
-	}
-	// Update the retained WAL size even if streaming cannot start, because it keeps growing.
-	s.retained.Store(slot.Retained)
-	return slot, s.requireUsableSlot(slot)
 }
 
 // newStream returns a stream that starts at the position at.

@@ -89,40 +89,6 @@ func (s *Source) pluginArguments(binary bool) []string {
 	return arguments
 }
 
-// firstUserTypeOID exceeds all built-in type OIDs. pgoutput sends no Type message for a lower OID.
-const firstUserTypeOID = 10_000
-
-// baseType is the underlying type of a domain. Any other type is its own base type.
-type baseType struct {
-	oid     uint32
-	textual bool // its binary format equals its text format, as for an enum or citext
-}
-
-const baseTypesSQL = `WITH RECURSIVE base (oid, at) AS (
-		SELECT oid, oid FROM unnest($1::oid[]) made (oid)
-		UNION ALL
-		SELECT b.oid, t.typbasetype FROM base b JOIN pg_type t ON t.oid = b.at WHERE t.typtype = 'd')
-	SELECT b.oid, t.oid, p.proname IN ('enum_send', 'citextsend')
-	FROM base b JOIN pg_type t ON t.oid = b.at JOIN pg_proc p ON p.oid = t.typsend
-	WHERE t.typtype <> 'd'`
-
-// baseTypes returns the base types of the given types. A type that was dropped, or has no binary
-// form, is missing in the result.
-func baseTypes(ctx context.Context, conn *pgx.Conn, oids []uint32) (map[uint32]baseType, error) {
-	found := map[uint32]baseType{}
-	if len(oids) == 0 {
-		return found, nil
-	}
-	rows, _ := conn.Query(ctx, baseTypesSQL, oids) // ForEachRow returns the error
-	var oid uint32
-	var base baseType
-	_, err := pgx.ForEachRow(rows, []any{&oid, &base.oid, &base.textual}, func() error {
-		found[oid] = base
-		return nil
-	})
-	return found, classifyError(err, "reading the column types")
-}
-
 // With pgoutput's streaming option, the server sends a large transaction before it commits, and
 // pgoutput.Decoder buffers it until the commit. That can fail in two ways:
 //
@@ -228,14 +194,4 @@ func (s *stream) explainIfServerCannotSendTx(err error) error {
 	after.lsn = s.decoder.CommitLSN + 1
 	fault.Fix = fmt.Sprintf(fixSkipTransaction, after.position())
 	return &source.LostError{Err: fault, After: after.position()}
-}
-
-const fixDDLDecodingBug = "update Postgres to 14.19, 15.14, 16.10, 17.6 or later"
-
-// hasConcurrentDDLDecodingBug reports whether a server_version_num is one of four releases with a
-// bug in logical decoding. In these releases, schema changes during open transactions accumulate
-// invalidation messages up to 1 GB. An allocation then fails although no row is large (see
-// isAllocationOver1GBError).
-func hasConcurrentDDLDecodingBug(version int) bool {
-	return slices.Contains(may2025Releases(), version)
 }

@@ -21,40 +21,21 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"maps"
-	"net"
-	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/kafkasync/kafkasync/internal/lib/renewed"
-	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/faults"
 )
-
-// Config holds the settings under pipelines[].source.postgres in the config file.
-type Config struct {
-	// URL is the connection URL, for example
-	// postgres://user@host1,host2/database?sslmode=verify-full&target_session_attrs=read-write
-	URL string
-	// Password is separate from the URL, so that it needs no escaping. If empty, it is taken from
-	// the URL or PGPASSFILE.
-	Password    string
-	AWSRegion   string // if set, authenticate with IAM tokens for this region
-	Slot        string // default: kafkasync_<pipeline>
-	Publication string // default: kafkasync_<pipeline>
-
-	// ReadURL and ReadPassword are the connection URL and the password for a read replica. ReadURL
-	// is "" if there is no replica.
-	ReadURL, ReadPassword string
-}
 
 // Options holds the settings of a Source that are not in its section of the config file.
 type Options struct {
@@ -153,87 +134,103 @@ func (s *Source) Tables() []string {
 	return nil
 }
 
-// connConfig parses the URL, and sets the parameters that decoding relies on.
-func connConfig(cfg Config, application string) (*pgx.ConnConfig, error) {
-	conn, err := bareConnConfig(cfg)
+// StreamServerID implements source.ServerIdentifier.
+func (s *Source) StreamServerID() string {
+	if id := s.streamServer.Load(); id != nil {
+		return id.started
+	}
+	return ""
+}
+
+// addressProblemByTable returns the warning of watchAddress, if any, for each captured table.
+func (s *Source) addressProblemByTable() map[string]error {
+	why := map[string]error{}
+	if problem := s.addressProblem.Load(); problem != nil && *problem != nil {
+		for _, table := range s.Tables() {
+			why[table] = *problem
+		}
+	}
+	return why
+}
+
+// withPipelineName puts the pipeline's name into the suggested remedy of a Fault. It
+// returns err.
+func (s *Source) withPipelineName(err error) error {
+	return faults.WithPipelineName(err, s.pipeline)
+}
+
+// RetainedBytes returns how many bytes of WAL the server keeps for the slot. The value is updated
+// every minute, and is 0 before the first update.
+func (s *Source) RetainedBytes() int64 { return s.retained.Load() }
+
+// CheckLogRetained checks the slot while the pipeline is paused. It fails with class Stop once the
+// slot is lost.
+func (s *Source) CheckLogRetained(ctx context.Context, from source.Position, _ time.Time) (source.RetainedLog, error) {
+	if from == "" { // there is no slot yet
+		return source.RetainedLog{}, nil
+	}
+	at, err := parseCheckpoint(from)
 	if err != nil {
-		return nil, err
+		return source.RetainedLog{}, s.withPipelineName(err)
 	}
-	conn.ValidateConnect = withSessionSettings(conn.ValidateConnect)
-	maps.Copy(conn.RuntimeParams, enforcedConnParameters(application))
-	return conn, nil
-}
-
-// bareConnConfig parses the URL, and adds no session settings.
-func bareConnConfig(cfg Config) (*pgx.ConnConfig, error) {
-	conn, err := pgx.ParseConfig(cfg.URL)
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout+queryTimeout)
+	defer cancel()
+	conn, id, err := s.connectForResume(ctx, at)
 	if err != nil {
-		return nil, classifyError(err, "reading source.postgres.url")
+		return source.RetainedLog{}, err
 	}
-	if cfg.Password != "" {
-		password := renewed.Secret(cfg.Password)
-		conn.Password = password()
-		conn.AfterNetConnect = func(_ context.Context, own *pgconn.Config, c net.Conn) (net.Conn, error) {
-			own.Password = password() // each connection has its own copy of the settings
-			return c, nil
-		}
+	defer closeConn(ctx, conn)
+	slot, err := s.findUsableSlot(ctx, conn, at, "")
+	if err != nil {
+		return source.RetainedLog{}, s.withPipelineName(err)
 	}
-	if cfg.AWSRegion != "" {
-		if err := useIAMAuth(conn, cfg.AWSRegion); err != nil {
-			return nil, err
-		}
+	if !id.mayContinue(at) {
+		return source.RetainedLog{}, errOtherServer
 	}
-	conn.DialFunc = dial
-	requirePrimaryIfMultiHost(conn)
-	splitTimeoutAmongHosts(conn, connectTimeout)
-	removeUnneededLibpqOptions(conn)
-	// Poolers in transaction mode cannot keep prepared statements.
-	conn.DefaultQueryExecMode = pgx.QueryExecModeExec
-	return conn, nil
+	keep, err := maxSlotWALKeepSize(ctx, conn)
+	if err != nil {
+		return source.RetainedLog{}, err
+	}
+	return source.RetainedLog{
+		Bytes: slot.Retained, Danger: string(slotRiskOf(slot, keep)),
+		Data: fmt.Sprintf("disk space on the database server, which retains %s of WAL for the pipeline", formatBytes(slot.Retained)),
+	}, nil
 }
 
-// replicationConfig returns the settings for a replication connection. The connection reads all
-// server messages through w.
-func (s *Source) replicationConfig(w *messageReader, application string) *pgconn.Config {
-	current, _ := reloadCertificates(s.conn) // the earlier call to connect reports the error
-	conn := &current.Config
-	setReplicationParams(conn)
-	conn.ValidateConnect = checkProxyFirst(conn.ValidateConnect, func(ctx context.Context, _ *pgconn.PgConn) error {
-		// A pooler may dedicate a backend to replication, and still share the other backends.
-		ordinary, err := connect(ctx, s.conn)
-		if err == nil {
-			closeConn(ctx, ordinary)
-		}
-		return err
-	})
-	conn.RuntimeParams["application_name"] = application
-	conn.BuildFrontend = w.newFrontend
-	return conn
+// CaptureProblems returns the configured tables whose changes are not all captured, each with the
+// reason. The result is as of the last catalog poll, and is empty if there are no problems.
+func (s *Source) CaptureProblems() map[string]error {
+	why := s.addressProblemByTable()
+	if tables := s.captureProblems.Load(); tables != nil {
+		maps.Copy(why, *tables)
+	}
+	return why
 }
 
-// setReplicationParams turns the settings of an ordinary connection into those of a replication
-// connection.
-func setReplicationParams(conn *pgconn.Config) {
-	conn.RuntimeParams["replication"] = "database"
-	// On Postgres 18 and later, skipped changes are reported only by a warning (see
-	// errorIfServerSkippedChanges).
-	conn.RuntimeParams["client_min_messages"] = "warning"
-	// Require a primary. The host name may now resolve to a standby, which would be mistaken for a
-	// primary that was restored to an earlier point.
-	conn.ValidateConnect = withSessionSettings(pgconn.ValidateConnectTargetSessionAttrsPrimary)
+// NewCaughtUpCheck implements source.CatchUpChecker. It writes a heartbeat, and the returned
+// function reports whether a position is past that heartbeat. The current end of the WAL would not
+// do as a target, because the last WAL records may never advance a stream's position.
+func (s *Source) NewCaughtUpCheck(ctx context.Context, checkpoint source.Position) (func(source.Position) bool, error) {
+	server, err := parseCheckpoint(checkpoint)
+	if err != nil {
+		return nil, s.withPipelineName(err)
+	}
+	conn, err := connect(ctx, pinToServer(s.conn, server))
+	if err != nil {
+		return nil, s.withPipelineName(err)
+	}
+	defer closeConn(ctx, conn)
+	mark, err := emitLogicalMessage(ctx, conn, "")
+	if err != nil {
+		return nil, s.withPipelineName(err)
+	}
+	return func(p source.Position) bool {
+		at, err := parsePosition(p)
+		return err == nil && at.system == server.system && at.lsn > mark
+	}, nil
 }
 
-// quoteName quotes an identifier for the replication grammar and for SQL.
-func quoteName(name string) string { return `"` + strings.ReplaceAll(name, `"`, `""`) + `"` }
-
-// quoteNames quotes identifiers, and joins them with commas.
-func quoteNames(names []string) string { return strings.Join(slicesx.Map(names, quoteName), ", ") }
-
-// quoteTable quotes the name of a captured table, schema.table.
-func quoteTable(name string) string {
-	schema, table := source.SplitName(name)
-	return quoteName(schema) + "." + quoteName(table)
+// LastCatalogPollTime implements source.CatalogPoller.
+func (s *Source) LastCatalogPollTime() time.Time {
+	return *cmp.Or(s.catalogPolledAt.Load(), &time.Time{})
 }
-
-// quoteText quotes a string literal.
-func quoteText(text string) string { return `'` + strings.ReplaceAll(text, `'`, `''`) + `'` }

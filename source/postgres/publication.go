@@ -269,32 +269,6 @@ func addTablesSQL(name string, missing []table) (statements []string) {
 	return statements
 }
 
-// shrinkPublication removes tables from the publication in batches, until it is small enough to
-// drop. DROP PUBLICATION takes one lock for each table's entry in the publication, and could fill
-// the server's lock table.
-//
-// A batch is skipped if one of its tables is locked, for example by VACUUM. Such a table does not
-// block DROP PUBLICATION, which locks only the entries.
-func (s *Source) shrinkPublication(ctx context.Context, conn *pgx.Conn) error {
-	p, err := findPublication(ctx, conn, s.cfg.Publication)
-	if p == nil || err != nil {
-		return err
-	}
-	for left := p.Members; len(left) > tablesPerStatement; left = left[tablesPerStatement:] {
-		names := make([]string, tablesPerStatement)
-		for i := range names {
-			names[i] = withOnlyKeyword(quoteTable(left[i].Name))
-		}
-		if err := execPublicationDDL(ctx, conn, fmt.Sprintf("ALTER PUBLICATION %s DROP TABLE %s;", quoteName(p.Name), strings.Join(names, ", "))); err != nil && !hasSQLState(err, "55P03") {
-			return err
-		}
-	}
-	return nil
-}
-
-// joinStatements puts SQL statements on separate lines, for the suggested remedy in an error.
-func joinStatements(statements []string) string { return strings.Join(statements, "\n") }
-
 // publicationLockTimeout is how long ALTER PUBLICATION may wait for a table that is being vacuumed,
 // indexed or altered. While waiting, it holds locks on other tables, and an ALTER TABLE queued
 // behind it blocks all queries. The timeout exceeds deadlock_timeout, after which autovacuum
@@ -341,14 +315,6 @@ func execPublicationDDL(ctx context.Context, conn *pgx.Conn, statement string) e
 
 // runAsOwnerNote is appended to a publication statement that our role is not allowed to run.
 const runAsOwnerNote = " -- run this as a superuser, or as a role that owns the tables and has CREATE on the database"
-
-func tableNames(found []table) []string {
-	return slicesx.Map(found, func(t table) string { return t.Name })
-}
-
-func tableOIDs(found []table) []uint32 {
-	return slicesx.Map(found, func(t table) uint32 { return t.OID })
-}
 
 // tableListSQL returns the table list for a statement on a publication.
 func tableListSQL(found []table) string {

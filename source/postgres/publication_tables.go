@@ -2,14 +2,11 @@ package postgres
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
-
-	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
@@ -251,143 +248,4 @@ func (p *publication) allowGeneratedColumnsOfTable(rootTableOID uint32, h *relat
 	if sent {
 		h.Unsent = 0
 	}
-}
-
-// UnpublishTableSQL returns the statement with which an operator can remove a table from the
-// publication. This package leaves a table in the publication as long as it can be published.
-func (s *Source) UnpublishTableSQL(table string) string {
-	return dropFromPublicationSQL(s.cfg.Publication, quoteTable(table))
-}
-
-func dropFromPublicationSQL(publication, quoted string) string {
-	return fmt.Sprintf("ALTER PUBLICATION %s DROP TABLE %s;", quoteName(publication), withOnlyKeyword(quoted))
-}
-
-// inspectTables reads the definitions of the captured and the published tables, and returns the
-// captured ones. It also unpublishes each table whose UPDATE and DELETE fail while it is published.
-func (ct *captureTracker) inspectTables(ctx context.Context, conn *pgx.Conn, inv *tableInventory) ([]table, error) {
-	captures := ct.source.selector.Captures
-	all, err := listTables(ctx, conn, func(name string) bool {
-		e := inv.byName(name)
-		return captures(name) || e != nil && e.Published
-	})
-	if err != nil {
-		return nil, err
-	}
-	clear(ct.problems)
-	if p := inv.publication; p != nil {
-		p.allowPublishedGeneratedColumns(all)
-		if failing := slices.DeleteFunc(slices.Clone(all), func(t table) bool { return t.hasUsableReplicaIdentity() || !p.includesTable(&t) }); len(failing) > 0 {
-			if err := ct.unpublishTablesWithFailingDML(ctx, conn, inv, failing); err != nil {
-				return nil, err
-			}
-		}
-	}
-	return slices.DeleteFunc(all, func(t table) bool { return !captures(t.Name) }), nil
-}
-
-// UnpublishTablesWithFailingDML removes tables from the publication if the application's UPDATE and
-// DELETE fail on them, and reports them in CaptureProblems. An open stream does this continuously.
-// Nothing is changed if the checkpoint was read from a different server, because the publication on
-// this server may then belong to someone else.
-func (s *Source) UnpublishTablesWithFailingDML(ctx context.Context, checkpoint source.Position) error {
-	if checkpoint == "" {
-		return nil
-	}
-	at, err := parsePosition(checkpoint)
-	if err != nil {
-		// The checkpoint is not a Postgres position, for example because the source used to be
-		// MySQL. So the pipeline has no publication on this server.
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, catalogPollTimeout)
-	defer cancel()
-	if h, err := s.connectAndQueryHistory(ctx); err != nil || h.server.system != at.system {
-		return err
-	}
-	conn, err := s.connectPrimary(ctx)
-	if err != nil {
-		return err
-	}
-	defer closeConn(ctx, conn)
-	inv, err := readTableInventory(ctx, conn, s.cfg.Publication)
-	if err != nil || inv.publication == nil {
-		return err
-	}
-	ct := s.newCaptureTracker(nil)
-	found, err := ct.inspectTables(ctx, conn, &inv)
-	if err != nil {
-		return err
-	}
-	why := s.CaptureProblems()
-	// Do not check whether two tables map to the same topic: that is known only while streaming.
-	_, uncoverable := s.filterPublishableTables(inv.publication, found)
-	maps.Copy(why, uncoverable)
-	maps.Copy(why, ct.problems)
-	s.captureProblems.Store(&why)
-	return nil
-}
-
-// unpublishTablesWithFailingDML removes tables from the publication because their UPDATE and DELETE
-// statements fail. Such a table lost its primary key while it was published, or is an inheritance
-// child that was added along with its parent.
-func (ct *captureTracker) unpublishTablesWithFailingDML(ctx context.Context, conn *pgx.Conn, inv *tableInventory, failing []table) error {
-	withdrawn, again := false, false
-	for i := range failing {
-		t := &failing[i]
-		err := ct.source.unpublishTableWithFailingDML(ctx, conn, inv.publication, t)
-		if ctx.Err() != nil {
-			return err
-		}
-		if err != nil {
-			ct.logProblem(ctx, t.Name, err)
-			again = again || hasSQLState(err, "55P03")
-			continue
-		}
-		withdrawn = true
-		ct.source.log.WarnContext(ctx, "a table was removed from the publication, because the application's UPDATE and DELETE on the "+
-			"table failed while it was published",
-			"table", t.Name, "why", t.relationWithBadIdentity().replicaIdentityProblem())
-	}
-	if withdrawn {
-		now, err := readTableInventory(ctx, conn, ct.source.cfg.Publication)
-		if err != nil {
-			return err
-		}
-		*inv = now
-	}
-	if withdrawn || again {
-		inv.schemaHash = "" // so that the next poll examines all tables again
-	}
-	return nil
-}
-
-// unpublishTableWithFailingDML takes a table out of the publication, or returns a Fault with the
-// statement that an operator has to run.
-func (s *Source) unpublishTableWithFailingDML(ctx context.Context, conn *pgx.Conn, p *publication, t *table) error {
-	// Leave it to the operator if the table is not listed by name, if our role may not alter the
-	// publication, or if another role owns the publication and we do not capture the table. In the
-	// last case, the table may be there for another subscriber.
-	if !p.canRemoveTableIndividually(t) || !p.Owned || !p.Made && !s.selector.Captures(t.Name) {
-		return s.updatesAndDeletesFailFault(p, t)
-	}
-	return execPublicationDDL(ctx, conn, dropFromPublicationSQL(p.Name, t.quotedName()))
-}
-
-// updatesAndDeletesFailFault returns the Fault for a table whose UPDATE and DELETE fail because it
-// is published.
-func (s *Source) updatesAndDeletesFailFault(p *publication, t *table) *kafkasync.Fault {
-	h := t.relationWithBadIdentity()
-	fix := faults.Fix{Text: dropFromPublicationSQL(p.Name, t.quotedName()) + " -- run this as a superuser, or as the owner of the publication"}
-	if !p.canRemoveTableIndividually(t) {
-		fix = h.adviseHowToUnblockUpdates(p)
-	}
-	return fix.ToRetryableFault(fmt.Sprintf("the application's UPDATE and DELETE on %s fail, because the table is in publication %s and %s",
-		h.Name, p.Name, h.replicaIdentityProblem()))
-}
-
-// canRemoveTableIndividually reports whether a table is in the publication by name and not through
-// its schema, so that it can be removed.
-func (p *publication) canRemoveTableIndividually(t *table) bool {
-	return p.member(t.OID) != nil && !slices.Contains(p.Schemas, t.Schema)
 }

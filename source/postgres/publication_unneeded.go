@@ -2,9 +2,13 @@ package postgres
 
 import (
 	"context"
+	"fmt"
 	"slices"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/source/faults"
 )
 
 // tableReleaser is implemented by a table selector that also captures tables without a config rule,
@@ -42,4 +46,95 @@ func (ct *captureTracker) unpublishUnneededTables(ctx context.Context, conn *pgx
 				"table", m.Name, "err", err)
 		}
 	}
+}
+
+func dropFromPublicationSQL(publication, quoted string) string {
+	return fmt.Sprintf("ALTER PUBLICATION %s DROP TABLE %s;", quoteName(publication), withOnlyKeyword(quoted))
+}
+
+// inspectTables reads the definitions of the captured and the published tables, and returns the
+// captured ones. It also unpublishes each table whose UPDATE and DELETE fail while it is published.
+func (ct *captureTracker) inspectTables(ctx context.Context, conn *pgx.Conn, inv *tableInventory) ([]table, error) {
+	captures := ct.source.selector.Captures
+	all, err := listTables(ctx, conn, func(name string) bool {
+		e := inv.byName(name)
+		return captures(name) || e != nil && e.Published
+	})
+	if err != nil {
+		return nil, err
+	}
+	clear(ct.problems)
+	if p := inv.publication; p != nil {
+		p.allowPublishedGeneratedColumns(all)
+		if failing := slices.DeleteFunc(slices.Clone(all), func(t table) bool { return t.hasUsableReplicaIdentity() || !p.includesTable(&t) }); len(failing) > 0 {
+			if err := ct.unpublishTablesWithFailingDML(ctx, conn, inv, failing); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return slices.DeleteFunc(all, func(t table) bool { return !captures(t.Name) }), nil
+}
+
+// unpublishTablesWithFailingDML removes tables from the publication because their UPDATE and DELETE
+// statements fail. Such a table lost its primary key while it was published, or is an inheritance
+// child that was added along with its parent.
+func (ct *captureTracker) unpublishTablesWithFailingDML(ctx context.Context, conn *pgx.Conn, inv *tableInventory, failing []table) error {
+	withdrawn, again := false, false
+	for i := range failing {
+		t := &failing[i]
+		err := ct.source.unpublishTableWithFailingDML(ctx, conn, inv.publication, t)
+		if ctx.Err() != nil {
+			return err
+		}
+		if err != nil {
+			ct.logProblem(ctx, t.Name, err)
+			again = again || hasSQLState(err, "55P03")
+			continue
+		}
+		withdrawn = true
+		ct.source.log.WarnContext(ctx, "a table was removed from the publication, because the application's UPDATE and DELETE on the "+
+			"table failed while it was published",
+			"table", t.Name, "why", t.relationWithBadIdentity().replicaIdentityProblem())
+	}
+	if withdrawn {
+		now, err := readTableInventory(ctx, conn, ct.source.cfg.Publication)
+		if err != nil {
+			return err
+		}
+		*inv = now
+	}
+	if withdrawn || again {
+		inv.schemaHash = "" // so that the next poll examines all tables again
+	}
+	return nil
+}
+
+// unpublishTableWithFailingDML takes a table out of the publication, or returns a Fault with the
+// statement that an operator has to run.
+func (s *Source) unpublishTableWithFailingDML(ctx context.Context, conn *pgx.Conn, p *publication, t *table) error {
+	// Leave it to the operator if the table is not listed by name, if our role may not alter the
+	// publication, or if another role owns the publication and we do not capture the table. In the
+	// last case, the table may be there for another subscriber.
+	if !p.canRemoveTableIndividually(t) || !p.Owned || !p.Made && !s.selector.Captures(t.Name) {
+		return s.updatesAndDeletesFailFault(p, t)
+	}
+	return execPublicationDDL(ctx, conn, dropFromPublicationSQL(p.Name, t.quotedName()))
+}
+
+// updatesAndDeletesFailFault returns the Fault for a table whose UPDATE and DELETE fail because it
+// is published.
+func (s *Source) updatesAndDeletesFailFault(p *publication, t *table) *kafkasync.Fault {
+	h := t.relationWithBadIdentity()
+	fix := faults.Fix{Text: dropFromPublicationSQL(p.Name, t.quotedName()) + " -- run this as a superuser, or as the owner of the publication"}
+	if !p.canRemoveTableIndividually(t) {
+		fix = h.adviseHowToUnblockUpdates(p)
+	}
+	return fix.ToRetryableFault(fmt.Sprintf("the application's UPDATE and DELETE on %s fail, because the table is in publication %s and %s",
+		h.Name, p.Name, h.replicaIdentityProblem()))
+}
+
+// canRemoveTableIndividually reports whether a table is in the publication by name and not through
+// its schema, so that it can be removed.
+func (p *publication) canRemoveTableIndividually(t *table) bool {
+	return p.member(t.OID) != nil && !slices.Contains(p.Schemas, t.Schema)
 }

@@ -89,3 +89,6 @@ func (t *table) enforceNotNullSQL(a *attribute) string {
 	}
 	return fmt.Sprintf("ALTER TABLE %s ALTER COLUMN %s SET NOT NULL;", t.quotedName(), quoteName(a.Name))
 }
+
+// maxTablesInFix limits the number of tables listed in the statements suggested to the operator.
+const maxTablesInFix = 20

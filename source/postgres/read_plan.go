@@ -98,48 +98,10 @@ func (p *pageReader) getOrBuildPlan(ctx context.Context, name string) (*pagePlan
 	return plan, nil
 }
 
-// fromClause returns the quoted name that reads a table's partitions, but not its child tables.
-func (t *table) fromClause() string {
-	if t.Kind == 'p' {
-		return t.quotedName()
-	}
-	return "ONLY " + t.quotedName()
-}
-
-const findTableSQL = `SELECT c.oid, ` + relationColumnsSQL + `
-	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace` + userTablesWhereSQL + `
-	  AND n.nspname = $1 AND c.relname = $2`
-
-// partitionTreeSQL lists the table $1 and its partitions.
-const partitionTreeSQL = `WITH RECURSIVE tree (oid) AS (
-		SELECT $1::oid
-		UNION ALL
-		SELECT i.inhrelid FROM tree t JOIN pg_class c ON c.oid = t.oid AND c.relkind = 'p' JOIN pg_inherits i ON i.inhparent = t.oid)`
-
 // rowEstimateSQL adds up the row estimates of all partitions, because a partitioned table itself
 // may have none. The result is -1 if the server has no estimate.
 const rowEstimateSQL = partitionTreeSQL + `
 	SELECT coalesce(sum(l.reltuples)::bigint, -1) FROM tree t JOIN pg_class l ON l.oid = t.oid WHERE l.relkind = 'r' AND l.reltuples >= 0`
-
-const fixDroppedTable = "no action is needed if the table was dropped: its backfill ends automatically"
-
-// findTable returns a table with its columns and indexes. If the table does not exist, the error
-// suggests fixIfMissing as the remedy.
-func findTable(ctx context.Context, conn *pgx.Conn, name, fixIfMissing string) (*table, error) {
-	schema, rel := source.SplitName(name)
-	heaps, err := queryTablesOrPartitions(ctx, conn, findTableSQL, schema, rel)
-	if err != nil {
-		return nil, classifyError(err, "inspecting table "+name)
-	}
-	if len(heaps) == 0 {
-		return nil, &kafkasync.Fault{Class: kafkasync.Wait, What: fmt.Sprintf("there is no table %s", name), Fix: fixIfMissing}
-	}
-	t := &table{relation: heaps[0].relation}
-	if err := t.loadColumnsAndIndexes(ctx, conn); err != nil {
-		return nil, err
-	}
-	return t, nil
-}
 
 // pageSQL returns the statement that reads one page. Unless page.Indexed is set, the statement does
 // not filter by page.Where, but returns that condition as a boolean column. With a filter, one page

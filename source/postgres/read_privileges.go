@@ -16,9 +16,6 @@ import (
 	"github.com/kafkasync/kafkasync/source/findings"
 )
 
-// maxTablesInFix limits the number of tables listed in the statements suggested to the operator.
-const maxTablesInFix = 20
-
 // privilegesSQL returns the privileges that the role lacks to read the given columns. $1, $2 and $3
 // are arrays with one element per column: its table, its name, and whether it is a key column.
 //

@@ -2,12 +2,8 @@ package postgres
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"slices"
-	"strings"
-
-	"github.com/jackc/pgx/v5"
+	"maps"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
@@ -72,36 +68,6 @@ func (s *Source) DropSlot(ctx context.Context) error {
 	return s.withPipelineName(s.dropSlot(ctx, conn))
 }
 
-func (s *Source) dropSlot(ctx context.Context, conn *pgx.Conn) error {
-	slot, err := findSlot(ctx, conn, s.cfg.Slot)
-	s.slotExistedAtLastDrop.Store(slot != nil)
-	if err != nil || slot == nil {
-		return err
-	}
-	if err := s.requireCompatibleSlot(slot); err != nil {
-		return err
-	}
-	if s.lastWalsender.Load().holds(slot) { // closing a stream waits only closeTimeout for its end
-		if err := s.terminateWalsender(ctx, conn, slot); err != nil {
-			return err
-		}
-	} else if slot.ActivePID != 0 {
-		return slot.slotInUseFault("")
-	}
-	_, err = conn.Exec(ctx, "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = $1 AND active_pid IS NULL", slot.Name)
-	return classifyError(err, "dropping slot "+slot.Name)
-}
-
-// publicationUsersSQL finds out who else may use a publication. It returns whether another role
-// owns the publication, and the slots that may be reading it. Postgres does not record which
-// publication a slot reads, but the two usually have the same name. So the query lists the
-// database's slots, except those named after other publications.
-const publicationUsersSQL = `SELECT pg_get_userbyid(pubowner) <> current_user, ARRAY (
-		SELECT slot_name::text FROM pg_replication_slots
-		WHERE plugin = 'pgoutput' AND database = current_database()
-		  AND NOT EXISTS (SELECT FROM pg_publication WHERE pubname = slot_name AND pubname <> $1) ORDER BY 1)
-	FROM pg_publication WHERE pubname = $1`
-
 // DropServerObjects implements source.Repairable. It drops the slot. It also drops the publication,
 // unless another role owns it or the reader of another slot might be using it.
 func (s *Source) DropServerObjects(ctx context.Context) (left []string, err error) {
@@ -132,39 +98,6 @@ func patroniRecreatesSlotSQL(slot string) string {
 	return "-- if Patroni's slots setting names " + slot + ", Patroni creates the slot again, and it retains all WAL. " +
 		"Remove the entry with patronictl edit-config; if the slot then still exists: SELECT pg_drop_replication_slot(" + quoteText(slot) + ");"
 }
-
-// patroniReminder returns a remark for any advice to drop a slot, or "" without Patroni.
-func (s *serverFacts) patroniReminder() string {
-	if !s.Patroni {
-		return ""
-	}
-	return " (first remove the slot from Patroni's slots setting, or Patroni creates it again)"
-}
-
-// dropPublication drops the publication, or returns the statement if another program may need it.
-func (s *Source) dropPublication(ctx context.Context, conn *pgx.Conn) (left []string, err error) {
-	statement := "DROP PUBLICATION IF EXISTS " + quoteName(s.cfg.Publication) + ";"
-	var foreign bool
-	var slots []string
-	switch err = conn.QueryRow(ctx, publicationUsersSQL, s.cfg.Publication).Scan(&foreign, &slots); {
-	case errors.Is(err, pgx.ErrNoRows):
-		return nil, nil
-	case err != nil:
-		return nil, classifyError(err, "checking which slots may use the publication")
-	case len(slots) > 0: // for example, another installation has a pipeline of the same name
-		return []string{"-- run this only if the publication is not needed by the reader of slot " + strings.Join(slots, " or ") + ": " + statement}, nil
-	case foreign: // other programs may subscribe to it
-		return []string{statement}, nil
-	}
-	if err := s.shrinkPublication(ctx, conn); err != nil {
-		return nil, err
-	}
-	_, err = conn.Exec(ctx, statement)
-	return nil, classifyError(err, "running "+statement)
-}
-
-// defaultSlotName returns the default slot and publication name for a pipeline.
-func defaultSlotName(pipeline string) string { return "kafkasync_" + pipeline }
 
 // CleanupStatements returns the statements that remove a pipeline's slot and publication under
 // their default names, and a query that finds the slot if it had another name. It returns nil if at
@@ -231,35 +164,6 @@ func (s *Source) DropObjectsOfPipeline(ctx context.Context, pipeline string, at 
 	return true, left, err
 }
 
-// publicationHasAnyTable reports whether the publication contains any of another pipeline's
-// captured tables, which are listed in `covered`. Tables are matched by the ID of their entry in
-// the publication, not by name.
-func (s *Source) publicationHasAnyTable(ctx context.Context, covered []source.Coverage) (bool, error) {
-	conn, err := s.connectPrimary(ctx)
-	if err != nil {
-		return false, err
-	}
-	defer closeConn(ctx, conn)
-	inv, err := readTableInventory(ctx, conn, s.cfg.Publication)
-	if err != nil {
-		return false, err
-	}
-	return slices.ContainsFunc(covered, func(c source.Coverage) bool {
-		membership, _ := decodeCapturedTableID(c.ID)
-		return inv.findIfStillInPublication(membership) != nil
-	}), nil
-}
-
-// inactiveSlots returns the database's inactive pgoutput slots, except for ownSlot and the slots of
-// the other pipelines in the config file.
-func inactiveSlots(ctx context.Context, conn *pgx.Conn, ownSlot string, configuredSlots []string) ([]string, error) {
-	rows, _ := conn.Query(ctx, `SELECT slot_name FROM pg_replication_slots
-		WHERE plugin = 'pgoutput' AND database = current_database() AND NOT temporary AND active_pid IS NULL
-		  AND slot_name <> ALL ($1::text[]) ORDER BY 1`, append([]string{ownSlot}, configuredSlots...))
-	names, err := pgx.CollectRows(rows, pgx.RowTo[string]) // includes Query's error
-	return names, classifyError(err, "listing inactive slots")
-}
-
 // DropOldSlotsSQL returns statements that drop the slots that the pipeline may have used before its
 // `slot` setting changed. The server still retains WAL for those slots. Such a slot may belong to
 // someone else, so each statement is commented out.
@@ -287,4 +191,64 @@ func (s *Source) DropOldSlotsSQL(ctx context.Context) (statements []string, err 
 			"SELECT pg_drop_replication_slot(%s);", s.pipeline, server.patroniReminder(), quoteText(name)))
 	}
 	return statements, err
+}
+
+// RequireOwnSlot implements source.Server. The pipeline's position, at, identifies the server on
+// which it created its slot. If that is not this server, the config file has changed since.
+func (s *Source) RequireOwnSlot(ctx context.Context, at source.Position, memory source.PipelineState) error {
+	conn, err := s.connectPrimary(ctx)
+	if err != nil {
+		return err
+	}
+	defer closeConn(ctx, conn)
+
+	return s.withPipelineName(s.requireOwnSlot(ctx, conn, at, memory))
+}
+
+// UnpublishTableSQL returns the statement with which an operator can remove a table from the
+// publication. This package leaves a table in the publication as long as it can be published.
+func (s *Source) UnpublishTableSQL(table string) string {
+	return dropFromPublicationSQL(s.cfg.Publication, quoteTable(table))
+}
+
+// UnpublishTablesWithFailingDML removes tables from the publication if the application's UPDATE and
+// DELETE fail on them, and reports them in CaptureProblems. An open stream does this continuously.
+// Nothing is changed if the checkpoint was read from a different server, because the publication on
+// this server may then belong to someone else.
+func (s *Source) UnpublishTablesWithFailingDML(ctx context.Context, checkpoint source.Position) error {
+	if checkpoint == "" {
+		return nil
+	}
+	at, err := parsePosition(checkpoint)
+	if err != nil {
+		// The checkpoint is not a Postgres position, for example because the source used to be
+		// MySQL. So the pipeline has no publication on this server.
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, catalogPollTimeout)
+	defer cancel()
+	if h, err := s.connectAndQueryHistory(ctx); err != nil || h.server.system != at.system {
+		return err
+	}
+	conn, err := s.connectPrimary(ctx)
+	if err != nil {
+		return err
+	}
+	defer closeConn(ctx, conn)
+	inv, err := readTableInventory(ctx, conn, s.cfg.Publication)
+	if err != nil || inv.publication == nil {
+		return err
+	}
+	ct := s.newCaptureTracker(nil)
+	found, err := ct.inspectTables(ctx, conn, &inv)
+	if err != nil {
+		return err
+	}
+	why := s.CaptureProblems()
+	// Do not check whether two tables map to the same topic: that is known only while streaming.
+	_, uncoverable := s.filterPublishableTables(inv.publication, found)
+	maps.Copy(why, uncoverable)
+	maps.Copy(why, ct.problems)
+	s.captureProblems.Store(&why)
+	return nil
 }

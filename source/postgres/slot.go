@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -14,7 +13,6 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -210,9 +208,6 @@ func storedSlotName(memory source.CaptureState) string {
 	return ""
 }
 
-// failoverVersion is the first server version whose standbys can keep a copy of a logical slot.
-const failoverVersion = 170000
-
 // createSlot creates a logical slot and returns its start LSN. On Postgres 17 and later it sets the
 // failover option, so that standbys that synchronize slots keep a copy from which streaming resumes
 // after a promotion.
@@ -237,30 +232,18 @@ func createSlot(ctx context.Context, conn *pgconn.PgConn, name string) (pglogrep
 	return lsn, nil
 }
 
-// queryServerVersion returns server_version_num, such as 150014 for 15.14.
-func queryServerVersion(ctx context.Context, conn *pgconn.PgConn) (int, error) {
-	n, err := queryInt(ctx, conn, "SELECT current_setting('server_version_num')")
-	return n, classifyError(err, "reading the server version")
-}
-
-// queryInt runs a statement that returns a single number.
-func queryInt(ctx context.Context, conn *pgconn.PgConn, sql string) (int, error) {
-	row, err := queryRow(ctx, conn, sql, 1)
-	if err != nil {
-		return 0, err
-	}
-	return strconv.Atoi(row[0])
-}
-
-// queryRow runs a statement that must return exactly one row with the given number of non-null
-// columns.
-func queryRow(ctx context.Context, conn *pgconn.PgConn, sql string, columns int) ([]string, error) {
-	results, err := conn.Exec(ctx, sql).ReadAll()
+// findUsableSlot returns the configured slot, and an error if it is missing, invalidated or
+// incompatible. at is the checkpoint (zero if there is none) and before is the previous slot name;
+// both only affect the error for a missing slot (see missingSlotFault).
+func (s *Source) findUsableSlot(ctx context.Context, conn *pgx.Conn, at walPosition, before string) (*slotState, error) {
+	slot, err := findSlot(ctx, conn, s.cfg.Slot)
 	if err != nil {
 		return nil, err
 	}
-	if len(results) != 1 || len(results[0].Rows) != 1 || len(results[0].Rows[0]) != columns {
-		return nil, fmt.Errorf("the server did not return exactly one row of %d columns", columns)
+	if slot == nil {
+		return nil, s.missingSlotFault(ctx, conn, at, before)
 	}
-	return slicesx.Map(results[0].Rows[0], func(value []byte) string { return string(value) }), nil
+	// Update the retained WAL size even if streaming cannot start, because it keeps growing.
+	s.retained.Store(slot.Retained)
+	return slot, s.requireUsableSlot(slot)
 }

@@ -2,7 +2,6 @@ package postgres
 
 import (
 	"context"
-	"fmt"
 	"sync"
 	"time"
 
@@ -19,10 +18,6 @@ const blockerPollInterval = 5 * time.Second
 
 // awaitedTransactionSQL returns the ID of the transaction that a process waits for, or "".
 const awaitedTransactionSQL = `SELECT coalesce(max(transactionid::text), '') FROM pg_locks WHERE pid = $1::bigint AND NOT granted`
-
-// NotifyBlocked sets a function that is called with the cause while another session blocks the
-// creation of the slot, and with nil afterwards. Call it before the source is used.
-func (s *Source) NotifyBlocked(notify func(error)) { s.blocked = notify }
 
 // createSlotReportingBlockers is createSlot, and names the transactions that it waits for. It does
 // not give up: each new attempt would wait for the transactions that have begun meanwhile.
@@ -63,12 +58,4 @@ func whySlotCreationWaits(ctx context.Context, conn *pgx.Conn, pid uint32) error
 		}
 	}
 	return err
-}
-
-// endSQL returns the statement with which an operator can end the transaction.
-func (t openTransaction) endSQL() string {
-	if t.PID == 0 {
-		return "ROLLBACK PREPARED " + quoteText(t.Prepared) + "; -- or COMMIT PREPARED; run it in the transaction's database"
-	}
-	return fmt.Sprintf("SELECT pg_terminate_backend(%d); -- or wait until the transaction ends", t.PID)
 }

@@ -48,18 +48,6 @@ func (s *Source) requireSlotNamedAsBefore(slot *slotState, memory source.Pipelin
 	return firstFault(s.requireCompatibleSlot(slot), foreignSlotFault(slot, before))
 }
 
-// RequireOwnSlot implements source.Server. The pipeline's position, at, identifies the server on
-// which it created its slot. If that is not this server, the config file has changed since.
-func (s *Source) RequireOwnSlot(ctx context.Context, at source.Position, memory source.PipelineState) error {
-	conn, err := s.connectPrimary(ctx)
-	if err != nil {
-		return err
-	}
-	defer closeConn(ctx, conn)
-
-	return s.withPipelineName(s.requireOwnSlot(ctx, conn, at, memory))
-}
-
 func (s *Source) requireOwnSlot(ctx context.Context, conn *pgx.Conn, at source.Position, memory source.PipelineState) error {
 	slot, err := findSlot(ctx, conn, s.cfg.Slot)
 	if err != nil || slot == nil {
@@ -91,15 +79,6 @@ func (s *Source) requireOwnSlot(ctx context.Context, conn *pgx.Conn, at source.P
 func (s *Source) isMadeForUsByPatroni(server *serverFacts, slot *slotState, p *publication) bool {
 	return server.Patroni && slot.Name == defaultSlotName(s.pipeline) &&
 		slot.ActivePID == 0 && p == nil && s.requireUsableSlot(slot) == nil
-}
-
-// requireAdoptableSlot returns a Fault unless the first start may take a slot that already exists.
-func (s *Source) requireAdoptableSlot(ctx context.Context, conn *pgx.Conn, server *serverFacts, slot *slotState) error {
-	p, err := findPublication(ctx, conn, s.cfg.Publication)
-	if err != nil || s.isMadeForUsByPatroni(server, slot, p) {
-		return err
-	}
-	return firstFault(s.requireCompatibleSlot(slot), foreignSlotFault(slot, ""))
 }
 
 // foreignSlotFault returns the Fault for a slot that the pipeline has not created. before is the

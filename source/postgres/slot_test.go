@@ -4,6 +4,7 @@ import (
 	"math"
 	"strings"
 	"testing"
+	"time"
 )
 
 const someCluster = "1f3c9a2e-5b7d-4c1a-9e00-3d2f1a0b9c8d"
@@ -101,6 +102,23 @@ func TestSlotRiskOf_ClassifiesRetainedWAL(t *testing.T) {
 	} {
 		if got := slotRiskOf(&c.slot, c.keep); got != c.want {
 			t.Errorf("%s: got %q, want %q", c.name, got, c.want)
+		}
+	}
+}
+
+func TestTimeToSlotInvalidation_IsEstimatedOnlyIfWALRateIsKnown(t *testing.T) {
+	now := time.Now()
+	for name, c := range map[string]struct {
+		slot slotState
+		want time.Duration
+	}{
+		"left an hour ago, a quarter used": {slotState{InactiveSince: now.Add(-time.Hour), Retained: 1 << 30, SafeWALSize: 3 << 30}, 3 * time.Hour},
+		"read at the moment":               {slotState{Retained: 1 << 30, SafeWALSize: 3 << 30}, 0},
+		"left just now":                    {slotState{InactiveSince: now.Add(-time.Second), Retained: 1 << 30, SafeWALSize: 3 << 30}, 0},
+		"nothing written":                  {slotState{InactiveSince: now.Add(-time.Hour), SafeWALSize: 3 << 30}, 0},
+	} {
+		if got := c.slot.timeToInvalidation(now); got != c.want {
+			t.Errorf("%s: got %s, want %s", name, got, c.want)
 		}
 	}
 }

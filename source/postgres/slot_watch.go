@@ -6,8 +6,6 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-
-	"github.com/kafkasync/kafkasync/source"
 )
 
 const (
@@ -117,90 +115,32 @@ func (w *slotWatch) logRisk(ctx context.Context, conn *pgx.Conn, slot *slotState
 	return nil
 }
 
-// openTransaction is an open transaction that has a transaction ID. The server retains WAL from the
-// start of the oldest one, and slot creation waits for all of them.
-type openTransaction struct {
-	PID      int32  // 0: a prepared transaction
-	Prepared string // global ID of a prepared transaction
-	XID      string
-	// Holder describes the session, as far as the role can see it: "process 7 (psql, shop, database
-	// shop, since 2026-11-21 10:50:00)".
-	Holder string
-}
-
-// transactionsSQL finds open transactions through their transaction ID locks. Every role can see
-// these locks, but not the other details of a session. The query covers all databases, because
-// logical decoding tracks the transactions of the whole server. A session with savepoints has
-// several transaction IDs.
-const transactionsSQL = `SELECT pid, gid, xid::text, holder FROM (
-		(SELECT DISTINCT ON (l.pid) l.pid, '' AS gid, l.transactionid AS xid,
-			'process ' || l.pid || coalesce(' (' || nullif(concat_ws(', ', nullif(a.application_name, ''), a.usename,
-				'database ' || a.datname, 'since ' || a.xact_start::timestamp(0)), '') || ')', '') AS holder
-		FROM pg_locks l LEFT JOIN pg_stat_activity a ON a.pid = l.pid
-		WHERE l.locktype = 'transactionid' AND l.mode = 'ExclusiveLock' AND l.granted AND l.pid <> pg_backend_pid()
-		ORDER BY l.pid, age(l.transactionid) DESC)
-		UNION ALL
-		SELECT 0, gid, transaction, 'prepared as ' || quote_literal(gid) || ' (database ' || database || ', since ' || prepared::timestamp(0) || ')'
-		FROM pg_prepared_xacts) o
-	ORDER BY age(xid) DESC`
-
-// openTransactions returns the open transactions, the oldest first.
-func openTransactions(ctx context.Context, conn *pgx.Conn) ([]openTransaction, error) {
-	rows, _ := conn.Query(ctx, transactionsSQL)
-	// CollectRows also returns the error of Query.
-	found, err := pgx.CollectRows(rows, pgx.RowToStructByPos[openTransaction])
-	return found, classifyError(err, "listing open transactions")
-}
-
-// describeOldestTransaction describes the oldest openTransaction, or returns "" if there is none.
-func describeOldestTransaction(ctx context.Context, conn *pgx.Conn) (holder string, err error) {
-	found, err := openTransactions(ctx, conn)
-	if len(found) > 0 {
-		holder = found[0].Holder
-	}
-	return holder, err
-}
-
 // maxSlotWALKeepSize returns max_slot_wal_keep_size in bytes; negative if there is no limit.
 func maxSlotWALKeepSize(ctx context.Context, conn *pgx.Conn) (keep int64, err error) {
 	err = conn.QueryRow(ctx, "SELECT setting::bigint << 20 FROM pg_settings WHERE name = 'max_slot_wal_keep_size'").Scan(&keep)
 	return keep, classifyError(err, "reading max_slot_wal_keep_size")
 }
 
-// RetainedBytes returns how many bytes of WAL the server keeps for the slot. The value is updated
-// every minute, and is 0 before the first update.
-func (s *Source) RetainedBytes() int64 { return s.retained.Load() }
+// timeToInvalidation estimates how long the slot's SafeWALSize will last, from the WAL rate since
+// the slot became inactive. It returns 0 if the rate is unknown. It also returns 0 during the first
+// minute of inactivity, because the server's clock may differ from ours.
+func (s *slotState) timeToInvalidation(now time.Time) time.Duration {
+	idle := now.Sub(s.InactiveSince)
+	if s.InactiveSince.IsZero() || idle < time.Minute || s.Retained <= 0 {
+		return 0
+	}
+	return time.Duration(float64(idle) * float64(s.SafeWALSize) / float64(s.Retained)).Round(time.Minute)
+}
 
-// CheckLogRetained checks the slot while the pipeline is paused. It fails with class Stop once the
-// slot is lost.
-func (s *Source) CheckLogRetained(ctx context.Context, from source.Position, _ time.Time) (source.RetainedLog, error) {
-	if from == "" { // there is no slot yet
-		return source.RetainedLog{}, nil
+// formatBytes formats a size with a unit.
+func formatBytes(n int64) string {
+	switch {
+	case n < 10<<10:
+		return fmt.Sprintf("%d bytes", n)
+	case n < 10<<20:
+		return fmt.Sprintf("%d kB", n>>10)
+	case n < 10<<30:
+		return fmt.Sprintf("%d MB", n>>20)
 	}
-	at, err := parseCheckpoint(from)
-	if err != nil {
-		return source.RetainedLog{}, s.withPipelineName(err)
-	}
-	ctx, cancel := context.WithTimeout(ctx, connectTimeout+queryTimeout)
-	defer cancel()
-	conn, id, err := s.connectForResume(ctx, at)
-	if err != nil {
-		return source.RetainedLog{}, err
-	}
-	defer closeConn(ctx, conn)
-	slot, err := s.findUsableSlot(ctx, conn, at, "")
-	if err != nil {
-		return source.RetainedLog{}, s.withPipelineName(err)
-	}
-	if !id.mayContinue(at) {
-		return source.RetainedLog{}, errOtherServer
-	}
-	keep, err := maxSlotWALKeepSize(ctx, conn)
-	if err != nil {
-		return source.RetainedLog{}, err
-	}
-	return source.RetainedLog{
-		Bytes: slot.Retained, Danger: string(slotRiskOf(slot, keep)),
-		Data: fmt.Sprintf("disk space on the database server, which retains %s of WAL for the pipeline", formatBytes(slot.Retained)),
-	}, nil
+	return fmt.Sprintf("%d GB", n>>30)
 }

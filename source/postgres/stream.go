@@ -315,3 +315,29 @@ func (s *stream) Close() error {
 	}
 	return nil
 }
+
+// requireDecoding fails the second time during one silence that it finds the walsender idle. The
+// first time, the walsender may have just finished a huge transaction, with its rows on their way.
+func (s *stream) requireDecoding(ctx context.Context) error {
+	busy, err := s.isDecoding(ctx)
+	switch s.askedAt = time.Now(); {
+	case err != nil: // the server may be decoding, but have no free connection for the check
+		s.source.log.WarnContext(ctx, "the server is silent, and the query that checks whether it is still decoding WAL failed", "err", err)
+	case busy:
+	case s.idleAt.After(s.receivedAt):
+		return fmt.Errorf("the server has sent nothing for %v, and is not decoding its WAL", time.Since(s.receivedAt).Round(time.Second))
+	default:
+		s.idleAt = s.askedAt
+	}
+	return nil
+}
+
+// logLargeMessage logs a very large change before memory is allocated for it. If the node then runs
+// out of memory, nothing else would explain the crash, and the next node would crash the same way.
+func (s *stream) logLargeMessage(ctx context.Context) {
+	const large = 64 << 20
+	if size, err := s.wire.pendingMessageSize(); err == nil && size > max(large, len(s.wire.buf)) {
+		s.source.log.WarnContext(ctx, "receiving a very large row change, which must be held entirely in memory",
+			"bytes", size, "after", string(s.at.position()))
+	}
+}

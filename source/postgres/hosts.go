@@ -1,0 +1,91 @@
+package postgres
+
+import (
+	"context"
+	"net"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+)
+
+// standbyTimeout bounds the first attempt to query each of the other servers in the URL: see
+// wait.RetryOnTimeout.
+const standbyTimeout = 3 * time.Second
+
+// distinctHosts returns the URL's servers without duplicates; pgx lists each once per TLS mode.
+func distinctHosts(settings *pgx.ConnConfig) []string {
+	all := []string{joinHostPort(settings.Host, settings.Port)}
+	for _, f := range settings.Fallbacks {
+		if a := joinHostPort(f.Host, f.Port); !slices.Contains(all, a) {
+			all = append(all, a)
+		}
+	}
+	return all
+}
+
+func joinHostPort(host string, port uint16) string {
+	return net.JoinHostPort(host, strconv.Itoa(int(port)))
+}
+
+func isMultiHost(conn *pgx.ConnConfig) bool { return len(distinctHosts(conn)) > 1 }
+
+// requirePrimaryIfMultiHost makes a URL with several servers connect to the primary, unless the
+// URL sets target_session_attrs. The publication and the heartbeat cannot be written on a standby.
+func requirePrimaryIfMultiHost(conn *pgx.ConnConfig) {
+	if conn.ValidateConnect == nil && isMultiHost(conn) {
+		conn.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsPrimary
+	}
+}
+
+// splitTimeoutAmongHosts divides limit among the servers in the URL, so that a server that drops
+// packets does not use up the time of the next one.
+func splitTimeoutAmongHosts(conn *pgx.ConnConfig, limit time.Duration) {
+	if share := limit / time.Duration(len(distinctHosts(conn))); conn.ConnectTimeout == 0 || conn.ConnectTimeout > share {
+		conn.ConnectTimeout = share
+	}
+}
+
+// configForSingleHost returns the settings for one server in the URL, whether primary or standby.
+func configForSingleHost(settings *pgx.ConnConfig, server string) *pgx.ConnConfig {
+	one := settings.Copy()
+	one.ValidateConnect = nil
+	attempts := append([]*pgconn.FallbackConfig{{Host: one.Host, Port: one.Port, TLSConfig: one.TLSConfig}}, one.Fallbacks...)
+	attempts = slices.DeleteFunc(attempts, func(f *pgconn.FallbackConfig) bool { return joinHostPort(f.Host, f.Port) != server })
+	one.Host, one.Port, one.TLSConfig, one.Fallbacks = attempts[0].Host, attempts[0].Port, attempts[0].TLSConfig, attempts[1:]
+	return one
+}
+
+// visit calls do with a connection to a server, unless that server is own.
+func visit(ctx context.Context, to *pgx.ConnConfig, own identity, do func(context.Context, *pgx.Conn, identity) error) error {
+	var id identity
+	conn, err := wait.RetryOnTimeout(ctx, standbyTimeout, func(ctx context.Context) (*pgx.Conn, error) {
+		conn, err := login(ctx, to)
+		if err != nil {
+			return nil, err
+		}
+
+		if id, err = identify(ctx, conn.PgConn()); err != nil {
+			closeConn(ctx, conn)
+			return nil, err
+		}
+		return conn, nil
+	})
+	if err != nil {
+		return err
+	}
+	defer closeConn(ctx, conn)
+
+	if id.is(own) {
+		return nil
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+
+	return do(ctx, conn, id)
+}

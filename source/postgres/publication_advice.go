@@ -1,0 +1,70 @@
+package postgres
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/faults"
+)
+
+// adviseHowToUnblockUpdates returns the cheapest statement that makes UPDATE and DELETE work
+// while the table or partition is in publication p.
+func (h *relation) adviseHowToUnblockUpdates(p *publication) faults.Fix {
+	if h.Unsent == 's' && p.OID != 0 {
+		return faults.Fix{Text: publishGeneratedColumnsSQL(p.Name) + otherPublicationsNote}
+	}
+	return h.adviseReplicaIdentity(nil)
+}
+
+// otherPublicationsNote is appended to the advice to set publish_generated_columns. UPDATE and
+// DELETE on the table keep failing until all of its publications have that option.
+const otherPublicationsNote = " -- repeat this for every other publication that includes the table"
+
+func publishGeneratedColumnsSQL(publication string) string {
+	return fmt.Sprintf("ALTER PUBLICATION %s SET (publish_generated_columns = stored);", quoteName(publication))
+}
+
+// adviseMissingPrimaryKey returns a statement that adds a primary key, if the table's rule fails
+// without one and would work with one. Otherwise it returns "".
+func adviseMissingPrimaryKey(sel source.Selector, t *table) string {
+	all := attributeNames(t.Columns)
+	if len(t.primaryKey()) > 0 || len(all) == 0 {
+		return ""
+	}
+	_, without := sel.WantedColumns(t.Name, all, nil)
+	if _, with := sel.WantedColumns(t.Name, all, all[:1]); with != nil || without == nil {
+		return ""
+	}
+	return addPrimaryKeySQL(t, all)
+}
+
+// addPrimaryKeySQL returns the statement that gives a table a primary key: over the columns of a
+// unique index if there is a suitable one, else over a new column.
+func addPrimaryKeySQL(t *table, all []string) string {
+	for _, x := range t.Indexes {
+		if x.Usable && x.NotNull {
+			return fmt.Sprintf("ALTER TABLE %s ADD PRIMARY KEY (%s); -- or set key: [%s] in the table's rule",
+				t.quotedName(), quoteNames(x.Columns), strings.Join(x.Columns, ", "))
+		}
+	}
+	name := "id"
+	for slices.Contains(all, name) {
+		name = "row_" + name
+	}
+	return fmt.Sprintf("ALTER TABLE %s ADD COLUMN %s bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY; -- rewrites the table; or, "+
+		"in the table's rule, list columns that identify a row under key, or set skip: true", t.quotedName(), quoteName(name))
+}
+
+// removePublicationFiltersSQL returns the statements that re-add a table to the publication without
+// a row filter or column list.
+func removePublicationFiltersSQL(publication string, t *table) string {
+	return "BEGIN; " + dropAndAddToPublicationSQL(publication, t.quotedName()) + " COMMIT;"
+}
+
+// dropAndAddToPublicationSQL returns the statements that remove a table from the publication and
+// add it again. Run them in one transaction.
+func dropAndAddToPublicationSQL(publication, quotedTable string) string {
+	return fmt.Sprintf("ALTER PUBLICATION %s DROP TABLE %s; ALTER PUBLICATION %[1]s ADD TABLE %[2]s;", quoteName(publication), withOnlyKeyword(quotedTable))
+}

@@ -1,0 +1,57 @@
+package postgres
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// The category's rows are at the end of the key range, but the planner assumes that they are spread
+// evenly.
+func TestReader_SelectiveConditionUsesIndex(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY, category int)`, `INSERT INTO items SELECT n, CASE WHEN n > 18000 THEN 7 ELSE n % 7 END FROM generate_series(1, 20000) n`,
+		`CREATE INDEX by_category ON items (category)`, `ANALYZE items`)
+	reader := openPages(t, r.source(t, columnsOf{"public.items": {"id"}})).(*pageReader)
+	plan, err := reader.getOrBuildPlan(t.Context(), "public.items")
+	if err != nil {
+		t.Fatal(err)
+	}
+	sql, _, err := plan.pageSQL(source.Page{Table: "public.items", Where: "category = 7", Indexed: true, Limit: 50})
+	if err != nil {
+		t.Fatal(err)
+	}
+	rows, err := r.conn.Query(t.Context(), "EXPLAIN "+sql)
+	if err != nil {
+		t.Fatal(err)
+	}
+	lines, err := pgx.CollectRows(rows, pgx.RowTo[string])
+	if how := strings.Join(lines, "\n"); err != nil || !strings.Contains(how, "by_category") || strings.Contains(how, "items_pkey") {
+		t.Errorf("got %v and\n%s\nwant the index by_category", err, how)
+	}
+}
+
+// Servers may translate their messages.
+func TestReader_RecognizesRowLevelSecurityErrorWithLocalizedMessage(t *testing.T) {
+	refused := &pgconn.PgError{
+		Code: "42501", Message: "Policy für Sicherheit auf Zeilenebene für Tabelle »t« würde Auswirkung auf die Anfrage haben", Routine: "check_enable_rls",
+	}
+	if err := new(pagePlan).classifyReadError(refused, source.Page{Table: "public.t"}, "cdc"); !strings.Contains(err.Error(), `ALTER ROLE "cdc" BYPASSRLS`) {
+		t.Errorf("got %v, want the statement that shows the rows", err)
+	}
+}
+
+func TestReader_AdvisesRaisingMaxLocksWhenPostgresRunsOutOfLocks(t *testing.T) {
+	refused := &pgconn.PgError{Code: "53200", Message: "out of shared memory", Hint: "You might need to increase max_locks_per_transaction."}
+	err := new(pagePlan).classifyReadError(refused, source.Page{Table: "public.t", Where: "id > 1"}, "cdc")
+	if kafkasync.ClassOf(err) != kafkasync.Wait || !errors.Is(err, source.ErrExhausted) || !strings.Contains(err.Error(), "raise max_locks_per_transaction") {
+		t.Errorf("got %v, want a fault of class wait that names the setting", err)
+	}
+}

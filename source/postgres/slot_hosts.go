@@ -1,0 +1,138 @@
+package postgres
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pglogrepl"
+	"github.com/jackc/pgx/v5"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+)
+
+const (
+	hostCheckInterval = 15 * time.Second
+	// staleSlotNamedAfter leaves tools that copy slots the time to advance them after a promotion.
+	staleSlotNamedAfter   = 30 * time.Second
+	staleSlotDroppedAfter = 10 * time.Minute
+	formerPrimaryNotedFor = time.Hour
+	// maxRefusedHostPause is the longest pause between the checks of a host that refuses the login.
+	maxRefusedHostPause = 10 * time.Minute
+)
+
+// hostWatch checks the URL's other servers while a stream is open, for a newer primary and for a
+// slot that was left behind.
+type hostWatch struct {
+	source     *Source
+	own        identity
+	promotedAt pglogrepl.LSN
+	flushed    func() pglogrepl.LSN // the position of the slot that is being read
+	staleSince map[string]time.Time // by host
+	refusals   map[string]refusal   // by host
+}
+
+// refusal is the backoff for a host that refuses the login.
+type refusal struct {
+	at    time.Time
+	pause time.Duration
+}
+
+// visit is like the function visit, but backs off from a host that refuses the login. It ignores
+// other errors: a host that is down retains no new WAL, and takes no writes.
+func (w *hostWatch) visit(ctx context.Context, host string, now time.Time, do func(context.Context, *pgx.Conn, identity) error) {
+	last := w.refusals[host]
+	if now.Sub(last.at) < last.pause {
+		return
+	}
+
+	err := visit(ctx, configForSingleHost(w.source.conn, host), w.own, do)
+	if !isLoginRefused(err) {
+		delete(w.refusals, host)
+		return
+	}
+
+	if w.refusals == nil {
+		w.refusals = map[string]refusal{}
+	}
+	pause := 2 * max(last.pause, hostCheckInterval)
+	w.refusals[host] = refusal{at: now, pause: min(pause, maxRefusedHostPause)}
+}
+
+func (w *hostWatch) run(ctx context.Context) {
+	defer w.source.failover.hosts.Store(nil)
+	for isMultiHost(w.source.conn) && wait.For(ctx, hostCheckInterval) {
+		w.source.failover.hosts.Store(new(w.check(ctx, time.Now())))
+	}
+}
+
+func (w *hostWatch) check(ctx context.Context, now time.Time) (found []kafkasync.Fault) {
+	before := w.staleSince
+	w.staleSince = map[string]time.Time{}
+	for _, host := range distinctHosts(w.source.conn) {
+		w.visit(ctx, host, now, func(ctx context.Context, conn *pgx.Conn, id identity) error {
+			if id.system != w.own.system {
+				return nil
+			}
+			if id.writable && id.timeline > w.own.timeline {
+				found = append(found, *newerPrimaryFault(host))
+			}
+			slot, err := w.findStaleSlot(ctx, conn)
+			if slot == nil {
+				return err
+			}
+			since, known := before[host]
+			if !known {
+				since = now
+			}
+			if now.Sub(since) >= staleSlotDroppedAfter {
+				if _, err = conn.Exec(ctx, "SELECT pg_drop_replication_slot($1)", slot.Name); err == nil {
+					w.source.log.InfoContext(ctx, "dropped the slot that a former primary had kept", "slot", slot.Name, "server", host)
+					return nil
+				}
+			}
+			if w.staleSince[host] = since; now.Sub(since) >= staleSlotNamedAfter {
+				found = append(found, staleSlotFault(slot, host, err))
+			}
+			return nil
+		})
+	}
+	return found
+}
+
+// findStaleSlot returns a standby's slot with our name, if it has not moved since the promotion
+// although our slot and the standby have. Patroni's live copies have our name too.
+func (w *hostWatch) findStaleSlot(ctx context.Context, conn *pgx.Conn) (*slotState, error) {
+	slot, err := findSlot(ctx, conn, w.source.cfg.Slot)
+	if slot == nil || slot.ActivePID != 0 || slot.Synced || w.source.requireCompatibleSlot(slot) != nil ||
+		w.promotedAt == 0 || slot.ConfirmedFlush > w.promotedAt || w.flushed() <= w.promotedAt {
+		return nil, err
+	}
+	replayed, err := queryLSN(ctx, conn, "reading the standby's position", "CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE '0/0' END")
+	if replayed <= w.promotedAt {
+		return nil, err
+	}
+	return slot, nil
+}
+
+func staleSlotFault(slot *slotState, host string, dropErr error) kafkasync.Fault {
+	drop := fmt.Sprintf("SELECT pg_drop_replication_slot(%s); -- on %s", quoteText(slot.Name), host)
+	f := kafkasync.Fault{
+		Class: kafkasync.Wait, What: fmt.Sprintf("the standby %s still has the slot %s from before the last promotion", host, slot.Name),
+		Risk: fmt.Sprintf("disk space on that server, which retains %s of WAL for the slot", formatBytes(slot.Retained)),
+		Fix:  "wait: kafkasync drops the slot after ten minutes; or run: " + drop,
+	}
+	if dropErr != nil {
+		f.What, f.Fix = fmt.Sprintf("%s, and dropping it failed: %s", f.What, oneLineError{dropErr}), drop
+	}
+	return f
+}
+
+func newerPrimaryFault(host string) *kafkasync.Fault {
+	return &kafkasync.Fault{
+		Class: kafkasync.Wait, What: fmt.Sprintf("the server %s was promoted, but the former primary still accepts writes, and is the one that is read", host),
+		Risk: "changes on the promoted server are not published",
+		Fix:  "stop the former primary, or make it read-only; or remove the wrong server from source.postgres.url",
+	}
+}

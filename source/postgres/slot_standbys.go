@@ -1,0 +1,36 @@
+package postgres
+
+import (
+	"context"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+)
+
+// physicalSlot is the slot of a standby.
+type physicalSlot struct {
+	Name   string
+	Active bool
+}
+
+const physicalSlotsSQL = `SELECT slot_name, active FROM pg_replication_slots WHERE slot_type = 'physical' AND NOT temporary ORDER BY 1`
+
+// physicalSlots returns the slots of standbys, and the names in synchronized_standby_slots.
+func physicalSlots(ctx context.Context, conn *pgx.Conn) ([]physicalSlot, []string, error) {
+	rows, _ := conn.Query(ctx, physicalSlotsSQL) // CollectRows returns the error
+	found, err := pgx.CollectRows(rows, pgx.RowToStructByPos[physicalSlot])
+	if err != nil {
+		return nil, nil, classifyError(err, "listing the slots of standbys")
+	}
+	var setting string
+	if err := conn.QueryRow(ctx, "SELECT current_setting('synchronized_standby_slots')").Scan(&setting); err != nil {
+		return nil, nil, classifyError(err, "reading synchronized_standby_slots")
+	}
+	var listed []string
+	for name := range strings.SplitSeq(setting, ",") {
+		if name = strings.Trim(strings.TrimSpace(name), `"`); name != "" {
+			listed = append(listed, name)
+		}
+	}
+	return found, listed, nil
+}

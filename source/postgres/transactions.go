@@ -1,0 +1,75 @@
+package postgres
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+)
+
+// openTransaction is an open transaction that has a transaction ID. The server retains WAL from the
+// start of the oldest one, and slot creation waits for all of them.
+type openTransaction struct {
+	PID      int32  // 0: a prepared transaction
+	Prepared string // global ID of a prepared transaction
+	XID      string
+	// Holder describes the session, as far as the role can see it: "process 7 (psql, shop, database
+	// shop, since 2026-11-21 10:50:00)".
+	Holder string
+}
+
+// transactionsSQL finds open transactions through their transaction ID locks. Every role can see
+// these locks, but not the other details of a session. The query covers all databases, because
+// logical decoding tracks the transactions of the whole server. A session with savepoints has
+// several transaction IDs.
+const transactionsSQL = `SELECT pid, gid, xid::text, holder FROM (
+		(SELECT DISTINCT ON (l.pid) l.pid, '' AS gid, l.transactionid AS xid,
+			'process ' || l.pid || coalesce(' (' || nullif(concat_ws(', ', nullif(a.application_name, ''), a.usename,
+				'database ' || a.datname, 'since ' || a.xact_start::timestamp(0)), '') || ')', '') AS holder
+		FROM pg_locks l LEFT JOIN pg_stat_activity a ON a.pid = l.pid
+		WHERE l.locktype = 'transactionid' AND l.mode = 'ExclusiveLock' AND l.granted AND l.pid <> pg_backend_pid()
+		ORDER BY l.pid, age(l.transactionid) DESC)
+		UNION ALL
+		SELECT 0, gid, transaction, 'prepared as ' || quote_literal(gid) || ' (database ' || database || ', since ' || prepared::timestamp(0) || ')'
+		FROM pg_prepared_xacts) o
+	ORDER BY age(xid) DESC`
+
+// openTransactions returns the open transactions, the oldest first.
+func openTransactions(ctx context.Context, conn *pgx.Conn) ([]openTransaction, error) {
+	rows, _ := conn.Query(ctx, transactionsSQL)
+	// CollectRows also returns the error of Query.
+	found, err := pgx.CollectRows(rows, pgx.RowToStructByPos[openTransaction])
+	return found, classifyError(err, "listing open transactions")
+}
+
+// describeOldestTransaction describes the oldest openTransaction, or returns "" if there is none.
+func describeOldestTransaction(ctx context.Context, conn *pgx.Conn) (holder string, err error) {
+	found, err := openTransactions(ctx, conn)
+	if len(found) > 0 {
+		holder = found[0].Holder
+	}
+	return holder, err
+}
+
+// endSQL returns the statement with which an operator can end the transaction.
+func (t openTransaction) endSQL() string {
+	if t.PID == 0 {
+		return "ROLLBACK PREPARED " + quoteText(t.Prepared) + "; -- or COMMIT PREPARED; run it in the transaction's database"
+	}
+	return fmt.Sprintf("SELECT pg_terminate_backend(%d); -- or wait until the transaction ends", t.PID)
+}
+
+// oldestOpenXID returns the id of the oldest open transaction of the server, or the next id if
+// none is open.
+func oldestOpenXID(ctx context.Context, conn *pgx.Conn) (oldest int64, err error) {
+	err = conn.QueryRow(ctx, "SELECT pg_snapshot_xmin(pg_current_snapshot())::text::bigint").Scan(&oldest)
+	return oldest, classifyError(err, "checking for open transactions")
+}
+
+// queryOldestAndNewXID returns the oldest open transaction's ID, and allocates an ID higher
+// than all earlier ones. pg_snapshot_xmax is no substitute, because open transactions can have that
+// ID or higher ones. Each call writes a small WAL record, so use it sparingly.
+func queryOldestAndNewXID(ctx context.Context, conn *pgx.Conn) (oldestOpen, allocated int64, err error) {
+	err = conn.QueryRow(ctx, `SELECT pg_snapshot_xmin(pg_current_snapshot())::text::bigint, pg_current_xact_id()::text::bigint`).Scan(&oldestOpen, &allocated)
+	return oldestOpen, allocated, classifyError(err, "allocating a transaction id")
+}
