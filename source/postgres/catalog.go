@@ -6,6 +6,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/source"
 )
 
 // relation is a table or a partition. The server logs the changes of a partition with the
@@ -158,9 +159,18 @@ func (h *relation) replicaIdentityProblem() string {
 	return "it has no primary key and no other replica identity"
 }
 
-func attributeNames(columns []attribute) []string {
-	return slicesx.Map(columns, func(a attribute) string { return a.Name })
+// columnNames returns the names of all columns, in the table's order.
+func (t *table) columnNames() []string {
+	return slicesx.Map(t.Columns, func(a attribute) string { return a.Name })
 }
+
+// wantedColumns returns the columns that the table's rule needs.
+func (t *table) wantedColumns(sel source.Selector) ([]string, error) {
+	return sel.WantedColumns(t.Name, t.columnNames(), t.primaryKey())
+}
+
+// messageKey returns the columns of the Kafka message key.
+func (t *table) messageKey(sel source.Selector) []string { return sel.Key(t.Name, t.primaryKey()) }
 
 func containsAll(set, wanted []string) bool {
 	return !slices.ContainsFunc(wanted, func(w string) bool { return !slices.Contains(set, w) })

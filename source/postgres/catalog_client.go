@@ -73,10 +73,8 @@ func (c *catalogClient) disconnect(ctx context.Context) {
 
 func (c *catalogClient) Describe(ctx context.Context, oid uint32) (source.Definition, error) {
 	t := &table{relation: relation{OID: oid}}
-	if err := c.withConn(ctx, t.loadColumnsAndIndexes); err != nil {
-		return source.Definition{}, err
-	}
-	return source.Definition{Columns: attributeNames(t.Columns), PrimaryKey: t.primaryKey()}, nil
+	err := c.withConn(ctx, t.loadColumnsAndIndexes)
+	return t.definition(), err
 }
 
 func (c *catalogClient) BinaryEqualsText(ctx context.Context, oid uint32) (textual bool, err error) {

@@ -4,20 +4,22 @@ import (
 	"context"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 func TestCatalogClient_ReusesConnection(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	r := &dualFormatReader{conn: catalogConn(t, "CREATE TABLE pair (a int, b int, PRIMARY KEY (b, a))")}
+	conn := catalogConn(t, "CREATE TABLE pair (a int, b int, PRIMARY KEY (b, a))")
 	var table uint32
-	if err := r.conn.QueryRow(t.Context(), "SELECT 'pair'::regclass::oid").Scan(&table); err != nil {
+	if err := conn.QueryRow(t.Context(), "SELECT 'pair'::regclass::oid").Scan(&table); err != nil {
 		t.Fatal(err)
 	}
-	c := &catalogClient{conn: r.conn.Config()}
+	c := &catalogClient{conn: conn.Config()}
 	ask := func(want ...string) (process uint32) {
 		t.Helper()
 		got, err := c.Describe(t.Context(), table)
@@ -35,14 +37,24 @@ func TestCatalogClient_ReusesConnection(t *testing.T) {
 	}
 	const others = "FROM pg_stat_activity WHERE datname = current_database() AND backend_type = 'client backend' AND pid <> pg_backend_pid()"
 	first := ask("b", "a")
-	r.run(t, "ALTER TABLE pair DROP CONSTRAINT pair_pkey, ADD PRIMARY KEY (a, b)")
+	execAll(t, conn, "ALTER TABLE pair DROP CONSTRAINT pair_pkey, ADD PRIMARY KEY (a, b)")
 	if second := ask("a", "b"); second != first {
 		t.Errorf("got the processes %d and %d, want one connection", first, second)
 	}
-	r.run(t, "SELECT pg_terminate_backend(pid) "+others)
-	r.await(t, "SELECT count(*) = 0 "+others)
+	execAll(t, conn, "SELECT pg_terminate_backend(pid) "+others)
+	await(t, conn, "SELECT count(*) = 0 "+others)
 	if third := ask("a", "b"); third == first {
 		t.Errorf("got process %d again, which has ended", third)
 	}
-	r.await(t, "SELECT count(*) = 0 "+others) // it is closed when no question follows
+	await(t, conn, "SELECT count(*) = 0 "+others) // it is closed when no question follows
+}
+
+// await waits until a query returns true.
+func await(t *testing.T, conn *pgx.Conn, query string) {
+	t.Helper()
+	for is := false; !is; wait.For(t.Context(), 10*time.Millisecond) {
+		if err := conn.QueryRow(t.Context(), query).Scan(&is); err != nil {
+			t.Fatalf("%s: %v", query, err)
+		}
+	}
 }

@@ -2,13 +2,12 @@ package postgres
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/faults"
 )
 
 // listTables returns the ordinary and partitioned user tables for which captures returns true,
@@ -53,19 +52,32 @@ const fixDroppedTable = "no action is needed if the table was dropped: its backf
 // findTable returns a table with its columns and indexes. If the table does not exist, the error
 // suggests fixIfMissing as the remedy.
 func findTable(ctx context.Context, conn *pgx.Conn, name, fixIfMissing string) (*table, error) {
-	schema, rel := source.SplitName(name)
-	heaps, err := queryTablesOrPartitions(ctx, conn, findTableSQL, schema, rel)
+	t, err := lookUpTable(ctx, conn, name)
 	if err != nil {
 		return nil, classifyError(err, "inspecting table "+name)
 	}
-	if len(heaps) == 0 {
-		return nil, &kafkasync.Fault{Class: kafkasync.Wait, What: fmt.Sprintf("there is no table %s", name), Fix: fixIfMissing}
+	if t == nil {
+		return nil, faults.NewRetryableFault("there is no table "+name, fixIfMissing)
 	}
-	t := &table{relation: heaps[0].relation}
-	if err := t.loadColumnsAndIndexes(ctx, conn); err != nil {
+
+	return t, t.loadColumnsAndIndexes(ctx, conn)
+}
+
+// lookUpTable returns a user table without its columns, indexes and partitions, or nil.
+func lookUpTable(ctx context.Context, conn *pgx.Conn, name string) (*table, error) {
+	schema, rel := source.SplitName(name)
+	heaps, err := queryTablesOrPartitions(ctx, conn, findTableSQL, schema, rel)
+	if len(heaps) == 0 {
 		return nil, err
 	}
-	return t, nil
+	return &table{relation: heaps[0].relation}, nil
+}
+
+// loadPartitions adds the partitions of a single table.
+func (t *table) loadPartitions(ctx context.Context, conn *pgx.Conn) error {
+	leaves, err := queryPartitions(ctx, conn, t.OID)
+	t.Leaves = leaves[t.OID]
+	return err
 }
 
 // loadColumnsAndIndexes adds the columns and indexes of a single table.

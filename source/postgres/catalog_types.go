@@ -70,15 +70,23 @@ func baseTypes(ctx context.Context, conn *pgx.Conn, oids []uint32) (map[uint32]b
 	return found, classifyError(err, "reading the column types")
 }
 
-func (t *table) describe() source.Description {
-	d := source.Description{Definition: source.Definition{Columns: attributeNames(t.Columns), PrimaryKey: t.primaryKey()}, Forms: map[string]source.TextFormat{}}
-	for i := range t.Columns {
-		d.Forms[t.Columns[i].Name] = t.Columns[i].valueTextFormat()
-		if t.Columns[i].TypeOID == pgtype.BPCharOID {
-			d.Padded = append(d.Padded, t.Columns[i].Name)
+// describe returns the table's columns, their types and formats, and its primary key.
+func (t *table) describe(ctx context.Context, conn *pgx.Conn) (source.Description, error) {
+	types, err := t.columnTypes(ctx, conn)
+	d := source.Description{Definition: t.definition(), Types: types, Forms: map[string]source.TextFormat{}}
+
+	for _, a := range t.Columns {
+		d.Forms[a.Name] = a.valueTextFormat()
+		if a.TypeOID == pgtype.BPCharOID {
+			d.Padded = append(d.Padded, a.Name)
 		}
 	}
-	return d
+	return d, err
+}
+
+// definition returns the table's columns and primary key.
+func (t *table) definition() source.Definition {
+	return source.Definition{Columns: t.columnNames(), PrimaryKey: t.primaryKey()}
 }
 
 // valueTextFormat returns how the column's values are formatted, or FormUnknown for types that are

@@ -38,15 +38,19 @@ type CheckOptions struct {
 // privileges for it, a superuser or the table's owner has to run it.
 func Check(ctx context.Context, cfg Config, sel source.Selector, opts CheckOptions) []kafkasync.Finding {
 	c := &checker{sel: sel, opts: opts}
-	var err error
-	c.source, err = New(cfg, Options{
-		Pipeline: opts.Pipeline, Application: "kafkasync check", Selector: sel, Logger: slog.New(slog.DiscardHandler), Slots: opts.Slots,
-	})
+
+	dialer, err := newDialer(cfg, "kafkasync check")
 	if err != nil {
 		c.reportFailure("P04", err)
-	} else {
-		c.run(ctx)
+		return c.All()
 	}
+
+	c.dialer = dialer
+	c.settings = dialer.settings
+	c.own = newSlot(cfg.Slot, opts.Pipeline, opts.Slots, dialer, slog.New(slog.DiscardHandler))
+	c.publisher = newPublisher(cfg, c.settings, sel)
+
+	c.run(ctx)
 	return c.All()
 }
 
@@ -54,9 +58,12 @@ func Check(ctx context.Context, cfg Config, sel source.Selector, opts CheckOptio
 type checker struct {
 	findings.List
 
-	source *Source // the source under test
-	sel    source.Selector
-	opts   CheckOptions
+	dialer    *serverDialer
+	settings  *pgx.ConnConfig // of the dialer
+	own       *pipelineSlot
+	publisher *tablePublisher
+	sel       source.Selector
+	opts      CheckOptions
 
 	server         serverFacts
 	serverPosition walPosition // of the server, with the end of its WAL
@@ -71,7 +78,7 @@ type checker struct {
 }
 
 func (c *checker) run(ctx context.Context) {
-	conn, err := connect(ctx, c.source.conn)
+	conn, err := c.dialer.connect(ctx)
 	if err != nil {
 		c.reportConnectError(err)
 		return
@@ -117,7 +124,7 @@ func (c *checker) loadServerState(ctx context.Context, conn *pgx.Conn) bool {
 		c.reportFailure("T01", err)
 		return false
 	}
-	if c.pub, err = findPublication(ctx, conn, c.source.cfg.Publication); err != nil {
+	if c.pub, err = c.publisher.find(ctx, conn); err != nil {
 		c.reportFailure("P07", err)
 		return false
 	}
@@ -127,12 +134,12 @@ func (c *checker) loadServerState(ctx context.Context, conn *pgx.Conn) bool {
 			c.captured = append(c.captured, t)
 		}
 	}
-	if c.slot, err = findSlot(ctx, conn, c.source.cfg.Slot); err != nil {
+	if c.slot, err = c.own.find(ctx, conn); err != nil {
 		c.reportFailure("P15", err)
 		return false
 	}
 	if c.slot != nil {
-		if c.slotConflict = c.source.requireCompatibleSlot(c.slot); c.slotConflict != nil {
+		if c.slotConflict = c.own.requireCompatibleSlot(c.slot); c.slotConflict != nil {
 			c.slot = nil
 		} else {
 			c.checkSlotOwner(ctx)

@@ -61,11 +61,11 @@ func (c *checker) checkFailover(ctx context.Context, conn *pgx.Conn) {
 // checkOtherHosts warns of a newer primary among the URL's servers.
 func (c *checker) checkOtherHosts(ctx context.Context, conn *pgx.Conn) {
 	own, err := identify(ctx, conn.PgConn())
-	if err != nil || !isMultiHost(c.source.conn) {
+	if err != nil || !isMultiHost(c.settings) {
 		return
 	}
 
-	watch := &hostWatch{source: c.source, own: own}
+	watch := &hostWatch{slot: c.own, settings: c.settings, own: own}
 	for _, f := range watch.check(ctx, time.Now()) {
 		c.Warnf("P19", f.Risk, f.Fix, "%s", f.What)
 	}
@@ -75,7 +75,7 @@ func (c *checker) checkOtherHosts(ctx context.Context, conn *pgx.Conn) {
 // only a replication protocol command can set the option.
 func (c *checker) reportSlotWithoutFailover(primary string, standbys bool) {
 	fix := fmt.Sprintf(`psql "%s user=%s dbname=%s replication=database" -c 'ALTER_REPLICATION_SLOT "%s" (FAILOVER true)' # stop kafkasync first`,
-		conninfoOfPrimary(c.source.conn, primary), c.source.conn.User, c.source.conn.Database, c.slot.Name)
+		conninfoOfPrimary(c.settings, primary), c.settings.User, c.settings.Database, c.slot.Name)
 	what := fmt.Sprintf("slot %s is not synchronized to standby servers: its failover option is off", c.slot.Name)
 	if standbys {
 		c.Warnf("P22", riskSlotNotOnStandby, fix, "%s", what)
@@ -188,7 +188,7 @@ func (c *checker) checkStandby(s standby) {
 
 func (c *checker) warnOfUnreachableStandby(id string, s standby) {
 	c.Warnf(id, "the server may not be ready for a failover", "start the server, or remove it from source.postgres.url",
-		"the server %s cannot be inspected: %s", s.Address, oneLineError{s.Err})
+		"the server %s cannot be inspected: %s", s.Address, oneLine(s.Err))
 }
 
 // abandonedSlotLag is a number of bytes of WAL. A standby's slot counts as abandoned if it retains
@@ -237,7 +237,7 @@ func (c *checker) checkSlotCopiesOnStandbys(standbys []standby) {
 		case s.Err != nil:
 			c.warnOfUnreachableStandby("P23", s)
 		case s.Slot == nil:
-			c.Warnf("P23", riskSlotNotOnStandby, fixSlotNotOnStandby, "slot %s was not found on the standby %s", c.source.cfg.Slot, s.Address)
+			c.Warnf("P23", riskSlotNotOnStandby, fixSlotNotOnStandby, "slot %s was not found on the standby %s", c.own.name, s.Address)
 		case !c.warnOfAbandonedSlot("P23", s):
 			c.Okf("P23", "the standby %s has slot %s", s.Address, s.Slot.Name)
 		}
@@ -267,7 +267,7 @@ func (c *checker) hintIfStandbysMayLackSlot(ctx context.Context, conn *pgx.Conn)
 		c.reportFailure("P23", classifyError(err, "looking for standbys"))
 	} else if followed {
 		c.Hintf("P23", riskSlotNotOnStandby, fixSlotNotOnStandby, "the server has a standby, but Postgres %d does not copy slot %s to it",
-			c.server.Version/10000, c.source.cfg.Slot)
+			c.server.Version/10000, c.own.name)
 	}
 }
 
@@ -285,11 +285,11 @@ func (c *checker) checkPatroni() {
 	if c.server.Version >= failoverVersion {
 		entry = "ignore_slots: [{name: %s, type: logical, database: %q, plugin: pgoutput}]; better, upgrade Patroni to 4.1"
 	}
-	fix := "patronictl edit-config # add if missing: " + fmt.Sprintf(entry, c.source.cfg.Slot, c.server.Database)
+	fix := "patronictl edit-config # add if missing: " + fmt.Sprintf(entry, c.own.name, c.server.Database)
 	if c.server.Version >= failoverVersion && (c.slot == nil || c.slot.Failover) {
 		// Patroni 4.1 and later keep a slot that has the failover option.
-		c.Hintf("P36", why, fix, "Patroni before 4.1 drops slot %s at each restart, unless its configuration names the slot", c.source.cfg.Slot)
+		c.Hintf("P36", why, fix, "Patroni before 4.1 drops slot %s at each restart, unless its configuration names the slot", c.own.name)
 		return
 	}
-	c.Warnf("P36", why, fix, "Patroni drops slot %s at each restart, unless its configuration names the slot", c.source.cfg.Slot)
+	c.Warnf("P36", why, fix, "Patroni drops slot %s at each restart, unless its configuration names the slot", c.own.name)
 }

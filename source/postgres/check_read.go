@@ -57,7 +57,7 @@ func (c *checker) checkTouchQueryPrivileges(ctx context.Context, found []table) 
 	if len(tried) == 0 {
 		return
 	}
-	reader, err := c.source.Read(ctx)
+	reader, err := openPageReader(ctx, c.settings, c.sel)
 	if err != nil {
 		c.reportFailure("P32", err)
 		return
@@ -81,7 +81,7 @@ func (c *checker) checkPaginationIndexes() {
 	}
 	for i := range found {
 		t := &found[i]
-		if key := c.sel.Key(t.Name, t.primaryKey()); len(key) > 0 && t.paginationColumns(key) == nil {
+		if key := t.messageKey(c.sel); len(key) > 0 && t.paginationColumns(key) == nil {
 			// A table without any key does not get here: another check (T03) reports it.
 			f := t.noUsableIndexFault(key)
 			c.Warnf("P33", findings.BackfillImpossible, f.Fix, "%s", f.What)

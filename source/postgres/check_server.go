@@ -65,7 +65,7 @@ func (c *checker) checkSettings() {
 // checkReplicationLimits checks for a free slot and walsender, and a sufficient wal_sender_timeout.
 func (c *checker) checkReplicationLimits() {
 	s := c.server
-	c.reportFaultIfAny("P03", s.requireFreeSlotAndSender(c.slot))
+	c.reportFaultIfAny("P03", s.requireFreeSlotAndSender(c.slot != nil))
 	c.Okf("P03", "%d of %d slots and %d of %d walsenders are in use", s.Slots, s.MaxSlots, s.Senders, s.MaxSenders)
 	if s.SenderTimeout > 0 && s.SenderTimeout < minSenderTimeout {
 		c.Warnf("P24", "the server drops the replication connection if the network or kafkasync stalls for longer than this timeout",
@@ -122,7 +122,7 @@ func (c *checker) reportConnectError(err error) {
 // false if it finds a pooler. Reading the role's attributes is not enough: pg_hba.conf or a managed
 // service may still reject the connection.
 func (c *checker) checkReplicationConnection(ctx context.Context) bool {
-	conn, err := c.source.connectReplication(ctx, new(messageReader), c.source.application)
+	conn, err := c.dialer.connectReplication(ctx)
 	if err == nil {
 		defer closeConn(ctx, conn)
 		c.serverPosition, err = identifySystem(ctx, conn)
@@ -137,7 +137,7 @@ func (c *checker) checkReplicationConnection(ctx context.Context) bool {
 		c.reportConnectError(err)
 		return !c.HasProblem("P05")
 	}
-	if left := c.server.PasswordLeft; left < minPasswordLeft && c.source.conn.Password != "" {
+	if left := c.server.PasswordLeft; left < minPasswordLeft && c.settings.Password != "" {
 		c.Warnf("P04", "once the password expires, new connections are rejected: backfills cannot run, and the pipeline cannot reconnect",
 			sqlToDisablePasswordExpiry(c.server.Role)+" -- or, before the password expires, set a new password and a later VALID UNTIL date", "the password of role %s expires in %s",
 			c.server.Role, human.PluralizeWithoutCommas(int(left.Hours()), "hour"))

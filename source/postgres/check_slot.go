@@ -30,7 +30,7 @@ func (c *checker) checkSlotOwner(ctx context.Context) {
 		known = known && err == nil // P18 reports the error
 	}
 
-	if at == "" && c.source.isMadeForUsByPatroni(&c.server, c.slot, c.pub) {
+	if at == "" && c.own.isMadeForUsByPatroni(&c.server, c.slot, c.pub != nil) {
 		c.adoptsSlot = true
 		c.Okf("P39", "slot %s was created by Patroni, and the first start adopts it", c.slot.Name)
 		return
@@ -56,7 +56,7 @@ func (c *checker) checkSlot() {
 	case c.reportFaultIfAny("P15", c.slotConflict):
 		return
 	case s == nil:
-		c.Okf("P15", "slot %s will be created", c.source.cfg.Slot)
+		c.Okf("P15", "slot %s will be created", c.own.name)
 		return
 	}
 	c.reportFaultIfAny("P15", s.requireTwoPhaseDisabled())
@@ -125,7 +125,7 @@ func (c *checker) checkPipelineCanResume(ctx context.Context, conn *pgx.Conn) {
 	}
 	var err error
 	if c.slot == nil {
-		err = c.source.missingSlotFault(ctx, conn, at, "")
+		err = c.own.missingSlotFault(ctx, conn, at, "")
 	} else {
 		for range checkpointWait / checkpointPollInterval {
 			if c.slot.ConfirmedFlush <= at.lsn || !wait.For(ctx, checkpointPollInterval) {
@@ -136,7 +136,7 @@ func (c *checker) checkPipelineCanResume(ctx context.Context, conn *pgx.Conn) {
 			}
 		}
 		var h history
-		if h, err = c.source.connectAndQueryHistory(ctx); err == nil {
+		if h, err = readHistory(ctx, c.dialer); err == nil {
 			err = h.prove(c.slot, progress{checkpoint: at}).Err
 		}
 		c.Okf("P18", "slot %s has not advanced past the pipeline's checkpoint at %s", c.slot.Name, at.lsn)
@@ -160,7 +160,7 @@ func (c *checker) checkPipelineCanResume(ctx context.Context, conn *pgx.Conn) {
 func (c *checker) fetchCheckpoint(ctx context.Context) (walPosition, bool) {
 	position, err := c.opts.Checkpoint(ctx)
 	if err != nil {
-		c.Okf("P18", "the slot was not compared with the pipeline's checkpoint: %s", oneLineError{err})
+		c.Okf("P18", "the slot was not compared with the pipeline's checkpoint: %s", oneLine(err))
 		return walPosition{}, false
 	}
 	if position == "" {
@@ -217,7 +217,7 @@ func (c *checker) reportOpenTransaction(t openTransaction) {
 // Other names cause only a hint: most such slots belong to other programs, some of which connect
 // only a few times a day.
 func (c *checker) checkInactiveSlots(ctx context.Context, conn *pgx.Conn) {
-	names, err := inactiveSlots(ctx, conn, c.source.cfg.Slot, c.opts.Slots)
+	names, err := c.own.inactiveOthers(ctx, conn)
 	if err != nil {
 		c.reportFailure("P30", err)
 		return

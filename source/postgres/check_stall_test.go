@@ -33,7 +33,7 @@ func TestCheck_FailoverFixLeadsToPrimaryEvenIfItDidNotAnswer(t *testing.T) {
 		"db2:5433": `"host=db2 port=5433 user=cdc `,
 		"":         `"host=db1,db2 port=5432,5433 target_session_attrs=primary user=cdc `,
 	} {
-		c := &checker{source: &Source{conn: settings}, slot: &slotState{Name: "shop"}}
+		c := &checker{settings: settings, slot: &slotState{Name: "shop"}}
 		c.reportSlotWithoutFailover(primary, true)
 
 		if got := c.All()[0].Fix; !strings.Contains(got, want) {

@@ -9,7 +9,7 @@ import (
 // inspectStandbys queries all servers of the URL concurrently. It returns the primary's address,
 // or "" if the primary did not answer, and the state of the others.
 func (c *checker) inspectStandbys(ctx context.Context) (primary string, found []standby) {
-	all := distinctHosts(c.source.conn)
+	all := distinctHosts(c.settings)
 	if len(all) == 1 {
 		return all[0], nil
 	}
@@ -46,7 +46,7 @@ const standbySQL = `SELECT pg_is_in_recovery(), coalesce(current_setting('sync_r
 
 // inspectStandby queries one server. It returns nil if that is the primary.
 func (c *checker) inspectStandby(ctx context.Context, server string) (*standby, error) {
-	conn, err := connect(ctx, configForSingleHost(c.source.conn, server))
+	conn, err := connect(ctx, configForSingleHost(c.settings, server))
 	if err != nil {
 		return nil, err
 	}
@@ -59,6 +59,6 @@ func (c *checker) inspectStandby(ctx context.Context, server string) (*standby, 
 		return nil, classifyError(err, "inspecting the standby")
 	}
 
-	s.Slot, err = findSlot(ctx, conn, c.source.cfg.Slot)
+	s.Slot, err = c.own.find(ctx, conn)
 	return s, classifyError(err, "inspecting the standby")
 }

@@ -149,7 +149,7 @@ func (c *checker) checkSlotDeliversHeartbeat(ctx context.Context, conn *pgx.Conn
 	ctx, cancel := context.WithTimeout(ctx, probeWait)
 	defer cancel()
 	started := time.Now()
-	replication, err := c.source.connectReplication(ctx, new(messageReader), c.source.application)
+	replication, err := c.dialer.connectReplication(ctx)
 	if err != nil {
 		c.reportFailure("P26", err)
 		return
@@ -190,7 +190,7 @@ func (c *checker) awaitMessage(ctx context.Context, conn *pgconn.PgConn, content
 	err := pglogrepl.StartReplication(ctx, conn, quoteName(c.slot.Name), c.slot.ConfirmedFlush, pglogrepl.StartReplicationOptions{
 		Mode: pglogrepl.LogicalReplication,
 		PluginArgs: []string{
-			"proto_version '1'", "publication_names " + quoteText(quoteName(c.source.cfg.Publication)), "messages 'true'",
+			"proto_version '1'", "publication_names " + quoteText(quoteName(c.publisher.name)), "messages 'true'",
 		},
 	})
 	for err == nil {

@@ -23,7 +23,7 @@ func (c *checker) checkTableRules(ctx context.Context, conn *pgx.Conn) {
 			left = append(left, t.Name)
 		}
 	}
-	unmatched, err := c.source.findMissingConfiguredTables(ctx, conn, c.tables)
+	unmatched, err := c.publisher.findMissingConfiguredTables(ctx, conn, c.tables)
 	if err != nil {
 		c.reportFailure("T01", err)
 		return
@@ -34,7 +34,7 @@ func (c *checker) checkTableRules(ctx context.Context, conn *pgx.Conn) {
 	if len(c.captured) > 0 {
 		c.Okf("T01", "%s captured", human.PluralizeWithoutCommas(len(c.captured), "table"))
 	} else if len(unmatched) == 0 { // otherwise the cause was reported above
-		c.reportFailure("T01", c.source.noMatchingTablesFault())
+		c.reportFailure("T01", c.publisher.noMatchingTablesFault())
 	}
 	if len(left) > 0 {
 		c.Okf("T02", "not captured: %s", findings.JoinNames(left))
@@ -44,10 +44,10 @@ func (c *checker) checkTableRules(ctx context.Context, conn *pgx.Conn) {
 // checkTables checks that each captured table can be published without breaking the application's
 // UPDATE and DELETE statements.
 func (c *checker) checkTables() {
-	p := cmp.Or(c.pub, &publication{Name: c.source.cfg.Publication})
+	p := cmp.Or(c.pub, &publication{Name: c.publisher.name})
 	for i := range c.captured {
 		t := &c.captured[i]
-		for _, found := range append(c.source.tableProblems(p, t), c.source.checkPublicationFilters(p, t)...) {
+		for _, found := range append(c.publisher.tableProblems(p, t), c.publisher.checkPublicationFilters(p, t)...) {
 			c.reportFaultIfAny(found.id, c.setFaultRisk(t, found.fault))
 		}
 		c.checkForeignPartitions(t)
@@ -60,7 +60,7 @@ func (c *checker) checkTables() {
 	for i := range c.tables {
 		// The publication may contain tables that no table rule captures.
 		if t := &c.tables[i]; c.isInPublication(t) && !c.sel.Captures(t.Name) && !t.hasUsableReplicaIdentity() {
-			c.reportFaultIfAny("P11", c.setFaultRisk(t, c.source.updatesAndDeletesFailFault(c.pub, t)))
+			c.reportFaultIfAny("P11", c.setFaultRisk(t, c.publisher.updatesAndDeletesFailFault(c.pub, t)))
 		}
 	}
 	c.hintIfPostgres18BreaksDML()
@@ -114,7 +114,7 @@ func (c *checker) hintIfPostgres18BreaksDML() {
 	if len(names) > 0 && c.server.Version < 180000 {
 		c.Hintf("P11", "in Postgres 18 and later, the application's UPDATE and DELETE statements fail if such a table is published without "+
 			"its generated columns",
-			"after you upgrade to Postgres 18, run this before you start the application: "+publishGeneratedColumnsSQL(c.source.cfg.Publication)+otherPublicationsNote,
+			"after you upgrade to Postgres 18, run this before you start the application: "+publishGeneratedColumnsSQL(c.publisher.name)+otherPublicationsNote,
 			"tables with REPLICA IDENTITY FULL and a generated column: %s", findings.JoinNames(names))
 	}
 }
@@ -124,7 +124,7 @@ func (c *checker) isInPublication(t *table) bool { return c.pub != nil && c.pub.
 // checkKeyNotNull checks that the key columns are NOT NULL. The pipeline starts with a nullable
 // key, but stops at the first row whose key is NULL.
 func (c *checker) checkKeyNotNull(t *table) {
-	key := c.sel.Key(t.Name, t.primaryKey())
+	key := t.messageKey(c.sel)
 	for i := range t.Columns {
 		if a := &t.Columns[i]; !a.NotNull && slices.Contains(key, a.Name) {
 			c.Errorf("P12", "a row without a key cannot be published", t.enforceNotNullSQL(a), "the key column %q of %s may be NULL", a.Name, t.Name)
@@ -145,7 +145,7 @@ func (c *checker) checkTouchColumnsHaveOldValues(t *table) {
 		if len(missing) > 0 && h.replicaIdentityProblem() == "" {
 			c.ErrorWithSQLFixf("P34", "when a row is updated or deleted, kafkasync cannot identify its related rows, "+
 				"and resends all rows of the related tables instead",
-				h.adviseReplicaIdentity(slices.Concat(c.sel.Key(t.Name, t.primaryKey()), columns)),
+				h.adviseReplicaIdentity(slices.Concat(t.messageKey(c.sel), columns)),
 				"the replica identity of %s lacks %s, which the touches setting of the table's rule requires", h.Name, strings.Join(missing, ", "))
 		}
 	}
@@ -274,7 +274,7 @@ func (c *checker) checkPublication() {
 	// A suggested CREATE or ALTER PUBLICATION also lists tables whose rule has an error, so that
 	// the operator need not alter the publication again after correcting the config file.
 	publishable := slices.DeleteFunc(slices.Clone(c.captured), func(t table) bool { return !t.hasUsableReplicaIdentity() || t.isUnlogged() })
-	name, p := c.source.cfg.Publication, c.pub
+	name, p := c.publisher.name, c.pub
 	switch {
 	case p == nil && c.slot != nil && !c.adoptsSlot:
 		c.reportFailure("P07", missingPublicationError(name))
@@ -282,7 +282,7 @@ func (c *checker) checkPublication() {
 	case p == nil && len(publishable) == 0:
 		return // reported by checkTableRules and checkTables
 	case p == nil:
-		c.reportFaultIfAny("P07", c.source.requireCreatePrivilege(c.server.Creates, publishable))
+		c.reportFaultIfAny("P07", c.publisher.requireCreatePrivilege(c.server.Creates, publishable))
 		c.Okf("P07", "publication %s will be created", name)
 		return
 	}

@@ -171,5 +171,5 @@ func isShuttingDown(ctx context.Context, server *pgx.ConnConfig) bool {
 	if err == nil {
 		closeConn(ctx, conn)
 	}
-	return hasSQLState(err, "57P03")
+	return hasSQLState(err, cannotConnectNow)
 }

@@ -21,8 +21,16 @@ import (
 	"github.com/kafkasync/kafkasync/source/peer"
 )
 
-// connectTimeout bounds one attempt to connect, over all hosts of the URL together.
-const connectTimeout = 10 * time.Second
+const (
+	// connectTimeout bounds one attempt to connect, over all hosts of the URL together.
+	connectTimeout = 10 * time.Second
+	// queryTimeout bounds a query that waits for no lock.
+	queryTimeout = 5 * time.Second
+	// catalogPollTimeout bounds a comparison of the catalog. Adding a table waits for locks.
+	catalogPollTimeout = 30 * time.Second
+	// closeTimeout bounds the wait for the server when a connection is closed.
+	closeTimeout = time.Second
+)
 
 // dial opens a network connection that detects a dead peer. Many queries have no timeout, because a
 // busy server may be slow and slot creation waits for open transactions. Without the detection,

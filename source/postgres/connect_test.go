@@ -18,12 +18,12 @@ import (
 func TestConnect_DetectsDeadHost(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	s := newDualFormatReader(t).source(t, allTablesSelector{})
-	ordinary, err := connect(t.Context(), s.conn)
+	ordinary, err := s.dialer.connect(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer closeConn(t.Context(), ordinary)
-	walsender, err := s.connectReplication(t.Context(), new(messageReader), "kafkasync test")
+	walsender, err := s.dialer.connectReplication(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,7 +48,7 @@ func TestConnect_MakesServerDropVanishedClient(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	s := newDualFormatReader(t).source(t, allTablesSelector{})
 	const sql = "SELECT current_setting('tcp_user_timeout') || ' ' || current_setting('tcp_keepalives_idle')"
-	ordinary, err := connect(t.Context(), s.conn)
+	ordinary, err := s.dialer.connect(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,7 +56,7 @@ func TestConnect_MakesServerDropVanishedClient(t *testing.T) {
 	if got, err := queryRow(t.Context(), ordinary.PgConn(), sql, 1); err != nil || got[0] != "24000 10" {
 		t.Errorf("an ordinary connection: got %q and %v, want a user timeout and keepalives", got, err)
 	}
-	walsender, err := s.connectReplication(t.Context(), new(messageReader), "kafkasync test")
+	walsender, err := s.dialer.connectReplication(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -64,7 +64,7 @@ func TestConnect_MakesServerDropVanishedClient(t *testing.T) {
 	if got, err := queryRow(t.Context(), walsender, sql, 1); err != nil || got[0] != "0 10" {
 		t.Errorf("a walsender: got %q and %v, want only keepalives", got, err)
 	}
-	target, err := NewConnector(Config{URL: s.conn.ConnString()}, "kafkasync test", nil)
+	target, err := NewConnector(Config{URL: s.dialer.settings.ConnString()}, "kafkasync test", nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/faults"
 )
 
 // history is the WAL that a server has: its current position, and the timelines that lead to it.
@@ -28,13 +29,14 @@ func queryHistory(ctx context.Context, replication *pgconn.PgConn) (h history, e
 	return h, err
 }
 
-// connectAndQueryHistory calls queryHistory on a temporary replication connection.
-func (s *Source) connectAndQueryHistory(ctx context.Context) (history, error) {
-	replication, err := s.connectReplication(ctx, new(messageReader), s.application)
+// readHistory calls queryHistory on a temporary replication connection.
+func readHistory(ctx context.Context, dialer *serverDialer) (history, error) {
+	replication, err := dialer.connectReplication(ctx)
 	if err != nil {
 		return history{}, err
 	}
 	defer closeConn(ctx, replication)
+
 	return queryHistory(ctx, replication)
 }
 
@@ -65,7 +67,7 @@ func (h history) promotedAt() pglogrepl.LSN {
 // LSNs, so a later checkpoint would skip commits. The slot may be much older, as on a former
 // primary, and the catalog rows that its changes need may be gone.
 func (h history) resumeAt(checkpoint walPosition) walPosition {
-	return walPosition{h.server.system, h.server.timeline, min(checkpoint.lsn, h.end(checkpoint.timeline))}
+	return h.server.withLSN(min(checkpoint.lsn, h.end(checkpoint.timeline)))
 }
 
 // progress is what a server has to continue. Only the checkpoint is always known.
@@ -89,7 +91,7 @@ func (h history) prove(slot *slotState, p progress) source.Verdict {
 		"another client has read the slot, or the slot was recreated"
 	switch {
 	case !promoted && end < at.lsn:
-		return related("changes made after the restore point were published, but are no longer in the database", fixNewSlot,
+		return related("changes made after the restore point were published, but are no longer in the database", faults.NewSlot,
 			"the server's WAL ends before the pipeline's checkpoint at %s: the server was restored to an earlier point", at.lsn)
 	case !promoted && slot.ConfirmedFlush > at.lsn:
 		return related(skipped, fixAdoptSlot, "the replication slot %s has moved to %s, beyond the pipeline's checkpoint at %s: "+readBefore,
@@ -117,7 +119,7 @@ func (h history) requireTimeline(slot *slotState, at walPosition) error {
 		return systemIDMismatchFault(h.server.system, slot, at)
 	case h.server.timeline < at.timeline:
 		return newPipelineStoppingFault(fmt.Sprintf("the changes written on timeline %d are missing from this server", at.timeline),
-			"stop this server and point source.postgres.url at the current primary; or, to stay on this server, run: "+fixNewSlot,
+			"stop this server and point source.postgres.url at the current primary; or, to stay on this server, run: "+faults.NewSlot,
 			"the server is on timeline %d, but the pipeline's checkpoint at %s is on timeline %d: "+
 				"the server is the old primary from before a failover, or was restored to an earlier point",
 			h.server.timeline, at.lsn, at.timeline)
@@ -127,13 +129,13 @@ func (h history) requireTimeline(slot *slotState, at walPosition) error {
 			What: fmt.Sprintf("the server has no file pg_wal/%08X.history, so it cannot show that its timeline %d continues timeline %d, "+
 				"the timeline of the pipeline's checkpoint", h.server.timeline, h.server.timeline, at.timeline),
 			Fix: "copy the file from the WAL archive or from a standby; or skip the unread changes: kafkasync recover " +
-				pipelinePlaceholder + " --new-slot --accept-gap",
+				faults.Pipeline + " --new-slot --accept-gap",
 		}
 	case h.server.timeline > at.timeline && h.unreadable != nil:
 		return h.unreadable
 	case h.end(at.timeline) == 0:
 		return newPipelineStoppingFault("changes made since the two timelines diverged may be lost",
-			fmt.Sprintf("point source.postgres.url at a server that has followed timeline %d; or, to stay on this server, run: %s", at.timeline, fixNewSlot),
+			fmt.Sprintf("point source.postgres.url at a server that has followed timeline %d; or, to stay on this server, run: %s", at.timeline, faults.NewSlot),
 			"the server is on timeline %d, which does not descend from timeline %d, "+
 				"the timeline of the pipeline's checkpoint", h.server.timeline, at.timeline)
 	}
@@ -148,7 +150,7 @@ func (h history) requireRecentCopy(p progress) error {
 		return nil
 	}
 	return newPipelineStoppingFault("changes since the checkpoint are not published",
-		"point source.postgres.url at the previous server; or, to stay on this server, run: "+fixNewSlot,
+		"point source.postgres.url at the previous server; or, to stay on this server, run: "+faults.NewSlot,
 		"the server on timeline %d never received the WAL at %s, which the pipeline has already read: "+
 			"the server is an older copy of the database", h.server.timeline, p.earlier.position())
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
 	"sync"
@@ -15,14 +16,13 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/findings"
+	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
 )
 
-const (
-	// catalogPollInterval is the minimum interval between catalog polls, which detect new tables.
-	catalogPollInterval  = 2 * time.Second
-	publishRetryInterval = 30 * time.Second // pause before a table that could not be published is tried again
-)
+// publishRetryInterval is the pause before a table that could not be published is tried again.
+const publishRetryInterval = 30 * time.Second
 
 // Reasons shown to the user for a gap, a range of a table's changes that is missing from Kafka.
 const (
@@ -38,8 +38,10 @@ const (
 // captured until the tracker finds an interruption. So every missed change is recorded in a
 // source.Gap, even after a crash at any point.
 type captureTracker struct {
-	source *Source
-	memory *lockedPipelineState
+	publisher *tablePublisher
+	selector  source.Selector
+	log       *slog.Logger
+	memory    *lockedPipelineState
 	// startPosition is where streaming starts. All positions of this run share its server and
 	// timeline.
 	startPosition walPosition
@@ -58,20 +60,31 @@ type captureTracker struct {
 	retryAt      time.Time     // when to try again to publish the remaining tables
 	refreshTook  time.Duration // duration of the last poll's catalog queries
 	// confirmedLSN returns the LSN that was confirmed to the server. A restarted pipeline never
-	// reads WAL older than this. The function is nil while the stream is being opened.
+	// reads WAL older than this. Set it before the first poll.
 	confirmedLSN func() pglogrepl.LSN
-	rewrites     rewriteState
+	rewrites     rewriteWatch
+	gaps         gapFinder
+	// serverVersion is server_version_num. It is known once the stream has started.
+	serverVersion int
+
+	// These outlive the stream: see captureState.
+	keys          *primaryKeyHistory
+	report        *captureReport
+	reconnectAt   map[string]pglogrepl.LSN
+	originalNames map[uint32]string
 }
 
-func (s *Source) newCaptureTracker(memory source.PipelineState) *captureTracker {
-	shared := &lockedPipelineState{PipelineState: memory}
-	return &captureTracker{
-		source: s, memory: shared, awaitingCapture: map[string]*tableAwaitingCapture{}, problems: map[string]error{}, uncapturable: map[string]bool{},
-		skipped: &skippedTables{
-			source: s, memory: shared, catalog: &catalogClient{conn: s.conn}, skipped: map[uint32]bool{}, skippedAtVersion: map[uint32]uint64{},
-			lost: undecodableRows{tables: map[string]string{}, readable: map[uint32]bool{}},
-		},
+// newDecoder returns a decoder that asks the tracker which rows to skip, and which keys tables had.
+// settings must lead to the stream's server.
+func (ct *captureTracker) newDecoder(settings *pgx.ConnConfig) pgoutput.Decoder {
+	client := &catalogClient{conn: settings, keys: ct.keys}
+	ct.skipped.client = client
+
+	d := pgoutput.Decoder{Selector: ct.selector, Catalog: client, Transactions: client, Skipped: ct.skipped}
+	if sendsNullForDefaults(ct.serverVersion) {
+		d.DefaultedColumns = client.defaultedColumns
 	}
+	return d
 }
 
 // lockedPipelineState wraps the pipeline's state in Raft, which the tracker and the stream update
@@ -104,16 +117,17 @@ func (r *lockedPipelineState) recordGaps(ctx context.Context, gaps []source.Gap)
 // the pipeline is supposed to capture.
 func (ct *captureTracker) syncPublicationAtStreamStart(ctx context.Context, conn *pgx.Conn, at walPosition) ([]table, error) {
 	ct.startPosition = at
-	ct.restoreRewriteState()
-	ct.loadPrimaryKeys()
+	ct.gaps = gapFinder{at, ct.log}
+	ct.rewrites.restoreRewriteState(at, ct.gaps)
+	ct.keys.loadPrimaryKeys(ct.memory.CapturedTables())
 	oldest, err := oldestOpenXID(ctx, conn)
 	if err != nil {
 		return nil, err
 	}
-	if err := ct.detectTableRewrites(ctx, conn, oldest); err != nil {
+	if err := ct.rewrites.detectTableRewrites(ctx, conn, oldest); err != nil {
 		return nil, err
 	}
-	inv, err := readTableInventory(ctx, conn, ct.source.cfg.Publication)
+	inv, err := readTableInventory(ctx, conn, ct.publisher.name)
 	if err != nil {
 		return nil, err
 	}
@@ -124,10 +138,11 @@ func (ct *captureTracker) syncPublicationAtStreamStart(ctx context.Context, conn
 	// A pipeline that only feeds stores (search indexes or caches) has no tables once its last
 	// store is dropped. That is not an error: the pipeline must keep reading, or its slot would
 	// retain WAL.
-	if len(published) == 0 && (len(ct.problems) > 0 || source.HasConfiguredTableRules(ct.source.selector)) {
+	if len(published) == 0 && (len(ct.problems) > 0 || source.HasConfiguredTableRules(ct.selector)) {
 		return nil, ct.noPublishableTablesError()
 	}
 	ct.lastInventory = inv
+	ct.serverVersion = inv.publication.Server
 	ct.saveCaptureProblems()
 	return published, nil
 }
@@ -145,13 +160,13 @@ func (ct *captureTracker) ensureTablesInPublication(ctx context.Context, conn *p
 		e := inv.byName(t.Name)
 		return e == nil || !e.Published || ct.uncapturable[t.Name]
 	})
-	return published, ct.source.requireNoPublicationFilters(inv.publication, published)
+	return published, ct.publisher.requireNoPublicationFilters(inv.publication, published)
 }
 
 // noPublishableTablesError returns the error for a pipeline that cannot publish any table.
 func (ct *captureTracker) noPublishableTablesError() error {
 	if len(ct.problems) == 0 {
-		return ct.source.noMatchingTablesFault()
+		return ct.publisher.noMatchingTablesFault()
 	}
 	var errs []error
 	for _, table := range slices.Sorted(maps.Keys(ct.problems)) {
@@ -170,7 +185,7 @@ func (ct *captureTracker) pollCatalog(ctx context.Context, conn *pgx.Conn) error
 	if err != nil {
 		return err
 	}
-	inv, err := readTableInventory(ctx, conn, ct.source.cfg.Publication)
+	inv, err := readTableInventory(ctx, conn, ct.publisher.name)
 	ct.refreshTook = time.Since(began)
 	if err != nil {
 		return err
@@ -181,11 +196,11 @@ func (ct *captureTracker) pollCatalog(ctx context.Context, conn *pgx.Conn) error
 			return err
 		}
 	}
-	if err := ct.detectTableRewrites(ctx, conn, oldest); err != nil {
+	if err := ct.rewrites.detectTableRewrites(ctx, conn, oldest); err != nil {
 		return err
 	}
 	ct.lastInventory = inv
-	ct.source.catalogPolledAt.Store(&began)
+	ct.report.polledAt.Store(&began)
 	err = ct.startCapturingNewTables(ctx, conn)
 	ct.saveCaptureProblems()
 	return err
@@ -224,7 +239,7 @@ func (ct *captureTracker) tablesOrPublicationChanged(inv *tableInventory) bool {
 // such as a missing privilege, is gone.
 func (ct *captureTracker) shouldRetryAddingToPublication(inv *tableInventory, now time.Time) bool {
 	return now.After(ct.retryAt) && slices.ContainsFunc(inv.entries, func(e inventoryEntry) bool {
-		return !e.Published && ct.source.selector.Captures(e.Name)
+		return !e.Published && ct.selector.Captures(e.Name)
 	})
 }
 
@@ -232,7 +247,7 @@ func (ct *captureTracker) shouldRetryAddingToPublication(inv *tableInventory, no
 // stores the differences. It returns a Fault if the publication is missing or omits operations.
 func (ct *captureTracker) syncCapturedTables(ctx context.Context, conn *pgx.Conn, inv *tableInventory) error {
 	if inv.publication == nil {
-		return missingPublicationError(ct.source.cfg.Publication)
+		return missingPublicationError(ct.publisher.name)
 	}
 	incomplete := inv.publication.requireValidOptions()
 	before := ct.undoRenamesIfOldNameReused(inv, ct.memory.CapturedTables())
@@ -261,7 +276,7 @@ func (ct *captureTracker) syncCapturedTables(ctx context.Context, conn *pgx.Conn
 		}
 		ct.skipped.invalidateSkipDecisions() // rows of a table that is no longer captured may have to be skipped
 	}
-	ct.unpublishUnneededTables(ctx, conn, inv.publication)
+	ct.publisher.unpublishUnneededTables(ctx, conn, inv.publication, ct.log)
 	return incomplete
 }
 
@@ -274,7 +289,6 @@ func (ct *captureTracker) updateCapturedTableFromCatalog(ctx context.Context, c 
 	if e == nil || c.Until != "" {
 		e = inv.byName(c.Table) // another table may have taken the name of a dropped one
 	}
-	log := ct.source.log
 	_, dropped := c.DroppedAt()
 	switch {
 	case e == nil && dropped:
@@ -282,43 +296,43 @@ func (ct *captureTracker) updateCapturedTableFromCatalog(ctx context.Context, c 
 	case e == nil:
 		// Keep the dropped table's entry: it holds the order of the primary key columns, which is
 		// needed to decode the table's rows that are still in the WAL.
-		log.InfoContext(ctx, "a captured table was dropped", "table", c.Table)
-		if known, ok := ct.source.selector.(topicAssigner); ok {
+		ct.log.InfoContext(ctx, "a captured table was dropped", "table", c.Table)
+		if known, ok := ct.selector.(topicAssigner); ok {
 			known.ReleaseTopic(c.Table)
 		}
 		return c.WithTableDropped(time.Now(), ct.startPosition.beginningOfSameTimeline()), true, nil
-	case dropped && !ct.source.selector.Captures(e.Name):
+	case dropped && !ct.selector.Captures(e.Name):
 		return c, false, nil
-	case !ct.source.selector.Captures(e.Name):
+	case !ct.selector.Captures(e.Name):
 		if e.Name != c.Table {
-			log.WarnContext(ctx, "a captured table was renamed, and no table rule matches its new name; its changes are no longer published",
+			ct.log.WarnContext(ctx, "a captured table was renamed, and no table rule matches its new name; its changes are no longer published",
 				"table", c.Table, "now", e.Name)
 			return c, false, nil
 		}
-		if rules, ok := ct.source.selector.(tableReleaser); ok && rules.IsNoLongerNeededByStores(c.Table) {
-			log.InfoContext(ctx, "a table is no longer captured, because no store depends on it", "table", c.Table)
+		if rules, ok := ct.selector.(tableReleaser); ok && rules.IsNoLongerNeededByStores(c.Table) {
+			ct.log.InfoContext(ctx, "a table is no longer captured, because no store depends on it", "table", c.Table)
 			return c, false, nil
 		}
 		if err := ct.requireConfigRuleForTable(c.Table); err != nil {
 			return c, true, err
 		}
-		log.WarnContext(ctx, "a previously captured table now matches a rule with skip: true; its changes are no longer published",
+		ct.log.WarnContext(ctx, "a previously captured table now matches a rule with skip: true; its changes are no longer published",
 			"table", c.Table)
 		return c, false, nil
 	case c.Until != "": // the interruption lasts until the table is captured again
 		return c, true, nil
 	case e.Membership != membership || !publishesAllOps:
 		c.Until = ct.startPosition.beginningOfSameTimeline()
-		log.WarnContext(ctx, "changes of a table may have been missed because the publication changed; all its rows will be resent",
+		ct.log.WarnContext(ctx, "changes of a table may have been missed because the publication changed; all its rows will be resent",
 			"table", c.Table)
 		return c, true, nil
 	}
 	if c.Table != e.Name {
-		log.WarnContext(ctx, "a captured table was renamed; its messages go to the topic of its new name, unless its rule names a topic", "table", c.Table, "now", e.Name)
-		if first := cmp.Or(ct.source.originalNames[e.OID], c.Table); first == e.Name {
-			delete(ct.source.originalNames, e.OID)
+		ct.log.WarnContext(ctx, "a captured table was renamed; its messages go to the topic of its new name, unless its rule names a topic", "table", c.Table, "now", e.Name)
+		if first := cmp.Or(ct.originalNames[e.OID], c.Table); first == e.Name {
+			delete(ct.originalNames, e.OID)
 		} else {
-			ct.source.originalNames[e.OID] = first
+			ct.originalNames[e.OID] = first
 		}
 		c.Table = e.Name
 	}
@@ -329,7 +343,7 @@ func (ct *captureTracker) updateCapturedTableFromCatalog(ctx context.Context, c 
 // table. Usually the rule was mistyped or deleted by accident, and the table's changes would be
 // lost once the position advances.
 func (ct *captureTracker) requireConfigRuleForTable(table string) error {
-	book, ok := ct.source.selector.(findings.Rules)
+	book, ok := ct.selector.(findings.Rules)
 	if ok && book.AnyRuleMatches(table) {
 		return nil
 	}
@@ -338,6 +352,6 @@ func (ct *captureTracker) requireConfigRuleForTable(table string) error {
 		Risk: "changes of this table",
 		Fix: fmt.Sprintf("restore the table's rule, or stop capturing the table: kafkasync table forget %s %s (or add the rule {match: %s, "+
 			"skip: true})",
-			pipelinePlaceholder, table, table),
+			faults.Pipeline, table, table),
 	}
 }

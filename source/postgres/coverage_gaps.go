@@ -2,26 +2,25 @@ package postgres
 
 import (
 	"context"
+	"log/slog"
 	"maps"
 	"slices"
 
-	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// lsnToPosition returns the position of an LSN on the server and timeline of this run.
-func (ct *captureTracker) lsnToPosition(lsn pglogrepl.LSN) source.Position {
-	at := ct.startPosition
-	at.lsn = lsn
-	return at.position()
+// gapFinder works out the gaps that DDL causes, because it changes rows without logging them.
+type gapFinder struct {
+	start walPosition // of the stream; its gaps are on the same server and timeline
+	log   *slog.Logger
 }
 
 // appendGapUnlessTableEmpty appends a gap for a table whose rows or keys were changed by DDL, which
 // writes no row changes to the WAL. An empty table needs no gap: if it ever had rows, their
 // deletion is in the WAL.
-func (ct *captureTracker) appendGapUnlessTableEmpty(ctx context.Context, conn *pgx.Conn, gaps []source.Gap, c source.Coverage, cause string) ([]source.Gap, error) {
+func (g gapFinder) appendGapUnlessTableEmpty(ctx context.Context, conn *pgx.Conn, gaps []source.Gap, c source.Coverage, cause string) ([]source.Gap, error) {
 	if c.Until != "" {
 		return gaps, nil // its capture is interrupted, so it is resent anyway when capture resumes
 	}
@@ -29,24 +28,24 @@ func (ct *captureTracker) appendGapUnlessTableEmpty(ctx context.Context, conn *p
 	if err != nil || empty {
 		return gaps, err
 	}
-	return ct.appendGapToEndOfWAL(ctx, conn, gaps, c, cause)
+	return g.appendGapToEndOfWAL(ctx, conn, gaps, c, cause)
 }
 
 // appendGapToEndOfWAL appends a gap for a table, up to the current end of the WAL.
-func (ct *captureTracker) appendGapToEndOfWAL(ctx context.Context, conn *pgx.Conn, gaps []source.Gap, c source.Coverage, cause string) ([]source.Gap, error) {
+func (g gapFinder) appendGapToEndOfWAL(ctx context.Context, conn *pgx.Conn, gaps []source.Gap, c source.Coverage, cause string) ([]source.Gap, error) {
 	end, err := endOfWAL(ctx, conn) // past the DDL, which the catalog already shows
 	if err != nil {
 		return gaps, err
 	}
-	ct.source.log.WarnContext(ctx, "a table's rows or ids have changed, but the WAL does not contain the individual row changes; "+
+	g.log.WarnContext(ctx, "a table's rows or ids have changed, but the WAL does not contain the individual row changes; "+
 		"recording a gap (missed changes)", "table", c.Table, "why", cause)
-	return append(gaps, source.Gap{Table: c.Table, To: ct.lsnToPosition(end), Cause: cause}), nil
+	return append(gaps, source.Gap{Table: c.Table, To: g.start.withLSN(end).position(), Cause: cause}), nil
 }
 
 // gapsForRenamedTables returns a gap for each renamed table, because its rows were not
 // published under the new name. An empty table needs a gap only if it took the name of another
 // table, whose rows consumers still hold.
-func (ct *captureTracker) gapsForRenamedTables(ctx context.Context, conn *pgx.Conn, before []source.Coverage, renamed map[string]string) ([]source.Gap, error) {
+func (g gapFinder) gapsForRenamedTables(ctx context.Context, conn *pgx.Conn, before []source.Coverage, renamed map[string]string) ([]source.Gap, error) {
 	var gaps []source.Gap
 	for _, name := range slices.Sorted(maps.Keys(renamed)) {
 		if !slices.ContainsFunc(before, func(c source.Coverage) bool { return c.Table == name }) {
@@ -62,9 +61,9 @@ func (ct *captureTracker) gapsForRenamedTables(ctx context.Context, conn *pgx.Co
 		if err != nil {
 			return nil, err
 		}
-		ct.source.log.WarnContext(ctx, "a table was renamed, and its existing rows have not been published under the new name; "+
+		g.log.WarnContext(ctx, "a table was renamed, and its existing rows have not been published under the new name; "+
 			"recording a gap (missed changes)", "table", name)
-		gaps = append(gaps, source.Gap{Table: name, To: ct.lsnToPosition(end), Cause: causeRenamed})
+		gaps = append(gaps, source.Gap{Table: name, To: g.start.withLSN(end).position(), Cause: causeRenamed})
 	}
 	return gaps, nil
 }

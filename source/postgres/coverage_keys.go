@@ -96,11 +96,11 @@ func (o *primaryKeyHistory) newestMatchingKey(table uint32, fits func(key []stri
 // loadPrimaryKeys loads the primary key definitions that are stored in Raft with the captured
 // tables. It also forgets the cached attribute numbers of the key columns, because a key may have
 // changed while another node ran the pipeline.
-func (ct *captureTracker) loadPrimaryKeys() {
-	ct.source.keys.forgetKeyColumnNumbers()
-	for _, c := range ct.memory.CapturedTables() {
+func (o *primaryKeyHistory) loadPrimaryKeys(captured []source.Coverage) {
+	o.forgetKeyColumnNumbers()
+	for _, c := range captured {
 		_, key := decodeCapturedTableID(c.ID)
-		ct.source.keys.setCurrentKey(parseOIDFromCapturedTableID(c.ID), key)
+		o.setCurrentKey(parseOIDFromCapturedTableID(c.ID), key)
 	}
 }
 
@@ -117,8 +117,8 @@ func (ct *captureTracker) storePrimaryKeys(ctx context.Context, conn *pgx.Conn, 
 		t := &found[i]
 		byOID[t.OID] = t
 		// If a key column was renamed, older rows in the WAL still use its original name.
-		ct.source.keys.addIfUnknown(t.OID, keys[t.OID].Names)
-		ct.source.keys.setCurrentKey(t.OID, t.primaryKey())
+		ct.keys.addIfUnknown(t.OID, keys[t.OID].Names)
+		ct.keys.setCurrentKey(t.OID, t.primaryKey())
 	}
 	before := ct.memory.CapturedTables()
 	after := slices.Clone(before)
@@ -133,8 +133,8 @@ func (ct *captureTracker) storePrimaryKeys(ctx context.Context, conn *pgx.Conn, 
 		if c.ID, err = encodeCapturedTableID(membership, t.primaryKey()); err != nil {
 			return err
 		}
-		if ct.source.keys.keyColumnsChanged(t, old, keys[t.OID]) && ct.source.doesNewKeyAlterMessages(t, old) {
-			if gaps, err = ct.appendGapUnlessTableEmpty(ctx, conn, gaps, *c, causeKeyChanged); err != nil {
+		if ct.keys.keyColumnsChanged(t, old, keys[t.OID]) && doesNewKeyAlterMessages(ct.selector, t, old) {
+			if gaps, err = ct.gaps.appendGapUnlessTableEmpty(ctx, conn, gaps, *c, causeKeyChanged); err != nil {
 				return err
 			}
 		}
@@ -144,7 +144,7 @@ func (ct *captureTracker) storePrimaryKeys(ctx context.Context, conn *pgx.Conn, 
 			return err
 		}
 	}
-	ct.source.keys.cacheKeyColumnNumbers(keys)
+	ct.keys.cacheKeyColumnNumbers(keys)
 	return nil
 }
 
@@ -207,15 +207,15 @@ func (o *primaryKeyHistory) forgetKeyColumnNumbers() {
 
 // doesNewKeyAlterMessages reports whether the table's messages have different columns or values now
 // that its primary key is no longer oldKey.
-func (s *Source) doesNewKeyAlterMessages(t *table, oldKey []string) bool {
-	columns, now := attributeNames(t.Columns), t.primaryKey()
-	is, err := s.selector.WantedColumns(t.Name, columns, now)
+func doesNewKeyAlterMessages(sel source.Selector, t *table, oldKey []string) bool {
+	columns, now := t.columnNames(), t.primaryKey()
+	is, err := sel.WantedColumns(t.Name, columns, now)
 	if err != nil {
 		return false // nothing of the table is published
 	}
 	if sameSet(oldKey, now) { // a different column now has the old key column's name
 		return slices.ContainsFunc(is, func(name string) bool { return slices.Contains(now, name) })
 	}
-	was, err := s.selector.WantedColumns(t.Name, slices.Concat(columns, oldKey), oldKey)
+	was, err := sel.WantedColumns(t.Name, slices.Concat(columns, oldKey), oldKey)
 	return err == nil && !sameSet(was, is)
 }

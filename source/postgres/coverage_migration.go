@@ -18,7 +18,7 @@ const causeRenamed = "the table was renamed, and its existing rows were not publ
 // tables. The returned list has exactly one entry per name, for the table that now has that name.
 func (ct *captureTracker) resolveRenames(ctx context.Context, conn *pgx.Conn, before, after []source.Coverage) ([]source.Coverage, []source.Gap, error) {
 	renamed := renamedTables(before, after)
-	gaps, err := ct.gapsForRenamedTables(ctx, conn, before, renamed)
+	gaps, err := ct.gaps.gapsForRenamedTables(ctx, conn, before, renamed)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -33,7 +33,7 @@ func (ct *captureTracker) resolveRenames(ctx context.Context, conn *pgx.Conn, be
 		registered[c.Table] = true
 	}
 	for _, c := range before {
-		if registered[c.Table] || !ct.source.selector.Captures(c.Table) {
+		if registered[c.Table] || !ct.selector.Captures(c.Table) {
 			continue
 		}
 		// The table with this name was renamed. Consumers still hold its rows under the old name,
@@ -53,7 +53,7 @@ func (ct *captureTracker) resolveRenames(ctx context.Context, conn *pgx.Conn, be
 // new events table. The new table keeps the topic, and archive.events is removed.
 func (ct *captureTracker) withoutTopicConflicts(inv *tableInventory, before, after []source.Coverage) []source.Coverage {
 	renamed := renamedTables(before, after)
-	known, ok := ct.source.selector.(topicAssigner)
+	known, ok := ct.selector.(topicAssigner)
 	if !ok || len(renamed) == 0 {
 		return after
 	}
@@ -67,11 +67,11 @@ func (ct *captureTracker) withoutTopicConflicts(inv *tableInventory, before, aft
 // restores the old name in the list of captured tables. The caller then sees the rename and the new
 // table in the same poll, and gives the topic to the new table.
 func (ct *captureTracker) undoRenamesIfOldNameReused(inv *tableInventory, covered []source.Coverage) []source.Coverage {
-	known, ok := ct.source.selector.(topicAssigner)
+	known, ok := ct.selector.(topicAssigner)
 	for i := range covered {
 		c := &covered[i]
 		oid := parseOIDFromCapturedTableID(c.ID)
-		was := ct.source.originalNames[oid]
+		was := ct.originalNames[oid]
 		if !ok || was == "" || c.Until != "" {
 			continue
 		}

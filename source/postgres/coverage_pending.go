@@ -54,7 +54,7 @@ func (ct *captureTracker) startCapturingNewTables(ctx context.Context, conn *pgx
 			if c.empty, err = isTableEmpty(ctx, conn, e.OID); err != nil {
 				return err
 			}
-			ct.source.log.InfoContext(ctx, "preparing to capture changes of a table", "table", e.Name)
+			ct.log.InfoContext(ctx, "preparing to capture changes of a table", "table", e.Name)
 		}
 		if oldest >= c.barrier {
 			ready = append(ready, e)
@@ -87,7 +87,7 @@ func (ct *captureTracker) startCapturingNewTables(ctx context.Context, conn *pgx
 	if err != nil {
 		return err
 	}
-	if err := ct.addToCapturedTableList(ctx, covered, ready, empty, ct.lsnToPosition(end)); err != nil {
+	if err := ct.addToCapturedTableList(ctx, covered, ready, empty, ct.startPosition.withLSN(end).position()); err != nil {
 		return err
 	}
 	return ct.recordGapsIfRowsWereSkipped(ctx, conn, ready)
@@ -107,7 +107,7 @@ func (ct *captureTracker) recordGapsIfRowsWereSkipped(ctx context.Context, conn 
 	}
 	gaps := make([]source.Gap, len(newTables))
 	for i, e := range newTables {
-		gaps[i] = source.Gap{Table: e.Name, To: ct.lsnToPosition(end), Cause: causeInterrupted}
+		gaps[i] = source.Gap{Table: e.Name, To: ct.startPosition.withLSN(end).position(), Cause: causeInterrupted}
 	}
 	return ct.memory.SaveCapturedTables(ctx, ct.memory.CapturedTables(), gaps)
 }
@@ -132,7 +132,7 @@ func (ct *captureTracker) invalidateWalsenderCache(ctx context.Context, conn *pg
 	}
 	var names []string
 	for _, e := range ready {
-		if from, waits := ct.source.reconnectAt[e.Membership]; waits {
+		if from, waits := ct.reconnectAt[e.Membership]; waits {
 			switch {
 			case ct.startPosition.lsn >= from:
 				fresh = append(fresh, e)
@@ -143,7 +143,7 @@ func (ct *captureTracker) invalidateWalsenderCache(ctx context.Context, conn *pg
 			}
 			continue
 		}
-		err := execPublicationDDL(ctx, conn, dropAndAddToPublicationSQL(ct.source.cfg.Publication, quoteTable(e.Name)))
+		err := execPublicationDDL(ctx, conn, dropAndAddToPublicationSQL(ct.publisher.name, quoteTable(e.Name)))
 		switch {
 		case hasSQLState(err, "42501"), hasSQLState(err, "55000"), hasSQLState(err, "42704"):
 			// Our role is not allowed to alter the publication, or the publication does not list
@@ -152,7 +152,7 @@ func (ct *captureTracker) invalidateWalsenderCache(ctx context.Context, conn *pg
 			if err != nil {
 				return nil, ready, err
 			}
-			ct.source.reconnectAt[e.Membership] = end
+			ct.reconnectAt[e.Membership] = end
 			later = append(later, e)
 		case err != nil:
 			ct.logProblem(ctx, e.Name, err)
@@ -163,7 +163,7 @@ func (ct *captureTracker) invalidateWalsenderCache(ctx context.Context, conn *pg
 	if len(names) == 0 {
 		return fresh, later, nil
 	}
-	inv, err := readTableInventory(ctx, conn, ct.source.cfg.Publication)
+	inv, err := readTableInventory(ctx, conn, ct.publisher.name)
 	if err != nil {
 		return nil, later, err
 	}
@@ -198,7 +198,7 @@ func (ct *captureTracker) tablesAwaitingCapture(covered []source.Coverage) []inv
 	known := capturedTableMembershipIDs(covered)
 	var pending []inventoryEntry
 	for _, e := range ct.lastInventory.entries {
-		if e.Published && !known[e.Membership] && !ct.uncapturable[e.Name] && ct.source.selector.Captures(e.Name) {
+		if e.Published && !known[e.Membership] && !ct.uncapturable[e.Name] && ct.selector.Captures(e.Name) {
 			pending = append(pending, e)
 		}
 	}
@@ -212,7 +212,7 @@ func (ct *captureTracker) addToCapturedTableList(ctx context.Context, covered []
 	for _, e := range ready {
 		oidByName[e.Name] = e.OID
 		if empty[e.OID] {
-			ct.source.log.InfoContext(ctx, "started capturing changes of a new table", "table", e.Name)
+			ct.log.InfoContext(ctx, "started capturing changes of a new table", "table", e.Name)
 			continue
 		}
 		gaps[e.Name] = source.Gap{Table: e.Name, To: captureStart, Cause: causeLate}
@@ -230,7 +230,7 @@ func (ct *captureTracker) addToCapturedTableList(ctx context.Context, covered []
 		return isAdded
 	})
 	for _, e := range ready {
-		id, err := encodeCapturedTableID(e.Membership, ct.source.keys.newestMatchingKey(e.OID, nil))
+		id, err := encodeCapturedTableID(e.Membership, ct.keys.newestMatchingKey(e.OID, nil))
 		if err != nil {
 			return err
 		}
@@ -244,15 +244,15 @@ func (ct *captureTracker) addToCapturedTableList(ctx context.Context, covered []
 		return err
 	}
 	for _, g := range missing {
-		if source.IsCapturedOnlyForStores(ct.source.selector, g.Table) { // needs no backfill
-			ct.source.log.InfoContext(ctx, "started capturing changes of a table at the current WAL position", "table", g.Table)
+		if source.IsCapturedOnlyForStores(ct.selector, g.Table) { // needs no backfill
+			ct.log.InfoContext(ctx, "started capturing changes of a table at the current WAL position", "table", g.Table)
 			continue
 		}
 		if g.Cause == causeLate { // as after every migration that creates a table and fills it
-			ct.source.log.InfoContext(ctx, "started capturing changes of a new table; its existing rows will be backfilled", "table", g.Table)
+			ct.log.InfoContext(ctx, "started capturing changes of a new table; its existing rows will be backfilled", "table", g.Table)
 			continue
 		}
-		ct.source.log.WarnContext(ctx, "started capturing changes of a table after a gap (missed changes); all its rows will be resent",
+		ct.log.WarnContext(ctx, "started capturing changes of a table after a gap (missed changes); all its rows will be resent",
 			"table", g.Table, "why", g.Cause)
 	}
 	return nil
@@ -279,7 +279,7 @@ func (ct *captureTracker) logBlockingTransaction(ctx context.Context, conn *pgx.
 		return // the next poll tries again
 	}
 	c.loggedBlockingTx = holder
-	ct.source.log.WarnContext(ctx, "a table is in the publication, but its capture cannot start until an open transaction ends",
+	ct.log.WarnContext(ctx, "a table is in the publication, but its capture cannot start until an open transaction ends",
 		"table", e.Name, "transaction", holder)
 }
 
@@ -292,7 +292,7 @@ func (ct *captureTracker) saveCaptureProblems() {
 			why[e.Name] = errors.New("the table is in the publication, and will be captured once " + c.describeWait())
 		}
 	}
-	ct.source.captureProblems.Store(&why)
+	ct.report.problems.Store(&why)
 }
 
 // describeWait describes the transactions that have to end before the table's capture starts.

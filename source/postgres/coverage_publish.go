@@ -13,7 +13,7 @@ import (
 func (ct *captureTracker) addToPublication(ctx context.Context, conn *pgx.Conn, inv *tableInventory, found []table) error {
 	clear(ct.uncapturable)
 	registered := ct.memory.CapturedTables()
-	uncoverable, covered := ct.source.uncapturableTables(inv.publication, tablesWithAssignedTopics(registered, inv.hasTable), found), capturedTableMembershipIDs(registered)
+	uncoverable, covered := ct.publisher.uncapturableTables(inv.publication, tablesWithAssignedTopics(registered, inv.hasTable), found), capturedTableMembershipIDs(registered)
 	fit, added := map[uint32]bool{}, false
 	for i := range found {
 		t := &found[i]
@@ -24,7 +24,7 @@ func (ct *captureTracker) addToPublication(ctx context.Context, conn *pgx.Conn, 
 			// The table is already captured. If it has lost its replica identity, the application's
 			// updates are failing, which only the table's owner can fix. ensureTablesInPublication
 			// reports other problems.
-			err = ct.source.requirePublishable(inv.publication, t)
+			err = ct.publisher.requirePublishable(inv.publication, t)
 		case e.Published:
 			ct.uncapturable[t.Name], fit[t.OID] = err != nil, err == nil
 		case err == nil:
@@ -43,11 +43,11 @@ func (ct *captureTracker) addToPublication(ctx context.Context, conn *pgx.Conn, 
 		}
 	}
 	ct.skipped.setCapturableTables(fit)
-	ct.source.logged.forgetResolved(ct.problems)
+	ct.report.forgetResolved(ct.problems)
 	if !added {
 		return nil
 	}
-	now, err := readTableInventory(ctx, conn, ct.source.cfg.Publication)
+	now, err := readTableInventory(ctx, conn, ct.publisher.name)
 	if err != nil {
 		return err
 	}
@@ -64,7 +64,7 @@ func (ct *captureTracker) addToPublication(ctx context.Context, conn *pgx.Conn, 
 // logProblem records why a table is not captured, and logs the reason unless it was logged before.
 func (ct *captureTracker) logProblem(ctx context.Context, table string, err error) {
 	ct.problems[table] = err
-	if ct.source.logged.recordIfNew(table, err.Error()) {
-		ct.source.log.WarnContext(ctx, "a table matches a rule, but some of its changes cannot be published", "table", table, "err", err)
+	if ct.report.recordIfNew(table, err.Error()) {
+		ct.log.WarnContext(ctx, "a table matches a rule, but some of its changes cannot be published", "table", table, "err", err)
 	}
 }

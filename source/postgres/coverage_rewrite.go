@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -32,17 +33,28 @@ type rewriteState struct {
 	server       walPosition
 }
 
+// rewriteWatch detects rewritten tables during one stream.
+type rewriteWatch struct {
+	memory source.PipelineState
+	gaps   gapFinder
+	start  walPosition
+	last   rewriteState
+	kept   *atomic.Pointer[rewriteState] // last, for the next stream
+}
+
 // restoreRewriteState continues the detection of table rewrites across a restart of the
 // pipeline, by reusing the relfilenodes that the previous stream saw last. An ALTER TABLE that
 // rewrites a table can itself cause the restart, for example by changing a column's type.
-func (ct *captureTracker) restoreRewriteState() {
+func (w *rewriteWatch) restoreRewriteState(start walPosition, gaps gapFinder) {
+	w.start = start
+	w.gaps = gaps
+
 	// Use the previous stream's relfilenodes only if they are less than a minute old. A TRUNCATE is
 	// inferred from a new relfilenode plus a recent ANALYZE. Over a longer time, VACUUM FULL and a
 	// routine ANALYZE could both have run, and be mistaken for a TRUNCATE.
-	const moment = time.Minute
-	last := ct.source.rewrites.Load()
-	if last != nil && last.server.system == ct.startPosition.system && last.server.timeline == ct.startPosition.timeline && time.Since(last.at) < moment {
-		ct.rewrites = *last
+	last := w.kept.Load()
+	if last != nil && last.server.withLSN(0) == start.withLSN(0) && time.Since(last.at) < time.Minute {
+		w.last = *last
 	}
 }
 
@@ -137,7 +149,7 @@ func queryTruncatedPartitions(ctx context.Context, conn *pgx.Conn, changedOIDs [
 
 // detectTableRewrites records a gap (missed changes) for each captured table that ALTER TABLE
 // rewrote, or that had a partition truncated, since the last call.
-func (ct *captureTracker) detectTableRewrites(ctx context.Context, conn *pgx.Conn, oldest int64) error {
+func (w *rewriteWatch) detectTableRewrites(ctx context.Context, conn *pgx.Conn, oldest int64) error {
 	now := time.Now()
 	files, err := queryRelfilenodes(ctx, conn)
 	if err != nil {
@@ -145,43 +157,42 @@ func (ct *captureTracker) detectTableRewrites(ctx context.Context, conn *pgx.Con
 	}
 	var other []uint32
 	for table, file := range files {
-		if ct.rewrites.relfilenodes != nil && ct.rewrites.relfilenodes[table] != file {
+		if w.last.relfilenodes != nil && w.last.relfilenodes[table] != file {
 			other = append(other, table)
 		}
 	}
 	if len(other) > 0 {
-		covered := slicesx.Map(ct.memory.CapturedTables(), func(c source.Coverage) uint32 { return parseOIDFromCapturedTableID(c.ID) })
-		found, err := queryRewrittenTables(ctx, conn, covered, other, ct.rewrites.oldestXID)
+		covered := slicesx.Map(w.memory.CapturedTables(), func(c source.Coverage) uint32 { return parseOIDFromCapturedTableID(c.ID) })
+		found, err := queryRewrittenTables(ctx, conn, covered, other, w.last.oldestXID)
 		if err != nil {
 			return classifyError(err, "looking for rewritten tables")
 		}
 		// The query looks for an ANALYZE since the previous poll, because ANALYZE hides the signs
 		// of a TRUNCATE. The extra second covers a busy server's delay in starting the query.
-		truncated, err := queryTruncatedPartitions(ctx, conn, other, time.Since(ct.rewrites.at)+time.Second)
+		truncated, err := queryTruncatedPartitions(ctx, conn, other, time.Since(w.last.at)+time.Second)
 		if err != nil {
 			return classifyError(err, "looking for truncated partitions")
 		}
-		if err := ct.recordGapsForRewrites(ctx, conn, found, truncated); err != nil {
+		if err := w.recordGapsForRewrites(ctx, conn, found, truncated); err != nil {
 			return err
 		}
 	}
-	ct.rewrites = rewriteState{files, oldest, now, ct.startPosition}
-	seen := ct.rewrites
-	ct.source.rewrites.Store(&seen)
+	w.last = rewriteState{files, oldest, now, w.start}
+	w.kept.Store(new(w.last))
 	return nil
 }
 
-func (ct *captureTracker) recordGapsForRewrites(ctx context.Context, conn *pgx.Conn, rewritten map[uint32]bool, truncated []uint32) error {
-	covered := ct.memory.CapturedTables()
+func (w *rewriteWatch) recordGapsForRewrites(ctx context.Context, conn *pgx.Conn, rewritten map[uint32]bool, truncated []uint32) error {
+	covered := w.memory.CapturedTables()
 	var gaps []source.Gap
 	for _, c := range covered {
 		var err error
 		switch table := parseOIDFromCapturedTableID(c.ID); {
 		case rewritten[table]:
-			gaps, err = ct.appendGapUnlessTableEmpty(ctx, conn, gaps, c, causeRewritten)
+			gaps, err = w.gaps.appendGapUnlessTableEmpty(ctx, conn, gaps, c, causeRewritten)
 		case slices.Contains(truncated, table) && c.Until == "":
 			// Record a gap even if the table is now empty, because consumers still hold its rows.
-			gaps, err = ct.appendGapToEndOfWAL(ctx, conn, gaps, c, causeTruncated)
+			gaps, err = w.gaps.appendGapToEndOfWAL(ctx, conn, gaps, c, causeTruncated)
 		}
 		if err != nil {
 			return err
@@ -190,5 +201,5 @@ func (ct *captureTracker) recordGapsForRewrites(ctx context.Context, conn *pgx.C
 	if len(gaps) == 0 {
 		return nil
 	}
-	return ct.memory.SaveCapturedTables(ctx, covered, gaps)
+	return w.memory.SaveCapturedTables(ctx, covered, gaps)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
 	"sync"
@@ -31,9 +32,13 @@ import (
 // Step 3 accounts for the rows that the decoder skipped before step 1. Rows skipped between steps 1
 // and 3 may lie beyond that WAL position, so they are recorded as missed separately.
 type skippedTables struct {
-	source  *Source
-	memory  *lockedPipelineState
-	catalog *catalogClient
+	publisher           *tablePublisher
+	selector            source.Selector
+	dialer              *serverDialer
+	client              *catalogClient // see newDecoder
+	log                 *slog.Logger
+	memory              *lockedPipelineState
+	skipUndecodableRows bool
 	// decisionVersion is incremented to invalidate the decoder's cached decisions about which
 	// tables to skip, for example when a skipped table is about to be captured.
 	decisionVersion atomic.Uint64
@@ -103,7 +108,7 @@ func (o *skippedTables) ShouldSkipRowsOfTable(ctx context.Context, oid uint32, n
 	if registered == name || registered == "" && o.canBeCaptured(oid) {
 		return false, nil
 	}
-	err = o.catalog.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+	err = o.client.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
 		skips, err = o.shouldSkipNewOrRenamedTable(ctx, conn, oid, name, registered)
 		return err
 	})
@@ -118,7 +123,7 @@ func (o *skippedTables) shouldSkipNewOrRenamedTable(ctx context.Context, conn *p
 	exist := map[string]bool{}
 	found, err := listTables(ctx, conn, func(other string) bool {
 		exist[other] = true
-		if other != name && o.source.selector.Captures(other) {
+		if other != name && o.selector.Captures(other) {
 			others = append(others, other)
 		}
 		return other == name
@@ -129,12 +134,12 @@ func (o *skippedTables) shouldSkipNewOrRenamedTable(ctx context.Context, conn *p
 	if registered != "" {
 		return false, o.requireNoTopicConflict(name, exist)
 	}
-	p, err := findPublication(ctx, conn, o.source.cfg.Publication)
+	p, err := o.publisher.find(ctx, conn)
 	if err != nil {
 		return false, err
 	}
 	p.allowPublishedGeneratedColumns(found)
-	why := o.source.uncapturableTables(p, append(tablesWithAssignedTopics(o.memory.CapturedTables(), func(other string) bool { return exist[other] }), others...), found)[name]
+	why := o.publisher.uncapturableTables(p, append(tablesWithAssignedTopics(o.memory.CapturedTables(), func(other string) bool { return exist[other] }), others...), found)[name]
 	return why != nil && o.markSkipped(ctx, oid, name, why), nil
 }
 
@@ -142,7 +147,7 @@ func (o *skippedTables) shouldSkipNewOrRenamedTable(ctx context.Context, conn *p
 // its new topic belongs to another captured table. The pipeline then restarts, polls the catalog,
 // and skips the renamed table's rows.
 func (o *skippedTables) requireNoTopicConflict(name string, exist map[string]bool) error {
-	known, ok := o.source.selector.(topicAssigner)
+	known, ok := o.selector.(topicAssigner)
 	if !ok {
 		return nil
 	}
@@ -188,7 +193,7 @@ func (o *skippedTables) markSkipped(ctx context.Context, oid uint32, name string
 		return false
 	}
 	if first {
-		o.source.log.WarnContext(ctx, "changes of a table are not published, because the table cannot be captured yet", "table", name, "err", why)
+		o.log.WarnContext(ctx, "changes of a table are not published, because the table cannot be captured yet", "table", name, "err", why)
 	}
 	return true
 }
@@ -226,12 +231,12 @@ type undecodableRows struct {
 // backfill could resend the row, the function returns an error instead, normally why, and the
 // pipeline stops.
 func (o *skippedTables) skipUndecodableRow(ctx context.Context, oid uint32, name string, why error) error {
-	published := !source.IsCapturedOnlyForStores(o.source.selector, name)
-	if published && !o.source.skipUndecodableRows {
+	published := !source.IsCapturedOnlyForStores(o.selector, name)
+	if published && !o.skipUndecodableRows {
 		return why
 	}
 	if published && !o.lost.readable[oid] {
-		err := o.source.probeTableRead(ctx, name)
+		err := o.probeTableRead(ctx, name)
 		switch {
 		case err == nil:
 			o.lost.readable[oid] = true
@@ -244,7 +249,7 @@ func (o *skippedTables) skipUndecodableRow(ctx context.Context, oid uint32, name
 	if _, known := o.lost.tables[name]; !known {
 		_, fault := kafkasync.FaultOf(why)
 		o.lost.tables[name] = fault.What
-		o.source.log.WarnContext(ctx, "skipping a row that cannot be read from the WAL; the whole table is resent instead",
+		o.log.WarnContext(ctx, "skipping a row that cannot be read from the WAL; the whole table is resent instead",
 			"table", name, "err", why)
 	}
 	return nil
@@ -262,8 +267,8 @@ func cannotSkipRowFault(why, refused error) error {
 }
 
 // probeTableRead reads one row of a table, as a backfill does.
-func (s *Source) probeTableRead(ctx context.Context, table string) error {
-	reader, err := s.Read(ctx)
+func (o *skippedTables) probeTableRead(ctx context.Context, table string) error {
+	reader, err := openPageReader(ctx, o.dialer.pinnedToStream(), o.selector)
 	if err != nil {
 		return err
 	}
@@ -274,11 +279,11 @@ func (s *Source) probeTableRead(ctx context.Context, table string) error {
 
 // nextGapSaveTime returns the earliest time at which the gaps for undecodable rows may be saved,
 // or zero if there are none. Saves are rate-limited, because each is a Raft write.
-func (l *undecodableRows) nextGapSaveTime() time.Time {
-	if len(l.tables) == 0 {
+func (o *skippedTables) nextGapSaveTime() time.Time {
+	if len(o.lost.tables) == 0 {
 		return time.Time{}
 	}
-	return l.savedAt.Add(minGapInterval)
+	return o.lost.savedAt.Add(minGapInterval)
 }
 
 // recordGapsForSkippedRows records a gap for each table with rows skipped since the last call. upTo

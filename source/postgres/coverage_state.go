@@ -1,35 +1,130 @@
 package postgres
 
 import (
+	"cmp"
+	"context"
+	"log/slog"
 	"maps"
 	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/jackc/pglogrepl"
+	"github.com/jackc/pgx/v5"
+
+	"github.com/kafkasync/kafkasync/source"
 )
 
-// loggedProblems remembers which reasons for not capturing a table were already logged. It is kept
-// across restarts of the pipeline, because each retry finds the same problems.
-type loggedProblems struct {
-	mu     sync.Mutex
-	logged map[string]string // by table
+// captureState is what the captureTracker of one stream leaves to that of the next. It lasts as long
+// as the process.
+type captureState struct {
+	publisher           *tablePublisher
+	dialer              *serverDialer
+	log                 *slog.Logger
+	skipUndecodableRows bool
+
+	// reconnectAt maps the publication membership ID of a new table to the LSN that must be
+	// confirmed before the stream reconnects. The reconnect clears a walsender cache that may list
+	// the table as unpublished (see invalidateWalsenderCache).
+	reconnectAt map[string]pglogrepl.LSN
+	// originalNames holds, by OID, the names under which renamed tables were first captured.
+	originalNames map[uint32]string
+	rewrites      atomic.Pointer[rewriteState] // relfilenodes that the last stream saw
+	keys          primaryKeyHistory
+	report        captureReport
+}
+
+// newCaptureState returns the state of a pipeline that has opened no stream. With
+// skipUndecodableRows, a row that cannot be decoded becomes a gap instead of stopping the pipeline.
+func newCaptureState(publisher *tablePublisher, dialer *serverDialer, log *slog.Logger, skipUndecodableRows bool) *captureState {
+	return &captureState{
+		publisher: publisher, dialer: dialer, log: log, skipUndecodableRows: skipUndecodableRows,
+		reconnectAt: map[string]pglogrepl.LSN{}, originalNames: map[uint32]string{},
+	}
+}
+
+// newCaptureTracker returns the captureTracker for a new stream.
+func (s *captureState) newCaptureTracker(memory source.PipelineState) *captureTracker {
+	shared := &lockedPipelineState{PipelineState: memory}
+	selector := s.publisher.selector
+
+	skipped := &skippedTables{
+		publisher: s.publisher, selector: selector, dialer: s.dialer, log: s.log, memory: shared,
+		skipUndecodableRows: s.skipUndecodableRows,
+		skipped:             map[uint32]bool{}, skippedAtVersion: map[uint32]uint64{},
+		lost: undecodableRows{tables: map[string]string{}, readable: map[uint32]bool{}},
+	}
+
+	return &captureTracker{
+		publisher: s.publisher, selector: selector, log: s.log, memory: shared, skipped: skipped,
+		awaitingCapture: map[string]*tableAwaitingCapture{}, problems: map[string]error{}, uncapturable: map[string]bool{},
+		rewrites: rewriteWatch{memory: shared, kept: &s.rewrites},
+		keys:     &s.keys, report: &s.report, reconnectAt: s.reconnectAt, originalNames: s.originalNames,
+	}
+}
+
+// captureProblems returns why tables were not captured at the last catalog poll. The caller must not
+// modify the result.
+func (s *captureState) captureProblems() map[string]error {
+	return *cmp.Or(s.report.problems.Load(), new(map[string]error))
+}
+
+// lastPollTime returns when the last successful catalog poll began.
+func (s *captureState) lastPollTime() time.Time {
+	return *cmp.Or(s.report.polledAt.Load(), &time.Time{})
+}
+
+// unpublishWithoutStream removes the tables whose UPDATE and DELETE fail from the publication, as
+// a running captureTracker does. It adds what it finds to problems, which captureProblems then returns.
+func (s *captureState) unpublishWithoutStream(ctx context.Context, conn *pgx.Conn, problems map[string]error) error {
+	inv, err := readTableInventory(ctx, conn, s.publisher.name)
+	if err != nil || inv.publication == nil {
+		return err
+	}
+
+	ct := s.newCaptureTracker(nil)
+	found, err := ct.inspectTables(ctx, conn, &inv)
+	if err != nil {
+		return err
+	}
+
+	// Do not check whether two tables map to the same topic: that is known only while streaming.
+	_, uncoverable := s.publisher.filterPublishableTables(inv.publication, found)
+	maps.Copy(problems, uncoverable)
+	maps.Copy(problems, ct.problems)
+	s.report.problems.Store(&problems)
+	return nil
+}
+
+// captureReport is what a captureTracker tells other goroutines and the log.
+type captureReport struct {
+	problems atomic.Pointer[map[string]error]
+	polledAt atomic.Pointer[time.Time]
+
+	mu sync.Mutex
+	// logged holds the problem that was last logged for each table. It is kept across restarts of
+	// the pipeline, because each retry finds the same problems.
+	logged map[string]string
 }
 
 // recordIfNew stores text as the problem last logged for a table, and reports whether it differs
 // from the previous text.
-func (n *loggedProblems) recordIfNew(table, text string) bool {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.logged[table] == text {
+func (r *captureReport) recordIfNew(table, text string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.logged[table] == text {
 		return false
 	}
-	if n.logged == nil {
-		n.logged = map[string]string{}
+	if r.logged == nil {
+		r.logged = map[string]string{}
 	}
-	n.logged[table] = text
+	r.logged[table] = text
 	return true
 }
 
 // forgetResolved forgets the tables that have no problem any more.
-func (n *loggedProblems) forgetResolved(problems map[string]error) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	maps.DeleteFunc(n.logged, func(table, _ string) bool { return problems[table] == nil })
+func (r *captureReport) forgetResolved(problems map[string]error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	maps.DeleteFunc(r.logged, func(table, _ string) bool { return problems[table] == nil })
 }

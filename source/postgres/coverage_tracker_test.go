@@ -3,10 +3,13 @@ package postgres
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
@@ -17,37 +20,46 @@ import (
 
 // trackerFixture is a captureTracker without a stream, so that the test decides when it refreshes.
 type trackerFixture struct {
-	*dualFormatReader
 	*captureTracker
 
+	conn  *pgx.Conn
+	state *captureState
 	notes *sourcetest.FakeState
 }
 
-// newTrackerFixture opens a captureTracker for a new pipeline.
-func newTrackerFixture(t *testing.T, r *dualFormatReader, selector source.Selector) *trackerFixture {
+// newTrackerFixture opens a captureTracker for a new pipeline, in a database of its own.
+func newTrackerFixture(t *testing.T, selector source.Selector, schema ...string) *trackerFixture {
 	t.Helper()
-	s, notes := r.source(t, selector), sourcetest.NewState()
-	head, err := s.PrepareFirstStart(t.Context(), notes)
-	if err != nil {
-		t.Fatal(err)
+	ctx := t.Context()
+	conn := catalogConn(t, schema...)
+	notes := sourcetest.NewState()
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
 	}
-	at, err := parsePosition(head)
-	if err != nil {
-		t.Fatal(err)
-	}
-	ct := &trackerFixture{dualFormatReader: r, captureTracker: s.newCaptureTracker(notes), notes: notes}
-	if _, err := ct.syncPublicationAtStreamStart(t.Context(), r.conn, at); err != nil {
-		t.Fatal(err)
-	}
+
+	// A first start, without the slot, which the tracker does not use.
+	id, err := identify(ctx, conn.PgConn())
+	check(err)
+	publisher := newPublisher(Config{Slot: "shop", Publication: "shop"}, conn.Config(), selector)
+	found, err := publisher.tablesToPublishAtFirstStart(ctx, conn, nil)
+	check(err)
+	check(publisher.ensurePublication(ctx, conn, found, nil))
+	check(publisher.saveInitialCapturedTables(ctx, conn, notes, found, id.walPosition))
+
+	state := newCaptureState(publisher, &serverDialer{settings: conn.Config()}, slog.New(slog.DiscardHandler), false)
+	ct := &trackerFixture{captureTracker: state.newCaptureTracker(notes), conn: conn, state: state, notes: notes}
+	_, err = ct.syncPublicationAtStreamStart(ctx, conn, id.walPosition)
+	check(err)
+	ct.newDecoder(conn.Config()) // lets the skipped tables query the catalog
 	return ct
 }
 
-// newSharedTrackerFixture is newTrackerFixture with a database of its own on the shared server.
-func newSharedTrackerFixture(t *testing.T, selector source.Selector, schema ...string) *trackerFixture {
+func (ct *trackerFixture) run(t *testing.T, statements ...string) {
 	t.Helper()
-	conn := catalogConn(t, schema...)
-	name := conn.Config().Database
-	return newTrackerFixture(t, &dualFormatReader{conn, Config{URL: conn.Config().ConnString(), Slot: name, Publication: name}}, selector)
+	execAll(t, ct.conn, statements...)
 }
 
 func (ct *trackerFixture) refreshOnce(t *testing.T) {
@@ -92,7 +104,7 @@ func (ct *trackerFixture) covers(names ...string) bool {
 // refreshUntil shows that none of these tables waits for publishRetryInterval.
 func TestCoverageTracker_CapturesTableOnceItGetsPrimaryKey(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	ct := newSharedTrackerFixture(t, columnsOf{"public.t": nil, "public.bare": nil, "public.other": nil}, "CREATE TABLE t (id int PRIMARY KEY)")
+	ct := newTrackerFixture(t, columnsOf{"public.t": nil, "public.bare": nil, "public.other": nil}, "CREATE TABLE t (id int PRIMARY KEY)")
 	ct.run(t, "CREATE TABLE bare (id int)", "CREATE TABLE other (id int PRIMARY KEY)")
 	ct.refreshUntil(t, func() bool { return ct.covers("public.other", "public.t") })
 	ct.run(t, "ALTER TABLE bare ADD PRIMARY KEY (id)")
@@ -112,7 +124,7 @@ func TestCoverageTracker_UnpublishesTableWithKeylessPartition(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ct := newSharedTrackerFixture(t, router, "CREATE TABLE other (id int PRIMARY KEY)", "CREATE TABLE t (id int NOT NULL, at int) PARTITION BY RANGE (at)",
+	ct := newTrackerFixture(t, router, "CREATE TABLE other (id int PRIMARY KEY)", "CREATE TABLE t (id int NOT NULL, at int) PARTITION BY RANGE (at)",
 		"CREATE TABLE a PARTITION OF t (PRIMARY KEY (id)) FOR VALUES FROM (0) TO (10)")
 	ct.run(t, "CREATE TABLE b PARTITION OF t FOR VALUES FROM (10) TO (20)", "INSERT INTO t VALUES (1, 1), (2, 12)")
 	const update = "UPDATE t SET id = id + 10"
@@ -121,7 +133,7 @@ func TestCoverageTracker_UnpublishesTableWithKeylessPartition(t *testing.T) {
 	}
 	ct.refreshOnce(t)
 	ct.run(t, update)
-	if why := fmt.Sprint(ct.captureTracker.source.CaptureProblems()["public.t"]); ct.lastInventory.byName("public.t").Published || !strings.Contains(why, "public.b") {
+	if why := fmt.Sprint(ct.state.captureProblems()["public.t"]); ct.lastInventory.byName("public.t").Published || !strings.Contains(why, "public.b") {
 		t.Errorf("got %+v and the reason %q, want the table out of the publication because of its partition", ct.lastInventory.entries, why)
 	}
 	ct.run(t, "ALTER TABLE b ADD PRIMARY KEY (id)")
@@ -138,8 +150,8 @@ func TestCoverageTracker_UnpublishesStoreTargetThatWasNotCapturedYet(t *testing.
 	if err != nil {
 		t.Fatal(err)
 	}
-	ct := newSharedTrackerFixture(t, router, "CREATE TABLE t (id int PRIMARY KEY)")
-	ct.run(t, "CREATE TABLE copy (id int PRIMARY KEY)", "ALTER PUBLICATION "+quoteName(ct.captureTracker.source.cfg.Publication)+" ADD TABLE copy")
+	ct := newTrackerFixture(t, router, "CREATE TABLE t (id int PRIMARY KEY)")
+	ct.run(t, "CREATE TABLE copy (id int PRIMARY KEY)", "ALTER PUBLICATION "+quoteName(ct.publisher.name)+" ADD TABLE copy")
 	router.SetTablesNeededByStores(route.StoreRequirements{Rule: route.DefaultRuleForStoreTables("shop"), Targets: []string{"public.copy"}})
 	if _, err := ct.syncPublicationAtStreamStart(t.Context(), ct.conn, ct.startPosition); err != nil {
 		t.Fatal(err)
@@ -177,7 +189,7 @@ func TestRename_RecordsGapIfAnotherTableTakesCapturedName(t *testing.T) {
 		{"exchanged", all, []string{"ALTER TABLE t RENAME TO old; ALTER TABLE fresh RENAME TO t; ALTER TABLE old RENAME TO fresh"}, []string{"public.fresh", "public.t"}, []string{"public.fresh", "public.t"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			ct := newSharedTrackerFixture(t, c.rules, "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)", "CREATE TABLE fresh (id int PRIMARY KEY); INSERT INTO fresh VALUES (2)")
+			ct := newTrackerFixture(t, c.rules, "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)", "CREATE TABLE fresh (id int PRIMARY KEY); INSERT INTO fresh VALUES (2)")
 			for _, statements := range c.migrate {
 				ct.run(t, statements)
 				ct.refreshOnce(t)
@@ -224,7 +236,7 @@ func TestCoverageTracker_ExcludesRenamedTableOnTopicConflict(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			ct := newSharedTrackerFixture(t, rules, "CREATE TABLE events (id int PRIMARY KEY); CREATE SCHEMA archive; CREATE TABLE archive.b (id int PRIMARY KEY)")
+			ct := newTrackerFixture(t, rules, "CREATE TABLE events (id int PRIMARY KEY); CREATE SCHEMA archive; CREATE TABLE archive.b (id int PRIMARY KEY)")
 			var moved uint32
 			for i, statements := range c.migrate {
 				ct.run(t, statements)
@@ -243,7 +255,7 @@ func TestCoverageTracker_ExcludesRenamedTableOnTopicConflict(t *testing.T) {
 			if skips, err := ct.skipped.ShouldSkipRowsOfTable(t.Context(), moved, "archive.events"); err != nil || !skips {
 				t.Errorf("got %t, %v for its rows, want them skipped", skips, err)
 			}
-			if why := fmt.Sprint(ct.captureTracker.source.CaptureProblems()["archive.events"]); !strings.Contains(why, "topic events would be shared by public.events and archive.events") {
+			if why := fmt.Sprint(ct.state.captureProblems()["archive.events"]); !strings.Contains(why, "topic events would be shared by public.events and archive.events") {
 				t.Errorf("got the reason %q, want the topic", why)
 			}
 		})
@@ -252,7 +264,7 @@ func TestCoverageTracker_ExcludesRenamedTableOnTopicConflict(t *testing.T) {
 
 func TestCoverageTracker_RenamedEmptyTableHasNoMissedChanges(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	ct := newSharedTrackerFixture(t, columnsOf{"public.t": nil, "public.other": nil}, "CREATE TABLE t (id int PRIMARY KEY)")
+	ct := newTrackerFixture(t, columnsOf{"public.t": nil, "public.other": nil}, "CREATE TABLE t (id int PRIMARY KEY)")
 	ct.run(t, "ALTER TABLE t RENAME TO other")
 	ct.refreshOnce(t)
 	if gaps := ct.notes.Gaps(); !ct.covers("public.other") || len(gaps) != 0 {
@@ -264,7 +276,7 @@ func TestCoverageTracker_RenamedEmptyTableHasNoMissedChanges(t *testing.T) {
 // its gap could never end.
 func TestCoverageTracker_ForgetsDroppedTableWhoseNameWasReused(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	ct := newSharedTrackerFixture(t, columnsOf{"public.t": nil}, "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
+	ct := newTrackerFixture(t, columnsOf{"public.t": nil}, "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
 	stored := append([]source.Coverage{{Table: "public.t", ID: "t1.2@3", Until: ct.startPosition.beginningOfSameTimeline()}}, ct.notes.CapturedTables()...)
 	if err := ct.notes.SaveCapturedTables(t.Context(), stored, nil); err != nil {
 		t.Fatal(err)
@@ -283,7 +295,7 @@ func TestCoverageTracker_RecordsMissedChangesAfterTableRewrite(t *testing.T) {
 		"public.t": nil, "public.parts": nil, "public.blank": nil, "public.moved": nil, "public.emptied": nil, "public.wider": nil,
 		"public.half": nil, "public.guarded": nil, "public.hidden": nil,
 	}
-	ct := newSharedTrackerFixture(t, rules, "CREATE TABLE t (id int PRIMARY KEY, v int)", "INSERT INTO t VALUES (1, 1)", "ALTER TABLE t ADD x int DEFAULT 0",
+	ct := newTrackerFixture(t, rules, "CREATE TABLE t (id int PRIMARY KEY, v int)", "INSERT INTO t VALUES (1, 1)", "ALTER TABLE t ADD x int DEFAULT 0",
 		"CREATE TABLE parts (id int PRIMARY KEY, v int) PARTITION BY RANGE (id)", "CREATE TABLE parts1 PARTITION OF parts FOR VALUES FROM (1) TO (9)", "INSERT INTO parts VALUES (1, 1)",
 		"CREATE TABLE blank (id int PRIMARY KEY, v int)",
 		"CREATE TABLE moved (id int PRIMARY KEY)", "INSERT INTO moved VALUES (1)", "ALTER TABLE moved ADD x int DEFAULT 0",
@@ -300,7 +312,7 @@ func TestCoverageTracker_RecordsMissedChangesAfterTableRewrite(t *testing.T) {
 		t.Fatal(err)
 	}
 	// Wait until all earlier transactions have ended.
-	ct.refreshUntil(t, func() bool { return ct.rewrites.oldestXID > own })
+	ct.refreshUntil(t, func() bool { return ct.rewrites.last.oldestXID > own })
 	ct.run(t, "VACUUM FULL moved", "VACUUM FULL half", "TRUNCATE emptied", "ALTER TABLE wider ALTER v TYPE varchar(9)", "ALTER TABLE blank ALTER v TYPE bigint",
 		"ALTER TABLE t ALTER v TYPE int USING v * 2", "ALTER TABLE parts ALTER v TYPE bigint",
 		"ALTER TABLE guarded ALTER v TYPE bigint", "ALTER TABLE hidden ALTER v TYPE bigint",
@@ -322,7 +334,7 @@ func TestCoverageTracker_RecordsMissedChangesAfterTableRewrite(t *testing.T) {
 // The server sends TRUNCATE of a partitioned table, but not that of a partition.
 func TestCoverageTracker_RecordsMissedChangesAfterPartitionTruncate(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	ct := newSharedTrackerFixture(t, columnsOf{"public.t": nil, "public.plain": nil}, "CREATE TABLE plain (id int PRIMARY KEY)", "CREATE TABLE t (id int PRIMARY KEY) PARTITION BY RANGE (id)",
+	ct := newTrackerFixture(t, columnsOf{"public.t": nil, "public.plain": nil}, "CREATE TABLE plain (id int PRIMARY KEY)", "CREATE TABLE t (id int PRIMARY KEY) PARTITION BY RANGE (id)",
 		"CREATE TABLE a PARTITION OF t FOR VALUES FROM (0) TO (10)", "CREATE TABLE b PARTITION OF t FOR VALUES FROM (10) TO (20) PARTITION BY RANGE (id)",
 		"CREATE TABLE c PARTITION OF b FOR VALUES FROM (10) TO (20)")
 	seen := 0
@@ -345,7 +357,7 @@ func TestCoverageTracker_RecordsMissedChangesAfterPartitionTruncate(t *testing.T
 		ct.run(t, "INSERT INTO t VALUES (2), (12) ON CONFLICT DO NOTHING")
 		ct.run(t, c.statements...)
 		if slices.Contains(c.statements, "ANALYZE a") { // Postgres 14 shows statistics with a delay
-			ct.await(t, "SELECT pg_stat_get_last_analyze_time('a'::regclass) IS NOT NULL")
+			await(t, ct.conn, "SELECT pg_stat_get_last_analyze_time('a'::regclass) IS NOT NULL")
 		}
 		ct.refreshOnce(t)
 		found := ct.notes.Gaps()[seen:]
@@ -353,43 +365,5 @@ func TestCoverageTracker_RecordsMissedChangesAfterPartitionTruncate(t *testing.T
 		if len(found) != c.gaps || c.gaps > 0 && (found[0].Table != "public.t" || found[0].To == "") {
 			t.Errorf("%q: got the gaps %+v, want %d of public.t", c.statements, found, c.gaps)
 		}
-	}
-}
-
-// Each statement locks the tables that it names, and the shared lock table is limited.
-func TestPublication_AddsAndRemovesManyTablesInSeveralTransactions(t *testing.T) {
-	tier.Set(t, tier.Integration)
-	const many = tablesPerStatement + 1
-	r := &dualFormatReader{conn: catalogConn(t, fmt.Sprintf("DO $$ BEGIN FOR n IN 1..%d LOOP EXECUTE format('CREATE TABLE t%%s ()', n); END LOOP; END $$", many))}
-	found, err := listTables(t.Context(), r.conn, all)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got := joinStatements(createPublicationSQL("many", found)); strings.Count(got, "\n") != 1 {
-		t.Errorf("got %d line breaks, want two statements on a line each", strings.Count(got, "\n"))
-	}
-	r.cfg = Config{URL: r.conn.Config().ConnString(), Slot: "unused", Publication: "many"}
-	s := r.source(t, columnsOf{})
-	if err := s.createPublicationIfAllowed(t.Context(), r.conn, found); err != nil {
-		t.Fatal(err)
-	}
-	var published, maxPerTransaction int
-	err = r.conn.QueryRow(t.Context(), "SELECT sum(n), max(n) FROM (SELECT count(*) AS n FROM pg_publication_rel GROUP BY xmin::text) AS transactions").Scan(&published, &maxPerTransaction)
-	if err != nil || published != many || maxPerTransaction != tablesPerStatement {
-		t.Errorf("got %d tables, up to %d in one transaction, %v; want %d, up to %d", published, maxPerTransaction, err, many, tablesPerStatement)
-	}
-	// Take the lock that VACUUM takes.
-	busy := connTo(t, r.cfg.URL, "BEGIN", "LOCK TABLE t1 IN SHARE UPDATE EXCLUSIVE MODE")
-	if err := s.shrinkPublication(t.Context(), r.conn); err != nil {
-		t.Fatalf("got %v, want the tables left that are locked", err)
-	}
-	if _, err := busy.Exec(t.Context(), "ROLLBACK"); err != nil {
-		t.Fatal(err)
-	}
-	if err := s.shrinkPublication(t.Context(), r.conn); err != nil {
-		t.Fatal(err)
-	}
-	if err := r.conn.QueryRow(t.Context(), "SELECT count(*) FROM pg_publication_rel").Scan(&published); err != nil || published != many-tablesPerStatement {
-		t.Errorf("got %d tables left and %v, want %d", published, err, many-tablesPerStatement)
 	}
 }

@@ -1,8 +1,10 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"sync/atomic"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -10,10 +12,49 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
 )
 
+// serverDialer opens the connections of one pipeline. Its URL may lead to several servers, so each
+// method says which of them it accepts.
+type serverDialer struct {
+	settings     *pgx.ConnConfig
+	application  string
+	streamServer atomic.Pointer[identity] // of the last stream; nil: none was opened
+}
+
+// newDialer validates a pipeline's settings. It does not connect.
+func newDialer(cfg Config, application string) (*serverDialer, error) {
+	if cfg.Slot == "" || cfg.Publication == "" {
+		return nil, errors.New("postgres source: slot and publication must be set")
+	}
+
+	settings, err := connConfig(cfg, application)
+	return &serverDialer{settings: settings, application: application}, err
+}
+
+// connect connects to whichever server the URL leads to.
+func (d *serverDialer) connect(ctx context.Context) (*pgx.Conn, error) {
+	return connect(ctx, d.settings)
+}
+
+// followStream records the server that a new stream reads.
+func (d *serverDialer) followStream(id identity) { d.streamServer.Store(&id) }
+
+// streamServerID tells the last stream's server from its clones. It is "" before the first stream.
+func (d *serverDialer) streamServerID() string {
+	return cmp.Or(d.streamServer.Load(), &identity{}).started
+}
+
+// pinnedToStream returns settings that connect only to the last stream's server, if there was one.
+func (d *serverDialer) pinnedToStream() *pgx.ConnConfig {
+	if id := d.streamServer.Load(); id != nil {
+		return pin(d.settings, id.is)
+	}
+	return d.settings
+}
+
 // connectPrimary connects to the server and rejects a standby, because only a primary's WAL is
 // complete.
-func (s *Source) connectPrimary(ctx context.Context) (*pgx.Conn, error) {
-	conn, err := connect(ctx, s.conn)
+func (d *serverDialer) connectPrimary(ctx context.Context) (*pgx.Conn, error) {
+	conn, err := d.connect(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -31,12 +72,12 @@ func (s *Source) connectPrimary(ctx context.Context) (*pgx.Conn, error) {
 
 // connectForResume connects to the best of the URL's servers for resuming at a checkpoint. The
 // caller checks whether that server is good enough.
-func (s *Source) connectForResume(ctx context.Context, at walPosition) (conn *pgx.Conn, id identity, err error) {
+func (d *serverDialer) connectForResume(ctx context.Context, at walPosition) (conn *pgx.Conn, id identity, err error) {
 	// Among several hosts, applications write to the first writable one. If that is a former primary,
 	// an operator must hear of it.
-	conn, err = connect(ctx, pin(s.conn, func(id identity) bool { return id.isPrimary(at) || id.writable && isMultiHost(s.conn) }))
+	conn, err = connect(ctx, pin(d.settings, func(id identity) bool { return id.isPrimary(at) || id.writable && isMultiHost(d.settings) }))
 	if errors.Is(err, errOtherServer) {
-		conn, err = s.connectPrimary(ctx)
+		conn, err = d.connectPrimary(ctx)
 	}
 	if err != nil {
 		return nil, id, err
@@ -48,34 +89,35 @@ func (s *Source) connectForResume(ctx context.Context, at walPosition) (conn *pg
 	return conn, id, nil
 }
 
-// connectReplication opens a replication connection. All of its bytes are read through w.
-func (s *Source) connectReplication(ctx context.Context, w *messageReader, application string) (*pgconn.PgConn, error) {
-	return connectWalsender(ctx, s.replicationConfig(w, application))
+// connectReplication opens a replication connection to the primary.
+func (d *serverDialer) connectReplication(ctx context.Context) (*pgconn.PgConn, error) {
+	return connectWalsender(ctx, d.replicationConfig())
 }
 
-// connectReplicationTo opens a replication connection to the server whose slot was examined.
-func (s *Source) connectReplicationTo(ctx context.Context, id identity, w *messageReader, application string) (*pgconn.PgConn, error) {
-	cfg := s.replicationConfig(w, application)
+// connectReplicationTo opens a stream's replication connection, to the server whose slot was
+// examined. The connection reads all server messages through frontend.
+func (d *serverDialer) connectReplicationTo(ctx context.Context, id identity, application string, frontend pgconn.BuildFrontendFunc) (*pgconn.PgConn, error) {
+	cfg := d.replicationConfig()
+	cfg.RuntimeParams["application_name"] = application
+	cfg.BuildFrontend = frontend
 	cfg.ValidateConnect = thenRequireServer(cfg.ValidateConnect, id.is)
-	return findServer(s.conn, func() (*pgconn.PgConn, error) { return connectWalsender(ctx, cfg) })
+
+	return findServer(d.settings, func() (*pgconn.PgConn, error) { return connectWalsender(ctx, cfg) })
 }
 
-// replicationConfig returns the settings for a replication connection. The connection reads all
-// server messages through w.
-func (s *Source) replicationConfig(w *messageReader, application string) *pgconn.Config {
-	current, _ := reloadCertificates(s.conn) // the earlier call to connect reports the error
+// replicationConfig returns the settings for a replication connection.
+func (d *serverDialer) replicationConfig() *pgconn.Config {
+	current, _ := reloadCertificates(d.settings) // the earlier call to connect reports the error
 	conn := &current.Config
 	setReplicationParams(conn)
 	conn.ValidateConnect = checkProxyFirst(conn.ValidateConnect, func(ctx context.Context, _ *pgconn.PgConn) error {
 		// A pooler may dedicate a backend to replication, and still share the other backends.
-		ordinary, err := connect(ctx, s.conn)
+		ordinary, err := d.connect(ctx)
 		if err == nil {
 			closeConn(ctx, ordinary)
 		}
 		return err
 	})
-	conn.RuntimeParams["application_name"] = application
-	conn.BuildFrontend = w.newFrontend
 	return conn
 }
 
@@ -91,19 +133,11 @@ func setReplicationParams(conn *pgconn.Config) {
 	conn.ValidateConnect = withSessionSettings(pgconn.ValidateConnectTargetSessionAttrsPrimary)
 }
 
-// watchAddress ends a stream once the URL no longer leads to its server.
-func (s *Source) watchAddress(ctx context.Context, own identity, abort func(error)) {
-	probe := func(ctx context.Context) (redial.Server, error) { return s.probeAddress(ctx, own) }
-	if err := redial.Watch(ctx, probe, func(why error) { s.addressProblem.Store(&why) }); err != nil {
-		abort(err)
-	}
-}
-
 // probeAddress reports where the URL leads now. Among several hosts, it prefers a primary, and then
 // the stream's own server.
-func (s *Source) probeAddress(ctx context.Context, own identity) (best redial.Server, err error) {
+func (d *serverDialer) probeAddress(ctx context.Context, own identity) (best redial.Server, err error) {
 	reached := false
-	conn, err := login(ctx, pin(s.conn, func(id identity) bool {
+	conn, err := login(ctx, pin(d.settings, func(id identity) bool {
 		server := redial.Server{Same: id.is(own), Primary: id.isPrimary(own.walPosition)}
 		if reached = true; server.Primary || server.Same && !best.Primary {
 			best = server

@@ -16,6 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/documents"
+	"github.com/kafkasync/kafkasync/source/faults"
 )
 
 // documentConn implements documents.Conn: a connection that runs the SQL queries whose result rows
@@ -23,38 +24,51 @@ import (
 type documentConn struct {
 	*pageReader
 
-	server         walPosition  // identifies the server; zero if opened without a checkpoint
-	started        string       // see identity
-	row            source.Batch // holds the values of one document
-	prefersIndexes bool         // preferIndexesSQL has run
+	conn           *pgx.Conn // of the pageReader
+	settings       *pgx.ConnConfig
+	selector       source.Selector // wants only key columns
+	server         walPosition     // identifies the server; zero if opened without a checkpoint
+	started        string          // see identity
+	row            source.Batch    // holds the values of one document
+	prefersIndexes bool            // preferIndexesSQL has run
 }
 
-// NewLoader returns a loader that runs the queries of stores (search indexes or caches). It
-// connects on first use, to the primary that the pipeline reads. The position that checkpoint
-// returns identifies that server; "" accepts any primary.
-func (s *Source) NewLoader(checkpoint func() source.Position) source.Loader {
-	return s.newLoader(checkpoint)
+// queryDatabase runs the queries of stores (search indexes or caches) on a pipeline's database.
+type queryDatabase struct {
+	cfg      Config
+	pipeline string
+	dialer   *serverDialer
+	selector source.Selector
 }
 
-func (s *Source) newLoader(checkpoint func() source.Position) *documents.Loader[*documentConn] {
-	return documents.New(documents.Database[*documentConn]{Connect: s.connectForDocuments, Watch: newCommitVisibilityCheck, Guards: true, Explain: s.withPipelineName, Selector: s.selector, Replica: s.newReadReplicaCallbacks()}, checkpoint)
+// newLoader returns a loader of documents. It connects on first use, to the primary that the
+// checkpoint identifies; "" accepts any primary.
+func (db *queryDatabase) newLoader(checkpoint func() source.Position) *documents.Loader[*documentConn] {
+	return documents.New(documents.Database[*documentConn]{
+		Connect:  db.connectForDocuments,
+		Watch:    newCommitVisibilityCheck,
+		Guards:   true,
+		Explain:  func(err error) error { return faults.WithPipelineName(err, db.pipeline) },
+		Selector: db.selector,
+		Replica:  db.newReadReplicaCallbacks(),
+	}, checkpoint)
 }
 
 // connectForDocuments connects to the primary that the checkpoint refers to.
-func (s *Source) connectForDocuments(ctx context.Context, checkpoint source.Position) (c *documentConn, err error) {
-	c = &documentConn{}
-	settings, started := s.conn.Copy(), ""
+func (db *queryDatabase) connectForDocuments(ctx context.Context, checkpoint source.Position) (c *documentConn, err error) {
+	var at walPosition
+	settings, started := db.dialer.settings.Copy(), ""
 	settings.ValidateConnect = withSessionSettings(pgconn.ValidateConnectTargetSessionAttrsPrimary)
 	if checkpoint != "" {
-		if c.server, err = parseCheckpoint(checkpoint); err != nil {
+		if at, err = parseCheckpoint(checkpoint); err != nil {
 			return nil, err
 		}
 		settings = pin(settings, func(id identity) bool {
 			started = id.started
-			return id.includes(c.server)
+			return id.includes(at)
 		})
 	}
-	c.pageReader, err = s.openDocumentReader(ctx, settings)
+	c, err = db.openDocumentReader(ctx, settings)
 	if errors.Is(err, errOtherServer) || errors.Is(err, pgconn.ErrStandbyConnection) {
 		_, found := kafkasync.FaultOf(err)
 		return nil, &kafkasync.Fault{
@@ -64,13 +78,14 @@ func (s *Source) connectForDocuments(ctx context.Context, checkpoint source.Posi
 	} else if err != nil {
 		return nil, err
 	}
+	c.server = at
 	c.started = started
 	return c, nil
 }
 
 // openDocumentReader opens a connection like a backfill's, with a statement timeout and planner
 // settings for short queries. It modifies settings.
-func (s *Source) openDocumentReader(ctx context.Context, settings *pgx.ConnConfig) (*pageReader, error) {
+func (db *queryDatabase) openDocumentReader(ctx context.Context, settings *pgx.ConnConfig) (*documentConn, error) {
 	maps.Copy(settings.RuntimeParams, map[string]string{
 		"statement_timeout": strconv.FormatInt(documents.Timeout.Milliseconds(), 10),
 		// The plan is the same for all keys.
@@ -82,9 +97,12 @@ func (s *Source) openDocumentReader(ctx context.Context, settings *pgx.ConnConfi
 	// Cache prepared statements, because planning a catalog query takes much longer than running
 	// it. Dozens of catalog queries run whenever a user's query is analyzed or prepared again.
 	settings.DefaultQueryExecMode = pgx.QueryExecModeCacheStatement
-	reader, err := (&Source{conn: settings, selector: documents.KeyColumns{Selector: s.selector}}).Read(ctx)
-	pages, _ := reader.(*pageReader)
-	return pages, err
+	keys := documents.KeyColumns{Selector: db.selector}
+	reader, err := openPageReader(ctx, settings, keys)
+	if err != nil {
+		return nil, err
+	}
+	return &documentConn{pageReader: reader, conn: reader.connection(), settings: settings, selector: keys}, nil
 }
 
 // IsPrimaryFor implements documents.Conn. It needs no query, because a primary keeps its timeline

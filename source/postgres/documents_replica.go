@@ -15,19 +15,18 @@ import (
 
 // newReadReplicaCallbacks returns the callbacks that connect to the read replica and compare its
 // WAL position with the primary's, or nil if Config.ReadURL is not set.
-func (s *Source) newReadReplicaCallbacks() *documents.Replica[*documentConn] {
-	if s.cfg.ReadURL == "" {
+func (db *queryDatabase) newReadReplicaCallbacks() *documents.Replica[*documentConn] {
+	if db.cfg.ReadURL == "" {
 		return nil
 	}
-	settings := sync.OnceValues(s.replicaConfig)
+	settings := sync.OnceValues(db.replicaConfig)
 	return &documents.Replica[*documentConn]{
 		Connect: func(ctx context.Context) (*documentConn, error) {
 			conn, err := settings()
 			if err != nil {
 				return nil, err
 			}
-			reader, err := s.openDocumentReader(ctx, conn.Copy())
-			return &documentConn{pageReader: reader}, err
+			return db.openDocumentReader(ctx, conn.Copy())
 		},
 		Mark: (*documentConn).primaryPosition, Replayed: (*documentConn).hasReplayedUpTo, Contains: (*documentConn).walContainsPosition,
 		DivergedFix: "point read_url at the same database on a physical standby of the primary; after a failover, " +
@@ -35,14 +34,14 @@ func (s *Source) newReadReplicaCallbacks() *documents.Replica[*documentConn] {
 	}
 }
 
-func (s *Source) replicaConfig() (*pgx.ConnConfig, error) {
-	conn, err := connConfig(Config{URL: s.cfg.ReadURL, Password: s.cfg.ReadPassword, AWSRegion: s.cfg.AWSRegion}, s.application)
+func (db *queryDatabase) replicaConfig() (*pgx.ConnConfig, error) {
+	conn, err := connConfig(Config{URL: db.cfg.ReadURL, Password: db.cfg.ReadPassword, AWSRegion: db.cfg.AWSRegion}, db.dialer.application)
 	if err != nil {
 		return nil, err
 	}
 	// If the URL has several hosts, connConfig would choose the primary, so parse it again as
 	// written.
-	asWritten, err := pgconn.ParseConfig(s.cfg.ReadURL)
+	asWritten, err := pgconn.ParseConfig(db.cfg.ReadURL)
 	if err != nil {
 		return nil, classifyError(err, "reading source.postgres.url")
 	}

@@ -37,7 +37,7 @@ func overridableSettings() []documents.OverriddenSetting {
 // second connection, which has none of these parameters.
 func (c *documentConn) OverriddenSettings(ctx context.Context) ([]documents.OverriddenSetting, error) {
 	const doing = "reading the default session settings"
-	settings := c.source.conn.Copy()
+	settings := c.settings.Copy()
 	for _, o := range overridableSettings() {
 		delete(settings.RuntimeParams, o.Name)
 	}

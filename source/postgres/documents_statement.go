@@ -70,7 +70,7 @@ func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*d
 		return nil, err
 	}
 	s := &documentStatement{c: c, spec: q, tableVersion: version, name: fmt.Sprintf("documents_%.12x", sha256.Sum256(fmt.Append(nil, q.Table, "\x00", q.SQL, q.Exact)))}
-	if s.key, err = c.source.selector.WantedColumns(q.Table, attributeNames(t.Columns), t.primaryKey()); err != nil {
+	if s.key, err = c.selector.WantedColumns(q.Table, t.columnNames(), t.primaryKey()); err != nil {
 		return nil, fmt.Errorf("choosing the key of %s: %w", q.Table, err)
 	}
 	from := t.quotedName()

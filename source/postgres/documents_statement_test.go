@@ -16,11 +16,12 @@ import (
 // whole table for each row. No filter is pushed down into a materialized CTE.
 func TestLoader_AvoidsTableScanInGroupBySubquery(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	r := newDualFormatReader(t,
+	conn := catalogConn(t,
 		`CREATE TABLE things (id bigint PRIMARY KEY)`, `CREATE TABLE stars (thing bigint, n int)`,
 		`INSERT INTO things SELECT generate_series(1, 5000)`, `INSERT INTO stars SELECT n % 5000 + 1, n % 5 FROM generate_series(1, 20000) n`,
 		`CREATE INDEX ON stars (thing)`, `ANALYZE things, stars`)
-	l := r.source(t, columnsOf{"public.things": {"id"}}).newLoader(func() source.Position { return "" })
+	db := &queryDatabase{dialer: &serverDialer{settings: conn.Config()}, selector: columnsOf{"public.things": {"id"}}}
+	l := db.newLoader(func() source.Position { return "" })
 	defer l.Close(t.Context())
 	for query, scans := range map[string]bool{
 		"SELECT t.id, s.most FROM things t LEFT JOIN (SELECT thing, max(n) AS most FROM stars GROUP BY 1) s ON s.thing = t.id":    false,

@@ -21,11 +21,24 @@ func TypeTables(t *testing.T, selector source.Selector) (*Source, *pgx.Conn, []s
 // CheckOtherHosts runs the checks of the URL's other servers that a stream would run at these times
 // after it opened, and returns the problems of the last one.
 func CheckOtherHosts(t *testing.T, s *Source, after ...time.Duration) (found []kafkasync.Fault) {
-	h, err := s.connectAndQueryHistory(t.Context())
+	h, err := readHistory(t.Context(), s.dialer)
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := &hostWatch{source: s, own: *s.streamServer.Load(), promotedAt: h.promotedAt(), flushed: func() pglogrepl.LSN { return h.server.lsn }}
+	conn, err := connect(t.Context(), s.dialer.pinnedToStream())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer closeConn(t.Context(), conn)
+	own, err := identify(t.Context(), conn.PgConn())
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	w := &hostWatch{
+		slot: s.slot, settings: s.dialer.settings, log: s.log,
+		own: own, promotedAt: h.promotedAt(), flushed: func() pglogrepl.LSN { return h.server.lsn },
+	}
 	for _, d := range after {
 		found = w.check(t.Context(), time.Now().Add(d))
 	}
@@ -33,4 +46,6 @@ func CheckOtherHosts(t *testing.T, s *Source, after ...time.Duration) (found []k
 }
 
 // AwaitStandbys is awaitStandbys on the source's server.
-func AwaitStandbys(ctx context.Context, s *Source) error { return awaitStandbys(ctx, s.conn) }
+func AwaitStandbys(ctx context.Context, s *Source) error {
+	return awaitStandbys(ctx, s.dialer.settings)
+}

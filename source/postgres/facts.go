@@ -88,9 +88,9 @@ func (s *serverFacts) requireLogicalWAL() *kafkasync.Fault {
 
 // requireFreeSlotAndSender rejects a server without a free walsender, or without a free slot if the
 // pipeline has none yet.
-func (s *serverFacts) requireFreeSlotAndSender(slot *slotState) *kafkasync.Fault {
+func (s *serverFacts) requireFreeSlotAndSender(hasSlot bool) *kafkasync.Fault {
 	switch {
-	case slot == nil && s.Slots >= s.MaxSlots:
+	case !hasSlot && s.Slots >= s.MaxSlots:
 		return faults.NewRetryableFault(fmt.Sprintf("all %d replication slots are in use", s.MaxSlots),
 			s.adviseSettingChange(setting{name: "max_replication_slots", value: strconv.Itoa(s.MaxSlots + 10), restart: true, remark: "or drop an unused slot"}).Text)
 	case s.Senders >= s.MaxSenders:

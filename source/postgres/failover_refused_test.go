@@ -20,7 +20,7 @@ func TestHostWatch_BacksOffFromRefusedLogin(t *testing.T) {
 		return nil, &pgconn.PgError{Code: "28P01"}
 	}
 
-	w := &hostWatch{source: &Source{conn: conn}}
+	w := &hostWatch{settings: conn}
 	began := time.Now()
 	for passed := time.Duration(0); passed < time.Hour; passed += hostCheckInterval {
 		w.check(t.Context(), began.Add(passed))

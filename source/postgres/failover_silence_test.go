@@ -37,8 +37,7 @@ func TestSilence_IsBlamedOnStandbyThatIsDownOrBehind(t *testing.T) {
 			update := "UPDATE pg_replication_slots SET " + tt.standby + " WHERE slot_name = 'standby'"
 			conn := catalogConn(t, fakeStandbySlots, update)
 
-			s := &Source{cfg: Config{Slot: "shop"}}
-			m := &monitor{slot: &slotWatch{source: s}}
+			m := &monitor{slotName: "shop", warnings: new(streamWarnings)}
 			m.walEnd.Store(walEnd)
 
 			// A standby has until the second call to receive the WAL that the first has seen.
@@ -48,7 +47,7 @@ func TestSilence_IsBlamedOnStandbyThatIsDownOrBehind(t *testing.T) {
 				}
 			}
 
-			fault := s.failover.withheld.Load()
+			fault := m.warnings.withheld.Load()
 			blamed := fault != nil && strings.Contains(fault.What, "synchronized_standby_slots names standby")
 			if blamed != tt.blamed {
 				t.Errorf("got the warning %v, want one that names the standby: %t", fault, tt.blamed)

@@ -17,23 +17,23 @@ import (
 
 // Texts of errors shown to the operator: what is at risk, and the suggested remedy.
 const (
-	riskSlotGone        = "changes made after the last checkpoint and before a new slot is created can no longer be read"
-	pipelinePlaceholder = faults.Pipeline // replaced with the pipeline's name in errors
-	fixNewSlot          = faults.NewSlot
-	fixAdoptSlot        = "kafkasync recover " + pipelinePlaceholder + " --adopt-slot # skips the missing changes and resumes at the slot's position; " +
-		"the affected tables are then resent, unless backfills are disabled"
-	// fixSkipTransaction is the advice to skip a single transaction; see
-	// stream.explainIfServerCannotSendTx.
-	fixSkipTransaction = "kafkasync recover " + pipelinePlaceholder + " --skip-to %s --accept-gap # skips this one transaction; " +
+	riskSlotGone = "changes made after the last checkpoint and before a new slot is created can no longer be read"
+	fixAdoptSlot = "kafkasync recover " + faults.Pipeline + " --adopt-slot # skips the missing changes and resumes at the slot's position; " +
 		"the affected tables are then resent, unless backfills are disabled"
 	fixOtherSlot = "set source.postgres.slot and source.postgres.publication to names that are not in use"
-	fixCheck     = faults.Check
 	fixPooler    = "point source.postgres.url at the Postgres server itself, not at a pooler such as PgBouncer or RDS Proxy"
 	fixStandby   = "list the primary and its standbys in source.postgres.url, and add target_session_attrs=read-write"
 	fixReadOnly  = "if the server is a standby: " + fixStandby + "; if it is the primary, fix the reason why it was made read-only (a full disk, a " +
 		"failover), then: ALTER SYSTEM RESET default_transaction_read_only;\nSELECT pg_reload_conf(); -- " + managedServerNote
 	fixLocks = "raise max_locks_per_transaction, which is 64 by default, and restart Postgres"
 )
+
+// cannotConnectNow is the SQLSTATE of a login to a server that is starting up or shutting down.
+const cannotConnectNow = "57P03"
+
+// syntaxOrAccessErrorClass is the SQLSTATE class "syntax error or access rule violation", which
+// includes undefined columns.
+const syntaxOrAccessErrorClass = "42"
 
 // firstFault returns the first non-nil Fault as an error. If there is none, it returns an untyped
 // nil rather than an error that holds a nil pointer.
@@ -57,6 +57,9 @@ func classifyError(err error, doing string) error {
 // oneLineError formats an error on one line, whereas pgx prints one line per connection attempt.
 // Uninformative attempts are omitted (see distinctConnectErrorTexts).
 type oneLineError struct{ err error }
+
+// oneLine wraps err, so that its text has one line.
+func oneLine(err error) error { return oneLineError{err} }
 
 func (e oneLineError) Error() string {
 	text := joinLines(e.err.Error())
@@ -96,7 +99,7 @@ func diagnoseKnownError(err error) (*kafkasync.Fault, error) {
 			fault = serverFault(pg)
 		}
 	}
-	return fault, oneLineError{err}
+	return fault, oneLine(err)
 }
 
 // serverFault converts a Postgres error to a Fault. It handles the errors that are not specific to
@@ -128,7 +131,7 @@ func lostWALFault(err error) *kafkasync.Fault {
 		return nil
 	}
 	lost := func(what string) *kafkasync.Fault {
-		return &kafkasync.Fault{Class: kafkasync.Stop, What: what, Risk: riskSlotGone, Fix: fixNewSlot}
+		return &kafkasync.Fault{Class: kafkasync.Stop, What: what, Risk: riskSlotGone, Fix: faults.NewSlot}
 	}
 	switch pg.Code {
 	case "55000":
@@ -201,7 +204,7 @@ func faultForSQLState(code string) *kafkasync.Fault {
 	case "25006":
 		return &kafkasync.Fault{Class: kafkasync.Wait, What: "the server is read-only", Fix: fixReadOnly}
 	case "42501":
-		return &kafkasync.Fault{Class: kafkasync.Wait, What: "the role lacks a privilege", Fix: fixCheck}
+		return &kafkasync.Fault{Class: kafkasync.Wait, What: "the role lacks a privilege", Fix: faults.Check}
 	case "53100":
 		return &kafkasync.Fault{Class: kafkasync.Wait, What: "the server's disk is full", Fix: "free disk space on the database server"}
 	case "53300":
@@ -226,7 +229,7 @@ func faultForSQLState(code string) *kafkasync.Fault {
 		return &kafkasync.Fault{What: "the server is shutting down, or an administrator terminated the connection"}
 	case "57P02":
 		return &kafkasync.Fault{What: "the server is restarting after a crash"}
-	case "57P03":
+	case cannotConnectNow:
 		return &kafkasync.Fault{What: "the server is not accepting connections yet"}
 	}
 	switch code[:min(2, len(code))] { // the class of the code
@@ -251,14 +254,14 @@ func faultForSQLState55000(pg *pgconn.PgError) *kafkasync.Fault {
 	}
 	switch {
 	case has("wal_level"):
-		return &kafkasync.Fault{Class: kafkasync.Wait, What: "the server's WAL is not configured for logical decoding", Fix: fixCheck}
+		return &kafkasync.Fault{Class: kafkasync.Wait, What: "the server's WAL is not configured for logical decoding", Fix: faults.Check}
 	case has("was not created in this database", "physical"):
 		return &kafkasync.Fault{
 			Class: kafkasync.Stop, What: "the replication slot is a physical slot, or belongs to another database",
 			Fix: fixOtherSlot,
 		}
 	}
-	return &kafkasync.Fault{Class: kafkasync.Wait, What: "the server's state does not allow this operation", Fix: fixCheck}
+	return &kafkasync.Fault{Class: kafkasync.Wait, What: "the server's state does not allow this operation", Fix: faults.Check}
 }
 
 // walOlderThanPublicationFault returns the Fault for WAL written before the publication existed.
@@ -266,13 +269,13 @@ func faultForSQLState55000(pg *pgconn.PgError) *kafkasync.Fault {
 func walOlderThanPublicationFault() *kafkasync.Fault {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: "the server cannot decode a change in the WAL, because the publication did not exist when the change was written",
-		Risk: "changes written while the publication did not exist are not published", Fix: fixNewSlot,
+		Risk: "changes written while the publication did not exist are not published", Fix: faults.NewSlot,
 	}
 }
 
 // missingPublicationError returns the error for a slot whose publication does not exist.
 func missingPublicationError(name string) error {
-	return source.WrapInLostError(newPipelineStoppingFault("changes made after the publication was dropped are not published", fixNewSlot,
+	return source.WrapInLostError(newPipelineStoppingFault("changes made after the publication was dropped are not published", faults.NewSlot,
 		"the publication %s no longer exists", name))
 }
 

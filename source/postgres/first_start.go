@@ -8,14 +8,23 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/faults"
 )
+
+// setup creates and drops what a pipeline keeps on the server: its publication and its slot.
+type setup struct {
+	pipeline  string
+	dialer    *serverDialer
+	slot      *pipelineSlot
+	publisher *tablePublisher
+}
 
 // PrepareFirstStart creates the publication, then the slot. The order matters: decoding reads the
 // catalog as of each change, so it would not find a publication created after the slot. Creating
 // the slot waits for all open transactions; check P27 lists them.
 func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineState) (_ source.Position, err error) {
-	defer func() { err = s.withPipelineName(err) }()
-	conn, err := s.connectPrimary(ctx)
+	defer func() { err = faults.WithPipelineName(err, s.pipeline) }()
+	conn, err := s.dialer.connectPrimary(ctx)
 	if err != nil {
 		return "", err
 	}
@@ -28,12 +37,12 @@ func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineSt
 	if err := firstFault(facts.requireVersion(), facts.requireLogicalWAL()); err != nil {
 		return "", err
 	}
-	slot, err := findSlot(ctx, conn, s.cfg.Slot)
+	slot, err := s.slot.find(ctx, conn)
 	if err != nil {
 		return "", err
 	}
 	// Check this first, to avoid creating a publication without a slot.
-	if err := firstFault(facts.requireFreeSlotAndSender(slot)); err != nil {
+	if err := firstFault(facts.requireFreeSlotAndSender(slot != nil)); err != nil {
 		return "", err
 	}
 
@@ -41,20 +50,20 @@ func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineSt
 	if err != nil {
 		return "", err
 	}
-	unclaimed := slot != nil && !s.ownsSlotBeforeStart(memory, server.system)
+	unclaimed := slot != nil && !s.slot.ownsSlotBeforeStart(memory, server.system)
 	if unclaimed {
-		if err := s.requireAdoptableSlot(ctx, conn, &facts, slot); err != nil {
+		if err := s.setup.requireAdoptableSlot(ctx, conn, &facts, slot); err != nil {
 			return "", err
 		}
 	}
 
-	found, err := s.tablesToPublishAtFirstStart(ctx, conn, memory.CapturedTables())
+	found, err := s.publisher.tablesToPublishAtFirstStart(ctx, conn, memory.CapturedTables())
 	if err != nil {
 		return "", err
 	}
 
 	// The claim comes first: a setup without a claim is taken for an operator's adoption.
-	if err := s.claimSlot(ctx, memory, server.system); err != nil {
+	if err := s.slot.claimSlot(ctx, memory, server.system); err != nil {
 		return "", err
 	}
 	if !memory.ServerSetupStarted() {
@@ -64,15 +73,15 @@ func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineSt
 	}
 
 	if slot != nil && !unclaimed {
-		return s.adoptSlot(ctx, conn, slot, memory)
+		return s.setup.adoptSlot(ctx, conn, slot, memory)
 	}
-	return s.publishAndStartSlot(ctx, conn, found, unclaimed, memory)
+	return s.setup.publishAndStartSlot(ctx, conn, found, unclaimed, memory)
 }
 
 // publishAndStartSlot creates the publication, and then creates the slot, or advances it if it
 // exists.
-func (s *Source) publishAndStartSlot(ctx context.Context, conn *pgx.Conn, found []table, exists bool, memory source.PipelineState) (source.Position, error) {
-	replication, err := s.connectReplication(ctx, new(messageReader), s.application)
+func (s *setup) publishAndStartSlot(ctx context.Context, conn *pgx.Conn, found []table, exists bool, memory source.PipelineState) (source.Position, error) {
+	replication, err := s.dialer.connectReplication(ctx)
 	if err != nil {
 		return "", err
 	}
@@ -81,19 +90,19 @@ func (s *Source) publishAndStartSlot(ctx context.Context, conn *pgx.Conn, found 
 	if err != nil {
 		return "", err
 	}
-	if err := s.ensurePublication(ctx, conn, tablesToPublishBeforeSlot(found, memory.CapturedTables())); err != nil {
+	if err := s.publisher.ensurePublication(ctx, conn, found, memory.CapturedTables()); err != nil {
 		return "", err
 	}
 	// Store the list of captured tables before creating the slot. If this run crashes and a table
 	// is published before the next run, that table is missing from the list. The next run then
 	// treats the table as new, which is correct because the slot may lack its earlier changes.
-	if err := s.saveInitialCapturedTables(ctx, conn, memory, found, server); err != nil {
+	if err := s.publisher.saveInitialCapturedTables(ctx, conn, memory, found, server); err != nil {
 		return "", err
 	}
 	if exists {
-		server.lsn, err = s.advancePastOpenTransactions(ctx, conn)
+		server.lsn, err = s.slot.advancePastOpenTransactions(ctx, conn)
 	} else {
-		server.lsn, err = s.createSlotReportingBlockers(ctx, conn, replication)
+		server.lsn, err = s.slot.createSlotReportingBlockers(ctx, conn, replication)
 	}
 	return server.position(), err
 }
@@ -101,8 +110,8 @@ func (s *Source) publishAndStartSlot(ctx context.Context, conn *pgx.Conn, found 
 // adoptSlot takes over an existing slot and returns its position. If an interrupted
 // PrepareFirstStart left the slot behind, the list of captured tables is already stored. If the
 // operator ran `recover --adopt-slot`, there is no list yet, and adoptSlot stores one.
-func (s *Source) adoptSlot(ctx context.Context, conn *pgx.Conn, slot *slotState, memory source.PipelineState) (source.Position, error) {
-	if err := s.requireUsableSlot(slot); err != nil {
+func (s *setup) adoptSlot(ctx context.Context, conn *pgx.Conn, slot *slotState, memory source.PipelineState) (source.Position, error) {
+	if err := s.slot.requireUsableSlot(slot); err != nil {
 		return "", err
 	}
 	if slot.ConfirmedFlush == 0 {
@@ -112,26 +121,26 @@ func (s *Source) adoptSlot(ctx context.Context, conn *pgx.Conn, slot *slotState,
 			Fix:   "wait for the open transactions to end, or terminate them (see pg_stat_activity and pg_prepared_xacts)",
 		}
 	}
-	h, err := s.connectAndQueryHistory(ctx)
+	h, err := readHistory(ctx, s.dialer)
 	if err != nil {
 		return "", err
 	}
-	at := walPosition{h.server.system, h.server.timeline, slot.ConfirmedFlush}
+	at := h.server.withLSN(slot.ConfirmedFlush)
 	if len(memory.CapturedTables()) > 0 {
 		return at.position(), nil
 	}
-	return at.position(), s.saveTablesAsNotYetCaptured(ctx, conn, memory, at)
+	return at.position(), s.publisher.saveTablesAsNotYetCaptured(ctx, conn, memory, at)
 }
 
 // requireAdoptableSlot returns a Fault unless the first start may take a slot that already exists.
-func (s *Source) requireAdoptableSlot(ctx context.Context, conn *pgx.Conn, server *serverFacts, slot *slotState) error {
-	p, err := findPublication(ctx, conn, s.cfg.Publication)
-	if err != nil || s.isMadeForUsByPatroni(server, slot, p) {
+func (s *setup) requireAdoptableSlot(ctx context.Context, conn *pgx.Conn, facts *serverFacts, slot *slotState) error {
+	p, err := s.publisher.find(ctx, conn)
+	if err != nil || s.slot.isMadeForUsByPatroni(facts, slot, p != nil) {
 		return err
 	}
-	return firstFault(s.requireCompatibleSlot(slot), foreignSlotFault(slot, ""))
+	return firstFault(s.slot.requireCompatibleSlot(slot), foreignSlotFault(slot, ""))
 }
 
 // NotifyBlocked sets a function that is called with the cause while another session blocks the
 // creation of the slot, and with nil afterwards. Call it before the source is used.
-func (s *Source) NotifyBlocked(notify func(error)) { s.blocked = notify }
+func (s *Source) NotifyBlocked(notify func(error)) { s.slot.blocked = notify }

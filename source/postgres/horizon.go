@@ -22,13 +22,6 @@ type horizonWatch struct {
 	last       atomic.Value
 }
 
-// watchHorizon forgets the last stream's horizon, which may be of another server.
-func (s *Source) watchHorizon(server walPosition) *horizonWatch {
-	w := &horizonWatch{server: server}
-	s.horizon.Store(w)
-	return w
-}
-
 // observe reads the horizon if that is due. It uses the insert position, because the write position
 // can be behind an asynchronous commit that the snapshot already sees.
 func (w *horizonWatch) observe(ctx context.Context, conn *pgx.Conn) error {
@@ -53,7 +46,7 @@ func (w *horizonWatch) observe(ctx context.Context, conn *pgx.Conn) error {
 
 // CurrentHorizon implements source.HorizonTracker.
 func (s *Source) CurrentHorizon() (h source.Horizon) {
-	if w := s.horizon.Load(); w != nil {
+	if w := s.opener.horizon.Load(); w != nil {
 		h, _ = w.last.Load().(source.Horizon)
 	}
 	return h

@@ -12,13 +12,13 @@ import (
 func TestPin_RejectsDiskClone(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	s := newDualFormatReader(t).source(t, allTablesSelector{})
-	conn, original, err := s.connectForResume(t.Context(), walPosition{})
+	conn, original, err := s.dialer.connectForResume(t.Context(), walPosition{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer closeConn(t.Context(), conn)
-	s.streamServer.Store(&original)
-	loader := s.newLoader(func() source.Position { return original.position() })
+	s.dialer.followStream(original)
+	loader := s.queries.newLoader(func() source.Position { return original.position() })
 	defer loader.Close(t.Context())
 	for _, id := range []string{s.StreamServerID(), "1"} {
 		loader.FollowServer(id)
@@ -27,11 +27,13 @@ func TestPin_RejectsDiskClone(t *testing.T) {
 		}
 	}
 	original.started, original.lsn = "1", original.lsn+1<<40 // the test server plays the clone
-	s.streamServer.Store(&original)
+	s.dialer.followStream(original)
 	if _, err := s.Read(t.Context()); !errors.Is(err, errOtherServer) {
 		t.Errorf("a backfill: got %v, want %v", err, errOtherServer)
 	}
-	if _, err := s.connectForDocuments(t.Context(), original.position()); !errors.Is(err, errOtherServer) {
+	ahead := s.queries.newLoader(original.position)
+	defer ahead.Close(t.Context())
+	if _, err := ahead.QueryValue(t.Context(), "SELECT 1"); !errors.Is(err, errOtherServer) {
 		t.Errorf("a store: got %v, want %v", err, errOtherServer)
 	}
 	checkpoint := original
@@ -41,7 +43,7 @@ func TestPin_RejectsDiskClone(t *testing.T) {
 	if err := finder.AwaitVisible(t.Context(), []source.Commit{{Xid: 3}}); err == nil {
 		t.Error("a lookup: got no error, want one for another server")
 	}
-	if server, err := s.probeAddress(t.Context(), original); err != nil || server.Same {
+	if server, err := s.dialer.probeAddress(t.Context(), original); err != nil || server.Same {
 		t.Errorf("a stream: got %+v and %v, want another server", server, err)
 	}
 }

@@ -59,8 +59,11 @@ func newFakeWalsender(t *testing.T) *fakeWalsender {
 	}
 	// Bypasses the reader that pgx puts in between, which is needed only for pgx's own writes.
 	w.r = client
-	s := &Source{conn: parsed, selector: allTablesSelector{}, log: slog.New(slog.DiscardHandler)}
-	st := s.newStream(conn, s.newCaptureTracker(nil), walPosition{system: "1", timeline: 1, lsn: 0x1000})
+	s, err := New(Config{Slot: "s", Publication: "p"}, Options{Selector: allTablesSelector{}, Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	st := s.opener.newStream(conn, s.capture.newCaptureTracker(nil), walPosition{system: "1", timeline: 1, lsn: 0x1000})
 	st.wire, st.decoder.Catalog, st.decoder.Skipped = w, nil, nil
 	ctx, cancel := context.WithCancelCause(t.Context())
 	st.cancel = cancel
@@ -147,7 +150,7 @@ func TestStreaming_IsDisabledAfterErrorInUncommittedTransaction(t *testing.T) {
 		t.Errorf("got %v, want another attempt after the end of the transaction", err)
 	}
 	// Below this LSN, prepareStreamingOptions returns without querying the server.
-	if options, err := s.stream.source.prepareStreamingOptions(t.Context(), nil, end-1); len(options) > 0 || err != nil {
+	if options, err := s.stream.plugin.prepareStreamingOptions(t.Context(), nil, end-1); len(options) > 0 || err != nil {
 		t.Errorf("got the options %q and %v for the next run, want no streaming", options, err)
 	}
 }
@@ -183,14 +186,14 @@ func TestIsWalsenderDecoding_ReportsWalsenderState(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	r := newDualFormatReader(t)
 	s := r.source(t, allTablesSelector{})
-	conn, err := s.connectReplication(t.Context(), new(messageReader), "kafkasync test")
+	conn, err := s.dialer.connectReplication(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer closeConn(t.Context(), conn)
 	// The walsender reports that it is ready shortly before it starts waiting.
 	devtest.Until(t, time.Minute, "a walsender that waits for us is not busy", func() bool {
-		busy, err := isWalsenderDecoding(t.Context(), s.conn, conn.PID())
+		busy, err := isWalsenderDecoding(t.Context(), s.dialer.settings, conn.PID())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -200,7 +203,7 @@ func TestIsWalsenderDecoding_ReportsWalsenderState(t *testing.T) {
 	var work sync.WaitGroup
 	work.Go(func() { _, _ = conn.Exec(ctx, "SELECT pg_sleep(60)").ReadAll() }) // ends with ctx
 	for busy := false; !busy; wait.For(t.Context(), 10*time.Millisecond) {     // until it has begun
-		if busy, err = isWalsenderDecoding(t.Context(), s.conn, conn.PID()); err != nil {
+		if busy, err = isWalsenderDecoding(t.Context(), s.dialer.settings, conn.PID()); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -17,11 +17,11 @@ import (
 )
 
 const (
-	walPollInterval    = time.Second
-	heartbeatEvery     = 10 * time.Second
-	queryTimeout       = 5 * time.Second
-	catalogPollTimeout = 30 * time.Second // adding a table waits for locks
-	refusedLoginPause  = 10 * time.Second // as long as between the restarts of a pipeline
+	walPollInterval     = time.Second
+	catalogPollInterval = 2 * time.Second // at least; a poll detects new tables
+	slotCheckInterval   = time.Minute
+	heartbeatEvery      = 10 * time.Second
+	refusedLoginPause   = 10 * time.Second // as long as between the restarts of a pipeline
 )
 
 // monitor polls the server on its own connection while a stream is open. It reads the end of the
@@ -36,7 +36,10 @@ type monitor struct {
 	// server does not time out the connection either, because we keep sending feedback.
 	abort            func(error)
 	tracker          *captureTracker
-	slot             *slotWatch
+	slotName         string
+	checkSlot        slotWatch
+	plugin           *plugin
+	warnings         *streamWarnings
 	gatePoller       *gatePoller
 	horizon          *horizonWatch
 	withoutStreaming bool // pgoutput's streaming option is off
@@ -72,8 +75,8 @@ func (m *monitor) updateCaughtUpTime(streamLSN pglogrepl.LSN) {
 // pollServerUntilCanceled watches the server until ctx ends. streamLSN returns the LSN that the
 // stream has reached.
 func (m *monitor) pollServerUntilCanceled(ctx context.Context, streamLSN func() pglogrepl.LSN) {
-	defer m.slot.source.failover.withheld.Store(nil)
-	defer m.slot.source.failover.unsafe.Store(nil)
+	defer m.warnings.withheld.Store(nil)
+	defer m.warnings.unsafe.Store(nil)
 
 	logged, pause := "", walPollInterval
 	for ctx.Err() == nil {
@@ -82,7 +85,7 @@ func (m *monitor) pollServerUntilCanceled(ctx context.Context, streamLSN func() 
 			return
 		}
 		m.stopConfirmGate(ctx, err)
-		if hasSQLState(err, "57P03") {
+		if hasSQLState(err, cannotConnectNow) {
 			// The server is shutting down, or has restarted and no longer serves our stream.
 			m.abort(err)
 			return
@@ -114,7 +117,7 @@ func (m *monitor) pollUntilError(ctx context.Context, at func() pglogrepl.LSN) e
 		if err := m.gatePoller.poll(ctx, conn); err != nil {
 			return err
 		}
-		m.slot.source.failover.unsafe.Store(nil)
+		m.warnings.unsafe.Store(nil)
 		if err := observeClock(ctx, conn, &m.clock); err != nil {
 			return err
 		}
@@ -127,7 +130,7 @@ func (m *monitor) pollUntilError(ctx context.Context, at func() pglogrepl.LSN) e
 			refreshAt = time.Now().Add(max(catalogPollInterval, refreshes.NextPause(m.tracker.refreshTook)))
 		}
 		if time.Since(slotCheckedAt) >= slotCheckInterval {
-			if err := m.slot.check(ctx, conn); err != nil {
+			if err := m.checkSlot(ctx, conn); err != nil {
 				return m.abortUnlessRetryable(ctx, err)
 			}
 			slotCheckedAt = time.Now()
@@ -144,7 +147,7 @@ func (m *monitor) pollUntilError(ctx context.Context, at func() pglogrepl.LSN) e
 		}
 		if now := at(); now != last {
 			last, since = now, time.Now()
-			m.slot.source.failover.withheld.Store(nil)
+			m.warnings.withheld.Store(nil)
 		} else if time.Since(since) >= heartbeatEvery {
 			if err := cmp.Or(m.explainSilence(ctx, conn, now), writeHeartbeat(ctx, conn)); err != nil {
 				return err
@@ -192,4 +195,50 @@ func (m *monitor) refreshEndOfWAL(ctx context.Context, conn *pgx.Conn) error {
 	now := time.Now()
 	m.answeredAt.Store(&now)
 	return nil
+}
+
+// explainSilence warns if the server withholds its WAL until a standby has it, and that standby is
+// gone. It is called while the stream's position does not move.
+func (m *monitor) explainSilence(ctx context.Context, conn *pgx.Conn, at pglogrepl.LSN) error {
+	if m.lagBytes(at) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+	slot, err := findSlot(ctx, conn, m.slotName)
+	if slot == nil || !slot.Failover {
+		return err
+	}
+	_, listed, err := physicalSlots(ctx, conn)
+	var fault *kafkasync.Fault
+	before := m.walEndAtSilence
+	m.walEndAtSilence = pglogrepl.LSN(m.walEnd.Load())
+	for _, name := range listed {
+		standby, err := findSlot(ctx, conn, name)
+		if err != nil {
+			return err
+		}
+		// The slot of a standby that has vanished stays active until wal_sender_timeout.
+		if standby == nil || standby.ActivePID == 0 || standby.Restart < before {
+			fault = &kafkasync.Fault{
+				Class: kafkasync.Wait, What: "the server sends no changes, because synchronized_standby_slots names " + name + ", whose standby is down or behind",
+				Fix: "start that standby, or remove its slot from synchronized_standby_slots on the primary",
+			}
+		}
+	}
+	m.warnings.withheld.Store(fault)
+	return err
+}
+
+// stopConfirmGate is called when the monitor fails with err.
+func (m *monitor) stopConfirmGate(ctx context.Context, err error) {
+	if again := m.gatePoller.stop(ctx); !again {
+		return
+	}
+
+	_, cause := kafkasync.FaultOf(err)
+	m.warnings.unsafe.Store(&kafkasync.Fault{
+		Class: kafkasync.Wait, Risk: "disk space on the database server, which retains all WAL meanwhile", Fix: cause.Fix,
+		What: "the slot does not advance, because the monitoring connection fails: " + cause.Summary(),
+	})
 }

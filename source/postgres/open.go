@@ -3,6 +3,7 @@ package postgres
 import (
 	"context"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pglogrepl"
@@ -11,8 +12,24 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/source"
-	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
+	"github.com/kafkasync/kafkasync/source/faults"
 )
+
+// opener opens the streams of a Source, and holds what the last one has found.
+type opener struct {
+	Options
+
+	dialer   *serverDialer
+	slot     *pipelineSlot
+	capture  *captureState
+	plugin   *plugin
+	failover *failoverState
+
+	published      atomic.Pointer[[]string] // the names of the tables
+	horizon        atomic.Pointer[horizonWatch]
+	addressProblem atomic.Pointer[error] // see redial.Watch
+	warnings       streamWarnings
+}
 
 // Open starts streaming after a position. It first checks that the slot still retains everything
 // after the position, because the server silently starts elsewhere if it cannot start where it is
@@ -20,21 +37,21 @@ import (
 func (s *Source) Open(ctx context.Context, from source.Position, memory source.PipelineState) (source.Stream, error) {
 	at, err := parseCheckpoint(from)
 	if err != nil {
-		return nil, s.withPipelineName(err)
+		return nil, faults.WithPipelineName(err, s.pipeline)
 	}
-	st, err := s.open(ctx, at, memory)
+	st, err := s.opener.open(ctx, at, memory)
 	if err != nil {
-		return nil, s.withPipelineName(err)
+		return nil, faults.WithPipelineName(err, s.pipeline)
 	}
 	return st, nil
 }
 
-func (s *Source) open(ctx context.Context, at walPosition, memory source.PipelineState) (_ *stream, err error) {
-	if _, known := s.failover.published.Begin(memory); !known { // another node may have read another server
-		s.failover.previous.Store(nil)
-		s.failover.shutDown.Store(false)
+func (o *opener) open(ctx context.Context, at walPosition, memory source.PipelineState) (_ *stream, err error) {
+	if _, known := o.failover.published.Begin(memory); !known { // another node may have read another server
+		o.failover.previous.Store(nil)
+		o.failover.shutDown.Store(false)
 	}
-	conn, id, err := s.connectForResume(ctx, at)
+	conn, id, err := o.dialer.connectForResume(ctx, at)
 	if err != nil {
 		return nil, err
 	}
@@ -44,60 +61,60 @@ func (s *Source) open(ctx context.Context, at walPosition, memory source.Pipelin
 			err = redial.OtherServer(err) // the pipeline resumes if the address moves back
 		}
 	}()
-	slot, err := s.findUsableSlot(ctx, conn, at, storedSlotName(memory))
+	slot, err := o.slot.findUsableSlot(ctx, conn, at, storedSlotName(memory))
 	// This comes first, because the automatic recovery would drop an invalidated slot.
-	if foreign := s.requireSlotNamedAsBefore(slot, memory); foreign != nil {
+	if foreign := o.slot.requireSlotNamedAsBefore(slot, memory); foreign != nil {
 		return nil, foreign
 	}
 	if err != nil {
-		s.markIfSlotCannotCome(ctx, err, conn, id, at)
+		o.failover.markIfSlotCannotCome(ctx, err, conn, id, at)
 		return nil, err
 	}
-	if err := s.evictStaleWalsender(ctx, conn, slot, at, memory); err != nil {
+	if err := o.slot.evictStaleWalsender(ctx, conn, slot, at, memory); err != nil {
 		return nil, err
 	}
 	w := new(messageReader)
-	application := applicationName(s.application, memory.ClusterID(), memory.LeaseEpoch())
-	replication, err := s.connectReplicationTo(ctx, id, w, application)
+	application := o.slot.readerName(memory)
+	replication, err := o.dialer.connectReplicationTo(ctx, id, application, w.newFrontend)
 	if err != nil {
 		return nil, err
 	}
-	s.lastWalsender.Store(&walsender{backendPID(replication), application})
-	st, err := s.startReplication(ctx, conn, replication, slot, at, memory)
+	o.slot.noteReader(replication, application)
+	st, err := o.startReplication(ctx, conn, replication, slot, at, memory)
 	if err != nil {
 		closeConn(ctx, replication)
 		return nil, err
 	}
 	st.wire = w
-	memory.SetSourceSpecificState(source.Position(s.cfg.Slot))
-	s.streamServer.Store(&id)
-	s.failover.previous.Store(new(replication.Conn().RemoteAddr()))
-	s.failover.shutDown.Store(false)
-	s.startGoroutines(ctx, st, id)
+	memory.SetSourceSpecificState(source.Position(o.slot.name))
+	o.dialer.followStream(id)
+	o.failover.previous.Store(new(replication.Conn().RemoteAddr()))
+	o.failover.shutDown.Store(false)
+	o.startGoroutines(ctx, st, id)
 	return st, nil
 }
 
 // startReplication determines the start position, brings the publication up to date, and starts
 // replication.
-func (s *Source) startReplication(ctx context.Context, conn *pgx.Conn, replication *pgconn.PgConn, slot *slotState, at walPosition, memory source.PipelineState) (*stream, error) {
+func (o *opener) startReplication(ctx context.Context, conn *pgx.Conn, replication *pgconn.PgConn, slot *slotState, at walPosition, memory source.PipelineState) (*stream, error) {
 	h, err := queryHistory(ctx, replication)
 	if err != nil {
 		return nil, err
 	}
-	if err := s.requireContinuity(ctx, h, slot, at, memory); err != nil {
+	if err := o.failover.requireContinuity(ctx, h, slot, at, memory); err != nil {
 		return nil, err
 	}
-	if err := s.claimSlot(ctx, memory, h.server.system); err != nil {
+	if err := o.slot.claimSlot(ctx, memory, h.server.system); err != nil {
 		return nil, err
 	}
 	start := h.resumeAt(at)
-	ct := s.newCaptureTracker(memory)
+	ct := o.capture.newCaptureTracker(memory)
 	published, err := ct.syncPublicationAtStreamStart(ctx, conn, start)
 	if err != nil {
 		return nil, err
 	}
-	s.published.Store(new(tableNames(published)))
-	binary, err := s.canStreamInBinaryFormat(ctx, conn, published)
+	o.published.Store(new(tableNames(published)))
+	binary, err := o.plugin.canStreamInBinaryFormat(ctx, conn, published)
 	if err != nil {
 		return nil, err
 	}
@@ -105,25 +122,22 @@ func (s *Source) startReplication(ctx context.Context, conn *pgx.Conn, replicati
 	if err != nil {
 		return nil, err
 	}
-	streaming, err := s.prepareStreamingOptions(ctx, replication, start.lsn)
+	streaming, err := o.plugin.prepareStreamingOptions(ctx, replication, start.lsn)
 	if err != nil {
 		return nil, err
 	}
-	err = pglogrepl.StartReplication(ctx, replication, quoteName(s.cfg.Slot), start.lsn, pglogrepl.StartReplicationOptions{
-		Mode: pglogrepl.LogicalReplication, PluginArgs: append(s.pluginArguments(binary), streaming...),
+	err = pglogrepl.StartReplication(ctx, replication, quoteName(o.slot.name), start.lsn, pglogrepl.StartReplicationOptions{
+		Mode: pglogrepl.LogicalReplication, PluginArgs: append(o.plugin.pluginArguments(binary), streaming...),
 	})
 	if err != nil {
-		return nil, classifyError(err, fmt.Sprintf("reading slot %s", s.cfg.Slot))
+		return nil, classifyError(err, fmt.Sprintf("reading slot %s", o.slot.name))
 	}
-	st := s.newStream(replication, ct, start)
+	st := o.newStream(replication, ct, start)
 	st.monitor.walEnd.Store(uint64(h.server.lsn)) // or a batch before the first poll would reset the lag
-	st.decoder.Binary, st.decoder.TextOnly, st.decoder.Unstreamed, st.feedbackEvery = binary, &s.textOnly, &s.streamingOffUntil, interval
-	st.serverVersion = ct.lastInventory.publication.Server
 	st.monitor.withoutStreaming = streaming == nil
-	if sendsNullForDefaults(st.serverVersion) {
-		st.decoder.DefaultedColumns = st.skipped.catalog.defaultedColumns
-	}
-	if last, _ := s.failover.published.Begin(memory); last.timeline == start.timeline {
+	st.decoder.Binary = binary
+	st.feedbackEvery = interval
+	if last, _ := o.failover.published.Begin(memory); last.timeline == start.timeline {
 		st.published = last.lsn
 	}
 	st.promotedAt, st.reported = h.promotedAt(), slot.ConfirmedFlush
@@ -132,52 +146,78 @@ func (s *Source) startReplication(ctx context.Context, conn *pgx.Conn, replicati
 }
 
 // newStream returns a stream that starts at the position at.
-func (s *Source) newStream(conn *pgconn.PgConn, ct *captureTracker, at walPosition) *stream {
-	now, sameServer := time.Now(), pinToServer(s.conn, at)
-	catalog := &catalogClient{conn: sameServer, keys: &s.keys}
-	ct.skipped.catalog = catalog
-	st := &stream{
-		source: s, conn: conn, skipped: ct.skipped, at: at, reported: at.lsn, reportedAt: now, receivedAt: now, opened: now,
-		decoder: pgoutput.Decoder{
-			Selector: s.selector, Catalog: catalog, Transactions: catalog, Skipped: ct.skipped, TempDir: s.tempDir, End: at.lsn,
-		},
-		monitor: &monitor{
-			conn: sameServer, log: s.log, tracker: ct, slot: &slotWatch{source: s},
-			horizon: s.watchHorizon(at),
-		},
-		watchdog:      &watchdog{conn: sameServer, server: conn.Conn().RemoteAddr(), node: s.node},
-		feedbackEvery: feedbackEvery,
-		isDecoding:    func(ctx context.Context) (bool, error) { return isWalsenderDecoding(ctx, sameServer, backendPID(conn)) },
-		requests:      make(chan batchRequest), confirm: make(chan struct{}, 1), ended: make(chan struct{}),
+func (o *opener) newStream(conn *pgconn.PgConn, ct *captureTracker, at walPosition) *stream {
+	now := time.Now()
+	sameServer := pinToServer(o.dialer.settings, at)
+
+	decoder := ct.newDecoder(sameServer)
+	decoder.TempDir = o.TempDir
+	decoder.End = at.lsn
+	decoder.TextOnly = &o.plugin.textOnly
+	decoder.Unstreamed = &o.plugin.streamingOffUntil
+
+	m := &monitor{
+		conn: sameServer, log: o.Logger, tracker: ct, plugin: o.plugin, warnings: &o.warnings,
+		slotName: o.slot.name, checkSlot: o.slot.newWatch(), horizon: &horizonWatch{server: at},
 	}
-	st.monitor.gatePoller = &gatePoller{
-		gate: &st.gate, server: sameServer, log: s.log, checkpoint: st.confirmedLSN, sendFeedback: st.requestFeedback,
+	m.answeredAt.Store(&now)
+	o.horizon.Store(m.horizon) // the last stream's horizon may be of another server
+
+	st := &stream{
+		pipeline: o.Pipeline, log: o.Logger, plugin: o.plugin, failover: o.failover,
+		conn: conn, decoder: decoder, skipped: ct.skipped, monitor: m, serverVersion: ct.serverVersion,
+		at: at, reported: at.lsn, reportedAt: now, receivedAt: now, opened: now, feedbackEvery: feedbackEvery,
+		isDecoding: func(ctx context.Context) (bool, error) { return isWalsenderDecoding(ctx, sameServer, backendPID(conn)) },
+		requests:   make(chan batchRequest), confirm: make(chan struct{}, 1), ended: make(chan struct{}),
 	}
 	st.confirmed.Store(uint64(at.lsn))
 	st.flushed.Store(uint64(at.lsn))
 	st.reached.Store(uint64(at.lsn))
 	st.received.Store(-1)
-	st.monitor.answeredAt.Store(&now)
-	st.watchdog.silence = func() time.Duration { return min(st.timeSinceLastMessage(), st.monitor.timeSinceResponse()) }
+
+	// These parts call back into the stream.
+	ct.confirmedLSN = st.confirmedLSN
+	m.gatePoller = &gatePoller{
+		gate: &st.gate, server: sameServer, log: o.Logger, checkpoint: st.confirmedLSN, sendFeedback: st.requestFeedback,
+	}
+	st.watchdog = &watchdog{
+		conn: sameServer, server: conn.Conn().RemoteAddr(), node: o.Node,
+		silence: func() time.Duration { return min(st.timeSinceLastMessage(), m.timeSinceResponse()) },
+	}
 	return st
 }
 
-// startGoroutines starts the stream's goroutine, the monitor and the watchdog. They outlive ctx and
-// run until Close.
-func (s *Source) startGoroutines(ctx context.Context, st *stream, server identity) {
+// startGoroutines starts the stream's goroutine and those that watch the servers. They outlive ctx
+// and run until Close.
+func (o *opener) startGoroutines(ctx context.Context, st *stream, own identity) {
 	ctx, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
-	st.cancel = cancel
-	st.monitor.abort = func(err error) {
+	abort := func(err error) {
 		cancel(err)
 		st.interruptRead()
 	}
-	go st.run(ctx)
+	st.cancel = cancel
+	st.monitor.abort = abort
+	st.watchdog.abort = abort
+
 	reached := func() pglogrepl.LSN { return pglogrepl.LSN(st.reached.Load()) }
-	st.monitor.tracker.confirmedLSN = st.confirmedLSN
+	hosts := &hostWatch{
+		slot: o.slot, settings: o.dialer.settings, log: o.Logger,
+		own: own, promotedAt: st.promotedAt, flushed: st.flushedLSN,
+	}
+
+	go st.run(ctx)
 	st.watchers.Go(func() { st.monitor.pollServerUntilCanceled(ctx, reached) })
-	st.watchdog.abort = st.monitor.abort
 	st.watchers.Go(func() { st.watchdog.run(ctx) })
-	st.watchers.Go(func() { s.watchAddress(ctx, server, st.monitor.abort) })
-	hosts := &hostWatch{source: s, own: server, promotedAt: st.promotedAt, flushed: st.flushedLSN}
-	st.watchers.Go(func() { hosts.run(ctx) })
+	st.watchers.Go(func() { o.watchAddress(ctx, own, abort) })
+	st.watchers.Go(func() { hosts.run(ctx, &o.warnings.hosts) })
+}
+
+// watchAddress ends a stream once the URL no longer leads to its server.
+func (o *opener) watchAddress(ctx context.Context, own identity, abort func(error)) {
+	probe := func(ctx context.Context) (redial.Server, error) { return o.dialer.probeAddress(ctx, own) }
+	report := func(why error) { o.addressProblem.Store(&why) }
+
+	if err := redial.Watch(ctx, probe, report); err != nil {
+		abort(err)
+	}
 }

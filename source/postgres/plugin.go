@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
 )
 
@@ -22,14 +24,24 @@ import (
 // type without a binary decoder when the WAL was written, the run ends and sets textOnly, and later
 // runs use text.
 
+// plugin chooses the options of pgoutput for each stream. A stream that fails because of an option
+// notes that here, for the next one.
+type plugin struct {
+	publication string
+	selector    source.Selector
+
+	textOnly          atomic.Bool
+	streamingOffUntil atomic.Uint64
+}
+
 // canStreamInBinaryFormat reports whether these tables can be streamed in binary format.
-func (s *Source) canStreamInBinaryFormat(ctx context.Context, conn *pgx.Conn, published []table) (bool, error) {
-	if s.textOnly.Load() {
+func (p *plugin) canStreamInBinaryFormat(ctx context.Context, conn *pgx.Conn, published []table) (bool, error) {
+	if p.textOnly.Load() {
 		return false, nil
 	}
 	var userDefined []uint32 // OIDs of user-defined and extension types
 	for i := range published {
-		for _, oid := range s.typesOfWantedColumns(&published[i]) {
+		for _, oid := range p.typesOfWantedColumns(&published[i]) {
 			switch {
 			case pgoutput.HasBinaryDecoder(oid):
 			case oid < firstUserTypeOID:
@@ -53,9 +65,9 @@ func (s *Source) canStreamInBinaryFormat(ctx context.Context, conn *pgx.Conn, pu
 
 // typesOfWantedColumns returns the type OIDs of the columns that must be decoded: those that the
 // table's config rule selects, and those that the queries of stores read.
-func (s *Source) typesOfWantedColumns(t *table) []uint32 {
+func (p *plugin) typesOfWantedColumns(t *table) []uint32 {
 	// The error can be ignored here: the decoder reports a config rule that does not fit the table.
-	wanted, err := s.selector.WantedColumns(t.Name, attributeNames(t.Columns), t.primaryKey())
+	wanted, err := t.wantedColumns(p.selector)
 	if err != nil {
 		return nil
 	}
@@ -63,7 +75,7 @@ func (s *Source) typesOfWantedColumns(t *table) []uint32 {
 	if x := t.replicaIdentityIndex(); x != nil {
 		identity = x.Columns
 	}
-	wanted, _ = source.AppendColumnsReadByStores(s.selector, t.Name, wanted, attributeNames(t.Columns), identity...)
+	wanted, _ = source.AppendColumnsReadByStores(p.selector, t.Name, wanted, t.columnNames(), identity...)
 	var oids []uint32
 	for _, a := range t.Columns {
 		if slices.Contains(wanted, a.Name) {
@@ -74,11 +86,11 @@ func (s *Source) typesOfWantedColumns(t *table) []uint32 {
 }
 
 // pluginArguments returns the options of pgoutput.
-func (s *Source) pluginArguments(binary bool) []string {
+func (p *plugin) pluginArguments(binary bool) []string {
 	arguments := []string{
 		"proto_version '2'",
 		// The name is quoted as an identifier, and then again as a string literal.
-		"publication_names " + quoteText(quoteName(s.cfg.Publication)),
+		"publication_names " + quoteText(quoteName(p.publication)),
 		// Heartbeats are logical messages (pg_logical_emit_message). Without this option, a
 		// heartbeat's transaction would look empty, and the server would not send it.
 		"messages 'true'",
@@ -98,7 +110,7 @@ func (s *Source) pluginArguments(binary bool) []string {
 //     the server finds neither the old table nor the new one.
 //
 // Nothing is lost: on a connection without the streaming option, the server sends the transaction
-// again after it ends. So the pipeline reconnects without that option. Source.streamingOffUntil
+// again after it ends. So the pipeline reconnects without that option. plugin.streamingOffUntil
 // holds the LSN up to which the option must stay off. Once the slot has passed that LSN,
 // monitor.reenableStreaming makes the pipeline reconnect with the option on.
 
@@ -109,8 +121,8 @@ const lowerDecodingWorkMemSQL = `SELECT set_config(name, '16MB', false) FROM pg_
 
 // prepareStreamingOptions enables streaming of in-progress transactions on a connection that starts
 // at start, and returns the pgoutput options for it. It returns nil while streaming is disabled.
-func (s *Source) prepareStreamingOptions(ctx context.Context, conn *pgconn.PgConn, start pglogrepl.LSN) ([]string, error) {
-	if uint64(start) < s.streamingOffUntil.Load() {
+func (p *plugin) prepareStreamingOptions(ctx context.Context, conn *pgconn.PgConn, start pglogrepl.LSN) ([]string, error) {
+	if uint64(start) < p.streamingOffUntil.Load() {
 		return nil, nil
 	}
 	if err := conn.Exec(ctx, lowerDecodingWorkMemSQL).Close(); err != nil {
@@ -131,10 +143,9 @@ func (m *monitor) reenableStreaming(ctx context.Context, conn *pgx.Conn, at pglo
 	}
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	s := m.tracker.source
 	var ended bool
 	err := conn.QueryRow(ctx, "SELECT coalesce(bool_or(restart_lsn >= $1::text::pg_lsn), false) FROM pg_replication_slots WHERE slot_name = $2::text",
-		pglogrepl.LSN(s.streamingOffUntil.Load()).String(), s.cfg.Slot).Scan(&ended)
+		pglogrepl.LSN(m.plugin.streamingOffUntil.Load()).String(), m.slotName).Scan(&ended)
 	if ended {
 		m.abort(&kafkasync.Fault{What: "the pipeline is reconnecting to turn the pgoutput streaming option back on; " +
 			"the option was off temporarily because a large transaction could not be streamed"})
@@ -153,7 +164,7 @@ func (s *stream) retryWithoutStreaming(err error) error {
 	if errors.As(err, &pg) && (strings.HasPrefix(pg.Code, "57") || strings.HasPrefix(pg.Code, "53")) {
 		return err // the server shuts down, or lacks resources
 	}
-	s.source.streamingOffUntil.Store(max(s.monitor.walEnd.Load(), uint64(s.at.lsn)+1))
+	s.plugin.streamingOffUntil.Store(max(s.monitor.walEnd.Load(), uint64(s.at.lsn)+1))
 	cause := err
 	if pg != nil {
 		cause = pg
@@ -163,6 +174,10 @@ func (s *stream) retryWithoutStreaming(err error) error {
 		Err:  errors.New(cause.Error()),
 	}
 }
+
+// fixSkipTransaction is the advice to skip a single transaction.
+const fixSkipTransaction = "kafkasync recover " + faults.Pipeline + " --skip-to %s --accept-gap # skips this one transaction; " +
+	"the affected tables are then resent, unless backfills are disabled"
 
 // explainIfServerCannotSendTx returns a Fault if the error means that the server can never send a
 // transaction. Other errors are returned unchanged. The Fault suggests resuming one byte after the
@@ -180,18 +195,17 @@ func (s *stream) explainIfServerCannotSendTx(err error) error {
 		const cause = "the server cannot decode the WAL, most likely because of a Postgres bug that is triggered by " +
 			"a schema change while other transactions are open"
 		return &kafkasync.Fault{
-			Class: kafkasync.Stop, Fix: fixDDLDecodingBug, Err: oneLineError{pg},
+			Class: kafkasync.Stop, Fix: fixDDLDecodingBug, Err: oneLine(pg),
 			Risk: "the server's disk space: no changes are lost, but WAL accumulates until this is fixed",
 			What: doing + cause, Cause: cause,
 		}
 	}
 	cause := "a changed row " + whyServerCannotSendRow(pg)
-	fault := &kafkasync.Fault{Class: kafkasync.Stop, What: doing + cause, Cause: cause, Risk: "the transaction that changed the row", Fix: fixNewSlot, Err: oneLineError{pg}}
+	fault := &kafkasync.Fault{Class: kafkasync.Stop, What: doing + cause, Cause: cause, Risk: "the transaction that changed the row", Fix: faults.NewSlot, Err: oneLine(pg)}
 	if !s.decoder.Open {
 		return source.WrapInLostError(fault)
 	}
-	after := s.at
-	after.lsn = s.decoder.CommitLSN + 1
+	after := s.at.withLSN(s.decoder.CommitLSN + 1)
 	fault.Fix = fmt.Sprintf(fixSkipTransaction, after.position())
 	return &source.LostError{Err: fault, After: after.position()}
 }

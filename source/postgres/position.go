@@ -24,11 +24,16 @@ func (p walPosition) position() source.Position {
 	return source.Position(p.system + ":" + strconv.Itoa(int(p.timeline)) + ":" + p.lsn.String())
 }
 
+// withLSN returns the position of an LSN on p's server and timeline.
+func (p walPosition) withLSN(lsn pglogrepl.LSN) walPosition {
+	p.lsn = lsn
+	return p
+}
+
 // beginningOfSameTimeline returns the lowest possible position with the receiver's server and
 // timeline.
 func (p walPosition) beginningOfSameTimeline() source.Position {
-	p.lsn = 1
-	return p.position()
+	return p.withLSN(1).position()
 }
 
 func parsePosition(p source.Position) (walPosition, error) {

@@ -21,17 +21,12 @@
 package postgres
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
-	"sync/atomic"
 	"time"
-
-	"github.com/jackc/pglogrepl"
-	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
@@ -54,45 +49,22 @@ type Options struct {
 	Skips bool
 }
 
-// Source streams the changes of one Postgres database through one replication slot.
+// Source streams the changes of one Postgres database through one replication slot. Each of its
+// methods hands the work to one of these parts.
 type Source struct {
-	cfg         Config
-	pipeline    string
-	application string
-	node        string
-	selector    source.Selector
-	log         *slog.Logger
-	conn        *pgx.ConnConfig
-	blocked     func(error) // see NotifyBlocked
-	// reconnectAt maps the publication membership ID of a new table to the LSN that must be
-	// confirmed before the stream reconnects. The reconnect clears a walsender cache that may list
-	// the table as unpublished (see invalidateWalsenderCache). Only the captureTracker uses it.
-	reconnectAt map[string]pglogrepl.LSN
-	// originalNames holds, by OID, the names under which renamed tables were first captured. Only
-	// the captureTracker of the running stream uses it.
-	originalNames map[uint32]string
-	published     atomic.Pointer[[]string]
-	retained      atomic.Int64
-	// atRisk is whether the slot or the server's disk was in danger at the last slot check.
-	atRisk              atomic.Bool
-	slots               []string // see Options
-	tempDir             string
-	skipUndecodableRows bool                         // see Options
-	textOnly            atomic.Bool                  // see plugin.go
-	streamingOffUntil   atomic.Uint64                // see plugin.go
-	streamServer        atomic.Pointer[identity]     // of the last stream; nil: none was opened
-	lastWalsender       atomic.Pointer[walsender]    // of the last stream; nil: none was opened
-	addressProblem      atomic.Pointer[error]        // see redial.Watch
-	rewrites            atomic.Pointer[rewriteState] // relfilenodes that the last stream saw
-	// slotExistedAtLastDrop is whether the slot existed at the last attempt to drop it.
-	slotExistedAtLastDrop atomic.Bool
-	keys                  primaryKeyHistory
-	failover              failoverState
-	captureProblems       atomic.Pointer[map[string]error]
-	logged                loggedProblems
+	pipeline string
+	selector source.Selector
+	log      *slog.Logger
 
-	catalogPolledAt atomic.Pointer[time.Time]
-	horizon         atomic.Pointer[horizonWatch] // of the last stream
+	dialer    *serverDialer
+	slot      *pipelineSlot
+	publisher *tablePublisher
+	capture   *captureState
+	queries   *queryDatabase
+
+	setup    *setup
+	opener   *opener
+	failover *failoverState
 }
 
 // Callers find these interfaces by type assertion, so a missing method would go unnoticed.
@@ -109,59 +81,46 @@ var _ interface {
 
 // New validates the settings. It does not connect.
 func New(cfg Config, o Options) (*Source, error) {
-	if cfg.Slot == "" || cfg.Publication == "" {
-		return nil, errors.New("postgres source: slot and publication must be set")
-	}
 	if o.Selector == nil || o.Logger == nil {
 		return nil, errors.New("postgres source: a selector and a logger must be set")
 	}
-	conn, err := connConfig(cfg, o.Application)
+	dialer, err := newDialer(cfg, o.Application)
 	if err != nil {
 		return nil, err
 	}
+
+	own := newSlot(cfg.Slot, o.Pipeline, o.Slots, dialer, o.Logger)
+	publisher := newPublisher(cfg, dialer.settings, o.Selector)
+	captured := newCaptureState(publisher, dialer, o.Logger, o.Skips)
+	failover := &failoverState{dialer: dialer, selector: o.Selector, log: o.Logger}
+
 	return &Source{
-		cfg: cfg, pipeline: o.Pipeline, application: o.Application, node: o.Node, selector: o.Selector, log: o.Logger, conn: conn, tempDir: o.TempDir, slots: o.Slots, skipUndecodableRows: o.Skips,
-		reconnectAt: map[string]pglogrepl.LSN{}, originalNames: map[uint32]string{},
+		pipeline: o.Pipeline, selector: o.Selector, log: o.Logger,
+		dialer: dialer, slot: own, publisher: publisher, capture: captured, failover: failover,
+		queries: &queryDatabase{cfg: cfg, pipeline: o.Pipeline, dialer: dialer, selector: o.Selector},
+		setup:   &setup{o.Pipeline, dialer, own, publisher},
+		opener: &opener{
+			Options: o, dialer: dialer, slot: own, capture: captured, failover: failover,
+			plugin: &plugin{publication: cfg.Publication, selector: o.Selector},
+		},
 	}, nil
 }
 
 // Tables returns the names of the tables whose changes are read, as of the last Open; nil before
 // the first one.
 func (s *Source) Tables() []string {
-	if published := s.published.Load(); published != nil {
+	if published := s.opener.published.Load(); published != nil {
 		return *published
 	}
 	return nil
 }
 
 // StreamServerID implements source.ServerIdentifier.
-func (s *Source) StreamServerID() string {
-	if id := s.streamServer.Load(); id != nil {
-		return id.started
-	}
-	return ""
-}
-
-// addressProblemByTable returns the warning of watchAddress, if any, for each captured table.
-func (s *Source) addressProblemByTable() map[string]error {
-	why := map[string]error{}
-	if problem := s.addressProblem.Load(); problem != nil && *problem != nil {
-		for _, table := range s.Tables() {
-			why[table] = *problem
-		}
-	}
-	return why
-}
-
-// withPipelineName puts the pipeline's name into the suggested remedy of a Fault. It
-// returns err.
-func (s *Source) withPipelineName(err error) error {
-	return faults.WithPipelineName(err, s.pipeline)
-}
+func (s *Source) StreamServerID() string { return s.dialer.streamServerID() }
 
 // RetainedBytes returns how many bytes of WAL the server keeps for the slot. The value is updated
 // every minute, and is 0 before the first update.
-func (s *Source) RetainedBytes() int64 { return s.retained.Load() }
+func (s *Source) RetainedBytes() int64 { return s.slot.retainedBytes() }
 
 // CheckLogRetained checks the slot while the pipeline is paused. It fails with class Stop once the
 // slot is lost.
@@ -171,28 +130,28 @@ func (s *Source) CheckLogRetained(ctx context.Context, from source.Position, _ t
 	}
 	at, err := parseCheckpoint(from)
 	if err != nil {
-		return source.RetainedLog{}, s.withPipelineName(err)
+		return source.RetainedLog{}, faults.WithPipelineName(err, s.pipeline)
 	}
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout+queryTimeout)
 	defer cancel()
-	conn, id, err := s.connectForResume(ctx, at)
+	conn, id, err := s.dialer.connectForResume(ctx, at)
 	if err != nil {
 		return source.RetainedLog{}, err
 	}
 	defer closeConn(ctx, conn)
-	slot, err := s.findUsableSlot(ctx, conn, at, "")
+	slot, err := s.slot.findUsableSlot(ctx, conn, at, "")
 	if err != nil {
-		return source.RetainedLog{}, s.withPipelineName(err)
+		return source.RetainedLog{}, faults.WithPipelineName(err, s.pipeline)
 	}
 	if !id.mayContinue(at) {
 		return source.RetainedLog{}, errOtherServer
 	}
-	keep, err := maxSlotWALKeepSize(ctx, conn)
+	risk, err := slot.queryRisk(ctx, conn)
 	if err != nil {
 		return source.RetainedLog{}, err
 	}
 	return source.RetainedLog{
-		Bytes: slot.Retained, Danger: string(slotRiskOf(slot, keep)),
+		Bytes: slot.Retained, Danger: string(risk),
 		Data: fmt.Sprintf("disk space on the database server, which retains %s of WAL for the pipeline", formatBytes(slot.Retained)),
 	}, nil
 }
@@ -200,10 +159,14 @@ func (s *Source) CheckLogRetained(ctx context.Context, from source.Position, _ t
 // CaptureProblems returns the configured tables whose changes are not all captured, each with the
 // reason. The result is as of the last catalog poll, and is empty if there are no problems.
 func (s *Source) CaptureProblems() map[string]error {
-	why := s.addressProblemByTable()
-	if tables := s.captureProblems.Load(); tables != nil {
-		maps.Copy(why, *tables)
+	why := map[string]error{}
+	if problem := s.opener.addressProblem.Load(); problem != nil && *problem != nil {
+		for _, table := range s.Tables() {
+			why[table] = *problem
+		}
 	}
+
+	maps.Copy(why, s.capture.captureProblems())
 	return why
 }
 
@@ -213,16 +176,16 @@ func (s *Source) CaptureProblems() map[string]error {
 func (s *Source) NewCaughtUpCheck(ctx context.Context, checkpoint source.Position) (func(source.Position) bool, error) {
 	server, err := parseCheckpoint(checkpoint)
 	if err != nil {
-		return nil, s.withPipelineName(err)
+		return nil, faults.WithPipelineName(err, s.pipeline)
 	}
-	conn, err := connect(ctx, pinToServer(s.conn, server))
+	conn, err := connect(ctx, pinToServer(s.dialer.settings, server))
 	if err != nil {
-		return nil, s.withPipelineName(err)
+		return nil, faults.WithPipelineName(err, s.pipeline)
 	}
 	defer closeConn(ctx, conn)
 	mark, err := emitLogicalMessage(ctx, conn, "")
 	if err != nil {
-		return nil, s.withPipelineName(err)
+		return nil, faults.WithPipelineName(err, s.pipeline)
 	}
 	return func(p source.Position) bool {
 		at, err := parsePosition(p)
@@ -232,5 +195,5 @@ func (s *Source) NewCaughtUpCheck(ctx context.Context, checkpoint source.Positio
 
 // LastCatalogPollTime implements source.CatalogPoller.
 func (s *Source) LastCatalogPollTime() time.Time {
-	return *cmp.Or(s.catalogPolledAt.Load(), &time.Time{})
+	return s.capture.lastPollTime()
 }

@@ -4,14 +4,22 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 func TestSettingAdvice_AvoidsAlterSystemWhereItHasNoEffect(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	facts, err := inspectServer(t.Context(), catalogConn(t))
+	conn, err := pgx.Connect(t.Context(), devtest.Database(t))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer closeConn(t.Context(), conn)
+
+	facts, err := inspectServer(t.Context(), conn)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -123,61 +123,8 @@ func findPublication(ctx context.Context, conn *pgx.Conn, name string) (_ *publi
 	return p, err
 }
 
-// ensurePublication creates the publication for the first start, or completes an existing one. An
-// administrator may have created it because our role lacks the privileges.
-func (s *Source) ensurePublication(ctx context.Context, conn *pgx.Conn, found []table) error {
-	p, err := findPublication(ctx, conn, s.cfg.Publication)
-	if err != nil {
-		return err
-	}
-	if p == nil {
-		return s.createPublicationIfAllowed(ctx, conn, found)
-	}
-	return s.addMissingTables(ctx, conn, p, found)
-}
-
-// createPublicationIfAllowed creates the publication, after checking that the role has the
-// privileges. The check keeps failing statements out of the server log. The caller retries every
-// few seconds, and each failed CREATE PUBLICATION would be logged with the names of all tables.
-func (s *Source) createPublicationIfAllowed(ctx context.Context, conn *pgx.Conn, found []table) error {
-	var creates bool
-	err := conn.QueryRow(ctx, "SELECT has_database_privilege(current_database(), 'CREATE')").Scan(&creates)
-	if err != nil {
-		return classifyError(err, "checking the role's privileges")
-	}
-	if err := firstFault(s.requireCreatePrivilege(creates, found)); err != nil {
-		return err
-	}
-	return execPublicationDDLStatements(ctx, conn, createPublicationSQL(s.cfg.Publication, found))
-}
-
-// requireCreatePrivilege returns a Fault if the role cannot create a publication for these tables.
-// The argument `creates` says whether the role has CREATE on the database.
-func (s *Source) requireCreatePrivilege(creates bool, found []table) *kafkasync.Fault {
-	what := fmt.Sprintf("publication %s does not exist, and role %s is not allowed to create it: ", s.cfg.Publication, s.conn.User)
-	if foreign := tablesNotOwned(found); len(foreign) > 0 {
-		return faults.SQLFix(joinStatements(createPublicationSQL(s.cfg.Publication, found)), runAsOwnerNote).ToRetryableFault(what + "the role does not own " + findings.JoinNames(tableNames(foreign)))
-	}
-	if !creates {
-		return faults.SQLFix(fmt.Sprintf("GRANT CREATE ON DATABASE %s TO %s;", quoteName(s.conn.Database), quoteName(s.conn.User)), "").ToRetryableFault(what + "the role lacks CREATE on the database")
-	}
-	return nil
-}
-
 func tablesNotOwned(all []table) []table {
 	return slices.DeleteFunc(slices.Clone(all), func(t table) bool { return t.Owned })
-}
-
-// addMissingTables adds the tables that the publication does not have yet.
-func (s *Source) addMissingTables(ctx context.Context, conn *pgx.Conn, p *publication, found []table) error {
-	if err := errors.Join(p.requireValidOptions(), s.requireNoPublicationFilters(p, found)); err != nil {
-		return err
-	}
-	missing := slices.DeleteFunc(slices.Clone(found), func(t table) bool { return p.includesTable(&t) })
-	if len(missing) == 0 {
-		return nil
-	}
-	return extendPublication(ctx, conn, p, missing)
 }
 
 // extendPublication adds tables to the publication. It checks the privileges first, to keep failing

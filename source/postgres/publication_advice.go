@@ -11,7 +11,7 @@ import (
 
 // adviseHowToUnblockUpdates returns the cheapest statement that makes UPDATE and DELETE work
 // while the table or partition is in publication p.
-func (h *relation) adviseHowToUnblockUpdates(p *publication) faults.Fix {
+func (p *publication) adviseHowToUnblockUpdates(h *relation) faults.Fix {
 	if h.Unsent == 's' && p.OID != 0 {
 		return faults.Fix{Text: publishGeneratedColumnsSQL(p.Name) + otherPublicationsNote}
 	}
@@ -29,7 +29,7 @@ func publishGeneratedColumnsSQL(publication string) string {
 // adviseMissingPrimaryKey returns a statement that adds a primary key, if the table's rule fails
 // without one and would work with one. Otherwise it returns "".
 func adviseMissingPrimaryKey(sel source.Selector, t *table) string {
-	all := attributeNames(t.Columns)
+	all := t.columnNames()
 	if len(t.primaryKey()) > 0 || len(all) == 0 {
 		return ""
 	}

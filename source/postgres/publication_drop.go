@@ -23,11 +23,11 @@ const publicationUsersSQL = `SELECT pg_get_userbyid(pubowner) <> current_user, A
 	FROM pg_publication WHERE pubname = $1`
 
 // dropPublication drops the publication, or returns the statement if another program may need it.
-func (s *Source) dropPublication(ctx context.Context, conn *pgx.Conn) (left []string, err error) {
-	statement := "DROP PUBLICATION IF EXISTS " + quoteName(s.cfg.Publication) + ";"
+func (pb *tablePublisher) dropPublication(ctx context.Context, conn *pgx.Conn) (left []string, err error) {
+	statement := "DROP PUBLICATION IF EXISTS " + quoteName(pb.name) + ";"
 	var foreign bool
 	var slots []string
-	switch err = conn.QueryRow(ctx, publicationUsersSQL, s.cfg.Publication).Scan(&foreign, &slots); {
+	switch err = conn.QueryRow(ctx, publicationUsersSQL, pb.name).Scan(&foreign, &slots); {
 	case errors.Is(err, pgx.ErrNoRows):
 		return nil, nil
 	case err != nil:
@@ -37,7 +37,7 @@ func (s *Source) dropPublication(ctx context.Context, conn *pgx.Conn) (left []st
 	case foreign: // other programs may subscribe to it
 		return []string{statement}, nil
 	}
-	if err := s.shrinkPublication(ctx, conn); err != nil {
+	if err := pb.shrinkPublication(ctx, conn); err != nil {
 		return nil, err
 	}
 	_, err = conn.Exec(ctx, statement)
@@ -50,8 +50,8 @@ func (s *Source) dropPublication(ctx context.Context, conn *pgx.Conn) (left []st
 //
 // A batch is skipped if one of its tables is locked, for example by VACUUM. Such a table does not
 // block DROP PUBLICATION, which locks only the entries.
-func (s *Source) shrinkPublication(ctx context.Context, conn *pgx.Conn) error {
-	p, err := findPublication(ctx, conn, s.cfg.Publication)
+func (pb *tablePublisher) shrinkPublication(ctx context.Context, conn *pgx.Conn) error {
+	p, err := pb.find(ctx, conn)
 	if p == nil || err != nil {
 		return err
 	}
@@ -70,13 +70,13 @@ func (s *Source) shrinkPublication(ctx context.Context, conn *pgx.Conn) error {
 // publicationHasAnyTable reports whether the publication contains any of another pipeline's
 // captured tables, which are listed in `covered`. Tables are matched by the ID of their entry in
 // the publication, not by name.
-func (s *Source) publicationHasAnyTable(ctx context.Context, covered []source.Coverage) (bool, error) {
-	conn, err := s.connectPrimary(ctx)
+func (pb *tablePublisher) publicationHasAnyTable(ctx context.Context, dialer *serverDialer, covered []source.Coverage) (bool, error) {
+	conn, err := dialer.connectPrimary(ctx)
 	if err != nil {
 		return false, err
 	}
 	defer closeConn(ctx, conn)
-	inv, err := readTableInventory(ctx, conn, s.cfg.Publication)
+	inv, err := readTableInventory(ctx, conn, pb.name)
 	if err != nil {
 		return false, err
 	}

@@ -21,15 +21,15 @@ import (
 // The function fails if no table can be published. It also fails if the config file names a table
 // that does not exist, which is usually a typo. That check is skipped if the pipeline has captured
 // tables before, because the table may have been dropped since.
-func (s *Source) tablesToPublishAtFirstStart(ctx context.Context, conn *pgx.Conn, covered []source.Coverage) ([]table, error) {
+func (pb *tablePublisher) tablesToPublishAtFirstStart(ctx context.Context, conn *pgx.Conn, covered []source.Coverage) ([]table, error) {
 	all, err := listTables(ctx, conn, func(string) bool { return true })
 	if err != nil {
 		return nil, err
 	}
-	found := slices.DeleteFunc(slices.Clone(all), func(t table) bool { return !s.selector.Captures(t.Name) })
+	found := slices.DeleteFunc(slices.Clone(all), func(t table) bool { return !pb.selector.Captures(t.Name) })
 	var errs []error
 	if len(covered) == 0 {
-		unmatched, err := s.findMissingConfiguredTables(ctx, conn, all)
+		unmatched, err := pb.findMissingConfiguredTables(ctx, conn, all)
 		if err != nil {
 			return nil, err
 		}
@@ -38,15 +38,15 @@ func (s *Source) tablesToPublishAtFirstStart(ctx context.Context, conn *pgx.Conn
 		}
 	}
 	if len(found) == 0 && len(errs) == 0 {
-		return nil, s.noMatchingTablesFault()
+		return nil, pb.noMatchingTablesFault()
 	}
-	p, err := findPublication(ctx, conn, s.cfg.Publication)
+	p, err := pb.find(ctx, conn)
 	if err != nil {
 		return nil, err
 	}
 	p.allowPublishedGeneratedColumns(found)
 	exists := func(name string) bool { return slices.ContainsFunc(all, func(t table) bool { return t.Name == name }) }
-	uncoverable := s.uncapturableTables(p, tablesWithAssignedTopics(covered, exists), found)
+	uncoverable := pb.uncapturableTables(p, tablesWithAssignedTopics(covered, exists), found)
 	fit := slices.DeleteFunc(slices.Clone(found), func(t table) bool { return uncoverable[t.Name] != nil })
 	if len(fit) == 0 {
 		for i := range found {
@@ -56,15 +56,15 @@ func (s *Source) tablesToPublishAtFirstStart(ctx context.Context, conn *pgx.Conn
 	return fit, errors.Join(errs...)
 }
 
-func (s *Source) noMatchingTablesFault() error {
-	return faults.NewRetryableFault(fmt.Sprintf("no table of database %s matches a rule in the config file", s.conn.Database),
+func (pb *tablePublisher) noMatchingTablesFault() error {
+	return faults.NewRetryableFault(fmt.Sprintf("no table of database %s matches a rule in the config file", pb.database),
 		"correct pipelines[].tables[].match, or create the table")
 }
 
 // findMissingConfiguredTables returns a problem for each table that the config file names without
 // wildcards, but that is not among the given tables of the database.
-func (s *Source) findMissingConfiguredTables(ctx context.Context, conn *pgx.Conn, all []table) (found []problem, err error) {
-	rules, ok := s.selector.(findings.Rules)
+func (pb *tablePublisher) findMissingConfiguredTables(ctx context.Context, conn *pgx.Conn, all []table) (found []problem, err error) {
+	rules, ok := pb.selector.(findings.Rules)
 	if !ok {
 		return nil, nil
 	}
@@ -85,7 +85,7 @@ func (s *Source) findMissingConfiguredTables(ctx context.Context, conn *pgx.Conn
 			found = append(found, problem{"P14", faults.NewRetryableFault(fmt.Sprintf("%s is %s, but only regular and partitioned tables can be captured", name, kind),
 				"capture the underlying tables instead, or remove the rule from the config file")})
 		default:
-			found = append(found, problem{"T01", faults.NewRetryableFault(fmt.Sprintf("there is no table %s in database %s", name, s.conn.Database),
+			found = append(found, problem{"T01", faults.NewRetryableFault(fmt.Sprintf("there is no table %s in database %s", name, pb.database),
 				findings.MissingTableAdvice(name, names, fmt.Sprintf("create %s, or remove the rule from the config file", name)))})
 		}
 	}
@@ -131,13 +131,13 @@ func tablesToPublishBeforeSlot(configured []table, alreadyCaptured []source.Cove
 // unlisted table is instead added later as a new table, which records all its earlier changes as
 // missed. A listed table that was dropped, or whose capture was interrupted, keeps that state until
 // it is added again.
-func (s *Source) saveInitialCapturedTables(ctx context.Context, conn *pgx.Conn, memory source.PipelineState, found []table, server walPosition) error {
+func (pb *tablePublisher) saveInitialCapturedTables(ctx context.Context, conn *pgx.Conn, memory source.PipelineState, found []table, server walPosition) error {
 	names := make(map[string]bool, len(found))
 	for i := range found {
 		names[found[i].Name] = true
 	}
 	before := memory.CapturedTables()
-	covered, err := s.buildCapturedTableList(ctx, conn, before, func(table string) bool { return names[table] })
+	covered, err := pb.buildCapturedTableList(ctx, conn, before, func(table string) bool { return names[table] })
 	if err != nil {
 		return err
 	}
@@ -156,8 +156,8 @@ func (s *Source) saveInitialCapturedTables(ctx context.Context, conn *pgx.Conn, 
 // buildCapturedTableList builds the new list of captured tables from the previous list and the
 // publication. It leaves out the tables that the filter function rejects. If a previous list
 // exists, no table is added to it; saveInitialCapturedTables explains why.
-func (s *Source) buildCapturedTableList(ctx context.Context, conn *pgx.Conn, previous []source.Coverage, filter func(table string) bool) (covered []source.Coverage, err error) {
-	inv, err := readTableInventory(ctx, conn, s.cfg.Publication)
+func (pb *tablePublisher) buildCapturedTableList(ctx context.Context, conn *pgx.Conn, previous []source.Coverage, filter func(table string) bool) (covered []source.Coverage, err error) {
+	inv, err := readTableInventory(ctx, conn, pb.name)
 	if err != nil {
 		return nil, err
 	}
@@ -186,8 +186,8 @@ func (s *Source) buildCapturedTableList(ctx context.Context, conn *pgx.Conn, pre
 //
 // This is needed when taking over an existing slot. A table may have joined the publication after
 // the slot's position, and the server sends none of the changes from before it joined.
-func (s *Source) saveTablesAsNotYetCaptured(ctx context.Context, conn *pgx.Conn, memory source.PipelineState, at walPosition) error {
-	covered, err := s.buildCapturedTableList(ctx, conn, nil, s.selector.Captures)
+func (pb *tablePublisher) saveTablesAsNotYetCaptured(ctx context.Context, conn *pgx.Conn, memory source.PipelineState, at walPosition) error {
+	covered, err := pb.buildCapturedTableList(ctx, conn, nil, pb.selector.Captures)
 	if err != nil {
 		return err
 	}

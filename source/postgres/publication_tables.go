@@ -34,9 +34,9 @@ type topicAssigner interface {
 //
 // If several tables map to one Kafka topic, only one of them can be captured. A table that is
 // already captured (listed in `before`) has priority, then the oldest table.
-func (s *Source) uncapturableTables(p *publication, before []string, found []table) map[string]error {
-	fit, why := s.filterPublishableTables(p, found)
-	if known, ok := s.selector.(topicAssigner); ok {
+func (pb *tablePublisher) uncapturableTables(p *publication, before []string, found []table) map[string]error {
+	fit, why := pb.filterPublishableTables(p, found)
+	if known, ok := pb.selector.(topicAssigner); ok {
 		slices.SortFunc(fit, func(a, b table) int { return cmp.Compare(a.OID, b.OID) })
 		maps.Copy(why, known.TablesWithUnusableTopic(slices.Concat(before, tableNames(fit))))
 	}
@@ -46,14 +46,14 @@ func (s *Source) uncapturableTables(p *publication, before []string, found []tab
 // filterPublishableTables returns the tables that can be published, and a map from the name of
 // every other table to the reason. It does not check whether two tables need the same Kafka topic.
 // p is nil if there is no publication yet.
-func (s *Source) filterPublishableTables(p *publication, found []table) (fit []table, why map[string]error) {
-	p = cmp.Or(p, &publication{Name: s.cfg.Publication})
+func (pb *tablePublisher) filterPublishableTables(p *publication, found []table) (fit []table, why map[string]error) {
+	p = cmp.Or(p, &publication{Name: pb.name})
 	why = map[string]error{}
 	for i := range found {
 		t := &found[i]
-		err := s.requirePublishable(p, t)
+		err := pb.requirePublishable(p, t)
 		if err == nil {
-			err = s.requireNoPublicationFilters(p, found[i:i+1])
+			err = pb.requireNoPublicationFilters(p, found[i:i+1])
 		}
 		if err != nil {
 			why[t.Name] = err
@@ -79,18 +79,18 @@ func tablesWithAssignedTopics(captured []source.Coverage, tableExists func(name 
 
 // requirePublishable returns an error if adding the table to the publication would make the
 // application's UPDATE and DELETE fail, or if the WAL would lack data that the config requires.
-func (s *Source) requirePublishable(p *publication, t *table) error {
-	if found := s.tableProblems(p, t); len(found) > 0 {
+func (pb *tablePublisher) requirePublishable(p *publication, t *table) error {
+	if found := pb.tableProblems(p, t); len(found) > 0 {
 		return found[0].fault
 	}
 	return nil
 }
 
 // requireNoPublicationFilters rejects a publication that hides rows or columns of the tables.
-func (s *Source) requireNoPublicationFilters(p *publication, found []table) error {
+func (pb *tablePublisher) requireNoPublicationFilters(p *publication, found []table) error {
 	var errs []error
 	for i := range found {
-		for _, hidden := range s.checkPublicationFilters(p, &found[i]) {
+		for _, hidden := range pb.checkPublicationFilters(p, &found[i]) {
 			errs = append(errs, hidden.fault)
 		}
 	}
@@ -99,7 +99,7 @@ func (s *Source) requireNoPublicationFilters(p *publication, found []table) erro
 
 // tableProblems returns the reasons why a table's changes cannot be published. It does not check
 // the publication's row filters and column lists.
-func (s *Source) tableProblems(p *publication, t *table) (found []problem) {
+func (pb *tablePublisher) tableProblems(p *publication, t *table) (found []problem) {
 	add := func(id string, h *relation, why string, fix faults.Fix) {
 		what := t.Name + " cannot be published"
 		if h.OID != t.OID {
@@ -107,7 +107,7 @@ func (s *Source) tableProblems(p *publication, t *table) (found []problem) {
 		}
 		found = append(found, problem{id, fix.ToRetryableFault(what + ": " + why)})
 	}
-	keyFix := adviseMissingPrimaryKey(s.selector, t)
+	keyFix := adviseMissingPrimaryKey(pb.selector, t)
 	heaps := t.leafPartitionsOrSelf()
 	for i := range heaps {
 		h := &heaps[i]
@@ -118,15 +118,15 @@ func (s *Source) tableProblems(p *publication, t *table) (found []problem) {
 		// Do not report the replica identity if its only problem is a missing primary key that the
 		// config needs anyway. The missing key is reported below, and adding it fixes both.
 		if why := h.replicaIdentityProblem(); why != "" && (keyFix == "" || h.Identity != 'd') {
-			add("P11", h, "adding it to the publication would make its UPDATE and DELETE statements fail, because "+why, h.adviseHowToUnblockUpdates(p))
+			add("P11", h, "adding it to the publication would make its UPDATE and DELETE statements fail, because "+why, p.adviseHowToUnblockUpdates(h))
 		}
 	}
 	primary := t.primaryKey()
-	wanted, err := s.selector.WantedColumns(t.Name, attributeNames(t.Columns), primary)
+	wanted, err := t.wantedColumns(pb.selector)
 	if err != nil {
 		return append(found, problem{"T03", invalidTableRuleFault(t, err, keyFix)})
 	}
-	identifying := pgoutput.ColumnsNeededFromOldRow(s.selector.Key(t.Name, primary), primary, wanted)
+	identifying := pgoutput.ColumnsNeededFromOldRow(pb.selector.Key(t.Name, primary), primary, wanted)
 	for i := range heaps {
 		h := &heaps[i]
 		missing := slices.DeleteFunc(slices.Clone(identifying), h.inReplicaIdentity)
@@ -149,7 +149,7 @@ func (s *Source) tableProblems(p *publication, t *table) (found []problem) {
 // definition, such as a rule that names a missing column. keyFix is a statement that adds a missing
 // primary key, or "". If it is set, it is the only suggested fix.
 func invalidTableRuleFault(t *table, err error, keyFix string) *kafkasync.Fault {
-	fault := faults.NewRetryableFault(err.Error(), fmt.Sprintf("correct the rule for %s; the table's columns are %s", t.Name, strings.Join(attributeNames(t.Columns), ", ")))
+	fault := faults.NewRetryableFault(err.Error(), fmt.Sprintf("correct the rule for %s; the table's columns are %s", t.Name, strings.Join(t.columnNames(), ", ")))
 	if known, ok := errors.AsType[*kafkasync.Fault](err); ok {
 		fault.What, fault.Fix = known.What, cmp.Or(known.Fix, fault.Fix)
 	}
@@ -159,7 +159,7 @@ func invalidTableRuleFault(t *table, err error, keyFix string) *kafkasync.Fault 
 
 // checkPublicationFilters returns the problems of a publication that filters out rows or
 // columns that the table's config rule needs.
-func (s *Source) checkPublicationFilters(p *publication, t *table) (found []problem) {
+func (pb *tablePublisher) checkPublicationFilters(p *publication, t *table) (found []problem) {
 	m, unfilter := p.member(t.OID), removePublicationFiltersSQL(p.Name, t)
 	if m != nil && m.Filter != "" {
 		found = append(found, problem{"P09", &kafkasync.Fault{
@@ -167,7 +167,7 @@ func (s *Source) checkPublicationFilters(p *publication, t *table) (found []prob
 			Risk: "changes of other rows are not published", Fix: unfilter, SQL: unfilter,
 		}})
 	}
-	hidden := p.omittedColumns(t, t.requiredColumns(s.selector))
+	hidden := p.omittedColumns(t, requiredColumns(t, pb.selector))
 	if len(hidden) == 0 {
 		return found
 	}
@@ -192,8 +192,8 @@ func (s *Source) checkPublicationFilters(p *publication, t *table) (found []prob
 // config rule, and those of the replica identity. Without the latter, the application's UPDATE and
 // DELETE fail. Generated columns of the replica identity are left out, because
 // replicaIdentityProblem reports them.
-func (t *table) requiredColumns(sel source.Selector) []string {
-	columns, err := sel.WantedColumns(t.Name, attributeNames(t.Columns), t.primaryKey())
+func requiredColumns(t *table, sel source.Selector) []string {
+	columns, err := t.wantedColumns(sel)
 	if err != nil {
 		columns = nil // tableProblems reports the error
 	}

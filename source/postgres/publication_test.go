@@ -1,7 +1,7 @@
 package postgres
 
 import (
-	"log/slog"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -100,10 +100,7 @@ func TestReplicaIdentity_GeneratedColumnMustBePublished(t *testing.T) {
 			t.Fatalf("%s: %v", sql, err)
 		}
 	}
-	s, err := New(Config{URL: "postgres://h/d", Slot: "s", Publication: "p"}, Options{Selector: allTablesSelector{}, Logger: slog.New(slog.DiscardHandler)})
-	if err != nil {
-		t.Fatal(err)
-	}
+	publisher := &tablePublisher{name: "p", selector: allTablesSelector{}}
 	for name, publication := range map[string]string{
 		"by default":     "CREATE PUBLICATION p FOR TABLE plain, whole, virtual, keyed",
 		"with generated": "CREATE PUBLICATION p FOR TABLE plain, whole, virtual, keyed WITH (publish_generated_columns = stored)",
@@ -130,11 +127,48 @@ func TestReplicaIdentity_GeneratedColumnMustBePublished(t *testing.T) {
 			for i := range found {
 				// Compare with the result of an UPDATE by the application.
 				refused := run("UPDATE " + found[i].quotedName() + " SET id = id")
-				got := s.requirePublishable(p, &found[i])
+				got := publisher.requirePublishable(p, &found[i])
 				if broken := got != nil && strings.Contains(got.Error(), "generated column"); broken != (refused != nil) {
 					t.Errorf("%s: got %v, and the server says %v", found[i].Name, got, refused)
 				}
 			}
 		})
+	}
+}
+
+// Each statement locks the tables that it names, and the shared lock table is limited.
+func TestPublication_AddsAndRemovesManyTablesInSeveralTransactions(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	const many = tablesPerStatement + 1
+	conn := catalogConn(t, fmt.Sprintf("DO $$ BEGIN FOR n IN 1..%d LOOP EXECUTE format('CREATE TABLE t%%s ()', n); END LOOP; END $$", many))
+	found, err := listTables(t.Context(), conn, all)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := joinStatements(createPublicationSQL("many", found)); strings.Count(got, "\n") != 1 {
+		t.Errorf("got %d line breaks, want two statements on a line each", strings.Count(got, "\n"))
+	}
+	publisher := newPublisher(Config{Slot: "unused", Publication: "many"}, conn.Config(), columnsOf{})
+	if err := publisher.createPublicationIfAllowed(t.Context(), conn, found); err != nil {
+		t.Fatal(err)
+	}
+	var published, maxPerTransaction int
+	err = conn.QueryRow(t.Context(), "SELECT sum(n), max(n) FROM (SELECT count(*) AS n FROM pg_publication_rel GROUP BY xmin::text) AS transactions").Scan(&published, &maxPerTransaction)
+	if err != nil || published != many || maxPerTransaction != tablesPerStatement {
+		t.Errorf("got %d tables, up to %d in one transaction, %v; want %d, up to %d", published, maxPerTransaction, err, many, tablesPerStatement)
+	}
+	// Take the lock that VACUUM takes.
+	busy := connTo(t, conn.Config().ConnString(), "BEGIN", "LOCK TABLE t1 IN SHARE UPDATE EXCLUSIVE MODE")
+	if err := publisher.shrinkPublication(t.Context(), conn); err != nil {
+		t.Fatalf("got %v, want the tables left that are locked", err)
+	}
+	if _, err := busy.Exec(t.Context(), "ROLLBACK"); err != nil {
+		t.Fatal(err)
+	}
+	if err := publisher.shrinkPublication(t.Context(), conn); err != nil {
+		t.Fatal(err)
+	}
+	if err := conn.QueryRow(t.Context(), "SELECT count(*) FROM pg_publication_rel").Scan(&published); err != nil || published != many-tablesPerStatement {
+		t.Errorf("got %d tables left and %v, want %d", published, err, many-tablesPerStatement)
 	}
 }

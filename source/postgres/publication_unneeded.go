@@ -3,6 +3,7 @@ package postgres
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"slices"
 
 	"github.com/jackc/pgx/v5"
@@ -25,8 +26,8 @@ type tableReleaser interface {
 //
 // A table stays if another program may use the publication, or if the statement fails. The only
 // cost is that the server keeps decoding the table's rows.
-func (ct *captureTracker) unpublishUnneededTables(ctx context.Context, conn *pgx.Conn, p *publication) {
-	rules, ok := ct.source.selector.(tableReleaser)
+func (pb *tablePublisher) unpublishUnneededTables(ctx context.Context, conn *pgx.Conn, p *publication, log *slog.Logger) {
+	rules, ok := pb.selector.(tableReleaser)
 	if !ok {
 		return
 	}
@@ -38,11 +39,11 @@ func (ct *captureTracker) unpublishUnneededTables(ctx context.Context, conn *pgx
 		var foreign bool
 		var slots []string
 		err := conn.QueryRow(ctx, publicationUsersSQL, p.Name).Scan(&foreign, &slots)
-		if err == nil && !foreign && !slices.ContainsFunc(slots, func(slot string) bool { return slot != ct.source.cfg.Slot }) {
+		if err == nil && !foreign && !slices.ContainsFunc(slots, func(slot string) bool { return slot != pb.slot }) {
 			err = execPublicationDDL(ctx, conn, dropFromPublicationSQL(p.Name, quoteTable(m.Name)))
 		}
 		if err != nil {
-			ct.source.log.InfoContext(ctx, "a table could not be removed from the publication, although no store depends on the table",
+			log.InfoContext(ctx, "a table could not be removed from the publication, although no store depends on the table",
 				"table", m.Name, "err", err)
 		}
 	}
@@ -55,7 +56,7 @@ func dropFromPublicationSQL(publication, quoted string) string {
 // inspectTables reads the definitions of the captured and the published tables, and returns the
 // captured ones. It also unpublishes each table whose UPDATE and DELETE fail while it is published.
 func (ct *captureTracker) inspectTables(ctx context.Context, conn *pgx.Conn, inv *tableInventory) ([]table, error) {
-	captures := ct.source.selector.Captures
+	captures := ct.selector.Captures
 	all, err := listTables(ctx, conn, func(name string) bool {
 		e := inv.byName(name)
 		return captures(name) || e != nil && e.Published
@@ -82,7 +83,7 @@ func (ct *captureTracker) unpublishTablesWithFailingDML(ctx context.Context, con
 	withdrawn, again := false, false
 	for i := range failing {
 		t := &failing[i]
-		err := ct.source.unpublishTableWithFailingDML(ctx, conn, inv.publication, t)
+		err := ct.publisher.unpublishTableWithFailingDML(ctx, conn, inv.publication, t)
 		if ctx.Err() != nil {
 			return err
 		}
@@ -92,12 +93,12 @@ func (ct *captureTracker) unpublishTablesWithFailingDML(ctx context.Context, con
 			continue
 		}
 		withdrawn = true
-		ct.source.log.WarnContext(ctx, "a table was removed from the publication, because the application's UPDATE and DELETE on the "+
+		ct.log.WarnContext(ctx, "a table was removed from the publication, because the application's UPDATE and DELETE on the "+
 			"table failed while it was published",
 			"table", t.Name, "why", t.relationWithBadIdentity().replicaIdentityProblem())
 	}
 	if withdrawn {
-		now, err := readTableInventory(ctx, conn, ct.source.cfg.Publication)
+		now, err := readTableInventory(ctx, conn, ct.publisher.name)
 		if err != nil {
 			return err
 		}
@@ -111,23 +112,23 @@ func (ct *captureTracker) unpublishTablesWithFailingDML(ctx context.Context, con
 
 // unpublishTableWithFailingDML takes a table out of the publication, or returns a Fault with the
 // statement that an operator has to run.
-func (s *Source) unpublishTableWithFailingDML(ctx context.Context, conn *pgx.Conn, p *publication, t *table) error {
+func (pb *tablePublisher) unpublishTableWithFailingDML(ctx context.Context, conn *pgx.Conn, p *publication, t *table) error {
 	// Leave it to the operator if the table is not listed by name, if our role may not alter the
 	// publication, or if another role owns the publication and we do not capture the table. In the
 	// last case, the table may be there for another subscriber.
-	if !p.canRemoveTableIndividually(t) || !p.Owned || !p.Made && !s.selector.Captures(t.Name) {
-		return s.updatesAndDeletesFailFault(p, t)
+	if !p.canRemoveTableIndividually(t) || !p.Owned || !p.Made && !pb.selector.Captures(t.Name) {
+		return pb.updatesAndDeletesFailFault(p, t)
 	}
 	return execPublicationDDL(ctx, conn, dropFromPublicationSQL(p.Name, t.quotedName()))
 }
 
 // updatesAndDeletesFailFault returns the Fault for a table whose UPDATE and DELETE fail because it
 // is published.
-func (s *Source) updatesAndDeletesFailFault(p *publication, t *table) *kafkasync.Fault {
+func (pb *tablePublisher) updatesAndDeletesFailFault(p *publication, t *table) *kafkasync.Fault {
 	h := t.relationWithBadIdentity()
 	fix := faults.Fix{Text: dropFromPublicationSQL(p.Name, t.quotedName()) + " -- run this as a superuser, or as the owner of the publication"}
 	if !p.canRemoveTableIndividually(t) {
-		fix = h.adviseHowToUnblockUpdates(p)
+		fix = p.adviseHowToUnblockUpdates(h)
 	}
 	return fix.ToRetryableFault(fmt.Sprintf("the application's UPDATE and DELETE on %s fail, because the table is in publication %s and %s",
 		h.Name, p.Name, h.replicaIdentityProblem()))

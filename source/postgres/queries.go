@@ -10,7 +10,7 @@ import (
 // Describe returns the current columns, column types and primary key of each named table that
 // exists. It implements source.Describer.
 func (s *Source) Describe(ctx context.Context, names []string) (map[string]source.Description, error) {
-	conn, err := connect(ctx, s.conn)
+	conn, err := s.dialer.connect(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -23,11 +23,41 @@ func (s *Source) Describe(ctx context.Context, names []string) (map[string]sourc
 	}
 	described := map[string]source.Description{}
 	for i := range found {
-		d := found[i].describe()
-		if d.Types, err = found[i].columnTypes(ctx, conn); err != nil {
+		t := &found[i]
+		if described[t.Name], err = t.describe(ctx, conn); err != nil {
 			return nil, err
 		}
-		described[found[i].Name] = d
 	}
 	return described, nil
+}
+
+// Read implements source.Readable.
+func (s *Source) Read(ctx context.Context) (source.Reader, error) {
+	reader, err := openPageReader(ctx, s.dialer.pinnedToStream(), s.selector)
+	if err != nil {
+		return nil, err
+	}
+	return reader, nil
+}
+
+// NewLoader returns a loader that runs the queries of stores (search indexes or caches). It
+// connects on first use, to the primary that the pipeline reads. The position that checkpoint
+// returns identifies that server; "" accepts any primary.
+func (s *Source) NewLoader(checkpoint func() source.Position) source.Loader {
+	return s.queries.newLoader(checkpoint)
+}
+
+// AnalyzeDependencies implements source.Tracer. It analyzes which tables a SQL query depends on.
+func (s *Source) AnalyzeDependencies(ctx context.Context, q source.Query) (*source.Trace, error) {
+	session := s.NewTraceSession()
+	defer session.Close(ctx)
+	return session.AnalyzeDependencies(ctx, q)
+}
+
+// NewTraceSession implements source.SessionTracer.
+func (s *Source) NewTraceSession() source.TraceSession { return s.queries.newTraceSession() }
+
+// NewAffectedDocumentFinder implements source.Tracer.
+func (s *Source) NewAffectedDocumentFinder(checkpoint func() source.Position) source.Finder {
+	return s.queries.newFinder(checkpoint)
 }

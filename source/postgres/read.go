@@ -28,26 +28,20 @@ const (
 	// meanwhile. It is far below the default deadlock_timeout of 1s, so that in a deadlock with a
 	// TRUNCATE or a migration, our query fails instead of the application's.
 	pageLockTimeout = 200 * time.Millisecond
-	// syntaxOrAccessErrorClass is the SQLSTATE class "syntax error or access rule violation", which
-	// includes undefined columns.
-	syntaxOrAccessErrorClass = "42"
 )
 
 // pageReader reads tables in key order. It implements source.Reader.
 type pageReader struct {
-	source   *Source
+	selector source.Selector
 	conn     *pgx.Conn
 	settings *pgx.ConnConfig // of conn
 	plan     *pagePlan       // for the table that was read last
 	recent   *recentPlan     // the same for NextRecent
 }
 
-// Read implements source.Readable.
-func (s *Source) Read(ctx context.Context) (source.Reader, error) {
-	settings := s.conn.Copy()
-	if id := s.streamServer.Load(); id != nil {
-		settings = pin(s.conn, id.is)
-	}
+// openPageReader opens a read-only connection, which returns the columns that selector wants.
+func openPageReader(ctx context.Context, settings *pgx.ConnConfig, selector source.Selector) (*pageReader, error) {
+	settings = settings.Copy()
 	// Fail rather than omit rows that row-level security hides.
 	settings.RuntimeParams["row_security"] = "off"
 	// Values of changed rows are inserted into user-written WHERE conditions as string literals,
@@ -70,8 +64,11 @@ func (s *Source) Read(ctx context.Context) (source.Reader, error) {
 		closeConn(ctx, conn)
 		return nil, classifyError(err, "preparing to read rows")
 	}
-	return &pageReader{source: s, settings: settings, conn: conn}, nil
+	return &pageReader{selector: selector, settings: settings, conn: conn}, nil
 }
+
+// connection returns the reader's connection, for other read-only queries.
+func (p *pageReader) connection() *pgx.Conn { return p.conn }
 
 // Close ends the connection.
 func (p *pageReader) Close() error {
@@ -166,7 +163,7 @@ func (p *pageReader) BuildRowWithZeroKey(ctx context.Context, table string, b *s
 	if err != nil {
 		return err
 	}
-	sql, err := plan.dummyRowSQL(ctx, p.conn, p.source.selector.Key(table, plan.table.PrimaryKey))
+	sql, err := plan.dummyRowSQL(ctx, p.conn, p.selector.Key(table, plan.table.PrimaryKey))
 	if err != nil {
 		return err
 	}

@@ -54,25 +54,23 @@ func (p *pageReader) getOrBuildPlan(ctx context.Context, name string) (*pagePlan
 		return nil, classifyError(err, "inspecting table "+name)
 	}
 	primary := t.primaryKey()
-	wanted, err := p.source.selector.WantedColumns(name, attributeNames(t.Columns), primary)
+	wanted, err := p.selector.WantedColumns(name, t.columnNames(), primary)
 	if err != nil {
 		return nil, fmt.Errorf("choosing the columns of %s: %w", name, err)
 	}
-	key := p.source.selector.Key(name, primary)
+	key := p.selector.Key(name, primary)
 	if t.Kind == 'p' && primary == nil && t.columnOrderOfUniqueIndex(key) == nil {
 		// Load the partitions only when needed, because there may be thousands.
-		leaves, err := queryPartitions(ctx, p.conn, t.OID)
-		if err != nil {
+		if err := t.loadPartitions(ctx, p.conn); err != nil {
 			return nil, err
 		}
-		t.Leaves = leaves[t.OID]
 	}
 	order := t.paginationColumns(key)
 	if order == nil {
 		return nil, t.noUsableIndexFault(key)
 	}
 	plan := &pagePlan{table: &source.Table{Name: name, Columns: wanted, PrimaryKey: primary}, quoted: t.fromClause(), total: total, createdAt: time.Now()}
-	if plan.unreadable, err = unreadableTablesFault(ctx, p.conn, p.source.selector, []table{*t}); err != nil {
+	if plan.unreadable, err = unreadableTablesFault(ctx, p.conn, p.selector, []table{*t}); err != nil {
 		return nil, err
 	}
 	types, err := t.columnTypes(ctx, p.conn)

@@ -17,9 +17,9 @@ import (
 // evenly.
 func TestReader_SelectiveConditionUsesIndex(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY, category int)`, `INSERT INTO items SELECT n, CASE WHEN n > 18000 THEN 7 ELSE n % 7 END FROM generate_series(1, 20000) n`,
+	conn := catalogConn(t, `CREATE TABLE items (id int PRIMARY KEY, category int)`, `INSERT INTO items SELECT n, CASE WHEN n > 18000 THEN 7 ELSE n % 7 END FROM generate_series(1, 20000) n`,
 		`CREATE INDEX by_category ON items (category)`, `ANALYZE items`)
-	reader := openPages(t, r.source(t, columnsOf{"public.items": {"id"}})).(*pageReader)
+	reader := &pageReader{conn: conn, selector: columnsOf{"public.items": {"id"}}}
 	plan, err := reader.getOrBuildPlan(t.Context(), "public.items")
 	if err != nil {
 		t.Fatal(err)
@@ -28,7 +28,7 @@ func TestReader_SelectiveConditionUsesIndex(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	rows, err := r.conn.Query(t.Context(), "EXPLAIN "+sql)
+	rows, err := conn.Query(t.Context(), "EXPLAIN "+sql)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -58,9 +58,9 @@ func unreadableTablesFault(ctx context.Context, conn *pgx.Conn, sel source.Selec
 	)
 	for i := range all {
 		t := &all[i]
-		key := sel.Key(t.Name, t.primaryKey())
+		key := t.messageKey(sel)
 		keys := slices.Concat(key, t.paginationColumns(key))
-		wanted, err := sel.WantedColumns(t.Name, attributeNames(t.Columns), t.primaryKey())
+		wanted, err := t.wantedColumns(sel)
 		if err != nil {
 			wanted = nil // tableProblems reports the error
 		}

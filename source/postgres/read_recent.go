@@ -136,8 +136,8 @@ func (p *pageReader) getOrBuildRecentPlan(ctx context.Context, page source.Recen
 	if err != nil {
 		return nil, err
 	}
-	columns := attributeNames(t.Columns)
-	wanted, err := p.source.selector.WantedColumns(page.Table, columns, t.primaryKey())
+	columns := t.columnNames()
+	wanted, err := p.selector.WantedColumns(page.Table, columns, t.primaryKey())
 	if err != nil {
 		return nil, fmt.Errorf("choosing the columns: %w", err)
 	}

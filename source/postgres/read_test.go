@@ -213,7 +213,7 @@ func TestReader_ErrorForUnreadableTableSuggestsRemedy(t *testing.T) {
 		}
 	})
 	s := r.source(t, columnsOf{"public.items": {"id"}, "public.hidden": {"id"}, "public.twice": {"id"}})
-	s.conn.User = role
+	s.dialer.settings.User = role
 	reader := openPages(t, s)
 	for _, tt := range []struct {
 		page source.Page
@@ -248,8 +248,8 @@ func TestReader_EncodingErrorNamesTheTable(t *testing.T) {
 		}
 	})
 	s := r.source(t, columnsOf{"public.items": {"id", "name"}})
-	s.conn.Database = name
-	conn, err := connect(t.Context(), s.conn)
+	s.dialer.settings.Database = name
+	conn, err := s.dialer.connect(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -415,7 +415,7 @@ func TestReader_UsesSameServerAsStream(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY)`)
 	s := r.source(t, columnsOf{"public.items": {"id"}})
-	s.streamServer.Store(&identity{walPosition: walPosition{system: "1", timeline: 1}})
+	s.dialer.followStream(identity{walPosition: walPosition{system: "1", timeline: 1}})
 	if _, err := s.Read(t.Context()); !errors.Is(err, errOtherServer) {
 		t.Errorf("got %v, want %v", err, errOtherServer)
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/faults"
 )
 
 // RecoverFromLogLoss implements source.Repairable. It never drops a readable slot. If the slot's
@@ -16,13 +17,9 @@ import (
 //
 // RecoverFromLogLoss does not change the stored list of captured tables. If the publication had to
 // be created again, the next run detects that by comparing it with that list.
-func (s *Source) RecoverFromLogLoss(ctx context.Context, from, earlier source.Position, memory source.PipelineState) (source.Position, error) {
-	at, err := s.recoverFromLogLoss(ctx, from, earlier, memory)
-	return at, s.withPipelineName(err)
-}
-
-func (s *Source) recoverFromLogLoss(ctx context.Context, from, earlier source.Position, memory source.PipelineState) (source.Position, error) {
-	replication, err := s.connectReplication(ctx, new(messageReader), s.application)
+func (s *Source) RecoverFromLogLoss(ctx context.Context, from, earlier source.Position, memory source.PipelineState) (_ source.Position, err error) {
+	defer func() { err = faults.WithPipelineName(err, s.pipeline) }()
+	replication, err := s.dialer.connectReplication(ctx)
 	if err != nil {
 		return "", err
 	}
@@ -32,20 +29,20 @@ func (s *Source) recoverFromLogLoss(ctx context.Context, from, earlier source.Po
 		return "", err
 	}
 	server := h.server
-	conn, err := connect(ctx, pinToServer(s.conn, server))
+	conn, err := connect(ctx, pinToServer(s.dialer.settings, server))
 	if err != nil {
 		return "", err
 	}
 	defer closeConn(ctx, conn)
-	slot, err := findSlot(ctx, conn, s.cfg.Slot)
+	slot, err := s.slot.find(ctx, conn)
 	if err != nil {
 		return "", err
 	}
-	if err := s.requireSlotNamedAsBefore(slot, memory); err != nil {
+	if err := s.slot.requireSlotNamedAsBefore(slot, memory); err != nil {
 		return "", err
 	}
 	if from == "" { // the slot was lost before the pipeline had a position
-		return "", s.dropSlot(ctx, conn)
+		return "", s.slot.dropSlot(ctx, conn)
 	}
 	var p progress
 	if p.checkpoint, err = parseCheckpoint(from); err != nil {
@@ -58,44 +55,44 @@ func (s *Source) recoverFromLogLoss(ctx context.Context, from, earlier source.Po
 		return "", err
 	}
 	if slot != nil {
-		if err := s.requireCompatibleSlot(slot); err != nil {
+		if err := s.slot.requireCompatibleSlot(slot); err != nil {
 			return "", err
 		}
 	}
-	found, err := s.tablesToPublishAtFirstStart(ctx, conn, memory.CapturedTables())
+	found, err := s.publisher.tablesToPublishAtFirstStart(ctx, conn, memory.CapturedTables())
 	if err != nil {
 		return "", err
 	}
-	if err := s.ensurePublication(ctx, conn, tablesToPublishBeforeSlot(found, memory.CapturedTables())); err != nil {
+	if err := s.publisher.ensurePublication(ctx, conn, found, memory.CapturedTables()); err != nil {
 		return "", err
 	}
 	if slot != nil && slot.whyUnreadable() == "" {
-		server.lsn, err = s.findResumeLSNOnExistingSlot(ctx, conn, h, slot, p, memory)
+		server.lsn, err = s.setup.findResumeLSNOnExistingSlot(ctx, conn, h, slot, p, memory)
 		if err == nil || lostWALFault(err) == nil {
 			return server.position(), err
 		}
 	}
-	if err := s.dropSlot(ctx, conn); err != nil {
+	if err := s.slot.dropSlot(ctx, conn); err != nil {
 		return "", err
 	}
 	if server.timeline > p.checkpoint.timeline {
-		s.noteFormerPrimary()
+		s.failover.noteFormerPrimary()
 	}
-	if err := s.claimSlot(ctx, memory, server.system); err != nil {
+	if err := s.slot.claimSlot(ctx, memory, server.system); err != nil {
 		return "", err
 	}
-	server.lsn, err = s.createSlotReportingBlockers(ctx, conn, replication)
+	server.lsn, err = s.slot.createSlotReportingBlockers(ctx, conn, replication)
 	return server.position(), err
 }
 
 // findResumeLSNOnExistingSlot returns the LSN at which to resume on a slot that has not been
 // invalidated.
-func (s *Source) findResumeLSNOnExistingSlot(ctx context.Context, conn *pgx.Conn, h history, slot *slotState, p progress, memory source.PipelineState) (pglogrepl.LSN, error) {
-	if err := s.evictStaleWalsender(ctx, conn, slot, p.checkpoint, memory); err != nil {
+func (s *setup) findResumeLSNOnExistingSlot(ctx context.Context, conn *pgx.Conn, h history, slot *slotState, p progress, memory source.PipelineState) (pglogrepl.LSN, error) {
+	if err := s.slot.evictStaleWalsender(ctx, conn, slot, p.checkpoint, memory); err != nil {
 		return 0, err
 	}
 	if h.prove(slot, p).Continuity == source.Related {
 		return slot.ConfirmedFlush, nil
 	}
-	return s.advanceSlot(ctx, conn)
+	return s.slot.advanceSlot(ctx, conn)
 }

@@ -3,10 +3,10 @@ package postgres
 import (
 	"context"
 	"fmt"
-	"maps"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/faults"
 )
 
 // ValidateSeek implements source.Repairable. The server can be read from any position
@@ -19,9 +19,9 @@ func (s *Source) ValidateSeek(ctx context.Context, from, to source.Position) (sk
 			Fix: "specify a position as `kafkasync position show` prints it: SYSTEM_ID:TIMELINE:LSN",
 		}
 	}
-	server, slot, err := s.inspectServerAndSlot(ctx)
+	server, slot, err := s.setup.inspectServerAndSlot(ctx)
 	if err != nil {
-		return false, s.withPipelineName(err)
+		return false, faults.WithPipelineName(err, s.pipeline)
 	}
 	refuse := func(what string, args ...any) (bool, error) {
 		return false, &kafkasync.Fault{Class: kafkasync.Stop, What: fmt.Sprintf("position %s: ", to) + fmt.Sprintf(what, args...)}
@@ -44,34 +44,39 @@ func (s *Source) ValidateSeek(ctx context.Context, from, to source.Position) (sk
 
 // inspectServerAndSlot returns the server's identity with the end of its WAL, and the state of the
 // slot.
-func (s *Source) inspectServerAndSlot(ctx context.Context) (walPosition, *slotState, error) {
-	conn, err := s.connectPrimary(ctx)
+func (s *setup) inspectServerAndSlot(ctx context.Context) (walPosition, *slotState, error) {
+	conn, err := s.dialer.connectPrimary(ctx)
 	if err != nil {
 		return walPosition{}, nil, err
 	}
 	defer closeConn(ctx, conn)
-	slot, err := s.findUsableSlot(ctx, conn, walPosition{}, "")
+	slot, err := s.slot.findUsableSlot(ctx, conn, walPosition{}, "")
 	if err != nil {
 		return walPosition{}, nil, err
 	}
-	h, err := s.connectAndQueryHistory(ctx)
+	h, err := readHistory(ctx, s.dialer)
 	return h.server, slot, err
 }
 
 // DropSlot implements source.Repairable: it drops the slot.
 func (s *Source) DropSlot(ctx context.Context) error {
-	conn, err := s.connectPrimary(ctx)
+	conn, err := s.dialer.connectPrimary(ctx)
 	if err != nil {
 		return err
 	}
 	defer closeConn(ctx, conn)
-	return s.withPipelineName(s.dropSlot(ctx, conn))
+	return faults.WithPipelineName(s.slot.dropSlot(ctx, conn), s.pipeline)
 }
 
 // DropServerObjects implements source.Repairable. It drops the slot. It also drops the publication,
 // unless another role owns it or the reader of another slot might be using it.
 func (s *Source) DropServerObjects(ctx context.Context) (left []string, err error) {
-	conn, err := s.connectPrimary(ctx)
+	return s.setup.drop(ctx)
+}
+
+// drop returns the statements that it has left to the operator.
+func (s *setup) drop(ctx context.Context) (left []string, err error) {
+	conn, err := s.dialer.connectPrimary(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -81,13 +86,13 @@ func (s *Source) DropServerObjects(ctx context.Context) (left []string, err erro
 	if err != nil {
 		return nil, err
 	}
-	if err := s.dropSlot(ctx, conn); err != nil {
-		return nil, s.withPipelineName(err)
+	if err := s.slot.dropSlot(ctx, conn); err != nil {
+		return nil, faults.WithPipelineName(err, s.pipeline)
 	}
 
-	left, err = s.dropPublication(ctx, conn)
+	left, err = s.publisher.dropPublication(ctx, conn)
 	if server.Patroni {
-		left = append(left, patroniRecreatesSlotSQL(s.cfg.Slot))
+		left = append(left, patroniRecreatesSlotSQL(s.slot.name))
 	}
 	return left, err
 }
@@ -120,7 +125,7 @@ func CleanupStatements(pipeline string, at source.Position) []string {
 // pipeline has no position yet, it is assumed to read the same server.
 func (s *Source) UsesSlotOfRemovedPipeline(removedPipeline string, removedPos, ownPos source.Position) bool {
 	was, err := parsePosition(removedPos)
-	if err != nil || s.cfg.Slot != defaultSlotName(removedPipeline) {
+	if err != nil || s.slot.name != defaultSlotName(removedPipeline) {
 		return false
 	}
 	now, err := parsePosition(ownPos)
@@ -139,7 +144,7 @@ func (s *Source) DropObjectsOfPipeline(ctx context.Context, pipeline string, at 
 	if err != nil {
 		return false, nil, nil // the pipeline read another kind of database
 	}
-	conn, err := s.connectPrimary(ctx)
+	conn, err := s.dialer.connectPrimary(ctx)
 	if err != nil {
 		return false, nil, err
 	}
@@ -152,15 +157,15 @@ func (s *Source) DropObjectsOfPipeline(ctx context.Context, pipeline string, at 
 	if err != nil || slot == nil || server.system != was.system || slot.Plugin != "pgoutput" {
 		return false, nil, err
 	}
-	other := &Source{
-		cfg:      Config{URL: s.cfg.URL, Password: s.cfg.Password, Slot: slot.Name, Publication: slot.Name},
-		pipeline: pipeline, application: s.application, node: s.node, selector: s.selector, log: s.log, conn: s.conn.Copy(),
-	}
-	other.conn.Database = slot.Database
-	if here, err = other.publicationHasAnyTable(ctx, covered); !here || err != nil {
+	dialer := &serverDialer{settings: s.dialer.settings.Copy(), application: s.dialer.application}
+	dialer.settings.Database = slot.Database
+	publisher := newPublisher(Config{Slot: slot.Name, Publication: slot.Name}, dialer.settings, s.selector)
+	if here, err = publisher.publicationHasAnyTable(ctx, dialer, covered); !here || err != nil {
 		return false, nil, err
 	}
-	left, err = other.DropServerObjects(ctx)
+
+	other := &setup{pipeline, dialer, newSlot(slot.Name, pipeline, nil, dialer, s.log), publisher}
+	left, err = other.drop(ctx)
 	return true, left, err
 }
 
@@ -171,10 +176,10 @@ func (s *Source) DropObjectsOfPipeline(ctx context.Context, pipeline string, at 
 // The result is empty if DropSlot or DropServerObjects has just found the configured slot, because
 // the setting has then not changed.
 func (s *Source) DropOldSlotsSQL(ctx context.Context) (statements []string, err error) {
-	if s.slotExistedAtLastDrop.Load() {
+	if s.slot.wasFoundByLastDrop() {
 		return nil, nil
 	}
-	conn, err := s.connectPrimary(ctx)
+	conn, err := s.dialer.connectPrimary(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -185,7 +190,7 @@ func (s *Source) DropOldSlotsSQL(ctx context.Context) (statements []string, err 
 		return nil, err
 	}
 
-	names, err := inactiveSlots(ctx, conn, s.cfg.Slot, s.slots)
+	names, err := s.slot.inactiveOthers(ctx, conn)
 	for _, name := range names {
 		statements = append(statements, fmt.Sprintf("-- if pipeline %s used this slot before, and no other client reads it%s: "+
 			"SELECT pg_drop_replication_slot(%s);", s.pipeline, server.patroniReminder(), quoteText(name)))
@@ -196,19 +201,19 @@ func (s *Source) DropOldSlotsSQL(ctx context.Context) (statements []string, err 
 // RequireOwnSlot implements source.Server. The pipeline's position, at, identifies the server on
 // which it created its slot. If that is not this server, the config file has changed since.
 func (s *Source) RequireOwnSlot(ctx context.Context, at source.Position, memory source.PipelineState) error {
-	conn, err := s.connectPrimary(ctx)
+	conn, err := s.dialer.connectPrimary(ctx)
 	if err != nil {
 		return err
 	}
 	defer closeConn(ctx, conn)
 
-	return s.withPipelineName(s.requireOwnSlot(ctx, conn, at, memory))
+	return faults.WithPipelineName(s.slot.requireOwnSlot(ctx, conn, at, memory), s.pipeline)
 }
 
 // UnpublishTableSQL returns the statement with which an operator can remove a table from the
 // publication. This package leaves a table in the publication as long as it can be published.
 func (s *Source) UnpublishTableSQL(table string) string {
-	return dropFromPublicationSQL(s.cfg.Publication, quoteTable(table))
+	return s.publisher.unpublishTableSQL(table)
 }
 
 // UnpublishTablesWithFailingDML removes tables from the publication if the application's UPDATE and
@@ -227,28 +232,13 @@ func (s *Source) UnpublishTablesWithFailingDML(ctx context.Context, checkpoint s
 	}
 	ctx, cancel := context.WithTimeout(ctx, catalogPollTimeout)
 	defer cancel()
-	if h, err := s.connectAndQueryHistory(ctx); err != nil || h.server.system != at.system {
+	if h, err := readHistory(ctx, s.dialer); err != nil || h.server.system != at.system {
 		return err
 	}
-	conn, err := s.connectPrimary(ctx)
+	conn, err := s.dialer.connectPrimary(ctx)
 	if err != nil {
 		return err
 	}
 	defer closeConn(ctx, conn)
-	inv, err := readTableInventory(ctx, conn, s.cfg.Publication)
-	if err != nil || inv.publication == nil {
-		return err
-	}
-	ct := s.newCaptureTracker(nil)
-	found, err := ct.inspectTables(ctx, conn, &inv)
-	if err != nil {
-		return err
-	}
-	why := s.CaptureProblems()
-	// Do not check whether two tables map to the same topic: that is known only while streaming.
-	_, uncoverable := s.filterPublishableTables(inv.publication, found)
-	maps.Copy(why, uncoverable)
-	maps.Copy(why, ct.problems)
-	s.captureProblems.Store(&why)
-	return nil
+	return s.capture.unpublishWithoutStream(ctx, conn, s.CaptureProblems())
 }

@@ -18,7 +18,6 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
-	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
 )
@@ -161,14 +160,14 @@ func TestBinary_FallsBackToTextForUnsupportedType(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if binary, err := s.canStreamInBinaryFormat(t.Context(), r.conn, found); err != nil || !binary {
+			if binary, err := s.opener.plugin.canStreamInBinaryFormat(t.Context(), r.conn, found); err != nil || !binary {
 				t.Fatalf("got binary %v, %v, want true: the table of now can be read so", binary, err)
 			}
 			got, err := r.follow(t, s, true, 2)
 			if !errors.Is(err, pgoutput.ErrNoBinary) || kafkasync.ClassOf(err) != kafkasync.Retry || !strings.Contains(err.Error(), `column "v" of public.t`) {
 				t.Fatalf("got %d changes and %v, want an error that names the column", len(got), err)
 			}
-			if binary, err := s.canStreamInBinaryFormat(t.Context(), r.conn, found); err != nil || binary {
+			if binary, err := s.opener.plugin.canStreamInBinaryFormat(t.Context(), r.conn, found); err != nil || binary {
 				t.Errorf("got binary %v, %v, want text from now on", binary, err)
 			}
 			if got, err = r.follow(t, s, false, 2); err != nil || string(got[1].New[1].Bytes) != c.value {
@@ -210,11 +209,11 @@ func TestBinaryFormat_IsChosenByTypesOfWantedColumnsOnly(t *testing.T) {
 		covered []table
 		want    bool
 	}{{nil, true}, {found[:1], true}, {found[:2], true}, {found, false}} {
-		if got, err := s.canStreamInBinaryFormat(t.Context(), conn, c.covered); err != nil || got != c.want {
+		if got, err := s.opener.plugin.canStreamInBinaryFormat(t.Context(), conn, c.covered); err != nil || got != c.want {
 			t.Errorf("%v: got %v, %v, want %v", tableNames(c.covered), got, err, c.want)
 		}
 	}
-	if got := s.pluginArguments(true); !slices.Contains(got, "binary 'true'") || slices.Contains(s.pluginArguments(false), "binary 'true'") {
+	if got := s.opener.plugin.pluginArguments(true); !slices.Contains(got, "binary 'true'") || slices.Contains(s.opener.plugin.pluginArguments(false), "binary 'true'") {
 		t.Errorf("got %q, want binary only where it is asked for", got)
 	}
 }
@@ -248,21 +247,7 @@ func newDualFormatReader(t *testing.T, schema ...string) *dualFormatReader {
 
 func (r *dualFormatReader) run(t *testing.T, statements ...string) {
 	t.Helper()
-	for _, s := range statements {
-		if _, err := r.conn.Exec(t.Context(), s); err != nil {
-			t.Fatalf("%s: %v", s, err)
-		}
-	}
-}
-
-// await waits until a query returns true.
-func (r *dualFormatReader) await(t *testing.T, query string) {
-	t.Helper()
-	for is := false; !is; wait.For(t.Context(), 10*time.Millisecond) {
-		if err := r.conn.QueryRow(t.Context(), query).Scan(&is); err != nil {
-			t.Fatalf("%s: %v", query, err)
-		}
-	}
+	execAll(t, r.conn, statements...)
 }
 
 func (r *dualFormatReader) source(t *testing.T, selector source.Selector) *Source {
@@ -289,7 +274,7 @@ func (r *dualFormatReader) follow(t *testing.T, s *Source, binary bool, n int) (
 	w := new(messageReader)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	settings := s.conn.Config.Copy()
+	settings := s.dialer.settings.Config.Copy()
 	settings.RuntimeParams["replication"], settings.BuildFrontend = "database", w.newFrontend
 	conn, err := pgconn.ConnectConfig(ctx, settings)
 	if err != nil {
@@ -301,12 +286,15 @@ func (r *dualFormatReader) follow(t *testing.T, s *Source, binary bool, n int) (
 		slot = r.cfg.Slot + "_binary"
 	}
 	err = pglogrepl.StartReplication(ctx, conn, quoteName(slot), 0, pglogrepl.StartReplicationOptions{
-		Mode: pglogrepl.LogicalReplication, PluginArgs: s.pluginArguments(binary),
+		Mode: pglogrepl.LogicalReplication, PluginArgs: s.opener.plugin.pluginArguments(binary),
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	d := &pgoutput.Decoder{Selector: s.selector, Catalog: &catalogClient{conn: s.conn}, Binary: binary, TextOnly: &s.textOnly}
+	d := s.capture.newCaptureTracker(nil).newDecoder(s.dialer.settings)
+	d.Skipped = nil
+	d.Binary = binary
+	d.TextOnly = &s.opener.plugin.textOnly
 	if err := conn.Conn().SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
 		t.Fatal(err)
 	}
@@ -415,5 +403,14 @@ func TestStream_SkipsUpdateOfOnlyIgnoredColumnsIfReplicaIdentityIsFull(t *testin
 	const moves = 1 // an update of the key is one change and two messages
 	for _, binary := range []bool{false, true} {
 		wants(t, rules, route.Encoding{}, r.changes(t, router, binary, len(want)-moves), want)
+	}
+}
+
+func execAll(t *testing.T, conn *pgx.Conn, statements ...string) {
+	t.Helper()
+	for _, s := range statements {
+		if _, err := conn.Exec(t.Context(), s); err != nil {
+			t.Fatalf("%s: %v", s, err)
+		}
 	}
 }

@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pglogrepl"
@@ -14,7 +16,41 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/faults"
 )
+
+// pipelineSlot is the replication slot that the config file names for a pipeline. It need not exist,
+// and may turn out to be another program's.
+type pipelineSlot struct {
+	name string
+	// blocked, if set, is called with the cause while another session blocks the creation of the
+	// slot, and with nil afterwards.
+	blocked func(error)
+
+	pipeline                    string
+	database, role, application string
+	configured                  []string // the slots of all pipelines in the config file
+	log                         *slog.Logger
+
+	retained          atomic.Int64
+	atRisk            atomic.Bool               // the slot or the server's disk was in danger at the last check
+	lastWalsender     atomic.Pointer[walsender] // of the last stream; nil: none was opened
+	existedAtLastDrop atomic.Bool
+}
+
+// newSlot returns a pipeline's slot. configured lists the slots of all pipelines in the config file.
+func newSlot(name, pipeline string, configured []string, dialer *serverDialer, log *slog.Logger) *pipelineSlot {
+	settings := dialer.settings
+	return &pipelineSlot{
+		name: name, pipeline: pipeline, configured: configured, log: log,
+		database: settings.Database, role: settings.User, application: dialer.application,
+	}
+}
+
+// find returns the slot's state, or nil if the server has no slot of that name.
+func (s *pipelineSlot) find(ctx context.Context, conn *pgx.Conn) (*slotState, error) {
+	return findSlot(ctx, conn, s.name)
+}
 
 // slotState is a row of pg_replication_slots, with details of the slot's reader.
 type slotState struct {
@@ -53,13 +89,13 @@ type slotState struct {
 // requireCompatibleSlot rejects a slot of another plugin or database. Slot names are shared by all
 // databases of a server, so the slot may belong to another kafkasync instance. The fix therefore
 // does not suggest dropping it, which would lose that instance's changes.
-func (s *Source) requireCompatibleSlot(slot *slotState) *kafkasync.Fault {
+func (s *pipelineSlot) requireCompatibleSlot(slot *slotState) *kafkasync.Fault {
 	var what string
 	switch {
 	case slot.Plugin == "":
 		what = "is a physical slot, not a logical slot"
-	case slot.Database != s.conn.Database:
-		what = "belongs to database " + slot.Database + ", not to " + s.conn.Database
+	case slot.Database != s.database:
+		what = "belongs to database " + slot.Database + ", not to " + s.database
 	case slot.Plugin != "pgoutput":
 		what = "uses the output plugin " + slot.Plugin + ", but kafkasync requires pgoutput"
 	default:
@@ -130,7 +166,7 @@ func (s *slotState) whyUnreadable() string {
 }
 
 // requireUsableSlot rejects a slot that cannot be read.
-func (s *Source) requireUsableSlot(slot *slotState) error {
+func (s *pipelineSlot) requireUsableSlot(slot *slotState) error {
 	if err := slot.requireNotInvalidated(); err != nil {
 		return err
 	}
@@ -141,7 +177,7 @@ func (s *Source) requireUsableSlot(slot *slotState) error {
 func (s *slotState) requireNotInvalidated() error {
 	if why := s.whyUnreadable(); why != "" {
 		return &source.LostError{
-			Err:      newPipelineStoppingFault(riskSlotGone, fixNewSlot, "the replication slot %s was invalidated: %s", s.Name, why),
+			Err:      newPipelineStoppingFault(riskSlotGone, faults.NewSlot, "the replication slot %s was invalidated: %s", s.Name, why),
 			Overflow: s.WALStatus == "lost" && !s.Conflicting, Final: true,
 		}
 	}
@@ -153,20 +189,20 @@ func (s *slotState) requireNotInvalidated() error {
 // still has all changes.
 func missingSlotAdvice(inactive []string) string {
 	if len(inactive) == 0 {
-		return fixNewSlot
+		return faults.NewSlot
 	}
 	return fmt.Sprintf("if source.postgres.slot was changed, restore its previous value to resume without data loss (inactive slots: %s); "+
-		"otherwise run: %s", strings.Join(inactive, ", "), fixNewSlot)
+		"otherwise run: %s", strings.Join(inactive, ", "), faults.NewSlot)
 }
 
 // missingSlotFault returns the Fault for a slot that is missing although the pipeline has a
 // checkpoint. The slot was dropped, or was never copied to the promoted standby, or the config file
 // now names a different slot while the previous one still has all changes. before is the previous
 // slot's name, or "" if unknown.
-func (s *Source) missingSlotFault(ctx context.Context, conn *pgx.Conn, at walPosition, before string) error {
+func (s *pipelineSlot) missingSlotFault(ctx context.Context, conn *pgx.Conn, at walPosition, before string) error {
 	fault := &kafkasync.Fault{
-		Class: kafkasync.Stop, What: fmt.Sprintf("the replication slot %s no longer exists", s.cfg.Slot),
-		Risk: riskSlotGone, Fix: fixNewSlot,
+		Class: kafkasync.Stop, What: fmt.Sprintf("the replication slot %s no longer exists", s.name),
+		Risk: riskSlotGone, Fix: faults.NewSlot,
 	}
 	if at.timeline == 0 {
 		return fault
@@ -179,7 +215,7 @@ func (s *Source) missingSlotFault(ctx context.Context, conn *pgx.Conn, at walPos
 	if system != at.system {
 		return systemIDMismatchFault(system, nil, at)
 	}
-	inactive, err := inactiveSlots(ctx, conn, s.cfg.Slot, s.slots)
+	inactive, err := s.inactiveOthers(ctx, conn)
 	if err != nil {
 		return err
 	}
@@ -191,7 +227,7 @@ func (s *Source) missingSlotFault(ctx context.Context, conn *pgx.Conn, at walPos
 		fault.What = fmt.Sprintf("the replication slot %s does not exist on this server. "+
 			"The server was promoted or restored from a backup without the slot (server on timeline %d, checkpoint on timeline %d). "+
 			"Postgres 17 and later can copy slots to standbys; see kafkasync check",
-			s.cfg.Slot, timeline, at.timeline)
+			s.name, timeline, at.timeline)
 	}
 	if len(inactive) > 0 {
 		return fault // no LostError: next to a new slot, the old one would fill the disk
@@ -235,8 +271,8 @@ func createSlot(ctx context.Context, conn *pgconn.PgConn, name string) (pglogrep
 // findUsableSlot returns the configured slot, and an error if it is missing, invalidated or
 // incompatible. at is the checkpoint (zero if there is none) and before is the previous slot name;
 // both only affect the error for a missing slot (see missingSlotFault).
-func (s *Source) findUsableSlot(ctx context.Context, conn *pgx.Conn, at walPosition, before string) (*slotState, error) {
-	slot, err := findSlot(ctx, conn, s.cfg.Slot)
+func (s *pipelineSlot) findUsableSlot(ctx context.Context, conn *pgx.Conn, at walPosition, before string) (*slotState, error) {
+	slot, err := s.find(ctx, conn)
 	if err != nil {
 		return nil, err
 	}

@@ -12,9 +12,11 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
+const transactionPollInterval = 200 * time.Millisecond
+
 // advancePastOpenTransactions moves the slot to where a new one would start. The server cannot
 // decode a transaction that began before the publication was created.
-func (s *Source) advancePastOpenTransactions(ctx context.Context, conn *pgx.Conn) (pglogrepl.LSN, error) {
+func (s *pipelineSlot) advancePastOpenTransactions(ctx context.Context, conn *pgx.Conn) (pglogrepl.LSN, error) {
 	report := func(error) {}
 	if s.blocked != nil {
 		report = s.blocked
@@ -27,7 +29,7 @@ func (s *Source) advancePastOpenTransactions(ctx context.Context, conn *pgx.Conn
 				Class: kafkasync.Wait, What: "the replication slot cannot be adopted until an open transaction ends: " + awaited[0].Holder, Fix: awaited[0].endSQL(),
 			})
 		}
-		wait.For(ctx, walPollInterval/5)
+		wait.For(ctx, transactionPollInterval)
 		var open []openTransaction
 		open, err = openTransactions(ctx, conn)
 		awaited = slices.DeleteFunc(awaited, func(t openTransaction) bool {
@@ -45,6 +47,6 @@ func (s *Source) advancePastOpenTransactions(ctx context.Context, conn *pgx.Conn
 }
 
 // advanceSlot moves the slot to the end of the WAL, and returns its new position.
-func (s *Source) advanceSlot(ctx context.Context, conn *pgx.Conn) (pglogrepl.LSN, error) {
-	return queryLSN(ctx, conn, "moving slot "+s.cfg.Slot+" to the end of the WAL", "SELECT end_lsn FROM pg_replication_slot_advance($1, pg_current_wal_lsn())", s.cfg.Slot)
+func (s *pipelineSlot) advanceSlot(ctx context.Context, conn *pgx.Conn) (pglogrepl.LSN, error) {
+	return queryLSN(ctx, conn, "moving slot "+s.name+" to the end of the WAL", "SELECT end_lsn FROM pg_replication_slot_advance($1, pg_current_wal_lsn())", s.name)
 }

@@ -21,7 +21,7 @@ const awaitedTransactionSQL = `SELECT coalesce(max(transactionid::text), '') FRO
 
 // createSlotReportingBlockers is createSlot, and names the transactions that it waits for. It does
 // not give up: each new attempt would wait for the transactions that have begun meanwhile.
-func (s *Source) createSlotReportingBlockers(ctx context.Context, conn *pgx.Conn, replication *pgconn.PgConn) (pglogrepl.LSN, error) {
+func (s *pipelineSlot) createSlotReportingBlockers(ctx context.Context, conn *pgx.Conn, replication *pgconn.PgConn) (pglogrepl.LSN, error) {
 	var watcher sync.WaitGroup
 	defer watcher.Wait()
 	creating, cancel := context.WithCancel(ctx)
@@ -38,7 +38,7 @@ func (s *Source) createSlotReportingBlockers(ctx context.Context, conn *pgx.Conn
 			}
 		})
 	}
-	return createSlot(ctx, replication, s.cfg.Slot)
+	return createSlot(ctx, replication, s.name)
 }
 
 // whySlotCreationWaits returns nil if the process with this PID waits for no transaction.

@@ -6,9 +6,10 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-func (s *Source) dropSlot(ctx context.Context, conn *pgx.Conn) error {
-	slot, err := findSlot(ctx, conn, s.cfg.Slot)
-	s.slotExistedAtLastDrop.Store(slot != nil)
+// dropSlot drops the slot if it exists, unless it is incompatible or has another reader.
+func (s *pipelineSlot) dropSlot(ctx context.Context, conn *pgx.Conn) error {
+	slot, err := s.find(ctx, conn)
+	s.existedAtLastDrop.Store(slot != nil)
 	if err != nil || slot == nil {
 		return err
 	}
@@ -26,15 +27,18 @@ func (s *Source) dropSlot(ctx context.Context, conn *pgx.Conn) error {
 	return classifyError(err, "dropping slot "+slot.Name)
 }
 
+// wasFoundByLastDrop reports whether the slot existed at the last call of dropSlot.
+func (s *pipelineSlot) wasFoundByLastDrop() bool { return s.existedAtLastDrop.Load() }
+
 // defaultSlotName returns the default slot and publication name for a pipeline.
 func defaultSlotName(pipeline string) string { return "kafkasync_" + pipeline }
 
-// inactiveSlots returns the database's inactive pgoutput slots, except for ownSlot and the slots of
-// the other pipelines in the config file.
-func inactiveSlots(ctx context.Context, conn *pgx.Conn, ownSlot string, configuredSlots []string) ([]string, error) {
+// inactiveOthers returns the database's inactive pgoutput slots, except for this one and the slots
+// of the other pipelines in the config file.
+func (s *pipelineSlot) inactiveOthers(ctx context.Context, conn *pgx.Conn) ([]string, error) {
 	rows, _ := conn.Query(ctx, `SELECT slot_name FROM pg_replication_slots
 		WHERE plugin = 'pgoutput' AND database = current_database() AND NOT temporary AND active_pid IS NULL
-		  AND slot_name <> ALL ($1::text[]) ORDER BY 1`, append([]string{ownSlot}, configuredSlots...))
+		  AND slot_name <> ALL ($1::text[]) ORDER BY 1`, append([]string{s.name}, s.configured...))
 	names, err := pgx.CollectRows(rows, pgx.RowTo[string]) // includes Query's error
 	return names, classifyError(err, "listing inactive slots")
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
@@ -77,6 +78,16 @@ type walsender struct {
 	application string
 }
 
+// readerName returns the application_name under which this run reads the slot.
+func (s *pipelineSlot) readerName(memory source.PipelineState) string {
+	return applicationName(s.application, memory.ClusterID(), memory.LeaseEpoch())
+}
+
+// noteReader records the walsender of a new stream, which dropSlot may terminate.
+func (s *pipelineSlot) noteReader(replication *pgconn.PgConn, application string) {
+	s.lastWalsender.Store(&walsender{backendPID(replication), application})
+}
+
 // holds reports whether the walsender, which may be nil, is the reader of a slot.
 func (w *walsender) holds(slot *slotState) bool {
 	return w != nil && int64(w.pid) == int64(slot.ActivePID) && w.application == slot.Application
@@ -99,11 +110,11 @@ func (s *slotState) describeActiveWalsender() string {
 // An earlier run cannot have confirmed a position past the checkpoint, at. A reader that has done
 // so is a second instance that runs on a copy of this cluster's data_dir. It is not terminated,
 // because the two instances would evict each other forever.
-func (s *Source) evictStaleWalsender(ctx context.Context, conn *pgx.Conn, slot *slotState, at walPosition, memory source.PipelineState) error {
+func (s *pipelineSlot) evictStaleWalsender(ctx context.Context, conn *pgx.Conn, slot *slotState, at walPosition, memory source.PipelineState) error {
 	if slot.ActivePID == 0 {
 		return nil
 	}
-	if !isEarlierRunOfPipeline(slot.Application, applicationName(s.application, memory.ClusterID(), memory.LeaseEpoch())) {
+	if !isEarlierRunOfPipeline(slot.Application, s.readerName(memory)) {
 		return slot.slotInUseFault(memory.ClusterID())
 	}
 	if slot.ConfirmedFlush > at.lsn {
@@ -137,7 +148,7 @@ const terminateSQL = `SELECT pg_terminate_backend(a.pid, $5::bigint)
 	WHERE s.slot_name = $1 AND a.pid = $2::int AND a.application_name = $3 AND a.backend_start IS NOT DISTINCT FROM $4::timestamptz`
 
 // terminateWalsender ends the reader of a slot and waits until the process has ended.
-func (s *Source) terminateWalsender(ctx context.Context, conn *pgx.Conn, slot *slotState) error {
+func (s *pipelineSlot) terminateWalsender(ctx context.Context, conn *pgx.Conn, slot *slotState) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*evictionTimeout)
 	defer cancel()
 	var gone bool
@@ -150,12 +161,12 @@ func (s *Source) terminateWalsender(ctx context.Context, conn *pgx.Conn, slot *s
 		return nil
 	case hasSQLState(err, "42501"):
 		return &kafkasync.Fault{
-			Class: kafkasync.Wait, Err: oneLineError{err},
+			Class: kafkasync.Wait, Err: oneLine(err),
 			What: fmt.Sprintf("the replication slot %s is still held by an earlier run, %s, which role %s is not allowed to terminate",
-				slot.Name, slot.describeActiveWalsender(), s.conn.User),
+				slot.Name, slot.describeActiveWalsender(), s.role),
 			Fix: fmt.Sprintf("GRANT pg_signal_backend TO %s; -- or, as a superuser, end the process now: SELECT pg_terminate_backend(%d); or wait: "+
 				"the server releases the slot within wal_sender_timeout",
-				quoteName(s.conn.User), slot.ActivePID),
+				quoteName(s.role), slot.ActivePID),
 		}
 	case err != nil:
 		return classifyError(err, fmt.Sprintf("terminating %s, which holds slot %s", slot.describeActiveWalsender(), slot.Name))

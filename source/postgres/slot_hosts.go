@@ -3,6 +3,8 @@ package postgres
 import (
 	"context"
 	"fmt"
+	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pglogrepl"
@@ -17,7 +19,6 @@ const (
 	// staleSlotNamedAfter leaves tools that copy slots the time to advance them after a promotion.
 	staleSlotNamedAfter   = 30 * time.Second
 	staleSlotDroppedAfter = 10 * time.Minute
-	formerPrimaryNotedFor = time.Hour
 	// maxRefusedHostPause is the longest pause between the checks of a host that refuses the login.
 	maxRefusedHostPause = 10 * time.Minute
 )
@@ -25,7 +26,9 @@ const (
 // hostWatch checks the URL's other servers while a stream is open, for a newer primary and for a
 // slot that was left behind.
 type hostWatch struct {
-	source     *Source
+	slot       *pipelineSlot
+	settings   *pgx.ConnConfig
+	log        *slog.Logger
 	own        identity
 	promotedAt pglogrepl.LSN
 	flushed    func() pglogrepl.LSN // the position of the slot that is being read
@@ -47,7 +50,7 @@ func (w *hostWatch) visit(ctx context.Context, host string, now time.Time, do fu
 		return
 	}
 
-	err := visit(ctx, configForSingleHost(w.source.conn, host), w.own, do)
+	err := visit(ctx, configForSingleHost(w.settings, host), w.own, do)
 	if !isLoginRefused(err) {
 		delete(w.refusals, host)
 		return
@@ -60,17 +63,19 @@ func (w *hostWatch) visit(ctx context.Context, host string, now time.Time, do fu
 	w.refusals[host] = refusal{at: now, pause: min(pause, maxRefusedHostPause)}
 }
 
-func (w *hostWatch) run(ctx context.Context) {
-	defer w.source.failover.hosts.Store(nil)
-	for isMultiHost(w.source.conn) && wait.For(ctx, hostCheckInterval) {
-		w.source.failover.hosts.Store(new(w.check(ctx, time.Now())))
+// run checks the servers until ctx ends, and stores the problems of each check in found.
+func (w *hostWatch) run(ctx context.Context, found *atomic.Pointer[[]kafkasync.Fault]) {
+	defer found.Store(nil)
+
+	for isMultiHost(w.settings) && wait.For(ctx, hostCheckInterval) {
+		found.Store(new(w.check(ctx, time.Now())))
 	}
 }
 
 func (w *hostWatch) check(ctx context.Context, now time.Time) (found []kafkasync.Fault) {
 	before := w.staleSince
 	w.staleSince = map[string]time.Time{}
-	for _, host := range distinctHosts(w.source.conn) {
+	for _, host := range distinctHosts(w.settings) {
 		w.visit(ctx, host, now, func(ctx context.Context, conn *pgx.Conn, id identity) error {
 			if id.system != w.own.system {
 				return nil
@@ -88,7 +93,7 @@ func (w *hostWatch) check(ctx context.Context, now time.Time) (found []kafkasync
 			}
 			if now.Sub(since) >= staleSlotDroppedAfter {
 				if _, err = conn.Exec(ctx, "SELECT pg_drop_replication_slot($1)", slot.Name); err == nil {
-					w.source.log.InfoContext(ctx, "dropped the slot that a former primary had kept", "slot", slot.Name, "server", host)
+					w.log.InfoContext(ctx, "dropped the slot that a former primary had kept", "slot", slot.Name, "server", host)
 					return nil
 				}
 			}
@@ -104,8 +109,8 @@ func (w *hostWatch) check(ctx context.Context, now time.Time) (found []kafkasync
 // findStaleSlot returns a standby's slot with our name, if it has not moved since the promotion
 // although our slot and the standby have. Patroni's live copies have our name too.
 func (w *hostWatch) findStaleSlot(ctx context.Context, conn *pgx.Conn) (*slotState, error) {
-	slot, err := findSlot(ctx, conn, w.source.cfg.Slot)
-	if slot == nil || slot.ActivePID != 0 || slot.Synced || w.source.requireCompatibleSlot(slot) != nil ||
+	slot, err := w.slot.find(ctx, conn)
+	if slot == nil || slot.ActivePID != 0 || slot.Synced || w.slot.requireCompatibleSlot(slot) != nil ||
 		w.promotedAt == 0 || slot.ConfirmedFlush > w.promotedAt || w.flushed() <= w.promotedAt {
 		return nil, err
 	}
@@ -124,7 +129,7 @@ func staleSlotFault(slot *slotState, host string, dropErr error) kafkasync.Fault
 		Fix:  "wait: kafkasync drops the slot after ten minutes; or run: " + drop,
 	}
 	if dropErr != nil {
-		f.What, f.Fix = fmt.Sprintf("%s, and dropping it failed: %s", f.What, oneLineError{dropErr}), drop
+		f.What, f.Fix = fmt.Sprintf("%s, and dropping it failed: %s", f.What, oneLine(dropErr)), drop
 	}
 	return f
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/faults"
 )
 
 // Postgres does not record whose a slot is, nor which publication it is read with. Advancing or
@@ -16,8 +17,8 @@ import (
 // claims its slot in Raft before it creates the slot, and touches no other.
 
 // claimSlot records that the configured slot on a server is the pipeline's own.
-func (s *Source) claimSlot(ctx context.Context, memory source.PipelineState, system string) error {
-	claim := source.SlotClaim{Name: s.cfg.Slot, Server: system}
+func (s *pipelineSlot) claimSlot(ctx context.Context, memory source.PipelineState, system string) error {
+	claim := source.SlotClaim{Name: s.name, Server: system}
 	if memory.SlotClaim() == claim {
 		return nil
 	}
@@ -26,20 +27,20 @@ func (s *Source) claimSlot(ctx context.Context, memory source.PipelineState, sys
 
 // ownsSlot reports whether the configured slot has the name that the pipeline claimed, or last
 // read. There is neither after recover --adopt-slot. Earlier releases made no claim.
-func (s *Source) ownsSlot(memory source.PipelineState) bool {
+func (s *pipelineSlot) ownsSlot(memory source.PipelineState) bool {
 	claimed, read := memory.SlotClaim().Name, storedSlotName(memory)
-	return claimed == "" && read == "" || claimed == s.cfg.Slot || read == s.cfg.Slot
+	return claimed == "" && read == "" || claimed == s.name || read == s.name
 }
 
 // ownsSlotBeforeStart is ownsSlot for a pipeline without a position, which would name its server.
-func (s *Source) ownsSlotBeforeStart(memory source.PipelineState, system string) bool {
+func (s *pipelineSlot) ownsSlotBeforeStart(memory source.PipelineState, system string) bool {
 	claimedOn := cmp.Or(memory.SlotClaim().Server, system)
 	return memory.ServerSetupStarted() && claimedOn == system && s.ownsSlot(memory)
 }
 
 // requireSlotNamedAsBefore returns a Fault if the config file of a pipeline that has run now names
 // another slot, which exists. slot may be nil.
-func (s *Source) requireSlotNamedAsBefore(slot *slotState, memory source.PipelineState) error {
+func (s *pipelineSlot) requireSlotNamedAsBefore(slot *slotState, memory source.PipelineState) error {
 	if slot == nil || s.ownsSlot(memory) {
 		return nil
 	}
@@ -48,8 +49,8 @@ func (s *Source) requireSlotNamedAsBefore(slot *slotState, memory source.Pipelin
 	return firstFault(s.requireCompatibleSlot(slot), foreignSlotFault(slot, before))
 }
 
-func (s *Source) requireOwnSlot(ctx context.Context, conn *pgx.Conn, at source.Position, memory source.PipelineState) error {
-	slot, err := findSlot(ctx, conn, s.cfg.Slot)
+func (s *pipelineSlot) requireOwnSlot(ctx context.Context, conn *pgx.Conn, at source.Position, memory source.PipelineState) error {
+	slot, err := s.find(ctx, conn)
 	if err != nil || slot == nil {
 		return err
 	}
@@ -75,10 +76,10 @@ func (s *Source) requireOwnSlot(ctx context.Context, conn *pgx.Conn, at source.P
 
 // isMadeForUsByPatroni reports whether a slot that the pipeline has not claimed is a permanent slot
 // of Patroni that nobody has read. Only kafkasync would read a slot of that name, and would have
-// created the publication first. p is nil if the publication does not exist.
-func (s *Source) isMadeForUsByPatroni(server *serverFacts, slot *slotState, p *publication) bool {
-	return server.Patroni && slot.Name == defaultSlotName(s.pipeline) &&
-		slot.ActivePID == 0 && p == nil && s.requireUsableSlot(slot) == nil
+// created the publication first.
+func (s *pipelineSlot) isMadeForUsByPatroni(facts *serverFacts, slot *slotState, hasPublication bool) bool {
+	return facts.Patroni && slot.Name == defaultSlotName(s.pipeline) &&
+		slot.ActivePID == 0 && !hasPublication && s.requireUsableSlot(slot) == nil
 }
 
 // foreignSlotFault returns the Fault for a slot that the pipeline has not created. before is the
@@ -100,6 +101,6 @@ func foreignSlotFault(slot *slotState, before string) *kafkasync.Fault {
 		Risk:  "another program may need the slot; changes that were already read from the slot would not be published",
 		Fix: fmt.Sprintf("%s; or, if the slot is from an earlier installation of this pipeline: "+
 			"kafkasync recover %s --adopt-slot (records a gap for each table); or, if nobody needs the slot: SELECT pg_drop_replication_slot(%s);",
-			rename, pipelinePlaceholder, quoteText(slot.Name)),
+			rename, faults.Pipeline, quoteText(slot.Name)),
 	}
 }

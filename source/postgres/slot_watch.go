@@ -9,7 +9,6 @@ import (
 )
 
 const (
-	slotCheckInterval = time.Minute
 	// minSafeWAL is the base threshold for the warning that a slot's safe_wal_size is low. The
 	// actual threshold is the larger of minSafeWAL and a tenth of max_slot_wal_keep_size, but at
 	// most half of max_slot_wal_keep_size.
@@ -54,47 +53,56 @@ func (s *slotState) bytesPinnedByOpenTx() int64 {
 	return int64(s.ConfirmedFlush - s.Restart)
 }
 
-// slotWatch checks whether the slot is about to lose WAL or to fill the server's disk. It logs only
-// when the answer changes.
-type slotWatch struct {
-	source *Source
-	logged slotRisk
+// slotWatch checks whether the slot is about to lose WAL or to fill the server's disk, and returns a
+// Fault of class Stop if the slot is lost. It logs only when the answer changes.
+type slotWatch func(context.Context, *pgx.Conn) error
+
+// newWatch returns the slotWatch for one stream.
+func (s *pipelineSlot) newWatch() slotWatch {
+	logged := noDanger
+
+	return func(ctx context.Context, conn *pgx.Conn) error {
+		ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+		defer cancel()
+
+		slot, risk, err := s.measureRisk(ctx, conn)
+		if err != nil || risk == logged {
+			return err
+		}
+
+		logged = risk
+		return s.logRisk(ctx, conn, slot, risk)
+	}
 }
 
-// check reads the slot's state. It returns a Fault of class Stop if the slot is lost.
-func (w *slotWatch) check(ctx context.Context, conn *pgx.Conn) error {
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
-	defer cancel()
-	slot, err := findSlot(ctx, conn, w.source.cfg.Slot)
+// measureRisk reads the slot's state, and records how much WAL the slot retains and at what risk.
+func (s *pipelineSlot) measureRisk(ctx context.Context, conn *pgx.Conn) (*slotState, slotRisk, error) {
+	slot, err := s.find(ctx, conn)
 	if err != nil {
-		return err
+		return nil, "", err
 	}
 	if slot == nil {
 		// Either this connection has reached a different server than the stream's, or the stream is
 		// ending.
-		return fmt.Errorf("inspecting slot %s: the slot does not exist on this server", w.source.cfg.Slot)
+		return nil, "", fmt.Errorf("inspecting slot %s: the slot does not exist on this server", s.name)
 	}
-	w.source.retained.Store(slot.Retained)
-	if slot.whyUnreadable() != "" {
-		return w.source.requireUsableSlot(slot)
+
+	s.retained.Store(slot.Retained)
+	if err := slot.requireNotInvalidated(); err != nil {
+		return nil, "", err
 	}
-	keep, err := maxSlotWALKeepSize(ctx, conn)
-	if err != nil {
-		return err
+
+	risk, err := slot.queryRisk(ctx, conn)
+	if err == nil {
+		s.atRisk.Store(risk != noDanger)
 	}
-	now := slotRiskOf(slot, keep)
-	w.source.atRisk.Store(now != noDanger)
-	if now == w.logged {
-		return nil
-	}
-	w.logged = now
-	return w.logRisk(ctx, conn, slot)
+	return slot, risk, err
 }
 
-func (w *slotWatch) logRisk(ctx context.Context, conn *pgx.Conn, slot *slotState) error {
+func (s *pipelineSlot) logRisk(ctx context.Context, conn *pgx.Conn, slot *slotState, risk slotRisk) error {
 	about := []any{"slot", slot.Name, "retained_bytes", slot.Retained}
-	if w.logged == noDanger {
-		w.source.log.InfoContext(ctx, "the replication slot is no longer at risk", about...)
+	if risk == noDanger {
+		s.log.InfoContext(ctx, "the replication slot is no longer at risk", about...)
 		return nil
 	}
 	if slot.SafeWALSize >= 0 {
@@ -111,15 +119,19 @@ func (w *slotWatch) logRisk(ctx context.Context, conn *pgx.Conn, slot *slotState
 			cause += ": " + holder
 		}
 	}
-	w.source.log.WarnContext(ctx, "the replication slot is at risk", append(about, "danger", string(w.logged), "cause", cause)...)
+	s.log.WarnContext(ctx, "the replication slot is at risk", append(about, "danger", string(risk), "cause", cause)...)
 	return nil
 }
 
-// maxSlotWALKeepSize returns max_slot_wal_keep_size in bytes; negative if there is no limit.
-func maxSlotWALKeepSize(ctx context.Context, conn *pgx.Conn) (keep int64, err error) {
-	err = conn.QueryRow(ctx, "SELECT setting::bigint << 20 FROM pg_settings WHERE name = 'max_slot_wal_keep_size'").Scan(&keep)
-	return keep, classifyError(err, "reading max_slot_wal_keep_size")
+// queryRisk is slotRiskOf with the server's max_slot_wal_keep_size.
+func (s *slotState) queryRisk(ctx context.Context, conn *pgx.Conn) (slotRisk, error) {
+	var keep int64 // negative if there is no limit
+	err := conn.QueryRow(ctx, "SELECT setting::bigint << 20 FROM pg_settings WHERE name = 'max_slot_wal_keep_size'").Scan(&keep)
+	return slotRiskOf(s, keep), classifyError(err, "reading max_slot_wal_keep_size")
 }
+
+// retainedBytes returns how many bytes of WAL the server kept for the slot at the last look.
+func (s *pipelineSlot) retainedBytes() int64 { return s.retained.Load() }
 
 // timeToInvalidation estimates how long the slot's SafeWALSize will last, from the WAL rate since
 // the slot became inactive. It returns 0 if the rate is unknown. It also returns 0 during the first

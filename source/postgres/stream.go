@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -13,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
 )
 
@@ -20,7 +22,6 @@ const (
 	feedbackEvery    = 5 * time.Second // or a third of wal_sender_timeout, which is 60 s by default
 	minFeedbackEvery = 10 * time.Millisecond
 	writeTimeout     = 10 * time.Second
-	closeTimeout     = time.Second
 	// silenceTimeout is how long the server may be silent before the stream asks, on another
 	// connection, whether its walsender is still decoding. A live server answers a keepalive
 	// request at once unless it is decoding a huge transaction. The watchdog detects a dead server
@@ -32,7 +33,11 @@ const (
 // connection. That goroutine keeps running between calls to Next, so that the server gets feedback
 // while Kafka is unavailable.
 type stream struct {
-	source   *Source
+	pipeline string
+	log      *slog.Logger
+	plugin   *plugin
+	failover *failoverState
+
 	conn     *pgconn.PgConn
 	wire     *messageReader
 	decoder  pgoutput.Decoder
@@ -171,12 +176,12 @@ func (s *stream) Next(ctx context.Context, b *source.Batch) error {
 	if errors.Is(err, errStopped) {
 		return context.Cause(ctx)
 	}
-	return s.source.withPipelineName(err)
+	return faults.WithPipelineName(err, s.pipeline)
 }
 
 func (s *stream) terminationError() error {
 	if s.err != nil {
-		return s.source.withPipelineName(s.err)
+		return faults.WithPipelineName(s.err, s.pipeline)
 	}
 	return errClosed
 }
@@ -208,7 +213,7 @@ func (s *stream) fillBatch(ctx context.Context, r batchRequest) error {
 		s.held.Store(g.HeldBytes(r.batch))
 		until := g.Deadline()
 		if until.IsZero() && s.decoder.End > s.at.lsn {
-			until = s.skipped.lost.nextGapSaveTime()
+			until = s.skipped.nextGapSaveTime()
 		}
 		err := s.receiveIntoBuffer(ctx, r.stop, g.Busy(), until)
 		if err != nil && g.IsWaiting() {
@@ -322,7 +327,7 @@ func (s *stream) requireDecoding(ctx context.Context) error {
 	busy, err := s.isDecoding(ctx)
 	switch s.askedAt = time.Now(); {
 	case err != nil: // the server may be decoding, but have no free connection for the check
-		s.source.log.WarnContext(ctx, "the server is silent, and the query that checks whether it is still decoding WAL failed", "err", err)
+		s.log.WarnContext(ctx, "the server is silent, and the query that checks whether it is still decoding WAL failed", "err", err)
 	case busy:
 	case s.idleAt.After(s.receivedAt):
 		return fmt.Errorf("the server has sent nothing for %v, and is not decoding its WAL", time.Since(s.receivedAt).Round(time.Second))
@@ -337,7 +342,7 @@ func (s *stream) requireDecoding(ctx context.Context) error {
 func (s *stream) logLargeMessage(ctx context.Context) {
 	const large = 64 << 20
 	if size, err := s.wire.pendingMessageSize(); err == nil && size > max(large, len(s.wire.buf)) {
-		s.source.log.WarnContext(ctx, "receiving a very large row change, which must be held entirely in memory",
+		s.log.WarnContext(ctx, "receiving a very large row change, which must be held entirely in memory",
 			"bytes", size, "after", string(s.at.position()))
 	}
 }

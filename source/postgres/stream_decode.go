@@ -34,7 +34,7 @@ func (s *stream) decodeReceivedMessages(ctx context.Context, b *source.Batch) er
 			b.Changes = b.Changes[:whole]
 		}
 	}
-	if due := s.skipped.lost.nextGapSaveTime(); s.decoder.End > s.at.lsn && (failed != nil || !time.Now().Before(due)) {
+	if due := s.skipped.nextGapSaveTime(); s.decoder.End > s.at.lsn && (failed != nil || !time.Now().Before(due)) {
 		s.at.lsn = s.decoder.End
 		if err := s.skipped.recordGapsForSkippedRows(ctx, s.at.position()); err != nil {
 			return err
@@ -46,7 +46,7 @@ func (s *stream) decodeReceivedMessages(ctx context.Context, b *source.Batch) er
 	b.Behind = s.unreadBytes()
 	if end := max(s.at.lsn, pglogrepl.LSN(s.openTxEnd.Load()+1)); len(b.Changes) > 0 && end > s.published {
 		s.published = end
-		s.source.failover.published.Set(walPosition{s.at.system, s.at.timeline, end})
+		s.failover.published.Set(s.at.withLSN(end))
 	}
 	if b.Pos != "" {
 		s.pendingErr, failed = failed, nil
@@ -63,12 +63,12 @@ func (s *stream) handleMessage(ctx context.Context, b *source.Batch, kind byte, 
 		err := parseErrorResponse(body)
 		if s.decoder.Binary && hasSQLState(err, "42883") {
 			// A column, wanted or not, has no binary output function; aclitem[] is an example.
-			s.source.textOnly.Store(true)
+			s.plugin.textOnly.Store(true)
 			return &kafkasync.Fault{What: "the server cannot send a column in binary form, so kafkasync switches to the pgoutput text format", Err: err}
 		}
 		return s.retryWithoutStreaming(s.explainIfServerCannotSendTx(err))
 	case 'c', 'C': // CopyDone; CommandComplete alone if the server is shutting down
-		s.source.failover.shutDown.Store(kind == 'C')
+		s.failover.shutDown.Store(kind == 'C')
 		return &kafkasync.Fault{What: "the server has ended the replication stream"}
 	case 'N':
 		return s.retryWithoutStreaming(checkNoticeForSkippedChanges(body))

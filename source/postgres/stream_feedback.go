@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"net"
 	"time"
 
 	"github.com/jackc/pglogrepl"
@@ -75,7 +76,7 @@ func (s *stream) sendFeedback() error {
 		updates = appendStatusUpdate(updates, flush, flush, flush, now, false)
 		s.flushed.Store(uint64(flush))
 	}
-	if err := s.send(appendStatusUpdate(updates, write, 0, checkpoint, now, ask)); err != nil {
+	if err := send(s.conn.Conn(), appendStatusUpdate(updates, write, 0, checkpoint, now, ask)); err != nil {
 		return classifyError(err, "confirming the position to the server")
 	}
 
@@ -86,8 +87,7 @@ func (s *stream) sendFeedback() error {
 	return nil
 }
 
-func (s *stream) send(message []byte) error {
-	conn := s.conn.Conn()
+func send(conn net.Conn, message []byte) error {
 	if err := conn.SetWriteDeadline(time.Now().Add(writeTimeout)); err != nil {
 		return err
 	}
@@ -116,7 +116,7 @@ func (s *stream) endReplication() error {
 	if err := s.sendFeedback(); err != nil {
 		return err
 	}
-	if err := s.send([]byte{'c', 0, 0, 0, 4}); err != nil { // CopyDone
+	if err := send(s.conn.Conn(), []byte{'c', 0, 0, 0, 4}); err != nil { // CopyDone
 		return err
 	}
 	return s.awaitReadyForQuery()

@@ -8,6 +8,8 @@ import (
 
 	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/kafkasync/kafkasync/source/faults"
 )
 
 // timelineAncestor is an entry of a timeline's history: an earlier timeline, and the LSN at which
@@ -64,7 +66,7 @@ func systemIDMismatchAdvice(slot *slotState) string {
 	if slot != nil {
 		return before + "you ran pg_upgrade and it copied the slot, run: " + fixAdoptSlot
 	}
-	return before + "this server replaces the previous one, run: " + fixNewSlot
+	return before + "this server replaces the previous one, run: " + faults.NewSlot
 }
 
 // queryTimelineHistory returns the ancestors of the server's timeline.

@@ -20,16 +20,9 @@ import (
 	"github.com/kafkasync/kafkasync/source/trace"
 )
 
-// AnalyzeDependencies implements source.Tracer. It analyzes which tables a SQL query depends on.
-func (s *Source) AnalyzeDependencies(ctx context.Context, q source.Query) (*source.Trace, error) {
-	session := s.NewTraceSession()
-	defer session.Close(ctx)
-	return session.AnalyzeDependencies(ctx, q)
-}
-
-// NewTraceSession implements source.SessionTracer.
-func (s *Source) NewTraceSession() source.TraceSession {
-	return traceSession{s.newLoader(func() source.Position { return "" }), s}
+// newTraceSession returns a session that analyzes queries on any primary.
+func (db *queryDatabase) newTraceSession() source.TraceSession {
+	return traceSession{db.newLoader(func() source.Position { return "" }), db}
 }
 
 // traceSession implements source.TraceSession. It does not share a connection with other loaders,
@@ -37,7 +30,7 @@ func (s *Source) NewTraceSession() source.TraceSession {
 type traceSession struct {
 	*documents.Loader[*documentConn]
 
-	source *Source
+	db *queryDatabase
 }
 
 func (s traceSession) AnalyzeDependencies(ctx context.Context, q source.Query) (t *source.Trace, err error) {
@@ -51,7 +44,7 @@ func (s traceSession) AnalyzeDependencies(ctx context.Context, q source.Query) (
 		catalog := &traceCatalog{conn: c.conn}
 		statement, err := c.prepareStatement(ctx, q)
 		if err != nil {
-			return s.source.explainPrepareError(ctx, catalog, q, err)
+			return s.db.explainPrepareError(ctx, catalog, q, err)
 		}
 		if t, err = catalog.analyzeQueryDependencies(ctx, statement); err != nil {
 			return statement.classifyError(err)
@@ -63,11 +56,11 @@ func (s traceSession) AnalyzeDependencies(ctx context.Context, q source.Query) (
 
 // explainPrepareError replaces the error from preparing a query with a Fault that suggests a fix,
 // if the cause is a common one. Other errors are returned unchanged.
-func (s *Source) explainPrepareError(ctx context.Context, catalog *traceCatalog, q source.Query, err error) error {
+func (db *queryDatabase) explainPrepareError(ctx context.Context, catalog *traceCatalog, q source.Query, err error) error {
 	schema, name := source.SplitName(q.Table)
 	// Row-level security errors have the same SQLSTATE, so check the routine too.
 	if refused, ok := errors.AsType[*pgconn.PgError](err); ok && refused.Code == "42501" && refused.Routine == "aclcheck_error" {
-		return s.missingGrantsFault(ctx, catalog, q, refused)
+		return db.missingGrantsFault(ctx, catalog, q, refused)
 	}
 	switch root, _ := catalog.Relation(ctx, []string{schema, name}); {
 	case root == nil:
@@ -240,11 +233,10 @@ func (c *traceCatalog) estimateConstantSearch(ctx context.Context, s *planStep) 
 	return int64(plans[0].Plan.Rows), nil
 }
 
-// NewAffectedDocumentFinder implements source.Tracer. The Finder looks up the documents that a
-// changed row affects.
-func (s *Source) NewAffectedDocumentFinder(checkpoint func() source.Position) source.Finder {
-	loader := s.newLoader(checkpoint)
-	loader.FollowStream(s.StreamServerID)
+// newFinder returns a Finder, which looks up the documents that a changed row affects.
+func (db *queryDatabase) newFinder(checkpoint func() source.Position) source.Finder {
+	loader := db.newLoader(checkpoint)
+	loader.FollowStream(db.dialer.streamServerID)
 	return trace.Finder[*documentConn]{Loader: loader}
 }
 

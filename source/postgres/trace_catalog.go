@@ -70,7 +70,7 @@ func (c *traceCatalog) loadRelation(ctx context.Context, oid uint32) (*trace.Rel
 	if r.Unlogged = map[string]string{"m": "a materialized view", "f": "a foreign table", "S": "a sequence"}[kind]; r.Unlogged != "" || kind == "v" {
 		return r, nil
 	}
-	return r, c.loadReplicaIdentity(ctx, r, rootSchema, root)
+	return r, c.loadReplicaIdentity(ctx, r)
 }
 
 // overriddenSQL returns the generated columns for which a partition or an inheriting table has an
@@ -94,17 +94,14 @@ func (c *traceCatalog) markColumnsRedefinedByChildren(ctx context.Context, r *tr
 
 // loadReplicaIdentity sets the fields of r that describe what the WAL contains for the table's
 // rows.
-func (c *traceCatalog) loadReplicaIdentity(ctx context.Context, r *trace.Relation, schema, name string) error {
-	heaps, err := queryTablesOrPartitions(ctx, c.conn, findTableSQL, schema, name)
-	if err != nil || len(heaps) == 0 {
+func (c *traceCatalog) loadReplicaIdentity(ctx context.Context, r *trace.Relation) error {
+	t, err := lookUpTable(ctx, c.conn, r.Name)
+	if t == nil {
 		r.Unlogged = "a system table"
 		return err
 	}
-	t := &table{relation: heaps[0].relation}
 	if err = t.loadColumnsAndIndexes(ctx, c.conn); err == nil && t.Kind == 'p' {
-		var leaves map[uint32][]relation
-		leaves, err = queryPartitions(ctx, c.conn, t.OID)
-		t.Leaves = leaves[t.OID]
+		err = t.loadPartitions(ctx, c.conn)
 	}
 	switch {
 	case t.isUnlogged():

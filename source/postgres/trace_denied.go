@@ -20,9 +20,9 @@ import (
 // missingGrantsFault returns the Fault for a query that the role may not run. Every role can read
 // the catalog, so the query can still be analyzed. The Fault therefore lists all missing grants at
 // once, and carries other advice for the query's tables, such as missing indexes.
-func (s *Source) missingGrantsFault(ctx context.Context, catalog *traceCatalog, q source.Query, refused *pgconn.PgError) error {
+func (db *queryDatabase) missingGrantsFault(ctx context.Context, catalog *traceCatalog, q source.Query, refused *pgconn.PgError) error {
 	c := &catalogForDeniedQuery{traceCatalog: catalog}
-	in, err := s.analysisInputForDeniedQuery(ctx, catalog.conn, q)
+	in, err := db.analysisInputForDeniedQuery(ctx, catalog.conn, q)
 	if err != nil {
 		return err
 	}
@@ -33,20 +33,21 @@ func (s *Source) missingGrantsFault(ctx context.Context, catalog *traceCatalog, 
 	for i := range denied.Trace.Tables {
 		denied.Tables = append(denied.Tables, denied.Trace.Tables[i].Table)
 	}
-	fault := c.adviseMissingGrants(s.conn.User).ToRetryableFault("role " + s.conn.User + " is not allowed to run the query")
+	role := db.dialer.settings.User
+	fault := c.adviseMissingGrants(role).ToRetryableFault("role " + role + " is not allowed to run the query")
 	fault.Err = denied
 	return fault
 }
 
 // analysisInputForDeniedQuery returns the input for the dependency analysis of a query that the
 // server refuses to prepare, so that there is no query plan.
-func (s *Source) analysisInputForDeniedQuery(ctx context.Context, conn *pgx.Conn, q source.Query) (trace.Input, error) {
+func (db *queryDatabase) analysisInputForDeniedQuery(ctx context.Context, conn *pgx.Conn, q source.Query) (trace.Input, error) {
 	in := trace.Input{Table: q.Table}
 	t, err := findTable(ctx, conn, q.Table, fixDroppedTable)
 	if err != nil {
 		return in, err
 	}
-	if in.Key, err = s.selector.WantedColumns(q.Table, attributeNames(t.Columns), t.primaryKey()); err != nil {
+	if in.Key, err = db.selector.WantedColumns(q.Table, t.columnNames(), t.primaryKey()); err != nil {
 		return in, fmt.Errorf("choosing the key of %s: %w", q.Table, err)
 	}
 	q.SQL = cmp.Or(q.SQL, "SELECT * FROM ONLY "+t.quotedName())

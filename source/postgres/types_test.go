@@ -79,7 +79,7 @@ func TestDecode_EveryTypeInTextAndBinary(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, err := r.source(t, one).canStreamInBinaryFormat(t.Context(), r.conn, found); err != nil || got != k.binary {
+		if got, err := r.source(t, one).opener.plugin.canStreamInBinaryFormat(t.Context(), r.conn, found); err != nil || got != k.binary {
 			t.Errorf("%s: got binary %v, %v, want %v", k.name, got, err, k.binary)
 		}
 	}

@@ -82,7 +82,7 @@ func isWalsenderDecoding(ctx context.Context, to *pgx.ConnConfig, pid uint32) (b
 // If the URL lists several servers, it chooses among them as the pipeline does, and divides the
 // timeout among them.
 func (s *Source) CheckReachable(ctx context.Context) error {
-	to := s.conn.Copy()
+	to := s.dialer.settings.Copy()
 	if until, ok := ctx.Deadline(); ok {
 		splitTimeoutAmongHosts(to, time.Until(until))
 	}
@@ -90,5 +90,5 @@ func (s *Source) CheckReachable(ctx context.Context) error {
 	if serverResponded(err) || errors.As(err, new(*kafkasync.Fault)) {
 		return err
 	}
-	return &kafkasync.Fault{Class: kafkasync.Wait, What: "the server does not respond", Unreachable: true, Err: oneLineError{err}}
+	return &kafkasync.Fault{Class: kafkasync.Wait, What: "the server does not respond", Unreachable: true, Err: oneLine(err)}
 }

@@ -1,0 +1,94 @@
+package postgres
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/findings"
+)
+
+// tablePublisher decides which tables may be in a pipeline's publication, and changes the publication
+// accordingly. It keeps no state.
+type tablePublisher struct {
+	name string // of the publication
+
+	slot           string
+	database, role string
+	selector       source.Selector
+}
+
+// newPublisher returns the tablePublisher for the publication that cfg names.
+func newPublisher(cfg Config, settings *pgx.ConnConfig, selector source.Selector) *tablePublisher {
+	return &tablePublisher{name: cfg.Publication, slot: cfg.Slot, database: settings.Database, role: settings.User, selector: selector}
+}
+
+// find returns the publication, or nil if it does not exist.
+func (pb *tablePublisher) find(ctx context.Context, conn *pgx.Conn) (*publication, error) {
+	return findPublication(ctx, conn, pb.name)
+}
+
+// unpublishTableSQL returns the statement that removes a table from the publication.
+func (pb *tablePublisher) unpublishTableSQL(table string) string {
+	return dropFromPublicationSQL(pb.name, quoteTable(table))
+}
+
+// ensurePublication creates the publication for the first start, or completes an existing one. An
+// administrator may have created it because our role lacks the privileges.
+func (pb *tablePublisher) ensurePublication(ctx context.Context, conn *pgx.Conn, configured []table, captured []source.Coverage) error {
+	found := tablesToPublishBeforeSlot(configured, captured)
+	p, err := pb.find(ctx, conn)
+	if err != nil {
+		return err
+	}
+	if p == nil {
+		return pb.createPublicationIfAllowed(ctx, conn, found)
+	}
+	return pb.addMissingTables(ctx, conn, p, found)
+}
+
+// createPublicationIfAllowed creates the publication, after checking that the role has the
+// privileges. The check keeps failing statements out of the server log. The caller retries every
+// few seconds, and each failed CREATE PUBLICATION would be logged with the names of all tables.
+func (pb *tablePublisher) createPublicationIfAllowed(ctx context.Context, conn *pgx.Conn, found []table) error {
+	var creates bool
+	err := conn.QueryRow(ctx, "SELECT has_database_privilege(current_database(), 'CREATE')").Scan(&creates)
+	if err != nil {
+		return classifyError(err, "checking the role's privileges")
+	}
+	if err := firstFault(pb.requireCreatePrivilege(creates, found)); err != nil {
+		return err
+	}
+	return execPublicationDDLStatements(ctx, conn, createPublicationSQL(pb.name, found))
+}
+
+// requireCreatePrivilege returns a Fault if the role cannot create a publication for these tables.
+// The argument `creates` says whether the role has CREATE on the database.
+func (pb *tablePublisher) requireCreatePrivilege(creates bool, found []table) *kafkasync.Fault {
+	what := fmt.Sprintf("publication %s does not exist, and role %s is not allowed to create it: ", pb.name, pb.role)
+	if foreign := tablesNotOwned(found); len(foreign) > 0 {
+		return faults.SQLFix(joinStatements(createPublicationSQL(pb.name, found)), runAsOwnerNote).ToRetryableFault(what + "the role does not own " + findings.JoinNames(tableNames(foreign)))
+	}
+	if !creates {
+		return faults.SQLFix(fmt.Sprintf("GRANT CREATE ON DATABASE %s TO %s;", quoteName(pb.database), quoteName(pb.role)), "").ToRetryableFault(what + "the role lacks CREATE on the database")
+	}
+	return nil
+}
+
+// addMissingTables adds the tables that the publication does not have yet.
+func (pb *tablePublisher) addMissingTables(ctx context.Context, conn *pgx.Conn, p *publication, found []table) error {
+	if err := errors.Join(p.requireValidOptions(), pb.requireNoPublicationFilters(p, found)); err != nil {
+		return err
+	}
+	missing := slices.DeleteFunc(slices.Clone(found), func(t table) bool { return p.includesTable(&t) })
+	if len(missing) == 0 {
+		return nil
+	}
+	return extendPublication(ctx, conn, p, missing)
+}
