@@ -8,12 +8,13 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/findings"
 )
 
-// CheckOptions holds the facts about a pipeline that Check needs in addition to the Config.
-type CheckOptions struct {
-	Pipeline string // the pipeline's name, used in the CLI commands that Check suggests
+// checkOptions holds the facts about a pipeline that runChecks needs in addition to the Config.
+type checkOptions struct {
+	Pipeline string // the pipeline's name, used in the CLI commands that runChecks suggests
 	// Checkpoint asks a running node for the pipeline's position, which is "" if there is none yet.
 	// Checkpoint is nil if no node is running, because only nodes know the position.
 	Checkpoint func(context.Context) (source.Position, error)
@@ -27,7 +28,7 @@ type CheckOptions struct {
 	Backfill bool
 }
 
-// Check checks the server, the tables that sel captures, the publication and the slot. Its only
+// runChecks checks the server, the tables that sel captures, the publication and the slot. Its only
 // write is a heartbeat message to the WAL, if the slot exists, to test that the slot delivers it.
 //
 // Errors and warnings come first, in the order above, each with a fix. One finding follows for each
@@ -36,7 +37,7 @@ type CheckOptions struct {
 //
 // A Fix that begins with SQL is entirely SQL, with remarks as SQL comments. If our role lacks the
 // privileges for it, a superuser or the table's owner has to run it.
-func Check(ctx context.Context, cfg Config, sel source.Selector, opts CheckOptions) []kafkasync.Finding {
+func runChecks(ctx context.Context, cfg Config, sel source.Selector, opts checkOptions) []kafkasync.Finding {
 	c := &checker{sel: sel, opts: opts}
 
 	dialer, err := newDialer(cfg, "kafkasync check")
@@ -54,7 +55,8 @@ func Check(ctx context.Context, cfg Config, sel source.Selector, opts CheckOptio
 	return c.All()
 }
 
-// checker holds the state of one Check call: what it has read from the server, and its findings.
+// checker holds the state of one runChecks call: what it has read from the server, and its findings.
+// Each check is a function that takes it.
 type checker struct {
 	findings.List
 
@@ -63,7 +65,7 @@ type checker struct {
 	own       *pipelineSlot
 	publisher *tablePublisher
 	sel       source.Selector
-	opts      CheckOptions
+	opts      checkOptions
 
 	server         serverFacts
 	serverPosition walPosition // of the server, with the end of its WAL
@@ -84,30 +86,30 @@ func (c *checker) run(ctx context.Context) {
 		return
 	}
 	defer closeConn(ctx, conn)
-	if !c.loadServerState(ctx, conn) || !c.checkReplicationConnection(ctx) {
+	if !c.loadServerState(ctx, conn) || !checkReplicationConnection(ctx, c) {
 		return
 	}
-	c.checkSettings()
-	c.checkReplicationLimits()
-	c.checkRetention()
-	c.hintIfSuperuser()
-	c.checkTableRules(ctx, conn)
-	c.checkTables()
-	c.checkInheritanceChildren(ctx, conn)
-	c.checkSelectPrivilege(ctx, conn)
-	c.checkPaginationIndexes()
-	c.checkPublication()
-	c.hintIfCannotPublishNewTables(ctx, conn)
-	c.checkSlot()
-	c.checkPipelineCanResume(ctx, conn)
-	c.checkFailover(ctx, conn)
-	c.checkPatroni()
-	c.checkDecodingSpill(ctx, conn)
-	c.checkHeartbeatDelivery(ctx, conn)
-	c.checkOpenTransactions(ctx, conn)
-	c.checkInactiveSlots(ctx, conn)
-	c.checkSyncReplication(ctx, conn)
-	c.checkClock(ctx, conn)
+	checkSettings(c)
+	checkReplicationLimits(c)
+	checkRetention(c)
+	hintIfSuperuser(c)
+	checkTableRules(ctx, c, conn)
+	checkTables(c)
+	checkInheritanceChildren(ctx, c, conn)
+	checkSelectPrivilege(ctx, c, conn)
+	checkPaginationIndexes(c)
+	checkPublication(c)
+	hintIfCannotPublishNewTables(ctx, c, conn)
+	checkSlot(c)
+	checkPipelineCanResume(ctx, c, conn)
+	checkFailover(ctx, c, conn)
+	checkPatroni(c)
+	checkDecodingSpill(ctx, c, conn)
+	checkHeartbeatDelivery(ctx, c, conn)
+	checkOpenTransactions(ctx, c, conn)
+	checkInactiveSlots(ctx, c, conn)
+	checkSyncReplication(ctx, c, conn)
+	checkClock(ctx, c, conn)
 }
 
 // loadServerState reads what the checks need, and reports whether they can run.
@@ -117,7 +119,7 @@ func (c *checker) loadServerState(ctx context.Context, conn *pgx.Conn) bool {
 		c.reportFailure("P01", err)
 		return false
 	}
-	if !c.checkIsSupportedPrimary() {
+	if !checkIsSupportedPrimary(c) {
 		return false
 	}
 	if c.tables, err = listTables(ctx, conn, func(string) bool { return true }); err != nil {
@@ -142,7 +144,7 @@ func (c *checker) loadServerState(ctx context.Context, conn *pgx.Conn) bool {
 		if c.slotConflict = c.own.requireCompatibleSlot(c.slot); c.slotConflict != nil {
 			c.slot = nil
 		} else {
-			c.checkSlotOwner(ctx)
+			checkSlotOwner(ctx, c)
 		}
 	}
 	return true
@@ -156,7 +158,7 @@ func (c *checker) reportFailure(id string, err error) {
 			fix = "no action is needed if kafkasync is running: the pipeline resumes automatically after a minute. " +
 				"If the pipeline's recover setting is manual: " + fix
 		}
-		return c.fillInPipelineName(fix)
+		return faults.InsertPipelineName(fix, c.opts.Pipeline)
 	})
 }
 

@@ -17,7 +17,7 @@ import (
 // checkFailover checks that the slot survives a failover, and that no change is published before
 // the standbys have received it. A slot without the failover option causes a warning. It causes
 // only a hint if the URL lists just one server, because failover may not be in use.
-func (c *checker) checkFailover(ctx context.Context, conn *pgx.Conn) {
+func checkFailover(ctx context.Context, c *checker, conn *pgx.Conn) {
 	if c.HasProblem("P15") || c.slot != nil && c.slot.Plugin != "pgoutput" {
 		return
 	}
@@ -27,14 +27,14 @@ func (c *checker) checkFailover(ctx context.Context, conn *pgx.Conn) {
 
 	// Both steps wait for a silent server, so they run concurrently. Only the first adds findings.
 	var watching sync.WaitGroup
-	watching.Go(func() { c.checkOtherHosts(ctx, conn) })
+	watching.Go(func() { checkOtherHosts(ctx, c, conn) })
 	primary, standbys := c.inspectStandbys(ctx)
 	watching.Wait()
 
 	if c.server.Version < 170000 {
-		c.checkSlotCopiesOnStandbys(standbys)
+		checkSlotCopiesOnStandbys(c, standbys)
 		if len(standbys) == 0 {
-			c.hintIfStandbysMayLackSlot(ctx, conn)
+			hintIfStandbysMayLackSlot(ctx, c, conn)
 		}
 		return
 	}
@@ -45,13 +45,13 @@ func (c *checker) checkFailover(ctx context.Context, conn *pgx.Conn) {
 	}
 	replicated := len(standbys) > 0 || len(physical) > 0
 	if replicated && c.slot != nil && !c.slot.Failover {
-		c.reportSlotWithoutFailover(primary, len(standbys) > 0)
+		reportSlotWithoutFailover(c, primary, len(standbys) > 0)
 	}
 	if c.slot == nil || c.slot.Failover {
-		c.checkSynchronizedStandbySlots(replicated, physical, listed)
+		checkSynchronizedStandbySlots(c, replicated, physical, listed)
 	}
 	for _, s := range standbys {
-		c.checkStandby(s)
+		checkStandby(c, s)
 	}
 	if len(standbys) > 0 {
 		c.Okf("P22", "the slot is synchronized to %s for failover", human.PluralizeWithoutCommas(len(standbys), "standby server"))
@@ -59,7 +59,7 @@ func (c *checker) checkFailover(ctx context.Context, conn *pgx.Conn) {
 }
 
 // checkOtherHosts warns of a newer primary among the URL's servers.
-func (c *checker) checkOtherHosts(ctx context.Context, conn *pgx.Conn) {
+func checkOtherHosts(ctx context.Context, c *checker, conn *pgx.Conn) {
 	own, err := identify(ctx, conn.PgConn())
 	if err != nil || !isMultiHost(c.settings) {
 		return
@@ -73,7 +73,7 @@ func (c *checker) checkOtherHosts(ctx context.Context, conn *pgx.Conn) {
 
 // reportSlotWithoutFailover reports a slot without the failover option. The fix uses psql, because
 // only a replication protocol command can set the option.
-func (c *checker) reportSlotWithoutFailover(primary string, standbys bool) {
+func reportSlotWithoutFailover(c *checker, primary string, standbys bool) {
 	fix := fmt.Sprintf(`psql "%s user=%s dbname=%s replication=database" -c 'ALTER_REPLICATION_SLOT "%s" (FAILOVER true)' # stop kafkasync first`,
 		conninfoOfPrimary(c.settings, primary), c.settings.User, c.settings.Database, c.slot.Name)
 	what := fmt.Sprintf("slot %s is not synchronized to standby servers: its failover option is off", c.slot.Name)
@@ -104,7 +104,7 @@ func conninfoOfPrimary(settings *pgx.ConnConfig, primary string) string {
 // checkSynchronizedStandbySlots checks synchronized_standby_slots, which lists the standbys that
 // must receive a change before the server sends it to us. An unlisted standby may lack published
 // changes when it is promoted. While a listed standby is down, the server sends nothing.
-func (c *checker) checkSynchronizedStandbySlots(replicated bool, physical []physicalSlot, listed []string) {
+func checkSynchronizedStandbySlots(c *checker, replicated bool, physical []physicalSlot, listed []string) {
 	var alive []string
 	for _, p := range physical {
 		if p.Active {
@@ -156,16 +156,16 @@ type standby struct {
 }
 
 // checkStandby checks that a standby is configured to keep a copy of the slot.
-func (c *checker) checkStandby(s standby) {
+func checkStandby(c *checker, s standby) {
 	const why = "the standby does not synchronize the slot, so the slot would be missing after a failover"
 	switchOn := func(name string) string {
 		return c.server.adviseSettingChange(setting{name: name, value: "on", remark: "do this on the standby " + s.Address}).Text
 	}
 	if s.Err != nil {
-		c.warnOfUnreachableStandby("P22", s)
+		warnOfUnreachableStandby(c, "P22", s)
 		return
 	}
-	abandoned := c.warnOfAbandonedSlot("P22", s)
+	abandoned := warnOfAbandonedSlot(c, "P22", s)
 	switch {
 	case s.SyncOff:
 		c.Warnf("P22", why, switchOn("sync_replication_slots"), "sync_replication_slots is off on the standby %s", s.Address)
@@ -186,7 +186,7 @@ func (c *checker) checkStandby(s standby) {
 	}
 }
 
-func (c *checker) warnOfUnreachableStandby(id string, s standby) {
+func warnOfUnreachableStandby(c *checker, id string, s standby) {
 	c.Warnf(id, "the server may not be ready for a failover", "start the server, or remove it from source.postgres.url",
 		"the server %s cannot be inspected: %s", s.Address, oneLine(s.Err))
 }
@@ -198,7 +198,7 @@ const abandonedSlotLag = 10 << 30
 
 // warnOfAbandonedSlot warns about a slot left over from when the standby was the primary, and
 // returns whether there is one.
-func (c *checker) warnOfAbandonedSlot(id string, s standby) bool {
+func warnOfAbandonedSlot(c *checker, id string, s standby) bool {
 	if s.Slot == nil || s.Slot.Synced {
 		return false
 	}
@@ -231,14 +231,14 @@ func (s *standby) lacksSlotSyncSettings() bool {
 
 // checkSlotCopiesOnStandbys checks the standbys on Postgres 16 and earlier, which need an extension
 // or an external tool to synchronize slots.
-func (c *checker) checkSlotCopiesOnStandbys(standbys []standby) {
+func checkSlotCopiesOnStandbys(c *checker, standbys []standby) {
 	for _, s := range standbys {
 		switch {
 		case s.Err != nil:
-			c.warnOfUnreachableStandby("P23", s)
+			warnOfUnreachableStandby(c, "P23", s)
 		case s.Slot == nil:
 			c.Warnf("P23", riskSlotNotOnStandby, fixSlotNotOnStandby, "slot %s was not found on the standby %s", c.own.name, s.Address)
-		case !c.warnOfAbandonedSlot("P23", s):
+		case !warnOfAbandonedSlot(c, "P23", s):
 			c.Okf("P23", "the standby %s has slot %s", s.Address, s.Slot.Name)
 		}
 	}
@@ -261,7 +261,7 @@ const hasStandbySQL = `SELECT EXISTS (SELECT FROM pg_replication_slots WHERE slo
 // its standbys. This matters even if source.postgres.url lists no standby, because its host name
 // may point to one after a failover. It is only a hint, because an external tool may copy the slot,
 // which the primary cannot see.
-func (c *checker) hintIfStandbysMayLackSlot(ctx context.Context, conn *pgx.Conn) {
+func hintIfStandbysMayLackSlot(ctx context.Context, c *checker, conn *pgx.Conn) {
 	var followed bool
 	if err := conn.QueryRow(ctx, hasStandbySQL).Scan(&followed); err != nil {
 		c.reportFailure("P23", classifyError(err, "looking for standbys"))
@@ -274,7 +274,7 @@ func (c *checker) hintIfStandbysMayLackSlot(ctx context.Context, conn *pgx.Conn)
 // checkPatroni advises how to stop Patroni from dropping the slot. Whenever Patroni or Postgres
 // starts, Patroni drops each slot missing from its configuration as soon as the slot is inactive.
 // That configuration is not visible from the server.
-func (c *checker) checkPatroni() {
+func checkPatroni(c *checker) {
 	if !c.server.Patroni {
 		return
 	}

@@ -22,7 +22,7 @@ func (c *checker) tablesToRead() []table {
 }
 
 // checkSelectPrivilege checks that the role can SELECT from tablesToRead.
-func (c *checker) checkSelectPrivilege(ctx context.Context, conn *pgx.Conn) {
+func checkSelectPrivilege(ctx context.Context, c *checker, conn *pgx.Conn) {
 	found := c.tablesToRead()
 	if len(found) == 0 {
 		return
@@ -33,7 +33,7 @@ func (c *checker) checkSelectPrivilege(ctx context.Context, conn *pgx.Conn) {
 	case f != nil:
 		c.Warnf("P32", findings.BackfillImpossible, f.Fix, "%s", f.What)
 	default:
-		c.checkTouchQueryPrivileges(ctx, found)
+		checkTouchQueryPrivileges(ctx, c, found)
 	}
 	c.Okf("P32", "role %s can read the tables", c.server.Role)
 }
@@ -43,7 +43,7 @@ func (c *checker) checkSelectPrivilege(ctx context.Context, conn *pgx.Conn) {
 //
 // Each condition is run with LIMIT 0, and with NULL in place of the changed row's values. That NULL
 // can cause errors of its own, so only privilege errors are reported.
-func (c *checker) checkTouchQueryPrivileges(ctx context.Context, found []table) {
+func checkTouchQueryPrivileges(ctx context.Context, c *checker, found []table) {
 	rules, ok := c.sel.(interface{ TouchWhereClauses(table string) []string })
 	if !ok {
 		return
@@ -74,7 +74,7 @@ func (c *checker) checkTouchQueryPrivileges(ctx context.Context, found []table) 
 
 // checkPaginationIndexes checks that each table in tablesToRead has an index for reading its rows
 // in key order.
-func (c *checker) checkPaginationIndexes() {
+func checkPaginationIndexes(c *checker) {
 	found := c.tablesToRead()
 	if len(found) == 0 {
 		return

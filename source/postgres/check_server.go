@@ -23,7 +23,7 @@ const (
 
 // checkIsSupportedPrimary reports whether the server is a supported primary, so that other checks
 // can run.
-func (c *checker) checkIsSupportedPrimary() bool {
+func checkIsSupportedPrimary(c *checker) bool {
 	s := c.server
 	if c.reportFaultIfAny("P01", s.requireVersion()) {
 		return false
@@ -50,7 +50,7 @@ func (c *checker) checkIsSupportedPrimary() bool {
 	return true
 }
 
-func (c *checker) checkSettings() {
+func checkSettings(c *checker) {
 	s := c.server
 	c.reportFaultIfAny("P02", s.requireLogicalWAL())
 	c.Okf("P02", "wal_level is logical")
@@ -63,7 +63,7 @@ func (c *checker) checkSettings() {
 }
 
 // checkReplicationLimits checks for a free slot and walsender, and a sufficient wal_sender_timeout.
-func (c *checker) checkReplicationLimits() {
+func checkReplicationLimits(c *checker) {
 	s := c.server
 	c.reportFaultIfAny("P03", s.requireFreeSlotAndSender(c.slot != nil))
 	c.Okf("P03", "%d of %d slots and %d of %d walsenders are in use", s.Slots, s.MaxSlots, s.Senders, s.MaxSenders)
@@ -76,7 +76,7 @@ func (c *checker) checkReplicationLimits() {
 }
 
 // checkRetention checks how much WAL the server retains for an inactive slot, and for how long.
-func (c *checker) checkRetention() {
+func checkRetention(c *checker) {
 	s := c.server
 	p, keep := s.detectProvider(), s.adviceToSetWALRetention(50<<10, "choose the largest size that the disk has room for")
 	if p.dropsSlotWhen != "" {
@@ -121,7 +121,7 @@ func (c *checker) reportConnectError(err error) {
 // checkReplicationConnection opens a replication connection, as the pipeline does, and returns
 // false if it finds a pooler. Reading the role's attributes is not enough: pg_hba.conf or a managed
 // service may still reject the connection.
-func (c *checker) checkReplicationConnection(ctx context.Context) bool {
+func checkReplicationConnection(ctx context.Context, c *checker) bool {
 	conn, err := c.dialer.connectReplication(ctx)
 	if err == nil {
 		defer closeConn(ctx, conn)
@@ -153,7 +153,7 @@ func (c *checker) checkReplicationConnection(ctx context.Context) bool {
 
 // hintIfSuperuser gives a hint if the role is a superuser. It is not a warning, because everything
 // works.
-func (c *checker) hintIfSuperuser() {
+func hintIfSuperuser(c *checker) {
 	if !c.server.Superuser {
 		c.Okf("P29", "role %s is not a superuser", c.server.Role)
 		return
@@ -173,7 +173,7 @@ func (c *checker) hintIfSuperuser() {
 //
 // Second, the wildcard lets any client become a synchronous standby. kafkasync itself avoids that:
 // see confirmGate.
-func (c *checker) checkSyncReplication(ctx context.Context, conn *pgx.Conn) {
+func checkSyncReplication(ctx context.Context, c *checker, conn *pgx.Conn) {
 	var standbys, awaited string
 	err := conn.QueryRow(ctx, "SELECT current_setting('synchronous_standby_names'), coalesce(current_setting('synchronized_standby_slots', true), '')").
 		Scan(&standbys, &awaited)
@@ -201,7 +201,7 @@ func (c *checker) checkSyncReplication(ctx context.Context, conn *pgx.Conn) {
 		fix, "commits wait for standbys (synchronous_standby_names is %s), but kafkasync publishes the changes without waiting", standbys)
 }
 
-func (c *checker) checkClock(ctx context.Context, conn *pgx.Conn) {
+func checkClock(ctx context.Context, c *checker, conn *pgx.Conn) {
 	var clock source.Clock
 	if err := observeClock(ctx, conn, &clock); err != nil {
 		c.reportFailure("P38", err)

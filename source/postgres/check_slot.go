@@ -11,7 +11,6 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
-	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/findings"
 )
 
@@ -21,7 +20,7 @@ const applicationPrefix = "kafkasync"
 // checkSlotOwner predicts whether the pipeline will take the existing slot. A slot that it will
 // refuse counts as missing for the other checks. Only a node knows which slot the pipeline has
 // claimed; without one, the caller has to look at data_dir.
-func (c *checker) checkSlotOwner(ctx context.Context) {
+func checkSlotOwner(ctx context.Context, c *checker) {
 	var at source.Position
 	known := c.opts.Checkpoint != nil && c.opts.ClaimedSlot != nil
 	if c.opts.Checkpoint != nil {
@@ -50,7 +49,7 @@ func (c *checker) checkSlotOwner(ctx context.Context) {
 
 // checkSlot checks the slot if it exists. A missing slot is not an error, because the first start
 // creates it.
-func (c *checker) checkSlot() {
+func checkSlot(c *checker) {
 	s := c.slot
 	switch {
 	case c.reportFaultIfAny("P15", c.slotConflict):
@@ -64,7 +63,7 @@ func (c *checker) checkSlot() {
 	if err := s.requireNotInvalidated(); err != nil {
 		c.reportFailure("P16", err)
 	} else {
-		c.checkWALHeadroom()
+		checkWALHeadroom(c)
 	}
 	c.Okf("P16", "slot %s is healthy, %s behind", s.Name, formatBytes(s.Retained))
 	switch {
@@ -80,7 +79,7 @@ func (c *checker) checkSlot() {
 }
 
 // checkWALHeadroom warns if the server will soon drop WAL that the slot needs.
-func (c *checker) checkWALHeadroom() {
+func checkWALHeadroom(c *checker) {
 	s := c.slot
 	raise := func(megabytes int) string {
 		return c.server.adviceToSetWALRetention(megabytes, "then let kafkasync catch up")
@@ -111,7 +110,7 @@ const (
 // checkPipelineCanResume checks that streaming can resume at the checkpoint. It expects the slot's
 // position <= the checkpoint <= the end of the WAL. The three are read in that order, because a
 // running node may advance them during the check.
-func (c *checker) checkPipelineCanResume(ctx context.Context, conn *pgx.Conn) {
+func checkPipelineCanResume(ctx context.Context, c *checker, conn *pgx.Conn) {
 	if c.opts.Checkpoint == nil || c.serverPosition.system == "" {
 		// If the server could not be identified, the connection check (P04) has reported why.
 		if c.slot != nil {
@@ -175,16 +174,11 @@ func (c *checker) fetchCheckpoint(ctx context.Context) (walPosition, bool) {
 	return at, true
 }
 
-// fillInPipelineName replaces the placeholder in a suggested remedy with the pipeline's name.
-func (c *checker) fillInPipelineName(remedy string) string {
-	return faults.InsertPipelineName(remedy, c.opts.Pipeline)
-}
-
 const transactionWait = time.Second
 
 // checkOpenTransactions reports transactions that would block the creation of the slot, except
 // those that end within transactionWait.
-func (c *checker) checkOpenTransactions(ctx context.Context, conn *pgx.Conn) {
+func checkOpenTransactions(ctx context.Context, c *checker, conn *pgx.Conn) {
 	if c.slot != nil || c.slotConflict != nil {
 		return
 	}
@@ -194,7 +188,7 @@ func (c *checker) checkOpenTransactions(ctx context.Context, conn *pgx.Conn) {
 		second, err = openTransactions(ctx, conn)
 		for _, t := range second {
 			if slices.ContainsFunc(first, func(f openTransaction) bool { return f.XID == t.XID }) {
-				c.reportOpenTransaction(t)
+				reportOpenTransaction(c, t)
 			}
 		}
 	}
@@ -204,7 +198,7 @@ func (c *checker) checkOpenTransactions(ctx context.Context, conn *pgx.Conn) {
 	c.Okf("P27", "no open transaction blocks the creation of the slot")
 }
 
-func (c *checker) reportOpenTransaction(t openTransaction) {
+func reportOpenTransaction(c *checker, t openTransaction) {
 	c.Warnf("P27", "the slot cannot be created until the transaction ends", t.endSQL(), "a transaction is open: %s", t.Holder)
 }
 
@@ -216,7 +210,7 @@ func (c *checker) reportOpenTransaction(t openTransaction) {
 //
 // Other names cause only a hint: most such slots belong to other programs, some of which connect
 // only a few times a day.
-func (c *checker) checkInactiveSlots(ctx context.Context, conn *pgx.Conn) {
+func checkInactiveSlots(ctx context.Context, c *checker, conn *pgx.Conn) {
 	names, err := c.own.inactiveOthers(ctx, conn)
 	if err != nil {
 		c.reportFailure("P30", err)

@@ -34,7 +34,7 @@ func TestCheck_FailoverFixLeadsToPrimaryEvenIfItDidNotAnswer(t *testing.T) {
 		"":         `"host=db1,db2 port=5432,5433 target_session_attrs=primary user=cdc `,
 	} {
 		c := &checker{settings: settings, slot: &slotState{Name: "shop"}}
-		c.reportSlotWithoutFailover(primary, true)
+		reportSlotWithoutFailover(c, primary, true)
 
 		if got := c.All()[0].Fix; !strings.Contains(got, want) {
 			t.Errorf("primary %q: got the fix %s, want %s in it", primary, got, want)

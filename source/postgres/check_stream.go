@@ -32,7 +32,7 @@ const spillSQL = `SELECT coalesce(sum(spill_txns), 0)::bigint, coalesce(sum(spil
 
 // checkDecodingSpill checks how much of the decoded changes the server has spilled to disk, because
 // logical_decoding_work_mem was too small.
-func (c *checker) checkDecodingSpill(ctx context.Context, conn *pgx.Conn) {
+func checkDecodingSpill(ctx context.Context, c *checker, conn *pgx.Conn) {
 	if c.slot == nil {
 		return
 	}
@@ -67,7 +67,7 @@ const missingEmitPrivilegeSQL = `SELECT p.oid::regprocedure::text FROM pg_proc p
 
 // checkHeartbeatDelivery writes a heartbeat and waits until the slot delivers it, either to a
 // running node or to this check. The heartbeat takes the same path as every change.
-func (c *checker) checkHeartbeatDelivery(ctx context.Context, conn *pgx.Conn) {
+func checkHeartbeatDelivery(ctx context.Context, c *checker, conn *pgx.Conn) {
 	// The heartbeat cannot arrive if an earlier check found a problem with the server, connection,
 	// publication or slot, or if the server is waiting for a standby.
 	if c.HasProblem("P02", "P04", "P07", "P15", "P16", "P17", "P18", "P19") || c.heldByStandby || c.slot != nil && c.pub == nil {
@@ -89,19 +89,19 @@ func (c *checker) checkHeartbeatDelivery(ctx context.Context, conn *pgx.Conn) {
 	case c.slot == nil:
 		c.Okf("P26", "role %s can write the heartbeat", c.server.Role)
 	case c.slot.ActivePID != 0 && c.opts.Checkpoint != nil:
-		c.checkRunningNodeAcksHeartbeat(ctx, conn)
+		checkRunningNodeAcksHeartbeat(ctx, c, conn)
 	case c.slot.ActivePID != 0:
 		c.Okf("P26", "role %s can write the heartbeat; the heartbeat was not tested, "+
 			"because the node that reads the slot is unreachable from here", c.server.Role)
 	case c.slot.Retained > probeMaxLag:
 		c.Okf("P26", "role %s can write the heartbeat; slot %s lags too much to test the heartbeat", c.server.Role, c.slot.Name)
 	default:
-		c.checkSlotDeliversHeartbeat(ctx, conn)
+		checkSlotDeliversHeartbeat(ctx, c, conn)
 	}
 }
 
 // checkRunningNodeAcksHeartbeat writes a heartbeat and waits for the running node to confirm it.
-func (c *checker) checkRunningNodeAcksHeartbeat(ctx context.Context, conn *pgx.Conn) {
+func checkRunningNodeAcksHeartbeat(ctx context.Context, c *checker, conn *pgx.Conn) {
 	started := time.Now()
 	at, err := emitLogicalMessage(ctx, conn, "")
 	for err == nil && time.Since(started) < probeWait {
@@ -145,7 +145,7 @@ func (c *checker) queryConfirmedLSN(ctx context.Context, conn *pgx.Conn) (pglogr
 
 // checkSlotDeliversHeartbeat writes a heartbeat and reads the slot until the heartbeat arrives. It
 // confirms nothing, so the slot does not advance.
-func (c *checker) checkSlotDeliversHeartbeat(ctx context.Context, conn *pgx.Conn) {
+func checkSlotDeliversHeartbeat(ctx context.Context, c *checker, conn *pgx.Conn) {
 	ctx, cancel := context.WithTimeout(ctx, probeWait)
 	defer cancel()
 	started := time.Now()

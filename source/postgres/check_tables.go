@@ -16,7 +16,7 @@ import (
 )
 
 // checkTableRules compares the config file's table rules with the tables that exist.
-func (c *checker) checkTableRules(ctx context.Context, conn *pgx.Conn) {
+func checkTableRules(ctx context.Context, c *checker, conn *pgx.Conn) {
 	var left []string
 	for _, t := range c.tables {
 		if !c.sel.Captures(t.Name) {
@@ -43,19 +43,19 @@ func (c *checker) checkTableRules(ctx context.Context, conn *pgx.Conn) {
 
 // checkTables checks that each captured table can be published without breaking the application's
 // UPDATE and DELETE statements.
-func (c *checker) checkTables() {
+func checkTables(c *checker) {
 	p := cmp.Or(c.pub, &publication{Name: c.publisher.name})
 	for i := range c.captured {
 		t := &c.captured[i]
 		for _, found := range append(c.publisher.tableProblems(p, t), c.publisher.checkPublicationFilters(p, t)...) {
 			c.reportFaultIfAny(found.id, c.setFaultRisk(t, found.fault))
 		}
-		c.checkForeignPartitions(t)
-		c.checkKeyNotNull(t)
-		c.checkTouchColumnsHaveOldValues(t)
-		c.checkIgnoredColumnsHaveOldValues(t)
-		c.checkTouchFilterHasOldRow(t)
-		c.checkPartitionedTableHasKey(t)
+		checkForeignPartitions(c, t)
+		checkKeyNotNull(c, t)
+		checkTouchColumnsHaveOldValues(c, t)
+		checkIgnoredColumnsHaveOldValues(c, t)
+		checkTouchFilterHasOldRow(c, t)
+		checkPartitionedTableHasKey(c, t)
 	}
 	for i := range c.tables {
 		// The publication may contain tables that no table rule captures.
@@ -63,7 +63,7 @@ func (c *checker) checkTables() {
 			c.reportFaultIfAny("P11", c.setFaultRisk(t, c.publisher.updatesAndDeletesFailFault(c.pub, t)))
 		}
 	}
-	c.hintIfPostgres18BreaksDML()
+	hintIfPostgres18BreaksDML(c)
 	c.Okf("T03", "the tables have the columns that the rules require")
 	c.Okf("P11", "the tables have a replica identity")
 	c.Okf("P12", "each table's replica identity includes its key columns")
@@ -89,7 +89,7 @@ func (c *checker) setFaultRisk(t *table, f *kafkasync.Fault) *kafkasync.Fault {
 
 // checkForeignPartitions warns about partitions that are foreign tables. The other partitions are
 // still published.
-func (c *checker) checkForeignPartitions(t *table) {
+func checkForeignPartitions(c *checker, t *table) {
 	for _, h := range t.Leaves {
 		if h.Kind == 'f' {
 			c.Warnf("P14", "the partition's changes are in another server's WAL, and are not published",
@@ -101,7 +101,7 @@ func (c *checker) checkForeignPartitions(t *table) {
 
 // hintIfPostgres18BreaksDML gives a hint about tables whose UPDATE and DELETE will fail after an
 // upgrade to Postgres 18 (see relation.Unsent).
-func (c *checker) hintIfPostgres18BreaksDML() {
+func hintIfPostgres18BreaksDML(c *checker) {
 	var names []string
 	for i := range c.tables {
 		t := &c.tables[i]
@@ -123,7 +123,7 @@ func (c *checker) isInPublication(t *table) bool { return c.pub != nil && c.pub.
 
 // checkKeyNotNull checks that the key columns are NOT NULL. The pipeline starts with a nullable
 // key, but stops at the first row whose key is NULL.
-func (c *checker) checkKeyNotNull(t *table) {
+func checkKeyNotNull(c *checker, t *table) {
 	key := t.messageKey(c.sel)
 	for i := range t.Columns {
 		if a := &t.Columns[i]; !a.NotNull && slices.Contains(key, a.Name) {
@@ -135,7 +135,7 @@ func (c *checker) checkKeyNotNull(t *table) {
 // checkTouchColumnsHaveOldValues checks that the WAL contains the old values of the columns that
 // reference parent rows. Touches need these values to find the parent rows
 // to republish.
-func (c *checker) checkTouchColumnsHaveOldValues(t *table) {
+func checkTouchColumnsHaveOldValues(c *checker, t *table) {
 	columns := source.ColumnsReferencingParents(c.sel, t.Name)
 	if len(columns) > 0 {
 		c.Okf("P34", "the replica identities include the columns that the touches settings require")
@@ -153,7 +153,7 @@ func (c *checker) checkTouchColumnsHaveOldValues(t *table) {
 
 // checkIgnoredColumnsHaveOldValues checks that the WAL contains the full old row, which the
 // `ignore` setting needs.
-func (c *checker) checkIgnoredColumnsHaveOldValues(t *table) {
+func checkIgnoredColumnsHaveOldValues(c *checker, t *table) {
 	ignored := source.IgnoredColumns(c.sel, t.Name, t.primaryKey())
 	if !slices.ContainsFunc(t.Columns, func(a attribute) bool { return slices.Contains(ignored, a.Name) }) {
 		return
@@ -171,7 +171,7 @@ func (c *checker) checkIgnoredColumnsHaveOldValues(t *table) {
 // checkTouchFilterHasOldRow checks that the WAL contains the full old row if the table's rule
 // sets `touches[].changed`. That setting limits touches to updates of certain columns, so the old
 // and new values must be compared.
-func (c *checker) checkTouchFilterHasOldRow(t *table) {
+func checkTouchFilterHasOldRow(c *checker, t *table) {
 	rules, ok := c.sel.(interface{ ColumnsNeedingOldValue(table string) []string })
 	if !ok || len(rules.ColumnsNeedingOldValue(t.Name)) == 0 {
 		return
@@ -191,7 +191,7 @@ func (c *checker) checkTouchFilterHasOldRow(t *table) {
 //
 // It also warns if the parent table has no replica identity on Postgres before 14.6. There, an
 // UPDATE or DELETE fails if its WHERE clause rules out every partition.
-func (c *checker) checkPartitionedTableHasKey(t *table) {
+func checkPartitionedTableHasKey(c *checker, t *table) {
 	if t.Kind == 'p' && t.replicaIdentityProblem() != "" && c.server.Version < 140006 {
 		c.Warnf("P11", "while the table is published, an UPDATE or DELETE that matches no partition fails with an error instead "+
 			"of affecting zero rows",
@@ -218,7 +218,7 @@ type childTable struct {
 // checkInheritanceChildren warns about a captured table that is empty because all its rows are in
 // inheritance children, as in a TimescaleDB hypertable. Nothing is published unless a rule captures
 // the children.
-func (c *checker) checkInheritanceChildren(ctx context.Context, conn *pgx.Conn) {
+func checkInheritanceChildren(ctx context.Context, c *checker, conn *pgx.Conn) {
 	rows, _ := conn.Query(ctx, childTablesSQL, tableOIDs(c.captured))
 	found, err := pgx.CollectRows(rows, pgx.RowToStructByPos[childTable]) // includes Query's error
 	if err != nil {
@@ -270,7 +270,7 @@ func (c *checker) findUncapturedChildWithRows(ctx context.Context, conn *pgx.Con
 
 // checkPublication checks that the publication includes all changes of the captured tables, or that
 // the pipeline can extend it.
-func (c *checker) checkPublication() {
+func checkPublication(c *checker) {
 	// A suggested CREATE or ALTER PUBLICATION also lists tables whose rule has an error, so that
 	// the operator need not alter the publication again after correcting the config file.
 	publishable := slices.DeleteFunc(slices.Clone(c.captured), func(t table) bool { return !t.hasUsableReplicaIdentity() || t.isUnlogged() })
@@ -305,7 +305,7 @@ const ownersSQL = `SELECT DISTINCT r.rolname::text, r.rolsuper FROM pg_class c J
 
 // hintIfCannotPublishNewTables gives a hint if the role will be unable to add future tables to the
 // publication. It never advises membership in a superuser role, which would grant superuser access.
-func (c *checker) hintIfCannotPublishNewTables(ctx context.Context, conn *pgx.Conn) {
+func hintIfCannotPublishNewTables(ctx context.Context, c *checker, conn *pgx.Conn) {
 	p, role := c.pub, quoteName(c.server.Role)
 	if p == nil || p.AllTables || len(p.Schemas) > 0 || p.canAddTables(c.captured) {
 		return

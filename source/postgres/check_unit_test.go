@@ -27,9 +27,9 @@ func TestCheck_DistinguishesAbandonedStandbySlotFromSyncedCopy(t *testing.T) {
 		checks := &checker{server: serverFacts{Version: c.version}, slot: &slotState{Failover: true, Retained: 5 * gb}}
 		s := standby{Address: "db2:5432", Slot: &c.slot, SyncOff: c.syncOff, Feedback: true, SlotName: "standby_1"}
 		if c.version < 170000 {
-			checks.checkSlotCopiesOnStandbys([]standby{s})
+			checkSlotCopiesOnStandbys(checks, []standby{s})
 		} else {
-			checks.checkStandby(s)
+			checkStandby(checks, s)
 		}
 		drops := func(f kafkasync.Finding) bool { return strings.HasPrefix(f.Fix, "SELECT pg_drop_replication_slot(") }
 		if got := slices.ContainsFunc(checks.All(), drops); got != c.want {
@@ -42,7 +42,7 @@ func TestCheck_DistinguishesAbandonedStandbySlotFromSyncedCopy(t *testing.T) {
 func TestCheck_DetectsSlotAbandonedByPatroni(t *testing.T) {
 	for _, feedback := range []bool{false, true} {
 		checks := &checker{server: serverFacts{Version: 150000, Patroni: true}, slot: &slotState{}}
-		checks.checkSlotCopiesOnStandbys([]standby{{Address: "db1:5432", Slot: &slotState{Name: "kafkasync_shop"}, Feedback: feedback}})
+		checkSlotCopiesOnStandbys(checks, []standby{{Address: "db1:5432", Slot: &slotState{Name: "kafkasync_shop"}, Feedback: feedback}})
 		got := checks.All()
 		if len(got) != 1 || strings.HasPrefix(got[0].Fix, "SELECT pg_drop_replication_slot(") == feedback {
 			t.Errorf("hot_standby_feedback %t: got %+v, want the statement that drops the slot: %t", feedback, got, !feedback)
@@ -52,7 +52,7 @@ func TestCheck_DetectsSlotAbandonedByPatroni(t *testing.T) {
 
 func TestCheck_ReportsUnreachableStandbyAsConnectionError(t *testing.T) {
 	checks := &checker{server: serverFacts{Version: 150000}}
-	checks.checkSlotCopiesOnStandbys([]standby{{Address: "db1:5432", Err: errors.New("connection refused")}})
+	checkSlotCopiesOnStandbys(checks, []standby{{Address: "db1:5432", Err: errors.New("connection refused")}})
 	if got := checks.All(); len(got) != 1 || got[0].ID != "P23" || got[0].What != "the server db1:5432 cannot be inspected: connection refused" {
 		t.Errorf("got %+v, want the connection error", got)
 	}
@@ -63,7 +63,7 @@ func TestCheck_ReportsUnreachableStandbyAsConnectionError(t *testing.T) {
 func TestCheck_AdvisesConfiguringEachPatroniMemberSeparately(t *testing.T) {
 	for _, listed := range [][]string{nil, {"db1"}} {
 		checks := &checker{server: serverFacts{Version: 180000, Patroni: true}}
-		checks.checkSynchronizedStandbySlots(true, []physicalSlot{{Name: "db2", Active: true}}, listed)
+		checkSynchronizedStandbySlots(checks, true, []physicalSlot{{Name: "db2", Active: true}}, listed)
 		got := checks.All()
 		if len(got) != 1 || strings.Contains(got[0].Fix, "edit-config") || !strings.Contains(got[0].Fix, "each member") || !strings.Contains(got[0].Fix, "'db2'") {
 			t.Errorf("with %q listed: got %+v, want a setting in the file of each member, 'db2' on this one", listed, got)
@@ -84,9 +84,9 @@ func TestCheck_WarnsOfKeylessPartitionedTableOnEarlyPostgres14(t *testing.T) {
 		{140005, table{relation: relation{Kind: 'r', Identity: 'd'}}, false},
 		{140006, table{relation: relation{Kind: 'p', Identity: 'd'}}, false},
 	} {
-		check := checker{server: serverFacts{Version: c.version}}
-		check.checkPartitionedTableHasKey(&c.table)
-		if got := check.HasProblem("P11"); got != c.warned {
+		checks := &checker{server: serverFacts{Version: c.version}}
+		checkPartitionedTableHasKey(checks, &c.table)
+		if got := checks.HasProblem("P11"); got != c.warned {
 			t.Errorf("%d, %+v: got a warning %t, want %t", c.version, c.table, got, c.warned)
 		}
 	}
@@ -105,7 +105,7 @@ func TestRequireVersion_RejectsUnsupportedServer(t *testing.T) {
 		{150000, "CockroachDB CCL v30.1.0", false},
 	} {
 		u := &checker{server: serverFacts{Version: c.version, VersionText: c.text}}
-		if got := u.checkIsSupportedPrimary(); got != c.want {
+		if got := checkIsSupportedPrimary(u); got != c.want {
 			t.Errorf("%s: got %v, want %v", c.text, got, c.want)
 		}
 		if !c.want && (len(u.All()) != 1 || u.All()[0].ID != "P01") {
@@ -117,7 +117,7 @@ func TestRequireVersion_RejectsUnsupportedServer(t *testing.T) {
 func TestCheck_WarnsOfPostgresVersionsWithKnownLogicalDecodingBug(t *testing.T) {
 	for version, want := range map[int]bool{150012: false, 150013: true, 150014: false, 170005: true, 180000: false} {
 		c := &checker{server: serverFacts{Version: version, VersionText: "PostgreSQL"}}
-		if !c.checkIsSupportedPrimary() || c.HasProblem("P01") != want {
+		if !checkIsSupportedPrimary(c) || c.HasProblem("P01") != want {
 			t.Errorf("%d: got %+v, want a warning: %t", version, c.All(), want)
 		}
 	}

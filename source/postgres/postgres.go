@@ -28,9 +28,13 @@ import (
 	"maps"
 	"time"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 )
+
+// CheckOptions holds the facts about a pipeline that Check needs in addition to the Config.
+type CheckOptions = checkOptions
 
 // Options holds the settings of a Source that are not in its section of the config file.
 type Options struct {
@@ -196,4 +200,9 @@ func (s *Source) NewCaughtUpCheck(ctx context.Context, checkpoint source.Positio
 // LastCatalogPollTime implements source.CatalogPoller.
 func (s *Source) LastCatalogPollTime() time.Time {
 	return s.capture.lastPollTime()
+}
+
+// Check runs the checks of `kafkasync check` on a pipeline's database: see check.Run.
+func Check(ctx context.Context, cfg Config, sel source.Selector, opts CheckOptions) []kafkasync.Finding {
+	return runChecks(ctx, cfg, sel, opts)
 }
