@@ -15,12 +15,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
-const (
-	// flushTakes is how long a walsender usually needs to get and process a flush position.
-	flushTakes = 20 * time.Millisecond
-	// shutdownProbeTimeout is short, because a server that shuts down waits for the probe.
-	shutdownProbeTimeout = time.Second
-)
+// flushTakes is how long a walsender usually needs to get and process a flush position.
+const flushTakes = 20 * time.Millisecond
 
 // gatePoller feeds a confirmGate. Only checkpointMoved may be called outside the monitor's
 // goroutine.
@@ -159,17 +155,4 @@ func (p *gatePoller) stop(ctx context.Context) (again bool) {
 	p.sendFeedback()
 
 	return !polling
-}
-
-// isShuttingDown tries a new connection. A session ends with the same error at a shutdown and after
-// pg_terminate_backend.
-func isShuttingDown(ctx context.Context, server *pgx.ConnConfig) bool {
-	ctx, cancel := context.WithTimeout(ctx, shutdownProbeTimeout)
-	defer cancel()
-
-	conn, err := login(ctx, server)
-	if err == nil {
-		closeConn(ctx, conn)
-	}
-	return hasSQLState(err, cannotConnectNow)
 }

@@ -13,6 +13,9 @@ import (
 	"github.com/kafkasync/kafkasync/source/faults"
 )
 
+const fixAdoptSlot = "kafkasync recover " + faults.Pipeline + " --adopt-slot # skips the missing changes and resumes at the slot's position; " +
+	"the affected tables are then resent, unless backfills are disabled"
+
 // history is the WAL that a server has: its current position, and the timelines that lead to it.
 type history struct {
 	server    walPosition

@@ -18,8 +18,6 @@ import (
 // Texts of errors shown to the operator: what is at risk, and the suggested remedy.
 const (
 	riskSlotGone = "changes made after the last checkpoint and before a new slot is created can no longer be read"
-	fixAdoptSlot = "kafkasync recover " + faults.Pipeline + " --adopt-slot # skips the missing changes and resumes at the slot's position; " +
-		"the affected tables are then resent, unless backfills are disabled"
 	fixOtherSlot = "set source.postgres.slot and source.postgres.publication to names that are not in use"
 	fixPooler    = "point source.postgres.url at the Postgres server itself, not at a pooler such as PgBouncer or RDS Proxy"
 	fixStandby   = "list the primary and its standbys in source.postgres.url, and add target_session_attrs=read-write"
@@ -271,12 +269,6 @@ func walOlderThanPublicationFault() *kafkasync.Fault {
 		Class: kafkasync.Stop, What: "the server cannot decode a change in the WAL, because the publication did not exist when the change was written",
 		Risk: "changes written while the publication did not exist are not published", Fix: faults.NewSlot,
 	}
-}
-
-// missingPublicationError returns the error for a slot whose publication does not exist.
-func missingPublicationError(name string) error {
-	return source.WrapInLostError(newPipelineStoppingFault("changes made after the publication was dropped are not published", faults.NewSlot,
-		"the publication %s no longer exists", name))
 }
 
 // hasSQLState reports whether err is a server error with the given SQLSTATE.

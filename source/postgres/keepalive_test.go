@@ -45,7 +45,7 @@ func (c *counter) Write(b []byte) (int, error) {
 // newFakeWalsender returns a fake with an open stream at 0/1000.
 func newFakeWalsender(t *testing.T) *fakeWalsender {
 	t.Helper()
-	server, client := net.Pipe()
+	walsender, client := net.Pipe()
 	w := new(messageReader)
 	parsed, err := pgx.ParseConfig("")
 	if err != nil {
@@ -69,18 +69,18 @@ func newFakeWalsender(t *testing.T) *fakeWalsender {
 	st.cancel = cancel
 	go st.run(ctx)
 	heard := new(counter)
-	go func() { _, _ = io.Copy(heard, server) }()
+	go func() { _, _ = io.Copy(heard, walsender) }()
 	out := make(chan []byte, 1)
 	go func() {
 		for text := range out {
-			if _, err := server.Write(text); err != nil {
+			if _, err := walsender.Write(text); err != nil {
 				return // the test has ended before everything was sent
 			}
 		}
 	}()
 	t.Cleanup(func() {
 		close(out)
-		_ = server.Close()
+		_ = walsender.Close()
 		_ = st.Close()
 	})
 	return &fakeWalsender{out, heard, st}

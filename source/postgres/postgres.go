@@ -122,6 +122,9 @@ func (s *Source) Tables() []string {
 // StreamServerID implements source.ServerIdentifier.
 func (s *Source) StreamServerID() string { return s.dialer.streamServerID() }
 
+// CheckReachable implements source.Server.
+func (s *Source) CheckReachable(ctx context.Context) error { return s.dialer.checkReachable(ctx) }
+
 // RetainedBytes returns how many bytes of WAL the server keeps for the slot. The value is updated
 // every minute, and is 0 before the first update.
 func (s *Source) RetainedBytes() int64 { return s.slot.retainedBytes() }

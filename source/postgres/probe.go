@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -47,4 +49,35 @@ func isBackendBusy(ctx context.Context, to *pgx.ConnConfig, pid uint32, conditio
 	defer closeConn(ctx, conn)
 	err = conn.QueryRow(ctx, "SELECT EXISTS (SELECT FROM pg_stat_activity WHERE pid = $1::bigint AND "+condition+")", pid).Scan(&busy)
 	return busy, classifyError(err, "checking whether the server is busy")
+}
+
+// shutdownProbeTimeout is short, because a server that shuts down waits for the probe.
+const shutdownProbeTimeout = time.Second
+
+// isShuttingDown tries a new connection. A session ends with the same error at a shutdown and after
+// pg_terminate_backend.
+func isShuttingDown(ctx context.Context, server *pgx.ConnConfig) bool {
+	ctx, cancel := context.WithTimeout(ctx, shutdownProbeTimeout)
+	defer cancel()
+
+	conn, err := login(ctx, server)
+	if err == nil {
+		closeConn(ctx, conn)
+	}
+	return hasSQLState(err, cannotConnectNow)
+}
+
+// checkReachable returns nil if the server accepts a new connection and answers before ctx is done.
+// If the URL lists several servers, it chooses among them as the pipeline does, and divides the
+// timeout among them.
+func (d *serverDialer) checkReachable(ctx context.Context) error {
+	to := d.settings.Copy()
+	if until, ok := ctx.Deadline(); ok {
+		splitTimeoutAmongHosts(to, time.Until(until))
+	}
+	err := ping(ctx, to)
+	if serverResponded(err) || errors.As(err, new(*kafkasync.Fault)) {
+		return err
+	}
+	return &kafkasync.Fault{Class: kafkasync.Wait, What: "the server does not respond", Unreachable: true, Err: oneLine(err)}
 }

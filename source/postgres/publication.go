@@ -273,3 +273,9 @@ func tableListSQL(found []table) string {
 // would make the application's updates fail. ONLY has no effect on a partitioned table, whose
 // partitions are always included.
 func withOnlyKeyword(quoted string) string { return "ONLY " + quoted }
+
+// missingPublicationError returns the error for a slot whose publication does not exist.
+func missingPublicationError(name string) error {
+	return source.WrapInLostError(newPipelineStoppingFault("changes made after the publication was dropped are not published", faults.NewSlot,
+		"the publication %s no longer exists", name))
+}

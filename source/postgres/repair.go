@@ -99,9 +99,9 @@ func (s *setup) drop(ctx context.Context) (left []string, err error) {
 
 // patroniRecreatesSlotSQL returns the advice for a dropped slot, which may be a permanent slot of
 // Patroni. The server does not show that.
-func patroniRecreatesSlotSQL(slot string) string {
-	return "-- if Patroni's slots setting names " + slot + ", Patroni creates the slot again, and it retains all WAL. " +
-		"Remove the entry with patronictl edit-config; if the slot then still exists: SELECT pg_drop_replication_slot(" + quoteText(slot) + ");"
+func patroniRecreatesSlotSQL(name string) string {
+	return "-- if Patroni's slots setting names " + name + ", Patroni creates the slot again, and it retains all WAL. " +
+		"Remove the entry with patronictl edit-config; if the slot then still exists: SELECT pg_drop_replication_slot(" + quoteText(name) + ");"
 }
 
 // CleanupStatements returns the statements that remove a pipeline's slot and publication under

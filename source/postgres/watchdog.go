@@ -77,18 +77,3 @@ func (w *watchdog) unreachableFault(silent time.Duration, err error) error {
 func isWalsenderDecoding(ctx context.Context, to *pgx.ConnConfig, pid uint32) (bool, error) {
 	return isBackendBusy(ctx, to, pid, "coalesce(wait_event_type, '') NOT IN ('Activity', 'Client')")
 }
-
-// CheckReachable returns nil if the server accepts a new connection and answers before ctx is done.
-// If the URL lists several servers, it chooses among them as the pipeline does, and divides the
-// timeout among them.
-func (s *Source) CheckReachable(ctx context.Context) error {
-	to := s.dialer.settings.Copy()
-	if until, ok := ctx.Deadline(); ok {
-		splitTimeoutAmongHosts(to, time.Until(until))
-	}
-	err := ping(ctx, to)
-	if serverResponded(err) || errors.As(err, new(*kafkasync.Fault)) {
-		return err
-	}
-	return &kafkasync.Fault{Class: kafkasync.Wait, What: "the server does not respond", Unreachable: true, Err: oneLine(err)}
-}
