@@ -22,11 +22,12 @@ const module = "github.com/kafkasync/kafkasync"
 // No package imports one that is listed below it in the table.
 func mayImport() map[string][]string {
 	const (
-		kafka    = "github.com/confluentinc/confluent-kafka-go/v2"
-		raft     = "github.com/hashicorp"
-		pgx      = "github.com/jackc/pgx/v5"
-		embedded = "github.com/twmb/franz-go"
-		gomysql  = "github.com/go-mysql-org/go-mysql"
+		kafka     = "github.com/confluentinc/confluent-kafka-go/v2"
+		raft      = "github.com/hashicorp"
+		pgx       = "github.com/jackc/pgx/v5"
+		pglogrepl = "github.com/jackc/pglogrepl"
+		embedded  = "github.com/twmb/franz-go"
+		gomysql   = "github.com/go-mysql-org/go-mysql"
 	)
 	everyone := []string{
 		".", "config", "source", "source/postgres", "source/mysql", "sink", "sink/kafka", "raftstate", "delayer", "consumer",
@@ -156,7 +157,10 @@ func mayImport() map[string][]string {
 		"raftstate/state":          {".", "source", "raftstate/internal/codec"},
 
 		// Decodes the Postgres logical replication messages.
-		"source/postgres/pgoutput": {"internal/lib/slicesx", ".", "source", "source/scratch", pgx, "github.com/jackc/pglogrepl"},
+		"source/postgres/pgoutput": {"internal/lib/slicesx", ".", "source", "source/scratch", pgx, pglogrepl},
+
+		// The parts of the Postgres source.
+		"source/postgres/server": {".", "internal/lib/awsiam", "internal/lib/human", "internal/lib/redial", "internal/lib/renewed", "internal/lib/slicesx", "internal/lib/wait", "source", "source/documents", "source/faults", "source/findings", "source/peer", pgx, pglogrepl},
 
 		// Decodes the binlog of MySQL and MariaDB: events, statements, rows.
 		"source/mysql/events": {"internal/lib/wait", "source/scratch", gomysql, "github.com/klauspost/compress/zstd", "golang.org/x/sys/unix"},
@@ -164,7 +168,7 @@ func mayImport() map[string][]string {
 		"source/mysql/rows":   {"internal/lib/slicesx", "source", "source/mysql/ddl", gomysql, "golang.org/x/text"},
 
 		// Adapters: one external system each. They never import each other.
-		"source/postgres": {".", "internal/lib/redial", "internal/lib/slicesx", "internal/lib/human", "internal/lib/awsiam", "source", "internal/lib/wait", "source/findings", "source/faults", "source/documents", "source/peer", "source/sqltree", "source/trace", "source/postgres/pgoutput", pgx, "github.com/jackc/pglogrepl", "internal/lib/renewed"},
+		"source/postgres": {".", "internal/lib/human", "internal/lib/redial", "internal/lib/slicesx", "internal/lib/wait", "source", "source/documents", "source/faults", "source/findings", "source/postgres/pgoutput", "source/postgres/server", "source/sqltree", "source/trace", pgx, pglogrepl},
 		"source/mysql":    {".", "internal/lib/redial", "internal/lib/slicesx", "internal/lib/human", "internal/lib/awsiam", "source", "internal/lib/wait", "source/findings", "source/faults", "source/documents", "source/peer", "source/sqltree", "source/trace", "source/mysql/events", "source/mysql/ddl", "source/mysql/rows", "internal/lib/gtid", "internal/lib/renewed", gomysql},
 		"sink/kafka/wide": {".", "internal/lib/proxy", "internal/kafka/rdkafka", kafka, embedded},
 		"sink/kafka":      {".", "sink/kafka/wide", "internal/lib/slicesx", "internal/lib/human", "sink", "internal/kafka/rdkafka", "internal/lib/wait", kafka},
@@ -197,14 +201,14 @@ func mayImport() map[string][]string {
 		"internal/store/redis":     {".", "internal/lib/redial", "internal/store/target", "github.com/redis/go-redis/v9", "internal/lib/tlsclient", "internal/lib/renewed"},
 		"internal/store/redstream": {".", "internal/store/target", "internal/store/redis", "github.com/redis/go-redis/v9", "internal/lib/tlsclient"},
 		"internal/store/webhook":   {".", "internal/lib/proxy", "internal/lib/redial", "internal/store/target", "internal/lib/tlsclient", "internal/lib/renewed"},
-		"internal/store/pgtable":   {".", "internal/lib/redial", "internal/lib/slicesx", "source", "source/postgres", "source/postgres/pgoutput", "internal/datapath/route", "internal/store/target", "github.com/cespare/xxhash/v2", pgx},
+		"internal/store/pgtable":   {".", "internal/lib/redial", "internal/lib/slicesx", "source", "source/postgres/server", "source/postgres/pgoutput", "internal/datapath/route", "internal/store/target", "github.com/cespare/xxhash/v2", pgx},
 		"internal/store/storetest": {"internal/store/target"},
 
 		// Copies the tables of the sources' type tests into Postgres targets.
 		"internal/store/pgtable/pgtabletest": {".", "source", "internal/datapath/route", "internal/store/target", "internal/store/pgtable", pgx},
 
 		// The table of all targets.
-		"internal/store/targets": {"internal/lib/awsiam", "source", "source/postgres", "internal/store/target", "internal/store/opensearch", "internal/store/pgtable", "internal/store/redis", "internal/store/redstream", "internal/store/webhook", "internal/lib/dburl", "internal/lib/tlsclient"},
+		"internal/store/targets": {"internal/lib/awsiam", "source", "source/postgres/server", "internal/store/target", "internal/store/opensearch", "internal/store/pgtable", "internal/store/redis", "internal/store/redstream", "internal/store/webhook", "internal/lib/dburl", "internal/lib/tlsclient"},
 
 		// The test suites that every adapter must pass.
 		"source/sourcetest": {"internal/lib/wait", "internal/lib/slicesx", ".", "source"},
@@ -225,6 +229,9 @@ func mayImport() map[string][]string {
 		// Hand-built Postgres logical replication messages.
 		"source/postgres/internal/pgoutputtest": nil,
 
+		// Databases and selectors for the tests of the Postgres source.
+		"source/postgres/internal/pgtest": {"internal/dev/devstack/devtest", "source/postgres/server", pgx},
+
 		// Columns of every MySQL and MariaDB type, for binlog and backfill tests.
 		"source/mysql/internal/rowstest": {"source"},
 
@@ -242,7 +249,7 @@ func mayImport() map[string][]string {
 		"internal/control/leader":              {".", "internal/lib/redial", "config", "consumer", "source", "sink/kafka", "internal/kafka/group", "internal/control/api", "internal/datapath/backfill", "internal/control/cluster", "raftstate", "internal/datapath/dependency", "internal/lib/human", "internal/datapath/pipeline", "internal/datapath/route", "internal/store/record", "internal/control/supervisor", "internal/lib/typo", "internal/lib/wait"},
 
 		// The configuration, the node that connects all parts, and the programs.
-		"config":                           {".", "internal/lib/slicesx", "internal/lib/awsiam", "source/mysql", "source/postgres", "sink/kafka", "internal/datapath/route", "internal/datapath/schema", "source", "internal/lib/chunk", "internal/store/embedding", "internal/store/targets", "internal/lib/human", "internal/lib/typo", "github.com/goccy/go-yaml", "internal/lib/dburl", "internal/lib/renewed"},
+		"config":                           {".", "internal/lib/slicesx", "internal/lib/awsiam", "source/mysql", "source/postgres", "source/postgres/server", "sink/kafka", "internal/datapath/route", "internal/datapath/schema", "source", "internal/lib/chunk", "internal/store/embedding", "internal/store/targets", "internal/lib/human", "internal/lib/typo", "github.com/goccy/go-yaml", "internal/lib/dburl", "internal/lib/renewed"},
 		"internal/control/node":            append(everyone, "internal/lib/slicesx", "internal/control/admin", "internal/datapath/backfill/raftstore", "internal/control/cluster", "internal/control/delays", "internal/datapath/dependency", "internal/control/status", "internal/control/leader", "internal/control/supervisor", "github.com/prometheus"),
 		"internal/store/worker":            {".", "config", "source", "internal/control/api", "internal/control/api/client", "internal/control/database", "internal/datapath/route", "internal/store", "internal/store/write", "internal/store/target", "internal/store/embedding", "internal/store/query", "internal/store/record", "internal/store/targets", "internal/lib/human", "internal/lib/wait"},
 		"internal/kafka/embedded":          {".", "internal/lib/pace", "internal/lib/wait", embedded},

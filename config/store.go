@@ -17,7 +17,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/embedding"
 	"github.com/kafkasync/kafkasync/internal/store/targets"
 	"github.com/kafkasync/kafkasync/source"
-	"github.com/kafkasync/kafkasync/source/postgres"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // Store is one entry of the `stores` list: documents that kafkasync keeps equal to a query.
@@ -38,7 +38,7 @@ type Store struct {
 // TargetTableIn returns the table that the store writes in a pipeline's database; "" if the store's
 // target is elsewhere.
 func (s *Store) TargetTableIn(p *Pipeline) string {
-	if s.Target.Kind != "postgres" || p.Postgres.URL == "" || !postgres.SameDatabase(s.Target.TextSetting("url"), p.Postgres.URL) {
+	if s.Target.Kind != "postgres" || p.Postgres.URL == "" || !server.SameDatabase(s.Target.TextSetting("url"), p.Postgres.URL) {
 		return ""
 	}
 	return route.UnquoteTableName(s.Target.TextSetting("table"))

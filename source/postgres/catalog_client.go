@@ -9,6 +9,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // catalogIdleTimeout is how long a catalogClient keeps an idle connection.
@@ -29,7 +30,7 @@ type catalogClient struct {
 	idleTimer *time.Timer // closes the idle connection
 }
 
-// withConn calls query with a connection and a context limited to queryTimeout. If query fails on a
+// withConn calls query with a connection and a context limited to server.QueryTimeout. If query fails on a
 // reused connection, which the server may have closed, it is retried on a new one.
 func (c *catalogClient) withConn(ctx context.Context, query func(context.Context, *pgx.Conn) error) error {
 	c.mu.Lock()
@@ -39,7 +40,7 @@ func (c *catalogClient) withConn(ctx context.Context, query func(context.Context
 			return err
 		}
 	}
-	conn, err := connect(ctx, c.conn)
+	conn, err := server.Connect(ctx, c.conn)
 	if err != nil {
 		return err
 	}
@@ -52,7 +53,7 @@ func (c *catalogClient) withConn(ctx context.Context, query func(context.Context
 }
 
 func (c *catalogClient) withOpenConn(ctx context.Context, query func(context.Context, *pgx.Conn) error) error {
-	limited, cancel := context.WithTimeout(ctx, queryTimeout)
+	limited, cancel := context.WithTimeout(ctx, server.QueryTimeout)
 	defer cancel()
 	err := query(limited, c.open)
 	if err != nil {
@@ -65,7 +66,7 @@ func (c *catalogClient) withOpenConn(ctx context.Context, query func(context.Con
 
 func (c *catalogClient) disconnect(ctx context.Context) {
 	if c.open != nil {
-		closeConn(ctx, c.open)
+		server.Close(ctx, c.open)
 		c.idleTimer.Stop()
 		c.open = nil
 	}
@@ -97,7 +98,7 @@ const defaultedColumnsSQL = `SELECT coalesce(array_agg(DISTINCT attname::text), 
 
 func (c *catalogClient) defaultedColumns(ctx context.Context, oid uint32) (names []string, err error) {
 	err = c.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
-		return classifyError(conn.QueryRow(ctx, defaultedColumnsSQL, oid).Scan(&names), "listing the columns that were added with a default")
+		return server.Classify(conn.QueryRow(ctx, defaultedColumnsSQL, oid).Scan(&names), "listing the columns that were added with a default")
 	})
 	return names, err
 }
@@ -119,7 +120,7 @@ const rolledBackSQL = `SELECT coalesce(bool_or(coalesce(pg_xact_status((newest +
 func (c *catalogClient) AnyRolledBack(ctx context.Context, ids []uint32) (rolledBack bool, err error) {
 	wide := slicesx.Map(ids, func(id uint32) int64 { return int64(id) })
 	err = c.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
-		return classifyError(conn.QueryRow(ctx, rolledBackSQL, wide).Scan(&rolledBack), "checking which savepoints were rolled back")
+		return server.Classify(conn.QueryRow(ctx, rolledBackSQL, wide).Scan(&rolledBack), "checking which savepoints were rolled back")
 	})
 	return rolledBack, err
 }

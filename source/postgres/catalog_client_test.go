@@ -10,11 +10,12 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/source/postgres/internal/pgtest"
 )
 
 func TestCatalogClient_ReusesConnection(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	conn := catalogConn(t, "CREATE TABLE pair (a int, b int, PRIMARY KEY (b, a))")
+	conn := pgtest.Connect(t, "CREATE TABLE pair (a int, b int, PRIMARY KEY (b, a))")
 	var table uint32
 	if err := conn.QueryRow(t.Context(), "SELECT 'pair'::regclass::oid").Scan(&table); err != nil {
 		t.Fatal(err)
@@ -37,11 +38,11 @@ func TestCatalogClient_ReusesConnection(t *testing.T) {
 	}
 	const others = "FROM pg_stat_activity WHERE datname = current_database() AND backend_type = 'client backend' AND pid <> pg_backend_pid()"
 	first := ask("b", "a")
-	execAll(t, conn, "ALTER TABLE pair DROP CONSTRAINT pair_pkey, ADD PRIMARY KEY (a, b)")
+	pgtest.Exec(t, conn, "ALTER TABLE pair DROP CONSTRAINT pair_pkey, ADD PRIMARY KEY (a, b)")
 	if second := ask("a", "b"); second != first {
 		t.Errorf("got the processes %d and %d, want one connection", first, second)
 	}
-	execAll(t, conn, "SELECT pg_terminate_backend(pid) "+others)
+	pgtest.Exec(t, conn, "SELECT pg_terminate_backend(pid) "+others)
 	await(t, conn, "SELECT count(*) = 0 "+others)
 	if third := ask("a", "b"); third == first {
 		t.Errorf("got process %d again, which has ended", third)

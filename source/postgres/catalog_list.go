@@ -8,6 +8,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // listTables returns the ordinary and partitioned user tables for which captures returns true,
@@ -16,7 +17,7 @@ import (
 func listTables(ctx context.Context, conn *pgx.Conn, captures func(name string) bool) ([]table, error) {
 	heaps, err := queryTablesOrPartitions(ctx, conn, rootsSQL)
 	if err != nil {
-		return nil, classifyError(err, "listing the tables")
+		return nil, server.Classify(err, "listing the tables")
 	}
 	var found []table
 	for _, h := range heaps {
@@ -54,7 +55,7 @@ const fixDroppedTable = "no action is needed if the table was dropped: its backf
 func findTable(ctx context.Context, conn *pgx.Conn, name, fixIfMissing string) (*table, error) {
 	t, err := lookUpTable(ctx, conn, name)
 	if err != nil {
-		return nil, classifyError(err, "inspecting table "+name)
+		return nil, server.Classify(err, "inspecting table "+name)
 	}
 	if t == nil {
 		return nil, faults.NewRetryableFault("there is no table "+name, fixIfMissing)
@@ -95,7 +96,7 @@ func (t *table) loadColumnsAndIndexes(ctx context.Context, conn *pgx.Conn) error
 func queryPartitions(ctx context.Context, conn *pgx.Conn, oids ...uint32) (map[uint32][]relation, error) {
 	leaves, err := queryTablesOrPartitions(ctx, conn, leavesSQL, oids)
 	if err != nil || len(leaves) == 0 {
-		return nil, classifyError(err, "listing the partitions")
+		return nil, server.Classify(err, "listing the partitions")
 	}
 	indexes, err := queryIndexes(ctx, conn, slicesx.Map(leaves, func(l relationWithRoot) uint32 { return l.OID })...)
 	found := map[uint32][]relation{}
@@ -198,7 +199,7 @@ func queryColumns(ctx context.Context, conn *pgx.Conn, oids ...uint32) (map[uint
 		found[oid] = append(found[oid], a)
 		return nil
 	})
-	return found, classifyError(err, "listing the columns")
+	return found, server.Classify(err, "listing the columns")
 }
 
 // indexesSQL lists the unique indexes of tables, except expression indexes. It omits INCLUDE
@@ -227,7 +228,7 @@ func queryIndexes(ctx context.Context, conn *pgx.Conn, oids ...uint32) (map[uint
 		x.Columns = nil // so that the next Scan does not overwrite the stored slice
 		return nil
 	})
-	return found, classifyError(err, "listing the indexes")
+	return found, server.Classify(err, "listing the indexes")
 }
 
 // partitionTreeSQL lists the table $1 and its partitions.
@@ -251,8 +252,8 @@ func isTableEmpty(ctx context.Context, conn *pgx.Conn, table uint32) (empty bool
 		}
 		return tx.QueryRow(ctx, emptySQL, table).Scan(&empty)
 	})
-	if hasSQLState(err, "55P03") {
+	if server.HasSQLState(err, "55P03") {
 		return false, nil
 	}
-	return empty, classifyError(err, "checking whether a table is empty")
+	return empty, server.Classify(err, "checking whether a table is empty")
 }

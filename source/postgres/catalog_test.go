@@ -6,40 +6,16 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
+	"github.com/kafkasync/kafkasync/source/postgres/internal/pgtest"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
-
-// catalogConn connects to a new database, with the same settings as a source.
-func catalogConn(t *testing.T, schema ...string) *pgx.Conn {
-	t.Helper()
-	return connTo(t, devtest.Database(t), schema...)
-}
-
-func connTo(t *testing.T, url string, schema ...string) *pgx.Conn {
-	t.Helper()
-	settings, err := connConfig(Config{URL: url}, "kafkasync test")
-	if err != nil {
-		t.Fatal(err)
-	}
-	conn, err := connect(t.Context(), settings)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { closeConn(t.Context(), conn) })
-	for _, statement := range schema {
-		if _, err := conn.Exec(t.Context(), statement); err != nil {
-			t.Fatalf("%s: %v", statement, err)
-		}
-	}
-	return conn
-}
 
 func all(string) bool { return true }
 
 func TestListTables_OmitsViewsAndTemporaryTables(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	conn := catalogConn(t,
+	conn := pgtest.Connect(t,
 		`CREATE SCHEMA "my shop"`,
 		`CREATE TABLE "my shop"."Order.Lines" (line int, "order" uuid, gone int, sum int GENERATED ALWAYS AS (line * 2) STORED, note varchar(20) NOT NULL, PRIMARY KEY ("order", line))`,
 		`ALTER TABLE "my shop"."Order.Lines" DROP COLUMN gone`,
@@ -87,7 +63,7 @@ func TestListTables_OmitsViewsAndTemporaryTables(t *testing.T) {
 
 func TestTable_NeedsReplicaIdentityOnEveryPartition(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	conn := catalogConn(t,
+	conn := pgtest.Connect(t,
 		`CREATE TABLE e (id int, day int, PRIMARY KEY (id, day)) PARTITION BY RANGE (day)`,
 		`CREATE TABLE e_1 PARTITION OF e FOR VALUES FROM (1) TO (2)`,
 		`CREATE TABLE e_2 PARTITION OF e FOR VALUES FROM (2) TO (3) PARTITION BY RANGE (id)`,
@@ -136,12 +112,12 @@ func TestTable_NeedsReplicaIdentityOnEveryPartition(t *testing.T) {
 
 func TestListTables_ToleratesConcurrentDDL(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	conn := catalogConn(t, `CREATE TABLE e (id int PRIMARY KEY) PARTITION BY RANGE (id)`, `CREATE TABLE e_1 PARTITION OF e FOR VALUES FROM (1) TO (2)`)
+	conn := pgtest.Connect(t, `CREATE TABLE e (id int PRIMARY KEY) PARTITION BY RANGE (id)`, `CREATE TABLE e_1 PARTITION OF e FOR VALUES FROM (1) TO (2)`)
 	other, err := pgx.ConnectConfig(t.Context(), conn.Config())
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer closeConn(t.Context(), other)
+	defer server.Close(t.Context(), other)
 	tx, err := other.Begin(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -163,7 +139,7 @@ func TestListTables_ToleratesConcurrentDDL(t *testing.T) {
 
 func TestFindSlot_ReadsStateOrReturnsNil(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	conn := catalogConn(t)
+	conn := pgtest.Connect(t)
 	name := conn.Config().Database
 	if s, err := findSlot(t.Context(), conn, name); s != nil || err != nil {
 		t.Errorf("got %v, %v, want no slot and no error", s, err)
@@ -187,14 +163,3 @@ func TestFindSlot_ReadsStateOrReturnsNil(t *testing.T) {
 		t.Errorf("got restart %s and confirmed %s, want both set and in this order", s.Restart, s.ConfirmedFlush)
 	}
 }
-
-// allTablesSelector captures every table with its primary key.
-type allTablesSelector struct{}
-
-func (allTablesSelector) Captures(string) bool { return true }
-
-func (allTablesSelector) WantedColumns(_ string, _, primaryKey []string) ([]string, error) {
-	return primaryKey, nil
-}
-
-func (allTablesSelector) Key(_ string, primaryKey []string) []string { return primaryKey }

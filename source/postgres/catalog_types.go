@@ -11,6 +11,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // columnTypes returns the column types by name, as the WAL decoder reports them.
@@ -67,7 +68,7 @@ func baseTypes(ctx context.Context, conn *pgx.Conn, oids []uint32) (map[uint32]b
 		found[oid] = base
 		return nil
 	})
-	return found, classifyError(err, "reading the column types")
+	return found, server.Classify(err, "reading the column types")
 }
 
 // describe returns the table's columns, their types and formats, and its primary key.

@@ -10,6 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/findings"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // checkOptions holds the facts about a pipeline that runChecks needs in addition to the Config.
@@ -37,17 +38,17 @@ type checkOptions struct {
 //
 // A Fix that begins with SQL is entirely SQL, with remarks as SQL comments. If our role lacks the
 // privileges for it, a superuser or the table's owner has to run it.
-func runChecks(ctx context.Context, cfg Config, sel source.Selector, opts checkOptions) []kafkasync.Finding {
+func runChecks(ctx context.Context, cfg server.Config, sel source.Selector, opts checkOptions) []kafkasync.Finding {
 	c := &checker{sel: sel, opts: opts}
 
-	dialer, err := newDialer(cfg, "kafkasync check")
+	dialer, err := server.NewDialer(cfg, "kafkasync check")
 	if err != nil {
 		c.reportFailure("P04", err)
 		return c.All()
 	}
 
 	c.dialer = dialer
-	c.settings = dialer.settings
+	c.settings = dialer.Settings
 	c.own = newSlot(cfg.Slot, opts.Pipeline, opts.Slots, dialer, slog.New(slog.DiscardHandler))
 	c.publisher = newPublisher(cfg, c.settings, sel)
 
@@ -60,16 +61,16 @@ func runChecks(ctx context.Context, cfg Config, sel source.Selector, opts checkO
 type checker struct {
 	findings.List
 
-	dialer    *serverDialer
+	dialer    *server.Dialer
 	settings  *pgx.ConnConfig // of the dialer
 	own       *pipelineSlot
 	publisher *tablePublisher
 	sel       source.Selector
 	opts      checkOptions
 
-	server         serverFacts
-	serverPosition walPosition // of the server, with the end of its WAL
-	tables         []table     // all tables in the database
+	server         server.Facts
+	serverPosition server.Position // of the server, with the end of its WAL
+	tables         []table         // all tables in the database
 	captured       []table
 	pub            *publication // nil: none
 	slot           *slotState   // nil if missing, or if there is a slotConflict
@@ -80,12 +81,12 @@ type checker struct {
 }
 
 func (c *checker) run(ctx context.Context) {
-	conn, err := c.dialer.connect(ctx)
+	conn, err := c.dialer.Connect(ctx)
 	if err != nil {
 		c.reportConnectError(err)
 		return
 	}
-	defer closeConn(ctx, conn)
+	defer server.Close(ctx, conn)
 	if !c.loadServerState(ctx, conn) || !checkReplicationConnection(ctx, c) {
 		return
 	}
@@ -115,7 +116,7 @@ func (c *checker) run(ctx context.Context) {
 // loadServerState reads what the checks need, and reports whether they can run.
 func (c *checker) loadServerState(ctx context.Context, conn *pgx.Conn) bool {
 	var err error
-	if c.server, err = inspectServer(ctx, conn); err != nil {
+	if c.server, err = server.Inspect(ctx, conn); err != nil {
 		c.reportFailure("P01", err)
 		return false
 	}

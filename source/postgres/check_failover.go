@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // checkFailover checks that the slot survives a failover, and that no change is published before
@@ -21,7 +22,7 @@ func checkFailover(ctx context.Context, c *checker, conn *pgx.Conn) {
 	if c.HasProblem("P15") || c.slot != nil && c.slot.Plugin != "pgoutput" {
 		return
 	}
-	if c.server.detectProvider().name == neon { // Neon's storage acts as a standby, and keeps slots
+	if c.server.DetectProvider().Name == server.Neon { // Neon's storage acts as a standby, and keeps slots
 		return
 	}
 
@@ -60,8 +61,8 @@ func checkFailover(ctx context.Context, c *checker, conn *pgx.Conn) {
 
 // checkOtherHosts warns of a newer primary among the URL's servers.
 func checkOtherHosts(ctx context.Context, c *checker, conn *pgx.Conn) {
-	own, err := identify(ctx, conn.PgConn())
-	if err != nil || !isMultiHost(c.settings) {
+	own, err := server.Identify(ctx, conn.PgConn())
+	if err != nil || !server.IsMultiHost(c.settings) {
 		return
 	}
 
@@ -89,12 +90,12 @@ func reportSlotWithoutFailover(c *checker, primary string, standbys bool) {
 func conninfoOfPrimary(settings *pgx.ConnConfig, primary string) string {
 	servers, choice := []string{primary}, ""
 	if primary == "" {
-		servers, choice = distinctHosts(settings), " target_session_attrs=primary"
+		servers, choice = server.DistinctHosts(settings), " target_session_attrs=primary"
 	}
 
 	var hosts, ports []string
-	for _, server := range servers {
-		host, port, _ := net.SplitHostPort(server) // cannot fail: server comes from joinHostPort
+	for _, address := range servers {
+		host, port, _ := net.SplitHostPort(address) // cannot fail: server comes from joinHostPort
 		hosts = append(hosts, host)
 		ports = append(ports, port)
 	}
@@ -114,7 +115,7 @@ func checkSynchronizedStandbySlots(c *checker, replicated bool, physical []physi
 	// waitFor advises setting synchronized_standby_slots to the connected standbys. If there are
 	// none, the list is empty, which makes the server send changes without waiting.
 	waitFor := func(remark string) string {
-		return c.server.adviseSettingChange(setting{name: "synchronized_standby_slots", value: strings.Join(alive, ", "), remark: remark}).Text
+		return c.server.AdviseSettingChange(server.Setting{Name: "synchronized_standby_slots", Value: strings.Join(alive, ", "), Remark: remark}).Text
 	}
 	for _, name := range listed {
 		state := "is a slot that no standby is reading"
@@ -159,7 +160,7 @@ type standby struct {
 func checkStandby(c *checker, s standby) {
 	const why = "the standby does not synchronize the slot, so the slot would be missing after a failover"
 	switchOn := func(name string) string {
-		return c.server.adviseSettingChange(setting{name: name, value: "on", remark: "do this on the standby " + s.Address}).Text
+		return c.server.AdviseSettingChange(server.Setting{Name: name, Value: "on", Remark: "do this on the standby " + s.Address}).Text
 	}
 	if s.Err != nil {
 		warnOfUnreachableStandby(c, "P22", s)
@@ -182,13 +183,13 @@ func checkStandby(c *checker, s standby) {
 	}
 	if s.Shown && !s.HasDatabase {
 		c.Warnf("P22", why, `SELECT format('ALTER SYSTEM SET primary_conninfo = %L', current_setting('primary_conninfo') || ' dbname=`+c.server.Database+`') `+
-			`\gexec`+"\nSELECT pg_reload_conf(); -- run this in psql on "+s.Address+"; "+managedServerNote, "primary_conninfo has no dbname on the standby %s", s.Address)
+			`\gexec`+"\nSELECT pg_reload_conf(); -- run this in psql on "+s.Address+"; "+server.ManagedServerNote, "primary_conninfo has no dbname on the standby %s", s.Address)
 	}
 }
 
 func warnOfUnreachableStandby(c *checker, id string, s standby) {
 	c.Warnf(id, "the server may not be ready for a failover", "start the server, or remove it from source.postgres.url",
-		"the server %s cannot be inspected: %s", s.Address, oneLine(s.Err))
+		"the server %s cannot be inspected: %s", s.Address, server.OneLine(s.Err))
 }
 
 // abandonedSlotLag is a number of bytes of WAL. A standby's slot counts as abandoned if it retains
@@ -214,7 +215,7 @@ func warnOfAbandonedSlot(c *checker, id string, s standby) bool {
 		return false // an external tool may be synchronizing the slot
 	}
 	c.Warnf(id, "the standby retains WAL for its own slot until the disk is full. After a failover, the pipeline's slot is missing",
-		fmt.Sprintf("SELECT pg_drop_replication_slot(%s); -- on %s", quoteText(s.Slot.Name), s.Address),
+		fmt.Sprintf("SELECT pg_drop_replication_slot(%s); -- on %s", server.QuoteText(s.Slot.Name), s.Address),
 		"the standby %s has a slot %s of its own, which is not synchronized with the primary's slot", s.Address, s.Slot.Name)
 	return true
 }
@@ -249,7 +250,7 @@ func checkSlotCopiesOnStandbys(c *checker, standbys []standby) {
 const (
 	riskSlotNotOnStandby = "after a failover, the slot is missing on the new primary, so changes are missed and all tables have to be resent"
 	fixSlotNotOnStandby  = "upgrade to Postgres 17 or later; or keep the slot on standbys with the extension pg_failover_slots, " +
-		"or as a permanent slot in Patroni's slots setting; see " + hostedDocsPath
+		"or as a permanent slot in Patroni's slots setting; see " + server.HostedDocsPath
 )
 
 // hasStandbySQL asks whether the server has a standby, with or without a slot. A standby's
@@ -264,7 +265,7 @@ const hasStandbySQL = `SELECT EXISTS (SELECT FROM pg_replication_slots WHERE slo
 func hintIfStandbysMayLackSlot(ctx context.Context, c *checker, conn *pgx.Conn) {
 	var followed bool
 	if err := conn.QueryRow(ctx, hasStandbySQL).Scan(&followed); err != nil {
-		c.reportFailure("P23", classifyError(err, "looking for standbys"))
+		c.reportFailure("P23", server.Classify(err, "looking for standbys"))
 	} else if followed {
 		c.Hintf("P23", riskSlotNotOnStandby, fixSlotNotOnStandby, "the server has a standby, but Postgres %d does not copy slot %s to it",
 			c.server.Version/10000, c.own.name)
@@ -282,11 +283,11 @@ func checkPatroni(c *checker) {
 	// ignore_slots would leave the slot on the former primary at each switchover. From Postgres 17
 	// on, Patroni would create a permanent slot without the failover option.
 	entry := "slots: {%s: {type: logical, database: %q, plugin: pgoutput}}"
-	if c.server.Version >= failoverVersion {
+	if c.server.Version >= server.FailoverVersion {
 		entry = "ignore_slots: [{name: %s, type: logical, database: %q, plugin: pgoutput}]; better, upgrade Patroni to 4.1"
 	}
 	fix := "patronictl edit-config # add if missing: " + fmt.Sprintf(entry, c.own.name, c.server.Database)
-	if c.server.Version >= failoverVersion && (c.slot == nil || c.slot.Failover) {
+	if c.server.Version >= server.FailoverVersion && (c.slot == nil || c.slot.Failover) {
 		// Patroni 4.1 and later keep a slot that has the failover option.
 		c.Hintf("P36", why, fix, "Patroni before 4.1 drops slot %s at each restart, unless its configuration names the slot", c.own.name)
 		return

@@ -10,6 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/findings"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // tablesToRead returns the captured tables that the pipeline SELECTs from. With backfills enabled,
@@ -65,7 +66,7 @@ func checkTouchQueryPrivileges(ctx context.Context, c *checker, found []table) {
 	defer func() { _ = reader.Close() }() // the connection was only read from
 	for _, page := range tried {
 		var f *kafkasync.Fault
-		if _, err := reader.Next(ctx, page, new(source.Batch)); hasSQLState(err, "42501") && errors.As(err, &f) {
+		if _, err := reader.Next(ctx, page, new(source.Batch)); server.HasSQLState(err, "42501") && errors.As(err, &f) {
 			c.Warnf("P32", "the touches[].where condition cannot be evaluated, "+
 				"so each change resends all rows of "+page.Table+" instead", f.Fix, "%s", f.Summary())
 		}

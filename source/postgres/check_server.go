@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 const (
@@ -25,24 +26,24 @@ const (
 // can run.
 func checkIsSupportedPrimary(c *checker) bool {
 	s := c.server
-	if c.reportFaultIfAny("P01", s.requireVersion()) {
+	if c.reportFaultIfAny("P01", s.RequireVersion()) {
 		return false
 	}
-	if hasConcurrentDDLDecodingBug(s.Version) {
+	if server.HasConcurrentDDLDecodingBug(s.Version) {
 		c.Warnf("P01", "after a schema change that runs while other transactions are open, "+
-			"logical decoding may fail permanently, which stops the pipeline", fixDDLDecodingBug,
+			"logical decoding may fail permanently, which stops the pipeline", server.FixDDLDecodingBug,
 			"the server is Postgres %d.%d, which has a known bug in logical decoding", s.Version/10000, s.Version%10000)
 	}
 	c.Okf("P01", "the server is Postgres %d.%d", s.Version/10000, s.Version%10000)
-	if c.reportFaultIfAny("P06", rejectStandby(s.Recovery)) {
+	if c.reportFaultIfAny("P06", server.RejectStandby(s.Recovery)) {
 		return false
 	}
 	if s.ReadOnly {
 		// The pipeline can still start on a read-only server, if the publication already exists.
 		fix := "ALTER SYSTEM RESET default_transaction_read_only; -- first fix the reason why it was set, " +
-			"such as a full disk or a failover\nSELECT pg_reload_conf(); -- " + managedServerNote
-		if p := s.detectProvider(); p.name != "" {
-			fix = p.formatAdvice("fix the reason why the server was made read-only, such as a full disk or a failover")
+			"such as a full disk or a failover\nSELECT pg_reload_conf(); -- " + server.ManagedServerNote
+		if p := s.DetectProvider(); p.Name != "" {
+			fix = p.FormatAdvice("fix the reason why the server was made read-only, such as a full disk or a failover")
 		}
 		c.Errorf("P06", "the publication cannot be created or changed", fix, "the server is read-only: default_transaction_read_only is on in its configuration")
 	}
@@ -52,12 +53,12 @@ func checkIsSupportedPrimary(c *checker) bool {
 
 func checkSettings(c *checker) {
 	s := c.server
-	c.reportFaultIfAny("P02", s.requireLogicalWAL())
+	c.reportFaultIfAny("P02", s.RequireLogicalWAL())
 	c.Okf("P02", "wal_level is logical")
 	if s.Encoding == "SQL_ASCII" {
 		c.Warnf("P28", "SQL_ASCII does not enforce an encoding, and text that is not UTF-8 cannot be published",
 			fmt.Sprintf("CREATE DATABASE %s ENCODING 'UTF8' TEMPLATE template0; -- then copy the data into the new database with pg_dump",
-				quoteName(s.Database+"_utf8")), "the encoding of database %s is SQL_ASCII", s.Database)
+				server.QuoteName(s.Database+"_utf8")), "the encoding of database %s is SQL_ASCII", s.Database)
 	}
 	c.Okf("P28", "the database is encoded in %s", s.Encoding)
 }
@@ -65,11 +66,11 @@ func checkSettings(c *checker) {
 // checkReplicationLimits checks for a free slot and walsender, and a sufficient wal_sender_timeout.
 func checkReplicationLimits(c *checker) {
 	s := c.server
-	c.reportFaultIfAny("P03", s.requireFreeSlotAndSender(c.slot != nil))
+	c.reportFaultIfAny("P03", s.RequireFreeSlotAndSender(c.slot != nil))
 	c.Okf("P03", "%d of %d slots and %d of %d walsenders are in use", s.Slots, s.MaxSlots, s.Senders, s.MaxSenders)
 	if s.SenderTimeout > 0 && s.SenderTimeout < minSenderTimeout {
 		c.Warnf("P24", "the server drops the replication connection if the network or kafkasync stalls for longer than this timeout",
-			fmt.Sprintf("ALTER ROLE %s IN DATABASE %s SET wal_sender_timeout = '60s';", quoteName(s.Role), quoteName(s.Database)),
+			fmt.Sprintf("ALTER ROLE %s IN DATABASE %s SET wal_sender_timeout = '60s';", server.QuoteName(s.Role), server.QuoteName(s.Database)),
 			"wal_sender_timeout is only %v", s.SenderTimeout)
 	}
 	c.Okf("P24", "wal_sender_timeout is %v", s.SenderTimeout)
@@ -78,14 +79,14 @@ func checkReplicationLimits(c *checker) {
 // checkRetention checks how much WAL the server retains for an inactive slot, and for how long.
 func checkRetention(c *checker) {
 	s := c.server
-	p, keep := s.detectProvider(), s.adviceToSetWALRetention(50<<10, "choose the largest size that the disk has room for")
-	if p.dropsSlotWhen != "" {
+	p, keep := s.DetectProvider(), s.AdviceToSetWALRetention(50<<10, "choose the largest size that the disk has room for")
+	if p.DropsSlotWhen != "" {
 		c.Hintf("P20", "if the slot is dropped, changes are missed, and all tables have to be resent",
-			"do not leave the pipeline paused or stopped for long; see "+hostedDocsPath,
-			"%s drops an inactive slot %s", p.name, p.dropsSlotWhen)
+			"do not leave the pipeline paused or stopped for long; see "+server.HostedDocsPath,
+			"%s drops an inactive slot %s", p.Name, p.DropsSlotWhen)
 	}
 	switch {
-	case s.SlotKeepMB < 0 && p.dropsSlotWhen != "":
+	case s.SlotKeepMB < 0 && p.DropsSlotWhen != "":
 	case s.SlotKeepMB < 0:
 		c.Warnf("P20", "while kafkasync is down, the server retains WAL until the disk is full", keep, "max_slot_wal_keep_size has no limit")
 	case s.SlotKeepMB < minSlotKeepMB:
@@ -99,7 +100,7 @@ func checkRetention(c *checker) {
 	}
 	if s.SlotIdle > 0 && s.SlotIdle < minSlotIdle {
 		c.Warnf("P21", "if kafkasync is down for longer than this timeout, the server invalidates the slot, and changes are missed",
-			s.adviseSettingChange(setting{name: "idle_replication_slot_timeout", value: "259200", remark: "259200 seconds is three days; or use 0 (no timeout), " +
+			s.AdviseSettingChange(server.Setting{Name: "idle_replication_slot_timeout", Value: "259200", Remark: "259200 seconds is three days; or use 0 (no timeout), " +
 				"and rely on max_slot_wal_keep_size"}).Text,
 			"idle_replication_slot_timeout is only %v", s.SlotIdle)
 	}
@@ -109,7 +110,7 @@ func checkRetention(c *checker) {
 // reportConnectError reports a failed connection: under check ID P05 if a connection pooler caused
 // it, otherwise under P04.
 func (c *checker) reportConnectError(err error) {
-	if errors.Is(err, errPooled) || hasSQLState(err, "08P01") {
+	if errors.Is(err, server.ErrPooled) || server.HasSQLState(err, "08P01") {
 		// SQLSTATE 08P01 means that a pooler rejected a startup parameter, which Postgres itself
 		// always accepts.
 		c.reportFailure("P05", err)
@@ -122,15 +123,15 @@ func (c *checker) reportConnectError(err error) {
 // false if it finds a pooler. Reading the role's attributes is not enough: pg_hba.conf or a managed
 // service may still reject the connection.
 func checkReplicationConnection(ctx context.Context, c *checker) bool {
-	conn, err := c.dialer.connectReplication(ctx)
+	conn, err := c.dialer.ConnectReplication(ctx)
 	if err == nil {
-		defer closeConn(ctx, conn)
-		c.serverPosition, err = identifySystem(ctx, conn)
+		defer server.Close(ctx, conn)
+		c.serverPosition, err = server.IdentifySystem(ctx, conn)
 	}
 	var fault *kafkasync.Fault
-	if hasSQLState(err, "42501") && errors.As(err, &fault) {
+	if server.HasSQLState(err, "42501") && errors.As(err, &fault) {
 		// Detect the hosting provider from c.server, because the host name may not reveal it.
-		fix := c.server.detectProvider().grantReplicationFix(c.server.Role)
+		fix := c.server.DetectProvider().GrantReplicationFix(c.server.Role)
 		fault.Fix, fault.SQL = fix.Text, fix.SQL
 	}
 	if err != nil {
@@ -139,11 +140,11 @@ func checkReplicationConnection(ctx context.Context, c *checker) bool {
 	}
 	if left := c.server.PasswordLeft; left < minPasswordLeft && c.settings.Password != "" {
 		c.Warnf("P04", "once the password expires, new connections are rejected: backfills cannot run, and the pipeline cannot reconnect",
-			sqlToDisablePasswordExpiry(c.server.Role)+" -- or, before the password expires, set a new password and a later VALID UNTIL date", "the password of role %s expires in %s",
+			server.SQLToDisablePasswordExpiry(c.server.Role)+" -- or, before the password expires, set a new password and a later VALID UNTIL date", "the password of role %s expires in %s",
 			c.server.Role, human.PluralizeWithoutCommas(int(left.Hours()), "hour"))
 	}
 	c.Okf("P04", "role %s has the replication privilege", c.server.Role)
-	if isProxied(conn) {
+	if server.IsProxied(conn) {
 		c.Okf("P05", "the proxy in front of the server gives each connection a dedicated backend")
 	} else {
 		c.Okf("P05", "the connection is direct")
@@ -160,7 +161,7 @@ func hintIfSuperuser(c *checker) {
 	}
 	const role = "kafkasync"
 	c.Hintf("P29", "the role's password is in the config file, and gives access to the whole server",
-		"CREATE ROLE "+role+" LOGIN REPLICATION PASSWORD '...'; GRANT CONNECT, CREATE ON DATABASE "+quoteName(c.server.Database)+" TO "+role+"; "+
+		"CREATE ROLE "+role+" LOGIN REPLICATION PASSWORD '...'; GRANT CONNECT, CREATE ON DATABASE "+server.QuoteName(c.server.Database)+" TO "+role+"; "+
 			"-- then make the new role the owner of the tables, or have their owner create the publication",
 		"role %s is a superuser, which is more than kafkasync needs", c.server.Role)
 }
@@ -178,12 +179,12 @@ func checkSyncReplication(ctx context.Context, c *checker, conn *pgx.Conn) {
 	err := conn.QueryRow(ctx, "SELECT current_setting('synchronous_standby_names'), coalesce(current_setting('synchronized_standby_slots', true), '')").
 		Scan(&standbys, &awaited)
 	if err != nil {
-		c.reportFailure("P31", classifyError(err, "reading the synchronous replication settings"))
+		c.reportFailure("P31", server.Classify(err, "reading the synchronous replication settings"))
 		return
 	}
 	if strings.Contains(standbys, "*") {
 		c.Warnf("P31", "another replication client, or kafkasync before v0.8.0, can acknowledge commits that no standby has",
-			"replace * with the application_name of each standby: "+c.server.adviseSettingChange(setting{name: "synchronous_standby_names", value: "FIRST 1 (...)"}).Text,
+			"replace * with the application_name of each standby: "+c.server.AdviseSettingChange(server.Setting{Name: "synchronous_standby_names", Value: "FIRST 1 (...)"}).Text,
 			"any replication client can become a synchronous standby (synchronous_standby_names is %s)", standbys)
 		return
 	}
@@ -193,7 +194,7 @@ func checkSyncReplication(ctx context.Context, c *checker, conn *pgx.Conn) {
 	}
 	fix := "in the table rules, set delay to a duration longer than any expected standby outage, " +
 		"so that the delay message (a second copy of each change) corrects the stale rows"
-	if c.server.Version >= failoverVersion {
+	if c.server.Version >= server.FailoverVersion {
 		fix = "set synchronized_standby_slots to the slots of these standbys, " +
 			"so that changes are published only after the standbys have received them; or " + fix
 	}
@@ -203,7 +204,7 @@ func checkSyncReplication(ctx context.Context, c *checker, conn *pgx.Conn) {
 
 func checkClock(ctx context.Context, c *checker, conn *pgx.Conn) {
 	var clock source.Clock
-	if err := observeClock(ctx, conn, &clock); err != nil {
+	if err := server.ObserveClock(ctx, conn, &clock); err != nil {
 		c.reportFailure("P38", err)
 		return
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/findings"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // applicationPrefix begins the application_name of every kafkasync connection.
@@ -82,7 +83,7 @@ func checkSlot(c *checker) {
 func checkWALHeadroom(c *checker) {
 	s := c.slot
 	raise := func(megabytes int) string {
-		return c.server.adviceToSetWALRetention(megabytes, "then let kafkasync catch up")
+		return c.server.AdviceToSetWALRetention(megabytes, "then let kafkasync catch up")
 	}
 	switch slotRiskOf(s, int64(c.server.SlotKeepMB)<<20) {
 	case unreserved:
@@ -111,7 +112,7 @@ const (
 // position <= the checkpoint <= the end of the WAL. The three are read in that order, because a
 // running node may advance them during the check.
 func checkPipelineCanResume(ctx context.Context, c *checker, conn *pgx.Conn) {
-	if c.opts.Checkpoint == nil || c.serverPosition.system == "" {
+	if c.opts.Checkpoint == nil || c.serverPosition.System == "" {
 		// If the server could not be identified, the connection check (P04) has reported why.
 		if c.slot != nil {
 			c.Okf("P18", "the slot was not compared with the checkpoint: the checkpoint is available only from a running node")
@@ -127,7 +128,7 @@ func checkPipelineCanResume(ctx context.Context, c *checker, conn *pgx.Conn) {
 		err = c.own.missingSlotFault(ctx, conn, at, "")
 	} else {
 		for range checkpointWait / checkpointPollInterval {
-			if c.slot.ConfirmedFlush <= at.lsn || !wait.For(ctx, checkpointPollInterval) {
+			if c.slot.ConfirmedFlush <= at.LSN || !wait.For(ctx, checkpointPollInterval) {
 				break
 			}
 			if at, ok = c.fetchCheckpoint(ctx); !ok {
@@ -138,16 +139,16 @@ func checkPipelineCanResume(ctx context.Context, c *checker, conn *pgx.Conn) {
 		if h, err = readHistory(ctx, c.dialer); err == nil {
 			err = h.prove(c.slot, progress{checkpoint: at}).Err
 		}
-		c.Okf("P18", "slot %s has not advanced past the pipeline's checkpoint at %s", c.slot.Name, at.lsn)
+		c.Okf("P18", "slot %s has not advanced past the pipeline's checkpoint at %s", c.slot.Name, at.LSN)
 	}
-	c.Okf("P19", "the pipeline can resume on this server (server on timeline %d, checkpoint on timeline %d)", c.serverPosition.timeline, at.timeline)
+	c.Okf("P19", "the pipeline can resume on this server (server on timeline %d, checkpoint on timeline %d)", c.serverPosition.Timeline, at.Timeline)
 	if err == nil {
 		return
 	}
-	switch descends := c.serverPosition.system == at.system && c.serverPosition.timeline >= at.timeline; {
+	switch descends := c.serverPosition.System == at.System && c.serverPosition.Timeline >= at.Timeline; {
 	case descends && c.slot == nil:
 		c.reportFailure("P15", err)
-	case descends && c.slot.ConfirmedFlush > at.lsn:
+	case descends && c.slot.ConfirmedFlush > at.LSN:
 		c.reportFailure("P18", err)
 	default:
 		c.reportFailure("P19", err)
@@ -156,20 +157,20 @@ func checkPipelineCanResume(ctx context.Context, c *checker, conn *pgx.Conn) {
 
 // fetchCheckpoint returns the checkpoint of the running node, and false if there is none to compare
 // with.
-func (c *checker) fetchCheckpoint(ctx context.Context) (walPosition, bool) {
+func (c *checker) fetchCheckpoint(ctx context.Context) (server.Position, bool) {
 	position, err := c.opts.Checkpoint(ctx)
 	if err != nil {
-		c.Okf("P18", "the slot was not compared with the pipeline's checkpoint: %s", oneLine(err))
-		return walPosition{}, false
+		c.Okf("P18", "the slot was not compared with the pipeline's checkpoint: %s", server.OneLine(err))
+		return server.Position{}, false
 	}
 	if position == "" {
 		c.Okf("P18", "the pipeline has no checkpoint yet")
-		return walPosition{}, false
+		return server.Position{}, false
 	}
-	at, err := parseCheckpoint(position)
+	at, err := server.ParseCheckpoint(position)
 	if err != nil {
 		c.reportFailure("P18", err)
-		return walPosition{}, false
+		return server.Position{}, false
 	}
 	return at, true
 }
@@ -182,12 +183,12 @@ func checkOpenTransactions(ctx context.Context, c *checker, conn *pgx.Conn) {
 	if c.slot != nil || c.slotConflict != nil {
 		return
 	}
-	first, err := openTransactions(ctx, conn)
+	first, err := server.OpenTransactions(ctx, conn)
 	if err == nil && len(first) > 0 && wait.For(ctx, transactionWait) {
-		var second []openTransaction
-		second, err = openTransactions(ctx, conn)
+		var second []server.Transaction
+		second, err = server.OpenTransactions(ctx, conn)
 		for _, t := range second {
-			if slices.ContainsFunc(first, func(f openTransaction) bool { return f.XID == t.XID }) {
+			if slices.ContainsFunc(first, func(f server.Transaction) bool { return f.XID == t.XID }) {
 				reportOpenTransaction(c, t)
 			}
 		}
@@ -198,8 +199,8 @@ func checkOpenTransactions(ctx context.Context, c *checker, conn *pgx.Conn) {
 	c.Okf("P27", "no open transaction blocks the creation of the slot")
 }
 
-func reportOpenTransaction(c *checker, t openTransaction) {
-	c.Warnf("P27", "the slot cannot be created until the transaction ends", t.endSQL(), "a transaction is open: %s", t.Holder)
+func reportOpenTransaction(c *checker, t server.Transaction) {
+	c.Warnf("P27", "the slot cannot be created until the transaction ends", t.EndSQL(), "a transaction is open: %s", t.Holder)
 }
 
 // checkInactiveSlots reports inactive slots that a removed pipeline may have left behind.
@@ -230,18 +231,18 @@ func checkInactiveSlots(ctx context.Context, c *checker, conn *pgx.Conn) {
 			c.Warnf("P30", why,
 				fmt.Sprintf("-- drop the old slot once the pipeline streams from its new slot, "+
 					"unless another kafkasync instance reads the old slot%s: SELECT pg_drop_replication_slot(%s);",
-					c.server.patroniReminder(), quoteText(name)),
+					c.server.PatroniReminder(), server.QuoteText(name)),
 				"slot %s is inactive: the config file now sets a different slot for pipeline %s", name, pipeline)
 			continue
 		}
 		c.Warnf("P30", why,
 			fmt.Sprintf("if the slot belongs to a pipeline that was renamed or removed from the config file: start kafkasync, "+
 				"then run kafkasync pipeline drop %s --yes%s; if the slot belongs to another kafkasync instance: start that instance",
-				pipeline, c.server.patroniReminder()),
+				pipeline, c.server.PatroniReminder()),
 			"slot %s is inactive, and no pipeline in the config file uses it", name)
 	}
 	if len(others) > 0 {
-		c.Hintf("P30", why, "start the program that reads the slot, or drop the slot if it is no longer needed"+c.server.patroniReminder(),
+		c.Hintf("P30", why, "start the program that reads the slot, or drop the slot if it is no longer needed"+c.server.PatroniReminder(),
 			"inactive slots that no pipeline in the config file uses: %s", findings.JoinNames(others))
 	}
 	c.Okf("P30", "there are no inactive slots of other pipelines")

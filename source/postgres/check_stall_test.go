@@ -7,16 +7,17 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
+	"github.com/kafkasync/kafkasync/source/postgres/internal/pgtest"
 )
 
 func TestReleaseSlot_KeepsConnectionIfServerStalls(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	t.Parallel()
-	conn := catalogConn(t, `CREATE TEMP VIEW pg_replication_slots AS
+	conn := pgtest.Connect(t, `CREATE TEMP VIEW pg_replication_slots AS
 		SELECT * FROM pg_catalog.pg_replication_slots WHERE (SELECT pg_sleep(1.5)) IS NOT NULL`)
 	c := &checker{slot: &slotState{Name: "shop"}}
 
-	c.releaseSlot(t.Context(), conn, catalogConn(t).PgConn())
+	c.releaseSlot(t.Context(), conn, pgtest.Connect(t).PgConn())
 
 	if err := conn.Ping(t.Context()); err != nil {
 		t.Errorf("got %v, want a connection for the remaining checks", err)

@@ -4,12 +4,13 @@ import (
 	"context"
 
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // inspectStandbys queries all servers of the URL concurrently. It returns the primary's address,
 // or "" if the primary did not answer, and the state of the others.
 func (c *checker) inspectStandbys(ctx context.Context) (primary string, found []standby) {
-	all := distinctHosts(c.settings)
+	all := server.DistinctHosts(c.settings)
 	if len(all) == 1 {
 		return all[0], nil
 	}
@@ -17,7 +18,7 @@ func (c *checker) inspectStandbys(ctx context.Context) (primary string, found []
 	for i, a := range all {
 		inspections[i] = make(chan *standby, 1)
 		go func() {
-			s, err := wait.RetryOnTimeout(ctx, standbyTimeout, func(ctx context.Context) (*standby, error) {
+			s, err := wait.RetryOnTimeout(ctx, server.HostTimeout, func(ctx context.Context) (*standby, error) {
 				return c.inspectStandby(ctx, a)
 			})
 			if err != nil {
@@ -45,20 +46,20 @@ const standbySQL = `SELECT pg_is_in_recovery(), coalesce(current_setting('sync_r
 		EXISTS (SELECT FROM pg_settings WHERE name = 'primary_conninfo')`
 
 // inspectStandby queries one server. It returns nil if that is the primary.
-func (c *checker) inspectStandby(ctx context.Context, server string) (*standby, error) {
-	conn, err := connect(ctx, configForSingleHost(c.settings, server))
+func (c *checker) inspectStandby(ctx context.Context, address string) (*standby, error) {
+	conn, err := server.Connect(ctx, server.ConfigForSingleHost(c.settings, address))
 	if err != nil {
 		return nil, err
 	}
-	defer closeConn(ctx, conn)
+	defer server.Close(ctx, conn)
 
-	s := &standby{Address: server}
+	s := &standby{Address: address}
 	var recovery bool
 	err = conn.QueryRow(ctx, standbySQL).Scan(&recovery, &s.SyncOff, &s.Feedback, &s.SlotName, &s.HasDatabase, &s.Shown)
 	if err != nil || !recovery {
-		return nil, classifyError(err, "inspecting the standby")
+		return nil, server.Classify(err, "inspecting the standby")
 	}
 
 	s.Slot, err = c.own.find(ctx, conn)
-	return s, classifyError(err, "inspecting the standby")
+	return s, server.Classify(err, "inspecting the standby")
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 const (
@@ -40,7 +41,7 @@ func checkDecodingSpill(ctx context.Context, c *checker, conn *pgx.Conn) {
 	var memory string
 	var raised bool
 	if err := conn.QueryRow(ctx, spillSQL, c.slot.Name).Scan(&transactions, &spilled, &total, &memory, &raised); err != nil {
-		c.reportFailure("P25", classifyError(err, "reading the slot's decoding statistics"))
+		c.reportFailure("P25", server.Classify(err, "reading the slot's decoding statistics"))
 		return
 	}
 	if spilled > total/10 && !raised {
@@ -54,7 +55,7 @@ func checkDecodingSpill(ctx context.Context, c *checker, conn *pgx.Conn) {
 		c.Warnf("P25", "large transactions are decoded more slowly, and fill the server's disk while they are read",
 			fmt.Sprintf("ALTER ROLE %s IN DATABASE %s SET logical_decoding_work_mem = '256MB'; -- then restart kafkasync; or, "+
 				"instead of altering the role, add to source.postgres.url: options=-c%%20logical_decoding_work_mem%%3D256MB",
-				quoteName(c.server.Role), quoteName(c.server.Database)),
+				server.QuoteName(c.server.Role), server.QuoteName(c.server.Database)),
 			"logical decoding for slot %s spilled %s to the server's disk (%s of %s decoded): logical_decoding_work_mem is only %s",
 			c.slot.Name, human.PluralizeWithoutCommas(int(transactions), "transaction"), formatBytes(spilled), formatBytes(total), memory)
 	}
@@ -78,11 +79,11 @@ func checkHeartbeatDelivery(ctx context.Context, c *checker, conn *pgx.Conn) {
 	switch {
 	case err == nil:
 		c.ErrorWithSQLFixf("P26", "without the heartbeat, the slot cannot advance while the captured tables are idle, so WAL accumulates",
-			faults.SQLFix("GRANT EXECUTE ON FUNCTION pg_catalog."+emit+" TO "+quoteName(c.server.Role)+";", ""),
+			faults.SQLFix("GRANT EXECUTE ON FUNCTION pg_catalog."+emit+" TO "+server.QuoteName(c.server.Role)+";", ""),
 			"role %s lacks the privilege to write the heartbeat", c.server.Role)
 		return
 	case !errors.Is(err, pgx.ErrNoRows):
-		c.reportFailure("P26", classifyError(err, "checking the privilege to write the heartbeat"))
+		c.reportFailure("P26", server.Classify(err, "checking the privilege to write the heartbeat"))
 		return
 	}
 	switch {
@@ -103,7 +104,7 @@ func checkHeartbeatDelivery(ctx context.Context, c *checker, conn *pgx.Conn) {
 // checkRunningNodeAcksHeartbeat writes a heartbeat and waits for the running node to confirm it.
 func checkRunningNodeAcksHeartbeat(ctx context.Context, c *checker, conn *pgx.Conn) {
 	started := time.Now()
-	at, err := emitLogicalMessage(ctx, conn, "")
+	at, err := server.EmitLogicalMessage(ctx, conn, "")
 	for err == nil && time.Since(started) < probeWait {
 		var confirmed pglogrepl.LSN
 		if confirmed, err = c.queryConfirmedLSN(ctx, conn); confirmed >= at {
@@ -125,15 +126,15 @@ func checkRunningNodeAcksHeartbeat(ctx context.Context, c *checker, conn *pgx.Co
 // queryConfirmedLSN returns how far the running node has got, or 0. With synchronous replication,
 // that is its checkpoint, because the confirmGate holds the slot back on purpose.
 func (c *checker) queryConfirmedLSN(ctx context.Context, conn *pgx.Conn) (pglogrepl.LSN, error) {
-	state, err := querySyncState(ctx, conn, 0)
+	state, err := server.QuerySyncState(ctx, conn, 0)
 	if err != nil {
 		return 0, err
 	}
 
-	if state.standbys != "" {
+	if state.Standbys != "" {
 		position, err := c.opts.Checkpoint(ctx)
-		checkpoint, _ := parsePosition(position) // P18 reports an invalid one
-		return checkpoint.lsn, err
+		checkpoint, _ := server.ParsePosition(position) // P18 reports an invalid one
+		return checkpoint.LSN, err
 	}
 
 	slot, err := findSlot(ctx, conn, c.slot.Name)
@@ -149,14 +150,14 @@ func checkSlotDeliversHeartbeat(ctx context.Context, c *checker, conn *pgx.Conn)
 	ctx, cancel := context.WithTimeout(ctx, probeWait)
 	defer cancel()
 	started := time.Now()
-	replication, err := c.dialer.connectReplication(ctx)
+	replication, err := c.dialer.ConnectReplication(ctx)
 	if err != nil {
 		c.reportFailure("P26", err)
 		return
 	}
 	defer c.releaseSlot(ctx, conn, replication)
 	content := rand.Text()
-	if _, err = emitLogicalMessage(ctx, conn, content); err == nil {
+	if _, err = server.EmitLogicalMessage(ctx, conn, content); err == nil {
 		err = c.awaitMessage(ctx, replication, content)
 	}
 	if err != nil {
@@ -168,15 +169,15 @@ func checkSlotDeliversHeartbeat(ctx context.Context, c *checker, conn *pgx.Conn)
 
 // releaseSlot closes the replication connection, and waits until the slot is free for a node.
 func (c *checker) releaseSlot(ctx context.Context, conn *pgx.Conn, replication *pgconn.PgConn) {
-	closeConn(ctx, replication)
+	server.Close(ctx, replication)
 
 	// A timeout during a query closes conn, which the remaining checks need.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), queryTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), server.QueryTimeout)
 	defer cancel()
 
 	for {
 		slot, err := findSlot(ctx, conn, c.slot.Name)
-		if err != nil || slot == nil || slot.ActivePID != int32(backendPID(replication)) || !wait.For(ctx, 20*time.Millisecond) {
+		if err != nil || slot == nil || slot.ActivePID != int32(server.BackendPID(replication)) || !wait.For(ctx, 20*time.Millisecond) {
 			return
 		}
 	}
@@ -187,10 +188,10 @@ func (c *checker) releaseSlot(ctx context.Context, conn *pgx.Conn, replication *
 // pipeline.
 func (c *checker) awaitMessage(ctx context.Context, conn *pgconn.PgConn, content string) error {
 	doing := "reading slot " + c.slot.Name
-	err := pglogrepl.StartReplication(ctx, conn, quoteName(c.slot.Name), c.slot.ConfirmedFlush, pglogrepl.StartReplicationOptions{
+	err := pglogrepl.StartReplication(ctx, conn, server.QuoteName(c.slot.Name), c.slot.ConfirmedFlush, pglogrepl.StartReplicationOptions{
 		Mode: pglogrepl.LogicalReplication,
 		PluginArgs: []string{
-			"proto_version '1'", "publication_names " + quoteText(quoteName(c.publisher.name)), "messages 'true'",
+			"proto_version '1'", "publication_names " + server.QuoteText(server.QuoteName(c.publisher.name)), "messages 'true'",
 		},
 	})
 	for err == nil {
@@ -204,8 +205,8 @@ func (c *checker) awaitMessage(ctx context.Context, conn *pgconn.PgConn, content
 		case *pgproto3.ErrorResponse:
 			err = pgconn.ErrorResponseToPgError(m)
 		case *pgproto3.NoticeResponse:
-			err = errorIfServerSkippedChanges(m)
+			err = server.ErrorIfServerSkippedChanges(m)
 		}
 	}
-	return classifyError(err, doing)
+	return server.Classify(err, doing)
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/findings"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // checkTableRules compares the config file's table rules with the tables that exist.
@@ -222,7 +223,7 @@ func checkInheritanceChildren(ctx context.Context, c *checker, conn *pgx.Conn) {
 	rows, _ := conn.Query(ctx, childTablesSQL, tableOIDs(c.captured))
 	found, err := pgx.CollectRows(rows, pgx.RowToStructByPos[childTable]) // includes Query's error
 	if err != nil {
-		c.reportFailure("P14", classifyError(err, "listing child tables"))
+		c.reportFailure("P14", server.Classify(err, "listing child tables"))
 		return
 	}
 	children := map[uint32][]childTable{} // by parent OID
@@ -306,13 +307,13 @@ const ownersSQL = `SELECT DISTINCT r.rolname::text, r.rolsuper FROM pg_class c J
 // hintIfCannotPublishNewTables gives a hint if the role will be unable to add future tables to the
 // publication. It never advises membership in a superuser role, which would grant superuser access.
 func hintIfCannotPublishNewTables(ctx context.Context, c *checker, conn *pgx.Conn) {
-	p, role := c.pub, quoteName(c.server.Role)
+	p, role := c.pub, server.QuoteName(c.server.Role)
 	if p == nil || p.AllTables || len(p.Schemas) > 0 || p.canAddTables(c.captured) {
 		return
 	}
 	var fixes []string
 	if !p.Owned {
-		fixes = append(fixes, fmt.Sprintf("GRANT CREATE ON DATABASE %s TO %s; ALTER PUBLICATION %s OWNER TO %[2]s;", quoteName(c.server.Database), role, quoteName(p.Name)))
+		fixes = append(fixes, fmt.Sprintf("GRANT CREATE ON DATABASE %s TO %s; ALTER PUBLICATION %s OWNER TO %[2]s;", server.QuoteName(c.server.Database), role, server.QuoteName(p.Name)))
 	}
 	var (
 		owner     string
@@ -326,12 +327,12 @@ func hintIfCannotPublishNewTables(ctx context.Context, c *checker, conn *pgx.Con
 			remark = "-- a superuser owns some of the tables: transfer those to a non-superuser role, and make " + role + " a member of that role; " +
 				"members can alter and drop the tables"
 		} else {
-			fixes = append(fixes, fmt.Sprintf("GRANT %s TO %s;", quoteName(owner), role))
+			fixes = append(fixes, fmt.Sprintf("GRANT %s TO %s;", server.QuoteName(owner), role))
 		}
 		return nil
 	})
 	if err != nil {
-		c.reportFailure("P37", classifyError(err, "querying the owners of the tables"))
+		c.reportFailure("P37", server.Classify(err, "querying the owners of the tables"))
 		return
 	}
 	c.Hintf("P37", "a new table is not published until an administrator adds "+

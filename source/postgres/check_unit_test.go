@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 func TestCheck_DistinguishesAbandonedStandbySlotFromSyncedCopy(t *testing.T) {
@@ -24,7 +25,7 @@ func TestCheck_DistinguishesAbandonedStandbySlotFromSyncedCopy(t *testing.T) {
 		"left behind by a server that cannot synchronise": {160000, false, slotState{Retained: 15 * gb}, true},
 		"copied by another program there":                 {160000, false, slotState{Retained: 14 * gb}, false},
 	} {
-		checks := &checker{server: serverFacts{Version: c.version}, slot: &slotState{Failover: true, Retained: 5 * gb}}
+		checks := &checker{server: server.Facts{Version: c.version}, slot: &slotState{Failover: true, Retained: 5 * gb}}
 		s := standby{Address: "db2:5432", Slot: &c.slot, SyncOff: c.syncOff, Feedback: true, SlotName: "standby_1"}
 		if c.version < 170000 {
 			checkSlotCopiesOnStandbys(checks, []standby{s})
@@ -41,7 +42,7 @@ func TestCheck_DistinguishesAbandonedStandbySlotFromSyncedCopy(t *testing.T) {
 // With ignore_slots, each switchover leaves the slot on the former primary.
 func TestCheck_DetectsSlotAbandonedByPatroni(t *testing.T) {
 	for _, feedback := range []bool{false, true} {
-		checks := &checker{server: serverFacts{Version: 150000, Patroni: true}, slot: &slotState{}}
+		checks := &checker{server: server.Facts{Version: 150000, Patroni: true}, slot: &slotState{}}
 		checkSlotCopiesOnStandbys(checks, []standby{{Address: "db1:5432", Slot: &slotState{Name: "kafkasync_shop"}, Feedback: feedback}})
 		got := checks.All()
 		if len(got) != 1 || strings.HasPrefix(got[0].Fix, "SELECT pg_drop_replication_slot(") == feedback {
@@ -51,7 +52,7 @@ func TestCheck_DetectsSlotAbandonedByPatroni(t *testing.T) {
 }
 
 func TestCheck_ReportsUnreachableStandbyAsConnectionError(t *testing.T) {
-	checks := &checker{server: serverFacts{Version: 150000}}
+	checks := &checker{server: server.Facts{Version: 150000}}
 	checkSlotCopiesOnStandbys(checks, []standby{{Address: "db1:5432", Err: errors.New("connection refused")}})
 	if got := checks.All(); len(got) != 1 || got[0].ID != "P23" || got[0].What != "the server db1:5432 cannot be inspected: connection refused" {
 		t.Errorf("got %+v, want the connection error", got)
@@ -62,7 +63,7 @@ func TestCheck_ReportsUnreachableStandbyAsConnectionError(t *testing.T) {
 // wait for its own slot, and send nothing.
 func TestCheck_AdvisesConfiguringEachPatroniMemberSeparately(t *testing.T) {
 	for _, listed := range [][]string{nil, {"db1"}} {
-		checks := &checker{server: serverFacts{Version: 180000, Patroni: true}}
+		checks := &checker{server: server.Facts{Version: 180000, Patroni: true}}
 		checkSynchronizedStandbySlots(checks, true, []physicalSlot{{Name: "db2", Active: true}}, listed)
 		got := checks.All()
 		if len(got) != 1 || strings.Contains(got[0].Fix, "edit-config") || !strings.Contains(got[0].Fix, "each member") || !strings.Contains(got[0].Fix, "'db2'") {
@@ -84,7 +85,7 @@ func TestCheck_WarnsOfKeylessPartitionedTableOnEarlyPostgres14(t *testing.T) {
 		{140005, table{relation: relation{Kind: 'r', Identity: 'd'}}, false},
 		{140006, table{relation: relation{Kind: 'p', Identity: 'd'}}, false},
 	} {
-		checks := &checker{server: serverFacts{Version: c.version}}
+		checks := &checker{server: server.Facts{Version: c.version}}
 		checkPartitionedTableHasKey(checks, &c.table)
 		if got := checks.HasProblem("P11"); got != c.warned {
 			t.Errorf("%d, %+v: got a warning %t, want %t", c.version, c.table, got, c.warned)
@@ -104,7 +105,7 @@ func TestRequireVersion_RejectsUnsupportedServer(t *testing.T) {
 		{130000, "CockroachDB CCL v24.1.0", false},
 		{150000, "CockroachDB CCL v30.1.0", false},
 	} {
-		u := &checker{server: serverFacts{Version: c.version, VersionText: c.text}}
+		u := &checker{server: server.Facts{Version: c.version, VersionText: c.text}}
 		if got := checkIsSupportedPrimary(u); got != c.want {
 			t.Errorf("%s: got %v, want %v", c.text, got, c.want)
 		}
@@ -116,7 +117,7 @@ func TestRequireVersion_RejectsUnsupportedServer(t *testing.T) {
 
 func TestCheck_WarnsOfPostgresVersionsWithKnownLogicalDecodingBug(t *testing.T) {
 	for version, want := range map[int]bool{150012: false, 150013: true, 150014: false, 170005: true, 180000: false} {
-		c := &checker{server: serverFacts{Version: version, VersionText: "PostgreSQL"}}
+		c := &checker{server: server.Facts{Version: version, VersionText: "PostgreSQL"}}
 		if !checkIsSupportedPrimary(c) || c.HasProblem("P01") != want {
 			t.Errorf("%d: got %+v, want a warning: %t", version, c.All(), want)
 		}

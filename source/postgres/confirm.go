@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pglogrepl"
 
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // The wildcard in synchronous_standby_names matches every walsender, and Patroni sets it when its
@@ -43,12 +44,12 @@ const (
 // tells it what the server shows.
 type confirmGate struct {
 	mu      sync.Mutex
-	last    syncState
+	last    server.SyncState
 	polling bool // the last poll succeeded, and the monitor is connected
 
 	safe       pglogrepl.LSN
-	awaited    syncState // its checkpoint becomes safe once its transactions have ended
-	askAt      time.Time // when to stop waiting for them, and ask the standbys
+	awaited    server.SyncState // its checkpoint becomes safe once its transactions have ended
+	askAt      time.Time        // when to stop waiting for them, and ask the standbys
 	released   pglogrepl.LSN
 	quietUntil time.Time // under the wildcard, nothing is released until then
 }
@@ -69,23 +70,23 @@ func (g *confirmGate) positions(checkpoint pglogrepl.LSN) (write, flush pglogrep
 }
 
 // observe takes the result of a poll, and reports whether it has released a new position.
-func (g *confirmGate) observe(s syncState) bool {
+func (g *confirmGate) observe(s server.SyncState) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
 	g.last, g.polling = s, true
 
 	switch {
-	case s.standbys == "" || s.xmin >= s.nextXID:
-		g.safe = s.checkpoint
-		g.awaited = syncState{}
-		g.askAt = s.at.Add(askStandbysAfter)
-	case s.xmin >= g.awaited.nextXID:
-		g.safe = max(g.safe, g.awaited.checkpoint)
+	case s.Standbys == "" || s.Xmin >= s.NextXID:
+		g.safe = s.Checkpoint
+		g.awaited = server.SyncState{}
+		g.askAt = s.At.Add(askStandbysAfter)
+	case s.Xmin >= g.awaited.NextXID:
+		g.safe = max(g.safe, g.awaited.Checkpoint)
 		g.awaited = s
-		g.askAt = s.at.Add(askStandbysAfter)
+		g.askAt = s.At.Add(askStandbysAfter)
 	}
-	return g.release(s.at)
+	return g.release(s.At)
 }
 
 // shouldAskStandbys reports whether a transaction has held the slot back for too long. It need not
@@ -94,7 +95,7 @@ func (g *confirmGate) shouldAskStandbys() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
-	return g.safe < g.last.checkpoint && !g.last.at.Before(g.askAt)
+	return g.safe < g.last.Checkpoint && !g.last.At.Before(g.askAt)
 }
 
 // observeStandbys takes the result of awaitStandbys, which must have begun after the last poll. It
@@ -108,7 +109,7 @@ func (g *confirmGate) observeStandbys(answered bool, now time.Time) bool {
 		return false
 	}
 
-	g.safe = g.last.checkpoint
+	g.safe = g.last.Checkpoint
 	g.askAt = now.Add(askStandbysAfter)
 	return g.release(now)
 }
@@ -119,7 +120,7 @@ func (g *confirmGate) release(now time.Time) bool {
 		return false
 	}
 
-	if g.last.hasWildcard() {
+	if g.last.HasWildcard() {
 		if now.Before(g.quietUntil) {
 			return false
 		}
@@ -131,7 +132,7 @@ func (g *confirmGate) release(now time.Time) bool {
 }
 
 // state returns the last observation, and whether the monitor has been connected ever since.
-func (g *confirmGate) state() (last syncState, polling bool) {
+func (g *confirmGate) state() (last server.SyncState, polling bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
@@ -150,7 +151,7 @@ func (g *confirmGate) stopPolling(shuttingDown bool) {
 	switch {
 	case !shuttingDown:
 		g.released = min(g.released, g.safe)
-	case g.last.hasWildcard():
+	case g.last.HasWildcard():
 		g.released = g.safe
 	default:
 		g.released = everything
@@ -164,7 +165,7 @@ func (g *confirmGate) close(now time.Time) {
 	defer g.mu.Unlock()
 
 	g.released = max(g.released, g.safe)
-	if g.polling && g.last.standbys == "" && now.Sub(g.last.at) < observationLifetime {
+	if g.polling && g.last.Standbys == "" && now.Sub(g.last.At) < observationLifetime {
 		g.released = everything
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // flushTakes is how long a walsender usually needs to get and process a flush position.
@@ -33,7 +34,7 @@ type gatePoller struct {
 
 // poll releases as much of the checkpoint as is safe.
 func (p *gatePoller) poll(ctx context.Context, conn *pgx.Conn) error {
-	state, err := querySyncState(ctx, conn, p.checkpoint())
+	state, err := server.QuerySyncState(ctx, conn, p.checkpoint())
 	if err != nil {
 		return err
 	}
@@ -47,7 +48,7 @@ func (p *gatePoller) poll(ctx context.Context, conn *pgx.Conn) error {
 	}
 
 	flushedBefore := p.flushed
-	p.flushed = released && state.hasWildcard()
+	p.flushed = released && state.HasWildcard()
 	if p.flushed && wait.For(ctx, flushTakes) || flushedBefore {
 		return provokeStandbyReply(ctx, conn)
 	}
@@ -73,25 +74,25 @@ const syncHeartbeatSQL = `SET synchronous_commit = remote_apply; SET client_min_
 // awaitStandbys returns nil once the synchronous standbys have all the WAL that was written before
 // the call. pg_stat_replication would tell that too, but not to an ordinary role. It uses its own
 // connection, which a timeout closes.
-func awaitStandbys(ctx context.Context, server *pgx.ConnConfig) error {
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+func awaitStandbys(ctx context.Context, settings *pgx.ConnConfig) error {
+	ctx, cancel := context.WithTimeout(ctx, server.QueryTimeout)
 	defer cancel()
 
 	var warning *pgconn.Notice
-	server = server.Copy()
-	server.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) { warning = n }
+	settings = settings.Copy()
+	settings.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) { warning = n }
 
-	conn, err := connect(ctx, server)
+	conn, err := server.Connect(ctx, settings)
 	if err != nil {
 		return err
 	}
-	defer closeConn(ctx, conn)
+	defer server.Close(ctx, conn)
 
 	warning = nil // of the login
 	results, err := conn.PgConn().Exec(ctx, syncHeartbeatSQL).ReadAll()
 	switch {
 	case err != nil:
-		return classifyError(err, "waiting for the synchronous standbys")
+		return server.Classify(err, "waiting for the synchronous standbys")
 	case warning != nil: // a commit whose wait is canceled succeeds, with a warning
 		return fmt.Errorf("waiting for the synchronous standbys: %s", warning.Message)
 	case len(results[len(results)-1].Rows) == 0:
@@ -104,12 +105,12 @@ func awaitStandbys(ctx context.Context, server *pgx.ConnConfig) error {
 // the server may have ignored the real standby's reply. A commit would then wait for the next one,
 // which takes up to wal_receiver_status_interval unless more WAL is written.
 func provokeStandbyReply(ctx context.Context, conn *pgx.Conn) error {
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	ctx, cancel := context.WithTimeout(ctx, server.QueryTimeout)
 	defer cancel()
 
 	_, err := conn.Exec(ctx, `SELECT pg_logical_emit_message(true, 'kafkasync', ''::text)
 		WHERE age(pg_snapshot_xmin(pg_current_snapshot())::xid) > 0`)
-	return classifyError(err, "writing the heartbeat")
+	return server.Classify(err, "writing the heartbeat")
 }
 
 // checkpointMoved makes pollOnCheckpoints poll.
@@ -136,7 +137,7 @@ func (p *gatePoller) pollOrWait(ctx context.Context, conn *pgx.Conn, until time.
 	p.wake.Store(&wake)
 
 	last, _ := p.gate.state()
-	if last.checkpoint != p.checkpoint() && !last.hasWildcard() {
+	if last.Checkpoint != p.checkpoint() && !last.HasWildcard() {
 		return p.poll(ctx, conn)
 	}
 
@@ -144,14 +145,14 @@ func (p *gatePoller) pollOrWait(ctx context.Context, conn *pgx.Conn, until time.
 	if idle.Err() != nil && !conn.IsClosed() {
 		return ctx.Err()
 	}
-	return classifyError(err, "monitoring the server")
+	return server.Classify(err, "monitoring the server")
 }
 
 // stop is called whenever the monitor fails. It reports whether the monitor has failed before,
 // without a successful poll in between.
 func (p *gatePoller) stop(ctx context.Context) (again bool) {
 	_, polling := p.gate.state()
-	p.gate.stopPolling(polling && isShuttingDown(ctx, p.server))
+	p.gate.stopPolling(polling && server.IsShuttingDown(ctx, p.server))
 	p.sendFeedback()
 
 	return !polling

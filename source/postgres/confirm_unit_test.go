@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/jackc/pglogrepl"
+
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // syncModel is a server on which transactions begin, commit, and end once a standby has the commit.
@@ -51,7 +53,7 @@ func (m *syncModel) poll(standbys string) {
 		xmin = m.running[0].xid
 	}
 
-	m.gate.observe(syncState{checkpoint: m.wal, standbys: standbys, xmin: xmin, nextXID: m.nextXID, at: m.now})
+	m.gate.observe(server.SyncState{Checkpoint: m.wal, Standbys: standbys, Xmin: xmin, NextXID: m.nextXID, At: m.now})
 	if m.gate.shouldAskStandbys() {
 		m.gate.observeStandbys(!m.waitsUpTo(m.wal), m.now)
 	}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/lib/renewed"
-	"github.com/kafkasync/kafkasync/source/postgres"
+	pgserver "github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 func TestConnect_ReadsRotatedPasswordFile(t *testing.T) {
@@ -18,7 +18,7 @@ func TestConnect_ReadsRotatedPasswordFile(t *testing.T) {
 	p := newCheckFixture(t, s.url("postgres"))
 	file := filepath.Join(t.TempDir(), "password")
 	p.cfg.Password = renewed.SecretFile(file)
-	connector, err := postgres.NewConnector(p.cfg, "test", nil)
+	connector, err := pgserver.NewConnector(p.cfg, "test", nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres"
+	pgserver "github.com/kafkasync/kafkasync/source/postgres/server"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
@@ -71,7 +72,7 @@ func TestPooler_IsRejectedBeforeAnySettingChanges(t *testing.T) {
 	if !slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.ID == "P05" && f.Severity == kafkasync.SeverityError }) {
 		t.Errorf("got %+v, want the error P05", found)
 	}
-	connector, err := postgres.NewConnector(cfg, "test", map[string]string{"search_path": "pg_catalog"})
+	connector, err := pgserver.NewConnector(cfg, "test", map[string]string{"search_path": "pg_catalog"})
 	if err == nil {
 		_, err = connector.Connect(t.Context())
 	}

@@ -11,23 +11,25 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
+	"github.com/kafkasync/kafkasync/source/postgres/internal/pgtest"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
 // Package peer tests what the option does.
 func TestConnect_DetectsDeadHost(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	s := newDualFormatReader(t).source(t, allTablesSelector{})
-	ordinary, err := s.dialer.connect(t.Context())
+	s := newDualFormatReader(t).source(t, pgtest.PrimaryKeys{})
+	ordinary, err := s.dialer.Connect(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer closeConn(t.Context(), ordinary)
-	walsender, err := s.dialer.connectReplication(t.Context())
+	defer server.Close(t.Context(), ordinary)
+	walsender, err := s.dialer.ConnectReplication(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer closeConn(t.Context(), walsender)
+	defer server.Close(t.Context(), walsender)
 	for name, conn := range map[string]net.Conn{"ordinary": ordinary.PgConn().Conn(), "walsender": walsender.Conn()} {
 		raw, err := conn.(*net.TCPConn).SyscallConn()
 		if err != nil {
@@ -46,25 +48,25 @@ func TestConnect_DetectsDeadHost(t *testing.T) {
 // A walsender's client does not read while Kafka is down.
 func TestConnect_MakesServerDropVanishedClient(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	s := newDualFormatReader(t).source(t, allTablesSelector{})
+	s := newDualFormatReader(t).source(t, pgtest.PrimaryKeys{})
 	const sql = "SELECT current_setting('tcp_user_timeout') || ' ' || current_setting('tcp_keepalives_idle')"
-	ordinary, err := s.dialer.connect(t.Context())
+	ordinary, err := s.dialer.Connect(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer closeConn(t.Context(), ordinary)
-	if got, err := queryRow(t.Context(), ordinary.PgConn(), sql, 1); err != nil || got[0] != "24000 10" {
+	defer server.Close(t.Context(), ordinary)
+	if got, err := server.QueryRow(t.Context(), ordinary.PgConn(), sql, 1); err != nil || got[0] != "24000 10" {
 		t.Errorf("an ordinary connection: got %q and %v, want a user timeout and keepalives", got, err)
 	}
-	walsender, err := s.dialer.connectReplication(t.Context())
+	walsender, err := s.dialer.ConnectReplication(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer closeConn(t.Context(), walsender)
-	if got, err := queryRow(t.Context(), walsender, sql, 1); err != nil || got[0] != "0 10" {
+	defer server.Close(t.Context(), walsender)
+	if got, err := server.QueryRow(t.Context(), walsender, sql, 1); err != nil || got[0] != "0 10" {
 		t.Errorf("a walsender: got %q and %v, want only keepalives", got, err)
 	}
-	target, err := NewConnector(Config{URL: s.dialer.settings.ConnString()}, "kafkasync test", nil)
+	target, err := server.NewConnector(server.Config{URL: s.dialer.Settings.ConnString()}, "kafkasync test", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -82,8 +84,8 @@ func TestConnect_MakesServerDropVanishedClient(t *testing.T) {
 func TestFeedbackInterval_IsThirdOfSenderTimeout(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	r := newDualFormatReader(t, "CREATE TABLE t (id int PRIMARY KEY)")
-	r.run(t, "ALTER ROLE postgres IN DATABASE "+quoteName(r.conn.Config().Database)+" SET wal_sender_timeout = '12s'")
-	s, memory := r.source(t, allTablesSelector{}), sourcetest.NewState()
+	r.run(t, "ALTER ROLE postgres IN DATABASE "+server.QuoteName(r.conn.Config().Database)+" SET wal_sender_timeout = '12s'")
+	s, memory := r.source(t, pgtest.PrimaryKeys{}), sourcetest.NewState()
 	head, err := s.PrepareFirstStart(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
@@ -100,7 +102,7 @@ func TestFeedbackInterval_IsThirdOfSenderTimeout(t *testing.T) {
 
 // The error is detected before any query to the server.
 func TestOpen_FailsIfStoredCheckpointIsFromMySQL(t *testing.T) {
-	s, err := New(Config{URL: "postgres://cdc@127.0.0.1:1/shop", Slot: "s", Publication: "p"},
+	s, err := New(server.Config{URL: "postgres://cdc@127.0.0.1:1/shop", Slot: "s", Publication: "p"},
 		Options{Pipeline: "shop", Selector: sourcetest.Selector{}, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)

@@ -11,6 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 const fixAdoptSlot = "kafkasync recover " + faults.Pipeline + " --adopt-slot # skips the missing changes and resumes at the slot's position; " +
@@ -18,7 +19,7 @@ const fixAdoptSlot = "kafkasync recover " + faults.Pipeline + " --adopt-slot # s
 
 // history is the WAL that a server has: its current position, and the timelines that lead to it.
 type history struct {
-	server    walPosition
+	server    server.Position
 	ancestors []timelineAncestor
 	// unreadable is why the ancestors are unknown. Postgres runs without its history file, and so
 	// can a pipeline whose checkpoint is on the server's timeline.
@@ -26,27 +27,27 @@ type history struct {
 }
 
 func queryHistory(ctx context.Context, replication *pgconn.PgConn) (h history, err error) {
-	if h.server, err = identifySystem(ctx, replication); err == nil && h.server.timeline > 1 {
-		h.ancestors, h.unreadable = queryTimelineHistory(ctx, replication, h.server.timeline)
+	if h.server, err = server.IdentifySystem(ctx, replication); err == nil && h.server.Timeline > 1 {
+		h.ancestors, h.unreadable = queryTimelineHistory(ctx, replication, h.server.Timeline)
 	}
 	return h, err
 }
 
 // readHistory calls queryHistory on a temporary replication connection.
-func readHistory(ctx context.Context, dialer *serverDialer) (history, error) {
-	replication, err := dialer.connectReplication(ctx)
+func readHistory(ctx context.Context, dialer *server.Dialer) (history, error) {
+	replication, err := dialer.ConnectReplication(ctx)
 	if err != nil {
 		return history{}, err
 	}
-	defer closeConn(ctx, replication)
+	defer server.Close(ctx, replication)
 
 	return queryHistory(ctx, replication)
 }
 
 // end returns the LSN up to which the server has the WAL of a timeline, or 0 if it has none of it.
 func (h history) end(timeline int32) pglogrepl.LSN {
-	if timeline == h.server.timeline {
-		return h.server.lsn
+	if timeline == h.server.Timeline {
+		return h.server.LSN
 	}
 	if i := slices.IndexFunc(h.ancestors, func(a timelineAncestor) bool { return a.timeline == timeline }); i >= 0 {
 		return h.ancestors[i].end
@@ -54,8 +55,8 @@ func (h history) end(timeline int32) pglogrepl.LSN {
 	return 0
 }
 
-func (h history) has(p walPosition) bool {
-	return p.system == h.server.system && p.lsn <= h.end(p.timeline)
+func (h history) has(p server.Position) bool {
+	return p.System == h.server.System && p.LSN <= h.end(p.Timeline)
 }
 
 // promotedAt returns the LSN at which the server's timeline began; 0 for the first timeline.
@@ -69,42 +70,42 @@ func (h history) promotedAt() pglogrepl.LSN {
 // resumeAt returns where to read on. Past a fork, two timelines have different commits at the same
 // LSNs, so a later checkpoint would skip commits. The slot may be much older, as on a former
 // primary, and the catalog rows that its changes need may be gone.
-func (h history) resumeAt(checkpoint walPosition) walPosition {
-	return h.server.withLSN(min(checkpoint.lsn, h.end(checkpoint.timeline)))
+func (h history) resumeAt(checkpoint server.Position) server.Position {
+	return h.server.WithLSN(min(checkpoint.LSN, h.end(checkpoint.Timeline)))
 }
 
 // progress is what a server has to continue. Only the checkpoint is always known.
 type progress struct {
-	checkpoint walPosition
-	earlier    walPosition // see source.CaptureState.PositionMinutesAgo
-	published  walPosition // see source.ReadAhead
+	checkpoint server.Position
+	earlier    server.Position // see source.CaptureState.PositionMinutesAgo
+	published  server.Position // see source.ReadAhead
 }
 
 // prove returns what the server's history and its slot prove.
 func (h history) prove(slot *slotState, p progress) source.Verdict {
-	at, end := p.checkpoint, h.end(p.checkpoint.timeline)
+	at, end := p.checkpoint, h.end(p.checkpoint.Timeline)
 	if err := h.requireTimeline(slot, at); err != nil {
 		return source.Verdict{Err: err}
 	}
-	promoted := h.server.timeline > at.timeline
+	promoted := h.server.Timeline > at.Timeline
 	related := func(risk, fix, format string, args ...any) source.Verdict {
-		return source.Verdict{Continuity: source.Related, Err: source.WrapInLostError(newPipelineStoppingFault(risk, fix, format, args...))}
+		return source.Verdict{Continuity: source.Related, Err: source.WrapInLostError(server.StopFault(risk, fix, format, args...))}
 	}
 	const skipped, readBefore = "changes between the checkpoint and the slot's position are not published",
 		"another client has read the slot, or the slot was recreated"
 	switch {
-	case !promoted && end < at.lsn:
+	case !promoted && end < at.LSN:
 		return related("changes made after the restore point were published, but are no longer in the database", faults.NewSlot,
-			"the server's WAL ends before the pipeline's checkpoint at %s: the server was restored to an earlier point", at.lsn)
-	case !promoted && slot.ConfirmedFlush > at.lsn:
+			"the server's WAL ends before the pipeline's checkpoint at %s: the server was restored to an earlier point", at.LSN)
+	case !promoted && slot.ConfirmedFlush > at.LSN:
 		return related(skipped, fixAdoptSlot, "the replication slot %s has moved to %s, beyond the pipeline's checkpoint at %s: "+readBefore,
-			slot.Name, slot.ConfirmedFlush, at.lsn)
-	case slot.ConfirmedFlush > at.lsn:
+			slot.Name, slot.ConfirmedFlush, at.LSN)
+	case slot.ConfirmedFlush > at.LSN:
 		return related(skipped, fixAdoptSlot, "the server was promoted to timeline %d, and its replication slot %s is at %s, "+
-			"beyond the pipeline's checkpoint at %s on timeline %d: "+readBefore, h.server.timeline, slot.Name, slot.ConfirmedFlush, at.lsn, at.timeline)
+			"beyond the pipeline's checkpoint at %s on timeline %d: "+readBefore, h.server.Timeline, slot.Name, slot.ConfirmedFlush, at.LSN, at.Timeline)
 	case slot.ConfirmedFlush > end:
 		return related(skipped, fixAdoptSlot, "the server's history branched off from timeline %d at %s, "+
-			"but the replication slot %s has moved past that point, to %s: "+readBefore, at.timeline, end, slot.Name, slot.ConfirmedFlush)
+			"but the replication slot %s has moved past that point, to %s: "+readBefore, at.Timeline, end, slot.Name, slot.ConfirmedFlush)
 	case !promoted, h.has(p.published):
 		return source.Verdict{Continuity: source.Continuous, Moved: promoted}
 	}
@@ -116,31 +117,31 @@ func (h history) prove(slot *slotState, p progress) source.Verdict {
 
 // requireTimeline returns a Fault unless the server is on the checkpoint's timeline, or on one that
 // descends from it. slot may be nil.
-func (h history) requireTimeline(slot *slotState, at walPosition) error {
+func (h history) requireTimeline(slot *slotState, at server.Position) error {
 	switch {
-	case h.server.system != at.system:
-		return systemIDMismatchFault(h.server.system, slot, at)
-	case h.server.timeline < at.timeline:
-		return newPipelineStoppingFault(fmt.Sprintf("the changes written on timeline %d are missing from this server", at.timeline),
+	case h.server.System != at.System:
+		return systemIDMismatchFault(h.server.System, slot, at)
+	case h.server.Timeline < at.Timeline:
+		return server.StopFault(fmt.Sprintf("the changes written on timeline %d are missing from this server", at.Timeline),
 			"stop this server and point source.postgres.url at the current primary; or, to stay on this server, run: "+faults.NewSlot,
 			"the server is on timeline %d, but the pipeline's checkpoint at %s is on timeline %d: "+
 				"the server is the old primary from before a failover, or was restored to an earlier point",
-			h.server.timeline, at.lsn, at.timeline)
-	case h.server.timeline > at.timeline && hasSQLState(h.unreadable, "58P01"):
+			h.server.Timeline, at.LSN, at.Timeline)
+	case h.server.Timeline > at.Timeline && server.HasSQLState(h.unreadable, "58P01"):
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, Risk: "disk space on the database server, which retains all WAL meanwhile",
 			What: fmt.Sprintf("the server has no file pg_wal/%08X.history, so it cannot show that its timeline %d continues timeline %d, "+
-				"the timeline of the pipeline's checkpoint", h.server.timeline, h.server.timeline, at.timeline),
+				"the timeline of the pipeline's checkpoint", h.server.Timeline, h.server.Timeline, at.Timeline),
 			Fix: "copy the file from the WAL archive or from a standby; or skip the unread changes: kafkasync recover " +
 				faults.Pipeline + " --new-slot --accept-gap",
 		}
-	case h.server.timeline > at.timeline && h.unreadable != nil:
+	case h.server.Timeline > at.Timeline && h.unreadable != nil:
 		return h.unreadable
-	case h.end(at.timeline) == 0:
-		return newPipelineStoppingFault("changes made since the two timelines diverged may be lost",
-			fmt.Sprintf("point source.postgres.url at a server that has followed timeline %d; or, to stay on this server, run: %s", at.timeline, faults.NewSlot),
+	case h.end(at.Timeline) == 0:
+		return server.StopFault("changes made since the two timelines diverged may be lost",
+			fmt.Sprintf("point source.postgres.url at a server that has followed timeline %d; or, to stay on this server, run: %s", at.Timeline, faults.NewSlot),
 			"the server is on timeline %d, which does not descend from timeline %d, "+
-				"the timeline of the pipeline's checkpoint", h.server.timeline, at.timeline)
+				"the timeline of the pipeline's checkpoint", h.server.Timeline, at.Timeline)
 	}
 	return nil
 }
@@ -149,11 +150,11 @@ func (h history) requireTimeline(slot *slotState, at walPosition) error {
 // position of some minutes ago. A position on an older timeline needs no proof: the server has all
 // that an earlier failover has left of it.
 func (h history) requireRecentCopy(p progress) error {
-	if p.earlier.timeline < p.checkpoint.timeline || h.has(p.earlier) {
+	if p.earlier.Timeline < p.checkpoint.Timeline || h.has(p.earlier) {
 		return nil
 	}
-	return newPipelineStoppingFault("changes since the checkpoint are not published",
+	return server.StopFault("changes since the checkpoint are not published",
 		"point source.postgres.url at the previous server; or, to stay on this server, run: "+faults.NewSlot,
 		"the server on timeline %d never received the WAL at %s, which the pipeline has already read: "+
-			"the server is an older copy of the database", h.server.timeline, p.earlier.position())
+			"the server is an older copy of the database", h.server.Timeline, p.earlier.Encode())
 }

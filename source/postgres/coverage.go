@@ -19,6 +19,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/findings"
 	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // publishRetryInterval is the pause before a table that could not be published is tried again.
@@ -44,7 +45,7 @@ type captureTracker struct {
 	memory    *lockedPipelineState
 	// startPosition is where streaming starts. All positions of this run share its server and
 	// timeline.
-	startPosition walPosition
+	startPosition server.Position
 
 	lastInventory tableInventory // result of the last catalog poll
 	// comparedTables and schemaHash are a snapshot of the catalog, taken when the list of captured
@@ -115,12 +116,12 @@ func (r *lockedPipelineState) recordGaps(ctx context.Context, gaps []source.Gap)
 // syncPublicationAtStreamStart brings the publication and the list of captured tables up to date
 // when the stream opens. It returns the published tables, or an error if the WAL lacks changes that
 // the pipeline is supposed to capture.
-func (ct *captureTracker) syncPublicationAtStreamStart(ctx context.Context, conn *pgx.Conn, at walPosition) ([]table, error) {
+func (ct *captureTracker) syncPublicationAtStreamStart(ctx context.Context, conn *pgx.Conn, at server.Position) ([]table, error) {
 	ct.startPosition = at
 	ct.gaps = gapFinder{at, ct.log}
 	ct.rewrites.restoreRewriteState(at, ct.gaps)
 	ct.keys.loadPrimaryKeys(ct.memory.CapturedTables())
-	oldest, err := oldestOpenXID(ctx, conn)
+	oldest, err := server.OldestOpenXID(ctx, conn)
 	if err != nil {
 		return nil, err
 	}
@@ -181,7 +182,7 @@ func (ct *captureTracker) noPublishableTablesError() error {
 // Wait or Stop must end the stream; any other error is a connection error.
 func (ct *captureTracker) pollCatalog(ctx context.Context, conn *pgx.Conn) error {
 	began := time.Now()
-	oldest, err := oldestOpenXID(ctx, conn)
+	oldest, err := server.OldestOpenXID(ctx, conn)
 	if err != nil {
 		return err
 	}
@@ -300,7 +301,7 @@ func (ct *captureTracker) updateCapturedTableFromCatalog(ctx context.Context, c 
 		if known, ok := ct.selector.(topicAssigner); ok {
 			known.ReleaseTopic(c.Table)
 		}
-		return c.WithTableDropped(time.Now(), ct.startPosition.beginningOfSameTimeline()), true, nil
+		return c.WithTableDropped(time.Now(), ct.startPosition.BeginningOfSameTimeline()), true, nil
 	case dropped && !ct.selector.Captures(e.Name):
 		return c, false, nil
 	case !ct.selector.Captures(e.Name):
@@ -322,7 +323,7 @@ func (ct *captureTracker) updateCapturedTableFromCatalog(ctx context.Context, c 
 	case c.Until != "": // the interruption lasts until the table is captured again
 		return c, true, nil
 	case e.Membership != membership || !publishesAllOps:
-		c.Until = ct.startPosition.beginningOfSameTimeline()
+		c.Until = ct.startPosition.BeginningOfSameTimeline()
 		ct.log.WarnContext(ctx, "changes of a table may have been missed because the publication changed; all its rows will be resent",
 			"table", c.Table)
 		return c, true, nil

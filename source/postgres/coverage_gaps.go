@@ -9,11 +9,12 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // gapFinder works out the gaps that DDL causes, because it changes rows without logging them.
 type gapFinder struct {
-	start walPosition // of the stream; its gaps are on the same server and timeline
+	start server.Position // of the stream; its gaps are on the same server and timeline
 	log   *slog.Logger
 }
 
@@ -33,13 +34,13 @@ func (g gapFinder) appendGapUnlessTableEmpty(ctx context.Context, conn *pgx.Conn
 
 // appendGapToEndOfWAL appends a gap for a table, up to the current end of the WAL.
 func (g gapFinder) appendGapToEndOfWAL(ctx context.Context, conn *pgx.Conn, gaps []source.Gap, c source.Coverage, cause string) ([]source.Gap, error) {
-	end, err := endOfWAL(ctx, conn) // past the DDL, which the catalog already shows
+	end, err := server.EndOfWAL(ctx, conn) // past the DDL, which the catalog already shows
 	if err != nil {
 		return gaps, err
 	}
 	g.log.WarnContext(ctx, "a table's rows or ids have changed, but the WAL does not contain the individual row changes; "+
 		"recording a gap (missed changes)", "table", c.Table, "why", cause)
-	return append(gaps, source.Gap{Table: c.Table, To: g.start.withLSN(end).position(), Cause: cause}), nil
+	return append(gaps, source.Gap{Table: c.Table, To: g.start.WithLSN(end).Encode(), Cause: cause}), nil
 }
 
 // gapsForRenamedTables returns a gap for each renamed table, because its rows were not
@@ -57,13 +58,13 @@ func (g gapFinder) gapsForRenamedTables(ctx context.Context, conn *pgx.Conn, bef
 				continue
 			}
 		}
-		end, err := endOfWAL(ctx, conn) // past the rename, which the catalog already shows
+		end, err := server.EndOfWAL(ctx, conn) // past the rename, which the catalog already shows
 		if err != nil {
 			return nil, err
 		}
 		g.log.WarnContext(ctx, "a table was renamed, and its existing rows have not been published under the new name; "+
 			"recording a gap (missed changes)", "table", name)
-		gaps = append(gaps, source.Gap{Table: name, To: g.start.withLSN(end).position(), Cause: causeRenamed})
+		gaps = append(gaps, source.Gap{Table: name, To: g.start.WithLSN(end).Encode(), Cause: causeRenamed})
 	}
 	return gaps, nil
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // tableInventory is the result of one catalog poll: all user tables of the database, and whether
@@ -63,11 +64,11 @@ func readTableInventory(ctx context.Context, conn *pgx.Conn, publication string)
 	}
 	var shape string // read before the entries, so that DDL between the two queries is not missed
 	if err := conn.QueryRow(ctx, schemaHashSQL).Scan(&shape); err != nil {
-		return tableInventory{}, classifyError(err, "checking for schema changes")
+		return tableInventory{}, server.Classify(err, "checking for schema changes")
 	}
 	entries, err := queryInventoryEntries(ctx, conn, p)
 	if err != nil {
-		return tableInventory{}, classifyError(err, "listing the tables")
+		return tableInventory{}, server.Classify(err, "listing the tables")
 	}
 	inv := tableInventory{
 		publication: p, entries: entries, schemaHash: shape,

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // The WAL marks the primary key columns of a table, but not their order. It does not identify the
@@ -110,7 +111,7 @@ func (o *primaryKeyHistory) loadPrimaryKeys(captured []source.Coverage) {
 func (ct *captureTracker) storePrimaryKeys(ctx context.Context, conn *pgx.Conn, found []table) error {
 	keys, err := queryKeyColumns(ctx, conn, found)
 	if err != nil {
-		return classifyError(err, "checking for changed primary keys")
+		return server.Classify(err, "checking for changed primary keys")
 	}
 	byOID := make(map[uint32]*table, len(found))
 	for i := range found {

@@ -38,7 +38,7 @@ func (ct *captureTracker) resolveRenames(ctx context.Context, conn *pgx.Conn, be
 		}
 		// The table with this name was renamed. Consumers still hold its rows under the old name,
 		// so treat that name as a dropped table.
-		complete = append(complete, source.Coverage{Table: c.Table}.WithTableDropped(time.Now(), ct.startPosition.beginningOfSameTimeline()))
+		complete = append(complete, source.Coverage{Table: c.Table}.WithTableDropped(time.Now(), ct.startPosition.BeginningOfSameTimeline()))
 		registered[c.Table] = true
 	}
 	return complete, gaps, nil

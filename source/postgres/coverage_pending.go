@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // tableAwaitingCapture is a table that is in the publication, but does not count as captured yet. A
@@ -83,11 +84,11 @@ func (ct *captureTracker) startCapturingNewTables(ctx context.Context, conn *pgx
 	ct.skipped.invalidateSkipDecisions()
 	// The transactions that were open when the tables were added have now ended. So the server
 	// sends every change of these tables that commits after the current end of the WAL.
-	end, err := endOfWAL(ctx, conn)
+	end, err := server.EndOfWAL(ctx, conn)
 	if err != nil {
 		return err
 	}
-	if err := ct.addToCapturedTableList(ctx, covered, ready, empty, ct.startPosition.withLSN(end).position()); err != nil {
+	if err := ct.addToCapturedTableList(ctx, covered, ready, empty, ct.startPosition.WithLSN(end).Encode()); err != nil {
 		return err
 	}
 	return ct.recordGapsIfRowsWereSkipped(ctx, conn, ready)
@@ -101,13 +102,13 @@ func (ct *captureTracker) recordGapsIfRowsWereSkipped(ctx context.Context, conn 
 	if len(newTables) == 0 {
 		return nil
 	}
-	end, err := endOfWAL(ctx, conn)
+	end, err := server.EndOfWAL(ctx, conn)
 	if err != nil {
 		return err
 	}
 	gaps := make([]source.Gap, len(newTables))
 	for i, e := range newTables {
-		gaps[i] = source.Gap{Table: e.Name, To: ct.startPosition.withLSN(end).position(), Cause: causeInterrupted}
+		gaps[i] = source.Gap{Table: e.Name, To: ct.startPosition.WithLSN(end).Encode(), Cause: causeInterrupted}
 	}
 	return ct.memory.SaveCapturedTables(ctx, ct.memory.CapturedTables(), gaps)
 }
@@ -127,14 +128,14 @@ func (ct *captureTracker) recordGapsIfRowsWereSkipped(ctx context.Context, conn 
 // stream must reconnect instead, because the cache is per connection. The reconnect waits until the
 // pipeline has confirmed a position past the end of the older transactions.
 func (ct *captureTracker) invalidateWalsenderCache(ctx context.Context, conn *pgx.Conn, ready []inventoryEntry) (fresh, later []inventoryEntry, _ error) {
-	if !hasWalsenderCacheBug(ct.lastInventory.publication.Server) {
+	if !server.HasWalsenderCacheBug(ct.lastInventory.publication.Server) {
 		return ready, nil, nil
 	}
 	var names []string
 	for _, e := range ready {
 		if from, waits := ct.reconnectAt[e.Membership]; waits {
 			switch {
-			case ct.startPosition.lsn >= from:
+			case ct.startPosition.LSN >= from:
 				fresh = append(fresh, e)
 			case ct.confirmedLSN() >= from:
 				return nil, ready, errStaleCache
@@ -143,12 +144,12 @@ func (ct *captureTracker) invalidateWalsenderCache(ctx context.Context, conn *pg
 			}
 			continue
 		}
-		err := execPublicationDDL(ctx, conn, dropAndAddToPublicationSQL(ct.publisher.name, quoteTable(e.Name)))
+		err := execPublicationDDL(ctx, conn, dropAndAddToPublicationSQL(ct.publisher.name, server.QuoteTable(e.Name)))
 		switch {
-		case hasSQLState(err, "42501"), hasSQLState(err, "55000"), hasSQLState(err, "42704"):
+		case server.HasSQLState(err, "42501"), server.HasSQLState(err, "55000"), server.HasSQLState(err, "42704"):
 			// Our role is not allowed to alter the publication, or the publication does not list
 			// this table by name. So only a new connection can clear the cache.
-			end, err := endOfWAL(ctx, conn)
+			end, err := server.EndOfWAL(ctx, conn)
 			if err != nil {
 				return nil, ready, err
 			}
@@ -263,9 +264,9 @@ func (ct *captureTracker) addToCapturedTableList(ctx context.Context, covered []
 // must wait for all transactions below newXID. If no table is new, newXID is 0.
 func (ct *captureTracker) queryXIDsForPendingTables(ctx context.Context, conn *pgx.Conn, pending []inventoryEntry) (oldest, newXID int64, err error) {
 	if slices.ContainsFunc(pending, func(e inventoryEntry) bool { return ct.awaitingCapture[e.Membership] == nil }) {
-		return queryOldestAndNewXID(ctx, conn)
+		return server.QueryOldestAndNewXID(ctx, conn)
 	}
-	oldest, err = oldestOpenXID(ctx, conn)
+	oldest, err = server.OldestOpenXID(ctx, conn)
 	return oldest, 0, err
 }
 
@@ -274,7 +275,7 @@ func (ct *captureTracker) logBlockingTransaction(ctx context.Context, conn *pgx.
 	if time.Since(c.since) < explainWaitAfter {
 		return
 	}
-	holder, err := describeOldestTransaction(ctx, conn)
+	holder, err := server.DescribeOldestTransaction(ctx, conn)
 	if err != nil || holder == "" || holder == c.loggedBlockingTx {
 		return // the next poll tries again
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // Reasons shown to the user when a table's rows changed without row changes in the WAL.
@@ -30,14 +31,14 @@ type rewriteState struct {
 	relfilenodes map[uint32]uint32
 	oldestXID    int64     // oldest open transaction just before the last poll
 	at           time.Time // time of the last poll
-	server       walPosition
+	server       server.Position
 }
 
 // rewriteWatch detects rewritten tables during one stream.
 type rewriteWatch struct {
 	memory source.PipelineState
 	gaps   gapFinder
-	start  walPosition
+	start  server.Position
 	last   rewriteState
 	kept   *atomic.Pointer[rewriteState] // last, for the next stream
 }
@@ -45,7 +46,7 @@ type rewriteWatch struct {
 // restoreRewriteState continues the detection of table rewrites across a restart of the
 // pipeline, by reusing the relfilenodes that the previous stream saw last. An ALTER TABLE that
 // rewrites a table can itself cause the restart, for example by changing a column's type.
-func (w *rewriteWatch) restoreRewriteState(start walPosition, gaps gapFinder) {
+func (w *rewriteWatch) restoreRewriteState(start server.Position, gaps gapFinder) {
 	w.start = start
 	w.gaps = gaps
 
@@ -53,7 +54,7 @@ func (w *rewriteWatch) restoreRewriteState(start walPosition, gaps gapFinder) {
 	// inferred from a new relfilenode plus a recent ANALYZE. Over a longer time, VACUUM FULL and a
 	// routine ANALYZE could both have run, and be mistaken for a TRUNCATE.
 	last := w.kept.Load()
-	if last != nil && last.server.withLSN(0) == start.withLSN(0) && time.Since(last.at) < time.Minute {
+	if last != nil && last.server.WithLSN(0) == start.WithLSN(0) && time.Since(last.at) < time.Minute {
 		w.last = *last
 	}
 }
@@ -94,7 +95,7 @@ func queryRewrittenTables(ctx context.Context, conn *pgx.Conn, covered, files []
 	for name, root := range altered {
 		switch {
 		case found[root]:
-		case time.Since(began) > catalogPollTimeout/3:
+		case time.Since(began) > server.CatalogTimeout/3:
 			// The catalog poll risks timing out, so assume that the table was rewritten without
 			// checking the age of its rows. One query for each of thousands of empty partitions is
 			// too slow on a distant server.
@@ -153,7 +154,7 @@ func (w *rewriteWatch) detectTableRewrites(ctx context.Context, conn *pgx.Conn, 
 	now := time.Now()
 	files, err := queryRelfilenodes(ctx, conn)
 	if err != nil {
-		return classifyError(err, "looking for rewritten tables")
+		return server.Classify(err, "looking for rewritten tables")
 	}
 	var other []uint32
 	for table, file := range files {
@@ -165,13 +166,13 @@ func (w *rewriteWatch) detectTableRewrites(ctx context.Context, conn *pgx.Conn, 
 		covered := slicesx.Map(w.memory.CapturedTables(), func(c source.Coverage) uint32 { return parseOIDFromCapturedTableID(c.ID) })
 		found, err := queryRewrittenTables(ctx, conn, covered, other, w.last.oldestXID)
 		if err != nil {
-			return classifyError(err, "looking for rewritten tables")
+			return server.Classify(err, "looking for rewritten tables")
 		}
 		// The query looks for an ANALYZE since the previous poll, because ANALYZE hides the signs
 		// of a TRUNCATE. The extra second covers a busy server's delay in starting the query.
 		truncated, err := queryTruncatedPartitions(ctx, conn, other, time.Since(w.last.at)+time.Second)
 		if err != nil {
-			return classifyError(err, "looking for truncated partitions")
+			return server.Classify(err, "looking for truncated partitions")
 		}
 		if err := w.recordGapsForRewrites(ctx, conn, found, truncated); err != nil {
 			return err

@@ -15,6 +15,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // skippedTables implements pgoutput.SkipPolicy. The decoder skips the rows of a table that is in
@@ -34,7 +35,7 @@ import (
 type skippedTables struct {
 	publisher           *tablePublisher
 	selector            source.Selector
-	dialer              *serverDialer
+	dialer              *server.Dialer
 	client              *catalogClient // see newDecoder
 	log                 *slog.Logger
 	memory              *lockedPipelineState
@@ -268,7 +269,7 @@ func cannotSkipRowFault(why, refused error) error {
 
 // probeTableRead reads one row of a table, as a backfill does.
 func (o *skippedTables) probeTableRead(ctx context.Context, table string) error {
-	reader, err := openPageReader(ctx, o.dialer.pinnedToStream(), o.selector)
+	reader, err := openPageReader(ctx, o.dialer.PinnedToStream(), o.selector)
 	if err != nil {
 		return err
 	}

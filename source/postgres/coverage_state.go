@@ -13,13 +13,14 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // captureState is what the captureTracker of one stream leaves to that of the next. It lasts as long
 // as the process.
 type captureState struct {
 	publisher           *tablePublisher
-	dialer              *serverDialer
+	dialer              *server.Dialer
 	log                 *slog.Logger
 	skipUndecodableRows bool
 
@@ -36,7 +37,7 @@ type captureState struct {
 
 // newCaptureState returns the state of a pipeline that has opened no stream. With
 // skipUndecodableRows, a row that cannot be decoded becomes a gap instead of stopping the pipeline.
-func newCaptureState(publisher *tablePublisher, dialer *serverDialer, log *slog.Logger, skipUndecodableRows bool) *captureState {
+func newCaptureState(publisher *tablePublisher, dialer *server.Dialer, log *slog.Logger, skipUndecodableRows bool) *captureState {
 	return &captureState{
 		publisher: publisher, dialer: dialer, log: log, skipUndecodableRows: skipUndecodableRows,
 		reconnectAt: map[string]pglogrepl.LSN{}, originalNames: map[uint32]string{},

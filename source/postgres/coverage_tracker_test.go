@@ -15,6 +15,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/internal/pgtest"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
@@ -31,7 +33,7 @@ type trackerFixture struct {
 func newTrackerFixture(t *testing.T, selector source.Selector, schema ...string) *trackerFixture {
 	t.Helper()
 	ctx := t.Context()
-	conn := catalogConn(t, schema...)
+	conn := pgtest.Connect(t, schema...)
 	notes := sourcetest.NewState()
 	check := func(err error) {
 		t.Helper()
@@ -41,17 +43,17 @@ func newTrackerFixture(t *testing.T, selector source.Selector, schema ...string)
 	}
 
 	// A first start, without the slot, which the tracker does not use.
-	id, err := identify(ctx, conn.PgConn())
+	id, err := server.Identify(ctx, conn.PgConn())
 	check(err)
-	publisher := newPublisher(Config{Slot: "shop", Publication: "shop"}, conn.Config(), selector)
+	publisher := newPublisher(server.Config{Slot: "shop", Publication: "shop"}, conn.Config(), selector)
 	found, err := publisher.tablesToPublishAtFirstStart(ctx, conn, nil)
 	check(err)
 	check(publisher.ensurePublication(ctx, conn, found, nil))
-	check(publisher.saveInitialCapturedTables(ctx, conn, notes, found, id.walPosition))
+	check(publisher.saveInitialCapturedTables(ctx, conn, notes, found, id.Position))
 
-	state := newCaptureState(publisher, &serverDialer{settings: conn.Config()}, slog.New(slog.DiscardHandler), false)
+	state := newCaptureState(publisher, &server.Dialer{Settings: conn.Config()}, slog.New(slog.DiscardHandler), false)
 	ct := &trackerFixture{captureTracker: state.newCaptureTracker(notes), conn: conn, state: state, notes: notes}
-	_, err = ct.syncPublicationAtStreamStart(ctx, conn, id.walPosition)
+	_, err = ct.syncPublicationAtStreamStart(ctx, conn, id.Position)
 	check(err)
 	ct.newDecoder(conn.Config()) // lets the skipped tables query the catalog
 	return ct
@@ -59,7 +61,7 @@ func newTrackerFixture(t *testing.T, selector source.Selector, schema ...string)
 
 func (ct *trackerFixture) run(t *testing.T, statements ...string) {
 	t.Helper()
-	execAll(t, ct.conn, statements...)
+	pgtest.Exec(t, ct.conn, statements...)
 }
 
 func (ct *trackerFixture) refreshOnce(t *testing.T) {
@@ -104,7 +106,7 @@ func (ct *trackerFixture) covers(names ...string) bool {
 // refreshUntil shows that none of these tables waits for publishRetryInterval.
 func TestCoverageTracker_CapturesTableOnceItGetsPrimaryKey(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	ct := newTrackerFixture(t, columnsOf{"public.t": nil, "public.bare": nil, "public.other": nil}, "CREATE TABLE t (id int PRIMARY KEY)")
+	ct := newTrackerFixture(t, pgtest.Columns{"public.t": nil, "public.bare": nil, "public.other": nil}, "CREATE TABLE t (id int PRIMARY KEY)")
 	ct.run(t, "CREATE TABLE bare (id int)", "CREATE TABLE other (id int PRIMARY KEY)")
 	ct.refreshUntil(t, func() bool { return ct.covers("public.other", "public.t") })
 	ct.run(t, "ALTER TABLE bare ADD PRIMARY KEY (id)")
@@ -151,7 +153,7 @@ func TestCoverageTracker_UnpublishesStoreTargetThatWasNotCapturedYet(t *testing.
 		t.Fatal(err)
 	}
 	ct := newTrackerFixture(t, router, "CREATE TABLE t (id int PRIMARY KEY)")
-	ct.run(t, "CREATE TABLE copy (id int PRIMARY KEY)", "ALTER PUBLICATION "+quoteName(ct.publisher.name)+" ADD TABLE copy")
+	ct.run(t, "CREATE TABLE copy (id int PRIMARY KEY)", "ALTER PUBLICATION "+server.QuoteName(ct.publisher.name)+" ADD TABLE copy")
 	router.SetTablesNeededByStores(route.StoreRequirements{Rule: route.DefaultRuleForStoreTables("shop"), Targets: []string{"public.copy"}})
 	if _, err := ct.syncPublicationAtStreamStart(t.Context(), ct.conn, ct.startPosition); err != nil {
 		t.Fatal(err)
@@ -166,10 +168,10 @@ func TestCoverageTracker_UnpublishesStoreTargetThatWasNotCapturedYet(t *testing.
 // of the new table under that name.
 func TestRename_RecordsGapIfAnotherTableTakesCapturedName(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	all := columnsOf{"public.t": nil, "public.old": nil, "public.fresh": nil}
+	all := pgtest.Columns{"public.t": nil, "public.old": nil, "public.fresh": nil}
 	for _, c := range []struct {
 		name    string
-		rules   columnsOf
+		rules   pgtest.Columns
 		migrate []string // between two refreshes each
 		covered []string
 		gaps    []string
@@ -181,7 +183,7 @@ func TestRename_RecordsGapIfAnotherTableTakesCapturedName(t *testing.T) {
 		{"by an empty one", all, []string{"TRUNCATE fresh; DROP TABLE t; ALTER TABLE fresh RENAME TO t"}, []string{"public.t"}, []string{"public.t"}},
 		{
 			"by an empty one that was not covered",
-			columnsOf{"public.t": nil},
+			pgtest.Columns{"public.t": nil},
 			[]string{"TRUNCATE fresh; ALTER TABLE t RENAME TO old; ALTER TABLE fresh RENAME TO t"},
 			[]string{"public.t"},
 			[]string{"public.t"},
@@ -264,7 +266,7 @@ func TestCoverageTracker_ExcludesRenamedTableOnTopicConflict(t *testing.T) {
 
 func TestCoverageTracker_RenamedEmptyTableHasNoMissedChanges(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	ct := newTrackerFixture(t, columnsOf{"public.t": nil, "public.other": nil}, "CREATE TABLE t (id int PRIMARY KEY)")
+	ct := newTrackerFixture(t, pgtest.Columns{"public.t": nil, "public.other": nil}, "CREATE TABLE t (id int PRIMARY KEY)")
 	ct.run(t, "ALTER TABLE t RENAME TO other")
 	ct.refreshOnce(t)
 	if gaps := ct.notes.Gaps(); !ct.covers("public.other") || len(gaps) != 0 {
@@ -276,8 +278,8 @@ func TestCoverageTracker_RenamedEmptyTableHasNoMissedChanges(t *testing.T) {
 // its gap could never end.
 func TestCoverageTracker_ForgetsDroppedTableWhoseNameWasReused(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	ct := newTrackerFixture(t, columnsOf{"public.t": nil}, "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
-	stored := append([]source.Coverage{{Table: "public.t", ID: "t1.2@3", Until: ct.startPosition.beginningOfSameTimeline()}}, ct.notes.CapturedTables()...)
+	ct := newTrackerFixture(t, pgtest.Columns{"public.t": nil}, "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
+	stored := append([]source.Coverage{{Table: "public.t", ID: "t1.2@3", Until: ct.startPosition.BeginningOfSameTimeline()}}, ct.notes.CapturedTables()...)
 	if err := ct.notes.SaveCapturedTables(t.Context(), stored, nil); err != nil {
 		t.Fatal(err)
 	}
@@ -291,7 +293,7 @@ func TestCoverageTracker_ForgetsDroppedTableWhoseNameWasReused(t *testing.T) {
 
 func TestCoverageTracker_RecordsMissedChangesAfterTableRewrite(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	rules := columnsOf{
+	rules := pgtest.Columns{
 		"public.t": nil, "public.parts": nil, "public.blank": nil, "public.moved": nil, "public.emptied": nil, "public.wider": nil,
 		"public.half": nil, "public.guarded": nil, "public.hidden": nil,
 	}
@@ -307,7 +309,7 @@ func TestCoverageTracker_RecordsMissedChangesAfterTableRewrite(t *testing.T) {
 		// This policy fails outside the application.
 		"CREATE POLICY of_one_tenant ON guarded USING (current_setting('app.tenant_id')::int = id)",
 		"CREATE TABLE hidden (id int PRIMARY KEY, v int)", "INSERT INTO hidden VALUES (1, 1)", "ALTER TABLE hidden ENABLE ROW LEVEL SECURITY")
-	_, own, err := queryOldestAndNewXID(t.Context(), ct.conn)
+	_, own, err := server.QueryOldestAndNewXID(t.Context(), ct.conn)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -334,7 +336,7 @@ func TestCoverageTracker_RecordsMissedChangesAfterTableRewrite(t *testing.T) {
 // The server sends TRUNCATE of a partitioned table, but not that of a partition.
 func TestCoverageTracker_RecordsMissedChangesAfterPartitionTruncate(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	ct := newTrackerFixture(t, columnsOf{"public.t": nil, "public.plain": nil}, "CREATE TABLE plain (id int PRIMARY KEY)", "CREATE TABLE t (id int PRIMARY KEY) PARTITION BY RANGE (id)",
+	ct := newTrackerFixture(t, pgtest.Columns{"public.t": nil, "public.plain": nil}, "CREATE TABLE plain (id int PRIMARY KEY)", "CREATE TABLE t (id int PRIMARY KEY) PARTITION BY RANGE (id)",
 		"CREATE TABLE a PARTITION OF t FOR VALUES FROM (0) TO (10)", "CREATE TABLE b PARTITION OF t FOR VALUES FROM (10) TO (20) PARTITION BY RANGE (id)",
 		"CREATE TABLE c PARTITION OF b FOR VALUES FROM (10) TO (20)")
 	seen := 0

@@ -17,6 +17,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/documents"
 	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // documentConn implements documents.Conn: a connection that runs the SQL queries whose result rows
@@ -27,7 +28,7 @@ type documentConn struct {
 	conn           *pgx.Conn // of the pageReader
 	settings       *pgx.ConnConfig
 	selector       source.Selector // wants only key columns
-	server         walPosition     // identifies the server; zero if opened without a checkpoint
+	server         server.Position // identifies the server; zero if opened without a checkpoint
 	started        string          // see identity
 	row            source.Batch    // holds the values of one document
 	prefersIndexes bool            // preferIndexesSQL has run
@@ -35,9 +36,9 @@ type documentConn struct {
 
 // queryDatabase runs the queries of stores (search indexes or caches) on a pipeline's database.
 type queryDatabase struct {
-	cfg      Config
+	cfg      server.Config
 	pipeline string
-	dialer   *serverDialer
+	dialer   *server.Dialer
 	selector source.Selector
 }
 
@@ -56,20 +57,20 @@ func (db *queryDatabase) newLoader(checkpoint func() source.Position) *documents
 
 // connectForDocuments connects to the primary that the checkpoint refers to.
 func (db *queryDatabase) connectForDocuments(ctx context.Context, checkpoint source.Position) (c *documentConn, err error) {
-	var at walPosition
-	settings, started := db.dialer.settings.Copy(), ""
-	settings.ValidateConnect = withSessionSettings(pgconn.ValidateConnectTargetSessionAttrsPrimary)
+	var at server.Position
+	settings, started := db.dialer.Settings.Copy(), ""
+	settings.ValidateConnect = server.WithSessionSettings(pgconn.ValidateConnectTargetSessionAttrsPrimary)
 	if checkpoint != "" {
-		if at, err = parseCheckpoint(checkpoint); err != nil {
+		if at, err = server.ParseCheckpoint(checkpoint); err != nil {
 			return nil, err
 		}
-		settings = pin(settings, func(id identity) bool {
-			started = id.started
-			return id.includes(at)
+		settings = server.Pin(settings, func(id server.Identity) bool {
+			started = id.Started
+			return id.Includes(at)
 		})
 	}
 	c, err = db.openDocumentReader(ctx, settings)
-	if errors.Is(err, errOtherServer) || errors.Is(err, pgconn.ErrStandbyConnection) {
+	if errors.Is(err, server.ErrOtherServer) || errors.Is(err, pgconn.ErrStandbyConnection) {
 		_, found := kafkasync.FaultOf(err)
 		return nil, &kafkasync.Fault{
 			Class: kafkasync.Wait, What: "source.postgres.url does not point to the primary whose WAL is being read", Err: found.Err,
@@ -108,8 +109,8 @@ func (db *queryDatabase) openDocumentReader(ctx context.Context, settings *pgx.C
 // IsPrimaryFor implements documents.Conn. It needs no query, because a primary keeps its timeline
 // until it restarts.
 func (c *documentConn) IsPrimaryFor(_ context.Context, checkpoint source.Position) (bool, error) {
-	at, err := parsePosition(checkpoint)
-	return at.system == c.server.system && at.timeline == c.server.timeline, err
+	at, err := server.ParsePosition(checkpoint)
+	return at.System == c.server.System && at.Timeline == c.server.Timeline, err
 }
 
 // IsCloneOf reports whether the server is not the one with the given StreamServerID.
@@ -136,12 +137,12 @@ func newCommitVisibilityCheck(commits []source.Commit) documents.VisibilityCheck
 	}
 	return func(ctx context.Context, c *documentConn) (documents.Visibility, error) {
 		const doing = "checking which transactions are running"
-		row, err := queryRow(ctx, c.conn.PgConn(), txSnapshotSQL, 3)
+		row, err := server.QueryRow(ctx, c.conn.PgConn(), txSnapshotSQL, 3)
 		if err != nil {
-			return documents.Visibility{}, classifyError(err, doing)
+			return documents.Visibility{}, server.Classify(err, doing)
 		}
 		p, err := parseTxSnapshot(row[0], row[1], row[2])
-		return p.visibilityOfCommits(commits), classifyError(err, doing)
+		return p.visibilityOfCommits(commits), server.Classify(err, doing)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/documents"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // newReadReplicaCallbacks returns the callbacks that connect to the read replica and compare its
@@ -35,21 +36,21 @@ func (db *queryDatabase) newReadReplicaCallbacks() *documents.Replica[*documentC
 }
 
 func (db *queryDatabase) replicaConfig() (*pgx.ConnConfig, error) {
-	conn, err := connConfig(Config{URL: db.cfg.ReadURL, Password: db.cfg.ReadPassword, AWSRegion: db.cfg.AWSRegion}, db.dialer.application)
+	conn, err := server.Settings(server.Config{URL: db.cfg.ReadURL, Password: db.cfg.ReadPassword, AWSRegion: db.cfg.AWSRegion}, db.dialer.Application)
 	if err != nil {
 		return nil, err
 	}
-	// If the URL has several hosts, connConfig would choose the primary, so parse it again as
+	// If the URL has several hosts, server.Settings would choose the primary, so parse it again as
 	// written.
 	asWritten, err := pgconn.ParseConfig(db.cfg.ReadURL)
 	if err != nil {
-		return nil, classifyError(err, "reading source.postgres.url")
+		return nil, server.Classify(err, "reading source.postgres.url")
 	}
-	conn.ValidateConnect = withSessionSettings(asWritten.ValidateConnect)
+	conn.ValidateConnect = server.WithSessionSettings(asWritten.ValidateConnect)
 	return conn, nil
 }
 
-// visiblePositionSQL returns a walPosition that includes all visible commits. The database's OID is
+// visiblePositionSQL returns a server.Position that includes all visible commits. The database's OID is
 // appended to the system identifier.
 //
 // No function returns a standby's timeline, so the query takes the highest of several sources: the
@@ -62,24 +63,24 @@ const visiblePositionSQL = `SELECT (SELECT system_identifier FROM pg_control_sys
 		|| ':' || pg_last_wal_replay_lsn()
 	ELSE ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int || ':' || pg_current_wal_insert_lsn() END`
 
-func (c *documentConn) queryVisibleWALPosition(ctx context.Context) (walPosition, error) {
-	row, err := queryRow(ctx, c.conn.PgConn(), visiblePositionSQL, 1)
+func (c *documentConn) queryVisibleWALPosition(ctx context.Context) (server.Position, error) {
+	row, err := server.QueryRow(ctx, c.conn.PgConn(), visiblePositionSQL, 1)
 	if err != nil {
-		return walPosition{}, classifyPositionError(err)
+		return server.Position{}, classifyPositionError(err)
 	}
-	return parsePosition(source.Position(row[0]))
+	return server.ParsePosition(source.Position(row[0]))
 }
 
 // classifyPositionError recognizes a server that will never reveal its position. Aurora's readers
 // refuse pg_stat_wal_receiver with feature_not_supported (dalibo/pg_activity#301).
 func classifyPositionError(err error) error {
-	if hasSQLState(err, "0A000") {
+	if server.HasSQLState(err, "0A000") {
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: "the server does not reveal its WAL position, as on Aurora", Err: errors.ErrUnsupported,
 			Fix: "remove read_url, or point it at a physical standby",
 		}
 	}
-	return classifyError(err, "reading the server's WAL position")
+	return server.Classify(err, "reading the server's WAL position")
 }
 
 // primaryPosition returns the position that a replica must replay to see all commits so far. That
@@ -94,27 +95,27 @@ func (c *documentConn) primaryPosition(ctx context.Context) (source.Position, er
 		return "", err
 	}
 	_, err = c.conn.Exec(ctx, "SELECT pg_current_xact_id() WHERE pg_current_wal_flush_lsn() < pg_current_wal_insert_lsn()")
-	return at.position(), classifyError(err, "flushing the WAL")
+	return at.Encode(), server.Classify(err, "flushing the WAL")
 }
 
 // hasReplayedUpTo implements documents.Replica.Replayed. It returns how far the replica has
 // replayed the WAL, and whether that includes the position target.
 func (c *documentConn) hasReplayedUpTo(ctx context.Context, target source.Position) (source.Position, bool, error) {
-	wanted, err := parsePosition(target)
+	wanted, err := server.ParsePosition(target)
 	if err != nil {
 		return "", false, err
 	}
 	at, err := c.queryVisibleWALPosition(ctx)
-	return at.position(), at.includes(wanted), err
+	return at.Encode(), at.Includes(wanted), err
 }
 
 // walContainsPosition implements documents.Replica.Contains. It reports whether this server's WAL
 // includes the position that a replica has replayed.
 func (c *documentConn) walContainsPosition(ctx context.Context, replayed source.Position) (bool, error) {
-	at, err := parsePosition(replayed)
+	at, err := server.ParsePosition(replayed)
 	if err != nil {
 		return false, err
 	}
 	own, err := c.queryVisibleWALPosition(ctx)
-	return own.includes(at), err
+	return own.Includes(at), err
 }

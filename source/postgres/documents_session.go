@@ -11,6 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/documents"
 	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // overridableSettings lists the loader's session settings that can change a query's result. The
@@ -41,22 +42,22 @@ func (c *documentConn) OverriddenSettings(ctx context.Context) ([]documents.Over
 	for _, o := range overridableSettings() {
 		delete(settings.RuntimeParams, o.Name)
 	}
-	client, err := connect(ctx, settings)
+	client, err := server.Connect(ctx, settings)
 	if err != nil {
 		return nil, err
 	}
-	defer closeConn(ctx, client)
+	defer server.Close(ctx, client)
 	var differing []documents.OverriddenSetting
 	for _, o := range overridableSettings() {
 		// UTC has many names, so a time zone is compared by its offsets.
 		sql := fmt.Sprintf(`SELECT current_setting('%s'), extract(timezone FROM now()) = 0 AND extract(timezone FROM now() + '6 months') = 0`, o.Name)
-		theirs, err := queryRow(ctx, client.PgConn(), sql, 2)
+		theirs, err := server.QueryRow(ctx, client.PgConn(), sql, 2)
 		if err != nil {
-			return nil, classifyError(err, doing)
+			return nil, server.Classify(err, doing)
 		}
-		ours, err := queryRow(ctx, c.conn.PgConn(), sql, 2)
+		ours, err := server.QueryRow(ctx, c.conn.PgConn(), sql, 2)
 		if err != nil {
-			return nil, classifyError(err, doing)
+			return nil, server.Classify(err, doing)
 		}
 		if o.Value, o.Default = ours[0], theirs[0]; o.Value != o.Default && (o.Name != "TimeZone" || theirs[1] != "t") {
 			differing = append(differing, o)
@@ -68,7 +69,7 @@ func (c *documentConn) OverriddenSettings(ctx context.Context) ([]documents.Over
 // Set implements documents.Conn.
 func (c *documentConn) Set(ctx context.Context, name, value string) error {
 	result := c.conn.PgConn().ExecParams(ctx, "SELECT set_config($1, $2, false)", [][]byte{[]byte(name), []byte(value)}, nil, nil, nil).Read()
-	return classifyError(result.Err, "setting "+name)
+	return server.Classify(result.Err, "setting "+name)
 }
 
 // Columns implements documents.Statement.

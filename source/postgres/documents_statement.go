@@ -19,6 +19,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/documents"
 	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 	"github.com/kafkasync/kafkasync/source/sqltree"
 )
 
@@ -141,7 +142,7 @@ func (s *documentStatement) findKeyColumns(ctx context.Context, table string, co
 	if err != nil {
 		return nil, err
 	}
-	keysSQL := "SELECT " + quoteNames(s.key) + " FROM " + table
+	keysSQL := "SELECT " + server.QuoteNames(s.key) + " FROM " + table
 	own, err := s.c.conn.PgConn().Prepare(ctx, "", keysSQL, nil)
 	if err != nil {
 		return nil, err
@@ -199,7 +200,7 @@ func describeTypes(ctx context.Context, conn *pgx.Conn, columns []pgconn.FieldDe
 func (s *documentStatement) buildPerKeySQL(columns []pgconn.FieldDescription, types []columnType, keyIndexes []int) {
 	var list, arrays, parts, asked, same []string
 	for i, at := range keyIndexes {
-		part, column := "k"+strconv.Itoa(i), quoteName(s.key[i])
+		part, column := "k"+strconv.Itoa(i), server.QuoteName(s.key[i])
 		arrays, parts = append(arrays, fmt.Sprintf("$%d::text[]", i+1)), append(parts, part)
 		asked = append(asked, "kafkasync_keys."+part+"::"+types[at].Name)
 		// Cast both sides, because a domain over an enum has no = operator of its own.
@@ -207,7 +208,7 @@ func (s *documentStatement) buildPerKeySQL(columns []pgconn.FieldDescription, ty
 		list, s.decoders = append(list, "d."+column), append(s.decoders, pgoutput.TextDecoder(columns[at].DataTypeOID))
 	}
 	for i, f := range columns {
-		column, field := "d."+quoteName(f.Name), source.Field{Name: f.Name}
+		column, field := "d."+server.QuoteName(f.Name), source.Field{Name: f.Name}
 		decoder := pgoutput.TextDecoder(f.DataTypeOID)
 		result := source.ResultColumn{Name: f.Name, Type: dataTypeOfResultColumn(f, types[i]), Key: slices.Contains(keyIndexes, i)}
 		switch {
@@ -323,7 +324,7 @@ func encodeTextArray(keys []documents.Key, column int) []byte {
 	return append(array, '}')
 }
 
-// classifyRunError is like classifyError, but returns a RowError if a row may be the cause.
+// classifyRunError is like server.Classify, but returns a RowError if a row may be the cause.
 func (s *documentStatement) classifyRunError(err error) error {
 	var refused *pgconn.PgError
 	if !errors.As(err, &refused) || refused.SeverityUnlocalized != "ERROR" {
@@ -352,11 +353,11 @@ func (s *documentStatement) classifyError(err error) error {
 		switch code := refused.Code; {
 		case code == lockNotAvailable:
 			return documents.TableLockedFault(s.spec)
-		case strings.HasPrefix(code, syntaxOrAccessErrorClass), code == unsupported, code == writes, code == noSchema:
+		case strings.HasPrefix(code, server.SyntaxOrAccessErrorClass), code == unsupported, code == writes, code == noSchema:
 			return documents.InvalidQueryFault(s.spec, -1, serverMessage{refused})
 		}
 	}
-	return classifyError(err, "loading documents of "+s.spec.Table)
+	return server.Classify(err, "loading documents of "+s.spec.Table)
 }
 
 // serverMessage formats a server error with its hint and without its SQLSTATE.
@@ -364,9 +365,9 @@ type serverMessage struct{ err *pgconn.PgError } //nolint:errname // a wrapper, 
 
 func (e serverMessage) Error() string {
 	if e.err.Hint == "" {
-		return joinLines(e.err.Message)
+		return server.JoinLines(e.err.Message)
 	}
-	return joinLines(e.err.Message + " (" + e.err.Hint + ")")
+	return server.JoinLines(e.err.Message + " (" + e.err.Hint + ")")
 }
 
 func (e serverMessage) Unwrap() error { return e.err }

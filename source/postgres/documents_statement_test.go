@@ -10,17 +10,19 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/internal/pgtest"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // A joined aggregate is the most common query, and an outer filter would make the server scan the
 // whole table for each row. No filter is pushed down into a materialized CTE.
 func TestLoader_AvoidsTableScanInGroupBySubquery(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	conn := catalogConn(t,
+	conn := pgtest.Connect(t,
 		`CREATE TABLE things (id bigint PRIMARY KEY)`, `CREATE TABLE stars (thing bigint, n int)`,
 		`INSERT INTO things SELECT generate_series(1, 5000)`, `INSERT INTO stars SELECT n % 5000 + 1, n % 5 FROM generate_series(1, 20000) n`,
 		`CREATE INDEX ON stars (thing)`, `ANALYZE things, stars`)
-	db := &queryDatabase{dialer: &serverDialer{settings: conn.Config()}, selector: columnsOf{"public.things": {"id"}}}
+	db := &queryDatabase{dialer: &server.Dialer{Settings: conn.Config()}, selector: pgtest.Columns{"public.things": {"id"}}}
 	l := db.newLoader(func() source.Position { return "" })
 	defer l.Close(t.Context())
 	for query, scans := range map[string]bool{

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // TypeTables is typeTables for the tests that import the stores, which import this package.
@@ -25,19 +26,19 @@ func CheckOtherHosts(t *testing.T, s *Source, after ...time.Duration) (found []k
 	if err != nil {
 		t.Fatal(err)
 	}
-	conn, err := connect(t.Context(), s.dialer.pinnedToStream())
+	conn, err := server.Connect(t.Context(), s.dialer.PinnedToStream())
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer closeConn(t.Context(), conn)
-	own, err := identify(t.Context(), conn.PgConn())
+	defer server.Close(t.Context(), conn)
+	own, err := server.Identify(t.Context(), conn.PgConn())
 	if err != nil {
 		t.Fatal(err)
 	}
 
 	w := &hostWatch{
-		slot: s.slot, settings: s.dialer.settings, log: s.log,
-		own: own, promotedAt: h.promotedAt(), flushed: func() pglogrepl.LSN { return h.server.lsn },
+		slot: s.slot, settings: s.dialer.Settings, log: s.log,
+		own: own, promotedAt: h.promotedAt(), flushed: func() pglogrepl.LSN { return h.server.LSN },
 	}
 	for _, d := range after {
 		found = w.check(t.Context(), time.Now().Add(d))
@@ -47,5 +48,5 @@ func CheckOtherHosts(t *testing.T, s *Source, after ...time.Duration) (found []k
 
 // AwaitStandbys is awaitStandbys on the source's server.
 func AwaitStandbys(ctx context.Context, s *Source) error {
-	return awaitStandbys(ctx, s.dialer.settings)
+	return awaitStandbys(ctx, s.dialer.Settings)
 }

@@ -14,17 +14,18 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 const formerPrimaryNotedFor = time.Hour
 
 // failoverState is what a Source remembers across streams about the servers of its database.
 type failoverState struct {
-	dialer   *serverDialer
+	dialer   *server.Dialer
 	selector source.Selector
 	log      *slog.Logger
 
-	published source.ReadAhead[walPosition]
+	published source.ReadAhead[server.Position]
 	previous  atomic.Pointer[net.Addr] // of the last stream
 	shutDown  atomic.Bool              // its server has ended it to shut down
 	promoted  atomic.Pointer[time.Time]
@@ -57,77 +58,77 @@ func (s *Source) Warnings() (problems []kafkasync.Fault, notes []string) {
 
 // noteFormerPrimary is called after a promotion. With one host, hostWatch cannot see other servers.
 func (f *failoverState) noteFormerPrimary() {
-	if !isMultiHost(f.dialer.settings) {
+	if !server.IsMultiHost(f.dialer.Settings) {
 		f.promoted.Store(new(time.Now()))
 	}
 }
 
 // markIfSlotCannotCome sets LostError.Final in the error for a missing slot, if the server is
 // certainly the successor: a promoted clone has no slot either, but its original is still writable.
-func (f *failoverState) markIfSlotCannotCome(ctx context.Context, err error, conn *pgx.Conn, own identity, at walPosition) {
+func (f *failoverState) markIfSlotCannotCome(ctx context.Context, err error, conn *pgx.Conn, own server.Identity, at server.Position) {
 	lost, ok := errors.AsType[*source.LostError](err)
-	if !ok || lost.Final || own.timeline <= at.timeline {
+	if !ok || lost.Final || own.Timeline <= at.Timeline {
 		return
 	}
-	settings := f.dialer.settings
+	settings := f.dialer.Settings
 	var others []*pgx.ConnConfig
-	if isMultiHost(settings) {
-		for _, host := range distinctHosts(settings) {
-			others = append(others, configForSingleHost(settings, host))
+	if server.IsMultiHost(settings) {
+		for _, host := range server.DistinctHosts(settings) {
+			others = append(others, server.ConfigForSingleHost(settings, host))
 		}
 	} else if previous := f.previous.Load(); previous != nil && (*previous).String() != conn.PgConn().Conn().RemoteAddr().String() {
-		same := configForSingleHost(settings, distinctHosts(settings)[0])
+		same := server.ConfigForSingleHost(settings, server.DistinctHosts(settings)[0])
 		same.DialFunc = func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return dial(ctx, (*previous).Network(), (*previous).String())
+			return server.Dial(ctx, (*previous).Network(), (*previous).String())
 		}
 		others = append(others, same)
 	} else if !f.shutDown.Load() {
 		return // the previous server is unknown, or hidden behind a proxy
 	}
-	if h, err := readHistory(ctx, f.dialer); err != nil || h.server.timeline != own.timeline || !h.has(at) {
+	if h, err := readHistory(ctx, f.dialer); err != nil || h.server.Timeline != own.Timeline || !h.has(at) {
 		return
 	}
 	lost.Final = !slices.ContainsFunc(others, func(to *pgx.ConnConfig) bool {
 		writable := false
-		err := visit(ctx, to, own, func(_ context.Context, _ *pgx.Conn, id identity) error {
-			writable = id.writable
+		err := server.Visit(ctx, to, own, func(_ context.Context, _ *pgx.Conn, id server.Identity) error {
+			writable = id.Writable
 			return nil
 		})
-		return writable || err != nil && serverResponded(err) && !hasSQLState(err, cannotConnectNow)
+		return writable || err != nil && server.Responded(err) && !server.HasSQLState(err, server.CannotConnectNow)
 	}) && ctx.Err() == nil
 }
 
 // requireContinuity acts on what the server proves, and returns nil if the stream may open.
-func (f *failoverState) requireContinuity(ctx context.Context, h history, slot *slotState, at walPosition, memory source.PipelineState) error {
+func (f *failoverState) requireContinuity(ctx context.Context, h history, slot *slotState, at server.Position, memory source.PipelineState) error {
 	p := progress{checkpoint: at}
-	p.earlier, _ = parsePosition(memory.PositionMinutesAgo()) // zero if there is none
+	p.earlier, _ = server.ParsePosition(memory.PositionMinutesAgo()) // zero if there is none
 	if published, known := f.published.Begin(memory); known {
 		p.published = published
 	}
 	verdict := h.prove(slot, p)
-	if verdict.Continuity == source.Related && h.server.lsn < at.lsn {
+	if verdict.Continuity == source.Related && h.server.LSN < at.LSN {
 		if err := recordGapsForTruncatedWAL(ctx, memory, at); err != nil {
 			return err
 		}
 	}
-	if err := verdict.Apply(ctx, memory, f.selector, at.position()); err != nil {
+	if err := verdict.Apply(ctx, memory, f.selector, at.Encode()); err != nil {
 		return err
 	}
 	if !h.has(p.published) {
 		f.published.Set(h.server) // another node may have published everything so far
 	}
-	if h.server.timeline == at.timeline {
+	if h.server.Timeline == at.Timeline {
 		return nil
 	}
 	f.noteFormerPrimary()
 	about := []any{
-		"slot", slot.Name, "timeline", h.server.timeline, "switch", h.end(at.timeline).String(),
-		"checkpoint", string(at.position()), "start", string(h.resumeAt(at).position()),
+		"slot", slot.Name, "timeline", h.server.Timeline, "switch", h.end(at.Timeline).String(),
+		"checkpoint", string(at.Encode()), "start", string(h.resumeAt(at).Encode()),
 	}
 	switch {
 	case verdict.Continuity == source.Continuous:
 		f.log.InfoContext(ctx, "a standby was promoted; reading resumes on the new primary", about...)
-	case h.has(at) && p.published == walPosition{}:
+	case h.has(at) && p.published == server.Position{}:
 		f.log.InfoContext(ctx, "a standby was promoted, and may lack the last changes that an earlier leader published; they will be repaired", about...)
 	default:
 		f.log.WarnContext(ctx, "the failover lost changes that were already published: "+
@@ -139,13 +140,13 @@ func (f *failoverState) requireContinuity(ctx context.Context, h history, slot *
 // recordGapsForTruncatedWAL records a gap for every captured table, when the server's WAL ends
 // before the checkpoint, as after a restore. This cannot wait: new writes soon extend the WAL past
 // the checkpoint, and a restarted pipeline would then resume without noticing the loss.
-func recordGapsForTruncatedWAL(ctx context.Context, memory source.PipelineState, at walPosition) error {
+func recordGapsForTruncatedWAL(ctx context.Context, memory source.PipelineState, at server.Position) error {
 	const cause = "the server's WAL ends before the position that was already read: " +
 		"the server was restored to an earlier point, or lost the end of its WAL"
 	covered := memory.CapturedTables()
 	gaps := make([]source.Gap, len(covered))
 	for i, c := range covered {
-		gaps[i] = source.Gap{Table: c.Table, To: at.position(), Cause: cause}
+		gaps[i] = source.Gap{Table: c.Table, To: at.Encode(), Cause: cause}
 	}
 	return memory.SaveCapturedTables(ctx, covered, gaps)
 }

@@ -7,10 +7,12 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 func TestHostWatch_BacksOffFromRefusedLogin(t *testing.T) {
-	conn, err := connConfig(Config{URL: "postgres://cdc@127.0.0.1:1/shop?sslmode=disable"}, "test")
+	conn, err := server.Settings(server.Config{URL: "postgres://cdc@127.0.0.1:1/shop?sslmode=disable"}, "test")
 	if err != nil {
 		t.Fatal(err)
 	}

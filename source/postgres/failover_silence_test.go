@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
+	"github.com/kafkasync/kafkasync/source/postgres/internal/pgtest"
 )
 
 // fakeStandbySlots hides the server's slots and settings behind a table and a function, for one
@@ -35,7 +36,7 @@ func TestSilence_IsBlamedOnStandbyThatIsDownOrBehind(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			update := "UPDATE pg_replication_slots SET " + tt.standby + " WHERE slot_name = 'standby'"
-			conn := catalogConn(t, fakeStandbySlots, update)
+			conn := pgtest.Connect(t, fakeStandbySlots, update)
 
 			m := &monitor{slotName: "shop", warnings: new(streamWarnings)}
 			m.walEnd.Store(walEnd)

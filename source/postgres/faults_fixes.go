@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // adviseReplicaIdentity returns the cheapest statement that adds the columns to the replica
@@ -48,7 +49,7 @@ func (h *relation) adviseReplicaIdentityIndex(columns []string) faults.Fix {
 	}
 	for _, x := range h.Indexes {
 		if x.NotNull && fits(x) {
-			fix := faults.SQLFix(alter+"USING INDEX "+quoteName(x.Name)+";", "")
+			fix := faults.SQLFix(alter+"USING INDEX "+server.QuoteName(x.Name)+";", "")
 			if h.UnsentIfFull {
 				fix.Text += " -- if a publication has a column list, the list must include the replica identity's columns"
 			}

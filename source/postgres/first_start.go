@@ -9,12 +9,13 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // setup creates and drops what a pipeline keeps on the server: its publication and its slot.
 type setup struct {
 	pipeline  string
-	dialer    *serverDialer
+	dialer    *server.Dialer
 	slot      *pipelineSlot
 	publisher *tablePublisher
 }
@@ -24,17 +25,17 @@ type setup struct {
 // the slot waits for all open transactions; check P27 lists them.
 func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineState) (_ source.Position, err error) {
 	defer func() { err = faults.WithPipelineName(err, s.pipeline) }()
-	conn, err := s.dialer.connectPrimary(ctx)
+	conn, err := s.dialer.ConnectPrimary(ctx)
 	if err != nil {
 		return "", err
 	}
-	defer closeConn(ctx, conn)
+	defer server.Close(ctx, conn)
 
-	facts, err := inspectServer(ctx, conn)
+	facts, err := server.Inspect(ctx, conn)
 	if err != nil {
 		return "", err
 	}
-	if err := firstFault(facts.requireVersion(), facts.requireLogicalWAL()); err != nil {
+	if err := server.FirstFault(facts.RequireVersion(), facts.RequireLogicalWAL()); err != nil {
 		return "", err
 	}
 	slot, err := s.slot.find(ctx, conn)
@@ -42,15 +43,15 @@ func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineSt
 		return "", err
 	}
 	// Check this first, to avoid creating a publication without a slot.
-	if err := firstFault(facts.requireFreeSlotAndSender(slot != nil)); err != nil {
+	if err := server.FirstFault(facts.RequireFreeSlotAndSender(slot != nil)); err != nil {
 		return "", err
 	}
 
-	server, err := identify(ctx, conn.PgConn())
+	id, err := server.Identify(ctx, conn.PgConn())
 	if err != nil {
 		return "", err
 	}
-	unclaimed := slot != nil && !s.slot.ownsSlotBeforeStart(memory, server.system)
+	unclaimed := slot != nil && !s.slot.ownsSlotBeforeStart(memory, id.System)
 	if unclaimed {
 		if err := s.setup.requireAdoptableSlot(ctx, conn, &facts, slot); err != nil {
 			return "", err
@@ -63,7 +64,7 @@ func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineSt
 	}
 
 	// The claim comes first: a setup without a claim is taken for an operator's adoption.
-	if err := s.slot.claimSlot(ctx, memory, server.system); err != nil {
+	if err := s.slot.claimSlot(ctx, memory, id.System); err != nil {
 		return "", err
 	}
 	if !memory.ServerSetupStarted() {
@@ -81,12 +82,12 @@ func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineSt
 // publishAndStartSlot creates the publication, and then creates the slot, or advances it if it
 // exists.
 func (s *setup) publishAndStartSlot(ctx context.Context, conn *pgx.Conn, found []table, exists bool, memory source.PipelineState) (source.Position, error) {
-	replication, err := s.dialer.connectReplication(ctx)
+	replication, err := s.dialer.ConnectReplication(ctx)
 	if err != nil {
 		return "", err
 	}
-	defer closeConn(ctx, replication)
-	server, err := identifySystem(ctx, replication)
+	defer server.Close(ctx, replication)
+	head, err := server.IdentifySystem(ctx, replication)
 	if err != nil {
 		return "", err
 	}
@@ -96,15 +97,15 @@ func (s *setup) publishAndStartSlot(ctx context.Context, conn *pgx.Conn, found [
 	// Store the list of captured tables before creating the slot. If this run crashes and a table
 	// is published before the next run, that table is missing from the list. The next run then
 	// treats the table as new, which is correct because the slot may lack its earlier changes.
-	if err := s.publisher.saveInitialCapturedTables(ctx, conn, memory, found, server); err != nil {
+	if err := s.publisher.saveInitialCapturedTables(ctx, conn, memory, found, head); err != nil {
 		return "", err
 	}
 	if exists {
-		server.lsn, err = s.slot.advancePastOpenTransactions(ctx, conn)
+		head.LSN, err = s.slot.advancePastOpenTransactions(ctx, conn)
 	} else {
-		server.lsn, err = s.slot.createSlotReportingBlockers(ctx, conn, replication)
+		head.LSN, err = s.slot.createSlotReportingBlockers(ctx, conn, replication)
 	}
-	return server.position(), err
+	return head.Encode(), err
 }
 
 // adoptSlot takes over an existing slot and returns its position. If an interrupted
@@ -125,20 +126,20 @@ func (s *setup) adoptSlot(ctx context.Context, conn *pgx.Conn, slot *slotState, 
 	if err != nil {
 		return "", err
 	}
-	at := h.server.withLSN(slot.ConfirmedFlush)
+	at := h.server.WithLSN(slot.ConfirmedFlush)
 	if len(memory.CapturedTables()) > 0 {
-		return at.position(), nil
+		return at.Encode(), nil
 	}
-	return at.position(), s.publisher.saveTablesAsNotYetCaptured(ctx, conn, memory, at)
+	return at.Encode(), s.publisher.saveTablesAsNotYetCaptured(ctx, conn, memory, at)
 }
 
 // requireAdoptableSlot returns a Fault unless the first start may take a slot that already exists.
-func (s *setup) requireAdoptableSlot(ctx context.Context, conn *pgx.Conn, facts *serverFacts, slot *slotState) error {
+func (s *setup) requireAdoptableSlot(ctx context.Context, conn *pgx.Conn, facts *server.Facts, slot *slotState) error {
 	p, err := s.publisher.find(ctx, conn)
 	if err != nil || s.slot.isMadeForUsByPatroni(facts, slot, p != nil) {
 		return err
 	}
-	return firstFault(s.slot.requireCompatibleSlot(slot), foreignSlotFault(slot, ""))
+	return server.FirstFault(s.slot.requireCompatibleSlot(slot), foreignSlotFault(slot, ""))
 }
 
 // NotifyBlocked sets a function that is called with the cause while another session blocks the

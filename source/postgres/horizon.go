@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // horizonInterval is how often a horizon is observed. The first stage of a gap's repair sends the
@@ -17,7 +18,7 @@ const horizonInterval = 10 * time.Second
 
 // horizonWatch observes the horizon of one stream's server.
 type horizonWatch struct {
-	server     walPosition
+	server     server.Position
 	observedAt time.Time // used only by the monitor
 	last       atomic.Value
 }
@@ -29,18 +30,18 @@ func (w *horizonWatch) observe(ctx context.Context, conn *pgx.Conn) error {
 		return nil
 	}
 	w.observedAt = time.Now()
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	ctx, cancel := context.WithTimeout(ctx, server.QueryTimeout)
 	defer cancel()
 	var xmin, lsn string
 	err := conn.QueryRow(ctx, "SELECT pg_snapshot_xmin(pg_current_snapshot())::text, pg_current_wal_insert_lsn()::text").Scan(&xmin, &lsn)
 	at := w.server
 	if err == nil {
-		at.lsn, err = pglogrepl.ParseLSN(lsn)
+		at.LSN, err = pglogrepl.ParseLSN(lsn)
 	}
 	if err != nil {
-		return classifyError(err, "reading the oldest open transaction's ID")
+		return server.Classify(err, "reading the oldest open transaction's ID")
 	}
-	w.last.Store(source.Horizon(xmin + "@" + string(at.position())))
+	w.last.Store(source.Horizon(xmin + "@" + string(at.Encode())))
 	return nil
 }
 
@@ -55,16 +56,16 @@ func (s *Source) CurrentHorizon() (h source.Horizon) {
 // HorizonAt implements source.HorizonTracker. The LSN decides across timelines too: a horizon from
 // WAL that a failover has lost is ahead of the new primary's transaction IDs.
 func (s *Source) HorizonAt(known []source.Horizon, p source.Position) (found source.Horizon) {
-	at, err := parsePosition(p)
+	at, err := server.ParsePosition(p)
 	if err != nil {
 		return ""
 	}
-	var newest walPosition
+	var newest server.Position
 	for _, text := range known {
-		h, err := parseHorizon(text)
-		passed := err == nil && h.at.system == at.system && h.at.timeline <= at.timeline && h.at.lsn <= at.lsn
-		if passed && (h.at.timeline > newest.timeline || h.at.timeline == newest.timeline && h.at.lsn >= newest.lsn) {
-			found, newest = text, h.at
+		h, err := server.ParseHorizon(text)
+		passed := err == nil && h.At.System == at.System && h.At.Timeline <= at.Timeline && h.At.LSN <= at.LSN
+		if passed && (h.At.Timeline > newest.Timeline || h.At.Timeline == newest.Timeline && h.At.LSN >= newest.LSN) {
+			found, newest = text, h.At
 		}
 	}
 	return found

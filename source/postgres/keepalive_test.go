@@ -25,6 +25,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres/internal/pgoutputtest"
+	"github.com/kafkasync/kafkasync/source/postgres/internal/pgtest"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // fakeWalsender is a server that sends the messages of a test, and only counts the bytes that it
@@ -59,11 +61,11 @@ func newFakeWalsender(t *testing.T) *fakeWalsender {
 	}
 	// Bypasses the reader that pgx puts in between, which is needed only for pgx's own writes.
 	w.r = client
-	s, err := New(Config{Slot: "s", Publication: "p"}, Options{Selector: allTablesSelector{}, Logger: slog.New(slog.DiscardHandler)})
+	s, err := New(server.Config{Slot: "s", Publication: "p"}, Options{Selector: pgtest.PrimaryKeys{}, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
-	st := s.opener.newStream(conn, s.capture.newCaptureTracker(nil), walPosition{system: "1", timeline: 1, lsn: 0x1000})
+	st := s.opener.newStream(conn, s.capture.newCaptureTracker(nil), server.Position{System: "1", Timeline: 1, LSN: 0x1000})
 	st.wire, st.decoder.Catalog, st.decoder.Skipped = w, nil, nil
 	ctx, cancel := context.WithCancelCause(t.Context())
 	st.cancel = cancel
@@ -185,15 +187,15 @@ func TestStream_DisconnectsFromSilentServerUnlessWalsenderIsBusy(t *testing.T) {
 func TestIsWalsenderDecoding_ReportsWalsenderState(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	r := newDualFormatReader(t)
-	s := r.source(t, allTablesSelector{})
-	conn, err := s.dialer.connectReplication(t.Context())
+	s := r.source(t, pgtest.PrimaryKeys{})
+	conn, err := s.dialer.ConnectReplication(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer closeConn(t.Context(), conn)
+	defer server.Close(t.Context(), conn)
 	// The walsender reports that it is ready shortly before it starts waiting.
 	devtest.Until(t, time.Minute, "a walsender that waits for us is not busy", func() bool {
-		busy, err := isWalsenderDecoding(t.Context(), s.dialer.settings, conn.PID())
+		busy, err := isWalsenderDecoding(t.Context(), s.dialer.Settings, conn.PID())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -203,7 +205,7 @@ func TestIsWalsenderDecoding_ReportsWalsenderState(t *testing.T) {
 	var work sync.WaitGroup
 	work.Go(func() { _, _ = conn.Exec(ctx, "SELECT pg_sleep(60)").ReadAll() }) // ends with ctx
 	for busy := false; !busy; wait.For(t.Context(), 10*time.Millisecond) {     // until it has begun
-		if busy, err = isWalsenderDecoding(t.Context(), s.dialer.settings, conn.PID()); err != nil {
+		if busy, err = isWalsenderDecoding(t.Context(), s.dialer.Settings, conn.PID()); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -231,7 +233,7 @@ func TestRowThatServerCannotSend_ErrorSuggestsSkippingItsTransaction(t *testing.
 		{170005, pgconn.PgError{Code: "57P01"}, kafkasync.Retry, "shutting down", ""},
 	} {
 		s := &stream{serverVersion: test.version}
-		err := s.explainIfServerCannotSendTx(classifyError(&test.err, "reading the WAL"))
+		err := s.explainIfServerCannotSendTx(server.Classify(&test.err, "reading the WAL"))
 		var fault *kafkasync.Fault
 		if !errors.As(err, &fault) || fault.Class != test.class || !strings.Contains(fault.What, test.what) || !strings.Contains(fault.Fix, test.fix) {
 			t.Errorf("%d, %v: got %v, want %v, %q and %q", test.version, &test.err, err, test.class, test.what, test.fix)

@@ -14,6 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 const (
@@ -85,7 +86,7 @@ func (m *monitor) pollServerUntilCanceled(ctx context.Context, streamLSN func() 
 			return
 		}
 		m.stopConfirmGate(ctx, err)
-		if hasSQLState(err, cannotConnectNow) {
+		if server.HasSQLState(err, server.CannotConnectNow) {
 			// The server is shutting down, or has restarted and no longer serves our stream.
 			m.abort(err)
 			return
@@ -96,7 +97,7 @@ func (m *monitor) pollServerUntilCanceled(ctx context.Context, streamLSN func() 
 		}
 
 		pause = min(2*pause, refusedLoginPause)
-		if !isLoginRefused(err) {
+		if !server.IsLoginRefused(err) {
 			pause = walPollInterval
 		}
 		wait.For(ctx, pause)
@@ -105,11 +106,11 @@ func (m *monitor) pollServerUntilCanceled(ctx context.Context, streamLSN func() 
 
 // pollUntilError polls the server until the connection fails.
 func (m *monitor) pollUntilError(ctx context.Context, at func() pglogrepl.LSN) error {
-	conn, err := connect(ctx, m.conn)
+	conn, err := server.Connect(ctx, m.conn)
 	if err != nil {
 		return err
 	}
-	defer closeConn(ctx, conn)
+	defer server.Close(ctx, conn)
 	last, since := at(), time.Now()
 	var refreshAt, slotCheckedAt time.Time
 	var refreshes wait.DutyCycle
@@ -118,7 +119,7 @@ func (m *monitor) pollUntilError(ctx context.Context, at func() pglogrepl.LSN) e
 			return err
 		}
 		m.warnings.unsafe.Store(nil)
-		if err := observeClock(ctx, conn, &m.clock); err != nil {
+		if err := server.ObserveClock(ctx, conn, &m.clock); err != nil {
 			return err
 		}
 		if time.Until(refreshAt) < walPollInterval/2 { // round to the nearest poll
@@ -149,7 +150,7 @@ func (m *monitor) pollUntilError(ctx context.Context, at func() pglogrepl.LSN) e
 			last, since = now, time.Now()
 			m.warnings.withheld.Store(nil)
 		} else if time.Since(since) >= heartbeatEvery {
-			if err := cmp.Or(m.explainSilence(ctx, conn, now), writeHeartbeat(ctx, conn)); err != nil {
+			if err := cmp.Or(m.explainSilence(ctx, conn, now), server.WriteHeartbeat(ctx, conn)); err != nil {
 				return err
 			}
 			since = time.Now()
@@ -163,7 +164,7 @@ func (m *monitor) pollUntilError(ctx context.Context, at func() pglogrepl.LSN) e
 // refreshCapturedTables polls the catalog for changes to the tables and the publication. It ends
 // the stream if that fails with an error that is not retryable.
 func (m *monitor) refreshCapturedTables(ctx context.Context, conn *pgx.Conn) error {
-	limited, cancel := context.WithTimeout(ctx, catalogPollTimeout)
+	limited, cancel := context.WithTimeout(ctx, server.CatalogTimeout)
 	defer cancel()
 	err := m.tracker.pollCatalog(limited, conn)
 	if errors.Is(err, errStaleCache) {
@@ -185,9 +186,9 @@ func (m *monitor) abortUnlessRetryable(ctx context.Context, err error) error {
 
 // refreshEndOfWAL queries the end of the server's WAL, and updates walEnd and answeredAt.
 func (m *monitor) refreshEndOfWAL(ctx context.Context, conn *pgx.Conn) error {
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	ctx, cancel := context.WithTimeout(ctx, server.QueryTimeout)
 	defer cancel()
-	head, err := queryLSN(ctx, conn, "reading the current WAL position", "pg_current_wal_lsn()")
+	head, err := server.QueryLSN(ctx, conn, "reading the current WAL position", "pg_current_wal_lsn()")
 	if err != nil {
 		return err
 	}
@@ -203,7 +204,7 @@ func (m *monitor) explainSilence(ctx context.Context, conn *pgx.Conn, at pglogre
 	if m.lagBytes(at) == 0 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	ctx, cancel := context.WithTimeout(ctx, server.QueryTimeout)
 	defer cancel()
 	slot, err := findSlot(ctx, conn, m.slotName)
 	if slot == nil || !slot.Failover {

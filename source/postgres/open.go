@@ -13,13 +13,14 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // opener opens the streams of a Source, and holds what the last one has found.
 type opener struct {
 	Options
 
-	dialer   *serverDialer
+	dialer   *server.Dialer
 	slot     *pipelineSlot
 	capture  *captureState
 	plugin   *plugin
@@ -35,7 +36,7 @@ type opener struct {
 // after the position, because the server silently starts elsewhere if it cannot start where it is
 // asked to.
 func (s *Source) Open(ctx context.Context, from source.Position, memory source.PipelineState) (source.Stream, error) {
-	at, err := parseCheckpoint(from)
+	at, err := server.ParseCheckpoint(from)
 	if err != nil {
 		return nil, faults.WithPipelineName(err, s.pipeline)
 	}
@@ -46,18 +47,18 @@ func (s *Source) Open(ctx context.Context, from source.Position, memory source.P
 	return st, nil
 }
 
-func (o *opener) open(ctx context.Context, at walPosition, memory source.PipelineState) (_ *stream, err error) {
+func (o *opener) open(ctx context.Context, at server.Position, memory source.PipelineState) (_ *stream, err error) {
 	if _, known := o.failover.published.Begin(memory); !known { // another node may have read another server
 		o.failover.previous.Store(nil)
 		o.failover.shutDown.Store(false)
 	}
-	conn, id, err := o.dialer.connectForResume(ctx, at)
+	conn, id, err := o.dialer.ConnectForResume(ctx, at)
 	if err != nil {
 		return nil, err
 	}
-	defer closeConn(ctx, conn)
+	defer server.Close(ctx, conn)
 	defer func() {
-		if err != nil && !id.mayContinue(at) {
+		if err != nil && !id.MayContinue(at) {
 			err = redial.OtherServer(err) // the pipeline resumes if the address moves back
 		}
 	}()
@@ -75,19 +76,19 @@ func (o *opener) open(ctx context.Context, at walPosition, memory source.Pipelin
 	}
 	w := new(messageReader)
 	application := o.slot.readerName(memory)
-	replication, err := o.dialer.connectReplicationTo(ctx, id, application, w.newFrontend)
+	replication, err := o.dialer.ConnectReplicationTo(ctx, id, application, w.newFrontend)
 	if err != nil {
 		return nil, err
 	}
 	o.slot.noteReader(replication, application)
 	st, err := o.startReplication(ctx, conn, replication, slot, at, memory)
 	if err != nil {
-		closeConn(ctx, replication)
+		server.Close(ctx, replication)
 		return nil, err
 	}
 	st.wire = w
 	memory.SetSourceSpecificState(source.Position(o.slot.name))
-	o.dialer.followStream(id)
+	o.dialer.FollowStream(id)
 	o.failover.previous.Store(new(replication.Conn().RemoteAddr()))
 	o.failover.shutDown.Store(false)
 	o.startGoroutines(ctx, st, id)
@@ -96,7 +97,7 @@ func (o *opener) open(ctx context.Context, at walPosition, memory source.Pipelin
 
 // startReplication determines the start position, brings the publication up to date, and starts
 // replication.
-func (o *opener) startReplication(ctx context.Context, conn *pgx.Conn, replication *pgconn.PgConn, slot *slotState, at walPosition, memory source.PipelineState) (*stream, error) {
+func (o *opener) startReplication(ctx context.Context, conn *pgx.Conn, replication *pgconn.PgConn, slot *slotState, at server.Position, memory source.PipelineState) (*stream, error) {
 	h, err := queryHistory(ctx, replication)
 	if err != nil {
 		return nil, err
@@ -104,7 +105,7 @@ func (o *opener) startReplication(ctx context.Context, conn *pgx.Conn, replicati
 	if err := o.failover.requireContinuity(ctx, h, slot, at, memory); err != nil {
 		return nil, err
 	}
-	if err := o.slot.claimSlot(ctx, memory, h.server.system); err != nil {
+	if err := o.slot.claimSlot(ctx, memory, h.server.System); err != nil {
 		return nil, err
 	}
 	start := h.resumeAt(at)
@@ -122,23 +123,23 @@ func (o *opener) startReplication(ctx context.Context, conn *pgx.Conn, replicati
 	if err != nil {
 		return nil, err
 	}
-	streaming, err := o.plugin.prepareStreamingOptions(ctx, replication, start.lsn)
+	streaming, err := o.plugin.prepareStreamingOptions(ctx, replication, start.LSN)
 	if err != nil {
 		return nil, err
 	}
-	err = pglogrepl.StartReplication(ctx, replication, quoteName(o.slot.name), start.lsn, pglogrepl.StartReplicationOptions{
+	err = pglogrepl.StartReplication(ctx, replication, server.QuoteName(o.slot.name), start.LSN, pglogrepl.StartReplicationOptions{
 		Mode: pglogrepl.LogicalReplication, PluginArgs: append(o.plugin.pluginArguments(binary), streaming...),
 	})
 	if err != nil {
-		return nil, classifyError(err, fmt.Sprintf("reading slot %s", o.slot.name))
+		return nil, server.Classify(err, fmt.Sprintf("reading slot %s", o.slot.name))
 	}
 	st := o.newStream(replication, ct, start)
-	st.monitor.walEnd.Store(uint64(h.server.lsn)) // or a batch before the first poll would reset the lag
+	st.monitor.walEnd.Store(uint64(h.server.LSN)) // or a batch before the first poll would reset the lag
 	st.monitor.withoutStreaming = streaming == nil
 	st.decoder.Binary = binary
 	st.feedbackEvery = interval
-	if last, _ := o.failover.published.Begin(memory); last.timeline == start.timeline {
-		st.published = last.lsn
+	if last, _ := o.failover.published.Begin(memory); last.Timeline == start.Timeline {
+		st.published = last.LSN
 	}
 	st.promotedAt, st.reported = h.promotedAt(), slot.ConfirmedFlush
 	st.flushed.Store(uint64(slot.ConfirmedFlush))
@@ -146,13 +147,13 @@ func (o *opener) startReplication(ctx context.Context, conn *pgx.Conn, replicati
 }
 
 // newStream returns a stream that starts at the position at.
-func (o *opener) newStream(conn *pgconn.PgConn, ct *captureTracker, at walPosition) *stream {
+func (o *opener) newStream(conn *pgconn.PgConn, ct *captureTracker, at server.Position) *stream {
 	now := time.Now()
-	sameServer := pinToServer(o.dialer.settings, at)
+	sameServer := server.PinToPosition(o.dialer.Settings, at)
 
 	decoder := ct.newDecoder(sameServer)
 	decoder.TempDir = o.TempDir
-	decoder.End = at.lsn
+	decoder.End = at.LSN
 	decoder.TextOnly = &o.plugin.textOnly
 	decoder.Unstreamed = &o.plugin.streamingOffUntil
 
@@ -166,13 +167,15 @@ func (o *opener) newStream(conn *pgconn.PgConn, ct *captureTracker, at walPositi
 	st := &stream{
 		pipeline: o.Pipeline, log: o.Logger, plugin: o.plugin, failover: o.failover,
 		conn: conn, decoder: decoder, skipped: ct.skipped, monitor: m, serverVersion: ct.serverVersion,
-		at: at, reported: at.lsn, reportedAt: now, receivedAt: now, opened: now, feedbackEvery: feedbackEvery,
-		isDecoding: func(ctx context.Context) (bool, error) { return isWalsenderDecoding(ctx, sameServer, backendPID(conn)) },
-		requests:   make(chan batchRequest), confirm: make(chan struct{}, 1), ended: make(chan struct{}),
+		at: at, reported: at.LSN, reportedAt: now, receivedAt: now, opened: now, feedbackEvery: feedbackEvery,
+		isDecoding: func(ctx context.Context) (bool, error) {
+			return isWalsenderDecoding(ctx, sameServer, server.BackendPID(conn))
+		},
+		requests: make(chan batchRequest), confirm: make(chan struct{}, 1), ended: make(chan struct{}),
 	}
-	st.confirmed.Store(uint64(at.lsn))
-	st.flushed.Store(uint64(at.lsn))
-	st.reached.Store(uint64(at.lsn))
+	st.confirmed.Store(uint64(at.LSN))
+	st.flushed.Store(uint64(at.LSN))
+	st.reached.Store(uint64(at.LSN))
 	st.received.Store(-1)
 
 	// These parts call back into the stream.
@@ -189,7 +192,7 @@ func (o *opener) newStream(conn *pgconn.PgConn, ct *captureTracker, at walPositi
 
 // startGoroutines starts the stream's goroutine and those that watch the servers. They outlive ctx
 // and run until Close.
-func (o *opener) startGoroutines(ctx context.Context, st *stream, own identity) {
+func (o *opener) startGoroutines(ctx context.Context, st *stream, own server.Identity) {
 	ctx, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	abort := func(err error) {
 		cancel(err)
@@ -201,7 +204,7 @@ func (o *opener) startGoroutines(ctx context.Context, st *stream, own identity) 
 
 	reached := func() pglogrepl.LSN { return pglogrepl.LSN(st.reached.Load()) }
 	hosts := &hostWatch{
-		slot: o.slot, settings: o.dialer.settings, log: o.Logger,
+		slot: o.slot, settings: o.dialer.Settings, log: o.Logger,
 		own: own, promotedAt: st.promotedAt, flushed: st.flushedLSN,
 	}
 
@@ -213,8 +216,8 @@ func (o *opener) startGoroutines(ctx context.Context, st *stream, own identity) 
 }
 
 // watchAddress ends a stream once the URL no longer leads to its server.
-func (o *opener) watchAddress(ctx context.Context, own identity, abort func(error)) {
-	probe := func(ctx context.Context) (redial.Server, error) { return o.dialer.probeAddress(ctx, own) }
+func (o *opener) watchAddress(ctx context.Context, own server.Identity, abort func(error)) {
+	probe := func(ctx context.Context) (redial.Server, error) { return o.dialer.ProbeAddress(ctx, own) }
 	report := func(why error) { o.addressProblem.Store(&why) }
 
 	if err := redial.Watch(ctx, probe, report); err != nil {

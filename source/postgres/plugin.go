@@ -16,6 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // Binary output costs the server less CPU and fewer bytes than text. The format applies to the
@@ -90,7 +91,7 @@ func (p *plugin) pluginArguments(binary bool) []string {
 	arguments := []string{
 		"proto_version '2'",
 		// The name is quoted as an identifier, and then again as a string literal.
-		"publication_names " + quoteText(quoteName(p.publication)),
+		"publication_names " + server.QuoteText(server.QuoteName(p.publication)),
 		// Heartbeats are logical messages (pg_logical_emit_message). Without this option, a
 		// heartbeat's transaction would look empty, and the server would not send it.
 		"messages 'true'",
@@ -126,7 +127,7 @@ func (p *plugin) prepareStreamingOptions(ctx context.Context, conn *pgconn.PgCon
 		return nil, nil
 	}
 	if err := conn.Exec(ctx, lowerDecodingWorkMemSQL).Close(); err != nil {
-		return nil, classifyError(err, "setting the size threshold for streaming transactions")
+		return nil, server.Classify(err, "setting the size threshold for streaming transactions")
 	}
 	return []string{"streaming 'on'"}, nil
 }
@@ -141,7 +142,7 @@ func (m *monitor) reenableStreaming(ctx context.Context, conn *pgx.Conn, at pglo
 		// the server would send again from the start.
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	ctx, cancel := context.WithTimeout(ctx, server.QueryTimeout)
 	defer cancel()
 	var ended bool
 	err := conn.QueryRow(ctx, "SELECT coalesce(bool_or(restart_lsn >= $1::text::pg_lsn), false) FROM pg_replication_slots WHERE slot_name = $2::text",
@@ -150,7 +151,7 @@ func (m *monitor) reenableStreaming(ctx context.Context, conn *pgx.Conn, at pglo
 		m.abort(&kafkasync.Fault{What: "the pipeline is reconnecting to turn the pgoutput streaming option back on; " +
 			"the option was off temporarily because a large transaction could not be streamed"})
 	}
-	return classifyError(err, "checking which transactions have ended")
+	return server.Classify(err, "checking which transactions have ended")
 }
 
 // retryWithoutStreaming handles an error that occurs while the server sends an uncommitted
@@ -164,7 +165,7 @@ func (s *stream) retryWithoutStreaming(err error) error {
 	if errors.As(err, &pg) && (strings.HasPrefix(pg.Code, "57") || strings.HasPrefix(pg.Code, "53")) {
 		return err // the server shuts down, or lacks resources
 	}
-	s.plugin.streamingOffUntil.Store(max(s.monitor.walEnd.Load(), uint64(s.at.lsn)+1))
+	s.plugin.streamingOffUntil.Store(max(s.monitor.walEnd.Load(), uint64(s.at.LSN)+1))
 	cause := err
 	if pg != nil {
 		cause = pg
@@ -185,27 +186,27 @@ const fixSkipTransaction = "kafkasync recover " + faults.Pipeline + " --skip-to 
 // every later one.
 func (s *stream) explainIfServerCannotSendTx(err error) error {
 	var pg *pgconn.PgError
-	if !errors.As(err, &pg) || whyServerCannotSendRow(pg) == "" {
+	if !errors.As(err, &pg) || server.WhyServerCannotSendRow(pg) == "" {
 		return err
 	}
 	const doing = "reading the WAL: "
-	if hasConcurrentDDLDecodingBug(s.serverVersion) && isAllocationOver1GBError(pg) {
+	if server.HasConcurrentDDLDecodingBug(s.serverVersion) && server.IsAllocationOver1GBError(pg) {
 		// Stop instead of retrying: each attempt is expensive for the server, and fails until
 		// Postgres is upgraded to a release without this bug.
 		const cause = "the server cannot decode the WAL, most likely because of a Postgres bug that is triggered by " +
 			"a schema change while other transactions are open"
 		return &kafkasync.Fault{
-			Class: kafkasync.Stop, Fix: fixDDLDecodingBug, Err: oneLine(pg),
+			Class: kafkasync.Stop, Fix: server.FixDDLDecodingBug, Err: server.OneLine(pg),
 			Risk: "the server's disk space: no changes are lost, but WAL accumulates until this is fixed",
 			What: doing + cause, Cause: cause,
 		}
 	}
-	cause := "a changed row " + whyServerCannotSendRow(pg)
-	fault := &kafkasync.Fault{Class: kafkasync.Stop, What: doing + cause, Cause: cause, Risk: "the transaction that changed the row", Fix: faults.NewSlot, Err: oneLine(pg)}
+	cause := "a changed row " + server.WhyServerCannotSendRow(pg)
+	fault := &kafkasync.Fault{Class: kafkasync.Stop, What: doing + cause, Cause: cause, Risk: "the transaction that changed the row", Fix: faults.NewSlot, Err: server.OneLine(pg)}
 	if !s.decoder.Open {
 		return source.WrapInLostError(fault)
 	}
-	after := s.at.withLSN(s.decoder.CommitLSN + 1)
-	fault.Fix = fmt.Sprintf(fixSkipTransaction, after.position())
-	return &source.LostError{Err: fault, After: after.position()}
+	after := s.at.WithLSN(s.decoder.CommitLSN + 1)
+	fault.Fix = fmt.Sprintf(fixSkipTransaction, after.Encode())
+	return &source.LostError{Err: fault, After: after.Encode()}
 }

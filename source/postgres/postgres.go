@@ -31,7 +31,11 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
+
+// Config holds the settings under pipelines[].source.postgres in the config file.
+type Config = server.Config
 
 // CheckOptions holds the facts about a pipeline that Check needs in addition to the Config.
 type CheckOptions = checkOptions
@@ -60,7 +64,7 @@ type Source struct {
 	selector source.Selector
 	log      *slog.Logger
 
-	dialer    *serverDialer
+	dialer    *server.Dialer
 	slot      *pipelineSlot
 	publisher *tablePublisher
 	capture   *captureState
@@ -88,13 +92,13 @@ func New(cfg Config, o Options) (*Source, error) {
 	if o.Selector == nil || o.Logger == nil {
 		return nil, errors.New("postgres source: a selector and a logger must be set")
 	}
-	dialer, err := newDialer(cfg, o.Application)
+	dialer, err := server.NewDialer(cfg, o.Application)
 	if err != nil {
 		return nil, err
 	}
 
 	own := newSlot(cfg.Slot, o.Pipeline, o.Slots, dialer, o.Logger)
-	publisher := newPublisher(cfg, dialer.settings, o.Selector)
+	publisher := newPublisher(cfg, dialer.Settings, o.Selector)
 	captured := newCaptureState(publisher, dialer, o.Logger, o.Skips)
 	failover := &failoverState{dialer: dialer, selector: o.Selector, log: o.Logger}
 
@@ -120,10 +124,10 @@ func (s *Source) Tables() []string {
 }
 
 // StreamServerID implements source.ServerIdentifier.
-func (s *Source) StreamServerID() string { return s.dialer.streamServerID() }
+func (s *Source) StreamServerID() string { return s.dialer.StreamServerID() }
 
 // CheckReachable implements source.Server.
-func (s *Source) CheckReachable(ctx context.Context) error { return s.dialer.checkReachable(ctx) }
+func (s *Source) CheckReachable(ctx context.Context) error { return s.dialer.CheckReachable(ctx) }
 
 // RetainedBytes returns how many bytes of WAL the server keeps for the slot. The value is updated
 // every minute, and is 0 before the first update.
@@ -135,23 +139,23 @@ func (s *Source) CheckLogRetained(ctx context.Context, from source.Position, _ t
 	if from == "" { // there is no slot yet
 		return source.RetainedLog{}, nil
 	}
-	at, err := parseCheckpoint(from)
+	at, err := server.ParseCheckpoint(from)
 	if err != nil {
 		return source.RetainedLog{}, faults.WithPipelineName(err, s.pipeline)
 	}
-	ctx, cancel := context.WithTimeout(ctx, connectTimeout+queryTimeout)
+	ctx, cancel := context.WithTimeout(ctx, server.ConnectTimeout+server.QueryTimeout)
 	defer cancel()
-	conn, id, err := s.dialer.connectForResume(ctx, at)
+	conn, id, err := s.dialer.ConnectForResume(ctx, at)
 	if err != nil {
 		return source.RetainedLog{}, err
 	}
-	defer closeConn(ctx, conn)
+	defer server.Close(ctx, conn)
 	slot, err := s.slot.findUsableSlot(ctx, conn, at, "")
 	if err != nil {
 		return source.RetainedLog{}, faults.WithPipelineName(err, s.pipeline)
 	}
-	if !id.mayContinue(at) {
-		return source.RetainedLog{}, errOtherServer
+	if !id.MayContinue(at) {
+		return source.RetainedLog{}, server.ErrOtherServer
 	}
 	risk, err := slot.queryRisk(ctx, conn)
 	if err != nil {
@@ -181,22 +185,22 @@ func (s *Source) CaptureProblems() map[string]error {
 // function reports whether a position is past that heartbeat. The current end of the WAL would not
 // do as a target, because the last WAL records may never advance a stream's position.
 func (s *Source) NewCaughtUpCheck(ctx context.Context, checkpoint source.Position) (func(source.Position) bool, error) {
-	server, err := parseCheckpoint(checkpoint)
+	head, err := server.ParseCheckpoint(checkpoint)
 	if err != nil {
 		return nil, faults.WithPipelineName(err, s.pipeline)
 	}
-	conn, err := connect(ctx, pinToServer(s.dialer.settings, server))
+	conn, err := server.Connect(ctx, server.PinToPosition(s.dialer.Settings, head))
 	if err != nil {
 		return nil, faults.WithPipelineName(err, s.pipeline)
 	}
-	defer closeConn(ctx, conn)
-	mark, err := emitLogicalMessage(ctx, conn, "")
+	defer server.Close(ctx, conn)
+	mark, err := server.EmitLogicalMessage(ctx, conn, "")
 	if err != nil {
 		return nil, faults.WithPipelineName(err, s.pipeline)
 	}
 	return func(p source.Position) bool {
-		at, err := parsePosition(p)
-		return err == nil && at.system == server.system && at.lsn > mark
+		at, err := server.ParsePosition(p)
+		return err == nil && at.System == head.System && at.LSN > mark
 	}, nil
 }
 

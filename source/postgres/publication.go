@@ -15,6 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/findings"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // publication is a publication as the catalog describes it: its tables, and which of their changes
@@ -87,8 +88,8 @@ const (
 
 // findPublication returns the publication of that name, or nil if there is none.
 func findPublication(ctx context.Context, conn *pgx.Conn, name string) (_ *publication, err error) {
-	defer func() { err = classifyError(err, "inspecting publication "+name) }()
-	version, err := queryServerVersion(ctx, conn.PgConn())
+	defer func() { err = server.Classify(err, "inspecting publication "+name) }()
+	version, err := server.QueryVersion(ctx, conn.PgConn())
 	if err != nil {
 		return nil, err
 	}
@@ -130,7 +131,7 @@ func tablesNotOwned(all []table) []table {
 // extendPublication adds tables to the publication. It checks the privileges first, to keep failing
 // statements out of the server log.
 func extendPublication(ctx context.Context, conn *pgx.Conn, p *publication, missing []table) error {
-	if err := firstFault(p.requirePermissionToAddTables(missing)); err != nil {
+	if err := server.FirstFault(p.requirePermissionToAddTables(missing)); err != nil {
 		return err
 	}
 	return execPublicationDDLStatements(ctx, conn, addTablesSQL(p.Name, missing))
@@ -142,7 +143,7 @@ func (p *publication) requirePermissionToAddTables(missing []table) *kafkasync.F
 	if p.canAddTables(missing) {
 		return nil
 	}
-	return faults.SQLFix(joinStatements(addTablesSQL(p.Name, missing)), runAsOwnerNote).ToRetryableFault(fmt.Sprintf("publication %s lacks %s, and the role is not allowed to add tables: "+
+	return faults.SQLFix(server.JoinStatements(addTablesSQL(p.Name, missing)), runAsOwnerNote).ToRetryableFault(fmt.Sprintf("publication %s lacks %s, and the role is not allowed to add tables: "+
 		"the role must own both the publication and the tables",
 		p.Name, findings.JoinNames(tableNames(missing))))
 }
@@ -161,7 +162,7 @@ func withAddTableAdvice(err error, p *publication, t *table) error {
 		return err
 	}
 	both := *fault
-	both.Fix += "\n" + joinStatements(addTablesSQL(p.Name, missing)) + runAsOwnerNote
+	both.Fix += "\n" + server.JoinStatements(addTablesSQL(p.Name, missing)) + runAsOwnerNote
 	return &both
 }
 
@@ -180,7 +181,7 @@ func (p *publication) problems() (found []problem) {
 	add := func(id, what, risk string) {
 		found = append(found, problem{id, &kafkasync.Fault{
 			Class: kafkasync.Wait, What: "publication " + p.Name + " " + what, Risk: risk,
-			Fix: fmt.Sprintf("ALTER PUBLICATION %s SET (publish = 'insert, update, delete, truncate', publish_via_partition_root = true);", quoteName(p.Name)),
+			Fix: fmt.Sprintf("ALTER PUBLICATION %s SET (publish = 'insert, update, delete, truncate', publish_via_partition_root = true);", server.QuoteName(p.Name)),
 		}})
 	}
 	if !p.Insert || !p.Update || !p.Delete || !p.Truncate {
@@ -203,7 +204,7 @@ const tablesPerStatement = 500
 func createPublicationSQL(name string, found []table) []string {
 	first := found[:min(len(found), tablesPerStatement)]
 	create := fmt.Sprintf("CREATE PUBLICATION %s FOR TABLE %s WITH (publish = 'insert, update, delete, truncate', publish_via_partition_root = true);",
-		quoteName(name), tableListSQL(first))
+		server.QuoteName(name), tableListSQL(first))
 	return append([]string{create}, addTablesSQL(name, found[len(first):])...)
 }
 
@@ -211,7 +212,7 @@ func createPublicationSQL(name string, found []table) []string {
 // transaction of its own: see tablesPerStatement.
 func addTablesSQL(name string, missing []table) (statements []string) {
 	for some := range slices.Chunk(missing, tablesPerStatement) {
-		statements = append(statements, fmt.Sprintf("ALTER PUBLICATION %s ADD TABLE %s;", quoteName(name), tableListSQL(some)))
+		statements = append(statements, fmt.Sprintf("ALTER PUBLICATION %s ADD TABLE %s;", server.QuoteName(name), tableListSQL(some)))
 	}
 	return statements
 }
@@ -244,12 +245,12 @@ func execPublicationDDL(ctx context.Context, conn *pgx.Conn, statement string) e
 		return err
 	})
 	switch {
-	case hasSQLState(err, "42501"):
+	case server.HasSQLState(err, "42501"):
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: "the role is not allowed to change the publication",
 			Err: err, Fix: statement + runAsOwnerNote,
 		}
-	case hasSQLState(err, "55P03"):
+	case server.HasSQLState(err, "55P03"):
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: "the publication cannot be changed while a table is locked by " +
 				"a maintenance operation or schema change", Err: err,
@@ -257,7 +258,7 @@ func execPublicationDDL(ctx context.Context, conn *pgx.Conn, statement string) e
 				"The blocked statement is: " + statement,
 		}
 	}
-	return classifyError(err, "running "+statement)
+	return server.Classify(err, "running "+statement)
 }
 
 // runAsOwnerNote is appended to a publication statement that our role is not allowed to run.
@@ -276,6 +277,6 @@ func withOnlyKeyword(quoted string) string { return "ONLY " + quoted }
 
 // missingPublicationError returns the error for a slot whose publication does not exist.
 func missingPublicationError(name string) error {
-	return source.WrapInLostError(newPipelineStoppingFault("changes made after the publication was dropped are not published", faults.NewSlot,
+	return source.WrapInLostError(server.StopFault("changes made after the publication was dropped are not published", faults.NewSlot,
 		"the publication %s no longer exists", name))
 }

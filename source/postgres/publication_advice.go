@@ -7,6 +7,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // adviseHowToUnblockUpdates returns the cheapest statement that makes UPDATE and DELETE work
@@ -23,7 +24,7 @@ func (p *publication) adviseHowToUnblockUpdates(h *relation) faults.Fix {
 const otherPublicationsNote = " -- repeat this for every other publication that includes the table"
 
 func publishGeneratedColumnsSQL(publication string) string {
-	return fmt.Sprintf("ALTER PUBLICATION %s SET (publish_generated_columns = stored);", quoteName(publication))
+	return fmt.Sprintf("ALTER PUBLICATION %s SET (publish_generated_columns = stored);", server.QuoteName(publication))
 }
 
 // adviseMissingPrimaryKey returns a statement that adds a primary key, if the table's rule fails
@@ -46,7 +47,7 @@ func addPrimaryKeySQL(t *table, all []string) string {
 	for _, x := range t.Indexes {
 		if x.Usable && x.NotNull {
 			return fmt.Sprintf("ALTER TABLE %s ADD PRIMARY KEY (%s); -- or set key: [%s] in the table's rule",
-				t.quotedName(), quoteNames(x.Columns), strings.Join(x.Columns, ", "))
+				t.quotedName(), server.QuoteNames(x.Columns), strings.Join(x.Columns, ", "))
 		}
 	}
 	name := "id"
@@ -54,7 +55,7 @@ func addPrimaryKeySQL(t *table, all []string) string {
 		name = "row_" + name
 	}
 	return fmt.Sprintf("ALTER TABLE %s ADD COLUMN %s bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY; -- rewrites the table; or, "+
-		"in the table's rule, list columns that identify a row under key, or set skip: true", t.quotedName(), quoteName(name))
+		"in the table's rule, list columns that identify a row under key, or set skip: true", t.quotedName(), server.QuoteName(name))
 }
 
 // removePublicationFiltersSQL returns the statements that re-add a table to the publication without
@@ -66,5 +67,5 @@ func removePublicationFiltersSQL(publication string, t *table) string {
 // dropAndAddToPublicationSQL returns the statements that remove a table from the publication and
 // add it again. Run them in one transaction.
 func dropAndAddToPublicationSQL(publication, quotedTable string) string {
-	return fmt.Sprintf("ALTER PUBLICATION %s DROP TABLE %s; ALTER PUBLICATION %[1]s ADD TABLE %[2]s;", quoteName(publication), withOnlyKeyword(quotedTable))
+	return fmt.Sprintf("ALTER PUBLICATION %s DROP TABLE %s; ALTER PUBLICATION %[1]s ADD TABLE %[2]s;", server.QuoteName(publication), withOnlyKeyword(quotedTable))
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // publicationUsersSQL finds out who else may use a publication. It returns whether another role
@@ -24,14 +25,14 @@ const publicationUsersSQL = `SELECT pg_get_userbyid(pubowner) <> current_user, A
 
 // dropPublication drops the publication, or returns the statement if another program may need it.
 func (pb *tablePublisher) dropPublication(ctx context.Context, conn *pgx.Conn) (left []string, err error) {
-	statement := "DROP PUBLICATION IF EXISTS " + quoteName(pb.name) + ";"
+	statement := "DROP PUBLICATION IF EXISTS " + server.QuoteName(pb.name) + ";"
 	var foreign bool
 	var slots []string
 	switch err = conn.QueryRow(ctx, publicationUsersSQL, pb.name).Scan(&foreign, &slots); {
 	case errors.Is(err, pgx.ErrNoRows):
 		return nil, nil
 	case err != nil:
-		return nil, classifyError(err, "checking which slots may use the publication")
+		return nil, server.Classify(err, "checking which slots may use the publication")
 	case len(slots) > 0: // for example, another installation has a pipeline of the same name
 		return []string{"-- run this only if the publication is not needed by the reader of slot " + strings.Join(slots, " or ") + ": " + statement}, nil
 	case foreign: // other programs may subscribe to it
@@ -41,7 +42,7 @@ func (pb *tablePublisher) dropPublication(ctx context.Context, conn *pgx.Conn) (
 		return nil, err
 	}
 	_, err = conn.Exec(ctx, statement)
-	return nil, classifyError(err, "running "+statement)
+	return nil, server.Classify(err, "running "+statement)
 }
 
 // shrinkPublication removes tables from the publication in batches, until it is small enough to
@@ -58,9 +59,9 @@ func (pb *tablePublisher) shrinkPublication(ctx context.Context, conn *pgx.Conn)
 	for left := p.Members; len(left) > tablesPerStatement; left = left[tablesPerStatement:] {
 		names := make([]string, tablesPerStatement)
 		for i := range names {
-			names[i] = withOnlyKeyword(quoteTable(left[i].Name))
+			names[i] = withOnlyKeyword(server.QuoteTable(left[i].Name))
 		}
-		if err := execPublicationDDL(ctx, conn, fmt.Sprintf("ALTER PUBLICATION %s DROP TABLE %s;", quoteName(p.Name), strings.Join(names, ", "))); err != nil && !hasSQLState(err, "55P03") {
+		if err := execPublicationDDL(ctx, conn, fmt.Sprintf("ALTER PUBLICATION %s DROP TABLE %s;", server.QuoteName(p.Name), strings.Join(names, ", "))); err != nil && !server.HasSQLState(err, "55P03") {
 			return err
 		}
 	}
@@ -70,12 +71,12 @@ func (pb *tablePublisher) shrinkPublication(ctx context.Context, conn *pgx.Conn)
 // publicationHasAnyTable reports whether the publication contains any of another pipeline's
 // captured tables, which are listed in `covered`. Tables are matched by the ID of their entry in
 // the publication, not by name.
-func (pb *tablePublisher) publicationHasAnyTable(ctx context.Context, dialer *serverDialer, covered []source.Coverage) (bool, error) {
-	conn, err := dialer.connectPrimary(ctx)
+func (pb *tablePublisher) publicationHasAnyTable(ctx context.Context, dialer *server.Dialer, covered []source.Coverage) (bool, error) {
+	conn, err := dialer.ConnectPrimary(ctx)
 	if err != nil {
 		return false, err
 	}
-	defer closeConn(ctx, conn)
+	defer server.Close(ctx, conn)
 	inv, err := readTableInventory(ctx, conn, pb.name)
 	if err != nil {
 		return false, err

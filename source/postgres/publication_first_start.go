@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/findings"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // tablesToPublishAtFirstStart returns the configured tables that can be published at the first
@@ -103,7 +104,7 @@ func nonTableRelationKind(ctx context.Context, conn *pgx.Conn, name string) (str
 	var kind string
 	schema, short := source.SplitName(name)
 	err := conn.QueryRow(ctx, relationKindSQL, schema, short).Scan(&kind)
-	return kind, classifyError(err, "looking for "+name)
+	return kind, server.Classify(err, "looking for "+name)
 }
 
 // tablesToPublishBeforeSlot returns the tables that must be in the publication before a new slot is
@@ -131,7 +132,7 @@ func tablesToPublishBeforeSlot(configured []table, alreadyCaptured []source.Cove
 // unlisted table is instead added later as a new table, which records all its earlier changes as
 // missed. A listed table that was dropped, or whose capture was interrupted, keeps that state until
 // it is added again.
-func (pb *tablePublisher) saveInitialCapturedTables(ctx context.Context, conn *pgx.Conn, memory source.PipelineState, found []table, server walPosition) error {
+func (pb *tablePublisher) saveInitialCapturedTables(ctx context.Context, conn *pgx.Conn, memory source.PipelineState, found []table, head server.Position) error {
 	names := make(map[string]bool, len(found))
 	for i := range found {
 		names[found[i].Name] = true
@@ -147,7 +148,7 @@ func (pb *tablePublisher) saveInitialCapturedTables(ctx context.Context, conn *p
 	}
 	for _, c := range before {
 		if !registered[c.Table] {
-			covered = append(covered, c.WithTableDropped(time.Now(), server.beginningOfSameTimeline()))
+			covered = append(covered, c.WithTableDropped(time.Now(), head.BeginningOfSameTimeline()))
 		}
 	}
 	return memory.SaveCapturedTables(ctx, covered, nil)
@@ -186,13 +187,13 @@ func (pb *tablePublisher) buildCapturedTableList(ctx context.Context, conn *pgx.
 //
 // This is needed when taking over an existing slot. A table may have joined the publication after
 // the slot's position, and the server sends none of the changes from before it joined.
-func (pb *tablePublisher) saveTablesAsNotYetCaptured(ctx context.Context, conn *pgx.Conn, memory source.PipelineState, at walPosition) error {
+func (pb *tablePublisher) saveTablesAsNotYetCaptured(ctx context.Context, conn *pgx.Conn, memory source.PipelineState, at server.Position) error {
 	covered, err := pb.buildCapturedTableList(ctx, conn, nil, pb.selector.Captures)
 	if err != nil {
 		return err
 	}
 	for i := range covered {
-		covered[i].Until = at.beginningOfSameTimeline()
+		covered[i].Until = at.BeginningOfSameTimeline()
 	}
 	return memory.SaveCapturedTables(ctx, covered, nil)
 }

@@ -10,11 +10,13 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
+	"github.com/kafkasync/kafkasync/source/postgres/internal/pgtest"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 func TestFindPublication_ReadsFiltersAndColumnLists(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	conn := catalogConn(t,
+	conn := pgtest.Connect(t,
 		`CREATE SCHEMA s`, `CREATE TABLE s.a (id int PRIMARY KEY)`, `CREATE TABLE b (x int, id int PRIMARY KEY, y text)`, `CREATE TABLE c (id int PRIMARY KEY)`,
 		`CREATE PUBLICATION "My pub" FOR TABLE b WHERE (id > 5) WITH (publish = 'insert, delete', publish_via_partition_root = true)`,
 		`CREATE PUBLICATION lists FOR TABLE b (y, id), c`,
@@ -83,7 +85,7 @@ func TestReplicaIdentity_GeneratedColumnMustBePublished(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer closeConn(t.Context(), conn)
+	defer server.Close(t.Context(), conn)
 	run := func(sql string) error {
 		_, err := conn.Exec(t.Context(), sql)
 		return err
@@ -100,7 +102,7 @@ func TestReplicaIdentity_GeneratedColumnMustBePublished(t *testing.T) {
 			t.Fatalf("%s: %v", sql, err)
 		}
 	}
-	publisher := &tablePublisher{name: "p", selector: allTablesSelector{}}
+	publisher := &tablePublisher{name: "p", selector: pgtest.PrimaryKeys{}}
 	for name, publication := range map[string]string{
 		"by default":     "CREATE PUBLICATION p FOR TABLE plain, whole, virtual, keyed",
 		"with generated": "CREATE PUBLICATION p FOR TABLE plain, whole, virtual, keyed WITH (publish_generated_columns = stored)",
@@ -140,15 +142,15 @@ func TestReplicaIdentity_GeneratedColumnMustBePublished(t *testing.T) {
 func TestPublication_AddsAndRemovesManyTablesInSeveralTransactions(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	const many = tablesPerStatement + 1
-	conn := catalogConn(t, fmt.Sprintf("DO $$ BEGIN FOR n IN 1..%d LOOP EXECUTE format('CREATE TABLE t%%s ()', n); END LOOP; END $$", many))
+	conn := pgtest.Connect(t, fmt.Sprintf("DO $$ BEGIN FOR n IN 1..%d LOOP EXECUTE format('CREATE TABLE t%%s ()', n); END LOOP; END $$", many))
 	found, err := listTables(t.Context(), conn, all)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := joinStatements(createPublicationSQL("many", found)); strings.Count(got, "\n") != 1 {
+	if got := server.JoinStatements(createPublicationSQL("many", found)); strings.Count(got, "\n") != 1 {
 		t.Errorf("got %d line breaks, want two statements on a line each", strings.Count(got, "\n"))
 	}
-	publisher := newPublisher(Config{Slot: "unused", Publication: "many"}, conn.Config(), columnsOf{})
+	publisher := newPublisher(server.Config{Slot: "unused", Publication: "many"}, conn.Config(), pgtest.Columns{})
 	if err := publisher.createPublicationIfAllowed(t.Context(), conn, found); err != nil {
 		t.Fatal(err)
 	}
@@ -158,7 +160,7 @@ func TestPublication_AddsAndRemovesManyTablesInSeveralTransactions(t *testing.T)
 		t.Errorf("got %d tables, up to %d in one transaction, %v; want %d, up to %d", published, maxPerTransaction, err, many, tablesPerStatement)
 	}
 	// Take the lock that VACUUM takes.
-	busy := connTo(t, conn.Config().ConnString(), "BEGIN", "LOCK TABLE t1 IN SHARE UPDATE EXCLUSIVE MODE")
+	busy := pgtest.ConnectTo(t, conn.Config().ConnString(), "BEGIN", "LOCK TABLE t1 IN SHARE UPDATE EXCLUSIVE MODE")
 	if err := publisher.shrinkPublication(t.Context(), conn); err != nil {
 		t.Fatalf("got %v, want the tables left that are locked", err)
 	}

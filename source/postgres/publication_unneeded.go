@@ -10,6 +10,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // tableReleaser is implemented by a table selector that also captures tables without a config rule,
@@ -40,7 +41,7 @@ func (pb *tablePublisher) unpublishUnneededTables(ctx context.Context, conn *pgx
 		var slots []string
 		err := conn.QueryRow(ctx, publicationUsersSQL, p.Name).Scan(&foreign, &slots)
 		if err == nil && !foreign && !slices.ContainsFunc(slots, func(slot string) bool { return slot != pb.slot }) {
-			err = execPublicationDDL(ctx, conn, dropFromPublicationSQL(p.Name, quoteTable(m.Name)))
+			err = execPublicationDDL(ctx, conn, dropFromPublicationSQL(p.Name, server.QuoteTable(m.Name)))
 		}
 		if err != nil {
 			log.InfoContext(ctx, "a table could not be removed from the publication, although no store depends on the table",
@@ -50,7 +51,7 @@ func (pb *tablePublisher) unpublishUnneededTables(ctx context.Context, conn *pgx
 }
 
 func dropFromPublicationSQL(publication, quoted string) string {
-	return fmt.Sprintf("ALTER PUBLICATION %s DROP TABLE %s;", quoteName(publication), withOnlyKeyword(quoted))
+	return fmt.Sprintf("ALTER PUBLICATION %s DROP TABLE %s;", server.QuoteName(publication), withOnlyKeyword(quoted))
 }
 
 // inspectTables reads the definitions of the captured and the published tables, and returns the
@@ -89,7 +90,7 @@ func (ct *captureTracker) unpublishTablesWithFailingDML(ctx context.Context, con
 		}
 		if err != nil {
 			ct.logProblem(ctx, t.Name, err)
-			again = again || hasSQLState(err, "55P03")
+			again = again || server.HasSQLState(err, "55P03")
 			continue
 		}
 		withdrawn = true

@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/findings"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // tablePublisher decides which tables may be in a pipeline's publication, and changes the publication
@@ -25,7 +26,7 @@ type tablePublisher struct {
 }
 
 // newPublisher returns the tablePublisher for the publication that cfg names.
-func newPublisher(cfg Config, settings *pgx.ConnConfig, selector source.Selector) *tablePublisher {
+func newPublisher(cfg server.Config, settings *pgx.ConnConfig, selector source.Selector) *tablePublisher {
 	return &tablePublisher{name: cfg.Publication, slot: cfg.Slot, database: settings.Database, role: settings.User, selector: selector}
 }
 
@@ -36,7 +37,7 @@ func (pb *tablePublisher) find(ctx context.Context, conn *pgx.Conn) (*publicatio
 
 // unpublishTableSQL returns the statement that removes a table from the publication.
 func (pb *tablePublisher) unpublishTableSQL(table string) string {
-	return dropFromPublicationSQL(pb.name, quoteTable(table))
+	return dropFromPublicationSQL(pb.name, server.QuoteTable(table))
 }
 
 // ensurePublication creates the publication for the first start, or completes an existing one. An
@@ -60,9 +61,9 @@ func (pb *tablePublisher) createPublicationIfAllowed(ctx context.Context, conn *
 	var creates bool
 	err := conn.QueryRow(ctx, "SELECT has_database_privilege(current_database(), 'CREATE')").Scan(&creates)
 	if err != nil {
-		return classifyError(err, "checking the role's privileges")
+		return server.Classify(err, "checking the role's privileges")
 	}
-	if err := firstFault(pb.requireCreatePrivilege(creates, found)); err != nil {
+	if err := server.FirstFault(pb.requireCreatePrivilege(creates, found)); err != nil {
 		return err
 	}
 	return execPublicationDDLStatements(ctx, conn, createPublicationSQL(pb.name, found))
@@ -73,10 +74,10 @@ func (pb *tablePublisher) createPublicationIfAllowed(ctx context.Context, conn *
 func (pb *tablePublisher) requireCreatePrivilege(creates bool, found []table) *kafkasync.Fault {
 	what := fmt.Sprintf("publication %s does not exist, and role %s is not allowed to create it: ", pb.name, pb.role)
 	if foreign := tablesNotOwned(found); len(foreign) > 0 {
-		return faults.SQLFix(joinStatements(createPublicationSQL(pb.name, found)), runAsOwnerNote).ToRetryableFault(what + "the role does not own " + findings.JoinNames(tableNames(foreign)))
+		return faults.SQLFix(server.JoinStatements(createPublicationSQL(pb.name, found)), runAsOwnerNote).ToRetryableFault(what + "the role does not own " + findings.JoinNames(tableNames(foreign)))
 	}
 	if !creates {
-		return faults.SQLFix(fmt.Sprintf("GRANT CREATE ON DATABASE %s TO %s;", quoteName(pb.database), quoteName(pb.role)), "").ToRetryableFault(what + "the role lacks CREATE on the database")
+		return faults.SQLFix(fmt.Sprintf("GRANT CREATE ON DATABASE %s TO %s;", server.QuoteName(pb.database), server.QuoteName(pb.role)), "").ToRetryableFault(what + "the role lacks CREATE on the database")
 	}
 	return nil
 }

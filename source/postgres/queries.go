@@ -5,17 +5,18 @@ import (
 	"slices"
 
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // Describe returns the current columns, column types and primary key of each named table that
 // exists. It implements source.Describer.
 func (s *Source) Describe(ctx context.Context, names []string) (map[string]source.Description, error) {
-	conn, err := s.dialer.connect(ctx)
+	conn, err := s.dialer.Connect(ctx)
 	if err != nil {
 		return nil, err
 	}
-	defer closeConn(ctx, conn)
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer server.Close(ctx, conn)
+	ctx, cancel := context.WithTimeout(ctx, server.QueryTimeout)
 	defer cancel()
 	found, err := listTables(ctx, conn, func(name string) bool { return slices.Contains(names, name) })
 	if err != nil {
@@ -33,7 +34,7 @@ func (s *Source) Describe(ctx context.Context, names []string) (map[string]sourc
 
 // Read implements source.Readable.
 func (s *Source) Read(ctx context.Context) (source.Reader, error) {
-	reader, err := openPageReader(ctx, s.dialer.pinnedToStream(), s.selector)
+	reader, err := openPageReader(ctx, s.dialer.PinnedToStream(), s.selector)
 	if err != nil {
 		return nil, err
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 const (
@@ -48,7 +49,7 @@ func openPageReader(ctx context.Context, settings *pgx.ConnConfig, selector sour
 	// whose quoting assumes this setting.
 	settings.RuntimeParams["standard_conforming_strings"] = "on"
 	settings.RuntimeParams["lock_timeout"] = strconv.FormatInt(pageLockTimeout.Milliseconds(), 10)
-	conn, err := connect(ctx, settings)
+	conn, err := server.Connect(ctx, settings)
 	if err != nil {
 		return nil, err
 	}
@@ -61,8 +62,8 @@ func openPageReader(ctx context.Context, settings *pgx.ConnConfig, selector sour
 	// The user's SQL may call functions. As a startup parameter, read-only mode would make
 	// target_session_attrs=read-write reject every server.
 	if _, err := conn.Exec(ctx, "SET default_transaction_read_only = on; "+findOperators); err != nil {
-		closeConn(ctx, conn)
-		return nil, classifyError(err, "preparing to read rows")
+		server.Close(ctx, conn)
+		return nil, server.Classify(err, "preparing to read rows")
 	}
 	return &pageReader{selector: selector, settings: settings, conn: conn}, nil
 }
@@ -72,7 +73,7 @@ func (p *pageReader) connection() *pgx.Conn { return p.conn }
 
 // Close ends the connection.
 func (p *pageReader) Close() error {
-	closeConn(context.Background(), p.conn) //nolint:forbidigo // Close is given no context, and closeConn has a limit
+	server.Close(context.Background(), p.conn) //nolint:forbidigo // Close is given no context, and server.Close has a limit
 	return nil
 }
 
@@ -82,15 +83,15 @@ func (p *pageReader) Close() error {
 func (p *pageReader) AwaitOpenTransactions(ctx context.Context) error {
 	const step, maxPause = 10 * time.Millisecond, time.Second
 	// The wait has no timeout, so each query needs one in case the connection is silent.
-	first, cancel := context.WithTimeout(ctx, catalogPollTimeout)
+	first, cancel := context.WithTimeout(ctx, server.CatalogTimeout)
 	defer cancel()
-	oldest, own, err := queryOldestAndNewXID(first, p.conn)
+	oldest, own, err := server.QueryOldestAndNewXID(first, p.conn)
 	for pause := step; err == nil && oldest <= own; pause = min(2*pause, maxPause) {
 		if !wait.For(ctx, pause) {
 			return context.Cause(ctx)
 		}
-		poll, cancel := context.WithTimeout(ctx, catalogPollTimeout)
-		oldest, err = oldestOpenXID(poll, p.conn)
+		poll, cancel := context.WithTimeout(ctx, server.CatalogTimeout)
+		oldest, err = server.OldestOpenXID(poll, p.conn)
 		cancel()
 	}
 	return err
@@ -107,8 +108,10 @@ func (p *pageReader) Next(ctx context.Context, page source.Page, b *source.Batch
 
 // whileServerIsBusy runs read, and cancels it if the server is no longer working on the query.
 func (p *pageReader) whileServerIsBusy(ctx context.Context, read func(context.Context) error) error {
-	pid := backendPID(p.conn.PgConn())
-	busy := func(ctx context.Context) (bool, error) { return isBackendBusy(ctx, p.settings, pid, "state <> 'idle'") }
+	pid := server.BackendPID(p.conn.PgConn())
+	busy := func(ctx context.Context) (bool, error) {
+		return server.IsBackendBusy(ctx, p.settings, pid, "state <> 'idle'")
+	}
 	return redial.WhileBusy(ctx, busy, read)
 }
 
@@ -116,7 +119,7 @@ func (p *pageReader) readPageOrReplan(ctx context.Context, page source.Page, b *
 	plan := p.plan
 	progress, err := p.readPage(ctx, page, b)
 	var refused *pgconn.PgError
-	if plan != nil && plan == p.plan && errors.As(err, &refused) && strings.HasPrefix(refused.Code, syntaxOrAccessErrorClass) {
+	if plan != nil && plan == p.plan && errors.As(err, &refused) && strings.HasPrefix(refused.Code, server.SyntaxOrAccessErrorClass) {
 		p.plan = nil // the table may have been altered since the plan was made
 		return p.readPage(ctx, page, b)
 	}
@@ -168,7 +171,7 @@ func (p *pageReader) BuildRowWithZeroKey(ctx context.Context, table string, b *s
 		return err
 	}
 	_, err = plan.fetchRows(ctx, p.conn, sql, nil, b, &source.Progress{})
-	return classifyError(err, "building a sample row of "+table)
+	return server.Classify(err, "building a sample row of "+table)
 }
 
 // fetchRows runs a query, and appends the rows that match the condition to b. It returns the key of
@@ -226,15 +229,15 @@ func textDecodersFor(fields []pgconn.FieldDescription) []pgoutput.ValueDecoder {
 func (q *pagePlan) classifyReadError(err error, page source.Page, role string) error {
 	var refused *pgconn.PgError
 	if !errors.As(err, &refused) {
-		return classifyError(err, "reading the rows of "+page.Table)
+		return server.Classify(err, "reading the rows of "+page.Table)
 	}
 	const notPermitted, locked, dataException = "42501", "55P03", "22"
 	switch {
-	case isLockTableFull(refused):
+	case server.IsLockTableFull(refused):
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: fmt.Sprintf("the server's lock table is too small to read %s, "+
 				"which takes one lock for each partition and each index", page.Table),
-			Err: source.ErrExhausted, Fix: fixLocks,
+			Err: source.ErrExhausted, Fix: server.FixLocks,
 		}
 	case refused.Code == locked:
 		return &kafkasync.Fault{
@@ -245,22 +248,22 @@ func (q *pagePlan) classifyReadError(err error, page source.Page, role string) e
 		return q.permissionDeniedFault(refused, page, role)
 	// An encoding error is blamed on a row only if page.Where is ASCII. Otherwise the server may
 	// have failed to convert the text of page.Where to the database's encoding.
-	case whyServerCannotSendRow(refused) != "" && isASCII(page.Where):
+	case server.WhyServerCannotSendRow(refused) != "" && isASCII(page.Where):
 		after := "in key order"
 		if page.After != "" {
 			after = "after key " + page.After
 		}
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, Fix: "correct the offending value in the database, or remove its column from the table rule's payload", Err: refused,
-			What: fmt.Sprintf("a row of %s %s; the row is among the first %d rows %s", page.Table, whyServerCannotSendRow(refused), page.Limit, after),
+			What: fmt.Sprintf("a row of %s %s; the row is among the first %d rows %s", page.Table, server.WhyServerCannotSendRow(refused), page.Limit, after),
 		}
-	case page.Where != "" && (strings.HasPrefix(refused.Code, syntaxOrAccessErrorClass) || strings.HasPrefix(refused.Code, dataException)):
+	case page.Where != "" && (strings.HasPrefix(refused.Code, server.SyntaxOrAccessErrorClass) || strings.HasPrefix(refused.Code, dataException)):
 		return &kafkasync.Fault{
 			Class: kafkasync.Stop, What: fmt.Sprintf("the WHERE condition (%s) is not valid for %s", page.Where, page.Table),
 			Fix: "write the condition as a valid SQL WHERE clause, without the word WHERE", Err: refused,
 		}
 	}
-	return classifyError(err, "reading the rows of "+page.Table)
+	return server.Classify(err, "reading the rows of "+page.Table)
 }
 
 func isASCII(text string) bool {

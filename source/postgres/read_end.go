@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 var _ source.EndReader = (*pageReader)(nil)
@@ -23,11 +24,11 @@ func (p *pageReader) WhereUpToCurrentLastRow(ctx context.Context, table string) 
 	sql := fmt.Sprintf("SELECT %s FROM %s ORDER BY %s DESC LIMIT 1", key, plan.quoted, strings.Join(plan.key, " DESC, "))
 	found := p.conn.PgConn().ExecParams(ctx, sql, nil, nil, nil, nil).Read()
 	if found.Err != nil || len(found.Rows) == 0 {
-		return "", plan.shape, classifyError(found.Err, "looking for the last row of "+table)
+		return "", plan.shape, server.Classify(found.Err, "looking for the last row of "+table)
 	}
 	last := make([]string, len(plan.key))
 	for i, text := range found.Rows[0] {
-		last[i] = quoteText(string(text)) + "::" + plan.casts[i]
+		last[i] = server.QuoteText(string(text)) + "::" + plan.casts[i]
 	}
 	return "(" + key + ") <= (" + strings.Join(last, ", ") + ")", plan.shape, nil
 }

@@ -5,13 +5,14 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/internal/pgtest"
 )
 
 func TestReader_CanStopAtRowThatWasLastWhenScanBegan(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	r := newDualFormatReader(t, `CREATE TABLE lines (label text, shop text COLLATE "C", line int, PRIMARY KEY (shop, line))`, "CREATE TABLE empty (id int PRIMARY KEY)",
 		`INSERT INTO lines VALUES ('a', 'B', 9), ('c', 'a''\', 2), ('b', 'a''\', 1)`)
-	reader := openPages(t, r.source(t, columnsOf{"public.lines": {"label"}, "public.empty": {"id"}}))
+	reader := openPages(t, r.source(t, pgtest.Columns{"public.lines": {"label"}, "public.empty": {"id"}}))
 	if where, _, err := reader.(source.EndReader).WhereUpToCurrentLastRow(t.Context(), "public.empty"); where != "" || err != nil {
 		t.Errorf("got %q and %v of an empty table, want neither", where, err)
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // paginationColumns returns the columns by which a backfill pages through the table. It prefers the
@@ -73,9 +74,9 @@ func (t *table) noUsableIndexFault(key []string) *kafkasync.Fault {
 		return slices.ContainsFunc(h.Indexes, func(x index) bool { return (x.Usable || x.Deferrable) && sameSet(x.Columns, key) })
 	})
 	for _, h := range unindexed[:min(len(unindexed), maxTablesInFix)] {
-		fixes = append(fixes, fmt.Sprintf("CREATE UNIQUE INDEX CONCURRENTLY ON %s (%s);", h.quotedName(), quoteNames(key)))
+		fixes = append(fixes, fmt.Sprintf("CREATE UNIQUE INDEX CONCURRENTLY ON %s (%s);", h.quotedName(), server.QuoteNames(key)))
 	}
-	fix := joinStatements(fixes)
+	fix := server.JoinStatements(fixes)
 	if t.Kind == 'p' && len(unindexed) > 0 {
 		fix += " -- each partition needs this index, including partitions created later"
 	}
@@ -85,9 +86,9 @@ func (t *table) noUsableIndexFault(key []string) *kafkasync.Fault {
 // enforceNotNullSQL returns the statement that enforces NOT NULL on the column.
 func (t *table) enforceNotNullSQL(a *attribute) string {
 	if a.Unvalidated != "" {
-		return fmt.Sprintf("ALTER TABLE %s VALIDATE CONSTRAINT %s; -- first replace all NULL values in the column", t.quotedName(), quoteName(a.Unvalidated))
+		return fmt.Sprintf("ALTER TABLE %s VALIDATE CONSTRAINT %s; -- first replace all NULL values in the column", t.quotedName(), server.QuoteName(a.Unvalidated))
 	}
-	return fmt.Sprintf("ALTER TABLE %s ALTER COLUMN %s SET NOT NULL;", t.quotedName(), quoteName(a.Name))
+	return fmt.Sprintf("ALTER TABLE %s ALTER COLUMN %s SET NOT NULL;", t.quotedName(), server.QuoteName(a.Name))
 }
 
 // maxTablesInFix limits the number of tables listed in the statements suggested to the operator.

@@ -14,6 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 const (
@@ -43,7 +44,7 @@ func (p *pageReader) getOrBuildPlan(ctx context.Context, name string) (*pagePlan
 	if p.plan != nil && p.plan.table.Name == name && time.Since(p.plan.createdAt) < planTTL {
 		return p.plan, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	ctx, cancel := context.WithTimeout(ctx, server.QueryTimeout)
 	defer cancel()
 	t, err := findTable(ctx, p.conn, name, fixDroppedTable)
 	if err != nil {
@@ -51,7 +52,7 @@ func (p *pageReader) getOrBuildPlan(ctx context.Context, name string) (*pagePlan
 	}
 	var total int64
 	if err := p.conn.QueryRow(ctx, rowEstimateSQL, t.OID).Scan(&total); err != nil {
-		return nil, classifyError(err, "inspecting table "+name)
+		return nil, server.Classify(err, "inspecting table "+name)
 	}
 	primary := t.primaryKey()
 	wanted, err := p.selector.WantedColumns(name, t.columnNames(), primary)
@@ -82,11 +83,11 @@ func (p *pageReader) getOrBuildPlan(ctx context.Context, name string) (*pagePlan
 		a := &t.Columns[slices.IndexFunc(t.Columns, func(a attribute) bool { return a.Name == column })]
 		shape.Write(fmt.Appendf(nil, "%q %s,", column, a.TypeName)) // never fails
 		if len(plan.wanted) < len(wanted) {
-			plan.wanted, plan.types = append(plan.wanted, quoteName(column)), append(plan.types, a.TypeOID)
+			plan.wanted, plan.types = append(plan.wanted, server.QuoteName(column)), append(plan.types, a.TypeOID)
 			plan.table.Types = append(plan.table.Types, types[column])
 			continue
 		}
-		plan.key, plan.casts = append(plan.key, quoteName(column)), append(plan.casts, a.TypeName)
+		plan.key, plan.casts = append(plan.key, server.QuoteName(column)), append(plan.casts, a.TypeName)
 		if a.Collation != 0 && a.Collation != defaultCollation { // affects the row order
 			shape.Write(fmt.Appendf(nil, "COLLATE %d,", a.Collation))
 		}
@@ -176,7 +177,7 @@ func (q *pagePlan) dummyRowSQL(ctx context.Context, conn *pgx.Conn, key []string
 			// empty text instead: values of such a type are decoded from the WAL as text anyway.
 			format = "text"
 		}
-		value = quoteText(value)
+		value = server.QuoteText(value)
 		if column := q.table.Columns[len(columns)-1]; !slices.Contains(key, column) && !slices.Contains(q.table.PrimaryKey, column) {
 			// Cast the NULL to text, not to the column's type. That type may be in a schema on
 			// which the role lacks USAGE, and the cast would then fail.
@@ -186,7 +187,7 @@ func (q *pagePlan) dummyRowSQL(ctx context.Context, conn *pgx.Conn, key []string
 		return nil
 	})
 	if err != nil {
-		return "", classifyError(err, "reading the column types")
+		return "", server.Classify(err, "reading the column types")
 	}
 	for range q.key {
 		columns = append(columns, "''") // placeholder for a pagination column, which is not used

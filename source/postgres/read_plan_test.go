@@ -11,15 +11,16 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/internal/pgtest"
 )
 
 // The category's rows are at the end of the key range, but the planner assumes that they are spread
 // evenly.
 func TestReader_SelectiveConditionUsesIndex(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	conn := catalogConn(t, `CREATE TABLE items (id int PRIMARY KEY, category int)`, `INSERT INTO items SELECT n, CASE WHEN n > 18000 THEN 7 ELSE n % 7 END FROM generate_series(1, 20000) n`,
+	conn := pgtest.Connect(t, `CREATE TABLE items (id int PRIMARY KEY, category int)`, `INSERT INTO items SELECT n, CASE WHEN n > 18000 THEN 7 ELSE n % 7 END FROM generate_series(1, 20000) n`,
 		`CREATE INDEX by_category ON items (category)`, `ANALYZE items`)
-	reader := &pageReader{conn: conn, selector: columnsOf{"public.items": {"id"}}}
+	reader := &pageReader{conn: conn, selector: pgtest.Columns{"public.items": {"id"}}}
 	plan, err := reader.getOrBuildPlan(t.Context(), "public.items")
 	if err != nil {
 		t.Fatal(err)

@@ -14,6 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/findings"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // privilegesSQL returns the privileges that the role lacks to read the given columns. $1, $2 and $3
@@ -72,7 +73,7 @@ func unreadableTablesFault(ctx context.Context, conn *pgx.Conn, sel source.Selec
 	// CollectRows also returns the error of Query.
 	found, err := pgx.CollectRows(rows, pgx.RowToStructByPos[missingPrivilege])
 	if err != nil || len(found) == 0 {
-		return nil, classifyError(err, "checking which tables the role can read")
+		return nil, server.Classify(err, "checking which tables the role can read")
 	}
 	return missingPrivilegesFault(conn.Config().User, all, found), nil
 }
@@ -93,8 +94,8 @@ func missingPrivilegesFault(role string, all []table, found []missingPrivilege) 
 				tables = append(tables, t.quotedName())
 			case l.Bypass:
 				bypass = true
-			case !slices.Contains(schemas, quoteName(l.Schema)):
-				schemas = append(schemas, quoteName(l.Schema))
+			case !slices.Contains(schemas, server.QuoteName(l.Schema)):
+				schemas = append(schemas, server.QuoteName(l.Schema))
 			}
 		}
 		if len(of[t.OID]) > 0 {
@@ -102,7 +103,7 @@ func missingPrivilegesFault(role string, all []table, found []missingPrivilege) 
 		}
 	}
 	add := func(what, fix string, args ...any) {
-		lacks, fixes = append(lacks, what), append(fixes, fmt.Sprintf(fix, append(args, quoteName(role))...))
+		lacks, fixes = append(lacks, what), append(fixes, fmt.Sprintf(fix, append(args, server.QuoteName(role))...))
 	}
 	if len(schemas) > 0 {
 		slices.Sort(schemas)
@@ -145,14 +146,14 @@ func (q *pagePlan) permissionDeniedFault(refused *pgconn.PgError, page source.Pa
 	}
 	object := deniedObject.FindStringSubmatch(refused.Message)
 	switch {
-	case matchesMessageOrRoutine(refused, "row-level security", "check_enable_rls"):
-		fault.Fix = fmt.Sprintf(fixBypass, quoteName(role))
+	case server.MatchesMessageOrRoutine(refused, "row-level security", "check_enable_rls"):
+		fault.Fix = fmt.Sprintf(fixBypass, server.QuoteName(role))
 	case object == nil:
 	case object[1] == "schema":
-		fault.SQL = fmt.Sprintf("GRANT USAGE ON SCHEMA %s TO %s;", quoteName(object[2]), quoteName(role))
+		fault.SQL = fmt.Sprintf("GRANT USAGE ON SCHEMA %s TO %s;", server.QuoteName(object[2]), server.QuoteName(role))
 		fault.Fix = fault.SQL
 	default:
-		fault.SQL = fmt.Sprintf("GRANT SELECT ON %s TO %s;", quoteName(object[2]), quoteName(role))
+		fault.SQL = fmt.Sprintf("GRANT SELECT ON %s TO %s;", server.QuoteName(object[2]), server.QuoteName(role))
 		fault.Fix = fault.SQL + " -- add the schema name if the table is not on the search path"
 	}
 	return fault

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 const (
@@ -53,11 +54,11 @@ func (p *pageReader) NextRecent(ctx context.Context, page source.RecentPage, b *
 		progress, err = p.readRecentPage(ctx, page, b)
 		return err
 	})
-	return progress, classifyError(err, "reading the recently changed rows of "+page.Table)
+	return progress, server.Classify(err, "reading the recently changed rows of "+page.Table)
 }
 
 func (p *pageReader) readRecentPage(ctx context.Context, page source.RecentPage, b *source.Batch) (source.Progress, error) {
-	since, err := parseHorizon(page.Since)
+	since, err := server.ParseHorizon(page.Since)
 	if err != nil {
 		return source.Progress{}, err
 	}
@@ -66,7 +67,7 @@ func (p *pageReader) readRecentPage(ctx context.Context, page source.RecentPage,
 		return source.Progress{}, err
 	}
 	// A frozen row keeps its xmin, which seems to be in the future once it is 2^31 transactions old.
-	recent := fmt.Sprintf("age(xmin) BETWEEN 0 AND (SELECT age('%d'::xid))", since.xmin&math.MaxUint32)
+	recent := fmt.Sprintf("age(xmin) BETWEEN 0 AND (SELECT age('%d'::xid))", since.Xmin&math.MaxUint32)
 	at := heapCursor{Span: maxPageBlocks, End: slices.Max(append(plan.blocks, 0))}
 	if page.After != "" {
 		err = json.Unmarshal([]byte(page.After), &at)
@@ -98,8 +99,8 @@ func (p *pageReader) readRecentPage(ctx context.Context, page source.RecentPage,
 
 // isWorthScanning is false if the horizon is too old to be compared with 32-bit transaction IDs, or
 // if most rows of a large table are recent.
-func (p *pageReader) isWorthScanning(ctx context.Context, plan *recentPlan, since horizon, recent string) (worth bool, err error) {
-	sql := fmt.Sprintf("SELECT pg_snapshot_xmax(pg_current_snapshot())::text::bigint - %d < %d", since.xmin, math.MaxInt32)
+func (p *pageReader) isWorthScanning(ctx context.Context, plan *recentPlan, since server.Horizon, recent string) (worth bool, err error) {
+	sql := fmt.Sprintf("SELECT pg_snapshot_xmax(pg_current_snapshot())::text::bigint - %d < %d", since.Xmin, math.MaxInt32)
 	var blocks int64
 	for _, n := range plan.blocks {
 		blocks += n
@@ -154,7 +155,7 @@ func (p *pageReader) getOrBuildRecentPlan(ctx context.Context, page source.Recen
 		table: &source.Table{Name: page.Table, Columns: wanted, PrimaryKey: t.primaryKey()}, quoted: t.fromClause(), key: []string{"ctid", "tableoid"}, createdAt: time.Now(),
 	}}
 	for _, name := range wanted {
-		plan.wanted, plan.table.Types = append(plan.wanted, quoteName(name)), append(plan.table.Types, types[name])
+		plan.wanted, plan.table.Types = append(plan.wanted, server.QuoteName(name)), append(plan.table.Types, types[name])
 	}
 	if err := p.conn.QueryRow(ctx, heapSizesSQL, t.OID).Scan(&plan.blocks, &plan.total); err != nil {
 		return nil, err

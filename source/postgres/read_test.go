@@ -13,6 +13,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/internal/pgtest"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 func openPages(t *testing.T, s *Source) source.Reader {
@@ -62,7 +64,7 @@ func TestReader_IsReadOnlyEvenIfURLAsksForReadWrite(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	r := newDualFormatReader(t, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)", "CREATE SEQUENCE s")
 	r.cfg.URL += "?target_session_attrs=read-write"
-	reader := openPages(t, r.source(t, columnsOf{"public.t": {"id"}}))
+	reader := openPages(t, r.source(t, pgtest.Columns{"public.t": {"id"}}))
 	if got := ids(readPages(t, reader, source.Page{Table: "public.t", Limit: 9})); got != "1" {
 		t.Errorf("got the rows %s, want 1", got)
 	}
@@ -91,7 +93,7 @@ func TestReader_PagesAreContiguousInKeyOrder(t *testing.T) {
 		`CREATE TABLE unparted (id int NOT NULL) PARTITION BY LIST (id)`,
 		`CREATE TABLE empty (id int PRIMARY KEY)`,
 		`CREATE TABLE "v1.orders" (id int PRIMARY KEY)`, `INSERT INTO "v1.orders" VALUES (2), (1)`)
-	selector := columnsOf{
+	selector := pgtest.Columns{
 		"public.lines": {"label", "shop"}, "public.parts": {"id"}, "public.parent": {"id"}, "public.keyless": {"id"}, "public.empty": {"id"}, `public."v1.orders"`: {"id"},
 		"public.events": {"id"}, "public.unparted": {"id"},
 	}
@@ -110,7 +112,7 @@ func TestReader_PagesAreContiguousInKeyOrder(t *testing.T) {
 
 // keyed is a selector with a key for tables without a primary key.
 type keyed struct {
-	columnsOf
+	pgtest.Columns
 
 	key []string
 }
@@ -125,7 +127,7 @@ func (k keyed) Key(_ string, primary []string) []string {
 func TestReader_FilteredRowsCountTowardPageLimit(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY, stock int)`, `INSERT INTO items SELECT n, n % 10 FROM generate_series(1, 40) n`)
-	reader := openPages(t, r.source(t, columnsOf{"public.items": {"id"}}))
+	reader := openPages(t, r.source(t, pgtest.Columns{"public.items": {"id"}}))
 	var b source.Batch
 	progress, err := reader.Next(t.Context(), source.Page{Table: "public.items", Where: "stock = 0 -- none", Limit: 7}, &b)
 	if err != nil || progress.Read != 7 || len(b.Changes) != 0 || progress.Last == "" {
@@ -154,7 +156,7 @@ func TestDescribe_ReportsPrimaryKeyAndTextFormatOfEachColumn(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	r := newDualFormatReader(t, `CREATE COLLATION folds (provider = icu, locale = 'und-u-ks-level2', deterministic = false);
 		CREATE TABLE t (id bigint, small smallint, name varchar(9), folded text COLLATE folds, padded char(9), price numeric(10,2), free numeric, ref uuid, PRIMARY KEY (small, id))`)
-	described, err := r.source(t, columnsOf{"public.t": {"id"}}).Describe(t.Context(), []string{"public.t", "public.none"})
+	described, err := r.source(t, pgtest.Columns{"public.t": {"id"}}).Describe(t.Context(), []string{"public.t", "public.none"})
 	if err != nil || len(described) != 1 {
 		t.Fatalf("got %v, %v, want one table", described, err)
 	}
@@ -177,7 +179,7 @@ func TestDescribe_ReportsPrimaryKeyAndTextFormatOfEachColumn(t *testing.T) {
 func TestReader_BuildsDummyRowForEmptyTableWithKeyOfAnyType(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	var schema []string
-	selector := columnsOf{}
+	selector := pgtest.Columns{}
 	for i, k := range typeCases() {
 		if k.keyed {
 			schema = append(schema, fmt.Sprintf("CREATE TABLE k%d (v %s PRIMARY KEY)", i, k.name))
@@ -206,21 +208,21 @@ func TestReader_ErrorForUnreadableTableSuggestsRemedy(t *testing.T) {
 	r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY)`, `CREATE TABLE hidden (id int PRIMARY KEY)`, `ALTER TABLE hidden ENABLE ROW LEVEL SECURITY`,
 		`CREATE TABLE twice (id int)`)
 	role := "reads_" + r.cfg.Slot
-	r.run(t, "CREATE ROLE "+quoteName(role)+" LOGIN", "GRANT SELECT ON hidden, twice TO "+quoteName(role))
+	r.run(t, "CREATE ROLE "+server.QuoteName(role)+" LOGIN", "GRANT SELECT ON hidden, twice TO "+server.QuoteName(role))
 	t.Cleanup(func() {
-		if _, err := r.conn.Exec(context.Background(), "DROP OWNED BY "+quoteName(role)+"; DROP ROLE "+quoteName(role)); err != nil {
+		if _, err := r.conn.Exec(context.Background(), "DROP OWNED BY "+server.QuoteName(role)+"; DROP ROLE "+server.QuoteName(role)); err != nil {
 			t.Error(err)
 		}
 	})
-	s := r.source(t, columnsOf{"public.items": {"id"}, "public.hidden": {"id"}, "public.twice": {"id"}})
-	s.dialer.settings.User = role
+	s := r.source(t, pgtest.Columns{"public.items": {"id"}, "public.hidden": {"id"}, "public.twice": {"id"}})
+	s.dialer.Settings.User = role
 	reader := openPages(t, s)
 	for _, tt := range []struct {
 		page source.Page
 		want string
 	}{
-		{source.Page{Table: "public.items"}, `GRANT SELECT ON "public"."items" TO ` + quoteName(role)},
-		{source.Page{Table: "public.hidden"}, "ALTER ROLE " + quoteName(role) + " BYPASSRLS"},
+		{source.Page{Table: "public.items"}, `GRANT SELECT ON "public"."items" TO ` + server.QuoteName(role)},
+		{source.Page{Table: "public.hidden"}, "ALTER ROLE " + server.QuoteName(role) + " BYPASSRLS"},
 		{source.Page{Table: "public.twice"}, "add a primary key"},
 		{source.Page{Table: "public.gone"}, "there is no table public.gone"},
 	} {
@@ -230,7 +232,7 @@ func TestReader_ErrorForUnreadableTableSuggestsRemedy(t *testing.T) {
 			t.Errorf("%s: got %v, want a fault of class wait with %s", tt.page.Table, err, tt.want)
 		}
 	}
-	r.run(t, "GRANT SELECT ON items TO "+quoteName(role))
+	r.run(t, "GRANT SELECT ON items TO "+server.QuoteName(role))
 	_, err := reader.Next(t.Context(), source.Page{Table: "public.items", Where: "stock > 0", Limit: 1}, new(source.Batch))
 	if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), `column "stock" does not exist`) {
 		t.Errorf("a condition on no column: got %v, want a fault of class stop with the server's words", err)
@@ -241,19 +243,19 @@ func TestReader_EncodingErrorNamesTheTable(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	r := newDualFormatReader(t)
 	name := r.cfg.Slot + "_ascii"
-	r.run(t, "CREATE DATABASE "+quoteName(name)+" ENCODING 'SQL_ASCII' TEMPLATE template0 LC_COLLATE 'C' LC_CTYPE 'C'")
+	r.run(t, "CREATE DATABASE "+server.QuoteName(name)+" ENCODING 'SQL_ASCII' TEMPLATE template0 LC_COLLATE 'C' LC_CTYPE 'C'")
 	t.Cleanup(func() {
-		if _, err := r.conn.Exec(context.Background(), "DROP DATABASE "+quoteName(name)+" WITH (FORCE)"); err != nil {
+		if _, err := r.conn.Exec(context.Background(), "DROP DATABASE "+server.QuoteName(name)+" WITH (FORCE)"); err != nil {
 			t.Error(err)
 		}
 	})
-	s := r.source(t, columnsOf{"public.items": {"id", "name"}})
-	s.dialer.settings.Database = name
-	conn, err := s.dialer.connect(t.Context())
+	s := r.source(t, pgtest.Columns{"public.items": {"id", "name"}})
+	s.dialer.Settings.Database = name
+	conn, err := s.dialer.Connect(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer closeConn(t.Context(), conn)
+	defer server.Close(t.Context(), conn)
 	(&dualFormatReader{conn: conn}).run(t, "CREATE TABLE items (id int PRIMARY KEY, name text)", `INSERT INTO items VALUES (1, 'a'), (2, E'\xe9')`)
 	reader := openPages(t, s)
 	for _, where := range []string{"", "id > 0"} {
@@ -269,14 +271,14 @@ func TestAwaitOpenTransactions_WaitsForWritingTransaction(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY)`)
 	r.run(t, "BEGIN", "INSERT INTO items VALUES (1)")
-	reader := openPages(t, r.source(t, columnsOf{"public.items": {"id"}}))
+	reader := openPages(t, r.source(t, pgtest.Columns{"public.items": {"id"}}))
 	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 	defer cancel()
 	if err := reader.AwaitOpenTransactions(ctx); !errors.Is(err, context.DeadlineExceeded) {
 		t.Fatalf("got %v while the transaction is open, want the context's end", err)
 	}
 	// pgx has closed the connection because the context ended.
-	reader = openPages(t, r.source(t, columnsOf{"public.items": {"id"}}))
+	reader = openPages(t, r.source(t, pgtest.Columns{"public.items": {"id"}}))
 	settled := make(chan error, 1)
 	go func() { settled <- reader.AwaitOpenTransactions(t.Context()) }()
 	r.run(t, "COMMIT")
@@ -295,7 +297,7 @@ func TestReader_PagesThroughAllRowsWhenPrimaryKeyIsCitextOrLtree(t *testing.T) {
 	r := newDualFormatReader(t, `CREATE SCHEMA extensions`, `CREATE EXTENSION citext SCHEMA extensions`, `CREATE EXTENSION ltree SCHEMA extensions`,
 		`CREATE TABLE people (name extensions.citext COLLATE "C" PRIMARY KEY)`, `INSERT INTO people VALUES ('adam'), ('bob'), ('Carl'), ('Zed')`,
 		`CREATE TABLE paths (path extensions.ltree PRIMARY KEY)`, `INSERT INTO paths VALUES ('a'), ('a.b'), ('b')`)
-	reader := openPages(t, r.source(t, columnsOf{"public.people": {"name"}, "public.paths": {"path"}}))
+	reader := openPages(t, r.source(t, pgtest.Columns{"public.people": {"name"}, "public.paths": {"path"}}))
 	for table, want := range map[string]string{"public.people": "adam bob Carl Zed", "public.paths": "a a.b b"} {
 		if got := ids(readPages(t, reader, source.Page{Table: table, Limit: 2})); got != want {
 			t.Errorf("%s: got %s, want %s", table, got, want)
@@ -315,7 +317,7 @@ func TestReader_ReportsSchemaChangeIfPrimaryKeyIsAlteredBetweenPages(t *testing.
 		t.Run(name, func(t *testing.T) {
 			r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY, shop int NOT NULL, token uuid NOT NULL DEFAULT gen_random_uuid())`,
 				`INSERT INTO items SELECT n, 1 FROM generate_series(1, 9) n`)
-			reader := openPages(t, r.source(t, columnsOf{"public.items": {"id"}}))
+			reader := openPages(t, r.source(t, pgtest.Columns{"public.items": {"id"}}))
 			page := source.Page{Table: "public.items", Where: "shop = 1", Limit: 2}
 			before, err := reader.Next(t.Context(), page, new(source.Batch))
 			if err != nil {
@@ -341,7 +343,7 @@ func TestReader_ReportsSchemaChangeIfPrimaryKeyIsAlteredBetweenPages(t *testing.
 func TestReader_ReportsSchemaChangeIfKeyColumnGetsAnotherCollation(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	r := newDualFormatReader(t, `CREATE TABLE items (name text PRIMARY KEY)`)
-	s := r.source(t, columnsOf{"public.items": {"name"}})
+	s := r.source(t, pgtest.Columns{"public.items": {"name"}})
 	shape := func() string {
 		t.Helper()
 		progress, err := openPages(t, s).Next(t.Context(), source.Page{Table: "public.items", Limit: 1}, new(source.Batch))
@@ -371,7 +373,7 @@ func TestReader_ReportsSchemaChangeIfKeyColumnGetsAnotherCollation(t *testing.T)
 func TestReader_LockedTableFailsFast(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY)`, `CREATE TABLE others (id int PRIMARY KEY)`, `INSERT INTO others VALUES (1)`)
-	reader := openPages(t, r.source(t, columnsOf{"public.items": {"id"}, "public.others": {"id"}}))
+	reader := openPages(t, r.source(t, pgtest.Columns{"public.items": {"id"}, "public.others": {"id"}}))
 	r.run(t, "BEGIN", "LOCK items")
 	_, err := reader.Next(t.Context(), source.Page{Table: "public.items", Limit: 1}, new(source.Batch))
 	if kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), "public.items is locked") {
@@ -386,7 +388,7 @@ func TestReader_LockedTableFailsFast(t *testing.T) {
 func TestReader_LimitsPageSize(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY, doc text)`, `INSERT INTO items SELECT n, repeat('x', 3000000) FROM generate_series(1, 4) n`)
-	reader, page, b := openPages(t, r.source(t, columnsOf{"public.items": {"id", "doc"}})), source.Page{Table: "public.items", Limit: 9}, new(source.Batch)
+	reader, page, b := openPages(t, r.source(t, pgtest.Columns{"public.items": {"id", "doc"}})), source.Page{Table: "public.items", Limit: 9}, new(source.Batch)
 	for _, want := range []source.Progress{{Read: 2, More: true}, {Read: 2}} {
 		got, err := reader.Next(t.Context(), page, b)
 		if err != nil || got.Read != want.Read || got.More != want.More || len(b.Changes) != want.Read {
@@ -400,7 +402,7 @@ func TestReader_LimitsPageSize(t *testing.T) {
 func TestReader_ReportsPageTimeout(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY)`, `INSERT INTO items VALUES (1)`)
-	reader := openPages(t, r.source(t, columnsOf{"public.items": {"id"}}))
+	reader := openPages(t, r.source(t, pgtest.Columns{"public.items": {"id"}}))
 	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
 	_, err := reader.Next(ctx, source.Page{Table: "public.items", Where: "pg_sleep(60) IS NULL", Limit: 1}, new(source.Batch))
@@ -414,9 +416,9 @@ func TestReader_ReportsPageTimeout(t *testing.T) {
 func TestReader_UsesSameServerAsStream(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY)`)
-	s := r.source(t, columnsOf{"public.items": {"id"}})
-	s.dialer.followStream(identity{walPosition: walPosition{system: "1", timeline: 1}})
-	if _, err := s.Read(t.Context()); !errors.Is(err, errOtherServer) {
-		t.Errorf("got %v, want %v", err, errOtherServer)
+	s := r.source(t, pgtest.Columns{"public.items": {"id"}})
+	s.dialer.FollowStream(server.Identity{Position: server.Position{System: "1", Timeline: 1}})
+	if _, err := s.Read(t.Context()); !errors.Is(err, server.ErrOtherServer) {
+		t.Errorf("got %v, want %v", err, server.ErrOtherServer)
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // RecoverFromLogLoss implements source.Repairable. It never drops a readable slot. If the slot's
@@ -19,21 +20,21 @@ import (
 // be created again, the next run detects that by comparing it with that list.
 func (s *Source) RecoverFromLogLoss(ctx context.Context, from, earlier source.Position, memory source.PipelineState) (_ source.Position, err error) {
 	defer func() { err = faults.WithPipelineName(err, s.pipeline) }()
-	replication, err := s.dialer.connectReplication(ctx)
+	replication, err := s.dialer.ConnectReplication(ctx)
 	if err != nil {
 		return "", err
 	}
-	defer closeConn(ctx, replication)
+	defer server.Close(ctx, replication)
 	h, err := queryHistory(ctx, replication)
 	if err != nil {
 		return "", err
 	}
-	server := h.server
-	conn, err := connect(ctx, pinToServer(s.dialer.settings, server))
+	head := h.server
+	conn, err := server.Connect(ctx, server.PinToPosition(s.dialer.Settings, head))
 	if err != nil {
 		return "", err
 	}
-	defer closeConn(ctx, conn)
+	defer server.Close(ctx, conn)
 	slot, err := s.slot.find(ctx, conn)
 	if err != nil {
 		return "", err
@@ -45,10 +46,10 @@ func (s *Source) RecoverFromLogLoss(ctx context.Context, from, earlier source.Po
 		return "", s.slot.dropSlot(ctx, conn)
 	}
 	var p progress
-	if p.checkpoint, err = parseCheckpoint(from); err != nil {
+	if p.checkpoint, err = server.ParseCheckpoint(from); err != nil {
 		return "", err
 	}
-	if p.earlier, err = parseCheckpoint(earlier); err != nil {
+	if p.earlier, err = server.ParseCheckpoint(earlier); err != nil {
 		return "", err
 	}
 	if err := cmp.Or(h.requireTimeline(nil, p.checkpoint), h.requireTimeline(nil, p.earlier), h.requireRecentCopy(p)); err != nil {
@@ -67,22 +68,22 @@ func (s *Source) RecoverFromLogLoss(ctx context.Context, from, earlier source.Po
 		return "", err
 	}
 	if slot != nil && slot.whyUnreadable() == "" {
-		server.lsn, err = s.setup.findResumeLSNOnExistingSlot(ctx, conn, h, slot, p, memory)
-		if err == nil || lostWALFault(err) == nil {
-			return server.position(), err
+		head.LSN, err = s.setup.findResumeLSNOnExistingSlot(ctx, conn, h, slot, p, memory)
+		if err == nil || server.LostWALFault(err) == nil {
+			return head.Encode(), err
 		}
 	}
 	if err := s.slot.dropSlot(ctx, conn); err != nil {
 		return "", err
 	}
-	if server.timeline > p.checkpoint.timeline {
+	if head.Timeline > p.checkpoint.Timeline {
 		s.failover.noteFormerPrimary()
 	}
-	if err := s.slot.claimSlot(ctx, memory, server.system); err != nil {
+	if err := s.slot.claimSlot(ctx, memory, head.System); err != nil {
 		return "", err
 	}
-	server.lsn, err = s.slot.createSlotReportingBlockers(ctx, conn, replication)
-	return server.position(), err
+	head.LSN, err = s.slot.createSlotReportingBlockers(ctx, conn, replication)
+	return head.Encode(), err
 }
 
 // findResumeLSNOnExistingSlot returns the LSN at which to resume on a slot that has not been

@@ -7,19 +7,20 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // ValidateSeek implements source.Repairable. The server can be read from any position
 // between the slot's confirmed LSN and the end of the WAL.
 func (s *Source) ValidateSeek(ctx context.Context, from, to source.Position) (skips bool, err error) {
-	at, err := parsePosition(to)
+	at, err := server.ParsePosition(to)
 	if err != nil {
 		return false, &kafkasync.Fault{
 			Class: kafkasync.Stop, What: err.Error(),
 			Fix: "specify a position as `kafkasync position show` prints it: SYSTEM_ID:TIMELINE:LSN",
 		}
 	}
-	server, slot, err := s.setup.inspectServerAndSlot(ctx)
+	head, slot, err := s.setup.inspectServerAndSlot(ctx)
 	if err != nil {
 		return false, faults.WithPipelineName(err, s.pipeline)
 	}
@@ -27,32 +28,32 @@ func (s *Source) ValidateSeek(ctx context.Context, from, to source.Position) (sk
 		return false, &kafkasync.Fault{Class: kafkasync.Stop, What: fmt.Sprintf("position %s: ", to) + fmt.Sprintf(what, args...)}
 	}
 	switch {
-	case at.system != server.system || at.timeline != server.timeline:
+	case at.System != head.System || at.Timeline != head.Timeline:
 		return refuse("the position does not belong to this server, which has the system identifier %s and is on timeline %d",
-			server.system, server.timeline)
-	case at.lsn < slot.ConfirmedFlush:
+			head.System, head.Timeline)
+	case at.LSN < slot.ConfirmedFlush:
 		return refuse("slot %s has already advanced to %s, and the server cannot send earlier WAL", slot.Name, slot.ConfirmedFlush)
-	case at.lsn > server.lsn:
-		return refuse("the position is beyond the end of the server's WAL, which is at %s", server.lsn)
+	case at.LSN > head.LSN:
+		return refuse("the position is beyond the end of the server's WAL, which is at %s", head.LSN)
 	}
-	was, err := parsePosition(from)
+	was, err := server.ParsePosition(from)
 	if err != nil {
 		return true, nil //nolint:nilerr // there is none yet, or it is of another kind of database
 	}
-	return was.system != at.system || was.timeline != at.timeline || was.lsn < at.lsn, nil
+	return was.System != at.System || was.Timeline != at.Timeline || was.LSN < at.LSN, nil
 }
 
 // inspectServerAndSlot returns the server's identity with the end of its WAL, and the state of the
 // slot.
-func (s *setup) inspectServerAndSlot(ctx context.Context) (walPosition, *slotState, error) {
-	conn, err := s.dialer.connectPrimary(ctx)
+func (s *setup) inspectServerAndSlot(ctx context.Context) (server.Position, *slotState, error) {
+	conn, err := s.dialer.ConnectPrimary(ctx)
 	if err != nil {
-		return walPosition{}, nil, err
+		return server.Position{}, nil, err
 	}
-	defer closeConn(ctx, conn)
-	slot, err := s.slot.findUsableSlot(ctx, conn, walPosition{}, "")
+	defer server.Close(ctx, conn)
+	slot, err := s.slot.findUsableSlot(ctx, conn, server.Position{}, "")
 	if err != nil {
-		return walPosition{}, nil, err
+		return server.Position{}, nil, err
 	}
 	h, err := readHistory(ctx, s.dialer)
 	return h.server, slot, err
@@ -60,11 +61,11 @@ func (s *setup) inspectServerAndSlot(ctx context.Context) (walPosition, *slotSta
 
 // DropSlot implements source.Repairable: it drops the slot.
 func (s *Source) DropSlot(ctx context.Context) error {
-	conn, err := s.dialer.connectPrimary(ctx)
+	conn, err := s.dialer.ConnectPrimary(ctx)
 	if err != nil {
 		return err
 	}
-	defer closeConn(ctx, conn)
+	defer server.Close(ctx, conn)
 	return faults.WithPipelineName(s.slot.dropSlot(ctx, conn), s.pipeline)
 }
 
@@ -76,13 +77,13 @@ func (s *Source) DropServerObjects(ctx context.Context) (left []string, err erro
 
 // drop returns the statements that it has left to the operator.
 func (s *setup) drop(ctx context.Context) (left []string, err error) {
-	conn, err := s.dialer.connectPrimary(ctx)
+	conn, err := s.dialer.ConnectPrimary(ctx)
 	if err != nil {
 		return nil, err
 	}
-	defer closeConn(ctx, conn)
+	defer server.Close(ctx, conn)
 
-	server, err := inspectServer(ctx, conn)
+	facts, err := server.Inspect(ctx, conn)
 	if err != nil {
 		return nil, err
 	}
@@ -91,7 +92,7 @@ func (s *setup) drop(ctx context.Context) (left []string, err error) {
 	}
 
 	left, err = s.publisher.dropPublication(ctx, conn)
-	if server.Patroni {
+	if facts.Patroni {
 		left = append(left, patroniRecreatesSlotSQL(s.slot.name))
 	}
 	return left, err
@@ -101,20 +102,20 @@ func (s *setup) drop(ctx context.Context) (left []string, err error) {
 // Patroni. The server does not show that.
 func patroniRecreatesSlotSQL(name string) string {
 	return "-- if Patroni's slots setting names " + name + ", Patroni creates the slot again, and it retains all WAL. " +
-		"Remove the entry with patronictl edit-config; if the slot then still exists: SELECT pg_drop_replication_slot(" + quoteText(name) + ");"
+		"Remove the entry with patronictl edit-config; if the slot then still exists: SELECT pg_drop_replication_slot(" + server.QuoteText(name) + ");"
 }
 
 // CleanupStatements returns the statements that remove a pipeline's slot and publication under
 // their default names, and a query that finds the slot if it had another name. It returns nil if at
 // is not a Postgres position, because only Postgres keeps server-side state for a pipeline.
 func CleanupStatements(pipeline string, at source.Position) []string {
-	if _, err := parsePosition(at); err != nil {
+	if _, err := server.ParsePosition(at); err != nil {
 		return nil
 	}
 	name := defaultSlotName(pipeline)
 	return []string{
-		fmt.Sprintf("SELECT pg_drop_replication_slot(%s);", quoteText(name)),
-		fmt.Sprintf("DROP PUBLICATION IF EXISTS %s;", quoteName(name)),
+		fmt.Sprintf("SELECT pg_drop_replication_slot(%s);", server.QuoteText(name)),
+		fmt.Sprintf("DROP PUBLICATION IF EXISTS %s;", server.QuoteName(name)),
 		"SELECT slot_name, database FROM pg_replication_slots WHERE plugin = 'pgoutput' AND NOT active; -- if there is no such slot: the file may have named another one under slot:",
 	}
 }
@@ -124,12 +125,12 @@ func CleanupStatements(pipeline string, at source.Position) []string {
 // read different servers, so it also compares the system identifiers in their positions. If this
 // pipeline has no position yet, it is assumed to read the same server.
 func (s *Source) UsesSlotOfRemovedPipeline(removedPipeline string, removedPos, ownPos source.Position) bool {
-	was, err := parsePosition(removedPos)
+	was, err := server.ParsePosition(removedPos)
 	if err != nil || s.slot.name != defaultSlotName(removedPipeline) {
 		return false
 	}
-	now, err := parsePosition(ownPos)
-	return err != nil || now.system == was.system
+	now, err := server.ParsePosition(ownPos)
+	return err != nil || now.System == was.System
 }
 
 // DropObjectsOfPipeline drops the slot and the publication of another pipeline, which was removed
@@ -140,26 +141,26 @@ func (s *Source) UsesSlotOfRemovedPipeline(removedPipeline string, removedPos, o
 // a pipeline of the same name on this server. So at least one of the removed pipeline's captured
 // tables must also be in the publication, with the same catalog OIDs.
 func (s *Source) DropObjectsOfPipeline(ctx context.Context, pipeline string, at source.Position, covered []source.Coverage) (here bool, left []string, err error) {
-	was, err := parsePosition(at)
+	was, err := server.ParsePosition(at)
 	if err != nil {
 		return false, nil, nil // the pipeline read another kind of database
 	}
-	conn, err := s.dialer.connectPrimary(ctx)
+	conn, err := s.dialer.ConnectPrimary(ctx)
 	if err != nil {
 		return false, nil, err
 	}
-	defer closeConn(ctx, conn)
-	server, err := identify(ctx, conn.PgConn())
+	defer server.Close(ctx, conn)
+	id, err := server.Identify(ctx, conn.PgConn())
 	if err != nil {
 		return false, nil, err
 	}
 	slot, err := findSlot(ctx, conn, defaultSlotName(pipeline))
-	if err != nil || slot == nil || server.system != was.system || slot.Plugin != "pgoutput" {
+	if err != nil || slot == nil || id.System != was.System || slot.Plugin != "pgoutput" {
 		return false, nil, err
 	}
-	dialer := &serverDialer{settings: s.dialer.settings.Copy(), application: s.dialer.application}
-	dialer.settings.Database = slot.Database
-	publisher := newPublisher(Config{Slot: slot.Name, Publication: slot.Name}, dialer.settings, s.selector)
+	dialer := &server.Dialer{Settings: s.dialer.Settings.Copy(), Application: s.dialer.Application}
+	dialer.Settings.Database = slot.Database
+	publisher := newPublisher(Config{Slot: slot.Name, Publication: slot.Name}, dialer.Settings, s.selector)
 	if here, err = publisher.publicationHasAnyTable(ctx, dialer, covered); !here || err != nil {
 		return false, nil, err
 	}
@@ -179,13 +180,13 @@ func (s *Source) DropOldSlotsSQL(ctx context.Context) (statements []string, err 
 	if s.slot.wasFoundByLastDrop() {
 		return nil, nil
 	}
-	conn, err := s.dialer.connectPrimary(ctx)
+	conn, err := s.dialer.ConnectPrimary(ctx)
 	if err != nil {
 		return nil, err
 	}
-	defer closeConn(ctx, conn)
+	defer server.Close(ctx, conn)
 
-	server, err := inspectServer(ctx, conn)
+	facts, err := server.Inspect(ctx, conn)
 	if err != nil {
 		return nil, err
 	}
@@ -193,7 +194,7 @@ func (s *Source) DropOldSlotsSQL(ctx context.Context) (statements []string, err 
 	names, err := s.slot.inactiveOthers(ctx, conn)
 	for _, name := range names {
 		statements = append(statements, fmt.Sprintf("-- if pipeline %s used this slot before, and no other client reads it%s: "+
-			"SELECT pg_drop_replication_slot(%s);", s.pipeline, server.patroniReminder(), quoteText(name)))
+			"SELECT pg_drop_replication_slot(%s);", s.pipeline, facts.PatroniReminder(), server.QuoteText(name)))
 	}
 	return statements, err
 }
@@ -201,11 +202,11 @@ func (s *Source) DropOldSlotsSQL(ctx context.Context) (statements []string, err 
 // RequireOwnSlot implements source.Server. The pipeline's position, at, identifies the server on
 // which it created its slot. If that is not this server, the config file has changed since.
 func (s *Source) RequireOwnSlot(ctx context.Context, at source.Position, memory source.PipelineState) error {
-	conn, err := s.dialer.connectPrimary(ctx)
+	conn, err := s.dialer.ConnectPrimary(ctx)
 	if err != nil {
 		return err
 	}
-	defer closeConn(ctx, conn)
+	defer server.Close(ctx, conn)
 
 	return faults.WithPipelineName(s.slot.requireOwnSlot(ctx, conn, at, memory), s.pipeline)
 }
@@ -224,21 +225,21 @@ func (s *Source) UnpublishTablesWithFailingDML(ctx context.Context, checkpoint s
 	if checkpoint == "" {
 		return nil
 	}
-	at, err := parsePosition(checkpoint)
+	at, err := server.ParsePosition(checkpoint)
 	if err != nil {
 		// The checkpoint is not a Postgres position, for example because the source used to be
 		// MySQL. So the pipeline has no publication on this server.
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, catalogPollTimeout)
+	ctx, cancel := context.WithTimeout(ctx, server.CatalogTimeout)
 	defer cancel()
-	if h, err := readHistory(ctx, s.dialer); err != nil || h.server.system != at.system {
+	if h, err := readHistory(ctx, s.dialer); err != nil || h.server.System != at.System {
 		return err
 	}
-	conn, err := s.dialer.connectPrimary(ctx)
+	conn, err := s.dialer.ConnectPrimary(ctx)
 	if err != nil {
 		return err
 	}
-	defer closeConn(ctx, conn)
+	defer server.Close(ctx, conn)
 	return s.capture.unpublishWithoutStream(ctx, conn, s.CaptureProblems())
 }

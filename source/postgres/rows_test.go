@@ -19,7 +19,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/internal/pgtest"
 	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // scenario is a series of changes to a table, and the messages that its rule creates from them.
@@ -154,7 +156,7 @@ func TestBinary_FallsBackToTextForUnsupportedType(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			r := newDualFormatReader(t, "CREATE TYPE gone AS (a int); CREATE TYPE pair AS (a int); CREATE TABLE t (id int PRIMARY KEY, v "+c.was+")")
 			r.run(t, "INSERT INTO t VALUES (1, NULL)", "INSERT INTO t VALUES (2, '"+c.value+"')", c.becomes)
-			selector := columnsOf{"public.t": {"id", "v"}}
+			selector := pgtest.Columns{"public.t": {"id", "v"}}
 			s := r.source(t, selector)
 			found, err := listTables(t.Context(), r.conn, selector.Captures)
 			if err != nil {
@@ -188,7 +190,7 @@ func TestDecode_FollowsColumnTypeChange(t *testing.T) {
 		"ALTER TABLE t ALTER v TYPE float4", "INSERT INTO t VALUES (5, 0.1)",
 		"ALTER TABLE t ALTER v TYPE bytea USING '\\x00'", "INSERT INTO t VALUES (6, '\\xff')",
 	)
-	selector := columnsOf{"public.t": {"id", "v"}}
+	selector := pgtest.Columns{"public.t": {"id", "v"}}
 	rules := []route.Rule{{Match: "public.t", Payload: []route.Column{{Name: "v", Source: "v"}}}}
 	want := []string{`c 1 {"v":"good"}`, `c 2 {"v":"good"}`, `c 3 {"v":"better"}`, `c 4 {"v":6}`, `c 5 {"v":0.1}`, `c 6 {"v":"ff"}`}
 	text, binary := r.changes(t, selector, false, len(want)), r.changes(t, selector, true, len(want))
@@ -198,13 +200,13 @@ func TestDecode_FollowsColumnTypeChange(t *testing.T) {
 
 func TestBinaryFormat_IsChosenByTypesOfWantedColumnsOnly(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	conn := catalogConn(t, "CREATE TABLE a (id int PRIMARY KEY, v inet)", "CREATE TABLE b (id uuid PRIMARY KEY, v int[])", "CREATE TABLE c (id inet PRIMARY KEY)")
+	conn := pgtest.Connect(t, "CREATE TABLE a (id int PRIMARY KEY, v inet)", "CREATE TABLE b (id uuid PRIMARY KEY, v int[])", "CREATE TABLE c (id inet PRIMARY KEY)")
 	found, err := listTables(t.Context(), conn, all)
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &dualFormatReader{conn, Config{URL: "postgres://db/shop", Slot: "s", Publication: "p"}}
-	s := r.source(t, allTablesSelector{})
+	r := &dualFormatReader{conn, server.Config{URL: "postgres://db/shop", Slot: "s", Publication: "p"}}
+	s := r.source(t, pgtest.PrimaryKeys{})
 	for _, c := range []struct {
 		covered []table
 		want    bool
@@ -218,36 +220,27 @@ func TestBinaryFormat_IsChosenByTypesOfWantedColumnsOnly(t *testing.T) {
 	}
 }
 
-// columnsOf is a selector that holds the wanted columns by table.
-type columnsOf map[string][]string
-
-func (c columnsOf) Captures(table string) bool { _, ok := c[table]; return ok }
-func (c columnsOf) WantedColumns(table string, _, _ []string) ([]string, error) {
-	return c[table], nil
-}
-func (columnsOf) Key(_ string, primary []string) []string { return primary }
-
 // dualFormatReader is a database whose WAL is read in text and in binary form.
 type dualFormatReader struct {
 	conn *pgx.Conn
-	cfg  Config
+	cfg  server.Config
 }
 
 func newDualFormatReader(t *testing.T, schema ...string) *dualFormatReader {
 	t.Helper()
-	conn := catalogConn(t, schema...)
+	conn := pgtest.Connect(t, schema...)
 	name := conn.Config().Database
-	r := &dualFormatReader{conn, Config{URL: conn.Config().ConnString(), Slot: name, Publication: name}}
-	r.run(t, `CREATE PUBLICATION `+quoteName(name)+` FOR ALL TABLES WITH (publish_via_partition_root = true)`)
+	r := &dualFormatReader{conn, server.Config{URL: conn.Config().ConnString(), Slot: name, Publication: name}}
+	r.run(t, `CREATE PUBLICATION `+server.QuoteName(name)+` FOR ALL TABLES WITH (publish_via_partition_root = true)`)
 	for _, slot := range []string{"_text", "_binary"} {
-		r.run(t, `SELECT pg_create_logical_replication_slot(`+quoteText(name+slot)+`, 'pgoutput')`)
+		r.run(t, `SELECT pg_create_logical_replication_slot(`+server.QuoteText(name+slot)+`, 'pgoutput')`)
 	}
 	return r
 }
 
 func (r *dualFormatReader) run(t *testing.T, statements ...string) {
 	t.Helper()
-	execAll(t, r.conn, statements...)
+	pgtest.Exec(t, r.conn, statements...)
 }
 
 func (r *dualFormatReader) source(t *testing.T, selector source.Selector) *Source {
@@ -274,24 +267,24 @@ func (r *dualFormatReader) follow(t *testing.T, s *Source, binary bool, n int) (
 	w := new(messageReader)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	settings := s.dialer.settings.Config.Copy()
+	settings := s.dialer.Settings.Config.Copy()
 	settings.RuntimeParams["replication"], settings.BuildFrontend = "database", w.newFrontend
 	conn, err := pgconn.ConnectConfig(ctx, settings)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer closeConn(ctx, conn)
+	defer server.Close(ctx, conn)
 	slot := r.cfg.Slot + "_text"
 	if binary {
 		slot = r.cfg.Slot + "_binary"
 	}
-	err = pglogrepl.StartReplication(ctx, conn, quoteName(slot), 0, pglogrepl.StartReplicationOptions{
+	err = pglogrepl.StartReplication(ctx, conn, server.QuoteName(slot), 0, pglogrepl.StartReplicationOptions{
 		Mode: pglogrepl.LogicalReplication, PluginArgs: s.opener.plugin.pluginArguments(binary),
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	d := s.capture.newCaptureTracker(nil).newDecoder(s.dialer.settings)
+	d := s.capture.newCaptureTracker(nil).newDecoder(s.dialer.Settings)
 	d.Skipped = nil
 	d.Binary = binary
 	d.TextOnly = &s.opener.plugin.textOnly
@@ -403,14 +396,5 @@ func TestStream_SkipsUpdateOfOnlyIgnoredColumnsIfReplicaIdentityIsFull(t *testin
 	const moves = 1 // an update of the key is one change and two messages
 	for _, binary := range []bool{false, true} {
 		wants(t, rules, route.Encoding{}, r.changes(t, router, binary, len(want)-moves), want)
-	}
-}
-
-func execAll(t *testing.T, conn *pgx.Conn, statements ...string) {
-	t.Helper()
-	for _, s := range statements {
-		if _, err := conn.Exec(t.Context(), s); err != nil {
-			t.Fatalf("%s: %v", s, err)
-		}
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // pipelineSlot is the replication slot that the config file names for a pipeline. It need not exist,
@@ -39,11 +40,11 @@ type pipelineSlot struct {
 }
 
 // newSlot returns a pipeline's slot. configured lists the slots of all pipelines in the config file.
-func newSlot(name, pipeline string, configured []string, dialer *serverDialer, log *slog.Logger) *pipelineSlot {
-	settings := dialer.settings
+func newSlot(name, pipeline string, configured []string, dialer *server.Dialer, log *slog.Logger) *pipelineSlot {
+	settings := dialer.Settings
 	return &pipelineSlot{
 		name: name, pipeline: pipeline, configured: configured, log: log,
-		database: settings.Database, role: settings.User, application: dialer.application,
+		database: settings.Database, role: settings.User, application: dialer.Application,
 	}
 }
 
@@ -101,7 +102,7 @@ func (s *pipelineSlot) requireCompatibleSlot(slot *slotState) *kafkasync.Fault {
 	default:
 		return nil
 	}
-	return &kafkasync.Fault{Class: kafkasync.Stop, What: "the replication slot " + slot.Name + " " + what, Fix: fixOtherSlot}
+	return &kafkasync.Fault{Class: kafkasync.Stop, What: "the replication slot " + slot.Name + " " + what, Fix: server.FixOtherSlot}
 }
 
 // requireTwoPhaseDisabled rejects a two_phase slot, which sends prepared transactions even to a
@@ -112,7 +113,7 @@ func (s *slotState) requireTwoPhaseDisabled() *kafkasync.Fault {
 	}
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: "the replication slot " + s.Name + " has two_phase enabled, so it sends transactions that may still be rolled back",
-		Fix: fixOtherSlot + "; or, if nobody needs the slot: SELECT pg_drop_replication_slot(" + quoteText(s.Name) + ");",
+		Fix: server.FixOtherSlot + "; or, if nobody needs the slot: SELECT pg_drop_replication_slot(" + server.QuoteText(s.Name) + ");",
 	}
 }
 
@@ -144,7 +145,7 @@ func findSlot(ctx context.Context, conn *pgx.Conn, name string) (*slotState, err
 		return nil, nil
 	}
 	if err != nil {
-		return nil, classifyError(err, "inspecting slot "+name)
+		return nil, server.Classify(err, "inspecting slot "+name)
 	}
 	if inactive != nil {
 		s.InactiveSince = *inactive
@@ -170,14 +171,14 @@ func (s *pipelineSlot) requireUsableSlot(slot *slotState) error {
 	if err := slot.requireNotInvalidated(); err != nil {
 		return err
 	}
-	return firstFault(s.requireCompatibleSlot(slot), slot.requireTwoPhaseDisabled())
+	return server.FirstFault(s.requireCompatibleSlot(slot), slot.requireTwoPhaseDisabled())
 }
 
 // requireNotInvalidated rejects a slot that was invalidated.
 func (s *slotState) requireNotInvalidated() error {
 	if why := s.whyUnreadable(); why != "" {
 		return &source.LostError{
-			Err:      newPipelineStoppingFault(riskSlotGone, faults.NewSlot, "the replication slot %s was invalidated: %s", s.Name, why),
+			Err:      server.StopFault(server.RiskSlotGone, faults.NewSlot, "the replication slot %s was invalidated: %s", s.Name, why),
 			Overflow: s.WALStatus == "lost" && !s.Conflicting, Final: true,
 		}
 	}
@@ -199,20 +200,20 @@ func missingSlotAdvice(inactive []string) string {
 // checkpoint. The slot was dropped, or was never copied to the promoted standby, or the config file
 // now names a different slot while the previous one still has all changes. before is the previous
 // slot's name, or "" if unknown.
-func (s *pipelineSlot) missingSlotFault(ctx context.Context, conn *pgx.Conn, at walPosition, before string) error {
+func (s *pipelineSlot) missingSlotFault(ctx context.Context, conn *pgx.Conn, at server.Position, before string) error {
 	fault := &kafkasync.Fault{
 		Class: kafkasync.Stop, What: fmt.Sprintf("the replication slot %s no longer exists", s.name),
-		Risk: riskSlotGone, Fix: faults.NewSlot,
+		Risk: server.RiskSlotGone, Fix: faults.NewSlot,
 	}
-	if at.timeline == 0 {
+	if at.Timeline == 0 {
 		return fault
 	}
-	server, err := identify(ctx, conn.PgConn())
+	id, err := server.Identify(ctx, conn.PgConn())
 	if err != nil {
 		return err
 	}
-	system, timeline := server.system, server.timeline
-	if system != at.system {
+	system, timeline := id.System, id.Timeline
+	if system != at.System {
 		return systemIDMismatchFault(system, nil, at)
 	}
 	inactive, err := s.inactiveOthers(ctx, conn)
@@ -223,11 +224,11 @@ func (s *pipelineSlot) missingSlotFault(ctx context.Context, conn *pgx.Conn, at 
 		inactive = slices.DeleteFunc(inactive, func(name string) bool { return name != before })
 	}
 	fault.Fix = missingSlotAdvice(inactive)
-	if timeline != at.timeline {
+	if timeline != at.Timeline {
 		fault.What = fmt.Sprintf("the replication slot %s does not exist on this server. "+
 			"The server was promoted or restored from a backup without the slot (server on timeline %d, checkpoint on timeline %d). "+
 			"Postgres 17 and later can copy slots to standbys; see kafkasync check",
-			s.name, timeline, at.timeline)
+			s.name, timeline, at.Timeline)
 	}
 	if len(inactive) > 0 {
 		return fault // no LostError: next to a new slot, the old one would fill the disk
@@ -248,18 +249,18 @@ func storedSlotName(memory source.CaptureState) string {
 // failover option, so that standbys that synchronize slots keep a copy from which streaming resumes
 // after a promotion.
 func createSlot(ctx context.Context, conn *pgconn.PgConn, name string) (pglogrepl.LSN, error) {
-	version, err := queryServerVersion(ctx, conn)
+	version, err := server.QueryVersion(ctx, conn)
 	if err != nil {
 		return 0, err
 	}
 	// Postgres 14 supports only the old syntax for options.
-	statement := "CREATE_REPLICATION_SLOT " + quoteName(name) + " LOGICAL pgoutput NOEXPORT_SNAPSHOT"
-	if version >= failoverVersion {
-		statement = "CREATE_REPLICATION_SLOT " + quoteName(name) + " LOGICAL pgoutput (SNAPSHOT 'nothing', FAILOVER true)"
+	statement := "CREATE_REPLICATION_SLOT " + server.QuoteName(name) + " LOGICAL pgoutput NOEXPORT_SNAPSHOT"
+	if version >= server.FailoverVersion {
+		statement = "CREATE_REPLICATION_SLOT " + server.QuoteName(name) + " LOGICAL pgoutput (SNAPSHOT 'nothing', FAILOVER true)"
 	}
 	made, err := pglogrepl.ParseCreateReplicationSlot(conn.Exec(ctx, statement))
 	if err != nil {
-		return 0, classifyError(err, "creating slot "+name)
+		return 0, server.Classify(err, "creating slot "+name)
 	}
 	lsn, err := pglogrepl.ParseLSN(made.ConsistentPoint)
 	if err != nil || lsn == 0 {
@@ -271,7 +272,7 @@ func createSlot(ctx context.Context, conn *pgconn.PgConn, name string) (pglogrep
 // findUsableSlot returns the configured slot, and an error if it is missing, invalidated or
 // incompatible. at is the checkpoint (zero if there is none) and before is the previous slot name;
 // both only affect the error for a missing slot (see missingSlotFault).
-func (s *pipelineSlot) findUsableSlot(ctx context.Context, conn *pgx.Conn, at walPosition, before string) (*slotState, error) {
+func (s *pipelineSlot) findUsableSlot(ctx context.Context, conn *pgx.Conn, at server.Position, before string) (*slotState, error) {
 	slot, err := s.find(ctx, conn)
 	if err != nil {
 		return nil, err

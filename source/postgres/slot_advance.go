@@ -10,6 +10,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 const transactionPollInterval = 200 * time.Millisecond
@@ -22,25 +23,25 @@ func (s *pipelineSlot) advancePastOpenTransactions(ctx context.Context, conn *pg
 		report = s.blocked
 	}
 	defer report(nil)
-	awaited, err := openTransactions(ctx, conn)
+	awaited, err := server.OpenTransactions(ctx, conn)
 	for began := time.Now(); err == nil && len(awaited) > 0; {
 		if time.Since(began) >= blockerPollInterval {
 			report(&kafkasync.Fault{
-				Class: kafkasync.Wait, What: "the replication slot cannot be adopted until an open transaction ends: " + awaited[0].Holder, Fix: awaited[0].endSQL(),
+				Class: kafkasync.Wait, What: "the replication slot cannot be adopted until an open transaction ends: " + awaited[0].Holder, Fix: awaited[0].EndSQL(),
 			})
 		}
 		wait.For(ctx, transactionPollInterval)
-		var open []openTransaction
-		open, err = openTransactions(ctx, conn)
-		awaited = slices.DeleteFunc(awaited, func(t openTransaction) bool {
-			return !slices.ContainsFunc(open, func(o openTransaction) bool { return o.XID == t.XID })
+		var open []server.Transaction
+		open, err = server.OpenTransactions(ctx, conn)
+		awaited = slices.DeleteFunc(awaited, func(t server.Transaction) bool {
+			return !slices.ContainsFunc(open, func(o server.Transaction) bool { return o.XID == t.XID })
 		})
 	}
 	if err != nil {
 		return 0, err
 	}
 	// The slot stops at the last flushed record, and this commit flushes asynchronous ones.
-	if err := writeHeartbeat(ctx, conn); err != nil {
+	if err := server.WriteHeartbeat(ctx, conn); err != nil {
 		return 0, err
 	}
 	return s.advanceSlot(ctx, conn)
@@ -48,5 +49,5 @@ func (s *pipelineSlot) advancePastOpenTransactions(ctx context.Context, conn *pg
 
 // advanceSlot moves the slot to the end of the WAL, and returns its new position.
 func (s *pipelineSlot) advanceSlot(ctx context.Context, conn *pgx.Conn) (pglogrepl.LSN, error) {
-	return queryLSN(ctx, conn, "moving slot "+s.name+" to the end of the WAL", "SELECT end_lsn FROM pg_replication_slot_advance($1, pg_current_wal_lsn())", s.name)
+	return server.QueryLSN(ctx, conn, "moving slot "+s.name+" to the end of the WAL", "SELECT end_lsn FROM pg_replication_slot_advance($1, pg_current_wal_lsn())", s.name)
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // blockerPollInterval is how often the creation of a slot looks for the transaction that blocks it.
@@ -43,17 +44,17 @@ func (s *pipelineSlot) createSlotReportingBlockers(ctx context.Context, conn *pg
 
 // whySlotCreationWaits returns nil if the process with this PID waits for no transaction.
 func whySlotCreationWaits(ctx context.Context, conn *pgx.Conn, pid uint32) error {
-	ctx, cancel := context.WithTimeout(ctx, catalogPollTimeout)
+	ctx, cancel := context.WithTimeout(ctx, server.CatalogTimeout)
 	defer cancel()
 	var xid string
 	if err := conn.QueryRow(ctx, awaitedTransactionSQL, pid).Scan(&xid); err != nil {
-		return classifyError(err, "finding out why the replication slot is not created yet")
+		return server.Classify(err, "finding out why the replication slot is not created yet")
 	}
-	open, err := openTransactions(ctx, conn)
+	open, err := server.OpenTransactions(ctx, conn)
 	for _, t := range open {
 		if t.XID == xid {
 			return &kafkasync.Fault{
-				Class: kafkasync.Wait, What: "the replication slot cannot be created until an open transaction ends: " + t.Holder, Fix: t.endSQL(),
+				Class: kafkasync.Wait, What: "the replication slot cannot be created until an open transaction ends: " + t.Holder, Fix: t.EndSQL(),
 			}
 		}
 	}

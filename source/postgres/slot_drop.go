@@ -4,6 +4,8 @@ import (
 	"context"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // dropSlot drops the slot if it exists, unless it is incompatible or has another reader.
@@ -16,7 +18,7 @@ func (s *pipelineSlot) dropSlot(ctx context.Context, conn *pgx.Conn) error {
 	if err := s.requireCompatibleSlot(slot); err != nil {
 		return err
 	}
-	if s.lastWalsender.Load().holds(slot) { // closing a stream waits only closeTimeout for its end
+	if s.lastWalsender.Load().holds(slot) { // closing a stream waits only server.CloseTimeout for its end
 		if err := s.terminateWalsender(ctx, conn, slot); err != nil {
 			return err
 		}
@@ -24,7 +26,7 @@ func (s *pipelineSlot) dropSlot(ctx context.Context, conn *pgx.Conn) error {
 		return slot.slotInUseFault("")
 	}
 	_, err = conn.Exec(ctx, "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = $1 AND active_pid IS NULL", slot.Name)
-	return classifyError(err, "dropping slot "+slot.Name)
+	return server.Classify(err, "dropping slot "+slot.Name)
 }
 
 // wasFoundByLastDrop reports whether the slot existed at the last call of dropSlot.
@@ -40,5 +42,5 @@ func (s *pipelineSlot) inactiveOthers(ctx context.Context, conn *pgx.Conn) ([]st
 		WHERE plugin = 'pgoutput' AND database = current_database() AND NOT temporary AND active_pid IS NULL
 		  AND slot_name <> ALL ($1::text[]) ORDER BY 1`, append([]string{s.name}, s.configured...))
 	names, err := pgx.CollectRows(rows, pgx.RowTo[string]) // includes Query's error
-	return names, classifyError(err, "listing inactive slots")
+	return names, server.Classify(err, "listing inactive slots")
 }

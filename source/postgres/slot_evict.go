@@ -14,6 +14,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 const (
@@ -85,7 +86,7 @@ func (s *pipelineSlot) readerName(memory source.PipelineState) string {
 
 // noteReader records the walsender of a new stream, which dropSlot may terminate.
 func (s *pipelineSlot) noteReader(replication *pgconn.PgConn, application string) {
-	s.lastWalsender.Store(&walsender{backendPID(replication), application})
+	s.lastWalsender.Store(&walsender{server.BackendPID(replication), application})
 }
 
 // holds reports whether the walsender, which may be nil, is the reader of a slot.
@@ -110,15 +111,15 @@ func (s *slotState) describeActiveWalsender() string {
 // An earlier run cannot have confirmed a position past the checkpoint, at. A reader that has done
 // so is a second instance that runs on a copy of this cluster's data_dir. It is not terminated,
 // because the two instances would evict each other forever.
-func (s *pipelineSlot) evictStaleWalsender(ctx context.Context, conn *pgx.Conn, slot *slotState, at walPosition, memory source.PipelineState) error {
+func (s *pipelineSlot) evictStaleWalsender(ctx context.Context, conn *pgx.Conn, slot *slotState, at server.Position, memory source.PipelineState) error {
 	if slot.ActivePID == 0 {
 		return nil
 	}
 	if !isEarlierRunOfPipeline(slot.Application, s.readerName(memory)) {
 		return slot.slotInUseFault(memory.ClusterID())
 	}
-	if slot.ConfirmedFlush > at.lsn {
-		return newPipelineStoppingFault("changes that the other reader consumes are not sent to kafkasync", "stop the other instance, or give it its own slot and data_dir",
+	if slot.ConfirmedFlush > at.LSN {
+		return server.StopFault("changes that the other reader consumes are not sent to kafkasync", "stop the other instance, or give it its own slot and data_dir",
 			"the replication slot %s is being read by %s, which is ahead of this pipeline: "+
 				"the reader is another kafkasync instance that runs with a copy of this instance's data_dir",
 			slot.Name, slot.describeActiveWalsender())
@@ -130,7 +131,7 @@ func (s *pipelineSlot) evictStaleWalsender(ctx context.Context, conn *pgx.Conn, 
 		return err
 	}
 	s.log.InfoContext(ctx, "terminated the connection of an earlier run that still held the slot", "slot", slot.Name, "pid", slot.ActivePID, "application", slot.Application)
-	now, err := s.findUsableSlot(ctx, conn, walPosition{}, "")
+	now, err := s.findUsableSlot(ctx, conn, server.Position{}, "")
 	if err != nil {
 		return err
 	}
@@ -159,17 +160,17 @@ func (s *pipelineSlot) terminateWalsender(ctx context.Context, conn *pgx.Conn, s
 	switch {
 	case errors.Is(err, pgx.ErrNoRows): // the walsender has already exited
 		return nil
-	case hasSQLState(err, "42501"):
+	case server.HasSQLState(err, "42501"):
 		return &kafkasync.Fault{
-			Class: kafkasync.Wait, Err: oneLine(err),
+			Class: kafkasync.Wait, Err: server.OneLine(err),
 			What: fmt.Sprintf("the replication slot %s is still held by an earlier run, %s, which role %s is not allowed to terminate",
 				slot.Name, slot.describeActiveWalsender(), s.role),
 			Fix: fmt.Sprintf("GRANT pg_signal_backend TO %s; -- or, as a superuser, end the process now: SELECT pg_terminate_backend(%d); or wait: "+
 				"the server releases the slot within wal_sender_timeout",
-				quoteName(s.role), slot.ActivePID),
+				server.QuoteName(s.role), slot.ActivePID),
 		}
 	case err != nil:
-		return classifyError(err, fmt.Sprintf("terminating %s, which holds slot %s", slot.describeActiveWalsender(), slot.Name))
+		return server.Classify(err, fmt.Sprintf("terminating %s, which holds slot %s", slot.describeActiveWalsender(), slot.Name))
 	case !gone:
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait,

@@ -12,6 +12,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 const (
@@ -29,7 +30,7 @@ type hostWatch struct {
 	slot       *pipelineSlot
 	settings   *pgx.ConnConfig
 	log        *slog.Logger
-	own        identity
+	own        server.Identity
 	promotedAt pglogrepl.LSN
 	flushed    func() pglogrepl.LSN // the position of the slot that is being read
 	staleSince map[string]time.Time // by host
@@ -44,14 +45,14 @@ type refusal struct {
 
 // visit is like the function visit, but backs off from a host that refuses the login. It ignores
 // other errors: a host that is down retains no new WAL, and takes no writes.
-func (w *hostWatch) visit(ctx context.Context, host string, now time.Time, do func(context.Context, *pgx.Conn, identity) error) {
+func (w *hostWatch) visit(ctx context.Context, host string, now time.Time, do func(context.Context, *pgx.Conn, server.Identity) error) {
 	last := w.refusals[host]
 	if now.Sub(last.at) < last.pause {
 		return
 	}
 
-	err := visit(ctx, configForSingleHost(w.settings, host), w.own, do)
-	if !isLoginRefused(err) {
+	err := server.Visit(ctx, server.ConfigForSingleHost(w.settings, host), w.own, do)
+	if !server.IsLoginRefused(err) {
 		delete(w.refusals, host)
 		return
 	}
@@ -67,7 +68,7 @@ func (w *hostWatch) visit(ctx context.Context, host string, now time.Time, do fu
 func (w *hostWatch) run(ctx context.Context, found *atomic.Pointer[[]kafkasync.Fault]) {
 	defer found.Store(nil)
 
-	for isMultiHost(w.settings) && wait.For(ctx, hostCheckInterval) {
+	for server.IsMultiHost(w.settings) && wait.For(ctx, hostCheckInterval) {
 		found.Store(new(w.check(ctx, time.Now())))
 	}
 }
@@ -75,12 +76,12 @@ func (w *hostWatch) run(ctx context.Context, found *atomic.Pointer[[]kafkasync.F
 func (w *hostWatch) check(ctx context.Context, now time.Time) (found []kafkasync.Fault) {
 	before := w.staleSince
 	w.staleSince = map[string]time.Time{}
-	for _, host := range distinctHosts(w.settings) {
-		w.visit(ctx, host, now, func(ctx context.Context, conn *pgx.Conn, id identity) error {
-			if id.system != w.own.system {
+	for _, host := range server.DistinctHosts(w.settings) {
+		w.visit(ctx, host, now, func(ctx context.Context, conn *pgx.Conn, id server.Identity) error {
+			if id.System != w.own.System {
 				return nil
 			}
-			if id.writable && id.timeline > w.own.timeline {
+			if id.Writable && id.Timeline > w.own.Timeline {
 				found = append(found, *newerPrimaryFault(host))
 			}
 			slot, err := w.findStaleSlot(ctx, conn)
@@ -114,7 +115,7 @@ func (w *hostWatch) findStaleSlot(ctx context.Context, conn *pgx.Conn) (*slotSta
 		w.promotedAt == 0 || slot.ConfirmedFlush > w.promotedAt || w.flushed() <= w.promotedAt {
 		return nil, err
 	}
-	replayed, err := queryLSN(ctx, conn, "reading the standby's position", "CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE '0/0' END")
+	replayed, err := server.QueryLSN(ctx, conn, "reading the standby's position", "CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE '0/0' END")
 	if replayed <= w.promotedAt {
 		return nil, err
 	}
@@ -122,14 +123,14 @@ func (w *hostWatch) findStaleSlot(ctx context.Context, conn *pgx.Conn) (*slotSta
 }
 
 func staleSlotFault(slot *slotState, host string, dropErr error) kafkasync.Fault {
-	drop := fmt.Sprintf("SELECT pg_drop_replication_slot(%s); -- on %s", quoteText(slot.Name), host)
+	drop := fmt.Sprintf("SELECT pg_drop_replication_slot(%s); -- on %s", server.QuoteText(slot.Name), host)
 	f := kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("the standby %s still has the slot %s from before the last promotion", host, slot.Name),
 		Risk: fmt.Sprintf("disk space on that server, which retains %s of WAL for the slot", formatBytes(slot.Retained)),
 		Fix:  "wait: kafkasync drops the slot after ten minutes; or run: " + drop,
 	}
 	if dropErr != nil {
-		f.What, f.Fix = fmt.Sprintf("%s, and dropping it failed: %s", f.What, oneLine(dropErr)), drop
+		f.What, f.Fix = fmt.Sprintf("%s, and dropping it failed: %s", f.What, server.OneLine(dropErr)), drop
 	}
 	return f
 }

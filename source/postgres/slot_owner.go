@@ -10,6 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // Postgres does not record whose a slot is, nor which publication it is read with. Advancing or
@@ -46,7 +47,7 @@ func (s *pipelineSlot) requireSlotNamedAsBefore(slot *slotState, memory source.P
 	}
 
 	before := cmp.Or(storedSlotName(memory), memory.SlotClaim().Name)
-	return firstFault(s.requireCompatibleSlot(slot), foreignSlotFault(slot, before))
+	return server.FirstFault(s.requireCompatibleSlot(slot), foreignSlotFault(slot, before))
 }
 
 func (s *pipelineSlot) requireOwnSlot(ctx context.Context, conn *pgx.Conn, at source.Position, memory source.PipelineState) error {
@@ -58,17 +59,17 @@ func (s *pipelineSlot) requireOwnSlot(ctx context.Context, conn *pgx.Conn, at so
 		return err
 	}
 
-	server, err := identify(ctx, conn.PgConn())
+	id, err := server.Identify(ctx, conn.PgConn())
 	if err != nil {
 		return err
 	}
 
-	createdOn := cmp.Or(memory.SlotClaim().Server, server.system)
+	createdOn := cmp.Or(memory.SlotClaim().Server, id.System)
 	if at != "" {
-		was, _ := parsePosition(at) // zero for another kind of database
-		createdOn = was.system
+		was, _ := server.ParsePosition(at) // zero for another kind of database
+		createdOn = was.System
 	}
-	if createdOn != server.system {
+	if createdOn != id.System {
 		return foreignSlotFault(slot, "")
 	}
 	return nil
@@ -77,7 +78,7 @@ func (s *pipelineSlot) requireOwnSlot(ctx context.Context, conn *pgx.Conn, at so
 // isMadeForUsByPatroni reports whether a slot that the pipeline has not claimed is a permanent slot
 // of Patroni that nobody has read. Only kafkasync would read a slot of that name, and would have
 // created the publication first.
-func (s *pipelineSlot) isMadeForUsByPatroni(facts *serverFacts, slot *slotState, hasPublication bool) bool {
+func (s *pipelineSlot) isMadeForUsByPatroni(facts *server.Facts, slot *slotState, hasPublication bool) bool {
 	return facts.Patroni && slot.Name == defaultSlotName(s.pipeline) &&
 		slot.ActivePID == 0 && !hasPublication && s.requireUsableSlot(slot) == nil
 }
@@ -90,7 +91,7 @@ func foreignSlotFault(slot *slotState, before string) *kafkasync.Fault {
 		reader = fmt.Sprintf(" (read by process %d, %s)", slot.ActivePID, slot.Application)
 	}
 
-	rename := fixOtherSlot
+	rename := server.FixOtherSlot
 	if before != "" {
 		rename = "set source.postgres.slot back to " + before + ", to resume without data loss"
 	}
@@ -101,6 +102,6 @@ func foreignSlotFault(slot *slotState, before string) *kafkasync.Fault {
 		Risk:  "another program may need the slot; changes that were already read from the slot would not be published",
 		Fix: fmt.Sprintf("%s; or, if the slot is from an earlier installation of this pipeline: "+
 			"kafkasync recover %s --adopt-slot (records a gap for each table); or, if nobody needs the slot: SELECT pg_drop_replication_slot(%s);",
-			rename, faults.Pipeline, quoteText(slot.Name)),
+			rename, faults.Pipeline, server.QuoteText(slot.Name)),
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // physicalSlot is the slot of a standby.
@@ -20,11 +22,11 @@ func physicalSlots(ctx context.Context, conn *pgx.Conn) ([]physicalSlot, []strin
 	rows, _ := conn.Query(ctx, physicalSlotsSQL) // CollectRows returns the error
 	found, err := pgx.CollectRows(rows, pgx.RowToStructByPos[physicalSlot])
 	if err != nil {
-		return nil, nil, classifyError(err, "listing the slots of standbys")
+		return nil, nil, server.Classify(err, "listing the slots of standbys")
 	}
 	var setting string
 	if err := conn.QueryRow(ctx, "SELECT current_setting('synchronized_standby_slots')").Scan(&setting); err != nil {
-		return nil, nil, classifyError(err, "reading synchronized_standby_slots")
+		return nil, nil, server.Classify(err, "reading synchronized_standby_slots")
 	}
 	var listed []string
 	for name := range strings.SplitSeq(setting, ",") {

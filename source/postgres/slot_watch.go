@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 const (
@@ -62,7 +64,7 @@ func (s *pipelineSlot) newWatch() slotWatch {
 	logged := noDanger
 
 	return func(ctx context.Context, conn *pgx.Conn) error {
-		ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+		ctx, cancel := context.WithTimeout(ctx, server.QueryTimeout)
 		defer cancel()
 
 		slot, risk, err := s.measureRisk(ctx, conn)
@@ -110,7 +112,7 @@ func (s *pipelineSlot) logRisk(ctx context.Context, conn *pgx.Conn, slot *slotSt
 	}
 	cause := fmt.Sprintf("kafkasync has not confirmed the last %d bytes of the WAL: check the pipeline's lag", slot.Retained-slot.bytesPinnedByOpenTx())
 	if slot.bytesPinnedByOpenTx() > slot.Retained/2 {
-		holder, err := describeOldestTransaction(ctx, conn)
+		holder, err := server.DescribeOldestTransaction(ctx, conn)
 		if err != nil {
 			return err
 		}
@@ -127,7 +129,7 @@ func (s *pipelineSlot) logRisk(ctx context.Context, conn *pgx.Conn, slot *slotSt
 func (s *slotState) queryRisk(ctx context.Context, conn *pgx.Conn) (slotRisk, error) {
 	var keep int64 // negative if there is no limit
 	err := conn.QueryRow(ctx, "SELECT setting::bigint << 20 FROM pg_settings WHERE name = 'max_slot_wal_keep_size'").Scan(&keep)
-	return slotRiskOf(s, keep), classifyError(err, "reading max_slot_wal_keep_size")
+	return slotRiskOf(s, keep), server.Classify(err, "reading max_slot_wal_keep_size")
 }
 
 // retainedBytes returns how many bytes of WAL the server kept for the slot at the last look.

@@ -16,6 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 const (
@@ -67,9 +68,9 @@ type stream struct {
 	closed            bool // Close was called; only Close uses it
 
 	// The fields below belong to the run goroutine.
-	at        walPosition   // position up to which Next has returned changes
-	changeLSN pglogrepl.LSN // LSN of the newest change
-	published pglogrepl.LSN // see failoverState.published
+	at        server.Position // position up to which Next has returned changes
+	changeLSN pglogrepl.LSN   // LSN of the newest change
+	published pglogrepl.LSN   // see failoverState.published
 	// streamedLSN is how far the server had decoded when it sent the latest chunk of an in-progress
 	// transaction.
 	streamedLSN pglogrepl.LSN
@@ -212,7 +213,7 @@ func (s *stream) fillBatch(ctx context.Context, r batchRequest) error {
 		}
 		s.held.Store(g.HeldBytes(r.batch))
 		until := g.Deadline()
-		if until.IsZero() && s.decoder.End > s.at.lsn {
+		if until.IsZero() && s.decoder.End > s.at.LSN {
 			until = s.skipped.nextGapSaveTime()
 		}
 		err := s.receiveIntoBuffer(ctx, r.stop, g.Busy(), until)
@@ -275,7 +276,7 @@ func (s *stream) receiveIntoBuffer(ctx context.Context, stop, busy <-chan struct
 	case err == nil:
 		s.resetServerSilenceTimer()
 	case !errors.Is(err, os.ErrDeadlineExceeded):
-		return classifyError(err, "reading the WAL")
+		return server.Classify(err, "reading the WAL")
 	case min(time.Since(s.receivedAt), time.Since(s.askedAt)) > silenceTimeout:
 		return s.requireDecoding(ctx)
 	}
@@ -343,6 +344,6 @@ func (s *stream) logLargeMessage(ctx context.Context) {
 	const large = 64 << 20
 	if size, err := s.wire.pendingMessageSize(); err == nil && size > max(large, len(s.wire.buf)) {
 		s.log.WarnContext(ctx, "receiving a very large row change, which must be held entirely in memory",
-			"bytes", size, "after", string(s.at.position()))
+			"bytes", size, "after", string(s.at.Encode()))
 	}
 }

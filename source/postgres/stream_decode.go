@@ -11,6 +11,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // decodeReceivedMessages decodes the messages that have already arrived, until the batch is full.
@@ -34,19 +35,19 @@ func (s *stream) decodeReceivedMessages(ctx context.Context, b *source.Batch) er
 			b.Changes = b.Changes[:whole]
 		}
 	}
-	if due := s.skipped.nextGapSaveTime(); s.decoder.End > s.at.lsn && (failed != nil || !time.Now().Before(due)) {
-		s.at.lsn = s.decoder.End
-		if err := s.skipped.recordGapsForSkippedRows(ctx, s.at.position()); err != nil {
+	if due := s.skipped.nextGapSaveTime(); s.decoder.End > s.at.LSN && (failed != nil || !time.Now().Before(due)) {
+		s.at.LSN = s.decoder.End
+		if err := s.skipped.recordGapsForSkippedRows(ctx, s.at.Encode()); err != nil {
 			return err
 		}
-		s.reached.Store(uint64(s.at.lsn))
-		b.Pos = s.at.position()
+		s.reached.Store(uint64(s.at.LSN))
+		b.Pos = s.at.Encode()
 	}
 	s.updateUnreadBytes()
 	b.Behind = s.unreadBytes()
-	if end := max(s.at.lsn, pglogrepl.LSN(s.openTxEnd.Load()+1)); len(b.Changes) > 0 && end > s.published {
+	if end := max(s.at.LSN, pglogrepl.LSN(s.openTxEnd.Load()+1)); len(b.Changes) > 0 && end > s.published {
 		s.published = end
-		s.failover.published.Set(s.at.withLSN(end))
+		s.failover.published.Set(s.at.WithLSN(end))
 	}
 	if b.Pos != "" {
 		s.pendingErr, failed = failed, nil
@@ -61,7 +62,7 @@ func (s *stream) handleMessage(ctx context.Context, b *source.Batch, kind byte, 
 		return s.handleCopyData(ctx, b, body)
 	case 'E':
 		err := parseErrorResponse(body)
-		if s.decoder.Binary && hasSQLState(err, "42883") {
+		if s.decoder.Binary && server.HasSQLState(err, "42883") {
 			// A column, wanted or not, has no binary output function; aclitem[] is an example.
 			s.plugin.textOnly.Store(true)
 			return &kafkasync.Fault{What: "the server cannot send a column in binary form, so kafkasync switches to the pgoutput text format", Err: err}

@@ -13,14 +13,15 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // feedbackInterval returns how often to send feedback: a third of wal_sender_timeout, but at most
 // feedbackEvery. The server drops a connection that is silent for wal_sender_timeout.
 func feedbackInterval(ctx context.Context, conn *pgconn.PgConn) (time.Duration, error) {
-	ms, err := queryInt(ctx, conn, "SELECT setting FROM pg_settings WHERE name = 'wal_sender_timeout'")
+	ms, err := server.QueryInt(ctx, conn, "SELECT setting FROM pg_settings WHERE name = 'wal_sender_timeout'")
 	if err != nil {
-		return 0, classifyError(err, "asking for wal_sender_timeout")
+		return 0, server.Classify(err, "asking for wal_sender_timeout")
 	}
 	if ms == 0 { // no timeout
 		return feedbackEvery, nil
@@ -31,11 +32,11 @@ func feedbackInterval(ctx context.Context, conn *pgconn.PgConn) (time.Duration, 
 
 // Confirm implements source.Stream.
 func (s *stream) Confirm(_ context.Context, p source.Position) error {
-	at, err := parsePosition(p)
+	at, err := server.ParsePosition(p)
 	if err != nil {
 		return fmt.Errorf("confirming the position: %w", err)
 	}
-	s.confirmed.Store(uint64(at.lsn))
+	s.confirmed.Store(uint64(at.LSN))
 	s.monitor.gatePoller.checkpointMoved()
 	s.requestFeedback()
 	return nil
@@ -77,7 +78,7 @@ func (s *stream) sendFeedback() error {
 		s.flushed.Store(uint64(flush))
 	}
 	if err := send(s.conn.Conn(), appendStatusUpdate(updates, write, 0, checkpoint, now, ask)); err != nil {
-		return classifyError(err, "confirming the position to the server")
+		return server.Classify(err, "confirming the position to the server")
 	}
 
 	s.reported, s.applied, s.reportedAt = write, checkpoint, now

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // timelineAncestor is an entry of a timeline's history: an earlier timeline, and the LSN at which
@@ -51,10 +52,10 @@ func parseTimelineHistory(content []byte) ([]timelineAncestor, error) {
 
 // systemIDMismatchFault returns the Fault for a server whose system identifier differs from the one
 // in the checkpoint.
-func systemIDMismatchFault(system string, slot *slotState, at walPosition) error {
-	return newPipelineStoppingFault("changes since the checkpoint are not published", systemIDMismatchAdvice(slot),
+func systemIDMismatchFault(system string, slot *slotState, at server.Position) error {
+	return server.StopFault("changes since the checkpoint are not published", systemIDMismatchAdvice(slot),
 		"the pipeline's checkpoint is from a different server: "+
-			"this server has system identifier %s, but the checkpoint has %s", system, at.system)
+			"this server has system identifier %s, but the checkpoint has %s", system, at.System)
 }
 
 // systemIDMismatchAdvice returns the fix for a server whose system identifier differs from the
@@ -73,7 +74,7 @@ func systemIDMismatchAdvice(slot *slotState) string {
 func queryTimelineHistory(ctx context.Context, replication *pgconn.PgConn, timeline int32) ([]timelineAncestor, error) {
 	answer, err := pglogrepl.TimelineHistory(ctx, replication, timeline)
 	if err != nil {
-		return nil, classifyError(err, "reading the history of timeline "+strconv.Itoa(int(timeline)))
+		return nil, server.Classify(err, "reading the history of timeline "+strconv.Itoa(int(timeline)))
 	}
 	history, err := parseTimelineHistory(answer.Content)
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 func TestParseTimelineHistory_ReadsServerFormat(t *testing.T) {
@@ -46,14 +47,14 @@ func FuzzHistory(f *testing.F) {
 // The positions are those of a server that left timeline 3 at 0/500, when it was promoted.
 func TestProve_RequiresCommonHistory(t *testing.T) {
 	ancestors := []timelineAncestor{{1, 0x200}, {3, 0x500}}
-	at := func(timeline int32, lsn pglogrepl.LSN) walPosition {
-		return walPosition{system: "7", timeline: timeline, lsn: lsn}
+	at := func(timeline int32, lsn pglogrepl.LSN) server.Position {
+		return server.Position{System: "7", Timeline: timeline, LSN: lsn}
 	}
 	for _, c := range []struct {
 		name           string
-		server         walPosition
+		server         server.Position
 		confirmed      pglogrepl.LSN
-		checkpoint     walPosition
+		checkpoint     server.Position
 		want, wantsFix string // "": reading continues
 	}{
 		{"the slot before the checkpoint, that before the switch", at(5, 0x900), 0x300, at(3, 0x400), "", ""},
@@ -64,7 +65,7 @@ func TestProve_RequiresCommonHistory(t *testing.T) {
 		{"a slot that was read on the new timeline", at(5, 0x900), 0x600, at(3, 0x800), "branched off from timeline 3 at 0/500, but the replication slot s has moved past that point, to 0/600", "--adopt-slot"},
 		{"a branch that is no ancestor", at(5, 0x900), 0x300, at(2, 0x400), "does not descend from timeline 2", "--new-slot"},
 		{"the old primary", at(2, 0x900), 0x300, at(3, 0x400), "the old primary from before a failover", "point source.postgres.url at the current primary"},
-		{"another system", walPosition{system: "8", timeline: 5, lsn: 0x900}, 0x300, at(3, 0x400), "this server has system identifier 8", "--adopt-slot"},
+		{"another system", server.Position{System: "8", Timeline: 5, LSN: 0x900}, 0x300, at(3, 0x400), "this server has system identifier 8", "--adopt-slot"},
 		{"a server restored on the same timeline", at(3, 0x300), 0x200, at(3, 0x400), "restored to an earlier point", "--new-slot"},
 		{"a slot recreated on the same timeline", at(3, 0x900), 0x500, at(3, 0x400), "has moved to 0/500", "--adopt-slot"},
 	} {
@@ -82,10 +83,10 @@ func TestProve_RequiresCommonHistory(t *testing.T) {
 }
 
 func TestProve_TellsLostCommitsFromLostHistory(t *testing.T) {
-	at := func(timeline int32, lsn pglogrepl.LSN) walPosition {
-		return walPosition{system: "7", timeline: timeline, lsn: lsn}
+	at := func(timeline int32, lsn pglogrepl.LSN) server.Position {
+		return server.Position{System: "7", Timeline: timeline, LSN: lsn}
 	}
-	h, unknown := history{server: at(5, 0x900), ancestors: []timelineAncestor{{1, 0x200}, {3, 0x500}}}, walPosition{}
+	h, unknown := history{server: at(5, 0x900), ancestors: []timelineAncestor{{1, 0x200}, {3, 0x500}}}, server.Position{}
 	for name, c := range map[string]struct {
 		progress
 		want  source.Continuity

@@ -16,6 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/documents"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 	"github.com/kafkasync/kafkasync/source/sqltree"
 	"github.com/kafkasync/kafkasync/source/trace"
 )
@@ -37,7 +38,7 @@ func (s traceSession) AnalyzeDependencies(ctx context.Context, q source.Query) (
 	err = s.WithConn(ctx, func(ctx context.Context, c *documentConn) error {
 		if !c.prefersIndexes {
 			if _, err := c.conn.Exec(ctx, preferIndexesSQL); err != nil {
-				return classifyError(err, "analyzing the query of "+q.Table)
+				return server.Classify(err, "analyzing the query of "+q.Table)
 			}
 			c.prefersIndexes = true
 		}
@@ -236,7 +237,7 @@ func (c *traceCatalog) estimateConstantSearch(ctx context.Context, s *planStep) 
 // newFinder returns a Finder, which looks up the documents that a changed row affects.
 func (db *queryDatabase) newFinder(checkpoint func() source.Position) source.Finder {
 	loader := db.newLoader(checkpoint)
-	loader.FollowStream(db.dialer.streamServerID)
+	loader.FollowStream(db.dialer.StreamServerID)
 	return trace.Finder[*documentConn]{Loader: loader}
 }
 
@@ -274,7 +275,7 @@ func (c *documentConn) FindAffectedDocumentKeys(ctx context.Context, page trace.
 	result := c.queryGuarded(ctx, page.Guard, sql, params)
 	if result.Err != nil {
 		if err = classifyLookupError(result.Err); !errors.Is(err, source.ErrLookupFailed) {
-			err = classifyError(err, "looking up documents of "+page.Table)
+			err = server.Classify(err, "looking up documents of "+page.Table)
 		}
 		return nil, "", err
 	}

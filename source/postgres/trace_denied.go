@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/documents"
 	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 	"github.com/kafkasync/kafkasync/source/sqltree"
 	"github.com/kafkasync/kafkasync/source/trace"
 )
@@ -28,12 +29,12 @@ func (db *queryDatabase) missingGrantsFault(ctx context.Context, catalog *traceC
 	}
 	denied := &source.DeniedError{Err: serverMessage{refused}}
 	if denied.Trace, err = c.analyzeQueryDependencies(ctx, in); err != nil {
-		return classifyError(err, "analyzing the query's dependencies")
+		return server.Classify(err, "analyzing the query's dependencies")
 	}
 	for i := range denied.Trace.Tables {
 		denied.Tables = append(denied.Tables, denied.Trace.Tables[i].Table)
 	}
-	role := db.dialer.settings.User
+	role := db.dialer.Settings.User
 	fault := c.adviseMissingGrants(role).ToRetryableFault("role " + role + " is not allowed to run the query")
 	fault.Err = denied
 	return fault
@@ -109,7 +110,7 @@ func (c *catalogForDeniedQuery) Relation(ctx context.Context, path []string) (*t
 		return nil, err
 	}
 	if !usable {
-		c.schemas = append(c.schemas, quoteName(schema))
+		c.schemas = append(c.schemas, server.QuoteName(schema))
 	}
 	if !readable {
 		c.tables = append(c.tables, r.SQL)
@@ -130,7 +131,7 @@ func (c *catalogForDeniedQuery) adviseMissingGrants(role string) faults.Fix {
 	var fixes []string
 	add := func(privilege string, objects []string) {
 		if objects = slices.Compact(slices.Sorted(slices.Values(objects))); len(objects) > 0 {
-			fixes = append(fixes, fmt.Sprintf("GRANT %s %s TO %s;", privilege, strings.Join(objects, ", "), quoteName(role)))
+			fixes = append(fixes, fmt.Sprintf("GRANT %s %s TO %s;", privilege, strings.Join(objects, ", "), server.QuoteName(role)))
 		}
 	}
 	add("USAGE ON SCHEMA", c.schemas)

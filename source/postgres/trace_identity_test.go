@@ -6,6 +6,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/internal/pgtest"
 )
 
 func TestTrace_SchemaFingerprintDetectsRelevantDDL(t *testing.T) {
@@ -15,7 +16,7 @@ func TestTrace_SchemaFingerprintDetectsRelevantDDL(t *testing.T) {
 		`CREATE TABLE things (id int PRIMARY KEY, brand int) PARTITION BY RANGE (id)`,
 		`CREATE TABLE things_0 PARTITION OF things FOR VALUES FROM (0) TO (10)`,
 		`CREATE MATERIALIZED VIEW stock AS SELECT 1 AS id`, `INSERT INTO things VALUES (1, 1)`)
-	s := r.source(t, columnsOf{"public.things": {"id"}})
+	s := r.source(t, pgtest.Columns{"public.things": {"id"}})
 	derive := func() *source.Trace {
 		t.Helper()
 		made, err := s.AnalyzeDependencies(t.Context(), source.Query{

@@ -12,6 +12,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/route/routetest"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/internal/pgtest"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 func TestDecode_EveryTypeInTextAndBinary(t *testing.T) {
@@ -31,9 +33,9 @@ func TestDecode_EveryTypeInTextAndBinary(t *testing.T) {
 	for _, setting := range []string{
 		"TimeZone = 'America/New_York'", "DateStyle = 'German'", "IntervalStyle = 'iso_8601'", "bytea_output = 'escape'", "extra_float_digits = -2",
 	} {
-		insert = append([]string{"SET " + setting, "ALTER DATABASE " + quoteName(r.cfg.Slot) + " SET " + setting}, insert...)
+		insert = append([]string{"SET " + setting, "ALTER DATABASE " + server.QuoteName(r.cfg.Slot) + " SET " + setting}, insert...)
 	}
-	text, binary := columnsOf{}, columnsOf{}
+	text, binary := pgtest.Columns{}, pgtest.Columns{}
 	var wantText, wantBinary []string
 	for i, k := range all {
 		value, key := fmt.Sprintf("public.v%d", i), fmt.Sprintf("public.k%d", i)
@@ -74,7 +76,7 @@ func TestDecode_EveryTypeInTextAndBinary(t *testing.T) {
 
 	for i, k := range all {
 		name := fmt.Sprintf("public.v%d", i)
-		one := columnsOf{name: {"id", "v"}}
+		one := pgtest.Columns{name: {"id", "v"}}
 		found, err := listTables(t.Context(), r.conn, one.Captures)
 		if err != nil {
 			t.Fatal(err)

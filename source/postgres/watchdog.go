@@ -11,6 +11,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 const (
@@ -42,12 +43,12 @@ func (w *watchdog) run(ctx context.Context) {
 		if w.silence() < probeAfter {
 			continue
 		}
-		err := ping(ctx, w.conn)
-		if silent := w.silence(); !serverResponded(err) && silent >= giveUpAfter && ctx.Err() == nil {
+		err := server.Ping(ctx, w.conn)
+		if silent := w.silence(); !server.Responded(err) && silent >= giveUpAfter && ctx.Err() == nil {
 			w.abort(w.unreachableFault(silent, err))
 			return
 		}
-		if isLoginRefused(err) {
+		if server.IsLoginRefused(err) {
 			wait.For(ctx, refusedLoginPause)
 		}
 	}
@@ -75,5 +76,5 @@ func (w *watchdog) unreachableFault(silent time.Duration, err error) error {
 // huge transaction is busy. A walsender whose connection is broken has exited, or is waiting for
 // us.
 func isWalsenderDecoding(ctx context.Context, to *pgx.ConnConfig, pid uint32) (bool, error) {
-	return isBackendBusy(ctx, to, pid, "coalesce(wait_event_type, '') NOT IN ('Activity', 'Client')")
+	return server.IsBackendBusy(ctx, to, pid, "coalesce(wait_event_type, '') NOT IN ('Activity', 'Client')")
 }

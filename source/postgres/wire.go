@@ -8,6 +8,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
+
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // readBufferSize is the size of the read buffer. Reading in large chunks matters as
@@ -126,7 +128,7 @@ func checkNoticeForSkippedChanges(body []byte) error {
 	if err := m.Decode(body); err != nil {
 		return fmt.Errorf("reading a notice from the server: %w", err)
 	}
-	return errorIfServerSkippedChanges(&m)
+	return server.ErrorIfServerSkippedChanges(&m)
 }
 
 // parseErrorResponse returns the error in an ErrorResponse.
@@ -135,13 +137,13 @@ func parseErrorResponse(body []byte) error {
 	if err := m.Decode(body); err != nil {
 		return fmt.Errorf("reading an error from the server: %w", err)
 	}
-	return classifyError(pgconn.ErrorResponseToPgError(&m), "reading the WAL")
+	return server.Classify(pgconn.ErrorResponseToPgError(&m), "reading the WAL")
 }
 
 // awaitReadyForQuery discards messages until the server is ready for a query, for at most
-// closeTimeout.
+// server.CloseTimeout.
 func (s *stream) awaitReadyForQuery() error {
-	if err := s.conn.Conn().SetReadDeadline(time.Now().Add(closeTimeout)); err != nil {
+	if err := s.conn.Conn().SetReadDeadline(time.Now().Add(server.CloseTimeout)); err != nil {
 		return err
 	}
 	for {

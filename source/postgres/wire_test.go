@@ -10,6 +10,7 @@ import (
 	"testing/iotest"
 
 	"github.com/kafkasync/kafkasync/source/postgres/internal/pgoutputtest"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // frames returns three messages. The second one is larger than the buffer.
@@ -23,7 +24,7 @@ func frames() (stream []byte, bodies [][]byte) {
 
 func TestStream_LogsSizeOfHugeRowBeforeReadingItIntoMemory(t *testing.T) {
 	var log strings.Builder
-	s := &stream{log: slog.New(slog.NewTextHandler(&log, nil)), wire: &messageReader{buf: make([]byte, readBufferSize)}, at: walPosition{system: "1", timeline: 2, lsn: 3}}
+	s := &stream{log: slog.New(slog.NewTextHandler(&log, nil)), wire: &messageReader{buf: make([]byte, readBufferSize)}, at: server.Position{System: "1", Timeline: 2, LSN: 3}}
 	s.wire.to = copy(s.wire.buf, pgoutputtest.Message('d', uint32(200<<20)))
 	s.logLargeMessage(t.Context())
 	if got := log.String(); !strings.Contains(got, "bytes=209715201") || !strings.Contains(got, "after=1:2:0/3") {

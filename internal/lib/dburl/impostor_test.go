@@ -21,7 +21,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql"
-	"github.com/kafkasync/kafkasync/source/postgres"
+	pgserver "github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // certificates are those of the CA, and of the servers that a client may meet.
@@ -201,7 +201,7 @@ func (m *impostor) loginsTo(url string, certificate *tls.Certificate) []bool {
 
 	// Every attempt fails, because the impostor hangs up after a login.
 	if m.postgres {
-		if c, err := postgres.NewConnector(postgres.Config{URL: url}, "test", nil); err == nil {
+		if c, err := pgserver.NewConnector(pgserver.Config{URL: url}, "test", nil); err == nil {
 			_, _ = c.Connect(m.t.Context())
 		}
 	} else {

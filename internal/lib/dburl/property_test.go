@@ -14,7 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
-	"github.com/kafkasync/kafkasync/source/postgres"
+	pgserver "github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // parseConfig parses a config file with these keys of a source, and a Postgres target if target is
@@ -120,7 +120,7 @@ func checkTLS(t *testing.T, m *impostor, kind string, primary, replica sample) p
 func TestURL_CertificateWithoutKeyGetsAdviceForPrisma(t *testing.T) {
 	url := "postgres://cdc@db/shop?sslmode=require&sslcert=" + trustTestCA(t) + "/ca"
 
-	_, err := postgres.NewConnector(postgres.Config{URL: must(parse(url)).Text()}, "test", nil)
+	_, err := pgserver.NewConnector(pgserver.Config{URL: must(parse(url)).Text()}, "test", nil)
 	if _, fault := kafkasync.FaultOf(err); !strings.Contains(fault.Fix, "rename it to sslrootcert") {
 		t.Errorf("got %v with the fix %q, want the advice to write sslrootcert", err, fault.Fix)
 	}

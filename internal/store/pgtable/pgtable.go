@@ -30,12 +30,12 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source"
-	"github.com/kafkasync/kafkasync/source/postgres"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // Config holds the settings under stores[].postgres in the config file.
 type Config struct {
-	URL, Password, AWSRegion string // as in postgres.Config
+	URL, Password, AWSRegion string // as in server.Config
 	Table                    string // schema.table
 
 	// Columns returns the result columns of the store's query, with their Postgres types. The
@@ -59,13 +59,13 @@ const (
 
 // session runs each statement in a transaction of its own. Nothing may outlast that transaction,
 // because a pooler may give the backend to the application next.
-type session = postgres.Session
+type session = server.Session
 
 // tableTarget reads and writes a store's documents in a Postgres table. It implements the
 // interfaces in target.Target.
 type tableTarget struct {
 	cfg       Config
-	connector *postgres.Connector
+	connector *server.Connector
 	slots     chan struct{} // semaphore for the connections in use
 	idle      redial.Idle[*session]
 	watched   atomic.Pointer[generationRow] // the name and identity after the last Watch
@@ -101,7 +101,7 @@ func New(cfg Config, storeName string) (target.Target, error) {
 	t.table = pgx.Identifier{t.schema, t.name}.Sanitize()
 	t.prefix, t.lockID = route.BookkeepingTableNamePrefix(t.schema, t.name), int64(xxhash.Sum64String(t.table)>>1)
 	var err error
-	t.connector, err = postgres.NewConnector(postgres.Config{URL: cfg.URL, Password: cfg.Password, AWSRegion: cfg.AWSRegion},
+	t.connector, err = server.NewConnector(server.Config{URL: cfg.URL, Password: cfg.Password, AWSRegion: cfg.AWSRegion},
 		"kafkasync store "+storeName, map[string]string{
 			"search_path":                         "pg_catalog, pg_temp",
 			"statement_timeout":                   "25s",

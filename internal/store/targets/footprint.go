@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync/source"
-	"github.com/kafkasync/kafkasync/source/postgres"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // Footprint lists the names that a target uses on its server, such as keys, tables or aliases. Two
@@ -116,7 +116,7 @@ func indexFootprint(c Config, aliases []string) Footprint {
 
 func tableFootprint(c Config) Footprint {
 	f := Footprint{noun: "table"}
-	for _, address := range postgres.DatabaseAddresses(c.TextSetting("url")) {
+	for _, address := range server.DatabaseAddresses(c.TextSetting("url")) {
 		f.servers = append(f.servers, "postgres "+address)
 	}
 

@@ -1,4 +1,4 @@
-package postgres
+package server
 
 import (
 	"context"
@@ -13,12 +13,12 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
-// standbyTimeout bounds the first attempt to query each of the other servers in the URL: see
+// HostTimeout bounds the first attempt to query each of the other servers in the URL: see
 // wait.RetryOnTimeout.
-const standbyTimeout = 3 * time.Second
+const HostTimeout = 3 * time.Second
 
-// distinctHosts returns the URL's servers without duplicates; pgx lists each once per TLS mode.
-func distinctHosts(settings *pgx.ConnConfig) []string {
+// DistinctHosts returns the URL's servers without duplicates; pgx lists each once per TLS mode.
+func DistinctHosts(settings *pgx.ConnConfig) []string {
 	all := []string{joinHostPort(settings.Host, settings.Port)}
 	for _, f := range settings.Fallbacks {
 		if a := joinHostPort(f.Host, f.Port); !slices.Contains(all, a) {
@@ -32,12 +32,12 @@ func joinHostPort(host string, port uint16) string {
 	return net.JoinHostPort(host, strconv.Itoa(int(port)))
 }
 
-func isMultiHost(conn *pgx.ConnConfig) bool { return len(distinctHosts(conn)) > 1 }
+func IsMultiHost(conn *pgx.ConnConfig) bool { return len(DistinctHosts(conn)) > 1 }
 
 // requirePrimaryIfMultiHost makes a URL with several servers connect to the primary, unless the
 // URL sets target_session_attrs. The publication and the heartbeat cannot be written on a standby.
 func requirePrimaryIfMultiHost(conn *pgx.ConnConfig) {
-	if conn.ValidateConnect == nil && isMultiHost(conn) {
+	if conn.ValidateConnect == nil && IsMultiHost(conn) {
 		conn.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsPrimary
 	}
 }
@@ -45,13 +45,13 @@ func requirePrimaryIfMultiHost(conn *pgx.ConnConfig) {
 // splitTimeoutAmongHosts divides limit among the servers in the URL, so that a server that drops
 // packets does not use up the time of the next one.
 func splitTimeoutAmongHosts(conn *pgx.ConnConfig, limit time.Duration) {
-	if share := limit / time.Duration(len(distinctHosts(conn))); conn.ConnectTimeout == 0 || conn.ConnectTimeout > share {
+	if share := limit / time.Duration(len(DistinctHosts(conn))); conn.ConnectTimeout == 0 || conn.ConnectTimeout > share {
 		conn.ConnectTimeout = share
 	}
 }
 
-// configForSingleHost returns the settings for one server in the URL, whether primary or standby.
-func configForSingleHost(settings *pgx.ConnConfig, server string) *pgx.ConnConfig {
+// ConfigForSingleHost returns the settings for one server in the URL, whether primary or standby.
+func ConfigForSingleHost(settings *pgx.ConnConfig, server string) *pgx.ConnConfig {
 	one := settings.Copy()
 	one.ValidateConnect = nil
 	attempts := append([]*pgconn.FallbackConfig{{Host: one.Host, Port: one.Port, TLSConfig: one.TLSConfig}}, one.Fallbacks...)
@@ -60,17 +60,17 @@ func configForSingleHost(settings *pgx.ConnConfig, server string) *pgx.ConnConfi
 	return one
 }
 
-// visit calls do with a connection to a server, unless that server is own.
-func visit(ctx context.Context, to *pgx.ConnConfig, own identity, do func(context.Context, *pgx.Conn, identity) error) error {
-	var id identity
-	conn, err := wait.RetryOnTimeout(ctx, standbyTimeout, func(ctx context.Context) (*pgx.Conn, error) {
+// Visit calls do with a connection to a server, unless that server is own.
+func Visit(ctx context.Context, to *pgx.ConnConfig, own Identity, do func(context.Context, *pgx.Conn, Identity) error) error {
+	var id Identity
+	conn, err := wait.RetryOnTimeout(ctx, HostTimeout, func(ctx context.Context) (*pgx.Conn, error) {
 		conn, err := login(ctx, to)
 		if err != nil {
 			return nil, err
 		}
 
-		if id, err = identify(ctx, conn.PgConn()); err != nil {
-			closeConn(ctx, conn)
+		if id, err = Identify(ctx, conn.PgConn()); err != nil {
+			Close(ctx, conn)
 			return nil, err
 		}
 		return conn, nil
@@ -78,13 +78,13 @@ func visit(ctx context.Context, to *pgx.ConnConfig, own identity, do func(contex
 	if err != nil {
 		return err
 	}
-	defer closeConn(ctx, conn)
+	defer Close(ctx, conn)
 
 	if id.is(own) {
 		return nil
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	ctx, cancel := context.WithTimeout(ctx, QueryTimeout)
 	defer cancel()
 
 	return do(ctx, conn, id)

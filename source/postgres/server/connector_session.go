@@ -1,4 +1,4 @@
-package postgres
+package server
 
 import (
 	"cmp"
@@ -34,9 +34,9 @@ const defaultsSQL = `SELECT pg_catalog.current_setting('synchronous_commit'), pg
 func (c *Connector) Open(ctx context.Context) (_ *Session, err error) {
 	s, cfg := &Session{}, c.bare.Copy()
 	cfg.ValidateConnect = func(ctx context.Context, conn *pgconn.PgConn) error {
-		row, err := queryRow(ctx, conn, defaultsSQL, 4)
+		row, err := QueryRow(ctx, conn, defaultsSQL, 4)
 		if err == nil && row[3] == fmt.Sprint(conn.PID()) { // no proxy, so name the idle backend too
-			err = conn.Exec(ctx, "SET application_name = "+quoteText(c.conn.RuntimeParams["application_name"])).Close()
+			err = conn.Exec(ctx, "SET application_name = "+QuoteText(c.conn.RuntimeParams["application_name"])).Close()
 		}
 		if err != nil {
 			return fmt.Errorf("setting up the session: %w", err)
@@ -71,7 +71,7 @@ func (c *Connector) Open(ctx context.Context) (_ *Session, err error) {
 // that in every transaction.
 func supportedDeadClientSettings(ctx context.Context, conn *pgconn.PgConn) (map[string]string, error) {
 	settings := deadClientSettings()
-	values, err := queryRow(ctx, conn, setConfigSQL(settings, true), len(settings))
+	values, err := QueryRow(ctx, conn, setConfigSQL(settings, true), len(settings))
 	if err != nil {
 		return nil, err
 	}
@@ -116,7 +116,7 @@ func (s *Session) ExecBatch(ctx context.Context, b *pgx.Batch) error {
 	err := s.send(ctx, b.QueuedQueries...).Close()
 	// After an error, the server skips the statement that would end an explicit transaction.
 	if pg := s.conn.PgConn(); pg.TxStatus() != 'I' && pg.Exec(ctx, "ROLLBACK").Close() != nil {
-		closeConn(ctx, s.conn)
+		Close(ctx, s.conn)
 	}
 	return err
 }
@@ -184,7 +184,7 @@ func setConfigSQL(parameters map[string]string, local bool) string {
 	var calls []string
 	for _, name := range slices.Sorted(maps.Keys(parameters)) {
 		if name != "replication" && name != "options" { // these two are not server settings
-			calls = append(calls, fmt.Sprintf("pg_catalog.set_config(%s, %s, %t)", quoteText(name), quoteText(parameters[name]), local))
+			calls = append(calls, fmt.Sprintf("pg_catalog.set_config(%s, %s, %t)", QuoteText(name), QuoteText(parameters[name]), local))
 		}
 	}
 	return "SELECT " + strings.Join(calls, ", ")

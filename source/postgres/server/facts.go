@@ -1,4 +1,4 @@
-package postgres
+package server
 
 import (
 	"context"
@@ -14,8 +14,8 @@ import (
 	"github.com/kafkasync/kafkasync/source/faults"
 )
 
-// serverFacts holds the result of serverSQL: facts about the server and our role.
-type serverFacts struct {
+// Facts holds the result of serverSQL: facts about the server and our role.
+type Facts struct {
 	Version     int
 	VersionText string
 	Recovery    bool
@@ -54,8 +54,8 @@ const serverSQL = `SELECT current_setting('server_version_num')::int, version(),
 		EXISTS (SELECT FROM pg_proc WHERE proname = 'aurora_version'), EXISTS (SELECT FROM pg_stat_activity WHERE starts_with(application_name, 'Patroni')),
 		coalesce(current_setting('allow_alter_system', true) = 'off', false), ARRAY(SELECT name FROM pg_settings WHERE source = 'command line')`
 
-func inspectServer(ctx context.Context, conn *pgx.Conn) (serverFacts, error) {
-	var s serverFacts
+func Inspect(ctx context.Context, conn *pgx.Conn) (Facts, error) {
+	var s Facts
 	var timeoutMS, idleSeconds, passwordSeconds int64
 	err := conn.QueryRow(ctx, serverSQL, hostingProviderRoleNames()).Scan(&s.Version, &s.VersionText, &s.Recovery, &s.ReadOnly,
 		&s.WALLevel, &s.Encoding, &s.Database, &s.Role, &s.Superuser, &s.Creates,
@@ -64,12 +64,12 @@ func inspectServer(ctx context.Context, conn *pgx.Conn) (serverFacts, error) {
 	s.PasswordLeft = time.Duration(passwordSeconds) * time.Second
 	s.SenderTimeout = time.Duration(timeoutMS) * time.Millisecond
 	s.SlotIdle = time.Duration(idleSeconds) * time.Second
-	return s, classifyError(err, "inspecting the server")
+	return s, Classify(err, "inspecting the server")
 }
 
-// requireVersion rejects an unsupported server. Other databases speak the Postgres protocol too,
+// RequireVersion rejects an unsupported server. Other databases speak the Postgres protocol too,
 // but report a different name in version().
-func (s *serverFacts) requireVersion() *kafkasync.Fault {
+func (s *Facts) RequireVersion() *kafkasync.Fault {
 	if s.Version >= 140000 && strings.HasPrefix(s.VersionText, "PostgreSQL") {
 		return nil
 	}
@@ -77,68 +77,68 @@ func (s *serverFacts) requireVersion() *kafkasync.Fault {
 		"upgrade the server to Postgres 14 or later")
 }
 
-// requireLogicalWAL rejects a server whose wal_level is too low for logical decoding.
-func (s *serverFacts) requireLogicalWAL() *kafkasync.Fault {
+// RequireLogicalWAL rejects a server whose wal_level is too low for logical decoding.
+func (s *Facts) RequireLogicalWAL() *kafkasync.Fault {
 	if s.WALLevel == "logical" {
 		return nil
 	}
-	return s.adviseSettingChange(setting{name: "wal_level", value: "logical", restart: true}).
+	return s.AdviseSettingChange(Setting{Name: "wal_level", Value: "logical", Restart: true}).
 		ToRetryableFault(fmt.Sprintf("wal_level is %s, but kafkasync requires wal_level = logical", s.WALLevel))
 }
 
-// requireFreeSlotAndSender rejects a server without a free walsender, or without a free slot if the
+// RequireFreeSlotAndSender rejects a server without a free walsender, or without a free slot if the
 // pipeline has none yet.
-func (s *serverFacts) requireFreeSlotAndSender(hasSlot bool) *kafkasync.Fault {
+func (s *Facts) RequireFreeSlotAndSender(hasSlot bool) *kafkasync.Fault {
 	switch {
 	case !hasSlot && s.Slots >= s.MaxSlots:
 		return faults.NewRetryableFault(fmt.Sprintf("all %d replication slots are in use", s.MaxSlots),
-			s.adviseSettingChange(setting{name: "max_replication_slots", value: strconv.Itoa(s.MaxSlots + 10), restart: true, remark: "or drop an unused slot"}).Text)
+			s.AdviseSettingChange(Setting{Name: "max_replication_slots", Value: strconv.Itoa(s.MaxSlots + 10), Restart: true, Remark: "or drop an unused slot"}).Text)
 	case s.Senders >= s.MaxSenders:
 		return faults.NewRetryableFault(fmt.Sprintf("all %d walsenders are in use", s.MaxSenders),
-			s.adviseSettingChange(setting{name: "max_wal_senders", value: strconv.Itoa(s.MaxSenders + 10), restart: true}).Text)
+			s.AdviseSettingChange(Setting{Name: "max_wal_senders", Value: strconv.Itoa(s.MaxSenders + 10), Restart: true}).Text)
 	}
 	return nil
 }
 
-func rejectStandby(recovery bool) *kafkasync.Fault {
+func RejectStandby(recovery bool) *kafkasync.Fault {
 	if !recovery {
 		return nil
 	}
 	return faults.NewRetryableFault("the server is a standby, but kafkasync needs the primary for its publication, slot and heartbeat", fixStandby)
 }
 
-// adviceToSetWALRetention returns the advice for the operator to set max_slot_wal_keep_size.
-func (s *serverFacts) adviceToSetWALRetention(megabytes int, remark string) string {
-	return s.adviseSettingChange(setting{name: "max_slot_wal_keep_size", value: strconv.Itoa(megabytes), remark: "the size is in MB; " + remark}).Text
+// AdviceToSetWALRetention returns the advice for the operator to set max_slot_wal_keep_size.
+func (s *Facts) AdviceToSetWALRetention(megabytes int, remark string) string {
+	return s.AdviseSettingChange(Setting{Name: "max_slot_wal_keep_size", Value: strconv.Itoa(megabytes), Remark: "the size is in MB; " + remark}).Text
 }
 
-// patroniReminder returns a remark for any advice to drop a slot, or "" without Patroni.
-func (s *serverFacts) patroniReminder() string {
+// PatroniReminder returns a remark for any advice to drop a slot, or "" without Patroni.
+func (s *Facts) PatroniReminder() string {
 	if !s.Patroni {
 		return ""
 	}
 	return " (first remove the slot from Patroni's slots setting, or Patroni creates it again)"
 }
 
-// failoverVersion is the first server version whose standbys can keep a copy of a logical slot.
-const failoverVersion = 170000
+// FailoverVersion is the first server version whose standbys can keep a copy of a logical slot.
+const FailoverVersion = 170000
 
-// hasWalsenderCacheBug reports whether a server of this version can keep omitting the changes of a
+// HasWalsenderCacheBug reports whether a server of this version can keep omitting the changes of a
 // table that was just added to the publication (see invalidateWalsenderCache).
-func hasWalsenderCacheBug(version int) bool {
+func HasWalsenderCacheBug(version int) bool {
 	return slices.ContainsFunc(may2025Releases(), func(fixed int) bool { return version/10000 == fixed/10000 && version < fixed })
 }
 
 // may2025Releases have fixed the bug of the walsender's cache, and introduced the one of
-// hasConcurrentDDLDecodingBug.
+// HasConcurrentDDLDecodingBug.
 func may2025Releases() []int { return []int{140018, 150013, 160009, 170005} }
 
-const fixDDLDecodingBug = "update Postgres to 14.19, 15.14, 16.10, 17.6 or later"
+const FixDDLDecodingBug = "update Postgres to 14.19, 15.14, 16.10, 17.6 or later"
 
-// hasConcurrentDDLDecodingBug reports whether a server_version_num is one of four releases with a
+// HasConcurrentDDLDecodingBug reports whether a server_version_num is one of four releases with a
 // bug in logical decoding. In these releases, schema changes during open transactions accumulate
 // invalidation messages up to 1 GB. An allocation then fails although no row is large (see
-// isAllocationOver1GBError).
-func hasConcurrentDDLDecodingBug(version int) bool {
+// IsAllocationOver1GBError).
+func HasConcurrentDDLDecodingBug(version int) bool {
 	return slices.Contains(may2025Releases(), version)
 }

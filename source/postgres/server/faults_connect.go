@@ -1,4 +1,4 @@
-package postgres
+package server
 
 import (
 	"cmp"
@@ -62,7 +62,7 @@ func loginFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
 		}
 		// The server does not tell the client whether the password is wrong or expired.
 		return faults.NewRetryableFault(fmt.Sprintf("the server rejects the password of role %s: the password is wrong, or has expired", cfg.User),
-			fix+" -- if it has expired: "+sqlToDisablePasswordExpiry(cfg.User))
+			fix+" -- if it has expired: "+SQLToDisablePasswordExpiry(cfg.User))
 	case "28000":
 		return authorizationFault(pg, cfg)
 	case "3D000":
@@ -72,13 +72,13 @@ func loginFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
 			return faults.SQLFix(fmt.Sprintf("GRANT CONNECT ON DATABASE %s TO %s;", pgx.Identifier{cfg.Database}.Sanitize(), role), "").
 				ToRetryableFault(fmt.Sprintf("role %s is not allowed to connect to database %s", cfg.User, cfg.Database))
 		}
-		return providerForHost(cfg.Host).grantReplicationFix(cfg.User).ToRetryableFault(fmt.Sprintf("role %s lacks the replication privilege", cfg.User))
+		return providerForHost(cfg.Host).GrantReplicationFix(cfg.User).ToRetryableFault(fmt.Sprintf("role %s lacks the replication privilege", cfg.User))
 	}
 	return nil
 }
 
-func sqlToDisablePasswordExpiry(role string) string {
-	return "ALTER ROLE " + quoteName(role) + " VALID UNTIL 'infinity';"
+func SQLToDisablePasswordExpiry(role string) string {
+	return "ALTER ROLE " + QuoteName(role) + " VALID UNTIL 'infinity';"
 }
 
 // authorizationFault distinguishes the causes of SQLSTATE 28000 by the message text. If the message
@@ -90,9 +90,9 @@ func authorizationFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault
 	switch {
 	case strings.Contains(pg.Message, "pg_hba.conf"):
 		fault.What = fmt.Sprintf("pg_hba.conf does not allow role %s to connect to database %s from this machine", cfg.User, cfg.Database)
-		fault.Fix = "add this line at the top of pg_hba.conf and reload Postgres: " + suggestHBALine(pg, cfg) + " # " + managedServerNote
-		if at.name != "" {
-			fault.Fix = at.formatAdvice("allow this machine through the server's firewall, and enable logical replication")
+		fault.Fix = "add this line at the top of pg_hba.conf and reload Postgres: " + suggestHBALine(pg, cfg) + " # " + ManagedServerNote
+		if at.Name != "" {
+			fault.Fix = at.FormatAdvice("allow this machine through the server's firewall, and enable logical replication")
 		}
 		if !triesTLS(cfg) {
 			fault.What += " without TLS"
@@ -107,7 +107,7 @@ func authorizationFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault
 			"signed by a CA in the server's ssl_ca_file; or choose another authentication method in pg_hba.conf"
 	default:
 		fault.What = fmt.Sprintf("the server does not let role %s log in", cfg.User)
-		fault.Fix = "ALTER ROLE " + quoteName(cfg.User) + " LOGIN; -- or choose another authentication method in pg_hba.conf"
+		fault.Fix = "ALTER ROLE " + QuoteName(cfg.User) + " LOGIN; -- or choose another authentication method in pg_hba.conf"
 		if !strings.Contains(pg.Message, "not permitted") {
 			fault.Fix += "; or, if there is no such role: " + at.createRoleSQL(cfg.User)
 		}
@@ -150,13 +150,13 @@ func networkFault(err error) *kafkasync.Fault {
 			Unreachable: true, // servers answer, but none is the primary
 		}
 	}
-	if errors.Is(err, errOtherServer) {
+	if errors.Is(err, ErrOtherServer) {
 		return &kafkasync.Fault{
 			What: "the URL now points to a different server",
 			Fix:  "no action is needed after a failover: the pipeline restarts on the new primary",
 		}
 	}
-	if errors.Is(err, errPooled) {
+	if errors.Is(err, ErrPooled) {
 		return &kafkasync.Fault{Class: kafkasync.Wait, What: "there is a connection pooler in front of the server", Fix: fixPooler}
 	}
 	if fault := tlsFault(err); fault != nil {
@@ -206,7 +206,7 @@ func distinctConnectErrorTexts(attempts []error) []string {
 	var texts []string
 	hasOtherError := map[string]bool{} // by address: it has an error besides a refusal of TLS
 	for _, attempt := range attempts {
-		text := joinLines(attempt.Error())
+		text := JoinLines(attempt.Error())
 		if !slices.Contains(texts, text) {
 			texts = append(texts, text)
 		}

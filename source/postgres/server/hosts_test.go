@@ -1,4 +1,4 @@
-package postgres
+package server
 
 import (
 	"testing"
@@ -17,7 +17,7 @@ func TestConnect_SplitsTimeoutAmongHosts(t *testing.T) {
 		"postgres://cdc@db1,db2/shop?connect_timeout=3":            3 * time.Second,
 		"postgres://cdc@db1,db2/shop?target_session_attrs=primary": 5 * time.Second,
 	} {
-		conn, err := connConfig(Config{URL: url}, "test")
+		conn, err := Settings(Config{URL: url}, "test")
 		if err != nil {
 			t.Fatal(err)
 		}

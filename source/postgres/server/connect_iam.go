@@ -1,4 +1,4 @@
-package postgres
+package server
 
 import (
 	"context"
@@ -42,7 +42,7 @@ func iamFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
 	if isToken := strings.Contains(cfg.Password, "X-Amz-Signature="); !isToken || pg.Code != "28P01" && !strings.Contains(pg.Message, "PAM") {
 		return nil
 	}
-	return faults.SQLFix("GRANT rds_iam TO "+quoteName(cfg.User)+";", " -- also enable IAM authentication on the instance, set rds.iam_auth_for_replication = 1, "+
+	return faults.SQLFix("GRANT rds_iam TO "+QuoteName(cfg.User)+";", " -- also enable IAM authentication on the instance, set rds.iam_auth_for_replication = 1, "+
 		"allow rds-db:connect in the IAM policy, and check aws_iam_region").
 		ToRetryableFault("the server rejects the IAM token of role " + cfg.User)
 }

@@ -1,4 +1,4 @@
-package postgres
+package server
 
 import (
 	"context"
@@ -31,13 +31,13 @@ type Config struct {
 	ReadURL, ReadPassword string
 }
 
-// connConfig parses the URL, and sets the parameters that decoding relies on.
-func connConfig(cfg Config, application string) (*pgx.ConnConfig, error) {
+// Settings parses the URL, and sets the parameters that decoding relies on.
+func Settings(cfg Config, application string) (*pgx.ConnConfig, error) {
 	conn, err := bareConnConfig(cfg)
 	if err != nil {
 		return nil, err
 	}
-	conn.ValidateConnect = withSessionSettings(conn.ValidateConnect)
+	conn.ValidateConnect = WithSessionSettings(conn.ValidateConnect)
 	maps.Copy(conn.RuntimeParams, enforcedConnParameters(application))
 	return conn, nil
 }
@@ -46,7 +46,7 @@ func connConfig(cfg Config, application string) (*pgx.ConnConfig, error) {
 func bareConnConfig(cfg Config) (*pgx.ConnConfig, error) {
 	conn, err := pgx.ParseConfig(cfg.URL)
 	if err != nil {
-		return nil, classifyError(err, "reading source.postgres.url")
+		return nil, Classify(err, "reading source.postgres.url")
 	}
 	if cfg.Password != "" {
 		password := renewed.Secret(cfg.Password)
@@ -61,9 +61,9 @@ func bareConnConfig(cfg Config) (*pgx.ConnConfig, error) {
 			return nil, err
 		}
 	}
-	conn.DialFunc = dial
+	conn.DialFunc = Dial
 	requirePrimaryIfMultiHost(conn)
-	splitTimeoutAmongHosts(conn, connectTimeout)
+	splitTimeoutAmongHosts(conn, ConnectTimeout)
 	removeUnneededLibpqOptions(conn)
 	// Poolers in transaction mode cannot keep prepared statements.
 	conn.DefaultQueryExecMode = pgx.QueryExecModeExec

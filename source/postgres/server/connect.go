@@ -1,4 +1,4 @@
-package postgres
+package server
 
 import (
 	"cmp"
@@ -22,20 +22,20 @@ import (
 )
 
 const (
-	// connectTimeout bounds one attempt to connect, over all hosts of the URL together.
-	connectTimeout = 10 * time.Second
-	// queryTimeout bounds a query that waits for no lock.
-	queryTimeout = 5 * time.Second
-	// catalogPollTimeout bounds a comparison of the catalog. Adding a table waits for locks.
-	catalogPollTimeout = 30 * time.Second
-	// closeTimeout bounds the wait for the server when a connection is closed.
-	closeTimeout = time.Second
+	// ConnectTimeout bounds one attempt to connect, over all hosts of the URL together.
+	ConnectTimeout = 10 * time.Second
+	// QueryTimeout bounds a query that waits for no lock.
+	QueryTimeout = 5 * time.Second
+	// CatalogTimeout bounds a comparison of the catalog. Adding a table waits for locks.
+	CatalogTimeout = 30 * time.Second
+	// CloseTimeout bounds the wait for the server when a connection is closed.
+	CloseTimeout = time.Second
 )
 
-// dial opens a network connection that detects a dead peer. Many queries have no timeout, because a
+// Dial opens a network connection that detects a dead peer. Many queries have no timeout, because a
 // busy server may be slow and slot creation waits for open transactions. Without the detection,
 // they would hang when the server's host disappears.
-func dial(ctx context.Context, network, address string) (net.Conn, error) {
+func Dial(ctx context.Context, network, address string) (net.Conn, error) {
 	conn, err := new(net.Dialer).DialContext(ctx, network, address)
 	if err != nil {
 		return nil, err
@@ -46,9 +46,9 @@ func dial(ctx context.Context, network, address string) (net.Conn, error) {
 	return documents.Metered(ctx, conn), nil
 }
 
-// connect opens an ordinary connection. The caller ends it with closeConn.
-func connect(ctx context.Context, conn *pgx.ConnConfig) (*pgx.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
+// Connect opens an ordinary connection. The caller ends it with Close.
+func Connect(ctx context.Context, conn *pgx.ConnConfig) (*pgx.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, ConnectTimeout)
 	defer cancel()
 	guarded := conn.Copy()
 	guarded.ValidateConnect = checkProxyFirst(conn.ValidateConnect, func(ctx context.Context, c *pgconn.PgConn) error {
@@ -59,7 +59,7 @@ func connect(ctx context.Context, conn *pgx.ConnConfig) (*pgx.Conn, error) {
 		return nil, err
 	}
 	if err := reapplyStartupParamsIfProxied(ctx, c.PgConn(), conn.RuntimeParams); err != nil {
-		closeConn(ctx, c)
+		Close(ctx, c)
 		return nil, err
 	}
 	return c, nil
@@ -67,14 +67,14 @@ func connect(ctx context.Context, conn *pgx.ConnConfig) (*pgx.Conn, error) {
 
 // login opens a connection, and runs only the hooks in conn.
 func login(ctx context.Context, conn *pgx.ConnConfig) (*pgx.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
+	ctx, cancel := context.WithTimeout(ctx, ConnectTimeout)
 	defer cancel()
 	conn, reloadErr := reloadCertificates(conn)
 	ctx, done := dialOnce(ctx, &conn.Config)
 	defer done()
 	c, err := retryOnConnReset(&conn.Config, func() (*pgx.Conn, error) { return pgx.ConnectConfig(ctx, conn) })
 	if err != nil {
-		return nil, withCertificateReloadError(classifyError(err, "connecting to the database"), reloadErr)
+		return nil, withCertificateReloadError(Classify(err, "connecting to the database"), reloadErr)
 	}
 	return c, nil
 }
@@ -115,30 +115,30 @@ func withCertificateReloadError(err, reloadErr error) error {
 	return fmt.Errorf("%s; connecting with the TLS files loaded at startup also failed: %w", fault.What, err)
 }
 
-// connectWalsender opens a replication connection. The caller ends it with closeConn.
+// connectWalsender opens a replication connection. The caller ends it with Close.
 func connectWalsender(ctx context.Context, conn *pgconn.Config) (*pgconn.PgConn, error) {
 	const doing = "connecting for replication"
-	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
+	ctx, cancel := context.WithTimeout(ctx, ConnectTimeout)
 	defer cancel()
 	conn = conn.Copy()
 	ctx, done := dialOnce(ctx, conn)
 	defer done()
 	c, err := retryOnConnReset(conn, func() (*pgconn.PgConn, error) { return pgconn.ConnectConfig(ctx, conn) })
 	if err != nil {
-		return nil, classifyError(err, doing)
+		return nil, Classify(err, doing)
 	}
 	// The connection is not read while Kafka is down, which the server would take for a dead client.
-	err = classifyError(c.Exec(ctx, "SET tcp_user_timeout = 0").Close(), doing)
+	err = Classify(c.Exec(ctx, "SET tcp_user_timeout = 0").Close(), doing)
 	err = cmp.Or(err, reapplyStartupParamsIfProxied(ctx, c, conn.RuntimeParams))
 	// A SQL_ASCII database can contain text that is not valid UTF-8. With client_encoding UTF8, the
 	// server would refuse to send a row with such text in any column, even one that we do not
 	// publish. So ask for the raw bytes. Then only a published column can fail, and the error names
 	// it.
 	if err == nil && c.ParameterStatus("server_encoding") == "SQL_ASCII" {
-		err = classifyError(c.Exec(ctx, "SET client_encoding = SQL_ASCII").Close(), doing)
+		err = Classify(c.Exec(ctx, "SET client_encoding = SQL_ASCII").Close(), doing)
 	}
 	if err != nil {
-		closeConn(ctx, c)
+		Close(ctx, c)
 		return nil, err
 	}
 	return c, nil
@@ -158,10 +158,10 @@ func retryOnConnReset[C any](conn *pgconn.Config, open func() (C, error)) (c C, 
 	return c, err
 }
 
-// closeConn closes a connection even if ctx is done. It ignores errors, because nothing depends on
+// Close closes a connection even if ctx is done. It ignores errors, because nothing depends on
 // a clean close.
-func closeConn(ctx context.Context, c interface{ Close(context.Context) error }) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
+func Close(ctx context.Context, c interface{ Close(context.Context) error }) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), CloseTimeout)
 	defer cancel()
 	_ = c.Close(ctx)
 }
@@ -187,9 +187,9 @@ func deadClientSettings() map[string]string {
 	return map[string]string{"tcp_user_timeout": "24000", "tcp_keepalives_idle": "10", "tcp_keepalives_interval": "2", "tcp_keepalives_count": "7"}
 }
 
-// withSessionSettings returns a ValidateConnect hook that runs sessionSQL, applies
+// WithSessionSettings returns a ValidateConnect hook that runs sessionSQL, applies
 // deadClientSettings, and then calls validate, which may be nil.
-func withSessionSettings(validate pgconn.ValidateConnectFunc) pgconn.ValidateConnectFunc {
+func WithSessionSettings(validate pgconn.ValidateConnectFunc) pgconn.ValidateConnectFunc {
 	sql := sessionSQL + "; " + setConfigSQL(deadClientSettings(), false)
 	return func(ctx context.Context, conn *pgconn.PgConn) error {
 		if err := conn.Exec(ctx, sql).Close(); err != nil {

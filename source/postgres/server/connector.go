@@ -1,4 +1,4 @@
-package postgres
+package server
 
 import (
 	"cmp"
@@ -30,7 +30,7 @@ const durableSQL = `SELECT set_config(name, CASE reset_val WHEN 'off' THEN 'loca
 // NewConnector validates the connection settings of cfg. It does not connect. settings are added to
 // each session.
 func NewConnector(cfg Config, application string, settings map[string]string) (*Connector, error) {
-	conn, err := connConfig(cfg, application)
+	conn, err := Settings(cfg, application)
 	if err != nil {
 		return nil, rewordErrorForTargetDatabase(err)
 	}
@@ -49,7 +49,7 @@ func NewConnector(cfg Config, application string, settings map[string]string) (*
 // Connect opens a connection that has the settings for its lifetime. Unlike Open, it rejects a
 // pooler that shares backends.
 func (c *Connector) Connect(ctx context.Context) (*pgx.Conn, error) {
-	conn, err := connect(ctx, c.conn)
+	conn, err := Connect(ctx, c.conn)
 	return conn, rewordErrorForTargetDatabase(err)
 }
 

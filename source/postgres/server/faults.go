@@ -1,4 +1,4 @@
-package postgres
+package server
 
 import (
 	"cmp"
@@ -17,35 +17,35 @@ import (
 
 // Texts of errors shown to the operator: what is at risk, and the suggested remedy.
 const (
-	riskSlotGone = "changes made after the last checkpoint and before a new slot is created can no longer be read"
-	fixOtherSlot = "set source.postgres.slot and source.postgres.publication to names that are not in use"
+	RiskSlotGone = "changes made after the last checkpoint and before a new slot is created can no longer be read"
+	FixOtherSlot = "set source.postgres.slot and source.postgres.publication to names that are not in use"
 	fixPooler    = "point source.postgres.url at the Postgres server itself, not at a pooler such as PgBouncer or RDS Proxy"
 	fixStandby   = "list the primary and its standbys in source.postgres.url, and add target_session_attrs=read-write"
 	fixReadOnly  = "if the server is a standby: " + fixStandby + "; if it is the primary, fix the reason why it was made read-only (a full disk, a " +
-		"failover), then: ALTER SYSTEM RESET default_transaction_read_only;\nSELECT pg_reload_conf(); -- " + managedServerNote
-	fixLocks = "raise max_locks_per_transaction, which is 64 by default, and restart Postgres"
+		"failover), then: ALTER SYSTEM RESET default_transaction_read_only;\nSELECT pg_reload_conf(); -- " + ManagedServerNote
+	FixLocks = "raise max_locks_per_transaction, which is 64 by default, and restart Postgres"
 )
 
-// cannotConnectNow is the SQLSTATE of a login to a server that is starting up or shutting down.
-const cannotConnectNow = "57P03"
+// CannotConnectNow is the SQLSTATE of a login to a server that is starting up or shutting down.
+const CannotConnectNow = "57P03"
 
-// syntaxOrAccessErrorClass is the SQLSTATE class "syntax error or access rule violation", which
+// SyntaxOrAccessErrorClass is the SQLSTATE class "syntax error or access rule violation", which
 // includes undefined columns.
-const syntaxOrAccessErrorClass = "42"
+const SyntaxOrAccessErrorClass = "42"
 
-// firstFault returns the first non-nil Fault as an error. If there is none, it returns an untyped
+// FirstFault returns the first non-nil Fault as an error. If there is none, it returns an untyped
 // nil rather than an error that holds a nil pointer.
-func firstFault(found ...*kafkasync.Fault) error {
+func FirstFault(found ...*kafkasync.Fault) error {
 	if f := cmp.Or(found...); f != nil {
 		return f
 	}
 	return nil
 }
 
-// classifyError wraps err with doing, the failed operation, and converts a known error to a Fault
+// Classify wraps err with doing, the failed operation, and converts a known error to a Fault
 // (see faults.Classify). An error about missing WAL becomes a source.LostError.
-func classifyError(err error, doing string) error {
-	gone := lostWALFault(err) != nil && !source.IsLostLog(err)
+func Classify(err error, doing string) error {
+	gone := LostWALFault(err) != nil && !source.IsLostLog(err)
 	if err = faults.Classify(err, doing, diagnoseKnownError); gone {
 		return source.WrapInLostError(err)
 	}
@@ -56,25 +56,25 @@ func classifyError(err error, doing string) error {
 // Uninformative attempts are omitted (see distinctConnectErrorTexts).
 type oneLineError struct{ err error }
 
-// oneLine wraps err, so that its text has one line.
-func oneLine(err error) error { return oneLineError{err} }
+// OneLine wraps err, so that its text has one line.
+func OneLine(err error) error { return oneLineError{err} }
 
 func (e oneLineError) Error() string {
-	text := joinLines(e.err.Error())
+	text := JoinLines(e.err.Error())
 	var connect *pgconn.ConnectError
 	var attempts interface {
 		error
 		Unwrap() []error
 	}
 	if errors.As(e.err, &connect) && errors.As(connect.Unwrap(), &attempts) {
-		text = strings.Replace(text, joinLines(attempts.Error()), strings.Join(distinctConnectErrorTexts(attempts.Unwrap()), " "), 1)
+		text = strings.Replace(text, JoinLines(attempts.Error()), strings.Join(distinctConnectErrorTexts(attempts.Unwrap()), " "), 1)
 	}
 	return text
 }
 
 func (e oneLineError) Unwrap() error { return e.err }
 
-func joinLines(text string) string { return strings.Join(strings.Fields(text), " ") }
+func JoinLines(text string) string { return strings.Join(strings.Fields(text), " ") }
 
 // diagnoseKnownError returns the Fault for err, or nil if err is not recognized. The second result
 // is the cause to print with the Fault.
@@ -97,22 +97,22 @@ func diagnoseKnownError(err error) (*kafkasync.Fault, error) {
 			fault = serverFault(pg)
 		}
 	}
-	return fault, oneLine(err)
+	return fault, OneLine(err)
 }
 
 // serverFault converts a Postgres error to a Fault. It handles the errors that are not specific to
 // one kind of connection, and returns nil for an error that it does not recognize.
 func serverFault(pg *pgconn.PgError) *kafkasync.Fault {
-	if fault := lostWALFault(pg); fault != nil {
+	if fault := LostWALFault(pg); fault != nil {
 		return fault
 	}
 	switch pg.Code {
 	case "55000":
 		return faultForSQLState55000(pg)
 	case "53200":
-		if isLockTableFull(pg) {
+		if IsLockTableFull(pg) {
 			// Retry, because locks may be released in a moment.
-			return &kafkasync.Fault{What: "the server's lock table is full", Fix: fixLocks}
+			return &kafkasync.Fault{What: "the server's lock table is full", Fix: FixLocks}
 		}
 	case "58P01":
 		// This code (undefined_file) does not say which file is missing, and the cause may be
@@ -122,14 +122,14 @@ func serverFault(pg *pgconn.PgError) *kafkasync.Fault {
 	return faultForSQLState(pg.Code)
 }
 
-// lostWALFault returns a Fault if err means that the slot's WAL is gone or undecodable, else nil.
-func lostWALFault(err error) *kafkasync.Fault {
+// LostWALFault returns a Fault if err means that the slot's WAL is gone or undecodable, else nil.
+func LostWALFault(err error) *kafkasync.Fault {
 	var pg *pgconn.PgError
 	if !errors.As(err, &pg) {
 		return nil
 	}
 	lost := func(what string) *kafkasync.Fault {
-		return &kafkasync.Fault{Class: kafkasync.Stop, What: what, Risk: riskSlotGone, Fix: faults.NewSlot}
+		return &kafkasync.Fault{Class: kafkasync.Stop, What: what, Risk: RiskSlotGone, Fix: faults.NewSlot}
 	}
 	switch pg.Code {
 	case "55000":
@@ -142,50 +142,50 @@ func lostWALFault(err error) *kafkasync.Fault {
 		}
 		return lost(what)
 	case "42704":
-		if matchesMessageOrRoutine(pg, "publication", "get_publication_oid") {
+		if MatchesMessageOrRoutine(pg, "publication", "get_publication_oid") {
 			return walOlderThanPublicationFault()
 		}
-		if matchesMessageOrRoutine(pg, "slot", "ReplicationSlotAcquire") {
+		if MatchesMessageOrRoutine(pg, "slot", "ReplicationSlotAcquire") {
 			return lost("the replication slot does not exist")
 		}
 	case "58P01":
-		if matchesMessageOrRoutine(pg, "WAL segment", "WalSndSegmentOpen") {
+		if MatchesMessageOrRoutine(pg, "WAL segment", "WalSndSegmentOpen") {
 			return lost("the server has removed WAL that the replication slot still needs")
 		}
 	}
 	return nil
 }
 
-// isLockTableFull reports whether the error means that the server's shared lock table is full.
-func isLockTableFull(pg *pgconn.PgError) bool {
+// IsLockTableFull reports whether the error means that the server's shared lock table is full.
+func IsLockTableFull(pg *pgconn.PgError) bool {
 	// SQLSTATE 53200 means that the server is out of memory, unless the error's hint names
 	// max_locks_per_transaction.
 	return pg.Code == "53200" && strings.Contains(pg.Hint, "max_locks_per_transaction")
 }
 
-// matchesMessageOrRoutine reports whether the error's message contains words, or the error was
+// MatchesMessageOrRoutine reports whether the error's message contains words, or the error was
 // raised in the given C function. Messages may be translated, but function names are not.
-func matchesMessageOrRoutine(pg *pgconn.PgError, words, function string) bool {
+func MatchesMessageOrRoutine(pg *pgconn.PgError, words, function string) bool {
 	return pg.Routine == function || strings.Contains(pg.Message, words)
 }
 
-// whyServerCannotSendRow returns why the server can never send a row, worded to complete the
+// WhyServerCannotSendRow returns why the server can never send a row, worded to complete the
 // sentence "a row ...". It returns "" for any other error.
-func whyServerCannotSendRow(pg *pgconn.PgError) string {
+func WhyServerCannotSendRow(pg *pgconn.PgError) string {
 	switch {
 	case pg.Code == "22021" || pg.Code == "22P05":
 		return "contains text that the server cannot convert to UTF-8"
 	// SQLSTATE 54000 means that a limit was exceeded, although before Postgres 18 its message says
 	// "out of memory". A server that is really short of memory sends 53200.
-	case pg.Code == "54000" || isAllocationOver1GBError(pg):
+	case pg.Code == "54000" || IsAllocationOver1GBError(pg):
 		return "is larger than the server's limit of 1 GB per message"
 	}
 	return ""
 }
 
-// isAllocationOver1GBError reports whether the server tried to allocate more than 1 GB at once.
+// IsAllocationOver1GBError reports whether the server tried to allocate more than 1 GB at once.
 // Internal error messages are never translated.
-func isAllocationOver1GBError(pg *pgconn.PgError) bool {
+func IsAllocationOver1GBError(pg *pgconn.PgError) bool {
 	return strings.HasPrefix(pg.Message, "invalid memory alloc request size")
 }
 
@@ -227,7 +227,7 @@ func faultForSQLState(code string) *kafkasync.Fault {
 		return &kafkasync.Fault{What: "the server is shutting down, or an administrator terminated the connection"}
 	case "57P02":
 		return &kafkasync.Fault{What: "the server is restarting after a crash"}
-	case cannotConnectNow:
+	case CannotConnectNow:
 		return &kafkasync.Fault{What: "the server is not accepting connections yet"}
 	}
 	switch code[:min(2, len(code))] { // the class of the code
@@ -256,7 +256,7 @@ func faultForSQLState55000(pg *pgconn.PgError) *kafkasync.Fault {
 	case has("was not created in this database", "physical"):
 		return &kafkasync.Fault{
 			Class: kafkasync.Stop, What: "the replication slot is a physical slot, or belongs to another database",
-			Fix: fixOtherSlot,
+			Fix: FixOtherSlot,
 		}
 	}
 	return &kafkasync.Fault{Class: kafkasync.Wait, What: "the server's state does not allow this operation", Fix: faults.Check}
@@ -271,22 +271,22 @@ func walOlderThanPublicationFault() *kafkasync.Fault {
 	}
 }
 
-// hasSQLState reports whether err is a server error with the given SQLSTATE.
-func hasSQLState(err error, code string) bool {
+// HasSQLState reports whether err is a server error with the given SQLSTATE.
+func HasSQLState(err error, code string) bool {
 	var pg *pgconn.PgError
 	return errors.As(err, &pg) && pg.Code == code
 }
 
-// newPipelineStoppingFault returns a Fault that stops the pipeline until an operator intervenes.
+// StopFault returns a Fault that stops the pipeline until an operator intervenes.
 // The description is formatted as by fmt.Sprintf.
-func newPipelineStoppingFault(risk, fix, format string, args ...any) error {
+func StopFault(risk, fix, format string, args ...any) error {
 	return &kafkasync.Fault{Class: kafkasync.Stop, What: fmt.Sprintf(format, args...), Risk: risk, Fix: fix}
 }
 
-// errorIfServerSkippedChanges returns an error for the warning that the server skipped changes, or
+// ErrorIfServerSkippedChanges returns an error for the warning that the server skipped changes, or
 // nil for any other notice. The server skips changes that were written while the publication did
 // not exist. Postgres 18 and later report that with a warning instead of an error.
-func errorIfServerSkippedChanges(m *pgproto3.NoticeResponse) error {
+func ErrorIfServerSkippedChanges(m *pgproto3.NoticeResponse) error {
 	if m.Routine != "LoadPublications" && !strings.Contains(m.Message, "skipped loading publication") {
 		// The notice is not about skipped changes. Its text may be localized, so the condition also
 		// checks Routine, the name of the server's C function that raised the notice.

@@ -1,4 +1,4 @@
-package postgres
+package server
 
 import (
 	"context"
@@ -79,7 +79,7 @@ func TestClassifyError_ClassifiesServerErrorsBySQLState(t *testing.T) {
 		{"login of another kind", pgconn.PgError{Code: "28P02"}, kafkasync.Wait, "rejects the credentials"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			err := classifyError(fmt.Errorf("deeper: %w", &test.err), "reading")
+			err := Classify(fmt.Errorf("deeper: %w", &test.err), "reading")
 			var fault *kafkasync.Fault
 			if !errors.As(err, &fault) {
 				t.Fatalf("got %v, want a Fault", err)
@@ -103,10 +103,10 @@ func TestClassifyError_ClassifiesServerErrorsBySQLState(t *testing.T) {
 
 func TestSkippedChangesWarning_IsRecognizedWhenLocalized(t *testing.T) {
 	skipped := pgproto3.NoticeResponse{Severity: "WARNUNG", Code: "55000", Message: "Laden der Publikation »p« übersprungen", Routine: "LoadPublications"} //nolint:misspell // German
-	if err := errorIfServerSkippedChanges(&skipped); kafkasync.ClassOf(err) != kafkasync.Stop {
+	if err := ErrorIfServerSkippedChanges(&skipped); kafkasync.ClassOf(err) != kafkasync.Stop {
 		t.Errorf("got %v, want a stop", err)
 	}
-	if err := errorIfServerSkippedChanges(&pgproto3.NoticeResponse{Severity: "WARNUNG", Code: "55000", Message: "etwas anderes"}); err != nil {
+	if err := ErrorIfServerSkippedChanges(&pgproto3.NoticeResponse{Severity: "WARNUNG", Code: "55000", Message: "etwas anderes"}); err != nil {
 		t.Errorf("another warning: got %v, want nil", err)
 	}
 }
@@ -128,7 +128,7 @@ func TestClassifyError_ExplainsNetworkAndTLSErrors(t *testing.T) {
 		{"TLS alert", &net.OpError{Op: "remote error", Err: tls.AlertError(70)}, kafkasync.Wait, "TLS"},
 		{"not accept TLS", errors.New("server refused TLS connection"), kafkasync.Wait, "TLS"},
 		{"no TLS, then only standbys", errors.Join(errors.New("server refused TLS connection"), pgconn.ErrReadOnlyConnection), kafkasync.Wait, "accepts writes"},
-		{"no TLS, then another server", errors.Join(errors.New("server refused TLS connection"), errOtherServer), kafkasync.Retry, "a different server"},
+		{"no TLS, then another server", errors.Join(errors.New("server refused TLS connection"), ErrOtherServer), kafkasync.Retry, "a different server"},
 		{"no TLS, then refused", errors.Join(errors.New("server refused TLS connection"), syscall.ECONNREFUSED), kafkasync.Retry, "nothing is listening"},
 		{"only standbys", fmt.Errorf("ValidateConnect failed: %w", pgconn.ErrReadOnlyConnection), kafkasync.Wait, "accepts writes"},
 		{"one down, one a standby", errors.Join(syscall.ECONNREFUSED, pgconn.ErrStandbyConnection), kafkasync.Wait, "accepts writes"},
@@ -136,7 +136,7 @@ func TestClassifyError_ExplainsNetworkAndTLSErrors(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			var fault *kafkasync.Fault
-			if err := classifyError(test.err, "connecting"); !errors.As(err, &fault) {
+			if err := Classify(test.err, "connecting"); !errors.As(err, &fault) {
 				t.Fatalf("got %v, want a Fault", err)
 			}
 			if fault.Class != test.class || !strings.Contains(fault.What, test.what) {
@@ -157,7 +157,7 @@ func TestClassify_AuthenticationErrorDoesNotBlameTLS(t *testing.T) {
 		if err == nil {
 			t.Fatalf("%s: got a connection", mode)
 		}
-		got := classifyError(err, "connecting").Error()
+		got := Classify(err, "connecting").Error()
 		if strings.Count(got, want) != 1 || strings.Contains(got, "TLS") != (mode == "require") || strings.Count(got, server.Addr()) != 1 {
 			t.Errorf("%s: got %q, want %q, and nothing of other attempts", mode, got, want)
 		}
@@ -182,7 +182,7 @@ func TestOneLineError_ShowsOnlyRelevantConnectAttempts(t *testing.T) {
 
 func TestClassify_RetriesUnknownErrorAndKeepsCause(t *testing.T) {
 	for _, cause := range []error{io.ErrUnexpectedEOF, context.Canceled, context.DeadlineExceeded, &pgconn.PgError{Code: "XX000"}, &pgconn.PgError{}} {
-		err := classifyError(cause, "reading")
+		err := Classify(cause, "reading")
 		if !errors.Is(err, cause) || !strings.HasPrefix(err.Error(), "reading: ") {
 			t.Errorf("got %q, want it to wrap %q", err, cause)
 		}
@@ -190,14 +190,14 @@ func TestClassify_RetriesUnknownErrorAndKeepsCause(t *testing.T) {
 			t.Errorf("%v: got class %v, want retry", cause, got)
 		}
 	}
-	if err := classifyError(nil, "reading"); err != nil {
+	if err := Classify(nil, "reading"); err != nil {
 		t.Errorf("got %v for no error", err)
 	}
 }
 
 func TestClassify_IsIdempotent(t *testing.T) {
 	stop := &kafkasync.Fault{Class: kafkasync.Stop, What: "the slot is gone", Err: syscall.ECONNREFUSED}
-	err := classifyError(fmt.Errorf("deeper: %w", stop), "opening the stream")
+	err := Classify(fmt.Errorf("deeper: %w", stop), "opening the stream")
 	if got := kafkasync.ClassOf(err); got != kafkasync.Stop {
 		t.Errorf("got class %v, want stop", got)
 	}
@@ -208,7 +208,7 @@ func TestClassify_InvalidURLErrorOmitsPassword(t *testing.T) {
 	if parseErr == nil {
 		t.Fatal("the URL was read")
 	}
-	err := classifyError(parseErr, "reading source.postgres.url")
+	err := Classify(parseErr, "reading source.postgres.url")
 	if strings.Contains(err.Error(), "secret") || strings.Contains(err.Error(), "top") {
 		t.Errorf("the password is in %q", err)
 	}
@@ -227,7 +227,7 @@ func TestClassify_RetriesUnresponsiveServer(t *testing.T) {
 	defer cancel()
 	_, err = pgconn.Connect(ctx, "postgres://cdc@"+silent.Addr().String()+"/shop?sslmode=disable")
 	var fault *kafkasync.Fault
-	if err = classifyError(err, "connecting"); !errors.As(err, &fault) {
+	if err = Classify(err, "connecting"); !errors.As(err, &fault) {
 		t.Fatalf("got %v, want a Fault", err)
 	}
 	if fault.Class != kafkasync.Retry || !strings.Contains(fault.What, "does not respond") {

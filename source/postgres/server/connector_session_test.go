@@ -1,4 +1,4 @@
-package postgres
+package server
 
 import (
 	"maps"
@@ -16,7 +16,7 @@ func TestSupportedDeadClientSettings_KeepsAllOverTCPOnLinux(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer closeConn(t.Context(), conn)
+	defer Close(t.Context(), conn)
 
 	got, err := supportedDeadClientSettings(t.Context(), conn)
 	if want := deadClientSettings(); err != nil || !maps.Equal(got, want) {

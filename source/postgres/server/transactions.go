@@ -1,4 +1,4 @@
-package postgres
+package server
 
 import (
 	"context"
@@ -7,9 +7,9 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// openTransaction is an open transaction that has a transaction ID. The server retains WAL from the
+// Transaction is an open transaction that has a transaction ID. The server retains WAL from the
 // start of the oldest one, and slot creation waits for all of them.
-type openTransaction struct {
+type Transaction struct {
 	PID      int32  // 0: a prepared transaction
 	Prepared string // global ID of a prepared transaction
 	XID      string
@@ -34,42 +34,42 @@ const transactionsSQL = `SELECT pid, gid, xid::text, holder FROM (
 		FROM pg_prepared_xacts) o
 	ORDER BY age(xid) DESC`
 
-// openTransactions returns the open transactions, the oldest first.
-func openTransactions(ctx context.Context, conn *pgx.Conn) ([]openTransaction, error) {
+// OpenTransactions returns the open transactions, the oldest first.
+func OpenTransactions(ctx context.Context, conn *pgx.Conn) ([]Transaction, error) {
 	rows, _ := conn.Query(ctx, transactionsSQL)
 	// CollectRows also returns the error of Query.
-	found, err := pgx.CollectRows(rows, pgx.RowToStructByPos[openTransaction])
-	return found, classifyError(err, "listing open transactions")
+	found, err := pgx.CollectRows(rows, pgx.RowToStructByPos[Transaction])
+	return found, Classify(err, "listing open transactions")
 }
 
-// describeOldestTransaction describes the oldest openTransaction, or returns "" if there is none.
-func describeOldestTransaction(ctx context.Context, conn *pgx.Conn) (holder string, err error) {
-	found, err := openTransactions(ctx, conn)
+// DescribeOldestTransaction describes the oldest Transaction, or returns "" if there is none.
+func DescribeOldestTransaction(ctx context.Context, conn *pgx.Conn) (holder string, err error) {
+	found, err := OpenTransactions(ctx, conn)
 	if len(found) > 0 {
 		holder = found[0].Holder
 	}
 	return holder, err
 }
 
-// endSQL returns the statement with which an operator can end the transaction.
-func (t openTransaction) endSQL() string {
+// EndSQL returns the statement with which an operator can end the transaction.
+func (t Transaction) EndSQL() string {
 	if t.PID == 0 {
-		return "ROLLBACK PREPARED " + quoteText(t.Prepared) + "; -- or COMMIT PREPARED; run it in the transaction's database"
+		return "ROLLBACK PREPARED " + QuoteText(t.Prepared) + "; -- or COMMIT PREPARED; run it in the transaction's database"
 	}
 	return fmt.Sprintf("SELECT pg_terminate_backend(%d); -- or wait until the transaction ends", t.PID)
 }
 
-// oldestOpenXID returns the id of the oldest open transaction of the server, or the next id if
+// OldestOpenXID returns the id of the oldest open transaction of the server, or the next id if
 // none is open.
-func oldestOpenXID(ctx context.Context, conn *pgx.Conn) (oldest int64, err error) {
+func OldestOpenXID(ctx context.Context, conn *pgx.Conn) (oldest int64, err error) {
 	err = conn.QueryRow(ctx, "SELECT pg_snapshot_xmin(pg_current_snapshot())::text::bigint").Scan(&oldest)
-	return oldest, classifyError(err, "checking for open transactions")
+	return oldest, Classify(err, "checking for open transactions")
 }
 
-// queryOldestAndNewXID returns the oldest open transaction's ID, and allocates an ID higher
+// QueryOldestAndNewXID returns the oldest open transaction's ID, and allocates an ID higher
 // than all earlier ones. pg_snapshot_xmax is no substitute, because open transactions can have that
 // ID or higher ones. Each call writes a small WAL record, so use it sparingly.
-func queryOldestAndNewXID(ctx context.Context, conn *pgx.Conn) (oldestOpen, allocated int64, err error) {
+func QueryOldestAndNewXID(ctx context.Context, conn *pgx.Conn) (oldestOpen, allocated int64, err error) {
 	err = conn.QueryRow(ctx, `SELECT pg_snapshot_xmin(pg_current_snapshot())::text::bigint, pg_current_xact_id()::text::bigint`).Scan(&oldestOpen, &allocated)
-	return oldestOpen, allocated, classifyError(err, "allocating a transaction id")
+	return oldestOpen, allocated, Classify(err, "allocating a transaction id")
 }

@@ -1,4 +1,4 @@
-package postgres
+package server
 
 import (
 	"context"
@@ -22,17 +22,17 @@ func TestLogin_DialsOnceIfTLSIsPreferred(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = secure.Close() })
 	for server, wantTLS := range map[*devstack.Postgres]bool{secure: true, devtest.Postgres(t): false} {
-		cfg, err := connConfig(Config{URL: "postgres://postgres@" + server.Addr() + "/postgres?sslmode=prefer"}, "test")
+		cfg, err := Settings(Config{URL: "postgres://postgres@" + server.Addr() + "/postgres?sslmode=prefer"}, "test")
 		if err != nil {
 			t.Fatal(err)
 		}
 		dials := 0
 		cfg.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
 			dials++
-			return dial(ctx, network, address)
+			return Dial(ctx, network, address)
 		}
-		if _, err := login(t.Context(), pin(cfg, func(identity) bool { return false })); !errors.Is(err, errOtherServer) {
-			t.Errorf("got %v, want %v", err, errOtherServer)
+		if _, err := login(t.Context(), Pin(cfg, func(Identity) bool { return false })); !errors.Is(err, ErrOtherServer) {
+			t.Errorf("got %v, want %v", err, ErrOtherServer)
 		}
 		conn, err := login(t.Context(), cfg)
 		if err != nil {
@@ -40,7 +40,7 @@ func TestLogin_DialsOnceIfTLSIsPreferred(t *testing.T) {
 		}
 		var gotTLS bool
 		err = conn.QueryRow(t.Context(), "SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()").Scan(&gotTLS)
-		if closeConn(t.Context(), conn); err != nil || gotTLS != wantTLS || dials != 2 {
+		if Close(t.Context(), conn); err != nil || gotTLS != wantTLS || dials != 2 {
 			t.Errorf("got %v, TLS %t and %d dials for two logins, want TLS %t and 2", err, gotTLS, dials, wantTLS)
 		}
 	}

@@ -1,4 +1,4 @@
-package postgres
+package server
 
 import (
 	"context"
@@ -17,15 +17,15 @@ import (
 // pooler that shares backends between connections would pass them on to its other clients, and is
 // rejected before any setting is changed.
 
-// errPooled is returned for a pooler that lets connections share backends.
-var errPooled = errors.New("several connections share one Postgres backend process")
+// ErrPooled is returned for a pooler that lets connections share backends.
+var ErrPooled = errors.New("several connections share one Postgres backend process")
 
 // backendKey is the key of the backend's process ID in the CustomData of a connection.
 const backendKey = "backend"
 
 func queryBackendPID(ctx context.Context, conn *pgconn.PgConn) (uint32, error) {
 	var pid uint64
-	row, err := queryRow(ctx, conn, "SELECT pg_catalog.pg_backend_pid()", 1)
+	row, err := QueryRow(ctx, conn, "SELECT pg_catalog.pg_backend_pid()", 1)
 	if err == nil {
 		pid, err = strconv.ParseUint(row[0], 10, 32)
 	}
@@ -40,7 +40,7 @@ func queryBackendPID(ctx context.Context, conn *pgconn.PgConn) (uint32, error) {
 func checkProxyFirst(next, check pgconn.ValidateConnectFunc) pgconn.ValidateConnectFunc {
 	return func(ctx context.Context, conn *pgconn.PgConn) error {
 		pid, err := queryBackendPID(ctx, conn)
-		if conn.CustomData()[backendKey] = pid; err == nil && isProxied(conn) {
+		if conn.CustomData()[backendKey] = pid; err == nil && IsProxied(conn) {
 			err = check(ctx, conn)
 		}
 		if err != nil || next == nil {
@@ -50,24 +50,24 @@ func checkProxyFirst(next, check pgconn.ValidateConnectFunc) pgconn.ValidateConn
 	}
 }
 
-// backendPID returns the PID under which the server lists the connection.
-func backendPID(conn *pgconn.PgConn) uint32 {
+// BackendPID returns the PID under which the server lists the connection.
+func BackendPID(conn *pgconn.PgConn) uint32 {
 	if pid, noted := conn.CustomData()[backendKey].(uint32); noted {
 		return pid
 	}
 	return conn.PID()
 }
 
-// isProxied reports whether a proxy, rather than the backend, handled the connection startup.
-func isProxied(conn *pgconn.PgConn) bool { return backendPID(conn) != conn.PID() }
+// IsProxied reports whether a proxy, rather than the backend, handled the connection startup.
+func IsProxied(conn *pgconn.PgConn) bool { return BackendPID(conn) != conn.PID() }
 
 // reapplyStartupParamsIfProxied sets the startup parameters in the session if a proxy may have
 // dropped them.
 func reapplyStartupParamsIfProxied(ctx context.Context, conn *pgconn.PgConn, parameters map[string]string) error {
-	if !isProxied(conn) {
+	if !IsProxied(conn) {
 		return nil
 	}
-	return classifyError(conn.Exec(ctx, setConfigSQL(parameters, false)).Close(), "setting up the session behind a proxy")
+	return Classify(conn.Exec(ctx, setConfigSQL(parameters, false)).Close(), "setting up the session behind a proxy")
 }
 
 // requireDedicatedBackend rejects a pooler in transaction or statement mode. Either of two signs
@@ -77,14 +77,14 @@ func requireDedicatedBackend(ctx context.Context, conn *pgconn.PgConn, settings 
 	probe, proxy := settings.Copy(), conn.Conn().RemoteAddr()
 	probe.ValidateConnect, probe.AfterConnect = nil, nil // they change settings
 	probe.DialFunc = func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return dial(ctx, proxy.Network(), proxy.String()) // the URL may have several hosts
+		return Dial(ctx, proxy.Network(), proxy.String()) // the URL may have several hosts
 	}
 	other, err := login(ctx, probe)
 	if err != nil {
 		return err
 	}
-	defer closeConn(ctx, other)
-	backends := map[*pgconn.PgConn]uint32{conn: backendPID(conn)}
+	defer Close(ctx, other)
+	backends := map[*pgconn.PgConn]uint32{conn: BackendPID(conn)}
 	// The order is irregular, so that a pooler that takes its backends in turn cannot match it.
 	for _, c := range []*pgconn.PgConn{conn, other.PgConn(), other.PgConn(), conn, other.PgConn(), conn} {
 		pid, err := queryBackendPID(ctx, c)
@@ -92,7 +92,7 @@ func requireDedicatedBackend(ctx context.Context, conn *pgconn.PgConn, settings 
 			return err
 		}
 		if before, seen := backends[c]; seen && pid != before || c != conn && pid == backends[conn] {
-			return errPooled
+			return ErrPooled
 		}
 		backends[c] = pid
 	}

@@ -1,4 +1,4 @@
-package postgres
+package server
 
 import (
 	"strings"
@@ -11,7 +11,7 @@ func TestIAM_NeedsTLSAndSingleHost(t *testing.T) {
 		"db/shop?sslmode=require": true, "db/shop?sslmode=prefer": false, "db/shop?sslmode=allow": false, "db/shop?sslmode=disable": false,
 		"db1,db2/shop?sslmode=require": false,
 	} {
-		_, err := connConfig(Config{URL: "postgres://cdc@" + url, AWSRegion: "eu-west-1"}, "test")
+		_, err := Settings(Config{URL: "postgres://cdc@" + url, AWSRegion: "eu-west-1"}, "test")
 		if (err == nil) != ok || err != nil && !strings.Contains(err.Error(), "needs TLS and a single host") {
 			t.Errorf("%s: got %v, want accepted: %t", url, err, ok)
 		}

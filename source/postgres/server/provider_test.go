@@ -1,4 +1,4 @@
-package postgres
+package server
 
 import (
 	"strings"
@@ -17,21 +17,21 @@ func TestSettingAdvice_AvoidsAlterSystemWhereItHasNoEffect(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer closeConn(t.Context(), conn)
+	defer Close(t.Context(), conn)
 
-	facts, err := inspectServer(t.Context(), conn)
+	facts, err := Inspect(t.Context(), conn)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for name, c := range map[string]struct {
-		facts serverFacts
+		facts Facts
 		want  string
 	}{
 		"on the command line, where test servers have their port": {facts, "set port = 1 on the command line"},
-		"refused":                         {serverFacts{NoAlterSystem: true}, "set port = 1 in the server's configuration file"},
-		"with the roles of a dump of RDS": {serverFacts{ProviderRoles: []string{"rds_superuser"}, Superuser: true}, "ALTER SYSTEM SET port"},
+		"refused":                         {Facts{NoAlterSystem: true}, "set port = 1 in the server's configuration file"},
+		"with the roles of a dump of RDS": {Facts{ProviderRoles: []string{"rds_superuser"}, Superuser: true}, "ALTER SYSTEM SET port"},
 	} {
-		if got := c.facts.adviseSettingChange(setting{name: "port", value: "1"}).Text; !strings.HasPrefix(got, c.want) {
+		if got := c.facts.AdviseSettingChange(Setting{Name: "port", Value: "1"}).Text; !strings.HasPrefix(got, c.want) {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}

@@ -1,0 +1,67 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/jackc/pglogrepl"
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// QuoteName quotes an identifier for the replication grammar and for SQL.
+func QuoteName(name string) string { return `"` + strings.ReplaceAll(name, `"`, `""`) + `"` }
+
+// QuoteNames quotes identifiers, and joins them with commas.
+func QuoteNames(names []string) string { return strings.Join(slicesx.Map(names, QuoteName), ", ") }
+
+// QuoteTable quotes the name of a captured table, schema.table.
+func QuoteTable(name string) string {
+	schema, table := source.SplitName(name)
+	return QuoteName(schema) + "." + QuoteName(table)
+}
+
+// QuoteText quotes a string literal.
+func QuoteText(text string) string { return `'` + strings.ReplaceAll(text, `'`, `''`) + `'` }
+
+// JoinStatements puts SQL statements on separate lines, for the suggested remedy in an error.
+func JoinStatements(statements []string) string { return strings.Join(statements, "\n") }
+
+// QueryVersion returns server_version_num, such as 150014 for 15.14.
+func QueryVersion(ctx context.Context, conn *pgconn.PgConn) (int, error) {
+	n, err := QueryInt(ctx, conn, "SELECT current_setting('server_version_num')")
+	return n, Classify(err, "reading the server version")
+}
+
+// QueryInt runs a statement that returns a single number.
+func QueryInt(ctx context.Context, conn *pgconn.PgConn, sql string) (int, error) {
+	row, err := QueryRow(ctx, conn, sql, 1)
+	if err != nil {
+		return 0, err
+	}
+	return strconv.Atoi(row[0])
+}
+
+// QueryRow runs a statement that must return exactly one row with the given number of non-null
+// columns.
+func QueryRow(ctx context.Context, conn *pgconn.PgConn, sql string, columns int) ([]string, error) {
+	results, err := conn.Exec(ctx, sql).ReadAll()
+	if err != nil {
+		return nil, err
+	}
+	if len(results) != 1 || len(results[0].Rows) != 1 || len(results[0].Rows[0]) != columns {
+		return nil, fmt.Errorf("the server did not return exactly one row of %d columns", columns)
+	}
+	return slicesx.Map(results[0].Rows[0], func(value []byte) string { return string(value) }), nil
+}
+
+// QueryLSN evaluates an SQL expression of type pg_lsn.
+func QueryLSN(ctx context.Context, conn *pgx.Conn, doing, expression string, args ...any) (lsn pglogrepl.LSN, err error) {
+	err = conn.QueryRow(ctx, "SELECT ("+expression+")::text", args...).Scan(&lsn)
+	return lsn, Classify(err, doing)
+}

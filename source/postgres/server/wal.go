@@ -1,0 +1,74 @@
+package server
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"github.com/jackc/pglogrepl"
+	"github.com/jackc/pgx/v5"
+
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// EndOfWAL returns the server's WAL insert position.
+func EndOfWAL(ctx context.Context, conn *pgx.Conn) (pglogrepl.LSN, error) {
+	return QueryLSN(ctx, conn, "reading the current WAL position", "pg_current_wal_insert_lsn()")
+}
+
+// WriteHeartbeat commits a transaction that contains only a logical message. This advances the
+// position of an idle database, so that the server can remove WAL written by other databases and by
+// maintenance. The message must be transactional: the slot does not advance for a non-transactional
+// one (PeerDB #3904).
+func WriteHeartbeat(ctx context.Context, conn *pgx.Conn) error {
+	ctx, cancel := context.WithTimeout(ctx, QueryTimeout)
+	defer cancel()
+	_, err := EmitLogicalMessage(ctx, conn, "")
+	return err
+}
+
+// EmitLogicalMessage writes a transaction with a logical message, which the decoder ignores. The
+// LSN that it returns lies before the commit.
+func EmitLogicalMessage(ctx context.Context, conn *pgx.Conn, content string) (pglogrepl.LSN, error) {
+	return QueryLSN(ctx, conn, "writing the heartbeat", "pg_logical_emit_message(true, 'kafkasync', $1::text)", content)
+}
+
+// ObserveClock compares the server's clock with the local clock.
+func ObserveClock(ctx context.Context, conn *pgx.Conn, clock *source.Clock) error {
+	ctx, cancel := context.WithTimeout(ctx, QueryTimeout)
+	defer cancel()
+	var micros int64
+	asked := time.Now()
+	if err := conn.QueryRow(ctx, "SELECT (extract(epoch FROM clock_timestamp()) * 1e6)::bigint").Scan(&micros); err != nil {
+		return Classify(err, "reading the server's clock")
+	}
+	clock.Observe(asked, time.UnixMicro(micros), time.Now())
+	return nil
+}
+
+// SyncState is what one poll has seen of the server's synchronous replication.
+type SyncState struct {
+	Checkpoint    pglogrepl.LSN // read before the rest, so that its commits have their IDs by then
+	Standbys      string        // synchronous_standby_names
+	Xmin, NextXID int64         // the oldest running transaction ID, and the next one
+	At            time.Time
+}
+
+func (s SyncState) HasWildcard() bool { return strings.Contains(s.Standbys, "*") }
+
+// runningSQL reads the oldest running transaction ID, and how many IDs were assigned since. The
+// snapshot's xmax cannot tell that, because it follows the newest transaction that has ended.
+const runningSQL = `SELECT current_setting('synchronous_standby_names'), x::text::bigint, age(x::xid)
+	FROM pg_snapshot_xmin(pg_current_snapshot()) x`
+
+func QuerySyncState(ctx context.Context, conn *pgx.Conn, checkpoint pglogrepl.LSN) (SyncState, error) {
+	ctx, cancel := context.WithTimeout(ctx, QueryTimeout)
+	defer cancel()
+
+	s := SyncState{Checkpoint: checkpoint, At: time.Now()}
+	var assigned int64
+	err := conn.QueryRow(ctx, runningSQL).Scan(&s.Standbys, &s.Xmin, &assigned)
+	s.NextXID = s.Xmin + assigned
+
+	return s, Classify(err, "looking for commits that wait for a standby")
+}
