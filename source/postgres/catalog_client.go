@@ -9,6 +9,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
@@ -73,15 +74,15 @@ func (c *catalogClient) disconnect(ctx context.Context) {
 }
 
 func (c *catalogClient) Describe(ctx context.Context, oid uint32) (source.Definition, error) {
-	t := &table{relation: relation{OID: oid}}
-	err := c.withConn(ctx, t.loadColumnsAndIndexes)
-	return t.definition(), err
+	t := &catalog.Table{Relation: catalog.Relation{OID: oid}}
+	err := c.withConn(ctx, t.LoadColumnsAndIndexes)
+	return t.Definition(), err
 }
 
 func (c *catalogClient) BinaryEqualsText(ctx context.Context, oid uint32) (textual bool, err error) {
 	err = c.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
-		found, err := baseTypes(ctx, conn, []uint32{oid})
-		textual = found[oid].textual
+		found, err := catalog.BaseTypes(ctx, conn, []uint32{oid})
+		textual = found[oid].Textual
 		return err
 	})
 	return textual, err

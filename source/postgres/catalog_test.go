@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
+	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/internal/pgtest"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
@@ -24,18 +25,18 @@ func TestListTables_OmitsViewsAndTemporaryTables(t *testing.T) {
 		`CREATE TABLE parent (id int PRIMARY KEY)`,
 		`CREATE TABLE child () INHERITS (parent)`,
 	)
-	found, err := listTables(t.Context(), conn, all)
+	found, err := catalog.List(t.Context(), conn, all)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, want := tableNames(found), []string{`my shop."Order.Lines"`, "public.child", "public.parent"}; !slices.Equal(got, want) {
+	if got, want := catalog.Names(found), []string{`my shop."Order.Lines"`, "public.child", "public.parent"}; !slices.Equal(got, want) {
 		t.Fatalf("got %v, want %v", got, want)
 	}
 	lines := found[0]
-	if got, want := lines.primaryKey(), []string{"order", "line"}; !slices.Equal(got, want) {
+	if got, want := lines.PrimaryKey(), []string{"order", "line"}; !slices.Equal(got, want) {
 		t.Errorf("got the primary key %v, want it in the order of the key, %v", got, want)
 	}
-	if got, want := lines.quotedName(), `"my shop"."Order.Lines"`; got != want {
+	if got, want := lines.QuotedName(), `"my shop"."Order.Lines"`; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 	var columns []string
@@ -53,10 +54,10 @@ func TestListTables_OmitsViewsAndTemporaryTables(t *testing.T) {
 	if !slices.Equal(columns, want) {
 		t.Errorf("got %q, want %q", columns, want)
 	}
-	if !lines.hasUsableReplicaIdentity() || found[1].hasUsableReplicaIdentity() || !found[2].hasUsableReplicaIdentity() {
+	if !lines.HasUsableReplicaIdentity() || found[1].HasUsableReplicaIdentity() || !found[2].HasUsableReplicaIdentity() {
 		t.Error("got a child that inherits usable, or its parent not; want each to stand for itself")
 	}
-	if none, err := listTables(t.Context(), conn, func(string) bool { return false }); err != nil || len(none) != 0 {
+	if none, err := catalog.List(t.Context(), conn, func(string) bool { return false }); err != nil || len(none) != 0 {
 		t.Errorf("got %v, %v, want no table", none, err)
 	}
 }
@@ -72,9 +73,9 @@ func TestTable_NeedsReplicaIdentityOnEveryPartition(t *testing.T) {
 		// The replica identities of partitioned tables themselves are never used.
 		`ALTER TABLE e REPLICA IDENTITY NOTHING`, `ALTER TABLE e_2 REPLICA IDENTITY NOTHING`,
 	)
-	inspect := func() table {
+	inspect := func() catalog.Table {
 		t.Helper()
-		found, err := listTables(t.Context(), conn, all)
+		found, err := catalog.List(t.Context(), conn, all)
 		if err != nil || len(found) != 1 || found[0].Name != "public.e" {
 			t.Fatalf("got %+v, %v, want only the root", found, err)
 		}
@@ -88,8 +89,8 @@ func TestTable_NeedsReplicaIdentityOnEveryPartition(t *testing.T) {
 	if want := []string{"old.e_2a", "public.e_1"}; !slices.Equal(leaves, want) {
 		t.Errorf("got the leaves %v, want %v", leaves, want)
 	}
-	if got := e.identityColumns(); !e.hasUsableReplicaIdentity() || !slices.Equal(got, []string{"id", "day"}) {
-		t.Errorf("got usable %v, identity %v, want the key", e.hasUsableReplicaIdentity(), got)
+	if got := e.IdentityColumns(); !e.HasUsableReplicaIdentity() || !slices.Equal(got, []string{"id", "day"}) {
+		t.Errorf("got usable %v, identity %v, want the key", e.HasUsableReplicaIdentity(), got)
 	}
 	for _, change := range []string{
 		`ALTER TABLE e_1 REPLICA IDENTITY FULL`,
@@ -99,13 +100,13 @@ func TestTable_NeedsReplicaIdentityOnEveryPartition(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if e = inspect(); !e.hasUsableReplicaIdentity() || !slices.Equal(e.identityColumns(), []string{"day"}) {
-		t.Errorf("got usable %v, identity %v, want what all leaves have: day", e.hasUsableReplicaIdentity(), e.identityColumns())
+	if e = inspect(); !e.HasUsableReplicaIdentity() || !slices.Equal(e.IdentityColumns(), []string{"day"}) {
+		t.Errorf("got usable %v, identity %v, want what all leaves have: day", e.HasUsableReplicaIdentity(), e.IdentityColumns())
 	}
 	if _, err := conn.Exec(t.Context(), `ALTER TABLE old.e_2a REPLICA IDENTITY NOTHING`); err != nil {
 		t.Fatal(err)
 	}
-	if e = inspect(); e.hasUsableReplicaIdentity() {
+	if e = inspect(); e.HasUsableReplicaIdentity() {
 		t.Error("got usable, though one leaf has no replica identity")
 	}
 }
@@ -129,7 +130,7 @@ func TestListTables_ToleratesConcurrentDDL(t *testing.T) {
 	if _, err := conn.Exec(t.Context(), `SET lock_timeout = '100ms'`); err != nil {
 		t.Fatal(err)
 	}
-	if found, err := listTables(t.Context(), conn, all); err != nil || len(found) != 1 || len(found[0].Leaves) != 1 {
+	if found, err := catalog.List(t.Context(), conn, all); err != nil || len(found) != 1 || len(found[0].Leaves) != 1 {
 		t.Errorf("got %+v, %v, want the table and its partition", found, err)
 	}
 	if err := tx.Rollback(t.Context()); err != nil {

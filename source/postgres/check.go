@@ -10,6 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/findings"
+	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
@@ -70,8 +71,8 @@ type checker struct {
 
 	server         server.Facts
 	serverPosition server.Position // of the server, with the end of its WAL
-	tables         []table         // all tables in the database
-	captured       []table
+	tables         []catalog.Table // all tables in the database
+	captured       []catalog.Table
 	pub            *publication // nil: none
 	slot           *slotState   // nil if missing, or if there is a slotConflict
 	// slotConflict is set if a slot with our name belongs to another plugin, database or program.
@@ -123,7 +124,7 @@ func (c *checker) loadServerState(ctx context.Context, conn *pgx.Conn) bool {
 	if !checkIsSupportedPrimary(c) {
 		return false
 	}
-	if c.tables, err = listTables(ctx, conn, func(string) bool { return true }); err != nil {
+	if c.tables, err = catalog.List(ctx, conn, func(string) bool { return true }); err != nil {
 		c.reportFailure("T01", err)
 		return false
 	}

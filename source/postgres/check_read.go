@@ -10,14 +10,15 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/findings"
+	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // tablesToRead returns the captured tables that the pipeline SELECTs from. With backfills enabled,
 // these are all tables that are published to Kafka. Otherwise they are only the tables whose
 // unchanged rows are republished, periodically or by touches.
-func (c *checker) tablesToRead() []table {
-	return slices.DeleteFunc(slices.Clone(c.captured), func(t table) bool {
+func (c *checker) tablesToRead() []catalog.Table {
+	return slices.DeleteFunc(slices.Clone(c.captured), func(t catalog.Table) bool {
 		return !findings.TableHasOwnMessages(c.sel, t.Name) || !c.opts.Backfill && !findings.RepublishesUnchangedRows(c.sel, t.Name)
 	})
 }
@@ -44,7 +45,7 @@ func checkSelectPrivilege(ctx context.Context, c *checker, conn *pgx.Conn) {
 //
 // Each condition is run with LIMIT 0, and with NULL in place of the changed row's values. That NULL
 // can cause errors of its own, so only privilege errors are reported.
-func checkTouchQueryPrivileges(ctx context.Context, c *checker, found []table) {
+func checkTouchQueryPrivileges(ctx context.Context, c *checker, found []catalog.Table) {
 	rules, ok := c.sel.(interface{ TouchWhereClauses(table string) []string })
 	if !ok {
 		return
@@ -82,9 +83,9 @@ func checkPaginationIndexes(c *checker) {
 	}
 	for i := range found {
 		t := &found[i]
-		if key := t.messageKey(c.sel); len(key) > 0 && t.paginationColumns(key) == nil {
+		if key := t.MessageKey(c.sel); len(key) > 0 && t.PaginationColumns(key) == nil {
 			// A table without any key does not get here: another check (T03) reports it.
-			f := t.noUsableIndexFault(key)
+			f := t.NoUsableIndexFault(key)
 			c.Warnf("P33", findings.BackfillImpossible, f.Fix, "%s", f.What)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/findings"
+	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
@@ -60,7 +61,7 @@ func checkTables(c *checker) {
 	}
 	for i := range c.tables {
 		// The publication may contain tables that no table rule captures.
-		if t := &c.tables[i]; c.isInPublication(t) && !c.sel.Captures(t.Name) && !t.hasUsableReplicaIdentity() {
+		if t := &c.tables[i]; c.isInPublication(t) && !c.sel.Captures(t.Name) && !t.HasUsableReplicaIdentity() {
 			c.reportFaultIfAny("P11", c.setFaultRisk(t, c.publisher.updatesAndDeletesFailFault(c.pub, t)))
 		}
 	}
@@ -75,9 +76,9 @@ func checkTables(c *checker) {
 // setFaultRisk sets f.Risk, the consequence shown to the operator, which depends on
 // whether the table is already published. A table's problem does not keep the pipeline from
 // starting, as long as another table can be published.
-func (c *checker) setFaultRisk(t *table, f *kafkasync.Fault) *kafkasync.Fault {
+func (c *checker) setFaultRisk(t *catalog.Table, f *kafkasync.Fault) *kafkasync.Fault {
 	switch {
-	case c.isInPublication(t) && !t.hasUsableReplicaIdentity():
+	case c.isInPublication(t) && !t.HasUsableReplicaIdentity():
 		f.Risk = "the application's UPDATE and DELETE statements fail, because the table is in publication " + c.pub.Name
 	case f.Risk != "":
 	case c.isInPublication(t) && c.slot != nil && !c.opts.Backfill:
@@ -90,24 +91,24 @@ func (c *checker) setFaultRisk(t *table, f *kafkasync.Fault) *kafkasync.Fault {
 
 // checkForeignPartitions warns about partitions that are foreign tables. The other partitions are
 // still published.
-func checkForeignPartitions(c *checker, t *table) {
+func checkForeignPartitions(c *checker, t *catalog.Table) {
 	for _, h := range t.Leaves {
 		if h.Kind == 'f' {
 			c.Warnf("P14", "the partition's changes are in another server's WAL, and are not published",
-				fmt.Sprintf("ALTER TABLE %s DETACH PARTITION %s;", t.quotedName(), h.quotedName()),
+				fmt.Sprintf("ALTER TABLE %s DETACH PARTITION %s;", t.QuotedName(), h.QuotedName()),
 				"the partition %s of %s is a foreign table", h.Name, t.Name)
 		}
 	}
 }
 
 // hintIfPostgres18BreaksDML gives a hint about tables whose UPDATE and DELETE will fail after an
-// upgrade to Postgres 18 (see relation.Unsent).
+// upgrade to Postgres 18 (see catalog.Relation.Unsent).
 func hintIfPostgres18BreaksDML(c *checker) {
 	var names []string
 	for i := range c.tables {
 		t := &c.tables[i]
-		generated := slices.ContainsFunc(t.Columns, func(a attribute) bool { return a.Generated != 0 })
-		whole := slices.ContainsFunc(t.leafPartitionsOrSelf(), func(h relation) bool { return h.Identity == 'f' })
+		generated := slices.ContainsFunc(t.Columns, func(a catalog.Column) bool { return a.Generated != 0 })
+		whole := slices.ContainsFunc(t.LeafPartitionsOrSelf(), func(h catalog.Relation) bool { return h.Identity == 'f' })
 		if generated && whole && (c.sel.Captures(t.Name) || c.isInPublication(t)) {
 			names = append(names, t.Name)
 		}
@@ -120,15 +121,17 @@ func hintIfPostgres18BreaksDML(c *checker) {
 	}
 }
 
-func (c *checker) isInPublication(t *table) bool { return c.pub != nil && c.pub.includesTable(t) }
+func (c *checker) isInPublication(t *catalog.Table) bool {
+	return c.pub != nil && c.pub.includesTable(t)
+}
 
 // checkKeyNotNull checks that the key columns are NOT NULL. The pipeline starts with a nullable
 // key, but stops at the first row whose key is NULL.
-func checkKeyNotNull(c *checker, t *table) {
-	key := t.messageKey(c.sel)
+func checkKeyNotNull(c *checker, t *catalog.Table) {
+	key := t.MessageKey(c.sel)
 	for i := range t.Columns {
 		if a := &t.Columns[i]; !a.NotNull && slices.Contains(key, a.Name) {
-			c.Errorf("P12", "a row without a key cannot be published", t.enforceNotNullSQL(a), "the key column %q of %s may be NULL", a.Name, t.Name)
+			c.Errorf("P12", "a row without a key cannot be published", t.EnforceNotNullSQL(a), "the key column %q of %s may be NULL", a.Name, t.Name)
 		}
 	}
 }
@@ -136,17 +139,17 @@ func checkKeyNotNull(c *checker, t *table) {
 // checkTouchColumnsHaveOldValues checks that the WAL contains the old values of the columns that
 // reference parent rows. Touches need these values to find the parent rows
 // to republish.
-func checkTouchColumnsHaveOldValues(c *checker, t *table) {
+func checkTouchColumnsHaveOldValues(c *checker, t *catalog.Table) {
 	columns := source.ColumnsReferencingParents(c.sel, t.Name)
 	if len(columns) > 0 {
 		c.Okf("P34", "the replica identities include the columns that the touches settings require")
 	}
-	for _, h := range t.leafPartitionsOrSelf() {
-		missing := slices.DeleteFunc(slices.Clone(columns), h.inReplicaIdentity)
-		if len(missing) > 0 && h.replicaIdentityProblem() == "" {
+	for _, h := range t.LeafPartitionsOrSelf() {
+		missing := slices.DeleteFunc(slices.Clone(columns), h.InReplicaIdentity)
+		if len(missing) > 0 && h.ReplicaIdentityProblem() == "" {
 			c.ErrorWithSQLFixf("P34", "when a row is updated or deleted, kafkasync cannot identify its related rows, "+
 				"and resends all rows of the related tables instead",
-				h.adviseReplicaIdentity(slices.Concat(t.messageKey(c.sel), columns)),
+				h.AdviseReplicaIdentity(slices.Concat(t.MessageKey(c.sel), columns)),
 				"the replica identity of %s lacks %s, which the touches setting of the table's rule requires", h.Name, strings.Join(missing, ", "))
 		}
 	}
@@ -154,16 +157,16 @@ func checkTouchColumnsHaveOldValues(c *checker, t *table) {
 
 // checkIgnoredColumnsHaveOldValues checks that the WAL contains the full old row, which the
 // `ignore` setting needs.
-func checkIgnoredColumnsHaveOldValues(c *checker, t *table) {
-	ignored := source.IgnoredColumns(c.sel, t.Name, t.primaryKey())
-	if !slices.ContainsFunc(t.Columns, func(a attribute) bool { return slices.Contains(ignored, a.Name) }) {
+func checkIgnoredColumnsHaveOldValues(c *checker, t *catalog.Table) {
+	ignored := source.IgnoredColumns(c.sel, t.Name, t.PrimaryKey())
+	if !slices.ContainsFunc(t.Columns, func(a catalog.Column) bool { return slices.Contains(ignored, a.Name) }) {
 		return
 	}
 	c.Okf("P35", "the WAL contains the old row values that the table rules' ignore lists require")
-	for _, h := range t.leafPartitionsOrSelf() {
+	for _, h := range t.LeafPartitionsOrSelf() {
 		if h.Identity != 'f' {
 			c.WarnWithSQLFixf("P35", "the rule's ignore list has no effect: "+
-				"updates that change only these columns are still published", h.adviseLoggingFullOldRows("ignore"),
+				"updates that change only these columns are still published", h.AdviseLoggingFullOldRows("ignore"),
 				"the WAL does not show whether an update of %s changed only the ignored columns (%s)", h.Name, strings.Join(ignored, ", "))
 		}
 	}
@@ -172,16 +175,16 @@ func checkIgnoredColumnsHaveOldValues(c *checker, t *table) {
 // checkTouchFilterHasOldRow checks that the WAL contains the full old row if the table's rule
 // sets `touches[].changed`. That setting limits touches to updates of certain columns, so the old
 // and new values must be compared.
-func checkTouchFilterHasOldRow(c *checker, t *table) {
+func checkTouchFilterHasOldRow(c *checker, t *catalog.Table) {
 	rules, ok := c.sel.(interface{ ColumnsNeedingOldValue(table string) []string })
 	if !ok || len(rules.ColumnsNeedingOldValue(t.Name)) == 0 {
 		return
 	}
 	c.Okf("P35", "the WAL contains the old row values that the changed settings under touches require")
-	for _, h := range t.leafPartitionsOrSelf() {
+	for _, h := range t.LeafPartitionsOrSelf() {
 		if h.Identity != 'f' {
 			c.WarnWithSQLFixf("P35", "the rule's touches[].changed setting has no effect: every update resends the related rows",
-				h.adviseLoggingFullOldRows("changed"),
+				h.AdviseLoggingFullOldRows("changed"),
 				"the WAL does not show whether an update of %s has changed %s", h.Name, strings.Join(rules.ColumnsNeedingOldValue(t.Name), ", "))
 		}
 	}
@@ -192,16 +195,16 @@ func checkTouchFilterHasOldRow(c *checker, t *table) {
 //
 // It also warns if the parent table has no replica identity on Postgres before 14.6. There, an
 // UPDATE or DELETE fails if its WHERE clause rules out every partition.
-func checkPartitionedTableHasKey(c *checker, t *table) {
-	if t.Kind == 'p' && t.replicaIdentityProblem() != "" && c.server.Version < 140006 {
+func checkPartitionedTableHasKey(c *checker, t *catalog.Table) {
+	if t.Kind == 'p' && t.ReplicaIdentityProblem() != "" && c.server.Version < 140006 {
 		c.Warnf("P11", "while the table is published, an UPDATE or DELETE that matches no partition fails with an error instead "+
 			"of affecting zero rows",
 			"update Postgres 14 to its latest minor release", "%s has no replica identity of its own; only its partitions do", t.Name)
 	}
-	if t.Kind == 'p' && len(t.primaryKey()) == 0 {
+	if t.Kind == 'p' && len(t.PrimaryKey()) == 0 {
 		c.Hintf("P11", "if a partition is created without a key, the application's UPDATEs and DELETEs on it fail for a few seconds. "+
 			"Then kafkasync removes the whole table from the publication and records a gap (missed changes)",
-			"create each partition with its key: CREATE TABLE ... PARTITION OF "+t.quotedName()+" (PRIMARY KEY (...)) ...",
+			"create each partition with its key: CREATE TABLE ... PARTITION OF "+t.QuotedName()+" (PRIMARY KEY (...)) ...",
 			"the partitioned table %s has no primary key for new partitions to inherit", t.Name)
 	}
 }
@@ -220,7 +223,7 @@ type childTable struct {
 // inheritance children, as in a TimescaleDB hypertable. Nothing is published unless a rule captures
 // the children.
 func checkInheritanceChildren(ctx context.Context, c *checker, conn *pgx.Conn) {
-	rows, _ := conn.Query(ctx, childTablesSQL, tableOIDs(c.captured))
+	rows, _ := conn.Query(ctx, childTablesSQL, catalog.OIDs(c.captured))
 	found, err := pgx.CollectRows(rows, pgx.RowToStructByPos[childTable]) // includes Query's error
 	if err != nil {
 		c.reportFailure("P14", server.Classify(err, "listing child tables"))
@@ -247,19 +250,19 @@ func checkInheritanceChildren(ctx context.Context, c *checker, conn *pgx.Conn) {
 
 // findUncapturedChildWithRows returns the name of the newest inheritance child of t that has rows.
 // It returns "" if all children are empty, if t itself has rows, or if a rule captures any child.
-func (c *checker) findUncapturedChildWithRows(ctx context.Context, conn *pgx.Conn, t *table, children []childTable) (string, error) {
+func (c *checker) findUncapturedChildWithRows(ctx context.Context, conn *pgx.Conn, t *catalog.Table, children []childTable) (string, error) {
 	for _, h := range children {
 		if c.sel.Captures(source.FullName(h.Schema, h.Rel)) {
 			return "", nil
 		}
 	}
 	for _, h := range children {
-		empty, err := isTableEmpty(ctx, conn, h.OID)
+		empty, err := catalog.IsEmpty(ctx, conn, h.OID)
 		if err != nil {
 			return "", err
 		}
 		if !empty {
-			empty, err = isTableEmpty(ctx, conn, t.OID)
+			empty, err = catalog.IsEmpty(ctx, conn, t.OID)
 			if err != nil || !empty {
 				return "", err
 			}
@@ -274,7 +277,7 @@ func (c *checker) findUncapturedChildWithRows(ctx context.Context, conn *pgx.Con
 func checkPublication(c *checker) {
 	// A suggested CREATE or ALTER PUBLICATION also lists tables whose rule has an error, so that
 	// the operator need not alter the publication again after correcting the config file.
-	publishable := slices.DeleteFunc(slices.Clone(c.captured), func(t table) bool { return !t.hasUsableReplicaIdentity() || t.isUnlogged() })
+	publishable := slices.DeleteFunc(slices.Clone(c.captured), func(t catalog.Table) bool { return !t.HasUsableReplicaIdentity() || t.IsUnlogged() })
 	name, p := c.publisher.name, c.pub
 	switch {
 	case p == nil && c.slot != nil && !c.adoptsSlot:
@@ -287,11 +290,11 @@ func checkPublication(c *checker) {
 		c.Okf("P07", "publication %s will be created", name)
 		return
 	}
-	missing := slices.DeleteFunc(publishable, func(t table) bool { return p.includesTable(&t) })
+	missing := slices.DeleteFunc(publishable, func(t catalog.Table) bool { return p.includesTable(&t) })
 	if len(missing) == 0 {
 		c.Okf("P08", "publication %s includes the captured tables", name)
 	} else if !c.reportFaultIfAny("P08", p.requirePermissionToAddTables(missing)) {
-		c.Okf("P08", "publication %s lacks %s, which kafkasync will add", name, findings.JoinNames(tableNames(missing)))
+		c.Okf("P08", "publication %s lacks %s, which kafkasync will add", name, findings.JoinNames(catalog.Names(missing)))
 	}
 	for _, found := range p.problems() {
 		c.reportFaultIfAny(found.id, found.fault)
@@ -320,7 +323,7 @@ func hintIfCannotPublishNewTables(ctx context.Context, c *checker, conn *pgx.Con
 		superuser bool
 	)
 	remark := "-- note that members of the owner role can also alter and drop the tables"
-	rows, _ := conn.Query(ctx, ownersSQL, tableOIDs(tablesNotOwned(c.captured)))
+	rows, _ := conn.Query(ctx, ownersSQL, catalog.OIDs(tablesNotOwned(c.captured)))
 	// ForEachRow also returns the error of Query.
 	_, err := pgx.ForEachRow(rows, []any{&owner, &superuser}, func() error {
 		if superuser {

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
@@ -74,16 +75,16 @@ func TestCheck_AdvisesConfiguringEachPatroniMemberSeparately(t *testing.T) {
 
 // This is a unit test because no server that old is available.
 func TestCheck_WarnsOfKeylessPartitionedTableOnEarlyPostgres14(t *testing.T) {
-	key := []index{{Primary: true, Usable: true, Columns: []string{"id"}}}
+	key := []catalog.Index{{Primary: true, Usable: true, Columns: []string{"id"}}}
 	for _, c := range []struct {
 		version int
-		table   table
+		table   catalog.Table
 		warned  bool
 	}{
-		{140005, table{relation: relation{Kind: 'p', Identity: 'd'}}, true},
-		{140005, table{relation: relation{Kind: 'p', Identity: 'd', Indexes: key}}, false},
-		{140005, table{relation: relation{Kind: 'r', Identity: 'd'}}, false},
-		{140006, table{relation: relation{Kind: 'p', Identity: 'd'}}, false},
+		{140005, catalog.Table{Relation: catalog.Relation{Kind: 'p', Identity: 'd'}}, true},
+		{140005, catalog.Table{Relation: catalog.Relation{Kind: 'p', Identity: 'd', Indexes: key}}, false},
+		{140005, catalog.Table{Relation: catalog.Relation{Kind: 'r', Identity: 'd'}}, false},
+		{140006, catalog.Table{Relation: catalog.Relation{Kind: 'p', Identity: 'd'}}, false},
 	} {
 		checks := &checker{server: server.Facts{Version: c.version}}
 		checkPartitionedTableHasKey(checks, &c.table)

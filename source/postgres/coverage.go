@@ -18,6 +18,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/findings"
+	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
@@ -116,7 +117,7 @@ func (r *lockedPipelineState) recordGaps(ctx context.Context, gaps []source.Gap)
 // syncPublicationAtStreamStart brings the publication and the list of captured tables up to date
 // when the stream opens. It returns the published tables, or an error if the WAL lacks changes that
 // the pipeline is supposed to capture.
-func (ct *captureTracker) syncPublicationAtStreamStart(ctx context.Context, conn *pgx.Conn, at server.Position) ([]table, error) {
+func (ct *captureTracker) syncPublicationAtStreamStart(ctx context.Context, conn *pgx.Conn, at server.Position) ([]catalog.Table, error) {
 	ct.startPosition = at
 	ct.gaps = gapFinder{at, ct.log}
 	ct.rewrites.restoreRewriteState(at, ct.gaps)
@@ -150,14 +151,14 @@ func (ct *captureTracker) syncPublicationAtStreamStart(ctx context.Context, conn
 
 // ensureTablesInPublication adds the missing tables to the publication. It returns the tables whose
 // changes the server sends from then on.
-func (ct *captureTracker) ensureTablesInPublication(ctx context.Context, conn *pgx.Conn, inv *tableInventory, found []table) ([]table, error) {
+func (ct *captureTracker) ensureTablesInPublication(ctx context.Context, conn *pgx.Conn, inv *tableInventory, found []catalog.Table) ([]catalog.Table, error) {
 	if err := ct.storePrimaryKeys(ctx, conn, found); err != nil {
 		return nil, err
 	}
 	if err := ct.addToPublication(ctx, conn, inv, found); err != nil {
 		return nil, err
 	}
-	published := slices.DeleteFunc(found, func(t table) bool {
+	published := slices.DeleteFunc(found, func(t catalog.Table) bool {
 		e := inv.byName(t.Name)
 		return e == nil || !e.Published || ct.uncapturable[t.Name]
 	})
@@ -209,7 +210,7 @@ func (ct *captureTracker) pollCatalog(ctx context.Context, conn *pgx.Conn) error
 
 // applyCatalogChanges updates the stored list of captured tables, and the publication, after the
 // catalog has changed. It returns the published tables.
-func (ct *captureTracker) applyCatalogChanges(ctx context.Context, conn *pgx.Conn, inv *tableInventory) ([]table, error) {
+func (ct *captureTracker) applyCatalogChanges(ctx context.Context, conn *pgx.Conn, inv *tableInventory) ([]catalog.Table, error) {
 	found, err := ct.inspectTables(ctx, conn, inv)
 	if err != nil {
 		return nil, err

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
@@ -25,7 +26,7 @@ func (g gapFinder) appendGapUnlessTableEmpty(ctx context.Context, conn *pgx.Conn
 	if c.Until != "" {
 		return gaps, nil // its capture is interrupted, so it is resent anyway when capture resumes
 	}
-	empty, err := isTableEmpty(ctx, conn, parseOIDFromCapturedTableID(c.ID))
+	empty, err := catalog.IsEmpty(ctx, conn, parseOIDFromCapturedTableID(c.ID))
 	if err != nil || empty {
 		return gaps, err
 	}
@@ -50,7 +51,7 @@ func (g gapFinder) gapsForRenamedTables(ctx context.Context, conn *pgx.Conn, bef
 	var gaps []source.Gap
 	for _, name := range slices.Sorted(maps.Keys(renamed)) {
 		if !slices.ContainsFunc(before, func(c source.Coverage) bool { return c.Table == name }) {
-			empty, err := isTableEmpty(ctx, conn, parseOIDFromCapturedTableID(renamed[name]))
+			empty, err := catalog.IsEmpty(ctx, conn, parseOIDFromCapturedTableID(renamed[name]))
 			if err != nil {
 				return nil, err
 			}

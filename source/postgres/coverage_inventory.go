@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
@@ -43,10 +44,10 @@ const (
 
 	inventorySQL = inventoryColumns + `coalesce(pn.oid, 0)` + inventoryTables + `
 	LEFT JOIN pg_publication_namespace pn ON pn.pnnspid = n.oid AND pn.pnpubid = $1::oid` +
-		userTablesWhereSQL + ` ORDER BY c.oid`
+		catalog.UserTablesWhereSQL + ` ORDER BY c.oid`
 
 	// Postgres 14 has no schemas in publications.
-	inventory14SQL = inventoryColumns + `0::oid` + inventoryTables + userTablesWhereSQL + ` ORDER BY c.oid`
+	inventory14SQL = inventoryColumns + `0::oid` + inventoryTables + catalog.UserTablesWhereSQL + ` ORDER BY c.oid`
 
 	// Oids below 16384 belong to the system. Temporary tables are left out because sessions create
 	// and drop them all the time.

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
@@ -65,7 +66,7 @@ func (o *primaryKeyHistory) setCurrentKey(tableOID uint32, key []string) {
 		o.byTable = map[uint32][][]string{}
 	}
 	const maxOrders = 8
-	others := slices.DeleteFunc(o.byTable[tableOID], func(other []string) bool { return sameSet(other, key) })
+	others := slices.DeleteFunc(o.byTable[tableOID], func(other []string) bool { return catalog.SameColumns(other, key) })
 	o.byTable[tableOID] = append(others[max(0, len(others)-maxOrders+1):], key)
 }
 
@@ -73,7 +74,7 @@ func (o *primaryKeyHistory) setCurrentKey(tableOID uint32, key []string) {
 // there. Unlike setCurrentKey, it never reorders the history, so it suits a key that may be
 // outdated.
 func (o *primaryKeyHistory) addIfUnknown(table uint32, key []string) {
-	if o.newestMatchingKey(table, func(known []string) bool { return sameSet(known, key) }) == nil {
+	if o.newestMatchingKey(table, func(known []string) bool { return catalog.SameColumns(known, key) }) == nil {
 		o.setCurrentKey(table, key)
 	}
 }
@@ -108,18 +109,18 @@ func (o *primaryKeyHistory) loadPrimaryKeys(captured []source.Coverage) {
 // storePrimaryKeys stores the tables' current primary keys. If a key change alters a table's Kafka
 // message keys, it also records a gap, so that a backfill resends the rows that consumers hold
 // under the old keys.
-func (ct *captureTracker) storePrimaryKeys(ctx context.Context, conn *pgx.Conn, found []table) error {
+func (ct *captureTracker) storePrimaryKeys(ctx context.Context, conn *pgx.Conn, found []catalog.Table) error {
 	keys, err := queryKeyColumns(ctx, conn, found)
 	if err != nil {
 		return server.Classify(err, "checking for changed primary keys")
 	}
-	byOID := make(map[uint32]*table, len(found))
+	byOID := make(map[uint32]*catalog.Table, len(found))
 	for i := range found {
 		t := &found[i]
 		byOID[t.OID] = t
 		// If a key column was renamed, older rows in the WAL still use its original name.
 		ct.keys.addIfUnknown(t.OID, keys[t.OID].Names)
-		ct.keys.setCurrentKey(t.OID, t.primaryKey())
+		ct.keys.setCurrentKey(t.OID, t.PrimaryKey())
 	}
 	before := ct.memory.CapturedTables()
 	after := slices.Clone(before)
@@ -127,11 +128,11 @@ func (ct *captureTracker) storePrimaryKeys(ctx context.Context, conn *pgx.Conn, 
 	for i := range after {
 		c := &after[i]
 		t := byOID[parseOIDFromCapturedTableID(c.ID)]
-		if t == nil || len(t.primaryKey()) == 0 {
+		if t == nil || len(t.PrimaryKey()) == 0 {
 			continue // the table, or its key, is gone
 		}
 		membership, old := decodeCapturedTableID(c.ID)
-		if c.ID, err = encodeCapturedTableID(membership, t.primaryKey()); err != nil {
+		if c.ID, err = encodeCapturedTableID(membership, t.PrimaryKey()); err != nil {
 			return err
 		}
 		if ct.keys.keyColumnsChanged(t, old, keys[t.OID]) && doesNewKeyAlterMessages(ct.selector, t, old) {
@@ -160,10 +161,10 @@ type keyColumns struct {
 	Names []string
 }
 
-func queryKeyColumns(ctx context.Context, conn *pgx.Conn, found []table) (map[uint32]keyColumns, error) {
+func queryKeyColumns(ctx context.Context, conn *pgx.Conn, found []catalog.Table) (map[uint32]keyColumns, error) {
 	rows, _ := conn.Query(ctx, `SELECT i.indrelid, string_agg(i.indkey[a.attnum - 1]::text, ' ' ORDER BY i.indkey[a.attnum - 1]), array_agg(a.attname::text ORDER BY a.attnum)
 		FROM pg_index i JOIN pg_attribute a ON a.attrelid = i.indexrelid AND a.attnum <= i.indnkeyatts
-		WHERE i.indisprimary AND i.indrelid = ANY($1::oid[]) GROUP BY i.indrelid`, tableOIDs(found)) // ForEachRow returns the error
+		WHERE i.indisprimary AND i.indrelid = ANY($1::oid[]) GROUP BY i.indrelid`, catalog.OIDs(found)) // ForEachRow returns the error
 	keys := make(map[uint32]keyColumns, len(found))
 	var oid uint32
 	var at keyColumns
@@ -178,13 +179,13 @@ func queryKeyColumns(ctx context.Context, conn *pgx.Conn, found []table) (map[ui
 // keyColumnsChanged reports whether the table's primary key now consists of different columns.
 // Renaming a key column does not count as a change. It compares attribute numbers if
 // cacheKeyColumnNumbers has stored them, and otherwise column names.
-func (o *primaryKeyHistory) keyColumnsChanged(t *table, oldNames []string, currentKey keyColumns) bool {
+func (o *primaryKeyHistory) keyColumnsChanged(t *catalog.Table, oldNames []string, currentKey keyColumns) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if was, known := o.attnums[t.OID]; known {
 		return was != currentKey.Numbers
 	}
-	return len(oldNames) > 0 && !sameSet(oldNames, t.primaryKey()) && !sameSet(oldNames, currentKey.Names)
+	return len(oldNames) > 0 && !catalog.SameColumns(oldNames, t.PrimaryKey()) && !catalog.SameColumns(oldNames, currentKey.Names)
 }
 
 // cacheKeyColumnNumbers remembers the attribute numbers of each table's primary key columns, for
@@ -208,15 +209,15 @@ func (o *primaryKeyHistory) forgetKeyColumnNumbers() {
 
 // doesNewKeyAlterMessages reports whether the table's messages have different columns or values now
 // that its primary key is no longer oldKey.
-func doesNewKeyAlterMessages(sel source.Selector, t *table, oldKey []string) bool {
-	columns, now := t.columnNames(), t.primaryKey()
+func doesNewKeyAlterMessages(sel source.Selector, t *catalog.Table, oldKey []string) bool {
+	columns, now := t.ColumnNames(), t.PrimaryKey()
 	is, err := sel.WantedColumns(t.Name, columns, now)
 	if err != nil {
 		return false // nothing of the table is published
 	}
-	if sameSet(oldKey, now) { // a different column now has the old key column's name
+	if catalog.SameColumns(oldKey, now) { // a different column now has the old key column's name
 		return slices.ContainsFunc(is, func(name string) bool { return slices.Contains(now, name) })
 	}
 	was, err := sel.WantedColumns(t.Name, slices.Concat(columns, oldKey), oldKey)
-	return err == nil && !sameSet(was, is)
+	return err == nil && !catalog.SameColumns(was, is)
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
@@ -52,7 +53,7 @@ func (ct *captureTracker) startCapturingNewTables(ctx context.Context, conn *pgx
 		c := ct.awaitingCapture[e.Membership]
 		if c == nil {
 			c = &tableAwaitingCapture{barrier: own, since: time.Now()}
-			if c.empty, err = isTableEmpty(ctx, conn, e.OID); err != nil {
+			if c.empty, err = catalog.IsEmpty(ctx, conn, e.OID); err != nil {
 				return err
 			}
 			ct.log.InfoContext(ctx, "preparing to capture changes of a table", "table", e.Name)

@@ -5,12 +5,14 @@ import (
 	"errors"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 )
 
 // addToPublication adds new tables to the publication. A table that cannot be added is left
 // uncaptured, and the reason is logged once. Failing instead would block the other tables, and
 // retained WAL would fill the server's disk.
-func (ct *captureTracker) addToPublication(ctx context.Context, conn *pgx.Conn, inv *tableInventory, found []table) error {
+func (ct *captureTracker) addToPublication(ctx context.Context, conn *pgx.Conn, inv *tableInventory, found []catalog.Table) error {
 	clear(ct.uncapturable)
 	registered := ct.memory.CapturedTables()
 	uncoverable, covered := ct.publisher.uncapturableTables(inv.publication, tablesWithAssignedTopics(registered, inv.hasTable), found), capturedTableMembershipIDs(registered)
@@ -28,7 +30,7 @@ func (ct *captureTracker) addToPublication(ctx context.Context, conn *pgx.Conn, 
 		case e.Published:
 			ct.uncapturable[t.Name], fit[t.OID] = err != nil, err == nil
 		case err == nil:
-			err = extendPublication(ctx, conn, inv.publication, []table{*t})
+			err = extendPublication(ctx, conn, inv.publication, []catalog.Table{*t})
 			fit[t.OID], added = err == nil, added || err == nil
 		default:
 			err = withAddTableAdvice(err, inv.publication, t)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
@@ -122,7 +123,7 @@ func (o *skippedTables) ShouldSkipRowsOfTable(ctx context.Context, oid uint32, n
 func (o *skippedTables) shouldSkipNewOrRenamedTable(ctx context.Context, conn *pgx.Conn, oid uint32, name, registered string) (bool, error) {
 	var others []string // configured tables that may be captured first, and take the same topic
 	exist := map[string]bool{}
-	found, err := listTables(ctx, conn, func(other string) bool {
+	found, err := catalog.List(ctx, conn, func(other string) bool {
 		exist[other] = true
 		if other != name && o.selector.Captures(other) {
 			others = append(others, other)

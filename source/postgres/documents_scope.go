@@ -9,6 +9,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/documents"
+	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/trace"
 )
 
@@ -23,7 +24,7 @@ const childrenSQL = `WITH RECURSIVE tree (oid) AS (SELECT inhrelid FROM pg_inher
 // inheritance children. It excludes the children if the user's query reads none of them, as with
 // FROM ONLY, because listing their keys could scan a large table without an index. If t has no
 // children yet, future children are included.
-func (s *documentStatement) excludeUnreadChildTables(ctx context.Context, t *table) error {
+func (s *documentStatement) excludeUnreadChildTables(ctx context.Context, t *catalog.Table) error {
 	if s.scope.Children = true; t.Kind == 'p' {
 		return nil
 	}
@@ -38,8 +39,8 @@ func (s *documentStatement) excludeUnreadChildTables(ctx context.Context, t *tab
 	}
 	plan, err := (&traceCatalog{conn: s.c.conn}).explainTableAccesses(ctx, s.sqlToExecuteWithNoKeys())
 	s.scope.Children = slices.ContainsFunc(plan, func(a trace.Access) bool { return slices.Contains(children, a.Table) })
-	if list, ok := strings.CutSuffix(s.scope.KeysSQL, t.quotedName()); ok && !s.scope.Children {
-		s.scope.KeysSQL = list + "ONLY " + t.quotedName()
+	if list, ok := strings.CutSuffix(s.scope.KeysSQL, t.QuotedName()); ok && !s.scope.Children {
+		s.scope.KeysSQL = list + "ONLY " + t.QuotedName()
 	}
 	return err
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/documents"
+	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 	"github.com/kafkasync/kafkasync/source/sqltree"
@@ -66,15 +67,15 @@ func (c *documentConn) Prepare(ctx context.Context, q source.Query) (documents.S
 func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*documentStatement, error) {
 	// Read first, so that Renew notices DDL that runs meanwhile.
 	version := readTableVersion(c.conn.PgConn().ExecParams(ctx, tableVersionSQL, tableVersionArgs(q.Table), nil, nil, nil))
-	t, err := findTable(ctx, c.conn, q.Table, "correct the store's table name, or create the table")
+	t, err := catalog.Find(ctx, c.conn, q.Table, "correct the store's table name, or create the table")
 	if err != nil {
 		return nil, err
 	}
 	s := &documentStatement{c: c, spec: q, tableVersion: version, name: fmt.Sprintf("documents_%.12x", sha256.Sum256(fmt.Append(nil, q.Table, "\x00", q.SQL, q.Exact)))}
-	if s.key, err = c.selector.WantedColumns(q.Table, t.columnNames(), t.primaryKey()); err != nil {
+	if s.key, err = c.selector.WantedColumns(q.Table, t.ColumnNames(), t.PrimaryKey()); err != nil {
 		return nil, fmt.Errorf("choosing the key of %s: %w", q.Table, err)
 	}
-	from := t.quotedName()
+	from := t.QuotedName()
 	q.SQL = cmp.Or(q.SQL, "SELECT * FROM "+from)
 	if s.text, err = documents.ParseQueryTemplate(q, sqltree.Syntax{}); err != nil {
 		return nil, err

@@ -9,6 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
@@ -81,7 +82,7 @@ func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineSt
 
 // publishAndStartSlot creates the publication, and then creates the slot, or advances it if it
 // exists.
-func (s *setup) publishAndStartSlot(ctx context.Context, conn *pgx.Conn, found []table, exists bool, memory source.PipelineState) (source.Position, error) {
+func (s *setup) publishAndStartSlot(ctx context.Context, conn *pgx.Conn, found []catalog.Table, exists bool, memory source.PipelineState) (source.Position, error) {
 	replication, err := s.dialer.ConnectReplication(ctx)
 	if err != nil {
 		return "", err

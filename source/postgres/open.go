@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
@@ -114,7 +115,7 @@ func (o *opener) startReplication(ctx context.Context, conn *pgx.Conn, replicati
 	if err != nil {
 		return nil, err
 	}
-	o.published.Store(new(tableNames(published)))
+	o.published.Store(new(catalog.Names(published)))
 	binary, err := o.plugin.canStreamInBinaryFormat(ctx, conn, published)
 	if err != nil {
 		return nil, err

@@ -15,6 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
@@ -36,7 +37,7 @@ type plugin struct {
 }
 
 // canStreamInBinaryFormat reports whether these tables can be streamed in binary format.
-func (p *plugin) canStreamInBinaryFormat(ctx context.Context, conn *pgx.Conn, published []table) (bool, error) {
+func (p *plugin) canStreamInBinaryFormat(ctx context.Context, conn *pgx.Conn, published []catalog.Table) (bool, error) {
 	if p.textOnly.Load() {
 		return false, nil
 	}
@@ -45,19 +46,19 @@ func (p *plugin) canStreamInBinaryFormat(ctx context.Context, conn *pgx.Conn, pu
 		for _, oid := range p.typesOfWantedColumns(&published[i]) {
 			switch {
 			case pgoutput.HasBinaryDecoder(oid):
-			case oid < firstUserTypeOID:
+			case oid < catalog.FirstUserTypeOID:
 				return false, nil
 			case !slices.Contains(userDefined, oid):
 				userDefined = append(userDefined, oid)
 			}
 		}
 	}
-	found, err := baseTypes(ctx, conn, userDefined)
+	found, err := catalog.BaseTypes(ctx, conn, userDefined)
 	if err != nil {
 		return false, err
 	}
 	for _, oid := range userDefined {
-		if base := found[oid]; !base.textual && !pgoutput.HasBinaryDecoder(base.oid) {
+		if base := found[oid]; !base.Textual && !pgoutput.HasBinaryDecoder(base.OID) {
 			return false, nil
 		}
 	}
@@ -66,17 +67,17 @@ func (p *plugin) canStreamInBinaryFormat(ctx context.Context, conn *pgx.Conn, pu
 
 // typesOfWantedColumns returns the type OIDs of the columns that must be decoded: those that the
 // table's config rule selects, and those that the queries of stores read.
-func (p *plugin) typesOfWantedColumns(t *table) []uint32 {
+func (p *plugin) typesOfWantedColumns(t *catalog.Table) []uint32 {
 	// The error can be ignored here: the decoder reports a config rule that does not fit the table.
-	wanted, err := t.wantedColumns(p.selector)
+	wanted, err := t.WantedColumns(p.selector)
 	if err != nil {
 		return nil
 	}
 	var identity []string
-	if x := t.replicaIdentityIndex(); x != nil {
+	if x := t.ReplicaIdentityIndex(); x != nil {
 		identity = x.Columns
 	}
-	wanted, _ = source.AppendColumnsReadByStores(p.selector, t.Name, wanted, t.columnNames(), identity...)
+	wanted, _ = source.AppendColumnsReadByStores(p.selector, t.Name, wanted, t.ColumnNames(), identity...)
 	var oids []uint32
 	for _, a := range t.Columns {
 		if slices.Contains(wanted, a.Name) {

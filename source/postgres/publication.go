@@ -15,6 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/findings"
+	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
@@ -52,7 +53,7 @@ func (p *publication) member(oid uint32) *member { return p.byTable[oid] }
 
 // includesTable reports whether the table is in the publication: by name, with its schema, or with
 // all tables.
-func (p *publication) includesTable(t *table) bool {
+func (p *publication) includesTable(t *catalog.Table) bool {
 	return p.AllTables || slices.Contains(p.Schemas, t.Schema) || p.member(t.OID) != nil
 }
 
@@ -124,13 +125,13 @@ func findPublication(ctx context.Context, conn *pgx.Conn, name string) (_ *publi
 	return p, err
 }
 
-func tablesNotOwned(all []table) []table {
-	return slices.DeleteFunc(slices.Clone(all), func(t table) bool { return t.Owned })
+func tablesNotOwned(all []catalog.Table) []catalog.Table {
+	return slices.DeleteFunc(slices.Clone(all), func(t catalog.Table) bool { return t.Owned })
 }
 
 // extendPublication adds tables to the publication. It checks the privileges first, to keep failing
 // statements out of the server log.
-func extendPublication(ctx context.Context, conn *pgx.Conn, p *publication, missing []table) error {
+func extendPublication(ctx context.Context, conn *pgx.Conn, p *publication, missing []catalog.Table) error {
 	if err := server.FirstFault(p.requirePermissionToAddTables(missing)); err != nil {
 		return err
 	}
@@ -139,24 +140,24 @@ func extendPublication(ctx context.Context, conn *pgx.Conn, p *publication, miss
 
 // requirePermissionToAddTables returns a Fault if the role cannot add the tables to the
 // publication.
-func (p *publication) requirePermissionToAddTables(missing []table) *kafkasync.Fault {
+func (p *publication) requirePermissionToAddTables(missing []catalog.Table) *kafkasync.Fault {
 	if p.canAddTables(missing) {
 		return nil
 	}
 	return faults.SQLFix(server.JoinStatements(addTablesSQL(p.Name, missing)), runAsOwnerNote).ToRetryableFault(fmt.Sprintf("publication %s lacks %s, and the role is not allowed to add tables: "+
 		"the role must own both the publication and the tables",
-		p.Name, findings.JoinNames(tableNames(missing))))
+		p.Name, findings.JoinNames(catalog.Names(missing))))
 }
 
 // canAddTables reports whether the role may add the tables.
-func (p *publication) canAddTables(missing []table) bool {
+func (p *publication) canAddTables(missing []catalog.Table) bool {
 	return p.Owned && len(tablesNotOwned(missing)) == 0
 }
 
 // withAddTableAdvice appends ALTER PUBLICATION ... ADD TABLE to the suggested fix in err, if our
 // role is not allowed to add the table. err says why the table cannot be published.
-func withAddTableAdvice(err error, p *publication, t *table) error {
-	missing := []table{*t}
+func withAddTableAdvice(err error, p *publication, t *catalog.Table) error {
+	missing := []catalog.Table{*t}
 	var fault *kafkasync.Fault
 	if p.canAddTables(missing) || !errors.As(err, &fault) || fault.Fix == "" {
 		return err
@@ -201,7 +202,7 @@ const tablesPerStatement = 500
 
 // createPublicationSQL returns the statements that create the publication. Each needs a transaction
 // of its own: see tablesPerStatement.
-func createPublicationSQL(name string, found []table) []string {
+func createPublicationSQL(name string, found []catalog.Table) []string {
 	first := found[:min(len(found), tablesPerStatement)]
 	create := fmt.Sprintf("CREATE PUBLICATION %s FOR TABLE %s WITH (publish = 'insert, update, delete, truncate', publish_via_partition_root = true);",
 		server.QuoteName(name), tableListSQL(first))
@@ -210,7 +211,7 @@ func createPublicationSQL(name string, found []table) []string {
 
 // addTablesSQL returns the statements that add tables to the publication. Each statement needs a
 // transaction of its own: see tablesPerStatement.
-func addTablesSQL(name string, missing []table) (statements []string) {
+func addTablesSQL(name string, missing []catalog.Table) (statements []string) {
 	for some := range slices.Chunk(missing, tablesPerStatement) {
 		statements = append(statements, fmt.Sprintf("ALTER PUBLICATION %s ADD TABLE %s;", server.QuoteName(name), tableListSQL(some)))
 	}
@@ -265,8 +266,8 @@ func execPublicationDDL(ctx context.Context, conn *pgx.Conn, statement string) e
 const runAsOwnerNote = " -- run this as a superuser, or as a role that owns the tables and has CREATE on the database"
 
 // tableListSQL returns the table list for a statement on a publication.
-func tableListSQL(found []table) string {
-	return strings.Join(slicesx.Map(found, func(t table) string { return withOnlyKeyword(t.quotedName()) }), ", ")
+func tableListSQL(found []catalog.Table) string {
+	return strings.Join(slicesx.Map(found, func(t catalog.Table) string { return withOnlyKeyword(t.QuotedName()) }), ", ")
 }
 
 // withOnlyKeyword prefixes a table name with ONLY. Without it, Postgres would also add or remove

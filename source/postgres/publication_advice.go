@@ -7,16 +7,17 @@ import (
 
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // adviseHowToUnblockUpdates returns the cheapest statement that makes UPDATE and DELETE work
 // while the table or partition is in publication p.
-func (p *publication) adviseHowToUnblockUpdates(h *relation) faults.Fix {
+func (p *publication) adviseHowToUnblockUpdates(h *catalog.Relation) faults.Fix {
 	if h.Unsent == 's' && p.OID != 0 {
 		return faults.Fix{Text: publishGeneratedColumnsSQL(p.Name) + otherPublicationsNote}
 	}
-	return h.adviseReplicaIdentity(nil)
+	return h.AdviseReplicaIdentity(nil)
 }
 
 // otherPublicationsNote is appended to the advice to set publish_generated_columns. UPDATE and
@@ -29,9 +30,9 @@ func publishGeneratedColumnsSQL(publication string) string {
 
 // adviseMissingPrimaryKey returns a statement that adds a primary key, if the table's rule fails
 // without one and would work with one. Otherwise it returns "".
-func adviseMissingPrimaryKey(sel source.Selector, t *table) string {
-	all := t.columnNames()
-	if len(t.primaryKey()) > 0 || len(all) == 0 {
+func adviseMissingPrimaryKey(sel source.Selector, t *catalog.Table) string {
+	all := t.ColumnNames()
+	if len(t.PrimaryKey()) > 0 || len(all) == 0 {
 		return ""
 	}
 	_, without := sel.WantedColumns(t.Name, all, nil)
@@ -43,11 +44,11 @@ func adviseMissingPrimaryKey(sel source.Selector, t *table) string {
 
 // addPrimaryKeySQL returns the statement that gives a table a primary key: over the columns of a
 // unique index if there is a suitable one, else over a new column.
-func addPrimaryKeySQL(t *table, all []string) string {
+func addPrimaryKeySQL(t *catalog.Table, all []string) string {
 	for _, x := range t.Indexes {
 		if x.Usable && x.NotNull {
 			return fmt.Sprintf("ALTER TABLE %s ADD PRIMARY KEY (%s); -- or set key: [%s] in the table's rule",
-				t.quotedName(), server.QuoteNames(x.Columns), strings.Join(x.Columns, ", "))
+				t.QuotedName(), server.QuoteNames(x.Columns), strings.Join(x.Columns, ", "))
 		}
 	}
 	name := "id"
@@ -55,13 +56,13 @@ func addPrimaryKeySQL(t *table, all []string) string {
 		name = "row_" + name
 	}
 	return fmt.Sprintf("ALTER TABLE %s ADD COLUMN %s bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY; -- rewrites the table; or, "+
-		"in the table's rule, list columns that identify a row under key, or set skip: true", t.quotedName(), server.QuoteName(name))
+		"in the table's rule, list columns that identify a row under key, or set skip: true", t.QuotedName(), server.QuoteName(name))
 }
 
 // removePublicationFiltersSQL returns the statements that re-add a table to the publication without
 // a row filter or column list.
-func removePublicationFiltersSQL(publication string, t *table) string {
-	return "BEGIN; " + dropAndAddToPublicationSQL(publication, t.quotedName()) + " COMMIT;"
+func removePublicationFiltersSQL(publication string, t *catalog.Table) string {
+	return "BEGIN; " + dropAndAddToPublicationSQL(publication, t.QuotedName()) + " COMMIT;"
 }
 
 // dropAndAddToPublicationSQL returns the statements that remove a table from the publication and

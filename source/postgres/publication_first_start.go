@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/findings"
+	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
@@ -22,12 +23,12 @@ import (
 // The function fails if no table can be published. It also fails if the config file names a table
 // that does not exist, which is usually a typo. That check is skipped if the pipeline has captured
 // tables before, because the table may have been dropped since.
-func (pb *tablePublisher) tablesToPublishAtFirstStart(ctx context.Context, conn *pgx.Conn, covered []source.Coverage) ([]table, error) {
-	all, err := listTables(ctx, conn, func(string) bool { return true })
+func (pb *tablePublisher) tablesToPublishAtFirstStart(ctx context.Context, conn *pgx.Conn, covered []source.Coverage) ([]catalog.Table, error) {
+	all, err := catalog.List(ctx, conn, func(string) bool { return true })
 	if err != nil {
 		return nil, err
 	}
-	found := slices.DeleteFunc(slices.Clone(all), func(t table) bool { return !pb.selector.Captures(t.Name) })
+	found := slices.DeleteFunc(slices.Clone(all), func(t catalog.Table) bool { return !pb.selector.Captures(t.Name) })
 	var errs []error
 	if len(covered) == 0 {
 		unmatched, err := pb.findMissingConfiguredTables(ctx, conn, all)
@@ -46,9 +47,11 @@ func (pb *tablePublisher) tablesToPublishAtFirstStart(ctx context.Context, conn 
 		return nil, err
 	}
 	p.allowPublishedGeneratedColumns(found)
-	exists := func(name string) bool { return slices.ContainsFunc(all, func(t table) bool { return t.Name == name }) }
+	exists := func(name string) bool {
+		return slices.ContainsFunc(all, func(t catalog.Table) bool { return t.Name == name })
+	}
 	uncoverable := pb.uncapturableTables(p, tablesWithAssignedTopics(covered, exists), found)
-	fit := slices.DeleteFunc(slices.Clone(found), func(t table) bool { return uncoverable[t.Name] != nil })
+	fit := slices.DeleteFunc(slices.Clone(found), func(t catalog.Table) bool { return uncoverable[t.Name] != nil })
 	if len(fit) == 0 {
 		for i := range found {
 			errs = append(errs, uncoverable[found[i].Name])
@@ -64,15 +67,15 @@ func (pb *tablePublisher) noMatchingTablesFault() error {
 
 // findMissingConfiguredTables returns a problem for each table that the config file names without
 // wildcards, but that is not among the given tables of the database.
-func (pb *tablePublisher) findMissingConfiguredTables(ctx context.Context, conn *pgx.Conn, all []table) (found []problem, err error) {
+func (pb *tablePublisher) findMissingConfiguredTables(ctx context.Context, conn *pgx.Conn, all []catalog.Table) (found []problem, err error) {
 	rules, ok := pb.selector.(findings.Rules)
 	if !ok {
 		return nil, nil
 	}
-	names := tableNames(all)
+	names := catalog.Names(all)
 	for _, name := range rules.MissingNamedTables(names) {
-		partition := slices.IndexFunc(all, func(t table) bool {
-			return slices.ContainsFunc(t.Leaves, func(h relation) bool { return h.Name == name })
+		partition := slices.IndexFunc(all, func(t catalog.Table) bool {
+			return slices.ContainsFunc(t.Leaves, func(h catalog.Relation) bool { return h.Name == name })
 		})
 		kind, err := nonTableRelationKind(ctx, conn, name)
 		switch {
@@ -111,14 +114,14 @@ func nonTableRelationKind(ctx context.Context, conn *pgx.Conn, name string) (str
 // created. These are the tables that are already captured or, if there are none, all configured
 // tables. Other tables are added after streaming has started, so that a missing privilege on a new
 // table cannot block the creation of the slot.
-func tablesToPublishBeforeSlot(configured []table, alreadyCaptured []source.Coverage) []table {
+func tablesToPublishBeforeSlot(configured []catalog.Table, alreadyCaptured []source.Coverage) []catalog.Table {
 	covered := make(map[uint32]bool, len(alreadyCaptured))
 	for _, c := range alreadyCaptured {
 		if c.Until == "" {
 			covered[parseOIDFromCapturedTableID(c.ID)] = true
 		}
 	}
-	if known := slices.DeleteFunc(slices.Clone(configured), func(t table) bool { return !covered[t.OID] }); len(known) > 0 {
+	if known := slices.DeleteFunc(slices.Clone(configured), func(t catalog.Table) bool { return !covered[t.OID] }); len(known) > 0 {
 		return known
 	}
 	return configured
@@ -132,7 +135,7 @@ func tablesToPublishBeforeSlot(configured []table, alreadyCaptured []source.Cove
 // unlisted table is instead added later as a new table, which records all its earlier changes as
 // missed. A listed table that was dropped, or whose capture was interrupted, keeps that state until
 // it is added again.
-func (pb *tablePublisher) saveInitialCapturedTables(ctx context.Context, conn *pgx.Conn, memory source.PipelineState, found []table, head server.Position) error {
+func (pb *tablePublisher) saveInitialCapturedTables(ctx context.Context, conn *pgx.Conn, memory source.PipelineState, found []catalog.Table, head server.Position) error {
 	names := make(map[string]bool, len(found))
 	for i := range found {
 		names[found[i].Name] = true

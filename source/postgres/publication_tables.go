@@ -11,6 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
 )
 
@@ -34,11 +35,11 @@ type topicAssigner interface {
 //
 // If several tables map to one Kafka topic, only one of them can be captured. A table that is
 // already captured (listed in `before`) has priority, then the oldest table.
-func (pb *tablePublisher) uncapturableTables(p *publication, before []string, found []table) map[string]error {
+func (pb *tablePublisher) uncapturableTables(p *publication, before []string, found []catalog.Table) map[string]error {
 	fit, why := pb.filterPublishableTables(p, found)
 	if known, ok := pb.selector.(topicAssigner); ok {
-		slices.SortFunc(fit, func(a, b table) int { return cmp.Compare(a.OID, b.OID) })
-		maps.Copy(why, known.TablesWithUnusableTopic(slices.Concat(before, tableNames(fit))))
+		slices.SortFunc(fit, func(a, b catalog.Table) int { return cmp.Compare(a.OID, b.OID) })
+		maps.Copy(why, known.TablesWithUnusableTopic(slices.Concat(before, catalog.Names(fit))))
 	}
 	return why
 }
@@ -46,7 +47,7 @@ func (pb *tablePublisher) uncapturableTables(p *publication, before []string, fo
 // filterPublishableTables returns the tables that can be published, and a map from the name of
 // every other table to the reason. It does not check whether two tables need the same Kafka topic.
 // p is nil if there is no publication yet.
-func (pb *tablePublisher) filterPublishableTables(p *publication, found []table) (fit []table, why map[string]error) {
+func (pb *tablePublisher) filterPublishableTables(p *publication, found []catalog.Table) (fit []catalog.Table, why map[string]error) {
 	p = cmp.Or(p, &publication{Name: pb.name})
 	why = map[string]error{}
 	for i := range found {
@@ -79,7 +80,7 @@ func tablesWithAssignedTopics(captured []source.Coverage, tableExists func(name 
 
 // requirePublishable returns an error if adding the table to the publication would make the
 // application's UPDATE and DELETE fail, or if the WAL would lack data that the config requires.
-func (pb *tablePublisher) requirePublishable(p *publication, t *table) error {
+func (pb *tablePublisher) requirePublishable(p *publication, t *catalog.Table) error {
 	if found := pb.tableProblems(p, t); len(found) > 0 {
 		return found[0].fault
 	}
@@ -87,7 +88,7 @@ func (pb *tablePublisher) requirePublishable(p *publication, t *table) error {
 }
 
 // requireNoPublicationFilters rejects a publication that hides rows or columns of the tables.
-func (pb *tablePublisher) requireNoPublicationFilters(p *publication, found []table) error {
+func (pb *tablePublisher) requireNoPublicationFilters(p *publication, found []catalog.Table) error {
 	var errs []error
 	for i := range found {
 		for _, hidden := range pb.checkPublicationFilters(p, &found[i]) {
@@ -99,8 +100,8 @@ func (pb *tablePublisher) requireNoPublicationFilters(p *publication, found []ta
 
 // tableProblems returns the reasons why a table's changes cannot be published. It does not check
 // the publication's row filters and column lists.
-func (pb *tablePublisher) tableProblems(p *publication, t *table) (found []problem) {
-	add := func(id string, h *relation, why string, fix faults.Fix) {
+func (pb *tablePublisher) tableProblems(p *publication, t *catalog.Table) (found []problem) {
+	add := func(id string, h *catalog.Relation, why string, fix faults.Fix) {
 		what := t.Name + " cannot be published"
 		if h.OID != t.OID {
 			what += " because of its partition " + h.Name
@@ -108,38 +109,38 @@ func (pb *tablePublisher) tableProblems(p *publication, t *table) (found []probl
 		found = append(found, problem{id, fix.ToRetryableFault(what + ": " + why)})
 	}
 	keyFix := adviseMissingPrimaryKey(pb.selector, t)
-	heaps := t.leafPartitionsOrSelf()
+	heaps := t.LeafPartitionsOrSelf()
 	for i := range heaps {
 		h := &heaps[i]
 		if h.Persistence == 'u' {
 			add("P14", h, "it is an unlogged table", faults.Fix{Text: fmt.Sprintf("ALTER TABLE %s SET LOGGED; -- writes the whole table to the WAL once; or set skip: "+
-				"true in a rule for the table", h.quotedName())})
+				"true in a rule for the table", h.QuotedName())})
 		}
 		// Do not report the replica identity if its only problem is a missing primary key that the
 		// config needs anyway. The missing key is reported below, and adding it fixes both.
-		if why := h.replicaIdentityProblem(); why != "" && (keyFix == "" || h.Identity != 'd') {
+		if why := h.ReplicaIdentityProblem(); why != "" && (keyFix == "" || h.Identity != 'd') {
 			add("P11", h, "adding it to the publication would make its UPDATE and DELETE statements fail, because "+why, p.adviseHowToUnblockUpdates(h))
 		}
 	}
-	primary := t.primaryKey()
-	wanted, err := t.wantedColumns(pb.selector)
+	primary := t.PrimaryKey()
+	wanted, err := t.WantedColumns(pb.selector)
 	if err != nil {
 		return append(found, problem{"T03", invalidTableRuleFault(t, err, keyFix)})
 	}
 	identifying := pgoutput.ColumnsNeededFromOldRow(pb.selector.Key(t.Name, primary), primary, wanted)
 	for i := range heaps {
 		h := &heaps[i]
-		missing := slices.DeleteFunc(slices.Clone(identifying), h.inReplicaIdentity)
+		missing := slices.DeleteFunc(slices.Clone(identifying), h.InReplicaIdentity)
 		switch {
-		case h.replicaIdentityProblem() != "":
+		case h.ReplicaIdentityProblem() != "":
 		case len(missing) > 0:
 			// Without the old values of these columns, consumers would silently keep a deleted row,
 			// or a row under its old key.
-			add("P12", h, "its replica identity lacks "+strings.Join(missing, ", "), h.adviseReplicaIdentity(identifying))
+			add("P12", h, "its replica identity lacks "+strings.Join(missing, ", "), h.AdviseReplicaIdentity(identifying))
 		// pgoutput sends a partition's old row according to the root's replica identity. If that is
 		// FULL, columns that the partition does not log arrive as NULL.
-		case t.Identity == 'f' && slices.ContainsFunc(wanted, func(name string) bool { return !h.inReplicaIdentity(name) }):
-			add("P12", h, "the partition's replica identity has fewer columns than the parent table's", h.adviseReplicaIdentity(wanted))
+		case t.Identity == 'f' && slices.ContainsFunc(wanted, func(name string) bool { return !h.InReplicaIdentity(name) }):
+			add("P12", h, "the partition's replica identity has fewer columns than the parent table's", h.AdviseReplicaIdentity(wanted))
 		}
 	}
 	return found
@@ -148,8 +149,8 @@ func (pb *tablePublisher) tableProblems(p *publication, t *table) (found []probl
 // invalidTableRuleFault returns the Fault for a config rule that does not match its table's
 // definition, such as a rule that names a missing column. keyFix is a statement that adds a missing
 // primary key, or "". If it is set, it is the only suggested fix.
-func invalidTableRuleFault(t *table, err error, keyFix string) *kafkasync.Fault {
-	fault := faults.NewRetryableFault(err.Error(), fmt.Sprintf("correct the rule for %s; the table's columns are %s", t.Name, strings.Join(t.columnNames(), ", ")))
+func invalidTableRuleFault(t *catalog.Table, err error, keyFix string) *kafkasync.Fault {
+	fault := faults.NewRetryableFault(err.Error(), fmt.Sprintf("correct the rule for %s; the table's columns are %s", t.Name, strings.Join(t.ColumnNames(), ", ")))
 	if known, ok := errors.AsType[*kafkasync.Fault](err); ok {
 		fault.What, fault.Fix = known.What, cmp.Or(known.Fix, fault.Fix)
 	}
@@ -159,7 +160,7 @@ func invalidTableRuleFault(t *table, err error, keyFix string) *kafkasync.Fault 
 
 // checkPublicationFilters returns the problems of a publication that filters out rows or
 // columns that the table's config rule needs.
-func (pb *tablePublisher) checkPublicationFilters(p *publication, t *table) (found []problem) {
+func (pb *tablePublisher) checkPublicationFilters(p *publication, t *catalog.Table) (found []problem) {
 	m, unfilter := p.member(t.OID), removePublicationFiltersSQL(p.Name, t)
 	if m != nil && m.Filter != "" {
 		found = append(found, problem{"P09", &kafkasync.Fault{
@@ -182,7 +183,7 @@ func (pb *tablePublisher) checkPublicationFilters(p *publication, t *table) (fou
 	// There is no column list, so the omitted columns must be generated columns.
 	fault.What = fmt.Sprintf("logical decoding does not send generated columns of %s (%s)", t.Name, columns)
 	fault.Fix, fault.SQL = fmt.Sprintf("remove %s from the key and payload settings in the rule for %s", columns, t.Name), ""
-	if p.Server >= 180000 && !slices.ContainsFunc(t.Columns, func(a attribute) bool { return a.Generated == 'v' && slices.Contains(hidden, a.Name) }) {
+	if p.Server >= 180000 && !slices.ContainsFunc(t.Columns, func(a catalog.Column) bool { return a.Generated == 'v' && slices.Contains(hidden, a.Name) }) {
 		fault.Fix = publishGeneratedColumnsSQL(p.Name)
 	}
 	return append(found, problem{"P13", fault})
@@ -191,13 +192,13 @@ func (pb *tablePublisher) checkPublicationFilters(p *publication, t *table) (fou
 // requiredColumns returns the columns that the publication must send: the columns in the table's
 // config rule, and those of the replica identity. Without the latter, the application's UPDATE and
 // DELETE fail. Generated columns of the replica identity are left out, because
-// replicaIdentityProblem reports them.
-func requiredColumns(t *table, sel source.Selector) []string {
-	columns, err := t.wantedColumns(sel)
+// ReplicaIdentityProblem reports them.
+func requiredColumns(t *catalog.Table, sel source.Selector) []string {
+	columns, err := t.WantedColumns(sel)
 	if err != nil {
 		columns = nil // tableProblems reports the error
 	}
-	identity := t.identityColumns()
+	identity := t.IdentityColumns()
 	for _, a := range t.Columns {
 		if a.Generated == 0 && slices.Contains(identity, a.Name) && !slices.Contains(columns, a.Name) {
 			columns = append(columns, a.Name)
@@ -207,7 +208,7 @@ func requiredColumns(t *table, sel source.Selector) []string {
 }
 
 // omittedColumns returns the subset of columns that the server would not send.
-func (p *publication) omittedColumns(t *table, columns []string) []string {
+func (p *publication) omittedColumns(t *catalog.Table, columns []string) []string {
 	m := p.member(t.OID)
 	var hidden []string
 	for _, a := range t.Columns {
@@ -222,28 +223,28 @@ func (p *publication) omittedColumns(t *table, columns []string) []string {
 	return hidden
 }
 
-// allowPublishedGeneratedColumns corrects relation.Unsent for the given tables and their
+// allowPublishedGeneratedColumns corrects catalog.Relation.Unsent for the given tables and their
 // partitions. That field warns that a generated column of the replica identity may not be
 // published. It is cleared if publication p does send those columns. p may be nil.
-func (p *publication) allowPublishedGeneratedColumns(found []table) {
+func (p *publication) allowPublishedGeneratedColumns(found []catalog.Table) {
 	for i := range found {
 		t := &found[i]
-		p.allowGeneratedColumnsOfTable(t.OID, &t.relation)
+		p.allowGeneratedColumnsOfTable(t.OID, &t.Relation)
 		for j := range t.Leaves {
 			p.allowGeneratedColumnsOfTable(t.OID, &t.Leaves[j])
 		}
 	}
 }
 
-func (p *publication) allowGeneratedColumnsOfTable(rootTableOID uint32, h *relation) {
+func (p *publication) allowGeneratedColumnsOfTable(rootTableOID uint32, h *catalog.Relation) {
 	if p == nil {
 		return
 	}
 	sent := h.Unsent == 's' && p.Generated
-	if m, x := p.member(rootTableOID), h.replicaIdentityIndex(); m != nil && m.Columns != nil {
+	if m, x := p.member(rootTableOID), h.ReplicaIdentityIndex(); m != nil && m.Columns != nil {
 		// A column list overrides publish_generated_columns, and is incompatible with REPLICA
 		// IDENTITY FULL.
-		sent = x != nil && containsAll(m.Columns, x.Columns)
+		sent = x != nil && catalog.ContainsAll(m.Columns, x.Columns)
 	}
 	if sent {
 		h.Unsent = 0

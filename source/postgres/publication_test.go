@@ -10,6 +10,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
+	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/internal/pgtest"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
@@ -22,7 +23,7 @@ func TestFindPublication_ReadsFiltersAndColumnLists(t *testing.T) {
 		`CREATE PUBLICATION lists FOR TABLE b (y, id), c`,
 		`CREATE PUBLICATION schemas FOR TABLES IN SCHEMA s`, `CREATE PUBLICATION everything FOR ALL TABLES`,
 	)
-	found, err := listTables(t.Context(), conn, all)
+	found, err := catalog.List(t.Context(), conn, all)
 	if err != nil || len(found) != 3 {
 		t.Fatalf("got %v, %v, want three tables", found, err)
 	}
@@ -117,7 +118,7 @@ func TestReplicaIdentity_GeneratedColumnMustBePublished(t *testing.T) {
 					t.Error(err)
 				}
 			}()
-			found, err := listTables(t.Context(), conn, all)
+			found, err := catalog.List(t.Context(), conn, all)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -128,7 +129,7 @@ func TestReplicaIdentity_GeneratedColumnMustBePublished(t *testing.T) {
 			p.allowPublishedGeneratedColumns(found)
 			for i := range found {
 				// Compare with the result of an UPDATE by the application.
-				refused := run("UPDATE " + found[i].quotedName() + " SET id = id")
+				refused := run("UPDATE " + found[i].QuotedName() + " SET id = id")
 				got := publisher.requirePublishable(p, &found[i])
 				if broken := got != nil && strings.Contains(got.Error(), "generated column"); broken != (refused != nil) {
 					t.Errorf("%s: got %v, and the server says %v", found[i].Name, got, refused)
@@ -143,7 +144,7 @@ func TestPublication_AddsAndRemovesManyTablesInSeveralTransactions(t *testing.T)
 	tier.Set(t, tier.Integration)
 	const many = tablesPerStatement + 1
 	conn := pgtest.Connect(t, fmt.Sprintf("DO $$ BEGIN FOR n IN 1..%d LOOP EXECUTE format('CREATE TABLE t%%s ()', n); END LOOP; END $$", many))
-	found, err := listTables(t.Context(), conn, all)
+	found, err := catalog.List(t.Context(), conn, all)
 	if err != nil {
 		t.Fatal(err)
 	}

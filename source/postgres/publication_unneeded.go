@@ -10,6 +10,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
@@ -56,9 +57,9 @@ func dropFromPublicationSQL(publication, quoted string) string {
 
 // inspectTables reads the definitions of the captured and the published tables, and returns the
 // captured ones. It also unpublishes each table whose UPDATE and DELETE fail while it is published.
-func (ct *captureTracker) inspectTables(ctx context.Context, conn *pgx.Conn, inv *tableInventory) ([]table, error) {
+func (ct *captureTracker) inspectTables(ctx context.Context, conn *pgx.Conn, inv *tableInventory) ([]catalog.Table, error) {
 	captures := ct.selector.Captures
-	all, err := listTables(ctx, conn, func(name string) bool {
+	all, err := catalog.List(ctx, conn, func(name string) bool {
 		e := inv.byName(name)
 		return captures(name) || e != nil && e.Published
 	})
@@ -68,19 +69,19 @@ func (ct *captureTracker) inspectTables(ctx context.Context, conn *pgx.Conn, inv
 	clear(ct.problems)
 	if p := inv.publication; p != nil {
 		p.allowPublishedGeneratedColumns(all)
-		if failing := slices.DeleteFunc(slices.Clone(all), func(t table) bool { return t.hasUsableReplicaIdentity() || !p.includesTable(&t) }); len(failing) > 0 {
+		if failing := slices.DeleteFunc(slices.Clone(all), func(t catalog.Table) bool { return t.HasUsableReplicaIdentity() || !p.includesTable(&t) }); len(failing) > 0 {
 			if err := ct.unpublishTablesWithFailingDML(ctx, conn, inv, failing); err != nil {
 				return nil, err
 			}
 		}
 	}
-	return slices.DeleteFunc(all, func(t table) bool { return !captures(t.Name) }), nil
+	return slices.DeleteFunc(all, func(t catalog.Table) bool { return !captures(t.Name) }), nil
 }
 
 // unpublishTablesWithFailingDML removes tables from the publication because their UPDATE and DELETE
 // statements fail. Such a table lost its primary key while it was published, or is an inheritance
 // child that was added along with its parent.
-func (ct *captureTracker) unpublishTablesWithFailingDML(ctx context.Context, conn *pgx.Conn, inv *tableInventory, failing []table) error {
+func (ct *captureTracker) unpublishTablesWithFailingDML(ctx context.Context, conn *pgx.Conn, inv *tableInventory, failing []catalog.Table) error {
 	withdrawn, again := false, false
 	for i := range failing {
 		t := &failing[i]
@@ -96,7 +97,7 @@ func (ct *captureTracker) unpublishTablesWithFailingDML(ctx context.Context, con
 		withdrawn = true
 		ct.log.WarnContext(ctx, "a table was removed from the publication, because the application's UPDATE and DELETE on the "+
 			"table failed while it was published",
-			"table", t.Name, "why", t.relationWithBadIdentity().replicaIdentityProblem())
+			"table", t.Name, "why", t.RelationWithBadIdentity().ReplicaIdentityProblem())
 	}
 	if withdrawn {
 		now, err := readTableInventory(ctx, conn, ct.publisher.name)
@@ -113,30 +114,30 @@ func (ct *captureTracker) unpublishTablesWithFailingDML(ctx context.Context, con
 
 // unpublishTableWithFailingDML takes a table out of the publication, or returns a Fault with the
 // statement that an operator has to run.
-func (pb *tablePublisher) unpublishTableWithFailingDML(ctx context.Context, conn *pgx.Conn, p *publication, t *table) error {
+func (pb *tablePublisher) unpublishTableWithFailingDML(ctx context.Context, conn *pgx.Conn, p *publication, t *catalog.Table) error {
 	// Leave it to the operator if the table is not listed by name, if our role may not alter the
 	// publication, or if another role owns the publication and we do not capture the table. In the
 	// last case, the table may be there for another subscriber.
 	if !p.canRemoveTableIndividually(t) || !p.Owned || !p.Made && !pb.selector.Captures(t.Name) {
 		return pb.updatesAndDeletesFailFault(p, t)
 	}
-	return execPublicationDDL(ctx, conn, dropFromPublicationSQL(p.Name, t.quotedName()))
+	return execPublicationDDL(ctx, conn, dropFromPublicationSQL(p.Name, t.QuotedName()))
 }
 
 // updatesAndDeletesFailFault returns the Fault for a table whose UPDATE and DELETE fail because it
 // is published.
-func (pb *tablePublisher) updatesAndDeletesFailFault(p *publication, t *table) *kafkasync.Fault {
-	h := t.relationWithBadIdentity()
-	fix := faults.Fix{Text: dropFromPublicationSQL(p.Name, t.quotedName()) + " -- run this as a superuser, or as the owner of the publication"}
+func (pb *tablePublisher) updatesAndDeletesFailFault(p *publication, t *catalog.Table) *kafkasync.Fault {
+	h := t.RelationWithBadIdentity()
+	fix := faults.Fix{Text: dropFromPublicationSQL(p.Name, t.QuotedName()) + " -- run this as a superuser, or as the owner of the publication"}
 	if !p.canRemoveTableIndividually(t) {
 		fix = p.adviseHowToUnblockUpdates(h)
 	}
 	return fix.ToRetryableFault(fmt.Sprintf("the application's UPDATE and DELETE on %s fail, because the table is in publication %s and %s",
-		h.Name, p.Name, h.replicaIdentityProblem()))
+		h.Name, p.Name, h.ReplicaIdentityProblem()))
 }
 
 // canRemoveTableIndividually reports whether a table is in the publication by name and not through
 // its schema, so that it can be removed.
-func (p *publication) canRemoveTableIndividually(t *table) bool {
+func (p *publication) canRemoveTableIndividually(t *catalog.Table) bool {
 	return p.member(t.OID) != nil && !slices.Contains(p.Schemas, t.Schema)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/findings"
+	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
@@ -42,7 +43,7 @@ func (pb *tablePublisher) unpublishTableSQL(table string) string {
 
 // ensurePublication creates the publication for the first start, or completes an existing one. An
 // administrator may have created it because our role lacks the privileges.
-func (pb *tablePublisher) ensurePublication(ctx context.Context, conn *pgx.Conn, configured []table, captured []source.Coverage) error {
+func (pb *tablePublisher) ensurePublication(ctx context.Context, conn *pgx.Conn, configured []catalog.Table, captured []source.Coverage) error {
 	found := tablesToPublishBeforeSlot(configured, captured)
 	p, err := pb.find(ctx, conn)
 	if err != nil {
@@ -57,7 +58,7 @@ func (pb *tablePublisher) ensurePublication(ctx context.Context, conn *pgx.Conn,
 // createPublicationIfAllowed creates the publication, after checking that the role has the
 // privileges. The check keeps failing statements out of the server log. The caller retries every
 // few seconds, and each failed CREATE PUBLICATION would be logged with the names of all tables.
-func (pb *tablePublisher) createPublicationIfAllowed(ctx context.Context, conn *pgx.Conn, found []table) error {
+func (pb *tablePublisher) createPublicationIfAllowed(ctx context.Context, conn *pgx.Conn, found []catalog.Table) error {
 	var creates bool
 	err := conn.QueryRow(ctx, "SELECT has_database_privilege(current_database(), 'CREATE')").Scan(&creates)
 	if err != nil {
@@ -71,10 +72,10 @@ func (pb *tablePublisher) createPublicationIfAllowed(ctx context.Context, conn *
 
 // requireCreatePrivilege returns a Fault if the role cannot create a publication for these tables.
 // The argument `creates` says whether the role has CREATE on the database.
-func (pb *tablePublisher) requireCreatePrivilege(creates bool, found []table) *kafkasync.Fault {
+func (pb *tablePublisher) requireCreatePrivilege(creates bool, found []catalog.Table) *kafkasync.Fault {
 	what := fmt.Sprintf("publication %s does not exist, and role %s is not allowed to create it: ", pb.name, pb.role)
 	if foreign := tablesNotOwned(found); len(foreign) > 0 {
-		return faults.SQLFix(server.JoinStatements(createPublicationSQL(pb.name, found)), runAsOwnerNote).ToRetryableFault(what + "the role does not own " + findings.JoinNames(tableNames(foreign)))
+		return faults.SQLFix(server.JoinStatements(createPublicationSQL(pb.name, found)), runAsOwnerNote).ToRetryableFault(what + "the role does not own " + findings.JoinNames(catalog.Names(foreign)))
 	}
 	if !creates {
 		return faults.SQLFix(fmt.Sprintf("GRANT CREATE ON DATABASE %s TO %s;", server.QuoteName(pb.database), server.QuoteName(pb.role)), "").ToRetryableFault(what + "the role lacks CREATE on the database")
@@ -83,11 +84,11 @@ func (pb *tablePublisher) requireCreatePrivilege(creates bool, found []table) *k
 }
 
 // addMissingTables adds the tables that the publication does not have yet.
-func (pb *tablePublisher) addMissingTables(ctx context.Context, conn *pgx.Conn, p *publication, found []table) error {
+func (pb *tablePublisher) addMissingTables(ctx context.Context, conn *pgx.Conn, p *publication, found []catalog.Table) error {
 	if err := errors.Join(p.requireValidOptions(), pb.requireNoPublicationFilters(p, found)); err != nil {
 		return err
 	}
-	missing := slices.DeleteFunc(slices.Clone(found), func(t table) bool { return p.includesTable(&t) })
+	missing := slices.DeleteFunc(slices.Clone(found), func(t catalog.Table) bool { return p.includesTable(&t) })
 	if len(missing) == 0 {
 		return nil
 	}

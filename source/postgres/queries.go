@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
@@ -18,14 +19,14 @@ func (s *Source) Describe(ctx context.Context, names []string) (map[string]sourc
 	defer server.Close(ctx, conn)
 	ctx, cancel := context.WithTimeout(ctx, server.QueryTimeout)
 	defer cancel()
-	found, err := listTables(ctx, conn, func(name string) bool { return slices.Contains(names, name) })
+	found, err := catalog.List(ctx, conn, func(name string) bool { return slices.Contains(names, name) })
 	if err != nil {
 		return nil, err
 	}
 	described := map[string]source.Description{}
 	for i := range found {
 		t := &found[i]
-		if described[t.Name], err = t.describe(ctx, conn); err != nil {
+		if described[t.Name], err = t.Describe(ctx, conn); err != nil {
 			return nil, err
 		}
 	}

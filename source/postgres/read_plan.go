@@ -14,6 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
@@ -46,7 +47,7 @@ func (p *pageReader) getOrBuildPlan(ctx context.Context, name string) (*pagePlan
 	}
 	ctx, cancel := context.WithTimeout(ctx, server.QueryTimeout)
 	defer cancel()
-	t, err := findTable(ctx, p.conn, name, fixDroppedTable)
+	t, err := catalog.Find(ctx, p.conn, name, catalog.FixDroppedTable)
 	if err != nil {
 		return nil, err
 	}
@@ -54,33 +55,33 @@ func (p *pageReader) getOrBuildPlan(ctx context.Context, name string) (*pagePlan
 	if err := p.conn.QueryRow(ctx, rowEstimateSQL, t.OID).Scan(&total); err != nil {
 		return nil, server.Classify(err, "inspecting table "+name)
 	}
-	primary := t.primaryKey()
-	wanted, err := p.selector.WantedColumns(name, t.columnNames(), primary)
+	primary := t.PrimaryKey()
+	wanted, err := p.selector.WantedColumns(name, t.ColumnNames(), primary)
 	if err != nil {
 		return nil, fmt.Errorf("choosing the columns of %s: %w", name, err)
 	}
 	key := p.selector.Key(name, primary)
-	if t.Kind == 'p' && primary == nil && t.columnOrderOfUniqueIndex(key) == nil {
+	if t.Kind == 'p' && primary == nil && t.ColumnOrderOfUniqueIndex(key) == nil {
 		// Load the partitions only when needed, because there may be thousands.
-		if err := t.loadPartitions(ctx, p.conn); err != nil {
+		if err := t.LoadPartitions(ctx, p.conn); err != nil {
 			return nil, err
 		}
 	}
-	order := t.paginationColumns(key)
+	order := t.PaginationColumns(key)
 	if order == nil {
-		return nil, t.noUsableIndexFault(key)
+		return nil, t.NoUsableIndexFault(key)
 	}
-	plan := &pagePlan{table: &source.Table{Name: name, Columns: wanted, PrimaryKey: primary}, quoted: t.fromClause(), total: total, createdAt: time.Now()}
-	if plan.unreadable, err = unreadableTablesFault(ctx, p.conn, p.selector, []table{*t}); err != nil {
+	plan := &pagePlan{table: &source.Table{Name: name, Columns: wanted, PrimaryKey: primary}, quoted: t.FromClause(), total: total, createdAt: time.Now()}
+	if plan.unreadable, err = unreadableTablesFault(ctx, p.conn, p.selector, []catalog.Table{*t}); err != nil {
 		return nil, err
 	}
-	types, err := t.columnTypes(ctx, p.conn)
+	types, err := t.ColumnTypes(ctx, p.conn)
 	if err != nil {
 		return nil, err
 	}
 	shape := fnv.New64a()
 	for _, column := range slices.Concat(wanted, order) {
-		a := &t.Columns[slices.IndexFunc(t.Columns, func(a attribute) bool { return a.Name == column })]
+		a := &t.Columns[slices.IndexFunc(t.Columns, func(a catalog.Column) bool { return a.Name == column })]
 		shape.Write(fmt.Appendf(nil, "%q %s,", column, a.TypeName)) // never fails
 		if len(plan.wanted) < len(wanted) {
 			plan.wanted, plan.types = append(plan.wanted, server.QuoteName(column)), append(plan.types, a.TypeOID)
@@ -99,7 +100,7 @@ func (p *pageReader) getOrBuildPlan(ctx context.Context, name string) (*pagePlan
 
 // rowEstimateSQL adds up the row estimates of all partitions, because a partitioned table itself
 // may have none. The result is -1 if the server has no estimate.
-const rowEstimateSQL = partitionTreeSQL + `
+const rowEstimateSQL = catalog.PartitionTreeSQL + `
 	SELECT coalesce(sum(l.reltuples)::bigint, -1) FROM tree t JOIN pg_class l ON l.oid = t.oid WHERE l.relkind = 'r' AND l.reltuples >= 0`
 
 // pageSQL returns the statement that reads one page. Unless page.Indexed is set, the statement does

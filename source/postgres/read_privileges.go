@@ -14,6 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/findings"
+	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
@@ -51,7 +52,7 @@ type missingPrivilege struct {
 
 // unreadableTablesFault returns a Fault for the tables that the role cannot read, or nil if it can
 // read all.
-func unreadableTablesFault(ctx context.Context, conn *pgx.Conn, sel source.Selector, all []table) (*kafkasync.Fault, error) {
+func unreadableTablesFault(ctx context.Context, conn *pgx.Conn, sel source.Selector, all []catalog.Table) (*kafkasync.Fault, error) {
 	var (
 		oids    []uint32
 		columns []string
@@ -59,9 +60,9 @@ func unreadableTablesFault(ctx context.Context, conn *pgx.Conn, sel source.Selec
 	)
 	for i := range all {
 		t := &all[i]
-		key := t.messageKey(sel)
-		keys := slices.Concat(key, t.paginationColumns(key))
-		wanted, err := t.wantedColumns(sel)
+		key := t.MessageKey(sel)
+		keys := slices.Concat(key, t.PaginationColumns(key))
+		wanted, err := t.WantedColumns(sel)
 		if err != nil {
 			wanted = nil // tableProblems reports the error
 		}
@@ -79,7 +80,7 @@ func unreadableTablesFault(ctx context.Context, conn *pgx.Conn, sel source.Selec
 }
 
 // missingPrivilegesFault returns a Fault whose fix grants all missing privileges at once.
-func missingPrivilegesFault(role string, all []table, found []missingPrivilege) *kafkasync.Fault {
+func missingPrivilegesFault(role string, all []catalog.Table, found []missingPrivilege) *kafkasync.Fault {
 	of := map[uint32][]missingPrivilege{}
 	for _, l := range found {
 		of[l.Table] = append(of[l.Table], l)
@@ -91,7 +92,7 @@ func missingPrivilegesFault(role string, all []table, found []missingPrivilege) 
 		for _, l := range of[t.OID] {
 			switch {
 			case l.Select:
-				tables = append(tables, t.quotedName())
+				tables = append(tables, t.QuotedName())
 			case l.Bypass:
 				bypass = true
 			case !slices.Contains(schemas, server.QuoteName(l.Schema)):
@@ -109,7 +110,7 @@ func missingPrivilegesFault(role string, all []table, found []missingPrivilege) 
 		slices.Sort(schemas)
 		add("the role lacks USAGE on a schema", "GRANT USAGE ON SCHEMA %s TO %s;", strings.Join(schemas, ", "))
 	}
-	if len(tables) > maxTablesInFix {
+	if len(tables) > catalog.MaxTablesInFix {
 		add("the role lacks SELECT", "GRANT pg_read_all_data TO %s;")
 	} else if len(tables) > 0 {
 		add("the role lacks SELECT", "GRANT SELECT ON %s TO %s;", strings.Join(tables, ", "))

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
@@ -123,7 +124,7 @@ func (q *recentPlan) partitionsWithBlock(block int64) (n int64) {
 	return max(1, n)
 }
 
-const heapSizesSQL = partitionTreeSQL + `
+const heapSizesSQL = catalog.PartitionTreeSQL + `
 	SELECT ARRAY (SELECT coalesce(pg_relation_size(oid), 0) / current_setting('block_size')::int FROM tree), (` + rowEstimateSQL + `)`
 
 // getOrBuildRecentPlan returns the cached plan for a table, or builds a new one. The table needs no
@@ -133,12 +134,12 @@ func (p *pageReader) getOrBuildRecentPlan(ctx context.Context, page source.Recen
 	if known != nil && page.After != "" && known.table.Name == page.Table && slices.Equal(known.extra, page.Columns) && time.Since(known.createdAt) < planTTL {
 		return known, nil
 	}
-	t, err := findTable(ctx, p.conn, page.Table, fixDroppedTable)
+	t, err := catalog.Find(ctx, p.conn, page.Table, catalog.FixDroppedTable)
 	if err != nil {
 		return nil, err
 	}
-	columns := t.columnNames()
-	wanted, err := p.selector.WantedColumns(page.Table, columns, t.primaryKey())
+	columns := t.ColumnNames()
+	wanted, err := p.selector.WantedColumns(page.Table, columns, t.PrimaryKey())
 	if err != nil {
 		return nil, fmt.Errorf("choosing the columns: %w", err)
 	}
@@ -147,12 +148,12 @@ func (p *pageReader) getOrBuildRecentPlan(ctx context.Context, page source.Recen
 			wanted = append(slices.Clip(wanted), name)
 		}
 	}
-	types, err := t.columnTypes(ctx, p.conn)
+	types, err := t.ColumnTypes(ctx, p.conn)
 	if err != nil {
 		return nil, err
 	}
 	plan := &recentPlan{extra: page.Columns, pagePlan: pagePlan{
-		table: &source.Table{Name: page.Table, Columns: wanted, PrimaryKey: t.primaryKey()}, quoted: t.fromClause(), key: []string{"ctid", "tableoid"}, createdAt: time.Now(),
+		table: &source.Table{Name: page.Table, Columns: wanted, PrimaryKey: t.PrimaryKey()}, quoted: t.FromClause(), key: []string{"ctid", "tableoid"}, createdAt: time.Now(),
 	}}
 	for _, name := range wanted {
 		plan.wanted, plan.table.Types = append(plan.wanted, server.QuoteName(name)), append(plan.table.Types, types[name])

@@ -19,6 +19,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/internal/pgtest"
 	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
@@ -158,7 +159,7 @@ func TestBinary_FallsBackToTextForUnsupportedType(t *testing.T) {
 			r.run(t, "INSERT INTO t VALUES (1, NULL)", "INSERT INTO t VALUES (2, '"+c.value+"')", c.becomes)
 			selector := pgtest.Columns{"public.t": {"id", "v"}}
 			s := r.source(t, selector)
-			found, err := listTables(t.Context(), r.conn, selector.Captures)
+			found, err := catalog.List(t.Context(), r.conn, selector.Captures)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -201,18 +202,18 @@ func TestDecode_FollowsColumnTypeChange(t *testing.T) {
 func TestBinaryFormat_IsChosenByTypesOfWantedColumnsOnly(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	conn := pgtest.Connect(t, "CREATE TABLE a (id int PRIMARY KEY, v inet)", "CREATE TABLE b (id uuid PRIMARY KEY, v int[])", "CREATE TABLE c (id inet PRIMARY KEY)")
-	found, err := listTables(t.Context(), conn, all)
+	found, err := catalog.List(t.Context(), conn, all)
 	if err != nil {
 		t.Fatal(err)
 	}
 	r := &dualFormatReader{conn, server.Config{URL: "postgres://db/shop", Slot: "s", Publication: "p"}}
 	s := r.source(t, pgtest.PrimaryKeys{})
 	for _, c := range []struct {
-		covered []table
+		covered []catalog.Table
 		want    bool
 	}{{nil, true}, {found[:1], true}, {found[:2], true}, {found, false}} {
 		if got, err := s.opener.plugin.canStreamInBinaryFormat(t.Context(), conn, c.covered); err != nil || got != c.want {
-			t.Errorf("%v: got %v, %v, want %v", tableNames(c.covered), got, err, c.want)
+			t.Errorf("%v: got %v, %v, want %v", catalog.Names(c.covered), got, err, c.want)
 		}
 	}
 	if got := s.opener.plugin.pluginArguments(true); !slices.Contains(got, "binary 'true'") || slices.Contains(s.opener.plugin.pluginArguments(false), "binary 'true'") {

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/sqltree"
 	"github.com/kafkasync/kafkasync/source/trace"
 )
@@ -95,28 +96,28 @@ func (c *traceCatalog) markColumnsRedefinedByChildren(ctx context.Context, r *tr
 // loadReplicaIdentity sets the fields of r that describe what the WAL contains for the table's
 // rows.
 func (c *traceCatalog) loadReplicaIdentity(ctx context.Context, r *trace.Relation) error {
-	t, err := lookUpTable(ctx, c.conn, r.Name)
+	t, err := catalog.LookUp(ctx, c.conn, r.Name)
 	if t == nil {
 		r.Unlogged = "a system table"
 		return err
 	}
-	if err = t.loadColumnsAndIndexes(ctx, c.conn); err == nil && t.Kind == 'p' {
-		err = t.loadPartitions(ctx, c.conn)
+	if err = t.LoadColumnsAndIndexes(ctx, c.conn); err == nil && t.Kind == 'p' {
+		err = t.LoadPartitions(ctx, c.conn)
 	}
 	switch {
-	case t.isUnlogged():
+	case t.IsUnlogged():
 		r.Unlogged = "an unlogged table"
-	case slices.ContainsFunc(t.Leaves, func(h relation) bool { return h.Kind == 'f' }):
+	case slices.ContainsFunc(t.Leaves, func(h catalog.Relation) bool { return h.Kind == 'f' }):
 		r.Unlogged = "a table with a foreign partition"
 	}
-	partial := slices.DeleteFunc(t.leafPartitionsOrSelf(), func(h relation) bool { return h.Identity == 'f' })
-	r.Identity, r.WholeRow = t.identityColumns(), len(partial) == 0
+	partial := slices.DeleteFunc(t.LeafPartitionsOrSelf(), func(h catalog.Relation) bool { return h.Identity == 'f' })
+	r.Identity, r.WholeRow = t.IdentityColumns(), len(partial) == 0
 	// Do not advise REPLICA IDENTITY FULL if a publication may omit some of the table's columns.
 	// Postgres would then reject the application's UPDATE and DELETE.
-	if !slices.ContainsFunc(partial, func(h relation) bool { return h.UnsentIfFull }) {
+	if !slices.ContainsFunc(partial, func(h catalog.Relation) bool { return h.UnsentIfFull }) {
 		for _, h := range partial {
-			r.IdentityFix = strings.TrimSpace(r.IdentityFix + "\n" + h.adviseReplicaIdentityFull().Text)
-			r.IdentitySQL += h.adviseReplicaIdentityFull().SQL
+			r.IdentityFix = strings.TrimSpace(r.IdentityFix + "\n" + h.AdviseReplicaIdentityFull().Text)
+			r.IdentitySQL += h.AdviseReplicaIdentityFull().SQL
 		}
 	}
 	return err
@@ -132,7 +133,7 @@ const tracedColumnsSQL = `SELECT a.attname, format_type(a.atttypid, a.atttypmod)
 		concat(ARRAY(SELECT e.enumlabel FROM pg_enum e WHERE e.enumtypid IN (b.oid, b.typelem) ORDER BY e.enumsortorder),
 			ARRAY(SELECT f.attname FROM pg_attribute f WHERE f.attrelid = b.typrelid AND f.attnum > 0 ORDER BY f.attnum))
 	FROM pg_attribute a JOIN pg_type t ON t.oid = a.atttypid JOIN pg_type b ON b.oid = coalesce(nullif(t.typbasetype, 0), t.oid)
-	LEFT JOIN pg_collation l ON l.oid = a.attcollation` + joinUnvalidated + `
+	LEFT JOIN pg_collation l ON l.oid = a.attcollation` + catalog.JoinUnvalidated + `
 	WHERE a.attrelid = $1 AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attnum`
 
 func (c *traceCatalog) loadColumns(ctx context.Context, oid uint32, inherited bool) ([]trace.Column, error) {

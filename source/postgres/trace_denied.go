@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/documents"
 	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 	"github.com/kafkasync/kafkasync/source/sqltree"
 	"github.com/kafkasync/kafkasync/source/trace"
@@ -21,9 +22,9 @@ import (
 // missingGrantsFault returns the Fault for a query that the role may not run. Every role can read
 // the catalog, so the query can still be analyzed. The Fault therefore lists all missing grants at
 // once, and carries other advice for the query's tables, such as missing indexes.
-func (db *queryDatabase) missingGrantsFault(ctx context.Context, catalog *traceCatalog, q source.Query, refused *pgconn.PgError) error {
-	c := &catalogForDeniedQuery{traceCatalog: catalog}
-	in, err := db.analysisInputForDeniedQuery(ctx, catalog.conn, q)
+func (db *queryDatabase) missingGrantsFault(ctx context.Context, relations *traceCatalog, q source.Query, refused *pgconn.PgError) error {
+	c := &catalogForDeniedQuery{traceCatalog: relations}
+	in, err := db.analysisInputForDeniedQuery(ctx, relations.conn, q)
 	if err != nil {
 		return err
 	}
@@ -44,14 +45,14 @@ func (db *queryDatabase) missingGrantsFault(ctx context.Context, catalog *traceC
 // server refuses to prepare, so that there is no query plan.
 func (db *queryDatabase) analysisInputForDeniedQuery(ctx context.Context, conn *pgx.Conn, q source.Query) (trace.Input, error) {
 	in := trace.Input{Table: q.Table}
-	t, err := findTable(ctx, conn, q.Table, fixDroppedTable)
+	t, err := catalog.Find(ctx, conn, q.Table, catalog.FixDroppedTable)
 	if err != nil {
 		return in, err
 	}
-	if in.Key, err = db.selector.WantedColumns(q.Table, t.columnNames(), t.primaryKey()); err != nil {
+	if in.Key, err = db.selector.WantedColumns(q.Table, t.ColumnNames(), t.PrimaryKey()); err != nil {
 		return in, fmt.Errorf("choosing the key of %s: %w", q.Table, err)
 	}
-	q.SQL = cmp.Or(q.SQL, "SELECT * FROM ONLY "+t.quotedName())
+	q.SQL = cmp.Or(q.SQL, "SELECT * FROM ONLY "+t.QuotedName())
 	text, err := documents.ParseQueryTemplate(q, sqltree.Syntax{})
 	in.SQL = text.SQL
 	return in, err

@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/route/routetest"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/internal/pgtest"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
@@ -77,7 +78,7 @@ func TestDecode_EveryTypeInTextAndBinary(t *testing.T) {
 	for i, k := range all {
 		name := fmt.Sprintf("public.v%d", i)
 		one := pgtest.Columns{name: {"id", "v"}}
-		found, err := listTables(t.Context(), r.conn, one.Captures)
+		found, err := catalog.List(t.Context(), r.conn, one.Captures)
 		if err != nil {
 			t.Fatal(err)
 		}

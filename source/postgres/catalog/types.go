@@ -1,4 +1,4 @@
-package postgres
+package catalog
 
 import (
 	"cmp"
@@ -14,15 +14,15 @@ import (
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
-// columnTypes returns the column types by name, as the WAL decoder reports them.
-func (t *table) columnTypes(ctx context.Context, conn *pgx.Conn) (map[string]source.Type, error) {
+// ColumnTypes returns the column types by name, as the WAL decoder reports them.
+func (t *Table) ColumnTypes(ctx context.Context, conn *pgx.Conn) (map[string]source.Type, error) {
 	var made []uint32
 	for i := range t.Columns {
-		if oid := t.Columns[i].TypeOID; oid >= firstUserTypeOID {
+		if oid := t.Columns[i].TypeOID; oid >= FirstUserTypeOID {
 			made = append(made, oid)
 		}
 	}
-	bases, err := baseTypes(ctx, conn, made)
+	bases, err := BaseTypes(ctx, conn, made)
 	if err != nil {
 		return nil, err
 	}
@@ -32,18 +32,18 @@ func (t *table) columnTypes(ctx context.Context, conn *pgx.Conn) (map[string]sou
 		var precision, scale int
 		// precision and scale stay 0 unless the type is numeric(p,s).
 		_, _ = fmt.Sscanf(a.TypeName, "numeric(%d,%d)", &precision, &scale)
-		types[a.Name] = pgoutput.TypeOf(cmp.Or(bases[a.TypeOID].oid, a.TypeOID), precision, scale)
+		types[a.Name] = pgoutput.TypeOf(cmp.Or(bases[a.TypeOID].OID, a.TypeOID), precision, scale)
 	}
 	return types, nil
 }
 
-// firstUserTypeOID exceeds all built-in type OIDs. pgoutput sends no Type message for a lower OID.
-const firstUserTypeOID = 10_000
+// FirstUserTypeOID exceeds all built-in type OIDs. pgoutput sends no Type message for a lower OID.
+const FirstUserTypeOID = 10_000
 
-// baseType is the underlying type of a domain. Any other type is its own base type.
-type baseType struct {
-	oid     uint32
-	textual bool // its binary format equals its text format, as for an enum or citext
+// BaseType is the underlying type of a domain. Any other type is its own base type.
+type BaseType struct {
+	OID     uint32
+	Textual bool // its binary format equals its text format, as for an enum or citext
 }
 
 const baseTypesSQL = `WITH RECURSIVE base (oid, at) AS (
@@ -54,27 +54,27 @@ const baseTypesSQL = `WITH RECURSIVE base (oid, at) AS (
 	FROM base b JOIN pg_type t ON t.oid = b.at JOIN pg_proc p ON p.oid = t.typsend
 	WHERE t.typtype <> 'd'`
 
-// baseTypes returns the base types of the given types. A type that was dropped, or has no binary
+// BaseTypes returns the base types of the given types. A type that was dropped, or has no binary
 // form, is missing in the result.
-func baseTypes(ctx context.Context, conn *pgx.Conn, oids []uint32) (map[uint32]baseType, error) {
-	found := map[uint32]baseType{}
+func BaseTypes(ctx context.Context, conn *pgx.Conn, oids []uint32) (map[uint32]BaseType, error) {
+	found := map[uint32]BaseType{}
 	if len(oids) == 0 {
 		return found, nil
 	}
 	rows, _ := conn.Query(ctx, baseTypesSQL, oids) // ForEachRow returns the error
 	var oid uint32
-	var base baseType
-	_, err := pgx.ForEachRow(rows, []any{&oid, &base.oid, &base.textual}, func() error {
+	var base BaseType
+	_, err := pgx.ForEachRow(rows, []any{&oid, &base.OID, &base.Textual}, func() error {
 		found[oid] = base
 		return nil
 	})
 	return found, server.Classify(err, "reading the column types")
 }
 
-// describe returns the table's columns, their types and formats, and its primary key.
-func (t *table) describe(ctx context.Context, conn *pgx.Conn) (source.Description, error) {
-	types, err := t.columnTypes(ctx, conn)
-	d := source.Description{Definition: t.definition(), Types: types, Forms: map[string]source.TextFormat{}}
+// Describe returns the table's columns, their types and formats, and its primary key.
+func (t *Table) Describe(ctx context.Context, conn *pgx.Conn) (source.Description, error) {
+	types, err := t.ColumnTypes(ctx, conn)
+	d := source.Description{Definition: t.Definition(), Types: types, Forms: map[string]source.TextFormat{}}
 
 	for _, a := range t.Columns {
 		d.Forms[a.Name] = a.valueTextFormat()
@@ -85,14 +85,14 @@ func (t *table) describe(ctx context.Context, conn *pgx.Conn) (source.Descriptio
 	return d, err
 }
 
-// definition returns the table's columns and primary key.
-func (t *table) definition() source.Definition {
-	return source.Definition{Columns: t.columnNames(), PrimaryKey: t.primaryKey()}
+// Definition returns the table's columns and primary key.
+func (t *Table) Definition() source.Definition {
+	return source.Definition{Columns: t.ColumnNames(), PrimaryKey: t.PrimaryKey()}
 }
 
 // valueTextFormat returns how the column's values are formatted, or FormUnknown for types that are
 // rare in keys.
-func (a *attribute) valueTextFormat() source.TextFormat {
+func (a *Column) valueTextFormat() source.TextFormat {
 	if a.Folds {
 		return source.FormUnknown
 	}

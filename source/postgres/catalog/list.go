@@ -1,4 +1,4 @@
-package postgres
+package catalog
 
 import (
 	"context"
@@ -11,29 +11,29 @@ import (
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
-// listTables returns the ordinary and partitioned user tables for which captures returns true,
+// List returns the ordinary and partitioned user tables for which captures returns true,
 // ordered by name. Partitions are returned in their parent's Leaves, and are not passed to
 // captures. It runs a fixed number of queries, and locks no table.
-func listTables(ctx context.Context, conn *pgx.Conn, captures func(name string) bool) ([]table, error) {
+func List(ctx context.Context, conn *pgx.Conn, captures func(name string) bool) ([]Table, error) {
 	heaps, err := queryTablesOrPartitions(ctx, conn, rootsSQL)
 	if err != nil {
 		return nil, server.Classify(err, "listing the tables")
 	}
-	var found []table
+	var found []Table
 	for _, h := range heaps {
 		if captures(h.Name) {
-			found = append(found, table{relation: h.relation})
+			found = append(found, Table{Relation: h.Relation})
 		}
 	}
-	leaves, err := queryPartitions(ctx, conn, tableOIDs(found)...)
+	leaves, err := queryPartitions(ctx, conn, OIDs(found)...)
 	if err != nil {
 		return nil, err
 	}
-	columns, err := queryColumns(ctx, conn, tableOIDs(found)...)
+	columns, err := queryColumns(ctx, conn, OIDs(found)...)
 	if err != nil {
 		return nil, err
 	}
-	indexes, err := queryIndexes(ctx, conn, tableOIDs(found)...)
+	indexes, err := queryIndexes(ctx, conn, OIDs(found)...)
 	if err != nil {
 		return nil, err
 	}
@@ -45,15 +45,15 @@ func listTables(ctx context.Context, conn *pgx.Conn, captures func(name string) 
 }
 
 const findTableSQL = `SELECT c.oid, ` + relationColumnsSQL + `
-	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace` + userTablesWhereSQL + `
+	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace` + UserTablesWhereSQL + `
 	  AND n.nspname = $1 AND c.relname = $2`
 
-const fixDroppedTable = "no action is needed if the table was dropped: its backfill ends automatically"
+const FixDroppedTable = "no action is needed if the table was dropped: its backfill ends automatically"
 
-// findTable returns a table with its columns and indexes. If the table does not exist, the error
+// Find returns a table with its columns and indexes. If the table does not exist, the error
 // suggests fixIfMissing as the remedy.
-func findTable(ctx context.Context, conn *pgx.Conn, name, fixIfMissing string) (*table, error) {
-	t, err := lookUpTable(ctx, conn, name)
+func Find(ctx context.Context, conn *pgx.Conn, name, fixIfMissing string) (*Table, error) {
+	t, err := LookUp(ctx, conn, name)
 	if err != nil {
 		return nil, server.Classify(err, "inspecting table "+name)
 	}
@@ -61,28 +61,28 @@ func findTable(ctx context.Context, conn *pgx.Conn, name, fixIfMissing string) (
 		return nil, faults.NewRetryableFault("there is no table "+name, fixIfMissing)
 	}
 
-	return t, t.loadColumnsAndIndexes(ctx, conn)
+	return t, t.LoadColumnsAndIndexes(ctx, conn)
 }
 
-// lookUpTable returns a user table without its columns, indexes and partitions, or nil.
-func lookUpTable(ctx context.Context, conn *pgx.Conn, name string) (*table, error) {
+// LookUp returns a user table without its columns, indexes and partitions, or nil.
+func LookUp(ctx context.Context, conn *pgx.Conn, name string) (*Table, error) {
 	schema, rel := source.SplitName(name)
 	heaps, err := queryTablesOrPartitions(ctx, conn, findTableSQL, schema, rel)
 	if len(heaps) == 0 {
 		return nil, err
 	}
-	return &table{relation: heaps[0].relation}, nil
+	return &Table{Relation: heaps[0].Relation}, nil
 }
 
-// loadPartitions adds the partitions of a single table.
-func (t *table) loadPartitions(ctx context.Context, conn *pgx.Conn) error {
+// LoadPartitions adds the partitions of a single table.
+func (t *Table) LoadPartitions(ctx context.Context, conn *pgx.Conn) error {
 	leaves, err := queryPartitions(ctx, conn, t.OID)
 	t.Leaves = leaves[t.OID]
 	return err
 }
 
-// loadColumnsAndIndexes adds the columns and indexes of a single table.
-func (t *table) loadColumnsAndIndexes(ctx context.Context, conn *pgx.Conn) error {
+// LoadColumnsAndIndexes adds the columns and indexes of a single table.
+func (t *Table) LoadColumnsAndIndexes(ctx context.Context, conn *pgx.Conn) error {
 	columns, err := queryColumns(ctx, conn, t.OID)
 	if err != nil {
 		return err
@@ -93,16 +93,16 @@ func (t *table) loadColumnsAndIndexes(ctx context.Context, conn *pgx.Conn) error
 }
 
 // queryPartitions returns the partitions of tables, with their indexes, by the table's OID.
-func queryPartitions(ctx context.Context, conn *pgx.Conn, oids ...uint32) (map[uint32][]relation, error) {
+func queryPartitions(ctx context.Context, conn *pgx.Conn, oids ...uint32) (map[uint32][]Relation, error) {
 	leaves, err := queryTablesOrPartitions(ctx, conn, leavesSQL, oids)
 	if err != nil || len(leaves) == 0 {
 		return nil, server.Classify(err, "listing the partitions")
 	}
 	indexes, err := queryIndexes(ctx, conn, slicesx.Map(leaves, func(l relationWithRoot) uint32 { return l.OID })...)
-	found := map[uint32][]relation{}
+	found := map[uint32][]Relation{}
 	for _, l := range leaves {
 		l.Indexes = indexes[l.OID]
-		found[l.root] = append(found[l.root], l.relation)
+		found[l.root] = append(found[l.root], l.Relation)
 	}
 	return found, err
 }
@@ -124,14 +124,14 @@ const relationColumnsSQL = `c.oid, n.nspname, c.relname, c.relkind::text, c.relp
 const hasColumnList = `IN (SELECT listed.prrelid FROM (SELECT NULL::int2vector AS prattrs) fallback,
 	LATERAL (SELECT prrelid FROM pg_publication_rel WHERE prattrs IS NOT NULL) listed)`
 
-// userTablesWhereSQL restricts pg_class c and pg_namespace n to the tables that a rule can match.
+// UserTablesWhereSQL restricts pg_class c and pg_namespace n to the tables that a rule can match.
 // Schemas named pg_* are reserved for the system and for temporary tables.
-const userTablesWhereSQL = `
+const UserTablesWhereSQL = `
 	WHERE c.relkind IN ('r', 'p') AND NOT c.relispartition
 	  AND n.nspname <> 'information_schema' AND NOT starts_with(n.nspname, 'pg_')`
 
 const rootsSQL = `SELECT c.oid, ` + relationColumnsSQL + `
-	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace` + userTablesWhereSQL + `
+	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace` + UserTablesWhereSQL + `
 	ORDER BY n.nspname, c.relname`
 
 // leavesSQL lists the leaf partitions of tables. It avoids pg_partition_tree, which would lock
@@ -147,7 +147,7 @@ const leavesSQL = `WITH RECURSIVE tree (root, oid) AS (
 
 // relationWithRoot is a table or partition, with the OID of its partition root.
 type relationWithRoot struct {
-	relation
+	Relation
 	root uint32
 }
 
@@ -176,22 +176,22 @@ func parseAttgenerated(generated string) byte {
 	return generated[0]
 }
 
-// joinUnvalidated joins a column (alias a) with its NOT NULL constraint (alias nn), if the
+// JoinUnvalidated joins a column (alias a) with its NOT NULL constraint (alias nn), if the
 // constraint is NOT VALID. Postgres 18 sets attnotnull for such a column, although older rows may
 // contain NULL.
-const joinUnvalidated = ` LEFT JOIN pg_constraint nn ON nn.conrelid = a.attrelid AND nn.contype = 'n' AND NOT nn.convalidated AND nn.conkey[1] = a.attnum`
+const JoinUnvalidated = ` LEFT JOIN pg_constraint nn ON nn.conrelid = a.attrelid AND nn.contype = 'n' AND NOT nn.convalidated AND nn.conkey[1] = a.attnum`
 
 const columnsSQL = `SELECT attrelid, attname, atttypid, format_type(atttypid, atttypmod), attnotnull AND nn.oid IS NULL, attgenerated::text, attcollation,
 		coalesce(NOT collisdeterministic, false), coalesce(nn.conname::text, '')
-	FROM pg_attribute a LEFT JOIN pg_collation c ON c.oid = attcollation` + joinUnvalidated + `
+	FROM pg_attribute a LEFT JOIN pg_collation c ON c.oid = attcollation` + JoinUnvalidated + `
 	WHERE attrelid = ANY($1::oid[]) AND attnum > 0 AND NOT attisdropped
 	ORDER BY attrelid, attnum`
 
-func queryColumns(ctx context.Context, conn *pgx.Conn, oids ...uint32) (map[uint32][]attribute, error) {
+func queryColumns(ctx context.Context, conn *pgx.Conn, oids ...uint32) (map[uint32][]Column, error) {
 	rows, _ := conn.Query(ctx, columnsSQL, oids) // the rows have the error, too
-	found := map[uint32][]attribute{}
+	found := map[uint32][]Column{}
 	var oid uint32
-	var a attribute
+	var a Column
 	var generated string
 	into := []any{&oid, &a.Name, &a.TypeOID, &a.TypeName, &a.NotNull, &generated, &a.Collation, &a.Folds, &a.Unvalidated}
 	_, err := pgx.ForEachRow(rows, into, func() error {
@@ -212,16 +212,16 @@ const indexesSQL = `SELECT i.indrelid, c.relname, k.columns, i.indisprimary, i.i
 		SELECT array_agg(a.attname::text ORDER BY u.n) AS columns, bool_and(a.attnotnull AND nn.oid IS NULL) AS not_null,
 			bool_or(a.attgenerated <> '') AS generated
 		FROM unnest(i.indkey::int2[]) WITH ORDINALITY u (attnum, n)
-		JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = u.attnum` + joinUnvalidated + `
+		JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = u.attnum` + JoinUnvalidated + `
 		WHERE u.n <= i.indnkeyatts) k
 	WHERE i.indrelid = ANY($1::oid[]) AND i.indisunique AND i.indexprs IS NULL
 	ORDER BY i.indrelid, c.relname`
 
-func queryIndexes(ctx context.Context, conn *pgx.Conn, oids ...uint32) (map[uint32][]index, error) {
+func queryIndexes(ctx context.Context, conn *pgx.Conn, oids ...uint32) (map[uint32][]Index, error) {
 	rows, _ := conn.Query(ctx, indexesSQL, oids) // the rows have the error, too
-	found := map[uint32][]index{}
+	found := map[uint32][]Index{}
 	var oid uint32
-	var x index
+	var x Index
 	into := []any{&oid, &x.Name, &x.Columns, &x.Primary, &x.ReplicaIdentity, &x.Usable, &x.Deferrable, &x.NotNull, &x.Generated}
 	_, err := pgx.ForEachRow(rows, into, func() error {
 		found[oid] = append(found[oid], x)
@@ -231,21 +231,21 @@ func queryIndexes(ctx context.Context, conn *pgx.Conn, oids ...uint32) (map[uint
 	return found, server.Classify(err, "listing the indexes")
 }
 
-// partitionTreeSQL lists the table $1 and its partitions.
-const partitionTreeSQL = `WITH RECURSIVE tree (oid) AS (
+// PartitionTreeSQL lists the table $1 and its partitions.
+const PartitionTreeSQL = `WITH RECURSIVE tree (oid) AS (
 		SELECT $1::oid
 		UNION ALL
 		SELECT i.inhrelid FROM tree t JOIN pg_class c ON c.oid = t.oid AND c.relkind = 'p' JOIN pg_inherits i ON i.inhparent = t.oid)`
 
 // emptySQL sums the sizes of a table and its partitions. Inheritance children are separate tables
 // and do not count.
-const emptySQL = partitionTreeSQL + `
+const emptySQL = PartitionTreeSQL + `
 	SELECT coalesce(sum(pg_relation_size(oid)), 0) = 0 FROM tree`
 
-// isTableEmpty reports whether a table takes no space, so that it has never had a row or was
+// IsEmpty reports whether a table takes no space, so that it has never had a row or was
 // truncated. This query needs no SELECT privilege and is cheap. It returns false for a locked
 // table.
-func isTableEmpty(ctx context.Context, conn *pgx.Conn, table uint32) (empty bool, err error) {
+func IsEmpty(ctx context.Context, conn *pgx.Conn, table uint32) (empty bool, err error) {
 	err = pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error {
 		if _, err := tx.Exec(ctx, "SET LOCAL lock_timeout = 100"); err != nil {
 			return err

@@ -1,4 +1,4 @@
-package postgres
+package catalog
 
 import (
 	"strings"
@@ -7,9 +7,9 @@ import (
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
-// adviseReplicaIdentity returns the cheapest statement that adds the columns to the replica
+// AdviseReplicaIdentity returns the cheapest statement that adds the columns to the replica
 // identity of the table or partition. If columns is empty, any usable replica identity will do.
-func (h *relation) adviseReplicaIdentity(columns []string) faults.Fix {
+func (h *Relation) AdviseReplicaIdentity(columns []string) faults.Fix {
 	if fix := h.adviseReplicaIdentityIndex(columns); fix.SQL != "" {
 		return fix
 	}
@@ -20,27 +20,27 @@ func (h *relation) adviseReplicaIdentity(columns []string) faults.Fix {
 		}
 		return faults.Fix{Text: "give " + h.Name + " " + with + "; do not use REPLICA IDENTITY FULL: " + fullIdentityWarning}
 	}
-	if h.primaryKey() != nil {
-		return h.adviseReplicaIdentityFull()
+	if h.PrimaryKey() != nil {
+		return h.AdviseReplicaIdentityFull()
 	}
-	return h.adviseReplicaIdentityFull().Append("; adding a primary key instead would generate less WAL")
+	return h.AdviseReplicaIdentityFull().Append("; adding a primary key instead would generate less WAL")
 }
 
 // fullIdentityWarning is the warning for a table on which REPLICA IDENTITY FULL may break UPDATE
-// and DELETE (see relation.UnsentIfFull).
+// and DELETE (see Relation.UnsentIfFull).
 const fullIdentityWarning = "it makes the application's UPDATE and DELETE fail if a publication of the table has a column list or " +
 	"omits a generated column"
 
-func (h *relation) adviseReplicaIdentityFull() faults.Fix {
-	return faults.SQLFix("ALTER TABLE "+h.quotedName()+" REPLICA IDENTITY FULL;", " -- writes the full old row to the WAL")
+func (h *Relation) AdviseReplicaIdentityFull() faults.Fix {
+	return faults.SQLFix("ALTER TABLE "+h.QuotedName()+" REPLICA IDENTITY FULL;", " -- writes the full old row to the WAL")
 }
 
 // adviseReplicaIdentityIndex returns the statement that makes an existing index with these columns
 // the replica identity, or the zero Fix if no index fits.
-func (h *relation) adviseReplicaIdentityIndex(columns []string) faults.Fix {
-	alter := "ALTER TABLE " + h.quotedName() + " REPLICA IDENTITY "
-	fits := func(x index) bool {
-		return x.Usable && containsAll(x.Columns, columns) && (!h.UnsentIfFull || !x.Generated)
+func (h *Relation) adviseReplicaIdentityIndex(columns []string) faults.Fix {
+	alter := "ALTER TABLE " + h.QuotedName() + " REPLICA IDENTITY "
+	fits := func(x Index) bool {
+		return x.Usable && ContainsAll(x.Columns, columns) && (!h.UnsentIfFull || !x.Generated)
 	}
 	for _, x := range h.Indexes {
 		if x.Primary && fits(x) {
@@ -59,13 +59,13 @@ func (h *relation) adviseReplicaIdentityIndex(columns []string) faults.Fix {
 	return faults.Fix{}
 }
 
-// adviseLoggingFullOldRows returns the advice for a table whose config rule uses the option
+// AdviseLoggingFullOldRows returns the advice for a table whose config rule uses the option
 // `ignore` or `changed`. These options need the full old row in the WAL. The advice is to remove
 // the option or, where that is safe, to set REPLICA IDENTITY FULL.
-func (h *relation) adviseLoggingFullOldRows(option string) faults.Fix {
+func (h *Relation) AdviseLoggingFullOldRows(option string) faults.Fix {
 	or := "remove " + option + " from the rule"
 	if h.UnsentIfFull {
 		return faults.Fix{Text: or + "; do not use REPLICA IDENTITY FULL: " + fullIdentityWarning}
 	}
-	return h.adviseReplicaIdentityFull().Append("; or " + or)
+	return h.AdviseReplicaIdentityFull().Append("; or " + or)
 }
