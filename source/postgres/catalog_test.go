@@ -10,6 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/internal/pgtest"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
+	"github.com/kafkasync/kafkasync/source/postgres/slot"
 )
 
 func all(string) bool { return true }
@@ -142,7 +143,7 @@ func TestFindSlot_ReadsStateOrReturnsNil(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	conn := pgtest.Connect(t)
 	name := conn.Config().Database
-	if s, err := findSlot(t.Context(), conn, name); s != nil || err != nil {
+	if s, err := slot.Find(t.Context(), conn, name); s != nil || err != nil {
 		t.Errorf("got %v, %v, want no slot and no error", s, err)
 	}
 	if _, err := conn.Exec(t.Context(), `SELECT pg_create_logical_replication_slot(current_database()::name, 'pgoutput')`); err != nil {
@@ -153,11 +154,11 @@ func TestFindSlot_ReadsStateOrReturnsNil(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	s, err := findSlot(t.Context(), conn, name)
+	s, err := slot.Find(t.Context(), conn, name)
 	if err != nil || s == nil {
 		t.Fatalf("got %v, %v, want the slot", s, err)
 	}
-	if s.Plugin != "pgoutput" || s.Database != name || s.Temporary || s.TwoPhase || s.ActivePID != 0 || s.WALStatus != "reserved" || s.whyUnreadable() != "" {
+	if s.Plugin != "pgoutput" || s.Database != name || s.Temporary || s.TwoPhase || s.ActivePID != 0 || s.WALStatus != "reserved" || s.WhyUnreadable() != "" {
 		t.Errorf("got %+v, want a healthy slot of ours", s)
 	}
 	if s.Restart == 0 || s.ConfirmedFlush < s.Restart {

@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/findings"
 	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
+	"github.com/kafkasync/kafkasync/source/postgres/slot"
 )
 
 // checkOptions holds the facts about a pipeline that runChecks needs in addition to the Config.
@@ -50,7 +51,7 @@ func runChecks(ctx context.Context, cfg server.Config, sel source.Selector, opts
 
 	c.dialer = dialer
 	c.settings = dialer.Settings
-	c.own = newSlot(cfg.Slot, opts.Pipeline, opts.Slots, dialer, slog.New(slog.DiscardHandler))
+	c.own = slot.New(cfg.Slot, opts.Pipeline, opts.Slots, dialer, slog.New(slog.DiscardHandler))
 	c.publisher = newPublisher(cfg, c.settings, sel)
 
 	c.run(ctx)
@@ -64,7 +65,7 @@ type checker struct {
 
 	dialer    *server.Dialer
 	settings  *pgx.ConnConfig // of the dialer
-	own       *pipelineSlot
+	own       *slot.Slot
 	publisher *tablePublisher
 	sel       source.Selector
 	opts      checkOptions
@@ -74,7 +75,7 @@ type checker struct {
 	tables         []catalog.Table // all tables in the database
 	captured       []catalog.Table
 	pub            *publication // nil: none
-	slot           *slotState   // nil if missing, or if there is a slotConflict
+	slot           *slot.State  // nil if missing, or if there is a slotConflict
 	// slotConflict is set if a slot with our name belongs to another plugin, database or program.
 	slotConflict  *kafkasync.Fault
 	adoptsSlot    bool // the first start will adopt the slot that Patroni has created
@@ -138,12 +139,12 @@ func (c *checker) loadServerState(ctx context.Context, conn *pgx.Conn) bool {
 			c.captured = append(c.captured, t)
 		}
 	}
-	if c.slot, err = c.own.find(ctx, conn); err != nil {
+	if c.slot, err = c.own.Find(ctx, conn); err != nil {
 		c.reportFailure("P15", err)
 		return false
 	}
 	if c.slot != nil {
-		if c.slotConflict = c.own.requireCompatibleSlot(c.slot); c.slotConflict != nil {
+		if c.slotConflict = c.own.RequireCompatible(c.slot); c.slotConflict != nil {
 			c.slot = nil
 		} else {
 			checkSlotOwner(ctx, c)

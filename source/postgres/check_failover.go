@@ -13,6 +13,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
+	"github.com/kafkasync/kafkasync/source/postgres/slot"
 )
 
 // checkFailover checks that the slot survives a failover, and that no change is published before
@@ -39,7 +40,7 @@ func checkFailover(ctx context.Context, c *checker, conn *pgx.Conn) {
 		}
 		return
 	}
-	physical, listed, err := physicalSlots(ctx, conn)
+	physical, listed, err := slot.ListPhysical(ctx, conn)
 	if err != nil {
 		c.reportFailure("P22", err)
 		return
@@ -66,8 +67,8 @@ func checkOtherHosts(ctx context.Context, c *checker, conn *pgx.Conn) {
 		return
 	}
 
-	watch := &hostWatch{slot: c.own, settings: c.settings, own: own}
-	for _, f := range watch.check(ctx, time.Now()) {
+	watch := &slot.HostWatch{Slot: c.own, Settings: c.settings, Own: own}
+	for _, f := range watch.Check(ctx, time.Now()) {
 		c.Warnf("P19", f.Risk, f.Fix, "%s", f.What)
 	}
 }
@@ -105,7 +106,7 @@ func conninfoOfPrimary(settings *pgx.ConnConfig, primary string) string {
 // checkSynchronizedStandbySlots checks synchronized_standby_slots, which lists the standbys that
 // must receive a change before the server sends it to us. An unlisted standby may lack published
 // changes when it is promoted. While a listed standby is down, the server sends nothing.
-func checkSynchronizedStandbySlots(c *checker, replicated bool, physical []physicalSlot, listed []string) {
+func checkSynchronizedStandbySlots(c *checker, replicated bool, physical []slot.Physical, listed []string) {
 	var alive []string
 	for _, p := range physical {
 		if p.Active {
@@ -119,7 +120,7 @@ func checkSynchronizedStandbySlots(c *checker, replicated bool, physical []physi
 	}
 	for _, name := range listed {
 		state := "is a slot that no standby is reading"
-		if !slices.ContainsFunc(physical, func(p physicalSlot) bool { return p.Name == name }) {
+		if !slices.ContainsFunc(physical, func(p slot.Physical) bool { return p.Name == name }) {
 			state = "is not an existing physical replication slot"
 		}
 		if !slices.Contains(alive, name) {
@@ -147,7 +148,7 @@ func checkSynchronizedStandbySlots(c *checker, replicated bool, physical []physi
 type standby struct {
 	Address  string
 	Err      error // why it could not be inspected
-	Slot     *slotState
+	Slot     *slot.State
 	SyncOff  bool // the setting sync_replication_slots exists and is off
 	Feedback bool
 	SlotName string
@@ -223,7 +224,7 @@ func warnOfAbandonedSlot(c *checker, id string, s standby) bool {
 // hasDurableSlotCopy reports whether the standby has a copy of the slot that survives a promotion.
 // A new copy is temporary at first.
 func (s *standby) hasDurableSlotCopy() bool {
-	return s.Slot != nil && !s.Slot.Temporary && s.Slot.whyUnreadable() == ""
+	return s.Slot != nil && !s.Slot.Temporary && s.Slot.WhyUnreadable() == ""
 }
 
 func (s *standby) lacksSlotSyncSettings() bool {
@@ -238,7 +239,7 @@ func checkSlotCopiesOnStandbys(c *checker, standbys []standby) {
 		case s.Err != nil:
 			warnOfUnreachableStandby(c, "P23", s)
 		case s.Slot == nil:
-			c.Warnf("P23", riskSlotNotOnStandby, fixSlotNotOnStandby, "slot %s was not found on the standby %s", c.own.name, s.Address)
+			c.Warnf("P23", riskSlotNotOnStandby, fixSlotNotOnStandby, "slot %s was not found on the standby %s", c.own.Name, s.Address)
 		case !warnOfAbandonedSlot(c, "P23", s):
 			c.Okf("P23", "the standby %s has slot %s", s.Address, s.Slot.Name)
 		}
@@ -268,7 +269,7 @@ func hintIfStandbysMayLackSlot(ctx context.Context, c *checker, conn *pgx.Conn) 
 		c.reportFailure("P23", server.Classify(err, "looking for standbys"))
 	} else if followed {
 		c.Hintf("P23", riskSlotNotOnStandby, fixSlotNotOnStandby, "the server has a standby, but Postgres %d does not copy slot %s to it",
-			c.server.Version/10000, c.own.name)
+			c.server.Version/10000, c.own.Name)
 	}
 }
 
@@ -286,11 +287,11 @@ func checkPatroni(c *checker) {
 	if c.server.Version >= server.FailoverVersion {
 		entry = "ignore_slots: [{name: %s, type: logical, database: %q, plugin: pgoutput}]; better, upgrade Patroni to 4.1"
 	}
-	fix := "patronictl edit-config # add if missing: " + fmt.Sprintf(entry, c.own.name, c.server.Database)
+	fix := "patronictl edit-config # add if missing: " + fmt.Sprintf(entry, c.own.Name, c.server.Database)
 	if c.server.Version >= server.FailoverVersion && (c.slot == nil || c.slot.Failover) {
 		// Patroni 4.1 and later keep a slot that has the failover option.
-		c.Hintf("P36", why, fix, "Patroni before 4.1 drops slot %s at each restart, unless its configuration names the slot", c.own.name)
+		c.Hintf("P36", why, fix, "Patroni before 4.1 drops slot %s at each restart, unless its configuration names the slot", c.own.Name)
 		return
 	}
-	c.Warnf("P36", why, fix, "Patroni drops slot %s at each restart, unless its configuration names the slot", c.own.name)
+	c.Warnf("P36", why, fix, "Patroni drops slot %s at each restart, unless its configuration names the slot", c.own.Name)
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/findings"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
+	"github.com/kafkasync/kafkasync/source/postgres/slot"
 )
 
 // applicationPrefix begins the application_name of every kafkasync connection.
@@ -30,7 +31,7 @@ func checkSlotOwner(ctx context.Context, c *checker) {
 		known = known && err == nil // P18 reports the error
 	}
 
-	if at == "" && c.own.isMadeForUsByPatroni(&c.server, c.slot, c.pub != nil) {
+	if at == "" && c.own.IsMadeForUsByPatroni(&c.server, c.slot, c.pub != nil) {
 		c.adoptsSlot = true
 		c.Okf("P39", "slot %s was created by Patroni, and the first start adopts it", c.slot.Name)
 		return
@@ -42,9 +43,9 @@ func checkSlotOwner(ctx context.Context, c *checker) {
 	switch claimed := *c.opts.ClaimedSlot; {
 	case claimed == c.slot.Name:
 	case at == "":
-		c.slotConflict, c.slot = foreignSlotFault(c.slot, ""), nil
+		c.slotConflict, c.slot = slot.ForeignFault(c.slot, ""), nil
 	case claimed != "": // earlier releases made no claim
-		c.slotConflict, c.slot = foreignSlotFault(c.slot, claimed), nil
+		c.slotConflict, c.slot = slot.ForeignFault(c.slot, claimed), nil
 	}
 }
 
@@ -56,17 +57,17 @@ func checkSlot(c *checker) {
 	case c.reportFaultIfAny("P15", c.slotConflict):
 		return
 	case s == nil:
-		c.Okf("P15", "slot %s will be created", c.own.name)
+		c.Okf("P15", "slot %s will be created", c.own.Name)
 		return
 	}
-	c.reportFaultIfAny("P15", s.requireTwoPhaseDisabled())
+	c.reportFaultIfAny("P15", s.RequireTwoPhaseDisabled())
 	c.Okf("P15", "slot %s is compatible with this pipeline (plugin pgoutput, database %s)", s.Name, s.Database)
-	if err := s.requireNotInvalidated(); err != nil {
+	if err := s.RequireNotInvalidated(); err != nil {
 		c.reportFailure("P16", err)
 	} else {
 		checkWALHeadroom(c)
 	}
-	c.Okf("P16", "slot %s is healthy, %s behind", s.Name, formatBytes(s.Retained))
+	c.Okf("P16", "slot %s is healthy, %s behind", s.Name, slot.FormatBytes(s.Retained))
 	switch {
 	case s.ActivePID == 0:
 		c.Okf("P17", "slot %s is inactive", s.Name)
@@ -75,7 +76,7 @@ func checkSlot(c *checker) {
 		// terminates when it next starts.
 		c.Okf("P17", "slot %s is read by %s", s.Name, s.Application)
 	default:
-		c.reportFaultIfAny("P17", s.slotInUseFault(""))
+		c.reportFaultIfAny("P17", s.InUseFault(""))
 	}
 }
 
@@ -85,19 +86,19 @@ func checkWALHeadroom(c *checker) {
 	raise := func(megabytes int) string {
 		return c.server.AdviceToSetWALRetention(megabytes, "then let kafkasync catch up")
 	}
-	switch slotRiskOf(s, int64(c.server.SlotKeepMB)<<20) {
-	case unreserved:
+	switch slot.RiskOf(s, int64(c.server.SlotKeepMB)<<20) {
+	case slot.Unreserved:
 		c.Warnf("P16", "the slot's WAL is removed at the server's next checkpoint, and those changes are lost",
 			raise(max(2*c.server.SlotKeepMB, int(4*s.Retained>>20), minSlotKeepMB)),
-			"slot %s is %s behind, which exceeds max_slot_wal_keep_size", s.Name, formatBytes(s.Retained))
-	case lowHeadroom:
-		left := formatBytes(s.SafeWALSize)
-		if d := s.timeToInvalidation(time.Now()); d > 0 {
+			"slot %s is %s behind, which exceeds max_slot_wal_keep_size", s.Name, slot.FormatBytes(s.Retained))
+	case slot.LowHeadroom:
+		left := slot.FormatBytes(s.SafeWALSize)
+		if d := s.TimeToInvalidation(time.Now()); d > 0 {
 			left += fmt.Sprintf(" (in about %s, at the average WAL rate since the slot became inactive)", d)
 		}
 		c.Warnf("P20", "once the slot is invalidated, its unread changes are lost and recorded as a gap", raise(4*c.server.SlotKeepMB),
-			"slot %s is %s behind, and will be invalidated if the lag grows by another %s", s.Name, formatBytes(s.Retained), left)
-	case noDanger, pinned, extended: // no WAL is lost in these states
+			"slot %s is %s behind, and will be invalidated if the lag grows by another %s", s.Name, slot.FormatBytes(s.Retained), left)
+	case slot.NoDanger, slot.Pinned, slot.Extended: // no WAL is lost in these states
 	}
 }
 
@@ -125,7 +126,7 @@ func checkPipelineCanResume(ctx context.Context, c *checker, conn *pgx.Conn) {
 	}
 	var err error
 	if c.slot == nil {
-		err = c.own.missingSlotFault(ctx, conn, at, "")
+		err = c.own.MissingFault(ctx, conn, at, "")
 	} else {
 		for range checkpointWait / checkpointPollInterval {
 			if c.slot.ConfirmedFlush <= at.LSN || !wait.For(ctx, checkpointPollInterval) {
@@ -135,9 +136,9 @@ func checkPipelineCanResume(ctx context.Context, c *checker, conn *pgx.Conn) {
 				return
 			}
 		}
-		var h history
-		if h, err = readHistory(ctx, c.dialer); err == nil {
-			err = h.prove(c.slot, progress{checkpoint: at}).Err
+		var h slot.History
+		if h, err = slot.ReadHistory(ctx, c.dialer); err == nil {
+			err = h.Prove(c.slot, slot.Progress{Checkpoint: at}).Err
 		}
 		c.Okf("P18", "slot %s has not advanced past the pipeline's checkpoint at %s", c.slot.Name, at.LSN)
 	}
@@ -212,7 +213,7 @@ func reportOpenTransaction(c *checker, t server.Transaction) {
 // Other names cause only a hint: most such slots belong to other programs, some of which connect
 // only a few times a day.
 func checkInactiveSlots(ctx context.Context, c *checker, conn *pgx.Conn) {
-	names, err := c.own.inactiveOthers(ctx, conn)
+	names, err := c.own.InactiveOthers(ctx, conn)
 	if err != nil {
 		c.reportFailure("P30", err)
 		return
@@ -220,7 +221,7 @@ func checkInactiveSlots(ctx context.Context, c *checker, conn *pgx.Conn) {
 	const why = "the server retains WAL for the slot until the slot is read or dropped, and the disk may fill up"
 	var others []string
 	for _, name := range names {
-		pipeline, ours := strings.CutPrefix(name, defaultSlotName(""))
+		pipeline, ours := strings.CutPrefix(name, slot.DefaultName(""))
 		if !ours {
 			others = append(others, name)
 			continue

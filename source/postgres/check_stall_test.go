@@ -8,6 +8,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source/postgres/internal/pgtest"
+	"github.com/kafkasync/kafkasync/source/postgres/slot"
 )
 
 func TestReleaseSlot_KeepsConnectionIfServerStalls(t *testing.T) {
@@ -15,7 +16,7 @@ func TestReleaseSlot_KeepsConnectionIfServerStalls(t *testing.T) {
 	t.Parallel()
 	conn := pgtest.Connect(t, `CREATE TEMP VIEW pg_replication_slots AS
 		SELECT * FROM pg_catalog.pg_replication_slots WHERE (SELECT pg_sleep(1.5)) IS NOT NULL`)
-	c := &checker{slot: &slotState{Name: "shop"}}
+	c := &checker{slot: &slot.State{Name: "shop"}}
 
 	c.releaseSlot(t.Context(), conn, pgtest.Connect(t).PgConn())
 
@@ -34,7 +35,7 @@ func TestCheck_FailoverFixLeadsToPrimaryEvenIfItDidNotAnswer(t *testing.T) {
 		"db2:5433": `"host=db2 port=5433 user=cdc `,
 		"":         `"host=db1,db2 port=5432,5433 target_session_attrs=primary user=cdc `,
 	} {
-		c := &checker{settings: settings, slot: &slotState{Name: "shop"}}
+		c := &checker{settings: settings, slot: &slot.State{Name: "shop"}}
 		reportSlotWithoutFailover(c, primary, true)
 
 		if got := c.All()[0].Fix; !strings.Contains(got, want) {

@@ -60,6 +60,6 @@ func (c *checker) inspectStandby(ctx context.Context, address string) (*standby,
 		return nil, server.Classify(err, "inspecting the standby")
 	}
 
-	s.Slot, err = c.own.find(ctx, conn)
+	s.Slot, err = c.own.Find(ctx, conn)
 	return s, server.Classify(err, "inspecting the standby")
 }

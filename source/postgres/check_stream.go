@@ -17,6 +17,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
+	"github.com/kafkasync/kafkasync/source/postgres/slot"
 )
 
 const (
@@ -57,9 +58,9 @@ func checkDecodingSpill(ctx context.Context, c *checker, conn *pgx.Conn) {
 				"instead of altering the role, add to source.postgres.url: options=-c%%20logical_decoding_work_mem%%3D256MB",
 				server.QuoteName(c.server.Role), server.QuoteName(c.server.Database)),
 			"logical decoding for slot %s spilled %s to the server's disk (%s of %s decoded): logical_decoding_work_mem is only %s",
-			c.slot.Name, human.PluralizeWithoutCommas(int(transactions), "transaction"), formatBytes(spilled), formatBytes(total), memory)
+			c.slot.Name, human.PluralizeWithoutCommas(int(transactions), "transaction"), slot.FormatBytes(spilled), slot.FormatBytes(total), memory)
 	}
-	c.Okf("P25", "logical decoding for slot %s spilled %s of %s to the server's disk", c.slot.Name, formatBytes(spilled), formatBytes(total))
+	c.Okf("P25", "logical decoding for slot %s spilled %s of %s to the server's disk", c.slot.Name, slot.FormatBytes(spilled), slot.FormatBytes(total))
 }
 
 const missingEmitPrivilegeSQL = `SELECT p.oid::regprocedure::text FROM pg_proc p
@@ -137,11 +138,11 @@ func (c *checker) queryConfirmedLSN(ctx context.Context, conn *pgx.Conn) (pglogr
 		return checkpoint.LSN, err
 	}
 
-	slot, err := findSlot(ctx, conn, c.slot.Name)
-	if slot == nil {
+	slotState, err := slot.Find(ctx, conn, c.slot.Name)
+	if slotState == nil {
 		return 0, err
 	}
-	return slot.ConfirmedFlush, nil
+	return slotState.ConfirmedFlush, nil
 }
 
 // checkSlotDeliversHeartbeat writes a heartbeat and reads the slot until the heartbeat arrives. It
@@ -176,8 +177,8 @@ func (c *checker) releaseSlot(ctx context.Context, conn *pgx.Conn, replication *
 	defer cancel()
 
 	for {
-		slot, err := findSlot(ctx, conn, c.slot.Name)
-		if err != nil || slot == nil || slot.ActivePID != int32(server.BackendPID(replication)) || !wait.For(ctx, 20*time.Millisecond) {
+		slotState, err := slot.Find(ctx, conn, c.slot.Name)
+		if err != nil || slotState == nil || slotState.ActivePID != int32(server.BackendPID(replication)) || !wait.For(ctx, 20*time.Millisecond) {
 			return
 		}
 	}

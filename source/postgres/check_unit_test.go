@@ -9,6 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
+	"github.com/kafkasync/kafkasync/source/postgres/slot"
 )
 
 func TestCheck_DistinguishesAbandonedStandbySlotFromSyncedCopy(t *testing.T) {
@@ -16,17 +17,17 @@ func TestCheck_DistinguishesAbandonedStandbySlotFromSyncedCopy(t *testing.T) {
 	for name, c := range map[string]struct {
 		version int
 		syncOff bool
-		slot    slotState
+		slot    slot.State
 		want    bool
 	}{
-		"the server synchronises, and this is no copy": {180000, false, slotState{}, true},
-		"a copy": {180000, false, slotState{Synced: true, Retained: 99 * gb}, false},
-		"left behind by a server that synchronises none":  {180000, true, slotState{Retained: 15 * gb}, true},
-		"copied by another program":                       {180000, true, slotState{Retained: 14 * gb}, false},
-		"left behind by a server that cannot synchronise": {160000, false, slotState{Retained: 15 * gb}, true},
-		"copied by another program there":                 {160000, false, slotState{Retained: 14 * gb}, false},
+		"the server synchronises, and this is no copy": {180000, false, slot.State{}, true},
+		"a copy": {180000, false, slot.State{Synced: true, Retained: 99 * gb}, false},
+		"left behind by a server that synchronises none":  {180000, true, slot.State{Retained: 15 * gb}, true},
+		"copied by another program":                       {180000, true, slot.State{Retained: 14 * gb}, false},
+		"left behind by a server that cannot synchronise": {160000, false, slot.State{Retained: 15 * gb}, true},
+		"copied by another program there":                 {160000, false, slot.State{Retained: 14 * gb}, false},
 	} {
-		checks := &checker{server: server.Facts{Version: c.version}, slot: &slotState{Failover: true, Retained: 5 * gb}}
+		checks := &checker{server: server.Facts{Version: c.version}, slot: &slot.State{Failover: true, Retained: 5 * gb}}
 		s := standby{Address: "db2:5432", Slot: &c.slot, SyncOff: c.syncOff, Feedback: true, SlotName: "standby_1"}
 		if c.version < 170000 {
 			checkSlotCopiesOnStandbys(checks, []standby{s})
@@ -43,8 +44,8 @@ func TestCheck_DistinguishesAbandonedStandbySlotFromSyncedCopy(t *testing.T) {
 // With ignore_slots, each switchover leaves the slot on the former primary.
 func TestCheck_DetectsSlotAbandonedByPatroni(t *testing.T) {
 	for _, feedback := range []bool{false, true} {
-		checks := &checker{server: server.Facts{Version: 150000, Patroni: true}, slot: &slotState{}}
-		checkSlotCopiesOnStandbys(checks, []standby{{Address: "db1:5432", Slot: &slotState{Name: "kafkasync_shop"}, Feedback: feedback}})
+		checks := &checker{server: server.Facts{Version: 150000, Patroni: true}, slot: &slot.State{}}
+		checkSlotCopiesOnStandbys(checks, []standby{{Address: "db1:5432", Slot: &slot.State{Name: "kafkasync_shop"}, Feedback: feedback}})
 		got := checks.All()
 		if len(got) != 1 || strings.HasPrefix(got[0].Fix, "SELECT pg_drop_replication_slot(") == feedback {
 			t.Errorf("hot_standby_feedback %t: got %+v, want the statement that drops the slot: %t", feedback, got, !feedback)
@@ -65,7 +66,7 @@ func TestCheck_ReportsUnreachableStandbyAsConnectionError(t *testing.T) {
 func TestCheck_AdvisesConfiguringEachPatroniMemberSeparately(t *testing.T) {
 	for _, listed := range [][]string{nil, {"db1"}} {
 		checks := &checker{server: server.Facts{Version: 180000, Patroni: true}}
-		checkSynchronizedStandbySlots(checks, true, []physicalSlot{{Name: "db2", Active: true}}, listed)
+		checkSynchronizedStandbySlots(checks, true, []slot.Physical{{Name: "db2", Active: true}}, listed)
 		got := checks.All()
 		if len(got) != 1 || strings.Contains(got[0].Fix, "edit-config") || !strings.Contains(got[0].Fix, "each member") || !strings.Contains(got[0].Fix, "'db2'") {
 			t.Errorf("with %q listed: got %+v, want a setting in the file of each member, 'db2' on this one", listed, got)

@@ -11,6 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
+	"github.com/kafkasync/kafkasync/source/postgres/slot"
 )
 
 // TypeTables is typeTables for the tests that import the stores, which import this package.
@@ -22,7 +23,7 @@ func TypeTables(t *testing.T, selector source.Selector) (*Source, *pgx.Conn, []s
 // CheckOtherHosts runs the checks of the URL's other servers that a stream would run at these times
 // after it opened, and returns the problems of the last one.
 func CheckOtherHosts(t *testing.T, s *Source, after ...time.Duration) (found []kafkasync.Fault) {
-	h, err := readHistory(t.Context(), s.dialer)
+	h, err := slot.ReadHistory(t.Context(), s.dialer)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -36,12 +37,12 @@ func CheckOtherHosts(t *testing.T, s *Source, after ...time.Duration) (found []k
 		t.Fatal(err)
 	}
 
-	w := &hostWatch{
-		slot: s.slot, settings: s.dialer.Settings, log: s.log,
-		own: own, promotedAt: h.promotedAt(), flushed: func() pglogrepl.LSN { return h.server.LSN },
+	w := &slot.HostWatch{
+		Slot: s.slot, Settings: s.dialer.Settings, Log: s.log,
+		Own: own, PromotedAt: h.PromotedAt(), Flushed: func() pglogrepl.LSN { return h.Server.LSN },
 	}
 	for _, d := range after {
-		found = w.check(t.Context(), time.Now().Add(d))
+		found = w.Check(t.Context(), time.Now().Add(d))
 	}
 	return found
 }

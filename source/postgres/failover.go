@@ -15,6 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
+	"github.com/kafkasync/kafkasync/source/postgres/slot"
 )
 
 const formerPrimaryNotedFor = time.Hour
@@ -33,7 +34,7 @@ type failoverState struct {
 
 // streamWarnings are the problems that do not end the open stream.
 type streamWarnings struct {
-	hosts    atomic.Pointer[[]kafkasync.Fault] // see hostWatch
+	hosts    atomic.Pointer[[]kafkasync.Fault] // see slot.HostWatch
 	withheld atomic.Pointer[kafkasync.Fault]   // see monitor.explainSilence
 	unsafe   atomic.Pointer[kafkasync.Fault]   // see monitor.stopConfirmGate
 }
@@ -51,12 +52,12 @@ func (s *Source) Warnings() (problems []kafkasync.Fault, notes []string) {
 	}
 	if at := s.failover.promoted.Load(); at != nil && time.Since(*at) < formerPrimaryNotedFor {
 		notes = append(notes, fmt.Sprintf("the former primary may still retain WAL for its slot %s: "+
-			"drop the slot there unless it is synchronized, or list all servers in source.postgres.url", s.slot.name))
+			"drop the slot there unless it is synchronized, or list all servers in source.postgres.url", s.slot.Name))
 	}
 	return problems, notes
 }
 
-// noteFormerPrimary is called after a promotion. With one host, hostWatch cannot see other servers.
+// noteFormerPrimary is called after a promotion. With one host, slot.HostWatch cannot see other servers.
 func (f *failoverState) noteFormerPrimary() {
 	if !server.IsMultiHost(f.dialer.Settings) {
 		f.promoted.Store(new(time.Now()))
@@ -85,7 +86,7 @@ func (f *failoverState) markIfSlotCannotCome(ctx context.Context, err error, con
 	} else if !f.shutDown.Load() {
 		return // the previous server is unknown, or hidden behind a proxy
 	}
-	if h, err := readHistory(ctx, f.dialer); err != nil || h.server.Timeline != own.Timeline || !h.has(at) {
+	if h, err := slot.ReadHistory(ctx, f.dialer); err != nil || h.Server.Timeline != own.Timeline || !h.Has(at) {
 		return
 	}
 	lost.Final = !slices.ContainsFunc(others, func(to *pgx.ConnConfig) bool {
@@ -99,14 +100,14 @@ func (f *failoverState) markIfSlotCannotCome(ctx context.Context, err error, con
 }
 
 // requireContinuity acts on what the server proves, and returns nil if the stream may open.
-func (f *failoverState) requireContinuity(ctx context.Context, h history, slot *slotState, at server.Position, memory source.PipelineState) error {
-	p := progress{checkpoint: at}
-	p.earlier, _ = server.ParsePosition(memory.PositionMinutesAgo()) // zero if there is none
+func (f *failoverState) requireContinuity(ctx context.Context, h slot.History, slotState *slot.State, at server.Position, memory source.PipelineState) error {
+	p := slot.Progress{Checkpoint: at}
+	p.Earlier, _ = server.ParsePosition(memory.PositionMinutesAgo()) // zero if there is none
 	if published, known := f.published.Begin(memory); known {
-		p.published = published
+		p.Published = published
 	}
-	verdict := h.prove(slot, p)
-	if verdict.Continuity == source.Related && h.server.LSN < at.LSN {
+	verdict := h.Prove(slotState, p)
+	if verdict.Continuity == source.Related && h.Server.LSN < at.LSN {
 		if err := recordGapsForTruncatedWAL(ctx, memory, at); err != nil {
 			return err
 		}
@@ -114,21 +115,21 @@ func (f *failoverState) requireContinuity(ctx context.Context, h history, slot *
 	if err := verdict.Apply(ctx, memory, f.selector, at.Encode()); err != nil {
 		return err
 	}
-	if !h.has(p.published) {
-		f.published.Set(h.server) // another node may have published everything so far
+	if !h.Has(p.Published) {
+		f.published.Set(h.Server) // another node may have published everything so far
 	}
-	if h.server.Timeline == at.Timeline {
+	if h.Server.Timeline == at.Timeline {
 		return nil
 	}
 	f.noteFormerPrimary()
 	about := []any{
-		"slot", slot.Name, "timeline", h.server.Timeline, "switch", h.end(at.Timeline).String(),
-		"checkpoint", string(at.Encode()), "start", string(h.resumeAt(at).Encode()),
+		"slot", slotState.Name, "timeline", h.Server.Timeline, "switch", h.End(at.Timeline).String(),
+		"checkpoint", string(at.Encode()), "start", string(h.ResumeAt(at).Encode()),
 	}
 	switch {
 	case verdict.Continuity == source.Continuous:
 		f.log.InfoContext(ctx, "a standby was promoted; reading resumes on the new primary", about...)
-	case h.has(at) && p.published == server.Position{}:
+	case h.Has(at) && p.Published == server.Position{}:
 		f.log.InfoContext(ctx, "a standby was promoted, and may lack the last changes that an earlier leader published; they will be repaired", about...)
 	default:
 		f.log.WarnContext(ctx, "the failover lost changes that were already published: "+

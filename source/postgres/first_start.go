@@ -11,13 +11,14 @@ import (
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
+	"github.com/kafkasync/kafkasync/source/postgres/slot"
 )
 
 // setup creates and drops what a pipeline keeps on the server: its publication and its slot.
 type setup struct {
 	pipeline  string
 	dialer    *server.Dialer
-	slot      *pipelineSlot
+	slot      *slot.Slot
 	publisher *tablePublisher
 }
 
@@ -39,12 +40,12 @@ func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineSt
 	if err := server.FirstFault(facts.RequireVersion(), facts.RequireLogicalWAL()); err != nil {
 		return "", err
 	}
-	slot, err := s.slot.find(ctx, conn)
+	slotState, err := s.slot.Find(ctx, conn)
 	if err != nil {
 		return "", err
 	}
 	// Check this first, to avoid creating a publication without a slot.
-	if err := server.FirstFault(facts.RequireFreeSlotAndSender(slot != nil)); err != nil {
+	if err := server.FirstFault(facts.RequireFreeSlotAndSender(slotState != nil)); err != nil {
 		return "", err
 	}
 
@@ -52,9 +53,9 @@ func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineSt
 	if err != nil {
 		return "", err
 	}
-	unclaimed := slot != nil && !s.slot.ownsSlotBeforeStart(memory, id.System)
+	unclaimed := slotState != nil && !s.slot.IsOwnBeforeStart(memory, id.System)
 	if unclaimed {
-		if err := s.setup.requireAdoptableSlot(ctx, conn, &facts, slot); err != nil {
+		if err := s.setup.requireAdoptableSlot(ctx, conn, &facts, slotState); err != nil {
 			return "", err
 		}
 	}
@@ -65,7 +66,7 @@ func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineSt
 	}
 
 	// The claim comes first: a setup without a claim is taken for an operator's adoption.
-	if err := s.slot.claimSlot(ctx, memory, id.System); err != nil {
+	if err := s.slot.Claim(ctx, memory, id.System); err != nil {
 		return "", err
 	}
 	if !memory.ServerSetupStarted() {
@@ -74,8 +75,8 @@ func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineSt
 		}
 	}
 
-	if slot != nil && !unclaimed {
-		return s.setup.adoptSlot(ctx, conn, slot, memory)
+	if slotState != nil && !unclaimed {
+		return s.setup.adoptSlot(ctx, conn, slotState, memory)
 	}
 	return s.setup.publishAndStartSlot(ctx, conn, found, unclaimed, memory)
 }
@@ -102,9 +103,9 @@ func (s *setup) publishAndStartSlot(ctx context.Context, conn *pgx.Conn, found [
 		return "", err
 	}
 	if exists {
-		head.LSN, err = s.slot.advancePastOpenTransactions(ctx, conn)
+		head.LSN, err = s.slot.AdvancePastOpenTransactions(ctx, conn)
 	} else {
-		head.LSN, err = s.slot.createSlotReportingBlockers(ctx, conn, replication)
+		head.LSN, err = s.slot.Create(ctx, conn, replication)
 	}
 	return head.Encode(), err
 }
@@ -112,22 +113,22 @@ func (s *setup) publishAndStartSlot(ctx context.Context, conn *pgx.Conn, found [
 // adoptSlot takes over an existing slot and returns its position. If an interrupted
 // PrepareFirstStart left the slot behind, the list of captured tables is already stored. If the
 // operator ran `recover --adopt-slot`, there is no list yet, and adoptSlot stores one.
-func (s *setup) adoptSlot(ctx context.Context, conn *pgx.Conn, slot *slotState, memory source.PipelineState) (source.Position, error) {
-	if err := s.slot.requireUsableSlot(slot); err != nil {
+func (s *setup) adoptSlot(ctx context.Context, conn *pgx.Conn, slotState *slot.State, memory source.PipelineState) (source.Position, error) {
+	if err := s.slot.RequireUsable(slotState); err != nil {
 		return "", err
 	}
-	if slot.ConfirmedFlush == 0 {
+	if slotState.ConfirmedFlush == 0 {
 		return "", &kafkasync.Fault{
 			Class: kafkasync.Wait,
-			What:  fmt.Sprintf("the replication slot %s is still being created: Postgres is waiting for open transactions to end", slot.Name),
+			What:  fmt.Sprintf("the replication slot %s is still being created: Postgres is waiting for open transactions to end", slotState.Name),
 			Fix:   "wait for the open transactions to end, or terminate them (see pg_stat_activity and pg_prepared_xacts)",
 		}
 	}
-	h, err := readHistory(ctx, s.dialer)
+	h, err := slot.ReadHistory(ctx, s.dialer)
 	if err != nil {
 		return "", err
 	}
-	at := h.server.WithLSN(slot.ConfirmedFlush)
+	at := h.Server.WithLSN(slotState.ConfirmedFlush)
 	if len(memory.CapturedTables()) > 0 {
 		return at.Encode(), nil
 	}
@@ -135,14 +136,14 @@ func (s *setup) adoptSlot(ctx context.Context, conn *pgx.Conn, slot *slotState, 
 }
 
 // requireAdoptableSlot returns a Fault unless the first start may take a slot that already exists.
-func (s *setup) requireAdoptableSlot(ctx context.Context, conn *pgx.Conn, facts *server.Facts, slot *slotState) error {
+func (s *setup) requireAdoptableSlot(ctx context.Context, conn *pgx.Conn, facts *server.Facts, slotState *slot.State) error {
 	p, err := s.publisher.find(ctx, conn)
-	if err != nil || s.slot.isMadeForUsByPatroni(facts, slot, p != nil) {
+	if err != nil || s.slot.IsMadeForUsByPatroni(facts, slotState, p != nil) {
 		return err
 	}
-	return server.FirstFault(s.slot.requireCompatibleSlot(slot), foreignSlotFault(slot, ""))
+	return server.FirstFault(s.slot.RequireCompatible(slotState), slot.ForeignFault(slotState, ""))
 }
 
 // NotifyBlocked sets a function that is called with the cause while another session blocks the
 // creation of the slot, and with nil afterwards. Call it before the source is used.
-func (s *Source) NotifyBlocked(notify func(error)) { s.slot.blocked = notify }
+func (s *Source) NotifyBlocked(notify func(error)) { s.slot.Blocked = notify }

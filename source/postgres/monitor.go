@@ -15,6 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
+	"github.com/kafkasync/kafkasync/source/postgres/slot"
 )
 
 const (
@@ -38,7 +39,7 @@ type monitor struct {
 	abort            func(error)
 	tracker          *captureTracker
 	slotName         string
-	checkSlot        slotWatch
+	checkSlot        slot.Watch
 	plugin           *plugin
 	warnings         *streamWarnings
 	gatePoller       *gatePoller
@@ -206,16 +207,16 @@ func (m *monitor) explainSilence(ctx context.Context, conn *pgx.Conn, at pglogre
 	}
 	ctx, cancel := context.WithTimeout(ctx, server.QueryTimeout)
 	defer cancel()
-	slot, err := findSlot(ctx, conn, m.slotName)
-	if slot == nil || !slot.Failover {
+	slotState, err := slot.Find(ctx, conn, m.slotName)
+	if slotState == nil || !slotState.Failover {
 		return err
 	}
-	_, listed, err := physicalSlots(ctx, conn)
+	_, listed, err := slot.ListPhysical(ctx, conn)
 	var fault *kafkasync.Fault
 	before := m.walEndAtSilence
 	m.walEndAtSilence = pglogrepl.LSN(m.walEnd.Load())
 	for _, name := range listed {
-		standby, err := findSlot(ctx, conn, name)
+		standby, err := slot.Find(ctx, conn, name)
 		if err != nil {
 			return err
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
+	"github.com/kafkasync/kafkasync/source/postgres/slot"
 )
 
 // opener opens the streams of a Source, and holds what the last one has found.
@@ -22,7 +23,7 @@ type opener struct {
 	Options
 
 	dialer   *server.Dialer
-	slot     *pipelineSlot
+	slot     *slot.Slot
 	capture  *captureState
 	plugin   *plugin
 	failover *failoverState
@@ -63,32 +64,32 @@ func (o *opener) open(ctx context.Context, at server.Position, memory source.Pip
 			err = redial.OtherServer(err) // the pipeline resumes if the address moves back
 		}
 	}()
-	slot, err := o.slot.findUsableSlot(ctx, conn, at, storedSlotName(memory))
+	slotState, err := o.slot.FindUsable(ctx, conn, at, slot.StoredName(memory))
 	// This comes first, because the automatic recovery would drop an invalidated slot.
-	if foreign := o.slot.requireSlotNamedAsBefore(slot, memory); foreign != nil {
+	if foreign := o.slot.RequireNamedAsBefore(slotState, memory); foreign != nil {
 		return nil, foreign
 	}
 	if err != nil {
 		o.failover.markIfSlotCannotCome(ctx, err, conn, id, at)
 		return nil, err
 	}
-	if err := o.slot.evictStaleWalsender(ctx, conn, slot, at, memory); err != nil {
+	if err := o.slot.EvictStaleWalsender(ctx, conn, slotState, at, memory); err != nil {
 		return nil, err
 	}
 	w := new(messageReader)
-	application := o.slot.readerName(memory)
+	application := o.slot.ReaderName(memory)
 	replication, err := o.dialer.ConnectReplicationTo(ctx, id, application, w.newFrontend)
 	if err != nil {
 		return nil, err
 	}
-	o.slot.noteReader(replication, application)
-	st, err := o.startReplication(ctx, conn, replication, slot, at, memory)
+	o.slot.NoteReader(replication, application)
+	st, err := o.startReplication(ctx, conn, replication, slotState, at, memory)
 	if err != nil {
 		server.Close(ctx, replication)
 		return nil, err
 	}
 	st.wire = w
-	memory.SetSourceSpecificState(source.Position(o.slot.name))
+	memory.SetSourceSpecificState(source.Position(o.slot.Name))
 	o.dialer.FollowStream(id)
 	o.failover.previous.Store(new(replication.Conn().RemoteAddr()))
 	o.failover.shutDown.Store(false)
@@ -98,18 +99,18 @@ func (o *opener) open(ctx context.Context, at server.Position, memory source.Pip
 
 // startReplication determines the start position, brings the publication up to date, and starts
 // replication.
-func (o *opener) startReplication(ctx context.Context, conn *pgx.Conn, replication *pgconn.PgConn, slot *slotState, at server.Position, memory source.PipelineState) (*stream, error) {
-	h, err := queryHistory(ctx, replication)
+func (o *opener) startReplication(ctx context.Context, conn *pgx.Conn, replication *pgconn.PgConn, slotState *slot.State, at server.Position, memory source.PipelineState) (*stream, error) {
+	h, err := slot.QueryHistory(ctx, replication)
 	if err != nil {
 		return nil, err
 	}
-	if err := o.failover.requireContinuity(ctx, h, slot, at, memory); err != nil {
+	if err := o.failover.requireContinuity(ctx, h, slotState, at, memory); err != nil {
 		return nil, err
 	}
-	if err := o.slot.claimSlot(ctx, memory, h.server.System); err != nil {
+	if err := o.slot.Claim(ctx, memory, h.Server.System); err != nil {
 		return nil, err
 	}
-	start := h.resumeAt(at)
+	start := h.ResumeAt(at)
 	ct := o.capture.newCaptureTracker(memory)
 	published, err := ct.syncPublicationAtStreamStart(ctx, conn, start)
 	if err != nil {
@@ -128,22 +129,22 @@ func (o *opener) startReplication(ctx context.Context, conn *pgx.Conn, replicati
 	if err != nil {
 		return nil, err
 	}
-	err = pglogrepl.StartReplication(ctx, replication, server.QuoteName(o.slot.name), start.LSN, pglogrepl.StartReplicationOptions{
+	err = pglogrepl.StartReplication(ctx, replication, server.QuoteName(o.slot.Name), start.LSN, pglogrepl.StartReplicationOptions{
 		Mode: pglogrepl.LogicalReplication, PluginArgs: append(o.plugin.pluginArguments(binary), streaming...),
 	})
 	if err != nil {
-		return nil, server.Classify(err, fmt.Sprintf("reading slot %s", o.slot.name))
+		return nil, server.Classify(err, fmt.Sprintf("reading slot %s", o.slot.Name))
 	}
 	st := o.newStream(replication, ct, start)
-	st.monitor.walEnd.Store(uint64(h.server.LSN)) // or a batch before the first poll would reset the lag
+	st.monitor.walEnd.Store(uint64(h.Server.LSN)) // or a batch before the first poll would reset the lag
 	st.monitor.withoutStreaming = streaming == nil
 	st.decoder.Binary = binary
 	st.feedbackEvery = interval
 	if last, _ := o.failover.published.Begin(memory); last.Timeline == start.Timeline {
 		st.published = last.LSN
 	}
-	st.promotedAt, st.reported = h.promotedAt(), slot.ConfirmedFlush
-	st.flushed.Store(uint64(slot.ConfirmedFlush))
+	st.promotedAt, st.reported = h.PromotedAt(), slotState.ConfirmedFlush
+	st.flushed.Store(uint64(slotState.ConfirmedFlush))
 	return st, st.monitor.gatePoller.poll(ctx, conn)
 }
 
@@ -160,7 +161,7 @@ func (o *opener) newStream(conn *pgconn.PgConn, ct *captureTracker, at server.Po
 
 	m := &monitor{
 		conn: sameServer, log: o.Logger, tracker: ct, plugin: o.plugin, warnings: &o.warnings,
-		slotName: o.slot.name, checkSlot: o.slot.newWatch(), horizon: &horizonWatch{server: at},
+		slotName: o.slot.Name, checkSlot: o.slot.NewWatch(), horizon: &horizonWatch{server: at},
 	}
 	m.answeredAt.Store(&now)
 	o.horizon.Store(m.horizon) // the last stream's horizon may be of another server
@@ -204,16 +205,16 @@ func (o *opener) startGoroutines(ctx context.Context, st *stream, own server.Ide
 	st.watchdog.abort = abort
 
 	reached := func() pglogrepl.LSN { return pglogrepl.LSN(st.reached.Load()) }
-	hosts := &hostWatch{
-		slot: o.slot, settings: o.dialer.Settings, log: o.Logger,
-		own: own, promotedAt: st.promotedAt, flushed: st.flushedLSN,
+	hosts := &slot.HostWatch{
+		Slot: o.slot, Settings: o.dialer.Settings, Log: o.Logger,
+		Own: own, PromotedAt: st.promotedAt, Flushed: st.flushedLSN,
 	}
 
 	go st.run(ctx)
 	st.watchers.Go(func() { st.monitor.pollServerUntilCanceled(ctx, reached) })
 	st.watchers.Go(func() { st.watchdog.run(ctx) })
 	st.watchers.Go(func() { o.watchAddress(ctx, own, abort) })
-	st.watchers.Go(func() { hosts.run(ctx, &o.warnings.hosts) })
+	st.watchers.Go(func() { hosts.Run(ctx, &o.warnings.hosts) })
 }
 
 // watchAddress ends a stream once the URL no longer leads to its server.

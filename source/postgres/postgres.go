@@ -32,6 +32,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
+	"github.com/kafkasync/kafkasync/source/postgres/slot"
 )
 
 // Config holds the settings under pipelines[].source.postgres in the config file.
@@ -65,7 +66,7 @@ type Source struct {
 	log      *slog.Logger
 
 	dialer    *server.Dialer
-	slot      *pipelineSlot
+	slot      *slot.Slot
 	publisher *tablePublisher
 	capture   *captureState
 	queries   *queryDatabase
@@ -97,7 +98,7 @@ func New(cfg Config, o Options) (*Source, error) {
 		return nil, err
 	}
 
-	own := newSlot(cfg.Slot, o.Pipeline, o.Slots, dialer, o.Logger)
+	own := slot.New(cfg.Slot, o.Pipeline, o.Slots, dialer, o.Logger)
 	publisher := newPublisher(cfg, dialer.Settings, o.Selector)
 	captured := newCaptureState(publisher, dialer, o.Logger, o.Skips)
 	failover := &failoverState{dialer: dialer, selector: o.Selector, log: o.Logger}
@@ -131,7 +132,7 @@ func (s *Source) CheckReachable(ctx context.Context) error { return s.dialer.Che
 
 // RetainedBytes returns how many bytes of WAL the server keeps for the slot. The value is updated
 // every minute, and is 0 before the first update.
-func (s *Source) RetainedBytes() int64 { return s.slot.retainedBytes() }
+func (s *Source) RetainedBytes() int64 { return s.slot.RetainedBytes() }
 
 // CheckLogRetained checks the slot while the pipeline is paused. It fails with class Stop once the
 // slot is lost.
@@ -150,20 +151,20 @@ func (s *Source) CheckLogRetained(ctx context.Context, from source.Position, _ t
 		return source.RetainedLog{}, err
 	}
 	defer server.Close(ctx, conn)
-	slot, err := s.slot.findUsableSlot(ctx, conn, at, "")
+	slotState, err := s.slot.FindUsable(ctx, conn, at, "")
 	if err != nil {
 		return source.RetainedLog{}, faults.WithPipelineName(err, s.pipeline)
 	}
 	if !id.MayContinue(at) {
 		return source.RetainedLog{}, server.ErrOtherServer
 	}
-	risk, err := slot.queryRisk(ctx, conn)
+	risk, err := slotState.QueryRisk(ctx, conn)
 	if err != nil {
 		return source.RetainedLog{}, err
 	}
 	return source.RetainedLog{
-		Bytes: slot.Retained, Danger: string(risk),
-		Data: fmt.Sprintf("disk space on the database server, which retains %s of WAL for the pipeline", formatBytes(slot.Retained)),
+		Bytes: slotState.Retained, Danger: string(risk),
+		Data: fmt.Sprintf("disk space on the database server, which retains %s of WAL for the pipeline", slot.FormatBytes(slotState.Retained)),
 	}, nil
 }
 

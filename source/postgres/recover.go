@@ -10,6 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
+	"github.com/kafkasync/kafkasync/source/postgres/slot"
 )
 
 // RecoverFromLogLoss implements source.Repairable. It never drops a readable slot. If the slot's
@@ -25,38 +26,38 @@ func (s *Source) RecoverFromLogLoss(ctx context.Context, from, earlier source.Po
 		return "", err
 	}
 	defer server.Close(ctx, replication)
-	h, err := queryHistory(ctx, replication)
+	h, err := slot.QueryHistory(ctx, replication)
 	if err != nil {
 		return "", err
 	}
-	head := h.server
+	head := h.Server
 	conn, err := server.Connect(ctx, server.PinToPosition(s.dialer.Settings, head))
 	if err != nil {
 		return "", err
 	}
 	defer server.Close(ctx, conn)
-	slot, err := s.slot.find(ctx, conn)
+	slotState, err := s.slot.Find(ctx, conn)
 	if err != nil {
 		return "", err
 	}
-	if err := s.slot.requireSlotNamedAsBefore(slot, memory); err != nil {
+	if err := s.slot.RequireNamedAsBefore(slotState, memory); err != nil {
 		return "", err
 	}
 	if from == "" { // the slot was lost before the pipeline had a position
-		return "", s.slot.dropSlot(ctx, conn)
+		return "", s.slot.Drop(ctx, conn)
 	}
-	var p progress
-	if p.checkpoint, err = server.ParseCheckpoint(from); err != nil {
+	var p slot.Progress
+	if p.Checkpoint, err = server.ParseCheckpoint(from); err != nil {
 		return "", err
 	}
-	if p.earlier, err = server.ParseCheckpoint(earlier); err != nil {
+	if p.Earlier, err = server.ParseCheckpoint(earlier); err != nil {
 		return "", err
 	}
-	if err := cmp.Or(h.requireTimeline(nil, p.checkpoint), h.requireTimeline(nil, p.earlier), h.requireRecentCopy(p)); err != nil {
+	if err := cmp.Or(h.RequireTimeline(nil, p.Checkpoint), h.RequireTimeline(nil, p.Earlier), h.RequireRecentCopy(p)); err != nil {
 		return "", err
 	}
-	if slot != nil {
-		if err := s.slot.requireCompatibleSlot(slot); err != nil {
+	if slotState != nil {
+		if err := s.slot.RequireCompatible(slotState); err != nil {
 			return "", err
 		}
 	}
@@ -67,33 +68,33 @@ func (s *Source) RecoverFromLogLoss(ctx context.Context, from, earlier source.Po
 	if err := s.publisher.ensurePublication(ctx, conn, found, memory.CapturedTables()); err != nil {
 		return "", err
 	}
-	if slot != nil && slot.whyUnreadable() == "" {
-		head.LSN, err = s.setup.findResumeLSNOnExistingSlot(ctx, conn, h, slot, p, memory)
+	if slotState != nil && slotState.WhyUnreadable() == "" {
+		head.LSN, err = s.setup.findResumeLSNOnExistingSlot(ctx, conn, h, slotState, p, memory)
 		if err == nil || server.LostWALFault(err) == nil {
 			return head.Encode(), err
 		}
 	}
-	if err := s.slot.dropSlot(ctx, conn); err != nil {
+	if err := s.slot.Drop(ctx, conn); err != nil {
 		return "", err
 	}
-	if head.Timeline > p.checkpoint.Timeline {
+	if head.Timeline > p.Checkpoint.Timeline {
 		s.failover.noteFormerPrimary()
 	}
-	if err := s.slot.claimSlot(ctx, memory, head.System); err != nil {
+	if err := s.slot.Claim(ctx, memory, head.System); err != nil {
 		return "", err
 	}
-	head.LSN, err = s.slot.createSlotReportingBlockers(ctx, conn, replication)
+	head.LSN, err = s.slot.Create(ctx, conn, replication)
 	return head.Encode(), err
 }
 
 // findResumeLSNOnExistingSlot returns the LSN at which to resume on a slot that has not been
 // invalidated.
-func (s *setup) findResumeLSNOnExistingSlot(ctx context.Context, conn *pgx.Conn, h history, slot *slotState, p progress, memory source.PipelineState) (pglogrepl.LSN, error) {
-	if err := s.slot.evictStaleWalsender(ctx, conn, slot, p.checkpoint, memory); err != nil {
+func (s *setup) findResumeLSNOnExistingSlot(ctx context.Context, conn *pgx.Conn, h slot.History, slotState *slot.State, p slot.Progress, memory source.PipelineState) (pglogrepl.LSN, error) {
+	if err := s.slot.EvictStaleWalsender(ctx, conn, slotState, p.Checkpoint, memory); err != nil {
 		return 0, err
 	}
-	if h.prove(slot, p).Continuity == source.Related {
-		return slot.ConfirmedFlush, nil
+	if h.Prove(slotState, p).Continuity == source.Related {
+		return slotState.ConfirmedFlush, nil
 	}
-	return s.slot.advanceSlot(ctx, conn)
+	return s.slot.Advance(ctx, conn)
 }

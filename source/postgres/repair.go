@@ -8,6 +8,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
+	"github.com/kafkasync/kafkasync/source/postgres/slot"
 )
 
 // ValidateSeek implements source.Repairable. The server can be read from any position
@@ -20,7 +21,7 @@ func (s *Source) ValidateSeek(ctx context.Context, from, to source.Position) (sk
 			Fix: "specify a position as `kafkasync position show` prints it: SYSTEM_ID:TIMELINE:LSN",
 		}
 	}
-	head, slot, err := s.setup.inspectServerAndSlot(ctx)
+	head, slotState, err := s.setup.inspectServerAndSlot(ctx)
 	if err != nil {
 		return false, faults.WithPipelineName(err, s.pipeline)
 	}
@@ -31,8 +32,8 @@ func (s *Source) ValidateSeek(ctx context.Context, from, to source.Position) (sk
 	case at.System != head.System || at.Timeline != head.Timeline:
 		return refuse("the position does not belong to this server, which has the system identifier %s and is on timeline %d",
 			head.System, head.Timeline)
-	case at.LSN < slot.ConfirmedFlush:
-		return refuse("slot %s has already advanced to %s, and the server cannot send earlier WAL", slot.Name, slot.ConfirmedFlush)
+	case at.LSN < slotState.ConfirmedFlush:
+		return refuse("slot %s has already advanced to %s, and the server cannot send earlier WAL", slotState.Name, slotState.ConfirmedFlush)
 	case at.LSN > head.LSN:
 		return refuse("the position is beyond the end of the server's WAL, which is at %s", head.LSN)
 	}
@@ -45,18 +46,18 @@ func (s *Source) ValidateSeek(ctx context.Context, from, to source.Position) (sk
 
 // inspectServerAndSlot returns the server's identity with the end of its WAL, and the state of the
 // slot.
-func (s *setup) inspectServerAndSlot(ctx context.Context) (server.Position, *slotState, error) {
+func (s *setup) inspectServerAndSlot(ctx context.Context) (server.Position, *slot.State, error) {
 	conn, err := s.dialer.ConnectPrimary(ctx)
 	if err != nil {
 		return server.Position{}, nil, err
 	}
 	defer server.Close(ctx, conn)
-	slot, err := s.slot.findUsableSlot(ctx, conn, server.Position{}, "")
+	slotState, err := s.slot.FindUsable(ctx, conn, server.Position{}, "")
 	if err != nil {
 		return server.Position{}, nil, err
 	}
-	h, err := readHistory(ctx, s.dialer)
-	return h.server, slot, err
+	h, err := slot.ReadHistory(ctx, s.dialer)
+	return h.Server, slotState, err
 }
 
 // DropSlot implements source.Repairable: it drops the slot.
@@ -66,7 +67,7 @@ func (s *Source) DropSlot(ctx context.Context) error {
 		return err
 	}
 	defer server.Close(ctx, conn)
-	return faults.WithPipelineName(s.slot.dropSlot(ctx, conn), s.pipeline)
+	return faults.WithPipelineName(s.slot.Drop(ctx, conn), s.pipeline)
 }
 
 // DropServerObjects implements source.Repairable. It drops the slot. It also drops the publication,
@@ -87,13 +88,13 @@ func (s *setup) drop(ctx context.Context) (left []string, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := s.slot.dropSlot(ctx, conn); err != nil {
+	if err := s.slot.Drop(ctx, conn); err != nil {
 		return nil, faults.WithPipelineName(err, s.pipeline)
 	}
 
 	left, err = s.publisher.dropPublication(ctx, conn)
 	if facts.Patroni {
-		left = append(left, patroniRecreatesSlotSQL(s.slot.name))
+		left = append(left, patroniRecreatesSlotSQL(s.slot.Name))
 	}
 	return left, err
 }
@@ -112,7 +113,7 @@ func CleanupStatements(pipeline string, at source.Position) []string {
 	if _, err := server.ParsePosition(at); err != nil {
 		return nil
 	}
-	name := defaultSlotName(pipeline)
+	name := slot.DefaultName(pipeline)
 	return []string{
 		fmt.Sprintf("SELECT pg_drop_replication_slot(%s);", server.QuoteText(name)),
 		fmt.Sprintf("DROP PUBLICATION IF EXISTS %s;", server.QuoteName(name)),
@@ -126,7 +127,7 @@ func CleanupStatements(pipeline string, at source.Position) []string {
 // pipeline has no position yet, it is assumed to read the same server.
 func (s *Source) UsesSlotOfRemovedPipeline(removedPipeline string, removedPos, ownPos source.Position) bool {
 	was, err := server.ParsePosition(removedPos)
-	if err != nil || s.slot.name != defaultSlotName(removedPipeline) {
+	if err != nil || s.slot.Name != slot.DefaultName(removedPipeline) {
 		return false
 	}
 	now, err := server.ParsePosition(ownPos)
@@ -154,18 +155,18 @@ func (s *Source) DropObjectsOfPipeline(ctx context.Context, pipeline string, at 
 	if err != nil {
 		return false, nil, err
 	}
-	slot, err := findSlot(ctx, conn, defaultSlotName(pipeline))
-	if err != nil || slot == nil || id.System != was.System || slot.Plugin != "pgoutput" {
+	slotState, err := slot.Find(ctx, conn, slot.DefaultName(pipeline))
+	if err != nil || slotState == nil || id.System != was.System || slotState.Plugin != "pgoutput" {
 		return false, nil, err
 	}
 	dialer := &server.Dialer{Settings: s.dialer.Settings.Copy(), Application: s.dialer.Application}
-	dialer.Settings.Database = slot.Database
-	publisher := newPublisher(Config{Slot: slot.Name, Publication: slot.Name}, dialer.Settings, s.selector)
+	dialer.Settings.Database = slotState.Database
+	publisher := newPublisher(Config{Slot: slotState.Name, Publication: slotState.Name}, dialer.Settings, s.selector)
 	if here, err = publisher.publicationHasAnyTable(ctx, dialer, covered); !here || err != nil {
 		return false, nil, err
 	}
 
-	other := &setup{pipeline, dialer, newSlot(slot.Name, pipeline, nil, dialer, s.log), publisher}
+	other := &setup{pipeline, dialer, slot.New(slotState.Name, pipeline, nil, dialer, s.log), publisher}
 	left, err = other.drop(ctx)
 	return true, left, err
 }
@@ -177,7 +178,7 @@ func (s *Source) DropObjectsOfPipeline(ctx context.Context, pipeline string, at 
 // The result is empty if DropSlot or DropServerObjects has just found the configured slot, because
 // the setting has then not changed.
 func (s *Source) DropOldSlotsSQL(ctx context.Context) (statements []string, err error) {
-	if s.slot.wasFoundByLastDrop() {
+	if s.slot.WasFoundByLastDrop() {
 		return nil, nil
 	}
 	conn, err := s.dialer.ConnectPrimary(ctx)
@@ -191,7 +192,7 @@ func (s *Source) DropOldSlotsSQL(ctx context.Context) (statements []string, err 
 		return nil, err
 	}
 
-	names, err := s.slot.inactiveOthers(ctx, conn)
+	names, err := s.slot.InactiveOthers(ctx, conn)
 	for _, name := range names {
 		statements = append(statements, fmt.Sprintf("-- if pipeline %s used this slot before, and no other client reads it%s: "+
 			"SELECT pg_drop_replication_slot(%s);", s.pipeline, facts.PatroniReminder(), server.QuoteText(name)))
@@ -208,7 +209,7 @@ func (s *Source) RequireOwnSlot(ctx context.Context, at source.Position, memory 
 	}
 	defer server.Close(ctx, conn)
 
-	return faults.WithPipelineName(s.slot.requireOwnSlot(ctx, conn, at, memory), s.pipeline)
+	return faults.WithPipelineName(s.slot.RequireOwn(ctx, conn, at, memory), s.pipeline)
 }
 
 // UnpublishTableSQL returns the statement with which an operator can remove a table from the
@@ -233,7 +234,7 @@ func (s *Source) UnpublishTablesWithFailingDML(ctx context.Context, checkpoint s
 	}
 	ctx, cancel := context.WithTimeout(ctx, server.CatalogTimeout)
 	defer cancel()
-	if h, err := readHistory(ctx, s.dialer); err != nil || h.server.System != at.System {
+	if h, err := slot.ReadHistory(ctx, s.dialer); err != nil || h.Server.System != at.System {
 		return err
 	}
 	conn, err := s.dialer.ConnectPrimary(ctx)

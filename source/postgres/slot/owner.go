@@ -1,4 +1,4 @@
-package postgres
+package slot
 
 import (
 	"cmp"
@@ -17,45 +17,45 @@ import (
 // dropping another program's slot loses that program's changes without any error. So a pipeline
 // claims its slot in Raft before it creates the slot, and touches no other.
 
-// claimSlot records that the configured slot on a server is the pipeline's own.
-func (s *pipelineSlot) claimSlot(ctx context.Context, memory source.PipelineState, system string) error {
-	claim := source.SlotClaim{Name: s.name, Server: system}
+// Claim records that the configured slot on a server is the pipeline's own.
+func (s *Slot) Claim(ctx context.Context, memory source.PipelineState, system string) error {
+	claim := source.SlotClaim{Name: s.Name, Server: system}
 	if memory.SlotClaim() == claim {
 		return nil
 	}
 	return memory.SaveSlotClaim(ctx, claim)
 }
 
-// ownsSlot reports whether the configured slot has the name that the pipeline claimed, or last
+// isOwn reports whether the configured slot has the name that the pipeline claimed, or last
 // read. There is neither after recover --adopt-slot. Earlier releases made no claim.
-func (s *pipelineSlot) ownsSlot(memory source.PipelineState) bool {
-	claimed, read := memory.SlotClaim().Name, storedSlotName(memory)
-	return claimed == "" && read == "" || claimed == s.name || read == s.name
+func (s *Slot) isOwn(memory source.PipelineState) bool {
+	claimed, read := memory.SlotClaim().Name, StoredName(memory)
+	return claimed == "" && read == "" || claimed == s.Name || read == s.Name
 }
 
-// ownsSlotBeforeStart is ownsSlot for a pipeline without a position, which would name its server.
-func (s *pipelineSlot) ownsSlotBeforeStart(memory source.PipelineState, system string) bool {
+// IsOwnBeforeStart is isOwn for a pipeline without a position, which would name its server.
+func (s *Slot) IsOwnBeforeStart(memory source.PipelineState, system string) bool {
 	claimedOn := cmp.Or(memory.SlotClaim().Server, system)
-	return memory.ServerSetupStarted() && claimedOn == system && s.ownsSlot(memory)
+	return memory.ServerSetupStarted() && claimedOn == system && s.isOwn(memory)
 }
 
-// requireSlotNamedAsBefore returns a Fault if the config file of a pipeline that has run now names
+// RequireNamedAsBefore returns a Fault if the config file of a pipeline that has run now names
 // another slot, which exists. slot may be nil.
-func (s *pipelineSlot) requireSlotNamedAsBefore(slot *slotState, memory source.PipelineState) error {
-	if slot == nil || s.ownsSlot(memory) {
+func (s *Slot) RequireNamedAsBefore(slot *State, memory source.PipelineState) error {
+	if slot == nil || s.isOwn(memory) {
 		return nil
 	}
 
-	before := cmp.Or(storedSlotName(memory), memory.SlotClaim().Name)
-	return server.FirstFault(s.requireCompatibleSlot(slot), foreignSlotFault(slot, before))
+	before := cmp.Or(StoredName(memory), memory.SlotClaim().Name)
+	return server.FirstFault(s.RequireCompatible(slot), ForeignFault(slot, before))
 }
 
-func (s *pipelineSlot) requireOwnSlot(ctx context.Context, conn *pgx.Conn, at source.Position, memory source.PipelineState) error {
-	slot, err := s.find(ctx, conn)
+func (s *Slot) RequireOwn(ctx context.Context, conn *pgx.Conn, at source.Position, memory source.PipelineState) error {
+	slot, err := s.Find(ctx, conn)
 	if err != nil || slot == nil {
 		return err
 	}
-	if err := s.requireSlotNamedAsBefore(slot, memory); err != nil {
+	if err := s.RequireNamedAsBefore(slot, memory); err != nil {
 		return err
 	}
 
@@ -70,22 +70,22 @@ func (s *pipelineSlot) requireOwnSlot(ctx context.Context, conn *pgx.Conn, at so
 		createdOn = was.System
 	}
 	if createdOn != id.System {
-		return foreignSlotFault(slot, "")
+		return ForeignFault(slot, "")
 	}
 	return nil
 }
 
-// isMadeForUsByPatroni reports whether a slot that the pipeline has not claimed is a permanent slot
+// IsMadeForUsByPatroni reports whether a slot that the pipeline has not claimed is a permanent slot
 // of Patroni that nobody has read. Only kafkasync would read a slot of that name, and would have
 // created the publication first.
-func (s *pipelineSlot) isMadeForUsByPatroni(facts *server.Facts, slot *slotState, hasPublication bool) bool {
-	return facts.Patroni && slot.Name == defaultSlotName(s.pipeline) &&
-		slot.ActivePID == 0 && !hasPublication && s.requireUsableSlot(slot) == nil
+func (s *Slot) IsMadeForUsByPatroni(facts *server.Facts, slot *State, hasPublication bool) bool {
+	return facts.Patroni && slot.Name == DefaultName(s.pipeline) &&
+		slot.ActivePID == 0 && !hasPublication && s.RequireUsable(slot) == nil
 }
 
-// foreignSlotFault returns the Fault for a slot that the pipeline has not created. before is the
+// ForeignFault returns the Fault for a slot that the pipeline has not created. before is the
 // slot that the pipeline has read so far, or "".
-func foreignSlotFault(slot *slotState, before string) *kafkasync.Fault {
+func ForeignFault(slot *State, before string) *kafkasync.Fault {
 	reader := ""
 	if slot.ActivePID != 0 {
 		reader = fmt.Sprintf(" (read by process %d, %s)", slot.ActivePID, slot.Application)

@@ -1,4 +1,4 @@
-package postgres
+package slot
 
 import (
 	"cmp"
@@ -79,23 +79,23 @@ type walsender struct {
 	application string
 }
 
-// readerName returns the application_name under which this run reads the slot.
-func (s *pipelineSlot) readerName(memory source.PipelineState) string {
+// ReaderName returns the application_name under which this run reads the slot.
+func (s *Slot) ReaderName(memory source.PipelineState) string {
 	return applicationName(s.application, memory.ClusterID(), memory.LeaseEpoch())
 }
 
-// noteReader records the walsender of a new stream, which dropSlot may terminate.
-func (s *pipelineSlot) noteReader(replication *pgconn.PgConn, application string) {
+// NoteReader records the walsender of a new stream, which Drop may terminate.
+func (s *Slot) NoteReader(replication *pgconn.PgConn, application string) {
 	s.lastWalsender.Store(&walsender{server.BackendPID(replication), application})
 }
 
 // holds reports whether the walsender, which may be nil, is the reader of a slot.
-func (w *walsender) holds(slot *slotState) bool {
+func (w *walsender) holds(slot *State) bool {
 	return w != nil && int64(w.pid) == int64(slot.ActivePID) && w.application == slot.Application
 }
 
 // describeActiveWalsender describes the process that reads the slot.
-func (s *slotState) describeActiveWalsender() string {
+func (s *State) describeActiveWalsender() string {
 	name := cmp.Or(s.Application, "application name not visible to kafkasync")
 	if s.Address != "" {
 		name += ", from " + s.Address
@@ -103,7 +103,7 @@ func (s *slotState) describeActiveWalsender() string {
 	return fmt.Sprintf("process %d (%s)", s.ActivePID, name)
 }
 
-// evictStaleWalsender terminates the walsender of an earlier run that still holds the slot because
+// EvictStaleWalsender terminates the walsender of an earlier run that still holds the slot because
 // the server has not noticed the disconnect. For any other reader it returns a Fault of class Wait.
 // It first verifies that this node still holds the pipeline's lease, which may have moved to
 // another node unnoticed. On success the slot is free, and *slot is updated.
@@ -111,12 +111,12 @@ func (s *slotState) describeActiveWalsender() string {
 // An earlier run cannot have confirmed a position past the checkpoint, at. A reader that has done
 // so is a second instance that runs on a copy of this cluster's data_dir. It is not terminated,
 // because the two instances would evict each other forever.
-func (s *pipelineSlot) evictStaleWalsender(ctx context.Context, conn *pgx.Conn, slot *slotState, at server.Position, memory source.PipelineState) error {
+func (s *Slot) EvictStaleWalsender(ctx context.Context, conn *pgx.Conn, slot *State, at server.Position, memory source.PipelineState) error {
 	if slot.ActivePID == 0 {
 		return nil
 	}
-	if !isEarlierRunOfPipeline(slot.Application, s.readerName(memory)) {
-		return slot.slotInUseFault(memory.ClusterID())
+	if !isEarlierRunOfPipeline(slot.Application, s.ReaderName(memory)) {
+		return slot.InUseFault(memory.ClusterID())
 	}
 	if slot.ConfirmedFlush > at.LSN {
 		return server.StopFault("changes that the other reader consumes are not sent to kafkasync", "stop the other instance, or give it its own slot and data_dir",
@@ -131,7 +131,7 @@ func (s *pipelineSlot) evictStaleWalsender(ctx context.Context, conn *pgx.Conn, 
 		return err
 	}
 	s.log.InfoContext(ctx, "terminated the connection of an earlier run that still held the slot", "slot", slot.Name, "pid", slot.ActivePID, "application", slot.Application)
-	now, err := s.findUsableSlot(ctx, conn, server.Position{}, "")
+	now, err := s.FindUsable(ctx, conn, server.Position{}, "")
 	if err != nil {
 		return err
 	}
@@ -149,7 +149,7 @@ const terminateSQL = `SELECT pg_terminate_backend(a.pid, $5::bigint)
 	WHERE s.slot_name = $1 AND a.pid = $2::int AND a.application_name = $3 AND a.backend_start IS NOT DISTINCT FROM $4::timestamptz`
 
 // terminateWalsender ends the reader of a slot and waits until the process has ended.
-func (s *pipelineSlot) terminateWalsender(ctx context.Context, conn *pgx.Conn, slot *slotState) error {
+func (s *Slot) terminateWalsender(ctx context.Context, conn *pgx.Conn, slot *State) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*evictionTimeout)
 	defer cancel()
 	var gone bool
@@ -182,9 +182,9 @@ func (s *pipelineSlot) terminateWalsender(ctx context.Context, conn *pgx.Conn, s
 	return nil
 }
 
-// slotInUseFault returns the Fault for a slot whose reader we must not terminate. cluster is our
+// InUseFault returns the Fault for a slot whose reader we must not terminate. cluster is our
 // cluster ID, or "" if it does not matter.
-func (s *slotState) slotInUseFault(cluster string) *kafkasync.Fault {
+func (s *State) InUseFault(cluster string) *kafkasync.Fault {
 	fault := &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("the replication slot %s is being read by %s", s.Name, s.describeActiveWalsender()),
 		Risk: "changes that the other reader consumes are not sent to kafkasync",

@@ -1,4 +1,4 @@
-package postgres
+package slot
 
 import (
 	"context"
@@ -15,12 +15,12 @@ import (
 
 const transactionPollInterval = 200 * time.Millisecond
 
-// advancePastOpenTransactions moves the slot to where a new one would start. The server cannot
+// AdvancePastOpenTransactions moves the slot to where a new one would start. The server cannot
 // decode a transaction that began before the publication was created.
-func (s *pipelineSlot) advancePastOpenTransactions(ctx context.Context, conn *pgx.Conn) (pglogrepl.LSN, error) {
+func (s *Slot) AdvancePastOpenTransactions(ctx context.Context, conn *pgx.Conn) (pglogrepl.LSN, error) {
 	report := func(error) {}
-	if s.blocked != nil {
-		report = s.blocked
+	if s.Blocked != nil {
+		report = s.Blocked
 	}
 	defer report(nil)
 	awaited, err := server.OpenTransactions(ctx, conn)
@@ -44,10 +44,10 @@ func (s *pipelineSlot) advancePastOpenTransactions(ctx context.Context, conn *pg
 	if err := server.WriteHeartbeat(ctx, conn); err != nil {
 		return 0, err
 	}
-	return s.advanceSlot(ctx, conn)
+	return s.Advance(ctx, conn)
 }
 
-// advanceSlot moves the slot to the end of the WAL, and returns its new position.
-func (s *pipelineSlot) advanceSlot(ctx context.Context, conn *pgx.Conn) (pglogrepl.LSN, error) {
-	return server.QueryLSN(ctx, conn, "moving slot "+s.name+" to the end of the WAL", "SELECT end_lsn FROM pg_replication_slot_advance($1, pg_current_wal_lsn())", s.name)
+// Advance moves the slot to the end of the WAL, and returns its new position.
+func (s *Slot) Advance(ctx context.Context, conn *pgx.Conn) (pglogrepl.LSN, error) {
+	return server.QueryLSN(ctx, conn, "moving slot "+s.Name+" to the end of the WAL", "SELECT end_lsn FROM pg_replication_slot_advance($1, pg_current_wal_lsn())", s.Name)
 }

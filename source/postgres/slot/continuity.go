@@ -1,4 +1,4 @@
-package postgres
+package slot
 
 import (
 	"context"
@@ -17,37 +17,37 @@ import (
 const fixAdoptSlot = "kafkasync recover " + faults.Pipeline + " --adopt-slot # skips the missing changes and resumes at the slot's position; " +
 	"the affected tables are then resent, unless backfills are disabled"
 
-// history is the WAL that a server has: its current position, and the timelines that lead to it.
-type history struct {
-	server    server.Position
+// History is the WAL that a server has: its current position, and the timelines that lead to it.
+type History struct {
+	Server    server.Position
 	ancestors []timelineAncestor
 	// unreadable is why the ancestors are unknown. Postgres runs without its history file, and so
 	// can a pipeline whose checkpoint is on the server's timeline.
 	unreadable error
 }
 
-func queryHistory(ctx context.Context, replication *pgconn.PgConn) (h history, err error) {
-	if h.server, err = server.IdentifySystem(ctx, replication); err == nil && h.server.Timeline > 1 {
-		h.ancestors, h.unreadable = queryTimelineHistory(ctx, replication, h.server.Timeline)
+func QueryHistory(ctx context.Context, replication *pgconn.PgConn) (h History, err error) {
+	if h.Server, err = server.IdentifySystem(ctx, replication); err == nil && h.Server.Timeline > 1 {
+		h.ancestors, h.unreadable = queryTimelineHistory(ctx, replication, h.Server.Timeline)
 	}
 	return h, err
 }
 
-// readHistory calls queryHistory on a temporary replication connection.
-func readHistory(ctx context.Context, dialer *server.Dialer) (history, error) {
+// ReadHistory calls QueryHistory on a temporary replication connection.
+func ReadHistory(ctx context.Context, dialer *server.Dialer) (History, error) {
 	replication, err := dialer.ConnectReplication(ctx)
 	if err != nil {
-		return history{}, err
+		return History{}, err
 	}
 	defer server.Close(ctx, replication)
 
-	return queryHistory(ctx, replication)
+	return QueryHistory(ctx, replication)
 }
 
-// end returns the LSN up to which the server has the WAL of a timeline, or 0 if it has none of it.
-func (h history) end(timeline int32) pglogrepl.LSN {
-	if timeline == h.server.Timeline {
-		return h.server.LSN
+// End returns the LSN up to which the server has the WAL of a timeline, or 0 if it has none of it.
+func (h History) End(timeline int32) pglogrepl.LSN {
+	if timeline == h.Server.Timeline {
+		return h.Server.LSN
 	}
 	if i := slices.IndexFunc(h.ancestors, func(a timelineAncestor) bool { return a.timeline == timeline }); i >= 0 {
 		return h.ancestors[i].end
@@ -55,39 +55,39 @@ func (h history) end(timeline int32) pglogrepl.LSN {
 	return 0
 }
 
-func (h history) has(p server.Position) bool {
-	return p.System == h.server.System && p.LSN <= h.end(p.Timeline)
+func (h History) Has(p server.Position) bool {
+	return p.System == h.Server.System && p.LSN <= h.End(p.Timeline)
 }
 
-// promotedAt returns the LSN at which the server's timeline began; 0 for the first timeline.
-func (h history) promotedAt() pglogrepl.LSN {
+// PromotedAt returns the LSN at which the server's timeline began; 0 for the first timeline.
+func (h History) PromotedAt() pglogrepl.LSN {
 	if len(h.ancestors) == 0 {
 		return 0
 	}
 	return h.ancestors[len(h.ancestors)-1].end
 }
 
-// resumeAt returns where to read on. Past a fork, two timelines have different commits at the same
+// ResumeAt returns where to read on. Past a fork, two timelines have different commits at the same
 // LSNs, so a later checkpoint would skip commits. The slot may be much older, as on a former
 // primary, and the catalog rows that its changes need may be gone.
-func (h history) resumeAt(checkpoint server.Position) server.Position {
-	return h.server.WithLSN(min(checkpoint.LSN, h.end(checkpoint.Timeline)))
+func (h History) ResumeAt(checkpoint server.Position) server.Position {
+	return h.Server.WithLSN(min(checkpoint.LSN, h.End(checkpoint.Timeline)))
 }
 
-// progress is what a server has to continue. Only the checkpoint is always known.
-type progress struct {
-	checkpoint server.Position
-	earlier    server.Position // see source.CaptureState.PositionMinutesAgo
-	published  server.Position // see source.ReadAhead
+// Progress is what a server has to continue. Only the checkpoint is always known.
+type Progress struct {
+	Checkpoint server.Position
+	Earlier    server.Position // see source.CaptureState.PositionMinutesAgo
+	Published  server.Position // see source.ReadAhead
 }
 
-// prove returns what the server's history and its slot prove.
-func (h history) prove(slot *slotState, p progress) source.Verdict {
-	at, end := p.checkpoint, h.end(p.checkpoint.Timeline)
-	if err := h.requireTimeline(slot, at); err != nil {
+// Prove returns what the server's history and its slot prove.
+func (h History) Prove(slot *State, p Progress) source.Verdict {
+	at, end := p.Checkpoint, h.End(p.Checkpoint.Timeline)
+	if err := h.RequireTimeline(slot, at); err != nil {
 		return source.Verdict{Err: err}
 	}
-	promoted := h.server.Timeline > at.Timeline
+	promoted := h.Server.Timeline > at.Timeline
 	related := func(risk, fix, format string, args ...any) source.Verdict {
 		return source.Verdict{Continuity: source.Related, Err: source.WrapInLostError(server.StopFault(risk, fix, format, args...))}
 	}
@@ -102,59 +102,59 @@ func (h history) prove(slot *slotState, p progress) source.Verdict {
 			slot.Name, slot.ConfirmedFlush, at.LSN)
 	case slot.ConfirmedFlush > at.LSN:
 		return related(skipped, fixAdoptSlot, "the server was promoted to timeline %d, and its replication slot %s is at %s, "+
-			"beyond the pipeline's checkpoint at %s on timeline %d: "+readBefore, h.server.Timeline, slot.Name, slot.ConfirmedFlush, at.LSN, at.Timeline)
+			"beyond the pipeline's checkpoint at %s on timeline %d: "+readBefore, h.Server.Timeline, slot.Name, slot.ConfirmedFlush, at.LSN, at.Timeline)
 	case slot.ConfirmedFlush > end:
 		return related(skipped, fixAdoptSlot, "the server's history branched off from timeline %d at %s, "+
 			"but the replication slot %s has moved past that point, to %s: "+readBefore, at.Timeline, end, slot.Name, slot.ConfirmedFlush)
-	case !promoted, h.has(p.published):
+	case !promoted, h.Has(p.Published):
 		return source.Verdict{Continuity: source.Continuous, Moved: promoted}
 	}
-	if err := h.requireRecentCopy(p); err != nil {
+	if err := h.RequireRecentCopy(p); err != nil {
 		return source.Verdict{Err: err}
 	}
 	return source.Verdict{Continuity: source.Forked}
 }
 
-// requireTimeline returns a Fault unless the server is on the checkpoint's timeline, or on one that
+// RequireTimeline returns a Fault unless the server is on the checkpoint's timeline, or on one that
 // descends from it. slot may be nil.
-func (h history) requireTimeline(slot *slotState, at server.Position) error {
+func (h History) RequireTimeline(slot *State, at server.Position) error {
 	switch {
-	case h.server.System != at.System:
-		return systemIDMismatchFault(h.server.System, slot, at)
-	case h.server.Timeline < at.Timeline:
+	case h.Server.System != at.System:
+		return systemIDMismatchFault(h.Server.System, slot, at)
+	case h.Server.Timeline < at.Timeline:
 		return server.StopFault(fmt.Sprintf("the changes written on timeline %d are missing from this server", at.Timeline),
 			"stop this server and point source.postgres.url at the current primary; or, to stay on this server, run: "+faults.NewSlot,
 			"the server is on timeline %d, but the pipeline's checkpoint at %s is on timeline %d: "+
 				"the server is the old primary from before a failover, or was restored to an earlier point",
-			h.server.Timeline, at.LSN, at.Timeline)
-	case h.server.Timeline > at.Timeline && server.HasSQLState(h.unreadable, "58P01"):
+			h.Server.Timeline, at.LSN, at.Timeline)
+	case h.Server.Timeline > at.Timeline && server.HasSQLState(h.unreadable, "58P01"):
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, Risk: "disk space on the database server, which retains all WAL meanwhile",
 			What: fmt.Sprintf("the server has no file pg_wal/%08X.history, so it cannot show that its timeline %d continues timeline %d, "+
-				"the timeline of the pipeline's checkpoint", h.server.Timeline, h.server.Timeline, at.Timeline),
+				"the timeline of the pipeline's checkpoint", h.Server.Timeline, h.Server.Timeline, at.Timeline),
 			Fix: "copy the file from the WAL archive or from a standby; or skip the unread changes: kafkasync recover " +
 				faults.Pipeline + " --new-slot --accept-gap",
 		}
-	case h.server.Timeline > at.Timeline && h.unreadable != nil:
+	case h.Server.Timeline > at.Timeline && h.unreadable != nil:
 		return h.unreadable
-	case h.end(at.Timeline) == 0:
+	case h.End(at.Timeline) == 0:
 		return server.StopFault("changes made since the two timelines diverged may be lost",
 			fmt.Sprintf("point source.postgres.url at a server that has followed timeline %d; or, to stay on this server, run: %s", at.Timeline, faults.NewSlot),
 			"the server is on timeline %d, which does not descend from timeline %d, "+
-				"the timeline of the pipeline's checkpoint", h.server.Timeline, at.Timeline)
+				"the timeline of the pipeline's checkpoint", h.Server.Timeline, at.Timeline)
 	}
 	return nil
 }
 
-// requireRecentCopy returns a Fault if a server that has the checkpoint's timeline lacks the
+// RequireRecentCopy returns a Fault if a server that has the checkpoint's timeline lacks the
 // position of some minutes ago. A position on an older timeline needs no proof: the server has all
 // that an earlier failover has left of it.
-func (h history) requireRecentCopy(p progress) error {
-	if p.earlier.Timeline < p.checkpoint.Timeline || h.has(p.earlier) {
+func (h History) RequireRecentCopy(p Progress) error {
+	if p.Earlier.Timeline < p.Checkpoint.Timeline || h.Has(p.Earlier) {
 		return nil
 	}
 	return server.StopFault("changes since the checkpoint are not published",
 		"point source.postgres.url at the previous server; or, to stay on this server, run: "+faults.NewSlot,
 		"the server on timeline %d never received the WAL at %s, which the pipeline has already read: "+
-			"the server is an older copy of the database", h.server.Timeline, p.earlier.Encode())
+			"the server is an older copy of the database", h.Server.Timeline, p.Earlier.Encode())
 }

@@ -1,4 +1,4 @@
-package postgres
+package slot
 
 import (
 	"context"
@@ -19,49 +19,49 @@ const (
 	maxPinnedWAL = 1 << 30
 )
 
-// slotRisk says why a slot may soon lose WAL or fill the server's disk.
-type slotRisk string
+// Risk says why a slot may soon lose WAL or fill the server's disk.
+type Risk string
 
 const (
-	noDanger    slotRisk = ""
-	pinned      slotRisk = "an open transaction makes the server retain WAL for the slot"
-	extended    slotRisk = "the server retains more WAL for the slot than max_wal_size, and its disk may fill up"
-	lowHeadroom slotRisk = "the server will soon remove WAL that the slot still needs"
-	unreserved  slotRisk = "at its next checkpoint, the server removes WAL that the slot still needs"
+	NoDanger    Risk = ""
+	Pinned      Risk = "an open transaction makes the server retain WAL for the slot"
+	Extended    Risk = "the server retains more WAL for the slot than max_wal_size, and its disk may fill up"
+	LowHeadroom Risk = "the server will soon remove WAL that the slot still needs"
+	Unreserved  Risk = "at its next checkpoint, the server removes WAL that the slot still needs"
 )
 
-// slotRiskOf returns whether a still valid slot is about to lose WAL that it needs, or threatens to
+// RiskOf returns whether a still valid slot is about to lose WAL that it needs, or threatens to
 // fill the server's disk. keep is max_slot_wal_keep_size in bytes.
-func slotRiskOf(s *slotState, keep int64) slotRisk {
+func RiskOf(s *State, keep int64) Risk {
 	switch {
 	case s.WALStatus == "unreserved":
-		return unreserved
+		return Unreserved
 	case s.SafeWALSize >= 0 && s.SafeWALSize < min(max(minSafeWAL, keep/10), keep/2):
-		return lowHeadroom
+		return LowHeadroom
 	case s.WALStatus == "extended":
-		return extended
+		return Extended
 	case s.bytesPinnedByOpenTx() > maxPinnedWAL:
-		return pinned
+		return Pinned
 	}
-	return noDanger
+	return NoDanger
 }
 
 // bytesPinnedByOpenTx returns how many bytes of WAL the server keeps only because a transaction was
 // open at the confirmed LSN.
-func (s *slotState) bytesPinnedByOpenTx() int64 {
+func (s *State) bytesPinnedByOpenTx() int64 {
 	if s.Restart == 0 || s.ConfirmedFlush < s.Restart {
 		return 0
 	}
 	return int64(s.ConfirmedFlush - s.Restart)
 }
 
-// slotWatch checks whether the slot is about to lose WAL or to fill the server's disk, and returns a
+// Watch checks whether the slot is about to lose WAL or to fill the server's disk, and returns a
 // Fault of class Stop if the slot is lost. It logs only when the answer changes.
-type slotWatch func(context.Context, *pgx.Conn) error
+type Watch func(context.Context, *pgx.Conn) error
 
-// newWatch returns the slotWatch for one stream.
-func (s *pipelineSlot) newWatch() slotWatch {
-	logged := noDanger
+// NewWatch returns the Watch for one stream.
+func (s *Slot) NewWatch() Watch {
+	logged := NoDanger
 
 	return func(ctx context.Context, conn *pgx.Conn) error {
 		ctx, cancel := context.WithTimeout(ctx, server.QueryTimeout)
@@ -78,32 +78,32 @@ func (s *pipelineSlot) newWatch() slotWatch {
 }
 
 // measureRisk reads the slot's state, and records how much WAL the slot retains and at what risk.
-func (s *pipelineSlot) measureRisk(ctx context.Context, conn *pgx.Conn) (*slotState, slotRisk, error) {
-	slot, err := s.find(ctx, conn)
+func (s *Slot) measureRisk(ctx context.Context, conn *pgx.Conn) (*State, Risk, error) {
+	slot, err := s.Find(ctx, conn)
 	if err != nil {
 		return nil, "", err
 	}
 	if slot == nil {
 		// Either this connection has reached a different server than the stream's, or the stream is
 		// ending.
-		return nil, "", fmt.Errorf("inspecting slot %s: the slot does not exist on this server", s.name)
+		return nil, "", fmt.Errorf("inspecting slot %s: the slot does not exist on this server", s.Name)
 	}
 
 	s.retained.Store(slot.Retained)
-	if err := slot.requireNotInvalidated(); err != nil {
+	if err := slot.RequireNotInvalidated(); err != nil {
 		return nil, "", err
 	}
 
-	risk, err := slot.queryRisk(ctx, conn)
+	risk, err := slot.QueryRisk(ctx, conn)
 	if err == nil {
-		s.atRisk.Store(risk != noDanger)
+		s.atRisk.Store(risk != NoDanger)
 	}
 	return slot, risk, err
 }
 
-func (s *pipelineSlot) logRisk(ctx context.Context, conn *pgx.Conn, slot *slotState, risk slotRisk) error {
+func (s *Slot) logRisk(ctx context.Context, conn *pgx.Conn, slot *State, risk Risk) error {
 	about := []any{"slot", slot.Name, "retained_bytes", slot.Retained}
-	if risk == noDanger {
+	if risk == NoDanger {
 		s.log.InfoContext(ctx, "the replication slot is no longer at risk", about...)
 		return nil
 	}
@@ -125,20 +125,20 @@ func (s *pipelineSlot) logRisk(ctx context.Context, conn *pgx.Conn, slot *slotSt
 	return nil
 }
 
-// queryRisk is slotRiskOf with the server's max_slot_wal_keep_size.
-func (s *slotState) queryRisk(ctx context.Context, conn *pgx.Conn) (slotRisk, error) {
+// QueryRisk is RiskOf with the server's max_slot_wal_keep_size.
+func (s *State) QueryRisk(ctx context.Context, conn *pgx.Conn) (Risk, error) {
 	var keep int64 // negative if there is no limit
 	err := conn.QueryRow(ctx, "SELECT setting::bigint << 20 FROM pg_settings WHERE name = 'max_slot_wal_keep_size'").Scan(&keep)
-	return slotRiskOf(s, keep), server.Classify(err, "reading max_slot_wal_keep_size")
+	return RiskOf(s, keep), server.Classify(err, "reading max_slot_wal_keep_size")
 }
 
-// retainedBytes returns how many bytes of WAL the server kept for the slot at the last look.
-func (s *pipelineSlot) retainedBytes() int64 { return s.retained.Load() }
+// RetainedBytes returns how many bytes of WAL the server kept for the slot at the last look.
+func (s *Slot) RetainedBytes() int64 { return s.retained.Load() }
 
-// timeToInvalidation estimates how long the slot's SafeWALSize will last, from the WAL rate since
+// TimeToInvalidation estimates how long the slot's SafeWALSize will last, from the WAL rate since
 // the slot became inactive. It returns 0 if the rate is unknown. It also returns 0 during the first
 // minute of inactivity, because the server's clock may differ from ours.
-func (s *slotState) timeToInvalidation(now time.Time) time.Duration {
+func (s *State) TimeToInvalidation(now time.Time) time.Duration {
 	idle := now.Sub(s.InactiveSince)
 	if s.InactiveSince.IsZero() || idle < time.Minute || s.Retained <= 0 {
 		return 0
@@ -146,8 +146,8 @@ func (s *slotState) timeToInvalidation(now time.Time) time.Duration {
 	return time.Duration(float64(idle) * float64(s.SafeWALSize) / float64(s.Retained)).Round(time.Minute)
 }
 
-// formatBytes formats a size with a unit.
-func formatBytes(n int64) string {
+// FormatBytes formats a size with a unit.
+func FormatBytes(n int64) string {
 	switch {
 	case n < 10<<10:
 		return fmt.Sprintf("%d bytes", n)

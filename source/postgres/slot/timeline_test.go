@@ -1,4 +1,4 @@
-package postgres
+package slot
 
 import (
 	"strings"
@@ -69,8 +69,8 @@ func TestProve_RequiresCommonHistory(t *testing.T) {
 		{"a server restored on the same timeline", at(3, 0x300), 0x200, at(3, 0x400), "restored to an earlier point", "--new-slot"},
 		{"a slot recreated on the same timeline", at(3, 0x900), 0x500, at(3, 0x400), "has moved to 0/500", "--adopt-slot"},
 	} {
-		slot := &slotState{Name: "s", ConfirmedFlush: c.confirmed}
-		err := history{server: c.server, ancestors: ancestors}.prove(slot, progress{checkpoint: c.checkpoint}).Err
+		slot := &State{Name: "s", ConfirmedFlush: c.confirmed}
+		err := History{Server: c.server, ancestors: ancestors}.Prove(slot, Progress{Checkpoint: c.checkpoint}).Err
 		switch {
 		case c.want == "":
 			if err != nil {
@@ -86,23 +86,23 @@ func TestProve_TellsLostCommitsFromLostHistory(t *testing.T) {
 	at := func(timeline int32, lsn pglogrepl.LSN) server.Position {
 		return server.Position{System: "7", Timeline: timeline, LSN: lsn}
 	}
-	h, unknown := history{server: at(5, 0x900), ancestors: []timelineAncestor{{1, 0x200}, {3, 0x500}}}, server.Position{}
+	h, unknown := History{Server: at(5, 0x900), ancestors: []timelineAncestor{{1, 0x200}, {3, 0x500}}}, server.Position{}
 	for name, c := range map[string]struct {
-		progress
+		Progress
 		want  source.Continuity
 		start pglogrepl.LSN
 	}{
-		"all was replicated":                     {progress{at(3, 0x400), at(3, 0x300), at(3, 0x500)}, source.Continuous, 0x400},
-		"only heartbeats were lost":              {progress{at(3, 0x600), at(3, 0x600), at(3, 0x450)}, source.Continuous, 0x500},
-		"messages ran ahead of the checkpoint":   {progress{at(3, 0x400), at(3, 0x300), at(3, 0x501)}, source.Forked, 0x400},
-		"the leader died too":                    {progress{at(3, 0x400), at(3, 0x300), unknown}, source.Forked, 0x400},
-		"the checkpoint is past the fork":        {progress{at(3, 0x600), at(3, 0x300), at(3, 0x600)}, source.Forked, 0x500},
-		"an earlier failover lost the old one":   {progress{at(3, 0x600), at(1, 0x250), at(3, 0x600)}, source.Forked, 0x500},
-		"the standby was minutes behind":         {progress{at(3, 0x700), at(3, 0x600), at(3, 0x700)}, source.Unproven, 0x500},
-		"a new leader, and the same server":      {progress{at(5, 0x800), at(5, 0x700), unknown}, source.Continuous, 0x800},
-		"the slot has moved past the checkpoint": {progress{at(1, 0x50), at(1, 0x50), unknown}, source.Related, 0x50},
+		"all was replicated":                     {Progress{at(3, 0x400), at(3, 0x300), at(3, 0x500)}, source.Continuous, 0x400},
+		"only heartbeats were lost":              {Progress{at(3, 0x600), at(3, 0x600), at(3, 0x450)}, source.Continuous, 0x500},
+		"messages ran ahead of the checkpoint":   {Progress{at(3, 0x400), at(3, 0x300), at(3, 0x501)}, source.Forked, 0x400},
+		"the leader died too":                    {Progress{at(3, 0x400), at(3, 0x300), unknown}, source.Forked, 0x400},
+		"the checkpoint is past the fork":        {Progress{at(3, 0x600), at(3, 0x300), at(3, 0x600)}, source.Forked, 0x500},
+		"an earlier failover lost the old one":   {Progress{at(3, 0x600), at(1, 0x250), at(3, 0x600)}, source.Forked, 0x500},
+		"the standby was minutes behind":         {Progress{at(3, 0x700), at(3, 0x600), at(3, 0x700)}, source.Unproven, 0x500},
+		"a new leader, and the same server":      {Progress{at(5, 0x800), at(5, 0x700), unknown}, source.Continuous, 0x800},
+		"the slot has moved past the checkpoint": {Progress{at(1, 0x50), at(1, 0x50), unknown}, source.Related, 0x50},
 	} {
-		got, start := h.prove(&slotState{ConfirmedFlush: 0x100}, c.progress), h.resumeAt(c.checkpoint)
+		got, start := h.Prove(&State{ConfirmedFlush: 0x100}, c.Progress), h.ResumeAt(c.Checkpoint)
 		if got.Continuity != c.want || start != at(5, c.start) {
 			t.Errorf("%s: got %+v and a start at %v, want %d and %s", name, got, start, c.want, c.start)
 		}

@@ -1,4 +1,4 @@
-package postgres
+package slot
 
 import (
 	"math"
@@ -84,23 +84,23 @@ func TestSlotRiskOf_ClassifiesRetainedWAL(t *testing.T) {
 	const gb = 1 << 30
 	for _, c := range []struct {
 		name string
-		slot slotState
+		slot State
 		keep int64
-		want slotRisk
+		want Risk
 	}{
-		{"healthy, without a limit", slotState{WALStatus: "reserved", SafeWALSize: -1}, -1 << 20, noDanger},
-		{"healthy, with one", slotState{WALStatus: "reserved", SafeWALSize: 19 * gb}, 20 * gb, noDanger},
-		{"a tenth left", slotState{WALStatus: "extended", SafeWALSize: 2*gb - 1}, 20 * gb, lowHeadroom},
-		{"a gigabyte left", slotState{WALStatus: "extended", SafeWALSize: gb - 1}, 5 * gb, lowHeadroom},
-		{"half of a small limit left", slotState{WALStatus: "reserved", SafeWALSize: gb/4 + 1}, gb / 2, noDanger},
-		{"less than half of it", slotState{WALStatus: "reserved", SafeWALSize: gb/4 - 1}, gb / 2, lowHeadroom},
-		{"beyond max_wal_size", slotState{WALStatus: "extended", SafeWALSize: -1}, -1 << 20, extended},
-		{"beyond the limit", slotState{WALStatus: "unreserved", SafeWALSize: -5}, gb, unreserved},
-		{"an old transaction", slotState{WALStatus: "reserved", SafeWALSize: -1, Restart: 1, ConfirmedFlush: gb + 2}, -1 << 20, pinned},
-		{"a younger one", slotState{WALStatus: "reserved", SafeWALSize: -1, Restart: 1, ConfirmedFlush: gb}, -1 << 20, noDanger},
-		{"a slot that is being made", slotState{WALStatus: "reserved", SafeWALSize: -1, Restart: 1}, -1 << 20, noDanger},
+		{"healthy, without a limit", State{WALStatus: "reserved", SafeWALSize: -1}, -1 << 20, NoDanger},
+		{"healthy, with one", State{WALStatus: "reserved", SafeWALSize: 19 * gb}, 20 * gb, NoDanger},
+		{"a tenth left", State{WALStatus: "extended", SafeWALSize: 2*gb - 1}, 20 * gb, LowHeadroom},
+		{"a gigabyte left", State{WALStatus: "extended", SafeWALSize: gb - 1}, 5 * gb, LowHeadroom},
+		{"half of a small limit left", State{WALStatus: "reserved", SafeWALSize: gb/4 + 1}, gb / 2, NoDanger},
+		{"less than half of it", State{WALStatus: "reserved", SafeWALSize: gb/4 - 1}, gb / 2, LowHeadroom},
+		{"beyond max_wal_size", State{WALStatus: "extended", SafeWALSize: -1}, -1 << 20, Extended},
+		{"beyond the limit", State{WALStatus: "unreserved", SafeWALSize: -5}, gb, Unreserved},
+		{"an old transaction", State{WALStatus: "reserved", SafeWALSize: -1, Restart: 1, ConfirmedFlush: gb + 2}, -1 << 20, Pinned},
+		{"a younger one", State{WALStatus: "reserved", SafeWALSize: -1, Restart: 1, ConfirmedFlush: gb}, -1 << 20, NoDanger},
+		{"a slot that is being made", State{WALStatus: "reserved", SafeWALSize: -1, Restart: 1}, -1 << 20, NoDanger},
 	} {
-		if got := slotRiskOf(&c.slot, c.keep); got != c.want {
+		if got := RiskOf(&c.slot, c.keep); got != c.want {
 			t.Errorf("%s: got %q, want %q", c.name, got, c.want)
 		}
 	}
@@ -109,15 +109,15 @@ func TestSlotRiskOf_ClassifiesRetainedWAL(t *testing.T) {
 func TestTimeToSlotInvalidation_IsEstimatedOnlyIfWALRateIsKnown(t *testing.T) {
 	now := time.Now()
 	for name, c := range map[string]struct {
-		slot slotState
+		slot State
 		want time.Duration
 	}{
-		"left an hour ago, a quarter used": {slotState{InactiveSince: now.Add(-time.Hour), Retained: 1 << 30, SafeWALSize: 3 << 30}, 3 * time.Hour},
-		"read at the moment":               {slotState{Retained: 1 << 30, SafeWALSize: 3 << 30}, 0},
-		"left just now":                    {slotState{InactiveSince: now.Add(-time.Second), Retained: 1 << 30, SafeWALSize: 3 << 30}, 0},
-		"nothing written":                  {slotState{InactiveSince: now.Add(-time.Hour), SafeWALSize: 3 << 30}, 0},
+		"left an hour ago, a quarter used": {State{InactiveSince: now.Add(-time.Hour), Retained: 1 << 30, SafeWALSize: 3 << 30}, 3 * time.Hour},
+		"read at the moment":               {State{Retained: 1 << 30, SafeWALSize: 3 << 30}, 0},
+		"left just now":                    {State{InactiveSince: now.Add(-time.Second), Retained: 1 << 30, SafeWALSize: 3 << 30}, 0},
+		"nothing written":                  {State{InactiveSince: now.Add(-time.Hour), SafeWALSize: 3 << 30}, 0},
 	} {
-		if got := c.slot.timeToInvalidation(now); got != c.want {
+		if got := c.slot.TimeToInvalidation(now); got != c.want {
 			t.Errorf("%s: got %s, want %s", name, got, c.want)
 		}
 	}

@@ -1,4 +1,4 @@
-package postgres
+package slot
 
 import (
 	"context"
@@ -22,10 +22,10 @@ func TestHostWatch_BacksOffFromRefusedLogin(t *testing.T) {
 		return nil, &pgconn.PgError{Code: "28P01"}
 	}
 
-	w := &hostWatch{settings: conn}
+	w := &HostWatch{Settings: conn}
 	began := time.Now()
 	for passed := time.Duration(0); passed < time.Hour; passed += hostCheckInterval {
-		w.check(t.Context(), began.Add(passed))
+		w.Check(t.Context(), began.Add(passed))
 	}
 
 	if logins != 10 {

@@ -1,4 +1,4 @@
-package postgres
+package slot
 
 import (
 	"context"
@@ -8,14 +8,14 @@ import (
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
-// dropSlot drops the slot if it exists, unless it is incompatible or has another reader.
-func (s *pipelineSlot) dropSlot(ctx context.Context, conn *pgx.Conn) error {
-	slot, err := s.find(ctx, conn)
+// Drop drops the slot if it exists, unless it is incompatible or has another reader.
+func (s *Slot) Drop(ctx context.Context, conn *pgx.Conn) error {
+	slot, err := s.Find(ctx, conn)
 	s.existedAtLastDrop.Store(slot != nil)
 	if err != nil || slot == nil {
 		return err
 	}
-	if err := s.requireCompatibleSlot(slot); err != nil {
+	if err := s.RequireCompatible(slot); err != nil {
 		return err
 	}
 	if s.lastWalsender.Load().holds(slot) { // closing a stream waits only server.CloseTimeout for its end
@@ -23,24 +23,24 @@ func (s *pipelineSlot) dropSlot(ctx context.Context, conn *pgx.Conn) error {
 			return err
 		}
 	} else if slot.ActivePID != 0 {
-		return slot.slotInUseFault("")
+		return slot.InUseFault("")
 	}
 	_, err = conn.Exec(ctx, "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = $1 AND active_pid IS NULL", slot.Name)
 	return server.Classify(err, "dropping slot "+slot.Name)
 }
 
-// wasFoundByLastDrop reports whether the slot existed at the last call of dropSlot.
-func (s *pipelineSlot) wasFoundByLastDrop() bool { return s.existedAtLastDrop.Load() }
+// WasFoundByLastDrop reports whether the slot existed at the last call of Drop.
+func (s *Slot) WasFoundByLastDrop() bool { return s.existedAtLastDrop.Load() }
 
-// defaultSlotName returns the default slot and publication name for a pipeline.
-func defaultSlotName(pipeline string) string { return "kafkasync_" + pipeline }
+// DefaultName returns the default slot and publication name for a pipeline.
+func DefaultName(pipeline string) string { return "kafkasync_" + pipeline }
 
-// inactiveOthers returns the database's inactive pgoutput slots, except for this one and the slots
+// InactiveOthers returns the database's inactive pgoutput slots, except for this one and the slots
 // of the other pipelines in the config file.
-func (s *pipelineSlot) inactiveOthers(ctx context.Context, conn *pgx.Conn) ([]string, error) {
+func (s *Slot) InactiveOthers(ctx context.Context, conn *pgx.Conn) ([]string, error) {
 	rows, _ := conn.Query(ctx, `SELECT slot_name FROM pg_replication_slots
 		WHERE plugin = 'pgoutput' AND database = current_database() AND NOT temporary AND active_pid IS NULL
-		  AND slot_name <> ALL ($1::text[]) ORDER BY 1`, append([]string{s.name}, s.configured...))
+		  AND slot_name <> ALL ($1::text[]) ORDER BY 1`, append([]string{s.Name}, s.configured...))
 	names, err := pgx.CollectRows(rows, pgx.RowTo[string]) // includes Query's error
 	return names, server.Classify(err, "listing inactive slots")
 }

@@ -1,4 +1,4 @@
-package postgres
+package slot
 
 import (
 	"context"
@@ -24,15 +24,15 @@ const (
 	maxRefusedHostPause = 10 * time.Minute
 )
 
-// hostWatch checks the URL's other servers while a stream is open, for a newer primary and for a
+// HostWatch checks the URL's other servers while a stream is open, for a newer primary and for a
 // slot that was left behind.
-type hostWatch struct {
-	slot       *pipelineSlot
-	settings   *pgx.ConnConfig
-	log        *slog.Logger
-	own        server.Identity
-	promotedAt pglogrepl.LSN
-	flushed    func() pglogrepl.LSN // the position of the slot that is being read
+type HostWatch struct {
+	Slot       *Slot
+	Settings   *pgx.ConnConfig
+	Log        *slog.Logger
+	Own        server.Identity
+	PromotedAt pglogrepl.LSN
+	Flushed    func() pglogrepl.LSN // the position of the slot that is being read
 	staleSince map[string]time.Time // by host
 	refusals   map[string]refusal   // by host
 }
@@ -45,13 +45,13 @@ type refusal struct {
 
 // visit is like the function visit, but backs off from a host that refuses the login. It ignores
 // other errors: a host that is down retains no new WAL, and takes no writes.
-func (w *hostWatch) visit(ctx context.Context, host string, now time.Time, do func(context.Context, *pgx.Conn, server.Identity) error) {
+func (w *HostWatch) visit(ctx context.Context, host string, now time.Time, do func(context.Context, *pgx.Conn, server.Identity) error) {
 	last := w.refusals[host]
 	if now.Sub(last.at) < last.pause {
 		return
 	}
 
-	err := server.Visit(ctx, server.ConfigForSingleHost(w.settings, host), w.own, do)
+	err := server.Visit(ctx, server.ConfigForSingleHost(w.Settings, host), w.Own, do)
 	if !server.IsLoginRefused(err) {
 		delete(w.refusals, host)
 		return
@@ -64,24 +64,24 @@ func (w *hostWatch) visit(ctx context.Context, host string, now time.Time, do fu
 	w.refusals[host] = refusal{at: now, pause: min(pause, maxRefusedHostPause)}
 }
 
-// run checks the servers until ctx ends, and stores the problems of each check in found.
-func (w *hostWatch) run(ctx context.Context, found *atomic.Pointer[[]kafkasync.Fault]) {
+// Run checks the servers until ctx ends, and stores the problems of each check in found.
+func (w *HostWatch) Run(ctx context.Context, found *atomic.Pointer[[]kafkasync.Fault]) {
 	defer found.Store(nil)
 
-	for server.IsMultiHost(w.settings) && wait.For(ctx, hostCheckInterval) {
-		found.Store(new(w.check(ctx, time.Now())))
+	for server.IsMultiHost(w.Settings) && wait.For(ctx, hostCheckInterval) {
+		found.Store(new(w.Check(ctx, time.Now())))
 	}
 }
 
-func (w *hostWatch) check(ctx context.Context, now time.Time) (found []kafkasync.Fault) {
+func (w *HostWatch) Check(ctx context.Context, now time.Time) (found []kafkasync.Fault) {
 	before := w.staleSince
 	w.staleSince = map[string]time.Time{}
-	for _, host := range server.DistinctHosts(w.settings) {
+	for _, host := range server.DistinctHosts(w.Settings) {
 		w.visit(ctx, host, now, func(ctx context.Context, conn *pgx.Conn, id server.Identity) error {
-			if id.System != w.own.System {
+			if id.System != w.Own.System {
 				return nil
 			}
-			if id.Writable && id.Timeline > w.own.Timeline {
+			if id.Writable && id.Timeline > w.Own.Timeline {
 				found = append(found, *newerPrimaryFault(host))
 			}
 			slot, err := w.findStaleSlot(ctx, conn)
@@ -94,7 +94,7 @@ func (w *hostWatch) check(ctx context.Context, now time.Time) (found []kafkasync
 			}
 			if now.Sub(since) >= staleSlotDroppedAfter {
 				if _, err = conn.Exec(ctx, "SELECT pg_drop_replication_slot($1)", slot.Name); err == nil {
-					w.log.InfoContext(ctx, "dropped the slot that a former primary had kept", "slot", slot.Name, "server", host)
+					w.Log.InfoContext(ctx, "dropped the slot that a former primary had kept", "slot", slot.Name, "server", host)
 					return nil
 				}
 			}
@@ -109,24 +109,24 @@ func (w *hostWatch) check(ctx context.Context, now time.Time) (found []kafkasync
 
 // findStaleSlot returns a standby's slot with our name, if it has not moved since the promotion
 // although our slot and the standby have. Patroni's live copies have our name too.
-func (w *hostWatch) findStaleSlot(ctx context.Context, conn *pgx.Conn) (*slotState, error) {
-	slot, err := w.slot.find(ctx, conn)
-	if slot == nil || slot.ActivePID != 0 || slot.Synced || w.slot.requireCompatibleSlot(slot) != nil ||
-		w.promotedAt == 0 || slot.ConfirmedFlush > w.promotedAt || w.flushed() <= w.promotedAt {
+func (w *HostWatch) findStaleSlot(ctx context.Context, conn *pgx.Conn) (*State, error) {
+	slot, err := w.Slot.Find(ctx, conn)
+	if slot == nil || slot.ActivePID != 0 || slot.Synced || w.Slot.RequireCompatible(slot) != nil ||
+		w.PromotedAt == 0 || slot.ConfirmedFlush > w.PromotedAt || w.Flushed() <= w.PromotedAt {
 		return nil, err
 	}
 	replayed, err := server.QueryLSN(ctx, conn, "reading the standby's position", "CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE '0/0' END")
-	if replayed <= w.promotedAt {
+	if replayed <= w.PromotedAt {
 		return nil, err
 	}
 	return slot, nil
 }
 
-func staleSlotFault(slot *slotState, host string, dropErr error) kafkasync.Fault {
+func staleSlotFault(slot *State, host string, dropErr error) kafkasync.Fault {
 	drop := fmt.Sprintf("SELECT pg_drop_replication_slot(%s); -- on %s", server.QuoteText(slot.Name), host)
 	f := kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("the standby %s still has the slot %s from before the last promotion", host, slot.Name),
-		Risk: fmt.Sprintf("disk space on that server, which retains %s of WAL for the slot", formatBytes(slot.Retained)),
+		Risk: fmt.Sprintf("disk space on that server, which retains %s of WAL for the slot", FormatBytes(slot.Retained)),
 		Fix:  "wait: kafkasync drops the slot after ten minutes; or run: " + drop,
 	}
 	if dropErr != nil {

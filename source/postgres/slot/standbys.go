@@ -1,4 +1,4 @@
-package postgres
+package slot
 
 import (
 	"context"
@@ -9,18 +9,18 @@ import (
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
-// physicalSlot is the slot of a standby.
-type physicalSlot struct {
+// Physical is the slot of a standby.
+type Physical struct {
 	Name   string
 	Active bool
 }
 
 const physicalSlotsSQL = `SELECT slot_name, active FROM pg_replication_slots WHERE slot_type = 'physical' AND NOT temporary ORDER BY 1`
 
-// physicalSlots returns the slots of standbys, and the names in synchronized_standby_slots.
-func physicalSlots(ctx context.Context, conn *pgx.Conn) ([]physicalSlot, []string, error) {
+// ListPhysical returns the slots of standbys, and the names in synchronized_standby_slots.
+func ListPhysical(ctx context.Context, conn *pgx.Conn) ([]Physical, []string, error) {
 	rows, _ := conn.Query(ctx, physicalSlotsSQL) // CollectRows returns the error
-	found, err := pgx.CollectRows(rows, pgx.RowToStructByPos[physicalSlot])
+	found, err := pgx.CollectRows(rows, pgx.RowToStructByPos[Physical])
 	if err != nil {
 		return nil, nil, server.Classify(err, "listing the slots of standbys")
 	}

@@ -1,4 +1,4 @@
-package postgres
+package slot
 
 import (
 	"context"
@@ -20,26 +20,26 @@ const blockerPollInterval = 5 * time.Second
 // awaitedTransactionSQL returns the ID of the transaction that a process waits for, or "".
 const awaitedTransactionSQL = `SELECT coalesce(max(transactionid::text), '') FROM pg_locks WHERE pid = $1::bigint AND NOT granted`
 
-// createSlotReportingBlockers is createSlot, and names the transactions that it waits for. It does
+// Create is createSlot, and names the transactions that it waits for. It does
 // not give up: each new attempt would wait for the transactions that have begun meanwhile.
-func (s *pipelineSlot) createSlotReportingBlockers(ctx context.Context, conn *pgx.Conn, replication *pgconn.PgConn) (pglogrepl.LSN, error) {
+func (s *Slot) Create(ctx context.Context, conn *pgx.Conn, replication *pgconn.PgConn) (pglogrepl.LSN, error) {
 	var watcher sync.WaitGroup
 	defer watcher.Wait()
 	creating, cancel := context.WithCancel(ctx)
 	defer cancel()
-	if pid := replication.PID(); s.blocked != nil {
+	if pid := replication.PID(); s.Blocked != nil {
 		watcher.Go(func() {
-			defer s.blocked(nil)
+			defer s.Blocked(nil)
 			var logged wait.ErrorDeduper
 			for wait.For(creating, blockerPollInterval) {
 				cause := whySlotCreationWaits(ctx, conn, pid)
-				if s.blocked(cause); logged.IsNewError(cause) {
+				if s.Blocked(cause); logged.IsNewError(cause) {
 					s.log.WarnContext(ctx, "the pipeline is waiting", "err", cause)
 				}
 			}
 		})
 	}
-	return createSlot(ctx, replication, s.name)
+	return createSlot(ctx, replication, s.Name)
 }
 
 // whySlotCreationWaits returns nil if the process with this PID waits for no transaction.

@@ -1,4 +1,4 @@
-package postgres
+package slot
 
 import (
 	"context"
@@ -52,7 +52,7 @@ func parseTimelineHistory(content []byte) ([]timelineAncestor, error) {
 
 // systemIDMismatchFault returns the Fault for a server whose system identifier differs from the one
 // in the checkpoint.
-func systemIDMismatchFault(system string, slot *slotState, at server.Position) error {
+func systemIDMismatchFault(system string, slot *State, at server.Position) error {
 	return server.StopFault("changes since the checkpoint are not published", systemIDMismatchAdvice(slot),
 		"the pipeline's checkpoint is from a different server: "+
 			"this server has system identifier %s, but the checkpoint has %s", system, at.System)
@@ -62,7 +62,7 @@ func systemIDMismatchFault(system string, slot *slotState, at server.Position) e
 // checkpoint's. slot is the pipeline's slot on that server, or nil. Since Postgres 17, pg_upgrade
 // copies slots to the new server, which has a new identifier. Such a slot starts before the first
 // write there, so dropping it would lose every change since the upgrade.
-func systemIDMismatchAdvice(slot *slotState) string {
+func systemIDMismatchAdvice(slot *State) string {
 	const before = "if the URL is wrong, point source.postgres.url at the previous server; if "
 	if slot != nil {
 		return before + "you ran pg_upgrade and it copied the slot, run: " + fixAdoptSlot

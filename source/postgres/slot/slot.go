@@ -1,4 +1,10 @@
-package postgres
+// Package slot manages a pipeline's replication slot, which makes the server retain the WAL that the
+// pipeline has not confirmed.
+//
+// slot.go finds the slot, owner.go decides whether it is the pipeline's own, and evict.go frees it of
+// an earlier run. continuity.go decides whether reading can resume from it, as after a failover.
+// watch.go warns before the slot is lost, and hosts.go looks for copies left on former primaries.
+package slot
 
 import (
 	"context"
@@ -20,13 +26,13 @@ import (
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
-// pipelineSlot is the replication slot that the config file names for a pipeline. It need not exist,
+// Slot is the replication slot that the config file names for a pipeline. It need not exist,
 // and may turn out to be another program's.
-type pipelineSlot struct {
-	name string
-	// blocked, if set, is called with the cause while another session blocks the creation of the
+type Slot struct {
+	Name string
+	// Blocked, if set, is called with the cause while another session blocks the creation of the
 	// slot, and with nil afterwards.
-	blocked func(error)
+	Blocked func(error)
 
 	pipeline                    string
 	database, role, application string
@@ -39,22 +45,22 @@ type pipelineSlot struct {
 	existedAtLastDrop atomic.Bool
 }
 
-// newSlot returns a pipeline's slot. configured lists the slots of all pipelines in the config file.
-func newSlot(name, pipeline string, configured []string, dialer *server.Dialer, log *slog.Logger) *pipelineSlot {
+// New returns a pipeline's slot. configured lists the slots of all pipelines in the config file.
+func New(name, pipeline string, configured []string, dialer *server.Dialer, log *slog.Logger) *Slot {
 	settings := dialer.Settings
-	return &pipelineSlot{
-		name: name, pipeline: pipeline, configured: configured, log: log,
+	return &Slot{
+		Name: name, pipeline: pipeline, configured: configured, log: log,
 		database: settings.Database, role: settings.User, application: dialer.Application,
 	}
 }
 
-// find returns the slot's state, or nil if the server has no slot of that name.
-func (s *pipelineSlot) find(ctx context.Context, conn *pgx.Conn) (*slotState, error) {
-	return findSlot(ctx, conn, s.name)
+// Find returns the slot's state, or nil if the server has no slot of that name.
+func (s *Slot) Find(ctx context.Context, conn *pgx.Conn) (*State, error) {
+	return Find(ctx, conn, s.Name)
 }
 
-// slotState is a row of pg_replication_slots, with details of the slot's reader.
-type slotState struct {
+// State is a row of pg_replication_slots, with details of the slot's reader.
+type State struct {
 	Name      string
 	Plugin    string // "" for a physical slot
 	Database  string // "" for a physical slot
@@ -87,10 +93,10 @@ type slotState struct {
 	Retained int64
 }
 
-// requireCompatibleSlot rejects a slot of another plugin or database. Slot names are shared by all
+// RequireCompatible rejects a slot of another plugin or database. Slot names are shared by all
 // databases of a server, so the slot may belong to another kafkasync instance. The fix therefore
 // does not suggest dropping it, which would lose that instance's changes.
-func (s *pipelineSlot) requireCompatibleSlot(slot *slotState) *kafkasync.Fault {
+func (s *Slot) RequireCompatible(slot *State) *kafkasync.Fault {
 	var what string
 	switch {
 	case slot.Plugin == "":
@@ -105,9 +111,9 @@ func (s *pipelineSlot) requireCompatibleSlot(slot *slotState) *kafkasync.Fault {
 	return &kafkasync.Fault{Class: kafkasync.Stop, What: "the replication slot " + slot.Name + " " + what, Fix: server.FixOtherSlot}
 }
 
-// requireTwoPhaseDisabled rejects a two_phase slot, which sends prepared transactions even to a
+// RequireTwoPhaseDisabled rejects a two_phase slot, which sends prepared transactions even to a
 // reader that does not ask for them.
-func (s *slotState) requireTwoPhaseDisabled() *kafkasync.Fault {
+func (s *State) RequireTwoPhaseDisabled() *kafkasync.Fault {
 	if !s.TwoPhase {
 		return nil
 	}
@@ -132,10 +138,10 @@ const slotSQL = `SELECT s.slot_name, coalesce(s.plugin, ''), coalesce(s.database
 	FROM pg_replication_slots s LEFT JOIN pg_stat_activity a ON a.pid = s.active_pid
 	WHERE s.slot_name = $1`
 
-// findSlot returns the slot of that name, or nil if there is none. The slot may belong to
+// Find returns the slot of that name, or nil if there is none. The slot may belong to
 // another database or plugin.
-func findSlot(ctx context.Context, conn *pgx.Conn, name string) (*slotState, error) {
-	s := &slotState{}
+func Find(ctx context.Context, conn *pgx.Conn, name string) (*State, error) {
+	s := &State{}
 	var inactive *time.Time
 	err := conn.QueryRow(ctx, slotSQL, name).Scan(&s.Name, &s.Plugin, &s.Database, &s.Temporary, &s.TwoPhase,
 		&s.ActivePID, &s.Application, &s.Address, &s.ActiveSince, &s.WALStatus, &s.SafeWALSize,
@@ -153,8 +159,8 @@ func findSlot(ctx context.Context, conn *pgx.Conn, name string) (*slotState, err
 	return s, nil
 }
 
-// whyUnreadable returns why the slot cannot be read any more, or "".
-func (s *slotState) whyUnreadable() string {
+// WhyUnreadable returns why the slot cannot be read any more, or "".
+func (s *State) WhyUnreadable() string {
 	switch {
 	case s.InvalidationReason != "":
 		return s.InvalidationReason
@@ -166,17 +172,17 @@ func (s *slotState) whyUnreadable() string {
 	return ""
 }
 
-// requireUsableSlot rejects a slot that cannot be read.
-func (s *pipelineSlot) requireUsableSlot(slot *slotState) error {
-	if err := slot.requireNotInvalidated(); err != nil {
+// RequireUsable rejects a slot that cannot be read.
+func (s *Slot) RequireUsable(slot *State) error {
+	if err := slot.RequireNotInvalidated(); err != nil {
 		return err
 	}
-	return server.FirstFault(s.requireCompatibleSlot(slot), slot.requireTwoPhaseDisabled())
+	return server.FirstFault(s.RequireCompatible(slot), slot.RequireTwoPhaseDisabled())
 }
 
-// requireNotInvalidated rejects a slot that was invalidated.
-func (s *slotState) requireNotInvalidated() error {
-	if why := s.whyUnreadable(); why != "" {
+// RequireNotInvalidated rejects a slot that was invalidated.
+func (s *State) RequireNotInvalidated() error {
+	if why := s.WhyUnreadable(); why != "" {
 		return &source.LostError{
 			Err:      server.StopFault(server.RiskSlotGone, faults.NewSlot, "the replication slot %s was invalidated: %s", s.Name, why),
 			Overflow: s.WALStatus == "lost" && !s.Conflicting, Final: true,
@@ -196,13 +202,13 @@ func missingSlotAdvice(inactive []string) string {
 		"otherwise run: %s", strings.Join(inactive, ", "), faults.NewSlot)
 }
 
-// missingSlotFault returns the Fault for a slot that is missing although the pipeline has a
+// MissingFault returns the Fault for a slot that is missing although the pipeline has a
 // checkpoint. The slot was dropped, or was never copied to the promoted standby, or the config file
 // now names a different slot while the previous one still has all changes. before is the previous
 // slot's name, or "" if unknown.
-func (s *pipelineSlot) missingSlotFault(ctx context.Context, conn *pgx.Conn, at server.Position, before string) error {
+func (s *Slot) MissingFault(ctx context.Context, conn *pgx.Conn, at server.Position, before string) error {
 	fault := &kafkasync.Fault{
-		Class: kafkasync.Stop, What: fmt.Sprintf("the replication slot %s no longer exists", s.name),
+		Class: kafkasync.Stop, What: fmt.Sprintf("the replication slot %s no longer exists", s.Name),
 		Risk: server.RiskSlotGone, Fix: faults.NewSlot,
 	}
 	if at.Timeline == 0 {
@@ -216,7 +222,7 @@ func (s *pipelineSlot) missingSlotFault(ctx context.Context, conn *pgx.Conn, at 
 	if system != at.System {
 		return systemIDMismatchFault(system, nil, at)
 	}
-	inactive, err := s.inactiveOthers(ctx, conn)
+	inactive, err := s.InactiveOthers(ctx, conn)
 	if err != nil {
 		return err
 	}
@@ -228,7 +234,7 @@ func (s *pipelineSlot) missingSlotFault(ctx context.Context, conn *pgx.Conn, at 
 		fault.What = fmt.Sprintf("the replication slot %s does not exist on this server. "+
 			"The server was promoted or restored from a backup without the slot (server on timeline %d, checkpoint on timeline %d). "+
 			"Postgres 17 and later can copy slots to standbys; see kafkasync check",
-			s.name, timeline, at.Timeline)
+			s.Name, timeline, at.Timeline)
 	}
 	if len(inactive) > 0 {
 		return fault // no LostError: next to a new slot, the old one would fill the disk
@@ -236,9 +242,9 @@ func (s *pipelineSlot) missingSlotFault(ctx context.Context, conn *pgx.Conn, at 
 	return &source.LostError{Err: fault, Overflow: s.atRisk.Load()}
 }
 
-// storedSlotName returns the name of the slot that the pipeline last read, or "" if unknown. The
+// StoredName returns the name of the slot that the pipeline last read, or "" if unknown. The
 // name is stored in CaptureState.SourceSpecificState, where earlier releases stored a position.
-func storedSlotName(memory source.CaptureState) string {
+func StoredName(memory source.CaptureState) string {
 	if noted := string(memory.SourceSpecificState()); !strings.Contains(noted, ":") {
 		return noted
 	}
@@ -269,18 +275,18 @@ func createSlot(ctx context.Context, conn *pgconn.PgConn, name string) (pglogrep
 	return lsn, nil
 }
 
-// findUsableSlot returns the configured slot, and an error if it is missing, invalidated or
+// FindUsable returns the configured slot, and an error if it is missing, invalidated or
 // incompatible. at is the checkpoint (zero if there is none) and before is the previous slot name;
-// both only affect the error for a missing slot (see missingSlotFault).
-func (s *pipelineSlot) findUsableSlot(ctx context.Context, conn *pgx.Conn, at server.Position, before string) (*slotState, error) {
-	slot, err := s.find(ctx, conn)
+// both only affect the error for a missing slot (see MissingFault).
+func (s *Slot) FindUsable(ctx context.Context, conn *pgx.Conn, at server.Position, before string) (*State, error) {
+	slot, err := s.Find(ctx, conn)
 	if err != nil {
 		return nil, err
 	}
 	if slot == nil {
-		return nil, s.missingSlotFault(ctx, conn, at, before)
+		return nil, s.MissingFault(ctx, conn, at, before)
 	}
 	// Update the retained WAL size even if streaming cannot start, because it keeps growing.
 	s.retained.Store(slot.Retained)
-	return slot, s.requireUsableSlot(slot)
+	return slot, s.RequireUsable(slot)
 }
