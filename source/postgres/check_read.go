@@ -10,6 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/findings"
+	"github.com/kafkasync/kafkasync/source/postgres/backfill"
 	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
@@ -29,7 +30,7 @@ func checkSelectPrivilege(ctx context.Context, c *checker, conn *pgx.Conn) {
 	if len(found) == 0 {
 		return
 	}
-	switch f, err := unreadableTablesFault(ctx, conn, c.sel, found); {
+	switch f, err := backfill.UnreadableTablesFault(ctx, conn, c.sel, found); {
 	case err != nil:
 		c.reportFailure("P32", err)
 	case f != nil:
@@ -59,7 +60,7 @@ func checkTouchQueryPrivileges(ctx context.Context, c *checker, found []catalog.
 	if len(tried) == 0 {
 		return
 	}
-	reader, err := openPageReader(ctx, c.settings, c.sel)
+	reader, err := backfill.Open(ctx, c.settings, c.sel)
 	if err != nil {
 		c.reportFailure("P32", err)
 		return

@@ -15,6 +15,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/backfill"
 	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
@@ -270,7 +271,7 @@ func cannotSkipRowFault(why, refused error) error {
 
 // probeTableRead reads one row of a table, as a backfill does.
 func (o *skippedTables) probeTableRead(ctx context.Context, table string) error {
-	reader, err := openPageReader(ctx, o.dialer.PinnedToStream(), o.selector)
+	reader, err := backfill.Open(ctx, o.dialer.PinnedToStream(), o.selector)
 	if err != nil {
 		return err
 	}

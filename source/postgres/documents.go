@@ -17,15 +17,16 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/documents"
 	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/postgres/backfill"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // documentConn implements documents.Conn: a connection that runs the SQL queries whose result rows
 // become the documents of a search index or cache.
 type documentConn struct {
-	*pageReader
+	*backfill.Reader
 
-	conn           *pgx.Conn // of the pageReader
+	conn           *pgx.Conn // of the backfill.Reader
 	settings       *pgx.ConnConfig
 	selector       source.Selector // wants only key columns
 	server         server.Position // identifies the server; zero if opened without a checkpoint
@@ -99,11 +100,11 @@ func (db *queryDatabase) openDocumentReader(ctx context.Context, settings *pgx.C
 	// it. Dozens of catalog queries run whenever a user's query is analyzed or prepared again.
 	settings.DefaultQueryExecMode = pgx.QueryExecModeCacheStatement
 	keys := documents.KeyColumns{Selector: db.selector}
-	reader, err := openPageReader(ctx, settings, keys)
+	reader, err := backfill.Open(ctx, settings, keys)
 	if err != nil {
 		return nil, err
 	}
-	return &documentConn{pageReader: reader, conn: reader.connection(), settings: settings, selector: keys}, nil
+	return &documentConn{Reader: reader, conn: reader.Conn(), settings: settings, selector: keys}, nil
 }
 
 // IsPrimaryFor implements documents.Conn. It needs no query, because a primary keeps its timeline

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/backfill"
 	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
@@ -35,7 +36,7 @@ func (s *Source) Describe(ctx context.Context, names []string) (map[string]sourc
 
 // Read implements source.Readable.
 func (s *Source) Read(ctx context.Context) (source.Reader, error) {
-	reader, err := openPageReader(ctx, s.dialer.PinnedToStream(), s.selector)
+	reader, err := backfill.Open(ctx, s.dialer.PinnedToStream(), s.selector)
 	if err != nil {
 		return nil, err
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/documents"
+	"github.com/kafkasync/kafkasync/source/postgres/backfill"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 	"github.com/kafkasync/kafkasync/source/sqltree"
 	"github.com/kafkasync/kafkasync/source/trace"
@@ -280,7 +281,7 @@ func (c *documentConn) FindAffectedDocumentKeys(ctx context.Context, page trace.
 		return nil, "", err
 	}
 	var values source.Batch
-	decoders := textDecodersFor(result.FieldDescriptions)
+	decoders := backfill.TextDecodersFor(result.FieldDescriptions)
 	for _, row := range result.Rows {
 		key := values.AllocRow(len(row) - 1)
 		for i := range key {

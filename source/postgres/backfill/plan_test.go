@@ -1,4 +1,4 @@
-package postgres
+package backfill
 
 import (
 	"errors"
@@ -20,7 +20,7 @@ func TestReader_SelectiveConditionUsesIndex(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	conn := pgtest.Connect(t, `CREATE TABLE items (id int PRIMARY KEY, category int)`, `INSERT INTO items SELECT n, CASE WHEN n > 18000 THEN 7 ELSE n % 7 END FROM generate_series(1, 20000) n`,
 		`CREATE INDEX by_category ON items (category)`, `ANALYZE items`)
-	reader := &pageReader{conn: conn, selector: pgtest.Columns{"public.items": {"id"}}}
+	reader := &Reader{conn: conn, selector: pgtest.Columns{"public.items": {"id"}}}
 	plan, err := reader.getOrBuildPlan(t.Context(), "public.items")
 	if err != nil {
 		t.Fatal(err)

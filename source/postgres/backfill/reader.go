@@ -1,4 +1,8 @@
-package postgres
+// Package backfill reads the existing rows of Postgres tables, page by page and in key order. It
+// holds no snapshot: each page is one short query that continues after the last key.
+//
+// reader.go runs the queries that plan.go builds. recent.go finds only the recently written rows.
+package backfill
 
 import (
 	"cmp"
@@ -31,8 +35,8 @@ const (
 	pageLockTimeout = 200 * time.Millisecond
 )
 
-// pageReader reads tables in key order. It implements source.Reader.
-type pageReader struct {
+// Reader reads tables in key order. It implements source.Reader.
+type Reader struct {
 	selector source.Selector
 	conn     *pgx.Conn
 	settings *pgx.ConnConfig // of conn
@@ -40,8 +44,8 @@ type pageReader struct {
 	recent   *recentPlan     // the same for NextRecent
 }
 
-// openPageReader opens a read-only connection, which returns the columns that selector wants.
-func openPageReader(ctx context.Context, settings *pgx.ConnConfig, selector source.Selector) (*pageReader, error) {
+// Open opens a read-only connection, which returns the columns that selector wants.
+func Open(ctx context.Context, settings *pgx.ConnConfig, selector source.Selector) (*Reader, error) {
 	settings = settings.Copy()
 	// Fail rather than omit rows that row-level security hides.
 	settings.RuntimeParams["row_security"] = "off"
@@ -65,14 +69,14 @@ func openPageReader(ctx context.Context, settings *pgx.ConnConfig, selector sour
 		server.Close(ctx, conn)
 		return nil, server.Classify(err, "preparing to read rows")
 	}
-	return &pageReader{selector: selector, settings: settings, conn: conn}, nil
+	return &Reader{selector: selector, settings: settings, conn: conn}, nil
 }
 
-// connection returns the reader's connection, for other read-only queries.
-func (p *pageReader) connection() *pgx.Conn { return p.conn }
+// Conn returns the reader's connection, for other read-only queries.
+func (p *Reader) Conn() *pgx.Conn { return p.conn }
 
 // Close ends the connection.
-func (p *pageReader) Close() error {
+func (p *Reader) Close() error {
 	server.Close(context.Background(), p.conn) //nolint:forbidigo // Close is given no context, and server.Close has a limit
 	return nil
 }
@@ -80,7 +84,7 @@ func (p *pageReader) Close() error {
 // AwaitOpenTransactions implements source.Reader. It allocates a new transaction ID, and waits
 // until no transaction with a lower ID is open. Every transaction that has already written
 // something has a lower ID.
-func (p *pageReader) AwaitOpenTransactions(ctx context.Context) error {
+func (p *Reader) AwaitOpenTransactions(ctx context.Context) error {
 	const step, maxPause = 10 * time.Millisecond, time.Second
 	// The wait has no timeout, so each query needs one in case the connection is silent.
 	first, cancel := context.WithTimeout(ctx, server.CatalogTimeout)
@@ -98,7 +102,7 @@ func (p *pageReader) AwaitOpenTransactions(ctx context.Context) error {
 }
 
 // Next implements source.Reader.
-func (p *pageReader) Next(ctx context.Context, page source.Page, b *source.Batch) (progress source.Progress, err error) {
+func (p *Reader) Next(ctx context.Context, page source.Page, b *source.Batch) (progress source.Progress, err error) {
 	err = p.whileServerIsBusy(ctx, func(ctx context.Context) (err error) {
 		progress, err = p.readPageOrReplan(ctx, page, b)
 		return err
@@ -107,7 +111,7 @@ func (p *pageReader) Next(ctx context.Context, page source.Page, b *source.Batch
 }
 
 // whileServerIsBusy runs read, and cancels it if the server is no longer working on the query.
-func (p *pageReader) whileServerIsBusy(ctx context.Context, read func(context.Context) error) error {
+func (p *Reader) whileServerIsBusy(ctx context.Context, read func(context.Context) error) error {
 	pid := server.BackendPID(p.conn.PgConn())
 	busy := func(ctx context.Context) (bool, error) {
 		return server.IsBackendBusy(ctx, p.settings, pid, "state <> 'idle'")
@@ -115,7 +119,7 @@ func (p *pageReader) whileServerIsBusy(ctx context.Context, read func(context.Co
 	return redial.WhileBusy(ctx, busy, read)
 }
 
-func (p *pageReader) readPageOrReplan(ctx context.Context, page source.Page, b *source.Batch) (source.Progress, error) {
+func (p *Reader) readPageOrReplan(ctx context.Context, page source.Page, b *source.Batch) (source.Progress, error) {
 	plan := p.plan
 	progress, err := p.readPage(ctx, page, b)
 	var refused *pgconn.PgError
@@ -126,7 +130,7 @@ func (p *pageReader) readPageOrReplan(ctx context.Context, page source.Page, b *
 	return progress, err
 }
 
-func (p *pageReader) readPage(ctx context.Context, page source.Page, b *source.Batch) (source.Progress, error) {
+func (p *Reader) readPage(ctx context.Context, page source.Page, b *source.Batch) (source.Progress, error) {
 	b.Reset()
 	plan, err := p.getOrBuildPlan(ctx, page.Table)
 	if err != nil {
@@ -160,7 +164,7 @@ func (p *pageReader) readPage(ctx context.Context, page source.Page, b *source.B
 }
 
 // BuildRowWithZeroKey implements source.Reader.
-func (p *pageReader) BuildRowWithZeroKey(ctx context.Context, table string, b *source.Batch) error {
+func (p *Reader) BuildRowWithZeroKey(ctx context.Context, table string, b *source.Batch) error {
 	b.Reset()
 	plan, err := p.getOrBuildPlan(ctx, table)
 	if err != nil {
@@ -190,7 +194,7 @@ func (q *pagePlan) fetchRows(ctx context.Context, conn *pgx.Conn, sql string, ar
 			break // the remaining rows are discarded; the next page asks for fewer
 		}
 		if decoders == nil {
-			decoders = textDecodersFor(rows.FieldDescriptions()[1 : 1+len(q.wanted)])
+			decoders = TextDecodersFor(rows.FieldDescriptions()[1 : 1+len(q.wanted)])
 		}
 		values := rows.Values()
 		progress.Read++
@@ -218,9 +222,9 @@ func (q *pagePlan) fetchRows(ctx context.Context, conn *pgx.Conn, sql string, ar
 	return last, nil
 }
 
-// textDecodersFor returns text format decoders. The server reports a domain column as its base
+// TextDecodersFor returns text format decoders. The server reports a domain column as its base
 // type.
-func textDecodersFor(fields []pgconn.FieldDescription) []pgoutput.ValueDecoder {
+func TextDecodersFor(fields []pgconn.FieldDescription) []pgoutput.ValueDecoder {
 	return slicesx.Map(fields, func(f pgconn.FieldDescription) pgoutput.ValueDecoder { return pgoutput.TextDecoder(f.DataTypeOID) })
 }
 

@@ -1,4 +1,4 @@
-package postgres
+package backfill
 
 import (
 	"context"
@@ -50,9 +50,9 @@ type missingPrivilege struct {
 	Bypass bool   // row-level security applies to the role
 }
 
-// unreadableTablesFault returns a Fault for the tables that the role cannot read, or nil if it can
+// UnreadableTablesFault returns a Fault for the tables that the role cannot read, or nil if it can
 // read all.
-func unreadableTablesFault(ctx context.Context, conn *pgx.Conn, sel source.Selector, all []catalog.Table) (*kafkasync.Fault, error) {
+func UnreadableTablesFault(ctx context.Context, conn *pgx.Conn, sel source.Selector, all []catalog.Table) (*kafkasync.Fault, error) {
 	var (
 		oids    []uint32
 		columns []string

@@ -1,4 +1,4 @@
-package postgres
+package backfill
 
 import (
 	"context"
@@ -9,11 +9,11 @@ import (
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
-var _ source.EndReader = (*pageReader)(nil)
+var _ source.EndReader = (*Reader)(nil)
 
 // WhereUpToCurrentLastRow implements source.EndReader. It returns a WHERE condition that excludes
 // rows after the table's current last key.
-func (p *pageReader) WhereUpToCurrentLastRow(ctx context.Context, table string) (where, shape string, err error) {
+func (p *Reader) WhereUpToCurrentLastRow(ctx context.Context, table string) (where, shape string, err error) {
 	plan, err := p.getOrBuildPlan(ctx, table)
 	if err != nil {
 		return "", "", err

@@ -1,4 +1,4 @@
-package postgres
+package backfill
 
 import (
 	"context"
@@ -21,7 +21,7 @@ const (
 	sampleBlocks = 100
 )
 
-var _ source.RecentReader = (*pageReader)(nil)
+var _ source.RecentReader = (*Reader)(nil)
 
 // recentPlan holds what is needed to scan the heap of one table. Its key is ctid and tableoid, so a
 // page reads the same range of blocks in each partition. It reads them through the parent, because
@@ -47,7 +47,7 @@ type heapCursor struct {
 }
 
 // NextRecent implements source.RecentReader.
-func (p *pageReader) NextRecent(ctx context.Context, page source.RecentPage, b *source.Batch) (progress source.Progress, err error) {
+func (p *Reader) NextRecent(ctx context.Context, page source.RecentPage, b *source.Batch) (progress source.Progress, err error) {
 	b.Reset()
 	err = p.whileServerIsBusy(ctx, func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, pageTimeout)
@@ -58,7 +58,7 @@ func (p *pageReader) NextRecent(ctx context.Context, page source.RecentPage, b *
 	return progress, server.Classify(err, "reading the recently changed rows of "+page.Table)
 }
 
-func (p *pageReader) readRecentPage(ctx context.Context, page source.RecentPage, b *source.Batch) (source.Progress, error) {
+func (p *Reader) readRecentPage(ctx context.Context, page source.RecentPage, b *source.Batch) (source.Progress, error) {
 	since, err := server.ParseHorizon(page.Since)
 	if err != nil {
 		return source.Progress{}, err
@@ -100,7 +100,7 @@ func (p *pageReader) readRecentPage(ctx context.Context, page source.RecentPage,
 
 // isWorthScanning is false if the horizon is too old to be compared with 32-bit transaction IDs, or
 // if most rows of a large table are recent.
-func (p *pageReader) isWorthScanning(ctx context.Context, plan *recentPlan, since server.Horizon, recent string) (worth bool, err error) {
+func (p *Reader) isWorthScanning(ctx context.Context, plan *recentPlan, since server.Horizon, recent string) (worth bool, err error) {
 	sql := fmt.Sprintf("SELECT pg_snapshot_xmax(pg_current_snapshot())::text::bigint - %d < %d", since.Xmin, math.MaxInt32)
 	var blocks int64
 	for _, n := range plan.blocks {
@@ -129,7 +129,7 @@ const heapSizesSQL = catalog.PartitionTreeSQL + `
 
 // getOrBuildRecentPlan returns the cached plan for a table, or builds a new one. The table needs no
 // key.
-func (p *pageReader) getOrBuildRecentPlan(ctx context.Context, page source.RecentPage) (*recentPlan, error) {
+func (p *Reader) getOrBuildRecentPlan(ctx context.Context, page source.RecentPage) (*recentPlan, error) {
 	known := p.recent
 	if known != nil && page.After != "" && known.table.Name == page.Table && slices.Equal(known.extra, page.Columns) && time.Since(known.createdAt) < planTTL {
 		return known, nil

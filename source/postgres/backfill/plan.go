@@ -1,4 +1,4 @@
-package postgres
+package backfill
 
 import (
 	"context"
@@ -41,7 +41,7 @@ type pagePlan struct {
 }
 
 // getOrBuildPlan returns the cached plan for a table, or builds a new one.
-func (p *pageReader) getOrBuildPlan(ctx context.Context, name string) (*pagePlan, error) {
+func (p *Reader) getOrBuildPlan(ctx context.Context, name string) (*pagePlan, error) {
 	if p.plan != nil && p.plan.table.Name == name && time.Since(p.plan.createdAt) < planTTL {
 		return p.plan, nil
 	}
@@ -72,7 +72,7 @@ func (p *pageReader) getOrBuildPlan(ctx context.Context, name string) (*pagePlan
 		return nil, t.NoUsableIndexFault(key)
 	}
 	plan := &pagePlan{table: &source.Table{Name: name, Columns: wanted, PrimaryKey: primary}, quoted: t.FromClause(), total: total, createdAt: time.Now()}
-	if plan.unreadable, err = unreadableTablesFault(ctx, p.conn, p.selector, []catalog.Table{*t}); err != nil {
+	if plan.unreadable, err = UnreadableTablesFault(ctx, p.conn, p.selector, []catalog.Table{*t}); err != nil {
 		return nil, err
 	}
 	types, err := t.ColumnTypes(ctx, p.conn)
