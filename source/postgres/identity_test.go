@@ -20,7 +20,7 @@ func TestPin_RejectsDiskClone(t *testing.T) {
 	}
 	defer server.Close(t.Context(), conn)
 	s.dialer.FollowStream(original)
-	loader := s.queries.newLoader(func() source.Position { return original.Encode() })
+	loader := s.queries.NewLoader(func() source.Position { return original.Encode() })
 	defer loader.Close(t.Context())
 	for _, id := range []string{s.StreamServerID(), "1"} {
 		loader.FollowServer(id)
@@ -33,7 +33,7 @@ func TestPin_RejectsDiskClone(t *testing.T) {
 	if _, err := s.Read(t.Context()); !errors.Is(err, server.ErrOtherServer) {
 		t.Errorf("a backfill: got %v, want %v", err, server.ErrOtherServer)
 	}
-	ahead := s.queries.newLoader(original.Encode)
+	ahead := s.queries.NewLoader(original.Encode)
 	defer ahead.Close(t.Context())
 	if _, err := ahead.QueryValue(t.Context(), "SELECT 1"); !errors.Is(err, server.ErrOtherServer) {
 		t.Errorf("a store: got %v, want %v", err, server.ErrOtherServer)

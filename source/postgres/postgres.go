@@ -31,6 +31,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/postgres/query"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 	"github.com/kafkasync/kafkasync/source/postgres/slot"
 )
@@ -69,7 +70,7 @@ type Source struct {
 	slot      *slot.Slot
 	publisher *tablePublisher
 	capture   *captureState
-	queries   *queryDatabase
+	queries   *query.Database
 
 	setup    *setup
 	opener   *opener
@@ -106,7 +107,7 @@ func New(cfg Config, o Options) (*Source, error) {
 	return &Source{
 		pipeline: o.Pipeline, selector: o.Selector, log: o.Logger,
 		dialer: dialer, slot: own, publisher: publisher, capture: captured, failover: failover,
-		queries: &queryDatabase{cfg: cfg, pipeline: o.Pipeline, dialer: dialer, selector: o.Selector},
+		queries: &query.Database{Config: cfg, Pipeline: o.Pipeline, Dialer: dialer, Selector: o.Selector},
 		setup:   &setup{o.Pipeline, dialer, own, publisher},
 		opener: &opener{
 			Options: o, dialer: dialer, slot: own, capture: captured, failover: failover,

@@ -47,7 +47,7 @@ func (s *Source) Read(ctx context.Context) (source.Reader, error) {
 // connects on first use, to the primary that the pipeline reads. The position that checkpoint
 // returns identifies that server; "" accepts any primary.
 func (s *Source) NewLoader(checkpoint func() source.Position) source.Loader {
-	return s.queries.newLoader(checkpoint)
+	return s.queries.NewLoader(checkpoint)
 }
 
 // AnalyzeDependencies implements source.Tracer. It analyzes which tables a SQL query depends on.
@@ -58,9 +58,9 @@ func (s *Source) AnalyzeDependencies(ctx context.Context, q source.Query) (*sour
 }
 
 // NewTraceSession implements source.SessionTracer.
-func (s *Source) NewTraceSession() source.TraceSession { return s.queries.newTraceSession() }
+func (s *Source) NewTraceSession() source.TraceSession { return s.queries.NewTraceSession() }
 
 // NewAffectedDocumentFinder implements source.Tracer.
 func (s *Source) NewAffectedDocumentFinder(checkpoint func() source.Position) source.Finder {
-	return s.queries.newFinder(checkpoint)
+	return s.queries.NewFinder(checkpoint)
 }

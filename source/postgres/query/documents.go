@@ -1,4 +1,7 @@
-package postgres
+// Package query runs the queries of stores on Postgres. It is the Postgres half of two packages:
+// documents.go and statement.go load documents for source/documents, and trace*.go tell source/trace
+// what a query depends on.
+package query
 
 import (
 	"context"
@@ -35,31 +38,31 @@ type documentConn struct {
 	prefersIndexes bool            // preferIndexesSQL has run
 }
 
-// queryDatabase runs the queries of stores (search indexes or caches) on a pipeline's database.
-type queryDatabase struct {
-	cfg      server.Config
-	pipeline string
-	dialer   *server.Dialer
-	selector source.Selector
+// Database runs the queries of stores (search indexes or caches) on a pipeline's database.
+type Database struct {
+	Config   server.Config
+	Pipeline string
+	Dialer   *server.Dialer
+	Selector source.Selector
 }
 
-// newLoader returns a loader of documents. It connects on first use, to the primary that the
+// NewLoader returns a loader of documents. It connects on first use, to the primary that the
 // checkpoint identifies; "" accepts any primary.
-func (db *queryDatabase) newLoader(checkpoint func() source.Position) *documents.Loader[*documentConn] {
+func (db *Database) NewLoader(checkpoint func() source.Position) *documents.Loader[*documentConn] {
 	return documents.New(documents.Database[*documentConn]{
 		Connect:  db.connectForDocuments,
 		Watch:    newCommitVisibilityCheck,
 		Guards:   true,
-		Explain:  func(err error) error { return faults.WithPipelineName(err, db.pipeline) },
-		Selector: db.selector,
+		Explain:  func(err error) error { return faults.WithPipelineName(err, db.Pipeline) },
+		Selector: db.Selector,
 		Replica:  db.newReadReplicaCallbacks(),
 	}, checkpoint)
 }
 
 // connectForDocuments connects to the primary that the checkpoint refers to.
-func (db *queryDatabase) connectForDocuments(ctx context.Context, checkpoint source.Position) (c *documentConn, err error) {
+func (db *Database) connectForDocuments(ctx context.Context, checkpoint source.Position) (c *documentConn, err error) {
 	var at server.Position
-	settings, started := db.dialer.Settings.Copy(), ""
+	settings, started := db.Dialer.Settings.Copy(), ""
 	settings.ValidateConnect = server.WithSessionSettings(pgconn.ValidateConnectTargetSessionAttrsPrimary)
 	if checkpoint != "" {
 		if at, err = server.ParseCheckpoint(checkpoint); err != nil {
@@ -87,7 +90,7 @@ func (db *queryDatabase) connectForDocuments(ctx context.Context, checkpoint sou
 
 // openDocumentReader opens a connection like a backfill's, with a statement timeout and planner
 // settings for short queries. It modifies settings.
-func (db *queryDatabase) openDocumentReader(ctx context.Context, settings *pgx.ConnConfig) (*documentConn, error) {
+func (db *Database) openDocumentReader(ctx context.Context, settings *pgx.ConnConfig) (*documentConn, error) {
 	maps.Copy(settings.RuntimeParams, map[string]string{
 		"statement_timeout": strconv.FormatInt(documents.Timeout.Milliseconds(), 10),
 		// The plan is the same for all keys.
@@ -99,7 +102,7 @@ func (db *queryDatabase) openDocumentReader(ctx context.Context, settings *pgx.C
 	// Cache prepared statements, because planning a catalog query takes much longer than running
 	// it. Dozens of catalog queries run whenever a user's query is analyzed or prepared again.
 	settings.DefaultQueryExecMode = pgx.QueryExecModeCacheStatement
-	keys := documents.KeyColumns{Selector: db.selector}
+	keys := documents.KeyColumns{Selector: db.Selector}
 	reader, err := backfill.Open(ctx, settings, keys)
 	if err != nil {
 		return nil, err

@@ -1,4 +1,4 @@
-package postgres
+package query
 
 import (
 	"cmp"
@@ -22,9 +22,9 @@ import (
 	"github.com/kafkasync/kafkasync/source/trace"
 )
 
-// newTraceSession returns a session that analyzes queries on any primary.
-func (db *queryDatabase) newTraceSession() source.TraceSession {
-	return traceSession{db.newLoader(func() source.Position { return "" }), db}
+// NewTraceSession returns a session that analyzes queries on any primary.
+func (db *Database) NewTraceSession() source.TraceSession {
+	return traceSession{db.NewLoader(func() source.Position { return "" }), db}
 }
 
 // traceSession implements source.TraceSession. It does not share a connection with other loaders,
@@ -32,7 +32,7 @@ func (db *queryDatabase) newTraceSession() source.TraceSession {
 type traceSession struct {
 	*documents.Loader[*documentConn]
 
-	db *queryDatabase
+	db *Database
 }
 
 func (s traceSession) AnalyzeDependencies(ctx context.Context, q source.Query) (t *source.Trace, err error) {
@@ -58,7 +58,7 @@ func (s traceSession) AnalyzeDependencies(ctx context.Context, q source.Query) (
 
 // explainPrepareError replaces the error from preparing a query with a Fault that suggests a fix,
 // if the cause is a common one. Other errors are returned unchanged.
-func (db *queryDatabase) explainPrepareError(ctx context.Context, catalog *traceCatalog, q source.Query, err error) error {
+func (db *Database) explainPrepareError(ctx context.Context, catalog *traceCatalog, q source.Query, err error) error {
 	schema, name := source.SplitName(q.Table)
 	// Row-level security errors have the same SQLSTATE, so check the routine too.
 	if refused, ok := errors.AsType[*pgconn.PgError](err); ok && refused.Code == "42501" && refused.Routine == "aclcheck_error" {
@@ -235,10 +235,10 @@ func (c *traceCatalog) estimateConstantSearch(ctx context.Context, s *planStep) 
 	return int64(plans[0].Plan.Rows), nil
 }
 
-// newFinder returns a Finder, which looks up the documents that a changed row affects.
-func (db *queryDatabase) newFinder(checkpoint func() source.Position) source.Finder {
-	loader := db.newLoader(checkpoint)
-	loader.FollowStream(db.dialer.StreamServerID)
+// NewFinder returns a Finder, which looks up the documents that a changed row affects.
+func (db *Database) NewFinder(checkpoint func() source.Position) source.Finder {
+	loader := db.NewLoader(checkpoint)
+	loader.FollowStream(db.Dialer.StreamServerID)
 	return trace.Finder[*documentConn]{Loader: loader}
 }
 

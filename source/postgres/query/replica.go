@@ -1,4 +1,4 @@
-package postgres
+package query
 
 import (
 	"context"
@@ -16,8 +16,8 @@ import (
 
 // newReadReplicaCallbacks returns the callbacks that connect to the read replica and compare its
 // WAL position with the primary's, or nil if Config.ReadURL is not set.
-func (db *queryDatabase) newReadReplicaCallbacks() *documents.Replica[*documentConn] {
-	if db.cfg.ReadURL == "" {
+func (db *Database) newReadReplicaCallbacks() *documents.Replica[*documentConn] {
+	if db.Config.ReadURL == "" {
 		return nil
 	}
 	settings := sync.OnceValues(db.replicaConfig)
@@ -35,14 +35,14 @@ func (db *queryDatabase) newReadReplicaCallbacks() *documents.Replica[*documentC
 	}
 }
 
-func (db *queryDatabase) replicaConfig() (*pgx.ConnConfig, error) {
-	conn, err := server.Settings(server.Config{URL: db.cfg.ReadURL, Password: db.cfg.ReadPassword, AWSRegion: db.cfg.AWSRegion}, db.dialer.Application)
+func (db *Database) replicaConfig() (*pgx.ConnConfig, error) {
+	conn, err := server.Settings(server.Config{URL: db.Config.ReadURL, Password: db.Config.ReadPassword, AWSRegion: db.Config.AWSRegion}, db.Dialer.Application)
 	if err != nil {
 		return nil, err
 	}
 	// If the URL has several hosts, server.Settings would choose the primary, so parse it again as
 	// written.
-	asWritten, err := pgconn.ParseConfig(db.cfg.ReadURL)
+	asWritten, err := pgconn.ParseConfig(db.Config.ReadURL)
 	if err != nil {
 		return nil, server.Classify(err, "reading source.postgres.url")
 	}

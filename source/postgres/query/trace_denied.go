@@ -1,4 +1,4 @@
-package postgres
+package query
 
 import (
 	"cmp"
@@ -22,7 +22,7 @@ import (
 // missingGrantsFault returns the Fault for a query that the role may not run. Every role can read
 // the catalog, so the query can still be analyzed. The Fault therefore lists all missing grants at
 // once, and carries other advice for the query's tables, such as missing indexes.
-func (db *queryDatabase) missingGrantsFault(ctx context.Context, relations *traceCatalog, q source.Query, refused *pgconn.PgError) error {
+func (db *Database) missingGrantsFault(ctx context.Context, relations *traceCatalog, q source.Query, refused *pgconn.PgError) error {
 	c := &catalogForDeniedQuery{traceCatalog: relations}
 	in, err := db.analysisInputForDeniedQuery(ctx, relations.conn, q)
 	if err != nil {
@@ -35,7 +35,7 @@ func (db *queryDatabase) missingGrantsFault(ctx context.Context, relations *trac
 	for i := range denied.Trace.Tables {
 		denied.Tables = append(denied.Tables, denied.Trace.Tables[i].Table)
 	}
-	role := db.dialer.Settings.User
+	role := db.Dialer.Settings.User
 	fault := c.adviseMissingGrants(role).ToRetryableFault("role " + role + " is not allowed to run the query")
 	fault.Err = denied
 	return fault
@@ -43,13 +43,13 @@ func (db *queryDatabase) missingGrantsFault(ctx context.Context, relations *trac
 
 // analysisInputForDeniedQuery returns the input for the dependency analysis of a query that the
 // server refuses to prepare, so that there is no query plan.
-func (db *queryDatabase) analysisInputForDeniedQuery(ctx context.Context, conn *pgx.Conn, q source.Query) (trace.Input, error) {
+func (db *Database) analysisInputForDeniedQuery(ctx context.Context, conn *pgx.Conn, q source.Query) (trace.Input, error) {
 	in := trace.Input{Table: q.Table}
 	t, err := catalog.Find(ctx, conn, q.Table, catalog.FixDroppedTable)
 	if err != nil {
 		return in, err
 	}
-	if in.Key, err = db.selector.WantedColumns(q.Table, t.ColumnNames(), t.PrimaryKey()); err != nil {
+	if in.Key, err = db.Selector.WantedColumns(q.Table, t.ColumnNames(), t.PrimaryKey()); err != nil {
 		return in, fmt.Errorf("choosing the key of %s: %w", q.Table, err)
 	}
 	q.SQL = cmp.Or(q.SQL, "SELECT * FROM ONLY "+t.QuotedName())

@@ -1,4 +1,4 @@
-package postgres
+package query
 
 import (
 	"context"
@@ -22,8 +22,8 @@ func TestLoader_AvoidsTableScanInGroupBySubquery(t *testing.T) {
 		`CREATE TABLE things (id bigint PRIMARY KEY)`, `CREATE TABLE stars (thing bigint, n int)`,
 		`INSERT INTO things SELECT generate_series(1, 5000)`, `INSERT INTO stars SELECT n % 5000 + 1, n % 5 FROM generate_series(1, 20000) n`,
 		`CREATE INDEX ON stars (thing)`, `ANALYZE things, stars`)
-	db := &queryDatabase{dialer: &server.Dialer{Settings: conn.Config()}, selector: pgtest.Columns{"public.things": {"id"}}}
-	l := db.newLoader(func() source.Position { return "" })
+	db := &Database{Dialer: &server.Dialer{Settings: conn.Config()}, Selector: pgtest.Columns{"public.things": {"id"}}}
+	l := db.NewLoader(func() source.Position { return "" })
 	defer l.Close(t.Context())
 	for query, scans := range map[string]bool{
 		"SELECT t.id, s.most FROM things t LEFT JOIN (SELECT thing, max(n) AS most FROM stars GROUP BY 1) s ON s.thing = t.id":    false,
