@@ -10,6 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/findings"
+	"github.com/kafkasync/kafkasync/source/postgres/capture"
 	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 	"github.com/kafkasync/kafkasync/source/postgres/slot"
@@ -52,7 +53,7 @@ func runChecks(ctx context.Context, cfg server.Config, sel source.Selector, opts
 	c.dialer = dialer
 	c.settings = dialer.Settings
 	c.own = slot.New(cfg.Slot, opts.Pipeline, opts.Slots, dialer, slog.New(slog.DiscardHandler))
-	c.publisher = newPublisher(cfg, c.settings, sel)
+	c.publisher = capture.NewPublisher(cfg, c.settings, sel)
 
 	c.run(ctx)
 	return c.All()
@@ -66,7 +67,7 @@ type checker struct {
 	dialer    *server.Dialer
 	settings  *pgx.ConnConfig // of the dialer
 	own       *slot.Slot
-	publisher *tablePublisher
+	publisher *capture.Publisher
 	sel       source.Selector
 	opts      checkOptions
 
@@ -74,8 +75,8 @@ type checker struct {
 	serverPosition server.Position // of the server, with the end of its WAL
 	tables         []catalog.Table // all tables in the database
 	captured       []catalog.Table
-	pub            *publication // nil: none
-	slot           *slot.State  // nil if missing, or if there is a slotConflict
+	pub            *capture.Publication // nil: none
+	slot           *slot.State          // nil if missing, or if there is a slotConflict
 	// slotConflict is set if a slot with our name belongs to another plugin, database or program.
 	slotConflict  *kafkasync.Fault
 	adoptsSlot    bool // the first start will adopt the slot that Patroni has created
@@ -129,11 +130,11 @@ func (c *checker) loadServerState(ctx context.Context, conn *pgx.Conn) bool {
 		c.reportFailure("T01", err)
 		return false
 	}
-	if c.pub, err = c.publisher.find(ctx, conn); err != nil {
+	if c.pub, err = c.publisher.Find(ctx, conn); err != nil {
 		c.reportFailure("P07", err)
 		return false
 	}
-	c.pub.allowPublishedGeneratedColumns(c.tables) // before the tables are copied to c.captured
+	c.pub.AllowPublishedGeneratedColumns(c.tables) // before the tables are copied to c.captured
 	for _, t := range c.tables {
 		if c.sel.Captures(t.Name) {
 			c.captured = append(c.captured, t)

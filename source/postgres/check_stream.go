@@ -192,7 +192,7 @@ func (c *checker) awaitMessage(ctx context.Context, conn *pgconn.PgConn, content
 	err := pglogrepl.StartReplication(ctx, conn, server.QuoteName(c.slot.Name), c.slot.ConfirmedFlush, pglogrepl.StartReplicationOptions{
 		Mode: pglogrepl.LogicalReplication,
 		PluginArgs: []string{
-			"proto_version '1'", "publication_names " + server.QuoteText(server.QuoteName(c.publisher.name)), "messages 'true'",
+			"proto_version '1'", "publication_names " + server.QuoteText(server.QuoteName(c.publisher.Name)), "messages 'true'",
 		},
 	})
 	for err == nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/findings"
+	"github.com/kafkasync/kafkasync/source/postgres/capture"
 	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
@@ -25,18 +26,18 @@ func checkTableRules(ctx context.Context, c *checker, conn *pgx.Conn) {
 			left = append(left, t.Name)
 		}
 	}
-	unmatched, err := c.publisher.findMissingConfiguredTables(ctx, conn, c.tables)
+	unmatched, err := c.publisher.FindMissingConfiguredTables(ctx, conn, c.tables)
 	if err != nil {
 		c.reportFailure("T01", err)
 		return
 	}
 	for _, u := range unmatched {
-		c.reportFaultIfAny(u.id, u.fault)
+		c.reportFaultIfAny(u.ID, u.Fault)
 	}
 	if len(c.captured) > 0 {
 		c.Okf("T01", "%s captured", human.PluralizeWithoutCommas(len(c.captured), "table"))
 	} else if len(unmatched) == 0 { // otherwise the cause was reported above
-		c.reportFailure("T01", c.publisher.noMatchingTablesFault())
+		c.reportFailure("T01", c.publisher.NoMatchingTablesFault())
 	}
 	if len(left) > 0 {
 		c.Okf("T02", "not captured: %s", findings.JoinNames(left))
@@ -46,11 +47,11 @@ func checkTableRules(ctx context.Context, c *checker, conn *pgx.Conn) {
 // checkTables checks that each captured table can be published without breaking the application's
 // UPDATE and DELETE statements.
 func checkTables(c *checker) {
-	p := cmp.Or(c.pub, &publication{Name: c.publisher.name})
+	p := cmp.Or(c.pub, &capture.Publication{Name: c.publisher.Name})
 	for i := range c.captured {
 		t := &c.captured[i]
-		for _, found := range append(c.publisher.tableProblems(p, t), c.publisher.checkPublicationFilters(p, t)...) {
-			c.reportFaultIfAny(found.id, c.setFaultRisk(t, found.fault))
+		for _, found := range append(c.publisher.TableProblems(p, t), c.publisher.CheckPublicationFilters(p, t)...) {
+			c.reportFaultIfAny(found.ID, c.setFaultRisk(t, found.Fault))
 		}
 		checkForeignPartitions(c, t)
 		checkKeyNotNull(c, t)
@@ -62,7 +63,7 @@ func checkTables(c *checker) {
 	for i := range c.tables {
 		// The publication may contain tables that no table rule captures.
 		if t := &c.tables[i]; c.isInPublication(t) && !c.sel.Captures(t.Name) && !t.HasUsableReplicaIdentity() {
-			c.reportFaultIfAny("P11", c.setFaultRisk(t, c.publisher.updatesAndDeletesFailFault(c.pub, t)))
+			c.reportFaultIfAny("P11", c.setFaultRisk(t, c.publisher.UpdatesAndDeletesFailFault(c.pub, t)))
 		}
 	}
 	hintIfPostgres18BreaksDML(c)
@@ -116,13 +117,13 @@ func hintIfPostgres18BreaksDML(c *checker) {
 	if len(names) > 0 && c.server.Version < 180000 {
 		c.Hintf("P11", "in Postgres 18 and later, the application's UPDATE and DELETE statements fail if such a table is published without "+
 			"its generated columns",
-			"after you upgrade to Postgres 18, run this before you start the application: "+publishGeneratedColumnsSQL(c.publisher.name)+otherPublicationsNote,
+			"after you upgrade to Postgres 18, run this before you start the application: "+capture.PublishGeneratedColumnsSQL(c.publisher.Name)+capture.OtherPublicationsNote,
 			"tables with REPLICA IDENTITY FULL and a generated column: %s", findings.JoinNames(names))
 	}
 }
 
 func (c *checker) isInPublication(t *catalog.Table) bool {
-	return c.pub != nil && c.pub.includesTable(t)
+	return c.pub != nil && c.pub.IncludesTable(t)
 }
 
 // checkKeyNotNull checks that the key columns are NOT NULL. The pipeline starts with a nullable
@@ -278,26 +279,26 @@ func checkPublication(c *checker) {
 	// A suggested CREATE or ALTER PUBLICATION also lists tables whose rule has an error, so that
 	// the operator need not alter the publication again after correcting the config file.
 	publishable := slices.DeleteFunc(slices.Clone(c.captured), func(t catalog.Table) bool { return !t.HasUsableReplicaIdentity() || t.IsUnlogged() })
-	name, p := c.publisher.name, c.pub
+	name, p := c.publisher.Name, c.pub
 	switch {
 	case p == nil && c.slot != nil && !c.adoptsSlot:
-		c.reportFailure("P07", missingPublicationError(name))
+		c.reportFailure("P07", capture.MissingPublicationError(name))
 		return
 	case p == nil && len(publishable) == 0:
 		return // reported by checkTableRules and checkTables
 	case p == nil:
-		c.reportFaultIfAny("P07", c.publisher.requireCreatePrivilege(c.server.Creates, publishable))
+		c.reportFaultIfAny("P07", c.publisher.RequireCreatePrivilege(c.server.Creates, publishable))
 		c.Okf("P07", "publication %s will be created", name)
 		return
 	}
-	missing := slices.DeleteFunc(publishable, func(t catalog.Table) bool { return p.includesTable(&t) })
+	missing := slices.DeleteFunc(publishable, func(t catalog.Table) bool { return p.IncludesTable(&t) })
 	if len(missing) == 0 {
 		c.Okf("P08", "publication %s includes the captured tables", name)
-	} else if !c.reportFaultIfAny("P08", p.requirePermissionToAddTables(missing)) {
+	} else if !c.reportFaultIfAny("P08", p.RequirePermissionToAddTables(missing)) {
 		c.Okf("P08", "publication %s lacks %s, which kafkasync will add", name, findings.JoinNames(catalog.Names(missing)))
 	}
-	for _, found := range p.problems() {
-		c.reportFaultIfAny(found.id, found.fault)
+	for _, found := range p.Problems() {
+		c.reportFaultIfAny(found.ID, found.Fault)
 	}
 	c.Okf("P07", "publication %s includes all operations", name)
 	c.Okf("P09", "the publication does not filter out any required columns or rows")
@@ -311,7 +312,7 @@ const ownersSQL = `SELECT DISTINCT r.rolname::text, r.rolsuper FROM pg_class c J
 // publication. It never advises membership in a superuser role, which would grant superuser access.
 func hintIfCannotPublishNewTables(ctx context.Context, c *checker, conn *pgx.Conn) {
 	p, role := c.pub, server.QuoteName(c.server.Role)
-	if p == nil || p.AllTables || len(p.Schemas) > 0 || p.canAddTables(c.captured) {
+	if p == nil || p.AllTables || len(p.Schemas) > 0 || p.CanAddTables(c.captured) {
 		return
 	}
 	var fixes []string
@@ -323,7 +324,7 @@ func hintIfCannotPublishNewTables(ctx context.Context, c *checker, conn *pgx.Con
 		superuser bool
 	)
 	remark := "-- note that members of the owner role can also alter and drop the tables"
-	rows, _ := conn.Query(ctx, ownersSQL, catalog.OIDs(tablesNotOwned(c.captured)))
+	rows, _ := conn.Query(ctx, ownersSQL, catalog.OIDs(capture.TablesNotOwned(c.captured)))
 	// ForEachRow also returns the error of Query.
 	_, err := pgx.ForEachRow(rows, []any{&owner, &superuser}, func() error {
 		if superuser {

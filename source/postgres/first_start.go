@@ -9,6 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/postgres/capture"
 	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 	"github.com/kafkasync/kafkasync/source/postgres/slot"
@@ -19,7 +20,7 @@ type setup struct {
 	pipeline  string
 	dialer    *server.Dialer
 	slot      *slot.Slot
-	publisher *tablePublisher
+	publisher *capture.Publisher
 }
 
 // PrepareFirstStart creates the publication, then the slot. The order matters: decoding reads the
@@ -60,7 +61,7 @@ func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineSt
 		}
 	}
 
-	found, err := s.publisher.tablesToPublishAtFirstStart(ctx, conn, memory.CapturedTables())
+	found, err := s.publisher.TablesToPublishAtFirstStart(ctx, conn, memory.CapturedTables())
 	if err != nil {
 		return "", err
 	}
@@ -93,13 +94,13 @@ func (s *setup) publishAndStartSlot(ctx context.Context, conn *pgx.Conn, found [
 	if err != nil {
 		return "", err
 	}
-	if err := s.publisher.ensurePublication(ctx, conn, found, memory.CapturedTables()); err != nil {
+	if err := s.publisher.Ensure(ctx, conn, found, memory.CapturedTables()); err != nil {
 		return "", err
 	}
 	// Store the list of captured tables before creating the slot. If this run crashes and a table
 	// is published before the next run, that table is missing from the list. The next run then
 	// treats the table as new, which is correct because the slot may lack its earlier changes.
-	if err := s.publisher.saveInitialCapturedTables(ctx, conn, memory, found, head); err != nil {
+	if err := s.publisher.SaveInitialCapturedTables(ctx, conn, memory, found, head); err != nil {
 		return "", err
 	}
 	if exists {
@@ -132,12 +133,12 @@ func (s *setup) adoptSlot(ctx context.Context, conn *pgx.Conn, slotState *slot.S
 	if len(memory.CapturedTables()) > 0 {
 		return at.Encode(), nil
 	}
-	return at.Encode(), s.publisher.saveTablesAsNotYetCaptured(ctx, conn, memory, at)
+	return at.Encode(), s.publisher.SaveTablesAsNotYetCaptured(ctx, conn, memory, at)
 }
 
 // requireAdoptableSlot returns a Fault unless the first start may take a slot that already exists.
 func (s *setup) requireAdoptableSlot(ctx context.Context, conn *pgx.Conn, facts *server.Facts, slotState *slot.State) error {
-	p, err := s.publisher.find(ctx, conn)
+	p, err := s.publisher.Find(ctx, conn)
 	if err != nil || s.slot.IsMadeForUsByPatroni(facts, slotState, p != nil) {
 		return err
 	}

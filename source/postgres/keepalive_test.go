@@ -65,7 +65,7 @@ func newFakeWalsender(t *testing.T) *fakeWalsender {
 	if err != nil {
 		t.Fatal(err)
 	}
-	st := s.opener.newStream(conn, s.capture.newCaptureTracker(nil), server.Position{System: "1", Timeline: 1, LSN: 0x1000})
+	st := s.opener.newStream(conn, s.capture.NewTracker(nil), server.Position{System: "1", Timeline: 1, LSN: 0x1000})
 	st.wire, st.decoder.Catalog, st.decoder.Skipped = w, nil, nil
 	ctx, cancel := context.WithCancelCause(t.Context())
 	st.cancel = cancel

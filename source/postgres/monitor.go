@@ -14,6 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/capture"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 	"github.com/kafkasync/kafkasync/source/postgres/slot"
 )
@@ -37,7 +38,7 @@ type monitor struct {
 	// waits until we have received all its WAL, which cannot happen while Kafka is unavailable. The
 	// server does not time out the connection either, because we keep sending feedback.
 	abort            func(error)
-	tracker          *captureTracker
+	tracker          *capture.Tracker
 	slotName         string
 	checkSlot        slot.Watch
 	plugin           *plugin
@@ -129,7 +130,7 @@ func (m *monitor) pollUntilError(ctx context.Context, at func() pglogrepl.LSN) e
 			}
 			// The longer the catalog took to read, the longer the pause before the next poll. Time
 			// spent waiting for a lock to change the publication is not counted.
-			refreshAt = time.Now().Add(max(catalogPollInterval, refreshes.NextPause(m.tracker.refreshTook)))
+			refreshAt = time.Now().Add(max(catalogPollInterval, refreshes.NextPause(m.tracker.RefreshTook)))
 		}
 		if time.Since(slotCheckedAt) >= slotCheckInterval {
 			if err := m.checkSlot(ctx, conn); err != nil {
@@ -167,8 +168,8 @@ func (m *monitor) pollUntilError(ctx context.Context, at func() pglogrepl.LSN) e
 func (m *monitor) refreshCapturedTables(ctx context.Context, conn *pgx.Conn) error {
 	limited, cancel := context.WithTimeout(ctx, server.CatalogTimeout)
 	defer cancel()
-	err := m.tracker.pollCatalog(limited, conn)
-	if errors.Is(err, errStaleCache) {
+	err := m.tracker.Poll(limited, conn)
+	if errors.Is(err, capture.ErrStaleCache) {
 		m.abort(err)
 		return err
 	}

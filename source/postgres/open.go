@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/postgres/capture"
 	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 	"github.com/kafkasync/kafkasync/source/postgres/slot"
@@ -24,7 +25,7 @@ type opener struct {
 
 	dialer   *server.Dialer
 	slot     *slot.Slot
-	capture  *captureState
+	capture  *capture.State
 	plugin   *plugin
 	failover *failoverState
 
@@ -111,8 +112,8 @@ func (o *opener) startReplication(ctx context.Context, conn *pgx.Conn, replicati
 		return nil, err
 	}
 	start := h.ResumeAt(at)
-	ct := o.capture.newCaptureTracker(memory)
-	published, err := ct.syncPublicationAtStreamStart(ctx, conn, start)
+	ct := o.capture.NewTracker(memory)
+	published, err := ct.Start(ctx, conn, start)
 	if err != nil {
 		return nil, err
 	}
@@ -149,11 +150,11 @@ func (o *opener) startReplication(ctx context.Context, conn *pgx.Conn, replicati
 }
 
 // newStream returns a stream that starts at the position at.
-func (o *opener) newStream(conn *pgconn.PgConn, ct *captureTracker, at server.Position) *stream {
+func (o *opener) newStream(conn *pgconn.PgConn, ct *capture.Tracker, at server.Position) *stream {
 	now := time.Now()
 	sameServer := server.PinToPosition(o.dialer.Settings, at)
 
-	decoder := ct.newDecoder(sameServer)
+	decoder := ct.NewDecoder(sameServer)
 	decoder.TempDir = o.TempDir
 	decoder.End = at.LSN
 	decoder.TextOnly = &o.plugin.textOnly
@@ -168,7 +169,7 @@ func (o *opener) newStream(conn *pgconn.PgConn, ct *captureTracker, at server.Po
 
 	st := &stream{
 		pipeline: o.Pipeline, log: o.Logger, plugin: o.plugin, failover: o.failover,
-		conn: conn, decoder: decoder, skipped: ct.skipped, monitor: m, serverVersion: ct.serverVersion,
+		conn: conn, decoder: decoder, skipped: ct.Skipped, monitor: m, serverVersion: ct.ServerVersion,
 		at: at, reported: at.LSN, reportedAt: now, receivedAt: now, opened: now, feedbackEvery: feedbackEvery,
 		isDecoding: func(ctx context.Context) (bool, error) {
 			return isWalsenderDecoding(ctx, sameServer, server.BackendPID(conn))
@@ -181,7 +182,7 @@ func (o *opener) newStream(conn *pgconn.PgConn, ct *captureTracker, at server.Po
 	st.received.Store(-1)
 
 	// These parts call back into the stream.
-	ct.confirmedLSN = st.confirmedLSN
+	ct.ConfirmedLSN = st.confirmedLSN
 	m.gatePoller = &gatePoller{
 		gate: &st.gate, server: sameServer, log: o.Logger, checkpoint: st.confirmedLSN, sendFeedback: st.requestFeedback,
 	}

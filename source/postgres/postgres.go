@@ -31,6 +31,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/postgres/capture"
 	"github.com/kafkasync/kafkasync/source/postgres/query"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 	"github.com/kafkasync/kafkasync/source/postgres/slot"
@@ -68,8 +69,8 @@ type Source struct {
 
 	dialer    *server.Dialer
 	slot      *slot.Slot
-	publisher *tablePublisher
-	capture   *captureState
+	publisher *capture.Publisher
+	capture   *capture.State
 	queries   *query.Database
 
 	setup    *setup
@@ -100,8 +101,8 @@ func New(cfg Config, o Options) (*Source, error) {
 	}
 
 	own := slot.New(cfg.Slot, o.Pipeline, o.Slots, dialer, o.Logger)
-	publisher := newPublisher(cfg, dialer.Settings, o.Selector)
-	captured := newCaptureState(publisher, dialer, o.Logger, o.Skips)
+	publisher := capture.NewPublisher(cfg, dialer.Settings, o.Selector)
+	captured := capture.NewState(publisher, dialer, o.Logger, o.Skips)
 	failover := &failoverState{dialer: dialer, selector: o.Selector, log: o.Logger}
 
 	return &Source{
@@ -179,7 +180,7 @@ func (s *Source) CaptureProblems() map[string]error {
 		}
 	}
 
-	maps.Copy(why, s.capture.captureProblems())
+	maps.Copy(why, s.capture.Problems())
 	return why
 }
 
@@ -208,7 +209,7 @@ func (s *Source) NewCaughtUpCheck(ctx context.Context, checkpoint source.Positio
 
 // LastCatalogPollTime implements source.CatalogPoller.
 func (s *Source) LastCatalogPollTime() time.Time {
-	return s.capture.lastPollTime()
+	return s.capture.LastPollTime()
 }
 
 // Check runs the checks of `kafkasync check` on a pipeline's database: see check.Run.

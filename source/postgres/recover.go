@@ -61,11 +61,11 @@ func (s *Source) RecoverFromLogLoss(ctx context.Context, from, earlier source.Po
 			return "", err
 		}
 	}
-	found, err := s.publisher.tablesToPublishAtFirstStart(ctx, conn, memory.CapturedTables())
+	found, err := s.publisher.TablesToPublishAtFirstStart(ctx, conn, memory.CapturedTables())
 	if err != nil {
 		return "", err
 	}
-	if err := s.publisher.ensurePublication(ctx, conn, found, memory.CapturedTables()); err != nil {
+	if err := s.publisher.Ensure(ctx, conn, found, memory.CapturedTables()); err != nil {
 		return "", err
 	}
 	if slotState != nil && slotState.WhyUnreadable() == "" {

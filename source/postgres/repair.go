@@ -7,6 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/postgres/capture"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 	"github.com/kafkasync/kafkasync/source/postgres/slot"
 )
@@ -92,7 +93,7 @@ func (s *setup) drop(ctx context.Context) (left []string, err error) {
 		return nil, faults.WithPipelineName(err, s.pipeline)
 	}
 
-	left, err = s.publisher.dropPublication(ctx, conn)
+	left, err = s.publisher.Drop(ctx, conn)
 	if facts.Patroni {
 		left = append(left, patroniRecreatesSlotSQL(s.slot.Name))
 	}
@@ -161,8 +162,8 @@ func (s *Source) DropObjectsOfPipeline(ctx context.Context, pipeline string, at 
 	}
 	dialer := &server.Dialer{Settings: s.dialer.Settings.Copy(), Application: s.dialer.Application}
 	dialer.Settings.Database = slotState.Database
-	publisher := newPublisher(Config{Slot: slotState.Name, Publication: slotState.Name}, dialer.Settings, s.selector)
-	if here, err = publisher.publicationHasAnyTable(ctx, dialer, covered); !here || err != nil {
+	publisher := capture.NewPublisher(Config{Slot: slotState.Name, Publication: slotState.Name}, dialer.Settings, s.selector)
+	if here, err = publisher.HasAnyTable(ctx, dialer, covered); !here || err != nil {
 		return false, nil, err
 	}
 
@@ -215,7 +216,7 @@ func (s *Source) RequireOwnSlot(ctx context.Context, at source.Position, memory 
 // UnpublishTableSQL returns the statement with which an operator can remove a table from the
 // publication. This package leaves a table in the publication as long as it can be published.
 func (s *Source) UnpublishTableSQL(table string) string {
-	return s.publisher.unpublishTableSQL(table)
+	return s.publisher.UnpublishTableSQL(table)
 }
 
 // UnpublishTablesWithFailingDML removes tables from the publication if the application's UPDATE and
@@ -242,5 +243,5 @@ func (s *Source) UnpublishTablesWithFailingDML(ctx context.Context, checkpoint s
 		return err
 	}
 	defer server.Close(ctx, conn)
-	return s.capture.unpublishWithoutStream(ctx, conn, s.CaptureProblems())
+	return s.capture.UnpublishWithoutStream(ctx, conn, s.CaptureProblems())
 }

@@ -285,7 +285,7 @@ func (r *dualFormatReader) follow(t *testing.T, s *Source, binary bool, n int) (
 	if err != nil {
 		t.Fatal(err)
 	}
-	d := s.capture.newCaptureTracker(nil).newDecoder(s.dialer.Settings)
+	d := s.capture.NewTracker(nil).NewDecoder(s.dialer.Settings)
 	d.Skipped = nil
 	d.Binary = binary
 	d.TextOnly = &s.opener.plugin.textOnly

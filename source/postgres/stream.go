@@ -15,6 +15,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/postgres/capture"
 	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
@@ -42,7 +43,7 @@ type stream struct {
 	conn     *pgconn.PgConn
 	wire     *messageReader
 	decoder  pgoutput.Decoder
-	skipped  *skippedTables
+	skipped  *capture.SkippedTables
 	monitor  *monitor
 	watchdog *watchdog
 	watchers sync.WaitGroup // all goroutines but run
@@ -214,7 +215,7 @@ func (s *stream) fillBatch(ctx context.Context, r batchRequest) error {
 		s.held.Store(g.HeldBytes(r.batch))
 		until := g.Deadline()
 		if until.IsZero() && s.decoder.End > s.at.LSN {
-			until = s.skipped.nextGapSaveTime()
+			until = s.skipped.NextGapSaveTime()
 		}
 		err := s.receiveIntoBuffer(ctx, r.stop, g.Busy(), until)
 		if err != nil && g.IsWaiting() {

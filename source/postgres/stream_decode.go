@@ -35,9 +35,9 @@ func (s *stream) decodeReceivedMessages(ctx context.Context, b *source.Batch) er
 			b.Changes = b.Changes[:whole]
 		}
 	}
-	if due := s.skipped.nextGapSaveTime(); s.decoder.End > s.at.LSN && (failed != nil || !time.Now().Before(due)) {
+	if due := s.skipped.NextGapSaveTime(); s.decoder.End > s.at.LSN && (failed != nil || !time.Now().Before(due)) {
 		s.at.LSN = s.decoder.End
-		if err := s.skipped.recordGapsForSkippedRows(ctx, s.at.Encode()); err != nil {
+		if err := s.skipped.RecordGapsForSkippedRows(ctx, s.at.Encode()); err != nil {
 			return err
 		}
 		s.reached.Store(uint64(s.at.LSN))

@@ -1,4 +1,4 @@
-package postgres
+package capture
 
 import (
 	"context"
@@ -12,7 +12,7 @@ import (
 // addToPublication adds new tables to the publication. A table that cannot be added is left
 // uncaptured, and the reason is logged once. Failing instead would block the other tables, and
 // retained WAL would fill the server's disk.
-func (ct *captureTracker) addToPublication(ctx context.Context, conn *pgx.Conn, inv *tableInventory, found []catalog.Table) error {
+func (ct *Tracker) addToPublication(ctx context.Context, conn *pgx.Conn, inv *tableInventory, found []catalog.Table) error {
 	clear(ct.uncapturable)
 	registered := ct.memory.CapturedTables()
 	uncoverable, covered := ct.publisher.uncapturableTables(inv.publication, tablesWithAssignedTopics(registered, inv.hasTable), found), capturedTableMembershipIDs(registered)
@@ -44,12 +44,12 @@ func (ct *captureTracker) addToPublication(ctx context.Context, conn *pgx.Conn, 
 			ct.logProblem(ctx, t.Name, err)
 		}
 	}
-	ct.skipped.setCapturableTables(fit)
+	ct.Skipped.setCapturableTables(fit)
 	ct.report.forgetResolved(ct.problems)
 	if !added {
 		return nil
 	}
-	now, err := readTableInventory(ctx, conn, ct.publisher.name)
+	now, err := readTableInventory(ctx, conn, ct.publisher.Name)
 	if err != nil {
 		return err
 	}
@@ -64,7 +64,7 @@ func (ct *captureTracker) addToPublication(ctx context.Context, conn *pgx.Conn, 
 }
 
 // logProblem records why a table is not captured, and logs the reason unless it was logged before.
-func (ct *captureTracker) logProblem(ctx context.Context, table string, err error) {
+func (ct *Tracker) logProblem(ctx context.Context, table string, err error) {
 	ct.problems[table] = err
 	if ct.report.recordIfNew(table, err.Error()) {
 		ct.log.WarnContext(ctx, "a table matches a rule, but some of its changes cannot be published", "table", table, "err", err)

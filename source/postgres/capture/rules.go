@@ -1,4 +1,4 @@
-package postgres
+package capture
 
 import (
 	"cmp"
@@ -15,10 +15,10 @@ import (
 	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
 )
 
-// problem is a Fault of a table or publication, and the id under which `kafkasync check` lists it.
-type problem struct {
-	id    string
-	fault *kafkasync.Fault
+// Problem is a Fault of a table or publication, and the id under which `kafkasync check` lists it.
+type Problem struct {
+	ID    string
+	Fault *kafkasync.Fault
 }
 
 // topicAssigner is implemented by a selector that assigns topics to tables.
@@ -35,7 +35,7 @@ type topicAssigner interface {
 //
 // If several tables map to one Kafka topic, only one of them can be captured. A table that is
 // already captured (listed in `before`) has priority, then the oldest table.
-func (pb *tablePublisher) uncapturableTables(p *publication, before []string, found []catalog.Table) map[string]error {
+func (pb *Publisher) uncapturableTables(p *Publication, before []string, found []catalog.Table) map[string]error {
 	fit, why := pb.filterPublishableTables(p, found)
 	if known, ok := pb.selector.(topicAssigner); ok {
 		slices.SortFunc(fit, func(a, b catalog.Table) int { return cmp.Compare(a.OID, b.OID) })
@@ -47,8 +47,8 @@ func (pb *tablePublisher) uncapturableTables(p *publication, before []string, fo
 // filterPublishableTables returns the tables that can be published, and a map from the name of
 // every other table to the reason. It does not check whether two tables need the same Kafka topic.
 // p is nil if there is no publication yet.
-func (pb *tablePublisher) filterPublishableTables(p *publication, found []catalog.Table) (fit []catalog.Table, why map[string]error) {
-	p = cmp.Or(p, &publication{Name: pb.name})
+func (pb *Publisher) filterPublishableTables(p *Publication, found []catalog.Table) (fit []catalog.Table, why map[string]error) {
+	p = cmp.Or(p, &Publication{Name: pb.Name})
 	why = map[string]error{}
 	for i := range found {
 		t := &found[i]
@@ -80,33 +80,33 @@ func tablesWithAssignedTopics(captured []source.Coverage, tableExists func(name 
 
 // requirePublishable returns an error if adding the table to the publication would make the
 // application's UPDATE and DELETE fail, or if the WAL would lack data that the config requires.
-func (pb *tablePublisher) requirePublishable(p *publication, t *catalog.Table) error {
-	if found := pb.tableProblems(p, t); len(found) > 0 {
-		return found[0].fault
+func (pb *Publisher) requirePublishable(p *Publication, t *catalog.Table) error {
+	if found := pb.TableProblems(p, t); len(found) > 0 {
+		return found[0].Fault
 	}
 	return nil
 }
 
 // requireNoPublicationFilters rejects a publication that hides rows or columns of the tables.
-func (pb *tablePublisher) requireNoPublicationFilters(p *publication, found []catalog.Table) error {
+func (pb *Publisher) requireNoPublicationFilters(p *Publication, found []catalog.Table) error {
 	var errs []error
 	for i := range found {
-		for _, hidden := range pb.checkPublicationFilters(p, &found[i]) {
-			errs = append(errs, hidden.fault)
+		for _, hidden := range pb.CheckPublicationFilters(p, &found[i]) {
+			errs = append(errs, hidden.Fault)
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// tableProblems returns the reasons why a table's changes cannot be published. It does not check
+// TableProblems returns the reasons why a table's changes cannot be published. It does not check
 // the publication's row filters and column lists.
-func (pb *tablePublisher) tableProblems(p *publication, t *catalog.Table) (found []problem) {
+func (pb *Publisher) TableProblems(p *Publication, t *catalog.Table) (found []Problem) {
 	add := func(id string, h *catalog.Relation, why string, fix faults.Fix) {
 		what := t.Name + " cannot be published"
 		if h.OID != t.OID {
 			what += " because of its partition " + h.Name
 		}
-		found = append(found, problem{id, fix.ToRetryableFault(what + ": " + why)})
+		found = append(found, Problem{id, fix.ToRetryableFault(what + ": " + why)})
 	}
 	keyFix := adviseMissingPrimaryKey(pb.selector, t)
 	heaps := t.LeafPartitionsOrSelf()
@@ -125,7 +125,7 @@ func (pb *tablePublisher) tableProblems(p *publication, t *catalog.Table) (found
 	primary := t.PrimaryKey()
 	wanted, err := t.WantedColumns(pb.selector)
 	if err != nil {
-		return append(found, problem{"T03", invalidTableRuleFault(t, err, keyFix)})
+		return append(found, Problem{"T03", invalidTableRuleFault(t, err, keyFix)})
 	}
 	identifying := pgoutput.ColumnsNeededFromOldRow(pb.selector.Key(t.Name, primary), primary, wanted)
 	for i := range heaps {
@@ -158,12 +158,12 @@ func invalidTableRuleFault(t *catalog.Table, err error, keyFix string) *kafkasyn
 	return fault
 }
 
-// checkPublicationFilters returns the problems of a publication that filters out rows or
+// CheckPublicationFilters returns the problems of a publication that filters out rows or
 // columns that the table's config rule needs.
-func (pb *tablePublisher) checkPublicationFilters(p *publication, t *catalog.Table) (found []problem) {
+func (pb *Publisher) CheckPublicationFilters(p *Publication, t *catalog.Table) (found []Problem) {
 	m, unfilter := p.member(t.OID), removePublicationFiltersSQL(p.Name, t)
 	if m != nil && m.Filter != "" {
-		found = append(found, problem{"P09", &kafkasync.Fault{
+		found = append(found, Problem{"P09", &kafkasync.Fault{
 			Class: kafkasync.Wait, What: fmt.Sprintf("publication %s includes only the rows of %s that match %s", p.Name, t.Name, m.Filter),
 			Risk: "changes of other rows are not published", Fix: unfilter, SQL: unfilter,
 		}})
@@ -178,15 +178,15 @@ func (pb *tablePublisher) checkPublicationFilters(p *publication, t *catalog.Tab
 		Risk: "the table's messages lack part of their key or payload", Fix: unfilter, SQL: unfilter,
 	}
 	if m != nil && m.Columns != nil {
-		return append(found, problem{"P09", fault})
+		return append(found, Problem{"P09", fault})
 	}
 	// There is no column list, so the omitted columns must be generated columns.
 	fault.What = fmt.Sprintf("logical decoding does not send generated columns of %s (%s)", t.Name, columns)
 	fault.Fix, fault.SQL = fmt.Sprintf("remove %s from the key and payload settings in the rule for %s", columns, t.Name), ""
 	if p.Server >= 180000 && !slices.ContainsFunc(t.Columns, func(a catalog.Column) bool { return a.Generated == 'v' && slices.Contains(hidden, a.Name) }) {
-		fault.Fix = publishGeneratedColumnsSQL(p.Name)
+		fault.Fix = PublishGeneratedColumnsSQL(p.Name)
 	}
-	return append(found, problem{"P13", fault})
+	return append(found, Problem{"P13", fault})
 }
 
 // requiredColumns returns the columns that the publication must send: the columns in the table's
@@ -196,7 +196,7 @@ func (pb *tablePublisher) checkPublicationFilters(p *publication, t *catalog.Tab
 func requiredColumns(t *catalog.Table, sel source.Selector) []string {
 	columns, err := t.WantedColumns(sel)
 	if err != nil {
-		columns = nil // tableProblems reports the error
+		columns = nil // TableProblems reports the error
 	}
 	identity := t.IdentityColumns()
 	for _, a := range t.Columns {
@@ -208,7 +208,7 @@ func requiredColumns(t *catalog.Table, sel source.Selector) []string {
 }
 
 // omittedColumns returns the subset of columns that the server would not send.
-func (p *publication) omittedColumns(t *catalog.Table, columns []string) []string {
+func (p *Publication) omittedColumns(t *catalog.Table, columns []string) []string {
 	m := p.member(t.OID)
 	var hidden []string
 	for _, a := range t.Columns {
@@ -223,10 +223,10 @@ func (p *publication) omittedColumns(t *catalog.Table, columns []string) []strin
 	return hidden
 }
 
-// allowPublishedGeneratedColumns corrects catalog.Relation.Unsent for the given tables and their
+// AllowPublishedGeneratedColumns corrects catalog.Relation.Unsent for the given tables and their
 // partitions. That field warns that a generated column of the replica identity may not be
 // published. It is cleared if publication p does send those columns. p may be nil.
-func (p *publication) allowPublishedGeneratedColumns(found []catalog.Table) {
+func (p *Publication) AllowPublishedGeneratedColumns(found []catalog.Table) {
 	for i := range found {
 		t := &found[i]
 		p.allowGeneratedColumnsOfTable(t.OID, &t.Relation)
@@ -236,7 +236,7 @@ func (p *publication) allowPublishedGeneratedColumns(found []catalog.Table) {
 	}
 }
 
-func (p *publication) allowGeneratedColumnsOfTable(rootTableOID uint32, h *catalog.Relation) {
+func (p *Publication) allowGeneratedColumnsOfTable(rootTableOID uint32, h *catalog.Relation) {
 	if p == nil {
 		return
 	}

@@ -1,4 +1,4 @@
-package postgres
+package capture
 
 import (
 	"context"
@@ -20,16 +20,16 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-// trackerFixture is a captureTracker without a stream, so that the test decides when it refreshes.
+// trackerFixture is a Tracker without a stream, so that the test decides when it refreshes.
 type trackerFixture struct {
-	*captureTracker
+	*Tracker
 
 	conn  *pgx.Conn
-	state *captureState
+	state *State
 	notes *sourcetest.FakeState
 }
 
-// newTrackerFixture opens a captureTracker for a new pipeline, in a database of its own.
+// newTrackerFixture opens a Tracker for a new pipeline, in a database of its own.
 func newTrackerFixture(t *testing.T, selector source.Selector, schema ...string) *trackerFixture {
 	t.Helper()
 	ctx := t.Context()
@@ -45,17 +45,17 @@ func newTrackerFixture(t *testing.T, selector source.Selector, schema ...string)
 	// A first start, without the slot, which the tracker does not use.
 	id, err := server.Identify(ctx, conn.PgConn())
 	check(err)
-	publisher := newPublisher(server.Config{Slot: "shop", Publication: "shop"}, conn.Config(), selector)
-	found, err := publisher.tablesToPublishAtFirstStart(ctx, conn, nil)
+	publisher := NewPublisher(server.Config{Slot: "shop", Publication: "shop"}, conn.Config(), selector)
+	found, err := publisher.TablesToPublishAtFirstStart(ctx, conn, nil)
 	check(err)
-	check(publisher.ensurePublication(ctx, conn, found, nil))
-	check(publisher.saveInitialCapturedTables(ctx, conn, notes, found, id.Position))
+	check(publisher.Ensure(ctx, conn, found, nil))
+	check(publisher.SaveInitialCapturedTables(ctx, conn, notes, found, id.Position))
 
-	state := newCaptureState(publisher, &server.Dialer{Settings: conn.Config()}, slog.New(slog.DiscardHandler), false)
-	ct := &trackerFixture{captureTracker: state.newCaptureTracker(notes), conn: conn, state: state, notes: notes}
-	_, err = ct.syncPublicationAtStreamStart(ctx, conn, id.Position)
+	state := NewState(publisher, &server.Dialer{Settings: conn.Config()}, slog.New(slog.DiscardHandler), false)
+	ct := &trackerFixture{Tracker: state.NewTracker(notes), conn: conn, state: state, notes: notes}
+	_, err = ct.Start(ctx, conn, id.Position)
 	check(err)
-	ct.newDecoder(conn.Config()) // lets the skipped tables query the catalog
+	ct.NewDecoder(conn.Config()) // lets the skipped tables query the catalog
 	return ct
 }
 
@@ -66,7 +66,7 @@ func (ct *trackerFixture) run(t *testing.T, statements ...string) {
 
 func (ct *trackerFixture) refreshOnce(t *testing.T) {
 	t.Helper()
-	if err := ct.pollCatalog(t.Context(), ct.conn); err != nil {
+	if err := ct.Poll(t.Context(), ct.conn); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -135,7 +135,7 @@ func TestCoverageTracker_UnpublishesTableWithKeylessPartition(t *testing.T) {
 	}
 	ct.refreshOnce(t)
 	ct.run(t, update)
-	if why := fmt.Sprint(ct.state.captureProblems()["public.t"]); ct.lastInventory.byName("public.t").Published || !strings.Contains(why, "public.b") {
+	if why := fmt.Sprint(ct.state.Problems()["public.t"]); ct.lastInventory.byName("public.t").Published || !strings.Contains(why, "public.b") {
 		t.Errorf("got %+v and the reason %q, want the table out of the publication because of its partition", ct.lastInventory.entries, why)
 	}
 	ct.run(t, "ALTER TABLE b ADD PRIMARY KEY (id)")
@@ -153,9 +153,9 @@ func TestCoverageTracker_UnpublishesStoreTargetThatWasNotCapturedYet(t *testing.
 		t.Fatal(err)
 	}
 	ct := newTrackerFixture(t, router, "CREATE TABLE t (id int PRIMARY KEY)")
-	ct.run(t, "CREATE TABLE copy (id int PRIMARY KEY)", "ALTER PUBLICATION "+server.QuoteName(ct.publisher.name)+" ADD TABLE copy")
+	ct.run(t, "CREATE TABLE copy (id int PRIMARY KEY)", "ALTER PUBLICATION "+server.QuoteName(ct.publisher.Name)+" ADD TABLE copy")
 	router.SetTablesNeededByStores(route.StoreRequirements{Rule: route.DefaultRuleForStoreTables("shop"), Targets: []string{"public.copy"}})
-	if _, err := ct.syncPublicationAtStreamStart(t.Context(), ct.conn, ct.startPosition); err != nil {
+	if _, err := ct.Start(t.Context(), ct.conn, ct.startPosition); err != nil {
 		t.Fatal(err)
 	}
 	ct.refreshOnce(t)
@@ -245,19 +245,19 @@ func TestCoverageTracker_ExcludesRenamedTableOnTopicConflict(t *testing.T) {
 				if err := ct.conn.QueryRow(t.Context(), "SELECT coalesce(to_regclass('archive.events')::oid, 0)").Scan(&moved); err != nil {
 					t.Fatal(err)
 				}
-				if skips, err := ct.skipped.ShouldSkipRowsOfTable(t.Context(), moved, "archive.events"); i == 0 && (skips || (err != nil) != c.early) {
+				if skips, err := ct.Skipped.ShouldSkipRowsOfTable(t.Context(), moved, "archive.events"); i == 0 && (skips || (err != nil) != c.early) {
 					t.Errorf("got %t, %v for its first row, want an error: %t", skips, err, c.early)
 				}
 				ct.refreshOnce(t)
 			}
 			ct.refreshUntil(t, func() bool { return ct.covers(c.covered...) })
-			if _, err := ct.syncPublicationAtStreamStart(t.Context(), ct.conn, ct.startPosition); err != nil || !ct.covers(c.covered...) {
+			if _, err := ct.Start(t.Context(), ct.conn, ct.startPosition); err != nil || !ct.covers(c.covered...) {
 				t.Errorf("got %v and %+v covered in the next run, want %q", err, ct.notes.CapturedTables(), c.covered)
 			}
-			if skips, err := ct.skipped.ShouldSkipRowsOfTable(t.Context(), moved, "archive.events"); err != nil || !skips {
+			if skips, err := ct.Skipped.ShouldSkipRowsOfTable(t.Context(), moved, "archive.events"); err != nil || !skips {
 				t.Errorf("got %t, %v for its rows, want them skipped", skips, err)
 			}
-			if why := fmt.Sprint(ct.state.captureProblems()["archive.events"]); !strings.Contains(why, "topic events would be shared by public.events and archive.events") {
+			if why := fmt.Sprint(ct.state.Problems()["archive.events"]); !strings.Contains(why, "topic events would be shared by public.events and archive.events") {
 				t.Errorf("got the reason %q, want the topic", why)
 			}
 		})
@@ -283,7 +283,7 @@ func TestCoverageTracker_ForgetsDroppedTableWhoseNameWasReused(t *testing.T) {
 	if err := ct.notes.SaveCapturedTables(t.Context(), stored, nil); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := ct.syncPublicationAtStreamStart(t.Context(), ct.conn, ct.startPosition); err != nil {
+	if _, err := ct.Start(t.Context(), ct.conn, ct.startPosition); err != nil {
 		t.Fatal(err)
 	}
 	if gaps := ct.notes.Gaps(); !ct.covers("public.t") || len(gaps) != 1 || gaps[0].To == "" {

@@ -1,4 +1,11 @@
-package postgres
+// Package capture decides which tables a pipeline captures, and keeps the publication in step. The
+// server sends only the changes of published tables, and does not log what DDL does to rows. So the
+// package polls the catalog, and records a gap wherever changes may have been missed.
+//
+// A Publisher (publisher.go, rules.go) decides which tables may be published. A Tracker (tracker.go)
+// runs beside each stream. pending.go starts the capture of a new table; rename.go, keys.go and
+// rewrite.go find the gaps that DDL causes; skipped.go tells the decoder which rows to leave out.
+package capture
 
 import (
 	"cmp"
@@ -32,15 +39,15 @@ const (
 	causeInterrupted = "the table was temporarily missing from the publication, or the publication temporarily omitted some operations"
 )
 
-// captureTracker keeps the list of captured tables, which is stored in Raft, in sync with the
+// Tracker keeps the list of captured tables, which is stored in Raft, in sync with the
 // database's tables and the publication. It compares them when the stream opens, and every few
 // seconds while streaming.
 //
 // A table enters the list only once all its changes are known to be published, and counts as
 // captured until the tracker finds an interruption. So every missed change is recorded in a
 // source.Gap, even after a crash at any point.
-type captureTracker struct {
-	publisher *tablePublisher
+type Tracker struct {
+	publisher *Publisher
 	selector  source.Selector
 	log       *slog.Logger
 	memory    *lockedPipelineState
@@ -58,32 +65,32 @@ type captureTracker struct {
 	// call to inspectTables resets the map.
 	problems     map[string]error
 	uncapturable map[string]bool // tables in the publication that cannot be captured
-	skipped      *skippedTables
+	Skipped      *SkippedTables
 	retryAt      time.Time     // when to try again to publish the remaining tables
-	refreshTook  time.Duration // duration of the last poll's catalog queries
-	// confirmedLSN returns the LSN that was confirmed to the server. A restarted pipeline never
+	RefreshTook  time.Duration // duration of the last poll's catalog queries
+	// ConfirmedLSN returns the LSN that was confirmed to the server. A restarted pipeline never
 	// reads WAL older than this. Set it before the first poll.
-	confirmedLSN func() pglogrepl.LSN
+	ConfirmedLSN func() pglogrepl.LSN
 	rewrites     rewriteWatch
 	gaps         gapFinder
-	// serverVersion is server_version_num. It is known once the stream has started.
-	serverVersion int
+	// ServerVersion is server_version_num. It is known once the stream has started.
+	ServerVersion int
 
-	// These outlive the stream: see captureState.
+	// These outlive the stream: see State.
 	keys          *primaryKeyHistory
 	report        *captureReport
 	reconnectAt   map[string]pglogrepl.LSN
 	originalNames map[uint32]string
 }
 
-// newDecoder returns a decoder that asks the tracker which rows to skip, and which keys tables had.
+// NewDecoder returns a decoder that asks the tracker which rows to skip, and which keys tables had.
 // settings must lead to the stream's server.
-func (ct *captureTracker) newDecoder(settings *pgx.ConnConfig) pgoutput.Decoder {
+func (ct *Tracker) NewDecoder(settings *pgx.ConnConfig) pgoutput.Decoder {
 	client := &catalogClient{conn: settings, keys: ct.keys}
-	ct.skipped.client = client
+	ct.Skipped.client = client
 
-	d := pgoutput.Decoder{Selector: ct.selector, Catalog: client, Transactions: client, Skipped: ct.skipped}
-	if sendsNullForDefaults(ct.serverVersion) {
+	d := pgoutput.Decoder{Selector: ct.selector, Catalog: client, Transactions: client, Skipped: ct.Skipped}
+	if sendsNullForDefaults(ct.ServerVersion) {
 		d.DefaultedColumns = client.defaultedColumns
 	}
 	return d
@@ -114,10 +121,10 @@ func (r *lockedPipelineState) recordGaps(ctx context.Context, gaps []source.Gap)
 	return r.PipelineState.SaveCapturedTables(ctx, r.CapturedTables(), gaps)
 }
 
-// syncPublicationAtStreamStart brings the publication and the list of captured tables up to date
+// Start brings the publication and the list of captured tables up to date
 // when the stream opens. It returns the published tables, or an error if the WAL lacks changes that
 // the pipeline is supposed to capture.
-func (ct *captureTracker) syncPublicationAtStreamStart(ctx context.Context, conn *pgx.Conn, at server.Position) ([]catalog.Table, error) {
+func (ct *Tracker) Start(ctx context.Context, conn *pgx.Conn, at server.Position) ([]catalog.Table, error) {
 	ct.startPosition = at
 	ct.gaps = gapFinder{at, ct.log}
 	ct.rewrites.restoreRewriteState(at, ct.gaps)
@@ -129,7 +136,7 @@ func (ct *captureTracker) syncPublicationAtStreamStart(ctx context.Context, conn
 	if err := ct.rewrites.detectTableRewrites(ctx, conn, oldest); err != nil {
 		return nil, err
 	}
-	inv, err := readTableInventory(ctx, conn, ct.publisher.name)
+	inv, err := readTableInventory(ctx, conn, ct.publisher.Name)
 	if err != nil {
 		return nil, err
 	}
@@ -144,14 +151,14 @@ func (ct *captureTracker) syncPublicationAtStreamStart(ctx context.Context, conn
 		return nil, ct.noPublishableTablesError()
 	}
 	ct.lastInventory = inv
-	ct.serverVersion = inv.publication.Server
+	ct.ServerVersion = inv.publication.Server
 	ct.saveCaptureProblems()
 	return published, nil
 }
 
 // ensureTablesInPublication adds the missing tables to the publication. It returns the tables whose
 // changes the server sends from then on.
-func (ct *captureTracker) ensureTablesInPublication(ctx context.Context, conn *pgx.Conn, inv *tableInventory, found []catalog.Table) ([]catalog.Table, error) {
+func (ct *Tracker) ensureTablesInPublication(ctx context.Context, conn *pgx.Conn, inv *tableInventory, found []catalog.Table) ([]catalog.Table, error) {
 	if err := ct.storePrimaryKeys(ctx, conn, found); err != nil {
 		return nil, err
 	}
@@ -166,9 +173,9 @@ func (ct *captureTracker) ensureTablesInPublication(ctx context.Context, conn *p
 }
 
 // noPublishableTablesError returns the error for a pipeline that cannot publish any table.
-func (ct *captureTracker) noPublishableTablesError() error {
+func (ct *Tracker) noPublishableTablesError() error {
 	if len(ct.problems) == 0 {
-		return ct.publisher.noMatchingTablesFault()
+		return ct.publisher.NoMatchingTablesFault()
 	}
 	var errs []error
 	for _, table := range slices.Sorted(maps.Keys(ct.problems)) {
@@ -179,16 +186,16 @@ func (ct *captureTracker) noPublishableTablesError() error {
 	return errors.Join(errs...)
 }
 
-// pollCatalog rereads the tables and the publication, and stores what has changed. A Fault of class
+// Poll rereads the tables and the publication, and stores what has changed. A Fault of class
 // Wait or Stop must end the stream; any other error is a connection error.
-func (ct *captureTracker) pollCatalog(ctx context.Context, conn *pgx.Conn) error {
+func (ct *Tracker) Poll(ctx context.Context, conn *pgx.Conn) error {
 	began := time.Now()
 	oldest, err := server.OldestOpenXID(ctx, conn)
 	if err != nil {
 		return err
 	}
-	inv, err := readTableInventory(ctx, conn, ct.publisher.name)
-	ct.refreshTook = time.Since(began)
+	inv, err := readTableInventory(ctx, conn, ct.publisher.Name)
+	ct.RefreshTook = time.Since(began)
 	if err != nil {
 		return err
 	}
@@ -210,7 +217,7 @@ func (ct *captureTracker) pollCatalog(ctx context.Context, conn *pgx.Conn) error
 
 // applyCatalogChanges updates the stored list of captured tables, and the publication, after the
 // catalog has changed. It returns the published tables.
-func (ct *captureTracker) applyCatalogChanges(ctx context.Context, conn *pgx.Conn, inv *tableInventory) ([]catalog.Table, error) {
+func (ct *Tracker) applyCatalogChanges(ctx context.Context, conn *pgx.Conn, inv *tableInventory) ([]catalog.Table, error) {
 	found, err := ct.inspectTables(ctx, conn, inv)
 	if err != nil {
 		return nil, err
@@ -232,14 +239,14 @@ func (ct *captureTracker) applyCatalogChanges(ctx context.Context, conn *pgx.Con
 
 // tablesOrPublicationChanged reports whether the tables or the publication have changed since the
 // last comparison. It also returns true if the publication is missing or omits operations.
-func (ct *captureTracker) tablesOrPublicationChanged(inv *tableInventory) bool {
+func (ct *Tracker) tablesOrPublicationChanged(inv *tableInventory) bool {
 	return inv.publication == nil || inv.publication.requireValidOptions() != nil || inv.schemaHash != ct.schemaHash || !slices.Equal(inv.entries, ct.comparedTables)
 }
 
 // shouldRetryAddingToPublication reports whether configured tables are missing from the publication
 // and a retry is due. Retries use a timer, because a catalog poll does not show when the obstacle,
 // such as a missing privilege, is gone.
-func (ct *captureTracker) shouldRetryAddingToPublication(inv *tableInventory, now time.Time) bool {
+func (ct *Tracker) shouldRetryAddingToPublication(inv *tableInventory, now time.Time) bool {
 	return now.After(ct.retryAt) && slices.ContainsFunc(inv.entries, func(e inventoryEntry) bool {
 		return !e.Published && ct.selector.Captures(e.Name)
 	})
@@ -247,9 +254,9 @@ func (ct *captureTracker) shouldRetryAddingToPublication(inv *tableInventory, no
 
 // syncCapturedTables compares the stored list of captured tables with the catalog state inv, and
 // stores the differences. It returns a Fault if the publication is missing or omits operations.
-func (ct *captureTracker) syncCapturedTables(ctx context.Context, conn *pgx.Conn, inv *tableInventory) error {
+func (ct *Tracker) syncCapturedTables(ctx context.Context, conn *pgx.Conn, inv *tableInventory) error {
 	if inv.publication == nil {
-		return missingPublicationError(ct.publisher.name)
+		return MissingPublicationError(ct.publisher.Name)
 	}
 	incomplete := inv.publication.requireValidOptions()
 	before := ct.undoRenamesIfOldNameReused(inv, ct.memory.CapturedTables())
@@ -276,7 +283,7 @@ func (ct *captureTracker) syncCapturedTables(ctx context.Context, conn *pgx.Conn
 		if err := ct.memory.SaveCapturedTables(ctx, after, gaps); err != nil {
 			return err
 		}
-		ct.skipped.invalidateSkipDecisions() // rows of a table that is no longer captured may have to be skipped
+		ct.Skipped.invalidateSkipDecisions() // rows of a table that is no longer captured may have to be skipped
 	}
 	ct.publisher.unpublishUnneededTables(ctx, conn, inv.publication, ct.log)
 	return incomplete
@@ -285,7 +292,7 @@ func (ct *captureTracker) syncCapturedTables(ctx context.Context, conn *pgx.Conn
 // updateCapturedTableFromCatalog updates c, one entry of the list of captured tables, if the table
 // was dropped or renamed, or if its publication was interrupted. It reports whether to keep the
 // entry.
-func (ct *captureTracker) updateCapturedTableFromCatalog(ctx context.Context, c source.Coverage, inv *tableInventory, publishesAllOps bool) (_ source.Coverage, keep bool, _ error) {
+func (ct *Tracker) updateCapturedTableFromCatalog(ctx context.Context, c source.Coverage, inv *tableInventory, publishesAllOps bool) (_ source.Coverage, keep bool, _ error) {
 	membership, _ := decodeCapturedTableID(c.ID)
 	e := inv.findIfStillInPublication(membership)
 	if e == nil || c.Until != "" {
@@ -344,7 +351,7 @@ func (ct *captureTracker) updateCapturedTableFromCatalog(ctx context.Context, c 
 // requireConfigRuleForTable returns a Fault if the config file no longer has a rule for a captured
 // table. Usually the rule was mistyped or deleted by accident, and the table's changes would be
 // lost once the position advances.
-func (ct *captureTracker) requireConfigRuleForTable(table string) error {
+func (ct *Tracker) requireConfigRuleForTable(table string) error {
 	book, ok := ct.selector.(findings.Rules)
 	if ok && book.AnyRuleMatches(table) {
 		return nil

@@ -1,4 +1,4 @@
-package postgres
+package capture
 
 import (
 	"context"
@@ -109,7 +109,7 @@ func (o *primaryKeyHistory) loadPrimaryKeys(captured []source.Coverage) {
 // storePrimaryKeys stores the tables' current primary keys. If a key change alters a table's Kafka
 // message keys, it also records a gap, so that a backfill resends the rows that consumers hold
 // under the old keys.
-func (ct *captureTracker) storePrimaryKeys(ctx context.Context, conn *pgx.Conn, found []catalog.Table) error {
+func (ct *Tracker) storePrimaryKeys(ctx context.Context, conn *pgx.Conn, found []catalog.Table) error {
 	keys, err := queryKeyColumns(ctx, conn, found)
 	if err != nil {
 		return server.Classify(err, "checking for changed primary keys")

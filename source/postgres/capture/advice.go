@@ -1,4 +1,4 @@
-package postgres
+package capture
 
 import (
 	"fmt"
@@ -13,18 +13,18 @@ import (
 
 // adviseHowToUnblockUpdates returns the cheapest statement that makes UPDATE and DELETE work
 // while the table or partition is in publication p.
-func (p *publication) adviseHowToUnblockUpdates(h *catalog.Relation) faults.Fix {
+func (p *Publication) adviseHowToUnblockUpdates(h *catalog.Relation) faults.Fix {
 	if h.Unsent == 's' && p.OID != 0 {
-		return faults.Fix{Text: publishGeneratedColumnsSQL(p.Name) + otherPublicationsNote}
+		return faults.Fix{Text: PublishGeneratedColumnsSQL(p.Name) + OtherPublicationsNote}
 	}
 	return h.AdviseReplicaIdentity(nil)
 }
 
-// otherPublicationsNote is appended to the advice to set publish_generated_columns. UPDATE and
+// OtherPublicationsNote is appended to the advice to set publish_generated_columns. UPDATE and
 // DELETE on the table keep failing until all of its publications have that option.
-const otherPublicationsNote = " -- repeat this for every other publication that includes the table"
+const OtherPublicationsNote = " -- repeat this for every other publication that includes the table"
 
-func publishGeneratedColumnsSQL(publication string) string {
+func PublishGeneratedColumnsSQL(publication string) string {
 	return fmt.Sprintf("ALTER PUBLICATION %s SET (publish_generated_columns = stored);", server.QuoteName(publication))
 }
 

@@ -1,4 +1,4 @@
-package postgres
+package capture
 
 import (
 	"context"
@@ -28,7 +28,7 @@ type tableReleaser interface {
 //
 // A table stays if another program may use the publication, or if the statement fails. The only
 // cost is that the server keeps decoding the table's rows.
-func (pb *tablePublisher) unpublishUnneededTables(ctx context.Context, conn *pgx.Conn, p *publication, log *slog.Logger) {
+func (pb *Publisher) unpublishUnneededTables(ctx context.Context, conn *pgx.Conn, p *Publication, log *slog.Logger) {
 	rules, ok := pb.selector.(tableReleaser)
 	if !ok {
 		return
@@ -57,7 +57,7 @@ func dropFromPublicationSQL(publication, quoted string) string {
 
 // inspectTables reads the definitions of the captured and the published tables, and returns the
 // captured ones. It also unpublishes each table whose UPDATE and DELETE fail while it is published.
-func (ct *captureTracker) inspectTables(ctx context.Context, conn *pgx.Conn, inv *tableInventory) ([]catalog.Table, error) {
+func (ct *Tracker) inspectTables(ctx context.Context, conn *pgx.Conn, inv *tableInventory) ([]catalog.Table, error) {
 	captures := ct.selector.Captures
 	all, err := catalog.List(ctx, conn, func(name string) bool {
 		e := inv.byName(name)
@@ -68,8 +68,8 @@ func (ct *captureTracker) inspectTables(ctx context.Context, conn *pgx.Conn, inv
 	}
 	clear(ct.problems)
 	if p := inv.publication; p != nil {
-		p.allowPublishedGeneratedColumns(all)
-		if failing := slices.DeleteFunc(slices.Clone(all), func(t catalog.Table) bool { return t.HasUsableReplicaIdentity() || !p.includesTable(&t) }); len(failing) > 0 {
+		p.AllowPublishedGeneratedColumns(all)
+		if failing := slices.DeleteFunc(slices.Clone(all), func(t catalog.Table) bool { return t.HasUsableReplicaIdentity() || !p.IncludesTable(&t) }); len(failing) > 0 {
 			if err := ct.unpublishTablesWithFailingDML(ctx, conn, inv, failing); err != nil {
 				return nil, err
 			}
@@ -81,7 +81,7 @@ func (ct *captureTracker) inspectTables(ctx context.Context, conn *pgx.Conn, inv
 // unpublishTablesWithFailingDML removes tables from the publication because their UPDATE and DELETE
 // statements fail. Such a table lost its primary key while it was published, or is an inheritance
 // child that was added along with its parent.
-func (ct *captureTracker) unpublishTablesWithFailingDML(ctx context.Context, conn *pgx.Conn, inv *tableInventory, failing []catalog.Table) error {
+func (ct *Tracker) unpublishTablesWithFailingDML(ctx context.Context, conn *pgx.Conn, inv *tableInventory, failing []catalog.Table) error {
 	withdrawn, again := false, false
 	for i := range failing {
 		t := &failing[i]
@@ -100,7 +100,7 @@ func (ct *captureTracker) unpublishTablesWithFailingDML(ctx context.Context, con
 			"table", t.Name, "why", t.RelationWithBadIdentity().ReplicaIdentityProblem())
 	}
 	if withdrawn {
-		now, err := readTableInventory(ctx, conn, ct.publisher.name)
+		now, err := readTableInventory(ctx, conn, ct.publisher.Name)
 		if err != nil {
 			return err
 		}
@@ -114,19 +114,19 @@ func (ct *captureTracker) unpublishTablesWithFailingDML(ctx context.Context, con
 
 // unpublishTableWithFailingDML takes a table out of the publication, or returns a Fault with the
 // statement that an operator has to run.
-func (pb *tablePublisher) unpublishTableWithFailingDML(ctx context.Context, conn *pgx.Conn, p *publication, t *catalog.Table) error {
+func (pb *Publisher) unpublishTableWithFailingDML(ctx context.Context, conn *pgx.Conn, p *Publication, t *catalog.Table) error {
 	// Leave it to the operator if the table is not listed by name, if our role may not alter the
 	// publication, or if another role owns the publication and we do not capture the table. In the
 	// last case, the table may be there for another subscriber.
 	if !p.canRemoveTableIndividually(t) || !p.Owned || !p.Made && !pb.selector.Captures(t.Name) {
-		return pb.updatesAndDeletesFailFault(p, t)
+		return pb.UpdatesAndDeletesFailFault(p, t)
 	}
 	return execPublicationDDL(ctx, conn, dropFromPublicationSQL(p.Name, t.QuotedName()))
 }
 
-// updatesAndDeletesFailFault returns the Fault for a table whose UPDATE and DELETE fail because it
+// UpdatesAndDeletesFailFault returns the Fault for a table whose UPDATE and DELETE fail because it
 // is published.
-func (pb *tablePublisher) updatesAndDeletesFailFault(p *publication, t *catalog.Table) *kafkasync.Fault {
+func (pb *Publisher) UpdatesAndDeletesFailFault(p *Publication, t *catalog.Table) *kafkasync.Fault {
 	h := t.RelationWithBadIdentity()
 	fix := faults.Fix{Text: dropFromPublicationSQL(p.Name, t.QuotedName()) + " -- run this as a superuser, or as the owner of the publication"}
 	if !p.canRemoveTableIndividually(t) {
@@ -138,6 +138,6 @@ func (pb *tablePublisher) updatesAndDeletesFailFault(p *publication, t *catalog.
 
 // canRemoveTableIndividually reports whether a table is in the publication by name and not through
 // its schema, so that it can be removed.
-func (p *publication) canRemoveTableIndividually(t *catalog.Table) bool {
+func (p *Publication) canRemoveTableIndividually(t *catalog.Table) bool {
 	return p.member(t.OID) != nil && !slices.Contains(p.Schemas, t.Schema)
 }

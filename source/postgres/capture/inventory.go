@@ -1,4 +1,4 @@
-package postgres
+package capture
 
 import (
 	"context"
@@ -15,7 +15,7 @@ import (
 // tableInventory is the result of one catalog poll: all user tables of the database, and whether
 // each is in the Postgres publication.
 type tableInventory struct {
-	publication *publication // nil: there is none
+	publication *Publication // nil: there is none
 	entries     []inventoryEntry
 	// schemaHash is a hash of the keys, replica identities, columns and partitions of all tables.
 	// It detects changes that affect whether a table can be published, but that the entries field
@@ -84,7 +84,7 @@ func readTableInventory(ctx context.Context, conn *pgx.Conn, publication string)
 	return inv, nil
 }
 
-func queryInventoryEntries(ctx context.Context, conn *pgx.Conn, p *publication) ([]inventoryEntry, error) {
+func queryInventoryEntries(ctx context.Context, conn *pgx.Conn, p *Publication) ([]inventoryEntry, error) {
 	sql, publication := inventory14SQL, uint32(0) // OID 0 matches no publication
 	if p != nil {
 		publication = p.OID

@@ -1,4 +1,4 @@
-package postgres
+package capture
 
 import (
 	"context"
@@ -19,9 +19,9 @@ import (
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
-// publication is a publication as the catalog describes it: its tables, and which of their changes
+// Publication is a publication as the catalog describes it: its tables, and which of their changes
 // the server sends.
-type publication struct {
+type Publication struct {
 	OID    uint32
 	Server int // server_version_num
 	// Version is the xmin of the catalog row. It changes with each ALTER PUBLICATION, except those
@@ -35,13 +35,13 @@ type publication struct {
 	AllTables                        bool
 	Generated                        bool // stored generated columns are sent (since Postgres 18)
 	Schemas                          []string
-	Members                          []member
+	Members                          []Member
 
-	byTable map[uint32]*member // points into Members
+	byTable map[uint32]*Member // points into Members
 }
 
-// member is a table that was added to a publication by its name.
-type member struct {
+// Member is a table that was added to a publication by its name.
+type Member struct {
 	Table   uint32
 	Name    string   // schema.table
 	Columns []string // nil: all
@@ -49,11 +49,11 @@ type member struct {
 }
 
 // member returns the membership of a table, or nil.
-func (p *publication) member(oid uint32) *member { return p.byTable[oid] }
+func (p *Publication) member(oid uint32) *Member { return p.byTable[oid] }
 
-// includesTable reports whether the table is in the publication: by name, with its schema, or with
+// IncludesTable reports whether the table is in the publication: by name, with its schema, or with
 // all tables.
-func (p *publication) includesTable(t *catalog.Table) bool {
+func (p *Publication) IncludesTable(t *catalog.Table) bool {
 	return p.AllTables || slices.Contains(p.Schemas, t.Schema) || p.member(t.OID) != nil
 }
 
@@ -88,13 +88,13 @@ const (
 )
 
 // findPublication returns the publication of that name, or nil if there is none.
-func findPublication(ctx context.Context, conn *pgx.Conn, name string) (_ *publication, err error) {
+func findPublication(ctx context.Context, conn *pgx.Conn, name string) (_ *Publication, err error) {
 	defer func() { err = server.Classify(err, "inspecting publication "+name) }()
 	version, err := server.QueryVersion(ctx, conn.PgConn())
 	if err != nil {
 		return nil, err
 	}
-	p := &publication{Server: version, byTable: map[uint32]*member{}}
+	p := &Publication{Server: version, byTable: map[uint32]*Member{}}
 	err = conn.QueryRow(ctx, publicationSQL, name).Scan(&p.OID, &p.Version, &p.Name, &p.Owned, &p.Made,
 		&p.Insert, &p.Update, &p.Delete, &p.Truncate, &p.ViaRoot, &p.AllTables, &p.Generated)
 	if errors.Is(err, pgx.ErrNoRows) {
@@ -108,7 +108,7 @@ func findPublication(ctx context.Context, conn *pgx.Conn, name string) (_ *publi
 		sql = members15SQL
 	}
 	rows, _ := conn.Query(ctx, sql, p.OID) // CollectRows returns the error
-	p.Members, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (m member, err error) {
+	p.Members, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (m Member, err error) {
 		var schema, name string
 		err = row.Scan(&m.Table, &schema, &name, &m.Columns, &m.Filter)
 		m.Name = source.FullName(schema, name)
@@ -125,23 +125,23 @@ func findPublication(ctx context.Context, conn *pgx.Conn, name string) (_ *publi
 	return p, err
 }
 
-func tablesNotOwned(all []catalog.Table) []catalog.Table {
+func TablesNotOwned(all []catalog.Table) []catalog.Table {
 	return slices.DeleteFunc(slices.Clone(all), func(t catalog.Table) bool { return t.Owned })
 }
 
 // extendPublication adds tables to the publication. It checks the privileges first, to keep failing
 // statements out of the server log.
-func extendPublication(ctx context.Context, conn *pgx.Conn, p *publication, missing []catalog.Table) error {
-	if err := server.FirstFault(p.requirePermissionToAddTables(missing)); err != nil {
+func extendPublication(ctx context.Context, conn *pgx.Conn, p *Publication, missing []catalog.Table) error {
+	if err := server.FirstFault(p.RequirePermissionToAddTables(missing)); err != nil {
 		return err
 	}
 	return execPublicationDDLStatements(ctx, conn, addTablesSQL(p.Name, missing))
 }
 
-// requirePermissionToAddTables returns a Fault if the role cannot add the tables to the
+// RequirePermissionToAddTables returns a Fault if the role cannot add the tables to the
 // publication.
-func (p *publication) requirePermissionToAddTables(missing []catalog.Table) *kafkasync.Fault {
-	if p.canAddTables(missing) {
+func (p *Publication) RequirePermissionToAddTables(missing []catalog.Table) *kafkasync.Fault {
+	if p.CanAddTables(missing) {
 		return nil
 	}
 	return faults.SQLFix(server.JoinStatements(addTablesSQL(p.Name, missing)), runAsOwnerNote).ToRetryableFault(fmt.Sprintf("publication %s lacks %s, and the role is not allowed to add tables: "+
@@ -149,17 +149,17 @@ func (p *publication) requirePermissionToAddTables(missing []catalog.Table) *kaf
 		p.Name, findings.JoinNames(catalog.Names(missing))))
 }
 
-// canAddTables reports whether the role may add the tables.
-func (p *publication) canAddTables(missing []catalog.Table) bool {
-	return p.Owned && len(tablesNotOwned(missing)) == 0
+// CanAddTables reports whether the role may add the tables.
+func (p *Publication) CanAddTables(missing []catalog.Table) bool {
+	return p.Owned && len(TablesNotOwned(missing)) == 0
 }
 
 // withAddTableAdvice appends ALTER PUBLICATION ... ADD TABLE to the suggested fix in err, if our
 // role is not allowed to add the table. err says why the table cannot be published.
-func withAddTableAdvice(err error, p *publication, t *catalog.Table) error {
+func withAddTableAdvice(err error, p *Publication, t *catalog.Table) error {
 	missing := []catalog.Table{*t}
 	var fault *kafkasync.Fault
-	if p.canAddTables(missing) || !errors.As(err, &fault) || fault.Fix == "" {
+	if p.CanAddTables(missing) || !errors.As(err, &fault) || fault.Fix == "" {
 		return err
 	}
 	both := *fault
@@ -169,18 +169,18 @@ func withAddTableAdvice(err error, p *publication, t *catalog.Table) error {
 
 // requireValidOptions rejects a publication that leaves out operations, or publishes partitions
 // under their own names.
-func (p *publication) requireValidOptions() error {
-	if found := p.problems(); len(found) > 0 {
-		return found[0].fault
+func (p *Publication) requireValidOptions() error {
+	if found := p.Problems(); len(found) > 0 {
+		return found[0].Fault
 	}
 	return nil
 }
 
-// problems returns the problems that affect all tables of the publication. Each suggests the same
+// Problems returns the problems that affect all tables of the publication. Each suggests the same
 // statement, which fixes all of them.
-func (p *publication) problems() (found []problem) {
+func (p *Publication) Problems() (found []Problem) {
 	add := func(id, what, risk string) {
-		found = append(found, problem{id, &kafkasync.Fault{
+		found = append(found, Problem{id, &kafkasync.Fault{
 			Class: kafkasync.Wait, What: "publication " + p.Name + " " + what, Risk: risk,
 			Fix: fmt.Sprintf("ALTER PUBLICATION %s SET (publish = 'insert, update, delete, truncate', publish_via_partition_root = true);", server.QuoteName(p.Name)),
 		}})
@@ -276,8 +276,8 @@ func tableListSQL(found []catalog.Table) string {
 // partitions are always included.
 func withOnlyKeyword(quoted string) string { return "ONLY " + quoted }
 
-// missingPublicationError returns the error for a slot whose publication does not exist.
-func missingPublicationError(name string) error {
+// MissingPublicationError returns the error for a slot whose publication does not exist.
+func MissingPublicationError(name string) error {
 	return source.WrapInLostError(server.StopFault("changes made after the publication was dropped are not published", faults.NewSlot,
 		"the publication %s no longer exists", name))
 }

@@ -1,4 +1,4 @@
-package postgres
+package capture
 
 import (
 	"cmp"
@@ -16,10 +16,10 @@ import (
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
-// captureState is what the captureTracker of one stream leaves to that of the next. It lasts as long
+// State is what the Tracker of one stream leaves to that of the next. It lasts as long
 // as the process.
-type captureState struct {
-	publisher           *tablePublisher
+type State struct {
+	publisher           *Publisher
 	dialer              *server.Dialer
 	log                 *slog.Logger
 	skipUndecodableRows bool
@@ -35,55 +35,55 @@ type captureState struct {
 	report        captureReport
 }
 
-// newCaptureState returns the state of a pipeline that has opened no stream. With
+// NewState returns the state of a pipeline that has opened no stream. With
 // skipUndecodableRows, a row that cannot be decoded becomes a gap instead of stopping the pipeline.
-func newCaptureState(publisher *tablePublisher, dialer *server.Dialer, log *slog.Logger, skipUndecodableRows bool) *captureState {
-	return &captureState{
+func NewState(publisher *Publisher, dialer *server.Dialer, log *slog.Logger, skipUndecodableRows bool) *State {
+	return &State{
 		publisher: publisher, dialer: dialer, log: log, skipUndecodableRows: skipUndecodableRows,
 		reconnectAt: map[string]pglogrepl.LSN{}, originalNames: map[uint32]string{},
 	}
 }
 
-// newCaptureTracker returns the captureTracker for a new stream.
-func (s *captureState) newCaptureTracker(memory source.PipelineState) *captureTracker {
+// NewTracker returns the Tracker for a new stream.
+func (s *State) NewTracker(memory source.PipelineState) *Tracker {
 	shared := &lockedPipelineState{PipelineState: memory}
 	selector := s.publisher.selector
 
-	skipped := &skippedTables{
+	skipped := &SkippedTables{
 		publisher: s.publisher, selector: selector, dialer: s.dialer, log: s.log, memory: shared,
 		skipUndecodableRows: s.skipUndecodableRows,
 		skipped:             map[uint32]bool{}, skippedAtVersion: map[uint32]uint64{},
 		lost: undecodableRows{tables: map[string]string{}, readable: map[uint32]bool{}},
 	}
 
-	return &captureTracker{
-		publisher: s.publisher, selector: selector, log: s.log, memory: shared, skipped: skipped,
+	return &Tracker{
+		publisher: s.publisher, selector: selector, log: s.log, memory: shared, Skipped: skipped,
 		awaitingCapture: map[string]*tableAwaitingCapture{}, problems: map[string]error{}, uncapturable: map[string]bool{},
 		rewrites: rewriteWatch{memory: shared, kept: &s.rewrites},
 		keys:     &s.keys, report: &s.report, reconnectAt: s.reconnectAt, originalNames: s.originalNames,
 	}
 }
 
-// captureProblems returns why tables were not captured at the last catalog poll. The caller must not
+// Problems returns why tables were not captured at the last catalog poll. The caller must not
 // modify the result.
-func (s *captureState) captureProblems() map[string]error {
+func (s *State) Problems() map[string]error {
 	return *cmp.Or(s.report.problems.Load(), new(map[string]error))
 }
 
-// lastPollTime returns when the last successful catalog poll began.
-func (s *captureState) lastPollTime() time.Time {
+// LastPollTime returns when the last successful catalog poll began.
+func (s *State) LastPollTime() time.Time {
 	return *cmp.Or(s.report.polledAt.Load(), &time.Time{})
 }
 
-// unpublishWithoutStream removes the tables whose UPDATE and DELETE fail from the publication, as
-// a running captureTracker does. It adds what it finds to problems, which captureProblems then returns.
-func (s *captureState) unpublishWithoutStream(ctx context.Context, conn *pgx.Conn, problems map[string]error) error {
-	inv, err := readTableInventory(ctx, conn, s.publisher.name)
+// UnpublishWithoutStream removes the tables whose UPDATE and DELETE fail from the publication, as
+// a running Tracker does. It adds what it finds to problems, which Problems then returns.
+func (s *State) UnpublishWithoutStream(ctx context.Context, conn *pgx.Conn, problems map[string]error) error {
+	inv, err := readTableInventory(ctx, conn, s.publisher.Name)
 	if err != nil || inv.publication == nil {
 		return err
 	}
 
-	ct := s.newCaptureTracker(nil)
+	ct := s.NewTracker(nil)
 	found, err := ct.inspectTables(ctx, conn, &inv)
 	if err != nil {
 		return err
@@ -97,7 +97,7 @@ func (s *captureState) unpublishWithoutStream(ctx context.Context, conn *pgx.Con
 	return nil
 }
 
-// captureReport is what a captureTracker tells other goroutines and the log.
+// captureReport is what a Tracker tells other goroutines and the log.
 type captureReport struct {
 	problems atomic.Pointer[map[string]error]
 	polledAt atomic.Pointer[time.Time]

@@ -1,4 +1,4 @@
-package postgres
+package capture
 
 import (
 	"context"
@@ -20,12 +20,12 @@ import (
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
-// skippedTables implements pgoutput.SkipPolicy. The decoder skips the rows of a table that is in
+// SkippedTables implements pgoutput.SkipPolicy. The decoder skips the rows of a table that is in
 // the publication, through FOR ALL TABLES or its schema, but cannot be captured. An example is a
 // table that a dump restore loads before adding its key. Its rows must not block other tables, and
 // are missing from Kafka until its capture starts.
 //
-// The decoder keeps running while the captureTracker starts to capture such a table. The tracker
+// The decoder keeps running while the Tracker starts to capture such a table. The tracker
 // takes three steps:
 //
 //  1. It invalidates the decoder's cached decisions to skip tables.
@@ -34,11 +34,11 @@ import (
 //
 // Step 3 accounts for the rows that the decoder skipped before step 1. Rows skipped between steps 1
 // and 3 may lie beyond that WAL position, so they are recorded as missed separately.
-type skippedTables struct {
-	publisher           *tablePublisher
+type SkippedTables struct {
+	publisher           *Publisher
 	selector            source.Selector
 	dialer              *server.Dialer
-	client              *catalogClient // see newDecoder
+	client              *catalogClient // see NewDecoder
 	log                 *slog.Logger
 	memory              *lockedPipelineState
 	skipUndecodableRows bool
@@ -66,7 +66,7 @@ type skippedTables struct {
 // capturedTableName returns a table's name in the list of captured tables, or "" if it is not in
 // the list. The names are cached, because reading the whole list for each table would take
 // quadratic time. The cache is invalidated when a table stops being captured.
-func (o *skippedTables) capturedTableName(oid uint32) string {
+func (o *SkippedTables) capturedTableName(oid uint32) string {
 	now := o.decisionVersion.Load()
 	if o.capturedNamesVersion == now && o.capturedNames[oid] != "" {
 		return o.capturedNames[oid]
@@ -77,7 +77,7 @@ func (o *skippedTables) capturedTableName(oid uint32) string {
 
 // capturedNamesByOID returns the names in the pipeline's list of captured tables, except for tables
 // whose capture is interrupted. Changes of the returned tables must be published.
-func (o *skippedTables) capturedNamesByOID() map[uint32]string {
+func (o *SkippedTables) capturedNamesByOID() map[uint32]string {
 	all := map[uint32]string{}
 	for _, c := range o.memory.CapturedTables() {
 		if c.Until == "" {
@@ -89,7 +89,7 @@ func (o *skippedTables) capturedNamesByOID() map[uint32]string {
 
 // OnUndecodableRow implements pgoutput.SkipPolicy. A row of a captured table is skipped only if a
 // backfill can resend the table.
-func (o *skippedTables) OnUndecodableRow(ctx context.Context, oid uint32, name string, why error) error {
+func (o *SkippedTables) OnUndecodableRow(ctx context.Context, oid uint32, name string, why error) error {
 	now := o.decisionVersion.Load() + 1 // never 0
 	if o.skippedAtVersion[oid] == now {
 		return nil
@@ -106,7 +106,7 @@ func (o *skippedTables) OnUndecodableRow(ctx context.Context, oid uint32, name s
 
 // ShouldSkipRowsOfTable implements pgoutput.SkipPolicy. It reports whether the decoder should skip
 // the rows of a table.
-func (o *skippedTables) ShouldSkipRowsOfTable(ctx context.Context, oid uint32, name string) (skips bool, err error) {
+func (o *SkippedTables) ShouldSkipRowsOfTable(ctx context.Context, oid uint32, name string) (skips bool, err error) {
 	registered := o.capturedTableName(oid)
 	if registered == name || registered == "" && o.canBeCaptured(oid) {
 		return false, nil
@@ -121,7 +121,7 @@ func (o *skippedTables) ShouldSkipRowsOfTable(ctx context.Context, oid uint32, n
 // shouldSkipNewOrRenamedTable queries the catalog to decide whether the decoder should skip the
 // rows of a table that is new or was just renamed. registered is the table's old name in the list
 // of captured tables, or "" if the table is not in the list.
-func (o *skippedTables) shouldSkipNewOrRenamedTable(ctx context.Context, conn *pgx.Conn, oid uint32, name, registered string) (bool, error) {
+func (o *SkippedTables) shouldSkipNewOrRenamedTable(ctx context.Context, conn *pgx.Conn, oid uint32, name, registered string) (bool, error) {
 	var others []string // configured tables that may be captured first, and take the same topic
 	exist := map[string]bool{}
 	found, err := catalog.List(ctx, conn, func(other string) bool {
@@ -137,11 +137,11 @@ func (o *skippedTables) shouldSkipNewOrRenamedTable(ctx context.Context, conn *p
 	if registered != "" {
 		return false, o.requireNoTopicConflict(name, exist)
 	}
-	p, err := o.publisher.find(ctx, conn)
+	p, err := o.publisher.Find(ctx, conn)
 	if err != nil {
 		return false, err
 	}
-	p.allowPublishedGeneratedColumns(found)
+	p.AllowPublishedGeneratedColumns(found)
 	why := o.publisher.uncapturableTables(p, append(tablesWithAssignedTopics(o.memory.CapturedTables(), func(other string) bool { return exist[other] }), others...), found)[name]
 	return why != nil && o.markSkipped(ctx, oid, name, why), nil
 }
@@ -149,7 +149,7 @@ func (o *skippedTables) shouldSkipNewOrRenamedTable(ctx context.Context, conn *p
 // requireNoTopicConflict returns an error if a table was renamed since the last catalog poll and
 // its new topic belongs to another captured table. The pipeline then restarts, polls the catalog,
 // and skips the renamed table's rows.
-func (o *skippedTables) requireNoTopicConflict(name string, exist map[string]bool) error {
+func (o *SkippedTables) requireNoTopicConflict(name string, exist map[string]bool) error {
 	known, ok := o.selector.(topicAssigner)
 	if !ok {
 		return nil
@@ -165,13 +165,13 @@ func (o *skippedTables) requireNoTopicConflict(name string, exist map[string]boo
 }
 
 // canBeCaptured reports whether the last catalog poll found that the table can be captured.
-func (o *skippedTables) canBeCaptured(oid uint32) bool {
+func (o *SkippedTables) canBeCaptured(oid uint32) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.capturable[oid]
 }
 
-func (o *skippedTables) setCapturableTables(fit map[uint32]bool) {
+func (o *SkippedTables) setCapturableTables(fit map[uint32]bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.capturable = fit
@@ -180,10 +180,10 @@ func (o *skippedTables) setCapturableTables(fit map[uint32]bool) {
 // markSkipped flags a table as having skipped rows. It returns false if the table's capture has
 // started meanwhile; the rows must then not be skipped.
 //
-// The captureTracker may be adding the table to the list of captured tables concurrently, so
+// The Tracker may be adding the table to the list of captured tables concurrently, so
 // markSkipped sets the flag before it reads that list. Then either markSkipped finds the table in
-// the list, or the captureTracker sees the flag and records the rows as missed.
-func (o *skippedTables) markSkipped(ctx context.Context, oid uint32, name string, why error) bool {
+// the list, or the Tracker sees the flag and records the rows as missed.
+func (o *SkippedTables) markSkipped(ctx context.Context, oid uint32, name string, why error) bool {
 	o.mu.Lock()
 	first := !o.skipped[oid]
 	o.skipped[oid] = true
@@ -203,13 +203,13 @@ func (o *skippedTables) markSkipped(ctx context.Context, oid uint32, name string
 
 // DecisionVersion returns a counter that changes whenever the decoder must decide again which
 // tables to skip. It implements pgoutput.SkipPolicy.
-func (o *skippedTables) DecisionVersion() uint64 { return o.decisionVersion.Load() }
+func (o *SkippedTables) DecisionVersion() uint64 { return o.decisionVersion.Load() }
 
 // invalidateSkipDecisions makes the decoder decide again about the tables that it skips.
-func (o *skippedTables) invalidateSkipDecisions() { o.decisionVersion.Add(1) }
+func (o *SkippedTables) invalidateSkipDecisions() { o.decisionVersion.Add(1) }
 
 // testAndClearSkippedFlag reports whether rows of a table were skipped, and clears the record.
-func (o *skippedTables) testAndClearSkippedFlag(oid uint32) bool {
+func (o *SkippedTables) testAndClearSkippedFlag(oid uint32) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	missed := o.skipped[oid]
@@ -233,7 +233,7 @@ type undecodableRows struct {
 // skipUndecodableRow skips a row of a captured table. The argument why is the decoding error. If no
 // backfill could resend the row, the function returns an error instead, normally why, and the
 // pipeline stops.
-func (o *skippedTables) skipUndecodableRow(ctx context.Context, oid uint32, name string, why error) error {
+func (o *SkippedTables) skipUndecodableRow(ctx context.Context, oid uint32, name string, why error) error {
 	published := !source.IsCapturedOnlyForStores(o.selector, name)
 	if published && !o.skipUndecodableRows {
 		return why
@@ -270,7 +270,7 @@ func cannotSkipRowFault(why, refused error) error {
 }
 
 // probeTableRead reads one row of a table, as a backfill does.
-func (o *skippedTables) probeTableRead(ctx context.Context, table string) error {
+func (o *SkippedTables) probeTableRead(ctx context.Context, table string) error {
 	reader, err := backfill.Open(ctx, o.dialer.PinnedToStream(), o.selector)
 	if err != nil {
 		return err
@@ -280,18 +280,18 @@ func (o *skippedTables) probeTableRead(ctx context.Context, table string) error 
 	return err
 }
 
-// nextGapSaveTime returns the earliest time at which the gaps for undecodable rows may be saved,
+// NextGapSaveTime returns the earliest time at which the gaps for undecodable rows may be saved,
 // or zero if there are none. Saves are rate-limited, because each is a Raft write.
-func (o *skippedTables) nextGapSaveTime() time.Time {
+func (o *SkippedTables) NextGapSaveTime() time.Time {
 	if len(o.lost.tables) == 0 {
 		return time.Time{}
 	}
 	return o.lost.savedAt.Add(minGapInterval)
 }
 
-// recordGapsForSkippedRows records a gap for each table with rows skipped since the last call. upTo
+// RecordGapsForSkippedRows records a gap for each table with rows skipped since the last call. upTo
 // is the end of the last transaction read.
-func (o *skippedTables) recordGapsForSkippedRows(ctx context.Context, upTo source.Position) error {
+func (o *SkippedTables) RecordGapsForSkippedRows(ctx context.Context, upTo source.Position) error {
 	if len(o.lost.tables) == 0 {
 		return nil
 	}

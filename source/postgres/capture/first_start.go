@@ -1,4 +1,4 @@
-package postgres
+package capture
 
 import (
 	"context"
@@ -16,14 +16,14 @@ import (
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
-// tablesToPublishAtFirstStart returns the configured tables that can be published at the first
+// TablesToPublishAtFirstStart returns the configured tables that can be published at the first
 // start. A table that cannot be published yet is reported when the stream opens, and is added
 // later.
 //
 // The function fails if no table can be published. It also fails if the config file names a table
 // that does not exist, which is usually a typo. That check is skipped if the pipeline has captured
 // tables before, because the table may have been dropped since.
-func (pb *tablePublisher) tablesToPublishAtFirstStart(ctx context.Context, conn *pgx.Conn, covered []source.Coverage) ([]catalog.Table, error) {
+func (pb *Publisher) TablesToPublishAtFirstStart(ctx context.Context, conn *pgx.Conn, covered []source.Coverage) ([]catalog.Table, error) {
 	all, err := catalog.List(ctx, conn, func(string) bool { return true })
 	if err != nil {
 		return nil, err
@@ -31,22 +31,22 @@ func (pb *tablePublisher) tablesToPublishAtFirstStart(ctx context.Context, conn 
 	found := slices.DeleteFunc(slices.Clone(all), func(t catalog.Table) bool { return !pb.selector.Captures(t.Name) })
 	var errs []error
 	if len(covered) == 0 {
-		unmatched, err := pb.findMissingConfiguredTables(ctx, conn, all)
+		unmatched, err := pb.FindMissingConfiguredTables(ctx, conn, all)
 		if err != nil {
 			return nil, err
 		}
 		for _, u := range unmatched {
-			errs = append(errs, u.fault)
+			errs = append(errs, u.Fault)
 		}
 	}
 	if len(found) == 0 && len(errs) == 0 {
-		return nil, pb.noMatchingTablesFault()
+		return nil, pb.NoMatchingTablesFault()
 	}
-	p, err := pb.find(ctx, conn)
+	p, err := pb.Find(ctx, conn)
 	if err != nil {
 		return nil, err
 	}
-	p.allowPublishedGeneratedColumns(found)
+	p.AllowPublishedGeneratedColumns(found)
 	exists := func(name string) bool {
 		return slices.ContainsFunc(all, func(t catalog.Table) bool { return t.Name == name })
 	}
@@ -60,14 +60,14 @@ func (pb *tablePublisher) tablesToPublishAtFirstStart(ctx context.Context, conn 
 	return fit, errors.Join(errs...)
 }
 
-func (pb *tablePublisher) noMatchingTablesFault() error {
+func (pb *Publisher) NoMatchingTablesFault() error {
 	return faults.NewRetryableFault(fmt.Sprintf("no table of database %s matches a rule in the config file", pb.database),
 		"correct pipelines[].tables[].match, or create the table")
 }
 
-// findMissingConfiguredTables returns a problem for each table that the config file names without
+// FindMissingConfiguredTables returns a problem for each table that the config file names without
 // wildcards, but that is not among the given tables of the database.
-func (pb *tablePublisher) findMissingConfiguredTables(ctx context.Context, conn *pgx.Conn, all []catalog.Table) (found []problem, err error) {
+func (pb *Publisher) FindMissingConfiguredTables(ctx context.Context, conn *pgx.Conn, all []catalog.Table) (found []Problem, err error) {
 	rules, ok := pb.selector.(findings.Rules)
 	if !ok {
 		return nil, nil
@@ -82,14 +82,14 @@ func (pb *tablePublisher) findMissingConfiguredTables(ctx context.Context, conn 
 		case err != nil:
 			return nil, err
 		case partition >= 0:
-			found = append(found, problem{"T01", faults.NewRetryableFault(fmt.Sprintf("%s is a partition of %s, "+
+			found = append(found, Problem{"T01", faults.NewRetryableFault(fmt.Sprintf("%s is a partition of %s, "+
 				"but a rule must match the parent table", name, names[partition]),
 				"change the rule to match: "+names[partition])})
 		case kind != "":
-			found = append(found, problem{"P14", faults.NewRetryableFault(fmt.Sprintf("%s is %s, but only regular and partitioned tables can be captured", name, kind),
+			found = append(found, Problem{"P14", faults.NewRetryableFault(fmt.Sprintf("%s is %s, but only regular and partitioned tables can be captured", name, kind),
 				"capture the underlying tables instead, or remove the rule from the config file")})
 		default:
-			found = append(found, problem{"T01", faults.NewRetryableFault(fmt.Sprintf("there is no table %s in database %s", name, pb.database),
+			found = append(found, Problem{"T01", faults.NewRetryableFault(fmt.Sprintf("there is no table %s in database %s", name, pb.database),
 				findings.MissingTableAdvice(name, names, fmt.Sprintf("create %s, or remove the rule from the config file", name)))})
 		}
 	}
@@ -127,7 +127,7 @@ func tablesToPublishBeforeSlot(configured []catalog.Table, alreadyCaptured []sou
 	return configured
 }
 
-// saveInitialCapturedTables saves the list of captured tables before the slot is created. At the
+// SaveInitialCapturedTables saves the list of captured tables before the slot is created. At the
 // very first start, the list consists of the given tables that are in the publication.
 //
 // A list may already exist after a crash, or after `kafkasync recover` has skipped some WAL. No
@@ -135,7 +135,7 @@ func tablesToPublishBeforeSlot(configured []catalog.Table, alreadyCaptured []sou
 // unlisted table is instead added later as a new table, which records all its earlier changes as
 // missed. A listed table that was dropped, or whose capture was interrupted, keeps that state until
 // it is added again.
-func (pb *tablePublisher) saveInitialCapturedTables(ctx context.Context, conn *pgx.Conn, memory source.PipelineState, found []catalog.Table, head server.Position) error {
+func (pb *Publisher) SaveInitialCapturedTables(ctx context.Context, conn *pgx.Conn, memory source.PipelineState, found []catalog.Table, head server.Position) error {
 	names := make(map[string]bool, len(found))
 	for i := range found {
 		names[found[i].Name] = true
@@ -159,9 +159,9 @@ func (pb *tablePublisher) saveInitialCapturedTables(ctx context.Context, conn *p
 
 // buildCapturedTableList builds the new list of captured tables from the previous list and the
 // publication. It leaves out the tables that the filter function rejects. If a previous list
-// exists, no table is added to it; saveInitialCapturedTables explains why.
-func (pb *tablePublisher) buildCapturedTableList(ctx context.Context, conn *pgx.Conn, previous []source.Coverage, filter func(table string) bool) (covered []source.Coverage, err error) {
-	inv, err := readTableInventory(ctx, conn, pb.name)
+// exists, no table is added to it; SaveInitialCapturedTables explains why.
+func (pb *Publisher) buildCapturedTableList(ctx context.Context, conn *pgx.Conn, previous []source.Coverage, filter func(table string) bool) (covered []source.Coverage, err error) {
+	inv, err := readTableInventory(ctx, conn, pb.Name)
 	if err != nil {
 		return nil, err
 	}
@@ -184,13 +184,13 @@ func (pb *tablePublisher) buildCapturedTableList(ctx context.Context, conn *pgx.
 	return covered, nil
 }
 
-// saveTablesAsNotYetCaptured saves the configured tables of the publication, each marked as not
+// SaveTablesAsNotYetCaptured saves the configured tables of the publication, each marked as not
 // being captured yet. The running stream later starts to capture each one like a new table, and
 // records all its earlier changes as missed.
 //
 // This is needed when taking over an existing slot. A table may have joined the publication after
 // the slot's position, and the server sends none of the changes from before it joined.
-func (pb *tablePublisher) saveTablesAsNotYetCaptured(ctx context.Context, conn *pgx.Conn, memory source.PipelineState, at server.Position) error {
+func (pb *Publisher) SaveTablesAsNotYetCaptured(ctx context.Context, conn *pgx.Conn, memory source.PipelineState, at server.Position) error {
 	covered, err := pb.buildCapturedTableList(ctx, conn, nil, pb.selector.Captures)
 	if err != nil {
 		return err

@@ -1,4 +1,4 @@
-package postgres
+package capture
 
 import (
 	"context"
@@ -23,12 +23,12 @@ const publicationUsersSQL = `SELECT pg_get_userbyid(pubowner) <> current_user, A
 		  AND NOT EXISTS (SELECT FROM pg_publication WHERE pubname = slot_name AND pubname <> $1) ORDER BY 1)
 	FROM pg_publication WHERE pubname = $1`
 
-// dropPublication drops the publication, or returns the statement if another program may need it.
-func (pb *tablePublisher) dropPublication(ctx context.Context, conn *pgx.Conn) (left []string, err error) {
-	statement := "DROP PUBLICATION IF EXISTS " + server.QuoteName(pb.name) + ";"
+// Drop drops the publication, or returns the statement if another program may need it.
+func (pb *Publisher) Drop(ctx context.Context, conn *pgx.Conn) (left []string, err error) {
+	statement := "DROP PUBLICATION IF EXISTS " + server.QuoteName(pb.Name) + ";"
 	var foreign bool
 	var slots []string
-	switch err = conn.QueryRow(ctx, publicationUsersSQL, pb.name).Scan(&foreign, &slots); {
+	switch err = conn.QueryRow(ctx, publicationUsersSQL, pb.Name).Scan(&foreign, &slots); {
 	case errors.Is(err, pgx.ErrNoRows):
 		return nil, nil
 	case err != nil:
@@ -51,8 +51,8 @@ func (pb *tablePublisher) dropPublication(ctx context.Context, conn *pgx.Conn) (
 //
 // A batch is skipped if one of its tables is locked, for example by VACUUM. Such a table does not
 // block DROP PUBLICATION, which locks only the entries.
-func (pb *tablePublisher) shrinkPublication(ctx context.Context, conn *pgx.Conn) error {
-	p, err := pb.find(ctx, conn)
+func (pb *Publisher) shrinkPublication(ctx context.Context, conn *pgx.Conn) error {
+	p, err := pb.Find(ctx, conn)
 	if p == nil || err != nil {
 		return err
 	}
@@ -68,16 +68,16 @@ func (pb *tablePublisher) shrinkPublication(ctx context.Context, conn *pgx.Conn)
 	return nil
 }
 
-// publicationHasAnyTable reports whether the publication contains any of another pipeline's
+// HasAnyTable reports whether the publication contains any of another pipeline's
 // captured tables, which are listed in `covered`. Tables are matched by the ID of their entry in
 // the publication, not by name.
-func (pb *tablePublisher) publicationHasAnyTable(ctx context.Context, dialer *server.Dialer, covered []source.Coverage) (bool, error) {
+func (pb *Publisher) HasAnyTable(ctx context.Context, dialer *server.Dialer, covered []source.Coverage) (bool, error) {
 	conn, err := dialer.ConnectPrimary(ctx)
 	if err != nil {
 		return false, err
 	}
 	defer server.Close(ctx, conn)
-	inv, err := readTableInventory(ctx, conn, pb.name)
+	inv, err := readTableInventory(ctx, conn, pb.Name)
 	if err != nil {
 		return false, err
 	}

@@ -1,4 +1,4 @@
-package postgres
+package capture
 
 import (
 	"fmt"
@@ -27,7 +27,7 @@ func TestFindPublication_ReadsFiltersAndColumnLists(t *testing.T) {
 	if err != nil || len(found) != 3 {
 		t.Fatalf("got %v, %v, want three tables", found, err)
 	}
-	get := func(name string) *publication {
+	get := func(name string) *Publication {
 		t.Helper()
 		p, err := findPublication(t.Context(), conn, name)
 		if err != nil || p == nil {
@@ -50,7 +50,7 @@ func TestFindPublication_ReadsFiltersAndColumnLists(t *testing.T) {
 	} {
 		var covered []string
 		for i := range found {
-			if get(name).includesTable(&found[i]) {
+			if get(name).IncludesTable(&found[i]) {
 				covered = append(covered, found[i].Name)
 			}
 		}
@@ -103,7 +103,7 @@ func TestReplicaIdentity_GeneratedColumnMustBePublished(t *testing.T) {
 			t.Fatalf("%s: %v", sql, err)
 		}
 	}
-	publisher := &tablePublisher{name: "p", selector: pgtest.PrimaryKeys{}}
+	publisher := &Publisher{Name: "p", selector: pgtest.PrimaryKeys{}}
 	for name, publication := range map[string]string{
 		"by default":     "CREATE PUBLICATION p FOR TABLE plain, whole, virtual, keyed",
 		"with generated": "CREATE PUBLICATION p FOR TABLE plain, whole, virtual, keyed WITH (publish_generated_columns = stored)",
@@ -126,7 +126,7 @@ func TestReplicaIdentity_GeneratedColumnMustBePublished(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			p.allowPublishedGeneratedColumns(found)
+			p.AllowPublishedGeneratedColumns(found)
 			for i := range found {
 				// Compare with the result of an UPDATE by the application.
 				refused := run("UPDATE " + found[i].QuotedName() + " SET id = id")
@@ -151,7 +151,7 @@ func TestPublication_AddsAndRemovesManyTablesInSeveralTransactions(t *testing.T)
 	if got := server.JoinStatements(createPublicationSQL("many", found)); strings.Count(got, "\n") != 1 {
 		t.Errorf("got %d line breaks, want two statements on a line each", strings.Count(got, "\n"))
 	}
-	publisher := newPublisher(server.Config{Slot: "unused", Publication: "many"}, conn.Config(), pgtest.Columns{})
+	publisher := NewPublisher(server.Config{Slot: "unused", Publication: "many"}, conn.Config(), pgtest.Columns{})
 	if err := publisher.createPublicationIfAllowed(t.Context(), conn, found); err != nil {
 		t.Fatal(err)
 	}
@@ -175,3 +175,5 @@ func TestPublication_AddsAndRemovesManyTablesInSeveralTransactions(t *testing.T)
 		t.Errorf("got %d tables left and %v, want %d", published, err, many-tablesPerStatement)
 	}
 }
+
+func all(string) bool { return true }

@@ -1,4 +1,4 @@
-package postgres
+package capture
 
 import (
 	"context"
@@ -16,7 +16,7 @@ const causeRenamed = "the table was renamed, and its existing rows were not publ
 // resolveRenames finds renamed tables by comparing the old list of captured tables (before) with
 // the new list (after). It returns the new list, and the gaps (missed changes) of the renamed
 // tables. The returned list has exactly one entry per name, for the table that now has that name.
-func (ct *captureTracker) resolveRenames(ctx context.Context, conn *pgx.Conn, before, after []source.Coverage) ([]source.Coverage, []source.Gap, error) {
+func (ct *Tracker) resolveRenames(ctx context.Context, conn *pgx.Conn, before, after []source.Coverage) ([]source.Coverage, []source.Gap, error) {
 	renamed := renamedTables(before, after)
 	gaps, err := ct.gaps.gapsForRenamedTables(ctx, conn, before, renamed)
 	if err != nil {
@@ -51,7 +51,7 @@ func (ct *captureTracker) resolveRenames(ctx context.Context, conn *pgx.Conn, be
 // In a conflict, the topic goes to the table whose name was already captured, even if that name now
 // belongs to a new table. For example, an application moves events to archive.events and creates a
 // new events table. The new table keeps the topic, and archive.events is removed.
-func (ct *captureTracker) withoutTopicConflicts(inv *tableInventory, before, after []source.Coverage) []source.Coverage {
+func (ct *Tracker) withoutTopicConflicts(inv *tableInventory, before, after []source.Coverage) []source.Coverage {
 	renamed := renamedTables(before, after)
 	known, ok := ct.selector.(topicAssigner)
 	if !ok || len(renamed) == 0 {
@@ -66,7 +66,7 @@ func (ct *captureTracker) withoutTopicConflicts(inv *tableInventory, before, aft
 // old name now belongs to a new table. If both tables map to the same Kafka topic, the function
 // restores the old name in the list of captured tables. The caller then sees the rename and the new
 // table in the same poll, and gives the topic to the new table.
-func (ct *captureTracker) undoRenamesIfOldNameReused(inv *tableInventory, covered []source.Coverage) []source.Coverage {
+func (ct *Tracker) undoRenamesIfOldNameReused(inv *tableInventory, covered []source.Coverage) []source.Coverage {
 	known, ok := ct.selector.(topicAssigner)
 	for i := range covered {
 		c := &covered[i]

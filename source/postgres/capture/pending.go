@@ -1,4 +1,4 @@
-package postgres
+package capture
 
 import (
 	"context"
@@ -33,7 +33,7 @@ const explainWaitAfter = 5 * time.Second
 
 // startCapturingNewTables records each table that is new in the publication as captured, once the
 // transactions that were open when it was added have ended.
-func (ct *captureTracker) startCapturingNewTables(ctx context.Context, conn *pgx.Conn) error {
+func (ct *Tracker) startCapturingNewTables(ctx context.Context, conn *pgx.Conn) error {
 	covered := ct.memory.CapturedTables()
 	pending := ct.tablesAwaitingCapture(covered)
 	if len(pending) == 0 {
@@ -80,9 +80,9 @@ func (ct *captureTracker) startCapturingNewTables(ctx context.Context, conn *pgx
 		return err
 	}
 	for _, e := range ready {
-		empty[e.OID] = !ct.skipped.testAndClearSkippedFlag(e.OID) && empty[e.OID]
+		empty[e.OID] = !ct.Skipped.testAndClearSkippedFlag(e.OID) && empty[e.OID]
 	}
-	ct.skipped.invalidateSkipDecisions()
+	ct.Skipped.invalidateSkipDecisions()
 	// The transactions that were open when the tables were added have now ended. So the server
 	// sends every change of these tables that commits after the current end of the WAL.
 	end, err := server.EndOfWAL(ctx, conn)
@@ -97,9 +97,9 @@ func (ct *captureTracker) startCapturingNewTables(ctx context.Context, conn *pgx
 
 // recordGapsIfRowsWereSkipped records a gap for each new table whose rows the decoder skipped while
 // the table's capture was starting. That happens if the table loses its primary key at that moment.
-func (ct *captureTracker) recordGapsIfRowsWereSkipped(ctx context.Context, conn *pgx.Conn, newTables []inventoryEntry) error {
-	ct.skipped.invalidateSkipDecisions()
-	newTables = slices.DeleteFunc(newTables, func(e inventoryEntry) bool { return !ct.skipped.testAndClearSkippedFlag(e.OID) })
+func (ct *Tracker) recordGapsIfRowsWereSkipped(ctx context.Context, conn *pgx.Conn, newTables []inventoryEntry) error {
+	ct.Skipped.invalidateSkipDecisions()
+	newTables = slices.DeleteFunc(newTables, func(e inventoryEntry) bool { return !ct.Skipped.testAndClearSkippedFlag(e.OID) })
 	if len(newTables) == 0 {
 		return nil
 	}
@@ -128,7 +128,7 @@ func (ct *captureTracker) recordGapsIfRowsWereSkipped(ctx context.Context, conn 
 // If our role cannot alter the publication, or the publication does not list tables by name, the
 // stream must reconnect instead, because the cache is per connection. The reconnect waits until the
 // pipeline has confirmed a position past the end of the older transactions.
-func (ct *captureTracker) invalidateWalsenderCache(ctx context.Context, conn *pgx.Conn, ready []inventoryEntry) (fresh, later []inventoryEntry, _ error) {
+func (ct *Tracker) invalidateWalsenderCache(ctx context.Context, conn *pgx.Conn, ready []inventoryEntry) (fresh, later []inventoryEntry, _ error) {
 	if !server.HasWalsenderCacheBug(ct.lastInventory.publication.Server) {
 		return ready, nil, nil
 	}
@@ -138,14 +138,14 @@ func (ct *captureTracker) invalidateWalsenderCache(ctx context.Context, conn *pg
 			switch {
 			case ct.startPosition.LSN >= from:
 				fresh = append(fresh, e)
-			case ct.confirmedLSN() >= from:
-				return nil, ready, errStaleCache
+			case ct.ConfirmedLSN() >= from:
+				return nil, ready, ErrStaleCache
 			default:
 				later = append(later, e)
 			}
 			continue
 		}
-		err := execPublicationDDL(ctx, conn, dropAndAddToPublicationSQL(ct.publisher.name, server.QuoteTable(e.Name)))
+		err := execPublicationDDL(ctx, conn, dropAndAddToPublicationSQL(ct.publisher.Name, server.QuoteTable(e.Name)))
 		switch {
 		case server.HasSQLState(err, "42501"), server.HasSQLState(err, "55000"), server.HasSQLState(err, "42704"):
 			// Our role is not allowed to alter the publication, or the publication does not list
@@ -165,7 +165,7 @@ func (ct *captureTracker) invalidateWalsenderCache(ctx context.Context, conn *pg
 	if len(names) == 0 {
 		return fresh, later, nil
 	}
-	inv, err := readTableInventory(ctx, conn, ct.publisher.name)
+	inv, err := readTableInventory(ctx, conn, ct.publisher.Name)
 	if err != nil {
 		return nil, later, err
 	}
@@ -178,8 +178,8 @@ func (ct *captureTracker) invalidateWalsenderCache(ctx context.Context, conn *pg
 	return fresh, later, nil
 }
 
-// errStaleCache ends the stream to force a new replication connection.
-var errStaleCache = errors.New("the pipeline must reconnect before the server sends the changes of a new table")
+// ErrStaleCache ends the stream to force a new replication connection.
+var ErrStaleCache = errors.New("the pipeline must reconnect before the server sends the changes of a new table")
 
 // capturedTableMembershipIDs returns the IDs of the captured tables' entries in the publication.
 // It omits tables whose capture is interrupted.
@@ -196,7 +196,7 @@ func capturedTableMembershipIDs(covered []source.Coverage) map[string]bool {
 
 // tablesAwaitingCapture returns the tables that are in the Postgres publication and can be
 // captured, but are not yet in the pipeline's list of captured tables.
-func (ct *captureTracker) tablesAwaitingCapture(covered []source.Coverage) []inventoryEntry {
+func (ct *Tracker) tablesAwaitingCapture(covered []source.Coverage) []inventoryEntry {
 	known := capturedTableMembershipIDs(covered)
 	var pending []inventoryEntry
 	for _, e := range ct.lastInventory.entries {
@@ -209,7 +209,7 @@ func (ct *captureTracker) tablesAwaitingCapture(covered []source.Coverage) []inv
 
 // addToCapturedTableList adds tables to the list of captured tables, and saves the list. If a table
 // may have changed before captureStart, its changes up to that position are recorded as missed.
-func (ct *captureTracker) addToCapturedTableList(ctx context.Context, covered []source.Coverage, ready []inventoryEntry, empty map[uint32]bool, captureStart source.Position) error {
+func (ct *Tracker) addToCapturedTableList(ctx context.Context, covered []source.Coverage, ready []inventoryEntry, empty map[uint32]bool, captureStart source.Position) error {
 	gaps, oidByName := make(map[string]source.Gap, len(ready)), make(map[string]uint32, len(ready))
 	for _, e := range ready {
 		oidByName[e.Name] = e.OID
@@ -263,7 +263,7 @@ func (ct *captureTracker) addToCapturedTableList(ctx context.Context, covered []
 // queryXIDsForPendingTables returns the ID of the oldest open transaction. If a table has just
 // appeared in the publication, it also allocates a transaction ID, newXID. Capture of that table
 // must wait for all transactions below newXID. If no table is new, newXID is 0.
-func (ct *captureTracker) queryXIDsForPendingTables(ctx context.Context, conn *pgx.Conn, pending []inventoryEntry) (oldest, newXID int64, err error) {
+func (ct *Tracker) queryXIDsForPendingTables(ctx context.Context, conn *pgx.Conn, pending []inventoryEntry) (oldest, newXID int64, err error) {
 	if slices.ContainsFunc(pending, func(e inventoryEntry) bool { return ct.awaitingCapture[e.Membership] == nil }) {
 		return server.QueryOldestAndNewXID(ctx, conn)
 	}
@@ -272,7 +272,7 @@ func (ct *captureTracker) queryXIDsForPendingTables(ctx context.Context, conn *p
 }
 
 // logBlockingTransaction logs each open transaction that delays a new table's capture, once.
-func (ct *captureTracker) logBlockingTransaction(ctx context.Context, conn *pgx.Conn, e inventoryEntry, c *tableAwaitingCapture) {
+func (ct *Tracker) logBlockingTransaction(ctx context.Context, conn *pgx.Conn, e inventoryEntry, c *tableAwaitingCapture) {
 	if time.Since(c.since) < explainWaitAfter {
 		return
 	}
@@ -287,7 +287,7 @@ func (ct *captureTracker) logBlockingTransaction(ctx context.Context, conn *pgx.
 
 // saveCaptureProblems saves the reasons why tables were not captured at the last catalog poll.
 // CaptureProblems returns them.
-func (ct *captureTracker) saveCaptureProblems() {
+func (ct *Tracker) saveCaptureProblems() {
 	why := maps.Clone(ct.problems)
 	for _, e := range ct.lastInventory.entries {
 		if c := ct.awaitingCapture[e.Membership]; c != nil {
