@@ -166,6 +166,7 @@ func mayImport() map[string][]string {
 		"source/postgres/backfill": {".", "internal/lib/redial", "internal/lib/slicesx", "internal/lib/wait", "source", "source/faults", "source/findings", "source/postgres/catalog", "source/postgres/pgoutput", "source/postgres/server", pgx},
 		"source/postgres/query":    {".", "internal/lib/slicesx", "source", "source/documents", "source/faults", "source/postgres/backfill", "source/postgres/catalog", "source/postgres/pgoutput", "source/postgres/server", "source/sqltree", "source/trace", pgx, pglogrepl},
 		"source/postgres/capture":  {".", "internal/lib/slicesx", "source", "source/faults", "source/findings", "source/postgres/backfill", "source/postgres/catalog", "source/postgres/pgoutput", "source/postgres/server", pgx, pglogrepl},
+		"source/postgres/check":    {".", "internal/lib/human", "internal/lib/wait", "source", "source/faults", "source/findings", "source/postgres/backfill", "source/postgres/capture", "source/postgres/catalog", "source/postgres/server", "source/postgres/slot", pgx, pglogrepl},
 
 		// Decodes the binlog of MySQL and MariaDB: events, statements, rows.
 		"source/mysql/events": {"internal/lib/wait", "source/scratch", gomysql, "github.com/klauspost/compress/zstd", "golang.org/x/sys/unix"},
@@ -173,7 +174,7 @@ func mayImport() map[string][]string {
 		"source/mysql/rows":   {"internal/lib/slicesx", "source", "source/mysql/ddl", gomysql, "golang.org/x/text"},
 
 		// Adapters: one external system each. They never import each other.
-		"source/postgres": {".", "internal/lib/human", "internal/lib/redial", "internal/lib/wait", "source", "source/faults", "source/findings", "source/postgres/backfill", "source/postgres/capture", "source/postgres/catalog", "source/postgres/pgoutput", "source/postgres/query", "source/postgres/server", "source/postgres/slot", pgx, pglogrepl},
+		"source/postgres": {".", "internal/lib/redial", "internal/lib/wait", "source", "source/faults", "source/postgres/backfill", "source/postgres/capture", "source/postgres/catalog", "source/postgres/check", "source/postgres/pgoutput", "source/postgres/query", "source/postgres/server", "source/postgres/slot", pgx, pglogrepl},
 		"source/mysql":    {".", "internal/lib/redial", "internal/lib/slicesx", "internal/lib/human", "internal/lib/awsiam", "source", "internal/lib/wait", "source/findings", "source/faults", "source/documents", "source/peer", "source/sqltree", "source/trace", "source/mysql/events", "source/mysql/ddl", "source/mysql/rows", "internal/lib/gtid", "internal/lib/renewed", gomysql},
 		"sink/kafka/wide": {".", "internal/lib/proxy", "internal/kafka/rdkafka", kafka, embedded},
 		"sink/kafka":      {".", "sink/kafka/wide", "internal/lib/slicesx", "internal/lib/human", "sink", "internal/kafka/rdkafka", "internal/lib/wait", kafka},

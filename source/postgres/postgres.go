@@ -32,6 +32,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres/capture"
+	"github.com/kafkasync/kafkasync/source/postgres/check"
 	"github.com/kafkasync/kafkasync/source/postgres/query"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 	"github.com/kafkasync/kafkasync/source/postgres/slot"
@@ -41,7 +42,7 @@ import (
 type Config = server.Config
 
 // CheckOptions holds the facts about a pipeline that Check needs in addition to the Config.
-type CheckOptions = checkOptions
+type CheckOptions = check.Options
 
 // Options holds the settings of a Source that are not in its section of the config file.
 type Options struct {
@@ -214,5 +215,5 @@ func (s *Source) LastCatalogPollTime() time.Time {
 
 // Check runs the checks of `kafkasync check` on a pipeline's database: see check.Run.
 func Check(ctx context.Context, cfg Config, sel source.Selector, opts CheckOptions) []kafkasync.Finding {
-	return runChecks(ctx, cfg, sel, opts)
+	return check.Run(ctx, cfg, sel, opts)
 }

@@ -1,4 +1,6 @@
-package postgres
+// Package check implements kafkasync check for Postgres. It tests the conditions that a run depends
+// on with the code of the run, and reports each problem with a fix. checker.run lists the checks.
+package check
 
 import (
 	"context"
@@ -16,9 +18,9 @@ import (
 	"github.com/kafkasync/kafkasync/source/postgres/slot"
 )
 
-// checkOptions holds the facts about a pipeline that runChecks needs in addition to the Config.
-type checkOptions struct {
-	Pipeline string // the pipeline's name, used in the CLI commands that runChecks suggests
+// Options holds the facts about a pipeline that Run needs in addition to the Config.
+type Options struct {
+	Pipeline string // the pipeline's name, used in the CLI commands that Run suggests
 	// Checkpoint asks a running node for the pipeline's position, which is "" if there is none yet.
 	// Checkpoint is nil if no node is running, because only nodes know the position.
 	Checkpoint func(context.Context) (source.Position, error)
@@ -32,7 +34,7 @@ type checkOptions struct {
 	Backfill bool
 }
 
-// runChecks checks the server, the tables that sel captures, the publication and the slot. Its only
+// Run checks the server, the tables that sel captures, the publication and the slot. Its only
 // write is a heartbeat message to the WAL, if the slot exists, to test that the slot delivers it.
 //
 // Errors and warnings come first, in the order above, each with a fix. One finding follows for each
@@ -41,7 +43,7 @@ type checkOptions struct {
 //
 // A Fix that begins with SQL is entirely SQL, with remarks as SQL comments. If our role lacks the
 // privileges for it, a superuser or the table's owner has to run it.
-func runChecks(ctx context.Context, cfg server.Config, sel source.Selector, opts checkOptions) []kafkasync.Finding {
+func Run(ctx context.Context, cfg server.Config, sel source.Selector, opts Options) []kafkasync.Finding {
 	c := &checker{sel: sel, opts: opts}
 
 	dialer, err := server.NewDialer(cfg, "kafkasync check")
@@ -59,7 +61,7 @@ func runChecks(ctx context.Context, cfg server.Config, sel source.Selector, opts
 	return c.All()
 }
 
-// checker holds the state of one runChecks call: what it has read from the server, and its findings.
+// checker holds the state of one Run call: what it has read from the server, and its findings.
 // Each check is a function that takes it.
 type checker struct {
 	findings.List
@@ -69,7 +71,7 @@ type checker struct {
 	own       *slot.Slot
 	publisher *capture.Publisher
 	sel       source.Selector
-	opts      checkOptions
+	opts      Options
 
 	server         server.Facts
 	serverPosition server.Position // of the server, with the end of its WAL

@@ -1,0 +1,9 @@
+package check
+
+import (
+	"testing"
+
+	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+)
+
+func TestMain(m *testing.M) { devtest.Main(m) }
