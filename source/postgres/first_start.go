@@ -6,7 +6,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres/capture"
@@ -119,11 +118,8 @@ func (s *setup) adoptSlot(ctx context.Context, conn *pgx.Conn, slotState *slot.S
 		return "", err
 	}
 	if slotState.ConfirmedFlush == 0 {
-		return "", &kafkasync.Fault{
-			Class: kafkasync.Wait,
-			What:  fmt.Sprintf("the replication slot %s is still being created: Postgres is waiting for open transactions to end", slotState.Name),
-			Fix:   "wait for the open transactions to end, or terminate them (see pg_stat_activity and pg_prepared_xacts)",
-		}
+		return "", faults.NewRetryableFault(fmt.Sprintf("the replication slot %s is still being created: Postgres is waiting for open transactions to end", slotState.Name),
+			"wait for the open transactions to end, or terminate them (see pg_stat_activity and pg_prepared_xacts)")
 	}
 	h, err := slot.ReadHistory(ctx, s.dialer)
 	if err != nil {

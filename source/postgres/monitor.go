@@ -14,6 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres/capture"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 	"github.com/kafkasync/kafkasync/source/postgres/slot"
@@ -223,10 +224,8 @@ func (m *monitor) explainSilence(ctx context.Context, conn *pgx.Conn, at pglogre
 		}
 		// The slot of a standby that has vanished stays active until wal_sender_timeout.
 		if standby == nil || standby.ActivePID == 0 || standby.Restart < before {
-			fault = &kafkasync.Fault{
-				Class: kafkasync.Wait, What: "the server sends no changes, because synchronized_standby_slots names " + name + ", whose standby is down or behind",
-				Fix: "start that standby, or remove its slot from synchronized_standby_slots on the primary",
-			}
+			fault = faults.NewRetryableFault("the server sends no changes, because synchronized_standby_slots names "+name+", whose standby is down or behind",
+				"start that standby, or remove its slot from synchronized_standby_slots on the primary")
 		}
 	}
 	m.warnings.withheld.Store(fault)

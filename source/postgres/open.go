@@ -44,13 +44,10 @@ func (s *Source) Open(ctx context.Context, from source.Position, memory source.P
 		return nil, faults.WithPipelineName(err, s.pipeline)
 	}
 	st, err := s.opener.open(ctx, at, memory)
-	if err != nil {
-		return nil, faults.WithPipelineName(err, s.pipeline)
-	}
-	return st, nil
+	return st, faults.WithPipelineName(err, s.pipeline)
 }
 
-func (o *opener) open(ctx context.Context, at server.Position, memory source.PipelineState) (_ *stream, err error) {
+func (o *opener) open(ctx context.Context, at server.Position, memory source.PipelineState) (_ source.Stream, err error) {
 	if _, known := o.failover.published.Begin(memory); !known { // another node may have read another server
 		o.failover.previous.Store(nil)
 		o.failover.shutDown.Store(false)

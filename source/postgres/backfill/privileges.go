@@ -70,9 +70,7 @@ func UnreadableTablesFault(ctx context.Context, conn *pgx.Conn, sel source.Selec
 			oids, columns, keyed = append(oids, t.OID), append(columns, name), append(keyed, slices.Contains(keys, name))
 		}
 	}
-	rows, _ := conn.Query(ctx, privilegesSQL, oids, columns, keyed)
-	// CollectRows also returns the error of Query.
-	found, err := pgx.CollectRows(rows, pgx.RowToStructByPos[missingPrivilege])
+	found, err := server.Collect(ctx, conn, pgx.RowToStructByPos[missingPrivilege], privilegesSQL, oids, columns, keyed)
 	if err != nil || len(found) == 0 {
 		return nil, server.Classify(err, "checking which tables the role can read")
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/findings"
@@ -28,7 +29,7 @@ func (pb *Publisher) TablesToPublishAtFirstStart(ctx context.Context, conn *pgx.
 	if err != nil {
 		return nil, err
 	}
-	found := slices.DeleteFunc(slices.Clone(all), func(t catalog.Table) bool { return !pb.selector.Captures(t.Name) })
+	found := slicesx.Filter(all, func(t catalog.Table) bool { return pb.selector.Captures(t.Name) })
 	var errs []error
 	if len(covered) == 0 {
 		unmatched, err := pb.FindMissingConfiguredTables(ctx, conn, all)
@@ -121,7 +122,7 @@ func tablesToPublishBeforeSlot(configured []catalog.Table, alreadyCaptured []sou
 			covered[parseOIDFromCapturedTableID(c.ID)] = true
 		}
 	}
-	if known := slices.DeleteFunc(slices.Clone(configured), func(t catalog.Table) bool { return !covered[t.OID] }); len(known) > 0 {
+	if known := slicesx.Filter(configured, func(t catalog.Table) bool { return covered[t.OID] }); len(known) > 0 {
 		return known
 	}
 	return configured

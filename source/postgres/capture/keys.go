@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
@@ -66,7 +67,7 @@ func (o *primaryKeyHistory) setCurrentKey(tableOID uint32, key []string) {
 		o.byTable = map[uint32][][]string{}
 	}
 	const maxOrders = 8
-	others := slices.DeleteFunc(o.byTable[tableOID], func(other []string) bool { return catalog.SameColumns(other, key) })
+	others := slices.DeleteFunc(o.byTable[tableOID], func(other []string) bool { return slicesx.SameElements(other, key) })
 	o.byTable[tableOID] = append(others[max(0, len(others)-maxOrders+1):], key)
 }
 
@@ -74,7 +75,7 @@ func (o *primaryKeyHistory) setCurrentKey(tableOID uint32, key []string) {
 // there. Unlike setCurrentKey, it never reorders the history, so it suits a key that may be
 // outdated.
 func (o *primaryKeyHistory) addIfUnknown(table uint32, key []string) {
-	if o.newestMatchingKey(table, func(known []string) bool { return catalog.SameColumns(known, key) }) == nil {
+	if o.newestMatchingKey(table, func(known []string) bool { return slicesx.SameElements(known, key) }) == nil {
 		o.setCurrentKey(table, key)
 	}
 }
@@ -185,7 +186,7 @@ func (o *primaryKeyHistory) keyColumnsChanged(t *catalog.Table, oldNames []strin
 	if was, known := o.attnums[t.OID]; known {
 		return was != currentKey.Numbers
 	}
-	return len(oldNames) > 0 && !catalog.SameColumns(oldNames, t.PrimaryKey()) && !catalog.SameColumns(oldNames, currentKey.Names)
+	return len(oldNames) > 0 && !slicesx.SameElements(oldNames, t.PrimaryKey()) && !slicesx.SameElements(oldNames, currentKey.Names)
 }
 
 // cacheKeyColumnNumbers remembers the attribute numbers of each table's primary key columns, for
@@ -215,9 +216,9 @@ func doesNewKeyAlterMessages(sel source.Selector, t *catalog.Table, oldKey []str
 	if err != nil {
 		return false // nothing of the table is published
 	}
-	if catalog.SameColumns(oldKey, now) { // a different column now has the old key column's name
+	if slicesx.SameElements(oldKey, now) { // a different column now has the old key column's name
 		return slices.ContainsFunc(is, func(name string) bool { return slices.Contains(now, name) })
 	}
 	was, err := sel.WantedColumns(t.Name, slices.Concat(columns, oldKey), oldKey)
-	return err == nil && !catalog.SameColumns(was, is)
+	return err == nil && !slicesx.SameElements(was, is)
 }

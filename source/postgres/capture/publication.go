@@ -120,8 +120,7 @@ func findPublication(ctx context.Context, conn *pgx.Conn, name string) (_ *Publi
 	if err != nil || version < publicationSchemasVersion {
 		return p, err
 	}
-	rows, _ = conn.Query(ctx, schemas15SQL, p.OID) // CollectRows returns the error
-	p.Schemas, err = pgx.CollectRows(rows, pgx.RowTo[string])
+	p.Schemas, err = server.Collect(ctx, conn, pgx.RowTo[string], schemas15SQL, p.OID)
 	return p, err
 }
 

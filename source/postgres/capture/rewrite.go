@@ -140,12 +140,11 @@ func wereRowsRewrittenSinceXID(ctx context.Context, conn *pgx.Conn, table string
 // TRUNCATE of the whole table, which is decoded normally. A table with only one partition is never
 // left out, because either kind of TRUNCATE looks the same there.
 func queryTruncatedPartitions(ctx context.Context, conn *pgx.Conn, changedOIDs []uint32, sinceLastPoll time.Duration) ([]uint32, error) {
-	rows, _ := conn.Query(ctx, `SELECT root FROM (
+	return server.Collect(ctx, conn, pgx.RowTo[uint32], `SELECT root FROM (
 			SELECT pg_partition_root(oid)::oid AS root, xmin::text AS changed, oid = ANY($1::oid[]) AND (reltuples < 0 OR
 				coalesce(greatest(pg_stat_get_last_analyze_time(oid), pg_stat_get_last_autoanalyze_time(oid)) > clock_timestamp() - $2::interval, false)) AS truncated
 			FROM pg_class WHERE relispartition AND relkind = 'r') part
 		GROUP BY root HAVING bool_or(truncated) AND NOT (bool_and(truncated) AND count(*) > 1 AND count(DISTINCT changed) = 1)`, changedOIDs, sinceLastPoll)
-	return pgx.CollectRows(rows, pgx.RowTo[uint32])
 }
 
 // detectTableRewrites records a gap (missed changes) for each captured table that ALTER TABLE

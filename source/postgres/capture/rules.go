@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres/catalog"
@@ -244,7 +245,7 @@ func (p *Publication) allowGeneratedColumnsOfTable(rootTableOID uint32, h *catal
 	if m, x := p.member(rootTableOID), h.ReplicaIdentityIndex(); m != nil && m.Columns != nil {
 		// A column list overrides publish_generated_columns, and is incompatible with REPLICA
 		// IDENTITY FULL.
-		sent = x != nil && catalog.ContainsAll(m.Columns, x.Columns)
+		sent = x != nil && slicesx.ContainsAll(m.Columns, x.Columns)
 	}
 	if sent {
 		h.Unsent = 0

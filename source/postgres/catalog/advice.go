@@ -3,6 +3,7 @@ package catalog
 import (
 	"strings"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
@@ -40,7 +41,7 @@ func (h *Relation) AdviseReplicaIdentityFull() faults.Fix {
 func (h *Relation) adviseReplicaIdentityIndex(columns []string) faults.Fix {
 	alter := "ALTER TABLE " + h.QuotedName() + " REPLICA IDENTITY "
 	fits := func(x Index) bool {
-		return x.Usable && ContainsAll(x.Columns, columns) && (!h.UnsentIfFull || !x.Generated)
+		return x.Usable && slicesx.ContainsAll(x.Columns, columns) && (!h.UnsentIfFull || !x.Generated)
 	}
 	for _, x := range h.Indexes {
 		if x.Primary && fits(x) {

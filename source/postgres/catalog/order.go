@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
@@ -37,7 +38,7 @@ func (t *Table) uniqueKeyOfAllPartitions(key []string) []string {
 		return key
 	}
 	for _, x := range heaps[0].Indexes {
-		if ContainsAll(x.Columns, key) && !slices.ContainsFunc(heaps, func(h Relation) bool { return h.ColumnOrderOfUniqueIndex(x.Columns) == nil }) {
+		if slicesx.ContainsAll(x.Columns, key) && !slices.ContainsFunc(heaps, func(h Relation) bool { return h.ColumnOrderOfUniqueIndex(x.Columns) == nil }) {
 			return x.Columns
 		}
 	}
@@ -48,7 +49,7 @@ func (t *Table) uniqueKeyOfAllPartitions(key []string) []string {
 // returns them in index order, or nil.
 func (h *Relation) ColumnOrderOfUniqueIndex(columns []string) []string {
 	for _, x := range h.Indexes {
-		if (x.Usable || x.Deferrable) && x.NotNull && SameColumns(x.Columns, columns) {
+		if (x.Usable || x.Deferrable) && x.NotNull && slicesx.SameElements(x.Columns, columns) {
 			return x.Columns
 		}
 	}
@@ -62,16 +63,11 @@ func (t *Table) NoUsableIndexFault(key []string) *kafkasync.Fault {
 	if len(key) == 0 {
 		return faults.NewRetryableFault(what, "add a primary key")
 	}
-	var fixes []string
-	for i := range t.Columns {
-		if a := &t.Columns[i]; !a.NotNull && slices.Contains(key, a.Name) {
-			fixes = append(fixes, t.EnforceNotNullSQL(a))
-		}
-	}
+	fixes := slicesx.Map(t.NullableColumns(key), t.EnforceNotNullSQL)
 	// Index each partition separately: Postgres rejects a unique index on the parent unless it
 	// includes the partition key.
 	unindexed := slices.DeleteFunc(t.LeafPartitionsOrSelf(), func(h Relation) bool {
-		return slices.ContainsFunc(h.Indexes, func(x Index) bool { return (x.Usable || x.Deferrable) && SameColumns(x.Columns, key) })
+		return slices.ContainsFunc(h.Indexes, func(x Index) bool { return (x.Usable || x.Deferrable) && slicesx.SameElements(x.Columns, key) })
 	})
 	for _, h := range unindexed[:min(len(unindexed), MaxTablesInFix)] {
 		fixes = append(fixes, fmt.Sprintf("CREATE UNIQUE INDEX CONCURRENTLY ON %s (%s);", h.QuotedName(), server.QuoteNames(key)))
@@ -83,8 +79,13 @@ func (t *Table) NoUsableIndexFault(key []string) *kafkasync.Fault {
 	return faults.NewRetryableFault(what, fix)
 }
 
+// NullableColumns returns those of the named columns that may be NULL.
+func (t *Table) NullableColumns(names []string) []Column {
+	return slicesx.Filter(t.Columns, func(a Column) bool { return !a.NotNull && slices.Contains(names, a.Name) })
+}
+
 // EnforceNotNullSQL returns the statement that enforces NOT NULL on the column.
-func (t *Table) EnforceNotNullSQL(a *Column) string {
+func (t *Table) EnforceNotNullSQL(a Column) string {
 	if a.Unvalidated != "" {
 		return fmt.Sprintf("ALTER TABLE %s VALIDATE CONSTRAINT %s; -- first replace all NULL values in the column", t.QuotedName(), server.QuoteName(a.Unvalidated))
 	}

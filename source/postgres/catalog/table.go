@@ -176,14 +176,6 @@ func (t *Table) WantedColumns(sel source.Selector) ([]string, error) {
 // MessageKey returns the columns of the Kafka message key.
 func (t *Table) MessageKey(sel source.Selector) []string { return sel.Key(t.Name, t.PrimaryKey()) }
 
-func ContainsAll(set, wanted []string) bool {
-	return !slices.ContainsFunc(wanted, func(w string) bool { return !slices.Contains(set, w) })
-}
-
-func SameColumns(a, b []string) bool {
-	return slices.Equal(slices.Sorted(slices.Values(a)), slices.Sorted(slices.Values(b)))
-}
-
 func Names(found []Table) []string {
 	return slicesx.Map(found, func(t Table) string { return t.Name })
 }

@@ -47,8 +47,7 @@ func Run(ctx context.Context, cfg server.Config, sel source.Selector, opts Optio
 	c := &checker{sel: sel, opts: opts}
 
 	dialer, err := server.NewDialer(cfg, "kafkasync check")
-	if err != nil {
-		c.reportFailure("P04", err)
+	if c.failed("P04", err) {
 		return c.All()
 	}
 
@@ -66,6 +65,7 @@ func Run(ctx context.Context, cfg server.Config, sel source.Selector, opts Optio
 type checker struct {
 	findings.List
 
+	conn      *pgx.Conn // to the primary
 	dialer    *server.Dialer
 	settings  *pgx.ConnConfig // of the dialer
 	own       *slot.Slot
@@ -92,48 +92,47 @@ func (c *checker) run(ctx context.Context) {
 		return
 	}
 	defer server.Close(ctx, conn)
-	if !c.loadServerState(ctx, conn) || !checkReplicationConnection(ctx, c) {
+	c.conn = conn
+
+	if !c.loadServerState(ctx) || !checkReplicationConnection(ctx, c) {
 		return
 	}
 	checkSettings(c)
 	checkReplicationLimits(c)
 	checkRetention(c)
 	hintIfSuperuser(c)
-	checkTableRules(ctx, c, conn)
+	checkTableRules(ctx, c)
 	checkTables(c)
-	checkInheritanceChildren(ctx, c, conn)
-	checkSelectPrivilege(ctx, c, conn)
+	checkInheritanceChildren(ctx, c)
+	checkSelectPrivilege(ctx, c)
 	checkPaginationIndexes(c)
 	checkPublication(c)
-	hintIfCannotPublishNewTables(ctx, c, conn)
+	hintIfCannotPublishNewTables(ctx, c)
 	checkSlot(c)
-	checkPipelineCanResume(ctx, c, conn)
-	checkFailover(ctx, c, conn)
+	checkPipelineCanResume(ctx, c)
+	checkFailover(ctx, c)
 	checkPatroni(c)
-	checkDecodingSpill(ctx, c, conn)
-	checkHeartbeatDelivery(ctx, c, conn)
-	checkOpenTransactions(ctx, c, conn)
-	checkInactiveSlots(ctx, c, conn)
-	checkSyncReplication(ctx, c, conn)
-	checkClock(ctx, c, conn)
+	checkDecodingSpill(ctx, c)
+	checkHeartbeatDelivery(ctx, c)
+	checkOpenTransactions(ctx, c)
+	checkInactiveSlots(ctx, c)
+	checkSyncReplication(ctx, c)
+	checkClock(ctx, c)
 }
 
 // loadServerState reads what the checks need, and reports whether they can run.
-func (c *checker) loadServerState(ctx context.Context, conn *pgx.Conn) bool {
+func (c *checker) loadServerState(ctx context.Context) bool {
 	var err error
-	if c.server, err = server.Inspect(ctx, conn); err != nil {
-		c.reportFailure("P01", err)
+	if c.server, err = server.Inspect(ctx, c.conn); c.failed("P01", err) {
 		return false
 	}
 	if !checkIsSupportedPrimary(c) {
 		return false
 	}
-	if c.tables, err = catalog.List(ctx, conn, func(string) bool { return true }); err != nil {
-		c.reportFailure("T01", err)
+	if c.tables, err = catalog.List(ctx, c.conn, func(string) bool { return true }); c.failed("T01", err) {
 		return false
 	}
-	if c.pub, err = c.publisher.Find(ctx, conn); err != nil {
-		c.reportFailure("P07", err)
+	if c.pub, err = c.publisher.Find(ctx, c.conn); c.failed("P07", err) {
 		return false
 	}
 	c.pub.AllowPublishedGeneratedColumns(c.tables) // before the tables are copied to c.captured
@@ -142,8 +141,7 @@ func (c *checker) loadServerState(ctx context.Context, conn *pgx.Conn) bool {
 			c.captured = append(c.captured, t)
 		}
 	}
-	if c.slot, err = c.own.Find(ctx, conn); err != nil {
-		c.reportFailure("P15", err)
+	if c.slot, err = c.own.Find(ctx, c.conn); c.failed("P15", err) {
 		return false
 	}
 	if c.slot != nil {
@@ -156,9 +154,13 @@ func (c *checker) loadServerState(ctx context.Context, conn *pgx.Conn) bool {
 	return true
 }
 
-// reportFailure adds err to the findings. The error means either that a check could not run, or
-// that the pipeline would not start.
-func (c *checker) reportFailure(id string, err error) {
+// failed adds err to the findings, and reports whether it is non-nil. The error means either that a
+// check could not run, or that the pipeline would not start.
+func (c *checker) failed(id string, err error) bool {
+	if err == nil {
+		return false
+	}
+
 	c.ReportFailure(id, err, func(fix string) string {
 		if source.IsLostLog(err) && c.opts.Backfill {
 			fix = "no action is needed if kafkasync is running: the pipeline resumes automatically after a minute. " +
@@ -166,13 +168,10 @@ func (c *checker) reportFailure(id string, err error) {
 		}
 		return faults.InsertPipelineName(fix, c.opts.Pipeline)
 	})
+	return true
 }
 
-// reportFaultIfAny reports f, a Fault that would make the pipeline wait or stop, and returns
-// whether f is non-nil.
+// reportFaultIfAny is failed for a Fault, which may be nil.
 func (c *checker) reportFaultIfAny(id string, f *kafkasync.Fault) bool {
-	if f != nil {
-		c.reportFailure(id, f)
-	}
-	return f != nil
+	return f != nil && c.failed(id, f)
 }

@@ -19,7 +19,7 @@ import (
 // checkFailover checks that the slot survives a failover, and that no change is published before
 // the standbys have received it. A slot without the failover option causes a warning. It causes
 // only a hint if the URL lists just one server, because failover may not be in use.
-func checkFailover(ctx context.Context, c *checker, conn *pgx.Conn) {
+func checkFailover(ctx context.Context, c *checker) {
 	if c.HasProblem("P15") || c.slot != nil && c.slot.Plugin != "pgoutput" {
 		return
 	}
@@ -29,20 +29,19 @@ func checkFailover(ctx context.Context, c *checker, conn *pgx.Conn) {
 
 	// Both steps wait for a silent server, so they run concurrently. Only the first adds findings.
 	var watching sync.WaitGroup
-	watching.Go(func() { checkOtherHosts(ctx, c, conn) })
+	watching.Go(func() { checkOtherHosts(ctx, c) })
 	primary, standbys := c.inspectStandbys(ctx)
 	watching.Wait()
 
 	if c.server.Version < 170000 {
 		checkSlotCopiesOnStandbys(c, standbys)
 		if len(standbys) == 0 {
-			hintIfStandbysMayLackSlot(ctx, c, conn)
+			hintIfStandbysMayLackSlot(ctx, c)
 		}
 		return
 	}
-	physical, listed, err := slot.ListPhysical(ctx, conn)
-	if err != nil {
-		c.reportFailure("P22", err)
+	physical, listed, err := slot.ListPhysical(ctx, c.conn)
+	if c.failed("P22", err) {
 		return
 	}
 	replicated := len(standbys) > 0 || len(physical) > 0
@@ -61,8 +60,8 @@ func checkFailover(ctx context.Context, c *checker, conn *pgx.Conn) {
 }
 
 // checkOtherHosts warns of a newer primary among the URL's servers.
-func checkOtherHosts(ctx context.Context, c *checker, conn *pgx.Conn) {
-	own, err := server.Identify(ctx, conn.PgConn())
+func checkOtherHosts(ctx context.Context, c *checker) {
+	own, err := server.Identify(ctx, c.conn.PgConn())
 	if err != nil || !server.IsMultiHost(c.settings) {
 		return
 	}
@@ -116,7 +115,7 @@ func checkSynchronizedStandbySlots(c *checker, replicated bool, physical []slot.
 	// waitFor advises setting synchronized_standby_slots to the connected standbys. If there are
 	// none, the list is empty, which makes the server send changes without waiting.
 	waitFor := func(remark string) string {
-		return c.server.AdviseSettingChange(server.Setting{Name: "synchronized_standby_slots", Value: strings.Join(alive, ", "), Remark: remark}).Text
+		return c.server.AdviseSetting("synchronized_standby_slots", strings.Join(alive, ", "), remark)
 	}
 	for _, name := range listed {
 		state := "is a slot that no standby is reading"
@@ -161,7 +160,7 @@ type standby struct {
 func checkStandby(c *checker, s standby) {
 	const why = "the standby does not synchronize the slot, so the slot would be missing after a failover"
 	switchOn := func(name string) string {
-		return c.server.AdviseSettingChange(server.Setting{Name: name, Value: "on", Remark: "do this on the standby " + s.Address}).Text
+		return c.server.AdviseSetting(name, "on", "do this on the standby "+s.Address)
 	}
 	if s.Err != nil {
 		warnOfUnreachableStandby(c, "P22", s)
@@ -263,11 +262,10 @@ const hasStandbySQL = `SELECT EXISTS (SELECT FROM pg_replication_slots WHERE slo
 // its standbys. This matters even if source.postgres.url lists no standby, because its host name
 // may point to one after a failover. It is only a hint, because an external tool may copy the slot,
 // which the primary cannot see.
-func hintIfStandbysMayLackSlot(ctx context.Context, c *checker, conn *pgx.Conn) {
+func hintIfStandbysMayLackSlot(ctx context.Context, c *checker) {
 	var followed bool
-	if err := conn.QueryRow(ctx, hasStandbySQL).Scan(&followed); err != nil {
-		c.reportFailure("P23", server.Classify(err, "looking for standbys"))
-	} else if followed {
+	err := c.conn.QueryRow(ctx, hasStandbySQL).Scan(&followed)
+	if !c.failed("P23", server.Classify(err, "looking for standbys")) && followed {
 		c.Hintf("P23", riskSlotNotOnStandby, fixSlotNotOnStandby, "the server has a standby, but Postgres %d does not copy slot %s to it",
 			c.server.Version/10000, c.own.Name)
 	}

@@ -34,15 +34,14 @@ const spillSQL = `SELECT coalesce(sum(spill_txns), 0)::bigint, coalesce(sum(spil
 
 // checkDecodingSpill checks how much of the decoded changes the server has spilled to disk, because
 // logical_decoding_work_mem was too small.
-func checkDecodingSpill(ctx context.Context, c *checker, conn *pgx.Conn) {
+func checkDecodingSpill(ctx context.Context, c *checker) {
 	if c.slot == nil {
 		return
 	}
 	var transactions, spilled, total int64
 	var memory string
 	var raised bool
-	if err := conn.QueryRow(ctx, spillSQL, c.slot.Name).Scan(&transactions, &spilled, &total, &memory, &raised); err != nil {
-		c.reportFailure("P25", server.Classify(err, "reading the slot's decoding statistics"))
+	if err := c.conn.QueryRow(ctx, spillSQL, c.slot.Name).Scan(&transactions, &spilled, &total, &memory, &raised); c.failed("P25", server.Classify(err, "reading the slot's decoding statistics")) {
 		return
 	}
 	if spilled > total/10 && !raised {
@@ -69,14 +68,14 @@ const missingEmitPrivilegeSQL = `SELECT p.oid::regprocedure::text FROM pg_proc p
 
 // checkHeartbeatDelivery writes a heartbeat and waits until the slot delivers it, either to a
 // running node or to this check. The heartbeat takes the same path as every change.
-func checkHeartbeatDelivery(ctx context.Context, c *checker, conn *pgx.Conn) {
+func checkHeartbeatDelivery(ctx context.Context, c *checker) {
 	// The heartbeat cannot arrive if an earlier check found a problem with the server, connection,
 	// publication or slot, or if the server is waiting for a standby.
 	if c.HasProblem("P02", "P04", "P07", "P15", "P16", "P17", "P18", "P19") || c.heldByStandby || c.slot != nil && c.pub == nil {
 		return
 	}
 	var emit string
-	err := conn.QueryRow(ctx, missingEmitPrivilegeSQL).Scan(&emit)
+	err := c.conn.QueryRow(ctx, missingEmitPrivilegeSQL).Scan(&emit)
 	switch {
 	case err == nil:
 		c.ErrorWithSQLFixf("P26", "without the heartbeat, the slot cannot advance while the captured tables are idle, so WAL accumulates",
@@ -84,31 +83,31 @@ func checkHeartbeatDelivery(ctx context.Context, c *checker, conn *pgx.Conn) {
 			"role %s lacks the privilege to write the heartbeat", c.server.Role)
 		return
 	case !errors.Is(err, pgx.ErrNoRows):
-		c.reportFailure("P26", server.Classify(err, "checking the privilege to write the heartbeat"))
+		c.failed("P26", server.Classify(err, "checking the privilege to write the heartbeat"))
 		return
 	}
 	switch {
 	case c.slot == nil:
 		c.Okf("P26", "role %s can write the heartbeat", c.server.Role)
 	case c.slot.ActivePID != 0 && c.opts.Checkpoint != nil:
-		checkRunningNodeAcksHeartbeat(ctx, c, conn)
+		checkRunningNodeAcksHeartbeat(ctx, c)
 	case c.slot.ActivePID != 0:
 		c.Okf("P26", "role %s can write the heartbeat; the heartbeat was not tested, "+
 			"because the node that reads the slot is unreachable from here", c.server.Role)
 	case c.slot.Retained > probeMaxLag:
 		c.Okf("P26", "role %s can write the heartbeat; slot %s lags too much to test the heartbeat", c.server.Role, c.slot.Name)
 	default:
-		checkSlotDeliversHeartbeat(ctx, c, conn)
+		checkSlotDeliversHeartbeat(ctx, c)
 	}
 }
 
 // checkRunningNodeAcksHeartbeat writes a heartbeat and waits for the running node to confirm it.
-func checkRunningNodeAcksHeartbeat(ctx context.Context, c *checker, conn *pgx.Conn) {
+func checkRunningNodeAcksHeartbeat(ctx context.Context, c *checker) {
 	started := time.Now()
-	at, err := server.EmitLogicalMessage(ctx, conn, "")
+	at, err := server.EmitLogicalMessage(ctx, c.conn, "")
 	for err == nil && time.Since(started) < probeWait {
 		var confirmed pglogrepl.LSN
-		if confirmed, err = c.queryConfirmedLSN(ctx, conn); confirmed >= at {
+		if confirmed, err = c.queryConfirmedLSN(ctx); confirmed >= at {
 			c.Okf("P26", "the running node confirmed a heartbeat within %s", time.Since(started).Round(time.Millisecond))
 			return
 		}
@@ -117,8 +116,7 @@ func checkRunningNodeAcksHeartbeat(ctx context.Context, c *checker, conn *pgx.Co
 		}
 	}
 
-	if err != nil {
-		c.reportFailure("P26", err)
+	if c.failed("P26", err) {
 		return
 	}
 	c.Warnf("P26", "the node is lagging or blocked", "kafkasync status # shows the cause", "the running node has not confirmed a heartbeat within %s", probeWait)
@@ -126,8 +124,8 @@ func checkRunningNodeAcksHeartbeat(ctx context.Context, c *checker, conn *pgx.Co
 
 // queryConfirmedLSN returns how far the running node has got, or 0. With synchronous replication,
 // that is its checkpoint, because the confirmGate holds the slot back on purpose.
-func (c *checker) queryConfirmedLSN(ctx context.Context, conn *pgx.Conn) (pglogrepl.LSN, error) {
-	state, err := server.QuerySyncState(ctx, conn, 0)
+func (c *checker) queryConfirmedLSN(ctx context.Context) (pglogrepl.LSN, error) {
+	state, err := server.QuerySyncState(ctx, c.conn, 0)
 	if err != nil {
 		return 0, err
 	}
@@ -138,7 +136,7 @@ func (c *checker) queryConfirmedLSN(ctx context.Context, conn *pgx.Conn) (pglogr
 		return checkpoint.LSN, err
 	}
 
-	slotState, err := slot.Find(ctx, conn, c.slot.Name)
+	slotState, err := slot.Find(ctx, c.conn, c.slot.Name)
 	if slotState == nil {
 		return 0, err
 	}
@@ -147,37 +145,35 @@ func (c *checker) queryConfirmedLSN(ctx context.Context, conn *pgx.Conn) (pglogr
 
 // checkSlotDeliversHeartbeat writes a heartbeat and reads the slot until the heartbeat arrives. It
 // confirms nothing, so the slot does not advance.
-func checkSlotDeliversHeartbeat(ctx context.Context, c *checker, conn *pgx.Conn) {
+func checkSlotDeliversHeartbeat(ctx context.Context, c *checker) {
 	ctx, cancel := context.WithTimeout(ctx, probeWait)
 	defer cancel()
 	started := time.Now()
 	replication, err := c.dialer.ConnectReplication(ctx)
-	if err != nil {
-		c.reportFailure("P26", err)
+	if c.failed("P26", err) {
 		return
 	}
-	defer c.releaseSlot(ctx, conn, replication)
+	defer c.releaseSlot(ctx, replication)
 	content := rand.Text()
-	if _, err = server.EmitLogicalMessage(ctx, conn, content); err == nil {
+	if _, err = server.EmitLogicalMessage(ctx, c.conn, content); err == nil {
 		err = c.awaitMessage(ctx, replication, content)
 	}
-	if err != nil {
-		c.reportFailure("P26", err)
+	if c.failed("P26", err) {
 		return
 	}
 	c.Okf("P26", "a heartbeat arrived through slot %s within %s", c.slot.Name, time.Since(started).Round(time.Millisecond))
 }
 
 // releaseSlot closes the replication connection, and waits until the slot is free for a node.
-func (c *checker) releaseSlot(ctx context.Context, conn *pgx.Conn, replication *pgconn.PgConn) {
+func (c *checker) releaseSlot(ctx context.Context, replication *pgconn.PgConn) {
 	server.Close(ctx, replication)
 
-	// A timeout during a query closes conn, which the remaining checks need.
+	// A timeout during a query closes c.conn, which the remaining checks need.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), server.QueryTimeout)
 	defer cancel()
 
 	for {
-		slotState, err := slot.Find(ctx, conn, c.slot.Name)
+		slotState, err := slot.Find(ctx, c.conn, c.slot.Name)
 		if err != nil || slotState == nil || slotState.ActivePID != int32(server.BackendPID(replication)) || !wait.For(ctx, 20*time.Millisecond) {
 			return
 		}

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/findings"
@@ -25,14 +23,14 @@ func (c *checker) tablesToRead() []catalog.Table {
 }
 
 // checkSelectPrivilege checks that the role can SELECT from tablesToRead.
-func checkSelectPrivilege(ctx context.Context, c *checker, conn *pgx.Conn) {
+func checkSelectPrivilege(ctx context.Context, c *checker) {
 	found := c.tablesToRead()
 	if len(found) == 0 {
 		return
 	}
-	switch f, err := backfill.UnreadableTablesFault(ctx, conn, c.sel, found); {
+	switch f, err := backfill.UnreadableTablesFault(ctx, c.conn, c.sel, found); {
 	case err != nil:
-		c.reportFailure("P32", err)
+		c.failed("P32", err)
 	case f != nil:
 		c.Warnf("P32", findings.BackfillImpossible, f.Fix, "%s", f.What)
 	default:
@@ -61,8 +59,7 @@ func checkTouchQueryPrivileges(ctx context.Context, c *checker, found []catalog.
 		return
 	}
 	reader, err := backfill.Open(ctx, c.settings, c.sel)
-	if err != nil {
-		c.reportFailure("P32", err)
+	if c.failed("P32", err) {
 		return
 	}
 	defer func() { _ = reader.Close() }() // the connection was only read from

@@ -4,10 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
-
-	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
@@ -79,7 +78,7 @@ func checkReplicationLimits(c *checker) {
 // checkRetention checks how much WAL the server retains for an inactive slot, and for how long.
 func checkRetention(c *checker) {
 	s := c.server
-	p, keep := s.DetectProvider(), s.AdviceToSetWALRetention(50<<10, "choose the largest size that the disk has room for")
+	p, keep := s.DetectProvider(), c.adviseWALRetention(50<<10, "choose the largest size that the disk has room for")
 	if p.DropsSlotWhen != "" {
 		c.Hintf("P20", "if the slot is dropped, changes are missed, and all tables have to be resent",
 			"do not leave the pipeline paused or stopped for long; see "+server.HostedDocsPath,
@@ -100,8 +99,8 @@ func checkRetention(c *checker) {
 	}
 	if s.SlotIdle > 0 && s.SlotIdle < minSlotIdle {
 		c.Warnf("P21", "if kafkasync is down for longer than this timeout, the server invalidates the slot, and changes are missed",
-			s.AdviseSettingChange(server.Setting{Name: "idle_replication_slot_timeout", Value: "259200", Remark: "259200 seconds is three days; or use 0 (no timeout), " +
-				"and rely on max_slot_wal_keep_size"}).Text,
+			s.AdviseSetting("idle_replication_slot_timeout", "259200", "259200 seconds is three days; or use 0 (no timeout), "+
+				"and rely on max_slot_wal_keep_size"),
 			"idle_replication_slot_timeout is only %v", s.SlotIdle)
 	}
 	c.Okf("P21", "the server keeps an inactive slot for at least a day")
@@ -113,10 +112,10 @@ func (c *checker) reportConnectError(err error) {
 	if errors.Is(err, server.ErrPooled) || server.HasSQLState(err, "08P01") {
 		// SQLSTATE 08P01 means that a pooler rejected a startup parameter, which Postgres itself
 		// always accepts.
-		c.reportFailure("P05", err)
+		c.failed("P05", err)
 		return
 	}
-	c.reportFailure("P04", err)
+	c.failed("P04", err)
 }
 
 // checkReplicationConnection opens a replication connection, as the pipeline does, and returns
@@ -174,17 +173,16 @@ func hintIfSuperuser(c *checker) {
 //
 // Second, the wildcard lets any client become a synchronous standby. kafkasync itself avoids that:
 // see confirmGate.
-func checkSyncReplication(ctx context.Context, c *checker, conn *pgx.Conn) {
+func checkSyncReplication(ctx context.Context, c *checker) {
 	var standbys, awaited string
-	err := conn.QueryRow(ctx, "SELECT current_setting('synchronous_standby_names'), coalesce(current_setting('synchronized_standby_slots', true), '')").
+	err := c.conn.QueryRow(ctx, "SELECT current_setting('synchronous_standby_names'), coalesce(current_setting('synchronized_standby_slots', true), '')").
 		Scan(&standbys, &awaited)
-	if err != nil {
-		c.reportFailure("P31", server.Classify(err, "reading the synchronous replication settings"))
+	if c.failed("P31", server.Classify(err, "reading the synchronous replication settings")) {
 		return
 	}
 	if strings.Contains(standbys, "*") {
 		c.Warnf("P31", "another replication client, or kafkasync before v0.8.0, can acknowledge commits that no standby has",
-			"replace * with the application_name of each standby: "+c.server.AdviseSettingChange(server.Setting{Name: "synchronous_standby_names", Value: "FIRST 1 (...)"}).Text,
+			"replace * with the application_name of each standby: "+c.server.AdviseSetting("synchronous_standby_names", "FIRST 1 (...)", ""),
 			"any replication client can become a synchronous standby (synchronous_standby_names is %s)", standbys)
 		return
 	}
@@ -202,11 +200,15 @@ func checkSyncReplication(ctx context.Context, c *checker, conn *pgx.Conn) {
 		fix, "commits wait for standbys (synchronous_standby_names is %s), but kafkasync publishes the changes without waiting", standbys)
 }
 
-func checkClock(ctx context.Context, c *checker, conn *pgx.Conn) {
+func checkClock(ctx context.Context, c *checker) {
 	var clock source.Clock
-	if err := server.ObserveClock(ctx, conn, &clock); err != nil {
-		c.reportFailure("P38", err)
+	if err := server.ObserveClock(ctx, c.conn, &clock); c.failed("P38", err) {
 		return
 	}
 	c.CheckClock("P38", "the server", clock.Offset())
+}
+
+// adviseWALRetention returns the advice to set max_slot_wal_keep_size.
+func (c *checker) adviseWALRetention(megabytes int, remark string) string {
+	return c.server.AdviseSetting("max_slot_wal_keep_size", strconv.Itoa(megabytes), "the size is in MB; "+remark)
 }

@@ -7,8 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/findings"
@@ -62,9 +60,7 @@ func checkSlot(c *checker) {
 	}
 	c.reportFaultIfAny("P15", s.RequireTwoPhaseDisabled())
 	c.Okf("P15", "slot %s is compatible with this pipeline (plugin pgoutput, database %s)", s.Name, s.Database)
-	if err := s.RequireNotInvalidated(); err != nil {
-		c.reportFailure("P16", err)
-	} else {
+	if !c.failed("P16", s.RequireNotInvalidated()) {
 		checkWALHeadroom(c)
 	}
 	c.Okf("P16", "slot %s is healthy, %s behind", s.Name, slot.FormatBytes(s.Retained))
@@ -84,7 +80,7 @@ func checkSlot(c *checker) {
 func checkWALHeadroom(c *checker) {
 	s := c.slot
 	raise := func(megabytes int) string {
-		return c.server.AdviceToSetWALRetention(megabytes, "then let kafkasync catch up")
+		return c.adviseWALRetention(megabytes, "then let kafkasync catch up")
 	}
 	switch slot.RiskOf(s, int64(c.server.SlotKeepMB)<<20) {
 	case slot.Unreserved:
@@ -112,7 +108,7 @@ const (
 // checkPipelineCanResume checks that streaming can resume at the checkpoint. It expects the slot's
 // position <= the checkpoint <= the end of the WAL. The three are read in that order, because a
 // running node may advance them during the check.
-func checkPipelineCanResume(ctx context.Context, c *checker, conn *pgx.Conn) {
+func checkPipelineCanResume(ctx context.Context, c *checker) {
 	if c.opts.Checkpoint == nil || c.serverPosition.System == "" {
 		// If the server could not be identified, the connection check (P04) has reported why.
 		if c.slot != nil {
@@ -126,7 +122,7 @@ func checkPipelineCanResume(ctx context.Context, c *checker, conn *pgx.Conn) {
 	}
 	var err error
 	if c.slot == nil {
-		err = c.own.MissingFault(ctx, conn, at, "")
+		err = c.own.MissingFault(ctx, c.conn, at, "")
 	} else {
 		for range checkpointWait / checkpointPollInterval {
 			if c.slot.ConfirmedFlush <= at.LSN || !wait.For(ctx, checkpointPollInterval) {
@@ -148,11 +144,11 @@ func checkPipelineCanResume(ctx context.Context, c *checker, conn *pgx.Conn) {
 	}
 	switch descends := c.serverPosition.System == at.System && c.serverPosition.Timeline >= at.Timeline; {
 	case descends && c.slot == nil:
-		c.reportFailure("P15", err)
+		c.failed("P15", err)
 	case descends && c.slot.ConfirmedFlush > at.LSN:
-		c.reportFailure("P18", err)
+		c.failed("P18", err)
 	default:
-		c.reportFailure("P19", err)
+		c.failed("P19", err)
 	}
 }
 
@@ -169,8 +165,7 @@ func (c *checker) fetchCheckpoint(ctx context.Context) (server.Position, bool) {
 		return server.Position{}, false
 	}
 	at, err := server.ParseCheckpoint(position)
-	if err != nil {
-		c.reportFailure("P18", err)
+	if c.failed("P18", err) {
 		return server.Position{}, false
 	}
 	return at, true
@@ -180,23 +175,21 @@ const transactionWait = time.Second
 
 // checkOpenTransactions reports transactions that would block the creation of the slot, except
 // those that end within transactionWait.
-func checkOpenTransactions(ctx context.Context, c *checker, conn *pgx.Conn) {
+func checkOpenTransactions(ctx context.Context, c *checker) {
 	if c.slot != nil || c.slotConflict != nil {
 		return
 	}
-	first, err := server.OpenTransactions(ctx, conn)
+	first, err := server.OpenTransactions(ctx, c.conn)
 	if err == nil && len(first) > 0 && wait.For(ctx, transactionWait) {
 		var second []server.Transaction
-		second, err = server.OpenTransactions(ctx, conn)
+		second, err = server.OpenTransactions(ctx, c.conn)
 		for _, t := range second {
 			if slices.ContainsFunc(first, func(f server.Transaction) bool { return f.XID == t.XID }) {
 				reportOpenTransaction(c, t)
 			}
 		}
 	}
-	if err != nil {
-		c.reportFailure("P27", err)
-	}
+	c.failed("P27", err)
 	c.Okf("P27", "no open transaction blocks the creation of the slot")
 }
 
@@ -212,10 +205,9 @@ func reportOpenTransaction(c *checker, t server.Transaction) {
 //
 // Other names cause only a hint: most such slots belong to other programs, some of which connect
 // only a few times a day.
-func checkInactiveSlots(ctx context.Context, c *checker, conn *pgx.Conn) {
-	names, err := c.own.InactiveOthers(ctx, conn)
-	if err != nil {
-		c.reportFailure("P30", err)
+func checkInactiveSlots(ctx context.Context, c *checker) {
+	names, err := c.own.InactiveOthers(ctx, c.conn)
+	if c.failed("P30", err) {
 		return
 	}
 	const why = "the server retains WAL for the slot until the slot is read or dropped, and the disk may fill up"

@@ -16,9 +16,9 @@ func TestReleaseSlot_KeepsConnectionIfServerStalls(t *testing.T) {
 	t.Parallel()
 	conn := pgtest.Connect(t, `CREATE TEMP VIEW pg_replication_slots AS
 		SELECT * FROM pg_catalog.pg_replication_slots WHERE (SELECT pg_sleep(1.5)) IS NOT NULL`)
-	c := &checker{slot: &slot.State{Name: "shop"}}
+	c := &checker{conn: conn, slot: &slot.State{Name: "shop"}}
 
-	c.releaseSlot(t.Context(), conn, pgtest.Connect(t).PgConn())
+	c.releaseSlot(t.Context(), pgtest.Connect(t).PgConn())
 
 	if err := conn.Ping(t.Context()); err != nil {
 		t.Errorf("got %v, want a connection for the remaining checks", err)

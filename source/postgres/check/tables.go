@@ -19,16 +19,15 @@ import (
 )
 
 // checkTableRules compares the config file's table rules with the tables that exist.
-func checkTableRules(ctx context.Context, c *checker, conn *pgx.Conn) {
+func checkTableRules(ctx context.Context, c *checker) {
 	var left []string
 	for _, t := range c.tables {
 		if !c.sel.Captures(t.Name) {
 			left = append(left, t.Name)
 		}
 	}
-	unmatched, err := c.publisher.FindMissingConfiguredTables(ctx, conn, c.tables)
-	if err != nil {
-		c.reportFailure("T01", err)
+	unmatched, err := c.publisher.FindMissingConfiguredTables(ctx, c.conn, c.tables)
+	if c.failed("T01", err) {
 		return
 	}
 	for _, u := range unmatched {
@@ -37,7 +36,7 @@ func checkTableRules(ctx context.Context, c *checker, conn *pgx.Conn) {
 	if len(c.captured) > 0 {
 		c.Okf("T01", "%s captured", human.PluralizeWithoutCommas(len(c.captured), "table"))
 	} else if len(unmatched) == 0 { // otherwise the cause was reported above
-		c.reportFailure("T01", c.publisher.NoMatchingTablesFault())
+		c.failed("T01", c.publisher.NoMatchingTablesFault())
 	}
 	if len(left) > 0 {
 		c.Okf("T02", "not captured: %s", findings.JoinNames(left))
@@ -129,11 +128,8 @@ func (c *checker) isInPublication(t *catalog.Table) bool {
 // checkKeyNotNull checks that the key columns are NOT NULL. The pipeline starts with a nullable
 // key, but stops at the first row whose key is NULL.
 func checkKeyNotNull(c *checker, t *catalog.Table) {
-	key := t.MessageKey(c.sel)
-	for i := range t.Columns {
-		if a := &t.Columns[i]; !a.NotNull && slices.Contains(key, a.Name) {
-			c.Errorf("P12", "a row without a key cannot be published", t.EnforceNotNullSQL(a), "the key column %q of %s may be NULL", a.Name, t.Name)
-		}
+	for _, a := range t.NullableColumns(t.MessageKey(c.sel)) {
+		c.Errorf("P12", "a row without a key cannot be published", t.EnforceNotNullSQL(a), "the key column %q of %s may be NULL", a.Name, t.Name)
 	}
 }
 
@@ -164,13 +160,8 @@ func checkIgnoredColumnsHaveOldValues(c *checker, t *catalog.Table) {
 		return
 	}
 	c.Okf("P35", "the WAL contains the old row values that the table rules' ignore lists require")
-	for _, h := range t.LeafPartitionsOrSelf() {
-		if h.Identity != 'f' {
-			c.WarnWithSQLFixf("P35", "the rule's ignore list has no effect: "+
-				"updates that change only these columns are still published", h.AdviseLoggingFullOldRows("ignore"),
-				"the WAL does not show whether an update of %s changed only the ignored columns (%s)", h.Name, strings.Join(ignored, ", "))
-		}
-	}
+	warnOfMissingOldRow(c, t, "ignore", "the rule's ignore list has no effect: updates that change only these columns are still published",
+		"changed only the ignored columns ("+strings.Join(ignored, ", ")+")")
 }
 
 // checkTouchFilterHasOldRow checks that the WAL contains the full old row if the table's rule
@@ -182,11 +173,16 @@ func checkTouchFilterHasOldRow(c *checker, t *catalog.Table) {
 		return
 	}
 	c.Okf("P35", "the WAL contains the old row values that the changed settings under touches require")
+	warnOfMissingOldRow(c, t, "changed", "the rule's touches[].changed setting has no effect: every update resends the related rows",
+		"has changed "+strings.Join(rules.ColumnsNeedingOldValue(t.Name), ", "))
+}
+
+// warnOfMissingOldRow warns of each partition whose old rows are not in the WAL, although an option
+// of the rule needs them.
+func warnOfMissingOldRow(c *checker, t *catalog.Table, option, risk, unknown string) {
 	for _, h := range t.LeafPartitionsOrSelf() {
 		if h.Identity != 'f' {
-			c.WarnWithSQLFixf("P35", "the rule's touches[].changed setting has no effect: every update resends the related rows",
-				h.AdviseLoggingFullOldRows("changed"),
-				"the WAL does not show whether an update of %s has changed %s", h.Name, strings.Join(rules.ColumnsNeedingOldValue(t.Name), ", "))
+			c.WarnWithSQLFixf("P35", risk, h.AdviseLoggingFullOldRows(option), "the WAL does not show whether an update of %s %s", h.Name, unknown)
 		}
 	}
 }
@@ -223,11 +219,9 @@ type childTable struct {
 // checkInheritanceChildren warns about a captured table that is empty because all its rows are in
 // inheritance children, as in a TimescaleDB hypertable. Nothing is published unless a rule captures
 // the children.
-func checkInheritanceChildren(ctx context.Context, c *checker, conn *pgx.Conn) {
-	rows, _ := conn.Query(ctx, childTablesSQL, catalog.OIDs(c.captured))
-	found, err := pgx.CollectRows(rows, pgx.RowToStructByPos[childTable]) // includes Query's error
-	if err != nil {
-		c.reportFailure("P14", server.Classify(err, "listing child tables"))
+func checkInheritanceChildren(ctx context.Context, c *checker) {
+	found, err := server.Collect(ctx, c.conn, pgx.RowToStructByPos[childTable], childTablesSQL, catalog.OIDs(c.captured))
+	if c.failed("P14", server.Classify(err, "listing child tables")) {
 		return
 	}
 	children := map[uint32][]childTable{} // by parent OID
@@ -236,9 +230,8 @@ func checkInheritanceChildren(ctx context.Context, c *checker, conn *pgx.Conn) {
 	}
 	for i := range c.captured {
 		t := &c.captured[i]
-		filled, err := c.findUncapturedChildWithRows(ctx, conn, t, children[t.OID])
-		if err != nil {
-			c.reportFailure("P14", err)
+		filled, err := c.findUncapturedChildWithRows(ctx, t, children[t.OID])
+		if c.failed("P14", err) {
 			return
 		}
 		if filled != "" {
@@ -251,19 +244,19 @@ func checkInheritanceChildren(ctx context.Context, c *checker, conn *pgx.Conn) {
 
 // findUncapturedChildWithRows returns the name of the newest inheritance child of t that has rows.
 // It returns "" if all children are empty, if t itself has rows, or if a rule captures any child.
-func (c *checker) findUncapturedChildWithRows(ctx context.Context, conn *pgx.Conn, t *catalog.Table, children []childTable) (string, error) {
+func (c *checker) findUncapturedChildWithRows(ctx context.Context, t *catalog.Table, children []childTable) (string, error) {
 	for _, h := range children {
 		if c.sel.Captures(source.FullName(h.Schema, h.Rel)) {
 			return "", nil
 		}
 	}
 	for _, h := range children {
-		empty, err := catalog.IsEmpty(ctx, conn, h.OID)
+		empty, err := catalog.IsEmpty(ctx, c.conn, h.OID)
 		if err != nil {
 			return "", err
 		}
 		if !empty {
-			empty, err = catalog.IsEmpty(ctx, conn, t.OID)
+			empty, err = catalog.IsEmpty(ctx, c.conn, t.OID)
 			if err != nil || !empty {
 				return "", err
 			}
@@ -282,7 +275,7 @@ func checkPublication(c *checker) {
 	name, p := c.publisher.Name, c.pub
 	switch {
 	case p == nil && c.slot != nil && !c.adoptsSlot:
-		c.reportFailure("P07", capture.MissingPublicationError(name))
+		c.failed("P07", capture.MissingPublicationError(name))
 		return
 	case p == nil && len(publishable) == 0:
 		return // reported by checkTableRules and checkTables
@@ -310,7 +303,7 @@ const ownersSQL = `SELECT DISTINCT r.rolname::text, r.rolsuper FROM pg_class c J
 
 // hintIfCannotPublishNewTables gives a hint if the role will be unable to add future tables to the
 // publication. It never advises membership in a superuser role, which would grant superuser access.
-func hintIfCannotPublishNewTables(ctx context.Context, c *checker, conn *pgx.Conn) {
+func hintIfCannotPublishNewTables(ctx context.Context, c *checker) {
 	p, role := c.pub, server.QuoteName(c.server.Role)
 	if p == nil || p.AllTables || len(p.Schemas) > 0 || p.CanAddTables(c.captured) {
 		return
@@ -324,7 +317,7 @@ func hintIfCannotPublishNewTables(ctx context.Context, c *checker, conn *pgx.Con
 		superuser bool
 	)
 	remark := "-- note that members of the owner role can also alter and drop the tables"
-	rows, _ := conn.Query(ctx, ownersSQL, catalog.OIDs(capture.TablesNotOwned(c.captured)))
+	rows, _ := c.conn.Query(ctx, ownersSQL, catalog.OIDs(capture.TablesNotOwned(c.captured)))
 	// ForEachRow also returns the error of Query.
 	_, err := pgx.ForEachRow(rows, []any{&owner, &superuser}, func() error {
 		if superuser {
@@ -335,8 +328,7 @@ func hintIfCannotPublishNewTables(ctx context.Context, c *checker, conn *pgx.Con
 		}
 		return nil
 	})
-	if err != nil {
-		c.reportFailure("P37", server.Classify(err, "querying the owners of the tables"))
+	if c.failed("P37", server.Classify(err, "querying the owners of the tables")) {
 		return
 	}
 	c.Hintf("P37", "a new table is not published until an administrator adds "+

@@ -321,15 +321,15 @@ func (d *Decoder) primaryKey(ctx context.Context, m *relationMessage) ([]string,
 	}
 	key := now.PrimaryKey
 	switch { // the table was dropped, or has another key now
-	case m.identity == 'd' && !sameSet(key, identity):
-		key = d.Catalog.NewestMatchingPrimaryKey(m.oid, func(key []string) bool { return sameSet(key, identity) })
+	case m.identity == 'd' && !slicesx.SameElements(key, identity):
+		key = d.Catalog.NewestMatchingPrimaryKey(m.oid, func(key []string) bool { return slicesx.SameElements(key, identity) })
 	case len(key) == 0 || !m.hasColumns(key):
 		// The current primary key is missing, or has columns that these rows lack, so look for an
 		// earlier key whose columns they have. If there is none, decoding the table fails, unless
 		// its configuration lists the key columns.
 		key = d.Catalog.NewestMatchingPrimaryKey(m.oid, m.hasColumns)
 	}
-	if m.identity == 'd' && !sameSet(key, identity) {
+	if m.identity == 'd' && !slicesx.SameElements(key, identity) {
 		return nil, &kafkasync.Fault{
 			Class: kafkasync.Stop,
 			What: fmt.Sprintf("the WAL contains changes of %s that were written under an earlier primary key (columns %s), "+
@@ -339,8 +339,4 @@ func (d *Decoder) primaryKey(ctx context.Context, m *relationMessage) ([]string,
 		}
 	}
 	return key, nil
-}
-
-func sameSet(a, b []string) bool {
-	return slices.Equal(slices.Sorted(slices.Values(a)), slices.Sorted(slices.Values(b)))
 }

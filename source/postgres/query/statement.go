@@ -193,8 +193,7 @@ func describeTypes(ctx context.Context, conn *pgx.Conn, columns []pgconn.FieldDe
 	for i, f := range columns {
 		oids[i], modifiers[i] = f.DataTypeOID, f.TypeModifier
 	}
-	rows, _ := conn.Query(ctx, describeTypesSQL, oids, modifiers) // CollectRows returns the error
-	return pgx.CollectRows(rows, pgx.RowToStructByPos[columnType])
+	return server.Collect(ctx, conn, pgx.RowToStructByPos[columnType], describeTypesSQL, oids, modifiers)
 }
 
 // buildPerKeySQL builds s.sql, which runs the query once per key, and the decoders for its result.

@@ -13,9 +13,9 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/documents"
+	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres/backfill"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 	"github.com/kafkasync/kafkasync/source/sqltree"
@@ -69,12 +69,9 @@ func (db *Database) explainPrepareError(ctx context.Context, catalog *traceCatal
 	case root.View != "":
 		return trace.TableIsViewFault(root)
 	case root.Name != q.Table:
-		return &kafkasync.Fault{
-			Class: kafkasync.Wait,
-			What:  q.Table + " is a partition, and kafkasync captures its changes as changes of " + root.Name,
-			Fix: "set the store's table to " + root.Name + "; to get documents only for this partition, " +
-				"select from it in the store's query, as in SELECT * FROM " + root.SQL,
-		}
+		return faults.NewRetryableFault(q.Table+" is a partition, and kafkasync captures its changes as changes of "+root.Name,
+			"set the store's table to "+root.Name+"; to get documents only for this partition, "+
+				"select from it in the store's query, as in SELECT * FROM "+root.SQL)
 	}
 	return err
 }
@@ -183,8 +180,7 @@ func (c *traceCatalog) explainTableAccesses(ctx context.Context, sql string) (al
 		Rows         int64
 		Leading      map[string]string
 	}
-	rows, _ := c.conn.Query(ctx, scannedRelationsSQL, schemas, names) // CollectRows returns the error
-	relations, err := pgx.CollectRows(rows, pgx.RowToStructByPos[scanned])
+	relations, err := server.Collect(ctx, c.conn, pgx.RowToStructByPos[scanned], scannedRelationsSQL, schemas, names)
 	if err != nil {
 		return nil, err
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres/catalog"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 	"github.com/kafkasync/kafkasync/source/sqltree"
 	"github.com/kafkasync/kafkasync/source/trace"
 )
@@ -85,8 +86,7 @@ func (c *traceCatalog) markColumnsRedefinedByChildren(ctx context.Context, r *tr
 	if !slices.ContainsFunc(r.Columns, func(column trace.Column) bool { return column.Generated != "" }) {
 		return nil
 	}
-	rows, _ := c.conn.Query(ctx, overriddenSQL, oid) // CollectRows returns the error
-	names, err := pgx.CollectRows(rows, pgx.RowTo[string])
+	names, err := server.Collect(ctx, c.conn, pgx.RowTo[string], overriddenSQL, oid)
 	for i := range r.Columns {
 		r.Columns[i].Overridden = slices.Contains(names, r.Columns[i].Name)
 	}

@@ -82,7 +82,7 @@ func (s *Facts) RequireLogicalWAL() *kafkasync.Fault {
 	if s.WALLevel == "logical" {
 		return nil
 	}
-	return s.AdviseSettingChange(Setting{Name: "wal_level", Value: "logical", Restart: true}).
+	return s.adviseSettingChange(setting{name: "wal_level", value: "logical", restart: true}).
 		ToRetryableFault(fmt.Sprintf("wal_level is %s, but kafkasync requires wal_level = logical", s.WALLevel))
 }
 
@@ -92,10 +92,10 @@ func (s *Facts) RequireFreeSlotAndSender(hasSlot bool) *kafkasync.Fault {
 	switch {
 	case !hasSlot && s.Slots >= s.MaxSlots:
 		return faults.NewRetryableFault(fmt.Sprintf("all %d replication slots are in use", s.MaxSlots),
-			s.AdviseSettingChange(Setting{Name: "max_replication_slots", Value: strconv.Itoa(s.MaxSlots + 10), Restart: true, Remark: "or drop an unused slot"}).Text)
+			s.adviseSettingChange(setting{name: "max_replication_slots", value: strconv.Itoa(s.MaxSlots + 10), restart: true, remark: "or drop an unused slot"}).Text)
 	case s.Senders >= s.MaxSenders:
 		return faults.NewRetryableFault(fmt.Sprintf("all %d walsenders are in use", s.MaxSenders),
-			s.AdviseSettingChange(Setting{Name: "max_wal_senders", Value: strconv.Itoa(s.MaxSenders + 10), Restart: true}).Text)
+			s.adviseSettingChange(setting{name: "max_wal_senders", value: strconv.Itoa(s.MaxSenders + 10), restart: true}).Text)
 	}
 	return nil
 }
@@ -105,11 +105,6 @@ func RejectStandby(recovery bool) *kafkasync.Fault {
 		return nil
 	}
 	return faults.NewRetryableFault("the server is a standby, but kafkasync needs the primary for its publication, slot and heartbeat", fixStandby)
-}
-
-// AdviceToSetWALRetention returns the advice for the operator to set max_slot_wal_keep_size.
-func (s *Facts) AdviceToSetWALRetention(megabytes int, remark string) string {
-	return s.AdviseSettingChange(Setting{Name: "max_slot_wal_keep_size", Value: strconv.Itoa(megabytes), Remark: "the size is in MB; " + remark}).Text
 }
 
 // PatroniReminder returns a remark for any advice to drop a slot, or "" without Patroni.

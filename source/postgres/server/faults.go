@@ -117,7 +117,8 @@ func serverFault(pg *pgconn.PgError) *kafkasync.Fault {
 	case "58P01":
 		// This code (undefined_file) does not say which file is missing, and the cause may be
 		// temporary. For example, pgoutput.so is missing for a moment during a package upgrade.
-		return &kafkasync.Fault{Class: kafkasync.Wait, What: "a file is missing on the server", Fix: "check the server's installation and the server log"}
+		return faults.NewRetryableFault("a file is missing on the server",
+			"check the server's installation and the server log")
 	}
 	return faultForSQLState(pg.Code)
 }
@@ -193,34 +194,27 @@ func IsAllocationOver1GBError(pg *pgconn.PgError) bool {
 func faultForSQLState(code string) *kafkasync.Fault {
 	switch code {
 	case "08P01":
-		return &kafkasync.Fault{
-			Class: kafkasync.Wait, What: "the server does not support the replication protocol; is it a connection pooler?",
-			Fix: fixPooler,
-		}
+		return faults.NewRetryableFault("the server does not support the replication protocol; is it a connection pooler?",
+			fixPooler)
 	case "0A000":
-		return &kafkasync.Fault{Class: kafkasync.Wait, What: "the server does not support this operation; is it a standby running Postgres 15 or earlier?", Fix: fixStandby}
+		return faults.NewRetryableFault("the server does not support this operation; is it a standby running Postgres 15 or earlier?",
+			fixStandby)
 	case "25006":
-		return &kafkasync.Fault{Class: kafkasync.Wait, What: "the server is read-only", Fix: fixReadOnly}
+		return faults.NewRetryableFault("the server is read-only", fixReadOnly)
 	case "42501":
-		return &kafkasync.Fault{Class: kafkasync.Wait, What: "the role lacks a privilege", Fix: faults.Check}
+		return faults.NewRetryableFault("the role lacks a privilege", faults.Check)
 	case "53100":
-		return &kafkasync.Fault{Class: kafkasync.Wait, What: "the server's disk is full", Fix: "free disk space on the database server"}
+		return faults.NewRetryableFault("the server's disk is full", "free disk space on the database server")
 	case "53300":
-		return &kafkasync.Fault{
-			Class: kafkasync.Wait, What: "the server has no free connection or walsender",
-			Fix: "close unused connections, or raise max_connections or max_wal_senders and restart Postgres",
-		}
+		return faults.NewRetryableFault("the server has no free connection or walsender",
+			"close unused connections, or raise max_connections or max_wal_senders and restart Postgres")
 	case "53400":
-		return &kafkasync.Fault{
-			Class: kafkasync.Wait, What: "all replication slots are in use",
-			Fix: "drop an unused slot (SELECT slot_name, active FROM pg_replication_slots), or raise max_replication_slots and restart Postgres",
-		}
+		return faults.NewRetryableFault("all replication slots are in use",
+			"drop an unused slot (SELECT slot_name, active FROM pg_replication_slots), or raise max_replication_slots and restart Postgres")
 	case "55006":
-		return &kafkasync.Fault{
-			Class: kafkasync.Wait, What: "the replication slot is in use by another process",
-			Fix: "no action is needed if a node was just replaced (the server releases the slot within " +
-				"wal_sender_timeout); otherwise stop the other process",
-		}
+		return faults.NewRetryableFault("the replication slot is in use by another process",
+			"no action is needed if a node was just replaced (the server releases the slot within "+
+				"wal_sender_timeout); otherwise stop the other process")
 	case "57014":
 		return &kafkasync.Fault{What: "the server cancelled the statement"}
 	case "57P01":
@@ -234,10 +228,8 @@ func faultForSQLState(code string) *kafkasync.Fault {
 	case "08":
 		return &kafkasync.Fault{What: "the connection to the server broke"}
 	case "28":
-		return &kafkasync.Fault{
-			Class: kafkasync.Wait, What: "the server rejects the credentials",
-			Fix: "correct the user in source.postgres.url, or the password in source.postgres.password",
-		}
+		return faults.NewRetryableFault("the server rejects the credentials",
+			"correct the user in source.postgres.url, or the password in source.postgres.password")
 	}
 	return nil
 }
@@ -252,14 +244,14 @@ func faultForSQLState55000(pg *pgconn.PgError) *kafkasync.Fault {
 	}
 	switch {
 	case has("wal_level"):
-		return &kafkasync.Fault{Class: kafkasync.Wait, What: "the server's WAL is not configured for logical decoding", Fix: faults.Check}
+		return faults.NewRetryableFault("the server's WAL is not configured for logical decoding", faults.Check)
 	case has("was not created in this database", "physical"):
 		return &kafkasync.Fault{
 			Class: kafkasync.Stop, What: "the replication slot is a physical slot, or belongs to another database",
 			Fix: FixOtherSlot,
 		}
 	}
-	return &kafkasync.Fault{Class: kafkasync.Wait, What: "the server's state does not allow this operation", Fix: faults.Check}
+	return faults.NewRetryableFault("the server's state does not allow this operation", faults.Check)
 }
 
 // walOlderThanPublicationFault returns the Fault for WAL written before the publication existed.

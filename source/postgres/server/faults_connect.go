@@ -157,7 +157,7 @@ func networkFault(err error) *kafkasync.Fault {
 		}
 	}
 	if errors.Is(err, ErrPooled) {
-		return &kafkasync.Fault{Class: kafkasync.Wait, What: "there is a connection pooler in front of the server", Fix: fixPooler}
+		return faults.NewRetryableFault("there is a connection pooler in front of the server", fixPooler)
 	}
 	if fault := tlsFault(err); fault != nil {
 		return fault
@@ -186,11 +186,9 @@ func networkFault(err error) *kafkasync.Fault {
 	// With sslmode=prefer, pgx retries without TLS. A known error from that attempt is more
 	// informative, and was returned above.
 	if strings.Contains(err.Error(), refusedTLS) {
-		return &kafkasync.Fault{
-			Class: kafkasync.Wait, What: "the server does not accept TLS",
-			Fix: "enable TLS on the server (ssl = on, ssl_cert_file, ssl_key_file); " +
-				"or, on a trusted network, set sslmode=disable in source.postgres.url",
-		}
+		return faults.NewRetryableFault("the server does not accept TLS",
+			"enable TLS on the server (ssl = on, ssl_cert_file, ssl_key_file); "+
+				"or, on a trusted network, set sslmode=disable in source.postgres.url")
 	}
 	return nil
 }

@@ -100,38 +100,43 @@ func (s *Facts) DetectProvider() Provider {
 
 // Setting is the desired value of a server setting. Sizes and durations have no unit, because the
 // providers' consoles accept none.
-type Setting struct {
-	Name, Value string
-	Restart     bool   // it takes effect only after a restart
-	Remark      string // "": none
+type setting struct {
+	name, value string
+	restart     bool   // it takes effect only after a restart
+	remark      string // "": none
 }
 
-// AdviseSettingChange returns the instructions for the operator to change a setting on this server.
-func (s *Facts) AdviseSettingChange(to Setting) faults.Fix {
-	p, remarks := s.DetectProvider(), []string{to.Remark}
-	if to.Restart {
-		remarks = []string{"then restart Postgres", to.Remark}
+// AdviseSetting returns the instructions to change a setting that needs no restart.
+func (s *Facts) AdviseSetting(name, value, remark string) string {
+	return s.adviseSettingChange(setting{name: name, value: value, remark: remark}).Text
+}
+
+// adviseSettingChange returns the instructions for the operator to change a setting on this server.
+func (s *Facts) adviseSettingChange(to setting) faults.Fix {
+	p, remarks := s.DetectProvider(), []string{to.remark}
+	if to.restart {
+		remarks = []string{"then restart Postgres", to.remark}
 	}
 	remarks = slices.DeleteFunc(remarks, func(r string) bool { return r == "" })
 	join := func(first ...string) string { return strings.Join(append(first, remarks...), "; ") }
-	assign := to.Name + " = " + QuoteText(to.Value)
-	if _, err := strconv.Atoi(to.Value); err == nil {
-		assign = to.Name + " = " + to.Value
+	assign := to.name + " = " + QuoteText(to.value)
+	if _, err := strconv.Atoi(to.value); err == nil {
+		assign = to.name + " = " + to.value
 	}
 	switch {
-	case p.Name == patroni && to.Name == "synchronized_standby_slots":
+	case p.Name == patroni && to.name == "synchronized_standby_slots":
 		// Each Patroni member needs its own value. If the whole cluster shared one
 		// synchronized_standby_slots, a promoted standby would wait for its own slot.
-		return faults.Fix{Text: p.FormatAdvice(join("in each member's Patroni config file, set " + to.Name + " (under postgresql.parameters) " +
+		return faults.Fix{Text: p.FormatAdvice(join("in each member's Patroni config file, set " + to.name + " (under postgresql.parameters) " +
 			"to the slots of the other members (on the primary: " +
-			QuoteText(to.Value) + "), then run patronictl reload"))}
+			QuoteText(to.value) + "), then run patronictl reload"))}
 	case p.Name == patroni:
-		return faults.Fix{Text: fmt.Sprintf("patronictl edit-config --pg %s # %s", QuoteText(to.Name+"="+to.Value), join("see "+HostedDocsPath))}
-	case to.Name == "wal_level" && p.enableLogicalAdvice != "":
+		return faults.Fix{Text: fmt.Sprintf("patronictl edit-config --pg %s # %s", QuoteText(to.name+"="+to.value), join("see "+HostedDocsPath))}
+	case to.name == "wal_level" && p.enableLogicalAdvice != "":
 		return faults.Fix{Text: p.FormatAdvice(p.enableLogicalAdvice)}
 	case p.Name != "":
 		return faults.Fix{Text: p.FormatAdvice(join("set " + assign + " " + p.settingsLocation))}
-	case slices.Contains(s.Commanded, to.Name):
+	case slices.Contains(s.Commanded, to.name):
 		return faults.Fix{Text: join("set "+assign+" on the command line of Postgres, because the value given there overrides ALTER SYSTEM") + "; " + ManagedServerNote}
 	case s.NoAlterSystem:
 		return faults.Fix{Text: join("set "+assign+" in the server's configuration file, because ALTER SYSTEM is disabled") + "; " + ManagedServerNote}
@@ -139,7 +144,7 @@ func (s *Facts) AdviseSettingChange(to Setting) faults.Fix {
 	// Use a separate line: psql -c runs two statements in one transaction, and ALTER SYSTEM cannot
 	// run in a transaction.
 	reload := "\nSELECT pg_reload_conf();"
-	if to.Restart {
+	if to.restart {
 		reload = ""
 	}
 	return faults.SQLFix("ALTER SYSTEM SET "+assign+";", reload+" -- "+strings.Join(append(remarks, ManagedServerNote), "; "))

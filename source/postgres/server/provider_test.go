@@ -31,7 +31,7 @@ func TestSettingAdvice_AvoidsAlterSystemWhereItHasNoEffect(t *testing.T) {
 		"refused":                         {Facts{NoAlterSystem: true}, "set port = 1 in the server's configuration file"},
 		"with the roles of a dump of RDS": {Facts{ProviderRoles: []string{"rds_superuser"}, Superuser: true}, "ALTER SYSTEM SET port"},
 	} {
-		if got := c.facts.AdviseSettingChange(Setting{Name: "port", Value: "1"}).Text; !strings.HasPrefix(got, c.want) {
+		if got := c.facts.adviseSettingChange(setting{name: "port", value: "1"}).Text; !strings.HasPrefix(got, c.want) {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}

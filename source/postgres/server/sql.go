@@ -65,3 +65,9 @@ func QueryLSN(ctx context.Context, conn *pgx.Conn, doing, expression string, arg
 	err = conn.QueryRow(ctx, "SELECT ("+expression+")::text", args...).Scan(&lsn)
 	return lsn, Classify(err, doing)
 }
+
+// Collect runs a query, and returns its rows as converted by to.
+func Collect[T any](ctx context.Context, conn *pgx.Conn, to pgx.RowToFunc[T], sql string, args ...any) ([]T, error) {
+	rows, _ := conn.Query(ctx, sql, args...) // CollectRows returns the error
+	return pgx.CollectRows(rows, to)
+}

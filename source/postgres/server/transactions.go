@@ -36,9 +36,7 @@ const transactionsSQL = `SELECT pid, gid, xid::text, holder FROM (
 
 // OpenTransactions returns the open transactions, the oldest first.
 func OpenTransactions(ctx context.Context, conn *pgx.Conn) ([]Transaction, error) {
-	rows, _ := conn.Query(ctx, transactionsSQL)
-	// CollectRows also returns the error of Query.
-	found, err := pgx.CollectRows(rows, pgx.RowToStructByPos[Transaction])
+	found, err := Collect(ctx, conn, pgx.RowToStructByPos[Transaction], transactionsSQL)
 	return found, Classify(err, "listing open transactions")
 }
 

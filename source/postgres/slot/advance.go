@@ -8,8 +8,8 @@ import (
 	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5"
 
-	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
@@ -26,9 +26,8 @@ func (s *Slot) AdvancePastOpenTransactions(ctx context.Context, conn *pgx.Conn) 
 	awaited, err := server.OpenTransactions(ctx, conn)
 	for began := time.Now(); err == nil && len(awaited) > 0; {
 		if time.Since(began) >= blockerPollInterval {
-			report(&kafkasync.Fault{
-				Class: kafkasync.Wait, What: "the replication slot cannot be adopted until an open transaction ends: " + awaited[0].Holder, Fix: awaited[0].EndSQL(),
-			})
+			report(faults.NewRetryableFault("the replication slot cannot be adopted until an open transaction ends: "+awaited[0].Holder,
+				awaited[0].EndSQL()))
 		}
 		wait.For(ctx, transactionPollInterval)
 		var open []server.Transaction

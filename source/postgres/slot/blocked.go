@@ -9,8 +9,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
@@ -53,9 +53,8 @@ func whySlotCreationWaits(ctx context.Context, conn *pgx.Conn, pid uint32) error
 	open, err := server.OpenTransactions(ctx, conn)
 	for _, t := range open {
 		if t.XID == xid {
-			return &kafkasync.Fault{
-				Class: kafkasync.Wait, What: "the replication slot cannot be created until an open transaction ends: " + t.Holder, Fix: t.EndSQL(),
-			}
+			return faults.NewRetryableFault("the replication slot cannot be created until an open transaction ends: "+t.Holder,
+				t.EndSQL())
 		}
 	}
 	return err

@@ -38,9 +38,8 @@ func DefaultName(pipeline string) string { return "kafkasync_" + pipeline }
 // InactiveOthers returns the database's inactive pgoutput slots, except for this one and the slots
 // of the other pipelines in the config file.
 func (s *Slot) InactiveOthers(ctx context.Context, conn *pgx.Conn) ([]string, error) {
-	rows, _ := conn.Query(ctx, `SELECT slot_name FROM pg_replication_slots
+	names, err := server.Collect(ctx, conn, pgx.RowTo[string], `SELECT slot_name FROM pg_replication_slots
 		WHERE plugin = 'pgoutput' AND database = current_database() AND NOT temporary AND active_pid IS NULL
 		  AND slot_name <> ALL ($1::text[]) ORDER BY 1`, append([]string{s.Name}, s.configured...))
-	names, err := pgx.CollectRows(rows, pgx.RowTo[string]) // includes Query's error
 	return names, server.Classify(err, "listing inactive slots")
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
@@ -172,12 +173,9 @@ func (s *Slot) terminateWalsender(ctx context.Context, conn *pgx.Conn, slot *Sta
 	case err != nil:
 		return server.Classify(err, fmt.Sprintf("terminating %s, which holds slot %s", slot.describeActiveWalsender(), slot.Name))
 	case !gone:
-		return &kafkasync.Fault{
-			Class: kafkasync.Wait,
-			What: fmt.Sprintf("the replication slot %s is still held by an earlier run, %s, "+
-				"which was signalled to terminate but has not exited yet", slot.Name, slot.describeActiveWalsender()),
-			Fix: "no action is needed: the walsender process exits when it finishes decoding",
-		}
+		return faults.NewRetryableFault(fmt.Sprintf("the replication slot %s is still held by an earlier run, %s, "+
+			"which was signalled to terminate but has not exited yet", slot.Name, slot.describeActiveWalsender()),
+			"no action is needed: the walsender process exits when it finishes decoding")
 	}
 	return nil
 }

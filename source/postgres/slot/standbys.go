@@ -19,8 +19,7 @@ const physicalSlotsSQL = `SELECT slot_name, active FROM pg_replication_slots WHE
 
 // ListPhysical returns the slots of standbys, and the names in synchronized_standby_slots.
 func ListPhysical(ctx context.Context, conn *pgx.Conn) ([]Physical, []string, error) {
-	rows, _ := conn.Query(ctx, physicalSlotsSQL) // CollectRows returns the error
-	found, err := pgx.CollectRows(rows, pgx.RowToStructByPos[Physical])
+	found, err := server.Collect(ctx, conn, pgx.RowToStructByPos[Physical], physicalSlotsSQL)
 	if err != nil {
 		return nil, nil, server.Classify(err, "listing the slots of standbys")
 	}

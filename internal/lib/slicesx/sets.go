@@ -1,0 +1,21 @@
+package slicesx
+
+import (
+	"cmp"
+	"slices"
+)
+
+// Filter returns a copy with only the elements that match.
+func Filter[T any](all []T, matches func(T) bool) []T {
+	return slices.DeleteFunc(slices.Clone(all), func(one T) bool { return !matches(one) })
+}
+
+// ContainsAll reports whether each wanted element is in all.
+func ContainsAll[T comparable](all, wanted []T) bool {
+	return !slices.ContainsFunc(wanted, func(one T) bool { return !slices.Contains(all, one) })
+}
+
+// SameElements reports whether a and b differ at most in their order.
+func SameElements[T cmp.Ordered](a, b []T) bool {
+	return slices.Equal(slices.Sorted(slices.Values(a)), slices.Sorted(slices.Values(b)))
+}
