@@ -83,12 +83,12 @@ func (a *analysis) adviseLookupIndexes(d *source.Dependency, l *lookup, plan []A
 // missingIndexes returns the CREATE INDEX statements that a table needs for its equality joins.
 // Only joins with tables that are read earlier count, and isEarlier identifies those tables. Each
 // branch of an OR needs its own index. indexed is set if all indexes exist.
-func (a *analysis) missingIndexes(it *fromItem, conditions []expr, resolve func(expr) (columnRef, bool), isEarlier func(*fromItem) bool) (fixes []string, indexed bool) {
+func (d Dialect) missingIndexes(it *fromItem, conditions []expr, resolve func(expr) (columnRef, bool), isEarlier func(*fromItem) bool) (fixes []string, indexed bool) {
 	if constants, links := equalityColumns(it, conditions, resolve, isEarlier); len(links) > 0 {
 		if hasIndexForJoin(it.relation, constants, links) {
 			return nil, true
 		}
-		return []string{a.btreeIndexSQL(it.relation, links)}, false
+		return []string{d.btreeIndexSQL(it.relation, links)}, false
 	}
 	for _, term := range conditions {
 		alternatives := term.stripParens().split("or")
@@ -98,7 +98,7 @@ func (a *analysis) missingIndexes(it *fromItem, conditions []expr, resolve func(
 		indexed = true
 		for _, e := range alternatives {
 			if len(e) > 0 && !e[len(e)-1].Is("null") {
-				more, has := a.missingIndexes(it, e.splitConjuncts(), resolve, isEarlier)
+				more, has := d.missingIndexes(it, e.splitConjuncts(), resolve, isEarlier)
 				fixes, indexed = append(fixes, more...), indexed && has
 			}
 		}
@@ -140,30 +140,30 @@ func hasIndexForJoin(r *Relation, constantColumns, joinColumns []string) bool {
 	})
 }
 
-func (a *analysis) btreeIndexSQL(r *Relation, columns []string) string {
+func (d Dialect) btreeIndexSQL(r *Relation, columns []string) string {
 	parts := make([]string, len(columns))
 	for i, name := range columns {
-		if parts[i] = a.Quote(name); slices.ContainsFunc(r.Columns, func(c Column) bool { return c.Name == name && c.Prefix }) {
+		if parts[i] = d.Quote(name); slices.ContainsFunc(r.Columns, func(c Column) bool { return c.Name == name && c.Prefix }) {
 			parts[i] += "(100)"
 		}
 	}
-	return a.createIndexSQL(r, "("+strings.Join(parts, ", ")+")")
+	return d.createIndexSQL(r, "("+strings.Join(parts, ", ")+")")
 }
 
-func (a *analysis) ginIndexSQL(it *fromItem, p *joinPath) string {
+func (d Dialect) ginIndexSQL(it *fromItem, p *joinPath) string {
 	for _, term := range p.where {
 		if array, _, ok := p.asArrayMembership(term); ok && array.item == it {
 			if name := it.relation.Columns[array.column].Name; !hasIndexForJoin(it.relation, nil, []string{name}) {
-				return a.createIndexSQL(it.relation, "USING gin ("+a.Quote(name)+")")
+				return d.createIndexSQL(it.relation, "USING gin ("+d.Quote(name)+")")
 			}
 		}
 	}
 	return ""
 }
 
-func (a *analysis) createIndexSQL(r *Relation, columns string) string {
+func (d Dialect) createIndexSQL(r *Relation, columns string) string {
 	switch {
-	case a.MySQL:
+	case d.MySQL:
 		return "ALTER TABLE " + r.SQL + " ADD INDEX " + columns + ";"
 	case r.Partitioned: // Postgres does not support CONCURRENTLY on a partitioned table
 		return "CREATE INDEX ON " + r.SQL + " " + columns + ";"
@@ -219,7 +219,7 @@ func (a *analysis) tableWithUnsafeIDsFilter(columns []expr) *fromItem {
 // the column can serve it. It advises a second condition, which converts the other side. The first
 // must stay, because loads and lookups follow a join in opposite directions. The other parameters
 // are those of missingIndexes.
-func (a *analysis) conversionAdvice(it *fromItem, conditions []expr, resolve func(expr) (columnRef, bool), isEarlier func(*fromItem) bool) (advice source.Advice, ok bool) {
+func (d Dialect) conversionAdvice(it *fromItem, conditions []expr, resolve func(expr) (columnRef, bool), isEarlier func(*fromItem) bool) (advice source.Advice, ok bool) {
 	constants, links := equalityColumns(it, conditions, resolve, isEarlier)
 	for _, term := range conditions {
 		term.forEachSideOfEquality(func(side, other expr) {
@@ -232,28 +232,28 @@ func (a *analysis) conversionAdvice(it *fromItem, conditions []expr, resolve fun
 			if !c.isConvertedFor(from.columnInfo()) || slices.Contains(links, c.Name) {
 				return
 			}
-			value := a.columnSQL(from) + "::text"
-			if a.MySQL {
-				value = "CONVERT(" + a.columnSQL(from) + " USING " + c.Charset + ") COLLATE " + c.Collation
+			value := d.columnSQL(from) + "::text"
+			if d.MySQL {
+				value = "CONVERT(" + d.columnSQL(from) + " USING " + c.Charset + ") COLLATE " + c.Collation
 			}
 			advice, ok = source.Advice{
 				Kind: source.AdviceCondition,
 				What: "a join converts " + it.relation.Name + "." + c.Name + " in each row, so it cannot use an index on that column",
-				Fix:  "keep the join's condition, and add AND " + a.columnSQL(own) + " = " + value,
+				Fix:  "keep the join's condition, and add AND " + d.columnSQL(own) + " = " + value,
 			}, true
 			if from.columnInfo().Bits > 0 {
 				advice.Fix += "; text such as '007' then no longer matches 7"
 			}
 			if !hasIndexForJoin(it.relation, slices.Concat(constants, links), []string{c.Name}) {
-				advice.Fix += "; then run " + a.btreeIndexSQL(it.relation, []string{c.Name})
+				advice.Fix += "; then run " + d.btreeIndexSQL(it.relation, []string{c.Name})
 			}
 		})
 	}
 	return advice, ok
 }
 
-func (a *analysis) columnSQL(r columnRef) string {
-	return a.Quote(r.item.alias) + "." + a.Quote(r.columnInfo().Name)
+func (d Dialect) columnSQL(r columnRef) string {
+	return d.Quote(r.item.alias) + "." + d.Quote(r.columnInfo().Name)
 }
 
 // isConvertedFor reports whether c is text that must be converted to be compared with other, which

@@ -29,10 +29,7 @@ type binder struct {
 	definitions []string // of views and functions, for the fingerprint
 	usedAliases []string // the names that may refer to an alias in a select list
 
-	mentioned [][]string // the parts of each name in the query and its views
-	// aliases holds everything that a lowercase alias stands for, in any scope: a table's FROM item,
-	// or nil for anything else.
-	aliases map[string][]*fromItem
+	mentions mentions
 
 	unsupported error // the first construct that the analysis does not support
 	err         error // returned by the catalog
@@ -68,7 +65,7 @@ func (b *binder) bindSQL(sql string) *query {
 	if err != nil {
 		b.markUnsupported(err)
 	}
-	b.mentioned = append(b.mentioned, namesIn(tokens)...)
+	b.mentions.names = append(b.mentions.names, namesIn(tokens)...)
 	return b.bindSubquery(nil, tokens, true).query
 }
 
@@ -176,9 +173,9 @@ func (b *binder) bindSelect(outer *scope, parsed *sqltree.Query) (*selectBlock, 
 }
 
 // aliasEqualsColumnName reports whether an output is a column that is aliased to its own name.
-func (b *binder) aliasEqualsColumnName(output sqltree.Output) bool {
+func (d Dialect) aliasEqualsColumnName(output sqltree.Output) bool {
 	path := tokenAt(output.Expr, 0).Path
-	return len(output.Expr) == 1 && len(path) > 0 && b.sameColumn(path[len(path)-1], output.Alias)
+	return len(output.Expr) == 1 && len(path) > 0 && d.sameColumn(path[len(path)-1], output.Alias)
 }
 
 // resolveAndSplitCondition resolves the names in a WHERE or ON clause and splits it at AND. It
@@ -248,18 +245,18 @@ func (b *blockBinder) expandSelectStar(s *scope, star *sqltree.Token) {
 // findSelectListPosition returns the index of the select list column that an entry of GROUP BY,
 // ORDER BY or DISTINCT ON refers to by name or number, or -1. If the name also matches one of
 // inputColumns, it refers to that input column, and the result is -1.
-func (b *binder) findSelectListPosition(names []string, inputColumns []field, entry []sqltree.Token) int {
+func (d Dialect) findSelectListPosition(names []string, inputColumns []field, entry []sqltree.Token) int {
 	first, next := tokenAt(entry, 0), tokenAt(entry, 1)
 	switch {
 	case len(entry) > 1 && !next.Is("asc", "desc", "nulls", "using"):
 	case first.IsParenGroup():
-		return b.findSelectListPosition(names, inputColumns, first.Inner)
+		return d.findSelectListPosition(names, inputColumns, first.Inner)
 	case first.Kind == sqltree.Number:
 		if n, err := strconv.Atoi(first.Text); err == nil && n <= len(names) {
 			return n - 1
 		}
-	case len(first.Path) == 1 && b.findField(inputColumns, first.Path[0]) == nil:
-		return slices.IndexFunc(names, func(name string) bool { return b.sameColumn(name, first.Path[0]) })
+	case len(first.Path) == 1 && d.findField(inputColumns, first.Path[0]) == nil:
+		return slices.IndexFunc(names, func(name string) bool { return d.sameColumn(name, first.Path[0]) })
 	}
 	return -1
 }
@@ -320,7 +317,7 @@ func (b *blockBinder) bindClauses(parsed *sqltree.Query) {
 	if blk.rollup { // GROUP BY ROLLUP (name) may name an output
 		joinExprs(blk.outputs, ",").markColumnsRead()
 	}
-	blk.partitions = append(blk.partitions, computed.windowPartitions(windows.split(","))...)
+	blk.partitions = append(blk.partitions, windowPartitions(computed, windows.split(","))...)
 }
 
 func withLeadingSpace(e expr) expr {
@@ -356,12 +353,12 @@ func (e expr) hasAggregate() bool {
 
 // windowPartitions returns the PARTITION BY list of each OVER. named holds the entries of the
 // WINDOW clause.
-func (e expr) windowPartitions(named []expr) (lists [][]expr) {
+func windowPartitions(e expr, named []expr) (lists [][]expr) {
 	for i := range e {
 		if e[i].Is("over") && i > 0 && i+1 < len(e) && e[i].ref.item == nil {
 			lists = append(lists, partitionByExprs(e[i+1:i+2], named))
 		}
-		lists = append(lists, e[i].inner.windowPartitions(named)...)
+		lists = append(lists, windowPartitions(e[i].inner, named)...)
 	}
 	return lists
 }

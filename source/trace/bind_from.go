@@ -19,7 +19,7 @@ func (b *binder) bindFrom(blk *selectBlock, outer *scope, earlier namespace, f *
 	if f.Join != nil {
 		n := b.bindJoin(blk, outer, earlier, f.Join)
 		if f.Alias != "" {
-			b.recordAlias(f.Alias, nil)
+			b.mentions.recordAlias(f.Alias, nil)
 			n.fields = renameFields(n.fields, f.Columns)
 			n.tables = []tableName{{alias: f.Alias, fields: n.fields, hasUnknownColumns: slices.ContainsFunc(n.tables, func(t tableName) bool { return t.hasUnknownColumns })}}
 		}
@@ -48,7 +48,7 @@ func (b *binder) bindFrom(blk *selectBlock, outer *scope, earlier namespace, f *
 		it.alias, it.only = cmp.Or(it.alias, f.Table[len(f.Table)-1]), f.Only
 		table.fields, table.schema = b.bindTableName(it, outer, f.Table)
 	}
-	b.recordAlias(it.alias, it)
+	b.mentions.recordAlias(it.alias, it)
 	table.alias, table.fields = it.alias, renameFields(table.fields, f.Columns)
 	table.hasUnknownColumns = table.hasUnknownColumns || slices.ContainsFunc(table.fields, func(f field) bool { return f.name == "" })
 	return namespace{[]tableName{table}, table.fields}

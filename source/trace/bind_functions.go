@@ -36,8 +36,8 @@ func (b *binder) markQueryIfCallIsVolatile(name *sqltree.Token) bool {
 
 // isOverloadableOperator reports whether a token is an operator or a cast for which a user can
 // define a function.
-func (b *binder) isOverloadableOperator(t *sqltree.Token) bool {
-	return !b.MySQL && t.Kind == sqltree.Operator && !t.Is(",", ".", ":", ";", ":=")
+func (d Dialect) isOverloadableOperator(t *sqltree.Token) bool {
+	return !d.MySQL && t.Kind == sqltree.Operator && !t.Is(",", ".", ":", ";", ":=")
 }
 
 // unwrapQualifiedOperator returns the operator in the parentheses of OPERATOR(schema.operator).
@@ -109,20 +109,20 @@ func (b *binder) markQueryIfTokenIsVolatile(t, after *sqltree.Token) bool {
 
 // describeIfVolatile returns a description of a token that stands for the current time, a
 // random value, a variable or a full-text relevance, or "" for any other token.
-func (b *binder) describeIfVolatile(t, after *sqltree.Token) string {
+func (d Dialect) describeIfVolatile(t, after *sqltree.Token) string {
 	name := ""
 	if t.Kind == sqltree.Name && after.IsParenGroup() {
 		name = strings.ToLower(t.Path[len(t.Path)-1])
 	}
 	switch {
 	case t.Is("current_date", "current_time", "current_timestamp", "localtime", "localtimestamp"),
-		b.MySQL && t.Is("utc_date", "utc_time", "utc_timestamp"):
+		d.MySQL && t.Is("utc_date", "utc_time", "utc_timestamp"):
 		return strings.ToUpper(t.Text)
-	case b.MySQL && t.Is("@"):
+	case d.MySQL && t.Is("@"):
 		return "a variable"
-	case b.MySQL && name == "against":
+	case d.MySQL && name == "against":
 		return "MATCH ... AGAINST, whose relevance depends on all rows of the table"
-	case !b.MySQL && t.IsRelativeTime():
+	case !d.MySQL && t.IsRelativeTime():
 		return t.Text
 	case name == "age" && len(sqltree.SplitAtCommas(after.Inner)) == 1, name == "unix_timestamp" && len(after.Inner) == 0,
 		slices.Contains([]string{

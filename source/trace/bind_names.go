@@ -48,9 +48,9 @@ func (n namespace) concat(other namespace) namespace {
 
 func (s *scope) withNamespace(n namespace) *scope { return &scope{parent: s, namespace: n} }
 
-func (b *binder) findField(fields []field, name string) expr {
+func (d Dialect) findField(fields []field, name string) expr {
 	for _, f := range fields {
-		if b.sameColumn(f.name, name) {
+		if d.sameColumn(f.name, name) {
 			return f.value
 		}
 	}
@@ -58,20 +58,20 @@ func (b *binder) findField(fields []field, name string) expr {
 }
 
 // qualifierMatches reports whether a qualifier, which may begin with a schema, names a table.
-func (b *binder) qualifierMatches(qualifier []string, table *tableName) bool {
+func (d Dialect) qualifierMatches(qualifier []string, table *tableName) bool {
 	n := len(qualifier)
-	if !b.sameAlias(table.alias, qualifier[n-1]) {
+	if !d.sameAlias(table.alias, qualifier[n-1]) {
 		return false
 	}
 	// MySQL accepts any schema before the alias of a derived table.
-	return n == 1 || b.sameAlias(table.schema, qualifier[n-2]) || b.MySQL && table.schema == ""
+	return n == 1 || d.sameAlias(table.schema, qualifier[n-2]) || d.MySQL && table.schema == ""
 }
 
 // findTable returns the innermost table that a qualifier names.
-func (b *binder) findTable(s *scope, qualifier []string) *tableName {
+func (d Dialect) findTable(s *scope, qualifier []string) *tableName {
 	for ; s != nil; s = s.parent {
 		for i := range s.tables {
-			if b.qualifierMatches(qualifier, &s.tables[i]) {
+			if d.qualifierMatches(qualifier, &s.tables[i]) {
 				return &s.tables[i]
 			}
 		}
@@ -145,14 +145,14 @@ func (b *binder) resolveUnqualified(from *scope, name string) expr {
 
 // hasSystemColumn reports whether name is a Postgres system column of table. The WAL does not carry
 // these columns, and any update can change them. Views and derived tables have none.
-func (b *binder) hasSystemColumn(table *tableName, name string) bool {
-	return !b.MySQL && table.item != nil && table.item.relation != nil &&
+func (d Dialect) hasSystemColumn(table *tableName, name string) bool {
+	return !d.MySQL && table.item != nil && table.item.relation != nil &&
 		slices.Contains([]string{"tableoid", "xmin", "cmin", "xmax", "cmax", "ctid"}, name)
 }
 
 // isKnownColumn reports whether a name is certain to be a column.
-func (b *binder) isKnownColumn(s *scope, name string) bool {
-	return s != nil && (b.findField(s.fields, name) != nil || b.isKnownColumn(s.parent, name))
+func (d Dialect) isKnownColumn(s *scope, name string) bool {
+	return s != nil && (d.findField(s.fields, name) != nil || d.isKnownColumn(s.parent, name))
 }
 
 // wrapAsOpaque wraps an expression to mark that it must never be copied into generated SQL.
@@ -208,7 +208,7 @@ func (b *binder) resolveNamesInTokens(s *scope, tokens []sqltree.Token, enclosin
 			n.inner, n.opaque = unresolvedExpr(t.Inner), b.markQueryIfCallIsVolatile(unwrapQualifiedOperator(t))
 		case t.Kind == sqltree.Group:
 			n.inner = b.resolveNamesInTokens(s, t.Inner, before)
-			n.opaque = t.IDs || before.Is("isnull") && n.inner.isMySQLNotNullDateColumn()
+			n.opaque = t.IDs || before.Is("isnull") && isMySQLNotNullDateColumn(n.inner)
 		case t.Kind == sqltree.Operator:
 			n = b.bindOperator(n)
 		case t.Kind != sqltree.Name:
@@ -217,7 +217,7 @@ func (b *binder) resolveNamesInTokens(s *scope, tokens []sqltree.Token, enclosin
 		case before.Is(".") && !b.MySQL: // (p).f is a field, or a call of f(p)
 			n.opaque = !b.isColumnOfTableRow(s, tokenAt(tokens, i-2), t) && b.markQueryIfCallIsVolatile(t)
 		case t.Is("null") && before.Is("is", "<=>") && i > 1:
-			n.opaque = e[i-2 : i-1].isMySQLNotNullDateColumn()
+			n.opaque = isMySQLNotNullDateColumn(e[i-2 : i-1])
 		default:
 			keyword := before.Is("::", "as", "collate", "over", "using", ".", "@") || after.Is("=>") || after.Kind == sqltree.String && !b.MySQL ||
 				i == 0 && enclosingCall != nil && enclosingCall.Is("extract", "timestampdiff", "timestampadd") || endsWithCompleteOperand(e)
@@ -230,21 +230,21 @@ func (b *binder) resolveNamesInTokens(s *scope, tokens []sqltree.Token, enclosin
 
 // isColumnOfTableRow reports whether `(p).f` selects a column: p is a table, and f is one of its
 // columns. row is the token p, with or without parentheses, and name is the token f.
-func (b *binder) isColumnOfTableRow(s *scope, row, name *sqltree.Token) bool {
+func (d Dialect) isColumnOfTableRow(s *scope, row, name *sqltree.Token) bool {
 	if len(row.Inner) == 1 {
 		row = &row.Inner[0]
 	}
 	if len(row.Path) != 1 {
 		return false
 	}
-	table := b.findTable(s, row.Path)
-	return table != nil && b.findField(table.fields, name.Path[0]) != nil
+	table := d.findTable(s, row.Path)
+	return table != nil && d.findField(table.fields, name.Path[0]) != nil
 }
 
 // isMySQLNotNullDateColumn reports whether an expression is a MySQL date column declared NOT
 // NULL. For such a column, IS NULL matches the date 0000-00-00, but only in some clauses of a
 // query. Copying that test into generated SQL could therefore change its meaning.
-func (e expr) isMySQLNotNullDateColumn() bool {
+func isMySQLNotNullDateColumn(e expr) bool {
 	c := e.columnInfo()
 	return c != nil && c.ZeroIsNull
 }

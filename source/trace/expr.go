@@ -351,7 +351,7 @@ func (e expr) inlineDerivedTableColumns(it *fromItem, outputs []expr) (expr, boo
 
 // onlyCompares reports whether each use of a column in e is a whole operand of a comparison. A
 // ZEROFILL column is a number there; elsewhere, as in CONCAT, it may be padded text.
-func (e expr) onlyCompares(column columnRef) bool {
+func onlyCompares(e expr, column columnRef) bool {
 	endsOperand := func(i int) bool {
 		return i < 0 || i == len(e) || e[i].Is("=", "<=>", "<>", "!=", "<", "<=", ">", ">=", "between", "in", "is", "and", "or")
 	}
@@ -359,7 +359,7 @@ func (e expr) onlyCompares(column columnRef) bool {
 		switch n := &e[i]; {
 		case n.ref == column && (len(e) == 1 || !endsOperand(i-1) || !endsOperand(i+1)),
 			n.sub != nil && slices.Contains(n.sub.query.outerColumnRefs(), column),
-			!n.inner.onlyCompares(column):
+			!onlyCompares(n.inner, column):
 			return false
 		}
 	}
@@ -369,7 +369,7 @@ func (e expr) onlyCompares(column columnRef) bool {
 // isTextEquatedWithUint64 reports whether e[i] is a text column, and is equated with a BIGINT
 // UNSIGNED column. MariaDB converts such text to a signed integer when it searches the number's
 // index, and so misses the values from 2^63 on. It converts the result of a function correctly.
-func (e expr) isTextEquatedWithUint64(i int) bool {
+func isTextEquatedWithUint64(e expr, i int) bool {
 	if c := e[i : i+1].columnInfo(); c == nil || !c.Textual || c.Enum || c.Type == "" {
 		return false
 	}

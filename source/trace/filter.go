@@ -27,7 +27,7 @@ func (a *analysis) recordFilters() {
 	for _, it := range a.tableReferences() {
 		for _, table := range it.tables() {
 			switch d := a.tables[table.Name]; {
-			case a.rowAffectsOnlyItsOwnDocument(it, table):
+			case a.lookups.rowAffectsOnlyItsOwnDocument(it, table):
 			case seen[d.Table]:
 				d.Filters = eitherFilters(d.Filters, it.filters())
 			default:
@@ -65,7 +65,7 @@ func (it *fromItem) filters() (all []source.Filter) {
 		}
 		f := source.Filter{Column: c.Name, Null: null}
 		for _, e := range constants {
-			values := e.constantValues(c)
+			values := constantValues(e, c)
 			if values == nil {
 				return
 			}
@@ -90,7 +90,7 @@ func (it *fromItem) filters() (all []source.Filter) {
 
 // constantValues returns what a literal of the column's own type may stand for. It returns nil for
 // any other expression, which the server may convert.
-func (e expr) constantValues(c *Column) []string {
+func constantValues(e expr, c *Column) []string {
 	if e = e.stripParens(); len(e) == 3 && e[1].Is("::") && e[2].Is("text") { // as in a Postgres view
 		e = e[:1]
 	}

@@ -18,26 +18,33 @@ type lookup struct {
 	paths []*joinPath
 }
 
+// lookupBuilder builds the lookups of a query that is bound and planned.
+type lookupBuilder struct {
+	binder *binder
+	key    *fromItem // see analysis
+	keys   []expr
+}
+
 // generatedColumnExpr returns the expression of a generated column that is missing from the WAL or
 // binlog, or nil for any other column.
-func (a *analysis) generatedColumnExpr(it *fromItem, column int) expr {
+func (lb lookupBuilder) generatedColumnExpr(it *fromItem, column int) expr {
 	text := it.relation.Columns[column].Generated
 	if text == "" {
 		return nil
 	}
-	tokens, err := sqltree.Lex(text, a.Syntax)
+	tokens, err := sqltree.Lex(text, lb.binder.Syntax)
 	if err != nil || it.relation.Columns[column].Overridden {
 		it.readsAll = true
 		return wrapAsOpaque(nil)
 	}
-	return a.resolveNamesInTokens(&scope{namespace: namespace{fields: relationFields(it, it.relation)}}, tokens, nil)
+	return lb.binder.resolveNamesInTokens(&scope{namespace: namespace{fields: relationFields(it, it.relation)}}, tokens, nil)
 }
 
 // underlyingLoggedColumns returns the columns in the WAL or binlog from which a column's value can
 // be derived. Normally that is the column itself. For a generated column that is not logged, it is
 // the columns in its expression.
-func (a *analysis) underlyingLoggedColumns(it *fromItem, column int) []int {
-	e := a.generatedColumnExpr(it, column)
+func (lb lookupBuilder) underlyingLoggedColumns(it *fromItem, column int) []int {
+	e := lb.generatedColumnExpr(it, column)
 	if e == nil {
 		return []int{column}
 	}
@@ -45,13 +52,13 @@ func (a *analysis) underlyingLoggedColumns(it *fromItem, column int) []int {
 }
 
 // columnsRead returns the columns that the query reads from the table of a FROM item.
-func (a *analysis) columnsRead(it *fromItem) source.Reads {
+func (lb lookupBuilder) columnsRead(it *fromItem) source.Reads {
 	if it.walk != nil {
 		it = it.walk.queryItem
 	}
 	var names []string
 	for _, read := range slices.Collect(maps.Keys(it.reads)) {
-		for _, column := range a.underlyingLoggedColumns(it, read) {
+		for _, column := range lb.underlyingLoggedColumns(it, read) {
 			names = append(names, it.relation.Columns[column].Name)
 		}
 	}
@@ -67,27 +74,27 @@ func mergeColumnSets(a, b source.Reads) source.Reads {
 
 // findJoinPathsUsingColumns returns the joins that lead from a table's changed rows to the document
 // key. They use only those columns of the changed rows for which canUseColumn returns true.
-func (a *analysis) findJoinPathsUsingColumns(it *fromItem, canUseColumn func(name string) bool) []*joinPath {
-	return findJoinPathsToDocumentKey(it, a.key, func(term expr, column int) bool {
-		return a.whyColumnIsUnusable(it, term, column) == "" &&
-			!slices.ContainsFunc(a.underlyingLoggedColumns(it, column), func(i int) bool { return !canUseColumn(it.relation.Columns[i].Name) })
+func (lb lookupBuilder) findJoinPathsUsingColumns(it *fromItem, canUseColumn func(name string) bool) []*joinPath {
+	return findJoinPathsToDocumentKey(it, lb.key, func(term expr, column int) bool {
+		return lb.whyColumnIsUnusable(it, term, column) == "" &&
+			!slices.ContainsFunc(lb.underlyingLoggedColumns(it, column), func(i int) bool { return !canUseColumn(it.relation.Columns[i].Name) })
 	})
 }
 
 // whyColumnIsUnusable returns why a lookup cannot evaluate a term with a column's value from the
 // WAL or binlog, or "" if it can. The text follows the column's name in a sentence.
-func (a *analysis) whyColumnIsUnusable(it *fromItem, term expr, column int) string {
+func (lb lookupBuilder) whyColumnIsUnusable(it *fromItem, term expr, column int) string {
 	columns := it.relation.Columns
 	hasUnsupportedType := func(i int) bool { return columns[i].Type == "" }
 
 	switch c := &columns[column]; {
 	case hasUnsupportedType(column):
 		return "whose type a lookup cannot take from the WAL or binlog"
-	case a.generatedColumnExpr(it, column).isUnsafeInGeneratedSQL(), slices.ContainsFunc(a.underlyingLoggedColumns(it, column), hasUnsupportedType):
+	case lb.generatedColumnExpr(it, column).isUnsafeInGeneratedSQL(), slices.ContainsFunc(lb.underlyingLoggedColumns(it, column), hasUnsupportedType):
 		return "a generated column whose value a lookup cannot compute"
 	case c.Enum && !comparesText(term):
 		return "an ENUM or SET that the join does not test for equality with text"
-	case c.LosesPadding && !term.onlyCompares(columnRef{item: it, column: column}):
+	case c.LosesPadding && !onlyCompares(term, columnRef{item: it, column: column}):
 		return "whose ZEROFILL padding is not in the binlog"
 	}
 	return ""
@@ -106,8 +113,8 @@ func comparesText(term expr) bool {
 // buildLookupForTable builds the query that finds the documents affected by changes to table, or
 // returns nil if that is impossible. table is the FROM item's table or one of its inheritance
 // children.
-func (a *analysis) buildLookupForTable(it *fromItem, table *Relation) *lookup {
-	whole := a.buildAffectedDocumentsQuery(it, func(string) bool { return true })
+func (lb lookupBuilder) buildLookupForTable(it *fromItem, table *Relation) *lookup {
+	whole := lb.buildAffectedDocumentsQuery(it, func(string) bool { return true })
 	hasOld := func(name string) bool { return table.WholeRow || slices.Contains(table.Identity, name) }
 	if whole == nil || !slices.ContainsFunc(whole.Inputs, func(name string) bool { return !hasOld(name) }) {
 		return whole
@@ -118,7 +125,7 @@ func (a *analysis) buildLookupForTable(it *fromItem, table *Relation) *lookup {
 	//   - the changed row itself holds the document key, or
 	//   - the query uses the row's whole primary key or replica identity, or
 	//   - no join condition was dropped.
-	if reduced := a.buildAffectedDocumentsQuery(it, hasOld); reduced != nil {
+	if reduced := lb.buildAffectedDocumentsQuery(it, hasOld); reduced != nil {
 		identifies := !slices.ContainsFunc(table.Identity, func(name string) bool { return !slices.Contains(reduced.Inputs, name) })
 		if reduced.Direct || identifies || reduced.countJoinConditions() == whole.countJoinConditions() {
 			return reduced
@@ -140,34 +147,34 @@ func (l *lookup) countJoinConditions() (n int) {
 	return n
 }
 
-func (a *analysis) buildAffectedDocumentsQuery(it *fromItem, canUseColumn func(name string) bool) *lookup {
-	l := &lookup{paths: a.findJoinPathsUsingColumns(it, canUseColumn)}
+func (lb lookupBuilder) buildAffectedDocumentsQuery(it *fromItem, canUseColumn func(name string) bool) *lookup {
+	l := &lookup{paths: lb.findJoinPathsUsingColumns(it, canUseColumn)}
 	if l.paths == nil {
 		return nil
 	}
-	if inputs := a.columnsEqualToDocumentKey(l.paths, hasSameTextFormatAsKey); inputs != nil && it.walk == nil {
+	if inputs := lb.columnsEqualToDocumentKey(l.paths, hasSameTextFormatAsKey); inputs != nil && it.walk == nil {
 		direct := l.paths[0].newPath()
 		for i, input := range inputs {
-			direct.addWhereCondition(equalsExpr(columnExpr(columnRef{item: it, column: input}), a.keys[i]))
+			direct.addWhereCondition(equalsExpr(columnExpr(columnRef{item: it, column: input}), lb.keys[i]))
 		}
 		l.paths, l.Direct = []*joinPath{direct}, len(slices.Compact(slices.Sorted(slices.Values(inputs)))) == len(inputs)
 	}
-	p := &sqlPrinter{Dialect: a.Dialect, generated: a.generatedColumnExpr}
+	p := &sqlPrinter{Dialect: lb.binder.Dialect, generated: lb.generatedColumnExpr}
 	var selects []string
 	for _, p.path = range l.paths {
-		selects = append(selects, p.printOneSelectPerOrBranch(a.keys, maxPaths/len(l.paths))...)
+		selects = append(selects, p.printOneSelectPerOrBranch(lb.keys, maxPaths/len(l.paths))...)
 	}
 	if len(p.inputs) == 0 {
 		return nil
 	}
-	l.SQL, l.Reads, l.KeyColumns = strings.Join(selects, " UNION ALL "), a.columnsRead(it), len(a.keys)
+	l.SQL, l.Reads, l.KeyColumns = strings.Join(selects, " UNION ALL "), lb.columnsRead(it), len(lb.keys)
 	if it.walk != nil {
 		if len(p.inputs) != 1 || p.inputs[0] != it.walk.from { // a generated column
 			return nil
 		}
 		l.Step = p.printRecursiveStep(it)
 	} else if len(l.paths) == 1 {
-		l.Equals = a.joinedColumnsOfMainTable(l.paths[0], p.inputs)
+		l.Equals = lb.joinedColumnsOfMainTable(l.paths[0], p.inputs)
 	}
 	for _, input := range p.inputs {
 		c := &it.relation.Columns[input]
@@ -180,15 +187,15 @@ func (a *analysis) buildAffectedDocumentsQuery(it *fromItem, canUseColumn func(n
 // store's main table, such as `products.brand_id = brands.id`. For each of changedColumns (here
 // id), it returns the main table's column that must equal it (here brand_id). It returns nil if the
 // join has any other condition.
-func (a *analysis) joinedColumnsOfMainTable(p *joinPath, changedColumns []int) (names []string) {
-	root, others := a.key, 0
-	if len(p.items) == 3 && sameTable(p.items[1], a.key) {
+func (lb lookupBuilder) joinedColumnsOfMainTable(p *joinPath, changedColumns []int) (names []string) {
+	root, others := lb.key, 0
+	if len(p.items) == 3 && sameTable(p.items[1], lb.key) {
 		// The join contains the store's main table twice: as items[1], which the user's query
-		// reads, and as a.key, which the analysis adds to supply the document key. One equality per
+		// reads, and as lb.key, which the analysis adds to supply the document key. One equality per
 		// key column links the two. Do not count those equalities as extra conditions.
-		root, others = p.items[1], len(a.keys)
+		root, others = p.items[1], len(lb.keys)
 	}
-	if len(p.where) != len(changedColumns)+others || slices.ContainsFunc(a.keys, func(e expr) bool {
+	if len(p.where) != len(changedColumns)+others || slices.ContainsFunc(lb.keys, func(e expr) bool {
 		key, _ := e.asColumnRef()
 		return !slices.Contains(p.columnsEqualTo(key), columnRef{item: root, column: key.column})
 	}) {
@@ -215,9 +222,9 @@ func hasSameTextFormatAsKey(c, key *Column) bool {
 // reviews.product_id does in `reviews.product_id = products.id`. For each key column, it returns a
 // column that all joins in paths equate with the key column, and that isCompatible accepts. The
 // result is nil if a key column has no such match.
-func (a *analysis) columnsEqualToDocumentKey(paths []*joinPath, isCompatible func(c, key *Column) bool) []int {
+func (lb lookupBuilder) columnsEqualToDocumentKey(paths []*joinPath, isCompatible func(c, key *Column) bool) []int {
 	var columns []int
-	for _, key := range a.keys {
+	for _, key := range lb.keys {
 		own, _ := key.asColumnRef()
 		candidates := paths[0].columnsEqualTo(own)
 		at := slices.IndexFunc(candidates, func(r columnRef) bool {
@@ -254,10 +261,10 @@ func (p *joinPath) columnsEqualTo(start columnRef) []columnRef {
 
 // rowAffectsOnlyItsOwnDocument reports whether a FROM item reads the store's main table, and each
 // of its rows affects only the document with the same key.
-func (a *analysis) rowAffectsOnlyItsOwnDocument(it *fromItem, table *Relation) bool {
-	if table.Name != a.key.relation.Name || it.walk != nil {
+func (lb lookupBuilder) rowAffectsOnlyItsOwnDocument(it *fromItem, table *Relation) bool {
+	if table.Name != lb.key.relation.Name || it.walk != nil {
 		return false
 	}
-	paths := findJoinPathsToDocumentKey(it, a.key, func(expr, int) bool { return true })
-	return paths != nil && a.columnsEqualToDocumentKey(paths, func(c, key *Column) bool { return c.Name == key.Name }) != nil
+	paths := findJoinPathsToDocumentKey(it, lb.key, func(expr, int) bool { return true })
+	return paths != nil && lb.columnsEqualToDocumentKey(paths, func(c, key *Column) bool { return c.Name == key.Name }) != nil
 }

@@ -18,27 +18,35 @@ func namesIn(tokens []sqltree.Token) (names [][]string) {
 	return names
 }
 
-func (b *binder) recordAlias(alias string, it *fromItem) {
-	if b.aliases == nil {
-		b.aliases = map[string][]*fromItem{}
+// mentions holds the names in a query, whether or not they were resolved.
+type mentions struct {
+	names [][]string // the parts of each name in the query and its views
+	// aliases holds everything that a lowercase alias stands for, in any scope: a table's FROM item,
+	// or nil for anything else.
+	aliases map[string][]*fromItem
+}
+
+func (m *mentions) recordAlias(alias string, it *fromItem) {
+	if m.aliases == nil {
+		m.aliases = map[string][]*fromItem{}
 	}
 	if it != nil && it.relation == nil {
 		it = nil
 	}
 	alias = strings.ToLower(alias)
-	b.aliases[alias] = append(b.aliases[alias], it)
+	m.aliases[alias] = append(m.aliases[alias], it)
 }
 
 // possibleColumnNames returns the identifiers in the query that may name a column of table. That is
 // all of them but the c of each t.c, if t stands for other tables in every scope. Most tables have
 // an updated_at, and reading one of them must not make every touch of the others a change.
-func (b *binder) possibleColumnNames(table *Relation) (names []string) {
+func (m *mentions) possibleColumnNames(table *Relation) (names []string) {
 	mayBeTable := func(it *fromItem) bool {
 		return it == nil || slices.ContainsFunc(it.tables(), func(r *Relation) bool { return r.Name == table.Name })
 	}
-	for _, path := range b.mentioned {
+	for _, path := range m.names {
 		if n := len(path); n > 1 {
-			if items := b.aliases[strings.ToLower(path[n-2])]; len(items) > 0 && !slices.ContainsFunc(items, mayBeTable) {
+			if items := m.aliases[strings.ToLower(path[n-2])]; len(items) > 0 && !slices.ContainsFunc(items, mayBeTable) {
 				path = path[:n-1]
 			}
 		}
@@ -55,7 +63,7 @@ func (a *analysis) recordColumnsNamedInQuery() {
 		a.checkGeneratedColumnVolatility(it)
 		for _, table := range it.tables() {
 			d := a.getOrCreateDependency(table.Name)
-			for _, c := range a.columnsAndTheirInputs(table, a.possibleColumnNames(table)) {
+			for _, c := range a.columnsAndTheirInputs(table, a.mentions.possibleColumnNames(table)) {
 				if c.Generated == "" { // otherwise only the column's inputs are logged
 					d.Mentioned = append(d.Mentioned, c.Name)
 				}

@@ -103,7 +103,7 @@ func (a *analysis) whyUntraced(it *fromItem) obstacle {
 	// If the join reaches the key with all columns, then one of them is the obstacle.
 	var unusable string
 	paths := findJoinPathsToDocumentKey(it, a.key, func(term expr, column int) bool {
-		if why := a.whyColumnIsUnusable(it, term, column); why != "" && isLinkingCondition(term) {
+		if why := a.lookups.whyColumnIsUnusable(it, term, column); why != "" && isLinkingCondition(term) {
 			unusable = cmp.Or(unusable, "the table is joined on the column "+it.relation.Columns[column].Name+", "+why)
 		}
 		return true

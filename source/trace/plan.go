@@ -124,7 +124,7 @@ func (p *planner) planFromClause(b *selectBlock, pushed []expr, v conditionScope
 		// can then reject an earlier left join's rows of NULLs, so visit the joins last to first.
 		switch {
 		case !it.outer:
-		case slices.ContainsFunc(bp.conditions, func(t *term) bool { return t.rejectsNull(it) }):
+		case slices.ContainsFunc(bp.conditions, func(t *term) bool { return rejectsNull(t.expr, it) }):
 			it.actsAsInnerJoin, bp.conditions = true, append(bp.conditions, newTerms(it.on, false)...)
 		default:
 			bp.on[it] = newTerms(it.on, false)
@@ -142,7 +142,7 @@ func newTerms(exprs []expr, subqueriesPlanned bool) []*term {
 
 // rejectsNull reports whether a condition filters out the rows of NULLs that an outer join produces
 // for the FROM item. It recognizes only an equality on one of the item's columns.
-func (e expr) rejectsNull(it *fromItem) (rejects bool) {
+func rejectsNull(e expr, it *fromItem) (rejects bool) {
 	e.forEachSideOfEquality(func(side, _ expr) {
 		r, ok := side.asColumnRef()
 		rejects = rejects || ok && r.item == it

@@ -30,7 +30,7 @@ func (p *planner) addQueryToJoinOrder(q *query, subquery *fromItem, outerConditi
 		// equal values, such as 1 and 1.0, it may keep either one. Do not push down a condition
 		// that could have a different result before and after such a change.
 		outerConditions = slices.DeleteFunc(slices.Clone(outerConditions), func(g expr) bool {
-			return !g.usesSameEqualityAsGroupBy(subquery) && g.referencesColumn(subquery, func(output int) bool {
+			return !usesSameEqualityAsGroupBy(g, subquery) && g.referencesColumn(subquery, func(output int) bool {
 				c := q.outputColumnInfo(output)
 				return c == nil || q.removesDuplicates() && !c.Exact
 			})
@@ -69,7 +69,7 @@ func (e expr) referencesColumn(it *fromItem, matches func(column int) bool) bool
 //
 //	SELECT r.id, g.n FROM r
 //	JOIN (SELECT v, count(*) AS n FROM a GROUP BY v) g ON g.v::text = r.v::text
-func (e expr) usesSameEqualityAsGroupBy(subquery *fromItem) (alike bool) {
+func usesSameEqualityAsGroupBy(e expr, subquery *fromItem) (alike bool) {
 	e.forEachSideOfEquality(func(side, other expr) {
 		if r, ok := side.asColumnRef(); ok && r.item == subquery && !other.referencesItem(subquery) {
 			own, theirs := r.columnInfo(), other.columnInfo()
@@ -122,7 +122,7 @@ func (p *planner) addSelectToJoinOrder(b *selectBlock, subquery *fromItem, outer
 //	SELECT r.id, g.n FROM r JOIN (SELECT x, count(*) AS n FROM a GROUP BY ROLLUP (x)) g
 //	  ON g.x IS NOT DISTINCT FROM r.x
 func (b *selectBlock) canPushDownCondition(g expr, subquery *fromItem) bool {
-	alike := g.usesSameEqualityAsGroupBy(subquery)
+	alike := usesSameEqualityAsGroupBy(g, subquery)
 	return !g.referencesColumn(subquery, func(at int) bool {
 		output := b.outputs[at]
 		c := output.columnInfo()

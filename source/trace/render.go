@@ -55,7 +55,7 @@ func (p *sqlPrinter) printExpr(e expr) string {
 			b.WriteByte(' ')
 		}
 		switch {
-		case p.MySQL && e.isTextEquatedWithUint64(i):
+		case p.MySQL && isTextEquatedWithUint64(e, i):
 			b.WriteString(" CONCAT(" + p.printExpr(e[i:i+1]) + ")")
 		case n.ref.item != nil:
 			b.WriteString(p.printColumnRef(n.ref))

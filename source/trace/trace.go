@@ -58,9 +58,10 @@ type analysis struct {
 	*binder
 	planner
 
-	key    *fromItem // the root table, which is first in the join order
-	keys   []expr    // the key columns of the root table
-	tables map[string]*source.Dependency
+	key     *fromItem // the root table, which is first in the join order
+	keys    []expr    // the key columns of the root table
+	tables  map[string]*source.Dependency
+	lookups lookupBuilder
 }
 
 // Analyze returns the tables that a query depends on. For each table, it describes how to find the
@@ -75,6 +76,8 @@ func Analyze(ctx context.Context, catalog Catalog, in Input) (*source.Trace, err
 	if a.err != nil {
 		return nil, a.err
 	}
+	a.lookups = lookupBuilder{a.binder, a.key, a.keys}
+
 	t := &source.Trace{Key: in.Key}
 	a.getOrCreateDependency(in.Table)
 	if a.unsupported != nil {
@@ -171,16 +174,16 @@ func (a *analysis) markQueryUnanalyzable() {
 func (a *analysis) addTableDependencies(ctx context.Context, catalog Catalog, it *fromItem) error {
 	for _, table := range it.tables() {
 		d := a.getOrCreateDependency(table.Name)
-		d.Reads = mergeColumnSets(d.Reads, a.columnsRead(it))
+		d.Reads = mergeColumnSets(d.Reads, a.lookups.columnsRead(it))
 		if table.Unlogged != "" {
 			d.Unlogged, d.Untraced = true, "the table is "+table.Unlogged
 			a.markQueryVolatile("the query reads " + table.Name + ", " + table.Unlogged)
 			continue
 		}
-		if a.rowAffectsOnlyItsOwnDocument(it, table) {
+		if a.lookups.rowAffectsOnlyItsOwnDocument(it, table) {
 			continue
 		}
-		l := a.buildLookupForTable(it, table)
+		l := a.lookups.buildLookupForTable(it, table)
 		if l == nil {
 			if d.Untraced == "" {
 				o := a.whyUntraced(it)
