@@ -88,7 +88,7 @@ type Decoder struct {
 	// it knows to contain no changes.
 	End pglogrepl.LSN
 
-	relations map[uint32]*relation
+	relations relationsByOID
 	row       *relation // table of the row being decoded; nil for other messages
 	// describedOIDs lists the table OIDs of the Relation messages received since the last row.
 	// Before a partition's first row, the server sends two such messages: one for the partitioned
@@ -107,8 +107,9 @@ func (d *Decoder) Decode(ctx context.Context, b *source.Batch, message []byte) e
 	var err error
 	kind := r.byte()
 	switch {
-	case kind == 'E':
-		d.handleStreamStop()
+	case kind == 'E': // Stream Stop
+		d.streams.current = nil
+		d.Open = false
 	case d.InStream():
 		err = d.bufferMessage(kind, r)
 	default:
@@ -146,7 +147,7 @@ func (d *Decoder) decodeMessage(ctx context.Context, b *source.Batch, kind byte,
 	case 'S':
 		d.handleStreamStart(r)
 	case 'A':
-		d.handleStreamAbort(r)
+		d.streams.handleStreamAbort(r)
 	case 'c':
 		err = d.handleStreamCommit(ctx, r)
 	case 'I':
@@ -202,7 +203,7 @@ func (d *Decoder) decodeUpdate(ctx context.Context, b *source.Batch, r *reader) 
 	if rel == nil || err != nil {
 		return err
 	}
-	if err := d.requireOldKeysInWAL(rel); err != nil {
+	if err := d.relations.requireOldKeysInWAL(rel, d.Selector); err != nil {
 		return err
 	}
 	var old []source.Value
@@ -229,7 +230,7 @@ func (d *Decoder) decodeDelete(ctx context.Context, b *source.Batch, r *reader) 
 	if rel == nil || err != nil {
 		return err
 	}
-	if err := d.requireOldKeysInWAL(rel); err != nil {
+	if err := d.relations.requireOldKeysInWAL(rel, d.Selector); err != nil {
 		return err
 	}
 	kind := r.byte()
@@ -276,7 +277,7 @@ func (d *Decoder) decodeRelation(r *reader) {
 		}
 	}
 	if d.relations == nil {
-		d.relations = map[uint32]*relation{}
+		d.relations = relationsByOID{}
 	}
 	d.relations[m.oid] = rel
 	d.describedOIDs = append(d.describedOIDs, m.oid)
@@ -300,10 +301,10 @@ func (d *Decoder) readOIDAndFindRelation(ctx context.Context, r *reader) (*relat
 	for _, heap := range d.describedOIDs {
 		d.relations[heap].root = oid
 	}
-	d.addPartitions(rel, d.describedOIDs)
+	rel.addPartitions(d.Selector, d.describedOIDs)
 	d.describedOIDs = d.describedOIDs[:0]
 	d.row = rel
-	if !rel.resolved && !d.isStillSkipped(rel) {
+	if !rel.resolved && !rel.isStillSkipped(d.Skipped) {
 		if err := d.applyCaptureRules(ctx, rel); err != nil {
 			return nil, err
 		}

@@ -45,6 +45,9 @@ type relation struct {
 	defaulted []int
 }
 
+// relationsByOID holds the tables and partitions that the server has described.
+type relationsByOID map[uint32]*relation
+
 // column is one column of a relation's tuples.
 type column struct {
 	name     string
@@ -111,13 +114,13 @@ func (d *Decoder) applyCaptureRules(ctx context.Context, rel *relation) error {
 
 // addPartitions adds partitions to rel.partitions. The server sends the rows of these partitions
 // with the OID of rel, their partitioned table.
-func (d *Decoder) addPartitions(rel *relation, partitions []uint32) {
+func (rel *relation) addPartitions(sel source.Selector, partitions []uint32) {
 	for _, oid := range partitions {
 		if oid == rel.message.oid || slices.Contains(rel.partitions, oid) {
 			continue
 		}
 		rel.partitions, rel.oldKeysVerified = append(rel.partitions, oid), false
-		if rel.table != nil && len(source.ColumnsReferencingParents(d.Selector, rel.table.Name))+len(d.columnsReadByStoreQueries(rel)) > 0 {
+		if rel.table != nil && len(source.ColumnsReferencingParents(sel, rel.table.Name))+len(rel.columnsReadByStoreQueries(sel)) > 0 {
 			// Apply the table rules again. Each partition has its own replica identity, so a new
 			// partition can change which old values the WAL lacks.
 			rel.resolved = false
@@ -127,8 +130,8 @@ func (d *Decoder) addPartitions(rel *relation, partitions []uint32) {
 
 // isStillSkipped reports whether applyCaptureRules has decided to skip the relation's rows,
 // and that decision is still valid.
-func (d *Decoder) isStillSkipped(rel *relation) bool {
-	return rel.skipped && rel.decisionVersion == d.Skipped.DecisionVersion()
+func (rel *relation) isStillSkipped(policy SkipPolicy) bool {
+	return rel.skipped && rel.decisionVersion == policy.DecisionVersion()
 }
 
 // chooseColumnsToDecode decides from the config file's table rules which columns of the relation to
@@ -136,11 +139,11 @@ func (d *Decoder) isStillSkipped(rel *relation) bool {
 func (d *Decoder) chooseColumnsToDecode(ctx context.Context, rel *relation, name string) error {
 	m := &rel.message
 	columns := slicesx.Map(m.columns, func(c column) string { return c.name })
-	primary, unknown := d.primaryKey(ctx, m)
+	primary, unknown := m.primaryKey(ctx, d.Catalog)
 	var failed error // error of the catalog query
 	wanted, primary, err := source.ChooseColumnsToDecode(d.Selector, name, source.Definition{Columns: columns, PrimaryKey: primary}, func() (source.Definition, error) {
 		var now source.Definition
-		now, failed = d.currentDefinition(ctx, m.oid)
+		now, failed = m.currentDefinition(ctx, d.Catalog)
 		if unknown != nil {
 			now.PrimaryKey = nil // the rows were written under an earlier key
 		}
@@ -161,17 +164,17 @@ func (d *Decoder) chooseColumnsToDecode(ctx context.Context, rel *relation, name
 			continue // the table had no such column when the rows were written
 		}
 		c := &rel.columns[i]
-		c.rowIndex, c.optional, types[slot] = slot, slot >= len(wanted)-optional, d.typeOf(c)
+		c.rowIndex, c.optional, types[slot] = slot, slot >= len(wanted)-optional, c.sourceType(d.types)
 		if c.codec, err = d.codecOf(ctx, c.typeOID); err != nil {
 			return fmt.Errorf("inspecting column %q of %s: %w", want, name, err)
 		}
 		rel.last = max(rel.last, i)
 	}
 	rel.ignored = ignoredColumnMask(d.Selector, name, columns, primary)
-	rel.table = &source.Table{Name: name, Columns: wanted, Types: types, PrimaryKey: primary, LacksOld: d.walLacksOldValues(rel, source.ColumnsReferencingParents(d.Selector, name))}
+	rel.table = &source.Table{Name: name, Columns: wanted, Types: types, PrimaryKey: primary, LacksOld: d.relations.walLacksOldValues(rel, source.ColumnsReferencingParents(d.Selector, name))}
 	rel.table.Optional = optional
-	rel.table.OldUnknown = slices.DeleteFunc(d.columnsReadByStoreQueries(rel), func(column string) bool { return !d.walLacksOldValues(rel, []string{column}) })
-	if unique := m.uniqueColumns(); len(rel.table.OldUnknown) > 0 && !d.walLacksOldValues(rel, unique) {
+	rel.table.OldUnknown = slices.DeleteFunc(rel.columnsReadByStoreQueries(d.Selector), func(column string) bool { return !d.relations.walLacksOldValues(rel, []string{column}) })
+	if unique := m.uniqueColumns(); len(rel.table.OldUnknown) > 0 && !d.relations.walLacksOldValues(rel, unique) {
 		rel.table.Identity = unique
 	}
 	if err := d.findDefaultedColumns(ctx, rel); err != nil {
@@ -183,18 +186,18 @@ func (d *Decoder) chooseColumnsToDecode(ctx context.Context, rel *relation, name
 
 // columnsReadByStoreQueries returns the table's columns that the SQL queries of stores (synced
 // search indexes or caches) read. The slice belongs to the caller.
-func (d *Decoder) columnsReadByStoreQueries(rel *relation) []string {
-	return slices.Clone(source.ColumnsReadByStores(d.Selector, rel.table.Name, rel.table.Columns))
+func (rel *relation) columnsReadByStoreQueries(sel source.Selector) []string {
+	return slices.Clone(source.ColumnsReadByStores(sel, rel.table.Name, rel.table.Columns))
 }
 
 func (m *relationMessage) tableName() string { return source.FullName(m.schema, m.name) }
 
 // currentDefinition returns a table's definition from the catalog. If the table was dropped or has
 // no primary key, the result has the last known key.
-func (d *Decoder) currentDefinition(ctx context.Context, table uint32) (source.Definition, error) {
-	now, err := d.Catalog.Describe(ctx, table)
+func (m *relationMessage) currentDefinition(ctx context.Context, catalog Catalog) (source.Definition, error) {
+	now, err := catalog.Describe(ctx, m.oid)
 	if len(now.PrimaryKey) == 0 {
-		now.PrimaryKey = d.Catalog.NewestMatchingPrimaryKey(table, nil)
+		now.PrimaryKey = catalog.NewestMatchingPrimaryKey(m.oid, nil)
 	}
 	return now, err
 }
@@ -202,14 +205,14 @@ func (d *Decoder) currentDefinition(ctx context.Context, table uint32) (source.D
 // requireOldKeysInWAL returns an error if the WAL lacks the key of old rows, which updates and
 // deletes need. A row does not identify its partition, so the replica identities of all partitions
 // are checked.
-func (d *Decoder) requireOldKeysInWAL(rel *relation) error {
+func (all relationsByOID) requireOldKeysInWAL(rel *relation, sel source.Selector) error {
 	if rel.oldKeysVerified {
 		return nil
 	}
 	t := rel.table
-	columns := ColumnsNeededFromOldRow(d.Selector.Key(t.Name, t.PrimaryKey), t.PrimaryKey, t.Columns[:len(t.Columns)-t.Optional])
-	for _, oid := range d.leafOIDs(rel) {
-		if err := d.relations[oid].message.requireInReplicaIdentity(t.Name, columns); err != nil {
+	columns := ColumnsNeededFromOldRow(sel.Key(t.Name, t.PrimaryKey), t.PrimaryKey, t.Columns[:len(t.Columns)-t.Optional])
+	for _, oid := range all.leafOIDs(rel) {
+		if err := all[oid].message.requireInReplicaIdentity(t.Name, columns); err != nil {
 			return err
 		}
 	}
@@ -220,8 +223,8 @@ func (d *Decoder) requireOldKeysInWAL(rel *relation) error {
 // leafOIDs returns the OIDs of the relation's partitions, or its own OID if it
 // has none. Each has its own replica identity. Detached partitions are omitted, because their key
 // may have changed since.
-func (d *Decoder) leafOIDs(rel *relation) []uint32 {
-	present := slices.DeleteFunc(slices.Clone(rel.partitions), func(oid uint32) bool { return d.relations[oid].root != rel.message.oid })
+func (all relationsByOID) leafOIDs(rel *relation) []uint32 {
+	present := slices.DeleteFunc(slices.Clone(rel.partitions), func(oid uint32) bool { return all[oid].root != rel.message.oid })
 	if len(present) == 0 {
 		return []uint32{rel.message.oid}
 	}
@@ -263,9 +266,9 @@ func (m *relationMessage) hasColumns(names []string) bool {
 }
 
 // walLacksOldValues reports whether the WAL lacks the old value of any of the columns.
-func (d *Decoder) walLacksOldValues(rel *relation, columns []string) bool {
-	return len(columns) > 0 && slices.ContainsFunc(d.leafOIDs(rel), func(oid uint32) bool {
-		return d.relations[oid].message.requireInReplicaIdentity("", columns) != nil
+func (all relationsByOID) walLacksOldValues(rel *relation, columns []string) bool {
+	return len(columns) > 0 && slices.ContainsFunc(all.leafOIDs(rel), func(oid uint32) bool {
+		return all[oid].message.requireInReplicaIdentity("", columns) != nil
 	})
 }
 
@@ -310,24 +313,24 @@ func (m *relationMessage) requireInReplicaIdentity(name string, columns []string
 // and the replica identity need not be the primary key. So the key is read from the catalog. The
 // catalog may be newer than the WAL, so the key is checked against the WAL where possible. The
 // caller ignores a mismatch error if the table's configuration does not need the primary key.
-func (d *Decoder) primaryKey(ctx context.Context, m *relationMessage) ([]string, error) {
+func (m *relationMessage) primaryKey(ctx context.Context, catalog Catalog) ([]string, error) {
 	identity := m.identityColumns()
 	if m.identity == 'd' && len(identity) < 2 {
 		return identity, nil
 	}
-	now, err := d.Catalog.Describe(ctx, m.oid)
+	now, err := catalog.Describe(ctx, m.oid)
 	if err != nil {
 		return nil, fmt.Errorf("reading the primary key of %s: %w", m.tableName(), err)
 	}
 	key := now.PrimaryKey
 	switch { // the table was dropped, or has another key now
 	case m.identity == 'd' && !slicesx.SameElements(key, identity):
-		key = d.Catalog.NewestMatchingPrimaryKey(m.oid, func(key []string) bool { return slicesx.SameElements(key, identity) })
+		key = catalog.NewestMatchingPrimaryKey(m.oid, func(key []string) bool { return slicesx.SameElements(key, identity) })
 	case len(key) == 0 || !m.hasColumns(key):
 		// The current primary key is missing, or has columns that these rows lack, so look for an
 		// earlier key whose columns they have. If there is none, decoding the table fails, unless
 		// its configuration lists the key columns.
-		key = d.Catalog.NewestMatchingPrimaryKey(m.oid, m.hasColumns)
+		key = catalog.NewestMatchingPrimaryKey(m.oid, m.hasColumns)
 	}
 	if m.identity == 'd' && !slicesx.SameElements(key, identity) {
 		return nil, &kafkasync.Fault{

@@ -69,7 +69,7 @@ func (d *Decoder) handleStreamStart(r *reader) {
 	}
 	t := d.streams.running[id]
 	if t == nil || first {
-		d.discardTransaction(id) // left over if the server crashed before sending its end
+		d.streams.discardTransaction(id) // left over if the server crashed before sending its end
 		t = &transaction{id: id, tables: map[uint32]*streamedTable{}}
 		if d.streams.running == nil {
 			d.streams.running = map[uint32]*transaction{}
@@ -79,32 +79,30 @@ func (d *Decoder) handleStreamStart(r *reader) {
 	d.streams.current, d.Open = t, true
 }
 
-func (d *Decoder) handleStreamStop() { d.streams.current, d.Open = nil, false }
-
 // handleStreamAbort removes a transaction, or one of its subtransactions.
-func (d *Decoder) handleStreamAbort(r *reader) {
+func (s *streams) handleStreamAbort(r *reader) {
 	id, sub := r.uint32(), r.uint32()
-	t := d.streams.running[id]
+	t := s.running[id]
 	switch {
 	case r.broken || t == nil:
 	case id == sub:
-		d.discardTransaction(id)
+		s.discardTransaction(id)
 	case t.abandoned == nil:
 		t.rollBackSubtransaction(sub)
 	}
 }
 
-func (d *Decoder) discardTransaction(id uint32) {
-	if t := d.streams.running[id]; t != nil {
+func (s *streams) discardTransaction(id uint32) {
+	if t := s.running[id]; t != nil {
 		t.spool.free()
-		delete(d.streams.running, id)
+		delete(s.running, id)
 	}
 }
 
 // Close frees the memory and the files of all streamed transactions.
 func (d *Decoder) Close() {
 	for id := range d.streams.running {
-		d.discardTransaction(id)
+		d.streams.discardTransaction(id)
 	}
 	if d.streams.replay != nil {
 		d.streams.replay.spool.free()
@@ -160,7 +158,7 @@ func (d *Decoder) bufferMessage(kind byte, r *reader) error {
 		return err
 	}
 	if d.streams.record = record; len(record) > 0 && t.spool.write(record) {
-		d.spillLargestTransactions()
+		d.streams.spillLargestTransactions(d.TempDir)
 	}
 	return nil
 }
@@ -242,11 +240,11 @@ func (t *transaction) bufferRow(record []byte, kind byte, r *reader) ([]byte, er
 
 // spillLargestTransactions moves the largest transactions to files until the total is within the
 // limit.
-func (d *Decoder) spillLargestTransactions() {
-	limit := cmp.Or(d.streams.limit, maxStreamedBytes)
+func (s *streams) spillLargestTransactions(dir string) {
+	limit := cmp.Or(s.limit, maxStreamedBytes)
 	for {
 		held, largest := 0, (*transaction)(nil)
-		for _, t := range d.streams.running {
+		for _, t := range s.running {
 			held += t.spool.memoryBytes
 			if largest == nil || t.spool.memoryBytes > largest.spool.memoryBytes {
 				largest = t
@@ -255,7 +253,7 @@ func (d *Decoder) spillLargestTransactions() {
 		if held <= limit {
 			return
 		}
-		if err := largest.spool.moveToFile(d.TempDir); err != nil {
+		if err := largest.spool.moveToFile(dir); err != nil {
 			largest.abandonBuffering(fmt.Errorf("writing the transaction's changes to a spool file: %w", err))
 		}
 	}

@@ -20,7 +20,7 @@ import (
 type replay struct {
 	*transaction
 	end       pglogrepl.LSN
-	relations map[uint32]*relation
+	relations relationsByOID
 	rest      reader                      // unread part of the current block
 	layouts   map[uint32]*bufferedColumns // by table OID, from its latest Relation message
 	table     uint32                      // table OID for row records that omit it
@@ -48,7 +48,7 @@ func (d *Decoder) handleStreamCommit(ctx context.Context, r *reader) error {
 	d.streams.replay = &replay{transaction: t, end: end, relations: d.relations, layouts: map[uint32]*bufferedColumns{}}
 	d.relations, d.describedOIDs = nil, nil
 	if t.abandoned == nil {
-		t.abandoned = d.checkNoRolledBackSavepoints(ctx, t)
+		t.abandoned = t.checkNoRolledBackSavepoints(ctx, d.Transactions)
 	}
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -61,11 +61,11 @@ func (d *Decoder) handleStreamCommit(ctx context.Context, r *reader) error {
 // has spilled more than 4096 of the savepoint's changes to disk. The server spills what it cannot
 // stream yet: changes from before the connection's start position, and the chunks of a
 // multi-megabyte value.
-func (d *Decoder) checkNoRolledBackSavepoints(ctx context.Context, t *transaction) error {
-	if d.Transactions == nil || len(t.savepoints) == 0 {
+func (t *transaction) checkNoRolledBackSavepoints(ctx context.Context, server Transactions) error {
+	if server == nil || len(t.savepoints) == 0 {
 		return nil
 	}
-	rolledBack, err := d.Transactions.AnyRolledBack(ctx, slicesx.Map(t.savepoints, func(s savepoint) uint32 { return s.id }))
+	rolledBack, err := server.AnyRolledBack(ctx, slicesx.Map(t.savepoints, func(s savepoint) uint32 { return s.id }))
 	if err == nil && rolledBack {
 		err = errors.New("the server has not reported which of the transaction's savepoints were rolled back")
 	}
@@ -162,7 +162,7 @@ func (p *replay) unpackNextMessage() {
 func (d *Decoder) finishBufferedTransaction() {
 	p := d.streams.replay
 	if p.relations == nil {
-		p.relations = map[uint32]*relation{}
+		p.relations = relationsByOID{}
 	}
 	for oid, rel := range d.relations {
 		rel.arrivalSeq = 0 // stays 0 if its Relation message was rolled back
@@ -174,7 +174,7 @@ func (d *Decoder) finishBufferedTransaction() {
 			known, rel = rel, known
 		}
 		if known != nil && !rel.message.primaryKeyDiffers(&known.message) {
-			d.addPartitions(rel, known.partitions)
+			rel.addPartitions(d.Selector, known.partitions)
 		}
 		p.relations[oid] = rel
 	}

@@ -23,10 +23,10 @@ func (n typeName) builtin() builtin {
 	return findType(func(t builtin) bool { return n.schema == "" && t.name == n.name })
 }
 
-// typeOf returns the type of a column in the WAL. The WAL names a domain's base type, but not its
+// sourceType returns the type of a column in the WAL. The WAL names a domain's base type, but not its
 // precision.
-func (d *Decoder) typeOf(c *column) source.Type {
-	if name, custom := d.types[c.typeOID]; custom {
+func (c *column) sourceType(names map[uint32]typeName) source.Type {
+	if name, custom := names[c.typeOID]; custom {
 		return TypeOf(name.builtin().oid, 0, 0)
 	}
 	// A numeric's modifier is -1, or (precision<<16 | scale) + 4 with an 11-bit scale. The scale is
