@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgtype"
 
@@ -91,4 +92,17 @@ func dataTypeOfResultColumn(f pgconn.FieldDescription, t columnType) source.Base
 		return source.TypeUnknown
 	}
 	return source.TypeDecimal
+}
+
+// QueryValue supports source.Pool. The extended protocol allows only one statement.
+func (c *documentConn) QueryValue(ctx context.Context, sql string) (value string, err error) {
+	err = pgx.BeginTxFunc(ctx, c.conn, pgx.TxOptions{AccessMode: pgx.ReadOnly}, func(pgx.Tx) error {
+		rows := c.conn.PgConn().ExecParams(ctx, sql, nil, nil, nil, nil)
+		if rows.NextRow() && len(rows.Values()) > 0 {
+			value = string(rows.Values()[0])
+		}
+		_, err := rows.Close()
+		return err
+	})
+	return value, err
 }
