@@ -25,8 +25,7 @@ func (s *Source) Describe(ctx context.Context, names []string) (map[string]sourc
 		return nil, err
 	}
 	described := map[string]source.Description{}
-	for i := range found {
-		t := &found[i]
+	for _, t := range found {
 		if described[t.Name], err = t.Describe(ctx, conn); err != nil {
 			return nil, err
 		}

@@ -58,8 +58,7 @@ func UnreadableTablesFault(ctx context.Context, conn *pgx.Conn, sel source.Selec
 		columns []string
 		keyed   []bool
 	)
-	for i := range all {
-		t := &all[i]
+	for _, t := range all {
 		key := t.MessageKey(sel)
 		keys := slices.Concat(key, t.PaginationColumns(key))
 		wanted, err := t.WantedColumns(sel)
@@ -85,8 +84,7 @@ func missingPrivilegesFault(role string, all []catalog.Table, found []missingPri
 	}
 	var names, schemas, tables, lacks, fixes []string
 	bypass := false
-	for i := range all {
-		t := &all[i]
+	for _, t := range all {
 		for _, l := range of[t.OID] {
 			switch {
 			case l.Select:

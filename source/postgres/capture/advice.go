@@ -13,7 +13,7 @@ import (
 
 // adviseHowToUnblockUpdates returns the cheapest statement that makes UPDATE and DELETE work
 // while the table or partition is in publication p.
-func (p *Publication) adviseHowToUnblockUpdates(h *catalog.Relation) faults.Fix {
+func (p *Publication) adviseHowToUnblockUpdates(h catalog.Relation) faults.Fix {
 	if h.Unsent == 's' && p.OID != 0 {
 		return faults.Fix{Text: PublishGeneratedColumnsSQL(p.Name) + OtherPublicationsNote}
 	}

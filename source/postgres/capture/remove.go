@@ -130,7 +130,7 @@ func (pb *Publisher) UpdatesAndDeletesFailFault(p *Publication, t *catalog.Table
 	h := t.RelationWithBadIdentity()
 	fix := faults.Fix{Text: dropFromPublicationSQL(p.Name, t.QuotedName()) + " -- run this as a superuser, or as the owner of the publication"}
 	if !p.canRemoveTableIndividually(t) {
-		fix = p.adviseHowToUnblockUpdates(h)
+		fix = p.adviseHowToUnblockUpdates(*h)
 	}
 	return fix.ToRetryableFault(fmt.Sprintf("the application's UPDATE and DELETE on %s fail, because the table is in publication %s and %s",
 		h.Name, p.Name, h.ReplicaIdentityProblem()))

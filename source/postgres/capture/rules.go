@@ -102,7 +102,7 @@ func (pb *Publisher) requireNoPublicationFilters(p *Publication, found []catalog
 // TableProblems returns the reasons why a table's changes cannot be published. It does not check
 // the publication's row filters and column lists.
 func (pb *Publisher) TableProblems(p *Publication, t *catalog.Table) (found []Problem) {
-	add := func(id string, h *catalog.Relation, why string, fix faults.Fix) {
+	add := func(id string, h catalog.Relation, why string, fix faults.Fix) {
 		what := t.Name + " cannot be published"
 		if h.OID != t.OID {
 			what += " because of its partition " + h.Name
@@ -111,8 +111,7 @@ func (pb *Publisher) TableProblems(p *Publication, t *catalog.Table) (found []Pr
 	}
 	keyFix := adviseMissingPrimaryKey(pb.selector, t)
 	heaps := t.LeafPartitionsOrSelf()
-	for i := range heaps {
-		h := &heaps[i]
+	for _, h := range heaps {
 		if h.Persistence == 'u' {
 			add("P14", h, "it is an unlogged table", faults.Fix{Text: fmt.Sprintf("ALTER TABLE %s SET LOGGED; -- writes the whole table to the WAL once; or set skip: "+
 				"true in a rule for the table", h.QuotedName())})
@@ -129,8 +128,7 @@ func (pb *Publisher) TableProblems(p *Publication, t *catalog.Table) (found []Pr
 		return append(found, Problem{"T03", invalidTableRuleFault(t, err, keyFix)})
 	}
 	identifying := pgoutput.ColumnsNeededFromOldRow(pb.selector.Key(t.Name, primary), primary, wanted)
-	for i := range heaps {
-		h := &heaps[i]
+	for _, h := range heaps {
 		missing := slices.DeleteFunc(slices.Clone(identifying), h.InReplicaIdentity)
 		switch {
 		case h.ReplicaIdentityProblem() != "":

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"maps"
 	"slices"
 	"sync"
@@ -17,7 +16,6 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres/backfill"
 	"github.com/kafkasync/kafkasync/source/postgres/catalog"
-	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // SkippedTables implements pgoutput.SkipPolicy. The decoder skips the rows of a table that is in
@@ -35,13 +33,10 @@ import (
 // Step 3 accounts for the rows that the decoder skipped before step 1. Rows skipped between steps 1
 // and 3 may lie beyond that WAL position, so they are recorded as missed separately.
 type SkippedTables struct {
-	publisher           *Publisher
-	selector            source.Selector
-	dialer              *server.Dialer
-	client              *catalogClient // see NewDecoder
-	log                 *slog.Logger
-	memory              *lockedPipelineState
-	skipUndecodableRows bool
+	pipeline
+
+	client *catalogClient // see NewDecoder
+	memory *lockedPipelineState
 	// decisionVersion is incremented to invalidate the decoder's cached decisions about which
 	// tables to skip, for example when a skipped table is about to be captured.
 	decisionVersion atomic.Uint64

@@ -16,13 +16,19 @@ import (
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
-// State is what the Tracker of one stream leaves to that of the next. It lasts as long
-// as the process.
-type State struct {
+// pipeline is what all parts of the package know of their pipeline. It never changes.
+type pipeline struct {
 	publisher           *Publisher
+	selector            source.Selector
 	dialer              *server.Dialer
 	log                 *slog.Logger
 	skipUndecodableRows bool
+}
+
+// State is what the Tracker of one stream leaves to that of the next. It lasts as long
+// as the process.
+type State struct {
+	pipeline
 
 	// reconnectAt maps the publication membership ID of a new table to the LSN that must be
 	// confirmed before the stream reconnects. The reconnect clears a walsender cache that may list
@@ -39,7 +45,7 @@ type State struct {
 // skipUndecodableRows, a row that cannot be decoded becomes a gap instead of stopping the pipeline.
 func NewState(publisher *Publisher, dialer *server.Dialer, log *slog.Logger, skipUndecodableRows bool) *State {
 	return &State{
-		publisher: publisher, dialer: dialer, log: log, skipUndecodableRows: skipUndecodableRows,
+		pipeline:    pipeline{publisher, publisher.selector, dialer, log, skipUndecodableRows},
 		reconnectAt: map[string]pglogrepl.LSN{}, originalNames: map[uint32]string{},
 	}
 }
@@ -47,17 +53,14 @@ func NewState(publisher *Publisher, dialer *server.Dialer, log *slog.Logger, ski
 // NewTracker returns the Tracker for a new stream.
 func (s *State) NewTracker(memory source.PipelineState) *Tracker {
 	shared := &lockedPipelineState{PipelineState: memory}
-	selector := s.publisher.selector
-
 	skipped := &SkippedTables{
-		publisher: s.publisher, selector: selector, dialer: s.dialer, log: s.log, memory: shared,
-		skipUndecodableRows: s.skipUndecodableRows,
-		skipped:             map[uint32]bool{}, skippedAtVersion: map[uint32]uint64{},
+		pipeline: s.pipeline, memory: shared,
+		skipped: map[uint32]bool{}, skippedAtVersion: map[uint32]uint64{},
 		lost: undecodableRows{tables: map[string]string{}, readable: map[uint32]bool{}},
 	}
 
 	return &Tracker{
-		publisher: s.publisher, selector: selector, log: s.log, memory: shared, Skipped: skipped,
+		pipeline: s.pipeline, memory: shared, Skipped: skipped,
 		awaitingCapture: map[string]*tableAwaitingCapture{}, problems: map[string]error{}, uncapturable: map[string]bool{},
 		rewrites: rewriteWatch{memory: shared, kept: &s.rewrites},
 		keys:     &s.keys, report: &s.report, reconnectAt: s.reconnectAt, originalNames: s.originalNames,

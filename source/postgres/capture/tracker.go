@@ -12,7 +12,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"maps"
 	"slices"
 	"sync"
@@ -47,10 +46,9 @@ const (
 // captured until the tracker finds an interruption. So every missed change is recorded in a
 // source.Gap, even after a crash at any point.
 type Tracker struct {
-	publisher *Publisher
-	selector  source.Selector
-	log       *slog.Logger
-	memory    *lockedPipelineState
+	pipeline
+
+	memory *lockedPipelineState
 	// startPosition is where streaming starts. All positions of this run share its server and
 	// timeline.
 	startPosition server.Position

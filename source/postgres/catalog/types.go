@@ -17,9 +17,9 @@ import (
 // ColumnTypes returns the column types by name, as the WAL decoder reports them.
 func (t *Table) ColumnTypes(ctx context.Context, conn *pgx.Conn) (map[string]source.Type, error) {
 	var made []uint32
-	for i := range t.Columns {
-		if oid := t.Columns[i].TypeOID; oid >= FirstUserTypeOID {
-			made = append(made, oid)
+	for _, a := range t.Columns {
+		if a.TypeOID >= FirstUserTypeOID {
+			made = append(made, a.TypeOID)
 		}
 	}
 	bases, err := BaseTypes(ctx, conn, made)
@@ -27,8 +27,7 @@ func (t *Table) ColumnTypes(ctx context.Context, conn *pgx.Conn) (map[string]sou
 		return nil, err
 	}
 	types := map[string]source.Type{}
-	for i := range t.Columns {
-		a := &t.Columns[i]
+	for _, a := range t.Columns {
 		var precision, scale int
 		// precision and scale stay 0 unless the type is numeric(p,s).
 		_, _ = fmt.Sscanf(a.TypeName, "numeric(%d,%d)", &precision, &scale)

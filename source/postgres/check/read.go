@@ -79,8 +79,7 @@ func checkPaginationIndexes(c *checker) {
 	if len(found) == 0 {
 		return
 	}
-	for i := range found {
-		t := &found[i]
+	for _, t := range found {
 		if key := t.MessageKey(c.sel); len(key) > 0 && t.PaginationColumns(key) == nil {
 			// A table without any key does not get here: another check (T03) reports it.
 			f := t.NoUsableIndexFault(key)

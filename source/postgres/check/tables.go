@@ -105,11 +105,10 @@ func checkForeignPartitions(c *checker, t *catalog.Table) {
 // upgrade to Postgres 18 (see catalog.Relation.Unsent).
 func hintIfPostgres18BreaksDML(c *checker) {
 	var names []string
-	for i := range c.tables {
-		t := &c.tables[i]
+	for _, t := range c.tables {
 		generated := slices.ContainsFunc(t.Columns, func(a catalog.Column) bool { return a.Generated != 0 })
 		whole := slices.ContainsFunc(t.LeafPartitionsOrSelf(), func(h catalog.Relation) bool { return h.Identity == 'f' })
-		if generated && whole && (c.sel.Captures(t.Name) || c.isInPublication(t)) {
+		if generated && whole && (c.sel.Captures(t.Name) || c.isInPublication(&t)) {
 			names = append(names, t.Name)
 		}
 	}

@@ -129,9 +129,7 @@ func LostWALFault(err error) *kafkasync.Fault {
 	if !errors.As(err, &pg) {
 		return nil
 	}
-	lost := func(what string) *kafkasync.Fault {
-		return &kafkasync.Fault{Class: kafkasync.Stop, What: what, Risk: RiskSlotGone, Fix: faults.NewSlot}
-	}
+	lost := func(what string) *kafkasync.Fault { return StopFault(RiskSlotGone, faults.NewSlot, "%s", what) }
 	switch pg.Code {
 	case "55000":
 		if text := pg.Message + " " + pg.Detail; !strings.Contains(text, "invalidated") && !strings.Contains(text, "can no longer") {
@@ -257,10 +255,8 @@ func faultForSQLState55000(pg *pgconn.PgError) *kafkasync.Fault {
 // walOlderThanPublicationFault returns the Fault for WAL written before the publication existed.
 // Decoding reads the catalog as of each change, so recreating the publication does not help.
 func walOlderThanPublicationFault() *kafkasync.Fault {
-	return &kafkasync.Fault{
-		Class: kafkasync.Stop, What: "the server cannot decode a change in the WAL, because the publication did not exist when the change was written",
-		Risk: "changes written while the publication did not exist are not published", Fix: faults.NewSlot,
-	}
+	return StopFault("changes written while the publication did not exist are not published", faults.NewSlot,
+		"the server cannot decode a change in the WAL, because the publication did not exist when the change was written")
 }
 
 // HasSQLState reports whether err is a server error with the given SQLSTATE.
@@ -271,7 +267,7 @@ func HasSQLState(err error, code string) bool {
 
 // StopFault returns a Fault that stops the pipeline until an operator intervenes.
 // The description is formatted as by fmt.Sprintf.
-func StopFault(risk, fix, format string, args ...any) error {
+func StopFault(risk, fix, format string, args ...any) *kafkasync.Fault {
 	return &kafkasync.Fault{Class: kafkasync.Stop, What: fmt.Sprintf(format, args...), Risk: risk, Fix: fix}
 }
 

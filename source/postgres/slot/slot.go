@@ -207,10 +207,7 @@ func missingSlotAdvice(inactive []string) string {
 // now names a different slot while the previous one still has all changes. before is the previous
 // slot's name, or "" if unknown.
 func (s *Slot) MissingFault(ctx context.Context, conn *pgx.Conn, at server.Position, before string) error {
-	fault := &kafkasync.Fault{
-		Class: kafkasync.Stop, What: fmt.Sprintf("the replication slot %s no longer exists", s.Name),
-		Risk: server.RiskSlotGone, Fix: faults.NewSlot,
-	}
+	fault := server.StopFault(server.RiskSlotGone, faults.NewSlot, "the replication slot %s no longer exists", s.Name)
 	if at.Timeline == 0 {
 		return fault
 	}
@@ -218,9 +215,8 @@ func (s *Slot) MissingFault(ctx context.Context, conn *pgx.Conn, at server.Posit
 	if err != nil {
 		return err
 	}
-	system, timeline := id.System, id.Timeline
-	if system != at.System {
-		return systemIDMismatchFault(system, nil, at)
+	if id.System != at.System {
+		return systemIDMismatchFault(id.System, nil, at)
 	}
 	inactive, err := s.InactiveOthers(ctx, conn)
 	if err != nil {
@@ -230,11 +226,11 @@ func (s *Slot) MissingFault(ctx context.Context, conn *pgx.Conn, at server.Posit
 		inactive = slices.DeleteFunc(inactive, func(name string) bool { return name != before })
 	}
 	fault.Fix = missingSlotAdvice(inactive)
-	if timeline != at.Timeline {
+	if id.Timeline != at.Timeline {
 		fault.What = fmt.Sprintf("the replication slot %s does not exist on this server. "+
 			"The server was promoted or restored from a backup without the slot (server on timeline %d, checkpoint on timeline %d). "+
 			"Postgres 17 and later can copy slots to standbys; see kafkasync check",
-			s.Name, timeline, at.Timeline)
+			s.Name, id.Timeline, at.Timeline)
 	}
 	if len(inactive) > 0 {
 		return fault // no LostError: next to a new slot, the old one would fill the disk
