@@ -74,7 +74,8 @@ func (g *confirmGate) observe(s server.SyncState) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
-	g.last, g.polling = s, true
+	g.last = s
+	g.polling = true
 
 	switch {
 	case s.Standbys == "" || s.Xmin >= s.NextXID:

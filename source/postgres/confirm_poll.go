@@ -49,7 +49,8 @@ func (p *gatePoller) poll(ctx context.Context, conn *pgx.Conn) error {
 
 	flushedBefore := p.flushed
 	p.flushed = released && state.HasWildcard()
-	if p.flushed && wait.For(ctx, flushTakes) || flushedBefore {
+	justFlushed := p.flushed && wait.For(ctx, flushTakes)
+	if justFlushed || flushedBefore {
 		return provokeStandbyReply(ctx, conn)
 	}
 	return nil

@@ -89,14 +89,15 @@ func (f *failoverState) markIfSlotCannotCome(ctx context.Context, err error, con
 	if h, err := slot.ReadHistory(ctx, f.dialer); err != nil || h.Server.Timeline != own.Timeline || !h.Has(at) {
 		return
 	}
-	lost.Final = !slices.ContainsFunc(others, func(to *pgx.ConnConfig) bool {
+	mayBeWritable := func(to *pgx.ConnConfig) bool {
 		writable := false
 		err := server.Visit(ctx, to, own, func(_ context.Context, _ *pgx.Conn, id server.Identity) error {
 			writable = id.Writable
 			return nil
 		})
 		return writable || err != nil && server.Responded(err) && !server.HasSQLState(err, server.CannotConnectNow)
-	}) && ctx.Err() == nil
+	}
+	lost.Final = !slices.ContainsFunc(others, mayBeWritable) && ctx.Err() == nil
 }
 
 // requireContinuity acts on what the server proves, and returns nil if the stream may open.

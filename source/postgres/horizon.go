@@ -65,7 +65,8 @@ func (s *Source) HorizonAt(known []source.Horizon, p source.Position) (found sou
 		h, err := server.ParseHorizon(text)
 		passed := err == nil && h.At.System == at.System && h.At.Timeline <= at.Timeline && h.At.LSN <= at.LSN
 		if passed && (h.At.Timeline > newest.Timeline || h.At.Timeline == newest.Timeline && h.At.LSN >= newest.LSN) {
-			found, newest = text, h.At
+			found = text
+			newest = h.At
 		}
 	}
 	return found

@@ -82,7 +82,8 @@ func (m *monitor) pollServerUntilCanceled(ctx context.Context, streamLSN func() 
 	defer m.warnings.withheld.Store(nil)
 	defer m.warnings.unsafe.Store(nil)
 
-	logged, pause := "", walPollInterval
+	logged := ""
+	pause := walPollInterval
 	for ctx.Err() == nil {
 		err := m.pollUntilError(ctx, streamLSN)
 		if ctx.Err() != nil {
@@ -114,7 +115,8 @@ func (m *monitor) pollUntilError(ctx context.Context, at func() pglogrepl.LSN) e
 		return err
 	}
 	defer server.Close(ctx, conn)
-	last, since := at(), time.Now()
+	last := at()
+	since := time.Now()
 	var refreshAt, slotCheckedAt time.Time
 	var refreshes wait.DutyCycle
 	for {
@@ -150,7 +152,8 @@ func (m *monitor) pollUntilError(ctx context.Context, at func() pglogrepl.LSN) e
 			return err
 		}
 		if now := at(); now != last {
-			last, since = now, time.Now()
+			last = now
+			since = time.Now()
 			m.warnings.withheld.Store(nil)
 		} else if time.Since(since) >= heartbeatEvery {
 			if err := cmp.Or(m.explainSilence(ctx, conn, now), server.WriteHeartbeat(ctx, conn)); err != nil {

@@ -141,7 +141,8 @@ func (o *opener) startReplication(ctx context.Context, conn *pgx.Conn, replicati
 	if last, _ := o.failover.published.Begin(memory); last.Timeline == start.Timeline {
 		st.published = last.LSN
 	}
-	st.promotedAt, st.reported = h.PromotedAt(), slotState.ConfirmedFlush
+	st.promotedAt = h.PromotedAt()
+	st.reported = slotState.ConfirmedFlush
 	st.flushed.Store(uint64(slotState.ConfirmedFlush))
 	return st, st.monitor.gatePoller.poll(ctx, conn)
 }

@@ -286,7 +286,8 @@ func (s *stream) receiveIntoBuffer(ctx context.Context, stop, busy <-chan struct
 
 // resetServerSilenceTimer records that the server has sent something.
 func (s *stream) resetServerSilenceTimer() {
-	s.receivedAt, s.unanswered = time.Now(), 0
+	s.receivedAt = time.Now()
+	s.unanswered = 0
 	s.received.Store(int64(s.receivedAt.Sub(s.opened)))
 }
 
@@ -327,7 +328,8 @@ func (s *stream) Close() error {
 // first time, the walsender may have just finished a huge transaction, with its rows on their way.
 func (s *stream) requireDecoding(ctx context.Context) error {
 	busy, err := s.isDecoding(ctx)
-	switch s.askedAt = time.Now(); {
+	s.askedAt = time.Now()
+	switch {
 	case err != nil: // the server may be decoding, but have no free connection for the check
 		s.log.WarnContext(ctx, "the server is silent, and the query that checks whether it is still decoding WAL failed", "err", err)
 	case busy:

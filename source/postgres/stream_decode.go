@@ -50,7 +50,8 @@ func (s *stream) decodeReceivedMessages(ctx context.Context, b *source.Batch) er
 		s.failover.published.Set(s.at.WithLSN(end))
 	}
 	if b.Pos != "" {
-		s.pendingErr, failed = failed, nil
+		s.pendingErr = failed
+		failed = nil
 	}
 	return failed
 }
@@ -112,7 +113,8 @@ func (s *stream) handleKeepalive(body []byte) error {
 	if len(body) < 17 {
 		return errors.New("reading the WAL: a keepalive message is truncated")
 	}
-	end, reply := pglogrepl.LSN(binary.BigEndian.Uint64(body)), body[16] == 1
+	end := pglogrepl.LSN(binary.BigEndian.Uint64(body))
+	reply := body[16] == 1
 	if !s.decoder.Open && end > s.decoder.End {
 		s.decoder.End = end
 	}

@@ -81,7 +81,9 @@ func (s *stream) sendFeedback() error {
 		return server.Classify(err, "confirming the position to the server")
 	}
 
-	s.reported, s.applied, s.reportedAt = write, checkpoint, now
+	s.reported = write
+	s.applied = checkpoint
+	s.reportedAt = now
 	if ask {
 		s.unanswered++
 	}

@@ -17,15 +17,18 @@ func (s *stream) Behind() (bytes int64, since time.Time) {
 
 // updateUnreadBytes records how much of the open transaction remains, for unreadBytes.
 func (s *stream) updateUnreadBytes() {
-	end, rest := s.streamedLSN, pglogrepl.LSN(0)
+	var rest pglogrepl.LSN
+	end := s.streamedLSN
 	switch {
 	case s.decoder.InStream(): // the transaction is uncommitted, so none of it counts as lag
 		s.streamedLSN = max(s.streamedLSN, s.changeLSN)
 		end = s.streamedLSN
 	case s.decoder.IsDecodingBufferedTx(): // its WAL is already read, so count the buffered changes
-		end, rest = s.decoder.CommitLSN, pglogrepl.LSN(s.decoder.BufferedBytesLeft())
+		end = s.decoder.CommitLSN
+		rest = pglogrepl.LSN(s.decoder.BufferedBytesLeft())
 	case s.decoder.Open && s.changeLSN < s.decoder.CommitLSN:
-		end, rest = s.decoder.CommitLSN, s.decoder.CommitLSN-s.changeLSN
+		end = s.decoder.CommitLSN
+		rest = s.decoder.CommitLSN - s.changeLSN
 	}
 	s.openTxEnd.Store(uint64(end))
 	s.openTxUnreadBytes.Store(uint64(rest))

@@ -16,6 +16,9 @@ import (
 // much for speed as decoding: one system call then returns thousands of rows.
 const readBufferSize = 1 << 20
 
+// headerSize is the size of a message's type byte and length.
+const headerSize = 5
+
 // maxFrame limits the size of a message. Postgres itself sends at most 1 GB.
 const maxFrame = 1 << 30
 
@@ -40,7 +43,7 @@ func (w *messageReader) newFrontend(r io.Reader, to io.Writer) *pgproto3.Fronten
 // Read returns at most the rest of one message.
 func (w *messageReader) Read(p []byte) (int, error) {
 	for w.left == 0 {
-		if w.to-w.from >= 5 {
+		if w.to-w.from >= headerSize {
 			size, err := w.messageSize()
 			if err != nil {
 				return 0, err
@@ -65,22 +68,22 @@ func (w *messageReader) Read(p []byte) (int, error) {
 
 // nextMessage returns the next message if all of it has arrived. body is valid until fillBuffer.
 func (w *messageReader) nextMessage() (kind byte, body []byte, ok bool, err error) {
-	if w.to-w.from < 5 {
+	if w.to-w.from < headerSize {
 		return 0, nil, false, nil
 	}
 	size, err := w.messageSize()
 	if err != nil || w.to-w.from < size {
 		return 0, nil, false, err
 	}
-	kind, body = w.buf[w.from], w.buf[w.from+5:w.from+size]
+	message := w.buf[w.from : w.from+size]
 	w.from += size
-	return kind, body, true, nil
+	return message[0], message[headerSize:], true, nil
 }
 
 // messageSize returns the size of the message that starts at w.from, including its type byte.
 func (w *messageReader) messageSize() (int, error) {
 	size := int(binary.BigEndian.Uint32(w.buf[w.from+1:])) + 1
-	if size < 5 || size > maxFrame {
+	if size < headerSize || size > maxFrame {
 		return 0, fmt.Errorf("reading from the server: a message of %d bytes is invalid", size)
 	}
 	return size, nil
@@ -88,7 +91,7 @@ func (w *messageReader) messageSize() (int, error) {
 
 // pendingMessageSize returns the size of the next message if its beginning has arrived, else 0.
 func (w *messageReader) pendingMessageSize() (int, error) {
-	if w.to-w.from < 5 || w.left > 0 {
+	if w.to-w.from < headerSize || w.left > 0 {
 		return 0, nil
 	}
 	return w.messageSize()
@@ -102,16 +105,11 @@ func (w *messageReader) fillBuffer() error {
 	}
 	switch {
 	case need > len(w.buf): // one row larger than the buffer
-		grown := make([]byte, need)
-		w.to = copy(grown, w.buf[w.from:w.to])
-		w.from, w.buf = 0, grown
+		w.moveUnreadTo(make([]byte, need))
 	case len(w.buf) > readBufferSize && need <= readBufferSize && w.to-w.from <= readBufferSize:
-		small := make([]byte, readBufferSize)
-		w.to = copy(small, w.buf[w.from:w.to])
-		w.from, w.buf = 0, small
+		w.moveUnreadTo(make([]byte, readBufferSize))
 	case w.from > 0:
-		w.to = copy(w.buf, w.buf[w.from:w.to])
-		w.from = 0
+		w.moveUnreadTo(w.buf)
 	}
 	n, err := w.r.Read(w.buf[w.to:])
 	w.to += n
@@ -119,6 +117,13 @@ func (w *messageReader) fillBuffer() error {
 		return nil // any error recurs on the next read
 	}
 	return err
+}
+
+// moveUnreadTo makes buf the buffer, with the unread bytes at its beginning.
+func (w *messageReader) moveUnreadTo(buf []byte) {
+	w.to = copy(buf, w.buf[w.from:w.to])
+	w.from = 0
+	w.buf = buf
 }
 
 // checkNoticeForSkippedChanges decodes a notice of the server, and returns an error if it means

@@ -84,11 +84,13 @@ func (p *Reader) getOrBuildPlan(ctx context.Context, name string) (*pagePlan, er
 		a := &t.Columns[slices.IndexFunc(t.Columns, func(a catalog.Column) bool { return a.Name == column })]
 		shape.Write(fmt.Appendf(nil, "%q %s,", column, a.TypeName)) // never fails
 		if len(plan.wanted) < len(wanted) {
-			plan.wanted, plan.types = append(plan.wanted, server.QuoteName(column)), append(plan.types, a.TypeOID)
+			plan.wanted = append(plan.wanted, server.QuoteName(column))
+			plan.types = append(plan.types, a.TypeOID)
 			plan.table.Types = append(plan.table.Types, types[column])
 			continue
 		}
-		plan.key, plan.casts = append(plan.key, server.QuoteName(column)), append(plan.casts, a.TypeName)
+		plan.key = append(plan.key, server.QuoteName(column))
+		plan.casts = append(plan.casts, a.TypeName)
 		if a.Collation != 0 && a.Collation != defaultCollation { // affects the row order
 			shape.Write(fmt.Appendf(nil, "COLLATE %d,", a.Collation))
 		}
@@ -113,9 +115,12 @@ func (q *pagePlan) pageSQL(page source.Page) (sql string, args [][]byte, err err
 	}
 	var filters []string
 	if page.Indexed {
-		where, filters = "true", []string{where}
+		filters = []string{where}
+		where = "true"
 	}
-	key, columns, from := strings.Join(q.key, ", "), slices.Concat(q.wanted, q.key), q.quoted
+	key := strings.Join(q.key, ", ")
+	columns := slices.Concat(q.wanted, q.key)
+	from := q.quoted
 	if page.Children {
 		from = strings.TrimPrefix(from, "ONLY ")
 	}
@@ -182,7 +187,8 @@ func (q *pagePlan) dummyRowSQL(ctx context.Context, conn *pgx.Conn, key []string
 		if column := q.table.Columns[len(columns)-1]; !slices.Contains(key, column) && !slices.Contains(q.table.PrimaryKey, column) {
 			// Cast the NULL to text, not to the column's type. That type may be in a schema on
 			// which the role lacks USAGE, and the cast would then fail.
-			value, format = "NULL", "text"
+			value = "NULL"
+			format = "text"
 		}
 		columns = append(columns, "CAST("+value+" AS "+format+")")
 		return nil

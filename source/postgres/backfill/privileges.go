@@ -66,7 +66,9 @@ func UnreadableTablesFault(ctx context.Context, conn *pgx.Conn, sel source.Selec
 			wanted = nil // TableProblems reports the error
 		}
 		for _, name := range slices.Compact(slices.Sorted(slices.Values(slices.Concat(wanted, keys)))) {
-			oids, columns, keyed = append(oids, t.OID), append(columns, name), append(keyed, slices.Contains(keys, name))
+			oids = append(oids, t.OID)
+			columns = append(columns, name)
+			keyed = append(keyed, slices.Contains(keys, name))
 		}
 	}
 	found, err := server.Collect(ctx, conn, pgx.RowToStructByPos[missingPrivilege], privilegesSQL, oids, columns, keyed)
@@ -100,7 +102,8 @@ func missingPrivilegesFault(role string, all []catalog.Table, found []missingPri
 		}
 	}
 	add := func(what, fix string, args ...any) {
-		lacks, fixes = append(lacks, what), append(fixes, fmt.Sprintf(fix, append(args, server.QuoteName(role))...))
+		lacks = append(lacks, what)
+		fixes = append(fixes, fmt.Sprintf(fix, append(args, server.QuoteName(role))...))
 	}
 	if len(schemas) > 0 {
 		slices.Sort(schemas)

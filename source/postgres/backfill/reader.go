@@ -138,7 +138,8 @@ func (p *Reader) readPage(ctx context.Context, page source.Page, b *source.Batch
 	}
 	progress := source.Progress{Last: page.After, Shape: plan.shape, Total: plan.total}
 	if page.Children { // a different set of rows than the table's own
-		progress.Shape, progress.Total = plan.shape+".children", -1
+		progress.Shape = plan.shape + ".children"
+		progress.Total = -1
 	}
 	if plan.unreadable != nil && page.After != "" {
 		// Report the missing privilege without running the page's query, which might succeed and
@@ -185,7 +186,8 @@ func (q *pagePlan) fetchRows(ctx context.Context, conn *pgx.Conn, sql string, ar
 	rows := conn.PgConn().ExecParams(ctx, sql, args, nil, nil, nil)
 	defer func() {
 		_, closed := rows.Close()
-		err, progress.Took = cmp.Or(err, closed), time.Since(read)
+		err = cmp.Or(err, closed)
+		progress.Took = time.Since(read)
 	}()
 	var decoders []pgoutput.ValueDecoder
 	for rows.NextRow() {

@@ -94,7 +94,8 @@ func (p *Reader) readRecentPage(ctx context.Context, page source.RecentPage, b *
 		}
 	}
 	cursor, err := json.Marshal(next)
-	progress.Last, progress.More = string(cursor), next.Block < next.End
+	progress.Last = string(cursor)
+	progress.More = next.Block < next.End
 	return progress, err
 }
 
@@ -156,7 +157,8 @@ func (p *Reader) getOrBuildRecentPlan(ctx context.Context, page source.RecentPag
 		table: &source.Table{Name: page.Table, Columns: wanted, PrimaryKey: t.PrimaryKey()}, quoted: t.FromClause(), key: []string{"ctid", "tableoid"}, createdAt: time.Now(),
 	}}
 	for _, name := range wanted {
-		plan.wanted, plan.table.Types = append(plan.wanted, server.QuoteName(name)), append(plan.table.Types, types[name])
+		plan.wanted = append(plan.wanted, server.QuoteName(name))
+		plan.table.Types = append(plan.table.Types, types[name])
 	}
 	if err := p.conn.QueryRow(ctx, heapSizesSQL, t.OID).Scan(&plan.blocks, &plan.total); err != nil {
 		return nil, err

@@ -15,11 +15,15 @@ import (
 func (ct *Tracker) addToPublication(ctx context.Context, conn *pgx.Conn, inv *tableInventory, found []catalog.Table) error {
 	clear(ct.uncapturable)
 	registered := ct.memory.CapturedTables()
-	uncoverable, covered := ct.publisher.uncapturableTables(inv.publication, tablesWithAssignedTopics(registered, inv.hasTable), found), capturedTableMembershipIDs(registered)
-	fit, added := map[uint32]bool{}, false
+	withTopics := tablesWithAssignedTopics(registered, inv.hasTable)
+	uncoverable := ct.publisher.uncapturableTables(inv.publication, withTopics, found)
+	covered := capturedTableMembershipIDs(registered)
+	fit := map[uint32]bool{}
+	added := false
 	for i := range found {
 		t := &found[i]
-		e, err := inv.byName(t.Name), uncoverable[t.Name]
+		e := inv.byName(t.Name)
+		err := uncoverable[t.Name]
 		switch {
 		case e == nil:
 		case e.Published && covered[e.Membership]:
@@ -28,10 +32,12 @@ func (ct *Tracker) addToPublication(ctx context.Context, conn *pgx.Conn, inv *ta
 			// reports other problems.
 			err = ct.publisher.requirePublishable(inv.publication, t)
 		case e.Published:
-			ct.uncapturable[t.Name], fit[t.OID] = err != nil, err == nil
+			ct.uncapturable[t.Name] = err != nil
+			fit[t.OID] = err == nil
 		case err == nil:
 			err = extendPublication(ctx, conn, inv.publication, []catalog.Table{*t})
-			fit[t.OID], added = err == nil, added || err == nil
+			fit[t.OID] = err == nil
+			added = added || err == nil
 		default:
 			err = withAddTableAdvice(err, inv.publication, t)
 		}

@@ -45,7 +45,8 @@ func (c *catalogClient) withConn(ctx context.Context, query func(context.Context
 	if err != nil {
 		return err
 	}
-	c.open, c.idleTimer = conn, time.AfterFunc(catalogIdleTimeout, func() {
+	c.open = conn
+	c.idleTimer = time.AfterFunc(catalogIdleTimeout, func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.disconnect(ctx)

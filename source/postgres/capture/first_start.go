@@ -52,7 +52,7 @@ func (pb *Publisher) TablesToPublishAtFirstStart(ctx context.Context, conn *pgx.
 		return slices.ContainsFunc(all, func(t catalog.Table) bool { return t.Name == name })
 	}
 	uncoverable := pb.uncapturableTables(p, tablesWithAssignedTopics(covered, exists), found)
-	fit := slices.DeleteFunc(slices.Clone(found), func(t catalog.Table) bool { return uncoverable[t.Name] != nil })
+	fit := slicesx.Filter(found, func(t catalog.Table) bool { return uncoverable[t.Name] == nil })
 	if len(fit) == 0 {
 		for i := range found {
 			errs = append(errs, uncoverable[found[i].Name])

@@ -85,7 +85,8 @@ func readTableInventory(ctx context.Context, conn *pgx.Conn, publication string)
 }
 
 func queryInventoryEntries(ctx context.Context, conn *pgx.Conn, p *Publication) ([]inventoryEntry, error) {
-	sql, publication := inventory14SQL, uint32(0) // OID 0 matches no publication
+	sql := inventory14SQL
+	publication := uint32(0) // OID 0 matches no publication
 	if p != nil {
 		publication = p.OID
 		if p.Server >= publicationSchemasVersion {

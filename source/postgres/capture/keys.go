@@ -211,7 +211,8 @@ func (o *primaryKeyHistory) forgetKeyColumnNumbers() {
 // doesNewKeyAlterMessages reports whether the table's messages have different columns or values now
 // that its primary key is no longer oldKey.
 func doesNewKeyAlterMessages(sel source.Selector, t *catalog.Table, oldKey []string) bool {
-	columns, now := t.ColumnNames(), t.PrimaryKey()
+	columns := t.ColumnNames()
+	now := t.PrimaryKey()
 	is, err := sel.WantedColumns(t.Name, columns, now)
 	if err != nil {
 		return false // nothing of the table is published

@@ -80,7 +80,9 @@ func (ct *Tracker) startCapturingNewTables(ctx context.Context, conn *pgx.Conn) 
 		return err
 	}
 	for _, e := range ready {
-		empty[e.OID] = !ct.Skipped.testAndClearSkippedFlag(e.OID) && empty[e.OID]
+		if ct.Skipped.testAndClearSkippedFlag(e.OID) {
+			empty[e.OID] = false
+		}
 	}
 	ct.Skipped.invalidateSkipDecisions()
 	// The transactions that were open when the tables were added have now ended. So the server
@@ -210,7 +212,8 @@ func (ct *Tracker) tablesAwaitingCapture(covered []source.Coverage) []inventoryE
 // addToCapturedTableList adds tables to the list of captured tables, and saves the list. If a table
 // may have changed before captureStart, its changes up to that position are recorded as missed.
 func (ct *Tracker) addToCapturedTableList(ctx context.Context, covered []source.Coverage, ready []inventoryEntry, empty map[uint32]bool, captureStart source.Position) error {
-	gaps, oidByName := make(map[string]source.Gap, len(ready)), make(map[string]uint32, len(ready))
+	gaps := make(map[string]source.Gap, len(ready))
+	oidByName := make(map[string]uint32, len(ready))
 	for _, e := range ready {
 		oidByName[e.Name] = e.OID
 		if empty[e.OID] {

@@ -125,7 +125,7 @@ func findPublication(ctx context.Context, conn *pgx.Conn, name string) (_ *Publi
 }
 
 func TablesNotOwned(all []catalog.Table) []catalog.Table {
-	return slices.DeleteFunc(slices.Clone(all), func(t catalog.Table) bool { return t.Owned })
+	return slicesx.Filter(all, func(t catalog.Table) bool { return !t.Owned })
 }
 
 // extendPublication adds tables to the publication. It checks the privileges first, to keep failing

@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/findings"
@@ -88,7 +88,7 @@ func (pb *Publisher) addMissingTables(ctx context.Context, conn *pgx.Conn, p *Pu
 	if err := errors.Join(p.requireValidOptions(), pb.requireNoPublicationFilters(p, found)); err != nil {
 		return err
 	}
-	missing := slices.DeleteFunc(slices.Clone(found), func(t catalog.Table) bool { return p.IncludesTable(&t) })
+	missing := slicesx.Filter(found, func(t catalog.Table) bool { return !p.IncludesTable(&t) })
 	if len(missing) == 0 {
 		return nil
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
@@ -69,10 +70,9 @@ func (ct *Tracker) inspectTables(ctx context.Context, conn *pgx.Conn, inv *table
 	clear(ct.problems)
 	if p := inv.publication; p != nil {
 		p.AllowPublishedGeneratedColumns(all)
-		if failing := slices.DeleteFunc(slices.Clone(all), func(t catalog.Table) bool { return t.HasUsableReplicaIdentity() || !p.IncludesTable(&t) }); len(failing) > 0 {
-			if err := ct.unpublishTablesWithFailingDML(ctx, conn, inv, failing); err != nil {
-				return nil, err
-			}
+		failing := slicesx.Filter(all, func(t catalog.Table) bool { return p.IncludesTable(&t) && !t.HasUsableReplicaIdentity() })
+		if err := ct.unpublishTablesWithFailingDML(ctx, conn, inv, failing); err != nil {
+			return nil, err
 		}
 	}
 	return slices.DeleteFunc(all, func(t catalog.Table) bool { return !captures(t.Name) }), nil
@@ -82,7 +82,8 @@ func (ct *Tracker) inspectTables(ctx context.Context, conn *pgx.Conn, inv *table
 // statements fail. Such a table lost its primary key while it was published, or is an inheritance
 // child that was added along with its parent.
 func (ct *Tracker) unpublishTablesWithFailingDML(ctx context.Context, conn *pgx.Conn, inv *tableInventory, failing []catalog.Table) error {
-	withdrawn, again := false, false
+	withdrawn := false
+	again := false
 	for i := range failing {
 		t := &failing[i]
 		err := ct.publisher.unpublishTableWithFailingDML(ctx, conn, inv.publication, t)

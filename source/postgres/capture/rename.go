@@ -22,7 +22,8 @@ func (ct *Tracker) resolveRenames(ctx context.Context, conn *pgx.Conn, before, a
 	if err != nil {
 		return nil, nil, err
 	}
-	complete, registered := make([]source.Coverage, 0, len(after)), map[string]bool{}
+	complete := make([]source.Coverage, 0, len(after))
+	registered := map[string]bool{}
 	for _, c := range after {
 		if id, taken := renamed[c.Table]; taken && id != c.ID {
 			// A table was dropped, and another table was renamed to its name. Keep only the renamed
@@ -87,7 +88,8 @@ func (ct *Tracker) undoRenamesIfOldNameReused(inv *tableInventory, covered []sou
 // of the list. Earlier releases left such duplicates when a table was renamed to the name of a
 // dropped one.
 func renamedTables(before, after []source.Coverage) map[string]string {
-	was, entries := make(map[string]string, len(before)), make(map[string]int, len(after))
+	was := make(map[string]string, len(before))
+	entries := make(map[string]int, len(after))
 	for _, c := range before {
 		was[c.ID] = c.Table
 	}

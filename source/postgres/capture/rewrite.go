@@ -91,7 +91,8 @@ func queryRewrittenTables(ctx context.Context, conn *pgx.Conn, covered, files []
 	if err != nil {
 		return nil, err
 	}
-	found, began := map[uint32]bool{}, time.Now()
+	found := map[uint32]bool{}
+	began := time.Now()
 	for name, root := range altered {
 		switch {
 		case found[root]:

@@ -151,7 +151,8 @@ func (pb *Publisher) TableProblems(p *Publication, t *catalog.Table) (found []Pr
 func invalidTableRuleFault(t *catalog.Table, err error, keyFix string) *kafkasync.Fault {
 	fault := faults.NewRetryableFault(err.Error(), fmt.Sprintf("correct the rule for %s; the table's columns are %s", t.Name, strings.Join(t.ColumnNames(), ", ")))
 	if known, ok := errors.AsType[*kafkasync.Fault](err); ok {
-		fault.What, fault.Fix = known.What, cmp.Or(known.Fix, fault.Fix)
+		fault.What = known.What
+		fault.Fix = cmp.Or(known.Fix, fault.Fix)
 	}
 	fault.Fix = cmp.Or(keyFix, fault.Fix)
 	return fault
@@ -160,7 +161,8 @@ func invalidTableRuleFault(t *catalog.Table, err error, keyFix string) *kafkasyn
 // CheckPublicationFilters returns the problems of a publication that filters out rows or
 // columns that the table's config rule needs.
 func (pb *Publisher) CheckPublicationFilters(p *Publication, t *catalog.Table) (found []Problem) {
-	m, unfilter := p.member(t.OID), removePublicationFiltersSQL(p.Name, t)
+	m := p.member(t.OID)
+	unfilter := removePublicationFiltersSQL(p.Name, t)
 	if m != nil && m.Filter != "" {
 		found = append(found, Problem{"P09", &kafkasync.Fault{
 			Class: kafkasync.Wait, What: fmt.Sprintf("publication %s includes only the rows of %s that match %s", p.Name, t.Name, m.Filter),
@@ -181,7 +183,8 @@ func (pb *Publisher) CheckPublicationFilters(p *Publication, t *catalog.Table) (
 	}
 	// There is no column list, so the omitted columns must be generated columns.
 	fault.What = fmt.Sprintf("logical decoding does not send generated columns of %s (%s)", t.Name, columns)
-	fault.Fix, fault.SQL = fmt.Sprintf("remove %s from the key and payload settings in the rule for %s", columns, t.Name), ""
+	fault.Fix = fmt.Sprintf("remove %s from the key and payload settings in the rule for %s", columns, t.Name)
+	fault.SQL = ""
 	if p.Server >= 180000 && !slices.ContainsFunc(t.Columns, func(a catalog.Column) bool { return a.Generated == 'v' && slices.Contains(hidden, a.Name) }) {
 		fault.Fix = PublishGeneratedColumnsSQL(p.Name)
 	}

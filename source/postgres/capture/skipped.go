@@ -66,7 +66,8 @@ func (o *SkippedTables) capturedTableName(oid uint32) string {
 	if o.capturedNamesVersion == now && o.capturedNames[oid] != "" {
 		return o.capturedNames[oid]
 	}
-	o.capturedNames, o.capturedNamesVersion = o.capturedNamesByOID(), now
+	o.capturedNames = o.capturedNamesByOID()
+	o.capturedNamesVersion = now
 	return o.capturedNames[oid]
 }
 
@@ -137,7 +138,8 @@ func (o *SkippedTables) shouldSkipNewOrRenamedTable(ctx context.Context, conn *p
 		return false, err
 	}
 	p.AllowPublishedGeneratedColumns(found)
-	why := o.publisher.uncapturableTables(p, append(tablesWithAssignedTopics(o.memory.CapturedTables(), func(other string) bool { return exist[other] }), others...), found)[name]
+	withTopics := tablesWithAssignedTopics(o.memory.CapturedTables(), func(other string) bool { return exist[other] })
+	why := o.publisher.uncapturableTables(p, append(withTopics, others...), found)[name]
 	return why != nil && o.markSkipped(ctx, oid, name, why), nil
 }
 

@@ -226,12 +226,14 @@ func (ct *Tracker) applyCatalogChanges(ctx context.Context, conn *pgx.Conn, inv 
 	// Take the snapshot before calling ensureTablesInPublication, which may read the catalog again.
 	// That second read may see newer DDL, which this poll has not handled. The next poll must still
 	// detect such DDL as a change.
-	compared, shape := inv.entries, inv.schemaHash
+	compared := inv.entries
+	shape := inv.schemaHash
 	published, err := ct.ensureTablesInPublication(ctx, conn, inv, found)
 	if err != nil {
 		return nil, err
 	}
-	ct.comparedTables, ct.schemaHash = compared, shape
+	ct.comparedTables = compared
+	ct.schemaHash = shape
 	return published, nil
 }
 

@@ -39,7 +39,9 @@ func List(ctx context.Context, conn *pgx.Conn, captures func(name string) bool) 
 	}
 	for i := range found {
 		t := &found[i]
-		t.Leaves, t.Columns, t.Indexes = leaves[t.OID], columns[t.OID], indexes[t.OID]
+		t.Leaves = leaves[t.OID]
+		t.Columns = columns[t.OID]
+		t.Indexes = indexes[t.OID]
 	}
 	return found, nil
 }
@@ -88,7 +90,8 @@ func (t *Table) LoadColumnsAndIndexes(ctx context.Context, conn *pgx.Conn) error
 		return err
 	}
 	indexes, err := queryIndexes(ctx, conn, t.OID)
-	t.Columns, t.Indexes = columns[t.OID], indexes[t.OID]
+	t.Columns = columns[t.OID]
+	t.Indexes = indexes[t.OID]
 	return err
 }
 
@@ -161,8 +164,11 @@ func queryTablesOrPartitions(ctx context.Context, conn *pgx.Conn, sql string, ar
 		err := row.Scan(&h.root, &h.OID, &h.Schema, &h.Rel, &kind, &persistence, &identity, &h.Owned, &generated, &listed)
 		if err == nil {
 			h.Name = source.FullName(h.Schema, h.Rel)
-			h.Kind, h.Persistence, h.Identity = kind[0], persistence[0], identity[0]
-			h.Unsent, h.UnsentIfFull = parseAttgenerated(generated[0]), listed || generated[1] != ""
+			h.Kind = kind[0]
+			h.Persistence = persistence[0]
+			h.Identity = identity[0]
+			h.Unsent = parseAttgenerated(generated[0])
+			h.UnsentIfFull = listed || generated[1] != ""
 		}
 		return h, err
 	})

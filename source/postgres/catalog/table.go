@@ -96,7 +96,7 @@ func (t *Table) LeafPartitionsOrSelf() []Relation {
 	if t.Kind != 'p' {
 		return []Relation{t.Relation}
 	}
-	return slices.DeleteFunc(slices.Clone(t.Leaves), func(h Relation) bool { return h.Kind == 'f' })
+	return slicesx.Filter(t.Leaves, func(h Relation) bool { return h.Kind != 'f' })
 }
 
 // IdentityColumns returns the columns that the WAL contains for every deleted row: those in the

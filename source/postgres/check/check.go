@@ -145,7 +145,8 @@ func (c *checker) loadServerState(ctx context.Context) bool {
 		return false
 	}
 	if c.slot != nil {
-		if c.slotConflict = c.own.RequireCompatible(c.slot); c.slotConflict != nil {
+		c.slotConflict = c.own.RequireCompatible(c.slot)
+		if c.slotConflict != nil {
 			c.slot = nil
 		} else {
 			checkSlotOwner(ctx, c)

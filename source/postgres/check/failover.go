@@ -88,9 +88,11 @@ func reportSlotWithoutFailover(c *checker, primary string, standbys bool) {
 // conninfoOfPrimary returns the libpq parameters that lead to the primary at the given address. If
 // that is "", they let libpq find the primary among the URL's servers.
 func conninfoOfPrimary(settings *pgx.ConnConfig, primary string) string {
-	servers, choice := []string{primary}, ""
+	servers := []string{primary}
+	choice := ""
 	if primary == "" {
-		servers, choice = server.DistinctHosts(settings), " target_session_attrs=primary"
+		servers = server.DistinctHosts(settings)
+		choice = " target_session_attrs=primary"
 	}
 
 	var hosts, ports []string

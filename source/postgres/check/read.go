@@ -3,9 +3,9 @@ package check
 import (
 	"context"
 	"errors"
-	"slices"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/findings"
 	"github.com/kafkasync/kafkasync/source/postgres/backfill"
@@ -17,8 +17,9 @@ import (
 // these are all tables that are published to Kafka. Otherwise they are only the tables whose
 // unchanged rows are republished, periodically or by touches.
 func (c *checker) tablesToRead() []catalog.Table {
-	return slices.DeleteFunc(slices.Clone(c.captured), func(t catalog.Table) bool {
-		return !findings.TableHasOwnMessages(c.sel, t.Name) || !c.opts.Backfill && !findings.RepublishesUnchangedRows(c.sel, t.Name)
+	return slicesx.Filter(c.captured, func(t catalog.Table) bool {
+		isRead := c.opts.Backfill || findings.RepublishesUnchangedRows(c.sel, t.Name)
+		return isRead && findings.TableHasOwnMessages(c.sel, t.Name)
 	})
 }
 

@@ -78,7 +78,8 @@ func checkReplicationLimits(c *checker) {
 // checkRetention checks how much WAL the server retains for an inactive slot, and for how long.
 func checkRetention(c *checker) {
 	s := c.server
-	p, keep := s.DetectProvider(), c.adviseWALRetention(50<<10, "choose the largest size that the disk has room for")
+	p := s.DetectProvider()
+	keep := c.adviseWALRetention(50<<10, "choose the largest size that the disk has room for")
 	if p.DropsSlotWhen != "" {
 		c.Hintf("P20", "if the slot is dropped, changes are missed, and all tables have to be resent",
 			"do not leave the pipeline paused or stopped for long; see "+server.HostedDocsPath,
@@ -131,7 +132,8 @@ func checkReplicationConnection(ctx context.Context, c *checker) bool {
 	if server.HasSQLState(err, "42501") && errors.As(err, &fault) {
 		// Detect the hosting provider from c.server, because the host name may not reveal it.
 		fix := c.server.DetectProvider().GrantReplicationFix(c.server.Role)
-		fault.Fix, fault.SQL = fix.Text, fix.SQL
+		fault.Fix = fix.Text
+		fault.SQL = fix.SQL
 	}
 	if err != nil {
 		c.reportConnectError(err)

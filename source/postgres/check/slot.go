@@ -41,9 +41,11 @@ func checkSlotOwner(ctx context.Context, c *checker) {
 	switch claimed := *c.opts.ClaimedSlot; {
 	case claimed == c.slot.Name:
 	case at == "":
-		c.slotConflict, c.slot = slot.ForeignFault(c.slot, ""), nil
+		c.slotConflict = slot.ForeignFault(c.slot, "")
+		c.slot = nil
 	case claimed != "": // earlier releases made no claim
-		c.slotConflict, c.slot = slot.ForeignFault(c.slot, claimed), nil
+		c.slotConflict = slot.ForeignFault(c.slot, claimed)
+		c.slot = nil
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/findings"
 	"github.com/kafkasync/kafkasync/source/postgres/capture"
@@ -270,8 +271,9 @@ func (c *checker) findUncapturedChildWithRows(ctx context.Context, t *catalog.Ta
 func checkPublication(c *checker) {
 	// A suggested CREATE or ALTER PUBLICATION also lists tables whose rule has an error, so that
 	// the operator need not alter the publication again after correcting the config file.
-	publishable := slices.DeleteFunc(slices.Clone(c.captured), func(t catalog.Table) bool { return !t.HasUsableReplicaIdentity() || t.IsUnlogged() })
-	name, p := c.publisher.Name, c.pub
+	publishable := slicesx.Filter(c.captured, func(t catalog.Table) bool { return t.HasUsableReplicaIdentity() && !t.IsUnlogged() })
+	name := c.publisher.Name
+	p := c.pub
 	switch {
 	case p == nil && c.slot != nil && !c.adoptsSlot:
 		c.failed("P07", capture.MissingPublicationError(name))
@@ -303,7 +305,8 @@ const ownersSQL = `SELECT DISTINCT r.rolname::text, r.rolsuper FROM pg_class c J
 // hintIfCannotPublishNewTables gives a hint if the role will be unable to add future tables to the
 // publication. It never advises membership in a superuser role, which would grant superuser access.
 func hintIfCannotPublishNewTables(ctx context.Context, c *checker) {
-	p, role := c.pub, server.QuoteName(c.server.Role)
+	p := c.pub
+	role := server.QuoteName(c.server.Role)
 	if p == nil || p.AllTables || len(p.Schemas) > 0 || p.CanAddTables(c.captured) {
 		return
 	}

@@ -175,7 +175,8 @@ func (d *Decoder) decodeBegin(r *reader) {
 	d.CommitLSN = pglogrepl.LSN(r.uint64())
 	d.committed = timeFromPostgresMicros(r.uint64())
 	d.xid = r.uint32()
-	d.Open, d.commitLSNText = true, ""
+	d.Open = true
+	d.commitLSNText = ""
 }
 
 func (d *Decoder) decodeCommit(r *reader) {

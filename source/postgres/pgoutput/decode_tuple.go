@@ -28,12 +28,14 @@ func (rel *relation) decodeOldRow(b *source.Batch, r *reader, kind byte) ([]sour
 // findDefaultedColumns sets rel.defaulted. A change from such a default to NULL looks like no
 // change, so no update of the table can be ignored.
 func (d *Decoder) findDefaultedColumns(ctx context.Context, rel *relation) error {
-	if rel.defaulted = nil; d.DefaultedColumns == nil {
+	rel.defaulted = nil
+	if d.DefaultedColumns == nil {
 		return nil
 	}
 	names, err := d.DefaultedColumns(ctx, rel.message.oid)
 	for _, name := range names {
-		rel.ignored, rel.defaulted = nil, append(rel.defaulted, slices.Index(rel.table.Columns, name))
+		rel.ignored = nil
+		rel.defaulted = append(rel.defaulted, slices.Index(rel.table.Columns, name))
 	}
 	return err
 }
@@ -58,7 +60,8 @@ func (rel *relation) decodeRow(b *source.Batch, r *reader, whole bool) ([]source
 		value, err := c.decodeValue(b, r)
 		if err != nil && c.optional {
 			if _, raw := before.readTupleColumn(); raw != nil {
-				value, err = source.Value{Kind: source.Undecoded, Bytes: b.CopyToArena(raw)}, nil
+				value = source.Value{Kind: source.Undecoded, Bytes: b.CopyToArena(raw)}
+				err = nil
 			}
 		}
 		if err != nil {

@@ -14,7 +14,8 @@ type reader struct {
 
 func (r *reader) take(n int) []byte {
 	if n < 0 || n > len(r.rest) {
-		r.rest, r.broken = nil, true
+		r.rest = nil
+		r.broken = true
 		return nil
 	}
 	taken := r.rest[:n]
@@ -55,7 +56,8 @@ func (r *reader) uint64() uint64 {
 func (r *reader) uvarint() uint64 {
 	n, size := binary.Uvarint(r.rest)
 	if size <= 0 {
-		r.rest, r.broken = nil, true
+		r.rest = nil
+		r.broken = true
 		return 0
 	}
 	r.rest = r.rest[size:]
@@ -66,7 +68,8 @@ func (r *reader) uvarint() uint64 {
 func (r *reader) cString() string {
 	end := bytes.IndexByte(r.rest, 0)
 	if end < 0 {
-		r.rest, r.broken = nil, true
+		r.rest = nil
+		r.broken = true
 		return ""
 	}
 	text := string(r.rest[:end])

@@ -76,7 +76,9 @@ func parseRelation(r *reader) relationMessage {
 	m.schema = cmp.Or(m.schema, "pg_catalog") // "" is the protocol's short form
 	n := int(r.uint16())
 	for range n {
-		flags, name, typeOID := r.byte(), r.cString(), r.uint32()
+		flags := r.byte()
+		name := r.cString()
+		typeOID := r.uint32()
 		modifier := int32(r.uint32())
 		if r.broken {
 			break
@@ -105,7 +107,9 @@ func (d *Decoder) applyCaptureRules(ctx context.Context, rel *relation) error {
 	if err == nil && !skipped {
 		err = d.chooseColumnsToDecode(ctx, rel, name)
 	}
-	rel.skipped, rel.unreadable, rel.decisionVersion = skipped, nil, now
+	rel.skipped = skipped
+	rel.unreadable = nil
+	rel.decisionVersion = now
 	if kafkasync.ClassOf(err) == kafkasync.Stop {
 		rel.unreadable = err
 	}
@@ -119,7 +123,8 @@ func (rel *relation) addPartitions(sel source.Selector, partitions []uint32) {
 		if oid == rel.message.oid || slices.Contains(rel.partitions, oid) {
 			continue
 		}
-		rel.partitions, rel.oldKeysVerified = append(rel.partitions, oid), false
+		rel.partitions = append(rel.partitions, oid)
+		rel.oldKeysVerified = false
 		if rel.table != nil && len(source.ColumnsReferencingParents(sel, rel.table.Name))+len(rel.columnsReadByStoreQueries(sel)) > 0 {
 			// Apply the table rules again. Each partition has its own replica identity, so a new
 			// partition can change which old values the WAL lacks.
@@ -156,7 +161,8 @@ func (d *Decoder) chooseColumnsToDecode(ctx context.Context, rel *relation, name
 		return fmt.Errorf("choosing the columns of %s: %w", name, err)
 	}
 	wanted, optional := source.AppendColumnsReadByStores(d.Selector, name, wanted, columns, m.uniqueColumns()...)
-	rel.columns, rel.last = m.columns, -1
+	rel.columns = m.columns
+	rel.last = -1
 	types := make([]source.Type, len(wanted))
 	for slot, want := range wanted {
 		i := slices.Index(columns, want)
@@ -164,7 +170,9 @@ func (d *Decoder) chooseColumnsToDecode(ctx context.Context, rel *relation, name
 			continue // the table had no such column when the rows were written
 		}
 		c := &rel.columns[i]
-		c.rowIndex, c.optional, types[slot] = slot, slot >= len(wanted)-optional, c.sourceType(d.types)
+		c.rowIndex = slot
+		c.optional = slot >= len(wanted)-optional
+		types[slot] = c.sourceType(d.types)
 		if c.codec, err = d.codecOf(ctx, c.typeOID); err != nil {
 			return fmt.Errorf("inspecting column %q of %s: %w", want, name, err)
 		}
@@ -224,7 +232,7 @@ func (all relationsByOID) requireOldKeysInWAL(rel *relation, sel source.Selector
 // has none. Each has its own replica identity. Detached partitions are omitted, because their key
 // may have changed since.
 func (all relationsByOID) leafOIDs(rel *relation) []uint32 {
-	present := slices.DeleteFunc(slices.Clone(rel.partitions), func(oid uint32) bool { return all[oid].root != rel.message.oid })
+	present := slicesx.Filter(rel.partitions, func(oid uint32) bool { return all[oid].root == rel.message.oid })
 	if len(present) == 0 {
 		return []uint32{rel.message.oid}
 	}
@@ -235,7 +243,8 @@ func (all relationsByOID) leafOIDs(rel *relation) []uint32 {
 // message. If a partitioned table gets a new key, so do all its partitions. The caller can then
 // forget the known partitions, because the server describes each one again before its next row.
 func (m *relationMessage) primaryKeyDiffers(before *relationMessage) bool {
-	was, is := before.identityColumns(), m.identityColumns()
+	was := before.identityColumns()
+	is := m.identityColumns()
 	return before.identity == 'd' && m.identity == 'd' && len(was) > 0 && !slices.Equal(was, is)
 }
 

@@ -63,7 +63,8 @@ type streamedTable struct {
 func (d *Decoder) InStream() bool { return d.streams.current != nil }
 
 func (d *Decoder) handleStreamStart(r *reader) {
-	id, first := r.uint32(), r.byte() == 1
+	id := r.uint32()
+	first := r.byte() == 1
 	if r.broken {
 		return
 	}
@@ -76,12 +77,14 @@ func (d *Decoder) handleStreamStart(r *reader) {
 		}
 		d.streams.running[id] = t
 	}
-	d.streams.current, d.Open = t, true
+	d.streams.current = t
+	d.Open = true
 }
 
 // handleStreamAbort removes a transaction, or one of its subtransactions.
 func (s *streams) handleStreamAbort(r *reader) {
-	id, sub := r.uint32(), r.uint32()
+	id := r.uint32()
+	sub := r.uint32()
 	t := s.running[id]
 	switch {
 	case r.broken || t == nil:
@@ -126,7 +129,8 @@ func (t *transaction) rollBackSubtransaction(sub uint32) {
 			delete(t.tables, oid) // the server resends the table's Relation message
 		}
 	}
-	t.table, t.afterRelation = 0, false
+	t.table = 0
+	t.afterRelation = false
 }
 
 // bufferMessage appends a message of the current streamed transaction to its spool.
@@ -134,15 +138,18 @@ func (d *Decoder) bufferMessage(kind byte, r *reader) error {
 	if kind == 'M' || kind == 'O' {
 		return nil // logical message, origin: not used
 	}
-	t, id := d.streams.current, r.uint32() // ID of the transaction or subtransaction
+	t := d.streams.current
+	id := r.uint32() // ID of the transaction or subtransaction
 	if kind == 'Y' {
 		d.decodeTypeMessage(r) // the type information that we use never changes
 		return nil
 	}
-	if t.beginSubtransaction(id); t.abandoned != nil {
+	t.beginSubtransaction(id)
+	if t.abandoned != nil {
 		return nil //nolint:nilerr // the reason matters only if the transaction commits
 	}
-	record, err := d.streams.record[:0], error(nil)
+	var err error
+	record := d.streams.record[:0]
 	switch kind {
 	case 'R':
 		record = d.bufferRelation(record, t, r)
@@ -157,7 +164,8 @@ func (d *Decoder) bufferMessage(kind byte, r *reader) error {
 	if err != nil || r.broken {
 		return err
 	}
-	if d.streams.record = record; len(record) > 0 && t.spool.write(record) {
+	d.streams.record = record
+	if len(record) > 0 && t.spool.write(record) {
 		d.streams.spillLargestTransactions(d.TempDir)
 	}
 	return nil
@@ -179,7 +187,9 @@ func (t *transaction) beginSubtransaction(id uint32) {
 // be read again.
 func (t *transaction) abandonBuffering(why error) {
 	t.spool.free()
-	t.savepoints, t.tables, t.abandoned = nil, nil, why
+	t.savepoints = nil
+	t.tables = nil
+	t.abandoned = why
 }
 
 // bufferRelation appends a Relation message to record, with a mask of the columns that buffered
@@ -201,7 +211,8 @@ func (d *Decoder) bufferRelation(record []byte, t *transaction, r *reader) []byt
 		bufferedColumns: d.chooseColumnsToBuffer(&m), captured: d.Selector.Captures(m.tableName()), message: string(message), at: t.spool.end(), arrivalSeq: d.streams.relationCount,
 	}
 	t.tables[m.oid] = table
-	t.table, t.afterRelation = 0, true
+	t.table = 0
+	t.afterRelation = true
 	record = appendLengthPrefixed(append(record, 'R'), table.keep)
 	return appendLengthPrefixed(record, message)
 }
@@ -243,7 +254,8 @@ func (t *transaction) bufferRow(record []byte, kind byte, r *reader) ([]byte, er
 func (s *streams) spillLargestTransactions(dir string) {
 	limit := cmp.Or(s.limit, maxStreamedBytes)
 	for {
-		held, largest := 0, (*transaction)(nil)
+		var held int
+		var largest *transaction
 		for _, t := range s.running {
 			held += t.spool.memoryBytes
 			if largest == nil || t.spool.memoryBytes > largest.spool.memoryBytes {

@@ -141,7 +141,8 @@ func unpackColumn(dst []byte, r *reader) []byte {
 // column then turns out to be needed but was not buffered, decoding fails. All columns are buffered
 // if neither the WAL nor Catalog.NewestMatchingPrimaryKey gives the primary key.
 func (d *Decoder) chooseColumnsToBuffer(m *relationMessage) *bufferedColumns {
-	columns, identity := make([]string, len(m.columns)), []string(nil)
+	var identity []string
+	columns := make([]string, len(m.columns))
 	for i, c := range m.columns {
 		columns[i] = c.name
 		if c.identity && m.identity == 'd' {

@@ -34,7 +34,9 @@ var errOmitted = errors.New("the transaction's buffered changes lack a column th
 func (d *Decoder) handleStreamCommit(ctx context.Context, r *reader) error {
 	id := r.uint32()
 	r.byte() // flags
-	commit, end, committed := pglogrepl.LSN(r.uint64()), pglogrepl.LSN(r.uint64()), timeFromPostgresMicros(r.uint64())
+	commit := pglogrepl.LSN(r.uint64())
+	end := pglogrepl.LSN(r.uint64())
+	committed := timeFromPostgresMicros(r.uint64())
 	if r.broken {
 		return nil
 	}
@@ -44,9 +46,14 @@ func (d *Decoder) handleStreamCommit(ctx context.Context, r *reader) error {
 		return nil
 	}
 	delete(d.streams.running, id)
-	d.CommitLSN, d.committed, d.xid, d.Open, d.commitLSNText = commit, committed, id, true, ""
+	d.CommitLSN = commit
+	d.committed = committed
+	d.xid = id
+	d.Open = true
+	d.commitLSNText = ""
 	d.streams.replay = &replay{transaction: t, end: end, relations: d.relations, layouts: map[uint32]*bufferedColumns{}}
-	d.relations, d.describedOIDs = nil, nil
+	d.relations = nil
+	d.describedOIDs = nil
 	if t.abandoned == nil {
 		t.abandoned = t.checkNoRolledBackSavepoints(ctx, d.Transactions)
 	}
@@ -131,7 +138,8 @@ func (p *replay) unpackNextMessage() {
 	r := &p.rest
 	kind := r.byte()
 	if kind == 't' {
-		p.table, kind = r.uint32(), r.byte()
+		p.table = r.uint32()
+		kind = r.byte()
 	}
 	p.message = append(p.message[:0], kind)
 	switch kind {
@@ -178,7 +186,10 @@ func (d *Decoder) finishBufferedTransaction() {
 		}
 		p.relations[oid] = rel
 	}
-	d.relations, d.describedOIDs = p.relations, nil
+	d.relations = p.relations
+	d.describedOIDs = nil
 	p.spool.free()
-	d.End, d.Open, d.streams.replay = p.end, false, nil
+	d.End = p.end
+	d.Open = false
+	d.streams.replay = nil
 }

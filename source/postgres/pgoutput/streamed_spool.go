@@ -60,7 +60,8 @@ func (s *spool) write(record []byte) (grown bool) {
 		size = max(size, len(record))
 		s.blocks = append(s.blocks, block{data: make([]byte, 0, size)})
 		s.memoryBytes += size
-		last, grown = last+1, true
+		last = last + 1
+		grown = true
 	}
 	b := &s.blocks[last]
 	b.data = append(b.data, record...)
@@ -103,7 +104,8 @@ func (s *spool) moveToFile(dir string) (err error) {
 			if _, err := s.file.WriteAt(b.data, end); err != nil {
 				return err
 			}
-			b.data, b.fileOffset = nil, end
+			b.data = nil
+			b.fileOffset = end
 		}
 		end = b.fileOffset + int64(b.size)
 	}

@@ -38,7 +38,8 @@ func (c *column) sourceType(names map[uint32]typeName) source.Type {
 // decodeTypeMessage stores the name of a type. The server sends it before the relations that use
 // the type.
 func (d *Decoder) decodeTypeMessage(r *reader) {
-	oid, name := r.uint32(), typeName{schema: r.cString(), name: r.cString()}
+	oid := r.uint32()
+	name := typeName{schema: r.cString(), name: r.cString()}
 	if d.types == nil {
 		d.types = map[uint32]typeName{}
 	}

@@ -36,7 +36,9 @@ const xid8OID = 5069
 // builtinTypes returns the types that docs/reference/messages.md lists. A value of any other type
 // is the text that the database prints.
 func builtinTypes() []builtin {
-	number, bigNumber, text := verbatimDecoder(source.Int), verbatimDecoder(source.BigInt), verbatimDecoder(source.Text)
+	number := verbatimDecoder(source.Int)
+	bigNumber := verbatimDecoder(source.BigInt)
+	text := verbatimDecoder(source.Text)
 	return []builtin{
 		{pgtype.Int2OID, "int2", source.TypeInt, source.Int, codec{number, decodeInt2}},
 		{pgtype.Int4OID, "int4", source.TypeInt, source.Int, codec{number, decodeInt4}},

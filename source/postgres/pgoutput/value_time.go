@@ -29,7 +29,8 @@ func decodeDate(b *source.Batch, wire []byte) (source.Value, error) {
 		out = append(out, "-infinity"...)
 	default:
 		var bc bool
-		if out, bc = appendDate(out, int64(days)); bc {
+		out, bc = appendDate(out, int64(days))
+		if bc {
 			out = append(out, " BC"...)
 		}
 	}
@@ -54,15 +55,18 @@ func decodeTimetz(b *source.Batch, wire []byte) (source.Value, error) {
 	if len(wire) != 12 {
 		return source.Value{}, wrongSizeError("time with time zone", wire, 12)
 	}
-	micros, west := int64(binary.BigEndian.Uint64(wire)), int32(binary.BigEndian.Uint32(wire[8:]))
+	micros := int64(binary.BigEndian.Uint64(wire))
+	west := int32(binary.BigEndian.Uint32(wire[8:]))
 	if micros < 0 || micros > microsPerDay || west <= -86_400 || west >= 86_400 {
 		return source.Value{}, timeOutOfRangeError(micros)
 	}
 	var buf [32]byte
 	out := appendTime(buf[:0], micros)
-	sign, east := byte('+'), uint32(-west)
+	sign := byte('+')
+	east := uint32(-west)
 	if west > 0 {
-		sign, east = '-', uint32(west)
+		sign = '-'
+		east = uint32(west)
 	}
 	out = appendTwoDigits(append(out, sign), east/3600)
 	if east%3600 != 0 {
@@ -105,7 +109,8 @@ func timestampValue(b *source.Batch, wire []byte, bcZoneSuffix, isoZoneSuffix st
 	days := micros / microsPerDay
 	micros -= days * microsPerDay
 	if micros < 0 {
-		days, micros = days-1, micros+microsPerDay
+		days = days - 1
+		micros = micros + microsPerDay
 	}
 	out, bc := appendDate(out, days)
 	if bc {
@@ -121,7 +126,8 @@ func timestampValue(b *source.Batch, wire []byte, bcZoneSuffix, isoZoneSuffix st
 // before Christ.
 func appendDate(dst []byte, days int64) (out []byte, bc bool) {
 	year, month, day := time.Unix(Epoch/microsPerSecond+days*86_400, 0).UTC().Date()
-	if bc = year <= 0; bc {
+	bc = year <= 0
+	if bc {
 		year = 1 - year
 	}
 	dst = appendYear(dst, uint32(year))
@@ -144,7 +150,8 @@ func appendTwoDigits(dst []byte, n uint32) []byte {
 
 // appendTime appends hours, minutes and seconds, and the fraction without trailing zeros.
 func appendTime(dst []byte, micros int64) []byte {
-	seconds, fraction := uint32(micros/microsPerSecond), uint32(micros%microsPerSecond)
+	seconds := uint32(micros / microsPerSecond)
+	fraction := uint32(micros % microsPerSecond)
 	dst = appendTwoDigits(dst, seconds/3600)
 	dst = appendTwoDigits(append(dst, ':'), seconds/60%60)
 	dst = appendTwoDigits(append(dst, ':'), seconds%60)

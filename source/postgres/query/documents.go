@@ -62,7 +62,8 @@ func (db *Database) NewLoader(checkpoint func() source.Position) *documents.Load
 // connectForDocuments connects to the primary that the checkpoint refers to.
 func (db *Database) connectForDocuments(ctx context.Context, checkpoint source.Position) (c *documentConn, err error) {
 	var at server.Position
-	settings, started := db.Dialer.Settings.Copy(), ""
+	var started string
+	settings := db.Dialer.Settings.Copy()
 	settings.ValidateConnect = server.WithSessionSettings(pgconn.ValidateConnectTargetSessionAttrsPrimary)
 	if checkpoint != "" {
 		if at, err = server.ParseCheckpoint(checkpoint); err != nil {
@@ -164,7 +165,9 @@ func parseTxSnapshot(snapshot, next, end string) (p txSnapshot, err error) {
 	if len(ids) < 3 {
 		return p, fmt.Errorf("the server returned the malformed transaction snapshot %q; expected xmin:xmax:xip_list", snapshot)
 	}
-	p.next, p.xmax, p.running = ids[0], ids[2], ids[3:]
+	p.next = ids[0]
+	p.xmax = ids[2]
+	p.running = ids[3:]
 	p.end, err = pglogrepl.ParseLSN(end)
 	return p, err
 }

@@ -39,7 +39,8 @@ func (s *documentStatement) Renew(ctx context.Context) error {
 	p.SendPrepare("", s.shapeSQL(), nil)
 	p.SendDeallocate(s.name)
 	p.SendPrepare(s.name, s.sql, nil)
-	same, err := s.tableVersion != "", p.Sync()
+	same := s.tableVersion != ""
+	err := p.Sync()
 	for i := 0; i < 2 && err == nil; i++ {
 		var result any
 		switch result, err = p.GetResults(); r := result.(type) {

@@ -25,7 +25,8 @@ const childrenSQL = `WITH RECURSIVE tree (oid) AS (SELECT inhrelid FROM pg_inher
 // FROM ONLY, because listing their keys could scan a large table without an index. If t has no
 // children yet, future children are included.
 func (s *documentStatement) excludeUnreadChildTables(ctx context.Context, t *catalog.Table) error {
-	if s.scope.Children = true; t.Kind == 'p' {
+	s.scope.Children = true
+	if t.Kind == 'p' {
 		return nil
 	}
 	rows, _ := s.c.conn.Query(ctx, childrenSQL, t.OID) // CollectRows returns the error

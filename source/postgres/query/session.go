@@ -60,7 +60,10 @@ func (c *documentConn) OverriddenSettings(ctx context.Context) ([]documents.Over
 		if err != nil {
 			return nil, server.Classify(err, doing)
 		}
-		if o.Value, o.Default = ours[0], theirs[0]; o.Value != o.Default && (o.Name != "TimeZone" || theirs[1] != "t") {
+		o.Value = ours[0]
+		o.Default = theirs[0]
+		bothUTC := o.Name == "TimeZone" && theirs[1] == "t"
+		if o.Value != o.Default && !bothUTC {
 			differing = append(differing, o)
 		}
 	}

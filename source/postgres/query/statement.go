@@ -80,7 +80,8 @@ func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*d
 	if s.text, err = documents.ParseQueryTemplate(q, sqltree.Syntax{}); err != nil {
 		return nil, err
 	}
-	s.query, s.parseEachRun = s.text.SQL, sqltree.MayHaveRelativeTime(s.text.SQL)
+	s.query = s.text.SQL
+	s.parseEachRun = sqltree.MayHaveRelativeTime(s.text.SQL)
 	if err := s.prepare(ctx, from); err != nil {
 		return nil, s.classifyError(err)
 	}
@@ -119,7 +120,8 @@ func (s *documentStatement) prepare(ctx context.Context, table string) error {
 	if err != nil {
 		return err
 	}
-	if s.shape = shape.Fields; len(shape.ParamOIDs) > 0 {
+	s.shape = shape.Fields
+	if len(shape.ParamOIDs) > 0 {
 		return documents.InvalidQueryFault(s.spec, -1, errors.New("the query has a parameter such as $1, which is not allowed. Remove the id filter, "+
 			"because kafkasync adds its own. To filter a subquery, write id IN (42 /*ids*/); kafkasync replaces 42 with the ids that it loads"))
 	}
@@ -189,9 +191,11 @@ const describeTypesSQL = `SELECT format_type(t.oid, -1), t.typcategory IN ('A', 
 	FROM unnest($1::oid[], $2::int[]) WITH ORDINALITY c (oid, typmod, n) JOIN pg_type t ON t.oid = c.oid ORDER BY c.n`
 
 func describeTypes(ctx context.Context, conn *pgx.Conn, columns []pgconn.FieldDescription) ([]columnType, error) {
-	oids, modifiers := make([]uint32, len(columns)), make([]int32, len(columns))
+	oids := make([]uint32, len(columns))
+	modifiers := make([]int32, len(columns))
 	for i, f := range columns {
-		oids[i], modifiers[i] = f.DataTypeOID, f.TypeModifier
+		oids[i] = f.DataTypeOID
+		modifiers[i] = f.TypeModifier
 	}
 	return server.Collect(ctx, conn, pgx.RowToStructByPos[columnType], describeTypesSQL, oids, modifiers)
 }
@@ -200,22 +204,29 @@ func describeTypes(ctx context.Context, conn *pgx.Conn, columns []pgconn.FieldDe
 func (s *documentStatement) buildPerKeySQL(columns []pgconn.FieldDescription, types []columnType, keyIndexes []int) {
 	var list, arrays, parts, asked, same []string
 	for i, at := range keyIndexes {
-		part, column := "k"+strconv.Itoa(i), server.QuoteName(s.key[i])
-		arrays, parts = append(arrays, fmt.Sprintf("$%d::text[]", i+1)), append(parts, part)
+		part := "k" + strconv.Itoa(i)
+		column := server.QuoteName(s.key[i])
+		arrays = append(arrays, fmt.Sprintf("$%d::text[]", i+1))
+		parts = append(parts, part)
 		asked = append(asked, "kafkasync_keys."+part+"::"+types[at].Name)
 		// Cast both sides, because a domain over an enum has no = operator of its own.
 		same = append(same, fmt.Sprintf("q.%s::%s = %s", column, types[at].Name, asked[i]))
-		list, s.decoders = append(list, "d."+column), append(s.decoders, pgoutput.TextDecoder(columns[at].DataTypeOID))
+		list = append(list, "d."+column)
+		s.decoders = append(s.decoders, pgoutput.TextDecoder(columns[at].DataTypeOID))
 	}
 	for i, f := range columns {
-		column, field := "d."+server.QuoteName(f.Name), source.Field{Name: f.Name}
+		column := "d." + server.QuoteName(f.Name)
+		field := source.Field{Name: f.Name}
 		decoder := pgoutput.TextDecoder(f.DataTypeOID)
 		result := source.ResultColumn{Name: f.Name, Type: dataTypeOfResultColumn(f, types[i]), Key: slices.Contains(keyIndexes, i)}
 		switch {
 		case s.spec.Exact:
-			decoder, result.SQLType, result.KeyOrder = pgoutput.TextDecoder(pgtype.TextOID), types[i].SQLType, slices.Index(keyIndexes, i)+1
+			decoder = pgoutput.TextDecoder(pgtype.TextOID)
+			result.SQLType = types[i].SQLType
+			result.KeyOrder = slices.Index(keyIndexes, i) + 1
 		case types[i].Nested:
-			column, field.As = "to_json("+column+")", source.JSON
+			column = "to_json(" + column + ")"
+			field.As = source.JSON
 		case f.DataTypeOID == pgtype.JSONOID, f.DataTypeOID == pgtype.JSONBOID:
 			field.As = source.JSON
 		case f.DataTypeOID == pgtype.NumericOID:
@@ -223,7 +234,9 @@ func (s *documentStatement) buildPerKeySQL(columns []pgconn.FieldDescription, ty
 		case slices.Contains([]string{"geometry", "geography"}, types[i].Name[strings.LastIndexByte(types[i].Name, '.')+1:]):
 			result.Spatial = true
 		}
-		list, s.fields, s.decoders = append(list, column), append(s.fields, field), append(s.decoders, decoder)
+		list = append(list, column)
+		s.fields = append(s.fields, field)
+		s.decoders = append(s.decoders, decoder)
 		s.columns = append(s.columns, result)
 	}
 	// In a LATERAL subquery the planner treats each key as a constant, and uses indexes even inside

@@ -173,7 +173,8 @@ func (c *traceCatalog) explainTableAccesses(ctx context.Context, sql string) (al
 	scans := plans[0].Plan.relationScans()
 	var schemas, names []string
 	for _, step := range scans {
-		schemas, names = append(schemas, step.Schema), append(names, step.Relation)
+		schemas = append(schemas, step.Schema)
+		names = append(names, step.Relation)
 	}
 	type scanned struct {
 		Schema, Root string
@@ -193,10 +194,12 @@ func (c *traceCatalog) explainTableAccesses(ctx context.Context, sql string) (al
 		access := trace.Access{Table: source.FullName(r.Schema, r.Root), Alias: aliasSuffix.ReplaceAllString(step.Alias, "")}
 		at := slices.IndexFunc(all, func(other trace.Access) bool { return other.Table == access.Table && other.Alias == access.Alias })
 		if at < 0 {
-			at, all = len(all), append(all, access)
+			at = len(all)
+			all = append(all, access)
 		}
 		if scan := [3]string{step.Schema, step.Relation, access.Alias}; !counted[scan] && !step.limited && step.isFullScan(step.Alias, r.Leading) {
-			all[at].Scanned, counted[scan] = all[at].Scanned+r.Rows, true
+			all[at].Scanned = all[at].Scanned + r.Rows
+			counted[scan] = true
 		} else if !counted[scan] && !step.limited {
 			matched, err := c.estimateConstantSearch(ctx, step)
 			if err != nil {
@@ -249,7 +252,9 @@ func affectedDocumentKeysSQL(l *source.Lookup, arraySQL func(input int) string, 
 	var arrays, names, typed []string
 	for i, typeName := range l.Types {
 		name := "c" + strconv.Itoa(i+1)
-		arrays, names, typed = append(arrays, arraySQL(i)), append(names, name), append(typed, name+"::"+typeName+" AS "+name)
+		arrays = append(arrays, arraySQL(i))
+		names = append(names, name)
+		typed = append(typed, name+"::"+typeName+" AS "+name)
 	}
 	const cursor = `ROW(k.*)::text COLLATE "C"`
 	// LIMIT keeps the planner from inlining this subquery, so each value is cast only once. It also
@@ -281,13 +286,14 @@ func (c *documentConn) FindAffectedDocumentKeys(ctx context.Context, page trace.
 	for _, row := range result.Rows {
 		key := values.AllocRow(len(row) - 1)
 		for i := range key {
-			if key[i].Kind = source.Null; row[i+1] != nil {
-				if key[i], err = decoders[i+1](&values, row[i+1]); err != nil {
-					return nil, "", &trace.LookupError{Err: err}
-				}
+			if row[i+1] == nil {
+				key[i].Kind = source.Null
+			} else if key[i], err = decoders[i+1](&values, row[i+1]); err != nil {
+				return nil, "", &trace.LookupError{Err: err}
 			}
 		}
-		keys, cursor = append(keys, key), string(row[0])
+		keys = append(keys, key)
+		cursor = string(row[0])
 	}
 	return keys, cursor, nil
 }

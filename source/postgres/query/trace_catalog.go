@@ -54,7 +54,9 @@ func (c *traceCatalog) loadRelation(ctx context.Context, oid uint32) (*trace.Rel
 	if err != nil {
 		return nil, err
 	}
-	r.Name, r.SQL, r.Partitioned = source.FullName(rootSchema, root), pgx.Identifier{schema, name}.Sanitize(), kind == "p"
+	r.Name = source.FullName(rootSchema, root)
+	r.SQL = pgx.Identifier{schema, name}.Sanitize()
+	r.Partitioned = kind == "p"
 	r.Schema = schema
 	if r.Columns, err = c.loadColumns(ctx, oid, len(children) > 0); err != nil {
 		return nil, err
@@ -69,7 +71,8 @@ func (c *traceCatalog) loadRelation(ctx context.Context, oid uint32) (*trace.Rel
 		}
 		r.Children = append(r.Children, child)
 	}
-	if r.Unlogged = map[string]string{"m": "a materialized view", "f": "a foreign table", "S": "a sequence"}[kind]; r.Unlogged != "" || kind == "v" {
+	r.Unlogged = map[string]string{"m": "a materialized view", "f": "a foreign table", "S": "a sequence"}[kind]
+	if r.Unlogged != "" || kind == "v" {
 		return r, nil
 	}
 	return r, c.loadReplicaIdentity(ctx, r)
@@ -111,7 +114,8 @@ func (c *traceCatalog) loadReplicaIdentity(ctx context.Context, r *trace.Relatio
 		r.Unlogged = "a table with a foreign partition"
 	}
 	partial := slices.DeleteFunc(t.LeafPartitionsOrSelf(), func(h catalog.Relation) bool { return h.Identity == 'f' })
-	r.Identity, r.WholeRow = t.IdentityColumns(), len(partial) == 0
+	r.Identity = t.IdentityColumns()
+	r.WholeRow = len(partial) == 0
 	// Do not advise REPLICA IDENTITY FULL if a publication may omit some of the table's columns.
 	// Postgres would then reject the application's UPDATE and DELETE.
 	if !slices.ContainsFunc(partial, func(h catalog.Relation) bool { return h.UnsentIfFull }) {
@@ -142,21 +146,28 @@ func (c *traceCatalog) loadColumns(ctx context.Context, oid uint32, inherited bo
 		var base, collate string
 		var enum, deterministic bool
 		err = row.Scan(&column.Name, &column.Type, &base, &enum, &collate, &deterministic, &column.NotNull, &column.Generated, &column.Definition)
-		column.Type, column.Family = column.Type+collate, base
+		column.Type = column.Type + collate
+		column.Family = base
 		column.NotNull = column.NotNull && !inherited // a child may have dropped the constraint
 		switch base {
 		case "smallint", "integer", "bigint":
-			column.Family, column.Exact, column.Bits = "integer", true, map[string]int{"smallint": 15, "integer": 31, "bigint": 63}[base]
+			column.Family = "integer"
+			column.Exact = true
+			column.Bits = map[string]int{"smallint": 15, "integer": 31, "bigint": 63}[base]
 		case "uuid", "boolean", "bytea", "date", "time without time zone", "timestamp without time zone", "timestamp with time zone":
 			column.Exact = true
 		case "numeric", "real", "double precision", "interval":
 		case "text", "character varying":
-			column.Family, column.Exact, column.Textual = trace.FamilyText, deterministic, true
+			column.Family = trace.FamilyText
+			column.Exact = deterministic
+			column.Textual = true
 			if !deterministic {
 				column.Family += collate + " nondeterministic"
 			}
 		default:
-			column.Family, column.Exact, column.Textual = base+collate, enum, !enum
+			column.Family = base + collate
+			column.Exact = enum
+			column.Textual = !enum
 		}
 		return column, err
 	})
@@ -188,7 +199,8 @@ func (c *traceCatalog) Function(ctx context.Context, t *sqltree.Token) (f trace.
 	var volatility, language, body string
 	rows, _ := c.conn.Query(ctx, functionsSQL, name) // ForEachRow returns the error
 	_, err = pgx.ForEachRow(rows, []any{&aggregate, &set, &volatility, &language, &trusted, &body}, func() error {
-		f.Aggregate, f.SetReturning = f.Aggregate || aggregate, f.SetReturning || set && t.Kind == sqltree.Name
+		f.Aggregate = f.Aggregate || aggregate
+		f.SetReturning = f.SetReturning || set && t.Kind == sqltree.Name
 		compiled := language == "c" || language == "internal"
 		switch {
 		case body == "":
@@ -203,7 +215,8 @@ func (c *traceCatalog) Function(ctx context.Context, t *sqltree.Token) (f trace.
 			// single value, such as unaccent: it is STABLE only because it depends on settings.
 			f.Volatile = f.Volatile || volatility == "v" || volatility == "s" && (set || !trusted)
 		default:
-			f.Volatile, f.Bodies = f.Volatile || language != "sql" && language != "plpgsql", append(f.Bodies, body)
+			f.Volatile = f.Volatile || language != "sql" && language != "plpgsql"
+			f.Bodies = append(f.Bodies, body)
 		}
 		return nil
 	})

@@ -131,7 +131,8 @@ func (c *catalogForDeniedQuery) Explain(context.Context, *source.Lookup) ([]trac
 func (c *catalogForDeniedQuery) adviseMissingGrants(role string) faults.Fix {
 	var fixes []string
 	add := func(privilege string, objects []string) {
-		if objects = slices.Compact(slices.Sorted(slices.Values(objects))); len(objects) > 0 {
+		objects = slices.Compact(slices.Sorted(slices.Values(objects)))
+		if len(objects) > 0 {
 			fixes = append(fixes, fmt.Sprintf("GRANT %s %s TO %s;", privilege, strings.Join(objects, ", "), server.QuoteName(role)))
 		}
 	}

@@ -48,7 +48,8 @@ func fingerprintTables(ctx context.Context, conn *pgx.Conn, t *source.Trace) err
 	for i := range t.Tables {
 		if d := &t.Tables[i]; !d.Unlogged {
 			schema, name := source.SplitName(d.Table)
-			schemas, names = append(schemas, schema), append(names, name)
+			schemas = append(schemas, schema)
+			names = append(names, name)
 		}
 	}
 	var sum relationSetHash
@@ -58,7 +59,8 @@ func fingerprintTables(ctx context.Context, conn *pgx.Conn, t *source.Trace) err
 	// ForEachRow also returns the error of Query.
 	rows, _ := conn.Query(ctx, relationRowsSQL, schemas, names, maxNewPartitions)
 	_, err := pgx.ForEachRow(rows, []any{&relation, &isEmpty}, func() error {
-		if sum.addOrRemoveRelation(relation); isEmpty {
+		sum.addOrRemoveRelation(relation)
+		if isEmpty {
 			empty = append(empty, relation)
 		}
 		return nil

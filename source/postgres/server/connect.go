@@ -256,7 +256,8 @@ func rejectedURLParameterFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasyn
 	words := strings.FieldsFunc(pg.Message, func(r rune) bool {
 		return r != '_' && r != '.' && r != '-' && !unicode.IsLetter(r) && !unicode.IsDigit(r)
 	})
-	refused, rest := "", []string{}
+	var refused string
+	var rest []string
 	for name := range cfg.RuntimeParams {
 		_, fixed := ours[name]
 		switch {
@@ -275,7 +276,8 @@ func rejectedURLParameterFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasyn
 		Fix: fmt.Sprintf("remove %s from source.postgres.url", refused), Err: errors.New(pg.Message),
 	}
 	if pg.Code == "42704" {
-		fault.What, fault.Err = fmt.Sprintf("the URL parameter %s is neither a server setting nor a connection option", refused), nil
+		fault.What = fmt.Sprintf("the URL parameter %s is neither a server setting nor a connection option", refused)
+		fault.Err = nil
 		if len(rest) > 0 {
 			slices.Sort(rest)
 			fault.Fix += "; also remove any of these parameters that is not a server setting: " + strings.Join(rest, ", ")

@@ -19,7 +19,8 @@ func dialOnce(ctx context.Context, cfg *pgconn.Config) (_ context.Context, done 
 		return ctx, func() {}
 	}
 	// The context marks the login, because pgx also dials to cancel queries, from other goroutines.
-	d, validate := &loginDialer{dial: cfg.DialFunc, attempts: map[string]*tlsAttempt{}}, cfg.ValidateConnect
+	d := &loginDialer{dial: cfg.DialFunc, attempts: map[string]*tlsAttempt{}}
+	validate := cfg.ValidateConnect
 	cfg.DialFunc = d.dialOrReuse
 	if validate != nil {
 		cfg.ValidateConnect = func(ctx context.Context, conn *pgconn.PgConn) error {
@@ -44,11 +45,13 @@ func (d *loginDialer) dialOrReuse(ctx context.Context, network, address string) 
 	if ctx.Value(d) == nil {
 		return d.dial(ctx, network, address)
 	}
-	switch d.latest = d.attempts[address]; {
+	d.latest = d.attempts[address]
+	switch {
 	case d.latest == nil:
 		conn, err := d.dial(ctx, network, address)
 		d.latest = &tlsAttempt{Conn: conn}
-		if d.attempts[address] = d.latest; err != nil {
+		d.attempts[address] = d.latest
+		if err != nil {
 			return nil, err
 		}
 		return d.latest, nil
@@ -80,7 +83,8 @@ type tlsAttempt struct {
 func (a *tlsAttempt) Read(p []byte) (int, error) {
 	n, err := a.Conn.Read(p)
 	if !a.answered && n > 0 {
-		a.answered, a.declined = true, n == 1 && p[0] == 'N'
+		a.answered = true
+		a.declined = n == 1 && p[0] == 'N'
 	}
 	return n, err
 }

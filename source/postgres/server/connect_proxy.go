@@ -40,7 +40,8 @@ func queryBackendPID(ctx context.Context, conn *pgconn.PgConn) (uint32, error) {
 func checkProxyFirst(next, check pgconn.ValidateConnectFunc) pgconn.ValidateConnectFunc {
 	return func(ctx context.Context, conn *pgconn.PgConn) error {
 		pid, err := queryBackendPID(ctx, conn)
-		if conn.CustomData()[backendKey] = pid; err == nil && IsProxied(conn) {
+		conn.CustomData()[backendKey] = pid
+		if err == nil && IsProxied(conn) {
 			err = check(ctx, conn)
 		}
 		if err != nil || next == nil {
@@ -74,8 +75,10 @@ func reapplyStartupParamsIfProxied(ctx context.Context, conn *pgconn.PgConn, par
 // reveals such a pooler: two connections get the same backend (the most recently used), or one
 // connection gets different backends. settings are those of an ordinary connection.
 func requireDedicatedBackend(ctx context.Context, conn *pgconn.PgConn, settings *pgx.ConnConfig) error {
-	probe, proxy := settings.Copy(), conn.Conn().RemoteAddr()
-	probe.ValidateConnect, probe.AfterConnect = nil, nil // they change settings
+	probe := settings.Copy()
+	proxy := conn.Conn().RemoteAddr()
+	probe.ValidateConnect = nil
+	probe.AfterConnect = nil // both change settings
 	probe.DialFunc = func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return Dial(ctx, proxy.Network(), proxy.String()) // the URL may have several hosts
 	}

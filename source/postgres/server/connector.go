@@ -85,6 +85,8 @@ func rewordErrorForTargetDatabase(err error) error {
 	}
 	keys := strings.NewReplacer("source.postgres.", "the store's postgres.")
 	doing, fault := kafkasync.FaultOf(err)
-	fault.What, fault.Fix, fault.SQL = keys.Replace(fault.What), keys.Replace(fault.Fix), ""
+	fault.What = keys.Replace(fault.What)
+	fault.Fix = keys.Replace(fault.Fix)
+	fault.SQL = ""
 	return fmt.Errorf("%s%w", keys.Replace(doing), &fault)
 }

@@ -32,7 +32,8 @@ const defaultsSQL = `SELECT pg_catalog.current_setting('synchronous_commit'), pg
 
 // Open opens a Session.
 func (c *Connector) Open(ctx context.Context) (_ *Session, err error) {
-	s, cfg := &Session{}, c.bare.Copy()
+	s := &Session{}
+	cfg := c.bare.Copy()
 	cfg.ValidateConnect = func(ctx context.Context, conn *pgconn.PgConn) error {
 		row, err := QueryRow(ctx, conn, defaultsSQL, 4)
 		if err == nil && row[3] == fmt.Sprint(conn.PID()) { // no proxy, so name the idle backend too
@@ -59,7 +60,8 @@ func (c *Connector) Open(ctx context.Context) (_ *Session, err error) {
 	}
 	if s.conn, err = login(ctx, cfg); err != nil {
 		if fault, ok := errors.AsType[*kafkasync.Fault](err); ok && fault.Fix == fixPooler {
-			fault.What, fault.Fix = "the connection pooler rejects a parameter of the URL", "remove the parameter from source.postgres.url"
+			fault.What = "the connection pooler rejects a parameter of the URL"
+			fault.Fix = "remove the parameter from source.postgres.url"
 		}
 		return nil, rewordErrorForTargetDatabase(err)
 	}
@@ -93,7 +95,8 @@ func (c *Connector) transactionSetup(settings map[string]string, synchronousComm
 		setup = append(setup, "SET transaction_read_only = off")
 	}
 	maps.Copy(settings, c.conn.RuntimeParams)
-	if settings["synchronous_commit"] = synchronousCommit; synchronousCommit == "off" {
+	settings["synchronous_commit"] = synchronousCommit
+	if synchronousCommit == "off" {
 		settings["synchronous_commit"] = "local"
 	}
 	if transactionTimeout != "" { // Postgres 17 and later

@@ -146,7 +146,8 @@ func (d *Dialer) ProbeAddress(ctx context.Context, own Identity) (best redial.Se
 	reached := false
 	conn, err := login(ctx, Pin(d.Settings, func(id Identity) bool {
 		server := redial.Server{Same: id.is(own), Primary: id.isPrimary(own.Position)}
-		if reached = true; server.Primary || server.Same && !best.Primary {
+		reached = true
+		if server.Primary || server.Same && !best.Primary {
 			best = server
 		}
 		return server.Same && server.Primary

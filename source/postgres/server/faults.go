@@ -281,7 +281,9 @@ func ErrorIfServerSkippedChanges(m *pgproto3.NoticeResponse) error {
 		return nil
 	}
 	fault := walOlderThanPublicationFault()
-	fault.Operation, fault.Cause = "reading the WAL", fault.What
-	fault.What, fault.Err = fault.Operation+": "+fault.Cause, fmt.Errorf("%s: %s", m.Severity, m.Message)
+	fault.Operation = "reading the WAL"
+	fault.Cause = fault.What
+	fault.What = fault.Operation + ": " + fault.Cause
+	fault.Err = fmt.Errorf("%s: %s", m.Severity, m.Message)
 	return source.WrapInLostError(fault)
 }

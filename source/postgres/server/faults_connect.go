@@ -122,7 +122,8 @@ func triesTLS(cfg *pgconn.Config) bool {
 // suggestHBALine returns the line of pg_hba.conf that would have allowed the connection. The
 // server's message holds the client address that it saw, in quotes that differ between languages.
 func suggestHBALine(pg *pgconn.PgError, cfg *pgconn.Config) string {
-	kind, address := "local", ""
+	kind := "local"
+	address := ""
 	for _, word := range strings.FieldsFunc(pg.Message, func(r rune) bool { return !strings.ContainsRune("0123456789abcdef.:", r) }) {
 		ip := net.ParseIP(word)
 		if ip == nil {
@@ -132,7 +133,8 @@ func suggestHBALine(pg *pgconn.PgError, cfg *pgconn.Config) string {
 		if ip.To4() != nil {
 			bits = 32
 		}
-		kind, address = "host", fmt.Sprintf(" %s/%d", ip, bits)
+		kind = "host"
+		address = fmt.Sprintf(" %s/%d", ip, bits)
 		break
 	}
 	return fmt.Sprintf("%s %s %s%s scram-sha-256",
@@ -172,7 +174,8 @@ func networkFault(err error) *kafkasync.Fault {
 	if dns, ok := errors.AsType[*net.DNSError](err); ok {
 		fault := &kafkasync.Fault{What: fmt.Sprintf("the host name %s cannot be resolved", dns.Name), Unreachable: true}
 		if dns.IsNotFound {
-			fault.Class, fault.Fix = kafkasync.Wait, "correct the host in source.postgres.url, or fix its DNS record"
+			fault.Class = kafkasync.Wait
+			fault.Fix = "correct the host in source.postgres.url, or fix its DNS record"
 		}
 		return fault
 	}

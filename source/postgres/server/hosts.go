@@ -56,7 +56,10 @@ func ConfigForSingleHost(settings *pgx.ConnConfig, server string) *pgx.ConnConfi
 	one.ValidateConnect = nil
 	attempts := append([]*pgconn.FallbackConfig{{Host: one.Host, Port: one.Port, TLSConfig: one.TLSConfig}}, one.Fallbacks...)
 	attempts = slices.DeleteFunc(attempts, func(f *pgconn.FallbackConfig) bool { return joinHostPort(f.Host, f.Port) != server })
-	one.Host, one.Port, one.TLSConfig, one.Fallbacks = attempts[0].Host, attempts[0].Port, attempts[0].TLSConfig, attempts[1:]
+	one.Host = attempts[0].Host
+	one.Port = attempts[0].Port
+	one.TLSConfig = attempts[0].TLSConfig
+	one.Fallbacks = attempts[1:]
 	return one
 }
 

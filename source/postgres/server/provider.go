@@ -113,7 +113,8 @@ func (s *Facts) AdviseSetting(name, value, remark string) string {
 
 // adviseSettingChange returns the instructions for the operator to change a setting on this server.
 func (s *Facts) adviseSettingChange(to setting) faults.Fix {
-	p, remarks := s.DetectProvider(), []string{to.remark}
+	p := s.DetectProvider()
+	remarks := []string{to.remark}
 	if to.restart {
 		remarks = []string{"then restart Postgres", to.remark}
 	}

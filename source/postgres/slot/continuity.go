@@ -83,7 +83,8 @@ type Progress struct {
 
 // Prove returns what the server's history and its slot prove.
 func (h History) Prove(slot *State, p Progress) source.Verdict {
-	at, end := p.Checkpoint, h.End(p.Checkpoint.Timeline)
+	at := p.Checkpoint
+	end := h.End(p.Checkpoint.Timeline)
 	if err := h.RequireTimeline(slot, at); err != nil {
 		return source.Verdict{Err: err}
 	}

@@ -34,7 +34,8 @@ func (s *Slot) Create(ctx context.Context, conn *pgx.Conn, replication *pgconn.P
 			var logged wait.ErrorDeduper
 			for wait.For(creating, blockerPollInterval) {
 				cause := whySlotCreationWaits(ctx, conn, pid)
-				if s.Blocked(cause); logged.IsNewError(cause) {
+				s.Blocked(cause)
+				if logged.IsNewError(cause) {
 					s.log.WarnContext(ctx, "the pipeline is waiting", "err", cause)
 				}
 			}

@@ -99,7 +99,8 @@ func (w *HostWatch) Check(ctx context.Context, now time.Time) (found []kafkasync
 					return nil
 				}
 			}
-			if w.staleSince[host] = since; now.Sub(since) >= staleSlotNamedAfter {
+			w.staleSince[host] = since
+			if now.Sub(since) >= staleSlotNamedAfter {
 				found = append(found, staleSlotFault(slot, host, err))
 			}
 			return nil
@@ -131,7 +132,8 @@ func staleSlotFault(slot *State, host string, dropErr error) kafkasync.Fault {
 		Fix:  "wait: kafkasync drops the slot after ten minutes; or run: " + drop,
 	}
 	if dropErr != nil {
-		f.What, f.Fix = fmt.Sprintf("%s, and dropping it failed: %s", f.What, server.OneLine(dropErr)), drop
+		f.What = fmt.Sprintf("%s, and dropping it failed: %s", f.What, server.OneLine(dropErr))
+		f.Fix = drop
 	}
 	return f
 }
@@ -164,7 +166,8 @@ func ListPhysical(ctx context.Context, conn *pgx.Conn) ([]Physical, []string, er
 	}
 	var listed []string
 	for name := range strings.SplitSeq(setting, ",") {
-		if name = strings.Trim(strings.TrimSpace(name), `"`); name != "" {
+		name = strings.Trim(strings.TrimSpace(name), `"`)
+		if name != "" {
 			listed = append(listed, name)
 		}
 	}

@@ -29,7 +29,8 @@ func (s *Slot) Claim(ctx context.Context, memory source.PipelineState, system st
 // isOwn reports whether the configured slot has the name that the pipeline claimed, or last
 // read. There is neither after recover --adopt-slot. Earlier releases made no claim.
 func (s *Slot) isOwn(memory source.PipelineState) bool {
-	claimed, read := memory.SlotClaim().Name, StoredName(memory)
+	claimed := memory.SlotClaim().Name
+	read := StoredName(memory)
 	return claimed == "" && read == "" || claimed == s.Name || read == s.Name
 }
 
