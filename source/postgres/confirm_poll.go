@@ -49,6 +49,7 @@ func (p *gatePoller) poll(ctx context.Context, conn *pgx.Conn) error {
 
 	flushedBefore := p.flushed
 	p.flushed = released && state.HasWildcard()
+
 	justFlushed := p.flushed && wait.For(ctx, flushTakes)
 	if justFlushed || flushedBefore {
 		return provokeStandbyReply(ctx, conn)

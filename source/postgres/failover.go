@@ -50,6 +50,7 @@ func (s *Source) Warnings() (problems []kafkasync.Fault, notes []string) {
 	if found := warnings.hosts.Load(); found != nil {
 		problems = append(problems, *found...)
 	}
+
 	if at := s.failover.promoted.Load(); at != nil && time.Since(*at) < formerPrimaryNotedFor {
 		notes = append(notes, fmt.Sprintf("the former primary may still retain WAL for its slot %s: "+
 			"drop the slot there unless it is synchronized, or list all servers in source.postgres.url", s.slot.Name))
@@ -71,6 +72,7 @@ func (f *failoverState) markIfSlotCannotCome(ctx context.Context, err error, con
 	if !ok || lost.Final || own.Timeline <= at.Timeline {
 		return
 	}
+
 	settings := f.dialer.Settings
 	var others []*pgx.ConnConfig
 	if server.IsMultiHost(settings) {
@@ -86,9 +88,11 @@ func (f *failoverState) markIfSlotCannotCome(ctx context.Context, err error, con
 	} else if !f.shutDown.Load() {
 		return // the previous server is unknown, or hidden behind a proxy
 	}
+
 	if h, err := slot.ReadHistory(ctx, f.dialer); err != nil || h.Server.Timeline != own.Timeline || !h.Has(at) {
 		return
 	}
+
 	mayBeWritable := func(to *pgx.ConnConfig) bool {
 		writable := false
 		err := server.Visit(ctx, to, own, func(_ context.Context, _ *pgx.Conn, id server.Identity) error {
@@ -97,6 +101,7 @@ func (f *failoverState) markIfSlotCannotCome(ctx context.Context, err error, con
 		})
 		return writable || err != nil && server.Responded(err) && !server.HasSQLState(err, server.CannotConnectNow)
 	}
+
 	lost.Final = !slices.ContainsFunc(others, mayBeWritable) && ctx.Err() == nil
 }
 
@@ -107,6 +112,7 @@ func (f *failoverState) requireContinuity(ctx context.Context, h slot.History, s
 	if published, known := f.published.Begin(memory); known {
 		p.Published = published
 	}
+
 	verdict := h.Prove(slotState, p)
 	if verdict.Continuity == source.Related && h.Server.LSN < at.LSN {
 		if err := recordGapsForTruncatedWAL(ctx, memory, at); err != nil {
@@ -116,17 +122,20 @@ func (f *failoverState) requireContinuity(ctx context.Context, h slot.History, s
 	if err := verdict.Apply(ctx, memory, f.selector, at.Encode()); err != nil {
 		return err
 	}
+
 	if !h.Has(p.Published) {
 		f.published.Set(h.Server) // another node may have published everything so far
 	}
 	if h.Server.Timeline == at.Timeline {
 		return nil
 	}
+
 	f.noteFormerPrimary()
 	about := []any{
 		"slot", slotState.Name, "timeline", h.Server.Timeline, "switch", h.End(at.Timeline).String(),
 		"checkpoint", string(at.Encode()), "start", string(h.ResumeAt(at).Encode()),
 	}
+
 	switch {
 	case verdict.Continuity == source.Continuous:
 		f.log.InfoContext(ctx, "a standby was promoted; reading resumes on the new primary", about...)
@@ -145,6 +154,7 @@ func (f *failoverState) requireContinuity(ctx context.Context, h slot.History, s
 func recordGapsForTruncatedWAL(ctx context.Context, memory source.PipelineState, at server.Position) error {
 	const cause = "the server's WAL ends before the position that was already read: " +
 		"the server was restored to an earlier point, or lost the end of its WAL"
+
 	covered := memory.CapturedTables()
 	gaps := make([]source.Gap, len(covered))
 	for i, c := range covered {

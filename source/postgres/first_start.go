@@ -27,6 +27,7 @@ type setup struct {
 // the slot waits for all open transactions; check P27 lists them.
 func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineState) (_ source.Position, err error) {
 	defer func() { err = faults.WithPipelineName(err, s.pipeline) }()
+
 	conn, err := s.dialer.ConnectPrimary(ctx)
 	if err != nil {
 		return "", err
@@ -40,6 +41,7 @@ func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineSt
 	if err := server.FirstFault(facts.RequireVersion(), facts.RequireLogicalWAL()); err != nil {
 		return "", err
 	}
+
 	slotState, err := s.slot.Find(ctx, conn)
 	if err != nil {
 		return "", err
@@ -53,6 +55,7 @@ func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineSt
 	if err != nil {
 		return "", err
 	}
+
 	unclaimed := slotState != nil && !s.slot.IsOwnBeforeStart(memory, id.System)
 	if unclaimed {
 		if err := s.setup.requireAdoptableSlot(ctx, conn, &facts, slotState); err != nil {
@@ -89,19 +92,23 @@ func (s *setup) publishAndStartSlot(ctx context.Context, conn *pgx.Conn, found [
 		return "", err
 	}
 	defer server.Close(ctx, replication)
+
 	head, err := server.IdentifySystem(ctx, replication)
 	if err != nil {
 		return "", err
 	}
+
 	if err := s.publisher.Ensure(ctx, conn, found, memory.CapturedTables()); err != nil {
 		return "", err
 	}
+
 	// Store the list of captured tables before creating the slot. If this run crashes and a table
 	// is published before the next run, that table is missing from the list. The next run then
 	// treats the table as new, which is correct because the slot may lack its earlier changes.
 	if err := s.publisher.SaveInitialCapturedTables(ctx, conn, memory, found, head); err != nil {
 		return "", err
 	}
+
 	if exists {
 		head.LSN, err = s.slot.AdvancePastOpenTransactions(ctx, conn)
 	} else {
@@ -121,6 +128,7 @@ func (s *setup) adoptSlot(ctx context.Context, conn *pgx.Conn, slotState *slot.S
 		return "", faults.NewRetryableFault(fmt.Sprintf("the replication slot %s is still being created: Postgres is waiting for open transactions to end", slotState.Name),
 			"wait for the open transactions to end, or terminate them (see pg_stat_activity and pg_prepared_xacts)")
 	}
+
 	h, err := slot.ReadHistory(ctx, s.dialer)
 	if err != nil {
 		return "", err

@@ -30,8 +30,10 @@ func (w *horizonWatch) observe(ctx context.Context, conn *pgx.Conn) error {
 		return nil
 	}
 	w.observedAt = time.Now()
+
 	ctx, cancel := context.WithTimeout(ctx, server.QueryTimeout)
 	defer cancel()
+
 	var xmin, lsn string
 	err := conn.QueryRow(ctx, "SELECT pg_snapshot_xmin(pg_current_snapshot())::text, pg_current_wal_insert_lsn()::text").Scan(&xmin, &lsn)
 	at := w.server
@@ -41,6 +43,7 @@ func (w *horizonWatch) observe(ctx context.Context, conn *pgx.Conn) error {
 	if err != nil {
 		return server.Classify(err, "reading the oldest open transaction's ID")
 	}
+
 	w.last.Store(source.Horizon(xmin + "@" + string(at.Encode())))
 	return nil
 }
@@ -60,6 +63,7 @@ func (s *Source) HorizonAt(known []source.Horizon, p source.Position) (found sou
 	if err != nil {
 		return ""
 	}
+
 	var newest server.Position
 	for _, text := range known {
 		h, err := server.ParseHorizon(text)

@@ -89,12 +89,14 @@ func (m *monitor) pollServerUntilCanceled(ctx context.Context, streamLSN func() 
 		if ctx.Err() != nil {
 			return
 		}
+
 		m.stopConfirmGate(ctx, err)
 		if server.HasSQLState(err, server.CannotConnectNow) {
 			// The server is shutting down, or has restarted and no longer serves our stream.
 			m.abort(err)
 			return
 		}
+
 		if text := err.Error(); text != logged {
 			m.log.WarnContext(ctx, "monitoring the database failed; retrying", "err", err)
 			logged = text
@@ -115,18 +117,22 @@ func (m *monitor) pollUntilError(ctx context.Context, at func() pglogrepl.LSN) e
 		return err
 	}
 	defer server.Close(ctx, conn)
+
 	last := at()
 	since := time.Now()
 	var refreshAt, slotCheckedAt time.Time
 	var refreshes wait.DutyCycle
+
 	for {
 		if err := m.gatePoller.poll(ctx, conn); err != nil {
 			return err
 		}
 		m.warnings.unsafe.Store(nil)
+
 		if err := server.ObserveClock(ctx, conn, &m.clock); err != nil {
 			return err
 		}
+
 		if time.Until(refreshAt) < walPollInterval/2 { // round to the nearest poll
 			if err := m.refreshCapturedTables(ctx, conn); err != nil {
 				return err
@@ -135,22 +141,26 @@ func (m *monitor) pollUntilError(ctx context.Context, at func() pglogrepl.LSN) e
 			// spent waiting for a lock to change the publication is not counted.
 			refreshAt = time.Now().Add(max(catalogPollInterval, refreshes.NextPause(m.tracker.RefreshTook)))
 		}
+
 		if time.Since(slotCheckedAt) >= slotCheckInterval {
 			if err := m.checkSlot(ctx, conn); err != nil {
 				return m.abortUnlessRetryable(ctx, err)
 			}
 			slotCheckedAt = time.Now()
 		}
+
 		if err := m.refreshEndOfWAL(ctx, conn); err != nil {
 			return err
 		}
 		m.updateCaughtUpTime(at())
+
 		if err := m.horizon.observe(ctx, conn); err != nil {
 			return err
 		}
 		if err := m.reenableStreaming(ctx, conn, at()); err != nil {
 			return err
 		}
+
 		if now := at(); now != last {
 			last = now
 			since = time.Now()
@@ -161,6 +171,7 @@ func (m *monitor) pollUntilError(ctx context.Context, at func() pglogrepl.LSN) e
 			}
 			since = time.Now()
 		}
+
 		if err := m.gatePoller.pollOnCheckpoints(ctx, conn, wait.ClockAlignedPause(walPollInterval)); err != nil {
 			return err
 		}
@@ -172,6 +183,7 @@ func (m *monitor) pollUntilError(ctx context.Context, at func() pglogrepl.LSN) e
 func (m *monitor) refreshCapturedTables(ctx context.Context, conn *pgx.Conn) error {
 	limited, cancel := context.WithTimeout(ctx, server.CatalogTimeout)
 	defer cancel()
+
 	err := m.tracker.Poll(limited, conn)
 	if errors.Is(err, capture.ErrStaleCache) {
 		m.abort(err)
@@ -194,10 +206,12 @@ func (m *monitor) abortUnlessRetryable(ctx context.Context, err error) error {
 func (m *monitor) refreshEndOfWAL(ctx context.Context, conn *pgx.Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, server.QueryTimeout)
 	defer cancel()
+
 	head, err := server.QueryLSN(ctx, conn, "reading the current WAL position", "pg_current_wal_lsn()")
 	if err != nil {
 		return err
 	}
+
 	m.walEnd.Store(uint64(head))
 	now := time.Now()
 	m.answeredAt.Store(&now)
@@ -210,16 +224,21 @@ func (m *monitor) explainSilence(ctx context.Context, conn *pgx.Conn, at pglogre
 	if m.lagBytes(at) == 0 {
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, server.QueryTimeout)
 	defer cancel()
+
 	slotState, err := slot.Find(ctx, conn, m.slotName)
 	if slotState == nil || !slotState.Failover {
 		return err
 	}
+
 	_, listed, err := slot.ListPhysical(ctx, conn)
 	var fault *kafkasync.Fault
+
 	before := m.walEndAtSilence
 	m.walEndAtSilence = pglogrepl.LSN(m.walEnd.Load())
+
 	for _, name := range listed {
 		standby, err := slot.Find(ctx, conn, name)
 		if err != nil {
@@ -231,6 +250,7 @@ func (m *monitor) explainSilence(ctx context.Context, conn *pgx.Conn, at pglogre
 				"start that standby, or remove its slot from synchronized_standby_slots on the primary")
 		}
 	}
+
 	m.warnings.withheld.Store(fault)
 	return err
 }

@@ -52,16 +52,19 @@ func (o *opener) open(ctx context.Context, at server.Position, memory source.Pip
 		o.failover.previous.Store(nil)
 		o.failover.shutDown.Store(false)
 	}
+
 	conn, id, err := o.dialer.ConnectForResume(ctx, at)
 	if err != nil {
 		return nil, err
 	}
 	defer server.Close(ctx, conn)
+
 	defer func() {
 		if err != nil && !id.MayContinue(at) {
 			err = redial.OtherServer(err) // the pipeline resumes if the address moves back
 		}
 	}()
+
 	slotState, err := o.slot.FindUsable(ctx, conn, at, slot.StoredName(memory))
 	// This comes first, because the automatic recovery would drop an invalidated slot.
 	if foreign := o.slot.RequireNamedAsBefore(slotState, memory); foreign != nil {
@@ -71,9 +74,11 @@ func (o *opener) open(ctx context.Context, at server.Position, memory source.Pip
 		o.failover.markIfSlotCannotCome(ctx, err, conn, id, at)
 		return nil, err
 	}
+
 	if err := o.slot.EvictStaleWalsender(ctx, conn, slotState, at, memory); err != nil {
 		return nil, err
 	}
+
 	w := new(messageReader)
 	application := o.slot.ReaderName(memory)
 	replication, err := o.dialer.ConnectReplicationTo(ctx, id, application, w.newFrontend)
@@ -81,16 +86,19 @@ func (o *opener) open(ctx context.Context, at server.Position, memory source.Pip
 		return nil, err
 	}
 	o.slot.NoteReader(replication, application)
+
 	st, err := o.startReplication(ctx, conn, replication, slotState, at, memory)
 	if err != nil {
 		server.Close(ctx, replication)
 		return nil, err
 	}
+
 	st.wire = w
 	memory.SetSourceSpecificState(source.Position(o.slot.Name))
 	o.dialer.FollowStream(id)
 	o.failover.previous.Store(new(replication.Conn().RemoteAddr()))
 	o.failover.shutDown.Store(false)
+
 	o.startGoroutines(ctx, st, id)
 	return st, nil
 }
@@ -105,9 +113,11 @@ func (o *opener) startReplication(ctx context.Context, conn *pgx.Conn, replicati
 	if err := o.failover.requireContinuity(ctx, h, slotState, at, memory); err != nil {
 		return nil, err
 	}
+
 	if err := o.slot.Claim(ctx, memory, h.Server.System); err != nil {
 		return nil, err
 	}
+
 	start := h.ResumeAt(at)
 	ct := o.capture.NewTracker(memory)
 	published, err := ct.Start(ctx, conn, start)
@@ -115,6 +125,7 @@ func (o *opener) startReplication(ctx context.Context, conn *pgx.Conn, replicati
 		return nil, err
 	}
 	o.published.Store(new(catalog.Names(published)))
+
 	binary, err := o.plugin.canStreamInBinaryFormat(ctx, conn, published)
 	if err != nil {
 		return nil, err
@@ -127,23 +138,27 @@ func (o *opener) startReplication(ctx context.Context, conn *pgx.Conn, replicati
 	if err != nil {
 		return nil, err
 	}
+
 	err = pglogrepl.StartReplication(ctx, replication, server.QuoteName(o.slot.Name), start.LSN, pglogrepl.StartReplicationOptions{
 		Mode: pglogrepl.LogicalReplication, PluginArgs: append(o.plugin.pluginArguments(binary), streaming...),
 	})
 	if err != nil {
 		return nil, server.Classify(err, fmt.Sprintf("reading slot %s", o.slot.Name))
 	}
+
 	st := o.newStream(replication, ct, start)
 	st.monitor.walEnd.Store(uint64(h.Server.LSN)) // or a batch before the first poll would reset the lag
 	st.monitor.withoutStreaming = streaming == nil
 	st.decoder.Binary = binary
 	st.feedbackEvery = interval
+
 	if last, _ := o.failover.published.Begin(memory); last.Timeline == start.Timeline {
 		st.published = last.LSN
 	}
 	st.promotedAt = h.PromotedAt()
 	st.reported = slotState.ConfirmedFlush
 	st.flushed.Store(uint64(slotState.ConfirmedFlush))
+
 	return st, st.monitor.gatePoller.poll(ctx, conn)
 }
 

@@ -41,6 +41,7 @@ func (p *plugin) canStreamInBinaryFormat(ctx context.Context, conn *pgx.Conn, pu
 	if p.textOnly.Load() {
 		return false, nil
 	}
+
 	var userDefined []uint32 // OIDs of user-defined and extension types
 	for i := range published {
 		for _, oid := range p.typesOfWantedColumns(&published[i]) {
@@ -53,10 +54,12 @@ func (p *plugin) canStreamInBinaryFormat(ctx context.Context, conn *pgx.Conn, pu
 			}
 		}
 	}
+
 	found, err := catalog.BaseTypes(ctx, conn, userDefined)
 	if err != nil {
 		return false, err
 	}
+
 	for _, oid := range userDefined {
 		if base := found[oid]; !base.Textual && !pgoutput.HasBinaryDecoder(base.OID) {
 			return false, nil
@@ -73,11 +76,13 @@ func (p *plugin) typesOfWantedColumns(t *catalog.Table) []uint32 {
 	if err != nil {
 		return nil
 	}
+
 	var identity []string
 	if x := t.ReplicaIdentityIndex(); x != nil {
 		identity = x.Columns
 	}
 	wanted, _ = source.AppendColumnsReadByStores(p.selector, t.Name, wanted, t.ColumnNames(), identity...)
+
 	var oids []uint32
 	for _, a := range t.Columns {
 		if slices.Contains(wanted, a.Name) {
@@ -97,6 +102,7 @@ func (p *plugin) pluginArguments(binary bool) []string {
 		// heartbeat's transaction would look empty, and the server would not send it.
 		"messages 'true'",
 	}
+
 	if binary {
 		arguments = append(arguments, "binary 'true'")
 	}
@@ -143,8 +149,10 @@ func (m *monitor) reenableStreaming(ctx context.Context, conn *pgx.Conn, at pglo
 		// the server would send again from the start.
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, server.QueryTimeout)
 	defer cancel()
+
 	var ended bool
 	err := conn.QueryRow(ctx, "SELECT coalesce(bool_or(restart_lsn >= $1::text::pg_lsn), false) FROM pg_replication_slots WHERE slot_name = $2::text",
 		pglogrepl.LSN(m.plugin.streamingOffUntil.Load()).String(), m.slotName).Scan(&ended)
@@ -162,11 +170,14 @@ func (s *stream) retryWithoutStreaming(err error) error {
 	if err == nil || !s.decoder.InStream() {
 		return err
 	}
+
 	var pg *pgconn.PgError
 	if errors.As(err, &pg) && (strings.HasPrefix(pg.Code, "57") || strings.HasPrefix(pg.Code, "53")) {
 		return err // the server shuts down, or lacks resources
 	}
+
 	s.plugin.streamingOffUntil.Store(max(s.monitor.walEnd.Load(), uint64(s.at.LSN)+1))
+
 	cause := err
 	if pg != nil {
 		cause = pg
@@ -190,6 +201,7 @@ func (s *stream) explainIfServerCannotSendTx(err error) error {
 	if !errors.As(err, &pg) || server.WhyServerCannotSendRow(pg) == "" {
 		return err
 	}
+
 	const doing = "reading the WAL: "
 	if server.HasConcurrentDDLDecodingBug(s.serverVersion) && server.IsAllocationOver1GBError(pg) {
 		// Stop instead of retrying: each attempt is expensive for the server, and fails until
@@ -202,11 +214,13 @@ func (s *stream) explainIfServerCannotSendTx(err error) error {
 			What: doing + cause, Cause: cause,
 		}
 	}
+
 	cause := "a changed row " + server.WhyServerCannotSendRow(pg)
 	fault := &kafkasync.Fault{Class: kafkasync.Stop, What: doing + cause, Cause: cause, Risk: "the transaction that changed the row", Fix: faults.NewSlot, Err: server.OneLine(pg)}
 	if !s.decoder.Open {
 		return source.WrapInLostError(fault)
 	}
+
 	after := s.at.WithLSN(s.decoder.CommitLSN + 1)
 	fault.Fix = fmt.Sprintf(fixSkipTransaction, after.Encode())
 	return &source.LostError{Err: fault, After: after.Encode()}

@@ -147,13 +147,16 @@ func (s *Source) CheckLogRetained(ctx context.Context, from source.Position, _ t
 	if err != nil {
 		return source.RetainedLog{}, faults.WithPipelineName(err, s.pipeline)
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, server.ConnectTimeout+server.QueryTimeout)
 	defer cancel()
+
 	conn, id, err := s.dialer.ConnectForResume(ctx, at)
 	if err != nil {
 		return source.RetainedLog{}, err
 	}
 	defer server.Close(ctx, conn)
+
 	slotState, err := s.slot.FindUsable(ctx, conn, at, "")
 	if err != nil {
 		return source.RetainedLog{}, faults.WithPipelineName(err, s.pipeline)
@@ -161,10 +164,12 @@ func (s *Source) CheckLogRetained(ctx context.Context, from source.Position, _ t
 	if !id.MayContinue(at) {
 		return source.RetainedLog{}, server.ErrOtherServer
 	}
+
 	risk, err := slotState.QueryRisk(ctx, conn)
 	if err != nil {
 		return source.RetainedLog{}, err
 	}
+
 	return source.RetainedLog{
 		Bytes: slotState.Retained, Danger: string(risk),
 		Data: fmt.Sprintf("disk space on the database server, which retains %s of WAL for the pipeline", slot.FormatBytes(slotState.Retained)),
@@ -193,15 +198,18 @@ func (s *Source) NewCaughtUpCheck(ctx context.Context, checkpoint source.Positio
 	if err != nil {
 		return nil, faults.WithPipelineName(err, s.pipeline)
 	}
+
 	conn, err := server.Connect(ctx, server.PinToPosition(s.dialer.Settings, head))
 	if err != nil {
 		return nil, faults.WithPipelineName(err, s.pipeline)
 	}
 	defer server.Close(ctx, conn)
+
 	mark, err := server.EmitLogicalMessage(ctx, conn, "")
 	if err != nil {
 		return nil, faults.WithPipelineName(err, s.pipeline)
 	}
+
 	return func(p source.Position) bool {
 		at, err := server.ParsePosition(p)
 		return err == nil && at.System == head.System && at.LSN > mark

@@ -18,12 +18,15 @@ func (s *Source) Describe(ctx context.Context, names []string) (map[string]sourc
 		return nil, err
 	}
 	defer server.Close(ctx, conn)
+
 	ctx, cancel := context.WithTimeout(ctx, server.QueryTimeout)
 	defer cancel()
+
 	found, err := catalog.List(ctx, conn, func(name string) bool { return slices.Contains(names, name) })
 	if err != nil {
 		return nil, err
 	}
+
 	described := map[string]source.Description{}
 	for _, t := range found {
 		if described[t.Name], err = t.Describe(ctx, conn); err != nil {

@@ -21,21 +21,25 @@ import (
 // be created again, the next run detects that by comparing it with that list.
 func (s *Source) RecoverFromLogLoss(ctx context.Context, from, earlier source.Position, memory source.PipelineState) (_ source.Position, err error) {
 	defer func() { err = faults.WithPipelineName(err, s.pipeline) }()
+
 	replication, err := s.dialer.ConnectReplication(ctx)
 	if err != nil {
 		return "", err
 	}
 	defer server.Close(ctx, replication)
+
 	h, err := slot.QueryHistory(ctx, replication)
 	if err != nil {
 		return "", err
 	}
+
 	head := h.Server
 	conn, err := server.Connect(ctx, server.PinToPosition(s.dialer.Settings, head))
 	if err != nil {
 		return "", err
 	}
 	defer server.Close(ctx, conn)
+
 	slotState, err := s.slot.Find(ctx, conn)
 	if err != nil {
 		return "", err
@@ -43,9 +47,11 @@ func (s *Source) RecoverFromLogLoss(ctx context.Context, from, earlier source.Po
 	if err := s.slot.RequireNamedAsBefore(slotState, memory); err != nil {
 		return "", err
 	}
+
 	if from == "" { // the slot was lost before the pipeline had a position
 		return "", s.slot.Drop(ctx, conn)
 	}
+
 	var p slot.Progress
 	if p.Checkpoint, err = server.ParseCheckpoint(from); err != nil {
 		return "", err
@@ -56,11 +62,13 @@ func (s *Source) RecoverFromLogLoss(ctx context.Context, from, earlier source.Po
 	if err := cmp.Or(h.RequireTimeline(nil, p.Checkpoint), h.RequireTimeline(nil, p.Earlier), h.RequireRecentCopy(p)); err != nil {
 		return "", err
 	}
+
 	if slotState != nil {
 		if err := s.slot.RequireCompatible(slotState); err != nil {
 			return "", err
 		}
 	}
+
 	found, err := s.publisher.TablesToPublishAtFirstStart(ctx, conn, memory.CapturedTables())
 	if err != nil {
 		return "", err
@@ -68,18 +76,21 @@ func (s *Source) RecoverFromLogLoss(ctx context.Context, from, earlier source.Po
 	if err := s.publisher.Ensure(ctx, conn, found, memory.CapturedTables()); err != nil {
 		return "", err
 	}
+
 	if slotState != nil && slotState.WhyUnreadable() == "" {
 		head.LSN, err = s.setup.findResumeLSNOnExistingSlot(ctx, conn, h, slotState, p, memory)
 		if err == nil || server.LostWALFault(err) == nil {
 			return head.Encode(), err
 		}
 	}
+
 	if err := s.slot.Drop(ctx, conn); err != nil {
 		return "", err
 	}
 	if head.Timeline > p.Checkpoint.Timeline {
 		s.failover.noteFormerPrimary()
 	}
+
 	if err := s.slot.Claim(ctx, memory, head.System); err != nil {
 		return "", err
 	}

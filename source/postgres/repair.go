@@ -22,13 +22,16 @@ func (s *Source) ValidateSeek(ctx context.Context, from, to source.Position) (sk
 			Fix: "specify a position as `kafkasync position show` prints it: SYSTEM_ID:TIMELINE:LSN",
 		}
 	}
+
 	head, slotState, err := s.setup.inspectServerAndSlot(ctx)
 	if err != nil {
 		return false, faults.WithPipelineName(err, s.pipeline)
 	}
+
 	refuse := func(what string, args ...any) (bool, error) {
 		return false, &kafkasync.Fault{Class: kafkasync.Stop, What: fmt.Sprintf("position %s: ", to) + fmt.Sprintf(what, args...)}
 	}
+
 	switch {
 	case at.System != head.System || at.Timeline != head.Timeline:
 		return refuse("the position does not belong to this server, which has the system identifier %s and is on timeline %d",
@@ -38,6 +41,7 @@ func (s *Source) ValidateSeek(ctx context.Context, from, to source.Position) (sk
 	case at.LSN > head.LSN:
 		return refuse("the position is beyond the end of the server's WAL, which is at %s", head.LSN)
 	}
+
 	was, err := server.ParsePosition(from)
 	if err != nil {
 		return true, nil //nolint:nilerr // there is none yet, or it is of another kind of database
@@ -53,10 +57,12 @@ func (s *setup) inspectServerAndSlot(ctx context.Context) (server.Position, *slo
 		return server.Position{}, nil, err
 	}
 	defer server.Close(ctx, conn)
+
 	slotState, err := s.slot.FindUsable(ctx, conn, server.Position{}, "")
 	if err != nil {
 		return server.Position{}, nil, err
 	}
+
 	h, err := slot.ReadHistory(ctx, s.dialer)
 	return h.Server, slotState, err
 }
@@ -89,6 +95,7 @@ func (s *setup) drop(ctx context.Context) (left []string, err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if err := s.slot.Drop(ctx, conn); err != nil {
 		return nil, faults.WithPipelineName(err, s.pipeline)
 	}
@@ -114,6 +121,7 @@ func CleanupStatements(pipeline string, at source.Position) []string {
 	if _, err := server.ParsePosition(at); err != nil {
 		return nil
 	}
+
 	name := slot.DefaultName(pipeline)
 	return []string{
 		fmt.Sprintf("SELECT pg_drop_replication_slot(%s);", server.QuoteText(name)),
@@ -147,11 +155,13 @@ func (s *Source) DropObjectsOfPipeline(ctx context.Context, pipeline string, at 
 	if err != nil {
 		return false, nil, nil // the pipeline read another kind of database
 	}
+
 	conn, err := s.dialer.ConnectPrimary(ctx)
 	if err != nil {
 		return false, nil, err
 	}
 	defer server.Close(ctx, conn)
+
 	id, err := server.Identify(ctx, conn.PgConn())
 	if err != nil {
 		return false, nil, err
@@ -160,6 +170,7 @@ func (s *Source) DropObjectsOfPipeline(ctx context.Context, pipeline string, at 
 	if err != nil || slotState == nil || id.System != was.System || slotState.Plugin != "pgoutput" {
 		return false, nil, err
 	}
+
 	dialer := &server.Dialer{Settings: s.dialer.Settings.Copy(), Application: s.dialer.Application}
 	dialer.Settings.Database = slotState.Database
 	publisher := capture.NewPublisher(Config{Slot: slotState.Name, Publication: slotState.Name}, dialer.Settings, s.selector)
@@ -182,6 +193,7 @@ func (s *Source) DropOldSlotsSQL(ctx context.Context) (statements []string, err 
 	if s.slot.WasFoundByLastDrop() {
 		return nil, nil
 	}
+
 	conn, err := s.dialer.ConnectPrimary(ctx)
 	if err != nil {
 		return nil, err
@@ -233,15 +245,19 @@ func (s *Source) UnpublishTablesWithFailingDML(ctx context.Context, checkpoint s
 		// MySQL. So the pipeline has no publication on this server.
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, server.CatalogTimeout)
 	defer cancel()
+
 	if h, err := slot.ReadHistory(ctx, s.dialer); err != nil || h.Server.System != at.System {
 		return err
 	}
+
 	conn, err := s.dialer.ConnectPrimary(ctx)
 	if err != nil {
 		return err
 	}
 	defer server.Close(ctx, conn)
+
 	return s.capture.UnpublishWithoutStream(ctx, conn, s.CaptureProblems())
 }

@@ -127,8 +127,10 @@ func (s *stream) run(ctx context.Context) {
 			_ = s.conn.Conn().Close()
 		}
 	}()
+
 	tick := time.NewTicker(s.feedbackEvery)
 	defer tick.Stop()
+
 	for s.err == nil {
 		select {
 		case <-ctx.Done():
@@ -149,6 +151,7 @@ func (s *stream) run(ctx context.Context) {
 		case <-tick.C:
 			s.err = s.sendFeedback()
 		}
+
 		if s.err != nil && s.pendingErr != nil {
 			s.err = s.pendingErr // the root cause: the server disconnected after this error
 		}
@@ -158,8 +161,10 @@ func (s *stream) run(ctx context.Context) {
 // Next implements source.Stream.
 func (s *stream) Next(ctx context.Context, b *source.Batch) error {
 	b.Reset()
+
 	stop := context.AfterFunc(ctx, s.interruptRead)
 	defer stop()
+
 	done := make(chan error, 1)
 	select {
 	case s.requests <- batchRequest{b, ctx.Done(), done}:
@@ -168,6 +173,7 @@ func (s *stream) Next(ctx context.Context, b *source.Batch) error {
 	case <-s.ended:
 		return s.terminationError()
 	}
+
 	var err error
 	select { // the run goroutine writes to b until it replies
 	case err = <-done:
@@ -175,6 +181,7 @@ func (s *stream) Next(ctx context.Context, b *source.Batch) error {
 		s.interruptRead()
 		err = <-done
 	}
+
 	if errors.Is(err, errStopped) {
 		return context.Cause(ctx)
 	}
@@ -199,24 +206,29 @@ func (s *stream) fillBatch(ctx context.Context, r batchRequest) error {
 	if s.pendingErr != nil {
 		return s.pendingErr
 	}
+
 	// The connection is not read between calls to Next, so that time does not count as silence.
 	s.resetServerSilenceTimer()
 	defer s.received.Store(-1)
 	defer s.held.Store(0)
+
 	var g source.BatchLinger
 	for {
 		if err := s.decodeReceivedMessages(ctx, r.batch); err != nil {
 			return err
 		}
+
 		g.InTx = s.decoder.Open && !s.decoder.InStream()
 		if s.pendingErr != nil || g.IsBatchReady(r.batch, time.Now()) {
 			return nil
 		}
+
 		s.held.Store(g.HeldBytes(r.batch))
 		until := g.Deadline()
 		if until.IsZero() && s.decoder.End > s.at.LSN {
 			until = s.skipped.NextGapSaveTime()
 		}
+
 		err := s.receiveIntoBuffer(ctx, r.stop, g.Busy(), until)
 		if err != nil && g.IsWaiting() {
 			if !errors.Is(err, errStopped) {
@@ -246,6 +258,7 @@ func (s *stream) receiveIntoBuffer(ctx context.Context, stop, busy <-chan struct
 			return err
 		}
 	}
+
 	deadline := s.reportedAt.Add(s.feedbackEvery)
 	if s.unanswered >= 2 {
 		deadline = time.Now().Add(s.feedbackEvery)
@@ -256,6 +269,7 @@ func (s *stream) receiveIntoBuffer(ctx context.Context, stop, busy <-chan struct
 	if err := s.conn.Conn().SetReadDeadline(deadline); err != nil {
 		return fmt.Errorf("reading the WAL: %w", err)
 	}
+
 	// interruptRead works by expiring the read deadline, and SetReadDeadline above may have
 	// overwritten that deadline. So check for each reason to interrupt: a stop, a cancellation, an
 	// idle caller or a new confirmed position. An interruptRead after this point does end the read.
@@ -271,6 +285,7 @@ func (s *stream) receiveIntoBuffer(ctx context.Context, stop, busy <-chan struct
 	if s.hasNewFeedback() {
 		return nil
 	}
+
 	s.logLargeMessage(ctx)
 	err := s.wire.fillBuffer()
 	switch {
@@ -307,17 +322,20 @@ func (s *stream) Close() error {
 	if s.closed {
 		return nil
 	}
+
 	s.closed = true
 	s.cancel(errClosed)
 	s.interruptRead()
 	<-s.ended
 	s.watchers.Wait()
+
 	// Close the socket directly. pgx would first send Terminate, but the walsender has already
 	// ended replication.
 	defer func() { _ = s.conn.Conn().Close() }()
 	if s.err != nil || s.conn.IsClosed() {
 		return nil // the connection is broken
 	}
+
 	if err := s.endReplication(); err != nil {
 		return fmt.Errorf("closing the stream: %w", err)
 	}
@@ -329,6 +347,7 @@ func (s *stream) Close() error {
 func (s *stream) requireDecoding(ctx context.Context) error {
 	busy, err := s.isDecoding(ctx)
 	s.askedAt = time.Now()
+
 	switch {
 	case err != nil: // the server may be decoding, but have no free connection for the check
 		s.log.WarnContext(ctx, "the server is silent, and the query that checks whether it is still decoding WAL failed", "err", err)

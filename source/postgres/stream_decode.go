@@ -31,10 +31,12 @@ func (s *stream) decodeReceivedMessages(ctx context.Context, b *source.Batch) er
 			}
 			failed = s.handleMessage(ctx, b, kind, body)
 		}
+
 		if failed != nil {
 			b.Changes = b.Changes[:whole]
 		}
 	}
+
 	if due := s.skipped.NextGapSaveTime(); s.decoder.End > s.at.LSN && (failed != nil || !time.Now().Before(due)) {
 		s.at.LSN = s.decoder.End
 		if err := s.skipped.RecordGapsForSkippedRows(ctx, s.at.Encode()); err != nil {
@@ -43,12 +45,15 @@ func (s *stream) decodeReceivedMessages(ctx context.Context, b *source.Batch) er
 		s.reached.Store(uint64(s.at.LSN))
 		b.Pos = s.at.Encode()
 	}
+
 	s.updateUnreadBytes()
 	b.Behind = s.unreadBytes()
+
 	if end := max(s.at.LSN, pglogrepl.LSN(s.openTxEnd.Load()+1)); len(b.Changes) > 0 && end > s.published {
 		s.published = end
 		s.failover.published.Set(s.at.WithLSN(end))
 	}
+
 	if b.Pos != "" {
 		s.pendingErr = failed
 		failed = nil
@@ -85,12 +90,14 @@ func (s *stream) handleCopyData(ctx context.Context, b *source.Batch, body []byt
 	if len(body) > 0 {
 		kind, body = body[0], body[1:]
 	}
+
 	switch kind {
 	case 'w': // XLogData: start, end, clock, then a message of the plugin
 		const header = 24
 		if len(body) < header {
 			return errors.New("reading the WAL: an XLogData message is truncated")
 		}
+
 		// The LSN is 0 for a Relation message.
 		if lsn := pglogrepl.LSN(binary.BigEndian.Uint64(body)); lsn != 0 {
 			s.changeLSN = lsn
@@ -113,11 +120,14 @@ func (s *stream) handleKeepalive(body []byte) error {
 	if len(body) < 17 {
 		return errors.New("reading the WAL: a keepalive message is truncated")
 	}
+
 	end := pglogrepl.LSN(binary.BigEndian.Uint64(body))
 	reply := body[16] == 1
+
 	if !s.decoder.Open && end > s.decoder.End {
 		s.decoder.End = end
 	}
+
 	if reply {
 		return s.sendFeedback()
 	}

@@ -26,6 +26,7 @@ func feedbackInterval(ctx context.Context, conn *pgconn.PgConn) (time.Duration, 
 	if ms == 0 { // no timeout
 		return feedbackEvery, nil
 	}
+
 	third := time.Duration(ms) * time.Millisecond / 3
 	return max(minFeedbackEvery, min(feedbackEvery, third)), nil
 }
@@ -36,6 +37,7 @@ func (s *stream) Confirm(_ context.Context, p source.Position) error {
 	if err != nil {
 		return fmt.Errorf("confirming the position: %w", err)
 	}
+
 	s.confirmed.Store(uint64(at.LSN))
 	s.monitor.gatePoller.checkpointMoved()
 	s.requestFeedback()
@@ -105,6 +107,7 @@ func appendStatusUpdate(m []byte, write, flush, applied pglogrepl.LSN, now time.
 	for _, lsn := range []pglogrepl.LSN{write, flush, applied} {
 		m = binary.BigEndian.AppendUint64(m, uint64(lsn))
 	}
+
 	m = binary.BigEndian.AppendUint64(m, uint64(now.UnixMicro()-pgoutput.Epoch))
 	if ask {
 		return append(m, 1)
@@ -119,6 +122,7 @@ func (s *stream) endReplication() error {
 	if err := s.sendFeedback(); err != nil {
 		return err
 	}
+
 	if err := send(s.conn.Conn(), []byte{'c', 0, 0, 0, 4}); err != nil { // CopyDone
 		return err
 	}

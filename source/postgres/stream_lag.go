@@ -19,6 +19,7 @@ func (s *stream) Behind() (bytes int64, since time.Time) {
 func (s *stream) updateUnreadBytes() {
 	var rest pglogrepl.LSN
 	end := s.streamedLSN
+
 	switch {
 	case s.decoder.InStream(): // the transaction is uncommitted, so none of it counts as lag
 		s.streamedLSN = max(s.streamedLSN, s.changeLSN)
@@ -30,6 +31,7 @@ func (s *stream) updateUnreadBytes() {
 		end = s.decoder.CommitLSN
 		rest = s.decoder.CommitLSN - s.changeLSN
 	}
+
 	s.openTxEnd.Store(uint64(end))
 	s.openTxUnreadBytes.Store(uint64(rest))
 }

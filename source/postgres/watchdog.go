@@ -43,11 +43,13 @@ func (w *watchdog) run(ctx context.Context) {
 		if w.silence() < probeAfter {
 			continue
 		}
+
 		err := server.Ping(ctx, w.conn)
 		if silent := w.silence(); !server.Responded(err) && silent >= giveUpAfter && ctx.Err() == nil {
 			w.abort(w.unreachableFault(silent, err))
 			return
 		}
+
 		if server.IsLoginRefused(err) {
 			wait.For(ctx, refusedLoginPause)
 		}
@@ -61,9 +63,11 @@ func (w *watchdog) unreachableFault(silent time.Duration, err error) error {
 	if w.node != "" {
 		to = " to node " + w.node
 	}
+
 	if known, ok := errors.AsType[*kafkasync.Fault](err); ok {
 		err = known.Err // drop its advice, which Fix below replaces
 	}
+
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, Unreachable: true, Err: err,
 		What: fmt.Sprintf("the server at %s does not respond%s: it has sent nothing for %s, and accepts no new connection", w.server, to, silent.Round(time.Second)),

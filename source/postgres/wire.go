@@ -55,11 +55,13 @@ func (w *messageReader) Read(p []byte) (int, error) {
 			return 0, err
 		}
 	}
+
 	if w.from == w.to {
 		if err := w.fillBuffer(); err != nil {
 			return 0, err
 		}
 	}
+
 	n := copy(p, w.buf[w.from:min(w.to, w.from+w.left)])
 	w.from += n
 	w.left -= n
@@ -71,10 +73,12 @@ func (w *messageReader) nextMessage() (kind byte, body []byte, ok bool, err erro
 	if w.to-w.from < headerSize {
 		return 0, nil, false, nil
 	}
+
 	size, err := w.messageSize()
 	if err != nil || w.to-w.from < size {
 		return 0, nil, false, err
 	}
+
 	message := w.buf[w.from : w.from+size]
 	w.from += size
 	return message[0], message[headerSize:], true, nil
@@ -103,6 +107,7 @@ func (w *messageReader) fillBuffer() error {
 	if err != nil {
 		return err
 	}
+
 	switch {
 	case need > len(w.buf): // one row larger than the buffer
 		w.moveUnreadTo(make([]byte, need))
@@ -111,6 +116,7 @@ func (w *messageReader) fillBuffer() error {
 	case w.from > 0:
 		w.moveUnreadTo(w.buf)
 	}
+
 	n, err := w.r.Read(w.buf[w.to:])
 	w.to += n
 	if n > 0 {
@@ -151,6 +157,7 @@ func (s *stream) awaitReadyForQuery() error {
 	if err := s.conn.Conn().SetReadDeadline(time.Now().Add(server.CloseTimeout)); err != nil {
 		return err
 	}
+
 	for {
 		kind, _, ok, err := s.wire.nextMessage()
 		switch {
@@ -161,6 +168,7 @@ func (s *stream) awaitReadyForQuery() error {
 		case ok:
 			continue
 		}
+
 		if err := s.wire.fillBuffer(); err != nil {
 			return nil //nolint:nilerr // the server is busy decoding, or down; it will notice the closed connection
 		}

@@ -45,8 +45,10 @@ func (p *Reader) getOrBuildPlan(ctx context.Context, name string) (*pagePlan, er
 	if p.plan != nil && p.plan.table.Name == name && time.Since(p.plan.createdAt) < planTTL {
 		return p.plan, nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, server.QueryTimeout)
 	defer cancel()
+
 	t, err := catalog.Find(ctx, p.conn, name, catalog.FixDroppedTable)
 	if err != nil {
 		return nil, err
@@ -55,11 +57,13 @@ func (p *Reader) getOrBuildPlan(ctx context.Context, name string) (*pagePlan, er
 	if err := p.conn.QueryRow(ctx, rowEstimateSQL, t.OID).Scan(&total); err != nil {
 		return nil, server.Classify(err, "inspecting table "+name)
 	}
+
 	primary := t.PrimaryKey()
 	wanted, err := p.selector.WantedColumns(name, t.ColumnNames(), primary)
 	if err != nil {
 		return nil, fmt.Errorf("choosing the columns of %s: %w", name, err)
 	}
+
 	key := p.selector.Key(name, primary)
 	if t.Kind == 'p' && primary == nil && t.ColumnOrderOfUniqueIndex(key) == nil {
 		// Load the partitions only when needed, because there may be thousands.
@@ -71,30 +75,36 @@ func (p *Reader) getOrBuildPlan(ctx context.Context, name string) (*pagePlan, er
 	if order == nil {
 		return nil, t.NoUsableIndexFault(key)
 	}
+
 	plan := &pagePlan{table: &source.Table{Name: name, Columns: wanted, PrimaryKey: primary}, quoted: t.FromClause(), total: total, createdAt: time.Now()}
 	if plan.unreadable, err = UnreadableTablesFault(ctx, p.conn, p.selector, []catalog.Table{*t}); err != nil {
 		return nil, err
 	}
+
 	types, err := t.ColumnTypes(ctx, p.conn)
 	if err != nil {
 		return nil, err
 	}
+
 	shape := fnv.New64a()
 	for _, column := range slices.Concat(wanted, order) {
 		a := &t.Columns[slices.IndexFunc(t.Columns, func(a catalog.Column) bool { return a.Name == column })]
 		shape.Write(fmt.Appendf(nil, "%q %s,", column, a.TypeName)) // never fails
+
 		if len(plan.wanted) < len(wanted) {
 			plan.wanted = append(plan.wanted, server.QuoteName(column))
 			plan.types = append(plan.types, a.TypeOID)
 			plan.table.Types = append(plan.table.Types, types[column])
 			continue
 		}
+
 		plan.key = append(plan.key, server.QuoteName(column))
 		plan.casts = append(plan.casts, a.TypeName)
 		if a.Collation != 0 && a.Collation != defaultCollation { // affects the row order
 			shape.Write(fmt.Appendf(nil, "COLLATE %d,", a.Collation))
 		}
 	}
+
 	plan.shape = fmt.Sprintf("%d.%x", t.OID, shape.Sum64())
 	p.plan = plan
 	return plan, nil
@@ -113,22 +123,26 @@ func (q *pagePlan) pageSQL(page source.Page) (sql string, args [][]byte, err err
 	if page.Where != "" {
 		where = "(" + page.Where + "\n)" // the newline ends a comment in the condition
 	}
+
 	var filters []string
 	if page.Indexed {
 		filters = []string{where}
 		where = "true"
 	}
+
 	key := strings.Join(q.key, ", ")
 	columns := slices.Concat(q.wanted, q.key)
 	from := q.quoted
 	if page.Children {
 		from = strings.TrimPrefix(from, "ONLY ")
 	}
+
 	if page.After != "" {
 		var last []string
 		if err := json.Unmarshal([]byte(page.After), &last); err != nil || len(last) != len(q.key) {
 			return "", nil, fmt.Errorf("resuming after the key %s of %s: the table now has a different key", page.After, q.table.Name)
 		}
+
 		marks := make([]string, len(last))
 		for i, text := range last {
 			marks[i] = fmt.Sprintf("$%d::%s", i+1, q.casts[i])
@@ -136,15 +150,18 @@ func (q *pagePlan) pageSQL(page source.Page) (sql string, args [][]byte, err err
 		}
 		filters = append(filters, "("+key+") > ("+strings.Join(marks, ", ")+")")
 	}
+
 	if len(filters) > 0 {
 		from += " WHERE " + strings.Join(filters, " AND ")
 	}
+
 	if page.Indexed {
 		// If the planner sees the LIMIT, it may scan in key order until enough rows match, possibly
 		// through the whole table. OFFSET 0 hides the LIMIT, so that the planner optimizes for
 		// finding all matching rows.
 		from = "(SELECT " + strings.Join(slices.Compact(slices.Sorted(slices.Values(columns))), ", ") + " FROM " + from + " OFFSET 0) AS found"
 	}
+
 	return fmt.Sprintf("SELECT %s, %s FROM %s ORDER BY %s LIMIT %d", where, strings.Join(columns, ", "), from, key, page.Limit), args, nil
 }
 
@@ -176,6 +193,7 @@ func (q *pagePlan) dummyRowSQL(ctx context.Context, conn *pgx.Conn, key []string
 	rows, _ := conn.Query(ctx, dummyValueTypesSQL, q.types) // ForEachRow returns the error
 	columns := []string{"true"}
 	var category, name, format, own string
+
 	_, err := pgx.ForEachRow(rows, []any{&category, &name, &format, &own}, func() error {
 		value := dummyLiteralForType(category, name, own)
 		if value == "" && category != "S" && name != "bytea" {
@@ -183,6 +201,7 @@ func (q *pagePlan) dummyRowSQL(ctx context.Context, conn *pgx.Conn, key []string
 			// empty text instead: values of such a type are decoded from the WAL as text anyway.
 			format = "text"
 		}
+
 		value = server.QuoteText(value)
 		if column := q.table.Columns[len(columns)-1]; !slices.Contains(key, column) && !slices.Contains(q.table.PrimaryKey, column) {
 			// Cast the NULL to text, not to the column's type. That type may be in a schema on
@@ -190,12 +209,14 @@ func (q *pagePlan) dummyRowSQL(ctx context.Context, conn *pgx.Conn, key []string
 			value = "NULL"
 			format = "text"
 		}
+
 		columns = append(columns, "CAST("+value+" AS "+format+")")
 		return nil
 	})
 	if err != nil {
 		return "", server.Classify(err, "reading the column types")
 	}
+
 	for range q.key {
 		columns = append(columns, "''") // placeholder for a pagination column, which is not used
 	}
@@ -225,6 +246,7 @@ func dummyLiteralForType(typeCategory, typeName, enumOrRowValue string) string {
 		}
 		return "empty"
 	}
+
 	switch typeName {
 	case "uuid":
 		return "00000000-0000-0000-0000-000000000000"
@@ -253,14 +275,17 @@ func (p *Reader) WhereUpToCurrentLastRow(ctx context.Context, table string) (whe
 	if err != nil {
 		return "", "", err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, pageTimeout)
 	defer cancel()
+
 	key := strings.Join(plan.key, ", ")
 	sql := fmt.Sprintf("SELECT %s FROM %s ORDER BY %s DESC LIMIT 1", key, plan.quoted, strings.Join(plan.key, " DESC, "))
 	found := p.conn.PgConn().ExecParams(ctx, sql, nil, nil, nil, nil).Read()
 	if found.Err != nil || len(found.Rows) == 0 {
 		return "", plan.shape, server.Classify(found.Err, "looking for the last row of "+table)
 	}
+
 	last := make([]string, len(plan.key))
 	for i, text := range found.Rows[0] {
 		last[i] = server.QuoteText(string(text)) + "::" + plan.casts[i]

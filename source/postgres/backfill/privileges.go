@@ -58,6 +58,7 @@ func UnreadableTablesFault(ctx context.Context, conn *pgx.Conn, sel source.Selec
 		columns []string
 		keyed   []bool
 	)
+
 	for _, t := range all {
 		key := t.MessageKey(sel)
 		keys := slices.Concat(key, t.PaginationColumns(key))
@@ -65,12 +66,14 @@ func UnreadableTablesFault(ctx context.Context, conn *pgx.Conn, sel source.Selec
 		if err != nil {
 			wanted = nil // TableProblems reports the error
 		}
+
 		for _, name := range slices.Compact(slices.Sorted(slices.Values(slices.Concat(wanted, keys)))) {
 			oids = append(oids, t.OID)
 			columns = append(columns, name)
 			keyed = append(keyed, slices.Contains(keys, name))
 		}
 	}
+
 	found, err := server.Collect(ctx, conn, pgx.RowToStructByPos[missingPrivilege], privilegesSQL, oids, columns, keyed)
 	if err != nil || len(found) == 0 {
 		return nil, server.Classify(err, "checking which tables the role can read")
@@ -84,6 +87,7 @@ func missingPrivilegesFault(role string, all []catalog.Table, found []missingPri
 	for _, l := range found {
 		of[l.Table] = append(of[l.Table], l)
 	}
+
 	var names, schemas, tables, lacks, fixes []string
 	bypass := false
 	for _, t := range all {
@@ -97,10 +101,12 @@ func missingPrivilegesFault(role string, all []catalog.Table, found []missingPri
 				schemas = append(schemas, server.QuoteName(l.Schema))
 			}
 		}
+
 		if len(of[t.OID]) > 0 {
 			names = append(names, t.Name)
 		}
 	}
+
 	add := func(what, fix string, args ...any) {
 		lacks = append(lacks, what)
 		fixes = append(fixes, fmt.Sprintf(fix, append(args, server.QuoteName(role))...))
@@ -109,15 +115,18 @@ func missingPrivilegesFault(role string, all []catalog.Table, found []missingPri
 		slices.Sort(schemas)
 		add("the role lacks USAGE on a schema", "GRANT USAGE ON SCHEMA %s TO %s;", strings.Join(schemas, ", "))
 	}
+
 	if len(tables) > catalog.MaxTablesInFix {
 		add("the role lacks SELECT", "GRANT pg_read_all_data TO %s;")
 	} else if len(tables) > 0 {
 		add("the role lacks SELECT", "GRANT SELECT ON %s TO %s;", strings.Join(tables, ", "))
 	}
+
 	grants := strings.Join(fixes, " ") // omits BYPASSRLS, which the operator must decide on
 	if bypass {
 		add("row-level security hides rows from the role", fixBypass)
 	}
+
 	return faults.Fix{Text: strings.Join(fixes, " "), SQL: grants}.ToRetryableFault(fmt.Sprintf("role %s is not allowed to read %s: %s",
 		role, findings.JoinNames(names), strings.Join(lacks, ", and ")))
 }
@@ -137,6 +146,7 @@ func (q *pagePlan) permissionDeniedFault(refused *pgconn.PgError, page source.Pa
 		fault.Err = refused
 		return &fault
 	}
+
 	fault := &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("role %s is not allowed to read %s", role, page.Table), Err: refused,
 		Fix: fmt.Sprintf("grant role %s the privilege that the server's error names, such as SELECT on a table", role),
@@ -144,6 +154,7 @@ func (q *pagePlan) permissionDeniedFault(refused *pgconn.PgError, page source.Pa
 	if page.Where != "" {
 		fault.What = fmt.Sprintf("role %s lacks a privilege on a table or column that the WHERE condition for %s uses", role, page.Table)
 	}
+
 	object := deniedObject.FindStringSubmatch(refused.Message)
 	switch {
 	case server.MatchesMessageOrRoutine(refused, "row-level security", "check_enable_rls"):

@@ -47,28 +47,33 @@ type Reader struct {
 // Open opens a read-only connection, which returns the columns that selector wants.
 func Open(ctx context.Context, settings *pgx.ConnConfig, selector source.Selector) (*Reader, error) {
 	settings = settings.Copy()
+
 	// Fail rather than omit rows that row-level security hides.
 	settings.RuntimeParams["row_security"] = "off"
 	// Values of changed rows are inserted into user-written WHERE conditions as string literals,
 	// whose quoting assumes this setting.
 	settings.RuntimeParams["standard_conforming_strings"] = "on"
 	settings.RuntimeParams["lock_timeout"] = strconv.FormatInt(pageLockTimeout.Milliseconds(), 10)
+
 	conn, err := server.Connect(ctx, settings)
 	if err != nil {
 		return nil, err
 	}
+
 	// Put the schemas of extensions on the search path, so that their operators are found.
 	// Otherwise a citext key would be sorted case-insensitively by ORDER BY, but compared
 	// case-sensitively in "WHERE key > last key of the previous page", and rows would be skipped.
 	const findOperators = `SELECT set_config('search_path', concat_ws(', ', nullif(current_setting('search_path'), ''), string_agg(DISTINCT quote_ident(n.nspname), ', ')), false)
 		FROM pg_extension e JOIN pg_namespace n ON n.oid = e.extnamespace
 		WHERE n.nspname <> ALL (current_schemas(true)) AND has_schema_privilege(n.oid, 'USAGE') HAVING count(*) > 0`
+
 	// The user's SQL may call functions. As a startup parameter, read-only mode would make
 	// target_session_attrs=read-write reject every server.
 	if _, err := conn.Exec(ctx, "SET default_transaction_read_only = on; "+findOperators); err != nil {
 		server.Close(ctx, conn)
 		return nil, server.Classify(err, "preparing to read rows")
 	}
+
 	return &Reader{selector: selector, settings: settings, conn: conn}, nil
 }
 
@@ -86,14 +91,17 @@ func (p *Reader) Close() error {
 // something has a lower ID.
 func (p *Reader) AwaitOpenTransactions(ctx context.Context) error {
 	const step, maxPause = 10 * time.Millisecond, time.Second
+
 	// The wait has no timeout, so each query needs one in case the connection is silent.
 	first, cancel := context.WithTimeout(ctx, server.CatalogTimeout)
 	defer cancel()
+
 	oldest, own, err := server.QueryOldestAndNewXID(first, p.conn)
 	for pause := step; err == nil && oldest <= own; pause = min(2*pause, maxPause) {
 		if !wait.For(ctx, pause) {
 			return context.Cause(ctx)
 		}
+
 		poll, cancel := context.WithTimeout(ctx, server.CatalogTimeout)
 		oldest, err = server.OldestOpenXID(poll, p.conn)
 		cancel()
@@ -122,6 +130,7 @@ func (p *Reader) whileServerIsBusy(ctx context.Context, read func(context.Contex
 func (p *Reader) readPageOrReplan(ctx context.Context, page source.Page, b *source.Batch) (source.Progress, error) {
 	plan := p.plan
 	progress, err := p.readPage(ctx, page, b)
+
 	var refused *pgconn.PgError
 	if plan != nil && plan == p.plan && errors.As(err, &refused) && strings.HasPrefix(refused.Code, server.SyntaxOrAccessErrorClass) {
 		p.plan = nil // the table may have been altered since the plan was made
@@ -136,11 +145,13 @@ func (p *Reader) readPage(ctx context.Context, page source.Page, b *source.Batch
 	if err != nil {
 		return source.Progress{}, err
 	}
+
 	progress := source.Progress{Last: page.After, Shape: plan.shape, Total: plan.total}
 	if page.Children { // a different set of rows than the table's own
 		progress.Shape = plan.shape + ".children"
 		progress.Total = -1
 	}
+
 	if plan.unreadable != nil && page.After != "" {
 		// Report the missing privilege without running the page's query, which might succeed and
 		// skip rows: if the role cannot use the operators of the key's type, the server compares
@@ -148,16 +159,19 @@ func (p *Reader) readPage(ctx context.Context, page source.Page, b *source.Batch
 		p.plan = nil
 		return progress, plan.unreadable
 	}
+
 	sql, args, err := plan.pageSQL(page)
 	if err != nil {
 		return progress, err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, pageTimeout)
 	defer cancel()
 	last, err := plan.fetchRows(ctx, p.conn, sql, args, b, &progress)
 	if err != nil {
 		return progress, plan.classifyReadError(err, page, p.conn.Config().User)
 	}
+
 	if last != nil {
 		progress.Last, err = plan.encodeCursor(last)
 	}
@@ -171,10 +185,12 @@ func (p *Reader) BuildRowWithZeroKey(ctx context.Context, table string, b *sourc
 	if err != nil {
 		return err
 	}
+
 	sql, err := plan.dummyRowSQL(ctx, p.conn, p.selector.Key(table, plan.table.PrimaryKey))
 	if err != nil {
 		return err
 	}
+
 	_, err = plan.fetchRows(ctx, p.conn, sql, nil, b, &source.Progress{})
 	return server.Classify(err, "building a sample row of "+table)
 }
@@ -189,15 +205,18 @@ func (q *pagePlan) fetchRows(ctx context.Context, conn *pgx.Conn, sql string, ar
 		err = cmp.Or(err, closed)
 		progress.Took = time.Since(read)
 	}()
+
 	var decoders []pgoutput.ValueDecoder
 	for rows.NextRow() {
 		if b.Size() >= source.MaxBatchBytes {
 			progress.More = true
 			break // the remaining rows are discarded; the next page asks for fewer
 		}
+
 		if decoders == nil {
 			decoders = TextDecodersFor(rows.FieldDescriptions()[1 : 1+len(q.wanted)])
 		}
+
 		values := rows.Values()
 		progress.Read++
 		if last == nil {
@@ -206,9 +225,11 @@ func (q *pagePlan) fetchRows(ctx context.Context, conn *pgx.Conn, sql string, ar
 		for i := range last { // copied, because the next row overwrites values
 			last[i] = append(last[i][:0], values[1+len(q.wanted)+i]...)
 		}
+
 		if string(values[0]) != "t" {
 			continue
 		}
+
 		row := b.AllocRow(len(q.wanted))
 		for i, decode := range decoders {
 			if values[1+i] == nil {
@@ -219,6 +240,7 @@ func (q *pagePlan) fetchRows(ctx context.Context, conn *pgx.Conn, sql string, ar
 				return nil, fmt.Errorf("column %s: %w", q.wanted[i], err)
 			}
 		}
+
 		b.Changes = append(b.Changes, source.Change{Table: q.table, Op: kafkasync.Refreshed, New: row, Committed: read})
 	}
 	return last, nil
@@ -237,6 +259,7 @@ func (q *pagePlan) classifyReadError(err error, page source.Page, role string) e
 	if !errors.As(err, &refused) {
 		return server.Classify(err, "reading the rows of "+page.Table)
 	}
+
 	const notPermitted, locked, dataException = "42501", "55P03", "22"
 	switch {
 	case server.IsLockTableFull(refused):

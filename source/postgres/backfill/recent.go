@@ -49,9 +49,11 @@ type heapCursor struct {
 // NextRecent implements source.RecentReader.
 func (p *Reader) NextRecent(ctx context.Context, page source.RecentPage, b *source.Batch) (progress source.Progress, err error) {
 	b.Reset()
+
 	err = p.whileServerIsBusy(ctx, func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, pageTimeout)
 		defer cancel()
+
 		progress, err = p.readRecentPage(ctx, page, b)
 		return err
 	})
@@ -67,8 +69,10 @@ func (p *Reader) readRecentPage(ctx context.Context, page source.RecentPage, b *
 	if err != nil {
 		return source.Progress{}, err
 	}
+
 	// A frozen row keeps its xmin, which seems to be in the future once it is 2^31 transactions old.
 	recent := fmt.Sprintf("age(xmin) BETWEEN 0 AND (SELECT age('%d'::xid))", since.Xmin&math.MaxUint32)
+
 	at := heapCursor{Span: maxPageBlocks, End: slices.Max(append(plan.blocks, 0))}
 	if page.After != "" {
 		err = json.Unmarshal([]byte(page.After), &at)
@@ -78,14 +82,17 @@ func (p *Reader) readRecentPage(ctx context.Context, page source.RecentPage, b *
 	if err != nil {
 		return source.Progress{}, fmt.Errorf("resuming at %s: %w", page.After, err)
 	}
+
 	end := min(at.End, at.Block+max(1, at.Span/plan.partitionsWithBlock(at.Block)))
 	sql := fmt.Sprintf("SELECT true, %s FROM %s WHERE ctid >= '(%d,%d)' AND ctid < '(%d,0)' AND %s AND (ctid, tableoid) > ('(%[3]d,%[4]d)'::tid, %[7]d::oid) "+
 		"ORDER BY ctid, tableoid LIMIT %d", strings.Join(slices.Concat(plan.wanted, plan.key), ", "), plan.quoted, at.Block, at.Offset, end, recent, at.Partition, page.Limit)
+
 	progress := source.Progress{Total: plan.total}
 	last, err := plan.fetchRows(ctx, p.conn, sql, nil, b, &progress)
 	if err != nil {
 		return progress, err
 	}
+
 	next := heapCursor{Block: end, Span: min(2*at.Span, maxPageBlocks), End: at.End}
 	if progress.More || progress.Read == page.Limit {
 		next.Span = max(1, at.Span/2)
@@ -93,6 +100,7 @@ func (p *Reader) readRecentPage(ctx context.Context, page source.RecentPage, b *
 			return progress, fmt.Errorf("parsing the ctid %s: %w", last[0], err)
 		}
 	}
+
 	cursor, err := json.Marshal(next)
 	progress.Last = string(cursor)
 	progress.More = next.Block < next.End
@@ -103,6 +111,7 @@ func (p *Reader) readRecentPage(ctx context.Context, page source.RecentPage, b *
 // if most rows of a large table are recent.
 func (p *Reader) isWorthScanning(ctx context.Context, plan *recentPlan, since server.Horizon, recent string) (worth bool, err error) {
 	sql := fmt.Sprintf("SELECT pg_snapshot_xmax(pg_current_snapshot())::text::bigint - %d < %d", since.Xmin, math.MaxInt32)
+
 	var blocks int64
 	for _, n := range plan.blocks {
 		blocks += n
@@ -111,6 +120,7 @@ func (p *Reader) isWorthScanning(ctx context.Context, plan *recentPlan, since se
 		sql += fmt.Sprintf(" AND (SELECT 2 * count(*) FILTER (WHERE %s) <= count(*) FROM %s TABLESAMPLE SYSTEM (%g))",
 			recent, plan.quoted, 100*sampleBlocks/float64(blocks))
 	}
+
 	err = p.conn.QueryRow(ctx, sql).Scan(&worth)
 	return worth, err
 }
@@ -135,10 +145,12 @@ func (p *Reader) getOrBuildRecentPlan(ctx context.Context, page source.RecentPag
 	if known != nil && page.After != "" && known.table.Name == page.Table && slices.Equal(known.extra, page.Columns) && time.Since(known.createdAt) < planTTL {
 		return known, nil
 	}
+
 	t, err := catalog.Find(ctx, p.conn, page.Table, catalog.FixDroppedTable)
 	if err != nil {
 		return nil, err
 	}
+
 	columns := t.ColumnNames()
 	wanted, err := p.selector.WantedColumns(page.Table, columns, t.PrimaryKey())
 	if err != nil {
@@ -149,10 +161,12 @@ func (p *Reader) getOrBuildRecentPlan(ctx context.Context, page source.RecentPag
 			wanted = append(slices.Clip(wanted), name)
 		}
 	}
+
 	types, err := t.ColumnTypes(ctx, p.conn)
 	if err != nil {
 		return nil, err
 	}
+
 	plan := &recentPlan{extra: page.Columns, pagePlan: pagePlan{
 		table: &source.Table{Name: page.Table, Columns: wanted, PrimaryKey: t.PrimaryKey()}, quoted: t.FromClause(), key: []string{"ctid", "tableoid"}, createdAt: time.Now(),
 	}}
@@ -160,9 +174,11 @@ func (p *Reader) getOrBuildRecentPlan(ctx context.Context, page source.RecentPag
 		plan.wanted = append(plan.wanted, server.QuoteName(name))
 		plan.table.Types = append(plan.table.Types, types[name])
 	}
+
 	if err := p.conn.QueryRow(ctx, heapSizesSQL, t.OID).Scan(&plan.blocks, &plan.total); err != nil {
 		return nil, err
 	}
+
 	p.recent = plan
 	return plan, nil
 }

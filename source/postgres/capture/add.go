@@ -14,16 +14,19 @@ import (
 // retained WAL would fill the server's disk.
 func (ct *Tracker) addToPublication(ctx context.Context, conn *pgx.Conn, inv *tableInventory, found []catalog.Table) error {
 	clear(ct.uncapturable)
+
 	registered := ct.memory.CapturedTables()
 	withTopics := tablesWithAssignedTopics(registered, inv.hasTable)
 	uncoverable := ct.publisher.uncapturableTables(inv.publication, withTopics, found)
 	covered := capturedTableMembershipIDs(registered)
+
 	fit := map[uint32]bool{}
 	added := false
 	for i := range found {
 		t := &found[i]
 		e := inv.byName(t.Name)
 		err := uncoverable[t.Name]
+
 		switch {
 		case e == nil:
 		case e.Published && covered[e.Membership]:
@@ -41,17 +44,21 @@ func (ct *Tracker) addToPublication(ctx context.Context, conn *pgx.Conn, inv *ta
 		default:
 			err = withAddTableAdvice(err, inv.publication, t)
 		}
+
 		if err != nil && ctx.Err() != nil {
 			return err
 		}
+
 		// Do not overwrite a problem that this poll has already recorded for the table, such as a
 		// failed attempt to remove it from the publication.
 		if err != nil && ct.problems[t.Name] == nil {
 			ct.logProblem(ctx, t.Name, err)
 		}
 	}
+
 	ct.Skipped.setCapturableTables(fit)
 	ct.report.forgetResolved(ct.problems)
+
 	if !added {
 		return nil
 	}
@@ -59,6 +66,7 @@ func (ct *Tracker) addToPublication(ctx context.Context, conn *pgx.Conn, inv *ta
 	if err != nil {
 		return err
 	}
+
 	// Update the caller's inventory to show the added tables as published. The new inventory may
 	// also reflect unrelated DDL. The next poll still detects that DDL, because applyCatalogChanges
 	// keeps the old inventory for the comparison.

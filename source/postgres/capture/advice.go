@@ -35,6 +35,7 @@ func adviseMissingPrimaryKey(sel source.Selector, t *catalog.Table) string {
 	if len(t.PrimaryKey()) > 0 || len(all) == 0 {
 		return ""
 	}
+
 	_, without := sel.WantedColumns(t.Name, all, nil)
 	if _, with := sel.WantedColumns(t.Name, all, all[:1]); with != nil || without == nil {
 		return ""
@@ -51,6 +52,7 @@ func addPrimaryKeySQL(t *catalog.Table, all []string) string {
 				t.QuotedName(), server.QuoteNames(x.Columns), strings.Join(x.Columns, ", "))
 		}
 	}
+
 	name := "id"
 	for slices.Contains(all, name) {
 		name = "row_" + name

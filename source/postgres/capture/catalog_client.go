@@ -36,15 +36,18 @@ type catalogClient struct {
 func (c *catalogClient) withConn(ctx context.Context, query func(context.Context, *pgx.Conn) error) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.open != nil {
 		if err := c.withOpenConn(ctx, query); err == nil || ctx.Err() != nil {
 			return err
 		}
 	}
+
 	conn, err := server.Connect(ctx, c.conn)
 	if err != nil {
 		return err
 	}
+
 	c.open = conn
 	c.idleTimer = time.AfterFunc(catalogIdleTimeout, func() {
 		c.mu.Lock()
@@ -57,11 +60,13 @@ func (c *catalogClient) withConn(ctx context.Context, query func(context.Context
 func (c *catalogClient) withOpenConn(ctx context.Context, query func(context.Context, *pgx.Conn) error) error {
 	limited, cancel := context.WithTimeout(ctx, server.QueryTimeout)
 	defer cancel()
+
 	err := query(limited, c.open)
 	if err != nil {
 		c.disconnect(ctx)
 		return err
 	}
+
 	c.idleTimer.Reset(catalogIdleTimeout)
 	return nil
 }

@@ -26,6 +26,7 @@ const publicationUsersSQL = `SELECT pg_get_userbyid(pubowner) <> current_user, A
 // Drop drops the publication, or returns the statement if another program may need it.
 func (pb *Publisher) Drop(ctx context.Context, conn *pgx.Conn) (left []string, err error) {
 	statement := "DROP PUBLICATION IF EXISTS " + server.QuoteName(pb.Name) + ";"
+
 	var foreign bool
 	var slots []string
 	switch err = conn.QueryRow(ctx, publicationUsersSQL, pb.Name).Scan(&foreign, &slots); {
@@ -38,6 +39,7 @@ func (pb *Publisher) Drop(ctx context.Context, conn *pgx.Conn) (left []string, e
 	case foreign: // other programs may subscribe to it
 		return []string{statement}, nil
 	}
+
 	if err := pb.shrinkPublication(ctx, conn); err != nil {
 		return nil, err
 	}
@@ -56,11 +58,13 @@ func (pb *Publisher) shrinkPublication(ctx context.Context, conn *pgx.Conn) erro
 	if p == nil || err != nil {
 		return err
 	}
+
 	for left := p.Members; len(left) > tablesPerStatement; left = left[tablesPerStatement:] {
 		names := make([]string, tablesPerStatement)
 		for i := range names {
 			names[i] = withOnlyKeyword(server.QuoteTable(left[i].Name))
 		}
+
 		if err := execPublicationDDL(ctx, conn, fmt.Sprintf("ALTER PUBLICATION %s DROP TABLE %s;", server.QuoteName(p.Name), strings.Join(names, ", "))); err != nil && !server.HasSQLState(err, "55P03") {
 			return err
 		}
@@ -77,10 +81,12 @@ func (pb *Publisher) HasAnyTable(ctx context.Context, dialer *server.Dialer, cov
 		return false, err
 	}
 	defer server.Close(ctx, conn)
+
 	inv, err := readTableInventory(ctx, conn, pb.Name)
 	if err != nil {
 		return false, err
 	}
+
 	return slices.ContainsFunc(covered, func(c source.Coverage) bool {
 		membership, _ := decodeCapturedTableID(c.ID)
 		return inv.findIfStillInPublication(membership) != nil

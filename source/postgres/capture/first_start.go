@@ -30,6 +30,7 @@ func (pb *Publisher) TablesToPublishAtFirstStart(ctx context.Context, conn *pgx.
 		return nil, err
 	}
 	found := slicesx.Filter(all, func(t catalog.Table) bool { return pb.selector.Captures(t.Name) })
+
 	var errs []error
 	if len(covered) == 0 {
 		unmatched, err := pb.FindMissingConfiguredTables(ctx, conn, all)
@@ -43,16 +44,19 @@ func (pb *Publisher) TablesToPublishAtFirstStart(ctx context.Context, conn *pgx.
 	if len(found) == 0 && len(errs) == 0 {
 		return nil, pb.NoMatchingTablesFault()
 	}
+
 	p, err := pb.Find(ctx, conn)
 	if err != nil {
 		return nil, err
 	}
 	p.AllowPublishedGeneratedColumns(found)
+
 	exists := func(name string) bool {
 		return slices.ContainsFunc(all, func(t catalog.Table) bool { return t.Name == name })
 	}
 	uncoverable := pb.uncapturableTables(p, tablesWithAssignedTopics(covered, exists), found)
 	fit := slicesx.Filter(found, func(t catalog.Table) bool { return uncoverable[t.Name] == nil })
+
 	if len(fit) == 0 {
 		for i := range found {
 			errs = append(errs, uncoverable[found[i].Name])
@@ -73,11 +77,13 @@ func (pb *Publisher) FindMissingConfiguredTables(ctx context.Context, conn *pgx.
 	if !ok {
 		return nil, nil
 	}
+
 	names := catalog.Names(all)
 	for _, name := range rules.MissingNamedTables(names) {
 		partition := slices.IndexFunc(all, func(t catalog.Table) bool {
 			return slices.ContainsFunc(t.Leaves, func(h catalog.Relation) bool { return h.Name == name })
 		})
+
 		kind, err := nonTableRelationKind(ctx, conn, name)
 		switch {
 		case err != nil:
@@ -122,6 +128,7 @@ func tablesToPublishBeforeSlot(configured []catalog.Table, alreadyCaptured []sou
 			covered[parseOIDFromCapturedTableID(c.ID)] = true
 		}
 	}
+
 	if known := slicesx.Filter(configured, func(t catalog.Table) bool { return covered[t.OID] }); len(known) > 0 {
 		return known
 	}
@@ -141,20 +148,24 @@ func (pb *Publisher) SaveInitialCapturedTables(ctx context.Context, conn *pgx.Co
 	for i := range found {
 		names[found[i].Name] = true
 	}
+
 	before := memory.CapturedTables()
 	covered, err := pb.buildCapturedTableList(ctx, conn, before, func(table string) bool { return names[table] })
 	if err != nil {
 		return err
 	}
+
 	registered := make(map[string]bool, len(covered))
 	for _, c := range covered {
 		registered[c.Table] = true
 	}
+
 	for _, c := range before {
 		if !registered[c.Table] {
 			covered = append(covered, c.WithTableDropped(time.Now(), head.BeginningOfSameTimeline()))
 		}
 	}
+
 	return memory.SaveCapturedTables(ctx, covered, nil)
 }
 
@@ -166,12 +177,14 @@ func (pb *Publisher) buildCapturedTableList(ctx context.Context, conn *pgx.Conn,
 	if err != nil {
 		return nil, err
 	}
+
 	previousByOID := make(map[uint32]source.Coverage, len(previous))
 	for _, c := range previous {
 		if _, dropped := c.DroppedAt(); !dropped {
 			previousByOID[parseOIDFromCapturedTableID(c.ID)] = c
 		}
 	}
+
 	for _, e := range inv.entries {
 		was, known := previousByOID[e.OID]
 		switch {
@@ -196,6 +209,7 @@ func (pb *Publisher) SaveTablesAsNotYetCaptured(ctx context.Context, conn *pgx.C
 	if err != nil {
 		return err
 	}
+
 	for i := range covered {
 		covered[i].Until = at.BeginningOfSameTimeline()
 	}

@@ -26,6 +26,7 @@ func (g gapFinder) appendGapUnlessTableEmpty(ctx context.Context, conn *pgx.Conn
 	if c.Until != "" {
 		return gaps, nil // its capture is interrupted, so it is resent anyway when capture resumes
 	}
+
 	empty, err := catalog.IsEmpty(ctx, conn, parseOIDFromCapturedTableID(c.ID))
 	if err != nil || empty {
 		return gaps, err
@@ -59,10 +60,12 @@ func (g gapFinder) gapsForRenamedTables(ctx context.Context, conn *pgx.Conn, bef
 				continue
 			}
 		}
+
 		end, err := server.EndOfWAL(ctx, conn) // past the rename, which the catalog already shows
 		if err != nil {
 			return nil, err
 		}
+
 		g.log.WarnContext(ctx, "a table was renamed, and its existing rows have not been published under the new name; "+
 			"recording a gap (missed changes)", "table", name)
 		gaps = append(gaps, source.Gap{Table: name, To: g.start.WithLSN(end).Encode(), Cause: causeRenamed})

@@ -63,14 +63,17 @@ func readTableInventory(ctx context.Context, conn *pgx.Conn, publication string)
 	if err != nil {
 		return tableInventory{}, err
 	}
+
 	var shape string // read before the entries, so that DDL between the two queries is not missed
 	if err := conn.QueryRow(ctx, schemaHashSQL).Scan(&shape); err != nil {
 		return tableInventory{}, server.Classify(err, "checking for schema changes")
 	}
+
 	entries, err := queryInventoryEntries(ctx, conn, p)
 	if err != nil {
 		return tableInventory{}, server.Classify(err, "listing the tables")
 	}
+
 	inv := tableInventory{
 		publication: p, entries: entries, schemaHash: shape,
 		names: make(map[string]*inventoryEntry, len(entries)), memberships: map[string]*inventoryEntry{},
@@ -93,6 +96,7 @@ func queryInventoryEntries(ctx context.Context, conn *pgx.Conn, p *Publication) 
 			sql = inventorySQL
 		}
 	}
+
 	rows, _ := conn.Query(ctx, sql, publication) // CollectRows returns the error
 	return pgx.CollectRows(rows, func(row pgx.CollectableRow) (e inventoryEntry, err error) {
 		var member, schema uint32
@@ -100,6 +104,7 @@ func queryInventoryEntries(ctx context.Context, conn *pgx.Conn, p *Publication) 
 		if err := row.Scan(&e.OID, &in, &name, &member, &schema); err != nil {
 			return e, err
 		}
+
 		e.Name = source.FullName(in, name)
 		switch {
 		case p == nil:
@@ -136,6 +141,7 @@ func parseOIDFromCapturedTableID(id string) uint32 {
 	membership, _, _ := strings.Cut(id, "[")
 	_, digits, _ := strings.Cut(membership, ".")
 	digits, _, _ = strings.Cut(digits, "@")
+
 	oid, err := strconv.ParseUint(digits, 10, 32)
 	if err != nil {
 		return 0 // no table has this OID

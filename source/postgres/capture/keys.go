@@ -28,6 +28,7 @@ func encodeCapturedTableID(membership string, key []string) (string, error) {
 	if len(key) == 0 {
 		return membership, nil
 	}
+
 	order, err := json.Marshal(key)
 	if err != nil {
 		return "", fmt.Errorf("recording the primary key columns %q: %w", key, err)
@@ -42,6 +43,7 @@ func decodeCapturedTableID(id string) (membership string, key []string) {
 	if at < 0 {
 		return id, nil
 	}
+
 	if err := json.Unmarshal([]byte(id[at:]), &key); err != nil {
 		key = nil // written by another release, or by hand: treat the key as not known
 	}
@@ -61,11 +63,14 @@ func (o *primaryKeyHistory) setCurrentKey(tableOID uint32, key []string) {
 	if len(key) == 0 {
 		return
 	}
+
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	if o.byTable == nil {
 		o.byTable = map[uint32][][]string{}
 	}
+
 	const maxOrders = 8
 	others := slices.DeleteFunc(o.byTable[tableOID], func(other []string) bool { return slicesx.SameElements(other, key) })
 	o.byTable[tableOID] = append(others[max(0, len(others)-maxOrders+1):], key)
@@ -86,8 +91,10 @@ func (o *primaryKeyHistory) newestMatchingKey(table uint32, fits func(key []stri
 	if o == nil {
 		return nil
 	}
+
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	for _, key := range slices.Backward(o.byTable[table]) {
 		if fits == nil || fits(key) {
 			return key
@@ -115,23 +122,28 @@ func (ct *Tracker) storePrimaryKeys(ctx context.Context, conn *pgx.Conn, found [
 	if err != nil {
 		return server.Classify(err, "checking for changed primary keys")
 	}
+
 	byOID := make(map[uint32]*catalog.Table, len(found))
 	for i := range found {
 		t := &found[i]
 		byOID[t.OID] = t
+
 		// If a key column was renamed, older rows in the WAL still use its original name.
 		ct.keys.addIfUnknown(t.OID, keys[t.OID].Names)
 		ct.keys.setCurrentKey(t.OID, t.PrimaryKey())
 	}
+
 	before := ct.memory.CapturedTables()
 	after := slices.Clone(before)
 	var gaps []source.Gap
+
 	for i := range after {
 		c := &after[i]
 		t := byOID[parseOIDFromCapturedTableID(c.ID)]
 		if t == nil || len(t.PrimaryKey()) == 0 {
 			continue // the table, or its key, is gone
 		}
+
 		membership, old := decodeCapturedTableID(c.ID)
 		if c.ID, err = encodeCapturedTableID(membership, t.PrimaryKey()); err != nil {
 			return err
@@ -142,11 +154,13 @@ func (ct *Tracker) storePrimaryKeys(ctx context.Context, conn *pgx.Conn, found [
 			}
 		}
 	}
+
 	if len(gaps) > 0 || !slices.Equal(before, after) {
 		if err := ct.memory.SaveCapturedTables(ctx, after, gaps); err != nil {
 			return err
 		}
 	}
+
 	ct.keys.cacheKeyColumnNumbers(keys)
 	return nil
 }
@@ -166,6 +180,7 @@ func queryKeyColumns(ctx context.Context, conn *pgx.Conn, found []catalog.Table)
 	rows, _ := conn.Query(ctx, `SELECT i.indrelid, string_agg(i.indkey[a.attnum - 1]::text, ' ' ORDER BY i.indkey[a.attnum - 1]), array_agg(a.attname::text ORDER BY a.attnum)
 		FROM pg_index i JOIN pg_attribute a ON a.attrelid = i.indexrelid AND a.attnum <= i.indnkeyatts
 		WHERE i.indisprimary AND i.indrelid = ANY($1::oid[]) GROUP BY i.indrelid`, catalog.OIDs(found)) // ForEachRow returns the error
+
 	keys := make(map[uint32]keyColumns, len(found))
 	var oid uint32
 	var at keyColumns
@@ -194,6 +209,7 @@ func (o *primaryKeyHistory) keyColumnsChanged(t *catalog.Table, oldNames []strin
 func (o *primaryKeyHistory) cacheKeyColumnNumbers(keys map[uint32]keyColumns) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	if o.attnums == nil {
 		o.attnums = map[uint32]string{}
 	}
@@ -213,13 +229,16 @@ func (o *primaryKeyHistory) forgetKeyColumnNumbers() {
 func doesNewKeyAlterMessages(sel source.Selector, t *catalog.Table, oldKey []string) bool {
 	columns := t.ColumnNames()
 	now := t.PrimaryKey()
+
 	is, err := sel.WantedColumns(t.Name, columns, now)
 	if err != nil {
 		return false // nothing of the table is published
 	}
+
 	if slicesx.SameElements(oldKey, now) { // a different column now has the old key column's name
 		return slices.ContainsFunc(is, func(name string) bool { return slices.Contains(now, name) })
 	}
+
 	was, err := sel.WantedColumns(t.Name, slices.Concat(columns, oldKey), oldKey)
 	return err == nil && !slicesx.SameElements(was, is)
 }

@@ -40,15 +40,18 @@ func (ct *Tracker) startCapturingNewTables(ctx context.Context, conn *pgx.Conn) 
 		clear(ct.awaitingCapture)
 		return nil
 	}
+
 	// Allocate a transaction ID only now that the catalog shows the tables in the publication.
 	// Every transaction that wrote to them before they were added then has a lower ID.
 	oldest, own, err := ct.queryXIDsForPendingTables(ctx, conn, pending)
 	if err != nil {
 		return err
 	}
+
 	var ready []inventoryEntry
 	empty := map[uint32]bool{} // by OID: the table had no rows to miss
 	waiting := map[string]*tableAwaitingCapture{}
+
 	for _, e := range pending {
 		c := ct.awaitingCapture[e.Membership]
 		if c == nil {
@@ -58,18 +61,22 @@ func (ct *Tracker) startCapturingNewTables(ctx context.Context, conn *pgx.Conn) 
 			}
 			ct.log.InfoContext(ctx, "preparing to capture changes of a table", "table", e.Name)
 		}
+
 		if oldest >= c.barrier {
 			ready = append(ready, e)
 			empty[e.OID] = c.empty
 			continue
 		}
+
 		waiting[e.Membership] = c
 		ct.logBlockingTransaction(ctx, conn, e, c)
 	}
+
 	ct.awaitingCapture = waiting
 	if len(ready) == 0 {
 		return nil
 	}
+
 	ready, later, err := ct.invalidateWalsenderCache(ctx, conn, ready)
 	for _, e := range later {
 		// The table must wait for a reconnect. Leave the barrier field 0 (no transactions to wait
@@ -79,12 +86,14 @@ func (ct *Tracker) startCapturingNewTables(ctx context.Context, conn *pgx.Conn) 
 	if err != nil || len(ready) == 0 {
 		return err
 	}
+
 	for _, e := range ready {
 		if ct.Skipped.testAndClearSkippedFlag(e.OID) {
 			empty[e.OID] = false
 		}
 	}
 	ct.Skipped.invalidateSkipDecisions()
+
 	// The transactions that were open when the tables were added have now ended. So the server
 	// sends every change of these tables that commits after the current end of the WAL.
 	end, err := server.EndOfWAL(ctx, conn)
@@ -94,6 +103,7 @@ func (ct *Tracker) startCapturingNewTables(ctx context.Context, conn *pgx.Conn) 
 	if err := ct.addToCapturedTableList(ctx, covered, ready, empty, ct.startPosition.WithLSN(end).Encode()); err != nil {
 		return err
 	}
+
 	return ct.recordGapsIfRowsWereSkipped(ctx, conn, ready)
 }
 
@@ -105,10 +115,12 @@ func (ct *Tracker) recordGapsIfRowsWereSkipped(ctx context.Context, conn *pgx.Co
 	if len(newTables) == 0 {
 		return nil
 	}
+
 	end, err := server.EndOfWAL(ctx, conn)
 	if err != nil {
 		return err
 	}
+
 	gaps := make([]source.Gap, len(newTables))
 	for i, e := range newTables {
 		gaps[i] = source.Gap{Table: e.Name, To: ct.startPosition.WithLSN(end).Encode(), Cause: causeInterrupted}
@@ -134,6 +146,7 @@ func (ct *Tracker) invalidateWalsenderCache(ctx context.Context, conn *pgx.Conn,
 	if !server.HasWalsenderCacheBug(ct.lastInventory.publication.Server) {
 		return ready, nil, nil
 	}
+
 	var names []string
 	for _, e := range ready {
 		if from, waits := ct.reconnectAt[e.Membership]; waits {
@@ -147,6 +160,7 @@ func (ct *Tracker) invalidateWalsenderCache(ctx context.Context, conn *pgx.Conn,
 			}
 			continue
 		}
+
 		err := execPublicationDDL(ctx, conn, dropAndAddToPublicationSQL(ct.publisher.Name, server.QuoteTable(e.Name)))
 		switch {
 		case server.HasSQLState(err, "42501"), server.HasSQLState(err, "55000"), server.HasSQLState(err, "42704"):
@@ -164,14 +178,17 @@ func (ct *Tracker) invalidateWalsenderCache(ctx context.Context, conn *pgx.Conn,
 			names = append(names, e.Name)
 		}
 	}
+
 	if len(names) == 0 {
 		return fresh, later, nil
 	}
+
 	inv, err := readTableInventory(ctx, conn, ct.publisher.Name)
 	if err != nil {
 		return nil, later, err
 	}
 	ct.lastInventory = inv
+
 	for _, e := range inv.entries {
 		if e.Published && slices.Contains(names, e.Name) {
 			fresh = append(fresh, e)
@@ -200,6 +217,7 @@ func capturedTableMembershipIDs(covered []source.Coverage) map[string]bool {
 // captured, but are not yet in the pipeline's list of captured tables.
 func (ct *Tracker) tablesAwaitingCapture(covered []source.Coverage) []inventoryEntry {
 	known := capturedTableMembershipIDs(covered)
+
 	var pending []inventoryEntry
 	for _, e := range ct.lastInventory.entries {
 		if e.Published && !known[e.Membership] && !ct.uncapturable[e.Name] && ct.selector.Captures(e.Name) {
@@ -214,6 +232,7 @@ func (ct *Tracker) tablesAwaitingCapture(covered []source.Coverage) []inventoryE
 func (ct *Tracker) addToCapturedTableList(ctx context.Context, covered []source.Coverage, ready []inventoryEntry, empty map[uint32]bool, captureStart source.Position) error {
 	gaps := make(map[string]source.Gap, len(ready))
 	oidByName := make(map[string]uint32, len(ready))
+
 	for _, e := range ready {
 		oidByName[e.Name] = e.OID
 		if empty[e.OID] {
@@ -222,6 +241,7 @@ func (ct *Tracker) addToCapturedTableList(ctx context.Context, covered []source.
 		}
 		gaps[e.Name] = source.Gap{Table: e.Name, To: captureStart, Cause: causeLate}
 	}
+
 	covered = slices.DeleteFunc(covered, func(c source.Coverage) bool {
 		oid, isAdded := oidByName[c.Table]
 		if isAdded {
@@ -234,6 +254,7 @@ func (ct *Tracker) addToCapturedTableList(ctx context.Context, covered []source.
 		}
 		return isAdded
 	})
+
 	for _, e := range ready {
 		id, err := encodeCapturedTableID(e.Membership, ct.keys.newestMatchingKey(e.OID, nil))
 		if err != nil {
@@ -241,6 +262,7 @@ func (ct *Tracker) addToCapturedTableList(ctx context.Context, covered []source.
 		}
 		covered = append(covered, source.Coverage{Table: e.Name, ID: id})
 	}
+
 	var missing []source.Gap
 	for _, table := range slices.Sorted(maps.Keys(gaps)) {
 		missing = append(missing, gaps[table])
@@ -248,6 +270,7 @@ func (ct *Tracker) addToCapturedTableList(ctx context.Context, covered []source.
 	if err := ct.memory.SaveCapturedTables(ctx, covered, missing); err != nil {
 		return err
 	}
+
 	for _, g := range missing {
 		if source.IsCapturedOnlyForStores(ct.selector, g.Table) { // needs no backfill
 			ct.log.InfoContext(ctx, "started capturing changes of a table at the current WAL position", "table", g.Table)
@@ -257,6 +280,7 @@ func (ct *Tracker) addToCapturedTableList(ctx context.Context, covered []source.
 			ct.log.InfoContext(ctx, "started capturing changes of a new table; its existing rows will be backfilled", "table", g.Table)
 			continue
 		}
+
 		ct.log.WarnContext(ctx, "started capturing changes of a table after a gap (missed changes); all its rows will be resent",
 			"table", g.Table, "why", g.Cause)
 	}
@@ -279,10 +303,12 @@ func (ct *Tracker) logBlockingTransaction(ctx context.Context, conn *pgx.Conn, e
 	if time.Since(c.since) < explainWaitAfter {
 		return
 	}
+
 	holder, err := server.DescribeOldestTransaction(ctx, conn)
 	if err != nil || holder == "" || holder == c.loggedBlockingTx {
 		return // the next poll tries again
 	}
+
 	c.loggedBlockingTx = holder
 	ct.log.WarnContext(ctx, "a table is in the publication, but its capture cannot start until an open transaction ends",
 		"table", e.Name, "transaction", holder)

@@ -90,10 +90,12 @@ const (
 // findPublication returns the publication of that name, or nil if there is none.
 func findPublication(ctx context.Context, conn *pgx.Conn, name string) (_ *Publication, err error) {
 	defer func() { err = server.Classify(err, "inspecting publication "+name) }()
+
 	version, err := server.QueryVersion(ctx, conn.PgConn())
 	if err != nil {
 		return nil, err
 	}
+
 	p := &Publication{Server: version, byTable: map[uint32]*Member{}}
 	err = conn.QueryRow(ctx, publicationSQL, name).Scan(&p.OID, &p.Version, &p.Name, &p.Owned, &p.Made,
 		&p.Insert, &p.Update, &p.Delete, &p.Truncate, &p.ViaRoot, &p.AllTables, &p.Generated)
@@ -103,6 +105,7 @@ func findPublication(ctx context.Context, conn *pgx.Conn, name string) (_ *Publi
 	if err != nil {
 		return nil, err
 	}
+
 	sql := membersSQL
 	if version >= publicationSchemasVersion {
 		sql = members15SQL
@@ -114,12 +117,14 @@ func findPublication(ctx context.Context, conn *pgx.Conn, name string) (_ *Publi
 		m.Name = source.FullName(schema, name)
 		return m, err
 	})
+
 	for i, m := range p.Members {
 		p.byTable[m.Table] = &p.Members[i]
 	}
 	if err != nil || version < publicationSchemasVersion {
 		return p, err
 	}
+
 	p.Schemas, err = server.Collect(ctx, conn, pgx.RowTo[string], schemas15SQL, p.OID)
 	return p, err
 }
@@ -161,6 +166,7 @@ func withAddTableAdvice(err error, p *Publication, t *catalog.Table) error {
 	if p.CanAddTables(missing) || !errors.As(err, &fault) || fault.Fix == "" {
 		return err
 	}
+
 	both := *fault
 	both.Fix += "\n" + server.JoinStatements(addTablesSQL(p.Name, missing)) + runAsOwnerNote
 	return &both
@@ -184,6 +190,7 @@ func (p *Publication) Problems() (found []Problem) {
 			Fix: fmt.Sprintf("ALTER PUBLICATION %s SET (publish = 'insert, update, delete, truncate', publish_via_partition_root = true);", server.QuoteName(p.Name)),
 		}})
 	}
+
 	if !p.Insert || !p.Update || !p.Delete || !p.Truncate {
 		add("P07", "omits some of the operations INSERT, UPDATE, DELETE and TRUNCATE", "the omitted operations are not published")
 	}
@@ -244,6 +251,7 @@ func execPublicationDDL(ctx context.Context, conn *pgx.Conn, statement string) e
 		_, err := tx.Exec(ctx, statement)
 		return err
 	})
+
 	switch {
 	case server.HasSQLState(err, "42501"):
 		return &kafkasync.Fault{

@@ -49,6 +49,7 @@ func (pb *Publisher) Ensure(ctx context.Context, conn *pgx.Conn, configured []ca
 	if err != nil {
 		return err
 	}
+
 	if p == nil {
 		return pb.createPublicationIfAllowed(ctx, conn, found)
 	}
@@ -64,6 +65,7 @@ func (pb *Publisher) createPublicationIfAllowed(ctx context.Context, conn *pgx.C
 	if err != nil {
 		return server.Classify(err, "checking the role's privileges")
 	}
+
 	if err := server.FirstFault(pb.RequireCreatePrivilege(creates, found)); err != nil {
 		return err
 	}
@@ -74,6 +76,7 @@ func (pb *Publisher) createPublicationIfAllowed(ctx context.Context, conn *pgx.C
 // The argument `creates` says whether the role has CREATE on the database.
 func (pb *Publisher) RequireCreatePrivilege(creates bool, found []catalog.Table) *kafkasync.Fault {
 	what := fmt.Sprintf("publication %s does not exist, and role %s is not allowed to create it: ", pb.Name, pb.role)
+
 	if foreign := TablesNotOwned(found); len(foreign) > 0 {
 		return faults.SQLFix(server.JoinStatements(createPublicationSQL(pb.Name, found)), runAsOwnerNote).ToRetryableFault(what + "the role does not own " + findings.JoinNames(catalog.Names(foreign)))
 	}
@@ -88,6 +91,7 @@ func (pb *Publisher) addMissingTables(ctx context.Context, conn *pgx.Conn, p *Pu
 	if err := errors.Join(p.requireValidOptions(), pb.requireNoPublicationFilters(p, found)); err != nil {
 		return err
 	}
+
 	missing := slicesx.Filter(found, func(t catalog.Table) bool { return !p.IncludesTable(&t) })
 	if len(missing) == 0 {
 		return nil

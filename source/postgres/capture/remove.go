@@ -34,17 +34,20 @@ func (pb *Publisher) unpublishUnneededTables(ctx context.Context, conn *pgx.Conn
 	if !ok {
 		return
 	}
+
 	// The captured tables would lack a member that still waits for older transactions.
 	for _, m := range p.Members {
 		if !rules.IsNoLongerNeededByStores(m.Name) {
 			continue
 		}
+
 		var foreign bool
 		var slots []string
 		err := conn.QueryRow(ctx, publicationUsersSQL, p.Name).Scan(&foreign, &slots)
 		if err == nil && !foreign && !slices.ContainsFunc(slots, func(slot string) bool { return slot != pb.slot }) {
 			err = execPublicationDDL(ctx, conn, dropFromPublicationSQL(p.Name, server.QuoteTable(m.Name)))
 		}
+
 		if err != nil {
 			log.InfoContext(ctx, "a table could not be removed from the publication, although no store depends on the table",
 				"table", m.Name, "err", err)
@@ -67,14 +70,17 @@ func (ct *Tracker) inspectTables(ctx context.Context, conn *pgx.Conn, inv *table
 	if err != nil {
 		return nil, err
 	}
+
 	clear(ct.problems)
 	if p := inv.publication; p != nil {
 		p.AllowPublishedGeneratedColumns(all)
+
 		failing := slicesx.Filter(all, func(t catalog.Table) bool { return p.IncludesTable(&t) && !t.HasUsableReplicaIdentity() })
 		if err := ct.unpublishTablesWithFailingDML(ctx, conn, inv, failing); err != nil {
 			return nil, err
 		}
 	}
+
 	return slices.DeleteFunc(all, func(t catalog.Table) bool { return !captures(t.Name) }), nil
 }
 
@@ -84,6 +90,7 @@ func (ct *Tracker) inspectTables(ctx context.Context, conn *pgx.Conn, inv *table
 func (ct *Tracker) unpublishTablesWithFailingDML(ctx context.Context, conn *pgx.Conn, inv *tableInventory, failing []catalog.Table) error {
 	withdrawn := false
 	again := false
+
 	for i := range failing {
 		t := &failing[i]
 		err := ct.publisher.unpublishTableWithFailingDML(ctx, conn, inv.publication, t)
@@ -95,11 +102,13 @@ func (ct *Tracker) unpublishTablesWithFailingDML(ctx context.Context, conn *pgx.
 			again = again || server.HasSQLState(err, "55P03")
 			continue
 		}
+
 		withdrawn = true
 		ct.log.WarnContext(ctx, "a table was removed from the publication, because the application's UPDATE and DELETE on the "+
 			"table failed while it was published",
 			"table", t.Name, "why", t.RelationWithBadIdentity().ReplicaIdentityProblem())
 	}
+
 	if withdrawn {
 		now, err := readTableInventory(ctx, conn, ct.publisher.Name)
 		if err != nil {
@@ -107,6 +116,7 @@ func (ct *Tracker) unpublishTablesWithFailingDML(ctx context.Context, conn *pgx.
 		}
 		*inv = now
 	}
+
 	if withdrawn || again {
 		inv.schemaHash = "" // so that the next poll examines all tables again
 	}

@@ -22,6 +22,7 @@ func (ct *Tracker) resolveRenames(ctx context.Context, conn *pgx.Conn, before, a
 	if err != nil {
 		return nil, nil, err
 	}
+
 	complete := make([]source.Coverage, 0, len(after))
 	registered := map[string]bool{}
 	for _, c := range after {
@@ -33,10 +34,12 @@ func (ct *Tracker) resolveRenames(ctx context.Context, conn *pgx.Conn, before, a
 		complete = append(complete, c)
 		registered[c.Table] = true
 	}
+
 	for _, c := range before {
 		if registered[c.Table] || !ct.selector.Captures(c.Table) {
 			continue
 		}
+
 		// The table with this name was renamed. Consumers still hold its rows under the old name,
 		// so treat that name as a dropped table.
 		complete = append(complete, source.Coverage{Table: c.Table}.WithTableDropped(time.Now(), ct.startPosition.BeginningOfSameTimeline()))
@@ -58,6 +61,7 @@ func (ct *Tracker) withoutTopicConflicts(inv *tableInventory, before, after []so
 	if !ok || len(renamed) == 0 {
 		return after
 	}
+
 	first := slices.DeleteFunc(tablesWithAssignedTopics(before, inv.hasTable), func(name string) bool { return !inv.hasTable(name) })
 	refused := known.TablesWithUnusableTopic(append(first, tablesWithAssignedTopics(after, inv.hasTable)...))
 	return slices.DeleteFunc(after, func(c source.Coverage) bool { return renamed[c.Table] == c.ID && refused[c.Table] != nil })
@@ -69,6 +73,7 @@ func (ct *Tracker) withoutTopicConflicts(inv *tableInventory, before, after []so
 // table in the same poll, and gives the topic to the new table.
 func (ct *Tracker) undoRenamesIfOldNameReused(inv *tableInventory, covered []source.Coverage) []source.Coverage {
 	known, ok := ct.selector.(topicAssigner)
+
 	for i := range covered {
 		c := &covered[i]
 		oid := parseOIDFromCapturedTableID(c.ID)
@@ -76,6 +81,7 @@ func (ct *Tracker) undoRenamesIfOldNameReused(inv *tableInventory, covered []sou
 		if !ok || was == "" || c.Until != "" {
 			continue
 		}
+
 		if e := inv.byName(was); e != nil && e.OID != oid && known.TablesWithUnusableTopic([]string{was, c.Table})[c.Table] != nil {
 			c.Table = was
 		}
@@ -90,12 +96,14 @@ func (ct *Tracker) undoRenamesIfOldNameReused(inv *tableInventory, covered []sou
 func renamedTables(before, after []source.Coverage) map[string]string {
 	was := make(map[string]string, len(before))
 	entries := make(map[string]int, len(after))
+
 	for _, c := range before {
 		was[c.ID] = c.Table
 	}
 	for _, c := range after {
 		entries[c.Table]++
 	}
+
 	renamed := map[string]string{}
 	for _, c := range after {
 		if c.Until == "" && (was[c.ID] != c.Table || entries[c.Table] > 1) {

@@ -61,6 +61,7 @@ func (w *rewriteWatch) restoreRewriteState(start server.Position, gaps gapFinder
 
 func queryRelfilenodes(ctx context.Context, conn *pgx.Conn) (map[uint32]uint32, error) {
 	rows, _ := conn.Query(ctx, `SELECT oid, relfilenode FROM pg_class WHERE relkind = 'r' AND relpersistence = 'p' AND relfilenode <> oid AND oid >= 16384`)
+
 	files := map[uint32]uint32{}
 	var table, file uint32
 	_, err := pgx.ForEachRow(rows, []any{&table, &file}, func() error {
@@ -84,6 +85,7 @@ func queryRewrittenTables(ctx context.Context, conn *pgx.Conn, covered, files []
 		CROSS JOIN LATERAL (SELECT coalesce(pg_partition_root(c.oid)::oid, c.oid) AS root) whole
 		WHERE root = ANY($1::oid[]) AND c.oid = ANY($2::oid[]) AND EXISTS (SELECT FROM pg_attribute a WHERE a.attrelid = c.oid AND a.attnum > 0
 			AND age(a.xmin) <= age(($3::bigint & 4294967295)::text::xid))`, covered, files, lastInspection)
+
 	var root uint32
 	var name string
 	altered := map[string]uint32{}
@@ -91,6 +93,7 @@ func queryRewrittenTables(ctx context.Context, conn *pgx.Conn, covered, files []
 	if err != nil {
 		return nil, err
 	}
+
 	found := map[uint32]bool{}
 	began := time.Now()
 	for name, root := range altered {
@@ -119,12 +122,14 @@ func wereRowsRewrittenSinceXID(ctx context.Context, conn *pgx.Conn, table string
 	// fails rather than hide rows.
 	const first = "SET LOCAL row_security = off; SET LOCAL lock_timeout = 100; SELECT age(xmin) <= age('%d'::xid) FROM ONLY %s LIMIT 1"
 	results, err := conn.PgConn().Exec(ctx, fmt.Sprintf(first, uint32(lastInspection), table)).ReadAll()
+
 	if _, ok := errors.AsType[*pgconn.PgError](err); ok {
 		return true, nil
 	}
 	if err != nil {
 		return false, err
 	}
+
 	rows := results[len(results)-1].Rows
 	return len(rows) > 0 && string(rows[0][0]) == "t", nil
 }
@@ -156,28 +161,33 @@ func (w *rewriteWatch) detectTableRewrites(ctx context.Context, conn *pgx.Conn, 
 	if err != nil {
 		return server.Classify(err, "looking for rewritten tables")
 	}
+
 	var other []uint32
 	for table, file := range files {
 		if w.last.relfilenodes != nil && w.last.relfilenodes[table] != file {
 			other = append(other, table)
 		}
 	}
+
 	if len(other) > 0 {
 		covered := slicesx.Map(w.memory.CapturedTables(), func(c source.Coverage) uint32 { return parseOIDFromCapturedTableID(c.ID) })
 		found, err := queryRewrittenTables(ctx, conn, covered, other, w.last.oldestXID)
 		if err != nil {
 			return server.Classify(err, "looking for rewritten tables")
 		}
+
 		// The query looks for an ANALYZE since the previous poll, because ANALYZE hides the signs
 		// of a TRUNCATE. The extra second covers a busy server's delay in starting the query.
 		truncated, err := queryTruncatedPartitions(ctx, conn, other, time.Since(w.last.at)+time.Second)
 		if err != nil {
 			return server.Classify(err, "looking for truncated partitions")
 		}
+
 		if err := w.recordGapsForRewrites(ctx, conn, found, truncated); err != nil {
 			return err
 		}
 	}
+
 	w.last = rewriteState{files, oldest, now, w.start}
 	w.kept.Store(new(w.last))
 	return nil
@@ -186,6 +196,7 @@ func (w *rewriteWatch) detectTableRewrites(ctx context.Context, conn *pgx.Conn, 
 func (w *rewriteWatch) recordGapsForRewrites(ctx context.Context, conn *pgx.Conn, rewritten map[uint32]bool, truncated []uint32) error {
 	covered := w.memory.CapturedTables()
 	var gaps []source.Gap
+
 	for _, c := range covered {
 		var err error
 		switch table := parseOIDFromCapturedTableID(c.ID); {
@@ -199,6 +210,7 @@ func (w *rewriteWatch) recordGapsForRewrites(ctx context.Context, conn *pgx.Conn
 			return err
 		}
 	}
+
 	if len(gaps) == 0 {
 		return nil
 	}

@@ -51,12 +51,14 @@ func (pb *Publisher) uncapturableTables(p *Publication, before []string, found [
 func (pb *Publisher) filterPublishableTables(p *Publication, found []catalog.Table) (fit []catalog.Table, why map[string]error) {
 	p = cmp.Or(p, &Publication{Name: pb.Name})
 	why = map[string]error{}
+
 	for i := range found {
 		t := &found[i]
 		err := pb.requirePublishable(p, t)
 		if err == nil {
 			err = pb.requireNoPublicationFilters(p, found[i:i+1])
 		}
+
 		if err != nil {
 			why[t.Name] = err
 			continue
@@ -109,6 +111,7 @@ func (pb *Publisher) TableProblems(p *Publication, t *catalog.Table) (found []Pr
 		}
 		found = append(found, Problem{id, fix.ToRetryableFault(what + ": " + why)})
 	}
+
 	keyFix := adviseMissingPrimaryKey(pb.selector, t)
 	heaps := t.LeafPartitionsOrSelf()
 	for _, h := range heaps {
@@ -116,17 +119,20 @@ func (pb *Publisher) TableProblems(p *Publication, t *catalog.Table) (found []Pr
 			add("P14", h, "it is an unlogged table", faults.Fix{Text: fmt.Sprintf("ALTER TABLE %s SET LOGGED; -- writes the whole table to the WAL once; or set skip: "+
 				"true in a rule for the table", h.QuotedName())})
 		}
+
 		// Do not report the replica identity if its only problem is a missing primary key that the
 		// config needs anyway. The missing key is reported below, and adding it fixes both.
 		if why := h.ReplicaIdentityProblem(); why != "" && (keyFix == "" || h.Identity != 'd') {
 			add("P11", h, "adding it to the publication would make its UPDATE and DELETE statements fail, because "+why, p.adviseHowToUnblockUpdates(h))
 		}
 	}
+
 	primary := t.PrimaryKey()
 	wanted, err := t.WantedColumns(pb.selector)
 	if err != nil {
 		return append(found, Problem{"T03", invalidTableRuleFault(t, err, keyFix)})
 	}
+
 	identifying := pgoutput.ColumnsNeededFromOldRow(pb.selector.Key(t.Name, primary), primary, wanted)
 	for _, h := range heaps {
 		missing := slices.DeleteFunc(slices.Clone(identifying), h.InReplicaIdentity)
@@ -163,16 +169,19 @@ func invalidTableRuleFault(t *catalog.Table, err error, keyFix string) *kafkasyn
 func (pb *Publisher) CheckPublicationFilters(p *Publication, t *catalog.Table) (found []Problem) {
 	m := p.member(t.OID)
 	unfilter := removePublicationFiltersSQL(p.Name, t)
+
 	if m != nil && m.Filter != "" {
 		found = append(found, Problem{"P09", &kafkasync.Fault{
 			Class: kafkasync.Wait, What: fmt.Sprintf("publication %s includes only the rows of %s that match %s", p.Name, t.Name, m.Filter),
 			Risk: "changes of other rows are not published", Fix: unfilter, SQL: unfilter,
 		}})
 	}
+
 	hidden := p.omittedColumns(t, requiredColumns(t, pb.selector))
 	if len(hidden) == 0 {
 		return found
 	}
+
 	columns := strings.Join(hidden, ", ")
 	fault := &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("publication %s omits required columns of %s (%s)", p.Name, t.Name, columns),
@@ -181,6 +190,7 @@ func (pb *Publisher) CheckPublicationFilters(p *Publication, t *catalog.Table) (
 	if m != nil && m.Columns != nil {
 		return append(found, Problem{"P09", fault})
 	}
+
 	// There is no column list, so the omitted columns must be generated columns.
 	fault.What = fmt.Sprintf("logical decoding does not send generated columns of %s (%s)", t.Name, columns)
 	fault.Fix = fmt.Sprintf("remove %s from the key and payload settings in the rule for %s", columns, t.Name)
@@ -200,6 +210,7 @@ func requiredColumns(t *catalog.Table, sel source.Selector) []string {
 	if err != nil {
 		columns = nil // TableProblems reports the error
 	}
+
 	identity := t.IdentityColumns()
 	for _, a := range t.Columns {
 		if a.Generated == 0 && slices.Contains(identity, a.Name) && !slices.Contains(columns, a.Name) {
@@ -213,11 +224,13 @@ func requiredColumns(t *catalog.Table, sel source.Selector) []string {
 func (p *Publication) omittedColumns(t *catalog.Table, columns []string) []string {
 	m := p.member(t.OID)
 	var hidden []string
+
 	for _, a := range t.Columns {
 		sent := a.Generated == 0 || a.Generated == 's' && p.Generated
 		if m != nil && m.Columns != nil {
 			sent = slices.Contains(m.Columns, a.Name)
 		}
+
 		if !sent && slices.Contains(columns, a.Name) {
 			hidden = append(hidden, a.Name)
 		}
@@ -242,12 +255,14 @@ func (p *Publication) allowGeneratedColumnsOfTable(rootTableOID uint32, h *catal
 	if p == nil {
 		return
 	}
+
 	sent := h.Unsent == 's' && p.Generated
 	if m, x := p.member(rootTableOID), h.ReplicaIdentityIndex(); m != nil && m.Columns != nil {
 		// A column list overrides publish_generated_columns, and is incompatible with REPLICA
 		// IDENTITY FULL.
 		sent = x != nil && slicesx.ContainsAll(m.Columns, x.Columns)
 	}
+
 	if sent {
 		h.Unsent = 0
 	}

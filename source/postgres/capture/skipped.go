@@ -90,12 +90,14 @@ func (o *SkippedTables) OnUndecodableRow(ctx context.Context, oid uint32, name s
 	if o.skippedAtVersion[oid] == now {
 		return nil
 	}
+
 	if covered := o.capturedTableName(oid); covered != "" {
 		return o.skipUndecodableRow(ctx, oid, covered, why)
 	}
 	if !o.markSkipped(ctx, oid, name, why) { // the table's capture has just started
 		return o.skipUndecodableRow(ctx, oid, o.capturedNamesByOID()[oid], why)
 	}
+
 	o.skippedAtVersion[oid] = now
 	return nil
 }
@@ -107,6 +109,7 @@ func (o *SkippedTables) ShouldSkipRowsOfTable(ctx context.Context, oid uint32, n
 	if registered == name || registered == "" && o.canBeCaptured(oid) {
 		return false, nil
 	}
+
 	err = o.client.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
 		skips, err = o.shouldSkipNewOrRenamedTable(ctx, conn, oid, name, registered)
 		return err
@@ -120,6 +123,7 @@ func (o *SkippedTables) ShouldSkipRowsOfTable(ctx context.Context, oid uint32, n
 func (o *SkippedTables) shouldSkipNewOrRenamedTable(ctx context.Context, conn *pgx.Conn, oid uint32, name, registered string) (bool, error) {
 	var others []string // configured tables that may be captured first, and take the same topic
 	exist := map[string]bool{}
+
 	found, err := catalog.List(ctx, conn, func(other string) bool {
 		exist[other] = true
 		if other != name && o.selector.Captures(other) {
@@ -130,14 +134,17 @@ func (o *SkippedTables) shouldSkipNewOrRenamedTable(ctx context.Context, conn *p
 	if err != nil || len(found) == 0 || found[0].OID != oid {
 		return false, err
 	}
+
 	if registered != "" {
 		return false, o.requireNoTopicConflict(name, exist)
 	}
+
 	p, err := o.publisher.Find(ctx, conn)
 	if err != nil {
 		return false, err
 	}
 	p.AllowPublishedGeneratedColumns(found)
+
 	withTopics := tablesWithAssignedTopics(o.memory.CapturedTables(), func(other string) bool { return exist[other] })
 	why := o.publisher.uncapturableTables(p, append(withTopics, others...), found)[name]
 	return why != nil && o.markSkipped(ctx, oid, name, why), nil
@@ -151,6 +158,7 @@ func (o *SkippedTables) requireNoTopicConflict(name string, exist map[string]boo
 	if !ok {
 		return nil
 	}
+
 	exists := func(other string) bool { return exist[other] }
 	others := slices.DeleteFunc(tablesWithAssignedTopics(o.memory.CapturedTables(), exists), func(other string) bool { return !exists(other) })
 	if why := known.TablesWithUnusableTopic(append(others, name))[name]; why != nil {
@@ -185,6 +193,7 @@ func (o *SkippedTables) markSkipped(ctx context.Context, oid uint32, name string
 	first := !o.skipped[oid]
 	o.skipped[oid] = true
 	o.mu.Unlock()
+
 	covered := o.capturedNamesByOID()[oid] != ""
 	if covered && first {
 		o.testAndClearSkippedFlag(oid)
@@ -192,6 +201,7 @@ func (o *SkippedTables) markSkipped(ctx context.Context, oid uint32, name string
 	if covered {
 		return false
 	}
+
 	if first {
 		o.log.WarnContext(ctx, "changes of a table are not published, because the table cannot be captured yet", "table", name, "err", why)
 	}
@@ -235,6 +245,7 @@ func (o *SkippedTables) skipUndecodableRow(ctx context.Context, oid uint32, name
 	if published && !o.skipUndecodableRows {
 		return why
 	}
+
 	if published && !o.lost.readable[oid] {
 		err := o.probeTableRead(ctx, name)
 		switch {
@@ -246,6 +257,7 @@ func (o *SkippedTables) skipUndecodableRow(ctx context.Context, oid uint32, name
 			return cannotSkipRowFault(why, err)
 		}
 	}
+
 	if _, known := o.lost.tables[name]; !known {
 		_, fault := kafkasync.FaultOf(why)
 		o.lost.tables[name] = fault.What
@@ -292,6 +304,7 @@ func (o *SkippedTables) RecordGapsForSkippedRows(ctx context.Context, upTo sourc
 	if len(o.lost.tables) == 0 {
 		return nil
 	}
+
 	var gaps []source.Gap
 	for _, table := range slices.Sorted(maps.Keys(o.lost.tables)) {
 		gaps = append(gaps, source.Gap{Table: table, To: upTo, Cause: o.lost.tables[table]})
@@ -299,6 +312,7 @@ func (o *SkippedTables) RecordGapsForSkippedRows(ctx context.Context, upTo sourc
 	if err := o.memory.recordGaps(ctx, gaps); err != nil {
 		return err
 	}
+
 	clear(o.lost.tables)
 	o.lost.savedAt = time.Now()
 	return nil

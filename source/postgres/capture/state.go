@@ -53,6 +53,7 @@ func NewState(publisher *Publisher, dialer *server.Dialer, log *slog.Logger, ski
 // NewTracker returns the Tracker for a new stream.
 func (s *State) NewTracker(memory source.PipelineState) *Tracker {
 	shared := &lockedPipelineState{PipelineState: memory}
+
 	skipped := &SkippedTables{
 		pipeline: s.pipeline, memory: shared,
 		skipped: map[uint32]bool{}, skippedAtVersion: map[uint32]uint64{},
@@ -116,9 +117,11 @@ type captureReport struct {
 func (r *captureReport) recordIfNew(table, text string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if r.logged[table] == text {
 		return false
 	}
+
 	if r.logged == nil {
 		r.logged = map[string]string{}
 	}

@@ -127,6 +127,7 @@ func (ct *Tracker) Start(ctx context.Context, conn *pgx.Conn, at server.Position
 	ct.gaps = gapFinder{at, ct.log}
 	ct.rewrites.restoreRewriteState(at, ct.gaps)
 	ct.keys.loadPrimaryKeys(ct.memory.CapturedTables())
+
 	oldest, err := server.OldestOpenXID(ctx, conn)
 	if err != nil {
 		return nil, err
@@ -134,6 +135,7 @@ func (ct *Tracker) Start(ctx context.Context, conn *pgx.Conn, at server.Position
 	if err := ct.rewrites.detectTableRewrites(ctx, conn, oldest); err != nil {
 		return nil, err
 	}
+
 	inv, err := readTableInventory(ctx, conn, ct.publisher.Name)
 	if err != nil {
 		return nil, err
@@ -142,12 +144,14 @@ func (ct *Tracker) Start(ctx context.Context, conn *pgx.Conn, at server.Position
 	if err != nil {
 		return nil, err
 	}
+
 	// A pipeline that only feeds stores (search indexes or caches) has no tables once its last
 	// store is dropped. That is not an error: the pipeline must keep reading, or its slot would
 	// retain WAL.
 	if len(published) == 0 && (len(ct.problems) > 0 || source.HasConfiguredTableRules(ct.selector)) {
 		return nil, ct.noPublishableTablesError()
 	}
+
 	ct.lastInventory = inv
 	ct.ServerVersion = inv.publication.Server
 	ct.saveCaptureProblems()
@@ -163,6 +167,7 @@ func (ct *Tracker) ensureTablesInPublication(ctx context.Context, conn *pgx.Conn
 	if err := ct.addToPublication(ctx, conn, inv, found); err != nil {
 		return nil, err
 	}
+
 	published := slices.DeleteFunc(found, func(t catalog.Table) bool {
 		e := inv.byName(t.Name)
 		return e == nil || !e.Published || ct.uncapturable[t.Name]
@@ -175,6 +180,7 @@ func (ct *Tracker) noPublishableTablesError() error {
 	if len(ct.problems) == 0 {
 		return ct.publisher.NoMatchingTablesFault()
 	}
+
 	var errs []error
 	for _, table := range slices.Sorted(maps.Keys(ct.problems)) {
 		doing, fault := kafkasync.FaultOf(ct.problems[table])
@@ -188,26 +194,32 @@ func (ct *Tracker) noPublishableTablesError() error {
 // Wait or Stop must end the stream; any other error is a connection error.
 func (ct *Tracker) Poll(ctx context.Context, conn *pgx.Conn) error {
 	began := time.Now()
+
 	oldest, err := server.OldestOpenXID(ctx, conn)
 	if err != nil {
 		return err
 	}
+
 	inv, err := readTableInventory(ctx, conn, ct.publisher.Name)
 	ct.RefreshTook = time.Since(began)
 	if err != nil {
 		return err
 	}
+
 	if now := time.Now(); ct.tablesOrPublicationChanged(&inv) || ct.shouldRetryAddingToPublication(&inv, now) {
 		ct.retryAt = now.Add(publishRetryInterval)
 		if _, err := ct.applyCatalogChanges(ctx, conn, &inv); err != nil {
 			return err
 		}
 	}
+
 	if err := ct.rewrites.detectTableRewrites(ctx, conn, oldest); err != nil {
 		return err
 	}
+
 	ct.lastInventory = inv
 	ct.report.polledAt.Store(&began)
+
 	err = ct.startCapturingNewTables(ctx, conn)
 	ct.saveCaptureProblems()
 	return err
@@ -223,6 +235,7 @@ func (ct *Tracker) applyCatalogChanges(ctx context.Context, conn *pgx.Conn, inv 
 	if err := ct.syncCapturedTables(ctx, conn, inv); err != nil {
 		return nil, err
 	}
+
 	// Take the snapshot before calling ensureTablesInPublication, which may read the catalog again.
 	// That second read may see newer DDL, which this poll has not handled. The next poll must still
 	// detect such DDL as a change.
@@ -232,6 +245,7 @@ func (ct *Tracker) applyCatalogChanges(ctx context.Context, conn *pgx.Conn, inv 
 	if err != nil {
 		return nil, err
 	}
+
 	ct.comparedTables = compared
 	ct.schemaHash = shape
 	return published, nil
@@ -258,8 +272,10 @@ func (ct *Tracker) syncCapturedTables(ctx context.Context, conn *pgx.Conn, inv *
 	if inv.publication == nil {
 		return MissingPublicationError(ct.publisher.Name)
 	}
+
 	incomplete := inv.publication.requireValidOptions()
 	before := ct.undoRenamesIfOldNameReused(inv, ct.memory.CapturedTables())
+
 	var after []source.Coverage
 	var errs []error
 	for _, c := range before {
@@ -274,10 +290,12 @@ func (ct *Tracker) syncCapturedTables(ctx context.Context, conn *pgx.Conn, inv *
 	if len(errs) > 0 {
 		return errors.Join(append(errs, incomplete)...)
 	}
+
 	after, gaps, err := ct.resolveRenames(ctx, conn, before, ct.withoutTopicConflicts(inv, before, after))
 	if err != nil {
 		return err
 	}
+
 	after = source.PruneDroppedTables(after, time.Now())
 	if !slices.Equal(before, after) {
 		if err := ct.memory.SaveCapturedTables(ctx, after, gaps); err != nil {
@@ -285,6 +303,7 @@ func (ct *Tracker) syncCapturedTables(ctx context.Context, conn *pgx.Conn, inv *
 		}
 		ct.Skipped.invalidateSkipDecisions() // rows of a table that is no longer captured may have to be skipped
 	}
+
 	ct.publisher.unpublishUnneededTables(ctx, conn, inv.publication, ct.log)
 	return incomplete
 }
@@ -298,6 +317,7 @@ func (ct *Tracker) updateCapturedTableFromCatalog(ctx context.Context, c source.
 	if e == nil || c.Until != "" {
 		e = inv.byName(c.Table) // another table may have taken the name of a dropped one
 	}
+
 	_, dropped := c.DroppedAt()
 	switch {
 	case e == nil && dropped:
@@ -318,6 +338,7 @@ func (ct *Tracker) updateCapturedTableFromCatalog(ctx context.Context, c source.
 				"table", c.Table, "now", e.Name)
 			return c, false, nil
 		}
+
 		if rules, ok := ct.selector.(tableReleaser); ok && rules.IsNoLongerNeededByStores(c.Table) {
 			ct.log.InfoContext(ctx, "a table is no longer captured, because no store depends on it", "table", c.Table)
 			return c, false, nil
@@ -325,6 +346,7 @@ func (ct *Tracker) updateCapturedTableFromCatalog(ctx context.Context, c source.
 		if err := ct.requireConfigRuleForTable(c.Table); err != nil {
 			return c, true, err
 		}
+
 		ct.log.WarnContext(ctx, "a previously captured table now matches a rule with skip: true; its changes are no longer published",
 			"table", c.Table)
 		return c, false, nil
@@ -336,6 +358,7 @@ func (ct *Tracker) updateCapturedTableFromCatalog(ctx context.Context, c source.
 			"table", c.Table)
 		return c, true, nil
 	}
+
 	if c.Table != e.Name {
 		ct.log.WarnContext(ctx, "a captured table was renamed; its messages go to the topic of its new name, unless its rule names a topic", "table", c.Table, "now", e.Name)
 		if first := cmp.Or(ct.originalNames[e.OID], c.Table); first == e.Name {
@@ -356,6 +379,7 @@ func (ct *Tracker) requireConfigRuleForTable(table string) error {
 	if ok && book.AnyRuleMatches(table) {
 		return nil
 	}
+
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: table + " is captured by this pipeline, but no longer matches any rule in the config file",
 		Risk: "changes of this table",

@@ -14,6 +14,7 @@ func (h *Relation) AdviseReplicaIdentity(columns []string) faults.Fix {
 	if fix := h.adviseReplicaIdentityIndex(columns); fix.SQL != "" {
 		return fix
 	}
+
 	if h.UnsentIfFull {
 		with := "a primary key"
 		if len(columns) > 0 {
@@ -21,6 +22,7 @@ func (h *Relation) AdviseReplicaIdentity(columns []string) faults.Fix {
 		}
 		return faults.Fix{Text: "give " + h.Name + " " + with + "; do not use REPLICA IDENTITY FULL: " + fullIdentityWarning}
 	}
+
 	if h.PrimaryKey() != nil {
 		return h.AdviseReplicaIdentityFull()
 	}
@@ -43,11 +45,13 @@ func (h *Relation) adviseReplicaIdentityIndex(columns []string) faults.Fix {
 	fits := func(x Index) bool {
 		return x.Usable && slicesx.ContainsAll(x.Columns, columns) && (!h.UnsentIfFull || !x.Generated)
 	}
+
 	for _, x := range h.Indexes {
 		if x.Primary && fits(x) {
 			return faults.SQLFix(alter+"DEFAULT;", "")
 		}
 	}
+
 	for _, x := range h.Indexes {
 		if x.NotNull && fits(x) {
 			fix := faults.SQLFix(alter+"USING INDEX "+server.QuoteName(x.Name)+";", "")

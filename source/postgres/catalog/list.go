@@ -19,12 +19,14 @@ func List(ctx context.Context, conn *pgx.Conn, captures func(name string) bool) 
 	if err != nil {
 		return nil, server.Classify(err, "listing the tables")
 	}
+
 	var found []Table
 	for _, h := range heaps {
 		if captures(h.Name) {
 			found = append(found, Table{Relation: h.Relation})
 		}
 	}
+
 	leaves, err := queryPartitions(ctx, conn, OIDs(found)...)
 	if err != nil {
 		return nil, err
@@ -37,6 +39,7 @@ func List(ctx context.Context, conn *pgx.Conn, captures func(name string) bool) 
 	if err != nil {
 		return nil, err
 	}
+
 	for i := range found {
 		t := &found[i]
 		t.Leaves = leaves[t.OID]
@@ -89,6 +92,7 @@ func (t *Table) LoadColumnsAndIndexes(ctx context.Context, conn *pgx.Conn) error
 	if err != nil {
 		return err
 	}
+
 	indexes, err := queryIndexes(ctx, conn, t.OID)
 	t.Columns = columns[t.OID]
 	t.Indexes = indexes[t.OID]
@@ -101,6 +105,7 @@ func queryPartitions(ctx context.Context, conn *pgx.Conn, oids ...uint32) (map[u
 	if err != nil || len(leaves) == 0 {
 		return nil, server.Classify(err, "listing the partitions")
 	}
+
 	indexes, err := queryIndexes(ctx, conn, slicesx.Map(leaves, func(l relationWithRoot) uint32 { return l.OID })...)
 	found := map[uint32][]Relation{}
 	for _, l := range leaves {
@@ -161,6 +166,7 @@ func queryTablesOrPartitions(ctx context.Context, conn *pgx.Conn, sql string, ar
 		var kind, persistence, identity string
 		var generated []string // attgenerated: [0] in the replica identity, [1] in any column
 		var listed bool
+
 		err := row.Scan(&h.root, &h.OID, &h.Schema, &h.Rel, &kind, &persistence, &identity, &h.Owned, &generated, &listed)
 		if err == nil {
 			h.Name = source.FullName(h.Schema, h.Rel)
@@ -195,11 +201,13 @@ const columnsSQL = `SELECT attrelid, attname, atttypid, format_type(atttypid, at
 
 func queryColumns(ctx context.Context, conn *pgx.Conn, oids ...uint32) (map[uint32][]Column, error) {
 	rows, _ := conn.Query(ctx, columnsSQL, oids) // the rows have the error, too
+
 	found := map[uint32][]Column{}
 	var oid uint32
 	var a Column
 	var generated string
 	into := []any{&oid, &a.Name, &a.TypeOID, &a.TypeName, &a.NotNull, &generated, &a.Collation, &a.Folds, &a.Unvalidated}
+
 	_, err := pgx.ForEachRow(rows, into, func() error {
 		a.Generated = parseAttgenerated(generated)
 		found[oid] = append(found[oid], a)
@@ -225,10 +233,12 @@ const indexesSQL = `SELECT i.indrelid, c.relname, k.columns, i.indisprimary, i.i
 
 func queryIndexes(ctx context.Context, conn *pgx.Conn, oids ...uint32) (map[uint32][]Index, error) {
 	rows, _ := conn.Query(ctx, indexesSQL, oids) // the rows have the error, too
+
 	found := map[uint32][]Index{}
 	var oid uint32
 	var x Index
 	into := []any{&oid, &x.Name, &x.Columns, &x.Primary, &x.ReplicaIdentity, &x.Usable, &x.Deferrable, &x.NotNull, &x.Generated}
+
 	_, err := pgx.ForEachRow(rows, into, func() error {
 		found[oid] = append(found[oid], x)
 		x.Columns = nil // so that the next Scan does not overwrite the stored slice
@@ -258,6 +268,7 @@ func IsEmpty(ctx context.Context, conn *pgx.Conn, table uint32) (empty bool, err
 		}
 		return tx.QueryRow(ctx, emptySQL, table).Scan(&empty)
 	})
+
 	if server.HasSQLState(err, "55P03") {
 		return false, nil
 	}

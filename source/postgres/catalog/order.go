@@ -37,6 +37,7 @@ func (t *Table) uniqueKeyOfAllPartitions(key []string) []string {
 	if len(heaps) == 0 {
 		return key
 	}
+
 	for _, x := range heaps[0].Indexes {
 		if slicesx.ContainsAll(x.Columns, key) && !slices.ContainsFunc(heaps, func(h Relation) bool { return h.ColumnOrderOfUniqueIndex(x.Columns) == nil }) {
 			return x.Columns
@@ -63,15 +64,18 @@ func (t *Table) NoUsableIndexFault(key []string) *kafkasync.Fault {
 	if len(key) == 0 {
 		return faults.NewRetryableFault(what, "add a primary key")
 	}
+
 	fixes := slicesx.Map(t.NullableColumns(key), t.EnforceNotNullSQL)
 	// Index each partition separately: Postgres rejects a unique index on the parent unless it
 	// includes the partition key.
 	unindexed := slices.DeleteFunc(t.LeafPartitionsOrSelf(), func(h Relation) bool {
 		return slices.ContainsFunc(h.Indexes, func(x Index) bool { return (x.Usable || x.Deferrable) && slicesx.SameElements(x.Columns, key) })
 	})
+
 	for _, h := range unindexed[:min(len(unindexed), MaxTablesInFix)] {
 		fixes = append(fixes, fmt.Sprintf("CREATE UNIQUE INDEX CONCURRENTLY ON %s (%s);", h.QuotedName(), server.QuoteNames(key)))
 	}
+
 	fix := server.JoinStatements(fixes)
 	if t.Kind == 'p' && len(unindexed) > 0 {
 		fix += " -- each partition needs this index, including partitions created later"

@@ -146,12 +146,14 @@ func (h *Relation) ReplicaIdentityProblem() string {
 	if h.Identity == 'f' || h.ReplicaIdentityIndex() != nil {
 		return ""
 	}
+
 	switch h.Identity {
 	case 'n':
 		return "its replica identity is NOTHING"
 	case 'i':
 		return "the index of its replica identity was dropped or is not usable"
 	}
+
 	for _, x := range h.Indexes {
 		if x.Primary && x.Deferrable {
 			return "its primary key is deferrable, so it cannot be the replica identity"

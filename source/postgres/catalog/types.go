@@ -22,10 +22,12 @@ func (t *Table) ColumnTypes(ctx context.Context, conn *pgx.Conn) (map[string]sou
 			made = append(made, a.TypeOID)
 		}
 	}
+
 	bases, err := BaseTypes(ctx, conn, made)
 	if err != nil {
 		return nil, err
 	}
+
 	types := map[string]source.Type{}
 	for _, a := range t.Columns {
 		var precision, scale int
@@ -60,6 +62,7 @@ func BaseTypes(ctx context.Context, conn *pgx.Conn, oids []uint32) (map[uint32]B
 	if len(oids) == 0 {
 		return found, nil
 	}
+
 	rows, _ := conn.Query(ctx, baseTypesSQL, oids) // ForEachRow returns the error
 	var oid uint32
 	var base BaseType
@@ -95,6 +98,7 @@ func (a *Column) valueTextFormat() source.TextFormat {
 	if a.Folds {
 		return source.FormUnknown
 	}
+
 	switch a.TypeOID {
 	case pgtype.Int2OID, pgtype.Int4OID:
 		return source.FormInt

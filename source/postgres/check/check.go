@@ -97,10 +97,12 @@ func (c *checker) run(ctx context.Context) {
 	if !c.loadServerState(ctx) || !checkReplicationConnection(ctx, c) {
 		return
 	}
+
 	checkSettings(c)
 	checkReplicationLimits(c)
 	checkRetention(c)
 	hintIfSuperuser(c)
+
 	checkTableRules(ctx, c)
 	checkTables(c)
 	checkInheritanceChildren(ctx, c)
@@ -108,12 +110,16 @@ func (c *checker) run(ctx context.Context) {
 	checkPaginationIndexes(c)
 	checkPublication(c)
 	hintIfCannotPublishNewTables(ctx, c)
+
 	checkSlot(c)
 	checkPipelineCanResume(ctx, c)
+
 	checkFailover(ctx, c)
 	checkPatroni(c)
+
 	checkDecodingSpill(ctx, c)
 	checkHeartbeatDelivery(ctx, c)
+
 	checkOpenTransactions(ctx, c)
 	checkInactiveSlots(ctx, c)
 	checkSyncReplication(ctx, c)
@@ -129,18 +135,21 @@ func (c *checker) loadServerState(ctx context.Context) bool {
 	if !checkIsSupportedPrimary(c) {
 		return false
 	}
+
 	if c.tables, err = catalog.List(ctx, c.conn, func(string) bool { return true }); c.failed("T01", err) {
 		return false
 	}
 	if c.pub, err = c.publisher.Find(ctx, c.conn); c.failed("P07", err) {
 		return false
 	}
+
 	c.pub.AllowPublishedGeneratedColumns(c.tables) // before the tables are copied to c.captured
 	for _, t := range c.tables {
 		if c.sel.Captures(t.Name) {
 			c.captured = append(c.captured, t)
 		}
 	}
+
 	if c.slot, err = c.own.Find(ctx, c.conn); c.failed("P15", err) {
 		return false
 	}

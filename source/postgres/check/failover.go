@@ -40,10 +40,12 @@ func checkFailover(ctx context.Context, c *checker) {
 		}
 		return
 	}
+
 	physical, listed, err := slot.ListPhysical(ctx, c.conn)
 	if c.failed("P22", err) {
 		return
 	}
+
 	replicated := len(standbys) > 0 || len(physical) > 0
 	if replicated && c.slot != nil && !c.slot.Failover {
 		reportSlotWithoutFailover(c, primary, len(standbys) > 0)
@@ -51,6 +53,7 @@ func checkFailover(ctx context.Context, c *checker) {
 	if c.slot == nil || c.slot.Failover {
 		checkSynchronizedStandbySlots(c, replicated, physical, listed)
 	}
+
 	for _, s := range standbys {
 		checkStandby(c, s)
 	}
@@ -77,6 +80,7 @@ func checkOtherHosts(ctx context.Context, c *checker) {
 func reportSlotWithoutFailover(c *checker, primary string, standbys bool) {
 	fix := fmt.Sprintf(`psql "%s user=%s dbname=%s replication=database" -c 'ALTER_REPLICATION_SLOT "%s" (FAILOVER true)' # stop kafkasync first`,
 		conninfoOfPrimary(c.settings, primary), c.settings.User, c.settings.Database, c.slot.Name)
+
 	what := fmt.Sprintf("slot %s is not synchronized to standby servers: its failover option is off", c.slot.Name)
 	if standbys {
 		c.Warnf("P22", riskSlotNotOnStandby, fix, "%s", what)
@@ -114,11 +118,13 @@ func checkSynchronizedStandbySlots(c *checker, replicated bool, physical []slot.
 			alive = append(alive, p.Name)
 		}
 	}
+
 	// waitFor advises setting synchronized_standby_slots to the connected standbys. If there are
 	// none, the list is empty, which makes the server send changes without waiting.
 	waitFor := func(remark string) string {
 		return c.server.AdviseSetting("synchronized_standby_slots", strings.Join(alive, ", "), remark)
 	}
+
 	for _, name := range listed {
 		state := "is a slot that no standby is reading"
 		if !slices.ContainsFunc(physical, func(p slot.Physical) bool { return p.Name == name }) {
@@ -130,9 +136,11 @@ func checkSynchronizedStandbySlots(c *checker, replicated bool, physical []slot.
 				waitFor("or start the standby"), "synchronized_standby_slots names %s, which %s", name, state)
 		}
 	}
+
 	if !replicated || len(listed) > 0 {
 		return
 	}
+
 	const why = "changes may be published before the standby has received them. A failover to that standby then loses these changes, " +
 		"and their rows have to be repaired"
 	const what = "synchronized_standby_slots is empty"
@@ -164,10 +172,12 @@ func checkStandby(c *checker, s standby) {
 	switchOn := func(name string) string {
 		return c.server.AdviseSetting(name, "on", "do this on the standby "+s.Address)
 	}
+
 	if s.Err != nil {
 		warnOfUnreachableStandby(c, "P22", s)
 		return
 	}
+
 	abandoned := warnOfAbandonedSlot(c, "P22", s)
 	switch {
 	case s.SyncOff:
@@ -176,6 +186,7 @@ func checkStandby(c *checker, s standby) {
 		c.Warnf("P22", why, "no action is needed if the standby was just set up (it copies slots every few seconds); "+
 			"otherwise search the standby's server log for slotsync", "the standby %s does not have slot %s yet", s.Address, c.slot.Name)
 	}
+
 	if !s.Feedback {
 		c.Warnf("P22", why, switchOn("hot_standby_feedback"), "hot_standby_feedback is off on the standby %s", s.Address)
 	}
@@ -205,10 +216,12 @@ func warnOfAbandonedSlot(c *checker, id string, s standby) bool {
 	if s.Slot == nil || s.Slot.Synced {
 		return false
 	}
+
 	maxRetained := int64(abandonedSlotLag)
 	if c.slot != nil {
 		maxRetained += c.slot.Retained
 	}
+
 	synchronises := c.server.Version >= 170000 && !s.SyncOff
 	// Patroni enables hot_standby_feedback on standbys to which it copies a slot. If the setting is
 	// off, Patroni is therefore not maintaining this slot.
@@ -216,6 +229,7 @@ func warnOfAbandonedSlot(c *checker, id string, s standby) bool {
 	if !synchronises && !ignored && s.Slot.Retained < maxRetained {
 		return false // an external tool may be synchronizing the slot
 	}
+
 	c.Warnf(id, "the standby retains WAL for its own slot until the disk is full. After a failover, the pipeline's slot is missing",
 		fmt.Sprintf("SELECT pg_drop_replication_slot(%s); -- on %s", server.QuoteText(s.Slot.Name), s.Address),
 		"the standby %s has a slot %s of its own, which is not synchronized with the primary's slot", s.Address, s.Slot.Name)
@@ -280,6 +294,7 @@ func checkPatroni(c *checker) {
 	if !c.server.Patroni {
 		return
 	}
+
 	const why = "each restart causes a gap (missed changes), and all tables have to be resent"
 	// ignore_slots would leave the slot on the former primary at each switchover. From Postgres 17
 	// on, Patroni would create a permanent slot without the failover option.
@@ -287,6 +302,7 @@ func checkPatroni(c *checker) {
 	if c.server.Version >= server.FailoverVersion {
 		entry = "ignore_slots: [{name: %s, type: logical, database: %q, plugin: pgoutput}]; better, upgrade Patroni to 4.1"
 	}
+
 	fix := "patronictl edit-config # add if missing: " + fmt.Sprintf(entry, c.own.Name, c.server.Database)
 	if c.server.Version >= server.FailoverVersion && (c.slot == nil || c.slot.Failover) {
 		// Patroni 4.1 and later keep a slot that has the failover option.

@@ -38,12 +38,14 @@ func checkDecodingSpill(ctx context.Context, c *checker) {
 	if c.slot == nil {
 		return
 	}
+
 	var transactions, spilled, total int64
 	var memory string
 	var raised bool
 	if err := c.conn.QueryRow(ctx, spillSQL, c.slot.Name).Scan(&transactions, &spilled, &total, &memory, &raised); c.failed("P25", server.Classify(err, "reading the slot's decoding statistics")) {
 		return
 	}
+
 	if spilled > total/10 && !raised {
 		// Warn only while logical_decoding_work_mem is below the recommended value. The spill
 		// counters are cumulative and only a superuser can reset them, so the warning would
@@ -59,6 +61,7 @@ func checkDecodingSpill(ctx context.Context, c *checker) {
 			"logical decoding for slot %s spilled %s to the server's disk (%s of %s decoded): logical_decoding_work_mem is only %s",
 			c.slot.Name, human.PluralizeWithoutCommas(int(transactions), "transaction"), slot.FormatBytes(spilled), slot.FormatBytes(total), memory)
 	}
+
 	c.Okf("P25", "logical decoding for slot %s spilled %s of %s to the server's disk", c.slot.Name, slot.FormatBytes(spilled), slot.FormatBytes(total))
 }
 
@@ -74,6 +77,7 @@ func checkHeartbeatDelivery(ctx context.Context, c *checker) {
 	if c.HasProblem("P02", "P04", "P07", "P15", "P16", "P17", "P18", "P19") || c.heldByStandby || c.slot != nil && c.pub == nil {
 		return
 	}
+
 	var emit string
 	err := c.conn.QueryRow(ctx, missingEmitPrivilegeSQL).Scan(&emit)
 	switch {
@@ -86,6 +90,7 @@ func checkHeartbeatDelivery(ctx context.Context, c *checker) {
 		c.failed("P26", server.Classify(err, "checking the privilege to write the heartbeat"))
 		return
 	}
+
 	switch {
 	case c.slot == nil:
 		c.Okf("P26", "role %s can write the heartbeat", c.server.Role)
@@ -105,6 +110,7 @@ func checkHeartbeatDelivery(ctx context.Context, c *checker) {
 func checkRunningNodeAcksHeartbeat(ctx context.Context, c *checker) {
 	started := time.Now()
 	at, err := server.EmitLogicalMessage(ctx, c.conn, "")
+
 	for err == nil && time.Since(started) < probeWait {
 		var confirmed pglogrepl.LSN
 		if confirmed, err = c.queryConfirmedLSN(ctx); confirmed >= at {
@@ -148,16 +154,19 @@ func (c *checker) queryConfirmedLSN(ctx context.Context) (pglogrepl.LSN, error) 
 func checkSlotDeliversHeartbeat(ctx context.Context, c *checker) {
 	ctx, cancel := context.WithTimeout(ctx, probeWait)
 	defer cancel()
+
 	started := time.Now()
 	replication, err := c.dialer.ConnectReplication(ctx)
 	if c.failed("P26", err) {
 		return
 	}
 	defer c.releaseSlot(ctx, replication)
+
 	content := rand.Text()
 	if _, err = server.EmitLogicalMessage(ctx, c.conn, content); err == nil {
 		err = c.awaitMessage(ctx, replication, content)
 	}
+
 	if c.failed("P26", err) {
 		return
 	}
@@ -191,6 +200,7 @@ func (c *checker) awaitMessage(ctx context.Context, conn *pgconn.PgConn, content
 			"proto_version '1'", "publication_names " + server.QuoteText(server.QuoteName(c.publisher.Name)), "messages 'true'",
 		},
 	})
+
 	for err == nil {
 		var m pgproto3.BackendMessage
 		m, err = conn.ReceiveMessage(ctx)

@@ -29,6 +29,7 @@ func checkSelectPrivilege(ctx context.Context, c *checker) {
 	if len(found) == 0 {
 		return
 	}
+
 	switch f, err := backfill.UnreadableTablesFault(ctx, c.conn, c.sel, found); {
 	case err != nil:
 		c.failed("P32", err)
@@ -50,6 +51,7 @@ func checkTouchQueryPrivileges(ctx context.Context, c *checker, found []catalog.
 	if !ok {
 		return
 	}
+
 	var tried []source.Page
 	for i := range found {
 		for _, where := range rules.TouchWhereClauses(found[i].Name) {
@@ -59,11 +61,13 @@ func checkTouchQueryPrivileges(ctx context.Context, c *checker, found []catalog.
 	if len(tried) == 0 {
 		return
 	}
+
 	reader, err := backfill.Open(ctx, c.settings, c.sel)
 	if c.failed("P32", err) {
 		return
 	}
 	defer func() { _ = reader.Close() }() // the connection was only read from
+
 	for _, page := range tried {
 		var f *kafkasync.Fault
 		if _, err := reader.Next(ctx, page, new(source.Batch)); server.HasSQLState(err, "42501") && errors.As(err, &f) {
@@ -80,6 +84,7 @@ func checkPaginationIndexes(c *checker) {
 	if len(found) == 0 {
 		return
 	}
+
 	for _, t := range found {
 		if key := t.MessageKey(c.sel); len(key) > 0 && t.PaginationColumns(key) == nil {
 			// A table without any key does not get here: another check (T03) reports it.

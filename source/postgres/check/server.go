@@ -34,6 +34,7 @@ func checkIsSupportedPrimary(c *checker) bool {
 			"the server is Postgres %d.%d, which has a known bug in logical decoding", s.Version/10000, s.Version%10000)
 	}
 	c.Okf("P01", "the server is Postgres %d.%d", s.Version/10000, s.Version%10000)
+
 	if c.reportFaultIfAny("P06", server.RejectStandby(s.Recovery)) {
 		return false
 	}
@@ -54,6 +55,7 @@ func checkSettings(c *checker) {
 	s := c.server
 	c.reportFaultIfAny("P02", s.RequireLogicalWAL())
 	c.Okf("P02", "wal_level is logical")
+
 	if s.Encoding == "SQL_ASCII" {
 		c.Warnf("P28", "SQL_ASCII does not enforce an encoding, and text that is not UTF-8 cannot be published",
 			fmt.Sprintf("CREATE DATABASE %s ENCODING 'UTF8' TEMPLATE template0; -- then copy the data into the new database with pg_dump",
@@ -67,6 +69,7 @@ func checkReplicationLimits(c *checker) {
 	s := c.server
 	c.reportFaultIfAny("P03", s.RequireFreeSlotAndSender(c.slot != nil))
 	c.Okf("P03", "%d of %d slots and %d of %d walsenders are in use", s.Slots, s.MaxSlots, s.Senders, s.MaxSenders)
+
 	if s.SenderTimeout > 0 && s.SenderTimeout < minSenderTimeout {
 		c.Warnf("P24", "the server drops the replication connection if the network or kafkasync stalls for longer than this timeout",
 			fmt.Sprintf("ALTER ROLE %s IN DATABASE %s SET wal_sender_timeout = '60s';", server.QuoteName(s.Role), server.QuoteName(s.Database)),
@@ -80,11 +83,13 @@ func checkRetention(c *checker) {
 	s := c.server
 	p := s.DetectProvider()
 	keep := c.adviseWALRetention(50<<10, "choose the largest size that the disk has room for")
+
 	if p.DropsSlotWhen != "" {
 		c.Hintf("P20", "if the slot is dropped, changes are missed, and all tables have to be resent",
 			"do not leave the pipeline paused or stopped for long; see "+server.HostedDocsPath,
 			"%s drops an inactive slot %s", p.Name, p.DropsSlotWhen)
 	}
+
 	switch {
 	case s.SlotKeepMB < 0 && p.DropsSlotWhen != "":
 	case s.SlotKeepMB < 0:
@@ -98,6 +103,7 @@ func checkRetention(c *checker) {
 	if s.Version < 180000 {
 		return
 	}
+
 	if s.SlotIdle > 0 && s.SlotIdle < minSlotIdle {
 		c.Warnf("P21", "if kafkasync is down for longer than this timeout, the server invalidates the slot, and changes are missed",
 			s.AdviseSetting("idle_replication_slot_timeout", "259200", "259200 seconds is three days; or use 0 (no timeout), "+
@@ -128,6 +134,7 @@ func checkReplicationConnection(ctx context.Context, c *checker) bool {
 		defer server.Close(ctx, conn)
 		c.serverPosition, err = server.IdentifySystem(ctx, conn)
 	}
+
 	var fault *kafkasync.Fault
 	if server.HasSQLState(err, "42501") && errors.As(err, &fault) {
 		// Detect the hosting provider from c.server, because the host name may not reveal it.
@@ -139,12 +146,14 @@ func checkReplicationConnection(ctx context.Context, c *checker) bool {
 		c.reportConnectError(err)
 		return !c.HasProblem("P05")
 	}
+
 	if left := c.server.PasswordLeft; left < minPasswordLeft && c.settings.Password != "" {
 		c.Warnf("P04", "once the password expires, new connections are rejected: backfills cannot run, and the pipeline cannot reconnect",
 			server.SQLToDisablePasswordExpiry(c.server.Role)+" -- or, before the password expires, set a new password and a later VALID UNTIL date", "the password of role %s expires in %s",
 			c.server.Role, human.PluralizeWithoutCommas(int(left.Hours()), "hour"))
 	}
 	c.Okf("P04", "role %s has the replication privilege", c.server.Role)
+
 	if server.IsProxied(conn) {
 		c.Okf("P05", "the proxy in front of the server gives each connection a dedicated backend")
 	} else {
@@ -160,6 +169,7 @@ func hintIfSuperuser(c *checker) {
 		c.Okf("P29", "role %s is not a superuser", c.server.Role)
 		return
 	}
+
 	const role = "kafkasync"
 	c.Hintf("P29", "the role's password is in the config file, and gives access to the whole server",
 		"CREATE ROLE "+role+" LOGIN REPLICATION PASSWORD '...'; GRANT CONNECT, CREATE ON DATABASE "+server.QuoteName(c.server.Database)+" TO "+role+"; "+
@@ -182,16 +192,19 @@ func checkSyncReplication(ctx context.Context, c *checker) {
 	if c.failed("P31", server.Classify(err, "reading the synchronous replication settings")) {
 		return
 	}
+
 	if strings.Contains(standbys, "*") {
 		c.Warnf("P31", "another replication client, or kafkasync before v0.8.0, can acknowledge commits that no standby has",
 			"replace * with the application_name of each standby: "+c.server.AdviseSetting("synchronous_standby_names", "FIRST 1 (...)", ""),
 			"any replication client can become a synchronous standby (synchronous_standby_names is %s)", standbys)
 		return
 	}
+
 	if standbys == "" || awaited != "" {
 		c.Okf("P31", "rows become visible to queries at about the time that their messages are published")
 		return
 	}
+
 	fix := "in the table rules, set delay to a duration longer than any expected standby outage, " +
 		"so that the delay message (a second copy of each change) corrects the stale rows"
 	if c.server.Version >= server.FailoverVersion {

@@ -60,12 +60,15 @@ func checkSlot(c *checker) {
 		c.Okf("P15", "slot %s will be created", c.own.Name)
 		return
 	}
+
 	c.reportFaultIfAny("P15", s.RequireTwoPhaseDisabled())
 	c.Okf("P15", "slot %s is compatible with this pipeline (plugin pgoutput, database %s)", s.Name, s.Database)
+
 	if !c.failed("P16", s.RequireNotInvalidated()) {
 		checkWALHeadroom(c)
 	}
 	c.Okf("P16", "slot %s is healthy, %s behind", s.Name, slot.FormatBytes(s.Retained))
+
 	switch {
 	case s.ActivePID == 0:
 		c.Okf("P17", "slot %s is inactive", s.Name)
@@ -84,6 +87,7 @@ func checkWALHeadroom(c *checker) {
 	raise := func(megabytes int) string {
 		return c.adviseWALRetention(megabytes, "then let kafkasync catch up")
 	}
+
 	switch slot.RiskOf(s, int64(c.server.SlotKeepMB)<<20) {
 	case slot.Unreserved:
 		c.Warnf("P16", "the slot's WAL is removed at the server's next checkpoint, and those changes are lost",
@@ -118,10 +122,12 @@ func checkPipelineCanResume(ctx context.Context, c *checker) {
 		}
 		return
 	}
+
 	at, ok := c.fetchCheckpoint(ctx)
 	if !ok || c.slotConflict != nil {
 		return
 	}
+
 	var err error
 	if c.slot == nil {
 		err = c.own.MissingFault(ctx, c.conn, at, "")
@@ -134,16 +140,19 @@ func checkPipelineCanResume(ctx context.Context, c *checker) {
 				return
 			}
 		}
+
 		var h slot.History
 		if h, err = slot.ReadHistory(ctx, c.dialer); err == nil {
 			err = h.Prove(c.slot, slot.Progress{Checkpoint: at}).Err
 		}
 		c.Okf("P18", "slot %s has not advanced past the pipeline's checkpoint at %s", c.slot.Name, at.LSN)
 	}
+
 	c.Okf("P19", "the pipeline can resume on this server (server on timeline %d, checkpoint on timeline %d)", c.serverPosition.Timeline, at.Timeline)
 	if err == nil {
 		return
 	}
+
 	switch descends := c.serverPosition.System == at.System && c.serverPosition.Timeline >= at.Timeline; {
 	case descends && c.slot == nil:
 		c.failed("P15", err)
@@ -166,6 +175,7 @@ func (c *checker) fetchCheckpoint(ctx context.Context) (server.Position, bool) {
 		c.Okf("P18", "the pipeline has no checkpoint yet")
 		return server.Position{}, false
 	}
+
 	at, err := server.ParseCheckpoint(position)
 	if c.failed("P18", err) {
 		return server.Position{}, false
@@ -181,6 +191,7 @@ func checkOpenTransactions(ctx context.Context, c *checker) {
 	if c.slot != nil || c.slotConflict != nil {
 		return
 	}
+
 	first, err := server.OpenTransactions(ctx, c.conn)
 	if err == nil && len(first) > 0 && wait.For(ctx, transactionWait) {
 		var second []server.Transaction
@@ -191,6 +202,7 @@ func checkOpenTransactions(ctx context.Context, c *checker) {
 			}
 		}
 	}
+
 	c.failed("P27", err)
 	c.Okf("P27", "no open transaction blocks the creation of the slot")
 }
@@ -212,6 +224,7 @@ func checkInactiveSlots(ctx context.Context, c *checker) {
 	if c.failed("P30", err) {
 		return
 	}
+
 	const why = "the server retains WAL for the slot until the slot is read or dropped, and the disk may fill up"
 	var others []string
 	for _, name := range names {
@@ -220,6 +233,7 @@ func checkInactiveSlots(ctx context.Context, c *checker) {
 			others = append(others, name)
 			continue
 		}
+
 		if slices.Contains(c.opts.Pipelines, pipeline) {
 			// Do not suggest `pipeline drop`: the pipeline now uses another slot, and the command
 			// would drop the new slot.
@@ -230,12 +244,14 @@ func checkInactiveSlots(ctx context.Context, c *checker) {
 				"slot %s is inactive: the config file now sets a different slot for pipeline %s", name, pipeline)
 			continue
 		}
+
 		c.Warnf("P30", why,
 			fmt.Sprintf("if the slot belongs to a pipeline that was renamed or removed from the config file: start kafkasync, "+
 				"then run kafkasync pipeline drop %s --yes%s; if the slot belongs to another kafkasync instance: start that instance",
 				pipeline, c.server.PatroniReminder()),
 			"slot %s is inactive, and no pipeline in the config file uses it", name)
 	}
+
 	if len(others) > 0 {
 		c.Hintf("P30", why, "start the program that reads the slot, or drop the slot if it is no longer needed"+c.server.PatroniReminder(),
 			"inactive slots that no pipeline in the config file uses: %s", findings.JoinNames(others))

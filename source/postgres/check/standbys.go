@@ -14,6 +14,7 @@ func (c *checker) inspectStandbys(ctx context.Context) (primary string, found []
 	if len(all) == 1 {
 		return all[0], nil
 	}
+
 	inspections := make([]chan *standby, len(all))
 	for i, a := range all {
 		inspections[i] = make(chan *standby, 1)
@@ -27,6 +28,7 @@ func (c *checker) inspectStandbys(ctx context.Context) (primary string, found []
 			inspections[i] <- s
 		}()
 	}
+
 	for i, l := range inspections {
 		if s := <-l; s != nil {
 			found = append(found, *s)

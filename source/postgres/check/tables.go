@@ -27,6 +27,7 @@ func checkTableRules(ctx context.Context, c *checker) {
 			left = append(left, t.Name)
 		}
 	}
+
 	unmatched, err := c.publisher.FindMissingConfiguredTables(ctx, c.conn, c.tables)
 	if c.failed("T01", err) {
 		return
@@ -34,11 +35,13 @@ func checkTableRules(ctx context.Context, c *checker) {
 	for _, u := range unmatched {
 		c.reportFaultIfAny(u.ID, u.Fault)
 	}
+
 	if len(c.captured) > 0 {
 		c.Okf("T01", "%s captured", human.PluralizeWithoutCommas(len(c.captured), "table"))
 	} else if len(unmatched) == 0 { // otherwise the cause was reported above
 		c.failed("T01", c.publisher.NoMatchingTablesFault())
 	}
+
 	if len(left) > 0 {
 		c.Okf("T02", "not captured: %s", findings.JoinNames(left))
 	}
@@ -48,11 +51,13 @@ func checkTableRules(ctx context.Context, c *checker) {
 // UPDATE and DELETE statements.
 func checkTables(c *checker) {
 	p := cmp.Or(c.pub, &capture.Publication{Name: c.publisher.Name})
+
 	for i := range c.captured {
 		t := &c.captured[i]
 		for _, found := range append(c.publisher.TableProblems(p, t), c.publisher.CheckPublicationFilters(p, t)...) {
 			c.reportFaultIfAny(found.ID, c.setFaultRisk(t, found.Fault))
 		}
+
 		checkForeignPartitions(c, t)
 		checkKeyNotNull(c, t)
 		checkTouchColumnsHaveOldValues(c, t)
@@ -60,13 +65,16 @@ func checkTables(c *checker) {
 		checkTouchFilterHasOldRow(c, t)
 		checkPartitionedTableHasKey(c, t)
 	}
+
 	for i := range c.tables {
 		// The publication may contain tables that no table rule captures.
 		if t := &c.tables[i]; c.isInPublication(t) && !c.sel.Captures(t.Name) && !t.HasUsableReplicaIdentity() {
 			c.reportFaultIfAny("P11", c.setFaultRisk(t, c.publisher.UpdatesAndDeletesFailFault(c.pub, t)))
 		}
 	}
+
 	hintIfPostgres18BreaksDML(c)
+
 	c.Okf("T03", "the tables have the columns that the rules require")
 	c.Okf("P11", "the tables have a replica identity")
 	c.Okf("P12", "each table's replica identity includes its key columns")
@@ -113,6 +121,7 @@ func hintIfPostgres18BreaksDML(c *checker) {
 			names = append(names, t.Name)
 		}
 	}
+
 	if len(names) > 0 && c.server.Version < 180000 {
 		c.Hintf("P11", "in Postgres 18 and later, the application's UPDATE and DELETE statements fail if such a table is published without "+
 			"its generated columns",
@@ -141,6 +150,7 @@ func checkTouchColumnsHaveOldValues(c *checker, t *catalog.Table) {
 	if len(columns) > 0 {
 		c.Okf("P34", "the replica identities include the columns that the touches settings require")
 	}
+
 	for _, h := range t.LeafPartitionsOrSelf() {
 		missing := slices.DeleteFunc(slices.Clone(columns), h.InReplicaIdentity)
 		if len(missing) > 0 && h.ReplicaIdentityProblem() == "" {
@@ -198,6 +208,7 @@ func checkPartitionedTableHasKey(c *checker, t *catalog.Table) {
 			"of affecting zero rows",
 			"update Postgres 14 to its latest minor release", "%s has no replica identity of its own; only its partitions do", t.Name)
 	}
+
 	if t.Kind == 'p' && len(t.PrimaryKey()) == 0 {
 		c.Hintf("P11", "if a partition is created without a key, the application's UPDATEs and DELETEs on it fail for a few seconds. "+
 			"Then kafkasync removes the whole table from the publication and records a gap (missed changes)",
@@ -224,10 +235,12 @@ func checkInheritanceChildren(ctx context.Context, c *checker) {
 	if c.failed("P14", server.Classify(err, "listing child tables")) {
 		return
 	}
+
 	children := map[uint32][]childTable{} // by parent OID
 	for _, h := range found {
 		children[h.Parent] = append(children[h.Parent], h)
 	}
+
 	for i := range c.captured {
 		t := &c.captured[i]
 		filled, err := c.findUncapturedChildWithRows(ctx, t, children[t.OID])
@@ -250,6 +263,7 @@ func (c *checker) findUncapturedChildWithRows(ctx context.Context, t *catalog.Ta
 			return "", nil
 		}
 	}
+
 	for _, h := range children {
 		empty, err := catalog.IsEmpty(ctx, c.conn, h.OID)
 		if err != nil {
@@ -272,8 +286,10 @@ func checkPublication(c *checker) {
 	// A suggested CREATE or ALTER PUBLICATION also lists tables whose rule has an error, so that
 	// the operator need not alter the publication again after correcting the config file.
 	publishable := slicesx.Filter(c.captured, func(t catalog.Table) bool { return t.HasUsableReplicaIdentity() && !t.IsUnlogged() })
+
 	name := c.publisher.Name
 	p := c.pub
+
 	switch {
 	case p == nil && c.slot != nil && !c.adoptsSlot:
 		c.failed("P07", capture.MissingPublicationError(name))
@@ -285,15 +301,18 @@ func checkPublication(c *checker) {
 		c.Okf("P07", "publication %s will be created", name)
 		return
 	}
+
 	missing := slices.DeleteFunc(publishable, func(t catalog.Table) bool { return p.IncludesTable(&t) })
 	if len(missing) == 0 {
 		c.Okf("P08", "publication %s includes the captured tables", name)
 	} else if !c.reportFaultIfAny("P08", p.RequirePermissionToAddTables(missing)) {
 		c.Okf("P08", "publication %s lacks %s, which kafkasync will add", name, findings.JoinNames(catalog.Names(missing)))
 	}
+
 	for _, found := range p.Problems() {
 		c.reportFaultIfAny(found.ID, found.Fault)
 	}
+
 	c.Okf("P07", "publication %s includes all operations", name)
 	c.Okf("P09", "the publication does not filter out any required columns or rows")
 	c.Okf("P10", "partitions are published under the name of their parent table")
@@ -310,16 +329,19 @@ func hintIfCannotPublishNewTables(ctx context.Context, c *checker) {
 	if p == nil || p.AllTables || len(p.Schemas) > 0 || p.CanAddTables(c.captured) {
 		return
 	}
+
 	var fixes []string
 	if !p.Owned {
 		fixes = append(fixes, fmt.Sprintf("GRANT CREATE ON DATABASE %s TO %s; ALTER PUBLICATION %s OWNER TO %[2]s;", server.QuoteName(c.server.Database), role, server.QuoteName(p.Name)))
 	}
+
 	var (
 		owner     string
 		superuser bool
 	)
 	remark := "-- note that members of the owner role can also alter and drop the tables"
 	rows, _ := c.conn.Query(ctx, ownersSQL, catalog.OIDs(capture.TablesNotOwned(c.captured)))
+
 	// ForEachRow also returns the error of Query.
 	_, err := pgx.ForEachRow(rows, []any{&owner, &superuser}, func() error {
 		if superuser {
@@ -333,6 +355,7 @@ func hintIfCannotPublishNewTables(ctx context.Context, c *checker) {
 	if c.failed("P37", server.Classify(err, "querying the owners of the tables")) {
 		return
 	}
+
 	c.Hintf("P37", "a new table is not published until an administrator adds "+
 		"it to the publication", strings.Join(append(fixes, remark), " "),
 		"role %s is not allowed to add tables to publication %s", c.server.Role, p.Name)

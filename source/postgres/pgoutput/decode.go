@@ -106,6 +106,7 @@ func (d *Decoder) Decode(ctx context.Context, b *source.Batch, message []byte) e
 	r := &reader{rest: message}
 	var err error
 	kind := r.byte()
+
 	switch {
 	case kind == 'E': // Stream Stop
 		d.streams.current = nil
@@ -120,6 +121,7 @@ func (d *Decoder) Decode(ctx context.Context, b *source.Batch, message []byte) e
 			return d.skipRowOrFail(ctx, err)
 		}
 	}
+
 	if err != nil {
 		return err
 	}
@@ -191,9 +193,11 @@ func (d *Decoder) decodeInsert(ctx context.Context, b *source.Batch, r *reader) 
 	if rel == nil || err != nil {
 		return err
 	}
+
 	if err := expectTupleKind(r, 'N'); err != nil {
 		return err
 	}
+
 	row, err := rel.decodeRow(b, r, false)
 	d.appendChange(b, rel, kafkasync.Created, row, nil)
 	return err
@@ -207,10 +211,12 @@ func (d *Decoder) decodeUpdate(ctx context.Context, b *source.Batch, r *reader) 
 	if err := d.relations.requireOldKeysInWAL(rel, d.Selector); err != nil {
 		return err
 	}
+
 	var old []source.Value
 	if changesOnlyIgnoredColumns(*r, rel.ignored) {
 		return nil
 	}
+
 	kind := r.byte()
 	if kind == 'K' || kind == 'O' {
 		if old, err = rel.decodeOldRow(b, r, kind); err != nil {
@@ -221,6 +227,7 @@ func (d *Decoder) decodeUpdate(ctx context.Context, b *source.Batch, r *reader) 
 	if kind != 'N' {
 		return fmt.Errorf("decoding the WAL: an update has the unexpected tuple type %q", kind)
 	}
+
 	row, err := rel.decodeRow(b, r, false)
 	d.appendChange(b, rel, kafkasync.Updated, row, old)
 	return err
@@ -234,10 +241,12 @@ func (d *Decoder) decodeDelete(ctx context.Context, b *source.Batch, r *reader) 
 	if err := d.relations.requireOldKeysInWAL(rel, d.Selector); err != nil {
 		return err
 	}
+
 	kind := r.byte()
 	if kind != 'K' && kind != 'O' {
 		return fmt.Errorf("decoding the WAL: a delete has the unexpected tuple type %q", kind)
 	}
+
 	old, err := rel.decodeOldRow(b, r, kind)
 	d.appendChange(b, rel, kafkasync.Deleted, nil, old)
 	return err
@@ -246,6 +255,7 @@ func (d *Decoder) decodeDelete(ctx context.Context, b *source.Batch, r *reader) 
 func (d *Decoder) decodeTruncate(ctx context.Context, b *source.Batch, r *reader) error {
 	n := int(r.uint32())
 	r.byte() // options: cascade, restart identity
+
 	// The tables in a TRUNCATE message are never partitions of each other. Clear describedOIDs, so
 	// that readOIDAndFindRelation does not mistake these tables for partitions.
 	d.describedOIDs = d.describedOIDs[:0]
@@ -269,6 +279,7 @@ func (d *Decoder) decodeRelation(r *reader) {
 	if r.broken {
 		return // Decode reports it
 	}
+
 	d.streams.relationCount++
 	rel := &relation{message: m, arrivalSeq: d.streams.relationCount}
 	if before := d.relations[m.oid]; before != nil {
@@ -277,6 +288,7 @@ func (d *Decoder) decodeRelation(r *reader) {
 			rel.partitions = before.partitions // the server does not resend their Relation messages
 		}
 	}
+
 	if d.relations == nil {
 		d.relations = relationsByOID{}
 	}
@@ -294,17 +306,21 @@ func (d *Decoder) readOIDAndFindRelation(ctx context.Context, r *reader) (*relat
 	if !d.Open {
 		return nil, fmt.Errorf("decoding the WAL: received a row outside of a transaction")
 	}
+
 	rel, known := d.relations[oid]
 	if !known {
 		return nil, fmt.Errorf("decoding the WAL: a row refers to table OID %d, which has no Relation message", oid)
 	}
+
 	rel.root = oid // also for a TRUNCATE, which has no Relation messages for partitions
 	for _, heap := range d.describedOIDs {
 		d.relations[heap].root = oid
 	}
+
 	rel.addPartitions(d.Selector, d.describedOIDs)
 	d.describedOIDs = d.describedOIDs[:0]
 	d.row = rel
+
 	if !rel.resolved && !rel.isStillSkipped(d.Skipped) {
 		if err := d.applyCaptureRules(ctx, rel); err != nil {
 			return nil, err

@@ -17,6 +17,7 @@ func (rel *relation) decodeOldRow(b *source.Batch, r *reader, kind byte) ([]sour
 	if err != nil || kind == 'O' && rel.defaulted == nil {
 		return row, err
 	}
+
 	for i := range row {
 		if row[i].Kind == source.Null && (kind != 'O' || slices.Contains(rel.defaulted, i)) {
 			row[i] = source.Value{}
@@ -32,6 +33,7 @@ func (d *Decoder) findDefaultedColumns(ctx context.Context, rel *relation) error
 	if d.DefaultedColumns == nil {
 		return nil
 	}
+
 	names, err := d.DefaultedColumns(ctx, rel.message.oid)
 	for _, name := range names {
 		rel.ignored = nil
@@ -50,11 +52,13 @@ func (rel *relation) decodeRow(b *source.Batch, r *reader, whole bool) ([]source
 		}
 		return nil, fmt.Errorf("decoding the WAL: a row of %s has %d columns, but the Relation message has %d", rel.table.Name, n, len(rel.columns))
 	}
+
 	row := b.AllocRow(len(rel.table.Columns))
 	for i := range rel.columns {
 		if i > rel.last && !whole {
 			return row, nil
 		}
+
 		c := &rel.columns[i]
 		before := *r
 		value, err := c.decodeValue(b, r)
@@ -67,6 +71,7 @@ func (rel *relation) decodeRow(b *source.Batch, r *reader, whole bool) ([]source
 		if err != nil {
 			return nil, fmt.Errorf("decoding the WAL: column %q of %s: %w", c.name, rel.table.Name, err)
 		}
+
 		if c.rowIndex >= 0 {
 			row[c.rowIndex] = value
 		}

@@ -37,6 +37,7 @@ func changesOnlyIgnoredColumns(r reader, ignored []bool) bool {
 	if ignored == nil || r.byte() != 'O' { // only an O tuple is a full old row
 		return false
 	}
+
 	old := r
 	n := int(r.uint16())
 	for range n {
@@ -45,6 +46,7 @@ func changesOnlyIgnoredColumns(r reader, ignored []bool) bool {
 	if r.byte() != 'N' || n != len(ignored) || int(old.uint16()) != n || int(r.uint16()) != n {
 		return false
 	}
+
 	for i := range ignored {
 		was, before := old.readTupleColumn()
 		is, after := r.readTupleColumn()

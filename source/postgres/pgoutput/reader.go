@@ -18,6 +18,7 @@ func (r *reader) take(n int) []byte {
 		r.broken = true
 		return nil
 	}
+
 	taken := r.rest[:n]
 	r.rest = r.rest[n:]
 	return taken
@@ -60,6 +61,7 @@ func (r *reader) uvarint() uint64 {
 		r.broken = true
 		return 0
 	}
+
 	r.rest = r.rest[size:]
 	return n
 }
@@ -72,6 +74,7 @@ func (r *reader) cString() string {
 		r.broken = true
 		return ""
 	}
+
 	text := string(r.rest[:end])
 	r.rest = r.rest[end+1:]
 	return text

@@ -74,6 +74,7 @@ type relationMessage struct {
 func parseRelation(r *reader) relationMessage {
 	m := relationMessage{oid: r.uint32(), schema: r.cString(), name: r.cString(), identity: r.byte()}
 	m.schema = cmp.Or(m.schema, "pg_catalog") // "" is the protocol's short form
+
 	n := int(r.uint16())
 	for range n {
 		flags := r.byte()
@@ -99,14 +100,17 @@ func (d *Decoder) applyCaptureRules(ctx context.Context, rel *relation) error {
 	if d.Skipped == nil {
 		return d.chooseColumnsToDecode(ctx, rel, name)
 	}
+
 	now := d.Skipped.DecisionVersion() // read first, so that a concurrent change expires the result
 	if rel.unreadable != nil && rel.decisionVersion == now {
 		return rel.unreadable
 	}
+
 	skipped, err := d.Skipped.ShouldSkipRowsOfTable(ctx, rel.message.oid, name)
 	if err == nil && !skipped {
 		err = d.chooseColumnsToDecode(ctx, rel, name)
 	}
+
 	rel.skipped = skipped
 	rel.unreadable = nil
 	rel.decisionVersion = now
@@ -123,6 +127,7 @@ func (rel *relation) addPartitions(sel source.Selector, partitions []uint32) {
 		if oid == rel.message.oid || slices.Contains(rel.partitions, oid) {
 			continue
 		}
+
 		rel.partitions = append(rel.partitions, oid)
 		rel.oldKeysVerified = false
 		if rel.table != nil && len(source.ColumnsReferencingParents(sel, rel.table.Name))+len(rel.columnsReadByStoreQueries(sel)) > 0 {
@@ -145,6 +150,7 @@ func (d *Decoder) chooseColumnsToDecode(ctx context.Context, rel *relation, name
 	m := &rel.message
 	columns := slicesx.Map(m.columns, func(c column) string { return c.name })
 	primary, unknown := m.primaryKey(ctx, d.Catalog)
+
 	var failed error // error of the catalog query
 	wanted, primary, err := source.ChooseColumnsToDecode(d.Selector, name, source.Definition{Columns: columns, PrimaryKey: primary}, func() (source.Definition, error) {
 		var now source.Definition
@@ -160,15 +166,18 @@ func (d *Decoder) chooseColumnsToDecode(ctx context.Context, rel *relation, name
 	if err != nil {
 		return fmt.Errorf("choosing the columns of %s: %w", name, err)
 	}
+
 	wanted, optional := source.AppendColumnsReadByStores(d.Selector, name, wanted, columns, m.uniqueColumns()...)
 	rel.columns = m.columns
 	rel.last = -1
 	types := make([]source.Type, len(wanted))
+
 	for slot, want := range wanted {
 		i := slices.Index(columns, want)
 		if i < 0 {
 			continue // the table had no such column when the rows were written
 		}
+
 		c := &rel.columns[i]
 		c.rowIndex = slot
 		c.optional = slot >= len(wanted)-optional
@@ -178,6 +187,7 @@ func (d *Decoder) chooseColumnsToDecode(ctx context.Context, rel *relation, name
 		}
 		rel.last = max(rel.last, i)
 	}
+
 	rel.ignored = ignoredColumnMask(d.Selector, name, columns, primary)
 	rel.table = &source.Table{Name: name, Columns: wanted, Types: types, PrimaryKey: primary, LacksOld: d.relations.walLacksOldValues(rel, source.ColumnsReferencingParents(d.Selector, name))}
 	rel.table.Optional = optional
@@ -185,9 +195,11 @@ func (d *Decoder) chooseColumnsToDecode(ctx context.Context, rel *relation, name
 	if unique := m.uniqueColumns(); len(rel.table.OldUnknown) > 0 && !d.relations.walLacksOldValues(rel, unique) {
 		rel.table.Identity = unique
 	}
+
 	if err := d.findDefaultedColumns(ctx, rel); err != nil {
 		return fmt.Errorf("inspecting the defaults of %s: %w", name, err)
 	}
+
 	rel.resolved = true
 	return nil
 }
@@ -217,6 +229,7 @@ func (all relationsByOID) requireOldKeysInWAL(rel *relation, sel source.Selector
 	if rel.oldKeysVerified {
 		return nil
 	}
+
 	t := rel.table
 	columns := ColumnsNeededFromOldRow(sel.Key(t.Name, t.PrimaryKey), t.PrimaryKey, t.Columns[:len(t.Columns)-t.Optional])
 	for _, oid := range all.leafOIDs(rel) {
@@ -224,6 +237,7 @@ func (all relationsByOID) requireOldKeysInWAL(rel *relation, sel source.Selector
 			return err
 		}
 	}
+
 	rel.oldKeysVerified = true
 	return nil
 }
@@ -303,6 +317,7 @@ func (m *relationMessage) requireInReplicaIdentity(name string, columns []string
 		// DELETE on a published table.
 		return nil
 	}
+
 	for _, c := range m.columns {
 		if !c.identity && slices.Contains(columns, c.name) {
 			return &kafkasync.Fault{
@@ -327,10 +342,12 @@ func (m *relationMessage) primaryKey(ctx context.Context, catalog Catalog) ([]st
 	if m.identity == 'd' && len(identity) < 2 {
 		return identity, nil
 	}
+
 	now, err := catalog.Describe(ctx, m.oid)
 	if err != nil {
 		return nil, fmt.Errorf("reading the primary key of %s: %w", m.tableName(), err)
 	}
+
 	key := now.PrimaryKey
 	switch { // the table was dropped, or has another key now
 	case m.identity == 'd' && !slicesx.SameElements(key, identity):
@@ -341,6 +358,7 @@ func (m *relationMessage) primaryKey(ctx context.Context, catalog Catalog) ([]st
 		// its configuration lists the key columns.
 		key = catalog.NewestMatchingPrimaryKey(m.oid, m.hasColumns)
 	}
+
 	if m.identity == 'd' && !slicesx.SameElements(key, identity) {
 		return nil, &kafkasync.Fault{
 			Class: kafkasync.Stop,

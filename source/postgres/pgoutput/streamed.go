@@ -68,6 +68,7 @@ func (d *Decoder) handleStreamStart(r *reader) {
 	if r.broken {
 		return
 	}
+
 	t := d.streams.running[id]
 	if t == nil || first {
 		d.streams.discardTransaction(id) // left over if the server crashed before sending its end
@@ -77,6 +78,7 @@ func (d *Decoder) handleStreamStart(r *reader) {
 		}
 		d.streams.running[id] = t
 	}
+
 	d.streams.current = t
 	d.Open = true
 }
@@ -85,6 +87,7 @@ func (d *Decoder) handleStreamStart(r *reader) {
 func (s *streams) handleStreamAbort(r *reader) {
 	id := r.uint32()
 	sub := r.uint32()
+
 	t := s.running[id]
 	switch {
 	case r.broken || t == nil:
@@ -121,14 +124,17 @@ func (t *transaction) rollBackSubtransaction(sub uint32) {
 	if i == len(t.savepoints) {
 		return
 	}
+
 	from := t.savepoints[i].begin
 	t.savepoints = t.savepoints[:i]
 	t.spool.truncateAt(from)
+
 	for oid, table := range t.tables {
 		if !table.at.before(from) {
 			delete(t.tables, oid) // the server resends the table's Relation message
 		}
 	}
+
 	t.table = 0
 	t.afterRelation = false
 }
@@ -138,16 +144,19 @@ func (d *Decoder) bufferMessage(kind byte, r *reader) error {
 	if kind == 'M' || kind == 'O' {
 		return nil // logical message, origin: not used
 	}
+
 	t := d.streams.current
 	id := r.uint32() // ID of the transaction or subtransaction
 	if kind == 'Y' {
 		d.decodeTypeMessage(r) // the type information that we use never changes
 		return nil
 	}
+
 	t.beginSubtransaction(id)
 	if t.abandoned != nil {
 		return nil //nolint:nilerr // the reason matters only if the transaction commits
 	}
+
 	var err error
 	record := d.streams.record[:0]
 	switch kind {
@@ -164,6 +173,7 @@ func (d *Decoder) bufferMessage(kind byte, r *reader) error {
 	if err != nil || r.broken {
 		return err
 	}
+
 	d.streams.record = record
 	if len(record) > 0 && t.spool.write(record) {
 		d.streams.spillLargestTransactions(d.TempDir)
@@ -207,12 +217,14 @@ func (d *Decoder) bufferRelation(record []byte, t *transaction, r *reader) []byt
 		known.arrivalSeq = d.streams.relationCount
 		return record
 	}
+
 	table := &streamedTable{
 		bufferedColumns: d.chooseColumnsToBuffer(&m), captured: d.Selector.Captures(m.tableName()), message: string(message), at: t.spool.end(), arrivalSeq: d.streams.relationCount,
 	}
 	t.tables[m.oid] = table
 	t.table = 0
 	t.afterRelation = true
+
 	record = appendLengthPrefixed(append(record, 'R'), table.keep)
 	return appendLengthPrefixed(record, message)
 }
@@ -234,15 +246,18 @@ func (t *transaction) bufferRow(record []byte, kind byte, r *reader) ([]byte, er
 	case !table.captured && !t.afterRelation:
 		return record, nil
 	}
+
 	skip := kind == 'U' && changesOnlyIgnoredColumns(*r, table.ignored)
 	if skip && !t.afterRelation {
 		return record, nil
 	}
+
 	t.afterRelation = false
 	if t.table != oid {
 		record = binary.BigEndian.AppendUint32(append(record, 't'), oid)
 		t.table = oid
 	}
+
 	if skip {
 		return append(record, ignoredUpdateMarker), nil
 	}
@@ -262,6 +277,7 @@ func (s *streams) spillLargestTransactions(dir string) {
 				largest = t
 			}
 		}
+
 		if held <= limit {
 			return
 		}

@@ -55,6 +55,7 @@ func (l *bufferedColumns) packRow(dst []byte, kind byte, r *reader) ([]byte, err
 		case n != len(l.keep):
 			return nil, fmt.Errorf("decoding the WAL: a row has %d columns, but the Relation message has %d", n, len(l.keep))
 		}
+
 		dst = append(dst, tuple)
 		followed := kind == 'U' && tuple != 'N'
 		for i, kept := range l.keep {
@@ -66,6 +67,7 @@ func (l *bufferedColumns) packRow(dst []byte, kind byte, r *reader) ([]byte, err
 				return nil, err
 			}
 		}
+
 		if !followed {
 			return dst, nil
 		}
@@ -76,6 +78,7 @@ func (l *bufferedColumns) packRow(dst []byte, kind byte, r *reader) ([]byte, err
 // packed format.
 func packColumnIfWanted(dst []byte, wanted bool, r *reader) ([]byte, error) {
 	form := r.byte()
+
 	var packed uint64
 	var value []byte
 	switch form {
@@ -94,6 +97,7 @@ func packColumnIfWanted(dst []byte, wanted bool, r *reader) ([]byte, error) {
 			return nil, fmt.Errorf("decoding the WAL: unknown column format %q", form)
 		}
 	}
+
 	if !wanted || r.broken {
 		return dst, nil
 	}
@@ -106,6 +110,7 @@ func (l *bufferedColumns) unpackRow(dst []byte, kind byte, r *reader) []byte {
 	for !r.broken {
 		tuple := r.byte()
 		dst = binary.BigEndian.AppendUint16(append(dst, tuple), uint16(len(l.keep)))
+
 		for _, kept := range l.keep {
 			if kept == 0 {
 				dst = append(dst, omitted)
@@ -113,6 +118,7 @@ func (l *bufferedColumns) unpackRow(dst []byte, kind byte, r *reader) []byte {
 			}
 			dst = unpackColumn(dst, r)
 		}
+
 		if kind != 'U' || tuple == 'N' {
 			break
 		}
@@ -131,6 +137,7 @@ func unpackColumn(dst []byte, r *reader) []byte {
 	case packedBinary:
 		form = 'b'
 	}
+
 	value := r.take(int(packed >> 2))
 	dst = binary.BigEndian.AppendUint32(append(dst, form), uint32(len(value)))
 	return append(dst, value...)
@@ -149,20 +156,24 @@ func (d *Decoder) chooseColumnsToBuffer(m *relationMessage) *bufferedColumns {
 			identity = append(identity, c.name)
 		}
 	}
+
 	keep := make([]byte, len(columns))
 	if !d.Selector.Captures(m.tableName()) {
 		return newBufferedColumns(keep)
 	}
+
 	if len(identity) == 0 {
 		identity = d.Catalog.NewestMatchingPrimaryKey(m.oid, m.hasColumns)
 	}
 	wanted, err := d.Selector.WantedColumns(m.tableName(), columns, identity)
 	wanted, _ = source.AppendColumnsReadByStores(d.Selector, m.tableName(), wanted, columns, m.uniqueColumns()...)
+
 	for i, name := range columns {
 		if err != nil || len(identity) == 0 || slices.Contains(wanted, name) {
 			keep[i] = 1
 		}
 	}
+
 	l := newBufferedColumns(keep)
 	if len(identity) > 0 && d.DefaultedColumns == nil { // else the replay decides
 		l.ignored = ignoredColumnMask(d.Selector, m.tableName(), columns, identity)

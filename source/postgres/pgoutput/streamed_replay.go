@@ -40,20 +40,24 @@ func (d *Decoder) handleStreamCommit(ctx context.Context, r *reader) error {
 	if r.broken {
 		return nil
 	}
+
 	t := d.streams.running[id]
 	if t == nil { // it had no changes
 		d.End = end
 		return nil
 	}
 	delete(d.streams.running, id)
+
 	d.CommitLSN = commit
 	d.committed = committed
 	d.xid = id
 	d.Open = true
 	d.commitLSNText = ""
+
 	d.streams.replay = &replay{transaction: t, end: end, relations: d.relations, layouts: map[uint32]*bufferedColumns{}}
 	d.relations = nil
 	d.describedOIDs = nil
+
 	if t.abandoned == nil {
 		t.abandoned = t.checkNoRolledBackSavepoints(ctx, d.Transactions)
 	}
@@ -72,6 +76,7 @@ func (t *transaction) checkNoRolledBackSavepoints(ctx context.Context, server Tr
 	if server == nil || len(t.savepoints) == 0 {
 		return nil
 	}
+
 	rolledBack, err := server.AnyRolledBack(ctx, slicesx.Map(t.savepoints, func(s savepoint) uint32 { return s.id }))
 	if err == nil && rolledBack {
 		err = errors.New("the server has not reported which of the transaction's savepoints were rolled back")
@@ -90,6 +95,7 @@ func (d *Decoder) BufferedBytesLeft() int {
 	if p == nil {
 		return 0
 	}
+
 	left := len(p.rest.rest)
 	for i := range p.spool.blocks {
 		left += p.spool.blocks[i].size
@@ -111,9 +117,12 @@ func (d *Decoder) DecodeNextBufferedMessage(ctx context.Context, b *source.Batch
 		}
 		p.rest = reader{rest: block}
 	}
-	if p.unpackNextMessage(); p.rest.broken {
+
+	p.unpackNextMessage()
+	if p.rest.broken {
 		return d.failAndDisableStreaming(errors.New("the transaction's buffered changes are damaged"))
 	}
+
 	err := d.Decode(ctx, b, p.message)
 	if errors.Is(err, errOmitted) {
 		return d.failAndDisableStreaming(err)
@@ -141,6 +150,7 @@ func (p *replay) unpackNextMessage() {
 		p.table = r.uint32()
 		kind = r.byte()
 	}
+
 	p.message = append(p.message[:0], kind)
 	switch kind {
 	case 'R':
@@ -172,11 +182,13 @@ func (d *Decoder) finishBufferedTransaction() {
 	if p.relations == nil {
 		p.relations = relationsByOID{}
 	}
+
 	for oid, rel := range d.relations {
 		rel.arrivalSeq = 0 // stays 0 if its Relation message was rolled back
 		if table := p.tables[oid]; table != nil {
 			rel.arrivalSeq = table.arrivalSeq
 		}
+
 		known := p.relations[oid]
 		if known != nil && known.arrivalSeq > rel.arrivalSeq {
 			known, rel = rel, known
@@ -186,8 +198,10 @@ func (d *Decoder) finishBufferedTransaction() {
 		}
 		p.relations[oid] = rel
 	}
+
 	d.relations = p.relations
 	d.describedOIDs = nil
+
 	p.spool.free()
 	d.End = p.end
 	d.Open = false

@@ -58,11 +58,13 @@ func (s *spool) write(record []byte) (grown bool) {
 			size = min(size, max(firstBlockSize, s.memoryBytes))
 		}
 		size = max(size, len(record))
+
 		s.blocks = append(s.blocks, block{data: make([]byte, 0, size)})
 		s.memoryBytes += size
-		last = last + 1
+		last++
 		grown = true
 	}
+
 	b := &s.blocks[last]
 	b.data = append(b.data, record...)
 	b.size = len(b.data)
@@ -74,12 +76,14 @@ func (s *spool) truncateAt(from spoolPosition) {
 	if from.block >= len(s.blocks) {
 		return
 	}
+
 	for i := range s.blocks[from.block+1:] {
 		b := &s.blocks[from.block+1+i]
 		s.memoryBytes -= cap(b.data)
 		*b = block{}
 	}
 	s.blocks = s.blocks[:from.block+1]
+
 	b := &s.blocks[from.block]
 	b.size = from.offset
 	if b.data != nil {
@@ -94,9 +98,11 @@ func (s *spool) moveToFile(dir string) (err error) {
 			return err
 		}
 	}
+
 	if !scratch.HasRoom(dir, s.memoryBytes) {
 		return fmt.Errorf("less than %d MB are free in %s", (s.memoryBytes+scratch.Reserved)>>20, cmp.Or(dir, os.TempDir()))
 	}
+
 	var end int64
 	for i := range s.blocks {
 		b := &s.blocks[i]
@@ -109,6 +115,7 @@ func (s *spool) moveToFile(dir string) (err error) {
 		}
 		end = b.fileOffset + int64(b.size)
 	}
+
 	s.memoryBytes = 0
 	return nil
 }
@@ -119,13 +126,16 @@ func (s *spool) readBlock() ([]byte, error) {
 	if len(s.blocks) == 0 {
 		return nil, io.EOF
 	}
+
 	b := s.blocks[0]
 	s.blocks[0] = block{}
 	s.blocks = s.blocks[1:]
+
 	if b.data != nil {
 		s.memoryBytes -= cap(b.data)
 		return b.data, nil
 	}
+
 	s.buf = slices.Grow(s.buf[:0], b.size)[:b.size]
 	_, err := s.file.ReadAt(s.buf, b.fileOffset)
 	return s.buf, err

@@ -55,6 +55,7 @@ func (d *Decoder) codecOf(ctx context.Context, oid uint32) (codec, error) {
 	if custom {
 		c = name.builtin().codec
 	}
+
 	if name.schema != "" && d.Binary { // neither a built-in type nor a domain over one
 		textual, err := d.Catalog.BinaryEqualsText(ctx, oid)
 		if err != nil {
@@ -64,6 +65,7 @@ func (d *Decoder) codecOf(ctx context.Context, oid uint32) (codec, error) {
 			c.binary = c.text
 		}
 	}
+
 	if c.binary == nil {
 		c.binary = d.failAndSwitchToTextFormat
 	}

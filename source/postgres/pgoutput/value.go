@@ -39,6 +39,7 @@ func builtinTypes() []builtin {
 	number := verbatimDecoder(source.Int)
 	bigNumber := verbatimDecoder(source.BigInt)
 	text := verbatimDecoder(source.Text)
+
 	return []builtin{
 		{pgtype.Int2OID, "int2", source.TypeInt, source.Int, codec{number, decodeInt2}},
 		{pgtype.Int4OID, "int4", source.TypeInt, source.Int, codec{number, decodeInt4}},

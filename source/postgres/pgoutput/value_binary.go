@@ -88,6 +88,7 @@ func decodeUUID(b *source.Batch, wire []byte) (source.Value, error) {
 	if len(wire) != 16 {
 		return source.Value{}, wrongSizeError("uuid", wire, 16)
 	}
+
 	var out [36]byte
 	hex.Encode(out[0:], wire[0:4])
 	hex.Encode(out[9:], wire[4:6])

@@ -25,6 +25,7 @@ func decodeNumeric(b *source.Batch, wire []byte) (source.Value, error) {
 	if len(wire) < 8 {
 		return source.Value{}, fmt.Errorf("decoding a numeric: the value has %d bytes, fewer than its 8-byte header", len(wire))
 	}
+
 	count := int(binary.BigEndian.Uint16(wire))
 	weight := int(int16(binary.BigEndian.Uint16(wire[2:])))
 	sign := binary.BigEndian.Uint16(wire[4:])
@@ -33,6 +34,7 @@ func decodeNumeric(b *source.Batch, wire []byte) (source.Value, error) {
 	if len(groups) != 2*count || scale > maxNumericScale {
 		return source.Value{}, fmt.Errorf("decoding a numeric: malformed value (%d bytes, %d digit groups, scale %d)", len(wire), count, scale)
 	}
+
 	var buf [64]byte
 	out := buf[:0]
 	switch sign {
@@ -48,6 +50,7 @@ func decodeNumeric(b *source.Batch, wire []byte) (source.Value, error) {
 	default:
 		return source.Value{}, fmt.Errorf("decoding a numeric: unknown sign %#x", sign)
 	}
+
 	out, ok := appendNumeric(out, groups, weight, scale)
 	if !ok {
 		return source.Value{}, errors.New("decoding a numeric: malformed value (a digit group exceeds 9999)")
@@ -63,6 +66,7 @@ func appendNumeric(dst, base10000Digits []byte, weight, scale int) (out []byte, 
 			return dst, false
 		}
 	}
+
 	if weight < 0 {
 		dst = append(dst, '0')
 	}
@@ -76,9 +80,11 @@ func appendNumeric(dst, base10000Digits []byte, weight, scale int) (out []byte, 
 			dst = append(dst[:len(dst)-4], first...)
 		}
 	}
+
 	if scale == 0 {
 		return dst, true
 	}
+
 	dst = append(dst, '.')
 	end := len(dst) + scale
 	for i := weight + 1; len(dst) < end; i++ {

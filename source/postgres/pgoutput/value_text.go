@@ -29,6 +29,7 @@ func decodeTimestampText(b *source.Batch, text []byte) (source.Value, error) {
 	if at < 0 || bytes.HasSuffix(out, []byte(" BC")) {
 		return source.Value{Kind: source.Text, Bytes: out}, nil
 	}
+
 	out[at] = 'T'
 	if zone, isUTC := bytes.CutSuffix(out, []byte("+00")); isUTC {
 		out = append(zone, 'Z') // does not allocate: "Z" is shorter than "+00"
@@ -56,6 +57,7 @@ func decodeByteaText(b *source.Batch, text []byte) (source.Value, error) {
 	if !isHex {
 		return source.Value{}, fmt.Errorf(`decoding a bytea: the value begins with %.10q, not with the hex prefix \x`, text)
 	}
+
 	raw := b.CopyToArena(digits[:len(digits)/2])
 	if _, err := hex.Decode(raw, digits); err != nil {
 		return source.Value{}, fmt.Errorf("decoding a bytea: %w", err)

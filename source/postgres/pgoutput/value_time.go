@@ -19,6 +19,7 @@ func decodeDate(b *source.Batch, wire []byte) (source.Value, error) {
 	if len(wire) != 4 {
 		return source.Value{}, wrongSizeError("date", wire, 4)
 	}
+
 	days := int32(binary.BigEndian.Uint32(wire))
 	var buf [32]byte
 	out := buf[:0]
@@ -42,10 +43,12 @@ func decodeTime(b *source.Batch, wire []byte) (source.Value, error) {
 	if len(wire) != 8 {
 		return source.Value{}, wrongSizeError("time", wire, 8)
 	}
+
 	micros := int64(binary.BigEndian.Uint64(wire))
 	if micros < 0 || micros > microsPerDay {
 		return source.Value{}, timeOutOfRangeError(micros)
 	}
+
 	var buf [32]byte
 	return textValue(b, appendTime(buf[:0], micros)), nil
 }
@@ -55,19 +58,23 @@ func decodeTimetz(b *source.Batch, wire []byte) (source.Value, error) {
 	if len(wire) != 12 {
 		return source.Value{}, wrongSizeError("time with time zone", wire, 12)
 	}
+
 	micros := int64(binary.BigEndian.Uint64(wire))
 	west := int32(binary.BigEndian.Uint32(wire[8:]))
 	if micros < 0 || micros > microsPerDay || west <= -86_400 || west >= 86_400 {
 		return source.Value{}, timeOutOfRangeError(micros)
 	}
+
 	var buf [32]byte
 	out := appendTime(buf[:0], micros)
+
 	sign := byte('+')
 	east := uint32(-west)
 	if west > 0 {
 		sign = '-'
 		east = uint32(west)
 	}
+
 	out = appendTwoDigits(append(out, sign), east/3600)
 	if east%3600 != 0 {
 		out = appendTwoDigits(append(out, ':'), east/60%60)
@@ -97,6 +104,7 @@ func timestampValue(b *source.Batch, wire []byte, bcZoneSuffix, isoZoneSuffix st
 	if len(wire) != 8 {
 		return source.Value{}, wrongSizeError("timestamp", wire, 8)
 	}
+
 	micros := int64(binary.BigEndian.Uint64(wire))
 	var buf [48]byte
 	out := buf[:0]
@@ -106,12 +114,14 @@ func timestampValue(b *source.Batch, wire []byte, bcZoneSuffix, isoZoneSuffix st
 	case math.MinInt64:
 		return textValue(b, append(out, "-infinity"...)), nil
 	}
+
 	days := micros / microsPerDay
 	micros -= days * microsPerDay
 	if micros < 0 {
-		days = days - 1
-		micros = micros + microsPerDay
+		days--
+		micros += microsPerDay
 	}
+
 	out, bc := appendDate(out, days)
 	if bc {
 		out = appendTime(append(out, ' '), micros)
@@ -130,6 +140,7 @@ func appendDate(dst []byte, days int64) (out []byte, bc bool) {
 	if bc {
 		year = 1 - year
 	}
+
 	dst = appendYear(dst, uint32(year))
 	dst = appendTwoDigits(append(dst, '-'), uint32(month))
 	return appendTwoDigits(append(dst, '-'), uint32(day)), bc
@@ -152,12 +163,14 @@ func appendTwoDigits(dst []byte, n uint32) []byte {
 func appendTime(dst []byte, micros int64) []byte {
 	seconds := uint32(micros / microsPerSecond)
 	fraction := uint32(micros % microsPerSecond)
+
 	dst = appendTwoDigits(dst, seconds/3600)
 	dst = appendTwoDigits(append(dst, ':'), seconds/60%60)
 	dst = appendTwoDigits(append(dst, ':'), seconds%60)
 	if fraction == 0 {
 		return dst
 	}
+
 	dst = append(dst, '.')
 	for unit := uint32(microsPerSecond / 10); fraction > 0; unit /= 10 {
 		dst = append(dst, byte('0'+fraction/unit))

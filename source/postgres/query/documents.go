@@ -65,6 +65,7 @@ func (db *Database) connectForDocuments(ctx context.Context, checkpoint source.P
 	var started string
 	settings := db.Dialer.Settings.Copy()
 	settings.ValidateConnect = server.WithSessionSettings(pgconn.ValidateConnectTargetSessionAttrsPrimary)
+
 	if checkpoint != "" {
 		if at, err = server.ParseCheckpoint(checkpoint); err != nil {
 			return nil, err
@@ -74,6 +75,7 @@ func (db *Database) connectForDocuments(ctx context.Context, checkpoint source.P
 			return id.Includes(at)
 		})
 	}
+
 	c, err = db.openDocumentReader(ctx, settings)
 	if errors.Is(err, server.ErrOtherServer) || errors.Is(err, pgconn.ErrStandbyConnection) {
 		_, found := kafkasync.FaultOf(err)
@@ -84,6 +86,7 @@ func (db *Database) connectForDocuments(ctx context.Context, checkpoint source.P
 	} else if err != nil {
 		return nil, err
 	}
+
 	c.server = at
 	c.started = started
 	return c, nil
@@ -100,9 +103,11 @@ func (db *Database) openDocumentReader(ctx context.Context, settings *pgx.ConnCo
 		"jit":                             "off",
 		"max_parallel_workers_per_gather": "0",
 	})
+
 	// Cache prepared statements, because planning a catalog query takes much longer than running
 	// it. Dozens of catalog queries run whenever a user's query is analyzed or prepared again.
 	settings.DefaultQueryExecMode = pgx.QueryExecModeCacheStatement
+
 	keys := documents.KeyColumns{Selector: db.Selector}
 	reader, err := backfill.Open(ctx, settings, keys)
 	if err != nil {
@@ -140,12 +145,14 @@ func newCommitVisibilityCheck(commits []source.Commit) documents.VisibilityCheck
 	if !slices.ContainsFunc(commits, func(c source.Commit) bool { return c.Xid != 0 }) {
 		return nil
 	}
+
 	return func(ctx context.Context, c *documentConn) (documents.Visibility, error) {
 		const doing = "checking which transactions are running"
 		row, err := server.QueryRow(ctx, c.conn.PgConn(), txSnapshotSQL, 3)
 		if err != nil {
 			return documents.Visibility{}, server.Classify(err, doing)
 		}
+
 		p, err := parseTxSnapshot(row[0], row[1], row[2])
 		return p.visibilityOfCommits(commits), server.Classify(err, doing)
 	}
@@ -162,9 +169,11 @@ func parseTxSnapshot(snapshot, next, end string) (p txSnapshot, err error) {
 		}
 		ids = append(ids, uint32(id))
 	}
+
 	if len(ids) < 3 {
 		return p, fmt.Errorf("the server returned the malformed transaction snapshot %q; expected xmin:xmax:xip_list", snapshot)
 	}
+
 	p.next = ids[0]
 	p.xmax = ids[2]
 	p.running = ids[3:]
@@ -177,6 +186,7 @@ func (p txSnapshot) visibilityOfCommits(commits []source.Commit) (a documents.Vi
 		if c.Xid == 0 || i > 0 && c.Xid == commits[i-1].Xid {
 			continue
 		}
+
 		at, _ := pglogrepl.ParseLSN(c.Pos) // 0 if there is none
 		switch {
 		case at >= p.end || int32(c.Xid-p.next) >= 0:

@@ -17,10 +17,12 @@ func (c *documentConn) execGuarded(ctx context.Context, commits []source.Commit,
 		batch.ExecParams(txSnapshotSQL, nil, nil, nil, nil)
 	}
 	add(&batch)
+
 	results := c.conn.PgConn().ExecBatch(ctx, &batch)
 	if len(commits) == 0 || results.NextResult() && showsCommits(results.ResultReader().Read(), commits) {
 		return results, nil
 	}
+
 	// An error of the statements does not count: an outdated row may have caused it.
 	if err := results.Close(); c.conn.IsClosed() {
 		return nil, cmp.Or(err, source.ErrNotVisible)
@@ -45,6 +47,7 @@ func (c *documentConn) queryGuarded(ctx context.Context, commits []source.Commit
 	if err != nil {
 		return &pgconn.Result{Err: err}
 	}
+
 	all, err := results.ReadAll()
 	if err != nil {
 		return &pgconn.Result{Err: err}

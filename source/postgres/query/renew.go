@@ -39,6 +39,7 @@ func (s *documentStatement) Renew(ctx context.Context) error {
 	p.SendPrepare("", s.shapeSQL(), nil)
 	p.SendDeallocate(s.name)
 	p.SendPrepare(s.name, s.sql, nil)
+
 	same := s.tableVersion != ""
 	err := p.Sync()
 	for i := 0; i < 2 && err == nil; i++ {
@@ -50,6 +51,7 @@ func (s *documentStatement) Renew(ctx context.Context) error {
 			same = same && r != nil && slices.Equal(r.Fields, s.shape)
 		}
 	}
+
 	if err = errors.Join(err, p.Close()); err != nil {
 		return s.classifyError(err)
 	}

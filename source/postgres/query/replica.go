@@ -20,6 +20,7 @@ func (db *Database) newReadReplicaCallbacks() *documents.Replica[*documentConn] 
 	if db.Config.ReadURL == "" {
 		return nil
 	}
+
 	settings := sync.OnceValues(db.replicaConfig)
 	return &documents.Replica[*documentConn]{
 		Connect: func(ctx context.Context) (*documentConn, error) {
@@ -40,12 +41,14 @@ func (db *Database) replicaConfig() (*pgx.ConnConfig, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	// If the URL has several hosts, server.Settings would choose the primary, so parse it again as
 	// written.
 	asWritten, err := pgconn.ParseConfig(db.Config.ReadURL)
 	if err != nil {
 		return nil, server.Classify(err, "reading source.postgres.url")
 	}
+
 	conn.ValidateConnect = server.WithSessionSettings(asWritten.ValidateConnect)
 	return conn, nil
 }

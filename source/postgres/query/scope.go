@@ -29,6 +29,7 @@ func (s *documentStatement) excludeUnreadChildTables(ctx context.Context, t *cat
 	if t.Kind == 'p' {
 		return nil
 	}
+
 	rows, _ := s.c.conn.Query(ctx, childrenSQL, t.OID) // CollectRows returns the error
 	children, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (string, error) {
 		var schema, name string
@@ -38,6 +39,7 @@ func (s *documentStatement) excludeUnreadChildTables(ctx context.Context, t *cat
 	if err != nil || len(children) == 0 {
 		return err
 	}
+
 	plan, err := (&traceCatalog{conn: s.c.conn}).explainTableAccesses(ctx, s.sqlToExecuteWithNoKeys())
 	s.scope.Children = slices.ContainsFunc(plan, func(a trace.Access) bool { return slices.Contains(children, a.Table) })
 	if list, ok := strings.CutSuffix(s.scope.KeysSQL, t.QuotedName()); ok && !s.scope.Children {

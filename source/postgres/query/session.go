@@ -39,15 +39,18 @@ func overridableSettings() []documents.OverriddenSetting {
 // second connection, which has none of these parameters.
 func (c *documentConn) OverriddenSettings(ctx context.Context) ([]documents.OverriddenSetting, error) {
 	const doing = "reading the default session settings"
+
 	settings := c.settings.Copy()
 	for _, o := range overridableSettings() {
 		delete(settings.RuntimeParams, o.Name)
 	}
+
 	client, err := server.Connect(ctx, settings)
 	if err != nil {
 		return nil, err
 	}
 	defer server.Close(ctx, client)
+
 	var differing []documents.OverriddenSetting
 	for _, o := range overridableSettings() {
 		// UTC has many names, so a time zone is compared by its offsets.
@@ -60,6 +63,7 @@ func (c *documentConn) OverriddenSettings(ctx context.Context) ([]documents.Over
 		if err != nil {
 			return nil, server.Classify(err, doing)
 		}
+
 		o.Value = ours[0]
 		o.Default = theirs[0]
 		bothUTC := o.Name == "TimeZone" && theirs[1] == "t"
@@ -104,6 +108,7 @@ func (c *documentConn) QueryValue(ctx context.Context, sql string) (value string
 		if rows.NextRow() && len(rows.Values()) > 0 {
 			value = string(rows.Values()[0])
 		}
+
 		_, err := rows.Close()
 		return err
 	})

@@ -71,10 +71,12 @@ func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*d
 	if err != nil {
 		return nil, err
 	}
+
 	s := &documentStatement{c: c, spec: q, tableVersion: version, name: fmt.Sprintf("documents_%.12x", sha256.Sum256(fmt.Append(nil, q.Table, "\x00", q.SQL, q.Exact)))}
 	if s.key, err = c.selector.WantedColumns(q.Table, t.ColumnNames(), t.PrimaryKey()); err != nil {
 		return nil, fmt.Errorf("choosing the key of %s: %w", q.Table, err)
 	}
+
 	from := t.QuotedName()
 	q.SQL = cmp.Or(q.SQL, "SELECT * FROM "+from)
 	if s.text, err = documents.ParseQueryTemplate(q, sqltree.Syntax{}); err != nil {
@@ -82,9 +84,11 @@ func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*d
 	}
 	s.query = s.text.SQL
 	s.parseEachRun = sqltree.MayHaveRelativeTime(s.text.SQL)
+
 	if err := s.prepare(ctx, from); err != nil {
 		return nil, s.classifyError(err)
 	}
+
 	// Run the statement once with no keys, because the server checks privileges only at execution.
 	if err := s.Run(ctx, nil, nil, nil); err != nil {
 		if failed, ok := errors.AsType[*documents.RowError](err); ok && !failed.Slow { // no rows were read
@@ -92,6 +96,7 @@ func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*d
 		}
 		return nil, err
 	}
+
 	if err := s.excludeUnreadChildTables(ctx, t); err != nil {
 		return nil, s.classifyError(err)
 	}
@@ -102,6 +107,7 @@ func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*d
 // change of the query's columns (see shapeSuffix).
 func (s *documentStatement) prepare(ctx context.Context, table string) error {
 	conn := s.c.conn.PgConn()
+
 	// Prepare the bare query first, so that the message and position of an error refer to the
 	// user's text.
 	var refused *pgconn.PgError
@@ -111,11 +117,13 @@ func (s *documentStatement) prepare(ctx context.Context, table string) error {
 	} else if err != nil {
 		return err
 	}
+
 	for _, name := range []string{s.name, s.name + shapeSuffix} {
 		if err := conn.Deallocate(ctx, name); err != nil {
 			return err
 		}
 	}
+
 	shape, err := conn.Prepare(ctx, s.name+shapeSuffix, s.shapeSQL(), nil)
 	if err != nil {
 		return err
@@ -125,6 +133,7 @@ func (s *documentStatement) prepare(ctx context.Context, table string) error {
 		return documents.InvalidQueryFault(s.spec, -1, errors.New("the query has a parameter such as $1, which is not allowed. Remove the id filter, "+
 			"because kafkasync adds its own. To filter a subquery, write id IN (42 /*ids*/); kafkasync replaces 42 with the ids that it loads"))
 	}
+
 	keyIndexes, err := s.findKeyColumns(ctx, table, shape.Fields)
 	if err != nil {
 		return err
@@ -133,6 +142,7 @@ func (s *documentStatement) prepare(ctx context.Context, table string) error {
 	if err != nil {
 		return err
 	}
+
 	s.buildPerKeySQL(shape.Fields, types, keyIndexes)
 	_, err = conn.Prepare(ctx, s.name, s.sql, nil)
 	return err
@@ -145,11 +155,13 @@ func (s *documentStatement) findKeyColumns(ctx context.Context, table string, co
 	if err != nil {
 		return nil, err
 	}
+
 	keysSQL := "SELECT " + server.QuoteNames(s.key) + " FROM " + table
 	own, err := s.c.conn.PgConn().Prepare(ctx, "", keysSQL, nil)
 	if err != nil {
 		return nil, err
 	}
+
 	for i, f := range own.Fields {
 		if canonicalType(f.DataTypeOID) != canonicalType(columns[keyIndexes[i]].DataTypeOID) {
 			return nil, documents.KeyTypeChangedFault(s.spec, f.Name)
@@ -203,22 +215,26 @@ func describeTypes(ctx context.Context, conn *pgx.Conn, columns []pgconn.FieldDe
 // buildPerKeySQL builds s.sql, which runs the query once per key, and the decoders for its result.
 func (s *documentStatement) buildPerKeySQL(columns []pgconn.FieldDescription, types []columnType, keyIndexes []int) {
 	var list, arrays, parts, asked, same []string
+
 	for i, at := range keyIndexes {
 		part := "k" + strconv.Itoa(i)
 		column := server.QuoteName(s.key[i])
 		arrays = append(arrays, fmt.Sprintf("$%d::text[]", i+1))
 		parts = append(parts, part)
 		asked = append(asked, "kafkasync_keys."+part+"::"+types[at].Name)
+
 		// Cast both sides, because a domain over an enum has no = operator of its own.
 		same = append(same, fmt.Sprintf("q.%s::%s = %s", column, types[at].Name, asked[i]))
 		list = append(list, "d."+column)
 		s.decoders = append(s.decoders, pgoutput.TextDecoder(columns[at].DataTypeOID))
 	}
+
 	for i, f := range columns {
 		column := "d." + server.QuoteName(f.Name)
 		field := source.Field{Name: f.Name}
 		decoder := pgoutput.TextDecoder(f.DataTypeOID)
 		result := source.ResultColumn{Name: f.Name, Type: dataTypeOfResultColumn(f, types[i]), Key: slices.Contains(keyIndexes, i)}
+
 		switch {
 		case s.spec.Exact:
 			decoder = pgoutput.TextDecoder(pgtype.TextOID)
@@ -234,11 +250,13 @@ func (s *documentStatement) buildPerKeySQL(columns []pgconn.FieldDescription, ty
 		case slices.Contains([]string{"geometry", "geography"}, types[i].Name[strings.LastIndexByte(types[i].Name, '.')+1:]):
 			result.Spatial = true
 		}
+
 		list = append(list, column)
 		s.fields = append(s.fields, field)
 		s.decoders = append(s.decoders, decoder)
 		s.columns = append(s.columns, result)
 	}
+
 	// In a LATERAL subquery the planner treats each key as a constant, and uses indexes even inside
 	// subqueries and aggregates. OFFSET 0 stops it from flattening the subquery into a join, which
 	// would scan those tables.
@@ -257,6 +275,7 @@ func (s *documentStatement) Run(ctx context.Context, keys []documents.Key, commi
 	for i := range arrays {
 		arrays[i] = encodeTextArray(keys, i)
 	}
+
 	results, err := s.c.execGuarded(ctx, commits, func(batch *pgconn.Batch) {
 		batch.ExecPrepared(s.name+shapeSuffix, nil, nil, nil)
 		if s.parseEachRun {
@@ -268,6 +287,7 @@ func (s *documentStatement) Run(ctx context.Context, keys []documents.Key, commi
 	if err != nil {
 		return s.classifyError(err)
 	}
+
 	var readErr error
 	for results.NextResult() {
 		rows := results.ResultReader()
@@ -276,6 +296,7 @@ func (s *documentStatement) Run(ctx context.Context, keys []documents.Key, commi
 		}
 		_, _ = rows.Close() // results.Close returns the same error
 	}
+
 	if err := results.Close(); err != nil {
 		return s.classifyRunError(err)
 	}
@@ -289,10 +310,12 @@ func (s *documentStatement) emitRowIfKeyMatches(row [][]byte, keys []documents.K
 	if err != nil || n < 1 || n > len(keys) {
 		return fmt.Errorf("reading documents: the server returned a row for key number %q, which is not one of the %d requested keys", row[0], len(keys))
 	}
+
 	if s.c.row.Size() > source.MaxBatchBytes {
 		s.c.row = source.Batch{} // free the memory of a large document
 	}
 	s.c.row.Reset()
+
 	for i, text := range row[1:] {
 		value := source.Value{Kind: source.Null}
 		if text != nil {
@@ -300,12 +323,14 @@ func (s *documentStatement) emitRowIfKeyMatches(row [][]byte, keys []documents.K
 				return &documents.RowError{Err: err}
 			}
 		}
+
 		if i >= len(s.key) {
 			s.fields[i-len(s.key)].Value = value
 		} else if !documents.ValuesHaveSameText(value, keys[n-1][i]) {
 			return nil
 		}
 	}
+
 	found(n-1, s.fields)
 	return nil
 }
@@ -321,6 +346,7 @@ func encodeTextArray(keys []documents.Key, column int) []byte {
 			array = append(array, "NULL"...)
 			continue
 		}
+
 		array = append(array, '"')
 		if v := key[column]; v.Kind == source.Binary {
 			array = hex.AppendEncode(append(array, `\\x`...), v.Bytes)
@@ -343,6 +369,7 @@ func (s *documentStatement) classifyRunError(err error) error {
 	if !errors.As(err, &refused) || refused.SeverityUnlocalized != "ERROR" {
 		return s.classifyError(err)
 	}
+
 	// The SQLSTATEs mean, in order: a subquery with several rows, a bad value, a domain check, four
 	// classes of function errors, a value that is too large, and the code that extensions such as
 	// PostGIS use to reject a value.
@@ -361,6 +388,7 @@ func (s *documentStatement) classifyError(err error) error {
 	if errors.As(err, new(*source.QueryError)) {
 		return err
 	}
+
 	if errors.As(err, &refused) {
 		const unsupported, writes, noSchema = "0A000", "25006", "3F000"
 		switch code := refused.Code; {

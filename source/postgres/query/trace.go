@@ -43,6 +43,7 @@ func (s traceSession) AnalyzeDependencies(ctx context.Context, q source.Query) (
 			}
 			c.prefersIndexes = true
 		}
+
 		catalog := &traceCatalog{conn: c.conn}
 		statement, err := c.prepareStatement(ctx, q)
 		if err != nil {
@@ -60,10 +61,12 @@ func (s traceSession) AnalyzeDependencies(ctx context.Context, q source.Query) (
 // if the cause is a common one. Other errors are returned unchanged.
 func (db *Database) explainPrepareError(ctx context.Context, catalog *traceCatalog, q source.Query, err error) error {
 	schema, name := source.SplitName(q.Table)
+
 	// Row-level security errors have the same SQLSTATE, so check the routine too.
 	if refused, ok := errors.AsType[*pgconn.PgError](err); ok && refused.Code == "42501" && refused.Routine == "aclcheck_error" {
 		return db.missingGrantsFault(ctx, catalog, q, refused)
 	}
+
 	switch root, _ := catalog.Relation(ctx, []string{schema, name}); {
 	case root == nil:
 	case root.View != "":
@@ -85,9 +88,11 @@ func (c *traceCatalog) analyzeQueryDependencies(ctx context.Context, s *document
 	if err != nil {
 		return nil, err
 	}
+
 	for i := range plan {
 		plan[i].Alias = ""
 	}
+
 	t, err := trace.Analyze(ctx, c, trace.Input{Table: s.spec.Table, Key: s.key, SQL: s.query, Plan: plan})
 	if err != nil {
 		return nil, err
@@ -125,6 +130,7 @@ func (s *planStep) relationScans() (all []*planStep) {
 	if s.Relation != "" {
 		all = append(all, s)
 	}
+
 	for _, child := range s.Plans {
 		child.limited = s.Type == "Limit" && child.Filter == ""
 		all = append(all, child.relationScans()...)
@@ -140,10 +146,12 @@ func (s *planStep) isFullScan(alias string, firstColumnByIndex map[string]string
 			return strings.HasPrefix(child.Type, "Bitmap") && child.Relation == "" && child.isFullScan(alias, firstColumnByIndex)
 		})
 	}
+
 	var names func(t sqltree.Token) bool
 	names = func(t sqltree.Token) bool {
 		return slices.Equal(t.Path, []string{alias, firstColumnByIndex[s.Index]}) || slices.ContainsFunc(t.Inner, names)
 	}
+
 	condition, err := sqltree.Lex(s.IndexCond, sqltree.Syntax{})
 	return s.IndexCond == "" || err == nil && firstColumnByIndex[s.Index] != "" && !slices.ContainsFunc(condition, names)
 }
@@ -170,12 +178,14 @@ func (c *traceCatalog) explainTableAccesses(ctx context.Context, sql string) (al
 	if err := c.conn.QueryRow(ctx, "EXPLAIN (VERBOSE, FORMAT JSON) "+sql, pgx.QueryExecModeExec).Scan(&plans); err != nil {
 		return nil, err
 	}
+
 	scans := plans[0].Plan.relationScans()
 	var schemas, names []string
 	for _, step := range scans {
 		schemas = append(schemas, step.Schema)
 		names = append(names, step.Relation)
 	}
+
 	type scanned struct {
 		Schema, Root string
 		Rows         int64
@@ -188,6 +198,7 @@ func (c *traceCatalog) explainTableAccesses(ctx context.Context, sql string) (al
 	if len(relations) != len(scans) {
 		return nil, errors.New("a table in the query plan was dropped while the query was being analyzed")
 	}
+
 	counted := map[[3]string]bool{}
 	for i, step := range scans {
 		r := relations[i]
@@ -197,8 +208,9 @@ func (c *traceCatalog) explainTableAccesses(ctx context.Context, sql string) (al
 			at = len(all)
 			all = append(all, access)
 		}
+
 		if scan := [3]string{step.Schema, step.Relation, access.Alias}; !counted[scan] && !step.limited && step.isFullScan(step.Alias, r.Leading) {
-			all[at].Scanned = all[at].Scanned + r.Rows
+			all[at].Scanned += r.Rows
 			counted[scan] = true
 		} else if !counted[scan] && !step.limited {
 			matched, err := c.estimateConstantSearch(ctx, step)
@@ -218,11 +230,13 @@ func (c *traceCatalog) estimateConstantSearch(ctx context.Context, s *planStep) 
 	varies = func(t sqltree.Token) bool {
 		return len(t.Path) > 1 && t.Path[0] != s.Alias || strings.HasPrefix(t.Text, "$") || t.Is("initplan", "subplan") || slices.ContainsFunc(t.Inner, varies)
 	}
+
 	condition := cmp.Or(s.IndexCond, s.Recheck)
 	tokens, err := sqltree.Lex(condition, sqltree.Syntax{})
 	if constant := err == nil && len(tokens) > 0 && !slices.ContainsFunc(tokens, varies); !constant {
 		return 0, nil
 	}
+
 	var plans []struct{ Plan planStep }
 	from := pgx.Identifier{s.Schema, s.Relation}.Sanitize() + " " + pgx.Identifier{s.Alias}.Sanitize()
 	switch err := c.conn.QueryRow(ctx, "EXPLAIN (FORMAT JSON) SELECT FROM "+from+" WHERE "+condition, pgx.QueryExecModeExec).Scan(&plans); {
@@ -256,6 +270,7 @@ func affectedDocumentKeysSQL(l *source.Lookup, arraySQL func(input int) string, 
 		names = append(names, name)
 		typed = append(typed, name+"::"+typeName+" AS "+name)
 	}
+
 	const cursor = `ROW(k.*)::text COLLATE "C"`
 	// LIMIT keeps the planner from inlining this subquery, so each value is cast only once. It also
 	// gives the planner the real number of changed rows. The planner would otherwise assume 10, and
@@ -272,8 +287,10 @@ func (c *documentConn) FindAffectedDocumentKeys(ctx context.Context, page trace.
 	for i := range page.Lookup.Types {
 		params = append(params, encodeTextArray(page.Rows, i))
 	}
+
 	params = append(params, append([]byte{}, page.After...)) // nil would be NULL
 	sql := affectedDocumentKeysSQL(page.Lookup, func(i int) string { return fmt.Sprintf("$%d::text[]", i+1) }, len(page.Rows), fmt.Sprintf("$%d", len(params)))
+
 	result := c.queryGuarded(ctx, page.Guard, sql, params)
 	if result.Err != nil {
 		if err = classifyLookupError(result.Err); !errors.Is(err, source.ErrLookupFailed) {
@@ -281,6 +298,7 @@ func (c *documentConn) FindAffectedDocumentKeys(ctx context.Context, page trace.
 		}
 		return nil, "", err
 	}
+
 	var values source.Batch
 	decoders := backfill.TextDecodersFor(result.FieldDescriptions)
 	for _, row := range result.Rows {
@@ -292,6 +310,7 @@ func (c *documentConn) FindAffectedDocumentKeys(ctx context.Context, page trace.
 				return nil, "", &trace.LookupError{Err: err}
 			}
 		}
+
 		keys = append(keys, key)
 		cursor = string(row[0])
 	}

@@ -24,6 +24,7 @@ const namedRelationSQL = `SELECT c.oid FROM pg_class c JOIN pg_namespace n ON n.
 // Relation implements trace.Catalog.
 func (c *traceCatalog) Relation(ctx context.Context, path []string) (*trace.Relation, error) {
 	path = append([]string{""}, path...)
+
 	var oid uint32
 	err := c.conn.QueryRow(ctx, namedRelationSQL, path[len(path)-2], path[len(path)-1]).Scan(&oid)
 	if errors.Is(err, pgx.ErrNoRows) {
@@ -48,22 +49,26 @@ const relationSQL = `WITH RECURSIVE tree (oid) AS (SELECT $1::oid UNION SELECT i
 
 func (c *traceCatalog) loadRelation(ctx context.Context, oid uint32) (*trace.Relation, error) {
 	r := &trace.Relation{}
+
 	var schema, name, rootSchema, root, kind string
 	var children []uint32
 	err := c.conn.QueryRow(ctx, relationSQL, oid).Scan(&schema, &name, &rootSchema, &root, &kind, &r.View, &children, &r.Indexes)
 	if err != nil {
 		return nil, err
 	}
+
 	r.Name = source.FullName(rootSchema, root)
 	r.SQL = pgx.Identifier{schema, name}.Sanitize()
 	r.Partitioned = kind == "p"
 	r.Schema = schema
+
 	if r.Columns, err = c.loadColumns(ctx, oid, len(children) > 0); err != nil {
 		return nil, err
 	}
 	if err := c.markColumnsRedefinedByChildren(ctx, r, oid); err != nil {
 		return nil, err
 	}
+
 	for _, oid := range children {
 		child, err := c.loadRelation(ctx, oid)
 		if err != nil {
@@ -71,6 +76,7 @@ func (c *traceCatalog) loadRelation(ctx context.Context, oid uint32) (*trace.Rel
 		}
 		r.Children = append(r.Children, child)
 	}
+
 	r.Unlogged = map[string]string{"m": "a materialized view", "f": "a foreign table", "S": "a sequence"}[kind]
 	if r.Unlogged != "" || kind == "v" {
 		return r, nil
@@ -89,6 +95,7 @@ func (c *traceCatalog) markColumnsRedefinedByChildren(ctx context.Context, r *tr
 	if !slices.ContainsFunc(r.Columns, func(column trace.Column) bool { return column.Generated != "" }) {
 		return nil
 	}
+
 	names, err := server.Collect(ctx, c.conn, pgx.RowTo[string], overriddenSQL, oid)
 	for i := range r.Columns {
 		r.Columns[i].Overridden = slices.Contains(names, r.Columns[i].Name)
@@ -104,18 +111,22 @@ func (c *traceCatalog) loadReplicaIdentity(ctx context.Context, r *trace.Relatio
 		r.Unlogged = "a system table"
 		return err
 	}
+
 	if err = t.LoadColumnsAndIndexes(ctx, c.conn); err == nil && t.Kind == 'p' {
 		err = t.LoadPartitions(ctx, c.conn)
 	}
+
 	switch {
 	case t.IsUnlogged():
 		r.Unlogged = "an unlogged table"
 	case slices.ContainsFunc(t.Leaves, func(h catalog.Relation) bool { return h.Kind == 'f' }):
 		r.Unlogged = "a table with a foreign partition"
 	}
+
 	partial := slices.DeleteFunc(t.LeafPartitionsOrSelf(), func(h catalog.Relation) bool { return h.Identity == 'f' })
 	r.Identity = t.IdentityColumns()
 	r.WholeRow = len(partial) == 0
+
 	// Do not advise REPLICA IDENTITY FULL if a publication may omit some of the table's columns.
 	// Postgres would then reject the application's UPDATE and DELETE.
 	if !slices.ContainsFunc(partial, func(h catalog.Relation) bool { return h.UnsentIfFull }) {
@@ -146,9 +157,11 @@ func (c *traceCatalog) loadColumns(ctx context.Context, oid uint32, inherited bo
 		var base, collate string
 		var enum, deterministic bool
 		err = row.Scan(&column.Name, &column.Type, &base, &enum, &collate, &deterministic, &column.NotNull, &column.Generated, &column.Definition)
-		column.Type = column.Type + collate
+
+		column.Type += collate
 		column.Family = base
 		column.NotNull = column.NotNull && !inherited // a child may have dropped the constraint
+
 		switch base {
 		case "smallint", "integer", "bigint":
 			column.Family = "integer"
@@ -195,12 +208,15 @@ func (c *traceCatalog) Function(ctx context.Context, t *sqltree.Token) (f trace.
 	if t.Kind == sqltree.Name {
 		name = t.Path[len(t.Path)-1]
 	}
+
 	var aggregate, set, trusted bool
 	var volatility, language, body string
 	rows, _ := c.conn.Query(ctx, functionsSQL, name) // ForEachRow returns the error
+
 	_, err = pgx.ForEachRow(rows, []any{&aggregate, &set, &volatility, &language, &trusted, &body}, func() error {
 		f.Aggregate = f.Aggregate || aggregate
 		f.SetReturning = f.SetReturning || set && t.Kind == sqltree.Name
+
 		compiled := language == "c" || language == "internal"
 		switch {
 		case body == "":

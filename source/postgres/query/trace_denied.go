@@ -28,6 +28,7 @@ func (db *Database) missingGrantsFault(ctx context.Context, relations *traceCata
 	if err != nil {
 		return err
 	}
+
 	denied := &source.DeniedError{Err: serverMessage{refused}}
 	if denied.Trace, err = c.analyzeQueryDependencies(ctx, in); err != nil {
 		return server.Classify(err, "analyzing the query's dependencies")
@@ -35,6 +36,7 @@ func (db *Database) missingGrantsFault(ctx context.Context, relations *traceCata
 	for i := range denied.Trace.Tables {
 		denied.Tables = append(denied.Tables, denied.Trace.Tables[i].Table)
 	}
+
 	role := db.Dialer.Settings.User
 	fault := c.adviseMissingGrants(role).ToRetryableFault("role " + role + " is not allowed to run the query")
 	fault.Err = denied
@@ -49,9 +51,11 @@ func (db *Database) analysisInputForDeniedQuery(ctx context.Context, conn *pgx.C
 	if err != nil {
 		return in, err
 	}
+
 	if in.Key, err = db.Selector.WantedColumns(q.Table, t.ColumnNames(), t.PrimaryKey()); err != nil {
 		return in, fmt.Errorf("choosing the key of %s: %w", q.Table, err)
 	}
+
 	q.SQL = cmp.Or(q.SQL, "SELECT * FROM ONLY "+t.QuotedName())
 	text, err := documents.ParseQueryTemplate(q, sqltree.Syntax{})
 	in.SQL = text.SQL
@@ -78,14 +82,17 @@ func (c *catalogForDeniedQuery) analyzeQueryDependencies(ctx context.Context, in
 			return nil, err
 		}
 	}
+
 	if _, err := trace.Analyze(ctx, c, in); err != nil { // this first run only completes c.plan
 		return nil, err
 	}
+
 	in.Plan = c.plan
 	t, err := trace.Analyze(ctx, c, in)
 	if err != nil {
 		return nil, err
 	}
+
 	for i := range t.Tables {
 		t.Tables[i].Scanned = 0 // the full scans were assumed, not taken from a real plan
 	}
@@ -102,6 +109,7 @@ func (c *catalogForDeniedQuery) Relation(ctx context.Context, path []string) (*t
 	if r == nil || err != nil {
 		return nil, err
 	}
+
 	path = append([]string{""}, path...)
 	var schema string
 	var usable, readable bool
@@ -110,12 +118,14 @@ func (c *catalogForDeniedQuery) Relation(ctx context.Context, path []string) (*t
 	if err != nil {
 		return nil, err
 	}
+
 	if !usable {
 		c.schemas = append(c.schemas, server.QuoteName(schema))
 	}
 	if !readable {
 		c.tables = append(c.tables, r.SQL)
 	}
+
 	if r.View == "" && !slices.ContainsFunc(c.plan, func(known trace.Access) bool { return known.Table == r.Name }) {
 		c.plan = append(c.plan, step)
 	}
@@ -136,8 +146,10 @@ func (c *catalogForDeniedQuery) adviseMissingGrants(role string) faults.Fix {
 			fixes = append(fixes, fmt.Sprintf("GRANT %s %s TO %s;", privilege, strings.Join(objects, ", "), server.QuoteName(role)))
 		}
 	}
+
 	add("USAGE ON SCHEMA", c.schemas)
 	add("SELECT ON", c.tables)
+
 	if len(fixes) == 0 {
 		return faults.Fix{Text: fmt.Sprintf("grant role %s the privilege that the server's error names, such as EXECUTE on a function", role)}
 	}

@@ -52,10 +52,12 @@ func fingerprintTables(ctx context.Context, conn *pgx.Conn, t *source.Trace) err
 			names = append(names, name)
 		}
 	}
+
 	var sum relationSetHash
 	var empty []string
 	var relation string
 	var isEmpty bool
+
 	// ForEachRow also returns the error of Query.
 	rows, _ := conn.Query(ctx, relationRowsSQL, schemas, names, maxNewPartitions)
 	_, err := pgx.ForEachRow(rows, []any{&relation, &isEmpty}, func() error {
@@ -68,6 +70,7 @@ func fingerprintTables(ctx context.Context, conn *pgx.Conn, t *source.Trace) err
 	if err != nil {
 		return fmt.Errorf("reading the catalog rows of the query's tables: %w", err)
 	}
+
 	t.Identity = sum.String()
 	for _, partition := range empty {
 		sum.addOrRemoveRelation(partition)

@@ -48,6 +48,7 @@ func bareConnConfig(cfg Config) (*pgx.ConnConfig, error) {
 	if err != nil {
 		return nil, Classify(err, "reading source.postgres.url")
 	}
+
 	if cfg.Password != "" {
 		password := renewed.Secret(cfg.Password)
 		conn.Password = password()
@@ -56,15 +57,18 @@ func bareConnConfig(cfg Config) (*pgx.ConnConfig, error) {
 			return c, nil
 		}
 	}
+
 	if cfg.AWSRegion != "" {
 		if err := useIAMAuth(conn, cfg.AWSRegion); err != nil {
 			return nil, err
 		}
 	}
+
 	conn.DialFunc = Dial
 	requirePrimaryIfMultiHost(conn)
 	splitTimeoutAmongHosts(conn, ConnectTimeout)
 	removeUnneededLibpqOptions(conn)
+
 	// Poolers in transaction mode cannot keep prepared statements.
 	conn.DefaultQueryExecMode = pgx.QueryExecModeExec
 	return conn, nil

@@ -40,6 +40,7 @@ func Dial(ctx context.Context, network, address string) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if err := peer.SetTCPUserTimeout(conn); err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
@@ -50,14 +51,17 @@ func Dial(ctx context.Context, network, address string) (net.Conn, error) {
 func Connect(ctx context.Context, conn *pgx.ConnConfig) (*pgx.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, ConnectTimeout)
 	defer cancel()
+
 	guarded := conn.Copy()
 	guarded.ValidateConnect = checkProxyFirst(conn.ValidateConnect, func(ctx context.Context, c *pgconn.PgConn) error {
 		return requireDedicatedBackend(ctx, c, conn)
 	})
+
 	c, err := findServer(conn, func() (*pgx.Conn, error) { return login(ctx, guarded) })
 	if err != nil {
 		return nil, err
 	}
+
 	if err := reapplyStartupParamsIfProxied(ctx, c.PgConn(), conn.RuntimeParams); err != nil {
 		Close(ctx, c)
 		return nil, err
@@ -69,9 +73,11 @@ func Connect(ctx context.Context, conn *pgx.ConnConfig) (*pgx.Conn, error) {
 func login(ctx context.Context, conn *pgx.ConnConfig) (*pgx.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, ConnectTimeout)
 	defer cancel()
+
 	conn, reloadErr := reloadCertificates(conn)
 	ctx, done := dialOnce(ctx, &conn.Config)
 	defer done()
+
 	c, err := retryOnConnReset(&conn.Config, func() (*pgx.Conn, error) { return pgx.ConnectConfig(ctx, conn) })
 	if err != nil {
 		return nil, withCertificateReloadError(Classify(err, "connecting to the database"), reloadErr)
@@ -88,11 +94,13 @@ func reloadCertificates(conn *pgx.ConnConfig) (current *pgx.ConnConfig, reloadEr
 	if err != nil {
 		return current, err
 	}
+
 	byHost := map[string]*tls.Config{now.Host: now.TLSConfig}
 	for _, f := range now.Fallbacks {
 		// With sslmode=prefer or allow, one of the attempts for each host has no TLS config.
 		byHost[f.Host] = cmp.Or(f.TLSConfig, byHost[f.Host])
 	}
+
 	if current.TLSConfig != nil {
 		current.TLSConfig = cmp.Or(byHost[current.Host], current.TLSConfig)
 	}
@@ -118,18 +126,23 @@ func withCertificateReloadError(err, reloadErr error) error {
 // connectWalsender opens a replication connection. The caller ends it with Close.
 func connectWalsender(ctx context.Context, conn *pgconn.Config) (*pgconn.PgConn, error) {
 	const doing = "connecting for replication"
+
 	ctx, cancel := context.WithTimeout(ctx, ConnectTimeout)
 	defer cancel()
+
 	conn = conn.Copy()
 	ctx, done := dialOnce(ctx, conn)
 	defer done()
+
 	c, err := retryOnConnReset(conn, func() (*pgconn.PgConn, error) { return pgconn.ConnectConfig(ctx, conn) })
 	if err != nil {
 		return nil, Classify(err, doing)
 	}
+
 	// The connection is not read while Kafka is down, which the server would take for a dead client.
 	err = Classify(c.Exec(ctx, "SET tcp_user_timeout = 0").Close(), doing)
 	err = cmp.Or(err, reapplyStartupParamsIfProxied(ctx, c, conn.RuntimeParams))
+
 	// A SQL_ASCII database can contain text that is not valid UTF-8. With client_encoding UTF8, the
 	// server would refuse to send a row with such text in any column, even one that we do not
 	// publish. So ask for the raw bytes. Then only a published column can fail, and the error names
@@ -137,6 +150,7 @@ func connectWalsender(ctx context.Context, conn *pgconn.Config) (*pgconn.PgConn,
 	if err == nil && c.ParameterStatus("server_encoding") == "SQL_ASCII" {
 		err = Classify(c.Exec(ctx, "SET client_encoding = SQL_ASCII").Close(), doing)
 	}
+
 	if err != nil {
 		Close(ctx, c)
 		return nil, err
@@ -252,10 +266,12 @@ func rejectedURLParameterFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasyn
 	default:
 		return nil
 	}
+
 	ours := enforcedConnParameters("")
 	words := strings.FieldsFunc(pg.Message, func(r rune) bool {
 		return r != '_' && r != '.' && r != '-' && !unicode.IsLetter(r) && !unicode.IsDigit(r)
 	})
+
 	var refused string
 	var rest []string
 	for name := range cfg.RuntimeParams {
@@ -268,9 +284,11 @@ func rejectedURLParameterFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasyn
 			rest = append(rest, name)
 		}
 	}
+
 	if refused == "" {
 		return nil
 	}
+
 	fault := &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("the server rejects the URL parameter %s", refused),
 		Fix: fmt.Sprintf("remove %s from source.postgres.url", refused), Err: errors.New(pg.Message),

@@ -18,9 +18,11 @@ func dialOnce(ctx context.Context, cfg *pgconn.Config) (_ context.Context, done 
 	if cfg.TLSConfig == nil || len(cfg.Fallbacks) != 1 || cfg.Fallbacks[0].TLSConfig != nil {
 		return ctx, func() {}
 	}
+
 	// The context marks the login, because pgx also dials to cancel queries, from other goroutines.
 	d := &loginDialer{dial: cfg.DialFunc, attempts: map[string]*tlsAttempt{}}
 	validate := cfg.ValidateConnect
+
 	cfg.DialFunc = d.dialOrReuse
 	if validate != nil {
 		cfg.ValidateConnect = func(ctx context.Context, conn *pgconn.PgConn) error {
@@ -31,6 +33,7 @@ func dialOnce(ctx context.Context, cfg *pgconn.Config) (_ context.Context, done 
 			return err
 		}
 	}
+
 	return context.WithValue(ctx, d, true), d.closeUnused
 }
 
@@ -45,10 +48,12 @@ func (d *loginDialer) dialOrReuse(ctx context.Context, network, address string) 
 	if ctx.Value(d) == nil {
 		return d.dial(ctx, network, address)
 	}
+
 	d.latest = d.attempts[address]
 	switch {
 	case d.latest == nil:
 		conn, err := d.dial(ctx, network, address)
+
 		d.latest = &tlsAttempt{Conn: conn}
 		d.attempts[address] = d.latest
 		if err != nil {

@@ -24,8 +24,10 @@ func useIAMAuth(conn *pgx.ConnConfig, region string) error {
 			Fix: "use the RDS endpoint as the only host in source.postgres.url, and add sslmode=verify-full",
 		}
 	}
+
 	signer := awsiam.New(region)
 	address := joinHostPort(conn.Host, conn.Port)
+
 	conn.Password = "" // discard any password from PGPASSWORD or a password file
 	conn.AfterNetConnect = func(ctx context.Context, own *pgconn.Config, c net.Conn) (_ net.Conn, err error) {
 		// Setting the password here is safe, because each connection has its own copy of the

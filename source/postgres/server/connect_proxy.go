@@ -29,6 +29,7 @@ func queryBackendPID(ctx context.Context, conn *pgconn.PgConn) (uint32, error) {
 	if err == nil {
 		pid, err = strconv.ParseUint(row[0], 10, 32)
 	}
+
 	if err != nil {
 		return 0, fmt.Errorf("reading the process id of the backend: %w", err)
 	}
@@ -41,6 +42,7 @@ func checkProxyFirst(next, check pgconn.ValidateConnectFunc) pgconn.ValidateConn
 	return func(ctx context.Context, conn *pgconn.PgConn) error {
 		pid, err := queryBackendPID(ctx, conn)
 		conn.CustomData()[backendKey] = pid
+
 		if err == nil && IsProxied(conn) {
 			err = check(ctx, conn)
 		}
@@ -77,16 +79,19 @@ func reapplyStartupParamsIfProxied(ctx context.Context, conn *pgconn.PgConn, par
 func requireDedicatedBackend(ctx context.Context, conn *pgconn.PgConn, settings *pgx.ConnConfig) error {
 	probe := settings.Copy()
 	proxy := conn.Conn().RemoteAddr()
+
 	probe.ValidateConnect = nil
 	probe.AfterConnect = nil // both change settings
 	probe.DialFunc = func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return Dial(ctx, proxy.Network(), proxy.String()) // the URL may have several hosts
 	}
+
 	other, err := login(ctx, probe)
 	if err != nil {
 		return err
 	}
 	defer Close(ctx, other)
+
 	backends := map[*pgconn.PgConn]uint32{conn: BackendPID(conn)}
 	// The order is irregular, so that a pooler that takes its backends in turn cannot match it.
 	for _, c := range []*pgconn.PgConn{conn, other.PgConn(), other.PgConn(), conn, other.PgConn(), conn} {

@@ -34,12 +34,15 @@ func NewConnector(cfg Config, application string, settings map[string]string) (*
 	if err != nil {
 		return nil, rewordErrorForTargetDatabase(err)
 	}
+
 	maps.Copy(conn.RuntimeParams, settings)
 	conn.AfterConnect = func(ctx context.Context, c *pgconn.PgConn) error { return c.Exec(ctx, durableSQL).Close() }
+
 	bare, err := bareConnConfig(cfg)
 	if err != nil {
 		return nil, rewordErrorForTargetDatabase(err)
 	}
+
 	// PgBouncer would pass the name on to its next client that has none.
 	delete(bare.RuntimeParams, "application_name")
 	bare.RuntimeParams["client_encoding"] = "UTF8"
@@ -83,6 +86,7 @@ func rewordErrorForTargetDatabase(err error) error {
 	if err == nil {
 		return nil
 	}
+
 	keys := strings.NewReplacer("source.postgres.", "the store's postgres.")
 	doing, fault := kafkasync.FaultOf(err)
 	fault.What = keys.Replace(fault.What)

@@ -34,6 +34,7 @@ const defaultsSQL = `SELECT pg_catalog.current_setting('synchronous_commit'), pg
 func (c *Connector) Open(ctx context.Context) (_ *Session, err error) {
 	s := &Session{}
 	cfg := c.bare.Copy()
+
 	cfg.ValidateConnect = func(ctx context.Context, conn *pgconn.PgConn) error {
 		row, err := QueryRow(ctx, conn, defaultsSQL, 4)
 		if err == nil && row[3] == fmt.Sprint(conn.PID()) { // no proxy, so name the idle backend too
@@ -58,6 +59,7 @@ func (c *Connector) Open(ctx context.Context) (_ *Session, err error) {
 		}
 		return err
 	}
+
 	if s.conn, err = login(ctx, cfg); err != nil {
 		if fault, ok := errors.AsType[*kafkasync.Fault](err); ok && fault.Fix == fixPooler {
 			fault.What = "the connection pooler rejects a parameter of the URL"
@@ -94,11 +96,13 @@ func (c *Connector) transactionSetup(settings map[string]string, synchronousComm
 	if readOnlyRole {
 		setup = append(setup, "SET transaction_read_only = off")
 	}
+
 	maps.Copy(settings, c.conn.RuntimeParams)
 	settings["synchronous_commit"] = synchronousCommit
 	if synchronousCommit == "off" {
 		settings["synchronous_commit"] = "local"
 	}
+
 	if transactionTimeout != "" { // Postgres 17 and later
 		settings["transaction_timeout"] = "0"
 	}

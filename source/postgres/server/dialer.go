@@ -65,11 +65,13 @@ func (d *Dialer) ConnectPrimary(ctx context.Context) (*pgx.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var standby bool
 	err = conn.QueryRow(ctx, "SELECT pg_is_in_recovery()").Scan(&standby)
 	if err == nil {
 		err = FirstFault(RejectStandby(standby))
 	}
+
 	if err != nil {
 		Close(ctx, conn)
 		return nil, Classify(err, "checking whether the server is a primary")
@@ -89,6 +91,7 @@ func (d *Dialer) ConnectForResume(ctx context.Context, at Position) (conn *pgx.C
 	if err != nil {
 		return nil, id, err
 	}
+
 	if id, err = Identify(ctx, conn.PgConn()); err != nil {
 		Close(ctx, conn)
 		return nil, id, err
@@ -117,6 +120,7 @@ func (d *Dialer) replicationConfig() *pgconn.Config {
 	current, _ := reloadCertificates(d.Settings) // the earlier call to connect reports the error
 	conn := &current.Config
 	setReplicationParams(conn)
+
 	conn.ValidateConnect = checkProxyFirst(conn.ValidateConnect, func(ctx context.Context, _ *pgconn.PgConn) error {
 		// A pooler may dedicate a backend to replication, and still share the other backends.
 		ordinary, err := d.Connect(ctx)
@@ -144,14 +148,17 @@ func setReplicationParams(conn *pgconn.Config) {
 // the stream's own server.
 func (d *Dialer) ProbeAddress(ctx context.Context, own Identity) (best redial.Server, err error) {
 	reached := false
+
 	conn, err := login(ctx, Pin(d.Settings, func(id Identity) bool {
 		server := redial.Server{Same: id.is(own), Primary: id.isPrimary(own.Position)}
+
 		reached = true
 		if server.Primary || server.Same && !best.Primary {
 			best = server
 		}
 		return server.Same && server.Primary
 	}))
+
 	if err == nil {
 		Close(ctx, conn)
 	}

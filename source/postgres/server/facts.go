@@ -61,6 +61,7 @@ func Inspect(ctx context.Context, conn *pgx.Conn) (Facts, error) {
 		&s.WALLevel, &s.Encoding, &s.Database, &s.Role, &s.Superuser, &s.Creates,
 		&s.Slots, &s.MaxSlots, &s.Senders, &s.MaxSenders, &s.SlotKeepMB, &timeoutMS, &idleSeconds,
 		&passwordSeconds, &s.ProviderRoles, &s.Aurora, &s.Patroni, &s.NoAlterSystem, &s.Commanded)
+
 	s.PasswordLeft = time.Duration(passwordSeconds) * time.Second
 	s.SenderTimeout = time.Duration(timeoutMS) * time.Millisecond
 	s.SlotIdle = time.Duration(idleSeconds) * time.Second

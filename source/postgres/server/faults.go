@@ -61,6 +61,7 @@ func OneLine(err error) error { return oneLineError{err} }
 
 func (e oneLineError) Error() string {
 	text := JoinLines(e.err.Error())
+
 	var connect *pgconn.ConnectError
 	var attempts interface {
 		error
@@ -82,11 +83,13 @@ func diagnoseKnownError(err error) (*kafkasync.Fault, error) {
 	if fault := urlFault(err); fault != nil {
 		return fault, nil
 	}
+
 	var (
 		fault   *kafkasync.Fault
 		pg      *pgconn.PgError
 		connect *pgconn.ConnectError
 	)
+
 	if !errors.As(err, &pg) {
 		fault = networkFault(err)
 	} else {
@@ -106,6 +109,7 @@ func serverFault(pg *pgconn.PgError) *kafkasync.Fault {
 	if fault := LostWALFault(pg); fault != nil {
 		return fault
 	}
+
 	switch pg.Code {
 	case "55000":
 		return faultForSQLState55000(pg)
@@ -129,12 +133,14 @@ func LostWALFault(err error) *kafkasync.Fault {
 	if !errors.As(err, &pg) {
 		return nil
 	}
+
 	lost := func(what string) *kafkasync.Fault { return StopFault(RiskSlotGone, faults.NewSlot, "%s", what) }
 	switch pg.Code {
 	case "55000":
 		if text := pg.Message + " " + pg.Detail; !strings.Contains(text, "invalidated") && !strings.Contains(text, "can no longer") {
 			return nil
 		}
+
 		what := "the replication slot was invalidated"
 		if pg.Detail != "" {
 			what += " (" + strings.TrimSuffix(pg.Detail, ".") + ")"
@@ -222,6 +228,7 @@ func faultForSQLState(code string) *kafkasync.Fault {
 	case CannotConnectNow:
 		return &kafkasync.Fault{What: "the server is not accepting connections yet"}
 	}
+
 	switch code[:min(2, len(code))] { // the class of the code
 	case "08":
 		return &kafkasync.Fault{What: "the connection to the server broke"}
@@ -240,6 +247,7 @@ func faultForSQLState55000(pg *pgconn.PgError) *kafkasync.Fault {
 	has := func(words ...string) bool {
 		return slices.ContainsFunc(words, func(w string) bool { return strings.Contains(text, w) })
 	}
+
 	switch {
 	case has("wal_level"):
 		return faults.NewRetryableFault("the server's WAL is not configured for logical decoding", faults.Check)
@@ -280,6 +288,7 @@ func ErrorIfServerSkippedChanges(m *pgproto3.NoticeResponse) error {
 		// checks Routine, the name of the server's C function that raised the notice.
 		return nil
 	}
+
 	fault := walOlderThanPublicationFault()
 	fault.Operation = "reading the WAL"
 	fault.Cause = fault.What

@@ -27,6 +27,7 @@ func urlFault(err error) *kafkasync.Fault {
 	if !errors.As(err, &parse) {
 		return nil
 	}
+
 	// The cause of a TLS error is safe to show: the only parts of the URL in it are file names.
 	if cause := parse.Unwrap(); cause != nil && strings.HasSuffix(parse.Error(), "failed to configure TLS ("+cause.Error()+")") {
 		fix := "correct sslmode, sslrootcert, sslcert and sslkey in source.postgres.url, or the files that they name"
@@ -36,6 +37,7 @@ func urlFault(err error) *kafkasync.Fault {
 
 		return &kafkasync.Fault{Class: kafkasync.Stop, What: "the TLS settings of the URL cannot be used: " + cause.Error(), Fix: fix}
 	}
+
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: "the URL cannot be parsed; the expected form is postgres://user@host:port/database?sslmode=verify-full",
 		Fix: "correct source.postgres.url, and put the password in source.postgres.password instead of in the URL",
@@ -49,6 +51,7 @@ func loginFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
 	if fault := cmp.Or(rejectedURLParameterFault(pg, cfg), iamFault(pg, cfg)); fault != nil {
 		return fault
 	}
+
 	switch pg.Code {
 	case "08P01":
 		if strings.Contains(pg.Message, "startup parameter") {
@@ -87,6 +90,7 @@ func SQLToDisablePasswordExpiry(role string) string {
 func authorizationFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
 	fault := &kafkasync.Fault{Class: kafkasync.Wait}
 	at := providerForHost(cfg.Host)
+
 	switch {
 	case strings.Contains(pg.Message, "pg_hba.conf"):
 		fault.What = fmt.Sprintf("pg_hba.conf does not allow role %s to connect to database %s from this machine", cfg.User, cfg.Database)
@@ -124,19 +128,23 @@ func triesTLS(cfg *pgconn.Config) bool {
 func suggestHBALine(pg *pgconn.PgError, cfg *pgconn.Config) string {
 	kind := "local"
 	address := ""
+
 	for _, word := range strings.FieldsFunc(pg.Message, func(r rune) bool { return !strings.ContainsRune("0123456789abcdef.:", r) }) {
 		ip := net.ParseIP(word)
 		if ip == nil {
 			continue
 		}
+
 		bits := 128
 		if ip.To4() != nil {
 			bits = 32
 		}
+
 		kind = "host"
 		address = fmt.Sprintf(" %s/%d", ip, bits)
 		break
 	}
+
 	return fmt.Sprintf("%s %s %s%s scram-sha-256",
 		kind, pgx.Identifier{cfg.Database}.Sanitize(), pgx.Identifier{cfg.User}.Sanitize(), address)
 }
@@ -158,12 +166,14 @@ func networkFault(err error) *kafkasync.Fault {
 			Fix:  "no action is needed after a failover: the pipeline restarts on the new primary",
 		}
 	}
+
 	if errors.Is(err, ErrPooled) {
 		return faults.NewRetryableFault("there is a connection pooler in front of the server", fixPooler)
 	}
 	if fault := tlsFault(err); fault != nil {
 		return fault
 	}
+
 	if errors.Is(err, syscall.ECONNREFUSED) {
 		return &kafkasync.Fault{
 			What:        "nothing is listening at the server's address",
@@ -171,6 +181,7 @@ func networkFault(err error) *kafkasync.Fault {
 			Unreachable: true,
 		}
 	}
+
 	if dns, ok := errors.AsType[*net.DNSError](err); ok {
 		fault := &kafkasync.Fault{What: fmt.Sprintf("the host name %s cannot be resolved", dns.Name), Unreachable: true}
 		if dns.IsNotFound {
@@ -179,6 +190,7 @@ func networkFault(err error) *kafkasync.Fault {
 		}
 		return fault
 	}
+
 	if _, ok := errors.AsType[*pgconn.ConnectError](err); ok && pgconn.Timeout(err) {
 		return &kafkasync.Fault{
 			What:        "the server does not respond",
@@ -186,6 +198,7 @@ func networkFault(err error) *kafkasync.Fault {
 			Unreachable: true,
 		}
 	}
+
 	// With sslmode=prefer, pgx retries without TLS. A known error from that attempt is more
 	// informative, and was returned above.
 	if strings.Contains(err.Error(), refusedTLS) {
@@ -206,6 +219,7 @@ const refusedTLS = "server refused TLS connection"
 func distinctConnectErrorTexts(attempts []error) []string {
 	var texts []string
 	hasOtherError := map[string]bool{} // by address: it has an error besides a refusal of TLS
+
 	for _, attempt := range attempts {
 		text := JoinLines(attempt.Error())
 		if !slices.Contains(texts, text) {
@@ -213,6 +227,7 @@ func distinctConnectErrorTexts(attempts []error) []string {
 		}
 		hasOtherError[addressInConnectError(text)] = hasOtherError[addressInConnectError(text)] || !strings.Contains(text, refusedTLS)
 	}
+
 	return slices.DeleteFunc(texts, func(text string) bool {
 		return strings.Contains(text, refusedTLS) && hasOtherError[addressInConnectError(text)]
 	})
@@ -234,6 +249,7 @@ func tlsFault(err error) *kafkasync.Fault {
 		header  tls.RecordHeaderError
 		network *net.OpError
 	)
+
 	switch {
 	case errors.As(err, &host):
 		return faults.NewRetryableFault(fmt.Sprintf("the server's certificate is not valid for the host %s; it is valid for %s",

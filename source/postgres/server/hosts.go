@@ -54,8 +54,10 @@ func splitTimeoutAmongHosts(conn *pgx.ConnConfig, limit time.Duration) {
 func ConfigForSingleHost(settings *pgx.ConnConfig, server string) *pgx.ConnConfig {
 	one := settings.Copy()
 	one.ValidateConnect = nil
+
 	attempts := append([]*pgconn.FallbackConfig{{Host: one.Host, Port: one.Port, TLSConfig: one.TLSConfig}}, one.Fallbacks...)
 	attempts = slices.DeleteFunc(attempts, func(f *pgconn.FallbackConfig) bool { return joinHostPort(f.Host, f.Port) != server })
+
 	one.Host = attempts[0].Host
 	one.Port = attempts[0].Port
 	one.TLSConfig = attempts[0].TLSConfig

@@ -29,6 +29,7 @@ func Identify(ctx context.Context, conn *pgconn.PgConn) (Identity, error) {
 	if err != nil {
 		return Identity{}, Classify(err, "identifying the server")
 	}
+
 	id := Identity{Position{System: row[0]}, row[2], row[3] == "off"}
 	if row[1] != "" {
 		id.Position, err = ParsePosition(source.Position(row[0] + ":" + row[1]))
@@ -75,6 +76,7 @@ func thenRequireServer(validate pgconn.ValidateConnectFunc, wanted func(Identity
 				return err
 			}
 		}
+
 		id, err := Identify(ctx, conn)
 		if err == nil && !wanted(id) {
 			return ErrOtherServer

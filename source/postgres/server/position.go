@@ -41,10 +41,12 @@ func ParsePosition(p source.Position) (Position, error) {
 	if len(parts) != 3 || parts[0] == "" {
 		return Position{}, fmt.Errorf("position %q is invalid: expected SYSTEM_ID:TIMELINE:LSN", p)
 	}
+
 	timeline, err := strconv.ParseInt(parts[1], 10, 32)
 	if err != nil || timeline < 1 {
 		return Position{}, fmt.Errorf("position %q is invalid: %q is not a timeline ID", p, parts[1])
 	}
+
 	lsn, err := pglogrepl.ParseLSN(parts[2])
 	at := Position{System: parts[0], Timeline: int32(timeline), LSN: lsn}
 	if err != nil || lsn == 0 || at.Encode() != p { // equal positions must be equal strings

@@ -17,11 +17,13 @@ import (
 func Ping(ctx context.Context, to *pgx.ConnConfig) error {
 	ctx, cancel := context.WithTimeout(ctx, ConnectTimeout)
 	defer cancel()
+
 	conn, err := Connect(ctx, to)
 	if err != nil {
 		return err
 	}
 	defer Close(ctx, conn)
+
 	payload := bytes.Repeat([]byte("x"), source.ProbeBytes)
 	return Classify(conn.PgConn().ExecParams(ctx, "SELECT $1::text", [][]byte{payload}, nil, nil, nil).Read().Err, "pinging the server")
 }
@@ -42,11 +44,13 @@ func IsLoginRefused(err error) bool {
 func IsBackendBusy(ctx context.Context, to *pgx.ConnConfig, pid uint32, condition string) (busy bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, ConnectTimeout)
 	defer cancel()
+
 	conn, err := Connect(ctx, to)
 	if err != nil {
 		return false, err
 	}
 	defer Close(ctx, conn)
+
 	err = conn.QueryRow(ctx, "SELECT EXISTS (SELECT FROM pg_stat_activity WHERE pid = $1::bigint AND "+condition+")", pid).Scan(&busy)
 	return busy, Classify(err, "checking whether the server is busy")
 }
@@ -75,6 +79,7 @@ func (d *Dialer) CheckReachable(ctx context.Context) error {
 	if until, ok := ctx.Deadline(); ok {
 		splitTimeoutAmongHosts(to, time.Until(until))
 	}
+
 	err := Ping(ctx, to)
 	if Responded(err) || errors.As(err, new(*kafkasync.Fault)) {
 		return err

@@ -84,6 +84,7 @@ func providerForHost(host string) Provider {
 func (s *Facts) DetectProvider() Provider {
 	all := knownProviders()
 	byRole := slices.IndexFunc(all, func(p Provider) bool { return slices.Contains(s.ProviderRoles, p.role) })
+
 	switch {
 	case s.Patroni:
 		return Provider{Name: patroni}
@@ -114,16 +115,19 @@ func (s *Facts) AdviseSetting(name, value, remark string) string {
 // adviseSettingChange returns the instructions for the operator to change a setting on this server.
 func (s *Facts) adviseSettingChange(to setting) faults.Fix {
 	p := s.DetectProvider()
+
 	remarks := []string{to.remark}
 	if to.restart {
 		remarks = []string{"then restart Postgres", to.remark}
 	}
 	remarks = slices.DeleteFunc(remarks, func(r string) bool { return r == "" })
 	join := func(first ...string) string { return strings.Join(append(first, remarks...), "; ") }
+
 	assign := to.name + " = " + QuoteText(to.value)
 	if _, err := strconv.Atoi(to.value); err == nil {
 		assign = to.name + " = " + to.value
 	}
+
 	switch {
 	case p.Name == patroni && to.name == "synchronized_standby_slots":
 		// Each Patroni member needs its own value. If the whole cluster shared one
@@ -142,6 +146,7 @@ func (s *Facts) adviseSettingChange(to setting) faults.Fix {
 	case s.NoAlterSystem:
 		return faults.Fix{Text: join("set "+assign+" in the server's configuration file, because ALTER SYSTEM is disabled") + "; " + ManagedServerNote}
 	}
+
 	// Use a separate line: psql -c runs two statements in one transaction, and ALTER SYSTEM cannot
 	// run in a transaction.
 	reload := "\nSELECT pg_reload_conf();"

@@ -54,6 +54,7 @@ func QueryRow(ctx context.Context, conn *pgconn.PgConn, sql string, columns int)
 	if err != nil {
 		return nil, err
 	}
+
 	if len(results) != 1 || len(results[0].Rows) != 1 || len(results[0].Rows[0]) != columns {
 		return nil, fmt.Errorf("the server did not return exactly one row of %d columns", columns)
 	}

@@ -37,11 +37,13 @@ func EmitLogicalMessage(ctx context.Context, conn *pgx.Conn, content string) (pg
 func ObserveClock(ctx context.Context, conn *pgx.Conn, clock *source.Clock) error {
 	ctx, cancel := context.WithTimeout(ctx, QueryTimeout)
 	defer cancel()
+
 	var micros int64
 	asked := time.Now()
 	if err := conn.QueryRow(ctx, "SELECT (extract(epoch FROM clock_timestamp()) * 1e6)::bigint").Scan(&micros); err != nil {
 		return Classify(err, "reading the server's clock")
 	}
+
 	clock.Observe(asked, time.UnixMicro(micros), time.Now())
 	return nil
 }

@@ -88,12 +88,14 @@ func (h History) Prove(slot *State, p Progress) source.Verdict {
 	if err := h.RequireTimeline(slot, at); err != nil {
 		return source.Verdict{Err: err}
 	}
+
 	promoted := h.Server.Timeline > at.Timeline
 	related := func(risk, fix, format string, args ...any) source.Verdict {
 		return source.Verdict{Continuity: source.Related, Err: source.WrapInLostError(server.StopFault(risk, fix, format, args...))}
 	}
 	const skipped, readBefore = "changes between the checkpoint and the slot's position are not published",
 		"another client has read the slot, or the slot was recreated"
+
 	switch {
 	case !promoted && end < at.LSN:
 		return related("changes made after the restore point were published, but are no longer in the database", faults.NewSlot,
@@ -110,6 +112,7 @@ func (h History) Prove(slot *State, p Progress) source.Verdict {
 	case !promoted, h.Has(p.Published):
 		return source.Verdict{Continuity: source.Continuous, Moved: promoted}
 	}
+
 	if err := h.RequireRecentCopy(p); err != nil {
 		return source.Verdict{Err: err}
 	}

@@ -26,8 +26,10 @@ const awaitedTransactionSQL = `SELECT coalesce(max(transactionid::text), '') FRO
 func (s *Slot) Create(ctx context.Context, conn *pgx.Conn, replication *pgconn.PgConn) (pglogrepl.LSN, error) {
 	var watcher sync.WaitGroup
 	defer watcher.Wait()
+
 	creating, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	if pid := replication.PID(); s.Blocked != nil {
 		watcher.Go(func() {
 			defer s.Blocked(nil)
@@ -41,6 +43,7 @@ func (s *Slot) Create(ctx context.Context, conn *pgx.Conn, replication *pgconn.P
 			}
 		})
 	}
+
 	return createSlot(ctx, replication, s.Name)
 }
 
@@ -48,10 +51,12 @@ func (s *Slot) Create(ctx context.Context, conn *pgx.Conn, replication *pgconn.P
 func whySlotCreationWaits(ctx context.Context, conn *pgx.Conn, pid uint32) error {
 	ctx, cancel := context.WithTimeout(ctx, server.CatalogTimeout)
 	defer cancel()
+
 	var xid string
 	if err := conn.QueryRow(ctx, awaitedTransactionSQL, pid).Scan(&xid); err != nil {
 		return server.Classify(err, "finding out why the replication slot is not created yet")
 	}
+
 	open, err := server.OpenTransactions(ctx, conn)
 	for _, t := range open {
 		if t.XID == xid {
@@ -72,12 +77,14 @@ func (s *Slot) AdvancePastOpenTransactions(ctx context.Context, conn *pgx.Conn) 
 		report = s.Blocked
 	}
 	defer report(nil)
+
 	awaited, err := server.OpenTransactions(ctx, conn)
 	for began := time.Now(); err == nil && len(awaited) > 0; {
 		if time.Since(began) >= blockerPollInterval {
 			report(faults.NewRetryableFault("the replication slot cannot be adopted until an open transaction ends: "+awaited[0].Holder,
 				awaited[0].EndSQL()))
 		}
+
 		wait.For(ctx, transactionPollInterval)
 		var open []server.Transaction
 		open, err = server.OpenTransactions(ctx, conn)
@@ -88,6 +95,7 @@ func (s *Slot) AdvancePastOpenTransactions(ctx context.Context, conn *pgx.Conn) 
 	if err != nil {
 		return 0, err
 	}
+
 	// The slot stops at the last flushed record, and this commit flushes asynchronous ones.
 	if err := server.WriteHeartbeat(ctx, conn); err != nil {
 		return 0, err

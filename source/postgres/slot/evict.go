@@ -33,6 +33,7 @@ const (
 // with longer escapes and cut off the epoch.
 func applicationName(base, cluster string, epoch uint64) string {
 	end := " " + cluster[:min(clusterIDPrefixLen, len(cluster))] + "." + strconv.FormatUint(epoch, 10)
+
 	plain := []byte(base)
 	for i, c := range plain {
 		if c < ' ' || c > '~' {
@@ -49,6 +50,7 @@ func parseApplicationName(name string) (base, cluster string, epoch uint64, ok b
 	if space < 0 || dot <= space+1 {
 		return "", "", 0, false
 	}
+
 	epoch, err := strconv.ParseUint(name[dot+1:], 10, 64)
 	if err != nil || strconv.FormatUint(epoch, 10) != name[dot+1:] {
 		return "", "", 0, false
@@ -65,6 +67,7 @@ func isEarlierRunOfPipeline(reader, ours string) bool {
 	if !ok || !ourOK || cluster != ourCluster || epoch >= ourEpoch {
 		return false
 	}
+
 	switch {
 	case base == ourBase:
 		return true
@@ -116,6 +119,7 @@ func (s *Slot) EvictStaleWalsender(ctx context.Context, conn *pgx.Conn, slot *St
 	if slot.ActivePID == 0 {
 		return nil
 	}
+
 	if !isEarlierRunOfPipeline(slot.Application, s.ReaderName(memory)) {
 		return slot.InUseFault(memory.ClusterID())
 	}
@@ -125,6 +129,7 @@ func (s *Slot) EvictStaleWalsender(ctx context.Context, conn *pgx.Conn, slot *St
 				"the reader is another kafkasync instance that runs with a copy of this instance's data_dir",
 			slot.Name, slot.describeActiveWalsender())
 	}
+
 	if err := memory.VerifyLease(ctx); err != nil {
 		return fmt.Errorf("verifying that this node is still the leader, before terminating an old reader of slot %s: %w", slot.Name, err)
 	}
@@ -132,6 +137,7 @@ func (s *Slot) EvictStaleWalsender(ctx context.Context, conn *pgx.Conn, slot *St
 		return err
 	}
 	s.log.InfoContext(ctx, "terminated the connection of an earlier run that still held the slot", "slot", slot.Name, "pid", slot.ActivePID, "application", slot.Application)
+
 	now, err := s.FindUsable(ctx, conn, server.Position{}, "")
 	if err != nil {
 		return err
@@ -139,6 +145,7 @@ func (s *Slot) EvictStaleWalsender(ctx context.Context, conn *pgx.Conn, slot *St
 	if now.ActivePID != 0 { // another process has taken the slot meanwhile
 		return fmt.Errorf("taking over slot %s: process %d is now reading the slot", slot.Name, now.ActivePID)
 	}
+
 	*slot = *now
 	return nil
 }
@@ -153,11 +160,13 @@ const terminateSQL = `SELECT pg_terminate_backend(a.pid, $5::bigint)
 func (s *Slot) terminateWalsender(ctx context.Context, conn *pgx.Conn, slot *State) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*evictionTimeout)
 	defer cancel()
+
 	var gone bool
 	var err error
 	for began := time.Now(); err == nil && !gone && time.Since(began) < evictionTimeout; {
 		err = conn.QueryRow(ctx, terminateSQL, slot.Name, slot.ActivePID, slot.Application, slot.ActiveSince, signalEvery.Milliseconds()).Scan(&gone)
 	}
+
 	switch {
 	case errors.Is(err, pgx.ErrNoRows): // the walsender has already exited
 		return nil
@@ -189,6 +198,7 @@ func (s *State) InUseFault(cluster string) *kafkasync.Fault {
 		Fix: fmt.Sprintf("SELECT pg_terminate_backend(%d); -- first stop that program, or it will reconnect; two programs cannot share a slot",
 			s.ActivePID),
 	}
+
 	if _, theirs, _, ok := parseApplicationName(s.Application); ok && theirs == cluster[:min(clusterIDPrefixLen, len(cluster))] {
 		fault.What += ", a process of this kafkasync cluster that may still be running the pipeline"
 		fault.Risk = ""

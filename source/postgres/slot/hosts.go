@@ -77,6 +77,7 @@ func (w *HostWatch) Run(ctx context.Context, found *atomic.Pointer[[]kafkasync.F
 func (w *HostWatch) Check(ctx context.Context, now time.Time) (found []kafkasync.Fault) {
 	before := w.staleSince
 	w.staleSince = map[string]time.Time{}
+
 	for _, host := range server.DistinctHosts(w.Settings) {
 		w.visit(ctx, host, now, func(ctx context.Context, conn *pgx.Conn, id server.Identity) error {
 			if id.System != w.Own.System {
@@ -85,20 +86,24 @@ func (w *HostWatch) Check(ctx context.Context, now time.Time) (found []kafkasync
 			if id.Writable && id.Timeline > w.Own.Timeline {
 				found = append(found, *newerPrimaryFault(host))
 			}
+
 			slot, err := w.findStaleSlot(ctx, conn)
 			if slot == nil {
 				return err
 			}
+
 			since, known := before[host]
 			if !known {
 				since = now
 			}
+
 			if now.Sub(since) >= staleSlotDroppedAfter {
 				if _, err = conn.Exec(ctx, "SELECT pg_drop_replication_slot($1)", slot.Name); err == nil {
 					w.Log.InfoContext(ctx, "dropped the slot that a former primary had kept", "slot", slot.Name, "server", host)
 					return nil
 				}
 			}
+
 			w.staleSince[host] = since
 			if now.Sub(since) >= staleSlotNamedAfter {
 				found = append(found, staleSlotFault(slot, host, err))
@@ -117,6 +122,7 @@ func (w *HostWatch) findStaleSlot(ctx context.Context, conn *pgx.Conn) (*State, 
 		w.PromotedAt == 0 || slot.ConfirmedFlush > w.PromotedAt || w.Flushed() <= w.PromotedAt {
 		return nil, err
 	}
+
 	replayed, err := server.QueryLSN(ctx, conn, "reading the standby's position", "CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE '0/0' END")
 	if replayed <= w.PromotedAt {
 		return nil, err
@@ -160,10 +166,12 @@ func ListPhysical(ctx context.Context, conn *pgx.Conn) ([]Physical, []string, er
 	if err != nil {
 		return nil, nil, server.Classify(err, "listing the slots of standbys")
 	}
+
 	var setting string
 	if err := conn.QueryRow(ctx, "SELECT current_setting('synchronized_standby_slots')").Scan(&setting); err != nil {
 		return nil, nil, server.Classify(err, "reading synchronized_standby_slots")
 	}
+
 	var listed []string
 	for name := range strings.SplitSeq(setting, ",") {
 		name = strings.Trim(strings.TrimSpace(name), `"`)

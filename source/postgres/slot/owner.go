@@ -117,6 +117,7 @@ func (s *Slot) Drop(ctx context.Context, conn *pgx.Conn) error {
 	if err := s.RequireCompatible(slot); err != nil {
 		return err
 	}
+
 	if s.lastWalsender.Load().holds(slot) { // closing a stream waits only server.CloseTimeout for its end
 		if err := s.terminateWalsender(ctx, conn, slot); err != nil {
 			return err
@@ -124,6 +125,7 @@ func (s *Slot) Drop(ctx context.Context, conn *pgx.Conn) error {
 	} else if slot.ActivePID != 0 {
 		return slot.InUseFault("")
 	}
+
 	_, err = conn.Exec(ctx, "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = $1 AND active_pid IS NULL", slot.Name)
 	return server.Classify(err, "dropping slot "+slot.Name)
 }

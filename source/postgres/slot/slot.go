@@ -108,6 +108,7 @@ func (s *Slot) RequireCompatible(slot *State) *kafkasync.Fault {
 	default:
 		return nil
 	}
+
 	return &kafkasync.Fault{Class: kafkasync.Stop, What: "the replication slot " + slot.Name + " " + what, Fix: server.FixOtherSlot}
 }
 
@@ -153,6 +154,7 @@ func Find(ctx context.Context, conn *pgx.Conn, name string) (*State, error) {
 	if err != nil {
 		return nil, server.Classify(err, "inspecting slot "+name)
 	}
+
 	if inactive != nil {
 		s.InactiveSince = *inactive
 	}
@@ -211,6 +213,7 @@ func (s *Slot) MissingFault(ctx context.Context, conn *pgx.Conn, at server.Posit
 	if at.Timeline == 0 {
 		return fault
 	}
+
 	id, err := server.Identify(ctx, conn.PgConn())
 	if err != nil {
 		return err
@@ -218,6 +221,7 @@ func (s *Slot) MissingFault(ctx context.Context, conn *pgx.Conn, at server.Posit
 	if id.System != at.System {
 		return systemIDMismatchFault(id.System, nil, at)
 	}
+
 	inactive, err := s.InactiveOthers(ctx, conn)
 	if err != nil {
 		return err
@@ -226,12 +230,14 @@ func (s *Slot) MissingFault(ctx context.Context, conn *pgx.Conn, at server.Posit
 		inactive = slices.DeleteFunc(inactive, func(name string) bool { return name != before })
 	}
 	fault.Fix = missingSlotAdvice(inactive)
+
 	if id.Timeline != at.Timeline {
 		fault.What = fmt.Sprintf("the replication slot %s does not exist on this server. "+
 			"The server was promoted or restored from a backup without the slot (server on timeline %d, checkpoint on timeline %d). "+
 			"Postgres 17 and later can copy slots to standbys; see kafkasync check",
 			s.Name, id.Timeline, at.Timeline)
 	}
+
 	if len(inactive) > 0 {
 		return fault // no LostError: next to a new slot, the old one would fill the disk
 	}
@@ -255,15 +261,18 @@ func createSlot(ctx context.Context, conn *pgconn.PgConn, name string) (pglogrep
 	if err != nil {
 		return 0, err
 	}
+
 	// Postgres 14 supports only the old syntax for options.
 	statement := "CREATE_REPLICATION_SLOT " + server.QuoteName(name) + " LOGICAL pgoutput NOEXPORT_SNAPSHOT"
 	if version >= server.FailoverVersion {
 		statement = "CREATE_REPLICATION_SLOT " + server.QuoteName(name) + " LOGICAL pgoutput (SNAPSHOT 'nothing', FAILOVER true)"
 	}
+
 	made, err := pglogrepl.ParseCreateReplicationSlot(conn.Exec(ctx, statement))
 	if err != nil {
 		return 0, server.Classify(err, "creating slot "+name)
 	}
+
 	lsn, err := pglogrepl.ParseLSN(made.ConsistentPoint)
 	if err != nil || lsn == 0 {
 		return 0, errors.Join(fmt.Errorf("creating slot %s: the server returned the invalid start LSN %q", name, made.ConsistentPoint), err)
@@ -282,6 +291,7 @@ func (s *Slot) FindUsable(ctx context.Context, conn *pgx.Conn, at server.Positio
 	if slot == nil {
 		return nil, s.MissingFault(ctx, conn, at, before)
 	}
+
 	// Update the retained WAL size even if streaming cannot start, because it keeps growing.
 	s.retained.Store(slot.Retained)
 	return slot, s.RequireUsable(slot)

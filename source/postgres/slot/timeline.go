@@ -30,6 +30,7 @@ func parseTimelineHistory(content []byte) ([]timelineAncestor, error) {
 		if line == "" || line[0] == '#' {
 			continue
 		}
+
 		fields := strings.Fields(line)
 		if len(fields) < 2 {
 			return nil, fmt.Errorf("the line %q has no LSN after the timeline ID", line)
@@ -38,10 +39,12 @@ func parseTimelineHistory(content []byte) ([]timelineAncestor, error) {
 		if err != nil || timeline < 1 {
 			return nil, fmt.Errorf("in the line %q, %q is not a timeline ID", line, fields[0])
 		}
+
 		end, err := pglogrepl.ParseLSN(fields[1])
 		if err != nil {
 			return nil, fmt.Errorf("the line %q has an invalid LSN: %w", line, err)
 		}
+
 		if n := len(history); n > 0 && int32(timeline) <= history[n-1].timeline {
 			return nil, fmt.Errorf("the timelines are out of order: %d is listed after %d", timeline, history[n-1].timeline)
 		}
@@ -76,6 +79,7 @@ func queryTimelineHistory(ctx context.Context, replication *pgconn.PgConn, timel
 	if err != nil {
 		return nil, server.Classify(err, "reading the history of timeline "+strconv.Itoa(int(timeline)))
 	}
+
 	history, err := parseTimelineHistory(answer.Content)
 	if err != nil {
 		return nil, fmt.Errorf("parsing the timeline history file %s: %w", answer.FileName, err)

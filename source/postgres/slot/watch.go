@@ -107,9 +107,11 @@ func (s *Slot) logRisk(ctx context.Context, conn *pgx.Conn, slot *State, risk Ri
 		s.log.InfoContext(ctx, "the replication slot is no longer at risk", about...)
 		return nil
 	}
+
 	if slot.SafeWALSize >= 0 {
 		about = append(about, "safe_bytes", slot.SafeWALSize)
 	}
+
 	cause := fmt.Sprintf("kafkasync has not confirmed the last %d bytes of the WAL: check the pipeline's lag", slot.Retained-slot.bytesPinnedByOpenTx())
 	if slot.bytesPinnedByOpenTx() > slot.Retained/2 {
 		holder, err := server.DescribeOldestTransaction(ctx, conn)
@@ -121,6 +123,7 @@ func (s *Slot) logRisk(ctx context.Context, conn *pgx.Conn, slot *State, risk Ri
 			cause += ": " + holder
 		}
 	}
+
 	s.log.WarnContext(ctx, "the replication slot is at risk", append(about, "danger", string(risk), "cause", cause)...)
 	return nil
 }
