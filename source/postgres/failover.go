@@ -58,6 +58,12 @@ func (s *Source) Warnings() (problems []kafkasync.Fault, notes []string) {
 	return problems, notes
 }
 
+// noteServer records the address of the server that the pipeline reads; nil if it is unknown.
+func (f *failoverState) noteServer(address *net.Addr) {
+	f.previous.Store(address)
+	f.shutDown.Store(false)
+}
+
 // noteFormerPrimary is called after a promotion. With one host, slot.HostWatch cannot see other servers.
 func (f *failoverState) noteFormerPrimary() {
 	if !server.IsMultiHost(f.dialer.Settings) {

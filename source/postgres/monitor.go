@@ -213,8 +213,7 @@ func (m *monitor) refreshEndOfWAL(ctx context.Context, conn *pgx.Conn) error {
 	}
 
 	m.walEnd.Store(uint64(head))
-	now := time.Now()
-	m.answeredAt.Store(&now)
+	m.answeredAt.Store(new(time.Now()))
 	return nil
 }
 

@@ -49,8 +49,7 @@ func (s *Source) Open(ctx context.Context, from source.Position, memory source.P
 
 func (o *opener) open(ctx context.Context, at server.Position, memory source.PipelineState) (_ source.Stream, err error) {
 	if _, known := o.failover.published.Begin(memory); !known { // another node may have read another server
-		o.failover.previous.Store(nil)
-		o.failover.shutDown.Store(false)
+		o.failover.noteServer(nil)
 	}
 
 	conn, id, err := o.dialer.ConnectForResume(ctx, at)
@@ -96,8 +95,7 @@ func (o *opener) open(ctx context.Context, at server.Position, memory source.Pip
 	st.wire = w
 	memory.SetSourceSpecificState(source.Position(o.slot.Name))
 	o.dialer.FollowStream(id)
-	o.failover.previous.Store(new(replication.Conn().RemoteAddr()))
-	o.failover.shutDown.Store(false)
+	o.failover.noteServer(new(replication.Conn().RemoteAddr()))
 
 	o.startGoroutines(ctx, st, id)
 	return st, nil

@@ -53,9 +53,9 @@ func (p *Reader) getOrBuildPlan(ctx context.Context, name string) (*pagePlan, er
 	if err != nil {
 		return nil, err
 	}
-	var total int64
-	if err := p.conn.QueryRow(ctx, rowEstimateSQL, t.OID).Scan(&total); err != nil {
-		return nil, server.Classify(err, "inspecting table "+name)
+	total, err := server.QueryValue[int64](ctx, p.conn, "inspecting table "+name, rowEstimateSQL, t.OID)
+	if err != nil {
+		return nil, err
 	}
 
 	primary := t.PrimaryKey()

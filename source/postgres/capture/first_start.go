@@ -111,10 +111,8 @@ const relationKindSQL = `SELECT coalesce((SELECT CASE c.relkind WHEN 'v' THEN 'a
 // nonTableRelationKind returns the kind of the relation with that name if it is not a table, else
 // "".
 func nonTableRelationKind(ctx context.Context, conn *pgx.Conn, name string) (string, error) {
-	var kind string
 	schema, short := source.SplitName(name)
-	err := conn.QueryRow(ctx, relationKindSQL, schema, short).Scan(&kind)
-	return kind, server.Classify(err, "looking for "+name)
+	return server.QueryValue[string](ctx, conn, "looking for "+name, relationKindSQL, schema, short)
 }
 
 // tablesToPublishBeforeSlot returns the tables that must be in the publication before a new slot is

@@ -64,9 +64,10 @@ func readTableInventory(ctx context.Context, conn *pgx.Conn, publication string)
 		return tableInventory{}, err
 	}
 
-	var shape string // read before the entries, so that DDL between the two queries is not missed
-	if err := conn.QueryRow(ctx, schemaHashSQL).Scan(&shape); err != nil {
-		return tableInventory{}, server.Classify(err, "checking for schema changes")
+	// Read before the entries, so that DDL between the two queries is not missed.
+	shape, err := server.QueryValue[string](ctx, conn, "checking for schema changes", schemaHashSQL)
+	if err != nil {
+		return tableInventory{}, err
 	}
 
 	entries, err := queryInventoryEntries(ctx, conn, p)

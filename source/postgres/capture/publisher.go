@@ -60,10 +60,9 @@ func (pb *Publisher) Ensure(ctx context.Context, conn *pgx.Conn, configured []ca
 // privileges. The check keeps failing statements out of the server log. The caller retries every
 // few seconds, and each failed CREATE PUBLICATION would be logged with the names of all tables.
 func (pb *Publisher) createPublicationIfAllowed(ctx context.Context, conn *pgx.Conn, found []catalog.Table) error {
-	var creates bool
-	err := conn.QueryRow(ctx, "SELECT has_database_privilege(current_database(), 'CREATE')").Scan(&creates)
+	creates, err := server.QueryValue[bool](ctx, conn, "checking the role's privileges", "SELECT has_database_privilege(current_database(), 'CREATE')")
 	if err != nil {
-		return server.Classify(err, "checking the role's privileges")
+		return err
 	}
 
 	if err := server.FirstFault(pb.RequireCreatePrivilege(creates, found)); err != nil {

@@ -59,29 +59,31 @@ func dropFromPublicationSQL(publication, quoted string) string {
 	return fmt.Sprintf("ALTER PUBLICATION %s DROP TABLE %s;", server.QuoteName(publication), withOnlyKeyword(quoted))
 }
 
-// inspectTables reads the definitions of the captured and the published tables, and returns the
-// captured ones. It also unpublishes each table whose UPDATE and DELETE fail while it is published.
-func (ct *Tracker) inspectTables(ctx context.Context, conn *pgx.Conn, inv *tableInventory) ([]catalog.Table, error) {
-	captures := ct.selector.Captures
+// readTables returns the definitions of the tables that are configured or published.
+func (ct *Tracker) readTables(ctx context.Context, conn *pgx.Conn, inv *tableInventory) ([]catalog.Table, error) {
 	all, err := catalog.List(ctx, conn, func(name string) bool {
 		e := inv.byName(name)
-		return captures(name) || e != nil && e.Published
+		return ct.selector.Captures(name) || e != nil && e.Published
 	})
+	inv.publication.AllowPublishedGeneratedColumns(all)
+	return all, err
+}
+
+// protectApplication unpublishes each table whose UPDATE and DELETE fail while it is published. It
+// starts a new list of problems, and returns the configured tables.
+func (ct *Tracker) protectApplication(ctx context.Context, conn *pgx.Conn, inv *tableInventory) ([]catalog.Table, error) {
+	all, err := ct.readTables(ctx, conn, inv)
 	if err != nil {
 		return nil, err
 	}
 
 	clear(ct.problems)
-	if p := inv.publication; p != nil {
-		p.AllowPublishedGeneratedColumns(all)
+	failing := slicesx.Filter(all, func(t catalog.Table) bool {
+		return inv.publication != nil && inv.publication.IncludesTable(&t) && !t.HasUsableReplicaIdentity()
+	})
+	err = ct.unpublishTablesWithFailingDML(ctx, conn, inv, failing)
 
-		failing := slicesx.Filter(all, func(t catalog.Table) bool { return p.IncludesTable(&t) && !t.HasUsableReplicaIdentity() })
-		if err := ct.unpublishTablesWithFailingDML(ctx, conn, inv, failing); err != nil {
-			return nil, err
-		}
-	}
-
-	return slices.DeleteFunc(all, func(t catalog.Table) bool { return !captures(t.Name) }), nil
+	return slicesx.Filter(all, func(t catalog.Table) bool { return ct.selector.Captures(t.Name) }), err
 }
 
 // unpublishTablesWithFailingDML removes tables from the publication because their UPDATE and DELETE

@@ -60,7 +60,7 @@ type Tracker struct {
 	schemaHash      string                           // tableInventory.schemaHash of that snapshot
 	awaitingCapture map[string]*tableAwaitingCapture // keyed by publicationMembershipID
 	// problems maps a table's name to the reason why some of its changes are not captured. Each
-	// call to inspectTables resets the map.
+	// call to protectApplication resets the map.
 	problems     map[string]error
 	uncapturable map[string]bool // tables in the publication that cannot be captured
 	Skipped      *SkippedTables
@@ -228,7 +228,7 @@ func (ct *Tracker) Poll(ctx context.Context, conn *pgx.Conn) error {
 // applyCatalogChanges updates the stored list of captured tables, and the publication, after the
 // catalog has changed. It returns the published tables.
 func (ct *Tracker) applyCatalogChanges(ctx context.Context, conn *pgx.Conn, inv *tableInventory) ([]catalog.Table, error) {
-	found, err := ct.inspectTables(ctx, conn, inv)
+	found, err := ct.protectApplication(ctx, conn, inv)
 	if err != nil {
 		return nil, err
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/findings"
@@ -144,11 +145,7 @@ func (c *checker) loadServerState(ctx context.Context) bool {
 	}
 
 	c.pub.AllowPublishedGeneratedColumns(c.tables) // before the tables are copied to c.captured
-	for _, t := range c.tables {
-		if c.sel.Captures(t.Name) {
-			c.captured = append(c.captured, t)
-		}
-	}
+	c.captured = slicesx.Filter(c.tables, func(t catalog.Table) bool { return c.sel.Captures(t.Name) })
 
 	if c.slot, err = c.own.Find(ctx, c.conn); c.failed("P15", err) {
 		return false

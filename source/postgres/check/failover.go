@@ -279,9 +279,8 @@ const hasStandbySQL = `SELECT EXISTS (SELECT FROM pg_replication_slots WHERE slo
 // may point to one after a failover. It is only a hint, because an external tool may copy the slot,
 // which the primary cannot see.
 func hintIfStandbysMayLackSlot(ctx context.Context, c *checker) {
-	var followed bool
-	err := c.conn.QueryRow(ctx, hasStandbySQL).Scan(&followed)
-	if !c.failed("P23", server.Classify(err, "looking for standbys")) && followed {
+	followed, err := server.QueryValue[bool](ctx, c.conn, "looking for standbys", hasStandbySQL)
+	if !c.failed("P23", err) && followed {
 		c.Hintf("P23", riskSlotNotOnStandby, fixSlotNotOnStandby, "the server has a standby, but Postgres %d does not copy slot %s to it",
 			c.server.Version/10000, c.own.Name)
 	}

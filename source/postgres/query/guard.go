@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/kafkasync/kafkasync/source"
@@ -11,20 +12,20 @@ import (
 
 // execGuarded runs the statements that add queues, in one round trip. It checks the commits first,
 // and returns source.ErrNotVisible unless the statements see them. See source.Guard.
-func (c *documentConn) execGuarded(ctx context.Context, commits []source.Commit, add func(*pgconn.Batch)) (*pgconn.MultiResultReader, error) {
+func execGuarded(ctx context.Context, conn *pgx.Conn, commits []source.Commit, add func(*pgconn.Batch)) (*pgconn.MultiResultReader, error) {
 	var batch pgconn.Batch
 	if len(commits) > 0 {
 		batch.ExecParams(txSnapshotSQL, nil, nil, nil, nil)
 	}
 	add(&batch)
 
-	results := c.conn.PgConn().ExecBatch(ctx, &batch)
+	results := conn.PgConn().ExecBatch(ctx, &batch)
 	if len(commits) == 0 || results.NextResult() && showsCommits(results.ResultReader().Read(), commits) {
 		return results, nil
 	}
 
 	// An error of the statements does not count: an outdated row may have caused it.
-	if err := results.Close(); c.conn.IsClosed() {
+	if err := results.Close(); conn.IsClosed() {
 		return nil, cmp.Or(err, source.ErrNotVisible)
 	}
 	return nil, source.ErrNotVisible
@@ -42,8 +43,8 @@ func showsCommits(result *pgconn.Result, commits []source.Commit) bool {
 }
 
 // queryGuarded is execGuarded for one statement.
-func (c *documentConn) queryGuarded(ctx context.Context, commits []source.Commit, sql string, params [][]byte) *pgconn.Result {
-	results, err := c.execGuarded(ctx, commits, func(b *pgconn.Batch) { b.ExecParams(sql, params, nil, nil, nil) })
+func queryGuarded(ctx context.Context, conn *pgx.Conn, commits []source.Commit, sql string, params [][]byte) *pgconn.Result {
+	results, err := execGuarded(ctx, conn, commits, func(b *pgconn.Batch) { b.ExecParams(sql, params, nil, nil, nil) })
 	if err != nil {
 		return &pgconn.Result{Err: err}
 	}

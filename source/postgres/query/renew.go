@@ -34,7 +34,7 @@ func readTableVersion(rows *pgconn.ResultReader) string {
 
 // Renew implements documents.Statement, in one round trip.
 func (s *documentStatement) Renew(ctx context.Context) error {
-	p := s.c.conn.PgConn().StartPipeline(ctx)
+	p := s.conn.PgConn().StartPipeline(ctx)
 	p.SendQueryParams(tableVersionSQL, tableVersionArgs(s.spec.Table), nil, nil, nil)
 	p.SendPrepare("", s.shapeSQL(), nil)
 	p.SendDeallocate(s.name)

@@ -30,7 +30,7 @@ func (s *documentStatement) excludeUnreadChildTables(ctx context.Context, t *cat
 		return nil
 	}
 
-	rows, _ := s.c.conn.Query(ctx, childrenSQL, t.OID) // CollectRows returns the error
+	rows, _ := s.conn.Query(ctx, childrenSQL, t.OID) // CollectRows returns the error
 	children, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (string, error) {
 		var schema, name string
 		err := row.Scan(&schema, &name)
@@ -40,7 +40,7 @@ func (s *documentStatement) excludeUnreadChildTables(ctx context.Context, t *cat
 		return err
 	}
 
-	plan, err := (&traceCatalog{conn: s.c.conn}).explainTableAccesses(ctx, s.sqlToExecuteWithNoKeys())
+	plan, err := (&traceCatalog{conn: s.conn}).explainTableAccesses(ctx, s.sqlToExecuteWithNoKeys())
 	s.scope.Children = slices.ContainsFunc(plan, func(a trace.Access) bool { return slices.Contains(children, a.Table) })
 	if list, ok := strings.CutSuffix(s.scope.KeysSQL, t.QuotedName()); ok && !s.scope.Children {
 		s.scope.KeysSQL = list + "ONLY " + t.QuotedName()

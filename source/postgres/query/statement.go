@@ -26,7 +26,8 @@ import (
 
 // documentStatement implements documents.Statement.
 type documentStatement struct {
-	c     *documentConn
+	conn  *pgx.Conn
+	row   *source.Batch // holds the values of one document; shared by the statements of conn
 	spec  source.Query
 	text  documents.QueryTemplate
 	query string   // the user's SQL
@@ -72,7 +73,7 @@ func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*d
 		return nil, err
 	}
 
-	s := &documentStatement{c: c, spec: q, tableVersion: version, name: fmt.Sprintf("documents_%.12x", sha256.Sum256(fmt.Append(nil, q.Table, "\x00", q.SQL, q.Exact)))}
+	s := &documentStatement{conn: c.conn, row: &c.row, spec: q, tableVersion: version, name: fmt.Sprintf("documents_%.12x", sha256.Sum256(fmt.Append(nil, q.Table, "\x00", q.SQL, q.Exact)))}
 	if s.key, err = c.selector.WantedColumns(q.Table, t.ColumnNames(), t.PrimaryKey()); err != nil {
 		return nil, fmt.Errorf("choosing the key of %s: %w", q.Table, err)
 	}
@@ -106,7 +107,7 @@ func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*d
 // prepare prepares two statements: the one that loads documents by key, and one that detects a
 // change of the query's columns (see shapeSuffix).
 func (s *documentStatement) prepare(ctx context.Context, table string) error {
-	conn := s.c.conn.PgConn()
+	conn := s.conn.PgConn()
 
 	// Prepare the bare query first, so that the message and position of an error refer to the
 	// user's text.
@@ -134,11 +135,11 @@ func (s *documentStatement) prepare(ctx context.Context, table string) error {
 			"because kafkasync adds its own. To filter a subquery, write id IN (42 /*ids*/); kafkasync replaces 42 with the ids that it loads"))
 	}
 
-	keyIndexes, err := s.findKeyColumns(ctx, table, shape.Fields)
+	keyIndexes, err := s.bindKeyColumns(ctx, table, shape.Fields)
 	if err != nil {
 		return err
 	}
-	types, err := describeTypes(ctx, s.c.conn, shape.Fields)
+	types, err := describeTypes(ctx, s.conn, shape.Fields)
 	if err != nil {
 		return err
 	}
@@ -148,8 +149,9 @@ func (s *documentStatement) prepare(ctx context.Context, table string) error {
 	return err
 }
 
-// findKeyColumns returns the indexes of the key columns in the query's result, and sets s.kinds.
-func (s *documentStatement) findKeyColumns(ctx context.Context, table string, columns []pgconn.FieldDescription) ([]int, error) {
+// bindKeyColumns sets the kinds of the key columns and the query that lists all keys. It returns
+// the indexes of the key columns in the query's result.
+func (s *documentStatement) bindKeyColumns(ctx context.Context, table string, columns []pgconn.FieldDescription) ([]int, error) {
 	names := slicesx.Map(columns, func(f pgconn.FieldDescription) string { return f.Name })
 	keyIndexes, err := documents.KeyColumnIndexes(s.spec, names, s.key)
 	if err != nil {
@@ -157,7 +159,7 @@ func (s *documentStatement) findKeyColumns(ctx context.Context, table string, co
 	}
 
 	keysSQL := "SELECT " + server.QuoteNames(s.key) + " FROM " + table
-	own, err := s.c.conn.PgConn().Prepare(ctx, "", keysSQL, nil)
+	own, err := s.conn.PgConn().Prepare(ctx, "", keysSQL, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -276,7 +278,7 @@ func (s *documentStatement) Run(ctx context.Context, keys []documents.Key, commi
 		arrays[i] = encodeTextArray(keys, i)
 	}
 
-	results, err := s.c.execGuarded(ctx, commits, func(batch *pgconn.Batch) {
+	results, err := execGuarded(ctx, s.conn, commits, func(batch *pgconn.Batch) {
 		batch.ExecPrepared(s.name+shapeSuffix, nil, nil, nil)
 		if s.parseEachRun {
 			batch.ExecParams(s.sql, arrays, nil, nil, nil)
@@ -311,15 +313,15 @@ func (s *documentStatement) emitRowIfKeyMatches(row [][]byte, keys []documents.K
 		return fmt.Errorf("reading documents: the server returned a row for key number %q, which is not one of the %d requested keys", row[0], len(keys))
 	}
 
-	if s.c.row.Size() > source.MaxBatchBytes {
-		s.c.row = source.Batch{} // free the memory of a large document
+	if s.row.Size() > source.MaxBatchBytes {
+		*s.row = source.Batch{} // free the memory of a large document
 	}
-	s.c.row.Reset()
+	s.row.Reset()
 
 	for i, text := range row[1:] {
 		value := source.Value{Kind: source.Null}
 		if text != nil {
-			if value, err = s.decoders[i](&s.c.row, text); err != nil {
+			if value, err = s.decoders[i](s.row, text); err != nil {
 				return &documents.RowError{Err: err}
 			}
 		}

@@ -120,20 +120,23 @@ type planStep struct {
 	Rows      float64 `json:"Plan Rows"`
 	Filter    string
 	Plans     []*planStep
-
-	limited bool // directly below a LIMIT, so it reads few rows
 }
 
-// relationScans returns the plan nodes that read a relation. It also sets the field `limited` on
-// each node that has no filter and is directly below a Limit node.
-func (s *planStep) relationScans() (all []*planStep) {
+// relationScan is a plan node that reads a relation.
+type relationScan struct {
+	*planStep
+
+	limited bool // unfiltered and directly below a LIMIT, so it reads few rows
+}
+
+// relationScans returns the plan nodes that read a relation.
+func (s *planStep) relationScans(belowLimit bool) (all []relationScan) {
 	if s.Relation != "" {
-		all = append(all, s)
+		all = append(all, relationScan{s, belowLimit && s.Filter == ""})
 	}
 
 	for _, child := range s.Plans {
-		child.limited = s.Type == "Limit" && child.Filter == ""
-		all = append(all, child.relationScans()...)
+		all = append(all, child.relationScans(s.Type == "Limit")...)
 	}
 	return all
 }
@@ -179,7 +182,7 @@ func (c *traceCatalog) explainTableAccesses(ctx context.Context, sql string) (al
 		return nil, err
 	}
 
-	scans := plans[0].Plan.relationScans()
+	scans := plans[0].Plan.relationScans(false)
 	var schemas, names []string
 	for _, step := range scans {
 		schemas = append(schemas, step.Schema)
@@ -209,11 +212,13 @@ func (c *traceCatalog) explainTableAccesses(ctx context.Context, sql string) (al
 			all = append(all, access)
 		}
 
-		if scan := [3]string{step.Schema, step.Relation, access.Alias}; !counted[scan] && !step.limited && step.isFullScan(step.Alias, r.Leading) {
+		switch scan := [3]string{step.Schema, step.Relation, access.Alias}; {
+		case counted[scan], step.limited:
+		case step.isFullScan(step.Alias, r.Leading):
 			all[at].Scanned += r.Rows
 			counted[scan] = true
-		} else if !counted[scan] && !step.limited {
-			matched, err := c.estimateConstantSearch(ctx, step)
+		default:
+			matched, err := c.estimateConstantSearch(ctx, step.planStep)
 			if err != nil {
 				return nil, err
 			}
@@ -291,7 +296,7 @@ func (c *documentConn) FindAffectedDocumentKeys(ctx context.Context, page trace.
 	params = append(params, append([]byte{}, page.After...)) // nil would be NULL
 	sql := affectedDocumentKeysSQL(page.Lookup, func(i int) string { return fmt.Sprintf("$%d::text[]", i+1) }, len(page.Rows), fmt.Sprintf("$%d", len(params)))
 
-	result := c.queryGuarded(ctx, page.Guard, sql, params)
+	result := queryGuarded(ctx, c.conn, page.Guard, sql, params)
 	if result.Err != nil {
 		if err = classifyLookupError(result.Err); !errors.Is(err, source.ErrLookupFailed) {
 			err = server.Classify(err, "looking up documents of "+page.Table)

@@ -41,7 +41,7 @@ func IsLoginRefused(err error) bool {
 }
 
 // IsBackendBusy reports whether a backend's row in pg_stat_activity meets the condition.
-func IsBackendBusy(ctx context.Context, to *pgx.ConnConfig, pid uint32, condition string) (busy bool, err error) {
+func IsBackendBusy(ctx context.Context, to *pgx.ConnConfig, pid uint32, condition string) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, ConnectTimeout)
 	defer cancel()
 
@@ -51,8 +51,7 @@ func IsBackendBusy(ctx context.Context, to *pgx.ConnConfig, pid uint32, conditio
 	}
 	defer Close(ctx, conn)
 
-	err = conn.QueryRow(ctx, "SELECT EXISTS (SELECT FROM pg_stat_activity WHERE pid = $1::bigint AND "+condition+")", pid).Scan(&busy)
-	return busy, Classify(err, "checking whether the server is busy")
+	return QueryValue[bool](ctx, conn, "checking whether the server is busy", "SELECT EXISTS (SELECT FROM pg_stat_activity WHERE pid = $1::bigint AND "+condition+")", pid)
 }
 
 // shutdownProbeTimeout is short, because a server that shuts down waits for the probe.

@@ -62,13 +62,18 @@ func QueryRow(ctx context.Context, conn *pgconn.PgConn, sql string, columns int)
 }
 
 // QueryLSN evaluates an SQL expression of type pg_lsn.
-func QueryLSN(ctx context.Context, conn *pgx.Conn, doing, expression string, args ...any) (lsn pglogrepl.LSN, err error) {
-	err = conn.QueryRow(ctx, "SELECT ("+expression+")::text", args...).Scan(&lsn)
-	return lsn, Classify(err, doing)
+func QueryLSN(ctx context.Context, conn *pgx.Conn, doing, expression string, args ...any) (pglogrepl.LSN, error) {
+	return QueryValue[pglogrepl.LSN](ctx, conn, doing, "SELECT ("+expression+")::text", args...)
 }
 
 // Collect runs a query, and returns its rows as converted by to.
 func Collect[T any](ctx context.Context, conn *pgx.Conn, to pgx.RowToFunc[T], sql string, args ...any) ([]T, error) {
 	rows, _ := conn.Query(ctx, sql, args...) // CollectRows returns the error
 	return pgx.CollectRows(rows, to)
+}
+
+// QueryValue runs a query that returns one value. doing names the operation in an error.
+func QueryValue[T any](ctx context.Context, conn *pgx.Conn, doing, sql string, args ...any) (value T, err error) {
+	err = conn.QueryRow(ctx, sql, args...).Scan(&value)
+	return value, Classify(err, doing)
 }

@@ -59,9 +59,8 @@ func (t Transaction) EndSQL() string {
 
 // OldestOpenXID returns the id of the oldest open transaction of the server, or the next id if
 // none is open.
-func OldestOpenXID(ctx context.Context, conn *pgx.Conn) (oldest int64, err error) {
-	err = conn.QueryRow(ctx, "SELECT pg_snapshot_xmin(pg_current_snapshot())::text::bigint").Scan(&oldest)
-	return oldest, Classify(err, "checking for open transactions")
+func OldestOpenXID(ctx context.Context, conn *pgx.Conn) (int64, error) {
+	return QueryValue[int64](ctx, conn, "checking for open transactions", "SELECT pg_snapshot_xmin(pg_current_snapshot())::text::bigint")
 }
 
 // QueryOldestAndNewXID returns the oldest open transaction's ID, and allocates an ID higher

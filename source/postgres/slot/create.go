@@ -52,9 +52,9 @@ func whySlotCreationWaits(ctx context.Context, conn *pgx.Conn, pid uint32) error
 	ctx, cancel := context.WithTimeout(ctx, server.CatalogTimeout)
 	defer cancel()
 
-	var xid string
-	if err := conn.QueryRow(ctx, awaitedTransactionSQL, pid).Scan(&xid); err != nil {
-		return server.Classify(err, "finding out why the replication slot is not created yet")
+	xid, err := server.QueryValue[string](ctx, conn, "finding out why the replication slot is not created yet", awaitedTransactionSQL, pid)
+	if err != nil {
+		return err
 	}
 
 	open, err := server.OpenTransactions(ctx, conn)

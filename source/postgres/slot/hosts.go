@@ -167,9 +167,9 @@ func ListPhysical(ctx context.Context, conn *pgx.Conn) ([]Physical, []string, er
 		return nil, nil, server.Classify(err, "listing the slots of standbys")
 	}
 
-	var setting string
-	if err := conn.QueryRow(ctx, "SELECT current_setting('synchronized_standby_slots')").Scan(&setting); err != nil {
-		return nil, nil, server.Classify(err, "reading synchronized_standby_slots")
+	setting, err := server.QueryValue[string](ctx, conn, "reading synchronized_standby_slots", "SELECT current_setting('synchronized_standby_slots')")
+	if err != nil {
+		return nil, nil, err
 	}
 
 	var listed []string

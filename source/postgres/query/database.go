@@ -1,5 +1,5 @@
 // Package query runs the queries of stores on Postgres. It is the Postgres half of two packages:
-// documents.go and statement.go load documents for source/documents, and trace*.go tell source/trace
+// database.go and statement.go load documents for source/documents, and trace*.go tell source/trace
 // what a query depends on.
 package query
 
