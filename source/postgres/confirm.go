@@ -15,8 +15,8 @@ import (
 // standby dies. The flush position that advances our slot would then also acknowledge commits. The
 // setting can change at any time, so two rules always apply:
 //
-//   - A flush position is followed by a flush position of 0 (see sendFeedback). Postgres counts such
-//     a client as asynchronous, and never waits for it.
+//   - A flush position is followed by a flush position of 0 (see sendFeedback). Postgres counts
+//     such a client as asynchronous, and never waits for it.
 //   - A position is flushed only once it is safe: no commit before it still waits for a standby.
 //
 // A position is safe if, after it was read, one of these was seen:

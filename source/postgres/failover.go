@@ -64,7 +64,8 @@ func (f *failoverState) noteServer(address *net.Addr) {
 	f.shutDown.Store(false)
 }
 
-// noteFormerPrimary is called after a promotion. With one host, slot.HostWatch cannot see other servers.
+// noteFormerPrimary is called after a promotion. With one host, slot.HostWatch cannot see other
+// servers.
 func (f *failoverState) noteFormerPrimary() {
 	if !server.IsMultiHost(f.dialer.Settings) {
 		f.promoted.Store(new(time.Now()))

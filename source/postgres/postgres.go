@@ -1,23 +1,3 @@
-// Package postgres is the change data capture source for Postgres. It reads the WAL through logical
-// replication, with the pgoutput plugin and protocol version 2.
-//
-// A position is always the end of a transaction, or the end of a WAL range without changes for this
-// pipeline. The stream sends feedback at least every 10 seconds, even inside a huge transaction,
-// and the reported flush LSN never passes the last confirmed position. Memory does not grow with
-// the size of a transaction: a large transaction is streamed while in progress, and is spooled to a
-// file beyond 16 MiB.
-//
-// The package never creates, alters or writes a table, and never drops a usable slot. It publishes
-// no table whose UPDATE and DELETE would then fail for the application, and removes a table from
-// the publication when they do fail. Values of unknown types are passed on in the server's text
-// format.
-//
-// Start reading at stream.go, which decodes the WAL with package pgoutput. first_start.go creates
-// the publication and the slot, open.go starts the stream, continuity.go decides where it resumes,
-// and timeline.go recovers from a loss of WAL. coverage*.go decide which tables are captured, and
-// coverage_skipped.go which rows are skipped. monitor.go monitors the server, failover.go the other
-// servers, and read*.go read rows for backfills. check*.go implement kafkasync check with the same
-// conditions as a run; provider.go adapts their fixes to managed servers.
 package postgres
 
 import (

@@ -64,7 +64,7 @@ func UnreadableTablesFault(ctx context.Context, conn *pgx.Conn, sel source.Selec
 		keys := slices.Concat(key, t.PaginationColumns(key))
 		wanted, err := t.WantedColumns(sel)
 		if err != nil {
-			wanted = nil // TableProblems reports the error
+			wanted = nil // package capture reports the error
 		}
 
 		for _, name := range slices.Compact(slices.Sorted(slices.Values(slices.Concat(wanted, keys)))) {

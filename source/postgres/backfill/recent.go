@@ -70,7 +70,8 @@ func (p *Reader) readRecentPage(ctx context.Context, page source.RecentPage, b *
 		return source.Progress{}, err
 	}
 
-	// A frozen row keeps its xmin, which seems to be in the future once it is 2^31 transactions old.
+	// A frozen row keeps its xmin, which seems to be in the future once it is 2^31 transactions
+	// old.
 	recent := fmt.Sprintf("age(xmin) BETWEEN 0 AND (SELECT age('%d'::xid))", since.Xmin&math.MaxUint32)
 
 	at := heapCursor{Span: maxPageBlocks, End: slices.Max(append(plan.blocks, 0))}

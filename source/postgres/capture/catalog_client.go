@@ -31,8 +31,8 @@ type catalogClient struct {
 	idleTimer *time.Timer // closes the idle connection
 }
 
-// withConn calls query with a connection and a context limited to server.QueryTimeout. If query fails on a
-// reused connection, which the server may have closed, it is retried on a new one.
+// withConn calls query with a connection and a context limited to server.QueryTimeout. If query
+// fails on a reused connection, which the server may have closed, it is retried on a new one.
 func (c *catalogClient) withConn(ctx context.Context, query func(context.Context, *pgx.Conn) error) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

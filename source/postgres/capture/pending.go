@@ -315,7 +315,7 @@ func (ct *Tracker) logBlockingTransaction(ctx context.Context, conn *pgx.Conn, e
 }
 
 // saveCaptureProblems saves the reasons why tables were not captured at the last catalog poll.
-// CaptureProblems returns them.
+// State.Problems returns them.
 func (ct *Tracker) saveCaptureProblems() {
 	why := maps.Clone(ct.problems)
 	for _, e := range ct.lastInventory.entries {

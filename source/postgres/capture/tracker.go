@@ -2,9 +2,10 @@
 // server sends only the changes of published tables, and does not log what DDL does to rows. So the
 // package polls the catalog, and records a gap wherever changes may have been missed.
 //
-// A Publisher (publisher.go, rules.go) decides which tables may be published. A Tracker (tracker.go)
-// runs beside each stream. pending.go starts the capture of a new table; rename.go, keys.go and
-// rewrite.go find the gaps that DDL causes; skipped.go tells the decoder which rows to leave out.
+// A Publisher (publisher.go, rules.go) decides which tables may be published. A Tracker
+// (tracker.go) runs beside each stream. pending.go starts the capture of a new table; rename.go,
+// keys.go and rewrite.go find the gaps that DDL causes; skipped.go tells the decoder which rows to
+// leave out.
 package capture
 
 import (

@@ -1,5 +1,6 @@
 // Package catalog describes the tables of a Postgres database: their columns, keys, partitions and
-// replica identities. It reads the catalog as it is now, which may be newer than the WAL being read.
+// replica identities. It reads the catalog as it is now, which may be newer than the WAL being
+// read.
 //
 // table.go holds the description, and list.go the queries that fill it in.
 package catalog

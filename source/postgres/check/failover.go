@@ -101,7 +101,7 @@ func conninfoOfPrimary(settings *pgx.ConnConfig, primary string) string {
 
 	var hosts, ports []string
 	for _, address := range servers {
-		host, port, _ := net.SplitHostPort(address) // cannot fail: server comes from joinHostPort
+		host, port, _ := net.SplitHostPort(address) // cannot fail: the address has a port
 		hosts = append(hosts, host)
 		ports = append(ports, port)
 	}

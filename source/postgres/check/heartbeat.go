@@ -129,7 +129,7 @@ func checkRunningNodeAcksHeartbeat(ctx context.Context, c *checker) {
 }
 
 // queryConfirmedLSN returns how far the running node has got, or 0. With synchronous replication,
-// that is its checkpoint, because the confirmGate holds the slot back on purpose.
+// that is its checkpoint, because the stream holds the slot back on purpose.
 func (c *checker) queryConfirmedLSN(ctx context.Context) (pglogrepl.LSN, error) {
 	state, err := server.QuerySyncState(ctx, c.conn, 0)
 	if err != nil {

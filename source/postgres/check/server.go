@@ -184,7 +184,7 @@ func hintIfSuperuser(c *checker) {
 // may be down.
 //
 // Second, the wildcard lets any client become a synchronous standby. kafkasync itself avoids that:
-// see confirmGate.
+// see ../confirm.go.
 func checkSyncReplication(ctx context.Context, c *checker) {
 	var standbys, awaited string
 	err := c.conn.QueryRow(ctx, "SELECT current_setting('synchronous_standby_names'), coalesce(current_setting('synchronized_standby_slots', true), '')").

@@ -23,8 +23,8 @@ func (n typeName) builtin() builtin {
 	return findType(func(t builtin) bool { return n.schema == "" && t.name == n.name })
 }
 
-// sourceType returns the type of a column in the WAL. The WAL names a domain's base type, but not its
-// precision.
+// sourceType returns the type of a column in the WAL. The WAL names a domain's base type, but not
+// its precision.
 func (c *column) sourceType(names map[uint32]typeName) source.Type {
 	if name, custom := names[c.typeOID]; custom {
 		return TypeOf(name.builtin().oid, 0, 0)

@@ -53,8 +53,8 @@ func (db *Database) replicaConfig() (*pgx.ConnConfig, error) {
 	return conn, nil
 }
 
-// visiblePositionSQL returns a server.Position that includes all visible commits. The database's OID is
-// appended to the system identifier.
+// visiblePositionSQL returns a server.Position that includes all visible commits. The database's
+// OID is appended to the system identifier.
 //
 // No function returns a standby's timeline, so the query takes the highest of several sources: the
 // WAL receiver, visible only to pg_read_all_stats, and the control file, which can lag until the

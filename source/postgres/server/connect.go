@@ -139,7 +139,8 @@ func connectWalsender(ctx context.Context, conn *pgconn.Config) (*pgconn.PgConn,
 		return nil, Classify(err, doing)
 	}
 
-	// The connection is not read while Kafka is down, which the server would take for a dead client.
+	// The connection is not read while Kafka is down, which the server would take for a dead
+	// client.
 	err = Classify(c.Exec(ctx, "SET tcp_user_timeout = 0").Close(), doing)
 	err = cmp.Or(err, reapplyStartupParamsIfProxied(ctx, c, conn.RuntimeParams))
 

@@ -1,10 +1,10 @@
-// Package server opens connections to a Postgres server, and turns its errors into Faults. The other
-// packages of the source build on it.
+// Package server opens connections to a Postgres server, and turns its errors into Faults. The
+// other packages of the source build on it.
 //
 // Start at dialer.go: one URL can lead to several servers, and a Dialer picks among them by their
 // Identity. config.go and connect*.go prepare a connection, and faults*.go explain its errors.
-// position.go is a point in the WAL. facts.go describes the server, and provider.go adapts advice to
-// managed servers. connector*.go serve a store that writes to Postgres.
+// position.go is a point in the WAL. facts.go describes the server, and provider.go adapts advice
+// to managed servers. connector*.go serve a store that writes to Postgres.
 package server
 
 import (
@@ -82,8 +82,8 @@ func (d *Dialer) ConnectPrimary(ctx context.Context) (*pgx.Conn, error) {
 // ConnectForResume connects to the best of the URL's servers for resuming at a checkpoint. The
 // caller checks whether that server is good enough.
 func (d *Dialer) ConnectForResume(ctx context.Context, at Position) (conn *pgx.Conn, id Identity, err error) {
-	// Among several hosts, applications write to the first writable one. If that is a former primary,
-	// an operator must hear of it.
+	// Among several hosts, applications write to the first writable one. If that is a former
+	// primary, an operator must hear of it.
 	conn, err = Connect(ctx, Pin(d.Settings, func(id Identity) bool { return id.isPrimary(at) || id.Writable && IsMultiHost(d.Settings) }))
 	if errors.Is(err, ErrOtherServer) {
 		conn, err = d.ConnectPrimary(ctx)

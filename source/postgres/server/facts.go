@@ -120,7 +120,7 @@ func (s *Facts) PatroniReminder() string {
 const FailoverVersion = 170000
 
 // HasWalsenderCacheBug reports whether a server of this version can keep omitting the changes of a
-// table that was just added to the publication (see invalidateWalsenderCache).
+// table that was just added to the publication (see package capture).
 func HasWalsenderCacheBug(version int) bool {
 	return slices.ContainsFunc(may2025Releases(), func(fixed int) bool { return version/10000 == fixed/10000 && version < fixed })
 }

@@ -55,8 +55,8 @@ func (id Identity) isPrimary(at Position) bool {
 // ErrOtherServer is returned when a connection that is pinned to one server reaches another.
 var ErrOtherServer = redial.OtherServer(errors.New("the connection reached a server other than the one whose WAL is being read"))
 
-// PinToPosition returns settings that connect only to a primary that has written the given position.
-// Another server is a former primary or a copy, whose tables and slots are out of date.
+// PinToPosition returns settings that connect only to a primary that has written the given
+// position. Another server is a former primary or a copy, whose tables and slots are out of date.
 func PinToPosition(conn *pgx.ConnConfig, at Position) *pgx.ConnConfig {
 	return Pin(conn, func(id Identity) bool { return id.Includes(at) })
 }

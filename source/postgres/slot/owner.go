@@ -118,7 +118,8 @@ func (s *Slot) Drop(ctx context.Context, conn *pgx.Conn) error {
 		return err
 	}
 
-	if s.lastWalsender.Load().holds(slot) { // closing a stream waits only server.CloseTimeout for its end
+	// Closing a stream waits only server.CloseTimeout for the end of its walsender.
+	if s.lastWalsender.Load().holds(slot) {
 		if err := s.terminateWalsender(ctx, conn, slot); err != nil {
 			return err
 		}

@@ -1,8 +1,8 @@
-// Package slot manages a pipeline's replication slot, which makes the server retain the WAL that the
-// pipeline has not confirmed.
+// Package slot manages a pipeline's replication slot, which makes the server retain the WAL that
+// the pipeline has not confirmed.
 //
-// slot.go finds the slot, owner.go decides whether it is the pipeline's own, and evict.go frees it of
-// an earlier run. continuity.go decides whether reading can resume from it, as after a failover.
+// slot.go finds the slot, owner.go decides whether it is the pipeline's own, and evict.go frees it
+// of an earlier run. continuity.go decides whether reading can resume from it, as after a failover.
 // watch.go warns before the slot is lost, and hosts.go looks for copies left on former primaries.
 package slot
 
