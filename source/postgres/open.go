@@ -43,6 +43,7 @@ func (s *Source) Open(ctx context.Context, from source.Position, memory source.P
 	if err != nil {
 		return nil, faults.WithPipelineName(err, s.pipeline)
 	}
+
 	st, err := s.opener.open(ctx, at, memory)
 	return st, faults.WithPipelineName(err, s.pipeline)
 }

@@ -24,6 +24,8 @@ func (p *Publication) adviseHowToUnblockUpdates(h catalog.Relation) faults.Fix {
 // DELETE on the table keep failing until all of its publications have that option.
 const OtherPublicationsNote = " -- repeat this for every other publication that includes the table"
 
+// PublishGeneratedColumnsSQL returns the statement that makes a publication send stored generated
+// columns.
 func PublishGeneratedColumnsSQL(publication string) string {
 	return fmt.Sprintf("ALTER PUBLICATION %s SET (publish_generated_columns = stored);", server.QuoteName(publication))
 }

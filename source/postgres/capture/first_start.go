@@ -65,6 +65,7 @@ func (pb *Publisher) TablesToPublishAtFirstStart(ctx context.Context, conn *pgx.
 	return fit, errors.Join(errs...)
 }
 
+// NoMatchingTablesFault returns the Fault for a config file whose rules match no table.
 func (pb *Publisher) NoMatchingTablesFault() error {
 	return faults.NewRetryableFault(fmt.Sprintf("no table of database %s matches a rule in the config file", pb.database),
 		"correct pipelines[].tables[].match, or create the table")

@@ -129,6 +129,7 @@ func findPublication(ctx context.Context, conn *pgx.Conn, name string) (_ *Publi
 	return p, err
 }
 
+// TablesNotOwned returns the tables that the role may not add to a publication.
 func TablesNotOwned(all []catalog.Table) []catalog.Table {
 	return slicesx.Filter(all, func(t catalog.Table) bool { return !t.Owned })
 }

@@ -64,14 +64,15 @@ type Tracker struct {
 	// call to protectApplication resets the map.
 	problems     map[string]error
 	uncapturable map[string]bool // tables in the publication that cannot be captured
-	Skipped      *SkippedTables
-	retryAt      time.Time     // when to try again to publish the remaining tables
-	RefreshTook  time.Duration // duration of the last poll's catalog queries
+	retryAt      time.Time       // when to try again to publish the remaining tables
+	rewrites     rewriteWatch
+	gaps         gapFinder
+
+	Skipped     *SkippedTables
+	RefreshTook time.Duration // duration of the last poll's catalog queries
 	// ConfirmedLSN returns the LSN that was confirmed to the server. A restarted pipeline never
 	// reads WAL older than this. Set it before the first poll.
 	ConfirmedLSN func() pglogrepl.LSN
-	rewrites     rewriteWatch
-	gaps         gapFinder
 	// ServerVersion is server_version_num. It is known once the stream has started.
 	ServerVersion int
 

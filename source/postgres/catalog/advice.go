@@ -34,6 +34,7 @@ func (h *Relation) AdviseReplicaIdentity(columns []string) faults.Fix {
 const fullIdentityWarning = "it makes the application's UPDATE and DELETE fail if a publication of the table has a column list or " +
 	"omits a generated column"
 
+// AdviseReplicaIdentityFull returns the statement that logs the whole old row.
 func (h *Relation) AdviseReplicaIdentityFull() faults.Fix {
 	return faults.SQLFix("ALTER TABLE "+h.QuotedName()+" REPLICA IDENTITY FULL;", " -- writes the full old row to the WAL")
 }

@@ -53,6 +53,7 @@ const findTableSQL = `SELECT c.oid, ` + relationColumnsSQL + `
 	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace` + UserTablesWhereSQL + `
 	  AND n.nspname = $1 AND c.relname = $2`
 
+// FixDroppedTable is the advice for a backfill whose table does not exist.
 const FixDroppedTable = "no action is needed if the table was dropped: its backfill ends automatically"
 
 // Find returns a table with its columns and indexes. If the table does not exist, the error

@@ -179,10 +179,12 @@ func (t *Table) WantedColumns(sel source.Selector) ([]string, error) {
 // MessageKey returns the columns of the Kafka message key.
 func (t *Table) MessageKey(sel source.Selector) []string { return sel.Key(t.Name, t.PrimaryKey()) }
 
+// Names returns the names of the tables.
 func Names(found []Table) []string {
 	return slicesx.Map(found, func(t Table) string { return t.Name })
 }
 
+// OIDs returns the OIDs of the tables.
 func OIDs(found []Table) []uint32 {
 	return slicesx.Map(found, func(t Table) uint32 { return t.OID })
 }

@@ -54,6 +54,7 @@ const serverSQL = `SELECT current_setting('server_version_num')::int, version(),
 		EXISTS (SELECT FROM pg_proc WHERE proname = 'aurora_version'), EXISTS (SELECT FROM pg_stat_activity WHERE starts_with(application_name, 'Patroni')),
 		coalesce(current_setting('allow_alter_system', true) = 'off', false), ARRAY(SELECT name FROM pg_settings WHERE source = 'command line')`
 
+// Inspect reads the Facts of the server.
 func Inspect(ctx context.Context, conn *pgx.Conn) (Facts, error) {
 	var s Facts
 	var timeoutMS, idleSeconds, passwordSeconds int64
@@ -101,6 +102,7 @@ func (s *Facts) RequireFreeSlotAndSender(hasSlot bool) *kafkasync.Fault {
 	return nil
 }
 
+// RejectStandby returns a Fault if the server is in recovery.
 func RejectStandby(recovery bool) *kafkasync.Fault {
 	if !recovery {
 		return nil
@@ -129,6 +131,7 @@ func HasWalsenderCacheBug(version int) bool {
 // HasConcurrentDDLDecodingBug.
 func may2025Releases() []int { return []int{140018, 150013, 160009, 170005} }
 
+// FixDDLDecodingBug is the advice for a server that HasConcurrentDDLDecodingBug.
 const FixDDLDecodingBug = "update Postgres to 14.19, 15.14, 16.10, 17.6 or later"
 
 // HasConcurrentDDLDecodingBug reports whether a server_version_num is one of four releases with a

@@ -75,6 +75,7 @@ func (e oneLineError) Error() string {
 
 func (e oneLineError) Unwrap() error { return e.err }
 
+// JoinLines replaces each run of white space with one space.
 func JoinLines(text string) string { return strings.Join(strings.Fields(text), " ") }
 
 // diagnoseKnownError returns the Fault for err, or nil if err is not recognized. The second result

@@ -80,6 +80,7 @@ func loginFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
 	return nil
 }
 
+// SQLToDisablePasswordExpiry returns the statement that keeps a role's password valid.
 func SQLToDisablePasswordExpiry(role string) string {
 	return "ALTER ROLE " + QuoteName(role) + " VALID UNTIL 'infinity';"
 }

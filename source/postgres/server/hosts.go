@@ -32,6 +32,7 @@ func joinHostPort(host string, port uint16) string {
 	return net.JoinHostPort(host, strconv.Itoa(int(port)))
 }
 
+// IsMultiHost reports whether the URL lists several servers.
 func IsMultiHost(conn *pgx.ConnConfig) bool { return len(DistinctHosts(conn)) > 1 }
 
 // requirePrimaryIfMultiHost makes a URL with several servers connect to the primary, unless the

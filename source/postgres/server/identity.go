@@ -24,6 +24,7 @@ const identitySQL = `SELECT (SELECT system_identifier::text FROM pg_control_syst
 	CASE WHEN pg_is_in_recovery() THEN '' ELSE ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int || ':' || pg_current_wal_lsn() END,
 	extract(epoch FROM pg_postmaster_start_time()), current_setting('transaction_read_only')`
 
+// Identify asks the server who it is. It works on ordinary and replication connections.
 func Identify(ctx context.Context, conn *pgconn.PgConn) (Identity, error) {
 	row, err := QueryRow(ctx, conn, identitySQL, 4)
 	if err != nil {

@@ -20,6 +20,7 @@ type Position struct {
 	LSN      pglogrepl.LSN
 }
 
+// Encode returns the text form.
 func (p Position) Encode() source.Position {
 	return source.Position(p.System + ":" + strconv.Itoa(int(p.Timeline)) + ":" + p.LSN.String())
 }
@@ -36,6 +37,7 @@ func (p Position) BeginningOfSameTimeline() source.Position {
 	return p.WithLSN(1).Encode()
 }
 
+// ParsePosition is the inverse of Position.Encode.
 func ParsePosition(p source.Position) (Position, error) {
 	parts := strings.Split(string(p), ":")
 	if len(parts) != 3 || parts[0] == "" {

@@ -56,6 +56,7 @@ type SyncState struct {
 	At            time.Time
 }
 
+// HasWildcard reports whether any client can become a synchronous standby.
 func (s SyncState) HasWildcard() bool { return strings.Contains(s.Standbys, "*") }
 
 // runningSQL reads the oldest running transaction ID, and how many IDs were assigned since. The
@@ -63,6 +64,7 @@ func (s SyncState) HasWildcard() bool { return strings.Contains(s.Standbys, "*")
 const runningSQL = `SELECT current_setting('synchronous_standby_names'), x::text::bigint, age(x::xid)
 	FROM pg_snapshot_xmin(pg_current_snapshot()) x`
 
+// QuerySyncState reads the SyncState. Read the checkpoint before the call.
 func QuerySyncState(ctx context.Context, conn *pgx.Conn, checkpoint pglogrepl.LSN) (SyncState, error) {
 	ctx, cancel := context.WithTimeout(ctx, QueryTimeout)
 	defer cancel()

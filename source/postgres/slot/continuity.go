@@ -26,6 +26,7 @@ type History struct {
 	unreadable error
 }
 
+// QueryHistory reads the History of the server behind a replication connection.
 func QueryHistory(ctx context.Context, replication *pgconn.PgConn) (h History, err error) {
 	if h.Server, err = server.IdentifySystem(ctx, replication); err == nil && h.Server.Timeline > 1 {
 		h.ancestors, h.unreadable = queryTimelineHistory(ctx, replication, h.Server.Timeline)
@@ -55,6 +56,7 @@ func (h History) End(timeline int32) pglogrepl.LSN {
 	return 0
 }
 
+// Has reports whether the server has the WAL up to p.
 func (h History) Has(p server.Position) bool {
 	return p.System == h.Server.System && p.LSN <= h.End(p.Timeline)
 }

@@ -74,6 +74,8 @@ func (w *HostWatch) Run(ctx context.Context, found *atomic.Pointer[[]kafkasync.F
 	}
 }
 
+// Check visits each server once, and returns the problems. It drops a slot that has been stale for
+// ten minutes.
 func (w *HostWatch) Check(ctx context.Context, now time.Time) (found []kafkasync.Fault) {
 	before := w.staleSince
 	w.staleSince = map[string]time.Time{}

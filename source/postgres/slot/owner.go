@@ -51,6 +51,7 @@ func (s *Slot) RequireNamedAsBefore(slot *State, memory source.PipelineState) er
 	return server.FirstFault(s.RequireCompatible(slot), ForeignFault(slot, before))
 }
 
+// RequireOwn returns a Fault if the slot exists, but the pipeline did not create it on this server.
 func (s *Slot) RequireOwn(ctx context.Context, conn *pgx.Conn, at source.Position, memory source.PipelineState) error {
 	slot, err := s.Find(ctx, conn)
 	if err != nil || slot == nil {

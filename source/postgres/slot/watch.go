@@ -22,6 +22,7 @@ const (
 // Risk says why a slot may soon lose WAL or fill the server's disk.
 type Risk string
 
+// The risks, as they are worded in logs and in the status.
 const (
 	NoDanger    Risk = ""
 	Pinned      Risk = "an open transaction makes the server retain WAL for the slot"
