@@ -2,21 +2,21 @@ package postgres
 
 import (
 	"math"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/jackc/pglogrepl"
 
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // The wildcard in synchronous_standby_names matches every walsender, and Patroni sets it when its
 // standby dies. The flush position that advances our slot would then also acknowledge commits. The
 // setting can change at any time, so two rules always apply:
 //
-//   - A flush position is followed by a flush position of 0 (see sendFeedback). Postgres counts such
-//     a client as asynchronous, and never waits for it.
+//   - A flush position is followed by a flush position of 0 (see sendFeedback). Postgres counts
+//     such a client as asynchronous, and never waits for it.
 //   - A position is flushed only once it is safe: no commit before it still waits for a standby.
 //
 // A position is safe if, after it was read, one of these was seen:
@@ -40,26 +40,16 @@ const (
 	everything = pglogrepl.LSN(math.MaxUint64)
 )
 
-// syncState is what one poll has seen of the server's synchronous replication.
-type syncState struct {
-	checkpoint    pglogrepl.LSN // read before the rest, so that its commits have their IDs by then
-	standbys      string        // synchronous_standby_names
-	xmin, nextXID int64         // the oldest running transaction ID, and the next one
-	at            time.Time
-}
-
-func (s syncState) hasWildcard() bool { return strings.Contains(s.standbys, "*") }
-
 // confirmGate decides how much of the checkpoint the stream may report as flushed. The monitor
 // tells it what the server shows.
 type confirmGate struct {
 	mu      sync.Mutex
-	last    syncState
+	last    server.SyncState
 	polling bool // the last poll succeeded, and the monitor is connected
 
 	safe       pglogrepl.LSN
-	awaited    syncState // its checkpoint becomes safe once its transactions have ended
-	askAt      time.Time // when to stop waiting for them, and ask the standbys
+	awaited    server.SyncState // its checkpoint becomes safe once its transactions have ended
+	askAt      time.Time        // when to stop waiting for them, and ask the standbys
 	released   pglogrepl.LSN
 	quietUntil time.Time // under the wildcard, nothing is released until then
 }
@@ -80,23 +70,24 @@ func (g *confirmGate) positions(checkpoint pglogrepl.LSN) (write, flush pglogrep
 }
 
 // observe takes the result of a poll, and reports whether it has released a new position.
-func (g *confirmGate) observe(s syncState) bool {
+func (g *confirmGate) observe(s server.SyncState) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
-	g.last, g.polling = s, true
+	g.last = s
+	g.polling = true
 
 	switch {
-	case s.standbys == "" || s.xmin >= s.nextXID:
-		g.safe = s.checkpoint
-		g.awaited = syncState{}
-		g.askAt = s.at.Add(askStandbysAfter)
-	case s.xmin >= g.awaited.nextXID:
-		g.safe = max(g.safe, g.awaited.checkpoint)
+	case s.Standbys == "" || s.Xmin >= s.NextXID:
+		g.safe = s.Checkpoint
+		g.awaited = server.SyncState{}
+		g.askAt = s.At.Add(askStandbysAfter)
+	case s.Xmin >= g.awaited.NextXID:
+		g.safe = max(g.safe, g.awaited.Checkpoint)
 		g.awaited = s
-		g.askAt = s.at.Add(askStandbysAfter)
+		g.askAt = s.At.Add(askStandbysAfter)
 	}
-	return g.release(s.at)
+	return g.release(s.At)
 }
 
 // shouldAskStandbys reports whether a transaction has held the slot back for too long. It need not
@@ -105,7 +96,7 @@ func (g *confirmGate) shouldAskStandbys() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
-	return g.safe < g.last.checkpoint && !g.last.at.Before(g.askAt)
+	return g.safe < g.last.Checkpoint && !g.last.At.Before(g.askAt)
 }
 
 // observeStandbys takes the result of awaitStandbys, which must have begun after the last poll. It
@@ -119,7 +110,7 @@ func (g *confirmGate) observeStandbys(answered bool, now time.Time) bool {
 		return false
 	}
 
-	g.safe = g.last.checkpoint
+	g.safe = g.last.Checkpoint
 	g.askAt = now.Add(askStandbysAfter)
 	return g.release(now)
 }
@@ -130,7 +121,7 @@ func (g *confirmGate) release(now time.Time) bool {
 		return false
 	}
 
-	if g.last.hasWildcard() {
+	if g.last.HasWildcard() {
 		if now.Before(g.quietUntil) {
 			return false
 		}
@@ -142,7 +133,7 @@ func (g *confirmGate) release(now time.Time) bool {
 }
 
 // state returns the last observation, and whether the monitor has been connected ever since.
-func (g *confirmGate) state() (last syncState, polling bool) {
+func (g *confirmGate) state() (last server.SyncState, polling bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
@@ -161,7 +152,7 @@ func (g *confirmGate) stopPolling(shuttingDown bool) {
 	switch {
 	case !shuttingDown:
 		g.released = min(g.released, g.safe)
-	case g.last.hasWildcard():
+	case g.last.HasWildcard():
 		g.released = g.safe
 	default:
 		g.released = everything
@@ -175,7 +166,7 @@ func (g *confirmGate) close(now time.Time) {
 	defer g.mu.Unlock()
 
 	g.released = max(g.released, g.safe)
-	if g.polling && g.last.standbys == "" && now.Sub(g.last.at) < observationLifetime {
+	if g.polling && g.last.Standbys == "" && now.Sub(g.last.At) < observationLifetime {
 		g.released = everything
 	}
 }

@@ -13,14 +13,11 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
-const (
-	// flushTakes is how long a walsender usually needs to get and process a flush position.
-	flushTakes = 20 * time.Millisecond
-	// shutdownProbeTimeout is short, because a server that shuts down waits for the probe.
-	shutdownProbeTimeout = time.Second
-)
+// flushTakes is how long a walsender usually needs to get and process a flush position.
+const flushTakes = 20 * time.Millisecond
 
 // gatePoller feeds a confirmGate. Only checkpointMoved may be called outside the monitor's
 // goroutine.
@@ -35,26 +32,9 @@ type gatePoller struct {
 	flushed bool // the last poll released a flush position under the wildcard
 }
 
-// runningSQL reads the oldest running transaction ID, and how many IDs were assigned since. The
-// snapshot's xmax cannot tell that, because it follows the newest transaction that has ended.
-const runningSQL = `SELECT current_setting('synchronous_standby_names'), x::text::bigint, age(x::xid)
-	FROM pg_snapshot_xmin(pg_current_snapshot()) x`
-
-func querySyncState(ctx context.Context, conn *pgx.Conn, checkpoint pglogrepl.LSN) (syncState, error) {
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
-	defer cancel()
-
-	s := syncState{checkpoint: checkpoint, at: time.Now()}
-	var assigned int64
-	err := conn.QueryRow(ctx, runningSQL).Scan(&s.standbys, &s.xmin, &assigned)
-	s.nextXID = s.xmin + assigned
-
-	return s, classifyError(err, "looking for commits that wait for a standby")
-}
-
 // poll releases as much of the checkpoint as is safe.
 func (p *gatePoller) poll(ctx context.Context, conn *pgx.Conn) error {
-	state, err := querySyncState(ctx, conn, p.checkpoint())
+	state, err := server.QuerySyncState(ctx, conn, p.checkpoint())
 	if err != nil {
 		return err
 	}
@@ -68,8 +48,10 @@ func (p *gatePoller) poll(ctx context.Context, conn *pgx.Conn) error {
 	}
 
 	flushedBefore := p.flushed
-	p.flushed = released && state.hasWildcard()
-	if p.flushed && wait.For(ctx, flushTakes) || flushedBefore {
+	p.flushed = released && state.HasWildcard()
+
+	justFlushed := p.flushed && wait.For(ctx, flushTakes)
+	if justFlushed || flushedBefore {
 		return provokeStandbyReply(ctx, conn)
 	}
 	return nil
@@ -94,25 +76,25 @@ const syncHeartbeatSQL = `SET synchronous_commit = remote_apply; SET client_min_
 // awaitStandbys returns nil once the synchronous standbys have all the WAL that was written before
 // the call. pg_stat_replication would tell that too, but not to an ordinary role. It uses its own
 // connection, which a timeout closes.
-func awaitStandbys(ctx context.Context, server *pgx.ConnConfig) error {
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+func awaitStandbys(ctx context.Context, settings *pgx.ConnConfig) error {
+	ctx, cancel := context.WithTimeout(ctx, server.QueryTimeout)
 	defer cancel()
 
 	var warning *pgconn.Notice
-	server = server.Copy()
-	server.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) { warning = n }
+	settings = settings.Copy()
+	settings.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) { warning = n }
 
-	conn, err := connect(ctx, server)
+	conn, err := server.Connect(ctx, settings)
 	if err != nil {
 		return err
 	}
-	defer closeConn(ctx, conn)
+	defer server.Close(ctx, conn)
 
 	warning = nil // of the login
 	results, err := conn.PgConn().Exec(ctx, syncHeartbeatSQL).ReadAll()
 	switch {
 	case err != nil:
-		return classifyError(err, "waiting for the synchronous standbys")
+		return server.Classify(err, "waiting for the synchronous standbys")
 	case warning != nil: // a commit whose wait is canceled succeeds, with a warning
 		return fmt.Errorf("waiting for the synchronous standbys: %s", warning.Message)
 	case len(results[len(results)-1].Rows) == 0:
@@ -125,12 +107,12 @@ func awaitStandbys(ctx context.Context, server *pgx.ConnConfig) error {
 // the server may have ignored the real standby's reply. A commit would then wait for the next one,
 // which takes up to wal_receiver_status_interval unless more WAL is written.
 func provokeStandbyReply(ctx context.Context, conn *pgx.Conn) error {
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	ctx, cancel := context.WithTimeout(ctx, server.QueryTimeout)
 	defer cancel()
 
 	_, err := conn.Exec(ctx, `SELECT pg_logical_emit_message(true, 'kafkasync', ''::text)
 		WHERE age(pg_snapshot_xmin(pg_current_snapshot())::xid) > 0`)
-	return classifyError(err, "writing the heartbeat")
+	return server.Classify(err, "writing the heartbeat")
 }
 
 // checkpointMoved makes pollOnCheckpoints poll.
@@ -157,7 +139,7 @@ func (p *gatePoller) pollOrWait(ctx context.Context, conn *pgx.Conn, until time.
 	p.wake.Store(&wake)
 
 	last, _ := p.gate.state()
-	if last.checkpoint != p.checkpoint() && !last.hasWildcard() {
+	if last.Checkpoint != p.checkpoint() && !last.HasWildcard() {
 		return p.poll(ctx, conn)
 	}
 
@@ -165,28 +147,15 @@ func (p *gatePoller) pollOrWait(ctx context.Context, conn *pgx.Conn, until time.
 	if idle.Err() != nil && !conn.IsClosed() {
 		return ctx.Err()
 	}
-	return classifyError(err, "monitoring the server")
+	return server.Classify(err, "monitoring the server")
 }
 
 // stop is called whenever the monitor fails. It reports whether the monitor has failed before,
 // without a successful poll in between.
 func (p *gatePoller) stop(ctx context.Context) (again bool) {
 	_, polling := p.gate.state()
-	p.gate.stopPolling(polling && isShuttingDown(ctx, p.server))
+	p.gate.stopPolling(polling && server.IsShuttingDown(ctx, p.server))
 	p.sendFeedback()
 
 	return !polling
-}
-
-// isShuttingDown tries a new connection. A session ends with the same error at a shutdown and after
-// pg_terminate_backend.
-func isShuttingDown(ctx context.Context, server *pgx.ConnConfig) bool {
-	ctx, cancel := context.WithTimeout(ctx, shutdownProbeTimeout)
-	defer cancel()
-
-	conn, err := login(ctx, server)
-	if err == nil {
-		closeConn(ctx, conn)
-	}
-	return hasSQLState(err, "57P03")
 }

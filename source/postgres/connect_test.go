@@ -1,30 +1,35 @@
 package postgres
 
 import (
+	"log/slog"
 	"net"
+	"strings"
 	"testing"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
+	"github.com/kafkasync/kafkasync/source/postgres/internal/pgtest"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
 // Package peer tests what the option does.
 func TestConnect_DetectsDeadHost(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	s := newDualFormatReader(t).source(t, allTablesSelector{})
-	ordinary, err := connect(t.Context(), s.conn)
+	s := newDualFormatReader(t).source(t, pgtest.PrimaryKeys{})
+	ordinary, err := s.dialer.Connect(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer closeConn(t.Context(), ordinary)
-	walsender, err := s.connectReplication(t.Context(), new(messageReader), "kafkasync test")
+	defer server.Close(t.Context(), ordinary)
+	walsender, err := s.dialer.ConnectReplication(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer closeConn(t.Context(), walsender)
+	defer server.Close(t.Context(), walsender)
 	for name, conn := range map[string]net.Conn{"ordinary": ordinary.PgConn().Conn(), "walsender": walsender.Conn()} {
 		raw, err := conn.(*net.TCPConn).SyscallConn()
 		if err != nil {
@@ -43,25 +48,25 @@ func TestConnect_DetectsDeadHost(t *testing.T) {
 // A walsender's client does not read while Kafka is down.
 func TestConnect_MakesServerDropVanishedClient(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	s := newDualFormatReader(t).source(t, allTablesSelector{})
+	s := newDualFormatReader(t).source(t, pgtest.PrimaryKeys{})
 	const sql = "SELECT current_setting('tcp_user_timeout') || ' ' || current_setting('tcp_keepalives_idle')"
-	ordinary, err := connect(t.Context(), s.conn)
+	ordinary, err := s.dialer.Connect(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer closeConn(t.Context(), ordinary)
-	if got, err := queryRow(t.Context(), ordinary.PgConn(), sql, 1); err != nil || got[0] != "24000 10" {
+	defer server.Close(t.Context(), ordinary)
+	if got, err := server.QueryRow(t.Context(), ordinary.PgConn(), sql, 1); err != nil || got[0] != "24000 10" {
 		t.Errorf("an ordinary connection: got %q and %v, want a user timeout and keepalives", got, err)
 	}
-	walsender, err := s.connectReplication(t.Context(), new(messageReader), "kafkasync test")
+	walsender, err := s.dialer.ConnectReplication(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer closeConn(t.Context(), walsender)
-	if got, err := queryRow(t.Context(), walsender, sql, 1); err != nil || got[0] != "0 10" {
+	defer server.Close(t.Context(), walsender)
+	if got, err := server.QueryRow(t.Context(), walsender, sql, 1); err != nil || got[0] != "0 10" {
 		t.Errorf("a walsender: got %q and %v, want only keepalives", got, err)
 	}
-	target, err := NewConnector(Config{URL: s.conn.ConnString()}, "kafkasync test", nil)
+	target, err := server.NewConnector(server.Config{URL: s.dialer.Settings.ConnString()}, "kafkasync test", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -79,8 +84,8 @@ func TestConnect_MakesServerDropVanishedClient(t *testing.T) {
 func TestFeedbackInterval_IsThirdOfSenderTimeout(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	r := newDualFormatReader(t, "CREATE TABLE t (id int PRIMARY KEY)")
-	r.run(t, "ALTER ROLE postgres IN DATABASE "+quoteName(r.conn.Config().Database)+" SET wal_sender_timeout = '12s'")
-	s, memory := r.source(t, allTablesSelector{}), sourcetest.NewState()
+	r.run(t, "ALTER ROLE postgres IN DATABASE "+server.QuoteName(r.conn.Config().Database)+" SET wal_sender_timeout = '12s'")
+	s, memory := r.source(t, pgtest.PrimaryKeys{}), sourcetest.NewState()
 	head, err := s.PrepareFirstStart(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
@@ -95,24 +100,19 @@ func TestFeedbackInterval_IsThirdOfSenderTimeout(t *testing.T) {
 	}
 }
 
-func TestConnect_SplitsTimeoutAmongHosts(t *testing.T) {
-	for url, want := range map[string]time.Duration{
-		"postgres://cdc@db1/shop":                                  10 * time.Second,
-		"postgres://cdc@db1/shop?sslmode=disable":                  10 * time.Second,
-		"postgres://cdc@db1/shop?connect_timeout=2":                2 * time.Second,
-		"postgres://cdc@db1,db2/shop":                              5 * time.Second,
-		"postgres://cdc@db:5432,db:5433/shop?sslmode=verify-full":  5 * time.Second,
-		"postgres://cdc@db1,db2,db3,db4,db5/shop":                  2 * time.Second,
-		"postgres://cdc@db1,db2/shop?connect_timeout=60":           5 * time.Second,
-		"postgres://cdc@db1,db2/shop?connect_timeout=3":            3 * time.Second,
-		"postgres://cdc@db1,db2/shop?target_session_attrs=primary": 5 * time.Second,
-	} {
-		conn, err := connConfig(Config{URL: url}, "test")
-		if err != nil {
-			t.Fatal(err)
-		}
-		if conn.ConnectTimeout != want {
-			t.Errorf("%s: got %v for each server, want %v", url, conn.ConnectTimeout, want)
+// The error is detected before any query to the server.
+func TestOpen_FailsIfStoredCheckpointIsFromMySQL(t *testing.T) {
+	s, err := New(server.Config{URL: "postgres://cdc@127.0.0.1:1/shop", Slot: "s", Publication: "p"},
+		Options{Pipeline: "shop", Selector: sourcetest.Selector{}, Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	const at = "mysql:3e11fa47-71ca-11e1-9e33-c80aa9429562:1-23"
+	_, opened := s.Open(t.Context(), at, sourcetest.NewStateAfterCrashInSetup())
+	_, guarded := s.CheckLogRetained(t.Context(), at, time.Now())
+	for name, err := range map[string]error{"Open": opened, "Guard": guarded} {
+		if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "is now postgres, but the stored position is from a different kind") || !strings.Contains(err.Error(), "kafkasync recover shop --new-slot") {
+			t.Errorf("%s: got %v, want a stop with the command that starts over", name, err)
 		}
 	}
 }

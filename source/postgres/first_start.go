@@ -2,66 +2,74 @@ package postgres
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"slices"
-	"time"
 
-	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
-	"github.com/kafkasync/kafkasync/source/findings"
+	"github.com/kafkasync/kafkasync/source/postgres/capture"
+	"github.com/kafkasync/kafkasync/source/postgres/catalog"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
+	"github.com/kafkasync/kafkasync/source/postgres/slot"
 )
+
+// setup creates and drops what a pipeline keeps on the server: its publication and its slot.
+type setup struct {
+	pipeline  string
+	dialer    *server.Dialer
+	slot      *slot.Slot
+	publisher *capture.Publisher
+}
 
 // PrepareFirstStart creates the publication, then the slot. The order matters: decoding reads the
 // catalog as of each change, so it would not find a publication created after the slot. Creating
 // the slot waits for all open transactions; check P27 lists them.
 func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineState) (_ source.Position, err error) {
-	defer func() { err = s.withPipelineName(err) }()
-	conn, err := s.connectPrimary(ctx)
-	if err != nil {
-		return "", err
-	}
-	defer closeConn(ctx, conn)
+	defer func() { err = faults.WithPipelineName(err, s.pipeline) }()
 
-	facts, err := inspectServer(ctx, conn)
+	conn, err := s.dialer.ConnectPrimary(ctx)
 	if err != nil {
 		return "", err
 	}
-	if err := firstFault(facts.requireVersion(), facts.requireLogicalWAL()); err != nil {
+	defer server.Close(ctx, conn)
+
+	facts, err := server.Inspect(ctx, conn)
+	if err != nil {
 		return "", err
 	}
-	slot, err := findSlot(ctx, conn, s.cfg.Slot)
+	if err := server.FirstFault(facts.RequireVersion(), facts.RequireLogicalWAL()); err != nil {
+		return "", err
+	}
+
+	slotState, err := s.slot.Find(ctx, conn)
 	if err != nil {
 		return "", err
 	}
 	// Check this first, to avoid creating a publication without a slot.
-	if err := firstFault(facts.requireFreeSlotAndSender(slot)); err != nil {
+	if err := server.FirstFault(facts.RequireFreeSlotAndSender(slotState != nil)); err != nil {
 		return "", err
 	}
 
-	server, err := identify(ctx, conn.PgConn())
+	id, err := server.Identify(ctx, conn.PgConn())
 	if err != nil {
 		return "", err
 	}
-	unclaimed := slot != nil && !s.ownsSlotBeforeStart(memory, server.system)
+
+	unclaimed := slotState != nil && !s.slot.IsOwnBeforeStart(memory, id.System)
 	if unclaimed {
-		if err := s.requireAdoptableSlot(ctx, conn, &facts, slot); err != nil {
+		if err := s.setup.requireAdoptableSlot(ctx, conn, &facts, slotState); err != nil {
 			return "", err
 		}
 	}
 
-	found, err := s.tablesToPublishAtFirstStart(ctx, conn, memory.CapturedTables())
+	found, err := s.publisher.TablesToPublishAtFirstStart(ctx, conn, memory.CapturedTables())
 	if err != nil {
 		return "", err
 	}
 
 	// The claim comes first: a setup without a claim is taken for an operator's adoption.
-	if err := s.claimSlot(ctx, memory, server.system); err != nil {
+	if err := s.slot.Claim(ctx, memory, id.System); err != nil {
 		return "", err
 	}
 	if !memory.ServerSetupStarted() {
@@ -70,278 +78,77 @@ func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineSt
 		}
 	}
 
-	if slot != nil && !unclaimed {
-		return s.adoptSlot(ctx, conn, slot, memory)
+	if slotState != nil && !unclaimed {
+		return s.setup.adoptSlot(ctx, conn, slotState, memory)
 	}
-	return s.publishAndStartSlot(ctx, conn, found, unclaimed, memory)
+	return s.setup.publishAndStartSlot(ctx, conn, found, unclaimed, memory)
 }
 
 // publishAndStartSlot creates the publication, and then creates the slot, or advances it if it
 // exists.
-func (s *Source) publishAndStartSlot(ctx context.Context, conn *pgx.Conn, found []table, exists bool, memory source.PipelineState) (source.Position, error) {
-	replication, err := s.connectReplication(ctx, new(messageReader), s.application)
+func (s *setup) publishAndStartSlot(ctx context.Context, conn *pgx.Conn, found []catalog.Table, exists bool, memory source.PipelineState) (source.Position, error) {
+	replication, err := s.dialer.ConnectReplication(ctx)
 	if err != nil {
 		return "", err
 	}
-	defer closeConn(ctx, replication)
-	server, err := identifySystem(ctx, replication)
+	defer server.Close(ctx, replication)
+
+	head, err := server.IdentifySystem(ctx, replication)
 	if err != nil {
 		return "", err
 	}
-	if err := s.ensurePublication(ctx, conn, tablesToPublishBeforeSlot(found, memory.CapturedTables())); err != nil {
+
+	if err := s.publisher.Ensure(ctx, conn, found, memory.CapturedTables()); err != nil {
 		return "", err
 	}
+
 	// Store the list of captured tables before creating the slot. If this run crashes and a table
 	// is published before the next run, that table is missing from the list. The next run then
 	// treats the table as new, which is correct because the slot may lack its earlier changes.
-	if err := s.saveInitialCapturedTables(ctx, conn, memory, found, server); err != nil {
+	if err := s.publisher.SaveInitialCapturedTables(ctx, conn, memory, found, head); err != nil {
 		return "", err
 	}
+
 	if exists {
-		server.lsn, err = s.advancePastOpenTransactions(ctx, conn)
+		head.LSN, err = s.slot.AdvancePastOpenTransactions(ctx, conn)
 	} else {
-		server.lsn, err = s.createSlotReportingBlockers(ctx, conn, replication)
+		head.LSN, err = s.slot.Create(ctx, conn, replication)
 	}
-	return server.position(), err
-}
-
-// tablesToPublishBeforeSlot returns the tables that must be in the publication before a new slot is
-// created. These are the tables that are already captured or, if there are none, all configured
-// tables. Other tables are added after streaming has started, so that a missing privilege on a new
-// table cannot block the creation of the slot.
-func tablesToPublishBeforeSlot(configured []table, alreadyCaptured []source.Coverage) []table {
-	covered := make(map[uint32]bool, len(alreadyCaptured))
-	for _, c := range alreadyCaptured {
-		if c.Until == "" {
-			covered[parseOIDFromCapturedTableID(c.ID)] = true
-		}
-	}
-	if known := slices.DeleteFunc(slices.Clone(configured), func(t table) bool { return !covered[t.OID] }); len(known) > 0 {
-		return known
-	}
-	return configured
-}
-
-// saveInitialCapturedTables saves the list of captured tables before the slot is created. At the
-// very first start, the list consists of the given tables that are in the publication.
-//
-// A list may already exist after a crash, or after `kafkasync recover` has skipped some WAL. No
-// table is added to such a list here, because `recover` records only the skipped WAL as missed. An
-// unlisted table is instead added later as a new table, which records all its earlier changes as
-// missed. A listed table that was dropped, or whose capture was interrupted, keeps that state until
-// it is added again.
-func (s *Source) saveInitialCapturedTables(ctx context.Context, conn *pgx.Conn, memory source.PipelineState, found []table, server walPosition) error {
-	names := make(map[string]bool, len(found))
-	for i := range found {
-		names[found[i].Name] = true
-	}
-	before := memory.CapturedTables()
-	covered, err := s.buildCapturedTableList(ctx, conn, before, func(table string) bool { return names[table] })
-	if err != nil {
-		return err
-	}
-	registered := make(map[string]bool, len(covered))
-	for _, c := range covered {
-		registered[c.Table] = true
-	}
-	for _, c := range before {
-		if !registered[c.Table] {
-			covered = append(covered, c.WithTableDropped(time.Now(), server.beginningOfSameTimeline()))
-		}
-	}
-	return memory.SaveCapturedTables(ctx, covered, nil)
-}
-
-// buildCapturedTableList builds the new list of captured tables from the previous list and the
-// publication. It leaves out the tables that the filter function rejects. If a previous list
-// exists, no table is added to it; saveInitialCapturedTables explains why.
-func (s *Source) buildCapturedTableList(ctx context.Context, conn *pgx.Conn, previous []source.Coverage, filter func(table string) bool) (covered []source.Coverage, err error) {
-	inv, err := readTableInventory(ctx, conn, s.cfg.Publication)
-	if err != nil {
-		return nil, err
-	}
-	previousByOID := make(map[uint32]source.Coverage, len(previous))
-	for _, c := range previous {
-		if _, dropped := c.DroppedAt(); !dropped {
-			previousByOID[parseOIDFromCapturedTableID(c.ID)] = c
-		}
-	}
-	for _, e := range inv.entries {
-		was, known := previousByOID[e.OID]
-		switch {
-		case !filter(e.Name):
-		case known && was.Until != "":
-			covered = append(covered, was)
-		case e.Published && (known || len(previous) == 0):
-			covered = append(covered, source.Coverage{Table: e.Name, ID: e.Membership})
-		}
-	}
-	return covered, nil
-}
-
-// connectPrimary connects to the server and rejects a standby, because only a primary's WAL is
-// complete.
-func (s *Source) connectPrimary(ctx context.Context) (*pgx.Conn, error) {
-	conn, err := connect(ctx, s.conn)
-	if err != nil {
-		return nil, err
-	}
-	var standby bool
-	err = conn.QueryRow(ctx, "SELECT pg_is_in_recovery()").Scan(&standby)
-	if err == nil {
-		err = firstFault(rejectStandby(standby))
-	}
-	if err != nil {
-		closeConn(ctx, conn)
-		return nil, classifyError(err, "checking whether the server is a primary")
-	}
-	return conn, nil
-}
-
-// tablesToPublishAtFirstStart returns the configured tables that can be published at the first
-// start. A table that cannot be published yet is reported when the stream opens, and is added
-// later.
-//
-// The function fails if no table can be published. It also fails if the config file names a table
-// that does not exist, which is usually a typo. That check is skipped if the pipeline has captured
-// tables before, because the table may have been dropped since.
-func (s *Source) tablesToPublishAtFirstStart(ctx context.Context, conn *pgx.Conn, covered []source.Coverage) ([]table, error) {
-	all, err := listTables(ctx, conn, func(string) bool { return true })
-	if err != nil {
-		return nil, err
-	}
-	found := slices.DeleteFunc(slices.Clone(all), func(t table) bool { return !s.selector.Captures(t.Name) })
-	var errs []error
-	if len(covered) == 0 {
-		unmatched, err := s.findMissingConfiguredTables(ctx, conn, all)
-		if err != nil {
-			return nil, err
-		}
-		for _, u := range unmatched {
-			errs = append(errs, u.fault)
-		}
-	}
-	if len(found) == 0 && len(errs) == 0 {
-		return nil, s.noMatchingTablesFault()
-	}
-	p, err := findPublication(ctx, conn, s.cfg.Publication)
-	if err != nil {
-		return nil, err
-	}
-	p.allowPublishedGeneratedColumns(found)
-	exists := func(name string) bool { return slices.ContainsFunc(all, func(t table) bool { return t.Name == name }) }
-	uncoverable := s.uncapturableTables(p, tablesWithAssignedTopics(covered, exists), found)
-	fit := slices.DeleteFunc(slices.Clone(found), func(t table) bool { return uncoverable[t.Name] != nil })
-	if len(fit) == 0 {
-		for i := range found {
-			errs = append(errs, uncoverable[found[i].Name])
-		}
-	}
-	return fit, errors.Join(errs...)
-}
-
-func (s *Source) noMatchingTablesFault() error {
-	return faults.NewRetryableFault(fmt.Sprintf("no table of database %s matches a rule in the config file", s.conn.Database),
-		"correct pipelines[].tables[].match, or create the table")
-}
-
-// findMissingConfiguredTables returns a problem for each table that the config file names without
-// wildcards, but that is not among the given tables of the database.
-func (s *Source) findMissingConfiguredTables(ctx context.Context, conn *pgx.Conn, all []table) (found []problem, err error) {
-	rules, ok := s.selector.(findings.Rules)
-	if !ok {
-		return nil, nil
-	}
-	names := tableNames(all)
-	for _, name := range rules.MissingNamedTables(names) {
-		partition := slices.IndexFunc(all, func(t table) bool {
-			return slices.ContainsFunc(t.Leaves, func(h relation) bool { return h.Name == name })
-		})
-		kind, err := nonTableRelationKind(ctx, conn, name)
-		switch {
-		case err != nil:
-			return nil, err
-		case partition >= 0:
-			found = append(found, problem{"T01", faults.NewRetryableFault(fmt.Sprintf("%s is a partition of %s, "+
-				"but a rule must match the parent table", name, names[partition]),
-				"change the rule to match: "+names[partition])})
-		case kind != "":
-			found = append(found, problem{"P14", faults.NewRetryableFault(fmt.Sprintf("%s is %s, but only regular and partitioned tables can be captured", name, kind),
-				"capture the underlying tables instead, or remove the rule from the config file")})
-		default:
-			found = append(found, problem{"T01", faults.NewRetryableFault(fmt.Sprintf("there is no table %s in database %s", name, s.conn.Database),
-				findings.MissingTableAdvice(name, names, fmt.Sprintf("create %s, or remove the rule from the config file", name)))})
-		}
-	}
-	return found, nil
-}
-
-const relationKindSQL = `SELECT coalesce((SELECT CASE c.relkind WHEN 'v' THEN 'a view' WHEN 'm' THEN 'a materialized view'
-		WHEN 'f' THEN 'a foreign table' WHEN 'S' THEN 'a sequence' ELSE '' END
-	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
-	WHERE n.nspname = $1 AND c.relname = $2 LIMIT 1), '')`
-
-// nonTableRelationKind returns the kind of the relation with that name if it is not a table, else
-// "".
-func nonTableRelationKind(ctx context.Context, conn *pgx.Conn, name string) (string, error) {
-	var kind string
-	schema, short := source.SplitName(name)
-	err := conn.QueryRow(ctx, relationKindSQL, schema, short).Scan(&kind)
-	return kind, classifyError(err, "looking for "+name)
+	return head.Encode(), err
 }
 
 // adoptSlot takes over an existing slot and returns its position. If an interrupted
 // PrepareFirstStart left the slot behind, the list of captured tables is already stored. If the
 // operator ran `recover --adopt-slot`, there is no list yet, and adoptSlot stores one.
-func (s *Source) adoptSlot(ctx context.Context, conn *pgx.Conn, slot *slotState, memory source.PipelineState) (source.Position, error) {
-	if err := s.requireUsableSlot(slot); err != nil {
+func (s *setup) adoptSlot(ctx context.Context, conn *pgx.Conn, slotState *slot.State, memory source.PipelineState) (source.Position, error) {
+	if err := s.slot.RequireUsable(slotState); err != nil {
 		return "", err
 	}
-	if slot.ConfirmedFlush == 0 {
-		return "", &kafkasync.Fault{
-			Class: kafkasync.Wait,
-			What:  fmt.Sprintf("the replication slot %s is still being created: Postgres is waiting for open transactions to end", slot.Name),
-			Fix:   "wait for the open transactions to end, or terminate them (see pg_stat_activity and pg_prepared_xacts)",
-		}
+	if slotState.ConfirmedFlush == 0 {
+		return "", faults.NewRetryableFault(fmt.Sprintf("the replication slot %s is still being created: Postgres is waiting for open transactions to end", slotState.Name),
+			"wait for the open transactions to end, or terminate them (see pg_stat_activity and pg_prepared_xacts)")
 	}
-	h, err := s.connectAndQueryHistory(ctx)
+
+	h, err := slot.ReadHistory(ctx, s.dialer)
 	if err != nil {
 		return "", err
 	}
-	at := walPosition{h.server.system, h.server.timeline, slot.ConfirmedFlush}
+	at := h.Server.WithLSN(slotState.ConfirmedFlush)
 	if len(memory.CapturedTables()) > 0 {
-		return at.position(), nil
+		return at.Encode(), nil
 	}
-	return at.position(), s.saveTablesAsNotYetCaptured(ctx, conn, memory, at)
+	return at.Encode(), s.publisher.SaveTablesAsNotYetCaptured(ctx, conn, memory, at)
 }
 
-// saveTablesAsNotYetCaptured saves the configured tables of the publication, each marked as not
-// being captured yet. The running stream later starts to capture each one like a new table, and
-// records all its earlier changes as missed.
-//
-// This is needed when taking over an existing slot. A table may have joined the publication after
-// the slot's position, and the server sends none of the changes from before it joined.
-func (s *Source) saveTablesAsNotYetCaptured(ctx context.Context, conn *pgx.Conn, memory source.PipelineState, at walPosition) error {
-	covered, err := s.buildCapturedTableList(ctx, conn, nil, s.selector.Captures)
-	if err != nil {
+// requireAdoptableSlot returns a Fault unless the first start may take a slot that already exists.
+func (s *setup) requireAdoptableSlot(ctx context.Context, conn *pgx.Conn, facts *server.Facts, slotState *slot.State) error {
+	p, err := s.publisher.Find(ctx, conn)
+	if err != nil || s.slot.IsMadeForUsByPatroni(facts, slotState, p != nil) {
 		return err
 	}
-	for i := range covered {
-		covered[i].Until = at.beginningOfSameTimeline()
-	}
-	return memory.SaveCapturedTables(ctx, covered, nil)
+	return server.FirstFault(s.slot.RequireCompatible(slotState), slot.ForeignFault(slotState, ""))
 }
 
-// connectReplication opens a replication connection. All of its bytes are read through w.
-func (s *Source) connectReplication(ctx context.Context, w *messageReader, application string) (*pgconn.PgConn, error) {
-	return connectWalsender(ctx, s.replicationConfig(w, application))
-}
-
-// identifySystem returns the server's system identifier, its timeline and the end of its WAL.
-func identifySystem(ctx context.Context, conn *pgconn.PgConn) (walPosition, error) {
-	system, err := pglogrepl.IdentifySystem(ctx, conn)
-	if err != nil {
-		return walPosition{}, classifyError(err, "identifying the server")
-	}
-	return walPosition{system: system.SystemID, timeline: system.Timeline, lsn: system.XLogPos}, nil
-}
+// NotifyBlocked sets a function that is called with the cause while another session blocks the
+// creation of the slot, and with nil afterwards. Call it before the source is used.
+func (s *Source) NotifyBlocked(notify func(error)) { s.slot.Blocked = notify }

@@ -25,6 +25,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres/internal/pgoutputtest"
+	"github.com/kafkasync/kafkasync/source/postgres/internal/pgtest"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // fakeWalsender is a server that sends the messages of a test, and only counts the bytes that it
@@ -45,7 +47,7 @@ func (c *counter) Write(b []byte) (int, error) {
 // newFakeWalsender returns a fake with an open stream at 0/1000.
 func newFakeWalsender(t *testing.T) *fakeWalsender {
 	t.Helper()
-	server, client := net.Pipe()
+	walsender, client := net.Pipe()
 	w := new(messageReader)
 	parsed, err := pgx.ParseConfig("")
 	if err != nil {
@@ -59,25 +61,28 @@ func newFakeWalsender(t *testing.T) *fakeWalsender {
 	}
 	// Bypasses the reader that pgx puts in between, which is needed only for pgx's own writes.
 	w.r = client
-	s := &Source{conn: parsed, selector: allTablesSelector{}, log: slog.New(slog.DiscardHandler)}
-	st := s.newStream(conn, s.newCaptureTracker(nil), walPosition{system: "1", timeline: 1, lsn: 0x1000})
+	s, err := New(server.Config{Slot: "s", Publication: "p"}, Options{Selector: pgtest.PrimaryKeys{}, Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	st := s.opener.newStream(conn, s.capture.NewTracker(nil), server.Position{System: "1", Timeline: 1, LSN: 0x1000})
 	st.wire, st.decoder.Catalog, st.decoder.Skipped = w, nil, nil
 	ctx, cancel := context.WithCancelCause(t.Context())
 	st.cancel = cancel
 	go st.run(ctx)
 	heard := new(counter)
-	go func() { _, _ = io.Copy(heard, server) }()
+	go func() { _, _ = io.Copy(heard, walsender) }()
 	out := make(chan []byte, 1)
 	go func() {
 		for text := range out {
-			if _, err := server.Write(text); err != nil {
+			if _, err := walsender.Write(text); err != nil {
 				return // the test has ended before everything was sent
 			}
 		}
 	}()
 	t.Cleanup(func() {
 		close(out)
-		_ = server.Close()
+		_ = walsender.Close()
 		_ = st.Close()
 	})
 	return &fakeWalsender{out, heard, st}
@@ -147,7 +152,7 @@ func TestStreaming_IsDisabledAfterErrorInUncommittedTransaction(t *testing.T) {
 		t.Errorf("got %v, want another attempt after the end of the transaction", err)
 	}
 	// Below this LSN, prepareStreamingOptions returns without querying the server.
-	if options, err := s.stream.source.prepareStreamingOptions(t.Context(), nil, end-1); len(options) > 0 || err != nil {
+	if options, err := s.stream.plugin.prepareStreamingOptions(t.Context(), nil, end-1); len(options) > 0 || err != nil {
 		t.Errorf("got the options %q and %v for the next run, want no streaming", options, err)
 	}
 }
@@ -182,15 +187,15 @@ func TestStream_DisconnectsFromSilentServerUnlessWalsenderIsBusy(t *testing.T) {
 func TestIsWalsenderDecoding_ReportsWalsenderState(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	r := newDualFormatReader(t)
-	s := r.source(t, allTablesSelector{})
-	conn, err := s.connectReplication(t.Context(), new(messageReader), "kafkasync test")
+	s := r.source(t, pgtest.PrimaryKeys{})
+	conn, err := s.dialer.ConnectReplication(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer closeConn(t.Context(), conn)
+	defer server.Close(t.Context(), conn)
 	// The walsender reports that it is ready shortly before it starts waiting.
 	devtest.Until(t, time.Minute, "a walsender that waits for us is not busy", func() bool {
-		busy, err := isWalsenderDecoding(t.Context(), s.conn, conn.PID())
+		busy, err := isWalsenderDecoding(t.Context(), s.dialer.Settings, conn.PID())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -200,10 +205,38 @@ func TestIsWalsenderDecoding_ReportsWalsenderState(t *testing.T) {
 	var work sync.WaitGroup
 	work.Go(func() { _, _ = conn.Exec(ctx, "SELECT pg_sleep(60)").ReadAll() }) // ends with ctx
 	for busy := false; !busy; wait.For(t.Context(), 10*time.Millisecond) {     // until it has begun
-		if busy, err = isWalsenderDecoding(t.Context(), s.conn, conn.PID()); err != nil {
+		if busy, err = isWalsenderDecoding(t.Context(), s.dialer.Settings, conn.PID()); err != nil {
 			t.Fatal(err)
 		}
 	}
 	cancel()
 	work.Wait()
+}
+
+func TestRowThatServerCannotSend_ErrorSuggestsSkippingItsTransaction(t *testing.T) {
+	large := pgconn.PgError{Code: "54000", Message: "out of memory", Detail: "Cannot enlarge string buffer containing 629145636 bytes by 629145600 more bytes."}
+	// A value that is too large in text format causes the same error.
+	overflow := pgconn.PgError{Code: "XX000", Message: "invalid memory alloc request size 1258291203"}
+	for _, test := range []struct {
+		version   int
+		err       pgconn.PgError
+		class     kafkasync.Class
+		what, fix string
+	}{
+		{170006, large, kafkasync.Stop, "larger than the server's limit of 1 GB", "--new-slot"},
+		{170006, overflow, kafkasync.Stop, "larger than the server's limit of 1 GB", "--new-slot"},
+		{170006, pgconn.PgError{Code: "22P05"}, kafkasync.Stop, "cannot convert to UTF-8", "--new-slot"},
+		{170005, large, kafkasync.Stop, "larger than the server's limit of 1 GB", "--new-slot"},
+		{170005, overflow, kafkasync.Stop, "because of a Postgres bug", "update Postgres to 14.19, 15.14, 16.10, 17.6 or later"},
+		{140018, overflow, kafkasync.Stop, "because of a Postgres bug", "update Postgres"},
+		{180000, overflow, kafkasync.Stop, "larger than the server's limit of 1 GB", "--new-slot"},
+		{170005, pgconn.PgError{Code: "57P01"}, kafkasync.Retry, "shutting down", ""},
+	} {
+		s := &stream{serverVersion: test.version}
+		err := s.explainIfServerCannotSendTx(server.Classify(&test.err, "reading the WAL"))
+		var fault *kafkasync.Fault
+		if !errors.As(err, &fault) || fault.Class != test.class || !strings.Contains(fault.What, test.what) || !strings.Contains(fault.Fix, test.fix) {
+			t.Errorf("%d, %v: got %v, want %v, %q and %q", test.version, &test.err, err, test.class, test.what, test.fix)
+		}
+	}
 }

@@ -1,31 +1,31 @@
 package postgres
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
-	"net"
 	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/postgres/capture"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
+	"github.com/kafkasync/kafkasync/source/postgres/slot"
 )
 
 const (
-	walPollInterval    = time.Second
-	heartbeatEvery     = 10 * time.Second
-	queryTimeout       = 5 * time.Second
-	catalogPollTimeout = 30 * time.Second // adding a table waits for locks
-	refusedLoginPause  = 10 * time.Second // as long as between the restarts of a pipeline
+	walPollInterval     = time.Second
+	catalogPollInterval = 2 * time.Second // at least; a poll detects new tables
+	slotCheckInterval   = time.Minute
+	heartbeatEvery      = 10 * time.Second
+	refusedLoginPause   = 10 * time.Second // as long as between the restarts of a pipeline
 )
 
 // monitor polls the server on its own connection while a stream is open. It reads the end of the
@@ -39,8 +39,11 @@ type monitor struct {
 	// waits until we have received all its WAL, which cannot happen while Kafka is unavailable. The
 	// server does not time out the connection either, because we keep sending feedback.
 	abort            func(error)
-	tracker          *captureTracker
-	slot             *slotWatch
+	tracker          *capture.Tracker
+	slotName         string
+	checkSlot        slot.Watch
+	plugin           *plugin
+	warnings         *streamWarnings
 	gatePoller       *gatePoller
 	horizon          *horizonWatch
 	withoutStreaming bool // pgoutput's streaming option is off
@@ -76,97 +79,99 @@ func (m *monitor) updateCaughtUpTime(streamLSN pglogrepl.LSN) {
 // pollServerUntilCanceled watches the server until ctx ends. streamLSN returns the LSN that the
 // stream has reached.
 func (m *monitor) pollServerUntilCanceled(ctx context.Context, streamLSN func() pglogrepl.LSN) {
-	defer m.slot.source.failover.withheld.Store(nil)
-	defer m.slot.source.failover.unsafe.Store(nil)
+	defer m.warnings.withheld.Store(nil)
+	defer m.warnings.unsafe.Store(nil)
 
-	logged, pause := "", walPollInterval
+	logged := ""
+	pause := walPollInterval
 	for ctx.Err() == nil {
 		err := m.pollUntilError(ctx, streamLSN)
 		if ctx.Err() != nil {
 			return
 		}
+
 		m.stopConfirmGate(ctx, err)
-		if hasSQLState(err, "57P03") {
+		if server.HasSQLState(err, server.CannotConnectNow) {
 			// The server is shutting down, or has restarted and no longer serves our stream.
 			m.abort(err)
 			return
 		}
+
 		if text := err.Error(); text != logged {
 			m.log.WarnContext(ctx, "monitoring the database failed; retrying", "err", err)
 			logged = text
 		}
 
 		pause = min(2*pause, refusedLoginPause)
-		if !isLoginRefused(err) {
+		if !server.IsLoginRefused(err) {
 			pause = walPollInterval
 		}
 		wait.For(ctx, pause)
 	}
 }
 
-// isLoginRefused reports whether the server has refused the credentials. Repeating that too often
-// can lock an LDAP account.
-func isLoginRefused(err error) bool {
-	return hasSQLState(err, "28P01") || hasSQLState(err, "28000")
-}
-
-// hasSQLState reports whether err is a server error with the given SQLSTATE.
-func hasSQLState(err error, code string) bool {
-	var pg *pgconn.PgError
-	return errors.As(err, &pg) && pg.Code == code
-}
-
 // pollUntilError polls the server until the connection fails.
 func (m *monitor) pollUntilError(ctx context.Context, at func() pglogrepl.LSN) error {
-	conn, err := connect(ctx, m.conn)
+	conn, err := server.Connect(ctx, m.conn)
 	if err != nil {
 		return err
 	}
-	defer closeConn(ctx, conn)
-	last, since := at(), time.Now()
+	defer server.Close(ctx, conn)
+
+	last := at()
+	since := time.Now()
 	var refreshAt, slotCheckedAt time.Time
 	var refreshes wait.DutyCycle
+
 	for {
 		if err := m.gatePoller.poll(ctx, conn); err != nil {
 			return err
 		}
-		m.slot.source.failover.unsafe.Store(nil)
-		if err := observeClock(ctx, conn, &m.clock); err != nil {
+		m.warnings.unsafe.Store(nil)
+
+		if err := server.ObserveClock(ctx, conn, &m.clock); err != nil {
 			return err
 		}
+
 		if time.Until(refreshAt) < walPollInterval/2 { // round to the nearest poll
 			if err := m.refreshCapturedTables(ctx, conn); err != nil {
 				return err
 			}
 			// The longer the catalog took to read, the longer the pause before the next poll. Time
 			// spent waiting for a lock to change the publication is not counted.
-			refreshAt = time.Now().Add(max(catalogPollInterval, refreshes.NextPause(m.tracker.refreshTook)))
+			refreshAt = time.Now().Add(max(catalogPollInterval, refreshes.NextPause(m.tracker.RefreshTook)))
 		}
+
 		if time.Since(slotCheckedAt) >= slotCheckInterval {
-			if err := m.slot.check(ctx, conn); err != nil {
+			if err := m.checkSlot(ctx, conn); err != nil {
 				return m.abortUnlessRetryable(ctx, err)
 			}
 			slotCheckedAt = time.Now()
 		}
+
 		if err := m.refreshEndOfWAL(ctx, conn); err != nil {
 			return err
 		}
 		m.updateCaughtUpTime(at())
+
 		if err := m.horizon.observe(ctx, conn); err != nil {
 			return err
 		}
 		if err := m.reenableStreaming(ctx, conn, at()); err != nil {
 			return err
 		}
+
 		if now := at(); now != last {
-			last, since = now, time.Now()
-			m.slot.source.failover.withheld.Store(nil)
+			last = now
+			since = time.Now()
+			m.warnings.withheld.Store(nil)
 		} else if time.Since(since) >= heartbeatEvery {
-			if err := cmp.Or(m.explainSilence(ctx, conn, now), writeHeartbeat(ctx, conn)); err != nil {
+			if err := cmp.Or(m.explainSilence(ctx, conn, now), server.WriteHeartbeat(ctx, conn)); err != nil {
 				return err
 			}
 			since = time.Now()
 		}
+
 		if err := m.gatePoller.pollOnCheckpoints(ctx, conn, wait.ClockAlignedPause(walPollInterval)); err != nil {
 			return err
 		}
@@ -176,10 +181,11 @@ func (m *monitor) pollUntilError(ctx context.Context, at func() pglogrepl.LSN) e
 // refreshCapturedTables polls the catalog for changes to the tables and the publication. It ends
 // the stream if that fails with an error that is not retryable.
 func (m *monitor) refreshCapturedTables(ctx context.Context, conn *pgx.Conn) error {
-	limited, cancel := context.WithTimeout(ctx, catalogPollTimeout)
+	limited, cancel := context.WithTimeout(ctx, server.CatalogTimeout)
 	defer cancel()
-	err := m.tracker.pollCatalog(limited, conn)
-	if errors.Is(err, errStaleCache) {
+
+	err := m.tracker.Poll(limited, conn)
+	if errors.Is(err, capture.ErrStaleCache) {
 		m.abort(err)
 		return err
 	}
@@ -198,143 +204,65 @@ func (m *monitor) abortUnlessRetryable(ctx context.Context, err error) error {
 
 // refreshEndOfWAL queries the end of the server's WAL, and updates walEnd and answeredAt.
 func (m *monitor) refreshEndOfWAL(ctx context.Context, conn *pgx.Conn) error {
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	ctx, cancel := context.WithTimeout(ctx, server.QueryTimeout)
 	defer cancel()
-	head, err := queryLSN(ctx, conn, "reading the current WAL position", "pg_current_wal_lsn()")
+
+	head, err := server.QueryLSN(ctx, conn, "reading the current WAL position", "pg_current_wal_lsn()")
 	if err != nil {
 		return err
 	}
+
 	m.walEnd.Store(uint64(head))
-	now := time.Now()
-	m.answeredAt.Store(&now)
+	m.answeredAt.Store(new(time.Now()))
 	return nil
 }
 
-// writeHeartbeat commits a transaction that contains only a logical message. This advances the
-// position of an idle database, so that the server can remove WAL written by other databases and by
-// maintenance. The message must be transactional: the slot does not advance for a non-transactional
-// one (PeerDB #3904).
-func writeHeartbeat(ctx context.Context, conn *pgx.Conn) error {
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+// explainSilence warns if the server withholds its WAL until a standby has it, and that standby is
+// gone. It is called while the stream's position does not move.
+func (m *monitor) explainSilence(ctx context.Context, conn *pgx.Conn, at pglogrepl.LSN) error {
+	if m.lagBytes(at) == 0 {
+		return nil
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, server.QueryTimeout)
 	defer cancel()
-	_, err := emitLogicalMessage(ctx, conn, "")
+
+	slotState, err := slot.Find(ctx, conn, m.slotName)
+	if slotState == nil || !slotState.Failover {
+		return err
+	}
+
+	_, listed, err := slot.ListPhysical(ctx, conn)
+	var fault *kafkasync.Fault
+
+	before := m.walEndAtSilence
+	m.walEndAtSilence = pglogrepl.LSN(m.walEnd.Load())
+
+	for _, name := range listed {
+		standby, err := slot.Find(ctx, conn, name)
+		if err != nil {
+			return err
+		}
+		// The slot of a standby that has vanished stays active until wal_sender_timeout.
+		if standby == nil || standby.ActivePID == 0 || standby.Restart < before {
+			fault = faults.NewRetryableFault("the server sends no changes, because synchronized_standby_slots names "+name+", whose standby is down or behind",
+				"start that standby, or remove its slot from synchronized_standby_slots on the primary")
+		}
+	}
+
+	m.warnings.withheld.Store(fault)
 	return err
 }
 
-// emitLogicalMessage writes a transaction with a logical message, which the decoder ignores. The
-// LSN that it returns lies before the commit.
-func emitLogicalMessage(ctx context.Context, conn *pgx.Conn, content string) (pglogrepl.LSN, error) {
-	return queryLSN(ctx, conn, "writing the heartbeat", "pg_logical_emit_message(true, 'kafkasync', $1::text)", content)
-}
-
-const (
-	watchdogEvery = time.Second
-	// probeAfter is how long the server may be silent on all connections before the watchdog tries
-	// a new connection. A healthy server sends a replication message, or answers the monitor,
-	// within half this time.
-	probeAfter = 5 * time.Second
-	// giveUpAfter is how long the server may be silent before the watchdog ends the stream,
-	// provided that a new connection gets no answer either.
-	giveUpAfter = 10 * time.Second
-)
-
-// watchdog ends the stream if the server becomes unreachable while the connections stay open, as
-// when the network drops packets. Silence on the stream is not enough, because a walsender is also
-// silent while it decodes a huge transaction. In that case the server still answers the monitor or
-// a new connection, and the stream stays open.
-type watchdog struct {
-	conn    *pgx.ConnConfig
-	server  net.Addr
-	node    string
-	silence func() time.Duration // since the server last sent something on any open connection
-	abort   func(error)          // ends the stream
-}
-
-// run watches the server until ctx ends.
-func (w *watchdog) run(ctx context.Context) {
-	for wait.For(ctx, wait.ClockAlignedPause(watchdogEvery)) {
-		if w.silence() < probeAfter {
-			continue
-		}
-		err := ping(ctx, w.conn)
-		if silent := w.silence(); !serverResponded(err) && silent >= giveUpAfter && ctx.Err() == nil {
-			w.abort(w.unreachableFault(silent, err))
-			return
-		}
-		if isLoginRefused(err) {
-			wait.For(ctx, refusedLoginPause)
-		}
+// stopConfirmGate is called when the monitor fails with err.
+func (m *monitor) stopConfirmGate(ctx context.Context, err error) {
+	if again := m.gatePoller.stop(ctx); !again {
+		return
 	}
-}
 
-// serverResponded reports whether the server responded to a new connection, even with an error. A
-// standby that responds instead of the primary does not count.
-func serverResponded(err error) bool {
-	return err == nil || errors.As(err, new(*pgconn.PgError))
-}
-
-// unreachableFault returns the Fault for a server that has been silent for the given duration, and
-// that the watchdog then failed to connect to. err is the error of that connection attempt.
-func (w *watchdog) unreachableFault(silent time.Duration, err error) error {
-	to := ""
-	if w.node != "" {
-		to = " to node " + w.node
-	}
-	if known, ok := errors.AsType[*kafkasync.Fault](err); ok {
-		err = known.Err // drop its advice, which Fix below replaces
-	}
-	return &kafkasync.Fault{
-		Class: kafkasync.Wait, Unreachable: true, Err: err,
-		What: fmt.Sprintf("the server at %s does not respond%s: it has sent nothing for %s, and accepts no new connection", w.server, to, silent.Round(time.Second)),
-		Fix:  "check the network between this machine and the server (in a cluster, another node takes over if it can reach the server)",
-	}
-}
-
-// ping opens a new connection and pings the server.
-func ping(ctx context.Context, to *pgx.ConnConfig) error {
-	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
-	defer cancel()
-	conn, err := connect(ctx, to)
-	if err != nil {
-		return err
-	}
-	defer closeConn(ctx, conn)
-	payload := bytes.Repeat([]byte("x"), source.ProbeBytes)
-	return classifyError(conn.PgConn().ExecParams(ctx, "SELECT $1::text", [][]byte{payload}, nil, nil, nil).Read().Err, "pinging the server")
-}
-
-// isWalsenderDecoding reports whether the walsender with this PID is busy, rather than waiting for
-// WAL or for us. This tells two causes of a silent stream apart. A walsender that is decoding a
-// huge transaction is busy. A walsender whose connection is broken has exited, or is waiting for
-// us.
-func isWalsenderDecoding(ctx context.Context, to *pgx.ConnConfig, pid uint32) (bool, error) {
-	return isBackendBusy(ctx, to, pid, "coalesce(wait_event_type, '') NOT IN ('Activity', 'Client')")
-}
-
-// isBackendBusy reports whether a backend's row in pg_stat_activity meets the condition.
-func isBackendBusy(ctx context.Context, to *pgx.ConnConfig, pid uint32, condition string) (busy bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
-	defer cancel()
-	conn, err := connect(ctx, to)
-	if err != nil {
-		return false, err
-	}
-	defer closeConn(ctx, conn)
-	err = conn.QueryRow(ctx, "SELECT EXISTS (SELECT FROM pg_stat_activity WHERE pid = $1::bigint AND "+condition+")", pid).Scan(&busy)
-	return busy, classifyError(err, "checking whether the server is busy")
-}
-
-// CheckReachable returns nil if the server accepts a new connection and answers before ctx is done.
-// If the URL lists several servers, it chooses among them as the pipeline does, and divides the
-// timeout among them.
-func (s *Source) CheckReachable(ctx context.Context) error {
-	to := s.conn.Copy()
-	if until, ok := ctx.Deadline(); ok {
-		splitTimeoutAmongHosts(to, time.Until(until))
-	}
-	err := ping(ctx, to)
-	if serverResponded(err) || errors.As(err, new(*kafkasync.Fault)) {
-		return err
-	}
-	return &kafkasync.Fault{Class: kafkasync.Wait, What: "the server does not respond", Unreachable: true, Err: oneLineError{err}}
+	_, cause := kafkasync.FaultOf(err)
+	m.warnings.unsafe.Store(&kafkasync.Fault{
+		Class: kafkasync.Wait, Risk: "disk space on the database server, which retains all WAL meanwhile", Fix: cause.Fix,
+		What: "the slot does not advance, because the monitoring connection fails: " + cause.Summary(),
+	})
 }

@@ -3,6 +3,7 @@ package postgres
 import (
 	"context"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pglogrepl"
@@ -12,110 +13,119 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
-	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
+	"github.com/kafkasync/kafkasync/source/postgres/capture"
+	"github.com/kafkasync/kafkasync/source/postgres/catalog"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
+	"github.com/kafkasync/kafkasync/source/postgres/slot"
 )
+
+// opener opens the streams of a Source, and holds what the last one has found.
+type opener struct {
+	Options
+
+	dialer   *server.Dialer
+	slot     *slot.Slot
+	capture  *capture.State
+	plugin   *plugin
+	failover *failoverState
+
+	published      atomic.Pointer[[]string] // the names of the tables
+	horizon        atomic.Pointer[horizonWatch]
+	addressProblem atomic.Pointer[error] // see redial.Watch
+	warnings       streamWarnings
+}
 
 // Open starts streaming after a position. It first checks that the slot still retains everything
 // after the position, because the server silently starts elsewhere if it cannot start where it is
 // asked to.
 func (s *Source) Open(ctx context.Context, from source.Position, memory source.PipelineState) (source.Stream, error) {
-	at, err := parseCheckpoint(from)
+	at, err := server.ParseCheckpoint(from)
 	if err != nil {
-		return nil, s.withPipelineName(err)
+		return nil, faults.WithPipelineName(err, s.pipeline)
 	}
-	st, err := s.open(ctx, at, memory)
-	if err != nil {
-		return nil, s.withPipelineName(err)
-	}
-	return st, nil
+
+	st, err := s.opener.open(ctx, at, memory)
+	return st, faults.WithPipelineName(err, s.pipeline)
 }
 
-// parseCheckpoint parses the pipeline's position. An unparsable position means that the pipeline
-// previously read MySQL or MariaDB.
-func parseCheckpoint(from source.Position) (walPosition, error) {
-	at, err := parsePosition(from)
-	if err != nil {
-		return walPosition{}, faults.DatabaseKindChangedFault("postgres", string(from))
+func (o *opener) open(ctx context.Context, at server.Position, memory source.PipelineState) (_ source.Stream, err error) {
+	if _, known := o.failover.published.Begin(memory); !known { // another node may have read another server
+		o.failover.noteServer(nil)
 	}
-	return at, nil
-}
 
-func (s *Source) open(ctx context.Context, at walPosition, memory source.PipelineState) (_ *stream, err error) {
-	if _, known := s.failover.published.Begin(memory); !known { // another node may have read another server
-		s.failover.previous.Store(nil)
-		s.failover.shutDown.Store(false)
-	}
-	conn, id, err := s.connectForResume(ctx, at)
+	conn, id, err := o.dialer.ConnectForResume(ctx, at)
 	if err != nil {
 		return nil, err
 	}
-	defer closeConn(ctx, conn)
+	defer server.Close(ctx, conn)
+
 	defer func() {
-		if err != nil && !id.mayContinue(at) {
+		if err != nil && !id.MayContinue(at) {
 			err = redial.OtherServer(err) // the pipeline resumes if the address moves back
 		}
 	}()
-	slot, err := s.findUsableSlot(ctx, conn, at, storedSlotName(memory))
+
+	slotState, err := o.slot.FindUsable(ctx, conn, at, slot.StoredName(memory))
 	// This comes first, because the automatic recovery would drop an invalidated slot.
-	if foreign := s.requireSlotNamedAsBefore(slot, memory); foreign != nil {
+	if foreign := o.slot.RequireNamedAsBefore(slotState, memory); foreign != nil {
 		return nil, foreign
 	}
 	if err != nil {
-		s.markIfSlotCannotCome(ctx, err, conn, id, at)
+		o.failover.markIfSlotCannotCome(ctx, err, conn, id, at)
 		return nil, err
 	}
-	if err := s.evictStaleWalsender(ctx, conn, slot, at, memory); err != nil {
-		return nil, err
-	}
-	w := new(messageReader)
-	application := applicationName(s.application, memory.ClusterID(), memory.LeaseEpoch())
-	replication, err := s.connectReplicationTo(ctx, id, w, application)
-	if err != nil {
-		return nil, err
-	}
-	s.lastWalsender.Store(&walsender{backendPID(replication), application})
-	st, err := s.startReplication(ctx, conn, replication, slot, at, memory)
-	if err != nil {
-		closeConn(ctx, replication)
-		return nil, err
-	}
-	st.wire = w
-	memory.SetSourceSpecificState(source.Position(s.cfg.Slot))
-	s.streamServer.Store(&id)
-	s.failover.previous.Store(new(replication.Conn().RemoteAddr()))
-	s.failover.shutDown.Store(false)
-	s.startGoroutines(ctx, st, id)
-	return st, nil
-}
 
-// connectReplicationTo opens a replication connection to the server whose slot was examined.
-func (s *Source) connectReplicationTo(ctx context.Context, id identity, w *messageReader, application string) (*pgconn.PgConn, error) {
-	cfg := s.replicationConfig(w, application)
-	cfg.ValidateConnect = thenRequireServer(cfg.ValidateConnect, id.is)
-	return findServer(s.conn, func() (*pgconn.PgConn, error) { return connectWalsender(ctx, cfg) })
+	if err := o.slot.EvictStaleWalsender(ctx, conn, slotState, at, memory); err != nil {
+		return nil, err
+	}
+
+	w := new(messageReader)
+	application := o.slot.ReaderName(memory)
+	replication, err := o.dialer.ConnectReplicationTo(ctx, id, application, w.newFrontend)
+	if err != nil {
+		return nil, err
+	}
+	o.slot.NoteReader(replication, application)
+
+	st, err := o.startReplication(ctx, conn, replication, slotState, at, memory)
+	if err != nil {
+		server.Close(ctx, replication)
+		return nil, err
+	}
+
+	st.wire = w
+	memory.SetSourceSpecificState(source.Position(o.slot.Name))
+	o.dialer.FollowStream(id)
+	o.failover.noteServer(new(replication.Conn().RemoteAddr()))
+
+	o.startGoroutines(ctx, st, id)
+	return st, nil
 }
 
 // startReplication determines the start position, brings the publication up to date, and starts
 // replication.
-func (s *Source) startReplication(ctx context.Context, conn *pgx.Conn, replication *pgconn.PgConn, slot *slotState, at walPosition, memory source.PipelineState) (*stream, error) {
-	h, err := queryHistory(ctx, replication)
+func (o *opener) startReplication(ctx context.Context, conn *pgx.Conn, replication *pgconn.PgConn, slotState *slot.State, at server.Position, memory source.PipelineState) (*stream, error) {
+	h, err := slot.QueryHistory(ctx, replication)
 	if err != nil {
 		return nil, err
 	}
-	if err := s.requireContinuity(ctx, h, slot, at, memory); err != nil {
+	if err := o.failover.requireContinuity(ctx, h, slotState, at, memory); err != nil {
 		return nil, err
 	}
-	if err := s.claimSlot(ctx, memory, h.server.system); err != nil {
+
+	if err := o.slot.Claim(ctx, memory, h.Server.System); err != nil {
 		return nil, err
 	}
-	start := h.resumeAt(at)
-	ct := s.newCaptureTracker(memory)
-	published, err := ct.syncPublicationAtStreamStart(ctx, conn, start)
+
+	start := h.ResumeAt(at)
+	ct := o.capture.NewTracker(memory)
+	published, err := ct.Start(ctx, conn, start)
 	if err != nil {
 		return nil, err
 	}
-	s.published.Store(new(tableNames(published)))
-	binary, err := s.canStreamInBinaryFormat(ctx, conn, published)
+	o.published.Store(new(catalog.Names(published)))
+
+	binary, err := o.plugin.canStreamInBinaryFormat(ctx, conn, published)
 	if err != nil {
 		return nil, err
 	}
@@ -123,95 +133,109 @@ func (s *Source) startReplication(ctx context.Context, conn *pgx.Conn, replicati
 	if err != nil {
 		return nil, err
 	}
-	streaming, err := s.prepareStreamingOptions(ctx, replication, start.lsn)
+	streaming, err := o.plugin.prepareStreamingOptions(ctx, replication, start.LSN)
 	if err != nil {
 		return nil, err
 	}
-	err = pglogrepl.StartReplication(ctx, replication, quoteName(s.cfg.Slot), start.lsn, pglogrepl.StartReplicationOptions{
-		Mode: pglogrepl.LogicalReplication, PluginArgs: append(s.pluginArguments(binary), streaming...),
+
+	err = pglogrepl.StartReplication(ctx, replication, server.QuoteName(o.slot.Name), start.LSN, pglogrepl.StartReplicationOptions{
+		Mode: pglogrepl.LogicalReplication, PluginArgs: append(o.plugin.pluginArguments(binary), streaming...),
 	})
 	if err != nil {
-		return nil, classifyError(err, fmt.Sprintf("reading slot %s", s.cfg.Slot))
+		return nil, server.Classify(err, fmt.Sprintf("reading slot %s", o.slot.Name))
 	}
-	st := s.newStream(replication, ct, start)
-	st.monitor.walEnd.Store(uint64(h.server.lsn)) // or a batch before the first poll would reset the lag
-	st.decoder.Binary, st.decoder.TextOnly, st.decoder.Unstreamed, st.feedbackEvery = binary, &s.textOnly, &s.streamingOffUntil, interval
-	st.serverVersion = ct.lastInventory.publication.Server
+
+	st := o.newStream(replication, ct, start)
+	st.monitor.walEnd.Store(uint64(h.Server.LSN)) // or a batch before the first poll would reset the lag
 	st.monitor.withoutStreaming = streaming == nil
-	if sendsNullForDefaults(st.serverVersion) {
-		st.decoder.DefaultedColumns = st.skipped.catalog.defaultedColumns
+	st.decoder.Binary = binary
+	st.feedbackEvery = interval
+
+	if last, _ := o.failover.published.Begin(memory); last.Timeline == start.Timeline {
+		st.published = last.LSN
 	}
-	if last, _ := s.failover.published.Begin(memory); last.timeline == start.timeline {
-		st.published = last.lsn
-	}
-	st.promotedAt, st.reported = h.promotedAt(), slot.ConfirmedFlush
-	st.flushed.Store(uint64(slot.ConfirmedFlush))
+	st.promotedAt = h.PromotedAt()
+	st.reported = slotState.ConfirmedFlush
+	st.flushed.Store(uint64(slotState.ConfirmedFlush))
+
 	return st, st.monitor.gatePoller.poll(ctx, conn)
 }
 
-// findUsableSlot returns the configured slot, and an error if it is missing, invalidated or
-// incompatible. at is the checkpoint (zero if there is none) and before is the previous slot name;
-// both only affect the error for a missing slot (see missingSlotFault).
-func (s *Source) findUsableSlot(ctx context.Context, conn *pgx.Conn, at walPosition, before string) (*slotState, error) {
-	slot, err := findSlot(ctx, conn, s.cfg.Slot)
-	if err != nil {
-		return nil, err
-	}
-	if slot == nil {
-		return nil, s.missingSlotFault(ctx, conn, at, before)
-	}
-	// Update the retained WAL size even if streaming cannot start, because it keeps growing.
-	s.retained.Store(slot.Retained)
-	return slot, s.requireUsableSlot(slot)
-}
-
 // newStream returns a stream that starts at the position at.
-func (s *Source) newStream(conn *pgconn.PgConn, ct *captureTracker, at walPosition) *stream {
-	now, sameServer := time.Now(), pinToServer(s.conn, at)
-	catalog := &catalogClient{conn: sameServer, keys: &s.keys}
-	ct.skipped.catalog = catalog
+func (o *opener) newStream(conn *pgconn.PgConn, ct *capture.Tracker, at server.Position) *stream {
+	now := time.Now()
+	sameServer := server.PinToPosition(o.dialer.Settings, at)
+
+	decoder := ct.NewDecoder(sameServer)
+	decoder.TempDir = o.TempDir
+	decoder.End = at.LSN
+	decoder.TextOnly = &o.plugin.textOnly
+	decoder.Unstreamed = &o.plugin.streamingOffUntil
+
+	m := &monitor{
+		conn: sameServer, log: o.Logger, tracker: ct, plugin: o.plugin, warnings: &o.warnings,
+		slotName: o.slot.Name, checkSlot: o.slot.NewWatch(), horizon: &horizonWatch{server: at},
+	}
+	m.answeredAt.Store(&now)
+	o.horizon.Store(m.horizon) // the last stream's horizon may be of another server
+
 	st := &stream{
-		source: s, conn: conn, skipped: ct.skipped, at: at, reported: at.lsn, reportedAt: now, receivedAt: now, opened: now,
-		decoder: pgoutput.Decoder{
-			Selector: s.selector, Catalog: catalog, Transactions: catalog, Skipped: ct.skipped, TempDir: s.tempDir, End: at.lsn,
+		pipeline: o.Pipeline, log: o.Logger, plugin: o.plugin, failover: o.failover,
+		conn: conn, decoder: decoder, skipped: ct.Skipped, monitor: m, serverVersion: ct.ServerVersion,
+		at: at, reported: at.LSN, reportedAt: now, receivedAt: now, opened: now, feedbackEvery: feedbackEvery,
+		isDecoding: func(ctx context.Context) (bool, error) {
+			return isWalsenderDecoding(ctx, sameServer, server.BackendPID(conn))
 		},
-		monitor: &monitor{
-			conn: sameServer, log: s.log, tracker: ct, slot: &slotWatch{source: s},
-			horizon: s.watchHorizon(at),
-		},
-		watchdog:      &watchdog{conn: sameServer, server: conn.Conn().RemoteAddr(), node: s.node},
-		feedbackEvery: feedbackEvery,
-		isDecoding:    func(ctx context.Context) (bool, error) { return isWalsenderDecoding(ctx, sameServer, backendPID(conn)) },
-		requests:      make(chan batchRequest), confirm: make(chan struct{}, 1), ended: make(chan struct{}),
+		requests: make(chan batchRequest), confirm: make(chan struct{}, 1), ended: make(chan struct{}),
 	}
-	st.monitor.gatePoller = &gatePoller{
-		gate: &st.gate, server: sameServer, log: s.log, checkpoint: st.confirmedLSN, sendFeedback: st.requestFeedback,
-	}
-	st.confirmed.Store(uint64(at.lsn))
-	st.flushed.Store(uint64(at.lsn))
-	st.reached.Store(uint64(at.lsn))
+	st.confirmed.Store(uint64(at.LSN))
+	st.flushed.Store(uint64(at.LSN))
+	st.reached.Store(uint64(at.LSN))
 	st.received.Store(-1)
-	st.monitor.answeredAt.Store(&now)
-	st.watchdog.silence = func() time.Duration { return min(st.timeSinceLastMessage(), st.monitor.timeSinceResponse()) }
+
+	// These parts call back into the stream.
+	ct.ConfirmedLSN = st.confirmedLSN
+	m.gatePoller = &gatePoller{
+		gate: &st.gate, server: sameServer, log: o.Logger, checkpoint: st.confirmedLSN, sendFeedback: st.requestFeedback,
+	}
+	st.watchdog = &watchdog{
+		conn: sameServer, server: conn.Conn().RemoteAddr(), node: o.Node,
+		silence: func() time.Duration { return min(st.timeSinceLastMessage(), m.timeSinceResponse()) },
+	}
 	return st
 }
 
-// startGoroutines starts the stream's goroutine, the monitor and the watchdog. They outlive ctx and
-// run until Close.
-func (s *Source) startGoroutines(ctx context.Context, st *stream, server identity) {
+// startGoroutines starts the stream's goroutine and those that watch the servers. They outlive ctx
+// and run until Close.
+func (o *opener) startGoroutines(ctx context.Context, st *stream, own server.Identity) {
 	ctx, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
-	st.cancel = cancel
-	st.monitor.abort = func(err error) {
+	abort := func(err error) {
 		cancel(err)
 		st.interruptRead()
 	}
-	go st.run(ctx)
+	st.cancel = cancel
+	st.monitor.abort = abort
+	st.watchdog.abort = abort
+
 	reached := func() pglogrepl.LSN { return pglogrepl.LSN(st.reached.Load()) }
-	st.monitor.tracker.confirmedLSN = st.confirmedLSN
+	hosts := &slot.HostWatch{
+		Slot: o.slot, Settings: o.dialer.Settings, Log: o.Logger,
+		Own: own, PromotedAt: st.promotedAt, Flushed: st.flushedLSN,
+	}
+
+	go st.run(ctx)
 	st.watchers.Go(func() { st.monitor.pollServerUntilCanceled(ctx, reached) })
-	st.watchdog.abort = st.monitor.abort
 	st.watchers.Go(func() { st.watchdog.run(ctx) })
-	st.watchers.Go(func() { s.watchAddress(ctx, server, st.monitor.abort) })
-	hosts := &hostWatch{source: s, own: server, promotedAt: st.promotedAt, flushed: st.flushedLSN}
-	st.watchers.Go(func() { hosts.run(ctx) })
+	st.watchers.Go(func() { o.watchAddress(ctx, own, abort) })
+	st.watchers.Go(func() { hosts.Run(ctx, &o.warnings.hosts) })
+}
+
+// watchAddress ends a stream once the URL no longer leads to its server.
+func (o *opener) watchAddress(ctx context.Context, own server.Identity, abort func(error)) {
+	probe := func(ctx context.Context) (redial.Server, error) { return o.dialer.ProbeAddress(ctx, own) }
+	report := func(why error) { o.addressProblem.Store(&why) }
+
+	if err := redial.Watch(ctx, probe, report); err != nil {
+		abort(err)
+	}
 }

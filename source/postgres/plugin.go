@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5"
@@ -13,7 +14,10 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // Binary output costs the server less CPU and fewer bytes than text. The format applies to the
@@ -22,29 +26,42 @@ import (
 // type without a binary decoder when the WAL was written, the run ends and sets textOnly, and later
 // runs use text.
 
+// plugin chooses the options of pgoutput for each stream. A stream that fails because of an option
+// notes that here, for the next one.
+type plugin struct {
+	publication string
+	selector    source.Selector
+
+	textOnly          atomic.Bool
+	streamingOffUntil atomic.Uint64
+}
+
 // canStreamInBinaryFormat reports whether these tables can be streamed in binary format.
-func (s *Source) canStreamInBinaryFormat(ctx context.Context, conn *pgx.Conn, published []table) (bool, error) {
-	if s.textOnly.Load() {
+func (p *plugin) canStreamInBinaryFormat(ctx context.Context, conn *pgx.Conn, published []catalog.Table) (bool, error) {
+	if p.textOnly.Load() {
 		return false, nil
 	}
+
 	var userDefined []uint32 // OIDs of user-defined and extension types
 	for i := range published {
-		for _, oid := range s.typesOfWantedColumns(&published[i]) {
+		for _, oid := range p.typesOfWantedColumns(&published[i]) {
 			switch {
 			case pgoutput.HasBinaryDecoder(oid):
-			case oid < firstUserTypeOID:
+			case oid < catalog.FirstUserTypeOID:
 				return false, nil
 			case !slices.Contains(userDefined, oid):
 				userDefined = append(userDefined, oid)
 			}
 		}
 	}
-	found, err := baseTypes(ctx, conn, userDefined)
+
+	found, err := catalog.BaseTypes(ctx, conn, userDefined)
 	if err != nil {
 		return false, err
 	}
+
 	for _, oid := range userDefined {
-		if base := found[oid]; !base.textual && !pgoutput.HasBinaryDecoder(base.oid) {
+		if base := found[oid]; !base.Textual && !pgoutput.HasBinaryDecoder(base.OID) {
 			return false, nil
 		}
 	}
@@ -53,17 +70,19 @@ func (s *Source) canStreamInBinaryFormat(ctx context.Context, conn *pgx.Conn, pu
 
 // typesOfWantedColumns returns the type OIDs of the columns that must be decoded: those that the
 // table's config rule selects, and those that the queries of stores read.
-func (s *Source) typesOfWantedColumns(t *table) []uint32 {
+func (p *plugin) typesOfWantedColumns(t *catalog.Table) []uint32 {
 	// The error can be ignored here: the decoder reports a config rule that does not fit the table.
-	wanted, err := s.selector.WantedColumns(t.Name, attributeNames(t.Columns), t.primaryKey())
+	wanted, err := t.WantedColumns(p.selector)
 	if err != nil {
 		return nil
 	}
+
 	var identity []string
-	if x := t.replicaIdentityIndex(); x != nil {
+	if x := t.ReplicaIdentityIndex(); x != nil {
 		identity = x.Columns
 	}
-	wanted, _ = source.AppendColumnsReadByStores(s.selector, t.Name, wanted, attributeNames(t.Columns), identity...)
+	wanted, _ = source.AppendColumnsReadByStores(p.selector, t.Name, wanted, t.ColumnNames(), identity...)
+
 	var oids []uint32
 	for _, a := range t.Columns {
 		if slices.Contains(wanted, a.Name) {
@@ -74,53 +93,20 @@ func (s *Source) typesOfWantedColumns(t *table) []uint32 {
 }
 
 // pluginArguments returns the options of pgoutput.
-func (s *Source) pluginArguments(binary bool) []string {
+func (p *plugin) pluginArguments(binary bool) []string {
 	arguments := []string{
 		"proto_version '2'",
 		// The name is quoted as an identifier, and then again as a string literal.
-		"publication_names " + quoteText(quoteName(s.cfg.Publication)),
+		"publication_names " + server.QuoteText(server.QuoteName(p.publication)),
 		// Heartbeats are logical messages (pg_logical_emit_message). Without this option, a
 		// heartbeat's transaction would look empty, and the server would not send it.
 		"messages 'true'",
 	}
+
 	if binary {
 		arguments = append(arguments, "binary 'true'")
 	}
 	return arguments
-}
-
-// firstUserTypeOID exceeds all built-in type OIDs. pgoutput sends no Type message for a lower OID.
-const firstUserTypeOID = 10_000
-
-// baseType is the underlying type of a domain. Any other type is its own base type.
-type baseType struct {
-	oid     uint32
-	textual bool // its binary format equals its text format, as for an enum or citext
-}
-
-const baseTypesSQL = `WITH RECURSIVE base (oid, at) AS (
-		SELECT oid, oid FROM unnest($1::oid[]) made (oid)
-		UNION ALL
-		SELECT b.oid, t.typbasetype FROM base b JOIN pg_type t ON t.oid = b.at WHERE t.typtype = 'd')
-	SELECT b.oid, t.oid, p.proname IN ('enum_send', 'citextsend')
-	FROM base b JOIN pg_type t ON t.oid = b.at JOIN pg_proc p ON p.oid = t.typsend
-	WHERE t.typtype <> 'd'`
-
-// baseTypes returns the base types of the given types. A type that was dropped, or has no binary
-// form, is missing in the result.
-func baseTypes(ctx context.Context, conn *pgx.Conn, oids []uint32) (map[uint32]baseType, error) {
-	found := map[uint32]baseType{}
-	if len(oids) == 0 {
-		return found, nil
-	}
-	rows, _ := conn.Query(ctx, baseTypesSQL, oids) // ForEachRow returns the error
-	var oid uint32
-	var base baseType
-	_, err := pgx.ForEachRow(rows, []any{&oid, &base.oid, &base.textual}, func() error {
-		found[oid] = base
-		return nil
-	})
-	return found, classifyError(err, "reading the column types")
 }
 
 // With pgoutput's streaming option, the server sends a large transaction before it commits, and
@@ -132,7 +118,7 @@ func baseTypes(ctx context.Context, conn *pgx.Conn, oids []uint32) (map[uint32]b
 //     the server finds neither the old table nor the new one.
 //
 // Nothing is lost: on a connection without the streaming option, the server sends the transaction
-// again after it ends. So the pipeline reconnects without that option. Source.streamingOffUntil
+// again after it ends. So the pipeline reconnects without that option. plugin.streamingOffUntil
 // holds the LSN up to which the option must stay off. Once the slot has passed that LSN,
 // monitor.reenableStreaming makes the pipeline reconnect with the option on.
 
@@ -143,12 +129,12 @@ const lowerDecodingWorkMemSQL = `SELECT set_config(name, '16MB', false) FROM pg_
 
 // prepareStreamingOptions enables streaming of in-progress transactions on a connection that starts
 // at start, and returns the pgoutput options for it. It returns nil while streaming is disabled.
-func (s *Source) prepareStreamingOptions(ctx context.Context, conn *pgconn.PgConn, start pglogrepl.LSN) ([]string, error) {
-	if uint64(start) < s.streamingOffUntil.Load() {
+func (p *plugin) prepareStreamingOptions(ctx context.Context, conn *pgconn.PgConn, start pglogrepl.LSN) ([]string, error) {
+	if uint64(start) < p.streamingOffUntil.Load() {
 		return nil, nil
 	}
 	if err := conn.Exec(ctx, lowerDecodingWorkMemSQL).Close(); err != nil {
-		return nil, classifyError(err, "setting the size threshold for streaming transactions")
+		return nil, server.Classify(err, "setting the size threshold for streaming transactions")
 	}
 	return []string{"streaming 'on'"}, nil
 }
@@ -163,17 +149,18 @@ func (m *monitor) reenableStreaming(ctx context.Context, conn *pgx.Conn, at pglo
 		// the server would send again from the start.
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+
+	ctx, cancel := context.WithTimeout(ctx, server.QueryTimeout)
 	defer cancel()
-	s := m.tracker.source
+
 	var ended bool
 	err := conn.QueryRow(ctx, "SELECT coalesce(bool_or(restart_lsn >= $1::text::pg_lsn), false) FROM pg_replication_slots WHERE slot_name = $2::text",
-		pglogrepl.LSN(s.streamingOffUntil.Load()).String(), s.cfg.Slot).Scan(&ended)
+		pglogrepl.LSN(m.plugin.streamingOffUntil.Load()).String(), m.slotName).Scan(&ended)
 	if ended {
 		m.abort(&kafkasync.Fault{What: "the pipeline is reconnecting to turn the pgoutput streaming option back on; " +
 			"the option was off temporarily because a large transaction could not be streamed"})
 	}
-	return classifyError(err, "checking which transactions have ended")
+	return server.Classify(err, "checking which transactions have ended")
 }
 
 // retryWithoutStreaming handles an error that occurs while the server sends an uncommitted
@@ -183,11 +170,14 @@ func (s *stream) retryWithoutStreaming(err error) error {
 	if err == nil || !s.decoder.InStream() {
 		return err
 	}
+
 	var pg *pgconn.PgError
 	if errors.As(err, &pg) && (strings.HasPrefix(pg.Code, "57") || strings.HasPrefix(pg.Code, "53")) {
 		return err // the server shuts down, or lacks resources
 	}
-	s.source.streamingOffUntil.Store(max(s.monitor.walEnd.Load(), uint64(s.at.lsn)+1))
+
+	s.plugin.streamingOffUntil.Store(max(s.monitor.walEnd.Load(), uint64(s.at.LSN)+1))
+
 	cause := err
 	if pg != nil {
 		cause = pg
@@ -198,44 +188,40 @@ func (s *stream) retryWithoutStreaming(err error) error {
 	}
 }
 
+// fixSkipTransaction is the advice to skip a single transaction.
+const fixSkipTransaction = "kafkasync recover " + faults.Pipeline + " --skip-to %s --accept-gap # skips this one transaction; " +
+	"the affected tables are then resent, unless backfills are disabled"
+
 // explainIfServerCannotSendTx returns a Fault if the error means that the server can never send a
 // transaction. Other errors are returned unchanged. The Fault suggests resuming one byte after the
 // start of the transaction's commit record. The server then skips this transaction, but still sends
 // every later one.
 func (s *stream) explainIfServerCannotSendTx(err error) error {
 	var pg *pgconn.PgError
-	if !errors.As(err, &pg) || whyServerCannotSendRow(pg) == "" {
+	if !errors.As(err, &pg) || server.WhyServerCannotSendRow(pg) == "" {
 		return err
 	}
+
 	const doing = "reading the WAL: "
-	if hasConcurrentDDLDecodingBug(s.serverVersion) && isAllocationOver1GBError(pg) {
+	if server.HasConcurrentDDLDecodingBug(s.serverVersion) && server.IsAllocationOver1GBError(pg) {
 		// Stop instead of retrying: each attempt is expensive for the server, and fails until
 		// Postgres is upgraded to a release without this bug.
 		const cause = "the server cannot decode the WAL, most likely because of a Postgres bug that is triggered by " +
 			"a schema change while other transactions are open"
 		return &kafkasync.Fault{
-			Class: kafkasync.Stop, Fix: fixDDLDecodingBug, Err: oneLineError{pg},
+			Class: kafkasync.Stop, Fix: server.FixDDLDecodingBug, Err: server.OneLine(pg),
 			Risk: "the server's disk space: no changes are lost, but WAL accumulates until this is fixed",
 			What: doing + cause, Cause: cause,
 		}
 	}
-	cause := "a changed row " + whyServerCannotSendRow(pg)
-	fault := &kafkasync.Fault{Class: kafkasync.Stop, What: doing + cause, Cause: cause, Risk: "the transaction that changed the row", Fix: fixNewSlot, Err: oneLineError{pg}}
+
+	cause := "a changed row " + server.WhyServerCannotSendRow(pg)
+	fault := &kafkasync.Fault{Class: kafkasync.Stop, What: doing + cause, Cause: cause, Risk: "the transaction that changed the row", Fix: faults.NewSlot, Err: server.OneLine(pg)}
 	if !s.decoder.Open {
 		return source.WrapInLostError(fault)
 	}
-	after := s.at
-	after.lsn = s.decoder.CommitLSN + 1
-	fault.Fix = fmt.Sprintf(fixSkipTransaction, after.position())
-	return &source.LostError{Err: fault, After: after.position()}
-}
 
-const fixDDLDecodingBug = "update Postgres to 14.19, 15.14, 16.10, 17.6 or later"
-
-// hasConcurrentDDLDecodingBug reports whether a server_version_num is one of four releases with a
-// bug in logical decoding. In these releases, schema changes during open transactions accumulate
-// invalidation messages up to 1 GB. An allocation then fails although no row is large (see
-// isAllocationOver1GBError).
-func hasConcurrentDDLDecodingBug(version int) bool {
-	return slices.Contains(may2025Releases(), version)
+	after := s.at.WithLSN(s.decoder.CommitLSN + 1)
+	fault.Fix = fmt.Sprintf(fixSkipTransaction, after.Encode())
+	return &source.LostError{Err: fault, After: after.Encode()}
 }

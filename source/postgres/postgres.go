@@ -1,60 +1,28 @@
-// Package postgres is the change data capture source for Postgres. It reads the WAL through logical
-// replication, with the pgoutput plugin and protocol version 2.
-//
-// A position is always the end of a transaction, or the end of a WAL range without changes for this
-// pipeline. The stream sends feedback at least every 10 seconds, even inside a huge transaction,
-// and the reported flush LSN never passes the last confirmed position. Memory does not grow with
-// the size of a transaction: a large transaction is streamed while in progress, and is spooled to a
-// file beyond 16 MiB.
-//
-// The package never creates, alters or writes a table, and never drops a usable slot. It publishes
-// no table whose UPDATE and DELETE would then fail for the application, and removes a table from
-// the publication when they do fail. Values of unknown types are passed on in the server's text
-// format.
-//
-// Start reading at stream.go, which decodes the WAL with package pgoutput. first_start.go creates
-// the publication and the slot, open.go starts the stream, continuity.go decides where it resumes,
-// and timeline.go recovers from a loss of WAL. coverage*.go decide which tables are captured, and
-// coverage_skipped.go which rows are skipped. monitor.go monitors the server, failover.go the other
-// servers, and read*.go read rows for backfills. check*.go implement kafkasync check with the same
-// conditions as a run; provider.go adapts their fixes to managed servers.
 package postgres
 
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"maps"
-	"net"
-	"strings"
-	"sync/atomic"
 	"time"
 
-	"github.com/jackc/pglogrepl"
-	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
-
-	"github.com/kafkasync/kafkasync/internal/lib/renewed"
-	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/postgres/capture"
+	"github.com/kafkasync/kafkasync/source/postgres/check"
+	"github.com/kafkasync/kafkasync/source/postgres/query"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
+	"github.com/kafkasync/kafkasync/source/postgres/slot"
 )
 
 // Config holds the settings under pipelines[].source.postgres in the config file.
-type Config struct {
-	// URL is the connection URL, for example
-	// postgres://user@host1,host2/database?sslmode=verify-full&target_session_attrs=read-write
-	URL string
-	// Password is separate from the URL, so that it needs no escaping. If empty, it is taken from
-	// the URL or PGPASSFILE.
-	Password    string
-	AWSRegion   string // if set, authenticate with IAM tokens for this region
-	Slot        string // default: kafkasync_<pipeline>
-	Publication string // default: kafkasync_<pipeline>
+type Config = server.Config
 
-	// ReadURL and ReadPassword are the connection URL and the password for a read replica. ReadURL
-	// is "" if there is no replica.
-	ReadURL, ReadPassword string
-}
+// CheckOptions holds the facts about a pipeline that Check needs in addition to the Config.
+type CheckOptions = check.Options
 
 // Options holds the settings of a Source that are not in its section of the config file.
 type Options struct {
@@ -73,155 +41,167 @@ type Options struct {
 	Skips bool
 }
 
-// Source streams the changes of one Postgres database through one replication slot.
+// Source streams the changes of one Postgres database through one replication slot. Each of its
+// methods hands the work to one of these parts.
 type Source struct {
-	cfg         Config
-	pipeline    string
-	application string
-	node        string
-	selector    source.Selector
-	log         *slog.Logger
-	conn        *pgx.ConnConfig
-	blocked     func(error) // see NotifyBlocked
-	// reconnectAt maps the publication membership ID of a new table to the LSN that must be
-	// confirmed before the stream reconnects. The reconnect clears a walsender cache that may list
-	// the table as unpublished (see invalidateWalsenderCache). Only the captureTracker uses it.
-	reconnectAt map[string]pglogrepl.LSN
-	// originalNames holds, by OID, the names under which renamed tables were first captured. Only
-	// the captureTracker of the running stream uses it.
-	originalNames map[uint32]string
-	published     atomic.Pointer[[]string]
-	retained      atomic.Int64
-	// atRisk is whether the slot or the server's disk was in danger at the last slot check.
-	atRisk              atomic.Bool
-	slots               []string // see Options
-	tempDir             string
-	skipUndecodableRows bool                         // see Options
-	textOnly            atomic.Bool                  // see plugin.go
-	streamingOffUntil   atomic.Uint64                // see plugin.go
-	streamServer        atomic.Pointer[identity]     // of the last stream; nil: none was opened
-	lastWalsender       atomic.Pointer[walsender]    // of the last stream; nil: none was opened
-	addressProblem      atomic.Pointer[error]        // see redial.Watch
-	rewrites            atomic.Pointer[rewriteState] // relfilenodes that the last stream saw
-	// slotExistedAtLastDrop is whether the slot existed at the last attempt to drop it.
-	slotExistedAtLastDrop atomic.Bool
-	keys                  primaryKeyHistory
-	failover              failoverState
-	captureProblems       atomic.Pointer[map[string]error]
-	logged                loggedProblems
+	pipeline string
+	selector source.Selector
+	log      *slog.Logger
 
-	catalogPolledAt atomic.Pointer[time.Time]
-	horizon         atomic.Pointer[horizonWatch] // of the last stream
+	dialer    *server.Dialer
+	slot      *slot.Slot
+	publisher *capture.Publisher
+	capture   *capture.State
+	queries   *query.Database
+
+	setup    *setup
+	opener   *opener
+	failover *failoverState
 }
+
+// Callers find these interfaces by type assertion, so a missing method would go unnoticed.
+var _ interface {
+	source.Warner
+	source.CatchUpChecker
+	source.CatalogPoller
+	source.HorizonTracker
+	source.ServerIdentifier
+	source.SessionTracer
+	source.Describer
+	NotifyBlocked(func(error))
+} = (*Source)(nil)
 
 // New validates the settings. It does not connect.
 func New(cfg Config, o Options) (*Source, error) {
-	if cfg.Slot == "" || cfg.Publication == "" {
-		return nil, errors.New("postgres source: slot and publication must be set")
-	}
 	if o.Selector == nil || o.Logger == nil {
 		return nil, errors.New("postgres source: a selector and a logger must be set")
 	}
-	conn, err := connConfig(cfg, o.Application)
+	dialer, err := server.NewDialer(cfg, o.Application)
 	if err != nil {
 		return nil, err
 	}
+
+	own := slot.New(cfg.Slot, o.Pipeline, o.Slots, dialer, o.Logger)
+	publisher := capture.NewPublisher(cfg, dialer.Settings, o.Selector)
+	captured := capture.NewState(publisher, dialer, o.Logger, o.Skips)
+	failover := &failoverState{dialer: dialer, selector: o.Selector, log: o.Logger}
+
 	return &Source{
-		cfg: cfg, pipeline: o.Pipeline, application: o.Application, node: o.Node, selector: o.Selector, log: o.Logger, conn: conn, tempDir: o.TempDir, slots: o.Slots, skipUndecodableRows: o.Skips,
-		reconnectAt: map[string]pglogrepl.LSN{}, originalNames: map[uint32]string{},
+		pipeline: o.Pipeline, selector: o.Selector, log: o.Logger,
+		dialer: dialer, slot: own, publisher: publisher, capture: captured, failover: failover,
+		queries: &query.Database{Config: cfg, Pipeline: o.Pipeline, Dialer: dialer, Selector: o.Selector},
+		setup:   &setup{o.Pipeline, dialer, own, publisher},
+		opener: &opener{
+			Options: o, dialer: dialer, slot: own, capture: captured, failover: failover,
+			plugin: &plugin{publication: cfg.Publication, selector: o.Selector},
+		},
 	}, nil
 }
 
 // Tables returns the names of the tables whose changes are read, as of the last Open; nil before
 // the first one.
 func (s *Source) Tables() []string {
-	if published := s.published.Load(); published != nil {
+	if published := s.opener.published.Load(); published != nil {
 		return *published
 	}
 	return nil
 }
 
-// connConfig parses the URL, and sets the parameters that decoding relies on.
-func connConfig(cfg Config, application string) (*pgx.ConnConfig, error) {
-	conn, err := bareConnConfig(cfg)
+// StreamServerID implements source.ServerIdentifier.
+func (s *Source) StreamServerID() string { return s.dialer.StreamServerID() }
+
+// CheckReachable implements source.Server.
+func (s *Source) CheckReachable(ctx context.Context) error { return s.dialer.CheckReachable(ctx) }
+
+// RetainedBytes returns how many bytes of WAL the server keeps for the slot. The value is updated
+// every minute, and is 0 before the first update.
+func (s *Source) RetainedBytes() int64 { return s.slot.RetainedBytes() }
+
+// CheckLogRetained checks the slot while the pipeline is paused. It fails with class Stop once the
+// slot is lost.
+func (s *Source) CheckLogRetained(ctx context.Context, from source.Position, _ time.Time) (source.RetainedLog, error) {
+	if from == "" { // there is no slot yet
+		return source.RetainedLog{}, nil
+	}
+	at, err := server.ParseCheckpoint(from)
 	if err != nil {
-		return nil, err
+		return source.RetainedLog{}, faults.WithPipelineName(err, s.pipeline)
 	}
-	conn.ValidateConnect = withSessionSettings(conn.ValidateConnect)
-	maps.Copy(conn.RuntimeParams, enforcedConnParameters(application))
-	return conn, nil
-}
 
-// bareConnConfig parses the URL, and adds no session settings.
-func bareConnConfig(cfg Config) (*pgx.ConnConfig, error) {
-	conn, err := pgx.ParseConfig(cfg.URL)
+	ctx, cancel := context.WithTimeout(ctx, server.ConnectTimeout+server.QueryTimeout)
+	defer cancel()
+
+	conn, id, err := s.dialer.ConnectForResume(ctx, at)
 	if err != nil {
-		return nil, classifyError(err, "reading source.postgres.url")
+		return source.RetainedLog{}, err
 	}
-	if cfg.Password != "" {
-		password := renewed.Secret(cfg.Password)
-		conn.Password = password()
-		conn.AfterNetConnect = func(_ context.Context, own *pgconn.Config, c net.Conn) (net.Conn, error) {
-			own.Password = password() // each connection has its own copy of the settings
-			return c, nil
+	defer server.Close(ctx, conn)
+
+	slotState, err := s.slot.FindUsable(ctx, conn, at, "")
+	if err != nil {
+		return source.RetainedLog{}, faults.WithPipelineName(err, s.pipeline)
+	}
+	if !id.MayContinue(at) {
+		return source.RetainedLog{}, server.ErrOtherServer
+	}
+
+	risk, err := slotState.QueryRisk(ctx, conn)
+	if err != nil {
+		return source.RetainedLog{}, err
+	}
+
+	return source.RetainedLog{
+		Bytes: slotState.Retained, Danger: string(risk),
+		Data: fmt.Sprintf("disk space on the database server, which retains %s of WAL for the pipeline", slot.FormatBytes(slotState.Retained)),
+	}, nil
+}
+
+// CaptureProblems returns the configured tables whose changes are not all captured, each with the
+// reason. The result is as of the last catalog poll, and is empty if there are no problems.
+func (s *Source) CaptureProblems() map[string]error {
+	why := map[string]error{}
+	if problem := s.opener.addressProblem.Load(); problem != nil && *problem != nil {
+		for _, table := range s.Tables() {
+			why[table] = *problem
 		}
 	}
-	if cfg.AWSRegion != "" {
-		if err := useIAMAuth(conn, cfg.AWSRegion); err != nil {
-			return nil, err
-		}
+
+	maps.Copy(why, s.capture.Problems())
+	return why
+}
+
+// NewCaughtUpCheck implements source.CatchUpChecker. It writes a heartbeat, and the returned
+// function reports whether a position is past that heartbeat. The current end of the WAL would not
+// do as a target, because the last WAL records may never advance a stream's position.
+func (s *Source) NewCaughtUpCheck(ctx context.Context, checkpoint source.Position) (func(source.Position) bool, error) {
+	head, err := server.ParseCheckpoint(checkpoint)
+	if err != nil {
+		return nil, faults.WithPipelineName(err, s.pipeline)
 	}
-	conn.DialFunc = dial
-	requirePrimaryIfMultiHost(conn)
-	splitTimeoutAmongHosts(conn, connectTimeout)
-	removeUnneededLibpqOptions(conn)
-	// Poolers in transaction mode cannot keep prepared statements.
-	conn.DefaultQueryExecMode = pgx.QueryExecModeExec
-	return conn, nil
+
+	conn, err := server.Connect(ctx, server.PinToPosition(s.dialer.Settings, head))
+	if err != nil {
+		return nil, faults.WithPipelineName(err, s.pipeline)
+	}
+	defer server.Close(ctx, conn)
+
+	mark, err := server.EmitLogicalMessage(ctx, conn, "")
+	if err != nil {
+		return nil, faults.WithPipelineName(err, s.pipeline)
+	}
+
+	return func(p source.Position) bool {
+		at, err := server.ParsePosition(p)
+		return err == nil && at.System == head.System && at.LSN > mark
+	}, nil
 }
 
-// replicationConfig returns the settings for a replication connection. The connection reads all
-// server messages through w.
-func (s *Source) replicationConfig(w *messageReader, application string) *pgconn.Config {
-	current, _ := reloadCertificates(s.conn) // the earlier call to connect reports the error
-	conn := &current.Config
-	setReplicationParams(conn)
-	conn.ValidateConnect = checkProxyFirst(conn.ValidateConnect, func(ctx context.Context, _ *pgconn.PgConn) error {
-		// A pooler may dedicate a backend to replication, and still share the other backends.
-		ordinary, err := connect(ctx, s.conn)
-		if err == nil {
-			closeConn(ctx, ordinary)
-		}
-		return err
-	})
-	conn.RuntimeParams["application_name"] = application
-	conn.BuildFrontend = w.newFrontend
-	return conn
+// LastCatalogPollTime implements source.CatalogPoller.
+func (s *Source) LastCatalogPollTime() time.Time {
+	return s.capture.LastPollTime()
 }
 
-// setReplicationParams turns the settings of an ordinary connection into those of a replication
-// connection.
-func setReplicationParams(conn *pgconn.Config) {
-	conn.RuntimeParams["replication"] = "database"
-	// On Postgres 18 and later, skipped changes are reported only by a warning (see
-	// errorIfServerSkippedChanges).
-	conn.RuntimeParams["client_min_messages"] = "warning"
-	// Require a primary. The host name may now resolve to a standby, which would be mistaken for a
-	// primary that was restored to an earlier point.
-	conn.ValidateConnect = withSessionSettings(pgconn.ValidateConnectTargetSessionAttrsPrimary)
+// Check runs the checks of `kafkasync check` on a pipeline's database: see check.Run.
+func Check(ctx context.Context, cfg Config, sel source.Selector, opts CheckOptions) []kafkasync.Finding {
+	return check.Run(ctx, cfg, sel, opts)
 }
-
-// quoteName quotes an identifier for the replication grammar and for SQL.
-func quoteName(name string) string { return `"` + strings.ReplaceAll(name, `"`, `""`) + `"` }
-
-// quoteNames quotes identifiers, and joins them with commas.
-func quoteNames(names []string) string { return strings.Join(slicesx.Map(names, quoteName), ", ") }
-
-// quoteTable quotes the name of a captured table, schema.table.
-func quoteTable(name string) string {
-	schema, table := source.SplitName(name)
-	return quoteName(schema) + "." + quoteName(table)
-}
-
-// quoteText quotes a string literal.
-func quoteText(text string) string { return `'` + strings.ReplaceAll(text, `'`, `''`) + `'` }

@@ -18,9 +18,11 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
-	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/catalog"
+	"github.com/kafkasync/kafkasync/source/postgres/internal/pgtest"
 	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // scenario is a series of changes to a table, and the messages that its rule creates from them.
@@ -155,20 +157,20 @@ func TestBinary_FallsBackToTextForUnsupportedType(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			r := newDualFormatReader(t, "CREATE TYPE gone AS (a int); CREATE TYPE pair AS (a int); CREATE TABLE t (id int PRIMARY KEY, v "+c.was+")")
 			r.run(t, "INSERT INTO t VALUES (1, NULL)", "INSERT INTO t VALUES (2, '"+c.value+"')", c.becomes)
-			selector := columnsOf{"public.t": {"id", "v"}}
+			selector := pgtest.Columns{"public.t": {"id", "v"}}
 			s := r.source(t, selector)
-			found, err := listTables(t.Context(), r.conn, selector.Captures)
+			found, err := catalog.List(t.Context(), r.conn, selector.Captures)
 			if err != nil {
 				t.Fatal(err)
 			}
-			if binary, err := s.canStreamInBinaryFormat(t.Context(), r.conn, found); err != nil || !binary {
+			if binary, err := s.opener.plugin.canStreamInBinaryFormat(t.Context(), r.conn, found); err != nil || !binary {
 				t.Fatalf("got binary %v, %v, want true: the table of now can be read so", binary, err)
 			}
 			got, err := r.follow(t, s, true, 2)
 			if !errors.Is(err, pgoutput.ErrNoBinary) || kafkasync.ClassOf(err) != kafkasync.Retry || !strings.Contains(err.Error(), `column "v" of public.t`) {
 				t.Fatalf("got %d changes and %v, want an error that names the column", len(got), err)
 			}
-			if binary, err := s.canStreamInBinaryFormat(t.Context(), r.conn, found); err != nil || binary {
+			if binary, err := s.opener.plugin.canStreamInBinaryFormat(t.Context(), r.conn, found); err != nil || binary {
 				t.Errorf("got binary %v, %v, want text from now on", binary, err)
 			}
 			if got, err = r.follow(t, s, false, 2); err != nil || string(got[1].New[1].Bytes) != c.value {
@@ -189,7 +191,7 @@ func TestDecode_FollowsColumnTypeChange(t *testing.T) {
 		"ALTER TABLE t ALTER v TYPE float4", "INSERT INTO t VALUES (5, 0.1)",
 		"ALTER TABLE t ALTER v TYPE bytea USING '\\x00'", "INSERT INTO t VALUES (6, '\\xff')",
 	)
-	selector := columnsOf{"public.t": {"id", "v"}}
+	selector := pgtest.Columns{"public.t": {"id", "v"}}
 	rules := []route.Rule{{Match: "public.t", Payload: []route.Column{{Name: "v", Source: "v"}}}}
 	want := []string{`c 1 {"v":"good"}`, `c 2 {"v":"good"}`, `c 3 {"v":"better"}`, `c 4 {"v":6}`, `c 5 {"v":0.1}`, `c 6 {"v":"ff"}`}
 	text, binary := r.changes(t, selector, false, len(want)), r.changes(t, selector, true, len(want))
@@ -199,70 +201,47 @@ func TestDecode_FollowsColumnTypeChange(t *testing.T) {
 
 func TestBinaryFormat_IsChosenByTypesOfWantedColumnsOnly(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	conn := catalogConn(t, "CREATE TABLE a (id int PRIMARY KEY, v inet)", "CREATE TABLE b (id uuid PRIMARY KEY, v int[])", "CREATE TABLE c (id inet PRIMARY KEY)")
-	found, err := listTables(t.Context(), conn, all)
+	conn := pgtest.Connect(t, "CREATE TABLE a (id int PRIMARY KEY, v inet)", "CREATE TABLE b (id uuid PRIMARY KEY, v int[])", "CREATE TABLE c (id inet PRIMARY KEY)")
+	found, err := catalog.List(t.Context(), conn, all)
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &dualFormatReader{conn, Config{URL: "postgres://db/shop", Slot: "s", Publication: "p"}}
-	s := r.source(t, allTablesSelector{})
+	r := &dualFormatReader{conn, server.Config{URL: "postgres://db/shop", Slot: "s", Publication: "p"}}
+	s := r.source(t, pgtest.PrimaryKeys{})
 	for _, c := range []struct {
-		covered []table
+		covered []catalog.Table
 		want    bool
 	}{{nil, true}, {found[:1], true}, {found[:2], true}, {found, false}} {
-		if got, err := s.canStreamInBinaryFormat(t.Context(), conn, c.covered); err != nil || got != c.want {
-			t.Errorf("%v: got %v, %v, want %v", tableNames(c.covered), got, err, c.want)
+		if got, err := s.opener.plugin.canStreamInBinaryFormat(t.Context(), conn, c.covered); err != nil || got != c.want {
+			t.Errorf("%v: got %v, %v, want %v", catalog.Names(c.covered), got, err, c.want)
 		}
 	}
-	if got := s.pluginArguments(true); !slices.Contains(got, "binary 'true'") || slices.Contains(s.pluginArguments(false), "binary 'true'") {
+	if got := s.opener.plugin.pluginArguments(true); !slices.Contains(got, "binary 'true'") || slices.Contains(s.opener.plugin.pluginArguments(false), "binary 'true'") {
 		t.Errorf("got %q, want binary only where it is asked for", got)
 	}
 }
 
-// columnsOf is a selector that holds the wanted columns by table.
-type columnsOf map[string][]string
-
-func (c columnsOf) Captures(table string) bool { _, ok := c[table]; return ok }
-func (c columnsOf) WantedColumns(table string, _, _ []string) ([]string, error) {
-	return c[table], nil
-}
-func (columnsOf) Key(_ string, primary []string) []string { return primary }
-
 // dualFormatReader is a database whose WAL is read in text and in binary form.
 type dualFormatReader struct {
 	conn *pgx.Conn
-	cfg  Config
+	cfg  server.Config
 }
 
 func newDualFormatReader(t *testing.T, schema ...string) *dualFormatReader {
 	t.Helper()
-	conn := catalogConn(t, schema...)
+	conn := pgtest.Connect(t, schema...)
 	name := conn.Config().Database
-	r := &dualFormatReader{conn, Config{URL: conn.Config().ConnString(), Slot: name, Publication: name}}
-	r.run(t, `CREATE PUBLICATION `+quoteName(name)+` FOR ALL TABLES WITH (publish_via_partition_root = true)`)
+	r := &dualFormatReader{conn, server.Config{URL: conn.Config().ConnString(), Slot: name, Publication: name}}
+	r.run(t, `CREATE PUBLICATION `+server.QuoteName(name)+` FOR ALL TABLES WITH (publish_via_partition_root = true)`)
 	for _, slot := range []string{"_text", "_binary"} {
-		r.run(t, `SELECT pg_create_logical_replication_slot(`+quoteText(name+slot)+`, 'pgoutput')`)
+		r.run(t, `SELECT pg_create_logical_replication_slot(`+server.QuoteText(name+slot)+`, 'pgoutput')`)
 	}
 	return r
 }
 
 func (r *dualFormatReader) run(t *testing.T, statements ...string) {
 	t.Helper()
-	for _, s := range statements {
-		if _, err := r.conn.Exec(t.Context(), s); err != nil {
-			t.Fatalf("%s: %v", s, err)
-		}
-	}
-}
-
-// await waits until a query returns true.
-func (r *dualFormatReader) await(t *testing.T, query string) {
-	t.Helper()
-	for is := false; !is; wait.For(t.Context(), 10*time.Millisecond) {
-		if err := r.conn.QueryRow(t.Context(), query).Scan(&is); err != nil {
-			t.Fatalf("%s: %v", query, err)
-		}
-	}
+	pgtest.Exec(t, r.conn, statements...)
 }
 
 func (r *dualFormatReader) source(t *testing.T, selector source.Selector) *Source {
@@ -289,24 +268,27 @@ func (r *dualFormatReader) follow(t *testing.T, s *Source, binary bool, n int) (
 	w := new(messageReader)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	settings := s.conn.Config.Copy()
+	settings := s.dialer.Settings.Config.Copy()
 	settings.RuntimeParams["replication"], settings.BuildFrontend = "database", w.newFrontend
 	conn, err := pgconn.ConnectConfig(ctx, settings)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer closeConn(ctx, conn)
+	defer server.Close(ctx, conn)
 	slot := r.cfg.Slot + "_text"
 	if binary {
 		slot = r.cfg.Slot + "_binary"
 	}
-	err = pglogrepl.StartReplication(ctx, conn, quoteName(slot), 0, pglogrepl.StartReplicationOptions{
-		Mode: pglogrepl.LogicalReplication, PluginArgs: s.pluginArguments(binary),
+	err = pglogrepl.StartReplication(ctx, conn, server.QuoteName(slot), 0, pglogrepl.StartReplicationOptions{
+		Mode: pglogrepl.LogicalReplication, PluginArgs: s.opener.plugin.pluginArguments(binary),
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	d := &pgoutput.Decoder{Selector: s.selector, Catalog: &catalogClient{conn: s.conn}, Binary: binary, TextOnly: &s.textOnly}
+	d := s.capture.NewTracker(nil).NewDecoder(s.dialer.Settings)
+	d.Skipped = nil
+	d.Binary = binary
+	d.TextOnly = &s.opener.plugin.textOnly
 	if err := conn.Conn().SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
 		t.Fatal(err)
 	}
@@ -416,41 +398,4 @@ func TestStream_SkipsUpdateOfOnlyIgnoredColumnsIfReplicaIdentityIsFull(t *testin
 	for _, binary := range []bool{false, true} {
 		wants(t, rules, route.Encoding{}, r.changes(t, router, binary, len(want)-moves), want)
 	}
-}
-
-func TestCatalogClient_ReusesConnection(t *testing.T) {
-	tier.Set(t, tier.Integration)
-	r := &dualFormatReader{conn: catalogConn(t, "CREATE TABLE pair (a int, b int, PRIMARY KEY (b, a))")}
-	var table uint32
-	if err := r.conn.QueryRow(t.Context(), "SELECT 'pair'::regclass::oid").Scan(&table); err != nil {
-		t.Fatal(err)
-	}
-	c := &catalogClient{conn: r.conn.Config()}
-	ask := func(want ...string) (process uint32) {
-		t.Helper()
-		got, err := c.Describe(t.Context(), table)
-		if err != nil || !slices.Equal(got.PrimaryKey, want) {
-			t.Errorf("got the key %q and %v, want %q", got.PrimaryKey, err, want)
-		}
-		err = c.withConn(t.Context(), func(_ context.Context, conn *pgx.Conn) error {
-			process = conn.PgConn().PID()
-			return nil
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		return process
-	}
-	const others = "FROM pg_stat_activity WHERE datname = current_database() AND backend_type = 'client backend' AND pid <> pg_backend_pid()"
-	first := ask("b", "a")
-	r.run(t, "ALTER TABLE pair DROP CONSTRAINT pair_pkey, ADD PRIMARY KEY (a, b)")
-	if second := ask("a", "b"); second != first {
-		t.Errorf("got the processes %d and %d, want one connection", first, second)
-	}
-	r.run(t, "SELECT pg_terminate_backend(pid) "+others)
-	r.await(t, "SELECT count(*) = 0 "+others)
-	if third := ask("a", "b"); third == first {
-		t.Errorf("got process %d again, which has ended", third)
-	}
-	r.await(t, "SELECT count(*) = 0 "+others) // it is closed when no question follows
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -13,14 +14,16 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/postgres/capture"
 	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 const (
 	feedbackEvery    = 5 * time.Second // or a third of wal_sender_timeout, which is 60 s by default
 	minFeedbackEvery = 10 * time.Millisecond
 	writeTimeout     = 10 * time.Second
-	closeTimeout     = time.Second
 	// silenceTimeout is how long the server may be silent before the stream asks, on another
 	// connection, whether its walsender is still decoding. A live server answers a keepalive
 	// request at once unless it is decoding a huge transaction. The watchdog detects a dead server
@@ -32,11 +35,15 @@ const (
 // connection. That goroutine keeps running between calls to Next, so that the server gets feedback
 // while Kafka is unavailable.
 type stream struct {
-	source   *Source
+	pipeline string
+	log      *slog.Logger
+	plugin   *plugin
+	failover *failoverState
+
 	conn     *pgconn.PgConn
 	wire     *messageReader
 	decoder  pgoutput.Decoder
-	skipped  *skippedTables
+	skipped  *capture.SkippedTables
 	monitor  *monitor
 	watchdog *watchdog
 	watchers sync.WaitGroup // all goroutines but run
@@ -62,9 +69,9 @@ type stream struct {
 	closed            bool // Close was called; only Close uses it
 
 	// The fields below belong to the run goroutine.
-	at        walPosition   // position up to which Next has returned changes
-	changeLSN pglogrepl.LSN // LSN of the newest change
-	published pglogrepl.LSN // see failoverState.published
+	at        server.Position // position up to which Next has returned changes
+	changeLSN pglogrepl.LSN   // LSN of the newest change
+	published pglogrepl.LSN   // see failoverState.published
 	// streamedLSN is how far the server had decoded when it sent the latest chunk of an in-progress
 	// transaction.
 	streamedLSN pglogrepl.LSN
@@ -85,6 +92,13 @@ type stream struct {
 	// goroutines read it. It is -1 while no call to Next is reading.
 	received atomic.Int64
 }
+
+// The pipeline finds these interfaces by type assertion.
+var _ interface {
+	source.LagReporter
+	source.ClockReporter
+	source.SilenceReporter
+} = (*stream)(nil)
 
 // batchRequest is sent by Next to the goroutine in stream.run, to have a batch filled. That
 // goroutine always replies on the done channel. To cancel a request, close its stop channel and
@@ -113,8 +127,10 @@ func (s *stream) run(ctx context.Context) {
 			_ = s.conn.Conn().Close()
 		}
 	}()
+
 	tick := time.NewTicker(s.feedbackEvery)
 	defer tick.Stop()
+
 	for s.err == nil {
 		select {
 		case <-ctx.Done():
@@ -135,6 +151,7 @@ func (s *stream) run(ctx context.Context) {
 		case <-tick.C:
 			s.err = s.sendFeedback()
 		}
+
 		if s.err != nil && s.pendingErr != nil {
 			s.err = s.pendingErr // the root cause: the server disconnected after this error
 		}
@@ -144,8 +161,10 @@ func (s *stream) run(ctx context.Context) {
 // Next implements source.Stream.
 func (s *stream) Next(ctx context.Context, b *source.Batch) error {
 	b.Reset()
+
 	stop := context.AfterFunc(ctx, s.interruptRead)
 	defer stop()
+
 	done := make(chan error, 1)
 	select {
 	case s.requests <- batchRequest{b, ctx.Done(), done}:
@@ -154,6 +173,7 @@ func (s *stream) Next(ctx context.Context, b *source.Batch) error {
 	case <-s.ended:
 		return s.terminationError()
 	}
+
 	var err error
 	select { // the run goroutine writes to b until it replies
 	case err = <-done:
@@ -161,15 +181,16 @@ func (s *stream) Next(ctx context.Context, b *source.Batch) error {
 		s.interruptRead()
 		err = <-done
 	}
+
 	if errors.Is(err, errStopped) {
 		return context.Cause(ctx)
 	}
-	return s.source.withPipelineName(err)
+	return faults.WithPipelineName(err, s.pipeline)
 }
 
 func (s *stream) terminationError() error {
 	if s.err != nil {
-		return s.source.withPipelineName(s.err)
+		return faults.WithPipelineName(s.err, s.pipeline)
 	}
 	return errClosed
 }
@@ -185,24 +206,29 @@ func (s *stream) fillBatch(ctx context.Context, r batchRequest) error {
 	if s.pendingErr != nil {
 		return s.pendingErr
 	}
+
 	// The connection is not read between calls to Next, so that time does not count as silence.
 	s.resetServerSilenceTimer()
 	defer s.received.Store(-1)
 	defer s.held.Store(0)
+
 	var g source.BatchLinger
 	for {
 		if err := s.decodeReceivedMessages(ctx, r.batch); err != nil {
 			return err
 		}
+
 		g.InTx = s.decoder.Open && !s.decoder.InStream()
 		if s.pendingErr != nil || g.IsBatchReady(r.batch, time.Now()) {
 			return nil
 		}
+
 		s.held.Store(g.HeldBytes(r.batch))
 		until := g.Deadline()
-		if until.IsZero() && s.decoder.End > s.at.lsn {
-			until = s.skipped.lost.nextGapSaveTime()
+		if until.IsZero() && s.decoder.End > s.at.LSN {
+			until = s.skipped.NextGapSaveTime()
 		}
+
 		err := s.receiveIntoBuffer(ctx, r.stop, g.Busy(), until)
 		if err != nil && g.IsWaiting() {
 			if !errors.Is(err, errStopped) {
@@ -232,6 +258,7 @@ func (s *stream) receiveIntoBuffer(ctx context.Context, stop, busy <-chan struct
 			return err
 		}
 	}
+
 	deadline := s.reportedAt.Add(s.feedbackEvery)
 	if s.unanswered >= 2 {
 		deadline = time.Now().Add(s.feedbackEvery)
@@ -242,6 +269,7 @@ func (s *stream) receiveIntoBuffer(ctx context.Context, stop, busy <-chan struct
 	if err := s.conn.Conn().SetReadDeadline(deadline); err != nil {
 		return fmt.Errorf("reading the WAL: %w", err)
 	}
+
 	// interruptRead works by expiring the read deadline, and SetReadDeadline above may have
 	// overwritten that deadline. So check for each reason to interrupt: a stop, a cancellation, an
 	// idle caller or a new confirmed position. An interruptRead after this point does end the read.
@@ -257,13 +285,14 @@ func (s *stream) receiveIntoBuffer(ctx context.Context, stop, busy <-chan struct
 	if s.hasNewFeedback() {
 		return nil
 	}
+
 	s.logLargeMessage(ctx)
 	err := s.wire.fillBuffer()
 	switch {
 	case err == nil:
 		s.resetServerSilenceTimer()
 	case !errors.Is(err, os.ErrDeadlineExceeded):
-		return classifyError(err, "reading the WAL")
+		return server.Classify(err, "reading the WAL")
 	case min(time.Since(s.receivedAt), time.Since(s.askedAt)) > silenceTimeout:
 		return s.requireDecoding(ctx)
 	}
@@ -272,7 +301,8 @@ func (s *stream) receiveIntoBuffer(ctx context.Context, stop, busy <-chan struct
 
 // resetServerSilenceTimer records that the server has sent something.
 func (s *stream) resetServerSilenceTimer() {
-	s.receivedAt, s.unanswered = time.Now(), 0
+	s.receivedAt = time.Now()
+	s.unanswered = 0
 	s.received.Store(int64(s.receivedAt.Sub(s.opened)))
 }
 
@@ -292,19 +322,50 @@ func (s *stream) Close() error {
 	if s.closed {
 		return nil
 	}
+
 	s.closed = true
 	s.cancel(errClosed)
 	s.interruptRead()
 	<-s.ended
 	s.watchers.Wait()
+
 	// Close the socket directly. pgx would first send Terminate, but the walsender has already
 	// ended replication.
 	defer func() { _ = s.conn.Conn().Close() }()
 	if s.err != nil || s.conn.IsClosed() {
 		return nil // the connection is broken
 	}
+
 	if err := s.endReplication(); err != nil {
 		return fmt.Errorf("closing the stream: %w", err)
 	}
 	return nil
+}
+
+// requireDecoding fails the second time during one silence that it finds the walsender idle. The
+// first time, the walsender may have just finished a huge transaction, with its rows on their way.
+func (s *stream) requireDecoding(ctx context.Context) error {
+	busy, err := s.isDecoding(ctx)
+	s.askedAt = time.Now()
+
+	switch {
+	case err != nil: // the server may be decoding, but have no free connection for the check
+		s.log.WarnContext(ctx, "the server is silent, and the query that checks whether it is still decoding WAL failed", "err", err)
+	case busy:
+	case s.idleAt.After(s.receivedAt):
+		return fmt.Errorf("the server has sent nothing for %v, and is not decoding its WAL", time.Since(s.receivedAt).Round(time.Second))
+	default:
+		s.idleAt = s.askedAt
+	}
+	return nil
+}
+
+// logLargeMessage logs a very large change before memory is allocated for it. If the node then runs
+// out of memory, nothing else would explain the crash, and the next node would crash the same way.
+func (s *stream) logLargeMessage(ctx context.Context) {
+	const large = 64 << 20
+	if size, err := s.wire.pendingMessageSize(); err == nil && size > max(large, len(s.wire.buf)) {
+		s.log.WarnContext(ctx, "receiving a very large row change, which must be held entirely in memory",
+			"bytes", size, "after", string(s.at.Encode()))
+	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // decodeReceivedMessages decodes the messages that have already arrived, until the batch is full.
@@ -30,26 +31,32 @@ func (s *stream) decodeReceivedMessages(ctx context.Context, b *source.Batch) er
 			}
 			failed = s.handleMessage(ctx, b, kind, body)
 		}
+
 		if failed != nil {
 			b.Changes = b.Changes[:whole]
 		}
 	}
-	if due := s.skipped.lost.nextGapSaveTime(); s.decoder.End > s.at.lsn && (failed != nil || !time.Now().Before(due)) {
-		s.at.lsn = s.decoder.End
-		if err := s.skipped.recordGapsForSkippedRows(ctx, s.at.position()); err != nil {
+
+	if due := s.skipped.NextGapSaveTime(); s.decoder.End > s.at.LSN && (failed != nil || !time.Now().Before(due)) {
+		s.at.LSN = s.decoder.End
+		if err := s.skipped.RecordGapsForSkippedRows(ctx, s.at.Encode()); err != nil {
 			return err
 		}
-		s.reached.Store(uint64(s.at.lsn))
-		b.Pos = s.at.position()
+		s.reached.Store(uint64(s.at.LSN))
+		b.Pos = s.at.Encode()
 	}
+
 	s.updateUnreadBytes()
 	b.Behind = s.unreadBytes()
-	if end := max(s.at.lsn, pglogrepl.LSN(s.openTxEnd.Load()+1)); len(b.Changes) > 0 && end > s.published {
+
+	if end := max(s.at.LSN, pglogrepl.LSN(s.openTxEnd.Load()+1)); len(b.Changes) > 0 && end > s.published {
 		s.published = end
-		s.source.failover.published.Set(walPosition{s.at.system, s.at.timeline, end})
+		s.failover.published.Set(s.at.WithLSN(end))
 	}
+
 	if b.Pos != "" {
-		s.pendingErr, failed = failed, nil
+		s.pendingErr = failed
+		failed = nil
 	}
 	return failed
 }
@@ -61,14 +68,14 @@ func (s *stream) handleMessage(ctx context.Context, b *source.Batch, kind byte, 
 		return s.handleCopyData(ctx, b, body)
 	case 'E':
 		err := parseErrorResponse(body)
-		if s.decoder.Binary && hasSQLState(err, "42883") {
+		if s.decoder.Binary && server.HasSQLState(err, "42883") {
 			// A column, wanted or not, has no binary output function; aclitem[] is an example.
-			s.source.textOnly.Store(true)
+			s.plugin.textOnly.Store(true)
 			return &kafkasync.Fault{What: "the server cannot send a column in binary form, so kafkasync switches to the pgoutput text format", Err: err}
 		}
 		return s.retryWithoutStreaming(s.explainIfServerCannotSendTx(err))
 	case 'c', 'C': // CopyDone; CommandComplete alone if the server is shutting down
-		s.source.failover.shutDown.Store(kind == 'C')
+		s.failover.shutDown.Store(kind == 'C')
 		return &kafkasync.Fault{What: "the server has ended the replication stream"}
 	case 'N':
 		return s.retryWithoutStreaming(checkNoticeForSkippedChanges(body))
@@ -83,12 +90,14 @@ func (s *stream) handleCopyData(ctx context.Context, b *source.Batch, body []byt
 	if len(body) > 0 {
 		kind, body = body[0], body[1:]
 	}
+
 	switch kind {
 	case 'w': // XLogData: start, end, clock, then a message of the plugin
 		const header = 24
 		if len(body) < header {
 			return errors.New("reading the WAL: an XLogData message is truncated")
 		}
+
 		// The LSN is 0 for a Relation message.
 		if lsn := pglogrepl.LSN(binary.BigEndian.Uint64(body)); lsn != 0 {
 			s.changeLSN = lsn
@@ -111,10 +120,14 @@ func (s *stream) handleKeepalive(body []byte) error {
 	if len(body) < 17 {
 		return errors.New("reading the WAL: a keepalive message is truncated")
 	}
-	end, reply := pglogrepl.LSN(binary.BigEndian.Uint64(body)), body[16] == 1
+
+	end := pglogrepl.LSN(binary.BigEndian.Uint64(body))
+	reply := body[16] == 1
+
 	if !s.decoder.Open && end > s.decoder.End {
 		s.decoder.End = end
 	}
+
 	if reply {
 		return s.sendFeedback()
 	}

@@ -12,6 +12,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/route/routetest"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/catalog"
+	"github.com/kafkasync/kafkasync/source/postgres/internal/pgtest"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 func TestDecode_EveryTypeInTextAndBinary(t *testing.T) {
@@ -31,9 +34,9 @@ func TestDecode_EveryTypeInTextAndBinary(t *testing.T) {
 	for _, setting := range []string{
 		"TimeZone = 'America/New_York'", "DateStyle = 'German'", "IntervalStyle = 'iso_8601'", "bytea_output = 'escape'", "extra_float_digits = -2",
 	} {
-		insert = append([]string{"SET " + setting, "ALTER DATABASE " + quoteName(r.cfg.Slot) + " SET " + setting}, insert...)
+		insert = append([]string{"SET " + setting, "ALTER DATABASE " + server.QuoteName(r.cfg.Slot) + " SET " + setting}, insert...)
 	}
-	text, binary := columnsOf{}, columnsOf{}
+	text, binary := pgtest.Columns{}, pgtest.Columns{}
 	var wantText, wantBinary []string
 	for i, k := range all {
 		value, key := fmt.Sprintf("public.v%d", i), fmt.Sprintf("public.k%d", i)
@@ -74,12 +77,12 @@ func TestDecode_EveryTypeInTextAndBinary(t *testing.T) {
 
 	for i, k := range all {
 		name := fmt.Sprintf("public.v%d", i)
-		one := columnsOf{name: {"id", "v"}}
-		found, err := listTables(t.Context(), r.conn, one.Captures)
+		one := pgtest.Columns{name: {"id", "v"}}
+		found, err := catalog.List(t.Context(), r.conn, one.Captures)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, err := r.source(t, one).canStreamInBinaryFormat(t.Context(), r.conn, found); err != nil || got != k.binary {
+		if got, err := r.source(t, one).opener.plugin.canStreamInBinaryFormat(t.Context(), r.conn, found); err != nil || got != k.binary {
 			t.Errorf("%s: got binary %v, %v, want %v", k.name, got, err, k.binary)
 		}
 	}

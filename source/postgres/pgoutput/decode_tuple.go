@@ -17,6 +17,7 @@ func (rel *relation) decodeOldRow(b *source.Batch, r *reader, kind byte) ([]sour
 	if err != nil || kind == 'O' && rel.defaulted == nil {
 		return row, err
 	}
+
 	for i := range row {
 		if row[i].Kind == source.Null && (kind != 'O' || slices.Contains(rel.defaulted, i)) {
 			row[i] = source.Value{}
@@ -28,12 +29,15 @@ func (rel *relation) decodeOldRow(b *source.Batch, r *reader, kind byte) ([]sour
 // findDefaultedColumns sets rel.defaulted. A change from such a default to NULL looks like no
 // change, so no update of the table can be ignored.
 func (d *Decoder) findDefaultedColumns(ctx context.Context, rel *relation) error {
-	if rel.defaulted = nil; d.DefaultedColumns == nil {
+	rel.defaulted = nil
+	if d.DefaultedColumns == nil {
 		return nil
 	}
+
 	names, err := d.DefaultedColumns(ctx, rel.message.oid)
 	for _, name := range names {
-		rel.ignored, rel.defaulted = nil, append(rel.defaulted, slices.Index(rel.table.Columns, name))
+		rel.ignored = nil
+		rel.defaulted = append(rel.defaulted, slices.Index(rel.table.Columns, name))
 	}
 	return err
 }
@@ -48,22 +52,26 @@ func (rel *relation) decodeRow(b *source.Batch, r *reader, whole bool) ([]source
 		}
 		return nil, fmt.Errorf("decoding the WAL: a row of %s has %d columns, but the Relation message has %d", rel.table.Name, n, len(rel.columns))
 	}
+
 	row := b.AllocRow(len(rel.table.Columns))
 	for i := range rel.columns {
 		if i > rel.last && !whole {
 			return row, nil
 		}
+
 		c := &rel.columns[i]
 		before := *r
 		value, err := c.decodeValue(b, r)
 		if err != nil && c.optional {
 			if _, raw := before.readTupleColumn(); raw != nil {
-				value, err = source.Value{Kind: source.Undecoded, Bytes: b.CopyToArena(raw)}, nil
+				value = source.Value{Kind: source.Undecoded, Bytes: b.CopyToArena(raw)}
+				err = nil
 			}
 		}
 		if err != nil {
 			return nil, fmt.Errorf("decoding the WAL: column %q of %s: %w", c.name, rel.table.Name, err)
 		}
+
 		if c.rowIndex >= 0 {
 			row[c.rowIndex] = value
 		}

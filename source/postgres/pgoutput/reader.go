@@ -14,9 +14,11 @@ type reader struct {
 
 func (r *reader) take(n int) []byte {
 	if n < 0 || n > len(r.rest) {
-		r.rest, r.broken = nil, true
+		r.rest = nil
+		r.broken = true
 		return nil
 	}
+
 	taken := r.rest[:n]
 	r.rest = r.rest[n:]
 	return taken
@@ -55,9 +57,11 @@ func (r *reader) uint64() uint64 {
 func (r *reader) uvarint() uint64 {
 	n, size := binary.Uvarint(r.rest)
 	if size <= 0 {
-		r.rest, r.broken = nil, true
+		r.rest = nil
+		r.broken = true
 		return 0
 	}
+
 	r.rest = r.rest[size:]
 	return n
 }
@@ -66,9 +70,11 @@ func (r *reader) uvarint() uint64 {
 func (r *reader) cString() string {
 	end := bytes.IndexByte(r.rest, 0)
 	if end < 0 {
-		r.rest, r.broken = nil, true
+		r.rest = nil
+		r.broken = true
 		return ""
 	}
+
 	text := string(r.rest[:end])
 	r.rest = r.rest[end+1:]
 	return text

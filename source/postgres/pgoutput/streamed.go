@@ -63,48 +63,52 @@ type streamedTable struct {
 func (d *Decoder) InStream() bool { return d.streams.current != nil }
 
 func (d *Decoder) handleStreamStart(r *reader) {
-	id, first := r.uint32(), r.byte() == 1
+	id := r.uint32()
+	first := r.byte() == 1
 	if r.broken {
 		return
 	}
+
 	t := d.streams.running[id]
 	if t == nil || first {
-		d.discardTransaction(id) // left over if the server crashed before sending its end
+		d.streams.discardTransaction(id) // left over if the server crashed before sending its end
 		t = &transaction{id: id, tables: map[uint32]*streamedTable{}}
 		if d.streams.running == nil {
 			d.streams.running = map[uint32]*transaction{}
 		}
 		d.streams.running[id] = t
 	}
-	d.streams.current, d.Open = t, true
+
+	d.streams.current = t
+	d.Open = true
 }
 
-func (d *Decoder) handleStreamStop() { d.streams.current, d.Open = nil, false }
-
 // handleStreamAbort removes a transaction, or one of its subtransactions.
-func (d *Decoder) handleStreamAbort(r *reader) {
-	id, sub := r.uint32(), r.uint32()
-	t := d.streams.running[id]
+func (s *streams) handleStreamAbort(r *reader) {
+	id := r.uint32()
+	sub := r.uint32()
+
+	t := s.running[id]
 	switch {
 	case r.broken || t == nil:
 	case id == sub:
-		d.discardTransaction(id)
+		s.discardTransaction(id)
 	case t.abandoned == nil:
 		t.rollBackSubtransaction(sub)
 	}
 }
 
-func (d *Decoder) discardTransaction(id uint32) {
-	if t := d.streams.running[id]; t != nil {
+func (s *streams) discardTransaction(id uint32) {
+	if t := s.running[id]; t != nil {
 		t.spool.free()
-		delete(d.streams.running, id)
+		delete(s.running, id)
 	}
 }
 
 // Close frees the memory and the files of all streamed transactions.
 func (d *Decoder) Close() {
 	for id := range d.streams.running {
-		d.discardTransaction(id)
+		d.streams.discardTransaction(id)
 	}
 	if d.streams.replay != nil {
 		d.streams.replay.spool.free()
@@ -120,15 +124,19 @@ func (t *transaction) rollBackSubtransaction(sub uint32) {
 	if i == len(t.savepoints) {
 		return
 	}
+
 	from := t.savepoints[i].begin
 	t.savepoints = t.savepoints[:i]
 	t.spool.truncateAt(from)
+
 	for oid, table := range t.tables {
 		if !table.at.before(from) {
 			delete(t.tables, oid) // the server resends the table's Relation message
 		}
 	}
-	t.table, t.afterRelation = 0, false
+
+	t.table = 0
+	t.afterRelation = false
 }
 
 // bufferMessage appends a message of the current streamed transaction to its spool.
@@ -136,15 +144,21 @@ func (d *Decoder) bufferMessage(kind byte, r *reader) error {
 	if kind == 'M' || kind == 'O' {
 		return nil // logical message, origin: not used
 	}
-	t, id := d.streams.current, r.uint32() // ID of the transaction or subtransaction
+
+	t := d.streams.current
+	id := r.uint32() // ID of the transaction or subtransaction
 	if kind == 'Y' {
 		d.decodeTypeMessage(r) // the type information that we use never changes
 		return nil
 	}
-	if t.beginSubtransaction(id); t.abandoned != nil {
+
+	t.beginSubtransaction(id)
+	if t.abandoned != nil {
 		return nil //nolint:nilerr // the reason matters only if the transaction commits
 	}
-	record, err := d.streams.record[:0], error(nil)
+
+	var err error
+	record := d.streams.record[:0]
 	switch kind {
 	case 'R':
 		record = d.bufferRelation(record, t, r)
@@ -159,8 +173,10 @@ func (d *Decoder) bufferMessage(kind byte, r *reader) error {
 	if err != nil || r.broken {
 		return err
 	}
-	if d.streams.record = record; len(record) > 0 && t.spool.write(record) {
-		d.spillLargestTransactions()
+
+	d.streams.record = record
+	if len(record) > 0 && t.spool.write(record) {
+		d.streams.spillLargestTransactions(d.TempDir)
 	}
 	return nil
 }
@@ -181,7 +197,9 @@ func (t *transaction) beginSubtransaction(id uint32) {
 // be read again.
 func (t *transaction) abandonBuffering(why error) {
 	t.spool.free()
-	t.savepoints, t.tables, t.abandoned = nil, nil, why
+	t.savepoints = nil
+	t.tables = nil
+	t.abandoned = why
 }
 
 // bufferRelation appends a Relation message to record, with a mask of the columns that buffered
@@ -199,11 +217,14 @@ func (d *Decoder) bufferRelation(record []byte, t *transaction, r *reader) []byt
 		known.arrivalSeq = d.streams.relationCount
 		return record
 	}
+
 	table := &streamedTable{
 		bufferedColumns: d.chooseColumnsToBuffer(&m), captured: d.Selector.Captures(m.tableName()), message: string(message), at: t.spool.end(), arrivalSeq: d.streams.relationCount,
 	}
 	t.tables[m.oid] = table
-	t.table, t.afterRelation = 0, true
+	t.table = 0
+	t.afterRelation = true
+
 	record = appendLengthPrefixed(append(record, 'R'), table.keep)
 	return appendLengthPrefixed(record, message)
 }
@@ -225,15 +246,18 @@ func (t *transaction) bufferRow(record []byte, kind byte, r *reader) ([]byte, er
 	case !table.captured && !t.afterRelation:
 		return record, nil
 	}
+
 	skip := kind == 'U' && changesOnlyIgnoredColumns(*r, table.ignored)
 	if skip && !t.afterRelation {
 		return record, nil
 	}
+
 	t.afterRelation = false
 	if t.table != oid {
 		record = binary.BigEndian.AppendUint32(append(record, 't'), oid)
 		t.table = oid
 	}
+
 	if skip {
 		return append(record, ignoredUpdateMarker), nil
 	}
@@ -242,20 +266,22 @@ func (t *transaction) bufferRow(record []byte, kind byte, r *reader) ([]byte, er
 
 // spillLargestTransactions moves the largest transactions to files until the total is within the
 // limit.
-func (d *Decoder) spillLargestTransactions() {
-	limit := cmp.Or(d.streams.limit, maxStreamedBytes)
+func (s *streams) spillLargestTransactions(dir string) {
+	limit := cmp.Or(s.limit, maxStreamedBytes)
 	for {
-		held, largest := 0, (*transaction)(nil)
-		for _, t := range d.streams.running {
+		var held int
+		var largest *transaction
+		for _, t := range s.running {
 			held += t.spool.memoryBytes
 			if largest == nil || t.spool.memoryBytes > largest.spool.memoryBytes {
 				largest = t
 			}
 		}
+
 		if held <= limit {
 			return
 		}
-		if err := largest.spool.moveToFile(d.TempDir); err != nil {
+		if err := largest.spool.moveToFile(dir); err != nil {
 			largest.abandonBuffering(fmt.Errorf("writing the transaction's changes to a spool file: %w", err))
 		}
 	}

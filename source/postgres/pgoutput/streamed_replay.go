@@ -20,7 +20,7 @@ import (
 type replay struct {
 	*transaction
 	end       pglogrepl.LSN
-	relations map[uint32]*relation
+	relations relationsByOID
 	rest      reader                      // unread part of the current block
 	layouts   map[uint32]*bufferedColumns // by table OID, from its latest Relation message
 	table     uint32                      // table OID for row records that omit it
@@ -34,21 +34,32 @@ var errOmitted = errors.New("the transaction's buffered changes lack a column th
 func (d *Decoder) handleStreamCommit(ctx context.Context, r *reader) error {
 	id := r.uint32()
 	r.byte() // flags
-	commit, end, committed := pglogrepl.LSN(r.uint64()), pglogrepl.LSN(r.uint64()), timeFromPostgresMicros(r.uint64())
+	commit := pglogrepl.LSN(r.uint64())
+	end := pglogrepl.LSN(r.uint64())
+	committed := timeFromPostgresMicros(r.uint64())
 	if r.broken {
 		return nil
 	}
+
 	t := d.streams.running[id]
 	if t == nil { // it had no changes
 		d.End = end
 		return nil
 	}
 	delete(d.streams.running, id)
-	d.CommitLSN, d.committed, d.xid, d.Open, d.commitLSNText = commit, committed, id, true, ""
+
+	d.CommitLSN = commit
+	d.committed = committed
+	d.xid = id
+	d.Open = true
+	d.commitLSNText = ""
+
 	d.streams.replay = &replay{transaction: t, end: end, relations: d.relations, layouts: map[uint32]*bufferedColumns{}}
-	d.relations, d.describedOIDs = nil, nil
+	d.relations = nil
+	d.describedOIDs = nil
+
 	if t.abandoned == nil {
-		t.abandoned = d.checkNoRolledBackSavepoints(ctx, t)
+		t.abandoned = t.checkNoRolledBackSavepoints(ctx, d.Transactions)
 	}
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -61,11 +72,12 @@ func (d *Decoder) handleStreamCommit(ctx context.Context, r *reader) error {
 // has spilled more than 4096 of the savepoint's changes to disk. The server spills what it cannot
 // stream yet: changes from before the connection's start position, and the chunks of a
 // multi-megabyte value.
-func (d *Decoder) checkNoRolledBackSavepoints(ctx context.Context, t *transaction) error {
-	if d.Transactions == nil || len(t.savepoints) == 0 {
+func (t *transaction) checkNoRolledBackSavepoints(ctx context.Context, server Transactions) error {
+	if server == nil || len(t.savepoints) == 0 {
 		return nil
 	}
-	rolledBack, err := d.Transactions.AnyRolledBack(ctx, slicesx.Map(t.savepoints, func(s savepoint) uint32 { return s.id }))
+
+	rolledBack, err := server.AnyRolledBack(ctx, slicesx.Map(t.savepoints, func(s savepoint) uint32 { return s.id }))
 	if err == nil && rolledBack {
 		err = errors.New("the server has not reported which of the transaction's savepoints were rolled back")
 	}
@@ -83,6 +95,7 @@ func (d *Decoder) BufferedBytesLeft() int {
 	if p == nil {
 		return 0
 	}
+
 	left := len(p.rest.rest)
 	for i := range p.spool.blocks {
 		left += p.spool.blocks[i].size
@@ -104,9 +117,12 @@ func (d *Decoder) DecodeNextBufferedMessage(ctx context.Context, b *source.Batch
 		}
 		p.rest = reader{rest: block}
 	}
-	if p.unpackNextMessage(); p.rest.broken {
+
+	p.unpackNextMessage()
+	if p.rest.broken {
 		return d.failAndDisableStreaming(errors.New("the transaction's buffered changes are damaged"))
 	}
+
 	err := d.Decode(ctx, b, p.message)
 	if errors.Is(err, errOmitted) {
 		return d.failAndDisableStreaming(err)
@@ -131,8 +147,10 @@ func (p *replay) unpackNextMessage() {
 	r := &p.rest
 	kind := r.byte()
 	if kind == 't' {
-		p.table, kind = r.uint32(), r.byte()
+		p.table = r.uint32()
+		kind = r.byte()
 	}
+
 	p.message = append(p.message[:0], kind)
 	switch kind {
 	case 'R':
@@ -162,23 +180,30 @@ func (p *replay) unpackNextMessage() {
 func (d *Decoder) finishBufferedTransaction() {
 	p := d.streams.replay
 	if p.relations == nil {
-		p.relations = map[uint32]*relation{}
+		p.relations = relationsByOID{}
 	}
+
 	for oid, rel := range d.relations {
 		rel.arrivalSeq = 0 // stays 0 if its Relation message was rolled back
 		if table := p.tables[oid]; table != nil {
 			rel.arrivalSeq = table.arrivalSeq
 		}
+
 		known := p.relations[oid]
 		if known != nil && known.arrivalSeq > rel.arrivalSeq {
 			known, rel = rel, known
 		}
 		if known != nil && !rel.message.primaryKeyDiffers(&known.message) {
-			d.addPartitions(rel, known.partitions)
+			rel.addPartitions(d.Selector, known.partitions)
 		}
 		p.relations[oid] = rel
 	}
-	d.relations, d.describedOIDs = p.relations, nil
+
+	d.relations = p.relations
+	d.describedOIDs = nil
+
 	p.spool.free()
-	d.End, d.Open, d.streams.replay = p.end, false, nil
+	d.End = p.end
+	d.Open = false
+	d.streams.replay = nil
 }

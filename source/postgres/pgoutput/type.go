@@ -23,10 +23,10 @@ func (n typeName) builtin() builtin {
 	return findType(func(t builtin) bool { return n.schema == "" && t.name == n.name })
 }
 
-// typeOf returns the type of a column in the WAL. The WAL names a domain's base type, but not its
-// precision.
-func (d *Decoder) typeOf(c *column) source.Type {
-	if name, custom := d.types[c.typeOID]; custom {
+// sourceType returns the type of a column in the WAL. The WAL names a domain's base type, but not
+// its precision.
+func (c *column) sourceType(names map[uint32]typeName) source.Type {
+	if name, custom := names[c.typeOID]; custom {
 		return TypeOf(name.builtin().oid, 0, 0)
 	}
 	// A numeric's modifier is -1, or (precision<<16 | scale) + 4 with an 11-bit scale. The scale is
@@ -38,7 +38,8 @@ func (d *Decoder) typeOf(c *column) source.Type {
 // decodeTypeMessage stores the name of a type. The server sends it before the relations that use
 // the type.
 func (d *Decoder) decodeTypeMessage(r *reader) {
-	oid, name := r.uint32(), typeName{schema: r.cString(), name: r.cString()}
+	oid := r.uint32()
+	name := typeName{schema: r.cString(), name: r.cString()}
 	if d.types == nil {
 		d.types = map[uint32]typeName{}
 	}
@@ -54,6 +55,7 @@ func (d *Decoder) codecOf(ctx context.Context, oid uint32) (codec, error) {
 	if custom {
 		c = name.builtin().codec
 	}
+
 	if name.schema != "" && d.Binary { // neither a built-in type nor a domain over one
 		textual, err := d.Catalog.BinaryEqualsText(ctx, oid)
 		if err != nil {
@@ -63,6 +65,7 @@ func (d *Decoder) codecOf(ctx context.Context, oid uint32) (codec, error) {
 			c.binary = c.text
 		}
 	}
+
 	if c.binary == nil {
 		c.binary = d.failAndSwitchToTextFormat
 	}

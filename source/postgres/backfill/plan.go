@@ -1,0 +1,294 @@
+package backfill
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"hash/fnv"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/catalog"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
+)
+
+const (
+	// planTTL is how long a pagePlan is cached before the table's columns and keys are read again.
+	planTTL = time.Second
+	// defaultCollation is the OID of the database's default collation, which never changes.
+	defaultCollation = 100
+)
+
+// pagePlan holds what is needed to read the pages of one table.
+type pagePlan struct {
+	table     *source.Table
+	quoted    string   // quoted table name, with ONLY unless the table is partitioned
+	wanted    []string // quoted columns of a row
+	types     []uint32 // of the wanted columns
+	key       []string // quoted columns by which the pages are sorted
+	casts     []string // SQL types of the key columns
+	shape     string
+	total     int64
+	createdAt time.Time
+
+	unreadable *kafkasync.Fault // nil if the role may read the table
+}
+
+// getOrBuildPlan returns the cached plan for a table, or builds a new one.
+func (p *Reader) getOrBuildPlan(ctx context.Context, name string) (*pagePlan, error) {
+	if p.plan != nil && p.plan.table.Name == name && time.Since(p.plan.createdAt) < planTTL {
+		return p.plan, nil
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, server.QueryTimeout)
+	defer cancel()
+
+	t, err := catalog.Find(ctx, p.conn, name, catalog.FixDroppedTable)
+	if err != nil {
+		return nil, err
+	}
+	total, err := server.QueryValue[int64](ctx, p.conn, "inspecting table "+name, rowEstimateSQL, t.OID)
+	if err != nil {
+		return nil, err
+	}
+
+	primary := t.PrimaryKey()
+	wanted, err := p.selector.WantedColumns(name, t.ColumnNames(), primary)
+	if err != nil {
+		return nil, fmt.Errorf("choosing the columns of %s: %w", name, err)
+	}
+
+	key := p.selector.Key(name, primary)
+	if t.Kind == 'p' && primary == nil && t.ColumnOrderOfUniqueIndex(key) == nil {
+		// Load the partitions only when needed, because there may be thousands.
+		if err := t.LoadPartitions(ctx, p.conn); err != nil {
+			return nil, err
+		}
+	}
+	order := t.PaginationColumns(key)
+	if order == nil {
+		return nil, t.NoUsableIndexFault(key)
+	}
+
+	plan := &pagePlan{table: &source.Table{Name: name, Columns: wanted, PrimaryKey: primary}, quoted: t.FromClause(), total: total, createdAt: time.Now()}
+	if plan.unreadable, err = UnreadableTablesFault(ctx, p.conn, p.selector, []catalog.Table{*t}); err != nil {
+		return nil, err
+	}
+
+	types, err := t.ColumnTypes(ctx, p.conn)
+	if err != nil {
+		return nil, err
+	}
+
+	shape := fnv.New64a()
+	for _, column := range slices.Concat(wanted, order) {
+		a := &t.Columns[slices.IndexFunc(t.Columns, func(a catalog.Column) bool { return a.Name == column })]
+		shape.Write(fmt.Appendf(nil, "%q %s,", column, a.TypeName)) // never fails
+
+		if len(plan.wanted) < len(wanted) {
+			plan.wanted = append(plan.wanted, server.QuoteName(column))
+			plan.types = append(plan.types, a.TypeOID)
+			plan.table.Types = append(plan.table.Types, types[column])
+			continue
+		}
+
+		plan.key = append(plan.key, server.QuoteName(column))
+		plan.casts = append(plan.casts, a.TypeName)
+		if a.Collation != 0 && a.Collation != defaultCollation { // affects the row order
+			shape.Write(fmt.Appendf(nil, "COLLATE %d,", a.Collation))
+		}
+	}
+
+	plan.shape = fmt.Sprintf("%d.%x", t.OID, shape.Sum64())
+	p.plan = plan
+	return plan, nil
+}
+
+// rowEstimateSQL adds up the row estimates of all partitions, because a partitioned table itself
+// may have none. The result is -1 if the server has no estimate.
+const rowEstimateSQL = catalog.PartitionTreeSQL + `
+	SELECT coalesce(sum(l.reltuples)::bigint, -1) FROM tree t JOIN pg_class l ON l.oid = t.oid WHERE l.relkind = 'r' AND l.reltuples >= 0`
+
+// pageSQL returns the statement that reads one page. Unless page.Indexed is set, the statement does
+// not filter by page.Where, but returns that condition as a boolean column. With a filter, one page
+// could scan the whole table if few rows match and no index finds them.
+func (q *pagePlan) pageSQL(page source.Page) (sql string, args [][]byte, err error) {
+	where := "true"
+	if page.Where != "" {
+		where = "(" + page.Where + "\n)" // the newline ends a comment in the condition
+	}
+
+	var filters []string
+	if page.Indexed {
+		filters = []string{where}
+		where = "true"
+	}
+
+	key := strings.Join(q.key, ", ")
+	columns := slices.Concat(q.wanted, q.key)
+	from := q.quoted
+	if page.Children {
+		from = strings.TrimPrefix(from, "ONLY ")
+	}
+
+	if page.After != "" {
+		var last []string
+		if err := json.Unmarshal([]byte(page.After), &last); err != nil || len(last) != len(q.key) {
+			return "", nil, fmt.Errorf("resuming after the key %s of %s: the table now has a different key", page.After, q.table.Name)
+		}
+
+		marks := make([]string, len(last))
+		for i, text := range last {
+			marks[i] = fmt.Sprintf("$%d::%s", i+1, q.casts[i])
+			args = append(args, []byte(text))
+		}
+		filters = append(filters, "("+key+") > ("+strings.Join(marks, ", ")+")")
+	}
+
+	if len(filters) > 0 {
+		from += " WHERE " + strings.Join(filters, " AND ")
+	}
+
+	if page.Indexed {
+		// If the planner sees the LIMIT, it may scan in key order until enough rows match, possibly
+		// through the whole table. OFFSET 0 hides the LIMIT, so that the planner optimizes for
+		// finding all matching rows.
+		from = "(SELECT " + strings.Join(slices.Compact(slices.Sorted(slices.Values(columns))), ", ") + " FROM " + from + " OFFSET 0) AS found"
+	}
+
+	return fmt.Sprintf("SELECT %s, %s FROM %s ORDER BY %s LIMIT %d", where, strings.Join(columns, ", "), from, key, page.Limit), args, nil
+}
+
+// encodeCursor encodes the key of the last row for source.Page.After.
+func (q *pagePlan) encodeCursor(last [][]byte) (string, error) {
+	key, err := json.Marshal(slicesx.Map(last, func(text []byte) string { return string(text) }))
+	if err != nil {
+		return "", fmt.Errorf("recording the last key of %s: %w", q.table.Name, err)
+	}
+	return string(key), nil
+}
+
+// dummyValueTypesSQL describes column types, so that a dummy value can be built for each. It
+// resolves a domain to its base type, because a dummy value need not satisfy the domain's
+// constraints.
+const dummyValueTypesSQL = `WITH RECURSIVE base (n, oid) AS (
+		SELECT n, oid FROM unnest($1::oid[]) WITH ORDINALITY made (oid, n)
+		UNION ALL
+		SELECT b.n, t.typbasetype FROM base b JOIN pg_type t ON t.oid = b.oid WHERE t.typtype = 'd')
+	SELECT t.typcategory::text, t.typname, format_type(t.oid, NULL),
+		coalesce((SELECT e.enumlabel::text FROM pg_enum e WHERE e.enumtypid = t.oid ORDER BY e.enumsortorder LIMIT 1),
+			(SELECT '(' || repeat(',', count(*)::int - 1) || ')' FROM pg_attribute a WHERE a.attrelid = t.typrelid AND a.attnum > 0 AND NOT a.attisdropped HAVING count(*) > 0), '')
+	FROM base b JOIN pg_type t ON t.oid = b.oid WHERE t.typtype <> 'd' ORDER BY b.n`
+
+// dummyRowSQL returns a statement that selects one row of dummy values, with the same columns as a
+// page query. Only the primary key columns and the Kafka message key columns (`key`) get a value.
+// The other columns are NULL.
+func (q *pagePlan) dummyRowSQL(ctx context.Context, conn *pgx.Conn, key []string) (string, error) {
+	rows, _ := conn.Query(ctx, dummyValueTypesSQL, q.types) // ForEachRow returns the error
+	columns := []string{"true"}
+	var category, name, format, own string
+
+	_, err := pgx.ForEachRow(rows, []any{&category, &name, &format, &own}, func() error {
+		value := dummyLiteralForType(category, name, own)
+		if value == "" && category != "S" && name != "bytea" {
+			// No valid dummy value is known for this type, which may come from an extension. Use an
+			// empty text instead: values of such a type are decoded from the WAL as text anyway.
+			format = "text"
+		}
+
+		value = server.QuoteText(value)
+		if column := q.table.Columns[len(columns)-1]; !slices.Contains(key, column) && !slices.Contains(q.table.PrimaryKey, column) {
+			// Cast the NULL to text, not to the column's type. That type may be in a schema on
+			// which the role lacks USAGE, and the cast would then fail.
+			value = "NULL"
+			format = "text"
+		}
+
+		columns = append(columns, "CAST("+value+" AS "+format+")")
+		return nil
+	})
+	if err != nil {
+		return "", server.Classify(err, "reading the column types")
+	}
+
+	for range q.key {
+		columns = append(columns, "''") // placeholder for a pagination column, which is not used
+	}
+	return "SELECT " + strings.Join(columns, ", "), nil
+}
+
+// dummyLiteralForType returns a dummy value that a Postgres type accepts as input, or "" if none is
+// known. typeCategory is pg_type.typcategory, such as N for numbers. An enum or a composite type
+// has no generic value, so the caller supplies one in enumOrRowValue.
+func dummyLiteralForType(typeCategory, typeName, enumOrRowValue string) string {
+	switch typeCategory {
+	case "N", "T", "V":
+		return "0"
+	case "B":
+		return "false"
+	case "D":
+		return "2000-01-01 00:00:00+00"
+	case "I":
+		return "0.0.0.0"
+	case "E", "C":
+		return enumOrRowValue
+	case "A":
+		return "{}"
+	case "R":
+		if strings.HasSuffix(typeName, "multirange") {
+			return "{}"
+		}
+		return "empty"
+	}
+
+	switch typeName {
+	case "uuid":
+		return "00000000-0000-0000-0000-000000000000"
+	case "macaddr":
+		return "00:00:00:00:00:00"
+	case "macaddr8":
+		return "00:00:00:00:00:00:00:00"
+	case "pg_lsn":
+		return "0/0"
+	case "json", "jsonb":
+		return "null"
+	case "tid":
+		return "(0,0)"
+	case "xid8", "xid", "cid":
+		return "0"
+	}
+	return ""
+}
+
+var _ source.EndReader = (*Reader)(nil)
+
+// WhereUpToCurrentLastRow implements source.EndReader. It returns a WHERE condition that excludes
+// rows after the table's current last key.
+func (p *Reader) WhereUpToCurrentLastRow(ctx context.Context, table string) (where, shape string, err error) {
+	plan, err := p.getOrBuildPlan(ctx, table)
+	if err != nil {
+		return "", "", err
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, pageTimeout)
+	defer cancel()
+
+	key := strings.Join(plan.key, ", ")
+	sql := fmt.Sprintf("SELECT %s FROM %s ORDER BY %s DESC LIMIT 1", key, plan.quoted, strings.Join(plan.key, " DESC, "))
+	found := p.conn.PgConn().ExecParams(ctx, sql, nil, nil, nil, nil).Read()
+	if found.Err != nil || len(found.Rows) == 0 {
+		return "", plan.shape, server.Classify(found.Err, "looking for the last row of "+table)
+	}
+
+	last := make([]string, len(plan.key))
+	for i, text := range found.Rows[0] {
+		last[i] = server.QuoteText(string(text)) + "::" + plan.casts[i]
+	}
+	return "(" + key + ") <= (" + strings.Join(last, ", ") + ")", plan.shape, nil
+}

@@ -1,0 +1,162 @@
+package capture
+
+import (
+	"context"
+	"strconv"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/catalog"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
+)
+
+// tableInventory is the result of one catalog poll: all user tables of the database, and whether
+// each is in the Postgres publication.
+type tableInventory struct {
+	publication *Publication // nil: there is none
+	entries     []inventoryEntry
+	// schemaHash is a hash of the keys, replica identities, columns and partitions of all tables.
+	// It detects changes that affect whether a table can be published, but that the entries field
+	// does not show.
+	schemaHash string
+
+	names, memberships map[string]*inventoryEntry // point into entries
+}
+
+// inventoryEntry is one user table, and whether it is in the publication, as seen by a catalog
+// poll.
+type inventoryEntry struct {
+	OID        uint32
+	Name       string
+	Published  bool
+	Membership string // see publicationMembershipID; "" if it is not published
+}
+
+// These queries list the tables. Their results change whenever a table changes, or enters or leaves
+// the publication.
+const (
+	inventoryColumns = `SELECT c.oid, n.nspname, c.relname, coalesce(pr.oid, 0), `
+	inventoryTables  = `
+	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+	LEFT JOIN pg_publication_rel pr ON pr.prrelid = c.oid AND pr.prpubid = $1::oid`
+
+	inventorySQL = inventoryColumns + `coalesce(pn.oid, 0)` + inventoryTables + `
+	LEFT JOIN pg_publication_namespace pn ON pn.pnnspid = n.oid AND pn.pnpubid = $1::oid` +
+		catalog.UserTablesWhereSQL + ` ORDER BY c.oid`
+
+	// Postgres 14 has no schemas in publications.
+	inventory14SQL = inventoryColumns + `0::oid` + inventoryTables + catalog.UserTablesWhereSQL + ` ORDER BY c.oid`
+
+	// Oids below 16384 belong to the system. Temporary tables are left out because sessions create
+	// and drop them all the time.
+	schemaHashSQL = `SELECT coalesce(sum(hashtextextended(concat_ws(' ', c.oid, c.relreplident, c.relpersistence, c.relispartition, c.relnatts,
+		i.indexrelid, i.indisprimary, i.indisreplident, i.indisvalid), 0)), 0)::text
+	FROM pg_class c LEFT JOIN pg_index i ON i.indrelid = c.oid AND i.indisunique
+	WHERE c.relkind IN ('r', 'p') AND c.relpersistence <> 't' AND c.oid >= 16384`
+)
+
+// readTableInventory lists all user tables, and whether each is in the publication.
+func readTableInventory(ctx context.Context, conn *pgx.Conn, publication string) (tableInventory, error) {
+	p, err := findPublication(ctx, conn, publication)
+	if err != nil {
+		return tableInventory{}, err
+	}
+
+	// Read before the entries, so that DDL between the two queries is not missed.
+	shape, err := server.QueryValue[string](ctx, conn, "checking for schema changes", schemaHashSQL)
+	if err != nil {
+		return tableInventory{}, err
+	}
+
+	entries, err := queryInventoryEntries(ctx, conn, p)
+	if err != nil {
+		return tableInventory{}, server.Classify(err, "listing the tables")
+	}
+
+	inv := tableInventory{
+		publication: p, entries: entries, schemaHash: shape,
+		names: make(map[string]*inventoryEntry, len(entries)), memberships: map[string]*inventoryEntry{},
+	}
+	for i, e := range entries {
+		inv.names[e.Name] = &entries[i]
+		if e.Published {
+			inv.memberships[e.Membership] = &entries[i]
+		}
+	}
+	return inv, nil
+}
+
+func queryInventoryEntries(ctx context.Context, conn *pgx.Conn, p *Publication) ([]inventoryEntry, error) {
+	sql := inventory14SQL
+	publication := uint32(0) // OID 0 matches no publication
+	if p != nil {
+		publication = p.OID
+		if p.Server >= publicationSchemasVersion {
+			sql = inventorySQL
+		}
+	}
+
+	rows, _ := conn.Query(ctx, sql, publication) // CollectRows returns the error
+	return pgx.CollectRows(rows, func(row pgx.CollectableRow) (e inventoryEntry, err error) {
+		var member, schema uint32
+		var in, name string
+		if err := row.Scan(&e.OID, &in, &name, &member, &schema); err != nil {
+			return e, err
+		}
+
+		e.Name = source.FullName(in, name)
+		switch {
+		case p == nil:
+		case member != 0:
+			e.Membership = publicationMembershipID('t', member, e.OID, p.Version)
+		case schema != 0:
+			e.Membership = publicationMembershipID('s', schema, e.OID, p.Version)
+		case p.AllTables:
+			e.Membership = publicationMembershipID('a', p.OID, e.OID, p.Version)
+		}
+		e.Published = e.Membership != ""
+		return e, nil
+	})
+}
+
+// publicationMembershipID returns an ID for a table's current membership in the publication. If two
+// catalog polls see the same ID, the table was published the whole time in between. The ID consists
+// of:
+//
+//   - the OID that makes the table a member (of its pg_publication_rel row, its schema's row, or
+//     the publication), which changes if the table is removed and added again;
+//   - the OID of the table, which changes if the table is dropped and recreated;
+//   - the version of the publication, which changes when its options are altered, because the
+//     publication may have omitted operations between two polls.
+func publicationMembershipID(addedAs byte, addedByOID, tableOID uint32, publicationVersion string) string {
+	return string(addedAs) + strconv.FormatUint(uint64(addedByOID), 10) + "." + strconv.FormatUint(uint64(tableOID), 10) + "@" + publicationVersion
+}
+
+// parseOIDFromCapturedTableID extracts the table's OID from source.Coverage.ID, the ID under which
+// a captured table is stored. For t16411.16385@742["id"], it returns 16385.
+func parseOIDFromCapturedTableID(id string) uint32 {
+	// Do not call decodeCapturedTableID: it also parses the key columns, which is too slow for this
+	// hot path when there are many tables.
+	membership, _, _ := strings.Cut(id, "[")
+	_, digits, _ := strings.Cut(membership, ".")
+	digits, _, _ = strings.Cut(digits, "@")
+
+	oid, err := strconv.ParseUint(digits, 10, 32)
+	if err != nil {
+		return 0 // no table has this OID
+	}
+	return uint32(oid)
+}
+
+// findIfStillInPublication returns the table whose publicationMembershipID is id. It returns nil if
+// the table was since dropped or unpublished, or the publication's options have changed.
+func (inv *tableInventory) findIfStillInPublication(id string) *inventoryEntry {
+	return inv.memberships[id]
+}
+
+// byName returns the table of that name, or nil.
+func (inv *tableInventory) byName(name string) *inventoryEntry { return inv.names[name] }
+
+func (inv *tableInventory) hasTable(name string) bool { return inv.byName(name) != nil }

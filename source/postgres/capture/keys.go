@@ -1,0 +1,244 @@
+package capture
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/catalog"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
+)
+
+// The WAL marks the primary key columns of a table, but not their order. It does not identify the
+// key at all if the table has a different replica identity, or while a migration has dropped the
+// key. The catalog cannot help if the table was dropped before its last changes were read. So the
+// last known key is stored with each captured table, as a suffix of source.Coverage.ID:
+// t16411.16385@742["tenant","id"]. The part before the key comes from publicationMembershipID.
+
+// encodeCapturedTableID builds the ID under which a captured table is stored, from its
+// publication membership ID and its primary key columns.
+func encodeCapturedTableID(membership string, key []string) (string, error) {
+	if len(key) == 0 {
+		return membership, nil
+	}
+
+	order, err := json.Marshal(key)
+	if err != nil {
+		return "", fmt.Errorf("recording the primary key columns %q: %w", key, err)
+	}
+	return membership + string(order), nil
+}
+
+// decodeCapturedTableID splits a captured table's stored ID, such as t16411.16385@742["id"], into
+// its publication membership ID and its primary key columns. key is nil if missing or malformed.
+func decodeCapturedTableID(id string) (membership string, key []string) {
+	at := strings.IndexByte(id, '[')
+	if at < 0 {
+		return id, nil
+	}
+
+	if err := json.Unmarshal([]byte(id[at:]), &key); err != nil {
+		key = nil // written by another release, or by hand: treat the key as not known
+	}
+	return id[:at], key
+}
+
+// primaryKeyHistory holds the current and former primary keys of each table. It is kept for the
+// life of the process.
+type primaryKeyHistory struct {
+	mu sync.Mutex
+	// byTable lists each table's keys, newest last. The WAL may still contain rows with older keys.
+	byTable map[uint32][][]string
+	attnums map[uint32]string // keyColumns.Numbers by table
+}
+
+func (o *primaryKeyHistory) setCurrentKey(tableOID uint32, key []string) {
+	if len(key) == 0 {
+		return
+	}
+
+	o.mu.Lock()
+	defer o.mu.Unlock()
+
+	if o.byTable == nil {
+		o.byTable = map[uint32][][]string{}
+	}
+
+	const maxOrders = 8
+	others := slices.DeleteFunc(o.byTable[tableOID], func(other []string) bool { return slicesx.SameElements(other, key) })
+	o.byTable[tableOID] = append(others[max(0, len(others)-maxOrders+1):], key)
+}
+
+// addIfUnknown adds a primary key to a table's history, unless a key with the same columns is
+// there. Unlike setCurrentKey, it never reorders the history, so it suits a key that may be
+// outdated.
+func (o *primaryKeyHistory) addIfUnknown(table uint32, key []string) {
+	if o.newestMatchingKey(table, func(known []string) bool { return slicesx.SameElements(known, key) }) == nil {
+		o.setCurrentKey(table, key)
+	}
+}
+
+// newestMatchingKey implements pgoutput.Catalog.NewestMatchingPrimaryKey. It returns nil on a nil
+// receiver.
+func (o *primaryKeyHistory) newestMatchingKey(table uint32, fits func(key []string) bool) []string {
+	if o == nil {
+		return nil
+	}
+
+	o.mu.Lock()
+	defer o.mu.Unlock()
+
+	for _, key := range slices.Backward(o.byTable[table]) {
+		if fits == nil || fits(key) {
+			return key
+		}
+	}
+	return nil
+}
+
+// loadPrimaryKeys loads the primary key definitions that are stored in Raft with the captured
+// tables. It also forgets the cached attribute numbers of the key columns, because a key may have
+// changed while another node ran the pipeline.
+func (o *primaryKeyHistory) loadPrimaryKeys(captured []source.Coverage) {
+	o.forgetKeyColumnNumbers()
+	for _, c := range captured {
+		_, key := decodeCapturedTableID(c.ID)
+		o.setCurrentKey(parseOIDFromCapturedTableID(c.ID), key)
+	}
+}
+
+// storePrimaryKeys stores the tables' current primary keys. If a key change alters a table's Kafka
+// message keys, it also records a gap, so that a backfill resends the rows that consumers hold
+// under the old keys.
+func (ct *Tracker) storePrimaryKeys(ctx context.Context, conn *pgx.Conn, found []catalog.Table) error {
+	keys, err := queryKeyColumns(ctx, conn, found)
+	if err != nil {
+		return server.Classify(err, "checking for changed primary keys")
+	}
+
+	byOID := make(map[uint32]*catalog.Table, len(found))
+	for i := range found {
+		t := &found[i]
+		byOID[t.OID] = t
+
+		// If a key column was renamed, older rows in the WAL still use its original name.
+		ct.keys.addIfUnknown(t.OID, keys[t.OID].Names)
+		ct.keys.setCurrentKey(t.OID, t.PrimaryKey())
+	}
+
+	before := ct.memory.CapturedTables()
+	after := slices.Clone(before)
+	var gaps []source.Gap
+
+	for i := range after {
+		c := &after[i]
+		t := byOID[parseOIDFromCapturedTableID(c.ID)]
+		if t == nil || len(t.PrimaryKey()) == 0 {
+			continue // the table, or its key, is gone
+		}
+
+		membership, old := decodeCapturedTableID(c.ID)
+		if c.ID, err = encodeCapturedTableID(membership, t.PrimaryKey()); err != nil {
+			return err
+		}
+		if ct.keys.keyColumnsChanged(t, old, keys[t.OID]) && doesNewKeyAlterMessages(ct.selector, t, old) {
+			if gaps, err = ct.gaps.appendGapUnlessTableEmpty(ctx, conn, gaps, *c, causeKeyChanged); err != nil {
+				return err
+			}
+		}
+	}
+
+	if len(gaps) > 0 || !slices.Equal(before, after) {
+		if err := ct.memory.SaveCapturedTables(ctx, after, gaps); err != nil {
+			return err
+		}
+	}
+
+	ct.keys.cacheKeyColumnNumbers(keys)
+	return nil
+}
+
+// causeKeyChanged tells the user why a table must be resent after its primary key changed.
+const causeKeyChanged = "the table's primary key moved to another column, so its rows have new ids"
+
+// keyColumns identifies the columns of a table's primary key.
+type keyColumns struct {
+	Numbers string // attribute numbers of the columns, which never change
+	// Names are the column names at the time the key was created, in key order. The index keeps
+	// these names when a column is renamed.
+	Names []string
+}
+
+func queryKeyColumns(ctx context.Context, conn *pgx.Conn, found []catalog.Table) (map[uint32]keyColumns, error) {
+	rows, _ := conn.Query(ctx, `SELECT i.indrelid, string_agg(i.indkey[a.attnum - 1]::text, ' ' ORDER BY i.indkey[a.attnum - 1]), array_agg(a.attname::text ORDER BY a.attnum)
+		FROM pg_index i JOIN pg_attribute a ON a.attrelid = i.indexrelid AND a.attnum <= i.indnkeyatts
+		WHERE i.indisprimary AND i.indrelid = ANY($1::oid[]) GROUP BY i.indrelid`, catalog.OIDs(found)) // ForEachRow returns the error
+
+	keys := make(map[uint32]keyColumns, len(found))
+	var oid uint32
+	var at keyColumns
+	_, err := pgx.ForEachRow(rows, []any{&oid, &at.Numbers, &at.Names}, func() error {
+		keys[oid] = at
+		at.Names = nil // so that the next Scan does not overwrite the stored slice
+		return nil
+	})
+	return keys, err
+}
+
+// keyColumnsChanged reports whether the table's primary key now consists of different columns.
+// Renaming a key column does not count as a change. It compares attribute numbers if
+// cacheKeyColumnNumbers has stored them, and otherwise column names.
+func (o *primaryKeyHistory) keyColumnsChanged(t *catalog.Table, oldNames []string, currentKey keyColumns) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if was, known := o.attnums[t.OID]; known {
+		return was != currentKey.Numbers
+	}
+	return len(oldNames) > 0 && !slicesx.SameElements(oldNames, t.PrimaryKey()) && !slicesx.SameElements(oldNames, currentKey.Names)
+}
+
+// cacheKeyColumnNumbers remembers the attribute numbers of each table's primary key columns, for
+// the next call to keyColumnsChanged. The argument is keyed by table OID.
+func (o *primaryKeyHistory) cacheKeyColumnNumbers(keys map[uint32]keyColumns) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+
+	if o.attnums == nil {
+		o.attnums = map[uint32]string{}
+	}
+	for oid, at := range keys {
+		o.attnums[oid] = at.Numbers
+	}
+}
+
+func (o *primaryKeyHistory) forgetKeyColumnNumbers() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.attnums = nil
+}
+
+// doesNewKeyAlterMessages reports whether the table's messages have different columns or values now
+// that its primary key is no longer oldKey.
+func doesNewKeyAlterMessages(sel source.Selector, t *catalog.Table, oldKey []string) bool {
+	columns := t.ColumnNames()
+	now := t.PrimaryKey()
+
+	is, err := sel.WantedColumns(t.Name, columns, now)
+	if err != nil {
+		return false // nothing of the table is published
+	}
+
+	if slicesx.SameElements(oldKey, now) { // a different column now has the old key column's name
+		return slices.ContainsFunc(is, func(name string) bool { return slices.Contains(now, name) })
+	}
+
+	was, err := sel.WantedColumns(t.Name, slices.Concat(columns, oldKey), oldKey)
+	return err == nil && !slicesx.SameElements(was, is)
+}

@@ -1,0 +1,156 @@
+package capture
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/postgres/catalog"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
+)
+
+// tableReleaser is implemented by a table selector that also captures tables without a config rule,
+// because the SQL query of a store reads them.
+type tableReleaser interface {
+	// IsNoLongerNeededByStores reports whether a table was captured only because the query of a
+	// store read it, and no such query does any more.
+	IsNoLongerNeededByStores(table string) bool
+}
+
+// unpublishUnneededTables removes from the publication the tables that were added only for a
+// store's query and that no store needs any more. The user did not ask to publish these tables, and
+// so would not remove them.
+//
+// A table stays if another program may use the publication, or if the statement fails. The only
+// cost is that the server keeps decoding the table's rows.
+func (pb *Publisher) unpublishUnneededTables(ctx context.Context, conn *pgx.Conn, p *Publication, log *slog.Logger) {
+	rules, ok := pb.selector.(tableReleaser)
+	if !ok {
+		return
+	}
+
+	// The captured tables would lack a member that still waits for older transactions.
+	for _, m := range p.Members {
+		if !rules.IsNoLongerNeededByStores(m.Name) {
+			continue
+		}
+
+		var foreign bool
+		var slots []string
+		err := conn.QueryRow(ctx, publicationUsersSQL, p.Name).Scan(&foreign, &slots)
+		if err == nil && !foreign && !slices.ContainsFunc(slots, func(slot string) bool { return slot != pb.slot }) {
+			err = execPublicationDDL(ctx, conn, dropFromPublicationSQL(p.Name, server.QuoteTable(m.Name)))
+		}
+
+		if err != nil {
+			log.InfoContext(ctx, "a table could not be removed from the publication, although no store depends on the table",
+				"table", m.Name, "err", err)
+		}
+	}
+}
+
+func dropFromPublicationSQL(publication, quoted string) string {
+	return fmt.Sprintf("ALTER PUBLICATION %s DROP TABLE %s;", server.QuoteName(publication), withOnlyKeyword(quoted))
+}
+
+// readTables returns the definitions of the tables that are configured or published.
+func (ct *Tracker) readTables(ctx context.Context, conn *pgx.Conn, inv *tableInventory) ([]catalog.Table, error) {
+	all, err := catalog.List(ctx, conn, func(name string) bool {
+		e := inv.byName(name)
+		return ct.selector.Captures(name) || e != nil && e.Published
+	})
+	inv.publication.AllowPublishedGeneratedColumns(all)
+	return all, err
+}
+
+// protectApplication unpublishes each table whose UPDATE and DELETE fail while it is published. It
+// starts a new list of problems, and returns the configured tables.
+func (ct *Tracker) protectApplication(ctx context.Context, conn *pgx.Conn, inv *tableInventory) ([]catalog.Table, error) {
+	all, err := ct.readTables(ctx, conn, inv)
+	if err != nil {
+		return nil, err
+	}
+
+	clear(ct.problems)
+	failing := slicesx.Filter(all, func(t catalog.Table) bool {
+		return inv.publication != nil && inv.publication.IncludesTable(&t) && !t.HasUsableReplicaIdentity()
+	})
+	err = ct.unpublishTablesWithFailingDML(ctx, conn, inv, failing)
+
+	return slicesx.Filter(all, func(t catalog.Table) bool { return ct.selector.Captures(t.Name) }), err
+}
+
+// unpublishTablesWithFailingDML removes tables from the publication because their UPDATE and DELETE
+// statements fail. Such a table lost its primary key while it was published, or is an inheritance
+// child that was added along with its parent.
+func (ct *Tracker) unpublishTablesWithFailingDML(ctx context.Context, conn *pgx.Conn, inv *tableInventory, failing []catalog.Table) error {
+	withdrawn := false
+	again := false
+
+	for i := range failing {
+		t := &failing[i]
+		err := ct.publisher.unpublishTableWithFailingDML(ctx, conn, inv.publication, t)
+		if ctx.Err() != nil {
+			return err
+		}
+		if err != nil {
+			ct.logProblem(ctx, t.Name, err)
+			again = again || server.HasSQLState(err, "55P03")
+			continue
+		}
+
+		withdrawn = true
+		ct.log.WarnContext(ctx, "a table was removed from the publication, because the application's UPDATE and DELETE on the "+
+			"table failed while it was published",
+			"table", t.Name, "why", t.RelationWithBadIdentity().ReplicaIdentityProblem())
+	}
+
+	if withdrawn {
+		now, err := readTableInventory(ctx, conn, ct.publisher.Name)
+		if err != nil {
+			return err
+		}
+		*inv = now
+	}
+
+	if withdrawn || again {
+		inv.schemaHash = "" // so that the next poll examines all tables again
+	}
+	return nil
+}
+
+// unpublishTableWithFailingDML takes a table out of the publication, or returns a Fault with the
+// statement that an operator has to run.
+func (pb *Publisher) unpublishTableWithFailingDML(ctx context.Context, conn *pgx.Conn, p *Publication, t *catalog.Table) error {
+	// Leave it to the operator if the table is not listed by name, if our role may not alter the
+	// publication, or if another role owns the publication and we do not capture the table. In the
+	// last case, the table may be there for another subscriber.
+	if !p.canRemoveTableIndividually(t) || !p.Owned || !p.Made && !pb.selector.Captures(t.Name) {
+		return pb.UpdatesAndDeletesFailFault(p, t)
+	}
+	return execPublicationDDL(ctx, conn, dropFromPublicationSQL(p.Name, t.QuotedName()))
+}
+
+// UpdatesAndDeletesFailFault returns the Fault for a table whose UPDATE and DELETE fail because it
+// is published.
+func (pb *Publisher) UpdatesAndDeletesFailFault(p *Publication, t *catalog.Table) *kafkasync.Fault {
+	h := t.RelationWithBadIdentity()
+	fix := faults.Fix{Text: dropFromPublicationSQL(p.Name, t.QuotedName()) + " -- run this as a superuser, or as the owner of the publication"}
+	if !p.canRemoveTableIndividually(t) {
+		fix = p.adviseHowToUnblockUpdates(*h)
+	}
+	return fix.ToRetryableFault(fmt.Sprintf("the application's UPDATE and DELETE on %s fail, because the table is in publication %s and %s",
+		h.Name, p.Name, h.ReplicaIdentityProblem()))
+}
+
+// canRemoveTableIndividually reports whether a table is in the publication by name and not through
+// its schema, so that it can be removed.
+func (p *Publication) canRemoveTableIndividually(t *catalog.Table) bool {
+	return p.member(t.OID) != nil && !slices.Contains(p.Schemas, t.Schema)
+}

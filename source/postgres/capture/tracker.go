@@ -1,0 +1,392 @@
+// Package capture decides which tables a pipeline captures, and keeps the publication in step. The
+// server sends only the changes of published tables, and does not log what DDL does to rows. So the
+// package polls the catalog, and records a gap wherever changes may have been missed.
+//
+// A Publisher (publisher.go, rules.go) decides which tables may be published. A Tracker
+// (tracker.go) runs beside each stream. pending.go starts the capture of a new table; rename.go,
+// keys.go and rewrite.go find the gaps that DDL causes; skipped.go tells the decoder which rows to
+// leave out.
+package capture
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/jackc/pglogrepl"
+	"github.com/jackc/pgx/v5"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/findings"
+	"github.com/kafkasync/kafkasync/source/postgres/catalog"
+	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
+)
+
+// publishRetryInterval is the pause before a table that could not be published is tried again.
+const publishRetryInterval = 30 * time.Second
+
+// Reasons shown to the user for a gap, a range of a table's changes that is missing from Kafka.
+const (
+	causeLate        = "capture of the table began later, and earlier changes were not published"
+	causeInterrupted = "the table was temporarily missing from the publication, or the publication temporarily omitted some operations"
+)
+
+// Tracker keeps the list of captured tables, which is stored in Raft, in sync with the
+// database's tables and the publication. It compares them when the stream opens, and every few
+// seconds while streaming.
+//
+// A table enters the list only once all its changes are known to be published, and counts as
+// captured until the tracker finds an interruption. So every missed change is recorded in a
+// source.Gap, even after a crash at any point.
+type Tracker struct {
+	pipeline
+
+	memory *lockedPipelineState
+	// startPosition is where streaming starts. All positions of this run share its server and
+	// timeline.
+	startPosition server.Position
+
+	lastInventory tableInventory // result of the last catalog poll
+	// comparedTables and schemaHash are a snapshot of the catalog, taken when the list of captured
+	// tables was last updated. Each poll detects changes by comparing against this snapshot.
+	comparedTables  []inventoryEntry
+	schemaHash      string                           // tableInventory.schemaHash of that snapshot
+	awaitingCapture map[string]*tableAwaitingCapture // keyed by publicationMembershipID
+	// problems maps a table's name to the reason why some of its changes are not captured. Each
+	// call to protectApplication resets the map.
+	problems     map[string]error
+	uncapturable map[string]bool // tables in the publication that cannot be captured
+	retryAt      time.Time       // when to try again to publish the remaining tables
+	rewrites     rewriteWatch
+	gaps         gapFinder
+
+	Skipped     *SkippedTables
+	RefreshTook time.Duration // duration of the last poll's catalog queries
+	// ConfirmedLSN returns the LSN that was confirmed to the server. A restarted pipeline never
+	// reads WAL older than this. Set it before the first poll.
+	ConfirmedLSN func() pglogrepl.LSN
+	// ServerVersion is server_version_num. It is known once the stream has started.
+	ServerVersion int
+
+	// These outlive the stream: see State.
+	keys          *primaryKeyHistory
+	report        *captureReport
+	reconnectAt   map[string]pglogrepl.LSN
+	originalNames map[uint32]string
+}
+
+// NewDecoder returns a decoder that asks the tracker which rows to skip, and which keys tables had.
+// settings must lead to the stream's server.
+func (ct *Tracker) NewDecoder(settings *pgx.ConnConfig) pgoutput.Decoder {
+	client := &catalogClient{conn: settings, keys: ct.keys}
+	ct.Skipped.client = client
+
+	d := pgoutput.Decoder{Selector: ct.selector, Catalog: client, Transactions: client, Skipped: ct.Skipped}
+	if sendsNullForDefaults(ct.ServerVersion) {
+		d.DefaultedColumns = client.defaultedColumns
+	}
+	return d
+}
+
+// lockedPipelineState wraps the pipeline's state in Raft, which the tracker and the stream update
+// concurrently.
+type lockedPipelineState struct {
+	source.PipelineState
+
+	// mu is held while the list of captured tables is saved, so that recordGaps cannot
+	// write back an older list.
+	mu sync.Mutex
+}
+
+// SaveCapturedTables implements source.PipelineState.
+func (r *lockedPipelineState) SaveCapturedTables(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.PipelineState.SaveCapturedTables(ctx, covered, gaps)
+}
+
+// recordGaps stores gaps (ranges of missed changes), and keeps the list of captured tables
+// unchanged.
+func (r *lockedPipelineState) recordGaps(ctx context.Context, gaps []source.Gap) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.PipelineState.SaveCapturedTables(ctx, r.CapturedTables(), gaps)
+}
+
+// Start brings the publication and the list of captured tables up to date
+// when the stream opens. It returns the published tables, or an error if the WAL lacks changes that
+// the pipeline is supposed to capture.
+func (ct *Tracker) Start(ctx context.Context, conn *pgx.Conn, at server.Position) ([]catalog.Table, error) {
+	ct.startPosition = at
+	ct.gaps = gapFinder{at, ct.log}
+	ct.rewrites.restoreRewriteState(at, ct.gaps)
+	ct.keys.loadPrimaryKeys(ct.memory.CapturedTables())
+
+	oldest, err := server.OldestOpenXID(ctx, conn)
+	if err != nil {
+		return nil, err
+	}
+	if err := ct.rewrites.detectTableRewrites(ctx, conn, oldest); err != nil {
+		return nil, err
+	}
+
+	inv, err := readTableInventory(ctx, conn, ct.publisher.Name)
+	if err != nil {
+		return nil, err
+	}
+	published, err := ct.applyCatalogChanges(ctx, conn, &inv)
+	if err != nil {
+		return nil, err
+	}
+
+	// A pipeline that only feeds stores (search indexes or caches) has no tables once its last
+	// store is dropped. That is not an error: the pipeline must keep reading, or its slot would
+	// retain WAL.
+	if len(published) == 0 && (len(ct.problems) > 0 || source.HasConfiguredTableRules(ct.selector)) {
+		return nil, ct.noPublishableTablesError()
+	}
+
+	ct.lastInventory = inv
+	ct.ServerVersion = inv.publication.Server
+	ct.saveCaptureProblems()
+	return published, nil
+}
+
+// ensureTablesInPublication adds the missing tables to the publication. It returns the tables whose
+// changes the server sends from then on.
+func (ct *Tracker) ensureTablesInPublication(ctx context.Context, conn *pgx.Conn, inv *tableInventory, found []catalog.Table) ([]catalog.Table, error) {
+	if err := ct.storePrimaryKeys(ctx, conn, found); err != nil {
+		return nil, err
+	}
+	if err := ct.addToPublication(ctx, conn, inv, found); err != nil {
+		return nil, err
+	}
+
+	published := slices.DeleteFunc(found, func(t catalog.Table) bool {
+		e := inv.byName(t.Name)
+		return e == nil || !e.Published || ct.uncapturable[t.Name]
+	})
+	return published, ct.publisher.requireNoPublicationFilters(inv.publication, published)
+}
+
+// noPublishableTablesError returns the error for a pipeline that cannot publish any table.
+func (ct *Tracker) noPublishableTablesError() error {
+	if len(ct.problems) == 0 {
+		return ct.publisher.NoMatchingTablesFault()
+	}
+
+	var errs []error
+	for _, table := range slices.Sorted(maps.Keys(ct.problems)) {
+		doing, fault := kafkasync.FaultOf(ct.problems[table])
+		fault.Class = kafkasync.Wait
+		errs = append(errs, fmt.Errorf("%s%w", doing, &fault))
+	}
+	return errors.Join(errs...)
+}
+
+// Poll rereads the tables and the publication, and stores what has changed. A Fault of class
+// Wait or Stop must end the stream; any other error is a connection error.
+func (ct *Tracker) Poll(ctx context.Context, conn *pgx.Conn) error {
+	began := time.Now()
+
+	oldest, err := server.OldestOpenXID(ctx, conn)
+	if err != nil {
+		return err
+	}
+
+	inv, err := readTableInventory(ctx, conn, ct.publisher.Name)
+	ct.RefreshTook = time.Since(began)
+	if err != nil {
+		return err
+	}
+
+	if now := time.Now(); ct.tablesOrPublicationChanged(&inv) || ct.shouldRetryAddingToPublication(&inv, now) {
+		ct.retryAt = now.Add(publishRetryInterval)
+		if _, err := ct.applyCatalogChanges(ctx, conn, &inv); err != nil {
+			return err
+		}
+	}
+
+	if err := ct.rewrites.detectTableRewrites(ctx, conn, oldest); err != nil {
+		return err
+	}
+
+	ct.lastInventory = inv
+	ct.report.polledAt.Store(&began)
+
+	err = ct.startCapturingNewTables(ctx, conn)
+	ct.saveCaptureProblems()
+	return err
+}
+
+// applyCatalogChanges updates the stored list of captured tables, and the publication, after the
+// catalog has changed. It returns the published tables.
+func (ct *Tracker) applyCatalogChanges(ctx context.Context, conn *pgx.Conn, inv *tableInventory) ([]catalog.Table, error) {
+	found, err := ct.protectApplication(ctx, conn, inv)
+	if err != nil {
+		return nil, err
+	}
+	if err := ct.syncCapturedTables(ctx, conn, inv); err != nil {
+		return nil, err
+	}
+
+	// Take the snapshot before calling ensureTablesInPublication, which may read the catalog again.
+	// That second read may see newer DDL, which this poll has not handled. The next poll must still
+	// detect such DDL as a change.
+	compared := inv.entries
+	shape := inv.schemaHash
+	published, err := ct.ensureTablesInPublication(ctx, conn, inv, found)
+	if err != nil {
+		return nil, err
+	}
+
+	ct.comparedTables = compared
+	ct.schemaHash = shape
+	return published, nil
+}
+
+// tablesOrPublicationChanged reports whether the tables or the publication have changed since the
+// last comparison. It also returns true if the publication is missing or omits operations.
+func (ct *Tracker) tablesOrPublicationChanged(inv *tableInventory) bool {
+	return inv.publication == nil || inv.publication.requireValidOptions() != nil || inv.schemaHash != ct.schemaHash || !slices.Equal(inv.entries, ct.comparedTables)
+}
+
+// shouldRetryAddingToPublication reports whether configured tables are missing from the publication
+// and a retry is due. Retries use a timer, because a catalog poll does not show when the obstacle,
+// such as a missing privilege, is gone.
+func (ct *Tracker) shouldRetryAddingToPublication(inv *tableInventory, now time.Time) bool {
+	return now.After(ct.retryAt) && slices.ContainsFunc(inv.entries, func(e inventoryEntry) bool {
+		return !e.Published && ct.selector.Captures(e.Name)
+	})
+}
+
+// syncCapturedTables compares the stored list of captured tables with the catalog state inv, and
+// stores the differences. It returns a Fault if the publication is missing or omits operations.
+func (ct *Tracker) syncCapturedTables(ctx context.Context, conn *pgx.Conn, inv *tableInventory) error {
+	if inv.publication == nil {
+		return MissingPublicationError(ct.publisher.Name)
+	}
+
+	incomplete := inv.publication.requireValidOptions()
+	before := ct.undoRenamesIfOldNameReused(inv, ct.memory.CapturedTables())
+
+	var after []source.Coverage
+	var errs []error
+	for _, c := range before {
+		c, stays, err := ct.updateCapturedTableFromCatalog(ctx, c, inv, incomplete == nil)
+		if err != nil {
+			errs = append(errs, err)
+		}
+		if stays {
+			after = append(after, c)
+		}
+	}
+	if len(errs) > 0 {
+		return errors.Join(append(errs, incomplete)...)
+	}
+
+	after, gaps, err := ct.resolveRenames(ctx, conn, before, ct.withoutTopicConflicts(inv, before, after))
+	if err != nil {
+		return err
+	}
+
+	after = source.PruneDroppedTables(after, time.Now())
+	if !slices.Equal(before, after) {
+		if err := ct.memory.SaveCapturedTables(ctx, after, gaps); err != nil {
+			return err
+		}
+		ct.Skipped.invalidateSkipDecisions() // rows of a table that is no longer captured may have to be skipped
+	}
+
+	ct.publisher.unpublishUnneededTables(ctx, conn, inv.publication, ct.log)
+	return incomplete
+}
+
+// updateCapturedTableFromCatalog updates c, one entry of the list of captured tables, if the table
+// was dropped or renamed, or if its publication was interrupted. It reports whether to keep the
+// entry.
+func (ct *Tracker) updateCapturedTableFromCatalog(ctx context.Context, c source.Coverage, inv *tableInventory, publishesAllOps bool) (_ source.Coverage, keep bool, _ error) {
+	membership, _ := decodeCapturedTableID(c.ID)
+	e := inv.findIfStillInPublication(membership)
+	if e == nil || c.Until != "" {
+		e = inv.byName(c.Table) // another table may have taken the name of a dropped one
+	}
+
+	_, dropped := c.DroppedAt()
+	switch {
+	case e == nil && dropped:
+		return c, true, nil
+	case e == nil:
+		// Keep the dropped table's entry: it holds the order of the primary key columns, which is
+		// needed to decode the table's rows that are still in the WAL.
+		ct.log.InfoContext(ctx, "a captured table was dropped", "table", c.Table)
+		if known, ok := ct.selector.(topicAssigner); ok {
+			known.ReleaseTopic(c.Table)
+		}
+		return c.WithTableDropped(time.Now(), ct.startPosition.BeginningOfSameTimeline()), true, nil
+	case dropped && !ct.selector.Captures(e.Name):
+		return c, false, nil
+	case !ct.selector.Captures(e.Name):
+		if e.Name != c.Table {
+			ct.log.WarnContext(ctx, "a captured table was renamed, and no table rule matches its new name; its changes are no longer published",
+				"table", c.Table, "now", e.Name)
+			return c, false, nil
+		}
+
+		if rules, ok := ct.selector.(tableReleaser); ok && rules.IsNoLongerNeededByStores(c.Table) {
+			ct.log.InfoContext(ctx, "a table is no longer captured, because no store depends on it", "table", c.Table)
+			return c, false, nil
+		}
+		if err := ct.requireConfigRuleForTable(c.Table); err != nil {
+			return c, true, err
+		}
+
+		ct.log.WarnContext(ctx, "a previously captured table now matches a rule with skip: true; its changes are no longer published",
+			"table", c.Table)
+		return c, false, nil
+	case c.Until != "": // the interruption lasts until the table is captured again
+		return c, true, nil
+	case e.Membership != membership || !publishesAllOps:
+		c.Until = ct.startPosition.BeginningOfSameTimeline()
+		ct.log.WarnContext(ctx, "changes of a table may have been missed because the publication changed; all its rows will be resent",
+			"table", c.Table)
+		return c, true, nil
+	}
+
+	if c.Table != e.Name {
+		ct.log.WarnContext(ctx, "a captured table was renamed; its messages go to the topic of its new name, unless its rule names a topic", "table", c.Table, "now", e.Name)
+		if first := cmp.Or(ct.originalNames[e.OID], c.Table); first == e.Name {
+			delete(ct.originalNames, e.OID)
+		} else {
+			ct.originalNames[e.OID] = first
+		}
+		c.Table = e.Name
+	}
+	return c, true, nil
+}
+
+// requireConfigRuleForTable returns a Fault if the config file no longer has a rule for a captured
+// table. Usually the rule was mistyped or deleted by accident, and the table's changes would be
+// lost once the position advances.
+func (ct *Tracker) requireConfigRuleForTable(table string) error {
+	book, ok := ct.selector.(findings.Rules)
+	if ok && book.AnyRuleMatches(table) {
+		return nil
+	}
+
+	return &kafkasync.Fault{
+		Class: kafkasync.Wait, What: table + " is captured by this pipeline, but no longer matches any rule in the config file",
+		Risk: "changes of this table",
+		Fix: fmt.Sprintf("restore the table's rule, or stop capturing the table: kafkasync table forget %s %s (or add the rule {match: %s, "+
+			"skip: true})",
+			faults.Pipeline, table, table),
+	}
+}

@@ -1,0 +1,96 @@
+package check
+
+import (
+	"context"
+	"errors"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/findings"
+	"github.com/kafkasync/kafkasync/source/postgres/backfill"
+	"github.com/kafkasync/kafkasync/source/postgres/catalog"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
+)
+
+// tablesToRead returns the captured tables that the pipeline SELECTs from. With backfills enabled,
+// these are all tables that are published to Kafka. Otherwise they are only the tables whose
+// unchanged rows are republished, periodically or by touches.
+func (c *checker) tablesToRead() []catalog.Table {
+	return slicesx.Filter(c.captured, func(t catalog.Table) bool {
+		isRead := c.opts.Backfill || findings.RepublishesUnchangedRows(c.sel, t.Name)
+		return isRead && findings.TableHasOwnMessages(c.sel, t.Name)
+	})
+}
+
+// checkSelectPrivilege checks that the role can SELECT from tablesToRead.
+func checkSelectPrivilege(ctx context.Context, c *checker) {
+	found := c.tablesToRead()
+	if len(found) == 0 {
+		return
+	}
+
+	switch f, err := backfill.UnreadableTablesFault(ctx, c.conn, c.sel, found); {
+	case err != nil:
+		c.failed("P32", err)
+	case f != nil:
+		c.Warnf("P32", findings.BackfillImpossible, f.Fix, "%s", f.What)
+	default:
+		checkTouchQueryPrivileges(ctx, c, found)
+	}
+	c.Okf("P32", "role %s can read the tables", c.server.Role)
+}
+
+// checkTouchQueryPrivileges checks that the role may run each `touches[].where` condition. Such a
+// condition selects the parent rows to republish after a change, and may read other tables.
+//
+// Each condition is run with LIMIT 0, and with NULL in place of the changed row's values. That NULL
+// can cause errors of its own, so only privilege errors are reported.
+func checkTouchQueryPrivileges(ctx context.Context, c *checker, found []catalog.Table) {
+	rules, ok := c.sel.(interface{ TouchWhereClauses(table string) []string })
+	if !ok {
+		return
+	}
+
+	var tried []source.Page
+	for i := range found {
+		for _, where := range rules.TouchWhereClauses(found[i].Name) {
+			tried = append(tried, source.Page{Table: found[i].Name, Where: where})
+		}
+	}
+	if len(tried) == 0 {
+		return
+	}
+
+	reader, err := backfill.Open(ctx, c.settings, c.sel)
+	if c.failed("P32", err) {
+		return
+	}
+	defer func() { _ = reader.Close() }() // the connection was only read from
+
+	for _, page := range tried {
+		var f *kafkasync.Fault
+		if _, err := reader.Next(ctx, page, new(source.Batch)); server.HasSQLState(err, "42501") && errors.As(err, &f) {
+			c.Warnf("P32", "the touches[].where condition cannot be evaluated, "+
+				"so each change resends all rows of "+page.Table+" instead", f.Fix, "%s", f.Summary())
+		}
+	}
+}
+
+// checkPaginationIndexes checks that each table in tablesToRead has an index for reading its rows
+// in key order.
+func checkPaginationIndexes(c *checker) {
+	found := c.tablesToRead()
+	if len(found) == 0 {
+		return
+	}
+
+	for _, t := range found {
+		if key := t.MessageKey(c.sel); len(key) > 0 && t.PaginationColumns(key) == nil {
+			// A table without any key does not get here: another check (T03) reports it.
+			f := t.NoUsableIndexFault(key)
+			c.Warnf("P33", findings.BackfillImpossible, f.Fix, "%s", f.What)
+		}
+	}
+	c.Okf("P33", "the tables can be read in key order")
+}

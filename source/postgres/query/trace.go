@@ -1,0 +1,335 @@
+package query
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/documents"
+	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/postgres/backfill"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
+	"github.com/kafkasync/kafkasync/source/sqltree"
+	"github.com/kafkasync/kafkasync/source/trace"
+)
+
+// NewTraceSession returns a session that analyzes queries on any primary.
+func (db *Database) NewTraceSession() source.TraceSession {
+	return traceSession{db.NewLoader(func() source.Position { return "" }), db}
+}
+
+// traceSession implements source.TraceSession. It does not share a connection with other loaders,
+// because analyzing a query's dependencies changes the planner's settings.
+type traceSession struct {
+	*documents.Loader[*documentConn]
+
+	db *Database
+}
+
+func (s traceSession) AnalyzeDependencies(ctx context.Context, q source.Query) (t *source.Trace, err error) {
+	err = s.WithConn(ctx, func(ctx context.Context, c *documentConn) error {
+		if !c.prefersIndexes {
+			if _, err := c.conn.Exec(ctx, preferIndexesSQL); err != nil {
+				return server.Classify(err, "analyzing the query of "+q.Table)
+			}
+			c.prefersIndexes = true
+		}
+
+		catalog := &traceCatalog{conn: c.conn}
+		statement, err := c.prepareStatement(ctx, q)
+		if err != nil {
+			return s.db.explainPrepareError(ctx, catalog, q, err)
+		}
+		if t, err = catalog.analyzeQueryDependencies(ctx, statement); err != nil {
+			return statement.classifyError(err)
+		}
+		return nil
+	})
+	return t, err
+}
+
+// explainPrepareError replaces the error from preparing a query with a Fault that suggests a fix,
+// if the cause is a common one. Other errors are returned unchanged.
+func (db *Database) explainPrepareError(ctx context.Context, catalog *traceCatalog, q source.Query, err error) error {
+	schema, name := source.SplitName(q.Table)
+
+	// Row-level security errors have the same SQLSTATE, so check the routine too.
+	if refused, ok := errors.AsType[*pgconn.PgError](err); ok && refused.Code == "42501" && refused.Routine == "aclcheck_error" {
+		return db.missingGrantsFault(ctx, catalog, q, refused)
+	}
+
+	switch root, _ := catalog.Relation(ctx, []string{schema, name}); {
+	case root == nil:
+	case root.View != "":
+		return trace.TableIsViewFault(root)
+	case root.Name != q.Table:
+		return faults.NewRetryableFault(q.Table+" is a partition, and kafkasync captures its changes as changes of "+root.Name,
+			"set the store's table to "+root.Name+"; to get documents only for this partition, "+
+				"select from it in the store's query, as in SELECT * FROM "+root.SQL)
+	}
+	return err
+}
+
+// preferIndexesSQL makes the planner use an index wherever possible. A table that is still scanned
+// lacks a suitable index, whatever its statistics say.
+const preferIndexesSQL = "SET enable_seqscan = off; SET enable_hashjoin = off; SET enable_mergejoin = off"
+
+func (c *traceCatalog) analyzeQueryDependencies(ctx context.Context, s *documentStatement) (*source.Trace, error) {
+	plan, err := c.explainTableAccesses(ctx, s.sqlToExecuteWithNoKeys())
+	if err != nil {
+		return nil, err
+	}
+
+	for i := range plan {
+		plan[i].Alias = ""
+	}
+
+	t, err := trace.Analyze(ctx, c, trace.Input{Table: s.spec.Table, Key: s.key, SQL: s.query, Plan: plan})
+	if err != nil {
+		return nil, err
+	}
+	return t, fingerprintTables(ctx, c.conn, t)
+}
+
+// Explain implements trace.Catalog.
+func (c *traceCatalog) Explain(ctx context.Context, l *source.Lookup) ([]trace.Access, error) {
+	// Plan the query with empty arrays in place of the changed rows' values. The subquery keeps the
+	// planner from seeing that they are empty and optimizing the table accesses away.
+	plan, err := c.explainTableAccesses(ctx, affectedDocumentKeysSQL(l, func(int) string { return "(SELECT '{}'::text[])" }, trace.PageKeys, "''"))
+	return plan, classifyLookupError(err)
+}
+
+// planStep is a node of EXPLAIN (VERBOSE, FORMAT JSON).
+type planStep struct {
+	Type      string `json:"Node Type"`
+	Schema    string
+	Relation  string `json:"Relation Name"`
+	Alias     string
+	Index     string  `json:"Index Name"`
+	IndexCond string  `json:"Index Cond"`
+	Recheck   string  `json:"Recheck Cond"`
+	Rows      float64 `json:"Plan Rows"`
+	Filter    string
+	Plans     []*planStep
+}
+
+// relationScan is a plan node that reads a relation.
+type relationScan struct {
+	*planStep
+
+	limited bool // unfiltered and directly below a LIMIT, so it reads few rows
+}
+
+// relationScans returns the plan nodes that read a relation.
+func (s *planStep) relationScans(belowLimit bool) (all []relationScan) {
+	if s.Relation != "" {
+		all = append(all, relationScan{s, belowLimit && s.Filter == ""})
+	}
+
+	for _, child := range s.Plans {
+		all = append(all, child.relationScans(s.Type == "Limit")...)
+	}
+	return all
+}
+
+// isFullScan reports whether a plan node scans a whole table or index. firstColumnByIndex maps the
+// name of each B-tree index to its leading column.
+func (s *planStep) isFullScan(alias string, firstColumnByIndex map[string]string) bool {
+	if s.Index == "" {
+		return s.Type == "Seq Scan" || slices.ContainsFunc(s.Plans, func(child *planStep) bool {
+			return strings.HasPrefix(child.Type, "Bitmap") && child.Relation == "" && child.isFullScan(alias, firstColumnByIndex)
+		})
+	}
+
+	var names func(t sqltree.Token) bool
+	names = func(t sqltree.Token) bool {
+		return slices.Equal(t.Path, []string{alias, firstColumnByIndex[s.Index]}) || slices.ContainsFunc(t.Inner, names)
+	}
+
+	condition, err := sqltree.Lex(s.IndexCond, sqltree.Syntax{})
+	return s.IndexCond == "" || err == nil && firstColumnByIndex[s.Index] != "" && !slices.ContainsFunc(condition, names)
+}
+
+// scannedRelationsSQL returns, for each relation, its partition root, its row count and the first
+// column of each B-tree index. The row count also uses pg_stat, because rows may have been loaded
+// since the table's last ANALYZE.
+const scannedRelationsSQL = `SELECT rn.nspname, r.relname, greatest(c.reltuples, pg_stat_get_live_tuples(c.oid), 1)::bigint,
+		(SELECT json_object_agg(x.relname, a.attname) FROM pg_index i JOIN pg_class x ON x.oid = i.indexrelid
+			JOIN pg_am m ON m.oid = x.relam AND m.amname = 'btree'
+			JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum = i.indkey[0] WHERE i.indrelid = c.oid)
+	FROM unnest($1::text[], $2::text[]) WITH ORDINALITY asked (nspname, relname, n)
+	JOIN pg_namespace n ON n.nspname = asked.nspname JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = asked.relname
+	JOIN pg_class r ON r.oid = coalesce(pg_partition_root(c.oid), c.oid) JOIN pg_namespace rn ON rn.oid = r.relnamespace ORDER BY asked.n`
+
+// aliasSuffix matches the suffix, such as _1, that EXPLAIN adds to a repeated table alias. For
+// example, the partitions of a table share one alias.
+var aliasSuffix = regexp.MustCompile(`(_\d+)+$`)
+
+// explainTableAccesses returns the tables in the plan of a statement. The scans of a table's
+// partitions are added up.
+func (c *traceCatalog) explainTableAccesses(ctx context.Context, sql string) (all []trace.Access, err error) {
+	var plans []struct{ Plan *planStep }
+	if err := c.conn.QueryRow(ctx, "EXPLAIN (VERBOSE, FORMAT JSON) "+sql, pgx.QueryExecModeExec).Scan(&plans); err != nil {
+		return nil, err
+	}
+
+	scans := plans[0].Plan.relationScans(false)
+	var schemas, names []string
+	for _, step := range scans {
+		schemas = append(schemas, step.Schema)
+		names = append(names, step.Relation)
+	}
+
+	type scanned struct {
+		Schema, Root string
+		Rows         int64
+		Leading      map[string]string
+	}
+	relations, err := server.Collect(ctx, c.conn, pgx.RowToStructByPos[scanned], scannedRelationsSQL, schemas, names)
+	if err != nil {
+		return nil, err
+	}
+	if len(relations) != len(scans) {
+		return nil, errors.New("a table in the query plan was dropped while the query was being analyzed")
+	}
+
+	counted := map[[3]string]bool{}
+	for i, step := range scans {
+		r := relations[i]
+		access := trace.Access{Table: source.FullName(r.Schema, r.Root), Alias: aliasSuffix.ReplaceAllString(step.Alias, "")}
+		at := slices.IndexFunc(all, func(other trace.Access) bool { return other.Table == access.Table && other.Alias == access.Alias })
+		if at < 0 {
+			at = len(all)
+			all = append(all, access)
+		}
+
+		switch scan := [3]string{step.Schema, step.Relation, access.Alias}; {
+		case counted[scan], step.limited:
+		case step.isFullScan(step.Alias, r.Leading):
+			all[at].Scanned += r.Rows
+			counted[scan] = true
+		default:
+			matched, err := c.estimateConstantSearch(ctx, step.planStep)
+			if err != nil {
+				return nil, err
+			}
+			all[at].Matched = max(all[at].Matched, matched)
+		}
+	}
+	return all, nil
+}
+
+// estimateConstantSearch returns how many rows a plan node reads if it searches an index only for
+// constants, and otherwise 0. The node's own estimate leaves out the rows that its filter removes.
+func (c *traceCatalog) estimateConstantSearch(ctx context.Context, s *planStep) (int64, error) {
+	var varies func(t sqltree.Token) bool
+	varies = func(t sqltree.Token) bool {
+		return len(t.Path) > 1 && t.Path[0] != s.Alias || strings.HasPrefix(t.Text, "$") || t.Is("initplan", "subplan") || slices.ContainsFunc(t.Inner, varies)
+	}
+
+	condition := cmp.Or(s.IndexCond, s.Recheck)
+	tokens, err := sqltree.Lex(condition, sqltree.Syntax{})
+	if constant := err == nil && len(tokens) > 0 && !slices.ContainsFunc(tokens, varies); !constant {
+		return 0, nil
+	}
+
+	var plans []struct{ Plan planStep }
+	from := pgx.Identifier{s.Schema, s.Relation}.Sanitize() + " " + pgx.Identifier{s.Alias}.Sanitize()
+	switch err := c.conn.QueryRow(ctx, "EXPLAIN (FORMAT JSON) SELECT FROM "+from+" WHERE "+condition, pgx.QueryExecModeExec).Scan(&plans); {
+	case errors.Is(classifyLookupError(err), source.ErrLookupFailed): // the role may read the table only through a view
+		return int64(s.Rows), nil
+	case err != nil:
+		return 0, err
+	}
+	return int64(plans[0].Plan.Rows), nil
+}
+
+// NewFinder returns a Finder, which looks up the documents that a changed row affects.
+func (db *Database) NewFinder(checkpoint func() source.Position) source.Finder {
+	loader := db.NewLoader(checkpoint)
+	loader.FollowStream(db.Dialer.StreamServerID)
+	return trace.Finder[*documentConn]{Loader: loader}
+}
+
+// affectedDocumentKeysSQL returns the statement that finds the documents affected by some changed
+// rows, and selects one page of their keys. Each result row holds the whole key as one text,
+// followed by the key columns. Pages are ordered by that text. lastKeySQL is an SQL expression for
+// the last key of the previous page.
+//
+// The changed rows are passed as one text[] per column, with at most maxRows elements. The callback
+// arraySQL returns the SQL expression for each of these arrays.
+func affectedDocumentKeysSQL(l *source.Lookup, arraySQL func(input int) string, maxRows int, lastKeySQL string) string {
+	var arrays, names, typed []string
+	for i, typeName := range l.Types {
+		name := "c" + strconv.Itoa(i+1)
+		arrays = append(arrays, arraySQL(i))
+		names = append(names, name)
+		typed = append(typed, name+"::"+typeName+" AS "+name)
+	}
+
+	const cursor = `ROW(k.*)::text COLLATE "C"`
+	// LIMIT keeps the planner from inlining this subquery, so each value is cast only once. It also
+	// gives the planner the real number of changed rows. The planner would otherwise assume 10, and
+	// might scan a table although an index is best for a single row.
+	rows := fmt.Sprintf("SELECT %s FROM unnest(%s) u (%s) LIMIT %d",
+		strings.Join(typed, ", "), strings.Join(arrays, ", "), strings.Join(names, ", "), maxRows)
+	return trace.ChangedRowsCTE(l, rows) + fmt.Sprintf("SELECT DISTINCT %s, k.* FROM (%s) k WHERE %[1]s > %[3]s ORDER BY 1 LIMIT %d", cursor, l.SQL, lastKeySQL, trace.PageKeys)
+}
+
+// FindAffectedDocumentKeys returns one page of the keys of the documents that the changed rows in
+// page affect, and the cursor for the next page. It implements trace.Conn.
+func (c *documentConn) FindAffectedDocumentKeys(ctx context.Context, page trace.Page) (keys [][]source.Value, cursor string, err error) {
+	var params [][]byte
+	for i := range page.Lookup.Types {
+		params = append(params, encodeTextArray(page.Rows, i))
+	}
+
+	params = append(params, append([]byte{}, page.After...)) // nil would be NULL
+	sql := affectedDocumentKeysSQL(page.Lookup, func(i int) string { return fmt.Sprintf("$%d::text[]", i+1) }, len(page.Rows), fmt.Sprintf("$%d", len(params)))
+
+	result := queryGuarded(ctx, c.conn, page.Guard, sql, params)
+	if result.Err != nil {
+		if err = classifyLookupError(result.Err); !errors.Is(err, source.ErrLookupFailed) {
+			err = server.Classify(err, "looking up documents of "+page.Table)
+		}
+		return nil, "", err
+	}
+
+	var values source.Batch
+	decoders := backfill.TextDecodersFor(result.FieldDescriptions)
+	for _, row := range result.Rows {
+		key := values.AllocRow(len(row) - 1)
+		for i := range key {
+			if row[i+1] == nil {
+				key[i].Kind = source.Null
+			} else if key[i], err = decoders[i+1](&values, row[i+1]); err != nil {
+				return nil, "", &trace.LookupError{Err: err}
+			}
+		}
+
+		keys = append(keys, key)
+		cursor = string(row[0])
+	}
+	return keys, cursor, nil
+}
+
+// classifyLookupError classifies an error of the query for the affected documents. It
+// returns a *trace.LookupError if that query itself is at fault. An error caused by the connection,
+// a lock or the server's state is returned unchanged.
+func classifyLookupError(err error) error {
+	var refused *pgconn.PgError
+	if !errors.As(err, &refused) || refused.SeverityUnlocalized != "ERROR" || refused.Code == lockNotAvailable || strings.HasPrefix(refused.Code, "40") {
+		return err
+	}
+	const canceled = "57014"
+	return &trace.LookupError{Slow: refused.Code == canceled, Err: serverMessage{refused}}
+}

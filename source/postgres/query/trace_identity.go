@@ -1,0 +1,94 @@
+package query
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// maxNewPartitions is how many of the newest partitions are checked for being empty. DDL on a
+// query's tables normally triggers a reconciliation. Adding empty partitions does not, as long as
+// at most this many were added since the last check (see source.Trace.Earlier).
+const maxNewPartitions = 64
+
+// relationRowsSQL returns a string for each of the given tables, their partitions and their
+// children. DDL on a relation changes its string. The newest relations come first. For the first $3
+// relations, a second column says whether the relation is an empty partition.
+//
+// The string includes the xmin of catalog rows, which reveals even DDL that was later undone, such
+// as a partition that was detached, loaded and attached. VACUUM FREEZE does not change that xmin.
+// pg_class.xmin is left out, because the harmless CREATE INDEX and GRANT change it. The columns of
+// a partition are left out, because they are those of its parent.
+const relationRowsSQL = `WITH RECURSIVE tree (oid, link) AS (
+		SELECT c.oid, '' FROM unnest($1::text[], $2::text[]) asked (nspname, relname)
+			JOIN pg_namespace n ON n.nspname = asked.nspname::name
+			JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = asked.relname::name
+		UNION SELECT i.inhrelid, concat(i.inhparent, '/', i.xmin)
+			FROM tree t JOIN pg_inherits i ON i.inhparent = t.oid)
+	SELECT concat_ws(' ', c.oid, c.relfilenode, c.relnamespace, quote_ident(c.relname), t.link,
+			ARRAY(SELECT concat(a.attnum, '/', a.xmin) FROM pg_attribute a
+				WHERE NOT c.relispartition AND a.attrelid = c.oid AND a.attnum > 0 ORDER BY a.attnum)),
+		CASE WHEN c.relispartition AND row_number() OVER (ORDER BY c.oid DESC, t.link) <= $3
+			THEN coalesce(pg_relation_size(c.oid) = 0, false) ELSE false END
+	FROM tree t JOIN pg_class c ON c.oid = t.oid ORDER BY c.oid DESC, t.link`
+
+// fingerprintTables sets t.Identity to a hash of the catalog rows of a query's tables, to detect
+// DDL that the WAL does not report.
+//
+// Relations whose changes are not in the WAL, such as materialized views, are left out. Otherwise
+// every REFRESH MATERIALIZED VIEW would change the hash. Their DDL is still noticed, because all
+// documents of such a query are regularly compared with the database.
+func fingerprintTables(ctx context.Context, conn *pgx.Conn, t *source.Trace) error {
+	var schemas, names []string
+	for i := range t.Tables {
+		if d := &t.Tables[i]; !d.Unlogged {
+			schema, name := source.SplitName(d.Table)
+			schemas = append(schemas, schema)
+			names = append(names, name)
+		}
+	}
+
+	var sum relationSetHash
+	var empty []string
+	var relation string
+	var isEmpty bool
+
+	// ForEachRow also returns the error of Query.
+	rows, _ := conn.Query(ctx, relationRowsSQL, schemas, names, maxNewPartitions)
+	_, err := pgx.ForEachRow(rows, []any{&relation, &isEmpty}, func() error {
+		sum.addOrRemoveRelation(relation)
+		if isEmpty {
+			empty = append(empty, relation)
+		}
+		return nil
+	})
+	if err != nil {
+		return fmt.Errorf("reading the catalog rows of the query's tables: %w", err)
+	}
+
+	t.Identity = sum.String()
+	for _, partition := range empty {
+		sum.addOrRemoveRelation(partition)
+		t.Earlier = append(t.Earlier, sum.String())
+	}
+	return nil
+}
+
+// relationSetHash is the hash of a set of relations. It is the XOR of their hashes, so that a
+// relation can also be removed.
+type relationSetHash [8]byte
+
+// addOrRemoveRelation adds the relation to the set, or removes it if it is already in the set.
+func (s *relationSetHash) addOrRemoveRelation(relation string) {
+	hash := sha256.Sum256([]byte(relation))
+	for i := range s {
+		s[i] ^= hash[i]
+	}
+}
+
+func (s *relationSetHash) String() string { return hex.EncodeToString(s[:]) }
