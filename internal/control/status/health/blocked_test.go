@@ -63,6 +63,15 @@ func TestEvaluate_ReportsStoresWithTheirWaitingPipeline(t *testing.T) {
 	}
 }
 
+func TestEvaluate_ReportsStoresWithTheirPausedPipeline(t *testing.T) {
+	shop := api.Pipeline{Name: "shop", State: "waiting", PausedSince: &time.Time{}, LastError: lastError("paused by an operator", "", "resume it")}
+	s := api.Status{Pipelines: []api.Pipeline{shop}, Stores: []api.Store{{Name: "a", Pipeline: "shop", LastError: api.LastErrorOf(shop.FaultOfItsStores())}}}
+
+	if got := health.Evaluate(&s, time.Now()); len(got.Problems) != 1 || got.Text != "Pipeline shop has been paused by an operator" {
+		t.Errorf("got %+v, want only the pause", got)
+	}
+}
+
 func TestEvaluate_ReportsStaleStoresWithTheirLaggingPipeline(t *testing.T) {
 	s := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "streaming", Tables: []string{"t"}, LagSeconds: 90}}}
 	for _, stage := range []api.StaleStage{api.StageLog, api.StageLog, api.StageLookup} {
