@@ -29,7 +29,7 @@ func TestNew_ChoosesSourceByPipelineConfig(t *testing.T) {
 		t.Errorf("got %v, slots %t, want a MariaDB without slots", err, HasSlots(p))
 	} else if _, ok := s.(*mysql.Source); !ok {
 		t.Errorf("got %T, want a MySQL's", s)
-	} else if dir := reflect.ValueOf(s).Elem().FieldByName("tempDir").String(); dir != filepath.Join("data", "c") {
+	} else if dir := reflect.ValueOf(s).Elem().FieldByName("dumps").Elem().FieldByName("tempDir").String(); dir != filepath.Join("data", "c") {
 		t.Errorf("got the folder %q, want that of the node", dir)
 	}
 }
