@@ -18,6 +18,10 @@ const gapFlushInterval = time.Second
 // changed rows that were not published. The checkpoint stays before the event until
 // FlushQueuedGaps has stored the gaps.
 func (c *Tracker) QueueGap(ctx context.Context, cause string, tables ...string) {
+	if len(tables) == 0 { // a large GTID set is costly to encode
+		return
+	}
+
 	noticed := c.at.Encode()
 	for _, table := range tables {
 		g := source.Gap{Table: table, To: noticed, Cause: cause}
