@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/status/health"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 )
 
@@ -94,6 +95,12 @@ func (j *journal) end(current []condition, now time.Time) {
 			continue
 		}
 
+		if open.isProblem() && slices.ContainsFunc(health.HiddenBy(key), func(id string) bool { return present[id] }) {
+			open.absentSince = time.Time{}
+			j.Open[key] = open
+			continue
+		}
+
 		open.absentSince = cmp.Or(open.absentSince, now)
 		if now.Sub(open.absentSince) < open.settleTime() {
 			j.Open[key] = open
@@ -109,10 +116,12 @@ func (j *journal) end(current []condition, now time.Time) {
 	}
 }
 
+func (c *openCondition) isProblem() bool { return c.End != nil && c.End.Kind == api.EventResolved }
+
 // settleTime is zero unless the condition is a problem: the others come from the Raft state.
 func (c *openCondition) settleTime() time.Duration {
 	switch {
-	case c.End == nil || c.End.Kind != api.EventResolved:
+	case !c.isProblem():
 		return 0
 	case c.seen:
 		return settleTime

@@ -247,6 +247,22 @@ func TestRecorder_KeepsEventsOfOneStoreInOrder(t *testing.T) {
 	})
 }
 
+func TestRecorder_KeepsLagOpenWhileOutageHidesIt(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.edit(func() { w.status.Stores = []api.Store{{Name: "search", BehindSeconds: 90}} })
+		w.pass(time.Minute)
+		w.block(targetDown(), "search")
+		w.pass(10 * time.Minute)
+		w.expect(api.EventResolved)
+
+		w.block(nil)
+		w.pass(time.Minute)
+		if got := w.ofKind(api.EventResolved); len(got) != 2 {
+			t.Errorf("got %+v, want the ends of the lag and the outage", got)
+		}
+	})
+}
+
 func TestRecorder_DatesOutageAfterPauseAnew(t *testing.T) {
 	simulate(t, func(w *world) {
 		paused := api.Store{Name: "search", PausedSince: new(time.Now()), LastError: api.LastError{Error: "it is paused"}}

@@ -3,6 +3,7 @@ package health
 import (
 	"fmt"
 	"hash/crc32"
+	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -38,18 +39,30 @@ func SubjectOf(id string) (pipeline, store string) {
 	return "", ""
 }
 
+// HiddenBy returns the IDs of the problems during which the status cannot show this one. A store
+// that is blocked or paused reports neither its lag nor its warnings.
+func HiddenBy(id string) []string {
+	subject, aspect := path.Split(id)
+	if aspect == aspectError || aspect == aspectPaused {
+		return nil
+	}
+	return []string{subject + aspectError, subject + aspectPaused}
+}
+
 // as returns the problem with one more ID. The IDs are stored, so their parts must not be renamed.
 func (p Problem) as(kind, name, aspect string) Problem {
 	p.IDs = append(slices.Clip(p.IDs), kind+"/"+name+"/"+aspect)
 	return p
 }
 
+const aspectError, aspectPaused = "error", "paused"
+
 // aspectOfState tells a pause from an error, so that an outage after a pause has its own start.
 func aspectOfState(shown string) string {
 	if shown == "paused" {
-		return "paused"
+		return aspectPaused
 	}
-	return "error"
+	return aspectError
 }
 
 // identifyByText gives an ID to each problem that has none, such as a warning, of which one
