@@ -34,6 +34,8 @@ const (
 type SpotChecks struct {
 	AgeSeconds float64 `json:"age_seconds"` // since the last spot check; -1 before the first
 	Sampled    int     `json:"sampled"`     // the size of the sample
+	// Inconclusive is set while there is no sample yet, or missing documents are not confirmed yet.
+	Inconclusive bool `json:"inconclusive,omitempty"`
 	// DamageFound counts how often damage was found since the initial load or the last reindex.
 	DamageFound int `json:"damage_found"`
 }
@@ -65,9 +67,12 @@ func NewSpotCheckStatus(gen *record.Generation, r *record.Report, now time.Time)
 		return nil
 	}
 
-	checks := &SpotChecks{AgeSeconds: -1, Sampled: r.SpotCheck.Sampled, DamageFound: gen.Damage.Count}
+	checks := &SpotChecks{AgeSeconds: -1, Sampled: r.SpotCheck.Sampled, Inconclusive: r.SpotCheck.Inconclusive, DamageFound: gen.Damage.Count}
 	if !r.SpotChecked.IsZero() {
 		checks.AgeSeconds = max(0, now.Sub(r.SpotChecked).Seconds())
 	}
 	return checks
 }
+
+// MayBeDamaged reports whether the store's spot checks are inconclusive.
+func (s *Store) MayBeDamaged() bool { return s.SpotChecks != nil && s.SpotChecks.Inconclusive }

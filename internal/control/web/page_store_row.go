@@ -110,7 +110,7 @@ func (r *storeRow) describeStaleness() {
 	switch r.Freshness() {
 	case api.InSync:
 		r.StaleNote = ""
-		if r.Tone == toneGood { // a store that keeps up can still lack documents
+		if r.Tone == toneGood && !r.MayBeDamaged() { // a store that keeps up can still lack documents
 			r.Staleness, r.StaleTone = "in sync", toneGood
 		}
 	case api.WithinBound:

@@ -89,7 +89,8 @@ func (c *SpotChecker) Check(ctx context.Context, answer *record.Answer, known *r
 		return false, nil
 	}
 
-	ids := c.cfg.Sample.snapshot().IDs
+	sample := c.cfg.Sample.snapshot()
+	ids := sample.IDs
 	present, err := c.cfg.view().CountOf(ctx, ids)
 	if err != nil {
 		return false, err
@@ -102,6 +103,9 @@ func (c *SpotChecker) Check(ctx context.Context, answer *record.Answer, known *r
 	c.status.Sampled, c.checkedAt = len(ids), time.Now()
 	if c.dropped > 0 {
 		suspicious = missing != c.dropped || time.Since(c.droppedAt) >= droppedRetryInterval
+	}
+	if !suspicious {
+		c.status.Inconclusive = len(ids) == 0 && !sample.Drawn
 	}
 	c.mu.Unlock()
 
@@ -128,6 +132,10 @@ func (c *SpotChecker) RunDue(ctx context.Context, answer *record.Answer, known *
 	if err != nil {
 		return fmt.Errorf("checking a sample of the documents: %w", err)
 	}
+
+	c.mu.Lock()
+	c.status.Inconclusive = !concluded
+	c.mu.Unlock()
 
 	if err := c.reportDamage(ctx); err != nil || !concluded || !awaited {
 		return err
@@ -159,21 +167,49 @@ func (c *SpotChecker) examine(ctx context.Context) (concluded bool, err error) {
 		}
 	}
 
-	var restored, dropped []string
+	var dropped []string
 	if len(missing) >= enough {
-		if restored, dropped, err = c.rewrite(ctx, missing); err != nil {
+		if dropped, err = c.restore(ctx, missing, sampled, enough); err != nil {
 			return false, err
 		}
 	}
 
-	if len(restored) > 0 && len(restored)+len(dropped) >= enough {
-		c.unreported = &record.Finding{Missing: len(restored), Sampled: sampled, Examples: Examples(restored)}
-		c.cfg.Logger.WarnContext(ctx, "spot checks have found documents missing from the target (damage)",
-			"missing", len(restored), "sampled", sampled, "ids", c.unreported.Examples)
-	}
-
 	c.recordDropped(dropped, sampled)
 	return true, nil
+}
+
+// restore rewrites the missing documents, reports them if they are damage, and returns those that
+// the target has dropped.
+//
+// A rewrite destroys the evidence. If the process died before the leader had the finding, the sample
+// would be whole and the rest of the target empty. So half of the documents stay missing until then.
+func (c *SpotChecker) restore(ctx context.Context, missing []string, sampled, enough int) (dropped []string, _ error) {
+	var restored []string
+	reported := false
+	untried := len(missing)
+
+	for half := range slices.Chunk(missing, (len(missing)+1)/2) {
+		back, gone, err := c.rewrite(ctx, half)
+		if err != nil {
+			return nil, err
+		}
+		restored = append(restored, back...)
+		dropped = append(dropped, gone...)
+		untried -= len(half)
+
+		if reported || len(restored) == 0 || len(restored)+len(dropped) < enough {
+			continue
+		}
+
+		reported = true
+		c.unreported = &record.Finding{Missing: len(restored) + untried, Sampled: sampled, Examples: Examples(restored)}
+		c.cfg.Logger.WarnContext(ctx, "spot checks have found documents missing from the target (damage)",
+			"missing", c.unreported.Missing, "sampled", sampled, "ids", c.unreported.Examples)
+		if err := c.reportDamage(ctx); err != nil {
+			return nil, err
+		}
+	}
+	return dropped, nil
 }
 
 // keepLost returns the IDs that the target lacks, although the query returns them and no change has

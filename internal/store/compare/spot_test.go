@@ -1,6 +1,8 @@
 package compare
 
 import (
+	"context"
+	"errors"
 	"slices"
 	"testing"
 	"time"
@@ -112,6 +114,52 @@ func TestSpotCheck_RequestsPassFromEarlierLeader(t *testing.T) {
 		wait.For(t.Context(), fallbackRepairPause+time.Second)
 		if !r.spotCheck(c) {
 			t.Error("got no request after the pause, want one")
+		}
+	})
+}
+
+func TestSpotCheck_IsInconclusiveWithoutSampleOrCatchUp(t *testing.T) {
+	withFixture(t, 1000, func(t *testing.T, r *fixture) {
+		expect := func(c *SpotChecker, when string, want bool) {
+			t.Helper()
+			r.spotCheck(c)
+			if status, _ := c.Status(); status.Inconclusive != want {
+				t.Errorf("%s: got Inconclusive %t, want %t", when, status.Inconclusive, want)
+			}
+		}
+		expect(NewSpotChecker(r.cfg), "before the draw", true)
+
+		c := r.drawSample()
+		expect(c, "after the draw", false)
+
+		r.deleteDocuments(0, 1000)
+		r.catchUp = func() error { return context.DeadlineExceeded }
+		expect(c, "while the store lags", true)
+
+		r.catchUp = func() error { return nil }
+		expect(c, "once it has caught up", false)
+	})
+}
+
+// absentLeader refuses every event, as during an election.
+type absentLeader struct{ *fixture }
+
+func (absentLeader) Send(context.Context, record.Event) error { return errors.New("no leader") }
+
+func TestSpotCheck_FindsDamageAgainIfProcessDiesBeforeReportingIt(t *testing.T) {
+	withFixture(t, 1000, func(t *testing.T, r *fixture) {
+		c := r.drawSample()
+		r.deleteDocuments(0, 1000)
+
+		r.cfg.Leader = absentLeader{r}
+		c.Suspect()
+		if err := r.run(t.Context(), c.RunDue); err == nil {
+			t.Fatal("got no error, want that of the leader")
+		}
+
+		r.cfg.Leader = r
+		if !r.spotCheck(NewSpotChecker(r.cfg)) {
+			t.Error("got no damage from the next process, want it")
 		}
 	})
 }

@@ -27,6 +27,9 @@ type Finding struct {
 // SpotCheck is what a process reports about its spot checks of the live generation.
 type SpotCheck struct {
 	Sampled int `json:"sampled"`
+	// Inconclusive is set while the checks say nothing about the target: there is no sample yet, or
+	// sampled documents are missing while the store lags too much to be sure.
+	Inconclusive bool `json:"inconclusive,omitempty"`
 	// Request echoes Answer.SpotCheck once the check has ended, and its finding is recorded.
 	Request int64 `json:"request,omitempty"`
 	// Dropped describes the documents that were still missing right after they were written again.

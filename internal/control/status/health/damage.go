@@ -37,3 +37,13 @@ func damageProblems(s *api.Store) []Problem {
 	}
 	return []Problem{p.as("store", s.Name, "damage")}
 }
+
+// uncheckedStoreNames returns the stores whose spot checks say nothing about their targets.
+func uncheckedStoreNames(s *api.Status) (names []string) {
+	for i := range s.Stores {
+		if s.Stores[i].MayBeDamaged() {
+			names = append(names, s.Stores[i].Name)
+		}
+	}
+	return names
+}

@@ -30,6 +30,10 @@ func TestVerdict_SaysInSyncOnlyWithEvidence(t *testing.T) {
 			"unknown", `"stale_seconds": -1, "stale_bound_seconds": 60`,
 			"New changes are being published, but the staleness of film is not known yet", 0,
 		},
+		{
+			"inconclusive spot checks", `"stale_seconds": 30, "stale_bound_seconds": 60, "spot_checks": {"inconclusive": true}`,
+			"New changes are being published, but spot checks have not confirmed the documents of film yet", 0,
+		},
 		{"an earlier release", `"behind_seconds": 0`, well, 0},
 		{"an earlier release with a lag", `"behind_seconds": 75`, "Store film is 1.2 min behind (bound: 1.0 min)", 1},
 	} {

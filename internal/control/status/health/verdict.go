@@ -79,6 +79,8 @@ func Evaluate(s *api.Status, now time.Time) Verdict {
 		v.Text = "New changes are being published, but " + pendingBackfillsText(s)
 	case len(unmeasuredStoreNames(s)) > 0:
 		v.Text = "New changes are being published, but the staleness of " + human.ListUpTo(unmeasuredStoreNames(s), 3) + " is not known yet"
+	case len(uncheckedStoreNames(s)) > 0:
+		v.Text = "New changes are being published, but spot checks have not confirmed the documents of " + human.ListUpTo(uncheckedStoreNames(s), 3) + " yet"
 	case len(s.Pipelines) == 1:
 		v.Text = "All is well: pipeline " + s.Pipelines[0].Name + " publishes every change" + storesInSyncText(s.Stores)
 	default:
