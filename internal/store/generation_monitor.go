@@ -19,8 +19,9 @@ const (
 	checkInterval = 5 * time.Second
 	// An idle store checks its target for data loss less often, because each check sends three
 	// requests. The interval grows by checkIntervalPerStore for each store in the process, up to
-	// maxCheckInterval. With 100 stores, for example, it is 20 s.
-	checkIntervalPerStore, maxCheckInterval = 200 * time.Millisecond, 30 * time.Second
+	// maxCheckInterval. With 100 stores, for example, it is 20 s. The maximum leaves a spot check
+	// time to confirm damage within 30 s.
+	checkIntervalPerStore, maxCheckInterval = 200 * time.Millisecond, 25 * time.Second
 	// lossCounterInterval is how often the store increments the counter that it keeps both in the
 	// target and in Raft (see Marker). A restore from a backup sets the target's counter back, and
 	// so is detected, unless the backup was taken after the last increment.
@@ -33,6 +34,7 @@ type monitor struct {
 	monitored     bool // the first check is done
 	ownerRecorded bool
 	activity      activity
+	sampleSavedAt time.Time
 }
 
 // delayChecksWhileIdle sleeps before an idle store checks its target for data loss, so that
