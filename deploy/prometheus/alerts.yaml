@@ -171,7 +171,8 @@ groups:
         annotations:
           summary: The staleness of store {{ $labels.store }} is not known
           description: >-
-            Its documents could be stale without an alert. See `kafkasync status` and the leader's log.
+            Its documents could be stale without an alert. That is expected while a store whose table it reads is loading.
+            Otherwise, see `kafkasync status` and the leader's log.
           runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/reference/metrics.md#alerts-for-stores
 
       - alert: KafkasyncStoreDamaged

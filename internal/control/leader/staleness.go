@@ -253,7 +253,12 @@ func (m *measurement) readsTargetOf(reader, writer string, visited map[string]bo
 func (s *Leader) keepStalenessSaved(ctx context.Context) {
 	for range wait.Ticks(ctx, saveStalenessEvery) {
 		all := s.stalenessToSave(time.Now())
-		if len(all) == 0 || !cluster.IsLeader(s.records.Status()) {
+		if !cluster.IsLeader(s.records.Status()) {
+			continue
+		}
+
+		// Without stores, one last write removes the entries of those that were dropped.
+		if saved := s.records.Staleness(); len(all) == 0 && (saved == "" || saved == "{}" || len(s.records.Stores()) > 0) {
 			continue
 		}
 

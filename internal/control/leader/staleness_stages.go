@@ -154,7 +154,7 @@ func (r *stageReader) inTouchBackfills(work *pipelineWork) []waiting {
 
 		w, seen := r.touches[b.ID]
 		if !seen {
-			w = waiting{Stage: api.StageLookup, Since: r.unpublished.Since, Due: r.unpublished.Due}
+			w = waiting{Stage: api.StageLookup, Since: r.unpublished.Since, Due: r.unpublished.Due.Add(boundInRuns * r.backfillTime())}
 		}
 		if open == nil {
 			open = map[uint64]waiting{}
