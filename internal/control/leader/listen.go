@@ -79,7 +79,7 @@ func (s *Leader) checkLongPollRevisions(o api.AllStoresLongPoll) map[string]int6
 			// Count the poll as a heartbeat only if the process has also sent a status report for
 			// this store recently. Otherwise a store whose status reports no longer arrive would
 			// look alive for as long as the process keeps polling.
-			if r, live := h.reports[o.Process]; live && now.Sub(r.received) < 2*record.IdleReportEvery {
+			if r, live := h.reports[o.Process]; live && now.Sub(r.received) < record.MaxIdleReportAge {
 				r.lastSeen, news = now, h.revision
 				h.reports[o.Process] = r
 			}

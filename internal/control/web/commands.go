@@ -75,15 +75,27 @@ func serveCommand[O api.Command](h *handlers, w http.ResponseWriter, r *http.Req
 		return
 	}
 	result.Gaps, result.Left = api.EmptyIfNil(result.Gaps), api.EmptyIfNil(result.Left)
+	if isFromStoreProcess(&command) { // nobody reads these, and indenting them is costly
+		w.Header().Set("Content-Type", "application/json")
+		_ = json.NewEncoder(w).Encode(result) // the process repeats a request that has failed
+		return
+	}
 	h.writeCommandResponse(w, http.StatusOK, result)
+}
+
+func isFromStoreProcess(command any) bool {
+	switch command.(type) {
+	case *api.StoreHeartbeat, *api.AllStoresLongPoll:
+		return true
+	}
+	return false
 }
 
 // readCommand decodes a request body. It rejects unknown fields: ignoring one, such as a misspelled
 // dry_run, could do the opposite of what was intended.
 func readCommand(w http.ResponseWriter, r *http.Request, command any) error {
 	limit := int64(maxCommandBytes)
-	switch command.(type) {
-	case *api.StoreHeartbeat, *api.AllStoresLongPoll:
+	if isFromStoreProcess(command) {
 		limit = maxReportBytes
 	}
 	dec := json.NewDecoder(http.MaxBytesReader(w, r.Body, limit))

@@ -15,8 +15,12 @@ const ReportEvery = time.Second
 
 // IdleReportEvery is how often a process sends the leader the unchanged status of an idle store.
 // Between two reports, the process's long poll to the leader serves as its heartbeat (see
-// api.AllStoresLongPoll).
-const IdleReportEvery = 10 * time.Second
+// api.AllStoresLongPoll). These reports are most of an idle node's work.
+const IdleReportEvery = 15 * time.Second
+
+// MaxIdleReportAge is the age of a report at which the leader asks for the next. Leaders of earlier
+// releases have the same limit, so IdleReportEvery must stay below it.
+const MaxIdleReportAge = 20 * time.Second
 
 // ProcessTimeout is how long a process may go without reporting before the leader considers it
 // dead.
