@@ -129,7 +129,7 @@ func (gen *generation) backgroundTasks() []task {
 		{"load", afterReport, false, []step{fill.createPlannedGeneration, gen.charged(write.Changes, fill.retryRejectedDocuments), gen.charged(write.Loads, fill.sweepStaleDocsAndGoLive)}},
 		{"consume", afterReport, true, []step{gen.consume}},
 		{"read ahead", afterReport, true, []step{gen.tailSmallTxnsWhileLagging}},
-		{"monitor", checkInterval, true, []step{watch.delayChecksWhileIdle, watch.checkTarget, watch.saveSample, gen.surveyWhileLost, watch.reconcileAfterExternalChange, watch.claimIfUnowned, watch.checkAlias, watch.checkMappingFitsQuery}},
+		{"monitor", checkInterval, true, []step{watch.delayChecksWhileIdle, watch.checkTarget, gen.saveSample, gen.surveyWhileLost, watch.reconcileAfterExternalChange, watch.claimIfUnowned, watch.checkAlias, watch.checkMappingFitsQuery}},
 		{"analyze", afterReport, false, []step{analyze.refreshDependencies, analyze.replaceBrokenQuery}},
 		{"reconcile", afterReport, false, []step{gen.charged(write.Passes, gen.reconciler.RunDue)}},
 		{"verify", afterReport, false, []step{gen.charged(write.Passes, gen.verifier.RunDue)}},

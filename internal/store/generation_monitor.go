@@ -34,7 +34,6 @@ type monitor struct {
 	monitored     bool // the first check is done
 	ownerRecorded bool
 	activity      activity
-	sampleSavedAt time.Time
 }
 
 // delayChecksWhileIdle sleeps before an idle store checks its target for data loss, so that

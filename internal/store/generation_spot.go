@@ -15,9 +15,6 @@ const (
 	// maxSkippableAge is the age of a spot check up to which a count may take the next one's place.
 	// Two spot checks are then still less than 30 s apart.
 	maxSkippableAge = 12 * time.Second
-	// saveSampleInterval limits the Raft writes for a small table, whose sample changes with most
-	// inserts and deletes.
-	saveSampleInterval = 30 * time.Second
 )
 
 // activity is what the monitor knows about a store's last changes.
@@ -62,13 +59,8 @@ func (m *monitor) isQuiet(answer *record.Answer) bool {
 }
 
 // saveSample merges this process's sample with those of the store's other processes.
-func (m *monitor) saveSample(ctx context.Context, _ *record.Answer, _ *record.Generation) error {
-	if time.Since(m.sampleSavedAt) < saveSampleInterval {
-		return nil
-	}
-
-	m.sampleSavedAt = time.Now()
-	return m.gen.sample.Save(ctx)
+func (gen *generation) saveSample(ctx context.Context, _ *record.Answer, _ *record.Generation) error {
+	return gen.sample.Merge(ctx)
 }
 
 // saveLoadedSample stores the sample of a generation that is about to go live. If this process has

@@ -4,11 +4,15 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
+
+// A change of up to maxSmallChange IDs is sent smallChangePause after the last, at the earliest.
+const maxSmallChange, smallChangePause = 8, time.Minute
 
 // Sample is this process's copy of a generation's record.Sample. Writes and passes renew it. The
 // leader merges the copies of all processes and stores the result, so a start needs no query, and
@@ -17,8 +21,9 @@ type Sample struct {
 	generation string
 	leader     target.Leader
 
-	saving    wait.Mutex    // guards saved and justDrawn
+	saving    wait.Mutex    // guards the three fields below
 	saved     record.Sample // the leader's state at the last merge
+	sentAt    time.Time     // when a change was last sent
 	justDrawn bool          // the leader has yet to hear of a complete draw
 
 	mu      sync.Mutex
@@ -130,7 +135,13 @@ func (s *Sample) MarkDrawn() {
 
 // Save sends this process's changes to the leader, and takes over those of the other processes.
 // Under a leader of an earlier release, the sample lives only in memory.
-func (s *Sample) Save(ctx context.Context) error {
+func (s *Sample) Save(ctx context.Context) error { return s.save(ctx, 0) }
+
+// Merge is like Save, but postpones a small change. The sample of a small table changes with most
+// inserts and deletes, and each change that is sent is a Raft write.
+func (s *Sample) Merge(ctx context.Context) error { return s.save(ctx, smallChangePause) }
+
+func (s *Sample) save(ctx context.Context, pause time.Duration) error {
 	s.saving.Lock()
 	defer s.saving.Unlock()
 
@@ -144,10 +155,16 @@ func (s *Sample) Save(ctx context.Context) error {
 		change.Added, change.Limit, change.Drawn = sent.IDs, sent.Limit, true
 	}
 
-	if !change.IsEmpty() {
+	isSmall := len(change.Added)+len(change.Removed) <= maxSmallChange && !s.justDrawn
+	switch {
+	case change.IsEmpty():
+	case isSmall && time.Since(s.sentAt) < pause:
+		sent = s.saved
+	default:
 		if err := s.leader.Send(ctx, record.Event{Generation: s.generation, Sample: &change}); err != nil {
 			return err
 		}
+		s.sentAt = time.Now()
 	}
 
 	s.saved, s.justDrawn = s.leader.CachedState().StateOf(s.generation).Sample, false
