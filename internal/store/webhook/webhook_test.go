@@ -93,8 +93,14 @@ func (m *memoryReceiver) hashes() map[string]uint64 {
 	return all
 }
 
-func (m *memoryReceiver) DocumentHashes(context.Context, string, []string) (map[string]uint64, error) {
-	return m.hashes(), nil
+func (m *memoryReceiver) DocumentHashes(_ context.Context, _ string, ids []string) (map[string]uint64, error) {
+	all, listed := m.hashes(), map[string]uint64{}
+	for _, id := range ids {
+		if hash, exists := all[id]; exists {
+			listed[id] = hash
+		}
+	}
+	return listed, nil
 }
 
 func (m *memoryReceiver) List(_ context.Context, _ string, below int64, _ string) ([]string, string, error) {
