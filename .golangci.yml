@@ -104,7 +104,7 @@ linters:
             - github.com/kafkasync/kafkasync/internal/lib/slicesx$
             - github.com/kafkasync/kafkasync/internal/lib/wait$
         source-adapters:
-          files: ["${config-path}/source/*/**", "!$test"]
+          files: ["${config-path}/source/*/**", "!$test", "!${config-path}/source/postgres/internal/pgtest/*"]
           list-mode: lax
           allow:
             - github.com/kafkasync/kafkasync/internal/lib/awsiam

@@ -413,7 +413,8 @@ func TestStaleness_IncludesStoreWhoseTargetTheQueryReads(t *testing.T) {
 		s.awaitCluster()
 		s.await(time.Minute, "two stores in sync", saysInSync)
 
-		lines.writeFault.Store(new(func(docs int) (int, error) { // its writes reach the database
+		// The upstream store's writes reach the database.
+		lines.writeFault.Store(new(func(docs int) (int, error) { //nolint:unparam // the hook's signature
 			s.db.Commit(sourcetest.Tx{{Kind: sourcetest.Update, Row: sourcetest.OrderLineRow(1, 1, "written upstream")}})
 			return docs, nil
 		}))

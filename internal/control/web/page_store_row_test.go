@@ -92,7 +92,7 @@ func troubledStores(n int) *reporter {
 			s.State, s.Filling = api.StoreFilling, &api.StoreLoadProgress{Why: "its query has changed", Documents: 5000, Total: 20000}
 		},
 		"users": func(s *api.Store) {
-			s.State, s.Updates, s.LastError = api.StoreWaiting, record.UpdatesAsBefore, lastError("the query cannot be used: no column nmae", "correct the query")
+			s.State, s.Updates, s.LastError = api.StoreWaiting, record.UpdatesAsBefore, lastError("the query cannot be used: no column nickname", "correct the query")
 		},
 	}
 	for i := range r.status.Stores {

@@ -67,7 +67,7 @@ func TestStorePage_LabelsItsDetails(t *testing.T) {
 func TestStorePage_ShowsAProblemThatItSharesWithOtherStores(t *testing.T) {
 	got := textOf(between(t, pageAt(t, "/store?name=users_cache", troubledStores(20)).body, `<section id="problems"`, "</section>"))
 
-	if !strings.Contains(got, "connection refused") || strings.Contains(got, "nmae") {
+	if !strings.Contains(got, "connection refused") || strings.Contains(got, "nickname") {
 		t.Errorf("got %q, want the outage of its target, and no problem of another store", got)
 	}
 }

@@ -158,7 +158,7 @@ func (c *SpotChecker) examine(ctx context.Context) (concluded bool, err error) {
 	// A document is rightly missing while its change is on the way. One catch-up would not tell that
 	// from a row that was deleted and inserted again meanwhile.
 	for round := 0; round <= rechecks && len(missing) >= enough; round++ {
-		if round > 0 && (c.cfg.CatchUp(ctx) != nil || !c.stillApplies()) {
+		if round > 0 && !c.hasCaughtUp(ctx) {
 			return false, nil
 		}
 
@@ -176,6 +176,11 @@ func (c *SpotChecker) examine(ctx context.Context) (concluded bool, err error) {
 
 	c.recordDropped(dropped, sampled)
 	return true, nil
+}
+
+// hasCaughtUp waits for a catch-up. A store that lags too much for one reports that elsewhere.
+func (c *SpotChecker) hasCaughtUp(ctx context.Context) bool {
+	return c.cfg.CatchUp(ctx) == nil && c.stillApplies()
 }
 
 // restore rewrites the missing documents, reports them if they are damage, and returns those that

@@ -44,8 +44,8 @@ func (r *fixture) spotCheck(c *SpotChecker) bool {
 	return requested != nil && requested.Why == record.WhyDamage
 }
 
-func (r *fixture) deleteDocuments(from, to int) {
-	for i := from; i < to; i++ {
+func (r *fixture) deleteDocuments(n int) {
+	for i := range n {
 		delete(r.Docs, memtest.Key(i))
 	}
 }
@@ -54,7 +54,7 @@ func TestDraw_SamplesWholeQueryAndLoadsFewDocuments(t *testing.T) {
 	const rows = 3*drawPageSize + 1
 	withFixture(t, rows, func(t *testing.T, r *fixture) {
 		r.SetRows(0, rows/2, "hidden")
-		r.deleteDocuments(0, rows) // the sample must not depend on the target
+		r.deleteDocuments(rows) // the sample must not depend on the target
 		r.drawSample()
 
 		var want record.Sample
@@ -101,12 +101,12 @@ func TestSpotCheck_RunsNoQueryWhileSampleIsNearlyWhole(t *testing.T) {
 func TestSpotCheck_RequestsPassFromEarlierLeader(t *testing.T) {
 	withFixture(t, 1000, func(t *testing.T, r *fixture) {
 		c := r.drawSample()
-		r.deleteDocuments(0, 200)
+		r.deleteDocuments(200)
 		if !r.spotCheck(c) {
 			t.Fatal("got no request for a pass, want one")
 		}
 
-		r.deleteDocuments(0, 200)
+		r.deleteDocuments(200)
 		if r.spotCheck(c) {
 			t.Fatal("got a second request at once, want a pause")
 		}
@@ -132,7 +132,7 @@ func TestSpotCheck_IsInconclusiveWithoutSampleOrCatchUp(t *testing.T) {
 		c := r.drawSample()
 		expect(c, "after the draw", false)
 
-		r.deleteDocuments(0, 1000)
+		r.deleteDocuments(1000)
 		r.catchUp = func() error { return context.DeadlineExceeded }
 		expect(c, "while the store lags", true)
 
@@ -149,7 +149,7 @@ func (absentLeader) Send(context.Context, record.Event) error { return errors.Ne
 func TestSpotCheck_FindsDamageAgainIfProcessDiesBeforeReportingIt(t *testing.T) {
 	withFixture(t, 1000, func(t *testing.T, r *fixture) {
 		c := r.drawSample()
-		r.deleteDocuments(0, 1000)
+		r.deleteDocuments(1000)
 
 		r.cfg.Leader = absentLeader{r}
 		c.Suspect()

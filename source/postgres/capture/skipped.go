@@ -16,6 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres/backfill"
 	"github.com/kafkasync/kafkasync/source/postgres/catalog"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // SkippedTables implements pgoutput.SkipPolicy. The decoder skips the rows of a table that is in
@@ -284,7 +285,7 @@ func (o *SkippedTables) probeTableRead(ctx context.Context, table string) error 
 	if err != nil {
 		return err
 	}
-	defer func() { _ = reader.Close() }()
+	defer func() { server.Close(ctx, reader.Conn()) }()
 	_, err = reader.Next(ctx, source.Page{Table: table, Limit: 1}, new(source.Batch))
 	return err
 }

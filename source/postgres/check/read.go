@@ -66,7 +66,7 @@ func checkTouchQueryPrivileges(ctx context.Context, c *checker, found []catalog.
 	if c.failed("P32", err) {
 		return
 	}
-	defer func() { _ = reader.Close() }() // the connection was only read from
+	defer func() { server.Close(ctx, reader.Conn()) }()
 
 	for _, page := range tried {
 		var f *kafkasync.Fault
