@@ -15,6 +15,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/status/health"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 func (s *simCluster) eventsOf(id string) (events []api.Event) {
@@ -81,6 +82,7 @@ func (s *simCluster) getWithoutToken(id, path string) string {
 }
 
 func TestEvents_UnwatchedProblemKeepsItsStartAcrossLeadersAndRestarts(t *testing.T) {
+	tier.Set(t, tier.Simulation)
 	simulateStore(t, storeSetup{}, func(s *simStoreCluster) {
 		const secret, headline = "ann@example", "Store search is waiting"
 		sleep(time.Minute)
