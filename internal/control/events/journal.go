@@ -175,15 +175,15 @@ func (j *journal) insert(e entry) {
 	j.Entries, j.changed = slices.Insert(j.Entries, at, e), true
 
 	for len(j.Entries) > maxEvents {
-		at = j.mostDispensable()
+		at = j.nextToEvict()
 		j.Entries = slices.Delete(j.Entries, at, at+1)
 	}
 }
 
-// mostDispensable returns the index of the event that makes room for another. That is the oldest
+// nextToEvict returns the index of the event that makes room for another. That is the oldest
 // event of a source that keeps repeating itself, or else the oldest of the most frequent kind. So
 // neither a flapping problem nor a script's commands push out the rare events.
-func (j *journal) mostDispensable() int {
+func (j *journal) nextToEvict() int {
 	bySource, byKind := map[string]int{}, map[api.EventKind]int{}
 	mostOfKind := 0
 	for i := range j.Entries {

@@ -54,7 +54,9 @@ func notLoaded() staleness { return staleness{waiting: waiting{Stage: api.StageL
 
 // addTo sets the staleness in a store's status.
 func (st staleness) addTo(one *api.Store, now time.Time) {
-	one.StaleStage, one.StaleSeconds, one.StaleBoundSeconds = st.Stage, -1, usualBound.Seconds()
+	one.StaleStage = st.Stage
+	one.StaleSeconds = -1
+	one.StaleBoundSeconds = usualBound.Seconds()
 	if st.unknown {
 		return
 	}

@@ -66,7 +66,8 @@ func newOverview(layout pageLayout, s *api.Status, history map[string][]api.Minu
 	o.Live = true
 	if problems := o.Verdict.Problems; len(problems) > 0 {
 		shown := o.viewProblems(problems[:min(len(problems), maxProblems)])
-		o.Top, o.More, o.Hidden = &shown[0], shown[1:], len(problems)-len(shown)
+		o.Top, o.More = &shown[0], shown[1:]
+		o.Hidden = len(problems) - len(shown)
 	}
 	for i := range s.Pipelines {
 		p := &s.Pipelines[i]

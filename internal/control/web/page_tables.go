@@ -157,5 +157,7 @@ func describeDestination(p *api.Pipeline, table string) string {
 }
 
 func (r *tableRow) addProblem(p health.Problem) {
-	r.Notes, r.Bad, r.rank = append(r.Notes, problemView{Problem: p}), true, 0
+	r.Notes = append(r.Notes, problemView{Problem: p})
+	r.Bad = true
+	r.rank = 0
 }

@@ -130,7 +130,10 @@ func (s *Sample) MarkDrawn() {
 	if s.drawing != nil {
 		s.current.Apply(&record.SampleChange{Added: s.drawing.IDs, Limit: s.drawing.Limit, Drawn: true})
 	}
-	s.current.Drawn, s.drawing, s.justDrawn = true, nil, true
+
+	s.drawing = nil
+	s.current.Drawn = true
+	s.justDrawn = true
 }
 
 // Save sends this process's changes to the leader, and takes over those of the other processes.
@@ -152,7 +155,9 @@ func (s *Sample) save(ctx context.Context, pause time.Duration) error {
 	sent := s.snapshot()
 	change := sent.ChangesSince(&s.saved)
 	if s.justDrawn {
-		change.Added, change.Limit, change.Drawn = sent.IDs, sent.Limit, true
+		change.Added = sent.IDs
+		change.Limit = sent.Limit
+		change.Drawn = true
 	}
 
 	isSmall := len(change.Added)+len(change.Removed) <= maxSmallChange && !s.justDrawn

@@ -112,9 +112,11 @@ func backfillProblems(s *api.Status, now time.Time) (found []Problem) {
 		for i, b := range of {
 			all[i] = problemFromLastError(b.LastError, human.Pluralize(len(of), "backfill"), "the backfill of "+b.Table+": ")
 		}
-		does, do, aspect := "is waiting", "are waiting", "backfill-waiting"
+		does, do := "is waiting", "are waiting"
+		aspect := "backfill-waiting"
 		if of[0].Ended != nil {
-			does, do, aspect = "has failed", "have failed", "backfill-failed"
+			does, do = "has failed", "have failed"
+			aspect = "backfill-failed"
 		}
 		one := mergeIntoOneProblem(all)
 		if len(of) > 1 {
