@@ -18,6 +18,8 @@ const (
 	// pollEvery is how often to check for new records. It is well below one second, the shortest
 	// delay that can be configured.
 	pollEvery = 50 * time.Millisecond
+	// urgentPollEvery replaces it while a backlog is fetched, which stops when a queue is full.
+	urgentPollEvery = 15 * time.Millisecond
 	// After idleAfter without a new record, the member polls every idlePollEvery instead of every
 	// pollEvery.
 	idlePollEvery, idleAfter = 500 * time.Millisecond, 2 * time.Second
@@ -122,7 +124,12 @@ func (m *groupMember) runEventLoopIteration(ctx context.Context) error {
 			wait = 0
 		}
 	}
-	m.group.SetFetchMode(m.chooseFetchMode(now))
+
+	mode := m.chooseFetchMode(now)
+	m.group.SetFetchMode(mode)
+	if mode == group.FetchUrgent {
+		wait = min(wait, urgentPollEvery)
+	}
 
 	// Publishing needs a recently accepted commit as proof of group membership. So if messages are
 	// due and there is no such commit, commit even unchanged offsets.
@@ -146,6 +153,7 @@ func (m *groupMember) readRecords(ctx context.Context) (int, error) {
 		sum += n
 		if n > 0 {
 			p.fetchErr = nil
+			p.fetchedEnd = m.group.FetchedEndOffset(p.position.Topic, p.position.Partition)
 		}
 		switch {
 		case err == nil:

@@ -59,7 +59,7 @@ func (m *groupMember) chooseFetchMode(now clockReading) group.FetchMode {
 // deliver too late. A fetch brings only a few hundred records for each partition, and librdkafka
 // leaves a partition out of the whole fetch if its queue is full when the fetch starts.
 func (m *groupMember) needsRecordsSoon(p *partition, now clockReading) bool {
-	if p.nextReadOffset >= p.end || !p.canPublishNow() {
+	if p.nextReadOffset >= max(p.end, p.fetchedEnd) || !p.canPublishNow() {
 		return false
 	}
 

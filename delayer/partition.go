@@ -16,6 +16,9 @@ type partition struct {
 	id       string           // topic ID
 	end      int64            // end offset, as of the last offset poll
 	reader   group.PartitionReader
+	// fetchedEnd is the end offset as of the last read that brought records. It shows a backlog
+	// sooner than the offset poll does.
+	fetchedEnd int64
 
 	chunks          []*messageChunk
 	batched         int  // messages already batched, counted from the start of chunks[0]

@@ -35,6 +35,9 @@ const (
 	// collectBytes to return.
 	collectWait  = 250 * time.Millisecond
 	collectBytes = 1 << 20
+
+	// maxLentRecords bounds what each partition can fetch if many get a backlog between two polls.
+	maxLentRecords = 1000
 )
 
 // FetchMode says how soon a member needs the records that it has not fetched yet.
@@ -46,7 +49,8 @@ const (
 	FetchAdaptive FetchMode = iota
 	// FetchCollected lets the brokers collect records, so that one response carries many.
 	FetchCollected
-	// FetchUrgent expects a backlog, even if the member has read little so far.
+	// FetchUrgent expects a backlog, even if the member has read little so far. Partitions with a
+	// backlog may use the room in the other partitions' queues.
 	FetchUrgent
 )
 
@@ -111,4 +115,23 @@ func (p *fetchWaitTuner) settings(now time.Time) rdkafka.FetchSettings {
 		s.MinBytes = collectBytes
 	}
 	return s
+}
+
+// lendQueueRoom returns a queue limit that shares the unused room of all partitions among those
+// that have a backlog. limit is the room of one partition.
+//
+// With hundreds of partitions, one fetch overfills a partition's own room. librdkafka would then
+// leave the partition out of every other fetch, and read only about 2,000 of its records a second.
+func lendQueueRoom(limit, partitions int, lengths []int) int {
+	unused := limit * partitions
+	backlogs := 0
+	for _, n := range lengths {
+		unused -= n
+		if n >= limit {
+			backlogs++
+		}
+	}
+
+	lent := max(0, unused) / max(1, backlogs)
+	return limit + min(lent, maxLentRecords)
 }

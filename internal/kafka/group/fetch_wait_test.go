@@ -1,6 +1,7 @@
 package group
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -40,5 +41,24 @@ func TestFetchWaitTuner_CombinesModeAndReadVolume(t *testing.T) {
 				t.Errorf("got %+v, want %+v", got, tt.want)
 			}
 		})
+	}
+}
+
+func TestLendQueueRoom_SharesWhatIsUnused(t *testing.T) {
+	const limit, partitions = 50, 360
+
+	tests := []struct {
+		name    string
+		lengths []int
+		want    int
+	}{
+		{"one backlog", []int{200, 3, 0}, limit + maxLentRecords},
+		{"sixty backlogs", slices.Repeat([]int{100}, 60), limit + 200},
+		{"no room left", slices.Repeat([]int{200}, 120), limit},
+	}
+	for _, tt := range tests {
+		if got := lendQueueRoom(limit, partitions, tt.lengths); got != tt.want {
+			t.Errorf("%s: got the limit %d, want %d", tt.name, got, tt.want)
+		}
 	}
 }

@@ -39,6 +39,8 @@ func (s Settings) properties(brokers []string, group string) map[string]string {
 		"socket.timeout.ms": "10000",
 		// How long a partition with a full queue is left out of fetches. The default is a second.
 		"fetch.queue.backoff.ms": "20",
+		// The default. parseFetchSettings needs a value.
+		"queued.min.messages": "100000",
 		// How soon a new partition is noticed. The interval must be much longer than the brokers'
 		// response time. The group leader requests metadata before it assigns partitions, and if
 		// the response to a periodic refresh arrives first, librdkafka ignores the leader's
@@ -130,11 +132,13 @@ func parseFetchSettings(properties map[string]string) rdkafka.FetchSettings {
 	wait, _ := strconv.Atoi(properties["fetch.wait.max.ms"])
 	backoff, _ := strconv.Atoi(properties["fetch.queue.backoff.ms"])
 	minBytes, _ := strconv.Atoi(properties["fetch.min.bytes"])
+	queue, _ := strconv.Atoi(properties["queued.min.messages"])
 
 	return rdkafka.FetchSettings{
 		Wait:     time.Duration(wait) * time.Millisecond,
 		Backoff:  time.Duration(backoff) * time.Millisecond,
 		MinBytes: max(1, minBytes),
+		Queue:    max(1, queue),
 	}
 }
 
@@ -145,6 +149,9 @@ func (k *Kafka) SetFetchMode(mode FetchMode) { k.fetchWait.mode = mode }
 func (k *Kafka) tuneFetches(now time.Time) error {
 	k.fetchWait.observe(now)
 	next := k.fetchWait.settings(now)
+	if k.fetchWait.mode == FetchUrgent {
+		next.Queue = lendQueueRoom(next.Queue, k.expectedPartitions, k.queueLengths())
+	}
 	if next == k.fetchSettings {
 		return nil
 	}

@@ -39,6 +39,15 @@ func (k *Kafka) openReaders(positions []rdkafka.Position, track func(*kafkaParti
 	return feeds, err
 }
 
+// queueLengths returns how many records wait in the queue of each assigned partition.
+func (k *Kafka) queueLengths() []int {
+	lengths := make([]int, 0, len(k.detour.readers))
+	for _, f := range k.detour.readers {
+		lengths = append(lengths, f.Queued())
+	}
+	return lengths
+}
+
 // Unassign implements PartitionAssigner.
 func (k *Kafka) Unassign(positions []rdkafka.Position) error {
 	k.detour.end(positions)

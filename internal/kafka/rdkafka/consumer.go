@@ -246,6 +246,7 @@ type FetchSettings struct {
 	Wait     time.Duration // fetch.wait.max.ms
 	Backoff  time.Duration // fetch.queue.backoff.ms
 	MinBytes int           // fetch.min.bytes
+	Queue    int           // queued.min.messages
 }
 
 // SetFetchSettings changes the settings, starting with the next fetch. librdkafka has no API for
@@ -256,6 +257,7 @@ func (c *Consumer) SetFetchSettings(s FetchSettings) error {
 		setProperty(conf, "fetch.wait.max.ms", strconv.FormatInt(s.Wait.Milliseconds(), 10)),
 		setProperty(conf, "fetch.queue.backoff.ms", strconv.FormatInt(s.Backoff.Milliseconds(), 10)),
 		setProperty(conf, "fetch.min.bytes", strconv.Itoa(s.MinBytes)),
+		setProperty(conf, "queued.min.messages", strconv.Itoa(s.Queue)),
 	)
 }
 

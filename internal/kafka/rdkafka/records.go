@@ -16,6 +16,9 @@ type Partition struct{ queue *C.ks_partition }
 // Close discards the records that were fetched and not taken. It must be called before Unassign.
 func (p *Partition) Close() { C.ks_close(p.queue) }
 
+// Queued returns how many fetched records wait in librdkafka's queue.
+func (p *Partition) Queued() int { return int(C.rd_kafka_queue_length(p.queue.queue)) }
+
 func closeAll(partitions []*Partition) {
 	for _, p := range partitions {
 		p.Close()
