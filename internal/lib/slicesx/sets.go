@@ -19,3 +19,18 @@ func ContainsAll[T comparable](all, wanted []T) bool {
 func SameElements[T cmp.Ordered](a, b []T) bool {
 	return slices.Equal(slices.Sorted(slices.Values(a)), slices.Sorted(slices.Values(b)))
 }
+
+// All reports whether every element matches.
+func All[T any](all []T, matches func(T) bool) bool {
+	return !slices.ContainsFunc(all, func(one T) bool { return !matches(one) })
+}
+
+// Without returns a copy without the unwanted elements.
+func Without[T comparable](all []T, unwanted ...T) []T {
+	return Filter(all, func(one T) bool { return !slices.Contains(unwanted, one) })
+}
+
+// SortedSet returns the elements of the lists in ascending order, each once; nil if there are none.
+func SortedSet[T cmp.Ordered](lists ...[]T) []T {
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(lists...))))
+}
