@@ -87,11 +87,11 @@ func mayImport() map[string][]string {
 		"source/findings": {".", "source/faults", "internal/lib/human", "internal/lib/typo"},
 
 		// Shared by the sources: loading the documents of stores.
-		"source/documents": {".", "internal/lib/visibility", "internal/lib/redial", "internal/lib/pace", "source", "internal/lib/wait", "source/sqltree"},
+		"source/documents": {".", "internal/lib/visibility", "internal/lib/redial", "internal/lib/pace", "source", "internal/lib/wait", "source/faults", "source/sqltree"},
 
 		// Traces a changed row to the documents that it affects, and the SQL parser for that.
 		"source/sqltree": nil,
-		"source/trace":   {"internal/lib/slicesx", ".", "source", "source/documents", "source/sqltree"},
+		"source/trace":   {"internal/lib/slicesx", "source", "source/documents", "source/faults", "source/sqltree"},
 
 		// Detects a dead TCP peer.
 		"source/peer": nil,
@@ -180,8 +180,8 @@ func mayImport() map[string][]string {
 		"source/mysql/catalog":  {".", "internal/lib/slicesx", "source", "source/faults", "source/mysql/binlog", "source/mysql/rows", "source/mysql/server", "source/sqltree", gomysql},
 		"source/mysql/backfill": {".", "internal/lib/redial", "internal/lib/slicesx", "internal/lib/wait", "source", "source/faults", "source/mysql/catalog", "source/mysql/ddl", "source/mysql/rows", "source/mysql/server", gomysql},
 		"source/mysql/query":    {".", "internal/lib/gtid", "internal/lib/redial", "internal/lib/slicesx", "source", "source/documents", "source/faults", "source/mysql/backfill", "source/mysql/binlog", "source/mysql/catalog", "source/mysql/rows", "source/mysql/server", "source/sqltree", "source/trace", gomysql},
-		"source/mysql/capture":  {".", "internal/lib/gtid", "source", "source/findings", "source/mysql/binlog", "source/mysql/catalog", "source/mysql/server"},
-		"source/mysql/resume":   {".", "internal/lib/gtid", "internal/lib/redial", "internal/lib/wait", "source", "source/faults", "source/mysql/binlog", "source/mysql/capture", "source/mysql/dump", "source/mysql/server"},
+		"source/mysql/capture":  {".", "internal/lib/gtid", "internal/lib/slicesx", "source", "source/findings", "source/mysql/binlog", "source/mysql/catalog", "source/mysql/server"},
+		"source/mysql/resume":   {".", "internal/lib/gtid", "internal/lib/redial", "internal/lib/slicesx", "internal/lib/wait", "source", "source/faults", "source/mysql/binlog", "source/mysql/capture", "source/mysql/dump", "source/mysql/server"},
 		"source/mysql/check":    {".", "internal/lib/human", "source", "source/faults", "source/findings", "source/mysql/backfill", "source/mysql/binlog", "source/mysql/catalog", "source/mysql/dump", "source/mysql/resume", "source/mysql/server"},
 
 		// Adapters: one external system each. They never import each other.

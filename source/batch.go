@@ -1,8 +1,6 @@
 package source
 
-import (
-	"time"
-)
+import "time"
 
 // minArenaBytes is the minimum size of a batch's arenas.
 const minArenaBytes = 4 << 10
@@ -109,8 +107,11 @@ func (g *BatchLinger) IsBatchReady(b *Batch, now time.Time) bool {
 		g.busy = nil
 	default:
 	}
-	if b.IsFull() || g.busy != nil {
-		return b.IsFull()
+	if b.IsFull() {
+		return true
+	}
+	if g.busy != nil {
+		return false
 	}
 	more := g.InTx || b.Behind >= lingerMinLagBytes
 	return !more || len(b.Changes) == 0 || len(b.Changes) >= lingerMaxChanges || !now.Before(g.until)

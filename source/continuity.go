@@ -108,7 +108,8 @@ func (r *ReadAhead[P]) Begin(lease Lease) (last P, known bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	epoch := lease.LeaseEpoch()
-	r.known, r.epoch = r.known && epoch-r.epoch <= 1, epoch
+	r.known = r.known && epoch-r.epoch <= 1
+	r.epoch = epoch
 	return r.last, r.known
 }
 

@@ -60,5 +60,6 @@ func AppendJSONString[S []byte | string](dst []byte, s S) []byte {
 			dst = append(dst, '\\', 'u', '0', '0', digits[c>>4], digits[c&15])
 		}
 	}
-	return append(append(dst, s[from:]...), '"')
+	dst = append(dst, s[from:]...)
+	return append(dst, '"')
 }

@@ -38,11 +38,7 @@ func (l *Loader[C]) AwaitVisible(ctx context.Context, commits []source.Commit) e
 	}
 	began, epoch := time.Now(), l.idle.Current()
 	return l.commits.Await(ctx, func(ctx context.Context) (visibility.State, error) {
-		var answer Visibility
-		err := l.WithConn(ctx, func(ctx context.Context, c C) (err error) {
-			answer, err = ask(ctx, c)
-			return err
-		})
+		answer, err := Ask(ctx, l, ask)
 		s := visibility.State{Running: answer.Running, Unknown: len(answer.Lacked) > 0}
 		if err != nil || s.Running || !s.Unknown {
 			return s, err

@@ -3,9 +3,9 @@ package documents
 import (
 	"context"
 
-	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/faults"
 )
 
 // FollowServer implements source.ServerFollower.
@@ -22,13 +22,12 @@ func (l *Loader[C]) isOnClone(conn C) bool {
 // connect opens a connection to the server that the pipeline reads.
 func (l *Loader[C]) connect(ctx context.Context, checkpoint source.Position) (conn C, err error) {
 	for range redial.Attempts {
-		if conn, err = l.db.Connect(ctx, checkpoint); err != nil || !l.isOnClone(conn) {
+		conn, err = l.db.Connect(ctx, checkpoint)
+		if err != nil || !l.isOnClone(conn) {
 			return conn, err
 		}
 		_ = conn.Close() // a read-only connection has nothing to lose
 	}
-	return conn, &kafkasync.Fault{
-		Class: kafkasync.Wait, What: "the database's address leads to a different server than the one that the pipeline reads",
-		Fix: "no action is needed during a switchover or restart; otherwise use an address that leads to one server",
-	}
+	return conn, faults.NewRetryableFault("the database's address leads to a different server than the one that the pipeline reads",
+		"no action is needed during a switchover or restart; otherwise use an address that leads to one server")
 }

@@ -53,6 +53,27 @@ func (d *documents[C]) isBulk(keys int) bool {
 	return keys > pace.Combined || keys > 1 && time.Duration(keys)*d.DocumentCost() > maxReservedTime
 }
 
+// withPrioritizedConn is like withPooledConn, but a bulk statement leaves one connection free.
+func (d *documents[C]) withPrioritizedConn(ctx context.Context, keyCount int, do connUse[C]) error {
+	if !d.isBulk(keyCount) {
+		return d.withPooledConn(ctx, do)
+	}
+
+	release, err := d.takeSlowSlot(ctx)
+	if err != nil {
+		return err
+	}
+	defer release()
+
+	select {
+	case d.bulkSlots <- struct{}{}:
+		defer func() { <-d.bulkSlots }()
+		return d.withPooledConn(ctx, do)
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
 // takeSlowSlot precedes a bulk statement. Connections are handed out in turn, so beside the reindex
 // of a slow query, every statement of another store's backlog would wait for seconds.
 func (d *documents[C]) takeSlowSlot(ctx context.Context) (release func(), err error) {

@@ -11,6 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/pace"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/faults"
 )
 
 const (
@@ -117,8 +118,7 @@ func (l *Loader[C]) NewDocumentReader(q source.Query) source.Documents {
 // ResultColumns implements source.Loader.
 func (l *Loader[C]) ResultColumns(ctx context.Context, q source.Query) (columns []source.ResultColumn, err error) {
 	err = l.withPooledConn(ctx, func(ctx context.Context, k *pooledConn[C]) error {
-		delete(k.statements, q) // a cached statement notices a schema change only when it runs
-		statement, err := k.cachedStatement(ctx, q)
+		statement, err := k.freshStatement(ctx, q)
 		if err == nil {
 			columns = statement.Columns()
 		}
@@ -185,20 +185,24 @@ func (d *documents[C]) Load(ctx context.Context, keys []string, each func(i int,
 	}
 	if len(keys) == 0 {
 		return d.withPooledConn(ctx, func(ctx context.Context, k *pooledConn[C]) error {
-			delete(k.statements, d.query)
-			_, err := k.cachedStatement(ctx, d.query)
+			_, err := k.freshStatement(ctx, d.query)
 			return err
 		})
 	}
 	l := &load[C]{documents: d, codec: spelling, keys: keys, each: each}
-	for from := 0; from < len(keys) && err == nil; {
-		to, began := min(from+d.maxBatch.Get(), len(keys)), time.Now()
-		if err = l.loadKeysOrBisect(ctx, from, to); err == nil && time.Since(began) < Timeout/4 {
+	for from := 0; from < len(keys); {
+		to := min(from+d.maxBatch.Get(), len(keys))
+		began := time.Now()
+		if err := l.loadKeysOrBisect(ctx, from, to); err != nil {
+			return err
+		}
+
+		if time.Since(began) < Timeout/4 {
 			d.maxBatch.Grow(to - from)
 		}
 		from = to
 	}
-	return err
+	return nil
 }
 
 // loadKeysOrBisect loads keys[start:end]. If that fails with a RowError, it bisects the
@@ -237,10 +241,8 @@ func (l *load[C]) loadKeysOrBisect(ctx context.Context, start, end int) error {
 		return l.loadKeysOrBisect(ctx, start+half, end)
 	case failed.Slow:
 		if l.slow++; l.slow >= maxSlowKeysInARow {
-			return &kafkasync.Fault{
-				Class: kafkasync.Wait, What: fmt.Sprintf("the query took more than %s per row for %d rows of %s", Timeout, l.slow, l.query.Table),
-				Fix: "run kafkasync check, which lists the query's full table scans and the missing indexes",
-			}
+			return faults.NewRetryableFault(fmt.Sprintf("the query took more than %s per row for %d rows of %s", Timeout, l.slow, l.query.Table),
+				"run kafkasync check, which lists the query's full table scans and the missing indexes")
 		}
 	}
 	return l.each(start, nil, failed)
@@ -267,7 +269,8 @@ func (l *load[C]) runStatement(ctx context.Context, k *pooledConn[C], from, to i
 		return source.ErrNotVisible // no statement would check the commits
 	}
 	if sql := statement.MainTableFilter().KeysSQL; sql != "" && len(keys) > 0 {
-		if keys, indexes, err = k.dropKeysWithoutRow(ctx, source.Query{Table: l.query.Table, SQL: sql}, keys, indexes, l.guard); err != nil {
+		keys, indexes, err = k.dropKeysWithoutRow(ctx, source.Query{Table: l.query.Table, SQL: sql}, keys, indexes, l.guard)
+		if err != nil {
 			return err
 		}
 	}
@@ -316,13 +319,21 @@ func (l *load[C]) emitDocument(i int, fields []source.Field, refused error) {
 	}
 }
 
+// freshStatement prepares a query again. A cached statement notices a schema change only when it
+// runs.
+func (k *pooledConn[C]) freshStatement(ctx context.Context, q source.Query) (Statement, error) {
+	delete(k.statements, q)
+	return k.cachedStatement(ctx, q)
+}
+
 func (k *pooledConn[C]) cachedStatement(ctx context.Context, q source.Query) (Statement, error) {
 	known, ok := k.statements[q]
 	if ok && time.Since(known.preparedAt) < statementLifetime {
 		return known.Statement, nil
 	}
 	statement, err := known.Statement, ErrOutdated
-	if delete(k.statements, q); ok {
+	delete(k.statements, q)
+	if ok {
 		err = statement.Renew(ctx)
 	}
 	if errors.Is(err, ErrOutdated) {

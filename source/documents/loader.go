@@ -110,6 +110,9 @@ func New[C Conn](db Database[C], checkpoint func() source.Position) *Loader[C] {
 	return l
 }
 
+// NoCheckpoint is the checkpoint of a loader that accepts any primary.
+func NoCheckpoint() source.Position { return "" }
+
 // Close implements source.Loader. A connection that is in use is closed when that use ends.
 func (l *Loader[C]) Close(ctx context.Context) {
 	if l.replica != nil {
@@ -143,26 +146,25 @@ func (l *Loader[C]) WithConn(ctx context.Context, do func(context.Context, C) er
 	return l.withPooledConn(ctx, func(ctx context.Context, k *pooledConn[C]) error { return do(ctx, k.conn) })
 }
 
+// Ask is WithConn for a function that has a result.
+func Ask[C Conn, T any](ctx context.Context, l *Loader[C], ask func(context.Context, C) (T, error)) (answer T, err error) {
+	err = l.WithConn(ctx, func(ctx context.Context, c C) (err error) {
+		answer, err = ask(ctx, c)
+		return err
+	})
+	return answer, err
+}
+
+// connUse is one use of a pooled connection.
+type connUse[C Conn] func(context.Context, *pooledConn[C]) error
+
 var (
 	errClosed        = errors.New("the database connections for loading documents are closed")
 	errNoResponse    = fmt.Errorf("the database has not responded within %s", responseTimeout)
 	errServerChanged = errors.New("the pipeline has switched to a different database server")
 )
 
-// withPrioritizedConn is like withPooledConn, but a bulk statement leaves one connection free.
-func (l *Loader[C]) withPrioritizedConn(ctx context.Context, bulk bool, do func(context.Context, *pooledConn[C]) error) error {
-	if bulk {
-		select {
-		case l.bulkSlots <- struct{}{}:
-			defer func() { <-l.bulkSlots }()
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
-	}
-	return l.withPooledConn(ctx, do)
-}
-
-func (l *Loader[C]) withPooledConn(ctx context.Context, do func(context.Context, *pooledConn[C]) error) error {
+func (l *Loader[C]) withPooledConn(ctx context.Context, do connUse[C]) error {
 	select {
 	case l.slots <- struct{}{}:
 		defer func() { <-l.slots }()
@@ -197,7 +199,7 @@ func (l *Loader[C]) withPooledConn(ctx context.Context, do func(context.Context,
 // runOnConn calls the function with the connection k. It then returns k to the pool, or closes k
 // after an error. It skips the call if k leads to the wrong server, because the checkpoint shows
 // that the pipeline has switched servers, as after a failover.
-func (l *Loader[C]) runOnConn(ctx context.Context, k *pooledConn[C], checkpoint source.Position, do func(context.Context, *pooledConn[C]) error) error {
+func (l *Loader[C]) runOnConn(ctx context.Context, k *pooledConn[C], checkpoint source.Position, do connUse[C]) error {
 	kept := false
 	defer func() { // also runs on a panic, which the store recovers from
 		if !kept {
@@ -219,7 +221,8 @@ func (l *Loader[C]) runOnConn(ctx context.Context, k *pooledConn[C], checkpoint 
 	})
 	work, network := elapsed()
 	source.RecordTime(ctx, work, network)
-	if kept = isUsableAfter(err); kept {
+	kept = isUsableAfter(err)
+	if kept {
 		l.idle.Put(k, k.epoch)
 	} else if errors.Is(err, errNoResponse) {
 		l.idle.End(k.epoch)

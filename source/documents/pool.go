@@ -13,10 +13,6 @@ func (l *Loader[C]) SetMaxConns(n int) {
 }
 
 // QueryValue implements source.Pool.
-func (l *Loader[C]) QueryValue(ctx context.Context, sql string) (value string, err error) {
-	err = l.WithConn(ctx, func(ctx context.Context, c C) (err error) {
-		value, err = c.QueryValue(ctx, sql)
-		return err
-	})
-	return value, err
+func (l *Loader[C]) QueryValue(ctx context.Context, sql string) (string, error) {
+	return Ask(ctx, l, func(ctx context.Context, c C) (string, error) { return c.QueryValue(ctx, sql) })
 }

@@ -51,7 +51,7 @@ func newReplicaLoader[C Conn](db Database[C]) *Loader[C] {
 		Connect:  func(ctx context.Context, _ source.Position) (C, error) { return db.Replica.Connect(ctx) },
 		Explain:  func(err error) error { return db.Replica.labelAsReplicaError(db.Explain(err)) },
 		Selector: db.Selector,
-	}, func() source.Position { return "" })
+	}, NoCheckpoint)
 }
 
 // labelAsReplicaError rewrites an error to say that it is about the read replica. Connection errors
@@ -79,10 +79,8 @@ type replicated[C Conn] struct{ *documents[C] }
 
 // ReaderOnReplica implements source.Replicated.
 func (d replicated[C]) ReaderOnReplica(ctx context.Context, timeout time.Duration) (source.Documents, error) {
-	var mark source.Position
-	err := d.WithConn(ctx, func(ctx context.Context, primary C) (err error) {
-		mark, err = d.db.Replica.Mark(primary, ctx)
-		return err
+	mark, err := Ask(ctx, d.Loader, func(ctx context.Context, primary C) (source.Position, error) {
+		return d.db.Replica.Mark(primary, ctx)
 	})
 	if err != nil {
 		return nil, fmt.Errorf("reading the primary's position for read_url: %w", err)
@@ -145,10 +143,8 @@ func (l *Loader[C]) awaitReplicaCaughtUp(ctx context.Context, replica C, primary
 		}
 		last := paused >= replayTimeout
 		if reached || last {
-			var contained bool
-			err := l.WithConn(ctx, func(ctx context.Context, primary C) (err error) {
-				contained, err = l.db.Replica.Contains(primary, ctx, at)
-				return err
+			contained, err := Ask(ctx, l, func(ctx context.Context, primary C) (bool, error) {
+				return l.db.Replica.Contains(primary, ctx, at)
 			})
 			switch {
 			case err != nil:
@@ -174,7 +170,7 @@ func (l *Loader[C]) awaitReplicaCaughtUp(ctx context.Context, replica C, primary
 // caught up. Every statement needs this check, for two reasons. A new connection may lead to a
 // different replica. And a replica may be promoted and stop following the primary, without closing
 // its connections.
-func (d *documents[C]) wrapWithReplicaCheck(do func(context.Context, *pooledConn[C]) error) func(context.Context, *pooledConn[C]) error {
+func (d *documents[C]) wrapWithReplicaCheck(do connUse[C]) connUse[C] {
 	if d.checkCaughtUp == nil {
 		return do
 	}
@@ -187,20 +183,6 @@ func (d *documents[C]) wrapWithReplicaCheck(do func(context.Context, *pooledConn
 }
 
 // withPooledConn is like Loader.withPooledConn, but first checks that a read replica has caught up.
-func (d *documents[C]) withPooledConn(ctx context.Context, do func(context.Context, *pooledConn[C]) error) error {
+func (d *documents[C]) withPooledConn(ctx context.Context, do connUse[C]) error {
 	return d.Loader.withPooledConn(ctx, d.wrapWithReplicaCheck(do))
-}
-
-// withPrioritizedConn is like Loader.withPrioritizedConn, but first checks that a read
-// replica has caught up.
-func (d *documents[C]) withPrioritizedConn(ctx context.Context, keyCount int, do func(context.Context, *pooledConn[C]) error) error {
-	bulk := d.isBulk(keyCount)
-	if bulk {
-		release, err := d.takeSlowSlot(ctx)
-		if err != nil {
-			return err
-		}
-		defer release()
-	}
-	return d.Loader.withPrioritizedConn(ctx, bulk, d.wrapWithReplicaCheck(do))
 }

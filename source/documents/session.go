@@ -30,10 +30,8 @@ type OverriddenSetting struct {
 // setting and compares the results, so it also detects effects inside views and functions.
 func (l *Loader[C]) DiffSessionFromDefaults(ctx context.Context, q source.Query, keys []string) ([]source.SessionDifference, error) {
 	d := &documents[C]{Loader: l, query: q}
-	var overrides []OverriddenSetting
-	err := l.WithConn(ctx, func(ctx context.Context, c C) (err error) {
-		overrides, err = c.OverriddenSettings(ctx)
-		return err
+	overrides, err := Ask(ctx, l, func(ctx context.Context, c C) ([]OverriddenSetting, error) {
+		return c.OverriddenSettings(ctx)
 	})
 	if err != nil {
 		return nil, err
@@ -115,8 +113,7 @@ func (d *documents[C]) loadDocumentsAsText(ctx context.Context, k *pooledConn[C]
 	if err != nil {
 		return nil, nil, err
 	}
-	delete(k.statements, d.query)
-	statement, err := k.cachedStatement(ctx, d.query)
+	statement, err := k.freshStatement(ctx, d.query)
 	if err != nil {
 		return nil, nil, err
 	}

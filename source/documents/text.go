@@ -66,7 +66,8 @@ func ParseQueryTemplate(q source.Query, syntax sqltree.Syntax) (QueryTemplate, e
 			open = append(open, openParen{inside: at + 1, list: strings.EqualFold(last, "IN")})
 		case token == ")" && n > 0:
 			if b := open[n-1]; b.marked && b.inside >= cut {
-				t.pieces, cut = append(t.pieces, sql[cut:b.inside]), at
+				t.pieces = append(t.pieces, sql[cut:b.inside])
+				cut = at
 			}
 			open = open[:n-1]
 		}

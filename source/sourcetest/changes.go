@@ -6,27 +6,26 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func testChangesInCommitOrder(t *testing.T, h Harness) {
-	w := newFixture(t, h)
+func testChangesInCommitOrder(t *testing.T, w fixture) {
 	txs := []Tx{
-		{{Kind: Insert, Row: ItemRow(1, "apple")}},
+		{insertItem(1, "apple")},
 		{
-			{Kind: Insert, Row: ItemRow(2, "pear")},
-			{Kind: Insert, Row: OrderLineRow(7, 1, "first")},
-			{Kind: Insert, Row: OrderLineRow(7, 2, "second")},
-			{Kind: Update, Row: ItemRow(2, "plum")},
+			insertItem(2, "pear"),
+			insertLine(7, 1, "first"),
+			insertLine(7, 2, "second"),
+			updateItem(2, "plum"),
 			{Kind: Update, Row: OrderLineRow(7, 1, "changed")},
 		},
-		{{Kind: Delete, Row: ItemRow(1, "")}, {Kind: Delete, Row: OrderLineRow(7, 2, "")}},
-		{{Kind: Insert, Row: ItemRow(1, "again")}},
-		{{Kind: Insert, Row: ItemRow(-9223372036854775808, "least")}, {Kind: Insert, Row: ItemRow(9223372036854775807, "most")}},
+		{deleteItem(1), {Kind: Delete, Row: OrderLineRow(7, 2, "")}},
+		{insertItem(1, "again")},
+		{insertItem(-9223372036854775808, "least"), insertItem(9223372036854775807, "most")},
 	}
 	w.commitTransactions(t, txs...)
 	f := w.openStream(t, w.startPosition)
 	f.expectChanges(t, txs...)
 
 	// The stream must also return a transaction that is committed while it waits.
-	w.commitAndExpect(t, f, Tx{{Kind: Update, Row: ItemRow(2, "live")}})
+	w.commitAndExpect(t, f, Tx{updateItem(2, "live")})
 	f.close(t)
 	checkOnePositionPerTransaction(t, w, txs)
 }
@@ -58,34 +57,31 @@ func checkOnePositionPerTransaction(t *testing.T, w fixture, txs []Tx) {
 	}
 }
 
-func testRollbackIsNotDelivered(t *testing.T, h Harness) {
-	w := newFixture(t, h)
-	before := Tx{{Kind: Insert, Row: ItemRow(1, "kept")}}
-	after := Tx{{Kind: Insert, Row: ItemRow(3, "kept")}}
+func testRollbackIsNotDelivered(t *testing.T, w fixture) {
+	before := Tx{insertItem(1, "kept")}
+	after := Tx{insertItem(3, "kept")}
 	w.commitTransactions(t, before)
-	w.db.Rollback(t, Tx{{Kind: Insert, Row: ItemRow(2, "dropped")}, {Kind: Update, Row: ItemRow(1, "dropped")}})
+	w.db.Rollback(t, Tx{insertItem(2, "dropped"), updateItem(1, "dropped")})
 	w.commitTransactions(t, after)
 	w.openStream(t, w.startPosition).expectChanges(t, before, after)
 }
 
-func testKeyUpdateIncludesOldKey(t *testing.T, h Harness) {
-	w := newFixture(t, h)
+func testKeyUpdateIncludesOldKey(t *testing.T, w fixture) {
 	txs := []Tx{
-		{{Kind: Insert, Row: ItemRow(1, "one")}, {Kind: Insert, Row: OrderLineRow(7, 1, "line")}},
+		{insertItem(1, "one"), insertLine(7, 1, "line")},
 		{{Kind: Rekey, From: []int64{1}, Row: ItemRow(10, "ten")}},
 		{{Kind: Rekey, From: []int64{7, 1}, Row: OrderLineRow(7, 5, "moved")}},
-		{{Kind: Delete, Row: ItemRow(10, "")}},
+		{deleteItem(10)},
 	}
 	w.commitTransactions(t, txs...)
 	w.openStream(t, w.startPosition).expectChanges(t, txs...)
 }
 
-func testTruncateIsDelivered(t *testing.T, h Harness) {
-	w := newFixture(t, h)
+func testTruncateIsDelivered(t *testing.T, w fixture) {
 	txs := []Tx{
-		{{Kind: Insert, Row: ItemRow(1, "one")}, {Kind: Insert, Row: OrderLineRow(7, 1, "stays")}},
+		{insertItem(1, "one"), insertLine(7, 1, "stays")},
 		{{Kind: Truncate, Row: Row{Table: Items}}},
-		{{Kind: Insert, Row: ItemRow(1, "new")}},
+		{insertItem(1, "new")},
 	}
 	w.commitTransactions(t, txs...)
 	w.openStream(t, w.startPosition).expectChanges(t, txs...)
@@ -93,12 +89,11 @@ func testTruncateIsDelivered(t *testing.T, h Harness) {
 
 // A change has the columns that the table had when the row was written, even if it is read after a
 // schema change.
-func testOldChangeKeepsOldSchema(t *testing.T, h Harness) {
-	w := newFixture(t, h)
+func testOldChangeKeepsOldSchema(t *testing.T, w fixture) {
 	txs := []Tx{
-		{{Kind: Insert, Row: ItemRow(1, "narrow")}},
+		{insertItem(1, "narrow")},
 		{{Kind: AddColumn, Row: Row{Table: Items}}},
-		{{Kind: Insert, Row: ItemRow(2, "wide")}, {Kind: Update, Row: ItemRow(1, "wider")}},
+		{insertItem(2, "wide"), updateItem(1, "wider")},
 	}
 	w.commitTransactions(t, txs...)
 	f := w.openStream(t, w.startPosition)
@@ -118,11 +113,10 @@ func testOldChangeKeepsOldSchema(t *testing.T, h Harness) {
 	}
 }
 
-func testLargeTransaction(t *testing.T, h Harness) {
-	w := newFixture(t, h)
-	small := Tx{{Kind: Insert, Row: ItemRow(-1, "before")}}
-	large := Tx{{Kind: BulkInsert, Row: ItemRow(0, "large"), Count: 2*h.MaxChanges + h.MaxChanges/2 + 1}}
-	after := Tx{{Kind: Insert, Row: ItemRow(-2, "after")}}
+func testLargeTransaction(t *testing.T, w fixture) {
+	small := Tx{insertItem(-1, "before")}
+	large := Tx{{Kind: BulkInsert, Row: ItemRow(0, "large"), Count: 2*w.MaxChanges + w.MaxChanges/2 + 1}}
+	after := Tx{insertItem(-2, "after")}
 	w.commitTransactions(t, small, large, after)
 
 	f := w.openStream(t, w.startPosition)
@@ -136,8 +130,8 @@ func testLargeTransaction(t *testing.T, h Harness) {
 		got = append(got, f.readBatch(t)...)
 		n := len(f.batch.Changes)
 		switch inside := len(got) > first && len(got) < last; {
-		case n > h.MaxChanges:
-			t.Fatalf("got a batch of %d changes, want at most %d", n, h.MaxChanges)
+		case n > w.MaxChanges:
+			t.Fatalf("got a batch of %d changes, want at most %d", n, w.MaxChanges)
 		case inside && f.batch.Pos != "" && earlier > first:
 			t.Fatalf("got the position %q after %d changes, in the middle of a transaction", f.batch.Pos, len(got))
 		case inside && f.batch.Pos != "":
@@ -154,10 +148,9 @@ func testLargeTransaction(t *testing.T, h Harness) {
 	}
 }
 
-func testNextClearsReusedBatch(t *testing.T, h Harness) {
-	w := newFixture(t, h)
-	first := Tx{{Kind: Insert, Row: ItemRow(1, "first")}, {Kind: Insert, Row: OrderLineRow(1, 1, "first")}}
-	second := Tx{{Kind: Delete, Row: ItemRow(1, "")}}
+func testNextClearsReusedBatch(t *testing.T, w fixture) {
+	first := Tx{insertItem(1, "first"), insertLine(1, 1, "first")}
+	second := Tx{deleteItem(1)}
 	f := w.openStream(t, w.startPosition)
 	w.commitAndExpect(t, f, first)
 

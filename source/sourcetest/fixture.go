@@ -17,7 +17,8 @@ const timeout = 30 * time.Second
 
 // fixture is a database on which PrepareFirstStart has run.
 type fixture struct {
-	h             Harness
+	Harness
+
 	db            Database
 	startPosition source.Position
 	// memory is the replicated state as of the last pipeline run. Each opened stream simulates a
@@ -28,7 +29,7 @@ type fixture struct {
 // newFixture creates a database, and calls PrepareFirstStart on it to get the starting position.
 func newFixture(t *testing.T, h Harness) fixture {
 	t.Helper()
-	w := fixture{h: h, db: h.New(t)}
+	w := fixture{Harness: h, db: h.New(t)}
 	w.startPosition = w.prepareFirstStart(t, NewState())
 	return w
 }
@@ -85,7 +86,7 @@ func (w *fixture) openStream(t *testing.T, from source.Position) *streamReader {
 	for {
 		stream, err := w.db.Source(t).Open(ctx, from, w.memory)
 		if err == nil {
-			f := &streamReader{stream: stream, prefix: w.h.Prefix, ahead: w.h.Ahead}
+			f := &streamReader{stream: stream, prefix: w.Prefix, ahead: w.Ahead}
 			// Ignore the error: most tests have already closed the stream and checked the result.
 			t.Cleanup(func() { _ = f.stream.Close() })
 			return f
@@ -97,6 +98,14 @@ func (w *fixture) openStream(t *testing.T, from source.Position) *streamReader {
 			t.Fatalf("Open(%q) after %v: %v", from, timeout, err)
 		}
 	}
+}
+
+// openAndReadOneChange returns an open stream that has a position.
+func (w *fixture) openAndReadOneChange(t *testing.T) *streamReader {
+	t.Helper()
+	f := w.openStream(t, w.startPosition)
+	w.commitAndExpect(t, f, Tx{insertItem(1, "first")})
+	return f
 }
 
 func (f *streamReader) readBatch(t *testing.T) []changeText {

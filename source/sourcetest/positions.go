@@ -11,10 +11,10 @@ import (
 )
 
 func testFirstStartSkipsOlderChanges(t *testing.T, h Harness) {
-	w := fixture{h: h, db: h.New(t)}
-	w.commitTransactions(t, Tx{{Kind: Insert, Row: ItemRow(1, "before")}})
+	w := fixture{Harness: h, db: h.New(t)}
+	w.commitTransactions(t, Tx{insertItem(1, "before")})
 	w.startPosition = w.prepareFirstStart(t, NewState())
-	after := Tx{{Kind: Insert, Row: ItemRow(2, "after")}}
+	after := Tx{insertItem(2, "after")}
 	w.commitTransactions(t, after)
 	w.openStream(t, w.startPosition).expectChanges(t, after)
 }
@@ -22,12 +22,12 @@ func testFirstStartSkipsOlderChanges(t *testing.T, h Harness) {
 // If a pipeline crashes between PrepareFirstStart and its first checkpoint, the next run must reuse
 // the replication slot, and must not lose the changes committed in the meantime.
 func testInterruptedFirstStartReusesSlot(t *testing.T, h Harness) {
-	w := fixture{h: h, db: h.New(t)}
+	w := fixture{Harness: h, db: h.New(t)}
 	w.startPosition = w.prepareFirstStart(t, NewStateAfterCrashInSetup()) // the crashed run created nothing
 	if !h.Prepares {
 		return
 	}
-	after := Tx{{Kind: Insert, Row: ItemRow(1, "after")}}
+	after := Tx{insertItem(1, "after")}
 	w.commitTransactions(t, after)
 
 	fresh := NewState()
@@ -42,8 +42,7 @@ func testInterruptedFirstStartReusesSlot(t *testing.T, h Harness) {
 
 // Tables that exist at the first start must be recorded as captured from the first log position on,
 // with no missed changes.
-func testFirstStartRegistersTables(t *testing.T, h Harness) {
-	w := newFixture(t, h)
+func testFirstStartRegistersTables(t *testing.T, w fixture) {
 	var names []string
 	for _, c := range w.memory.CapturedTables() {
 		if c.ID == "" || c.Since != "" || c.Until != "" {
@@ -52,7 +51,7 @@ func testFirstStartRegistersTables(t *testing.T, h Harness) {
 		names = append(names, c.Table)
 	}
 	slices.Sort(names)
-	if want := []string{h.Prefix + Items, h.Prefix + Lines}; !slices.Equal(names, want) {
+	if want := []string{w.Prefix + Items, w.Prefix + Lines}; !slices.Equal(names, want) {
 		t.Errorf("got %q covered, want %q", names, want)
 	}
 	if gaps := w.memory.Gaps(); len(gaps) != 0 {
@@ -62,12 +61,11 @@ func testFirstStartRegistersTables(t *testing.T, h Harness) {
 
 // A stream that is reopened at any previously returned position must return exactly the
 // transactions that end after that position, each in full.
-func testReopenAtEveryPosition(t *testing.T, h Harness) {
-	w := newFixture(t, h)
+func testReopenAtEveryPosition(t *testing.T, w fixture) {
 	txs := []Tx{
-		{{Kind: Insert, Row: ItemRow(1, "a")}},
-		{{Kind: Insert, Row: ItemRow(2, "b")}, {Kind: Insert, Row: OrderLineRow(1, 1, "b")}, {Kind: Update, Row: ItemRow(1, "b")}},
-		{{Kind: Delete, Row: ItemRow(1, "")}, {Kind: Insert, Row: ItemRow(1, "c")}},
+		{insertItem(1, "a")},
+		{insertItem(2, "b"), insertLine(1, 1, "b"), updateItem(1, "b")},
+		{deleteItem(1), insertItem(1, "c")},
 		{{Kind: Rekey, From: []int64{2}, Row: ItemRow(3, "d")}},
 	}
 	at := []source.Position{w.startPosition}
@@ -85,13 +83,12 @@ func testReopenAtEveryPosition(t *testing.T, h Harness) {
 	}
 	// A stream opened at the last position returns no changes until the next commit.
 	end := w.openStream(t, at[len(txs)])
-	w.commitAndExpect(t, end, Tx{{Kind: Insert, Row: ItemRow(4, "e")}})
+	w.commitAndExpect(t, end, Tx{insertItem(4, "e")})
 }
 
-func testResendsUnconfirmedChanges(t *testing.T, h Harness) {
-	w := newFixture(t, h)
-	confirmed := Tx{{Kind: Insert, Row: ItemRow(1, "confirmed")}}
-	read := Tx{{Kind: Insert, Row: ItemRow(2, "only read")}, {Kind: Insert, Row: ItemRow(3, "only read")}}
+func testResendsUnconfirmedChanges(t *testing.T, w fixture) {
+	confirmed := Tx{insertItem(1, "confirmed")}
+	read := Tx{insertItem(2, "only read"), insertItem(3, "only read")}
 	f := w.openStream(t, w.startPosition)
 	w.commitAndExpect(t, f, confirmed)
 	checkpoint := f.pos
@@ -105,11 +102,10 @@ func testResendsUnconfirmedChanges(t *testing.T, h Harness) {
 // A reopened stream must start right after the last confirmed position. Each round commits a
 // transaction, reads it, confirms it and closes the stream. Closing ensures that the server has
 // received the confirmation before the next round commits.
-func testResumeAfterConfirm(t *testing.T, h Harness) {
-	w := newFixture(t, h)
+func testResumeAfterConfirm(t *testing.T, w fixture) {
 	at := w.startPosition
 	for id := range int64(3) {
-		tx := Tx{{Kind: Insert, Row: ItemRow(id, fmt.Sprint("run ", id))}}
+		tx := Tx{insertItem(id, fmt.Sprint("run ", id))}
 		w.commitTransactions(t, tx)
 		f := w.openStream(t, at)
 		f.expectChanges(t, tx)
@@ -122,10 +118,8 @@ func testResumeAfterConfirm(t *testing.T, h Harness) {
 
 // A position must be confirmable while another goroutine is blocked in Next, because a pipeline
 // normally does both at once.
-func testConfirmDuringNext(t *testing.T, h Harness) {
-	w := newFixture(t, h)
-	f := w.openStream(t, w.startPosition)
-	w.commitAndExpect(t, f, Tx{{Kind: Insert, Row: ItemRow(1, "first")}})
+func testConfirmDuringNext(t *testing.T, w fixture) {
+	f := w.openAndReadOneChange(t)
 
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
@@ -140,14 +134,13 @@ func testConfirmDuringNext(t *testing.T, h Harness) {
 		}
 		confirmed <- err
 	}()
-	w.commitAndExpect(t, f, Tx{{Kind: Insert, Row: ItemRow(2, "second")}})
+	w.commitAndExpect(t, f, Tx{insertItem(2, "second")})
 	if err := <-confirmed; err != nil {
 		t.Fatalf("Confirm beside Next: %v", err)
 	}
 }
 
-func testInvalidPositionRejected(t *testing.T, h Harness) {
-	w := newFixture(t, h)
+func testInvalidPositionRejected(t *testing.T, w fixture) {
 	for _, from := range []source.Position{"", "nonsense", w.startPosition + "x"} {
 		if stream, err := w.db.Source(t).Open(t.Context(), from, w.memory.AfterPipelineRestart()); err == nil {
 			_ = stream.Close() // the test has failed already
@@ -158,31 +151,27 @@ func testInvalidPositionRejected(t *testing.T, h Harness) {
 
 // The position must also advance past transactions without captured changes. Otherwise the server
 // would retain all of its WAL while the captured tables are idle.
-func testPositionAdvancesWhenIdle(t *testing.T, h Harness) {
-	w := newFixture(t, h)
-	f := w.openStream(t, w.startPosition)
-	w.commitAndExpect(t, f, Tx{{Kind: Insert, Row: ItemRow(1, "first")}})
-	if h.IdleWithin > 0 {
-		ctx, cancel := context.WithTimeout(t.Context(), h.IdleWithin)
-		defer cancel()
-		before := f.pos
-		w.commitTransactions(t, Tx{{Kind: InsertUncaptured, Row: Row{Key: []int64{1}}}})
-		for f.pos == before {
-			if err := f.stream.Next(ctx, &f.batch); err != nil {
-				t.Fatalf("waiting for the position to move past %q: %v", before, err)
-			}
-			if ctx.Err() != nil {
-				t.Fatalf("the position is still %q after %v", f.pos, h.IdleWithin)
-			}
-			if len(f.batch.Changes) > 0 {
-				t.Fatalf("got %d changes of a table that is not captured", len(f.batch.Changes))
-			}
-			if f.batch.Pos != "" {
-				f.pos = f.batch.Pos
-			}
+func testPositionAdvancesWhenIdle(t *testing.T, w fixture) {
+	f := w.openAndReadOneChange(t)
+	ctx, cancel := context.WithTimeout(t.Context(), w.IdleWithin)
+	defer cancel()
+	before := f.pos
+	w.commitTransactions(t, Tx{{Kind: InsertUncaptured, Row: Row{Key: []int64{1}}}})
+
+	for w.IdleWithin > 0 && f.pos == before {
+		if err := f.stream.Next(ctx, &f.batch); err != nil {
+			t.Fatalf("waiting for the position to move past %q: %v", before, err)
 		}
-	} else {
-		w.commitTransactions(t, Tx{{Kind: InsertUncaptured, Row: Row{Key: []int64{1}}}})
+		if ctx.Err() != nil {
+			t.Fatalf("the position is still %q after %v", f.pos, w.IdleWithin)
+		}
+		if len(f.batch.Changes) > 0 {
+			t.Fatalf("got %d changes of a table that is not captured", len(f.batch.Changes))
+		}
+		if f.batch.Pos != "" {
+			f.pos = f.batch.Pos
+		}
 	}
-	w.commitAndExpect(t, f, Tx{{Kind: Insert, Row: ItemRow(2, "second")}})
+
+	w.commitAndExpect(t, f, Tx{insertItem(2, "second")})
 }

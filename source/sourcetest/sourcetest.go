@@ -45,12 +45,14 @@ type Harness struct {
 
 // Run runs the suite. Its subtests do not run in parallel.
 func Run(t *testing.T, h Harness) {
+	t.Run("HeadIsNow", func(t *testing.T) { testFirstStartSkipsOlderChanges(t, h) })
+	t.Run("HeadResumedAdoptsAndFreshRefuses", func(t *testing.T) { testInterruptedFirstStartReusesSlot(t, h) })
+
+	// These begin after the first start.
 	for _, test := range []struct {
 		name string
-		run  func(*testing.T, Harness)
+		run  func(*testing.T, fixture)
 	}{
-		{"HeadIsNow", testFirstStartSkipsOlderChanges},
-		{"HeadResumedAdoptsAndFreshRefuses", testInterruptedFirstStartReusesSlot},
 		{"HeadRegistersWhatItCovers", testFirstStartRegistersTables},
 		{"ChangesArriveInCommitOrder", testChangesInCommitOrder},
 		{"RolledBackDoesNotArrive", testRollbackIsNotDelivered},
@@ -58,7 +60,7 @@ func Run(t *testing.T, h Harness) {
 		{"TruncateArrives", testTruncateIsDelivered},
 		{"AddedColumnArrives", testOldChangeKeepsOldSchema},
 		{"LargeTransactionComesInBoundedBatches", testLargeTransaction},
-		{"BatchGrowsWhileCallerIsBusy", RunBusyCaller},
+		{"BatchGrowsWhileCallerIsBusy", testBusyCaller},
 		{"BatchIsResetAndReusable", testNextClearsReusedBatch},
 		{"ReopeningReplaysExactlyWhatFollowed", testReopenAtEveryPosition},
 		{"UnconfirmedIsSentAgain", testResendsUnconfirmedChanges},
@@ -70,7 +72,7 @@ func Run(t *testing.T, h Harness) {
 		{"CloseTwiceIsHarmless", testStreamCanBeClosedTwice},
 		{"IdleLogMovesThePosition", testPositionAdvancesWhenIdle},
 	} {
-		t.Run(test.name, func(t *testing.T) { test.run(t, h) })
+		t.Run(test.name, func(t *testing.T) { test.run(t, newFixture(t, h)) })
 	}
 }
 

@@ -61,32 +61,44 @@ type Step struct {
 	Count int
 }
 
+func insertItem(id int64, name string) Step { return Step{Kind: Insert, Row: ItemRow(id, name)} }
+
+func updateItem(id int64, name string) Step { return Step{Kind: Update, Row: ItemRow(id, name)} }
+
+func deleteItem(id int64) Step { return Step{Kind: Delete, Row: ItemRow(id, "")} }
+
+func insertLine(order, line int64, note string) Step {
+	return Step{Kind: Insert, Row: OrderLineRow(order, line, note)}
+}
+
 // Tx is one transaction.
 type Tx []Step
 
 // SQL returns the step as a statement for any SQL database.
 func (s Step) SQL() string {
+	table, key := s.Row.Table, s.Row.Key
+
 	switch s.Kind {
 	case Insert:
 		// Columns that a test has added to the table stay NULL.
-		return fmt.Sprintf("INSERT INTO %s (%s) VALUES (%s, '%s')", s.Row.Table,
-			strings.Join(columnsOf(s.Row.Table), ", "), strings.Join(keyStrings(s.Row.Key), ", "), s.Row.Text)
+		return fmt.Sprintf("INSERT INTO %s (%s) VALUES (%s, '%s')", table,
+			strings.Join(columnsOf(table), ", "), strings.Join(keyStrings(key), ", "), s.Row.Text)
 	case Update:
-		return fmt.Sprintf("UPDATE %s SET %s = '%s' WHERE %s", s.Row.Table, textColumnName(s.Row.Table), s.Row.Text,
-			keyEqualsSQL(s.Row.Table, s.Row.Key, " AND "))
+		return fmt.Sprintf("UPDATE %s SET %s = '%s' WHERE %s", table, textColumnName(table), s.Row.Text,
+			keyEqualsSQL(table, key, " AND "))
 	case Delete:
-		return fmt.Sprintf("DELETE FROM %s WHERE %s", s.Row.Table, keyEqualsSQL(s.Row.Table, s.Row.Key, " AND "))
+		return fmt.Sprintf("DELETE FROM %s WHERE %s", table, keyEqualsSQL(table, key, " AND "))
 	case Rekey:
-		return fmt.Sprintf("UPDATE %s SET %s, %s = '%s' WHERE %s", s.Row.Table, keyEqualsSQL(s.Row.Table, s.Row.Key, ", "),
-			textColumnName(s.Row.Table), s.Row.Text, keyEqualsSQL(s.Row.Table, s.From, " AND "))
+		return fmt.Sprintf("UPDATE %s SET %s, %s = '%s' WHERE %s", table, keyEqualsSQL(table, key, ", "),
+			textColumnName(table), s.Row.Text, keyEqualsSQL(table, s.From, " AND "))
 	case BulkInsert:
 		return s.bulkInsertSQL()
 	case Truncate:
-		return "TRUNCATE TABLE " + s.Row.Table
+		return "TRUNCATE TABLE " + table
 	case AddColumn:
-		return "ALTER TABLE " + s.Row.Table + " ADD COLUMN extra text"
+		return "ALTER TABLE " + table + " ADD COLUMN extra text"
 	default:
-		return fmt.Sprintf("INSERT INTO %s VALUES (%d)", Others, s.Row.Key[0])
+		return fmt.Sprintf("INSERT INTO %s VALUES (%d)", Others, key[0])
 	}
 }
 

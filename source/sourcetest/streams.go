@@ -15,10 +15,8 @@ const cancelTimeout = 2*time.Second + wait.MaxStall
 
 var errEnded = errors.New("the test has ended the context")
 
-func testNextHonorsCancel(t *testing.T, h Harness) {
-	w := newFixture(t, h)
-	f := w.openStream(t, w.startPosition)
-	w.commitAndExpect(t, f, Tx{{Kind: Insert, Row: ItemRow(1, "first")}})
+func testNextHonorsCancel(t *testing.T, w fixture) {
+	f := w.openAndReadOneChange(t)
 
 	// Call Next in a loop until it fails, because it can also return just to report a new position.
 	ctx, cancel := context.WithCancelCause(t.Context())
@@ -46,15 +44,14 @@ func testNextHonorsCancel(t *testing.T, h Harness) {
 	// Confirm must still work: a pipeline confirms its last checkpoint after reading has ended.
 	f.confirm(t, f.pos)
 	f.close(t)
-	second := Tx{{Kind: Insert, Row: ItemRow(2, "second")}}
+	second := Tx{insertItem(2, "second")}
 	w.commitTransactions(t, second)
 	w.openStream(t, f.pos).expectChanges(t, second)
 }
 
 // A stream stays open after the context of Open has ended, because the pipeline then still confirms
 // the last checkpoint.
-func testStreamOutlivesContext(t *testing.T, h Harness) {
-	w := newFixture(t, h)
+func testStreamOutlivesContext(t *testing.T, w fixture) {
 	ctx, cancel := context.WithCancel(t.Context())
 	stream, err := w.db.Source(t).Open(ctx, w.startPosition, w.memory.AfterPipelineRestart())
 	if err != nil {
@@ -62,16 +59,14 @@ func testStreamOutlivesContext(t *testing.T, h Harness) {
 		t.Fatalf("Open: %v", err)
 	}
 	cancel()
-	f := &streamReader{stream: stream, prefix: h.Prefix, ahead: h.Ahead}
-	w.commitAndExpect(t, f, Tx{{Kind: Insert, Row: ItemRow(1, "after")}})
+	f := &streamReader{stream: stream, prefix: w.Prefix, ahead: w.Ahead}
+	w.commitAndExpect(t, f, Tx{insertItem(1, "after")})
 	f.confirm(t, f.pos)
 	f.close(t)
 }
 
-func testStreamCanBeClosedTwice(t *testing.T, h Harness) {
-	w := newFixture(t, h)
-	f := w.openStream(t, w.startPosition)
-	w.commitAndExpect(t, f, Tx{{Kind: Insert, Row: ItemRow(1, "first")}})
+func testStreamCanBeClosedTwice(t *testing.T, w fixture) {
+	f := w.openAndReadOneChange(t)
 	f.close(t)
 	f.close(t)
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
@@ -83,8 +78,9 @@ func testStreamCanBeClosedTwice(t *testing.T, h Harness) {
 
 // RunBusyCaller is the part of Run that checks source.Batch.Busy. Run it over TLS too, where a read
 // returns only one record.
-func RunBusyCaller(t *testing.T, h Harness) {
-	w := newFixture(t, h)
+func RunBusyCaller(t *testing.T, h Harness) { testBusyCaller(t, newFixture(t, h)) }
+
+func testBusyCaller(t *testing.T, w fixture) {
 	f := w.openStream(t, w.startPosition)
 	busy := make(chan struct{})
 	f.batch.Busy = busy
@@ -94,15 +90,15 @@ func RunBusyCaller(t *testing.T, h Harness) {
 	next := func() { returned <- f.stream.Next(ctx, &f.batch) }
 
 	go next()
-	w.commitTransactions(t, Tx{{Kind: Insert, Row: ItemRow(-1, "small")}}, Tx{{Kind: BulkInsert, Row: ItemRow(0, "large"), Count: h.MaxChanges}})
-	if err := <-returned; err != nil || ctx.Err() != nil || len(f.batch.Changes) != h.MaxChanges {
-		t.Fatalf("got %d changes and the errors %v and %v, want a full batch of %d", len(f.batch.Changes), err, ctx.Err(), h.MaxChanges)
+	w.commitTransactions(t, Tx{insertItem(-1, "small")}, Tx{{Kind: BulkInsert, Row: ItemRow(0, "large"), Count: w.MaxChanges}})
+	if err := <-returned; err != nil || ctx.Err() != nil || len(f.batch.Changes) != w.MaxChanges {
+		t.Fatalf("got %d changes and the errors %v and %v, want a full batch of %d", len(f.batch.Changes), err, ctx.Err(), w.MaxChanges)
 	}
 
 	go next()
-	w.commitTransactions(t, Tx{{Kind: Insert, Row: ItemRow(-2, "small")}})
+	w.commitTransactions(t, Tx{insertItem(-2, "small")})
 	const waiting = 2 // the bulk insert's last row, and this one; they fill a small batch
-	if waiting < h.MaxChanges && len(returned) > 0 {
+	if waiting < w.MaxChanges && len(returned) > 0 {
 		t.Fatal("Next has returned a partial batch to a busy caller")
 	}
 	close(busy)

@@ -72,7 +72,8 @@ func Lex(text string, syntax Syntax) ([]Token, error) {
 // be empty. Unlike Lex it accepts invalid SQL. An executable comment counts as a token.
 func (s Syntax) NextToken(text string) (token string, comment bool) {
 	l := &lexer{Syntax: s, text: text}
-	switch l.at = l.commentLen(text); l.at {
+	l.at = l.commentLen(text)
+	switch l.at {
 	case 0:
 		_, _ = l.lexToken()
 		return text[:max(l.at, 1)], false
@@ -155,7 +156,11 @@ func (l *lexer) startsLineComment(rest string) bool {
 // it is unterminated. Comments nest only on Postgres.
 func (l *lexer) commentLen(text string) int {
 	if l.startsLineComment(text) {
-		if end := strings.IndexAny(text, map[bool]string{false: "\n\r", true: "\n"}[l.MySQL]); end >= 0 {
+		lineEnds := "\n\r"
+		if l.MySQL {
+			lineEnds = "\n"
+		}
+		if end := strings.IndexAny(text, lineEnds); end >= 0 {
 			return end
 		}
 		return len(text)
@@ -167,9 +172,12 @@ func (l *lexer) commentLen(text string) int {
 	for i := 2; i+1 < len(text); i++ {
 		switch {
 		case text[i:i+2] == "/*" && !l.MySQL:
-			i, depth = i+1, depth+1
+			i++
+			depth++
 		case text[i:i+2] == "*/":
-			if i, depth = i+1, depth-1; depth == 0 {
+			i++
+			depth--
+			if depth == 0 {
 				return i + 1
 			}
 		}

@@ -15,6 +15,19 @@ const largeTable = 1000
 // costlyScan is the row count above which a lookup's scan is throttled even if it has its indexes.
 const costlyScan = 10_000
 
+// tableJoin is how a table is joined to the tables that are read before it.
+type tableJoin struct {
+	table      *fromItem
+	conditions []expr
+	resolve    func(expr) (columnRef, bool)
+	isEarlier  func(*fromItem) bool
+}
+
+// joinInDocumentQuery returns how the query that loads documents reaches a table.
+func joinInDocumentQuery(it *fromItem) tableJoin {
+	return tableJoin{it, it.guards, expr.asColumnRef, isJoinedToDocumentKey}
+}
+
 func appendAdviceUnlessDuplicate(d *source.Dependency, advice source.Advice) {
 	if !slices.ContainsFunc(d.Advice, func(known source.Advice) bool { return known == advice || known.Fix != "" && known.Fix == advice.Fix }) {
 		d.Advice = append(d.Advice, advice)
@@ -24,11 +37,13 @@ func appendAdviceUnlessDuplicate(d *source.Dependency, advice source.Advice) {
 // adviseIndexesForDocumentQuery recommends the indexes that let the document query read the table
 // of a FROM item without a full scan.
 func (a *analysis) adviseIndexesForDocumentQuery(d *source.Dependency, it *fromItem, step Access) {
-	fixes, indexed := a.missingIndexes(it, it.guards, expr.asColumnRef, isJoinedToDocumentKey)
-	if advice, ok := a.conversionAdvice(it, it.guards, expr.asColumnRef, isJoinedToDocumentKey); ok {
+	join := joinInDocumentQuery(it)
+	if advice, ok := a.conversionAdvice(join); ok {
 		appendAdviceUnlessDuplicate(d, advice)
 		return
 	}
+
+	fixes, indexed := a.missingIndexes(join)
 	what := "to load a document, the query scans all of " + d.Table
 	if step.Matched > step.Scanned {
 		what = "to load a document, the query scans a large part of " + d.Table
@@ -45,7 +60,7 @@ func (a *analysis) adviseIndexesForDocumentQuery(d *source.Dependency, it *fromI
 // documents) scans a large table. The missing index may belong to a different table than the
 // scanned one, because the server may choose the opposite join order.
 func (a *analysis) adviseLookupIndexes(d *source.Dependency, l *lookup, plan []Access) {
-	plan = slices.DeleteFunc(slices.Clone(plan), func(step Access) bool { return step.rowsRead() <= largeTable })
+	plan = slicesx.Filter(plan, func(step Access) bool { return step.rowsRead() > largeTable })
 	// Only MySQL explains the plan that will run. Postgres plans anew for the number of changed rows.
 	l.Scans = a.MySQL && slices.ContainsFunc(plan, func(step Access) bool { return step.rowsRead() > costlyScan })
 	scans := func(it *fromItem) bool {
@@ -59,9 +74,9 @@ func (a *analysis) adviseLookupIndexes(d *source.Dependency, l *lookup, plan []A
 				continue
 			}
 			nearer := func(other *fromItem) bool { return slices.Contains(p.items[:at], other) }
-			conditions := slices.Concat(p.where, it.on)
-			fixes, indexed := a.missingIndexes(it, conditions, p.resolveColumn, nearer)
-			if advice, ok := a.conversionAdvice(it, conditions, p.resolveColumn, nearer); ok && !indexed {
+			join := tableJoin{it, slices.Concat(p.where, it.on), p.resolveColumn, nearer}
+			fixes, indexed := a.missingIndexes(join)
+			if advice, ok := a.conversionAdvice(join); ok && !indexed {
 				l.Scans = true
 				appendAdviceUnlessDuplicate(d, advice)
 				continue
@@ -81,16 +96,16 @@ func (a *analysis) adviseLookupIndexes(d *source.Dependency, l *lookup, plan []A
 }
 
 // missingIndexes returns the CREATE INDEX statements that a table needs for its equality joins.
-// Only joins with tables that are read earlier count, and isEarlier identifies those tables. Each
-// branch of an OR needs its own index. indexed is set if all indexes exist.
-func (d Dialect) missingIndexes(it *fromItem, conditions []expr, resolve func(expr) (columnRef, bool), isEarlier func(*fromItem) bool) (fixes []string, indexed bool) {
-	if constants, links := equalityColumns(it, conditions, resolve, isEarlier); len(links) > 0 {
+// Each branch of an OR needs its own index. indexed is set if all indexes exist.
+func (d Dialect) missingIndexes(j tableJoin) (fixes []string, indexed bool) {
+	it := j.table
+	if constants, links := j.equalityColumns(); len(links) > 0 {
 		if hasIndexForJoin(it.relation, constants, links) {
 			return nil, true
 		}
 		return []string{d.btreeIndexSQL(it.relation, links)}, false
 	}
-	for _, term := range conditions {
+	for _, term := range j.conditions {
 		alternatives := term.stripParens().split("or")
 		if len(alternatives) < 2 || !term.referencesItem(it) {
 			continue
@@ -98,7 +113,9 @@ func (d Dialect) missingIndexes(it *fromItem, conditions []expr, resolve func(ex
 		indexed = true
 		for _, e := range alternatives {
 			if len(e) > 0 && !e[len(e)-1].Is("null") {
-				more, has := d.missingIndexes(it, e.splitConjuncts(), resolve, isEarlier)
+				branch := j
+				branch.conditions = e.splitConjuncts()
+				more, has := d.missingIndexes(branch)
 				fixes, indexed = append(fixes, more...), indexed && has
 			}
 		}
@@ -110,12 +127,12 @@ func (d Dialect) missingIndexes(it *fromItem, conditions []expr, resolve func(ex
 }
 
 // equalityColumns returns the columns of a table that the conditions compare with `=`.
-// constantColumns are compared with a constant. joinColumns are compared with a column of a table
-// for which isEarlier returns true.
-func equalityColumns(it *fromItem, conditions []expr, resolve func(expr) (columnRef, bool), isEarlier func(*fromItem) bool) (constantColumns, joinColumns []string) {
-	for _, term := range conditions {
+// constantColumns are compared with a constant, and joinColumns with a column of an earlier table.
+func (j tableJoin) equalityColumns() (constantColumns, joinColumns []string) {
+	it := j.table
+	for _, term := range j.conditions {
 		term.withoutCollate().forEachSideOfEquality(func(side, other expr) {
-			r, _ := resolve(side)
+			r, _ := j.resolve(side)
 			if r.item != it || other.referencesItem(it) {
 				return
 			}
@@ -123,7 +140,7 @@ func equalityColumns(it *fromItem, conditions []expr, resolve func(expr) (column
 			case slices.Contains(constantColumns, name) || slices.Contains(joinColumns, name):
 			case len(other.columnRefs()) == 0:
 				constantColumns = append(constantColumns, name)
-			case other.referencesAny(isEarlier) && !r.columnInfo().isConvertedFor(other.columnInfo()):
+			case other.referencesAny(j.isEarlier) && !r.columnInfo().isConvertedFor(other.columnInfo()):
 				joinColumns = append(joinColumns, name)
 			}
 		})
@@ -207,8 +224,8 @@ func (a *analysis) tableWithUnsafeIDsFilter(columns []expr) *fromItem {
 			continue
 		}
 		key, _ := a.keys[i].asColumnRef()
-		paths := findJoinPathsToDocumentKey(r.item, a.key, func(expr, int) bool { return true })
-		if paths == nil || slices.ContainsFunc(paths, func(p *joinPath) bool { return !slices.Contains(p.columnsEqualTo(key), r) }) {
+		paths := findJoinPathsToDocumentKey(r.item, a.key, anyColumn)
+		if paths == nil || !allPathsEquate(paths, key, r) {
 			return r.item
 		}
 	}
@@ -217,15 +234,19 @@ func (a *analysis) tableWithUnsafeIDsFilter(columns []expr) *fromItem {
 
 // conversionAdvice recognizes a join that converts a text column of a table, so that no index on
 // the column can serve it. It advises a second condition, which converts the other side. The first
-// must stay, because loads and lookups follow a join in opposite directions. The other parameters
-// are those of missingIndexes.
-func (d Dialect) conversionAdvice(it *fromItem, conditions []expr, resolve func(expr) (columnRef, bool), isEarlier func(*fromItem) bool) (advice source.Advice, ok bool) {
-	constants, links := equalityColumns(it, conditions, resolve, isEarlier)
-	for _, term := range conditions {
+// must stay, because loads and lookups follow a join in opposite directions.
+func (d Dialect) conversionAdvice(j tableJoin) (advice source.Advice, ok bool) {
+	it := j.table
+	constants, links := j.equalityColumns()
+
+	for _, term := range j.conditions {
 		term.forEachSideOfEquality(func(side, other expr) {
-			own, _ := resolve(side.withoutCast())
-			from, isColumn := resolve(other)
-			if ok || own.item != it || !isColumn || from.item == it || from.item.relation == nil || from.item.alias == "" || !isEarlier(from.item) {
+			own, _ := j.resolve(side.withoutCast())
+			from, isColumn := j.resolve(other)
+			if ok || own.item != it || !isColumn {
+				return
+			}
+			if from.item == it || from.item.relation == nil || from.item.alias == "" || !j.isEarlier(from.item) {
 				return
 			}
 			c := own.columnInfo()
@@ -236,11 +257,12 @@ func (d Dialect) conversionAdvice(it *fromItem, conditions []expr, resolve func(
 			if d.MySQL {
 				value = "CONVERT(" + d.columnSQL(from) + " USING " + c.Charset + ") COLLATE " + c.Collation
 			}
-			advice, ok = source.Advice{
+			ok = true
+			advice = source.Advice{
 				Kind: source.AdviceCondition,
 				What: "a join converts " + it.relation.Name + "." + c.Name + " in each row, so it cannot use an index on that column",
 				Fix:  "keep the join's condition, and add AND " + d.columnSQL(own) + " = " + value,
-			}, true
+			}
 			if from.columnInfo().Bits > 0 {
 				advice.Fix += "; text such as '007' then no longer matches 7"
 			}

@@ -2,7 +2,6 @@ package trace
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -48,11 +47,15 @@ func (b *binder) markUnsupported(err error) {
 	b.unsupported = cmp.Or(b.unsupported, err)
 }
 
+func (b *binder) markUnsupportedf(format string, args ...any) {
+	b.markUnsupported(fmt.Errorf(format, args...))
+}
+
 func (b *binder) failed() bool { return b.unsupported != nil || b.err != nil }
 
 func (b *binder) newFromItem(alias string) *fromItem {
 	if len(b.items) >= maxItems {
-		b.markUnsupported(fmt.Errorf("the query has more than %d tables and subqueries", maxItems))
+		b.markUnsupportedf("the query has more than %d tables and subqueries", maxItems)
 	}
 	it := &fromItem{id: len(b.items), alias: alias, reads: map[int]bool{}, inCopy: b.copying}
 	b.items = append(b.items, it)
@@ -89,7 +92,7 @@ func (b *binder) resolveNamesInQuery(q *query, s *scope, parsed *sqltree.Query) 
 		if i == 0 {
 			q.names = next.names
 		} else if len(next.names) != len(q.names) {
-			b.markUnsupported(errors.New("the branches of a UNION, INTERSECT or EXCEPT have different columns"))
+			b.markUnsupportedf("the branches of a UNION, INTERSECT or EXCEPT have different columns")
 			continue
 		}
 		q.operands = append(q.operands, next)
@@ -175,7 +178,7 @@ func (b *binder) bindSelect(outer *scope, parsed *sqltree.Query) (*selectBlock, 
 // aliasEqualsColumnName reports whether an output is a column that is aliased to its own name.
 func (d Dialect) aliasEqualsColumnName(output sqltree.Output) bool {
 	path := tokenAt(output.Expr, 0).Path
-	return len(output.Expr) == 1 && len(path) > 0 && d.sameColumn(path[len(path)-1], output.Alias)
+	return len(output.Expr) == 1 && len(path) > 0 && d.sameColumn(lastPart(path), output.Alias)
 }
 
 // resolveAndSplitCondition resolves the names in a WHERE or ON clause and splits it at AND. It
@@ -193,12 +196,12 @@ func (b *binder) resolveAndSplitCondition(blk *selectBlock, s *scope, tokens []s
 
 func (b *blockBinder) addSelectListEntry(s *scope, output sqltree.Output) {
 	first := tokenAt(output.Expr, 0)
-	if len(output.Expr) == 1 && (first.Is("*") || len(first.Path) > 1 && first.Path[len(first.Path)-1] == "") {
+	if len(output.Expr) == 1 && (first.Is("*") || len(first.Path) > 1 && lastPart(first.Path) == "") {
 		b.expandSelectStar(s, first)
 		return
 	}
 	if n := len(output.Expr); n > 1 && output.Expr[n-1].Is("*") {
-		b.markUnsupported(errors.New("unsupported expansion of a composite value"))
+		b.markUnsupportedf("unsupported expansion of a composite value")
 	}
 	if output.Guessed {
 		b.findField(s.fields, output.Alias).markColumnsRead()
@@ -213,7 +216,7 @@ func (b *blockBinder) addSelectListEntry(s *scope, output sqltree.Output) {
 	name := output.Alias
 	named := len(output.Expr) == 1 || !b.MySQL && (len(output.Expr) == 3 && output.Expr[1].Is("::") || len(e) == 2 && e[0].aggregate)
 	if name == "" && named && len(first.Path) > 0 {
-		name = first.Path[len(first.Path)-1]
+		name = lastPart(first.Path)
 	}
 	b.block.outputs, b.names = append(b.block.outputs, e), append(b.names, name)
 }
@@ -227,13 +230,13 @@ func (b *blockBinder) expandSelectStar(s *scope, star *sqltree.Token) {
 	if len(star.Path) > 1 {
 		table := b.findTable(s, star.Path[:len(star.Path)-1])
 		if table == nil {
-			b.markUnsupported(fmt.Errorf("cannot resolve %.80s", star.Text))
+			b.markUnsupportedf("cannot resolve %.80s", star.Text)
 			return
 		}
 		fields, tables = table.fields, []tableName{*table}
 	}
 	if slices.ContainsFunc(tables, func(t tableName) bool { return t.hasUnknownColumns && len(t.fields) == 0 }) {
-		b.markUnsupported(errors.New("unsupported SELECT * from a function that has no column list"))
+		b.markUnsupportedf("unsupported SELECT * from a function that has no column list")
 	}
 	for _, f := range fields {
 		if !f.hidden {
@@ -303,8 +306,13 @@ func (b *blockBinder) bindClauses(parsed *sqltree.Query) {
 	if sel.WithRollup {
 		blk.tail = append(blk.tail, keywordNode("with rollup"))
 	}
-	blk.tail = slices.Concat(blk.tail, buildOptionalClause("having", b.bindExpr(b.scope, sel.Having)), buildOptionalClause("window", windows), buildOptionalClause("order by", orderBy...),
-		withLeadingSpace(b.bindExpr(b.scope.parent, parsed.Limit)))
+	blk.tail = slices.Concat(
+		blk.tail,
+		buildOptionalClause("having", b.bindExpr(b.scope, sel.Having)),
+		buildOptionalClause("window", windows),
+		buildOptionalClause("order by", orderBy...),
+		withLeadingSpace(b.bindExpr(b.scope.parent, parsed.Limit)),
+	)
 	computed := slices.Concat(joinExprs(blk.outputs, ","), blk.head, blk.tail)
 	blk.rollup = sel.WithRollup || slices.ContainsFunc(groupBy, isGroupingSet)
 	blk.synthetic = blk.rollup || len(groups) == 0 && (len(sel.Having) > 0 && !b.MySQL || computed.hasAggregate())

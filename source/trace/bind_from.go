@@ -2,8 +2,6 @@ package trace
 
 import (
 	"cmp"
-	"errors"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -21,7 +19,7 @@ func (b *binder) bindFrom(blk *selectBlock, outer *scope, earlier namespace, f *
 		if f.Alias != "" {
 			b.mentions.recordAlias(f.Alias, nil)
 			n.fields = renameFields(n.fields, f.Columns)
-			n.tables = []tableName{{alias: f.Alias, fields: n.fields, hasUnknownColumns: slices.ContainsFunc(n.tables, func(t tableName) bool { return t.hasUnknownColumns })}}
+			n.tables = []tableName{{alias: f.Alias, fields: n.fields, hasUnknownColumns: n.hasUnknownColumns()}}
 		}
 		return n
 	}
@@ -33,7 +31,7 @@ func (b *binder) bindFrom(blk *selectBlock, outer *scope, earlier namespace, f *
 	table := tableName{item: it}
 	switch {
 	case f.Call != nil:
-		it.alias = cmp.Or(it.alias, f.Call[0].Path[len(f.Call[0].Path)-1])
+		it.alias = cmp.Or(it.alias, lastPart(f.Call[0].Path))
 		it.call, it.columns, table.hasUnknownColumns = b.bindExpr(outer.withNamespace(earlier), f.Call), unresolvedExpr(f.ColumnList), true
 		for _, name := range f.Columns {
 			table.fields = append(table.fields, field{name: name, value: columnExpr(columnRef{item: it, name: name})})
@@ -45,7 +43,7 @@ func (b *binder) bindFrom(blk *selectBlock, outer *scope, earlier namespace, f *
 		it.query = b.bindQuery(outer, f.Query)
 		table.fields = outputFields(it, it.query.names)
 	default:
-		it.alias, it.only = cmp.Or(it.alias, f.Table[len(f.Table)-1]), f.Only
+		it.alias, it.only = cmp.Or(it.alias, lastPart(f.Table)), f.Only
 		table.fields, table.schema = b.bindTableName(it, outer, f.Table)
 	}
 	b.mentions.recordAlias(it.alias, it)
@@ -57,7 +55,7 @@ func (b *binder) bindFrom(blk *selectBlock, outer *scope, earlier namespace, f *
 func outputFields(it *fromItem, names []string) []field {
 	fields := make([]field, len(names))
 	for i, name := range names {
-		fields[i] = field{name: name, value: columnExpr(columnRef{item: it, column: i})}
+		fields[i] = field{name: name, value: it.columnAt(i)}
 	}
 	return fields
 }
@@ -79,13 +77,14 @@ func (b *binder) bindTableName(it *fromItem, s *scope, path []string) (fields []
 	}
 	r := b.cachedRelation(path)
 	if r == nil {
-		b.markUnsupported(fmt.Errorf("cannot resolve %.80s", strings.Join(path, ".")))
+		b.markUnsupportedf("cannot resolve %.80s", strings.Join(path, "."))
 		return nil, ""
 	}
 	if r.View != "" {
 		b.definitions = append(b.definitions, cmp.Or(r.Definition, r.View))
-		if it.query = b.bindSQL(r.View); len(it.query.names) != len(r.Columns) {
-			b.markUnsupported(fmt.Errorf("cannot resolve the columns of %s", r.Name))
+		it.query = b.bindSQL(r.View)
+		if len(it.query.names) != len(r.Columns) {
+			b.markUnsupportedf("cannot resolve the columns of %s", r.Name)
 			return nil, ""
 		}
 	} else {
@@ -97,7 +96,7 @@ func (b *binder) bindTableName(it *fromItem, s *scope, path []string) (fields []
 func relationFields(it *fromItem, r *Relation) []field {
 	fields := make([]field, len(r.Columns))
 	for i, c := range r.Columns {
-		fields[i] = field{name: c.Name, value: columnExpr(columnRef{item: it, column: i}), hidden: c.Hidden}
+		fields[i] = field{name: c.Name, value: it.columnAt(i), hidden: c.Hidden}
 	}
 	return fields
 }
@@ -116,7 +115,7 @@ func (b *binder) cachedRelation(path []string) *Relation {
 func (b *binder) expandCTE(it *fromItem, c *cte) []field {
 	if q := c.binding; q != nil && c.recursive {
 		if q.recursion != nil || q.names == nil {
-			b.markUnsupported(fmt.Errorf("unsupported recursion in the CTE %s", c.Name))
+			b.markUnsupportedf("unsupported recursion in the CTE %s", c.Name)
 		}
 		q.recursion = it
 		return renameFields(outputFields(it, q.names), c.Columns)
@@ -124,7 +123,9 @@ func (b *binder) expandCTE(it *fromItem, c *cte) []field {
 	it.query = &query{}
 	c.binding = it.query
 	b.resolveNamesInQuery(it.query, c.scope, c.Query)
-	if c.binding = nil; it.query.recursion != nil {
+	c.binding = nil
+
+	if it.query.recursion != nil {
 		it.query.markAllOutputsRead()
 	}
 	return renameFields(outputFields(it, it.query.names), c.Columns)
@@ -150,7 +151,11 @@ func (b *binder) bindJoin(blk *selectBlock, outer *scope, earlier namespace, j *
 	if j.Kind == sqltree.Right {
 		lefts, rights = rights, lefts
 	}
-	both := &selectBlock{items: slices.Concat(lefts.items, rights.items), where: slices.Concat(lefts.where, rights.where), full: j.Kind == sqltree.Full}
+	both := &selectBlock{
+		items: slices.Concat(lefts.items, rights.items),
+		where: slices.Concat(lefts.where, rights.where),
+		full:  j.Kind == sqltree.Full,
+	}
 	if j.Kind == sqltree.Inner {
 		both.where = append(both.where, on...)
 	} else {
@@ -182,15 +187,19 @@ func (b *binder) wrapInDerivedTable(inner *selectBlock, n namespace) (*selectBlo
 		for i := range fields {
 			at := slices.IndexFunc(inner.outputs, fields[i].value.equals)
 			if at < 0 {
-				at, inner.outputs, it.query.names = len(inner.outputs), append(inner.outputs, fields[i].value), append(it.query.names, fields[i].name)
+				at = len(inner.outputs)
+				inner.outputs = append(inner.outputs, fields[i].value)
+				it.query.names = append(it.query.names, fields[i].name)
 			}
-			fields[i].value = columnExpr(columnRef{item: it, column: at})
+			fields[i].value = it.columnAt(at)
 		}
 		return fields
 	}
 	exposed := namespace{fields: expose(n.fields)}
 	for _, t := range n.tables {
-		exposed.tables = append(exposed.tables, tableName{alias: t.alias, schema: t.schema, fields: expose(t.fields), hasUnknownColumns: t.hasUnknownColumns})
+		t.item = nil
+		t.fields = expose(t.fields)
+		exposed.tables = append(exposed.tables, t)
 	}
 	return &selectBlock{items: []*fromItem{it}}, exposed
 }
@@ -198,13 +207,14 @@ func (b *binder) wrapInDerivedTable(inner *selectBlock, n namespace) (*selectBlo
 // bindUsing returns the names that a join defines, and the conditions that its USING or NATURAL
 // implies.
 func (b *binder) bindUsing(j *sqltree.Join, left, right namespace) (all namespace, on []expr) {
-	all, names := left.concat(right), j.Using
+	all = left.concat(right)
+	names := j.Using
 	listed := func(f field) bool { return b.hasColumn(names, f.name) }
 	if !j.Natural && len(names) == 0 {
 		return all, nil
 	}
-	if j.Natural && slices.ContainsFunc(all.tables, func(t tableName) bool { return t.hasUnknownColumns }) {
-		b.markUnsupported(errors.New("unsupported NATURAL join with unknown columns"))
+	if j.Natural && all.hasUnknownColumns() {
+		b.markUnsupportedf("unsupported NATURAL join with unknown columns")
 	}
 	if j.Kind == sqltree.Right && b.MySQL { // MySQL's * lists the right side's columns first
 		left, right = right, left
@@ -218,7 +228,7 @@ func (b *binder) bindUsing(j *sqltree.Join, left, right namespace) (all namespac
 			}
 		}
 		if len(ordered) < len(names) {
-			b.markUnsupported(errors.New("cannot resolve a column in a join's USING clause"))
+			b.markUnsupportedf("cannot resolve a column in a join's USING clause")
 		}
 		names = ordered
 	}
@@ -226,11 +236,12 @@ func (b *binder) bindUsing(j *sqltree.Join, left, right namespace) (all namespac
 	for _, name := range names {
 		l, r := b.findField(left.fields, name), b.findField(right.fields, name)
 		if l == nil || r == nil {
-			b.markUnsupported(fmt.Errorf("cannot resolve the column %s in a join's USING clause", name))
+			b.markUnsupportedf("cannot resolve the column %s in a join's USING clause", name)
 			continue
 		}
-		on = append(on, equalsExpr(l, r))
-		on[len(on)-1].markColumnsRead()
+		equality := equalsExpr(l, r)
+		equality.markColumnsRead()
+		on = append(on, equality)
 		switch {
 		case j.Kind == sqltree.Full:
 			l = expr{keywordNode("coalesce"), parenthesize(joinExprs([]expr{l, r}, ","))}

@@ -112,7 +112,7 @@ func (b *binder) markQueryIfTokenIsVolatile(t, after *sqltree.Token) bool {
 func (d Dialect) describeIfVolatile(t, after *sqltree.Token) string {
 	name := ""
 	if t.Kind == sqltree.Name && after.IsParenGroup() {
-		name = strings.ToLower(t.Path[len(t.Path)-1])
+		name = strings.ToLower(lastPart(t.Path))
 	}
 	switch {
 	case t.Is("current_date", "current_time", "current_timestamp", "localtime", "localtimestamp"),

@@ -1,10 +1,9 @@
 package trace
 
 import (
-	"errors"
-	"fmt"
 	"slices"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source/sqltree"
 )
 
@@ -46,6 +45,13 @@ func (n namespace) concat(other namespace) namespace {
 	return namespace{slices.Concat(n.tables, other.tables), slices.Concat(n.fields, other.fields)}
 }
 
+func (n namespace) hasUnknownColumns() bool {
+	return slices.ContainsFunc(n.tables, func(t tableName) bool { return t.hasUnknownColumns })
+}
+
+// lastPart returns a name without its qualifiers.
+func lastPart(path []string) string { return path[len(path)-1] }
+
 func (s *scope) withNamespace(n namespace) *scope { return &scope{parent: s, namespace: n} }
 
 func (d Dialect) findField(fields []field, name string) expr {
@@ -81,9 +87,9 @@ func (d Dialect) findTable(s *scope, qualifier []string) *tableName {
 
 // resolveQualified resolves table.column and schema.table.column.
 func (b *binder) resolveQualified(s *scope, t *sqltree.Token) expr {
-	qualifier, name := t.Path[:len(t.Path)-1], t.Path[len(t.Path)-1]
+	qualifier, name := t.Path[:len(t.Path)-1], lastPart(t.Path)
 	for ; s != nil; s = s.parent {
-		matches := slices.DeleteFunc(slices.Clone(s.tables), func(other tableName) bool { return !b.qualifierMatches(qualifier, &other) })
+		matches := slicesx.Filter(s.tables, func(other tableName) bool { return b.qualifierMatches(qualifier, &other) })
 		if len(matches) == 0 {
 			continue
 		}
@@ -102,7 +108,7 @@ func (b *binder) resolveQualified(s *scope, t *sqltree.Token) expr {
 		}
 		break
 	}
-	b.markUnsupported(fmt.Errorf("cannot resolve %.80s", t.Text))
+	b.markUnsupportedf("cannot resolve %.80s", t.Text)
 	return nil
 }
 
@@ -123,7 +129,7 @@ func (b *binder) resolveUnqualified(from *scope, name string) expr {
 		}
 		for i := range s.tables {
 			if b.hasSystemColumn(&s.tables[i], name) {
-				b.markUnsupported(fmt.Errorf("cannot resolve %.80s", name))
+				b.markUnsupportedf("cannot resolve %.80s", name)
 				return nil
 			}
 			if s.tables[i].hasUnknownColumns {
@@ -195,11 +201,11 @@ func (b *binder) resolveNamesInTokens(s *scope, tokens []sqltree.Token, enclosin
 	e := make(expr, 0, len(tokens))
 	for i := range tokens {
 		t, before, after := &tokens[i], tokenAt(tokens, i-1), tokenAt(tokens, i+1)
-		n := node{Token: *t}
-		n.opaque, n.aggregate = b.markQueryIfTokenIsVolatile(t, after), t.Is("over") && i > 0
+		n := node{Token: *t, aggregate: t.Is("over") && i > 0}
+		n.opaque = b.markQueryIfTokenIsVolatile(t, after)
 		switch {
 		case t.Is("select", "table") && !before.Is("as", "."):
-			b.markUnsupported(fmt.Errorf("unsupported syntax at %q", t.Text))
+			b.markUnsupportedf("unsupported syntax at %q", t.Text)
 		case t.Is("columns") && enclosingCall != nil && enclosingCall.Is("json_table") && b.MySQL:
 			return append(e, unresolvedExpr(tokens[i:])...)
 		case t.IsParenGroup() && sqltree.IsQuery(t.Inner):
@@ -323,7 +329,7 @@ func (b *binder) bindOperator(n node) node {
 		n.Word = "or"
 	case b.MySQL && n.Is("."):
 		// The lexer joins the parts of a name only if no white space surrounds the dot.
-		b.markUnsupported(errors.New("unsupported white space beside the dot of a qualified name"))
+		b.markUnsupportedf("unsupported white space beside the dot of a qualified name")
 	case b.isOverloadableOperator(&n.Token):
 		b.setFunctionFlagsFromCatalog(&n)
 	}

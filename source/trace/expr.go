@@ -33,6 +33,11 @@ func columnExpr(r columnRef) expr {
 	return expr{{Token: sqltree.Token{Kind: sqltree.Name, Space: true}, ref: r}}
 }
 
+// columnAt returns a reference to a column of a table or a subquery.
+func (it *fromItem) columnAt(index int) expr {
+	return columnExpr(columnRef{item: it, column: index})
+}
+
 func parenthesize(e expr) node {
 	return node{Token: sqltree.Token{Kind: sqltree.Group, Text: "(", Space: true}, inner: e}
 }
@@ -161,7 +166,7 @@ func (e expr) splitRowConstructor() []expr {
 // cast to text that Postgres adds to a varchar in a view definition.
 func (e expr) asColumnRef() (columnRef, bool) {
 	e = e.stripParens()
-	if len(e) == 3 && e[1].Is("::") && e[2].Is("text") {
+	if e.isCastToText() {
 		if c := e[:1].columnInfo(); c != nil && c.Family == FamilyText {
 			return e[:1].asColumnRef()
 		}
@@ -172,6 +177,8 @@ func (e expr) asColumnRef() (columnRef, bool) {
 	return columnRef{}, false
 }
 
+func (e expr) isCastToText() bool { return len(e) == 3 && e[1].Is("::") && e[2].Is("text") }
+
 // FamilyText is the Family of Postgres text and varchar columns with a deterministic collation.
 const FamilyText = "text"
 
@@ -180,6 +187,11 @@ func (e expr) columnInfo() *Column {
 		return r.columnInfo()
 	}
 	return nil
+}
+
+func (e expr) isExactColumn() bool {
+	c := e.columnInfo()
+	return c != nil && c.Exact
 }
 
 func (e expr) isNonNullableColumn() bool {
@@ -284,23 +296,35 @@ func (e expr) unwrapAnyOrSome() (*node, bool) {
 // (subquery)`, where e[subqueryAt] is the subquery. isWholeExpr is set if e consists of only this
 // comparison, and the comparison is not negated.
 func (e expr) leftOperandOfIn(subqueryAt int) (left expr, isWholeExpr bool) {
-	end, negated := subqueryAt-1, false
+	follows := func(first, second string) bool {
+		return subqueryAt > 2 && e[subqueryAt-2].Is(first) && e[subqueryAt-1].Is(second)
+	}
+
+	negated := follows("not", "in") || follows("<>", "all") || follows("!=", "all")
+	end := subqueryAt - 1
 	switch {
-	case subqueryAt > 2 && e[subqueryAt-1].Is("in") && e[subqueryAt-2].Is("not"), subqueryAt > 2 && e[subqueryAt-1].Is("all") && e[subqueryAt-2].Is("<>", "!="):
-		end, negated = subqueryAt-2, true
-	case subqueryAt > 2 && e[subqueryAt-1].Is("any", "some") && e[subqueryAt-2].Is("="):
-		end = subqueryAt - 2
-	case subqueryAt < 2 || !e[subqueryAt-1].Is("in"):
+	case negated, follows("=", "any"), follows("=", "some"):
+		end--
+	case subqueryAt < 2 || !e[end].Is("in"):
 		return nil, false
 	}
+
 	from := end
 	for from > 0 && !e[from-1].Is(",", "and", "or", "not", "when", "then", "else") {
 		from--
 	}
-	if left = e[from:end]; !left.bindsTighterThanComparison() || !left.canInlineIntoOuterQuery() || len(left.splitRowConstructor()) != len(e[subqueryAt].sub.query.names) {
+
+	left = e[from:end]
+	if !left.bindsTighterThanComparison() || !left.canBeComparedWithRowsOf(e[subqueryAt].sub) {
 		return nil, false
 	}
 	return left, !negated && from == 0 && subqueryAt == len(e)-1
+}
+
+// canBeComparedWithRowsOf reports whether an expression can be inlined into a subquery, and has one
+// value for each of the subquery's columns.
+func (e expr) canBeComparedWithRowsOf(sub *fromItem) bool {
+	return e.canInlineIntoOuterQuery() && len(e.splitRowConstructor()) == len(sub.query.names)
 }
 
 // asSemiJoin recognizes a condition that is true only if a subquery returns a row: EXISTS, IN or
@@ -317,7 +341,7 @@ func (e expr) asSemiJoin() (sub *fromItem, equals []expr) {
 		}
 	}
 	e.forEachSideOfEquality(func(side, other expr) {
-		if side = side.stripParens(); len(side) == 1 && side[0].sub != nil && other.canInlineIntoOuterQuery() && len(side[0].sub.query.names) == len(other.splitRowConstructor()) {
+		if side = side.stripParens(); len(side) == 1 && side[0].sub != nil && other.canBeComparedWithRowsOf(side[0].sub) {
 			if _, quantified := other.unwrapAnyOrSome(); !quantified {
 				sub, equals = side[0].sub, other.splitRowConstructor()
 			}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -40,8 +41,9 @@ func (a *analysis) recordFilters() {
 // eitherFilters returns filters that a row passes if it passes all of a, or all of b.
 func eitherFilters(a, b []source.Filter) (either []source.Filter) {
 	for _, f := range a {
-		if at := slices.IndexFunc(b, func(other source.Filter) bool { return other.Column == f.Column }); at >= 0 {
-			f.Values, f.Null = slices.Compact(slices.Sorted(slices.Values(slices.Concat(f.Values, b[at].Values)))), f.Null || b[at].Null
+		if match := slicesx.Find(b, func(other source.Filter) bool { return other.Column == f.Column }); match != nil {
+			f.Values = slicesx.SortedSet(f.Values, match.Values)
+			f.Null = f.Null || match.Null
 			either = append(either, f)
 		}
 	}
@@ -91,7 +93,7 @@ func (it *fromItem) filters() (all []source.Filter) {
 // constantValues returns what a literal of the column's own type may stand for. It returns nil for
 // any other expression, which the server may convert.
 func constantValues(e expr, c *Column) []string {
-	if e = e.stripParens(); len(e) == 3 && e[1].Is("::") && e[2].Is("text") { // as in a Postgres view
+	if e = e.stripParens(); e.isCastToText() { // as in a Postgres view
 		e = e[:1]
 	}
 	if len(e) != 1 || e[0].ref.item != nil {

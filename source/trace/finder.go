@@ -48,6 +48,27 @@ func (f *LookupError) Error() string { return fmt.Sprintf("%v: %v", source.ErrLo
 // Unwrap returns source.ErrLookupFailed and the cause.
 func (f *LookupError) Unwrap() []error { return []error{source.ErrLookupFailed, f.Err} }
 
+// session implements source.TraceSession.
+type session[C Conn] struct {
+	*documents.Loader[C]
+
+	analyze func(context.Context, C, source.Query) (*source.Trace, error)
+}
+
+// NewSession returns a session that calls analyze with a connection to any primary.
+func NewSession[C Conn](
+	newLoader func(checkpoint func() source.Position) *documents.Loader[C],
+	analyze func(context.Context, C, source.Query) (*source.Trace, error),
+) source.TraceSession {
+	return session[C]{newLoader(documents.NoCheckpoint), analyze}
+}
+
+func (s session[C]) AnalyzeDependencies(ctx context.Context, q source.Query) (*source.Trace, error) {
+	return documents.Ask(ctx, s.Loader, func(ctx context.Context, c C) (*source.Trace, error) {
+		return s.analyze(ctx, c, q)
+	})
+}
+
 // Finder implements source.Finder: it finds the documents that changed rows affect, using the
 // database connections of a document loader.
 type Finder[C Conn] struct {
@@ -134,7 +155,10 @@ func distinctRows(rows [][]source.Value, width int) ([][]source.Value, error) {
 		}
 		text = text[:0]
 		for _, v := range row {
-			text = append(append(strconv.AppendInt(append(text, byte(v.Kind)), int64(len(v.Bytes)), 10), ':'), v.Bytes...)
+			text = append(text, byte(v.Kind))
+			text = strconv.AppendInt(text, int64(len(v.Bytes)), 10)
+			text = append(text, ':')
+			text = append(text, v.Bytes...)
 		}
 		if !seen[string(text)] {
 			seen[string(text)], distinct = true, append(distinct, row)

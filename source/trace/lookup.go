@@ -69,7 +69,7 @@ func mergeColumnSets(a, b source.Reads) source.Reads {
 	if a.All || b.All {
 		return source.Reads{All: true}
 	}
-	return source.Reads{Columns: slices.Compact(slices.Sorted(slices.Values(slices.Concat(a.Columns, b.Columns))))}
+	return source.Reads{Columns: slicesx.SortedSet(a.Columns, b.Columns)}
 }
 
 // findJoinPathsUsingColumns returns the joins that lead from a table's changed rows to the document
@@ -77,7 +77,7 @@ func mergeColumnSets(a, b source.Reads) source.Reads {
 func (lb lookupBuilder) findJoinPathsUsingColumns(it *fromItem, canUseColumn func(name string) bool) []*joinPath {
 	return findJoinPathsToDocumentKey(it, lb.key, func(term expr, column int) bool {
 		return lb.whyColumnIsUnusable(it, term, column) == "" &&
-			!slices.ContainsFunc(lb.underlyingLoggedColumns(it, column), func(i int) bool { return !canUseColumn(it.relation.Columns[i].Name) })
+			slicesx.All(lb.underlyingLoggedColumns(it, column), func(i int) bool { return canUseColumn(it.relation.Columns[i].Name) })
 	})
 }
 
@@ -116,7 +116,7 @@ func comparesText(term expr) bool {
 func (lb lookupBuilder) buildLookupForTable(it *fromItem, table *Relation) *lookup {
 	whole := lb.buildAffectedDocumentsQuery(it, func(string) bool { return true })
 	hasOld := func(name string) bool { return table.WholeRow || slices.Contains(table.Identity, name) }
-	if whole == nil || !slices.ContainsFunc(whole.Inputs, func(name string) bool { return !hasOld(name) }) {
+	if whole == nil || slicesx.All(whole.Inputs, hasOld) {
 		return whole
 	}
 	// The query needs some columns whose old values are not in the WAL or binlog. Try a query
@@ -126,7 +126,7 @@ func (lb lookupBuilder) buildLookupForTable(it *fromItem, table *Relation) *look
 	//   - the query uses the row's whole primary key or replica identity, or
 	//   - no join condition was dropped.
 	if reduced := lb.buildAffectedDocumentsQuery(it, hasOld); reduced != nil {
-		identifies := !slices.ContainsFunc(table.Identity, func(name string) bool { return !slices.Contains(reduced.Inputs, name) })
+		identifies := slicesx.ContainsAll(reduced.Inputs, table.Identity)
 		if reduced.Direct || identifies || reduced.countJoinConditions() == whole.countJoinConditions() {
 			return reduced
 		}
@@ -155,9 +155,9 @@ func (lb lookupBuilder) buildAffectedDocumentsQuery(it *fromItem, canUseColumn f
 	if inputs := lb.columnsEqualToDocumentKey(l.paths, hasSameTextFormatAsKey); inputs != nil && it.walk == nil {
 		direct := l.paths[0].newPath()
 		for i, input := range inputs {
-			direct.addWhereCondition(equalsExpr(columnExpr(columnRef{item: it, column: input}), lb.keys[i]))
+			direct.addWhereCondition(equalsExpr(it.columnAt(input), lb.keys[i]))
 		}
-		l.paths, l.Direct = []*joinPath{direct}, len(slices.Compact(slices.Sorted(slices.Values(inputs)))) == len(inputs)
+		l.paths, l.Direct = []*joinPath{direct}, len(slicesx.Distinct(inputs)) == len(inputs)
 	}
 	p := &sqlPrinter{Dialect: lb.binder.Dialect, generated: lb.generatedColumnExpr}
 	var selects []string
@@ -195,10 +195,11 @@ func (lb lookupBuilder) joinedColumnsOfMainTable(p *joinPath, changedColumns []i
 		// key column links the two. Do not count those equalities as extra conditions.
 		root, others = p.items[1], len(lb.keys)
 	}
-	if len(p.where) != len(changedColumns)+others || slices.ContainsFunc(lb.keys, func(e expr) bool {
+	comesFromRoot := func(e expr) bool {
 		key, _ := e.asColumnRef()
-		return !slices.Contains(p.columnsEqualTo(key), columnRef{item: root, column: key.column})
-	}) {
+		return slices.Contains(p.columnsEqualTo(key), columnRef{item: root, column: key.column})
+	}
+	if len(p.where) != len(changedColumns)+others || !slicesx.All(lb.keys, comesFromRoot) {
 		return nil
 	}
 	for _, input := range changedColumns {
@@ -229,7 +230,7 @@ func (lb lookupBuilder) columnsEqualToDocumentKey(paths []*joinPath, isCompatibl
 		candidates := paths[0].columnsEqualTo(own)
 		at := slices.IndexFunc(candidates, func(r columnRef) bool {
 			return r.item == paths[0].changed && isCompatible(r.columnInfo(), own.columnInfo()) &&
-				!slices.ContainsFunc(paths[1:], func(p *joinPath) bool { return !slices.Contains(p.columnsEqualTo(own), r) })
+				allPathsEquate(paths[1:], own, r)
 		})
 		if at < 0 {
 			return nil
@@ -237,6 +238,10 @@ func (lb lookupBuilder) columnsEqualToDocumentKey(paths []*joinPath, isCompatibl
 		columns = append(columns, candidates[at].column)
 	}
 	return columns
+}
+
+func allPathsEquate(paths []*joinPath, a, b columnRef) bool {
+	return slicesx.All(paths, func(p *joinPath) bool { return slices.Contains(p.columnsEqualTo(a), b) })
 }
 
 // columnsEqualTo returns the given column and all columns that the WHERE conditions make equal to
@@ -265,6 +270,6 @@ func (lb lookupBuilder) rowAffectsOnlyItsOwnDocument(it *fromItem, table *Relati
 	if table.Name != lb.key.relation.Name || it.walk != nil {
 		return false
 	}
-	paths := findJoinPathsToDocumentKey(it, lb.key, func(expr, int) bool { return true })
+	paths := findJoinPathsToDocumentKey(it, lb.key, anyColumn)
 	return paths != nil && lb.columnsEqualToDocumentKey(paths, func(c, key *Column) bool { return c.Name == key.Name }) != nil
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source/sqltree"
 )
 
@@ -68,7 +69,7 @@ func (a *analysis) recordColumnsNamedInQuery() {
 					d.Mentioned = append(d.Mentioned, c.Name)
 				}
 			}
-			d.Mentioned = slices.Compact(slices.Sorted(slices.Values(d.Mentioned)))
+			d.Mentioned = slicesx.SortedSet(d.Mentioned)
 		}
 	}
 }

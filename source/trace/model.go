@@ -70,6 +70,8 @@ type fromItem struct {
 	placement
 }
 
+func (b *selectBlock) hasItem(it *fromItem) bool { return slices.Contains(b.items, it) }
+
 // tables returns the FROM item's table, and its inheritance children unless the query says ONLY.
 func (it *fromItem) tables() []*Relation {
 	if it.only {
@@ -112,7 +114,8 @@ func (q *query) exprs() []expr {
 	if b := q.block; b != nil {
 		all = slices.Concat(all, b.where, b.outputs, []expr{b.head, b.tail})
 		for _, it := range b.items {
-			all = append(append(all, it.on...), it.subqueryOrFunctionExpr())
+			all = append(all, it.on...)
+			all = append(all, it.subqueryOrFunctionExpr())
 		}
 	}
 	return all

@@ -2,6 +2,8 @@ package trace
 
 import (
 	"slices"
+
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 const (
@@ -49,6 +51,9 @@ type pathFinder struct {
 	banned   map[*fromItem]bool
 	noInline map[*fromItem]bool // must not be inlined
 }
+
+// anyColumn is a pathFinder.available that accepts all columns.
+func anyColumn(expr, int) bool { return true }
 
 // findJoinPathsToDocumentKey returns the joins that lead from a table's changed rows to the keys of
 // the affected documents. There can be several, because each branch of a UNION needs its own join.
@@ -109,7 +114,7 @@ func (f *pathFinder) buildJoinToDocumentKey(unionBranches []int) *joinPath {
 		// Join the items in the reverse of the planner's order, so that all conditions that
 		// reference an item are known by the time it is joined.
 		it := slices.MaxFunc(p.pending, func(a, b *fromItem) int { return a.seq - b.seq })
-		p.pending = slices.DeleteFunc(p.pending, func(other *fromItem) bool { return other == it })
+		p.pending = slicesx.Without(p.pending, it)
 		p.addItemToJoin(it)
 	}
 	return p
@@ -186,10 +191,15 @@ func (p *joinPath) addItemToJoin(it *fromItem) {
 	copied := it.subqueryOrFunctionExpr()
 	if outer {
 		p.outer[it], copied = true, slices.Concat(copied, joinExprs(it.on, "and"))
-	} else if p.addWhereConditions(conditions); p.inlineDerivedTable(it) {
-		return
+	} else {
+		p.addWhereConditions(conditions)
+		if p.inlineDerivedTable(it) {
+			return
+		}
 	}
-	if recursion := it.relation == nil && it.subqueryOrFunctionExpr() == nil; recursion || copied.isUnsafeInGeneratedSQL() || !p.canEvaluate(copied) {
+
+	recursion := it.relation == nil && it.subqueryOrFunctionExpr() == nil
+	if recursion || copied.isUnsafeInGeneratedSQL() || !p.canEvaluate(copied) {
 		p.banned[it], p.retry = true, true
 		return
 	}
@@ -215,7 +225,7 @@ func (p *joinPath) inlineDerivedTable(it *fromItem) bool {
 	}
 	p.inlinedOutputs[it] = outputs
 	for _, i := range used {
-		p.addTablesReferencedBy(columnExpr(columnRef{item: it, column: i}))
+		p.addTablesReferencedBy(it.columnAt(i))
 	}
 	return true
 }
@@ -245,11 +255,13 @@ func (p *joinPath) inlineSubquery(sub *fromItem, equals []expr) bool {
 // that p.chosenBranches selects. It returns nil if the subquery cannot be flattened.
 func (p *joinPath) flattenSubqueryIntoJoin(q *query, usedColumns []int, outerRejectsNull bool) []expr {
 	blocks := q.blocks()
+	isComputed := func(column int) bool { return q.outputColumnInfo(column) == nil }
+	needsGrouping := func(b *selectBlock) bool {
+		return b.rewriteOutputsWithoutGrouping(usedColumns, outerRejectsNull) == nil
+	}
 	if q.recursion != nil || len(blocks) > maxInlined ||
-		len(blocks) > 1 && slices.ContainsFunc(usedColumns, func(i int) bool { return q.outputColumnInfo(i) == nil }) ||
-		slices.ContainsFunc(blocks, func(b *selectBlock) bool {
-			return b.rewriteOutputsWithoutGrouping(usedColumns, outerRejectsNull) == nil
-		}) {
+		len(blocks) > 1 && slices.ContainsFunc(usedColumns, isComputed) ||
+		slices.ContainsFunc(blocks, needsGrouping) {
 		return nil
 	}
 	if len(p.chosenBranches) == len(p.branchCounts) {
@@ -279,7 +291,8 @@ func (b *selectBlock) rewriteOutputsWithoutGrouping(usedColumns []int, outerReje
 		case e.canInlineIntoOuterQuery():
 			outputs[i] = e
 		case len(e) == 2 && e[0].Is("min", "max") && e[1].inner.columnInfo() != nil:
-			outputs[i], extremes = e[1].inner, extremes+1
+			outputs[i] = e[1].inner
+			extremes++
 		default:
 			return nil
 		}
@@ -292,8 +305,9 @@ func (b *selectBlock) rewriteOutputsWithoutGrouping(usedColumns []int, outerReje
 		// has exactly the x that the group returns. So x must be a grouping column. Its type must
 		// also have no equal values that differ, such as 1.0 and 1.00.
 		for _, i := range usedColumns {
-			c := b.outputs[i].columnInfo()
-			if b.outputs[i].canInlineIntoOuterQuery() && (c == nil || !c.Exact || len(b.partitions) != 1 || !slices.ContainsFunc(b.partitions[0], b.outputs[i].equals)) {
+			output := b.outputs[i]
+			isGroupingColumn := len(b.partitions) == 1 && slices.ContainsFunc(b.partitions[0], output.equals)
+			if output.canInlineIntoOuterQuery() && (!isGroupingColumn || !output.isExactColumn()) {
 				return nil
 			}
 		}

@@ -68,7 +68,7 @@ func isJoinedToDocumentKey(it *fromItem) bool { return it.linked }
 func (p *planner) appendToJoinOrder(it *fromItem, conditions []expr, v conditionScope) {
 	p.placed = append(p.placed, it)
 	it.seq, it.guards, it.visibility = len(p.placed), conditions, v
-	it.linked = it.linked || it.subqueryOrFunctionExpr().referencesAny(isJoinedToDocumentKey) || slices.ContainsFunc(conditions, func(g expr) bool { return g.referencesAny(isJoinedToDocumentKey) })
+	it.linked = it.linked || it.subqueryOrFunctionExpr().referencesAny(isJoinedToDocumentKey) || slices.ContainsFunc(conditions, isLinkingCondition)
 }
 
 // planItemAfterItsSubqueries appends the tables in a FROM item's subqueries to the join order,
@@ -117,8 +117,13 @@ func (p *planner) planFromClause(b *selectBlock, pushed []expr, v conditionScope
 		p.addSubqueriesToJoinOrder(joinExprs(b.items[1].on, "and"), false, v)
 		return
 	}
-	bp := &selectPlanner{planner: p, visibility: v, conditions: newTerms(b.where, false), on: map[*fromItem][]*term{}, unplaced: slices.Clone(b.items)}
-	bp.conditions = append(bp.conditions, newTerms(pushed, true)...)
+	bp := &selectPlanner{
+		planner:    p,
+		visibility: v,
+		conditions: slices.Concat(newTerms(b.where, false), newTerms(pushed, true)),
+		on:         map[*fromItem][]*term{},
+		unplaced:   slices.Clone(b.items),
+	}
 	for _, it := range slices.Backward(b.items) {
 		// A left join acts as an inner join if a condition rejects its rows of NULLs. Its ON clause
 		// can then reject an earlier left join's rows of NULLs, so visit the joins last to first.
@@ -181,17 +186,14 @@ func (p *selectPlanner) planConditionSubqueries(terms []*term, v conditionScope)
 // document, although that row fails `a.id IS NULL`:
 //
 //	SELECT r.id FROM r LEFT JOIN a ON a.x = r.y WHERE a.id IS NULL
-func (p *selectPlanner) applicableConditions(it *fromItem) (terms []*term) {
+func (p *selectPlanner) applicableConditions(it *fromItem) []*term {
 	all := p.conditions
 	if it.staysOuterJoined() {
 		all = p.on[it]
 	}
-	for _, t := range all {
-		if t.referencesItem(it) && !p.referencesUnplannedItem(it, t.expr) && !t.referencesAny(p.visibility.excludesItem) && t.isScalar() {
-			terms = append(terms, t)
-		}
-	}
-	return terms
+	return slicesx.Filter(all, func(t *term) bool {
+		return t.referencesItem(it) && !p.referencesUnplannedItem(it, t.expr) && !t.referencesAny(p.visibility.excludesItem) && t.isScalar()
+	})
 }
 
 // referencesUnplannedItem reports whether an expression references another FROM item of the SELECT
@@ -280,7 +282,8 @@ func (p *selectPlanner) joinOrderRank(it *fromItem) int {
 func (p *selectPlanner) planNextFromItem() {
 	it := slices.MinFunc(p.unplaced, func(a, b *fromItem) int { return p.joinOrderRank(a) - p.joinOrderRank(b) })
 	terms := p.applicableConditions(it)
-	linked := it.subqueryOrFunctionExpr().referencesAny(isJoinedToDocumentKey) || slices.ContainsFunc(terms, func(t *term) bool { return t.subqueriesPlanned && t.referencesAny(isJoinedToDocumentKey) })
+	linked := it.subqueryOrFunctionExpr().referencesAny(isJoinedToDocumentKey) ||
+		slices.ContainsFunc(terms, func(t *term) bool { return t.subqueriesPlanned && t.referencesAny(isJoinedToDocumentKey) })
 	var guards []expr
 	for _, t := range terms {
 		if sub, _ := t.asSemiJoin(); !linked && !t.subqueriesPlanned && sub != nil && t.referencesAny(isJoinedToDocumentKey) {
@@ -296,7 +299,7 @@ func (p *selectPlanner) planNextFromItem() {
 	if !linked {
 		v = v.blockedBy(p.joinObstacle(it))
 	}
-	p.unplaced = slices.DeleteFunc(p.unplaced, func(other *fromItem) bool { return other == it })
+	p.unplaced = slicesx.Without(p.unplaced, it)
 	p.planItemAfterItsSubqueries(it, guards, v)
 
 	v.neverNullExtended = append(slices.Clone(v.neverNullExtended), it)
@@ -352,7 +355,7 @@ func (p *planner) addSubqueriesToJoinOrder(e expr, isConjunct bool, v conditionS
 		var guards []expr
 		if left != nil {
 			for n, value := range left.splitRowConstructor() {
-				guards = append(guards, conditionForInSubquery(columnExpr(columnRef{item: sub, column: n}), value, isConjunct && whole))
+				guards = append(guards, conditionForInSubquery(sub.columnAt(n), value, isConjunct && whole))
 			}
 		}
 		p.addQueryToJoinOrder(sub.query, sub, guards, v)
@@ -405,7 +408,7 @@ func (p *planner) planSelectListSubqueries(b *selectBlock, e expr, v conditionSc
 			p.addSubqueriesToJoinOrder(e[i:i+1], false, v)
 		case e[i].sub != nil:
 			scope := v.excludingItems(b.items...)
-			if e[i : i+1].referencesAny(func(it *fromItem) bool { return slices.Contains(b.items, it) }) {
+			if e[i : i+1].referencesAny(b.hasItem) {
 				scope = scope.blockedBy(obstacle{why: "a subquery reads the table for a row of totals, which ROLLUP or an aggregate adds"})
 			}
 			p.addSubqueriesToJoinOrder(e[i:i+1], false, scope)

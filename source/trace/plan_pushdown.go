@@ -1,6 +1,10 @@
 package trace
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+)
 
 // addQueryToJoinOrder adds the tables of a derived table or subquery q to the join order.
 // outerConditions are the enclosing query's conditions on the result of q. The argument `subquery`
@@ -86,12 +90,7 @@ func usesSameEqualityAsGroupBy(e expr, subquery *fromItem) (alike bool) {
 //	SELECT r.id, g.x FROM r
 //	JOIN (SELECT x, sum(y) AS y FROM a GROUP BY x) g ON g.x = r.x AND g.y = r.y
 func (p *planner) addSelectToJoinOrder(b *selectBlock, subquery *fromItem, outerConditions []expr, v conditionScope) {
-	var passed []expr
-	for _, g := range outerConditions {
-		if inner, ok := g.inlineDerivedTableColumns(subquery, b.outputs); ok && b.canPushDownCondition(g, subquery) {
-			passed = append(passed, inner.splitConjuncts()...)
-		}
-	}
+	passed := b.pushDown(outerConditions, subquery)
 
 	if !slices.ContainsFunc(passed, isLinkingCondition) && !slices.ContainsFunc(b.where, isLinkingCondition) {
 		if slices.ContainsFunc(outerConditions, isLinkingCondition) {
@@ -104,6 +103,18 @@ func (p *planner) addSelectToJoinOrder(b *selectBlock, subquery *fromItem, outer
 	for _, e := range append([]expr{b.head, b.tail}, b.outputs...) {
 		p.planSelectListSubqueries(b, e, v)
 	}
+}
+
+// pushDown returns the conditions on the input rows of a SELECT that follow from those on its
+// result.
+func (b *selectBlock) pushDown(outerConditions []expr, subquery *fromItem) (pushed []expr) {
+	for _, g := range outerConditions {
+		inner, ok := g.inlineDerivedTableColumns(subquery, b.outputs)
+		if ok && b.canPushDownCondition(g, subquery) {
+			pushed = append(pushed, inner.splitConjuncts()...)
+		}
+	}
+	return pushed
 }
 
 // canPushDownCondition reports whether a condition on the result of a SELECT can be applied to its
@@ -125,8 +136,7 @@ func (b *selectBlock) canPushDownCondition(g expr, subquery *fromItem) bool {
 	alike := usesSameEqualityAsGroupBy(g, subquery)
 	return !g.referencesColumn(subquery, func(at int) bool {
 		output := b.outputs[at]
-		c := output.columnInfo()
-		faithful := alike || c != nil && c.Exact
+		faithful := alike || output.isExactColumn()
 		if b.distinct && !faithful {
 			return true
 		}
@@ -136,7 +146,7 @@ func (b *selectBlock) canPushDownCondition(g expr, subquery *fromItem) bool {
 			}
 			return len(list) == 0 || slices.ContainsFunc(output.columnRefs(), func(r columnRef) bool {
 				c := r.columnInfo()
-				return slices.Contains(b.items, r.item) && (c == nil || !c.Exact || !slices.ContainsFunc(list, columnExpr(r).equals))
+				return b.hasItem(r.item) && (c == nil || !c.Exact || !slices.ContainsFunc(list, columnExpr(r).equals))
 			})
 		})
 	})
@@ -148,9 +158,10 @@ func (b *selectBlock) commonGroupingExprs() []expr {
 	if len(b.partitions) == 0 {
 		return nil
 	}
-	return slices.DeleteFunc(slices.Clone(b.partitions[0]), func(e expr) bool {
-		return !e.canInlineIntoOuterQuery() || len(e.splitRowConstructor()) > 1 || !e.referencesAny(func(it *fromItem) bool { return slices.Contains(b.items, it) }) ||
-			slices.ContainsFunc(b.partitions, func(list []expr) bool { return !slices.ContainsFunc(list, e.equals) })
+	return slicesx.Filter(b.partitions[0], func(e expr) bool {
+		isInList := func(list []expr) bool { return slices.ContainsFunc(list, e.equals) }
+		return e.canInlineIntoOuterQuery() && len(e.splitRowConstructor()) == 1 &&
+			e.referencesAny(b.hasItem) && slicesx.All(b.partitions, isInList)
 	})
 }
 
@@ -172,11 +183,12 @@ func (b *selectBlock) commonGroupingExprs() []expr {
 //	  SELECT y, rank() OVER w AS n FROM a WINDOW w AS (PARTITION BY x ORDER BY id)
 //	) l ON l.y = r.id
 func (p *planner) addSelfJoinOnGroupingColumns(b *selectBlock, subquery *fromItem, outerConditions []expr, v conditionScope) (terms []expr) {
-	common := b.commonGroupingExprs()
-	if len(common) == 0 || !slices.ContainsFunc(outerConditions, func(g expr) bool {
+	linksInputRows := func(g expr) bool {
 		_, ok := g.inlineDerivedTableColumns(subquery, b.outputs)
-		return ok && g.referencesAny(isJoinedToDocumentKey)
-	}) {
+		return ok && isLinkingCondition(g)
+	}
+	common := b.commonGroupingExprs()
+	if len(common) == 0 || !slices.ContainsFunc(outerConditions, linksInputRows) {
 		return nil
 	}
 	first := b.rebind()
@@ -187,18 +199,14 @@ func (p *planner) addSelfJoinOnGroupingColumns(b *selectBlock, subquery *fromIte
 		return nil
 	}
 	first.partitions = nil
-	var pushed []expr
-	for _, g := range outerConditions {
-		if inner, ok := g.inlineDerivedTableColumns(subquery, first.outputs); ok && first.canPushDownCondition(g, subquery) {
-			inner.markColumnsRead()
-			pushed = append(pushed, inner.splitConjuncts()...)
-		}
-	}
+	pushed := first.pushDown(outerConditions, subquery)
+	joinExprs(pushed, "and").markColumnsRead()
 	p.planFromClause(first, pushed, v)
 	for i, e := range common {
 		same := equalsExpr(e, theirs[i])
 		if !e.isNonNullableColumn() {
-			same = joinExprs([]expr{same, joinExprs([]expr{buildIsNullCondition(e), buildIsNullCondition(theirs[i])}, "and")}, "or")
+			bothNull := joinExprs([]expr{buildIsNullCondition(e), buildIsNullCondition(theirs[i])}, "and")
+			same = joinExprs([]expr{same, bothNull}, "or")
 		}
 		terms = append(terms, same)
 	}

@@ -36,7 +36,7 @@ func (p *planner) planRecursiveCTE(q *query, subquery *fromItem, outerConditions
 	// iteration copies the condition's columns unchanged.
 	carried := slices.DeleteFunc(slices.Clone(outerConditions), func(g expr) bool {
 		return g.referencesColumn(subquery, func(at int) bool {
-			return !recursive.outputs[at].equals(columnExpr(columnRef{item: q.recursion, column: at}))
+			return !recursive.outputs[at].equals(q.recursion.columnAt(at))
 		})
 	})
 	start := anchor.outputs[s.cteColumn]
@@ -46,7 +46,7 @@ func (p *planner) planRecursiveCTE(q *query, subquery *fromItem, outerConditions
 		if start.canInlineIntoOuterQuery() && !anchor.synthetic {
 			p.addSelectToJoinOrder(anchor, subquery, carried, v)
 			s.table.walk = &recursiveWalk{queryItem: s.table, from: s.joinColumn, to: s.nextColumn}
-			p.appendToJoinOrder(s.table, []expr{equalsExpr(columnExpr(columnRef{item: s.table, column: s.joinColumn}), start)}, v)
+			p.appendToJoinOrder(s.table, []expr{equalsExpr(s.table.columnAt(s.joinColumn), start)}, v)
 		}
 		return
 	}
@@ -63,7 +63,7 @@ func (p *planner) planRecursiveCTE(q *query, subquery *fromItem, outerConditions
 	for _, of := range []*fromItem{r.item, s.table} {
 		earlier := &fromItem{id: -1 - of.id, relation: of.relation, only: of.only}
 		earlier.walk = &recursiveWalk{queryItem: of, from: s.nextColumn, to: s.joinColumn}
-		p.appendToJoinOrder(earlier, []expr{equalsExpr(columnExpr(columnRef{item: earlier, column: s.nextColumn}), columnExpr(columnRef{item: s.table, column: s.joinColumn}))}, v)
+		p.appendToJoinOrder(earlier, []expr{equalsExpr(earlier.columnAt(s.nextColumn), s.table.columnAt(s.joinColumn))}, v)
 	}
 }
 

@@ -145,10 +145,8 @@ func (p *sqlPrinter) printOptionalClause(prefix string, e expr) string {
 }
 
 func (p *sqlPrinter) printSelect(b *selectBlock) string {
-	outputs := make([]string, len(b.outputs))
-	for i, e := range b.outputs {
-		outputs[i] = p.printExpr(e) + " AS " + numberedName("c", i)
-	}
+	outputs := p.printOutputs("c", b.outputs)
+
 	from := make([]string, len(b.items))
 	for i, it := range b.items {
 		switch {
@@ -160,7 +158,17 @@ func (p *sqlPrinter) printSelect(b *selectBlock) string {
 			from[i] = p.printJoin(it, it.outer)
 		}
 	}
-	return "SELECT" + p.printOptionalClause(" ", b.head) + " " + strings.Join(outputs, ", ") + strings.Join(from, "") + p.printWhere(b.where) + p.printOptionalClause(" ", b.tail)
+	return "SELECT" + p.printOptionalClause(" ", b.head) + " " + outputs + strings.Join(from, "") +
+		p.printWhere(b.where) + p.printOptionalClause(" ", b.tail)
+}
+
+// printOutputs prints a select list, whose columns are named by the prefix and their number.
+func (p *sqlPrinter) printOutputs(prefix string, list []expr) string {
+	outputs := make([]string, len(list))
+	for i, e := range list {
+		outputs[i] = p.printExpr(e) + " AS " + numberedName(prefix, i)
+	}
+	return strings.Join(outputs, ", ")
 }
 
 func (p *sqlPrinter) printWhere(terms []expr) string {
@@ -244,10 +252,8 @@ func (p *sqlPrinter) printFrom() string {
 // printOneSelectPerOrBranch prints the join from the changed rows to the document key. A join
 // condition with OR becomes one SELECT per branch, because each branch needs a different index.
 func (p *sqlPrinter) printOneSelectPerOrBranch(documentKey []expr, maxSelects int) (all []string) {
-	outputs := make([]string, len(documentKey))
-	for i, e := range documentKey {
-		outputs[i] = p.printExpr(e) + " AS " + numberedName("k", i)
-	}
+	outputs := p.printOutputs("k", documentKey)
+
 	variants := [][]expr{nil}
 	for _, term := range p.path.where {
 		alternatives := term.stripParens().split("or")
@@ -265,7 +271,7 @@ func (p *sqlPrinter) printOneSelectPerOrBranch(documentKey []expr, maxSelects in
 	}
 	from := p.printFrom()
 	for _, where := range variants {
-		all = append(all, "SELECT "+strings.Join(outputs, ", ")+" FROM "+from+p.printWhere(where))
+		all = append(all, "SELECT "+outputs+" FROM "+from+p.printWhere(where))
 	}
 	return all
 }

@@ -3,6 +3,7 @@ package trace
 import (
 	"slices"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/sqltree"
 )
@@ -17,11 +18,9 @@ func (a *analysis) warnOfNamesakeOfMainTable(in Input) []source.Advice {
 	}
 
 	_, name := source.SplitName(root.Name)
-	isMain := func(r *Relation) bool { return r.Name == root.Name }
 	var namesake *Relation
 	for _, r := range a.tablesRead(in.SQL, name) {
-		isChild := slices.ContainsFunc(root.Children, func(child *Relation) bool { return child.Name == r.Name })
-		if isMain(r) || isChild {
+		if r.Name == root.Name || root.hasChild(r) {
 			return nil
 		}
 
@@ -54,7 +53,7 @@ func (a *analysis) tablesRead(sql, name string) (all []*Relation) {
 
 	tokens, _ := sqltree.Lex(sql, a.Syntax) // after an error, it returns the tokens so far
 	for _, path := range sqltree.TableNames(tokens) {
-		if a.err != nil || !a.sameAlias(path[len(path)-1], name) {
+		if a.err != nil || !a.sameAlias(lastPart(path), name) {
 			continue
 		}
 
@@ -69,9 +68,11 @@ func (a *analysis) tablesRead(sql, name string) (all []*Relation) {
 // readsChildOfMainTable reports whether a FROM item reads a table that inherits from the
 // store's main table (Postgres table inheritance).
 func (a *analysis) readsChildOfMainTable(it *fromItem) bool {
-	return it != a.key && it.relation != nil && slices.ContainsFunc(it.tables(), func(table *Relation) bool {
-		return slices.ContainsFunc(a.key.relation.Children, func(child *Relation) bool { return child.Name == table.Name })
-	})
+	return it != a.key && it.relation != nil && slices.ContainsFunc(it.tables(), a.key.relation.hasChild)
+}
+
+func (r *Relation) hasChild(table *Relation) bool {
+	return slices.ContainsFunc(r.Children, func(child *Relation) bool { return child.Name == table.Name })
 }
 
 // addLookupsForInheritingTables handles the child tables that inherit from the store's main table,
@@ -84,15 +85,14 @@ func (a *analysis) addLookupsForInheritingTables(key []string) bool {
 		return false
 	}
 	a.definitions = append(a.definitions, "documents for the rows of inheriting tables")
+	takesKeyFromRow := func(l source.Lookup) bool { return l.Direct && slices.Equal(l.Inputs, key) }
 	for _, child := range root.Children {
 		d := a.tables[child.Name]
-		if d == nil || d.Unlogged || slices.ContainsFunc(d.Lookups, func(l source.Lookup) bool {
-			return l.Direct && slices.Equal(l.Inputs, key)
-		}) {
+		if d == nil || d.Unlogged || slices.ContainsFunc(d.Lookups, takesKeyFromRow) {
 			continue
 		}
 		l := source.Lookup{Reads: source.Reads{Columns: key}, Inputs: key, Direct: true, KeyColumns: len(key)}
-		l.LacksOld = !child.WholeRow && slices.ContainsFunc(key, func(name string) bool { return !slices.Contains(child.Identity, name) })
+		l.LacksOld = !child.WholeRow && !slicesx.ContainsAll(child.Identity, key)
 		d.Reads, d.Lookups = mergeColumnSets(d.Reads, l.Reads), append(d.Lookups, l)
 	}
 	return true

@@ -39,8 +39,9 @@ import (
 	"reflect"
 	"slices"
 
-	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/sqltree"
 )
 
@@ -105,11 +106,9 @@ func Analyze(ctx context.Context, catalog Catalog, in Input) (*source.Trace, err
 
 // TableIsViewFault returns the Fault for a store whose table is a view.
 func TableIsViewFault(view *Relation) error {
-	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: view.Name + " is a view, and the WAL or binlog records changes only for tables",
-		Fix: "set the store's table to the underlying table that has one row per document, " +
-			"and set the store's query to SELECT * FROM " + view.SQL,
-	}
+	return faults.NewRetryableFault(view.Name+" is a view, and the WAL or binlog records changes only for tables",
+		"set the store's table to the underlying table that has one row per document, "+
+			"and set the store's query to SELECT * FROM "+view.SQL)
 }
 
 // bindAndPlan resolves the query's names, and chooses a join order for its tables. The store's main
@@ -122,7 +121,7 @@ func (a *analysis) bindAndPlan(in Input) {
 	top := a.newFromItem("")
 	top.query = a.bindSQL(in.SQL)
 	if a.failed() || a.key.relation == nil {
-		a.markUnsupported(fmt.Errorf("%s is not a table", in.Table))
+		a.markUnsupportedf("%s is not a table", in.Table)
 		return
 	}
 	a.top, a.key.linked = top.query, true
@@ -132,7 +131,7 @@ func (a *analysis) bindAndPlan(in Input) {
 	for _, name := range in.Key {
 		own, output := a.findField(keyFields, name), a.findField(outputFields(top, top.query.names), name)
 		if own == nil || output == nil {
-			a.markUnsupported(fmt.Errorf("cannot resolve the output column %s", name))
+			a.markUnsupportedf("cannot resolve the output column %s", name)
 			return
 		}
 		a.keys, guards = append(a.keys, own), append(guards, equalsExpr(output, own))
@@ -144,7 +143,7 @@ func (a *analysis) bindAndPlan(in Input) {
 // tableReferences returns the FROM items that are tables, including those that the planner could
 // not place in the join order.
 func (a *analysis) tableReferences() []*fromItem {
-	left := slices.DeleteFunc(slices.Clone(a.items), func(it *fromItem) bool { return it.seq > 0 || it.inCopy })
+	left := slicesx.Filter(a.items, func(it *fromItem) bool { return it.seq == 0 && !it.inCopy })
 	return slices.DeleteFunc(slices.Concat(a.placed, left), func(it *fromItem) bool { return it.relation == nil || it == a.key })
 }
 
@@ -231,16 +230,17 @@ func (a *analysis) addAffectedDocumentsQuery(ctx context.Context, catalog Catalo
 func (a *analysis) recordFullScansFromExplain(plan []Access) {
 	occurrences := a.tableReferences()
 	for _, step := range plan {
-		scanned := slices.DeleteFunc(slices.Clone(occurrences), func(it *fromItem) bool {
-			return it.relation.Name != step.Table && (step.Alias == "" || !a.sameAlias(it.alias, step.Alias))
+		scanned := slicesx.Filter(occurrences, func(it *fromItem) bool {
+			return it.relation.Name == step.Table || step.Alias != "" && a.sameAlias(it.alias, step.Alias)
 		})
 		// EXPLAIN may name a scanned table only by its alias, and different subqueries can use the
 		// same alias. If several tables match, assume that the scanned one is the first that has no
 		// usable index.
-		if at := slices.IndexFunc(scanned, func(it *fromItem) bool {
-			_, indexed := a.missingIndexes(it, it.guards, expr.asColumnRef, isJoinedToDocumentKey)
-			return !indexed
-		}); len(scanned) > 0 {
+		if len(scanned) > 0 {
+			at := slices.IndexFunc(scanned, func(it *fromItem) bool {
+				_, indexed := a.missingIndexes(joinInDocumentQuery(it))
+				return !indexed
+			})
 			step.Table = scanned[max(at, 0)].relation.Name
 		}
 		if step.Table == "" {
@@ -282,7 +282,7 @@ func (a *analysis) checkForeignKeyCascades(key []string) {
 				return a.hasColumn(c.Columns, input.Name)
 			})
 			follows := a.unsupported == nil && c.Parent == a.key.relation.Name && d.Table != c.Parent && slices.Equal(c.ParentColumns, key) &&
-				d.Untraced == "" && !slices.ContainsFunc(d.Lookups, func(l source.Lookup) bool { return !l.Direct || !slices.Equal(l.Inputs, c.Columns) })
+				d.Untraced == "" && slicesx.All(d.Lookups, func(l source.Lookup) bool { return l.Direct && slices.Equal(l.Inputs, c.Columns) })
 			if (c.Deletes || read) && !follows {
 				a.markQueryVolatile("the query reads " + d.Table + ", whose foreign key to " + c.Parent + " makes cascading changes that the binlog omits")
 			}
@@ -303,5 +303,5 @@ func (a *analysis) queryFingerprint() string {
 			parts = append(parts, child.SQL)
 		}
 	}
-	return fmt.Sprintf("%.12x", sha256.Sum256(fmt.Appendf(nil, "%q", slices.Compact(slices.Sorted(slices.Values(parts))))))
+	return fmt.Sprintf("%.12x", sha256.Sum256(fmt.Appendf(nil, "%q", slicesx.SortedSet(parts))))
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -116,7 +117,7 @@ func newCapturedTableEntry(table string, since source.Position) source.Coverage 
 // such a list, a table that it lacks or marks as dropped is not captured now. The stream captures
 // that table later, and records its missed changes.
 func InitialCapturedTables(storedTables []source.Coverage, tables []string) []source.Coverage {
-	covered := slices.DeleteFunc(slices.Clone(storedTables), func(c source.Coverage) bool { return !isDropped(c) })
+	covered := slicesx.Filter(storedTables, isDropped)
 
 	for _, table := range tables {
 		known := slices.IndexFunc(storedTables, func(c source.Coverage) bool { return c.Table == table })

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/go-mysql-org/go-mysql/mysql"
@@ -131,7 +130,7 @@ func (s *documentStatement) MainTableFilter() documents.MainTableFilter { return
 // explicitly.
 func (s *documentStatement) wholeRowQuerySQL(ctx context.Context, table string) (string, error) {
 	visible, err := s.resultColumns(ctx, "SELECT * FROM "+table)
-	hidden := slices.DeleteFunc(slices.Clone(s.key), func(name string) bool { return slices.Contains(fieldNames(visible), name) })
+	hidden := slicesx.Without(s.key, fieldNames(visible)...)
 
 	return "SELECT " + strings.Join(append([]string{"*"}, server.QuoteNames(hidden)...), ", ") + " FROM " + table, err
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/go-mysql-org/go-mysql/mysql"
 
 	"github.com/kafkasync/kafkasync/source"
-	"github.com/kafkasync/kafkasync/source/documents"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 	"github.com/kafkasync/kafkasync/source/trace"
 )
@@ -23,42 +22,33 @@ const tracing = "analyzing the query's dependencies"
 
 // NewTraceSession returns a session that analyzes queries on any primary.
 func (db *Database) NewTraceSession() source.TraceSession {
-	return traceSession{db.NewLoader(func() source.Position { return "" })}
+	return trace.NewSession(db.NewLoader, analyzeDependencies)
 }
 
-// traceSession implements source.TraceSession.
-type traceSession struct {
-	*documents.Loader[*documentConn]
-}
+func analyzeDependencies(ctx context.Context, c *documentConn, q source.Query) (*source.Trace, error) {
+	schema, name := source.SplitName(q.Table)
+	tables, err := newTraceCatalog(ctx, c, schema)
+	if err != nil {
+		return nil, err
+	}
 
-func (s traceSession) AnalyzeDependencies(ctx context.Context, q source.Query) (t *source.Trace, err error) {
-	err = s.WithConn(ctx, func(ctx context.Context, c *documentConn) error {
-		schema, name := source.SplitName(q.Table)
-		tables, err := newTraceCatalog(ctx, c, schema)
-		if err != nil {
-			return err
+	statement, err := c.prepareStatement(ctx, q)
+	if err != nil {
+		root, unknown := tables.Relation(ctx, []string{schema, name})
+		switch {
+		case root != nil && root.View != "":
+			return nil, trace.TableIsViewFault(root)
+		case root == nil && unknown == nil, server.IsMissingPrivilege(err), server.HasErrorCode(err, mysql.ER_COLUMNACCESS_DENIED_ERROR):
+			return nil, cmp.Or(tables.missingGrantsFault(ctx, q), err)
 		}
+		return nil, err
+	}
 
-		statement, err := c.prepareStatement(ctx, q)
-		if err != nil {
-			root, unknown := tables.Relation(ctx, []string{schema, name})
-			switch {
-			case root != nil && root.View != "":
-				return trace.TableIsViewFault(root)
-			case root == nil && unknown == nil, server.IsMissingPrivilege(err), server.HasErrorCode(err, mysql.ER_COLUMNACCESS_DENIED_ERROR):
-				return cmp.Or(tables.missingGrantsFault(ctx, q), err)
-			}
-			return err
-		}
-
-		plan, err := tables.explainDocumentQuery(ctx, statement)
-		if err == nil {
-			t, err = trace.Analyze(ctx, tables, trace.Input{Dialect: tables.dialect, Table: q.Table, Key: statement.key, SQL: statement.query, Plan: plan})
-		}
-		return err
-	})
-
-	return t, err
+	plan, err := tables.explainDocumentQuery(ctx, statement)
+	if err != nil {
+		return nil, err
+	}
+	return trace.Analyze(ctx, tables, trace.Input{Dialect: tables.dialect, Table: q.Table, Key: statement.key, SQL: statement.query, Plan: plan})
 }
 
 // explainDocumentQuery runs EXPLAIN for loading one document and for loading several, and returns

@@ -5,12 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
@@ -114,7 +114,7 @@ func resumeRank(found server.Info, err error) (rank int) {
 // qualifies. If a server is still catching up, that server's error is returned instead.
 func (s *Chooser) connectToNewPrimary(ctx context.Context, old *server.Session, at binlog.Position, refused error) (*server.Session, error) {
 	// The hosts before the old primary were tried already, but may only have timed out.
-	others := slices.DeleteFunc(slices.Clone(s.dialer.Hosts), func(host string) bool { return host == old.Server.Host })
+	others := slicesx.Without(s.dialer.Hosts, old.Server.Host)
 
 	for _, host := range others {
 		c, err := wait.RetryOnTimeout(ctx, s.dialer.TimeoutPerHost(), func(ctx context.Context) (*server.Session, error) {

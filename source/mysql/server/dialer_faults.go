@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -91,27 +90,22 @@ const (
 )
 
 func (d *Dialer) tlsFault(err error) *kafkasync.Fault {
-	var (
-		host    x509.HostnameError
-		unknown x509.UnknownAuthorityError
-		invalid x509.CertificateInvalidError
-		verify  *tls.CertificateVerificationError
-		network *net.OpError
-	)
 	url := fmt.Sprintf("source.%s.url", d.Flavour)
 
-	switch {
-	case errors.As(err, &host):
+	if host, ok := errors.AsType[x509.HostnameError](err); ok {
 		return faults.NewRetryableFault("the server's certificate is not valid for the host "+host.Host,
 			"use a name from the certificate as the host in "+url+", or give the server a certificate for this host; or set tls=verify-ca, which does not check the name")
-	case errors.As(err, &unknown):
-		return faults.NewRetryableFault("the server's certificate is not signed by a trusted CA",
-			"set ssl-ca in "+url+" to the certificate file of the CA that signed the server's certificate")
-	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
-		return faults.NewRetryableFault("the server's certificate has expired, or is not valid yet", "renew the certificate on the server, or correct the clock of this machine")
-	case errors.As(err, &network) && network.Op == "remote error" && strings.Contains(network.Error(), "certificate"):
-		return faults.NewRetryableFault("the server rejects the client certificate of kafkasync", "set ssl-cert and ssl-key in "+url+" to a certificate signed by a CA that the server trusts")
-	case errors.As(err, &verify), errors.As(err, &invalid), errors.As(err, &network) && network.Op == "remote error":
+	}
+
+	fixes := faults.CertificateFixes{
+		UnknownCA:      "set ssl-ca in " + url + " to the certificate file of the CA that signed the server's certificate",
+		Expired:        "renew the certificate on the server, or correct the clock of this machine",
+		ClientRejected: "set ssl-cert and ssl-key in " + url + " to a certificate signed by a CA that the server trusts",
+	}
+	switch fault := fixes.Diagnose(err); {
+	case fault != nil:
+		return fault
+	case faults.IsHandshakeRefused(err):
 		return faults.NewRetryableFault("the server's TLS configuration does not match the TLS settings in the URL", "correct tls, ssl-ca, ssl-cert and ssl-key in "+url+", or the server's certificate")
 	case isTLSUnsupported(err):
 		return faults.NewRetryableFault("the server does not accept TLS",

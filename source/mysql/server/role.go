@@ -4,13 +4,13 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 )
@@ -277,7 +277,7 @@ func (d *Dialer) QueryRoleAmongHosts(ctx context.Context, c *Session) (Role, err
 
 	var newest atomic.Pointer[binlog.Position]
 	var peers sync.WaitGroup
-	for _, host := range slices.DeleteFunc(slices.Clone(d.Hosts), func(host string) bool { return host == c.Server.Host }) {
+	for _, host := range slicesx.Without(d.Hosts, c.Server.Host) {
 		peers.Go(func() {
 			if end, ok := d.binlogEndOfGroupPrimary(ctx, host, r.Group); ok {
 				newest.Store(&end)

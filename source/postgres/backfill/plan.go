@@ -159,7 +159,7 @@ func (q *pagePlan) pageSQL(page source.Page) (sql string, args [][]byte, err err
 		// If the planner sees the LIMIT, it may scan in key order until enough rows match, possibly
 		// through the whole table. OFFSET 0 hides the LIMIT, so that the planner optimizes for
 		// finding all matching rows.
-		from = "(SELECT " + strings.Join(slices.Compact(slices.Sorted(slices.Values(columns))), ", ") + " FROM " + from + " OFFSET 0) AS found"
+		from = "(SELECT " + strings.Join(slicesx.SortedSet(columns), ", ") + " FROM " + from + " OFFSET 0) AS found"
 	}
 
 	return fmt.Sprintf("SELECT %s, %s FROM %s ORDER BY %s LIMIT %d", where, strings.Join(columns, ", "), from, key, page.Limit), args, nil

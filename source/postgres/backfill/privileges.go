@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/findings"
@@ -67,7 +68,7 @@ func UnreadableTablesFault(ctx context.Context, conn *pgx.Conn, sel source.Selec
 			wanted = nil // package capture reports the error
 		}
 
-		for _, name := range slices.Compact(slices.Sorted(slices.Values(slices.Concat(wanted, keys)))) {
+		for _, name := range slicesx.SortedSet(wanted, keys) {
 			oids = append(oids, t.OID)
 			columns = append(columns, name)
 			keyed = append(keyed, slices.Contains(keys, name))

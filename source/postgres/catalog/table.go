@@ -105,7 +105,7 @@ func (t *Table) LeafPartitionsOrSelf() []Relation {
 func (t *Table) IdentityColumns() []string {
 	var columns []string
 	for _, c := range t.Columns {
-		if !slices.ContainsFunc(t.LeafPartitionsOrSelf(), func(h Relation) bool { return !h.InReplicaIdentity(c.Name) }) {
+		if slicesx.All(t.LeafPartitionsOrSelf(), func(h Relation) bool { return h.InReplicaIdentity(c.Name) }) {
 			columns = append(columns, c.Name)
 		}
 	}

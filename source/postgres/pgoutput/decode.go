@@ -152,14 +152,8 @@ func (d *Decoder) decodeMessage(ctx context.Context, b *source.Batch, kind byte,
 		d.streams.handleStreamAbort(r)
 	case 'c':
 		err = d.handleStreamCommit(ctx, r)
-	case 'I':
-		err = d.decodeInsert(ctx, b, r)
-	case 'U':
-		err = d.decodeUpdate(ctx, b, r)
-	case ignoredUpdateMarker:
-		_, err = d.readOIDAndFindRelation(ctx, r)
-	case 'D':
-		err = d.decodeDelete(ctx, b, r)
+	case 'I', 'U', 'D', ignoredUpdateMarker:
+		err = d.decodeRowMessage(ctx, b, kind, r)
 	case 'T':
 		err = d.decodeTruncate(ctx, b, r)
 	case 'R':
@@ -188,12 +182,25 @@ func (d *Decoder) decodeCommit(r *reader) {
 	d.Open = false
 }
 
-func (d *Decoder) decodeInsert(ctx context.Context, b *source.Batch, r *reader) error {
+func (d *Decoder) decodeRowMessage(ctx context.Context, b *source.Batch, kind byte, r *reader) error {
 	rel, err := d.readOIDAndFindRelation(ctx, r)
-	if rel == nil || err != nil {
+	if rel == nil || err != nil || kind == ignoredUpdateMarker {
 		return err
 	}
+	if kind == 'I' {
+		return d.decodeInsert(b, rel, r)
+	}
 
+	if err := d.relations.requireOldKeysInWAL(rel, d.Selector); err != nil {
+		return err
+	}
+	if kind == 'U' {
+		return d.decodeUpdate(b, rel, r)
+	}
+	return d.decodeDelete(b, rel, r)
+}
+
+func (d *Decoder) decodeInsert(b *source.Batch, rel *relation, r *reader) error {
 	if err := expectTupleKind(r, 'N'); err != nil {
 		return err
 	}
@@ -203,20 +210,12 @@ func (d *Decoder) decodeInsert(ctx context.Context, b *source.Batch, r *reader) 
 	return err
 }
 
-func (d *Decoder) decodeUpdate(ctx context.Context, b *source.Batch, r *reader) error {
-	rel, err := d.readOIDAndFindRelation(ctx, r)
-	if rel == nil || err != nil {
-		return err
-	}
-	if err := d.relations.requireOldKeysInWAL(rel, d.Selector); err != nil {
-		return err
-	}
-
-	var old []source.Value
+func (d *Decoder) decodeUpdate(b *source.Batch, rel *relation, r *reader) (err error) {
 	if changesOnlyIgnoredColumns(*r, rel.ignored) {
 		return nil
 	}
 
+	var old []source.Value
 	kind := r.byte()
 	if kind == 'K' || kind == 'O' {
 		if old, err = rel.decodeOldRow(b, r, kind); err != nil {
@@ -233,15 +232,7 @@ func (d *Decoder) decodeUpdate(ctx context.Context, b *source.Batch, r *reader) 
 	return err
 }
 
-func (d *Decoder) decodeDelete(ctx context.Context, b *source.Batch, r *reader) error {
-	rel, err := d.readOIDAndFindRelation(ctx, r)
-	if rel == nil || err != nil {
-		return err
-	}
-	if err := d.relations.requireOldKeysInWAL(rel, d.Selector); err != nil {
-		return err
-	}
-
+func (d *Decoder) decodeDelete(b *source.Batch, rel *relation, r *reader) error {
 	kind := r.byte()
 	if kind != 'K' && kind != 'O' {
 		return fmt.Errorf("decoding the WAL: a delete has the unexpected tuple type %q", kind)

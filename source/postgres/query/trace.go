@@ -14,7 +14,6 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/kafkasync/kafkasync/source"
-	"github.com/kafkasync/kafkasync/source/documents"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres/backfill"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
@@ -22,39 +21,31 @@ import (
 	"github.com/kafkasync/kafkasync/source/trace"
 )
 
-// NewTraceSession returns a session that analyzes queries on any primary.
+// NewTraceSession returns a session that analyzes queries on any primary. It does not share a
+// connection with other loaders, because the analysis changes the planner's settings.
 func (db *Database) NewTraceSession() source.TraceSession {
-	return traceSession{db.NewLoader(func() source.Position { return "" }), db}
+	return trace.NewSession(db.NewLoader, db.analyzeDependencies)
 }
 
-// traceSession implements source.TraceSession. It does not share a connection with other loaders,
-// because analyzing a query's dependencies changes the planner's settings.
-type traceSession struct {
-	*documents.Loader[*documentConn]
-
-	db *Database
-}
-
-func (s traceSession) AnalyzeDependencies(ctx context.Context, q source.Query) (t *source.Trace, err error) {
-	err = s.WithConn(ctx, func(ctx context.Context, c *documentConn) error {
-		if !c.prefersIndexes {
-			if _, err := c.conn.Exec(ctx, preferIndexesSQL); err != nil {
-				return server.Classify(err, "analyzing the query of "+q.Table)
-			}
-			c.prefersIndexes = true
+func (db *Database) analyzeDependencies(ctx context.Context, c *documentConn, q source.Query) (*source.Trace, error) {
+	if !c.prefersIndexes {
+		if _, err := c.conn.Exec(ctx, preferIndexesSQL); err != nil {
+			return nil, server.Classify(err, "analyzing the query of "+q.Table)
 		}
+		c.prefersIndexes = true
+	}
 
-		catalog := &traceCatalog{conn: c.conn}
-		statement, err := c.prepareStatement(ctx, q)
-		if err != nil {
-			return s.db.explainPrepareError(ctx, catalog, q, err)
-		}
-		if t, err = catalog.analyzeQueryDependencies(ctx, statement); err != nil {
-			return statement.classifyError(err)
-		}
-		return nil
-	})
-	return t, err
+	catalog := &traceCatalog{conn: c.conn}
+	statement, err := c.prepareStatement(ctx, q)
+	if err != nil {
+		return nil, db.explainPrepareError(ctx, catalog, q, err)
+	}
+
+	t, err := catalog.analyzeQueryDependencies(ctx, statement)
+	if err != nil {
+		return t, statement.classifyError(err)
+	}
+	return t, nil
 }
 
 // explainPrepareError replaces the error from preparing a query with a Fault that suggests a fix,

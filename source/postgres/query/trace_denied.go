@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/documents"
 	"github.com/kafkasync/kafkasync/source/faults"
@@ -141,7 +142,7 @@ func (c *catalogForDeniedQuery) Explain(context.Context, *source.Lookup) ([]trac
 func (c *catalogForDeniedQuery) adviseMissingGrants(role string) faults.Fix {
 	var fixes []string
 	add := func(privilege string, objects []string) {
-		objects = slices.Compact(slices.Sorted(slices.Values(objects)))
+		objects = slicesx.SortedSet(objects)
 		if len(objects) > 0 {
 			fixes = append(fixes, fmt.Sprintf("GRANT %s %s TO %s;", privilege, strings.Join(objects, ", "), server.QuoteName(role)))
 		}

@@ -223,9 +223,7 @@ func distinctConnectErrorTexts(attempts []error) []string {
 
 	for _, attempt := range attempts {
 		text := JoinLines(attempt.Error())
-		if !slices.Contains(texts, text) {
-			texts = append(texts, text)
-		}
+		texts = slicesx.AppendNew(texts, text)
 		hasOtherError[addressInConnectError(text)] = hasOtherError[addressInConnectError(text)] || !strings.Contains(text, refusedTLS)
 	}
 
@@ -242,31 +240,22 @@ func addressInConnectError(errorText string) string {
 
 // tlsFault returns the Fault for a failed TLS handshake, nil for any other error.
 func tlsFault(err error) *kafkasync.Fault {
-	var (
-		host    x509.HostnameError
-		unknown x509.UnknownAuthorityError
-		invalid x509.CertificateInvalidError
-		verify  *tls.CertificateVerificationError
-		header  tls.RecordHeaderError
-		network *net.OpError
-	)
-
-	switch {
-	case errors.As(err, &host):
+	if host, ok := errors.AsType[x509.HostnameError](err); ok {
 		return faults.NewRetryableFault(fmt.Sprintf("the server's certificate is not valid for the host %s; it is valid for %s",
 			host.Host, certificateHostNames(host.Certificate)),
 			"use a name from the certificate as the host in source.postgres.url, or give the server a certificate for this host; "+
 				"or set sslmode=verify-ca, which skips the host name check")
-	case errors.As(err, &unknown):
-		return faults.NewRetryableFault("the server's certificate is not signed by a trusted CA",
-			"set sslrootcert in source.postgres.url to the certificate file of the CA that signed the server's certificate")
-	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
-		return faults.NewRetryableFault("the server's certificate has expired, or is not valid yet",
-			"renew the server's certificate (ssl_cert_file) and run SELECT pg_reload_conf(); or correct the clock of this machine")
-	case errors.As(err, &network) && network.Op == "remote error" && strings.Contains(network.Error(), "certificate"):
-		return faults.NewRetryableFault("the server rejects the client certificate of kafkasync",
-			"set sslcert and sslkey in source.postgres.url to a certificate that is signed by a CA in the server's ssl_ca_file and has not expired")
-	case errors.As(err, &verify), errors.As(err, &invalid), errors.As(err, &header), network != nil && network.Op == "remote error":
+	}
+
+	fixes := faults.CertificateFixes{
+		UnknownCA:      "set sslrootcert in source.postgres.url to the certificate file of the CA that signed the server's certificate",
+		Expired:        "renew the server's certificate (ssl_cert_file) and run SELECT pg_reload_conf(); or correct the clock of this machine",
+		ClientRejected: "set sslcert and sslkey in source.postgres.url to a certificate that is signed by a CA in the server's ssl_ca_file and has not expired",
+	}
+	switch fault := fixes.Diagnose(err); {
+	case fault != nil:
+		return fault
+	case faults.IsHandshakeRefused(err), errors.As(err, new(tls.RecordHeaderError)):
 		return faults.NewRetryableFault("the TLS handshake with the server failed",
 			"correct sslmode, sslrootcert, sslcert and sslkey in source.postgres.url, or the server's certificate")
 	case strings.Contains(err.Error(), "channel binding required"): // pgx has no error type

@@ -34,8 +34,24 @@ func samplesExpectingServerText(sql ...string) (samples []Sample) {
 
 // Types returns all column types of MySQL and MariaDB. VECTOR is missing if the tests run MySQL 8.
 func Types() []Type {
-	all := slices.Concat(numberTypes(), floatTypes(), textTypes(), binaryTypes(), timeTypes(), zeroDateTypes(), uuidAndInetTypes())
+	all := slices.Concat(
+		numberTypes(),
+		withKind(source.Float, floatTypes()),
+		withKind(source.Text, textTypes()),
+		withKind(source.Binary, binaryTypes()),
+		withKind(source.Text, timeTypes()),
+		withKind(source.Text, zeroDateTypes()),
+		uuidAndInetTypes(),
+	)
 	return slices.DeleteFunc(all, func(k Type) bool { return k.Name == "vector(3)" && strings.HasPrefix(os.Getenv("DEVTEST_MYSQL"), "8.") })
+}
+
+// withKind sets the Kind of all types.
+func withKind(kind source.Kind, types []Type) []Type {
+	for i := range types {
+		types[i].Kind = kind
+	}
+	return types
 }
 
 func numberTypes() []Type {
@@ -80,10 +96,10 @@ func numberTypes() []Type {
 
 func floatTypes() []Type {
 	return []Type{
-		{Name: "float", Kind: source.Float, Values: []Sample{
+		{Name: "float", Values: []Sample{
 			{"0.1", "0.1"}, {"3.4028235e38", "3.4028235e+38"}, {"-1.4e-45", "-1e-45"}, {"16777216", "16777216"}, {"1e21", "1e+21"}, {"1e-7", "1e-7"}, {"0.000001", "0.000001"}, {"-0e0", "0"},
 		}},
-		{Name: "double", Kind: source.Float, Values: []Sample{
+		{Name: "double", Values: []Sample{
 			{"0.1", "0.1"},
 			{"1e20", "100000000000000000000"},
 			{"1e21", "1e+21"},
@@ -95,35 +111,35 @@ func floatTypes() []Type {
 			{"0.1e0 + 0.2e0", "0.30000000000000004"},
 			{"-2.5", "-2.5"},
 		}},
-		{Name: "float(7,2)", Kind: source.Float, Values: []Sample{{"1234.567", "1234.57"}}},
-		{Name: "double(10,3)", Kind: source.Float, Values: []Sample{{"1234.5678", "1234.568"}}},
+		{Name: "float(7,2)", Values: []Sample{{"1234.567", "1234.57"}}},
+		{Name: "double(10,3)", Values: []Sample{{"1234.5678", "1234.568"}}},
 	}
 }
 
 func textTypes() []Type {
 	long := func(n int) string { return fmt.Sprintf("REPEAT('é', %d)", n) }
 	types := []Type{
-		{Name: "char(5)", Kind: source.Text, Values: samplesExpectingServerText("''", "'ab'", "'ab  '", "'日本🍵'", "'a b c'")},
+		{Name: "char(5)", Values: samplesExpectingServerText("''", "'ab'", "'ab  '", "'日本🍵'", "'a b c'")},
 		// The column can hold more than 255 bytes, so a value's length takes two bytes.
-		{Name: "char(255)", Kind: source.Text, Values: samplesExpectingServerText(long(255), "'x'")},
+		{Name: "char(255)", Values: samplesExpectingServerText(long(255), "'x'")},
 		// 64 characters of utf8mb4 are 256 bytes, the smallest size with a two-byte length.
-		{Name: "char(64)", Kind: source.Text, Values: samplesExpectingServerText(long(64), "'x'")},
-		{Name: "char(63)", Kind: source.Text, Values: samplesExpectingServerText(long(63), "'x'")},
-		{Name: "char(0)", Kind: source.Text, Values: []Sample{{"''", ""}}},
-		{Name: "varchar(63)", Kind: source.Text, Values: samplesExpectingServerText(long(63), "'v  '", `'a"b\\c\n\t€🍵'`, "'a\\0b'")},
-		{Name: "varchar(64)", Kind: source.Text, Values: samplesExpectingServerText(long(64), "''")},
-		{Name: "varchar(5000)", Kind: source.Text, Values: samplesExpectingServerText(long(5000))},
-		{Name: "tinytext", Kind: source.Text, Values: samplesExpectingServerText(long(127))},
-		{Name: "text", Kind: source.Text, Values: samplesExpectingServerText(long(20000), "''")},
-		{Name: "mediumtext", Kind: source.Text, Values: samplesExpectingServerText(long(40000))},
-		{Name: "longtext", Kind: source.Text, Values: samplesExpectingServerText(long(500000))},
-		{Name: "enum('a', 'b,c', 'é', '')", Kind: source.Text, Values: samplesExpectingServerText("'a'", "'b,c'", "'é'", "''", "'nothing'", "0")},
-		{Name: "enum('é', 'ü') character set latin1", Kind: source.Text, Values: samplesExpectingServerText("'é'", "'ü'")},
-		{Name: "enum('é', '日本') character set ucs2", Kind: source.Text, Values: samplesExpectingServerText("'é'", "'日本'")},
-		{Name: "enum('a', 'é') character set binary", Kind: source.Text, Values: samplesExpectingServerText("'é'")},
-		{Name: "set('a', 'b', 'é')", Kind: source.Text, Values: samplesExpectingServerText("''", "'a'", "'é,a'", "7")},
-		{Name: "set('é', 'ü') character set cp850", Kind: source.Text, Values: samplesExpectingServerText("'ü,é'")},
-		{Name: "json", Kind: source.Text, Only: "mariadb", Values: samplesExpectingServerText(`'{"b":  1, "a": "€"}'`)},
+		{Name: "char(64)", Values: samplesExpectingServerText(long(64), "'x'")},
+		{Name: "char(63)", Values: samplesExpectingServerText(long(63), "'x'")},
+		{Name: "char(0)", Values: []Sample{{"''", ""}}},
+		{Name: "varchar(63)", Values: samplesExpectingServerText(long(63), "'v  '", `'a"b\\c\n\t€🍵'`, "'a\\0b'")},
+		{Name: "varchar(64)", Values: samplesExpectingServerText(long(64), "''")},
+		{Name: "varchar(5000)", Values: samplesExpectingServerText(long(5000))},
+		{Name: "tinytext", Values: samplesExpectingServerText(long(127))},
+		{Name: "text", Values: samplesExpectingServerText(long(20000), "''")},
+		{Name: "mediumtext", Values: samplesExpectingServerText(long(40000))},
+		{Name: "longtext", Values: samplesExpectingServerText(long(500000))},
+		{Name: "enum('a', 'b,c', 'é', '')", Values: samplesExpectingServerText("'a'", "'b,c'", "'é'", "''", "'nothing'", "0")},
+		{Name: "enum('é', 'ü') character set latin1", Values: samplesExpectingServerText("'é'", "'ü'")},
+		{Name: "enum('é', '日本') character set ucs2", Values: samplesExpectingServerText("'é'", "'日本'")},
+		{Name: "enum('a', 'é') character set binary", Values: samplesExpectingServerText("'é'")},
+		{Name: "set('a', 'b', 'é')", Values: samplesExpectingServerText("''", "'a'", "'é,a'", "7")},
+		{Name: "set('é', 'ü') character set cp850", Values: samplesExpectingServerText("'ü,é'")},
+		{Name: "json", Only: "mariadb", Values: samplesExpectingServerText(`'{"b":  1, "a": "€"}'`)},
 	}
 	var many, numbers string
 	for i := range 300 {
@@ -133,11 +149,11 @@ func textTypes() []Type {
 		}
 	}
 	types = append(types,
-		Type{Name: "enum(" + many[2:] + ")", Kind: source.Text, Values: samplesExpectingServerText("'e0'", "'e255'", "'e299'")},
-		Type{Name: "set('first'" + numbers + ")", Kind: source.Text, Values: samplesExpectingServerText("'first'", "'s62'", "18446744073709551615", "'s7,s62'")})
+		Type{Name: "enum(" + many[2:] + ")", Values: samplesExpectingServerText("'e0'", "'e255'", "'e299'")},
+		Type{Name: "set('first'" + numbers + ")", Values: samplesExpectingServerText("'first'", "'s62'", "18446744073709551615", "'s7,s62'")})
 	for charset, texts := range charsetSamples() {
 		for _, name := range []string{"char(20)", "varchar(20)", "text"} {
-			types = append(types, Type{Name: name + " character set " + charset, Kind: source.Text, Values: samplesExpectingServerText(texts...)})
+			types = append(types, Type{Name: name + " character set " + charset, Values: samplesExpectingServerText(texts...)})
 		}
 	}
 	return types
@@ -173,57 +189,62 @@ func charsetSamples() map[string][]string {
 }
 
 func binaryTypes() []Type {
-	return []Type{
-		{Name: "binary(4)", Only: "mysql", Kind: source.Binary, Shown: "LOWER(HEX(v))", Values: samplesExpectingServerText("''", "'a'", "X'00ff00'", "X'00000000'", "'abcd'")},
-		{Name: "binary(5)", Kind: source.Binary, Shown: "LOWER(HEX(v))", Values: samplesExpectingServerText("''", "'a  '", "X'00ff00'")},
-		{Name: "binary(255)", Kind: source.Binary, Shown: "LOWER(HEX(v))", Values: samplesExpectingServerText("'a'", "REPEAT('x', 255)")},
-		{Name: "varbinary(5)", Kind: source.Binary, Shown: "LOWER(HEX(v))", Values: samplesExpectingServerText("''", "X'00ff00'")},
-		{Name: "varbinary(300)", Kind: source.Binary, Shown: "LOWER(HEX(v))", Values: samplesExpectingServerText("REPEAT(X'00', 300)")},
-		{Name: "char(5) character set binary", Kind: source.Binary, Shown: "LOWER(HEX(v))", Values: samplesExpectingServerText("X'ff00'")},
-		{Name: "tinyblob", Kind: source.Binary, Shown: "LOWER(HEX(v))", Values: samplesExpectingServerText("X'00ff'")},
-		{Name: "blob", Kind: source.Binary, Shown: "LOWER(HEX(v))", Values: samplesExpectingServerText("X'00ff'", "''", "REPEAT(X'fe', 65535)")},
-		{Name: "mediumblob", Kind: source.Binary, Shown: "LOWER(HEX(v))", Values: samplesExpectingServerText("REPEAT(X'fe', 70000)")},
-		{Name: "longblob", Kind: source.Binary, Shown: "LOWER(HEX(v))", Values: samplesExpectingServerText("REPEAT(X'fe', 70000)")},
-		{Name: "geometry", Kind: source.Binary, Shown: "LOWER(HEX(v))", Values: samplesExpectingServerText("ST_GeomFromText('POINT(1 2)')", "ST_GeomFromText('LINESTRING(0 0, 1 1)', 4326)")},
-		{Name: "point", Kind: source.Binary, Shown: "LOWER(HEX(v))", Values: samplesExpectingServerText("ST_GeomFromText('POINT(1 2)')")},
-		{Name: "vector(3)", Only: "mysql", Kind: source.Binary, Shown: "LOWER(HEX(v))", Values: samplesExpectingServerText("TO_VECTOR('[1, 2, 3]')")},
+	types := []Type{
+		{Name: "binary(4)", Only: "mysql", Values: samplesExpectingServerText("''", "'a'", "X'00ff00'", "X'00000000'", "'abcd'")},
+		{Name: "binary(5)", Values: samplesExpectingServerText("''", "'a  '", "X'00ff00'")},
+		{Name: "binary(255)", Values: samplesExpectingServerText("'a'", "REPEAT('x', 255)")},
+		{Name: "varbinary(5)", Values: samplesExpectingServerText("''", "X'00ff00'")},
+		{Name: "varbinary(300)", Values: samplesExpectingServerText("REPEAT(X'00', 300)")},
+		{Name: "char(5) character set binary", Values: samplesExpectingServerText("X'ff00'")},
+		{Name: "tinyblob", Values: samplesExpectingServerText("X'00ff'")},
+		{Name: "blob", Values: samplesExpectingServerText("X'00ff'", "''", "REPEAT(X'fe', 65535)")},
+		{Name: "mediumblob", Values: samplesExpectingServerText("REPEAT(X'fe', 70000)")},
+		{Name: "longblob", Values: samplesExpectingServerText("REPEAT(X'fe', 70000)")},
+		{Name: "geometry", Values: samplesExpectingServerText("ST_GeomFromText('POINT(1 2)')", "ST_GeomFromText('LINESTRING(0 0, 1 1)', 4326)")},
+		{Name: "point", Values: samplesExpectingServerText("ST_GeomFromText('POINT(1 2)')")},
+		{Name: "vector(3)", Only: "mysql", Values: samplesExpectingServerText("TO_VECTOR('[1, 2, 3]')")},
 	}
+
+	for i := range types {
+		types[i].Shown = "LOWER(HEX(v))"
+	}
+	return types
 }
 
 func timeTypes() []Type {
 	return []Type{
-		{Name: "date", Kind: source.Text, Values: samplesExpectingServerText("'2026-11-21'", "'1000-01-01'", "'9999-12-31'", "'0001-02-03'")},
-		{Name: "time", Kind: source.Text, Values: samplesExpectingServerText("'10:50:00'", "'-838:59:59'", "'838:59:59'", "'00:00:00'", "'-00:00:01'")},
-		{Name: "time(1)", Kind: source.Text, Values: []Sample{{"'10:50:00.5'", "10:50:00.5"}, {"'-00:00:00.1'", "-00:00:00.1"}, {"'-1:02:03'", "-01:02:03"}}},
-		{Name: "time(2)", Kind: source.Text, Values: []Sample{{"'-00:00:01.99'", "-00:00:01.99"}, {"'-00:00:02.00'", "-00:00:02"}, {"'838:59:58.99'", "838:59:58.99"}}},
-		{Name: "time(3)", Kind: source.Text, Values: []Sample{{"'-100:00:01.999'", "-100:00:01.999"}, {"'00:00:00.010'", "00:00:00.01"}}},
-		{Name: "time(4)", Kind: source.Text, Values: []Sample{{"'-00:00:00.0001'", "-00:00:00.0001"}}},
-		{Name: "time(5)", Kind: source.Text, Values: []Sample{{"'-00:00:00.00001'", "-00:00:00.00001"}}},
-		{Name: "time(6)", Kind: source.Text, Values: []Sample{{"'-838:59:58.999999'", "-838:59:58.999999"}, {"'00:00:00.000001'", "00:00:00.000001"}, {"'1:00:00'", "01:00:00"}}},
-		{Name: "datetime", Kind: source.Text, Values: []Sample{{"'2026-11-21 10:50:00'", "2026-11-21T10:50:00"}, {"'9999-12-31 23:59:59'", "9999-12-31T23:59:59"}, {"'1000-01-01 00:00:00'", "1000-01-01T00:00:00"}}},
-		{Name: "datetime(1)", Kind: source.Text, Values: []Sample{{"'2026-11-21 10:50:00.5'", "2026-11-21T10:50:00.5"}}},
-		{Name: "datetime(2)", Kind: source.Text, Values: []Sample{{"'2026-11-21 10:50:00.05'", "2026-11-21T10:50:00.05"}}},
-		{Name: "datetime(3)", Kind: source.Text, Values: []Sample{{"'2026-11-21 10:50:00.120'", "2026-11-21T10:50:00.12"}}},
-		{Name: "datetime(4)", Kind: source.Text, Values: []Sample{{"'2026-11-21 10:50:00.0001'", "2026-11-21T10:50:00.0001"}}},
-		{Name: "datetime(5)", Kind: source.Text, Values: []Sample{{"'2026-11-21 10:50:00.00001'", "2026-11-21T10:50:00.00001"}}},
-		{Name: "datetime(6)", Kind: source.Text, Values: []Sample{{"'2026-11-21 10:50:00.999999'", "2026-11-21T10:50:00.999999"}, {"'2026-11-21 10:50:00'", "2026-11-21T10:50:00"}}},
-		{Name: "timestamp null", Kind: source.Text, Values: []Sample{{"'1970-01-01 00:00:01'", "1970-01-01T00:00:01Z"}, {"'2038-01-19 03:14:07'", "2038-01-19T03:14:07Z"}, {"'2024-02-29 23:59:59'", "2024-02-29T23:59:59Z"}}},
-		{Name: "timestamp(1) null", Kind: source.Text, Values: []Sample{{"'2026-11-21 10:50:00.5'", "2026-11-21T10:50:00.5Z"}}},
-		{Name: "timestamp(3) null", Kind: source.Text, Values: []Sample{{"'2026-11-21 10:50:00.12'", "2026-11-21T10:50:00.12Z"}}},
-		{Name: "timestamp(6) null", Kind: source.Text, Values: []Sample{{"'2038-01-19 03:14:07.999999'", "2038-01-19T03:14:07.999999Z"}, {"'2026-11-21 10:50:00'", "2026-11-21T10:50:00Z"}}},
+		{Name: "date", Values: samplesExpectingServerText("'2026-11-21'", "'1000-01-01'", "'9999-12-31'", "'0001-02-03'")},
+		{Name: "time", Values: samplesExpectingServerText("'10:50:00'", "'-838:59:59'", "'838:59:59'", "'00:00:00'", "'-00:00:01'")},
+		{Name: "time(1)", Values: []Sample{{"'10:50:00.5'", "10:50:00.5"}, {"'-00:00:00.1'", "-00:00:00.1"}, {"'-1:02:03'", "-01:02:03"}}},
+		{Name: "time(2)", Values: []Sample{{"'-00:00:01.99'", "-00:00:01.99"}, {"'-00:00:02.00'", "-00:00:02"}, {"'838:59:58.99'", "838:59:58.99"}}},
+		{Name: "time(3)", Values: []Sample{{"'-100:00:01.999'", "-100:00:01.999"}, {"'00:00:00.010'", "00:00:00.01"}}},
+		{Name: "time(4)", Values: []Sample{{"'-00:00:00.0001'", "-00:00:00.0001"}}},
+		{Name: "time(5)", Values: []Sample{{"'-00:00:00.00001'", "-00:00:00.00001"}}},
+		{Name: "time(6)", Values: []Sample{{"'-838:59:58.999999'", "-838:59:58.999999"}, {"'00:00:00.000001'", "00:00:00.000001"}, {"'1:00:00'", "01:00:00"}}},
+		{Name: "datetime", Values: []Sample{{"'2026-11-21 10:50:00'", "2026-11-21T10:50:00"}, {"'9999-12-31 23:59:59'", "9999-12-31T23:59:59"}, {"'1000-01-01 00:00:00'", "1000-01-01T00:00:00"}}},
+		{Name: "datetime(1)", Values: []Sample{{"'2026-11-21 10:50:00.5'", "2026-11-21T10:50:00.5"}}},
+		{Name: "datetime(2)", Values: []Sample{{"'2026-11-21 10:50:00.05'", "2026-11-21T10:50:00.05"}}},
+		{Name: "datetime(3)", Values: []Sample{{"'2026-11-21 10:50:00.120'", "2026-11-21T10:50:00.12"}}},
+		{Name: "datetime(4)", Values: []Sample{{"'2026-11-21 10:50:00.0001'", "2026-11-21T10:50:00.0001"}}},
+		{Name: "datetime(5)", Values: []Sample{{"'2026-11-21 10:50:00.00001'", "2026-11-21T10:50:00.00001"}}},
+		{Name: "datetime(6)", Values: []Sample{{"'2026-11-21 10:50:00.999999'", "2026-11-21T10:50:00.999999"}, {"'2026-11-21 10:50:00'", "2026-11-21T10:50:00"}}},
+		{Name: "timestamp null", Values: []Sample{{"'1970-01-01 00:00:01'", "1970-01-01T00:00:01Z"}, {"'2038-01-19 03:14:07'", "2038-01-19T03:14:07Z"}, {"'2024-02-29 23:59:59'", "2024-02-29T23:59:59Z"}}},
+		{Name: "timestamp(1) null", Values: []Sample{{"'2026-11-21 10:50:00.5'", "2026-11-21T10:50:00.5Z"}}},
+		{Name: "timestamp(3) null", Values: []Sample{{"'2026-11-21 10:50:00.12'", "2026-11-21T10:50:00.12Z"}}},
+		{Name: "timestamp(6) null", Values: []Sample{{"'2038-01-19 03:14:07.999999'", "2038-01-19T03:14:07.999999Z"}, {"'2026-11-21 10:50:00'", "2026-11-21T10:50:00Z"}}},
 	}
 }
 
 // zeroDateTypes returns the types with dates that do not exist.
 func zeroDateTypes() []Type {
 	return []Type{
-		{Name: "date", Kind: source.Text, Values: samplesExpectingServerText("'0000-00-00'", "'2026-00-00'", "'2026-11-00'", "'0000-01-00'")},
-		{Name: "datetime", Kind: source.Text, Values: samplesExpectingServerText("'0000-00-00 00:00:00'", "'2026-00-00 10:50:00'", "'2026-11-00 00:00:00'")},
-		{Name: "datetime(3)", Kind: source.Text, Values: samplesExpectingServerText("'0000-00-00 00:00:00'", "'2026-00-01 10:50:00.5'")},
-		{Name: "timestamp null", Kind: source.Text, Values: samplesExpectingServerText("'0000-00-00 00:00:00'")},
-		{Name: "timestamp(6) null", Kind: source.Text, Values: samplesExpectingServerText("'0000-00-00 00:00:00'")},
+		{Name: "date", Values: samplesExpectingServerText("'0000-00-00'", "'2026-00-00'", "'2026-11-00'", "'0000-01-00'")},
+		{Name: "datetime", Values: samplesExpectingServerText("'0000-00-00 00:00:00'", "'2026-00-00 10:50:00'", "'2026-11-00 00:00:00'")},
+		{Name: "datetime(3)", Values: samplesExpectingServerText("'0000-00-00 00:00:00'", "'2026-00-01 10:50:00.5'")},
+		{Name: "timestamp null", Values: samplesExpectingServerText("'0000-00-00 00:00:00'")},
+		{Name: "timestamp(6) null", Values: samplesExpectingServerText("'0000-00-00 00:00:00'")},
 		// The day does not exist, but the server does not check that in this sql_mode.
-		{Name: "date", Kind: source.Text, Values: samplesExpectingServerText("'2026-02-31'")},
+		{Name: "date", Values: samplesExpectingServerText("'2026-02-31'")},
 	}
 }
 
