@@ -33,9 +33,14 @@ type Batch struct {
 // Reset empties the batch and keeps its memory. Its earlier changes are no longer valid.
 func (b *Batch) Reset() {
 	clear(b.Changes) // drops references to tables of older schemas
-	b.Changes, b.Altered = b.Changes[:0], b.Altered[:0]
-	b.Pos, b.Behind, b.size = "", 0, 0
-	b.values, b.bytes = b.values[:0], b.bytes[:0]
+	b.Changes = b.Changes[:0]
+	b.Altered = b.Altered[:0]
+	b.Pos = ""
+	b.Behind = 0
+
+	b.size = 0
+	b.values = b.values[:0]
+	b.bytes = b.bytes[:0]
 }
 
 // Size returns the approximate size of the batch's changes in bytes.
@@ -96,23 +101,29 @@ type BatchLinger struct {
 // IsBatchReady reports whether the batch can be returned now.
 func (g *BatchLinger) IsBatchReady(b *Batch, now time.Time) bool {
 	if len(b.Changes) == 0 && b.Pos == "" { // also after a rollback has emptied the batch
-		g.until, g.busy = time.Time{}, nil
+		g.until = time.Time{}
+		g.busy = nil
 		return false
 	}
+
 	if !g.IsWaiting() {
-		g.until, g.busy = now.Add(lingerDuration), b.Busy
+		g.until = now.Add(lingerDuration)
+		g.busy = b.Busy
 	}
+
 	select {
 	case <-g.busy:
 		g.busy = nil
 	default:
 	}
+
 	if b.IsFull() {
 		return true
 	}
 	if g.busy != nil {
 		return false
 	}
+
 	more := g.InTx || b.Behind >= lingerMinLagBytes
 	return !more || len(b.Changes) == 0 || len(b.Changes) >= lingerMaxChanges || !now.Before(g.until)
 }

@@ -37,7 +37,8 @@ type Clock struct{ offset atomic.Int64 }
 // and answered. The estimate moves only as far as needed to fit, so a slow response neither invents
 // an offset nor erases one.
 func (c *Clock) Observe(asked, remote, answered time.Time) {
-	least, most := remote.Sub(answered), remote.Sub(asked)
+	least := remote.Sub(answered)
+	most := remote.Sub(asked)
 	c.offset.Store(min(max(c.offset.Load(), int64(least)), int64(most)))
 }
 

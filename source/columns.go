@@ -27,6 +27,7 @@ func ChooseColumnsToDecode(s Selector, table string, logDefinition Definition, c
 	if err == nil {
 		return wanted, logDefinition.PrimaryKey, nil
 	}
+
 	now, inspectErr := currentDefinition()
 	if inspectErr != nil {
 		return nil, nil, fmt.Errorf("inspecting the columns of %s: %w", table, inspectErr)
@@ -34,6 +35,7 @@ func ChooseColumnsToDecode(s Selector, table string, logDefinition Definition, c
 	if len(logDefinition.PrimaryKey) == 0 && len(withoutNames(now.PrimaryKey, logDefinition.Columns)) == 0 {
 		logDefinition.PrimaryKey = now.PrimaryKey
 	}
+
 	added := withoutNames(now.Columns, logDefinition.Columns)
 	wanted, unfit := s.WantedColumns(table, slices.Concat(logDefinition.Columns, added), logDefinition.PrimaryKey)
 	if unfit != nil {
@@ -44,11 +46,13 @@ func ChooseColumnsToDecode(s Selector, table string, logDefinition Definition, c
 		}
 		return nil, nil, err
 	}
+
 	for _, name := range slices.Concat(s.Key(table, logDefinition.PrimaryKey), now.PrimaryKey) {
 		if slices.Contains(added, name) && slices.Contains(wanted, name) {
 			return nil, nil, rowsPredateKeyColumnFault(table, name, logDefinition, now)
 		}
 	}
+
 	return wanted, logDefinition.PrimaryKey, nil
 }
 
@@ -61,6 +65,7 @@ func rowsPredateKeyColumnFault(table, column string, logged, now Definition) *ka
 		fix = "until the pipeline has published these older changes, set key: and payload: in the rule for " + table +
 			" to columns that exist in both the old and the current table definition: " + strings.Join(common, ", ")
 	}
+
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: fmt.Sprintf("the WAL or binlog contains changes to %s that were written before the key column %q existed",
 			table, column),

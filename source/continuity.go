@@ -72,9 +72,11 @@ func (v Verdict) repairLostCommits(ctx context.Context, state CaptureState, sele
 		}
 		truncated = pipeline.TruncatedTables()
 	}
+
 	if v.Continuity == Continuous {
 		return nil
 	}
+
 	var gaps []Gap
 	covered := state.CapturedTables()
 	for _, c := range covered {
@@ -86,6 +88,7 @@ func (v Verdict) repairLostCommits(ctx context.Context, state CaptureState, sele
 			gaps = append(gaps, Gap{Table: c.Table, To: at, Cause: causeLostTruncate})
 		}
 	}
+
 	if len(gaps) == 0 {
 		return nil
 	}
@@ -117,5 +120,6 @@ func (r *ReadAhead[P]) Begin(lease Lease) (last P, known bool) {
 func (r *ReadAhead[P]) Set(p P) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.last, r.known = p, true
+	r.last = p
+	r.known = true
 }

@@ -18,10 +18,12 @@ func AppendFloat(dst []byte, f float64, bits int) []byte {
 	case f == 0:
 		return append(dst, '0')
 	}
+
 	size := math.Abs(f)
 	if bits == 64 && size >= 1e-6 && size < 1e21 || bits == 32 && float32(size) >= 1e-6 && float32(size) < 1e21 {
 		return strconv.AppendFloat(dst, f, 'f', -1, bits)
 	}
+
 	dst = strconv.AppendFloat(dst, f, 'e', -1, bits)
 	// strconv formats an exponent with at least two digits: 1e-07.
 	if n := len(dst); dst[n-4] == 'e' && dst[n-2] == '0' {
@@ -41,8 +43,10 @@ func AppendJSONString[S []byte | string](dst []byte, s S) []byte {
 		if c >= ' ' && c != '"' && c != '\\' {
 			continue
 		}
+
 		dst = append(dst, s[from:i]...)
 		from = i + 1
+
 		switch c {
 		case '"', '\\':
 			dst = append(dst, '\\', c)
@@ -60,6 +64,7 @@ func AppendJSONString[S []byte | string](dst []byte, s S) []byte {
 			dst = append(dst, '\\', 'u', '0', '0', digits[c>>4], digits[c&15])
 		}
 	}
+
 	dst = append(dst, s[from:]...)
 	return append(dst, '"')
 }

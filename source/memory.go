@@ -101,7 +101,8 @@ const droppedIDPrefix = "dropped@"
 // old rows. Earlier releases read the entry as an interrupted capture, with the same effect.
 func (c Coverage) WithTableDropped(droppedAt time.Time, until Position) Coverage {
 	if _, dropped := c.DroppedAt(); !dropped {
-		c.ID, c.Until = fmt.Sprintf("%s%d %s", droppedIDPrefix, droppedAt.Unix(), c.ID), until
+		c.ID = fmt.Sprintf("%s%d %s", droppedIDPrefix, droppedAt.Unix(), c.ID)
+		c.Until = until
 	}
 	return c
 }
@@ -127,6 +128,7 @@ func PruneDroppedTables(covered []Coverage, now time.Time) []Coverage {
 			times = append(times, at)
 		}
 	}
+
 	oldest := now.Add(-kept)
 	if len(times) > maxEntries {
 		slices.SortFunc(times, time.Time.Compare)
@@ -134,6 +136,7 @@ func PruneDroppedTables(covered []Coverage, now time.Time) []Coverage {
 			oldest = at
 		}
 	}
+
 	return slices.DeleteFunc(covered, func(c Coverage) bool {
 		at, dropped := c.DroppedAt()
 		return dropped && at.Before(oldest)

@@ -51,8 +51,10 @@ func parseNamePart(text string) (name, rest string, ok bool) {
 		}
 		return text[:end], text[end:], end > 0
 	}
+
 	quote := text[:1]
 	var b strings.Builder
+
 	// a doubled quote stands for one quote in the name
 	for rest = text; strings.HasPrefix(rest, quote); {
 		part, after, closed := strings.Cut(rest[1:], quote)
@@ -65,5 +67,6 @@ func parseNamePart(text string) (name, rest string, ok bool) {
 		b.WriteString(part)
 		rest = after
 	}
+
 	return b.String(), rest, b.Len() > 0
 }

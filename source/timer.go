@@ -30,7 +30,8 @@ func RecordTime(ctx context.Context, work, network time.Duration) {
 // WithStopwatch returns a function that gives the time since this call, less the network round
 // trips of a Loader or Finder under the returned context. Distance is no load on the database.
 func WithStopwatch(ctx context.Context) (_ context.Context, elapsed func() time.Duration) {
-	began, network := time.Now(), new(atomic.Int64)
+	began := time.Now()
+	network := new(atomic.Int64)
 	return context.WithValue(ctx, networkKey{}, network), func() time.Duration {
 		return max(0, time.Since(began)-time.Duration(network.Load()))
 	}

@@ -36,7 +36,9 @@ func (l *Loader[C]) AwaitVisible(ctx context.Context, commits []source.Commit) e
 	if ask == nil {
 		return nil
 	}
-	began, epoch := time.Now(), l.idle.Current()
+
+	began := time.Now()
+	epoch := l.idle.Current()
 	return l.commits.Await(ctx, func(ctx context.Context) (visibility.State, error) {
 		answer, err := Ask(ctx, l, ask)
 		s := visibility.State{Running: answer.Running, Unknown: len(answer.Lacked) > 0}

@@ -40,8 +40,10 @@ func (c *costSamples) add(keys int, took time.Duration) {
 // the slower statements have also waited for a core or a lock.
 func (d *documents[C]) DocumentCost() time.Duration {
 	d.cost.mu.Lock()
-	samples, n := d.cost.samples, min(d.cost.count, len(d.cost.samples))
+	samples := d.cost.samples
+	n := min(d.cost.count, len(d.cost.samples))
 	d.cost.mu.Unlock()
+
 	if n < 4 {
 		return 0
 	}
@@ -84,9 +86,11 @@ func (d *documents[C]) takeSlowSlot(ctx context.Context) (release func(), err er
 	}
 	yields := slow && time.Since(d.fastBulkAt) < yieldFor
 	d.mu.Unlock()
+
 	if !yields {
 		return func() {}, nil
 	}
+
 	select {
 	case d.slowSlots <- struct{}{}:
 		return func() { <-d.slowSlots }, nil

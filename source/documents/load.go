@@ -140,11 +140,13 @@ func (d *documents[C]) Keys(ctx context.Context, after string, maxBatch int) (ke
 	if err != nil {
 		return nil, "", err
 	}
+
 	err = d.withPooledConn(ctx, func(ctx context.Context, k *pooledConn[C]) error {
 		statement, err := k.cachedStatement(ctx, d.query)
 		if err != nil {
 			return err
 		}
+
 		page := source.Page{Table: d.query.Table, Children: statement.MainTableFilter().Children, After: after, Limit: maxBatch}
 		progress, err := k.conn.Next(ctx, page, &k.values)
 		if err != nil {
@@ -153,6 +155,7 @@ func (d *documents[C]) Keys(ctx context.Context, after string, maxBatch int) (ke
 		if progress.More || progress.Read >= maxBatch {
 			next = progress.Last
 		}
+
 		var key []byte
 		for _, row := range k.values.Changes {
 			// Skip a row whose key cannot be formatted. Such a row is never published to Kafka, and
@@ -161,8 +164,10 @@ func (d *documents[C]) Keys(ctx context.Context, after string, maxBatch int) (ke
 				keys = append(keys, string(key))
 			}
 		}
+
 		return nil
 	})
+
 	return keys, next, err
 }
 
@@ -183,12 +188,14 @@ func (d *documents[C]) Load(ctx context.Context, keys []string, each func(i int,
 	if err != nil {
 		return err
 	}
+
 	if len(keys) == 0 {
 		return d.withPooledConn(ctx, func(ctx context.Context, k *pooledConn[C]) error {
 			_, err := k.freshStatement(ctx, d.query)
 			return err
 		})
 	}
+
 	l := &load[C]{documents: d, codec: spelling, keys: keys, each: each}
 	for from := 0; from < len(keys); {
 		to := min(from+d.maxBatch.Get(), len(keys))
@@ -202,6 +209,7 @@ func (d *documents[C]) Load(ctx context.Context, keys []string, each func(i int,
 		}
 		from = to
 	}
+
 	return nil
 }
 
@@ -218,11 +226,13 @@ func (l *load[C]) loadKeysOrBisect(ctx context.Context, start, end int) error {
 		if !errors.As(err, &failed) {
 			return err
 		}
+
 		if failed.Slow {
 			delete(k.statements, l.query) // a new plan may be faster
 		}
 		return nil
 	})
+
 	switch half := (end - start) / 2; {
 	case l.callbackErr != nil:
 		return l.callbackErr
@@ -245,6 +255,7 @@ func (l *load[C]) loadKeysOrBisect(ctx context.Context, start, end int) error {
 				"run kafkasync check, which lists the query's full table scans and the missing indexes")
 		}
 	}
+
 	return l.each(start, nil, failed)
 }
 
@@ -254,8 +265,11 @@ func (l *load[C]) runStatement(ctx context.Context, k *pooledConn[C], from, to i
 	if err != nil {
 		return err
 	}
+
 	k.values.Reset()
-	kinds, keys, indexes := statement.KeyKinds(), make([]Key, 0, to-from), make([]int, 0, to-from)
+	kinds := statement.KeyKinds()
+	keys := make([]Key, 0, to-from)
+	indexes := make([]int, 0, to-from)
 	for i := from; i < to; i++ {
 		key, err := l.codec.ParseKey(&k.values, l.keys[i], kinds)
 		if err != nil {
@@ -263,20 +277,25 @@ func (l *load[C]) runStatement(ctx context.Context, k *pooledConn[C], from, to i
 			// the table's key has changed.
 			continue
 		}
-		keys, indexes = append(keys, key), append(indexes, i)
+		keys = append(keys, key)
+		indexes = append(indexes, i)
 	}
+
 	if len(keys) == 0 && len(l.guard) > 0 {
 		return source.ErrNotVisible // no statement would check the commits
 	}
+
 	if sql := statement.MainTableFilter().KeysSQL; sql != "" && len(keys) > 0 {
 		keys, indexes, err = k.dropKeysWithoutRow(ctx, source.Query{Table: l.query.Table, SQL: sql}, keys, indexes, l.guard)
 		if err != nil {
 			return err
 		}
 	}
+
 	if len(keys) == 0 {
 		return nil
 	}
+
 	seen := make([]bool, len(keys))
 	return statement.Run(ctx, keys, l.guard, func(n int, fields []source.Field) {
 		if seen[n] {
@@ -299,15 +318,19 @@ func (k *pooledConn[C]) dropKeysWithoutRow(ctx context.Context, q source.Query, 
 	if err != nil {
 		return nil, nil, err
 	}
+
 	exists := make([]bool, len(keys))
 	err = statement.Run(ctx, keys, guard, func(n int, _ []source.Field) { exists[n] = true })
+
 	kept := 0
 	for n := range keys {
 		if exists[n] {
-			keys[kept], keyIndexes[kept] = keys[n], keyIndexes[n]
+			keys[kept] = keys[n]
+			keyIndexes[kept] = keyIndexes[n]
 			kept++
 		}
 	}
+
 	return keys[:kept], keyIndexes[:kept], err
 }
 
@@ -331,8 +354,11 @@ func (k *pooledConn[C]) cachedStatement(ctx context.Context, q source.Query) (St
 	if ok && time.Since(known.preparedAt) < statementLifetime {
 		return known.Statement, nil
 	}
-	statement, err := known.Statement, ErrOutdated
+
 	delete(k.statements, q)
+
+	statement := known.Statement
+	err := ErrOutdated
 	if ok {
 		err = statement.Renew(ctx)
 	}
@@ -354,13 +380,16 @@ func KeyColumnIndexes(q source.Query, columns, key []string) ([]int, error) {
 			return nil, InvalidQueryFault(q, -1, fmt.Errorf("the query returns two columns named %q: rename one of them with AS", name))
 		}
 	}
+
 	indexes := make([]int, len(key))
 	for i, name := range key {
-		if indexes[i] = slices.Index(columns, name); indexes[i] < 0 {
+		indexes[i] = slices.Index(columns, name)
+		if indexes[i] < 0 {
 			return nil, InvalidQueryFault(q, -1, fmt.Errorf("the query does not return the key column %q: add the column to the select list, under this name",
 				name))
 		}
 	}
+
 	return indexes, nil
 }
 

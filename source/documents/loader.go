@@ -171,10 +171,12 @@ func (l *Loader[C]) withPooledConn(ctx context.Context, do connUse[C]) error {
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
+
 	k, epoch := l.idle.Take()
 	if k == nil && l.isClosed() {
 		return errClosed
 	}
+
 	checkpoint := l.checkpoint()
 	if k != nil {
 		// Retrying on a new connection handles anything that may have happened since the last use:
@@ -184,6 +186,7 @@ func (l *Loader[C]) withPooledConn(ctx context.Context, do connUse[C]) error {
 			return l.db.Explain(err)
 		}
 	}
+
 	k = &pooledConn[C]{epoch: epoch, checked: checkpoint, statements: map[source.Query]prepared{}}
 	err := runWithResponseTimeout(ctx, func(ctx context.Context) (err error) {
 		k.conn, err = l.connect(context.WithValue(ctx, networkTimeKey{}, &k.network), checkpoint)
@@ -206,6 +209,7 @@ func (l *Loader[C]) runOnConn(ctx context.Context, k *pooledConn[C], checkpoint 
 			_ = k.Close() // a read-only connection has nothing to lose
 		}
 	}()
+
 	elapsed := k.startStopwatch()
 	err := runWithResponseTimeout(ctx, func(ctx context.Context) error {
 		if l.isOnClone(k.conn) {
@@ -219,6 +223,7 @@ func (l *Loader[C]) runOnConn(ctx context.Context, k *pooledConn[C], checkpoint 
 		}
 		return do(ctx, k)
 	})
+
 	work, network := elapsed()
 	source.RecordTime(ctx, work, network)
 	kept = isUsableAfter(err)
@@ -227,6 +232,7 @@ func (l *Loader[C]) runOnConn(ctx context.Context, k *pooledConn[C], checkpoint 
 	} else if errors.Is(err, errNoResponse) {
 		l.idle.End(k.epoch)
 	}
+
 	return err
 }
 

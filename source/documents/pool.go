@@ -5,7 +5,8 @@ import "context"
 // SetMaxConns implements source.Pool.
 func (l *Loader[C]) SetMaxConns(n int) {
 	n = max(n, 2)
-	l.slots, l.bulkSlots = make(chan struct{}, n), make(chan struct{}, n-1)
+	l.slots = make(chan struct{}, n)
+	l.bulkSlots = make(chan struct{}, n-1)
 	l.slowSlots = make(chan struct{}, max(1, n-2))
 	if l.replica != nil {
 		l.replica.SetMaxConns(n)

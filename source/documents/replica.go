@@ -66,9 +66,11 @@ func (r *Replica[C]) labelAsReplicaError(err error) error {
 	case errors.Is(err, errDiverged):
 		return &kafkasync.Fault{What: "read_url", Err: errDiverged, Fix: r.DivergedFix}
 	}
+
 	doing, fault := kafkasync.FaultOf(err)
 	rename := strings.NewReplacer(".url", ".read_url")
-	fault.What, fault.Fix = "read_url: "+rename.Replace(doing+fault.What), rename.Replace(fault.Fix)
+	fault.What = "read_url: " + rename.Replace(doing+fault.What)
+	fault.Fix = rename.Replace(fault.Fix)
 	fault.Operation, fault.Cause = "", "" // the headline must name the replica
 	return &fault
 }
@@ -141,6 +143,7 @@ func (l *Loader[C]) awaitReplicaCaughtUp(ctx context.Context, replica C, primary
 		if err != nil {
 			return err
 		}
+
 		last := paused >= replayTimeout
 		if reached || last {
 			contained, err := Ask(ctx, l, func(ctx context.Context, primary C) (bool, error) {

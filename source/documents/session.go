@@ -36,6 +36,7 @@ func (l *Loader[C]) DiffSessionFromDefaults(ctx context.Context, q source.Query,
 	if err != nil {
 		return nil, err
 	}
+
 	all := make([]source.SessionDifference, len(overrides))
 	for i, o := range overrides {
 		all[i] = source.SessionDifference{Setting: o.Name, Value: o.Value, Default: o.Default, Fix: o.Fix}
@@ -52,6 +53,7 @@ func (l *Loader[C]) DiffSessionFromDefaults(ctx context.Context, q source.Query,
 			}
 		}
 	}
+
 	return all, nil
 }
 
@@ -70,13 +72,16 @@ func (d *documents[C]) describeEffectOfSetting(ctx context.Context, k *pooledCon
 	if slices.ContainsFunc(columns, func(c source.ResultColumn) bool { return c.Key && slices.Contains(o.Formats, c.Type) }) {
 		return "", nil // rows are matched by the text of their key, so none would match
 	}
+
 	if err := k.conn.Set(ctx, o.Name, value); err != nil {
 		return "", err
 	}
+
 	trial, _, failed := d.loadDocumentsAsText(ctx, k, keys)
 	if err := k.conn.Set(ctx, o.Name, o.Value); err != nil {
 		return "", errors.Join(failed, err)
 	}
+
 	after, _, err := d.loadDocumentsAsText(ctx, k, keys)
 	queryErr, isQueryErr := errors.AsType[*source.QueryError](failed)
 	switch {
@@ -89,6 +94,7 @@ func (d *documents[C]) describeEffectOfSetting(ctx context.Context, k *pooledCon
 	case failed != nil:
 		return "", failed
 	}
+
 	for n, key := range keys {
 		if !slices.Equal(before[n], after[n]) { // the row changed in the meantime
 			continue
@@ -102,6 +108,7 @@ func (d *documents[C]) describeEffectOfSetting(ctx context.Context, k *pooledCon
 			}
 		}
 	}
+
 	return "", nil
 }
 
@@ -113,10 +120,12 @@ func (d *documents[C]) loadDocumentsAsText(ctx context.Context, k *pooledConn[C]
 	if err != nil {
 		return nil, nil, err
 	}
+
 	statement, err := k.freshStatement(ctx, d.query)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	docs := make(documentTexts, len(keys))
 	l := &load[C]{documents: d, codec: spelling, keys: keys, each: func(n int, fields []source.Field, _ error) error {
 		docs[n] = nil
@@ -129,6 +138,7 @@ func (d *documents[C]) loadDocumentsAsText(ctx context.Context, k *pooledConn[C]
 		}
 		return nil
 	}}
+
 	return docs, statement.Columns(), l.runStatement(ctx, k, 0, len(keys))
 }
 
@@ -140,14 +150,17 @@ func (o *OverriddenSetting) equalIgnoringOutputFormat(t source.BaseType, before,
 	if before == after || !slices.Contains(o.Formats, t) {
 		return before == after
 	}
+
 	utc, err := time.Parse("="+time.RFC3339Nano, before)
 	if err != nil || strings.HasSuffix(after, "Z") {
 		return true
 	}
+
 	for _, offset := range []string{"-07", "-07:00"} {
 		if local, err := time.Parse("=2006-01-02T15:04:05.999999"+offset, after); err == nil {
 			return local.Equal(utc)
 		}
 	}
+
 	return true
 }

@@ -20,6 +20,7 @@ func InvalidQueryFault(q source.Query, errOffset int, err error) error {
 		queryErr.Line = strings.Count(before, "\n") + 1
 		queryErr.Column = utf8.RuneCountInString(before[strings.LastIndexByte(before, '\n')+1:]) + 1
 	}
+
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: "the query for " + q.Table + " cannot be used", Err: queryErr,
 		Fix: "correct the store's query in the config file, and run 'kafkasync reload'; " +
@@ -50,6 +51,7 @@ func ParseQueryTemplate(q source.Query, syntax sqltree.Syntax) (QueryTemplate, e
 	sql := blankOutSelectOptions(q.SQL, syntax)
 	var t QueryTemplate
 	var open []openParen
+
 	// last is the latest token other than a comment, and end is the offset at which the query ends.
 	// cut is the offset at which the latest /*ids*/ list ends: the SQL from there on is not in
 	// t.pieces yet.
@@ -71,12 +73,16 @@ func ParseQueryTemplate(q source.Query, syntax sqltree.Syntax) (QueryTemplate, e
 			}
 			open = open[:n-1]
 		}
+
 		at += len(token)
 		if !comment && strings.TrimSpace(token) != "" && token != ";" {
-			last, end = token, at
+			last = token
+			end = at
 		}
 	}
-	t.SQL, t.pieces = sql[:end], append(t.pieces, sql[cut:end])
+
+	t.SQL = sql[:end]
+	t.pieces = append(t.pieces, sql[cut:end])
 	return t, nil
 }
 
@@ -84,7 +90,8 @@ func ParseQueryTemplate(q source.Query, syntax sqltree.Syntax) (QueryTemplate, e
 // table. These options do not affect the result. They are replaced with spaces, so that the offsets
 // in error messages stay correct.
 func blankOutSelectOptions(sql string, syntax sqltree.Syntax) string {
-	result, options := []byte(sql), false
+	result := []byte(sql)
+	options := false
 	for at := 0; at < len(sql) && syntax.MySQL; {
 		token, comment := syntax.NextToken(sql[at:])
 		rest := sql[at+len(token):]
@@ -94,7 +101,8 @@ func blankOutSelectOptions(sql string, syntax sqltree.Syntax) string {
 		case "sql_cache", "sql_no_cache", "sql_calc_found_rows", "sql_buffer_result", "high_priority":
 			// Blank out the word only if it is used as a SELECT option. Some of these words are
 			// also valid column names, as in "SELECT sql_cache, b".
-			if options = options && !afterColumn.MatchString(rest); options {
+			options = options && !afterColumn.MatchString(rest)
+			if options {
 				copy(result[at:], strings.Repeat(" ", len(token)))
 			}
 		case "all", "distinct", "distinctrow", "straight_join", "sql_small_result", "sql_big_result":
@@ -103,6 +111,7 @@ func blankOutSelectOptions(sql string, syntax sqltree.Syntax) string {
 		}
 		at += len(token)
 	}
+
 	return string(result)
 }
 

@@ -46,7 +46,8 @@ func (c *meteredConn) Read(p []byte) (int, error) {
 	defer c.mu.Unlock()
 	if n > 0 && !c.sent.IsZero() {
 		took := time.Since(c.sent)
-		c.sent, c.fastest = time.Time{}, min(took, cmp.Or(c.fastest, took))
+		c.sent = time.Time{}
+		c.fastest = min(took, cmp.Or(c.fastest, took))
 		c.total.Add(int64(c.fastest))
 	}
 	return n, err
@@ -55,7 +56,8 @@ func (c *meteredConn) Read(p []byte) (int, error) {
 // startStopwatch returns a function that gives the time since this call, split into the round trips
 // of the connection and the rest.
 func (k *pooledConn[C]) startStopwatch() func() (work, network time.Duration) {
-	began, before := time.Now(), k.network.Load()
+	began := time.Now()
+	before := k.network.Load()
 	return func() (work, network time.Duration) {
 		network = time.Duration(k.network.Load() - before)
 		return max(0, time.Since(began)-network), network

@@ -21,6 +21,7 @@ func UnorderedAggregates(tokens []Token, syntax Syntax) []string {
 			visit(tokens[i].Inner, sortedInput)
 		}
 	}
+
 	visit(tokens, false)
 	return names
 }
@@ -30,10 +31,14 @@ func collectingCall(tokens []Token, syntax Syntax) string {
 	if len(tokens) < 2 || tokens[0].Kind != Name || !tokens[1].IsParenGroup() {
 		return ""
 	}
-	name, arguments, rest := strings.ToLower(tokens[0].Path[len(tokens[0].Path)-1]), tokens[1].Inner, tokens[2:]
+
+	name := strings.ToLower(tokens[0].Path[len(tokens[0].Path)-1])
+	arguments := tokens[1].Inner
+	rest := tokens[2:]
 	if len(rest) > 2 && rest[0].Is("filter") {
 		rest = rest[2:]
 	}
+
 	switch {
 	case len(arguments) == 0, hasOrderBy(arguments),
 		len(rest) > 1 && rest[0].Is("over") && (!rest[1].IsParenGroup() || hasOrderBy(rest[1].Inner)),
@@ -45,6 +50,7 @@ func collectingCall(tokens []Token, syntax Syntax) string {
 		}, name):
 		return name
 	}
+
 	return ""
 }
 

@@ -57,12 +57,15 @@ func (p *parser) parseJoins() *From {
 	for n := 0; p.joinBeginsAt(0) && n < maxJoins; n++ {
 		j := &Join{Left: left, Natural: p.accept("natural")}
 		j.Kind = map[string]JoinKind{"left": Left, "right": Right, "full": Full}[p.peek(0).Word]
+
 		for p.peek(0).Is("left", "right", "full", "outer", "inner", "cross") {
 			p.next()
 		}
+
 		if !p.accept("join") && !p.accept("straight_join") {
 			p.failOnUnexpectedToken()
 		}
+
 		j.Right = p.parseTableFactor()
 		switch {
 		case p.accept("on"):
@@ -77,6 +80,7 @@ func (p *parser) parseJoins() *From {
 		}
 		left = &From{Join: j}
 	}
+
 	return left
 }
 
@@ -110,12 +114,14 @@ func (p *parser) parseTableFactor() *From {
 	default:
 		p.failOnUnexpectedToken()
 	}
+
 	p.parseAlias(f)
 	for p.MySQL && p.peek(0).Is("use", "force", "ignore") && p.peek(1).Is("index", "key") {
 		p.rest = p.rest[2:]
 		_ = p.accept("for", "join") || p.accept("for", "order", "by") || p.accept("for", "group", "by")
 		p.parseParens()
 	}
+
 	return f
 }
 
@@ -125,7 +131,8 @@ func (p *parser) parseAlias(f *From) {
 		p.MySQL && t.Is("use", "force", "ignore", "partition")) {
 		return
 	}
-	if f.Alias = p.parseIdentifier(); p.peek(0).IsParenGroup() {
+	f.Alias = p.parseIdentifier()
+	if p.peek(0).IsParenGroup() {
 		f.ColumnList = p.rest[:1]
 		f.Columns = p.parseColumnList()
 	}

@@ -103,7 +103,8 @@ func (p *parser) accept(words ...string) bool {
 
 func (p *parser) fail(err error) {
 	if p.err == nil && err != nil {
-		p.err, p.rest = err, nil
+		p.err = err
+		p.rest = nil
 	}
 }
 
@@ -163,6 +164,7 @@ func (p *parser) parseQuery() *Query {
 			q.With = append(q.With, p.parseCTE())
 		}
 	}
+
 	parenthesized := p.peek(0).IsParenGroup()
 	q.Operands = []*Query{p.parseSetOperand()}
 	for p.peek(0).Is("union", "intersect", "except") {
@@ -171,18 +173,23 @@ func (p *parser) parseQuery() *Query {
 			operator += " all"
 		}
 		p.accept("distinct")
-		q.Operators, q.Operands = append(q.Operators, operator), append(q.Operands, p.parseSetOperand())
+		q.Operators = append(q.Operators, operator)
+		q.Operands = append(q.Operands, p.parseSetOperand())
 	}
+
 	if first := q.Operands[0]; len(q.Operands) == 1 && !parenthesized && first.Select != nil {
-		q.Select, q.Operands = first.Select, nil
+		q.Select = first.Select
+		q.Operands = nil
 	}
 	if p.accept("order", "by") {
 		q.OrderBy = SplitAtCommas(p.takeClauseTokens())
 	}
+
 	for p.peek(0).Is("limit", "offset", "fetch") {
 		q.Limit = append(q.Limit, *p.next())
 		q.Limit = append(q.Limit, p.takeClauseTokens()...)
 	}
+
 	return q
 }
 
@@ -215,16 +222,22 @@ func (p *parser) parseSetOperand() *Query {
 func (p *parser) parseValues() *Query {
 	q := &Query{}
 	for more := true; more; more = p.accept(",") {
-		prefix, first := "column", 1
+		prefix := "column"
+		first := 1
 		if p.accept("row") {
-			prefix, first = "column_", 0
+			prefix = "column_"
+			first = 0
 		}
+
 		row := &Select{}
 		for i, value := range SplitAtCommas(p.parseParens()) {
 			row.Outputs = append(row.Outputs, Output{Expr: value, Alias: prefix + strconv.Itoa(first+i)})
 		}
-		q.Operands, q.Operators = append(q.Operands, &Query{Select: row}), append(q.Operators, "union all")
+
+		q.Operands = append(q.Operands, &Query{Select: row})
+		q.Operators = append(q.Operators, "union all")
 	}
+
 	q.Operators = q.Operators[1:]
 	return q
 }
@@ -234,13 +247,16 @@ func (p *parser) parseSelect() *Select {
 	if p.accept("distinct", "on") {
 		s.DistinctOn = SplitAtCommas(p.parseParens())
 	}
+
 	for p.peek(0).Is("all", "distinct") || p.MySQL && p.peek(0).Is("distinctrow", "high_priority", "straight_join", "sql_small_result",
 		"sql_big_result", "sql_buffer_result", "sql_cache", "sql_no_cache", "sql_calc_found_rows") {
 		s.Distinct = p.next().Is("distinct", "distinctrow") || s.Distinct
 	}
+
 	for _, entry := range SplitAtCommas(p.takeClauseTokens()) {
 		s.Outputs = append(s.Outputs, p.parseSelectItem(entry))
 	}
+
 	if p.accept("from") {
 		s.From = p.parseFromList(p.takeClauseTokens())
 	}
@@ -248,8 +264,10 @@ func (p *parser) parseSelect() *Select {
 		s.Where = p.takeClauseTokens()
 	}
 	if p.accept("group", "by") {
-		s.GroupBy, s.WithRollup = SplitAtCommas(p.takeClauseTokens()), p.accept("with", "rollup")
+		s.GroupBy = SplitAtCommas(p.takeClauseTokens())
+		s.WithRollup = p.accept("with", "rollup")
 	}
+
 	if p.accept("having") {
 		s.Having = p.takeClauseTokens()
 	}
@@ -276,6 +294,7 @@ func (p *parser) clauseBeginsAt(n int) bool {
 	if n > 0 && p.rest[n-1].Is("as", ".") {
 		return false
 	}
+
 	switch next := p.peek(n + 1); p.rest[n].Word {
 	case "from":
 		return n < 2 || !p.rest[n-1].Is("distinct") || !p.rest[n-2].Is("is", "not")
@@ -297,6 +316,7 @@ func (p *parser) clauseBeginsAt(n int) bool {
 	case "lock", "qualify", "procedure":
 		return p.MySQL
 	}
+
 	return false
 }
 
@@ -306,7 +326,9 @@ func (p *parser) parseSelectItem(entry []Token) Output {
 	if n < 2 {
 		return Output{Expr: entry}
 	}
-	last, before := &entry[n-1], &entry[n-2]
+
+	last := &entry[n-1]
+	before := &entry[n-2]
 	switch {
 	case before.Is("as") && len(last.Path) == 1:
 		return Output{Expr: entry[:n-2], Alias: last.Path[0]}
@@ -321,5 +343,6 @@ func (p *parser) parseSelectItem(entry []Token) Output {
 			last.Is("year", "quarter", "month", "week", "day", "hour", "minute", "second", "microsecond"):
 		return Output{Expr: entry}
 	}
+
 	return Output{Expr: entry[:n-1], Alias: last.Path[0], Guessed: true}
 }

@@ -26,15 +26,18 @@ func (w *tableNameCollector) collect(tokens []Token, inFrom bool) {
 	p := &parser{rest: tokens}
 	inQuery, atTable := false, inFrom // FROM also occurs in EXTRACT(... FROM ...)
 	for previous := new(Token); len(p.rest) > 0; {
-		t, wasAtTable := p.next(), atTable
+		t := p.next()
+		wasAtTable := atTable
 		atTable = false
 		switch {
 		case t.Kind == Group:
 			w.collect(t.Inner, wasAtTable && !IsQuery(t.Inner))
 		case t.Is("select"):
-			inQuery, inFrom = true, false
+			inQuery = true
+			inFrom = false
 		case t.Is("from") && inQuery && !previous.Is("distinct"):
-			inFrom, atTable = true, true
+			inFrom = true
+			atTable = true
 		case t.Is("where", "group", "having", "window", "order", "limit", "union", "intersect", "except") && !previous.Is("for"):
 			inFrom = false
 		case t.Is(",", "join", "straight_join"):

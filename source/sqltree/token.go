@@ -90,17 +90,20 @@ func (l *lexer) lexUntilClosingBracket(closing string, depth int) (Token, error)
 	if depth > maxDepth {
 		return g, errors.New("parentheses are nested too deeply")
 	}
+
 	for {
 		from := l.at
 		if err := l.skipSpaceAndComments(&g); err != nil {
 			return g, err
 		}
+
 		if l.at == len(l.text) {
 			if closing != "" {
 				return g, fmt.Errorf("missing %s", closing)
 			}
 			return g, nil
 		}
+
 		space := l.at > from
 		t, err := l.lexToken()
 		switch {
@@ -117,6 +120,7 @@ func (l *lexer) lexUntilClosingBracket(closing string, depth int) (Token, error)
 		if err != nil {
 			return g, err
 		}
+
 		t.Space = space
 		g.Inner = append(g.Inner, t)
 	}
@@ -165,9 +169,11 @@ func (l *lexer) commentLen(text string) int {
 		}
 		return len(text)
 	}
+
 	if !strings.HasPrefix(text, "/*") {
 		return 0
 	}
+
 	depth := 1
 	for i := 2; i+1 < len(text); i++ {
 		switch {
@@ -182,29 +188,36 @@ func (l *lexer) commentLen(text string) int {
 			}
 		}
 	}
+
 	return -1
 }
 
 func (l *lexer) lexToken() (t Token, err error) {
-	from, rest := l.at, l.text[l.at:]
+	from := l.at
+	rest := l.text[l.at:]
 	switch c := rest[0]; {
 	case c == '\'', c == '"' && !l.isIdentifierQuote(c):
-		t.Kind, err = String, l.lexQuoted(l.MySQL)
+		t.Kind = String
+		err = l.lexQuoted(l.MySQL)
 	case len(rest) > 1 && rest[1] == '\'' && strings.IndexByte("eEbBxXnN", c) >= 0:
 		l.at++
-		t.Kind, err = String, l.lexQuoted(l.MySQL || c == 'e' || c == 'E')
+		t.Kind = String
+		err = l.lexQuoted(l.MySQL || c == 'e' || c == 'E')
 	case !l.MySQL && (strings.HasPrefix(rest, "U&") || strings.HasPrefix(rest, "u&")):
 		err = errors.New("unsupported Unicode escapes")
 	case !l.MySQL && c == '$':
-		t.Kind, err = String, l.lexDollarQuoted()
+		t.Kind = String
+		err = l.lexDollarQuoted()
 	case l.lexNumber():
 		t.Kind = Number
 	case isLetter(c) || isDigit(c) || l.isIdentifierQuote(c):
 		return l.lexName()
 	default:
 		l.lexOperator()
-		t.Kind, t.Word = Operator, l.text[from:l.at]
+		t.Kind = Operator
+		t.Word = l.text[from:l.at]
 	}
+
 	t.Text = l.text[from:l.at]
 	return t, err
 }
@@ -244,6 +257,7 @@ func (l *lexer) lexQuoted(backslash bool) error {
 			return nil
 		}
 	}
+
 	l.at = len(l.text)
 	return errors.New("unterminated quotes")
 }
@@ -256,16 +270,19 @@ func (l *lexer) lexDollarQuoted() error {
 		l.skipWhile(isDigit)
 		return nil
 	}
+
 	l.skipWhile(func(c byte) bool { return c != '$' && (isLetter(c) || isDigit(c)) })
 	if l.peek(0) != '$' {
 		return errors.New("unexpected $")
 	}
+
 	l.at++
 	tag := l.text[from:l.at]
 	end := strings.Index(l.text[l.at:], tag)
 	if end < 0 {
 		return errors.New("unterminated dollar quotes")
 	}
+
 	l.at += end + len(tag)
 	return nil
 }
@@ -277,6 +294,7 @@ func (l *lexer) lexNumber() bool {
 	if !isDigit(l.peek(0)) && (l.peek(0) != '.' || !isDigit(l.peek(1))) {
 		return false
 	}
+
 	l.skipWhile(isDigit)
 	digits := l.at
 	if l.peek(0) == '.' {
@@ -287,6 +305,7 @@ func (l *lexer) lexNumber() bool {
 		l.at += 2
 		l.skipWhile(isDigit)
 	}
+
 	if l.MySQL && l.at == digits && isLetter(l.peek(0)) {
 		l.at = from
 	}
@@ -294,9 +313,12 @@ func (l *lexer) lexNumber() bool {
 }
 
 func (l *lexer) lexName() (Token, error) {
-	t, start := Token{Kind: Name}, l.at
+	t := Token{Kind: Name}
+	start := l.at
+
 	for {
-		from, c := l.at, l.peek(0)
+		from := l.at
+		c := l.peek(0)
 		switch {
 		case l.isIdentifierQuote(c):
 			if err := l.lexQuoted(false); err != nil {
@@ -313,17 +335,21 @@ func (l *lexer) lexName() (Token, error) {
 		default:
 			l.skipWhile(func(c byte) bool { return isLetter(c) || isDigit(c) })
 			part := l.text[from:l.at]
-			if t.Word = toLowerASCII(part); !l.MySQL {
+			t.Word = toLowerASCII(part)
+			if !l.MySQL {
 				part = t.Word
 			}
 			t.Path = append(t.Path, part)
 		}
+
 		if next := l.peek(1); c == '*' || l.peek(0) != '.' || !isLetter(next) && !isDigit(next) && !l.isIdentifierQuote(next) && next != '*' {
 			break
 		}
 		l.at++
 	}
-	if t.Text = l.text[start:l.at]; len(t.Path) > 1 {
+
+	t.Text = l.text[start:l.at]
+	if len(t.Path) > 1 {
 		t.Word = ""
 	}
 	return t, nil
@@ -350,11 +376,13 @@ func (l *lexer) lexOperator() {
 		l.at += len(fixed[i])
 		return
 	}
+
 	n := 0
 	for !l.MySQL && n < len(rest) && strings.IndexByte("+-*/<>=~!@#%^&|`?", rest[n]) >= 0 &&
 		!strings.HasPrefix(rest[n:], "--") && !strings.HasPrefix(rest[n:], "/*") {
 		n++
 	}
+
 	if !strings.ContainsAny(rest[:n], "~!@#%^&|`?") { // Postgres reads a=-1 as a = -1
 		n = len(strings.TrimRight(rest[:n], "+-"))
 	}
@@ -368,7 +396,8 @@ func SplitAtCommas(tokens []Token) (parts [][]Token) {
 		if end < 0 {
 			return append(parts, tokens)
 		}
-		parts, tokens = append(parts, tokens[:end]), tokens[end+1:]
+		parts = append(parts, tokens[:end])
+		tokens = tokens[end+1:]
 	}
 	return parts
 }

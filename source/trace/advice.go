@@ -51,6 +51,7 @@ func (a *analysis) adviseIndexesForDocumentQuery(d *source.Dependency, it *fromI
 			fixes = []string{""}
 		}
 	}
+
 	for _, fix := range fixes {
 		appendAdviceUnlessDuplicate(d, source.Advice{Kind: source.AdviceIndex, What: what, Fix: fix, SQL: fix})
 	}
@@ -68,11 +69,13 @@ func (a *analysis) adviseLookupIndexes(d *source.Dependency, l *lookup, plan []A
 			return step.Alias == itemAlias(it) || step.Alias == itemAlias(a.key) && it.relation.Name == a.key.relation.Name
 		})
 	}
+
 	for _, p := range l.paths {
 		for at, it := range p.items {
 			if len(plan) == 0 || at == 0 || it.relation == nil || it == a.key {
 				continue
 			}
+
 			nearer := func(other *fromItem) bool { return slices.Contains(p.items[:at], other) }
 			join := tableJoin{it, slices.Concat(p.where, it.on), p.resolveColumn, nearer}
 			fixes, indexed := a.missingIndexes(join)
@@ -81,9 +84,11 @@ func (a *analysis) adviseLookupIndexes(d *source.Dependency, l *lookup, plan []A
 				appendAdviceUnlessDuplicate(d, advice)
 				continue
 			}
+
 			if fix := a.ginIndexSQL(it, p); !indexed && len(fixes) == 0 && (fix != "" || scans(it)) {
 				fixes = []string{fix}
 			}
+
 			for _, fix := range fixes {
 				l.Scans = true
 				appendAdviceUnlessDuplicate(d, source.Advice{
@@ -105,24 +110,29 @@ func (d Dialect) missingIndexes(j tableJoin) (fixes []string, indexed bool) {
 		}
 		return []string{d.btreeIndexSQL(it.relation, links)}, false
 	}
+
 	for _, term := range j.conditions {
 		alternatives := term.stripParens().split("or")
 		if len(alternatives) < 2 || !term.referencesItem(it) {
 			continue
 		}
+
 		indexed = true
 		for _, e := range alternatives {
 			if len(e) > 0 && !e[len(e)-1].Is("null") {
 				branch := j
 				branch.conditions = e.splitConjuncts()
 				more, has := d.missingIndexes(branch)
-				fixes, indexed = append(fixes, more...), indexed && has
+				fixes = append(fixes, more...)
+				indexed = indexed && has
 			}
 		}
+
 		if indexed || len(fixes) > 0 {
 			break
 		}
 	}
+
 	return fixes, indexed
 }
 
@@ -145,6 +155,7 @@ func (j tableJoin) equalityColumns() (constantColumns, joinColumns []string) {
 			}
 		})
 	}
+
 	return constantColumns, joinColumns
 }
 
@@ -160,7 +171,8 @@ func hasIndexForJoin(r *Relation, constantColumns, joinColumns []string) bool {
 func (d Dialect) btreeIndexSQL(r *Relation, columns []string) string {
 	parts := make([]string, len(columns))
 	for i, name := range columns {
-		if parts[i] = d.Quote(name); slices.ContainsFunc(r.Columns, func(c Column) bool { return c.Name == name && c.Prefix }) {
+		parts[i] = d.Quote(name)
+		if slices.ContainsFunc(r.Columns, func(c Column) bool { return c.Name == name && c.Prefix }) {
 			parts[i] += "(100)"
 		}
 	}
@@ -249,20 +261,24 @@ func (d Dialect) conversionAdvice(j tableJoin) (advice source.Advice, ok bool) {
 			if from.item == it || from.item.relation == nil || from.item.alias == "" || !j.isEarlier(from.item) {
 				return
 			}
+
 			c := own.columnInfo()
 			if !c.isConvertedFor(from.columnInfo()) || slices.Contains(links, c.Name) {
 				return
 			}
+
 			value := d.columnSQL(from) + "::text"
 			if d.MySQL {
 				value = "CONVERT(" + d.columnSQL(from) + " USING " + c.Charset + ") COLLATE " + c.Collation
 			}
+
 			ok = true
 			advice = source.Advice{
 				Kind: source.AdviceCondition,
 				What: "a join converts " + it.relation.Name + "." + c.Name + " in each row, so it cannot use an index on that column",
 				Fix:  "keep the join's condition, and add AND " + d.columnSQL(own) + " = " + value,
 			}
+
 			if from.columnInfo().Bits > 0 {
 				advice.Fix += "; text such as '007' then no longer matches 7"
 			}
@@ -271,6 +287,7 @@ func (d Dialect) conversionAdvice(j tableJoin) (advice source.Advice, ok bool) {
 			}
 		})
 	}
+
 	return advice, ok
 }
 
@@ -298,7 +315,8 @@ func (e expr) withoutCast() expr {
 
 // withoutCollate removes a COLLATE clause from the end of a condition.
 func (e expr) withoutCollate() expr {
-	if e = e.stripParens(); len(e) > 2 && e[len(e)-2].Is("collate") {
+	e = e.stripParens()
+	if len(e) > 2 && e[len(e)-2].Is("collate") {
 		return e[:len(e)-2]
 	}
 	return e

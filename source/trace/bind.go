@@ -87,6 +87,7 @@ func (b *binder) resolveNamesInQuery(q *query, s *scope, parsed *sqltree.Query) 
 		q.block, q.names = b.bindSelect(s, parsed)
 		return
 	}
+
 	for i, one := range parsed.Operands {
 		next := b.bindQuery(s, one)
 		if i == 0 {
@@ -97,10 +98,13 @@ func (b *binder) resolveNamesInQuery(q *query, s *scope, parsed *sqltree.Query) 
 		}
 		q.operands = append(q.operands, next)
 	}
-	q.operators, q.limited = parsed.Operators, len(parsed.Limit) > 0
+
+	q.operators = parsed.Operators
+	q.limited = len(parsed.Limit) > 0
 	if q.removesDuplicates() || len(parsed.OrderBy) > 0 {
 		q.markAllOutputsRead()
 	}
+
 	var order []expr
 	for _, entry := range parsed.OrderBy {
 		e := wrapAsOpaque(b.bindExpr(s, entry))
@@ -116,6 +120,7 @@ func scopeWithCTEs(s *scope, parsed *sqltree.Query) *scope {
 	if parsed.Recursive { // under WITH RECURSIVE, all CTEs can reference each other
 		s = &scope{parent: s}
 	}
+
 	for i := range parsed.With {
 		c := &cte{CTE: &parsed.With[i], scope: s, recursive: parsed.Recursive}
 		if !parsed.Recursive {
@@ -123,6 +128,7 @@ func scopeWithCTEs(s *scope, parsed *sqltree.Query) *scope {
 		}
 		s.ctes = append(s.ctes, c)
 	}
+
 	return s
 }
 
@@ -143,35 +149,42 @@ type blockBinder struct {
 }
 
 func (b *binder) bindSelect(outer *scope, parsed *sqltree.Query) (*selectBlock, []string) {
-	sel, blk := parsed.Select, &selectBlock{}
+	sel := parsed.Select
+	blk := &selectBlock{}
 	blk.rebind = func() *selectBlock {
 		b.copying = true
 		defer func() { b.copying = false }()
 		copied, _ := b.bindSelect(outer, parsed)
 		return copied
 	}
+
 	var all namespace
 	for _, f := range sel.From {
 		all = all.concat(b.bindFrom(blk, outer, all, f))
 	}
+
 	s := outer.withNamespace(all)
 	blk.where = append(blk.where, b.resolveAndSplitCondition(blk, s, sel.Where)...)
+
 	bb := &blockBinder{binder: b, block: blk, scope: &scope{parent: outer, namespace: all}}
 	for _, output := range sel.Outputs {
 		if b.MySQL && output.Alias != "" && !b.aliasEqualsColumnName(output) {
 			bb.scope.aliases = append(bb.scope.aliases, output.Alias)
 		}
 	}
+
 	earlier := len(b.usedAliases)
 	for _, output := range sel.Outputs {
 		bb.addSelectListEntry(s, output)
 	}
+
 	bb.bindClauses(parsed)
 	for i, name := range bb.names {
 		if b.hasColumn(b.usedAliases[earlier:], name) {
 			blk.outputs[i].markColumnsRead()
 		}
 	}
+
 	return blk, bb.names
 }
 
@@ -203,22 +216,27 @@ func (b *blockBinder) addSelectListEntry(s *scope, output sqltree.Output) {
 	if n := len(output.Expr); n > 1 && output.Expr[n-1].Is("*") {
 		b.markUnsupportedf("unsupported expansion of a composite value")
 	}
+
 	if output.Guessed {
 		b.findField(s.fields, output.Alias).markColumnsRead()
 	}
 	if slices.ContainsFunc(output.Expr, containsSubquery) {
 		s = b.scope
 	}
+
 	e := b.resolveNamesInTokens(s, output.Expr, nil)
 	if _, bare := e.asColumnRef(); !bare {
 		e.markColumnsRead()
 	}
+
 	name := output.Alias
 	named := len(output.Expr) == 1 || !b.MySQL && (len(output.Expr) == 3 && output.Expr[1].Is("::") || len(e) == 2 && e[0].aggregate)
 	if name == "" && named && len(first.Path) > 0 {
 		name = lastPart(first.Path)
 	}
-	b.block.outputs, b.names = append(b.block.outputs, e), append(b.names, name)
+
+	b.block.outputs = append(b.block.outputs, e)
+	b.names = append(b.names, name)
 }
 
 func containsSubquery(t sqltree.Token) bool {
@@ -226,21 +244,26 @@ func containsSubquery(t sqltree.Token) bool {
 }
 
 func (b *blockBinder) expandSelectStar(s *scope, star *sqltree.Token) {
-	fields, tables := s.fields, s.tables
+	fields := s.fields
+	tables := s.tables
 	if len(star.Path) > 1 {
 		table := b.findTable(s, star.Path[:len(star.Path)-1])
 		if table == nil {
 			b.markUnsupportedf("cannot resolve %.80s", star.Text)
 			return
 		}
-		fields, tables = table.fields, []tableName{*table}
+		fields = table.fields
+		tables = []tableName{*table}
 	}
+
 	if slices.ContainsFunc(tables, func(t tableName) bool { return t.hasUnknownColumns && len(t.fields) == 0 }) {
 		b.markUnsupportedf("unsupported SELECT * from a function that has no column list")
 	}
+
 	for _, f := range fields {
 		if !f.hidden {
-			b.block.outputs, b.names = append(b.block.outputs, f.value), append(b.names, f.name)
+			b.block.outputs = append(b.block.outputs, f.value)
+			b.names = append(b.names, f.name)
 		}
 	}
 }
@@ -261,6 +284,7 @@ func (d Dialect) findSelectListPosition(names []string, inputColumns []field, en
 	case len(first.Path) == 1 && d.findField(inputColumns, first.Path[0]) == nil:
 		return slices.IndexFunc(names, func(name string) bool { return d.sameColumn(name, first.Path[0]) })
 	}
+
 	return -1
 }
 
@@ -278,30 +302,41 @@ func (b *blockBinder) bindExprList(entries [][]sqltree.Token, inputs []field) (w
 	for _, entry := range entries {
 		if at := b.findSelectListPosition(b.names, inputs, entry); at >= 0 {
 			b.block.outputs[at].markColumnsRead()
-			written, values = append(written, asOrdinalReference(at, entry)), append(values, b.block.outputs[at])
+			written = append(written, asOrdinalReference(at, entry))
+			values = append(values, b.block.outputs[at])
 			continue
 		}
+
 		e := b.bindExpr(b.scope, entry)
 		if len(entry) == 1 && len(entry[0].Path) == 1 && inputs == nil && slices.Contains(b.names, "") {
 			e = wrapAsOpaque(e) // may name an output column that has no alias
 		}
-		written, values = append(written, e), append(values, e)
+
+		written = append(written, e)
+		values = append(values, e)
 	}
 	return written, values
 }
 
 func (b *blockBinder) bindClauses(parsed *sqltree.Query) {
-	sel, blk := parsed.Select, b.block
-	if blk.distinct = sel.Distinct; blk.distinct {
+	sel := parsed.Select
+	blk := b.block
+
+	blk.distinct = sel.Distinct
+	if blk.distinct {
 		blk.head = expr{keywordNode("distinct")}
 		joinExprs(blk.outputs, ",").markColumnsRead()
 	}
+
 	if written, values := b.bindExprList(sel.DistinctOn, nil); len(values) > 0 {
-		blk.head, blk.partitions = expr{keywordNode("distinct on"), parenthesize(joinExprs(written, ","))}, append(blk.partitions, values)
+		blk.head = expr{keywordNode("distinct on"), parenthesize(joinExprs(written, ","))}
+		blk.partitions = append(blk.partitions, values)
 	}
+
 	groupBy, groups := b.bindExprList(sel.GroupBy, b.scope.fields)
 	orderBy, _ := b.bindExprList(parsed.OrderBy, nil)
 	windows := b.bindExpr(b.scope, sel.Windows)
+
 	blk.tail = buildOptionalClause("group by", groupBy...)
 	if sel.WithRollup {
 		blk.tail = append(blk.tail, keywordNode("with rollup"))
@@ -313,13 +348,17 @@ func (b *blockBinder) bindClauses(parsed *sqltree.Query) {
 		buildOptionalClause("order by", orderBy...),
 		withLeadingSpace(b.bindExpr(b.scope.parent, parsed.Limit)),
 	)
+
 	computed := slices.Concat(joinExprs(blk.outputs, ","), blk.head, blk.tail)
 	blk.rollup = sel.WithRollup || slices.ContainsFunc(groupBy, isGroupingSet)
 	blk.synthetic = blk.rollup || len(groups) == 0 && (len(sel.Having) > 0 && !b.MySQL || computed.hasAggregate())
+
 	if len(groups) > 0 {
 		blk.partitions = append(blk.partitions, groups)
 	}
-	if blk.limited = len(parsed.Limit) > 0; blk.synthetic || blk.limited {
+
+	blk.limited = len(parsed.Limit) > 0
+	if blk.synthetic || blk.limited {
 		blk.partitions = append(blk.partitions, nil)
 	}
 	if blk.rollup { // GROUP BY ROLLUP (name) may name an output
@@ -375,6 +414,7 @@ func partitionByExprs(window expr, named []expr) []expr {
 	if window[0].IsParenGroup() {
 		window = window[0].inner
 	}
+
 	if len(window) > 2 && window[0].Is("partition") && window[1].Is("by") {
 		end := slices.IndexFunc(window, func(n node) bool { return n.Is("order", "rows", "range", "groups") })
 		if end < 2 {
@@ -382,10 +422,12 @@ func partitionByExprs(window expr, named []expr) []expr {
 		}
 		return window[2:end].split(",")
 	}
+
 	for i, entry := range named {
 		if len(window) > 0 && len(entry) == 3 && entry[0].Is(window[0].Word) {
 			return partitionByExprs(entry[2:], named[:i])
 		}
 	}
+
 	return nil
 }

@@ -14,6 +14,7 @@ func (b *binder) bindFrom(blk *selectBlock, outer *scope, earlier namespace, f *
 	if b.failed() {
 		return namespace{}
 	}
+
 	if f.Join != nil {
 		n := b.bindJoin(blk, outer, earlier, f.Join)
 		if f.Alias != "" {
@@ -23,16 +24,21 @@ func (b *binder) bindFrom(blk *selectBlock, outer *scope, earlier namespace, f *
 		}
 		return n
 	}
+
 	if b.MySQL && len(f.Table) == 1 && strings.EqualFold(f.Table[0], "dual") {
 		return namespace{}
 	}
+
 	it := b.newFromItem(f.Alias)
 	blk.items = append(blk.items, it)
+
 	table := tableName{item: it}
 	switch {
 	case f.Call != nil:
 		it.alias = cmp.Or(it.alias, lastPart(f.Call[0].Path))
-		it.call, it.columns, table.hasUnknownColumns = b.bindExpr(outer.withNamespace(earlier), f.Call), unresolvedExpr(f.ColumnList), true
+		it.call = b.bindExpr(outer.withNamespace(earlier), f.Call)
+		it.columns = unresolvedExpr(f.ColumnList)
+		table.hasUnknownColumns = true
 		for _, name := range f.Columns {
 			table.fields = append(table.fields, field{name: name, value: columnExpr(columnRef{item: it, name: name})})
 		}
@@ -43,11 +49,14 @@ func (b *binder) bindFrom(blk *selectBlock, outer *scope, earlier namespace, f *
 		it.query = b.bindQuery(outer, f.Query)
 		table.fields = outputFields(it, it.query.names)
 	default:
-		it.alias, it.only = cmp.Or(it.alias, lastPart(f.Table)), f.Only
+		it.alias = cmp.Or(it.alias, lastPart(f.Table))
+		it.only = f.Only
 		table.fields, table.schema = b.bindTableName(it, outer, f.Table)
 	}
+
 	b.mentions.recordAlias(it.alias, it)
-	table.alias, table.fields = it.alias, renameFields(table.fields, f.Columns)
+	table.alias = it.alias
+	table.fields = renameFields(table.fields, f.Columns)
 	table.hasUnknownColumns = table.hasUnknownColumns || slices.ContainsFunc(table.fields, func(f field) bool { return f.name == "" })
 	return namespace{[]tableName{table}, table.fields}
 }
@@ -75,11 +84,13 @@ func (b *binder) bindTableName(it *fromItem, s *scope, path []string) (fields []
 			return b.expandCTE(it, s.ctes[i]), ""
 		}
 	}
+
 	r := b.cachedRelation(path)
 	if r == nil {
 		b.markUnsupportedf("cannot resolve %.80s", strings.Join(path, "."))
 		return nil, ""
 	}
+
 	if r.View != "" {
 		b.definitions = append(b.definitions, cmp.Or(r.Definition, r.View))
 		it.query = b.bindSQL(r.View)
@@ -90,6 +101,7 @@ func (b *binder) bindTableName(it *fromItem, s *scope, path []string) (fields []
 	} else {
 		it.relation = r
 	}
+
 	return relationFields(it, r), r.Schema
 }
 
@@ -120,6 +132,7 @@ func (b *binder) expandCTE(it *fromItem, c *cte) []field {
 		q.recursion = it
 		return renameFields(outputFields(it, q.names), c.Columns)
 	}
+
 	it.query = &query{}
 	c.binding = it.query
 	b.resolveNamesInQuery(it.query, c.scope, c.Query)
@@ -139,32 +152,41 @@ func (b *binder) bindJoin(blk *selectBlock, outer *scope, earlier namespace, j *
 	left := b.bindFrom(lefts, outer, earlier, j.Left)
 	right := b.bindFrom(rights, outer, earlier.concat(left), j.Right)
 	blk.ids = slices.Concat(blk.ids, lefts.ids, rights.ids)
-	lefts.ids, rights.ids = nil, nil
+	lefts.ids = nil
+	rights.ids = nil
+
 	if j.Kind == sqltree.Right || j.Kind == sqltree.Full {
 		lefts, left = b.wrapNullableSideOfJoin(lefts, left)
 	}
 	if j.Kind == sqltree.Left || j.Kind == sqltree.Full {
 		rights, right = b.wrapNullableSideOfJoin(rights, right)
 	}
+
 	all, on := b.bindUsing(j, left, right)
 	on = append(on, b.resolveAndSplitCondition(blk, outer.withNamespace(all), j.On)...)
 	if j.Kind == sqltree.Right {
 		lefts, rights = rights, lefts
 	}
+
 	both := &selectBlock{
 		items: slices.Concat(lefts.items, rights.items),
 		where: slices.Concat(lefts.where, rights.where),
 		full:  j.Kind == sqltree.Full,
 	}
+
 	if j.Kind == sqltree.Inner {
 		both.where = append(both.where, on...)
 	} else {
-		rights.items[0].outer, rights.items[0].on = true, on
+		rights.items[0].outer = true
+		rights.items[0].on = on
 	}
+
 	if both.full {
 		both, all = b.wrapInDerivedTable(both, all)
 	}
-	blk.items, blk.where = append(blk.items, both.items...), append(blk.where, both.where...)
+
+	blk.items = append(blk.items, both.items...)
+	blk.where = append(blk.where, both.where...)
 	return all
 }
 
@@ -195,12 +217,14 @@ func (b *binder) wrapInDerivedTable(inner *selectBlock, n namespace) (*selectBlo
 		}
 		return fields
 	}
+
 	exposed := namespace{fields: expose(n.fields)}
 	for _, t := range n.tables {
 		t.item = nil
 		t.fields = expose(t.fields)
 		exposed.tables = append(exposed.tables, t)
 	}
+
 	return &selectBlock{items: []*fromItem{it}}, exposed
 }
 
@@ -210,6 +234,7 @@ func (b *binder) bindUsing(j *sqltree.Join, left, right namespace) (all namespac
 	all = left.concat(right)
 	names := j.Using
 	listed := func(f field) bool { return b.hasColumn(names, f.name) }
+
 	if !j.Natural && len(names) == 0 {
 		return all, nil
 	}
@@ -219,6 +244,7 @@ func (b *binder) bindUsing(j *sqltree.Join, left, right namespace) (all namespac
 	if j.Kind == sqltree.Right && b.MySQL { // MySQL's * lists the right side's columns first
 		left, right = right, left
 	}
+
 	if j.Natural || b.MySQL { // use the column order of the left side
 		var ordered []string
 		visible := slices.DeleteFunc(slices.Clone(right.fields), func(f field) bool { return f.hidden })
@@ -232,16 +258,20 @@ func (b *binder) bindUsing(j *sqltree.Join, left, right namespace) (all namespac
 		}
 		names = ordered
 	}
+
 	var merged []field
 	for _, name := range names {
-		l, r := b.findField(left.fields, name), b.findField(right.fields, name)
+		l := b.findField(left.fields, name)
+		r := b.findField(right.fields, name)
 		if l == nil || r == nil {
 			b.markUnsupportedf("cannot resolve the column %s in a join's USING clause", name)
 			continue
 		}
+
 		equality := equalsExpr(l, r)
 		equality.markColumnsRead()
 		on = append(on, equality)
+
 		switch {
 		case j.Kind == sqltree.Full:
 			l = expr{keywordNode("coalesce"), parenthesize(joinExprs([]expr{l, r}, ","))}
@@ -250,6 +280,7 @@ func (b *binder) bindUsing(j *sqltree.Join, left, right namespace) (all namespac
 		}
 		merged = append(merged, field{name: name, value: l})
 	}
+
 	all.fields = append(merged, slices.DeleteFunc(slices.Concat(left.fields, right.fields), listed)...)
 	return all, on
 }

@@ -12,7 +12,8 @@ import (
 // catalog.
 func (b *binder) setFunctionFlagsFromCatalog(n *node) {
 	f := b.describeFunction(&n.Token)
-	n.aggregate, n.setReturning = n.aggregate || f.Aggregate, f.SetReturning
+	n.aggregate = n.aggregate || f.Aggregate
+	n.setReturning = f.SetReturning
 	n.opaque = b.markQueryIfCallIsVolatile(&n.Token) || n.opaque
 }
 
@@ -23,6 +24,7 @@ func (b *binder) markQueryIfCallIsVolatile(name *sqltree.Token) bool {
 	if !f.Volatile {
 		return false
 	}
+
 	what := name.Text + "()"
 	if name.Kind == sqltree.Operator {
 		what = "the function of the operator " + name.Text
@@ -30,6 +32,7 @@ func (b *binder) markQueryIfCallIsVolatile(name *sqltree.Token) bool {
 	if len(f.Bodies) > 0 {
 		what += ", which may read a table or the current time"
 	}
+
 	b.markQueryVolatile("the query calls " + what)
 	return true
 }
@@ -57,17 +60,21 @@ func (b *binder) describeFunction(name *sqltree.Token) Function {
 	if name.Is("and", "or", "not", "in", "exists", "any", "all", "over", "filter", "group", "when", "then", "else", "as", "by", "array", "row") {
 		return Function{}
 	}
+
 	f, known := b.functions[name.Text]
 	if known || b.failed() {
 		return f
 	}
+
 	f, b.err = b.catalogFunction(name)
 	b.functions[name.Text] = f // stops the recursion if the function calls itself
+
 	for _, body := range f.Bodies {
 		b.definitions = append(b.definitions, body)
 		tokens, err := sqltree.Lex(body, b.Syntax)
 		f.Volatile = err != nil || b.isImpureFunctionBody(tokens, &sqltree.Token{}) || f.Volatile
 	}
+
 	b.functions[name.Text] = f
 	return f
 }
@@ -94,6 +101,7 @@ func (b *binder) isImpureFunctionBody(tokens []sqltree.Token, called *sqltree.To
 			found = b.isImpureFunctionBody(t.Inner, before) || found
 		}
 	}
+
 	return found
 }
 
@@ -114,6 +122,7 @@ func (d Dialect) describeIfVolatile(t, after *sqltree.Token) string {
 	if t.Kind == sqltree.Name && after.IsParenGroup() {
 		name = strings.ToLower(lastPart(t.Path))
 	}
+
 	switch {
 	case t.Is("current_date", "current_time", "current_timestamp", "localtime", "localtimestamp"),
 		d.MySQL && t.Is("utc_date", "utc_time", "utc_timestamp"):
@@ -131,6 +140,7 @@ func (d Dialect) describeIfVolatile(t, after *sqltree.Token) string {
 		}, name):
 		return name + "()"
 	}
+
 	return ""
 }
 

@@ -87,12 +87,14 @@ func (d Dialect) findTable(s *scope, qualifier []string) *tableName {
 
 // resolveQualified resolves table.column and schema.table.column.
 func (b *binder) resolveQualified(s *scope, t *sqltree.Token) expr {
-	qualifier, name := t.Path[:len(t.Path)-1], lastPart(t.Path)
+	qualifier := t.Path[:len(t.Path)-1]
+	name := lastPart(t.Path)
 	for ; s != nil; s = s.parent {
 		matches := slicesx.Filter(s.tables, func(other tableName) bool { return b.qualifierMatches(qualifier, &other) })
 		if len(matches) == 0 {
 			continue
 		}
+
 		switch table := &matches[0]; {
 		case len(matches) > 1: // tables of the same name in two schemas
 		case name == "":
@@ -108,6 +110,7 @@ func (b *binder) resolveQualified(s *scope, t *sqltree.Token) expr {
 		}
 		break
 	}
+
 	b.markUnsupportedf("cannot resolve %.80s", t.Text)
 	return nil
 }
@@ -119,14 +122,17 @@ func (b *binder) resolveUnqualified(from *scope, name string) expr {
 	aliased := false
 	for s := from; s != nil; s = s.parent {
 		if b.hasColumn(s.aliases, name) {
-			aliased, b.usedAliases = true, append(b.usedAliases, name)
+			aliased = true
+			b.usedAliases = append(b.usedAliases, name)
 		}
+
 		if value := b.findField(s.fields, name); value != nil {
 			if aliased || len(open) > 0 {
 				return wrapAsOpaque(value)
 			}
 			return value
 		}
+
 		for i := range s.tables {
 			if b.hasSystemColumn(&s.tables[i], name) {
 				b.markUnsupportedf("cannot resolve %.80s", name)
@@ -137,15 +143,18 @@ func (b *binder) resolveUnqualified(from *scope, name string) expr {
 			}
 		}
 	}
+
 	if table := b.findTable(from, []string{name}); table != nil && !b.MySQL {
 		return wholeRowExpr(table)
 	}
+
 	switch {
 	case len(open) == 1 && !aliased && open[0].item != nil && open[0].item.call != nil:
 		return columnExpr(columnRef{item: open[0].item, name: name})
 	case len(open) > 0 || aliased:
 		return wrapAsOpaque(nil)
 	}
+
 	return nil
 }
 
@@ -176,10 +185,12 @@ func wholeRowExpr(table *tableName) expr {
 	if table.item != nil {
 		table.item.readsAll = true
 	}
+
 	var values expr
 	for _, f := range table.fields {
 		values = append(values, f.value...)
 	}
+
 	return wrapAsOpaque(values)
 }
 
@@ -211,7 +222,8 @@ func (b *binder) resolveNamesInTokens(s *scope, tokens []sqltree.Token, enclosin
 		case t.IsParenGroup() && sqltree.IsQuery(t.Inner):
 			n.sub = b.bindSubquery(s, t.Inner, before.Is("exists"))
 		case t.Kind == sqltree.Group && before.Is("operator"):
-			n.inner, n.opaque = unresolvedExpr(t.Inner), b.markQueryIfCallIsVolatile(unwrapQualifiedOperator(t))
+			n.inner = unresolvedExpr(t.Inner)
+			n.opaque = b.markQueryIfCallIsVolatile(unwrapQualifiedOperator(t))
 		case t.Kind == sqltree.Group:
 			n.inner = b.resolveNamesInTokens(s, t.Inner, before)
 			n.opaque = t.IDs || before.Is("isnull") && isMySQLNotNullDateColumn(n.inner)
@@ -231,6 +243,7 @@ func (b *binder) resolveNamesInTokens(s *scope, tokens []sqltree.Token, enclosin
 		}
 		e = append(e, n)
 	}
+
 	return e
 }
 
@@ -313,6 +326,7 @@ func (b *binder) resolveName(s *scope, n node, noColumnAllowed bool, previousTok
 	default:
 		value = b.resolveUnqualified(s, n.Path[0])
 	}
+
 	if value == nil {
 		return n
 	}
@@ -343,8 +357,10 @@ func (b *binder) bindSubquery(s *scope, tokens []sqltree.Token, exists bool) *fr
 		b.markUnsupported(err)
 		parsed = &sqltree.Query{Select: &sqltree.Select{}}
 	}
+
 	it := b.newFromItem("")
-	if it.query = b.bindQuery(s, parsed); !exists {
+	it.query = b.bindQuery(s, parsed)
+	if !exists {
 		it.query.markAllOutputsRead()
 	}
 	return it

@@ -153,7 +153,8 @@ func (e expr) stripParens() expr {
 // splitRowConstructor returns the fields of a row constructor. Any other expression is a row with
 // one field.
 func (e expr) splitRowConstructor() []expr {
-	if e = e.stripParens(); len(e) == 2 && e[0].Is("row") {
+	e = e.stripParens()
+	if len(e) == 2 && e[0].Is("row") {
 		e = e[1:]
 	}
 	if len(e) == 1 && e[0].IsParenGroup() && e[0].sub == nil {
@@ -214,27 +215,32 @@ func (e expr) split(word string) (parts []expr) {
 		case n.Is("and") && betweens > 0:
 			betweens--
 		case n.Is(word):
-			parts, from = append(parts, e[from:i]), i+1
+			parts = append(parts, e[from:i])
+			from = i + 1
 		}
 	}
+
 	return append(parts, e[from:])
 }
 
 // splitConjuncts splits a condition at its top-level ANDs. It also splits a row comparison such as
 // `(a, b) = (c, d)` into one equality per field.
 func (e expr) splitConjuncts() (all []expr) {
-	if e = e.stripParens(); len(e) == 0 {
+	e = e.stripParens()
+	if len(e) == 0 {
 		return nil
 	}
 	if len(e.split("or")) > 1 || len(e.split("xor")) > 1 {
 		return []expr{e}
 	}
+
 	if parts := e.split("and"); len(parts) > 1 {
 		for _, part := range parts {
 			all = append(all, part.splitConjuncts()...)
 		}
 		return all
 	}
+
 	if left, right, ok := e.asEquality(); ok {
 		if as, bs := left.splitRowConstructor(), right.splitRowConstructor(); len(as) > 1 && len(as) == len(bs) {
 			for i := range as {
@@ -243,6 +249,7 @@ func (e expr) splitConjuncts() (all []expr) {
 			return all
 		}
 	}
+
 	return []expr{e}
 }
 
@@ -335,18 +342,23 @@ func (e expr) asSemiJoin() (sub *fromItem, equals []expr) {
 	if last == 1 && e[0].Is("exists") && e[1].sub != nil {
 		return e[1].sub, nil
 	}
+
 	if last > 0 && e[last].sub != nil {
 		if left, whole := e.leftOperandOfIn(last); whole {
 			return e[last].sub, left.splitRowConstructor()
 		}
 	}
+
 	e.forEachSideOfEquality(func(side, other expr) {
-		if side = side.stripParens(); len(side) == 1 && side[0].sub != nil && other.canBeComparedWithRowsOf(side[0].sub) {
+		side = side.stripParens()
+		if len(side) == 1 && side[0].sub != nil && other.canBeComparedWithRowsOf(side[0].sub) {
 			if _, quantified := other.unwrapAnyOrSome(); !quantified {
-				sub, equals = side[0].sub, other.splitRowConstructor()
+				sub = side[0].sub
+				equals = other.splitRowConstructor()
 			}
 		}
 	})
+
 	return sub, equals
 }
 
@@ -360,16 +372,19 @@ func (e expr) inlineDerivedTableColumns(it *fromItem, outputs []expr) (expr, boo
 		switch n := &result[i]; {
 		case n.ref.item == it:
 			output := outputs[n.ref.column]
-			*n, ok = parenthesizeUnlessColumn(output), output.canInlineIntoOuterQuery()
+			*n = parenthesizeUnlessColumn(output)
+			ok = output.canInlineIntoOuterQuery()
 		case n.sub != nil:
 			ok = !e[i : i+1].referencesItem(it)
 		default:
 			n.inner, ok = n.inner.inlineDerivedTableColumns(it, outputs)
 		}
+
 		if !ok {
 			return nil, false
 		}
 	}
+
 	return result, true
 }
 
@@ -379,6 +394,7 @@ func onlyCompares(e expr, column columnRef) bool {
 	endsOperand := func(i int) bool {
 		return i < 0 || i == len(e) || e[i].Is("=", "<=>", "<>", "!=", "<", "<=", ">", ">=", "between", "in", "is", "and", "or")
 	}
+
 	for i := range e {
 		switch n := &e[i]; {
 		case n.ref == column && (len(e) == 1 || !endsOperand(i-1) || !endsOperand(i+1)),
@@ -387,6 +403,7 @@ func onlyCompares(e expr, column columnRef) bool {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -400,6 +417,7 @@ func isTextEquatedWithUint64(e expr, i int) bool {
 	if i > 0 && e[i].IsParenGroup() && !e[i-1].Is("=", "<=>", "and", "or") {
 		return false // the argument of a function
 	}
+
 	return slices.ContainsFunc([]int{-1, 1}, func(side int) bool {
 		at := i + 2*side
 		if at < 0 || at >= len(e) || !e[i+side].Is("=", "<=>") {

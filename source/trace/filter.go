@@ -24,6 +24,7 @@ func (a *analysis) recordFilters() {
 	if len(a.key.relation.Children) > 0 { // the rows of these tables have documents of their own
 		return
 	}
+
 	seen := map[string]bool{}
 	for _, it := range a.tableReferences() {
 		for _, table := range it.tables() {
@@ -32,7 +33,8 @@ func (a *analysis) recordFilters() {
 			case seen[d.Table]:
 				d.Filters = eitherFilters(d.Filters, it.filters())
 			default:
-				d.Filters, seen[d.Table] = it.filters(), true
+				d.Filters = it.filters()
+				seen[d.Table] = true
 			}
 		}
 	}
@@ -55,16 +57,19 @@ func (it *fromItem) filters() (all []source.Filter) {
 	if it.walk != nil { // its guards hold for the end of the walk, not for the changed row
 		return nil
 	}
+
 	add := func(column expr, null bool, constants ...expr) {
 		r, _ := column.asColumnRef()
 		if r.item != it {
 			return
 		}
+
 		c := &it.relation.Columns[r.column]
 		// IS NULL also matches a composite value of NULLs, and MySQL's zero date if it is NOT NULL.
 		if c.Generated != "" || c.Textual && !plainText.MatchString(c.Family) || null && c.NotNull {
 			return
 		}
+
 		f := source.Filter{Column: c.Name, Null: null}
 		for _, e := range constants {
 			values := constantValues(e, c)
@@ -75,6 +80,7 @@ func (it *fromItem) filters() (all []source.Filter) {
 		}
 		all = append(all, f)
 	}
+
 	for _, term := range it.guards {
 		switch e := term.stripParens(); {
 		case len(e) == 1:
@@ -87,18 +93,21 @@ func (it *fromItem) filters() (all []source.Filter) {
 			e.forEachSideOfEquality(func(side, other expr) { add(side, false, other) })
 		}
 	}
+
 	return all
 }
 
 // constantValues returns what a literal of the column's own type may stand for. It returns nil for
 // any other expression, which the server may convert.
 func constantValues(e expr, c *Column) []string {
-	if e = e.stripParens(); e.isCastToText() { // as in a Postgres view
+	e = e.stripParens()
+	if e.isCastToText() { // as in a Postgres view
 		e = e[:1]
 	}
 	if len(e) != 1 || e[0].ref.item != nil {
 		return nil
 	}
+
 	switch text := e[0].Text; {
 	case c.Family == "boolean" && e[0].Is("true", "false"), c.Bits > 0 && c.Exact && plainInteger.MatchString(text):
 		return []string{text}
@@ -107,5 +116,6 @@ func constantValues(e expr, c *Column) []string {
 		text = strings.TrimRight(text[1:len(text)-1], " ")
 		return slices.Compact([]string{text, strings.ReplaceAll(text, `\\`, `\`)})
 	}
+
 	return nil
 }

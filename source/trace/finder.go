@@ -88,6 +88,7 @@ func (f Finder[C]) Find(ctx context.Context, table string, l *source.Lookup, row
 	if err != nil {
 		return fmt.Errorf("%w: %w", source.ErrLookupFailed, err)
 	}
+
 	for maxRows := maxBatchRows; len(rows) > 0; {
 		n := countRowsInNextBatch(rows, maxRows)
 		var failure *LookupError
@@ -102,6 +103,7 @@ func (f Finder[C]) Find(ctx context.Context, table string, l *source.Lookup, row
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -118,6 +120,7 @@ func (f Finder[C]) findAllPages(ctx context.Context, page Page, found func([][]s
 			}
 			return err
 		})
+
 		if failure != nil {
 			return failure
 		}
@@ -153,6 +156,7 @@ func distinctRows(rows [][]source.Value, width int) ([][]source.Value, error) {
 		if len(row) != width || slices.ContainsFunc(row, func(v source.Value) bool { return v.Kind == source.Absent }) {
 			return nil, errors.New("a changed row lacks a column that is needed to look up its documents")
 		}
+
 		text = text[:0]
 		for _, v := range row {
 			text = append(text, byte(v.Kind))
@@ -160,9 +164,12 @@ func distinctRows(rows [][]source.Value, width int) ([][]source.Value, error) {
 			text = append(text, ':')
 			text = append(text, v.Bytes...)
 		}
+
 		if !seen[string(text)] {
-			seen[string(text)], distinct = true, append(distinct, row)
+			seen[string(text)] = true
+			distinct = append(distinct, row)
 		}
 	}
+
 	return distinct, nil
 }

@@ -97,6 +97,7 @@ func (lb lookupBuilder) whyColumnIsUnusable(it *fromItem, term expr, column int)
 	case c.LosesPadding && !onlyCompares(term, columnRef{item: it, column: column}):
 		return "whose ZEROFILL padding is not in the binlog"
 	}
+
 	return ""
 }
 
@@ -119,6 +120,7 @@ func (lb lookupBuilder) buildLookupForTable(it *fromItem, table *Relation) *look
 	if whole == nil || slicesx.All(whole.Inputs, hasOld) {
 		return whole
 	}
+
 	// The query needs some columns whose old values are not in the WAL or binlog. Try a query
 	// without the conditions on these columns. It never misses a document, but it may find far too
 	// many, for example if only a condition on a tenant id remains. So use it only if:
@@ -131,6 +133,7 @@ func (lb lookupBuilder) buildLookupForTable(it *fromItem, table *Relation) *look
 			return reduced
 		}
 	}
+
 	whole.LacksOld = true
 	return whole
 }
@@ -152,22 +155,30 @@ func (lb lookupBuilder) buildAffectedDocumentsQuery(it *fromItem, canUseColumn f
 	if l.paths == nil {
 		return nil
 	}
+
 	if inputs := lb.columnsEqualToDocumentKey(l.paths, hasSameTextFormatAsKey); inputs != nil && it.walk == nil {
 		direct := l.paths[0].newPath()
 		for i, input := range inputs {
 			direct.addWhereCondition(equalsExpr(it.columnAt(input), lb.keys[i]))
 		}
-		l.paths, l.Direct = []*joinPath{direct}, len(slicesx.Distinct(inputs)) == len(inputs)
+		l.paths = []*joinPath{direct}
+		l.Direct = len(slicesx.Distinct(inputs)) == len(inputs)
 	}
+
 	p := &sqlPrinter{Dialect: lb.binder.Dialect, generated: lb.generatedColumnExpr}
 	var selects []string
 	for _, p.path = range l.paths {
 		selects = append(selects, p.printOneSelectPerOrBranch(lb.keys, maxPaths/len(l.paths))...)
 	}
+
 	if len(p.inputs) == 0 {
 		return nil
 	}
-	l.SQL, l.Reads, l.KeyColumns = strings.Join(selects, " UNION ALL "), lb.columnsRead(it), len(lb.keys)
+
+	l.SQL = strings.Join(selects, " UNION ALL ")
+	l.Reads = lb.columnsRead(it)
+	l.KeyColumns = len(lb.keys)
+
 	if it.walk != nil {
 		if len(p.inputs) != 1 || p.inputs[0] != it.walk.from { // a generated column
 			return nil
@@ -176,10 +187,13 @@ func (lb lookupBuilder) buildAffectedDocumentsQuery(it *fromItem, canUseColumn f
 	} else if len(l.paths) == 1 {
 		l.Equals = lb.joinedColumnsOfMainTable(l.paths[0], p.inputs)
 	}
+
 	for _, input := range p.inputs {
 		c := &it.relation.Columns[input]
-		l.Inputs, l.Types = append(l.Inputs, c.Name), append(l.Types, c.Type)
+		l.Inputs = append(l.Inputs, c.Name)
+		l.Types = append(l.Types, c.Type)
 	}
+
 	return l
 }
 
@@ -188,13 +202,16 @@ func (lb lookupBuilder) buildAffectedDocumentsQuery(it *fromItem, canUseColumn f
 // id), it returns the main table's column that must equal it (here brand_id). It returns nil if the
 // join has any other condition.
 func (lb lookupBuilder) joinedColumnsOfMainTable(p *joinPath, changedColumns []int) (names []string) {
-	root, others := lb.key, 0
+	root := lb.key
+	others := 0
 	if len(p.items) == 3 && sameTable(p.items[1], lb.key) {
 		// The join contains the store's main table twice: as items[1], which the user's query
 		// reads, and as lb.key, which the analysis adds to supply the document key. One equality per
 		// key column links the two. Do not count those equalities as extra conditions.
-		root, others = p.items[1], len(lb.keys)
+		root = p.items[1]
+		others = len(lb.keys)
 	}
+
 	comesFromRoot := func(e expr) bool {
 		key, _ := e.asColumnRef()
 		return slices.Contains(p.columnsEqualTo(key), columnRef{item: root, column: key.column})
@@ -202,6 +219,7 @@ func (lb lookupBuilder) joinedColumnsOfMainTable(p *joinPath, changedColumns []i
 	if len(p.where) != len(changedColumns)+others || !slicesx.All(lb.keys, comesFromRoot) {
 		return nil
 	}
+
 	for _, input := range changedColumns {
 		class := p.columnsEqualTo(columnRef{item: p.changed, column: input})
 		at := slices.IndexFunc(class, func(r columnRef) bool { return r.item == root })
@@ -210,6 +228,7 @@ func (lb lookupBuilder) joinedColumnsOfMainTable(p *joinPath, changedColumns []i
 		}
 		names = append(names, root.relation.Columns[class[at].column].Name)
 	}
+
 	return names
 }
 
@@ -237,6 +256,7 @@ func (lb lookupBuilder) columnsEqualToDocumentKey(paths []*joinPath, isCompatibl
 		}
 		columns = append(columns, candidates[at].column)
 	}
+
 	return columns
 }
 
@@ -248,7 +268,8 @@ func allPathsEquate(paths []*joinPath, a, b columnRef) bool {
 // it. Equality is transitive only among columns that compare values in the same way
 // (Column.Family).
 func (p *joinPath) columnsEqualTo(start columnRef) []columnRef {
-	class, family := []columnRef{start}, start.columnInfo().Family
+	class := []columnRef{start}
+	family := start.columnInfo().Family
 	for i := 0; i < len(class); i++ {
 		for _, term := range p.where {
 			term.forEachSideOfEquality(func(side, other expr) {
@@ -261,6 +282,7 @@ func (p *joinPath) columnsEqualTo(start columnRef) []columnRef {
 			})
 		}
 	}
+
 	return class
 }
 

@@ -45,6 +45,7 @@ func (m *mentions) possibleColumnNames(table *Relation) (names []string) {
 	mayBeTable := func(it *fromItem) bool {
 		return it == nil || slices.ContainsFunc(it.tables(), func(r *Relation) bool { return r.Name == table.Name })
 	}
+
 	for _, path := range m.names {
 		if n := len(path); n > 1 {
 			if items := m.aliases[strings.ToLower(path[n-2])]; len(items) > 0 && !slices.ContainsFunc(items, mayBeTable) {
@@ -53,6 +54,7 @@ func (m *mentions) possibleColumnNames(table *Relation) (names []string) {
 		}
 		names = append(names, path...)
 	}
+
 	return names
 }
 
@@ -83,6 +85,7 @@ func (a *analysis) checkGeneratedColumnVolatility(it *fromItem) {
 			read = append(read, it.relation.Columns[i].Name)
 		}
 	}
+
 	for _, c := range a.columnsAndTheirInputs(it.relation, read) {
 		tokens, _ := sqltree.Lex(c.Computed, a.Syntax) // on an error, use the tokens before it
 		if what := a.firstVolatileToken(tokens); what != "" {
@@ -114,11 +117,13 @@ func (a *analysis) columnsAndTheirInputs(table *Relation, names []string) (found
 			}
 		}
 	}
+
 	add(func(name string) bool { return a.hasColumn(names, name) })
 	for i := 0; i < len(found); i++ {
 		tokens, err := sqltree.Lex(found[i].Generated+found[i].Computed, a.Syntax)
 		inputs := slices.Concat(namesIn(tokens)...)
 		add(func(name string) bool { return err != nil || a.hasColumn(inputs, name) })
 	}
+
 	return found
 }

@@ -111,6 +111,7 @@ func (q *query) exprs() []expr {
 	for _, operand := range q.operands {
 		all = append(all, operand.exprs()...)
 	}
+
 	if b := q.block; b != nil {
 		all = slices.Concat(all, b.where, b.outputs, []expr{b.head, b.tail})
 		for _, it := range b.items {
@@ -118,6 +119,7 @@ func (q *query) exprs() []expr {
 			all = append(all, it.subqueryOrFunctionExpr())
 		}
 	}
+
 	return all
 }
 
@@ -139,6 +141,7 @@ func (q *query) outerColumnRefs() []columnRef {
 				own[it] = true
 			}
 		}
+
 		for _, e := range q.exprs() {
 			for _, r := range e.columnRefs() {
 				if !own[r.item] && !slices.Contains(q.outerRefs, r) {
@@ -164,8 +167,10 @@ func (q *query) outputColumnInfo(output int) *Column {
 		case merged == nil:
 			merged = c
 		}
-		merged.Exact, merged.NotNull = merged.Exact && c.Exact, merged.NotNull && c.NotNull && !b.synthetic
+		merged.Exact = merged.Exact && c.Exact
+		merged.NotNull = merged.NotNull && c.NotNull && !b.synthetic
 	}
+
 	return merged
 }
 
@@ -178,6 +183,7 @@ func (r columnRef) columnInfo() *Column {
 	case it.query != nil:
 		c = it.query.outputColumnInfo(r.column)
 	}
+
 	if c != nil && r.item.nullable {
 		c.NotNull = false
 	}

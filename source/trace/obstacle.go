@@ -87,6 +87,7 @@ func (p *selectPlanner) joinObstacle(it *fromItem) obstacle {
 			return obstacle{why: "the table's join condition also needs a table that is not joined to a document"}
 		}
 	}
+
 	return obstacle{}
 }
 

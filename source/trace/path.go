@@ -63,18 +63,22 @@ func findJoinPathsToDocumentKey(changed, key *fromItem, available func(expr, int
 	for _, it := range changed.visibility.excludedItems {
 		f.banned[it] = true
 	}
+
 	var all []*joinPath
 	for choices := []int{}; choices != nil; {
 		p := f.buildJoinToDocumentKey(choices)
-		if p.retry { // terminates, because each retry adds an item to banned or verbatim
-			all, choices = nil, []int{}
+		if p.retry { // terminates, because each retry adds an item to banned or noInline
+			all = nil
+			choices = []int{}
 			continue
 		}
-		if all = append(all, p); !slices.Contains(p.items, key) || len(all) > maxPaths {
+		all = append(all, p)
+		if !slices.Contains(p.items, key) || len(all) > maxPaths {
 			return nil
 		}
 		choices = p.nextChoiceOfUnionBranches()
 	}
+
 	return all
 }
 
@@ -101,6 +105,7 @@ func (f *pathFinder) buildJoinToDocumentKey(unionBranches []int) *joinPath {
 	p := f.newPath()
 	p.chosenBranches = unionBranches
 	p.addWhereConditions(f.changed.guards)
+
 	for !p.retry {
 		if i := slices.IndexFunc(p.deferredConditions, func(e expr) bool { return e.referencesAny(p.hasItem) }); i >= 0 {
 			term := p.deferredConditions[i]
@@ -108,15 +113,18 @@ func (f *pathFinder) buildJoinToDocumentKey(unionBranches []int) *joinPath {
 			p.addWhereCondition(term)
 			continue
 		}
+
 		if len(p.pending) == 0 {
 			break
 		}
+
 		// Join the items in the reverse of the planner's order, so that all conditions that
 		// reference an item are known by the time it is joined.
 		it := slices.MaxFunc(p.pending, func(a, b *fromItem) int { return a.seq - b.seq })
 		p.pending = slicesx.Without(p.pending, it)
 		p.addItemToJoin(it)
 	}
+
 	return p
 }
 
@@ -155,11 +163,13 @@ func (p *joinPath) addTablesReferencedBy(e expr) {
 		outputs, inlined := p.inlinedOutputs[r.item]
 		switch {
 		case inlined && (outputs[r.column] == nil || !p.canEvaluate(outputs[r.column])):
-			p.noInline[r.item], p.retry = true, true
+			p.noInline[r.item] = true
+			p.retry = true
 		case inlined:
 			p.addTablesReferencedBy(outputs[r.column])
 		case !p.hasItem(r.item):
-			p.items, p.pending = append(p.items, r.item), append(p.pending, r.item)
+			p.items = append(p.items, r.item)
+			p.pending = append(p.pending, r.item)
 		}
 	}
 }
@@ -178,19 +188,24 @@ func (p *joinPath) resolveColumn(e expr) (columnRef, bool) {
 // user's query left-joins the item, it is left-joined here too, with its whole ON clause. But if
 // WHERE rejects the null-extended rows, an inner join is used instead.
 func (p *joinPath) addItemToJoin(it *fromItem) {
-	outer, conditions := it.staysOuterJoined() && !slices.Contains(p.changed.visibility.neverNullExtended, it), it.guards
+	outer := it.staysOuterJoined() && !slices.Contains(p.changed.visibility.neverNullExtended, it)
+	conditions := it.guards
 	if p.inlinedItems[it] {
-		outer, conditions = it.outer, it.on
+		outer = it.outer
+		conditions = it.on
 	}
+
 	for _, term := range p.where {
 		term.forEachSideOfEquality(func(side, _ expr) {
 			r, _ := p.resolveColumn(side)
 			outer = outer && r.item != it
 		})
 	}
+
 	copied := it.subqueryOrFunctionExpr()
 	if outer {
-		p.outer[it], copied = true, slices.Concat(copied, joinExprs(it.on, "and"))
+		p.outer[it] = true
+		copied = slices.Concat(copied, joinExprs(it.on, "and"))
 	} else {
 		p.addWhereConditions(conditions)
 		if p.inlineDerivedTable(it) {
@@ -200,7 +215,8 @@ func (p *joinPath) addItemToJoin(it *fromItem) {
 
 	recursion := it.relation == nil && it.subqueryOrFunctionExpr() == nil
 	if recursion || copied.isUnsafeInGeneratedSQL() || !p.canEvaluate(copied) {
-		p.banned[it], p.retry = true, true
+		p.banned[it] = true
+		p.retry = true
 		return
 	}
 	p.addTablesReferencedBy(copied)
@@ -213,20 +229,24 @@ func (p *joinPath) inlineDerivedTable(it *fromItem) bool {
 	if it.query == nil || p.noInline[it] {
 		return false
 	}
+
 	var used []int
 	for i := range it.query.names {
 		if p.used[columnRef{item: it, column: i}] {
 			used = append(used, i)
 		}
 	}
+
 	outputs := p.flattenSubqueryIntoJoin(it.query, used, false)
 	if outputs == nil {
 		return false
 	}
+
 	p.inlinedOutputs[it] = outputs
 	for _, i := range used {
 		p.addTablesReferencedBy(it.columnAt(i))
 	}
+
 	return true
 }
 
@@ -235,18 +255,22 @@ func (p *joinPath) inlineSubquery(sub *fromItem, equals []expr) bool {
 	if _, done := p.inlinedOutputs[sub]; done {
 		return false
 	}
+
 	used := make([]int, len(equals))
 	for i := range used {
 		used[i] = i
 	}
+
 	outputs := p.flattenSubqueryIntoJoin(sub.query, used, len(equals) > 0)
 	if outputs == nil {
 		return false
 	}
+
 	p.inlinedOutputs[sub] = outputs
 	for i, value := range equals {
 		p.deferredConditions = append(p.deferredConditions, equalsExpr(value, outputs[i]))
 	}
+
 	return true
 }
 
@@ -259,19 +283,24 @@ func (p *joinPath) flattenSubqueryIntoJoin(q *query, usedColumns []int, outerRej
 	needsGrouping := func(b *selectBlock) bool {
 		return b.rewriteOutputsWithoutGrouping(usedColumns, outerRejectsNull) == nil
 	}
+
 	if q.recursion != nil || len(blocks) > maxInlined ||
 		len(blocks) > 1 && slices.ContainsFunc(usedColumns, isComputed) ||
 		slices.ContainsFunc(blocks, needsGrouping) {
 		return nil
 	}
+
 	if len(p.chosenBranches) == len(p.branchCounts) {
 		p.chosenBranches = append(p.chosenBranches, 0)
 	}
+
 	b := blocks[p.chosenBranches[len(p.branchCounts)]]
 	p.branchCounts = append(p.branchCounts, len(blocks))
+
 	for _, it := range b.items {
 		p.inlinedItems[it] = true
 	}
+
 	p.deferredConditions = append(p.deferredConditions, b.where...)
 	return b.rewriteOutputsWithoutGrouping(usedColumns, outerRejectsNull)
 }
@@ -284,6 +313,7 @@ func (b *selectBlock) rewriteOutputsWithoutGrouping(usedColumns []int, outerReje
 	if b.full || b.rollup {
 		return nil
 	}
+
 	outputs := make([]expr, len(b.outputs))
 	extremes := 0
 	for _, i := range usedColumns {
@@ -297,6 +327,7 @@ func (b *selectBlock) rewriteOutputsWithoutGrouping(usedColumns []int, outerReje
 			return nil
 		}
 	}
+
 	switch {
 	case b.synthetic && (!outerRejectsNull || extremes != 1 || len(usedColumns) != 1), extremes > 1:
 		return nil
@@ -312,5 +343,6 @@ func (b *selectBlock) rewriteOutputsWithoutGrouping(usedColumns []int, outerReje
 			}
 		}
 	}
+
 	return outputs
 }

@@ -67,8 +67,11 @@ func isJoinedToDocumentKey(it *fromItem) bool { return it.linked }
 //	SELECT r.id, (SELECT max(x) FROM a) AS top FROM r
 func (p *planner) appendToJoinOrder(it *fromItem, conditions []expr, v conditionScope) {
 	p.placed = append(p.placed, it)
-	it.seq, it.guards, it.visibility = len(p.placed), conditions, v
-	it.linked = it.linked || it.subqueryOrFunctionExpr().referencesAny(isJoinedToDocumentKey) || slices.ContainsFunc(conditions, isLinkingCondition)
+	it.seq = len(p.placed)
+	it.guards = conditions
+	it.visibility = v
+	it.linked = it.linked || it.subqueryOrFunctionExpr().referencesAny(isJoinedToDocumentKey) ||
+		slices.ContainsFunc(conditions, isLinkingCondition)
 }
 
 // planItemAfterItsSubqueries appends the tables in a FROM item's subqueries to the join order,
@@ -117,6 +120,7 @@ func (p *planner) planFromClause(b *selectBlock, pushed []expr, v conditionScope
 		p.addSubqueriesToJoinOrder(joinExprs(b.items[1].on, "and"), false, v)
 		return
 	}
+
 	bp := &selectPlanner{
 		planner:    p,
 		visibility: v,
@@ -124,17 +128,20 @@ func (p *planner) planFromClause(b *selectBlock, pushed []expr, v conditionScope
 		on:         map[*fromItem][]*term{},
 		unplaced:   slices.Clone(b.items),
 	}
+
 	for _, it := range slices.Backward(b.items) {
 		// A left join acts as an inner join if a condition rejects its rows of NULLs. Its ON clause
 		// can then reject an earlier left join's rows of NULLs, so visit the joins last to first.
 		switch {
 		case !it.outer:
 		case slices.ContainsFunc(bp.conditions, func(t *term) bool { return rejectsNull(t.expr, it) }):
-			it.actsAsInnerJoin, bp.conditions = true, append(bp.conditions, newTerms(it.on, false)...)
+			it.actsAsInnerJoin = true
+			bp.conditions = append(bp.conditions, newTerms(it.on, false)...)
 		default:
 			bp.on[it] = newTerms(it.on, false)
 		}
 	}
+
 	for len(bp.unplaced) > 0 {
 		bp.planNextFromItem()
 	}
@@ -222,10 +229,12 @@ func (p *selectPlanner) joinOrderRank(it *fromItem) int {
 	if p.referencesUnplannedItem(it, it.subqueryOrFunctionExpr()) || it.staysOuterJoined() && p.referencesUnplannedItem(it, joinExprs(it.on, "and")) {
 		return rankWaiting
 	}
+
 	rank := rankUnlinked
 	if it.subqueryOrFunctionExpr().referencesAny(isJoinedToDocumentKey) {
 		rank = rankEquality
 	}
+
 	for _, t := range p.applicableConditions(it) {
 		_, _, equality := t.asEquality()
 		switch sub, _ := t.asSemiJoin(); {
@@ -238,12 +247,14 @@ func (p *selectPlanner) joinOrderRank(it *fromItem) int {
 			rank = min(rank, rankSubquery)
 		}
 	}
+
 	switch {
 	case !it.staysOuterJoined():
 		return rank
 	case rank == rankEquality:
 		return rankOuterEquality
 	}
+
 	return rankOuter
 }
 
@@ -282,6 +293,7 @@ func (p *selectPlanner) joinOrderRank(it *fromItem) int {
 func (p *selectPlanner) planNextFromItem() {
 	it := slices.MinFunc(p.unplaced, func(a, b *fromItem) int { return p.joinOrderRank(a) - p.joinOrderRank(b) })
 	terms := p.applicableConditions(it)
+
 	linked := it.subqueryOrFunctionExpr().referencesAny(isJoinedToDocumentKey) ||
 		slices.ContainsFunc(terms, func(t *term) bool { return t.subqueriesPlanned && t.referencesAny(isJoinedToDocumentKey) })
 	var guards []expr
@@ -299,6 +311,7 @@ func (p *selectPlanner) planNextFromItem() {
 	if !linked {
 		v = v.blockedBy(p.joinObstacle(it))
 	}
+
 	p.unplaced = slicesx.Without(p.unplaced, it)
 	p.planItemAfterItsSubqueries(it, guards, v)
 
@@ -326,16 +339,19 @@ func (p *selectPlanner) joinViaUnnestOrJSONTable(table *fromItem) {
 		if !f.call.referencesItem(table) || f.call.hasSubquery() || f.staysOuterJoined() || p.referencesUnplannedItem(f, f.call) {
 			continue
 		}
+
 		var guards []expr
 		for _, t := range p.applicableConditions(f) {
 			if t.subqueriesPlanned {
 				guards = append(guards, t.expr)
 			}
 		}
+
 		if joinExprs(guards, "and").referencesAny(isJoinedToDocumentKey) {
 			p.unplaced = slices.Delete(p.unplaced, i, i+1)
 			p.planItemAfterItsSubqueries(f, guards, p.visibility)
-			table.guards, table.linked = slices.Concat(table.guards, guards), true
+			table.guards = slices.Concat(table.guards, guards)
+			table.linked = true
 			return
 		}
 	}
@@ -351,6 +367,7 @@ func (p *planner) addSubqueriesToJoinOrder(e expr, isConjunct bool, v conditionS
 			p.addSubqueriesToJoinOrder(e[i].inner, false, v)
 			continue
 		}
+
 		left, whole := e.leftOperandOfIn(i)
 		var guards []expr
 		if left != nil {

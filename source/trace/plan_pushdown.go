@@ -29,6 +29,7 @@ func (p *planner) addQueryToJoinOrder(q *query, subquery *fromItem, outerConditi
 		p.addSelectToJoinOrder(q.block, subquery, outerConditions, v)
 		return
 	}
+
 	if len(q.operands) > 1 {
 		// A set operation can change values: it converts its branches to a common type, and of two
 		// equal values, such as 1 and 1.0, it may keep either one. Do not push down a condition
@@ -53,6 +54,7 @@ func (p *planner) addQueryToJoinOrder(q *query, subquery *fromItem, outerConditi
 		p.planRecursiveCTE(q, subquery, outerConditions, v)
 		return
 	}
+
 	for _, operand := range q.operands {
 		p.addQueryToJoinOrder(operand, subquery, outerConditions, v)
 	}
@@ -76,7 +78,8 @@ func (e expr) referencesColumn(it *fromItem, matches func(column int) bool) bool
 func usesSameEqualityAsGroupBy(e expr, subquery *fromItem) (alike bool) {
 	e.forEachSideOfEquality(func(side, other expr) {
 		if r, ok := side.asColumnRef(); ok && r.item == subquery && !other.referencesItem(subquery) {
-			own, theirs := r.columnInfo(), other.columnInfo()
+			own := r.columnInfo()
+			theirs := other.columnInfo()
 			alike = theirs != nil && (!theirs.Textual || own != nil && own.Family == theirs.Family)
 		}
 	})
@@ -140,6 +143,7 @@ func (b *selectBlock) canPushDownCondition(g expr, subquery *fromItem) bool {
 		if b.distinct && !faithful {
 			return true
 		}
+
 		return slices.ContainsFunc(b.partitions, func(list []expr) bool {
 			if faithful && slices.ContainsFunc(list, output.equals) {
 				return false
@@ -187,10 +191,12 @@ func (p *planner) addSelfJoinOnGroupingColumns(b *selectBlock, subquery *fromIte
 		_, ok := g.inlineDerivedTableColumns(subquery, b.outputs)
 		return ok && isLinkingCondition(g)
 	}
+
 	common := b.commonGroupingExprs()
 	if len(common) == 0 || !slices.ContainsFunc(outerConditions, linksInputRows) {
 		return nil
 	}
+
 	first := b.rebind()
 	theirs := first.commonGroupingExprs()
 	if len(theirs) != len(common) || len(first.outputs) != len(b.outputs) {
@@ -198,10 +204,12 @@ func (p *planner) addSelfJoinOnGroupingColumns(b *selectBlock, subquery *fromIte
 		// original tables.
 		return nil
 	}
+
 	first.partitions = nil
 	pushed := first.pushDown(outerConditions, subquery)
 	joinExprs(pushed, "and").markColumnsRead()
 	p.planFromClause(first, pushed, v)
+
 	for i, e := range common {
 		same := equalsExpr(e, theirs[i])
 		if !e.isNonNullableColumn() {
@@ -210,5 +218,6 @@ func (p *planner) addSelfJoinOnGroupingColumns(b *selectBlock, subquery *fromIte
 		}
 		terms = append(terms, same)
 	}
+
 	return terms
 }

@@ -31,7 +31,10 @@ func (p *planner) planRecursiveCTE(q *query, subquery *fromItem, outerConditions
 	if !ok {
 		return
 	}
-	anchor, recursive := q.operands[0].block, q.operands[1].block
+
+	anchor := q.operands[0].block
+	recursive := q.operands[1].block
+
 	// Push an outer condition down into the CTE's non-recursive SELECT (the anchor) only if each
 	// iteration copies the condition's columns unchanged.
 	carried := slices.DeleteFunc(slices.Clone(outerConditions), func(g expr) bool {
@@ -39,6 +42,7 @@ func (p *planner) planRecursiveCTE(q *query, subquery *fromItem, outerConditions
 			return !recursive.outputs[at].equals(q.recursion.columnAt(at))
 		})
 	})
+
 	start := anchor.outputs[s.cteColumn]
 	if slices.ContainsFunc(carried, isLinkingCondition) || slices.ContainsFunc(anchor.where, isLinkingCondition) {
 		// The recursion starts at rows that are joined to the document key. To find the documents
@@ -50,6 +54,7 @@ func (p *planner) planRecursiveCTE(q *query, subquery *fromItem, outerConditions
 		}
 		return
 	}
+
 	// In the remaining case, the recursion starts at the same rows for all documents, and the outer
 	// query picks each document's rows from the CTE's result. A changed row can affect all rows
 	// that the recursion derives from it, such as its descendants in a tree. So run the recursion
@@ -58,8 +63,10 @@ func (p *planner) planRecursiveCTE(q *query, subquery *fromItem, outerConditions
 	if !bare || !isPlainInnerJoinSelect(anchor, 1) || r.item != anchor.items[0] || !sameTable(r.item, s.table) || r.column != s.nextColumn {
 		return
 	}
+
 	p.addSelectToJoinOrder(anchor, subquery, outerConditions, v)
 	p.addSelectToJoinOrder(recursive, subquery, outerConditions, v.excludingItems(q.recursion))
+
 	for _, of := range []*fromItem{r.item, s.table} {
 		earlier := &fromItem{id: -1 - of.id, relation: of.relation, only: of.only}
 		earlier.walk = &recursiveWalk{queryItem: of, from: s.nextColumn, to: s.joinColumn}
@@ -83,11 +90,13 @@ func findRecursiveStep(q *query) (s recursiveStep, found bool) {
 	if len(q.operands) != 2 || q.operands[0].block == nil || q.operands[1].block == nil || len(q.tail) > 0 {
 		return s, false
 	}
+
 	b := q.operands[1].block
 	at := slices.Index(b.items, q.recursion)
 	if at < 0 || !isPlainInnerJoinSelect(b, 2) || b.items[1-at].relation == nil {
 		return s, false
 	}
+
 	table := b.items[1-at]
 	for _, t := range b.where {
 		t.forEachSideOfEquality(func(side, other expr) {
@@ -98,9 +107,11 @@ func findRecursiveStep(q *query) (s recursiveStep, found bool) {
 			}
 			passed, _ := b.outputs[previous.column].asColumnRef()
 			if c := q.outputColumnInfo(previous.column); passed.item == table && c != nil && c.Family == joined.columnInfo().Family {
-				s, found = recursiveStep{table, previous.column, joined.column, passed.column}, true
+				s = recursiveStep{table, previous.column, joined.column, passed.column}
+				found = true
 			}
 		})
 	}
+
 	return s, found
 }

@@ -27,7 +27,8 @@ func ChangedRowsCTE(l *source.Lookup, changedRowsSQL string) string {
 // printRecursiveStep prints the recursive SELECT of a WITH RECURSIVE. Starting at the changed rows,
 // it follows a table's references to itself, such as from parent_id to id.
 func (p *sqlPrinter) printRecursiveStep(it *fromItem) string {
-	from, to := it.relation.Columns[it.walk.from].Name, it.relation.Columns[it.walk.to].Name
+	from := it.relation.Columns[it.walk.from].Name
+	to := it.relation.Columns[it.walk.to].Name
 	return fmt.Sprintf("SELECT e.%s FROM %s w JOIN %s e ON e.%s = w.c1", p.Quote(from), changedRows, tableReferenceSQL(it), p.Quote(to))
 }
 
@@ -54,6 +55,7 @@ func (p *sqlPrinter) printExpr(e expr) string {
 		if i > 0 && (n.Space || e[i-1].ref.item != nil || e[i-1].Kind == sqltree.Operator && e[i-1].Space) {
 			b.WriteByte(' ')
 		}
+
 		switch {
 		case p.MySQL && isTextEquatedWithUint64(e, i):
 			b.WriteString(" CONCAT(" + p.printExpr(e[i:i+1]) + ")")
@@ -69,6 +71,7 @@ func (p *sqlPrinter) printExpr(e expr) string {
 			b.WriteString(n.Text)
 		}
 	}
+
 	return b.String()
 }
 
@@ -77,6 +80,7 @@ func (p *sqlPrinter) printColumnRef(r columnRef) string {
 	if outputs, inlined := p.path.inlinedOutputs[it]; inlined {
 		return p.printExpr(expr{parenthesizeUnlessColumn(outputs[r.column])})
 	}
+
 	switch {
 	case it == p.path.changed:
 		return p.printChangedRowColumn(r.column)
@@ -87,6 +91,7 @@ func (p *sqlPrinter) printColumnRef(r columnRef) string {
 	case r.name == "":
 		return itemAlias(it)
 	}
+
 	return itemAlias(it) + "." + p.Quote(r.name)
 }
 
@@ -111,6 +116,7 @@ func (p *sqlPrinter) printSubquery(q *query) string {
 			}
 		}
 	}
+
 	if q.recursion != nil {
 		return fmt.Sprintf("WITH RECURSIVE r%s AS (%s) SELECT * FROM r%[1]s", itemAlias(q.recursion), p.printQuery(q))
 	}
@@ -121,6 +127,7 @@ func (p *sqlPrinter) printQuery(q *query) string {
 	if q.block != nil {
 		return p.printSelect(q.block)
 	}
+
 	var b strings.Builder
 	for i, operand := range q.operands {
 		if i > 0 {
@@ -132,6 +139,7 @@ func (p *sqlPrinter) printQuery(q *query) string {
 			b.WriteString("(" + p.printQuery(operand) + ")")
 		}
 	}
+
 	return b.String() + p.printOptionalClause(" ", q.tail)
 }
 
@@ -158,6 +166,7 @@ func (p *sqlPrinter) printSelect(b *selectBlock) string {
 			from[i] = p.printJoin(it, it.outer)
 		}
 	}
+
 	return "SELECT" + p.printOptionalClause(" ", b.head) + " " + outputs + strings.Join(from, "") +
 		p.printWhere(b.where) + p.printOptionalClause(" ", b.tail)
 }
@@ -233,19 +242,23 @@ func (p *sqlPrinter) printFrom() string {
 		case p.path.outer[it]:
 			needs = slices.Concat(needs, joinExprs(it.on, "and"))
 		}
+
 		printed[it] = true
 		for _, other := range needs.columnRefs() {
 			emit(other)
 		}
+
 		if !inlined {
 			sql += p.printJoin(it, p.path.outer[it])
 		}
 	}
+
 	for _, it := range p.path.items {
 		if _, inlined := p.path.inlinedOutputs[it]; !inlined {
 			emit(columnRef{item: it})
 		}
 	}
+
 	return sql
 }
 
@@ -261,6 +274,7 @@ func (p *sqlPrinter) printOneSelectPerOrBranch(documentKey []expr, maxSelects in
 		if len(variants)*len(alternatives) > maxSelects || term.hasSubquery() || !term.referencesAny(func(it *fromItem) bool { return it != first[0].item }) {
 			alternatives = []expr{term}
 		}
+
 		var next [][]expr
 		for _, variant := range variants {
 			for _, alternative := range alternatives {
@@ -269,10 +283,12 @@ func (p *sqlPrinter) printOneSelectPerOrBranch(documentKey []expr, maxSelects in
 		}
 		variants = next
 	}
+
 	from := p.printFrom()
 	for _, where := range variants {
 		all = append(all, "SELECT "+outputs+" FROM "+from+p.printWhere(where))
 	}
+
 	return all
 }
 
@@ -293,14 +309,19 @@ func (p *joinPath) asArrayMembership(term expr) (array columnRef, element expr, 
 		list, quantified := side.unwrapAnyOrSome()
 		if r, _ := p.resolveColumn(side); r.item != nil && len(r.item.call) > 1 && r.item.call[0].Is("unnest") && !p.outer[r.item] {
 			first := len(r.item.columns) == 0 && r.name != "ordinality" || len(r.item.columns) > 0 && r.item.columns[0].inner[0].Path[0] == r.name
-			list, quantified = &r.item.call[1], first
+			list = &r.item.call[1]
+			quantified = first
 		}
+
 		if !quantified {
 			return
 		}
+
 		r, bare := p.resolveColumn(list.inner)
 		if c := other.columnInfo(); bare && c != nil && r.item.relation != nil && r.item != p.changed && r.columnInfo().Type == c.Type+"[]" {
-			array, element, ok = r, other, true
+			array = r
+			element = other
+			ok = true
 		}
 	})
 	return array, element, ok

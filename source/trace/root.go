@@ -29,6 +29,7 @@ func (a *analysis) warnOfNamesakeOfMainTable(in Input) []source.Advice {
 			namesake = r
 		}
 	}
+
 	if namesake == nil {
 		return nil
 	}
@@ -47,6 +48,7 @@ func (a *analysis) tablesRead(sql, name string) (all []*Relation) {
 	for _, it := range a.tableReferences() {
 		all = append(all, it.tables()...)
 	}
+
 	if a.unsupported == nil {
 		return all
 	}
@@ -62,6 +64,7 @@ func (a *analysis) tablesRead(sql, name string) (all []*Relation) {
 			all = append(all, r)
 		}
 	}
+
 	return all
 }
 
@@ -84,6 +87,7 @@ func (a *analysis) addLookupsForInheritingTables(key []string) bool {
 	if root == nil || !slices.ContainsFunc(root.Children, func(child *Relation) bool { return a.tables[child.Name] != nil }) {
 		return false
 	}
+
 	a.definitions = append(a.definitions, "documents for the rows of inheriting tables")
 	takesKeyFromRow := func(l source.Lookup) bool { return l.Direct && slices.Equal(l.Inputs, key) }
 	for _, child := range root.Children {
@@ -93,8 +97,10 @@ func (a *analysis) addLookupsForInheritingTables(key []string) bool {
 		}
 		l := source.Lookup{Reads: source.Reads{Columns: key}, Inputs: key, Direct: true, KeyColumns: len(key)}
 		l.LacksOld = !child.WholeRow && !slicesx.ContainsAll(child.Identity, key)
-		d.Reads, d.Lookups = mergeColumnSets(d.Reads, l.Reads), append(d.Lookups, l)
+		d.Reads = mergeColumnSets(d.Reads, l.Reads)
+		d.Lookups = append(d.Lookups, l)
 	}
+
 	return true
 }
 
@@ -122,6 +128,7 @@ func (a *analysis) warnOfKeysNotInMainTable(key []string) []source.Advice {
 			}}
 		}
 	}
+
 	return nil
 }
 
@@ -129,13 +136,16 @@ func (a *analysis) sourceTablesOfResultColumn(q *query, output int, key string) 
 	if b := q.block; b != nil {
 		return a.sourceTablesOfExpr(b, b.outputs[output], key)
 	}
+
 	var o documentKeySource
 	for i, operand := range q.operands {
 		if i == 0 || q.operators[i-1] == "union" || q.operators[i-1] == "union all" {
 			next := a.sourceTablesOfResultColumn(operand, output, key)
-			o.foreign, o.merged = o.foreign || next.foreign, o.merged || next.merged || i > 0
+			o.foreign = o.foreign || next.foreign
+			o.merged = o.merged || next.merged || i > 0
 		}
 	}
+
 	return o
 }
 
@@ -148,12 +158,16 @@ func (a *analysis) sourceTablesOfExpr(b *selectBlock, e expr, key string) docume
 			return b.full || a.sourceTablesOfColumn(r, key).merged
 		})}
 	}
-	o, class := documentKeySource{foreign: true, merged: b.full}, []columnRef{start}
+
+	o := documentKeySource{foreign: true, merged: b.full}
+	class := []columnRef{start}
 	for i := 0; i < len(class); i++ {
 		next := a.sourceTablesOfColumn(class[i], key)
-		if o.merged = o.merged || next.merged; !next.foreign {
+		o.merged = o.merged || next.merged
+		if !next.foreign {
 			return documentKeySource{merged: o.merged}
 		}
+
 		for _, term := range b.where {
 			term.forEachSideOfEquality(func(side, other expr) {
 				r, _ := side.asColumnRef()
@@ -163,6 +177,7 @@ func (a *analysis) sourceTablesOfExpr(b *selectBlock, e expr, key string) docume
 			})
 		}
 	}
+
 	return o
 }
 

@@ -73,6 +73,7 @@ func Analyze(ctx context.Context, catalog Catalog, in Input) (*source.Trace, err
 		catalogRelation: func(path []string) (*Relation, error) { return catalog.Relation(ctx, path) },
 		catalogFunction: func(name *sqltree.Token) (Function, error) { return catalog.Function(ctx, name) },
 	}}
+
 	a.bindAndPlan(in)
 	if a.err != nil {
 		return nil, a.err
@@ -93,14 +94,18 @@ func Analyze(ctx context.Context, catalog Catalog, in Input) (*source.Trace, err
 		a.recordColumnsNamedInQuery()
 		a.recordFilters()
 	}
+
 	t.Warnings = append(t.Warnings, a.warnOfNamesakeOfMainTable(in)...)
 	a.recordFullScansFromExplain(in.Plan)
 	t.Children = a.addLookupsForInheritingTables(in.Key)
 	a.checkForeignKeyCascades(in.Key)
+
 	for _, name := range slices.Sorted(maps.Keys(a.tables)) {
 		t.Tables = append(t.Tables, *a.tables[name])
 	}
-	t.Volatile, t.Fingerprint = a.volatile, a.queryFingerprint()
+
+	t.Volatile = a.volatile
+	t.Fingerprint = a.queryFingerprint()
 	return t, a.err
 }
 
@@ -120,22 +125,29 @@ func (a *analysis) bindAndPlan(in Input) {
 	keyFields, _ := a.bindTableName(a.key, nil, []string{schema, name})
 	top := a.newFromItem("")
 	top.query = a.bindSQL(in.SQL)
+
 	if a.failed() || a.key.relation == nil {
 		a.markUnsupportedf("%s is not a table", in.Table)
 		return
 	}
-	a.top, a.key.linked = top.query, true
+
+	a.top = top.query
+	a.key.linked = true
 	a.key.only = len(a.key.relation.Children) > 0 && !slices.ContainsFunc(a.items, a.readsChildOfMainTable)
 	top.query.markAllOutputsRead()
+
 	var guards []expr
 	for _, name := range in.Key {
-		own, output := a.findField(keyFields, name), a.findField(outputFields(top, top.query.names), name)
+		own := a.findField(keyFields, name)
+		output := a.findField(outputFields(top, top.query.names), name)
 		if own == nil || output == nil {
 			a.markUnsupportedf("cannot resolve the output column %s", name)
 			return
 		}
-		a.keys, guards = append(a.keys, own), append(guards, equalsExpr(output, own))
+		a.keys = append(a.keys, own)
+		guards = append(guards, equalsExpr(output, own))
 	}
+
 	a.appendToJoinOrder(a.key, nil, conditionScope{})
 	a.planItemAfterItsSubqueries(top, guards, conditionScope{})
 }
@@ -160,13 +172,16 @@ func (a *analysis) getOrCreateDependency(table string) *source.Dependency {
 func (a *analysis) markQueryUnanalyzable() {
 	reason := "kafkasync cannot analyze the query's SQL (" + a.unsupported.Error() + ")"
 	a.markQueryVolatile(reason)
+
 	for _, it := range a.items {
 		if it.relation != nil {
 			a.getOrCreateDependency(it.relation.Name).Unlogged = it.relation.Unlogged != ""
 		}
 	}
+
 	for _, d := range a.tables {
-		d.Untraced, d.Reads = "kafkasync cannot analyze the query's SQL", source.Reads{All: true}
+		d.Untraced = "kafkasync cannot analyze the query's SQL"
+		d.Reads = source.Reads{All: true}
 	}
 }
 
@@ -175,21 +190,26 @@ func (a *analysis) addTableDependencies(ctx context.Context, catalog Catalog, it
 		d := a.getOrCreateDependency(table.Name)
 		d.Reads = mergeColumnSets(d.Reads, a.lookups.columnsRead(it))
 		if table.Unlogged != "" {
-			d.Unlogged, d.Untraced = true, "the table is "+table.Unlogged
+			d.Unlogged = true
+			d.Untraced = "the table is " + table.Unlogged
 			a.markQueryVolatile("the query reads " + table.Name + ", " + table.Unlogged)
 			continue
 		}
+
 		if a.lookups.rowAffectsOnlyItsOwnDocument(it, table) {
 			continue
 		}
+
 		l := a.lookups.buildLookupForTable(it, table)
 		if l == nil {
 			if d.Untraced == "" {
 				o := a.whyUntraced(it)
-				d.Untraced, d.UntracedFix = o.why, o.fix
+				d.Untraced = o.why
+				d.UntracedFix = o.fix
 			}
 			continue
 		}
+
 		if err := a.addAffectedDocumentsQuery(ctx, catalog, table, l); errors.Is(err, source.ErrLookupFailed) {
 			d.Untraced = cmp.Or(d.Untraced, err.Error())
 		} else if err != nil {
@@ -208,6 +228,7 @@ func (a *analysis) addAffectedDocumentsQuery(ctx context.Context, catalog Catalo
 		}
 		a.adviseLookupIndexes(d, l, plan)
 	}
+
 	if l.LacksOld {
 		appendAdviceUnlessDuplicate(d, source.Advice{
 			Kind: source.AdviceIdentity, Fix: table.IdentityFix, SQL: table.IdentitySQL,
@@ -215,12 +236,14 @@ func (a *analysis) addAffectedDocumentsQuery(ctx context.Context, catalog Catalo
 				"update or delete affects",
 		})
 	}
+
 	for i := range d.Lookups {
 		if known := &d.Lookups[i]; known.Direct && l.Direct && slices.Equal(known.Inputs, l.Inputs) || reflect.DeepEqual(known, &l.Lookup) {
 			known.Reads = mergeColumnSets(known.Reads, l.Reads)
 			return nil
 		}
 	}
+
 	d.Lookups = append(d.Lookups, l.Lookup)
 	return nil
 }
@@ -233,6 +256,7 @@ func (a *analysis) recordFullScansFromExplain(plan []Access) {
 		scanned := slicesx.Filter(occurrences, func(it *fromItem) bool {
 			return it.relation.Name == step.Table || step.Alias != "" && a.sameAlias(it.alias, step.Alias)
 		})
+
 		// EXPLAIN may name a scanned table only by its alias, and different subqueries can use the
 		// same alias. If several tables match, assume that the scanned one is the first that has no
 		// usable index.
@@ -243,14 +267,17 @@ func (a *analysis) recordFullScansFromExplain(plan []Access) {
 			})
 			step.Table = scanned[max(at, 0)].relation.Name
 		}
+
 		if step.Table == "" {
 			continue
 		}
 		if a.tables[step.Table] == nil {
 			a.addTableFoundOnlyInQueryPlan(step.Table)
 		}
+
 		d := a.tables[step.Table]
 		d.Scanned = max(d.Scanned, step.Scanned)
+
 		for _, it := range scanned {
 			if step.rowsRead() > largeTable && it.relation.Name == d.Table {
 				a.adviseIndexesForDocumentQuery(d, it, step)
@@ -261,7 +288,9 @@ func (a *analysis) recordFullScansFromExplain(plan []Access) {
 
 func (a *analysis) addTableFoundOnlyInQueryPlan(table string) {
 	d := a.getOrCreateDependency(table)
-	d.Untraced, d.Reads = "the table appears in the query plan, but not in the query's SQL", source.Reads{All: true}
+	d.Untraced = "the table appears in the query plan, but not in the query's SQL"
+	d.Reads = source.Reads{All: true}
+
 	schema, name := source.SplitName(table)
 	if r, err := a.catalogRelation([]string{schema, name}); err != nil {
 		a.err = err
@@ -303,5 +332,6 @@ func (a *analysis) queryFingerprint() string {
 			parts = append(parts, child.SQL)
 		}
 	}
+
 	return fmt.Sprintf("%.12x", sha256.Sum256(fmt.Appendf(nil, "%q", slicesx.SortedSet(parts))))
 }
