@@ -9,7 +9,7 @@ COPY . .
 # The name of a release, for --version. The build has no git to ask.
 ARG RELEASE
 RUN --mount=type=cache,target=/var/cache/go-build \
-    CGO_ENABLED=1 go build -trimpath -ldflags "-X main.release=${RELEASE}" -o /out/kafkasync ./cmd/kafkasync
+    CGO_ENABLED=1 go build -trimpath -ldflags "-w -X main.release=${RELEASE}" -o /out/kafkasync ./cmd/kafkasync
 
 FROM debian:bookworm-slim
 # ca-certificates has no version here: the newest authorities are the right ones, and an old version leaves Debian's archive.

@@ -22,8 +22,10 @@ SOURCE      ?= postgres
 ZIG_VERSION := 0.17.1
 ZIG         := $(CACHE)/zig-$(ZIG_VERSION)/ziglang/zig
 
+# -w leaves out DWARF, a sixth of the binary, which only a debugger reads. The symbol table stays:
+# perf needs it, and so does a stack trace inside librdkafka. RELEASE names the build for --version.
 build: ## bin/kafkasync
-	go build -trimpath -o bin/kafkasync ./cmd/kafkasync
+	go build -trimpath -ldflags '-w -X main.release=$(RELEASE)' -o bin/kafkasync ./cmd/kafkasync
 
 demo: build ## The whole system on this machine, in a minute or two
 	bin/kafkasync demo

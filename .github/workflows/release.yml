@@ -26,8 +26,6 @@ jobs:
       - name: Install the compiler for arm64
         run: apt-get update && apt-get install -y --no-install-recommends gcc-aarch64-linux-gnu libc6-dev-arm64-cross
       - name: Build the packages
-        env:
-          GOFLAGS: -ldflags=-X=main.release=${{ env.RELEASE }}
         run: |
           git config --global --add safe.directory "$PWD" # the checkout belongs to another user, and Go asks git for the commit
           make package

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # `make package`: builds kafkasync for the architectures that are named, and packs each as a tarball, a .deb and an .rpm.
+# RELEASE, if set, is the version that the binary reports.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 export GOOS=linux CGO_ENABLED=1 KAFKASYNC=bin/kafkasync
@@ -18,6 +19,6 @@ for arch in "$@"; do
 			exit 1
 		fi
 	fi
-	GOARCH=$arch CC=$cc go build -trimpath -o "bin/kafkasync-$arch" ./cmd/kafkasync
+	GOARCH=$arch CC=$cc go build -trimpath -ldflags "-w -X main.release=${RELEASE-}" -o "bin/kafkasync-$arch" ./cmd/kafkasync
 	deploy/package/pack.sh "bin/kafkasync-$arch" "$arch" dist tar.gz deb rpm
 done
