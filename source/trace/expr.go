@@ -167,7 +167,7 @@ func (e expr) splitRowConstructor() []expr {
 // cast to text that Postgres adds to a varchar in a view definition.
 func (e expr) asColumnRef() (columnRef, bool) {
 	e = e.stripParens()
-	if e.isCastToText() {
+	if isCastToText(e) {
 		if c := e[:1].columnInfo(); c != nil && c.Family == FamilyText {
 			return e[:1].asColumnRef()
 		}
@@ -178,7 +178,7 @@ func (e expr) asColumnRef() (columnRef, bool) {
 	return columnRef{}, false
 }
 
-func (e expr) isCastToText() bool { return len(e) == 3 && e[1].Is("::") && e[2].Is("text") }
+func isCastToText(e expr) bool { return len(e) == 3 && e[1].Is("::") && e[2].Is("text") }
 
 // FamilyText is the Family of Postgres text and varchar columns with a deterministic collation.
 const FamilyText = "text"
@@ -322,7 +322,7 @@ func (e expr) leftOperandOfIn(subqueryAt int) (left expr, isWholeExpr bool) {
 	}
 
 	left = e[from:end]
-	if !left.bindsTighterThanComparison() || !left.canBeComparedWithRowsOf(e[subqueryAt].sub) {
+	if !left.bindsTighterThanComparison() || !canBeComparedWithRowsOf(left, e[subqueryAt].sub) {
 		return nil, false
 	}
 	return left, !negated && from == 0 && subqueryAt == len(e)-1
@@ -330,7 +330,7 @@ func (e expr) leftOperandOfIn(subqueryAt int) (left expr, isWholeExpr bool) {
 
 // canBeComparedWithRowsOf reports whether an expression can be inlined into a subquery, and has one
 // value for each of the subquery's columns.
-func (e expr) canBeComparedWithRowsOf(sub *fromItem) bool {
+func canBeComparedWithRowsOf(e expr, sub *fromItem) bool {
 	return e.canInlineIntoOuterQuery() && len(e.splitRowConstructor()) == len(sub.query.names)
 }
 
@@ -351,7 +351,7 @@ func (e expr) asSemiJoin() (sub *fromItem, equals []expr) {
 
 	e.forEachSideOfEquality(func(side, other expr) {
 		side = side.stripParens()
-		if len(side) == 1 && side[0].sub != nil && other.canBeComparedWithRowsOf(side[0].sub) {
+		if len(side) == 1 && side[0].sub != nil && canBeComparedWithRowsOf(other, side[0].sub) {
 			if _, quantified := other.unwrapAnyOrSome(); !quantified {
 				sub = side[0].sub
 				equals = other.splitRowConstructor()

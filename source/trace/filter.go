@@ -101,7 +101,7 @@ func (it *fromItem) filters() (all []source.Filter) {
 // any other expression, which the server may convert.
 func constantValues(e expr, c *Column) []string {
 	e = e.stripParens()
-	if e.isCastToText() { // as in a Postgres view
+	if isCastToText(e) { // as in a Postgres view
 		e = e[:1]
 	}
 	if len(e) != 1 || e[0].ref.item != nil {

@@ -187,8 +187,15 @@ func (d *Decoder) decodeRowMessage(ctx context.Context, b *source.Batch, kind by
 	if rel == nil || err != nil || kind == ignoredUpdateMarker {
 		return err
 	}
+
 	if kind == 'I' {
-		return d.decodeInsert(b, rel, r)
+		if err := expectTupleKind(r, 'N'); err != nil {
+			return err
+		}
+
+		row, err := rel.decodeRow(b, r, false)
+		d.appendChange(b, rel, kafkasync.Created, row, nil)
+		return err
 	}
 
 	if err := d.relations.requireOldKeysInWAL(rel, d.Selector); err != nil {
@@ -198,16 +205,6 @@ func (d *Decoder) decodeRowMessage(ctx context.Context, b *source.Batch, kind by
 		return d.decodeUpdate(b, rel, r)
 	}
 	return d.decodeDelete(b, rel, r)
-}
-
-func (d *Decoder) decodeInsert(b *source.Batch, rel *relation, r *reader) error {
-	if err := expectTupleKind(r, 'N'); err != nil {
-		return err
-	}
-
-	row, err := rel.decodeRow(b, r, false)
-	d.appendChange(b, rel, kafkasync.Created, row, nil)
-	return err
 }
 
 func (d *Decoder) decodeUpdate(b *source.Batch, rel *relation, r *reader) (err error) {
