@@ -40,8 +40,10 @@ func (c *costSamples) add(keys int, took time.Duration) {
 // the slower statements have also waited for a core or a lock.
 func (d *documents[C]) DocumentCost() time.Duration {
 	d.cost.mu.Lock()
-	samples, n := d.cost.samples, min(d.cost.count, len(d.cost.samples))
+	samples := d.cost.samples
+	n := min(d.cost.count, len(d.cost.samples))
 	d.cost.mu.Unlock()
+
 	if n < 4 {
 		return 0
 	}
@@ -51,6 +53,27 @@ func (d *documents[C]) DocumentCost() time.Duration {
 
 func (d *documents[C]) isBulk(keys int) bool {
 	return keys > pace.Combined || keys > 1 && time.Duration(keys)*d.DocumentCost() > maxReservedTime
+}
+
+// withPrioritizedConn is like withPooledConn, but a bulk statement leaves one connection free.
+func (d *documents[C]) withPrioritizedConn(ctx context.Context, keyCount int, do connUse[C]) error {
+	if !d.isBulk(keyCount) {
+		return d.withPooledConn(ctx, do)
+	}
+
+	release, err := d.takeSlowSlot(ctx)
+	if err != nil {
+		return err
+	}
+	defer release()
+
+	select {
+	case d.bulkSlots <- struct{}{}:
+		defer func() { <-d.bulkSlots }()
+		return d.withPooledConn(ctx, do)
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
 }
 
 // takeSlowSlot precedes a bulk statement. Connections are handed out in turn, so beside the reindex
@@ -63,9 +86,11 @@ func (d *documents[C]) takeSlowSlot(ctx context.Context) (release func(), err er
 	}
 	yields := slow && time.Since(d.fastBulkAt) < yieldFor
 	d.mu.Unlock()
+
 	if !yields {
 		return func() {}, nil
 	}
+
 	select {
 	case d.slowSlots <- struct{}{}:
 		return func() { <-d.slowSlots }, nil

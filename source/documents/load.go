@@ -11,6 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/pace"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/faults"
 )
 
 const (
@@ -117,8 +118,7 @@ func (l *Loader[C]) NewDocumentReader(q source.Query) source.Documents {
 // ResultColumns implements source.Loader.
 func (l *Loader[C]) ResultColumns(ctx context.Context, q source.Query) (columns []source.ResultColumn, err error) {
 	err = l.withPooledConn(ctx, func(ctx context.Context, k *pooledConn[C]) error {
-		delete(k.statements, q) // a cached statement notices a schema change only when it runs
-		statement, err := k.cachedStatement(ctx, q)
+		statement, err := k.freshStatement(ctx, q)
 		if err == nil {
 			columns = statement.Columns()
 		}
@@ -140,11 +140,13 @@ func (d *documents[C]) Keys(ctx context.Context, after string, maxBatch int) (ke
 	if err != nil {
 		return nil, "", err
 	}
+
 	err = d.withPooledConn(ctx, func(ctx context.Context, k *pooledConn[C]) error {
 		statement, err := k.cachedStatement(ctx, d.query)
 		if err != nil {
 			return err
 		}
+
 		page := source.Page{Table: d.query.Table, Children: statement.MainTableFilter().Children, After: after, Limit: maxBatch}
 		progress, err := k.conn.Next(ctx, page, &k.values)
 		if err != nil {
@@ -153,6 +155,7 @@ func (d *documents[C]) Keys(ctx context.Context, after string, maxBatch int) (ke
 		if progress.More || progress.Read >= maxBatch {
 			next = progress.Last
 		}
+
 		var key []byte
 		for _, row := range k.values.Changes {
 			// Skip a row whose key cannot be formatted. Such a row is never published to Kafka, and
@@ -161,8 +164,10 @@ func (d *documents[C]) Keys(ctx context.Context, after string, maxBatch int) (ke
 				keys = append(keys, string(key))
 			}
 		}
+
 		return nil
 	})
+
 	return keys, next, err
 }
 
@@ -183,22 +188,29 @@ func (d *documents[C]) Load(ctx context.Context, keys []string, each func(i int,
 	if err != nil {
 		return err
 	}
+
 	if len(keys) == 0 {
 		return d.withPooledConn(ctx, func(ctx context.Context, k *pooledConn[C]) error {
-			delete(k.statements, d.query)
-			_, err := k.cachedStatement(ctx, d.query)
+			_, err := k.freshStatement(ctx, d.query)
 			return err
 		})
 	}
+
 	l := &load[C]{documents: d, codec: spelling, keys: keys, each: each}
-	for from := 0; from < len(keys) && err == nil; {
-		to, began := min(from+d.maxBatch.Get(), len(keys)), time.Now()
-		if err = l.loadKeysOrBisect(ctx, from, to); err == nil && time.Since(began) < Timeout/4 {
+	for from := 0; from < len(keys); {
+		to := min(from+d.maxBatch.Get(), len(keys))
+		began := time.Now()
+		if err := l.loadKeysOrBisect(ctx, from, to); err != nil {
+			return err
+		}
+
+		if time.Since(began) < Timeout/4 {
 			d.maxBatch.Grow(to - from)
 		}
 		from = to
 	}
-	return err
+
+	return nil
 }
 
 // loadKeysOrBisect loads keys[start:end]. If that fails with a RowError, it bisects the
@@ -214,11 +226,13 @@ func (l *load[C]) loadKeysOrBisect(ctx context.Context, start, end int) error {
 		if !errors.As(err, &failed) {
 			return err
 		}
+
 		if failed.Slow {
 			delete(k.statements, l.query) // a new plan may be faster
 		}
 		return nil
 	})
+
 	switch half := (end - start) / 2; {
 	case l.callbackErr != nil:
 		return l.callbackErr
@@ -237,12 +251,11 @@ func (l *load[C]) loadKeysOrBisect(ctx context.Context, start, end int) error {
 		return l.loadKeysOrBisect(ctx, start+half, end)
 	case failed.Slow:
 		if l.slow++; l.slow >= maxSlowKeysInARow {
-			return &kafkasync.Fault{
-				Class: kafkasync.Wait, What: fmt.Sprintf("the query took more than %s per row for %d rows of %s", Timeout, l.slow, l.query.Table),
-				Fix: "run kafkasync check, which lists the query's full table scans and the missing indexes",
-			}
+			return faults.NewRetryableFault(fmt.Sprintf("the query took more than %s per row for %d rows of %s", Timeout, l.slow, l.query.Table),
+				"run kafkasync check, which lists the query's full table scans and the missing indexes")
 		}
 	}
+
 	return l.each(start, nil, failed)
 }
 
@@ -252,8 +265,11 @@ func (l *load[C]) runStatement(ctx context.Context, k *pooledConn[C], from, to i
 	if err != nil {
 		return err
 	}
+
 	k.values.Reset()
-	kinds, keys, indexes := statement.KeyKinds(), make([]Key, 0, to-from), make([]int, 0, to-from)
+	kinds := statement.KeyKinds()
+	keys := make([]Key, 0, to-from)
+	indexes := make([]int, 0, to-from)
 	for i := from; i < to; i++ {
 		key, err := l.codec.ParseKey(&k.values, l.keys[i], kinds)
 		if err != nil {
@@ -261,19 +277,25 @@ func (l *load[C]) runStatement(ctx context.Context, k *pooledConn[C], from, to i
 			// the table's key has changed.
 			continue
 		}
-		keys, indexes = append(keys, key), append(indexes, i)
+		keys = append(keys, key)
+		indexes = append(indexes, i)
 	}
+
 	if len(keys) == 0 && len(l.guard) > 0 {
 		return source.ErrNotVisible // no statement would check the commits
 	}
+
 	if sql := statement.MainTableFilter().KeysSQL; sql != "" && len(keys) > 0 {
-		if keys, indexes, err = k.dropKeysWithoutRow(ctx, source.Query{Table: l.query.Table, SQL: sql}, keys, indexes, l.guard); err != nil {
+		keys, indexes, err = k.dropKeysWithoutRow(ctx, source.Query{Table: l.query.Table, SQL: sql}, keys, indexes, l.guard)
+		if err != nil {
 			return err
 		}
 	}
+
 	if len(keys) == 0 {
 		return nil
 	}
+
 	seen := make([]bool, len(keys))
 	return statement.Run(ctx, keys, l.guard, func(n int, fields []source.Field) {
 		if seen[n] {
@@ -296,15 +318,19 @@ func (k *pooledConn[C]) dropKeysWithoutRow(ctx context.Context, q source.Query, 
 	if err != nil {
 		return nil, nil, err
 	}
+
 	exists := make([]bool, len(keys))
 	err = statement.Run(ctx, keys, guard, func(n int, _ []source.Field) { exists[n] = true })
+
 	kept := 0
 	for n := range keys {
 		if exists[n] {
-			keys[kept], keyIndexes[kept] = keys[n], keyIndexes[n]
+			keys[kept] = keys[n]
+			keyIndexes[kept] = keyIndexes[n]
 			kept++
 		}
 	}
+
 	return keys[:kept], keyIndexes[:kept], err
 }
 
@@ -316,13 +342,24 @@ func (l *load[C]) emitDocument(i int, fields []source.Field, refused error) {
 	}
 }
 
+// freshStatement prepares a query again. A cached statement notices a schema change only when it
+// runs.
+func (k *pooledConn[C]) freshStatement(ctx context.Context, q source.Query) (Statement, error) {
+	delete(k.statements, q)
+	return k.cachedStatement(ctx, q)
+}
+
 func (k *pooledConn[C]) cachedStatement(ctx context.Context, q source.Query) (Statement, error) {
 	known, ok := k.statements[q]
 	if ok && time.Since(known.preparedAt) < statementLifetime {
 		return known.Statement, nil
 	}
-	statement, err := known.Statement, ErrOutdated
-	if delete(k.statements, q); ok {
+
+	delete(k.statements, q)
+
+	statement := known.Statement
+	err := ErrOutdated
+	if ok {
 		err = statement.Renew(ctx)
 	}
 	if errors.Is(err, ErrOutdated) {
@@ -343,13 +380,16 @@ func KeyColumnIndexes(q source.Query, columns, key []string) ([]int, error) {
 			return nil, InvalidQueryFault(q, -1, fmt.Errorf("the query returns two columns named %q: rename one of them with AS", name))
 		}
 	}
+
 	indexes := make([]int, len(key))
 	for i, name := range key {
-		if indexes[i] = slices.Index(columns, name); indexes[i] < 0 {
+		indexes[i] = slices.Index(columns, name)
+		if indexes[i] < 0 {
 			return nil, InvalidQueryFault(q, -1, fmt.Errorf("the query does not return the key column %q: add the column to the select list, under this name",
 				name))
 		}
 	}
+
 	return indexes, nil
 }
 

@@ -5,7 +5,8 @@ import "context"
 // SetMaxConns implements source.Pool.
 func (l *Loader[C]) SetMaxConns(n int) {
 	n = max(n, 2)
-	l.slots, l.bulkSlots = make(chan struct{}, n), make(chan struct{}, n-1)
+	l.slots = make(chan struct{}, n)
+	l.bulkSlots = make(chan struct{}, n-1)
 	l.slowSlots = make(chan struct{}, max(1, n-2))
 	if l.replica != nil {
 		l.replica.SetMaxConns(n)
@@ -13,10 +14,6 @@ func (l *Loader[C]) SetMaxConns(n int) {
 }
 
 // QueryValue implements source.Pool.
-func (l *Loader[C]) QueryValue(ctx context.Context, sql string) (value string, err error) {
-	err = l.WithConn(ctx, func(ctx context.Context, c C) (err error) {
-		value, err = c.QueryValue(ctx, sql)
-		return err
-	})
-	return value, err
+func (l *Loader[C]) QueryValue(ctx context.Context, sql string) (string, error) {
+	return Ask(ctx, l, func(ctx context.Context, c C) (string, error) { return c.QueryValue(ctx, sql) })
 }

@@ -2,8 +2,6 @@ package trace
 
 import (
 	"cmp"
-	"errors"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -16,25 +14,31 @@ func (b *binder) bindFrom(blk *selectBlock, outer *scope, earlier namespace, f *
 	if b.failed() {
 		return namespace{}
 	}
+
 	if f.Join != nil {
 		n := b.bindJoin(blk, outer, earlier, f.Join)
 		if f.Alias != "" {
 			b.mentions.recordAlias(f.Alias, nil)
 			n.fields = renameFields(n.fields, f.Columns)
-			n.tables = []tableName{{alias: f.Alias, fields: n.fields, hasUnknownColumns: slices.ContainsFunc(n.tables, func(t tableName) bool { return t.hasUnknownColumns })}}
+			n.tables = []tableName{{alias: f.Alias, fields: n.fields, hasUnknownColumns: n.hasUnknownColumns()}}
 		}
 		return n
 	}
+
 	if b.MySQL && len(f.Table) == 1 && strings.EqualFold(f.Table[0], "dual") {
 		return namespace{}
 	}
+
 	it := b.newFromItem(f.Alias)
 	blk.items = append(blk.items, it)
+
 	table := tableName{item: it}
 	switch {
 	case f.Call != nil:
-		it.alias = cmp.Or(it.alias, f.Call[0].Path[len(f.Call[0].Path)-1])
-		it.call, it.columns, table.hasUnknownColumns = b.bindExpr(outer.withNamespace(earlier), f.Call), unresolvedExpr(f.ColumnList), true
+		it.alias = cmp.Or(it.alias, lastPart(f.Call[0].Path))
+		it.call = b.bindExpr(outer.withNamespace(earlier), f.Call)
+		it.columns = unresolvedExpr(f.ColumnList)
+		table.hasUnknownColumns = true
 		for _, name := range f.Columns {
 			table.fields = append(table.fields, field{name: name, value: columnExpr(columnRef{item: it, name: name})})
 		}
@@ -45,11 +49,14 @@ func (b *binder) bindFrom(blk *selectBlock, outer *scope, earlier namespace, f *
 		it.query = b.bindQuery(outer, f.Query)
 		table.fields = outputFields(it, it.query.names)
 	default:
-		it.alias, it.only = cmp.Or(it.alias, f.Table[len(f.Table)-1]), f.Only
+		it.alias = cmp.Or(it.alias, lastPart(f.Table))
+		it.only = f.Only
 		table.fields, table.schema = b.bindTableName(it, outer, f.Table)
 	}
+
 	b.mentions.recordAlias(it.alias, it)
-	table.alias, table.fields = it.alias, renameFields(table.fields, f.Columns)
+	table.alias = it.alias
+	table.fields = renameFields(table.fields, f.Columns)
 	table.hasUnknownColumns = table.hasUnknownColumns || slices.ContainsFunc(table.fields, func(f field) bool { return f.name == "" })
 	return namespace{[]tableName{table}, table.fields}
 }
@@ -57,7 +64,7 @@ func (b *binder) bindFrom(blk *selectBlock, outer *scope, earlier namespace, f *
 func outputFields(it *fromItem, names []string) []field {
 	fields := make([]field, len(names))
 	for i, name := range names {
-		fields[i] = field{name: name, value: columnExpr(columnRef{item: it, column: i})}
+		fields[i] = field{name: name, value: it.columnAt(i)}
 	}
 	return fields
 }
@@ -77,27 +84,31 @@ func (b *binder) bindTableName(it *fromItem, s *scope, path []string) (fields []
 			return b.expandCTE(it, s.ctes[i]), ""
 		}
 	}
+
 	r := b.cachedRelation(path)
 	if r == nil {
-		b.markUnsupported(fmt.Errorf("cannot resolve %.80s", strings.Join(path, ".")))
+		b.markUnsupportedf("cannot resolve %.80s", strings.Join(path, "."))
 		return nil, ""
 	}
+
 	if r.View != "" {
 		b.definitions = append(b.definitions, cmp.Or(r.Definition, r.View))
-		if it.query = b.bindSQL(r.View); len(it.query.names) != len(r.Columns) {
-			b.markUnsupported(fmt.Errorf("cannot resolve the columns of %s", r.Name))
+		it.query = b.bindSQL(r.View)
+		if len(it.query.names) != len(r.Columns) {
+			b.markUnsupportedf("cannot resolve the columns of %s", r.Name)
 			return nil, ""
 		}
 	} else {
 		it.relation = r
 	}
+
 	return relationFields(it, r), r.Schema
 }
 
 func relationFields(it *fromItem, r *Relation) []field {
 	fields := make([]field, len(r.Columns))
 	for i, c := range r.Columns {
-		fields[i] = field{name: c.Name, value: columnExpr(columnRef{item: it, column: i}), hidden: c.Hidden}
+		fields[i] = field{name: c.Name, value: it.columnAt(i), hidden: c.Hidden}
 	}
 	return fields
 }
@@ -116,15 +127,18 @@ func (b *binder) cachedRelation(path []string) *Relation {
 func (b *binder) expandCTE(it *fromItem, c *cte) []field {
 	if q := c.binding; q != nil && c.recursive {
 		if q.recursion != nil || q.names == nil {
-			b.markUnsupported(fmt.Errorf("unsupported recursion in the CTE %s", c.Name))
+			b.markUnsupportedf("unsupported recursion in the CTE %s", c.Name)
 		}
 		q.recursion = it
 		return renameFields(outputFields(it, q.names), c.Columns)
 	}
+
 	it.query = &query{}
 	c.binding = it.query
 	b.resolveNamesInQuery(it.query, c.scope, c.Query)
-	if c.binding = nil; it.query.recursion != nil {
+	c.binding = nil
+
+	if it.query.recursion != nil {
 		it.query.markAllOutputsRead()
 	}
 	return renameFields(outputFields(it, it.query.names), c.Columns)
@@ -138,28 +152,41 @@ func (b *binder) bindJoin(blk *selectBlock, outer *scope, earlier namespace, j *
 	left := b.bindFrom(lefts, outer, earlier, j.Left)
 	right := b.bindFrom(rights, outer, earlier.concat(left), j.Right)
 	blk.ids = slices.Concat(blk.ids, lefts.ids, rights.ids)
-	lefts.ids, rights.ids = nil, nil
+	lefts.ids = nil
+	rights.ids = nil
+
 	if j.Kind == sqltree.Right || j.Kind == sqltree.Full {
 		lefts, left = b.wrapNullableSideOfJoin(lefts, left)
 	}
 	if j.Kind == sqltree.Left || j.Kind == sqltree.Full {
 		rights, right = b.wrapNullableSideOfJoin(rights, right)
 	}
+
 	all, on := b.bindUsing(j, left, right)
 	on = append(on, b.resolveAndSplitCondition(blk, outer.withNamespace(all), j.On)...)
 	if j.Kind == sqltree.Right {
 		lefts, rights = rights, lefts
 	}
-	both := &selectBlock{items: slices.Concat(lefts.items, rights.items), where: slices.Concat(lefts.where, rights.where), full: j.Kind == sqltree.Full}
+
+	both := &selectBlock{
+		items: slices.Concat(lefts.items, rights.items),
+		where: slices.Concat(lefts.where, rights.where),
+		full:  j.Kind == sqltree.Full,
+	}
+
 	if j.Kind == sqltree.Inner {
 		both.where = append(both.where, on...)
 	} else {
-		rights.items[0].outer, rights.items[0].on = true, on
+		rights.items[0].outer = true
+		rights.items[0].on = on
 	}
+
 	if both.full {
 		both, all = b.wrapInDerivedTable(both, all)
 	}
-	blk.items, blk.where = append(blk.items, both.items...), append(blk.where, both.where...)
+
+	blk.items = append(blk.items, both.items...)
+	blk.where = append(blk.where, both.where...)
 	return all
 }
 
@@ -182,33 +209,42 @@ func (b *binder) wrapInDerivedTable(inner *selectBlock, n namespace) (*selectBlo
 		for i := range fields {
 			at := slices.IndexFunc(inner.outputs, fields[i].value.equals)
 			if at < 0 {
-				at, inner.outputs, it.query.names = len(inner.outputs), append(inner.outputs, fields[i].value), append(it.query.names, fields[i].name)
+				at = len(inner.outputs)
+				inner.outputs = append(inner.outputs, fields[i].value)
+				it.query.names = append(it.query.names, fields[i].name)
 			}
-			fields[i].value = columnExpr(columnRef{item: it, column: at})
+			fields[i].value = it.columnAt(at)
 		}
 		return fields
 	}
+
 	exposed := namespace{fields: expose(n.fields)}
 	for _, t := range n.tables {
-		exposed.tables = append(exposed.tables, tableName{alias: t.alias, schema: t.schema, fields: expose(t.fields), hasUnknownColumns: t.hasUnknownColumns})
+		t.item = nil
+		t.fields = expose(t.fields)
+		exposed.tables = append(exposed.tables, t)
 	}
+
 	return &selectBlock{items: []*fromItem{it}}, exposed
 }
 
 // bindUsing returns the names that a join defines, and the conditions that its USING or NATURAL
 // implies.
 func (b *binder) bindUsing(j *sqltree.Join, left, right namespace) (all namespace, on []expr) {
-	all, names := left.concat(right), j.Using
+	all = left.concat(right)
+	names := j.Using
 	listed := func(f field) bool { return b.hasColumn(names, f.name) }
+
 	if !j.Natural && len(names) == 0 {
 		return all, nil
 	}
-	if j.Natural && slices.ContainsFunc(all.tables, func(t tableName) bool { return t.hasUnknownColumns }) {
-		b.markUnsupported(errors.New("unsupported NATURAL join with unknown columns"))
+	if j.Natural && all.hasUnknownColumns() {
+		b.markUnsupportedf("unsupported NATURAL join with unknown columns")
 	}
 	if j.Kind == sqltree.Right && b.MySQL { // MySQL's * lists the right side's columns first
 		left, right = right, left
 	}
+
 	if j.Natural || b.MySQL { // use the column order of the left side
 		var ordered []string
 		visible := slices.DeleteFunc(slices.Clone(right.fields), func(f field) bool { return f.hidden })
@@ -218,19 +254,24 @@ func (b *binder) bindUsing(j *sqltree.Join, left, right namespace) (all namespac
 			}
 		}
 		if len(ordered) < len(names) {
-			b.markUnsupported(errors.New("cannot resolve a column in a join's USING clause"))
+			b.markUnsupportedf("cannot resolve a column in a join's USING clause")
 		}
 		names = ordered
 	}
+
 	var merged []field
 	for _, name := range names {
-		l, r := b.findField(left.fields, name), b.findField(right.fields, name)
+		l := b.findField(left.fields, name)
+		r := b.findField(right.fields, name)
 		if l == nil || r == nil {
-			b.markUnsupported(fmt.Errorf("cannot resolve the column %s in a join's USING clause", name))
+			b.markUnsupportedf("cannot resolve the column %s in a join's USING clause", name)
 			continue
 		}
-		on = append(on, equalsExpr(l, r))
-		on[len(on)-1].markColumnsRead()
+
+		equality := equalsExpr(l, r)
+		equality.markColumnsRead()
+		on = append(on, equality)
+
 		switch {
 		case j.Kind == sqltree.Full:
 			l = expr{keywordNode("coalesce"), parenthesize(joinExprs([]expr{l, r}, ","))}
@@ -239,6 +280,7 @@ func (b *binder) bindUsing(j *sqltree.Join, left, right namespace) (all namespac
 		}
 		merged = append(merged, field{name: name, value: l})
 	}
+
 	all.fields = append(merged, slices.DeleteFunc(slices.Concat(left.fields, right.fields), listed)...)
 	return all, on
 }

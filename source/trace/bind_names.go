@@ -1,10 +1,9 @@
 package trace
 
 import (
-	"errors"
-	"fmt"
 	"slices"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source/sqltree"
 )
 
@@ -46,6 +45,13 @@ func (n namespace) concat(other namespace) namespace {
 	return namespace{slices.Concat(n.tables, other.tables), slices.Concat(n.fields, other.fields)}
 }
 
+func (n namespace) hasUnknownColumns() bool {
+	return slices.ContainsFunc(n.tables, func(t tableName) bool { return t.hasUnknownColumns })
+}
+
+// lastPart returns a name without its qualifiers.
+func lastPart(path []string) string { return path[len(path)-1] }
+
 func (s *scope) withNamespace(n namespace) *scope { return &scope{parent: s, namespace: n} }
 
 func (d Dialect) findField(fields []field, name string) expr {
@@ -81,12 +87,14 @@ func (d Dialect) findTable(s *scope, qualifier []string) *tableName {
 
 // resolveQualified resolves table.column and schema.table.column.
 func (b *binder) resolveQualified(s *scope, t *sqltree.Token) expr {
-	qualifier, name := t.Path[:len(t.Path)-1], t.Path[len(t.Path)-1]
+	qualifier := t.Path[:len(t.Path)-1]
+	name := lastPart(t.Path)
 	for ; s != nil; s = s.parent {
-		matches := slices.DeleteFunc(slices.Clone(s.tables), func(other tableName) bool { return !b.qualifierMatches(qualifier, &other) })
+		matches := slicesx.Filter(s.tables, func(other tableName) bool { return b.qualifierMatches(qualifier, &other) })
 		if len(matches) == 0 {
 			continue
 		}
+
 		switch table := &matches[0]; {
 		case len(matches) > 1: // tables of the same name in two schemas
 		case name == "":
@@ -102,7 +110,8 @@ func (b *binder) resolveQualified(s *scope, t *sqltree.Token) expr {
 		}
 		break
 	}
-	b.markUnsupported(fmt.Errorf("cannot resolve %.80s", t.Text))
+
+	b.markUnsupportedf("cannot resolve %.80s", t.Text)
 	return nil
 }
 
@@ -113,17 +122,20 @@ func (b *binder) resolveUnqualified(from *scope, name string) expr {
 	aliased := false
 	for s := from; s != nil; s = s.parent {
 		if b.hasColumn(s.aliases, name) {
-			aliased, b.usedAliases = true, append(b.usedAliases, name)
+			aliased = true
+			b.usedAliases = append(b.usedAliases, name)
 		}
+
 		if value := b.findField(s.fields, name); value != nil {
 			if aliased || len(open) > 0 {
 				return wrapAsOpaque(value)
 			}
 			return value
 		}
+
 		for i := range s.tables {
 			if b.hasSystemColumn(&s.tables[i], name) {
-				b.markUnsupported(fmt.Errorf("cannot resolve %.80s", name))
+				b.markUnsupportedf("cannot resolve %.80s", name)
 				return nil
 			}
 			if s.tables[i].hasUnknownColumns {
@@ -131,15 +143,18 @@ func (b *binder) resolveUnqualified(from *scope, name string) expr {
 			}
 		}
 	}
+
 	if table := b.findTable(from, []string{name}); table != nil && !b.MySQL {
 		return wholeRowExpr(table)
 	}
+
 	switch {
 	case len(open) == 1 && !aliased && open[0].item != nil && open[0].item.call != nil:
 		return columnExpr(columnRef{item: open[0].item, name: name})
 	case len(open) > 0 || aliased:
 		return wrapAsOpaque(nil)
 	}
+
 	return nil
 }
 
@@ -170,10 +185,12 @@ func wholeRowExpr(table *tableName) expr {
 	if table.item != nil {
 		table.item.readsAll = true
 	}
+
 	var values expr
 	for _, f := range table.fields {
 		values = append(values, f.value...)
 	}
+
 	return wrapAsOpaque(values)
 }
 
@@ -195,17 +212,18 @@ func (b *binder) resolveNamesInTokens(s *scope, tokens []sqltree.Token, enclosin
 	e := make(expr, 0, len(tokens))
 	for i := range tokens {
 		t, before, after := &tokens[i], tokenAt(tokens, i-1), tokenAt(tokens, i+1)
-		n := node{Token: *t}
-		n.opaque, n.aggregate = b.markQueryIfTokenIsVolatile(t, after), t.Is("over") && i > 0
+		n := node{Token: *t, aggregate: t.Is("over") && i > 0}
+		n.opaque = b.markQueryIfTokenIsVolatile(t, after)
 		switch {
 		case t.Is("select", "table") && !before.Is("as", "."):
-			b.markUnsupported(fmt.Errorf("unsupported syntax at %q", t.Text))
+			b.markUnsupportedf("unsupported syntax at %q", t.Text)
 		case t.Is("columns") && enclosingCall != nil && enclosingCall.Is("json_table") && b.MySQL:
 			return append(e, unresolvedExpr(tokens[i:])...)
 		case t.IsParenGroup() && sqltree.IsQuery(t.Inner):
 			n.sub = b.bindSubquery(s, t.Inner, before.Is("exists"))
 		case t.Kind == sqltree.Group && before.Is("operator"):
-			n.inner, n.opaque = unresolvedExpr(t.Inner), b.markQueryIfCallIsVolatile(unwrapQualifiedOperator(t))
+			n.inner = unresolvedExpr(t.Inner)
+			n.opaque = b.markQueryIfCallIsVolatile(unwrapQualifiedOperator(t))
 		case t.Kind == sqltree.Group:
 			n.inner = b.resolveNamesInTokens(s, t.Inner, before)
 			n.opaque = t.IDs || before.Is("isnull") && isMySQLNotNullDateColumn(n.inner)
@@ -225,6 +243,7 @@ func (b *binder) resolveNamesInTokens(s *scope, tokens []sqltree.Token, enclosin
 		}
 		e = append(e, n)
 	}
+
 	return e
 }
 
@@ -307,6 +326,7 @@ func (b *binder) resolveName(s *scope, n node, noColumnAllowed bool, previousTok
 	default:
 		value = b.resolveUnqualified(s, n.Path[0])
 	}
+
 	if value == nil {
 		return n
 	}
@@ -323,7 +343,7 @@ func (b *binder) bindOperator(n node) node {
 		n.Word = "or"
 	case b.MySQL && n.Is("."):
 		// The lexer joins the parts of a name only if no white space surrounds the dot.
-		b.markUnsupported(errors.New("unsupported white space beside the dot of a qualified name"))
+		b.markUnsupportedf("unsupported white space beside the dot of a qualified name")
 	case b.isOverloadableOperator(&n.Token):
 		b.setFunctionFlagsFromCatalog(&n)
 	}
@@ -337,8 +357,10 @@ func (b *binder) bindSubquery(s *scope, tokens []sqltree.Token, exists bool) *fr
 		b.markUnsupported(err)
 		parsed = &sqltree.Query{Select: &sqltree.Select{}}
 	}
+
 	it := b.newFromItem("")
-	if it.query = b.bindQuery(s, parsed); !exists {
+	it.query = b.bindQuery(s, parsed)
+	if !exists {
 		it.query.markAllOutputsRead()
 	}
 	return it

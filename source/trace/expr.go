@@ -33,6 +33,11 @@ func columnExpr(r columnRef) expr {
 	return expr{{Token: sqltree.Token{Kind: sqltree.Name, Space: true}, ref: r}}
 }
 
+// columnAt returns a reference to a column of a table or a subquery.
+func (it *fromItem) columnAt(index int) expr {
+	return columnExpr(columnRef{item: it, column: index})
+}
+
 func parenthesize(e expr) node {
 	return node{Token: sqltree.Token{Kind: sqltree.Group, Text: "(", Space: true}, inner: e}
 }
@@ -148,7 +153,8 @@ func (e expr) stripParens() expr {
 // splitRowConstructor returns the fields of a row constructor. Any other expression is a row with
 // one field.
 func (e expr) splitRowConstructor() []expr {
-	if e = e.stripParens(); len(e) == 2 && e[0].Is("row") {
+	e = e.stripParens()
+	if len(e) == 2 && e[0].Is("row") {
 		e = e[1:]
 	}
 	if len(e) == 1 && e[0].IsParenGroup() && e[0].sub == nil {
@@ -161,7 +167,7 @@ func (e expr) splitRowConstructor() []expr {
 // cast to text that Postgres adds to a varchar in a view definition.
 func (e expr) asColumnRef() (columnRef, bool) {
 	e = e.stripParens()
-	if len(e) == 3 && e[1].Is("::") && e[2].Is("text") {
+	if isCastToText(e) {
 		if c := e[:1].columnInfo(); c != nil && c.Family == FamilyText {
 			return e[:1].asColumnRef()
 		}
@@ -172,6 +178,8 @@ func (e expr) asColumnRef() (columnRef, bool) {
 	return columnRef{}, false
 }
 
+func isCastToText(e expr) bool { return len(e) == 3 && e[1].Is("::") && e[2].Is("text") }
+
 // FamilyText is the Family of Postgres text and varchar columns with a deterministic collation.
 const FamilyText = "text"
 
@@ -180,6 +188,11 @@ func (e expr) columnInfo() *Column {
 		return r.columnInfo()
 	}
 	return nil
+}
+
+func (e expr) isExactColumn() bool {
+	c := e.columnInfo()
+	return c != nil && c.Exact
 }
 
 func (e expr) isNonNullableColumn() bool {
@@ -202,27 +215,32 @@ func (e expr) split(word string) (parts []expr) {
 		case n.Is("and") && betweens > 0:
 			betweens--
 		case n.Is(word):
-			parts, from = append(parts, e[from:i]), i+1
+			parts = append(parts, e[from:i])
+			from = i + 1
 		}
 	}
+
 	return append(parts, e[from:])
 }
 
 // splitConjuncts splits a condition at its top-level ANDs. It also splits a row comparison such as
 // `(a, b) = (c, d)` into one equality per field.
 func (e expr) splitConjuncts() (all []expr) {
-	if e = e.stripParens(); len(e) == 0 {
+	e = e.stripParens()
+	if len(e) == 0 {
 		return nil
 	}
 	if len(e.split("or")) > 1 || len(e.split("xor")) > 1 {
 		return []expr{e}
 	}
+
 	if parts := e.split("and"); len(parts) > 1 {
 		for _, part := range parts {
 			all = append(all, part.splitConjuncts()...)
 		}
 		return all
 	}
+
 	if left, right, ok := e.asEquality(); ok {
 		if as, bs := left.splitRowConstructor(), right.splitRowConstructor(); len(as) > 1 && len(as) == len(bs) {
 			for i := range as {
@@ -231,6 +249,7 @@ func (e expr) splitConjuncts() (all []expr) {
 			return all
 		}
 	}
+
 	return []expr{e}
 }
 
@@ -284,23 +303,35 @@ func (e expr) unwrapAnyOrSome() (*node, bool) {
 // (subquery)`, where e[subqueryAt] is the subquery. isWholeExpr is set if e consists of only this
 // comparison, and the comparison is not negated.
 func (e expr) leftOperandOfIn(subqueryAt int) (left expr, isWholeExpr bool) {
-	end, negated := subqueryAt-1, false
+	follows := func(first, second string) bool {
+		return subqueryAt > 2 && e[subqueryAt-2].Is(first) && e[subqueryAt-1].Is(second)
+	}
+
+	negated := follows("not", "in") || follows("<>", "all") || follows("!=", "all")
+	end := subqueryAt - 1
 	switch {
-	case subqueryAt > 2 && e[subqueryAt-1].Is("in") && e[subqueryAt-2].Is("not"), subqueryAt > 2 && e[subqueryAt-1].Is("all") && e[subqueryAt-2].Is("<>", "!="):
-		end, negated = subqueryAt-2, true
-	case subqueryAt > 2 && e[subqueryAt-1].Is("any", "some") && e[subqueryAt-2].Is("="):
-		end = subqueryAt - 2
-	case subqueryAt < 2 || !e[subqueryAt-1].Is("in"):
+	case negated, follows("=", "any"), follows("=", "some"):
+		end--
+	case subqueryAt < 2 || !e[end].Is("in"):
 		return nil, false
 	}
+
 	from := end
 	for from > 0 && !e[from-1].Is(",", "and", "or", "not", "when", "then", "else") {
 		from--
 	}
-	if left = e[from:end]; !left.bindsTighterThanComparison() || !left.canInlineIntoOuterQuery() || len(left.splitRowConstructor()) != len(e[subqueryAt].sub.query.names) {
+
+	left = e[from:end]
+	if !left.bindsTighterThanComparison() || !canBeComparedWithRowsOf(left, e[subqueryAt].sub) {
 		return nil, false
 	}
 	return left, !negated && from == 0 && subqueryAt == len(e)-1
+}
+
+// canBeComparedWithRowsOf reports whether an expression can be inlined into a subquery, and has one
+// value for each of the subquery's columns.
+func canBeComparedWithRowsOf(e expr, sub *fromItem) bool {
+	return e.canInlineIntoOuterQuery() && len(e.splitRowConstructor()) == len(sub.query.names)
 }
 
 // asSemiJoin recognizes a condition that is true only if a subquery returns a row: EXISTS, IN or
@@ -311,18 +342,23 @@ func (e expr) asSemiJoin() (sub *fromItem, equals []expr) {
 	if last == 1 && e[0].Is("exists") && e[1].sub != nil {
 		return e[1].sub, nil
 	}
+
 	if last > 0 && e[last].sub != nil {
 		if left, whole := e.leftOperandOfIn(last); whole {
 			return e[last].sub, left.splitRowConstructor()
 		}
 	}
+
 	e.forEachSideOfEquality(func(side, other expr) {
-		if side = side.stripParens(); len(side) == 1 && side[0].sub != nil && other.canInlineIntoOuterQuery() && len(side[0].sub.query.names) == len(other.splitRowConstructor()) {
+		side = side.stripParens()
+		if len(side) == 1 && side[0].sub != nil && canBeComparedWithRowsOf(other, side[0].sub) {
 			if _, quantified := other.unwrapAnyOrSome(); !quantified {
-				sub, equals = side[0].sub, other.splitRowConstructor()
+				sub = side[0].sub
+				equals = other.splitRowConstructor()
 			}
 		}
 	})
+
 	return sub, equals
 }
 
@@ -336,16 +372,19 @@ func (e expr) inlineDerivedTableColumns(it *fromItem, outputs []expr) (expr, boo
 		switch n := &result[i]; {
 		case n.ref.item == it:
 			output := outputs[n.ref.column]
-			*n, ok = parenthesizeUnlessColumn(output), output.canInlineIntoOuterQuery()
+			*n = parenthesizeUnlessColumn(output)
+			ok = output.canInlineIntoOuterQuery()
 		case n.sub != nil:
 			ok = !e[i : i+1].referencesItem(it)
 		default:
 			n.inner, ok = n.inner.inlineDerivedTableColumns(it, outputs)
 		}
+
 		if !ok {
 			return nil, false
 		}
 	}
+
 	return result, true
 }
 
@@ -355,6 +394,7 @@ func onlyCompares(e expr, column columnRef) bool {
 	endsOperand := func(i int) bool {
 		return i < 0 || i == len(e) || e[i].Is("=", "<=>", "<>", "!=", "<", "<=", ">", ">=", "between", "in", "is", "and", "or")
 	}
+
 	for i := range e {
 		switch n := &e[i]; {
 		case n.ref == column && (len(e) == 1 || !endsOperand(i-1) || !endsOperand(i+1)),
@@ -363,6 +403,7 @@ func onlyCompares(e expr, column columnRef) bool {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -376,6 +417,7 @@ func isTextEquatedWithUint64(e expr, i int) bool {
 	if i > 0 && e[i].IsParenGroup() && !e[i-1].Is("=", "<=>", "and", "or") {
 		return false // the argument of a function
 	}
+
 	return slices.ContainsFunc([]int{-1, 1}, func(side int) bool {
 		at := i + 2*side
 		if at < 0 || at >= len(e) || !e[i+side].Is("=", "<=>") {

@@ -69,7 +69,7 @@ func mergeColumnSets(a, b source.Reads) source.Reads {
 	if a.All || b.All {
 		return source.Reads{All: true}
 	}
-	return source.Reads{Columns: slices.Compact(slices.Sorted(slices.Values(slices.Concat(a.Columns, b.Columns))))}
+	return source.Reads{Columns: slicesx.SortedSet(a.Columns, b.Columns)}
 }
 
 // findJoinPathsUsingColumns returns the joins that lead from a table's changed rows to the document
@@ -77,7 +77,7 @@ func mergeColumnSets(a, b source.Reads) source.Reads {
 func (lb lookupBuilder) findJoinPathsUsingColumns(it *fromItem, canUseColumn func(name string) bool) []*joinPath {
 	return findJoinPathsToDocumentKey(it, lb.key, func(term expr, column int) bool {
 		return lb.whyColumnIsUnusable(it, term, column) == "" &&
-			!slices.ContainsFunc(lb.underlyingLoggedColumns(it, column), func(i int) bool { return !canUseColumn(it.relation.Columns[i].Name) })
+			slicesx.All(lb.underlyingLoggedColumns(it, column), func(i int) bool { return canUseColumn(it.relation.Columns[i].Name) })
 	})
 }
 
@@ -97,6 +97,7 @@ func (lb lookupBuilder) whyColumnIsUnusable(it *fromItem, term expr, column int)
 	case c.LosesPadding && !onlyCompares(term, columnRef{item: it, column: column}):
 		return "whose ZEROFILL padding is not in the binlog"
 	}
+
 	return ""
 }
 
@@ -116,9 +117,10 @@ func comparesText(term expr) bool {
 func (lb lookupBuilder) buildLookupForTable(it *fromItem, table *Relation) *lookup {
 	whole := lb.buildAffectedDocumentsQuery(it, func(string) bool { return true })
 	hasOld := func(name string) bool { return table.WholeRow || slices.Contains(table.Identity, name) }
-	if whole == nil || !slices.ContainsFunc(whole.Inputs, func(name string) bool { return !hasOld(name) }) {
+	if whole == nil || slicesx.All(whole.Inputs, hasOld) {
 		return whole
 	}
+
 	// The query needs some columns whose old values are not in the WAL or binlog. Try a query
 	// without the conditions on these columns. It never misses a document, but it may find far too
 	// many, for example if only a condition on a tenant id remains. So use it only if:
@@ -126,11 +128,12 @@ func (lb lookupBuilder) buildLookupForTable(it *fromItem, table *Relation) *look
 	//   - the query uses the row's whole primary key or replica identity, or
 	//   - no join condition was dropped.
 	if reduced := lb.buildAffectedDocumentsQuery(it, hasOld); reduced != nil {
-		identifies := !slices.ContainsFunc(table.Identity, func(name string) bool { return !slices.Contains(reduced.Inputs, name) })
+		identifies := slicesx.ContainsAll(reduced.Inputs, table.Identity)
 		if reduced.Direct || identifies || reduced.countJoinConditions() == whole.countJoinConditions() {
 			return reduced
 		}
 	}
+
 	whole.LacksOld = true
 	return whole
 }
@@ -152,22 +155,30 @@ func (lb lookupBuilder) buildAffectedDocumentsQuery(it *fromItem, canUseColumn f
 	if l.paths == nil {
 		return nil
 	}
+
 	if inputs := lb.columnsEqualToDocumentKey(l.paths, hasSameTextFormatAsKey); inputs != nil && it.walk == nil {
 		direct := l.paths[0].newPath()
 		for i, input := range inputs {
-			direct.addWhereCondition(equalsExpr(columnExpr(columnRef{item: it, column: input}), lb.keys[i]))
+			direct.addWhereCondition(equalsExpr(it.columnAt(input), lb.keys[i]))
 		}
-		l.paths, l.Direct = []*joinPath{direct}, len(slices.Compact(slices.Sorted(slices.Values(inputs)))) == len(inputs)
+		l.paths = []*joinPath{direct}
+		l.Direct = len(slicesx.Distinct(inputs)) == len(inputs)
 	}
+
 	p := &sqlPrinter{Dialect: lb.binder.Dialect, generated: lb.generatedColumnExpr}
 	var selects []string
 	for _, p.path = range l.paths {
 		selects = append(selects, p.printOneSelectPerOrBranch(lb.keys, maxPaths/len(l.paths))...)
 	}
+
 	if len(p.inputs) == 0 {
 		return nil
 	}
-	l.SQL, l.Reads, l.KeyColumns = strings.Join(selects, " UNION ALL "), lb.columnsRead(it), len(lb.keys)
+
+	l.SQL = strings.Join(selects, " UNION ALL ")
+	l.Reads = lb.columnsRead(it)
+	l.KeyColumns = len(lb.keys)
+
 	if it.walk != nil {
 		if len(p.inputs) != 1 || p.inputs[0] != it.walk.from { // a generated column
 			return nil
@@ -176,10 +187,13 @@ func (lb lookupBuilder) buildAffectedDocumentsQuery(it *fromItem, canUseColumn f
 	} else if len(l.paths) == 1 {
 		l.Equals = lb.joinedColumnsOfMainTable(l.paths[0], p.inputs)
 	}
+
 	for _, input := range p.inputs {
 		c := &it.relation.Columns[input]
-		l.Inputs, l.Types = append(l.Inputs, c.Name), append(l.Types, c.Type)
+		l.Inputs = append(l.Inputs, c.Name)
+		l.Types = append(l.Types, c.Type)
 	}
+
 	return l
 }
 
@@ -188,19 +202,24 @@ func (lb lookupBuilder) buildAffectedDocumentsQuery(it *fromItem, canUseColumn f
 // id), it returns the main table's column that must equal it (here brand_id). It returns nil if the
 // join has any other condition.
 func (lb lookupBuilder) joinedColumnsOfMainTable(p *joinPath, changedColumns []int) (names []string) {
-	root, others := lb.key, 0
+	root := lb.key
+	others := 0
 	if len(p.items) == 3 && sameTable(p.items[1], lb.key) {
 		// The join contains the store's main table twice: as items[1], which the user's query
 		// reads, and as lb.key, which the analysis adds to supply the document key. One equality per
 		// key column links the two. Do not count those equalities as extra conditions.
-		root, others = p.items[1], len(lb.keys)
+		root = p.items[1]
+		others = len(lb.keys)
 	}
-	if len(p.where) != len(changedColumns)+others || slices.ContainsFunc(lb.keys, func(e expr) bool {
+
+	comesFromRoot := func(e expr) bool {
 		key, _ := e.asColumnRef()
-		return !slices.Contains(p.columnsEqualTo(key), columnRef{item: root, column: key.column})
-	}) {
+		return slices.Contains(p.columnsEqualTo(key), columnRef{item: root, column: key.column})
+	}
+	if len(p.where) != len(changedColumns)+others || !slicesx.All(lb.keys, comesFromRoot) {
 		return nil
 	}
+
 	for _, input := range changedColumns {
 		class := p.columnsEqualTo(columnRef{item: p.changed, column: input})
 		at := slices.IndexFunc(class, func(r columnRef) bool { return r.item == root })
@@ -209,6 +228,7 @@ func (lb lookupBuilder) joinedColumnsOfMainTable(p *joinPath, changedColumns []i
 		}
 		names = append(names, root.relation.Columns[class[at].column].Name)
 	}
+
 	return names
 }
 
@@ -229,21 +249,27 @@ func (lb lookupBuilder) columnsEqualToDocumentKey(paths []*joinPath, isCompatibl
 		candidates := paths[0].columnsEqualTo(own)
 		at := slices.IndexFunc(candidates, func(r columnRef) bool {
 			return r.item == paths[0].changed && isCompatible(r.columnInfo(), own.columnInfo()) &&
-				!slices.ContainsFunc(paths[1:], func(p *joinPath) bool { return !slices.Contains(p.columnsEqualTo(own), r) })
+				allPathsEquate(paths[1:], own, r)
 		})
 		if at < 0 {
 			return nil
 		}
 		columns = append(columns, candidates[at].column)
 	}
+
 	return columns
+}
+
+func allPathsEquate(paths []*joinPath, a, b columnRef) bool {
+	return slicesx.All(paths, func(p *joinPath) bool { return slices.Contains(p.columnsEqualTo(a), b) })
 }
 
 // columnsEqualTo returns the given column and all columns that the WHERE conditions make equal to
 // it. Equality is transitive only among columns that compare values in the same way
 // (Column.Family).
 func (p *joinPath) columnsEqualTo(start columnRef) []columnRef {
-	class, family := []columnRef{start}, start.columnInfo().Family
+	class := []columnRef{start}
+	family := start.columnInfo().Family
 	for i := 0; i < len(class); i++ {
 		for _, term := range p.where {
 			term.forEachSideOfEquality(func(side, other expr) {
@@ -256,6 +282,7 @@ func (p *joinPath) columnsEqualTo(start columnRef) []columnRef {
 			})
 		}
 	}
+
 	return class
 }
 
@@ -265,6 +292,6 @@ func (lb lookupBuilder) rowAffectsOnlyItsOwnDocument(it *fromItem, table *Relati
 	if table.Name != lb.key.relation.Name || it.walk != nil {
 		return false
 	}
-	paths := findJoinPathsToDocumentKey(it, lb.key, func(expr, int) bool { return true })
+	paths := findJoinPathsToDocumentKey(it, lb.key, anyColumn)
 	return paths != nil && lb.columnsEqualToDocumentKey(paths, func(c, key *Column) bool { return c.Name == key.Name }) != nil
 }

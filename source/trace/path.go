@@ -2,6 +2,8 @@ package trace
 
 import (
 	"slices"
+
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 const (
@@ -50,6 +52,9 @@ type pathFinder struct {
 	noInline map[*fromItem]bool // must not be inlined
 }
 
+// anyColumn is a pathFinder.available that accepts all columns.
+func anyColumn(expr, int) bool { return true }
+
 // findJoinPathsToDocumentKey returns the joins that lead from a table's changed rows to the keys of
 // the affected documents. There can be several, because each branch of a UNION needs its own join.
 // If any of them does not reach the document key, documents could be missed, and the result is nil.
@@ -58,18 +63,22 @@ func findJoinPathsToDocumentKey(changed, key *fromItem, available func(expr, int
 	for _, it := range changed.visibility.excludedItems {
 		f.banned[it] = true
 	}
+
 	var all []*joinPath
 	for choices := []int{}; choices != nil; {
 		p := f.buildJoinToDocumentKey(choices)
-		if p.retry { // terminates, because each retry adds an item to banned or verbatim
-			all, choices = nil, []int{}
+		if p.retry { // terminates, because each retry adds an item to banned or noInline
+			all = nil
+			choices = []int{}
 			continue
 		}
-		if all = append(all, p); !slices.Contains(p.items, key) || len(all) > maxPaths {
+		all = append(all, p)
+		if !slices.Contains(p.items, key) || len(all) > maxPaths {
 			return nil
 		}
 		choices = p.nextChoiceOfUnionBranches()
 	}
+
 	return all
 }
 
@@ -96,6 +105,7 @@ func (f *pathFinder) buildJoinToDocumentKey(unionBranches []int) *joinPath {
 	p := f.newPath()
 	p.chosenBranches = unionBranches
 	p.addWhereConditions(f.changed.guards)
+
 	for !p.retry {
 		if i := slices.IndexFunc(p.deferredConditions, func(e expr) bool { return e.referencesAny(p.hasItem) }); i >= 0 {
 			term := p.deferredConditions[i]
@@ -103,15 +113,18 @@ func (f *pathFinder) buildJoinToDocumentKey(unionBranches []int) *joinPath {
 			p.addWhereCondition(term)
 			continue
 		}
+
 		if len(p.pending) == 0 {
 			break
 		}
+
 		// Join the items in the reverse of the planner's order, so that all conditions that
 		// reference an item are known by the time it is joined.
 		it := slices.MaxFunc(p.pending, func(a, b *fromItem) int { return a.seq - b.seq })
-		p.pending = slices.DeleteFunc(p.pending, func(other *fromItem) bool { return other == it })
+		p.pending = slicesx.Without(p.pending, it)
 		p.addItemToJoin(it)
 	}
+
 	return p
 }
 
@@ -150,11 +163,13 @@ func (p *joinPath) addTablesReferencedBy(e expr) {
 		outputs, inlined := p.inlinedOutputs[r.item]
 		switch {
 		case inlined && (outputs[r.column] == nil || !p.canEvaluate(outputs[r.column])):
-			p.noInline[r.item], p.retry = true, true
+			p.noInline[r.item] = true
+			p.retry = true
 		case inlined:
 			p.addTablesReferencedBy(outputs[r.column])
 		case !p.hasItem(r.item):
-			p.items, p.pending = append(p.items, r.item), append(p.pending, r.item)
+			p.items = append(p.items, r.item)
+			p.pending = append(p.pending, r.item)
 		}
 	}
 }
@@ -173,24 +188,35 @@ func (p *joinPath) resolveColumn(e expr) (columnRef, bool) {
 // user's query left-joins the item, it is left-joined here too, with its whole ON clause. But if
 // WHERE rejects the null-extended rows, an inner join is used instead.
 func (p *joinPath) addItemToJoin(it *fromItem) {
-	outer, conditions := it.staysOuterJoined() && !slices.Contains(p.changed.visibility.neverNullExtended, it), it.guards
+	outer := it.staysOuterJoined() && !slices.Contains(p.changed.visibility.neverNullExtended, it)
+	conditions := it.guards
 	if p.inlinedItems[it] {
-		outer, conditions = it.outer, it.on
+		outer = it.outer
+		conditions = it.on
 	}
+
 	for _, term := range p.where {
 		term.forEachSideOfEquality(func(side, _ expr) {
 			r, _ := p.resolveColumn(side)
 			outer = outer && r.item != it
 		})
 	}
+
 	copied := it.subqueryOrFunctionExpr()
 	if outer {
-		p.outer[it], copied = true, slices.Concat(copied, joinExprs(it.on, "and"))
-	} else if p.addWhereConditions(conditions); p.inlineDerivedTable(it) {
-		return
+		p.outer[it] = true
+		copied = slices.Concat(copied, joinExprs(it.on, "and"))
+	} else {
+		p.addWhereConditions(conditions)
+		if p.inlineDerivedTable(it) {
+			return
+		}
 	}
-	if recursion := it.relation == nil && it.subqueryOrFunctionExpr() == nil; recursion || copied.isUnsafeInGeneratedSQL() || !p.canEvaluate(copied) {
-		p.banned[it], p.retry = true, true
+
+	recursion := it.relation == nil && it.subqueryOrFunctionExpr() == nil
+	if recursion || copied.isUnsafeInGeneratedSQL() || !p.canEvaluate(copied) {
+		p.banned[it] = true
+		p.retry = true
 		return
 	}
 	p.addTablesReferencedBy(copied)
@@ -203,20 +229,24 @@ func (p *joinPath) inlineDerivedTable(it *fromItem) bool {
 	if it.query == nil || p.noInline[it] {
 		return false
 	}
+
 	var used []int
 	for i := range it.query.names {
 		if p.used[columnRef{item: it, column: i}] {
 			used = append(used, i)
 		}
 	}
+
 	outputs := p.flattenSubqueryIntoJoin(it.query, used, false)
 	if outputs == nil {
 		return false
 	}
+
 	p.inlinedOutputs[it] = outputs
 	for _, i := range used {
-		p.addTablesReferencedBy(columnExpr(columnRef{item: it, column: i}))
+		p.addTablesReferencedBy(it.columnAt(i))
 	}
+
 	return true
 }
 
@@ -225,18 +255,22 @@ func (p *joinPath) inlineSubquery(sub *fromItem, equals []expr) bool {
 	if _, done := p.inlinedOutputs[sub]; done {
 		return false
 	}
+
 	used := make([]int, len(equals))
 	for i := range used {
 		used[i] = i
 	}
+
 	outputs := p.flattenSubqueryIntoJoin(sub.query, used, len(equals) > 0)
 	if outputs == nil {
 		return false
 	}
+
 	p.inlinedOutputs[sub] = outputs
 	for i, value := range equals {
 		p.deferredConditions = append(p.deferredConditions, equalsExpr(value, outputs[i]))
 	}
+
 	return true
 }
 
@@ -245,21 +279,28 @@ func (p *joinPath) inlineSubquery(sub *fromItem, equals []expr) bool {
 // that p.chosenBranches selects. It returns nil if the subquery cannot be flattened.
 func (p *joinPath) flattenSubqueryIntoJoin(q *query, usedColumns []int, outerRejectsNull bool) []expr {
 	blocks := q.blocks()
+	isComputed := func(column int) bool { return q.outputColumnInfo(column) == nil }
+	needsGrouping := func(b *selectBlock) bool {
+		return b.rewriteOutputsWithoutGrouping(usedColumns, outerRejectsNull) == nil
+	}
+
 	if q.recursion != nil || len(blocks) > maxInlined ||
-		len(blocks) > 1 && slices.ContainsFunc(usedColumns, func(i int) bool { return q.outputColumnInfo(i) == nil }) ||
-		slices.ContainsFunc(blocks, func(b *selectBlock) bool {
-			return b.rewriteOutputsWithoutGrouping(usedColumns, outerRejectsNull) == nil
-		}) {
+		len(blocks) > 1 && slices.ContainsFunc(usedColumns, isComputed) ||
+		slices.ContainsFunc(blocks, needsGrouping) {
 		return nil
 	}
+
 	if len(p.chosenBranches) == len(p.branchCounts) {
 		p.chosenBranches = append(p.chosenBranches, 0)
 	}
+
 	b := blocks[p.chosenBranches[len(p.branchCounts)]]
 	p.branchCounts = append(p.branchCounts, len(blocks))
+
 	for _, it := range b.items {
 		p.inlinedItems[it] = true
 	}
+
 	p.deferredConditions = append(p.deferredConditions, b.where...)
 	return b.rewriteOutputsWithoutGrouping(usedColumns, outerRejectsNull)
 }
@@ -272,6 +313,7 @@ func (b *selectBlock) rewriteOutputsWithoutGrouping(usedColumns []int, outerReje
 	if b.full || b.rollup {
 		return nil
 	}
+
 	outputs := make([]expr, len(b.outputs))
 	extremes := 0
 	for _, i := range usedColumns {
@@ -279,11 +321,13 @@ func (b *selectBlock) rewriteOutputsWithoutGrouping(usedColumns []int, outerReje
 		case e.canInlineIntoOuterQuery():
 			outputs[i] = e
 		case len(e) == 2 && e[0].Is("min", "max") && e[1].inner.columnInfo() != nil:
-			outputs[i], extremes = e[1].inner, extremes+1
+			outputs[i] = e[1].inner
+			extremes++
 		default:
 			return nil
 		}
 	}
+
 	switch {
 	case b.synthetic && (!outerRejectsNull || extremes != 1 || len(usedColumns) != 1), extremes > 1:
 		return nil
@@ -292,11 +336,13 @@ func (b *selectBlock) rewriteOutputsWithoutGrouping(usedColumns []int, outerReje
 		// has exactly the x that the group returns. So x must be a grouping column. Its type must
 		// also have no equal values that differ, such as 1.0 and 1.00.
 		for _, i := range usedColumns {
-			c := b.outputs[i].columnInfo()
-			if b.outputs[i].canInlineIntoOuterQuery() && (c == nil || !c.Exact || len(b.partitions) != 1 || !slices.ContainsFunc(b.partitions[0], b.outputs[i].equals)) {
+			output := b.outputs[i]
+			isGroupingColumn := len(b.partitions) == 1 && slices.ContainsFunc(b.partitions[0], output.equals)
+			if output.canInlineIntoOuterQuery() && (!isGroupingColumn || !output.isExactColumn()) {
 				return nil
 			}
 		}
 	}
+
 	return outputs
 }

@@ -3,6 +3,7 @@ package trace
 import (
 	"slices"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/sqltree"
 )
@@ -17,11 +18,9 @@ func (a *analysis) warnOfNamesakeOfMainTable(in Input) []source.Advice {
 	}
 
 	_, name := source.SplitName(root.Name)
-	isMain := func(r *Relation) bool { return r.Name == root.Name }
 	var namesake *Relation
 	for _, r := range a.tablesRead(in.SQL, name) {
-		isChild := slices.ContainsFunc(root.Children, func(child *Relation) bool { return child.Name == r.Name })
-		if isMain(r) || isChild {
+		if r.Name == root.Name || root.hasChild(r) {
 			return nil
 		}
 
@@ -30,6 +29,7 @@ func (a *analysis) warnOfNamesakeOfMainTable(in Input) []source.Advice {
 			namesake = r
 		}
 	}
+
 	if namesake == nil {
 		return nil
 	}
@@ -48,13 +48,14 @@ func (a *analysis) tablesRead(sql, name string) (all []*Relation) {
 	for _, it := range a.tableReferences() {
 		all = append(all, it.tables()...)
 	}
+
 	if a.unsupported == nil {
 		return all
 	}
 
 	tokens, _ := sqltree.Lex(sql, a.Syntax) // after an error, it returns the tokens so far
 	for _, path := range sqltree.TableNames(tokens) {
-		if a.err != nil || !a.sameAlias(path[len(path)-1], name) {
+		if a.err != nil || !a.sameAlias(lastPart(path), name) {
 			continue
 		}
 
@@ -63,15 +64,18 @@ func (a *analysis) tablesRead(sql, name string) (all []*Relation) {
 			all = append(all, r)
 		}
 	}
+
 	return all
 }
 
 // readsChildOfMainTable reports whether a FROM item reads a table that inherits from the
 // store's main table (Postgres table inheritance).
 func (a *analysis) readsChildOfMainTable(it *fromItem) bool {
-	return it != a.key && it.relation != nil && slices.ContainsFunc(it.tables(), func(table *Relation) bool {
-		return slices.ContainsFunc(a.key.relation.Children, func(child *Relation) bool { return child.Name == table.Name })
-	})
+	return it != a.key && it.relation != nil && slices.ContainsFunc(it.tables(), a.key.relation.hasChild)
+}
+
+func (r *Relation) hasChild(table *Relation) bool {
+	return slices.ContainsFunc(r.Children, func(child *Relation) bool { return child.Name == table.Name })
 }
 
 // addLookupsForInheritingTables handles the child tables that inherit from the store's main table,
@@ -83,18 +87,20 @@ func (a *analysis) addLookupsForInheritingTables(key []string) bool {
 	if root == nil || !slices.ContainsFunc(root.Children, func(child *Relation) bool { return a.tables[child.Name] != nil }) {
 		return false
 	}
+
 	a.definitions = append(a.definitions, "documents for the rows of inheriting tables")
+	takesKeyFromRow := func(l source.Lookup) bool { return l.Direct && slices.Equal(l.Inputs, key) }
 	for _, child := range root.Children {
 		d := a.tables[child.Name]
-		if d == nil || d.Unlogged || slices.ContainsFunc(d.Lookups, func(l source.Lookup) bool {
-			return l.Direct && slices.Equal(l.Inputs, key)
-		}) {
+		if d == nil || d.Unlogged || slices.ContainsFunc(d.Lookups, takesKeyFromRow) {
 			continue
 		}
 		l := source.Lookup{Reads: source.Reads{Columns: key}, Inputs: key, Direct: true, KeyColumns: len(key)}
-		l.LacksOld = !child.WholeRow && slices.ContainsFunc(key, func(name string) bool { return !slices.Contains(child.Identity, name) })
-		d.Reads, d.Lookups = mergeColumnSets(d.Reads, l.Reads), append(d.Lookups, l)
+		l.LacksOld = !child.WholeRow && !slicesx.ContainsAll(child.Identity, key)
+		d.Reads = mergeColumnSets(d.Reads, l.Reads)
+		d.Lookups = append(d.Lookups, l)
 	}
+
 	return true
 }
 
@@ -122,6 +128,7 @@ func (a *analysis) warnOfKeysNotInMainTable(key []string) []source.Advice {
 			}}
 		}
 	}
+
 	return nil
 }
 
@@ -129,13 +136,16 @@ func (a *analysis) sourceTablesOfResultColumn(q *query, output int, key string) 
 	if b := q.block; b != nil {
 		return a.sourceTablesOfExpr(b, b.outputs[output], key)
 	}
+
 	var o documentKeySource
 	for i, operand := range q.operands {
 		if i == 0 || q.operators[i-1] == "union" || q.operators[i-1] == "union all" {
 			next := a.sourceTablesOfResultColumn(operand, output, key)
-			o.foreign, o.merged = o.foreign || next.foreign, o.merged || next.merged || i > 0
+			o.foreign = o.foreign || next.foreign
+			o.merged = o.merged || next.merged || i > 0
 		}
 	}
+
 	return o
 }
 
@@ -148,12 +158,16 @@ func (a *analysis) sourceTablesOfExpr(b *selectBlock, e expr, key string) docume
 			return b.full || a.sourceTablesOfColumn(r, key).merged
 		})}
 	}
-	o, class := documentKeySource{foreign: true, merged: b.full}, []columnRef{start}
+
+	o := documentKeySource{foreign: true, merged: b.full}
+	class := []columnRef{start}
 	for i := 0; i < len(class); i++ {
 		next := a.sourceTablesOfColumn(class[i], key)
-		if o.merged = o.merged || next.merged; !next.foreign {
+		o.merged = o.merged || next.merged
+		if !next.foreign {
 			return documentKeySource{merged: o.merged}
 		}
+
 		for _, term := range b.where {
 			term.forEachSideOfEquality(func(side, other expr) {
 				r, _ := side.asColumnRef()
@@ -163,6 +177,7 @@ func (a *analysis) sourceTablesOfExpr(b *selectBlock, e expr, key string) docume
 			})
 		}
 	}
+
 	return o
 }
 
