@@ -35,9 +35,12 @@ func mayImport() map[string][]string {
 		"internal/datapath/schema", "internal/control/api", "internal/control/api/client", "internal/control/status/health", "internal/lib/human", "internal/control/database",
 	}
 	return map[string][]string{
+		// Glob patterns.
+		"internal/lib/glob": nil,
+
 		// The core types and interfaces.
 		".":      nil,
-		"source": {"."},
+		"source": {".", "internal/lib/glob"},
 		"sink":   {"."},
 
 		// Cancelable sleeps, and backoff for retries.
@@ -93,6 +96,9 @@ func mayImport() map[string][]string {
 		"source/sqltree": nil,
 		"source/trace":   {"internal/lib/slicesx", "source", "source/documents", "source/faults", "source/sqltree"},
 
+		// Runs one query for all tenants.
+		"source/tenant": {".", "internal/lib/slicesx", "internal/lib/wait", "source", "source/documents", "source/sqltree"},
+
 		// Detects a dead TCP peer.
 		"source/peer": nil,
 
@@ -103,15 +109,15 @@ func mayImport() map[string][]string {
 		"source/scratch": nil,
 
 		// The replicated state of a store, and the reports of its processes.
-		"internal/store/record": {".", "source"},
+		"internal/store/record": {".", "source", "internal/lib/slicesx"},
 
 		// The data path, independent of the database and of Kafka.
 		"internal/datapath/route":    {"internal/lib/slicesx", ".", "source", "internal/lib/glob"},
 		"internal/datapath/pipeline": {"internal/lib/slicesx", ".", "source", "sink", "internal/datapath/route", "internal/lib/histogram", "internal/lib/wait"},
-		"internal/datapath/backfill": {".", "internal/lib/pace", "internal/lib/human", "source", "internal/datapath/route", "internal/lib/wait"},
+		"internal/datapath/backfill": {".", "internal/lib/pace", "internal/lib/human", "source", "internal/datapath/route", "internal/lib/wait", "source/tenant"},
 
 		// Propagates changes in the tables of a store's query to the affected documents.
-		"internal/datapath/dependency": {".", "internal/lib/pace", "source", "internal/datapath/pipeline", "internal/datapath/route", "internal/lib/wait"},
+		"internal/datapath/dependency": {".", "internal/lib/pace", "source", "internal/datapath/pipeline", "internal/datapath/route", "internal/lib/wait", "internal/lib/slicesx", "source/tenant"},
 
 		// The admin API: its JSON, the verdict on a status, the server and the client.
 		"internal/control/api":           {".", "source", "internal/store/record", "internal/lib/histogram", "internal/lib/human"},
@@ -148,9 +154,6 @@ func mayImport() map[string][]string {
 
 		// Histograms, for status and metrics.
 		"internal/lib/histogram": nil,
-
-		// Glob patterns.
-		"internal/lib/glob": nil,
 
 		// The replicated state and its encoding: no Raft, no clock, no disk.
 		"raftstate/internal/codec": nil,
@@ -203,14 +206,14 @@ func mayImport() map[string][]string {
 		"internal/store/target": {".", "internal/lib/human", "internal/store/record", "github.com/cespare/xxhash/v2"},
 
 		// The parts of a store: writing, applying messages, comparing, and a fixture for their tests.
-		"internal/store/write":   {".", "internal/datapath/route", "internal/lib/bisect", "internal/lib/pace", "internal/lib/wait", "internal/store/record", "internal/store/target", "source"},
-		"internal/store/apply":   {".", "consumer", "internal/kafka/group", "internal/kafka/overtake", "internal/kafka/tail", "internal/lib/pace", "internal/lib/wait", "internal/store/record", "internal/store/target", "internal/store/write", "source"},
-		"internal/store/compare": {"internal/lib/pace", "internal/lib/wait", "internal/store/record", "internal/store/target", "internal/store/write", "source", "github.com/cespare/xxhash/v2"},
+		"internal/store/write":   {".", "internal/datapath/route", "internal/lib/bisect", "internal/lib/pace", "internal/lib/wait", "internal/store/record", "internal/store/target", "source", "source/tenant"},
+		"internal/store/apply":   {".", "consumer", "internal/kafka/group", "internal/kafka/overtake", "internal/kafka/tail", "internal/lib/pace", "internal/lib/wait", "internal/store/record", "internal/store/target", "internal/store/write", "source", "internal/lib/slicesx", "source/tenant"},
+		"internal/store/compare": {"internal/lib/pace", "internal/lib/wait", "internal/store/record", "internal/store/target", "internal/store/write", "source", "github.com/cespare/xxhash/v2", "source/tenant"},
 		"internal/dev/memtest":   {".", "internal/lib/wait", "internal/store/record", "internal/store/target", "internal/store/write", "source"},
 
 		// Keeps the documents of a store equal to a query, and the search engines that hold them.
 		"internal/store/query":      {".", "source", "internal/datapath/dependency", "internal/datapath/route", "source/sqltree"},
-		"internal/store":            {".", "consumer", "internal/datapath/route", "internal/kafka/group", "internal/kafka/rdkafka", "internal/kafka/tail", "internal/lib/human", "internal/lib/pace", "internal/lib/redial", "internal/lib/slicesx", "internal/lib/wait", "internal/store/apply", "internal/store/compare", "internal/store/record", "internal/store/target", "internal/store/write", "source"},
+		"internal/store":            {".", "consumer", "internal/datapath/route", "internal/kafka/group", "internal/kafka/rdkafka", "internal/kafka/tail", "internal/lib/human", "internal/lib/pace", "internal/lib/redial", "internal/lib/slicesx", "internal/lib/wait", "internal/store/apply", "internal/store/compare", "internal/store/record", "internal/store/target", "internal/store/write", "source", "source/tenant"},
 		"internal/store/embedding":  {".", "internal/lib/proxy", "internal/lib/redial", "internal/lib/tlsclient", "internal/lib/pace", "internal/lib/chunk", "internal/lib/human", "internal/lib/wait", "internal/store/target", "internal/store/record"},
 		"internal/store/opensearch": {".", "internal/lib/proxy", "internal/lib/redial", "internal/lib/awsiam", "source", "internal/store/target", "internal/lib/tlsclient", "internal/lib/renewed"},
 
@@ -260,7 +263,7 @@ func mayImport() map[string][]string {
 		"internal/datapath/backfill/raftstore": {".", "source", "raftstate", "internal/control/api", "internal/datapath/backfill", "internal/control/cluster"},
 		"internal/control/supervisor":          {".", "internal/lib/redial", "internal/lib/slicesx", "source", "raftstate", "internal/control/api", "internal/datapath/backfill", "internal/datapath/backfill/raftstore", "internal/control/cluster", "internal/datapath/dependency", "internal/datapath/pipeline", "internal/datapath/route", "internal/lib/human", "internal/lib/typo", "internal/lib/wait"},
 		"internal/control/delays":              {".", "delayer", "raftstate", "internal/control/api", "internal/lib/wait"},
-		"internal/control/database":            {".", "internal/lib/slicesx", "config", "source", "source/mysql", "source/postgres", "internal/datapath/backfill", "internal/datapath/route", "internal/datapath/schema"},
+		"internal/control/database":            {".", "internal/lib/slicesx", "config", "source", "source/mysql", "source/postgres", "internal/datapath/backfill", "internal/datapath/route", "internal/datapath/schema", "source/sqltree", "source/tenant"},
 		"internal/control/status":              {".", "source", "sink/kafka", "raftstate", "internal/control/api", "internal/datapath/backfill", "internal/datapath/backfill/raftstore", "internal/control/cluster", "internal/lib/human", "internal/datapath/pipeline", "internal/datapath/route", "internal/control/supervisor", "internal/lib/wait"},
 		"internal/control/events":              {"raftstate", "internal/control/api", "internal/control/cluster", "internal/control/status/health", "internal/store/record", "internal/lib/human", "internal/lib/wait"},
 		"internal/control/admin":               {"internal/lib/slicesx", ".", "source", "raftstate", "internal/control/api", "internal/datapath/backfill", "internal/control/cluster", "internal/control/database", "internal/lib/human", "internal/datapath/pipeline", "internal/datapath/route", "internal/control/status", "internal/control/supervisor", "internal/lib/typo", "internal/lib/wait"},
@@ -272,7 +275,7 @@ func mayImport() map[string][]string {
 		"internal/store/worker":            {".", "config", "source", "internal/control/api", "internal/control/api/client", "internal/control/database", "internal/datapath/route", "internal/store", "internal/store/write", "internal/store/target", "internal/store/embedding", "internal/store/query", "internal/store/record", "internal/store/targets", "internal/lib/human", "internal/lib/wait"},
 		"internal/kafka/embedded":          {".", "internal/lib/pace", "internal/lib/wait", embedded},
 		"internal/control/reload":          {".", "config", "internal/control/api", "internal/lib/wait"},
-		"internal/control/setup":           {"internal/lib/slicesx", ".", "config", "source", "sink/kafka", "internal/control/api", "internal/control/api/client", "internal/control/database", "internal/datapath/dependency", "internal/lib/human", "internal/datapath/route", "internal/store/target", "internal/store/embedding", "internal/store/query", "internal/store/record", "internal/store/targets", "internal/store/worker", "internal/lib/typo", "internal/control/web", "internal/lib/dburl"},
+		"internal/control/setup":           {"internal/lib/slicesx", ".", "config", "source", "sink/kafka", "internal/control/api", "internal/control/api/client", "internal/control/database", "internal/datapath/dependency", "internal/lib/human", "internal/datapath/route", "internal/store/target", "internal/store/embedding", "internal/store/query", "internal/store/record", "internal/store/targets", "internal/store/worker", "internal/lib/typo", "internal/control/web", "internal/lib/dburl", "source/tenant"},
 		"internal/dev/devstack":            {"internal/lib/wait", pgx, gomysql, kafka, embedded},
 		"internal/dev/devstack/devtest":    {"internal/dev/devstack", "internal/dev/tier", pgx, kafka},
 		"internal/dev/devstack/devaws":     {pgx, embedded},
@@ -354,8 +357,8 @@ func TestAllowedImports_RespectArchitectureLayers(t *testing.T) {
 	for pkg, allowed := range table {
 		for _, a := range allowed {
 			switch {
-			case pkg == "." || pkg == "source" && a != ".":
-				t.Errorf("%s may import %s, want the standard library and, from source, the root", pkg, a)
+			case pkg == "." || pkg == "source" && a != "." && a != "internal/lib/glob":
+				t.Errorf("%s may import %s, want the standard library and, from source, the root and glob", pkg, a)
 			case slices.Contains(adapters, pkg) && slices.Contains(adapters, a):
 				t.Errorf("the adapter %s may import the adapter %s", pkg, a)
 			case a == "internal/control/node" && !slices.Contains([]string{"cmd/kafkasync", "e2e"}, pkg):

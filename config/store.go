@@ -24,15 +24,21 @@ import (
 type Store struct {
 	Name     string
 	Pipeline string
-	Table    string // the root table: one document per row
-	Query    string // "": the row itself
-	QueryAt  Place  // where the query starts in the config file
-	Document string // the JSON column that is the whole document; "": each column is a field
+	Table    string          // the root table: one document per row; with Tenants, such as tenant_*.products
+	Tenants  *source.Tenants // nil unless the store serves a schema for each tenant
+	Query    string          // "": the row itself
+	QueryAt  Place           // where the query starts in the config file
+	Document string          // the JSON column that is the whole document; "": each column is a field
 	Target   targets.Config
 	Embed    []embedding.Config
 	// PassShare limits reconciliation (comparing all documents with the query) to this fraction of
 	// one database connection's time, up to 1. Zero selects the default.
 	PassShare float64
+}
+
+// SourceQuery returns the query that defines the store's documents.
+func (s *Store) SourceQuery() source.Query {
+	return source.Query{Table: s.Table, SQL: s.Query, Tenants: s.Tenants}
 }
 
 // TargetTableIn returns the table that the store writes in a pipeline's database; "" if the store's
@@ -107,9 +113,10 @@ func (r *reader) readStores(o *yamlMapping, c *Config) {
 	}
 	entries, _ := r.readList(f, fix)
 	names := map[string]bool{}
-	var destinations []string // by index in c.Stores
+	var destinations []string   // by index in c.Stores
+	var mappings []*yamlMapping // likewise
 	for _, entry := range entries {
-		s := r.readMapping(entry, append([]string{"name", "pipeline", "table", "query", "document", "embed", "reconcile_share"}, targets.Names()...)...)
+		s := r.readMapping(entry, append([]string{"name", "pipeline", "tenants", "table", "query", "document", "embed", "reconcile_share"}, targets.Names()...)...)
 		var one Store
 		s.requireKey("name", "name the store, such as name: search")
 		if t, ok := s.readString("name"); ok {
@@ -124,7 +131,8 @@ func (r *reader) readStores(o *yamlMapping, c *Config) {
 			names[t.value] = true
 		}
 		one.Pipeline = r.readStorePipelineName(s, c)
-		one.Table = r.readStoreTable(s, c, one.Pipeline)
+		one.Tenants = r.readTenants(s)
+		one.Table = r.readStoreTable(s, c, &one)
 		if t, ok := s.readString("query"); ok {
 			one.Query, one.QueryAt = t.value, r.filePositionOf(t)
 		}
@@ -138,18 +146,31 @@ func (r *reader) readStores(o *yamlMapping, c *Config) {
 				"same destination", c.Stores[at].Name, one.Name), "give each store its own index, table, prefix or stream")
 		}
 		c.Stores = append(c.Stores, one)
+		mappings = append(mappings, s)
+	}
+
+	for i, s := range mappings {
+		r.checkTenants(s, &c.Stores[i], c)
 	}
 }
 
 // readStoreTable returns a store's root table, with its schema.
-func (r *reader) readStoreTable(s *yamlMapping, c *Config, pipeline string) string {
+func (r *reader) readStoreTable(s *yamlMapping, c *Config, one *Store) string {
 	s.requireKey("table", "name the table, such as table: public.products; the store has one document per row of that table")
 	t, ok := s.readString("table")
+	if ok && one.Tenants != nil {
+		return r.qualifyTenantTable(t, one.Tenants)
+	}
+	if schema, _ := source.SplitName(t.value); strings.Contains(t.value, ".") && strings.ContainsAny(schema, "*?") {
+		r.reportProblem(t.at, fmt.Sprintf("the table %s is a pattern, but a store has one table", t.quoted),
+			fmt.Sprintf("for one store over a schema for each tenant, write tenants: {match: %q}, and the table without its schema", schema))
+	}
 	if !ok || strings.Contains(t.value, ".") {
 		return t.value
 	}
+
 	for _, p := range c.Pipelines {
-		if database := p.DefaultDatabase(); p.Name == pipeline && database != "" {
+		if database := p.DefaultDatabase(); p.Name == one.Pipeline && database != "" {
 			return source.FullName(database, route.UnquoteTableName(t.value))
 		}
 	}

@@ -60,6 +60,9 @@ const (
 	// StorePausesSince is the lowest feature level (see Level) at which a leader keeps a store
 	// paused. An older leader would drop the pause from the store's saved state.
 	StorePausesSince = state.DeferredRowsSince
+	// TenantsSince is the lowest feature level (see Level) at which a leader runs a store that has
+	// tenants.
+	TenantsSince = state.TenantsSince
 	// Level is this release's feature level, which determines the commands that it supports.
 	Level = state.Level
 )

@@ -20,6 +20,8 @@ type Field struct {
 	Name  string
 	Value Value
 	As    JSONFormat
+	// Tenant is set for the field with the tenant's name, which is the first.
+	Tenant bool
 }
 
 // ResultColumn is a column of a query's result.
@@ -30,6 +32,8 @@ type ResultColumn struct {
 	// of digits, and is TypeUnknown. JSON is TypeUnknown too.
 	Type BaseType
 	Key  bool // part of the document's key
+	// Tenant is set for the column with the tenant's name, which the query does not return.
+	Tenant bool
 	// Spatial is set for a geometry or geography, which a JSON document holds as encoded bytes.
 	Spatial bool
 
@@ -66,6 +70,22 @@ type Query struct {
 	// Exact requests lossless values: each field is NULL, or Text in the Postgres input format of
 	// ResultColumn.SQLType. The default JSON forms lose NaN and array bounds, for example.
 	Exact bool
+
+	// Tenants is set for the query of all tenants, which only package tenant can run.
+	Tenants *Tenants
+	// Shape is set for the query of one tenant. Queries with the same Shape differ only in the
+	// tenant, so a Loader prepares only one of them. Their Trace omits the tenant's own tables from
+	// its Fingerprint and Identity.
+	Shape string
+}
+
+// Tenant returns the schema of the one tenant that the query is for, or "".
+func (q *Query) Tenant() string {
+	if q.Shape == "" {
+		return ""
+	}
+	schema, _ := SplitName(q.Table)
+	return schema
 }
 
 // QueryError is a mistake in a user's query. It is wrapped in a Fault.
@@ -148,4 +168,39 @@ type Replicated interface {
 	// either fails or sees all commits that were visible before this call. The reader may miss
 	// later commits, so write its documents only with versions from before this call.
 	ReaderOnReplica(ctx context.Context, timeout time.Duration) (Documents, error)
+}
+
+// TenantCatalog is an optional interface of a Loader, whose Documents are then Rebinders.
+type TenantCatalog interface {
+	// ListTables returns the tables and views that have one of the names, in one schema or, for "",
+	// in all schemas. It may return more.
+	ListTables(ctx context.Context, schema string, names []string) ([]TableState, error)
+	// ExplainAbsence says why ListTables has not returned a table.
+	ExplainAbsence(ctx context.Context, table string) (Absence, error)
+}
+
+// TableState describes a tenant's table, in texts that can only be compared.
+type TableState struct {
+	Schema, Name string
+	SchemaID     string // differs in a recreated schema; "" if the log reports a drop
+	Structure    string // equal for tables with the same columns, key and privileges
+	Identity     string // changes with DDL that the log does not report
+	IsView       bool
+	Size         int64 // in any unit; 0 if unknown
+}
+
+// Absence is why the catalog lacks a table.
+type Absence uint8
+
+// The reasons for the absence of a table.
+const (
+	Hidden Absence = iota // the user may not know whether it exists
+	NoTable
+	NoSchema
+)
+
+// Rebinder is an optional interface of Documents.
+type Rebinder interface {
+	// WithQuery returns a copy that runs another query on the same server, with the same checks.
+	WithQuery(q Query) Documents
 }

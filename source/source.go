@@ -92,8 +92,11 @@ func (c *Change) LocalTime() time.Time { return c.Committed.Add(-c.ClockOffset) 
 // Alteration is DDL on a table that may change query results without producing row events. Only the
 // binlog has DDL; for Postgres, see Trace.Identity.
 type Alteration struct {
-	Table  string
-	Commit Commit
+	Table   string
+	Dropped bool
+	// DroppedSchema replaces the other fields but Commit if a whole schema was dropped.
+	DroppedSchema string
+	Commit        Commit
 }
 
 // Source is a database whose WAL or binlog can be read.

@@ -65,7 +65,21 @@ type Trace struct {
 	// Warnings are mistakes in the query that the database accepts, such as the key filter /*ids*/
 	// restricting the input of a window function.
 	Warnings []Advice `json:"warnings,omitempty"`
+	// Opaque lists those of Volatile for which the query may read more than Tables. It is not stored.
+	Opaque []string `json:"-"`
+	// KeyForm is set for the query of all tenants.
+	KeyForm KeyForm `json:"key_form,omitempty"`
 }
+
+// KeyForm says how a message key is written inside a JSON array. The key itself does not tell.
+type KeyForm string
+
+// The forms of a key.
+const (
+	KeyNumber    KeyForm = "number" // or a boolean
+	KeyString    KeyForm = "string"
+	KeyComposite KeyForm = "composite"
+)
 
 // Dependency is a table that a query reads.
 type Dependency struct {

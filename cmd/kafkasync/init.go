@@ -77,6 +77,8 @@ func addInitFlags(cmd *cobra.Command, i *setup.Init) {
 		"with --store, the tables that the query reads)")
 	flags.StringVar(&i.Store, "store", "", "add a store, given as `TARGET=URL`, where TARGET is one of "+strings.Join(targets.Names(), ", "))
 	flags.StringVar(&i.Table, "table", "", "with --store: create one document per row of `TABLE`")
+	flags.StringVar(&i.Tenants, "tenants", "", "with --store: serve every schema that matches `PATTERN`, such as 'tenant_*', from one store")
+	flags.StringSliceVar(&i.Except, "except", nil, "with --tenants: the schemas `PATTERN,...` that are no tenants")
 	flags.StringVar(&i.Index, "index", "", "the `NAME` of the search index (default: the table name)")
 	flags.StringVar(&i.QueryFile, "query", "", "build documents with the SELECT in `FILE`, which must return the key columns of --table (default: select all columns)")
 	flags.StringVar(&i.Embed, "embed", "", "with --store: add a vector to each document, given as `COLUMN=URL`: the query's text column, "+

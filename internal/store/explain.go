@@ -141,7 +141,7 @@ func (gen *generation) explainQuery(ctx context.Context, id string) (record.Expl
 		found.Query = docs[0].Body
 	default:
 		found.Reason = record.ReasonNoRow
-		err := gen.store.cfg.Documents(source.Query{Table: gen.def.Table}).Load(ctx, []string{id}, func(int, []source.Field, error) error {
+		err := gen.store.cfg.Documents(source.Query{Table: gen.def.Table, Tenants: gen.def.Tenants}).Load(ctx, []string{id}, func(int, []source.Field, error) error {
 			found.Reason = record.ReasonFiltered
 			return nil
 		})
@@ -158,9 +158,9 @@ func (gen *generation) explainQuery(ctx context.Context, id string) (record.Expl
 // describeIDs says what the IDs of the store's documents consist of, because an application may
 // know a row by another ID. It omits what the database does not tell.
 func (gen *generation) describeIDs(ctx context.Context) string {
-	cfg, table := &gen.store.cfg, source.Query{Table: gen.def.Table}
+	cfg, table := &gen.store.cfg, source.Query{Table: gen.def.Table, Tenants: gen.def.Tenants}
 
-	columns, err := cfg.Columns(ctx, source.Query{Table: table.Table, Exact: true}) // for KeyOrder
+	columns, err := cfg.Columns(ctx, source.Query{Table: table.Table, Tenants: table.Tenants, Exact: true}) // for KeyOrder
 	key := slices.DeleteFunc(slices.Clone(columns), func(c source.ResultColumn) bool { return !c.Key })
 	if err != nil || len(key) == 0 {
 		return ""

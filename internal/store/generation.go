@@ -16,7 +16,6 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/internal/store/write"
-	"github.com/kafkasync/kafkasync/source"
 )
 
 // generation keeps one generation of a store up to date in this process: it runs the initial load
@@ -80,7 +79,7 @@ func newGeneration(s *Store, known *record.Generation, end context.CancelFunc) *
 	if gen.target.Reader != nil {
 		writing.OnWritten = gen.sample.RecordWrites
 	}
-	gen.loader = write.NewLoader(writing, s.cfg.Documents(source.Query{Table: d.Table, SQL: d.Query}))
+	gen.loader = write.NewLoader(writing, s.cfg.Documents(d.SourceQuery()))
 	gen.writer = write.NewWriter(writing, gen.loader)
 	gen.handler = apply.New(apply.Config{
 		Generation: gen.name, Definition: d, Queue: gen.target.Queue != nil, WriteOnly: gen.target.Reader == nil,

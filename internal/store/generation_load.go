@@ -190,6 +190,8 @@ func (f *filler) checkSwitchIsSafe(ctx context.Context, next, former *record.Gen
 			What:  fmt.Sprintf("searches still use the current index, because more than %d documents were rejected during the reindex", record.MaxListedRejections),
 			Fix:   "correct the query or the settings in the config file; or, to switch to the new index anyway: kafkasync store adopt " + name,
 		}}
+	case had > 0:
+		return failingTenantsHold(name, next)
 	}
 	return nil
 }

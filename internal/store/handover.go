@@ -10,7 +10,6 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
-	"github.com/kafkasync/kafkasync/source"
 )
 
 const (
@@ -98,7 +97,7 @@ func (h *handover) probe(ctx context.Context) error {
 	server, err := "the target", cfg.Target.Writer.TryWrite(ctx, target.Document{})
 	if d := &cfg.Definition; err == nil && !d.Queue {
 		server = "the database"
-		_, _, err = cfg.Documents(source.Query{Table: d.Table, SQL: d.Query}).Keys(ctx, "", 1)
+		_, _, err = cfg.Documents(d.SourceQuery()).Keys(ctx, "", 1)
 	}
 	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return fmt.Errorf("%s does not respond within %s", server, probeTimeout)

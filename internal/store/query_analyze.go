@@ -99,18 +99,17 @@ type analyzer struct {
 func (a *analyzer) refreshDependencies(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	s, age := a.gen.store, time.Since(a.analyzedAt)
 	awaited := known == answer.Record.Served && answer.Analyze != 0 && answer.Analyze != s.analyzed.Load()
-	if s.cfg.Trace == nil || !awaited && (age < analysisRetryInterval || age < analysisInterval && known.Trace != nil && s.currentFit().Mismatch == nil) {
+	settled := known.Trace != nil && s.currentFit().Mismatch == nil && !awaitsCensus(known)
+	if s.cfg.Trace == nil || !awaited && (age < analysisRetryInterval || age < analysisInterval && settled) {
 		return nil
 	}
 	a.analyzedAt = time.Now()
 	s.analysisDue.Store(a.analyzedAt.Add(analysisInterval).UnixNano())
-	trace, err := &source.Trace{}, error(nil)
-	if !a.gen.def.Queue { // a queue target runs no query
-		trace, err = s.cfg.Trace(ctx, source.Query{Table: a.gen.def.Table, SQL: a.gen.def.Query})
-	}
+
+	trace, err := a.analyze(ctx, known)
 	switch {
 	case err == nil:
-	case ctx.Err() == nil && (known.Trace == nil || len(known.Trace.Tables) == 0):
+	case ctx.Err() == nil && a.gen.def.Tenants == nil && (known.Trace == nil || len(known.Trace.Tables) == 0):
 		trace = cmp.Or(known.Trace, &source.Trace{Volatile: []string{record.Truncate(fmt.Sprintf("%v: %v", ErrUnknownTables, err), record.MaxReasonBytes)}})
 	case awaited:
 		return fmt.Errorf("analyzing the store's query: %w", err)
@@ -142,6 +141,22 @@ func (a *analyzer) refreshDependencies(ctx context.Context, answer *record.Answe
 		_, _ = s.leader.Poll(ctx)
 	}
 	return nil
+}
+
+// analyze returns the dependencies of the generation's query. With tenants it also takes their
+// census, even if the query works for none, because the last one may have been dropped.
+func (a *analyzer) analyze(ctx context.Context, known *record.Generation) (*source.Trace, error) {
+	if a.gen.def.Queue { // a queue target runs no query
+		return &source.Trace{}, nil
+	}
+
+	reader := a.gen.loader.Tenants()
+	if reader == nil {
+		return a.gen.store.cfg.Trace(ctx, a.gen.def.SourceQuery())
+	}
+
+	trace, err := reader.Analyze(ctx)
+	return trace, cmp.Or(a.takeCensus(ctx, reader, &known.Tenants), err)
 }
 
 // recheckTarget notices the migrations of either side that affect a FitChecker. It requests a pass

@@ -212,6 +212,8 @@ func (s *Store) populateStatusReport(r *record.Report) {
 	r.Ready, r.Warnings, r.Generations = s.targetOK && s.queryErr == nil, slices.Concat(s.warnings, s.queueWarnings), map[string]record.Progress{}
 	may, held := s.mayReindexWithNewQuery()
 	r.Ready, r.Shrinks, r.PassShare = r.Ready && may, held, s.cfg.PassShare
+	r.KnowsTenants = true
+	r.Ready = r.Ready && (s.cfg.Definition.Tenants == nil || s.leader.CachedState().KnowsTenants)
 	r.Analyzed, r.Started = new(s.analyzed.Load()), s.loaded.Load().at
 	r.Written, r.CaughtUp, r.Drained, r.Derives = s.written.Load(), s.caughtUp.Load(), s.drained.Load(), s.cfg.Trace != nil
 	r.Cost, r.Paused = s.meter.Total(), new(s.hasPausedLocked())
@@ -221,7 +223,7 @@ func (s *Store) populateStatusReport(r *record.Report) {
 	if s.cfg.DroppedLogLines != nil {
 		r.DroppedLogLines = s.cfg.DroppedLogLines()
 	}
-	var lastError error
+	lastError := s.requireTenantSupport()
 	consumerErrs := map[string]error{}
 	for _, name := range slices.Sorted(maps.Keys(s.generations)) {
 		progress, err := s.generations[name].progress()
@@ -278,7 +280,8 @@ func (s *Store) startAndStopGenerationWorkers(ctx context.Context, tasks *sync.W
 	for name, gen := range s.generations {
 		// The query of a running generation changes if replaceBrokenQuery has replaced it. The loop
 		// below then starts the generation again with the new query.
-		if one := known.Generation(name); one == nil || one.Definition.Query != gen.def.Query || known.IsPaused() {
+		one := known.Generation(name)
+		if one == nil || one.Definition.Query != gen.def.Query || !one.Definition.Tenants.Equal(gen.def.Tenants) || known.IsPaused() {
 			gen.cancel()
 			delete(s.generations, name)
 		}
@@ -286,6 +289,9 @@ func (s *Store) startAndStopGenerationWorkers(ctx context.Context, tasks *sync.W
 	for _, one := range known.ActiveGenerations() {
 		d, own := &one.Definition, &s.cfg.Definition
 		if s.generations[one.Name] != nil || d.Place != own.Place || d.Pipeline != own.Pipeline || known.IsPaused() {
+			continue
+		}
+		if d.Hash == own.Hash && d.Tenants == nil && own.Tenants != nil { // see requireTenantSupport
 			continue
 		}
 		s.startGenerationLocked(ctx, tasks, one)

@@ -30,10 +30,13 @@ const (
 	// DeferredRowsSince is the lowest feature level (see Level) at which a leader looks up the
 	// deferred rows that another node has saved.
 	DeferredRowsSince = 4
+	// TenantsSince is the lowest feature level (see Level) at which a leader runs a store that has
+	// tenants. An older leader would drop them from the store's saved state.
+	TenantsSince = 5
 	// Level is this release's feature level, which says which Raft commands it supports. An unknown
 	// command halts a node, so a command is proposed only if every member has the required level. A
 	// release that predates feature levels has level 0.
-	Level = DeferredRowsSince
+	Level = TenantsSince
 )
 
 // SaveBackfill is the Raft command that creates, updates or deletes one backfill, and atomically

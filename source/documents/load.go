@@ -90,6 +90,7 @@ var errMultipleRows = errors.New("the query returns several rows for this key: "
 type prepared struct {
 	Statement
 
+	query      source.Query
 	preparedAt time.Time
 }
 
@@ -228,7 +229,7 @@ func (l *load[C]) loadKeysOrBisect(ctx context.Context, start, end int) error {
 		}
 
 		if failed.Slow {
-			delete(k.statements, l.query) // a new plan may be faster
+			delete(k.statements, cacheKey(l.query)) // a new plan may be faster
 		}
 		return nil
 	})
@@ -286,7 +287,7 @@ func (l *load[C]) runStatement(ctx context.Context, k *pooledConn[C], from, to i
 	}
 
 	if sql := statement.MainTableFilter().KeysSQL; sql != "" && len(keys) > 0 {
-		keys, indexes, err = k.dropKeysWithoutRow(ctx, source.Query{Table: l.query.Table, SQL: sql}, keys, indexes, l.guard)
+		keys, indexes, err = k.dropKeysWithoutRow(ctx, keysQuery(l.query, sql), keys, indexes, l.guard)
 		if err != nil {
 			return err
 		}
@@ -345,28 +346,33 @@ func (l *load[C]) emitDocument(i int, fields []source.Field, refused error) {
 // freshStatement prepares a query again. A cached statement notices a schema change only when it
 // runs.
 func (k *pooledConn[C]) freshStatement(ctx context.Context, q source.Query) (Statement, error) {
-	delete(k.statements, q)
+	delete(k.statements, cacheKey(q))
 	return k.cachedStatement(ctx, q)
 }
 
 func (k *pooledConn[C]) cachedStatement(ctx context.Context, q source.Query) (Statement, error) {
-	known, ok := k.statements[q]
-	if ok && time.Since(known.preparedAt) < statementLifetime {
+	known, ok := k.statements[cacheKey(q)]
+	fresh := ok && time.Since(known.preparedAt) < statementLifetime
+
+	if fresh && known.query == q {
 		return known.Statement, nil
 	}
+	if lender, lends := known.Statement.(Lender); fresh && lends {
+		return lender.Lend(q)
+	}
 
-	delete(k.statements, q)
+	delete(k.statements, cacheKey(q))
 
 	statement := known.Statement
 	err := ErrOutdated
-	if ok {
+	if ok && known.query == q {
 		err = statement.Renew(ctx)
 	}
 	if errors.Is(err, ErrOutdated) {
 		statement, err = k.conn.Prepare(ctx, q)
 	}
 	if err == nil {
-		k.statements[q] = prepared{statement, time.Now()}
+		k.statements[cacheKey(q)] = prepared{statement, q, time.Now()}
 	}
 	return statement, err
 }

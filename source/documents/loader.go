@@ -226,7 +226,7 @@ func (l *Loader[C]) runOnConn(ctx context.Context, k *pooledConn[C], checkpoint 
 
 	work, network := elapsed()
 	source.RecordTime(ctx, work, network)
-	kept = isUsableAfter(err)
+	kept = isUsableAfter(err) && !k.hasTooManyShapes()
 	if kept {
 		l.idle.Put(k, k.epoch)
 	} else if errors.Is(err, errNoResponse) {

@@ -35,10 +35,19 @@ type statementHandler struct {
 
 // addAlteredTables adds the captured tables that a statement affects to the batch.
 func (h *statementHandler) addAlteredTables(b *source.Batch, s *ddl.Statement) {
+	commit := func() source.Commit { return source.Commit{Pos: h.tx.positionText(), At: h.tx.committed} }
+	if s.Schema != "" {
+		b.Altered = append(b.Altered, source.Alteration{DroppedSchema: h.normalizeName(s.Schema), Commit: commit()})
+	}
+
 	for _, table := range h.normalizeNames(s.AffectedTables()) {
-		noted := slices.ContainsFunc(b.Altered, func(a source.Alteration) bool { return a.Table == table })
-		if !noted && h.selector.Captures(table) {
-			b.Altered = append(b.Altered, source.Alteration{Table: table, Commit: source.Commit{Pos: h.tx.positionText(), At: h.tx.committed}})
+		dropped := slices.Contains(h.normalizeNames(s.Dropped), table)
+
+		noted := slicesx.Find(b.Altered, func(a source.Alteration) bool { return a.Table == table })
+		if noted != nil {
+			noted.Dropped = noted.Dropped || dropped
+		} else if h.selector.Captures(table) {
+			b.Altered = append(b.Altered, source.Alteration{Table: table, Dropped: dropped, Commit: commit()})
 		}
 	}
 }

@@ -16,6 +16,7 @@ const (
 // From is an entry of a FROM clause. At most one of Table, Query, Call and Join is set.
 type From struct {
 	Table   []string // the parts of the name of a table, a view or a CTE
+	At      int      // the offset of that name in the statement
 	Only    bool
 	Query   *Query
 	Call    []Token // a table function, with its arguments and any WITH ORDINALITY
@@ -110,6 +111,7 @@ func (p *parser) parseTableFactor() *From {
 		p.accept("with", "ordinality")
 		f.Call = call[:len(call)-len(p.rest)]
 	case t.Kind == Name:
+		f.At = t.At
 		f.Table = p.next().Path
 	default:
 		p.failOnUnexpectedToken()

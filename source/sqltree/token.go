@@ -38,6 +38,7 @@ type Token struct {
 	// Path holds the unquoted parts of a Name, folded to lower case on Postgres. The last part of
 	// t.* is empty.
 	Path  []string
+	At    int     // the offset of a Name in the statement
 	Inner []Token // of a Group
 	Space bool    // white space or a comment precedes the token
 	IDs   bool    // the Group holds the comment /*ids*/
@@ -313,8 +314,8 @@ func (l *lexer) lexNumber() bool {
 }
 
 func (l *lexer) lexName() (Token, error) {
-	t := Token{Kind: Name}
 	start := l.at
+	t := Token{Kind: Name, At: start}
 
 	for {
 		from := l.at

@@ -15,6 +15,7 @@ const maxItems = 1000
 // binder resolves the names in a query against the catalog. After an error it binds no more tables,
 // and its result must not be used.
 type binder struct {
+	caveats
 	Dialect
 
 	catalogRelation func(path []string) (*Relation, error)
@@ -24,7 +25,6 @@ type binder struct {
 
 	items       []*fromItem
 	copying     bool     // set while selectBlock.rebind runs
-	volatile    []string // see source.Trace
 	definitions []string // of views and functions, for the fingerprint
 	usedAliases []string // the names that may refer to an alias in a select list
 

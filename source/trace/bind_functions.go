@@ -33,7 +33,7 @@ func (b *binder) markQueryIfCallIsVolatile(name *sqltree.Token) bool {
 		what += ", which may read a table or the current time"
 	}
 
-	b.markQueryVolatile("the query calls " + what)
+	b.markQueryOpaque("the query calls " + what)
 	return true
 }
 
@@ -144,6 +144,15 @@ func (d Dialect) describeIfVolatile(t, after *sqltree.Token) string {
 	return ""
 }
 
-func (b *binder) markQueryVolatile(reason string) {
-	b.volatile = slicesx.AppendNew(b.volatile, reason)
+// caveats are the reasons why a query's tables do not determine its result: see source.Trace.
+type caveats struct{ volatile, opaque []string }
+
+func (c *caveats) markQueryVolatile(reason string) {
+	c.volatile = slicesx.AppendNew(c.volatile, reason)
+}
+
+// markQueryOpaque is markQueryVolatile for a query that may read unknown tables.
+func (c *caveats) markQueryOpaque(reason string) {
+	c.markQueryVolatile(reason)
+	c.opaque = slicesx.AppendNew(c.opaque, reason)
 }

@@ -28,15 +28,6 @@ type Dialect struct {
 	FoldAliases bool // aliases are case-insensitive, as with MySQL's lower_case_table_names
 }
 
-// Quote returns a name as a quoted identifier.
-func (d Dialect) Quote(name string) string {
-	quote := `"`
-	if d.MySQL {
-		quote = "`"
-	}
-	return quote + strings.ReplaceAll(name, quote, quote+quote) + quote
-}
-
 func (d Dialect) sameColumn(a, b string) bool { return a == b || d.MySQL && strings.EqualFold(a, b) }
 
 func (d Dialect) hasColumn(names []string, name string) bool {

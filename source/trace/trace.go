@@ -51,6 +51,7 @@ type Input struct {
 	Table   string // the store's main table (one row per document), as the source names it
 	Key     []string
 	SQL     string
+	Tenant  string   // see source.Query.Tenant
 	Plan    []Access // the EXPLAIN plan of the statement that loads documents
 }
 
@@ -105,7 +106,8 @@ func Analyze(ctx context.Context, catalog Catalog, in Input) (*source.Trace, err
 	}
 
 	t.Volatile = a.volatile
-	t.Fingerprint = a.queryFingerprint()
+	t.Opaque = a.opaque
+	t.Fingerprint = a.queryFingerprint(in.Tenant)
 	return t, a.err
 }
 
@@ -171,7 +173,7 @@ func (a *analysis) getOrCreateDependency(table string) *source.Dependency {
 // because the SQL that was not understood may read other tables or call any function.
 func (a *analysis) markQueryUnanalyzable() {
 	reason := "kafkasync cannot analyze the query's SQL (" + a.unsupported.Error() + ")"
-	a.markQueryVolatile(reason)
+	a.markQueryOpaque(reason)
 
 	for _, it := range a.items {
 		if it.relation != nil {
@@ -319,9 +321,13 @@ func (a *analysis) checkForeignKeyCascades(key []string) {
 	}
 }
 
-func (a *analysis) queryFingerprint() string {
+func (a *analysis) queryFingerprint(tenant string) string {
 	parts := slices.Clone(a.definitions)
 	for _, it := range a.tableReferences() {
+		if tenant != "" && it.relation.Schema == tenant {
+			continue
+		}
+
 		for i, c := range it.relation.Columns {
 			if it.reads[i] || it.readsAll || a.unsupported != nil {
 				parts = append(parts, fmt.Sprintf("%s %q %q %q %q %t", it.relation.SQL, c.Name, c.Type, c.Generated, c.Definition, c.NotNull))

@@ -72,6 +72,8 @@ type Store struct {
 	// Tables lists the tables that the store's query reads; during a reindex, those of the new
 	// query. It is absent until the pipeline has begun to track their changes.
 	Tables []StoreTable `json:"tables,omitempty"`
+	// Tenants is absent unless the store has tenants.
+	Tenants *StoreTenants `json:"tenants,omitempty"`
 
 	PausedSince *time.Time        `json:"paused_since,omitempty"` // a paused store's State is "waiting"
 	Throttle    *Throttle         `json:"throttle,omitempty"`     // absent unless the pipeline is throttled
@@ -81,6 +83,13 @@ type Store struct {
 	// UncheckedSeconds is the time since the last pass ended, or else since the fill began. It is
 	// absent for a store without background passes.
 	UncheckedSeconds *float64 `json:"unchecked_seconds,omitempty"`
+}
+
+// StoreTenants counts a store's tenants, and names those whose documents are not being updated.
+type StoreTenants struct {
+	Count      int      `json:"count"`
+	Failing    []string `json:"failing"`    // the query fails for them
+	Uncaptured []string `json:"uncaptured"` // the pipeline skips a table of theirs
 }
 
 // Embeddings is the status of a store's vectors. The counters start at 0 on a new leader.

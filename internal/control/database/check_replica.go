@@ -51,7 +51,7 @@ func probeReadReplica(ctx context.Context, cfg *config.Config, p config.Pipeline
 		if s.Pipeline != p.Name {
 			continue
 		}
-		documents, err := onReplica(source.Query{Table: s.Table, SQL: s.Query})
+		documents, err := onReplica(s.SourceQuery())
 		if err == nil {
 			err = loadFirstDocument(ctx, documents)
 		}

@@ -70,6 +70,8 @@ func HasSlots(p config.Pipeline) bool { return p.MySQL.Flavour == "" }
 type Loader struct {
 	source.Loader
 	source.Tracer
+
+	tenants *directories
 }
 
 // NewLoader returns the document loader for a pipeline's stores, without connecting.
@@ -82,7 +84,7 @@ func NewLoader(cfg *config.Config, p config.Pipeline, sel source.Selector, check
 	if pool, ok := loader.(source.Pool); ok && p.StoreConnections > 0 {
 		pool.SetMaxConns(p.StoreConnections)
 	}
-	return Loader{loader, db}, nil
+	return Loader{Loader: loader, Tracer: db, tenants: newDirectories(p)}, nil
 }
 
 // configuredSlotNames returns the slot names of all configured pipelines.

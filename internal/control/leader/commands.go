@@ -120,9 +120,14 @@ func (o *storeCommand) startVerification(ctx context.Context) (api.Result, error
 		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" is still loading", "", "try again when the initial load is "+
 			"complete; 'kafkasync store list' shows the progress")
 	}
+
+	text := fmt.Sprintf("Store %s is being verified against its query. 'kafkasync store list' shows the result.", o.Store)
+	if failing := o.known.Served.Tenants.Failing; len(failing) > 0 {
+		text += " The result omits " + describeTenants(failing) + ", for which the query fails."
+	}
+
 	id := 0
-	result, err := o.applyUnlessDryRun(ctx, fmt.Sprintf("Store %s is being verified against its query. 'kafkasync store list' "+
-		"shows the result.", o.Store), func(r *record.Record) {
+	result, err := o.applyUnlessDryRun(ctx, text, func(r *record.Record) {
 		id = r.StartVerification(o.Repair, time.Now().UTC().Truncate(time.Millisecond)).ID
 	})
 	result.Verification = id

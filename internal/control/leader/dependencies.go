@@ -58,6 +58,7 @@ func (s *Leader) GenerationsOfPipeline(pipeline string) (all []dependency.Genera
 			if gen.Definition.Pipeline == pipeline {
 				all = append(all, dependency.Generation{
 					Store: name, Name: gen.Name, Group: record.ConsumerGroupName(s.cfg.Name, name, gen.Name), Table: gen.Definition.Table, Started: gen.HasStartedLoading(), Trace: gen.Trace,
+					Tenants: gen.Definition.Tenants, Sample: gen.Tenants.Sample(),
 				})
 			}
 		}
@@ -80,10 +81,10 @@ func (s *Leader) StoreStateChanged() <-chan struct{} { return s.changed.Next() }
 // RequestReconciliation requests a full comparison of a generation with its query, and returns once
 // the request is stored in Raft. The comparison does not start until queries can see the given
 // transaction.
-func (s *Leader) RequestReconciliation(ctx context.Context, gen *dependency.Generation, why string, txn source.Commit) error {
+func (s *Leader) RequestReconciliation(ctx context.Context, gen *dependency.Generation, why string, txn source.Commit, scope source.TenantScope) error {
 	return s.lockAndUpdateStoreRaftState(ctx, gen.Store, func(known *record.Record) {
 		if same := known.Generation(gen.Name); same != nil {
-			same.RequestReconciliation(why, txn)
+			same.RequestPass(why, txn, scope)
 		}
 	})
 }
@@ -135,8 +136,11 @@ func (s *Leader) mustWaitForTableCapture(name string, gen *record.Generation, r 
 		return true
 	}
 	covered := cluster.TableNames(cluster.PipelineState(s.records, m.Name).Covered)
-	joins := func(table string) bool { return m.Captures(table) && !slices.Contains(covered, table) }
+	joins := func(table string) bool {
+		return m.Captures(table) && !slices.Contains(covered, table) && !gen.Definition.Tenants.Owns(table)
+	}
 	joining := joins(gen.Definition.Table) || slices.ContainsFunc(gen.Trace.Tables, func(d source.Dependency) bool { return joins(d.Table) })
+	joining = joining || s.isCapturingTenants(gen, m)
 	// Also wait until the store's Raft state is updated to show that the tables are captured. If
 	// that update came after loading had begun, it would trigger a needless reconciliation (see
 	// MarkDependenciesTracked).
@@ -151,7 +155,7 @@ func (s *Leader) classifyQueryTables(gen *record.Generation, m *supervisor.Pipel
 	covered, reasons := cluster.TableNames(cluster.PipelineState(s.records, m.Name).Covered), m.Source.CaptureProblems()
 	return dependency.ClassifyQueryTables(m.Router, gen.Definition.Table, gen.Trace, func(table string) string {
 		switch {
-		case slices.Contains(covered, table):
+		case gen.Definition.Tenants.Owns(table), slices.Contains(covered, table): // see uncapturedTenants
 			return ""
 		case reasons[table] != nil:
 			_, fault := kafkasync.FaultOf(reasons[table])

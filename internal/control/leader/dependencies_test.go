@@ -54,7 +54,7 @@ func TestInitialLoad_WaitsUntilQueryTablesAreTracked(t *testing.T) {
 	if generations := w.GenerationsOfPipeline("shop"); len(generations) != 1 || generations[0].Group != record.ConsumerGroupName("k", "search", gen.Name) || len(w.GenerationsOfPipeline("other")) > 0 {
 		t.Fatalf("got the fills %+v, want that of the store, for its pipeline alone", generations)
 	}
-	if err := w.RequestReconciliation(t.Context(), &w.GenerationsOfPipeline("shop")[0], "why", source.Commit{Xid: 7}); err != nil || w.sendReport(r).Record.Next.Passes.Requested.Xid != 7 {
+	if err := w.RequestReconciliation(t.Context(), &w.GenerationsOfPipeline("shop")[0], "why", source.Commit{Xid: 7}, source.TenantScope{}); err != nil || w.sendReport(r).Record.Next.Passes.Requested.Xid != 7 {
 		t.Errorf("got %v, want a stored request that waits for the commit", err)
 	}
 }

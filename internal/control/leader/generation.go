@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/consumer"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
@@ -82,7 +83,11 @@ const (
 func (d *storeCoordinator) resetOffsetsAndStartBackfill(ctx context.Context, gen *record.Generation) error {
 	m, table := d.pipeline, gen.Definition.Table
 	view := m.Backfills.View()
-	if !slices.Contains(cluster.TableNames(view.Covered), table) {
+	if tenants := gen.Definition.Tenants; tenants != nil {
+		if len(view.CapturedTenants(tenants, table)) == 0 {
+			return &kafkasync.Fault{Class: kafkasync.Wait, What: fmt.Sprintf("pipeline %s does not publish %s of any tenant", m.Name, table), Fix: "kafkasync check"}
+		}
+	} else if !slices.Contains(cluster.TableNames(view.Covered), table) {
 		what := fmt.Sprintf("pipeline %s does not publish %s", m.Name, table)
 		return cluster.UncapturedTableFault(what, table, view.Covered, m.Source.CaptureProblems())
 	}
@@ -143,7 +148,12 @@ func (d *storeCoordinator) checkBackfillCompletion(ctx context.Context, gen *rec
 	if ok, err := d.maySweepStaleDocuments(gen, b.Rows); !ok {
 		return err
 	}
-	return d.updateGenerationState(ctx, gen.Name, func(r *record.Record, gen *record.Generation) { gen.Stage, r.Rows = record.Sent, b.Rows })
+	return d.updateGenerationState(ctx, gen.Name, func(r *record.Record, gen *record.Generation) {
+		gen.Stage, r.Rows = record.Sent, b.Rows
+		if scope, ok := b.SkippedScope(); ok {
+			gen.RequestPass("the backfill has skipped tenants", source.Commit{}, scope)
+		}
+	})
 }
 
 // maySweepStaleDocuments reports whether the documents that a backfill did not resend may be

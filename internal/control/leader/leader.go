@@ -235,10 +235,16 @@ func (s *Leader) HandleHeartbeat(ctx context.Context, o api.StoreHeartbeat) (api
 }
 
 func (s *Leader) handleStatusReport(ctx context.Context, name string, r *record.Report, m *supervisor.Pipeline) (record.Answer, error) {
+	knowsTenants, err := s.supportsTenants(ctx, name, r)
+	if err != nil {
+		return record.Answer{}, err
+	}
+
 	h, live := s.storeStateAndLiveReports(name, r)
 	h.recordMu.Lock()
 	defer h.recordMu.Unlock()
 	answer := record.Answer{Now: time.Now().UTC().Truncate(time.Millisecond), Unpublished: -1, Background: true, SpotChecks: true, Processes: len(live)}
+	answer.KnowsTenants = knowsTenants
 	addPeerReach(&answer, r, live)
 	if e := r.Event; e != nil && e.Removed {
 		e.Removed = s.tryDeleteOldConsumerGroup(ctx, h, name, e.Generation)
@@ -249,7 +255,6 @@ func (s *Leader) handleStatusReport(ctx context.Context, name string, r *record.
 	// reindex. A new leader first waits until it has heard from every process, unless the store has
 	// no generation yet.
 	agreed := !storeDefinitionsDiffer(live) && (s.allProcessesHadTimeToReport() || s.cfg.Ephemeral || s.records.EncodedStoreState(name) == "")
-	var err error
 	answer.Record, err = s.updateStoreRaftState(ctx, name, func(known *record.Record) {
 		s.resetStateIfBrokerChanged(known)
 		if r.Event != nil {
@@ -258,7 +263,10 @@ func (s *Leader) handleStatusReport(ctx context.Context, name string, r *record.
 		if newest := known.NewestGeneration(); s.cfg.Ephemeral && newest != nil && newest.HasLostData() {
 			newest.Losses = 0 // no backoff: tests empty their targets repeatedly
 		}
-		if agreed && r.Ready {
+		if agreed && knowsTenants && agreeOnTenants(live) {
+			known.UpdateTenants(&r.Definition)
+		}
+		if agreed && r.Ready && knowsTenants {
 			known.StartReindexIfNeeded(r.Definition, answer.Now)
 		} else if newest := known.NewestGeneration(); newest != nil {
 			known.StartReindexIfNeeded(newest.Definition, answer.Now)
@@ -287,6 +295,9 @@ func (s *Leader) handleStatusReport(ctx context.Context, name string, r *record.
 	answer.Hurry = h.waits.lastAwaitedReconciliationID(answer.Record.Served)
 	if r.Event != nil && r.Event.Trace != nil && answer.Record.Served != nil {
 		h.waits.traced = time.Now()
+	}
+	if e := r.Event; e != nil && e.Tenants != nil && len(e.Tenants.Listed) > 0 {
+		h.waits.listed = time.Now()
 	}
 	s.mu.Unlock()
 	addPipelineProgress(ctx, m, &answer, r.Number)

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
 	"github.com/kafkasync/kafkasync/internal/store/record"
@@ -23,12 +22,12 @@ func (d *storeCoordinator) startFullBackfill(ctx context.Context, gen *record.Ge
 	if err := d.pipeline.Backfills.RequireSupportOnAllNodes(ctx); err != nil {
 		return err
 	}
-	request := api.StartBackfill{For: record.ConsumerGroupName(d.cfg.Name, d.name, gen.Name)}
-	started, err := d.pipeline.Backfills.StartBackfills(ctx, []string{gen.Definition.Table}, request)
+
+	started, err := d.pipeline.Backfills.StartFor(ctx, record.ConsumerGroupName(d.cfg.Name, d.name, gen.Name), gen.Definition.Table, gen.Definition.Tenants)
 	if err != nil {
 		return err
 	}
-	return d.updateGenerationState(ctx, gen.Name, func(_ *record.Record, gen *record.Generation) { recordBackfill(gen, started[0].ID) })
+	return d.updateGenerationState(ctx, gen.Name, func(_ *record.Record, gen *record.Generation) { recordBackfill(gen, started.ID) })
 }
 
 // pollBackfill returns the backfill with the given ID if it is done, an error if it is

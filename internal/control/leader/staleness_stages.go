@@ -171,7 +171,7 @@ func (r *stageReader) inGap(work *pipelineWork, ends []int64, published bool) []
 	_, held := r.held[api.StageGap]
 
 	switch {
-	case hasMissedChanges(&work.backfills, r.gen.Definition.Table):
+	case hasMissedChanges(&work.backfills, &r.gen.Definition):
 		r.gapEnds = nil
 	case !held:
 		return nil
@@ -185,10 +185,10 @@ func (r *stageReader) inGap(work *pipelineWork, ends []int64, published bool) []
 	return r.hold(api.StageGap, time.Time{}, boundInRuns*r.backfillTime())
 }
 
-func hasMissedChanges(view *backfill.View, table string) bool {
+func hasMissedChanges(view *backfill.View, d *record.Definition) bool {
 	// The generation's own load has sent the rows of the initial snapshot.
-	missed := func(g source.Gap) bool { return g.Table == table && g.Cause != source.CauseInitialSnapshot }
-	captured := func(c source.Coverage) bool { return c.Table == table && c.Until == "" }
+	missed := func(g source.Gap) bool { return d.IsRootTable(g.Table) && g.Cause != source.CauseInitialSnapshot }
+	captured := func(c source.Coverage) bool { return c.Until == "" && d.IsRootTable(c.Table) }
 
 	return slices.ContainsFunc(view.Gaps, missed) || !slices.ContainsFunc(view.Covered, captured)
 }
@@ -217,6 +217,9 @@ func (r *stageReader) inPass() []waiting {
 	withheld := p.DeletesAwaitingApproval() > 0
 	requested := p.Requested != nil || p.Current != nil && !p.Current.IsRoutineDriftCheck()
 
+	if len(r.gen.Tenants.Failing) > 0 || len(uncapturedTenants(r.gen, r.pipelines.Find(r.gen.Definition.Pipeline))) > 0 {
+		return r.hold(api.StagePass, time.Time{}, r.passBound()) // no pass has applied those tenants' commits
+	}
 	if r.gen.Definition.Queue || !requested && !withheld && p.Regular == "" && !r.gen.HasUnhandledSchemaChange() {
 		return r.release(api.StagePass)
 	}
@@ -224,6 +227,9 @@ func (r *stageReader) inPass() []waiting {
 	var compared time.Time
 	if p.Last != nil && p.Last.Held == 0 {
 		compared = p.Last.Began
+	}
+	if p.Partial != nil && p.NeedsOnlySomeTenants() && !r.gen.HasUnhandledSchemaChange() {
+		compared = later(compared, p.Partial.Began)
 	}
 	return r.hold(api.StagePass, compared, r.passBound())
 }

@@ -133,6 +133,7 @@ func (s *Leader) addStoreStatus(one *api.Store, known *record.Record, decodeErr 
 		one.DroppedLogLines += live[i].DroppedLogLines
 	}
 	warnOfHandovers(one, live)
+	s.addTenantStatus(one, known)
 	warnIfQueryTablesUntracked(one, known, live)
 	lastError = cmp.Or(lastError, whyLiveGenerationIsStale(one.Name, known))
 	switch {

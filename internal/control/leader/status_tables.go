@@ -31,7 +31,7 @@ func (s *Leader) addTableStatus(one *api.Store, known *record.Record) {
 	for i, t := range s.classifyQueryTables(gen, m) {
 		shown := api.StoreTable{Name: t.Name, Mode: api.TableTraced, Reason: t.Reason, Advice: api.EmptyIfNil(t.Advice)}
 		shown.Updates = m.Dependencies.Usage(one.Name, t.Name).Updates
-		rows := deferred[t.Name]
+		rows := deferredOf(deferred, t.Name)
 		if rows.Rows > 0 {
 			shown.Deferred = &api.DeferredRows{Rows: rows.Rows, Column: rows.Column, StaleSeconds: rows.Age.Seconds()}
 		}

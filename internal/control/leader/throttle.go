@@ -101,7 +101,7 @@ func (s *Leader) storesLoadedBy(pipeline string, b *backfill.Backfill) map[strin
 	for name, known := range s.decoded.decodeAll(s.records.Stores()) {
 		for _, gen := range known.ActiveGenerations() {
 			d := &gen.Definition
-			if d.Pipeline == pipeline && d.Table == b.Table && (b.For == "" || b.For == record.ConsumerGroupName(s.cfg.Name, name, gen.Name)) {
+			if d.Pipeline == pipeline && d.IsRootTable(b.Table) && (b.For == "" || b.For == record.ConsumerGroupName(s.cfg.Name, name, gen.Name)) {
 				found[name] = known
 			}
 		}

@@ -34,6 +34,7 @@ type sharedWaitState struct {
 	spotCheck               int64                   // likewise
 	lastRequestID           int64                   // the last request ID issued
 	traced                  time.Time               // when a process last reported changed dependencies
+	listed                  time.Time               // when a process last reported new or altered tenants
 	awaitedReconciliations  []awaitedReconciliation // the last few, oldest first
 }
 
@@ -106,6 +107,9 @@ func (w *catchUpWaiter) run(ctx context.Context) error {
 	}
 	if err == nil {
 		err = w.awaitUpstream(ctx, m)
+	}
+	if err == nil && w.served.Definition.Tenants != nil { // a tenant's truncate or sweep requests a pass
+		err = w.runSharedPhase(ctx, &w.state.searchablePhaseBegan, time.Now(), func() error { return w.awaitChangesSearchable(ctx) })
 	}
 	if err == nil {
 		err = w.awaitSpotCheck(ctx)
@@ -240,6 +244,7 @@ func (w *catchUpWaiter) result() (api.Result, error) {
 		}
 		result.Except = append(result.Except, fmt.Sprintf("rejected documents, such as %q", ids))
 	}
+	result.Except = append(result.Except, w.describeStaleTenants(gen)...)
 	result.Except = append(result.Except, w.describeDroppedDocuments(&known)...)
 	result.Except = append(result.Except, w.describeMissingEmbeddings(&known)...)
 	if w.skipped != "" {

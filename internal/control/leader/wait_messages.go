@@ -33,7 +33,8 @@ func (w *catchUpWaiter) awaitGenerationLoaded(ctx context.Context) error {
 		_, live := w.storeStateAndLiveReports(w.name, nil)
 		ready := w.records.Ready() == nil
 		if !ready || known.Served.Phase() != record.Following || known.Next != nil || len(live) == 0 || w.isConfigReloadPending(&live[0]) ||
-			storeDefinitionsDiffer(live) || live[0].Definition.Hash != known.Served.Definition.Hash || known.Served.AdoptAlias != "" {
+			storeDefinitionsDiffer(live) || live[0].Definition.Hash != known.Served.Definition.Hash || known.Served.AdoptAlias != "" ||
+			!live[0].Definition.Tenants.Equal(known.Served.Definition.Tenants) {
 			return false, nil
 		}
 		w.served = new(*known.Served)
@@ -64,6 +65,9 @@ func (w *catchUpWaiter) awaitChangesPublished(ctx context.Context, m *supervisor
 		return err
 	}
 	if err := w.awaitQueryAnalysis(ctx, token); err != nil {
+		return err
+	}
+	if err := w.awaitTenantCapture(ctx, m); err != nil {
 		return err
 	}
 	return w.awaitBackfills(ctx, m, w.served.Definition.Table)
@@ -205,16 +209,17 @@ func (w *catchUpWaiter) awaitBackfills(ctx context.Context, m *supervisor.Pipeli
 			return err
 		}
 	}
-	return w.pollUntil(ctx, "the backfill that resends the missed changes of "+table, func(*record.Record) (bool, error) {
+	return w.pollUntil(ctx, "the backfill that resends the missed changes of "+table, func(known *record.Record) (bool, error) {
 		closed := true
 		for _, g := range m.Backfills.View().Gaps {
 			switch {
-			case g.Table != table || g.Cause == source.CauseInitialSnapshot:
+			case !w.served.Definition.IsRootTable(g.Table) || g.Cause == source.CauseInitialSnapshot:
 				// Ignore the gaps of other tables. Also ignore this table's pending initial
 				// snapshot, because the store's own initial load or reindex has already sent all
 				// rows.
+			case w.served.Definition.Tenants != nil && isStuckTenant(known.Served, m, g.Table):
 			case !m.Backfills.Mode.ShouldStartBackfillFor(g):
-				return false, w.newNeedsOperatorError(table+" has an open gap (missed changes)", "kafkasync backfill start "+m.Name+" --table "+table)
+				return false, w.newNeedsOperatorError(g.Table+" has an open gap (missed changes)", "kafkasync backfill start "+m.Name+" --table "+g.Table)
 			default:
 				closed = false
 			}

@@ -111,6 +111,10 @@ func (w *catchUpWaiter) expectsQuickReconciliation(known *record.Record) bool {
 	if r == nil || !r.Verifiable || r.Analyzed == nil {
 		return false
 	}
+	if p := &gen.Passes; p.NeedsOnlySomeTenants() && p.ReasonForRequestedRun() != "" && gen.Definition.Tenants != nil {
+		return p.Partial == nil || p.Partial.Work <= maxQuickReconciliation
+	}
+
 	work := gen.LoadWork
 	if last := gen.Passes.Last; last != nil {
 		work = cmp.Or(last.Work, work)

@@ -46,8 +46,8 @@ func (r storeStateOfPipeline) groupNeedsChildTables(consumerGroup string) bool {
 
 func (r storeStateOfPipeline) Changed() <-chan struct{} { return r.node.stores.StoreStateChanged() }
 
-func (r storeStateOfPipeline) RequestReconciliation(ctx context.Context, gen *dependency.Generation, why string, after source.Commit) error {
-	return r.node.stores.RequestReconciliation(ctx, gen, why, after)
+func (r storeStateOfPipeline) RequestReconciliation(ctx context.Context, gen *dependency.Generation, why string, after source.Commit, scope source.TenantScope) error {
+	return r.node.stores.RequestReconciliation(ctx, gen, why, after, scope)
 }
 
 func (r storeStateOfPipeline) StoreLoad(gen *dependency.Generation) dependency.StoreLoad {
@@ -72,6 +72,6 @@ func (r storeStateOfPipeline) SaveDeferredRows(ctx context.Context, encoded stri
 // them.
 func (n *Node) newTableMatcher(name string, router *route.Router) func(table string) bool {
 	return func(table string) bool {
-		return router.AnyRuleMatches(table) || slices.Contains(pipeline.ParseQueryOnlyTables(n.raft.TopicOffsets(name)), table)
+		return router.AnyRuleMatches(table) || source.IsAmongTables(table, pipeline.ParseQueryOnlyTables(n.raft.TopicOffsets(name)))
 	}
 }

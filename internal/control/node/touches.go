@@ -88,7 +88,7 @@ func (n *Node) newBackfillRunner(p config.Pipeline, router *route.Router, db sou
 	runner, err := backfill.New(backfill.Config{
 		Pipeline: p.Name, Source: db, Router: router, Repository: store, Mode: backfill.AutoStartMode(p.Backfill.Mode), Rate: p.Backfill.Rate, Wake: wake, Logger: log,
 		Refresh: router.PeriodicBackfillInterval, Timing: n.deps.Timing.Backfill, Children: storeStateOfPipeline{n, p.Name}.groupNeedsChildTables,
-		Horizons: n.raft, Dependents: dependents,
+		Horizons: n.raft, Dependents: dependents, SweepIsGuarded: router.IsPublishedOnlyForTenants,
 		Held: func(b *backfill.Backfill) bool { return n.stores.HoldsBackfill(p.Name, b) },
 		PageRead: func(b *backfill.Backfill, rows int, took time.Duration) {
 			n.stores.RecordBackfillPage(p.Name, b, rows, took)

@@ -20,7 +20,7 @@ func checkSessionSettings(ctx context.Context, one *worker.Store) []kafkasync.Fi
 	keys, _, err := one.Documents.Keys(ctx, "", sampleRows)
 	var differences []source.SessionDifference
 	if err == nil {
-		differences, err = one.Loader.DiffSessionFromDefaults(ctx, source.Query{Table: one.Table, SQL: one.Query}, keys)
+		differences, err = one.Loader.DiffSessionFromDefaults(ctx, one.SourceQuery(), keys)
 	}
 	if err != nil {
 		f := kafkasync.FindingOf("S15", err)

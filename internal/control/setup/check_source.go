@@ -46,8 +46,8 @@ func checkSource(ctx context.Context, cfg *config.Config, p config.Pipeline, see
 func analyzeStoreQueries(ctx context.Context, cfg *config.Config, p config.Pipeline) (generations []dependency.Generation) {
 	for _, s := range cfg.Stores {
 		if s.Pipeline == p.Name {
-			trace, _, _ := findQueryDependencies(ctx, cfg, p, source.Query{Table: s.Table, SQL: s.Query})
-			generations = append(generations, dependency.Generation{Table: s.Table, Trace: trace})
+			trace, _, _ := findQueryDependencies(ctx, cfg, p, s.SourceQuery())
+			generations = append(generations, dependency.Generation{Table: s.Table, Trace: trace, Tenants: s.Tenants})
 		}
 	}
 	return generations

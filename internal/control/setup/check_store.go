@@ -117,9 +117,10 @@ func checkTargetHazards(ctx context.Context, one *worker.Store) []kafkasync.Find
 func checkQuery(ctx context.Context, one *worker.Store, flavour string) (found []kafkasync.Finding, trial target.Document) {
 	if err := one.ValidateQuery(ctx); err != nil {
 		found = append(found, findingForQueryError(err, one.QueryAt))
-		found = append(found, diagnoseDeniedQuery(err, one.Router, source.Query{Table: one.Table, SQL: one.Query})...)
+		found = append(found, diagnoseDeniedQuery(err, one.Router, one.SourceQuery())...)
 	} else {
 		found = append(checkQueryDependencies(ctx, one), okFinding("S02", "the database accepts the query"))
+		found = append(found, checkTenants(ctx, one)...)
 	}
 	if !slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.Severity == kafkasync.SeverityError }) {
 		var f kafkasync.Finding

@@ -32,6 +32,8 @@ type Init struct {
 	Brokers, Pipeline, DataDir, Listen        string
 	Store, Table, QueryFile, Index            string
 	EmbedChunks                               bool
+	Tenants                                   string
+	Except                                    []string
 	Embed, EmbedModel                         string
 	Properties, Tables                        []string
 	Ask                                       Prompter // nil without a terminal

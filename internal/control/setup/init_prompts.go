@@ -195,6 +195,8 @@ func (i *Init) commandLine() string {
 		{"store", store},
 		{"index", i.Index},
 		{"table", i.Table},
+		{"tenants", i.Tenants},
+		{"except", strings.Join(i.Except, ",")},
 		{"query", i.QueryFile},
 		{"embed", embed},
 		{"embed-model", i.EmbedModel},

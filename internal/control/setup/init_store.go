@@ -27,16 +27,17 @@ type draftStore struct {
 	Pipeline    string // "" if the file has only one
 	Index       string // the value of --index, or ""
 	Query       string
-	Target, URL string      // the kind of target, and its address
-	Settings    string      // the path of the settings file that init has written; "": none
-	Embed       *draftEmbed // nil: none
+	Tenants     *source.Tenants // nil: none
+	Target, URL string          // the kind of target, and its address
+	Settings    string          // the path of the settings file that init has written; "": none
+	Embed       *draftEmbed     // nil: none
 
 	queryFile string
 }
 
 // parseStoreFlags reads the flags for a store; it returns nil without them.
 func (i *Init) parseStoreFlags() (*draftStore, error) {
-	if i.Store == "" && i.Table == "" && i.QueryFile == "" && i.Index == "" && i.Embed+i.EmbedModel == "" && !i.EmbedChunks {
+	if i.Store == "" && i.Table == "" && i.QueryFile == "" && i.Index == "" && i.Embed+i.EmbedModel+i.Tenants == "" && len(i.Except) == 0 && !i.EmbedChunks {
 		return nil, nil
 	}
 	s := &draftStore{Table: route.UnquoteTableName(i.Table), Index: i.Index, queryFile: i.QueryFile}
@@ -50,6 +51,9 @@ func (i *Init) parseStoreFlags() (*draftStore, error) {
 		return nil, usageErrorf("--index does not apply to the target %s", s.Target)
 	case kind.IDsOnly && i.QueryFile != "":
 		return nil, usageErrorf("--query does not apply to the target %s, which receives only ids", s.Target)
+	}
+	if err := i.parseTenantFlags(s, kind.Tenants); err != nil {
+		return nil, err
 	}
 	if s.Embed, err = i.parseEmbedFlags(kind); err != nil {
 		return nil, err
@@ -122,7 +126,17 @@ const draftStoreText = `  - name: {{yaml .Name}}
 {{- if .Pipeline}}
     pipeline: {{yaml .Pipeline}}
 {{- end}}
-    table: {{yaml .Table}}   # one document per row
+{{- with .Tenants}}
+    tenants:   # each has a schema of its own
+      match: {{yaml .Match}}
+{{- if .Except}}
+      except:
+{{- range .Except}}
+        - {{yaml .}}
+{{- end}}
+{{- end}}
+{{- end}}
+    table: {{yaml .TableKey}}   # one document per row
 {{- if .Query}}
     query: |
 {{.Block}}
@@ -141,7 +155,7 @@ func (s *draftStore) Block() string {
 // traceDependencies finds the tables that the store's query reads. It also returns the pipeline's
 // router, which says which tables are captured and to which topics they are published.
 func (s *draftStore) traceDependencies(ctx context.Context, cfg *config.Config, p config.Pipeline) (*source.Trace, *route.Router, error) {
-	trace, rules, err := findQueryDependencies(ctx, cfg, p, source.Query{Table: s.Table, SQL: s.Query})
+	trace, rules, err := findQueryDependencies(ctx, cfg, p, s.asConfigured(&p).SourceQuery())
 	if errors.As(err, new(*source.QueryError)) {
 		f := findingForQueryError(err, config.Place{File: s.queryFile, Line: 1, Column: 1, Block: true})
 		err = &kafkasync.Fault{Class: kafkasync.Stop, What: f.What, Fix: f.Fix}
@@ -170,6 +184,10 @@ func (d *configDraft) addStore(ctx context.Context, s *draftStore, file string, 
 func (s *draftStore) findJoinedTables(ctx context.Context, cfg *config.Config, p config.Pipeline, tables []string) ([]string, error) {
 	trace, _, err := s.traceDependencies(ctx, cfg, p)
 	denied, isDenied := errors.AsType[*source.DeniedError](err)
+
+	if s.Tenants != nil { // the error says if no tenant has the table
+		tables = append(slices.Clip(tables), s.Table)
+	}
 
 	var read []string
 	switch {
@@ -254,7 +272,7 @@ func (i *Init) instructionsForAddingStore(ctx context.Context, s *draftStore) (*
 // findProblems returns the errors and warnings about a store's query. It adds any finding of the
 // database check that has an SQL fix.
 func (s *draftStore) findProblems(ctx context.Context, cfg config.Config, p config.Pipeline) ([]Finding, error) {
-	q := source.Query{Table: s.Table, SQL: s.Query}
+	q := s.asConfigured(&p).SourceQuery()
 	var found []kafkasync.Finding
 	trace, rules, err := s.traceDependencies(ctx, &cfg, p)
 	switch {
@@ -269,7 +287,7 @@ func (s *draftStore) findProblems(ctx context.Context, cfg config.Config, p conf
 	if err != nil {
 		return nil, fmt.Errorf("reading the table rules of pipeline %s: %w", p.Name, err)
 	}
-	cfg.Stores = append(slices.Clone(cfg.Stores), config.Store{Pipeline: p.Name, Table: s.Table, Query: s.Query})
+	cfg.Stores = append(slices.Clone(cfg.Stores), *s.asConfigured(&p))
 	ofSource := checkSource(ctx, &cfg, p, &recordingRouter{Router: router}, database.CheckOptions{})
 	found = append(found, slices.DeleteFunc(ofSource, func(f kafkasync.Finding) bool { return f.SQL == "" })...)
 	return errorsAndWarnings(inPipeline("", found)), nil

@@ -23,7 +23,9 @@ func (s *draftStore) checkDestination(ctx context.Context, cfg config.Config, p 
 	target.Set("url", s.targetURL())
 	target.Set("table", targets.StarterSchema+"."+s.Name)
 	target.Set("index", s.Name)
-	cfg.Stores = []config.Store{{Name: s.Name, Pipeline: p.Name, Table: s.Table, Query: s.Query, Target: target, Embed: s.Embed.embeddingConfigs()}}
+	one := s.asConfigured(&p)
+	one.Target, one.Embed = target, s.Embed.embeddingConfigs()
+	cfg.Stores = []config.Store{*one}
 	opened, err := worker.Open(&cfg, slog.New(slog.DiscardHandler))
 	var found []Finding
 	if err == nil && kind.Exact {

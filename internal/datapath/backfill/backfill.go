@@ -80,8 +80,8 @@ type Router interface {
 	IsUnpublishedTable(table string) bool
 }
 
-// Config holds the dependencies and settings of a Runner. Rate, Again, Children, Held, PageRead,
-// Wake, Horizons, Dependents and Timing are optional.
+// Config holds the dependencies and settings of a Runner. Rate, Again, Children, SweepIsGuarded,
+// Held, PageRead, Wake, Horizons, Dependents and Timing are optional.
 type Config struct {
 	Pipeline   string // the pipeline's name, for the commands that error messages suggest
 	Source     source.Readable
@@ -97,6 +97,9 @@ type Config struct {
 	// child tables (Postgres table inheritance). Those rows are needed if the group feeds a search
 	// index or cache whose SQL query returns them.
 	Children func(consumer string) bool
+	// SweepIsGuarded reports whether all consumers of a table have a delete guard of their own for a
+	// sweep, which then is never postponed.
+	SweepIsGuarded func(table string) bool
 	// Held reports whether a backfill must wait before its next page, as for a throttle.
 	Held func(*Backfill) bool
 	// PageRead is called with the number of rows of each page, and the time that reading it took.

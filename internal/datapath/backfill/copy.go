@@ -18,6 +18,8 @@ type copier struct {
 	out    Publisher
 	reader source.Reader // nil: not connected
 	pages  [2]pageBuffer // one is read while the other is published
+
+	tenants tenantList
 }
 
 // pageBuffer holds one page of rows from when it is read until it is published. Its memory is
@@ -77,7 +79,13 @@ func (c *copier) fetchPage(ctx context.Context, bf *Backfill, page source.Page, 
 	if err != nil {
 		return err
 	}
-	if p.progress, err = reader.Next(ctx, page, &p.batch); err != nil {
+
+	if bf.Tenants != nil {
+		p.progress, err = c.nextOfTenants(ctx, bf, page, &p.batch)
+	} else {
+		p.progress, err = reader.Next(ctx, page, &p.batch)
+	}
+	if err != nil {
 		return readError{err}
 	}
 	return c.buildPageMessages(ctx, bf, first, p)
@@ -109,7 +117,7 @@ type tableEnd struct {
 func (c *copier) hasCopiedAllPreexistingRows(ctx context.Context, b *activeBackfill) bool {
 	reader, ok := c.reader.(source.EndReader)
 	began := time.Now()
-	if !ok || b.isTouchWithWhereClause() || began.Before(b.end.notBefore) {
+	if !ok || b.isTouchWithWhereClause() || b.Tenants != nil || began.Before(b.end.notBefore) {
 		return false
 	}
 	var err error

@@ -161,7 +161,7 @@ func (s *schedule) pickNextBackfill(now time.Time) *activeBackfill {
 	var best *activeBackfill
 	sendingRecent := s.isSendingRecentRows()
 	for _, b := range s.backfills {
-		if b.State != Running || now.Before(b.notBefore) || now.Before(s.nextPageDueTime(&b.Backfill)) || !s.covered[b.Table] || s.mustWaitForRunningTouch(&b.Backfill) || s.mustWaitForTransactions(b, now) {
+		if b.State != Running || now.Before(b.notBefore) || now.Before(s.nextPageDueTime(&b.Backfill)) || !s.covered[b.Table] && b.Tenants == nil || s.mustWaitForRunningTouch(&b.Backfill) || s.mustWaitForTransactions(b, now) {
 			continue
 		}
 		if s.mustPostponeWholeTable(b, sendingRecent, now) {

@@ -50,6 +50,11 @@ type Backfill struct {
 	// publish the rows of the next table (products).
 	Through bool `json:"through,omitempty"`
 
+	// Tenants is set if Table stands for that table of all tenants. The backfill is then For a store,
+	// and Skipped lists the tenants that it could not read.
+	Tenants *source.Tenants `json:"tenants,omitempty"`
+	Skipped []string        `json:"skipped,omitempty"`
+
 	State State  `json:"state"`
 	Error string `json:"error,omitempty"` // why it waits or has failed
 	// Fault is the structured form of Error. Earlier releases stored only the text.
@@ -216,6 +221,7 @@ func (s *schedule) pruneBackfills(ctx context.Context, view *View) {
 			continue
 		}
 		_, known := s.covered[bf.Table]
+		known = known || bf.Tenants != nil
 		idle := bf.Why == GapRepair && !slices.ContainsFunc(view.Gaps, func(g source.Gap) bool { return g.Table == bf.Table && s.Mode.ShouldStartBackfillFor(g) })
 		gone := !bf.hasEnded() && (!known || idle) || bf.Why == Refresh && s.Refresh(bf.Table) == 0
 		if bf.hasEnded() && bf.Why != Refresh {

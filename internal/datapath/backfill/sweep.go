@@ -109,7 +109,11 @@ func (c *copier) buildSweepForEmptyTable(ctx context.Context, bf *Backfill, p *p
 	if err != nil {
 		return err
 	}
-	if err := c.reader.BuildRowWithZeroKey(ctx, bf.Table, &p.batch); err != nil {
+	table := bf.Table
+	if bf.Tenants != nil {
+		table = c.tenants.lastRead
+	}
+	if err := c.reader.BuildRowWithZeroKey(ctx, table, &p.batch); err != nil {
 		return err
 	}
 	for i := range p.batch.Changes {
@@ -174,7 +178,7 @@ func (w *worker) reasonToPostponeSweep(b *activeBackfill) *kafkasync.Fault {
 	before, known := w.schedule.lastFullBackfill[b.Table]
 	mayResolve := time.Since(b.Sent) < maxSweepDelay
 	switch {
-	case b.Why == Requested, w.Timing.Unguarded:
+	case b.Why == Requested, w.Timing.Unguarded, w.SweepIsGuarded != nil && w.SweepIsGuarded(b.Table):
 	case mayResolve && b.repairsGapCausedBy(source.CauseRecreated) && w.mayHaveRecentInserts(b):
 		return &kafkasync.Fault{What: b.Table + " was dropped and created again, and rows are still being loaded into the new table"}
 	case known && 2*b.Rows < before.Rows:

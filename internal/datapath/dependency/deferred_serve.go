@@ -60,7 +60,7 @@ func (d *deferredRows) isEvicted(s *deferredSet) bool {
 
 // serveSet looks up the oldest rows of a set, and reports whether it was their turn.
 func (w *worker) serveSet(ctx context.Context, s *deferredSet, tracked *trackedGenerations) (bool, error) {
-	e := tracked.byLookup[s.id.lookupID]
+	e := tracked.dependencyOf(s.id.lookupID)
 	if e == nil {
 		return true, w.abandonSet(ctx, s, tracked, "the query that finds the documents of deferred rows of "+s.id.Table+" has changed")
 	}
@@ -144,7 +144,7 @@ func (w *worker) abandonSet(ctx context.Context, s *deferredSet, tracked *tracke
 	s.evicted = false
 	w.deferred.mu.Unlock()
 	if gen := tracked.byGroup[s.id.Group]; gen != nil {
-		if err := w.records.RequestReconciliation(ctx, &gen.Generation, why, source.Commit{}); err != nil {
+		if err := w.records.RequestReconciliation(ctx, &gen.Generation, why, source.Commit{}, gen.scopeOf(s.id.Table)); err != nil {
 			return fmt.Errorf("requesting a reconciliation pass for store %s: %w", gen.Store, err)
 		}
 	}

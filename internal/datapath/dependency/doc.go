@@ -13,6 +13,7 @@
 //	repeat.go    recognizes the rows that keep changing
 //	budget.go    decides when their lookups must wait
 //	deferred.go  holds and merges those lookups
+//	tenants.go   gives each tenant's table the dependencies of a store with tenants
 //	tables.go    reports whether a table's changes map to documents, for check and status
 //
 // Each message is addressed to a single generation, and never causes further lookups, so

@@ -143,7 +143,7 @@ func (r *trackerFixture) Generations() (generations []dependency.Generation) {
 	return generations
 }
 
-func (r *trackerFixture) RequestReconciliation(_ context.Context, _ *dependency.Generation, why string, after source.Commit) error {
+func (r *trackerFixture) RequestReconciliation(_ context.Context, _ *dependency.Generation, why string, after source.Commit, _ source.TenantScope) error {
 	r.with(func() { r.passes = append(r.passes, why+" @"+after.Pos) })
 	return nil
 }

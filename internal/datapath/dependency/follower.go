@@ -20,7 +20,7 @@ type trackedGenerations struct {
 	generations     []Generation
 	byGroup         map[string]*trackedGeneration
 	byTable         map[string]*trackedTable
-	byLookup        map[lookupID]*tableDependency
+	tenants         *tenantTables
 	memory          *memory
 	builtAt         time.Time
 	rootDefinitions map[string]source.Description // definitions of the generations' root tables, by name
@@ -47,11 +47,17 @@ func (t *trackedTable) joinColumns() (columns []string) {
 	return slices.Compact(slices.Sorted(slices.Values(columns)))
 }
 
-func (g *trackedGenerations) table(name string) *trackedTable {
-	if g.byTable[name] == nil {
-		g.byTable[name] = &trackedTable{memory: &tableMemory{}}
+// table returns the entry for a table that a generation reads, and creates it if necessary.
+func (g *trackedGenerations) table(gen *Generation, name string) *trackedTable {
+	tables := g.byTable
+	if gen.Tenants.Owns(name) {
+		tables = g.tenants.general
 	}
-	return g.byTable[name]
+
+	if tables[name] == nil {
+		tables[name] = &trackedTable{memory: &tableMemory{}}
+	}
+	return tables[name]
 }
 
 // trackedGeneration is one generation of a store, live or being built, with the state that is
@@ -60,6 +66,7 @@ type trackedGeneration struct {
 	Generation
 
 	root               *trackedTable
+	rootUsage          *usage
 	reconciliationJobs jobGroup
 	// These build the messages for the affected documents. There are two because a builder is not
 	// safe for concurrent use. streamBuilder is for keys found in the changed row, and
@@ -83,10 +90,26 @@ type tableDependency struct {
 	// lookupJobs holds the first change of each row, and repeatJobs the further ones.
 	lookupJobs, repeatJobs jobGroup
 
+	// These are those of gen, unless table belongs to a tenant.
+	tenant, root                 string
+	streamBuilder, workerBuilder *route.UpdateMessageBuilder
+
 	// These fields are used only by the goroutine that publishes the change stream.
 	layout   columnLayout
 	now, old []source.Value
 	column   string // that the current change has changed; "" if unknown
+}
+
+// prepare sets the fields that follow from the dependency's lookup and generation.
+func (e *tableDependency) prepare() {
+	e.lookupJobs = jobGroup{gen: e.gen, edge: e}
+	e.repeatJobs = jobGroup{gen: e.gen, edge: e, repeats: true}
+	e.now = make([]source.Value, len(e.joinColumns()))
+	e.old = make([]source.Value, len(e.joinColumns()))
+
+	if e.lookup != nil && e.workerBuilder != nil {
+		e.id = newLookupID(e)
+	}
 }
 
 func (e *tableDependency) joinColumns() []string {
@@ -142,7 +165,8 @@ func tableDependenciesOf(rules *route.Router, gen *Generation) (all []*tableDepe
 // is nil after a pipeline start.
 func (t *Tracker) buildTrackedGenerations(ctx context.Context, generations []Generation, before *trackedGenerations) *trackedGenerations {
 	made := &trackedGenerations{generations: generations, byGroup: map[string]*trackedGeneration{}, byTable: map[string]*trackedTable{}}
-	made.byLookup, made.memory = map[lookupID]*tableDependency{}, &memory{}
+	made.memory = &memory{}
+	made.tenants = &tenantTables{general: map[string]*trackedTable{}, resolved: map[string]*trackedTable{}}
 	made.rootDefinitions = t.describeRootTables(ctx, generations, before)
 	for i := range generations {
 		f, edges := &trackedGeneration{Generation: generations[i]}, tableDependenciesOf(t.cfg.Router, &generations[i])
@@ -154,17 +178,19 @@ func (t *Tracker) buildTrackedGenerations(ctx context.Context, generations []Gen
 				made.describeFailed = true
 			}
 		}
-		f.root = made.table(f.Table)
-		f.root.rootOf = append(f.root.rootOf, t.usageOf(f.Store, f.Table))
+
+		f.root, f.rootUsage = made.table(&f.Generation, f.Table), t.usageOf(f.Store, f.Table)
+		f.root.rootOf = append(f.root.rootOf, f.rootUsage)
+		if f.Tenants != nil {
+			made.tenants.generations = append(made.tenants.generations, f)
+		}
+
 		for _, e := range edges {
 			e.gen, e.usage, e.scans = f, t.usageOf(f.Store, e.table), pace.NewAccount(pace.ScanShare)
-			e.lookupJobs, e.repeatJobs = jobGroup{gen: f, edge: e}, jobGroup{gen: f, edge: e, repeats: true}
-			if e.lookup != nil && f.workerBuilder != nil {
-				e.id = newLookupID(e)
-				made.byLookup[e.id] = e
-			}
-			e.now, e.old = make([]source.Value, len(e.joinColumns())), make([]source.Value, len(e.joinColumns()))
-			table := made.table(e.table)
+			e.root, e.streamBuilder, e.workerBuilder = f.Table, f.streamBuilder, f.workerBuilder
+			e.prepare()
+
+			table := made.table(&f.Generation, e.table)
 			table.edges = append(table.edges, e)
 		}
 	}
@@ -195,7 +221,7 @@ func (t *Tracker) describeRootTables(ctx context.Context, generations []Generati
 				continue
 			}
 		}
-		if !slices.Contains(changed, gen.Table) {
+		if gen.Tenants == nil && !slices.Contains(changed, gen.Table) {
 			changed = append(changed, gen.Table)
 		}
 	}
@@ -213,11 +239,11 @@ func (t *Tracker) describeRootTables(ctx context.Context, generations []Generati
 
 func (t *Tracker) createMessageBuilders(ctx context.Context, gen *trackedGeneration, described map[string]source.Description) error {
 	if _, known := described[gen.Table]; !known {
-		found, err := t.cfg.Database.Describe(ctx, []string{gen.Table})
+		found, err := t.cfg.Database.Describe(ctx, []string{gen.describableRoot()})
 		if err != nil {
 			return err
 		}
-		described[gen.Table] = found[gen.Table]
+		described[gen.Table] = found[gen.describableRoot()]
 	}
 	direct, errDirect := t.cfg.Router.NewUpdateMessageBuilder(gen.Table, described[gen.Table], gen.Group)
 	found, errFound := t.cfg.Router.NewUpdateMessageBuilder(gen.Table, described[gen.Table], gen.Group)
@@ -243,7 +269,9 @@ func (t *Tracker) HandleDDL(tables []source.Alteration) {
 			continue
 		}
 		for _, a := range tables {
-			if gen.readsTable(a.Table) {
+			if dropped := gen.droppedTenant(&a); dropped != "" {
+				t.addDrop(to, a.Commit, dropped)
+			} else if gen.readsTable(a.Table) {
 				t.addReconciliation(to, a.Commit, a.Table, "was altered or replaced")
 			}
 		}
@@ -256,7 +284,7 @@ func (t *Tracker) ReconcileStores(ctx context.Context, why string) error {
 		if !gen.Started {
 			continue
 		}
-		if err := t.cfg.Records.RequestReconciliation(ctx, &gen, why, source.Commit{}); err != nil {
+		if err := t.cfg.Records.RequestReconciliation(ctx, &gen, why, source.Commit{}, source.TenantScope{}); err != nil {
 			return err
 		}
 	}
@@ -265,6 +293,7 @@ func (t *Tracker) ReconcileStores(ctx context.Context, why string) error {
 
 // readsTable reports whether the query of this generation is known to read a table.
 func (gen *Generation) readsTable(table string) bool {
+	table = gen.nameOf(table)
 	named := func(d source.Dependency) bool { return d.Table == table }
 	return table == gen.Table || gen.Trace != nil && slices.ContainsFunc(gen.Trace.Tables, named)
 }
@@ -274,7 +303,7 @@ func (gen *Generation) readsTable(table string) bool {
 // documents or, if they cannot be found that way, a reconciliation of the whole generation.
 func (t *Tracker) AppendDocumentMessages(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) []kafkasync.Message {
 	tracked := t.tracked.Load()
-	table := tracked.byTable[c.Table.Name]
+	table := tracked.tableNamed(c.Table.Name)
 	if table == nil {
 		return dst
 	}
@@ -301,7 +330,7 @@ func (t *Tracker) AppendDocumentMessages(dst []kafkasync.Message, buf *route.Buf
 		case !changed:
 		case c.Op == kafkasync.Truncated:
 			t.addReconciliation(e.gen, commitOf(c), e.table, "was truncated")
-		case e.lookup == nil || e.gen.streamBuilder == nil:
+		case e.lookup == nil || e.streamBuilder == nil:
 			t.addReconciliation(e.gen, commitOf(c), e.table, "has changed")
 		default:
 			before := len(dst)
@@ -341,7 +370,7 @@ func (t *Tracker) appendOrQueueAffectedDocuments(dst []kafkasync.Message, buf *r
 		// A NULL refers to no document, because keys are never NULL.
 	default:
 		var err error
-		if dst, err = e.gen.streamBuilder.AppendUpdateForKey(dst, buf, c, inputs); err != nil {
+		if dst, err = e.streamBuilder.AppendUpdateForKey(dst, buf, c, inputs); err != nil {
 			t.addReconciliation(e.gen, commitOf(c), e.table, "has changed, and a changed row refers to a key that cannot be encoded as a message key")
 		}
 	}

@@ -9,7 +9,7 @@ import (
 
 // JoinColumns implements backfill.Dependents.
 func (t *Tracker) JoinColumns(table string) []string {
-	if tracked := t.tracked.Load().byTable[table]; tracked != nil {
+	if tracked := t.tracked.Load().tableNamed(table); tracked != nil {
 		return tracked.joinColumns()
 	}
 	return nil
@@ -23,13 +23,13 @@ func (t *Tracker) QueueLookups(rows []source.Change) (done func() bool) {
 	if len(rows) == 0 {
 		return nil
 	}
-	tracked := t.tracked.Load().byTable[rows[0].Table.Name]
+	tracked := t.tracked.Load().tableNamed(rows[0].Table.Name)
 	if tracked == nil {
 		return nil
 	}
 	for _, e := range tracked.edges {
 		layout := newColumnLayout(rows[0].Table, e)
-		if e.lookup == nil || e.gen.workerBuilder == nil || layout.lossy || slices.Contains(layout.joinColumns, -1) {
+		if e.lookup == nil || e.workerBuilder == nil || layout.lossy || slices.Contains(layout.joinColumns, -1) {
 			continue
 		}
 		inputs := make([]source.Value, len(layout.joinColumns))

@@ -62,6 +62,7 @@ type job struct {
 	rows    map[string]struct{} // encoded by encodeRow
 	commits []source.Commit     // a reconciliation request keeps only the last one
 	why     string              // the reason for a reconciliation request
+	scope   source.TenantScope  // likewise
 	column  string              // a changed column, for the status
 
 	// queue.mu guards these fields.
@@ -81,6 +82,16 @@ const (
 
 // isBulk is false for repeats of many rows. They are deferred, which must not wait for a bulk job.
 func (j *job) isBulk() bool { return j.large || len(j.rows) > pace.Small && !j.group.repeats }
+
+// jobOwner is whom a stuck job holds up.
+type jobOwner struct{ store, tenant string }
+
+func (j *job) owner() jobOwner {
+	if e := j.group.edge; e != nil {
+		return jobOwner{e.gen.Store, e.tenant}
+	}
+	return jobOwner{store: j.group.gen.Store}
+}
 
 func (j *job) deadline() time.Time { return j.created.Add(maxWait) }
 
@@ -156,10 +167,31 @@ func (q *queue) addReconciliation(gen *trackedGeneration, commit source.Commit, 
 }
 
 func (q *queue) addReconciliationLocked(gen *trackedGeneration, commit source.Commit, table, whatHappened string) {
-	if gen.reconciliationJobs.open == nil {
-		q.startNewJob(&gen.reconciliationJobs, commit).why = table + " " + whatHappened
+	if j := q.extendRequest(gen, commit, gen.scopeOf(table)); j.why == "" {
+		j.why = table + " " + whatHappened
 	}
-	gen.reconciliationJobs.open.commits = append(gen.reconciliationJobs.open.commits[:0], commit)
+}
+
+// addDrop queues a request to delete the documents of a dropped tenant.
+func (q *queue) addDrop(gen *trackedGeneration, commit source.Commit, tenant string) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+
+	j := q.extendRequest(gen, commit, source.ScopeOf(tenant, true))
+	j.why = cmp.Or(j.why, "the tenant "+tenant+" was dropped")
+}
+
+// extendRequest returns the generation's open request for a reconciliation, which it creates if
+// necessary.
+func (q *queue) extendRequest(gen *trackedGeneration, commit source.Commit, scope source.TenantScope) *job {
+	if gen.reconciliationJobs.open == nil {
+		q.startNewJob(&gen.reconciliationJobs, commit).scope = scope
+	}
+
+	j := gen.reconciliationJobs.open
+	j.commits = append(j.commits[:0], commit)
+	j.scope = j.scope.Union(scope)
+	return j
 }
 
 // startNewJob appends an empty job to the queue, and wakes the worker. The new job collects the
@@ -191,14 +223,14 @@ func (q *queue) SaveQueuedReconciliationsNow() {
 //
 // A job starts only if no other job of its class, small or bulk, is running. So an edit does not
 // wait for a large lookup, and changes collect while a lookup runs. A small job that is stuck, as
-// behind a lock, holds up only its own store.
+// behind a lock, holds up only its own store, or tenant.
 func (q *queue) takeReadyJob() (_ *job, next time.Time) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	now := time.Now()
 
 	var bulkRuns bool
-	var busyStores []string  // those with a running small job
+	var busy []jobOwner      // those with a running small job
 	var smallStuck time.Time // when all of those jobs count as stuck
 	for _, j := range q.jobs {
 		switch {
@@ -206,7 +238,7 @@ func (q *queue) takeReadyJob() (_ *job, next time.Time) {
 		case j.isBulk():
 			bulkRuns = true
 		default:
-			busyStores = append(busyStores, j.group.gen.Store)
+			busy = append(busy, j.owner())
 			if at := j.started.Add(stuckAfter); at.After(smallStuck) {
 				smallStuck = at
 			}
@@ -214,7 +246,7 @@ func (q *queue) takeReadyJob() (_ *job, next time.Time) {
 	}
 
 	for _, j := range q.jobs {
-		if j.state != queued || j.isBulk() && bulkRuns || !j.isBulk() && slices.Contains(busyStores, j.group.gen.Store) {
+		if j.state != queued || j.isBulk() && bulkRuns || !j.isBulk() && slices.Contains(busy, j.owner()) {
 			continue
 		}
 		at := j.group.readyAt
@@ -310,7 +342,9 @@ func (q *queue) remove(selected func(*job) bool) {
 func (q *queue) removeJobAndEarlierInGroup(last *job) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.remove(func(j *job) bool { return j.group == last.group && j.id <= last.id })
+
+	// An earlier request for a reconciliation may be for other tenants.
+	q.remove(func(j *job) bool { return j == last || j.group == last.group && j.id < last.id && j.group.edge != nil })
 }
 
 // closeOpenJob closes the job that is collecting a group's changed rows, so that further rows start

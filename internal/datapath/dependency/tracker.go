@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/lib/pace"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -25,6 +26,9 @@ type Generation struct {
 	Table       string        // the root table, which has one document per row
 	Started     bool          // it may have loaded documents
 	Trace       *source.Trace // the query's dependencies; nil until the query is analyzed
+
+	Tenants *source.Tenants // may be nil
+	Sample  string          // a tenant for which the query works, or ""
 }
 
 // Records gives access to the stores' Raft state.
@@ -38,7 +42,7 @@ type Records interface {
 	// comparison starts only once the given commit is visible in the database.
 	// RequestReconciliation returns when the request is stored in Raft. It is not an error if the
 	// generation is no longer in use.
-	RequestReconciliation(ctx context.Context, gen *Generation, why string, after source.Commit) error
+	RequestReconciliation(ctx context.Context, gen *Generation, why string, after source.Commit, scope source.TenantScope) error
 	// StoreLoad returns how much work a generation can take now. It is called for every lookup.
 	StoreLoad(gen *Generation) StoreLoad
 }
@@ -133,7 +137,7 @@ func (t *Tracker) SelectTablesToCapture(ctx context.Context, run pipeline.StoreC
 	// called after a skip: the Raft state machine records the skipped changes directly.
 	for i := range generations {
 		if gen := &generations[i]; len(tableDependenciesOf(t.cfg.Router, gen)) > 0 {
-			if err := t.cfg.Records.RequestReconciliation(ctx, gen, "changes in the WAL or binlog were lost", source.Commit{}); err != nil {
+			if err := t.cfg.Records.RequestReconciliation(ctx, gen, "changes in the WAL or binlog were lost", source.Commit{}, source.TenantScope{}); err != nil {
 				return err
 			}
 		}
@@ -148,7 +152,7 @@ func (t *Tracker) matchesConfiguredTableRule(table string) bool {
 }
 
 func isCaptured(covered []source.Coverage, table string) bool {
-	return slices.ContainsFunc(covered, func(c source.Coverage) bool { return c.Table == table })
+	return slices.ContainsFunc(covered, func(c source.Coverage) bool { return source.IsAmongTables(c.Table, []string{table}) })
 }
 
 // TablesNeededByStores returns the tables and columns that must be captured to keep the given
@@ -158,6 +162,9 @@ func TablesNeededByStores(cluster string, rules *route.Router, generations []Gen
 	needs := route.StoreRequirements{Rule: route.DefaultRuleForStoreTables(cluster), Reads: map[string]source.Reads{}}
 	for i := range generations {
 		gen := &generations[i]
+		if gen.Tenants != nil && !slices.ContainsFunc(needs.Tenants, gen.Tenants.Equal) {
+			needs.Tenants = append(needs.Tenants, gen.Tenants)
+		}
 		if _, hasRule := rules.Rule(gen.Table); !hasRule && !slices.Contains(needs.Roots, gen.Table) {
 			needs.Roots = append(needs.Roots, gen.Table)
 		}
@@ -204,6 +211,9 @@ func (t *Tracker) pipelineNeedsRestart(generations []Generation) bool {
 	if !isSubset(wants.Roots, has.Roots) || !isSubset(has.Targets, wants.Targets) {
 		return true
 	}
+	if !slices.EqualFunc(wants.Tenants, has.Tenants, (*source.Tenants).Equal) {
+		return true
+	}
 	for table, want := range wants.Reads {
 		if reads, ok := has.Reads[table]; !ok || !reads.All && (want.All || !isSubset(want.Columns, reads.Columns)) {
 			return true
@@ -234,31 +244,47 @@ func (t *Tracker) HandleMissedChanges(ctx context.Context, capturedBefore []sour
 	if tracked := t.tracked.Load(); tracked != nil && len(gaps) > 0 {
 		tracked.memory.missed.Store(true)
 	}
-	requested := map[string]bool{} // by group
-	for _, g := range gaps {
-		// The rows that existed before the table was first captured are also reported as missed
-		// changes. Ignore them for a generation that has not begun loading, because it will read
-		// the current rows anyway.
-		first, keep := g.Cause == source.CauseInitialSnapshot || !isCaptured(capturedBefore, g.Table), t.matchesConfiguredTableRule(g.Table)
-		for i := range generations {
-			gen := &generations[i]
-			if first && !gen.Started {
-				continue
-			}
-			keep = keep || gen.Table == g.Table
-			if requested[gen.Group] || !slices.ContainsFunc(tableDependenciesOf(t.cfg.Router, gen), func(e *tableDependency) bool { return e.table == g.Table }) {
-				continue
-			}
-			requested[gen.Group] = true
-			if err := t.cfg.Records.RequestReconciliation(ctx, gen, "changes to "+g.Table+" may have been missed", source.Commit{}); err != nil {
-				return nil, err
-			}
+
+	captured := make(map[string]bool, len(capturedBefore))
+	for _, c := range capturedBefore {
+		captured[c.Table] = true
+	}
+
+	// The rows that existed before a table was first captured are also reported as missed changes.
+	// A generation that has not begun loading will read those rows anyway.
+	concerns := func(gen *Generation, g source.Gap) bool {
+		return gen.Started || g.Cause != source.CauseInitialSnapshot && captured[g.Table]
+	}
+
+	for i := range generations {
+		gen := &generations[i]
+		if err := t.reconcileAfterGaps(ctx, gen, slicesx.Filter(gaps, func(g source.Gap) bool { return concerns(gen, g) })); err != nil {
+			return nil, err
 		}
-		if keep {
+	}
+
+	for _, g := range gaps {
+		isRoot := func(gen Generation) bool { return concerns(&gen, g) && gen.nameOf(g.Table) == gen.Table }
+		if t.matchesConfiguredTableRule(g.Table) || slices.ContainsFunc(generations, isRoot) {
 			needBackfill = append(needBackfill, g)
 		}
 	}
 	return needBackfill, nil
+}
+
+// reconcileAfterGaps requests one pass for those of the gaps that are in a generation's joined tables.
+func (t *Tracker) reconcileAfterGaps(ctx context.Context, gen *Generation, gaps []source.Gap) error {
+	joined := slicesx.Map(tableDependenciesOf(t.cfg.Router, gen), func(e *tableDependency) string { return e.table })
+	gaps = slicesx.Filter(gaps, func(g source.Gap) bool { return slices.Contains(joined, gen.nameOf(g.Table)) })
+	if len(gaps) == 0 {
+		return nil
+	}
+
+	scope := gen.scopeOf(gaps[0].Table)
+	for _, g := range gaps[1:] {
+		scope = scope.Union(gen.scopeOf(g.Table))
+	}
+	return t.cfg.Records.RequestReconciliation(ctx, gen, "changes to "+gaps[0].Table+" may have been missed", source.Commit{}, scope)
 }
 
 // BeginTracking implements pipeline.Dependents. It sets up the mapping from row changes to
@@ -328,7 +354,7 @@ func (t *Tracker) watchGenerations(ctx context.Context) error {
 }
 
 func sameGeneration(a, b Generation) bool {
-	return a.Group == b.Group && reflect.DeepEqual(a.Trace, b.Trace)
+	return a.Group == b.Group && a.Tenants.Equal(b.Tenants) && reflect.DeepEqual(a.Trace, b.Trace)
 }
 
 // awaitQueryAnalysis waits briefly until it is known which tables the queries of new generations

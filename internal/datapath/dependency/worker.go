@@ -84,7 +84,12 @@ func (w *worker) waitForNewJobOrDeadline(ctx context.Context, until time.Time) {
 // query. It then removes j and the earlier jobs of j's group, which the request makes unnecessary.
 func (w *worker) replaceJobsWithReconciliation(ctx context.Context, j *job, why string) error {
 	gen := &j.group.gen.Generation
-	if err := w.records.RequestReconciliation(ctx, gen, why, j.commits[len(j.commits)-1]); err != nil {
+	scope := j.scope
+	if e := j.group.edge; e != nil {
+		scope = gen.scopeOf(e.table)
+	}
+
+	if err := w.records.RequestReconciliation(ctx, gen, why, j.commits[len(j.commits)-1], scope); err != nil {
 		return fmt.Errorf("requesting a reconciliation pass for store %s: %w", gen.Store, err)
 	}
 	w.queue.removeJobAndEarlierInGroup(j)
@@ -245,7 +250,7 @@ func (w *worker) runLookupQuery(ctx context.Context, finder source.Finder, l *lo
 	defer cancel()
 	limited, elapsed := source.WithStopwatch(limited)
 	e := l.edge
-	err := finder.Find(limited, e.gen.Table, e.lookup, rows, func(keys [][]source.Value) error {
+	err := finder.Find(limited, e.root, e.lookup, rows, func(keys [][]source.Value) error {
 		defer func(since time.Time) { l.took -= time.Since(since) }(time.Now())
 		l.found += len(keys)
 		if l.isLarge() { // the rows may change again before the lookup ends
@@ -297,7 +302,7 @@ func (w *worker) appendMessages(l *lookup, keys [][]source.Value) (err error) {
 	to.building.Lock()
 	defer to.building.Unlock()
 	for _, key := range keys {
-		if w.messages, err = to.workerBuilder.AppendUpdateForKey(w.messages, &w.buf, cause, key); err != nil {
+		if w.messages, err = l.edge.workerBuilder.AppendUpdateForKey(w.messages, &w.buf, cause, key); err != nil {
 			return err
 		}
 	}

@@ -26,7 +26,7 @@ func (r *Router) CapturedTableNames() (wanted [][2]string) {
 	if n := r.needs.Load(); n != nil {
 		for _, root := range n.Roots {
 			schema, table := source.SplitName(root)
-			wanted = append(wanted, [2]string{schema, table})
+			wanted = append(wanted, [2]string{plain(schema), table})
 		}
 	}
 	return wanted

@@ -58,7 +58,14 @@ func DocumentFields(row []source.Field, column string) ([]source.Field, error) {
 		return nil, fmt.Errorf("column %s is not a JSON object", column)
 	}
 
-	fields := make([]source.Field, 0, len(members))
+	fields := make([]source.Field, 0, len(members)+1)
+	if tenant := row[0]; tenant.Tenant {
+		if _, clashes := members[tenant.Name]; clashes {
+			return nil, fmt.Errorf("column %s has a member %s, like the field for the tenant", column, tenant.Name)
+		}
+		fields = append(fields, tenant)
+	}
+
 	for _, name := range slices.Sorted(maps.Keys(members)) {
 		fields = append(fields, source.Field{Name: name, Value: source.Value{Kind: source.Text, Bytes: members[name]}, As: source.JSON})
 	}

@@ -49,7 +49,7 @@ func (r *Router) WantedColumns(table string, available, primaryKey []string) ([]
 	if rule == nil {
 		return nil, fmt.Errorf("choosing columns of %s: no table rule matches the table", table)
 	}
-	if _, err := r.topicName(table, rule); err != nil && !rule.Unpublished {
+	if _, err := r.topicName(table, rule); err != nil && !rule.Unpublished && !rule.catchAll {
 		return nil, err
 	}
 

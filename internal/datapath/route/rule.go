@@ -76,7 +76,9 @@ type rule struct {
 	fixedTopic bool // see HasFixedTopic
 	// joinOnly is set for a table that is captured only because a store's SQL query joins it.
 	// Its own rows are never published, so it needs neither a message key nor payload columns.
-	joinOnly bool
+	joinOnly  bool
+	catchAll  bool // see NewWithCatchAllRule
+	ofTenants bool // see defaultTenantRule
 }
 
 func compileRules(configured []Rule) []*rule {

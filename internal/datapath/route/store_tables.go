@@ -1,6 +1,7 @@
 package route
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"slices"
@@ -33,7 +34,9 @@ func DelayRuleForStoreTables(cluster string) DelayRule {
 // NewWithCatchAllRule returns a router that applies DefaultRuleForStoreTables to every table
 // without a configured rule. Such a router is used for loading documents.
 func NewWithCatchAllRule(cluster, pipeline string, rules []Rule, enc Encoding) (*Router, error) {
-	return New(pipeline, append(slices.Clip(rules), DefaultRuleForStoreTables(cluster)), enc)
+	r, err := New(pipeline, append(slices.Clip(rules), DefaultRuleForStoreTables(cluster)), enc)
+	r.rules[len(rules)].catchAll = true
+	return r, err
 }
 
 // StoreRequirements lists the tables and columns that a pipeline must capture for its stores, in
@@ -43,6 +46,9 @@ type StoreRequirements struct {
 	Rule  Rule                    // for the Roots: see DefaultRuleForStoreTables
 	Roots []string                // the tables that have a document for each row
 	Reads map[string]source.Reads // by table, the columns whose changes are followed
+	// Tenants are those of the stores. In the other fields, a name such as tenant_*.products stands
+	// for that table of all tenants.
+	Tenants []*source.Tenants
 	// Released lists the tables that were captured only for stores, and that no store needs any
 	// more. The pipeline stops capturing them, as if they had a skip rule.
 	Released []string
@@ -57,6 +63,8 @@ type storeRules struct {
 	StoreRequirements
 
 	root, other *rule
+	tenantRoots map[string]*rule // by their names in Roots
+	patterns    []string         // see isFormerTenantTable
 }
 
 // SetTablesNeededByStores replaces the set of tables and columns that are captured for stores. Call
@@ -65,7 +73,15 @@ type storeRules struct {
 func (r *Router) SetTablesNeededByStores(n StoreRequirements) {
 	rules := compileRules([]Rule{n.Rule, {Match: "*.*", Unpublished: true}})
 	rules[1].joinOnly = true
-	r.needs.Store(&storeRules{StoreRequirements: n, root: rules[0], other: rules[1]})
+	compiled := &storeRules{StoreRequirements: n, root: rules[0], other: rules[1], tenantRoots: map[string]*rule{}, patterns: n.tenantPatterns()}
+
+	for _, table := range n.Roots {
+		if slices.ContainsFunc(n.Tenants, func(t *source.Tenants) bool { return t.Owns(table) }) {
+			compiled.tenantRoots[table] = compileRules([]Rule{defaultTenantRule(n.Rule, table)})[0]
+			compiled.tenantRoots[table].ofTenants = true
+		}
+	}
+	r.needs.Store(compiled)
 }
 
 // ruleForStoreOnlyTable returns the rule of a table that only stores need, or nil if no store needs
@@ -76,13 +92,16 @@ func (r *Router) ruleForStoreOnlyTable(table string) *rule {
 		return nil
 	}
 
-	if slices.Contains(n.Roots, table) {
-		return n.root
+	var found *rule
+	for _, name := range n.namesOf(table) {
+		if slices.Contains(n.Roots, name) {
+			return cmp.Or(n.tenantRoots[name], n.root)
+		}
+		if _, read := n.Reads[name]; read {
+			found = n.other
+		}
 	}
-	if _, read := n.Reads[table]; read {
-		return n.other
-	}
-	return nil
+	return found
 }
 
 func (r *Router) isStoreTarget(table string) bool {
@@ -91,12 +110,16 @@ func (r *Router) isStoreTarget(table string) bool {
 }
 
 // IsNoLongerNeededByStores reports whether a table stopped being captured because the stores
-// changed. There are two cases:
+// changed. There are three cases:
 //   - The table was captured only for stores, and no store reads it any more.
+//   - The table's schema is no longer among a store's tenants.
 //   - A store now writes to the table, which excludes the table from wildcard rules.
 func (r *Router) IsNoLongerNeededByStores(table string) bool {
 	n := r.needs.Load()
-	return n != nil && slices.Contains(n.Released, table) || r.isStoreTarget(table) && !r.Captures(table)
+	if n == nil {
+		return false
+	}
+	return slices.Contains(n.Released, table) || (r.isStoreTarget(table) || n.isFormerTenantTable(table)) && !r.Captures(table)
 }
 
 // HasRules reports whether any configured rule captures tables.
@@ -111,8 +134,10 @@ func (r *Router) ColumnsReadByStores(table string, columns []string) []string {
 		return nil
 	}
 
-	reads := n.Reads[table]
-	return slices.DeleteFunc(slices.Clone(columns), func(name string) bool { return !reads.All && !slices.Contains(reads.Columns, name) })
+	names := n.namesOf(table)
+	return slicesx.Filter(columns, func(column string) bool {
+		return slices.ContainsFunc(names, func(name string) bool { return n.Reads[name].All || slices.Contains(n.Reads[name].Columns, column) })
+	})
 }
 
 // IsCapturedOnlyForStores implements source.StoreSelector. It reports whether a table is captured

@@ -163,8 +163,13 @@ func (c *combiner) combine(first *smallWrite, abort func()) *combinedWrite {
 // ahead of the backlog. group is the name of the generation's consumer group.
 func (h *Handler) Tail(ctx context.Context, read overtake.TailFunc, options tail.Options, group string) {
 	err := h.smallTxns.Follow(ctx, read, options, func(m *kafkasync.Message) bool {
+		id, owner, ok := h.documentOf(m)
+		if owner != "" { // package overtake compares keys with the IDs that are being written
+			m.Table, m.Key = h.cfg.Definition.Table, []byte(id)
+		}
+
 		m.Value = nil
-		return m.Table == h.cfg.Definition.Table && (m.For == "" || m.For == group)
+		return ok && (m.For == "" || m.For == group)
 	})
 	if err != nil { // not fatal: the consumer reports Kafka errors
 		h.cfg.Logger.WarnContext(ctx, "the store temporarily cannot prioritize small transactions over its backlog; "+

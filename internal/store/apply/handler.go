@@ -70,6 +70,10 @@ func isBackfill(batch []kafkasync.Message) bool { return 2*countBackfilled(batch
 // applyBatch applies a batch and the messages that it merges into the batch. A retry continues
 // where the last attempt has failed.
 func (h *Handler) applyBatch(ctx context.Context, cursor *group.Cursor, batch []kafkasync.Message) error {
+	if h.cfg.Definition.Tenants != nil && h.keyForm() == "" {
+		return errNoKeyForm
+	}
+
 	w, retry := cursor.State.(*work)
 	if !retry {
 		w = &work{Handler: h, cursor: cursor, partition: batch[0].Partition, offset: batch[0].Offset}
@@ -102,8 +106,8 @@ func (h *Handler) applyBatch(ctx context.Context, cursor *group.Cursor, batch []
 		}
 	}
 
-	if w.sweep > h.cfg.state().Sweep || w.reconcileReason != "" {
-		return h.cfg.Leader.Send(ctx, record.Event{Generation: h.cfg.Generation, Sweep: w.sweep, RequestPass: w.reconcileReason})
+	if w.sweep > h.cfg.state().Sweep || w.reconcileReason != "" || w.tenants != nil {
+		return h.cfg.Leader.Send(ctx, record.Event{Generation: h.cfg.Generation, Sweep: w.sweep, RequestPass: w.reconcileReason, Tenants: w.tenants})
 	}
 	return nil
 }
@@ -278,8 +282,9 @@ func (h *Handler) markRepeats(w *work, added []*pendingDoc, messages []kafkasync
 
 	counted := map[*pendingDoc]bool{}
 	for i := range messages {
-		d := w.byID[string(messages[i].Key)]
-		if d == nil || messages[i].Delayed != 0 || counted[d] {
+		id, _, ok := h.documentOf(&messages[i])
+		d := w.byID[id]
+		if !ok || d == nil || messages[i].Delayed != 0 || counted[d] {
 			continue
 		}
 

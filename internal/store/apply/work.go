@@ -7,6 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/consumer"
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
+	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/internal/store/write"
 	"github.com/kafkasync/kafkasync/source"
@@ -34,6 +35,8 @@ type work struct {
 	truncate        int64           // the version of the last truncate; 0 if there is none
 	sweep           int64           // the highest sweep (Message.Sweep); 0 if none
 	reconcileReason string          // why a reconciliation is needed; "" if none is
+
+	tenants *record.TenantEvent // see addTenantMessage; may be nil
 }
 
 // pendingDoc is a document that is yet to be loaded and written.
@@ -63,41 +66,55 @@ func (w *work) add(messages []kafkasync.Message) {
 	var from *unfinished
 	for i := range messages {
 		m := &messages[i]
-		// Several tables may share the topic.
-		if m.Table != w.cfg.Definition.Table || m.Pipeline != w.cfg.Definition.Pipeline {
+		id, owner, ok := w.documentOf(m)
+		switch {
+		case !ok:
 			continue
+		case owner != "":
+			w.addTenantMessage(m, owner)
+		case w.cfg.Definition.Tenants == nil:
+			w.addDeletes(m)
 		}
 		if m.Op == kafkasync.Truncated {
-			w.truncate = max(w.truncate, consumer.Version(m))
-			if w.cfg.state().QueryReadsChildTables() {
-				w.reconcileReason = m.Table + " was truncated, and its inheriting tables may still have rows"
-			}
 			continue
 		}
-		// A backfill's last message requests a sweep of the documents that were not resent.
-		// Reconcile instead if that sweep would delete too much: a backfill for all consumers does
-		// not resend the rows of child tables (INHERITS), and a write-only target sweeps without
-		// checking the database.
-		if m.Sweep > 0 && m.For == "" && w.cfg.WriteOnly && w.cfg.state().QueryReadsChildTables() {
-			w.reconcileReason = m.Table + " was backfilled without its inheriting tables"
-		} else {
-			w.sweep = max(w.sweep, m.Sweep)
-		}
+
 		if last := len(w.commits) - 1; m.Pos != "" && (last < 0 || w.commits[last].Pos != m.Pos || w.commits[last].Xid != m.Xid) {
 			w.commits = append(w.commits, source.Commit{Pos: m.Pos, Xid: m.Xid, At: w.committedAt(m)})
 		}
-		d := w.byID[string(m.Key)]
+		d := w.byID[id]
 		if d == nil {
 			if from == nil {
 				from = new(w.newUnfinished(m))
 			}
-			d = &pendingDoc{id: string(m.Key), from: from}
+			d = &pendingDoc{id: id, from: from}
 			w.insert(d)
 		}
 		d.version = max(d.version, consumer.Version(m))
 		if m.Op == kafkasync.Refreshed {
 			d.backfilled++
 		}
+	}
+}
+
+// addDeletes notes a message's truncate or sweep, if it has one.
+func (w *work) addDeletes(m *kafkasync.Message) {
+	if m.Op == kafkasync.Truncated {
+		w.truncate = max(w.truncate, consumer.Version(m))
+		if w.cfg.state().QueryReadsChildTables() {
+			w.reconcileReason = m.Table + " was truncated, and its inheriting tables may still have rows"
+		}
+		return
+	}
+
+	// A backfill's last message requests a sweep of the documents that were not resent.
+	// Reconcile instead if that sweep would delete too much: a backfill for all consumers does
+	// not resend the rows of child tables (INHERITS), and a write-only target sweeps without
+	// checking the database.
+	if m.Sweep > 0 && m.For == "" && w.cfg.WriteOnly && w.cfg.state().QueryReadsChildTables() {
+		w.reconcileReason = m.Table + " was backfilled without its inheriting tables"
+	} else {
+		w.sweep = max(w.sweep, m.Sweep)
 	}
 }
 
@@ -176,7 +193,7 @@ func unavailableAmong(docs []*pendingDoc, err error) []*pendingDoc {
 // endsWithDeletes reports whether a truncate or sweep follows the documents. No message is done
 // before that.
 func (w *work) endsWithDeletes() bool {
-	return w.truncate > 0 || w.sweep > 0 || w.reconcileReason != ""
+	return w.truncate > 0 || w.sweep > 0 || w.reconcileReason != "" || w.tenants != nil
 }
 
 func (w *work) isStopping() bool {

@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/internal/store/write"
+	"github.com/kafkasync/kafkasync/source/tenant"
 )
 
 // Config holds what the scans of one generation need.
@@ -139,12 +140,14 @@ func stateOfLoadedDocument(d *target.Document, rejected map[string]error) docume
 }
 
 // loadExpectedHashes runs the store's query for the given IDs, and returns comparisons in which
-// only the field want is set.
+// only the field want is set. It omits the documents of failing tenants.
 func loadExpectedHashes(ctx context.Context, l *write.Loader, ids []string) (map[string]comparison, error) {
 	pairs := make(map[string]comparison, len(ids))
 	return pairs, l.Load(ctx, target.NewDocuments(ids, 0), func(loaded []target.Document, rejected map[string]error) error {
 		for i := range loaded {
-			pairs[loaded[i].ID] = comparison{want: stateOfLoadedDocument(&loaded[i], rejected)}
+			if id := loaded[i].ID; !tenant.IsFailure(rejected[id]) {
+				pairs[id] = comparison{want: stateOfLoadedDocument(&loaded[i], rejected)}
+			}
 		}
 		return nil
 	})
@@ -189,7 +192,9 @@ func (s *scan) compareQueryWithTarget(ctx context.Context, ids []string) (map[st
 	return pairs, s.cfg.Loader.Load(ctx, target.NewDocuments(ids, 0), func(loaded []target.Document, rejected map[string]error) error {
 		stored, err := readStates(ctx, s.cfg.view(), target.IDs(loaded))
 		for i := range loaded {
-			pairs[loaded[i].ID] = comparison{want: stateOfLoadedDocument(&loaded[i], rejected), got: stored[loaded[i].ID]}
+			if id := loaded[i].ID; !tenant.IsFailure(rejected[id]) {
+				pairs[id] = comparison{want: stateOfLoadedDocument(&loaded[i], rejected), got: stored[id]}
+			}
 		}
 		return err
 	})

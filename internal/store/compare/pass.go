@@ -31,6 +31,7 @@ type reconciliation struct {
 	targetCount int64              // documents in the target; recounted before each repair
 	drift       *record.Drift      // includes this pass's findings; nil if there are none
 	audit       audit
+	tenants     tenantGuard
 
 	suspects map[string]comparison // the documents that seemed to differ
 	// blockedDeletes is the set of documents whose deletion the delete guard has blocked, so
@@ -114,7 +115,11 @@ func (r *Reconciler) startOrResumeReconciliation(ctx context.Context, passes *re
 		// store might never finish that phase, and so never scan its table again.
 		if current.Walked || current.IsRoutineDriftCheck() && r.cfg.Pacers.routine == nil {
 			end := &record.ReconciliationEvent{ID: current.ID, Began: current.Began, Progress: &current.PassProgress, Ended: true, Aborted: true}
-			return r.cfg.Leader.Send(ctx, record.Event{Generation: r.cfg.Generation, Pass: end, RequestPass: current.Why})
+			abort := record.Event{Generation: r.cfg.Generation, Pass: end}
+			if current.Only == nil { // the abort keeps the request, but not under a leader of an earlier release
+				abort.RequestPass = current.Why
+			}
+			return r.cfg.Leader.Send(ctx, abort)
 		}
 		r.reconciliation = newReconciliation(r.cfg, passes, count)
 	}
@@ -129,7 +134,7 @@ func (r *Reconciler) startOrResumeReconciliation(ctx context.Context, passes *re
 func newReconciliation(cfg *Config, passes *record.ReconciliationState, count int64) *reconciliation {
 	current, now := passes.Current, time.Now()
 	p := &reconciliation{
-		scan: scan{cfg: cfg, cursor: current.Cursor}, stored: *current, progress: current.PassProgress, guard: passes.Guard,
+		scan: scan{cfg: cfg.withScope(current.TenantScope), scope: current.TenantScope, cursor: current.Cursor}, stored: *current, progress: current.PassProgress, guard: passes.Guard,
 		suspects: map[string]comparison{}, blockedDeletes: map[string]bool{}, repairedAt: now, savedAt: now, unthrottled: newScanPacer(1),
 	}
 	p.pacer, p.guard.Peak = p.currentPacer, max(p.guard.Peak, count)
@@ -203,7 +208,7 @@ func (p *reconciliation) compareAndRepairAllDocuments(ctx context.Context) error
 	if err := p.recheckAndRepairMismatches(ctx); err != nil {
 		return err
 	}
-	if r := &p.progress; r.Written+r.Deleted > 0 {
+	if r := &p.progress; r.Written+r.Deleted+r.Dropped > 0 {
 		p.cfg.Logger.DebugContext(ctx, "a reconciliation pass has ended", "checked", r.Checked, "written", r.Written, "deleted", r.Deleted)
 	}
 	return p.saveProgress(ctx, true)

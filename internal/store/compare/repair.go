@@ -48,6 +48,9 @@ func (p *reconciliation) repairMismatches(ctx context.Context) error {
 	if err := p.recountDocumentsOnPrimary(ctx); err != nil {
 		return err
 	}
+	if err := p.guardTenants(ctx); err != nil {
+		return err
+	}
 	for ids := range slices.Chunk(slices.Sorted(maps.Keys(p.suspects)), write.MaxKeys) {
 		if err := p.runRecheckQuery(ctx, func(ctx context.Context) (int, error) {
 			return len(ids), p.repair(ctx, target.NewDocuments(ids, version))
@@ -138,22 +141,23 @@ func (p *reconciliation) repairChangingDocuments(ctx context.Context, changed []
 // exceed the delete guard, it skips the deletes and counts them in progress.Held.
 func (p *reconciliation) writeWithinDeleteLimit(ctx context.Context, docs []target.Document, rejected map[string]error, stored map[string]documentState) error {
 	isDelete := func(d target.Document) bool { return d.Body == nil && rejected[d.ID] == nil }
-	var deletes, inserts int64
+	docs = p.withhold(docs, func(d target.Document) bool { return isDelete(d) && p.tenants.isWithheld(&d) })
+
+	var deletes, drops, inserts int64
 	for _, d := range docs {
-		if isDelete(d) {
+		switch {
+		case isDelete(d) && p.isDrop(d.ID):
+			drops++
+		case isDelete(d):
 			deletes++
-		} else if !stored[d.ID].exists {
+		case !stored[d.ID].exists:
 			inserts++
 		}
 	}
 	if deletes > 0 && !p.passesDeleteGuard(deletes, inserts) {
-		for _, d := range docs {
-			if isDelete(d) && len(p.blockedDeletes) < maxSuspects {
-				p.blockedDeletes[d.ID] = true
-			}
-		}
-		docs, p.progress.Held, deletes = slices.DeleteFunc(docs, isDelete), p.progress.Held+deletes, 0
+		docs, deletes = p.withhold(docs, func(d target.Document) bool { return isDelete(d) && !p.isDrop(d.ID) }), 0
 	}
+
 	if err := p.cfg.Writer.WriteLoaded(ctx, docs, rejected); err != nil {
 		if errors.Is(err, write.ErrSlowTarget) { // docs are not the loader's, so the whole repair is retried
 			return write.ErrSlowTarget
@@ -165,8 +169,27 @@ func (p *reconciliation) writeWithinDeleteLimit(ctx context.Context, docs []targ
 			p.progress.Written++
 		}
 	}
-	p.progress.Deleted, p.guard.Deleted, p.targetCount = p.progress.Deleted+deletes, p.guard.Deleted+deletes, p.targetCount+inserts-deletes
+
+	p.progress.Deleted += deletes
+	p.progress.Dropped += drops
+	p.guard.Deleted += deletes
+	p.targetCount += inserts - deletes - drops
 	return nil
+}
+
+// withhold removes the deletes that a guard blocks from docs, and counts them.
+func (p *reconciliation) withhold(docs []target.Document, isBlocked func(target.Document) bool) []target.Document {
+	return slices.DeleteFunc(docs, func(d target.Document) bool {
+		if !isBlocked(d) {
+			return false
+		}
+
+		p.progress.Held++
+		if len(p.blockedDeletes) < maxSuspects {
+			p.blockedDeletes[d.ID] = true
+		}
+		return true
+	})
 }
 
 // passesDeleteGuard reports whether the deletes stay within the delete guard.
@@ -177,7 +200,9 @@ func (p *reconciliation) passesDeleteGuard(deletes, inserts int64) bool {
 	if p.cfg.Leader.CachedState().Ephemeral {
 		return true
 	}
-	if p.tableScanned {
+	if p.tableScanned && p.cfg.Loader.Tenants() != nil {
+		deletes = max(deletes, p.orphansOfTenants())
+	} else if p.tableScanned {
 		return p.guard.AllowsDeleting(max(deletes, p.targetCount-p.progress.Checked), p.progress.Checked)
 	}
 	return p.guard.AllowsDeleting(deletes, p.targetCount+inserts-deletes)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/write"
+	"github.com/kafkasync/kafkasync/source"
 )
 
 // scan compares all documents in a target with the store's query, for 'store verify' or for
@@ -24,6 +25,7 @@ type scan struct {
 	cfg          *Config
 	pacer        func() *pacer // a function, because a pass speeds up when it finds drift
 	work         atomic.Int64  // see record.PassProgress.Work
+	scope        source.TenantScope
 	cursor       string
 	tableScanned bool
 	matchedSums  idChecksums  // of the documents that both the query and the target have
@@ -207,7 +209,7 @@ func (s *scan) listTargetIDs(ctx context.Context, each func(ids []string) error)
 	began := time.Now()
 	return s.cfg.view().ListBelow(ctx, math.MaxInt64, func(ids []string) error {
 		s.recordTimeSpentOnTarget(began, 0)
-		err := each(ids)
+		err := each(s.inScope(ids))
 		if err == nil && s.pacer().background {
 			err = s.pacer().awaitTurn(ctx)
 		}
@@ -264,7 +266,9 @@ func (s *scan) findOrphanedDocuments(ctx context.Context, each func(map[string]c
 			return err
 		}
 		for id, got := range stored {
-			pairs[id] = comparison{want: pairs[id].want, got: got}
+			if pair, loaded := pairs[id]; loaded {
+				pairs[id] = comparison{want: pair.want, got: got}
+			}
 		}
 		return each(pairs)
 	})

@@ -177,7 +177,8 @@ func (v *verification) confirmMismatches(ctx context.Context) error {
 	// target's count minus the query's count. That misses rows deleted after the table scan, so use
 	// at least r.Extra, the number confirmed so far.
 	extra, guard := max(r.Extra, v.targetCount-r.Checked), v.cfg.state().Passes.CurrentDeleteGuard(time.Now(), v.targetCount)
-	if v.withheld = r.Automatic && r.Extra > 0 && !guard.AllowsDeleting(extra, v.targetCount-extra); v.withheld {
+	allowed := v.cfg.Loader.Tenants() == nil && guard.AllowsDeleting(extra, v.targetCount-extra) // only a pass guards each tenant
+	if v.withheld = r.Automatic && r.Extra > 0 && !allowed; v.withheld {
 		ids = slices.DeleteFunc(ids, func(id string) bool { return !v.suspects[id].want.exists })
 	}
 	clear(v.suspects)
@@ -250,7 +251,7 @@ type audit struct {
 
 // newAudit audits only a pass of which this process sees every document.
 func newAudit(v *record.Verification, pass *record.ReconciliationRun) audit {
-	if v.Unrepaired() <= 0 || pass.Cursor != "" {
+	if v.Unrepaired() <= 0 || pass.Cursor != "" || pass.Only != nil {
 		return audit{}
 	}
 	return audit{v.ID, map[string]comparison{}}

@@ -42,7 +42,8 @@ type Config struct {
 	Separator string // between the alias and the time in the name of an index; default: "-"
 	AWSRegion string // if set, requests are signed with AWS IAM credentials
 
-	Vectors []string // the fields under embed
+	Vectors     []string // the fields under embed
+	TenantField string   // "" unless the store has tenants
 
 	// Columns returns the columns of the store's query, from which the mapping is derived. If it is
 	// nil, the engine guesses all types.

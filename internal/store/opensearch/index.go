@@ -95,6 +95,7 @@ func (x *Index) Create(ctx context.Context, generation string, owner target.Owne
 	body := x.buildCreateIndexBody()
 	mappings := ensureChildObject(body, "mappings")
 	addColumnTypeTemplates(mappings, columns)
+	x.mapTenantField(mappings)
 	ensureChildObject(mappings, "properties")["kafkasync"] = x.metadataMapping()
 	ensureChildObject(mappings, "_meta")["kafkasync"] = meta{}
 	ensureChildObject(mappings, "_meta")[ownerKey] = owner

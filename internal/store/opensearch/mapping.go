@@ -73,6 +73,15 @@ func addColumnTypeTemplates(mappings map[string]any, columns []source.ResultColu
 	}
 }
 
+// mapTenantField makes the tenant a keyword, unless the settings file maps it. As text, a filter for
+// the tenant acme would also match acme-labs.
+func (x *Index) mapTenantField(mappings map[string]any) {
+	properties := ensureChildObject(mappings, "properties")
+	if field := x.client.cfg.TenantField; field != "" && properties[field] == nil {
+		properties[field] = map[string]any{"type": "keyword"}
+	}
+}
+
 // isColumnTypeTemplate reports whether an element of dynamic_templates is from
 // addColumnTypeTemplates.
 func isColumnTypeTemplate(template any) bool {
@@ -89,7 +98,11 @@ func InitialIndexSettingsJSON(columns []source.ResultColumn, vectors ...VectorFi
 	var lines []string
 	settings := "{}"
 	for _, c := range columns {
-		if mapping := fieldMapping(c.Type); mapping != "" {
+		mapping := fieldMapping(c.Type)
+		if c.Tenant {
+			mapping = `{"type": "keyword"}`
+		}
+		if mapping != "" {
 			lines = append(lines, fmt.Sprintf("\n      %s: %s", quoteJSON(c.Name), mapping))
 		}
 	}
@@ -135,6 +148,9 @@ func (x *Index) CheckMapping(ctx context.Context) ([]kafkasync.Finding, error) {
 				if declared["type"] == mapped || index.hasColumnTypeTemplate(c.Name) {
 					f.Fix = `map the field as {"type": "double"} in the settings file; or cast the column to an integer in the query`
 				}
+			case c.Tenant && mapped == "text":
+				f.What, f.Why = f.What+"but it names the tenant", "a filter for the tenant acme also matches the documents of acme-labs"
+				f.Fix = `map the field as {"type": "keyword"} in the settings file`
 			case c.Type == source.TypeText && mapped == "date" && declared == nil && !index.hasColumnTypeTemplate(c.Name):
 				f.What, f.Why = f.What+"but the column is text", "a document is rejected if this field contains text that is not a date"
 			default:

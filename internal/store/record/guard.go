@@ -74,7 +74,7 @@ func (p *ReconciliationState) CurrentDeleteGuard(now time.Time, documents int64)
 // forgets the deletes that the limit has blocked.
 func (p *ReconciliationState) resetDeleteGuard(now time.Time) {
 	p.Guard = DeleteGuard{Since: now}
-	for _, one := range []*ReconciliationRun{p.Last, p.Current} {
+	for _, one := range []*ReconciliationRun{p.Last, p.Partial, p.Current} {
 		if one != nil {
 			one.Held = 0
 		}

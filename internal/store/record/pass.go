@@ -1,6 +1,7 @@
 package record
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/kafkasync/kafkasync/source"
@@ -23,6 +24,8 @@ type ReconciliationState struct {
 
 	Current *ReconciliationRun `json:"current,omitempty"` // nil between passes
 	Last    *ReconciliationRun `json:"last,omitempty"`    // the last complete pass
+	// Partial is the last pass over only some tenants, which says nothing about the others.
+	Partial *ReconciliationRun `json:"partial,omitempty"`
 	// Rewritten is the start time of the last completed reconciliation that rewrote
 	// nondeterministic documents, such as those that contain now(). See ReconciliationRun.Rewrite.
 	Rewritten time.Time   `json:"rewritten,omitzero"`
@@ -37,6 +40,8 @@ type Request struct {
 	Pos       string    `json:"pos,omitempty"`
 	Xid       uint32    `json:"xid,omitempty"`
 	Committed time.Time `json:"committed,omitzero"`
+
+	source.TenantScope
 }
 
 // CommitsToAwait returns the transactions that must be visible to queries before the requested
@@ -72,7 +77,8 @@ type PassProgress struct {
 	Checked int64 `json:"checked,omitempty"` // documents that the query returns
 	Written int64 `json:"written,omitempty"`
 	Deleted int64 `json:"deleted,omitempty"`
-	Held    int64 `json:"held,omitempty"` // deletes that the DeleteGuard has withheld
+	Dropped int64 `json:"dropped,omitempty"` // deletes for emptied tenants, which no guard counts
+	Held    int64 `json:"held,omitempty"`    // deletes that the DeleteGuard has withheld
 	// Unstable counts the documents for which two runs of the query returned different content, as
 	// happens with now(). UnstableField names one of the fields that differed.
 	Unstable      int64  `json:"unstable,omitempty"`
@@ -112,16 +118,26 @@ const (
 // is not zero, the comparison waits until queries can see that transaction. Requests that arrive
 // before the comparison starts are merged into one.
 func (gen *Generation) RequestReconciliation(why string, commit source.Commit) {
+	gen.RequestPass(why, commit, source.TenantScope{})
+}
+
+// RequestPass is like RequestReconciliation, for the documents in a scope.
+func (gen *Generation) RequestPass(why string, commit source.Commit, scope source.TenantScope) {
 	if gen.Definition.Queue { // a queue holds no documents to compare
 		return
 	}
 	if current := gen.Passes.Current; current != nil && current.IsRoutineDriftCheck() { // it could take hours
 		gen.Passes.AbortCurrentRun()
 	}
-	if gen.Passes.Requested != nil && commit.Pos == "" && commit.Xid == 0 {
-		return
+
+	request := Request{Why: why, Pos: commit.Pos, Xid: commit.Xid, Committed: commit.At, TenantScope: scope}
+	if pending := gen.Passes.Requested; pending != nil {
+		if commit.Pos == "" && commit.Xid == 0 {
+			request = *pending
+		}
+		request.TenantScope = pending.Union(scope)
 	}
-	gen.Passes.Requested = &Request{Why: why, Pos: commit.Pos, Xid: commit.Xid, Committed: commit.At}
+	gen.Passes.Requested = &request
 }
 
 // IsRoutineDriftCheck reports whether the pass runs only as a routine check for stale documents
@@ -131,8 +147,10 @@ func (p *ReconciliationRun) IsRoutineDriftCheck() bool { return p.Why == "" }
 // AbortCurrentRun ends the running reconciliation without a result. The next reconciliation gets
 // the same ID. If the aborted one had been requested, that request becomes pending again.
 func (p *ReconciliationState) AbortCurrentRun() {
-	if p.Requested == nil && !p.Current.IsRoutineDriftCheck() {
-		p.Requested = &p.Current.Request
+	if !p.Current.IsRoutineDriftCheck() {
+		request := *cmp.Or(p.Requested, &p.Current.Request)
+		request.TenantScope = request.Union(p.Current.TenantScope)
+		p.Requested = &request
 	}
 	p.Current = nil
 }
@@ -153,22 +171,47 @@ func (p *ReconciliationState) ReasonForRequestedRun() string {
 // guard is blocking deletes, reconciliation repeats, because the missing rows may come back.
 func (p *ReconciliationState) IsRunDue(now time.Time) bool {
 	wanted := p.Requested != nil || p.Regular != "" || p.DeletesAwaitingApproval() > 0
-	return wanted && p.Current == nil && (p.Last == nil || p.Repair || now.Sub(p.Last.Ended) >= MinReconciliationPause)
+	last := p.Latest()
+	if !wanted || p.Current != nil || last == nil || p.Repair {
+		return wanted && p.Current == nil
+	}
+
+	pause := MinReconciliationPause
+	if last == p.Partial { // most of its work is to list the whole target, which no share limits
+		pause = max(pause, min(last.Work, time.Minute))
+	}
+	return now.Sub(last.Ended) >= pause
+}
+
+// Latest returns the pass that has ended last, whatever its scope; nil if none has.
+func (p *ReconciliationState) Latest() *ReconciliationRun {
+	if p.Partial != nil && (p.Last == nil || p.Partial.ID > p.Last.ID) {
+		return p.Partial
+	}
+	return p.Last
+}
+
+// NeedsOnlySomeTenants reports whether each pass that is running or due is limited to some tenants.
+func (p *ReconciliationState) NeedsOnlySomeTenants() bool {
+	if p.Regular != "" || p.Repair || p.DeletesAwaitingApproval() > 0 || p.Requested != nil && p.Requested.Only == nil {
+		return false
+	}
+	return p.Current == nil || p.Current.Only != nil || p.Current.IsRoutineDriftCheck()
 }
 
 // CurrentOrNextRunID returns the ID of the running reconciliation, or of the next one if none is
 // running.
 func (p *ReconciliationState) CurrentOrNextRunID() int {
-	if p.Last == nil {
-		return 1
+	if last := p.Latest(); last != nil {
+		return last.ID + 1
 	}
-	return p.Last.ID + 1
+	return 1
 }
 
 // DeletesAwaitingApproval returns how many documents reconciliation has not deleted, because the
 // delete guard requires an operator's confirmation.
 func (p *ReconciliationState) DeletesAwaitingApproval() (n int64) {
-	for _, one := range []*ReconciliationRun{p.Last, p.Current} {
+	for _, one := range []*ReconciliationRun{p.Latest(), p.Current} {
 		if one != nil {
 			n = max(n, one.Held)
 		}
@@ -201,10 +244,23 @@ func (p *ReconciliationState) Apply(e *ReconciliationEvent, now time.Time) {
 		if p.Current = &pass; !e.Ended {
 			return
 		}
-		pass.Ended, pass.Cursor, p.Repair = now, "", false
-		if p.Current, p.Last = nil, &pass; pass.Rewrite {
-			p.Rewritten = pass.Began
-		}
+		p.endRun(&pass, now)
+	}
+}
+
+func (p *ReconciliationState) endRun(pass *ReconciliationRun, now time.Time) {
+	partial := pass.Only != nil
+	pass.Ended, pass.Cursor, pass.TenantScope = now, "", source.TenantScope{}
+	p.Current = nil
+
+	if partial {
+		p.Partial = pass
+		return
+	}
+
+	p.Last, p.Repair = pass, false
+	if pass.Rewrite {
+		p.Rewritten = pass.Began
 	}
 }
 
@@ -212,6 +268,9 @@ func (p *ReconciliationState) startRun(e *ReconciliationEvent, now time.Time) {
 	pass := &ReconciliationRun{ID: e.ID, Request: Request{Why: p.Regular}, Began: now, Rewrite: now.Sub(p.Rewritten) >= RewriteEvery}
 	if p.Requested != nil {
 		pass.Request, pass.Rewrite = *p.Requested, true
+		if !p.NeedsOnlySomeTenants() {
+			pass.Only = nil
+		}
 	} else if p.Regular == "" && p.DeletesAwaitingApproval() > 0 {
 		pass.Why = "the delete guard is withholding deletes"
 	}

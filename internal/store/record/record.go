@@ -70,6 +70,8 @@ type Definition struct {
 	Queue bool `json:"queue,omitempty"`
 	// Embeds are the settings for each embedding vector that is added to the documents.
 	Embeds []Embed `json:"embeds,omitempty"`
+	// Tenants is set if Table stands for that table of all tenants. Hash omits its exceptions.
+	Tenants *source.Tenants `json:"tenants,omitempty"`
 }
 
 // Stage is the progress of loading a generation: in an initial load, in a reindex, or after a
@@ -145,10 +147,11 @@ type Generation struct {
 	// reported them, and always nil if Definition.InPlace is set.
 	Fields []string `json:"fields,omitempty"`
 
-	Passes ReconciliationState `json:"passes,omitzero"`
-	Drift  Drift               `json:"drift,omitzero"`
-	Sample Sample              `json:"sample,omitzero"`
-	Damage Damage              `json:"damage,omitzero"`
+	Passes  ReconciliationState `json:"passes,omitzero"`
+	Drift   Drift               `json:"drift,omitzero"`
+	Sample  Sample              `json:"sample,omitzero"`
+	Damage  Damage              `json:"damage,omitzero"`
+	Tenants Tenants             `json:"tenants,omitzero"`
 	// LoadWork is the time that the process in charge (see Answer.InCharge) spent on first loading
 	// this generation. It serves as an estimate of how long a reconciliation takes.
 	LoadWork time.Duration `json:"load_work,omitempty"`
@@ -342,6 +345,9 @@ func (r *Record) ApplyStoreEvent(e *Event, now time.Time) {
 		gen.Drift = *e.Drift
 	}
 	gen.applySpotCheckEvent(e, now)
+	if e.Tenants != nil {
+		gen.applyTenantEvent(e.Tenants)
+	}
 	if e.RequestPass != "" {
 		gen.RequestReconciliation(e.RequestPass, source.Commit{})
 	}

@@ -40,6 +40,8 @@ type Report struct {
 	// Derives is set if the process can determine which tables the query reads. Earlier releases
 	// cannot.
 	Derives bool `json:"derives,omitempty"`
+	// KnowsTenants is set if the process can run a generation that has tenants.
+	KnowsTenants bool `json:"knows_tenants,omitempty"`
 	// Started is when the process last loaded its config file, by its own clock.
 	Started time.Time `json:"started,omitzero"`
 	// PassShare throttles the comparison of the store's documents with the query. At 0.05, the
@@ -182,6 +184,8 @@ type Event struct {
 	Sample *SampleChange `json:"sample,omitempty"`
 	Damage *Finding      `json:"damage,omitempty"`
 
+	Tenants *TenantEvent `json:"tenants,omitempty"`
+
 	Embedding *Embedding `json:"embedding,omitempty"` // new model fingerprints, and tokens used
 }
 
@@ -250,6 +254,8 @@ type Answer struct {
 	// request for a spot check, from a 'store wait' command.
 	SpotChecks bool  `json:"spot_checks,omitempty"`
 	SpotCheck  int64 `json:"spot_check,omitempty"`
+	// KnowsTenants is set if the leader keeps the tenants of a definition.
+	KnowsTenants bool `json:"knows_tenants,omitempty"`
 	// News is the revision number on which a process long-polls. The leader changes it whenever one
 	// of the fields Record, CatchUp, Drain and Analyze changes: see api.StoreLongPoll. A leader of
 	// an earlier release leaves it 0.
@@ -281,6 +287,7 @@ func (a *Answer) IsStoreIdle() bool {
 		return false
 	}
 	due := gen.Sweep != gen.Swept || gen.Outdated != "" || gen.Trace == nil || gen.RepairedStaleDocsRecently(a.Now)
+	due = due || len(gen.Tenants.Failing) > 0 || gen.Tenants.HasUnlisted()
 	return !due && (gen.Passes.Current == nil || gen.Passes.Current.IsRoutineDriftCheck())
 }
 

@@ -73,7 +73,7 @@ func (c Config) clientCertificate() tlsclient.Certificate {
 
 func searchEngineTargetKind(name string) Kind {
 	return Kind{
-		Name: name, Purpose: "a search index", LocalURL: "http://127.0.0.1:9200", Vectors: true, Chunks: true,
+		Name: name, Purpose: "a search index", LocalURL: "http://127.0.0.1:9200", Vectors: true, Chunks: true, Tenants: true,
 		Keys: []Key{
 			urlConfigKey("https://search:9200", "http://", "https://", oneHTTPAddress, refuseParameters),
 			{Name: "index", Required: true, Fix: "name the index that your application searches, such as index: products", Check: checkIndexName},
@@ -101,6 +101,7 @@ separator: _   # the indexes are named ALIAS_TIME, as search libraries expect`,
 				URL: c.TextSetting("url"), Index: c.TextSetting("index"), Settings: c.TextSetting("settings"), Columns: c.Columns,
 				Username: c.TextSetting("username"), Password: c.TextSetting("password"), APIKey: c.TextSetting("api_key"), CA: c.TextSetting("ca"),
 				AWSRegion: c.TextSetting("aws_iam_region"), Vectors: c.Vectors, Separator: c.TextSetting("separator"), Client: c.clientCertificate(),
+				TenantField: c.TenantField,
 			}, storeName)
 			if err != nil {
 				return Opened{}, err
@@ -176,6 +177,7 @@ func postgresTargetKind() Kind {
 		},
 		Exact:       true,
 		Vectors:     true,
+		Tenants:     true,
 		Chunks:      true,
 		Namespace:   []string{"table"},
 		Template:    "table: " + StarterSchema + ".{{.Name}}",
@@ -204,7 +206,7 @@ func checkTableName(path, name, quoted string) (what, fix string) {
 
 func redisTargetKind() Kind {
 	return Kind{
-		Name: "redis", Purpose: "a cache", LocalURL: "redis://127.0.0.1:6379", Vectors: true,
+		Name: "redis", Purpose: "a cache", LocalURL: "redis://127.0.0.1:6379", Vectors: true, Tenants: true,
 		Keys: []Key{
 			urlConfigKey("redis://cache:6379", "redis://", "rediss://", oneRedisAddress, dburl.Redis),
 			{Name: "prefix", Required: true, Fix: `set the prefix of the Redis keys, such as prefix: "products:"`},

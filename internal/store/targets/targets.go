@@ -28,6 +28,8 @@ type Kind struct {
 	Vectors bool
 	// Chunks is set if the target can also store a vector for each chunk of a text.
 	Chunks bool
+	// Tenants is set if a store with the target may have tenants. The target has a Reader.
+	Tenants bool
 	// Exact is set if the target needs each column value in Postgres's lossless text format,
 	// instead of as JSON: see source.Query.Exact.
 	Exact bool
@@ -141,6 +143,8 @@ type Config struct {
 	// the target.
 	Vectors []string `json:"-"`
 	Chunks  []string `json:"-"` // those of Vectors that have chunks
+	// TenantField is the field that names a document's tenant, or "". Package worker sets it.
+	TenantField string `json:"-"`
 	// Keys formats and parses the IDs of documents. It does not come from the config file: package
 	// worker sets it just before it opens the target.
 	Keys source.KeyCodec `json:"-"`

@@ -42,7 +42,7 @@ func (o *Store) findStoreDependencyChain(ctx context.Context, goal string, trace
 		if writer.Name == goal {
 			return step
 		}
-		if next, err := writer.Loader.AnalyzeDependencies(ctx, source.Query{Table: writer.Table, SQL: writer.Query}); err == nil {
+		if next, err := writer.Loader.AnalyzeDependencies(ctx, writer.SourceQuery()); err == nil {
 			if rest := writer.findStoreDependencyChain(ctx, goal, next, visited); rest != nil {
 				return append(step, rest...)
 			}

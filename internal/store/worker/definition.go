@@ -10,7 +10,6 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/store/embedding"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/targets"
@@ -21,8 +20,8 @@ import (
 // openTargetAndBuildDefinition opens the target, and builds the store's definition. The address and
 // the credentials are not part of the definition, because they change no document.
 func (o *Store) openTargetAndBuildDefinition(parts ExternalSystems) (err error) {
-	d := record.Definition{Pipeline: o.Pipeline, Table: o.Table, Query: strings.TrimSpace(o.Query), Document: o.Document}
-	if d.Topic, err = topicOf(o.Router, o.Table); err != nil {
+	d := record.Definition{Pipeline: o.Pipeline, Table: o.Table, Query: strings.TrimSpace(o.Query), Document: o.Document, Tenants: o.Tenants}
+	if d.Topic, err = o.topic(); err != nil {
 		return err
 	}
 	kind, _ := targets.Find(o.Store.Target.Kind) // the parser accepts no other kind
@@ -36,6 +35,9 @@ func (o *Store) openTargetAndBuildDefinition(parts ExternalSystems) (err error) 
 	target.Columns, target.Keys = o.Columns, o.Router
 	if o.Document != "" { // the columns say nothing about the fields
 		target.Columns = nil
+	}
+	if o.Tenants != nil {
+		target.TenantField = o.Tenants.Field
 	}
 	for _, e := range o.Embed {
 		target.Vectors, d.Embeds = append(target.Vectors, e.To), append(d.Embeds, e.ReplicatedSettings())
@@ -63,6 +65,9 @@ func (o *Store) openTargetAndBuildDefinition(parts ExternalSystems) (err error) 
 	}
 	if d.Document != "" {
 		hash = sha256.Sum256(fmt.Appendf(hash[:], "document %q", d.Document))
+	}
+	if d.Tenants != nil {
+		hash = sha256.Sum256(fmt.Appendf(hash[:], "tenants %q", d.Tenants.Field))
 	}
 	d.Hash = hex.EncodeToString(hash[:8])
 	o.Definition = d
@@ -119,7 +124,7 @@ func (o *Store) checkColumns(ctx context.Context) error {
 
 // Columns returns the columns of the store's query.
 func (o *Store) Columns(ctx context.Context) ([]source.ResultColumn, error) {
-	return o.Loader.ResultColumns(ctx, o.withEncodingForTarget(source.Query{Table: o.Table, SQL: o.Query}))
+	return o.Loader.ResultColumns(ctx, o.withEncodingForTarget(o.SourceQuery()))
 }
 
 // documentLoaderFor returns a loader for the documents of q. The loader returns column values as
@@ -134,8 +139,13 @@ func (o *Store) withEncodingForTarget(q source.Query) source.Query {
 	return q
 }
 
-// topicOf returns the topic of a table.
-func topicOf(router *route.Router, table string) (string, error) {
+// topic returns the topic of the store's table.
+func (o *Store) topic() (string, error) {
+	router, table := o.Router, o.Table
+	if o.Tenants != nil {
+		return router.TenantTopic(table)
+	}
+
 	topics, err := router.Topics([]string{table})
 	for _, t := range topics {
 		if slices.Contains(t.Tables, table) && !router.IsUnpublishedTable(table) {

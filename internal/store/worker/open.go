@@ -145,7 +145,7 @@ func (o *Set) buildStore(cfg *config.Config, entry config.Store, parts ExternalS
 	}
 	one := &Store{Store: entry, Source: o.sources[p.Name], set: o, columns: new(atomic.Pointer[[]source.ResultColumn])}
 	one.columns.Store(new([]source.ResultColumn))
-	one.Documents = one.documentLoaderFor(source.Query{Table: one.Table, SQL: one.Query})
+	one.Documents = one.documentLoaderFor(one.SourceQuery())
 	if err := one.openTargetAndBuildDefinition(parts); err != nil {
 		return nil, err
 	}
@@ -185,14 +185,14 @@ func (o *Store) ValidateQuery(ctx context.Context) error {
 	}
 	// Dependency analysis gives a better error for some causes, such as a view in place of the
 	// table.
-	_, explained := o.Loader.AnalyzeDependencies(ctx, source.Query{Table: o.Table, SQL: o.Query})
+	_, explained := o.Loader.AnalyzeDependencies(ctx, o.SourceQuery())
 	return cmp.Or(explained, err)
 }
 
 // DiagnoseTablesReadByQuery analyzes which tables the store's query depends on, and returns the
 // resulting diagnostics.
 func (o *Store) DiagnoseTablesReadByQuery(ctx context.Context) ([]kafkasync.Finding, error) {
-	q := source.Query{Table: o.Table, SQL: o.Query}
+	q := o.SourceQuery()
 	trace, err := o.Loader.AnalyzeDependencies(ctx, q)
 	if err != nil {
 		return nil, fmt.Errorf("analyzing the store's query: %w", err)

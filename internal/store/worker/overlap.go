@@ -28,7 +28,7 @@ func (o *Store) learnKeyColumns(ctx context.Context) {
 	}
 
 	// ValidateQuery reports an error.
-	if columns, err := o.Loader.ResultColumns(ctx, source.Query{Table: o.Table, SQL: o.Query, Exact: true}); err == nil {
+	if columns, err := o.Loader.ResultColumns(ctx, source.Query{Table: o.Table, SQL: o.Query, Tenants: o.Tenants, Exact: true}); err == nil {
 		o.columns.Store(&columns)
 	}
 }

@@ -36,7 +36,7 @@ type measurements struct {
 func NewLoader(cfg *Config, documents source.Documents) *Loader {
 	l := &Loader{cfg: cfg, documents: documents, measurements: &measurements{}}
 	l.docsPerLoad.Store(MaxKeys)
-	return l
+	return l.WithScope(source.TenantScope{})
 }
 
 // from returns a loader of the same documents from another server.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
+	"github.com/kafkasync/kafkasync/source/tenant"
 )
 
 // Writer writes the documents of one generation.
@@ -165,6 +166,9 @@ func (w *Writer) reportRejections(ctx context.Context, docs []target.Document, r
 	for i := range docs {
 		id := docs[i].ID
 		was, listed := before[id]
+		if tenant.IsFailure(rejected[id]) { // the loader has reported the tenant
+			continue
+		}
 		if rejected[id] == nil {
 			if listed {
 				e.Accepted = append(e.Accepted, id)

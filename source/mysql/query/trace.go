@@ -48,7 +48,7 @@ func analyzeDependencies(ctx context.Context, c *documentConn, q source.Query) (
 	if err != nil {
 		return nil, err
 	}
-	return trace.Analyze(ctx, tables, trace.Input{Dialect: tables.dialect, Table: q.Table, Key: statement.key, SQL: statement.query, Plan: plan})
+	return trace.Analyze(ctx, tables, trace.Input{Dialect: tables.dialect, Table: q.Table, Key: statement.key, SQL: statement.query, Tenant: q.Tenant(), Plan: plan})
 }
 
 // explainDocumentQuery runs EXPLAIN for loading one document and for loading several, and returns

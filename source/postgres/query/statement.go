@@ -47,6 +47,9 @@ type documentStatement struct {
 	// that literal would keep the time at which the statement was prepared.
 	parseEachRun bool
 
+	perKeySQL func(documents.QueryTemplate) string // builds sql
+	lent      bool                                 // the server has not prepared it: see Lend
+
 	// What the statement was built from: see Renew.
 	tableVersion string
 	shape        []pgconn.FieldDescription
@@ -73,7 +76,9 @@ func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*d
 		return nil, err
 	}
 
-	s := &documentStatement{conn: c.conn, row: &c.row, spec: q, tableVersion: version, name: fmt.Sprintf("documents_%.12x", sha256.Sum256(fmt.Append(nil, q.Table, "\x00", q.SQL, q.Exact)))}
+	// The statement of a tenant replaces that of the last tenant with the same shape.
+	identity := fmt.Append(nil, cmp.Or(q.Shape, q.Table+"\x00"+q.SQL), q.Exact)
+	s := &documentStatement{conn: c.conn, row: &c.row, spec: q, tableVersion: version, name: fmt.Sprintf("documents_%.12x", sha256.Sum256(identity))}
 	if s.key, err = c.selector.WantedColumns(q.Table, t.ColumnNames(), t.PrimaryKey()); err != nil {
 		return nil, fmt.Errorf("choosing the key of %s: %w", q.Table, err)
 	}
@@ -262,8 +267,11 @@ func (s *documentStatement) buildPerKeySQL(columns []pgconn.FieldDescription, ty
 	// In a LATERAL subquery the planner treats each key as a constant, and uses indexes even inside
 	// subqueries and aggregates. OFFSET 0 stops it from flattening the subquery into a join, which
 	// would scan those tables.
-	s.sql = fmt.Sprintf("SELECT kafkasync_keys.n, %s FROM unnest(%s) WITH ORDINALITY kafkasync_keys (%s, n) CROSS JOIN LATERAL (SELECT * FROM (%s) q WHERE %s OFFSET 0) d",
-		strings.Join(list, ", "), strings.Join(arrays, ", "), strings.Join(parts, ", "), s.text.SubstituteIDs("("+strings.Join(asked, ", ")+")"), strings.Join(same, " AND "))
+	s.perKeySQL = func(text documents.QueryTemplate) string {
+		return fmt.Sprintf("SELECT kafkasync_keys.n, %s FROM unnest(%s) WITH ORDINALITY kafkasync_keys (%s, n) CROSS JOIN LATERAL (SELECT * FROM (%s) q WHERE %s OFFSET 0) d",
+			strings.Join(list, ", "), strings.Join(arrays, ", "), strings.Join(parts, ", "), text.SubstituteIDs("("+strings.Join(asked, ", ")+")"), strings.Join(same, " AND "))
+	}
+	s.sql = s.perKeySQL(s.text)
 }
 
 // KeyKinds implements documents.Statement.
@@ -279,8 +287,13 @@ func (s *documentStatement) Run(ctx context.Context, keys []documents.Key, commi
 	}
 
 	results, err := execGuarded(ctx, s.conn, commits, func(batch *pgconn.Batch) {
-		batch.ExecPrepared(s.name+shapeSuffix, nil, nil, nil)
-		if s.parseEachRun {
+		if s.lent {
+			batch.ExecParams(s.shapeSQL(), nil, nil, nil, nil)
+		} else {
+			batch.ExecPrepared(s.name+shapeSuffix, nil, nil, nil)
+		}
+
+		if s.parseEachRun || s.lent {
 			batch.ExecParams(s.sql, arrays, nil, nil, nil)
 		} else {
 			batch.ExecPrepared(s.name, arrays, nil, nil)
@@ -291,8 +304,11 @@ func (s *documentStatement) Run(ctx context.Context, keys []documents.Key, commi
 	}
 
 	var readErr error
-	for results.NextResult() {
+	for first := true; results.NextResult(); first = false {
 		rows := results.ResultReader()
+		if first && s.lent {
+			readErr = s.requireColumns(rows.FieldDescriptions())
+		}
 		for readErr == nil && rows.NextRow() {
 			readErr = s.emitRowIfKeyMatches(rows.Values(), keys, found)
 		}

@@ -84,11 +84,11 @@ func (c *traceCatalog) analyzeQueryDependencies(ctx context.Context, s *document
 		plan[i].Alias = ""
 	}
 
-	t, err := trace.Analyze(ctx, c, trace.Input{Table: s.spec.Table, Key: s.key, SQL: s.query, Plan: plan})
+	t, err := trace.Analyze(ctx, c, trace.Input{Table: s.spec.Table, Key: s.key, SQL: s.query, Tenant: s.spec.Tenant(), Plan: plan})
 	if err != nil {
 		return nil, err
 	}
-	return t, fingerprintTables(ctx, c.conn, t)
+	return t, fingerprintTables(ctx, c.conn, t, s.spec.Tenant())
 }
 
 // Explain implements trace.Catalog.

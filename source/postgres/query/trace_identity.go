@@ -43,11 +43,11 @@ const relationRowsSQL = `WITH RECURSIVE tree (oid, link) AS (
 // Relations whose changes are not in the WAL, such as materialized views, are left out. Otherwise
 // every REFRESH MATERIALIZED VIEW would change the hash. Their DDL is still noticed, because all
 // documents of such a query are regularly compared with the database.
-func fingerprintTables(ctx context.Context, conn *pgx.Conn, t *source.Trace) error {
+func fingerprintTables(ctx context.Context, conn *pgx.Conn, t *source.Trace, tenant string) error {
 	var schemas, names []string
 	for i := range t.Tables {
-		if d := &t.Tables[i]; !d.Unlogged {
-			schema, name := source.SplitName(d.Table)
+		d := &t.Tables[i]
+		if schema, name := source.SplitName(d.Table); !d.Unlogged && schema != tenant {
 			schemas = append(schemas, schema)
 			names = append(names, name)
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
+	"github.com/kafkasync/kafkasync/source"
 )
 
 // RequireSupportOnAllNodes returns an error until every node can read backfills from the Raft log.
@@ -51,4 +52,14 @@ func (b *Repository) StartBackfills(ctx context.Context, tables []string, o api.
 	default:
 		return nil, fmt.Errorf("%d of %d backfills could not be started (the others are running): %w", len(failed), len(tables), failed[0])
 	}
+}
+
+// StartFor stores a backfill of a whole table for one consumer group. tenants may be nil. Like
+// StartBackfills, it continues if ctx is canceled.
+func (b *Repository) StartFor(ctx context.Context, group, table string, tenants *source.Tenants) (backfill.Backfill, error) {
+	ctx, cancel := context.WithTimeoutCause(context.WithoutCancel(ctx), cluster.CommandTimeout, cluster.ErrTimeout)
+	defer cancel()
+
+	started, err := b.Save(ctx, backfill.Backfill{Table: table, Tenants: tenants, For: group, Why: backfill.Requested, State: backfill.Running}, nil)
+	return started, cluster.RefusalIfNoLeader(err)
 }

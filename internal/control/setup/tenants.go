@@ -1,0 +1,91 @@
+package setup
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/store/worker"
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/tenant"
+)
+
+const (
+	tenantsFinding = "S23"
+	// maxListedTenants is how many tenants a finding names, and how many failures are explained.
+	maxListedTenants = 5
+)
+
+// checkTenants lists a store's tenants, and warns of those for which the query fails.
+func checkTenants(ctx context.Context, one *worker.Store) []kafkasync.Finding {
+	reader := tenant.ReaderOf(one.Documents)
+	if reader == nil {
+		return nil
+	}
+	census, err := reader.Census(ctx, nil, nil)
+	if err != nil {
+		return []kafkasync.Finding{kafkasync.FindingOf(tenantsFinding, err)}
+	}
+
+	names := slices.Sorted(maps.Keys(census.Changed))
+	found := []kafkasync.Finding{okFinding(tenantsFinding, fmt.Sprintf("%s matches %s: %s",
+		one.Tenants.Match, human.Pluralize(len(names), "tenant"), human.ListUpTo(names, 4*maxListedTenants)))}
+
+	if slices.Contains(names, "public") {
+		found = append(found, kafkasync.Finding{
+			ID: tenantsFinding, Severity: kafkasync.SeverityWarning, What: "the schema public counts as a tenant",
+			Why: "its rows become documents", Fix: "unless public is a tenant's schema, add it to tenants.except",
+		})
+	}
+
+	for _, failure := range census.Failed[:min(len(census.Failed), maxListedTenants)] {
+		f := kafkasync.FindingOf(tenantsFinding, failure.Err)
+		f.Severity, f.What = kafkasync.SeverityWarning, "the query fails for the tenant "+failure.Tenant+": "+f.What
+		f.Why = fmt.Sprintf("the documents of %s are not updated until this is fixed", human.Pluralize(len(census.Failed), "failing tenant"))
+		found = append(found, f)
+	}
+	return found
+}
+
+// parseTenantFlags reads --tenants and --except into a store's draft.
+func (i *Init) parseTenantFlags(s *draftStore, supported bool) error {
+	switch {
+	case i.Tenants == "" && len(i.Except) > 0:
+		return usageErrorf("--except needs --tenants")
+	case i.Tenants == "":
+		return nil
+	case !supported:
+		return usageErrorf("--tenants does not apply to the target %s, which cannot be read back", s.Target)
+	case !strings.ContainsAny(i.Tenants, "*?"):
+		return usageErrorf("--tenants needs a pattern of schemas, such as 'tenant_*'")
+	case strings.ContainsAny(s.Table, ".*?"):
+		return usageErrorf("with --tenants, --table must have no schema: name the table that each tenant has")
+	}
+
+	s.Tenants = &source.Tenants{Match: i.Tenants, Except: i.Except, Field: config.DefaultTenantField}
+	s.Table = source.FullName(i.Tenants, s.Table)
+	return nil
+}
+
+// TableKey returns the value of the store's key table.
+func (s *draftStore) TableKey() string {
+	if _, name := source.SplitName(s.Table); s.Tenants != nil {
+		return name
+	}
+	return s.Table
+}
+
+// asConfigured returns the store as the config parser will read it, without its target.
+func (s *draftStore) asConfigured(p *config.Pipeline) *config.Store {
+	one := &config.Store{Name: s.Name, Pipeline: p.Name, Table: s.Table, Query: s.Query}
+	if s.Tenants != nil {
+		one.Tenants = new(*s.Tenants)
+		one.ExcludeReservedSchemas(p)
+	}
+	return one
+}

@@ -1,0 +1,119 @@
+package compare
+
+import (
+	"context"
+	"slices"
+
+	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/target"
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/tenant"
+)
+
+// harmlessDeletes can never be more than half of the documents that the delete guard protects.
+const harmlessDeletes = record.MinDocsForDeleteGuard / 2
+
+// tenantGuard applies the delete guard to each tenant, and to the tenants of a pass together. It
+// counts documents only once a pass has more than harmlessDeletes, because counting lists the target.
+type tenantGuard struct {
+	deletes  map[string]int64 // that the pass has wanted so far, by tenant
+	total    int64
+	had      map[string]int64 // the documents in the target; nil until they are counted
+	withheld map[string]bool  // by the tenants whose rows were counted
+	deleted  int64            // PassProgress.Deleted when had was counted
+}
+
+// withScope returns the config for a pass over a scope.
+func (c *Config) withScope(scope source.TenantScope) *Config {
+	scoped := *c
+	scoped.Loader = c.Loader.WithScope(scope)
+	return &scoped
+}
+
+// inScope removes the IDs of the tenants that the scan leaves alone.
+func (s *scan) inScope(ids []string) []string {
+	if s.scope.Only == nil {
+		return ids
+	}
+	return slices.DeleteFunc(ids, func(id string) bool { return !s.scope.Includes(tenant.Of(id)) })
+}
+
+// isDrop reports whether a delete is for an emptied tenant, which no guard withholds.
+func (p *reconciliation) isDrop(id string) bool {
+	return p.scope.Emptied != nil && p.scope.Empties(tenant.Of(id))
+}
+
+// guardTenants decides for each tenant with deletes among the suspects whether they are withheld.
+func (p *reconciliation) guardTenants(ctx context.Context) error {
+	g := &p.tenants
+	if p.cfg.Loader.Tenants() == nil || p.cfg.Leader.CachedState().Ephemeral {
+		return nil
+	}
+	if g.deletes == nil {
+		g.deletes, g.withheld = map[string]int64{}, map[string]bool{}
+	}
+
+	for id, one := range p.suspects {
+		if !one.want.exists && !p.isDrop(id) {
+			g.deletes[tenant.Of(id)]++
+			g.total++
+		}
+	}
+	if g.total <= harmlessDeletes {
+		return nil
+	}
+	if err := p.countDocumentsOfTenants(ctx); err != nil {
+		return err
+	}
+
+	for name, deletes := range g.deletes {
+		if _, decided := g.withheld[name]; decided || deletes <= harmlessDeletes || name == "" {
+			continue
+		}
+
+		own := scan{cfg: p.cfg.withScope(source.ScopeOf(name, false)), pacer: p.pacer}
+		left, err := own.countOnPrimary(ctx, (g.had[name]+1)/2, func(d documentState) bool { return d.exists })
+		if err != nil {
+			return err
+		}
+		g.withheld[name] = record.HoldDeletes.Withholds(g.had[name], left)
+	}
+	return nil
+}
+
+func (p *reconciliation) countDocumentsOfTenants(ctx context.Context) error {
+	if p.tenants.had != nil {
+		return nil
+	}
+
+	had := map[string]int64{}
+	err := p.listTargetIDs(ctx, func(ids []string) error {
+		for _, id := range ids {
+			had[tenant.Of(id)]++
+		}
+		return nil
+	})
+	if err == nil {
+		p.tenants.had, p.tenants.deleted = had, p.progress.Deleted
+	}
+	return err
+}
+
+// isWithheld reports whether the guard of a document's tenant withholds its delete.
+func (g *tenantGuard) isWithheld(d *target.Document) bool {
+	return len(g.withheld) > 0 && g.withheld[tenant.Of(d.ID)]
+}
+
+// orphansOfTenants estimates the documents that the complete table scan has not found, among the
+// tenants that it has read. It returns 0 while there have been too few deletes to matter.
+func (p *reconciliation) orphansOfTenants() int64 {
+	known := &p.cfg.state().Tenants
+
+	var scanned int64
+	for name, documents := range p.tenants.had {
+		if !p.scope.Empties(name) && !known.IsFailing(name) {
+			scanned += documents
+		}
+	}
+	return max(0, scanned-p.progress.Checked-(p.progress.Deleted-p.tenants.deleted))
+}

@@ -1,0 +1,75 @@
+package store
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/source/tenant"
+)
+
+// awaitsCensus reports whether the tenants must be listed more often than usual.
+func awaitsCensus(known *record.Generation) bool {
+	return len(known.Tenants.Failing) > 0 || known.Tenants.HasUnlisted()
+}
+
+// takeCensus tells the leader which tenants have come, gone, changed, failed or recovered.
+func (a *analyzer) takeCensus(ctx context.Context, reader *tenant.Reader, known *record.Tenants) error {
+	census, err := reader.Census(ctx, known.Known, known.Failing)
+	if err != nil {
+		return err
+	}
+
+	e := record.TenantEvent{Listed: census.Changed, Gone: census.Gone, Recovered: census.Recovered, Emptied: census.Dropped}
+	for name, identity := range census.Changed {
+		if tenant.IsRecreated(known.Known[name], identity) {
+			e.Emptied = append(e.Emptied, name)
+		}
+	}
+
+	isNews := len(e.Listed)+len(e.Gone)+len(e.Recovered) > 0
+	for _, f := range census.Failed {
+		e.AddFailure(f.Tenant, f.Err)
+		isNews = isNews || !known.IsFailing(f.Tenant)
+	}
+	for name, fault := range e.Faults {
+		before := known.Faults[name]
+		isNews = isNews || before == nil && len(known.Faults) < record.MaxTenantFaults || before != nil && before.What != fault.What
+	}
+	if !isNews {
+		return nil
+	}
+
+	if len(known.Known) > 0 {
+		a.gen.log.InfoContext(ctx, "the store's tenants have changed", "fill", a.gen.name,
+			"new_or_altered", human.ListUpTo(slices.Sorted(maps.Keys(e.Listed)), 5), "gone", human.ListUpTo(e.Gone, 5),
+			"failing", human.ListUpTo(e.Failed, 5), "recovered", human.ListUpTo(e.Recovered, 5))
+	}
+	return a.gen.leader.Send(ctx, record.Event{Generation: a.gen.name, Tenants: &e})
+}
+
+// requireTenantSupport returns an error while the leader would drop the store's tenants.
+func (s *Store) requireTenantSupport() error {
+	if answer := s.leader.CachedState(); s.cfg.Definition.Tenants == nil || answer.KnowsTenants || answer.Now.IsZero() {
+		return nil
+	}
+	return &kafkasync.Fault{Class: kafkasync.Wait, What: "a node runs a release that does not support tenants", Fix: "upgrade all nodes"}
+}
+
+// failingTenantsHold returns the error that keeps a reindex from going live without the documents of
+// failing tenants, or nil.
+func failingTenantsHold(store string, next *record.Generation) error {
+	if len(next.Tenants.Failing) == 0 {
+		return nil
+	}
+
+	return record.NeedsApprovalError{Fault: &kafkasync.Fault{
+		Class: kafkasync.Wait,
+		What:  fmt.Sprintf("searches still use the current index, because the new one lacks the failing tenants %s", human.ListUpTo(next.Tenants.Failing, 5)),
+		Fix:   "fix the cause that 'kafkasync status' shows for them; or, to switch to the new index anyway: kafkasync store adopt " + store,
+	}}
+}

@@ -1,0 +1,81 @@
+package documents
+
+import (
+	"context"
+	"errors"
+
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// maxStatements is how many statements a connection may keep on the server, if tenants can make
+// them differ. A connection with more is closed.
+const maxStatements = 64
+
+// Lender is a Statement that can serve other queries of the same source.Query.Shape.
+type Lender interface {
+	// Lend returns a statement for q without a round trip, and without state on the server. That
+	// statement fails if its columns turn out to differ, and the load is retried on a new connection.
+	Lend(q source.Query) (Statement, error)
+}
+
+// cacheKey returns the key of a query's statement in pooledConn.statements.
+func cacheKey(q source.Query) source.Query {
+	if q.Shape == "" {
+		return q
+	}
+	return source.Query{Shape: q.Shape, Exact: q.Exact}
+}
+
+func (k *pooledConn[C]) hasTooManyShapes() bool {
+	shapes := 0
+	for q := range k.statements {
+		if q.Shape != "" {
+			shapes++
+		}
+	}
+	return 2*shapes >= maxStatements // Postgres has two statements for each
+}
+
+// WithQuery implements source.Rebinder.
+func (d *documents[C]) WithQuery(q source.Query) source.Documents {
+	other := *d
+	other.query = q
+	return &other
+}
+
+// ListTables implements source.TenantCatalog.
+func (l *Loader[C]) ListTables(ctx context.Context, schema string, names []string) (tables []source.TableState, err error) {
+	err = l.withCatalog(ctx, func(ctx context.Context, c source.TenantCatalog) (err error) {
+		tables, err = c.ListTables(ctx, schema, names)
+		return err
+	})
+	return tables, err
+}
+
+// ExplainAbsence implements source.TenantCatalog.
+func (l *Loader[C]) ExplainAbsence(ctx context.Context, table string) (absence source.Absence, err error) {
+	err = l.withCatalog(ctx, func(ctx context.Context, c source.TenantCatalog) (err error) {
+		absence, err = c.ExplainAbsence(ctx, table)
+		return err
+	})
+	return absence, err
+}
+
+func (l *Loader[C]) withCatalog(ctx context.Context, do func(context.Context, source.TenantCatalog) error) error {
+	return l.WithConn(ctx, func(ctx context.Context, c C) error {
+		catalog, ok := any(c).(source.TenantCatalog)
+		if !ok {
+			return errors.ErrUnsupported
+		}
+		return do(ctx, catalog)
+	})
+}
+
+// keysQuery returns the query that runs MainTableFilter.KeysSQL for q.
+func keysQuery(q source.Query, sql string) source.Query {
+	keys := source.Query{Table: q.Table, SQL: sql}
+	if q.Shape != "" {
+		keys.Shape = q.Shape + " keys"
+	}
+	return keys
+}

@@ -1,0 +1,112 @@
+package query
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/documents"
+	"github.com/kafkasync/kafkasync/source/postgres/server"
+	"github.com/kafkasync/kafkasync/source/sqltree"
+)
+
+var (
+	_ source.TenantCatalog = (*documentConn)(nil)
+	_ documents.Lender     = (*documentStatement)(nil)
+)
+
+// firstUserOID is the lowest OID of an object that is not built in.
+const firstUserOID = 16384
+
+// tenantTablesSQL returns the fields of source.TableState. It takes no lock on any table, so no
+// tenant's migration blocks it. A tenant has its own copy of a user-defined type, so such a type
+// counts by its name and labels. For the identity, see relationRowsSQL.
+const tenantTablesSQL = `SELECT n.nspname, c.relname, n.oid::text,
+		md5(concat(c.relkind, c.relpersistence, c.relreplident, c.relhassubclass AND c.relkind <> 'p', c.relispartition, c.relrowsecurity,
+			has_schema_privilege(n.oid, 'USAGE'), has_table_privilege(c.oid, 'SELECT'), a.columns,
+			ARRAY(SELECT concat(i.indkey, i.indisprimary, i.indisreplident) FROM pg_index i
+				WHERE i.indrelid = c.oid AND (i.indisprimary OR i.indisreplident) ORDER BY 1))),
+		concat_ws(' ', c.oid, c.relfilenode, a.versions, CASE WHEN c.relhassubclass THEN
+			ARRAY(SELECT concat(i.inhrelid, '/', i.xmin) FROM pg_inherits i WHERE i.inhparent = c.oid ORDER BY 1) END),
+		c.relkind = 'v', c.relpages::bigint
+	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+	CROSS JOIN LATERAL (SELECT string_agg(a.xmin::text, ' ' ORDER BY a.attnum) AS versions,
+			string_agg(concat_ws(' ', a.attnum, quote_ident(a.attname), a.atttypmod, a.attnotnull, a.attgenerated, a.attcollation,
+				CASE WHEN a.atttypid < 16384 THEN a.atttypid::text ELSE (SELECT concat(t.typname, t.typbasetype,
+					ARRAY(SELECT e.enumlabel FROM pg_enum e WHERE e.enumtypid IN (t.oid, t.typelem) ORDER BY e.enumsortorder))
+					FROM pg_type t WHERE t.oid = a.atttypid) END), ',' ORDER BY a.attnum) AS columns
+		FROM pg_attribute a WHERE a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped) a
+	WHERE c.relname = ANY($1::name[]) AND c.relkind IN ('r', 'p', 'v', 'm', 'f')`
+
+// ListTables implements source.TenantCatalog.
+func (c *documentConn) ListTables(ctx context.Context, schema string, names []string) ([]source.TableState, error) {
+	sql, args := tenantTablesSQL, []any{names}
+	if schema != "" {
+		sql += " AND c.relnamespace = (SELECT oid FROM pg_namespace WHERE nspname = $2::name)"
+		args = append(args, schema)
+	}
+
+	tables, err := server.Collect(ctx, c.conn, pgx.RowToStructByPos[source.TableState], sql, args...)
+	return tables, server.Classify(err, "reading the tenants' tables from the catalog")
+}
+
+// ExplainAbsence implements source.TenantCatalog. Every role can read the whole catalog.
+func (c *documentConn) ExplainAbsence(ctx context.Context, table string) (source.Absence, error) {
+	schema, _ := source.SplitName(table)
+
+	var exists bool
+	if err := c.conn.QueryRow(ctx, "SELECT EXISTS (SELECT FROM pg_namespace WHERE nspname = $1::name)", schema).Scan(&exists); err != nil {
+		return source.Hidden, server.Classify(err, "reading the schemas")
+	}
+
+	if exists {
+		return source.NoTable, nil
+	}
+	return source.NoSchema, nil
+}
+
+// Lend implements documents.Lender.
+func (s *documentStatement) Lend(q source.Query) (_ documents.Statement, err error) {
+	lent := *s
+	lent.spec = q
+	lent.lent = true
+
+	table := quoteTable(q.Table)
+	if list, ok := strings.CutSuffix(s.scope.KeysSQL, quoteTable(s.spec.Table)); ok {
+		lent.scope.KeysSQL = list + table
+	} else if s.scope.KeysSQL != "" {
+		return nil, documents.ErrOutdated
+	}
+
+	q.SQL = cmp.Or(q.SQL, "SELECT * FROM "+table)
+	if lent.text, err = documents.ParseQueryTemplate(q, sqltree.Syntax{}); err != nil {
+		return nil, err
+	}
+	lent.query = lent.text.SQL
+	lent.sql = s.perKeySQL(lent.text)
+	return &lent, nil
+}
+
+func quoteTable(table string) string {
+	schema, name := source.SplitName(table)
+	return pgx.Identifier{schema, name}.Sanitize()
+}
+
+var errOtherColumns = errors.New("the tenant's columns have changed")
+
+// requireColumns fails unless the result of a lent statement's shapeSQL has the lender's columns.
+func (s *documentStatement) requireColumns(fields []pgconn.FieldDescription) error {
+	same := func(a, b pgconn.FieldDescription) bool {
+		return a.Name == b.Name && (a.DataTypeOID == b.DataTypeOID || min(a.DataTypeOID, b.DataTypeOID) >= firstUserOID)
+	}
+	if !slices.EqualFunc(fields, s.shape, same) {
+		return errOtherColumns
+	}
+	return nil
+}

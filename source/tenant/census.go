@@ -1,0 +1,130 @@
+package tenant
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// maxExplained is for how many failing tenants a census asks the database for their own errors,
+// with the SQL that fixes them. The others have the error of a tenant with the same structure.
+const maxExplained = 5
+
+// Census is the difference between the tenants in the database and those that a store knows.
+type Census struct {
+	Changed map[string]string // the identity of each tenant that is new, or has had DDL
+	// Gone are the tenants that no longer exist or match. Dropped are those of them of which the
+	// database's catalog proves that they were dropped.
+	Gone, Dropped []string
+	Failed        []*Failure
+	Recovered     []string
+}
+
+// IsRecreated reports whether two identities of a tenant belong to different schemas.
+func IsRecreated(before, now string) bool {
+	a, _, _ := strings.Cut(before, "/")
+	b, _, _ := strings.Cut(now, "/")
+	return before != "" && a != b
+}
+
+// Census compares the last list of tenants with what a store knows: the identity of each tenant,
+// which is "" if the tenant has never been listed, and the tenants whose query fails.
+func (r *Reader) Census(ctx context.Context, known map[string]string, failing []string) (Census, error) {
+	if err := r.refresh(ctx, listingLifetime); err != nil {
+		return Census{}, err
+	}
+
+	r.mu.Lock()
+	members := maps.Clone(r.members)
+	r.mu.Unlock()
+
+	c := Census{Changed: map[string]string{}}
+	for _, name := range slices.Sorted(maps.Keys(members)) {
+		m := members[name]
+		identity := m.schemaID + "/" + m.identity
+		changed := known[name] != identity
+		if changed {
+			c.Changed[name] = identity
+		}
+
+		_, failed := slices.BinarySearch(failing, name)
+		if err := r.examine(ctx, m, failed, changed, &c); err != nil {
+			return Census{}, err
+		}
+	}
+
+	for _, name := range slices.Sorted(maps.Keys(known)) {
+		if members[name] != nil {
+			continue
+		}
+		if err := r.examineAbsent(ctx, name, known[name] != "", &c); err != nil {
+			return Census{}, err
+		}
+	}
+	return c, nil
+}
+
+// examine adds a tenant to the census if its query fails, or no longer does.
+func (r *Reader) examine(ctx context.Context, m *member, failed, changed bool, c *Census) error {
+	v, err := r.verdictOf(ctx, m)
+	if err != nil {
+		return err
+	}
+
+	if refusal := r.refusal(v); refusal != nil {
+		if len(c.Failed) < maxExplained && v.err != nil && v.sample.Table != source.FullName(m.name, r.template.root) {
+			own := &verdict{sample: r.template.forTenant(m.name, m.structure)}
+			if err := r.analyze(ctx, m, own); err != nil {
+				refusal = err
+			}
+		}
+		c.Failed = append(c.Failed, &Failure{Tenant: m.name, Err: refusal})
+		return nil
+	}
+	if !failed {
+		return nil
+	}
+
+	// Nothing in the catalog shows that a lock has ended, so try the query.
+	if !changed {
+		_, err = r.run(ctx, m.name, func(a *access) error { return r.documentsOf(a).Load(ctx, nil, nil) })
+	}
+	if failure, ok := errors.AsType[*Failure](err); ok {
+		c.Failed = append(c.Failed, failure)
+		return nil
+	}
+
+	c.Recovered = append(c.Recovered, m.name)
+	return err
+}
+
+// examineAbsent adds a known tenant that is not listed to the census.
+func (r *Reader) examineAbsent(ctx context.Context, name string, wasListed bool, c *Census) error {
+	if !r.tenants.Has(name) {
+		c.Gone = append(c.Gone, name)
+		return nil
+	}
+
+	a, err := r.find(ctx, name, true)
+	failure, failed := errors.AsType[*Failure](err)
+	switch {
+	case a != nil: // it is newer than the list
+	case failed && (wasListed || !failure.NoTable):
+		c.Failed = append(c.Failed, failure)
+	case err != nil && !failed:
+		return fmt.Errorf("taking the census of the tenants: %w", err)
+	default:
+		c.Gone = append(c.Gone, name)
+
+		// MySQL logs a drop. A database that is gone without one may have been lost in a restore.
+		if failed || !r.db.Syntax.MySQL {
+			c.Dropped = append(c.Dropped, name)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,286 @@
+package tenant
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/sqltree"
+)
+
+const (
+	// listingLifetime is how long the list of all tenants is used. The process in charge of a store
+	// renews it sooner, with each analysis of the query.
+	listingLifetime = time.Minute
+	// failureLifetime is how long a tenant's query is not tried again after it has failed. A failure
+	// costs a connection, or the wait for a lock.
+	failureLifetime = 5 * time.Second
+)
+
+// Database is what a Directory needs of a pipeline's database.
+type Database struct {
+	Loader  source.Loader
+	Catalog source.TenantCatalog
+	Analyze func(context.Context, source.Query) (*source.Trace, error)
+
+	Syntax         sqltree.Syntax
+	BigintAsString bool // in keys
+}
+
+// Directory knows the tenants of one query. Its methods may be called concurrently.
+type Directory struct {
+	db       Database
+	tenants  *source.Tenants
+	template *template
+	invalid  error // why there is no template
+
+	listing wait.Mutex // held while all tenants are listed
+
+	mu       sync.Mutex
+	members  map[string]*member
+	names    []string // the sorted keys of members; replaced, never changed
+	listedAt time.Time
+	verdicts map[string]*verdict // by structure
+	usual    *verdict            // of the most common structure that works; nil if none does
+}
+
+// member is a schema that matches, and has the store's table. It is immutable.
+type member struct {
+	name     string
+	schemaID string
+	// structure is equal for the tenants whose tables have the same definitions and privileges.
+	structure string
+	identity  string // changes with DDL on the tenant's tables
+	size      int64
+	view      string // one of the tenant's relations that is a view, or ""
+
+	failure  error // of the last load
+	failedAt time.Time
+}
+
+// NewDirectory returns the directory for a query with tenants. It does not connect.
+func NewDirectory(db Database, q source.Query) *Directory {
+	d := &Directory{db: db, tenants: q.Tenants, verdicts: map[string]*verdict{}}
+	d.template, d.invalid = parseTemplate(q, db.Syntax)
+	return d
+}
+
+// refresh lists all tenants, unless the list is younger than maxAge.
+func (d *Directory) refresh(ctx context.Context, maxAge time.Duration) error {
+	isFresh := func() bool {
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		return time.Since(d.listedAt) < maxAge
+	}
+	if d.invalid != nil || isFresh() {
+		return d.invalid
+	}
+
+	d.listing.Lock()
+	defer d.listing.Unlock()
+	if isFresh() {
+		return nil
+	}
+
+	members, err := d.list(ctx, "")
+	if err != nil {
+		return err
+	}
+	verdicts, usual, err := d.judgeAll(ctx, members)
+	if err != nil {
+		return err
+	}
+
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.members = members
+	d.names = slices.Sorted(maps.Keys(members))
+	d.listedAt = time.Now()
+	d.verdicts = verdicts
+	d.usual = usual
+	return nil
+}
+
+// list reads one tenant from the catalog, or all tenants for "".
+func (d *Directory) list(ctx context.Context, schema string) (map[string]*member, error) {
+	tables, err := d.db.Catalog.ListTables(ctx, schema, d.template.own)
+	if err != nil {
+		return nil, fmt.Errorf("listing the tenants: %w", err)
+	}
+
+	bySchema := map[string]map[string]source.TableState{}
+	for _, t := range tables {
+		if bySchema[t.Schema] == nil {
+			bySchema[t.Schema] = map[string]source.TableState{}
+		}
+		bySchema[t.Schema][t.Name] = t
+	}
+
+	members := map[string]*member{}
+	for name, own := range bySchema {
+		if _, hasRoot := own[d.template.root]; hasRoot && d.tenants.Has(name) && (schema == "" || schema == name) {
+			members[name] = d.newMember(own)
+		}
+	}
+	return members, nil
+}
+
+func (d *Directory) newMember(tables map[string]source.TableState) *member {
+	root := tables[d.template.root]
+	m := &member{name: root.Schema, schemaID: root.SchemaID}
+
+	// A connection shares its statements by structure, so that includes the query.
+	structure := []string{d.template.query.Table, d.template.query.SQL}
+	var identity []string
+	for _, name := range d.template.own {
+		t := tables[name]
+		structure = append(structure, t.Structure)
+		identity = append(identity, t.Structure, t.Identity)
+		m.size += t.Size
+		if t.IsView {
+			m.view = name
+		}
+	}
+
+	m.structure = digest(structure, m.view)
+	m.identity = digest(identity)[:12]
+	return m
+}
+
+func digest(parts ...any) string {
+	return fmt.Sprintf("%.12x", sha256.Sum256(fmt.Appendf(nil, "%q", parts)))
+}
+
+// access is what is needed to run the query for a tenant.
+type access struct {
+	*member
+
+	query source.Query
+	form  source.KeyForm
+}
+
+// find returns the access to a tenant. It returns a *Failure if the query cannot run for the
+// tenant, and neither if the tenant does not exist. If again is set, it does not trust the list.
+func (d *Directory) find(ctx context.Context, name string, again bool) (*access, error) {
+	if err := d.refresh(ctx, listingLifetime); err != nil {
+		return nil, err
+	}
+
+	d.mu.Lock()
+	m := d.members[name]
+	d.mu.Unlock()
+
+	switch {
+	case m != nil && time.Since(m.failedAt) < failureLifetime:
+		return nil, &Failure{Tenant: name, Err: m.failure}
+	case m == nil, again, m.failure != nil:
+		listed, err := d.list(ctx, name)
+		if err != nil {
+			return nil, err
+		}
+		m = listed[name]
+		d.replace(name, m)
+	}
+	if m == nil {
+		return nil, d.explainAbsence(ctx, name)
+	}
+
+	v, err := d.verdictOf(ctx, m)
+	if err != nil {
+		return nil, err
+	}
+	if err := d.refusal(v); err != nil {
+		return nil, d.fail(m, err)
+	}
+	return &access{member: m, query: d.template.forTenant(name, m.structure), form: v.trace.KeyForm}, nil
+}
+
+// fail remembers that the query has failed for a tenant.
+func (d *Directory) fail(m *member, cause error) *Failure {
+	failed := *m
+	failed.failure = cause
+	failed.failedAt = time.Now()
+	d.replace(m.name, &failed)
+
+	return &Failure{Tenant: m.name, Err: cause}
+}
+
+// replace sets the entry of one tenant, or removes it if m is nil.
+func (d *Directory) replace(name string, m *member) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+
+	at, listed := slices.BinarySearch(d.names, name)
+	switch {
+	case m != nil && !listed:
+		d.names = slices.Insert(slices.Clone(d.names), at, name)
+	case m == nil && listed:
+		d.names = slices.Delete(slices.Clone(d.names), at, at+1)
+	}
+
+	if m == nil {
+		delete(d.members, name)
+	} else {
+		d.members[name] = m
+	}
+}
+
+// explainAbsence returns nil if the schema of a tenant that is not listed does not exist either.
+func (d *Directory) explainAbsence(ctx context.Context, name string) error {
+	table := source.FullName(name, d.template.root)
+	absence, err := d.db.Catalog.ExplainAbsence(ctx, table)
+	if err != nil {
+		return fmt.Errorf("looking for the tenant %s: %w", name, err)
+	}
+
+	switch absence {
+	case source.NoSchema:
+		return nil
+	case source.NoTable:
+		return &Failure{Tenant: name, NoTable: true, Err: &kafkasync.Fault{
+			Class: kafkasync.Wait, What: "the table " + table + " does not exist",
+			Fix: "finish the tenant's migration; or drop its schema, or add it to tenants.except",
+		}}
+	default:
+		return &Failure{Tenant: name, Err: &kafkasync.Fault{
+			Class: kafkasync.Wait, What: "the database user may not read " + table,
+			Fix: "GRANT SELECT ON " + d.db.Syntax.Quote(name) + ".* TO the user; or add the tenant to tenants.except",
+		}}
+	}
+}
+
+// Names returns the sorted names of the tenants. The caller must not change the slice.
+func (d *Directory) Names(ctx context.Context) ([]string, error) {
+	if err := d.refresh(ctx, listingLifetime); err != nil {
+		return nil, err
+	}
+
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.names, nil
+}
+
+// Failure says why the query cannot run for one tenant. The tenant keeps its documents.
+type Failure struct {
+	Tenant  string
+	NoTable bool // the schema lacks the store's table, so it may be no tenant at all
+	Err     error
+}
+
+func (f *Failure) Error() string {
+	return "the query fails for the tenant " + f.Tenant + ": " + f.Err.Error()
+}
+
+// Unwrap returns the cause.
+func (f *Failure) Unwrap() error { return f.Err }
+
+// IsFailure reports whether a document could not be loaded because of its tenant.
+func IsFailure(err error) bool { return errors.As(err, new(*Failure)) }
