@@ -1,0 +1,285 @@
+package e2e_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
+)
+
+// tenantSite is a node with one store over the tenants t_*.
+type tenantSite struct {
+	*site
+
+	t      *testing.T
+	db     *tenantDB
+	target tenantTarget
+	plain  string // the config file without stores
+	node   *node
+}
+
+func newTenantSite(t *testing.T, db *tenantDB, target tenantTarget) *tenantSite {
+	s := &tenantSite{t: t, db: db, target: target}
+	s.site = newSite(t, raced, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 2}", devtest.Kafka(t).Brokers()), db.pipeline())
+	s.addToken(t)
+	s.plain = s.text(t)
+	return s
+}
+
+// run starts the node, or restarts it.
+func (s *tenantSite) run(tenants, query string) {
+	if s.node != nil {
+		s.node.terminate(s.t)
+	}
+	s.write(s.t, s.plain+storesSection(tenants, query, s.target.entry))
+	s.node = s.start(s.t)
+}
+
+// holds checks that the target has exactly want as soon as 'store wait' returns.
+func (s *tenantSite) holds(step string, want tenantDocuments, waitFlags ...string) {
+	s.t.Helper()
+	began := time.Now()
+	s.mustRun(s.t, append([]string{"store", "wait", "products", "--timeout", "100s"}, waitFlags...)...)
+
+	got, err := s.target.read(s.t.Context())
+	must(s.t, err)
+	if problem := got.diff(want); problem != "" {
+		s.t.Fatalf("%s: %s", step, problem)
+	}
+	s.t.Logf("%s: waited %s", step, time.Since(began).Round(100*time.Millisecond))
+}
+
+// equals checks that the target equals the database, which has these tenants.
+func (s *tenantSite) equals(step string, tenants ...string) {
+	s.t.Helper()
+	s.holds(step, s.db.documents(tenants...), "--strict")
+}
+
+func (s *tenantSite) fill() string {
+	status, err := s.fullStatus(s.t.Context())
+	must(s.t, err)
+	return status.Stores[0].Generation
+}
+
+// whileWriting runs a step while the application keeps changing one tenant's rows.
+func (s *tenantSite) whileWriting(tenant string, step func()) {
+	stop, stopped := make(chan struct{}), make(chan error)
+	go func() {
+		for n := 0; ; n++ {
+			err := s.db.try(s.db.in(tenant, fmt.Sprintf("UPDATE $.products SET name = 'edit %d' WHERE id = %d", n, n%productsPerTenant+1)))
+			select {
+			case <-stop:
+			case <-time.After(20 * time.Millisecond):
+				if err == nil {
+					continue
+				}
+			}
+			stopped <- err
+			return
+		}
+	}()
+
+	step()
+	close(stop)
+	must(s.t, <-stopped)
+}
+
+func TestTenants_AreCreatedMigratedAndDeletedUnderWrites(t *testing.T) {
+	tier.Set(t, tier.Stores)
+	t.Parallel()
+	for flavour, newTarget := range map[string]func(*testing.T, *tenantDB) tenantTarget{
+		"postgres": newTenantTable, "mysql": newTenantIndex, "mariadb": newTenantCache,
+	} {
+		t.Run(flavour, func(t *testing.T) {
+			db := newTenantDB(t, flavour)
+			for _, tenant := range []string{"t_a", "t_b", "t_template"} {
+				db.create(tenant, tenant)
+			}
+
+			s := newTenantSite(t, db, newTarget(t, db))
+			s.run("{match: 't_*', except: [t_template]}", tenantQuery)
+			s.equals("the initial load", "t_a", "t_b")
+			fill := s.fill()
+
+			s.followsChanges()
+			s.followsTenants()
+			s.survivesRollingMigration()
+			s.servesCommands()
+
+			s.run("{match: 't_*', except: [t_a]}", tenantQuery)
+			s.equals("other exceptions", "t_c", "t_template")
+			if now := s.fill(); now != fill {
+				t.Errorf("got the fill %s, want still %s", now, fill)
+			}
+
+			s.run("{match: 't_*', except: [t_a]}", tenantQuery+" WHERE p.id > 1")
+			s.awaitStores(t, "the reindex", func(all []api.Store) bool { return len(all) == 1 && all[0].Generation != fill })
+			want := db.documents("t_c", "t_template")
+			maps.DeleteFunc(want, func(_ string, d tenantDocument) bool { return d.ID == 1 })
+			s.holds("a new query", want, "--strict")
+		})
+	}
+}
+
+func (s *tenantSite) followsChanges() {
+	s.db.exec("t_a", "UPDATE $.products SET name = 'renamed' WHERE id = 1; DELETE FROM $.products WHERE id = 2")
+	s.equals("rows of one tenant", "t_a", "t_b")
+
+	s.db.exec("t_b", "UPDATE $.categories SET name = 'joined' WHERE id = 1")
+	s.equals("a joined row", "t_a", "t_b")
+
+	s.db.exec("", "UPDATE shared.currencies SET symbol = 'CHF'")
+	s.equals("a shared row", "t_a", "t_b")
+}
+
+func (s *tenantSite) followsTenants() {
+	s.whileWriting("t_a", func() { s.db.create("t_c", "t_c") })
+	s.equals("a new tenant", "t_a", "t_b", "t_c")
+
+	s.db.exec("t_c", "UPDATE $.categories SET name = 'joined later' WHERE id = 0")
+	s.equals("a joined row of the new tenant", "t_a", "t_b", "t_c")
+
+	s.whileWriting("t_a", func() { s.db.exec("t_b", "TRUNCATE $.products") })
+	s.equals("a truncate", "t_a", "t_b", "t_c")
+
+	s.db.insertProducts("t_b", "t_b", 1, 500) // more than the delete guard lets a pass delete
+	s.equals("new rows", "t_a", "t_b", "t_c")
+
+	s.whileWriting("t_a", func() { s.db.drop("t_b") })
+	s.equals("a deleted tenant", "t_a", "t_c")
+}
+
+// survivesRollingMigration takes a column of the query from one tenant for a while.
+func (s *tenantSite) survivesRollingMigration() {
+	kept := s.db.documents("t_c")
+	s.db.exec("t_c", "ALTER TABLE $.products RENAME COLUMN name TO title")
+	s.whileWriting("t_a", func() {
+		s.db.exec("t_c", "UPDATE $.products SET title = 'migrated'; DELETE FROM $.products WHERE id = 3")
+	})
+
+	maps.Copy(kept, s.db.documents("t_a"))
+	s.holds("one tenant's query fails", kept)
+
+	if out, errs, code := s.command(s.t, "store", "wait", "products", "--strict"); code == 0 || !strings.Contains(out+errs, "t_c") {
+		s.t.Errorf("a strict wait: got the status %d and %q, want that it fails and names t_c", code, out+errs)
+	}
+	s.awaitStores(s.t, "that t_c fails", func(all []api.Store) bool { return slices.Equal(all[0].Tenants.Failing, []string{"t_c"}) })
+	if out, _, _ := s.command(s.t, "status"); !strings.Contains(out, "the query fails for the tenant t_c") {
+		s.t.Errorf("got a status that does not name t_c:\n%s", out)
+	}
+
+	s.db.exec("t_c", "ALTER TABLE $.products RENAME COLUMN title TO name; ALTER TABLE $.products ADD COLUMN stock int")
+	s.equals("the migration has ended", "t_a", "t_c")
+}
+
+func (s *tenantSite) servesCommands() {
+	for _, command := range []struct{ args, want []string }{
+		{[]string{"check"}, []string{"t_* matches 2 tenants: t_a and t_c"}},
+		{[]string{"store", "explain", "products", `["t_c",1]`}, []string{"migrated"}},
+		{[]string{"store", "verify", "products"}, []string{"38"}},
+	} {
+		if problem := contains(command.args[0], s.mustRun(s.t, command.args...), command.want...); problem != "" {
+			s.t.Error(problem)
+		}
+	}
+}
+
+func TestTenants_QueryThatCanReachAnotherTenantIsRefused(t *testing.T) {
+	tier.Set(t, tier.Stores)
+	t.Parallel()
+	for _, flavour := range []string{"postgres", "mysql", "mariadb"} {
+		t.Run(flavour, func(t *testing.T) {
+			db := newTenantDB(t, flavour)
+			function := "CREATE FUNCTION shared.peek() RETURNS bigint LANGUAGE plpgsql STABLE AS 'BEGIN RETURN (SELECT count(*) FROM products); END'"
+			if db.mysql {
+				function = "CREATE FUNCTION shared.peek() RETURNS bigint READS SQL DATA RETURN (SELECT count(*) FROM t_a.products); " +
+					"GRANT EXECUTE ON shared.* TO " + db.role
+			}
+
+			for _, tenant := range []string{"t_a", "t_b"} {
+				db.create(tenant, tenant)
+				db.exec(tenant, "CREATE VIEW $.labels AS SELECT * FROM t_a.categories; GRANT SELECT ON $.labels TO "+db.role)
+			}
+			db.exec("", "CREATE VIEW shared.labels AS SELECT * FROM t_a.categories; GRANT SELECT ON shared.labels TO "+db.role)
+			db.exec("", function)
+			if db.mysql {
+				db.exec("", "GRANT SHOW VIEW ON *.* TO "+db.role)
+			}
+
+			s := newTenantSite(t, db, newTenantCache(t, db))
+			const join = "SELECT p.id, c.name FROM products p JOIN %s c ON c.id = p.category_id"
+			for query, want := range map[string]string{
+				fmt.Sprintf(join, "t_a.categories"):           "names the tenant t_a",
+				fmt.Sprintf(join, "shared.labels"):            "t_a.categories",
+				fmt.Sprintf(join, "labels"):                   "labels is a view",
+				"SELECT id, shared.peek() AS n FROM products": "every table that the query reads must be known",
+				"SELECT id, name AS tenant FROM products":     "a column named tenant",
+			} {
+				s.write(t, s.plain+storesSection("{match: 't_*'}", query, s.target.entry))
+				if out, errs, code := s.command(t, "check"); code == 0 || !strings.Contains(out+errs, want) {
+					t.Errorf("%s: got the status %d, want an error with %q:\n%s", query, code, want, out+errs)
+				}
+			}
+		})
+	}
+}
+
+func TestTenants_HaveEmbeddingsAndSpotChecks(t *testing.T) {
+	tier.Set(t, tier.Stores)
+	t.Parallel()
+	db := newTenantDB(t, "postgres")
+	for _, tenant := range []string{"t_a", "t_b"} {
+		db.create(tenant, tenant)
+		db.insertProducts(tenant, tenant, productsPerTenant+1, 300)
+	}
+
+	_, embed := startProvider(t, embedDimensions)
+	cache, entry := ownCache(t)
+	s := newTenantSite(t, db, tenantTarget{entry: entry + ", " + embed})
+	s.run("{match: 't_*', field: shop}", "SELECT id, name AS text FROM products")
+	s.mustRun(t, "store", "wait", "products", "--strict", "--timeout", "100s")
+
+	const id = `["t_b",7]`
+	var doc map[string]any
+	must(t, json.Unmarshal([]byte(cache.Get(t.Context(), "p:"+id).Val()), &doc))
+	if problem := takeVectors(map[string]map[string]any{id: doc}, "small"); problem != "" || doc["shop"] != "t_b" {
+		t.Fatalf("got %v, want the document of the shop t_b: %s", doc, problem)
+	}
+
+	s.awaitStores(t, "spot checks", func(all []api.Store) bool { return all[0].SpotChecks != nil && all[0].SpotChecks.Sampled > 0 })
+	lost := cache.Keys(t.Context(), `p:\["t_b"*`).Val()
+	must(t, cache.Del(t.Context(), lost...).Err())
+
+	s.awaitStores(t, "damage that is repaired", func(all []api.Store) bool {
+		return all[0].SpotChecks != nil && all[0].SpotChecks.DamageFound > 0 && cache.Exists(t.Context(), lost...).Val() == 300
+	})
+}
+
+func TestInit_WritesWorkingStoreWithTenants(t *testing.T) {
+	tier.Set(t, tier.Stores)
+	t.Parallel()
+	db := newTenantDB(t, "postgres")
+	for _, tenant := range []string{"t_a", "t_b", "t_template"} {
+		db.create(tenant, tenant)
+	}
+
+	index := searchIndex{devtest.OpenSearch(t).URL(), strings.ToLower(devtest.Topic(t))}
+	s := &tenantSite{t: t, db: db, target: tenantsIn(index), site: &site{binary: binary(t, raced), dir: t.TempDir()}}
+	s.file = filepath.Join(s.dir, "kafkasync.yaml")
+	must(t, os.WriteFile(filepath.Join(s.dir, "products.sql"), []byte(tenantQuery), 0o600))
+
+	s.mustRun(t, "init", "--database", db.url, "--brokers", "embedded", "--listen", devtest.FreeAddress(t),
+		"--store", "opensearch="+index.url, "--index", index.alias,
+		"--tenants", "t_*", "--except", "t_template", "--table", "products", "--query", "products.sql")
+	s.start(t)
+	s.equals("the initial load", "t_a", "t_b")
+}
