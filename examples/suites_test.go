@@ -35,6 +35,18 @@ func TestDjangoShop_PassesRepeatedlyAndLeavesNoSlot(t *testing.T) {
 	}
 }
 
+func TestDjangoTenants_IndexFollowsTheTenants(t *testing.T) {
+	tier.Set(t, tier.Examples)
+	python, err := devstack.InstallPythonPackages(t.Context(), t.Output(), "example-django-tenants", content(t, "django-tenants/requirements.txt"))
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	p := newProject(t, "django-tenants")
+	p.env = append(p.env, "KAFKASYNC_LISTEN="+devtest.FreeAddress(t), "KAFKASYNC_TOKEN=0123456789abcdef")
+	p.passes(t, "Ran 1 test", python, "manage.py", "test")
+}
+
 func TestRailsShop_PassesRepeatedlyAndLeavesNoSlot(t *testing.T) {
 	tier.Set(t, tier.Examples)
 	devtest.InstallComponents(t, devstack.ComponentRuby)
