@@ -214,6 +214,7 @@ func TestBench_RunsEndToEnd(t *testing.T) {
 		{"many", "-rest 0 -only many,restarts -many 3x20 -restarts 3x20 -brokers embedded -rounds 1", []string{
 			"| | 3 stores of 20 rows, embedded |", "| " + manySharedEdit + " | ", "| SIGKILL" + restartWrites + " | ",
 		}},
+		{"tenants", "-rest 0 -only tenants -tenants 3", []string{"| | 3 tenants | the same rows in one schema |", "| " + tenantFailover + " | "}},
 		{"busy", "-rest 0 -only busy -busy counter,pgbench -busy-for 5s -products 2000", []string{"| `counter` | ", "| `pgbench` | ", "| through a small seller, p50 ms | "}},
 		{"overtake", "-rest 0 -only overtake -products 10000", []string{"| `Overtake: false` | ", "| `Overtake: true` | "}},
 		{"reindex", "-rest 0 -only reindex -products 20000", []string{"| the primary | ", "| a replica | ", "replay is paused"}},

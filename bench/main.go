@@ -42,6 +42,7 @@ type options struct {
 	busy                    busyOptions
 	cluster                 clusterOptions
 	delays                  []time.Duration
+	tenants                 []int
 	tls                     bool
 }
 
@@ -88,6 +89,11 @@ func parseFlags(args []string, out io.Writer) (options, error) {
 	o.delays = []time.Duration{time.Second, 5 * time.Minute}
 	flags.Func("delays", "the `delays` of the part "+partDelays+", which runs only if -only names it (default 1s,5m)", func(list string) (err error) {
 		o.delays, err = parseDelays(list)
+		return err
+	})
+	o.tenants = []int{200, 2000}
+	flags.Func("tenants", "the `numbers` of tenants in the part "+partTenants+" (default 200,2000)", func(list string) (err error) {
+		o.tenants, err = parseTenantCounts(list)
 		return err
 	})
 	o.cluster.addFlags(flags)

@@ -35,7 +35,7 @@ func benchmarkNames() []string {
 	for _, p := range pipelineBenchmarks() {
 		names = append(names, p.name)
 	}
-	return append(names, partCluster, partDelays, partStores, partTable, partEdits, partBackground, partEmbeddings, partMany, partRestarts, partBusy, partReindex, partGap, partOvertake)
+	return append(names, partCluster, partDelays, partStores, partTable, partEdits, partBackground, partEmbeddings, partMany, partRestarts, partTenants, partBusy, partReindex, partGap, partOvertake)
 }
 
 // selectedBenchmarks returns the per-round benchmarks that the command-line flags do not exclude.
@@ -67,14 +67,15 @@ func (o options) shouldRunBenchmark(name string) bool {
 	if name == partBusy && o.busy.lasts == 0 {
 		return false
 	}
-	if slices.Contains([]string{partStores, partTable, partEdits, partBackground, partEmbeddings, partMany, partRestarts, partBusy, partReindex, partOvertake}, name) {
+	if slices.Contains([]string{partStores, partTable, partEdits, partBackground, partEmbeddings, partMany, partRestarts, partTenants, partBusy, partReindex, partOvertake}, name) {
 		return o.isSelectedByFlag(name) && (name != partBackground && name != partEmbeddings || o.only != "") && o.products > 0 && o.source == "postgres"
 	}
 	return slices.ContainsFunc(o.selectedBenchmarks(), func(p benchmarkPart) bool { return p.name == name })
 }
 
 func (o options) needsOpenSearch() bool {
-	return o.shouldBenchmarkIndexers() || len(o.manyStoresBenchmarks()) > 0 || o.shouldRunBenchmark(partBusy) || o.shouldRunBenchmark(partReindex)
+	return o.shouldBenchmarkIndexers() || len(o.manyStoresBenchmarks()) > 0 ||
+		slices.ContainsFunc([]string{partTenants, partBusy, partReindex}, o.shouldRunBenchmark)
 }
 
 // shouldBenchmarkIndexers reports whether the flags select a benchmark of a single store (an index

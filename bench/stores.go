@@ -141,6 +141,13 @@ func (b *bench) runOpenSearchBenchmarks(ctx context.Context) (report string, err
 		}
 		report += text
 	}
+	if b.o.shouldRunBenchmark(partTenants) {
+		text, err := b.compareTenants(ctx, engine)
+		if err != nil {
+			return "", fmt.Errorf("the part %s: %w", partTenants, err)
+		}
+		report += text
+	}
 	if b.o.shouldRunBenchmark(partReindex) {
 		text, err := b.compareReindexes(ctx, engine)
 		if err != nil {
