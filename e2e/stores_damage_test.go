@@ -187,9 +187,12 @@ func TestDamage_IsReportedAndRepaired(t *testing.T) {
 				return time.Now()
 			})
 
-			s.reportsAndRepairs("at once", func(ids []string, _ func()) time.Time {
+			s.reportsAndRepairs("at once", func(ids []string, look func()) time.Time {
 				began := time.Now()
-				s.remove(ids)
+				for some := range slices.Chunk(ids, 5000) {
+					s.remove(some)
+					look() // OpenSearch can take over a minute for all of them
+				}
 				return began
 			})
 
