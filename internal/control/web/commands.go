@@ -76,8 +76,7 @@ func serveCommand[O api.Command](h *handlers, w http.ResponseWriter, r *http.Req
 	}
 	result.Gaps, result.Left = api.EmptyIfNil(result.Gaps), api.EmptyIfNil(result.Left)
 	if isFromStoreProcess(&command) { // nobody reads these, and indenting them is costly
-		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(result) // the process repeats a request that has failed
+		h.writeCompactResponse(w, result)
 		return
 	}
 	h.writeCommandResponse(w, http.StatusOK, result)
@@ -132,7 +131,22 @@ func errorResponseOf(err error) api.Failure {
 
 // writeCommandResponse writes the JSON response to a command.
 func (h *handlers) writeCommandResponse(w http.ResponseWriter, code int, v any) {
+	setCommandHeaders(w)
+	h.writeJSON(w, code, v)
+}
+
+func (h *handlers) writeCompactResponse(w http.ResponseWriter, result api.Result) {
+	body, err := json.Marshal(result)
+	if err != nil {
+		h.writeInternalError(w, "encoding the response", err)
+		return
+	}
+
+	setCommandHeaders(w)
+	h.write(w, http.StatusOK, "application/json", body)
+}
+
+func setCommandHeaders(w http.ResponseWriter) {
 	w.Header().Set("Cache-Control", "no-store")
 	w.Header().Set("X-Content-Type-Options", "nosniff")
-	h.writeJSON(w, code, v)
 }
