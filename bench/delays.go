@@ -94,8 +94,16 @@ func (r *clusterRig) measureLateness(ctx context.Context, delay time.Duration) (
 	spread := func(ctx context.Context) error {
 		return log.write(ctx, clusterCase{tables: delaysTables, rate: 100, width: 3})
 	}
+
+	// The nodes first form their consumer group, and share out the partitions.
+	if err := spread(ctx); err != nil {
+		return "", fmt.Errorf("warming up: %w", err)
+	}
+	if err := log.awaitGroup(ctx, delay); err != nil {
+		return "", fmt.Errorf("warming up: %w", err)
+	}
+
 	cases := []delayCase{
-		{name: "warm-up", write: spread},
 		{name: "one busy partition", write: log.writeToOnePartition},
 		{name: "one statement", write: log.writeStatement},
 		{name: "all tables, after the statement", write: spread},
@@ -117,7 +125,7 @@ func (r *clusterRig) measureLateness(ctx context.Context, delay time.Duration) (
 	}
 
 	var text strings.Builder
-	for _, c := range cases[1:] {
+	for _, c := range cases {
 		l := a.lateness(c.from-a.base, c.to-a.base, delay)
 		fmt.Fprintf(&text, "| %s | %s | %d | %.0f | %.0f | %.0f |\n", delay, c.name, l.messages, milliseconds(l.least), milliseconds(l.p99), milliseconds(l.most))
 	}
@@ -297,6 +305,15 @@ func (l *topicLog) writeToOnePartition(ctx context.Context) error {
 	times := &rowTimestamps{committed: make([]atomic.Int64, txs+1)}
 	_, err := writeAtFixedRate(ctx, r.db, busyRate, times, insert, func(int64) {})
 	return err
+}
+
+// awaitGroup waits for the delay messages of the rows so far. A delay that is longer than the
+// group's start needs no such wait.
+func (l *topicLog) awaitGroup(ctx context.Context, delay time.Duration) error {
+	if delay > stallTimeout {
+		return nil
+	}
+	return l.awaitRecords(ctx, 2*l.rows)
 }
 
 // awaitRecords waits until the topics have grown by n records.
