@@ -166,7 +166,7 @@ func (c catchers) run(t *testing.T, root, overlay string) ([]byte, error) {
 	tier.Claim(t, "binaries of tests")
 
 	pattern := "^(" + strings.Join(c.tests, "|") + ")$"
-	args := []string{"test", "-json", "-vet=off", "-count=1", overlay, "-run", pattern}
+	args := []string{"test", "-json", "-vet=off", "-count=1", "-run", pattern}
 	if len(c.tests) == 1 {
 		args = append(args, "-failfast") // it would keep a second test from running
 	}
@@ -174,6 +174,8 @@ func (c catchers) run(t *testing.T, root, overlay string) ([]byte, error) {
 	cmd := exec.CommandContext(t.Context(), "go", append(args, c.pkg)...)
 	cmd.Dir = root
 	cmd.Env = append(os.Environ(), tier.Variable+"=") // without it, -run selects tests of any tier
+	// In GOFLAGS, the overlay also reaches the programs that a test builds.
+	cmd.Env = append(cmd.Env, "GOFLAGS="+os.Getenv("GOFLAGS")+" '"+overlay+"'")
 
 	out, err := cmd.CombinedOutput()
 	if err != nil && !errors.As(err, new(*exec.ExitError)) {
