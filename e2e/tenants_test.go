@@ -193,6 +193,67 @@ func (s *tenantSite) servesCommands() {
 	}
 }
 
+func TestTenants_KeepTheirDocumentsDuringReindex(t *testing.T) {
+	tier.Set(t, tier.Stores)
+	t.Parallel()
+	for _, flavour := range []string{"postgres", "mariadb"} {
+		t.Run(flavour, func(t *testing.T) {
+			db := newTenantDB(t, flavour)
+			tenants := []string{"t_a", "t_b", "t_late", "t_revoked"}
+			for _, tenant := range tenants {
+				db.create(tenant, tenant)
+				db.exec(tenant, "ALTER TABLE $.products ADD COLUMN stock int")
+			}
+			db.exec("t_late", "ALTER TABLE $.products DROP COLUMN stock")
+
+			s := newTenantSite(t, db, newTenantIndex(t, db))
+			s.run("{match: 't_*'}", tenantQuery)
+			s.equals("the initial load", tenants...)
+			fill, want := s.fill(), db.documents(tenants...)
+
+			db.revoke("t_revoked")
+			s.run("{match: 't_*'}", tenantQuery+" WHERE p.stock IS NULL")
+
+			// awaitWhole fails as soon as a search misses a document.
+			awaitWhole := func(what string, met func(*api.Store) bool) {
+				s.awaitStores(t, what, func(all []api.Store) bool {
+					done := len(all) == 1 && met(&all[0])
+					got, err := s.target.read(t.Context())
+					must(t, err)
+					if problem := got.diff(want); problem != "" {
+						t.Fatalf("before %s: %s", what, problem)
+					}
+					return done
+				})
+			}
+			awaitWhole("the hold", func(one *api.Store) bool { return strings.Contains(one.Error, "failing tenants t_late and t_revoked") })
+
+			db.exec("t_late", "ALTER TABLE $.products ADD COLUMN stock int")
+			db.grant("t_revoked")
+			awaitWhole("the switch", func(one *api.Store) bool { return one.Generation != fill && one.State == api.StoreFollowing })
+		})
+	}
+}
+
+func TestTenants_WithKeysOfTheirOwnTypes(t *testing.T) {
+	tier.Set(t, tier.Stores)
+	t.Parallel()
+	db := newTenantDB(t, "postgres")
+	for _, tenant := range []string{"t_a", "t_b"} {
+		db.createSchema(tenant)
+		db.exec(tenant, "CREATE TYPE $.kind AS ENUM ('pot', 'cup')")
+		db.createTable(tenant, "products (kind $.kind, id int, name text, PRIMARY KEY (kind, id))")
+		db.exec(tenant, "INSERT INTO $.products VALUES ('pot', 1, '"+tenant+"')")
+	}
+
+	s := newTenantSite(t, db, newTenantCache(t, db))
+	s.run("{match: 't_*'}", "SELECT * FROM products")
+	s.holds("the initial load", tenantDocuments{
+		`["t_a","pot",1]`: {Tenant: "t_a", ID: 1, Name: "t_a"},
+		`["t_b","pot",1]`: {Tenant: "t_b", ID: 1, Name: "t_b"},
+	}, "--strict")
+}
+
 func TestTenants_QueryThatCanReachAnotherTenantIsRefused(t *testing.T) {
 	tier.Set(t, tier.Stores)
 	t.Parallel()
@@ -217,13 +278,24 @@ func TestTenants_QueryThatCanReachAnotherTenantIsRefused(t *testing.T) {
 
 			s := newTenantSite(t, db, newTenantCache(t, db))
 			const join = "SELECT p.id, c.name FROM products p JOIN %s c ON c.id = p.category_id"
-			for query, want := range map[string]string{
-				fmt.Sprintf(join, "t_a.categories"):           "names the tenant t_a",
-				fmt.Sprintf(join, "shared.labels"):            "t_a.categories",
-				fmt.Sprintf(join, "labels"):                   "labels is a view",
-				"SELECT id, shared.peek() AS n FROM products": "every table that the query reads must be known",
-				"SELECT id, name AS tenant FROM products":     "a column named tenant",
-			} {
+			refusals := map[string]string{
+				fmt.Sprintf(join, "t_a.categories"):                          "names the tenant t_a",
+				fmt.Sprintf(join, "shared.labels"):                           "reaches the tenant t_a",
+				fmt.Sprintf(join, "shared.labels l ON true JOIN categories"): "reaches the tenant t_a",
+				fmt.Sprintf(join, "labels"):                                  "labels is a view",
+				"SELECT id, shared.peek() AS n FROM products":                "every table that the query reads must be known",
+				"SELECT id, name AS tenant FROM products":                    "a column named tenant",
+			}
+			if !db.mysql {
+				db.createTable("shared", "parted (id int PRIMARY KEY, name text) PARTITION BY RANGE (id)")
+				db.createTable("t_a", "part PARTITION OF shared.parted DEFAULT")
+				db.exec("", "CREATE MATERIALIZED VIEW shared.copied AS TABLE t_a.categories; GRANT SELECT ON shared.copied TO "+db.role)
+
+				refusals[fmt.Sprintf(join, "shared.parted")] = "reaches the tenant t_a"
+				refusals[fmt.Sprintf(join, "shared.copied")] = "a materialized view"
+			}
+
+			for query, want := range refusals {
 				s.write(t, s.plain+storesSection("{match: 't_*'}", query, s.target.entry))
 				if out, errs, code := s.command(t, "check"); code == 0 || !strings.Contains(out+errs, want) {
 					t.Errorf("%s: got the status %d, want an error with %q:\n%s", query, code, want, out+errs)

@@ -67,6 +67,9 @@ type Trace struct {
 	Warnings []Advice `json:"warnings,omitempty"`
 	// Opaque lists those of Volatile for which the query may read more than Tables. It is not stored.
 	Opaque []string `json:"-"`
+	// Indirect lists the schemas that the query reaches through a view, or through a parent table in
+	// another schema. It is not stored.
+	Indirect []string `json:"-"`
 	// KeyForm is set for the query of all tenants.
 	KeyForm KeyForm `json:"key_form,omitempty"`
 }

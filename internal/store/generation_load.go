@@ -129,6 +129,10 @@ func (f *filler) sweepStaleDocsByVersion(ctx context.Context, version int64) err
 // makeLive switches applications from the previous generation, if any, to this fully loaded
 // one.
 func (f *filler) makeLive(ctx context.Context, answer *record.Answer) error {
+	if answer.Record.ReindexAwaitsPass() {
+		return nil
+	}
+
 	next, former := answer.Record.Next, answer.Record.Served
 	if err := f.gen.checkMark(ctx, answer, next); err != nil {
 		return err

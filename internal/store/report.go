@@ -135,6 +135,10 @@ func (s *Store) isIdle(last *record.Answer) bool {
 	if !last.IsStoreIdle() || last.Record.Served.Definition.Hash != s.cfg.Definition.Hash {
 		return false
 	}
+	if !last.Record.Served.Definition.Tenants.Equal(s.cfg.Definition.Tenants) {
+		return false
+	}
+
 	var now record.Report
 	s.populateStatusReport(&now)
 	now.SpotChecked = time.Time{}

@@ -358,7 +358,9 @@ func (k *pooledConn[C]) cachedStatement(ctx context.Context, q source.Query) (St
 		return known.Statement, nil
 	}
 	if lender, lends := known.Statement.(Lender); fresh && lends {
-		return lender.Lend(q)
+		if lent, err := lender.Lend(q); !errors.Is(err, ErrOutdated) {
+			return lent, err
+		}
 	}
 
 	delete(k.statements, cacheKey(q))

@@ -15,6 +15,7 @@ const maxStatements = 64
 type Lender interface {
 	// Lend returns a statement for q without a round trip, and without state on the server. That
 	// statement fails if its columns turn out to differ, and the load is retried on a new connection.
+	// ErrOutdated means that q needs a statement of its own.
 	Lend(q source.Query) (Statement, error)
 }
 
@@ -27,6 +28,10 @@ func cacheKey(q source.Query) source.Query {
 }
 
 func (k *pooledConn[C]) hasTooManyShapes() bool {
+	if 2*len(k.statements) < maxStatements {
+		return false
+	}
+
 	shapes := 0
 	for q := range k.statements {
 		if q.Shape != "" {

@@ -170,6 +170,13 @@ func (d *Directory) requireIsolation(trace *source.Trace, tenant string) error {
 		return d.refuse("with tenants, no table may inherit from %s", source.FullName(tenant, d.template.root))
 	}
 
+	if at := slices.IndexFunc(trace.Indirect, d.tenants.Has); at >= 0 {
+		return d.refuse("the query reaches the tenant %s through a view or a parent table", trace.Indirect[at])
+	}
+	if t := slicesx.Find(trace.Tables, func(t source.Dependency) bool { return t.Unlogged }); t != nil {
+		return d.refuse("with tenants, the query cannot read %s, which could hold the rows of any tenant: %s", t.Table, t.Untraced)
+	}
+
 	tables := slicesx.Map(trace.Tables, func(t source.Dependency) string { return t.Table })
 	hasViews := len(slicesx.Without(d.template.shared, tables...)) > 0
 
@@ -177,7 +184,7 @@ func (d *Directory) requireIsolation(trace *source.Trace, tenant string) error {
 		switch schema, name := source.SplitName(table); {
 		case schema == tenant && slices.Contains(d.template.own, name):
 		case d.tenants.Has(schema):
-			return d.refuse("the query reaches %s, which belongs to a tenant, through a view or a parent table", table)
+			return d.refuse("the query reads %s, which belongs to a tenant", table)
 		case slices.Contains(d.template.own, name) && !slices.Contains(d.template.shared, table) && !hasViews:
 			// The analysis resolves names by itself, so it would reveal a name that was not rewritten.
 			return d.refuse("the query reads %s in place of the tenant's table", table)

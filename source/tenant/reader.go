@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -92,6 +93,10 @@ func (r *Reader) Load(ctx context.Context, ids []string, each func(int, []source
 			continue
 		}
 
+		if err := r.escalate(ctx, failure); err != nil {
+			return err
+		}
+
 		failures = append(failures, failure)
 		if r.scope.Empties(name) {
 			continue
@@ -103,6 +108,27 @@ func (r *Reader) Load(ctx context.Context, ids []string, each func(int, []source
 		}
 	}
 	return r.report(ctx, failures)
+}
+
+// escalate returns an error if a load must not go on without a failing tenant.
+func (r *Reader) escalate(ctx context.Context, f *Failure) error {
+	if r.scope.Empties(f.Tenant) {
+		// The table may have new rows, whose documents a brief failure must not delete.
+		if errors.Is(f, source.ErrLocked) || kafkasync.ClassOf(f.Err) == kafkasync.Retry {
+			return f.Err
+		}
+		return nil
+	}
+
+	r.mu.Lock()
+	allFail := r.usual != nil && r.usual.err != nil
+	r.mu.Unlock()
+	if !allFail {
+		return nil
+	}
+
+	_, err := r.usualVerdict(ctx, 0)
+	return err
 }
 
 // tenantLoad is the part of a call to Load that concerns one tenant.

@@ -46,7 +46,7 @@ func parseTemplate(q source.Query, syntax sqltree.Syntax) (*template, error) {
 		}
 
 		schema := r.Path[len(r.Path)-2]
-		if q.Tenants.Has(schema) {
+		if q.Tenants.Has(schema) || syntax.MySQL && q.Tenants.Has(strings.ToLower(schema)) { // see lower_case_table_names
 			return nil, documents.InvalidQueryFault(q, r.At, fmt.Errorf("the query names the tenant %s: write %s without a schema, "+
 				"or add the schema to tenants.except if all tenants share its tables", schema, name))
 		}

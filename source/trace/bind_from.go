@@ -91,9 +91,13 @@ func (b *binder) bindTableName(it *fromItem, s *scope, path []string) (fields []
 		return nil, ""
 	}
 
+	b.addIndirectSchemas(r)
 	if r.View != "" {
 		b.definitions = append(b.definitions, cmp.Or(r.Definition, r.View))
+		b.openViews++
 		it.query = b.bindSQL(r.View)
+		b.openViews--
+
 		if len(it.query.names) != len(r.Columns) {
 			b.markUnsupportedf("cannot resolve the columns of %s", r.Name)
 			return nil, ""

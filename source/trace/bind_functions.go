@@ -4,7 +4,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source/sqltree"
 )
 
@@ -142,17 +141,4 @@ func (d Dialect) describeIfVolatile(t, after *sqltree.Token) string {
 	}
 
 	return ""
-}
-
-// caveats are the reasons why a query's tables do not determine its result: see source.Trace.
-type caveats struct{ volatile, opaque []string }
-
-func (c *caveats) markQueryVolatile(reason string) {
-	c.volatile = slicesx.AppendNew(c.volatile, reason)
-}
-
-// markQueryOpaque is markQueryVolatile for a query that may read unknown tables.
-func (c *caveats) markQueryOpaque(reason string) {
-	c.markQueryVolatile(reason)
-	c.opaque = slicesx.AppendNew(c.opaque, reason)
 }

@@ -54,8 +54,10 @@ type Relation struct {
 	Unlogged    string
 	Partitioned bool
 	Children    []*Relation // all tables that inherit from it
-	Cascades    []Cascade
-	Indexes     [][]string // the columns of each index; "" for an expression
+	// PartitionSchemas are the schemas of its partitions.
+	PartitionSchemas []string
+	Cascades         []Cascade
+	Indexes          [][]string // the columns of each index; "" for an expression
 	// Identity lists the columns whose old values are in the WAL or binlog. If WholeRow is set, all
 	// old values are. IdentityFix tells the user how to make the server log whole old rows.
 	Identity    []string

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -151,7 +152,10 @@ func (d *storeCoordinator) checkBackfillCompletion(ctx context.Context, gen *rec
 	return d.updateGenerationState(ctx, gen.Name, func(r *record.Record, gen *record.Generation) {
 		gen.Stage, r.Rows = record.Sent, b.Rows
 		if scope, ok := b.SkippedScope(); ok {
-			gen.RequestPass("the backfill has skipped tenants", source.Commit{}, scope)
+			gen.RequestPassForSkipped(scope)
+		}
+		if uncaptured := uncapturedTenants(gen, d.pipeline); len(uncaptured) > 0 {
+			gen.RequestPassForSkipped(source.TenantScope{Only: slices.Sorted(maps.Keys(uncaptured))})
 		}
 	})
 }

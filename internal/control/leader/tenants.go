@@ -22,6 +22,10 @@ import (
 // supportsTenants reports whether a process may start or run a generation with tenants. Each node
 // must confirm that before the store's first such generation.
 func (s *Leader) supportsTenants(ctx context.Context, name string, r *record.Report) (bool, error) {
+	if r.KnowsTenants && r.Definition.Tenants == nil {
+		return true, nil
+	}
+
 	known := s.decoded.decodeAll(s.records.Stores())[name]
 	running := known != nil && known.HasTenants()
 

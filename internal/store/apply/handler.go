@@ -283,7 +283,7 @@ func (h *Handler) markRepeats(w *work, added []*pendingDoc, messages []kafkasync
 	counted := map[*pendingDoc]bool{}
 	for i := range messages {
 		id, _, ok := h.documentOf(&messages[i])
-		d := w.byID[id]
+		d := w.byID[string(id)]
 		if !ok || d == nil || messages[i].Delayed != 0 || counted[d] {
 			continue
 		}

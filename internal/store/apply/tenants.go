@@ -22,17 +22,17 @@ func (h *Handler) keyForm() source.KeyForm {
 
 // documentOf returns the ID of a message's document, and its tenant if it has one. ok is false for
 // the message of another table, with which the topic may be shared.
-func (h *Handler) documentOf(m *kafkasync.Message) (id, owner string, ok bool) {
+func (h *Handler) documentOf(m *kafkasync.Message) (id []byte, owner string, ok bool) {
 	d := &h.cfg.Definition
 	table, owner := d.Tenants.Generalize(m.Table)
 
 	switch {
 	case table != d.Table || m.Pipeline != d.Pipeline:
-		return "", "", false
+		return nil, "", false
 	case owner == "":
-		return string(m.Key), "", true
+		return m.Key, "", true
 	}
-	return tenant.ID(owner, string(m.Key), h.keyForm()), owner, true
+	return []byte(tenant.ID(owner, string(m.Key), h.keyForm())), owner, true
 }
 
 // addTenantMessage notes what the leader must learn from a tenant's message before its offset is

@@ -82,12 +82,12 @@ func (w *work) add(messages []kafkasync.Message) {
 		if last := len(w.commits) - 1; m.Pos != "" && (last < 0 || w.commits[last].Pos != m.Pos || w.commits[last].Xid != m.Xid) {
 			w.commits = append(w.commits, source.Commit{Pos: m.Pos, Xid: m.Xid, At: w.committedAt(m)})
 		}
-		d := w.byID[id]
+		d := w.byID[string(id)]
 		if d == nil {
 			if from == nil {
 				from = new(w.newUnfinished(m))
 			}
-			d = &pendingDoc{id: id, from: from}
+			d = &pendingDoc{id: string(id), from: from}
 			w.insert(d)
 		}
 		d.version = max(d.version, consumer.Version(m))

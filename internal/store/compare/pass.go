@@ -54,7 +54,8 @@ func NewReconciler(cfg *Config) *Reconciler { return &Reconciler{cfg: cfg} }
 // For a target that cannot be read back, the leader runs the passes instead.
 func (r *Reconciler) RunDue(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	mayRun := r.cfg.MayRun() == nil // the store reports why not
-	if known != answer.Record.Served || r.cfg.Target.Reader == nil || !known.Phase().AllowsPasses() || !mayRun {
+	isCompared := known == answer.Record.Served || answer.Record.ReindexAwaitsPass()
+	if !isCompared || r.cfg.Target.Reader == nil || !known.Phase().AllowsPasses() || !mayRun {
 		return nil
 	}
 	passes := &known.Passes

@@ -266,6 +266,8 @@ func (r *Record) StartReindexIfNeeded(d Definition, now time.Time) {
 		default:
 			return
 		}
+		next.inheritTenants(newest)
+
 		// Keep the names increasing: two generations may start within the same second, and a new
 		// leader's clock may be behind.
 		if next.Name <= newest.Name {

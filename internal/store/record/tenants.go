@@ -22,6 +22,8 @@ type Tenants struct {
 	// pass once the query works.
 	Failing []string                    `json:"failing,omitempty"`
 	Faults  map[string]*kafkasync.Fault `json:"faults,omitempty"` // of some of them
+	// Awaited is the ID of the pass after which no tenant lacks documents, or has dropped ones.
+	Awaited int `json:"awaited,omitempty"`
 }
 
 // IsFailing reports whether a tenant is among Failing.
@@ -96,6 +98,41 @@ func (gen *Generation) applyTenantEvent(e *TenantEvent) {
 	}
 	commit := source.Commit{Pos: e.Request.Pos, Xid: e.Request.Xid, At: e.Request.Committed}
 	gen.RequestPass(why, commit, source.TenantScope{Only: changed, Emptied: slicesx.SortedSet(e.Emptied)})
+	if len(e.Recovered)+len(e.Emptied) > 0 {
+		gen.awaitRequestedPass()
+	}
+}
+
+// RequestPassForSkipped requests a pass for the tenants whose rows a backfill has not sent.
+func (gen *Generation) RequestPassForSkipped(scope source.TenantScope) {
+	gen.RequestPass("the backfill has skipped tenants", source.Commit{}, scope)
+	gen.awaitRequestedPass()
+}
+
+func (gen *Generation) awaitRequestedPass() {
+	gen.Tenants.Awaited = gen.Passes.CurrentOrNextRunID()
+	if gen.Passes.Current != nil {
+		gen.Tenants.Awaited++
+	}
+}
+
+// ReindexAwaitsPass reports whether the new generation needs a pass before it replaces the live one.
+func (r *Record) ReindexAwaitsPass() bool {
+	if r.Served == nil || r.Next == nil || r.Next.Adopt {
+		return false
+	}
+
+	passes := &r.Next.Passes
+	isPending := passes.Requested != nil || passes.Current != nil // an abort frees its ID
+	return isPending && passes.CurrentOrNextRunID() <= r.Next.Tenants.Awaited
+}
+
+// inheritTenants lets a new generation know the tenants that its census cannot see, such as those
+// whose privileges are revoked.
+func (gen *Generation) inheritTenants(former *Generation) {
+	if gen.Definition.Tenants != nil {
+		gen.Tenants.Known = maps.Clone(former.Tenants.Known)
+	}
 }
 
 func (t *Tenants) updateFailing(e *TenantEvent) {

@@ -81,3 +81,32 @@ func TestTenants_FailingOnesGetPassOnceTheyRecover(t *testing.T) {
 		t.Errorf("got a pass over %s and %+v, want one over t01, which no longer fails", got, tenants)
 	}
 }
+
+func TestTenants_HoldReindexUntilThePassAfterTheirRecovery(t *testing.T) {
+	r := newTenantRecord()
+	r.send(&record.TenantEvent{Listed: map[string]string{"revoked": "1"}})
+	r.StartReindexIfNeeded(record.Definition{Hash: "two", Tenants: &source.Tenants{Match: "*"}}, noon)
+	if got := r.Next.Tenants.Known["revoked"]; got != "1" {
+		t.Errorf("got the identity %q, want that the new generation knows the tenant", got)
+	}
+
+	// The running pass may already have skipped the tenant.
+	r.Next.Stage = record.Sent
+	passes := &r.Next.Passes
+	passes.Apply(&record.ReconciliationEvent{ID: 1}, noon)
+	passes.Current.Why = "a tenant has changed"
+	r.ApplyStoreEvent(&record.Event{Generation: r.Next.Name, Tenants: &record.TenantEvent{Recovered: []string{"revoked"}}}, noon)
+
+	for id := 1; id <= 2; id++ {
+		if !r.ReindexAwaitsPass() {
+			t.Fatalf("got no hold before pass %d has ended", id)
+		}
+		passes.Apply(&record.ReconciliationEvent{ID: id}, noon)
+		passes.Apply(&record.ReconciliationEvent{ID: id, Progress: &record.PassProgress{}, Ended: true}, noon)
+	}
+
+	r.Next.RequestReconciliation("a shared table has changed", source.Commit{})
+	if r.ReindexAwaitsPass() {
+		t.Error("got a hold for a later pass, want none")
+	}
+}

@@ -73,6 +73,13 @@ func (c *documentConn) ExplainAbsence(ctx context.Context, table string) (source
 
 // Lend implements documents.Lender.
 func (s *documentStatement) Lend(q source.Query) (_ documents.Statement, err error) {
+	// The SQL casts the key to its type, of which each tenant may have its own.
+	if slices.ContainsFunc(s.shape, func(f pgconn.FieldDescription) bool {
+		return f.DataTypeOID >= firstUserOID && slices.Contains(s.key, f.Name)
+	}) {
+		return nil, documents.ErrOutdated
+	}
+
 	lent := *s
 	lent.spec = q
 	lent.lent = true

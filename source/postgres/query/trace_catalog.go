@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
@@ -114,6 +115,10 @@ func (c *traceCatalog) loadReplicaIdentity(ctx context.Context, r *trace.Relatio
 
 	if err = t.LoadColumnsAndIndexes(ctx, c.conn); err == nil && t.Kind == 'p' {
 		err = t.LoadPartitions(ctx, c.conn)
+	}
+
+	for _, leaf := range t.Leaves {
+		r.PartitionSchemas = slicesx.AppendNew(r.PartitionSchemas, leaf.Schema)
 	}
 
 	switch {
