@@ -108,16 +108,16 @@ func mayImport() map[string][]string {
 		// The data path, independent of the database and of Kafka.
 		"internal/datapath/route":    {"internal/lib/slicesx", ".", "source", "internal/lib/glob"},
 		"internal/datapath/pipeline": {"internal/lib/slicesx", ".", "source", "sink", "internal/datapath/route", "internal/lib/histogram", "internal/lib/wait"},
-		"internal/datapath/backfill": {".", "internal/lib/pace", "internal/lib/human", "source", "internal/datapath/route", "internal/lib/wait"},
+		"internal/datapath/backfill": {"internal/lib/slicesx", ".", "internal/lib/pace", "internal/lib/human", "source", "internal/datapath/route", "internal/lib/wait"},
 
 		// Propagates changes in the tables of a store's query to the affected documents.
 		"internal/datapath/dependency": {".", "internal/lib/pace", "source", "internal/datapath/pipeline", "internal/datapath/route", "internal/lib/wait"},
 
 		// The admin API: its JSON, the verdict on a status, the server and the client.
-		"internal/control/api":           {".", "source", "internal/store/record", "internal/lib/histogram", "internal/lib/human"},
+		"internal/control/api":           {"internal/lib/slicesx", ".", "source", "internal/store/record", "internal/lib/histogram", "internal/lib/human"},
 		"internal/control/status/health": {".", "internal/control/api", "internal/store/record", "internal/lib/human"},
 		"internal/control/api/client":    {".", "internal/lib/redial", "config", "internal/control/api", "internal/lib/wait"},
-		"internal/control/web":           {".", "internal/control/api", "internal/control/status/health", "internal/lib/human", "internal/datapath/pipeline", "internal/store/record", "internal/lib/histogram", "internal/lib/renewed", "github.com/prometheus"},
+		"internal/control/web":           {"internal/lib/slicesx", ".", "internal/control/api", "internal/control/status/health", "internal/lib/human", "internal/datapath/pipeline", "internal/store/record", "internal/lib/histogram", "internal/lib/renewed", "github.com/prometheus"},
 
 		// Schema-encoded values, and the schema registry client.
 		"internal/datapath/schema": {"internal/lib/proxy", "internal/lib/slicesx", ".", "internal/lib/redial", "source", "internal/datapath/route", "github.com/twmb/franz-go/pkg/sr"},
@@ -154,7 +154,7 @@ func mayImport() map[string][]string {
 
 		// The replicated state and its encoding: no Raft, no clock, no disk.
 		"raftstate/internal/codec": nil,
-		"raftstate/state":          {".", "source", "raftstate/internal/codec"},
+		"raftstate/state":          {"internal/lib/slicesx", ".", "source", "raftstate/internal/codec"},
 
 		// Decodes the Postgres logical replication messages.
 		"source/postgres/pgoutput": {"internal/lib/slicesx", ".", "source", "source/scratch", pgx, pglogrepl},
@@ -180,7 +180,7 @@ func mayImport() map[string][]string {
 		"source/mysql/catalog":  {".", "internal/lib/slicesx", "source", "source/faults", "source/mysql/binlog", "source/mysql/rows", "source/mysql/server", "source/sqltree", gomysql},
 		"source/mysql/backfill": {".", "internal/lib/redial", "internal/lib/slicesx", "internal/lib/wait", "source", "source/faults", "source/mysql/catalog", "source/mysql/ddl", "source/mysql/rows", "source/mysql/server", gomysql},
 		"source/mysql/query":    {".", "internal/lib/gtid", "internal/lib/redial", "internal/lib/slicesx", "source", "source/documents", "source/faults", "source/mysql/backfill", "source/mysql/binlog", "source/mysql/catalog", "source/mysql/rows", "source/mysql/server", "source/sqltree", "source/trace", gomysql},
-		"source/mysql/capture":  {".", "internal/lib/gtid", "internal/lib/slicesx", "source", "source/findings", "source/mysql/binlog", "source/mysql/catalog", "source/mysql/server"},
+		"source/mysql/capture":  {"internal/lib/slicesx", ".", "internal/lib/gtid", "internal/lib/slicesx", "source", "source/findings", "source/mysql/binlog", "source/mysql/catalog", "source/mysql/server"},
 		"source/mysql/resume":   {".", "internal/lib/gtid", "internal/lib/redial", "internal/lib/slicesx", "internal/lib/wait", "source", "source/faults", "source/mysql/binlog", "source/mysql/capture", "source/mysql/dump", "source/mysql/server"},
 		"source/mysql/check":    {".", "internal/lib/human", "source", "source/faults", "source/findings", "source/mysql/backfill", "source/mysql/binlog", "source/mysql/catalog", "source/mysql/dump", "source/mysql/resume", "source/mysql/server"},
 
@@ -257,7 +257,7 @@ func mayImport() map[string][]string {
 
 		// The control plane of a node.
 		"internal/control/cluster":             {".", "source", "raftstate", "internal/control/api", "internal/lib/human", "internal/lib/typo", "internal/lib/wait"},
-		"internal/datapath/backfill/raftstore": {".", "source", "raftstate", "internal/control/api", "internal/datapath/backfill", "internal/control/cluster"},
+		"internal/datapath/backfill/raftstore": {"internal/lib/slicesx", ".", "source", "raftstate", "internal/control/api", "internal/datapath/backfill", "internal/control/cluster"},
 		"internal/control/supervisor":          {".", "internal/lib/redial", "internal/lib/slicesx", "source", "raftstate", "internal/control/api", "internal/datapath/backfill", "internal/datapath/backfill/raftstore", "internal/control/cluster", "internal/datapath/dependency", "internal/datapath/pipeline", "internal/datapath/route", "internal/lib/human", "internal/lib/typo", "internal/lib/wait"},
 		"internal/control/delays":              {".", "delayer", "raftstate", "internal/control/api", "internal/lib/wait"},
 		"internal/control/database":            {".", "internal/lib/slicesx", "config", "source", "source/mysql", "source/postgres", "internal/datapath/backfill", "internal/datapath/route", "internal/datapath/schema"},

@@ -342,7 +342,7 @@ func (n *Node) SaveBackfill(ctx context.Context, pipeline string, f Backfill, re
 	}
 	f.Revision++
 	if f.ID == 0 && f.Data != "" {
-		f = r.Backfills[len(r.Backfills)-1]
+		f = r.CreatedBackfill()
 	}
 	return f, nil
 }

@@ -22,6 +22,7 @@ import (
 type stateMachine struct {
 	mu     sync.RWMutex
 	state  state.State
+	lister state.Lister
 	err    error         // why the machine has stopped applying entries
 	broken chan struct{} // closed when err is set
 	// delayedTopicsChanged is used under mu. Otherwise a watcher could read the old topics, then wait
@@ -165,7 +166,7 @@ func (m *stateMachine) status() Status {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	return Status{
-		ClusterID: m.state.ClusterID(), Backfilled: m.state.HasAppliedBackfillCommand(), Pairs: slices.Clone(m.state.DelayedTopics()), Pipelines: m.state.Pipelines(),
+		ClusterID: m.state.ClusterID(), Backfilled: m.state.HasAppliedBackfillCommand(), Pairs: slices.Clone(m.state.DelayedTopics()), Pipelines: m.lister.Pipelines(&m.state),
 	}
 }
 

@@ -123,7 +123,8 @@ const (
 
 const (
 	maxHandshakeFrame = 1 << 10
-	maxFrame          = 16 << 20 // far above the size of a full status
+	maxFrame          = 16 << 20
+	maxAnswerFrame    = 64 << 20 // the full status takes up to 1 KB for each table
 )
 
 // raftHandshake is the first frame of a Raft connection. It contains the ID of the data directory

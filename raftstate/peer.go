@@ -140,8 +140,8 @@ func (n *Node) servePeerConn(ctx context.Context, conn net.Conn) {
 	}
 	body, err := n.handlePeerRequest(ctx, q)
 	out := encodeAnswer(body, err)
-	if len(out) > maxFrame {
-		out = encodeAnswer(nil, fmt.Errorf("the response has %d bytes, but the maximum is %d", len(out), maxFrame))
+	if len(out) > maxAnswerFrame {
+		out = encodeAnswer(nil, fmt.Errorf("the response has %d bytes, but the maximum is %d", len(out), maxAnswerFrame))
 	}
 	if _, err := conn.Write(appendFrame(nil, out)); err != nil {
 		n.cfg.Logger.Debug("responding to a node failed", "err", err)

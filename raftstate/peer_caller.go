@@ -58,7 +58,7 @@ func (c *peerClient) call(ctx context.Context, address string, kind requestKind,
 	_, err = conn.Write(appendFrame([]byte{forPeer, wireVersion}, q.encode()))
 	var data []byte
 	if err == nil {
-		data, err = readFrame(conn, maxFrame)
+		data, err = readFrame(conn, maxAnswerFrame)
 	}
 	switch {
 	case err != nil && ctx.Err() != nil:

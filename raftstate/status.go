@@ -49,7 +49,7 @@ func (n *Node) PausedSince(pipeline string) time.Time {
 	return bucketValue(n.machine, state.PauseTimesBucket(), pipeline)
 }
 
-// Status returns a copy of the current state. It does not block.
+// Status returns the current state, which later changes do not affect. It does not block.
 func (n *Node) Status() Status {
 	s := n.machine.status()
 	s.ID = n.cfg.ID

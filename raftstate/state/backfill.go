@@ -2,7 +2,6 @@ package state
 
 import (
 	"fmt"
-	"slices"
 
 	"github.com/kafkasync/kafkasync/raftstate/internal/codec"
 	"github.com/kafkasync/kafkasync/source"
@@ -55,7 +54,8 @@ func (c SaveBackfill) appendEncodedFields(b []byte) []byte {
 
 func (s *State) applySaveBackfill(c SaveBackfill) (PipelineState, error) {
 	r, known := s.pipelines[c.Pipeline]
-	at := slices.IndexFunc(r.Backfills, func(f Backfill) bool { return f.ID == c.ID })
+	current, exists := r.findBackfill(c.ID)
+
 	switch {
 	case !known:
 		return r, fmt.Errorf("the backfill belongs to the unknown pipeline %q: %w", c.Pipeline, errRejected)
@@ -68,35 +68,26 @@ func (s *State) applySaveBackfill(c SaveBackfill) (PipelineState, error) {
 		// checking that every node's release supports them.
 		s.lastBackfill++
 		if c.Data != "" {
-			r.Backfills = append(slices.Clip(r.Backfills), Backfill{ID: s.lastBackfill, Revision: 1, Data: c.Data})
+			// Readers share the array, but never look past the length that they were given.
+			r.backfills = append(r.backfills, Backfill{ID: s.lastBackfill, Revision: 1, Data: c.Data})
 		}
-	case at < 0 || r.Backfills[at].Revision != c.Revision:
+	case !exists || current.Revision != c.Revision:
 		return r, fmt.Errorf("backfill %d at revision %d: %w", c.ID, c.Revision, ErrBackfillChanged)
-	default: // readers share the slice, so copy it
-		r.Backfills = slices.Clone(r.Backfills)
-		r.Backfills[at].Revision++
-		r.Backfills[at].Data = c.Data
-		if c.Data == "" {
-			r.Backfills = slices.Delete(r.Backfills, at, at+1)
-		}
-		if len(r.Backfills) == 0 {
-			r.Backfills = nil // as in a restored snapshot
-		}
+	default:
+		r.newEdit().backfills[c.ID] = Backfill{ID: c.ID, Revision: c.Revision + 1, Data: c.Data}
 	}
-	r.removeRepairedGaps(c.Closed)
+
+	for _, g := range c.Closed {
+		r.newEdit().closed[g] = true
+	}
+	r.mergeEditsIfMany()
+
 	s.pipelines[c.Pipeline] = r
 	return r, nil
 }
 
-func (r *PipelineState) removeRepairedGaps(closed []source.Gap) {
-	var open []source.Gap
-	for _, g := range r.gaps {
-		if !slices.Contains(closed, g) {
-			open = append(open, g)
-		}
-	}
-	r.gaps = open
-}
+// CreatedBackfill returns the backfill that a SaveBackfill has created, given that command's result.
+func (r *PipelineState) CreatedBackfill() Backfill { return r.backfills[len(r.backfills)-1] }
 
 func appendBackfills(b []byte, backfills []Backfill) []byte {
 	return codec.PutList(b, backfills, func(b []byte, f Backfill) []byte {

@@ -70,8 +70,8 @@ func without(all map[string][]source.Gap, closed []source.Gap) map[string][]sour
 func randomBackfill(rng *rand.Rand, s *State, pipeline string) SaveBackfill {
 	c := SaveBackfill{Pipeline: pipeline, Data: []string{"x", "y", ""}[rng.IntN(3)]}
 	r := s.pipelines[pipeline]
-	if len(r.Backfills) > 0 && rng.IntN(3) > 0 {
-		f := r.Backfills[rng.IntN(len(r.Backfills))]
+	if len(r.backfills) > 0 && rng.IntN(3) > 0 {
+		f := r.backfills[rng.IntN(len(r.backfills))]
 		c.ID, c.Revision = f.ID, f.Revision-uint64(rng.IntN(4)/3)
 	}
 	if len(r.gaps) > 0 && rng.IntN(2) == 0 {
@@ -90,12 +90,12 @@ func TestSaveBackfill_RejectsUpdateBasedOnStaleRevision(t *testing.T) {
 		t.Errorf("got %v for a change of revision 1, want ErrBackfillChanged", err)
 	}
 	want := []Backfill{{1, 2, "one, paused"}, {2, 1, "two"}}
-	if got := s.pipelines["shop"].Backfills; !reflect.DeepEqual(got, want) {
+	if got := s.pipelines["shop"].backfills; !reflect.DeepEqual(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 	mustApply(t, &s, SaveBackfill{Pipeline: "shop", ID: 2, Revision: 1})
 	mustApply(t, &s, SaveBackfill{Pipeline: "shop", Data: "three"})
-	if got := s.pipelines["shop"].Backfills[1].ID; got != 3 {
+	if got := s.pipelines["shop"].backfills[1].ID; got != 3 {
 		t.Errorf("got the ID %d after the second was forgotten, want 3", got)
 	}
 }

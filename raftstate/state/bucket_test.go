@@ -32,7 +32,7 @@ func TestPauseCommand_CanBeDecodedByOldestKafkasyncVersion(t *testing.T) {
 	if err != nil || snapshot[0] != 3 {
 		t.Fatalf("got a snapshot of version %d, %v; want 3, which the first release reads", snapshot[0], err)
 	}
-	for _, p := range restored.Pipelines() {
+	for _, p := range new(Lister).Pipelines(&restored) {
 		if paused := p.Name == "shop"; p.Paused.IsZero() == paused || paused && !p.Paused.Equal(since) {
 			t.Errorf("pipeline %s: got paused since %v, want only shop, since %v", p.Name, p.Paused, since)
 		}

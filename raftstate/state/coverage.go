@@ -109,6 +109,7 @@ func (r *PipelineState) recordGapsForSkippedChanges() {
 				skipped = append(skipped, source.Gap{Table: c.Table, From: r.skipped.from, To: r.Position, Cause: r.skipped.cause})
 			}
 		}
+		r.mergeEdits()
 		r.gaps = addGaps(r.gaps, skipped...)
 	}
 	r.skipped = nil
@@ -132,7 +133,7 @@ func (r *PipelineState) gapsOfExistingTables() []source.Gap {
 			dropped[c.Table] = true
 		}
 	}
-	return slices.DeleteFunc(slices.Concat(r.gaps, r.gapsWithUnknownEnd()), func(g source.Gap) bool { return dropped[g.Table] })
+	return slices.DeleteFunc(slices.Concat(r.currentGaps(), r.gapsWithUnknownEnd()), func(g source.Gap) bool { return dropped[g.Table] })
 }
 
 // gapsWithUnknownEnd returns the ranges of missed changes whose end is not known yet.

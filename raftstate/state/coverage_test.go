@@ -246,7 +246,7 @@ func TestPipelines_ReportMissedChangesEvenIfEndPositionIsNotKnownYet(t *testing.
 	s := heldState(t)
 	mustApply(t, &s, SkipChanges{"shop", 1, "p5", "x"})
 	mustApply(t, &s, SkipChanges{"shop", 1, "", "y"})
-	got := s.Pipelines()[0].Gaps
+	got := new(Lister).Pipelines(&s)[0].Gaps
 	want := []source.Gap{
 		{Table: "a", From: "p1", To: "p5", Cause: "x"},
 		{Table: "b", From: "p1", To: "p5", Cause: "x"},
@@ -264,7 +264,7 @@ func TestPipelines_DoNotReportDroppedTablesOrTheirMissedChanges(t *testing.T) {
 	p := source.Position("9")
 	dropped := source.Coverage{Table: "u", ID: "2"}.WithTableDropped(time.Unix(1_800_000_000, 0), p)
 	s.pipelines["shop"] = PipelineState{Covered: []source.Coverage{{Table: "t", ID: "1"}, dropped}, gaps: []source.Gap{gap("t", "1", "2"), gap("u", "1", "2")}}
-	got := s.Pipelines()[0]
+	got := new(Lister).Pipelines(&s)[0]
 	if len(got.Covered) != 1 || got.Covered[0].Table != "t" || !reflect.DeepEqual(got.Gaps, []source.Gap{gap("t", "1", "2")}) {
 		t.Errorf("got %+v, want only the table that exists", got)
 	}

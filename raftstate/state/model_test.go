@@ -112,7 +112,7 @@ func (m *model) record(pipeline string) PipelineState {
 		}
 	}
 	_, r.skipped = m.losses(pipeline)
-	r.Backfills, _ = m.backfills(pipeline)
+	r.backfills, _ = m.backfills(pipeline)
 	return r
 }
 

@@ -25,6 +25,8 @@ func EncodeSnapshot(s State) []byte {
 	b = codec.PutUint(b, uint64(len(s.pipelines)))
 	for _, name := range slices.Sorted(maps.Keys(s.pipelines)) {
 		r := s.pipelines[name]
+		r.mergeEdits()
+
 		b = codec.PutString(b, name)
 		b = codec.PutUint(b, r.Epoch)
 		b = codec.PutString(b, r.holder)
@@ -35,7 +37,7 @@ func EncodeSnapshot(s State) []byte {
 		b = appendEncodedGaps(appendCapturedTables(b, r.Covered), r.gaps)
 		b = codec.PutString(appendSkippedWALRange(b, r.skipped), string(r.Intact))
 		if version > 3 {
-			b = appendBackfills(b, r.Backfills)
+			b = appendBackfills(b, r.backfills)
 		}
 	}
 	b = appendDelayRulesMap(codec.PutList(codec.PutUint(b, s.revision), s.delayedTopics, appendDelayedTopic), s.rulesByMember)
@@ -78,7 +80,7 @@ func DecodeSnapshot(data []byte) (State, error) {
 			rec.Intact = source.Position(r.Text())
 		}
 		if version > 3 {
-			rec.Backfills = r.readBackfills()
+			rec.backfills = r.readBackfills()
 		}
 		s.pipelines[name] = rec
 	}

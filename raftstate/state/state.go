@@ -62,7 +62,8 @@ type PipelineState struct {
 	Covered   []source.Coverage
 	gaps      []source.Gap
 	skipped   *skippedWALRange
-	Backfills []Backfill
+	backfills []Backfill    // sorted by ID
+	edits     *pendingEdits // to gaps and backfills; nil if there are none
 }
 
 // skippedWALRange is a part of the WAL or binlog that the pipeline will never read, for example
@@ -191,6 +192,7 @@ func (MarkDatabaseSetupStarted) applyTo(r *PipelineState) error {
 }
 
 func (c SetCapturedTables) applyTo(r *PipelineState) error {
+	r.mergeEdits()
 	r.replaceCapturedTables(c.Covered)
 	r.gaps = addGaps(r.gaps, c.Gaps...)
 	return nil

@@ -136,6 +136,7 @@ func TestState_MatchesReferenceModelUnderRandomCommands(t *testing.T) {
 		}
 		for _, name := range []string{"shop", "crm"} {
 			r, want := got.pipelines[name], model.record(name)
+			r.mergeEdits()
 			if gaps := model.gaps(name); !reflect.DeepEqual(byTable(r.gaps), gaps) {
 				t.Fatalf("seed %d, pipeline %s: got gaps %v, want %v", seed, name, byTable(r.gaps), gaps)
 			}

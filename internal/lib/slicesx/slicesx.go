@@ -35,3 +35,16 @@ func AppendNew[T comparable](all []T, one T) []T {
 	}
 	return append(all, one)
 }
+
+// Identical reports whether a and b are the same elements of the same array. For lists that are
+// replaced but never modified, that proves equality without reading them.
+func Identical[T any](a, b []T) bool { return len(a) == len(b) && (len(a) == 0 || &a[0] == &b[0]) }
+
+// Set returns the elements as the keys of a map.
+func Set[T comparable](all []T) map[T]bool {
+	set := make(map[T]bool, len(all))
+	for _, one := range all {
+		set[one] = true
+	}
+	return set
+}
