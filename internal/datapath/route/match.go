@@ -52,7 +52,12 @@ func newTablePattern(match string) tablePattern {
 // name always matches, so a user can copy a name from kafkasync's output into a rule.
 func (p tablePattern) matches(name string) bool {
 	schema, table := source.SplitName(name)
-	return table != "" && (name == p.written || glob.Match(p.schema, schema) && glob.Match(p.table, table))
+	return p.matchesParts(name, schema, table)
+}
+
+// matchesParts is matches for a name that is split already.
+func (p tablePattern) matchesParts(name, schema, table string) bool {
+	return table != "" && (name == p.written || glob.Match(p.table, table) && glob.Match(p.schema, schema))
 }
 
 // isLiteral reports whether the pattern is the name of one table.

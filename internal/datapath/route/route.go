@@ -32,6 +32,8 @@ type Router struct {
 
 	encoderOf atomic.Pointer[func(PayloadLayout) (Encoder, error)] // see SetSchemaEncoderFactory
 
+	lastTopics atomic.Pointer[topicsOfTables] // see Topics
+
 	literalClaims map[string]topicReservation // topics reserved for tables that a rule names without wildcards
 
 	mu             sync.Mutex
@@ -55,10 +57,8 @@ func (r *Router) Captures(table string) bool { return r.findRule(table) != nil }
 // Rule returns the first configured rule that matches a table, which may be a skip rule. It reports
 // false if there is none.
 func (r *Router) Rule(table string) (Rule, bool) {
-	for _, rule := range r.rules {
-		if rule.matches(table) {
-			return rule.Rule, true
-		}
+	if rule := firstMatchingRule(r.rules, table); rule != nil {
+		return rule.Rule, true
 	}
 	return Rule{}, false
 }
@@ -105,14 +105,12 @@ func (r *Router) MissingNamedTables(existing []string) []string {
 
 // findRule returns the rule of a captured table, nil if the table is not captured.
 func (r *Router) findRule(table string) *rule {
-	for _, rule := range r.rules {
-		if !rule.matches(table) {
-			continue
-		}
-		if rule.Skip || r.isStoreTarget(table) && !rule.match.isLiteral() {
-			return nil
-		}
+	switch rule := firstMatchingRule(r.rules, table); {
+	case rule == nil:
+		return r.ruleForStoreOnlyTable(table)
+	case rule.Skip || r.isStoreTarget(table) && !rule.match.isLiteral():
+		return nil
+	default:
 		return rule
 	}
-	return r.ruleForStoreOnlyTable(table)
 }

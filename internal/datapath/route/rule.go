@@ -88,10 +88,19 @@ func compileRules(configured []Rule) []*rule {
 	return rules
 }
 
-// matches reports whether the rule matches a table.
-func (r *rule) matches(table string) bool {
-	schema, _ := source.SplitName(table)
-	return r.match.matches(table) && !isStoreBookkeepingTable(table) && (r.match.schema == schema || !slices.Contains(r.Spares, schema))
+// firstMatchingRule returns the first of the rules that matches a table, or nil.
+func firstMatchingRule(rules []*rule, table string) *rule {
+	if isStoreBookkeepingTable(table) {
+		return nil
+	}
+
+	schema, name := source.SplitName(table)
+	for _, r := range rules {
+		if r.match.matchesParts(table, schema, name) && (r.match.schema == schema || !slices.Contains(r.Spares, schema)) {
+			return r
+		}
+	}
+	return nil
 }
 
 // chooseKeyAndPayload returns the columns of a table's message key and payload. `columns` lists the

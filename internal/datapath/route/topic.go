@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -29,22 +28,43 @@ type Topic struct {
 //
 // The error lists every invalid topic name, and every topic that two tables would share by
 // accident. The other topics are returned even if there is an error.
+//
+// The status asks every few seconds, so the last result is reused. The caller must not modify it.
 func (r *Router) Topics(tables []string) ([]Topic, error) {
-	wanted := map[string]bool{}
+	needs := r.needs.Load()
+
+	last := r.lastTopics.Load()
+	if last == nil || last.needs != needs || !slices.Equal(last.tables, tables) {
+		last = &topicsOfTables{tables: slices.Clone(tables), needs: needs}
+		last.topics, last.err = r.findTopics(tables)
+		r.lastTopics.Store(last)
+	}
+	return last.topics, last.err
+}
+
+// topicsOfTables is a result of Topics, with all that it depends on.
+type topicsOfTables struct {
+	tables []string
+	needs  *storeRules
+
+	topics []Topic
+	err    error
+}
+
+func (r *Router) findTopics(tables []string) ([]Topic, error) {
+	wanted := slices.Clone(tables)
 	for _, rule := range r.rules {
 		if rule.match.isLiteral() {
-			wanted[rule.match.name()] = true
+			wanted = append(wanted, rule.match.name())
 		}
 	}
-	for _, table := range tables {
-		wanted[table] = true
-	}
+	slices.Sort(wanted)
 
 	// Reserve the topics in a separate map, so that the running pipeline is not affected.
 	claims := map[string]topicReservation{}
 	found := map[string]*Topic{}
 	var problems []error
-	for _, table := range slices.Sorted(maps.Keys(wanted)) {
+	for _, table := range slices.Compact(wanted) {
 		rule := r.findRule(table)
 		if rule == nil || rule.Unpublished {
 			continue
@@ -267,12 +287,15 @@ func (r *Router) topicName(table string, rule *rule) (string, error) {
 }
 
 func expandTemplate(template, pipeline, schema, table string) string {
+	if !strings.Contains(template, "{") {
+		return template
+	}
 	return strings.NewReplacer("{pipeline}", pipeline, "{schema}", schema, "{table}", table).Replace(template)
 }
 
-var topicCharacters = regexp.MustCompile(`^[a-zA-Z0-9._-]+$`)
+const topicCharacters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-"
 
 // IsValidTopicName reports whether Kafka accepts a topic name.
 func IsValidTopicName(name string) bool {
-	return len(name) <= 249 && name != "." && name != ".." && topicCharacters.MatchString(name)
+	return len(name) <= 249 && name != "" && name != "." && name != ".." && strings.TrimLeft(name, topicCharacters) == ""
 }
