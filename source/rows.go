@@ -49,6 +49,13 @@ type EndReader interface {
 	WhereUpToCurrentLastRow(ctx context.Context, table string) (where, shape string, err error)
 }
 
+// Planner is a Reader that looks up many tables in the catalog faster than one by one.
+type Planner interface {
+	// PlanTables looks up tables that are about to be read. Next uses the results for a second. It
+	// also reports the errors, which PlanTables ignores.
+	PlanTables(ctx context.Context, tables []string)
+}
+
 // Page specifies the rows to read.
 type Page struct {
 	Table string // as the source names it: "public.products"

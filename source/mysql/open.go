@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 	"github.com/kafkasync/kafkasync/source/mysql/capture"
@@ -111,9 +112,10 @@ func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineSt
 	}
 
 	covered := capture.InitialCapturedTables(memory.CapturedTables(), tables)
-	c.Prefetch(ctx, tables, catalog.DescribeSQL)
-	if err := s.skipUnpublishableTables(ctx, c, covered, at.Encode()); err != nil {
-		return "", err
+	for some := range slices.Chunk(covered, maxDescribedTables) {
+		if err := s.skipUnpublishableTables(ctx, c, some, at.Encode()); err != nil {
+			return "", err
+		}
 	}
 
 	if err := memory.SaveCapturedTables(ctx, covered, nil); err != nil {
@@ -124,10 +126,14 @@ func (s *Source) PrepareFirstStart(ctx context.Context, memory source.PipelineSt
 	return at.Encode(), nil
 }
 
+// maxDescribedTables is how many tables are looked up together. Their results are held in memory.
+const maxDescribedTables = 500
+
 // skipUnpublishableTables marks the tables that cannot be published as skipped, before their first
 // rows arrive.
 func (s *Source) skipUnpublishableTables(ctx context.Context, c *server.Session, covered []source.Coverage, at source.Position) error {
 	t := newTableCache(s.dialer.MariaDB, s.selector, nil, nil)
+	c.Prefetch(ctx, slicesx.Map(covered, func(known source.Coverage) string { return known.Table }), catalog.DescribeSQL)
 
 	for i := range covered {
 		_, info, err := catalog.Describe(ctx, c, covered[i].Table)

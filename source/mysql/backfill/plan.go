@@ -25,6 +25,9 @@ import (
 // planLifetime is how long a plan is cached before the catalog is queried again.
 const planLifetime = time.Second
 
+// planTimeout bounds the lookup of many tables.
+const planTimeout = 30 * time.Second
+
 // readPlan is how a backfill reads a table: which columns, by which index and in which order.
 type readPlan struct {
 	created            time.Time

@@ -317,6 +317,35 @@ func canIndex(t *catalog.Table, columns []string) bool {
 	return size > 0 && size <= maxKeyBytes
 }
 
+var _ source.Planner = (*Reader)(nil)
+
+// PlanTables implements source.Planner.
+func (r *Reader) PlanTables(ctx context.Context, tables []string) {
+	ctx, cancel := context.WithTimeout(ctx, planTimeout)
+	defer cancel()
+
+	if r.Connect(ctx) == nil {
+		r.planTables(ctx, tables)
+	}
+}
+
+// planTables returns the plans of the tables that have one.
+func (r *Reader) planTables(ctx context.Context, tables []string) map[string]*readPlan {
+	// A cached plan would leave its prefetched results unused, and a later plan would get them.
+	for _, table := range tables {
+		delete(r.plans, table)
+	}
+	r.Session.Prefetch(ctx, tables, func(table string) []string { return catalog.LoadSQL(r.Session, table) })
+
+	plans := map[string]*readPlan{}
+	for _, table := range tables {
+		if p, err := r.cachedPlan(ctx, table); err == nil {
+			plans[table] = p
+		}
+	}
+	return plans
+}
+
 // FindReadableTables returns the tables whose first page the server accepts, in a few round trips
 // for all of them. It ignores errors, because Next explains those better.
 func (r *Reader) FindReadableTables(ctx context.Context, tables []string) map[string]bool {
@@ -324,13 +353,10 @@ func (r *Reader) FindReadableTables(ctx context.Context, tables []string) map[st
 		return nil
 	}
 
-	r.Session.Prefetch(ctx, tables, func(table string) []string { return catalog.LoadSQL(r.Session, table) })
 	pages := map[string][]string{}
 	readable := map[string]bool{}
-	for _, table := range tables {
-		if p, err := r.cachedPlan(ctx, table); err == nil {
-			pages[table] = []string{p.emptyPageSQL()}
-		}
+	for table, p := range r.planTables(ctx, tables) {
+		pages[table] = []string{p.emptyPageSQL()}
 	}
 
 	r.Session.Prefetch(ctx, tables, func(table string) []string { return pages[table] })

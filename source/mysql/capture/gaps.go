@@ -32,21 +32,24 @@ func (c *Tracker) QueueGap(ctx context.Context, cause string, tables ...string) 
 	}
 }
 
-// FlushDeadline returns when the queued gaps (missed changes) are due to be stored, or the zero
-// time if there are none.
+// FlushDeadline returns when the queued gaps (missed changes) or an unsaved list of tables are due
+// to be stored, or the zero time if there are none.
 func (c *Tracker) FlushDeadline() time.Time {
-	if len(c.pendingGaps) == 0 {
-		return time.Time{}
+	switch {
+	case len(c.pendingGaps) > 0:
+		return c.lastFlush.Add(gapFlushInterval)
+	case c.stored.unsaved != nil:
+		return c.stored.savedAt.Add(gapFlushInterval)
 	}
-	return c.lastFlush.Add(gapFlushInterval)
+	return time.Time{}
 }
 
 // FlushQueuedGaps writes the queued gaps (missed changes) to Raft. It reports whether the queue is
 // now empty; only then may the checkpoint advance. Until the stream ends, it writes at most once
 // per gapFlushInterval. If a gap belongs to a new table, the same write adds that table to the list
-// of captured tables.
+// of captured tables. It also writes a list whose saving was put off.
 func (c *Tracker) FlushQueuedGaps(ctx context.Context, streamEnded bool) (bool, error) {
-	if len(c.pendingGaps) == 0 {
+	if len(c.pendingGaps) == 0 && c.stored.unsaved == nil {
 		return true, nil
 	}
 	if !streamEnded && time.Now().Before(c.FlushDeadline()) {
@@ -64,7 +67,7 @@ func (c *Tracker) FlushQueuedGaps(ctx context.Context, streamEnded bool) (bool, 
 		}
 	}
 
-	if err := c.stored.saveTablesAndGaps(ctx, covered, gaps); err != nil {
+	if err := c.stored.saveNow(ctx, covered, gaps); err != nil {
 		return false, err
 	}
 

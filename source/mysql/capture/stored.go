@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
@@ -14,16 +15,30 @@ type storedList struct {
 	memory source.PipelineState
 	state  *State
 	byName map[string]source.Coverage // an index, which saving the list resets to nil
+
+	// unsaved is the list if it is newer than that in Raft, and otherwise nil. The checkpoint waits
+	// for it, as for a queued gap.
+	unsaved []source.Coverage
+	savedAt time.Time
 }
 
+// manyTables is the length from which the list is written at most once per gapFlushInterval. Each
+// write holds the whole list, and a new tenant creates its tables one statement at a time.
+const manyTables = 1000
+
 // entries returns a copy of the list.
-func (l *storedList) entries() []source.Coverage { return l.memory.CapturedTables() }
+func (l *storedList) entries() []source.Coverage {
+	if l.unsaved != nil {
+		return slices.Clone(l.unsaved)
+	}
+	return l.memory.CapturedTables()
+}
 
 // storedEntryForTable returns a table's entry in the stored list of captured tables. It is called
 // for every table, so it uses a map to avoid quadratic time.
 func (l *storedList) storedEntryForTable(table string) (source.Coverage, bool) {
 	if l.byName == nil {
-		covered := l.memory.CapturedTables()
+		covered := l.entries()
 		l.byName = make(map[string]source.Coverage, len(covered))
 		for _, known := range covered {
 			l.byName[known.Table] = known
@@ -70,10 +85,26 @@ func (l *storedList) isSchemaChangeShadowTable(table string) bool {
 }
 
 // saveTablesAndGaps replaces the stored list of captured tables, and adds gaps (missed
-// changes).
+// changes). It may leave a long list without new gaps to Tracker.FlushQueuedGaps.
 func (l *storedList) saveTablesAndGaps(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
+	if len(gaps) > 0 || len(covered) < manyTables || time.Since(l.savedAt) >= gapFlushInterval {
+		return l.saveNow(ctx, covered, gaps)
+	}
+
 	l.byName = nil
-	return l.memory.SaveCapturedTables(ctx, covered, gaps)
+	l.unsaved = covered
+	return nil
+}
+
+func (l *storedList) saveNow(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
+	l.byName = nil
+	if err := l.memory.SaveCapturedTables(ctx, covered, gaps); err != nil {
+		return err
+	}
+
+	l.unsaved = nil
+	l.savedAt = time.Now()
+	return nil
 }
 
 // saveTablesAndLogGaps stores the list of captured tables with additional gaps (missed changes),
@@ -101,7 +132,8 @@ func isDropped(capturedTable source.Coverage) bool {
 
 // withoutTables removes tables from a list of captured tables.
 func withoutTables(covered []source.Coverage, tables ...string) []source.Coverage {
-	return slices.DeleteFunc(covered, func(known source.Coverage) bool { return slices.Contains(tables, known.Table) })
+	removed := slicesx.Set(tables)
+	return slices.DeleteFunc(covered, func(known source.Coverage) bool { return removed[known.Table] })
 }
 
 // newCapturedTableEntry returns the record that a table has been captured since the given position.
@@ -119,13 +151,18 @@ func newCapturedTableEntry(table string, since source.Position) source.Coverage 
 func InitialCapturedTables(storedTables []source.Coverage, tables []string) []source.Coverage {
 	covered := slicesx.Filter(storedTables, isDropped)
 
+	byName := make(map[string]source.Coverage, len(storedTables))
+	for _, c := range slices.Backward(storedTables) {
+		byName[c.Table] = c
+	}
+
 	for _, table := range tables {
-		known := slices.IndexFunc(storedTables, func(c source.Coverage) bool { return c.Table == table })
+		stored, known := byName[table]
 		switch {
-		case known >= 0 && isDropped(storedTables[known]):
-		case known >= 0 && storedTables[known].Until != "": // stays skipped until its gap is closed
-			covered = append(covered, storedTables[known])
-		case known >= 0 || len(storedTables) == 0:
+		case known && isDropped(stored):
+		case known && stored.Until != "": // stays skipped until its gap is closed
+			covered = append(covered, stored)
+		case known || len(storedTables) == 0:
 			covered = append(covered, newCapturedTableEntry(table, ""))
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 )
@@ -183,9 +184,12 @@ func (c *Tracker) UpdateTablesIfCaughtUp(ctx context.Context, at binlog.Position
 // l, compared with the previous listing. That happens, for example, when the database user is
 // granted access to the table.
 func (c *Tracker) IsSkippedTableNewlyVisible(l *Listing) bool {
-	return slices.ContainsFunc(c.stored.entries(), func(known source.Coverage) bool {
-		return known.Until != "" && !isDropped(known) && slices.Contains(l.Tables, known.Table) && !slices.Contains(c.listed, known.Table)
-	})
+	if slices.Equal(l.Tables, c.listed) {
+		return false
+	}
+
+	before := slicesx.Set(c.listed)
+	return slices.ContainsFunc(l.Tables, func(table string) bool { return !before[table] && c.stored.isTableSkipped(table) })
 }
 
 // CaptureNewlyVisibleTables looks for new tables in l, a fresh list of the server's tables. Polling
@@ -238,11 +242,13 @@ func (c *Tracker) storeNewTablesAsCaptured(ctx context.Context, tables []string,
 // gets a gap, which marks its earlier changes as missed. A table in emptyTables gets no gap, unless
 // it was recreated: consumers may still hold rows of the dropped table.
 func (c *Tracker) storeTablesAsCaptured(ctx context.Context, tables, emptyTables []string, since source.Position, cause string) error {
+	empty := slicesx.Set(emptyTables)
+
 	var gaps []source.Gap
 	for _, table := range tables {
 		known, _ := c.stored.storedEntryForTable(table)
 		returns := isDropped(known)
-		if c.stored.isSchemaChangeShadowTable(table) || slices.Contains(emptyTables, table) && !returns {
+		if c.stored.isSchemaChangeShadowTable(table) || empty[table] && !returns {
 			continue
 		}
 

@@ -42,8 +42,8 @@ type pagePlan struct {
 
 // getOrBuildPlan returns the cached plan for a table, or builds a new one.
 func (p *Reader) getOrBuildPlan(ctx context.Context, name string) (*pagePlan, error) {
-	if p.plan != nil && p.plan.table.Name == name && time.Since(p.plan.createdAt) < planTTL {
-		return p.plan, nil
+	if plan := p.plans[name]; plan != nil && !plan.hasExpired() {
+		return plan, nil
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, server.QueryTimeout)
@@ -53,11 +53,19 @@ func (p *Reader) getOrBuildPlan(ctx context.Context, name string) (*pagePlan, er
 	if err != nil {
 		return nil, err
 	}
-	total, err := server.QueryValue[int64](ctx, p.conn, "inspecting table "+name, rowEstimateSQL, t.OID)
+
+	found := []catalog.Table{*t}
+	facts, err := p.inspect(ctx, found)
 	if err != nil {
 		return nil, err
 	}
+	return p.buildAndCachePlan(name, &found[0], facts)
+}
 
+func (q *pagePlan) hasExpired() bool { return time.Since(q.createdAt) >= planTTL }
+
+// buildAndCachePlan returns the plan for a table that inspect has seen.
+func (p *Reader) buildAndCachePlan(name string, t *catalog.Table, facts *tableFacts) (*pagePlan, error) {
 	primary := t.PrimaryKey()
 	wanted, err := p.selector.WantedColumns(name, t.ColumnNames(), primary)
 	if err != nil {
@@ -65,27 +73,17 @@ func (p *Reader) getOrBuildPlan(ctx context.Context, name string) (*pagePlan, er
 	}
 
 	key := p.selector.Key(name, primary)
-	if t.Kind == 'p' && primary == nil && t.ColumnOrderOfUniqueIndex(key) == nil {
-		// Load the partitions only when needed, because there may be thousands.
-		if err := t.LoadPartitions(ctx, p.conn); err != nil {
-			return nil, err
-		}
-	}
 	order := t.PaginationColumns(key)
 	if order == nil {
 		return nil, t.NoUsableIndexFault(key)
 	}
 
-	plan := &pagePlan{table: &source.Table{Name: name, Columns: wanted, PrimaryKey: primary}, quoted: t.FromClause(), total: total, createdAt: time.Now()}
-	if plan.unreadable, err = UnreadableTablesFault(ctx, p.conn, p.selector, []catalog.Table{*t}); err != nil {
-		return nil, err
+	plan := &pagePlan{table: &source.Table{Name: name, Columns: wanted, PrimaryKey: primary}, quoted: t.FromClause(), total: facts.rows[t.OID], createdAt: time.Now()}
+	if missing := facts.missing[t.OID]; len(missing) > 0 {
+		plan.unreadable = missingPrivilegesFault(facts.role, []catalog.Table{*t}, missing)
 	}
 
-	types, err := t.ColumnTypes(ctx, p.conn)
-	if err != nil {
-		return nil, err
-	}
-
+	types := t.ColumnTypesGiven(facts.bases)
 	shape := fnv.New64a()
 	for _, column := range slices.Concat(wanted, order) {
 		a := &t.Columns[slices.IndexFunc(t.Columns, func(a catalog.Column) bool { return a.Name == column })]
@@ -106,14 +104,9 @@ func (p *Reader) getOrBuildPlan(ctx context.Context, name string) (*pagePlan, er
 	}
 
 	plan.shape = fmt.Sprintf("%d.%x", t.OID, shape.Sum64())
-	p.plan = plan
+	p.plans[name] = plan
 	return plan, nil
 }
-
-// rowEstimateSQL adds up the row estimates of all partitions, because a partitioned table itself
-// may have none. The result is -1 if the server has no estimate.
-const rowEstimateSQL = catalog.PartitionTreeSQL + `
-	SELECT coalesce(sum(l.reltuples)::bigint, -1) FROM tree t JOIN pg_class l ON l.oid = t.oid WHERE l.relkind = 'r' AND l.reltuples >= 0`
 
 // pageSQL returns the statement that reads one page. Unless page.Indexed is set, the statement does
 // not filter by page.Where, but returns that condition as a boolean column. With a filter, one page

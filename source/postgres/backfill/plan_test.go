@@ -2,6 +2,7 @@ package backfill
 
 import (
 	"errors"
+	"reflect"
 	"strings"
 	"testing"
 
@@ -20,7 +21,7 @@ func TestReader_SelectiveConditionUsesIndex(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	conn := pgtest.Connect(t, `CREATE TABLE items (id int PRIMARY KEY, category int)`, `INSERT INTO items SELECT n, CASE WHEN n > 18000 THEN 7 ELSE n % 7 END FROM generate_series(1, 20000) n`,
 		`CREATE INDEX by_category ON items (category)`, `ANALYZE items`)
-	reader := &Reader{conn: conn, selector: pgtest.Columns{"public.items": {"id"}}}
+	reader := &Reader{conn: conn, selector: pgtest.Columns{"public.items": {"id"}}, plans: map[string]*pagePlan{}}
 	plan, err := reader.getOrBuildPlan(t.Context(), "public.items")
 	if err != nil {
 		t.Fatal(err)
@@ -36,6 +37,30 @@ func TestReader_SelectiveConditionUsesIndex(t *testing.T) {
 	lines, err := pgx.CollectRows(rows, pgx.RowTo[string])
 	if how := strings.Join(lines, "\n"); err != nil || !strings.Contains(how, "by_category") || strings.Contains(how, "items_pkey") {
 		t.Errorf("got %v and\n%s\nwant the index by_category", err, how)
+	}
+}
+
+func TestReader_PlansManyTablesLikeEachAlone(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	conn := pgtest.Connect(t, `CREATE DOMAIN code AS bigint`, `CREATE TABLE items (id code PRIMARY KEY)`, `CREATE TABLE bare (id int)`,
+		`CREATE SCHEMA "T.1"`, `CREATE TABLE "T.1".items (id int PRIMARY KEY) PARTITION BY RANGE (id)`,
+		`CREATE TABLE "T.1".part PARTITION OF "T.1".items DEFAULT`, `INSERT INTO "T.1".items VALUES (1), (2)`, `ANALYZE "T.1".part`)
+	selector := pgtest.Columns{"public.items": {"id"}, `"T.1".items`: {"id"}, "public.bare": {"id"}}
+
+	together := &Reader{conn: conn, selector: selector, plans: map[string]*pagePlan{}}
+	together.PlanTables(t.Context(), []string{"public.bare", "public.gone", "public.items", `"T.1".items`})
+
+	for table, rows := range map[string]int64{"public.items": -1, `"T.1".items`: 2} {
+		alone := &Reader{conn: conn, selector: selector, plans: map[string]*pagePlan{}}
+		want, err := alone.getOrBuildPlan(t.Context(), table)
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		got := together.plans[table]
+		if got == nil || got.shape != want.shape || !reflect.DeepEqual(got.table, want.table) || got.total != rows {
+			t.Errorf("%s: got %+v, want %+v with %d rows", table, got, want, rows)
+		}
 	}
 }
 

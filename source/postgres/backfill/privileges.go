@@ -54,6 +54,14 @@ type missingPrivilege struct {
 // UnreadableTablesFault returns a Fault for the tables that the role cannot read, or nil if it can
 // read all.
 func UnreadableTablesFault(ctx context.Context, conn *pgx.Conn, sel source.Selector, all []catalog.Table) (*kafkasync.Fault, error) {
+	found, err := queryMissingPrivileges(ctx, conn, sel, all)
+	if err != nil || len(found) == 0 {
+		return nil, err
+	}
+	return missingPrivilegesFault(conn.Config().User, all, found), nil
+}
+
+func queryMissingPrivileges(ctx context.Context, conn *pgx.Conn, sel source.Selector, all []catalog.Table) ([]missingPrivilege, error) {
 	var (
 		oids    []uint32
 		columns []string
@@ -76,10 +84,7 @@ func UnreadableTablesFault(ctx context.Context, conn *pgx.Conn, sel source.Selec
 	}
 
 	found, err := server.Collect(ctx, conn, pgx.RowToStructByPos[missingPrivilege], privilegesSQL, oids, columns, keyed)
-	if err != nil || len(found) == 0 {
-		return nil, server.Classify(err, "checking which tables the role can read")
-	}
-	return missingPrivilegesFault(conn.Config().User, all, found), nil
+	return found, server.Classify(err, "checking which tables the role can read")
 }
 
 // missingPrivilegesFault returns a Fault whose fix grants all missing privileges at once.

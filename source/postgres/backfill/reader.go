@@ -1,7 +1,8 @@
 // Package backfill reads the existing rows of Postgres tables, page by page and in key order. It
 // holds no snapshot: each page is one short query that continues after the last key.
 //
-// reader.go runs the queries that plan.go builds. recent.go finds only the recently written rows.
+// reader.go runs the queries that plan.go builds from what inspect.go finds. recent.go finds only
+// the recently written rows.
 package backfill
 
 import (
@@ -39,9 +40,9 @@ const (
 type Reader struct {
 	selector source.Selector
 	conn     *pgx.Conn
-	settings *pgx.ConnConfig // of conn
-	plan     *pagePlan       // for the table that was read last
-	recent   *recentPlan     // the same for NextRecent
+	settings *pgx.ConnConfig      // of conn
+	plans    map[string]*pagePlan // by table
+	recent   *recentPlan          // for the table that NextRecent read last
 }
 
 // Open opens a read-only connection, which returns the columns that selector wants.
@@ -74,7 +75,7 @@ func Open(ctx context.Context, settings *pgx.ConnConfig, selector source.Selecto
 		return nil, server.Classify(err, "preparing to read rows")
 	}
 
-	return &Reader{selector: selector, settings: settings, conn: conn}, nil
+	return &Reader{selector: selector, settings: settings, conn: conn, plans: map[string]*pagePlan{}}, nil
 }
 
 // Conn returns the reader's connection, for other read-only queries.
@@ -128,12 +129,12 @@ func (p *Reader) whileServerIsBusy(ctx context.Context, read func(context.Contex
 }
 
 func (p *Reader) readPageOrReplan(ctx context.Context, page source.Page, b *source.Batch) (source.Progress, error) {
-	plan := p.plan
+	plan := p.plans[page.Table]
 	progress, err := p.readPage(ctx, page, b)
 
 	var refused *pgconn.PgError
-	if plan != nil && plan == p.plan && errors.As(err, &refused) && strings.HasPrefix(refused.Code, server.SyntaxOrAccessErrorClass) {
-		p.plan = nil // the table may have been altered since the plan was made
+	if plan != nil && plan == p.plans[page.Table] && errors.As(err, &refused) && strings.HasPrefix(refused.Code, server.SyntaxOrAccessErrorClass) {
+		delete(p.plans, page.Table) // the table may have been altered since the plan was made
 		return p.readPage(ctx, page, b)
 	}
 	return progress, err
@@ -156,7 +157,7 @@ func (p *Reader) readPage(ctx context.Context, page source.Page, b *source.Batch
 		// Report the missing privilege without running the page's query, which might succeed and
 		// skip rows: if the role cannot use the operators of the key's type, the server compares
 		// the keys as text.
-		p.plan = nil
+		delete(p.plans, page.Table)
 		return progress, plan.unreadable
 	}
 

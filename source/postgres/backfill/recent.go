@@ -137,7 +137,7 @@ func (q *recentPlan) partitionsWithBlock(block int64) (n int64) {
 }
 
 const heapSizesSQL = catalog.PartitionTreeSQL + `
-	SELECT ARRAY (SELECT coalesce(pg_relation_size(oid), 0) / current_setting('block_size')::int FROM tree), (` + rowEstimateSQL + `)`
+	SELECT ARRAY (SELECT coalesce(pg_relation_size(oid), 0) / current_setting('block_size')::int FROM tree), (SELECT ` + rowEstimateSQL + `)`
 
 // getOrBuildRecentPlan returns the cached plan for a table, or builds a new one. The table needs no
 // key.

@@ -88,7 +88,6 @@ func (pb *Publisher) HasAnyTable(ctx context.Context, dialer *server.Dialer, cov
 	}
 
 	return slices.ContainsFunc(covered, func(c source.Coverage) bool {
-		membership, _ := decodeCapturedTableID(c.ID)
-		return inv.findIfStillInPublication(membership) != nil
+		return inv.findIfStillInPublication(membershipOf(c.ID)) != nil
 	}), nil
 }

@@ -17,10 +17,9 @@ import (
 type tableInventory struct {
 	publication *Publication // nil: there is none
 	entries     []inventoryEntry
-	// schemaHash is a hash of the keys, replica identities, columns and partitions of all tables.
-	// It detects changes that affect whether a table can be published, but that the entries field
-	// does not show.
-	schemaHash string
+	version     string // see queryCatalogVersion; read before all the rest
+	// unsettled makes the next poll examine all tables again.
+	unsettled bool
 
 	names, memberships map[string]*inventoryEntry // point into entries
 }
@@ -32,6 +31,9 @@ type inventoryEntry struct {
 	Name       string
 	Published  bool
 	Membership string // see publicationMembershipID; "" if it is not published
+	// Shape is a hash of the table's keys, replica identity, columns and partitions. It detects
+	// changes that affect whether the table can be published.
+	Shape int64
 }
 
 // These queries list the tables. Their results change whenever a table changes, or enters or leaves
@@ -51,21 +53,66 @@ const (
 
 	// Oids below 16384 belong to the system. Temporary tables are left out because sessions create
 	// and drop them all the time.
-	schemaHashSQL = `SELECT coalesce(sum(hashtextextended(concat_ws(' ', c.oid, c.relreplident, c.relpersistence, c.relispartition, c.relnatts,
-		i.indexrelid, i.indisprimary, i.indisreplident, i.indisvalid), 0)), 0)::text
+	shapesSQL = `SELECT coalesce(CASE WHEN c.relispartition THEN pg_partition_root(c.oid)::oid END, c.oid),
+		hashtextextended(concat_ws(' ', c.oid, c.relreplident, c.relpersistence, c.relispartition, c.relnatts,
+		i.indexrelid, i.indisprimary, i.indisreplident, i.indisvalid), 0)
 	FROM pg_class c LEFT JOIN pg_index i ON i.indrelid = c.oid AND i.indisunique
 	WHERE c.relkind IN ('r', 'p') AND c.relpersistence <> 't' AND c.oid >= 16384`
 )
 
+// catalogVersionSQL covers every catalog that an inventory is read from. DDL gives each row that it
+// writes a new xmin, whereas VACUUM and ANALYZE keep it.
+const (
+	hashRowsSQL       = `SELECT sum(hashtext(xmin::text))`
+	catalogVersionSQL = `WITH classes AS MATERIALIZED (` + hashRowsSQL + ` FILTER (WHERE relkind IN ('r', 'p') AND relpersistence <> 't') AS hash,
+		array_agg(oid) FILTER (WHERE relpersistence = 't') AS temps FROM pg_class)
+	SELECT concat_ws(' ', (SELECT hash FROM classes),
+		(` + hashRowsSQL + ` FROM pg_index WHERE indisunique AND indrelid NOT IN (SELECT unnest(temps) FROM classes)),
+		(` + hashRowsSQL + ` FROM pg_namespace), (` + hashRowsSQL + ` FROM pg_publication), (` + hashRowsSQL + ` FROM pg_publication_rel))`
+	catalogVersion15SQL = catalogVersionSQL + ` || ' ' || coalesce((` + hashRowsSQL + ` FROM pg_publication_namespace), 0)`
+)
+
+// queryCatalogVersion returns a text that changes whenever a table or a publication does. With many
+// tables, that takes a small part of the time of an inventory.
+func queryCatalogVersion(ctx context.Context, conn *pgx.Conn) (string, error) {
+	const operation = "checking for schema changes"
+
+	release, err := server.QueryVersion(ctx, conn.PgConn())
+	if err != nil {
+		return "", server.Classify(err, operation)
+	}
+
+	if release >= publicationSchemasVersion {
+		return server.QueryValue[string](ctx, conn, operation, catalogVersion15SQL)
+	}
+	return server.QueryValue[string](ctx, conn, operation, catalogVersionSQL)
+}
+
 // readTableInventory lists all user tables, and whether each is in the publication.
 func readTableInventory(ctx context.Context, conn *pgx.Conn, publication string) (tableInventory, error) {
+	version, err := queryCatalogVersion(ctx, conn)
+	if err != nil {
+		return tableInventory{}, err
+	}
+	return readInventoryUnlessCurrent(ctx, conn, publication, version, nil)
+}
+
+// readInventoryUnlessCurrent returns the inventory for a version of the catalog that was just
+// queried. It returns known if that has the same version. known may be nil.
+func readInventoryUnlessCurrent(ctx context.Context, conn *pgx.Conn, publication, version string, known *tableInventory) (tableInventory, error) {
+	if known != nil && known.version == version {
+		inv := *known
+		inv.unsettled = false
+		return inv, nil
+	}
+
 	p, err := findPublication(ctx, conn, publication)
 	if err != nil {
 		return tableInventory{}, err
 	}
 
 	// Read before the entries, so that DDL between the two queries is not missed.
-	shape, err := server.QueryValue[string](ctx, conn, "checking for schema changes", schemaHashSQL)
+	shapes, err := queryShapes(ctx, conn)
 	if err != nil {
 		return tableInventory{}, err
 	}
@@ -76,16 +123,30 @@ func readTableInventory(ctx context.Context, conn *pgx.Conn, publication string)
 	}
 
 	inv := tableInventory{
-		publication: p, entries: entries, schemaHash: shape,
+		publication: p, entries: entries, version: version,
 		names: make(map[string]*inventoryEntry, len(entries)), memberships: map[string]*inventoryEntry{},
 	}
 	for i, e := range entries {
+		entries[i].Shape = shapes[e.OID]
 		inv.names[e.Name] = &entries[i]
 		if e.Published {
 			inv.memberships[e.Membership] = &entries[i]
 		}
 	}
 	return inv, nil
+}
+
+func queryShapes(ctx context.Context, conn *pgx.Conn) (map[uint32]int64, error) {
+	rows, _ := conn.Query(ctx, shapesSQL) // ForEachRow returns the error
+
+	shapes := map[uint32]int64{}
+	var table uint32
+	var hash int64
+	_, err := pgx.ForEachRow(rows, []any{&table, &hash}, func() error {
+		shapes[table] += hash
+		return nil
+	})
+	return shapes, server.Classify(err, "checking for schema changes")
 }
 
 func queryInventoryEntries(ctx context.Context, conn *pgx.Conn, p *Publication) ([]inventoryEntry, error) {
@@ -134,13 +195,16 @@ func publicationMembershipID(addedAs byte, addedByOID, tableOID uint32, publicat
 	return string(addedAs) + strconv.FormatUint(uint64(addedByOID), 10) + "." + strconv.FormatUint(uint64(tableOID), 10) + "@" + publicationVersion
 }
 
+// membershipOf returns the first result of decodeCapturedTableID, without the cost of the second.
+func membershipOf(id string) string {
+	membership, _, _ := strings.Cut(id, "[")
+	return membership
+}
+
 // parseOIDFromCapturedTableID extracts the table's OID from source.Coverage.ID, the ID under which
 // a captured table is stored. For t16411.16385@742["id"], it returns 16385.
 func parseOIDFromCapturedTableID(id string) uint32 {
-	// Do not call decodeCapturedTableID: it also parses the key columns, which is too slow for this
-	// hot path when there are many tables.
-	membership, _, _ := strings.Cut(id, "[")
-	_, digits, _ := strings.Cut(membership, ".")
+	_, digits, _ := strings.Cut(membershipOf(id), ".")
 	digits, _, _ = strings.Cut(digits, "@")
 
 	oid, err := strconv.ParseUint(digits, 10, 32)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
@@ -31,12 +32,21 @@ type tableAwaitingCapture struct {
 // is logged.
 const explainWaitAfter = 5 * time.Second
 
+// maxPendingTables is how many new tables a poll prepares. Each takes a few queries, and a poll that
+// times out has to start over.
+const maxPendingTables = 2000
+
 // startCapturingNewTables records each table that is new in the publication as captured, once the
 // transactions that were open when it was added have ended.
 func (ct *Tracker) startCapturingNewTables(ctx context.Context, conn *pgx.Conn) error {
+	if ct.allCaptured {
+		return nil
+	}
+
 	covered := ct.memory.CapturedTables()
 	pending := ct.tablesAwaitingCapture(covered)
 	if len(pending) == 0 {
+		ct.allCaptured = true
 		clear(ct.awaitingCapture)
 		return nil
 	}
@@ -187,10 +197,11 @@ func (ct *Tracker) invalidateWalsenderCache(ctx context.Context, conn *pgx.Conn,
 	if err != nil {
 		return nil, later, err
 	}
-	ct.lastInventory = inv
+	ct.setInventory(inv)
 
+	added := slicesx.Set(names)
 	for _, e := range inv.entries {
-		if e.Published && slices.Contains(names, e.Name) {
+		if e.Published && added[e.Name] {
 			fresh = append(fresh, e)
 		}
 	}
@@ -206,14 +217,13 @@ func capturedTableMembershipIDs(covered []source.Coverage) map[string]bool {
 	list := make(map[string]bool, len(covered))
 	for _, c := range covered {
 		if c.Until == "" {
-			membership, _ := decodeCapturedTableID(c.ID)
-			list[membership] = true
+			list[membershipOf(c.ID)] = true
 		}
 	}
 	return list
 }
 
-// tablesAwaitingCapture returns the tables that are in the Postgres publication and can be
+// tablesAwaitingCapture returns the first tables that are in the Postgres publication and can be
 // captured, but are not yet in the pipeline's list of captured tables.
 func (ct *Tracker) tablesAwaitingCapture(covered []source.Coverage) []inventoryEntry {
 	known := capturedTableMembershipIDs(covered)
@@ -224,7 +234,7 @@ func (ct *Tracker) tablesAwaitingCapture(covered []source.Coverage) []inventoryE
 			pending = append(pending, e)
 		}
 	}
-	return pending
+	return pending[:min(len(pending), maxPendingTables)]
 }
 
 // addToCapturedTableList adds tables to the list of captured tables, and saves the list. If a table

@@ -37,7 +37,8 @@ type Publication struct {
 	Schemas                          []string
 	Members                          []Member
 
-	byTable map[uint32]*Member // points into Members
+	byTable   map[uint32]*Member // points into Members
+	hasSchema map[string]bool    // the same as Schemas
 }
 
 // Member is a table that was added to a publication by its name.
@@ -54,7 +55,7 @@ func (p *Publication) member(oid uint32) *Member { return p.byTable[oid] }
 // IncludesTable reports whether the table is in the publication: by name, with its schema, or with
 // all tables.
 func (p *Publication) IncludesTable(t *catalog.Table) bool {
-	return p.AllTables || slices.Contains(p.Schemas, t.Schema) || p.member(t.OID) != nil
+	return p.AllTables || p.member(t.OID) != nil || p.hasSchema[t.Schema]
 }
 
 // publicationSchemasVersion is the first server version whose publications can have schemas, row
@@ -126,6 +127,7 @@ func findPublication(ctx context.Context, conn *pgx.Conn, name string) (_ *Publi
 	}
 
 	p.Schemas, err = server.Collect(ctx, conn, pgx.RowTo[string], schemas15SQL, p.OID)
+	p.hasSchema = slicesx.Set(p.Schemas)
 	return p, err
 }
 

@@ -59,23 +59,37 @@ func dropFromPublicationSQL(publication, quoted string) string {
 	return fmt.Sprintf("ALTER PUBLICATION %s DROP TABLE %s;", server.QuoteName(publication), withOnlyKeyword(quoted))
 }
 
-// readTables returns the definitions of the tables that are configured or published.
-func (ct *Tracker) readTables(ctx context.Context, conn *pgx.Conn, inv *tableInventory) ([]catalog.Table, error) {
-	all, err := catalog.List(ctx, conn, func(name string) bool {
-		e := inv.byName(name)
-		return ct.selector.Captures(name) || e != nil && e.Published
-	})
-	inv.publication.AllowPublishedGeneratedColumns(all)
-	return all, err
+// tablesToExamine returns the OIDs of the configured or published tables whose definitions must be
+// read. It omits those that have neither changed nor left anything to do, so that a new table does
+// not cost a look at thousands of others.
+func (ct *Tracker) tablesToExamine(inv *tableInventory) (oids []uint32) {
+	unchanged := slicesx.Set(ct.comparedTables)
+
+	var captured map[string]bool
+	if len(unchanged) > 0 {
+		captured = capturedTableMembershipIDs(ct.memory.CapturedTables())
+	}
+
+	for _, e := range inv.entries {
+		configured := ct.selector.Captures(e.Name)
+		// A renamed table can lose its topic to a new table, without changing itself.
+		settled := unchanged[e] && ct.problems[e.Name] == nil && ct.originalNames[e.OID] == "" && (captured[e.Membership] || !configured)
+
+		if !settled && (configured || e.Published) {
+			oids = append(oids, e.OID)
+		}
+	}
+	return oids
 }
 
-// protectApplication unpublishes each table whose UPDATE and DELETE fail while it is published. It
-// starts a new list of problems, and returns the configured tables.
-func (ct *Tracker) protectApplication(ctx context.Context, conn *pgx.Conn, inv *tableInventory) ([]catalog.Table, error) {
-	all, err := ct.readTables(ctx, conn, inv)
+// protectApplication unpublishes each of the examined tables whose UPDATE and DELETE fail while it
+// is published. It starts a new list of problems, and returns the configured ones among the tables.
+func (ct *Tracker) protectApplication(ctx context.Context, conn *pgx.Conn, inv *tableInventory, examined []uint32) ([]catalog.Table, error) {
+	all, err := catalog.ListByOID(ctx, conn, examined)
 	if err != nil {
 		return nil, err
 	}
+	inv.publication.AllowPublishedGeneratedColumns(all)
 
 	clear(ct.problems)
 	failing := slicesx.Filter(all, func(t catalog.Table) bool {
@@ -119,9 +133,7 @@ func (ct *Tracker) unpublishTablesWithFailingDML(ctx context.Context, conn *pgx.
 		*inv = now
 	}
 
-	if withdrawn || again {
-		inv.schemaHash = "" // so that the next poll examines all tables again
-	}
+	inv.unsettled = withdrawn || again
 	return nil
 }
 

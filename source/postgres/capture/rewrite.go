@@ -32,6 +32,7 @@ type rewriteState struct {
 	oldestXID    int64     // oldest open transaction just before the last poll
 	at           time.Time // time of the last poll
 	server       server.Position
+	version      string // of the catalog, from before relfilenodes was read; "" if unknown
 }
 
 // rewriteWatch detects rewritten tables during one stream.
@@ -154,9 +155,15 @@ func queryTruncatedPartitions(ctx context.Context, conn *pgx.Conn, changedOIDs [
 }
 
 // detectTableRewrites records a gap (missed changes) for each captured table that ALTER TABLE
-// rewrote, or that had a partition truncated, since the last call.
-func (w *rewriteWatch) detectTableRewrites(ctx context.Context, conn *pgx.Conn, oldest int64) error {
+// rewrote, or that had a partition truncated, since the last call. version is the result of
+// queryCatalogVersion, read after oldest, or "".
+func (w *rewriteWatch) detectTableRewrites(ctx context.Context, conn *pgx.Conn, oldest int64, version string) error {
 	now := time.Now()
+	if version != "" && version == w.last.version {
+		w.remember(rewriteState{w.last.relfilenodes, oldest, now, w.start, version})
+		return nil
+	}
+
 	files, err := queryRelfilenodes(ctx, conn)
 	if err != nil {
 		return server.Classify(err, "looking for rewritten tables")
@@ -188,9 +195,13 @@ func (w *rewriteWatch) detectTableRewrites(ctx context.Context, conn *pgx.Conn, 
 		}
 	}
 
-	w.last = rewriteState{files, oldest, now, w.start}
-	w.kept.Store(new(w.last))
+	w.remember(rewriteState{files, oldest, now, w.start, version})
 	return nil
+}
+
+func (w *rewriteWatch) remember(s rewriteState) {
+	w.last = s
+	w.kept.Store(&s)
 }
 
 func (w *rewriteWatch) recordGapsForRewrites(ctx context.Context, conn *pgx.Conn, rewritten map[uint32]bool, truncated []uint32) error {

@@ -41,6 +41,8 @@ type SkippedTables struct {
 	// decisionVersion is incremented to invalidate the decoder's cached decisions about which
 	// tables to skip, for example when a skipped table is about to be captured.
 	decisionVersion atomic.Uint64
+	// inventory is a recent one. It serves all tables of a new tenant whose rows precede the next poll.
+	inventory atomic.Pointer[tableInventory]
 
 	mu sync.Mutex
 	// capturable holds the OIDs of the tables in the publication that meet the requirements for
@@ -122,45 +124,47 @@ func (o *SkippedTables) ShouldSkipRowsOfTable(ctx context.Context, oid uint32, n
 // rows of a table that is new or was just renamed. registered is the table's old name in the list
 // of captured tables, or "" if the table is not in the list.
 func (o *SkippedTables) shouldSkipNewOrRenamedTable(ctx context.Context, conn *pgx.Conn, oid uint32, name, registered string) (bool, error) {
-	var others []string // configured tables that may be captured first, and take the same topic
-	exist := map[string]bool{}
-
-	found, err := catalog.List(ctx, conn, func(other string) bool {
-		exist[other] = true
-		if other != name && o.selector.Captures(other) {
-			others = append(others, other)
-		}
-		return other == name
-	})
-	if err != nil || len(found) == 0 || found[0].OID != oid {
+	found, err := catalog.ListByOID(ctx, conn, []uint32{oid})
+	if err != nil || len(found) == 0 || found[0].Name != name {
 		return false, err
 	}
 
-	if registered != "" {
-		return false, o.requireNoTopicConflict(name, exist)
-	}
-
-	p, err := o.publisher.Find(ctx, conn)
+	version, err := queryCatalogVersion(ctx, conn)
 	if err != nil {
 		return false, err
 	}
-	p.AllowPublishedGeneratedColumns(found)
+	inv, err := readInventoryUnlessCurrent(ctx, conn, o.publisher.Name, version, o.inventory.Load())
+	if err != nil {
+		return false, err
+	}
+	o.inventory.Store(&inv)
 
-	withTopics := tablesWithAssignedTopics(o.memory.CapturedTables(), func(other string) bool { return exist[other] })
-	why := o.publisher.uncapturableTables(p, append(withTopics, others...), found)[name]
+	if registered != "" {
+		return false, o.requireNoTopicConflict(name, inv.hasTable)
+	}
+
+	// Other configured tables may be captured first, and take the same topic.
+	rivals := tablesWithAssignedTopics(o.memory.CapturedTables(), inv.hasTable)
+	for _, e := range inv.entries {
+		if e.Name != name && o.selector.Captures(e.Name) {
+			rivals = append(rivals, e.Name)
+		}
+	}
+
+	inv.publication.AllowPublishedGeneratedColumns(found)
+	why := o.publisher.uncapturableTables(inv.publication, rivals, found)[name]
 	return why != nil && o.markSkipped(ctx, oid, name, why), nil
 }
 
 // requireNoTopicConflict returns an error if a table was renamed since the last catalog poll and
 // its new topic belongs to another captured table. The pipeline then restarts, polls the catalog,
 // and skips the renamed table's rows.
-func (o *SkippedTables) requireNoTopicConflict(name string, exist map[string]bool) error {
+func (o *SkippedTables) requireNoTopicConflict(name string, exists func(table string) bool) error {
 	known, ok := o.selector.(topicAssigner)
 	if !ok {
 		return nil
 	}
 
-	exists := func(other string) bool { return exist[other] }
 	others := slices.DeleteFunc(tablesWithAssignedTopics(o.memory.CapturedTables(), exists), func(other string) bool { return !exists(other) })
 	if why := known.TablesWithUnusableTopic(append(others, name))[name]; why != nil {
 		// Use %s and not %w: a wrapped Fault would keep the pipeline from restarting.

@@ -88,7 +88,7 @@ func (s *State) UnpublishWithoutStream(ctx context.Context, conn *pgx.Conn, prob
 	}
 
 	ct := s.NewTracker(nil)
-	found, err := ct.protectApplication(ctx, conn, &inv)
+	found, err := ct.protectApplication(ctx, conn, &inv, ct.tablesToExamine(&inv))
 	if err != nil {
 		return err
 	}

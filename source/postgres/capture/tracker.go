@@ -55,10 +55,11 @@ type Tracker struct {
 	startPosition server.Position
 
 	lastInventory tableInventory // result of the last catalog poll
-	// comparedTables and schemaHash are a snapshot of the catalog, taken when the list of captured
-	// tables was last updated. Each poll detects changes by comparing against this snapshot.
+	// comparedTables is a snapshot of the catalog, taken when the list of captured tables was last
+	// updated. Each poll detects changes by comparing against it. If it is nil, all tables count as
+	// changed.
 	comparedTables  []inventoryEntry
-	schemaHash      string                           // tableInventory.schemaHash of that snapshot
+	allCaptured     bool                             // no table of that snapshot awaits its capture
 	awaitingCapture map[string]*tableAwaitingCapture // keyed by publicationMembershipID
 	// problems maps a table's name to the reason why some of its changes are not captured. Each
 	// call to protectApplication resets the map.
@@ -69,7 +70,7 @@ type Tracker struct {
 	gaps         gapFinder
 
 	Skipped     *SkippedTables
-	RefreshTook time.Duration // duration of the last poll's catalog queries
+	RefreshTook time.Duration // the cost of the last poll; see pollInventory
 	// ConfirmedLSN returns the LSN that was confirmed to the server. A restarted pipeline never
 	// reads WAL older than this. Set it before the first poll.
 	ConfirmedLSN func() pglogrepl.LSN
@@ -134,7 +135,7 @@ func (ct *Tracker) Start(ctx context.Context, conn *pgx.Conn, at server.Position
 	if err != nil {
 		return nil, err
 	}
-	if err := ct.rewrites.detectTableRewrites(ctx, conn, oldest); err != nil {
+	if err := ct.rewrites.detectTableRewrites(ctx, conn, oldest, ""); err != nil {
 		return nil, err
 	}
 
@@ -154,7 +155,7 @@ func (ct *Tracker) Start(ctx context.Context, conn *pgx.Conn, at server.Position
 		return nil, ct.noPublishableTablesError()
 	}
 
-	ct.lastInventory = inv
+	ct.setInventory(inv)
 	ct.ServerVersion = inv.publication.Server
 	ct.saveCaptureProblems()
 	return published, nil
@@ -202,11 +203,11 @@ func (ct *Tracker) Poll(ctx context.Context, conn *pgx.Conn) error {
 		return err
 	}
 
-	inv, err := readTableInventory(ctx, conn, ct.publisher.Name)
-	ct.RefreshTook = time.Since(began)
+	inv, err := ct.pollInventory(ctx, conn)
 	if err != nil {
 		return err
 	}
+	version := inv.version // inv may be read again below
 
 	if now := time.Now(); ct.tablesOrPublicationChanged(&inv) || ct.shouldRetryAddingToPublication(&inv, now) {
 		ct.retryAt = now.Add(publishRetryInterval)
@@ -215,11 +216,11 @@ func (ct *Tracker) Poll(ctx context.Context, conn *pgx.Conn) error {
 		}
 	}
 
-	if err := ct.rewrites.detectTableRewrites(ctx, conn, oldest); err != nil {
+	if err := ct.rewrites.detectTableRewrites(ctx, conn, oldest, version); err != nil {
 		return err
 	}
 
-	ct.lastInventory = inv
+	ct.setInventory(inv)
 	ct.report.polledAt.Store(&began)
 
 	err = ct.startCapturingNewTables(ctx, conn)
@@ -227,10 +228,43 @@ func (ct *Tracker) Poll(ctx context.Context, conn *pgx.Conn) error {
 	return err
 }
 
+// pollInventory returns the current inventory, and sets RefreshTook. It reads the inventory only if
+// the catalog has changed, or before a retry, because the version does not cover privileges.
+func (ct *Tracker) pollInventory(ctx context.Context, conn *pgx.Conn) (tableInventory, error) {
+	// Reading counts only in part, or one new tenant would hold back the next for a long time.
+	const readingDiscount = 5
+
+	began := time.Now()
+	version, err := queryCatalogVersion(ctx, conn)
+	ct.RefreshTook = time.Since(began)
+	if err != nil {
+		return tableInventory{}, err
+	}
+
+	began = time.Now()
+	known := &ct.lastInventory
+	if ct.shouldRetryAddingToPublication(known, began) {
+		known = nil
+	}
+
+	inv, err := readInventoryUnlessCurrent(ctx, conn, ct.publisher.Name, version, known)
+	ct.RefreshTook += time.Since(began) / readingDiscount
+	return inv, err
+}
+
+func (ct *Tracker) setInventory(inv tableInventory) {
+	ct.lastInventory = inv
+	ct.Skipped.inventory.Store(&inv)
+}
+
 // applyCatalogChanges updates the stored list of captured tables, and the publication, after the
-// catalog has changed. It returns the published tables.
+// catalog has changed. It returns the published ones among the tables that it has examined.
 func (ct *Tracker) applyCatalogChanges(ctx context.Context, conn *pgx.Conn, inv *tableInventory) ([]catalog.Table, error) {
-	found, err := ct.protectApplication(ctx, conn, inv)
+	examined := ct.tablesToExamine(inv)
+	ct.comparedTables = nil // after an error, the next poll examines all tables
+	ct.allCaptured = false
+
+	found, err := ct.protectApplication(ctx, conn, inv, examined)
 	if err != nil {
 		return nil, err
 	}
@@ -242,21 +276,23 @@ func (ct *Tracker) applyCatalogChanges(ctx context.Context, conn *pgx.Conn, inv 
 	// That second read may see newer DDL, which this poll has not handled. The next poll must still
 	// detect such DDL as a change.
 	compared := inv.entries
-	shape := inv.schemaHash
+	if inv.unsettled {
+		compared = nil
+	}
+
 	published, err := ct.ensureTablesInPublication(ctx, conn, inv, found)
 	if err != nil {
 		return nil, err
 	}
 
 	ct.comparedTables = compared
-	ct.schemaHash = shape
 	return published, nil
 }
 
 // tablesOrPublicationChanged reports whether the tables or the publication have changed since the
 // last comparison. It also returns true if the publication is missing or omits operations.
 func (ct *Tracker) tablesOrPublicationChanged(inv *tableInventory) bool {
-	return inv.publication == nil || inv.publication.requireValidOptions() != nil || inv.schemaHash != ct.schemaHash || !slices.Equal(inv.entries, ct.comparedTables)
+	return inv.publication == nil || inv.publication.requireValidOptions() != nil || !slices.Equal(inv.entries, ct.comparedTables)
 }
 
 // shouldRetryAddingToPublication reports whether configured tables are missing from the publication
@@ -314,7 +350,7 @@ func (ct *Tracker) syncCapturedTables(ctx context.Context, conn *pgx.Conn, inv *
 // was dropped or renamed, or if its publication was interrupted. It reports whether to keep the
 // entry.
 func (ct *Tracker) updateCapturedTableFromCatalog(ctx context.Context, c source.Coverage, inv *tableInventory, publishesAllOps bool) (_ source.Coverage, keep bool, _ error) {
-	membership, _ := decodeCapturedTableID(c.ID)
+	membership := membershipOf(c.ID)
 	e := inv.findIfStillInPublication(membership)
 	if e == nil || c.Until != "" {
 		e = inv.byName(c.Table) // another table may have taken the name of a dropped one

@@ -369,3 +369,43 @@ func TestCoverageTracker_RecordsMissedChangesAfterPartitionTruncate(t *testing.T
 		}
 	}
 }
+
+// countingSelector counts the questions about tables.
+type countingSelector struct {
+	source.Selector
+
+	matched  int
+	examined map[string]bool
+}
+
+func (s *countingSelector) Captures(table string) bool {
+	s.matched++
+	return s.Selector.Captures(table)
+}
+
+func (s *countingSelector) WantedColumns(table string, columns, primaryKey []string) ([]string, error) {
+	s.examined[table] = true
+	return s.Selector.WantedColumns(table, columns, primaryKey)
+}
+
+func TestCoverageTracker_ExaminesOnlyTablesThatHaveChanged(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	selector := &countingSelector{Selector: pgtest.Columns{"public.old": nil, "public.young": nil}, examined: map[string]bool{}}
+	ct := newTrackerFixture(t, selector, "CREATE TABLE old (id int PRIMARY KEY)")
+
+	clear(selector.examined)
+	ct.run(t, "CREATE TABLE young (id int PRIMARY KEY)")
+	ct.refreshUntil(t, func() bool { return ct.covers("public.old", "public.young") })
+	ct.refreshOnce(t)
+	if selector.examined["public.old"] || !selector.examined["public.young"] {
+		t.Errorf("got %v examined, want only the new table", selector.examined)
+	}
+
+	before := ct.lastInventory.publication
+	selector.matched = 0
+	ct.run(t, "INSERT INTO old VALUES (1)", "ANALYZE old")
+	ct.refreshOnce(t)
+	if ct.lastInventory.publication != before || selector.matched != 0 {
+		t.Errorf("got a new inventory or %d tables matched, want neither without DDL", selector.matched)
+	}
+}

@@ -15,7 +15,7 @@ import (
 // ordered by name. Partitions are returned in their parent's Leaves, and are not passed to
 // captures. It runs a fixed number of queries, and locks no table.
 func List(ctx context.Context, conn *pgx.Conn, captures func(name string) bool) ([]Table, error) {
-	heaps, err := queryTablesOrPartitions(ctx, conn, rootsSQL)
+	heaps, err := queryTablesOrPartitions(ctx, conn, tablesSQL+` ORDER BY n.nspname, c.relname`)
 	if err != nil {
 		return nil, server.Classify(err, "listing the tables")
 	}
@@ -27,31 +27,79 @@ func List(ctx context.Context, conn *pgx.Conn, captures func(name string) bool) 
 		}
 	}
 
-	leaves, err := queryPartitions(ctx, conn, OIDs(found)...)
+	return found, loadDefinitions(ctx, conn, found)
+}
+
+// ListByOID is like List, but its cost depends only on the given tables.
+func ListByOID(ctx context.Context, conn *pgx.Conn, oids []uint32) ([]Table, error) {
+	found, err := queryTables(ctx, conn, tablesSQL+` AND c.oid = ANY($1::oid[]) ORDER BY n.nspname, c.relname`, oids)
 	if err != nil {
 		return nil, err
 	}
-	columns, err := queryColumns(ctx, conn, OIDs(found)...)
+	return found, loadDefinitions(ctx, conn, found)
+}
+
+// namedTablesSQL uses subqueries, so that the server looks up each table by schema and name. With a
+// join it might read all tables of that name, of which each tenant has one.
+const namedTablesSQL = tablesSQL + ` AND c.oid = ANY(ARRAY(
+	SELECT (SELECT r.oid FROM pg_class r WHERE r.relname = w.rel::name
+		AND r.relnamespace = (SELECT s.oid FROM pg_namespace s WHERE s.nspname = w.nsp::name))
+	FROM unnest($1::text[], $2::text[]) w (nsp, rel)))`
+
+// FindAll is like Find for many tables. It omits those that do not exist.
+func FindAll(ctx context.Context, conn *pgx.Conn, names []string) ([]Table, error) {
+	found, err := queryTables(ctx, conn, namedTablesSQL, splitNames(names)...)
 	if err != nil {
 		return nil, err
+	}
+	return found, loadColumnsAndIndexes(ctx, conn, found)
+}
+
+// splitNames returns the arguments of namedTablesSQL.
+func splitNames(names []string) []any {
+	schemas, rels := make([]string, len(names)), make([]string, len(names))
+	for i, name := range names {
+		schemas[i], rels[i] = source.SplitName(name)
+	}
+	return []any{schemas, rels}
+}
+
+func queryTables(ctx context.Context, conn *pgx.Conn, sql string, args ...any) ([]Table, error) {
+	heaps, err := queryTablesOrPartitions(ctx, conn, sql, args...)
+	found := slicesx.Map(heaps, func(h relationWithRoot) Table { return Table{Relation: h.Relation} })
+	return found, server.Classify(err, "listing the tables")
+}
+
+// loadDefinitions adds the partitions, columns and indexes of tables.
+func loadDefinitions(ctx context.Context, conn *pgx.Conn, found []Table) error {
+	leaves, err := queryPartitions(ctx, conn, OIDs(found)...)
+	if err != nil {
+		return err
+	}
+
+	for i := range found {
+		found[i].Leaves = leaves[found[i].OID]
+	}
+	return loadColumnsAndIndexes(ctx, conn, found)
+}
+
+func loadColumnsAndIndexes(ctx context.Context, conn *pgx.Conn, found []Table) error {
+	columns, err := queryColumns(ctx, conn, OIDs(found)...)
+	if err != nil {
+		return err
 	}
 	indexes, err := queryIndexes(ctx, conn, OIDs(found)...)
 	if err != nil {
-		return nil, err
+		return err
 	}
 
 	for i := range found {
 		t := &found[i]
-		t.Leaves = leaves[t.OID]
 		t.Columns = columns[t.OID]
 		t.Indexes = indexes[t.OID]
 	}
-	return found, nil
+	return nil
 }
-
-const findTableSQL = `SELECT c.oid, ` + relationColumnsSQL + `
-	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace` + UserTablesWhereSQL + `
-	  AND n.nspname = $1 AND c.relname = $2`
 
 // FixDroppedTable is the advice for a backfill whose table does not exist.
 const FixDroppedTable = "no action is needed if the table was dropped: its backfill ends automatically"
@@ -72,8 +120,7 @@ func Find(ctx context.Context, conn *pgx.Conn, name, fixIfMissing string) (*Tabl
 
 // LookUp returns a user table without its columns, indexes and partitions, or nil.
 func LookUp(ctx context.Context, conn *pgx.Conn, name string) (*Table, error) {
-	schema, rel := source.SplitName(name)
-	heaps, err := queryTablesOrPartitions(ctx, conn, findTableSQL, schema, rel)
+	heaps, err := queryTablesOrPartitions(ctx, conn, namedTablesSQL, splitNames([]string{name})...)
 	if len(heaps) == 0 {
 		return nil, err
 	}
@@ -125,13 +172,13 @@ const relationColumnsSQL = `c.oid, n.nspname, c.relname, c.relkind::text, c.relp
 		FROM pg_attribute a
 		WHERE current_setting('server_version_num')::int >= 180000
 		  AND a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped AND a.attgenerated <> ''),
-	c.oid ` + hasColumnList + ` OR coalesce(pg_partition_root(c.oid)::oid, c.oid) ` + hasColumnList
+	` + hasColumnList
 
-// hasColumnList is an SQL predicate to append to a table's OID. It is true if a publication has a
-// column list for the table. Postgres 14 lacks pg_publication_rel.prattrs, so there the name
-// prattrs resolves to the NULL column of the subquery named fallback.
-const hasColumnList = `IN (SELECT listed.prrelid FROM (SELECT NULL::int2vector AS prattrs) fallback,
-	LATERAL (SELECT prrelid FROM pg_publication_rel WHERE prattrs IS NOT NULL) listed)`
+// hasColumnList is true if a publication has a column list for the table c or its partition root.
+// Postgres 14 lacks pg_publication_rel.prattrs, so there the name prattrs resolves to the NULL
+// column of the subquery named fallback.
+const hasColumnList = `EXISTS (SELECT FROM (SELECT NULL::int2vector AS prattrs) fallback, LATERAL (SELECT FROM pg_publication_rel
+	WHERE prrelid IN (c.oid, CASE WHEN c.relispartition THEN pg_partition_root(c.oid)::oid END) AND prattrs IS NOT NULL) listed)`
 
 // UserTablesWhereSQL restricts pg_class c and pg_namespace n to the tables that a rule can match.
 // Schemas named pg_* are reserved for the system and for temporary tables.
@@ -139,9 +186,8 @@ const UserTablesWhereSQL = `
 	WHERE c.relkind IN ('r', 'p') AND NOT c.relispartition
 	  AND n.nspname <> 'information_schema' AND NOT starts_with(n.nspname, 'pg_')`
 
-const rootsSQL = `SELECT c.oid, ` + relationColumnsSQL + `
-	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace` + UserTablesWhereSQL + `
-	ORDER BY n.nspname, c.relname`
+const tablesSQL = `SELECT c.oid, ` + relationColumnsSQL + `
+	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace` + UserTablesWhereSQL
 
 // leavesSQL lists the leaf partitions of tables. It avoids pg_partition_tree, which would lock
 // every partition and wait behind DDL.

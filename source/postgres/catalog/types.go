@@ -16,18 +16,25 @@ import (
 
 // ColumnTypes returns the column types by name, as the WAL decoder reports them.
 func (t *Table) ColumnTypes(ctx context.Context, conn *pgx.Conn) (map[string]source.Type, error) {
-	var made []uint32
-	for _, a := range t.Columns {
-		if a.TypeOID >= FirstUserTypeOID {
-			made = append(made, a.TypeOID)
-		}
-	}
-
-	bases, err := BaseTypes(ctx, conn, made)
+	bases, err := BaseTypes(ctx, conn, t.UserTypes())
 	if err != nil {
 		return nil, err
 	}
+	return t.ColumnTypesGiven(bases), nil
+}
 
+// UserTypes returns the OIDs of the column types that are not built in.
+func (t *Table) UserTypes() (oids []uint32) {
+	for _, a := range t.Columns {
+		if a.TypeOID >= FirstUserTypeOID {
+			oids = append(oids, a.TypeOID)
+		}
+	}
+	return oids
+}
+
+// ColumnTypesGiven is ColumnTypes for a caller that has the BaseTypes of t.UserTypes.
+func (t *Table) ColumnTypesGiven(bases map[uint32]BaseType) map[string]source.Type {
 	types := map[string]source.Type{}
 	for _, a := range t.Columns {
 		var precision, scale int
@@ -35,7 +42,7 @@ func (t *Table) ColumnTypes(ctx context.Context, conn *pgx.Conn) (map[string]sou
 		_, _ = fmt.Sscanf(a.TypeName, "numeric(%d,%d)", &precision, &scale)
 		types[a.Name] = pgoutput.TypeOf(cmp.Or(bases[a.TypeOID].OID, a.TypeOID), precision, scale)
 	}
-	return types, nil
+	return types
 }
 
 // FirstUserTypeOID exceeds all built-in type OIDs. pgoutput sends no Type message for a lower OID.
