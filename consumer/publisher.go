@@ -137,7 +137,7 @@ func (p Publisher) fetchStatus(ctx context.Context, node string) (s nodeStatus, 
 	}
 	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(node, "/")+"/api/status", http.NoBody)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(node, "/")+"/api/status?tables=summary", http.NoBody)
 	if err != nil {
 		return s, &kafkasync.Fault{Class: kafkasync.Stop, What: "the node's address is invalid", Err: err, Fix: `set Publisher.Nodes to addresses such as "10.0.0.1:7480"`}
 	}

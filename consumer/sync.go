@@ -29,7 +29,7 @@ import (
 // databases, such as shards, give each its own Sync in Pipelines. Otherwise a truncate or a sweep
 // in one database can delete the rows of all.
 type Sync[K comparable, Row any] struct {
-	Table string // as the source names it, such as "public.products"; other tables' messages fail
+	Table string // an exact name such as "public.products", not a pattern; other tables' messages fail
 
 	// Load reads the rows with these ids from the primary, and returns those that exist. The map
 	// keys must be the ids exactly as requested.

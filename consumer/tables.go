@@ -11,8 +11,8 @@ import (
 )
 
 // Tables is a Handler that passes each message to the handler of its table, so that one consumer
-// serves several tables. The keys are table names as the source has them, such as
-// "public.products". Messages of other tables fail (see Failed).
+// serves several tables. The keys are exact table names such as "public.products", not patterns.
+// Messages of other tables fail (see Failed).
 //
 // If tables share a topic, each handler gets its part of a batch in one call, in order. Tables
 // cannot be used with Config.LoadOffset, where a batch is one transaction.

@@ -15,6 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/api/client"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
@@ -192,7 +193,7 @@ func backfillTableRows(all []api.Backfill, now time.Time) [][]string {
 		if b.Error != "" {
 			note = wrapText(b.Error, 72)
 		}
-		table := b.Table
+		table := api.TableLabel(b.Table, b.Count)
 		if b.For != "" {
 			table += " for " + b.For
 		}
@@ -272,7 +273,8 @@ func (f *backfillWatcher) showStatus(s *api.Status) (ended bool, err error) {
 	}
 	all, rest := s.Backfills, formatUnstartedBackfills(s)
 	if f.ids != nil {
-		all, rest = slices.DeleteFunc(all, func(b api.Backfill) bool { return !slices.Contains(f.ids, b.ID) }), ""
+		watched := slicesx.Set(f.ids)
+		all, rest = slices.DeleteFunc(all, func(b api.Backfill) bool { return !watched[b.ID] }), ""
 	}
 	ended = f.seen.recordPoll(all) && rest == ""
 	return ended, f.printProgress(all, rest)

@@ -20,6 +20,7 @@ const watchInterval = time.Second
 func newStatusCmd() *cobra.Command {
 	var r nodeClientFlags
 	var follow bool
+	var tables string
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show the health and lag of the cluster and its pipelines",
@@ -29,18 +30,29 @@ cluster; the command uses the first node in the config file that responds.
 
 The output starts with "All is well", or with the problem and its fix.
 
+Tables that have the same name in many schemas, such as those of tenants, are shown as one
+pattern with a count. --json lists them all, unless you add --tables summary.
+
 With --json --watch, each poll prints one line.`,
 		Example: `  kafkasync status
   kafkasync status --watch
   kafkasync status --address 10.0.0.2:7480
   kafkasync status --json | jq '.pipelines[] | {name, state, lag_seconds}'`,
 		Args: cobra.NoArgs,
+		PreRunE: func(*cobra.Command, []string) error {
+			if tables != "" && tables != "all" && tables != "summary" {
+				return usageErrorf("--tables must be all or summary, but is %q", tables)
+			}
+			return nil
+		},
 		RunE: r.withNodeClient(func(cmd *cobra.Command, _ []string, node *client.Client) error {
 			s := statusPrinter{out: cmd.OutOrStdout(), asJSON: r.asJSON, follow: follow}
+			s.allTables = tables == "all" || tables == "" && r.asJSON
+
 			if follow {
 				return watchStatus(cmd.Context(), node, s)
 			}
-			answer, err := node.Status(cmd.Context())
+			answer, err := s.fetch(cmd.Context(), node)
 			if err != nil {
 				return err
 			}
@@ -49,6 +61,7 @@ With --json --watch, each poll prints one line.`,
 	}
 	r.addFlags(cmd)
 	cmd.Flags().BoolVarP(&follow, "watch", "w", false, "poll every second until interrupted")
+	cmd.Flags().StringVar(&tables, "tables", "", "`WHICH` tables to show: all, or a summary; the default is summary, but all with --json")
 	return cmd
 }
 
@@ -118,7 +131,7 @@ func watchStatus(ctx context.Context, node *client.Client, s statusPrinter) erro
 		s.out = controlCharEscaper{t}
 	}
 	for ; ; wait.For(ctx, watchInterval) {
-		answer, err := node.Status(ctx)
+		answer, err := s.fetch(ctx, node)
 		if ctx.Err() != nil {
 			return nil // interrupted, which is how --watch normally ends
 		}
@@ -137,6 +150,14 @@ func watchStatus(ctx context.Context, node *client.Client, s statusPrinter) erro
 type statusPrinter struct {
 	out            io.Writer
 	asJSON, follow bool
+	allTables      bool
+}
+
+func (s statusPrinter) fetch(ctx context.Context, node *client.Client) (client.StatusResponse, error) {
+	if s.allTables {
+		return node.Status(ctx)
+	}
+	return node.Summary(ctx)
 }
 
 func (s statusPrinter) show(a client.StatusResponse) error {
@@ -150,7 +171,7 @@ func (s statusPrinter) show(a client.StatusResponse) error {
 		text.Write(append(bytes.TrimSpace(a.Raw), '\n'))
 	default:
 		text.WriteString(s.timestampHeader())
-		err = writeStatus(&text, a.Status, time.Now())
+		err = writeStatus(&text, a.Status, s.allTables, time.Now())
 	}
 	if err != nil {
 		return err

@@ -32,7 +32,7 @@ func TestStatus_SaysOnceWhyTablesAreNotCaptured(t *testing.T) {
 	}
 
 	var out strings.Builder
-	if err := main.WriteStatus(&out, status, time.Now()); err != nil {
+	if err := main.WriteStatus(&out, status, false, time.Now()); err != nil {
 		t.Fatal(err)
 	}
 

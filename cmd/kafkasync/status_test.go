@@ -144,7 +144,7 @@ func TestStatus_TextMatchesGoldenFiles(t *testing.T) {
 		"status.txt": unhealthy(), "status_delays.txt": delayed(), "status_empty.txt": {}, "status_first.txt": firstStart(), "status_away.txt": kafkaAway(),
 	} {
 		var out bytes.Buffer
-		if err := main.WriteStatus(&out, s, fixedNow()); err != nil {
+		if err := main.WriteStatus(&out, s, false, fixedNow()); err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
 		golden(t, name, out.String())
@@ -173,7 +173,7 @@ func TestStatus_HeadlineSaysWhetherClusterHasQuorum(t *testing.T) {
 		{api.Cluster{Nodes: nodes("follower", "candidate", "follower away")}, "a     follower   not known    not known\n"},
 	} {
 		var out bytes.Buffer
-		if err := main.WriteStatus(&out, api.Status{Cluster: tt.c}, fixedNow()); err != nil {
+		if err := main.WriteStatus(&out, api.Status{Cluster: tt.c}, false, fixedNow()); err != nil {
 			t.Fatal(err)
 		}
 		if !strings.Contains(out.String(), tt.want) {
@@ -193,7 +193,7 @@ func TestStatus_DelayTableShowsOnlyThe20WorstTopics(t *testing.T) {
 	}
 	s.Delays[100].Waiting, s.Delays[300].LateSeconds, s.Delays[200].Lost = 500, 2, 7
 	var out bytes.Buffer
-	if err := main.WriteStatus(&out, s, fixedNow()); err != nil {
+	if err := main.WriteStatus(&out, s, false, fixedNow()); err != nil {
 		t.Fatal(err)
 	}
 	var topics []string
@@ -223,7 +223,7 @@ func TestStatus_StaysShortWithThousandsOfTables(t *testing.T) {
 	}
 	s.Gaps = append(s.Gaps, api.Gap{Pipeline: "shop", Table: "public.late", To: "0/3", Cause: "covered late"})
 	var out bytes.Buffer
-	if err := main.WriteStatus(&out, s, fixedNow()); err != nil {
+	if err := main.WriteStatus(&out, s, false, fixedNow()); err != nil {
 		t.Fatal(err)
 	}
 	for _, want := range []string{"public.t99 and 1900 more\n", "refresh public.t19\n", "and 1,980 more", "public.late", "public.t19 ", "and 1980 more", "'kafkasync status --json' lists every gap"} {
@@ -242,7 +242,7 @@ func TestStatus_ExplainsMissedChangesOnlyOnce(t *testing.T) {
 			{Pipeline: "shop", Table: "public.a", From: "0/1", To: "0/2", Cause: "a lost slot", Fix: "send it again", Closing: closing},
 		}}
 		var out bytes.Buffer
-		if err := main.WriteStatus(&out, s, fixedNow()); err != nil {
+		if err := main.WriteStatus(&out, s, false, fixedNow()); err != nil {
 			t.Fatal(err)
 		}
 		for _, want := range []string{"public.a", "0/1", "0/2", "a lost slot", "send it again"} {
@@ -294,7 +294,7 @@ func TestStatus_RejectsInvalidResponse(t *testing.T) {
 		want   string
 	}{
 		{"not a node", func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("<html>")) }, "is not a kafkasync node"},
-		{"an error", func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "see the log", 500) }, "to /api/status with HTTP 500 Internal Server Error: see the log"},
+		{"an error", func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "see the log", 500) }, "to /api/status?tables=summary with HTTP 500 Internal Server Error: see the log"},
 		{"a redirect", func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "/elsewhere", http.StatusFound) }, "302 Found"},
 		{"a token wanted", func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(401) }, "set http.read_token"},
 	}

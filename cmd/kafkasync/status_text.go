@@ -16,14 +16,14 @@ import (
 
 // writeStatus prints a status as text: the health verdict, then the pipelines, then the other
 // sections, which do not repeat the problems.
-func writeStatus(w io.Writer, s api.Status, now time.Time) error {
+func writeStatus(w io.Writer, s api.Status, allTables bool, now time.Time) error {
 	escapeNewlines(&s)
 	var text strings.Builder
 	appendHealthSummary(&text, health.Evaluate(&s, now))
 	appendUnappliedConfigEdits(&text, s.Cluster)
 	appendTableIfNotEmpty(&text, pipelineTableRows(&s))
 	for i := range s.Pipelines {
-		appendPipelineDetails(&text, &s, &s.Pipelines[i], now)
+		appendPipelineDetails(&text, &s, &s.Pipelines[i], allTables, now)
 	}
 	appendStores(&text, s.Stores)
 	appendTableIfNotEmpty(&text, consumerTableRows(&s))
@@ -161,8 +161,13 @@ func pipelineTableRows(s *api.Status) [][]string {
 }
 
 // appendPipelineDetails prints the details of a pipeline that do not fit into its row.
-func appendPipelineDetails(text *strings.Builder, s *api.Status, p *api.Pipeline, now time.Time) {
-	fmt.Fprintf(text, "\n%s\n  tables: %s\n", p.Name, cmp.Or(human.AbridgedList(p.Tables, maxListedTables), "none yet"))
+func appendPipelineDetails(text *strings.Builder, s *api.Status, p *api.Pipeline, allTables bool, now time.Time) {
+	listed := maxListedTables
+	if allTables {
+		listed = len(p.Tables)
+	}
+	fmt.Fprintf(text, "\n%s\n  tables: %s\n", p.Name, cmp.Or(human.AbridgedList(p.TableLabels(), listed), "none yet"))
+
 	if p.MessagesPerSecond != nil {
 		fmt.Fprintf(text, "  published: %s\n", human.FormatRate(*p.MessagesPerSecond))
 	}
@@ -257,7 +262,7 @@ func gapTableRows(gaps []api.Gap) [][]string {
 		} else {
 			previousCause = cause
 		}
-		rows = append(rows, []string{g.Pipeline, g.Table, cmp.Or(g.From, "the beginning"), cmp.Or(g.To, "not ended"), cause})
+		rows = append(rows, []string{g.Pipeline, api.TableLabel(g.Table, g.Count), cmp.Or(g.From, "the beginning"), cmp.Or(g.To, "not ended"), cause})
 	}
 	return rows
 }

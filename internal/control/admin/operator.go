@@ -6,13 +6,13 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"slices"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/control/status"
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -183,9 +183,11 @@ func (op *Operator) submitToSupervisor(ctx context.Context, m *supervisor.Pipeli
 // listNewAndOpenEndedGaps returns the pipeline's gaps that are new or have no end position yet. A
 // gap is new if it is not in the list `before`.
 func (op *Operator) listNewAndOpenEndedGaps(pipelineName string, before []source.Gap) []api.Gap {
+	known := slicesx.Set(before)
+
 	var gaps []api.Gap
 	for _, g := range cluster.PipelineState(op.Peers, pipelineName).Gaps {
-		if g.To == "" || !slices.Contains(before, g) {
+		if g.To == "" || !known[g] {
 			gaps = append(gaps, status.GapStatusOf(pipelineName, g, op.Pipelines.BackfillMode(pipelineName)))
 		}
 	}

@@ -29,6 +29,8 @@ type Backfill struct {
 	FirstFill bool `json:"first_fill"`
 	// Recent is the first stage of a gap's repair, if it has one. Rows and Began do not include it.
 	Recent *RecentStage `json:"recent,omitempty"`
+	// Count is the number of tables, if Table is a pattern: see Status.Summarized.
+	Count int `json:"count,omitempty"`
 }
 
 // RecentStage sends the rows that were written since a gap began, before the whole table.
@@ -123,6 +125,8 @@ type Repair struct {
 	Began    time.Time `json:"began"`
 	Ended    time.Time `json:"ended"`
 	State    string    `json:"state"` // see SentAgain and Healed
+	// Count is the number of tables, if Table is a pattern: see Status.Summarized.
+	Count int `json:"count,omitempty"`
 }
 
 // The values of Repair.State, which tracks the delivery of the resent rows.

@@ -80,6 +80,8 @@ type Pipeline struct {
 	// pipeline has the State "waiting", because existing clients do not know a "paused" state.
 	PausedSince *time.Time `json:"paused_since,omitempty"`
 	Tables      []string   `json:"tables"` // the captured tables
+	// TableCounts has the number of tables for each pattern in Tables: see Status.Summarized.
+	TableCounts map[string]int `json:"table_counts,omitempty"`
 	// Topics maps each published table to its topic.
 	//
 	// TouchesOnly holds the tables with `publish: false`. It maps each of them to the tables whose
@@ -188,6 +190,8 @@ type Gap struct {
 	// Fault is the error of the waiting or failed backfill that should resend the missed rows; null
 	// if there is no such backfill. If Fault is set, Fix holds the error's full text.
 	Fault *kafkasync.Fault `json:"fault"`
+	// Count is the number of tables, if Table is a pattern: see Status.Summarized.
+	Count int `json:"count,omitempty"`
 }
 
 // IsInitialSnapshot reports whether g is the entry for the rows that existed before the pipeline

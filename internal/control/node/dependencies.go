@@ -11,6 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/dependency"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -66,12 +67,18 @@ func (r storeStateOfPipeline) SaveDeferredRows(ctx context.Context, encoded stri
 	return r.node.raft.SaveDeferredRows(ctx, r.pipeline, encoded)
 }
 
-// newTableMatcher returns a function that reports whether this node's config covers a captured
-// table. A table is covered if a table rule matches it, or if it is captured only for a store's
+// newTableFilter returns a function that picks the captured tables that this node's config does not
+// cover. A table is covered if a table rule matches it, or if it is captured only for a store's
 // query. Tables of the second kind are looked up in Raft, because only the leader's router knows
 // them.
-func (n *Node) newTableMatcher(name string, router *route.Router) func(table string) bool {
-	return func(table string) bool {
-		return router.AnyRuleMatches(table) || slices.Contains(pipeline.ParseQueryOnlyTables(n.raft.TopicOffsets(name)), table)
+func (n *Node) newTableFilter(name string, router *route.Router) func(tables []string) []string {
+	return func(tables []string) []string {
+		unmatched := slicesx.Filter(tables, func(table string) bool { return !router.AnyRuleMatches(table) })
+		if len(unmatched) == 0 {
+			return nil
+		}
+
+		forStores := slicesx.Set(pipeline.ParseQueryOnlyTables(n.raft.TopicOffsets(name)))
+		return slices.DeleteFunc(unmatched, func(table string) bool { return forStores[table] })
 	}
 }

@@ -85,8 +85,9 @@ func (f *fakeCluster) waiting(id, name string, tables []string) supervisor.Pipel
 	log := &admintest.Source{Memory: sourcetest.NewMemory(1, func(sourcetest.HookPoint) error { return nil })}
 	log.ReachError = func() error { return f.answer(id, name) }
 	return supervisor.Pipeline{
-		Name: name, Status: status, Mentions: mentions, Captures: mentions, Source: log, Router: &route.Router{}, Supervisor: &supervisor.Supervisor{},
-		Backfills: &raftstore.Repository{Pipeline: name, Mode: backfill.All, Raft: fakePeers{f, id}},
+		Name: name, Status: status, Captures: mentions, Source: log, Router: &route.Router{}, Supervisor: &supervisor.Supervisor{},
+		Unmentioned: func(tables []string) []string { return slices.DeleteFunc(slices.Clone(tables), mentions) },
+		Backfills:   &raftstore.Repository{Pipeline: name, Mode: backfill.All, Raft: fakePeers{f, id}},
 	}
 }
 

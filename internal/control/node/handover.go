@@ -90,8 +90,9 @@ func (h *leadershipHandover) transferLeadershipIfNeeded(ctx context.Context) boo
 // stepDownIfTablesMissing transfers leadership if this node's config file omits a captured
 // table and another node's file omits fewer. It reports whether it has done so.
 func (h *leadershipHandover) stepDownIfTablesMissing(ctx context.Context, state raftstate.Status) bool {
-	covered, lacks := cluster.CapturedTables(state.Pipelines), cluster.Tables{}
+	var covered, lacks cluster.Tables
 	if !h.report.AllPipelinesAreStreaming(state) {
+		covered = cluster.CapturedTables(state.Pipelines)
 		lacks = h.report.Pipelines.TablesMissingFromConfig(covered)
 	}
 	if len(lacks) == 0 {

@@ -66,7 +66,9 @@ func TestHandover_PrefersNodeThatReachesServers(t *testing.T) {
 		{"another would lose what this one reaches", []string{"a shop", "b audit", "c audit"}, nil, nil, "node b cannot reach the database of pipeline audit; node c cannot reach"},
 		{"another database does not, of a pipeline that streams still", []string{"a audit"}, nil, nil, ""},
 		{"a node does not answer", []string{"a shop"}, func(f *fakeCluster) { f.gone["b"] = true }, []string{"c"}, "to=c"},
-		{"a file lacks what is covered", []string{"a shop"}, func(f *fakeCluster) { f.nodes["b"].pipelines[0].Mentions = func(string) bool { return false } }, []string{"c"}, "to=c"},
+		{"a file lacks what is covered", []string{"a shop"}, func(f *fakeCluster) {
+			f.nodes["b"].pipelines[0].Unmentioned = func(all []string) []string { return all }
+		}, []string{"c"}, "to=c"},
 		{"a file has no such pipeline", []string{"a shop"}, func(f *fakeCluster) {
 			f.covered["shop"] = nil
 			f.nodes["b"].report.Pipelines = f.nodes["b"].pipelines[1:]

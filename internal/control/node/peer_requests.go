@@ -24,6 +24,9 @@ func (n *Node) handlePeerRequest(ctx context.Context, payload []byte) ([]byte, e
 		if err != nil {
 			return nil, err
 		}
+		if string(q.Body) == "true" {
+			current = current.Summarized()
+		}
 		return json.Marshal(current)
 	case cluster.AskSelfReport:
 		return json.Marshal(n.report.SelfReport())

@@ -84,7 +84,7 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 	}
 	return supervisor.Pipeline{
 		Name: p.Name, Status: pipe.Status(), Source: source, Slotless: !database.HasSlots(p), Backfills: stored, Outlet: outlet, SlowedBy: n.slowedBy(producers.Health),
-		Router: router, Captures: router.Captures, Mentions: n.newTableMatcher(p.Name, router), RefusedSchemas: formats.rejectedSchemas,
+		Router: router, Captures: router.Captures, Unmentioned: n.newTableFilter(p.Name, router), RefusedSchemas: formats.rejectedSchemas,
 		Supervisor: supervisor.New(supervised), Dependencies: tracker, Hurry: func() { tracker.SaveQueuedReconciliationsNow(); pipe.RequestCheckpoint() },
 	}, nil
 }

@@ -19,34 +19,38 @@ import (
 // backfill that is repairing it, or the command that would.
 func (r *Collector) addBackfills(status *api.Status, state raftstate.Status) {
 	for _, p := range state.Pipelines {
-		closedBy, mode := map[source.Gap]backfill.Backfill{}, r.Pipelines.BackfillMode(p.Name)
+		closedBy, mode := map[source.Gap]*backfill.Backfill{}, r.Pipelines.BackfillMode(p.Name)
 		// the end of each table's cooldown, before which no automatic backfill starts
 		notBefore := map[string]time.Time{}
-		for _, one := range r.backfillsOf(p) {
+		all := r.backfillsOf(p)
+		for i := range all {
+			one := &all[i]
 			if one.IsCompletionSummary() {
 				if one.RepairsLostChanges() {
 					notBefore[one.Table] = one.EarliestNextAutoBackfill()
 				}
-				status.Repairs = append(status.Repairs, r.recentlyRepairedGaps(p.Name, &one)...)
+				status.Repairs = append(status.Repairs, r.recentlyRepairedGaps(p.Name, one)...)
 				continue
 			}
-			status.Backfills = append(status.Backfills, BackfillOf(p.Name, &one))
+			status.Backfills = append(status.Backfills, BackfillOf(p.Name, one))
 			if one.State == backfill.Done { // a finished backfill does not cover a gap that was recorded again later
-				status.Repairs = append(status.Repairs, r.recentlyRepairedGaps(p.Name, &one)...)
+				status.Repairs = append(status.Repairs, r.recentlyRepairedGaps(p.Name, one)...)
 				continue
 			}
 			for _, g := range one.Gaps {
 				closedBy[g] = one
 			}
 		}
+
+		status.Gaps = slices.Grow(status.Gaps, len(p.Gaps))
 		for _, g := range p.Gaps {
 			shown := GapStatusOf(p.Name, g, mode)
 			one, known := closedBy[g]
 			if known {
-				shown.Fix, shown.Closing = cmp.Or(remedyForBackfillState(p.Name, &one), shown.Fix), one.State == backfill.Running && one.Error == ""
+				shown.Fix, shown.Closing = cmp.Or(remedyForBackfillState(p.Name, one), shown.Fix), one.State == backfill.Running && one.Error == ""
 				shown.Fault = one.Fault
 			}
-			betweenStages := one.Recent.Exists() && !one.Recent.IsUnfinished() && one.Since == 0
+			betweenStages := known && one.Recent.Exists() && !one.Recent.IsUnfinished() && one.Since == 0
 			if left := time.Until(notBefore[g.Table]); (!known || betweenStages) && shown.Closing && left > 0 {
 				shown.Fix = fmt.Sprintf("wait: a backfill will resend the table in %s; "+
 					"the start is delayed because the previous backfill has just ended",

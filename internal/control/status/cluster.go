@@ -24,7 +24,15 @@ import (
 //
 // It waits for an election that has just begun. A node that has had no leader for longer answers at
 // once, because the status is how an operator finds out why.
-func (r *Collector) Status(ctx context.Context) api.Status {
+func (r *Collector) Status(ctx context.Context) api.Status { return r.fetchStatus(ctx, false) }
+
+// Summary is like Status, but returns the summary: see api.Status.Summarized.
+func (r *Collector) Summary(ctx context.Context) api.Status {
+	return r.fetchStatus(ctx, true).Summarized()
+}
+
+// fetchStatus returns the status. If summarySuffices, a leader on another node may send the summary.
+func (r *Collector) fetchStatus(ctx context.Context, summarySuffices bool) api.Status {
 	asking, cancel := context.WithTimeout(ctx, cluster.LeaderTimeout)
 	defer cancel()
 
@@ -37,7 +45,7 @@ func (r *Collector) Status(ctx context.Context) api.Status {
 		if cluster.IsLeader(state) {
 			status, cause = r.ClusterStatus(ctx)
 		} else {
-			status, cause = cluster.SendRequest[api.Status](asking, cluster.AskLeaderUntilReplaced(r.Peers), cluster.AskStatus, nil)
+			status, cause = cluster.SendRequest[api.Status](asking, cluster.AskLeaderUntilReplaced(r.Peers), cluster.AskStatus, summarySuffices)
 		}
 
 		if cause != nil && r.mayHaveLeaderSoon(cause) {

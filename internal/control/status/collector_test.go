@@ -106,7 +106,7 @@ func newLeader(covered ...string) (*Collector, *singleNode) {
 	a := &singleNode{covered: covered}
 	shop := supervisor.Pipeline{
 		Name: "shop", Status: pipeline.NewStatus("shop"), Source: a, Router: &route.Router{}, Backfills: &raftstore.Repository{},
-		Mentions: func(string) bool { return true },
+		Unmentioned: func([]string) []string { return nil },
 	}
 	return New(Config{
 		Peers: a, Pipelines: supervisor.Pipelines{shop}, Stores: a, Delays: &delays.Runner{}, Logger: slog.New(slog.NewTextHandler(&a.log, nil)),

@@ -6,8 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
@@ -31,13 +29,25 @@ func (r *Collector) measureTableRates(ctx context.Context) {
 	history := tableHistory{}
 
 	for {
-		rates := history.record(r.PipelineSnapshots(), time.Now())
+		rates := history.record(r.changesByTable(), time.Now())
 		r.tableRates.Store(&rates)
 
 		if !wait.For(ctx, wait.ClockAlignedPause(tableSampleEvery)) {
 			return
 		}
 	}
+}
+
+// changesByTable returns the counters of the pipelines that this node runs.
+func (r *Collector) changesByTable() map[string]map[string]uint64 {
+	all := map[string]map[string]uint64{}
+
+	for i, s := range r.PipelineSnapshots() {
+		if s.LagSeconds >= 0 {
+			all[s.Name] = r.Pipelines[i].Status.ChangesByTable()
+		}
+	}
+	return all
 }
 
 // ratesOfTables returns the latest rates of a pipeline's tables, or nil if they are not known.
@@ -49,28 +59,18 @@ func (r *Collector) ratesOfTables(pipeline string) map[string]float64 {
 }
 
 // record adds a sample of each pipeline that this node runs, and returns the rates.
-func (h tableHistory) record(snapshots []pipeline.Snapshot, now time.Time) tableRates {
+func (h tableHistory) record(changes map[string]map[string]uint64, now time.Time) tableRates {
+	maps.DeleteFunc(h, func(name string, _ []tableSample) bool { return changes[name] == nil })
+
 	rates := tableRates{}
+	for name, counts := range changes {
+		latest := tableSample{now, counts}
 
-	for i := range snapshots {
-		s := &snapshots[i]
-		if s.LagSeconds < 0 { // the pipeline runs on another node
-			delete(h, s.Name)
-			continue
-		}
-
-		latest := tableSample{now, map[string]uint64{}}
-		for key, count := range s.Changes {
-			if key.Op != kafkasync.Refreshed {
-				latest.changes[key.Table] += count
-			}
-		}
-
-		earlier := slices.DeleteFunc(h[s.Name], func(old tableSample) bool { return now.Sub(old.at) > recentSpan+tableSampleEvery/2 })
+		earlier := slices.DeleteFunc(h[name], func(old tableSample) bool { return now.Sub(old.at) > recentSpan+tableSampleEvery/2 })
 		if len(earlier) > 0 && now.After(earlier[0].at) {
-			rates[s.Name] = latest.ratesSince(earlier[0])
+			rates[name] = latest.ratesSince(earlier[0])
 		}
-		h[s.Name] = append(earlier, latest)
+		h[name] = append(earlier, latest)
 	}
 
 	return rates

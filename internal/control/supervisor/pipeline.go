@@ -38,8 +38,8 @@ type Pipeline struct {
 	Hurry func()
 
 	Captures func(table string) bool
-	// Mentions reports whether any rule matches the table, including a skip rule.
-	Mentions func(table string) bool
+	// Unmentioned returns those of the tables that no rule matches, not even a skip rule.
+	Unmentioned func(tables []string) []string
 	// RefusedSchemas returns the schema changes that the schema registry has rejected. It is nil
 	// for a pipeline without schemas.
 	RefusedSchemas func() []kafkasync.Fault
@@ -81,11 +81,11 @@ func (all Pipelines) BackfillMode(name string) backfill.AutoStartMode {
 func (all Pipelines) TablesMissingFromConfig(captured cluster.Tables) cluster.Tables {
 	lacks := cluster.Tables{}
 	for name, tables := range captured {
-		p := all.Find(name)
-		for _, table := range tables {
-			if p == nil || !p.Mentions(table) {
-				lacks[name] = append(lacks[name], table)
-			}
+		if p := all.Find(name); p != nil && len(tables) > 0 {
+			tables = p.Unmentioned(tables)
+		}
+		if len(tables) > 0 {
+			lacks[name] = tables
 		}
 	}
 	return lacks

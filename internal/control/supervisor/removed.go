@@ -9,6 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -69,9 +70,11 @@ func (l *renamedPipelineLease) Commit(ctx context.Context, p source.Position) er
 // has taken over from a removed pipeline. The range runs from the removed pipeline's last
 // checkpoint to firstCheckpoint, where this pipeline begins.
 func (l *renamedPipelineLease) gapsSinceOldPipeline(firstCheckpoint source.Position) (gaps []source.Gap) {
-	for _, c := range l.CapturedTables() {
-		for _, p := range l.removed {
-			if p.Position != "" && p.Position != firstCheckpoint && slices.Contains(cluster.TableNames(p.Covered), c.Table) {
+	for _, p := range l.removed {
+		had := slicesx.Set(cluster.TableNames(p.Covered))
+
+		for _, c := range l.CapturedTables() {
+			if p.Position != "" && p.Position != firstCheckpoint && had[c.Table] {
 				gaps = append(gaps, source.Gap{
 					Table: c.Table, From: p.Position, To: firstCheckpoint,
 					Cause: fmt.Sprintf("the table's previous pipeline, %s, was renamed or removed from the config file", p.Name),

@@ -116,6 +116,10 @@ func (h *handlers) readyz(w http.ResponseWriter, _ *http.Request) {
 }
 
 func (h *handlers) serveStatus(w http.ResponseWriter, r *http.Request) {
+	if r.URL.Query().Get("tables") == "summary" {
+		h.writeJSON(w, http.StatusOK, h.summaryFor(r))
+		return
+	}
 	h.writeJSON(w, http.StatusOK, h.statusFor(r))
 }
 
@@ -136,7 +140,7 @@ func (h *handlers) writeJSON(w http.ResponseWriter, code int, v any) {
 }
 
 func (h *handlers) serveOverview(w http.ResponseWriter, r *http.Request) {
-	status := h.statusFor(r)
+	status := h.summaryFor(r)
 	o := newOverview(h.newPageLayout(r, "overview", &status), &status, h.report.History())
 	o.Events = o.viewEvents(h.eventsFor(r), "", maxRecentEvents)
 	h.writeHTML(w, "overview", o)

@@ -26,7 +26,7 @@ type eventView struct {
 }
 
 func (h *handlers) serveEventsPage(w http.ResponseWriter, r *http.Request) {
-	status, events := h.statusFor(r), h.eventsFor(r)
+	status, events := h.summaryFor(r), h.eventsFor(r)
 
 	p := &eventsPage{pageLayout: h.newPageLayout(r, "events", &status), Store: r.URL.Query().Get("store")}
 	p.Title, p.Live = "Events · kafkasync", true

@@ -36,7 +36,7 @@ type tableShare struct {
 type costRow struct{ Work, Recent, Total string }
 
 func (h *handlers) serveStorePage(w http.ResponseWriter, r *http.Request) {
-	status := h.statusFor(r)
+	status := h.summaryFor(r)
 	at := slices.IndexFunc(status.Stores, func(s api.Store) bool { return s.Name == r.URL.Query().Get("name") })
 	if at < 0 {
 		http.Error(w, "there is no such store, or the cluster has no leader", http.StatusNotFound)

@@ -11,6 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/status/health"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 // tablesPerPage is how many tables one page lists.
@@ -23,6 +24,7 @@ type tablesPage struct {
 	Pipeline  string   // the selected pipeline; "": all
 	Pipelines []string // the choices for Pipeline
 	ByRate    bool     // the busiest tables come first
+	All       bool     // the tables of tenants are listed one by one
 	Found     int
 	Rows      []tableRow
 	Range     string // the range of rows shown, if the result has several pages
@@ -39,6 +41,9 @@ type tableRow struct {
 	// fraction of rows backfilled; -1 without a running backfill of known size
 	Share float64
 	rank  int // sort order; tables with a problem come first
+
+	// List is the link to the tables of a row that stands for several; otherwise "".
+	List string
 }
 
 // newTablesPage builds the page that lists the tables matching the search words. Tables with a
@@ -54,10 +59,15 @@ func newTablesPage(layout pageLayout, s *api.Status, query url.Values) *tablesPa
 		return t.Pipeline != "" && r.Pipeline != t.Pipeline ||
 			slices.ContainsFunc(words, func(word string) bool { return !strings.Contains(strings.ToLower(r.Table), word) })
 	})
+	t.Found = len(rows)
+	if t.All = query.Get("tables") == "all"; !t.All {
+		rows = api.FoldTenants(rows, describeTableRow, t.mergeRows)
+	}
+
 	if t.ByRate = query.Get("sort") == "rate"; t.ByRate {
 		slices.SortStableFunc(rows, func(a, b tableRow) int { return cmp.Compare(b.Rate, a.Rate) })
 	}
-	t.Found = len(rows)
+
 	number, err := strconv.Atoi(query.Get("page"))
 	if err != nil {
 		number = 1
@@ -89,7 +99,39 @@ func (t *tablesPage) pageURL(page int) string {
 	if t.ByRate {
 		query.Set("sort", "rate")
 	}
+	if t.All {
+		query.Set("tables", "all")
+	}
 	return "tables?" + query.Encode()
+}
+
+// describeTableRow keeps tables with a problem or a backfill apart from their namesakes.
+func describeTableRow(r *tableRow) (table string, kind [2]string) {
+	return r.Table, [2]string{r.Pipeline, strconv.Itoa(r.rank)}
+}
+
+// mergeRows returns one row for many tables of the same name. It has the notes of the first.
+func (t *tablesPage) mergeRows(pattern string, group []*tableRow) tableRow {
+	first := group[0]
+	sum := *first
+	sum.Table = api.TableLabel(pattern, len(group))
+	sum.State = api.CommonPattern(slicesx.Map(group, func(r *tableRow) string { return r.State }))
+	sum.Share = -1
+
+	words := t.Search + " " + strings.ReplaceAll(pattern, "*", " ")
+	sum.List = "tables?" + url.Values{"tables": {"all"}, "pipeline": {first.Pipeline}, "q": {strings.TrimSpace(words)}}.Encode()
+
+	sum.Notes = slices.Clone(first.Notes)
+	for i := range sum.Notes {
+		sum.Notes[i].What = "for example, " + first.Table + ": " + sum.Notes[i].What
+	}
+
+	for _, r := range group[1:] {
+		if r.Rate > 0 {
+			sum.Rate = max(0, sum.Rate) + r.Rate
+		}
+	}
+	return sum
 }
 
 // tableRows returns every table of the status, sorted by its problems, then by its name.

@@ -18,10 +18,19 @@ func (h *handlers) hasReadAccess(r *http.Request) bool {
 		tokensEqual(password, h.cfg.ReadToken) || tokensEqual(password, h.cfg.Token)
 }
 
-// statusFor returns the status that a request may see. Listening on loopback does not protect row
-// data: with DNS rebinding, any web page that the operator opens can send a GET.
+// statusFor returns the status that a request may see.
 func (h *handlers) statusFor(r *http.Request) api.Status {
-	status := h.report.Status(r.Context())
+	return h.redact(r, h.report.Status(r.Context()))
+}
+
+// summaryFor is like statusFor, but returns the summary.
+func (h *handlers) summaryFor(r *http.Request) api.Status {
+	return h.redact(r, h.report.Summary(r.Context()))
+}
+
+// redact removes what a request may not see. Listening on loopback does not protect row data: with
+// DNS rebinding, any web page that the operator opens can send a GET.
+func (h *handlers) redact(r *http.Request, status api.Status) api.Status {
 	if h.hasReadAccess(r) {
 		return status
 	}

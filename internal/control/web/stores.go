@@ -29,7 +29,7 @@ func (h *handlers) addStoreRoutes(mux *http.ServeMux) {
 }
 
 func (h *handlers) serveStores(w http.ResponseWriter, r *http.Request) {
-	h.writeJSON(w, http.StatusOK, api.ReplaceNilListsInStores(h.statusFor(r).Stores))
+	h.writeJSON(w, http.StatusOK, api.ReplaceNilListsInStores(h.summaryFor(r).Stores))
 }
 
 // StoreMetrics is a prometheus.Collector for the stores that the function returns. Only the leader

@@ -48,6 +48,8 @@ type Reporter interface {
 	// Status returns the status of the whole cluster. It queries the other nodes, and waits a few
 	// seconds at most. If they do not respond, it returns this node's local view.
 	Status(ctx context.Context) api.Status
+	// Summary is like Status, but returns the summary: see api.Status.Summarized.
+	Summary(ctx context.Context) api.Status
 	// History returns this node's data for the last hour, by pipeline, oldest minute first. It does
 	// not query other nodes.
 	History() map[string][]api.Minute

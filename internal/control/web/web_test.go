@@ -59,6 +59,8 @@ func (r *reporter) Status(context.Context) api.Status {
 	return r.status
 }
 
+func (r *reporter) Summary(ctx context.Context) api.Status { return r.Status(ctx).Summarized() }
+
 func (r *reporter) History() map[string][]api.Minute { return r.hours }
 
 func (r *reporter) Events() []api.Event { return r.events }

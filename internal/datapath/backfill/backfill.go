@@ -14,6 +14,9 @@
 // Backfills take turns of about a second, in which they read and publish pages of rows. Changes
 // from the WAL or binlog have priority: a backfill pauses while they wait to be published.
 //
+// Small tables are published and stored together, so that thousands of them cost little more than
+// their rows.
+//
 // If the source can tell which rows were written during a gap, its repair sends those first.
 //
 // A touch backfill republishes the rows that a change to another table affects, such as all
@@ -145,6 +148,11 @@ const (
 	// pollInterval is how often the Runner checks the Raft state for new or changed backfills, and
 	// for missed changes that need one.
 	pollInterval = 500 * time.Millisecond
+	// pollPausePerBackfill prolongs that interval if thousands of backfills are unfinished, because
+	// a poll visits them all.
+	pollPausePerBackfill = 50 * time.Microsecond
+	// reloadInterval is how often a poll examines a Raft state that has not changed.
+	reloadInterval = 10 * time.Second
 	// idleTimeout is how long an unused connection stays open.
 	idleTimeout = 10 * time.Second
 	// readyInterval is how often a waiting Runner checks whether every node runs a release that can
@@ -156,7 +164,7 @@ const (
 func (r *Runner) Run(ctx context.Context, out Publisher) error {
 	c := &copier{Config: r.cfg, out: out}
 	defer c.disconnect()
-	s := &schedule{Config: r.cfg, estimateRowCount: c.estimateRowCount, backfills: map[string]*activeBackfill{}, txWaiter: newTxWaiter(r.cfg.Source, r.cfg.Logger), readyToBackfill: map[source.Gap]bool{}, backoffs: map[string]backoff{}}
+	s := &schedule{Config: r.cfg, estimateRowCount: c.estimateRowCount, backfills: map[backfillKey]*activeBackfill{}, txWaiter: newTxWaiter(r.cfg.Source, r.cfg.Logger), readyToBackfill: map[source.Gap]bool{}, backoffs: map[string]backoff{}}
 	s.recentScans = pace.NewAccount(recentShare)
 	w := &worker{Config: r.cfg, schedule: s, copier: c, unindexed: map[string]time.Time{}}
 	var settling sync.WaitGroup
@@ -164,10 +172,16 @@ func (r *Runner) Run(ctx context.Context, out Publisher) error {
 	settling.Go(func() { s.txWaiter.run(ctx) })
 	ready, lastTurn := false, time.Time{}
 	for ctx.Err() == nil {
-		if time.Since(s.lastPoll) >= pollInterval {
-			s.reloadBackfillsFromRaft(ctx)
+		if time.Since(s.lastPoll) >= s.pollPause() {
+			w.flushBatch(ctx)
+			s.poll(ctx)
 		}
+
 		b := s.pickNextBackfill(time.Now())
+		if b == nil && !w.batch.isEmpty() {
+			w.flushBatch(ctx)
+			continue
+		}
 		if b == nil {
 			if time.Since(lastTurn) > idleTimeout {
 				c.disconnect()
@@ -177,9 +191,11 @@ func (r *Runner) Run(ctx context.Context, out Publisher) error {
 		}
 		if !ready {
 			ready = r.awaitBackfillSupport(ctx)
+			s.queue = nil
 			continue // the backfill may have changed during the wait
 		}
-		w.runOneTurn(ctx, b)
+
+		w.runTurnInBatch(ctx, b)
 		lastTurn = time.Now()
 	}
 	return context.Cause(ctx)

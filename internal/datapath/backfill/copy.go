@@ -3,6 +3,7 @@ package backfill
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
@@ -15,9 +16,57 @@ import (
 type copier struct {
 	Config
 
-	out    Publisher
-	reader source.Reader // nil: not connected
-	pages  [2]pageBuffer // one is read while the other is published
+	out     Publisher
+	reader  source.Reader // nil: not connected
+	pages   [2]pageBuffer // one is read while the other is published
+	turns   int           // since the connection was opened
+	planned plannedTables
+}
+
+const (
+	// maxTurnsPerConnection bounds the caches of a connection, which grow with each table that it
+	// reads. A Postgres backend never frees them.
+	maxTurnsPerConnection = 2000
+	// A source.Planner is asked about this many tables.
+	minPlannedTables, maxPlannedTables = 4, 200
+	// plannedFor is safely below the second for which a source.Planner keeps its results.
+	plannedFor = 800 * time.Millisecond
+)
+
+// plannedTables holds the tables that were last looked up together.
+type plannedTables struct {
+	tables []string
+	at     time.Time
+	used   int // how many of them were read in time
+}
+
+// planAhead looks up a table together with those of the next turns, unless that is done. It asks
+// about as many tables as it expects to read in time, so large tables are looked up one by one.
+func (c *copier) planAhead(ctx context.Context, table string, upcoming func(n int) []string) {
+	inTime := time.Since(c.planned.at) < plannedFor
+	if inTime && slices.Contains(c.planned.tables, table) {
+		c.planned.used++
+		return
+	}
+
+	count := c.planned.used
+	if inTime {
+		count = min(2*count, maxPlannedTables)
+	}
+	tables := append(upcoming(max(0, count-1)), table)
+
+	if planner, ok := c.reader.(source.Planner); ok && len(tables) >= minPlannedTables {
+		planner.PlanTables(ctx, tables)
+	}
+	c.planned = plannedTables{tables: tables, at: time.Now(), used: 1}
+}
+
+// renewConnectionIfWorn counts a turn, and now and then drops all that is cached about tables.
+func (c *copier) renewConnectionIfWorn() {
+	if c.turns++; c.turns > maxTurnsPerConnection {
+		c.disconnect()
+		c.pages = [2]pageBuffer{}
+	}
 }
 
 // pageBuffer holds one page of rows from when it is read until it is published. Its memory is
@@ -65,7 +114,7 @@ func (c *copier) readPage(ctx context.Context, b *activeBackfill, after string, 
 // so that a change made after the read gets a higher number.
 func (c *copier) fetchPage(ctx context.Context, bf *Backfill, page source.Page, p *pageBuffer) error {
 	page.Children = bf.For != "" && c.Children != nil && c.Children(bf.For)
-	count := int64(page.Limit)
+	count := int64(page.Limit) + 1 // see sweepSmallTable
 	if bf.isTouchWithWhereClause() {
 		count *= 1 + route.MaxTouchRules // each row may touch rows of other tables
 	}
@@ -180,14 +229,18 @@ func (c *copier) awaitPublish(b *activeBackfill, p *pageBuffer) error {
 	if p == nil {
 		return nil
 	}
-	count := int64(len(p.messages))
 	if err := <-p.published; err != nil { // Publish also returns when its context is canceled
 		return fmt.Errorf("publishing rows of %s: %w", b.Table, err)
 	}
-	b.After = p.progress.Last
-	b.SetFault(nil)
-	b.Rows += count
+	b.recordPublished(p)
 	return nil
+}
+
+// recordPublished adds a page to the progress of a backfill.
+func (b *Backfill) recordPublished(p *pageBuffer) {
+	b.After = p.progress.Last
+	b.Rows += int64(len(p.messages))
+	b.SetFault(nil)
 }
 
 // ensureConnected returns the connection to the database, and opens it if necessary.
@@ -209,4 +262,7 @@ func (c *copier) disconnect() {
 		_ = c.reader.Close()
 		c.reader = nil
 	}
+
+	c.turns = 0
+	c.planned = plannedTables{}
 }

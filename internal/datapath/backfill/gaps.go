@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
@@ -25,7 +26,8 @@ func (s *schedule) gapsNeedingBackfill(gaps []source.Gap, alreadyAssigned map[so
 	s.checkIfTransactionsEnded()
 	var open []source.Gap
 	now, later = gapsByTable{}, gapsByTable{}
-	still := map[source.Gap]bool{}
+	still := make(map[source.Gap]bool, len(s.readyToBackfill))
+	s.readyGaps = make(gapsByTable, len(s.readyGaps))
 	s.tablesAwaitingTransactions = map[string]bool{}
 	for _, g := range gaps {
 		if g.To == "" || !s.covered[g.Table] {
@@ -34,6 +36,7 @@ func (s *schedule) gapsNeedingBackfill(gaps []source.Gap, alreadyAssigned map[so
 		tables := now
 		if s.readyToBackfill[g] {
 			still[g] = true
+			s.readyGaps[g.Table] = append(s.readyGaps[g.Table], g)
 		} else {
 			open, tables = append(open, g), later
 			s.tablesAwaitingTransactions[g.Table] = true
@@ -50,6 +53,13 @@ func (s *schedule) gapsNeedingBackfill(gaps []source.Gap, alreadyAssigned map[so
 		s.txWaitStarted = time.Now()
 	}
 	return now, later
+}
+
+// forgetGaps keeps another backfill from claiming repaired gaps before the next poll.
+func (s *schedule) forgetGaps(table string, repaired []source.Gap) {
+	if ready := s.readyGaps[table]; len(ready) > 0 {
+		s.readyGaps[table] = slices.DeleteFunc(slices.Clone(ready), func(g source.Gap) bool { return slices.Contains(repaired, g) })
+	}
 }
 
 // checkIfTransactionsEnded checks, without blocking, whether txWaiter has seen the open database
@@ -83,7 +93,7 @@ func (s *schedule) checkIfTransactionsEnded() {
 // If a table was repaired only recently, it will probably miss changes again. Its new backfill
 // therefore waits for a cooldown, and then repairs all missed changes at once.
 func (s *schedule) scheduleGapBackfills(tables gapsByTable) {
-	maps.DeleteFunc(s.backfills, func(_ string, b *activeBackfill) bool { return b.ID == 0 && tables[b.Table] == nil })
+	maps.DeleteFunc(s.backfills, func(_ backfillKey, b *activeBackfill) bool { return b.ID == 0 && tables[b.Table] == nil })
 	for table := range tables {
 		bf := Backfill{Table: table, Why: GapRepair, State: Running}
 		if s.backfills[scheduleKey(&bf)] == nil {
@@ -94,7 +104,7 @@ func (s *schedule) scheduleGapBackfills(tables gapsByTable) {
 
 // cooldownEnd returns when a table may be resent automatically, or zero if it has no cooldown.
 func (s *schedule) cooldownEnd(table string) time.Time {
-	if last := s.lastFullBackfill[table]; last.RepairsLostChanges() && !s.Timing.Unguarded {
+	if last := s.lastFullBackfill[table]; last != nil && last.RepairsLostChanges() && !s.Timing.Unguarded {
 		return last.EarliestNextAutoBackfill()
 	}
 	return time.Time{}
@@ -109,14 +119,14 @@ func (s *schedule) saveBlockedBackfills(ctx context.Context, tables gapsByTable)
 	if s.txWaitFault == nil || len(tables) == 0 || s.Repository.CheckNodesSupportBackfills(ctx, false) != nil {
 		return
 	}
+
+	var writes []*write
 	for table, gaps := range tables {
-		b := &activeBackfill{Backfill: Backfill{Table: table, Why: GapRepair, State: Running, Total: -1, Gaps: gaps}}
-		b.SetFault(s.txWaitFault)
-		if err := s.saveProgress(ctx, b, nil); err != nil {
-			s.Logger.DebugContext(ctx, "could not save the reason why a backfill is waiting", "table", table, "err", err)
-			return
-		}
+		bf := Backfill{Table: table, Why: GapRepair, State: Running, Total: -1, Gaps: gaps}
+		bf.SetFault(s.txWaitFault)
+		writes = append(writes, &write{backfill: bf})
 	}
+	s.createAll(ctx, writes)
 }
 
 // mustWaitForTransactions reports whether a backfill must wait for open database transactions to

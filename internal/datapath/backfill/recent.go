@@ -54,23 +54,19 @@ type recentTurn struct {
 
 // planRecentStages starts the first stage for the gaps that no such stage has served. It also
 // interrupts a repair that is sending the whole table or awaiting its cooldown, which can take hours.
-func (s *schedule) planRecentStages(gaps []source.Gap) {
-	if len(gaps) == 0 || s.Horizons == nil {
+func (s *schedule) planRecentStages() {
+	if len(s.readyGaps) == 0 || s.Horizons == nil {
 		return
 	}
-	known, ready := s.Horizons.Horizons(), gapsByTable{}
-	for _, g := range gaps {
-		if s.readyToBackfill[g] {
-			ready[g.Table] = append(ready[g.Table], g)
-		}
-	}
+
+	known := s.Horizons.Horizons()
 	for _, b := range s.backfills {
 		if b.Why != GapRepair || b.State != Running {
 			continue
 		}
-		served, own := b.Recent.To, ready[b.Table]
-		if served == "" {
-			served = s.lastFullBackfill[b.Table].Recent.To
+		served, own := b.Recent.To, s.readyGaps[b.Table]
+		if last := s.lastFullBackfill[b.Table]; served == "" && last != nil {
+			served = last.Recent.To
 		}
 		for _, g := range own[slices.IndexFunc(own, func(g source.Gap) bool { return g.To == served })+1:] {
 			since := s.horizonAt(known, g.From)
@@ -101,11 +97,11 @@ func (s *schedule) isSendingRecentRows() bool {
 
 // mustPostponeWholeTable reports whether a repair's second stage must wait for the first stage of
 // another table, or for the cooldown that its own first stage has ignored.
-func (s *schedule) mustPostponeWholeTable(b *activeBackfill, sendingRecent bool, now time.Time) bool {
+func (s *schedule) mustPostponeWholeTable(b *activeBackfill, now time.Time) bool {
 	if b.Why != GapRepair || b.Recent.IsUnfinished() {
 		return false
 	}
-	return sendingRecent || b.Since == 0 && b.Recent.Exists() && now.Before(s.cooldownEnd(b.Table))
+	return s.sendingRecent || b.Since == 0 && b.Recent.Exists() && now.Before(s.cooldownEnd(b.Table))
 }
 
 // runRecentTurn runs one turn of a repair's first stage, and abandons the stage if it keeps failing.
@@ -115,8 +111,6 @@ func (w *worker) runRecentTurn(ctx context.Context, b *activeBackfill) {
 	switch {
 	case err == nil || ctx.Err() != nil:
 		b.failures = 0
-	case errors.Is(err, ErrChanged):
-		b.notBefore, w.schedule.lastPoll = b.lastServed.Add(pollInterval), time.Time{}
 	default:
 		w.copier.disconnect()
 		if b.failures++; b.failures < maxRecentFailures && !errors.Is(err, context.DeadlineExceeded) {
@@ -134,7 +128,7 @@ func (w *worker) sendRecentRows(ctx context.Context, b *activeBackfill) error {
 	if b.recentTurn == nil {
 		turn := &recentTurn{stage: b.Recent}
 		for until := time.Now().Add(turnTime); ; {
-			wait.For(ctx, time.Until(w.schedule.nextPageAllowedAt(b)))
+			w.awaitNextPage(ctx, b)
 			if err := w.sendRecentPage(ctx, b, turn); err != nil {
 				return err
 			}
@@ -154,7 +148,9 @@ func (w *worker) sendRecentRows(ctx context.Context, b *activeBackfill) error {
 	if !b.Recent.IsUnfinished() && b.Recent.Rows > 0 {
 		w.Logger.InfoContext(ctx, "the recently changed rows of a table were sent; the whole table follows", "table", b.Table, "rows", b.Recent.Rows)
 	}
-	return w.schedule.saveProgress(ctx, b, nil)
+
+	w.turn.saveLater(nil)
+	return nil
 }
 
 // sendRecentPage reads and publishes one page, and adds it to turn.

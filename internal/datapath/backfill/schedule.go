@@ -1,16 +1,18 @@
 package backfill
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"hash/fnv"
 	"maps"
 	"slices"
-	"strconv"
+	"strings"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/pace"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -22,23 +24,31 @@ type schedule struct {
 
 	// estimateRowCount returns the approximate number of rows in a table.
 	estimateRowCount           func(ctx context.Context, table string) (int64, error)
-	backfills                  map[string]*activeBackfill // by scheduleKey
+	backfills                  map[backfillKey]*activeBackfill
+	queue                      []*activeBackfill // the next turns; see pickNextBackfill
+	touches                    []*activeBackfill // the touch backfills
+	waiting                    int               // how many backfills have an error, or have postponed their sweep
+	sendingRecent              bool              // see isSendingRecentRows; as of the filling of queue
 	txWaiter                   *txWaiter
-	txWaitStarted              time.Time           // when the pending txWaiter request was sent; zero if none
-	txWaitFault                *kafkasync.Fault    // why txWaiter is blocked, if an operator can fix it
-	readyToBackfill            map[source.Gap]bool // gaps whose open transactions have ended
-	tablesAwaitingTransactions map[string]bool     // tables whose gaps wait for open transactions
-	covered                    map[string]bool     // captured tables; false if interrupted
+	txWaitStarted              time.Time                // when the pending txWaiter request was sent; zero if none
+	txWaitFault                *kafkasync.Fault         // why txWaiter is blocked, if an operator can fix it
+	readyToBackfill            map[source.Gap]bool      // gaps whose open transactions have ended
+	readyGaps                  gapsByTable              // the same by table, from the oldest to the newest
+	tablesAwaitingTransactions map[string]bool          // tables whose gaps wait for open transactions
+	covered                    map[string]bool          // captured tables; false if interrupted
+	refreshEvery               map[string]time.Duration // the captured tables with a periodic backfill
 	// backoffs holds, by table, the pause after a read that was slow or exhausted the database
 	// server's resources. The pause applies to all backfills of the table, because each of them
 	// would put the same load on the server.
 	backoffs         map[string]backoff
-	lastFullBackfill map[string]Backfill // by table, the last full backfill; see canRepairGaps
-	next             time.Time           // earliest time for any page; see throttleNextPage
-	rate             pace.Account        // enforces Config.Rate
-	recentScans      *pace.Account       // enforces recentShare
-	lastHorizon      source.Horizon      // the newest one that this run has saved
+	lastFullBackfill map[string]*Backfill // by table, the last full backfill; see canRepairGaps
+	next             time.Time            // earliest time for any page; see throttleNextPage
+	rate             pace.Account         // enforces Config.Rate
+	recentScans      *pace.Account        // enforces recentShare
+	lastHorizon      source.Horizon       // the newest one that this run has saved
 	lastPoll         time.Time
+	view             View // as of lastReload
+	lastReload       time.Time
 }
 
 // activeBackfill is an unfinished backfill: the part that is stored in Raft, plus scheduling and
@@ -61,31 +71,49 @@ type activeBackfill struct {
 	quietSince           time.Time
 	end                  tableEnd    // see hasCopiedAllPreexistingRows
 	recentTurn           *recentTurn // not stored yet
+	inBatch              bool        // its last turn is not published or stored yet
+	alone                bool        // its rows were in a batch that failed, so they join no other
 }
 
-// scheduleKey returns the key of a backfill in schedule.backfills, which is normally the backfill's
-// ID. An automatic backfill has no ID until it is first stored. Until then, the key is the table
-// name.
-func scheduleKey(bf *Backfill) string {
+// backfillKey is the key of a backfill in schedule.backfills, which is normally the backfill's ID.
+// An automatic backfill has no ID until it is first stored. Until then, the key is the table name.
+type backfillKey struct {
+	id    uint64
+	table string
+}
+
+func scheduleKey(bf *Backfill) backfillKey {
 	if bf.ID == 0 {
-		return "gap " + bf.Table
+		return backfillKey{table: bf.Table}
 	}
-	return "id " + strconv.FormatUint(bf.ID, 10)
+	return backfillKey{id: bf.ID}
+}
+
+// poll brings the schedule up to date. It visits no table while nothing changes.
+func (s *schedule) poll(ctx context.Context) {
+	view := s.Repository.View()
+	sameTables := slicesx.Identical(view.Covered, s.view.Covered)
+	same := sameTables && slicesx.Identical(view.Backfills, s.view.Backfills) && slicesx.Identical(view.Gaps, s.view.Gaps)
+
+	if !sameTables {
+		s.indexCapturedTables(view.Covered)
+	}
+	if !same || len(s.txWaiter.answers) > 0 || time.Since(s.lastReload) >= reloadInterval {
+		s.reloadBackfillsFromRaft(ctx, &view)
+		s.view = view
+		s.lastReload = time.Now()
+	}
+	s.saveHorizons(ctx, &view)
+
+	s.queue = nil
+	s.lastPoll = time.Now()
 }
 
 // reloadBackfillsFromRaft updates the schedule from the backfills and gaps that the cluster has
 // stored.
-func (s *schedule) reloadBackfillsFromRaft(ctx context.Context) {
-	s.lastPoll = time.Now()
-	view := s.Repository.View()
-	s.covered = map[string]bool{}
-	for _, c := range view.Covered {
-		if _, dropped := c.DroppedAt(); !dropped {
-			s.covered[c.Table] = c.Until == ""
-		}
-	}
-	s.lastFullBackfill = map[string]Backfill{}
-	stored, refreshed := map[string]bool{}, map[string]bool{}
+func (s *schedule) reloadBackfillsFromRaft(ctx context.Context, view *View) {
+	s.lastFullBackfill = make(map[string]*Backfill, len(s.lastFullBackfill))
+	stored, refreshed := map[backfillKey]bool{}, map[string]bool{}
 	// taken holds the gaps (missed changes) that already have a backfill, and so get no new one. A
 	// canceled backfill counts too, because starting another would undo the cancellation.
 	taken := map[source.Gap]bool{}
@@ -95,8 +123,8 @@ func (s *schedule) reloadBackfillsFromRaft(ctx context.Context) {
 	for i := range view.Backfills {
 		bf := &view.Backfills[i]
 		if bf.State == Done {
-			if bf.canRepairGaps() && !bf.Ended.Before(s.lastFullBackfill[bf.Table].Ended) {
-				s.lastFullBackfill[bf.Table] = *bf
+			if last := s.lastFullBackfill[bf.Table]; bf.canRepairGaps() && (last == nil || !bf.Ended.Before(last.Ended)) {
+				s.lastFullBackfill[bf.Table] = bf
 			}
 			continue
 		}
@@ -113,26 +141,77 @@ func (s *schedule) reloadBackfillsFromRaft(ctx context.Context) {
 			s.reschedulePeriodicBackfill(ctx, s.backfills[scheduleKey(bf)])
 		}
 	}
-	maps.DeleteFunc(s.backfills, func(k string, b *activeBackfill) bool { return b.ID != 0 && !stored[k] })
-	s.pruneBackfills(ctx, &view)
-	s.pruneOldBackfillSummaries(ctx, &view)
+	maps.DeleteFunc(s.backfills, func(k backfillKey, b *activeBackfill) bool { return b.ID != 0 && !stored[k] })
+
+	s.pruneBackfills(ctx, view)
+	s.indexBackfills()
+
 	now, later := s.gapsNeedingBackfill(view.Gaps, taken)
 	maps.DeleteFunc(now, func(table string, _ []source.Gap) bool { return busy[table] })
 	maps.DeleteFunc(later, func(table string, _ []source.Gap) bool { return busy[table] || now[table] != nil })
 	s.scheduleGapBackfills(now)
 	s.saveBlockedBackfills(ctx, later)
-	s.planRecentStages(view.Gaps)
-	s.saveHorizons(ctx, &view)
+	s.planRecentStages()
 	s.startPeriodicBackfills(ctx, refreshed)
+}
+
+// indexCapturedTables notes which tables are captured, and which have a periodic backfill.
+func (s *schedule) indexCapturedTables(covered []source.Coverage) {
+	s.covered = make(map[string]bool, len(covered))
+	s.refreshEvery = map[string]time.Duration{}
+
+	for _, c := range covered {
+		if _, dropped := c.DroppedAt(); dropped {
+			continue
+		}
+
+		s.covered[c.Table] = c.Until == ""
+		if every := s.Refresh(c.Table); every != 0 {
+			s.refreshEvery[c.Table] = every
+		}
+	}
+}
+
+// indexBackfills sets the fields that spare a turn from visiting all backfills.
+func (s *schedule) indexBackfills() {
+	s.touches = nil
+	s.waiting = 0
+
+	for _, b := range s.backfills {
+		if b.Why == Touch {
+			s.touches = append(s.touches, b)
+		}
+		if b.State == Running && (b.Error != "" || !b.Sent.IsZero()) {
+			s.waiting++
+		}
+	}
+}
+
+// pollPause returns the time between two polls.
+func (s *schedule) pollPause() time.Duration {
+	return max(pollInterval, time.Duration(len(s.backfills))*pollPausePerBackfill)
+}
+
+// retryTime returns when a waiting backfill may try again. If thousands wait, the pause is longer
+// than requested, or their attempts would keep the database busy.
+func (s *schedule) retryTime(pause time.Duration) time.Time {
+	const pausePerBackfill = 10 * time.Millisecond
+	return time.Now().Add(max(pause, time.Duration(s.waiting)*pausePerBackfill))
 }
 
 // awaitWork waits until it is time for the next poll, or until a backfill can begin.
 func (s *schedule) awaitWork(ctx context.Context) {
 	select {
-	case <-time.After(wait.ClockAlignedPause(pollInterval)):
+	case <-time.After(wait.ClockAlignedPause(s.pollPause())):
 	case <-s.Wake:
 	case <-ctx.Done():
 	}
+	s.lastPoll = time.Time{}
+}
+
+// awaitReload holds back a backfill that an operator has changed or deleted, and polls at once.
+func (s *schedule) awaitReload(b *activeBackfill) {
+	b.notBefore = time.Now().Add(pollInterval)
 	s.lastPoll = time.Time{}
 }
 
@@ -156,27 +235,64 @@ func (s *schedule) loadStoredBackfill(bf *Backfill) {
 }
 
 // pickNextBackfill returns the backfill that has waited longest for a turn, or nil if none can run
-// now.
+// now. It orders the backfills only after a poll, and once each has had its turn.
 func (s *schedule) pickNextBackfill(now time.Time) *activeBackfill {
-	var best *activeBackfill
-	sendingRecent := s.isSendingRecentRows()
+	if b := s.popRunnable(now); b != nil {
+		return b
+	}
+
+	s.sendingRecent = s.isSendingRecentRows()
 	for _, b := range s.backfills {
-		if b.State != Running || now.Before(b.notBefore) || now.Before(s.nextPageDueTime(&b.Backfill)) || !s.covered[b.Table] || s.mustWaitForRunningTouch(&b.Backfill) || s.mustWaitForTransactions(b, now) {
-			continue
-		}
-		if s.mustPostponeWholeTable(b, sendingRecent, now) {
-			continue
-		}
-		if s.nextPageAllowedAt(b).Sub(now) > pollInterval || s.isHeld(&b.Backfill) {
-			// This backfill is throttled. Picking it would block other backfills that could run
-			// now.
-			continue
-		}
-		if best == nil || b.lastServed.Before(best.lastServed) || b.lastServed.Equal(best.lastServed) && b.Table < best.Table {
-			best = b
+		if s.canRun(b, now) {
+			s.queue = append(s.queue, b)
 		}
 	}
-	return best
+
+	slices.SortFunc(s.queue, compareTurns)
+	return s.popRunnable(now)
+}
+
+// compareTurns orders backfills by their last turn. Among new ones, touch backfills come first,
+// because they carry changes that a user may be waiting for.
+func compareTurns(a, b *activeBackfill) int {
+	order := a.lastServed.Compare(b.lastServed)
+
+	switch {
+	case order != 0:
+		return order
+	case a.Why == Touch && b.Why != Touch:
+		return -1
+	case a.Why != Touch && b.Why == Touch:
+		return 1
+	}
+	return cmp.Or(strings.Compare(a.Table, b.Table), cmp.Compare(a.ID, b.ID))
+}
+
+// popRunnable removes backfills from the queue until it finds one that can run now.
+func (s *schedule) popRunnable(now time.Time) *activeBackfill {
+	for len(s.queue) > 0 {
+		b := s.queue[0]
+		s.queue = s.queue[1:]
+
+		// A throttled backfill would block others that could run now.
+		if s.canRun(b, now) && s.nextPageAllowedAt(b).Sub(now) <= pollInterval && !s.isHeld(&b.Backfill) {
+			return b
+		}
+	}
+	return nil
+}
+
+// canRun reports whether a backfill is due for a turn, unless it is throttled.
+func (s *schedule) canRun(b *activeBackfill, now time.Time) bool {
+	if b.State != Running || b.inBatch || now.Before(b.notBefore) || !s.covered[b.Table] || now.Before(s.nextPageDueTime(&b.Backfill)) {
+		return false
+	}
+	return !s.mustWaitForRunningTouch(&b.Backfill) && !s.mustWaitForTransactions(b, now) && !s.mustPostponeWholeTable(b, now)
+}
+
+// upcomingTables returns the tables of the next n turns, as far as they are known.
+func (s *schedule) upcomingTables(n int) []string {
+	return slicesx.Map(s.queue[:min(n, len(s.queue))], func(b *activeBackfill) string { return b.Table })
 }
 
 // mustWaitForRunningTouch reports whether bf must wait for a running touch backfill of the same
@@ -186,7 +302,7 @@ func (s *schedule) mustWaitForRunningTouch(bf *Backfill) bool {
 	if bf.Why != Touch || bf.Since != 0 {
 		return false
 	}
-	for _, b := range s.backfills {
+	for _, b := range s.touches {
 		// Wait for a similar backfill b that has already started.
 		//
 		// Do not wait if b is failing and has a WHERE condition. Kafka may be rejecting one of b's
@@ -199,19 +315,22 @@ func (s *schedule) mustWaitForRunningTouch(bf *Backfill) bool {
 	return false
 }
 
-// saveProgress stores the progress of a backfill, and atomically marks the given missed changes as
-// repaired.
-func (s *schedule) saveProgress(ctx context.Context, b *activeBackfill, repaired []source.Gap) error {
-	before := scheduleKey(&b.Backfill)
-	stored, err := s.Repository.Save(ctx, b.Backfill, repaired)
-	if err != nil {
-		return err
+// saveProgress stores the progress of a backfill.
+func (s *schedule) saveProgress(ctx context.Context, b *activeBackfill) error {
+	stored, err := s.Repository.Save(ctx, b.Backfill, nil)
+	if err == nil {
+		s.recordSaved(b, stored)
 	}
-	delete(s.backfills, before)
+	return err
+}
+
+// recordSaved updates the schedule after b was stored, which may have given it an ID or deleted it.
+func (s *schedule) recordSaved(b *activeBackfill, stored Backfill) {
+	delete(s.backfills, scheduleKey(&b.Backfill))
+
 	if b.Backfill = stored; stored.State != "" {
 		s.backfills[scheduleKey(&b.Backfill)] = b
 	}
-	return nil
 }
 
 // refreshRows is the number of rows per page in a periodic backfill. The pages are spread over the
@@ -219,18 +338,31 @@ func (s *schedule) saveProgress(ctx context.Context, b *activeBackfill, repaired
 const refreshRows = 1000
 
 // startPeriodicBackfills creates a periodic backfill for each table that has a `refresh` interval
-// in the config file, unless the table already has such a backfill.
+// in the config file, unless the table already has such a backfill. After turnTime, it leaves the
+// remaining tables to the next poll.
 func (s *schedule) startPeriodicBackfills(ctx context.Context, alreadyStarted map[string]bool) {
+	var tables []string
+	for table := range s.refreshEvery {
+		if !alreadyStarted[table] && s.covered[table] {
+			tables = append(tables, table)
+		}
+	}
+	if len(tables) == 0 {
+		return
+	}
+
+	if err := s.Repository.CheckNodesSupportBackfills(ctx, false); err != nil {
+		s.Logger.DebugContext(ctx, "a recurring backfill (refresh) could not be started", "err", err)
+		return
+	}
+
 	now := time.Now()
-	for _, table := range slices.Sorted(maps.Keys(s.covered)) {
-		every := s.Refresh(table)
-		if every == 0 || alreadyStarted[table] || !s.covered[table] {
-			continue
+	var writes []*write
+	for _, table := range tables {
+		if time.Since(now) > turnTime {
+			break
 		}
-		if err := s.Repository.CheckNodesSupportBackfills(ctx, false); err != nil {
-			s.Logger.DebugContext(ctx, "a recurring backfill (refresh) could not be started", "err", err)
-			return
-		}
+
 		total, err := s.estimateRowCount(ctx, table)
 		if refused := (*kafkasync.Fault)(nil); errors.As(err, &refused) && refused.Class != kafkasync.Retry && !refused.Unreachable {
 			total, err = -1, nil // the first turn stores why the table cannot be read
@@ -239,20 +371,17 @@ func (s *schedule) startPeriodicBackfills(ctx context.Context, alreadyStarted ma
 			s.Logger.DebugContext(ctx, "counting the rows of a table failed", "table", table, "err", err)
 			continue
 		}
-		bf, err := s.Repository.Save(ctx, Backfill{Table: table, Why: Refresh, State: Running, Began: now, Total: total}, nil)
-		if err != nil {
-			s.Logger.DebugContext(ctx, "a recurring backfill (refresh) could not be saved", "table", table, "err", err)
-			return
-		}
-		s.backfills[scheduleKey(&bf)] = &activeBackfill{Backfill: bf}
+		writes = append(writes, &write{backfill: Backfill{Table: table, Why: Refresh, State: Running, Began: now, Total: total}})
 	}
+
+	s.createAll(ctx, writes)
 }
 
 // nextPageDueTime returns when a periodic backfill may read its next page of rows. The
 // pages are spread evenly over the backfill's interval. For any other kind of backfill it returns
 // the zero time, which means no wait.
 func (s *schedule) nextPageDueTime(bf *Backfill) time.Time {
-	every := s.Refresh(bf.Table)
+	every := s.refreshEvery[bf.Table]
 	if bf.Why != Refresh || every == 0 {
 		return time.Time{}
 	}
@@ -289,7 +418,7 @@ func (s *schedule) nextPeriodicBackfillStart(bf *Backfill, now time.Time) time.T
 // operator has canceled the current round, it schedules the next round. If the `refresh` interval
 // was shortened after a round was scheduled, it starts that round now.
 func (s *schedule) reschedulePeriodicBackfill(ctx context.Context, b *activeBackfill) {
-	every, now, bf := s.Refresh(b.Table), time.Now(), &b.Backfill
+	every, now, bf := s.refreshEvery[b.Table], time.Now(), &b.Backfill
 	switch {
 	case every == 0:
 		return // pruneBackfills removes it
@@ -307,7 +436,7 @@ func (s *schedule) reschedulePeriodicBackfill(ctx context.Context, b *activeBack
 	default:
 		return
 	}
-	if err := s.saveProgress(ctx, b, nil); err != nil {
+	if err := s.saveProgress(ctx, b); err != nil {
 		s.Logger.DebugContext(ctx, "the start time of a recurring backfill (refresh) could not be saved", "table", bf.Table, "err", err)
 	}
 }

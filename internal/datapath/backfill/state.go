@@ -150,9 +150,11 @@ type Repository interface {
 	// republish rows because another table has changed.
 	CheckNodesSupportBackfills(ctx context.Context, forTouch bool) error
 	// View returns the state that this node has applied. The caller must not modify the slices.
+	// Neither may the Repository: it replaces a slice that has changed, and should keep the others.
 	View() View
 	// Save stores a backfill, and atomically marks the given missed changes as repaired. It returns
-	// the stored backfill once a quorum has it. A backfill with an empty State is deleted.
+	// the stored backfill once a quorum has it. A backfill with an empty State is deleted. It may
+	// be called concurrently.
 	Save(ctx context.Context, bf Backfill, repaired []source.Gap) (Backfill, error)
 }
 
@@ -196,7 +198,8 @@ func (b *Backfill) EarliestNextAutoBackfill() time.Time {
 //   - unfinished automatic backfills that have nothing left to repair, counting only the missed
 //     changes for which Config.Mode starts a backfill;
 //   - periodic backfills of tables that no longer have a refresh interval;
-//   - finished backfills, except the newest.
+//   - finished backfills, except the newest;
+//   - the summaries that obsoleteSummaries returns.
 //
 // 'backfill start --watch' polls once a second, so a backfill that an operator started is kept long
 // enough for the command to see its result.
@@ -205,19 +208,26 @@ func (s *schedule) pruneBackfills(ctx context.Context, view *View) {
 		kept    = 20
 		watched = time.Minute
 	)
+	gaps := gapsByTable{}
+	for _, g := range view.Gaps {
+		gaps[g.Table] = append(gaps[g.Table], g)
+	}
+
+	writes := s.obsoleteSummaries(view)
 	finished, touched := 0, map[string]bool{}
-	for _, bf := range slices.Backward(view.Backfills) { // the newest first
+	for i := range slices.Backward(view.Backfills) { // the newest first
+		bf := &view.Backfills[i]
 		if bf.IsCompletionSummary() {
 			continue
 		}
-		if bf.State == Canceled && slices.ContainsFunc(bf.Gaps, func(g source.Gap) bool { return slices.Contains(view.Gaps, g) }) {
+		if bf.State == Canceled && slices.ContainsFunc(bf.Gaps, func(g source.Gap) bool { return slices.Contains(gaps[g.Table], g) }) {
 			// Keep a canceled backfill while its missed changes are unrepaired. If it were removed,
 			// a new backfill would start for them automatically.
 			continue
 		}
 		_, known := s.covered[bf.Table]
-		idle := bf.Why == GapRepair && !slices.ContainsFunc(view.Gaps, func(g source.Gap) bool { return g.Table == bf.Table && s.Mode.ShouldStartBackfillFor(g) })
-		gone := !bf.hasEnded() && (!known || idle) || bf.Why == Refresh && s.Refresh(bf.Table) == 0
+		idle := bf.Why == GapRepair && !slices.ContainsFunc(gaps[bf.Table], s.Mode.ShouldStartBackfillFor)
+		gone := !bf.hasEnded() && (!known || idle) || bf.Why == Refresh && s.refreshEvery[bf.Table] == 0
 		if bf.hasEnded() && bf.Why != Refresh {
 			if bf.Why == Touch { // keep one per table, since there may be several a second
 				gone, touched[bf.Table] = gone || touched[bf.Table], true
@@ -228,44 +238,46 @@ func (s *schedule) pruneBackfills(ctx context.Context, view *View) {
 			gone = gone || finished > kept && (bf.Why != Requested || time.Since(bf.Ended) > watched)
 		}
 		switch {
-		case gone && s.lastFullBackfill[bf.Table].ID == bf.ID:
-			s.saveOrDelete(ctx, bf.completionSummary(bf.Ended))
+		case gone && s.lastFullBackfill[bf.Table] == bf:
+			writes = append(writes, &write{backfill: bf.completionSummary(bf.Ended)})
 		case gone:
-			bf.State = ""
-			s.saveOrDelete(ctx, bf)
+			writes = append(writes, deletionOf(*bf))
 		}
+	}
+
+	saveAll(ctx, s.Repository, writes)
+	for _, w := range writes {
+		if w.err != nil && !errors.Is(w.err, ErrChanged) {
+			s.Logger.DebugContext(ctx, "removing a backfill record failed", "table", w.backfill.Table, "err", w.err)
+			continue
+		}
+		delete(s.backfills, scheduleKey(&w.backfill))
 	}
 }
 
-// pruneOldBackfillSummaries removes the summaries of completed backfills, except the last summary
-// of each table.
+// obsoleteSummaries returns the deletions of the summaries of completed backfills, except the last
+// summary of each table.
 //
 // A table that is no longer captured keeps its summary too, in case the table is created again.
 // Only the newest maxUncovered of these summaries are kept. Otherwise they would pile up for
 // scratch tables that get a new name each time.
-func (s *schedule) pruneOldBackfillSummaries(ctx context.Context, view *View) {
+func (s *schedule) obsoleteSummaries(view *View) (deletions []*write) {
 	const maxUncovered = 1000
 	uncovered := 0
-	for _, bf := range slices.Backward(view.Backfills) {
+
+	for i := range slices.Backward(view.Backfills) {
+		bf := &view.Backfills[i]
 		if !bf.IsCompletionSummary() {
 			continue
 		}
+
 		_, known := s.covered[bf.Table]
 		if !known {
 			uncovered++
 		}
-		if s.lastFullBackfill[bf.Table].ID != bf.ID || !known && uncovered > maxUncovered {
-			bf.State = ""
-			s.saveOrDelete(ctx, bf)
+		if s.lastFullBackfill[bf.Table] != bf || !known && uncovered > maxUncovered {
+			deletions = append(deletions, deletionOf(*bf))
 		}
 	}
-}
-
-// saveOrDelete stores a backfill, or deletes it if its State is empty.
-func (s *schedule) saveOrDelete(ctx context.Context, bf Backfill) {
-	if _, err := s.Repository.Save(ctx, bf, nil); err != nil && !errors.Is(err, ErrChanged) {
-		s.Logger.DebugContext(ctx, "removing a backfill record failed", "table", bf.Table, "err", err)
-		return
-	}
-	delete(s.backfills, scheduleKey(&bf))
+	return deletions
 }

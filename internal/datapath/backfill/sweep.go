@@ -3,13 +3,13 @@ package backfill
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -18,40 +18,34 @@ import (
 // be postponed, the backfill stays unfinished.
 func (w *worker) finishBackfill(ctx context.Context, b *activeBackfill) error {
 	if b.endsWithSweep() {
-		if held, err := w.postponeSweepIfRisky(ctx, b); held || err != nil {
-			return err
+		if w.postponeSweepIfRisky(ctx, b) {
+			return nil
 		}
-		if err := w.copier.publishSweep(ctx, &b.Backfill); err != nil {
+		if err := w.sweep(ctx, &b.Backfill); err != nil {
 			return fmt.Errorf("finishing the backfill of %s: %w", b.Table, err)
 		}
 	}
-	return w.markComplete(ctx, b)
+
+	w.markComplete(b)
+	return nil
 }
 
-// markComplete records in Raft that a backfill has sent everything. The same Raft entry marks the
-// backfill's gaps (missed changes) as repaired.
-func (w *worker) markComplete(ctx context.Context, b *activeBackfill) error {
-	closed := b.Gaps
-	level := slog.LevelInfo
-	if b.isTouchWithWhereClause() { // there may be several a second
-		level = slog.LevelDebug
-	}
-	if b.IsInitialLoad() { // "gap" would read as if changes had been lost
-		w.Logger.InfoContext(ctx, "the initial load is complete", "table", b.Table, "rows", b.Rows)
-	} else {
-		w.Logger.Log(ctx, level, "a backfill is complete", "table", b.Table, "rows", b.Rows, "why", string(b.Why), "gaps", len(closed))
-	}
+// markComplete has the batch record in Raft that a backfill has sent everything. The same Raft
+// entry marks the backfill's gaps (missed changes) as repaired.
+func (w *worker) markComplete(b *activeBackfill) {
+	complete := b.Backfill
+	w.turn.complete = &complete
+
 	switch {
 	case b.Why == Requested:
 		b.State, b.Ended = Done, time.Now()
 	case b.Why == Refresh:
 		// A periodic backfill stays stored for its next round, so the summary of this round is
-		// saved as a separate entry.
+		// saved as a separate entry. If that fails, the previous round's summary remains.
 		record := b.completionSummary(time.Now())
 		record.ID, record.Revision = 0, 0
-		if _, err := w.Repository.Save(ctx, record, nil); err != nil {
-			return fmt.Errorf("saving the result of a recurring backfill of %s: %w", b.Table, err)
-		}
+		w.turn.summary = &write{backfill: record}
+
 		b.resetProgress()
 		b.Began = w.schedule.nextPeriodicBackfillStart(&b.Backfill, time.Now())
 	case b.canRepairGaps():
@@ -59,7 +53,55 @@ func (w *worker) markComplete(ctx context.Context, b *activeBackfill) error {
 	default:
 		b.State = ""
 	}
-	return w.schedule.saveProgress(ctx, b, closed)
+
+	w.turn.saveLater(complete.Gaps)
+}
+
+func (w *worker) sweep(ctx context.Context, bf *Backfill) error {
+	if w.turn.page != nil {
+		return w.sweepSmallTable(ctx, bf, w.turn)
+	}
+	return w.copier.publishSweep(ctx, bf)
+}
+
+// sweepSmallTable gives the turn the messages that publishSweep would publish. It need not read the
+// first row again: the turn's page has just been read, and has two sequence numbers to spare.
+func (w *worker) sweepSmallTable(ctx context.Context, bf *Backfill, t *turn) error {
+	if len(t.rows) == 0 {
+		if err := w.copier.buildSweepForEmptyTable(ctx, bf, t.page); err != nil {
+			return err
+		}
+		t.sweep = t.keep(t.page.messages)
+		markAsSweep(bf, t.sweep)
+		return nil
+	}
+
+	row := t.rows[0]
+	row.Seq = t.rows[len(t.rows)-1].Seq + 1
+	t.sweep = []kafkasync.Message{row}
+	markAsSweep(bf, t.sweep)
+
+	if row.Delay > 0 {
+		row.Seq++
+		t.sweep = append(t.sweep, row)
+	}
+	return nil
+}
+
+// markAsSweep turns the messages of one row, if there are any, into a backfill's sweep.
+func markAsSweep(bf *Backfill, messages []kafkasync.Message) {
+	if len(messages) == 0 {
+		return
+	}
+
+	// The sweep gets no delay message. It carries the id of an ordinary row, and only the newest
+	// pending delay message of each id is published, so a later change to that row could replace it.
+	for i := range messages {
+		messages[i].Delay = 0
+	}
+
+	messages[0].Sweep = bf.Since
+	bf.Topic = messages[0].Topic
 }
 
 // publishSweep ends a backfill of a whole table with the message that tells consumers to
@@ -80,14 +122,7 @@ func (c *copier) publishSweep(ctx context.Context, bf *Backfill) error {
 		return nil
 	}
 	delayed := p.messages[0].Delay > 0
-	for i := range p.messages {
-		// The sweep gets no delay message. It carries the id of an
-		// ordinary row, and only the newest pending delay message of each id is published, so a
-		// later change to that row could replace it.
-		p.messages[i].Delay = 0
-	}
-	p.messages[0].Sweep = bf.Since
-	bf.Topic = p.messages[0].Topic
+	markAsSweep(bf, p.messages)
 	if err := c.out.Publish(ctx, p.messages, 0); err != nil || !delayed {
 		return err
 	}
@@ -138,32 +173,33 @@ const maxSweepDelay = time.Hour
 
 // postponeSweepIfRisky reports whether a backfill must postpone the message that makes
 // consumers delete stale rows. If so, it stores the reason and schedules the next check.
-func (w *worker) postponeSweepIfRisky(ctx context.Context, b *activeBackfill) (bool, error) {
+func (w *worker) postponeSweepIfRisky(ctx context.Context, b *activeBackfill) bool {
 	first := b.Sent.IsZero()
 	if first {
 		b.Sent = time.Now()
 	}
 	why := w.reasonToPostponeSweep(b)
 	if why == nil {
-		return false, nil
+		return false
 	}
 	if w.mustRestartBackfill(b) {
 		b.resetProgress()
-		return true, nil
+		return true
 	}
-	b.notBefore = time.Now().Add(retryAfter)
+	b.notBefore = w.schedule.retryTime(retryAfter)
 	if why.Class == kafkasync.Wait {
-		b.notBefore = time.Now().Add(w.Timing.RetryRefusedAfter)
+		b.notBefore = w.schedule.retryTime(w.Timing.RetryRefusedAfter)
 		b.SetFault(why)
 	}
 	if b.sweepPostponedReason == "" {
 		w.Logger.WarnContext(ctx, "a backfill has postponed its final step, the purge of stale rows (sweep)", "table", b.Table, "err", why)
 	}
 	if !first && b.sweepPostponedReason == why.What {
-		return true, nil
+		return true
 	}
 	b.sweepPostponedReason = why.What
-	return true, w.schedule.saveProgress(ctx, b, nil)
+	w.turn.saveLater(nil)
+	return true
 }
 
 // reasonToPostponeSweep returns why a backfill must not yet tell consumers to delete the rows
@@ -213,15 +249,13 @@ func (w *worker) mustRestartBackfill(b *activeBackfill) bool {
 	if time.Now().Before(b.EarliestNextAutoBackfill()) {
 		return false
 	}
-	if before := w.schedule.lastFullBackfill[b.Table].Rows; 2*b.Rows < before && 2*b.Total >= before {
+	if before := w.schedule.lastFullBackfill[b.Table]; before != nil && 2*b.Rows < before.Rows && 2*b.Total >= before.Rows {
 		return true
 	}
 	// Start over if more changes were missed, but only if the backfill has sent rows. If the table
 	// was empty, each attempt to finish reads the table from the start anyway. Starting over would
 	// then only reset the maxSweepDelay timer, so consumers would keep their stale rows longer.
-	return b.Why == GapRepair && b.Rows > 0 && slices.ContainsFunc(w.Repository.View().Gaps, func(g source.Gap) bool {
-		return g.Table == b.Table && w.schedule.readyToBackfill[g] && !slices.Contains(b.Gaps, g)
-	})
+	return b.Why == GapRepair && b.Rows > 0 && !slicesx.ContainsAll(b.Gaps, w.schedule.readyGaps[b.Table])
 }
 
 // repairsGapCausedBy reports whether the backfill repairs missed changes whose recorded

@@ -73,10 +73,12 @@ func queueWholeTableBackfills(ctx context.Context, repo Repository, r Router, qu
 // ErrChanged and is retried.
 func mergeQueryIntoPendingBackfill(all []Backfill, query route.TouchQuery) (Backfill, bool) {
 	count, added := 0, Backfill{Table: query.Table, Where: query.Where, Through: query.Through, Why: Touch, State: Running}
-	for _, bf := range all {
-		if !bf.canMergeWith(&added) || bf.hasEnded() {
+	for i := range all {
+		if !all[i].canMergeWith(&added) || all[i].hasEnded() {
 			continue
 		}
+
+		bf := all[i]
 		count++
 		if bf.State != Running || bf.Since != 0 || len(bf.Where)+len(query.Where) > maxWhere {
 			continue
@@ -135,7 +137,7 @@ func (w *worker) fallBackToWholeTableBackfill(ctx context.Context, b *activeBack
 		w.Logger.Log(ctx, level, "the query for related rows (touches setting) failed", "table", b.Table, "err", fault)
 		b.State, b.Ended = Failed, time.Now()
 		b.SetFault(fault)
-		err = w.schedule.saveProgress(ctx, b, nil)
+		err = w.schedule.saveProgress(ctx, b)
 	}
 	if err != nil {
 		b.notBefore = time.Now().Add(retryAfter)
@@ -147,8 +149,8 @@ func (w *worker) fallBackToWholeTableBackfill(ctx context.Context, b *activeBack
 // hasFailedTouchBackfill reports whether the table already has a failed touch backfill, which
 // fallBackToWholeTableBackfill leaves behind for the status to show.
 func (s *schedule) hasFailedTouchBackfill(table string) bool {
-	for _, b := range s.backfills {
-		if b.Why == Touch && b.State == Failed && b.Table == table {
+	for _, b := range s.touches {
+		if b.State == Failed && b.Table == table {
 			return true
 		}
 	}

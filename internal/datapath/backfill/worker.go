@@ -30,6 +30,8 @@ type worker struct {
 
 	schedule *schedule
 	copier   *copier
+	turn     *turn // the current one
+	batch    batch
 	// unindexed holds the tables on which a touch query has timed out. Such a query selects the
 	// rows affected by a change to another table. The value is the earliest time to try another
 	// touch query on the table; see handlePageTimeout.
@@ -52,8 +54,8 @@ func (w *worker) runOneTurn(ctx context.Context, b *activeBackfill) {
 	var fault *kafkasync.Fault
 	switch {
 	case err == nil || ctx.Err() != nil:
-	case errors.Is(err, ErrChanged): // an operator changed the backfill, or it was deleted
-		b.notBefore, w.schedule.lastPoll = b.lastServed.Add(pollInterval), time.Time{}
+	case errors.Is(err, ErrChanged):
+		w.schedule.awaitReload(b)
 	case w.Again(err):
 		b.notBefore = b.lastServed.Add(retryAfter)
 	case isPageTimeout(err):
@@ -122,7 +124,7 @@ func (w *worker) saveFaultAndDelayRetry(ctx context.Context, b *activeBackfill, 
 		// each retry republishes the rows of the page that precede the rejected row.
 		after, b.limit = w.Timing.RetryRefusedAfter, minRows
 	}
-	b.notBefore = time.Now().Add(after)
+	b.notBefore = w.schedule.retryTime(after)
 	if b.Error == fault.Error() || errors.Is(fault, source.ErrLocked) && b.isTouchWithWhereClause() {
 		// Do not save the fault to Raft if it is already there.
 		//
@@ -136,7 +138,7 @@ func (w *worker) saveFaultAndDelayRetry(ctx context.Context, b *activeBackfill, 
 	if fault.Class == kafkasync.Stop && b.Why == Requested {
 		b.State, b.Ended = Failed, time.Now()
 	}
-	if err := w.schedule.saveProgress(ctx, b, nil); err != nil {
+	if err := w.schedule.saveProgress(ctx, b); err != nil {
 		w.Logger.DebugContext(ctx, "could not save the reason why a backfill is waiting", "table", b.Table, "err", err)
 	}
 }
@@ -152,14 +154,20 @@ func (w *worker) copyPagesUntilTurnEnds(ctx context.Context, b *activeBackfill) 
 	if w.Router.IsUnpublishedTable(b.Table) {
 		// This table's own rows are never published, so the backfill is already complete. Reading
 		// the table could even fail, because an unpublished table need not have a primary key.
-		return w.markComplete(ctx, b)
+		w.markComplete(b)
+		return nil
 	}
+
 	var before *pageBuffer
 	began := time.Now()
 	after, until := b.After, began.Add(turnTime)
 	for i := 0; ; i++ {
 		p := &w.copier.pages[i%2]
-		wait.For(ctx, time.Until(w.schedule.nextPageAllowedAt(b)))
+		w.awaitNextPage(ctx, b)
+		if after == "" && b.failures == 0 {
+			w.copier.planAhead(ctx, b.Table, w.schedule.upcomingTables)
+		}
+
 		err := w.copier.readPage(ctx, b, after, p)
 		if err == nil {
 			w.schedule.throttleNextPage(b, &p.progress)
@@ -180,6 +188,14 @@ func (w *worker) copyPagesUntilTurnEnds(ctx context.Context, b *activeBackfill) 
 			b.resetProgress()
 			return nil
 		}
+
+		if p.full {
+			w.flushBatch(ctx)
+		} else if after == "" && b.Why != Touch && !b.alone {
+			b.Took += p.progress.Took
+			return w.finishSmallTable(ctx, b, p)
+		}
+
 		before, after = p, p.progress.Last
 		w.copier.startPublish(ctx, b, p)
 		if p.full && laterTime(time.Now(), w.schedule.nextPageAllowedAt(b)).Before(until) && b.Why != Refresh && !w.isHeld(&b.Backfill) {
@@ -190,7 +206,7 @@ func (w *worker) copyPagesUntilTurnEnds(ctx context.Context, b *activeBackfill) 
 		}
 		b.Took += min(time.Since(began), maxTurn+p.progress.Took)
 		if p.full && !w.copier.hasCopiedAllPreexistingRows(ctx, b) {
-			return w.schedule.saveProgress(ctx, b, nil)
+			return w.schedule.saveProgress(ctx, b)
 		}
 		b.end = tableEnd{} // if the sweep is postponed, also send the rows inserted meanwhile
 		return w.finishBackfill(ctx, b)
@@ -202,11 +218,7 @@ func (w *worker) copyPagesUntilTurnEnds(ctx context.Context, b *activeBackfill) 
 func (w *worker) startBackfill(ctx context.Context, b *activeBackfill) error {
 	var gaps []source.Gap
 	if b.canRepairGaps() && b.Why != Refresh {
-		for _, g := range w.Repository.View().Gaps {
-			if g.Table == b.Table && w.schedule.readyToBackfill[g] {
-				gaps = append(gaps, g)
-			}
-		}
+		gaps = w.schedule.readyGaps[b.Table]
 	}
 	since, err := w.copier.out.ReserveSequenceNumbers(ctx, 1)
 	if err != nil {
@@ -220,7 +232,7 @@ func (w *worker) startBackfill(ctx context.Context, b *activeBackfill) error {
 		// Record in Raft that the backfill has started, so that QueueTouchBackfill stops adding
 		// WHERE conditions to it. Each added condition would restart the backfill, which might then
 		// never finish.
-		return w.schedule.saveProgress(ctx, b, nil)
+		return w.schedule.saveProgress(ctx, b)
 	}
 	return nil
 }

@@ -125,10 +125,27 @@ func (g *recentTombstones) dropExpiredKeys(now time.Time) {
 // dropDeletedRows removes the messages of rows that were deleted after the backfill read them. It
 // filters the slice in place.
 func (g *recentTombstones) dropDeletedRows(messages []kafkasync.Message, now time.Time) ([]kafkasync.Message, error) {
-	if len(messages) == 0 {
-		return nil, nil
+	if len(g.topics) == 0 {
+		return messages, nil
 	}
-	last, has := g.topics[messages[0].Topic] // all rows of a table share a topic
+
+	kept := messages[:0]
+	for rest := messages; len(rest) > 0; { // small tables are published together
+		n := leadingRunLength(rest, sameTopic)
+		left, err := g.dropDeletedRowsOfTopic(rest[:n], now)
+		if err != nil {
+			return nil, err
+		}
+
+		kept = append(kept, left...)
+		rest = rest[n:]
+	}
+	return kept, nil
+}
+
+// dropDeletedRowsOfTopic is dropDeletedRows for the messages of one topic, the oldest first.
+func (g *recentTombstones) dropDeletedRowsOfTopic(messages []kafkasync.Message, now time.Time) ([]kafkasync.Message, error) {
+	last, has := g.topics[messages[0].Topic]
 	if !has || now.Sub(last) > 2*tombstoneRetention {
 		return messages, nil
 	}

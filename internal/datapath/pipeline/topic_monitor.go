@@ -127,12 +127,13 @@ func (m *topicMonitor) detectReroutedTables(ctx context.Context) error {
 // capture is interrupted is omitted; its missed changes are recorded anyway when capture resumes.
 func (m *topicMonitor) topicsByTable() map[string]string {
 	routes := map[string]string{}
-	for _, c := range m.lease.CapturedTables() {
+	covered := m.lease.CapturedTables()
+	for _, c := range covered {
 		if c.Until == "" {
 			routes[c.Table] = ""
 		}
 	}
-	for topic, tables := range m.tablesByTopic(slices.Collect(maps.Keys(routes))) {
+	for topic, tables := range m.tablesByTopic(tableNames(slices.DeleteFunc(covered, func(c source.Coverage) bool { return c.Until != "" }))) {
 		for _, table := range tables {
 			if _, read := routes[table]; read {
 				routes[table] = topic
@@ -173,7 +174,7 @@ func (m *topicMonitor) checkWhileStreaming(ctx context.Context) error {
 // Kafka has lost messages, it records missed changes for the topic's tables. It saves the current
 // IDs and offsets only after that, so that a crash in between cannot hide the loss.
 func (m *topicMonitor) detectLostMessages(ctx context.Context, timeout time.Duration) error {
-	tables := m.tablesByTopic(slicesx.Map(m.lease.CapturedTables(), func(c source.Coverage) string { return c.Table }))
+	tables := m.tablesByTopic(tableNames(m.lease.CapturedTables()))
 	// Update the expected end offsets before querying Kafka, not after. Otherwise they could
 	// include newer messages than Kafka's response, and an intact topic would look truncated.
 	m.recordAckedEndOffsets(m.sink)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -134,24 +135,30 @@ func (l *runLease) recordGaps(ctx context.Context, gaps []source.Gap) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	covered := l.CapturedTables()
-	return l.saveTablesAndGaps(ctx, covered, slices.DeleteFunc(gaps, func(g source.Gap) bool { return !isTableCaptured(covered, g.Table) }))
+	captured := slicesx.Set(tableNames(covered))
+	return l.saveTablesAndGaps(ctx, covered, slices.DeleteFunc(gaps, func(g source.Gap) bool { return !captured[g.Table] }))
 }
 
-func isTableCaptured(covered []source.Coverage, table string) bool {
-	return slices.ContainsFunc(covered, func(c source.Coverage) bool { return c.Table == table })
+func tableNames(covered []source.Coverage) []string {
+	return slicesx.Map(covered, func(c source.Coverage) string { return c.Table })
 }
 
 func (l *runLease) saveTablesAndGaps(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
 	if !l.router.HasTouchRules() {
 		return l.Lease.SaveCapturedTables(ctx, covered, gaps)
 	}
+
 	var all []source.Gap
+	known := map[source.Gap]bool{} // without their causes
 	add := func(g source.Gap) {
-		known := slices.ContainsFunc(all, func(other source.Gap) bool { return other.Table == g.Table && other.From == g.From && other.To == g.To })
-		if !known && !l.router.IsUnpublishedTable(g.Table) {
+		key := source.Gap{Table: g.Table, From: g.From, To: g.To}
+		if !known[key] && !l.router.IsUnpublishedTable(g.Table) {
+			known[key] = true
 			all = append(all, g)
 		}
 	}
+
+	captured := slicesx.Set(tableNames(covered))
 	for _, g := range gaps {
 		add(g)
 	}
@@ -162,7 +169,7 @@ func (l *runLease) saveTablesAndGaps(ctx context.Context, covered []source.Cover
 			continue
 		}
 		for _, table := range l.router.TablesRepublishedByChangeTo(g.Table) {
-			if isTableCaptured(covered, table) {
+			if captured[table] {
 				add(source.Gap{
 					Table: table, From: g.From, To: g.To, Cause: "changes to the related table " + g.Table + " were missed (touches)",
 				})

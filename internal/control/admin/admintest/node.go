@@ -94,7 +94,13 @@ func (n *Node) Start(t *testing.T) {
 	n.Operator = &admin.Operator{Peers: raft, Membership: raft, Logger: quiet, Hold: raft.HoldLease, Pipelines: supervisor.Pipelines{{
 		Name: n.Name, Status: pipe.Status(), Source: n.Source, Router: &route.Router{}, Supervisor: s, Slotless: n.Slotless,
 		Backfills: &raftstore.Repository{Pipeline: n.Name, Mode: backfill.All, Raft: raft},
-		Captures:  func(string) bool { return n.Captured.Load() }, Mentions: func(string) bool { return n.Captured.Load() },
+		Captures:  func(string) bool { return n.Captured.Load() },
+		Unmentioned: func(tables []string) []string {
+			if n.Captured.Load() {
+				return nil
+			}
+			return tables
+		},
 	}}}
 	n.Stores = leader.New(&config.Config{}, raft, nil, n.Pipelines, quiet)
 	late, closeRaft := context.WithCancel(context.WithoutCancel(t.Context()))

@@ -101,14 +101,15 @@ func (c *Client) get(ctx context.Context, path string) (code int, body []byte, e
 	}
 }
 
-// send sends a request and returns the response. path is already escaped, and body is JSON. If the
-// node does not respond, the error is a Fault.
+// send sends a request and returns the response. path is already escaped, and may end with a query.
+// body is JSON. If the node does not respond, the error is a Fault.
 func (c *Client) send(ctx context.Context, method, path string, body []byte) (code int, answer []byte, err error) {
+	path, query, _ := strings.Cut(path, "?")
 	plain, err := url.PathUnescape(path)
 	if err != nil {
 		return 0, nil, fmt.Errorf("querying the node at %s: %w", c.address, err)
 	}
-	target := url.URL{Scheme: c.scheme, Host: c.address, Path: plain, RawPath: path}
+	target := url.URL{Scheme: c.scheme, Host: c.address, Path: plain, RawPath: path, RawQuery: query}
 	req, err := http.NewRequestWithContext(ctx, method, target.String(), bytes.NewReader(body))
 	if err != nil {
 		return 0, nil, fmt.Errorf("querying the node at %s: %w", c.address, err)

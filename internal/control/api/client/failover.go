@@ -33,7 +33,23 @@ type StatusResponse struct {
 // node knows a leader, it returns another response, preferably from a node that has joined the
 // cluster.
 func (c *Client) Status(ctx context.Context) (StatusResponse, error) {
-	return queryWithFailover(ctx, c, statusPatience, fetchNodeStatus, func(a StatusResponse) rank {
+	return c.fetchStatus(ctx, "/api/status")
+}
+
+// Summary is like Status, but asks for the summary: see api.Status.Summarized. With a node of an
+// earlier release, Raw holds the full status.
+func (c *Client) Summary(ctx context.Context) (StatusResponse, error) {
+	a, err := c.fetchStatus(ctx, "/api/status?tables=summary")
+	a.Status = a.Status.Summarized()
+	return a, err
+}
+
+func (c *Client) fetchStatus(ctx context.Context, path string) (StatusResponse, error) {
+	fetch := func(ctx context.Context, node *Client) (StatusResponse, error) {
+		return fetchNodeStatus(ctx, node, path)
+	}
+
+	return queryWithFailover(ctx, c, statusPatience, fetch, func(a StatusResponse) rank {
 		switch {
 		case a.Status.Cluster.Leader != "":
 			return enough
@@ -54,8 +70,8 @@ func (c *Client) LeaderStatus(ctx context.Context) (api.Status, error) {
 	return a.Status, err
 }
 
-func fetchNodeStatus(ctx context.Context, node *Client) (StatusResponse, error) {
-	body, err := node.Get(ctx, "/api/status")
+func fetchNodeStatus(ctx context.Context, node *Client, path string) (StatusResponse, error) {
+	body, err := node.Get(ctx, path)
 	if err != nil {
 		return StatusResponse{}, err
 	}

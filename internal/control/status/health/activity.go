@@ -67,7 +67,12 @@ func PipelineProgressLines(s *api.Status, p *api.Pipeline, now time.Time) (all [
 	for _, b := range begun[:min(len(begun), maxListedBackfills)] {
 		all = append(all, backfillProgressLine(b, now))
 	}
-	if more := len(begun) - maxListedBackfills; more > 0 {
+
+	more := 0
+	for _, b := range begun[min(len(begun), maxListedBackfills):] {
+		more += max(1, b.Count)
+	}
+	if more > 0 {
 		all = append(all, ProgressLine{Text: "will then publish the rows of " + human.Pluralize(more, "more table"), Share: -1})
 	}
 	return append(all, pendingInitialSnapshotLines(s, p, begun)...)
@@ -85,7 +90,7 @@ func pendingInitialSnapshotLines(s *api.Status, p *api.Pipeline, backfills []*ap
 	}) {
 		tables := make([]string, len(gaps))
 		for i, g := range gaps {
-			tables[i] = g.Table
+			tables[i] = api.TableLabel(g.Table, g.Count)
 		}
 		text := "will publish the rows of " + human.ListUpTo(tables, 3)
 		if !gaps[0].Closing {
@@ -98,7 +103,7 @@ func pendingInitialSnapshotLines(s *api.Status, p *api.Pipeline, backfills []*ap
 }
 
 func backfillProgressLine(b *api.Backfill, now time.Time) ProgressLine {
-	a := ProgressLine{Text: "is publishing the rows of " + b.Table, Share: b.Share()}
+	a := ProgressLine{Text: "is publishing the rows of " + api.TableLabel(b.Table, b.Count), Share: b.Share()}
 	switch b.Shown() {
 	case "waiting":
 		a.Text = "cannot publish the rows of " + b.Table + " yet"

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/url"
+	"strings"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 )
@@ -80,6 +81,10 @@ func ConsumerRebuildButtons(s *api.Status, c *api.Consumer) []StatusPageButton {
 	for i := range s.Pipelines {
 		p := &s.Pipelines[i]
 		for _, table := range p.Tables {
+			// A summary does not tell which tables a pattern stands for.
+			if topic := p.Topics[table]; p.TableCounts[table] > 0 && (read[topic] || strings.Contains(topic, "*")) {
+				return nil
+			}
 			if read[p.Topics[table]] {
 				b.Orders = append(b.Orders, api.StartBackfill{Pipeline: p.Name, Table: table, For: c.Group})
 			}

@@ -15,6 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -34,8 +35,8 @@ type Repository struct {
 	Raft     Raft
 
 	mu      sync.Mutex
-	decoded map[uint64]backfill.Backfill // cache of decoded backfills, by ID
-	last    []backfill.Backfill          // the last result of Decode
+	stored  []raftstate.Backfill // the last argument of Decode
+	decoded []backfill.Backfill  // its result
 	// touchSupportChecked is when all responding nodes were last found to support touch
 	// backfills.
 	touchSupportChecked time.Time
@@ -113,31 +114,35 @@ func (b *Repository) View() backfill.View {
 	return backfill.View{}
 }
 
-// Decode returns the stored backfills. It decodes only those that have changed since the last call.
-// The caller must not modify the result.
+// Decode returns the stored backfills. It decodes only those that have changed since the last call,
+// and returns the same slice if none has. The caller must modify neither the argument nor the result.
 func (b *Repository) Decode(stored []raftstate.Backfill) []backfill.Backfill {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	// Reuse the last result if no backfill has changed. This matters with many stores (search
-	// indexes or caches). Each store adds a backfill record, and the leader reads all records
-	// whenever a store reports its progress.
-	unchanged := func(s raftstate.Backfill, bf backfill.Backfill) bool {
-		return s.ID == bf.ID && s.Revision == bf.Revision
+
+	if !slicesx.Identical(stored, b.stored) {
+		b.decoded = b.decodeChanges(stored)
+		b.stored = stored
 	}
-	if b.last != nil && slices.EqualFunc(stored, b.last, unchanged) {
-		return b.last
+	return slices.Clip(b.decoded)
+}
+
+func (b *Repository) decodeChanges(stored []raftstate.Backfill) []backfill.Backfill {
+	// An initial snapshot only adds backfills, and appending to the last result does not affect it.
+	if known := len(b.stored); len(stored) >= known && slices.Equal(stored[:known], b.stored) {
+		return append(b.decoded, slicesx.Map(stored[known:], decodeBackfill)...)
 	}
-	decoded := make(map[uint64]backfill.Backfill, len(stored))
-	all := make([]backfill.Backfill, len(stored))
-	for i, s := range stored {
-		bf, known := b.decoded[s.ID]
-		if !known || bf.Revision != s.Revision {
-			bf = decodeBackfill(s)
+
+	at := 0 // both lists are sorted by ID
+	return slicesx.Map(stored, func(s raftstate.Backfill) backfill.Backfill {
+		for at < len(b.stored) && b.stored[at].ID < s.ID {
+			at++
 		}
-		decoded[s.ID], all[i] = bf, bf
-	}
-	b.decoded, b.last = decoded, all
-	return all
+		if at < len(b.stored) && b.stored[at] == s {
+			return b.decoded[at]
+		}
+		return decodeBackfill(s)
+	})
 }
 
 func decodeBackfill(s raftstate.Backfill) backfill.Backfill {

@@ -1,0 +1,27 @@
+package main_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+)
+
+// The node ignores the request for a summary, like one of an earlier release.
+func TestStatus_SummarizesTenantsUnlessAsked(t *testing.T) {
+	p := api.Pipeline{Name: "shop", State: "streaming"}
+	for i := range 200 {
+		p.Tables = append(p.Tables, fmt.Sprintf("tenant_%d.products", i))
+	}
+	address := node(t, statusHandler(t, api.Status{Cluster: api.Cluster{Leader: "a"}, Pipelines: []api.Pipeline{p}}))
+
+	for flags, want := range map[string]string{
+		"": "tables: tenant_*.products (200 tables)\n", "--tables all": "tenant_199.products\n", "--json": `"tenant_199.products"`,
+	} {
+		got := command(t.Context(), append([]string{"status", "--address", address}, strings.Fields(flags)...)...)
+		if got.exit != 0 || !strings.Contains(got.stdout, want) {
+			t.Errorf("%q: got %+v, want %q", flags, got, want)
+		}
+	}
+}
