@@ -39,23 +39,23 @@ func ListByOID(ctx context.Context, conn *pgx.Conn, oids []uint32) ([]Table, err
 	return found, loadDefinitions(ctx, conn, found)
 }
 
-// namedTablesSQL uses subqueries, so that the server looks up each table by schema and name. With a
+// byNameSQL uses subqueries, so that the server looks up each table by schema and name. With a
 // join it might read all tables of that name, of which each tenant has one.
-const namedTablesSQL = tablesSQL + ` AND c.oid = ANY(ARRAY(
+const byNameSQL = ` AND c.oid = ANY(ARRAY(
 	SELECT (SELECT r.oid FROM pg_class r WHERE r.relname = w.rel::name
 		AND r.relnamespace = (SELECT s.oid FROM pg_namespace s WHERE s.nspname = w.nsp::name))
 	FROM unnest($1::text[], $2::text[]) w (nsp, rel)))`
 
 // FindAll is like Find for many tables. It omits those that do not exist.
 func FindAll(ctx context.Context, conn *pgx.Conn, names []string) ([]Table, error) {
-	found, err := queryTables(ctx, conn, namedTablesSQL, splitNames(names)...)
+	found, err := queryTables(ctx, conn, findTablesSQL, splitNames(names)...)
 	if err != nil {
 		return nil, err
 	}
 	return found, loadColumnsAndIndexes(ctx, conn, found)
 }
 
-// splitNames returns the arguments of namedTablesSQL.
+// splitNames returns the arguments of byNameSQL.
 func splitNames(names []string) []any {
 	schemas, rels := make([]string, len(names)), make([]string, len(names))
 	for i, name := range names {
@@ -105,22 +105,23 @@ func loadColumnsAndIndexes(ctx context.Context, conn *pgx.Conn, found []Table) e
 const FixDroppedTable = "no action is needed if the table was dropped: its backfill ends automatically"
 
 // Find returns a table with its columns and indexes. If the table does not exist, the error
-// suggests fixIfMissing as the remedy.
+// suggests fixIfMissing as the remedy. Relation.UnsentIfFull ignores column lists here.
 func Find(ctx context.Context, conn *pgx.Conn, name, fixIfMissing string) (*Table, error) {
-	t, err := LookUp(ctx, conn, name)
+	heaps, err := queryTablesOrPartitions(ctx, conn, findTablesSQL, splitNames([]string{name})...)
 	if err != nil {
 		return nil, server.Classify(err, "inspecting table "+name)
 	}
-	if t == nil {
+	if len(heaps) == 0 {
 		return nil, faults.NewRetryableFault("there is no table "+name, fixIfMissing)
 	}
 
+	t := &Table{Relation: heaps[0].Relation}
 	return t, t.LoadColumnsAndIndexes(ctx, conn)
 }
 
 // LookUp returns a user table without its columns, indexes and partitions, or nil.
 func LookUp(ctx context.Context, conn *pgx.Conn, name string) (*Table, error) {
-	heaps, err := queryTablesOrPartitions(ctx, conn, namedTablesSQL, splitNames([]string{name})...)
+	heaps, err := queryTablesOrPartitions(ctx, conn, tablesSQL+byNameSQL, splitNames([]string{name})...)
 	if len(heaps) == 0 {
 		return nil, err
 	}
@@ -172,13 +173,17 @@ const relationColumnsSQL = `c.oid, n.nspname, c.relname, c.relkind::text, c.relp
 		FROM pg_attribute a
 		WHERE current_setting('server_version_num')::int >= 180000
 		  AND a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped AND a.attgenerated <> ''),
-	` + hasColumnList
+	`
 
-// hasColumnList is true if a publication has a column list for the table c or its partition root.
-// Postgres 14 lacks pg_publication_rel.prattrs, so there the name prattrs resolves to the NULL
-// column of the subquery named fallback.
-const hasColumnList = `EXISTS (SELECT FROM (SELECT NULL::int2vector AS prattrs) fallback, LATERAL (SELECT FROM pg_publication_rel
-	WHERE prrelid IN (c.oid, CASE WHEN c.relispartition THEN pg_partition_root(c.oid)::oid END) AND prattrs IS NOT NULL) listed)`
+// anyColumnListSQL ends relationColumnsSQL. It scans the members of all publications once for each
+// query, so a query that runs for each of many tables has false in its place.
+const anyColumnListSQL = `c.oid ` + hasColumnList + ` OR coalesce(pg_partition_root(c.oid)::oid, c.oid) ` + hasColumnList
+
+// hasColumnList is an SQL predicate to append to a table's OID. It is true if a publication has a
+// column list for the table. Postgres 14 lacks pg_publication_rel.prattrs, so there the name
+// prattrs resolves to the NULL column of the subquery named fallback.
+const hasColumnList = `IN (SELECT listed.prrelid FROM (SELECT NULL::int2vector AS prattrs) fallback,
+	LATERAL (SELECT prrelid FROM pg_publication_rel WHERE prattrs IS NOT NULL) listed)`
 
 // UserTablesWhereSQL restricts pg_class c and pg_namespace n to the tables that a rule can match.
 // Schemas named pg_* are reserved for the system and for temporary tables.
@@ -186,8 +191,11 @@ const UserTablesWhereSQL = `
 	WHERE c.relkind IN ('r', 'p') AND NOT c.relispartition
 	  AND n.nspname <> 'information_schema' AND NOT starts_with(n.nspname, 'pg_')`
 
-const tablesSQL = `SELECT c.oid, ` + relationColumnsSQL + `
-	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace` + UserTablesWhereSQL
+const (
+	fromUserTablesSQL = ` FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace` + UserTablesWhereSQL
+	tablesSQL         = `SELECT c.oid, ` + relationColumnsSQL + anyColumnListSQL + fromUserTablesSQL
+	findTablesSQL     = `SELECT c.oid, ` + relationColumnsSQL + `false` + fromUserTablesSQL + byNameSQL
+)
 
 // leavesSQL lists the leaf partitions of tables. It avoids pg_partition_tree, which would lock
 // every partition and wait behind DDL.
@@ -195,7 +203,7 @@ const leavesSQL = `WITH RECURSIVE tree (root, oid) AS (
 		SELECT c.oid, c.oid FROM pg_class c WHERE c.oid = ANY($1::oid[]) AND c.relkind = 'p'
 		UNION ALL
 		SELECT t.root, i.inhrelid FROM tree t JOIN pg_inherits i ON i.inhparent = t.oid)
-	SELECT t.root, ` + relationColumnsSQL + `
+	SELECT t.root, ` + relationColumnsSQL + anyColumnListSQL + `
 	FROM tree t JOIN pg_class c ON c.oid = t.oid JOIN pg_namespace n ON n.oid = c.relnamespace
 	WHERE c.relkind <> 'p'
 	ORDER BY n.nspname, c.relname`
