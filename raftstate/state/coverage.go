@@ -133,7 +133,12 @@ func (r *PipelineState) gapsOfExistingTables() []source.Gap {
 			dropped[c.Table] = true
 		}
 	}
-	return slices.DeleteFunc(slices.Concat(r.currentGaps(), r.gapsWithUnknownEnd()), func(g source.Gap) bool { return dropped[g.Table] })
+
+	gaps, open := r.currentGaps(), r.gapsWithUnknownEnd()
+	if len(dropped) == 0 && len(open) == 0 {
+		return gaps
+	}
+	return slices.DeleteFunc(slices.Concat(gaps, open), func(g source.Gap) bool { return dropped[g.Table] })
 }
 
 // gapsWithUnknownEnd returns the ranges of missed changes whose end is not known yet.

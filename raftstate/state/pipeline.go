@@ -76,7 +76,7 @@ func (l lists) updatedFrom(r *PipelineState) lists {
 		l.covered = slices.Clip(slices.DeleteFunc(slices.Clone(r.Covered), isTableDropped))
 	}
 	if !sameTables || !sameEdits || !slicesx.Identical(r.gaps, l.from.gaps) || r.skipped != l.from.skipped {
-		l.gaps = slices.Clip(r.gapsOfExistingTables())
+		l.gaps = slices.Clip(nilIfEmpty(r.gapsOfExistingTables()))
 	}
 	if !sameEdits || !slicesx.Identical(r.backfills, l.from.backfills) {
 		l.backfills = slices.Clip(r.currentBackfills())

@@ -150,7 +150,7 @@ const (
 	pollInterval = 500 * time.Millisecond
 	// pollPausePerBackfill prolongs that interval if thousands of backfills are unfinished, because
 	// a poll visits them all.
-	pollPausePerBackfill = 50 * time.Microsecond
+	pollPausePerBackfill = 100 * time.Microsecond
 	// reloadInterval is how often a poll examines a Raft state that has not changed.
 	reloadInterval = 10 * time.Second
 	// idleTimeout is how long an unused connection stays open.

@@ -60,6 +60,8 @@ func (s *schedule) planRecentStages() {
 	}
 
 	known := s.Horizons.Horizons()
+	horizons := map[source.Position]source.Horizon{} // gaps that were recorded together share a start
+
 	for _, b := range s.backfills {
 		if b.Why != GapRepair || b.State != Running {
 			continue
@@ -69,7 +71,11 @@ func (s *schedule) planRecentStages() {
 			served = last.Recent.To
 		}
 		for _, g := range own[slices.IndexFunc(own, func(g source.Gap) bool { return g.To == served })+1:] {
-			since := s.horizonAt(known, g.From)
+			since, found := horizons[g.From]
+			if !found {
+				since = s.horizonAt(known, g.From)
+				horizons[g.From] = since
+			}
 			if since == "" {
 				continue
 			}

@@ -231,12 +231,13 @@ func (ct *Tracker) Poll(ctx context.Context, conn *pgx.Conn) error {
 // pollInventory returns the current inventory, and sets RefreshTook. It reads the inventory only if
 // the catalog has changed, or before a retry, because the version does not cover privileges.
 func (ct *Tracker) pollInventory(ctx context.Context, conn *pgx.Conn) (tableInventory, error) {
-	// Reading counts only in part, or one new tenant would hold back the next for a long time.
-	const readingDiscount = 5
+	// The pause after a poll is a multiple of its cost. Both steps count only in part, or a new
+	// tenant among thousands would wait for a long time.
+	const versionDiscount, readingDiscount = 2, 5
 
 	began := time.Now()
 	version, err := queryCatalogVersion(ctx, conn)
-	ct.RefreshTook = time.Since(began)
+	ct.RefreshTook = time.Since(began) / versionDiscount
 	if err != nil {
 		return tableInventory{}, err
 	}
