@@ -127,6 +127,7 @@ func (r *lockedPipelineState) recordGaps(ctx context.Context, gaps []source.Gap)
 // the pipeline is supposed to capture.
 func (ct *Tracker) Start(ctx context.Context, conn *pgx.Conn, at server.Position) ([]catalog.Table, error) {
 	ct.startPosition = at
+	ct.comparedTables = nil // the result must have all published tables
 	ct.gaps = gapFinder{at, ct.log}
 	ct.rewrites.restoreRewriteState(at, ct.gaps)
 	ct.keys.loadPrimaryKeys(ct.memory.CapturedTables())
