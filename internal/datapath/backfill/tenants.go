@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/tenant"
 )
@@ -62,6 +63,10 @@ func (c *copier) nextOfTenants(ctx context.Context, bf *Backfill, page source.Pa
 	at, more := tenant.ParseCursor(page.After).Seek(names)
 	for ; more; at, more = at.Next().Seek(names) {
 		own := source.Page{Table: source.FullName(at.Tenant, table), After: at.After, Limit: page.Limit}
+		if own.After == "" {
+			c.planAhead(ctx, own.Table, func(n int) []string { return tablesAfter(at.Tenant, names, table, n) })
+		}
+
 		progress, err := c.nextOfTenant(ctx, own, at.Shape, batch)
 		if err == nil {
 			c.tenants.lastRead = own.Table
@@ -81,6 +86,13 @@ func (c *copier) nextOfTenants(ctx context.Context, bf *Backfill, page source.Pa
 	}
 	batch.Reset()
 	return source.Progress{Last: at.String(), Total: -1}, nil
+}
+
+// tablesAfter returns a table of the n tenants that follow one.
+func tablesAfter(name string, names []string, table string, n int) []string {
+	at, _ := slices.BinarySearch(names, name)
+	following := names[at+1:]
+	return slicesx.Map(following[:min(n, len(following))], func(schema string) string { return source.FullName(schema, table) })
 }
 
 // nextOfTenant starts the table over if its shape is no longer the one that page.After is for.
