@@ -139,7 +139,7 @@ func (s *Source) Describe(ctx context.Context, names []string) (map[string]sourc
 	}
 	defer c.Close()
 
-	c.Prefetch(ctx, names, catalog.DescribeSQL)
+	catalog.PrefetchDescribe(ctx, c, names)
 
 	described := map[string]source.Description{}
 	for _, name := range names {

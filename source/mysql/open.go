@@ -133,7 +133,7 @@ const maxDescribedTables = 500
 // rows arrive.
 func (s *Source) skipUnpublishableTables(ctx context.Context, c *server.Session, covered []source.Coverage, at source.Position) error {
 	t := newTableCache(s.dialer.MariaDB, s.selector, nil, nil)
-	c.Prefetch(ctx, slicesx.Map(covered, func(known source.Coverage) string { return known.Table }), catalog.DescribeSQL)
+	catalog.PrefetchDescribe(ctx, c, slicesx.Map(covered, func(known source.Coverage) string { return known.Table }))
 
 	for i := range covered {
 		_, info, err := catalog.Describe(ctx, c, covered[i].Table)

@@ -52,6 +52,30 @@ func wantLines(t *testing.T, got []string, want ...string) {
 	}
 }
 
+func TestReader_KeepsTablesApartThatItHasPlannedTogether(t *testing.T) {
+	tier.Set(t, tier.Integration)
+
+	for name, m := range map[string]*devstack.MySQL{"mysql": devtest.MySQL(t), "mariadb": devtest.MariaDB(t)} {
+		t.Run(name, func(t *testing.T) {
+			db := newDatabase(t, m, "CREATE TABLE t (a int PRIMARY KEY)", "INSERT INTO t VALUES (1)",
+				"CREATE TABLE T (b int, c int, PRIMARY KEY (c, b))", "INSERT INTO T VALUES (2, 4), (3, 1)")
+			wanted := columns{"t": {"a"}, "T": {"b", "c"}}
+
+			together := db.reader(t, wanted)
+			planner, ok := together.(source.Planner)
+			if !ok {
+				t.Fatalf("got %T, want a source.Planner", together)
+			}
+			planner.PlanTables(t.Context(), []string{db.prefix() + "t", db.prefix() + "T", db.prefix() + "gone"})
+
+			for table := range wanted {
+				page := source.Page{Table: table}
+				wantLines(t, db.rows(t, together, page), db.rows(t, db.reader(t, wanted), page)...)
+			}
+		})
+	}
+}
+
 // MySQL can give a table a primary key that neither SELECT * nor, with this setting, the catalog
 // shows.
 func TestReader_ReadsInvisiblePrimaryKey(t *testing.T) {

@@ -335,7 +335,7 @@ func (r *Reader) planTables(ctx context.Context, tables []string) map[string]*re
 	for _, table := range tables {
 		delete(r.plans, table)
 	}
-	r.Session.Prefetch(ctx, tables, func(table string) []string { return catalog.LoadSQL(r.Session, table) })
+	catalog.PrefetchLoad(ctx, r.Session, tables)
 
 	plans := map[string]*readPlan{}
 	for _, table := range tables {

@@ -109,9 +109,9 @@ func addHiddenColumns(ctx context.Context, c *server.Session, table string, info
 	return nil
 }
 
-// DescribeSQL returns the statements that describe runs for a table with a primary key.
-func DescribeSQL(table string) []string {
-	where := Where(table)
+// describeSQL returns the statements that Describe runs for a table with a primary key. For several
+// tables, the second statement fails if one of them has a hash index.
+func describeSQL(where string) []string {
 	engine := "IF(INDEX_TYPE = 'HASH', (SELECT ENGINE FROM information_schema.TABLES" + where + "), '')"
 
 	return []string{columnsSQL(where), indexesSQL(where+uniqueIndexes, "FALSE", engine)}
@@ -121,7 +121,7 @@ func DescribeSQL(table string) []string {
 // decoding its rows needs. Both are nil if the table does not exist.
 func Describe(ctx context.Context, c *server.Session, table string) (*Table, *rows.TableInfo, error) {
 	t := named(source.SplitName(table))
-	sql := DescribeSQL(table)
+	sql := describeSQL(Where(table))
 
 	if err := t.load(ctx, c, sql[0], t.addColumn); err != nil || len(t.Columns) == 0 {
 		return nil, nil, err

@@ -211,14 +211,13 @@ func Find(ctx context.Context, c *server.Session, table string) (*Table, error) 
 	return find(ctx, c, table, tablesSQL(Where(table), "0", "0"))
 }
 
-// LoadSQL returns the statements of Load, for prefetching.
-func LoadSQL(c *server.Session, table string) []string {
+// loadSQL returns the statements of Load.
+func loadSQL(c *server.Session, where string) []string {
 	invisible := "IS_VISIBLE = 'NO'"
 	if c.MariaDB {
 		invisible = "IGNORED = 'YES'"
 	}
 
-	where := Where(table)
 	return []string{
 		tablesSQL(where+" AND TABLE_TYPE IN ('BASE TABLE', 'SYSTEM VERSIONED')", "COALESCE(TABLE_ROWS, -1)", "0"),
 		columnsSQL(where),
@@ -229,7 +228,7 @@ func LoadSQL(c *server.Session, table string) []string {
 // Load returns a base table with what reading its rows needs: its size, columns and unique indexes.
 // It fails if the user sees no such table.
 func Load(ctx context.Context, c *server.Session, table string) (*Table, error) {
-	sql := LoadSQL(c, table)
+	sql := loadSQL(c, Where(table))
 
 	t, err := find(ctx, c, table, sql[0])
 	if err != nil {

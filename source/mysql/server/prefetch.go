@@ -16,6 +16,20 @@ const maxPrefetched = 100
 type prefetchedResult struct {
 	result *mysql.Result
 	err    error
+	rows   [][]string // instead of result; see SupplyRows
+}
+
+// SupplyRows makes the next call of QueryStrings for a statement return rows that the caller has
+// found in another way. Without rows it does nothing.
+func (c *Session) SupplyRows(sql string, rows [][]string) {
+	if len(rows) == 0 {
+		return
+	}
+
+	if c.prefetched == nil {
+		c.prefetched = map[string]prefetchedResult{}
+	}
+	c.prefetched[sql] = prefetchedResult{rows: rows}
 }
 
 // Prefetch runs the statements of many tables in a few round trips. The next call of QueryStrings
@@ -55,7 +69,7 @@ func (c *Session) runTogether(pending []string) (broken error) {
 			case len(pending) == 0 || isServerError && !isAboutTable(refused): // a proxy may ignore the option
 				pending = nil
 			default:
-				c.prefetched[pending[0]] = prefetchedResult{result, err}
+				c.prefetched[pending[0]] = prefetchedResult{result: result, err: err}
 				pending = pending[1:]
 			}
 		})

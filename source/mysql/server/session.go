@@ -70,6 +70,9 @@ func (c *Session) QueryResult(ctx context.Context, operation, sql string) (*mysq
 func (c *Session) QueryStrings(ctx context.Context, operation, sql string) ([][]string, error) {
 	early, ok := c.prefetched[sql]
 	delete(c.prefetched, sql)
+	if early.rows != nil {
+		return early.rows, nil
+	}
 
 	result := early.result
 	err := Classify(early.err, operation)
