@@ -81,6 +81,8 @@ type Router interface {
 	// IsUnpublishedTable reports whether a table is captured, but its own rows are never
 	// published.
 	IsUnpublishedTable(table string) bool
+	// TablesRepublishedByChangeTo returns the tables that a table's touches affect.
+	TablesRepublishedByChangeTo(table string) []string
 }
 
 // Config holds the dependencies and settings of a Runner. Rate, Again, Children, Held, PageRead,

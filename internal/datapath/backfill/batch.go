@@ -121,6 +121,7 @@ func (w *worker) finishSmallTable(ctx context.Context, b *activeBackfill, p *pag
 	t.page = p
 	t.rows = t.keep(p.messages)
 	b.recordPublished(p)
+	b.Took += p.progress.Took
 
 	err := w.finishBackfill(ctx, b)
 	if err != nil {

@@ -110,6 +110,41 @@ func (s *schedule) mustPostponeWholeTable(b *activeBackfill, now time.Time) bool
 	return s.sendingRecent || b.Since == 0 && b.Recent.Exists() && now.Before(s.cooldownEnd(b.Table))
 }
 
+// repairIfSmall skips the first stage if the whole table fits into one page, which costs less than
+// looking for its recent rows. It reports whether it has done so. Otherwise it has changed nothing.
+func (w *worker) repairIfSmall(ctx context.Context, b *activeBackfill) bool {
+	if b.triedWhole || !w.mayNeedNoFirstStage(b) {
+		return false
+	}
+	b.triedWhole = true
+
+	w.awaitNextPage(ctx, b)
+	w.copier.planAhead(ctx, b.Table, w.schedule.upcomingTables)
+
+	p := &w.copier.pages[0]
+	if w.startBackfill(ctx, b) != nil || w.copier.readPage(ctx, b, "", p) != nil || p.full || b.tableSchemaOrTopicChanged(p) {
+		w.turn.undo() // the first stage meets an error again, and handles it
+		return false
+	}
+
+	w.schedule.throttleNextPage(b, &p.progress)
+	b.Recent = RecentStage{To: b.Recent.To}
+	b.lastServed = time.Now()
+	return w.finishSmallTable(ctx, b, p) == nil
+}
+
+// mayNeedNoFirstStage reports whether a table was small at its last backfill, and may be resent now.
+// Only the first stage serves touches and joins, so a table with those always needs it.
+func (w *worker) mayNeedNoFirstStage(b *activeBackfill) bool {
+	last := w.schedule.lastFullBackfill[b.Table]
+	if last == nil || last.Rows >= initialRows || b.Since != 0 || time.Now().Before(w.schedule.cooldownEnd(b.Table)) {
+		return false
+	}
+
+	joined := w.Dependents != nil && len(w.Dependents.JoinColumns(b.Table)) > 0
+	return !joined && !w.Router.IsUnpublishedTable(b.Table) && len(w.Router.TablesRepublishedByChangeTo(b.Table)) == 0
+}
+
 // runRecentTurn runs one turn of a repair's first stage, and abandons the stage if it keeps failing.
 func (w *worker) runRecentTurn(ctx context.Context, b *activeBackfill) {
 	err := w.sendRecentRows(ctx, b)

@@ -216,6 +216,23 @@ func TestRecent_FallsBackToWholeTable(t *testing.T) {
 	}
 }
 
+func TestRecent_IsSkippedOnlyForTableThatIsStillSmall(t *testing.T) {
+	for rows, want := range map[int][]string{10: {"items 1", "items 2"}, 3000: {"items 3000", "items 5"}} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newRecentSimulation(rows)
+			w.view.Gaps = w.view.Gaps[:1]
+			w.view.Backfills, w.lastID = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Why: backfill.GapRepair, State: backfill.Done, Rows: 10}}, 1
+			defer w.start(t, nil)()
+
+			w.wantFirst(t, want...)
+			w.wantRepaired(t)
+			if got := w.scans > 0; got != (rows > 10) {
+				t.Errorf("got %d scans for the recent ones of %d rows", w.scans, rows)
+			}
+		})
+	}
+}
+
 func TestRecent_WaitsNeitherForRunningRepairNorForCooldown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const rows = 60_000

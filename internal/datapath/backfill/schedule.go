@@ -73,6 +73,7 @@ type activeBackfill struct {
 	recentTurn           *recentTurn // not stored yet
 	inBatch              bool        // its last turn is not published or stored yet
 	alone                bool        // its rows were in a batch that failed, so they join no other
+	triedWhole           bool        // see repairIfSmall
 }
 
 // backfillKey is the key of a backfill in schedule.backfills, which is normally the backfill's ID.

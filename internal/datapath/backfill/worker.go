@@ -42,7 +42,9 @@ type worker struct {
 // decides whether and when the backfill is retried.
 func (w *worker) runOneTurn(ctx context.Context, b *activeBackfill) {
 	if b.Recent.IsUnfinished() {
-		w.runRecentTurn(ctx, b)
+		if !w.repairIfSmall(ctx, b) {
+			w.runRecentTurn(ctx, b)
+		}
 		return
 	}
 	if w.touchQueryRecentlyTimedOut(&b.Backfill) {
@@ -192,7 +194,6 @@ func (w *worker) copyPagesUntilTurnEnds(ctx context.Context, b *activeBackfill) 
 		if p.full {
 			w.flushBatch(ctx)
 		} else if after == "" && b.Why != Touch && !b.alone {
-			b.Took += p.progress.Took
 			return w.finishSmallTable(ctx, b, p)
 		}
 
