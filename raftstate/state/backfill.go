@@ -86,7 +86,7 @@ func (s *State) applySaveBackfill(c SaveBackfill) (PipelineState, error) {
 	return r, nil
 }
 
-// CreatedBackfill returns the backfill that a SaveBackfill has created, given that command's result.
+// CreatedBackfill returns the backfill that a SaveBackfill created, given that command's result.
 func (r *PipelineState) CreatedBackfill() Backfill { return r.backfills[len(r.backfills)-1] }
 
 func appendBackfills(b []byte, backfills []Backfill) []byte {

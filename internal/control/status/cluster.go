@@ -31,7 +31,7 @@ func (r *Collector) Summary(ctx context.Context) api.Status {
 	return r.fetchStatus(ctx, true).Summarized()
 }
 
-// fetchStatus returns the status. If summarySuffices, a leader on another node may send the summary.
+// fetchStatus returns the status. If summarySuffices, a remote leader may send the summary.
 func (r *Collector) fetchStatus(ctx context.Context, summarySuffices bool) api.Status {
 	asking, cancel := context.WithTimeout(ctx, cluster.LeaderTimeout)
 	defer cancel()

@@ -25,8 +25,8 @@ const (
 var errStaleBatch = errors.New("the rows were read too long ago")
 
 // batch collects what is left to do for turns that have ended. A table that fits into one page
-// would otherwise spend most of its turn waiting: for Kafka to acknowledge its rows, then its sweep,
-// and for Raft to store the result. A batch takes each of these steps once for all its turns.
+// would otherwise spend most of its turn waiting: for Kafka to acknowledge its rows, then its
+// sweep, and for Raft to store the result. A batch takes each step once for all its turns.
 type batch struct {
 	turns       []*turn
 	began       time.Time

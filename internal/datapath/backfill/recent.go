@@ -133,7 +133,7 @@ func (w *worker) repairIfSmall(ctx context.Context, b *activeBackfill) bool {
 	return w.finishSmallTable(ctx, b, p) == nil
 }
 
-// mayNeedNoFirstStage reports whether a table was small at its last backfill, and may be resent now.
+// mayNeedNoFirstStage reports whether a table was small at its last backfill and may be resent now.
 // Only the first stage serves touches and joins, so a table with those always needs it.
 func (w *worker) mayNeedNoFirstStage(b *activeBackfill) bool {
 	last := w.schedule.lastFullBackfill[b.Table]

@@ -32,8 +32,8 @@ type tableAwaitingCapture struct {
 // is logged.
 const explainWaitAfter = 5 * time.Second
 
-// maxPendingTables is how many new tables a poll prepares. Each takes a few queries, and a poll that
-// times out has to start over.
+// maxPendingTables is how many new tables a poll prepares. Each takes a few queries, and a poll
+// that times out has to start over.
 const maxPendingTables = 2000
 
 // startCapturingNewTables records each table that is new in the publication as captured, once the

@@ -41,7 +41,7 @@ type SkippedTables struct {
 	// decisionVersion is incremented to invalidate the decoder's cached decisions about which
 	// tables to skip, for example when a skipped table is about to be captured.
 	decisionVersion atomic.Uint64
-	// inventory is a recent one. It serves all tables of a new tenant whose rows precede the next poll.
+	// inventory is a recent one. It serves all tables of a new tenant written before the next poll.
 	inventory atomic.Pointer[tableInventory]
 
 	mu sync.Mutex

@@ -115,7 +115,7 @@ func (b *Repository) View() backfill.View {
 }
 
 // Decode returns the stored backfills. It decodes only those that have changed since the last call,
-// and returns the same slice if none has. The caller must modify neither the argument nor the result.
+// and returns the same slice if none has. Neither the argument nor the result may be modified.
 func (b *Repository) Decode(stored []raftstate.Backfill) []backfill.Backfill {
 	b.mu.Lock()
 	defer b.mu.Unlock()
