@@ -52,7 +52,7 @@ type Snapshot struct {
 	// Silence is how long the open stream has heard nothing from the database, or 0.
 	Silence   time.Duration
 	Err       error              // why the last run ended or this run waits; may be nil
-	Changes   map[TableOp]uint64 // published changes, since the process started; see maxSchemasPerName
+	Changes   map[TableOp]uint64 // published changes, since the process started
 	Published map[string]uint64  // published messages by topic, since the process started
 	Restarts  map[string]uint64  // by cause, since the process started
 	// Loss describes the part of the WAL or binlog that the server has lost. It is "" unless Err is
@@ -93,7 +93,7 @@ type Status struct {
 	stall     error  // why the run waits for its sink; nil while it does not
 	epoch     uint64
 	position  source.Position
-	changes   changeCounters
+	changes   map[TableOp]uint64
 	published map[string]uint64
 	messages  uint64 // the sum of published
 	restarts  map[string]uint64
@@ -110,7 +110,7 @@ func NewStatus(name string) *Status {
 	return &Status{
 		name:      name,
 		state:     Starting,
-		changes:   newChangeCounters(),
+		changes:   make(map[TableOp]uint64),
 		published: make(map[string]uint64),
 		restarts:  make(map[string]uint64),
 		publish:   histogram.New(),
@@ -185,7 +185,7 @@ func (s *Status) Snapshot(now time.Time) Snapshot {
 		LagSeconds:             s.lag.lagSeconds(now),
 		Err:                    err,
 		Loss:                   s.loss,
-		Changes:                maps.Clone(s.changes.series),
+		Changes:                maps.Clone(s.changes),
 		Published:              maps.Clone(s.published),
 		Restarts:               maps.Clone(s.restarts),
 		Transaction:            s.open,
@@ -292,7 +292,7 @@ func (s *Status) recordPublishedBatch(b *source.Batch, msgs []kafkasync.Message,
 	// saves a map access and a histogram update per row.
 	for rest := b.Changes; len(rest) > 0; {
 		first, n := &rest[0], leadingRunLength(rest, sameTableOpAndCommit)
-		s.changes.add(first.Table.Name, first.Op, uint64(n))
+		s.changes[TableOp{first.Table.Name, first.Op}] += uint64(n)
 		s.age.Observe(max(0, now.Sub(first.LocalTime()).Seconds()), uint64(n))
 		rest = rest[n:]
 	}
@@ -310,7 +310,7 @@ func (s *Status) countBackfilledRows(msgs []kafkasync.Message) {
 	defer s.mu.Unlock()
 	for rest := msgs; len(rest) > 0; { // the rows may belong to several tables
 		first, n := &rest[0], leadingRunLength(rest, sameTableAndOp)
-		s.changes.add(first.Table, first.Op, uint64(n))
+		s.changes[TableOp{first.Table, first.Op}] += uint64(n)
 		s.published[first.Topic] += uint64(n)
 		rest = rest[n:]
 	}
@@ -339,6 +339,27 @@ func (t Transaction) afterBatch(b *source.Batch) Transaction {
 		rows += t.Rows
 	}
 	return Transaction{Rows: rows, Committed: last.Committed, position: last.Place}
+}
+
+// ChangesByTable returns how many changes of each table this process has published, without the
+// rows of backfills. It omits the tables without any.
+func (s *Status) ChangesByTable() map[string]uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	changes := map[string]uint64{}
+	for key, n := range s.changes {
+		if key.Op != kafkasync.Refreshed {
+			changes[key.Table] += n
+		}
+	}
+	return changes
+}
+
+func (s *Status) insertCount(table string) uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.changes[TableOp{table, kafkasync.Created}]
 }
 
 // lagDuration returns the age of the oldest change that is not published.
