@@ -121,7 +121,7 @@ func mayImport() map[string][]string {
 
 		// The admin API: its JSON, the verdict on a status, the server and the client.
 		"internal/control/api":           {"internal/lib/slicesx", ".", "source", "internal/store/record", "internal/lib/histogram", "internal/lib/human"},
-		"internal/control/status/health": {".", "internal/control/api", "internal/store/record", "internal/lib/human"},
+		"internal/control/status/health": {".", "internal/lib/glob", "internal/control/api", "internal/store/record", "internal/lib/human"},
 		"internal/control/api/client":    {".", "internal/lib/redial", "config", "internal/control/api", "internal/lib/wait"},
 		"internal/control/web":           {"internal/lib/slicesx", ".", "internal/control/api", "internal/control/status/health", "internal/lib/human", "internal/datapath/pipeline", "internal/store/record", "internal/lib/histogram", "internal/lib/renewed", "github.com/prometheus"},
 

@@ -148,6 +148,10 @@ func formatManyStoresReport(p manyStoresPart, columns []string, results [][]metr
 	for _, line := range p.lines {
 		text.WriteString("| " + line.name + " |")
 		for _, rounds := range results {
+			if _, measured := rounds[0][line.name]; !measured {
+				text.WriteString(" |")
+				continue
+			}
 			fmt.Fprintf(&text, line.format+" |", medianOfSorted(sortedValues(rounds, func(f metricValues) float64 { return f[line.name] })))
 		}
 		text.WriteString("\n")

@@ -182,6 +182,13 @@ func (r *Runner) Run(ctx context.Context, out Publisher) error {
 			s.poll(ctx)
 		}
 
+		// The reader may have looked up a table before the DDL that has caused its new gap. It would
+		// then close that gap with rows under their old key.
+		if s.gapsBecameReady {
+			s.gapsBecameReady = false
+			c.disconnect()
+		}
+
 		b := s.pickNextBackfill(time.Now())
 		if b == nil && !w.batch.isEmpty() {
 			w.flushBatch(ctx)

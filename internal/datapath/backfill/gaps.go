@@ -74,6 +74,7 @@ func (s *schedule) checkIfTransactionsEnded() {
 		}
 		for _, g := range answer.gaps {
 			s.readyToBackfill[g] = true
+			s.gapsBecameReady = true
 		}
 	default:
 		if !s.txWaitStarted.IsZero() && time.Since(s.txWaitStarted) > longTransactionThreshold {

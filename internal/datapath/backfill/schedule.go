@@ -33,6 +33,7 @@ type schedule struct {
 	txWaitStarted              time.Time                // when the pending txWaiter request was sent; zero if none
 	txWaitFault                *kafkasync.Fault         // why txWaiter is blocked, if an operator can fix it
 	readyToBackfill            map[source.Gap]bool      // gaps whose open transactions have ended
+	gapsBecameReady            bool                     // since Runner.Run last looked
 	readyGaps                  gapsByTable              // the same by table, from the oldest to the newest
 	tablesAwaitingTransactions map[string]bool          // tables whose gaps wait for open transactions
 	covered                    map[string]bool          // captured tables; false if interrupted

@@ -64,6 +64,7 @@ func (c *copier) nextOfTenants(ctx context.Context, bf *Backfill, page source.Pa
 	for ; more; at, more = at.Next().Seek(names) {
 		own := source.Page{Table: source.FullName(at.Tenant, table), After: at.After, Limit: page.Limit}
 		if own.After == "" {
+			c.turns++ // for the connection's caches, each tenant is another table
 			c.planAhead(ctx, own.Table, func(n int) []string { return tablesAfter(at.Tenant, names, table, n) })
 		}
 

@@ -127,6 +127,10 @@ func (w *worker) saveFaultAndDelayRetry(ctx context.Context, b *activeBackfill, 
 		after, b.limit = w.Timing.RetryRefusedAfter, minRows
 	}
 	b.notBefore = w.schedule.retryTime(after)
+	if b.Why == Touch || b.For != "" { // there are few of these, and a user waits for them
+		b.notBefore = time.Now().Add(after)
+	}
+
 	if b.Error == fault.Error() || errors.Is(fault, source.ErrLocked) && b.isTouchWithWhereClause() {
 		// Do not save the fault to Raft if it is already there.
 		//

@@ -16,8 +16,8 @@ type storedList struct {
 	state  *State
 	byName map[string]source.Coverage // an index, which saving the list resets to nil
 
-	// unsaved is the list if it is newer than that in Raft, and otherwise nil. The checkpoint waits
-	// for it, as for a queued gap.
+	// unsaved is the list if it is newer than that in Raft, and otherwise nil. The checkpoint after
+	// DDL waits for it, as for a queued gap. What only a listing has found, the next one finds again.
 	unsaved []source.Coverage
 	savedAt time.Time
 }
@@ -87,7 +87,7 @@ func (l *storedList) isSchemaChangeShadowTable(table string) bool {
 // saveTablesAndGaps replaces the stored list of captured tables, and adds gaps (missed
 // changes). It may leave a long list without new gaps to Tracker.FlushQueuedGaps.
 func (l *storedList) saveTablesAndGaps(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
-	if len(gaps) > 0 || len(covered) < manyTables || time.Since(l.savedAt) >= gapFlushInterval {
+	if len(gaps) > 0 || len(covered) < manyTables || l.savedAt.IsZero() {
 		return l.saveNow(ctx, covered, gaps)
 	}
 

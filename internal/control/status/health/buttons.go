@@ -4,9 +4,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/url"
-	"strings"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/lib/glob"
 )
 
 // StatusPageButton sends an admin command from the status page, to the same endpoint as the CLI.
@@ -82,7 +82,7 @@ func ConsumerRebuildButtons(s *api.Status, c *api.Consumer) []StatusPageButton {
 		p := &s.Pipelines[i]
 		for _, table := range p.Tables {
 			// A summary does not tell which tables a pattern stands for.
-			if topic := p.Topics[table]; p.TableCounts[table] > 0 && (read[topic] || strings.Contains(topic, "*")) {
+			if p.TableCounts[table] > 0 && mayRead(c, p.Topics[table]) {
 				return nil
 			}
 			if read[p.Topics[table]] {
@@ -94,4 +94,14 @@ func ConsumerRebuildButtons(s *api.Status, c *api.Consumer) []StatusPageButton {
 		return nil
 	}
 	return []StatusPageButton{b}
+}
+
+// mayRead reports whether a consumer reads a topic that matches a pattern.
+func mayRead(c *api.Consumer, pattern string) bool {
+	for _, t := range c.Topics {
+		if glob.Match(pattern, t.Topic) {
+			return true
+		}
+	}
+	return false
 }
