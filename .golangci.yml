@@ -89,7 +89,7 @@ linters:
         core:
           list-mode: strict
           files: ["${config-path}/*.go", "${config-path}/source/*.go", "!$test"]
-          allow: ["$gostd", "github.com/kafkasync/kafkasync$"]
+          allow: ["$gostd", "github.com/kafkasync/kafkasync$", "github.com/kafkasync/kafkasync/internal/lib/glob$"]
         inner:
           list-mode: strict
           files: ["${config-path}/sink/*.go", "${config-path}/internal/datapath/route/*.go", "${config-path}/internal/datapath/pipeline/*.go", "!$test"]

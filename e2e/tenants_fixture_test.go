@@ -204,13 +204,6 @@ func (db *tenantDB) documents(tenants ...string) tenantDocuments {
 	return want
 }
 
-// of returns the documents of one tenant.
-func (docs tenantDocuments) of(tenant string) tenantDocuments {
-	own := maps.Clone(docs)
-	maps.DeleteFunc(own, func(_ string, d tenantDocument) bool { return d.Tenant != tenant })
-	return own
-}
-
 // diff describes how the documents differ from want; "" if they do not.
 func (docs tenantDocuments) diff(want tenantDocuments) string {
 	both := maps.Clone(want)

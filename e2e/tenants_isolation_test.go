@@ -13,6 +13,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 // awkwardTenants are names that break careless quoting, splitting or comparing.
@@ -159,12 +160,11 @@ func (r *isolationRun) auditContinuously() {
 
 	ctx := r.t.Context()
 	done.Go(func() {
-		for ctx.Err() == nil {
+		for wait.For(ctx, 20*time.Millisecond) {
 			if err := r.ledger.audit(ctx, r.target); err != nil && ctx.Err() == nil {
 				r.t.Error(err)
 				return
 			}
-			time.Sleep(20 * time.Millisecond)
 		}
 	})
 }
@@ -198,16 +198,16 @@ func (r *isolationRun) await(step string, want tenantDocuments) {
 // write changes the same rows in all tenants in one transaction, so that they meet in a batch.
 func (r *isolationRun) write() {
 	n := r.random.IntN(1000)
-	sql := "BEGIN; "
+	var sql strings.Builder
 	for _, tenant := range r.tenants {
 		value := fmt.Sprintf("'%s %d'", r.ledger.mark(tenant), n)
-		sql += r.db.in(tenant, fmt.Sprintf("UPDATE $.products SET name = %s WHERE id = %d; ", value, n%productsPerTenant+1))
+		sql.WriteString(r.db.in(tenant, fmt.Sprintf("UPDATE $.products SET name = %s WHERE id = %d; ", value, n%productsPerTenant+1)))
 
 		if r.random.IntN(2) == 0 {
-			sql += r.db.in(tenant, fmt.Sprintf("UPDATE $.categories SET name = %s WHERE id = %d; ", value, n%2))
+			sql.WriteString(r.db.in(tenant, fmt.Sprintf("UPDATE $.categories SET name = %s WHERE id = %d; ", value, n%2)))
 		}
 	}
-	r.db.exec("", sql+"COMMIT")
+	r.db.exec("", "BEGIN; "+sql.String()+"COMMIT")
 }
 
 func (r *isolationRun) unusedName() string {

@@ -70,12 +70,12 @@ func (s *tenantSite) fill() string {
 	return status.Stores[0].Generation
 }
 
-// whileWriting runs a step while the application keeps changing one tenant's rows.
-func (s *tenantSite) whileWriting(tenant string, step func()) {
+// whileWriting runs a step while the application keeps changing the rows of t_a.
+func (s *tenantSite) whileWriting(step func()) {
 	stop, stopped := make(chan struct{}), make(chan error)
 	go func() {
 		for n := 0; ; n++ {
-			err := s.db.try(s.db.in(tenant, fmt.Sprintf("UPDATE $.products SET name = 'edit %d' WHERE id = %d", n, n%productsPerTenant+1)))
+			err := s.db.try(s.db.in("t_a", fmt.Sprintf("UPDATE $.products SET name = 'edit %d' WHERE id = %d", n, n%productsPerTenant+1)))
 			select {
 			case <-stop:
 			case <-time.After(20 * time.Millisecond):
@@ -142,19 +142,19 @@ func (s *tenantSite) followsChanges() {
 }
 
 func (s *tenantSite) followsTenants() {
-	s.whileWriting("t_a", func() { s.db.create("t_c", "t_c") })
+	s.whileWriting(func() { s.db.create("t_c", "t_c") })
 	s.equals("a new tenant", "t_a", "t_b", "t_c")
 
 	s.db.exec("t_c", "UPDATE $.categories SET name = 'joined later' WHERE id = 0")
 	s.equals("a joined row of the new tenant", "t_a", "t_b", "t_c")
 
-	s.whileWriting("t_a", func() { s.db.exec("t_b", "TRUNCATE $.products") })
+	s.whileWriting(func() { s.db.exec("t_b", "TRUNCATE $.products") })
 	s.equals("a truncate", "t_a", "t_b", "t_c")
 
 	s.db.insertProducts("t_b", "t_b", 1, 500) // more than the delete guard lets a pass delete
 	s.equals("new rows", "t_a", "t_b", "t_c")
 
-	s.whileWriting("t_a", func() { s.db.drop("t_b") })
+	s.whileWriting(func() { s.db.drop("t_b") })
 	s.equals("a deleted tenant", "t_a", "t_c")
 }
 
@@ -162,7 +162,7 @@ func (s *tenantSite) followsTenants() {
 func (s *tenantSite) survivesRollingMigration() {
 	kept := s.db.documents("t_c")
 	s.db.exec("t_c", "ALTER TABLE $.products RENAME COLUMN name TO title")
-	s.whileWriting("t_a", func() {
+	s.whileWriting(func() {
 		s.db.exec("t_c", "UPDATE $.products SET title = 'migrated'; DELETE FROM $.products WHERE id = 3")
 	})
 

@@ -21,7 +21,7 @@ type Census struct {
 	// Gone are the tenants that no longer exist or match. Dropped are those of them of which the
 	// database's catalog proves that they were dropped.
 	Gone, Dropped []string
-	Failed        []*Failure
+	Failed        []*FailedError
 	Recovered     []string
 }
 
@@ -83,7 +83,7 @@ func (r *Reader) examine(ctx context.Context, m *member, failed, changed bool, c
 				refusal = err
 			}
 		}
-		c.Failed = append(c.Failed, &Failure{Tenant: m.name, Err: refusal})
+		c.Failed = append(c.Failed, &FailedError{Tenant: m.name, Err: refusal})
 		return nil
 	}
 	if !failed {
@@ -94,7 +94,7 @@ func (r *Reader) examine(ctx context.Context, m *member, failed, changed bool, c
 	if !changed {
 		_, err = r.run(ctx, m.name, func(a *access) error { return r.documentsOf(a).Load(ctx, nil, nil) })
 	}
-	if failure, ok := errors.AsType[*Failure](err); ok {
+	if failure, ok := errors.AsType[*FailedError](err); ok {
 		c.Failed = append(c.Failed, failure)
 		return nil
 	}
@@ -111,7 +111,7 @@ func (r *Reader) examineAbsent(ctx context.Context, name string, wasListed bool,
 	}
 
 	a, err := r.find(ctx, name, true)
-	failure, failed := errors.AsType[*Failure](err)
+	failure, failed := errors.AsType[*FailedError](err)
 	switch {
 	case a != nil: // it is newer than the list
 	case failed && (wasListed || !failure.NoTable):

@@ -167,7 +167,7 @@ type access struct {
 	form  source.KeyForm
 }
 
-// find returns the access to a tenant. It returns a *Failure if the query cannot run for the
+// find returns the access to a tenant. It returns a *FailedError if the query cannot run for the
 // tenant, and neither if the tenant does not exist. If again is set, it does not trust the list.
 func (d *Directory) find(ctx context.Context, name string, again bool) (*access, error) {
 	if err := d.refresh(ctx, listingLifetime); err != nil {
@@ -180,7 +180,7 @@ func (d *Directory) find(ctx context.Context, name string, again bool) (*access,
 
 	switch {
 	case m != nil && time.Since(m.failedAt) < failureLifetime:
-		return nil, &Failure{Tenant: name, Err: m.failure}
+		return nil, &FailedError{Tenant: name, Err: m.failure}
 	case m == nil, again, m.failure != nil:
 		listed, err := d.list(ctx, name)
 		if err != nil {
@@ -204,13 +204,13 @@ func (d *Directory) find(ctx context.Context, name string, again bool) (*access,
 }
 
 // fail remembers that the query has failed for a tenant.
-func (d *Directory) fail(m *member, cause error) *Failure {
+func (d *Directory) fail(m *member, cause error) *FailedError {
 	failed := *m
 	failed.failure = cause
 	failed.failedAt = time.Now()
 	d.replace(m.name, &failed)
 
-	return &Failure{Tenant: m.name, Err: cause}
+	return &FailedError{Tenant: m.name, Err: cause}
 }
 
 // replace sets the entry of one tenant, or removes it if m is nil.
@@ -245,12 +245,12 @@ func (d *Directory) explainAbsence(ctx context.Context, name string) error {
 	case source.NoSchema:
 		return nil
 	case source.NoTable:
-		return &Failure{Tenant: name, NoTable: true, Err: &kafkasync.Fault{
+		return &FailedError{Tenant: name, NoTable: true, Err: &kafkasync.Fault{
 			Class: kafkasync.Wait, What: "the table " + table + " does not exist",
 			Fix: "finish the tenant's migration; or drop its schema, or add it to tenants.except",
 		}}
 	default:
-		return &Failure{Tenant: name, Err: &kafkasync.Fault{
+		return &FailedError{Tenant: name, Err: &kafkasync.Fault{
 			Class: kafkasync.Wait, What: "the database user may not read " + table,
 			Fix: "GRANT SELECT ON " + d.db.Syntax.Quote(name) + ".* TO the user; or add the tenant to tenants.except",
 		}}
@@ -268,19 +268,19 @@ func (d *Directory) Names(ctx context.Context) ([]string, error) {
 	return d.names, nil
 }
 
-// Failure says why the query cannot run for one tenant. The tenant keeps its documents.
-type Failure struct {
+// FailedError says why the query cannot run for one tenant. The tenant keeps its documents.
+type FailedError struct {
 	Tenant  string
 	NoTable bool // the schema lacks the store's table, so it may be no tenant at all
 	Err     error
 }
 
-func (f *Failure) Error() string {
+func (f *FailedError) Error() string {
 	return "the query fails for the tenant " + f.Tenant + ": " + f.Err.Error()
 }
 
 // Unwrap returns the cause.
-func (f *Failure) Unwrap() error { return f.Err }
+func (f *FailedError) Unwrap() error { return f.Err }
 
 // IsFailure reports whether a document could not be loaded because of its tenant.
-func IsFailure(err error) bool { return errors.As(err, new(*Failure)) }
+func IsFailure(err error) bool { return errors.As(err, new(*FailedError)) }

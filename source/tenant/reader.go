@@ -14,15 +14,15 @@ import (
 // Scope adapts a Reader to one use. The zero Scope reads all tenants.
 type Scope struct {
 	// Keys returns the keys of the tenants in Only. If the query fails for a tenant in Emptied, Load
-	// returns no documents rather than the Failure.
+	// returns no documents rather than the FailedError.
 	source.TenantScope
 
 	// OnFailures is told of the tenants that a call has left out, before the call returns.
-	OnFailures func(context.Context, []*Failure) error
+	OnFailures func(context.Context, []*FailedError) error
 }
 
 // Reader implements source.Documents for all tenants. Its keys are IDs. If the query fails for a
-// tenant, Load passes a *Failure for each of the tenant's IDs, and Keys skips the tenant.
+// tenant, Load passes a *FailedError for each of the tenant's IDs, and Keys skips the tenant.
 type Reader struct {
 	*Directory
 
@@ -76,12 +76,12 @@ func (r *Reader) Load(ctx context.Context, ids []string, each func(int, []source
 		byTenant[name] = append(byTenant[name], i)
 	}
 
-	var failures []*Failure
+	var failures []*FailedError
 	for _, name := range slices.Sorted(maps.Keys(byTenant)) {
 		load := &tenantLoad{ids: ids, indexes: byTenant[name], each: each}
 		ran, err := r.run(ctx, name, func(a *access) error { return load.run(ctx, r, a) })
 
-		failure, failed := errors.AsType[*Failure](err)
+		failure, failed := errors.AsType[*FailedError](err)
 		switch {
 		case load.callbackErr != nil:
 			return load.callbackErr
@@ -111,7 +111,7 @@ func (r *Reader) Load(ctx context.Context, ids []string, each func(int, []source
 }
 
 // escalate returns an error if a load must not go on without a failing tenant.
-func (r *Reader) escalate(ctx context.Context, f *Failure) error {
+func (r *Reader) escalate(ctx context.Context, f *FailedError) error {
 	if r.scope.Empties(f.Tenant) {
 		// The table may have new rows, whose documents a brief failure must not delete.
 		if errors.Is(f, source.ErrLocked) || kafkasync.ClassOf(f.Err) == kafkasync.Retry {
@@ -163,7 +163,7 @@ func (l *tenantLoad) run(ctx context.Context, r *Reader, a *access) error {
 		return l.callbackErr
 	})
 	if l.callbackErr != nil {
-		return nil
+		return nil //nolint:nilerr // Load returns it
 	}
 	return err
 }
@@ -172,7 +172,7 @@ func (r *Reader) documentsOf(a *access) source.Documents {
 	return r.base.(source.Rebinder).WithQuery(a.query) //nolint:forcetypeassert // see source.TenantCatalog
 }
 
-// run calls do for a tenant. ran is false if the tenant does not exist. The error is a *Failure if
+// run calls do for a tenant. ran is false if the tenant does not exist. The error is a *FailedError if
 // the tenant is at fault, which it is if the database still answers a query about the tenant.
 func (r *Reader) run(ctx context.Context, name string, do func(*access) error) (ran bool, _ error) {
 	if !r.tenants.Has(name) {
@@ -200,7 +200,7 @@ func (r *Reader) run(ctx context.Context, name string, do func(*access) error) (
 	return true, r.fail(now.member, err)
 }
 
-func (r *Reader) report(ctx context.Context, failures []*Failure) error {
+func (r *Reader) report(ctx context.Context, failures []*FailedError) error {
 	if len(failures) == 0 || r.scope.OnFailures == nil {
 		return nil
 	}
@@ -219,7 +219,7 @@ func (r *Reader) Keys(ctx context.Context, cursor string, limit int) (ids []stri
 		}
 	}
 
-	var failures []*Failure
+	var failures []*FailedError
 	at, more := ParseCursor(cursor).Seek(names)
 	for n := 0; more && len(ids) < limit && (n < maxTenantsPerPage || len(ids) == 0); n++ {
 		following := at.Next()
@@ -232,7 +232,7 @@ func (r *Reader) Keys(ctx context.Context, cursor string, limit int) (ids []stri
 			return err
 		})
 
-		if failure, failed := errors.AsType[*Failure](err); failed {
+		if failure, failed := errors.AsType[*FailedError](err); failed {
 			failures = append(failures, failure)
 		} else if err != nil {
 			return nil, "", err

@@ -210,14 +210,19 @@ func (w *catchUpWaiter) awaitBackfills(ctx context.Context, m *supervisor.Pipeli
 		}
 	}
 	return w.pollUntil(ctx, "the backfill that resends the missed changes of "+table, func(known *record.Record) (bool, error) {
+		var tenants *source.Tenants
+		if known.Served != nil {
+			tenants = known.Served.Definition.Tenants
+		}
+
 		closed := true
 		for _, g := range m.Backfills.View().Gaps {
-			switch {
-			case !w.served.Definition.IsRootTable(g.Table) || g.Cause == source.CauseInitialSnapshot:
+			switch name, owner := tenants.Generalize(g.Table); {
+			case name != table || g.Cause == source.CauseInitialSnapshot:
 				// Ignore the gaps of other tables. Also ignore this table's pending initial
 				// snapshot, because the store's own initial load or reindex has already sent all
 				// rows.
-			case w.served.Definition.Tenants != nil && isStuckTenant(known.Served, m, g.Table):
+			case owner != "" && isStuckTenant(known.Served, m, g.Table):
 			case !m.Backfills.Mode.ShouldStartBackfillFor(g):
 				return false, w.newNeedsOperatorError(g.Table+" has an open gap (missed changes)", "kafkasync backfill start "+m.Name+" --table "+g.Table)
 			default:

@@ -23,7 +23,7 @@ func (l *Loader) WithScope(scope source.TenantScope) *Loader {
 // reportFailingTenants records that tenants have missed a load, so that they get a pass later. It
 // also reports those that are known to fail: their recovery may be on its way to the leader, and
 // that pass could come too early for this load.
-func (l *Loader) reportFailingTenants(ctx context.Context, failures []*tenant.Failure) error {
+func (l *Loader) reportFailingTenants(ctx context.Context, failures []*tenant.FailedError) error {
 	if l.cfg.Generation == "" { // a preview or a count
 		return nil
 	}
