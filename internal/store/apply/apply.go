@@ -61,14 +61,19 @@ func New(cfg Config) *Handler { return &Handler{cfg: cfg} }
 // Progress returns the lag of the given partitions, and forgets that of all others.
 func (h *Handler) Progress(assigned []consumer.PartitionStatus) (p record.Progress) {
 	h.inFlight.Range(func(partition, message any) bool {
-		if slices.ContainsFunc(assigned, func(one consumer.PartitionStatus) bool { return one.Partition == partition }) {
-			m := message.(unfinished)
+		// A process may lose a partition while a batch fails, and get it back between two calls, after
+		// another process has finished the batch. No new message need come to replace the entry.
+		m := message.(unfinished)
+		isPending := func(one consumer.PartitionStatus) bool { return one.Partition == partition && one.Done <= m.offset }
+
+		if slices.ContainsFunc(assigned, isPending) {
 			p.Behind, p.Unfinished = max(p.Behind, time.Since(m.since)), min(cmp.Or(p.Unfinished, m.seq), m.seq)
 		} else {
-			h.inFlight.Delete(partition) // reassigned to another process
+			h.inFlight.CompareAndDelete(partition, message)
 		}
 		return true
 	})
+
 	if p.Behind > 0 {
 		p.Bottleneck = h.cfg.Meter.Bottleneck()
 	}

@@ -145,6 +145,23 @@ func TestBacklog_CommitsOnlyWhatIsWritten(t *testing.T) {
 	}
 }
 
+func TestProgress_ForgetsBatchThatAnotherProcessHasFinished(t *testing.T) {
+	withConsumer(t, 10, func(r *consumerFixture) {
+		r.update(0, 5, "written")
+		r.kafka.Pass(time.Second)
+		r.respondWith(func([]target.Document) error { return errors.New("the target is down") })
+		r.update(5, 10, "failing")
+		r.kafka.Pass(time.Second)
+
+		if got := r.handler.Progress([]consumer.PartitionStatus{{Partition: 1, Done: 5}}); got.Unfinished == 0 {
+			t.Errorf("while the batch fails: got %+v, want an unfinished message", got)
+		}
+		if got := r.handler.Progress([]consumer.PartitionStatus{{Partition: 1, Done: 10}}); got.Unfinished != 0 || got.Behind != 0 {
+			t.Errorf("once the partition is past the batch: got %+v, want no lag", got)
+		}
+	})
+}
+
 func TestRateLimit_KeepsRequestsLargeAndHonorsRetryAfter(t *testing.T) {
 	for _, every := range []time.Duration{time.Second, time.Minute} {
 		withConsumer(t, 5000, func(r *consumerFixture) {
