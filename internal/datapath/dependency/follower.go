@@ -187,7 +187,9 @@ func (t *Tracker) buildTrackedGenerations(ctx context.Context, generations []Gen
 
 		for _, e := range edges {
 			e.gen, e.usage, e.scans = f, t.usageOf(f.Store, e.table), pace.NewAccount(pace.ScanShare)
-			e.root, e.streamBuilder, e.workerBuilder = f.Table, f.streamBuilder, f.workerBuilder
+			e.root = f.Table
+			e.streamBuilder = f.streamBuilder
+			e.workerBuilder = f.workerBuilder
 			e.prepare()
 
 			table := made.table(&f.Generation, e.table)

@@ -250,7 +250,9 @@ func (p *ReconciliationState) Apply(e *ReconciliationEvent, now time.Time) {
 
 func (p *ReconciliationState) endRun(pass *ReconciliationRun, now time.Time) {
 	partial := pass.Only != nil
-	pass.Ended, pass.Cursor, pass.TenantScope = now, "", source.TenantScope{}
+	pass.Ended = now
+	pass.Cursor = ""
+	pass.TenantScope = source.TenantScope{}
 	p.Current = nil
 
 	if partial {
