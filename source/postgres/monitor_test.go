@@ -76,8 +76,9 @@ func TestMonitor_ReportsRetainedWALAndCause(t *testing.T) {
 
 	blocker := connectTo(t, db.url, "BEGIN", "INSERT INTO other VALUES ('')")
 	// The slot's restart_lsn advances only at a record of running transactions, which a checkpoint
-	// writes.
-	db.run(t, "CHECKPOINT", "INSERT INTO other SELECT repeat('x', 1000) FROM generate_series(1, 60000)", "INSERT INTO t VALUES (1)", "CHECKPOINT")
+	// writes. The server counts in segments of 16 MB, so the limit is between 112 and 128 MB, and
+	// 70 MB of WAL are needed to leave less than half of it.
+	db.run(t, "CHECKPOINT", "INSERT INTO other SELECT repeat('x', 1000) FROM generate_series(1, 70000)", "INSERT INTO t VALUES (1)", "CHECKPOINT")
 	p.read(t, 1)
 	if err := p.stream.Confirm(t.Context(), p.pos); err != nil {
 		t.Fatal(err)
