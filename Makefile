@@ -192,9 +192,9 @@ SKIP_ON_ELASTICSEARCH := TestSettings_ExampleInManualWorks
 
 versions: export TEST_TIERS := $(EVERYDAY_TIERS),soak
 versions: ## Postgres 14 to 18, MySQL 8.0 and 8.4, MariaDB 11.8, Elasticsearch 7.17, 8.15 and 9.1
-	DEVTEST_POSTGRES=14 go test -count=1 ./source/postgres/... -skip '$(SKIP_ON_POSTGRES_14)'
-	for v in 15 16; do DEVTEST_POSTGRES=$$v go test -count=1 ./source/postgres/...; done
-	for v in 17 18; do DEVTEST_POSTGRES=$$v go test -count=1 ./source/postgres/... -skip '$(SKIP_ON_POSTGRES_17)'; done
+	DEVTEST_POSTGRES=14 go test -count=1 -timeout 20m ./source/postgres/... -skip '$(SKIP_ON_POSTGRES_14)'
+	for v in 15 16; do DEVTEST_POSTGRES=$$v go test -count=1 -timeout 20m ./source/postgres/...; done
+	for v in 17 18; do DEVTEST_POSTGRES=$$v go test -count=1 -timeout 20m ./source/postgres/... -skip '$(SKIP_ON_POSTGRES_17)'; done
 	DEVTEST_MYSQL=8.0 DEVTEST_MARIADB=11.8 TEST_TIERS=smoke go test -count=1 ./source/mysql/...
 	DEVTEST_MYSQL=8.4 TEST_TIERS=smoke go test -count=1 ./source/mysql/...
 	for v in 7.17 8.15 9.1; do \

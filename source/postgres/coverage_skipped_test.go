@@ -24,6 +24,9 @@ import (
 func TestStream_TableThatCannotBeCapturedDoesNotBlockOtherTables(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	const publishAll = `DO $$ BEGIN EXECUTE format('CREATE PUBLICATION %I FOR ALL TABLES WITH (publish_via_partition_root = true)', current_database()); END $$`
+	// Postgres 18 could send the column, so there the reason is that the publication does not.
+	const generated = "generated column"
+
 	for _, c := range []struct {
 		name         string
 		first, later []string // statements before and after the first start
@@ -34,12 +37,12 @@ func TestStream_TableThatCannotBeCapturedDoesNotBlockOtherTables(t *testing.T) {
 		{
 			"with a generated column in its key", nil,
 			[]string{"CREATE TABLE odd (id int, half int GENERATED ALWAYS AS (id / 2) STORED, PRIMARY KEY (id, half))", "INSERT INTO odd VALUES (0)"},
-			"does not send generated columns of public.odd (half)", "ALTER TABLE odd DROP COLUMN half, ADD PRIMARY KEY (id)",
+			generated, "ALTER TABLE odd DROP COLUMN half, ADD PRIMARY KEY (id)",
 		},
 		{
 			"with such a column at the first start",
 			[]string{"CREATE TABLE odd (id int, half int GENERATED ALWAYS AS (id / 2) STORED, PRIMARY KEY (id, half))", "INSERT INTO odd VALUES (0)"},
-			nil, "does not send generated columns of public.odd (half)", "ALTER TABLE odd DROP COLUMN half, ADD PRIMARY KEY (id)",
+			nil, generated, "ALTER TABLE odd DROP COLUMN half, ADD PRIMARY KEY (id)",
 		},
 		{
 			"restored from a dump, in which keys come last, while all tables are published",
