@@ -25,11 +25,14 @@ import (
 // that does not exist, which is usually a typo. That check is skipped if the pipeline has captured
 // tables before, because the table may have been dropped since.
 func (pb *Publisher) TablesToPublishAtFirstStart(ctx context.Context, conn *pgx.Conn, covered []source.Coverage) ([]catalog.Table, error) {
-	all, err := catalog.List(ctx, conn, func(string) bool { return true })
+	var all []string
+	found, err := catalog.List(ctx, conn, func(name string) bool {
+		all = append(all, name)
+		return pb.selector.Captures(name)
+	})
 	if err != nil {
 		return nil, err
 	}
-	found := slicesx.Filter(all, func(t catalog.Table) bool { return pb.selector.Captures(t.Name) })
 
 	var errs []error
 	if len(covered) == 0 {
@@ -51,9 +54,7 @@ func (pb *Publisher) TablesToPublishAtFirstStart(ctx context.Context, conn *pgx.
 	}
 	p.AllowPublishedGeneratedColumns(found)
 
-	exists := func(name string) bool {
-		return slices.ContainsFunc(all, func(t catalog.Table) bool { return t.Name == name })
-	}
+	exists := func(name string) bool { return slices.Contains(all, name) }
 	uncoverable := pb.uncapturableTables(p, tablesWithAssignedTopics(covered, exists), found)
 	fit := slicesx.Filter(found, func(t catalog.Table) bool { return uncoverable[t.Name] == nil })
 
@@ -73,26 +74,21 @@ func (pb *Publisher) NoMatchingTablesFault() error {
 
 // FindMissingConfiguredTables returns a problem for each table that the config file names without
 // wildcards, but that is not among the given tables of the database.
-func (pb *Publisher) FindMissingConfiguredTables(ctx context.Context, conn *pgx.Conn, all []catalog.Table) (found []Problem, err error) {
+func (pb *Publisher) FindMissingConfiguredTables(ctx context.Context, conn *pgx.Conn, names []string) (found []Problem, err error) {
 	rules, ok := pb.selector.(findings.Rules)
 	if !ok {
 		return nil, nil
 	}
 
-	names := catalog.Names(all)
 	for _, name := range rules.MissingNamedTables(names) {
-		partition := slices.IndexFunc(all, func(t catalog.Table) bool {
-			return slices.ContainsFunc(t.Leaves, func(h catalog.Relation) bool { return h.Name == name })
-		})
-
-		kind, err := nonTableRelationKind(ctx, conn, name)
+		kind, root, err := describeRelation(ctx, conn, name)
 		switch {
 		case err != nil:
 			return nil, err
-		case partition >= 0:
+		case root != "":
 			found = append(found, Problem{"T01", faults.NewRetryableFault(fmt.Sprintf("%s is a partition of %s, "+
-				"but a rule must match the parent table", name, names[partition]),
-				"change the rule to match: "+names[partition])})
+				"but a rule must match the parent table", name, root),
+				"change the rule to match: "+root)})
 		case kind != "":
 			found = append(found, Problem{"P14", faults.NewRetryableFault(fmt.Sprintf("%s is %s, but only regular and partitioned tables can be captured", name, kind),
 				"capture the underlying tables instead, or remove the rule from the config file")})
@@ -104,16 +100,29 @@ func (pb *Publisher) FindMissingConfiguredTables(ctx context.Context, conn *pgx.
 	return found, nil
 }
 
-const relationKindSQL = `SELECT coalesce((SELECT CASE c.relkind WHEN 'v' THEN 'a view' WHEN 'm' THEN 'a materialized view'
-		WHEN 'f' THEN 'a foreign table' WHEN 'S' THEN 'a sequence' ELSE '' END
+const describeRelationSQL = `SELECT CASE c.relkind WHEN 'v' THEN 'a view' WHEN 'm' THEN 'a materialized view'
+		WHEN 'f' THEN 'a foreign table' WHEN 'S' THEN 'a sequence' ELSE '' END,
+		coalesce(rn.nspname, ''), coalesce(r.relname, '')
 	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
-	WHERE n.nspname = $1 AND c.relname = $2 LIMIT 1), '')`
+	LEFT JOIN pg_class r ON c.relispartition AND r.oid = pg_partition_root(c.oid) AND r.relkind = 'p'
+	LEFT JOIN pg_namespace rn ON rn.oid = r.relnamespace
+	WHERE n.nspname = $1 AND c.relname = $2`
 
-// nonTableRelationKind returns the kind of the relation with that name if it is not a table, else
-// "".
-func nonTableRelationKind(ctx context.Context, conn *pgx.Conn, name string) (string, error) {
+// describeRelation returns the kind of a relation that is not a table, and the root table of a
+// partition. Either is "" if it does not apply.
+func describeRelation(ctx context.Context, conn *pgx.Conn, name string) (kind, root string, _ error) {
 	schema, short := source.SplitName(name)
-	return server.QueryValue[string](ctx, conn, "looking for "+name, relationKindSQL, schema, short)
+
+	var rootSchema string
+	err := conn.QueryRow(ctx, describeRelationSQL, schema, short).Scan(&kind, &rootSchema, &root)
+	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
+		return "", "", server.Classify(err, "looking for "+name)
+	}
+
+	if root != "" {
+		root = source.FullName(rootSchema, root)
+	}
+	return kind, root, nil
 }
 
 // tablesToPublishBeforeSlot returns the tables that must be in the publication before a new slot is

@@ -15,19 +15,23 @@ import (
 // ordered by name. Partitions are returned in their parent's Leaves, and are not passed to
 // captures. It runs a fixed number of queries, and locks no table.
 func List(ctx context.Context, conn *pgx.Conn, captures func(name string) bool) ([]Table, error) {
-	heaps, err := queryTablesOrPartitions(ctx, conn, tablesSQL+` ORDER BY n.nspname, c.relname`)
+	// The names come first, because they are cheap, and a database can have very many other tables.
+	type named struct {
+		OID         uint32
+		Schema, Rel string
+	}
+	all, err := server.Collect(ctx, conn, pgx.RowToStructByPos[named], namesSQL)
 	if err != nil {
 		return nil, server.Classify(err, "listing the tables")
 	}
 
-	var found []Table
-	for _, h := range heaps {
-		if captures(h.Name) {
-			found = append(found, Table{Relation: h.Relation})
+	var oids []uint32
+	for _, t := range all {
+		if captures(source.FullName(t.Schema, t.Rel)) {
+			oids = append(oids, t.OID)
 		}
 	}
-
-	return found, loadDefinitions(ctx, conn, found)
+	return ListByOID(ctx, conn, oids)
 }
 
 // ListByOID is like List, but its cost depends only on the given tables.
@@ -193,6 +197,7 @@ const UserTablesWhereSQL = `
 
 const (
 	fromUserTablesSQL = ` FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace` + UserTablesWhereSQL
+	namesSQL          = `SELECT c.oid, n.nspname, c.relname` + fromUserTablesSQL + ` ORDER BY 2, 3`
 	tablesSQL         = `SELECT c.oid, ` + relationColumnsSQL + anyColumnListSQL + fromUserTablesSQL
 	findTablesSQL     = `SELECT c.oid, ` + relationColumnsSQL + `false` + fromUserTablesSQL + byNameSQL
 )

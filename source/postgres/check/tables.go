@@ -28,7 +28,7 @@ func checkTableRules(ctx context.Context, c *checker) {
 		}
 	}
 
-	unmatched, err := c.publisher.FindMissingConfiguredTables(ctx, c.conn, c.tables)
+	unmatched, err := c.publisher.FindMissingConfiguredTables(ctx, c.conn, catalog.Names(c.tables))
 	if c.failed("T01", err) {
 		return
 	}

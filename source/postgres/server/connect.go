@@ -186,11 +186,14 @@ func Close(ctx context.Context, c interface{ Close(context.Context) error }) {
 // (heartbeats, publication changes) do not block while a synchronous standby is down. Startup
 // parameters cannot be used instead, because servers and poolers reject unknown ones.
 //
+// JIT is switched off, because a query on a large catalog takes longer to compile than to run.
+//
 // A server-wide default_transaction_read_only is left on: it is used to fence an old primary, or a
 // managed server with a full disk.
 const sessionSQL = `SELECT count(set_config(name, CASE name WHEN 'default_transaction_read_only' THEN 'off' WHEN 'synchronous_commit' THEN 'local'
 		WHEN 'client_connection_check_interval' THEN '5s' ELSE '0' END, false)) FROM pg_settings
 	WHERE name IN ('transaction_timeout', 'idle_session_timeout') AND setting <> '0'
+	   OR name = 'jit' AND setting = 'on'
 	   OR name = 'client_connection_check_interval' AND setting = '0' AND version() LIKE '%linux%'
 	   OR name = 'synchronous_commit' AND setting NOT IN ('off', 'local')
 	   OR name = 'default_transaction_read_only' AND setting = 'on' AND source IN ('global', 'database', 'user', 'database user')`
