@@ -21,7 +21,9 @@ type copier struct {
 	pages   [2]pageBuffer // one is read while the other is published
 	turns   int           // since the connection was opened
 	planned plannedTables
-	tenants tenantList
+
+	tenants    tenantList
+	tenantRows source.Batch // of one tenant, on their way into a page
 }
 
 const (

@@ -12,8 +12,13 @@ import (
 	"github.com/kafkasync/kafkasync/source/tenant"
 )
 
-// maxSkipped bounds Backfill.Skipped, and with it the size of a stored backfill.
-const maxSkipped = 200
+const (
+	// maxSkipped bounds Backfill.Skipped, and with it the size of a stored backfill.
+	maxSkipped = 200
+	// maxTenantsPageTime is how long a page collects tenants. It stays below maxRoundTrip, so that
+	// many quick queries do not count as one that burdens the database.
+	maxTenantsPageTime = maxRoundTrip / 2
+)
 
 // SkippedScope returns the tenants whose rows the backfill may lack; ok is false if there are none.
 func (b *Backfill) SkippedScope() (scope source.TenantScope, ok bool) {
@@ -53,10 +58,49 @@ func (c *copier) tenantsOf(bf *Backfill) []string {
 	return c.tenants.names
 }
 
-// nextOfTenants reads a page of one tenant's table. It skips the tenants that cannot be read, so
-// that they hold up no other.
+// nextOfTenants fills a page with the rows of one tenant after the other. With a page of its own,
+// each small tenant would cost a request to Kafka and, in each partition, one to the store's target.
 func (c *copier) nextOfTenants(ctx context.Context, bf *Backfill, page source.Page, batch *source.Batch) (source.Progress, error) {
 	names := c.tenantsOf(bf)
+	began := time.Now()
+	all := source.Progress{Total: -1}
+	batch.Reset()
+
+	for {
+		one, err := c.nextOfReadableTenant(ctx, bf, names, page, &c.tenantRows)
+		if err != nil {
+			return source.Progress{}, err
+		}
+		copyRows(batch, c.tenantRows.Changes)
+
+		all.Read += one.Read
+		all.Took += one.Took
+		all.Last, all.More = one.Last, one.More
+
+		page.After = one.Last
+		page.Limit -= one.Read
+		if !one.More || page.Limit <= 0 || batch.IsFull() || time.Since(began) >= maxTenantsPageTime {
+			return all, nil
+		}
+	}
+}
+
+// copyRows appends rows to a batch, which then owns their memory.
+func copyRows(to *source.Batch, rows []source.Change) {
+	for _, row := range rows {
+		values := to.AllocRow(len(row.New))
+		for i, v := range row.New {
+			values[i] = source.Value{Kind: v.Kind, Bytes: to.CopyToArena(v.Bytes)}
+		}
+
+		row.New = values
+		to.Changes = append(to.Changes, row)
+	}
+}
+
+// nextOfReadableTenant reads a page of one tenant's table. It skips the tenants that cannot be read,
+// so that they hold up no other.
+func (c *copier) nextOfReadableTenant(ctx context.Context, bf *Backfill, names []string, page source.Page, batch *source.Batch) (source.Progress, error) {
 	_, table := source.SplitName(bf.Table)
 	failure := error(&kafkasync.Fault{Class: kafkasync.Wait, What: "no tenant's table " + table + " is captured"})
 
