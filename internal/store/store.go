@@ -134,6 +134,10 @@ func (s *Store) Run(ctx context.Context) error {
 	defer tasks.Wait()
 	tasks.Go(func() { s.runChecksUnlessPaused(ctx) })
 	tasks.Go(func() { s.serveExplainRequests(ctx) })
+	if s.cfg.Definition.Tenants != nil {
+		tasks.Go(func() { s.repeatTask(ctx, "check releases", afterReport, s.requireTenantSupport) })
+	}
+
 	var reported time.Time // when the leader last counted this process as alive
 	s.repeatTask(ctx, "report", time.Millisecond, func(ctx context.Context) error {
 		answer, err := s.leader.Poll(ctx)
@@ -223,7 +227,7 @@ func (s *Store) populateStatusReport(r *record.Report) {
 	if s.cfg.DroppedLogLines != nil {
 		r.DroppedLogLines = s.cfg.DroppedLogLines()
 	}
-	lastError := s.requireTenantSupport()
+	var lastError error
 	consumerErrs := map[string]error{}
 	for _, name := range slices.Sorted(maps.Keys(s.generations)) {
 		progress, err := s.generations[name].progress()

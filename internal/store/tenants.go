@@ -53,8 +53,8 @@ func (a *analyzer) takeCensus(ctx context.Context, reader *tenant.Reader, known 
 }
 
 // requireTenantSupport returns an error while the leader would drop the store's tenants.
-func (s *Store) requireTenantSupport() error {
-	if answer := s.leader.CachedState(); s.cfg.Definition.Tenants == nil || answer.KnowsTenants || answer.Now.IsZero() {
+func (s *Store) requireTenantSupport(context.Context) error {
+	if answer := s.leader.CachedState(); answer.KnowsTenants || answer.Now.IsZero() {
 		return nil
 	}
 	return &kafkasync.Fault{Class: kafkasync.Wait, What: "a node runs a release that does not support tenants", Fix: "upgrade all nodes"}

@@ -1,0 +1,81 @@
+package e2e_test
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
+)
+
+// An old leader would read the store's record without its tenants.
+func TestUpgrade_StoreWithTenantsStartsOnceAllNodesAreUpgraded(t *testing.T) {
+	tier.Set(t, tier.Soak)
+	t.Parallel()
+	db := newTenantDB(t, "postgres")
+	db.create("t_a", "a")
+	db.create("t_b", "b")
+	target := newTenantCache(t, db)
+
+	pipeline := fmt.Sprintf("- {name: %s, source: {postgres: {url: %q}}, tables: [{match: shared.currencies, topic: %s}]}", db.role, db.url, devtest.Topic(t))
+	c := newTestCluster(t, raced, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 2}", devtest.Kafka(t).Brokers()), pipeline)
+	program := c.sites["a"].binary
+	for _, s := range c.sites {
+		s.binary = release(t, lastRelease)
+	}
+	c.start(t, nodeIDs...)
+	c.awaitHealthy(t)
+
+	c.text += storesSection("{match: 't_*'}", tenantQuery, target.entry)
+	upgrade := func(id string) {
+		c.terminate(t, id)
+		c.sites[id].binary = program
+		c.rewrite(t, id, pipeline)
+		c.start(t, id)
+		c.awaitHealthy(t)
+	}
+
+	startStores := func() process {
+		return launch(t, "kafkasync stores", c.sites["a"].prepare(context.WithoutCancel(t.Context()), "stores"))
+	}
+
+	// Each step has a new process, which has heard only from the leader of that step.
+	waits := func(step string) {
+		p := startStores()
+		defer p.kill(t)
+
+		eventually(t, time.Minute, func() string {
+			return contains(step, p.Log(), "a node runs a release that does not support tenants")
+		})
+		if docs, err := target.read(t.Context()); err != nil || len(docs) > 0 {
+			t.Fatalf("%s: got %d documents and %v, want none", step, len(docs), err)
+		}
+	}
+
+	// A node that stops hands over its leadership.
+	upgrade("a")
+	for c.leader(t) == "a" {
+		upgrade("a")
+	}
+	waits("under an old leader")
+
+	upgrade("b")
+	c.terminate(t, "c")
+	c.leader(t)
+	c.start(t, "c")
+	c.awaitHealthy(t)
+	waits("beside an old follower")
+
+	startStores()
+	upgrade("c")
+	db.exec("t_b", "UPDATE $.categories SET name = 'b changed'")
+	c.any().mustRun(t, "store", "wait", "products", "--timeout", "100s", "--strict")
+
+	got, err := target.read(t.Context())
+	must(t, err)
+	if problem := got.diff(db.documents("t_a", "t_b")); problem != "" {
+		t.Error(problem)
+	}
+}
