@@ -170,7 +170,11 @@ func TestCheck_RejectsStandbyAndFindsPrimary(t *testing.T) {
 	}
 	at := strings.Index(alone, "@") + 1
 	p.cfg.URL = fmt.Sprintf("%s%s:%d,%s?target_session_attrs=read-write", alone[:at], cfg.Host, cfg.Port, alone[at:])
-	if all := p.problems(t); len(all) != 1 || !strings.HasPrefix(all[0].ID, "P2") || !strings.Contains(all[0].What, fmt.Sprint(cfg.Port)) {
+	all := p.problems(t)
+	if len(all) > 0 && strings.HasPrefix(all[0].What, "synchronized_standby_slots is empty") { // since Postgres 17
+		all = all[1:]
+	}
+	if len(all) != 1 || !strings.HasPrefix(all[0].ID, "P2") || !strings.Contains(all[0].What, fmt.Sprint(cfg.Port)) {
 		t.Errorf("got %+v, want nothing but that the standby is not ready for a failover", all)
 	}
 	p.cfg.URL = fmt.Sprintf("postgres://postgres@%s:%d/postgres?target_session_attrs=read-write", cfg.Host, cfg.Port)
