@@ -204,6 +204,9 @@ func TestBench_RunsEndToEnd(t *testing.T) {
 			"| | kafkasync | edits | `kafka: embedded` | `delay: 10s` | two joins | `_bulk` alone | the database alone | PGSync 7.3 |",
 			"| " + categoryTime + " | ",
 		}},
+		{"before", "-rest 0 -only commit,indexers -rows 3000 -txs 0 -products 200 -rounds 1 -before " + binary, []string{
+			"\n| " + earlierLabel + " | ", "| | kafkasync | " + earlierLabel + " |",
+		}},
 		{"cluster", "-rest 0 -only cluster -cluster one,statement -cluster-for 1s -cluster-delay 1s -statement 3000 -sasl-ssl -rounds 1", []string{
 			"| `one` | 1 | 500 | ", " rows/s | ", "delay messages from ", " times the rows/s |",
 		}},

@@ -20,11 +20,11 @@ const partBusy = "busy"
 
 // busyOptions holds the flags of the part busy.
 type busyOptions struct {
-	cases, before string
-	lasts         time.Duration
-	factor        float64
-	stores        int
-	table, kafka  bool
+	cases        string
+	lasts        time.Duration
+	factor       float64
+	stores       int
+	table, kafka bool
 }
 
 func (o *busyOptions) addFlags(flags *flag.FlagSet) {
@@ -34,7 +34,6 @@ func (o *busyOptions) addFlags(flags *flag.FlagSet) {
 	flags.IntVar(&o.stores, "busy-stores", 1, "the `number` of stores with the same query")
 	flags.BoolVar(&o.table, "busy-table", false, "write to a Postgres table instead of OpenSearch")
 	flags.BoolVar(&o.kafka, "busy-kafka", false, "use Kafka instead of the embedded broker")
-	flags.StringVar(&o.before, "busy-before", "", "also run each case with this earlier kafkasync `program`")
 }
 
 func (o *busyOptions) validate() error {
@@ -62,7 +61,7 @@ func (b *bench) compareBusyCases(ctx context.Context, engine *devstack.OpenSearc
 	var report, singles strings.Builder
 	fmt.Fprintf(&report, busyHeader, b.o.products, o.lasts)
 	for name := range strings.SplitSeq(o.cases, ",") {
-		for _, side := range [][2]string{{b.binary, ""}, {o.before, ", before"}} {
+		for _, side := range [][2]string{{b.binary, ""}, {b.o.before, ", before"}} {
 			if side[0] == "" {
 				continue
 			}

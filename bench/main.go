@@ -37,7 +37,7 @@ type options struct {
 	shares                  string // comma-separated values of background_share
 	manySizes, restartSizes string // comma-separated STORESxROWS
 	brokers                 string // comma-separated: kafka, embedded
-	out, binary             string
+	out, binary, before     string
 	command                 string // the command line, for the report
 	busy                    busyOptions
 	cluster                 clusterOptions
@@ -79,9 +79,10 @@ func parseFlags(args []string, out io.Writer) (options, error) {
 	flags.StringVar(&o.manySizes, "many", "40x2000,200x20", "the `sizes` of the part "+partMany+", as STORESxROWS with commas between")
 	flags.StringVar(&o.restartSizes, "restarts", "40x2000", "the `sizes` of the part "+partRestarts+", like -many")
 	flags.StringVar(&o.brokers, "brokers", "kafka,embedded", "the `brokers` of the parts "+partMany+" and "+partRestarts)
-	flags.StringVar(&o.peer, "peer", "", "measure another `program` too: "+peerDebezium+" in the parts commit, latency and cluster, "+peerPGSync+" in stores")
+	flags.StringVar(&o.peer, "peer", "", "measure another `program` too: "+peerDebezium+" in the parts commit, latency and cluster, "+peerPGSync+" in stores and indexers")
 	flags.StringVar(&o.out, "out", "bench/out/result.md", "write the result into this `file` as well; \"\": nowhere")
 	flags.StringVar(&o.binary, "binary", "", "measure this kafkasync `program` instead of one built now")
+	flags.StringVar(&o.before, "before", "", "measure this earlier kafkasync `program` too, in the parts commit, latency, stores, indexers and busy")
 	flags.IntVar(&o.statementRows, "statement", 500_000, "`rows` of the large statement in the parts "+partCluster+" and "+partDelays)
 	flags.IntVar(&o.gapRows, "gap-rows", 20_000_000, "`rows` of all tables in the part "+partGap+", which runs only if -only names it")
 	flags.IntVar(&o.missed, "missed", 10_000, "`changes` that are missed in the part "+partGap)
@@ -133,8 +134,8 @@ func (o options) validate() error {
 		return fmt.Errorf("-peer is %q: want %s or %s", o.peer, peerDebezium, peerPGSync)
 	case o.peer == peerDebezium && !o.shouldRunBenchmark(partCommit) && !o.shouldRunBenchmark(partLatency) && !o.shouldRunBenchmark(partCluster):
 		return fmt.Errorf("-peer is measured in the parts %s, %s and %s: want one of them in -only", partCommit, partLatency, partCluster)
-	case o.peer == peerPGSync && !o.shouldRunBenchmark(partStores):
-		return fmt.Errorf("-peer is measured in the part %s: want it in -only, on Postgres and with -products", partStores)
+	case o.peer == peerPGSync && !o.shouldRunBenchmark(partStores) && !o.shouldRunBenchmark(partIndexers):
+		return fmt.Errorf("-peer is measured in the parts %s and %s: want one of them in -only, on Postgres and with -products", partStores, partIndexers)
 	case o.only != "" && slices.ContainsFunc(strings.Split(o.only, ","), func(name string) bool { return !o.shouldRunBenchmark(name) }):
 		return fmt.Errorf("-only is %s: want of %s, and a source and sizes that leave none of them out", o.only, strings.Join(benchmarkNames(), ", "))
 	}

@@ -35,7 +35,7 @@ func benchmarkNames() []string {
 	for _, p := range pipelineBenchmarks() {
 		names = append(names, p.name)
 	}
-	return append(names, partCluster, partDelays, partStores, partTable, partEdits, partBackground, partEmbeddings, partMany, partRestarts, partTenants, partBusy, partReindex, partGap, partOvertake)
+	return append(names, partCluster, partDelays, partStores, partTable, partIndexers, partEdits, partBackground, partEmbeddings, partMany, partRestarts, partTenants, partBusy, partReindex, partGap, partOvertake)
 }
 
 // selectedBenchmarks returns the per-round benchmarks that the command-line flags do not exclude.
@@ -67,7 +67,7 @@ func (o options) shouldRunBenchmark(name string) bool {
 	if name == partBusy && o.busy.lasts == 0 {
 		return false
 	}
-	if slices.Contains([]string{partStores, partTable, partEdits, partBackground, partEmbeddings, partMany, partRestarts, partTenants, partBusy, partReindex, partOvertake}, name) {
+	if slices.Contains([]string{partStores, partTable, partIndexers, partEdits, partBackground, partEmbeddings, partMany, partRestarts, partTenants, partBusy, partReindex, partOvertake}, name) {
 		return o.isSelectedByFlag(name) && (name != partBackground && name != partEmbeddings || o.only != "") && o.products > 0 && o.source == "postgres"
 	}
 	return slices.ContainsFunc(o.selectedBenchmarks(), func(p benchmarkPart) bool { return p.name == name })
@@ -81,7 +81,7 @@ func (o options) needsOpenSearch() bool {
 // shouldBenchmarkIndexers reports whether the flags select a benchmark of a single store (an index
 // or table that is kept in sync with a query).
 func (o options) shouldBenchmarkIndexers() bool {
-	return o.shouldRunBenchmark(partStores) || o.shouldRunBenchmark(partEdits) || o.shouldRunBenchmark(partBackground) || o.shouldRunBenchmark(partEmbeddings)
+	return slices.ContainsFunc([]string{partStores, partIndexers, partEdits, partBackground, partEmbeddings}, o.shouldRunBenchmark)
 }
 
 // measureAllAndReport runs all selected benchmarks and returns the report.

@@ -59,6 +59,21 @@ func (b *bench) buildKafkasync(ctx context.Context) (binary string, err error) {
 	return binary, nil
 }
 
+// earlierLabel names the program of -before in the report.
+const earlierLabel = "the earlier kafkasync"
+
+// withEarlierProgram returns a copy of b that starts the program of -before. The two share the
+// servers, and take turns on one data directory.
+func (b *bench) withEarlierProgram() *bench {
+	node := *b.program
+	node.binary = b.o.before
+
+	earlier := *b
+	earlier.binary = b.o.before
+	earlier.program = &node
+	return &earlier
+}
+
 // writeNodeConfig writes the config file of a node with its own data directory and pipeline.
 // childTable names a child table whose changes republish the parent row in products, or is "" for
 // none.

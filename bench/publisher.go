@@ -25,6 +25,9 @@ type publisherRun struct {
 // publishers returns the programs that are compared, kafkasync first.
 func (b *bench) publishers() []publisher {
 	all := []publisher{{ours, b.startKafkasync}}
+	if b.o.before != "" {
+		all = append(all, publisher{earlierLabel, b.withEarlierProgram().startKafkasync})
+	}
 	if b.o.peer == peerDebezium {
 		all = append(all, b.debeziumPublisher(false), b.debeziumPublisher(true))
 	}

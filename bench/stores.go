@@ -23,6 +23,10 @@ const partStores = "stores"
 // updates during a bulk UPDATE and a reindex. It is quick enough for millions of products.
 const partEdits = "edits"
 
+// partIndexers names the subset of the "stores" benchmark that compares kafkasync with the programs
+// of -before and -peer.
+const partIndexers = "indexers"
+
 // minProducts is the lowest product count at which every category has a product and the latency
 // measurement has enough samples.
 const minProducts = 200
@@ -102,9 +106,27 @@ func (b *bench) storeScenarios() []scenario {
 	if b.o.shouldRunBenchmark(partEmbeddings) {
 		return b.embeddingScenarios()
 	}
-	if !b.o.shouldRunBenchmark(partStores) {
-		return []scenario{edits}
+
+	var others []scenario
+	if b.o.before != "" {
+		earlier := b.withEarlierProgram().kafkasyncStarter(storeSetup{delay: longDelay})
+		others = append(others, scenario{earlierLabel, b.newIndexerMeasurement(earlier, changes...)})
 	}
+	if b.o.peer == peerPGSync {
+		others = append(others, scenario{"PGSync 7.3", b.newIndexerMeasurement(b.startPGSync, changes...)})
+	}
+
+	if !b.o.shouldRunBenchmark(partStores) {
+		var sides []scenario
+		if b.o.shouldRunBenchmark(partIndexers) {
+			sides = append([]scenario{{"kafkasync", b.newIndexerMeasurement(plain, changes...)}}, others...)
+		}
+		if b.o.shouldRunBenchmark(partEdits) {
+			sides = append(sides, edits)
+		}
+		return sides
+	}
+
 	sides := []scenario{
 		{"kafkasync", b.newIndexerMeasurement(plain, slices.Concat([]measureStep{(*shop).measureStoreVerifyCommand}, changes, operations)...)},
 		edits,
@@ -114,10 +136,7 @@ func (b *bench) storeScenarios() []scenario {
 		{"`_bulk` alone", b.measureBulkAPIBaseline},
 		{"the database alone", b.measureDatabaseBaseline},
 	}
-	if b.o.peer == peerPGSync {
-		sides = append(sides, scenario{"PGSync 7.3", b.newIndexerMeasurement(b.startPGSync, changes...)})
-	}
-	return sides
+	return append(sides, others...)
 }
 
 // runOpenSearchBenchmarks starts OpenSearch, runs the selected benchmarks that need it, and returns
