@@ -26,12 +26,17 @@ func List(ctx context.Context, conn *pgx.Conn, captures func(name string) bool) 
 	}
 
 	var oids []uint32
+	wanted := map[string]bool{}
 	for _, t := range all {
-		if captures(source.FullName(t.Schema, t.Rel)) {
+		if name := source.FullName(t.Schema, t.Rel); captures(name) {
 			oids = append(oids, t.OID)
+			wanted[name] = true
 		}
 	}
-	return ListByOID(ctx, conn, oids)
+
+	// A table may be renamed between the two queries.
+	found, err := ListByOID(ctx, conn, oids)
+	return slicesx.Filter(found, func(t Table) bool { return wanted[t.Name] }), err
 }
 
 // ListByOID is like List, but its cost depends only on the given tables.
