@@ -11,6 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/internal/store/write"
+	"github.com/kafkasync/kafkasync/source/tenant"
 )
 
 // vectorizer counts and completes the documents of a generation that wait for a vector.
@@ -54,21 +55,37 @@ func (v *vectorizer) checkEmbeddingProviders(ctx context.Context, answer *record
 	return v.gen.target.Embedder.CheckProvidersAndSaveUsage(ctx, v.gen.leader)
 }
 
+// maxListedVectors is the most documents that a search index lists in one response.
+const maxListedVectors = 10_000
+
 // listDocsAwaitingEmbedding returns the IDs of up to limit documents whose embeddings are not
 // computed yet. It stores the total number of such documents in v.pendingVectors.
+//
+// The documents of failing tenants do not count. They cannot be loaded, and a target may list them
+// first every time.
 func (v *vectorizer) listDocsAwaitingEmbedding(ctx context.Context, limit int) ([]string, error) {
 	reader, ok := v.gen.target.Reader.(target.VectorReader)
 	if !ok || len(v.embeddingSettings()) == 0 {
 		return nil, nil
 	}
+
+	tenants := &v.gen.cachedRaftState().Tenants
+	asked := limit
+	if len(tenants.Failing) > 0 {
+		asked = maxListedVectors
+	}
+
 	v.countingVectors.Lock()
 	defer v.countingVectors.Unlock()
-	ids, total, err := reader.ListDocsAwaitingEmbedding(ctx, v.gen.name, limit)
+	ids, total, err := reader.ListDocsAwaitingEmbedding(ctx, v.gen.name, asked)
 	if err != nil {
 		return nil, fmt.Errorf("listing the documents that wait for a vector: %w", err)
 	}
-	v.pendingVectors.Store(total)
-	return ids, nil
+
+	listed := len(ids)
+	ids = slices.DeleteFunc(ids, func(id string) bool { return tenants.IsFailing(tenant.Of(id)) })
+	v.pendingVectors.Store(total - int64(listed-len(ids)))
+	return ids[:min(len(ids), limit)], nil
 }
 
 func (v *vectorizer) updatePendingVectorCount(ctx context.Context, _ *record.Answer, known *record.Generation) error {

@@ -2,6 +2,8 @@ package store
 
 import (
 	"context"
+	"fmt"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -53,6 +55,46 @@ func TestPendingVectors_AwaitBacklogOnlyForNewVersion(t *testing.T) {
 		gen.vectors.pendingVectors.Store(5000)
 		if err := gen.vectors.embedPendingDocuments(t.Context(), nil, &record.Generation{Stage: record.Sent}); err != nil || waits != 2 || r.CountDifferences() > 0 {
 			t.Errorf("got %v, %d waits and %d pending documents, want all done after 2", err, waits, r.CountDifferences())
+		}
+	})
+}
+
+// pendingIDs is a target that always lists its pending documents in the same order.
+type pendingIDs struct {
+	pendingVectors
+
+	ids []string
+}
+
+func (p pendingIDs) ListDocsAwaitingEmbedding(_ context.Context, _ string, limit int) ([]string, int64, error) {
+	return slices.Clone(p.ids[:min(len(p.ids), limit)]), int64(len(p.ids)), nil
+}
+
+func TestPendingVectors_OfFailingTenantHoldUpNoOthers(t *testing.T) {
+	withFixture(t, 1, func(t *testing.T, r *fixture) {
+		r.Record.Served.Tenants.Failing = []string{"a"}
+		r.nextReport()
+
+		dest := &pendingIDs{pendingVectors: pendingVectors{fixture: r}}
+		for i := range 2000 {
+			dest.ids = append(dest.ids, fmt.Sprintf(`["a",%d]`, i))
+		}
+		dest.ids = append(dest.ids, `["b",1]`)
+
+		s := r.generation.store
+		s.cfg.Target.Reader, s.cfg.Target.Embedder, s.cfg.Definition.Embeds = dest, dest, []record.Embed{{}}
+		v := newGeneration(s, r.Record.Served, func() {}).vectors
+
+		if ids, err := v.listDocsAwaitingEmbedding(t.Context(), 1000); err != nil || !slices.Equal(ids, dest.ids[2000:]) || v.pendingVectors.Load() != 1 {
+			t.Errorf("got %d IDs of %d, and %v, want only that of the tenant b", len(ids), v.pendingVectors.Load(), err)
+		}
+
+		dest.ids = dest.ids[:2000]
+		if err := v.recountDocsAwaitingEmbedding(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if waiting, err := v.hasDocsAwaitingEmbedding(t.Context()); waiting || err != nil {
+			t.Errorf("got %t and %v, want the index to go live", waiting, err)
 		}
 	})
 }
