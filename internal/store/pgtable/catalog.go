@@ -30,6 +30,8 @@ type column struct {
 	Generated string
 	KeyOrder  int    // the 1-based position in the primary key; 0 for other columns
 	Equals    string // the equality operator of the primary key's index
+	// Folds is set if the column's collation takes some different texts for equal.
+	Folds bool
 }
 
 // columnsSQL avoids to_regclass, which needs a privilege on the table's schema.
@@ -41,7 +43,8 @@ const columnsSQL = `WITH RECURSIVE target AS (
 		SELECT attnum, typbasetype, typtypmod FROM typed JOIN pg_type t ON t.oid = type AND typtype = 'd')
 	SELECT attname, t.oid, format_type(t.oid, typmod), format_type(t.oid, -1), typcategory::text,
 		attnotnull AND NOT atthasdef AND attidentity = '', CASE attidentity WHEN 'a' THEN 'a' ELSE attgenerated::text END,
-		coalesce(k.n, 0), coalesce('OPERATOR(' || o.opcnamespace::regnamespace || '.=)', '')
+		coalesce(k.n, 0), coalesce('OPERATOR(' || o.opcnamespace::regnamespace || '.=)', ''),
+		EXISTS (SELECT FROM pg_collation WHERE oid = attcollation AND NOT collisdeterministic)
 	FROM typed JOIN pg_type t ON t.oid = type AND typtype <> 'd'
 	JOIN pg_attribute a ON attrelid = (TABLE target) AND a.attnum = typed.attnum
 	LEFT JOIN (pg_index i CROSS JOIN unnest(i.indkey::int2[], i.indclass::oid[]) WITH ORDINALITY k (attnum, class, n)

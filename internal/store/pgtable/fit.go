@@ -59,7 +59,12 @@ func (t *tableTarget) schemaMismatchError(ctx context.Context, what string) erro
 	if _, err := t.checkSchema(ctx); err != nil {
 		return err
 	}
-	return &kafkasync.Fault{Class: kafkasync.Wait, What: what, Fix: target.FixReindexing}
+
+	fix := target.FixReindexing
+	if t.cfg.Tenants { // checkSchema knows only the columns of most tenants
+		fix = "if a migration has given only some tenants the column, add it to the table; otherwise " + fix
+	}
+	return &kafkasync.Fault{Class: kafkasync.Wait, What: what, Fix: fix}
 }
 
 // schemaProblems collects what is wrong with the table, and the statements that fix it.
@@ -219,7 +224,7 @@ func (t *tableTarget) checkTableFitsQuery(ctx context.Context, conn *session, p 
 	err = t.findConflictingConstraints(ctx, conn, p, a.Table, table, query)
 	for _, c := range table {
 		if name, at := quoteName(c.Name), slices.Index(generation.Columns, c.Name); at >= 0 {
-			t.checkColumn(p, a, c, query[at].SQLType)
+			t.checkColumn(p, a, c, query[at])
 		} else if c.Required {
 			p.add("column "+name+" needs a value, but the query does not return the column", "%s ALTER COLUMN %s DROP NOT NULL", alter, name)
 		}
@@ -231,9 +236,9 @@ func (t *tableTarget) checkTableFitsQuery(ctx context.Context, conn *session, p 
 	return t.newColumnLayout(generation, table), err
 }
 
-// checkColumn checks that the store can write values of sqlType to column c.
-func (t *tableTarget) checkColumn(p *schemaProblems, a rolePrivileges, c column, sqlType string) {
-	alter, name := "ALTER TABLE "+t.table, quoteName(c.Name)
+// checkColumn checks that the store can write the values of the query's column q to column c.
+func (t *tableTarget) checkColumn(p *schemaProblems, a rolePrivileges, c column, q source.ResultColumn) {
+	alter, name, sqlType := "ALTER TABLE "+t.table, quoteName(c.Name), q.SQLType
 	switch what := "column " + name + " is generated, but the query returns the column"; c.Generated {
 	case "a":
 		p.add(what, "%s ALTER COLUMN %s DROP IDENTITY", alter, name)
@@ -244,6 +249,10 @@ func (t *tableTarget) checkColumn(p *schemaProblems, a rolePrivileges, c column,
 		return
 	}
 	switch {
+	case q.Tenant && (c.Folds || c.Unlimited != "text" && c.Unlimited != "character varying"):
+		// In a citext column, the rows of the tenants Acme and acme would overwrite each other.
+		p.add("column "+name+" must be of the type text with a deterministic collation, or it could take two tenants for one",
+			`%s ALTER COLUMN %s TYPE text COLLATE "default"`, alter, name)
 	case t.canStoreVector(c, sqlType):
 	case slices.Contains(t.cfg.Vectors, c.Name) && c.Type != "text":
 		p.add(fmt.Sprintf("column %s has the type %s, but embed needs %s", name, c.Type, sqlType),

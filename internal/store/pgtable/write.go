@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/tenant"
 )
 
 // writeBody is the body of the PL/pgSQL function that writes a batch of documents. $1 names the
@@ -202,9 +203,12 @@ func (t *tableTarget) batchArgs(l *columnLayout, docs []target.Document) ([]any,
 // Write implements target.Writer.
 func (t *tableTarget) Write(ctx context.Context, generation string, docs []target.Document) (map[string]error, error) {
 	l, err := t.cachedLayout(ctx, generation)
-	if at := slices.IndexFunc(docs, func(d target.Document) bool { return d.Body != nil }); err == nil && at >= 0 {
-		l, err = t.registerNewDocumentFields(ctx, l, generation, bodyWithVectors(&docs[at]))
+	for _, d := range t.sampleDocuments(docs) {
+		if err == nil {
+			l, err = t.registerNewDocumentFields(ctx, l, generation, bodyWithVectors(d))
+		}
 	}
+
 	rejected, blame := map[string]error{}, columnFinder{t: t}
 	if err == nil {
 		err = t.runIsolatingBadRows(ctx, l, docs, func(l *columnLayout, docs []target.Document) error {
@@ -217,6 +221,24 @@ func (t *tableTarget) Write(ctx context.Context, generation string, docs []targe
 			})
 	}
 	return rejected, t.wrapWithRemedy("writing to", err)
+}
+
+// sampleDocuments returns documents that together have all fields of docs. One statement has loaded
+// those of a tenant, but with SELECT * each tenant may have other columns.
+func (t *tableTarget) sampleDocuments(docs []target.Document) (samples []*target.Document) {
+	sampled := map[string]bool{}
+	for i := range docs {
+		var owner string
+		if t.cfg.Tenants {
+			owner = tenant.Of(docs[i].ID)
+		}
+
+		if docs[i].Body != nil && !sampled[owner] {
+			sampled[owner] = true
+			samples = append(samples, &docs[i])
+		}
+	}
+	return samples
 }
 
 // callWriteFunction writes documents in one transaction.

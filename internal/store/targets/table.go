@@ -185,7 +185,7 @@ func postgresTargetKind() Kind {
 		Open: func(c Config, storeName string) (Opened, error) {
 			dest, err := pgtable.New(pgtable.Config{
 				URL: c.TextSetting("url"), Password: c.TextSetting("password"), AWSRegion: c.TextSetting("aws_iam_region"), Table: c.TextSetting("table"),
-				Columns: c.Columns, Keys: c.Keys, Vectors: c.Vectors, Chunks: c.Chunks,
+				Columns: c.Columns, Keys: c.Keys, Vectors: c.Vectors, Chunks: c.Chunks, Tenants: c.TenantField != "",
 			}, storeName)
 			schema, table, _ := source.ParseName(c.TextSetting("table"))
 			return Opened{Target: dest, Place: "table " + source.FullName(schema, table), Footprint: tableFootprint(c)}, err

@@ -1,0 +1,56 @@
+package pgtable_test
+
+import (
+	"context"
+	"strings"
+	"testing"
+
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
+	"github.com/kafkasync/kafkasync/internal/store/pgtable"
+	"github.com/kafkasync/kafkasync/internal/store/target"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+func openForTenants(t *testing.T, db database) target.Target {
+	t.Helper()
+	query := func(ctx context.Context) ([]source.ResultColumn, error) {
+		all, err := columns(2, "tenant", "text", "id", "integer")(ctx)
+		all[0].Tenant = true
+		return all, err
+	}
+	return open(t, pgtable.Config{URL: db.url, Table: "public.t", Columns: query, Tenants: true})
+}
+
+func TestTryWrite_RefusesColumnThatConfusesTenants(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	db := newDatabase(t)
+	db.exec("CREATE EXTENSION citext; CREATE COLLATION folds (provider = icu, locale = 'und-u-ks-level2', deterministic = false)")
+
+	for _, definition := range []string{"citext", "text COLLATE folds", "char(20)"} {
+		db.exec("DROP TABLE IF EXISTS t; CREATE TABLE t (tenant " + definition + ", id int, PRIMARY KEY (tenant, id))")
+		db.applyFix(openForTenants(t, db), "could take two tenants for one")
+	}
+
+	db.exec("DROP TABLE t; CREATE TABLE t (tenant varchar(63), id int, PRIMARY KEY (tenant, id))")
+	must(t, openForTenants(t, db).Writer.TryWrite(t.Context(), target.Document{}))
+}
+
+func TestWrite_PicksUpColumnOfOneTenant(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	db := newDatabase(t)
+	db.exec("CREATE TABLE t (tenant text, id int, PRIMARY KEY (tenant, id))")
+	p := products{db, openForTenants(t, db)}
+	must(t, p.Marker.Create(t.Context(), generation, target.Owner{}))
+
+	docs := []target.Document{
+		{ID: `["a",1]`, Version: 1, Body: []byte(`{"tenant":"a","id":"1"}`)},
+		{ID: `["b",1]`, Version: 1, Body: []byte(`{"tenant":"b","id":"1","price":"1.50"}`)},
+	}
+	if _, err := p.Writer.Write(t.Context(), generation, docs); err == nil || !strings.Contains(err.Error(), "only some tenants") {
+		t.Fatalf("got %v, want an error about the column of some tenants", err)
+	}
+
+	db.exec("ALTER TABLE t ADD price numeric")
+	p.write(docs...)
+	p.requireResult("SELECT price FROM t WHERE tenant = 'b'", "1.50")
+}
