@@ -45,6 +45,25 @@ func TestFaultLoop_StoresConvergeWithFreshSeeds(t *testing.T) {
 	}
 }
 
+// The random faults seldom kill a leader whose checkpoint is due while a lookup still runs.
+func TestFailover_RepeatsLookupThatWasRunning(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newFaultLoop(t, 1)
+		defer l.close()
+		defer l.stopProcesses()
+		l.begin()
+
+		l.db.lookups.set(func() (time.Duration, error) { return 5 * time.Second, nil })
+		l.db.Commit(sourcetest.Tx{{Kind: sourcetest.Update, Row: sourcetest.OrderLineRow(1, 1, "changed")}})
+		sleep(time.Second)
+
+		killed := killNode(l, l.leaderAsVictim()[0], nil)
+		l.db.lookups.set(usualLatency)
+		killed.end()
+		l.awaitConvergence()
+	})
+}
+
 // runFaultLoops strikes a new cluster with every kind of fault, once for each seed. The seed
 // decides the faults and the changes, but not the order in which goroutines run.
 func runFaultLoops(t *testing.T, seeds ...uint64) {
