@@ -181,10 +181,10 @@ clusters: ## Patroni, Galera, Group Replication, lost zones and secured servers;
 
 # Postgres 14 has no publication with row filters, column lists or whole schemas.
 SKIP_ON_POSTGRES_14 := TestFindPublication_ReadsFiltersAndColumnLists|TestCoverage_CapturesNewTableInPublishedSchema|/a_column_list|/a_row_filter|/a_publication_with_a_filter|/its_schema_is_published
-# conda-forge builds it without ICU.
-SKIP_ON_POSTGRES_14 := $(SKIP_ON_POSTGRES_14)|TestDescribe_ReportsPrimaryKeyAndTextFormatOfEachColumn
 # Its walsender goes on naming a detached partition after its former root: see docs/get-started/postgres.md.
 SKIP_ON_POSTGRES_14 := $(SKIP_ON_POSTGRES_14)|TestStream_ContinuesAfterPrimaryKeyOfTablePartitionChanges/detached
+# conda-forge builds Postgres 14 and 16 without ICU.
+SKIP_WITHOUT_ICU := TestDescribe_ReportsPrimaryKeyAndTextFormatOfEachColumn
 # From Postgres 17 on, a physical slot with our slot's name is also taken for a standby's slot.
 SKIP_ON_POSTGRES_17 := /a_physical_slot
 # Elastic's test distribution lacks the token filters of the manual's settings file.
@@ -192,8 +192,9 @@ SKIP_ON_ELASTICSEARCH := TestSettings_ExampleInManualWorks
 
 versions: export TEST_TIERS := $(EVERYDAY_TIERS),soak
 versions: ## Postgres 14 to 18, MySQL 8.0 and 8.4, MariaDB 11.8, Elasticsearch 7.17, 8.15 and 9.1
-	DEVTEST_POSTGRES=14 go test -count=1 -timeout 20m ./source/postgres/... -skip '$(SKIP_ON_POSTGRES_14)'
-	for v in 15 16; do DEVTEST_POSTGRES=$$v go test -count=1 -timeout 20m ./source/postgres/...; done
+	DEVTEST_POSTGRES=14 go test -count=1 -timeout 20m ./source/postgres/... -skip '$(SKIP_ON_POSTGRES_14)|$(SKIP_WITHOUT_ICU)'
+	DEVTEST_POSTGRES=15 go test -count=1 -timeout 20m ./source/postgres/...
+	DEVTEST_POSTGRES=16 go test -count=1 -timeout 20m ./source/postgres/... -skip $(SKIP_WITHOUT_ICU)
 	for v in 17 18; do DEVTEST_POSTGRES=$$v go test -count=1 -timeout 20m ./source/postgres/... -skip '$(SKIP_ON_POSTGRES_17)'; done
 	DEVTEST_MYSQL=8.0 DEVTEST_MARIADB=11.8 TEST_TIERS=smoke go test -count=1 ./source/mysql/...
 	DEVTEST_MYSQL=8.4 TEST_TIERS=smoke go test -count=1 ./source/mysql/...
