@@ -31,6 +31,13 @@ func TestChaos_DetectsPlantedBugs(t *testing.T) {
 		// a short run tries only the first; the tests of raftstate cover all of its bugs
 		bugs = bugs[:1]
 	}
+
+	signs := []string{
+		"LOST", "(ledger row: false", "EARLY", "and went back to", ": seq ", "the mirror of",
+		// A leader with an outdated checkpoint finds the slot further on: free, or held by a frozen leader.
+		"beyond the pipeline's checkpoint", "which is ahead of this pipeline",
+	}
+
 	for _, bug := range bugs {
 		t.Run(filepath.Base(bug), func(t *testing.T) {
 			// Run in a child process, so that the expected failure does not fail this test.
@@ -42,7 +49,7 @@ func TestChaos_DetectsPlantedBugs(t *testing.T) {
 			if !errors.As(err, &exit) {
 				t.Fatalf("got %v, want the run to fail:\n%s", err, out)
 			}
-			for _, sign := range []string{"LOST", "(ledger row: false", "EARLY", "and went back to", "beyond the pipeline's checkpoint", ": seq ", "the mirror of"} {
+			for _, sign := range signs {
 				if strings.Contains(string(out), sign) {
 					t.Logf("found by %q", sign)
 					return
