@@ -221,7 +221,7 @@ func mayImport() map[string][]string {
 		"internal/store/redis":     {".", "internal/lib/redial", "internal/store/target", "github.com/redis/go-redis/v9", "internal/lib/tlsclient", "internal/lib/renewed"},
 		"internal/store/redstream": {".", "internal/store/target", "internal/store/redis", "github.com/redis/go-redis/v9", "internal/lib/tlsclient"},
 		"internal/store/webhook":   {".", "internal/lib/proxy", "internal/lib/redial", "internal/store/target", "internal/lib/tlsclient", "internal/lib/renewed"},
-		"internal/store/pgtable":   {".", "internal/lib/redial", "internal/lib/slicesx", "source", "source/postgres/server", "source/postgres/pgoutput", "internal/datapath/route", "internal/store/target", "github.com/cespare/xxhash/v2", pgx},
+		"internal/store/pgtable":   {".", "internal/lib/redial", "internal/lib/slicesx", "source", "source/postgres/server", "source/postgres/pgoutput", "source/tenant", "internal/datapath/route", "internal/store/target", "github.com/cespare/xxhash/v2", pgx},
 		"internal/store/storetest": {"internal/store/target"},
 
 		// Copies the tables of the sources' type tests into Postgres targets.
