@@ -74,6 +74,22 @@ func (b *Batch) CopyToArena(p []byte) []byte {
 	return b.bytes[at:len(b.bytes):len(b.bytes)]
 }
 
+// CopyRow returns a copy of row, which is valid until Reset; nil stays nil.
+func (b *Batch) CopyRow(row []Value) []Value {
+	if row == nil {
+		return nil
+	}
+
+	copied := b.AllocRow(len(row))
+	for i := range row {
+		copied[i].Kind = row[i].Kind
+		if len(row[i].Bytes) > 0 {
+			copied[i].Bytes = b.CopyToArena(row[i].Bytes)
+		}
+	}
+	return copied
+}
+
 // A batch ends at whichever limit it reaches first. Kafka accepts about 100k messages per second,
 // so publishing a full batch takes well under the 200 ms between two checkpoints.
 const (

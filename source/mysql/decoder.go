@@ -292,8 +292,8 @@ func (dec *decoder) addChange(b *source.Batch, d *tableDefinition, old, row []so
 		c.Op = kafkasync.Deleted
 	}
 
-	c.Old = rows.Copy(b, old)
-	c.New = rows.Copy(b, row)
+	c.Old = b.CopyRow(old)
+	c.New = b.CopyRow(row)
 	if c.Op == kafkasync.Updated {
 		for i := range c.New {
 			if c.New[i].Kind == source.Absent {

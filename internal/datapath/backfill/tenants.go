@@ -71,7 +71,10 @@ func (c *copier) nextOfTenants(ctx context.Context, bf *Backfill, page source.Pa
 		if err != nil {
 			return source.Progress{}, err
 		}
-		copyRows(batch, c.tenantRows.Changes)
+		for _, row := range c.tenantRows.Changes {
+			row.New = batch.CopyRow(row.New)
+			batch.Changes = append(batch.Changes, row)
+		}
 
 		all.Read += one.Read
 		all.Took += one.Took
@@ -82,19 +85,6 @@ func (c *copier) nextOfTenants(ctx context.Context, bf *Backfill, page source.Pa
 		if !one.More || page.Limit <= 0 || batch.IsFull() || time.Since(began) >= maxTenantsPageTime {
 			return all, nil
 		}
-	}
-}
-
-// copyRows appends rows to a batch, which then owns their memory.
-func copyRows(to *source.Batch, rows []source.Change) {
-	for _, row := range rows {
-		values := to.AllocRow(len(row.New))
-		for i, v := range row.New {
-			values[i] = source.Value{Kind: v.Kind, Bytes: to.CopyToArena(v.Bytes)}
-		}
-
-		row.New = values
-		to.Changes = append(to.Changes, row)
 	}
 }
 

@@ -113,7 +113,7 @@ func (r *Reader) BuildRowWithZeroKey(ctx context.Context, table string, b *sourc
 			return fmt.Errorf("building a sample row of %s: %w", table, err)
 		}
 
-		b.Changes = append(b.Changes, source.Change{Table: p.table, Op: kafkasync.Refreshed, New: rows.Copy(b, row), Committed: time.Now()})
+		b.Changes = append(b.Changes, source.Change{Table: p.table, Op: kafkasync.Refreshed, New: b.CopyRow(row), Committed: time.Now()})
 		return nil
 	})
 }
@@ -237,7 +237,7 @@ func (r *Reader) fetchRows(ctx context.Context, p *readPlan, sql string, b *sour
 			return err
 		}
 
-		b.Changes = append(b.Changes, source.Change{Table: p.table, Op: kafkasync.Refreshed, New: rows.Copy(b, row), Committed: now})
+		b.Changes = append(b.Changes, source.Change{Table: p.table, Op: kafkasync.Refreshed, New: b.CopyRow(row), Committed: now})
 		return nil
 	})
 }

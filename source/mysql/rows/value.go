@@ -132,20 +132,3 @@ func binaryDecoder(width int) decoder {
 func wrongSizeError(name string, wire []byte, want int) error {
 	return fmt.Errorf("decoding a %s: the value has %d bytes instead of %d", name, len(wire), want)
 }
-
-// Copy copies a row into the memory of the batch; nil stays nil.
-func Copy(b *source.Batch, row []source.Value) []source.Value {
-	if row == nil {
-		return nil
-	}
-
-	copied := b.AllocRow(len(row))
-	for i := range row {
-		copied[i].Kind = row[i].Kind
-		if len(row[i].Bytes) > 0 {
-			copied[i].Bytes = b.CopyToArena(row[i].Bytes)
-		}
-	}
-
-	return copied
-}
