@@ -50,6 +50,21 @@ type combinedWrite struct {
 	err   error // set before done is closed
 }
 
+func (c *combinedWrite) include(d *pendingDoc) {
+	if same := c.byID[d.id]; same != nil { // the topic has gained partitions
+		same.version = max(same.version, d.version)
+	} else {
+		c.insert(new(*d))
+	}
+}
+
+// await returns the write's result. If ctx ends first, it aborts the write and waits for its end.
+func (c *combinedWrite) await(ctx context.Context) error {
+	defer context.AfterFunc(ctx, c.abort)()
+	<-c.done
+	return c.err
+}
+
 // errWriteAlone means that a combined write was given up, perhaps because of another partition.
 var errWriteAlone = errors.New("the documents cannot be written together with others")
 
@@ -86,10 +101,7 @@ func (h *Handler) writeCombined(ctx, waiting context.Context, writers write.Slot
 	if c == nil {
 		return err
 	}
-
-	defer context.AfterFunc(ctx, c.abort)()
-	<-c.done
-	return c.err
+	return c.await(ctx)
 }
 
 func (h *Handler) writeIfVisible(ctx context.Context, w *work) error {
@@ -145,11 +157,7 @@ func (c *combiner) combine(first *smallWrite, abort func()) *combinedWrite {
 
 		docs, commits := s.take()
 		for _, d := range docs {
-			if same := all.byID[d.id]; same != nil { // the topic has gained partitions
-				same.version = max(same.version, d.version)
-			} else {
-				all.insert(new(*d))
-			}
+			all.include(d)
 		}
 		all.commits = append(all.commits, commits...)
 

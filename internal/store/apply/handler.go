@@ -28,11 +28,12 @@ type Handler struct {
 	inFlight sync.Map
 	// truncating lets only one TRUNCATE message be applied at a time. Every partition delivers a
 	// copy of the message, and only the first copy has many documents to delete.
-	truncating sync.Mutex
-	smallTxns  overtake.Queues
-	combiner   combiner
-	recent     overtake.Recent
-	repeats    atomic.Pointer[pace.Account] // see repeatAccount
+	truncating  sync.Mutex
+	smallTxns   overtake.Queues
+	combiner    combiner
+	interleaver interleaver
+	recent      overtake.Recent
+	repeats     atomic.Pointer[pace.Account] // see repeatAccount
 }
 
 // Apply applies a batch of one partition, and the backlog behind it. The row's current state, not
@@ -134,7 +135,9 @@ func (h *Handler) mergeBacklog(ctx context.Context, w *work, batch []kafkasync.M
 	backfill := isBackfill(batch)
 	fetched := time.Now()
 	for ; lag > 0 && w.size < limit && time.Since(w.began) < maxMergeTime; lag = min(lag, w.cursor.Lag()) {
-		if backfill && len(w.docs) >= write.MaxKeys/2 { // a backfill repeats no document
+		// A backfill repeats no document, so only the interleaver gains from more than a load.
+		isStrand := len(w.docs) < strandDocs && h.isBackfillOfTenants(w.docs)
+		if backfill && !isStrand && len(w.docs) >= write.MaxKeys/2 {
 			break
 		}
 
@@ -150,7 +153,7 @@ func (h *Handler) mergeBacklog(ctx context.Context, w *work, batch []kafkasync.M
 			lag -= int64(len(more))
 			fetched = time.Now()
 			backfill = isBackfill(more)
-		} else if backfill || time.Since(fetched) > overtake.MaxWait || !wait.For(ctx, fetchPollInterval) {
+		} else if backfill && !isStrand || time.Since(fetched) > overtake.MaxWait || !wait.For(ctx, fetchPollInterval) {
 			break
 		}
 	}
@@ -159,8 +162,9 @@ func (h *Handler) mergeBacklog(ctx context.Context, w *work, batch []kafkasync.M
 
 // writePending writes all documents of w: first those that have not failed, oldest first.
 func (h *Handler) writePending(ctx context.Context, w *work) error {
-	if len(w.docs) > 0 && len(w.docs) <= pace.Small && !w.retry {
-		if err := h.writeSmall(ctx, w, w.docs); !errors.Is(err, errWriteAlone) {
+	isSmall := len(w.docs) > 0 && len(w.docs) <= pace.Small
+	if !w.retry && (isSmall || h.isBackfillOfTenants(w.docs)) {
+		if err := h.writeShared(ctx, w, w.docs); !errors.Is(err, errWriteAlone) {
 			return err
 		}
 	}
@@ -187,14 +191,20 @@ func (h *Handler) writePending(ctx context.Context, w *work) error {
 	return nil
 }
 
-// writeSmall writes a few documents of w together with those of other partitions.
-func (h *Handler) writeSmall(ctx context.Context, w *work, docs []*pendingDoc) error {
+// writeShared writes documents of w together with those of other partitions. They are few, or from
+// a backfill of tenants.
+func (h *Handler) writeShared(ctx context.Context, w *work, docs []*pendingDoc) (err error) {
 	if slices.ContainsFunc(docs, func(d *pendingDoc) bool { return h.cfg.Writer.IsFailing(d.id) }) {
 		return errWriteAlone
 	}
 
 	defer h.startOvertaking(ctx, w, docs)()
-	err := h.writeCombined(ctx, ctx, h.cfg.Slots, func() ([]*pendingDoc, []source.Commit) { return docs, w.commitsToAwait() })
+	if h.isBackfillOfTenants(docs) {
+		err = h.writeInterleaved(ctx, w, docs)
+	} else {
+		err = h.writeCombined(ctx, ctx, h.cfg.Slots, func() ([]*pendingDoc, []source.Commit) { return docs, w.commitsToAwait() })
+	}
+
 	if err == nil {
 		w.commits = nil
 		w.finish(docs, nil)
@@ -316,7 +326,7 @@ func (h *Handler) collectRepeats(ctx context.Context, w *work, batch []kafkasync
 			if !wait.For(ctx, fetchPollInterval) {
 				return context.Cause(ctx)
 			}
-		} else if err := h.writeSmall(ctx, w, edits); errors.Is(err, errWriteAlone) {
+		} else if err := h.writeShared(ctx, w, edits); errors.Is(err, errWriteAlone) {
 			break
 		} else if err != nil {
 			return err

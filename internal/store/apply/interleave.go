@@ -1,0 +1,149 @@
+package apply
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/internal/store/write"
+	"github.com/kafkasync/kafkasync/source/tenant"
+)
+
+// strandDocs is how much of its backlog a partition puts into a strand. Between two strands it
+// misses a few writes, and its rows of their tenants need extra queries, so strands must be long.
+const strandDocs = 3 * write.MaxKeys
+
+// interleaver puts the partitions' parts of a backfill back into the order in which they were read.
+// Kafka spreads a tenant's rows over all partitions, and a load needs one query for each of its
+// tenants. In their original order, a small tenant's rows cost one query, not one per partition.
+//
+// Each partition adds a strand. Until all of its strand is taken, its goroutine writes the oldest
+// documents of all strands. It then waits for the writes that have taken its own.
+type interleaver struct {
+	mu      sync.Mutex
+	strands []*strand
+}
+
+// strand holds one partition's documents. interleaver.mu guards its fields until it is removed.
+type strand struct {
+	docs []*pendingDoc    // not taken yet, oldest first
+	in   []*combinedWrite // the writes that have taken the others
+	wake func()           // is called when all are taken
+}
+
+// isBackfillOfTenants reports whether docs are from a backfill, and belong to several tenants.
+// A long merged backlog does not count, because a strand reports no progress until it is done.
+func (h *Handler) isBackfillOfTenants(docs []*pendingDoc) bool {
+	if h.cfg.Definition.Tenants == nil || len(docs) == 0 || len(docs) > strandDocs+write.MaxKeys {
+		return false
+	}
+
+	first, last := docs[0], docs[len(docs)-1]
+	return first.backfilled > 0 && last.backfilled > 0 && tenant.Of(first.id) != tenant.Of(last.id)
+}
+
+// writeInterleaved writes documents of w together with their neighbors in other partitions. If ctx
+// ends, it aborts the writes that have any of them, as writeCombined does.
+func (h *Handler) writeInterleaved(ctx context.Context, w *work, docs []*pendingDoc) error {
+	if err := h.cfg.Loader.AwaitVisible(ctx, w.commitsToAwait()); err != nil {
+		return err
+	}
+
+	waiting, wake := context.WithCancel(ctx)
+	defer wake()
+
+	own := &strand{docs: docs, wake: wake}
+	h.interleaver.add(own)
+
+	// The other partitions get their parts of the same page at about this time.
+	wait.For(waiting, fetchPollInterval)
+	for more := true; more && waiting.Err() == nil && !w.isStopping(); {
+		release, err := wait.Acquire(waiting, h.cfg.Slots, nil)
+		if err != nil {
+			break
+		}
+		more = h.writeOldest(ctx, own)
+		release()
+	}
+
+	writes := h.interleaver.remove(own)
+	failure := context.Cause(ctx)
+	if failure == nil && len(own.docs) > 0 {
+		failure = errWriteAlone
+	}
+
+	for _, c := range writes {
+		// Any other error says more than errWriteAlone.
+		if err := c.await(ctx); err != nil && (failure == nil || errors.Is(failure, errWriteAlone)) {
+			failure = err
+		}
+	}
+	return failure
+}
+
+// writeOldest writes the oldest documents of all strands. It returns false if that fails, or if
+// all of own are already taken. The caller holds a writer slot.
+func (h *Handler) writeOldest(ctx context.Context, own *strand) bool {
+	ctx, abort := context.WithCancel(ctx)
+	defer abort()
+
+	c := h.interleaver.take(own, abort)
+	if c == nil {
+		return false
+	}
+	defer close(c.done)
+
+	from := h.cfg.Loader.ForBatch(ctx, len(c.docs))
+	_, c.err = h.loadAndWrite(ctx, from, h.cfg.Writer.WriteLoaded, c.docs)
+	if c.err != nil && ctx.Err() != nil {
+		c.err = errWriteAlone
+	}
+	return c.err == nil
+}
+
+func (v *interleaver) add(s *strand) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.strands = append(v.strands, s)
+}
+
+// remove returns the writes that have taken documents of s.
+func (v *interleaver) remove(s *strand) []*combinedWrite {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.removeLocked(s)
+	return s.in
+}
+
+func (v *interleaver) removeLocked(s *strand) {
+	v.strands = slices.DeleteFunc(v.strands, func(other *strand) bool { return other == s })
+}
+
+// take returns a write of the oldest documents, or nil if all of own are already taken.
+func (v *interleaver) take(own *strand, abort func()) *combinedWrite {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+
+	if len(own.docs) == 0 {
+		return nil
+	}
+
+	c := &combinedWrite{abort: abort, done: make(chan struct{})}
+	for len(v.strands) > 0 && len(c.docs) < write.MaxKeys {
+		s := slices.MinFunc(v.strands, func(a, b *strand) int { return cmp.Compare(a.docs[0].version, b.docs[0].version) })
+
+		c.include(s.docs[0])
+		s.docs = s.docs[1:]
+		s.in = slicesx.AppendNew(s.in, c)
+
+		if len(s.docs) == 0 {
+			v.removeLocked(s)
+			s.wake()
+		}
+	}
+	return c
+}
