@@ -204,14 +204,15 @@ func (ct *Tracker) Poll(ctx context.Context, conn *pgx.Conn) error {
 		return err
 	}
 
-	inv, err := ct.pollInventory(ctx, conn)
+	retry := ct.shouldRetryAddingToPublication(&ct.lastInventory, began)
+	inv, err := ct.pollInventory(ctx, conn, retry)
 	if err != nil {
 		return err
 	}
 	version := inv.version // inv may be read again below
 
-	if now := time.Now(); ct.tablesOrPublicationChanged(&inv) || ct.shouldRetryAddingToPublication(&inv, now) {
-		ct.retryAt = now.Add(publishRetryInterval)
+	if retry || ct.tablesOrPublicationChanged(&inv) {
+		ct.retryAt = time.Now().Add(publishRetryInterval)
 		if _, err := ct.applyCatalogChanges(ctx, conn, &inv); err != nil {
 			return err
 		}
@@ -231,7 +232,7 @@ func (ct *Tracker) Poll(ctx context.Context, conn *pgx.Conn) error {
 
 // pollInventory returns the current inventory, and sets RefreshTook. It reads the inventory only if
 // the catalog has changed, or before a retry, because the version does not cover privileges.
-func (ct *Tracker) pollInventory(ctx context.Context, conn *pgx.Conn) (tableInventory, error) {
+func (ct *Tracker) pollInventory(ctx context.Context, conn *pgx.Conn, retry bool) (tableInventory, error) {
 	// The pause after a poll is a multiple of its cost. Both steps count only in part, or a new
 	// tenant among thousands would wait for a long time.
 	const versionDiscount, readingDiscount = 2, 5
@@ -245,7 +246,7 @@ func (ct *Tracker) pollInventory(ctx context.Context, conn *pgx.Conn) (tableInve
 
 	began = time.Now()
 	known := &ct.lastInventory
-	if ct.shouldRetryAddingToPublication(known, began) {
+	if retry {
 		known = nil
 	}
 
