@@ -18,7 +18,8 @@ import (
 
 const (
 	// checkInterval is the minimum interval between checks of an idle partition for new records.
-	checkInterval = 5 * time.Millisecond
+	// A transaction's records come from several brokers, and all but the first may wait this long.
+	checkInterval = time.Millisecond
 	// commitEvery is the commit interval. It bounds how much is redelivered after a crash.
 	commitEvery = 200 * time.Millisecond
 	// idleEvery is how often a member wakes up when it has nothing to handle or commit.
