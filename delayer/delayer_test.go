@@ -295,7 +295,7 @@ func TestRun_LimitsMemoryOfBufferedMessages(t *testing.T) {
 		w.topic("products", 40, delay)
 		m := w.message("products", 0, delay)
 		m.Value = append(append([]byte(`{"id":"`), bytes.Repeat([]byte("x"), 5000)...), `"}`...)
-		for row := range 4400 { // 22 MB
+		for row := range 6600 { // 33 MB
 			m.Key, m.Seq = fmt.Appendf(nil, "%d", row), int64(row+1)
 			w.publish(m)
 		}

@@ -25,11 +25,6 @@ const (
 	idlePollEvery, idleAfter = 500 * time.Millisecond, 2 * time.Second
 	// revokeGrace is how long a revocation waits for the in-flight batch to be acknowledged.
 	revokeGrace = 5 * time.Second
-
-	totalBufferBytes = 16 << 20 // total size of the message buffers of all partitions
-	minBytesPerChunk = 4 << 10
-	maxBytesPerChunk = 256 << 10
-	sizeOfRecord     = 160 // an estimate, used to limit the records per chunk
 )
 
 // groupClient is the client of a consumer group.
@@ -61,8 +56,7 @@ type groupMember struct {
 	lastReadAt  time.Time // when a record was last taken, or a partition opened
 	urgentUntil time.Time // see chooseFetchMode
 
-	maxChunkBytes, maxRecords int             // maximum size of a chunk, in bytes and in records
-	free                      []*messageChunk // released chunks, which newChunk reuses
+	buffers buffers
 
 	batches  chan<- *batch
 	acked    <-chan *batch
@@ -115,7 +109,7 @@ var errPublishing = errors.New("the publisher of delay messages has stopped")
 func (m *groupMember) runEventLoopIteration(ctx context.Context) error {
 	now := m.clock.readNodeAndBrokerTime()
 	wait := m.sendDueMessages(now)
-	took, err := m.readRecords(ctx)
+	took, err := m.readRecords(ctx, now)
 	if err != nil {
 		return err
 	}
@@ -145,11 +139,13 @@ func (m *groupMember) runEventLoopIteration(ctx context.Context) error {
 
 // readRecords moves fetched records into each partition's buffers, as far as there is room. It
 // returns the number of records.
-func (m *groupMember) readRecords(ctx context.Context) (int, error) {
+func (m *groupMember) readRecords(ctx context.Context, now clockReading) (int, error) {
+	m.buffers.countLent(m.order)
+
 	sum := 0
 	var ended []rdkafka.Position
 	for _, p := range m.order {
-		n, err := p.bufferFetchedRecords(m)
+		n, err := p.bufferFetchedRecords(m, now)
 		sum += n
 		if n > 0 {
 			p.fetchErr = nil
@@ -261,26 +257,8 @@ func (m *groupMember) handleBatchAck(b *batch) {
 	m.status.countResentMessages(b, now)
 	for _, p := range b.partitions {
 		for _, c := range p.releaseAckedChunks() {
-			m.recycleChunk(c)
+			m.buffers.recycle(c)
 		}
-	}
-}
-
-// newChunk returns a chunk to fill, reusing a released one if possible.
-func (m *groupMember) newChunk() *messageChunk {
-	if n := len(m.free); n > 0 {
-		c := m.free[n-1]
-		m.free = m.free[:n-1]
-		return c
-	}
-	return &messageChunk{}
-}
-
-// recycleChunk keeps a message buffer for reuse. It drops the buffer if enough are spare, or if a
-// large record has grown the buffer beyond the size limit.
-func (m *groupMember) recycleChunk(c *messageChunk) {
-	if c.records.Size() <= m.maxChunkBytes && len(m.free) < maxChunksPerPartition*len(m.order) {
-		m.free = append(m.free, c)
 	}
 }
 

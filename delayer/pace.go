@@ -55,6 +55,12 @@ func (m *groupMember) chooseFetchMode(now clockReading) group.FetchMode {
 	}
 }
 
+// isAllDueWithin reports whether the last record that was read from a partition is due that soon.
+// Timestamps never decrease, so no unread record is due before it.
+func (m *groupMember) isAllDueWithin(p *partition, now clockReading, d time.Duration) bool {
+	return p.newest+m.delay <= now.broker+d.Milliseconds()
+}
+
 // needsRecordsSoon reports whether Kafka has records of the partition that a slow fetch could
 // deliver too late. A fetch brings only a few hundred records for each partition, and librdkafka
 // leaves a partition out of the whole fetch if its queue is full when the fetch starts.
@@ -63,14 +69,12 @@ func (m *groupMember) needsRecordsSoon(p *partition, now clockReading) bool {
 		return false
 	}
 
-	// Timestamps never decrease, so no unread record is due before the last one that was read.
 	waiting := p.countUnbatchedMessages()
-	dueSoon := p.newest+m.delay <= now.broker+urgentLead.Milliseconds()
-	if waiting > 0 && !dueSoon {
+	if waiting > 0 && !m.isAllDueWithin(p, now, urgentLead) {
 		return false
 	}
 
-	if len(p.chunks) == maxChunksPerPartition {
+	if len(p.chunks) >= ownChunks {
 		return waiting >= burstMessages
 	}
 

@@ -9,8 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
-// partition is an assigned partition and its unacknowledged messages, in order. It holds at most
-// two chunks, so that one can be published while the next waits.
+// partition is an assigned partition and its unacknowledged messages, in order.
 type partition struct {
 	position rdkafka.Position // everything before this offset is done
 	id       string           // topic ID
@@ -41,25 +40,22 @@ type partition struct {
 	afterTruncate   bool // a table TRUNCATE was read after the last message to resend
 }
 
-const (
-	maxChunksPerPartition = 2
-	maxConsecutiveReads   = 8
-)
+const maxConsecutiveReads = 8
 
 // bufferFetchedRecords moves the fetched records into the partition's free buffers (chunks), and
 // returns the number of records.
-func (p *partition) bufferFetchedRecords(m *groupMember) (int, error) {
+func (p *partition) bufferFetchedRecords(m *groupMember, now clockReading) (int, error) {
 	sum := 0
 	var err error
 	// Stop after a fixed number of reads, so that other partitions get their turn. The buffers
 	// alone do not bound the loop, because records that need no resending are skipped and never
 	// fill them.
-	for turns := 0; len(p.chunks) < maxChunksPerPartition && turns < maxConsecutiveReads && !p.outOfRange && !p.stopped; turns++ {
-		c := m.newChunk()
+	for turns := 0; turns < maxConsecutiveReads && m.hasRoom(p, now) && !p.outOfRange && !p.stopped; turns++ {
+		c := m.buffers.get()
 		c.reset(p.afterTruncate)
 		n := 0
 		var unreadable error
-		err = p.reader.TakeFetchedRecords(&c.records, m.maxRecords, m.maxChunkBytes, func(r *group.Record) {
+		err = p.reader.TakeFetchedRecords(&c.records, m.buffers.chunkRecords(), m.buffers.chunkBytes, func(r *group.Record) {
 			n++
 			if problem := m.decoder.decodeIntoChunk(c, p.position.Topic, p.position.Partition, r); problem != nil {
 				unreadable = fmt.Errorf("offset %d: %w", r.Offset, problem)
@@ -83,9 +79,9 @@ func (p *partition) bufferFetchedRecords(m *groupMember) (int, error) {
 			p.nextReadOffset = max(p.nextReadOffset, end)
 		}
 		if len(c.messages) > 0 {
-			p.chunks = append(p.chunks, c)
+			m.buffers.give(p, c)
 		} else {
-			m.recycleChunk(c)
+			m.buffers.recycle(c)
 		}
 		if err != nil || n == 0 {
 			break

@@ -73,13 +73,7 @@ func (m *groupMember) dropPartition(p *partition) {
 	m.order = slices.DeleteFunc(m.order, func(o *partition) bool { return o == p })
 }
 
-// resizeMessageBuffers sets the size of the message buffers (chunks), so that those of all
-// partitions together stay within totalBufferBytes.
-func (m *groupMember) resizeMessageBuffers() {
-	m.maxChunkBytes = min(max(totalBufferBytes/maxChunksPerPartition/max(1, len(m.order)), minBytesPerChunk), maxBytesPerChunk)
-	m.maxRecords = max(1, m.maxChunkBytes/sizeOfRecord)
-	m.free = slices.DeleteFunc(m.free, func(c *messageChunk) bool { return c.records.Size() > m.maxChunkBytes })
-}
+func (m *groupMember) resizeMessageBuffers() { m.buffers.divide(len(m.order)) }
 
 // leaveGroup waits up to revokeGrace for the in-flight batch, commits all offsets and releases all
 // partitions.

@@ -32,7 +32,7 @@ type offsetPoll struct {
 // the group fixes. Call it before updating the partitions' end offsets from the poll.
 func (m *groupMember) checkForStalledPartitions(found offsetPoll) error {
 	for _, p := range m.order {
-		reads := len(p.chunks) < maxChunksPerPartition && !p.outOfRange && !p.stopped && !p.leaderless && p.fetchErr == nil
+		reads := len(p.chunks) < ownChunks && !p.outOfRange && !p.stopped && !p.leaderless && p.fetchErr == nil
 		if err := m.CheckPartitionNotStalled(rdkafka.Position{Topic: p.position.Topic, Partition: p.position.Partition, Offset: p.nextReadOffset}, p.end, reads); err != nil {
 			return err
 		}
