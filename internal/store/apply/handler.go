@@ -136,8 +136,8 @@ func (h *Handler) mergeBacklog(ctx context.Context, w *work, batch []kafkasync.M
 	fetched := time.Now()
 	for ; lag > 0 && w.size < limit && time.Since(w.began) < maxMergeTime; lag = min(lag, w.cursor.Lag()) {
 		// A backfill repeats no document, so only the interleaver gains from more than a load.
-		isStrand := len(w.docs) < strandDocs && h.isBackfillOfTenants(w.docs)
-		if backfill && !isStrand && len(w.docs) >= write.MaxKeys/2 {
+		extendsStrand := len(w.docs) < strandDocs && h.isStrand(w.docs)
+		if backfill && !extendsStrand && len(w.docs) >= write.MaxKeys/2 {
 			break
 		}
 
@@ -153,7 +153,7 @@ func (h *Handler) mergeBacklog(ctx context.Context, w *work, batch []kafkasync.M
 			lag -= int64(len(more))
 			fetched = time.Now()
 			backfill = isBackfill(more)
-		} else if backfill && !isStrand || time.Since(fetched) > overtake.MaxWait || !wait.For(ctx, fetchPollInterval) {
+		} else if backfill && !extendsStrand || time.Since(fetched) > overtake.MaxWait || !wait.For(ctx, fetchPollInterval) {
 			break
 		}
 	}
@@ -163,7 +163,7 @@ func (h *Handler) mergeBacklog(ctx context.Context, w *work, batch []kafkasync.M
 // writePending writes all documents of w: first those that have not failed, oldest first.
 func (h *Handler) writePending(ctx context.Context, w *work) error {
 	isSmall := len(w.docs) > 0 && len(w.docs) <= pace.Small
-	if !w.retry && (isSmall || h.isBackfillOfTenants(w.docs)) {
+	if !w.retry && (isSmall || h.isStrand(w.docs)) {
 		if err := h.writeShared(ctx, w, w.docs); !errors.Is(err, errWriteAlone) {
 			return err
 		}
@@ -191,20 +191,24 @@ func (h *Handler) writePending(ctx context.Context, w *work) error {
 	return nil
 }
 
-// writeShared writes documents of w together with those of other partitions. They are few, or from
-// a backfill of tenants.
-func (h *Handler) writeShared(ctx context.Context, w *work, docs []*pendingDoc) (err error) {
+// writeShared writes documents of w together with those of other partitions. They are few, or a
+// strand.
+func (h *Handler) writeShared(ctx context.Context, w *work, docs []*pendingDoc) error {
 	if slices.ContainsFunc(docs, func(d *pendingDoc) bool { return h.cfg.Writer.IsFailing(d.id) }) {
 		return errWriteAlone
 	}
 
 	defer h.startOvertaking(ctx, w, docs)()
-	if h.isBackfillOfTenants(docs) {
-		err = h.writeInterleaved(ctx, w, docs)
-	} else {
-		err = h.writeCombined(ctx, ctx, h.cfg.Slots, func() ([]*pendingDoc, []source.Commit) { return docs, w.commitsToAwait() })
+	if h.isStrand(docs) {
+		return h.writeInterleaved(ctx, w, docs)
 	}
 
+	err := h.writeCombined(ctx, ctx, h.cfg.Slots, func() ([]*pendingDoc, []source.Commit) { return docs, w.commitsToAwait() })
+	return w.finishShared(docs, err)
+}
+
+// finishShared records the result of a shared write for the documents that w had in it.
+func (w *work) finishShared(docs []*pendingDoc, err error) error {
 	if err == nil {
 		w.commits = nil
 		w.finish(docs, nil)

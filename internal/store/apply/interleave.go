@@ -7,7 +7,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/write"
 	"github.com/kafkasync/kafkasync/source/tenant"
@@ -30,15 +30,38 @@ type interleaver struct {
 
 // strand holds one partition's documents. interleaver.mu guards its fields until it is removed.
 type strand struct {
-	docs []*pendingDoc    // not taken yet, oldest first
-	in   []*combinedWrite // the writes that have taken the others
-	wake func()           // is called when all are taken
+	docs   []*pendingDoc // not taken yet, oldest first
+	pieces []piece       // the others
+	wake   func()        // is called when all are taken
 }
 
-// isBackfillOfTenants reports whether docs are from a backfill, and belong to several tenants.
-// A long merged backlog does not count, because a strand reports no progress until it is done.
-func (h *Handler) isBackfillOfTenants(docs []*pendingDoc) bool {
+// piece is a strand's part of one write.
+type piece struct {
+	in   *combinedWrite
+	docs []*pendingDoc
+}
+
+func (s *strand) moveOldestTo(c *combinedWrite) {
+	d := s.docs[0]
+	s.docs = s.docs[1:]
+	c.include(d)
+
+	if n := len(s.pieces); n == 0 || s.pieces[n-1].in != c {
+		s.pieces = append(s.pieces, piece{in: c})
+	}
+	last := &s.pieces[len(s.pieces)-1]
+	last.docs = append(last.docs, d)
+}
+
+// isStrand reports whether docs are from a backfill of several tenants, and may be interleaved.
+//
+// Until a strand is done, it reports no progress, and no edit overtakes its documents. That rules
+// out a long merged backlog, and a loaded target that applications read.
+func (h *Handler) isStrand(docs []*pendingDoc) bool {
 	if h.cfg.Definition.Tenants == nil || len(docs) == 0 || len(docs) > strandDocs+write.MaxKeys {
+		return false
+	}
+	if h.cfg.Leader.CachedState().Record.Served != nil && h.isReadByApplications() {
 		return false
 	}
 
@@ -70,19 +93,28 @@ func (h *Handler) writeInterleaved(ctx context.Context, w *work, docs []*pending
 		release()
 	}
 
-	writes := h.interleaver.remove(own)
-	failure := context.Cause(ctx)
-	if failure == nil && len(own.docs) > 0 {
-		failure = errWriteAlone
-	}
+	h.interleaver.remove(own)
+	return w.finishStrand(ctx, own)
+}
 
-	for _, c := range writes {
-		// Any other error says more than errWriteAlone.
-		if err := c.await(ctx); err != nil && (failure == nil || errors.Is(failure, errWriteAlone)) {
-			failure = err
+// finishStrand waits for the writes of a removed strand, and records their results.
+func (w *work) finishStrand(ctx context.Context, s *strand) (failure error) {
+	isComplete := len(s.docs) == 0
+	for _, p := range s.pieces {
+		err := w.finishShared(p.docs, p.in.await(ctx))
+		isComplete = isComplete && err == nil
+		if !errors.Is(err, errWriteAlone) {
+			failure = cmp.Or(failure, err)
 		}
 	}
-	return failure
+
+	switch {
+	case isComplete || failure != nil:
+		return failure
+	case w.isStopping():
+		return group.ErrStopped
+	}
+	return cmp.Or(context.Cause(ctx), errWriteAlone)
 }
 
 // writeOldest writes the oldest documents of all strands. It returns false if that fails, or if
@@ -95,13 +127,14 @@ func (h *Handler) writeOldest(ctx context.Context, own *strand) bool {
 	if c == nil {
 		return false
 	}
-	defer close(c.done)
 
 	from := h.cfg.Loader.ForBatch(ctx, len(c.docs))
 	_, c.err = h.loadAndWrite(ctx, from, h.cfg.Writer.WriteLoaded, c.docs)
 	if c.err != nil && ctx.Err() != nil {
 		c.err = errWriteAlone
 	}
+
+	close(c.done)
 	return c.err == nil
 }
 
@@ -111,12 +144,10 @@ func (v *interleaver) add(s *strand) {
 	v.strands = append(v.strands, s)
 }
 
-// remove returns the writes that have taken documents of s.
-func (v *interleaver) remove(s *strand) []*combinedWrite {
+func (v *interleaver) remove(s *strand) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.removeLocked(s)
-	return s.in
 }
 
 func (v *interleaver) removeLocked(s *strand) {
@@ -135,10 +166,7 @@ func (v *interleaver) take(own *strand, abort func()) *combinedWrite {
 	c := &combinedWrite{abort: abort, done: make(chan struct{})}
 	for len(v.strands) > 0 && len(c.docs) < write.MaxKeys {
 		s := slices.MinFunc(v.strands, func(a, b *strand) int { return cmp.Compare(a.docs[0].version, b.docs[0].version) })
-
-		c.include(s.docs[0])
-		s.docs = s.docs[1:]
-		s.in = slicesx.AppendNew(s.in, c)
+		s.moveOldestTo(c)
 
 		if len(s.docs) == 0 {
 			v.removeLocked(s)

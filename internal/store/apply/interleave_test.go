@@ -21,7 +21,7 @@ import (
 
 const testTenants, rowsPerTenant, testPartitions = 200, 50, 12
 
-// tenantsFixture is a fixture with an empty target, and a backfill of all tenants in Kafka.
+// tenantsFixture is a fixture in an initial load, with a backfill of all tenants in Kafka.
 type tenantsFixture struct {
 	*fixture
 
@@ -36,6 +36,8 @@ func withTenants(t *testing.T, test func(*testing.T, *tenantsFixture)) {
 		r := &tenantsFixture{fixture: f}
 		r.Loading = time.Second
 		r.writing.Target.Writer = r
+
+		r.Record.Next, r.Record.Served = r.Record.Served, nil
 
 		cfg := &r.handler.cfg
 		cfg.Loader = write.NewLoader(r.writing, r)
@@ -141,6 +143,25 @@ func TestInterleaver_FailsEveryPartitionOfFailedWrite(t *testing.T) {
 			if !errors.Is(err, errRefused) {
 				t.Errorf("partition %d: got %v, want %v", p, err, errRefused)
 			}
+		}
+
+		// A retry must not repeat the writes that have succeeded.
+		if got := int(r.handler.Backfilled()); got != r.Writes || got == 0 {
+			t.Errorf("got a progress of %d documents, want the %d written ones", got, r.Writes)
+		}
+	})
+}
+
+func TestInterleaver_LeavesLiveDocumentsToTheirPartitions(t *testing.T) {
+	withTenants(t, func(t *testing.T, r *tenantsFixture) {
+		w := work{Handler: r.handler}
+		w.add(r.batches[0])
+
+		if err := r.Send(t.Context(), record.Event{Generation: r.handler.cfg.Generation, Served: true}); err != nil {
+			t.Fatal(err)
+		}
+		if r.handler.isStrand(w.docs) {
+			t.Error("got a strand, which no edit can overtake; want none")
 		}
 	})
 }
