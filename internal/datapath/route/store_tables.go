@@ -3,6 +3,7 @@ package route
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -65,6 +66,7 @@ type storeRules struct {
 	root, other *rule
 	tenantRoots map[string]*rule // by their names in Roots
 	patterns    []string         // see isFormerTenantTable
+	unqualified map[string]bool  // the names in Roots and Reads, without their schemas
 }
 
 // SetTablesNeededByStores replaces the set of tables and columns that are captured for stores. Call
@@ -74,6 +76,12 @@ func (r *Router) SetTablesNeededByStores(n StoreRequirements) {
 	rules := compileRules([]Rule{n.Rule, {Match: "*.*", Unpublished: true}})
 	rules[1].joinOnly = true
 	compiled := &storeRules{StoreRequirements: n, root: rules[0], other: rules[1], tenantRoots: map[string]*rule{}, patterns: n.tenantPatterns()}
+
+	compiled.unqualified = map[string]bool{}
+	for _, table := range slices.AppendSeq(slices.Clone(n.Roots), maps.Keys(n.Reads)) {
+		_, name := source.SplitName(table)
+		compiled.unqualified[name] = true
+	}
 
 	for _, table := range n.Roots {
 		if slices.ContainsFunc(n.Tenants, func(t *source.Tenants) bool { return t.Owns(table) }) {
@@ -89,6 +97,11 @@ func (r *Router) SetTablesNeededByStores(n StoreRequirements) {
 func (r *Router) ruleForStoreOnlyTable(table string) *rule {
 	n := r.needs.Load()
 	if n == nil || isStoreBookkeepingTable(table) {
+		return nil
+	}
+
+	// A source asks about every table of every tenant, and stores need few of them.
+	if _, name := source.SplitName(table); !n.unqualified[name] {
 		return nil
 	}
 
