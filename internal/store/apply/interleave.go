@@ -6,6 +6,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
@@ -16,6 +17,10 @@ import (
 // strandDocs is how much of its backlog a partition puts into a strand. Between two strands it
 // misses a few writes, and its rows of their tenants need extra queries, so strands must be long.
 const strandDocs = 3 * write.MaxKeys
+
+// strandLinger is how long a new strand waits for the other partitions to read their parts of the
+// same tenants. Meanwhile, their writes can already take its documents.
+const strandLinger = 50 * time.Millisecond
 
 // interleaver puts the partitions' parts of a backfill back into the order in which they were read.
 // Kafka spreads a tenant's rows over all partitions, and a load needs one query for each of its
@@ -82,8 +87,7 @@ func (h *Handler) writeInterleaved(ctx context.Context, w *work, docs []*pending
 	own := &strand{docs: docs, wake: wake}
 	h.interleaver.add(own)
 
-	// The other partitions get their parts of the same page at about this time.
-	wait.For(waiting, fetchPollInterval)
+	wait.For(waiting, strandLinger)
 	for more := true; more && waiting.Err() == nil && !w.isStopping(); {
 		release, err := wait.Acquire(waiting, h.cfg.Slots, nil)
 		if err != nil {
