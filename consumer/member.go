@@ -218,12 +218,12 @@ func (m *groupMember) updateFetchErrorStatus(ctx context.Context, p *partition, 
 // explainMembershipError converts an error that ends the group membership into a clearer one.
 //
 // A "duplicate instance" error after a lost session is a false alarm, so the member rejoins. It
-// occurs if the session expires while a commit waits for Kafka to come back. librdkafka then sends
-// the commit with Config.Instance but without a member ID. The brokers conclude that a second
-// process is using the same Instance.
+// occurs if the session expires while a commit waits for Kafka to come back, or while the process
+// is frozen in a rebalance. librdkafka then sends a commit with Config.Instance but without the new
+// member ID. The brokers conclude that a second process is using the same Instance.
 func (m *groupMember) explainMembershipError(err error) error {
-	if m.Lost && isDuplicateGroupInstanceID(err) {
-		return &rejoinError{fmt.Errorf("the session of instance %s in consumer group %s expired while Kafka was unreachable", m.cfg.Instance, m.cfg.Name)}
+	if (m.Lost || m.Expired) && isDuplicateGroupInstanceID(err) {
+		return &rejoinError{fmt.Errorf("the session of instance %s in consumer group %s has expired", m.cfg.Instance, m.cfg.Name)}
 	}
 	return m.cfg.explainKafkaError(err)
 }

@@ -63,6 +63,7 @@ type Assignment[P any] struct {
 	Last map[rdkafka.PartitionKey]rdkafka.Position
 
 	Lost       bool      // partitions were lost (session timeout), and none assigned since
+	Expired    bool      // a commit found the member unknown, and nothing was assigned since
 	Committing bool      // a commit is in flight
 	Confirmed  time.Time // when the last accepted commit was sent
 
@@ -126,6 +127,7 @@ func (a *Assignment[P]) PollGroup(ctx context.Context, limit time.Duration) (non
 	switch e := event.(type) {
 	case rdkafka.Assigned:
 		a.Lost = false
+		a.Expired = false
 		a.addPendingPartitions(e.Places)
 	case rdkafka.Revoked:
 		a.Lost = a.Lost || e.Lost

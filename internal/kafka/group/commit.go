@@ -7,6 +7,8 @@ import (
 	"slices"
 	"time"
 
+	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
+
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
@@ -81,8 +83,15 @@ func (a *Assignment[P]) HandleCommitResult(err error) error {
 	default:
 		return fmt.Errorf("committing offsets: %w", a.work.Explain(err))
 	}
-	a.commitAll = true
+	a.commitFailed(err)
 	return nil
+}
+
+// commitFailed makes the next commit include all offsets. It also notes an expired session: in the
+// middle of a rebalance, librdkafka may rejoin without reporting the partitions as lost.
+func (a *Assignment[P]) commitFailed(err error) {
+	a.commitAll = true
+	a.Expired = a.Expired || rdkafka.IsCode(err, ck.ErrUnknownMemberID)
 }
 
 // CommitNow commits a partition's offset synchronously.
@@ -100,7 +109,7 @@ func (a *Assignment[P]) commitNow(ctx context.Context, positions []rdkafka.Posit
 		// sends all offsets again. If not, the new owner repeats the work since the last successful
 		// commit.
 		a.log.InfoContext(ctx, "an offset commit failed, so some messages may be processed again", "err", err)
-		a.commitAll = true
+		a.commitFailed(err)
 	}
 }
 
