@@ -149,16 +149,22 @@ func Reset(ctx context.Context, cfg Config, to Start) ([]PartitionLag, error) {
 // Start: the earliest message, the latest message, or a point in time.
 func (o *offsetClient) offsetsForReset(ctx context.Context, found []rdkafka.PartitionOffsets, to Start, now time.Time) ([]rdkafka.Position, error) {
 	counts, positions := countPartitions(found), make([]rdkafka.Position, len(found))
+	times := map[rdkafka.PartitionKey]time.Time{}
 	for i, p := range found {
 		p.Committed = -1 // as for a new group
 		b := chooseStartPoint(&p, nil, counts[p.Topic], to, now)
-		if !b.since.IsZero() {
-			var err error
-			if b.offset, err = o.OffsetAtTime(ctx, p.Topic, p.Number, b.since); err != nil {
-				return nil, err
-			}
-		}
+		times[p.Key()] = b.since
 		positions[i] = rdkafka.Position{Topic: p.Topic, Partition: p.Number, Offset: b.offset, Metadata: b.meta.String()}
+	}
+
+	offsets, err := o.OffsetsAtTimes(ctx, times)
+	if err != nil {
+		return nil, err
+	}
+	for i, p := range positions {
+		if at, ok := offsets[p.Key()]; ok {
+			positions[i].Offset = at
+		}
 	}
 	return positions, nil
 }

@@ -184,6 +184,8 @@ func (m *groupMember) chooseStartOffsets(ctx context.Context, found []*group.Par
 	if err := group.CheckPartitionGrowth(m.group, len(m.Partitions)+len(found)); err != nil {
 		return nil, nil, err
 	}
+
+	var starts []partitionStart
 	known, counts := commitMetadataByTopic(all), countPartitions(all)
 	for _, f := range found {
 		f, stored, err := m.applyStoredOffset(ctx, f)
@@ -202,18 +204,48 @@ func (m *groupMember) chooseStartOffsets(ctx context.Context, found []*group.Par
 		if err := m.applyGapPolicy(ctx, f, all, &b); err != nil {
 			return nil, nil, err
 		}
-		if err := m.resolveStartTime(ctx, f, &b); err != nil {
-			return nil, nil, err
-		}
-		p := &partition{
-			PartitionKey: f.Key(), meta: b.meta, assignedAt: time.Now(), stop: make(chan struct{}), gap: b.gap, onGapCalledAt: last.onGapCalledAt,
-			decode: decoder{topic: f.Topic, partition: f.Number, consumer: m.cfg.Name, skipForeign: m.cfg.SkipForeign}, rows: group.NewMessageIndexByRow(), buffers: m.buffers,
-			stored: stored, awaitsCommits: m.cfg.Primary != nil, skipDeduplication: m.cfg.LoadOffset != nil || m.cfg.delivery.Handle != nil && !m.cfg.delivery.Deduplicate,
-		}
-		p.done.Store(b.offset)
-		positions, partitions = append(positions, rdkafka.Position{Topic: f.Topic, Partition: f.Number, Offset: b.offset}), append(partitions, p)
+
+		starts = append(starts, partitionStart{startPoint: b, found: f, stored: stored})
+	}
+	if err := m.resolveStartTimes(ctx, starts); err != nil {
+		return nil, nil, err
+	}
+
+	for _, s := range starts {
+		positions = append(positions, rdkafka.Position{Topic: s.found.Topic, Partition: s.found.Number, Offset: s.offset})
+		partitions = append(partitions, m.newPartition(s))
 	}
 	return positions, partitions, nil
+}
+
+// partitionStart is an assigned partition that is not being read yet.
+type partitionStart struct {
+	startPoint
+
+	found  *group.Partition
+	stored StoredOffset
+}
+
+func (m *groupMember) newPartition(s partitionStart) *partition {
+	key := s.found.Key()
+	p := &partition{
+		PartitionKey:  key,
+		meta:          s.meta,
+		gap:           s.gap,
+		stored:        s.stored,
+		assignedAt:    time.Now(),
+		onGapCalledAt: m.lastRead[key].onGapCalledAt,
+		stop:          make(chan struct{}),
+
+		decode:  decoder{topic: key.Topic, partition: key.Number, consumer: m.cfg.Name, skipForeign: m.cfg.SkipForeign},
+		rows:    group.NewMessageIndexByRow(),
+		buffers: m.buffers,
+
+		awaitsCommits:     m.cfg.Primary != nil,
+		skipDeduplication: m.cfg.LoadOffset != nil || m.cfg.delivery.Handle != nil && !m.cfg.delivery.Deduplicate,
+	}
+	p.done.Store(s.offset)
+	return p
 }
 
 // applyGapPolicy decides whether to continue after unread messages were lost. It leaves b.gap
@@ -241,22 +273,30 @@ func (m *groupMember) applyGapPolicy(ctx context.Context, f *group.Partition, al
 	return nil
 }
 
-// resolveStartTime converts the start time b.since, if set, to an offset in b.offset.
-func (m *groupMember) resolveStartTime(ctx context.Context, f *group.Partition, b *startPoint) error {
-	if b.since.IsZero() {
-		return nil
+// resolveStartTimes sets the offsets of the partitions that start at a time.
+func (m *groupMember) resolveStartTimes(ctx context.Context, starts []partitionStart) error {
+	times := map[rdkafka.PartitionKey]time.Time{}
+	for _, s := range starts {
+		times[s.found.Key()] = s.since
 	}
-	at, err := m.group.OffsetAtTime(ctx, f.Topic, f.Number, b.since)
+
+	offsets, err := m.group.OffsetsAtTimes(ctx, times)
 	if err != nil {
 		return fmt.Errorf("finding the start offsets: %w", m.cfg.explainKafkaError(err))
 	}
-	if f.Committed < 0 {
-		b.offset = at
-	} else if at < b.offset {
-		m.log.WarnContext(ctx, "a broker lost the newest messages of a partition, and their offsets were reused: "+
-			"rereading the partition from the timestamp of the last handled message",
-			"topic", f.Topic, "partition", f.Number, "from", at, "committed", b.offset)
-		b.offset = at
+
+	for i := range starts {
+		s := &starts[i]
+		switch at, ok := offsets[s.found.Key()]; {
+		case !ok:
+		case s.found.Committed < 0:
+			s.offset = at
+		case at < s.offset:
+			m.log.WarnContext(ctx, "a broker lost the newest messages of a partition, and their offsets were reused: "+
+				"rereading the partition from the timestamp of the last handled message",
+				"topic", s.found.Topic, "partition", s.found.Number, "from", at, "committed", s.offset)
+			s.offset = at
+		}
 	}
 	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"maps"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -585,6 +586,19 @@ func atTime(t *testing.T, h harness) {
 		if got, err := x.OffsetAtTime(t.Context(), topic, tt.partition, tt.at); got != tt.want || err != nil {
 			t.Errorf("a time %s: got %d, error %v, want %d", tt.what, got, err, tt.want)
 		}
+	}
+
+	h.write(t, topic, 0, 2)
+	first, second := rdkafka.KeyOf(topic, 0), rdkafka.KeyOf(topic, 1)
+	times := map[rdkafka.PartitionKey]time.Time{
+		first:  before,
+		second: time.Now().Add(time.Hour),
+
+		rdkafka.KeyOf("without a time", 0): {},
+	}
+	want := map[rdkafka.PartitionKey]int64{first: 0, second: 3}
+	if got, err := x.OffsetsAtTimes(t.Context(), times); !maps.Equal(got, want) || err != nil {
+		t.Errorf("a time for each partition: got %v, error %v, want %v", got, err, want)
 	}
 }
 

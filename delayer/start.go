@@ -167,42 +167,51 @@ func (s *startPoint) setOffsetFromTime(offsetAtTime int64) {
 // chooseStartOffsets decides where each partition is read from. It is the callback
 // group.AssignmentConfig.Begin.
 func (m *groupMember) chooseStartOffsets(ctx context.Context, found []*group.Partition, _ []group.Partition) (positions []rdkafka.Position, partitions []*partition, err error) {
+	starts := make([]startPoint, len(found))
+	times := map[rdkafka.PartitionKey]time.Time{}
+	for i, f := range found {
+		starts[i] = m.chooseStartPoint(f)
+		times[f.Key()] = starts[i].since
+	}
+
+	offsets, err := m.group.OffsetsAtTimes(ctx, times)
+	if err != nil {
+		return nil, nil, fmt.Errorf("finding the start offsets: %w", m.cfg.explainKafkaError(err))
+	}
+
 	report := offsetResetReport{}
-	for _, f := range found {
-		p, err := m.initPartition(ctx, f, report)
-		if err != nil {
-			return nil, nil, err
+	for i, f := range found {
+		if at, ok := offsets[f.Key()]; ok {
+			starts[i].setOffsetFromTime(at)
 		}
-		positions, partitions = append(positions, p.position), append(partitions, p)
+		report.add(f, starts[i])
+
+		p := newPartition(f, starts[i])
+		positions = append(positions, p.position)
+		partitions = append(partitions, p)
 	}
 	report.log(ctx, m)
 	return positions, partitions, nil
 }
 
-// initPartition chooses the start offset of a partition, and returns the partition's initial state.
-// If reading cannot resume at the committed offset, it adds the numbers of lost and reread records
-// to report, for the log.
-func (m *groupMember) initPartition(ctx context.Context, f *group.Partition, report offsetResetReport) (*partition, error) {
-	n, hasMeta := parseCommitMeta(f.Note)
+func (m *groupMember) chooseStartPoint(f *group.Partition) startPoint {
+	n, _ := parseCommitMeta(f.Note)
 	s := chooseStartOffset(*f, m.pairs[f.Topic], n.truncated || m.outOfRange[f.Key()])
 	if s.cause == expired {
 		s.since = time.Now().Add(-m.cfg.Delay - expiredAge)
 	}
-	if !s.since.IsZero() {
-		at, err := m.group.OffsetAtTime(ctx, f.Topic, f.Number, s.since)
-		if err != nil {
-			return nil, fmt.Errorf("finding the start offsets: %w", m.cfg.explainKafkaError(err))
-		}
-		s.setOffsetFromTime(at)
-	}
-	report.add(f, s)
+	return s
+}
+
+func newPartition(f *group.Partition, s startPoint) *partition {
 	p := &partition{id: f.ID, end: f.End, nextReadOffset: s.offset}
-	if hasMeta && s.cause == resumed {
+	if n, ok := parseCommitMeta(f.Note); ok && s.cause == resumed {
 		p.newest = n.resumeTimestamp
 	}
+
 	p.position = rdkafka.Position{Topic: f.Topic, Partition: f.Number, Offset: s.offset}
 	p.advanceCommitOffset()
-	return p, nil
+	return p
 }
 
 // offsetResetReport collects the partitions that do not resume at their committed offsets, in order

@@ -122,3 +122,19 @@ func TestStartPoint_SeeksByTimeIfOffsetIsInvalid(t *testing.T) {
 		}
 	}
 }
+
+// One round trip for each partition would take 12 s.
+func TestRun_FirstStartWithManyPartitionsIsOnTime(t *testing.T) {
+	const delay = 2 * time.Second
+	simulate(t, func(t *testing.T, w *simulation) {
+		w.Trip = 10 * time.Millisecond
+		w.topic("products", 1200, delay)
+		w.send("products", 1, 5000, delay)
+
+		r := w.node(nil).run(delay)
+		w.sleep(delay + time.Second)
+		r.stop()
+
+		w.audit().flawless(t)
+	})
+}

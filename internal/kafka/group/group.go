@@ -99,6 +99,9 @@ type Offsets interface {
 type Client interface {
 	Member
 	PartitionOwnership
+	// OffsetsAtTimes is OffsetAtTime for many partitions, in as few requests. It leaves out those
+	// with the zero time.
+	OffsetsAtTimes(ctx context.Context, times map[rdkafka.PartitionKey]time.Time) (map[rdkafka.PartitionKey]int64, error)
 	// WakeOnRecords makes Poll return when records arrive, at most once per interval.
 	WakeOnRecords(interval time.Duration) error
 	// Rejoin subscribes again, and makes the group rebalance.

@@ -217,6 +217,11 @@ func (s *StandaloneConsumer) OffsetAtTime(ctx context.Context, topic string, par
 	return s.offsetsClient().OffsetAtTime(ctx, topic, partition, t)
 }
 
+// OffsetsAtTimes implements Client.
+func (s *StandaloneConsumer) OffsetsAtTimes(ctx context.Context, times map[rdkafka.PartitionKey]time.Time) (map[rdkafka.PartitionKey]int64, error) {
+	return s.offsetsClient().OffsetsAtTimes(ctx, times)
+}
+
 // ExcludePartitionsOfOthers implements PartitionOwnership. No other consumer can own a partition.
 func (s *StandaloneConsumer) ExcludePartitionsOfOthers(_ context.Context, positions []rdkafka.Position) ([]rdkafka.Position, error) {
 	return positions, nil

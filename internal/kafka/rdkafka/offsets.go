@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -257,8 +258,13 @@ func (o *Offsets) ListPartitions(ctx context.Context, topics []string) (_ []Part
 // example. Without the retry, a consumer that has just been assigned the partition would fail and
 // leave its group.
 func (o *Offsets) List(ctx context.Context, partitions []PartitionOffsets, spec ck.OffsetSpec) ([]int64, error) {
+	return o.listEach(ctx, partitions, slices.Repeat([]ck.OffsetSpec{spec}, len(partitions)))
+}
+
+// listEach is List with one spec for each partition.
+func (o *Offsets) listEach(ctx context.Context, partitions []PartitionOffsets, specs []ck.OffsetSpec) ([]int64, error) {
 	for pause := 50 * time.Millisecond; ; pause *= 2 {
-		found, err := o.listWithoutRetry(ctx, partitions, spec)
+		found, err := o.listWithoutRetry(ctx, partitions, specs)
 		changing := IsCode(err, ck.ErrNotLeaderForPartition, ck.ErrUnknownLeaderEpoch, ck.ErrFencedLeaderEpoch, ck.ErrOffsetNotAvailable)
 		if !changing || pause > time.Second || !wait.For(ctx, pause) {
 			return found, err
@@ -266,11 +272,11 @@ func (o *Offsets) List(ctx context.Context, partitions []PartitionOffsets, spec 
 	}
 }
 
-func (o *Offsets) listWithoutRetry(ctx context.Context, partitions []PartitionOffsets, spec ck.OffsetSpec) ([]int64, error) {
+func (o *Offsets) listWithoutRetry(ctx context.Context, partitions []PartitionOffsets, specs []ck.OffsetSpec) ([]int64, error) {
 	asked, index := make(map[ck.TopicPartition]ck.OffsetSpec, len(partitions)), make(map[PartitionKey]int, len(partitions))
 	for i := range partitions {
 		if p := &partitions[i]; !p.Leaderless || !o.KeepLeaderless {
-			asked[ck.TopicPartition{Topic: &p.Topic, Partition: p.Number}], index[p.Key()] = spec, i
+			asked[ck.TopicPartition{Topic: &p.Topic, Partition: p.Number}], index[p.Key()] = specs[i], i
 		}
 	}
 	found, answered := make([]int64, len(partitions)), 0
@@ -317,26 +323,4 @@ func timeUntilDeadline(ctx context.Context) time.Duration {
 		return max(time.Millisecond, time.Until(until))
 	}
 	return responseTimeout
-}
-
-// OffsetAtTime returns the offset of the first record with a timestamp of t or later, or the
-// partition's end if there is none.
-func (o *Offsets) OffsetAtTime(ctx context.Context, topic string, partition int32, t time.Time) (_ int64, err error) {
-	ctx, end := withResponseTimeout(ctx, &err)
-	defer end()
-	one := []PartitionOffsets{{Topic: topic, Number: partition}}
-	// Read the end first: a later end would skip a record that is written after the search by time
-	// has found none.
-	ends, err := o.List(ctx, one, ck.LatestOffsetSpec)
-	if err != nil {
-		return 0, fmt.Errorf("fetching the end offset of a partition: %w", err)
-	}
-	found, err := o.List(ctx, one, ck.NewOffsetSpecForTimestamp(t.UnixMilli()))
-	if err != nil {
-		return 0, fmt.Errorf("fetching the offset for a timestamp: %w", err)
-	}
-	if found[0] >= 0 {
-		return found[0], nil
-	}
-	return ends[0], nil // all records are older than t
 }

@@ -3,6 +3,7 @@ package grouptest
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -44,22 +45,41 @@ func (x *Member) FetchOffsets(ctx context.Context, topics []string) (found []gro
 }
 
 // OffsetAtTime implements group.Offsets.
-func (x *Member) OffsetAtTime(ctx context.Context, topic string, partition int32, t time.Time) (at int64, err error) {
-	if !x.simulateNetworkDelay(ctx.Done()) {
-		return 0, context.Cause(ctx)
+func (x *Member) OffsetAtTime(ctx context.Context, topic string, partition int32, t time.Time) (int64, error) {
+	key := rdkafka.KeyOf(topic, partition)
+	offsets, err := x.OffsetsAtTimes(ctx, map[rdkafka.PartitionKey]time.Time{key: t})
+	return offsets[key], err
+}
+
+// OffsetsAtTimes implements group.Client.
+func (x *Member) OffsetsAtTimes(ctx context.Context, times map[rdkafka.PartitionKey]time.Time) (map[rdkafka.PartitionKey]int64, error) {
+	times = maps.Clone(times)
+	maps.DeleteFunc(times, func(_ rdkafka.PartitionKey, t time.Time) bool { return t.IsZero() })
+
+	offsets := map[rdkafka.PartitionKey]int64{}
+	if len(times) == 0 {
+		return offsets, nil
 	}
+	if !x.simulateNetworkDelay(ctx.Done()) {
+		return nil, context.Cause(ctx)
+	}
+
 	led := true
-	err = x.callWithFaultHook("At", func() {
-		p := x.k.topics[topic].Partitions[partition]
-		at, led = p.End(), p.Led == nil
-		if i := slices.IndexFunc(p.Records, func(r Record) bool { return r.Written.UnixMilli() >= t.UnixMilli() }); i >= 0 {
-			at = p.Records[i].Offset
+	err := x.callWithFaultHook("At", func() {
+		for key, t := range times {
+			p := x.k.topics[key.Topic].Partitions[key.Number]
+			led = led && p.Led == nil
+
+			offsets[key] = p.End()
+			if i := slices.IndexFunc(p.Records, func(r Record) bool { return r.Written.UnixMilli() >= t.UnixMilli() }); i >= 0 {
+				offsets[key] = p.Records[i].Offset
+			}
 		}
 	})
 	if !led {
-		return 0, ck.NewError(ck.ErrLeaderNotAvailable, "", false)
+		return nil, ck.NewError(ck.ErrLeaderNotAvailable, "", false)
 	}
-	return at, err
+	return offsets, err
 }
 
 // FetchedEndOffset implements group.Client.
