@@ -162,8 +162,7 @@ func (h *Handler) mergeBacklog(ctx context.Context, w *work, batch []kafkasync.M
 
 // writePending writes all documents of w: first those that have not failed, oldest first.
 func (h *Handler) writePending(ctx context.Context, w *work) error {
-	isSmall := len(w.docs) > 0 && len(w.docs) <= pace.Small
-	if !w.retry && (isSmall || h.isStrand(w.docs)) {
+	if !w.retry && len(w.docs) > 0 {
 		if err := h.writeShared(ctx, w, w.docs); !errors.Is(err, errWriteAlone) {
 			return err
 		}
@@ -191,15 +190,19 @@ func (h *Handler) writePending(ctx context.Context, w *work) error {
 	return nil
 }
 
-// writeShared writes documents of w together with those of other partitions. They are few, or a
-// strand.
+// writeShared writes documents of w together with those of other partitions. It returns
+// errWriteAlone unless they are few, or a strand.
 func (h *Handler) writeShared(ctx context.Context, w *work, docs []*pendingDoc) error {
+	isStrand := h.isStrand(docs)
+	if !isStrand && len(docs) > pace.Small {
+		return errWriteAlone
+	}
 	if slices.ContainsFunc(docs, func(d *pendingDoc) bool { return h.cfg.Writer.IsFailing(d.id) }) {
 		return errWriteAlone
 	}
 
 	defer h.startOvertaking(ctx, w, docs)()
-	if h.isStrand(docs) {
+	if isStrand {
 		return h.writeInterleaved(ctx, w, docs)
 	}
 
