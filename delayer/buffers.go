@@ -1,6 +1,9 @@
 package delayer
 
-import "slices"
+import (
+	"cmp"
+	"slices"
+)
 
 const (
 	// Each partition has two chunks of its own, so that one can be published while the next waits.
@@ -63,6 +66,15 @@ func (b *buffers) countLent(partitions []*partition) {
 	}
 }
 
+// readingOrder lets the partitions that are furthest behind borrow first. Otherwise some would
+// finish a bulk change early, and spend the CPU on reading their own delay messages.
+func (b *buffers) readingOrder(partitions []*partition) []*partition {
+	if b.lent < spareBytes/4 {
+		return partitions
+	}
+	return slices.SortedFunc(slices.Values(partitions), func(p, q *partition) int { return cmp.Compare(p.newest, q.newest) })
+}
+
 // sizeOf returns the room that a chunk takes. A single large record can exceed chunkBytes.
 func (b *buffers) sizeOf(c *messageChunk) int { return max(b.chunkBytes, c.records.Size()) }
 
@@ -74,12 +86,18 @@ func (b *buffers) recycle(c *messageChunk) {
 }
 
 // hasRoom reports whether a partition may read another chunk. It may borrow one only if all that
-// it has read is due within a tick, so no partition keeps many for the length of the delay.
+// it has read is due soon, so no partition keeps many for the length of the delay.
 func (m *groupMember) hasRoom(p *partition, now clockReading) bool {
 	if len(p.chunks) < ownChunks {
 		return true
 	}
 
+	// A collected fetch omits the partition until its queue is read, and is slow to bring more.
+	lead := sendTick
+	if m.cfg.Delay >= minCollectedDelay {
+		lead = urgentLead
+	}
+
 	b := &m.buffers
-	return b.lent+b.chunkBytes <= spareBytes && p.canPublishNow() && m.isAllDueWithin(p, now, sendTick)
+	return b.lent+b.chunkBytes <= spareBytes && p.canPublishNow() && m.isAllDueWithin(p, now, lead)
 }

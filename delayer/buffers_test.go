@@ -1,8 +1,11 @@
 package delayer
 
 import (
+	"slices"
 	"testing"
 	"time"
+
+	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
 // With its own chunks alone, the partition would need 35 batches of 50 ms each.
@@ -23,5 +26,46 @@ func TestBuffers_BulkChangeAmongQuietPartitionsIsOnTime(t *testing.T) {
 				w.audit().flawless(t)
 			})
 		})
+	}
+}
+
+func TestBuffers_ReadQueueInTimeForCollectedFetch(t *testing.T) {
+	const delay, messages = time.Minute, ownChunks + 1
+	simulate(t, func(t *testing.T, w *simulation) {
+		w.topic("products", 1, delay)
+		n := w.node(nil)
+		r := n.run(delay)
+		w.sleep(time.Second)
+
+		// Each message gets a chunk of its own, so the last one stays in the queue.
+		due := time.Now().Add(delay)
+		for row := range messages {
+			w.send("products", row, row, delay)
+			w.sleep(pollEvery)
+		}
+		feed := n.seats[0].Feeds[rdkafka.KeyOf("products", 0)]
+
+		w.sleep(time.Until(due) - 2*urgentLead)
+		if feed.Offset != ownChunks {
+			t.Errorf("got %d records read long before they are due, want %d", feed.Offset, ownChunks)
+		}
+		w.sleep(time.Until(due) - urgentLead/2)
+		if feed.Offset != messages {
+			t.Errorf("got %d records read shortly before they are due, want %d", feed.Offset, messages)
+		}
+		r.stop()
+	})
+}
+
+func TestBuffers_LendFirstToPartitionsThatAreBehind(t *testing.T) {
+	ahead, behind := &partition{newest: 2000}, &partition{newest: 1000}
+	sendingOrder := []*partition{ahead, behind}
+
+	b := buffers{lent: spareBytes / 2}
+	if got := b.readingOrder(sendingOrder); !slices.Equal(got, []*partition{behind, ahead}) {
+		t.Error("the partition that is ahead reads first")
+	}
+	if sendingOrder[0] != ahead {
+		t.Error("the sending order has changed, so a backlog would hold up the other partitions")
 	}
 }

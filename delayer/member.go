@@ -144,7 +144,7 @@ func (m *groupMember) readRecords(ctx context.Context, now clockReading) (int, e
 
 	sum := 0
 	var ended []rdkafka.Position
-	for _, p := range m.order {
+	for _, p := range m.buffers.readingOrder(m.order) {
 		n, err := p.bufferFetchedRecords(m, now)
 		sum += n
 		if n > 0 {

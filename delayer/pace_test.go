@@ -1,6 +1,7 @@
 package delayer
 
 import (
+	"bytes"
 	"testing"
 	"time"
 
@@ -78,7 +79,13 @@ func TestFetchMode_IsUrgentBeforeBulkChangeFallsDue(t *testing.T) {
 		n := w.node(nil)
 		r := n.run(delay)
 		w.sleep(time.Second)
-		w.send("products", 1, 10_000, delay)
+
+		const valueBytes = 1000
+		for row := range 3 * batchBytes / valueBytes { // more than the partition can borrow
+			m := w.message("products", row, delay)
+			m.Value = bytes.Repeat([]byte("x"), valueBytes)
+			w.publish(m)
+		}
 
 		steps := []struct {
 			name  string

@@ -47,7 +47,8 @@ const (
 	// FetchAdaptive fetches a record as soon as it is written, and expects a backlog only while
 	// the member reads a lot. It is the default.
 	FetchAdaptive FetchMode = iota
-	// FetchCollected lets the brokers collect records, so that one response carries many.
+	// FetchCollected lets the brokers collect records, so that one response carries many. It omits
+	// the partitions whose fetched records the member has not read yet.
 	FetchCollected
 	// FetchUrgent expects a backlog, even if the member has read little so far. Partitions with a
 	// backlog may use the room in the other partitions' queues.
@@ -113,6 +114,9 @@ func (p *fetchWaitTuner) settings(now time.Time) rdkafka.FetchSettings {
 	if p.mode == FetchCollected {
 		s.Wait = max(s.Wait, collectWait)
 		s.MinBytes = collectBytes
+		// Whenever one partition of a held fetch grows, the broker checks all of them again
+		// (DelayedFetch.tryComplete), so its work grows with the square of their number.
+		s.Queue = 1
 	}
 	return s
 }
