@@ -55,10 +55,16 @@ func newGroupMember(r *run, joined group.Client) *groupMember {
 	if m.buffers = new(sync.Pool); r.cfg.pool != nil {
 		m.buffers = &r.cfg.pool.Buffers
 	}
+
+	var staticID func() string
+	if client, ok := joined.(interface{ MemberID() string }); ok && r.cfg.Instance != "" {
+		staticID = client.MemberID
+	}
+
 	m.Assignment = group.NewAssignment(joined, group.AssignmentConfig[*partition]{
 		Begin: m.chooseStartOffsets, Open: m.openPartition, Stop: (*partition).stopWorker, Resume: m.resumePartition,
 		Done: func(all []*partition) []rdkafka.Position { return slicesx.Map(all, (*partition).offsetToCommit) },
-		Drop: m.dropPartition, Divide: m.assignmentChanged,
+		Drop: m.dropPartition, Divide: m.assignmentChanged, StaticID: staticID,
 		Explain: m.explainMembershipError, Show: r.status.setError, Grace: r.cfg.Drain, Every: commitEvery, Surveys: 3,
 	}, r.lastKnown, r.log)
 	m.worker = &worker{run: r, client: joined, wake: m.interruptPoll}
@@ -216,13 +222,8 @@ func (m *groupMember) updateFetchErrorStatus(ctx context.Context, p *partition, 
 }
 
 // explainMembershipError converts an error that ends the group membership into a clearer one.
-//
-// A "duplicate instance" error after a lost session is a false alarm, so the member rejoins. It
-// occurs if the session expires while a commit waits for Kafka to come back, or while the process
-// is frozen in a rebalance. librdkafka then sends a commit with Config.Instance but without the new
-// member ID. The brokers conclude that a second process is using the same Instance.
 func (m *groupMember) explainMembershipError(err error) error {
-	if (m.Lost || m.Expired) && isDuplicateGroupInstanceID(err) {
+	if isDuplicateGroupInstanceID(err) && m.HasFencedItself() {
 		return &rejoinError{fmt.Errorf("the session of instance %s in consumer group %s has expired", m.cfg.Instance, m.cfg.Name)}
 	}
 	return m.cfg.explainKafkaError(err)

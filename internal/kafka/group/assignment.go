@@ -44,6 +44,9 @@ type AssignmentConfig[P any] struct {
 	// rejoins its group. It must be high enough to give librdkafka time to resume fetching after a
 	// leader change or a broker restart.
 	Surveys int
+
+	// StaticID returns the current member ID of a static member. It is nil for other members.
+	StaticID func() string
 }
 
 // RetryError marks an error of AssignmentConfig.Begin as retriable: the partitions wait and Begin
@@ -63,7 +66,6 @@ type Assignment[P any] struct {
 	Last map[rdkafka.PartitionKey]rdkafka.Position
 
 	Lost       bool      // partitions were lost (session timeout), and none assigned since
-	Expired    bool      // a commit found the member unknown, and nothing was assigned since
 	Committing bool      // a commit is in flight
 	Confirmed  time.Time // when the last accepted commit was sent
 
@@ -78,6 +80,9 @@ type Assignment[P any] struct {
 	nothingToCommit bool      // nothing to commit, so polling need not wake at nextCommit
 	sentAt          time.Time // when the last commit was sent
 	commitAll       bool      // the next commit includes unchanged offsets
+
+	sentAs       string // the member ID before the last asynchronous commit was sent
+	fencedItself bool   // see HasFencedItself
 
 	stalls map[rdkafka.PartitionKey]stall
 }
@@ -127,7 +132,6 @@ func (a *Assignment[P]) PollGroup(ctx context.Context, limit time.Duration) (non
 	switch e := event.(type) {
 	case rdkafka.Assigned:
 		a.Lost = false
-		a.Expired = false
 		a.addPendingPartitions(e.Places)
 	case rdkafka.Revoked:
 		a.Lost = a.Lost || e.Lost

@@ -7,8 +7,6 @@ import (
 	"slices"
 	"time"
 
-	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
-
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
@@ -36,6 +34,7 @@ func (a *Assignment[P]) Commit(includeUnchanged bool) error {
 		return nil
 	}
 	a.Committing, a.sentAt = true, now
+	a.sentAs = a.staticMemberID()
 	if err := a.member.Commit(positions, false); err != nil {
 		return a.HandleCommitResult(err)
 	}
@@ -69,6 +68,8 @@ func (a *Assignment[P]) offsetsToCommit(partitions []P, all bool) []rdkafka.Posi
 // or a rebalance resolves.
 func (a *Assignment[P]) HandleCommitResult(err error) error {
 	a.Committing = false
+	a.noteFencedCommit(err, a.sentAs)
+
 	switch {
 	case err == nil:
 		a.Confirmed = a.sentAt
@@ -83,15 +84,8 @@ func (a *Assignment[P]) HandleCommitResult(err error) error {
 	default:
 		return fmt.Errorf("committing offsets: %w", a.work.Explain(err))
 	}
-	a.commitFailed(err)
-	return nil
-}
-
-// commitFailed makes the next commit include all offsets. It also notes an expired session: in the
-// middle of a rebalance, librdkafka may rejoin without reporting the partitions as lost.
-func (a *Assignment[P]) commitFailed(err error) {
 	a.commitAll = true
-	a.Expired = a.Expired || rdkafka.IsCode(err, ck.ErrUnknownMemberID)
+	return nil
 }
 
 // CommitNow commits a partition's offset synchronously.
@@ -104,12 +98,16 @@ func (a *Assignment[P]) commitNow(ctx context.Context, positions []rdkafka.Posit
 	if len(positions) == 0 {
 		return
 	}
+
+	sentAs := a.staticMemberID()
 	if err := a.member.Commit(positions, true); err != nil {
+		a.noteFencedCommit(err, sentAs)
+
 		// The failure is harmless. If this member keeps the partitions, its next periodic commit
 		// sends all offsets again. If not, the new owner repeats the work since the last successful
 		// commit.
 		a.log.InfoContext(ctx, "an offset commit failed, so some messages may be processed again", "err", err)
-		a.commitFailed(err)
+		a.commitAll = true
 	}
 }
 

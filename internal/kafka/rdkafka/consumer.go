@@ -148,7 +148,7 @@ func (c *Consumer) Poll(limit time.Duration) any {
 		if c.pendingCommitRequests--; c.pendingCommitRequests > 0 {
 			return nil
 		}
-		answer := Committed{c.commitErr}
+		answer := Committed{c.revealFatal(c.commitErr)}
 		c.commitErr = nil
 		return answer
 	case C.RD_KAFKA_EVENT_STATS:
@@ -224,7 +224,7 @@ func (c *Consumer) Commit(positions []Position, wait bool) error {
 		err = cmp.Or(err, errorFromCommitEvent(event))
 		C.rd_kafka_event_destroy(event)
 	}
-	return err
+	return c.revealFatal(err)
 }
 
 // sendCommit returns the number of commit requests that it sent. Their responses arrive on queue.
@@ -234,7 +234,7 @@ func (c *Consumer) sendCommit(positions []Position, queue *C.rd_kafka_queue_t) (
 		err := errorFromCode(C.rd_kafka_commit_queue(c.handle, list, queue, nil, nil))
 		C.rd_kafka_topic_partition_list_destroy(list)
 		if err != nil {
-			return parts, err
+			return parts, c.revealFatal(err)
 		}
 		parts++
 	}

@@ -18,6 +18,7 @@ package rdkafka
 import "C"
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"sync"
@@ -128,6 +129,15 @@ func (c *client) FatalError() error {
 		return ck.NewError(ck.ErrorCode(code), C.GoString(text), true)
 	}
 	return nil
+}
+
+// revealFatal replaces the bare "Fatal error", with which an unusable client refuses a call, by its
+// cause.
+func (c *client) revealFatal(err error) error {
+	if IsCode(err, ck.ErrFatal) {
+		return cmp.Or(c.FatalError(), err)
+	}
+	return err
 }
 
 // convertEvent converts a log, error or token event to a confluent-kafka-go value. It returns nil
