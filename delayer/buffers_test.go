@@ -4,8 +4,6 @@ import (
 	"slices"
 	"testing"
 	"time"
-
-	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
 // With its own chunks alone, the partition would need 35 batches of 50 ms each.
@@ -43,15 +41,14 @@ func TestBuffers_ReadQueueInTimeForCollectedFetch(t *testing.T) {
 			w.send("products", row, row, delay)
 			w.sleep(pollEvery)
 		}
-		feed := n.seats[0].Feeds[rdkafka.KeyOf("products", 0)]
 
 		w.sleep(time.Until(due) - 2*urgentLead)
-		if feed.Offset != ownChunks {
-			t.Errorf("got %d records read long before they are due, want %d", feed.Offset, ownChunks)
+		if got := n.seats[0].ReadOffset("products", 0); got != ownChunks {
+			t.Errorf("got %d records read long before they are due, want %d", got, ownChunks)
 		}
 		w.sleep(time.Until(due) - urgentLead/2)
-		if feed.Offset != messages {
-			t.Errorf("got %d records read shortly before they are due, want %d", feed.Offset, messages)
+		if got := n.seats[0].ReadOffset("products", 0); got != messages {
+			t.Errorf("got %d records read shortly before they are due, want %d", got, messages)
 		}
 		r.stop()
 	})

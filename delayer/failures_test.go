@@ -422,7 +422,7 @@ func TestRun_ResendsBufferedMessagesEvenIfKafkaHasDeletedThem(t *testing.T) {
 		w.sleep(3 * time.Second)
 		w.send("products", 1001, 20_000, delay) // the member holds the next thousand, which are due later
 		w.sleep(time.Second)
-		held := n.seats[0].Feeds[rdkafka.KeyOf("products", 0)].Offset
+		held := n.seats[0].ReadOffset("products", 0)
 		w.DeleteRecordsBefore("products", 0, 19_990)
 		w.sleep(2 * delay)
 		r.stop()

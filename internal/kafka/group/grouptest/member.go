@@ -57,6 +57,13 @@ func (x *Member) WithLock(do func()) {
 	x.wakePoll()
 }
 
+// ReadOffset returns the offset after the last record that the member has taken from a partition.
+func (x *Member) ReadOffset(topic string, partition int32) int64 {
+	x.k.mu.Lock()
+	defer x.k.mu.Unlock()
+	return x.Feeds[rdkafka.KeyOf(topic, partition)].Offset
+}
+
 // PeakBufferedBytes returns the peak number of record bytes that the member has held.
 func (x *Member) PeakBufferedBytes() int {
 	x.k.mu.Lock()
