@@ -170,7 +170,7 @@ func (m *groupMember) readRecords(ctx context.Context, now clockReading) (int, e
 	return sum, m.RestartPartitions(ctx, ended)
 }
 
-// sendDueMessages collects the messages that were due at the last tick, and hands them to the
+// sendDueMessages collects the messages that were due at their cutoff, and hands them to the
 // publisher goroutine as one batch. It sends nothing while the previous batch is in flight. It
 // returns how long Poll may wait.
 func (m *groupMember) sendDueMessages(now clockReading) time.Duration {
@@ -182,17 +182,17 @@ func (m *groupMember) sendDueMessages(now clockReading) time.Duration {
 		pause = wait.ClockAlignedPause(idlePollEvery)
 	}
 
-	tick := now.atLastTick()
 	b := m.batch
 	b.reset(!m.brokerClockProbed && !now.known)
 	for i, p := range m.order {
 		if !p.canPublishNow() {
 			continue
 		}
-		if at, left := p.nextDueTime(m.delay, tick); left > 0 {
-			pause = min(pause, now.untilNextTick())
+		cutoff, recheck := p.cutoff(m.delay, now)
+		if at, left := p.nextDueTime(m.delay, cutoff); left > 0 {
+			pause = min(pause, recheck)
 		} else if at != 0 && m.checkMembershipOrScheduleCommit() {
-			b.addDueMessages(p, m.delay, tick)
+			b.addDueMessages(p, m.delay, cutoff)
 		}
 		if b.full { // start the next batch with the partitions that were not reached
 			if p.inFlight { // p is in this batch

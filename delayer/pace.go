@@ -14,6 +14,9 @@ const (
 	// sendTick is the interval at which messages become ready to send. Whatever missed its tick,
 	// such as a backlog or the rest of a full batch, is sent at once.
 	sendTick = 400 * time.Millisecond
+	// bulkMessages of one partition are worth a request, and do not wait for a tick. Resending a
+	// bulk change is about as slow as publishing it, so it would never make up for the wait.
+	bulkMessages = 1000
 
 	// minCollectedDelay is the shortest delay for which brokers may collect records. A record that
 	// the last offset poll has not seen is then still further than urgentLead from being due.
@@ -35,6 +38,25 @@ func (r clockReading) atLastTick() clockReading {
 
 func (r clockReading) untilNextTick() time.Duration {
 	return sendTick - time.Duration(r.node-r.atLastTick().node)*time.Millisecond
+}
+
+// cutoff returns the time by which a message of the partition must have been due to be sent now,
+// and how soon to ask again.
+func (p *partition) cutoff(delay int64, now clockReading) (clockReading, time.Duration) {
+	untilTick := now.untilNextTick()
+	msg, c := p.unbatchedMessage(bulkMessages - 1)
+	if msg == nil {
+		return now.atLastTick(), untilTick
+	}
+
+	due, isDue := msg.dueTime(c.readAt, delay, now)
+	if isDue {
+		return now, untilTick
+	}
+
+	// A Duration would overflow for a timestamp in the far future.
+	millis := min(due.at-now.nowOnRecordClock(due.isLogAppendTime), untilTick.Milliseconds())
+	return now.atLastTick(), time.Duration(millis) * time.Millisecond
 }
 
 // chooseFetchMode lets the brokers collect records, unless that could make a message late.

@@ -47,6 +47,32 @@ func TestRun_SendsSteadyMessagesOnTicks(t *testing.T) {
 	}
 }
 
+func TestRun_SendsOnlyBulkChangeBetweenTicks(t *testing.T) {
+	const delay = 25 * sendTick
+	const bulk = 1 + bulkMessages // the first is sent alone, to probe the broker's clock
+	simulate(t, func(t *testing.T, w *simulation) {
+		w.topic("products", 1, delay)
+		w.topic("orders", 1, delay)
+		n := w.node(nil)
+		r := n.run(delay)
+		w.sleep(time.Second)
+
+		// All messages just miss a tick.
+		w.sleep(n.clock.readNodeAndBrokerTime().untilNextTick() + pollEvery)
+		w.send("products", 1, bulk, delay)
+		w.send("orders", 1, bulkMessages-1, delay)
+
+		w.sleep(delay + 2*pollEvery)
+		if got := w.audit().delayMessages; got != bulk {
+			t.Errorf("got %d delay messages before the next tick, want the %d of products", got, bulk)
+		}
+
+		w.sleep(sendTick)
+		r.stop()
+		w.audit().flawless(t)
+	})
+}
+
 func TestFetchMode_CollectsSteadyMessagesOnlyOfLongDelays(t *testing.T) {
 	modes := map[time.Duration]group.FetchMode{
 		minCollectedDelay - time.Millisecond: group.FetchAdaptive,

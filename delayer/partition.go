@@ -94,7 +94,12 @@ func (p *partition) bufferFetchedRecords(m *groupMember, now clockReading) (int,
 // firstUnbatchedMessage returns the first message that has not been put into a batch, and its
 // chunk, or nil if there is none.
 func (p *partition) firstUnbatchedMessage() (*waitingMessage, *messageChunk) {
-	at := p.batched
+	return p.unbatchedMessage(0)
+}
+
+// unbatchedMessage is like firstUnbatchedMessage, but skips n messages.
+func (p *partition) unbatchedMessage(n int) (*waitingMessage, *messageChunk) {
+	at := p.batched + n
 	for _, c := range p.chunks {
 		if at < len(c.messages) {
 			return &c.messages[at], c
