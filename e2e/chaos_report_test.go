@@ -76,7 +76,8 @@ func longestSilence(moments []time.Time, from, until time.Time) time.Duration {
 func (y *chaosStats) logRound(t testing.TB, problems []string) {
 	t.Helper()
 	y.problems += len(problems)
-	t.Logf("round %d is judged: %d transactions and %d changes until now, %d repeats, %d problems", y.rounds, y.transactions, y.changes, y.repeats, len(problems))
+	t.Logf("round %d is judged: %d transactions (%.0f/s) and %d changes until now, %d repeats, %d problems",
+		y.rounds, y.transactions, y.rate(), y.changes, y.repeats, len(problems))
 }
 
 // rate returns the committed transactions per second of load.

@@ -216,7 +216,7 @@ func (c *chaos) awaitPublished() {
 	})
 }
 
-// inject injects a fault, and further faults while the first one lasts.
+// inject injects a fault, and further faults while it lasts or the cluster recovers from it.
 func (c *chaos) inject(f fault, meanwhile ...fault) {
 	c.t.Helper()
 	// A node that lost its data does not count toward a quorum until it has caught up.
@@ -225,19 +225,21 @@ func (c *chaos) inject(f fault, meanwhile ...fault) {
 	who, undo := f.inject(c)
 	if who == "" {
 		c.t.Logf("%s: there is nobody to do it to, its turn comes later", f.kind)
-		c.deck = append(c.deck, f)
+		c.deck = slices.Concat([]fault{f}, meanwhile, c.deck)
 		return
 	}
 	e.who = who
 	c.stats.incidents = append(c.stats.incidents, e)
 	c.t.Logf("%s  %s: %s", e.at.Format("15:04:05.000"), f.kind, who)
-	if undo == nil {
-		return
-	}
+
 	for _, m := range meanwhile {
 		sleep(c.t, upTo(c.rng, time.Second))
 		c.inject(m)
 	}
+	if undo == nil {
+		return
+	}
+
 	sleep(c.t, f.minDuration+upTo(c.rng, f.maxDuration-f.minDuration))
 	if alone && f.tolerated {
 		c.awaitPublished() // the other nodes must keep publishing
