@@ -49,14 +49,11 @@ func (p *partition) cutoff(delay int64, now clockReading) (clockReading, time.Du
 		return now.atLastTick(), untilTick
 	}
 
-	due, isDue := msg.dueTime(c.readAt, delay, now)
-	if isDue {
+	untilDue := time.Duration(msg.untilDue(c.readAt, delay, now)) * time.Millisecond
+	if untilDue == 0 {
 		return now, untilTick
 	}
-
-	// A Duration would overflow for a timestamp in the far future.
-	millis := min(due.at-now.nowOnRecordClock(due.isLogAppendTime), untilTick.Milliseconds())
-	return now.atLastTick(), time.Duration(millis) * time.Millisecond
+	return now.atLastTick(), min(untilDue, untilTick)
 }
 
 // chooseFetchMode lets the brokers collect records, unless that could make a message late.

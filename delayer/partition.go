@@ -162,11 +162,8 @@ func (p *partition) nextDueTime(delay int64, now clockReading) (at, wait int64) 
 	if h == nil {
 		return 0, 0
 	}
-	due, ok := h.dueTime(c.readAt, delay, now)
-	if ok {
-		return due.at, 0
-	}
-	return due.at, max(1, min(h.written+delay-now.nowOnRecordClock(h.isLogAppendTime), c.readAt+delay-now.node))
+	due, _ := h.dueTime(c.readAt, delay, now)
+	return due.at, h.untilDue(c.readAt, delay, now)
 }
 
 // offsetToCommit returns the offset to commit, with its metadata. topicHasDelay is false if the
@@ -240,4 +237,11 @@ func (h *waitingMessage) dueTime(readAt, delay int64, now clockReading) (dueTime
 		at = min(at, readAt+delay+clock-now.node)
 	}
 	return dueTimestamp{at, h.isLogAppendTime}, isDue
+}
+
+// untilDue returns the milliseconds until dueTime reports the message as due, or 0 if it does now.
+func (h *waitingMessage) untilDue(readAt, delay int64, now clockReading) int64 {
+	byTimestamp := h.written + delay - now.nowOnRecordClock(h.isLogAppendTime)
+	byReadTime := readAt + delay - now.node
+	return max(0, min(byTimestamp, byReadTime))
 }
