@@ -105,23 +105,26 @@ func TestMetadata_BacksOffDuringOutageAndRecovers(t *testing.T) {
 	if reason := next(t, notified, "a word about the outage"); kafkasync.ClassOf(reason) != kafkasync.Wait {
 		t.Errorf("got told %v, want a fault of class wait", reason)
 	}
-	// The first request takes a second, and is the only one during which librdkafka reconnects
-	// without a pause.
-	first := broker.refused.Load()
+
+	// By now the backoff has grown to about a second. Each notification follows a request whose
+	// timeout has doubled, so two more take 6 or 12 s, depending on which request caused the first.
+	first, since := broker.refused.Load(), time.Now()
 	for range 2 {
 		if reason := next(t, notified, "a word about the outage"); reason == nil {
 			t.Error("got told that Kafka is back, which is not so")
 		}
 	}
-	if more := broker.refused.Load() - first; more > 100 {
-		t.Errorf("got %d connections while Kafka was told to be away twice, want one or two a second", more)
+	const maxRate = 15 // for the producer, the admin client and franz-go together
+	if rate := float64(broker.refused.Load()-first) / time.Since(since).Seconds(); rate > maxRate {
+		t.Errorf("got %.0f connections a second during the outage, want at most %d", rate, maxRate)
 	}
+
 	broker.shut.Store(false)
 	back := time.Now()
 	if err := next(t, done, "Locate"); err != nil {
 		t.Errorf("got %v, want nil", err)
 	}
-	t.Logf("it went on %s after the return; %d connections in the first second", time.Since(back).Round(time.Millisecond), first)
+	t.Logf("it went on %s after the return; %d connections before the first notification", time.Since(back).Round(time.Millisecond), first)
 	last := error(nil)
 	for len(notified) > 0 {
 		last = <-notified
