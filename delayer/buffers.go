@@ -9,13 +9,14 @@ const (
 	// Each partition has two chunks of its own, so that one can be published while the next waits.
 	ownChunks = 2
 	ownBytes  = 16 << 20 // of all partitions together
-	// spareBytes are lent to the partitions of a bulk change. With hundreds of partitions, their own
-	// chunks would make batches of a few hundred messages, far smaller than those of the pipeline.
-	spareBytes       = 2 * batchBytes
-	totalBufferBytes = ownBytes + spareBytes
+	// For each partition there is also a spare chunk, which any partition of a bulk change can
+	// borrow. With hundreds of partitions, their own chunks would make batches of a few hundred
+	// messages, far smaller than those of the pipeline.
+	maxSpareBytes    = 2 * batchBytes
+	totalBufferBytes = ownBytes + maxSpareBytes
 
 	minBytesPerChunk = 4 << 10
-	maxBytesPerChunk = 256 << 10
+	maxBytesPerChunk = 160 << 10
 	sizeOfRecord     = 160 // an estimate, used to limit the records per chunk
 )
 
@@ -23,6 +24,7 @@ const (
 type buffers struct {
 	partitions int
 	chunkBytes int             // the maximum size of a chunk
+	spareBytes int             // the most that may be lent
 	lent       int             // the size of the chunks that partitions hold beyond their own
 	free       []*messageChunk // released chunks, which get reuses
 }
@@ -31,6 +33,7 @@ type buffers struct {
 func (b *buffers) divide(partitions int) {
 	b.partitions = partitions
 	b.chunkBytes = min(max(ownBytes/ownChunks/max(1, partitions), minBytesPerChunk), maxBytesPerChunk)
+	b.spareBytes = min(partitions*b.chunkBytes, maxSpareBytes)
 	b.free = slices.DeleteFunc(b.free, func(c *messageChunk) bool { return c.records.Size() > b.chunkBytes })
 }
 
@@ -69,7 +72,7 @@ func (b *buffers) countLent(partitions []*partition) {
 // readingOrder lets the partitions that are furthest behind borrow first. Otherwise some would
 // finish a bulk change early, and spend the CPU on reading their own delay messages.
 func (b *buffers) readingOrder(partitions []*partition) []*partition {
-	if b.lent < spareBytes/4 {
+	if b.lent < b.spareBytes/4 {
 		return partitions
 	}
 	return slices.SortedFunc(slices.Values(partitions), func(p, q *partition) int { return cmp.Compare(p.newest, q.newest) })
@@ -80,7 +83,7 @@ func (b *buffers) sizeOf(c *messageChunk) int { return max(b.chunkBytes, c.recor
 
 // recycle keeps a chunk for reuse, unless enough are free or a large record has grown it.
 func (b *buffers) recycle(c *messageChunk) {
-	if c.records.Size() <= b.chunkBytes && len(b.free) < ownChunks*b.partitions+spareBytes/b.chunkBytes {
+	if c.records.Size() <= b.chunkBytes && len(b.free) < ownChunks*b.partitions+b.spareBytes/b.chunkBytes {
 		b.free = append(b.free, c)
 	}
 }
@@ -99,5 +102,5 @@ func (m *groupMember) hasRoom(p *partition, now clockReading) bool {
 	}
 
 	b := &m.buffers
-	return b.lent+b.chunkBytes <= spareBytes && p.canPublishNow() && m.isAllDueWithin(p, now, lead)
+	return b.lent+b.chunkBytes <= b.spareBytes && p.canPublishNow() && m.isAllDueWithin(p, now, lead)
 }

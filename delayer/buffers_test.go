@@ -1,6 +1,7 @@
 package delayer
 
 import (
+	"bytes"
 	"slices"
 	"testing"
 	"time"
@@ -25,6 +26,31 @@ func TestBuffers_BulkChangeAmongQuietPartitionsIsOnTime(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestBuffers_FewPartitionsBorrowLittle(t *testing.T) {
+	const delay, partitions = time.Second, 2
+	const limit = partitions * (512 << 10)
+	simulate(t, func(t *testing.T, w *simulation) {
+		w.latency = 50 * time.Millisecond
+		w.topic("products", partitions, delay)
+		const valueBytes = 10_000
+		for row := range 4 * limit / valueBytes {
+			m := w.message("products", row, delay)
+			m.Value = bytes.Repeat([]byte("x"), valueBytes)
+			w.publish(m)
+		}
+
+		n := w.node(nil)
+		r := n.run(delay)
+		w.sleep(delay + 5*time.Second)
+		r.stop()
+
+		w.audit().promised(t)
+		if got := n.seats[0].PeakBufferedBytes(); got > limit {
+			t.Errorf("got %d bytes held at once, want at most %d", got, limit)
+		}
+	})
 }
 
 func TestBuffers_ReadQueueInTimeForCollectedFetch(t *testing.T) {
@@ -58,7 +84,7 @@ func TestBuffers_LendFirstToPartitionsThatAreBehind(t *testing.T) {
 	ahead, behind := &partition{newest: 2000}, &partition{newest: 1000}
 	sendingOrder := []*partition{ahead, behind}
 
-	b := buffers{lent: spareBytes / 2}
+	b := buffers{spareBytes: maxSpareBytes, lent: maxSpareBytes / 2}
 	if got := b.readingOrder(sendingOrder); !slices.Equal(got, []*partition{behind, ahead}) {
 		t.Error("the partition that is ahead reads first")
 	}
