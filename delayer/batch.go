@@ -49,8 +49,10 @@ func (b *batch) addDueMessages(p *partition, delay int64, now clockReading) {
 	first := len(b.messages)
 	b.rows.IgnoreEarlierMessages() // deduplicate only within a partition
 	for h, c := p.firstUnbatchedMessage(); h != nil; h, c = p.firstUnbatchedMessage() {
-		due, ok := h.dueTime(c.readAt, delay, now)
-		if !ok || !b.add(h, due) {
+		if h.untilDue(c.readAt, delay, now) > 0 {
+			break
+		}
+		if !b.add(h, h.dueTime(c.readAt, delay, now)) {
 			break
 		}
 		p.batched++

@@ -183,7 +183,8 @@ func TestDueTime_UsesReadTimeIfTimestampIsUnusable(t *testing.T) {
 			if err := newDecoder(decodeDelay).decodeIntoChunk(c, "products", 0, &group.Record{Written: tt.written, Appended: tt.appended, Headers: headersOf(ours + "delay:300000")}); err != nil {
 				t.Fatal(err)
 			}
-			got, is := c.messages[0].dueTime(seen, delay, tt.now)
+			got := c.messages[0].dueTime(seen, delay, tt.now)
+			is := c.messages[0].untilDue(seen, delay, tt.now) == 0
 			if got.at != tt.at || is != tt.is || c.newest != tt.newest {
 				t.Errorf("got due at %d, %t, the newest %d, want %d, %t, %d", got.at, is, c.newest, tt.at, tt.is, tt.newest)
 			}
@@ -216,7 +217,8 @@ func FuzzDecode(f *testing.F) {
 			return
 		}
 		h := &c.messages[0]
-		if at, is := h.dueTime(1000, 300_000, clockReading{}); is || at.at < 0 {
+		at := h.dueTime(1000, 300_000, clockReading{})
+		if is := h.untilDue(1000, 300_000, clockReading{}) == 0; is || at.at < 0 {
 			t.Fatalf("got it due at %d, %t, at the beginning of time, want later", at.at, is)
 		}
 		delayMessage, _ := h.AppendHeaders(nil, nil)

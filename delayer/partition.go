@@ -162,8 +162,7 @@ func (p *partition) nextDueTime(delay int64, now clockReading) (at, wait int64) 
 	if h == nil {
 		return 0, 0
 	}
-	due, _ := h.dueTime(c.readAt, delay, now)
-	return due.at, h.untilDue(c.readAt, delay, now)
+	return h.dueTime(c.readAt, delay, now).at, h.untilDue(c.readAt, delay, now)
 }
 
 // offsetToCommit returns the offset to commit, with its metadata. topicHasDelay is false if the
@@ -222,24 +221,21 @@ type waitingMessage struct {
 // overflow.
 const farFutureTimestamp = 1 << 60
 
-// dueTime returns when a message is due, and whether it is due now. Normally that is the record's
-// timestamp plus the delay. A skewed clock may have put the timestamp in the future, though. The
-// record was certainly written before this node read it, so the message is also due once the delay
-// has passed since readAt.
-func (h *waitingMessage) dueTime(readAt, delay int64, now clockReading) (dueTimestamp, bool) {
+// dueTime returns when a message is due. Normally that is the record's timestamp plus the delay. A
+// skewed clock may have put the timestamp in the future, though. The record was certainly written
+// before this node read it, so the message is also due once the delay has passed since readAt.
+func (h *waitingMessage) dueTime(readAt, delay int64, now clockReading) dueTimestamp {
 	clock := now.nowOnRecordClock(h.isLogAppendTime)
 	at := h.written + delay
-	if clock >= at {
-		return dueTimestamp{at, h.isLogAppendTime}, true
-	}
-	isDue := now.node >= readAt+delay
-	if !h.isLogAppendTime { // A broker timestamp is used as is, even while the broker clock is unknown.
+
+	// A broker timestamp is used as is, even while the broker clock is unknown.
+	if at > clock && !h.isLogAppendTime {
 		at = min(at, readAt+delay+clock-now.node)
 	}
-	return dueTimestamp{at, h.isLogAppendTime}, isDue
+	return dueTimestamp{at, h.isLogAppendTime}
 }
 
-// untilDue returns the milliseconds until dueTime reports the message as due, or 0 if it does now.
+// untilDue returns the milliseconds until a message is due, or 0 if it is due now.
 func (h *waitingMessage) untilDue(readAt, delay int64, now clockReading) int64 {
 	byTimestamp := h.written + delay - now.nowOnRecordClock(h.isLogAppendTime)
 	byReadTime := readAt + delay - now.node
