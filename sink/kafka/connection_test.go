@@ -106,17 +106,19 @@ func TestMetadata_BacksOffDuringOutageAndRecovers(t *testing.T) {
 		t.Errorf("got told %v, want a fault of class wait", reason)
 	}
 
-	// By now the backoff has grown to about a second. Each notification follows a request whose
-	// timeout has doubled, so two more take 6 or 12 s, depending on which request caused the first.
-	first, since := broker.refused.Load(), time.Now()
+	// By now the backoff has grown to about a second. The notifications cannot delimit the window:
+	// each follows a request whose timeout has doubled, so two more take either 6 or 12 s.
+	const window = 6 * time.Second
+	first := broker.refused.Load()
+	time.Sleep(window)
+	if more := broker.refused.Load() - first; more > 100 {
+		t.Errorf("got %d connections in %s of the outage, want at most 100", more, window)
+	}
+
 	for range 2 {
 		if reason := next(t, notified, "a word about the outage"); reason == nil {
 			t.Error("got told that Kafka is back, which is not so")
 		}
-	}
-	const maxRate = 15 // for the producer, the admin client and franz-go together
-	if rate := float64(broker.refused.Load()-first) / time.Since(since).Seconds(); rate > maxRate {
-		t.Errorf("got %.0f connections a second during the outage, want at most %d", rate, maxRate)
 	}
 
 	broker.shut.Store(false)
