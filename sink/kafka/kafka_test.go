@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -355,13 +356,17 @@ func TestPublish_LosesNoRecordIfPartitionLeaderRejectsFirstBatch(t *testing.T) {
 	if err := s.Publish(t.Context(), sinktest.Messages(topics[0], 1, 100)); err != nil {
 		t.Fatal(err)
 	}
-	refused := make(map[string]bool)
+
+	type topicPartition struct {
+		topic     string
+		partition int32
+	}
+	var refused sync.Map // the race detector sees no ordering through librdkafka's sockets
 	cluster.ControlKey(int16(kmsg.Produce), func(r kmsg.Request) (kmsg.Response, error, bool) {
 		cluster.KeepControl()
 		req := r.(*kmsg.ProduceRequest)
 		topic, partition := req.Topics[0].Topic, req.Topics[0].Partitions[0].Partition // librdkafka writes to one at a time
-		if place := fmt.Sprint(topic, partition); !refused[place] {
-			refused[place] = true
+		if _, again := refused.LoadOrStore(topicPartition{topic, partition}, true); !again {
 			select { // gives the next requests time to arrive, if they do not wait for this one
 			case <-time.After(20 * time.Millisecond):
 			case <-t.Context().Done():
@@ -370,11 +375,18 @@ func TestPublish_LosesNoRecordIfPartitionLeaderRejectsFirstBatch(t *testing.T) {
 		}
 		return nil, nil, false
 	})
+
 	for _, topic := range topics[1:] {
 		msgs := sinktest.Messages(topic, 1, 1000)
 		if err := s.Publish(t.Context(), msgs); err != nil {
 			t.Fatal(err)
 		}
+		for partition := range int32(4) {
+			if _, ok := refused.Load(topicPartition{topic, partition}); !ok {
+				t.Errorf("topic %s, partition %d: got no request refused, want the first", topic, partition)
+			}
+		}
+
 		seen := make(map[int64]int)
 		for _, r := range readFrom(t, cfg.Brokers, topic, 0) {
 			seen[r.Seq]++
@@ -384,8 +396,5 @@ func TestPublish_LosesNoRecordIfPartitionLeaderRejectsFirstBatch(t *testing.T) {
 				t.Errorf("topic %s, seq %d: got it %d times after its acknowledgement, want once", topic, m.Seq, seen[m.Seq])
 			}
 		}
-	}
-	if len(refused) != 4*(len(topics)-1) {
-		t.Errorf("got the first request of %d partitions refused, want all %d", len(refused), 4*(len(topics)-1))
 	}
 }
