@@ -110,7 +110,11 @@ func TestMetadata_BacksOffDuringOutageAndRecovers(t *testing.T) {
 	// each follows a request whose timeout has doubled, so two more take either 6 or 12 s.
 	const window = 6 * time.Second
 	first := broker.refused.Load()
-	time.Sleep(window)
+	select {
+	case <-time.After(window):
+	case err := <-done:
+		t.Fatalf("got %v during the outage, want that the call waits", err)
+	}
 	if more := broker.refused.Load() - first; more > 100 {
 		t.Errorf("got %d connections in %s of the outage, want at most 100", more, window)
 	}
