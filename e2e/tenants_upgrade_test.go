@@ -23,7 +23,7 @@ func TestUpgrade_StoreWithTenantsStartsOnceAllNodesAreUpgraded(t *testing.T) {
 	c := newTestCluster(t, raced, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 2}", devtest.Kafka(t).Brokers()), pipeline)
 	program := c.sites["a"].binary
 	for _, s := range c.sites {
-		s.binary = release(t, lastRelease)
+		s.binary = release(t, "942d3f84") // v0.8.0, the last release without tenants
 	}
 	c.start(t, nodeIDs...)
 	c.awaitHealthy(t)
