@@ -289,6 +289,25 @@ func TestWrite_DoesNotRecreateDeletedIndex(t *testing.T) {
 	}
 }
 
+func TestWrite_AcceptsDocumentThatIngestPipelineDrops(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	e := open(t, "")
+	e.rawRequest(t, "PUT", "_ingest/pipeline/ALIAS", `{"processors": [{"drop": {"if": "ctx.name == 'draft'"}}]}`)
+	draft := target.Document{ID: "draft", Version: 10, Body: []byte(`{"name":"draft"}`)}
+	deleted := target.Document{ID: "1", Version: 11}
+
+	e.createGeneration(t, "1")
+	e.rawRequest(t, "PUT", "ALIAS-1/_settings", `{"index.default_pipeline": "ALIAS"}`)
+	for _, docs := range [][]target.Document{{draft}, {draft, doc("2"), deleted}} {
+		if rejected, err := e.Write(t.Context(), "1", docs); err != nil || len(rejected) > 0 {
+			t.Fatalf("got %v and the rejections %v, want neither", err, rejected)
+		}
+	}
+
+	must(t, e.MakeLive(t.Context(), "1", false))
+	e.requireHits(t, "2")
+}
+
 func TestSettings_ExplainsInvalidFile(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	requireContains(t, open(t, `{"mappings": {"properties": {"price": {"type": "money"}}}}`).Create(t.Context(), "1", target.Owner{}), "money", "settings file")

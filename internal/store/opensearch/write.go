@@ -152,14 +152,14 @@ func (x *Index) sendBulk(ctx context.Context, generation string, body []byte, re
 	var failed error
 	var unavailable target.UnavailableError
 	for _, actions := range all.Items {
-		for _, item := range actions {
+		for action, item := range actions {
 			// Detect that someone has deleted the index, and with it the alias. A delete action
 			// ignores require_alias, so it makes the search engine create a new index under the
 			// alias's name. Remove that stray index, and report the data loss.
 			//
-			// Check only successful items, because Elasticsearch also names the alias as the index
-			// of every failed item.
-			if item.Index == alias && item.Error.Type == "" {
+			// Check only successful deletes. The engine also names the alias as the index of a
+			// document that an ingest pipeline has dropped, and Elasticsearch of every failed item.
+			if action == "delete" && item.Index == alias && item.Error.Type == "" {
 				return cmp.Or(x.client.send(ctx, http.MethodDelete, indexPath(alias, ""), nil, nil), target.ErrDataLost)
 			}
 			if item.Index != "" && item.Index != alias && item.Index != index {
