@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/store/record"
@@ -172,7 +173,7 @@ func cleanupWarning(err error) kafkasync.Fault {
 }
 
 // removeReplacedGenerations deletes the old generations after a reindex, and removes their names
-// from the Raft state.
+// from the Raft state. One that cannot be deleted keeps no other.
 func (s *Store) removeReplacedGenerations(ctx context.Context) error {
 	answer := s.leader.CachedState()
 	// Do nothing while an in-place reindex is planned but has not started. The data in the target
@@ -182,18 +183,31 @@ func (s *Store) removeReplacedGenerations(ctx context.Context) error {
 	if next := answer.Record.Next; !answer.InCharge || next != nil && next.Definition.InPlace && next.Stage == record.Planned {
 		return nil
 	}
+
+	var kept []string
+	var firstErr error
 	for _, name := range answer.Record.Retired {
 		if s.hasRunningTasks(name) { // its consumer's final commit would recreate the deleted group
 			continue
 		}
 		if s.cfg.Target.Switch != nil {
 			if err := s.removeOwnGeneration(ctx, answer, name); err != nil {
-				return fmt.Errorf("deleting an old index of the store (fill %s): %w", name, err)
+				kept = append(kept, name)
+				firstErr = cmp.Or(firstErr, err)
+				continue
 			}
 		}
 		if err := s.leader.Send(ctx, record.Event{Generation: name, Removed: true}); err != nil {
 			return err
 		}
 	}
-	return nil
+
+	switch len(kept) {
+	case 0:
+		return nil
+	case 1:
+		return fmt.Errorf("deleting an old index of the store (fill %s): %w", kept[0], firstErr)
+	default:
+		return fmt.Errorf("deleting %d old indexes of the store (fills %s): %w", len(kept), strings.Join(kept, ", "), firstErr)
+	}
 }

@@ -11,14 +11,21 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-func TestStoreStatus_UndeletableOldIndexIsOnlyWarning(t *testing.T) {
+func TestStoreStatus_UndeletableOldIndexIsOnlyWarningAndKeepsNoOther(t *testing.T) {
 	simulateStore(t, storeSetup{}, func(s *simStoreCluster) {
-		s.target.snapshotting.Store(true)
+		s.target.snapshotting.Store(new(s.status().Stores[0].Generation))
 		s.deploy(upperItems)
 		s.shows(2*time.Minute, "a warning, and no error", func(one api.Store) bool {
 			return one.State != api.StoreWaiting && len(one.Warnings) == 1 && strings.Contains(one.Warnings[0].What, "snapshotted")
 		})
-		s.target.snapshotting.Store(false)
+
+		second := s.status().Stores[0].Generation
+		s.deploy(allItems)
+		s.shows(2*time.Minute, "the second index deleted, and a warning of the first", func(one api.Store) bool {
+			return one.Generation != second && len(one.Warnings) == 1 && len(s.target.hidden()) == 1
+		})
+
+		s.target.snapshotting.Store(nil)
 		s.shows(time.Minute, "neither a warning nor an old index", func(one api.Store) bool {
 			return len(one.Warnings) == 0 && len(s.target.hidden()) == 0
 		})

@@ -40,8 +40,8 @@ type simTarget struct {
 	requests   atomic.Int64
 	// rejects and drops select the documents that the target refuses, or accepts but does not keep.
 	rejects, drops atomic.Pointer[func(target.Document) bool]
-	// snapshotting is set while no index can be deleted.
-	snapshotting atomic.Bool
+	// snapshotting is the generation whose index cannot be deleted.
+	snapshotting atomic.Pointer[string]
 	// refreshLatency is a time.Duration.
 	refreshLatency atomic.Int64
 	beforeCheck    atomic.Pointer[func()] // runs before each check for data loss
@@ -299,7 +299,7 @@ func (c *targetClient) MakeLive(_ context.Context, generation string, _ bool) er
 func (*targetClient) Watch(context.Context, string, string) error { return nil }
 
 func (c *targetClient) Remove(_ context.Context, generation string) error {
-	if c.snapshotting.Load() {
+	if held := c.snapshotting.Load(); held != nil && *held == generation {
 		return errors.New("the index is being snapshotted")
 	}
 	return c.request(func() error {

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"strings"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/store/target"
@@ -169,7 +170,7 @@ func (x *Index) planAliasRemoval(previous *indexInfo, newAliases aliases) (actio
 		}
 		actions = append(actions, newRemoveAliasAction(previous.name, name))
 		_, wasPlanned := planned[name]
-		if _, isWanted := newAliases[name]; !wasPlanned && !isWanted {
+		if _, isWanted := newAliases[name]; !wasPlanned && !isWanted && !x.namesGeneration(name) {
 			newAliases[name] = previous.Aliases[name]
 		}
 	}
@@ -177,6 +178,14 @@ func (x *Index) planAliasRemoval(previous *indexInfo, newAliases aliases) (actio
 		return []aliasAction{newRemoveAliasAction(previous.name, x.alias)}
 	}
 	return actions
+}
+
+// namesGeneration reports whether an alias is the index name or the write alias of a generation.
+// The copy that a shrink or split makes of an index has both. On the new index, they would let in
+// the late writes of the old generation.
+func (x *Index) namesGeneration(alias string) bool {
+	generation, ok := strings.CutPrefix(strings.TrimSuffix(alias, writeSuffix), x.indexName(""))
+	return ok && indexTimestampPattern.MatchString(generation)
 }
 
 // actionsToAddAliases returns the actions that add the store's own alias and extraAliases to an
@@ -234,16 +243,4 @@ func (x *Index) Watch(ctx context.Context, generation, next string) error {
 		return fmt.Errorf("restoring the aliases of %s: %w", own.name, err)
 	}
 	return x.withheldError(own, held)
-}
-
-// Remove implements target.Switcher. It refuses to delete the live index.
-func (x *Index) Remove(ctx context.Context, generation string) error {
-	served, err := x.indexesBehindAlias(ctx)
-	if err != nil {
-		return err
-	}
-	if slices.ContainsFunc(served, func(i *indexInfo) bool { return i.name == x.indexName(generation) }) {
-		return fmt.Errorf("the index %s cannot be deleted: the alias still points to it", x.indexName(generation))
-	}
-	return x.deleteIndex(ctx, generation)
 }

@@ -161,3 +161,43 @@ func TestSeparator_NamesIndexAndCanBeChanged(t *testing.T) {
 		}
 	}
 }
+
+// A lifecycle policy shrinks an index into a copy, which takes over its aliases and its name.
+func TestRemove_AcceptsIndexThatResizeHasReplaced(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	const first, second = "20260101-000000", "20260102-000000"
+	e := open(t, "")
+	e.createGeneration(t, first)
+	must(t, e.MakeLive(t.Context(), first, false))
+
+	e.rawRequest(t, "PUT", "ALIAS-shrunk", "")
+	e.changeAliases(t, `{"remove_index": {"index": "ALIAS-`+first+`"}},
+		{"add": {"index": "ALIAS-shrunk", "aliases": ["ALIAS", "ALIAS-manual", "ALIAS-`+first+`", "ALIAS-`+first+`-write"]}}`)
+
+	e.createGeneration(t, second)
+	must(t, e.Remove(t.Context(), first))
+	e.requireAliases(t, "shrunk", "ALIAS", "ALIAS-"+first, "ALIAS-manual")
+
+	must(t, e.MakeLive(t.Context(), second, true))
+	e.requireAliases(t, second, "ALIAS", "ALIAS-manual")
+	e.requireAliases(t, "shrunk")
+
+	_, _ = e.Write(t.Context(), first, []target.Document{doc("late")}) // by a process that was frozen
+	must(t, e.Refresh(t.Context(), second))
+	e.requireHits(t, second)
+}
+
+func TestRemove_SaysHowToUnblockIndex(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	e := open(t, "")
+	e.createGeneration(t, "1")
+	e.createGeneration(t, "2")
+
+	must(t, e.MakeLive(t.Context(), "1", false))
+	requireContains(t, e.Remove(t.Context(), "1"), "to fix: ", "kafkasync store adopt search")
+	must(t, e.MakeLive(t.Context(), "2", false))
+
+	e.rawRequest(t, "PUT", "ALIAS-1/_settings", `{"index.blocks.read_only": true}`)
+	e.applyFix(t, e.Remove(t.Context(), "1"))
+	must(t, e.Remove(t.Context(), "1"))
+}

@@ -261,14 +261,6 @@ func (x *Index) CheckAndRaiseDataLossCounter(ctx context.Context, generation str
 	return x.putMeta(ctx, index, "kafkasync", meta{next})
 }
 
-func (x *Index) deleteIndex(ctx context.Context, generation string) error {
-	err := x.client.send(ctx, http.MethodDelete, indexPath(x.indexName(generation), ""), nil, nil)
-	if errors.Is(err, target.ErrDataLost) {
-		return nil
-	}
-	return err
-}
-
 // TryWrite implements target.Writer, using a temporary index.
 func (x *Index) TryWrite(ctx context.Context, doc target.Document) (err error) {
 	if u, err := url.Parse(x.client.cfg.URL); err == nil && strings.Contains(strings.ToLower(u.Hostname()), ".aoss.amazonaws.") {

@@ -100,6 +100,27 @@ func TestBulk_ClassifiesItemErrors(t *testing.T) {
 	}
 }
 
+func TestRemove_AdvisesWaitingOnlyIfThatHelps(t *testing.T) {
+	for kind, want := range map[string]string{
+		"snapshot_in_progress_exception": "to fix: wait until the snapshot",
+		"illegal_argument_exception":     "DELETE /p-1",
+	} {
+		x := newScriptedIndex(t, anyURL, func(_ context.Context, request string) (int, string) {
+			switch {
+			case strings.HasPrefix(request, "DELETE"):
+				return http.StatusBadRequest, `{"error":{"type":"` + kind + `"}}`
+			case strings.HasPrefix(request, "GET /p-1 "):
+				return http.StatusOK, `{"p-1":{}}`
+			}
+			return http.StatusOK, `{"p-2":{}}`
+		})
+
+		if err := x.Remove(t.Context(), "1"); !errorMatches(err, want) {
+			t.Errorf("%s: got %v, want %q", kind, err, want)
+		}
+	}
+}
+
 func TestWrite_TimeoutIsNoOutage(t *testing.T) {
 	for _, proxyTimeout := range []time.Duration{time.Hour, 30 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {

@@ -1,0 +1,64 @@
+package opensearch
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/store/target"
+)
+
+// Remove implements target.Switcher. It refuses to delete the live index.
+func (x *Index) Remove(ctx context.Context, generation string) error {
+	served, err := x.indexesBehindAlias(ctx)
+	if err != nil {
+		return err
+	}
+
+	name := x.indexName(generation)
+	if slices.ContainsFunc(served, func(i *indexInfo) bool { return i.name == name }) {
+		return &kafkasync.Fault{
+			Class: kafkasync.Wait,
+			What:  fmt.Sprintf("the index %s cannot be deleted: the alias still points to it", name),
+			Fix:   "to move the alias to the store's current index: kafkasync store adopt " + x.store,
+		}
+	}
+
+	return x.deleteIndex(ctx, generation)
+}
+
+// deleteIndex returns nil once the generation has no index.
+func (x *Index) deleteIndex(ctx context.Context, generation string) error {
+	name := x.indexName(generation)
+	err := x.client.send(ctx, http.MethodDelete, indexPath(name, ""), nil, nil)
+	if errors.Is(err, target.ErrDataLost) {
+		return nil
+	}
+	if !isRefusal(err) {
+		return err
+	}
+
+	// After a shrink or split, the name is an alias of a copy, which another program has made.
+	if _, err := x.fetchIndexInfo(ctx, generation); errors.Is(err, target.ErrDataLost) {
+		return nil
+	}
+
+	if errors.As(err, new(*kafkasync.Fault)) { // has a fix already
+		return err
+	}
+
+	fault := &kafkasync.Fault{
+		Class: kafkasync.Wait,
+		What:  "the search engine refuses to delete the index " + name,
+		Fix:   "remove the cause that the engine reports, or delete the index yourself: DELETE /" + name,
+		Err:   err,
+	}
+	if hasErrorType(err, "snapshot_in_progress_exception") {
+		fault.Fix = "wait until the snapshot of the index is complete"
+	}
+
+	return fault
+}
