@@ -177,6 +177,7 @@ func mayImport() map[string][]string {
 		"source/mysql/rows":   {"internal/lib/slicesx", "source", "source/mysql/ddl", gomysql, "golang.org/x/text"},
 
 		// The parts of the MySQL source.
+		"source/mysql/shadow":   {"internal/lib/slicesx", "source", "source/mysql/ddl"},
 		"source/mysql/binlog":   {"internal/lib/gtid", "source"},
 		"source/mysql/server":   {".", "internal/lib/awsiam", "internal/lib/gtid", "internal/lib/human", "internal/lib/redial", "internal/lib/renewed", "internal/lib/slicesx", "source", "source/documents", "source/faults", "source/mysql/binlog", "source/peer", gomysql},
 		"source/mysql/dump":     {".", "internal/lib/redial", "source", "source/mysql/binlog", "source/mysql/events", "source/mysql/server", gomysql},
@@ -189,7 +190,7 @@ func mayImport() map[string][]string {
 
 		// Adapters: one external system each. They never import each other.
 		"source/postgres": {".", "internal/lib/redial", "internal/lib/wait", "source", "source/faults", "source/postgres/backfill", "source/postgres/capture", "source/postgres/catalog", "source/postgres/check", "source/postgres/pgoutput", "source/postgres/query", "source/postgres/server", "source/postgres/slot", pgx, pglogrepl},
-		"source/mysql":    {".", "internal/lib/gtid", "internal/lib/redial", "internal/lib/slicesx", "internal/lib/wait", "source", "source/findings", "source/mysql/backfill", "source/mysql/binlog", "source/mysql/capture", "source/mysql/catalog", "source/mysql/check", "source/mysql/ddl", "source/mysql/dump", "source/mysql/events", "source/mysql/query", "source/mysql/resume", "source/mysql/rows", "source/mysql/server", gomysql},
+		"source/mysql":    {".", "internal/lib/gtid", "internal/lib/redial", "internal/lib/slicesx", "internal/lib/wait", "source", "source/findings", "source/mysql/backfill", "source/mysql/binlog", "source/mysql/capture", "source/mysql/catalog", "source/mysql/check", "source/mysql/ddl", "source/mysql/dump", "source/mysql/events", "source/mysql/query", "source/mysql/resume", "source/mysql/rows", "source/mysql/server", "source/mysql/shadow", gomysql},
 		"sink/kafka/wide": {".", "internal/lib/proxy", "internal/kafka/rdkafka", kafka, embedded},
 		"sink/kafka":      {".", "sink/kafka/wide", "internal/lib/slicesx", "internal/lib/human", "sink", "internal/kafka/rdkafka", "internal/lib/wait", kafka},
 		"raftstate":       {".", "internal/lib/redial", "source", "raftstate/state", "raftstate/internal/codec", "internal/lib/glob", "internal/lib/wait", raft, "go.etcd.io/bbolt"},

@@ -28,12 +28,14 @@ func migrations(flavour string) []string {
 	common = append(common, "ALTER TABLE items MODIFY name varchar(300), MODIFY id bigint", "CREATE INDEX by_name ON items (name)", "DROP INDEX by_name ON items", "OPTIMIZE TABLE items")
 	ghost := []string{ // the statements of gh-ost
 		"CREATE TABLE _items_ghc (id bigint AUTO_INCREMENT, hint varchar(64) NOT NULL, PRIMARY KEY (id), UNIQUE KEY (hint))",
-		"CREATE TABLE _items_gho LIKE items", "ALTER TABLE _items_gho MODIFY name varchar(400)", "INSERT INTO _items_ghc (hint) VALUES ('heartbeat')",
+		"create /* gh-ost */ table _items_gho like items", "alter /* gh-ost */ table _items_gho MODIFY name varchar(400)", "INSERT INTO _items_ghc (hint) VALUES ('heartbeat')",
 		"INSERT IGNORE INTO _items_gho (id, name) SELECT id, name FROM items", "CREATE TABLE _items_del (id int AUTO_INCREMENT PRIMARY KEY)", "DROP TABLE IF EXISTS _items_del",
-		"RENAME TABLE items TO _items_del, _items_gho TO items", "DROP TABLE IF EXISTS _items_ghc", "DROP TABLE IF EXISTS _items_del",
+		"rename /* gh-ost */ table items to _items_del, _items_gho to items", "DROP TABLE IF EXISTS _items_ghc", "DROP TABLE IF EXISTS _items_del",
 	}
 	percona := []string{ // those of pt-online-schema-change
 		"CREATE TABLE _items_new (id bigint NOT NULL, name varchar(400), PRIMARY KEY (id))", "ALTER TABLE _items_new MODIFY name varchar(500)",
+		"CREATE TRIGGER pt_osc_shop_items_del AFTER DELETE ON items FOR EACH ROW DELETE IGNORE FROM _items_new WHERE _items_new.id <=> OLD.id",
+		"CREATE TRIGGER pt_osc_shop_items_ins AFTER INSERT ON items FOR EACH ROW REPLACE INTO _items_new (id, name) VALUES (NEW.id, NEW.name)",
 		"CREATE TRIGGER pt_osc_shop_items_upd AFTER UPDATE ON items FOR EACH ROW REPLACE INTO _items_new (id, name) VALUES (NEW.id, NEW.name)",
 		"UPDATE items SET name = 'while it is copied' WHERE id = 500", "INSERT LOW_PRIORITY IGNORE INTO _items_new (id, name) SELECT id, name FROM items LOCK IN SHARE MODE",
 		"ANALYZE TABLE _items_new", "RENAME TABLE items TO _items_old, _items_new TO items", "DROP TABLE IF EXISTS _items_old", "DROP TRIGGER IF EXISTS pt_osc_shop_items_upd",

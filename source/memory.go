@@ -118,6 +118,22 @@ func (c Coverage) DroppedAt() (at time.Time, ok bool) {
 	return time.Unix(seconds, 0), err == nil
 }
 
+// shadowIDPrefix is the prefix that the ID of a shadow table gets when the table is dropped.
+const shadowIDPrefix = "shadow/"
+
+// AsShadow marks the table of an online schema change, whose rows no consumer stores. Call it
+// before WithTableDropped.
+func (c Coverage) AsShadow() Coverage {
+	c.ID = shadowIDPrefix + c.ID
+	return c
+}
+
+// IsDroppedShadow reports whether the table was marked by AsShadow, and then dropped.
+func (c Coverage) IsDroppedShadow() bool {
+	_, id, _ := strings.Cut(c.ID, " ")
+	return strings.HasPrefix(c.ID, droppedIDPrefix) && strings.HasPrefix(id, shadowIDPrefix)
+}
+
 // PruneDroppedTables removes the entries of tables that were dropped more than a day ago, and keeps
 // at most the newest 1,000 dropped tables: some applications create and drop tables continuously.
 func PruneDroppedTables(covered []Coverage, now time.Time) []Coverage {

@@ -124,6 +124,15 @@ func isTableDropped(c source.Coverage) bool {
 	return dropped
 }
 
+func droppedShadowTables(covered []source.Coverage) (tables []string) {
+	for _, c := range covered {
+		if c.IsDroppedShadow() {
+			tables = append(tables, c.Table)
+		}
+	}
+	return tables
+}
+
 // gapsOfExistingTables returns all ranges of missed changes, including those whose end is
 // not known yet. It omits those of dropped tables, which no backfill can repair.
 func (r *PipelineState) gapsOfExistingTables() []source.Gap {

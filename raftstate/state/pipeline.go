@@ -19,6 +19,7 @@ type Pipeline struct {
 	Ceiling   int64             // all sequence numbers that were used are below it
 	Declared  bool              // the database setup has started
 	Covered   []source.Coverage // the captured tables, except dropped ones
+	Shadows   []string          // the dropped tables of online schema changes
 	Gaps      []source.Gap      // missed changes; To is empty if the end is not known yet
 	Backfills []Backfill
 	Paused    time.Time // when an operator paused the pipeline, or zero
@@ -51,7 +52,7 @@ func (l *Lister) Pipelines(s *State) []Pipeline {
 
 		all = append(all, Pipeline{
 			Name: name, Holder: r.holder, Epoch: r.Epoch, Position: r.Position, Ceiling: r.Ceiling, Declared: r.Declared,
-			Covered: current.covered, Gaps: current.gaps, Backfills: current.backfills,
+			Covered: current.covered, Shadows: current.shadows, Gaps: current.gaps, Backfills: current.backfills,
 			Paused: PauseTimesBucket().Get(s, name), Slot: SlotClaimsBucket().Get(s, name).Name,
 		})
 	}
@@ -64,6 +65,7 @@ type lists struct {
 	edits int // from.edits is changed in place, so its size is noted here
 
 	covered   []source.Coverage
+	shadows   []string
 	gaps      []source.Gap
 	backfills []Backfill
 }
@@ -74,6 +76,7 @@ func (l lists) updatedFrom(r *PipelineState) lists {
 
 	if !sameTables {
 		l.covered = slices.Clip(slices.DeleteFunc(slices.Clone(r.Covered), isTableDropped))
+		l.shadows = droppedShadowTables(r.Covered)
 	}
 	if !sameTables || !sameEdits || !slicesx.Identical(r.gaps, l.from.gaps) || r.skipped != l.from.skipped {
 		l.gaps = slices.Clip(nilIfEmpty(r.gapsOfExistingTables()))

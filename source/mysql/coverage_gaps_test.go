@@ -302,9 +302,12 @@ func TestStream_MissesNoChangesAcrossMigrationsRestartsAndFailover(t *testing.T)
 			s = db.openWithSkips(t, cfg, db.everything(t))
 			p = db.reads(t, s, p.pos, p.memory)
 		}
-		swap := func(copied, aside string) string {
-			return fmt.Sprintf("CREATE TABLE %[1]s LIKE t; ALTER TABLE %[1]s ADD COLUMN c%[3]d int; INSERT INTO %[1]s SELECT *, 1 FROM t; RENAME TABLE t TO %[2]s, %[1]s TO t; INSERT INTO t (id) VALUES (%[3]d); DROP TABLE %[2]s",
-				copied, aside, 100+n)
+		byTriggers := func(prefix, copied, aside string) string {
+			return copyByTriggers(prefix, copied, fmt.Sprintf("ADD c%d int", n)) +
+				fmt.Sprintf("; RENAME TABLE t TO %[2]s, %[1]s TO t; INSERT INTO t (id) VALUES (%[3]d); DROP TABLE %[2]s", copied, aside, 100+n)
+		}
+		byGhost := func() string {
+			return copyByGhost("_t", fmt.Sprintf("ADD c%d int", n)) + "; rename /* gh-ost */ table t to _t_del, _t_gho to t; DROP TABLE _t_del"
 		}
 		for _, day := range []func() string{
 			func() string {
@@ -324,15 +327,11 @@ func TestStream_MissesNoChangesAcrossMigrationsRestartsAndFailover(t *testing.T)
 				return "DROP INDEX named ON t; TRUNCATE TABLE made; INSERT INTO made VALUES (1, ''); DELETE FROM made"
 			},
 			func() string { return "DROP TABLE old" },
-			func() string {
-				return "CREATE TABLE _t_ghc (id int PRIMARY KEY); " + swap("_t_gho", "_t_del") + "; DROP TABLE _t_ghc"
-			},
-			func() string {
-				return "CREATE TABLE _t_ghc (id int PRIMARY KEY); " + swap("_t_gho", "_t_del") + "; DROP TABLE _t_ghc"
-			},
-			func() string { return swap("_t_new", "_t_old") },
-			func() string { return swap("_t_new", "_t_old") },
-			func() string { return swap("lhmn_t", "lhma_2026_12_23_10_11_12_345_t") },
+			byGhost,
+			byGhost,
+			func() string { return byTriggers("pt_osc_shop_t", "_t_new", "_t_old") },
+			func() string { return byTriggers("pt_osc_shop_t", "_t_new", "_t_old") },
+			func() string { return byTriggers("lhmt", "lhmn_t", "lhma_2026_12_23_10_11_12_345_t") },
 		} {
 			db.run(t, day())
 			reads()

@@ -127,8 +127,6 @@ func TestCapture_RecordsMissedChangesForTableReplacedByRename(t *testing.T) {
 			{"loaded in another database", []string{"DROP TABLE t", "RENAME TABLE " + staging + ".t TO t"}, []string{"t"}},
 			{"in its place", []string{"CREATE TABLE fresh LIKE t", "INSERT INTO fresh VALUES (5)", "RENAME TABLE t TO old, fresh TO t"}, []string{"t"}},
 			{"back from another name", []string{"ALTER TABLE t RENAME TO old", "DELETE FROM old", "ALTER TABLE old RENAME TO t"}, []string{"t"}},
-			{"a copy of gh-ost", []string{"CREATE TABLE _t_gho LIKE t", "RENAME TABLE t TO _t_del, _t_gho TO t"}, nil},
-			{"a copy of pt-online-schema-change", []string{"CREATE TABLE __t_new LIKE t", "RENAME TABLE t TO _t_old, __t_new TO t"}, nil},
 			{"its own name", []string{"ALTER TABLE t RENAME TO t"}, nil},
 		} {
 			t.Run(tt.name, func(t *testing.T) {
@@ -280,7 +278,6 @@ func TestCapture_RequiresBackfillWhenPrimaryKeyColumnsChange(t *testing.T) {
 			}
 		}
 		moves = append(moves, "ALTER TABLE steps DROP PRIMARY KEY", "ALTER TABLE steps ADD PRIMARY KEY (code)",
-			// As gh-ost does.
 			"CREATE TABLE _copied_gho LIKE copied", "ALTER TABLE _copied_gho DROP PRIMARY KEY, ADD PRIMARY KEY (code)", "INSERT INTO copied VALUES (2, 72)",
 			"INSERT INTO _copied_gho SELECT * FROM copied", "RENAME TABLE copied TO _copied_del, _copied_gho TO copied",
 			"INSERT INTO t VALUES (2, 72)")

@@ -14,6 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/events"
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
+	"github.com/kafkasync/kafkasync/source/mysql/shadow"
 )
 
 // decoder converts binlog events to batches of changes. It blocks only to query the server's
@@ -45,6 +46,7 @@ func newDecoder(from server.Info, cur *cursor, client *catalog.Client, captured 
 		guesses:        map[string]catalogGuess{},
 		sideEffects:    map[uncapturedTable]string{},
 	}
+	statements.migrations = shadow.NewWatcher(statements.normalizeName)
 	tables := newTableCache(from.Flavour == MariaDB, captured.Selector, client, statements)
 	statements.tables = tables
 
@@ -202,6 +204,8 @@ func (dec *decoder) handleRowsEvent(ctx context.Context, b *source.Batch, e *eve
 		if err != nil {
 			return err
 		}
+
+		dec.statements.migrations.ObserveRows(d.loggedName, insertsRows(e), dec.tables.isInCurrentStatement)
 		if d.table != nil {
 			err = dec.addRows(ctx, b, e, d)
 		} else if d.skipErr != nil && !dec.captured.IsSkipped(d.name) {
@@ -220,6 +224,12 @@ func (dec *decoder) handleRowsEvent(ctx context.Context, b *source.Batch, e *eve
 	}
 
 	return nil
+}
+
+// insertsRows reports whether a rows event inserts its rows, rather than updating or deleting them.
+func insertsRows(e *events.Event) bool {
+	kind := e.Header.EventType
+	return kind == replication.WRITE_ROWS_EVENTv1 || kind == replication.WRITE_ROWS_EVENTv2 || kind == replication.MARIADB_WRITE_ROWS_COMPRESSED_EVENT_V1
 }
 
 // addRows decodes the rows of an event and adds them to the batch. If a row cannot be read, that

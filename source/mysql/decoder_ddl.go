@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/capture"
 	"github.com/kafkasync/kafkasync/source/mysql/catalog"
 	"github.com/kafkasync/kafkasync/source/mysql/ddl"
+	"github.com/kafkasync/kafkasync/source/mysql/shadow"
 )
 
 // statementHandler follows what the statements in the binlog do to the captured tables: DDL, and
@@ -26,6 +27,7 @@ type statementHandler struct {
 	catalog        *catalog.Client
 	captured       *capture.State
 	coverage       *capture.Tracker
+	migrations     *shadow.Watcher
 	log            *slog.Logger
 
 	guesses map[string]catalogGuess // by table
@@ -66,6 +68,9 @@ func (h *statementHandler) normalizeNames(names []string) []string {
 
 // applyDDL handles a statement that may have changed table definitions or names.
 func (h *statementHandler) applyDDL(ctx context.Context, b *source.Batch, s ddl.Statement, temporary bool) error {
+	migration := h.migrations.ObserveStatement(&s)
+	h.coverage.MarkShadowTables(migration.Shadows)
+
 	switch s.Verb {
 	case ddl.Rows:
 		return nil
@@ -105,7 +110,7 @@ func (h *statementHandler) applyDDL(ctx context.Context, b *source.Batch, s ddl.
 	// about that only if the stream has caught up, because otherwise the catalog may describe a
 	// later version of the table. Until then, a skipped table is resumed only when the binlog has
 	// rows of it that can be published.
-	if err := h.trackCreateRenameOrDrop(ctx, s); err != nil || !h.coverage.CaughtUp {
+	if err := h.trackCreateRenameOrDrop(ctx, s, migration); err != nil || !h.coverage.CaughtUp {
 		return err
 	}
 	return h.coverage.ResumeFixedTables(ctx, h.cursor.at, changed)
@@ -196,7 +201,7 @@ func (h *statementHandler) stopPublishingTable(ctx context.Context, table string
 
 // trackCreateRenameOrDrop updates the stored list of captured tables after a statement has created,
 // renamed or dropped tables.
-func (h *statementHandler) trackCreateRenameOrDrop(ctx context.Context, s ddl.Statement) error {
+func (h *statementHandler) trackCreateRenameOrDrop(ctx context.Context, s ddl.Statement, migration shadow.Effect) error {
 	tables := h.normalizeNames(s.Tables)
 	old := h.normalizeNames(s.Old)
 	gone := capture.RemovedTables{Tables: h.normalizeNames(s.Dropped), Schema: h.normalizeName(s.Schema)}
@@ -207,8 +212,18 @@ func (h *statementHandler) trackCreateRenameOrDrop(ctx context.Context, s ddl.St
 		}
 
 		gone.Tables = append(gone.Tables, table)
-		if h.coverage.IsStored(table) {
+		if h.coverage.IsStored(table) && !h.coverage.IsShadowTable(table) && !slices.Contains(migration.Vacated, table) {
 			h.log.WarnContext(ctx, "a captured table was renamed; its messages go to the topic of its new name, unless its rule names a topic", "table", table, "now", tables[i])
+		}
+	}
+
+	for _, table := range slicesx.Filter(migration.Vacated, h.coverage.IsStored) {
+		gone.Tables = slicesx.Without(gone.Tables, table)
+		h.coverage.AwaitCopy(table)
+	}
+	for _, table := range tables {
+		if h.coverage.StopAwaitingCopy(table) && !slices.Contains(migration.Swapped, table) {
+			gone.Tables = append(gone.Tables, table)
 		}
 	}
 
@@ -231,14 +246,13 @@ func (h *statementHandler) trackCreateRenameOrDrop(ctx context.Context, s ddl.St
 		case s.Verb == ddl.Create:
 			err = h.coverage.OnTableCreated(ctx, table, s.Proven)
 		case old[i] == table:
-		case !slices.Contains(old, table) || !isOnlineSchemaChangeCopyOf(old[i], table):
+		case slices.Contains(migration.Swapped, table) && h.coverage.IsStored(table):
+			// The copy may have lost a key column. If the former key is unknown, assume that it is
+			// unchanged, as after any other DROP COLUMN.
+			err = h.requestBackfillIfKeyChanged(ctx, table, h.lastKnownPrimaryKey(table), nil)
+		default:
 			delete(h.tables.published, table) // the entry describes the replaced table
 			err = h.coverage.CaptureTableUnderNewName(ctx, table, first[i])
-		default:
-			// An online schema change swapped in its copy of the table, which rarely has a
-			// different primary key. If the former key is unknown, assume that it is unchanged, to
-			// avoid a backfill of a table that is probably huge.
-			err = h.requestBackfillIfKeyChanged(ctx, table, h.lastKnownPrimaryKey(table), nil)
 		}
 		if err != nil {
 			return err
@@ -246,14 +260,6 @@ func (h *statementHandler) trackCreateRenameOrDrop(ctx context.Context, s ddl.St
 	}
 
 	return nil
-}
-
-// isOnlineSchemaChangeCopyOf reports whether `name` is the copy of `table` that an online schema
-// change tool (gh-ost, pt-online-schema-change or LHM) creates to replace the table.
-func isOnlineSchemaChangeCopyOf(name, table string) bool {
-	schema, short := source.SplitName(table)
-	in, name := source.SplitName(name)
-	return in == schema && (name == "_"+short+"_gho" || strings.HasPrefix(name, "_") && strings.TrimLeft(name, "_") == short+"_new" || name == "lhmn_"+short)
 }
 
 // handleAmbiguousTruncate handles a TRUNCATE that may refer to a temporary table with the

@@ -71,7 +71,7 @@ func stateCapturing(t *testing.T, tables ...string) *sourcetest.FakeState {
 // tablesWithGaps stores the queued gaps, and returns the tables of all gaps.
 func tablesWithGaps(t *testing.T, dec *decoder, memory *sourcetest.FakeState) []string {
 	t.Helper()
-	if _, err := dec.coverage.FlushQueuedGaps(t.Context(), true); err != nil {
+	if _, err := dec.coverage.Flush(t.Context(), true); err != nil {
 		t.Fatal(err)
 	}
 	return slicesx.Map(memory.Gaps(), func(g source.Gap) string { return g.Table })
@@ -215,7 +215,7 @@ func TestStream_SkipsPurgedGTIDsOnlyAtEndOfBinlog(t *testing.T) {
 		s.monitor.purged.Store(&purgedGTIDs{set(us + ":1-6," + restored + step.others), binlog.TransactionEnd{File: "binlog.000002", Offset: 157}, step.applies})
 		dec.cursor.file = step.file
 		s.addUnloggedGTIDsToPosition(t.Context())
-		if _, err := dec.coverage.FlushQueuedGaps(t.Context(), true); err != nil {
+		if _, err := dec.coverage.Flush(t.Context(), true); err != nil {
 			t.Fatal(err)
 		}
 		if got := dec.cursor.at.Encode(); got != step.want || len(memory.Gaps()) != step.gaps {

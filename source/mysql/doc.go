@@ -33,6 +33,8 @@
 //     (tables_guess.go).
 //   - A session logs a statement instead of its rows (decoder_statement.go).
 //   - An XA transaction logs its rows long before it commits or rolls back (decoder_xa.go).
+//   - Another table takes a table's name. Its rows may be different, unless the binlog has shown an
+//     online schema change (package shadow).
 //   - A table cannot be published, for example for lack of a key. It is skipped, and the other
 //     tables continue (package capture).
 //
@@ -42,6 +44,7 @@
 // packages. Each imports only those before it:
 //
 //   - events, ddl, rows: the formats of events, statements and values
+//   - shadow: online schema changes
 //   - binlog: positions
 //   - server: connections, roles and errors
 //   - dump: the connection that carries the binlog

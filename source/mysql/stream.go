@@ -199,7 +199,7 @@ func (s *stream) addQueuedEventsToBatch(ctx context.Context, b *source.Batch) er
 	if err := s.syncWithServerTableList(ctx); err != nil {
 		return err
 	}
-	if stored, err := s.coverage.FlushQueuedGaps(ctx, ended != nil); err != nil || !stored {
+	if stored, err := s.coverage.Flush(ctx, ended != nil); err != nil || !stored {
 		return err
 	}
 

@@ -22,10 +22,11 @@ import (
 
 // tableDefinition is a table as described by a table map event.
 type tableDefinition struct {
-	name   string        // "" if it is not captured
-	table  *source.Table // nil if its rows are skipped
-	layout *rows.Layout
-	key    []int // indexes of the message key in table.Columns
+	loggedName string        // also if it is not captured
+	name       string        // "" if it is not captured
+	table      *source.Table // nil if its rows are skipped
+	layout     *rows.Layout
+	key        []int // indexes of the message key in table.Columns
 	// fromCatalog means that the definition comes at least partly from the catalog, and so may be
 	// newer than the rows.
 	fromCatalog bool
@@ -126,10 +127,14 @@ func (t *tableCache) handleTableMap(ctx context.Context, e *events.Event) error 
 
 	d, ok := t.known[string(body[fixed:])]
 	if !ok {
-		var err error
-		if d, err = t.resolveTableMap(ctx, e); err != nil {
+		name, err := parseTableName(body)
+		if err != nil {
 			return err
 		}
+		if d, err = t.resolveTableMap(ctx, e, name); err != nil {
+			return err
+		}
+		d.loggedName = name
 
 		if len(t.known) >= capture.MaxCached {
 			t.invalidate()
@@ -165,11 +170,7 @@ func parseTableName(body []byte) (string, error) {
 }
 
 // resolveTableMap builds the definition for a new table map, and notifies the observer.
-func (t *tableCache) resolveTableMap(ctx context.Context, e *events.Event) (*tableDefinition, error) {
-	name, err := parseTableName(e.Body())
-	if err != nil {
-		return nil, err
-	}
+func (t *tableCache) resolveTableMap(ctx context.Context, e *events.Event, name string) (*tableDefinition, error) {
 	if !t.selector.Captures(name) {
 		return &tableDefinition{}, nil
 	}
@@ -380,6 +381,17 @@ func (t *tableCache) tablesOfCurrentStatement() (names []string, known bool) {
 	}
 
 	return names, len(t.byTableID) > 0
+}
+
+// isInCurrentStatement reports whether the current statement has a TABLE_MAP event for a table.
+func (t *tableCache) isInCurrentStatement(table string) bool {
+	for _, d := range t.byTableID {
+		if d.loggedName == table {
+			return true
+		}
+	}
+
+	return false
 }
 
 func (t *tableCache) clearTableIDs() { clear(t.byTableID) }

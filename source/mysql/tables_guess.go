@@ -116,5 +116,5 @@ func unknownColumnsFault(table, why string) error {
 func (t *tableCache) markDefinitionStale(d *tableDefinition, why error) {
 	name := d.table.Name
 	delete(t.published, name)
-	*d = tableDefinition{name: name, skipErr: unknownColumnsFault(name, why.Error())}
+	*d = tableDefinition{loggedName: name, name: name, skipErr: unknownColumnsFault(name, why.Error())}
 }

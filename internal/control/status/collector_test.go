@@ -86,13 +86,14 @@ type singleNode struct {
 	source.Server
 
 	covered []string
+	shadows []string
 	log     bytes.Buffer
 }
 
 func (*singleNode) ConfirmLeadership(context.Context) error { return nil }
 
 func (a *singleNode) Status() raftstate.Status {
-	shop := raftstate.Pipeline{Name: "shop"}
+	shop := raftstate.Pipeline{Name: "shop", Shadows: a.shadows}
 	for _, table := range a.covered {
 		shop.Covered = append(shop.Covered, source.Coverage{Table: table})
 	}

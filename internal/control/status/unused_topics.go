@@ -65,9 +65,15 @@ func (r *Collector) publishedTopics(state raftstate.Status) (topics map[string]b
 		return nil, false
 	}
 	covered := cluster.CapturedTables(state.Pipelines)
+	shadows := cluster.Tables{}
+	for _, p := range state.Pipelines {
+		shadows[p.Name] = p.Shadows
+	}
+
 	topics = map[string]bool{}
 	for _, m := range r.Pipelines {
-		tables := covered[m.Name]
+		// Nobody misses the messages of an online schema change's copy.
+		tables := slices.Concat(covered[m.Name], shadows[m.Name])
 		for _, u := range uncapturedTables(m.Source) { // a table with a capture problem may still be published
 			tables = append(tables, u.Table)
 		}

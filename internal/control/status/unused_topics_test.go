@@ -57,4 +57,7 @@ func TestUnusedTopics_AreLoggedOnceAndFlaggedInStatus(t *testing.T) {
 	f.covered[1] = "public.goods"
 	logged, shown = inspections(route.Rule{Match: "public.products"}, all)
 	wants("after a table was renamed that a rule names", logged, shown, "products")
+	f.shadows = []string{"public.products"}
+	logged, shown = inspections(all)
+	wants("if the table was the copy of an online schema change", logged, shown, "")
 }

@@ -58,6 +58,8 @@ const (
 	// ComponentDebezium is Debezium's connectors, and Kafka Connect to run them: see
 	// DebeziumJarsDir.
 	ComponentDebezium Component = "debezium"
+
+	ComponentPerconaToolkit Component = "percona-toolkit" // for pt-online-schema-change
 )
 
 // installer detects and installs a component.
@@ -68,22 +70,23 @@ type installer struct {
 
 func installers() map[Component]installer {
 	all := map[Component]installer{
-		ComponentPostgres:   {isPostgresInstalled, installPostgres},
-		ComponentKafka:      {kafkaInstalled, installKafka},
-		ComponentDebezium:   {debeziumInstalled, installDebezium},
-		ComponentMySQL:      {flavourMySQL().installed, flavourMySQL().install},
-		ComponentMariaDB:    {flavourMariaDB().installed, flavourMariaDB().install},
-		ComponentPrometheus: {prometheusInstalled, installPrometheus},
-		ComponentRuby:       {rubyInstalled, installRuby},
-		ComponentOpenSearch: {openSearchEngine().installed, openSearchEngine().install},
-		ComponentRegistry:   {isRegistryInstalled, installRegistry},
-		ComponentKcat:       aptInstaller("kcat", "kcat"),
-		ComponentIPRoute:    aptInstaller("ip", "iproute2"),
-		ComponentNftables:   aptInstaller("nft", "nftables"),
-		ComponentRsync:      aptInstaller("rsync", "rsync"),
-		ComponentSystemd:    aptInstaller("systemd-analyze", "systemd"),
-		ComponentPgBouncer:  aptServerInstaller(pgBouncerInstalled, "pgbouncer"),
-		ComponentRedis:      aptServerInstaller(func() bool { return isOnPath("redis-server") }, "redis-server"),
+		ComponentPostgres:       {isPostgresInstalled, installPostgres},
+		ComponentKafka:          {kafkaInstalled, installKafka},
+		ComponentDebezium:       {debeziumInstalled, installDebezium},
+		ComponentMySQL:          {flavourMySQL().installed, flavourMySQL().install},
+		ComponentMariaDB:        {flavourMariaDB().installed, flavourMariaDB().install},
+		ComponentPrometheus:     {prometheusInstalled, installPrometheus},
+		ComponentRuby:           {rubyInstalled, installRuby},
+		ComponentOpenSearch:     {openSearchEngine().installed, openSearchEngine().install},
+		ComponentRegistry:       {isRegistryInstalled, installRegistry},
+		ComponentKcat:           aptInstaller("kcat", "kcat"),
+		ComponentIPRoute:        aptInstaller("ip", "iproute2"),
+		ComponentNftables:       aptInstaller("nft", "nftables"),
+		ComponentRsync:          aptInstaller("rsync", "rsync"),
+		ComponentSystemd:        aptInstaller("systemd-analyze", "systemd"),
+		ComponentPerconaToolkit: aptInstaller("pt-online-schema-change", "percona-toolkit"),
+		ComponentPgBouncer:      aptServerInstaller(pgBouncerInstalled, "pgbouncer"),
+		ComponentRedis:          aptServerInstaller(func() bool { return isOnPath("redis-server") }, "redis-server"),
 	}
 	all[ComponentSecureOpenSearch] = installer{secureOpenSearchEngine().installed, secureOpenSearchEngine().install}
 	for _, r := range postgresReleases() {

@@ -16,7 +16,7 @@ const gapFlushInterval = time.Second
 
 // QueueGap queues a gap (a record of missed changes) for each table, because the current event
 // changed rows that were not published. The checkpoint stays before the event until
-// FlushQueuedGaps has stored the gaps.
+// Flush has stored the gaps.
 func (c *Tracker) QueueGap(ctx context.Context, cause string, tables ...string) {
 	if len(tables) == 0 { // a large GTID set is costly to encode
 		return
@@ -33,22 +33,34 @@ func (c *Tracker) QueueGap(ctx context.Context, cause string, tables ...string) 
 }
 
 // FlushDeadline returns when the queued gaps (missed changes) or an unsaved list of tables are due
-// to be stored, or the zero time if there are none.
+// to be stored, or else when an awaited copy is overdue. It returns the zero time if there are none.
 func (c *Tracker) FlushDeadline() time.Time {
 	switch {
 	case len(c.pendingGaps) > 0:
 		return c.lastFlush.Add(gapFlushInterval)
 	case c.stored.unsaved != nil:
 		return c.stored.savedAt.Add(gapFlushInterval)
+	case len(c.awaited) > 0:
+		return slices.MinFunc(slices.Collect(maps.Values(c.awaited)), time.Time.Compare)
 	}
 	return time.Time{}
 }
 
-// FlushQueuedGaps writes the queued gaps (missed changes) to Raft. It reports whether the queue is
-// now empty; only then may the checkpoint advance. Until the stream ends, it writes at most once
-// per gapFlushInterval. If a gap belongs to a new table, the same write adds that table to the list
-// of captured tables. It also writes a list whose saving was put off.
-func (c *Tracker) FlushQueuedGaps(ctx context.Context, streamEnded bool) (bool, error) {
+// Flush stores what is due, and reports whether the checkpoint may advance.
+func (c *Tracker) Flush(ctx context.Context, streamEnded bool) (bool, error) {
+	if err := c.dropOverdueTables(ctx, streamEnded); err != nil {
+		return false, err
+	}
+
+	stored, err := c.flushQueuedGaps(ctx, streamEnded)
+	return stored && len(c.awaited) == 0, err
+}
+
+// flushQueuedGaps writes the queued gaps (missed changes) to Raft. It reports whether the queue is
+// now empty. Until the stream ends, it writes at most once per gapFlushInterval. If a gap belongs
+// to a new table, the same write adds that table to the list of captured tables. It also writes a
+// list whose saving was put off.
+func (c *Tracker) flushQueuedGaps(ctx context.Context, streamEnded bool) (bool, error) {
 	if len(c.pendingGaps) == 0 && c.stored.unsaved == nil {
 		return true, nil
 	}

@@ -49,7 +49,7 @@ func (c *Tracker) CaptureTableUnderNewName(ctx context.Context, table, originalN
 	if c.stored.isStoredAsCaptured(table) {
 		// The rename replaced a table whose rows consumers still hold, so a backfill is needed even
 		// if the new table is empty.
-		err = c.storeTablesAsCaptured(ctx, []string{table}, nil, c.at.Encode(), causeRenamed)
+		err = c.storeTablesAsCaptured(ctx, []string{table}, nil, c.at.Encode(), causeReplaced)
 	} else {
 		err = c.storeNewTablesAsCaptured(ctx, []string{table}, c.at.Encode(), causeRenamed)
 	}
@@ -119,6 +119,7 @@ func (c *Tracker) MarkTablesAsDropped(ctx context.Context, gone RemovedTables) e
 	}
 	c.state.forgetSkipped(gone.Has)
 	maps.DeleteFunc(c.pendingGaps, func(table string, _ source.Gap) bool { return gone.Has(table) })
+	maps.DeleteFunc(c.awaited, func(table string, _ time.Time) bool { return gone.Has(table) })
 
 	covered := c.stored.entries()
 	for table, published := range c.notStoredYet {
@@ -142,8 +143,12 @@ func (c *Tracker) MarkTablesAsDropped(ctx context.Context, gone RemovedTables) e
 		if topics, ok := c.selector.(topicClaimer); ok {
 			topics.ReleaseTopic(covered[i].Table)
 		}
+		if c.IsShadowTable(covered[i].Table) {
+			covered[i] = covered[i].AsShadow()
+		}
 		covered[i] = covered[i].WithTableDropped(time.Now(), c.at.Encode())
 	}
+	maps.DeleteFunc(c.shadows, func(table string, _ bool) bool { return gone.Has(table) })
 
 	if !changed {
 		return nil

@@ -3,7 +3,6 @@ package capture
 import (
 	"context"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
@@ -62,30 +61,8 @@ func (l *storedList) isTableSkipped(table string) bool {
 	return known.Until != "" && !isDropped(known)
 }
 
-// isSchemaChangeShadowTable reports whether an online schema change tool created a table as its
-// working copy or backup of a captured table. gh-ost, pt-online-schema-change and LHM reuse the
-// names of these copies, and no consumer stores their rows.
-func (l *storedList) isSchemaChangeShadowTable(table string) bool {
-	schema, name := source.SplitName(table)
-
-	of := strings.TrimPrefix(name, "lhmn_")
-	if aside, ok := strings.CutPrefix(name, "lhma_"); ok { // followed by a timestamp
-		of = strings.TrimLeft(aside, "0123456789_")
-	}
-
-	if strings.HasPrefix(name, "_") {
-		for _, end := range []string{"_gho", "_ghc", "_del", "_new", "_old"} {
-			if short, ok := strings.CutSuffix(strings.TrimLeft(name, "_"), end); ok {
-				of = short
-			}
-		}
-	}
-
-	return of != name && l.isStoredAsCaptured(source.FullName(schema, of))
-}
-
 // saveTablesAndGaps replaces the stored list of captured tables, and adds gaps (missed
-// changes). It may leave a long list without new gaps to Tracker.FlushQueuedGaps.
+// changes). It may leave a long list without new gaps to Tracker.Flush.
 func (l *storedList) saveTablesAndGaps(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
 	if len(gaps) > 0 || len(covered) < manyTables || l.savedAt.IsZero() {
 		return l.saveNow(ctx, covered, gaps)

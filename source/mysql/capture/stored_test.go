@@ -47,12 +47,12 @@ func TestTracker_WritesLongListOnceForTablesCreatedTogether(t *testing.T) {
 			}
 		}
 
-		if mayAdvance, err := c.FlushQueuedGaps(ctx, false); mayAdvance || err != nil {
+		if mayAdvance, err := c.Flush(ctx, false); mayAdvance || err != nil {
 			t.Errorf("got %t and %v, want the checkpoint to wait for the list", mayAdvance, err)
 		}
 
 		wait.For(ctx, gapFlushInterval)
-		mayAdvance, err := c.FlushQueuedGaps(ctx, false)
+		mayAdvance, err := c.Flush(ctx, false)
 		if got := len(memory.CapturedTables()); !mayAdvance || err != nil || got != existing+created || memory.writes != 2 {
 			t.Errorf("got %t, %v and %d tables after %d writes, want all tables after 2", mayAdvance, err, got, memory.writes)
 		}

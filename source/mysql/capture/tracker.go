@@ -22,6 +22,7 @@ const (
 	causeLate      = "capture of the table began later (after a new rule or new privileges), and earlier changes were not published"
 	causeUnseen    = "the table is not visible to the database user, so changes may have been missed"
 	causeRenamed   = "the table was renamed, and its existing rows were not published under the new name"
+	causeReplaced  = "another table took the table's name, and the binlog does not prove that it has the same rows"
 	CauseDiscarded = "a statement dropped, truncated or exchanged a partition or tablespace of the table, " +
 		"and the binlog does not contain the affected rows"
 	causeRekeyed         = "the table's primary key moved to another column, so its rows have new ids"
@@ -77,6 +78,9 @@ type Tracker struct {
 	// listed holds the captured tables of the previous table listing.
 	listed []string
 
+	shadows map[string]bool      // see MarkShadowTables
+	awaited map[string]time.Time // deadlines, by table; see AwaitCopy
+
 	readable    map[string]bool       // tables that a backfill can read
 	pendingGaps map[string]source.Gap // gaps not yet stored, by table; see QueueGap
 	lastFlush   time.Time             // when pendingGaps was last stored
@@ -97,6 +101,8 @@ func (s *State) NewTracker(memory source.PipelineState, client rowProber, at *bi
 		notStoredYet:       map[string]bool{},
 		binlogEndAtListing: l.End,
 		listed:             slices.Clone(l.Tables),
+		shadows:            map[string]bool{},
+		awaited:            map[string]time.Time{},
 		readable:           map[string]bool{},
 		pendingGaps:        map[string]source.Gap{},
 	}
@@ -247,8 +253,8 @@ func (c *Tracker) storeTablesAsCaptured(ctx context.Context, tables, emptyTables
 	var gaps []source.Gap
 	for _, table := range tables {
 		known, _ := c.stored.storedEntryForTable(table)
-		returns := isDropped(known)
-		if c.stored.isSchemaChangeShadowTable(table) || empty[table] && !returns {
+		returns := isDropped(known) && !known.IsDroppedShadow()
+		if c.IsShadowTable(table) || empty[table] && !returns {
 			continue
 		}
 

@@ -35,7 +35,14 @@ func (p *parser) parseDDL() (Statement, bool) {
 func (p *parser) parseCreate() Statement {
 	replaces := p.accept("OR", "REPLACE")
 	if p.accept("UNIQUE") {
-		return p.parseIndexDDL()
+		s := p.parseIndexDDL()
+		s.Constrained = s.Reindexed
+		return s
+	}
+
+	p.skipDefiner()
+	if p.accept("TRIGGER") {
+		return Statement{Trigger: p.parseTrigger()}
 	}
 
 	temporary := p.accept("TEMPORARY")
@@ -52,8 +59,11 @@ func (p *parser) parseCreate() Statement {
 		return Statement{Edit: p.parseCreateSelect()}
 	}
 
-	s := Statement{Verb: Create, Proven: !exists, Tables: []string{name}, Edit: p.parseCreateSelect()}
-	if s.Edit != nil {
+	s := Statement{Verb: Create, Proven: !exists, Tables: []string{name}}
+	if p.accept("LIKE") {
+		s.Like, _ = p.parseTableName()
+	}
+	if s.Edit = p.parseCreateSelect(); s.Edit != nil {
 		s.Edit.Tables = []string{name}
 	}
 	if replaces {
@@ -95,6 +105,8 @@ func (p *parser) parseDrop() Statement {
 	switch {
 	case p.accept("TEMPORARY"):
 		return Statement{}
+	case p.accept("TRIGGER"):
+		return Statement{Trigger: p.parseTrigger()}
 	case p.accept("INDEX"):
 		s = p.parseIndexDDL()
 		s.Harmless = true
@@ -161,11 +173,12 @@ func (p *parser) parseAlter() Statement {
 	}
 
 	s := Statement{
-		Verb:      Alter,
-		Altered:   name,
-		Redefined: tableNameIfColumnsChange(*p, name),
-		Reindexed: tableNameIfIndexesChange(*p, name),
-		Harmless:  !ignores && alterKeepsRowsAndColumns(*p),
+		Verb:        Alter,
+		Altered:     name,
+		Redefined:   tableNameIfColumnsChange(*p, name),
+		Reindexed:   tableNameIfIndexesChange(*p, name),
+		Constrained: tableNameIfConstrained(*p, name),
+		Harmless:    !ignores && alterKeepsRowsAndColumns(*p),
 	}
 	if ignores { // rows that violate the new definition are dropped
 		s.Discard = []string{name}

@@ -115,6 +115,7 @@ func FuzzStatement(f *testing.F) {
 	for _, sql := range []string{
 		"ALTER TABLE a RENAME TO b", "RENAME TABLE a TO b, c", "/*! TRUNCATE", "'\\", "`", "CREATE TABLE", "XA COMMIT X'61',X'',1", "SET STATEMENT a=", "ANALYZE FORMAT",
 		"UPDATE ((a JOIN {OJ b}) SET", "DELETE a.b.*, FROM", "INSERT INTO a.", "WITH x AS ((", "CREATE TABLE a (b) SELECT",
+		"CREATE DEFINER=a@b TRIGGER c.d AFTER INSERT ON e FOR EACH ROW DELETE FROM", "alter /* gh-ost */ table a add (b unique",
 	} {
 		f.Add(sql, len(sql)%2 == 0, true, true)
 	}

@@ -62,6 +62,12 @@ type Statement struct {
 	Repaired  []string // tables of REPAIR TABLE
 	Harmless  bool     // known to keep the rows and columns of the tables that it names
 	Edit      *Edit    // how the statement changes rows; nil if it does not
+
+	// What shows an online schema change.
+	Like        string   // the table whose definition CREATE TABLE copies
+	Constrained string   // a table that gets a constraint which rows may violate
+	Trigger     *Trigger // a created or dropped trigger
+	ByGhost     bool     // gh-ost has sent the DDL
 }
 
 // Parse parses a statement. schema is the default database for unqualified names.
@@ -96,6 +102,7 @@ func Parse(sql, schema string, d Dialect) Statement {
 	}
 
 	if s, ok := p.parseDDL(); ok {
+		s.ByGhost = isSignedByGhost(sql)
 		return s
 	}
 	if len(p.rest) == 0 || p.isAdminStatement() {

@@ -1,0 +1,82 @@
+package ddl
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// Trigger is the trigger of CREATE TRIGGER or DROP TRIGGER. DROP TRIGGER has only a name.
+type Trigger struct {
+	Name   string // schema.trigger
+	After  string // INSERT, UPDATE or DELETE; "" for a BEFORE trigger
+	Table  string
+	Target string // the first table that its body names after INTO or FROM, or ""
+}
+
+// isSignedByGhost reports whether a statement has the comment that gh-ost puts after the first word
+// of each of its statements.
+func isSignedByGhost(sql string) bool {
+	const longest = 64
+	words := strings.Fields(sql[:min(len(sql), longest)])
+	return len(words) > 3 && slices.Equal(words[1:4], []string{"/*", "gh-ost", "*/"})
+}
+
+// skipDefiner skips DEFINER = user@host, which the server adds when it logs a trigger.
+func (p *parser) skipDefiner() {
+	if !p.accept("DEFINER") || !p.acceptPunct("=") {
+		return
+	}
+
+	p.skipTokenOrParenGroup()
+	if p.acceptPunct("@") {
+		p.skipTokenOrParenGroup()
+	}
+}
+
+// parseTrigger parses what follows CREATE TRIGGER or DROP TRIGGER.
+func (p *parser) parseTrigger() *Trigger {
+	_ = p.accept("IF", "EXISTS") || p.accept("IF", "NOT", "EXISTS")
+
+	t := new(Trigger)
+	t.Name, _ = p.parseTableName()
+	p.schema, _ = source.SplitName(t.Name) // of the trigger's unqualified tables
+
+	if p.accept("AFTER") {
+		event, _ := p.parseIdentifier()
+		t.After = strings.ToUpper(event)
+	}
+
+	t.Table = p.parseTableAfter("ON")
+	t.Target = p.parseTableAfter("INTO", "FROM")
+	return t
+}
+
+// parseTableAfter returns the table that follows the next of some keywords, or "".
+func (p *parser) parseTableAfter(words ...string) string {
+	for len(p.rest) > 0 && !p.peekKeyword(words...) {
+		p.skipTokenOrParenGroup()
+	}
+	p.skipKeywords(words...)
+
+	table, _ := p.parseTableName()
+	return table
+}
+
+// tableNameIfConstrained returns its argument if the rest of an ALTER TABLE adds a unique key, a
+// check or a partitioning, which a row may fail to satisfy. Otherwise it returns "".
+func tableNameIfConstrained(ahead parser, table string) string {
+	for len(ahead.rest) > 0 {
+		switch {
+		case ahead.accept("DROP", "CHECK"), ahead.accept("DROP", "PRIMARY"):
+		case ahead.peekKeyword("UNIQUE", "PRIMARY", "CHECK"), ahead.accept("PARTITION", "BY"):
+			return table
+		case ahead.acceptPunct("("): // a list of new columns may have constraints
+		default:
+			ahead.skipTokenOrParenGroup()
+		}
+	}
+
+	return ""
+}
