@@ -179,7 +179,7 @@ func mayImport() map[string][]string {
 		// The parts of the MySQL source.
 		"source/mysql/shadow":   {"internal/lib/slicesx", "source", "source/mysql/ddl"},
 		"source/mysql/binlog":   {"internal/lib/gtid", "source"},
-		"source/mysql/server":   {".", "internal/lib/awsiam", "internal/lib/gtid", "internal/lib/human", "internal/lib/redial", "internal/lib/renewed", "internal/lib/slicesx", "source", "source/documents", "source/faults", "source/mysql/binlog", "source/peer", gomysql},
+		"source/mysql/server":   {".", "internal/lib/awsiam", "internal/lib/gtid", "internal/lib/human", "internal/lib/redial", "internal/lib/renewed", "internal/lib/slicesx", "internal/lib/wait", "source", "source/documents", "source/faults", "source/mysql/binlog", "source/peer", gomysql},
 		"source/mysql/dump":     {".", "internal/lib/redial", "source", "source/mysql/binlog", "source/mysql/events", "source/mysql/server", gomysql},
 		"source/mysql/catalog":  {".", "internal/lib/slicesx", "source", "source/faults", "source/mysql/binlog", "source/mysql/rows", "source/mysql/server", "source/sqltree", gomysql},
 		"source/mysql/backfill": {".", "internal/lib/redial", "internal/lib/slicesx", "internal/lib/wait", "source", "source/faults", "source/mysql/catalog", "source/mysql/ddl", "source/mysql/rows", "source/mysql/server", gomysql},

@@ -45,7 +45,7 @@ type Message struct {
 	Pipeline  string    // Seq is comparable only within one pipeline
 	Table     string    // as the source names it, "public.products"
 	Seq       int64     // grows with every message of the pipeline, below 2^53
-	Committed time.Time // commit time, millisecond precision
+	Committed time.Time // commit time, millisecond precision; on MariaDB, it may be too early
 	// Pos is the transaction's position in the WAL or binlog, for consumers that wait for a
 	// replica; "" if unknown.
 	Pos string

@@ -289,12 +289,18 @@ func (r *changedRows[K]) idsToLoadAgain(loaded func(id K) bool) []K {
 	var ids []K
 	for _, id := range r.ids {
 		m := r.newest[id]
-		recent := m.Op == kafkasync.Updated && m.Delayed == 0 && time.Since(m.Committed) < recentUpdate
-		if !loaded(id) && (m.Op == kafkasync.Created || recent) {
+		updated := m.Op == kafkasync.Updated && m.Delayed == 0
+		if !loaded(id) && (m.Op == kafkasync.Created || updated && mayBeRecent(m)) {
 			ids = append(ids, id)
 		}
 	}
 	return ids
+}
+
+// mayBeRecent reports whether a commit may be younger than recentUpdate. On MariaDB, the commit can
+// be any time after Message.Committed.
+func mayBeRecent(m *kafkasync.Message) bool {
+	return time.Since(m.Committed) < recentUpdate || mariaDBPos.MatchString(m.Pos)
 }
 
 // staleRowsPerLoad is how many of the ids from Sync.Stale are passed to one call of Load.

@@ -136,6 +136,22 @@ func TestSync_RetriesLoadIfJustInsertedRowIsNotVisibleYet(t *testing.T) {
 	})
 }
 
+func TestSync_RetriesLoadAfterSlowStatementOnMariaDB(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		tb := &table{primary: map[int64]string{}, appear: map[int64]string{3: "three"}}
+		slow := change('u', 3, 14)
+		slow.Pos = "0-1-100"
+		slow.Committed = time.Now().Add(-time.Hour)
+
+		if err := tb.sync().Handle(t.Context(), []kafkasync.Message{slow}); err != nil {
+			t.Fatal(err)
+		}
+		if got, want := strings.Join(tb.calls, ", "), "load [3], load [3], upsert 3 three 28"; got != want {
+			t.Errorf("got  %s\nwant %s", got, want)
+		}
+	})
+}
+
 func TestSync_ReportsUnusableMessagesInsteadOfSkippingThem(t *testing.T) {
 	foreign := change('u', 9, 20)
 	foreign.Table = "public.orders"

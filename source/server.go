@@ -2,6 +2,7 @@ package source
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
@@ -68,3 +69,7 @@ type SilenceReporter interface {
 	// is at most about a second while the server is well. Any goroutine may call it.
 	Silence() time.Duration
 }
+
+// ErrMayBeDemoted marks a capture problem that is only a warning: the server has every change,
+// unless another one has become the primary.
+var ErrMayBeDemoted = errors.New("if another server has taken over, its changes are not published")

@@ -122,7 +122,12 @@ func (cur *cursor) beginMariaDBTransaction(e *events.Event) error {
 	}
 
 	id := gtid.MariaID{Domain: g.GTID.DomainID, Server: e.Header.ServerID, Sequence: g.GTID.SequenceNumber}
-	cur.tx = transaction{open: true, untilCommit: g.Flags&mariaStandalone == 0, maria: id, committed: e.Time()}
+	cur.tx = transaction{
+		open:        true,
+		untilCommit: g.Flags&mariaStandalone == 0,
+		maria:       id,
+		committed:   cur.commitTimes.estimate(id, e.Time()),
+	}
 
 	if g.Flags&mariaPreparedXA != 0 {
 		var err error

@@ -27,6 +27,12 @@ func AskOver(ctx context.Context, r source.Reader, sql string) ([][]string, erro
 	return r.(*backfill.Reader).Session.QueryStrings(ctx, "counting", sql)
 }
 
+// LimitStatements is for a test that cannot wait for the timeout of a page.
+func LimitStatements(ctx context.Context, r source.Reader, limit time.Duration) error {
+	c := r.(*backfill.Reader).Session
+	return c.Set(ctx, "limiting statements", c.StatementTimeoutSetting(limit))
+}
+
 // GivesUpAfter returns the TCP_USER_TIMEOUT of a reader's connection.
 func GivesUpAfter(r source.Reader) (time.Duration, error) {
 	greeted := reflect.ValueOf(r.(*backfill.Reader).Session.Conn.Conn.Conn).Elem()

@@ -41,8 +41,9 @@ type monitor struct {
 	dump     *dump.Dump
 	problems *serverProblems
 
-	clock source.Clock
-	marks *markHistory
+	clock       source.Clock
+	commitTimes *commitTimes
+	marks       *markHistory
 
 	listing atomic.Pointer[capture.Listing] // the latest listing; nil once the stream has taken it
 	listed  chan struct{}                   // signaled after each listing
@@ -228,7 +229,7 @@ func (m *monitor) pollServerRoleAndBinlogEnd(ctx context.Context, c *server.Sess
 	if err := m.dump.RecordServerResponse(ctx, c); err != nil {
 		return err
 	}
-	if err := server.ObserveClock(ctx, c, &m.clock); err != nil {
+	if err := m.observeClock(ctx, c); err != nil {
 		return err
 	}
 
@@ -260,6 +261,20 @@ func (m *monitor) pollServerRoleAndBinlogEnd(ctx context.Context, c *server.Sess
 	}
 
 	return nil
+}
+
+// observeClock reads the server's clock, and then how far MariaDB's binlog goes.
+func (m *monitor) observeClock(ctx context.Context, c *server.Session) error {
+	now, err := server.ObserveClock(ctx, c, &m.clock)
+	if err != nil || !c.MariaDB {
+		return err
+	}
+
+	end, err := c.CurrentPosition(ctx)
+	if err == nil {
+		m.commitTimes.record(sighting{now, end.Maria})
+	}
+	return err
 }
 
 // unreadBinlogFiles returns the binlog files from the stream's position to the end of the binlog.
@@ -390,11 +405,14 @@ func (m *monitor) endStreamWithFault(fault *kafkasync.Fault) error {
 // may have unread transactions, and grows again once the server is repaired.
 func (m *monitor) warnIfChangesAreMissing(ctx context.Context, host string, r server.Role) {
 	why := m.dialer.RequireChanges(host, r)
+	if warning := m.dialer.ReadOnlyPrimaryFault(host, r); warning != nil {
+		why = warning
+	}
 	if r.AppliesUnlogged {
 		why = m.dialer.WithPipelineName(server.UnloggedChangesFault(host, r.DisabledLogVariable))
 	}
 
 	if was := m.problems.replication.Swap(&why); why != nil && (was == nil || *was == nil || (*was).Error() != why.Error()) {
-		m.log.WarnContext(ctx, "changes replicated from other servers are missing from the binlog", "err", why)
+		m.log.WarnContext(ctx, "the changes of other servers do not reach the binlog", "err", why)
 	}
 }

@@ -1,6 +1,7 @@
 package mysql_test
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -8,6 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
+	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql"
 )
 
@@ -65,5 +67,32 @@ func TestMonitor_ReportsReplicaThatReceivesNoChanges(t *testing.T) {
 
 		db.run(t, "SET GLOBAL read_only = OFF")
 		eventually(t, func() bool { return problem() == nil })
+
+		// The promoted server is made read-only for maintenance.
+		db.run(t, "SET GLOBAL read_only = ON")
+		eventually(t, func() bool { return errors.Is(problem(), source.ErrMayBeDemoted) })
+		if _, err := s.NewCaughtUpCheck(t.Context(), p.pos); err != nil {
+			t.Errorf("got %v, want no error from a read-only primary", err)
+		}
+	})
+}
+
+func TestCaughtUpCheck_AcceptsReadOnlyServerThatNeverReplicated(t *testing.T) {
+	tier.Set(t, tier.MySQL)
+	t.Parallel()
+	onOwn(t, nil, func(t *testing.T, server *devstack.MySQL) {
+		target := newCheckTarget(t, server)
+		db := &database{server: server, name: target.database}
+		db.connect(t)
+		db.run(t, "SET GLOBAL read_only = ON")
+
+		s := open(t, target.cfg, db.selector(columns{"products": nil}))
+		p := db.follow(t, s)
+		eventually(t, func() bool { return errors.Is(s.CaptureProblems()[db.prefix()+"products"], source.ErrMayBeDemoted) })
+		target.wantProblem(t, warns, "M11", "is read-only")
+
+		if caughtUp, err := s.NewCaughtUpCheck(t.Context(), p.pos); err != nil || !caughtUp(p.pos) {
+			t.Errorf("got %v, want the position to have caught up", err)
+		}
 	})
 }

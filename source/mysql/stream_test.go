@@ -313,6 +313,34 @@ func TestStream_PublishesEveryKindOfChange(t *testing.T) {
 	}
 }
 
+// A session whose clock is set back logs the same times as a statement that has run for long.
+func TestStream_DatesSlowStatementByItsCommit(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
+		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
+		opened := time.Now()
+		p := db.begin(t, columns{"t": nil})
+		db.run(t, "INSERT INTO t VALUES (0)")
+		p.wants(t, "t c id=0")
+		p.readUntil(t, func() bool {
+			_, polled := p.stream.(source.LagReporter).Behind()
+			return !polled.IsZero()
+		})
+
+		db.run(t, "SET timestamp = UNIX_TIMESTAMP() - 3600", "INSERT INTO t VALUES (1)")
+		var b source.Batch
+		for len(b.Changes) == 0 {
+			if err := p.stream.Next(t.Context(), &b); err != nil {
+				t.Fatal(err)
+			}
+		}
+
+		if got := b.Changes[0].Committed; got.Before(opened) || got.After(time.Now()) {
+			t.Errorf("got the commit time %s, want one between %s and now", got, opened)
+		}
+	})
+}
+
 func TestStream_PublishesCascadedDeletesOnMySQL(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	db := newDatabase(t, devtest.MySQL(t), "CREATE TABLE parent (id int PRIMARY KEY)",

@@ -3,6 +3,7 @@ package leader
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -55,6 +56,9 @@ func uncapturedTenants(gen *record.Generation, m *supervisor.Pipeline) map[strin
 	problems := m.Source.CaptureProblems()
 	found := map[string]error{}
 	for _, table := range slices.Sorted(maps.Keys(problems)) {
+		if errors.Is(problems[table], source.ErrMayBeDemoted) {
+			continue
+		}
 		if name, owner := gen.Definition.Tenants.Generalize(table); owner != "" && found[owner] == nil && readsTable(gen, name) {
 			found[owner] = problems[table]
 		}

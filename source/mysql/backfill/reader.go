@@ -256,6 +256,10 @@ func (r *Reader) classifyPageReadError(ctx context.Context, p *readPlan, page so
 		return fmt.Errorf("reading rows of %s: %w", page.Table, err)
 	}
 
+	if server.IsStatementTimeout(err) {
+		return fmt.Errorf("reading rows of %s: %w (%w)", page.Table, serverErr, context.DeadlineExceeded)
+	}
+
 	if server.HasErrorCode(err, mysql.ER_LOCK_WAIT_TIMEOUT) {
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: page.Table + " is locked, for example by an ALTER TABLE", Err: source.ErrLocked,

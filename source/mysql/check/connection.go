@@ -177,7 +177,7 @@ func (c *checker) checkForLoadBalancer(ctx context.Context) {
 
 func (c *checker) checkClock(ctx context.Context) {
 	var clock source.Clock
-	if err := server.ObserveClock(ctx, c.conn, &clock); err != nil {
+	if _, err := server.ObserveClock(ctx, c.conn, &clock); err != nil {
 		c.reportFailure("M28", err)
 		return
 	}

@@ -48,6 +48,10 @@ func (c settingsChecker) checkReceivesChanges(f checkedServer) {
 		err = c.dialer.RequireChanges(f.Host, f.role)
 	}
 
+	if warning := c.dialer.ReadOnlyPrimaryFault(f.Host, f.role); warning != nil {
+		c.Warnf("M11", warning.Err.Error(), warning.Fix, "%s", warning.What)
+	}
+
 	switch fault, found := errors.AsType[*kafkasync.Fault](err); {
 	case found && f.standby:
 		c.Warnf("M11", "the server cannot take over without losing changes", fault.Fix, "%s", fault.What)

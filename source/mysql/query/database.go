@@ -75,7 +75,7 @@ func (db *Database) tryHostsForDocuments(ctx context.Context, checkpoint source.
 	return nil, best
 }
 
-// setUp applies the session settings of a backfill, plus a statement timeout. It fails if the
+// setUp applies the session settings of a backfill, with a shorter timeout. It fails if the
 // server is not the primary for the checkpoint (see IsPrimaryFor).
 func (c *documentConn) setUp(ctx context.Context, checkpoint source.Position) error {
 	belongs, err := c.IsPrimaryFor(ctx, checkpoint)
@@ -92,10 +92,10 @@ func (c *documentConn) setUp(ctx context.Context, checkpoint source.Position) er
 		return err
 	}
 
-	own := fmt.Sprintf("max_execution_time = %d", documents.Timeout.Milliseconds())
+	own := c.session.StatementTimeoutSetting(documents.Timeout)
 	if c.session.MariaDB {
 		// MariaDB would turn a long IN list into a subquery, and might then scan the whole table.
-		own = fmt.Sprintf("max_statement_time = %g, in_predicate_conversion_threshold = 0", documents.Timeout.Seconds())
+		own += ", in_predicate_conversion_threshold = 0"
 
 		// The GTIDs of another member would not show whether a commit is visible on this one.
 		if r, err := c.session.QueryRole(ctx); err != nil {

@@ -210,8 +210,6 @@ func (s *documentStatement) emitRowIfKeyRequested(row []source.Value, asked *key
 // Error codes for which the library has no constants.
 const (
 	erInvalidValue      = 1525
-	erMariaDBTimeout    = 1969
-	erMySQLTimeout      = 3024
 	erFirstOfRegexp     = 3685
 	erLastOfRegexp      = 3700
 	erCannotConvert     = 3854
@@ -224,7 +222,7 @@ func (s *documentStatement) classifyRunError(err error) error {
 	var serverErr *mysql.MyError
 	switch {
 	case !errors.As(err, &serverErr):
-	case server.HasErrorCode(err, erMySQLTimeout, erMariaDBTimeout):
+	case server.IsStatementTimeout(err):
 		return &documents.RowError{Slow: true, Err: serverMessage{serverErr}}
 	// Cardinality violation, data exception, or SIGNAL in a function.
 	case slices.Contains([]string{"21", "22", "45"}, sqlStateClass(serverErr)),
@@ -262,9 +260,9 @@ func (s *documentStatement) classifyError(err error) error {
 // SQLSTATE class HY, so any error counts unless it is known to have another cause.
 func isQueryError(serverErr *mysql.MyError) bool {
 	// The SQLSTATE classes are 08 (connection error), 40 (deadlock) and 70 (interrupted by KILL).
-	return !slices.Contains([]string{"08", "40", "70"}, sqlStateClass(serverErr)) &&
+	return !slices.Contains([]string{"08", "40", "70"}, sqlStateClass(serverErr)) && !server.IsStatementTimeout(serverErr) &&
 		!server.HasErrorCode(serverErr, mysql.ER_LOCK_WAIT_TIMEOUT, mysql.ER_TABLE_DEF_CHANGED, mysql.ER_NEED_REPREPARE, mysql.ER_MAX_PREPARED_STMT_COUNT_REACHED, mysql.ER_OUTOFMEMORY,
-			mysql.ER_OUT_OF_RESOURCES, mysql.ER_DISK_FULL, mysql.ER_RECORD_FILE_FULL, mysql.ER_ERROR_ON_WRITE, mysql.ER_GET_ERRNO, erMySQLTimeout)
+			mysql.ER_OUT_OF_RESOURCES, mysql.ER_DISK_FULL, mysql.ER_RECORD_FILE_FULL, mysql.ER_ERROR_ON_WRITE, mysql.ER_GET_ERRNO)
 }
 
 var (

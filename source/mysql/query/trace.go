@@ -257,7 +257,7 @@ func (c *documentConn) FindAffectedDocumentKeys(ctx context.Context, page trace.
 // than the connection, a lock or the server's state.
 func classifyLookupError(err error) error {
 	var serverErr *mysql.MyError
-	if slow := server.HasErrorCode(err, erMySQLTimeout, erMariaDBTimeout); errors.As(err, &serverErr) && (slow || isQueryError(serverErr)) {
+	if slow := server.IsStatementTimeout(err); errors.As(err, &serverErr) && (slow || isQueryError(serverErr)) {
 		return &trace.LookupError{Slow: slow, Err: serverMessage{serverErr}}
 	}
 	return err

@@ -14,6 +14,7 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/go-mysql-org/go-mysql/client"
@@ -40,6 +41,9 @@ type Dialer struct {
 	pipeline      string // for the commands that faults suggest
 	log           *slog.Logger
 	isReadReplica bool // the server only loads documents, so it may be read-only and have no binlog
+
+	abandoned   abandoned
+	lastPrimary atomic.Pointer[replicationHistory] // see rememberRole
 }
 
 // NewDialer validates the settings. It does not connect.
@@ -214,10 +218,21 @@ func (c *Session) disableCausalReads(ctx context.Context) {
 	}
 }
 
-// sessionSettings apply to every SQL connection. Without SET NAMES, MariaDB would use its default
-// charset, even for table names, because it does not know the collation that go-mysql requests. The
-// second setting reveals the invisible primary keys that MySQL 8.0.30 and later can generate.
-const sessionSettings = "NAMES utf8mb4 /*!80030 , show_gipk_in_create_table_and_information_schema = ON */"
+// sessionSettings apply to every SQL connection:
+//
+//   - Without SET NAMES, MariaDB would use its default charset, even for table names, because it
+//     does not know the collation that go-mysql requests.
+//   - With autocommit off, a query would keep its locks until the session ends.
+//   - A server does not notice that the client of a running statement is gone. The timeout is long,
+//     because listing very many tables takes minutes.
+//   - MySQL's timeout ends only a SELECT, so locks have their own. That one is longer: when it
+//     expires, MariaDB omits the locked table from information_schema without an error.
+//   - MySQL 8.0.30 and later can generate invisible primary keys.
+//
+// The server's flavour is not known yet, and each skips the comments for the other.
+const sessionSettings = "NAMES utf8mb4, autocommit = 1, lock_wait_timeout = 660 " +
+	"/*!80000 , max_execution_time = 600000 */ /*M! , max_statement_time = 600 */ " +
+	"/*!80030 , show_gipk_in_create_table_and_information_schema = ON */"
 
 // dial connects and authenticates. go-mysql ignores ctx during the handshake, so dial closes the
 // connection itself if ctx is canceled.
@@ -234,7 +249,7 @@ func (d *Dialer) dial(ctx context.Context, host string, secure *tls.Config, wrap
 			return nil, err
 		}
 
-		// Most queries have no timeout, because listing the tables may take minutes. So rely on a
+		// Most queries have no deadline, because listing the tables may take minutes. So rely on a
 		// TCP timeout to end a query whose server has become unreachable.
 		if err := peer.SetTCPUserTimeout(c); err != nil {
 			return nil, errors.Join(err, c.Close())
@@ -268,5 +283,5 @@ func (d *Dialer) dial(ctx context.Context, host string, secure *tls.Config, wrap
 		TLS:     secure,
 		version: conn.GetServerVersion(),
 	}
-	return &Session{Conn: conn, MariaDB: d.MariaDB, Server: found}, nil
+	return &Session{Conn: conn, MariaDB: d.MariaDB, Server: found, abandoned: &d.abandoned}, nil
 }

@@ -81,8 +81,8 @@ func (l Pinned) IsRunningQuery(ctx context.Context) (bool, error) {
 	}
 	defer c.Close()
 
-	command, _, err := c.threadState(ctx, l.Server.Thread)
-	return command != "" && command != "Sleep", err
+	found, err := c.queryThread(ctx, l.Server.Thread)
+	return found.command != "" && found.command != "Sleep", err
 }
 
 // AwaitIdleDump returns true once a dump thread is not busy, or false once ctx ends.
@@ -108,19 +108,29 @@ func (l Pinned) AwaitIdleDump(ctx context.Context, thread string) bool {
 // IsDumpBusy reports whether a dump thread is reading the binlog. If its connection is dead, the
 // thread has ended, or waits for the request, for more transactions or for the network.
 func (c *Session) IsDumpBusy(ctx context.Context, thread string) (bool, error) {
-	command, state, err := c.threadState(ctx, thread)
-	waits := command == "Sleep" || strings.Contains(state, "has sent all binlog") || state == "Sending to client" || state == "Writing to net"
-	return command != "" && !waits, err
+	found, err := c.queryThread(ctx, thread)
+	state := found.state
+	waits := found.command == "Sleep" || strings.Contains(state, "has sent all binlog") || state == "Sending to client" || state == "Writing to net"
+	return found.command != "" && !waits, err
 }
 
-// threadState returns what another connection of the same user is doing; "" if it has ended.
-func (c *Session) threadState(ctx context.Context, thread string) (command, state string, err error) {
-	const id, commandColumn, stateColumn = 0, 4, 6
-	rows, err := c.QueryStrings(ctx, "checking whether the server is busy", "SHOW PROCESSLIST")
+const processListSQL = "SHOW PROCESSLIST"
 
-	if i := slices.IndexFunc(rows, func(row []string) bool { return len(row) > stateColumn && row[id] == thread }); i >= 0 {
-		return rows[i][commandColumn], rows[i][stateColumn], nil
+// threadActivity is what a connection is doing. It is zero if the connection has ended.
+type threadActivity struct {
+	command   string
+	state     string
+	statement string // its first 100 characters
+}
+
+// queryThread asks about another connection of the same user.
+func (c *Session) queryThread(ctx context.Context, thread string) (threadActivity, error) {
+	const id, commandColumn, stateColumn, infoColumn = 0, 4, 6, 7
+	rows, err := c.QueryStrings(ctx, "checking whether the server is busy", processListSQL)
+
+	if i := slices.IndexFunc(rows, func(row []string) bool { return len(row) > infoColumn && row[id] == thread }); i >= 0 {
+		return threadActivity{rows[i][commandColumn], rows[i][stateColumn], rows[i][infoColumn]}, nil
 	}
 
-	return "", "", err
+	return threadActivity{}, err
 }

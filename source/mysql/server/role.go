@@ -31,6 +31,9 @@ type Role struct {
 	CutOff, stalled string
 	// MissingGrant is the privilege without which CutOff or stalled may be unknown, or "".
 	MissingGrant string
+
+	sourceless bool               // it is read-only, and is not known to have a replication source
+	history    replicationHistory // only if it applies nothing
 }
 
 // IsPrimary reports whether the application can write to the server.
@@ -81,11 +84,16 @@ func (c *Session) QueryRole(ctx context.Context) (Role, error) {
 		err = r.loadMySQLReplication(ctx, c)
 	}
 
-	// RESET REPLICA ALL removes the channels, and with them every sign that the server was a replica.
-	// MariaDB shows without a privilege whether it applies changes.
+	if err == nil && !r.Applies {
+		r.history, err = c.queryReplicationHistory(ctx, v["gtid_slave_pos"])
+	}
+
+	// RESET REPLICA ALL removes the channels. MariaDB shows without a privilege whether it applies
+	// changes.
 	appliesNothing := !r.Applies && (c.MariaDB || r.MissingGrant == "")
-	if r.ReadOnly && appliesNothing {
-		r.stalled = cmp.Or(r.stalled, "it is read-only, and replicates from no other server")
+	if r.ReadOnly && appliesNothing && r.stalled == "" {
+		r.sourceless = true
+		r.stalled = "it is read-only, and replicates from no other server"
 	}
 
 	r.AppliesUnlogged = r.Applies && r.DisabledLogVariable != ""
@@ -132,6 +140,7 @@ func (r *Role) loadMariaDBReplication(ctx context.Context, c *Session, variables
 		err = nil
 		r.MissingGrant = "REPLICA MONITOR ON *.*"
 		if r.ReadOnly && !r.Applies {
+			r.sourceless = true
 			r.stalled = "it is read-only, and its replication SQL thread is not running"
 		}
 	}
@@ -270,8 +279,13 @@ const peerInterval = 5 * time.Second
 // lacks.
 func (d *Dialer) QueryRoleAmongHosts(ctx context.Context, c *Session) (Role, error) {
 	r, err := c.QueryRole(ctx)
-	if err != nil || r.Group == "" || r.MissingGrant == "" || !r.singlePrimary || r.ReadOnly || time.Since(c.peersAsked) < peerInterval {
+	if err != nil {
 		return r, err
+	}
+
+	d.rememberRole(r)
+	if r.Group == "" || r.MissingGrant == "" || !r.singlePrimary || r.ReadOnly || time.Since(c.peersAsked) < peerInterval {
+		return r, nil
 	}
 	c.peersAsked = time.Now()
 
@@ -325,7 +339,7 @@ func (r Role) IsReadOnlyNonLoggingReplica() bool { return r.AppliesUnlogged && r
 // RequireChanges returns an error if the server that is read receives no changes. Of several hosts
 // the primary is read, whose own replication does not matter.
 func (d *Dialer) RequireChanges(host string, r Role) error {
-	if len(d.Hosts) > 1 {
+	if len(d.Hosts) > 1 || d.isReadOnlyPrimary(r) {
 		r.stalled = ""
 	}
 	return r.NoChangesFault(host)

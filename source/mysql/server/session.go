@@ -15,6 +15,18 @@ import (
 // QueryTimeout limits a query that should be answered at once.
 const QueryTimeout = 10 * time.Second
 
+// pageTimeout limits the query for one page of a backfill.
+const pageTimeout = time.Minute
+
+// Error codes for which the library has no constants.
+const (
+	erMariaDBTimeout = 1969
+	erMySQLTimeout   = 3024
+)
+
+// IsStatementTimeout reports whether the server has ended a statement that took too long.
+func IsStatementTimeout(err error) bool { return HasErrorCode(err, erMySQLTimeout, erMariaDBTimeout) }
+
 // Session is an ordinary SQL connection. It is not safe for concurrent use.
 type Session struct {
 	Conn       *client.Conn
@@ -24,6 +36,7 @@ type Session struct {
 	prefetched map[string]prefetchedResult // by statement
 	denied     map[string]denial           // see unlessDenied
 	peersAsked time.Time                   // see QueryRoleAmongHosts
+	abandoned  *abandoned                  // the dialer's
 }
 
 // Close sends COM_QUIT before closing, because MariaDB logs a warning for each aborted connection.
@@ -57,9 +70,15 @@ func (c *Session) Set(ctx context.Context, operation string, settings ...string)
 
 // QueryResult runs one statement. Canceling ctx closes the connection.
 func (c *Session) QueryResult(ctx context.Context, operation, sql string) (*mysql.Result, error) {
+	sent := sentStatement{c.Server.Host, sql}
+	if err := c.awaitAbandoned(ctx, sent); err != nil {
+		return nil, fmt.Errorf("%s: %w", operation, err)
+	}
+
 	stop := context.AfterFunc(ctx, c.abort)
 	result, err := c.Conn.Execute(sql)
 	if !stop() {
+		c.abandoned.add(sent, c.Conn.GetConnectionID())
 		return nil, fmt.Errorf("%s: %w", operation, context.Cause(ctx))
 	}
 
@@ -137,12 +156,12 @@ func (c *Session) RunOrCloseOnCancel(ctx context.Context, do func() error) error
 // SessionSettingsForSelects returns the session settings that make queries for rows behave the same
 // on every server. Text arrives in the column's charset, as in the binlog. A query on a locked
 // table fails after one second, so that the backfill can read other tables and retry this one
-// later. A query whose client has vanished holds its metadata lock for net_write_timeout.
+// later. A query whose client has vanished holds its metadata lock until pageTimeout, or for
+// net_write_timeout if it is sending rows.
 func (c *Session) SessionSettingsForSelects() []string {
-	// Without information_schema_stats_expiry = 0, row estimates could be a day old.
-	own := "max_execution_time = 0, information_schema_stats_expiry = 0"
-	if c.MariaDB {
-		own = "max_statement_time = 0"
+	own := c.StatementTimeoutSetting(pageTimeout)
+	if !c.MariaDB {
+		own += ", information_schema_stats_expiry = 0" // row estimates could be a day old
 	}
 
 	return []string{
@@ -153,16 +172,25 @@ func (c *Session) SessionSettingsForSelects() []string {
 	}
 }
 
-// ObserveClock compares the server's clock with the local clock.
-func ObserveClock(ctx context.Context, c *Session, clock *source.Clock) error {
+// StatementTimeoutSetting returns the assignment that makes the server end longer queries.
+func (c *Session) StatementTimeoutSetting(limit time.Duration) string {
+	if c.MariaDB {
+		return fmt.Sprintf("max_statement_time = %g", limit.Seconds())
+	}
+	return fmt.Sprintf("max_execution_time = %d", limit.Milliseconds())
+}
+
+// ObserveClock compares the server's clock with the local clock, and returns the server's time.
+func ObserveClock(ctx context.Context, c *Session, clock *source.Clock) (time.Time, error) {
 	asked := time.Now()
 	// UNIX_TIMESTAMP(NOW(6)) would be wrong in the hour that repeats when daylight saving time
 	// ends.
 	seconds, err := QueryValue(ctx, c, "reading the server's clock", "SELECT @@timestamp", func(text string) (float64, error) { return strconv.ParseFloat(text, 64) })
 	if err != nil {
-		return err
+		return time.Time{}, err
 	}
 
-	clock.Observe(asked, time.UnixMicro(int64(seconds*1e6)), time.Now())
-	return nil
+	now := time.UnixMicro(int64(seconds * 1e6)).UTC()
+	clock.Observe(asked, now, time.Now())
+	return now, nil
 }

@@ -1,0 +1,68 @@
+package mysql
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/lib/gtid"
+)
+
+// maxSightings bounds commitTimes while the stream lags.
+const maxSightings = 1024
+
+// commitTimes estimates when MariaDB has committed a transaction.
+//
+// MariaDB's binlog has no commit times. A transaction bears the second in which its last statement
+// began, on the server where it first ran. After an UPDATE of an hour, lag and staleness would thus
+// jump by an hour. But a transaction is also younger than each poll that found the binlog without
+// it, and the monitor polls every second.
+type commitTimes struct {
+	mu        sync.Mutex
+	ahead     []sighting // oldest first; the stream has not passed them
+	notBefore time.Time  // of the last sighting that the stream has passed
+}
+
+// sighting says that the binlog had nothing beyond end at some time of the server's clock.
+type sighting struct {
+	at  time.Time
+	end gtid.MariaPosition
+}
+
+func (c *commitTimes) record(s sighting) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	if n := len(c.ahead); n > 0 && c.ahead[n-1].end.Reached(s.end) {
+		c.ahead = c.ahead[:n-1] // the server was idle
+	}
+
+	if len(c.ahead) >= maxSightings {
+		keep := false
+		c.ahead = slices.DeleteFunc(c.ahead, func(sighting) bool {
+			keep = !keep
+			return !keep
+		})
+	}
+	c.ahead = append(c.ahead, s)
+}
+
+// estimate returns the latest time that is known not to be after a transaction's commit. Call it in
+// the order of the binlog.
+func (c *commitTimes) estimate(id gtid.MariaID, logged time.Time) time.Time {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	for len(c.ahead) > 0 {
+		if newest, _ := c.ahead[0].end.Newest(id.Domain); newest.Sequence >= id.Sequence {
+			break
+		}
+		c.notBefore = c.ahead[0].at
+		c.ahead = c.ahead[1:]
+	}
+
+	if logged.Before(c.notBefore) {
+		return c.notBefore
+	}
+	return logged
+}
