@@ -29,7 +29,7 @@ type cursor struct {
 	tx       transaction
 	prepared preparedXA // XA transactions awaiting commit or rollback
 
-	commitTimes commitTimes // which the monitor keeps current
+	commitTimes binlog.CommitTimes // which the monitor keeps current
 
 	domains            []uint32       // MariaDB's GTID domains, as listed at the start of the file
 	deletedDomainGTIDs []gtid.MariaID // the last GTID of each domain that the server has deleted

@@ -69,7 +69,7 @@ func (h *statementHandler) normalizeNames(names []string) []string {
 // applyDDL handles a statement that may have changed table definitions or names.
 func (h *statementHandler) applyDDL(ctx context.Context, b *source.Batch, s ddl.Statement, temporary bool) error {
 	migration := h.migrations.ObserveStatement(&s)
-	h.coverage.MarkShadowTables(migration.Shadows)
+	h.coverage.Shadows.Mark(migration.Shadows)
 
 	switch s.Verb {
 	case ddl.Rows:
@@ -212,17 +212,17 @@ func (h *statementHandler) trackCreateRenameOrDrop(ctx context.Context, s ddl.St
 		}
 
 		gone.Tables = append(gone.Tables, table)
-		if h.coverage.IsStored(table) && !h.coverage.IsShadowTable(table) && !slices.Contains(migration.Vacated, table) {
+		if h.coverage.IsStored(table) && !h.coverage.Shadows.Has(table) && !slices.Contains(migration.Vacated, table) {
 			h.log.WarnContext(ctx, "a captured table was renamed; its messages go to the topic of its new name, unless its rule names a topic", "table", table, "now", tables[i])
 		}
 	}
 
 	for _, table := range slicesx.Filter(migration.Vacated, h.coverage.IsStored) {
 		gone.Tables = slicesx.Without(gone.Tables, table)
-		h.coverage.AwaitCopy(table)
+		h.coverage.Vacancies.Open(table)
 	}
 	for _, table := range tables {
-		if h.coverage.StopAwaitingCopy(table) && !slices.Contains(migration.Swapped, table) {
+		if h.coverage.Vacancies.Fill(table) && !slices.Contains(migration.Swapped, table) {
 			gone.Tables = append(gone.Tables, table)
 		}
 	}

@@ -126,7 +126,7 @@ func (cur *cursor) beginMariaDBTransaction(e *events.Event) error {
 		open:        true,
 		untilCommit: g.Flags&mariaStandalone == 0,
 		maria:       id,
-		committed:   cur.commitTimes.estimate(id, e.Time()),
+		committed:   cur.commitTimes.Estimate(id, e.Time()),
 	}
 
 	if g.Flags&mariaPreparedXA != 0 {

@@ -31,7 +31,7 @@
 //     checkpoint waits (semisync.go).
 //   - The binlog lacks column names. The catalog has them, but may already show a later ALTER TABLE
 //     (tables_guess.go).
-//   - MariaDB logs when a statement began, not when it committed (commit_times.go).
+//   - MariaDB logs when a statement began, not when it committed (binlog.CommitTimes).
 //   - A session logs a statement instead of its rows (decoder_statement.go).
 //   - An XA transaction logs its rows long before it commits or rolls back (decoder_xa.go).
 //   - Another table takes a table's name. Its rows may be different, unless the binlog has shown an
@@ -46,7 +46,7 @@
 //
 //   - events, ddl, rows: the formats of events, statements and values
 //   - shadow: online schema changes
-//   - binlog: positions
+//   - binlog: positions and commit times
 //   - server: connections, roles and errors
 //   - dump: the connection that carries the binlog
 //   - catalog: the definitions of tables

@@ -30,7 +30,7 @@ func AskOver(ctx context.Context, r source.Reader, sql string) ([][]string, erro
 // LimitStatements is for a test that cannot wait for the timeout of a page.
 func LimitStatements(ctx context.Context, r source.Reader, limit time.Duration) error {
 	c := r.(*backfill.Reader).Session
-	return c.Set(ctx, "limiting statements", c.StatementTimeoutSetting(limit))
+	return c.Set(ctx, "limiting statements", c.Server.StatementTimeoutSetting(limit))
 }
 
 // GivesUpAfter returns the TCP_USER_TIMEOUT of a reader's connection.

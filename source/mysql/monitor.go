@@ -42,7 +42,7 @@ type monitor struct {
 	problems *serverProblems
 
 	clock       source.Clock
-	commitTimes *commitTimes
+	commitTimes *binlog.CommitTimes
 	marks       *markHistory
 
 	listing atomic.Pointer[capture.Listing] // the latest listing; nil once the stream has taken it
@@ -272,7 +272,7 @@ func (m *monitor) observeClock(ctx context.Context, c *server.Session) error {
 
 	end, err := c.CurrentPosition(ctx)
 	if err == nil {
-		m.commitTimes.record(sighting{now, end.Maria})
+		m.commitTimes.Record(now, end.Maria)
 	}
 	return err
 }

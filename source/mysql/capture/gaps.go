@@ -40,29 +40,23 @@ func (c *Tracker) FlushDeadline() time.Time {
 		return c.lastFlush.Add(gapFlushInterval)
 	case c.stored.unsaved != nil:
 		return c.stored.savedAt.Add(gapFlushInterval)
-	case len(c.awaited) > 0:
-		return slices.MinFunc(slices.Collect(maps.Values(c.awaited)), time.Time.Compare)
+	case len(c.Vacancies) > 0:
+		return slices.MinFunc(slices.Collect(maps.Values(c.Vacancies)), time.Time.Compare)
 	}
 	return time.Time{}
 }
 
-// Flush stores what is due, and reports whether the checkpoint may advance.
+// Flush writes the queued gaps (missed changes) to Raft, and reports whether the checkpoint may
+// advance: the queue is now empty, and no table waits for its copy. Until the stream ends, it writes
+// at most once per gapFlushInterval. If a gap belongs to a new table, the same write adds that table
+// to the list of captured tables. It also writes a list whose saving was put off.
 func (c *Tracker) Flush(ctx context.Context, streamEnded bool) (bool, error) {
-	if err := c.dropOverdueTables(ctx, streamEnded); err != nil {
+	if err := c.MarkTablesAsDropped(ctx, c.Vacancies.overdue(streamEnded)); err != nil {
 		return false, err
 	}
 
-	stored, err := c.flushQueuedGaps(ctx, streamEnded)
-	return stored && len(c.awaited) == 0, err
-}
-
-// flushQueuedGaps writes the queued gaps (missed changes) to Raft. It reports whether the queue is
-// now empty. Until the stream ends, it writes at most once per gapFlushInterval. If a gap belongs
-// to a new table, the same write adds that table to the list of captured tables. It also writes a
-// list whose saving was put off.
-func (c *Tracker) flushQueuedGaps(ctx context.Context, streamEnded bool) (bool, error) {
 	if len(c.pendingGaps) == 0 && c.stored.unsaved == nil {
-		return true, nil
+		return len(c.Vacancies) == 0, nil
 	}
 	if !streamEnded && time.Now().Before(c.FlushDeadline()) {
 		return false, nil
@@ -85,7 +79,7 @@ func (c *Tracker) flushQueuedGaps(ctx context.Context, streamEnded bool) (bool, 
 
 	clear(c.pendingGaps)
 	c.lastFlush = time.Now()
-	return true, nil
+	return len(c.Vacancies) == 0, nil
 }
 
 // SkipUnreadableEvent skips an event that cannot be decoded, and records the changes of the

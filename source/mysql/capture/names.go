@@ -119,7 +119,7 @@ func (c *Tracker) MarkTablesAsDropped(ctx context.Context, gone RemovedTables) e
 	}
 	c.state.forgetSkipped(gone.Has)
 	maps.DeleteFunc(c.pendingGaps, func(table string, _ source.Gap) bool { return gone.Has(table) })
-	maps.DeleteFunc(c.awaited, func(table string, _ time.Time) bool { return gone.Has(table) })
+	maps.DeleteFunc(c.Vacancies, func(table string, _ time.Time) bool { return gone.Has(table) })
 
 	covered := c.stored.entries()
 	for table, published := range c.notStoredYet {
@@ -143,12 +143,12 @@ func (c *Tracker) MarkTablesAsDropped(ctx context.Context, gone RemovedTables) e
 		if topics, ok := c.selector.(topicClaimer); ok {
 			topics.ReleaseTopic(covered[i].Table)
 		}
-		if c.IsShadowTable(covered[i].Table) {
+		if c.Shadows.Has(covered[i].Table) {
 			covered[i] = covered[i].AsShadow()
 		}
 		covered[i] = covered[i].WithTableDropped(time.Now(), c.at.Encode())
 	}
-	maps.DeleteFunc(c.shadows, func(table string, _ bool) bool { return gone.Has(table) })
+	c.Shadows.forget(gone)
 
 	if !changed {
 		return nil

@@ -19,7 +19,7 @@ func TestTracker_DropsTableWhoseCopyDoesNotCome(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		c.AwaitCopy("shop.t")
+		c.Vacancies.Open("shop.t")
 		if mayAdvance, err := c.Flush(ctx, false); mayAdvance || err != nil || !c.IsStored("shop.t") {
 			t.Errorf("got %t and %v, want the table to stay, and the checkpoint to wait", mayAdvance, err)
 		}

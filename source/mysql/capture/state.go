@@ -4,7 +4,6 @@ import (
 	"context"
 	"log/slog"
 	"maps"
-	"regexp"
 	"sync"
 	"time"
 
@@ -21,7 +20,6 @@ type State struct {
 	log           *slog.Logger
 	warned        map[string]time.Time // when each warning was last logged
 	originalNames map[string]string    // original names of renamed tables, by current name
-	shadowNames   []*regexp.Regexp
 
 	mu      sync.Mutex                  // status requests read skipped concurrently with the stream
 	skipped map[string]*kafkasync.Fault // why each table is skipped as unpublishable
@@ -36,7 +34,6 @@ func NewState(selector source.Selector, skipUnreadable bool, log *slog.Logger) *
 		warned:         map[string]time.Time{},
 		skipped:        map[string]*kafkasync.Fault{},
 		originalNames:  map[string]string{},
-		shadowNames:    shadowNames(),
 	}
 }
 

@@ -78,8 +78,8 @@ type Tracker struct {
 	// listed holds the captured tables of the previous table listing.
 	listed []string
 
-	shadows map[string]bool      // see MarkShadowTables
-	awaited map[string]time.Time // deadlines, by table; see AwaitCopy
+	Shadows   *Shadows
+	Vacancies Vacancies
 
 	readable    map[string]bool       // tables that a backfill can read
 	pendingGaps map[string]source.Gap // gaps not yet stored, by table; see QueueGap
@@ -90,19 +90,20 @@ type Tracker struct {
 // l lists the tables that exist on the server. The tracker notes which of them are not stored as
 // captured yet.
 func (s *State) NewTracker(memory source.PipelineState, client rowProber, at *binlog.Position, l *Listing) *Tracker {
+	stored := &storedList{memory: memory, state: s}
 	c := &Tracker{
 		selector:           s.Selector,
 		log:                s.log,
 		state:              s,
-		stored:             &storedList{memory: memory, state: s},
+		stored:             stored,
 		catalog:            client,
 		at:                 at,
 		from:               at.Encode(),
 		notStoredYet:       map[string]bool{},
 		binlogEndAtListing: l.End,
 		listed:             slices.Clone(l.Tables),
-		shadows:            map[string]bool{},
-		awaited:            map[string]time.Time{},
+		Shadows:            newShadows(stored),
+		Vacancies:          Vacancies{},
 		readable:           map[string]bool{},
 		pendingGaps:        map[string]source.Gap{},
 	}
@@ -254,7 +255,7 @@ func (c *Tracker) storeTablesAsCaptured(ctx context.Context, tables, emptyTables
 	for _, table := range tables {
 		known, _ := c.stored.storedEntryForTable(table)
 		returns := isDropped(known) && !known.IsDroppedShadow()
-		if c.IsShadowTable(table) || empty[table] && !returns {
+		if c.Shadows.Has(table) || empty[table] && !returns {
 			continue
 		}
 

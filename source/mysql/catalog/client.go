@@ -215,7 +215,7 @@ func (q *Client) probeTablesForRows(ctx context.Context, tables []string, limit 
 	defer c.Close()
 
 	const operation = "checking whether a table has rows"
-	if err := c.Exec(ctx, operation, "SET lock_wait_timeout = 1, "+c.StatementTimeoutSetting(server.QueryTimeout)); err != nil {
+	if err := c.Exec(ctx, operation, "SET lock_wait_timeout = 1, "+c.Server.StatementTimeoutSetting(server.QueryTimeout)); err != nil {
 		return err
 	}
 

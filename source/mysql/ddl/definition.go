@@ -40,9 +40,9 @@ func (p *parser) parseCreate() Statement {
 		return s
 	}
 
-	p.skipDefiner()
+	skipDefiner(p)
 	if p.accept("TRIGGER") {
-		return Statement{Trigger: p.parseTrigger()}
+		return Statement{Trigger: parseTrigger(p)}
 	}
 
 	temporary := p.accept("TEMPORARY")
@@ -106,7 +106,7 @@ func (p *parser) parseDrop() Statement {
 	case p.accept("TEMPORARY"):
 		return Statement{}
 	case p.accept("TRIGGER"):
-		return Statement{Trigger: p.parseTrigger()}
+		return Statement{Trigger: parseTrigger(p)}
 	case p.accept("INDEX"):
 		s = p.parseIndexDDL()
 		s.Harmless = true

@@ -24,7 +24,7 @@ func isSignedByGhost(sql string) bool {
 }
 
 // skipDefiner skips DEFINER = user@host, which the server adds when it logs a trigger.
-func (p *parser) skipDefiner() {
+func skipDefiner(p *parser) {
 	if !p.accept("DEFINER") || !p.acceptPunct("=") {
 		return
 	}
@@ -36,7 +36,7 @@ func (p *parser) skipDefiner() {
 }
 
 // parseTrigger parses what follows CREATE TRIGGER or DROP TRIGGER.
-func (p *parser) parseTrigger() *Trigger {
+func parseTrigger(p *parser) *Trigger {
 	_ = p.accept("IF", "EXISTS") || p.accept("IF", "NOT", "EXISTS")
 
 	t := new(Trigger)
@@ -48,13 +48,13 @@ func (p *parser) parseTrigger() *Trigger {
 		t.After = strings.ToUpper(event)
 	}
 
-	t.Table = p.parseTableAfter("ON")
-	t.Target = p.parseTableAfter("INTO", "FROM")
+	t.Table = parseTableAfter(p, "ON")
+	t.Target = parseTableAfter(p, "INTO", "FROM")
 	return t
 }
 
 // parseTableAfter returns the table that follows the next of some keywords, or "".
-func (p *parser) parseTableAfter(words ...string) string {
+func parseTableAfter(p *parser, words ...string) string {
 	for len(p.rest) > 0 && !p.peekKeyword(words...) {
 		p.skipTokenOrParenGroup()
 	}

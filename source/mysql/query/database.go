@@ -92,7 +92,7 @@ func (c *documentConn) setUp(ctx context.Context, checkpoint source.Position) er
 		return err
 	}
 
-	own := c.session.StatementTimeoutSetting(documents.Timeout)
+	own := c.session.Server.StatementTimeoutSetting(documents.Timeout)
 	if c.session.MariaDB {
 		// MariaDB would turn a long IN list into a subquery, and might then scan the whole table.
 		own += ", in_predicate_conversion_threshold = 0"

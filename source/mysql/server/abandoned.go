@@ -54,9 +54,9 @@ func (a *abandoned) forget(s sentStatement, thread string) {
 	}
 }
 
-// awaitAbandoned waits until the server has finished an abandoned run of a statement.
-func (c *Session) awaitAbandoned(ctx context.Context, s sentStatement) error {
-	thread := c.abandoned.thread(s)
+// await waits until the server has finished an abandoned run of a statement.
+func (a *abandoned) await(ctx context.Context, c *Session, s sentStatement) error {
+	thread := a.thread(s)
 	if thread == "" || s.sql == processListSQL {
 		return nil
 	}
@@ -68,7 +68,7 @@ func (c *Session) awaitAbandoned(ctx context.Context, s sentStatement) error {
 			return err
 		}
 		if found.statement == "" || !strings.HasPrefix(s.sql, found.statement) {
-			c.abandoned.forget(s, thread)
+			a.forget(s, thread)
 			return nil
 		}
 

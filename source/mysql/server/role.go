@@ -85,7 +85,7 @@ func (c *Session) QueryRole(ctx context.Context) (Role, error) {
 	}
 
 	if err == nil && !r.Applies {
-		r.history, err = c.queryReplicationHistory(ctx, v["gtid_slave_pos"])
+		r.history, err = queryReplicationHistory(ctx, c, v["gtid_slave_pos"])
 	}
 
 	// RESET REPLICA ALL removes the channels. MariaDB shows without a privilege whether it applies

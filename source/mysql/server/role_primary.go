@@ -19,7 +19,7 @@ type replicationHistory struct {
 }
 
 // queryReplicationHistory takes MariaDB's gtid_slave_pos, which RESET REPLICA ALL keeps.
-func (c *Session) queryReplicationHistory(ctx context.Context, slavePos string) (replicationHistory, error) {
+func queryReplicationHistory(ctx context.Context, c *Session, slavePos string) (replicationHistory, error) {
 	h := replicationHistory{server: c.Server.Identity, gtids: slavePos}
 
 	var err error

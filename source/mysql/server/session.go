@@ -71,7 +71,7 @@ func (c *Session) Set(ctx context.Context, operation string, settings ...string)
 // QueryResult runs one statement. Canceling ctx closes the connection.
 func (c *Session) QueryResult(ctx context.Context, operation, sql string) (*mysql.Result, error) {
 	sent := sentStatement{c.Server.Host, sql}
-	if err := c.awaitAbandoned(ctx, sent); err != nil {
+	if err := c.abandoned.await(ctx, c, sent); err != nil {
 		return nil, fmt.Errorf("%s: %w", operation, err)
 	}
 
@@ -159,7 +159,7 @@ func (c *Session) RunOrCloseOnCancel(ctx context.Context, do func() error) error
 // later. A query whose client has vanished holds its metadata lock until pageTimeout, or for
 // net_write_timeout if it is sending rows.
 func (c *Session) SessionSettingsForSelects() []string {
-	own := c.StatementTimeoutSetting(pageTimeout)
+	own := c.Server.StatementTimeoutSetting(pageTimeout)
 	if !c.MariaDB {
 		own += ", information_schema_stats_expiry = 0" // row estimates could be a day old
 	}
@@ -173,8 +173,8 @@ func (c *Session) SessionSettingsForSelects() []string {
 }
 
 // StatementTimeoutSetting returns the assignment that makes the server end longer queries.
-func (c *Session) StatementTimeoutSetting(limit time.Duration) string {
-	if c.MariaDB {
+func (s Info) StatementTimeoutSetting(limit time.Duration) string {
+	if s.Flavour == MariaDB {
 		return fmt.Sprintf("max_statement_time = %g", limit.Seconds())
 	}
 	return fmt.Sprintf("max_execution_time = %d", limit.Milliseconds())

@@ -1,4 +1,4 @@
-package mysql
+package binlog
 
 import (
 	"testing"
@@ -7,17 +7,17 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 )
 
-func sightingAt(second int64, sequence uint64) sighting {
-	s := sighting{at: time.Unix(second, 0)}
-	s.end.Add(gtid.MariaID{Server: 1, Sequence: sequence})
-	return s
+func pollAt(second int64, sequence uint64) (at time.Time, end gtid.MariaPosition) {
+	end.Add(gtid.MariaID{Server: 1, Sequence: sequence})
+	return time.Unix(second, 0), end
 }
 
 func TestCommitTimes_DateTransactionByLastPollWithoutIt(t *testing.T) {
-	var c commitTimes
-	for _, s := range []sighting{sightingAt(100, 5), sightingAt(101, 5), sightingAt(102, 7), sightingAt(103, 8)} {
-		c.record(s)
-	}
+	var c CommitTimes
+	c.Record(pollAt(100, 5))
+	c.Record(pollAt(101, 5))
+	c.Record(pollAt(102, 7))
+	c.Record(pollAt(103, 8))
 
 	for _, tt := range []struct {
 		sequence     uint64
@@ -29,7 +29,7 @@ func TestCommitTimes_DateTransactionByLastPollWithoutIt(t *testing.T) {
 		{8, 10, 102},
 		{9, 10, 103},
 	} {
-		if got := c.estimate(gtid.MariaID{Server: 1, Sequence: tt.sequence}, time.Unix(tt.logged, 0)).Unix(); got != tt.want {
+		if got := c.Estimate(gtid.MariaID{Server: 1, Sequence: tt.sequence}, time.Unix(tt.logged, 0)).Unix(); got != tt.want {
 			t.Errorf("transaction %d: got %d, want %d", tt.sequence, got, tt.want)
 		}
 	}
@@ -38,16 +38,16 @@ func TestCommitTimes_DateTransactionByLastPollWithoutIt(t *testing.T) {
 func TestCommitTimes_StayBoundedAndNeverLate(t *testing.T) {
 	const polls = 10 * maxSightings
 
-	var c commitTimes
+	var c CommitTimes
 	for i := range int64(polls) {
-		c.record(sightingAt(i, uint64(i))) // transaction i commits just before second i
+		c.Record(pollAt(i, uint64(i))) // transaction i commits just before second i
 	}
 	if len(c.ahead) > maxSightings {
 		t.Errorf("got %d sightings, want at most %d", len(c.ahead), maxSightings)
 	}
 
 	for i := int64(1); i <= polls; i++ {
-		if got := c.estimate(gtid.MariaID{Server: 1, Sequence: uint64(i)}, time.Time{}).Unix(); got >= i || got < 0 {
+		if got := c.Estimate(gtid.MariaID{Server: 1, Sequence: uint64(i)}, time.Time{}).Unix(); got >= i || got < 0 {
 			t.Fatalf("transaction %d: got the second %d, want an earlier poll", i, got)
 		}
 	}

@@ -1,4 +1,4 @@
-package mysql
+package binlog
 
 import (
 	"slices"
@@ -8,16 +8,16 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 )
 
-// maxSightings bounds commitTimes while the stream lags.
+// maxSightings bounds CommitTimes while the stream lags.
 const maxSightings = 1024
 
-// commitTimes estimates when MariaDB has committed a transaction.
+// CommitTimes estimates when MariaDB has committed a transaction.
 //
 // MariaDB's binlog has no commit times. A transaction bears the second in which its last statement
 // began, on the server where it first ran. After an UPDATE of an hour, lag and staleness would thus
 // jump by an hour. But a transaction is also younger than each poll that found the binlog without
 // it, and the monitor polls every second.
-type commitTimes struct {
+type CommitTimes struct {
 	mu        sync.Mutex
 	ahead     []sighting // oldest first; the stream has not passed them
 	notBefore time.Time  // of the last sighting that the stream has passed
@@ -29,11 +29,12 @@ type sighting struct {
 	end gtid.MariaPosition
 }
 
-func (c *commitTimes) record(s sighting) {
+// Record notes where the binlog ended, at or after a time of the server's clock.
+func (c *CommitTimes) Record(at time.Time, end gtid.MariaPosition) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	if n := len(c.ahead); n > 0 && c.ahead[n-1].end.Reached(s.end) {
+	if n := len(c.ahead); n > 0 && c.ahead[n-1].end.Reached(end) {
 		c.ahead = c.ahead[:n-1] // the server was idle
 	}
 
@@ -44,12 +45,12 @@ func (c *commitTimes) record(s sighting) {
 			return !keep
 		})
 	}
-	c.ahead = append(c.ahead, s)
+	c.ahead = append(c.ahead, sighting{at, end})
 }
 
-// estimate returns the latest time that is known not to be after a transaction's commit. Call it in
+// Estimate returns the latest time that is known not to be after a transaction's commit. Call it in
 // the order of the binlog.
-func (c *commitTimes) estimate(id gtid.MariaID, logged time.Time) time.Time {
+func (c *CommitTimes) Estimate(id gtid.MariaID, logged time.Time) time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
