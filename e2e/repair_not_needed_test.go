@@ -86,7 +86,9 @@ func TestRepair_NotTriggeredByMigrationsRestartsOrFailovers(t *testing.T) {
 		}
 		quiet("migrations")
 		for round := range envInt(t, "E2E_RESTARTS", 4) {
-			if round%2 == 0 {
+			// Stop cleanly first. After a kill, the checkpoint could lie within the last migration,
+			// whose table would then be resent.
+			if round%2 == 1 {
 				n.kill(t)
 			} else if code := n.terminate(t); code != 0 {
 				t.Errorf("got exit status %d after SIGTERM, want 0", code)

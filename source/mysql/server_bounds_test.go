@@ -16,21 +16,29 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
+func (db *database) session(t *testing.T) *server.Session {
+	t.Helper()
+
+	d, err := server.NewDialer(db.config(), "shop", "kafkasync test", slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	c, err := d.Connect(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	t.Cleanup(c.Close)
+	return c
+}
+
 // The server does not notice that a running statement's client is gone, so only its own timeouts
 // end the statements of a killed process.
 func TestSession_HasServerSideTimeouts(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	onBoth(t, func(t *testing.T, m *devstack.MySQL) {
 		db := newDatabase(t, m)
-		d, err := server.NewDialer(db.config(), "shop", "kafkasync test", slog.New(slog.DiscardHandler))
-		if err != nil {
-			t.Fatal(err)
-		}
-		c, err := d.Connect(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer c.Close()
+		c := db.session(t)
 
 		sql := "SELECT @@max_execution_time DIV 1000, @@lock_wait_timeout"
 		if c.MariaDB {
@@ -70,15 +78,7 @@ func TestSession_OpensNoTransactionIfAutocommitIsOff(t *testing.T) {
 	t.Parallel()
 	onOwn(t, nil, func(t *testing.T, m *devstack.MySQL) {
 		db := newDatabase(t, m, "CREATE TABLE t (id int PRIMARY KEY)", "SET GLOBAL autocommit = 0")
-		d, err := server.NewDialer(db.config(), "shop", "kafkasync test", slog.New(slog.DiscardHandler))
-		if err != nil {
-			t.Fatal(err)
-		}
-		c, err := d.Connect(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer c.Close()
+		c := db.session(t)
 
 		if err := c.Exec(t.Context(), "reading", "SELECT * FROM "+db.prefix()+"t"); err != nil {
 			t.Fatal(err)
