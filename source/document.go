@@ -146,6 +146,9 @@ type Documents interface {
 	// Pass an empty cursor for the first page, and the returned cursor for each following page. The
 	// returned cursor is empty after the last page.
 	Keys(ctx context.Context, cursor string, limit int) (keys []string, nextCursor string, err error)
+	// KeysOnly returns a copy whose Load does not run the query. It reads only the table's key
+	// columns, and so finds exactly the keys that Keys would list.
+	KeysOnly() Documents
 }
 
 // Reconnector is an optional interface of Documents.

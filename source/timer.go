@@ -27,6 +27,17 @@ func RecordTime(ctx context.Context, work, network time.Duration) {
 	}
 }
 
+// WithDatabaseTime returns a function that gives the sum of what a timer gets under the returned
+// context. The timer of ctx still gets it too.
+func WithDatabaseTime(ctx context.Context) (_ context.Context, total func() time.Duration) {
+	var sum atomic.Int64
+	timed := WithTimer(ctx, func(work time.Duration) {
+		sum.Add(int64(work))
+		RecordTime(ctx, work, 0)
+	})
+	return timed, func() time.Duration { return time.Duration(sum.Load()) }
+}
+
 // WithStopwatch returns a function that gives the time since this call, less the network round
 // trips of a Loader or Finder under the returned context. Distance is no load on the database.
 func WithStopwatch(ctx context.Context) (_ context.Context, elapsed func() time.Duration) {

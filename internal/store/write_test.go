@@ -102,6 +102,8 @@ func (s *writeFixture) Load(ctx context.Context, keys []string, each func(int, [
 	return nil
 }
 
+func (s *writeFixture) KeysOnly() source.Documents { return s }
+
 func (s *writeFixture) Keys(context.Context, string, int) ([]string, string, error) {
 	return nil, "", nil
 }

@@ -57,9 +57,10 @@ var ErrOutdated = errors.New("the schema has changed")
 // verification) visit only the keys of the main table.
 type MainTableFilter struct {
 	Children bool // the rows of tables that inherit from the main table count too
-	// KeysSQL selects the key columns of the main table, to check which keys exist. It is "" if
-	// that check is unnecessary, because the user's query can return only keys of the main table.
+	// KeysSQL selects the key columns of the main table, to check which keys exist.
 	KeysSQL string
+	// Needed is false if the user's query can return only keys of the main table.
+	Needed bool
 }
 
 // RowError is a statement failure that may have been caused by one of its rows.
@@ -102,6 +103,7 @@ type documents[C Conn] struct {
 	maxBatch *pace.Size // keys per statement; less than maxKeys after a timeout
 	cost     *costSamples
 	guard    []source.Commit // see Guarded
+	keysOnly bool
 	// checkCaughtUp fails unless a connection's read replica has caught up with the primary. It is
 	// nil on the primary.
 	checkCaughtUp func(context.Context, C) error
@@ -170,6 +172,15 @@ func (d *documents[C]) Keys(ctx context.Context, after string, maxBatch int) (ke
 	})
 
 	return keys, next, err
+}
+
+// KeysOnly implements source.Documents. The copy's speed says nothing about that of the query.
+func (d *documents[C]) KeysOnly() source.Documents {
+	probe := *d
+	probe.keysOnly = true
+	probe.maxBatch = pace.NewSize(maxKeys)
+	probe.cost = &costSamples{}
+	return &probe
 }
 
 // load holds the state of one call to Load.
@@ -286,15 +297,15 @@ func (l *load[C]) runStatement(ctx context.Context, k *pooledConn[C], from, to i
 		return source.ErrNotVisible // no statement would check the commits
 	}
 
-	if sql := statement.MainTableFilter().KeysSQL; sql != "" && len(keys) > 0 {
-		keys, indexes, err = k.dropKeysWithoutRow(ctx, keysQuery(l.query, sql), keys, indexes, l.guard)
-		if err != nil {
-			return err
-		}
+	switch filter := statement.MainTableFilter(); {
+	case len(keys) == 0:
+	case l.keysOnly:
+		statement, err = k.cachedStatement(ctx, keysQuery(l.query, filter.KeysSQL))
+	case filter.Needed:
+		keys, indexes, err = k.dropKeysWithoutRow(ctx, keysQuery(l.query, filter.KeysSQL), keys, indexes, l.guard)
 	}
-
-	if len(keys) == 0 {
-		return nil
+	if err != nil || len(keys) == 0 {
+		return err
 	}
 
 	seen := make([]bool, len(keys))

@@ -62,3 +62,14 @@ func TestDocumentKeys_IncludeRowsOfChildTables(t *testing.T) {
 	}
 	wantDocuments(t, only, "1", `{"id":1}`, "3", "none")
 }
+
+func TestKeysOnly_FindsRowsWithoutRunningQuery(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	onAll(t, func(t *testing.T, db database) {
+		db.run(t, "CREATE TABLE t (id varchar(10) PRIMARY KEY, shown int)", "INSERT INTO t VALUES ('bob', 1), ('eve', 0)")
+		d := db.documents(t, "t", "SELECT id, shown FROM t WHERE shown = 1")
+
+		wantDocuments(t, d.KeysOnly(), "bob", `{"id":"bob"}`, "eve", `{"id":"eve"}`, "Bob", "none", "bob ", "none", "ann", "none")
+		wantDocuments(t, d, "bob", `{"id":"bob","shown":1}`, "eve", "none")
+	})
+}

@@ -262,6 +262,13 @@ func (r *Reader) keysOfTenant(ctx context.Context, a *access, at Cursor, limit i
 	return ids, Cursor{Tenant: a.name, After: after, Shape: a.structure}, err
 }
 
+// KeysOnly implements source.Documents.
+func (r *Reader) KeysOnly() source.Documents {
+	probe := *r
+	probe.base = r.base.KeysOnly()
+	return &probe
+}
+
 // AwaitVisible implements source.Documents.
 func (r *Reader) AwaitVisible(ctx context.Context, commits []source.Commit) error {
 	return r.base.AwaitVisible(ctx, commits)

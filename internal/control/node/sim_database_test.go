@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -273,6 +274,20 @@ func (d simDocuments) Keys(_ context.Context, after string, limit int) (keys []s
 	}
 	keys, next = pageOf(keys, after, limit)
 	return keys, next, nil
+}
+
+func (d simDocuments) KeysOnly() source.Documents { return simKeys{d} }
+
+type simKeys struct{ simDocuments }
+
+func (d simKeys) Load(ctx context.Context, keys []string, each func(int, []source.Field, error) error) error {
+	all, _, err := d.Keys(ctx, "", math.MaxInt)
+	for i, key := range keys {
+		if _, exists := slices.BinarySearch(all, key); exists && err == nil {
+			err = each(i, nil, nil)
+		}
+	}
+	return err
 }
 
 func pageOf(ids []string, after string, limit int) (page []string, next string) {

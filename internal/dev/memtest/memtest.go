@@ -29,11 +29,15 @@ type World struct {
 	Record  record.Record
 	Seq     int64
 	Loads   int // of single rows
+	Probes  int // of single keys
 	Writes  int // of single documents
+	Counts  int // of all documents
 	Awaited []source.Commit
 
 	Loading   time.Duration // the duration of a statement
+	Probing   time.Duration // the same for a statement that reads only keys
 	AfterLoad func()
+	Hurry     atomic.Int64 // see record.Answer.Hurry
 
 	answer atomic.Pointer[record.Answer]
 	polled wait.Signal
@@ -68,7 +72,7 @@ func (w *World) Report(_ context.Context, report *record.Report) (answer record.
 		w.Record.ApplyStoreEvent(report.Event, time.Now())
 	}
 	w.Seq++
-	data, err := json.Marshal(record.Answer{Record: w.Record, Now: time.Now(), InCharge: true, Background: true, Seq: w.Seq})
+	data, err := json.Marshal(record.Answer{Record: w.Record, Now: time.Now(), InCharge: true, Background: true, Seq: w.Seq, Hurry: int(w.Hurry.Load())})
 	if err == nil {
 		err = json.Unmarshal(data, &answer)
 	}
@@ -154,6 +158,8 @@ func (w *World) Load(ctx context.Context, keys []string, each func(int, []source
 	if !wait.For(ctx, w.Loading) {
 		return context.Cause(ctx)
 	}
+	source.RecordTime(ctx, w.Loading, 0)
+
 	defer w.AfterLoad()
 	w.Mu.Lock()
 	defer w.Mu.Unlock()
@@ -182,6 +188,31 @@ func (w *World) Keys(_ context.Context, after string, pageSize int) ([]string, s
 	defer w.Mu.Unlock()
 	keys, next := pageOf(slices.Collect(maps.Keys(w.Rows)), after, pageSize)
 	return keys, next, nil
+}
+
+// KeysOnly implements source.Documents.
+func (w *World) KeysOnly() source.Documents { return keysOnly{w} }
+
+type keysOnly struct{ *World }
+
+func (w keysOnly) Load(ctx context.Context, keys []string, each func(int, []source.Field, error) error) error {
+	if !wait.For(ctx, w.Probing) {
+		return context.Cause(ctx)
+	}
+	source.RecordTime(ctx, w.Probing, 0)
+
+	w.Mu.Lock()
+	defer w.Mu.Unlock()
+
+	for i, id := range keys {
+		if w.Probes++; w.Rows[id] == "" {
+			continue
+		}
+		if err := each(i, nil, nil); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func pageOf(ids []string, after string, pageSize int) (page []string, next string) {
@@ -268,7 +299,12 @@ func (w *World) List(_ context.Context, _ string, _ int64, after string) ([]stri
 
 // Count implements target.Reader.
 func (w *World) Count(context.Context, string) (int64, error) {
-	return int64(len(w.ExistingIDs())), nil
+	n := len(w.ExistingIDs())
+
+	w.Mu.Lock()
+	defer w.Mu.Unlock()
+	w.Counts++
+	return int64(n), nil
 }
 
 // NoBacklog is a group.Backlog without messages.

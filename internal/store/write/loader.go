@@ -14,6 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/tenant"
 )
 
 // Loader loads the documents of one generation from one database server.
@@ -47,6 +48,31 @@ func (l *Loader) from(documents source.Documents) *Loader {
 // Keys returns up to limit of the table's keys after the cursor: see source.Documents.
 func (l *Loader) Keys(ctx context.Context, cursor string, limit int) (keys []string, next string, _ error) {
 	return l.documents.Keys(ctx, cursor, limit)
+}
+
+// KeysWithoutRow returns the keys for which it finds no row in the table, without running the
+// query. It omits those of failing tenants. Only a load proves that a key has no document.
+func (l *Loader) KeysWithoutRow(ctx context.Context, keys []string) ([]string, error) {
+	if len(keys) == 0 {
+		return nil, nil
+	}
+
+	found := make([]bool, len(keys))
+	err := l.documents.KeysOnly().Load(ctx, keys, func(i int, _ []source.Field, why error) error {
+		found[i] = why == nil || tenant.IsFailure(why)
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	var absent []string
+	for i, key := range keys {
+		if !found[i] {
+			absent = append(absent, key)
+		}
+	}
+	return absent, nil
 }
 
 // AwaitVisible waits until queries see the commits.

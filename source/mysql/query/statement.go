@@ -70,8 +70,8 @@ func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*d
 
 // resolveResultColumns determines the query's result columns.
 func (s *documentStatement) resolveResultColumns(ctx context.Context, table string) error {
-	keysSQL := "SELECT " + strings.Join(server.QuoteNames(s.key), ", ") + " FROM " + table
-	own, err := s.resultColumns(ctx, keysSQL)
+	s.scope.KeysSQL = "SELECT " + strings.Join(server.QuoteNames(s.key), ", ") + " FROM " + table
+	own, err := s.resultColumns(ctx, s.scope.KeysSQL)
 	if err != nil {
 		return err
 	}
@@ -109,7 +109,7 @@ func (s *documentStatement) resolveResultColumns(ctx context.Context, table stri
 			return documents.KeyTypeChangedFault(s.spec, s.key[i])
 		}
 		if !isSameTableColumn(&own[i], &alone[s.keyIndexes[i]]) {
-			s.scope.KeysSQL = keysSQL
+			s.scope.Needed = true
 		}
 	}
 

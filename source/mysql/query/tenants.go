@@ -80,9 +80,7 @@ func (s *documentStatement) Lend(q source.Query) (_ documents.Statement, err err
 	rebase := func(sql string) string {
 		return strings.TrimSuffix(sql, server.QuoteTable(s.schema, name)) + server.QuoteTable(schema, name)
 	}
-	if s.scope.KeysSQL != "" {
-		lent.scope.KeysSQL = rebase(s.scope.KeysSQL)
-	}
+	lent.scope.KeysSQL = rebase(s.scope.KeysSQL)
 	if q.SQL == "" {
 		q.SQL = rebase(s.query)
 	}

@@ -163,8 +163,8 @@ func (s *documentStatement) bindKeyColumns(ctx context.Context, table string, co
 		return nil, err
 	}
 
-	keysSQL := "SELECT " + server.QuoteNames(s.key) + " FROM " + table
-	own, err := s.conn.PgConn().Prepare(ctx, "", keysSQL, nil)
+	s.scope.KeysSQL = "SELECT " + server.QuoteNames(s.key) + " FROM " + table
+	own, err := s.conn.PgConn().Prepare(ctx, "", s.scope.KeysSQL, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -174,7 +174,7 @@ func (s *documentStatement) bindKeyColumns(ctx context.Context, table string, co
 			return nil, documents.KeyTypeChangedFault(s.spec, f.Name)
 		}
 		if c := columns[keyIndexes[i]]; c.TableOID != f.TableOID || c.TableAttributeNumber != f.TableAttributeNumber {
-			s.scope.KeysSQL = keysSQL
+			s.scope.Needed = true
 		}
 		s.kinds = append(s.kinds, pgoutput.KindOf(f.DataTypeOID))
 	}

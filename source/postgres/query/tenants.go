@@ -85,11 +85,11 @@ func (s *documentStatement) Lend(q source.Query) (_ documents.Statement, err err
 	lent.lent = true
 
 	table := quoteTable(q.Table)
-	if list, ok := strings.CutSuffix(s.scope.KeysSQL, quoteTable(s.spec.Table)); ok {
-		lent.scope.KeysSQL = list + table
-	} else if s.scope.KeysSQL != "" {
+	list, ok := strings.CutSuffix(s.scope.KeysSQL, quoteTable(s.spec.Table))
+	if !ok {
 		return nil, documents.ErrOutdated
 	}
+	lent.scope.KeysSQL = list + table
 
 	q.SQL = cmp.Or(q.SQL, "SELECT * FROM "+table)
 	if lent.text, err = documents.ParseQueryTemplate(q, sqltree.Syntax{}); err != nil {
