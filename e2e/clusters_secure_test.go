@@ -178,9 +178,8 @@ func runOnSecuredEngine(t *testing.T, component devstack.Component, name, separa
 	// The store would work without the privileges to clean up.
 	eventually(t, 30*time.Second, func() string {
 		indexes := searchIndex{admin.URL, "_cat"}.must(t, http.MethodGet, "/indices/products*?h=index", "")
-		scrolls := searchIndex{admin.URL, "_cat"}.must(t, http.MethodGet, "/nodes?h=search.scroll_current", "")
-		if len(strings.Fields(indexes)) != 1 || strings.TrimSpace(scrolls) != "0" {
-			return fmt.Sprintf("got the indexes %q and %q open scrolls, want one index and no scroll", indexes, scrolls)
+		if len(strings.Fields(indexes)) != 1 {
+			return fmt.Sprintf("got the indexes %q, want one", indexes)
 		}
 		return ""
 	})

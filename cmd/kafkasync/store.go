@@ -43,7 +43,7 @@ reindexes automatically when the query changes or the target loses its documents
 		plain(subcommand("retry", "Retry a store's rejected documents",
 			`A rejected document is retried whenever its row changes, and every ten minutes. This
 command retries immediately. If more than 100 documents were rejected,
-all rows are resent to the store.`)),
+all rows are loaded again.`)),
 		destructive(subcommand("adopt", "Confirm the deletes or the index switch that a store is withholding",
 			`Lifts the hold that 'kafkasync status' shows for a store, once. A store waits for this
 command before it deletes more than half of its documents, switches to a new index with

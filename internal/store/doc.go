@@ -32,13 +32,13 @@
 //   - Resending: the embedded Kafka broker has restarted, and may have lost messages. The field is
 //     cleared once the index has recovered: see control/leader.
 //   - MoreRefused: over 100 documents were rejected. Only 100 are listed and retried. Once those
-//     succeed, a backfill resends all rows, which clears the field.
+//     succeed, a pass or a backfill loads all rows again, which clears the field.
 //   - Passes: a change has no Kafka message, so the whole target must be compared with the query.
 //     See package compare.
 //   - Drift: a background comparison has found stale documents that no change explains. Comparisons
 //     then run more often, until they have found none for an hour.
 //   - Damage: spot checks have missed several documents of the Sample in the target. The leader
-//     requests a pass, and backs off if the damage returns.
+//     requests a pass for the missing documents, and backs off if the damage returns.
 //   - Adopt: an operator has run 'store adopt', which lifts the delete guard. A
 //     broker restart clears the field.
 package store

@@ -51,6 +51,7 @@ type generation struct {
 
 	// Tasks keep their own state. These are their results, for the status report.
 	documentCount atomic.Int64                 // documents in the target; -1 if unknown
+	isLoaded      atomic.Bool                  // the generation is complete, but may not be live yet
 	counts        *pace.Account                // see countDocuments
 	mapping       atomic.Pointer[mappingCheck] // the latest result; nil before the first
 

@@ -137,11 +137,15 @@ func (f *filler) makeLive(ctx context.Context, answer *record.Answer) error {
 	if err := f.gen.checkMark(ctx, answer, next); err != nil {
 		return err
 	}
-	if err := f.gen.countDocuments(ctx, answer, next); err != nil {
+
+	f.gen.isLoaded.Store(true)
+	documents, err := f.gen.countDocuments(ctx, answer, next)
+	if err != nil {
 		return err
 	}
+
 	if f.gen.target.Switch != nil {
-		if err := f.checkSwitchIsSafe(ctx, next, former); err != nil {
+		if err := f.checkSwitchIsSafe(ctx, next, former, documents); err != nil {
 			return err
 		}
 		// Point the alias at the new index only once all embeddings are computed, or vector
@@ -176,19 +180,20 @@ func (f *filler) makeLive(ctx context.Context, answer *record.Answer) error {
 }
 
 // checkSwitchIsSafe prevents a mistake in a changed query or mapping from replacing a
-// working generation with a mostly empty one.
-func (f *filler) checkSwitchIsSafe(ctx context.Context, next, former *record.Generation) error {
+// working generation with a mostly empty one. has is the number of documents in next.
+func (f *filler) checkSwitchIsSafe(ctx context.Context, next, former *record.Generation, has int64) error {
 	if former == nil || next.Adopt || f.gen.store.isEphemeral() {
 		return nil
 	}
+
+	name := f.gen.store.cfg.Name
 	had, err := f.gen.target.Reader.Count(ctx, former.Name)
-	name, has := f.gen.store.cfg.Name, f.gen.documentCount.Load()
 	switch {
 	case err != nil && !errors.Is(err, target.ErrDataLost):
 		return err
 	case record.HoldSwitch.Withholds(had, has):
 		return record.NewDeleteGuardError(name, fmt.Sprintf("the new index has only %d documents instead of %d", has, had))
-	case next.MoreRefused && !former.MoreRefused && had > 0:
+	case next.HasManyRejections(has) && !former.HasManyRejections(had) && had > 0:
 		return record.NeedsApprovalError{Fault: &kafkasync.Fault{
 			Class: kafkasync.Wait,
 			What:  fmt.Sprintf("searches still use the current index, because more than %d documents were rejected during the reindex", record.MaxListedRejections),

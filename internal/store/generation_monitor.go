@@ -78,23 +78,37 @@ func (gen *generation) checkMark(ctx context.Context, answer *record.Answer, kno
 	return nil
 }
 
-// countDocuments counts the documents in the target, if this process is in charge of the store.
-func (gen *generation) countDocuments(ctx context.Context, answer *record.Answer, known *record.Generation) error {
+// countDocuments updates and returns the number of documents in the target, if this process is in
+// charge of the store. While an index loads, its number of writes stands in.
+func (gen *generation) countDocuments(ctx context.Context, answer *record.Answer, known *record.Generation) (int64, error) {
 	if known.Stage == record.Planned || gen.target.Reader == nil || !answer.InCharge {
-		return nil
+		return gen.documentCount.Load(), nil
 	}
+
+	if counter, ok := gen.target.Reader.(target.WriteCounter); ok && known == answer.Record.Next && !gen.isLoaded.Load() {
+		writes, err := counter.CountWrites(ctx, gen.name)
+		if err != nil {
+			return 0, err
+		}
+		if writes >= 0 {
+			gen.documentCount.Store(writes)
+			return writes, nil
+		}
+	}
+
 	// Count less often if the target is a SQL table (only those have a Watcher). Counting its rows
 	// takes a full scan, which must not keep the target's database busy.
-	began := time.Now()
 	if gen.target.Watcher != nil && gen.counts.Pause(0) > 0 {
-		return nil
+		return gen.documentCount.Load(), nil
 	}
+
+	began := time.Now()
 	n, err := gen.target.Reader.Count(ctx, gen.name)
 	if err == nil || errors.Is(err, target.ErrDataLost) {
 		gen.documentCount.Store(n)
 		gen.counts.ChargeSince(began, time.Since(began))
 	}
-	return err
+	return n, err
 }
 
 // checkCurrentServer reconnects to the target, and checks it for data loss. The writes so far may

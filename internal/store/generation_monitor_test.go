@@ -9,21 +9,18 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/dev/memtest"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
-	"github.com/kafkasync/kafkasync/internal/store/write"
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// fakeSearchEngine adds a Switch, a Mapper and a ListCursorCloser to a fixture.
+// fakeSearchEngine adds a Switch, a Mapper and a WriteCounter to a fixture.
 type fakeSearchEngine struct {
 	*fixture
 	target.Switcher
 
 	watched []string
-	ended   []string
 	found   []kafkasync.Finding
 }
 
@@ -41,8 +38,8 @@ func (e *fakeSearchEngine) Watch(_ context.Context, generation, next string) err
 	return errMoved
 }
 
-func (e *fakeSearchEngine) CloseListCursor(_ context.Context, next string) {
-	e.ended = append(e.ended, next)
+func (e *fakeSearchEngine) CountWrites(context.Context, string) (int64, error) {
+	return int64(e.Writes), nil
 }
 
 func (e *fakeSearchEngine) CheckMapping(context.Context) ([]kafkasync.Finding, error) {
@@ -75,11 +72,19 @@ func TestCheckMapping_WarnsWhileMappingIsWrong(t *testing.T) {
 	})
 }
 
-func TestListDocumentIDs_ReleasesCursorOfUnfinishedListing(t *testing.T) {
-	e, failed := newFakeSearchEngine(t, write.MaxKeys+1), errors.New("the database is away")
-	err := e.generation.view().ListBelow(t.Context(), 10, func([]string) error { return failed })
-	if !errors.Is(err, failed) || !slices.Equal(e.ended, []string{memtest.Key(write.MaxKeys - 1)}) {
-		t.Errorf("got %v and ended %q, want the error and one listing ended", err, e.ended)
+func TestCountDocuments_DoesNotSearchIndexUntilItIsLoaded(t *testing.T) {
+	e := newFakeSearchEngine(t, 3)
+	e.Writes = 4
+	next := &record.Generation{Name: e.generation.name, Stage: record.Sent}
+	answer := &record.Answer{InCharge: true, Record: record.Record{Next: next}}
+
+	if got, err := e.generation.countDocuments(t.Context(), answer, next); err != nil || got != 4 || e.Counts != 0 {
+		t.Errorf("while loading: got %d, %v and %d counts, want the 4 writes and no count", got, err, e.Counts)
+	}
+
+	e.generation.isLoaded.Store(true)
+	if got, err := e.generation.countDocuments(t.Context(), answer, next); err != nil || got != 3 {
+		t.Errorf("before the switch: got %d and %v, want the 3 documents", got, err)
 	}
 }
 

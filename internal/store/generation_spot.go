@@ -45,7 +45,8 @@ func (m *monitor) checkTarget(ctx context.Context, answer *record.Answer, known 
 	}
 
 	m.activity.countedAt = time.Now()
-	return cmp.Or(m.gen.countDocuments(ctx, answer, known), failure)
+	_, err := m.gen.countDocuments(ctx, answer, known)
+	return cmp.Or(err, failure)
 }
 
 func (m *monitor) isQuiet(answer *record.Answer) bool {

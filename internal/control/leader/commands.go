@@ -136,14 +136,14 @@ func (o *storeCommand) startVerification(ctx context.Context) (api.Result, error
 
 // retryRejectedDocuments implements 'store retry': it schedules an immediate retry of the documents
 // that the target has rejected. The Raft state keeps at most record.MaxListedRejections of their
-// IDs. If more were rejected, the command discards the IDs, and resendIfTooManyRejections resends
+// IDs. If more were rejected, the command discards the IDs, and resendIfTooManyRejections covers
 // all rows instead.
 func (o *storeCommand) retryRejectedDocuments(ctx context.Context) (api.Result, error) {
 	text := fmt.Sprintf("Store %s has no rejected documents.", o.Store)
 	for _, gen := range o.known.ActiveGenerations() {
 		switch {
 		case gen.MoreRefused:
-			text = fmt.Sprintf("Store %s has too many rejected documents to retry individually, so all rows of %s are resent.",
+			text = fmt.Sprintf("Store %s has too many rejected documents to retry individually, so all rows of %s are loaded again.",
 				o.Store, gen.Definition.Table)
 		case len(gen.Refused) > 0:
 			text = fmt.Sprintf("The rejected documents of store %s are being retried. 'kafkasync store list' shows any that are still rejected.", o.Store)

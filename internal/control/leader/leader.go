@@ -276,6 +276,9 @@ func (s *Leader) handleStatusReport(ctx context.Context, name string, r *record.
 		}
 		s.updateTrackedDependencies(name, known)
 		known.RepairDamage(answer.Now, s.cfg.Ephemeral)
+		if slices.ContainsFunc(live, func(r record.Report) bool { return !r.KnowsTenants }) {
+			known.RequireWholePasses()
+		}
 	})
 	if err != nil {
 		return answer, err

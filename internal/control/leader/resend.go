@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/source"
 )
 
 // startFullBackfill starts a backfill of the whole table for the generation gen. Other consumer
@@ -57,19 +58,33 @@ func (d *storeCoordinator) pollBackfill(ctx context.Context, gen *record.Generat
 // resendIfTooManyRejections resends all rows if the target has rejected more documents than the
 // Raft state can list, because the unlisted ones cannot be retried by ID. The listed ones are
 // retried periodically. The resend starts only once those retries have succeeded, which shows that
-// the cause is fixed.
+// the cause is fixed. A live generation that can be compared with the query gets a pass instead.
 func (d *storeCoordinator) resendIfTooManyRejections(ctx context.Context, gen *record.Generation) error {
 	if !gen.MoreRefused || len(gen.Refused) > 0 {
 		return nil
 	}
+
 	loading := gen == d.known.Next
+	if !loading && d.canCompare(gen) {
+		return d.updateGenerationState(ctx, gen.Name, func(_ *record.Record, gen *record.Generation) {
+			gen.ForgetUnlistedRejections()
+			gen.RequestReconciliation("more documents were rejected than can be retried one by one", source.Commit{})
+		})
+	}
+
 	return d.startFullBackfill(ctx, gen, func(gen *record.Generation, id uint64) {
-		gen.MoreRefused, gen.Backfill = false, id
+		gen.ForgetUnlistedRejections()
+		gen.Backfill = id
 		gen.Swept = gen.Sweep // this backfill's sweep replaces any postponed sweep
 		if loading {
 			gen.Stage = record.Backfilling
 		}
 	})
+}
+
+// canCompare reports whether the reporting process can run a pass over a generation.
+func (d *storeCoordinator) canCompare(gen *record.Generation) bool {
+	return d.report.Verifiable && d.report.Definition.Place == gen.Definition.Place
 }
 
 // cancelBackfills cancels the backfills of the given obsolete generations. Nobody consumes them,

@@ -76,3 +76,20 @@ func TestOperatorApproval_AllowsNewQueryThatDeletesMostDocuments(t *testing.T) {
 		t.Errorf("got %v, want the new query adopted", err)
 	}
 }
+
+func TestUnlistedRejections_AreRetriedByPassIfTargetCanBeRead(t *testing.T) {
+	for _, readable := range []bool{true, false} {
+		w := newLeaderFixture(t)
+		w.reportQuery("1", "query")
+		w.editRecord(func(r *record.Record) {
+			r.Served, r.Next = r.Next, nil
+			r.Served.MoreRefused = true
+		})
+
+		gen := w.sendReport(record.Report{Process: "1", Definition: definitionWith("query"), Verifiable: readable}).Record.Served
+		pass, resends := gen.Passes.Requested != nil, len(w.pipelines[0].Backfills.View().Backfills) > 0
+		if gen.MoreRefused || pass != readable || resends == readable {
+			t.Errorf("readable %t: got more rejections %t, a pass %t and a resend %t, want only one retry", readable, gen.MoreRefused, pass, resends)
+		}
+	}
+}

@@ -142,13 +142,13 @@ func (s *Leader) drainStore(ctx context.Context, name string, broker StoppedBrok
 	if len(live) == 0 || gen.Resending || known.Broker != s.cfg.BrokerID {
 		return errors.New("the store is not following its table yet")
 	}
-	stop := record.CleanStop{Epoch: s.pipelineEpoch(gen.Definition.Pipeline), Delayed: broker.HasPendingDelays(gen.Definition.Topic)}
+
+	stop := record.CleanStop{Epoch: s.pipelineEpoch(gen.Definition.Pipeline)}
+	stop.Delayed = broker.HasPendingDelays(gen.Definition.Topic) && s.missesDelayMessages(gen, live[0].Verifiable)
 	if stop.Delayed && !live[0].Verifiable { // reconciling this target would resend all rows
-		if s.mayLoadStaleRows(gen) {
-			return errors.New("delay messages are pending, and the store relies on them to repair stale reads")
-		}
-		stop.Delayed = false
+		return errors.New("delay messages are pending, and the store relies on them to repair stale reads")
 	}
+
 	token := (&catchUpWaiter{Leader: s, name: name, state: &h.waits}).sendRequestToProcesses(&h.waits.drain)
 	err = wait.Until(ctx, func() (bool, error) {
 		_, live := s.storeStateAndLiveReports(name, nil)
@@ -162,6 +162,12 @@ func (s *Leader) drainStore(ctx context.Context, name string, broker StoppedBrok
 			served.CleanStop = &stop
 		}
 	})
+}
+
+// missesDelayMessages reports whether a store must make up for lost delay messages. Most of them
+// only repeat a write, which a background pass checks too, and which is not worth a resend.
+func (s *Leader) missesDelayMessages(gen *record.Generation, verifiable bool) bool {
+	return s.mayLoadStaleRows(gen) || verifiable && s.pipelineConfig(gen.Definition.Pipeline).BackgroundShare == 0
 }
 
 // mayLoadStaleRows reports whether the store may read a changed row before the change is visible to

@@ -4,7 +4,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/source"
 )
 
 func TestBrokerRestart_NeedsNoRepairAfterCleanShutdown(t *testing.T) {
@@ -43,5 +46,38 @@ func TestRepairAfterLostMessages_RestartsRunningReconciliation(t *testing.T) {
 	}
 	if gen.Passes.Apply(end, now); gen.Phase() != record.Following {
 		t.Errorf("got %+v, want that the pass ends the repair", gen)
+	}
+}
+
+// earlySource is a database on which a store may read a row before its change is visible.
+type earlySource struct {
+	source.Server
+
+	early bool
+}
+
+func (s earlySource) MayLoadBeforeVisible(source.Position) bool { return s.early }
+
+func TestCleanStop_NeedsPassForDelayMessagesOnlyIfNothingElseRepairs(t *testing.T) {
+	w := newLeaderFixture(t)
+	w.pipelines[0].Router = &route.Router{}
+	gen := &record.Generation{Definition: definitionWith("query")}
+
+	for name, test := range map[string]struct {
+		backgroundShare         float64
+		early, verifiable, want bool
+	}{
+		"the defaults":          {backgroundShare: 0.01, verifiable: true},
+		"no background passes":  {verifiable: true, want: true},
+		"stale reads":           {backgroundShare: 0.01, early: true, verifiable: true, want: true},
+		"a receiver":            {},
+		"a receiver, and stale": {early: true, want: true},
+	} {
+		w.cfg.Pipelines = []config.Pipeline{{Name: "shop", BackgroundShare: test.backgroundShare}}
+		w.pipelines[0].Source = earlySource{early: test.early}
+
+		if got := w.missesDelayMessages(gen, test.verifiable); got != test.want {
+			t.Errorf("%s: got %t, want %t", name, got, test.want)
+		}
 	}
 }

@@ -62,7 +62,7 @@ func (w *catchUpWaiter) awaitReconciliation(ctx context.Context, m *supervisor.P
 				return true, nil
 			}
 			if w.request.Strict || w.expectsQuickReconciliation(known) {
-				id, err = w.requestReconciliation(ctx, always)
+				id, err = w.requestReconciliation(ctx, why, always)
 				return false, err
 			}
 			w.skipped = why
@@ -139,7 +139,7 @@ func (w *catchUpWaiter) requestedReconciliationID() int {
 // requestReconciliation requests an unthrottled comparison of all documents with the query, and
 // returns the comparison's ID. The comparison sees all changes that the pipeline has published.
 // Unless needsNewRun is set, a comparison that is already requested or running is reused.
-func (w *catchUpWaiter) requestReconciliation(ctx context.Context, needsNewRun bool) (id int, err error) {
+func (w *catchUpWaiter) requestReconciliation(ctx context.Context, why string, needsNewRun bool) (id int, err error) {
 	var covers time.Time
 	hurried := -1
 	err = w.updateLiveGenerationRecord(ctx, func(gen *record.Generation) {
@@ -153,14 +153,22 @@ func (w *catchUpWaiter) requestReconciliation(ctx context.Context, needsNewRun b
 		}
 		w.mu.Unlock()
 		p := &gen.Passes
-		// Abort a throttled reconciliation, because it may be in a pause that lasts minutes. The
-		// exception is a write-only target: a backfill reconciles it, and cannot be aborted.
-		if r := w.reportOfProcessInCharge(&record.Record{Served: gen}); p.Current != nil && p.Current.ID > hurried && r != nil && r.Verifiable {
-			p.AbortCurrentRun()
-		}
-		if needsNewRun || p.Current == nil && p.Requested == nil {
+
+		switch pending := p.Requested != nil || p.Current != nil && !p.Current.IsRoutineDriftCheck(); {
+		case pending && !needsNewRun:
+		case why == record.WhyDamage:
+			gen.RequestMissingDocuments()
+		default:
 			gen.RequestReconciliation("'kafkasync store wait' needs all changes", source.Commit{})
 		}
+
+		// The running pass only speeds up, unless the next one would repeat its work. The passes of a
+		// write-only target are backfills, which cannot be aborted.
+		r := w.reportOfProcessInCharge(&record.Record{Served: gen})
+		if p.NextRunRepeatsCurrent() && p.Current.ID > hurried && r != nil && r.Verifiable {
+			p.AbortCurrentRun()
+		}
+
 		id = p.CurrentOrNextRunID()
 		if p.Current != nil && p.Requested != nil {
 			id++

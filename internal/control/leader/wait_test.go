@@ -94,25 +94,59 @@ func TestWaitCommand_WaitsOnlyForQuickReconciliation(t *testing.T) {
 	}
 }
 
-func TestWaitCommand_RestartsReconciliationOnlyIfThrottled(t *testing.T) {
-	w := newLeaderFixture(t)
-	w.reportQuery("1", "query")
-	startPass := func(r *record.Record) { r.Served.Passes.Apply(&record.ReconciliationEvent{ID: 1}, time.Now()) }
-	w.editRecord(func(r *record.Record) {
-		r.Served, r.Next = r.Next, nil
-		r.Served.Stage = record.Sent
-		r.Served.RequestReconciliation("a table was altered", source.Commit{})
-		startPass(r)
-	})
-	report := record.Report{Process: "1", Definition: definitionWith("query"), Ready: true, Verifiable: true}
-	h, _ := w.storeStateAndLiveReports("search", nil)
-	one := &catchUpWaiter{Leader: w.Leader, name: "search", state: &h.waits, served: w.sendReport(report).Record.Served}
-	for _, hurried := range []bool{false, true} {
-		id, err := one.requestReconciliation(t.Context(), false)
-		answer := w.sendReport(report)
-		if running := answer.Record.Served.Passes.Current != nil; err != nil || id != 1 || answer.Hurry != 1 || running != hurried {
-			t.Fatalf("hurried before: %t: got pass %d, hurry %d, running %t and %v", hurried, id, answer.Hurry, running, err)
-		}
-		w.editRecord(startPass)
+func TestWaitCommand_AbortsPassOnlyIfTheNextRepeatsIt(t *testing.T) {
+	const altered = "a table was altered"
+	whole := func(gen *record.Generation) { gen.RequestReconciliation(altered, source.Commit{}) }
+	oneTenant := func(gen *record.Generation) { gen.RequestPass(altered, source.Commit{}, source.ScopeOf("a", false)) }
+	missing := (*record.Generation).RequestMissingDocuments
+	nothing := func(*record.Generation) {}
+
+	for name, test := range map[string]struct {
+		running, requested func(*record.Generation)
+		why                string
+		needsNewRun        bool
+		wantID             int
+		wantAbort          bool
+	}{
+		"a sufficient pass":        {running: whole, requested: nothing, why: altered, wantID: 1},
+		"a repair of damage":       {running: missing, requested: nothing, why: record.WhyDamage, wantID: 1},
+		"a later change":           {running: whole, requested: whole, why: altered, wantID: 1, wantAbort: true},
+		"a volatile query":         {running: whole, requested: nothing, why: "now()", needsNewRun: true, wantID: 1, wantAbort: true},
+		"a tenant's later change":  {running: whole, requested: oneTenant, why: altered, wantID: 2},
+		"damage behind a pass":     {running: whole, requested: nothing, why: record.WhyDamage, needsNewRun: true, wantID: 2},
+		"damage behind its repair": {running: missing, requested: nothing, why: record.WhyDamage, needsNewRun: true, wantID: 1, wantAbort: true},
+		"damage beside routine":    {running: nothing, requested: nothing, why: record.WhyDamage, wantID: 1, wantAbort: true},
+		"a change during a repair": {running: missing, requested: whole, why: record.WhyDamage, wantID: 1, wantAbort: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newLeaderFixture(t)
+			w.reportQuery("1", "query")
+			report := record.Report{Process: "1", Definition: definitionWith("query"), Ready: true, Verifiable: true, KnowsTenants: true}
+			w.sendReport(report)
+
+			startPass := func(r *record.Record) { r.Served.Passes.Apply(&record.ReconciliationEvent{ID: 1}, time.Now()) }
+			w.editRecord(func(r *record.Record) {
+				r.Served, r.Next = r.Next, nil
+				r.Served.Stage = record.Sent
+				test.running(r.Served)
+				startPass(r)
+				test.requested(r.Served)
+			})
+
+			h, _ := w.storeStateAndLiveReports("search", nil)
+			waiter := &catchUpWaiter{Leader: w.Leader, name: "search", state: &h.waits, served: w.sendReport(report).Record.Served}
+			id, err := waiter.requestReconciliation(t.Context(), test.why, test.needsNewRun)
+
+			answer := w.sendReport(report)
+			aborted := answer.Record.Served.Passes.Current == nil
+			if err != nil || id != test.wantID || answer.Hurry != id || aborted != test.wantAbort {
+				t.Fatalf("got pass %d, hurry %d, aborted %t and %v, want pass %d hurried, and aborted %t", id, answer.Hurry, aborted, err, test.wantID, test.wantAbort)
+			}
+
+			w.editRecord(startPass)
+			if _, err := waiter.requestReconciliation(t.Context(), altered, true); err != nil || w.sendReport(report).Record.Served.Passes.Current == nil {
+				t.Errorf("got %v and an abort, want that a second wait leaves the hurried pass running", err)
+			}
+		})
 	}
 }

@@ -89,15 +89,19 @@ func Count(ctx context.Context, loader *write.Loader, leader Leader, stopAt int6
 }
 
 func (s *scan) countOnPrimary(ctx context.Context, stopAt int64, counts func(documentState) bool) (n int64, _ error) {
-	for page := (tablePage{}); ; {
-		cursor := page.next
-		err := s.runThrottledQuery(ctx, func(ctx context.Context) (int, error) { return page.load(ctx, s.cfg.Loader, cursor) })
-		for _, p := range page.comparisons {
+	for cursor := ""; ; {
+		var pairs map[string]comparison
+		err := s.runThrottledQuery(ctx, func(ctx context.Context) (_ int, err error) {
+			pairs, cursor, err = loadPageFrom(ctx, s.cfg.Loader, cursor)
+			return len(pairs), err
+		})
+
+		for _, p := range pairs {
 			if counts(p.want) {
 				n++
 			}
 		}
-		if err != nil || page.next == "" || n >= max(stopAt, 1) {
+		if err != nil || cursor == "" || n >= max(stopAt, 1) {
 			return n, err
 		}
 	}

@@ -10,12 +10,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/write"
 )
 
-const (
-	// drawPageSize is how many keys a draw reads at once. It loads hardly any of their documents.
-	drawPageSize = 5 * write.MaxKeys
-	// minDrawPause keeps a table that is emptied all the time from being scanned all the time.
-	minDrawPause = time.Minute
-)
+// minDrawPause keeps a table that is emptied all the time from being scanned all the time.
+const minDrawPause = time.Minute
 
 // draw is a scan of the table's keys for a new sample. After an error, it resumes at its cursor.
 type draw struct {
@@ -48,13 +44,8 @@ func (c *SpotChecker) drawAllPages(ctx context.Context) error {
 		c.draw.scan.replica.mayWait = func() bool { return false }
 	}
 
-	for s := c.draw.scan; !s.tableScanned; {
-		var keys []string
-		var next string
-		err := s.queryPreferringReplica(ctx, func(ctx context.Context, from *write.Loader) (_ int, err error) {
-			keys, next, err = from.Keys(ctx, s.cursor, drawPageSize)
-			return len(keys), err
-		})
+	for s := c.draw.scan; !s.at.Walked; {
+		keys, next, err := s.readKeys(ctx, s.at.Cursor)
 		if err != nil {
 			return err
 		}
@@ -62,7 +53,7 @@ func (c *SpotChecker) drawAllPages(ctx context.Context) error {
 		if err := c.drawFrom(ctx, keys); err != nil {
 			return err
 		}
-		s.cursor, s.tableScanned = next, next == ""
+		s.at.Cursor, s.at.Walked = next, next == ""
 
 		if !c.hasBegunDraw.Swap(true) {
 			c.cfg.Wake() // a 'store wait' may be waiting for a sample

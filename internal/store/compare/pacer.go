@@ -22,8 +22,8 @@ const (
 	// startInterval is the minimum time between the starts of two stores' background
 	// reconciliations. After a restart, all of them are due at once.
 	startInterval = 250 * time.Millisecond
-	// maxPause caps the pause between two pages, so that the search engine's scroll does not
-	// expire.
+	// maxPause caps the pause between two pages. A scan repairs what it has found, and saves its
+	// position, only between pages.
 	maxPause = 5 * time.Minute
 	// maxCountedFailureTime caps the duration that is counted for a failed query. The pause after a
 	// query is a multiple of its duration, so an outage of minutes would suspend passes for hours.
@@ -98,43 +98,32 @@ func newScanPacer(timeFraction float64) *pacer {
 	return &pacer{account: pace.NewAccount(timeFraction)}
 }
 
-// isAtFullSpeed reports whether the scan's queries follow each other without a noticeable pause.
-func (p *pacer) isAtFullSpeed() bool { return p.rate == 0 && p.account.Share() >= waitShare }
-
-// awaitTurn sleeps until the throttle allows the scan's next query, for at most maxPause.
-func (p *pacer) awaitTurn(ctx context.Context) error {
-	for deadline := time.Now().Add(maxPause); ; { // other scans' queries can prolong the pause
-		pause := min(p.account.Pause(p.burst), time.Until(deadline))
-		if pause < time.Millisecond || !wait.For(ctx, pause) {
-			return context.Cause(ctx)
-		}
-	}
-}
+// pause returns the time until the throttle allows the next query.
+func (p *pacer) pause() time.Duration { return p.account.Pause(p.burst) }
 
 type scanQuery func(context.Context) (rows int, err error)
 
-// runPaced waits until the throttle allows a query, runs the query, and returns its duration.
-func (p *pacer) runPaced(ctx context.Context, step scanQuery) (time.Duration, error) {
-	if err := p.awaitTurn(ctx); err != nil {
-		return 0, err
-	}
-	return p.runWithoutPause(ctx, step)
-}
-
-// runWithoutPause runs a query without pausing first, and returns its duration. The query still
-// counts against the throttle, so it lengthens the scan's next pause.
-func (p *pacer) runWithoutPause(ctx context.Context, step scanQuery) (time.Duration, error) {
+// run runs a step without pausing first, and returns its duration. The step's cost lengthens the
+// next pause.
+func (p *pacer) run(ctx context.Context, step scanQuery) (time.Duration, error) {
 	began := time.Now()
 	ctx, elapsed := source.WithStopwatch(ctx)
+	ctx, inDatabase := source.WithDatabaseTime(ctx)
 	rows, err := step(ctx)
-	took := min(elapsed(), write.MaxCountedQueryTime)
+
+	limit := write.MaxCountedQueryTime
 	if err != nil {
-		took = min(took, maxCountedFailureTime)
+		limit = maxCountedFailureTime
 	}
-	cost := took
-	if p.rate > 0 {
-		cost = pace.AtRate(rows, float64(p.rate))
+	took := min(elapsed(), limit)
+
+	switch {
+	case p.rate > 0:
+		p.account.ChargeSince(began, pace.AtRate(rows, float64(p.rate)))
+	case p.background:
+		p.account.ChargeSince(began, took)
+	default:
+		p.account.ChargeSince(began, min(inDatabase(), limit))
 	}
-	p.account.ChargeSince(began, cost)
 	return took, err
 }

@@ -7,9 +7,22 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/dev/memtest"
 	"github.com/kafkasync/kafkasync/internal/lib/pace"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/source"
 )
+
+// runPaced runs a statement that takes the given time, as a step of a scan with the pacer p.
+func runPaced(ctx context.Context, p *pacer, takes time.Duration, failure error) (time.Duration, error) {
+	s := &scan{cfg: &Config{Leader: memtest.New(0)}, pacer: func() *pacer { return p }}
+	err := s.runThrottledQuery(ctx, func(ctx context.Context) (int, error) {
+		wait.For(ctx, takes)
+		source.RecordTime(ctx, takes, 0)
+		return 0, failure
+	})
+	return time.Duration(s.work.Load()), err
+}
 
 // keepBusy runs steps of each duration, one pacer for each, and returns the work of each pacer.
 func keepBusy(t *testing.T, b *pace.Budget, total time.Duration, steps ...time.Duration) []time.Duration {
@@ -21,7 +34,7 @@ func keepBusy(t *testing.T, b *pace.Budget, total time.Duration, steps ...time.D
 		scans.Go(func() {
 			for p := (&pacer{account: b.NewAccount()}); ctx.Err() == nil; {
 				// Fails only at the end.
-				took, _ := p.runPaced(ctx, func(context.Context) (int, error) { wait.For(ctx, step); return 0, nil })
+				took, _ := runPaced(ctx, p, step, nil)
 				work[i] += took
 			}
 		})
@@ -56,10 +69,7 @@ func TestPacer_UnlimitedBudgetNeverPausesScan(t *testing.T) {
 func TestPacer_DoesNotCountOutageAsScanTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newScanPacer(0.01)
-		_, err := p.runPaced(t.Context(), func(context.Context) (int, error) {
-			wait.For(t.Context(), time.Hour)
-			return 0, context.DeadlineExceeded
-		})
+		_, err := runPaced(t.Context(), p, time.Hour, context.DeadlineExceeded)
 		if got := p.account.Pause(0); err == nil || got > 2*time.Minute {
 			t.Errorf("got %v and a pause of %s after a request that hung, want at most two minutes", err, got)
 		}
@@ -70,7 +80,7 @@ func TestPacer_UrgentScanStartsAtFullSpeedThenSlowsToHalf(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, began := NewBudgets(0, 0).waits, time.Now()
 		for n := 1; n <= 600; n++ {
-			if _, err := p.runPaced(t.Context(), func(context.Context) (int, error) { wait.For(t.Context(), time.Second); return 0, nil }); err != nil {
+			if _, err := runPaced(t.Context(), p, time.Second, nil); err != nil {
 				t.Fatal(err)
 			}
 			if n == 5 && time.Since(began) != 5*time.Second {

@@ -14,8 +14,8 @@ const (
 	// repairInterval is how long a reconciliation collects mismatched documents before it repairs
 	// them.
 	repairInterval = 5 * time.Second
-	// saveInterval is how often a reconciliation saves its cursor in Raft, so that it can resume
-	// after a restart.
+	// saveInterval is how often a pass or a verification saves its position in Raft, so that it can
+	// resume after a restart.
 	saveInterval = time.Minute
 )
 
@@ -25,13 +25,12 @@ const (
 type reconciliation struct {
 	scan
 
-	stored      record.ReconciliationRun // the record when this process started or resumed the pass
-	progress    record.PassProgress
-	guard       record.DeleteGuard // includes deletes that are not reported yet
-	targetCount int64              // documents in the target; recounted before each repair
-	drift       *record.Drift      // includes this pass's findings; nil if there are none
-	audit       audit
-	tenants     tenantGuard
+	stored   record.ReconciliationRun // the record when this process started or resumed the pass
+	progress record.PassProgress
+	guard    deleteGuard
+	drift    *record.Drift // includes this pass's findings; nil if there are none
+	audit    audit
+	tenants  tenantGuard
 
 	suspects map[string]comparison // the documents that seemed to differ
 	// blockedDeletes is the set of documents whose deletion the delete guard has blocked, so
@@ -90,58 +89,68 @@ func (r *Reconciler) mayStartBackgroundReconcile(ctx context.Context, answer *re
 }
 
 func (r *Reconciler) startOrResumeReconciliation(ctx context.Context, passes *record.ReconciliationState) error {
-	began := time.Now()
-	count, err := r.cfg.Target.Reader.Count(ctx, r.cfg.Generation)
-	if err != nil {
-		return err
+	if current := passes.Current; current != nil && current.IsRoutineDriftCheck() && r.cfg.Pacers.routine == nil {
+		// Background passes were switched off while this one was running.
+		abort := &record.ReconciliationEvent{ID: current.ID, Began: current.Began, Progress: &current.PassProgress, Ended: true, Aborted: true}
+		return r.cfg.Leader.Send(ctx, record.Event{Generation: r.cfg.Generation, Pass: abort})
 	}
-	counting := time.Since(began)
-	if passes.Current == nil {
-		if err := r.cfg.Leader.Send(ctx, record.Event{Generation: r.cfg.Generation, Pass: &record.ReconciliationEvent{ID: passes.CurrentOrNextRunID(), Documents: count}}); err != nil {
+
+	if passes.Current == nil || r.reconciliation == nil || r.reconciliation.isAbortedOrReassigned() {
+		if err := r.begin(ctx, passes); err != nil {
 			return err
 		}
-		if passes = &r.cfg.state().Passes; passes.Current == nil { // the leader runs an earlier release
-			return errScanSuperseded
-		}
-		r.reconciliation = nil
 	}
-	current := passes.Current
-	if r.reconciliation == nil || r.reconciliation.isAbortedOrReassigned() {
-		// Abort an interrupted reconciliation instead of resuming it in two cases.
-		//
-		// The first is a background reconciliation, if those are now disabled.
-		//
-		// The second is a reconciliation whose table scan is complete. Its remaining phase, listing
-		// the target's IDs, starts over after each restart. With frequent deployments, a large
-		// store might never finish that phase, and so never scan its table again.
-		if current.Walked || current.IsRoutineDriftCheck() && r.cfg.Pacers.routine == nil {
-			end := &record.ReconciliationEvent{ID: current.ID, Began: current.Began, Progress: &current.PassProgress, Ended: true, Aborted: true}
-			abort := record.Event{Generation: r.cfg.Generation, Pass: end}
-			if current.Only == nil { // the abort keeps the request, but not under a leader of an earlier release
-				abort.RequestPass = current.Why
-			}
-			return r.cfg.Leader.Send(ctx, abort)
-		}
-		r.reconciliation = newReconciliation(r.cfg, passes, count)
-	}
-	r.reconciliation.recordTimeSpentOnTarget(time.Now().Add(-counting), 0)
-	if err := runScan(ctx, r.cfg.Leader, r.reconciliation.compareAndRepairAllDocuments, r.reconciliation.isAbortedOrReassigned); err != nil {
+
+	if err := runScan(ctx, r.cfg.Leader, r.reconciliation.run, r.reconciliation.isAbortedOrReassigned); err != nil {
 		return err
 	}
 	r.reconciliation = nil
 	return nil
 }
 
+// begin takes up the current pass in this process, or starts the next one.
+func (r *Reconciler) begin(ctx context.Context, passes *record.ReconciliationState) error {
+	began := time.Now()
+	count, err := r.cfg.Target.Reader.Count(ctx, r.cfg.Generation)
+	if err != nil {
+		return err
+	}
+	counting := time.Since(began)
+
+	if passes.Current == nil {
+		start := &record.ReconciliationEvent{ID: passes.CurrentOrNextRunID(), Documents: count}
+		if err := r.cfg.Leader.Send(ctx, record.Event{Generation: r.cfg.Generation, Pass: start}); err != nil {
+			return err
+		}
+		if passes = &r.cfg.state().Passes; passes.Current == nil { // the leader runs an earlier release
+			return errScanSuperseded
+		}
+	}
+
+	r.reconciliation = newReconciliation(r.cfg, passes, count)
+	r.reconciliation.recordTimeSpentOnTarget(time.Now().Add(-counting), 0)
+	return nil
+}
+
 func newReconciliation(cfg *Config, passes *record.ReconciliationState, count int64) *reconciliation {
 	current, now := passes.Current, time.Now()
 	p := &reconciliation{
-		scan: scan{cfg: cfg.withScope(current.TenantScope), scope: current.TenantScope, cursor: current.Cursor}, stored: *current, progress: current.PassProgress, guard: passes.Guard,
-		suspects: map[string]comparison{}, blockedDeletes: map[string]bool{}, repairedAt: now, savedAt: now, unthrottled: newScanPacer(1),
+		scan:           scan{cfg: cfg.withScope(current.TenantScope), scope: current.TenantScope, at: current.ScanPosition},
+		stored:         *current,
+		progress:       current.PassProgress,
+		guard:          deleteGuard{DeleteGuard: passes.Guard, documents: count},
+		audit:          newAudit(cfg.Leader.CachedState().Record.Verification, current),
+		suspects:       map[string]comparison{},
+		blockedDeletes: map[string]bool{},
+		repairedAt:     now,
+		savedAt:        now,
+		unthrottled:    newScanPacer(1),
 	}
-	p.pacer, p.guard.Peak = p.currentPacer, max(p.guard.Peak, count)
+
+	p.guard.Peak = max(p.guard.Peak, count)
+	p.pacer = p.currentPacer
 	p.work.Store(int64(current.Work))
 	p.replica.mayWait = func() bool { return p.policy().AwaitsReplica }
-	p.audit = newAudit(cfg.Leader.CachedState().Record.Verification, current)
 	return p
 }
 
@@ -170,16 +179,18 @@ func (p *reconciliation) isAbortedOrReassigned() bool {
 	return !p.cfg.Leader.CachedState().InCharge || current == nil || current.ID != p.stored.ID || !current.Began.Equal(p.stored.Began)
 }
 
-func (p *reconciliation) compareAndRepairAllDocuments(ctx context.Context) error {
+func (p *reconciliation) run(ctx context.Context) error {
 	// Clear the error of the previous attempt now, and not when this attempt ends. A background
 	// reconciliation is throttled so much that it can take hours, and the status would show the old
 	// error all that time.
 	if p.policy().Routine {
 		p.cfg.OnRetry()
 	}
+
 	if err := p.cfg.Loader.AwaitVisible(ctx, p.stored.CommitsToAwait()); err != nil {
 		return err
 	}
+
 	// If a change has triggered this reconciliation, first wait for the writes in flight. A
 	// consumer may have loaded a document before the change, and not written it yet. That stale
 	// write could land after the table scan has found the document correct. Periodic
@@ -189,53 +200,71 @@ func (p *reconciliation) compareAndRepairAllDocuments(ctx context.Context) error
 			return err
 		}
 	}
-	if err := p.scanTable(ctx, func(pairs map[string]comparison) error { return p.collectMismatches(ctx, pairs) }); err != nil {
+
+	compare := p.compareAll
+	if p.stored.OnlyMissing {
+		compare = p.restoreMissing
+	}
+	if err := compare(ctx); err != nil {
 		return err
 	}
-	if err := p.recheckAndRepairMismatches(ctx); err != nil {
-		return err
-	}
-	// The next phase lists all IDs in the target. Saving the progress costs a Raft write, so save
-	// it first only if the store is large, and the listing will take long, or if there are stale
-	// documents to report.
-	if p.progress.Checked > maxSuspects || p.drift != nil {
-		if err := p.saveProgress(ctx, false); err != nil {
-			return err
-		}
-	}
-	if err := p.findOrphanedDocuments(ctx, func(pairs map[string]comparison) error { return p.collectMismatches(ctx, pairs) }); err != nil {
-		return err
-	}
-	if err := p.recheckAndRepairMismatches(ctx); err != nil {
-		return err
-	}
+
 	if r := &p.progress; r.Written+r.Deleted+r.Dropped > 0 {
 		p.cfg.Logger.DebugContext(ctx, "a reconciliation pass has ended", "checked", r.Checked, "written", r.Written, "deleted", r.Deleted)
 	}
 	return p.saveProgress(ctx, true)
 }
 
-// collectMismatches collects the documents of a page that seem to differ from the query. The steps
-// that can fail come first, so that a retried page is not counted twice.
-func (p *reconciliation) collectMismatches(ctx context.Context, pairs map[string]comparison) error {
+// compareAll repairs the documents of the table's rows, and then deletes those without a row.
+func (p *reconciliation) compareAll(ctx context.Context) error {
+	if err := p.scanTable(ctx, p.collectMismatches); err != nil {
+		return err
+	}
+	if err := p.recheckAndRepairMismatches(ctx); err != nil {
+		return err
+	}
+
+	if p.drift != nil { // the listing may take long
+		if err := p.saveProgress(ctx, false); err != nil {
+			return err
+		}
+	}
+
+	if err := p.findOrphans(ctx, p.collectMismatches); err != nil {
+		return err
+	}
+	return p.recheckAndRepairMismatches(ctx)
+}
+
+// repairAndSaveIfDue runs before each page. It saves the position only once everything before that
+// position is repaired.
+func (p *reconciliation) repairAndSaveIfDue(ctx context.Context) error {
 	if p.isAbortedOrReassigned() {
 		return errScanSuperseded
 	}
-	if len(p.suspects) >= maxSuspects || time.Since(p.repairedAt) >= repairInterval {
-		if err := p.recheckAndRepairMismatches(ctx); err != nil {
-			return err
-		}
-		if time.Since(p.savedAt) >= saveInterval { // everything before the cursor is repaired
-			if err := p.saveProgress(ctx, false); err != nil {
-				return err
-			}
-		}
+	if len(p.suspects) < maxSuspects && time.Since(p.repairedAt) < repairInterval {
+		return nil
 	}
+
+	if err := p.recheckAndRepairMismatches(ctx); err != nil || time.Since(p.savedAt) < saveInterval {
+		return err
+	}
+	return p.saveProgress(ctx, false)
+}
+
+// collectMismatches collects the documents of a page that seem to differ from the query. The steps
+// that can fail come first, so that a retried page is not counted twice.
+func (p *reconciliation) collectMismatches(ctx context.Context, pairs map[string]comparison) error {
+	if err := p.repairAndSaveIfDue(ctx); err != nil {
+		return err
+	}
+
 	listed := p.cfg.state().Rejections() // retryRejectedDocuments handles these
 	for id, one := range pairs {
-		if one.want.exists && !p.tableScanned {
+		if one.want.exists {
 			p.progress.Checked++
 		}
+
 		// Background reconciliation ignores documents that other programs have written; the weekly
 		// verification handles them. The exception is a target with a Watcher, to which only this
 		// store is meant to write.
@@ -255,13 +284,17 @@ func (p *reconciliation) saveProgress(ctx context.Context, ended bool) error {
 	if err := p.audit.checkRepairs(ctx, &p.scan); err != nil {
 		return err
 	}
+
 	progress := p.progress
-	progress.Cursor, progress.Walked, progress.Work = p.cursor, p.tableScanned, time.Duration(p.work.Load())
+	progress.ScanPosition = p.at
+	progress.Work = time.Duration(p.work.Load())
+
 	event := &record.ReconciliationEvent{ID: p.stored.ID, Began: p.stored.Began, Progress: &progress, Ended: ended}
 	e := record.Event{Generation: p.cfg.Generation, Pass: event, Drift: p.drift}
 	if ended {
 		e.Supersedes = p.audit.verification
 	}
+
 	err := p.cfg.Leader.Send(ctx, e)
 	if err == nil {
 		p.savedAt = time.Now()

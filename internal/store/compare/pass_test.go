@@ -45,7 +45,7 @@ func TestReconcile_FetchesDocumentFromTargetOnlyIfItsHashDiffers(t *testing.T) {
 		r.SetRows(2*write.MaxKeys, 2*write.MaxKeys+1, "hidden")
 		delete(r.Docs, memtest.Key(4*write.MaxKeys))
 		r.Record.Served.RequestReconciliation("a test", source.Commit{})
-		want := record.PassProgress{Walked: true, Checked: 5*write.MaxKeys - 1, Written: 2, Deleted: 1}
+		want := record.PassProgress{ScanPosition: record.ScanPosition{Walked: true}, Checked: 5*write.MaxKeys - 1, Written: 2, Deleted: 1}
 		if got := r.reconcile(); got.PassProgress != want || r.CountDifferences() != 0 || dest.Detailed > 10 {
 			t.Errorf("got %+v, %d differences and %d reads by ID, want %+v, none and a few", got, r.CountDifferences(), dest.Detailed, want)
 		}
@@ -77,7 +77,7 @@ func TestReconcile_WritesOnlyDifferences(t *testing.T) {
 		}
 		commit := source.Commit{Pos: "0/1", Xid: 7}
 		r.Record.Served.RequestReconciliation("public.tags has changed", commit)
-		want := record.PassProgress{Walked: true, Checked: 2499, Written: 8, Deleted: 6}
+		want := record.PassProgress{ScanPosition: record.ScanPosition{Walked: true}, Checked: 2499, Written: 8, Deleted: 6}
 		if got := r.reconcile(); got.PassProgress != want || r.CountDifferences() != 0 || r.Writes != 14 {
 			t.Errorf("got %+v, %d differences and %d writes, want %+v, none and 14", got, r.CountDifferences(), r.Writes, want)
 		}
@@ -138,21 +138,6 @@ func TestReconcile_IsThrottledAndResumesAfterRestart(t *testing.T) {
 		r.Loads = 0
 		if got := r.reconcile(); got.ID != 1 || got.Checked != 10*write.MaxKeys || got.Written != 2 || r.CountDifferences() != 0 {
 			t.Errorf("got %+v and %d differences, want the first pass complete", got, r.CountDifferences())
-		}
-	})
-}
-
-func TestReconcile_ResumesAtCursor(t *testing.T) {
-	withFixture(t, 10, func(t *testing.T, r *fixture) {
-		r.Record.Served.Passes.Current = &record.ReconciliationRun{ID: 1, Request: record.Request{Why: "a gap"}, PassProgress: record.PassProgress{Cursor: memtest.Key(6), Checked: 7}}
-		if got := r.reconcile(); got.Checked != 10 {
-			t.Errorf("got %+v, want the three rows after the cursor added", got)
-		}
-		r.Record.Served.Passes.Current = &record.ReconciliationRun{ID: 2, Request: record.Request{Why: "a gap"}, PassProgress: record.PassProgress{Walked: true}}
-		r.SetRows(0, 1, "")
-		r.reconcile()
-		if got := r.reconcile(); got.ID != 2 || got.Deleted != 1 || r.CountDifferences() != 0 {
-			t.Errorf("got %+v, want that another pass makes up for the interrupted listing", got)
 		}
 	})
 }

@@ -42,19 +42,14 @@ func (p *reconciliation) repairMismatches(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := p.recountDocumentsInTarget(ctx); err != nil {
-		return err
-	}
-	if err := p.recountDocumentsOnPrimary(ctx); err != nil {
-		return err
-	}
+
+	p.guard.isCounted, p.guard.isProbed = false, false
 	if err := p.guardTenants(ctx); err != nil {
 		return err
 	}
+
 	for ids := range slices.Chunk(slices.Sorted(maps.Keys(p.suspects)), write.MaxKeys) {
-		if err := p.runRecheckQuery(ctx, func(ctx context.Context) (int, error) {
-			return len(ids), p.repair(ctx, target.NewDocuments(ids, version))
-		}); err != nil {
+		if err := p.repairChunk(ctx, ids, version); err != nil {
 			return err
 		}
 		for _, id := range ids {
@@ -64,19 +59,27 @@ func (p *reconciliation) repairMismatches(ctx context.Context) error {
 	return nil
 }
 
-// recountDocumentsInTarget updates p.targetCount, from which the delete guard estimates the
-// number of deletes. An old count would include documents deleted since, as by a truncate, and
-// could trip the limit needlessly.
-func (p *reconciliation) recountDocumentsInTarget(ctx context.Context) error {
-	defer p.recordTimeSpentOnTarget(time.Now(), 0)
-	if err := p.cfg.view().Refresh(ctx); err != nil {
-		return err
+// repairChunk repairs some of the suspects. If the delete guard needs a count, it loads them again
+// afterwards, because a count can take longer than a loaded document may wait.
+func (p *reconciliation) repairChunk(ctx context.Context, ids []string, version int64) error {
+	repair := p.repair
+	if p.stored.OnlyMissing {
+		repair = p.restore
 	}
-	count, err := p.cfg.Target.Reader.Count(ctx, p.cfg.Generation)
-	if err == nil {
-		p.targetCount = count
+
+	for {
+		err := p.runRecheckQuery(ctx, func(ctx context.Context) (int, error) {
+			return len(ids), repair(ctx, target.NewDocuments(ids, version))
+		})
+
+		needed, ok := errors.AsType[countNeededError](err)
+		if !ok {
+			return err
+		}
+		if err := needed.count(ctx); err != nil {
+			return err
+		}
 	}
-	return err
 }
 
 // repair loads the documents a second time, and writes those that still differ from the target. A
@@ -137,73 +140,20 @@ func (p *reconciliation) repairChangingDocuments(ctx context.Context, changed []
 	})
 }
 
-// writeWithinDeleteLimit writes repaired documents to the target. If their deletes would
-// exceed the delete guard, it skips the deletes and counts them in progress.Held.
-func (p *reconciliation) writeWithinDeleteLimit(ctx context.Context, docs []target.Document, rejected map[string]error, stored map[string]documentState) error {
-	isDelete := func(d target.Document) bool { return d.Body == nil && rejected[d.ID] == nil }
-	docs = p.withhold(docs, func(d target.Document) bool { return isDelete(d) && p.tenants.isWithheld(&d) })
-
-	var deletes, drops, inserts int64
-	for _, d := range docs {
-		switch {
-		case isDelete(d) && p.isDrop(d.ID):
-			drops++
-		case isDelete(d):
-			deletes++
-		case !stored[d.ID].exists:
-			inserts++
-		}
+// writeRepairs writes loaded documents, and counts them.
+func (p *reconciliation) writeRepairs(ctx context.Context, docs []target.Document, rejected map[string]error) error {
+	err := p.cfg.Writer.WriteLoaded(ctx, docs, rejected)
+	if errors.Is(err, write.ErrSlowTarget) { // docs are not the loader's, so the whole repair is retried
+		return write.ErrSlowTarget
 	}
-	if deletes > 0 && !p.passesDeleteGuard(deletes, inserts) {
-		docs, deletes = p.withhold(docs, func(d target.Document) bool { return isDelete(d) && !p.isDrop(d.ID) }), 0
-	}
-
-	if err := p.cfg.Writer.WriteLoaded(ctx, docs, rejected); err != nil {
-		if errors.Is(err, write.ErrSlowTarget) { // docs are not the loader's, so the whole repair is retried
-			return write.ErrSlowTarget
-		}
+	if err != nil {
 		return err
 	}
+
 	for _, d := range docs {
 		if d.Body != nil && rejected[d.ID] == nil {
 			p.progress.Written++
 		}
 	}
-
-	p.progress.Deleted += deletes
-	p.progress.Dropped += drops
-	p.guard.Deleted += deletes
-	p.targetCount += inserts - deletes - drops
 	return nil
-}
-
-// withhold removes the deletes that a guard blocks from docs, and counts them.
-func (p *reconciliation) withhold(docs []target.Document, isBlocked func(target.Document) bool) []target.Document {
-	return slices.DeleteFunc(docs, func(d target.Document) bool {
-		if !isBlocked(d) {
-			return false
-		}
-
-		p.progress.Held++
-		if len(p.blockedDeletes) < maxSuspects {
-			p.blockedDeletes[d.ID] = true
-		}
-		return true
-	})
-}
-
-// passesDeleteGuard reports whether the deletes stay within the delete guard.
-// Once the table scan is complete, the number of documents without a row is known, and the limit is
-// checked against that total instead of this batch. If the table was emptied by mistake, even the
-// first batch is therefore refused.
-func (p *reconciliation) passesDeleteGuard(deletes, inserts int64) bool {
-	if p.cfg.Leader.CachedState().Ephemeral {
-		return true
-	}
-	if p.tableScanned && p.cfg.Loader.Tenants() != nil {
-		deletes = max(deletes, p.orphansOfTenants())
-	} else if p.tableScanned {
-		return p.guard.AllowsDeleting(max(deletes, p.targetCount-p.progress.Checked), p.progress.Checked)
-	}
-	return p.guard.AllowsDeleting(deletes, p.targetCount+inserts-deletes)
 }

@@ -3,7 +3,6 @@ package compare
 import (
 	"context"
 	"errors"
-	"math"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
@@ -81,27 +80,4 @@ func (s *scan) awaitReplicaCatchUp(ctx context.Context, waits bool) error {
 	}
 	r.reader, r.renewAt = reader, time.Now().Add(write.ReplicaRecheckInterval)
 	return nil
-}
-
-// recountDocumentsOnPrimary counts the query's documents on the primary, if the count from the
-// replica would trip the delete guard. The replica may lack the latest inserts. The limit
-// would mistake the documents of those rows for documents to delete.
-func (p *reconciliation) recountDocumentsOnPrimary(ctx context.Context) error {
-	if !p.tableScanned || !p.replica.used {
-		return nil
-	}
-	var deletes int64
-	for _, one := range p.suspects {
-		if !one.want.exists {
-			deletes++
-		}
-	}
-	if deletes == 0 || p.passesDeleteGuard(deletes, 0) {
-		return nil
-	}
-	count, err := p.countOnPrimary(ctx, math.MaxInt64, func(d documentState) bool { return d.exists })
-	if err == nil {
-		p.progress.Checked, p.replica.used = count, false
-	}
-	return err
 }

@@ -10,36 +10,58 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/cespare/xxhash/v2"
-
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/write"
 	"github.com/kafkasync/kafkasync/source"
 )
 
 // scan compares all documents in a target with the store's query, for 'store verify' or for
-// reconciliation. It first pages through the table, to find missing and stale documents. It then
-// lists the IDs in the target, to find documents without a row. The table and the target therefore
-// need no common sort order. After an error, a scan resumes at its cursor.
+// reconciliation. It first pages through the table, to find the documents that are missing, stale
+// or filtered out. It then lists the IDs in the target, to find documents without a row. The table
+// and the target therefore need no common sort order. After an error, a scan resumes at its
+// position.
 type scan struct {
-	cfg          *Config
-	pacer        func() *pacer // a function, because a pass speeds up when it finds drift
-	work         atomic.Int64  // see record.PassProgress.Work
-	scope        source.TenantScope
-	cursor       string
-	tableScanned bool
-	matchedSums  idChecksums  // of the documents that both the query and the target have
-	targetSums   *idChecksums // of the documents in the target, once they are listed
+	cfg   *Config
+	pacer func() *pacer // a function, because drift or a 'store wait' speeds up a running pass
+	work  atomic.Int64  // see record.PassProgress.Work
+	scope source.TenantScope
+	at    record.ScanPosition
 
 	replica replicaScan
 }
 
+// collector takes the comparisons of one page. The scan's position is still that before the page.
+type collector func(context.Context, map[string]comparison) error
+
+// awaitTurn waits for the pipeline's throttle, and for the end of the scan's pause. A change of the
+// scan's pace ends the pause, which can last minutes.
+func (s *scan) awaitTurn(ctx context.Context) (*pacer, error) {
+	if err := s.cfg.Leader.Await(ctx, func(a *record.Answer) bool { return !a.Throttled }); err != nil {
+		return nil, err
+	}
+
+	for deadline := time.Now().Add(maxPause); ctx.Err() == nil; { // other scans' queries can prolong the pause
+		p := s.pacer()
+		pause := min(p.pause(), time.Until(deadline))
+		if pause < time.Millisecond {
+			return p, nil
+		}
+
+		pausing, cancel := context.WithTimeout(ctx, pause)
+		_ = s.cfg.Leader.Await(pausing, func(*record.Answer) bool { return s.pacer() != p }) // or the pause is over
+		cancel()
+	}
+	return nil, context.Cause(ctx)
+}
+
 // runThrottledQuery runs a database query, throttled to the scan's rate.
 func (s *scan) runThrottledQuery(ctx context.Context, step scanQuery) error {
-	if err := s.cfg.Leader.Await(ctx, func(a *record.Answer) bool { return !a.Throttled }); err != nil {
+	p, err := s.awaitTurn(ctx)
+	if err != nil {
 		return err
 	}
-	took, err := s.pacer().runPaced(ctx, step)
+
+	took, err := p.run(ctx, step)
 	s.work.Add(int64(took))
 	return err
 }
@@ -51,7 +73,7 @@ func (s *scan) runRecheckQuery(ctx context.Context, query scanQuery) error {
 	if !s.pacer().background {
 		return s.runThrottledQuery(ctx, query)
 	}
-	took, err := s.pacer().runWithoutPause(ctx, query)
+	took, err := s.pacer().run(ctx, query)
 	s.work.Add(int64(took))
 	return err
 }
@@ -81,197 +103,190 @@ func (p *pacer) measureRoundTrip(ctx context.Context, cfg *Config, page map[stri
 	}
 }
 
-// idChecksums summarizes a set of IDs in constant memory: each ID is hashed into one of 65,536
-// buckets, and each bucket holds the sum of its hashes.
-//
-// A scan builds one summary of the IDs that it has found in the table, and one of the IDs in the
-// target. Only a bucket whose two sums differ can contain a document without a row, so the scan
-// queries the database again only for the IDs in those buckets. Counting an ID twice, or missing
-// one, is harmless: that only causes the IDs in its bucket to be queried again.
-type idChecksums [1 << 16]uint64
-
-func checksumBucketOf(id string) (bucket uint16, hash uint64) {
-	hash = xxhash.Sum64String(id)
-	return uint16(hash >> 48), hash
-}
-
-func (s *idChecksums) add(id string) {
-	bucket, hash := checksumBucketOf(id)
-	s[bucket] += hash
-}
-
-// tablePage holds the hashes of the query's documents for one page of the table's keys. Only
-// comparison.want is set; readTargetHashes sets comparison.got later.
-type tablePage struct {
-	comparisons map[string]comparison
-	next        string
-	err         error
-}
-
-// pagesAhead is how many pages scanTable prefetches from the database, so that a slow response of
-// the target does not leave the database connection idle.
+// pagesAhead is how many pages a scan prefetches, so that the database and the target work at the
+// same time, and a slow response of one does not leave the other idle.
 const pagesAhead = 32
+
+// forEachPage passes the pages after a cursor to use, in order, while it reads the next ones. The
+// last page has no next cursor.
+func forEachPage[P any](ctx context.Context, cursor string, read func(context.Context, string) (P, string, error), use func(page P, next string) error) error {
+	type result struct {
+		page P
+		next string
+		err  error
+	}
+
+	var reader sync.WaitGroup
+	defer reader.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+
+	results := make(chan result, pagesAhead)
+	reader.Go(func() {
+		for more := true; more; {
+			page, next, err := read(ctx, cursor)
+			cursor, more = next, err == nil && next != ""
+
+			select {
+			case results <- result{page, next, err}:
+			case <-ctx.Done():
+				return
+			}
+		}
+	})
+
+	for {
+		select {
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case r := <-results:
+			if r.err != nil {
+				return r.err
+			}
+			if err := use(r.page, r.next); err != nil || r.next == "" {
+				return err
+			}
+		}
+	}
+}
+
+// refreshTarget lets Reader.DocumentHashes and Reader.Count see all writes so far.
+func (s *scan) refreshTarget(ctx context.Context) error {
+	defer s.recordTimeSpentOnTarget(time.Now(), 0)
+	return s.cfg.view().Refresh(ctx)
+}
+
+// countDocumentsInTarget may scan the whole target.
+func (s *scan) countDocumentsInTarget(ctx context.Context) (int64, error) {
+	if err := s.refreshTarget(ctx); err != nil {
+		return 0, err
+	}
+
+	defer s.recordTimeSpentOnTarget(time.Now(), 0)
+	return s.cfg.Target.Reader.Count(ctx, s.cfg.Generation)
+}
 
 // roundTripSamples is how often a pass measures the target's distance. One sample may have stalled.
 const roundTripSamples = 3
 
-// scanTable passes the comparisons for each page of the table to the callback. It prefetches pages
-// while it reads the current page's hashes from the target.
-func (s *scan) scanTable(ctx context.Context, each func(map[string]comparison) error) error {
-	if s.tableScanned {
+// scanTable collects the comparisons of the table's rows.
+func (s *scan) scanTable(ctx context.Context, collect collector) error {
+	if s.at.Walked {
 		return nil
 	}
-	began := time.Now()
-	err := s.cfg.view().Refresh(ctx) // Reader.DocumentHashes may see only refreshed writes
-	s.recordTimeSpentOnTarget(began, 0)
-	if err != nil {
+	if err := s.refreshTarget(ctx); err != nil {
 		return err
 	}
-	var helpers sync.WaitGroup
-	defer helpers.Wait()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	pages, cursor := make(chan tablePage, pagesAhead), s.cursor
-	helpers.Go(func() { s.loadPages(ctx, cursor, pages) })
-	// Compute the checksums of the target's IDs now, in parallel, if this scan is fast. They reveal
-	// documents without a row (see idChecksums). A throttled scan computes them at its end instead.
-	// Otherwise the rows inserted during its long run would make the checksums differ, which costs
-	// extra queries.
-	if s.pacer().isAtFullSpeed() && s.targetSums == nil {
-		// An error can be ignored: s.targetSums stays nil, so findOrphanedDocuments computes the
-		// checksums later.
-		helpers.Go(func() { s.targetSums, _ = s.computeTargetIDChecksums(ctx) })
-	}
-	for n := 0; !s.tableScanned; n++ {
-		var page tablePage
-		select {
-		case page = <-pages:
-		case <-ctx.Done():
-			return context.Cause(ctx)
+
+	pages := 0
+	return forEachPage(ctx, s.at.Cursor, s.loadPage, func(pairs map[string]comparison, next string) error {
+		if pages++; pages <= roundTripSamples && s.pacer().background {
+			s.pacer().measureRoundTrip(ctx, s.cfg, pairs)
 		}
-		if page.err != nil {
-			return page.err
-		}
-		if p := s.pacer(); p.background && n < roundTripSamples {
-			p.measureRoundTrip(ctx, s.cfg, page.comparisons)
-		}
+
 		began := time.Now()
-		err := s.readTargetHashes(ctx, page.comparisons)
-		s.recordTimeSpentOnTarget(began, len(page.comparisons))
+		err := s.readTargetHashes(ctx, pairs)
+		s.recordTimeSpentOnTarget(began, len(pairs))
 		if err != nil {
 			return err
 		}
-		if err := each(page.comparisons); err != nil {
+
+		if err := collect(ctx, pairs); err != nil {
 			return err
 		}
-		s.cfg.Sample.recordComparisons(page.comparisons)
-		for id, p := range page.comparisons {
-			if p.want.exists && p.got.exists {
-				s.matchedSums.add(id)
-			}
-		}
-		s.cursor, s.tableScanned = page.next, page.next == ""
-	}
-	helpers.Wait()
-	return nil
-}
 
-func (s *scan) loadPages(ctx context.Context, cursor string, pages chan<- tablePage) {
-	for {
-		page := s.loadPage(ctx, cursor)
-		select {
-		case pages <- page:
-		case <-ctx.Done():
-			return
-		}
-		if cursor = page.next; page.err != nil || cursor == "" {
-			return
-		}
-	}
-}
-
-func (s *scan) loadPage(ctx context.Context, cursor string) (page tablePage) {
-	page.err = s.queryPreferringReplica(ctx, func(ctx context.Context, from *write.Loader) (int, error) { return page.load(ctx, from, cursor) })
-	return page
-}
-
-// load reads the page after the cursor, and returns its number of rows.
-func (page *tablePage) load(ctx context.Context, from *write.Loader, cursor string) (rows int, err error) {
-	var keys []string
-	if keys, page.next, err = from.Keys(ctx, cursor, write.MaxKeys); err == nil {
-		page.comparisons, err = loadExpectedHashes(ctx, from, keys)
-	}
-	return len(keys), err
-}
-
-// listTargetIDs passes the IDs of all documents in the target to the callback, page by page.
-func (s *scan) listTargetIDs(ctx context.Context, each func(ids []string) error) error {
-	began := time.Now()
-	return s.cfg.view().ListBelow(ctx, math.MaxInt64, func(ids []string) error {
-		s.recordTimeSpentOnTarget(began, 0)
-		err := each(s.inScope(ids))
-		if err == nil && s.pacer().background {
-			err = s.pacer().awaitTurn(ctx)
-		}
-		began = time.Now()
-		return err
-	})
-}
-
-// computeTargetIDChecksums returns the checksum of the IDs in the target, or nil and an error.
-func (s *scan) computeTargetIDChecksums(ctx context.Context) (*idChecksums, error) {
-	var sums idChecksums
-	err := s.listTargetIDs(ctx, func(ids []string) error {
-		for _, id := range ids {
-			sums.add(id)
-		}
+		s.cfg.Sample.recordComparisons(pairs)
+		s.at.Cursor, s.at.Walked = next, next == ""
 		return nil
 	})
+}
+
+func (s *scan) loadPage(ctx context.Context, cursor string) (pairs map[string]comparison, next string, err error) {
+	err = s.queryPreferringReplica(ctx, func(ctx context.Context, from *write.Loader) (_ int, err error) {
+		pairs, next, err = loadPageFrom(ctx, from, cursor)
+		return len(pairs), err
+	})
+	return pairs, next, err
+}
+
+// loadPageFrom loads the documents of the rows after a cursor. It sets only comparison.want.
+func loadPageFrom(ctx context.Context, from *write.Loader, cursor string) (_ map[string]comparison, next string, _ error) {
+	keys, next, err := from.Keys(ctx, cursor, write.MaxKeys)
 	if err != nil {
+		return nil, "", err
+	}
+
+	pairs, err := loadExpectedHashes(ctx, from, keys)
+	return pairs, next, err
+}
+
+// keyPageSize is how many keys a scan reads at once if it loads few of their documents.
+const keyPageSize = 5 * write.MaxKeys
+
+// readKeys returns the table's keys after a cursor.
+func (s *scan) readKeys(ctx context.Context, cursor string) (keys []string, next string, err error) {
+	err = s.queryPreferringReplica(ctx, func(ctx context.Context, from *write.Loader) (_ int, err error) {
+		keys, next, err = from.Keys(ctx, cursor, keyPageSize)
+		return len(keys), err
+	})
+	return keys, next, err
+}
+
+// listTarget returns the IDs in the target after a cursor, if they are in the scan's scope.
+func (s *scan) listTarget(ctx context.Context, cursor string) (ids []string, next string, err error) {
+	if s.pacer().background {
+		if _, err := s.awaitTurn(ctx); err != nil {
+			return nil, "", err
+		}
+	}
+
+	defer s.recordTimeSpentOnTarget(time.Now(), 0)
+	ids, next, err = s.cfg.Target.Reader.List(ctx, s.cfg.Generation, math.MaxInt64, cursor)
+	return s.inScope(ids), next, err
+}
+
+// findOrphans collects the documents whose rows no longer exist, which a scan of the table cannot
+// find. It only probes the keys, so an orphan must be loaded before it is deleted.
+func (s *scan) findOrphans(ctx context.Context, collect collector) error {
+	return forEachPage(ctx, s.at.Listed, s.listTarget, func(ids []string, next string) error {
+		pairs, err := s.compareOrphans(ctx, ids)
+		if err != nil {
+			return err
+		}
+
+		if err := collect(ctx, pairs); err != nil {
+			return err
+		}
+
+		// After the last page, a retry repeats that page. "" would repeat the whole listing.
+		s.at.Listed = cmp.Or(next, s.at.Listed)
+		return nil
+	})
+}
+
+// compareOrphans returns the comparisons of the documents that have no row.
+func (s *scan) compareOrphans(ctx context.Context, ids []string) (map[string]comparison, error) {
+	if len(ids) == 0 {
+		return nil, nil
+	}
+
+	var orphans []string
+	err := s.queryPreferringReplica(ctx, func(ctx context.Context, from *write.Loader) (_ int, err error) {
+		orphans, err = from.KeysWithoutRow(ctx, ids)
+		return len(ids), err
+	})
+	if err != nil || len(orphans) == 0 {
 		return nil, err
 	}
-	return &sums, nil
-}
 
-// findOrphanedDocuments looks for documents whose rows no longer exist, which a scan of the
-// table cannot find. It uses checksums to narrow down the candidates (see idChecksums). It passes
-// each candidate's hashes, from the query and from the target, to the callback.
-func (s *scan) findOrphanedDocuments(ctx context.Context, each func(map[string]comparison) error) (err error) {
-	if s.targetSums == nil {
-		s.targetSums, err = s.computeTargetIDChecksums(ctx)
+	defer s.recordTimeSpentOnTarget(time.Now(), len(orphans))
+	stored, err := readStates(ctx, s.cfg.view(), orphans)
+
+	pairs := make(map[string]comparison, len(stored))
+	for id, got := range stored {
+		pairs[id] = comparison{got: got}
 	}
-	if err != nil || *s.targetSums == s.matchedSums {
-		return err
-	}
-	return s.listTargetIDs(ctx, func(ids []string) error {
-		ids = slices.DeleteFunc(ids, func(id string) bool {
-			bucket, _ := checksumBucketOf(id)
-			return s.targetSums[bucket] == s.matchedSums[bucket]
-		})
-		if len(ids) == 0 {
-			return nil
-		}
-		var pairs map[string]comparison
-		err := s.queryPreferringReplica(ctx, func(ctx context.Context, from *write.Loader) (_ int, err error) {
-			pairs, err = loadExpectedHashes(ctx, from, ids)
-			return len(ids), err
-		})
-		if err != nil {
-			return err
-		}
-		began := time.Now()
-		stored, err := readStates(ctx, s.cfg.view(), ids)
-		s.recordTimeSpentOnTarget(began, len(ids))
-		if err != nil {
-			return err
-		}
-		for id, got := range stored {
-			if pair, loaded := pairs[id]; loaded {
-				pairs[id] = comparison{want: pair.want, got: got}
-			}
-		}
-		return each(pairs)
-	})
+	return pairs, err
 }
 
 // rechecks is how many times a mismatched document is compared again before it counts as wrong. One

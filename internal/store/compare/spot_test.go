@@ -51,7 +51,7 @@ func (r *fixture) deleteDocuments(n int) {
 }
 
 func TestDraw_SamplesWholeQueryAndLoadsFewDocuments(t *testing.T) {
-	const rows = 3*drawPageSize + 1
+	const rows = 3*keyPageSize + 1
 	withFixture(t, rows, func(t *testing.T, r *fixture) {
 		r.SetRows(0, rows/2, "hidden")
 		r.deleteDocuments(rows) // the sample must not depend on the target
@@ -67,7 +67,7 @@ func TestDraw_SamplesWholeQueryAndLoadsFewDocuments(t *testing.T) {
 		}
 
 		// Until the query has returned documents, the draw has to load every key.
-		if most := drawPageSize + 2*1000; r.Loads > most {
+		if most := keyPageSize + 2*1000; r.Loads > most {
 			t.Errorf("got %d loads, want at most %d", r.Loads, most)
 		}
 	})

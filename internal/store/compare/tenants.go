@@ -87,7 +87,7 @@ func (p *reconciliation) countDocumentsOfTenants(ctx context.Context) error {
 	}
 
 	had := map[string]int64{}
-	err := p.listTargetIDs(ctx, func(ids []string) error {
+	err := forEachPage(ctx, "", p.listTarget, func(ids []string, _ string) error {
 		for _, id := range ids {
 			had[tenant.Of(id)]++
 		}

@@ -29,14 +29,17 @@ const (
 type verification struct {
 	scan
 
-	checked     *atomic.Int64
-	result      record.Verification
-	targetCount int64 // documents in the target after the table scan
-	withheld    bool  // the delete guard has blocked a delete
-	suspects    map[string]comparison
-	// orphans is the set of documents found to have no row. Reader.List may return an ID twice, and
-	// such a document must be counted only once.
-	orphans map[string]bool
+	request  record.Verification
+	progress record.VerificationProgress
+	savedAt  time.Time
+	checked  *atomic.Int64
+
+	suspects map[string]comparison
+	// extra is the set of documents that the query does not return. Reader.List may return an ID
+	// twice, and such a document must be counted only once. It has at most maxSuspects entries.
+	extra map[string]bool
+	// deletes are the extra documents that await the delete guard: see guardDeletes.
+	deletes []string
 }
 
 // errScanSuperseded ends a running comparison of the target with the query, because a newer one was
@@ -62,52 +65,73 @@ func (t *Verifier) RunDue(ctx context.Context, answer *record.Answer, known *rec
 	if known != answer.Record.Served || t.cfg.Target.Reader == nil || !answer.Record.Verification.IsRunning() {
 		return nil
 	}
-	// Create a verifier only for a new request. A retry after an error reuses the existing
-	// verifier, which continues where it stopped. Otherwise a large table might never be verified
-	// completely.
-	if wanted := answer.Record.Verification; t.latest == nil || t.latest.result.ID != wanted.ID {
-		t.latest = &verification{checked: &t.checked, result: *wanted, suspects: map[string]comparison{}, orphans: map[string]bool{}}
-		p := newScanPacer(1)
-		if wanted.Automatic {
-			p = newScanPacer(pace.ScanShare)
-		}
-		t.latest.cfg, t.latest.pacer = t.cfg, func() *pacer { return p }
-		t.latest.replica.mayWait = t.latest.shouldWaitForReplica
-		t.checked.Store(0)
+
+	// A retry after an error continues where it stopped, and loses no work.
+	if wanted := answer.Record.Verification; t.latest == nil || t.latest.request.ID != wanted.ID {
+		t.latest = t.newVerification(wanted, known.Verifying)
 	}
+
 	v := t.latest
-	if !v.result.Automatic && t.cfg.Target.Marker != nil { // compare the servers that applications reach now
+	if !v.request.Automatic && t.cfg.Target.Marker != nil { // compare the servers that applications reach now
 		t.cfg.Loader.Reconnect()
 		t.cfg.Target.Marker.Reconnect()
 	}
+
 	switch err := runScan(ctx, v.cfg.Leader, v.run, v.isAbortedOrReassigned); {
 	case errors.Is(err, errScanSuperseded):
 		return nil
 	case err != nil:
 		return fmt.Errorf("verifying the store's documents: %w", err)
 	}
-	r := &v.result
+
+	r := v.request
+	r.Counts = v.progress.Counts
 	t.cfg.Logger.InfoContext(ctx, "the store was verified", "checked", r.Checked, "missing", r.Missing, "different", r.Different, "extra", r.Extra, "repaired", r.Repaired)
-	event := record.Event{Generation: t.cfg.Generation, Verified: r}
-	if v.withheld { // reconciliation reports blocked deletes, and drops them if the rows return
+
+	event := record.Event{Generation: t.cfg.Generation, Verified: &r}
+	if v.progress.Withheld { // reconciliation reports blocked deletes, and drops them if the rows return
 		event.RequestPass = "the weekly verification has found documents that the query does not return"
 	}
 	return t.cfg.Leader.Send(ctx, event)
 }
 
-// run finds the missing and different documents by scanning the table, and the extra documents by
-// listing the target.
-func (v *verification) run(ctx context.Context) (err error) {
-	if err := v.scanTable(ctx, func(pairs map[string]comparison) error { return v.collectMismatches(ctx, pairs, true) }); err != nil {
+// newVerification takes up a verification in this process. saved may be nil, or an earlier one's.
+func (t *Verifier) newVerification(request *record.Verification, saved *record.VerificationProgress) *verification {
+	v := &verification{
+		request:  *request,
+		progress: record.VerificationProgress{ID: request.ID},
+		savedAt:  time.Now(),
+		checked:  &t.checked,
+		suspects: map[string]comparison{},
+		extra:    map[string]bool{},
+	}
+	if saved != nil && saved.ID == request.ID {
+		v.progress = *saved
+	}
+	t.checked.Store(v.progress.Checked)
+
+	p := newScanPacer(1)
+	if request.Automatic {
+		p = newScanPacer(pace.ScanShare)
+	}
+
+	v.cfg = t.cfg
+	v.at = v.progress.ScanPosition
+	v.pacer = func() *pacer { return p }
+	v.replica.mayWait = v.shouldWaitForReplica
+	return v
+}
+
+// run compares the documents of the table's rows, and then looks for those without a row.
+func (v *verification) run(ctx context.Context) error {
+	if err := v.scanTable(ctx, v.collectMismatches); err != nil {
 		return err
 	}
 	if err := v.confirmMismatches(ctx); err != nil {
 		return err
 	}
-	if v.targetCount, err = v.cfg.Target.Reader.Count(ctx, v.cfg.Generation); err != nil {
-		return err
-	}
-	if err := v.findOrphanedDocuments(ctx, func(pairs map[string]comparison) error { return v.collectMismatches(ctx, pairs, false) }); err != nil {
+
+	if err := v.findOrphans(ctx, v.collectMismatches); err != nil {
 		return err
 	}
 	return v.confirmMismatches(ctx)
@@ -117,37 +141,57 @@ func (v *verification) run(ctx context.Context) (err error) {
 // one, or has put another process in charge.
 func (v *verification) isAbortedOrReassigned() bool {
 	a := v.cfg.Leader.CachedState()
-	return !a.InCharge || !a.Record.Verification.IsRunning() || a.Record.Verification.ID != v.result.ID
+	return !a.InCharge || !a.Record.Verification.IsRunning() || a.Record.Verification.ID != v.request.ID
 }
 
 // shouldWaitForReplica reports whether to wait while the read replica is down or lags, instead of
 // reading the primary. Only the weekly automatic run waits, because no user is waiting for its
 // result.
 func (v *verification) shouldWaitForReplica() bool {
-	return v.result.Automatic && !v.isAbortedOrReassigned()
+	return v.request.Automatic && !v.isAbortedOrReassigned()
 }
 
-// collectMismatches collects the documents of a page that seem to differ. The page's IDs come from
-// the table or the target.
-func (v *verification) collectMismatches(ctx context.Context, pairs map[string]comparison, fromTable bool) error {
+// collectMismatches collects the documents of a page that seem to differ. It saves the position only
+// once everything before that position is confirmed.
+func (v *verification) collectMismatches(ctx context.Context, pairs map[string]comparison) error {
 	if v.isAbortedOrReassigned() {
 		return errScanSuperseded
 	}
-	if len(v.suspects) >= maxSuspects {
+
+	saveIsDue := time.Since(v.savedAt) >= saveInterval
+	if saveIsDue || len(v.suspects) >= maxSuspects {
 		if err := v.confirmMismatches(ctx); err != nil {
 			return err
 		}
 	}
-	for id, p := range pairs {
-		if fromTable && p.want.exists {
-			v.result.Checked++
+	if saveIsDue {
+		if err := v.saveProgress(ctx); err != nil {
+			return err
 		}
-		if p.want != p.got && p.want.exists == fromTable && !v.orphans[id] {
+	}
+
+	for id, p := range pairs {
+		if p.want.exists {
+			v.progress.Checked++
+		}
+		if p.want != p.got && !v.extra[id] {
 			v.suspects[id] = p
 		}
 	}
-	v.checked.Store(v.result.Checked)
+	v.checked.Store(v.progress.Checked)
 	return nil
+}
+
+func (v *verification) saveProgress(ctx context.Context) error {
+	progress := v.progress
+	progress.ScanPosition = v.at
+	progress.Withheld = progress.Withheld || len(v.deletes) > 0 // a restart forgets them
+
+	err := v.cfg.Leader.Send(ctx, record.Event{Generation: v.cfg.Generation, Verifying: &progress})
+	if err == nil {
+		v.savedAt = time.Now()
+	}
+	return err
 }
 
 // confirmMismatches rechecks the documents that seemed to differ, counts those that are wrong, and
@@ -156,40 +200,96 @@ func (v *verification) confirmMismatches(ctx context.Context) error {
 	if err := v.recheckMismatches(ctx, v.suspects, v.awaitAllChangesApplied); err != nil {
 		return err
 	}
-	ids, r := slices.Sorted(maps.Keys(v.suspects)), &v.result
-	for _, id := range ids {
-		switch p := v.suspects[id]; {
-		case !p.got.exists:
-			r.Missing++
-		case p.want.exists:
-			r.Different++
-		default:
-			r.Extra++
-			if len(v.orphans) < maxSuspects {
-				v.orphans[id] = true
-			}
+
+	var repairs []string
+	for _, id := range slices.Sorted(maps.Keys(v.suspects)) {
+		v.count(id, v.suspects[id])
+		if v.request.Automatic && !v.suspects[id].want.exists {
+			v.deletes = append(v.deletes, id)
+		} else {
+			repairs = append(repairs, id)
 		}
-		if len(r.Examples) < maxExamples {
-			r.Examples = append(r.Examples, record.Truncate(id, record.MaxReasonBytes))
-		}
-	}
-	// The delete guard needs the total number of documents without a row. Estimate it as the
-	// target's count minus the query's count. That misses rows deleted after the table scan, so use
-	// at least r.Extra, the number confirmed so far.
-	extra, guard := max(r.Extra, v.targetCount-r.Checked), v.cfg.state().Passes.CurrentDeleteGuard(time.Now(), v.targetCount)
-	allowed := v.cfg.Loader.Tenants() == nil && guard.AllowsDeleting(extra, v.targetCount-extra) // only a pass guards each tenant
-	if v.withheld = r.Automatic && r.Extra > 0 && !allowed; v.withheld {
-		ids = slices.DeleteFunc(ids, func(id string) bool { return !v.suspects[id].want.exists })
 	}
 	clear(v.suspects)
-	if !r.Repair || len(ids) == 0 {
+
+	if !v.request.Repair {
 		return nil
 	}
-	return v.repair(ctx, ids)
+	if err := v.repair(ctx, repairs); err != nil {
+		return err
+	}
+	return v.guardDeletes(ctx)
+}
+
+// count adds a wrong document to the result.
+func (v *verification) count(id string, wrong comparison) {
+	r := &v.progress.Counts
+	switch {
+	case !wrong.got.exists:
+		r.Missing++
+	case wrong.want.exists:
+		r.Different++
+	default:
+		r.Extra++
+		if len(v.extra) < maxSuspects {
+			v.extra[id] = true
+		}
+	}
+
+	if len(r.Examples) < maxExamples {
+		r.Examples = append(r.Examples, record.Truncate(id, record.MaxReasonBytes))
+	}
+}
+
+// guardDeletes deletes the extra documents that the weekly verification has found, or leaves them
+// to a pass. The delete guard needs their total, which is known only after the table scan.
+func (v *verification) guardDeletes(ctx context.Context) error {
+	if len(v.deletes) == 0 || !v.at.Walked && len(v.deletes) <= maxSuspects {
+		return nil
+	}
+
+	allowed, err := v.passesDeleteGuard(ctx)
+	if err != nil {
+		return err
+	}
+
+	deletes := v.deletes
+	v.deletes = nil
+	if !allowed {
+		v.progress.Withheld = true
+		return nil
+	}
+	return v.repair(ctx, deletes)
+}
+
+func (v *verification) passesDeleteGuard(ctx context.Context) (_ bool, err error) {
+	if !v.at.Walked || v.cfg.Loader.Tenants() != nil { // only a pass guards each tenant
+		return false, nil
+	}
+
+	r := &v.progress
+	if r.Documents == 0 {
+		if r.Documents, err = v.countDocumentsInTarget(ctx); err != nil {
+			return false, err
+		}
+	}
+
+	if halved, err := v.seemsHalved(ctx); err != nil || halved && r.Documents >= record.MinDocsForDeleteGuard {
+		return false, err
+	}
+
+	// The difference of the counts misses the rows that were deleted after the table scan.
+	extra := max(r.Extra, r.Documents-r.Checked)
+	guard := v.cfg.state().Passes.CurrentDeleteGuard(time.Now(), r.Documents)
+	return guard.AllowsDeleting(extra, r.Documents-extra), nil
 }
 
 // repair rewrites documents, and counts those that are correct afterwards.
 func (v *verification) repair(ctx context.Context, ids []string) error {
+	if len(ids) == 0 {
+		return nil
+	}
+
 	version, err := v.cfg.Backlog.ReserveVersion(ctx)
 	if err != nil {
 		return err
@@ -200,7 +300,7 @@ func (v *verification) repair(ctx context.Context, ids []string) error {
 	now, err := v.compareQueryWithTarget(ctx, ids)
 	for _, p := range now {
 		if p.want == p.got {
-			v.result.Repaired++
+			v.progress.Repaired++
 		}
 	}
 	return err
@@ -240,44 +340,4 @@ func (v *verification) pollLeaderUntil(ctx context.Context, wanted func(*record.
 		}
 	}
 	return nil, context.Cause(ctx)
-}
-
-// audit finds out whether a pass has removed the differences that a verification left. The end of
-// the pass does not prove that: it may skip what other programs wrote, or withhold deletes.
-type audit struct {
-	verification int                   // the ID; 0 if there is none, or a difference remains
-	mismatches   map[string]comparison // since the pass last saved its progress
-}
-
-// newAudit audits only a pass of which this process sees every document.
-func newAudit(v *record.Verification, pass *record.ReconciliationRun) audit {
-	if v.Unrepaired() <= 0 || pass.Cursor != "" || pass.Only != nil {
-		return audit{}
-	}
-	return audit{v.ID, map[string]comparison{}}
-}
-
-// add records a mismatch, and whether the pass tries to repair it.
-func (a *audit) add(id string, one comparison, repairs bool) {
-	if !repairs || len(a.mismatches) >= maxSuspects { // the next pass tries again
-		*a = audit{}
-	} else if a.verification != 0 {
-		a.mismatches[id] = one
-	}
-}
-
-// checkRepairs ends the audit if a mismatched document still differs. If both its row and the
-// document have changed meanwhile, it is merely busy.
-func (a *audit) checkRepairs(ctx context.Context, s *scan) error {
-	now, err := s.compareAgain(ctx, a.mismatches)
-	if err != nil {
-		return err
-	}
-	for id, one := range now {
-		if one.want != one.got && (one.got == a.mismatches[id].got || one.want == a.mismatches[id].want) {
-			a.verification = 0
-		}
-	}
-	clear(a.mismatches)
-	return nil
 }

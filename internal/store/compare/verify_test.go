@@ -50,7 +50,7 @@ func TestVerification_IsThrottledOnlyIfAutomatic(t *testing.T) {
 	withFixture(t, 3*write.MaxKeys, func(t *testing.T, r *fixture) {
 		r.Loading = time.Second
 		took := func() time.Duration { return r.Record.Verification.Ended.Sub(r.Record.Verification.Began) }
-		if r.verifyWeekly(); took() != 41*time.Second {
+		if r.verifyWeekly(); took() != time.Minute {
 			t.Errorf("got %s for three weekly pages of 1s, want one page every 20s", took())
 		}
 		if r.verify(false); took() != 3*time.Second {

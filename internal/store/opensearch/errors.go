@@ -227,7 +227,7 @@ func (c *client) suggestFix(f *engineError) string {
 		return "correct the store's credentials (username and password, or api_key) in the config file"
 	case f.status == http.StatusForbidden:
 		return fmt.Sprintf("grant the user all privileges on the indexes %s and %s* and on their aliases; on OpenSearch, "+
-			"also grant the cluster permissions cluster_composite_ops and indices:data/read/scroll/clear", c.cfg.Index, c.cfg.indexPrefix())
+			"also grant the cluster permission cluster_composite_ops", c.cfg.Index, c.cfg.indexPrefix())
 	case f.status == http.StatusServiceUnavailable:
 		return "wait if a node of the search engine is restarting; otherwise see GET /_cluster/allocation/explain"
 	case f.status == http.StatusGatewayTimeout:

@@ -265,7 +265,7 @@ func (x *Index) CheckAndRaiseDataLossCounter(ctx context.Context, generation str
 func (x *Index) TryWrite(ctx context.Context, doc target.Document) (err error) {
 	if u, err := url.Parse(x.client.cfg.URL); err == nil && strings.Contains(strings.ToLower(u.Hostname()), ".aoss.amazonaws.") {
 		return &kafkasync.Fault{
-			Class: kafkasync.Wait, What: u.Hostname() + " is Amazon OpenSearch Serverless, which has neither the scroll nor the refresh API",
+			Class: kafkasync.Wait, What: u.Hostname() + " is Amazon OpenSearch Serverless, which has no refresh API",
 			Risk: "kafkasync could neither apply a TRUNCATE nor verify the store", Fix: "use an Amazon OpenSearch Service domain instead",
 		}
 	}

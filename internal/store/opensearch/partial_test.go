@@ -19,7 +19,7 @@ func TestReads_RejectPartialResults(t *testing.T) {
 		x := newScriptedIndex(t, anyURL, func(context.Context, string) (int, string) { return http.StatusOK, answer })
 		x.docValues.Store("1", true)
 		_, count := x.Count(t.Context(), "1")
-		_, _, list := x.List(t.Context(), "1", 5, "scroll")
+		_, _, list := x.List(t.Context(), "1", 5, "0+1000/5000")
 		_, hashes := x.DocumentHashes(t.Context(), "1", []string{"7"})
 		for read, err := range map[string]error{"Count": count, "List": list, "Hashes": hashes} {
 			if !errorMatches(err, "partial result") {

@@ -11,19 +11,9 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/store/target"
-)
-
-const (
-	// scrollPageSize is how many IDs List returns at once.
-	scrollPageSize = 1000
-	// scrollKeepAlive is how long the engine keeps a scroll open between two calls.
-	scrollKeepAlive = "10m"
-	// clearTimeout bounds the clearing of a scroll, which also runs while the process shuts down.
-	clearTimeout = 2 * time.Second
 )
 
 // Refresh implements target.Refresher.
@@ -31,9 +21,8 @@ func (x *Index) Refresh(ctx context.Context, generation string) error {
 	return x.client.send(ctx, http.MethodPost, indexPath(x.indexName(generation), "/_refresh"), nil, nil)
 }
 
-// searchResult is the response to a search, a scroll or a count.
+// searchResult is the response to a search or a count.
 type searchResult struct {
-	Scroll   string                                  `json:"_scroll_id"`
 	TimedOut bool                                    `json:"timed_out"`
 	Shards   struct{ Total, Successful, Failed int } `json:"_shards"`
 	Count    int64                                   `json:"count"`
@@ -80,8 +69,9 @@ func (x *Index) search(ctx context.Context, generation, path string, body any, r
 }
 
 type hit struct {
-	ID      string `json:"_id"`
-	Version int64  `json:"_version"`
+	ID      string   `json:"_id"`
+	Version int64    `json:"_version"`
+	Sort    [1]int64 `json:"sort"`
 	Fields  struct {
 		V [1]int64  `json:"kafkasync.v"`
 		H [1]string `json:"kafkasync.h"`
@@ -90,55 +80,6 @@ type hit struct {
 
 func (h *hit) versionAndHash() target.Stored {
 	return parseVersionAndHash(h.Version, h.Fields.V[0], h.Fields.H[0])
-}
-
-// List implements target.Reader. It uses a scroll, the only way to page through a whole index that
-// both engines support.
-func (x *Index) List(ctx context.Context, generation string, belowVersion int64, pageToken string) (ids []string, next string, err error) {
-	result := searchResult{Scroll: pageToken}
-	if pageToken == "" {
-		err = x.openScroll(ctx, generation, belowVersion, &result)
-	} else {
-		err = x.client.send(ctx, http.MethodPost, "/_search/scroll", map[string]string{"scroll": scrollKeepAlive, "scroll_id": pageToken}, &result)
-		// A partial result would be mistaken for the last page.
-		err = cmp.Or(err, result.requireComplete(x.indexName(generation)))
-	}
-	if err != nil {
-		x.CloseListCursor(ctx, result.Scroll)
-		return nil, "", err
-	}
-	for i := range result.Hits.Hits {
-		ids = append(ids, result.Hits.Hits[i].ID)
-	}
-	if len(ids) == scrollPageSize {
-		return ids, result.Scroll, nil
-	}
-	x.CloseListCursor(ctx, result.Scroll)
-	return ids, "", nil
-}
-
-// openScroll starts a scroll over the documents whose version is missing or lower than
-// belowVersion, and stores the first page in result.
-func (x *Index) openScroll(ctx context.Context, generation string, belowVersion int64, result *searchResult) error {
-	if err := x.Refresh(ctx, generation); err != nil {
-		return err
-	}
-	body := fmt.Appendf(nil, `{"size":%d,"_source":false,"sort":["_doc"],"query":{"bool":{"must_not":{"range":{"kafkasync.v":{"gte":%d}}}}}}`,
-		scrollPageSize, belowVersion)
-	return x.search(ctx, generation, "/_search?allow_partial_search_results=false&scroll="+scrollKeepAlive, body, result)
-}
-
-// CloseListCursor implements target.ListCursorCloser. It clears the scroll that List has opened.
-// Scrolls must not be left to expire, because an engine node allows only 500 open scrolls for all
-// its clients.
-func (x *Index) CloseListCursor(ctx context.Context, next string) {
-	if next == "" {
-		return
-	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), clearTimeout)
-	defer cancel()
-	// If this fails, the scroll expires after scrollKeepAlive.
-	_ = x.client.send(ctx, http.MethodDelete, "/_search/scroll", map[string]string{"scroll_id": next}, nil)
 }
 
 // DocumentHashes implements target.Reader. It reads doc values, which is much cheaper than reading
@@ -278,6 +219,34 @@ func (x *Index) Count(ctx context.Context, generation string) (int64, error) {
 	var result searchResult
 	err := x.search(ctx, generation, "/_count?filter_path=count,_shards", nil, &result)
 	return result.Count, err
+}
+
+// CountWrites implements target.WriteCounter. Each write takes a sequence number in its shard.
+func (x *Index) CountWrites(ctx context.Context, generation string) (writes int64, _ error) {
+	var stats struct {
+		Indices map[string]struct {
+			Shards map[string][]struct {
+				SeqNo struct {
+					Max int64 `json:"max_seq_no"`
+				} `json:"seq_no"`
+			}
+		}
+	}
+
+	index := x.indexName(generation)
+	err := x.client.send(ctx, http.MethodGet, indexPath(index, "/_stats/store?level=shards&filter_path=**.max_seq_no"), nil, &stats)
+	if isRefusal(err) { // as by Elastic Serverless
+		return -1, nil
+	}
+
+	for _, copies := range stats.Indices[index].Shards {
+		highest := int64(-1)
+		for _, c := range copies {
+			highest = max(highest, c.SeqNo.Max)
+		}
+		writes += highest + 1
+	}
+	return writes, err
 }
 
 // CountOf implements target.SampleCounter.

@@ -1,12 +1,13 @@
 package opensearch
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -198,9 +199,9 @@ func TestCreate_SuggestsFixForPermissionAndDataStreamErrors(t *testing.T) {
 		status int
 		reason string
 	}{
-		"cluster_composite_ops and indices:data/read/scroll/clear": {http.StatusForbidden, "no permissions for [indices:data/write/bulk]"},
-		"remove cluster.blocks.create_index":                       {http.StatusForbidden, "blocked by: [FORBIDDEN/10/cluster create-index blocked (api)];"},
-		"change the store's index setting":                         {http.StatusBadRequest, "it matches with template [logs] that creates data streams only"},
+		"cluster permission cluster_composite_ops": {http.StatusForbidden, "no permissions for [indices:data/write/bulk]"},
+		"remove cluster.blocks.create_index":       {http.StatusForbidden, "blocked by: [FORBIDDEN/10/cluster create-index blocked (api)];"},
+		"change the store's index setting":         {http.StatusBadRequest, "it matches with template [logs] that creates data streams only"},
 	} {
 		err := newScriptedIndex(t, anyURL, func(context.Context, string) (int, string) {
 			return c.status, `{"error":{"reason":"` + c.reason + `"}}`
@@ -214,28 +215,37 @@ func TestCreate_SuggestsFixForPermissionAndDataStreamErrors(t *testing.T) {
 	}
 }
 
-func TestListIDs_PrefersPrimaryShardsAndClearsScroll(t *testing.T) {
-	page := `{"_scroll_id":"s","hits":{"hits":[` + string(bytes.Repeat([]byte(`{"_id":"1"},`), scrollPageSize-1)) + `{"_id":"1"}]}}`
-	for _, failing := range []string{"/_bulk", "POST /_search/scroll"} {
-		for _, elasticsearch := range []bool{false, true} {
-			open, primary := 0, false
-			err := newScriptedIndex(t, anyURL, func(_ context.Context, request string) (int, string) {
-				switch onPrimary := strings.Contains(request, "preference=_primary"); {
-				case strings.Contains(request, failing):
-					return http.StatusServiceUnavailable, ""
-				case onPrimary && elasticsearch:
-					return http.StatusBadRequest, `{"error":{"reason":"no Preference for [_primary]"}}`
-				case strings.HasPrefix(request, "POST /p-1/_search"):
-					open, primary = open+1, onPrimary
-					return http.StatusOK, page
-				case request == `DELETE /_search/scroll {"scroll_id":"s"}`:
-					open--
-				}
-				return http.StatusOK, `{"errors":false}`
-			}).DeleteBelowVersion(t.Context(), "1", 5)
-			if !errorMatches(err, "503") || open != 0 || primary == elasticsearch {
-				t.Errorf("%s fails, Elasticsearch %t: got %v, %d open scrolls, primaries %t", failing, elasticsearch, err, open, primary)
-			}
+func TestList_SortsOnlyAboutTwoPagesOfNumbersAtOnce(t *testing.T) {
+	const documents = 50 * listPageSize
+	numbers := regexp.MustCompile(`"_seq_no":"(asc|desc)".*"_seq_no":{"gte":(\d+),"lte":(\d+)}`)
+
+	sorted := 0
+	x := newScriptedIndex(t, anyURL, func(_ context.Context, request string) (int, string) {
+		search := numbers.FindStringSubmatch(request)
+		if search == nil {
+			return http.StatusOK, `{}`
 		}
+		if search[1] == "desc" {
+			return http.StatusOK, fmt.Sprintf(`{"hits":{"hits":[{"_id":"x","sort":[%d]}]}}`, documents-1)
+		}
+
+		from, _ := strconv.Atoi(search[2])
+		to, _ := strconv.Atoi(search[3])
+		sorted += to - from + 1
+
+		var hits []string
+		for n := from; n <= min(to, from+listPageSize-1); n++ {
+			hits = append(hits, fmt.Sprintf(`{"_id":"%d","sort":[%[1]d]}`, n))
+		}
+		return http.StatusOK, `{"hits":{"hits":[` + strings.Join(hits, ",") + `]}}`
+	})
+
+	listed := 0
+	err := target.NewView(x, "1").ListBelow(t.Context(), 5, func(ids []string) error {
+		listed += len(ids)
+		return nil
+	})
+	if err != nil || listed != documents || sorted > 3*documents {
+		t.Errorf("got %v, %d IDs and %d sorted documents, want %d IDs, each sorted at most three times", err, listed, sorted, documents)
 	}
 }

@@ -21,8 +21,9 @@ const (
 	listBlocks = 16
 	// summaryBlocks is the size of the largest table that allRowsReach scans: 1 GB.
 	summaryBlocks = 1 << 17
-	// countTimeout is the timeout of Count, which scans the whole table.
-	countTimeout = 5 * time.Minute
+	// countTimeout is the timeout of Count, which scans the whole table. No pass starts without a
+	// count, so it suffices for 100 GB on a disk that reads 60 MB/s.
+	countTimeout = 30 * time.Minute
 )
 
 // storedRow is what the table and the versions table hold for one ID.

@@ -13,7 +13,7 @@ type CleanStop struct {
 	// pipeline runs again, which raises the epoch. The epoch is needed because an older release
 	// would run the pipeline without clearing the CleanStop.
 	Epoch uint64 `json:"epoch"`
-	// Delayed is set if the broker still held unsent delay messages at the shutdown. They are
+	// Delayed is set if the broker still held unsent delay messages that the store needs. They are
 	// lost with the broker, so the store must be reconciled with its query after the restart.
 	Delayed bool `json:"delayed,omitempty"`
 }

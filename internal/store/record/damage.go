@@ -1,10 +1,6 @@
 package record
 
-import (
-	"time"
-
-	"github.com/kafkasync/kafkasync/source"
-)
+import "time"
 
 // WhyDamage is the reason for the pass that repairs damage.
 const WhyDamage = "spot checks have found missing documents"
@@ -88,9 +84,12 @@ func (d *Damage) settledAt() time.Time {
 	return d.Found
 }
 
-// hasRepairedSince reports whether the last pass began at the given time or later, and has restored
-// all that was missing. A background pass may leave the deletes of other programs alone.
+// hasRepairedSince reports whether a pass that began at the given time or later has restored all
+// that was missing. A background pass may leave the deletes of other programs alone.
 func (p *ReconciliationState) hasRepairedSince(at time.Time) bool {
+	if p.Partial != nil && p.Partial.OnlyMissing && !p.Partial.Began.Before(at) {
+		return true
+	}
 	return p.Last != nil && !p.Last.IsRoutineDriftCheck() && !p.Last.Began.Before(at)
 }
 
@@ -125,7 +124,7 @@ func (r *Record) RepairDamage(now time.Time, ephemeral bool) {
 	case gen.Passes.hasRepairedSince(d.settledAt()):
 		d.Since, d.Worst, d.Growing = time.Time{}, Finding{}, false
 	case gen.Passes.ReasonForRequestedRun() == "" && !now.Before(gen.NextRepairTime()):
-		gen.RequestReconciliation(WhyDamage, source.Commit{})
+		gen.RequestMissingDocuments()
 		if !gen.Passes.hasRepairedSince(d.Found) {
 			d.Repairs, d.Requested = d.Repairs+1, now
 		}

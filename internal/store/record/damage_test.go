@@ -4,6 +4,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/kafkasync/kafkasync/source"
 )
 
 // repairsAfter plays findings at the given seconds, with passes that take no time. It returns the
@@ -47,6 +49,38 @@ func TestDamage_EndsWithPassAfterDeletionHasStopped(t *testing.T) {
 		got, openUntil := repairsAfter(test.findings, test.ephemeral)
 		if !slices.Equal(got, test.want) || openUntil != slices.Max(test.want) {
 			t.Errorf("%s: got passes at %v s and damage until %d s, want passes at %v s, and damage until the last", name, got, openUntil, test.want)
+		}
+	}
+}
+
+func TestDamage_RepairNeverStandsForWholePass(t *testing.T) {
+	whole := func(r *Record) { r.Served.RequestReconciliation("a view has changed", source.Commit{}) }
+	missing := func(r *Record) { r.Served.RequestMissingDocuments() }
+	start := func(r *Record) { r.Served.Passes.Apply(&ReconciliationEvent{ID: 1}, time.Now()) }
+	abort := func(r *Record) { r.Served.Passes.AbortCurrentRun() }
+
+	for name, test := range map[string]struct {
+		steps     []func(*Record)
+		wantWhole bool
+	}{
+		"only damage":        {[]func(*Record){missing, missing}, false},
+		"an aborted repair":  {[]func(*Record){missing, start, abort}, false},
+		"a later change":     {[]func(*Record){missing, whole}, true},
+		"an earlier change":  {[]func(*Record){whole, missing}, true},
+		"an aborted pass":    {[]func(*Record){whole, start, missing, abort}, true},
+		"a volatile query":   {[]func(*Record){missing, func(r *Record) { r.Served.Passes.Regular = "now()" }}, true},
+		"an earlier release": {[]func(*Record){missing, (*Record).RequireWholePasses}, true},
+	} {
+		r := &Record{Served: &Generation{Stage: Sent}}
+		for _, step := range append(test.steps, start) {
+			step(r)
+		}
+
+		p := &r.Served.Passes
+		onlyMissing := p.Current.OnlyMissing
+		p.Apply(&ReconciliationEvent{ID: 1, Progress: &PassProgress{}, Ended: true}, time.Now())
+		if onlyMissing == test.wantWhole || (p.Last != nil) != test.wantWhole {
+			t.Errorf("%s: got only the missing documents: %t, and the last whole pass %+v, want a whole pass: %t", name, onlyMissing, p.Last, test.wantWhole)
 		}
 	}
 }

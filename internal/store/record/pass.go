@@ -1,7 +1,6 @@
 package record
 
 import (
-	"cmp"
 	"time"
 
 	"github.com/kafkasync/kafkasync/source"
@@ -24,7 +23,8 @@ type ReconciliationState struct {
 
 	Current *ReconciliationRun `json:"current,omitempty"` // nil between passes
 	Last    *ReconciliationRun `json:"last,omitempty"`    // the last complete pass
-	// Partial is the last pass over only some tenants, which says nothing about the others.
+	// Partial is the last pass over only some tenants, or only the missing documents. It says
+	// nothing about the others.
 	Partial *ReconciliationRun `json:"partial,omitempty"`
 	// Rewritten is the start time of the last completed reconciliation that rewrote
 	// nondeterministic documents, such as those that contain now(). See ReconciliationRun.Rewrite.
@@ -40,6 +40,10 @@ type Request struct {
 	Pos       string    `json:"pos,omitempty"`
 	Xid       uint32    `json:"xid,omitempty"`
 	Committed time.Time `json:"committed,omitzero"`
+
+	// OnlyMissing is set if the pass need only write the documents that the target lacks. Earlier
+	// releases ignore it, and compare all documents.
+	OnlyMissing bool `json:"only_missing,omitempty"`
 
 	source.TenantScope
 }
@@ -69,10 +73,17 @@ type ReconciliationRun struct {
 	PassProgress
 }
 
+// ScanPosition is where a pass or a verification resumes. Both scan the table, and then list the
+// target.
+type ScanPosition struct {
+	Cursor string `json:"cursor,omitempty"` // see source.Documents.Keys
+	Walked bool   `json:"walked,omitempty"` // the scan has reached the end of the table
+	Listed string `json:"listed,omitempty"` // see target.Reader.List
+}
+
 // PassProgress is the progress of a reconciliation, as reported by the store process that runs it.
 type PassProgress struct {
-	Cursor string `json:"cursor,omitempty"` // where the scan resumes: see source.Documents.Keys
-	Walked bool   `json:"walked,omitempty"` // the scan has reached the end of the table
+	ScanPosition
 
 	Checked int64 `json:"checked,omitempty"` // documents that the query returns
 	Written int64 `json:"written,omitempty"`
@@ -123,21 +134,38 @@ func (gen *Generation) RequestReconciliation(why string, commit source.Commit) {
 
 // RequestPass is like RequestReconciliation, for the documents in a scope.
 func (gen *Generation) RequestPass(why string, commit source.Commit, scope source.TenantScope) {
+	gen.request(Request{Why: why, Pos: commit.Pos, Xid: commit.Xid, Committed: commit.At, TenantScope: scope})
+}
+
+// RequestMissingDocuments requests the pass that repairs damage.
+func (gen *Generation) RequestMissingDocuments() {
+	gen.request(Request{Why: WhyDamage, OnlyMissing: true})
+}
+
+func (gen *Generation) request(r Request) {
 	if gen.Definition.Queue { // a queue holds no documents to compare
 		return
 	}
+
 	if current := gen.Passes.Current; current != nil && current.IsRoutineDriftCheck() { // it could take hours
 		gen.Passes.AbortCurrentRun()
 	}
+	gen.Passes.Requested = mergeRequests(gen.Passes.Requested, r)
+}
 
-	request := Request{Why: why, Pos: commit.Pos, Xid: commit.Xid, Committed: commit.At, TenantScope: scope}
-	if pending := gen.Passes.Requested; pending != nil {
-		if commit.Pos == "" && commit.Xid == 0 {
-			request = *pending
-		}
-		request.TenantScope = pending.Union(scope)
+// mergeRequests returns a request whose pass serves both. earlier may be nil.
+func mergeRequests(earlier *Request, later Request) *Request {
+	if earlier == nil {
+		return &later
 	}
-	gen.Passes.Requested = &request
+
+	merged := later
+	if len(later.CommitsToAwait()) == 0 && !earlier.OnlyMissing {
+		merged = *earlier
+	}
+	merged.TenantScope = earlier.Union(later.TenantScope)
+	merged.OnlyMissing = earlier.OnlyMissing && later.OnlyMissing
+	return &merged
 }
 
 // IsRoutineDriftCheck reports whether the pass runs only as a routine check for stale documents
@@ -147,12 +175,22 @@ func (p *ReconciliationRun) IsRoutineDriftCheck() bool { return p.Why == "" }
 // AbortCurrentRun ends the running reconciliation without a result. The next reconciliation gets
 // the same ID. If the aborted one had been requested, that request becomes pending again.
 func (p *ReconciliationState) AbortCurrentRun() {
-	if !p.Current.IsRoutineDriftCheck() {
-		request := *cmp.Or(p.Requested, &p.Current.Request)
-		request.TenantScope = request.Union(p.Current.TenantScope)
-		p.Requested = &request
+	switch aborted := p.Current.Request; {
+	case p.Current.IsRoutineDriftCheck():
+	case p.Requested == nil:
+		p.Requested = &aborted
+	default:
+		p.Requested = mergeRequests(&aborted, *p.Requested)
 	}
 	p.Current = nil
+}
+
+// NextRunRepeatsCurrent reports whether the requested pass does all that the running one does.
+func (p *ReconciliationState) NextRunRepeatsCurrent() bool {
+	if p.Current == nil || p.Requested == nil {
+		return false
+	}
+	return p.Requested.Only == nil && (!p.Requested.OnlyMissing || p.Current.OnlyMissing)
 }
 
 // ReasonForRequestedRun returns the reason for the requested reconciliation that is running or
@@ -177,7 +215,7 @@ func (p *ReconciliationState) IsRunDue(now time.Time) bool {
 	}
 
 	pause := MinReconciliationPause
-	if last == p.Partial { // most of its work is to list the whole target, which no share limits
+	if last == p.Partial && !last.OnlyMissing { // most of its work is to list the whole target, which no share limits
 		pause = max(pause, min(last.Work, time.Minute))
 	}
 	return now.Sub(last.Ended) >= pause
@@ -191,9 +229,14 @@ func (p *ReconciliationState) Latest() *ReconciliationRun {
 	return p.Last
 }
 
+// needsWholePass reports whether the next pass must compare all documents, whatever is requested.
+func (p *ReconciliationState) needsWholePass() bool {
+	return p.Regular != "" || p.Repair || p.DeletesAwaitingApproval() > 0
+}
+
 // NeedsOnlySomeTenants reports whether each pass that is running or due is limited to some tenants.
 func (p *ReconciliationState) NeedsOnlySomeTenants() bool {
-	if p.Regular != "" || p.Repair || p.DeletesAwaitingApproval() > 0 || p.Requested != nil && p.Requested.Only == nil {
+	if p.needsWholePass() || p.Requested != nil && p.Requested.Only == nil {
 		return false
 	}
 	return p.Current == nil || p.Current.Only != nil || p.Current.IsRoutineDriftCheck()
@@ -249,9 +292,9 @@ func (p *ReconciliationState) Apply(e *ReconciliationEvent, now time.Time) {
 }
 
 func (p *ReconciliationState) endRun(pass *ReconciliationRun, now time.Time) {
-	partial := pass.Only != nil
+	partial := pass.Only != nil || pass.OnlyMissing
 	pass.Ended = now
-	pass.Cursor = ""
+	pass.Cursor, pass.Listed = "", ""
 	pass.TenantScope = source.TenantScope{}
 	p.Current = nil
 
@@ -270,11 +313,19 @@ func (p *ReconciliationState) startRun(e *ReconciliationEvent, now time.Time) {
 	pass := &ReconciliationRun{ID: e.ID, Request: Request{Why: p.Regular}, Began: now, Rewrite: now.Sub(p.Rewritten) >= RewriteEvery}
 	if p.Requested != nil {
 		pass.Request, pass.Rewrite = *p.Requested, true
-		if !p.NeedsOnlySomeTenants() {
-			pass.Only = nil
+		if p.needsWholePass() {
+			pass.Only, pass.OnlyMissing = nil, false
 		}
 	} else if p.Regular == "" && p.DeletesAwaitingApproval() > 0 {
 		pass.Why = "the delete guard is withholding deletes"
 	}
 	p.Current, p.Requested, p.Guard = pass, nil, p.CurrentDeleteGuard(now, e.Documents)
+}
+
+// RequireWholePasses widens a request for the missing documents, for a store with a process from
+// before v0.9.0. That process does not know Partial, so it would propose a used ID for its next pass.
+func (r *Record) RequireWholePasses() {
+	if r.Served != nil && r.Served.Passes.Requested != nil {
+		r.Served.Passes.Requested.OnlyMissing = false
+	}
 }

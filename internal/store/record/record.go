@@ -138,9 +138,11 @@ type Generation struct {
 	Swept int64 `json:"swept,omitempty"`
 
 	// Refused lists up to MaxListedRejections rejected documents, which are missing or stale in the
-	// target. MoreRefused is set if there are more.
+	// target. MoreRefused is set if there are more. Unlisted counts those during a reindex, and is 0
+	// if their number is unknown. It counts a document again if it is rejected again.
 	Refused     []Rejection `json:"refused,omitempty"`
 	MoreRefused bool        `json:"more_refused,omitempty"`
+	Unlisted    int64       `json:"unlisted,omitempty"`
 	Retried     time.Time   `json:"retried,omitzero"` // time of the last retry; zero if one is due
 
 	// Fields are the sorted field names of the documents. They are nil until a store process has
@@ -152,6 +154,8 @@ type Generation struct {
 	Sample  Sample              `json:"sample,omitzero"`
 	Damage  Damage              `json:"damage,omitzero"`
 	Tenants Tenants             `json:"tenants,omitzero"`
+	// Verifying is the progress of Record.Verification, if it has the same ID.
+	Verifying *VerificationProgress `json:"verifying,omitempty"`
 	// LoadWork is the time that the process in charge (see Answer.InCharge) spent on first loading
 	// this generation. It serves as an estimate of how long a reconciliation takes.
 	LoadWork time.Duration `json:"load_work,omitempty"`
@@ -182,26 +186,6 @@ func (gen *Generation) HasLostData() bool {
 func (gen *Generation) LoadStartTime() time.Time {
 	at, _ := time.Parse(nameLayout, gen.Name) // StartReindexIfNeeded generated the name
 	return at
-}
-
-// Rejection describes a rejected document: one that cannot be built from its row, or that the
-// target does not accept.
-type Rejection struct {
-	ID  string `json:"id"`
-	Why string `json:"why"`
-}
-
-// MaxListedRejections is how many rejected documents are listed for a generation. If more are
-// rejected, the cause is the query or the mapping rather than individual rows.
-const MaxListedRejections = 100
-
-// Rejections returns the reason for each listed rejection, by document ID.
-func (gen *Generation) Rejections() map[string]string {
-	reasons := make(map[string]string, len(gen.Refused))
-	for _, r := range gen.Refused {
-		reasons[r.ID] = r.Why
-	}
-	return reasons
 }
 
 // ActiveGenerations returns the live generation and the one that is loading, if they exist,
@@ -366,24 +350,4 @@ func (r *Record) ApplyStoreEvent(e *Event, now time.Time) {
 		gen.Stage = Sent
 	}
 	r.updateVerification(gen, e, now)
-}
-
-func (gen *Generation) updateRejectedDocuments(e *Event, now time.Time) {
-	gen.Refused = slices.DeleteFunc(gen.Refused, func(r Rejection) bool { return slices.Contains(e.Accepted, r.ID) })
-	// With MoreRefused, 'store retry' empties the list. A report that was sent before that must not
-	// postpone the retry.
-	if e.Retried || len(gen.Refused) == 0 && len(e.Refused) > 0 && !gen.MoreRefused {
-		gen.Retried = now
-	}
-	for _, one := range e.Refused {
-		switch at := slices.IndexFunc(gen.Refused, func(r Rejection) bool { return r.ID == one.ID }); {
-		case at >= 0:
-			gen.Refused[at] = one
-		case len(gen.Refused) < MaxListedRejections:
-			gen.Refused = append(gen.Refused, one)
-		default:
-			gen.MoreRefused = true
-		}
-	}
-	gen.MoreRefused = gen.MoreRefused || e.MoreRefused
 }

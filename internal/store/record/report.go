@@ -159,11 +159,13 @@ type Event struct {
 
 	Refused     []Rejection `json:"refused,omitempty"`
 	MoreRefused bool        `json:"more_refused,omitempty"` // more were rejected than Refused lists
+	Unlisted    int64       `json:"unlisted,omitempty"`     // how many more; a repeated event counts twice
 	Accepted    []string    `json:"accepted,omitempty"`     // previously rejected IDs
 	Retried     bool        `json:"retried,omitempty"`      // all rejected documents were retried
 
-	Verified   *Verification `json:"verified,omitempty"`
-	Supersedes int           `json:"supersedes,omitempty"` // an ID: see Verification.Superseded
+	Verified   *Verification         `json:"verified,omitempty"`
+	Verifying  *VerificationProgress `json:"verifying,omitempty"`
+	Supersedes int                   `json:"supersedes,omitempty"` // an ID: see Verification.Superseded
 
 	AliasAdopted string `json:"alias_adopted,omitempty"` // clears this Generation.AdoptAlias
 

@@ -14,6 +14,17 @@ type Verification struct {
 	Counts
 }
 
+// VerificationProgress is where a running verification resumes after a restart.
+type VerificationProgress struct {
+	ID int `json:"id"`
+	ScanPosition
+	Counts
+	// Documents is the target's count from before the first delete; 0 until then.
+	Documents int64 `json:"documents,omitempty"`
+	// Withheld is set if extra documents were kept, and are left to a pass.
+	Withheld bool `json:"withheld,omitempty"`
+}
+
 // Counts are the result of a verification.
 type Counts struct {
 	Checked   int64    `json:"checked"`   // documents that the query returns
@@ -52,9 +63,12 @@ func (r *Record) updateVerification(gen *Generation, e *Event, now time.Time) {
 	switch v := r.Verification; {
 	case v.IsRunning() && e.Verified != nil && e.Verified.ID == v.ID:
 		v.Counts, v.Ended = e.Verified.Counts, now
+		gen.Verifying = nil
 		if v.Repair && !v.Automatic {
 			gen.Passes.resetDeleteGuard(now)
 		}
+	case v.IsRunning() && e.Verifying != nil && e.Verifying.ID == v.ID:
+		gen.Verifying = e.Verifying
 	case v.Unrepaired() > 0 && e.Supersedes == v.ID:
 		v.Superseded = true
 	}

@@ -1,21 +1,15 @@
 package redis
 
 import (
-	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"strconv"
 
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
-const (
-	// readBatchSize is how many documents are held in memory while they are hashed.
-	readBatchSize = 100
-	// scanCount is roughly how many IDs one List call examines.
-	scanCount = 1000
-)
+// readBatchSize is how many documents are held in memory while they are hashed.
+const readBatchSize = 100
 
 // DocumentHashes implements target.Reader. It hashes the stored value itself, so a document that
 // another program has changed gets a different hash, not 0 as in other targets. The hash is 0 only
@@ -63,33 +57,6 @@ func (t *keyspace) readValuesAndScores(ctx context.Context, ids []string, callba
 		}
 	}
 	return nil
-}
-
-// List implements target.Reader. It lists only what the store has written: other keys with the same
-// prefix may belong to another program, and a repair would delete them. It uses ZSCAN, because
-// paging by score cannot resume among many documents of one version.
-func (t *keyspace) List(ctx context.Context, _ string, belowVersion int64, pageToken string) (ids []string, next string, err error) {
-	cursor, err := strconv.ParseUint(cmp.Or(pageToken, "0"), 10, 64)
-	if err != nil {
-		return nil, "", fmt.Errorf("listing the documents in Redis: %w", err)
-	}
-	left, err := t.client.ZCount(ctx, t.versionsKey(), "-inf", fmt.Sprint("(", versionToScore(belowVersion))).Result()
-	if err != nil || left == 0 { // the usual case after a reindex: skip the scan
-		return nil, "", t.wrapWithRemedy("listing the documents in", err)
-	}
-	pairs, cursor, err := t.client.ZScan(ctx, t.versionsKey(), cursor, "", scanCount).Result()
-	if err != nil {
-		return nil, "", t.wrapWithRemedy("listing the documents in", err)
-	}
-	for pair := range slices.Chunk(pairs, 2) { // an ID and its score
-		if stored, err := strconv.ParseFloat(pair[1], 64); err != nil || stored < float64(versionToScore(belowVersion)) {
-			ids = append(ids, pair[0])
-		}
-	}
-	if cursor != 0 {
-		next = strconv.FormatUint(cursor, 10)
-	}
-	return ids, next, nil
 }
 
 // Count implements target.Reader.

@@ -3,6 +3,7 @@ package storetest
 import (
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -99,6 +100,30 @@ func testListMissesNoIDDuringRewrites(t *testing.T, gen generation) {
 	}
 	if left := gen.listIDsBelowVersion(t, baseVersion+2, func([]string) {}); len(left) > 0 {
 		t.Errorf("got %d IDs after the sweep, want none", len(left))
+	}
+}
+
+// All documents have one version, and the end of each page is deleted before the next is read.
+func testListResumesAfterDeletedDocuments(t *testing.T, gen generation) {
+	if gen.Reader == nil {
+		return
+	}
+
+	var all []target.Document
+	for n := range 2400 {
+		all = append(all, doc([]string{"a", "B", "é", "a b"}[n%4]+strconv.Itoa(n), 0))
+	}
+	gen.writeDocuments(t, all...)
+
+	got := gen.listIDsBelowVersion(t, math.MaxInt64, func(ids []string) {
+		var docs []target.Document
+		for _, id := range ids[len(ids)/2:] {
+			docs = append(docs, deletion(id, 1))
+		}
+		gen.writeDocuments(t, docs...)
+	})
+	if want := slices.Sorted(slices.Values(target.IDs(all))); !slices.Equal(got, want) {
+		t.Errorf("got %d IDs, want all %d", len(got), len(want))
 	}
 }
 

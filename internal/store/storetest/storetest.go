@@ -39,6 +39,7 @@ func Run(t *testing.T, open func(t *testing.T) target.Target) {
 		{"any key and any document is kept", testUnusualIDsAndBodiesRoundTrip},
 		{"older documents are deleted, however many", testDeleteBelowVersionKeepsNewer},
 		{"a sweep finds all older documents while it replaces them", testListMissesNoIDDuringRewrites},
+		{"a listing resumes after deleted documents", testListResumesAfterDeletedDocuments},
 		{"writers at the same time leave the highest version", testNewestOfConcurrentWritesWins},
 		{"a try leaves nothing behind", testTryWriteLeavesNoData},
 		{"the mark tells a loss", testTargetDetectsDataLoss},

@@ -82,7 +82,8 @@ type Reader interface {
 	// List returns one page of document IDs. It lists the documents whose version is missing or
 	// lower than belowVersion. Pass an empty cursor for the first page, and the returned cursor for
 	// each further page. The last page returns an empty cursor. Every matching document is returned
-	// at least once, unless it is written during the listing.
+	// at least once, unless it is written during the listing. A cursor holds no state on the
+	// server, so any process can continue a listing, at any later time.
 	List(ctx context.Context, generation string, belowVersion int64, cursor string) (ids []string, nextCursor string, err error)
 	// Count returns the number of documents.
 	Count(ctx context.Context, generation string) (int64, error)
@@ -132,12 +133,11 @@ type Refresher interface {
 	Refresh(ctx context.Context, generation string) error
 }
 
-// ListCursorCloser is a Reader whose List method keeps a cursor open on the server, such as an
-// OpenSearch scroll.
-type ListCursorCloser interface {
-	// CloseListCursor releases an unfinished listing. next is the cursor that List returned last. A
-	// failed List has already released its listing.
-	CloseListCursor(ctx context.Context, next string)
+// WriteCounter is a Reader for which Count has a side effect: a search engine stops refreshing an
+// index only while nobody searches it, and a count is a search.
+type WriteCounter interface {
+	// CountWrites returns how many writes a generation has applied, or -1 if that is unknown.
+	CountWrites(ctx context.Context, generation string) (int64, error)
 }
 
 // MappingChecker is implemented by a target whose fields are typed.
@@ -252,6 +252,19 @@ func (v View) CountOf(ctx context.Context, ids []string) (int, error) {
 	return len(hashes), err
 }
 
+// Missing returns the listed documents that do not exist, as of the last refresh.
+func (v View) Missing(ctx context.Context, ids []string) ([]string, error) {
+	if present, err := v.CountOf(ctx, ids); err != nil || present == len(ids) {
+		return nil, err
+	}
+
+	hashes, err := v.reader.DocumentHashes(ctx, v.generation, ids)
+	return slices.DeleteFunc(slices.Clone(ids), func(id string) bool {
+		_, exists := hashes[id]
+		return exists
+	}), err
+}
+
 // Refresh refreshes the index, if the target has such an operation.
 func (v View) Refresh(ctx context.Context) error {
 	if index, ok := v.reader.(Refresher); ok {
@@ -269,9 +282,6 @@ func (v View) ListBelow(ctx context.Context, below int64, each func(ids []string
 			return err
 		}
 		if err := each(ids); err != nil || next == "" {
-			if reader, ok := v.reader.(ListCursorCloser); ok && next != "" {
-				reader.CloseListCursor(ctx, next)
-			}
 			return err
 		}
 		after = next

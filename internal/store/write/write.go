@@ -51,6 +51,12 @@ type Config struct {
 
 func (c *Config) state() *record.Generation { return c.Leader.CachedState().StateOf(c.Generation) }
 
+// isLoading reports whether the generation is not live yet.
+func (c *Config) isLoading() bool {
+	next := c.Leader.CachedState().Record.Next
+	return next != nil && next.Name == c.Generation
+}
+
 // Slots is a semaphore with one token for each batch that is being loaded or written.
 type Slots chan struct{}
 

@@ -180,6 +180,9 @@ func (w *Writer) reportRejections(ctx context.Context, docs []target.Document, r
 		case listed && why == was:
 		case listed, len(e.Refused) < room:
 			e.Refused = append(e.Refused, record.Rejection{ID: id, Why: why})
+		case w.cfg.isLoading() && w.cfg.Target.Switch != nil && known.CountsRejections():
+			e.MoreRefused = true
+			e.Unlisted++
 		default:
 			e.MoreRefused = !known.MoreRefused
 		}
@@ -233,9 +236,12 @@ func (w *Writer) dropRedundantWrites(ctx context.Context, docs []target.Document
 		return docs
 	}
 
-	stored, err := target.NewView(w.cfg.Target.Reader, w.cfg.Generation).MatchHashes(ctx, candidates)
-	if err != nil {
-		return docs
+	var stored map[string]target.Stored
+	if !w.cfg.isLoading() { // a search would make the engine refresh an index that nobody reads yet
+		var err error
+		if stored, err = target.NewView(w.cfg.Target.Reader, w.cfg.Generation).MatchHashes(ctx, candidates); err != nil {
+			return docs
+		}
 	}
 	docs = slices.DeleteFunc(slices.Clone(docs), func(d target.Document) bool { return isRedundantWrite(&d, stored[d.ID]) })
 

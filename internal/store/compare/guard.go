@@ -1,0 +1,186 @@
+package compare
+
+import (
+	"context"
+	"math"
+	"slices"
+
+	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/target"
+)
+
+// deleteGuard holds what a pass knows for the delete guard. A count may scan the whole target, so a
+// pass counts again only if the result can change the guard's decision.
+type deleteGuard struct {
+	record.DeleteGuard // includes deletes that are not reported yet
+
+	documents      int64 // the target's last count, with the pass's own inserts and deletes since
+	isCounted      bool  // documents is from the current batch of repairs
+	hasWithheld    bool
+	isProbed       bool // the current batch of repairs has called recountRows
+	hasCountedRows bool
+}
+
+// countNeededError interrupts a repair whose deletes the guard can judge only after a count.
+type countNeededError struct{ count func(context.Context) error }
+
+func (countNeededError) Error() string { return "the delete guard needs a count" }
+
+// writeWithinDeleteLimit writes repaired documents to the target. If their deletes would
+// exceed the delete guard, it skips the deletes and counts them in progress.Held.
+func (p *reconciliation) writeWithinDeleteLimit(ctx context.Context, docs []target.Document, rejected map[string]error, stored map[string]documentState) error {
+	isDelete := func(d *target.Document) bool { return d.Body == nil && rejected[d.ID] == nil }
+
+	var deletes, drops, inserts int64
+	for i := range docs {
+		switch d := &docs[i]; {
+		case isDelete(d) && p.tenants.isWithheld(d):
+		case isDelete(d) && p.isDrop(d.ID):
+			drops++
+		case isDelete(d):
+			deletes++
+		case !stored[d.ID].exists:
+			inserts++
+		}
+	}
+
+	allowed := true
+	if deletes > 0 && !p.cfg.Leader.CachedState().Ephemeral {
+		if count := p.neededCount(deletes, inserts); count != nil {
+			return countNeededError{count}
+		}
+		allowed = p.passesDeleteGuard(deletes, inserts)
+	}
+
+	docs = p.withhold(docs, func(d *target.Document) bool {
+		return isDelete(d) && (p.tenants.isWithheld(d) || !allowed && !p.isDrop(d.ID))
+	})
+	if !allowed {
+		deletes = 0
+		p.guard.hasWithheld = true
+	}
+
+	if err := p.writeRepairs(ctx, docs, rejected); err != nil {
+		return err
+	}
+
+	p.progress.Deleted += deletes
+	p.progress.Dropped += drops
+	p.guard.Deleted += deletes
+	p.guard.documents += inserts - deletes - drops
+	return nil
+}
+
+// withhold removes the deletes that a guard blocks from docs, and counts them.
+func (p *reconciliation) withhold(docs []target.Document, isBlocked func(*target.Document) bool) []target.Document {
+	return slices.DeleteFunc(docs, func(d target.Document) bool {
+		if !isBlocked(&d) {
+			return false
+		}
+
+		p.progress.Held++
+		if len(p.blockedDeletes) < maxSuspects {
+			p.blockedDeletes[d.ID] = true
+		}
+		return true
+	})
+}
+
+// passesDeleteGuard reports whether the deletes stay within the delete guard.
+func (p *reconciliation) passesDeleteGuard(deletes, inserts int64) bool {
+	return p.allowsDeletes(deletes, p.guard.documents+inserts, p.guard.documents-p.progress.Checked)
+}
+
+// allowsDeletes applies the delete guard to a target with so many documents, and so many orphans.
+// Once the table scan is complete, the orphans count as well as this batch. If the table was emptied
+// by mistake, even the first batch is therefore refused.
+func (p *reconciliation) allowsDeletes(deletes, documents, orphans int64) bool {
+	switch {
+	case !p.at.Walked:
+	case p.cfg.Loader.Tenants() != nil:
+		deletes = max(deletes, p.orphansOfTenants())
+	case !p.guard.AllowsDeleting(max(deletes, orphans), p.progress.Checked):
+		return false
+	}
+	return p.guard.AllowsDeleting(deletes, documents-deletes)
+}
+
+// neededCount returns the count that must precede the deletes, or nil.
+func (p *reconciliation) neededCount(deletes, inserts int64) func(context.Context) error {
+	g := &p.guard
+	allowed := p.passesDeleteGuard(deletes, inserts)
+	allowedAtAnyCount := p.allowsDeletes(deletes, 0, g.Peak)
+	staysWithheld := g.hasWithheld && !allowed
+
+	switch {
+	case allowed && p.at.Walked && p.cfg.Loader.Tenants() == nil && !g.isProbed && !g.hasCountedRows:
+		return p.recountRows
+	case !g.isCounted && !allowedAtAnyCount && !staysWithheld:
+		return p.countTarget
+	case p.at.Walked && p.replica.used && !allowed:
+		return p.countDocumentsOnPrimary
+	}
+	return nil
+}
+
+// countTarget replaces an old count, which may include documents that messages have deleted since.
+func (p *reconciliation) countTarget(ctx context.Context) error {
+	count, err := p.countDocumentsInTarget(ctx)
+	if err == nil {
+		p.guard.documents, p.guard.isCounted = count, true
+	}
+	return err
+}
+
+// seemsHalved reports whether most of the sampled documents have no row. A table scan misses the
+// rows that vanish behind its cursor, as when the table is swapped for an empty one.
+func (s *scan) seemsHalved(ctx context.Context) (bool, error) {
+	sampled := s.cfg.Sample.snapshot().IDs
+
+	var orphans []string
+	err := s.runRecheckQuery(ctx, func(ctx context.Context) (_ int, err error) {
+		orphans, err = s.cfg.Loader.KeysWithoutRow(ctx, sampled)
+		return len(sampled), err
+	})
+	return 2*len(orphans) > len(sampled), err
+}
+
+// recountRows corrects the result of the table scan if the table now has too few rows for the
+// guard. It reads only keys, and only as many as satisfy the guard.
+func (p *reconciliation) recountRows(ctx context.Context) error {
+	halved, err := p.seemsHalved(ctx)
+	if err != nil || !halved {
+		p.guard.isProbed = err == nil
+		return err
+	}
+
+	rows, cursor := int64(0), ""
+	for record.HoldDeletes.Withholds(p.guard.Peak, rows) {
+		var keys []string
+		err := p.runRecheckQuery(ctx, func(ctx context.Context) (_ int, err error) {
+			keys, cursor, err = p.cfg.Loader.Keys(ctx, cursor, keyPageSize)
+			return len(keys), err
+		})
+		if err != nil {
+			return err
+		}
+
+		if rows += int64(len(keys)); cursor == "" {
+			p.progress.Checked = min(p.progress.Checked, rows)
+			break
+		}
+	}
+
+	p.guard.hasCountedRows = true
+	return nil
+}
+
+// countDocumentsOnPrimary replaces a table scan's count that comes from the read replica. The
+// replica may lack the latest inserts, whose documents the guard would take for orphans.
+func (p *reconciliation) countDocumentsOnPrimary(ctx context.Context) error {
+	count, err := p.countOnPrimary(ctx, math.MaxInt64, func(d documentState) bool { return d.exists })
+	if err == nil {
+		p.progress.Checked, p.replica.used = count, false
+	}
+	return err
+}

@@ -1,0 +1,65 @@
+package opensearch_test
+
+import (
+	"math"
+	"net/http"
+	"slices"
+	"strconv"
+	"testing"
+
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
+	"github.com/kafkasync/kafkasync/internal/store/opensearch"
+	"github.com/kafkasync/kafkasync/internal/store/target"
+)
+
+// writeNumbered writes the documents with the IDs from, from+1, ..., to-1.
+func (e indexFixture) writeNumbered(t *testing.T, from, to int) {
+	t.Helper()
+
+	var docs []target.Document
+	for n := from; n < to; n++ {
+		docs = append(docs, doc(strconv.Itoa(n)))
+	}
+
+	_, err := e.Write(t.Context(), "1", docs)
+	must(t, err)
+}
+
+func TestList_ResumesInAnotherProcessAndListsEachDocumentOnce(t *testing.T) {
+	tier.Set(t, tier.Smoke)
+	t.Parallel()
+	e := open(t, `{"settings":{"number_of_shards":3}}`)
+	e.createGeneration(t, "1")
+
+	// The rewrites leave a gap in the sequence numbers, which is wider than a page.
+	e.writeNumbered(t, 0, 1500)
+	for range 5 {
+		e.writeNumbered(t, 1500, 3000)
+	}
+	e.rawRequest(t, http.MethodPut, "ALIAS-1/_doc/foreign", `{}`)
+
+	if writes, err := e.CountWrites(t.Context(), "1"); err != nil || writes != 9002 { // createGeneration has written one
+		t.Errorf("got %d writes and %v, want 9002", writes, err)
+	}
+
+	var all []string
+	pages := 0
+	for cursor := ""; pages == 0 || cursor != ""; pages++ {
+		restarted := newIndex(t, opensearch.Config{URL: e.url, Index: e.alias}, "")
+		ids, next, err := restarted.List(t.Context(), "1", math.MaxInt64, cursor)
+		must(t, err)
+		all, cursor = append(all, ids...), next
+
+		// A listing must not chase these, although they may fill up a shard that has fewer writes.
+		e.writeNumbered(t, 10_000, 11_200)
+		must(t, e.Refresh(t.Context(), "1"))
+		if pages > 10 {
+			t.Fatalf("got the cursor %s after %d pages, want the end", cursor, pages)
+		}
+	}
+
+	all = slices.DeleteFunc(all, func(id string) bool { return len(id) == len("10000") })
+	if distinct := slices.Compact(slices.Sorted(slices.Values(all))); len(all) != 3001 || len(distinct) != 3001 {
+		t.Errorf("got %d IDs, of which %d are distinct, want each of 3001 once", len(all), len(distinct))
+	}
+}
