@@ -36,7 +36,8 @@ type Config struct {
 	Token func(context.Context) (token string, expires time.Time, err error)
 
 	// Start is where a consumer group without committed offsets begins; the default is the earliest
-	// available message.
+	// available message. It also applies after Kafka has expired the offsets of an idle group, so
+	// the consumer logs a warning if it starts after messages that it may have needed.
 	Start Start
 	// OnGap is called when messages were deleted before this group read them. If it returns nil,
 	// the consumer resumes at the earliest available message; an error ends Run. OnGap may refresh

@@ -162,7 +162,7 @@ type run struct {
 
 	// Sync is a value without state, so it finds these in its context.
 	witnesses sync.Map // see rowLoader
-	warned    sync.Map // see warnOnce
+	warned    sync.Map // see warnOnce and expiryWarning
 }
 
 type runKey struct{}

@@ -64,7 +64,7 @@ func newGroupMember(r *run, joined group.Client) *groupMember {
 	m.Assignment = group.NewAssignment(joined, group.AssignmentConfig[*partition]{
 		Begin: m.chooseStartOffsets, Open: m.openPartition, Stop: (*partition).stopWorker, Resume: m.resumePartition,
 		Done: func(all []*partition) []rdkafka.Position { return slicesx.Map(all, (*partition).offsetToCommit) },
-		Drop: m.dropPartition, Divide: m.assignmentChanged, StaticID: staticID,
+		Drop: m.dropPartition, Divide: m.assignmentChanged, StaticID: staticID, RestoreExpired: true,
 		Explain: m.explainMembershipError, Show: r.status.setError, Grace: r.cfg.Drain, Every: commitEvery, Surveys: 3,
 	}, r.lastKnown, r.log)
 	m.worker = &worker{run: r, client: joined, wake: m.interruptPoll}

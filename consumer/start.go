@@ -108,6 +108,8 @@ func chooseStartPoint(p *group.Partition, metadataByTopic map[string]offsetCommi
 	return b
 }
 
+const causeDeleted = "the messages were deleted by the topic's retention, or manually, before they were read"
+
 // detectGap returns the range of messages that were lost between the committed offset and
 // the available messages, or nil.
 func detectGap(p *group.Partition) *Gap {
@@ -117,7 +119,7 @@ func detectGap(p *group.Partition) *Gap {
 	case group.TopicRecreated(n.id, p.ID):
 		g.Cause = errRecreated.Error()
 	case p.Committed < p.Begin:
-		g.To, g.Cause = p.Begin, "the messages were deleted by the topic's retention, or manually, before they were read"
+		g.To, g.Cause = p.Begin, causeDeleted
 	case p.Committed > p.End:
 		g.Cause = fmt.Sprintf("the partition ends at offset %d, because a broker has lost the newest messages or was restored from a backup", p.End)
 	default:
@@ -201,6 +203,9 @@ func (m *groupMember) chooseStartOffsets(ctx context.Context, found []*group.Par
 		if f.Committed < 0 && m.cfg.Start.latest && slices.Contains(m.missing, f.Topic) {
 			b.offset, b.since, b.meta.from = f.Begin, time.Time{}, 0
 		}
+		if f.Committed < 0 && f.Begin > 0 && m.cfg.delivery.NeverNew {
+			b.gap = &Gap{Topic: f.Topic, Partition: f.Number, To: f.Begin, Cause: causeDeleted}
+		}
 		if err := m.applyGapPolicy(ctx, f, all, &b); err != nil {
 			return nil, nil, err
 		}
@@ -212,6 +217,7 @@ func (m *groupMember) chooseStartOffsets(ctx context.Context, found []*group.Par
 	}
 
 	for _, s := range starts {
+		m.warnIfOffsetsMayHaveExpired(ctx, &s)
 		positions = append(positions, rdkafka.Position{Topic: s.found.Topic, Partition: s.found.Number, Offset: s.offset})
 		partitions = append(partitions, m.newPartition(s))
 	}

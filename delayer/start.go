@@ -147,10 +147,16 @@ func startOffsetIfNoneCommitted(p group.Partition, pair *kafkasync.Pair) startPo
 // offsetWhenDelayWasEnabled returns the end offset that the partition had when the topic's
 // delay was configured, or -1 if that is unknown. No earlier record needs to be resent.
 func offsetWhenDelayWasEnabled(p *group.Partition, pair *kafkasync.Pair) int64 {
-	if pair == nil || pair.ID != p.ID || int(p.Number) >= len(pair.Ends) || pair.Ends[p.Number] > p.End {
+	switch {
+	case pair == nil || pair.ID != p.ID:
 		return -1
+	case int(p.Number) >= len(pair.Ends): // the partition was added later
+		return 0
+	case pair.Ends[p.Number] > p.End:
+		return -1
+	default:
+		return pair.Ends[p.Number]
 	}
-	return pair.Ends[p.Number]
 }
 
 // setOffsetFromTime sets the start offset of a partition that is to be read from the time s.since.

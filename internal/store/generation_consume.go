@@ -43,7 +43,11 @@ func (gen *generation) consume(ctx context.Context, _ *record.Answer, known *rec
 	handling, abandon := context.WithCancel(context.WithoutCancel(ctx))
 	defer abandon()
 
-	cfg := gen.group.WithDelivery(group.Delivery{Handle: gen.until(handling), Deduplicate: gen.target.Queue != nil})
+	cfg := gen.group.WithDelivery(group.Delivery{
+		Handle:      gen.until(handling),
+		Deduplicate: gen.target.Queue != nil,
+		NeverNew:    true,
+	})
 	cfg.OnGap = func(ctx context.Context, gap consumer.Gap) error {
 		if gap.From == gap.To { // Kafka lost the messages; the pipeline resends all rows
 			return nil

@@ -47,6 +47,8 @@ type AssignmentConfig[P any] struct {
 
 	// StaticID returns the current member ID of a static member. It is nil for other members.
 	StaticID func() string
+	// RestoreExpired makes the member resume where it was if Kafka has expired the offsets.
+	RestoreExpired bool
 }
 
 // RetryError marks an error of AssignmentConfig.Begin as retriable: the partitions wait and Begin
@@ -62,7 +64,7 @@ func (e *RetryError) Unwrap() error { return e.Err }
 type Assignment[P any] struct {
 	Partitions map[rdkafka.PartitionKey]P
 	// Last holds the last known offset and metadata of each partition, including partitions of
-	// other members. See restoreOffsetsIfTopicRecreated.
+	// other members. See restoreLostOffsets.
 	Last map[rdkafka.PartitionKey]rdkafka.Position
 
 	Lost       bool      // partitions were lost (session timeout), and none assigned since
@@ -289,7 +291,7 @@ func (a *Assignment[P]) chooseStartOffsets(ctx context.Context, assigned []rdkaf
 		return nil, nil, nil, fmt.Errorf("finding the start offsets: %w", a.work.Explain(err))
 	}
 	found = slices.DeleteFunc(found, func(f *Partition) bool { return f.Leaderless })
-	a.restoreOffsetsIfTopicRecreated(ctx, found)
+	a.restoreLostOffsets(ctx, found)
 	positions, partitions, err = a.work.Begin(ctx, found, all)
 	if err != nil {
 		return nil, nil, nil, err

@@ -111,31 +111,32 @@ func (a *Assignment[P]) commitNow(ctx context.Context, positions []rdkafka.Posit
 	}
 }
 
-// restoreOffsetsIfTopicRecreated restores the committed offsets of a topic that was deleted and
-// recreated, from this process's memory. Kafka deletes a group's offsets along with the topic, so
-// the partitions would look as if they had never been read.
+// restoreLostOffsets restores, from this process's memory, the committed offsets that Kafka no
+// longer has. Kafka deletes a group's offsets along with the topic, and expires them while no member
+// reaches it. The partitions would look as if they had never been read.
 //
-// The metadata of each restored offset contains the ID of the deleted topic. AssignmentConfig.Begin
-// compares that ID with the current one, and so detects that messages were lost.
-func (a *Assignment[P]) restoreOffsetsIfTopicRecreated(ctx context.Context, assigned []*Partition) {
+// The metadata of each restored offset contains the topic's ID at that time. AssignmentConfig.Begin
+// compares that ID and the offset with the partition, and so detects that messages were lost.
+// Without IDs nothing is restored, because an old offset could be taken for one of a new topic.
+func (a *Assignment[P]) restoreLostOffsets(ctx context.Context, assigned []*Partition) {
 	var restored []rdkafka.Position
 	for _, f := range assigned {
-		if last := a.Last[f.Key()]; f.Committed < 0 && TopicRecreated(topicIDFromMetadata(last.Metadata), f.ID) {
+		last := a.Last[f.Key()]
+		id := topicIDFromMetadata(last.Metadata)
+		expired := a.work.RestoreExpired && id != "" && id == f.ID
+
+		if f.Committed < 0 && (expired || TopicRecreated(id, f.ID)) {
 			f.Committed, f.Note = last.Offset, last.Metadata
 			restored = append(restored, last)
 		}
 	}
 	// Commit the restored offsets now, because they exist only in this process's memory (a.Last).
-	// Their metadata still holds the ID of the deleted topic. So even if this process exits, the
-	// partition's next owner sees that the topic ID has changed, and detects that messages were
-	// lost.
+	// So even if this process exits, the partition's next owner detects that messages were lost.
 	a.commitNow(ctx, restored)
 }
 
-// RememberCommittedOffset saves a partition's committed offset in memory, because Kafka forgets the
-// offset if the topic is recreated. The saved offset then reveals the lost messages: see
-// restoreOffsetsIfTopicRecreated. This includes the partitions of other members, which may be
-// assigned to this process later.
+// RememberCommittedOffset saves a partition's committed offset in memory, for restoreLostOffsets.
+// This includes the partitions of other members, which may be assigned to this process later.
 func (a *Assignment[P]) RememberCommittedOffset(f *Partition) {
 	if f.Committed >= 0 {
 		a.Last[f.Key()] = rdkafka.Position{Topic: f.Topic, Partition: f.Number, Offset: f.Committed, Metadata: f.Note}

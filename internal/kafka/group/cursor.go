@@ -35,4 +35,7 @@ type Delivery struct {
 	// Handle, if set, is called instead of the consumer's handler.
 	Handle      func(ctx context.Context, c *Cursor, batch []kafkasync.Message) error
 	Deduplicate bool // its batches are deduplicated, as those of other handlers always are
+	// NeverNew means that the group was given offsets before it first ran. If a partition has none,
+	// all of its deleted messages count as unread.
+	NeverNew bool
 }
