@@ -28,7 +28,8 @@ const groupTimeout = 30 * time.Second
 
 func newConsumerCmd() *cobra.Command {
 	return newParentCmd("consumer", "Show a consumer's lag, reset its offsets, or resend its rows", "",
-		"  kafkasync consumer lag indexer\n  kafkasync consumer reset indexer --to earliest", newConsumerLagCmd(), newConsumerResetCmd(), newConsumerRebuildCmd())
+		"  kafkasync consumer lag indexer\n  kafkasync consumer reset indexer --to earliest", newConsumerLagCmd(), newConsumerResetCmd(), newConsumerRebuildCmd(),
+		newConsumerForgetCmd())
 }
 
 // consumerGroupFlags holds the flags of a command about a consumer group.
@@ -108,7 +109,7 @@ func topicsWithCommittedOffsets(ctx context.Context, c consumer.Config) ([]strin
 			What: "Kafka does not allow kafkasync to describe the consumer group " + c.Name, Err: err,
 			Fix: rdkafka.FormatACLGrantCommand(c.Brokers, c.Kafka, "--group "+c.Name+" --operation Describe"),
 		}
-	case err != nil && !rdkafka.IsCode(err, ck.ErrGroupIDNotFound):
+	case err != nil:
 		return nil, err
 	case len(names) == 0:
 		return nil, &kafkasync.Fault{

@@ -125,6 +125,9 @@ func EventsBucket() Bucket[string] { return newStringBucket("events/") }
 // StalenessBucket holds the staleness of the stores, in the format of package leader.
 func StalenessBucket() Bucket[string] { return newStringBucket("staleness/") }
 
+// ConsumersBucket holds the consumer groups that the nodes know, in the format of package status.
+func ConsumersBucket() Bucket[string] { return newStringBucket("consumers/") }
+
 func newTextsBucket[T ~string](prefix string) Bucket[[]T] {
 	return newSliceBucket(prefix, func(text T) DelayRule { return DelayRule{Topics: " " + string(text)} },
 		func(n DelayRule) T { return T(strings.TrimPrefix(n.Topics, " ")) })

@@ -27,6 +27,7 @@ type GroupTopic struct {
 	Behind int64 // lag in messages
 	// Next and Ends hold, by partition, the group's next offset and the end offset.
 	Next, Ends map[int32]int64
+	Metadata   string // committed with the offset of one of the partitions
 }
 
 const (
@@ -94,13 +95,14 @@ func (g *Groups) Find(ctx context.Context, topics map[string]bool, skip func(gro
 	return found, err
 }
 
-// Topics returns the topics for which a group has committed offsets, sorted by name.
+// Topics returns the topics for which a group has committed offsets, sorted by name. A group that
+// does not exist has none.
 func (g *Groups) Topics(ctx context.Context, group string) ([]string, error) {
 	if err := g.open(); err != nil {
 		return nil, err
 	}
 	committed, err := g.groups.CommittedWithMetadata(ctx, group)
-	if err != nil {
+	if err != nil && !rdkafka.IsCode(err, ck.ErrGroupIDNotFound) {
 		g.Close()
 		return nil, fmt.Errorf("fetching the offsets of group %s: %w", group, err)
 	}
@@ -194,8 +196,8 @@ func (g *Groups) computeLags(ctx context.Context, groups []rdkafka.GroupListing,
 	var found []Group
 	for i, listed := range groups {
 		topics := map[string]*GroupTopic{}
-		for p := range committed[i] {
-			topics[p.Topic] = &GroupTopic{Topic: p.Topic, Next: map[int32]int64{}, Ends: map[int32]int64{}}
+		for p, at := range committed[i] {
+			topics[p.Topic] = &GroupTopic{Topic: p.Topic, Next: map[int32]int64{}, Ends: map[int32]int64{}, Metadata: at.Metadata}
 		}
 		for _, p := range partitions {
 			if t := topics[p.Topic]; t != nil {

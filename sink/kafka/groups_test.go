@@ -167,7 +167,7 @@ func TestGroups_DeleteRequiresEmptyGroup(t *testing.T) {
 			t.Errorf("%s: got %v, want nil", when, err)
 		}
 	}
-	if left, _ := groups.Topics(t.Context(), name); len(left) > 0 {
-		t.Errorf("got offsets for %s, want none", left)
+	if left, err := groups.Topics(t.Context(), name); len(left) > 0 || err != nil {
+		t.Errorf("got offsets for %s and %v, want neither", left, err)
 	}
 }

@@ -34,6 +34,7 @@ func commandKinds() []commandKind {
 		newCommandKind("backfill/steer", (*Operator).changeBackfillState, nil),
 		newCommandKind("gap/close", (*Operator).closeGaps, nil),
 		newCommandKind("acknowledge", (*Operator).acknowledgeLostMessages, nil),
+		newCommandKind("consumer/forget", (*Operator).forgetConsumer, nil),
 		newStoreCommandKind("store/steer", Stores.ExecuteStoreCommand),
 		newStoreCommandKind("store/wait", Stores.Wait),
 		newStoreCommandKind("store/pause", Stores.Pause),
@@ -101,6 +102,10 @@ func kindOfCommand(cmd api.Command) (commandKind, error) {
 		return commandKind{}, fmt.Errorf("unknown command type %T", cmd)
 	}
 	return kinds[at], nil
+}
+
+func (op *Operator) forgetConsumer(ctx context.Context, cmd api.ForgetConsumer) (api.Result, error) {
+	return op.Roster.Forget(ctx, cmd.Group)
 }
 
 func (op *Operator) reload(ctx context.Context, cmd api.Reload) (api.Result, error) {

@@ -26,6 +26,7 @@ type Operator struct {
 	Hold       cluster.HoldFunc
 	Stores     Stores
 	Delays     Delays
+	Roster     *status.Roster
 	Reload     func(context.Context, api.Reload) (api.Result, error) // nil without a config file
 	Logger     *slog.Logger
 	// Executed is told of each operator's command that has been executed on this node, except for

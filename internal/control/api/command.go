@@ -81,6 +81,12 @@ type Transfer struct {
 // due to be sent a second time after a delay, but never were.
 type Acknowledge struct{}
 
+// ForgetConsumer ends the report of an ExpiredConsumer, or prevents it for a consumer that has been
+// stopped for good.
+type ForgetConsumer struct {
+	Group string `json:"group"`
+}
+
 // Reload makes the receiving node reread its config file.
 type Reload struct {
 	SHA256 string `json:"sha256"` // in hex; if set, the node refuses a file with another checksum

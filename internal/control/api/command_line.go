@@ -83,6 +83,11 @@ func (o Transfer) CommandLine() string {
 func (Acknowledge) CommandLine() string { return CommandLine{"acknowledge"}.String() }
 
 // CommandLine implements Command.
+func (o ForgetConsumer) CommandLine() string {
+	return CommandLine{"consumer", "forget", o.Group}.String()
+}
+
+// CommandLine implements Command.
 func (o StartBackfill) CommandLine() string {
 	line := CommandLine{"backfill", "start", o.Pipeline, "--table", o.Table}.WithFlag("--where", o.Where).WithFlag("--for", o.For)
 	if o.Rate != 0 {

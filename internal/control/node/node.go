@@ -74,20 +74,23 @@ func New(cfg *config.Config, parts Dependencies, log *slog.Logger) (*Node, error
 	n.stores = leader.New(cfg, n.raft, parts.StoreGroups, n.pipelines, log)
 	n.stores.EmbeddedRetention = EmbeddedRetention(cfg)
 	n.events = events.New(n.raft, func(ctx context.Context) (api.Status, error) { return n.report.ClusterStatus(ctx) }, log)
+	roster := status.NewRoster(n.raft, parts.Groups, log)
 	n.report = status.New(status.Config{
 		Name: cfg.Name, Peers: n.raft, CheckReady: n.raft.Ready, Pairs: n.raft.DelayedTopics,
 		Address: ownHTTPAddress(cfg), Addresses: httpAddresses(cfg), ListedPeers: settings.Peers,
 		Pipelines: n.pipelines, Delays: n.delays, Stores: n.stores, Groups: parts.Groups, ReachKafka: parts.ReachKafka, Logger: log,
 		PendingConfig: parts.PendingConfig, KafkaClusterID: parts.KafkaClusterID, Embedded: cfg.Embedded, Journal: n.events,
-		OnGroups: n.stores.RecordConsumerGroups,
+		OnGroups: n.stores.RecordConsumerGroups, Roster: roster,
 	})
 	n.operator = &admin.Operator{
 		Peers: n.raft, Membership: n.raft, Hold: n.raft.HoldLease, Pipelines: n.pipelines, Stores: n.stores, Delays: n.delays, Logger: log,
-		Reload: parts.Reload, Executed: n.events.RecordCommand,
+		Reload: parts.Reload, Executed: n.events.RecordCommand, Roster: roster,
 	}
 	n.handover = &leadershipHandover{report: n.report, transfer: n.raft.TransferLeadership, log: log}
 	metrics = web.NewMetrics(n.report.IsLeader, n.report.PipelineSnapshots, n.report.PipelineMetrics, n.delays.Metrics)
 	metrics.DroppedLogLines = parts.DroppedLogLines
+	metrics.ExpiredConsumers = n.report.ExpiredConsumers
+	metrics.Members = n.report.Members
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(metrics, web.StoreMetrics(n.report.StoresForMetrics), collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))

@@ -157,10 +157,19 @@ func (k *simKafka) Delete(_ context.Context, name string) error {
 	return nil
 }
 
+// Topics implements status.Groups.
+func (k *simKafka) Topics(_ context.Context, name string) ([]string, error) {
+	if slices.Contains(k.groupNames(), name) {
+		return []string{"items"}, nil
+	}
+	return nil, nil
+}
+
 // Find implements status.Groups.
 func (k *simKafka) Find(_ context.Context, _ map[string]bool, skip func(string) bool) (found []kafka.Group, err error) {
+	fromEarliest := group.FormatMetadata("", simPartitions, 0)
 	for _, name := range slices.DeleteFunc(k.groupNames(), skip) {
-		topic := kafka.GroupTopic{Topic: "items", Next: map[int32]int64{}, Ends: map[int32]int64{}}
+		topic := kafka.GroupTopic{Topic: "items", Next: map[int32]int64{}, Ends: map[int32]int64{}, Metadata: fromEarliest}
 		for _, p := range k.lag(name, topic.Topic) {
 			topic.Done, topic.Behind = topic.Done+p.Done, topic.Behind+p.Behind()
 			topic.Next[p.Partition], topic.Ends[p.Partition] = p.Done, p.End

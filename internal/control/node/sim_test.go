@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"io"
 	"log/slog"
 	"maps"
 	"net"
@@ -187,6 +188,13 @@ func sleep(d time.Duration) {
 // request sends an HTTP request to a node, and decodes the response into answer.
 func (s *simCluster) request(id, method, path string, body, answer any) {
 	s.t.Helper()
+	if err := json.Unmarshal(s.rawRequest(id, method, path, body), answer); err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+func (s *simCluster) rawRequest(id, method, path string, body any) []byte {
+	s.t.Helper()
 	text, err := json.Marshal(body)
 	if err != nil {
 		s.t.Fatal(err)
@@ -204,9 +212,11 @@ func (s *simCluster) request(id, method, path string, body, answer any) {
 		s.t.Fatal(err)
 	}
 	defer resp.Body.Close()
-	if err := json.NewDecoder(resp.Body).Decode(answer); err != nil {
+	answer, err := io.ReadAll(resp.Body)
+	if err != nil {
 		s.t.Fatal(err)
 	}
+	return answer
 }
 
 func (s *simCluster) statusOf(id string) (status api.Status) {

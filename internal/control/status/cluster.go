@@ -96,6 +96,7 @@ func (r *Collector) ClusterStatus(ctx context.Context) (api.Status, error) {
 		}
 	}
 
+	r.members.Store(new(slices.Clone(status.Cluster.Nodes)))
 	r.addProblems(&status)
 	return status, nil
 }
@@ -230,6 +231,15 @@ func (r *Collector) addNodes(ctx context.Context, status *api.Status, state raft
 	}
 	status.Delays = mergeDelayReports(state.ID, delays)
 	r.markUnusedTopics(status.Delays, state)
+}
+
+// Members returns the nodes as of the last ClusterStatus, which the journal of events asks for every
+// few seconds. A scrape thus does not wait for a node that hangs.
+func (r *Collector) Members() []api.Node {
+	if nodes := r.members.Load(); nodes != nil {
+		return *nodes
+	}
+	return nil
 }
 
 // clusterCommitIndex returns the Raft index that a node must have applied to count as caught up.

@@ -41,6 +41,8 @@ type Config struct {
 	KafkaClusterID func(context.Context) (string, error)
 	// OnGroups gets the result of each poll of the consumer groups. It may be nil.
 	OnGroups func([]kafka.Group)
+	// Roster may be nil. The status then reports no expired offsets.
+	Roster *Roster
 	// PendingConfig returns the edits of the config file that are not in effect. It may be nil.
 	PendingConfig func() []kafkasync.Fault
 	Embedded      bool // the node uses the embedded broker, whose topics only stores read
@@ -68,6 +70,7 @@ type Stores interface {
 // Groups lists the consumer groups of topics. It is implemented by *kafka.Groups.
 type Groups interface {
 	Find(ctx context.Context, topics map[string]bool, skip func(group string) bool) ([]kafka.Group, error)
+	Topics(ctx context.Context, group string) ([]string, error)
 	Close()
 }
 
@@ -81,6 +84,7 @@ type Collector struct {
 
 	kafkaMoved atomic.Pointer[kafkasync.Fault] // see watchKafkaCluster
 	tableRates atomic.Pointer[tableRates]      // see measureTableRates
+	members    atomic.Pointer[[]api.Node]      // see Members
 }
 
 // New returns the collector of a node.
@@ -207,6 +211,7 @@ func (r *Collector) localStatus(state raftstate.Status) api.Status {
 	r.warnOfMixedTopics(status.Pipelines, published)
 	status.Consumers = r.consumers.status()
 	status.ConsumersKnown = status.Consumers != nil
+	status.ExpiredConsumers = r.ExpiredConsumers()
 	status.Pipelines = append(status.Pipelines, removedPipelineStatuses(r.Pipelines.RemovedFromConfig(state.Pipelines))...)
 	return status
 }

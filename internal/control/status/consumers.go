@@ -31,6 +31,7 @@ type consumerMonitor struct {
 	ask         func(ctx context.Context, topics map[string]bool) ([]kafka.Group, error)
 	closeClient func()              // releases the client that ask keeps between polls
 	onGroups    func([]kafka.Group) // may be nil
+	remember    func(context.Context, groupPoll) error
 	log         *slog.Logger
 
 	found atomic.Pointer[[]api.Consumer]   // nil while nothing is known
@@ -66,7 +67,7 @@ func (c *consumerMonitor) run(ctx context.Context) {
 			c.seen, next = nil, began
 		case !began.Before(next):
 			if err := c.pollOnce(ctx); failed.IsNewError(err) && ctx.Err() == nil {
-				c.log.InfoContext(ctx, "the consumer groups of the topics cannot be listed, so the status omits them", "err", err)
+				c.log.InfoContext(ctx, "the consumer groups of the topics cannot be checked, so the status may omit them", "err", err)
 			}
 			next = time.Now().Add(min(consumersMaxPause, max(consumersEvery, pollPauseFactor*time.Since(began))))
 		}
@@ -84,10 +85,10 @@ func (c *consumerMonitor) pollOnce(ctx context.Context) error {
 	if len(topics) == 0 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, consumersTimeout)
+	asking, cancel := context.WithTimeout(ctx, consumersTimeout)
 	defer cancel()
 	asked := time.Now()
-	groups, err := c.ask(ctx, topics)
+	groups, err := c.ask(asking, topics)
 	if err != nil {
 		c.found.Store(nil)
 		return err
@@ -101,7 +102,8 @@ func (c *consumerMonitor) pollOnce(ctx context.Context) error {
 	}
 	c.read.Store(new(before.update(groups, asked)))
 	c.update(groups, time.Now())
-	return nil
+
+	return c.remember(ctx, groupPoll{groups: groups, topics: topics})
 }
 
 // update recomputes each group's lag, idle time and catch-up estimate by comparing this poll with
@@ -155,6 +157,7 @@ func (c *consumerMonitor) status() []api.Consumer {
 func newConsumerMonitor(r *Collector) *consumerMonitor {
 	return &consumerMonitor{
 		leads: r.IsLeader, closeClient: func() { r.Groups.Close() }, onGroups: r.OnGroups, log: r.Logger,
+		remember: r.updateRoster,
 		topics: func() map[string]bool {
 			covered, topics := cluster.CapturedTables(r.Peers.Status().Pipelines), map[string]bool{}
 			for _, m := range r.Pipelines {
@@ -170,6 +173,26 @@ func newConsumerMonitor(r *Collector) *consumerMonitor {
 			return r.Groups.Find(ctx, topics, func(group string) bool { return strings.HasPrefix(group, r.Name+"-delayer-") })
 		},
 	}
+}
+
+// updateRoster gives the roster the result of a poll, with the backfills of all pipelines.
+func (r *Collector) updateRoster(ctx context.Context, poll groupPoll) error {
+	if r.Roster == nil {
+		return nil
+	}
+
+	for _, p := range r.Peers.Status().Pipelines {
+		poll.backfills = append(poll.backfills, r.backfillsOf(p))
+	}
+	return r.Roster.update(ctx, &poll)
+}
+
+// ExpiredConsumers returns the groups that have lost their offsets, sorted by name.
+func (r *Collector) ExpiredConsumers() []api.ExpiredConsumer {
+	if r.Roster == nil {
+		return nil
+	}
+	return r.Roster.expired()
 }
 
 // consumerProgress tracks, by topic, how far all consumers have read. It records the topic's end

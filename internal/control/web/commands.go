@@ -35,6 +35,7 @@ func (h *handlers) addCommandRoutes(mux *http.ServeMux) {
 	addCommandRoute(h, mux, "backfills", func(*api.StartBackfill, *http.Request) {})
 	addCommandRoute(h, mux, "members", func(*api.ChangeMembers, *http.Request) {})
 	addCommandRoute(h, mux, "acknowledge", func(*api.Acknowledge, *http.Request) {})
+	addCommandRoute(h, mux, "consumers/forget", func(*api.ForgetConsumer, *http.Request) {})
 	addCommandRoute(h, mux, "reload", func(*api.Reload, *http.Request) {})
 	h.addStoreRoutes(mux)
 	addCommandRoute(h, mux, "transfer", func(*api.Transfer, *http.Request) {})

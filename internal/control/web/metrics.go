@@ -18,6 +18,9 @@ import (
 type Metrics struct {
 	// DroppedLogLines counts the lines that the node's log has lost. It may be nil.
 	DroppedLogLines func() uint64
+	// ExpiredConsumers and Members are called only on the leader. They may be nil.
+	ExpiredConsumers func() []api.ExpiredConsumer
+	Members          func() []api.Node
 
 	isLeader        func() bool
 	pipelines       func() []pipeline.Snapshot
@@ -66,6 +69,10 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 		out.counter("log_dropped_lines_total", float64(m.DroppedLogLines()), "Log lines that the node has dropped, because its log was blocked or could not be written.")
 	}
 
+	if m.isLeader() {
+		m.collectAsLeader(out)
+	}
+
 	figures := m.pipelineMetrics()
 	for _, p := range m.pipelines() {
 		collectPipeline(out.with("pipeline", p.Name), &p, figures[p.Name])
@@ -78,6 +85,21 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 	for _, d := range m.delays() {
 		// The label is in milliseconds, like the message header "delay" and the consumer group's name.
 		collectDelay(out.with("topic", d.Topic).with("delay", strconv.FormatInt(d.Delay.Milliseconds(), 10)), &d)
+	}
+}
+
+func (m *Metrics) collectAsLeader(out samples) {
+	if m.Members != nil {
+		// The label is not "node", which Kubernetes setups give to the machine.
+		for _, n := range m.Members() {
+			out.with("member", n.ID).gauge("member_reachable", boolToFloat(n.Reachable),
+				"1 if a node of the cluster answers the leader, otherwise 0. Only the leader reports it.")
+		}
+	}
+
+	if m.ExpiredConsumers != nil {
+		out.gauge("expired_consumers", float64(len(m.ExpiredConsumers())),
+			"Consumer groups whose offsets Kafka no longer has, until they are rebuilt or forgotten. Only the leader reports it.")
 	}
 }
 

@@ -63,6 +63,8 @@ func TestMetrics_MatchGoldenFile(t *testing.T) {
 			return map[string]api.PipelineMetrics{"billing": {Paused: true}, "store": {Removed: true}, "shop": {GapsOpen: 2, RetainedBytes: 1 << 30, Backfills: api.BackfillCounts{Running: 3, Waiting: 1, Paused: 2}}}
 		}, func() []api.DelayMetrics { return delays })
 	m.DroppedLogLines = func() uint64 { return 12 }
+	m.ExpiredConsumers = func() []api.ExpiredConsumer { return []api.ExpiredConsumer{{Group: "indexer"}} }
+	m.Members = func() []api.Node { return []api.Node{{ID: "a", Reachable: true}, {ID: "b"}} }
 	m.ObserveRaftCommit(250 * time.Millisecond)
 	m.ObserveRaftCommit(500 * time.Millisecond)
 	got := scrape(t, m)

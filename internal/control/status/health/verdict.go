@@ -44,7 +44,8 @@ type Verdict struct {
 func UnmergedProblems(s *api.Status, now time.Time) []Problem {
 	found := slices.Concat(
 		pipelineErrorProblems(s), nodeProblems(s), serverProblems(s), pipelineLagProblems(s), missingTableProblems(s), rejectedSchemaProblems(s),
-		backfillProblems(s, now), allStoreProblems(s), unrepairedGapProblems(s), delayProblems(s), unusedTopicProblems(s), idleConsumerProblems(s),
+		backfillProblems(s, now), allStoreProblems(s), unrepairedGapProblems(s), delayProblems(s), unusedTopicProblems(s),
+		expiredConsumerProblems(s), idleConsumerProblems(s),
 	)
 	return identifyByText(found, "cluster", "all")
 }
@@ -274,24 +275,4 @@ func unusedTopicProblems(s *api.Status) (found []Problem) {
 			"rule\nif the table was dropped, no action is needed",
 		IDs: []string{"cluster/all/unused-topics"},
 	}}
-}
-
-func idleConsumerProblems(s *api.Status) (found []Problem) {
-	for i := range s.Consumers {
-		c := &s.Consumers[i]
-		if c.Behind == 0 || c.IdleSeconds < maxIdle {
-			continue
-		}
-		one := Problem{
-			What: fmt.Sprintf("Consumer %s has made no progress for %s in at least one partition, and is %s behind",
-				c.Group, human.Seconds(c.IdleSeconds), human.Pluralize(int(c.Behind), "message")),
-			Fix: "check the consumer's logs: the consumer is running but commits no offsets in the stalled partitions\nto see the partitions: " + api.CommandLine{"consumer", "lag", c.Group}.String(),
-		}
-		if !c.Running {
-			one.What = fmt.Sprintf("Consumer %s is not running, and is %s behind", c.Group, human.Pluralize(int(c.Behind), "message"))
-			one.Fix = "start the consumer\nif the consumer is no longer needed, delete its consumer group"
-		}
-		found = append(found, one.as("consumer", c.Group, "idle"))
-	}
-	return found
 }

@@ -152,7 +152,23 @@ func TestEvaluate_SummarizesClusterHealth(t *testing.T) {
 				{Group: "restarting", Behind: 5, IdleSeconds: 20},
 				{Group: "done", IdleSeconds: 9000},
 				{Group: "indexer", Behind: 1200, IdleSeconds: 600},
-			}}, "Consumer indexer is not running, and is 1,200 messages behind | start the consumer\nif the consumer is no longer needed, delete its consumer group", 1, false,
+			}}, "Consumer indexer is not running, and is 1,200 messages behind | start the consumer\nif the consumer is no longer needed, delete its consumer group, " +
+				"and run: kafkasync consumer forget indexer", 1, false,
+		},
+		{
+			"a consumer whose offsets have expired",
+			api.Status{Pipelines: well, ExpiredConsumers: []api.ExpiredConsumer{{Group: "indexer"}}},
+			"Consumer indexer is not running, and Kafka no longer has its offsets: they expire after offsets.retention.minutes | " +
+				"start the consumer, and then resend its rows: kafkasync consumer rebuild indexer\nif the consumer is no longer needed: kafkasync consumer forget indexer",
+			1, false,
+		},
+		{
+			"and that has returned",
+			api.Status{Pipelines: well, ExpiredConsumers: []api.ExpiredConsumer{{Group: "my indexer", Returned: true}}},
+			"Consumer my indexer may have missed changes: it has started again after Kafka had lost its offsets: " +
+				"they expire after offsets.retention.minutes | resend its rows: " +
+				"kafkasync consumer rebuild 'my indexer'\nif the consumer needs no resend: kafkasync consumer forget 'my indexer'",
+			1, false,
 		},
 		{
 			"a delay that is refused", api.Status{Pipelines: well, Delays: []api.Delay{

@@ -1,0 +1,266 @@
+package status
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
+	"github.com/kafkasync/kafkasync/sink/kafka"
+)
+
+// The commit metadata of package consumer.
+const fromEarliest, fromLatest = "1 id 3 0", "1 id 3 946684800000"
+
+// rosterFixture is the Raft state and the Kafka of a Roster.
+type rosterFixture struct {
+	Groups
+
+	t      *testing.T
+	roster *Roster
+
+	stored string
+	writes int
+
+	listed    []kafka.Group
+	unlisted  map[string][]string // the topics of the groups that a poll omits
+	lookupErr error
+	backfills []backfill.Backfill
+}
+
+func withRoster(t *testing.T, test func(f *rosterFixture)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		f := &rosterFixture{t: t}
+		f.changeLeader()
+		test(f)
+	})
+}
+
+func (f *rosterFixture) changeLeader() { f.roster = NewRoster(f, f, slog.New(slog.DiscardHandler)) }
+
+func (*rosterFixture) ConfirmLeadership(context.Context) error { return nil }
+
+func (f *rosterFixture) Consumers() string { return f.stored }
+
+func (f *rosterFixture) SaveConsumers(_ context.Context, encoded string) error {
+	f.stored = encoded
+	f.writes++
+	return nil
+}
+
+func (f *rosterFixture) Topics(_ context.Context, name string) ([]string, error) {
+	return f.unlisted[name], f.lookupErr
+}
+
+func groupOf(name, metadata string, running bool) kafka.Group {
+	return kafka.Group{Name: name, Running: running, Topics: []kafka.GroupTopic{{Topic: "a", Metadata: metadata}, {Topic: "b", Metadata: metadata}}}
+}
+
+// poll lets Kafka list the groups for a time.
+func (f *rosterFixture) poll(d time.Duration, groups ...kafka.Group) {
+	f.t.Helper()
+	f.listed = groups
+
+	for end := time.Now().Add(d); time.Now().Before(end); <-time.After(consumersEvery) {
+		poll := &groupPoll{groups: groups, topics: map[string]bool{"a": true, "b": true}, backfills: [][]backfill.Backfill{f.backfills}}
+		if err := f.roster.update(f.t.Context(), poll); !errors.Is(err, f.lookupErr) {
+			f.t.Fatal(err)
+		}
+	}
+}
+
+// expire lets a group run for a time, stop, and lose its offsets.
+func (f *rosterFixture) expire(name, metadata string, runs time.Duration) {
+	f.t.Helper()
+	f.poll(runs, groupOf(name, metadata, true))
+	f.poll(time.Minute, groupOf(name, metadata, false))
+	f.poll(time.Minute)
+}
+
+func (f *rosterFixture) forget(name string) {
+	f.t.Helper()
+	if _, err := f.roster.Forget(f.t.Context(), name); err != nil {
+		f.t.Fatal(err)
+	}
+}
+
+func (f *rosterFixture) reports(want string) {
+	f.t.Helper()
+
+	var got []string
+	for _, c := range f.roster.expired() {
+		got = append(got, c.Group+map[bool]string{true: " returned"}[c.Returned])
+	}
+	if got := strings.Join(got, ", "); got != want {
+		f.t.Fatalf("got the report %q, want %q", got, want)
+	}
+}
+
+func TestRoster_ReportsOnlyLastingGroups(t *testing.T) {
+	const long = 2 * time.Hour
+
+	for _, c := range []struct {
+		name, metadata string
+		runs           time.Duration
+		reported       bool
+	}{
+		{"indexer", fromEarliest, time.Second, true},
+		{"indexer-20261121", fromEarliest, time.Second, true},
+		{"mailer", fromLatest, long, true},
+		{"karafka", "", long, true},
+		{"trial", fromLatest, 10 * time.Minute, false},
+		{"debug", "", 10 * time.Minute, false},
+		{"console-consumer-4711", "", long, false},
+		{"anonymous.0b9e5a52-7c1d-4f0e-9a3b-5d2c8e7f6a41", "", long, false},
+		{"cache-7d9f8b6c54-x2x4z", fromEarliest, long, false},
+		{"shop-store-search-20261121-103000", fromEarliest, long, false},
+		{"staging-delayer-300000", "", long, false},
+		{"\xff", fromEarliest, time.Second, false},
+		{strings.Repeat("x", maxGroupName+1), fromEarliest, time.Second, false},
+	} {
+		withRoster(t, func(f *rosterFixture) {
+			f.expire(c.name, c.metadata, c.runs)
+			f.reports(map[bool]string{true: c.name}[c.reported])
+		})
+	}
+}
+
+func TestRoster_RemembersGroupThatCommitsWithoutMembers(t *testing.T) {
+	withRoster(t, func(f *rosterFixture) {
+		for run := range int64(3) {
+			nightly := groupOf("nightly", "", false)
+			nightly.Topics[0].Done = run
+			f.poll(lastingAfter, nightly)
+		}
+
+		f.poll(time.Minute)
+		f.reports("nightly")
+	})
+}
+
+func TestRoster_ReportsUntilAllTopicsAreResent(t *testing.T) {
+	withRoster(t, func(f *rosterFixture) {
+		running := groupOf("indexer", fromEarliest, true)
+		resend := func(topic string, edit func(*backfill.Backfill)) {
+			b := backfill.Backfill{Topic: topic, For: "indexer", Why: backfill.Requested, State: backfill.Done, Began: time.Now()}
+			edit(&b)
+			f.backfills = append(f.backfills, b)
+			f.poll(time.Minute, f.listed...)
+		}
+		unchanged := func(*backfill.Backfill) {}
+
+		f.expire("indexer", fromEarliest, time.Minute)
+		resend("b", unchanged) // could expire before the consumer starts
+		f.changeLeader()
+		f.poll(time.Hour)
+		f.reports("indexer")
+
+		f.poll(time.Minute, running)
+		f.changeLeader()
+		resend("a", unchanged)
+		f.reports("indexer returned")
+
+		for _, edit := range []func(*backfill.Backfill){
+			func(b *backfill.Backfill) { b.Where = "id < 5" },
+			func(b *backfill.Backfill) { b.For = "other" },
+			func(b *backfill.Backfill) { b.State = backfill.Canceled },
+			func(b *backfill.Backfill) { b.State = backfill.Running }, // another table of the topic
+			unchanged,
+		} {
+			resend("b", edit)
+			f.reports("indexer returned")
+		}
+
+		f.backfills = nil // ended and pruned
+		f.poll(time.Minute, running)
+		f.reports("")
+
+		f.expire("indexer", fromEarliest, time.Minute)
+		f.poll(time.Minute, running)
+		f.reports("indexer returned")
+	})
+}
+
+func TestRoster_ForgetEndsOrPreventsReport(t *testing.T) {
+	withRoster(t, func(f *rosterFixture) {
+		running := groupOf("indexer", fromEarliest, true)
+
+		f.expire("indexer", fromEarliest, time.Minute)
+		f.poll(time.Minute, running)
+		f.forget("indexer")
+		f.poll(time.Hour, running)
+		f.reports("")
+
+		f.expire("indexer", fromEarliest, time.Minute)
+		f.reports("indexer")
+		f.forget("indexer")
+		f.reports("")
+
+		f.poll(time.Hour, running)
+		f.forget("indexer")
+		f.expire("indexer", fromEarliest, time.Minute) // until its session times out
+		f.reports("")
+
+		_, err := f.roster.Forget(t.Context(), "indexer")
+		if refusal, ok := errors.AsType[*api.Refusal](err); !ok || refusal.Code != api.NotFound {
+			t.Errorf("got %v, want that nothing is left of the group", err)
+		}
+	})
+}
+
+func TestRoster_TakesUnlistedGroupForExpiredOnlyWithProof(t *testing.T) {
+	withRoster(t, func(f *rosterFixture) {
+		f.poll(time.Minute, groupOf("indexer", fromEarliest, false), groupOf("moved", fromEarliest, false))
+
+		f.lookupErr = errors.New("the coordinator is loading")
+		f.poll(time.Minute)
+		f.reports("")
+
+		f.lookupErr = nil
+		f.unlisted = map[string][]string{"indexer": {"a"}, "moved": {"unpublished"}}
+		f.poll(time.Minute)
+		f.reports("")
+
+		f.unlisted = nil
+		f.poll(time.Minute)
+		f.reports("indexer")
+	})
+}
+
+func TestRoster_IgnoresGroupThatIsDeletedAsItStops(t *testing.T) {
+	withRoster(t, func(f *rosterFixture) {
+		running := groupOf("indexer", fromEarliest, true)
+
+		f.poll(time.Minute, running)
+		f.poll(time.Minute)
+		f.reports("")
+
+		f.poll(time.Minute, running)
+		<-time.After(8 * 24 * time.Hour) // in which Kafka is unreachable
+		f.poll(time.Minute)
+		f.reports("indexer")
+	})
+}
+
+func TestRoster_IsBoundedAndWrittenOnlyForChanges(t *testing.T) {
+	withRoster(t, func(f *rosterFixture) {
+		f.stored = "corrupt"
+
+		var groups []kafka.Group
+		for i := range maxRoster + 5 {
+			groups = append(groups, groupOf(fmt.Sprint("group", i), fromEarliest, true))
+		}
+		f.poll(time.Minute, groups...)
+
+		if got := len(f.roster.load()); got != maxRoster || f.writes != 1 {
+			t.Errorf("got %d groups after %d writes, want %d after 1", got, f.writes, maxRoster)
+		}
+	})
+}
