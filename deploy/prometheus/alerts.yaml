@@ -4,7 +4,15 @@ groups:
   - name: kafkasync
     rules:
       - alert: KafkasyncNoLeader
-        expr: sum by (job) (kafkasync_leader) != 1 or absent(kafkasync_leader)
+        # A job without a running node has no metrics, so only its past shows that it is kafkasync's. It is remembered for
+        # two weeks if its targets are down, and for a day if they have vanished, as after you remove an installation.
+        expr: >-
+          sum by (job) (kafkasync_leader) != 1
+          or max by (job) (
+            max_over_time(kafkasync_leader[1d])
+            or (up == 0 and on (job, instance) max_over_time(kafkasync_leader[2w]))
+          ) unless on (job) kafkasync_leader
+          or on () absent(kafkasync_leader)
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -12,6 +20,32 @@ groups:
           description: >-
             Capture has stopped and Postgres retains WAL, or a node is not scraped. Run `kafkasync status`, and start the nodes
             that it reports as unreachable.
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/operations.md#node-problems
+
+      - alert: KafkasyncNodeDown
+        expr: min by (job, member) (kafkasync_member_reachable) == 0
+        for: 5m # longer than the restart of a node
+        labels: {severity: warning}
+        annotations:
+          summary: Node {{ $labels.member }} does not answer the leader
+          description: >-
+            The failure of another node may stop the cluster. `kafkasync status` gives the cause. Start the node, or remove it
+            with `kafkasync member remove`.
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/operations.md#node-problems
+
+      - alert: KafkasyncNodeNotScraped
+        # Not while one of the two alerts above explains it.
+        expr: >-
+          up == 0 and on (job, instance) max_over_time(kafkasync_leader[2w])
+          and on (job) kafkasync_leader
+          unless on (job) kafkasync_member_reachable == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The node at {{ $labels.instance }} cannot be scraped
+          description: >-
+            It is down, or would be unmonitored as the leader. See `kafkasync status`, and the target's error in Prometheus. If
+            the node has left the cluster, remove the target.
           runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/operations.md#node-problems
 
       - alert: KafkasyncPipelineStopped
@@ -135,6 +169,16 @@ groups:
             Kafka deleted them before they were due, so a consumer that failed meanwhile may hold stale rows. Resend the topic's
             tables with `kafkasync backfill start`, and raise its `retention.ms`.
           runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/operations.md#delay-messages
+
+      - alert: KafkasyncOffsetsExpired
+        expr: max by (job) (kafkasync_expired_consumers) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: Kafka has expired the offsets of {{ $value }} consumer groups
+          description: >-
+            Their consumers start as new ones, and may skip changes. `kafkasync status` names them. Run
+            `kafkasync consumer rebuild`, or `kafkasync consumer forget` for one that is no longer needed.
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/guides/consuming.md#expired-offsets
 
   # These never fire without stores in the config file.
   - name: kafkasync-stores

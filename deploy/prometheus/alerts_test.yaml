@@ -44,7 +44,64 @@ tests:
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 13m
+        exp_samples: [{labels: 'ALERTS{alertname="KafkasyncNoLeader", alertstate="firing", job="k", severity="critical"}', value: 1}]
+
+  - name: no node was ever scraped
+    interval: 1m
+    input_series:
+      - {series: 'up{job="k", instance="a"}', values: 0x5}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 5m
         exp_samples: [{labels: 'ALERTS{alertname="KafkasyncNoLeader", alertstate="firing", severity="critical"}', value: 1}]
+
+  - name: installations that die or vanish, beside one that runs and another program that is down
+    interval: 5m
+    input_series:
+      - {series: 'kafkasync_leader{job="staging", instance="s"}', values: 1x300}
+      - {series: 'up{job="staging", instance="s"}', values: 1x300}
+      - {series: 'kafkasync_leader{job="dead", instance="a"}', values: 1x2 stale}
+      - {series: 'up{job="dead", instance="a"}', values: 1x2 0x298}
+      - {series: 'kafkasync_leader{job="vanished", instance="b"}', values: 1x2 stale}
+      - {series: 'up{job="vanished", instance="b"}', values: 1x2 stale}
+      - {series: 'up{job="web", instance="w"}', values: 0x300}
+      - {series: 'up{job="staging", instance="sidecar"}', values: 0x300}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 14m, exp_samples: []}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 30m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KafkasyncNoLeader", alertstate="firing", job="dead", severity="critical"}', value: 1}
+          - {labels: 'ALERTS{alertname="KafkasyncNoLeader", alertstate="firing", job="vanished", severity="critical"}', value: 1}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 25h
+        exp_samples: [{labels: 'ALERTS{alertname="KafkasyncNoLeader", alertstate="firing", job="dead", severity="critical"}', value: 1}]
+
+  - name: a node that restarts, then dies, and is then removed
+    interval: 1m
+    input_series:
+      - {series: 'kafkasync_leader{job="k", instance="a"}', values: 1x60}
+      - {series: 'kafkasync_member_reachable{job="k", instance="a", member="a"}', values: 1x60}
+      - {series: 'kafkasync_member_reachable{job="k", instance="a", member="c"}', values: 1x4 0x2 1x11 0x20 stale}
+      - {series: 'kafkasync_leader{job="k", instance="c"}', values: 0x4 stale _ _ 0x11 stale}
+      - {series: 'up{job="k", instance="c"}', values: 1x4 0x2 1x11 0x20 stale}
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS{alertstate="firing"}[20m])', eval_time: 20m, exp_samples: []}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 30m
+        exp_samples: [{labels: 'ALERTS{alertname="KafkasyncNodeDown", alertstate="firing", job="k", member="c", severity="warning"}', value: 1}]
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 50m, exp_samples: []}
+
+  - name: a node that cannot be scraped, under a leader of a release that does not report its members
+    interval: 1m
+    input_series:
+      - {series: 'kafkasync_leader{job="k", instance="a"}', values: 1x20}
+      - {series: 'kafkasync_leader{job="k", instance="c"}', values: 0x9 stale}
+      - {series: 'up{job="k", instance="c"}', values: 1x9 0x10}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 20m
+        exp_samples: [{labels: 'ALERTS{alertname="KafkasyncNodeNotScraped", alertstate="firing", job="k", instance="c", severity="warning"}', value: 1}]
 
   - name: Kafka is away, so the lag and the log of the primary grow until the pipeline stops
     interval: 1m
@@ -140,6 +197,18 @@ tests:
         eval_time: 100m
         exp_samples: [{labels: 'ALERTS{alertname="KafkasyncDelayMessagesLost", alertstate="firing", delay="300000", job="k", severity="warning", topic="lost"}', value: 1}]
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 160m, exp_samples: []}
+
+  - name: a consumer whose offsets expire, and that is rebuilt
+    interval: 1m
+    input_series:
+      - {series: 'kafkasync_leader{job="k", instance="a"}', values: 1x30}
+      - {series: 'kafkasync_expired_consumers{job="k", instance="a"}', values: 0x10 1x9 0x10}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 10m, exp_samples: []}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 15m
+        exp_samples: [{labels: 'ALERTS{alertname="KafkasyncOffsetsExpired", alertstate="firing", job="k", severity="warning"}', value: 1}]
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 25m, exp_samples: []}
 
   - name: stores that wait, are behind or refuse documents, beside one that is being filled and one whose troubles pass
     interval: 1m
