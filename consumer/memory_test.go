@@ -1,9 +1,7 @@
 package consumer_test
 
 import (
-	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -13,6 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 )
 
 // While the handler blocks, librdkafka prefetches up to its limit. The broker shows exactly when
@@ -41,6 +41,7 @@ func TestMemory_BoundsPrefetchedRecords(t *testing.T) {
 		return nil, nil, false
 	})
 	p := s.process(t, spec{Brokers: s.brokers, Topic: s.topic, Hold: true, Memory: 8 << 20})
+	memory := devtest.WatchMemory(t, p.Process.Pid)
 	eventually(t, "every partition has a handler that waits", func() bool {
 		said, _ := p.Stdout.(*syncBuffer)
 		return strings.Count(said.String(), "holding") == partitions
@@ -52,10 +53,11 @@ func TestMemory_BoundsPrefetchedRecords(t *testing.T) {
 		furthest = slices.Max(fetched[:])
 		return time.Since(advanced) > 4*time.Second
 	})
-	maxMemory := highWater(t, p.Process.Pid)
-	t.Logf("%d MB at the most, after fetches up to offset %d of %d", maxMemory>>20, furthest, records)
-	if maxMemory > 90<<20 || furthest > records/2 {
-		t.Errorf("got %d MB and fetches up to offset %d, want less than 90 MB with Memory at 8 MB, and most of the topic unread", maxMemory>>20, furthest)
+	const maxMB = 60
+	peak := memory.PeakMB()
+	t.Logf("%d MB at the most, after fetches up to offset %d of %d", peak, furthest, records)
+	if peak > maxMB || furthest > records/2 {
+		t.Errorf("got %d MB and fetches up to offset %d, want at most %d MB with Memory at 8 MB, and most of the topic unread", peak, furthest, maxMB)
 	}
 }
 
@@ -96,19 +98,4 @@ func (s *kafkaFixture) publishCopies(t testing.TB, cluster *kfake.Cluster, parti
 			}
 		}
 	}
-}
-
-// highWater returns the process's peak memory use, in bytes.
-func highWater(t testing.TB, pid int) int {
-	t.Helper()
-	status, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/status")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, rest, _ := strings.Cut(string(status), "VmHWM:")
-	kb, err := strconv.Atoi(strings.Fields(rest)[0])
-	if err != nil {
-		t.Fatal(err)
-	}
-	return kb << 10
 }

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -22,9 +23,9 @@ import (
 
 // The bounds that docs/get-started/embedded.md states.
 const (
-	maxEmbeddedMemory     = 200_000_000 / 1024 // of each of the two processes, in kB
-	maxEmbeddedPerMessage = 150                // bytes on disk
-	maxEmbeddedOverhead   = 32 << 20           // bytes on disk in addition to the messages
+	maxEmbeddedMemoryMB   = 170      // allocated by each of the two processes
+	maxEmbeddedPerMessage = 150      // bytes on disk
+	maxEmbeddedOverhead   = 32 << 20 // bytes on disk in addition to the messages
 )
 
 // newNarrowTableSite creates a table of two columns, and the config file of a node with kafka:
@@ -56,28 +57,37 @@ func (s *site) diskUse(t testing.TB) (bytes int64) {
 	return bytes
 }
 
-// storeMemory returns the peak memory of the store process that the node has started, in kB.
-func (n *node) storeMemory(t testing.TB) (kb int) {
-	t.Helper()
-	all, _ := filepath.Glob("/proc/[0-9]*/status") // the pattern is valid
-	for _, file := range all {
-		status, err := os.ReadFile(file)
-		if err != nil || !strings.Contains(string(status), fmt.Sprintf("\nPPid:\t%d\n", n.PID())) {
-			continue
-		}
-		_, peak, _ := strings.Cut(string(status), "VmHWM:")
-		if _, err := fmt.Sscan(peak, &kb); err == nil {
-			return kb
-		}
-	}
-	t.Fatal("the node has no store process")
-	return 0
+// embeddedUsage is what a node and the store process that it has started use.
+type embeddedUsage struct {
+	site        *site
+	node, store *devtest.Memory
 }
 
-func (n *node) usage(t testing.TB) string {
+func watchUsage(t testing.TB, n *node) embeddedUsage {
 	t.Helper()
-	return fmt.Sprintf("peak memory of the node %d MB, of the store process %d MB; data_dir %d MB",
-		n.memory(t)*1024/1e6, n.storeMemory(t)*1024/1e6, n.site.diskUse(t)/1e6)
+	u := embeddedUsage{site: n.site, node: devtest.WatchMemory(t, n.PID())}
+
+	eventually(t, time.Minute, func() string {
+		all, _ := filepath.Glob("/proc/[0-9]*/status") // the pattern is valid
+		for _, file := range all {
+			status, err := os.ReadFile(file)
+			if err != nil || !strings.Contains(string(status), fmt.Sprintf("\nPPid:\t%d\n", n.PID())) {
+				continue
+			}
+
+			pid, err := strconv.Atoi(filepath.Base(filepath.Dir(file)))
+			noError(t, err)
+			u.store = devtest.WatchMemory(t, pid)
+			return ""
+		}
+		return "the node has no store process"
+	})
+	return u
+}
+
+func (u embeddedUsage) describe(t testing.TB) string {
+	t.Helper()
+	return fmt.Sprintf("peak memory of the node %d MB, of the store process %d MB; data_dir %d MB", u.node.PeakMB(), u.store.PeakMB(), u.site.diskUse(t)/1e6)
 }
 
 // All changes are within one retention period, so the broker keeps all of their messages.
@@ -90,19 +100,19 @@ func TestEmbeddedBroker_BoundsMemoryAndDisk(t *testing.T) {
 	server := httptest.NewServer(app)
 	t.Cleanup(server.Close)
 	s, url := newNarrowTableSite(t, rows, fmt.Sprintf("http: {url: %q}", server.URL))
-	n := s.start(t)
+	usage := watchUsage(t, s.start(t))
 	s.awaitFollowing(t)
 
 	began := time.Now()
 	for step := 1; step <= steps; step++ {
 		execute(t, url, append([]string{"SET synchronous_commit = off"}, slices.Repeat([]string{"UPDATE items SET n = n + 1"}, perStep)...)...)
-		t.Logf("%d changes committed after %s: %s", step*perStep*rows, time.Since(began).Round(time.Second), n.usage(t))
+		t.Logf("%d changes committed after %s: %s", step*perStep*rows, time.Since(began).Round(time.Second), usage.describe(t))
 	}
 	// with a synchronous commit, which flushes the others
 	execute(t, url, "UPDATE items SET n = n + 1")
 	eventually(t, 30*time.Minute, func() string {
 		if _, said, code := s.command(t, "store", "wait", "items"); code != 0 {
-			t.Logf("the store is behind after %s: %s", time.Since(began).Round(time.Second), n.usage(t))
+			t.Logf("the store is behind after %s: %s", time.Since(began).Round(time.Second), usage.describe(t))
 			return said
 		}
 		return ""
@@ -114,10 +124,10 @@ func TestEmbeddedBroker_BoundsMemoryAndDisk(t *testing.T) {
 			t.Fatalf("document %d: got %v, want n = %d", id, got, rounds)
 		}
 	}
-	nodeKB, storeKB, disk := n.memory(t), n.storeMemory(t), s.diskUse(t)
-	t.Logf("%d changes in %s: %s", rounds*rows, time.Since(began).Round(time.Second), n.usage(t))
-	if max(nodeKB, storeKB) > maxEmbeddedMemory {
-		t.Errorf("got %d kB in the node and %d kB in the store process, want at most %d kB in each", nodeKB, storeKB, maxEmbeddedMemory)
+	disk := s.diskUse(t)
+	t.Logf("%d changes in %s: %s", rounds*rows, time.Since(began).Round(time.Second), usage.describe(t))
+	if max(usage.node.PeakMB(), usage.store.PeakMB()) > maxEmbeddedMemoryMB {
+		t.Errorf("got %s, want at most %d MB of memory in each process", usage.describe(t), maxEmbeddedMemoryMB)
 	}
 	if limit := int64((rounds+1)*rows*maxEmbeddedPerMessage + maxEmbeddedOverhead); disk > limit {
 		t.Errorf("got %d bytes on disk, want at most %d", disk, limit)
@@ -139,6 +149,7 @@ func TestEmbeddedBroker_LargeIndexIsRecheckedWithoutWritesAfterNodeIsKilled(t *t
 	search := searchIndex{engine.URL(), "items"}
 	s, _ := newNarrowTableSite(t, rows, fmt.Sprintf("opensearch: {url: %q, index: %s}", search.url, search.alias))
 	began, n := time.Now(), s.start(t)
+	usage := watchUsage(t, n)
 	// A load is complete once the index has had the given number of writes and the store has
 	// finished its sweep or its pass.
 	await := func(t *testing.T, writes int) {
@@ -155,7 +166,7 @@ func TestEmbeddedBroker_LargeIndexIsRecheckedWithoutWritesAfterNodeIsKilled(t *t
 			return ""
 		})
 		took := time.Since(began)
-		t.Logf("%d rows in %.1f s, %.0f rows/s: %s", rows, took.Seconds(), float64(rows)/took.Seconds(), n.usage(t))
+		t.Logf("%d rows in %.1f s, %.0f rows/s: %s", rows, took.Seconds(), float64(rows)/took.Seconds(), usage.describe(t))
 	}
 	t.Run("load", func(t *testing.T) { await(t, rows) })
 	t.Run("repair", func(t *testing.T) {
@@ -165,6 +176,7 @@ func TestEmbeddedBroker_LargeIndexIsRecheckedWithoutWritesAfterNodeIsKilled(t *t
 		}
 		n.kill(t)
 		began, n = time.Now(), s.start(t)
+		usage = watchUsage(t, n)
 		await(t, loaded)
 		if got, err := search.writes(t.Context()); err != nil || got != loaded {
 			t.Errorf("got %d writes, %v, want none", got-loaded, err)

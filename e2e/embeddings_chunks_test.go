@@ -83,13 +83,14 @@ func TestChunks_MemoryStaysWithinDocumentedBound(t *testing.T) {
 	e := newPagesFixture(t, plain, dimensions)
 	e.node = e.start(t)
 	e.run("store wait --strict s", 0)
-	idle := e.node.storeMemory(t)
+	memory := watchUsage(t, e.node).store
+	idle := memory.PeakMB()
 	e.insertPages(pages, chunks)
 	for _, text := range []string{"text || ' '", "'short'", "NULL"} {
 		e.run("store wait --strict --timeout 5m s", 0)
 		execute(t, e.database, "UPDATE pages SET text = "+text)
 	}
-	added, bound := (e.node.storeMemory(t)-idle)>>10, 100+8*13*chunks*dimensions>>20
+	added, bound := (memory.PeakMB()-idle)*1e6>>20, 100+8*13*chunks*dimensions>>20
 	t.Logf("the vectors added %d MiB", added)
 	if texts, _ := e.provider.ReadAndResetRequestCounts(); texts != pages*(chunks+1)+1 || added > bound {
 		t.Errorf("got %d texts embedded with %d MiB, want each once, with at most %d MiB", texts, added, bound)

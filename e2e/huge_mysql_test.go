@@ -12,9 +12,27 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
-// maxMySQLMemory is the memory limit for a transaction of any size, even a compressed one, in the
-// kernel's kB.
-const maxMySQLMemory = 150_000_000 / 1024
+// The payload is wide, so that the smaller transaction fills all buffers, and the larger one has
+// 300 MB more.
+func TestHugeTransaction_MySQLMemoryDoesNotGrow(t *testing.T) {
+	tier.Set(t, tier.Soak)
+	const rows = 800_000
+	server := ownMySQL(t, "mariadb", nil)
+	executeMySQL(t, server, "", "CREATE DATABASE shop; CREATE TABLE shop.big (id BIGINT PRIMARY KEY, filler VARCHAR(500) NOT NULL)")
+	s := newSite(t, plain, fmt.Sprintf("brokers: [%s]", devtest.Kafka(t).Brokers()),
+		mysqlPipeline(server, fmt.Sprintf("- {match: shop.big, topic: %s, payload: [id, filler], delay: 0}", devtest.Topic(t))))
+
+	requireNoMemoryGrowth(t, rows, func(rows int) int {
+		n := s.start(t)
+		defer n.terminate(t)
+		memory := devtest.WatchMemory(t, n.PID())
+		n.awaitState(t, "streaming")
+
+		executeMySQL(t, server, "shop", fmt.Sprintf("INSERT INTO big SELECT %d + seq, REPEAT('x', 500) FROM seq_1_to_%[1]d", rows))
+		awaitDrainedMySQLWithin(t, 20*time.Minute, s, server)
+		return memory.PeakMB()
+	})
+}
 
 func TestHugeTransaction_MySQLUsesBoundedMemory(t *testing.T) {
 	tier.Set(t, tier.Soak)
@@ -51,7 +69,7 @@ func TestHugeTransaction_MySQLUsesBoundedMemory(t *testing.T) {
 			})
 			h.checkMemory(t)
 			h.node.kill(t)
-			h.node = h.site.start(t)
+			h.start(t)
 			h.checkPublished(t)
 		})
 	}
@@ -64,9 +82,10 @@ type hugeTxFixture struct {
 	brokers, topic string
 	site           *site
 	node           *node
-	committed      time.Time // when the last transaction committed
-	transactions   int       // since the last checkPublished
-	counted        offsets   // end offsets at the last checkPublished
+	memory         *devtest.Memory // of node
+	committed      time.Time       // when the last transaction committed
+	transactions   int             // since the last checkPublished
+	counted        offsets         // end offsets at the last checkPublished
 }
 
 // newHugeTxFixture fills the table without writing the binlog, and starts a node. The filler is a
@@ -83,9 +102,15 @@ func newHugeTxFixture(t *testing.T, server *devstack.MySQL, rows int) *hugeTxFix
 	h.site = newSite(t, plain, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: %d}", h.brokers, partitions),
 		// the delayer holds these messages and never sends them
 		mysqlPipeline(server, fmt.Sprintf("- {match: shop.big, topic: %s, delay: 1h}", h.topic)))
-	h.node = h.site.start(t)
+	h.start(t)
 	h.node.awaitState(t, "streaming")
 	return h
+}
+
+func (h *hugeTxFixture) start(t *testing.T) {
+	t.Helper()
+	h.node = h.site.start(t)
+	h.memory = devtest.WatchMemory(t, h.node.PID())
 }
 
 // update changes every row in one transaction, and returns the bytes of binlog written.
@@ -138,16 +163,16 @@ func (h *hugeTxFixture) checkPublished(t *testing.T) {
 	if code := h.node.terminate(t); code != 0 {
 		t.Errorf("got exit status %d after SIGTERM, want 0", code)
 	}
-	h.node = h.site.start(t)
+	h.start(t)
 	h.node.awaitState(t, "streaming")
 }
 
 // checkMemory checks the node's peak memory.
 func (h *hugeTxFixture) checkMemory(t *testing.T) {
 	t.Helper()
-	kb := h.node.memory(t)
-	t.Logf("the process had at most %d kB", kb)
-	if kb > maxMySQLMemory {
-		t.Errorf("the process had %d kB of memory, want at most %d", kb, maxMySQLMemory)
+	mb := h.memory.PeakMB()
+	t.Logf("the process had at most %d MB", mb)
+	if mb > maxMemoryMB {
+		t.Errorf("the process had %d MB of memory, want at most %d", mb, maxMemoryMB)
 	}
 }

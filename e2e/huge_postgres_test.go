@@ -14,9 +14,49 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
-// maxMemory is the memory limit for a transaction of any size, in the kernel's kB: 100 MB, plus 30
-// MB of messages that the delayer in the same process holds and prefetches.
-const maxMemory = 130_000_000 / 1024
+const (
+	// maxMemoryMB is what a node may allocate for a transaction of any size. That includes 30 MB of
+	// messages that its delayer holds and prefetches.
+	maxMemoryMB = 120
+	// maxGrowthMB allows for the timing of garbage collections, between two runs that both fill all
+	// buffers.
+	maxGrowthMB = 30
+)
+
+// requireNoMemoryGrowth requires that a node needs no more memory for four times the rows. publish
+// changes that many rows in one transaction, and returns the peak of a new node that publishes it.
+func requireNoMemoryGrowth(t *testing.T, rows int, publish func(rows int) (peakMB int)) {
+	t.Helper()
+	small := publish(rows / 4)
+	large := publish(rows)
+
+	t.Logf("%d MB for %d rows, and %d MB for %d rows", small, rows/4, large, rows)
+	if large > small+maxGrowthMB {
+		t.Errorf("got %d MB after %d MB for a quarter of the rows, want at most %d MB more", large, small, maxGrowthMB)
+	}
+}
+
+// The payload is wide, so that the smaller transaction fills all buffers, and the larger one has
+// 300 MB more.
+func TestHugeTransaction_PostgresMemoryDoesNotGrow(t *testing.T) {
+	tier.Set(t, tier.Soak)
+	const rows = 800_000
+	url := devtest.Database(t)
+	execute(t, url, "CREATE TABLE big (id bigint PRIMARY KEY, filler text NOT NULL)")
+	s := newSite(t, plain, fmt.Sprintf("brokers: [%s]", devtest.Kafka(t).Brokers()),
+		pipelineText("growing", url, fmt.Sprintf("- {match: public.big, topic: %s, payload: [id, filler], delay: 0}", devtest.Topic(t))))
+
+	requireNoMemoryGrowth(t, rows, func(rows int) int {
+		n := s.start(t)
+		defer n.terminate(t)
+		memory := devtest.WatchMemory(t, n.PID())
+		n.awaitState(t, "streaming")
+
+		execute(t, url, fmt.Sprintf("INSERT INTO big SELECT %d + i, repeat('x', 500) FROM generate_series(1, %[1]d) i", rows))
+		awaitDrained(t, url, "kafkasync_growing")
+		return memory.PeakMB()
+	})
+}
 
 func TestHugeTransaction_PostgresUsesBoundedMemory(t *testing.T) {
 	tier.Set(t, tier.Soak)
@@ -28,14 +68,15 @@ func TestHugeTransaction_PostgresUsesBoundedMemory(t *testing.T) {
 	s := newSite(t, plain, fmt.Sprintf("brokers: [%s]", brokers),
 		pipelineText("huge", url, fmt.Sprintf("- {match: public.big, topic: %s}", topic)))
 	n := s.start(t)
+	memory := devtest.WatchMemory(t, n.PID())
 	n.awaitState(t, "streaming")
 
 	began := time.Now()
 	execute(t, url, "UPDATE big SET n = n + 1")
 	updated := time.Now()
 	awaitDrained(t, url, "kafkasync_huge")
-	first := n.memory(t)
-	t.Logf("the UPDATE of %d rows took %s, the rest %s; the process had at most %d kB", rows, updated.Sub(began).Round(time.Millisecond), time.Since(updated).Round(time.Millisecond), first)
+	first := memory.PeakMB()
+	t.Logf("the UPDATE of %d rows took %s, the rest %s; the process had at most %d MB", rows, updated.Sub(began).Round(time.Millisecond), time.Since(updated).Round(time.Millisecond), first)
 	found := countKeys(t, brokers, topic, rows)
 	if len(found) != 1 {
 		t.Fatalf("got messages at %d positions, want those of one transaction", len(found))
@@ -58,12 +99,13 @@ func TestHugeTransaction_PostgresUsesBoundedMemory(t *testing.T) {
 		}
 		return ""
 	})
-	killed := n.memory(t)
+	killed := memory.PeakMB()
 	n.kill(t)
 	n = s.start(t)
+	memory = devtest.WatchMemory(t, n.PID())
 	awaitDrained(t, url, "kafkasync_huge")
-	second := n.memory(t)
-	t.Logf("killed after %d of %d messages; the processes had at most %d kB and %d kB", endOffsets(t, brokers, topic).total()-start-int64(rows), rows, killed, second)
+	second := memory.PeakMB()
+	t.Logf("killed after %d of %d messages; the processes had at most %d MB and %d MB", endOffsets(t, brokers, topic).total()-start-int64(rows), rows, killed, second)
 	again := 0
 	for pos, seen := range countKeys(t, brokers, topic, rows) {
 		if seen.distinct != rows {
@@ -74,9 +116,9 @@ func TestHugeTransaction_PostgresUsesBoundedMemory(t *testing.T) {
 	if again != 2 {
 		t.Errorf("got messages at %d positions, want 2", again)
 	}
-	for what, kb := range map[string]int{"the first process": first, "the one that was killed": killed, "the one after it": second} {
-		if kb > maxMemory {
-			t.Errorf("%s had %d kB of memory, want at most %d", what, kb, maxMemory)
+	for what, mb := range map[string]int{"the first process": first, "the one that was killed": killed, "the one after it": second} {
+		if mb > maxMemoryMB {
+			t.Errorf("%s had %d MB of memory, want at most %d", what, mb, maxMemoryMB)
 		}
 	}
 	if code := n.terminate(t); code != 0 {
