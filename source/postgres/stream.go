@@ -44,6 +44,7 @@ type stream struct {
 	wire     *messageReader
 	decoder  pgoutput.Decoder
 	skipped  *capture.SkippedTables
+	names    *capture.TableNames
 	monitor  *monitor
 	watchdog *watchdog
 	watchers sync.WaitGroup // all goroutines but run
@@ -226,7 +227,7 @@ func (s *stream) fillBatch(ctx context.Context, r batchRequest) error {
 		s.held.Store(g.HeldBytes(r.batch))
 		until := g.Deadline()
 		if until.IsZero() && s.decoder.End > s.at.LSN {
-			until = s.skipped.NextGapSaveTime()
+			until = s.nextAdvanceTime()
 		}
 
 		err := s.receiveIntoBuffer(ctx, r.stop, g.Busy(), until)

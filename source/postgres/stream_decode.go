@@ -37,8 +37,9 @@ func (s *stream) decodeReceivedMessages(ctx context.Context, b *source.Batch) er
 		}
 	}
 
-	if due := s.skipped.NextGapSaveTime(); s.decoder.End > s.at.LSN && (failed != nil || !time.Now().Before(due)) {
-		s.at.LSN = s.decoder.End
+	end := min(s.decoder.End, s.names.PositionLimit())
+	if due := s.skipped.NextGapSaveTime(); end > s.at.LSN && (failed != nil || !time.Now().Before(due)) {
+		s.at.LSN = end
 		if err := s.skipped.RecordGapsForSkippedRows(ctx, s.at.Encode()); err != nil {
 			return err
 		}
@@ -49,7 +50,7 @@ func (s *stream) decodeReceivedMessages(ctx context.Context, b *source.Batch) er
 	s.updateUnreadBytes()
 	b.Behind = s.unreadBytes()
 
-	if end := max(s.at.LSN, pglogrepl.LSN(s.openTxEnd.Load()+1)); len(b.Changes) > 0 && end > s.published {
+	if end := max(s.decoder.End, pglogrepl.LSN(s.openTxEnd.Load()+1)); len(b.Changes) > 0 && end > s.published {
 		s.published = end
 		s.failover.published.Set(s.at.WithLSN(end))
 	}
@@ -59,6 +60,15 @@ func (s *stream) decodeReceivedMessages(ctx context.Context, b *source.Batch) er
 		failed = nil
 	}
 	return failed
+}
+
+// nextAdvanceTime returns when to try again to move a position that lags behind the decoder.
+func (s *stream) nextAdvanceTime() time.Time {
+	const limitPollInterval = 100 * time.Millisecond
+	if s.names.PositionLimit() <= s.at.LSN {
+		return time.Now().Add(limitPollInterval)
+	}
+	return s.skipped.NextGapSaveTime()
 }
 
 // handleMessage handles one protocol message of the server.

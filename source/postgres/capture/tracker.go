@@ -5,7 +5,7 @@
 // A Publisher (publisher.go, rules.go) decides which tables may be published. A Tracker
 // (tracker.go) runs beside each stream. pending.go starts the capture of a new table; rename.go,
 // keys.go and rewrite.go find the gaps that DDL causes; skipped.go tells the decoder which rows to
-// leave out.
+// leave out, and names.go what tables are called.
 package capture
 
 import (
@@ -70,9 +70,10 @@ type Tracker struct {
 	gaps         gapFinder
 
 	Skipped     *SkippedTables
+	Names       TableNames
 	RefreshTook time.Duration // the cost of the last poll; see pollInventory
 	// ConfirmedLSN returns the LSN that was confirmed to the server. A restarted pipeline never
-	// reads WAL older than this. Set it before the first poll.
+	// reads WAL older than this. It returns 0 until the stream replaces it.
 	ConfirmedLSN func() pglogrepl.LSN
 	// ServerVersion is server_version_num. It is known once the stream has started.
 	ServerVersion int
@@ -84,13 +85,13 @@ type Tracker struct {
 	originalNames map[uint32]string
 }
 
-// NewDecoder returns a decoder that asks the tracker which rows to skip, and which keys tables had.
-// settings must lead to the stream's server.
+// NewDecoder returns a decoder that asks the tracker which rows to skip, and which names and keys
+// tables had. settings must lead to the stream's server.
 func (ct *Tracker) NewDecoder(settings *pgx.ConnConfig) pgoutput.Decoder {
 	client := &catalogClient{conn: settings, keys: ct.keys}
 	ct.Skipped.client = client
 
-	d := pgoutput.Decoder{Selector: ct.selector, Catalog: client, Transactions: client, Skipped: ct.Skipped}
+	d := pgoutput.Decoder{Selector: ct.selector, Catalog: client, Transactions: client, Skipped: ct.Skipped, Names: &ct.Names}
 	if sendsNullForDefaults(ct.ServerVersion) {
 		d.DefaultedColumns = client.defaultedColumns
 	}
@@ -131,6 +132,7 @@ func (ct *Tracker) Start(ctx context.Context, conn *pgx.Conn, at server.Position
 	ct.gaps = gapFinder{at, ct.log}
 	ct.rewrites.restoreRewriteState(at, ct.gaps)
 	ct.keys.loadPrimaryKeys(ct.memory.CapturedTables())
+	ct.Names.load(ct.memory.CapturedTables())
 
 	oldest, err := server.OldestOpenXID(ctx, conn)
 	if err != nil {
@@ -198,6 +200,7 @@ func (ct *Tracker) noPublishableTablesError() error {
 // Wait or Stop must end the stream; any other error is a connection error.
 func (ct *Tracker) Poll(ctx context.Context, conn *pgx.Conn) error {
 	began := time.Now()
+	doubtsNames := ct.Names.beginPoll()
 
 	oldest, err := server.OldestOpenXID(ctx, conn)
 	if err != nil {
@@ -211,7 +214,7 @@ func (ct *Tracker) Poll(ctx context.Context, conn *pgx.Conn) error {
 	}
 	version := inv.version // inv may be read again below
 
-	if retry || ct.tablesOrPublicationChanged(&inv) {
+	if retry || doubtsNames || ct.tablesOrPublicationChanged(&inv) {
 		ct.retryAt = time.Now().Add(publishRetryInterval)
 		if _, err := ct.applyCatalogChanges(ctx, conn, &inv); err != nil {
 			return err
@@ -314,6 +317,11 @@ func (ct *Tracker) syncCapturedTables(ctx context.Context, conn *pgx.Conn, inv *
 		return MissingPublicationError(ct.publisher.Name)
 	}
 
+	misnamed, err := ct.learnNames(ctx, conn, inv)
+	if err != nil {
+		return err
+	}
+
 	incomplete := inv.publication.requireValidOptions()
 	before := ct.undoRenamesIfOldNameReused(inv, ct.memory.CapturedTables())
 
@@ -336,14 +344,18 @@ func (ct *Tracker) syncCapturedTables(ctx context.Context, conn *pgx.Conn, inv *
 	if err != nil {
 		return err
 	}
+	if gaps, err = ct.gaps.appendGapsForDoubts(ctx, conn, gaps, misnamed, before, after); err != nil {
+		return err
+	}
 
 	after = source.PruneDroppedTables(after, time.Now())
-	if !slices.Equal(before, after) {
+	if len(gaps) > 0 || !slices.Equal(before, after) {
 		if err := ct.memory.SaveCapturedTables(ctx, after, gaps); err != nil {
 			return err
 		}
 		ct.Skipped.invalidateSkipDecisions() // rows of a table that is no longer captured may have to be skipped
 	}
+	ct.Names.settle(ct.ConfirmedLSN())
 
 	ct.publisher.unpublishUnneededTables(ctx, conn, inv.publication, ct.log)
 	return incomplete

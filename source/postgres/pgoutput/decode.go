@@ -49,6 +49,13 @@ type SkipPolicy interface {
 	OnUndecodableRow(ctx context.Context, oid uint32, name string, why error) error
 }
 
+// Names corrects the name in a Relation message, which a rename may have outdated.
+type Names interface {
+	// NameAt returns a table's name for the transaction with the given commit LSN. sent is the name
+	// in its latest Relation message, and sentAt the commit LSN of that message's transaction.
+	NameAt(oid uint32, sent string, sentAt, commit pglogrepl.LSN) string
+}
+
 // Transactions reports the outcome of transactions.
 type Transactions interface {
 	// AnyRolledBack reports whether any of these transactions was rolled back, or is so old that
@@ -62,6 +69,7 @@ type Decoder struct {
 	Selector source.Selector
 	Catalog  Catalog
 	Skipped  SkipPolicy // nil: no rows are skipped
+	Names    Names      // nil: tables have the names that the server has sent
 	// Transactions is used to check whether savepoints of a streamed transaction were rolled back.
 	// If it is nil, they are not checked.
 	Transactions Transactions
@@ -137,7 +145,7 @@ func (d *Decoder) skipRowOrFail(ctx context.Context, why error) error {
 	if d.Skipped == nil || d.row == nil || kafkasync.ClassOf(why) != kafkasync.Stop {
 		return why
 	}
-	return d.Skipped.OnUndecodableRow(ctx, d.row.message.oid, d.row.message.tableName(), why)
+	return d.Skipped.OnUndecodableRow(ctx, d.row.message.oid, d.row.name, why)
 }
 
 func (d *Decoder) decodeMessage(ctx context.Context, b *source.Batch, kind byte, r *reader) (err error) {
@@ -269,7 +277,7 @@ func (d *Decoder) decodeRelation(r *reader) {
 	}
 
 	d.streams.relationCount++
-	rel := &relation{message: m, arrivalSeq: d.streams.relationCount}
+	rel := &relation{message: m, arrivalSeq: d.streams.relationCount, sentAt: d.CommitLSN, name: m.tableName}
 	if before := d.relations[m.oid]; before != nil {
 		rel.root = before.root
 		if !m.primaryKeyDiffers(&before.message) {
@@ -309,6 +317,10 @@ func (d *Decoder) readOIDAndFindRelation(ctx context.Context, r *reader) (*relat
 	d.describedOIDs = d.describedOIDs[:0]
 	d.row = rel
 
+	if d.Names != nil && rel.namedAt != d.CommitLSN {
+		rel.namedAt = d.CommitLSN
+		rel.setName(d.Names.NameAt(oid, rel.message.tableName, rel.sentAt, d.CommitLSN))
+	}
 	if !rel.resolved && !rel.isStillSkipped(d.Skipped) {
 		if err := d.applyCaptureRules(ctx, rel); err != nil {
 			return nil, err

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/jackc/pglogrepl"
+
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
@@ -21,7 +23,10 @@ import (
 // rules are evaluated only once a row or a truncate refers to the relation's OID.
 type relation struct {
 	message    relationMessage
-	arrivalSeq uint64 // sequence number of its Relation message on this connection
+	arrivalSeq uint64        // sequence number of its Relation message on this connection
+	sentAt     pglogrepl.LSN // commit LSN of the transaction that had the message
+	name       string        // in the transaction that commits at namedAt: see Names
+	namedAt    pglogrepl.LSN
 	// partitions lists the partitions whose rows were sent under this relation, including detached
 	// ones (see leafOIDs).
 	partitions []uint32
@@ -65,15 +70,17 @@ type typeName struct{ schema, name string }
 
 // relationMessage is a decoded Relation message.
 type relationMessage struct {
-	oid          uint32
-	schema, name string
-	identity     byte // d default, n nothing, f full, i index
-	columns      []column
+	oid       uint32
+	tableName string // schema.table
+	identity  byte   // d default, n nothing, f full, i index
+	columns   []column
 }
 
 func parseRelation(r *reader) relationMessage {
-	m := relationMessage{oid: r.uint32(), schema: r.cString(), name: r.cString(), identity: r.byte()}
-	m.schema = cmp.Or(m.schema, "pg_catalog") // "" is the protocol's short form
+	m := relationMessage{oid: r.uint32()}
+	schema := cmp.Or(r.cString(), "pg_catalog") // "" is the protocol's short form
+	m.tableName = source.FullName(schema, r.cString())
+	m.identity = r.byte()
 
 	n := int(r.uint16())
 	for range n {
@@ -89,10 +96,27 @@ func parseRelation(r *reader) relationMessage {
 	return m
 }
 
+// setName discards all that the table rules have decided, if the name is new.
+func (rel *relation) setName(name string) {
+	if name == rel.name {
+		return
+	}
+
+	*rel = relation{
+		message:    rel.message,
+		arrivalSeq: rel.arrivalSeq,
+		sentAt:     rel.sentAt,
+		name:       name,
+		namedAt:    rel.namedAt,
+		partitions: rel.partitions,
+		root:       rel.root,
+	}
+}
+
 // applyCaptureRules applies the configured capture rules to a table: it decides whether the table's
 // rows are captured or skipped, and which columns are decoded.
 func (d *Decoder) applyCaptureRules(ctx context.Context, rel *relation) error {
-	name := rel.message.tableName()
+	name := rel.name
 	if !d.Selector.Captures(name) {
 		rel.resolved = true
 		return nil
@@ -168,7 +192,7 @@ func (d *Decoder) chooseColumnsToDecode(ctx context.Context, rel *relation, name
 	}
 
 	wanted, optional := source.AppendColumnsReadByStores(d.Selector, name, wanted, columns, m.uniqueColumns()...)
-	rel.columns = m.columns
+	rel.columns = slices.Clone(m.columns) // another name may need other columns
 	rel.last = -1
 	types := make([]source.Type, len(wanted))
 
@@ -209,8 +233,6 @@ func (d *Decoder) chooseColumnsToDecode(ctx context.Context, rel *relation, name
 func (rel *relation) columnsReadByStoreQueries(sel source.Selector) []string {
 	return slices.Clone(source.ColumnsReadByStores(sel, rel.table.Name, rel.table.Columns))
 }
-
-func (m *relationMessage) tableName() string { return source.FullName(m.schema, m.name) }
 
 // currentDefinition returns a table's definition from the catalog. If the table was dropped or has
 // no primary key, the result has the last known key.
@@ -345,7 +367,7 @@ func (m *relationMessage) primaryKey(ctx context.Context, catalog Catalog) ([]st
 
 	now, err := catalog.Describe(ctx, m.oid)
 	if err != nil {
-		return nil, fmt.Errorf("reading the primary key of %s: %w", m.tableName(), err)
+		return nil, fmt.Errorf("reading the primary key of %s: %w", m.tableName, err)
 	}
 
 	key := now.PrimaryKey
@@ -364,8 +386,8 @@ func (m *relationMessage) primaryKey(ctx context.Context, catalog Catalog) ([]st
 			Class: kafkasync.Stop,
 			What: fmt.Sprintf("the WAL contains changes of %s that were written under an earlier primary key (columns %s), "+
 				"whose column order is no longer known",
-				m.tableName(), strings.Join(identity, ", ")),
-			Fix: fmt.Sprintf("list the key and payload columns explicitly in the rule for %s until these changes are published", m.tableName()),
+				m.tableName, strings.Join(identity, ", ")),
+			Fix: fmt.Sprintf("list the key and payload columns explicitly in the rule for %s until these changes are published", m.tableName),
 		}
 	}
 	return key, nil

@@ -219,7 +219,7 @@ func (d *Decoder) bufferRelation(record []byte, t *transaction, r *reader) []byt
 	}
 
 	table := &streamedTable{
-		bufferedColumns: d.chooseColumnsToBuffer(&m), captured: d.Selector.Captures(m.tableName()), message: string(message), at: t.spool.end(), arrivalSeq: d.streams.relationCount,
+		bufferedColumns: d.chooseColumnsToBuffer(&m), captured: d.Selector.Captures(m.tableName), message: string(message), at: t.spool.end(), arrivalSeq: d.streams.relationCount,
 	}
 	t.tables[m.oid] = table
 	t.table = 0

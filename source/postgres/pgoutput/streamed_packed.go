@@ -158,15 +158,15 @@ func (d *Decoder) chooseColumnsToBuffer(m *relationMessage) *bufferedColumns {
 	}
 
 	keep := make([]byte, len(columns))
-	if !d.Selector.Captures(m.tableName()) {
+	if !d.Selector.Captures(m.tableName) {
 		return newBufferedColumns(keep)
 	}
 
 	if len(identity) == 0 {
 		identity = d.Catalog.NewestMatchingPrimaryKey(m.oid, m.hasColumns)
 	}
-	wanted, err := d.Selector.WantedColumns(m.tableName(), columns, identity)
-	wanted, _ = source.AppendColumnsReadByStores(d.Selector, m.tableName(), wanted, columns, m.uniqueColumns()...)
+	wanted, err := d.Selector.WantedColumns(m.tableName, columns, identity)
+	wanted, _ = source.AppendColumnsReadByStores(d.Selector, m.tableName, wanted, columns, m.uniqueColumns()...)
 
 	for i, name := range columns {
 		if err != nil || len(identity) == 0 || slices.Contains(wanted, name) {
@@ -176,7 +176,7 @@ func (d *Decoder) chooseColumnsToBuffer(m *relationMessage) *bufferedColumns {
 
 	l := newBufferedColumns(keep)
 	if len(identity) > 0 && d.DefaultedColumns == nil { // else the replay decides
-		l.ignored = ignoredColumnMask(d.Selector, m.tableName(), columns, identity)
+		l.ignored = ignoredColumnMask(d.Selector, m.tableName, columns, identity)
 	}
 	return l
 }
