@@ -2,7 +2,6 @@ package postgres
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"sync/atomic"
@@ -16,8 +15,12 @@ import (
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
-// flushTakes is how long a walsender usually needs to get and process a flush position.
-const flushTakes = 20 * time.Millisecond
+const (
+	// flushTakes is how long a walsender usually needs to get and process a flush position.
+	flushTakes = 20 * time.Millisecond
+	// standbyTimeout is how long a heartbeat waits for the synchronous standbys.
+	standbyTimeout = 5 * time.Second
+)
 
 // gatePoller feeds a confirmGate. Only checkpointMoved may be called outside the monitor's
 // goroutine.
@@ -41,7 +44,7 @@ func (p *gatePoller) poll(ctx context.Context, conn *pgx.Conn) error {
 
 	released := p.gate.observe(state)
 	if p.gate.shouldAskStandbys() {
-		released = p.askStandbys(ctx) || released
+		released = p.askStandbys(ctx, conn, state) || released
 	}
 	if released {
 		p.sendFeedback()
@@ -58,26 +61,42 @@ func (p *gatePoller) poll(ctx context.Context, conn *pgx.Conn) error {
 }
 
 // askStandbys reports whether the standbys' answer has released a new position.
-func (p *gatePoller) askStandbys(ctx context.Context) bool {
-	err := awaitStandbys(ctx, p.server)
+func (p *gatePoller) askStandbys(ctx context.Context, conn *pgx.Conn, state server.SyncState) bool {
+	p.cancelAbandonedHeartbeats(ctx, conn)
+
+	err := awaitStandbys(ctx, p.server, state)
 	if err != nil && ctx.Err() == nil {
 		p.log.WarnContext(ctx, "the slot does not advance until the open transactions end, or the synchronous standbys answer", "err", err)
 	}
 	return p.gate.observeStandbys(err == nil, time.Now())
 }
 
-// syncHeartbeatSQL writes a heartbeat whose commit waits as long as any other can. A backend does
-// not notice during that wait that its client is gone, and a cancel request can get lost. So it
-// writes nothing while an earlier one still waits, or they would use up the connections.
-const syncHeartbeatSQL = `SET synchronous_commit = remote_apply; SET client_min_messages = warning;
-	SELECT pg_logical_emit_message(true, 'kafkasync', ''::text) WHERE NOT EXISTS (
-		SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND application_name = current_setting('application_name'))`
+// cancelAbandonedHeartbeats ends the wait of a heartbeat that v0.9.0 has left behind in a crash. It
+// may be the very transaction that holds the slot back.
+func (p *gatePoller) cancelAbandonedHeartbeats(ctx context.Context, conn *pgx.Conn) {
+	limited, cancel := context.WithTimeout(ctx, server.QueryTimeout)
+	defer cancel()
+
+	switch n, err := server.CancelAbandonedCommits(limited, conn, standbyTimeout); {
+	case err != nil && ctx.Err() == nil:
+		p.log.WarnContext(ctx, "a heartbeat of an earlier run may still wait for the synchronous standbys", "err", err)
+	case n > 0:
+		p.log.InfoContext(ctx, "canceled a heartbeat of an earlier run that still waited for the synchronous standbys")
+	}
+}
+
+// syncHeartbeatSQL writes a heartbeat whose wait for the standbys ends at the statement_timeout,
+// even if we have crashed. The server stops that timer before an ordinary commit, but not before
+// one inside a procedure.
+const syncHeartbeatSQL = `DO $$ BEGIN PERFORM pg_logical_emit_message(true, 'kafkasync', ''::text); COMMIT; END $$`
 
 // awaitStandbys returns nil once the synchronous standbys have all the WAL that was written before
 // the call. pg_stat_replication would tell that too, but not to an ordinary role. It uses its own
 // connection, which a timeout closes.
-func awaitStandbys(ctx context.Context, settings *pgx.ConnConfig) error {
-	ctx, cancel := context.WithTimeout(ctx, server.QueryTimeout)
+func awaitStandbys(ctx context.Context, settings *pgx.ConnConfig, state server.SyncState) error {
+	const doing = "waiting for the synchronous standbys"
+
+	ctx, cancel := context.WithTimeout(ctx, standbyTimeout+wait.MaxStall)
 	defer cancel()
 
 	var warning *pgconn.Notice
@@ -90,15 +109,24 @@ func awaitStandbys(ctx context.Context, settings *pgx.ConnConfig) error {
 	}
 	defer server.Close(ctx, conn)
 
+	// Under the wildcard, our feedback can release a commit that waits with remote_apply. Otherwise
+	// we do not ask for as much, because a WAL archiver such as pg_receivewal never applies WAL.
+	level := "on"
+	if state.HasWildcard() {
+		level = "remote_apply"
+	}
+
+	setup := fmt.Sprintf("SET synchronous_commit = %s; SET statement_timeout = %d; SET client_min_messages = warning", level, standbyTimeout.Milliseconds())
+	if _, err := conn.Exec(ctx, setup); err != nil {
+		return server.Classify(err, doing)
+	}
+
 	warning = nil // of the login
-	results, err := conn.PgConn().Exec(ctx, syncHeartbeatSQL).ReadAll()
-	switch {
-	case err != nil:
-		return server.Classify(err, "waiting for the synchronous standbys")
-	case warning != nil: // a commit whose wait is canceled succeeds, with a warning
-		return fmt.Errorf("waiting for the synchronous standbys: %s", warning.Message)
-	case len(results[len(results)-1].Rows) == 0:
-		return errors.New("an earlier heartbeat still waits for the synchronous standbys")
+	if _, err := conn.Exec(ctx, syncHeartbeatSQL); err != nil {
+		return server.Classify(err, doing)
+	}
+	if warning != nil { // a commit whose wait is canceled succeeds, with a warning
+		return fmt.Errorf("%s: %s", doing, warning.Message)
 	}
 	return nil
 }

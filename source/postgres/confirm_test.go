@@ -2,6 +2,7 @@ package postgres_test
 
 import (
 	"context"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -153,6 +154,27 @@ func TestConfirm_SlotPassesOpenTransactionOnceStandbyHasTheWAL(t *testing.T) {
 	f.stream.wants(t, "public.t c id=1")
 
 	f.await(t, "SELECT confirmed_flush_lsn >= "+f.confirm(t)+" FROM pg_replication_slots WHERE slot_name = 'shop'")
+}
+
+// A WAL archiver flushes WAL, but never applies any.
+func TestConfirm_SlotPassesOpenTransactionOnceArchiverHasTheWAL(t *testing.T) {
+	tier.Set(t, tier.Postgres)
+	t.Parallel()
+	f := newSyncFixture(t, ownServer(t, nil))
+
+	// The server's user must be able to write to the folder.
+	folder := filepath.Join(query(t, f.db.url, "SHOW data_directory"), "pg_wal", "archive_status")
+	archiver := f.server.Command(t.Context(), "pg_receivewal", "-d", f.db.url+"?application_name=archiver", "-D", folder, "--synchronous")
+	must(t, archiver.Start())
+	t.Cleanup(func() { _ = archiver.Wait() }) // it is killed
+	f.await(t, "SELECT count(flush_lsn) = 1 FROM pg_stat_replication WHERE application_name = 'archiver'")
+	f.setStandbys(t, "archiver")
+
+	connectTo(t, f.db.url, "BEGIN", "SELECT pg_current_xact_id()")
+	f.db.run(t, "INSERT INTO t VALUES (1)")
+	f.stream.wants(t, "public.t c id=1")
+
+	f.await(t, "SELECT confirmed_flush_lsn >= "+f.confirm(t)+" FROM pg_replication_slots")
 }
 
 // pg_upgrade requires a slot to have no unread changes. Before Postgres 17, it copies no slots, and

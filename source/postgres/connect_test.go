@@ -81,6 +81,53 @@ func TestConnect_MakesServerDropVanishedClient(t *testing.T) {
 	}
 }
 
+// A client that has crashed or is frozen cancels nothing.
+func TestConnect_MakesServerLimitEachSession(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	r := newDualFormatReader(t)
+	r.run(t, "ALTER DATABASE "+server.QuoteName(r.conn.Config().Database)+" SET synchronous_commit = local")
+	s := r.source(t, pgtest.PrimaryKeys{})
+
+	// A reload of the server's settings cannot change a value that the session has set.
+	const sql = `SELECT concat_ws(' ', current_setting('statement_timeout'), current_setting('lock_timeout'),
+		current_setting('idle_in_transaction_session_timeout'), current_setting('client_connection_check_interval'), setting, source)
+		FROM pg_settings WHERE name = 'synchronous_commit'`
+	const limits = "2min 30s 10s 5s local session"
+
+	ordinary, err := s.dialer.Connect(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer server.Close(t.Context(), ordinary)
+	if got, err := server.QueryRow(t.Context(), ordinary.PgConn(), sql, 1); err != nil || got[0] != limits {
+		t.Errorf("an ordinary connection: got %q and %v, want %q", got, err, limits)
+	}
+
+	walsender, err := s.dialer.ConnectReplication(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer server.Close(t.Context(), walsender)
+	if got, err := server.QueryRow(t.Context(), walsender, sql, 1); err != nil || got[0] != "0 0 10s 5s local session" {
+		t.Errorf("a walsender: got %q and %v, want no timeout that ends the creation of a slot", got, err)
+	}
+
+	target, err := server.NewConnector(server.Config{URL: s.dialer.Settings.ConnString()}, "kafkasync test", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	session, err := target.Open(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer session.Close()
+
+	var got string
+	if err := session.QueryRow(t.Context(), sql).Scan(&got); err != nil || got != limits {
+		t.Errorf("a table target: got %q and %v, want %q", got, err, limits)
+	}
+}
+
 func TestFeedbackInterval_IsThirdOfSenderTimeout(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	r := newDualFormatReader(t, "CREATE TABLE t (id int PRIMARY KEY)")

@@ -49,5 +49,8 @@ func CheckOtherHosts(t *testing.T, s *Source, after ...time.Duration) (found []k
 
 // AwaitStandbys is awaitStandbys on the source's server.
 func AwaitStandbys(ctx context.Context, s *Source) error {
-	return awaitStandbys(ctx, s.dialer.Settings)
+	return awaitStandbys(ctx, s.dialer.Settings, server.SyncState{})
 }
+
+// Dialer returns the dialer of the source's connections.
+func Dialer(s *Source) *server.Dialer { return s.dialer }

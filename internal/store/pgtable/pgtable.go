@@ -105,12 +105,11 @@ func New(cfg Config, storeName string) (target.Target, error) {
 	var err error
 	t.connector, err = server.NewConnector(server.Config{URL: cfg.URL, Password: cfg.Password, AWSRegion: cfg.AWSRegion},
 		"kafkasync store "+storeName, map[string]string{
-			"search_path":                         "pg_catalog, pg_temp",
-			"statement_timeout":                   "25s",
-			"lock_timeout":                        "10s",
-			"idle_in_transaction_session_timeout": "10s", // a frozen process must not keep its locks
-			"jit":                                 "off",
-			"max_parallel_workers_per_gather":     "0",
+			"search_path":                     "pg_catalog, pg_temp",
+			"statement_timeout":               "25s",
+			"lock_timeout":                    "10s",
+			"jit":                             "off",
+			"max_parallel_workers_per_gather": "0",
 		})
 	if err != nil {
 		return target.Target{}, fmt.Errorf("setting up the postgres target: %w", err)
@@ -144,7 +143,9 @@ func (t *tableTarget) withConnTimeout(ctx context.Context, limit time.Duration, 
 	}
 	conn, epoch := t.idle.Take()
 	defer func() {
-		if conn != nil && !conn.IsClosed() {
+		if conn != nil && sqlState(err) == lockNotAvailable { // an abandoned commit may hold the lock
+			_ = conn.Close() // see openWritable
+		} else if conn != nil && !conn.IsClosed() {
 			t.idle.Put(conn, epoch)
 		}
 		if sqlState(err) == readOnly { // a switchover has begun
@@ -172,13 +173,23 @@ func (t *tableTarget) openWritable(ctx context.Context) (*session, error) {
 	if err != nil {
 		return nil, err
 	}
-	var off bool
-	if err = conn.QueryRow(ctx, "SELECT current_setting('transaction_read_only') = 'off'").Scan(&off); err == nil && off {
-		return conn, nil
+
+	var writable, hasStandbys bool
+	err = conn.QueryRow(ctx, serverStateSQL).Scan(&writable, &hasStandbys)
+	if err != nil || !writable {
+		_ = conn.Close() // nothing was written
+		return nil, cmp.Or(err, redial.OtherServer(&kafkasync.Fault{Class: kafkasync.Wait, What: "the server is read-only", Fix: fixReadOnly}))
 	}
-	_ = conn.Close() // nothing was written
-	return nil, cmp.Or(err, redial.OtherServer(&kafkasync.Fault{Class: kafkasync.Wait, What: "the server is read-only", Fix: fixReadOnly}))
+
+	// While a standby is down, each write times out, and the next one opens a session. A role that
+	// may not cancel must still be able to write.
+	if hasStandbys {
+		_, _ = server.CancelAbandonedCommits(ctx, conn, timeout)
+	}
+	return conn, nil
 }
+
+const serverStateSQL = `SELECT current_setting('transaction_read_only') = 'off', current_setting('synchronous_standby_names') <> ''`
 
 const fixReadOnly = "set the store's postgres.url to the address of the primary"
 

@@ -32,9 +32,9 @@ const (
 	CloseTimeout = time.Second
 )
 
-// Dial opens a network connection that detects a dead peer. Many queries have no timeout, because a
-// busy server may be slow and slot creation waits for open transactions. Without the detection,
-// they would hang when the server's host disappears.
+// Dial opens a network connection that detects a dead peer. Many queries have only the server's
+// timeouts, because a busy server may be slow and slot creation waits for open transactions.
+// Without the detection, they would hang when the server's host disappears.
 func Dial(ctx context.Context, network, address string) (net.Conn, error) {
 	conn, err := new(net.Dialer).DialContext(ctx, network, address)
 	if err != nil {
@@ -179,62 +179,6 @@ func Close(ctx context.Context, c interface{ Close(context.Context) error }) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), CloseTimeout)
 	defer cancel()
 	_ = c.Close(ctx)
-}
-
-// sessionSQL overrides settings that would end our session during a large transaction, or prevent
-// changes to the publication. It also sets synchronous_commit to local, so that our commits
-// (heartbeats, publication changes) do not block while a synchronous standby is down. Startup
-// parameters cannot be used instead, because servers and poolers reject unknown ones.
-//
-// JIT is switched off, because a query on a large catalog takes longer to compile than to run.
-//
-// A server-wide default_transaction_read_only is left on: it is used to fence an old primary, or a
-// managed server with a full disk.
-const sessionSQL = `SELECT count(set_config(name, CASE name WHEN 'default_transaction_read_only' THEN 'off' WHEN 'synchronous_commit' THEN 'local'
-		WHEN 'client_connection_check_interval' THEN '5s' ELSE '0' END, false)) FROM pg_settings
-	WHERE name IN ('transaction_timeout', 'idle_session_timeout') AND setting <> '0'
-	   OR name = 'jit' AND setting = 'on'
-	   OR name = 'client_connection_check_interval' AND setting = '0' AND version() LIKE '%linux%'
-	   OR name = 'synchronous_commit' AND setting NOT IN ('off', 'local')
-	   OR name = 'default_transaction_read_only' AND setting = 'on' AND source IN ('global', 'database', 'user', 'database user')`
-
-// deadClientSettings make the server drop a connection whose client has vanished for 24 s, and with
-// it the session's locks and snapshot. No statement_timeout interrupts a blocked write. A running
-// query notices through client_connection_check_interval, which not every platform has.
-func deadClientSettings() map[string]string {
-	return map[string]string{"tcp_user_timeout": "24000", "tcp_keepalives_idle": "10", "tcp_keepalives_interval": "2", "tcp_keepalives_count": "7"}
-}
-
-// WithSessionSettings returns a ValidateConnect hook that runs sessionSQL, applies
-// deadClientSettings, and then calls validate, which may be nil.
-func WithSessionSettings(validate pgconn.ValidateConnectFunc) pgconn.ValidateConnectFunc {
-	sql := sessionSQL + "; " + setConfigSQL(deadClientSettings(), false)
-	return func(ctx context.Context, conn *pgconn.PgConn) error {
-		if err := conn.Exec(ctx, sql).Close(); err != nil {
-			return fmt.Errorf("setting up the session: %w", err)
-		}
-		if validate == nil {
-			return nil
-		}
-		return validate(ctx, conn)
-	}
-}
-
-// enforcedConnParameters returns the connection parameters that the URL cannot override. The text
-// decoders rely on the output format that they set.
-func enforcedConnParameters(application string) map[string]string {
-	return map[string]string{
-		"application_name":                    application,
-		"client_encoding":                     "UTF8",
-		"DateStyle":                           "ISO",
-		"IntervalStyle":                       "postgres",
-		"bytea_output":                        "hex",
-		"extra_float_digits":                  "1", // the shortest exact form of a float
-		"TimeZone":                            "UTC",
-		"statement_timeout":                   "0",
-		"lock_timeout":                        "0",
-		"idle_in_transaction_session_timeout": "0",
-	}
 }
 
 // removeUnneededLibpqOptions removes options from the URL that only libpq understands, if

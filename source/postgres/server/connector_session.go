@@ -27,7 +27,7 @@ type Session struct {
 // search_path, so every name is qualified.
 const defaultsSQL = `SELECT pg_catalog.current_setting('synchronous_commit'), pg_catalog.current_setting('transaction_timeout', true),
 		setting::bool AND source OPERATOR(pg_catalog.=) ANY ('{global,database,user,database user}') AND NOT pg_catalog.pg_is_in_recovery(),
-		pg_catalog.pg_backend_pid()
+		pg_catalog.pg_backend_pid(), ` + canCheckClientSQL + `
 	FROM pg_catalog.pg_settings WHERE name OPERATOR(pg_catalog.=) 'default_transaction_read_only'`
 
 // Open opens a Session.
@@ -36,7 +36,7 @@ func (c *Connector) Open(ctx context.Context) (_ *Session, err error) {
 	cfg := c.bare.Copy()
 
 	cfg.ValidateConnect = func(ctx context.Context, conn *pgconn.PgConn) error {
-		row, err := QueryRow(ctx, conn, defaultsSQL, 4)
+		row, err := QueryRow(ctx, conn, defaultsSQL, 5)
 		if err == nil && row[3] == fmt.Sprint(conn.PID()) { // no proxy, so name the idle backend too
 			err = conn.Exec(ctx, "SET application_name = "+QuoteText(c.conn.RuntimeParams["application_name"])).Close()
 		}
@@ -48,6 +48,10 @@ func (c *Connector) Open(ctx context.Context) (_ *Session, err error) {
 		if err != nil {
 			return fmt.Errorf("setting up the session: %w", err)
 		}
+		if row[4] == "t" {
+			settings["client_connection_check_interval"] = clientCheckInterval
+		}
+
 		readOnlyRole := row[2] == "t"
 		s.setup = c.transactionSetup(settings, row[0], row[1], readOnlyRole)
 

@@ -136,6 +136,9 @@ func (d *Dialer) replicationConfig() *pgconn.Config {
 // connection.
 func setReplicationParams(conn *pgconn.Config) {
 	conn.RuntimeParams["replication"] = "database"
+	// Creating a slot waits for the locks of all open transactions, and must not give up.
+	conn.RuntimeParams["lock_timeout"] = "0"
+	conn.RuntimeParams["statement_timeout"] = "0"
 	// On Postgres 18 and later, skipped changes are reported only by a warning (see
 	// ErrorIfServerSkippedChanges).
 	conn.RuntimeParams["client_min_messages"] = "warning"

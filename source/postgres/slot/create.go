@@ -103,7 +103,14 @@ func (s *Slot) AdvancePastOpenTransactions(ctx context.Context, conn *pgx.Conn) 
 	return s.Advance(ctx, conn)
 }
 
-// Advance moves the slot to the end of the WAL, and returns its new position.
-func (s *Slot) Advance(ctx context.Context, conn *pgx.Conn) (pglogrepl.LSN, error) {
-	return server.QueryLSN(ctx, conn, "moving slot "+s.Name+" to the end of the WAL", "SELECT end_lsn FROM pg_replication_slot_advance($1, pg_current_wal_lsn())", s.Name)
+// Advance moves the slot to the end of the WAL, and returns its new position. It has no timeout,
+// because the server reads all the WAL in between, and each new attempt would start over.
+func (s *Slot) Advance(ctx context.Context, conn *pgx.Conn) (end pglogrepl.LSN, err error) {
+	err = pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error {
+		if _, err := tx.Exec(ctx, "SET LOCAL statement_timeout = 0"); err != nil {
+			return err
+		}
+		return tx.QueryRow(ctx, "SELECT end_lsn::text FROM pg_replication_slot_advance($1, pg_current_wal_lsn())", s.Name).Scan(&end)
+	})
+	return end, server.Classify(err, "moving slot "+s.Name+" to the end of the WAL")
 }

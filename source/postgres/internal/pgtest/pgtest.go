@@ -23,6 +23,8 @@ func ConnectTo(t *testing.T, url string, statements ...string) *pgx.Conn {
 	if err != nil {
 		t.Fatal(err)
 	}
+	// Tests also use the connection for an application's open transaction.
+	settings.RuntimeParams["idle_in_transaction_session_timeout"] = "0"
 
 	conn, err := server.Connect(t.Context(), settings)
 	if err != nil {
