@@ -29,8 +29,8 @@ func WatchMemory(t testing.TB, pid int) *Memory {
 	var sampler sync.WaitGroup
 	t.Cleanup(sampler.Wait)
 	sampler.Go(func() {
-		for t.Context().Err() == nil && m.sample(pid) == nil {
-			time.Sleep(interval)
+		for tick := time.Tick(interval); t.Context().Err() == nil && m.sample(pid) == nil; {
+			<-tick
 		}
 	})
 	return m
