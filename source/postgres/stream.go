@@ -29,6 +29,8 @@ const (
 	// request at once unless it is decoding a huge transaction. The watchdog detects a dead server
 	// sooner, but cannot detect that only this connection is dead.
 	silenceTimeout = 12 * time.Second
+	// limitPollInterval is how often a position that waits for a poll of the catalog tries to move.
+	limitPollInterval = 100 * time.Millisecond
 )
 
 // stream reads the WAL from one replication connection. Only the goroutine in stream.run uses the
@@ -226,8 +228,12 @@ func (s *stream) fillBatch(ctx context.Context, r batchRequest) error {
 
 		s.held.Store(g.HeldBytes(r.batch))
 		until := g.Deadline()
-		if until.IsZero() && s.decoder.End > s.at.LSN {
-			until = s.nextAdvanceTime()
+		switch {
+		case !until.IsZero() || s.decoder.End <= s.at.LSN:
+		case s.names.PositionLimit() <= s.at.LSN:
+			until = time.Now().Add(limitPollInterval)
+		default:
+			until = s.skipped.NextGapSaveTime()
 		}
 
 		err := s.receiveIntoBuffer(ctx, r.stop, g.Busy(), until)

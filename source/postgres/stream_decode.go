@@ -62,15 +62,6 @@ func (s *stream) decodeReceivedMessages(ctx context.Context, b *source.Batch) er
 	return failed
 }
 
-// nextAdvanceTime returns when to try again to move a position that lags behind the decoder.
-func (s *stream) nextAdvanceTime() time.Time {
-	const limitPollInterval = 100 * time.Millisecond
-	if s.names.PositionLimit() <= s.at.LSN {
-		return time.Now().Add(limitPollInterval)
-	}
-	return s.skipped.NextGapSaveTime()
-}
-
 // handleMessage handles one protocol message of the server.
 func (s *stream) handleMessage(ctx context.Context, b *source.Batch, kind byte, body []byte) error {
 	switch kind {

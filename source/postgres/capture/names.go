@@ -13,7 +13,6 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
-	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
 // causeMisnamed tells the user why a table must be resent although its name is the same as before.
@@ -174,21 +173,15 @@ func (n *TableNames) settle(read pglogrepl.LSN) {
 	}
 }
 
-// learnNames is TableNames.learn for an inventory that was just read.
-func (ct *Tracker) learnNames(ctx context.Context, conn *pgx.Conn, inv *tableInventory) ([]doubt, error) {
-	since, err := server.EndOfWAL(ctx, conn)
-	if err != nil {
-		return nil, err
-	}
-
-	open := ct.Names.learn(inv, since)
+// requireGapsOfDoubted makes sure that a doubted table gets a gap when its capture starts, even if
+// it was empty: its first rows may have been read under the other name.
+func requireGapsOfDoubted(awaiting map[string]*tableAwaitingCapture, open []doubt) {
 	doubted := oidsOf(open)
-	for membership, c := range ct.awaitingCapture {
+	for membership, c := range awaiting {
 		if doubted[parseOIDFromCapturedTableID(membership)] {
-			c.empty = false // its first rows may have been read under the other name
+			c.empty = false
 		}
 	}
-	return open, nil
 }
 
 func oidsOf(open []doubt) map[uint32]bool {

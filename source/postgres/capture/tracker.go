@@ -317,10 +317,12 @@ func (ct *Tracker) syncCapturedTables(ctx context.Context, conn *pgx.Conn, inv *
 		return MissingPublicationError(ct.publisher.Name)
 	}
 
-	misnamed, err := ct.learnNames(ctx, conn, inv)
+	now, err := server.EndOfWAL(ctx, conn)
 	if err != nil {
 		return err
 	}
+	misnamed := ct.Names.learn(inv, now)
+	requireGapsOfDoubted(ct.awaitingCapture, misnamed)
 
 	incomplete := inv.publication.requireValidOptions()
 	before := ct.undoRenamesIfOldNameReused(inv, ct.memory.CapturedTables())
