@@ -221,7 +221,9 @@ func TestBench_RunsEndToEnd(t *testing.T) {
 		{"busy", "-rest 0 -only busy -busy counter,pgbench -busy-for 5s -products 2000", []string{"| `counter` | ", "| `pgbench` | ", "| through a small seller, p50 ms | "}},
 		{"overtake", "-rest 0 -only overtake -products 10000", []string{"| `Overtake: false` | ", "| `Overtake: true` | "}},
 		{"reindex", "-rest 0 -only reindex -products 20000", []string{"| the primary | ", "| a replica | ", "replay is paused"}},
-		// Only the part "readers" depends on the database. MariaDB stands in for MySQL, which takes
+		{"large", "-rest 0 -only large -large 3000", []string{"| the initial load | ", "| a category with a third of the products is renamed | "}},
+		{"large on mariadb", "-rest 0 -source mariadb -only large -large 3000 -large-cases query,script,kill", []string{"| a plain script | ", "| a pass, "}},
+		// Of the rounds, only the part "readers" depends on the database. MariaDB stands in for MySQL, which takes
 		// longer to start.
 		{"mariadb", "-rest 0 -source mariadb -only readers -rows 3000 -txs 0 -rounds 1", []string{
 			"| MariaDB | 10.", "| one UPDATE of 3000 rows | " + ours + " |",

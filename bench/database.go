@@ -12,6 +12,7 @@ import (
 // names, "log" means the WAL or the binlog.
 type database interface {
 	session
+	largeDatabase
 
 	labelsAndSampleHeaders() databaseLabels
 	// versionAndRowSize returns the server's version together with its non-default settings, and

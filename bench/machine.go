@@ -140,6 +140,34 @@ func parseProcessCPUTime(text []byte) (time.Duration, error) {
 	return time.Duration(user+system) * tick, nil
 }
 
+// familyCPUTime returns the CPU time of a process and its children, including those that have ended.
+func familyCPUTime(pid int) (total time.Duration, _ error) {
+	files, err := filepath.Glob("/proc/[0-9]*/stat")
+	if err != nil {
+		return 0, fmt.Errorf("listing processes: %w", err)
+	}
+
+	id := strconv.Itoa(pid)
+	for _, file := range files {
+		text, _ := os.ReadFile(file) // the process may have ended
+		fields := strings.Fields(string(text[bytes.LastIndexByte(text, ')')+1:]))
+
+		const parent, utime, cstime = 1, 11, 14
+		if len(fields) <= cstime || fields[parent] != id && file != "/proc/"+id+"/stat" {
+			continue
+		}
+
+		for _, field := range fields[utime : cstime+1] {
+			ticks, err := strconv.ParseInt(field, 10, 64)
+			if err != nil {
+				return 0, fmt.Errorf("reading processor times: %w", err)
+			}
+			total += time.Duration(ticks) * tick
+		}
+	}
+	return total, nil
+}
+
 // machineCPUTime returns the CPU time of all processes of this machine.
 func machineCPUTime() (time.Duration, error) {
 	text, err := os.ReadFile("/proc/stat")

@@ -29,6 +29,8 @@ type options struct {
 	rows, txs, rounds, rate int
 	products, statementRows int
 	gapRows, missed         int
+	large                   int
+	largeCases              string // comma-separated; "" for all
 	latency, rest           time.Duration
 	source                  string // a key of databaseKinds
 	only                    string // comma-separated benchmark names; "" for all
@@ -86,6 +88,8 @@ func parseFlags(args []string, out io.Writer) (options, error) {
 	flags.IntVar(&o.statementRows, "statement", 500_000, "`rows` of the large statement in the parts "+partCluster+" and "+partDelays)
 	flags.IntVar(&o.gapRows, "gap-rows", 20_000_000, "`rows` of all tables in the part "+partGap+", which runs only if -only names it")
 	flags.IntVar(&o.missed, "missed", 10_000, "`changes` that are missed in the part "+partGap)
+	flags.IntVar(&o.large, "large", 1_000_000, "`documents` of the store in the part "+partLarge+"; 0: leave this part out")
+	flags.StringVar(&o.largeCases, "large-cases", "", "measure these `cases` of the part "+partLarge+" alone, with commas between")
 	flags.BoolVar(&o.tls, "tls", false, "use TLS to the database in all parts, not only in "+partCluster)
 	o.delays = []time.Duration{time.Second, 5 * time.Minute}
 	flags.Func("delays", "the `delays` of the part "+partDelays+", which runs only if -only names it (default 1s,5m)", func(list string) (err error) {
@@ -109,7 +113,7 @@ func parseFlags(args []string, out io.Writer) (options, error) {
 		}
 		o.command += " " + a
 	}
-	return o, errors.Join(o.validate(), o.checkManyStoresFlags(), o.busy.validate(), o.cluster.validate())
+	return o, errors.Join(o.validate(), o.checkManyStoresFlags(), o.busy.validate(), o.cluster.validate(), o.validateLarge())
 }
 
 func (o options) validate() error {

@@ -35,7 +35,7 @@ func benchmarkNames() []string {
 	for _, p := range pipelineBenchmarks() {
 		names = append(names, p.name)
 	}
-	return append(names, partCluster, partDelays, partStores, partTable, partIndexers, partEdits, partBackground, partEmbeddings, partMany, partRestarts, partTenants, partBusy, partReindex, partGap, partOvertake)
+	return append(names, partCluster, partDelays, partStores, partTable, partIndexers, partEdits, partBackground, partEmbeddings, partMany, partRestarts, partTenants, partBusy, partReindex, partLarge, partGap, partOvertake)
 }
 
 // selectedBenchmarks returns the per-round benchmarks that the command-line flags do not exclude.
@@ -64,6 +64,9 @@ func (o options) shouldRunBenchmark(name string) bool {
 	if name == partGap {
 		return o.only != "" && o.isSelectedByFlag(name) && o.source == "postgres"
 	}
+	if name == partLarge {
+		return o.isSelectedByFlag(name) && o.large > 0 && o.products > 0
+	}
 	if name == partBusy && o.busy.lasts == 0 {
 		return false
 	}
@@ -75,7 +78,7 @@ func (o options) shouldRunBenchmark(name string) bool {
 
 func (o options) needsOpenSearch() bool {
 	return o.shouldBenchmarkIndexers() || len(o.manyStoresBenchmarks()) > 0 ||
-		slices.ContainsFunc([]string{partTenants, partBusy, partReindex}, o.shouldRunBenchmark)
+		slices.ContainsFunc([]string{partTenants, partBusy, partReindex, partLarge}, o.shouldRunBenchmark)
 }
 
 // shouldBenchmarkIndexers reports whether the flags select a benchmark of a single store (an index

@@ -174,6 +174,13 @@ func (b *bench) runOpenSearchBenchmarks(ctx context.Context) (report string, err
 		}
 		report += text
 	}
+	if b.o.shouldRunBenchmark(partLarge) {
+		text, err := measureLargeStore(ctx, b, engine)
+		if err != nil {
+			return "", fmt.Errorf("the part %s: %w", partLarge, err)
+		}
+		report += text
+	}
 	if !b.o.shouldRunBenchmark(partBusy) {
 		return report, nil
 	}

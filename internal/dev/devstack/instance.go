@@ -61,7 +61,7 @@ func (i *serverInstance) stopProcess(sig syscall.Signal) error {
 // kill ends the process and its children with SIGKILL.
 func (i *serverInstance) kill() error {
 	var children []int
-	if pid := i.pid(); pid != 0 {
+	if pid := i.PID(); pid != 0 {
 		children = childrenOf(pid)
 	}
 	return errors.Join(i.stopProcess(syscall.SIGKILL), killAll(children))
@@ -96,8 +96,8 @@ func (i *serverInstance) startProcess(c command) (*Process, error) {
 	return proc, nil
 }
 
-// pid returns the PID of the current process, or 0 after a stop.
-func (i *serverInstance) pid() int {
+// PID returns the PID of the current process, or 0 after a stop.
+func (i *serverInstance) PID() int {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if i.proc == nil {

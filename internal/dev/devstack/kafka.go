@@ -195,9 +195,6 @@ func (k *Kafka) filePath(name string) string { return filepath.Join(k.dir, name)
 // Version returns the server's version of Apache Kafka.
 func (k *Kafka) Version() string { return kafkaVersion }
 
-// PID returns the ID of the broker's process.
-func (k *Kafka) PID() int { return k.pid() }
-
 // Brokers returns the address for clients, 127.0.0.1:port; it stays the same after a restart.
 func (k *Kafka) Brokers() string { return loopbackHostPort(k.port) }
 

@@ -248,6 +248,3 @@ func (s *OpenSearch) Kill() error { return s.kill() }
 
 // Close kills the server and removes its directory.
 func (s *OpenSearch) Close() error { return errors.Join(s.Kill(), s.close(syscall.SIGKILL)) }
-
-// PID returns the id of the engine's process.
-func (s *OpenSearch) PID() int { return s.pid() }

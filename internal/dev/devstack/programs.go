@@ -154,9 +154,6 @@ func (p *Program) Name() string { return p.name }
 // Addr returns the address of its first port, 127.0.0.1:port; it stays the same after a restart.
 func (p *Program) Addr() string { return loopbackHostPort(p.ports[0]) }
 
-// PID returns the program's process ID, which changes with each restart. It is 0 after Kill.
-func (p *Program) PID() int { return p.pid() }
-
 // Ended returns a channel that is closed when the program's current process exits. After Kill, it
 // returns nil.
 func (p *Program) Ended() <-chan struct{} {

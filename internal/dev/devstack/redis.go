@@ -102,9 +102,6 @@ func (r *Redis) URL() string {
 // CA returns the path of the CA certificate. The file exists only if the config has TLS.
 func (r *Redis) CA() string { return filepath.Join(r.dir, caCertFile) }
 
-// PID returns the PID; 0 after Kill.
-func (r *Redis) PID() int { return r.pid() }
-
 // Kill ends the server with SIGKILL.
 func (r *Redis) Kill() error { return r.stopProcess(syscall.SIGKILL) }
 
