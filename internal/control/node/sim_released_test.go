@@ -1,0 +1,292 @@
+package node_test
+
+import (
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"net/http"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+var update = flag.Bool("update", false, "rewrite the golden files")
+
+// situation is a store with some trouble. Its name is that of the store.
+type situation struct {
+	name    string
+	arrange func(p *scriptedStore) // gets a store that is loaded and healthy
+}
+
+// releasedSituations are reported as a process of v0.9.0 reports them.
+func releasedSituations() []situation {
+	const doing = "writing to Redis at cache:6379"
+	down := &kafkasync.Fault{What: doing, Operation: doing, Cause: "EOF", Err: errors.New("EOF"), Fix: "start Redis"}
+	guard := record.FaultFor(record.NewDeleteGuardError("s", "the new index has only 3 documents"))
+	warning := kafkasync.Fault{What: "the query reads a view", Risk: "slow updates", Fix: "read the table"}
+	missing := record.Finding{Missing: 13, Sampled: 64, Examples: []string{"7"}}
+
+	reporting := func(edit func(*record.Report)) func(*scriptedStore) {
+		return func(p *scriptedStore) { p.reports(edit) }
+	}
+	reindexing := func(edit func(*record.Report)) func(*scriptedStore) {
+		return func(p *scriptedStore) {
+			p.reindexes()
+			p.reports(edit)
+		}
+	}
+	having := func(e record.Event) func(*scriptedStore) {
+		return func(p *scriptedStore) { p.happens(e) }
+	}
+
+	return []situation{
+		{"healthy", func(*scriptedStore) {}},
+		{"reindexing", (*scriptedStore).reindexes},
+		{"target-down", reporting(func(r *record.Report) { r.LastError = record.FaultFor(fmt.Errorf("testing the target: %w", down)) })},
+		{"plain-error", reporting(func(r *record.Report) { r.LastError = record.FaultFor(errors.New("out of memory")) })},
+		{"warning", reporting(func(r *record.Report) { r.Warnings = []kafkasync.Fault{warning} })},
+		{"untracked", reporting(func(r *record.Report) { r.Derives = true })},
+		{"handed-over", reporting(func(r *record.Report) {
+			r.Reach.HandedOver = &kafkasync.Fault{What: "process 1 has handed over", Fix: "check it"}
+		})},
+		{"mismatch", reporting(func(r *record.Report) {
+			r.Mismatch = &kafkasync.Fault{What: "the target table lacks a column", Fix: "add it"}
+			r.LastError = r.Mismatch
+		})},
+		{"dropped-documents", reporting(func(r *record.Report) { r.SpotCheck = &record.SpotCheck{Sampled: 64, Dropped: missing} })},
+		{"held-switch", reindexing(func(r *record.Report) {
+			r.Held = true
+			r.LastError = guard
+		})},
+		{"foreign", reindexing(func(r *record.Report) {
+			r.Foreign = true
+			r.LastError = &kafkasync.Fault{What: "the index belongs to another store", Fix: "kafkasync store adopt s"}
+		})},
+		{"shrinks", reporting(func(r *record.Report) {
+			r.Definition.Hash = "2"
+			r.Ready = false
+			r.Shrinks = true
+			r.Held = true
+			r.LastError = guard
+		})},
+		{"displaced", func(p *scriptedStore) {
+			fault := kafkasync.Fault{What: "searches use another index", Fix: "kafkasync store adopt s"}
+			p.reportsAlias(&record.AliasConflict{Fault: fault, Effect: "takes the alias", Displaced: true})
+			p.reports(func(r *record.Report) { r.LastError = &fault })
+		}},
+		{"further-alias", func(p *scriptedStore) {
+			fault := kafkasync.Fault{What: "another index has the alias all", Fix: "kafkasync store adopt s"}
+			p.reportsAlias(&record.AliasConflict{Fault: fault, Effect: "takes the alias"})
+			p.reports(func(r *record.Report) { r.Warnings = []kafkasync.Fault{fault} })
+		}},
+		{"rejected", having(record.Event{Refused: []record.Rejection{{ID: "7", Why: "out of range"}}})},
+		{"damaged", having(record.Event{Damage: &missing})},
+		{"drifted", having(record.Event{Drift: &record.Drift{Documents: 3, Found: time.Now(), Examples: []string{"7"}}})},
+		{"lost", having(record.Event{Outdated: "the index was deleted"})},
+		{"held-deletes", func(p *scriptedStore) { p.passes(record.PassProgress{Checked: 10, Held: 600}) }},
+		{"unstable", func(p *scriptedStore) { p.passes(record.PassProgress{Checked: 10, Unstable: 5, UnstableField: "tags"}) }},
+		{"differs", func(p *scriptedStore) {
+			id := p.runs("verify").Verification
+			p.happens(record.Event{Verified: &record.Verification{ID: id, Counts: record.Counts{Checked: 10, Missing: 1, Examples: []string{"7"}}}})
+		}},
+		{"failing-tenant", func(p *scriptedStore) {
+			p.reports(func(r *record.Report) { r.Definition.Tenants = &source.Tenants{Match: "t_*"} })
+
+			var e record.TenantEvent
+			e.AddFailure("t_a", &kafkasync.Fault{What: "the query cannot be used", Err: errors.New("no such column"), Fix: "correct it"})
+			p.happens(record.Event{Tenants: &e})
+		}},
+		{"moved", reporting(func(r *record.Report) {
+			r.Definition.Hash = "2"
+			r.Definition.Place = "index other"
+		})},
+		{"two-configs", func(p *scriptedStore) {
+			other, stop := p.script(p.name, "2"), p.stop
+			other.reindexes()
+			p.stop = func() {
+				other.stop()
+				stop()
+			}
+		}},
+		{"paused", func(p *scriptedStore) { p.runs("pause") }},
+		{"no-process", func(p *scriptedStore) { p.stop() }},
+		{"removed", func(p *scriptedStore) { p.stop() }},
+	}
+}
+
+// simulateSituations runs a scenario once all stores are in their situations.
+func simulateSituations(t *testing.T, situations func() []situation, scenario func(s *simCluster, names []string)) {
+	t.Helper()
+
+	var names []string
+	for _, one := range situations() {
+		names = append(names, one.name)
+	}
+	configured := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == "removed" })
+
+	simulateScripted(t, configured, func(s *simCluster) {
+		for _, one := range situations() { // again, with the simulation's time
+			p := s.script(one.name, "1")
+			defer func() { p.stop() }()
+
+			p.loads()
+			one.arrange(p)
+		}
+
+		sleep(record.ProcessTimeout + 2*time.Second)
+		scenario(s, names)
+	})
+}
+
+// What programs read of a store is released: its JSON, the ids of its problems, its metrics, and
+// whether commands succeed. The golden file has a healthy store, and how each other store differs.
+func TestStoreStatus_KeepsReleasedOutput(t *testing.T) {
+	var got strings.Builder
+
+	simulateSituations(t, releasedSituations, func(s *simCluster, names []string) {
+		output := s.releasedOutput(names)
+		healthy := output[0]
+		fmt.Fprintf(&got, "healthy\n  %s\n", strings.Join(healthy, "\n  "))
+
+		for i, lines := range output[1:] {
+			writeDifference(&got, names[i+1], healthy, lines)
+		}
+
+		s.execute("a", "pipelines/shop/pause", api.Pause{})
+		sleep(2 * time.Second)
+		writeDifference(&got, "healthy, with a paused pipeline", healthy, s.releasedOutput(names[:1])[0])
+	})
+
+	const file = "testdata/released_stores.txt"
+	if *update {
+		if err := os.WriteFile(file, []byte(got.String()), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	if want, err := os.ReadFile(file); err != nil || got.String() != string(want) {
+		t.Errorf("%s differs (%v); if that is meant, it needs a line in CHANGELOG.md. Got:\n%s", file, err, &got)
+	}
+}
+
+func writeDifference(out *strings.Builder, name string, healthy, lines []string) {
+	fmt.Fprintf(out, "\n%s\n", name)
+
+	for _, line := range lines {
+		if !slices.Contains(healthy, line) {
+			fmt.Fprintf(out, "  %s\n", line)
+		}
+	}
+
+	for _, line := range healthy {
+		key, _, _ := strings.Cut(line, " = ")
+		hasKey := func(other string) bool {
+			return strings.HasPrefix(other, key+" = ") || strings.HasPrefix(other, key+".")
+		}
+		if !slices.ContainsFunc(lines, hasKey) {
+			fmt.Fprintf(out, "  no %s\n", key)
+		}
+	}
+}
+
+// releasedOutput returns, for each store, sorted lines of the form "KEY = VALUE".
+func (s *simCluster) releasedOutput(names []string) [][]string {
+	var raw struct{ Stores []map[string]any }
+	s.request("a", http.MethodGet, "/api/status", nil, &raw)
+	problems := s.status().Problems
+	metrics := string(s.rawRequest("a", http.MethodGet, "/metrics", nil))
+
+	output := make([][]string, len(names))
+	var commands sync.WaitGroup
+
+	for i, name := range names {
+		at := slices.IndexFunc(raw.Stores, func(one map[string]any) bool { return one["name"] == name })
+		lines := flatten("json", raw.Stores[at])
+
+		for _, p := range problems {
+			if aspect, ok := strings.CutPrefix(p.ID, "store/"+name+"/"); ok {
+				lines = append(lines, "problem = "+aspect)
+			}
+		}
+
+		sample := regexp.MustCompile(`(?m)^kafkasync_(\w+){store="` + name + `"(.*)} (.*)`)
+		for _, m := range sample.FindAllStringSubmatch(metrics, -1) {
+			lines = append(lines, "metric."+m[1]+m[2]+" = "+m[3])
+		}
+
+		commands.Go(func() { output[i] = withoutVolatileParts(name, append(lines, s.commandOutcomes(name)...)) })
+	}
+
+	commands.Wait()
+	return output
+}
+
+// commandOutcomes returns the HTTP status of each command. The CLI exits with 0 only after a 200.
+func (s *simCluster) commandOutcomes(store string) (lines []string) {
+	for _, c := range []struct {
+		name, do string
+		command  any
+	}{
+		{"verify", "verify", api.ManageStore{DryRun: true}},
+		{"adopt", "adopt", api.ManageStore{DryRun: true}},
+		{"drop", "drop", api.ManageStore{DryRun: true}},
+		{"wait", "wait", api.WaitForStore{TimeoutSeconds: 7.5}},
+		{"wait --strict", "wait", api.WaitForStore{TimeoutSeconds: 7.5, Strict: true}},
+	} {
+		result, err := s.newClient().Execute(s.t.Context(), "/api/stores/"+store+"/"+c.do, c.command)
+
+		outcome := fmt.Sprintf("200, with %d exceptions", len(result.Except))
+		if refusal, ok := errors.AsType[*api.Refusal](err); ok {
+			outcome = fmt.Sprint(refusal.Code)
+		} else if err != nil {
+			outcome = err.Error()
+		}
+		lines = append(lines, "command."+c.name+" = "+outcome)
+	}
+	return lines
+}
+
+func flatten(key string, value any) (lines []string) {
+	switch v := value.(type) {
+	case map[string]any:
+		for name, field := range v {
+			lines = append(lines, flatten(key+"."+name, field)...)
+		}
+	case []any:
+		for i, item := range v {
+			lines = append(lines, flatten(fmt.Sprint(key, ".", i), item)...)
+		}
+	}
+	if len(lines) > 0 {
+		return lines
+	}
+
+	text, _ := json.Marshal(value) // it was JSON before
+	return []string{key + " = " + string(text)}
+}
+
+// withoutVolatileParts replaces what depends on the clock, or on the name of the store.
+func withoutVolatileParts(store string, lines []string) []string {
+	text := strings.Join(lines, "\n")
+
+	for _, r := range [][2]string{
+		{`(?m)^(json\.(name|target) = ".*)` + store, "${1}NAME"},
+		{`(?m)(_seconds(_total)?(,.*)? = )[\d.e+-]*\d$`, "${1}NUMBER"},
+		{`(?m)(stale_stage = )"(log|kafka)"`, `${1}""`},
+		{`20\d\d-?\d\d-?\d\d[-T ][\d:.]+Z?`, "TIME"},
+	} {
+		text = regexp.MustCompile(r[0]).ReplaceAllString(text, r[1])
+	}
+
+	return slices.Sorted(strings.SplitSeq(text, "\n"))
+}
