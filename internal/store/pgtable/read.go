@@ -21,8 +21,8 @@ const (
 	listBlocks = 16
 	// summaryBlocks is the size of the largest table that allRowsReach scans: 1 GB.
 	summaryBlocks = 1 << 17
-	// countTimeout is the timeout of Count, which scans the whole table. No pass starts without a
-	// count, so it suffices for 100 GB on a disk that reads 60 MB/s.
+	// countTimeout is the timeout of a count, which scans the whole table. No pass starts without
+	// one, so it suffices for 100 GB on a disk that reads 60 MB/s.
 	countTimeout = 30 * time.Minute
 )
 
@@ -208,18 +208,23 @@ func (t *tableTarget) documentIDOfKey(l *columnLayout, key []string) (_ string, 
 
 // Count implements target.Reader.
 func (t *tableTarget) Count(ctx context.Context, _ string) (n int64, err error) {
-	count := "SELECT count(*) FROM " + t.table
-	busy := func(ctx context.Context) (bool, error) { return t.isRunning(ctx, count) }
-	err = t.withConnTimeout(ctx, countTimeout, func(ctx context.Context, conn *session) error {
-		var b pgx.Batch
-		b.Queue("SELECT set_config('statement_timeout', $1, true)", fmt.Sprint(countTimeout.Milliseconds()))
-		b.Queue(count).QueryRow(func(row pgx.Row) error { return row.Scan(&n) })
-		return redial.WhileBusy(ctx, busy, func(ctx context.Context) error { return conn.ExecBatch(ctx, &b) })
-	})
+	err = t.queryCount(ctx, "SELECT count(*) FROM "+t.table, nil, &n)
 	if sqlState(err) == undefinedTable {
 		err = t.schemaMismatchError(ctx, "the table does not exist")
 	}
 	return n, t.wrapWithRemedy("counting the rows of", err)
+}
+
+// queryCount runs a query whose time grows with the table, and scans its one row into dest.
+func (t *tableTarget) queryCount(ctx context.Context, sql string, args []any, dest ...any) error {
+	busy := func(ctx context.Context) (bool, error) { return t.isRunning(ctx, sql) }
+
+	return t.withConnTimeout(ctx, countTimeout, func(ctx context.Context, conn *session) error {
+		var b pgx.Batch
+		b.Queue("SELECT set_config('statement_timeout', $1, true)", fmt.Sprint(countTimeout.Milliseconds()))
+		b.Queue(sql, args...).QueryRow(func(row pgx.Row) error { return row.Scan(dest...) })
+		return redial.WhileBusy(ctx, busy, func(ctx context.Context) error { return conn.ExecBatch(ctx, &b) })
+	})
 }
 
 // CountOf implements target.SampleCounter.

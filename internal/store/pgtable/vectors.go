@@ -109,9 +109,7 @@ func (t *tableTarget) suggestCreateExtension(p *schemaProblems) {
 // whose embedding vectors still have to be computed, and the total number of such rows.
 func (t *tableTarget) ListDocsAwaitingEmbedding(ctx context.Context, _ string, limit int) (ids []string, total int64, err error) {
 	sql := fmt.Sprintf("SELECT ARRAY(SELECT coalesce(id, key) FROM %s WHERE pending LIMIT $1), count(*) FROM %[1]s WHERE pending", t.versionsTable())
-	err = t.withConn(ctx, func(ctx context.Context, conn *session) error {
-		return conn.QueryRow(ctx, sql, limit).Scan(&ids, &total)
-	})
+	err = t.queryCount(ctx, sql, []any{limit}, &ids, &total)
 	if sqlState(err) == undefinedTable {
 		err = t.dataLostError()
 	}
