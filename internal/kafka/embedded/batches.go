@@ -51,6 +51,7 @@ func newBatchCount() *batchCount {
 func (c *batchCount) add(request *kmsg.ProduceRequest) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	before := c.total
 	for _, t := range request.Topics {
 		for _, p := range t.Partitions {
@@ -58,9 +59,11 @@ func (c *batchCount) add(request *kmsg.ProduceRequest) time.Duration {
 			c.total++
 		}
 	}
+
 	if c.total <= freeBatches {
 		return 0
 	}
+
 	excess := float64(c.total-freeBatches) / freeBatches
 	pause := c.produced.Pause(0)
 	c.produced.Charge(min(maxRequestPause, time.Duration(float64(c.total-before)*excess*excess*float64(batchPause))))
@@ -77,6 +80,7 @@ func (c *batchCount) isHigh() bool {
 func (c *batchCount) update(names map[[16]byte]string, starts, ends offsets) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	for p, batches := range c.recent {
 		if p.topic == "" {
 			p.topic = names[p.topicID]
@@ -84,12 +88,15 @@ func (c *batchCount) update(names map[[16]byte]string, starts, ends offsets) {
 		c.spans[p.partition] = append(c.spans[p.partition], span{batches, ends[p.partition]})
 	}
 	clear(c.recent)
+
 	for p, spans := range c.spans {
 		// A span beyond the end belongs to a deleted topic.
 		for len(spans) > 0 && (spans[0].end <= starts[p] || spans[0].end > ends[p]) {
-			c.total, spans = c.total-spans[0].batches, spans[1:]
+			c.total -= spans[0].batches
+			spans = spans[1:]
 		}
-		if c.spans[p] = spans; len(spans) == 0 {
+		c.spans[p] = spans
+		if len(spans) == 0 {
 			delete(c.spans, p)
 		}
 	}

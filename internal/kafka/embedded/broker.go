@@ -70,10 +70,12 @@ func Open(ctx context.Context, cfg Config) (*Broker, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	b := &Broker{ID: rand.Text(), cfg: cfg, batches: newBatchCount(), failed: make(chan struct{})}
 	if b.lock, err = lockDir(ctx, dir); err != nil {
 		return nil, err
 	}
+
 	if err := b.start(ctx, dir); err != nil {
 		b.Close()
 		return nil, fmt.Errorf("starting the embedded broker: %w", err)
@@ -92,10 +94,12 @@ func (b *Broker) start(ctx context.Context, dir string) error {
 	if err := os.Mkdir(run, 0o700); err != nil {
 		return err
 	}
+
 	mutual, err := setUpSelfSignedTLS(run)
 	if err != nil {
 		return err
 	}
+
 	b.cluster, err = kfake.NewCluster(
 		kfake.NumBrokers(1), kfake.ClusterID(b.ID), kfake.DataDir(filepath.Join(run, "log")),
 		kfake.BrokerConfigs(map[string]string{"log.segment.bytes": strconv.Itoa(segmentBytes)}),
@@ -108,10 +112,12 @@ func (b *Broker) start(ctx context.Context, dir string) error {
 	if err != nil {
 		return err
 	}
+
 	address := b.cluster.ListenAddrs()[0]
 	if b.client, err = kgo.NewClient(kgo.SeedBrokers(address), kgo.DialTLSConfig(clientTLSConfig(mutual))); err != nil {
 		return err
 	}
+
 	b.Endpoint = newTLSEndpoint(run, address)
 	return os.WriteFile(filepath.Join(run, addressFile), []byte(address), 0o600)
 }
@@ -125,10 +131,12 @@ func requireFreeDiskSpace(dir string) error {
 	if err := syscall.Statfs(dir, &fs); err != nil {
 		return fmt.Errorf("reading the free space of %s: %w", dir, err)
 	}
+
 	// Some file systems report no blocks at all.
 	if free := fs.Bavail * uint64(fs.Bsize); fs.Blocks > 0 && free < minFreeBytes {
 		return &kafkasync.Fault{
-			Class: kafkasync.Stop, What: fmt.Sprintf("the file system of %s has only %d MiB free, but the embedded broker needs %d MiB",
+			Class: kafkasync.Stop,
+			What: fmt.Sprintf("the file system of %s has only %d MiB free, but the embedded broker needs %d MiB",
 				dir, free>>20, minFreeBytes>>20),
 			Fix: "free disk space, or move data_dir to a larger disk",
 		}
@@ -142,6 +150,7 @@ func requireFreeDiskSpace(dir string) error {
 func (b *Broker) Run(ctx context.Context) error {
 	tick := time.NewTicker(b.cfg.Retention / trimsPerRetention)
 	defer tick.Stop()
+
 	r := newRetention(b.cfg.Retention)
 	for {
 		select {
@@ -149,8 +158,10 @@ func (b *Broker) Run(ctx context.Context) error {
 			return nil
 		case <-b.failed:
 			return &kafkasync.Fault{
-				Class: kafkasync.Stop, What: "the embedded broker has failed", Err: b.Err(),
-				Fix: "check the disk that holds data_dir, and restart the node; the restart repairs the stores",
+				Class: kafkasync.Stop,
+				What:  "the embedded broker has failed",
+				Err:   b.Err(),
+				Fix:   "check the disk that holds data_dir, and restart the node; the restart repairs the stores",
 			}
 		case now := <-tick.C:
 			if err := b.deleteExpired(ctx, r, now); err != nil && ctx.Err() == nil {
@@ -206,10 +217,12 @@ func lockDir(ctx context.Context, dir string) (*os.File, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("creating the directory of the embedded broker: %w", err)
 	}
+
 	f, err := os.OpenFile(filepath.Join(dir, lockFile), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("locking the directory of the embedded broker: %w", err)
 	}
+
 	for tries := 1; ; tries++ {
 		err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
 		if err == nil {
@@ -218,8 +231,10 @@ func lockDir(ctx context.Context, dir string) (*os.File, error) {
 		if tries == 10 || !wait.For(ctx, 50*time.Millisecond) {
 			_ = f.Close() // nothing was written
 			return nil, &kafkasync.Fault{
-				Class: kafkasync.Stop, What: "another process is using " + dir, Err: err, Fix: "stop that process, " +
-					"or set data_dir to a different directory",
+				Class: kafkasync.Stop,
+				What:  "another process is using " + dir,
+				Fix:   "stop that process, or set data_dir to a different directory",
+				Err:   err,
 			}
 		}
 	}
@@ -232,6 +247,7 @@ func (l logger) Logf(level kfake.LogLevel, format string, args ...any) {
 	if level > kfake.LogLevelWarn {
 		return
 	}
+
 	text := fmt.Sprintf(format, args...)
 	for _, arg := range args {
 		if err, ok := arg.(error); ok && errors.As(err, new(syscall.Errno)) {
@@ -239,6 +255,7 @@ func (l logger) Logf(level kfake.LogLevel, format string, args ...any) {
 			return
 		}
 	}
+
 	l.broker.cfg.Logger.Debug("embedded broker", "text", strings.TrimSpace(text))
 }
 

@@ -29,10 +29,12 @@ func (c *pacedConn) Read(p []byte) (int, error) {
 		if _, err := io.CopyN(&c.request, c.Conn, int64(binary.BigEndian.Uint32(c.request.Bytes()))); err != nil {
 			return 0, err
 		}
+
 		if produce := parseProduce(c.request.Bytes()[sizeBytes:]); produce != nil {
 			<-time.After(c.batches.add(produce))
 		}
 	}
+
 	return c.request.Read(p)
 }
 
@@ -42,12 +44,14 @@ func parseProduce(request []byte) *kmsg.ProduceRequest {
 	if r.Int16() != kmsg.Produce.Int16() {
 		return nil
 	}
+
 	produce := &kmsg.ProduceRequest{Version: r.Int16()}
 	r.Int32()          // the correlation ID
 	r.NullableString() // the client ID
 	if produce.IsFlexible() {
 		kmsg.SkipTags(&r)
 	}
+
 	if produce.ReadFrom(r.Src) != nil {
 		return nil
 	}

@@ -60,12 +60,15 @@ func FindEndpoint(dataDir string) (Endpoint, error) {
 	if err != nil {
 		return Endpoint{}, err
 	}
+
 	run := filepath.Join(dir, runDir)
 	address, err := os.ReadFile(filepath.Join(run, addressFile))
 	switch {
 	case errors.Is(err, fs.ErrPermission):
 		return Endpoint{}, &kafkasync.Fault{
-			What: "only the user that runs the node may connect to its embedded broker", Err: err, Fix: "run the command as that user, or with sudo",
+			What: "only the user that runs the node may connect to its embedded broker",
+			Err:  err,
+			Fix:  "run the command as that user, or with sudo",
 		}
 	// A killed node leaves its files behind.
 	case errors.Is(err, fs.ErrNotExist), err == nil && !isDirLocked(dir):
@@ -102,32 +105,44 @@ func setUpSelfSignedTLS(certDir string) (*tls.Config, error) {
 	if err != nil {
 		return nil, fmt.Errorf("generating a key: %w", err)
 	}
+
 	// The key is discarded when the process exits. The validity period is long, so that a jump of
 	// the system clock cannot invalidate the certificate.
 	template := &x509.Certificate{
-		Subject: pkix.Name{CommonName: "kafkasync embedded broker"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
-		NotBefore: time.Unix(0, 0), NotAfter: time.Now().AddDate(100, 0, 0),
-		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageDigitalSignature | x509.KeyUsageCertSign,
-		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
+		Subject:               pkix.Name{CommonName: "kafkasync embedded broker"},
+		IPAddresses:           []net.IP{net.IPv4(127, 0, 0, 1)},
+		NotBefore:             time.Unix(0, 0),
+		NotAfter:              time.Now().AddDate(100, 0, 0),
+		IsCA:                  true,
+		BasicConstraintsValid: true,
+		KeyUsage:              x509.KeyUsageDigitalSignature | x509.KeyUsageCertSign,
+		ExtKeyUsage:           []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}
 	cert, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	if err != nil {
 		return nil, fmt.Errorf("creating a certificate: %w", err)
 	}
+
 	keyDER, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
 		return nil, fmt.Errorf("encoding the key: %w", err)
 	}
+
 	certPEM := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert})
 	keyPEM := pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER})
-	err = errors.Join(os.WriteFile(filepath.Join(certDir, certFile), certPEM, 0o600), os.WriteFile(filepath.Join(certDir, keyFile), keyPEM, 0o600))
-	if err != nil {
+	if err := os.WriteFile(filepath.Join(certDir, certFile), certPEM, 0o600); err != nil {
 		return nil, err
 	}
+	if err := os.WriteFile(filepath.Join(certDir, keyFile), keyPEM, 0o600); err != nil {
+		return nil, err
+	}
+
 	trusted := x509.NewCertPool()
 	trusted.AppendCertsFromPEM(certPEM)
 	return &tls.Config{
 		Certificates: []tls.Certificate{{Certificate: [][]byte{cert}, PrivateKey: key}},
-		ClientAuth:   tls.RequireAndVerifyClientCert, ClientCAs: trusted, MinVersion: tls.VersionTLS12,
+		ClientAuth:   tls.RequireAndVerifyClientCert,
+		ClientCAs:    trusted,
+		MinVersion:   tls.VersionTLS12,
 	}, nil
 }

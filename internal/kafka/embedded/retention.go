@@ -61,6 +61,7 @@ func (r *retention) computeDeletionCutoffs(now time.Time, ends offsets, committe
 	for len(r.ends) > 1 && now.Sub(r.ends[1].at) >= backlogLimitPeriods*r.period {
 		r.ends = r.ends[1:]
 	}
+
 	groups := make(map[string]sample, len(committed))
 	for name, present := range committed {
 		last, known := r.groups[name]
@@ -70,7 +71,9 @@ func (r *retention) computeDeletionCutoffs(now time.Time, ends offsets, committe
 		groups[name] = last
 	}
 	r.groups = groups
-	expired, oldest := offsets{}, r.endOffsetsAt(now.Add(-backlogLimitPeriods*r.period))
+
+	expired := offsets{}
+	oldest := r.endOffsetsAt(now.Add(-backlogLimitPeriods * r.period))
 	for p, offset := range r.endOffsetsAt(now.Add(-r.period)) {
 		for _, g := range groups {
 			if read, reads := g.offsets[p]; reads && now.Sub(g.at) < r.period {
@@ -92,6 +95,7 @@ func (r *retention) readByAll(now time.Time) offsets {
 			readers[p.topic] = append(readers[p.topic], g.offsets)
 		}
 	}
+
 	read := offsets{}
 	for p, offset := range r.endOffsetsAt(now.Add(-r.period / 6)) {
 		for _, committed := range readers[p.topic] {
@@ -124,28 +128,38 @@ func (b *Broker) deleteExpired(ctx context.Context, r *retention, now time.Time)
 	if err != nil {
 		return fmt.Errorf("listing groups: %w", err)
 	}
-	starts, ends, names := offsets{}, offsets{}, map[[16]byte]string{}
+
+	starts := offsets{}
+	ends := offsets{}
+	names := map[[16]byte]string{}
 	for _, t := range topics.Topics {
 		names[t.TopicID] = *t.Topic
 		for _, info := range b.cluster.PartitionInfos(*t.Topic) {
 			p := partition{*t.Topic, info.Partition}
-			starts[p], ends[p] = info.LogStartOffset, info.HighWatermark
+			starts[p] = info.LogStartOffset
+			ends[p] = info.HighWatermark
 		}
 	}
+
 	committed := map[string]offsets{}
 	for _, g := range groups.Groups {
 		committed[g.Group] = b.committedOffsets(g.Group)
 	}
-	expired, read := r.computeDeletionCutoffs(now, ends, committed), offsets{}
+
+	expired := r.computeDeletionCutoffs(now, ends, committed)
+	read := offsets{}
 	if b.batches.isHigh() {
 		read = r.readByAll(now)
 	}
+
 	for p, start := range starts {
-		if starts[p] = max(start, expired[p], read[p]); starts[p] > start {
+		starts[p] = max(start, expired[p], read[p])
+		if starts[p] > start {
 			err = errors.Join(err, b.cluster.DeleteRecords(p.topic, p.index, starts[p]))
 		}
 	}
 	b.batches.update(names, starts, ends)
+
 	for name, g := range r.groups {
 		for p, offset := range g.offsets {
 			if g.at.Before(now) && offset < ends[p] {
@@ -165,16 +179,21 @@ func (b *Broker) checkOffsetReadable(ctx context.Context, group string, p partit
 	if topic == nil {
 		return nil
 	}
+
 	from := kmsg.NewFetchRequestTopicPartition()
-	from.Partition, from.FetchOffset, from.PartitionMaxBytes = p.index, offset, probeBytes
+	from.Partition = p.index
+	from.FetchOffset = offset
+	from.PartitionMaxBytes = probeBytes
 	request := kmsg.NewPtrFetchRequest()
 	request.Topics = []kmsg.FetchRequestTopic{
 		{Topic: p.topic, TopicID: topic.TopicID, Partitions: []kmsg.FetchRequestTopicPartition{from}},
 	}
+
 	response, err := request.RequestWith(ctx, b.client.Broker(0))
 	if err != nil {
 		return fmt.Errorf("fetching from topic %s: %w", p.topic, err)
 	}
+
 	for _, t := range response.Topics {
 		if len(t.Partitions) > 0 && t.Partitions[0].ErrorCode == kerr.UnknownServerError.Code {
 			b.fail(fmt.Errorf("the messages of group %s in partition %d of topic %s cannot be read from the disk", group, p.index, p.topic))

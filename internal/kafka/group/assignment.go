@@ -113,8 +113,17 @@ type pendingRevoke[P any] struct {
 
 // NewAssignment returns an empty assignment. lastOffsets holds the offsets known to this process's
 // previous group member (Assignment.Last).
-func NewAssignment[P any](member Client, work AssignmentConfig[P], lastOffsets map[rdkafka.PartitionKey]rdkafka.Position, log *slog.Logger) *Assignment[P] {
-	return &Assignment[P]{Partitions: map[rdkafka.PartitionKey]P{}, Last: lastOffsets, member: member, work: work, log: log, stalls: map[rdkafka.PartitionKey]stall{}}
+func NewAssignment[P any](
+	member Client, work AssignmentConfig[P], lastOffsets map[rdkafka.PartitionKey]rdkafka.Position, log *slog.Logger,
+) *Assignment[P] {
+	return &Assignment[P]{
+		Partitions: map[rdkafka.PartitionKey]P{},
+		Last:       lastOffsets,
+		member:     member,
+		work:       work,
+		log:        log,
+		stalls:     map[rdkafka.PartitionKey]stall{},
+	}
 }
 
 // PollGroup completes any pending revocation and assignment that it can, and then waits
@@ -124,6 +133,7 @@ func (a *Assignment[P]) PollGroup(ctx context.Context, limit time.Duration) (non
 	if err := a.applyPendingRebalance(ctx); err != nil {
 		return nil, err
 	}
+
 	if !a.nothingToCommit {
 		limit = min(limit, max(0, time.Until(a.nextCommit)))
 	}
@@ -131,6 +141,7 @@ func (a *Assignment[P]) PollGroup(ctx context.Context, limit time.Duration) (non
 	if err != nil {
 		return nil, fmt.Errorf("polling the consumer group: %w", a.work.Explain(err))
 	}
+
 	switch e := event.(type) {
 	case rdkafka.Assigned:
 		a.Lost = false
@@ -145,6 +156,7 @@ func (a *Assignment[P]) PollGroup(ctx context.Context, limit time.Duration) (non
 	default:
 		return nil, nil
 	}
+
 	return nil, a.applyPendingRebalance(ctx)
 }
 
@@ -195,6 +207,7 @@ func (a *Assignment[P]) applyPendingRebalance(ctx context.Context) error {
 			return err
 		}
 	}
+
 	if w := a.pendingAssign; w != nil && !time.Now().Before(w.retryAt) {
 		return a.startPartitions(ctx, w)
 	}
@@ -207,9 +220,11 @@ func (a *Assignment[P]) releasePartitions(ctx context.Context, g *pendingRevoke[
 	if done := a.offsetsToCommit(g.partitions, true); !g.lost {
 		a.commitNow(ctx, done)
 	}
+
 	for _, p := range g.partitions {
 		a.work.Drop(p)
 	}
+
 	var unread []rdkafka.Position
 	for _, at := range g.positions {
 		if _, ok := a.Partitions[at.Key()]; !ok {
@@ -227,11 +242,14 @@ func (a *Assignment[P]) releasePartitions(ctx context.Context, g *pendingRevoke[
 			f.Close()
 		}
 	}
+
 	if a.pendingAssign != nil {
-		if a.pendingAssign.positions = withoutPartitions(a.pendingAssign.positions, g.positions); len(a.pendingAssign.positions) == 0 {
+		a.pendingAssign.positions = withoutPartitions(a.pendingAssign.positions, g.positions)
+		if len(a.pendingAssign.positions) == 0 {
 			a.pendingAssign = nil
 		}
 	}
+
 	if err := a.member.Unassign(g.positions); err != nil {
 		return a.work.Explain(err)
 	}
@@ -247,10 +265,12 @@ func (a *Assignment[P]) startPartitions(ctx context.Context, w *pendingAssign) e
 		a.scheduleRetry(w, err)
 		return nil
 	}
+
 	a.pendingAssign = nil
 	if err != nil {
 		return err
 	}
+
 	feeds, err := a.member.Assign(positions)
 	if err != nil {
 		return a.work.Explain(err)
@@ -260,12 +280,16 @@ func (a *Assignment[P]) startPartitions(ctx context.Context, w *pendingAssign) e
 		a.work.Open(p, feeds[i])
 	}
 	a.work.Divide()
-	if w.positions = withoutPartitions(w.positions, positions); len(w.positions) == 0 {
+
+	w.positions = withoutPartitions(w.positions, positions)
+	if len(w.positions) == 0 {
 		a.work.Show(nil)
 	} else {
 		a.pendingAssign = w
-		a.scheduleRetry(w, fmt.Errorf("partition %d of topic %s has no leader; waiting for a leader election", w.positions[0].Partition, w.positions[0].Topic))
+		a.scheduleRetry(w, fmt.Errorf("partition %d of topic %s has no leader; waiting for a leader election",
+			w.positions[0].Partition, w.positions[0].Topic))
 	}
+
 	// Some partitions start at an offset other than their committed one. Commit those start offsets
 	// before processing any record, so that a later owner starts at the same offsets.
 	a.commitNow(ctx, a.offsetsToCommit(moved, true))
@@ -282,22 +306,28 @@ func (a *Assignment[P]) scheduleRetry(w *pendingAssign, why error) {
 
 // chooseStartOffsets chooses the start offset of each partition that has a leader. `moved` lists
 // the partitions that do not start at their committed offset.
-func (a *Assignment[P]) chooseStartOffsets(ctx context.Context, assigned []rdkafka.Position) (positions []rdkafka.Position, partitions, moved []P, err error) {
+func (a *Assignment[P]) chooseStartOffsets(
+	ctx context.Context, assigned []rdkafka.Position,
+) (positions []rdkafka.Position, partitions, moved []P, err error) {
 	if len(assigned) == 0 {
 		return nil, nil, nil, nil
 	}
+
 	found, all, err := FetchPartitionOffsets(ctx, a.member, assigned)
 	if err != nil {
 		return nil, nil, nil, fmt.Errorf("finding the start offsets: %w", a.work.Explain(err))
 	}
 	found = slices.DeleteFunc(found, func(f *Partition) bool { return f.Leaderless })
 	a.restoreLostOffsets(ctx, found)
+
 	positions, partitions, err = a.work.Begin(ctx, found, all)
 	if err != nil {
 		return nil, nil, nil, err
 	}
+
 	for i, f := range found {
-		if a.RememberCommittedOffset(f); positions[i].Offset != f.Committed {
+		a.RememberCommittedOffset(f)
+		if positions[i].Offset != f.Committed {
 			moved = append(moved, partitions[i])
 		}
 	}
@@ -322,11 +352,12 @@ func (a *Assignment[P]) RestartPartitions(ctx context.Context, positions []rdkaf
 func (a *Assignment[P]) Leave(ctx context.Context) {
 	var positions []rdkafka.Position
 	for at := range a.Partitions {
-		positions = append(positions, rdkafka.Position{Topic: at.Topic, Partition: at.Number})
+		positions = append(positions, at.At(0))
 	}
 	if len(positions) == 0 {
 		return
 	}
+
 	if err := a.releasePartitions(ctx, a.beginRevoke(positions, false)); err != nil {
 		a.log.InfoContext(ctx, "partitions could not be unassigned while leaving the consumer group", "err", err)
 	}
@@ -344,14 +375,17 @@ func (a *Assignment[P]) CheckPartitionNotStalled(at rdkafka.Position, end int64,
 		delete(a.stalls, at.Key())
 		return nil
 	}
+
 	s, known := a.stalls[at.Key()]
 	if !known || s.offset != at.Offset {
 		s = stall{offset: at.Offset, since: time.Now()}
 	}
 	s.polls++
-	if a.stalls[at.Key()] = s; s.polls < a.work.Surveys {
+	a.stalls[at.Key()] = s
+	if s.polls < a.work.Surveys {
 		return nil
 	}
+
 	if a.member.FetchedEndOffset(at.Topic, at.Partition) >= end { // the broker answers, but without records
 		if s.polls == a.work.Surveys {
 			a.log.Warn("a broker has returned no records for a partition; waiting longer, in case the broker is reading from tiered storage",
@@ -360,6 +394,7 @@ func (a *Assignment[P]) CheckPartitionNotStalled(at rdkafka.Position, end int64,
 		a.member.AllowSlowTieredStorageReads()
 		return nil
 	}
+
 	return fmt.Errorf("partition %d of topic %s is stalled at offset %d, although its end offset is %d: "+
 		"the Kafka client has fetched no record for %s, so the consumer will rejoin its group",
 		at.Partition, at.Topic, at.Offset, end, time.Since(s.since).Round(time.Second))

@@ -21,19 +21,24 @@ func (a *Assignment[P]) HasNoPendingAssignOrCommit() bool {
 // commits all offsets.
 func (a *Assignment[P]) Commit(includeUnchanged bool) error {
 	now := time.Now()
-	if a.nothingToCommit = false; now.Before(a.nextCommit) {
+	a.nothingToCommit = false
+	if now.Before(a.nextCommit) {
 		return nil
 	}
 	a.nextCommit = now.Add(a.work.Every)
 	if a.Committing {
 		return nil
 	}
+
 	positions := a.offsetsToCommit(slices.Collect(maps.Values(a.Partitions)), includeUnchanged || a.commitAll)
-	if a.commitAll = false; len(positions) == 0 {
+	a.commitAll = false
+	if len(positions) == 0 {
 		a.nothingToCommit = !a.IsRebalancing()
 		return nil
 	}
-	a.Committing, a.sentAt = true, now
+
+	a.Committing = true
+	a.sentAt = now
 	a.sentAs = a.staticMemberID()
 	if err := a.member.Commit(positions, false); err != nil {
 		return a.HandleCommitResult(err)
@@ -84,6 +89,7 @@ func (a *Assignment[P]) HandleCommitResult(err error) error {
 	default:
 		return fmt.Errorf("committing offsets: %w", a.work.Explain(err))
 	}
+
 	a.commitAll = true
 	return nil
 }
@@ -126,10 +132,12 @@ func (a *Assignment[P]) restoreLostOffsets(ctx context.Context, assigned []*Part
 		expired := a.work.RestoreExpired && id != "" && id == f.ID
 
 		if f.Committed < 0 && (expired || TopicRecreated(id, f.ID)) {
-			f.Committed, f.Note = last.Offset, last.Metadata
+			f.Committed = last.Offset
+			f.Note = last.Metadata
 			restored = append(restored, last)
 		}
 	}
+
 	// Commit the restored offsets now, because they exist only in this process's memory (a.Last).
 	// So even if this process exits, the partition's next owner detects that messages were lost.
 	a.commitNow(ctx, restored)

@@ -29,6 +29,7 @@ func ParseMetadata(text string, numbers ...*int64) (id string, ok bool) {
 	if len(words) != 2+len(numbers) || words[0] != metadataVersion {
 		return "", false
 	}
+
 	parsed := make([]int64, len(numbers))
 	for i, word := range words[2:] {
 		var err error
@@ -36,6 +37,7 @@ func ParseMetadata(text string, numbers ...*int64) (id string, ok bool) {
 			return "", false
 		}
 	}
+
 	for i, n := range parsed {
 		*numbers[i] = n
 	}

@@ -40,6 +40,7 @@ func (k *Kafka) describeWithNewClient(ctx context.Context) (rdkafka.GroupDescrip
 		return rdkafka.GroupDescription{}, err
 	}
 	defer admin.Close()
+
 	described, err := admin.Describe(ctx, k.name)
 	if err != nil {
 		return described, fmt.Errorf("listing the members of group %s: %w", k.name, err)

@@ -34,15 +34,19 @@ func (d *Decoder) DecodeHeaders(m *kafkasync.Message, headers []Header, onUnknow
 	found := 0
 	var errs error
 	for i := range headers {
-		h, is := &headers[i], 0
+		h := &headers[i]
+		is := 0
 		var err error
 		switch string(h.Name) {
 		case "op":
-			is, err = hasOp, m.SetHeader("op", h.Value)
+			is = hasOp
+			err = m.SetHeader("op", h.Value)
 		case "seq":
-			is, err = hasSeq, m.SetHeader("seq", h.Value)
+			is = hasSeq
+			err = m.SetHeader("seq", h.Value)
 		case "ts":
-			is, err = hasTime, m.SetHeader("ts", h.Value)
+			is = hasTime
+			err = m.SetHeader("ts", h.Value)
 		case "delay":
 			err = m.SetHeader("delay", h.Value)
 		case "delayed":
@@ -52,9 +56,11 @@ func (d *Decoder) DecodeHeaders(m *kafkasync.Message, headers []Header, onUnknow
 		case "xid":
 			err = m.SetHeader("xid", h.Value)
 		case "pipeline":
-			is, m.Pipeline = hasPipeline, d.internIfChanged(&d.pipeline, h.Value)
+			is = hasPipeline
+			m.Pipeline = d.internIfChanged(&d.pipeline, h.Value)
 		case "table":
-			is, m.Table = hasTable, d.internIfChanged(&d.table, h.Value)
+			is = hasTable
+			m.Table = d.internIfChanged(&d.table, h.Value)
 		case "for":
 			m.For = d.intern(h.Value)
 		case "pos":
@@ -65,6 +71,7 @@ func (d *Decoder) DecodeHeaders(m *kafkasync.Message, headers []Header, onUnknow
 		default:
 			onUnknown(d.intern(h.Name), h.Value)
 		}
+
 		if err == nil && found&is != 0 {
 			err = fmt.Errorf("the record has the header %s twice", h.Name)
 		}
@@ -73,11 +80,13 @@ func (d *Decoder) DecodeHeaders(m *kafkasync.Message, headers []Header, onUnknow
 		}
 		found |= is
 	}
+
 	if found == 0 {
 		return ErrForeign
 	}
 	if found != hasAll {
-		errs = errors.Join(errors.New("the record is not a kafkasync message: it lacks one of the headers op, pipeline, table, seq and ts"), errs)
+		errs = errors.Join(errors.New("the record is not a kafkasync message: "+
+			"it lacks one of the headers op, pipeline, table, seq and ts"), errs)
 	}
 	return errs
 }
@@ -104,10 +113,12 @@ func (d *Decoder) intern(b []byte) string {
 	if s, ok := d.strings[string(b)]; ok {
 		return s
 	}
+
 	s := string(b)
 	if len(s) > maxInterned {
 		return s
 	}
+
 	if d.strings == nil || len(d.strings) >= maxStrings {
 		d.strings = map[string]string{}
 	}

@@ -29,6 +29,7 @@ func (d *Drain[P]) Continue() bool {
 	if slow, _ := d.stop(d.slow); len(slow) > 0 && hasTime {
 		return true
 	}
+
 	busy, idle := d.stop(d.partitions)
 	if len(busy) > 0 && d.slow == nil && hasTime && d.work.Resume != nil && time.Since(d.began) >= slowAfter {
 		d.slow = busy
@@ -36,6 +37,7 @@ func (d *Drain[P]) Continue() bool {
 			d.work.Resume(p)
 		}
 	}
+
 	return len(busy) > 0 && time.Now().Before(d.Deadline)
 }
 

@@ -33,12 +33,14 @@ type fetcherSet struct {
 func (s *fetcherSet) acquire(user *StandaloneConsumer, log *slog.Logger) (*fetcher, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	sharesTopic := func(other *StandaloneConsumer) bool {
 		return slices.ContainsFunc(user.topics, func(topic string) bool { return slices.Contains(other.topics, topic) })
 	}
 	i := slices.IndexFunc(s.open, func(f *fetcher) bool {
 		return len(f.consumers) < maxConsumersPerFetcher && !slices.ContainsFunc(f.consumers, sharesTopic)
 	})
+
 	if i < 0 {
 		admin := user.admin
 		client, err := Join(admin, admin.brokers, admin.group, user.expectedPartitions, admin.settings, log)
@@ -46,9 +48,11 @@ func (s *fetcherSet) acquire(user *StandaloneConsumer, log *slog.Logger) (*fetch
 			return nil, err
 		}
 		f := &fetcher{client: client}
-		i, s.open = len(s.open), append(s.open, f)
+		i = len(s.open)
+		s.open = append(s.open, f)
 		go s.runPollLoop(f)
 	}
+
 	f := s.open[i]
 	f.consumers = append(f.consumers, user)
 	return f, nil
@@ -65,7 +69,8 @@ func (s *fetcherSet) detachConsumer(consumer *StandaloneConsumer) {
 	defer s.mu.Unlock()
 	f := consumer.fetcher
 	s.stopAcceptingConsumers(f)
-	if f.consumers = slices.DeleteFunc(f.consumers, func(u *StandaloneConsumer) bool { return u == consumer }); len(f.consumers) == 0 {
+	f.consumers = slices.DeleteFunc(f.consumers, func(u *StandaloneConsumer) bool { return u == consumer })
+	if len(f.consumers) == 0 {
 		f.client.InterruptPoll()
 	}
 }
@@ -82,6 +87,7 @@ func (s *fetcherSet) runPollLoop(f *fetcher) {
 	defer f.client.Close()
 	for {
 		event, fatal := f.client.Poll(wait.ClockAlignedPause(time.Second))
+
 		s.mu.Lock()
 		users := f.consumers
 		if fatal != nil { // librdkafka reports it only once, so a later user would never find out
@@ -93,6 +99,7 @@ func (s *fetcherSet) runPollLoop(f *fetcher) {
 			}
 		}
 		s.mu.Unlock()
+
 		if len(users) == 0 {
 			return
 		}

@@ -134,10 +134,12 @@ func FetchPartitionOffsets(ctx context.Context, o Offsets, positions []rdkafka.P
 	if all, err = o.FetchOffsets(ctx, slices.Sorted(maps.Keys(topics))); err != nil {
 		return nil, nil, err
 	}
+
 	index := make(map[rdkafka.PartitionKey]int, len(all))
 	for i := range all {
 		index[all[i].Key()] = i
 	}
+
 	for _, p := range positions {
 		at, known := index[p.Key()]
 		if !known { // not every broker knows the partition yet
@@ -166,9 +168,12 @@ func (c *LostBrokerDetector) Check(ctx context.Context, member PartitionOwnershi
 		c.unanswered = 0
 		return nil
 	}
-	if c.unanswered++; c.unanswered < unansweredPolls {
+
+	c.unanswered++
+	if c.unanswered < unansweredPolls {
 		return nil
 	}
+
 	// Test whether Kafka is up. ExcludePartitionsOfOthers serves as the probe, because it contacts
 	// the group coordinator through a newly created client. If the probe succeeds, the fault lies
 	// with the client whose requests have been failing.
@@ -182,7 +187,8 @@ func (c *LostBrokerDetector) Check(ctx context.Context, member PartitionOwnershi
 // ErrTooManyPartitions tells a member to rejoin its group with a new client. librdkafka's prefetch
 // size per partition is fixed when the client is created, so the old client would use too much
 // memory for the additional partitions.
-var ErrTooManyPartitions = errors.New("the consumer has been assigned many more partitions, and will rejoin its group to resize its fetch buffers")
+var ErrTooManyPartitions = errors.New("the consumer has been assigned many more partitions, " +
+	"and will rejoin its group to resize its fetch buffers")
 
 // maxPartitionGrowth is the factor by which a member's partition count may exceed the count that
 // its prefetch buffers were sized for.

@@ -50,11 +50,14 @@ func (s Settings) properties(brokers []string, group string) map[string]string {
 		// transactions.
 		"isolation.level": "read_uncommitted",
 	})
+
 	maps.Copy(m, s.Defaults)
 	maps.Copy(m, s.User)
+
 	// Disable static membership, so that an exiting member's partitions are reassigned immediately.
 	delete(m, "group.instance.id")
 	delete(m, "message.max.bytes") // for producers; librdkafka refuses one above fetch.max.bytes
+
 	maps.Copy(m, map[string]string{
 		"bootstrap.servers":             strings.Join(brokers, ","),
 		"group.id":                      group,
@@ -66,6 +69,7 @@ func (s Settings) properties(brokers []string, group string) map[string]string {
 		"enable.partition.eof":          "true",  // see rdkafka.Records.PartitionEndOffset
 	})
 	maps.Copy(m, s.Fixed)
+
 	// librdkafka refuses a max.poll.interval.ms that is shorter than the session.
 	poll, err := strconv.Atoi(m["max.poll.interval.ms"])
 	session, err2 := strconv.Atoi(m["session.timeout.ms"])
@@ -120,10 +124,19 @@ func Join(admin Admin, brokers []string, group string, size int, s Settings, log
 	if pooled, ok := admin.(*PoolAdmin); ok {
 		offsets.Consumer = throttledCommitReader{pooled.pool.memberRequests, consumer}
 	}
+
 	return &Kafka{
-		Consumer: consumer, Offsets: offsets, log: log, name: group, expectedPartitions: size,
-		admin: admin, token: s.Token, properties: properties, fetchWait: newFetchWaitTuner(fetch, chosen),
-		fetchSettings: fetch, detour: detour{readers: map[rdkafka.PartitionKey]*kafkaPartitionReader{}},
+		Consumer:           consumer,
+		Offsets:            offsets,
+		log:                log,
+		name:               group,
+		expectedPartitions: size,
+		admin:              admin,
+		token:              s.Token,
+		properties:         properties,
+		fetchWait:          newFetchWaitTuner(fetch, chosen),
+		fetchSettings:      fetch,
+		detour:             detour{readers: map[rdkafka.PartitionKey]*kafkaPartitionReader{}},
 	}, nil
 }
 
@@ -165,6 +178,7 @@ func (k *Kafka) Poll(limit time.Duration) (event any, err error) {
 	if err := k.tuneFetches(time.Now()); err != nil {
 		return nil, err
 	}
+
 	k.driveDetour()
 	switch e := k.Consumer.Poll(limit).(type) {
 	case ck.Error:

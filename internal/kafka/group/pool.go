@@ -21,7 +21,8 @@ const (
 	// A requestLimiter admits maxRequests requests at a time. A request that takes longer than
 	// slowRequest no longer counts toward that limit, so that an unresponsive broker does not block
 	// the requests to other brokers.
-	maxRequests, slowRequest = 4, 250 * time.Millisecond
+	maxRequests = 4
+	slowRequest = 250 * time.Millisecond
 	// maxQueueTime is how long a member waits at a requestLimiter before it sends its request
 	// anyway.
 	maxQueueTime = 2 * time.Second
@@ -55,7 +56,9 @@ type poolClients struct {
 
 // NewPool returns a Pool without open clients.
 func NewPool() *Pool {
-	return &Pool{poolClients: &poolClients{groupRequests: make(requestLimiter, maxRequests), memberRequests: make(requestLimiter, maxRequests)}}
+	return &Pool{
+		poolClients: &poolClients{groupRequests: make(requestLimiter, maxRequests), memberRequests: make(requestLimiter, maxRequests)},
+	}
 }
 
 // Standalone returns a Pool with the same clients, for groups that have only one consumer. Such a
@@ -219,6 +222,7 @@ func (s *sharedClientHolder[C]) withClient(request func(C) error, open func() (C
 func (s *sharedClientHolder[C]) acquire(open func() (C, error)) (*sharedClient[C], error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.current == nil {
 		client, err := open()
 		if err != nil {
@@ -226,8 +230,10 @@ func (s *sharedClientHolder[C]) acquire(open func() (C, error)) (*sharedClient[C
 		}
 		s.current = &sharedClient[C]{client: client, opened: time.Now()}
 	}
+
 	c := s.current
-	if c.users++; c.expiry != nil {
+	c.users++
+	if c.expiry != nil {
 		c.expiry.Stop()
 		c.expiry = nil
 	}
@@ -239,10 +245,13 @@ func (s *sharedClientHolder[C]) acquire(open func() (C, error)) (*sharedClient[C
 func (s *sharedClientHolder[C]) release(c *sharedClient[C], replace bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if replace && s.current == c {
 		s.current = nil
 	}
-	switch c.users--; {
+
+	c.users--
+	switch {
 	case c.users > 0:
 	case s.current != c:
 		go c.client.Close() // may wait for an unreachable broker

@@ -42,11 +42,13 @@ type endsBatch struct {
 func (e *endOffsetsBatcher) fetchEndOffsets(ctx context.Context, topics []string, fetch endOffsetsFunc) ([]Partition, error) {
 	topics = slices.Compact(slices.Sorted(slices.Values(topics)))
 	b := e.addToNextBatch(ctx, topics, fetch)
+
 	select {
 	case <-b.done:
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
+
 	switch {
 	case b.err == nil:
 	case len(b.topics) == len(topics), rdkafka.IsUnreachable(b.err), errors.Is(b.err, context.DeadlineExceeded):
@@ -54,6 +56,7 @@ func (e *endOffsetsBatcher) fetchEndOffsets(ctx context.Context, topics []string
 	default: // the error may concern only another caller's topic, as a missing ACL does
 		return fetch(ctx, topics)
 	}
+
 	var found []Partition
 	for _, topic := range topics {
 		found = append(found, b.found[topic]...)
@@ -65,12 +68,14 @@ func (e *endOffsetsBatcher) fetchEndOffsets(ctx context.Context, topics []string
 func (e *endOffsetsBatcher) addToNextBatch(ctx context.Context, topics []string, fetch endOffsetsFunc) *endsBatch {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	if e.next == nil {
 		e.next = &endsBatch{topics: map[string]bool{}, done: make(chan struct{}), found: map[string][]Partition{}}
 	}
 	for _, topic := range topics {
 		e.next.topics[topic] = true
 	}
+
 	if !e.running {
 		e.running = true
 		go e.run(context.WithoutCancel(ctx), fetch) // the fetches also serve other callers
@@ -93,6 +98,8 @@ func (e *endOffsetsBatcher) run(ctx context.Context, fetch endOffsetsFunc) {
 func (e *endOffsetsBatcher) takeNextBatch() (b *endsBatch) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	b, e.next, e.running = e.next, nil, e.next != nil
+	b = e.next
+	e.next = nil
+	e.running = b != nil
 	return b
 }

@@ -58,24 +58,34 @@ func (k *Kafka) Unassign(positions []rdkafka.Position) error {
 func (f *kafkaPartitionReader) TakeFetchedRecords(buffer *rdkafka.Records, maxRecords, size int, each func(*Record)) error {
 	f.k.detour.mu.RLock()
 	defer f.k.detour.mu.RUnlock()
+
 	for {
 		if err := cmp.Or(f.spare, f.Partition).ReadFetchedRecords(buffer, maxRecords, size); err != nil {
 			return err
 		}
-		r, bytes := &f.record, 0
+
+		r := &f.record
+		bytes := 0
 		for i := range buffer.Len() {
 			if buffer.Offset(i) < f.taken {
 				continue
 			}
-			r.Offset, r.Key, r.Value, r.Headers = buffer.Offset(i), buffer.Key(i), buffer.Value(i), r.Headers[:0]
+
+			r.Offset = buffer.Offset(i)
+			r.Key = buffer.Key(i)
+			r.Value = buffer.Value(i)
+			r.Headers = r.Headers[:0]
 			r.Written, r.Appended = buffer.Timestamp(i)
 			for name, value := range buffer.Headers(i) {
 				r.Headers = append(r.Headers, Header{name, value})
 			}
-			bytes, f.next.Offset = bytes+len(r.Value), r.Offset+1
+
+			bytes += len(r.Value)
+			f.next.Offset = r.Offset + 1
 			each(r)
 		}
 		f.k.fetchWait.bytesRead.Add(int64(bytes + buffer.Len()*recordWeight))
+
 		// The caller waits for new records if it gets none, so read on after a skipped buffer.
 		if _, ended := buffer.PartitionEndOffset(); ended || buffer.Len() == 0 || buffer.Offset(buffer.Len()-1) >= f.taken {
 			return nil
@@ -99,9 +109,11 @@ func (k *Kafka) driveDetour() {
 	d := &k.detour
 	for d.client != nil && d.client.Poll(0) != nil {
 	}
+
 	if d.due.IsZero() || time.Now().Before(d.due) || len(d.readers) == 0 {
 		return
 	}
+
 	d.due = time.Time{}
 	if err := d.begin(k.properties, k.token); err != nil {
 		k.log.Warn("a slow rebalance holds up all partitions, because a second Kafka client could not be opened", "err", err)
@@ -117,12 +129,14 @@ func (d *detour) begin(properties map[string]string, token rdkafka.TokenFunc) (e
 		return err
 	}
 	d.client.UseTokens(token)
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	var positions []rdkafka.Position
 	for _, f := range d.readers {
 		positions = append(positions, f.next)
 	}
+
 	spares, err := d.client.Assign(positions)
 	for i, p := range spares {
 		d.readers[positions[i].Key()].spare = p
@@ -135,17 +149,21 @@ func (d *detour) begin(properties map[string]string, token rdkafka.TokenFunc) (e
 func (d *detour) end(released []rdkafka.Position) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	for _, f := range d.readers {
 		if f.spare != nil {
 			f.spare.Close()
-			f.spare, f.taken = nil, f.next.Offset
+			f.spare = nil
+			f.taken = f.next.Offset
 		}
 	}
 	for _, p := range released {
 		delete(d.readers, p.Key())
 	}
+
 	if d.client != nil {
 		go d.client.Close() // may wait for an unreachable broker
 	}
-	d.due, d.client = time.Time{}, nil
+	d.due = time.Time{}
+	d.client = nil
 }

@@ -58,5 +58,6 @@ func (r *MessageIndexByRow) Find(messages []kafkasync.Message, m *kafkasync.Mess
 // SetNewestIndex records where a row's newest message is in the caller's slice of
 // messages. The row is the one that the preceding call of Find looked up.
 func (r *MessageIndexByRow) SetNewestIndex(index int) {
-	r.newest[r.last], r.end = index, index+1
+	r.newest[r.last] = index
+	r.end = index + 1
 }

@@ -35,14 +35,21 @@ type StandaloneConsumer struct {
 
 // OpenStandaloneConsumer returns the group's only consumer, which reads the given partitions of the
 // topics.
-func (a *PoolAdmin) OpenStandaloneConsumer(ctx context.Context, topics []string, partitions []Partition, log *slog.Logger) (*StandaloneConsumer, error) {
+func (a *PoolAdmin) OpenStandaloneConsumer(
+	ctx context.Context, topics []string, partitions []Partition, log *slog.Logger,
+) (*StandaloneConsumer, error) {
 	waiter, err := rdkafka.NewRecordWaiter()
 	if err != nil {
 		return nil, err
 	}
+
 	s := &StandaloneConsumer{
-		admin: a, topics: topics, expectedPartitions: max(1, len(partitions)), waiter: waiter,
-		assigned: map[rdkafka.PartitionKey]bool{}, committed: map[rdkafka.PartitionKey]rdkafka.Position{},
+		admin:              a,
+		topics:             topics,
+		expectedPartitions: max(1, len(partitions)),
+		waiter:             waiter,
+		assigned:           map[rdkafka.PartitionKey]bool{},
+		committed:          map[rdkafka.PartitionKey]rdkafka.Position{},
 	}
 	s.sendCommit = func(positions []rdkafka.Position) error {
 		// Ignore the cancellation of ctx, because a consumer still commits while it shuts down.
@@ -50,10 +57,12 @@ func (a *PoolAdmin) OpenStandaloneConsumer(ctx context.Context, topics []string,
 		defer cancel()
 		return a.Commit(ctx, positions)
 	}
+
 	if s.fetcher, err = a.pool.fetchers.acquire(s, log); err != nil {
 		waiter.Close()
 		return nil, err
 	}
+
 	s.assignNewPartitions(partitions)
 	return s, nil
 }
@@ -62,6 +71,7 @@ func (a *PoolAdmin) OpenStandaloneConsumer(ctx context.Context, topics []string,
 func (s *StandaloneConsumer) assignNewPartitions(found []Partition) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	var added []rdkafka.Position
 	for _, p := range found {
 		if !s.assigned[p.Key()] {
@@ -69,6 +79,7 @@ func (s *StandaloneConsumer) assignNewPartitions(found []Partition) {
 			added = append(added, rdkafka.Position{Topic: p.Topic, Partition: p.Number})
 		}
 	}
+
 	if len(added) > 0 {
 		s.events = append(s.events, rdkafka.Assigned{Places: added})
 		s.InterruptPoll()
@@ -110,7 +121,8 @@ func (s *StandaloneConsumer) nextEvent() (event any, fatal error) {
 	case len(s.events) > 0:
 		event, s.events = s.events[0], s.events[1:]
 	case s.err != nil:
-		event, s.err = s.err, nil
+		event = s.err
+		s.err = nil
 	}
 	return event, s.fatal
 }
@@ -141,6 +153,7 @@ func (s *StandaloneConsumer) Commit(positions []rdkafka.Position, wait bool) err
 	if wait {
 		return s.commitAndCache(s.uncommittedOffsets(positions))
 	}
+
 	s.commit.Go(func() {
 		err := s.commitAndCache(positions)
 		s.mu.Lock()
@@ -165,10 +178,12 @@ func (s *StandaloneConsumer) commitAndCache(positions []rdkafka.Position) error 
 		return nil
 	}
 	err := s.sendCommit(positions)
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, p := range positions {
-		if s.committed[p.Key()] = p; err != nil { // a failed commit may have taken effect
+		s.committed[p.Key()] = p
+		if err != nil { // a failed commit may have taken effect
 			delete(s.committed, p.Key())
 		}
 	}
@@ -178,7 +193,8 @@ func (s *StandaloneConsumer) commitAndCache(positions []rdkafka.Position) error 
 // Committed implements rdkafka.CommittedOffsetsReader. It sends a request only if an offset is not
 // cached.
 func (s *StandaloneConsumer) Committed(ctx context.Context, positions []rdkafka.Position, limit time.Duration) ([]rdkafka.Position, error) {
-	found, cached := make([]rdkafka.Position, len(positions)), true
+	found := make([]rdkafka.Position, len(positions))
+	cached := true
 	s.mu.Lock()
 	for i := 0; cached && i < len(positions); i++ {
 		found[i], cached = s.committed[positions[i].Key()]
@@ -187,7 +203,9 @@ func (s *StandaloneConsumer) Committed(ctx context.Context, positions []rdkafka.
 	if cached {
 		return found, nil
 	}
+
 	found, err := s.admin.Committed(ctx, positions, limit)
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, p := range found {
@@ -218,7 +236,9 @@ func (s *StandaloneConsumer) OffsetAtTime(ctx context.Context, topic string, par
 }
 
 // OffsetsAtTimes implements Client.
-func (s *StandaloneConsumer) OffsetsAtTimes(ctx context.Context, times map[rdkafka.PartitionKey]time.Time) (map[rdkafka.PartitionKey]int64, error) {
+func (s *StandaloneConsumer) OffsetsAtTimes(
+	ctx context.Context, times map[rdkafka.PartitionKey]time.Time,
+) (map[rdkafka.PartitionKey]int64, error) {
 	return s.offsetsClient().OffsetsAtTimes(ctx, times)
 }
 

@@ -43,6 +43,7 @@ func (q *Queues) Follow(ctx context.Context, read TailFunc, o tail.Options, keep
 	if !q.IsLagging() {
 		return nil
 	}
+
 	var watcher sync.WaitGroup
 	defer watcher.Wait()
 	ctx, cancel := context.WithCancel(ctx)
@@ -52,13 +53,19 @@ func (q *Queues) Follow(ctx context.Context, read TailFunc, o tail.Options, keep
 		}
 		cancel()
 	})
+
 	// By default, librdkafka would prefetch 100,000 messages for each lagging topic.
 	properties := map[string]string{
-		"queued.min.messages": "2000", "queued.max.messages.kbytes": "1024", "fetch.message.max.bytes": "65536", "fetch.queue.backoff.ms": "5",
-		"fetch.wait.max.ms": "100",
+		"queued.min.messages":        "2000",
+		"queued.max.messages.kbytes": "1024",
+		"fetch.message.max.bytes":    "65536",
+		"fetch.queue.backoff.ms":     "5",
+		"fetch.wait.max.ms":          "100",
 	}
 	maps.Copy(properties, o.Properties)
-	o.Properties, o.Start = properties, q.tailStart
+	o.Properties = properties
+	o.Start = q.tailStart
+
 	q.startTail()
 	err := read(ctx, o, func(m kafkasync.Message) error {
 		isChange := m.Op == kafkasync.Created || m.Op == kafkasync.Updated || m.Op == kafkasync.Deleted
@@ -111,23 +118,28 @@ func (q *Queues) Start(ctx context.Context, b *Batch) (stop func()) {
 	q.mu.Lock()
 	q.queueFor(b.Partition).batchAt = b.Offset
 	q.mu.Unlock()
+
 	lagsAt := b.Began.Add(MaxWait)
 	if IsBacklog(b.Lag) {
 		lagsAt = b.Began
 	}
+
 	delay := time.Until(lagsAt)
 	// The end of a bulk change competes with other partitions' backlogs for its turn.
 	if b.Lag > pace.Small && q.IsLagging() {
 		delay = 0
 	}
+
 	running, cancel := context.WithCancel(ctx)
 	ended := make(chan struct{})
 	timer := time.AfterFunc(delay, func() {
 		defer close(ended)
 		q.overtake(running, b, lagsAt)
 	})
+
 	return func() {
-		if cancel(); !timer.Stop() {
+		cancel()
+		if !timer.Stop() {
 			<-ended
 		}
 	}
@@ -139,14 +151,17 @@ func (q *Queues) overtake(ctx context.Context, b *Batch, lagsAt time.Time) {
 	for _, key := range b.Busy {
 		busy[key] = true
 	}
+
 	ready := func(m *kafkasync.Message) bool {
 		return m.Offset >= b.Offset && !busy[string(m.Key)] && !b.Held(string(m.Key))
 	}
 	take := func() []kafkasync.Message { return q.take(b.Partition, ready) }
+
 	for ctx.Err() == nil {
 		if !time.Now().Before(lagsAt) && q.MarkLagging() {
 			b.OnLag()
 		}
+
 		if found, arrived := q.has(b.Partition, ready); !found {
 			select {
 			case <-arrived:

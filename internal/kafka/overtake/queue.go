@@ -60,15 +60,22 @@ func (q *Queues) queueFor(partition int32) *queue {
 func (q *Queues) Add(m *kafkasync.Message) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	l := q.queueFor(m.Partition)
 	if !l.inNewestTxn(*m) {
-		l.pos, l.committed, l.seen = m.Pos, m.Committed, 0
+		l.pos = m.Pos
+		l.committed = m.Committed
+		l.seen = 0
 	}
 	// Tailing may start in the middle of a bulk change, whose rest would then look small.
 	if l.tail != q.tails && m.Offset > 0 {
 		l.seen = pace.Small - Few
 	}
-	if l.seen, l.seenAt, l.tail = l.seen+1, time.Now(), q.tails; l.seen == pace.Small+1 { // it is not small after all
+
+	l.seen++
+	l.seenAt = time.Now()
+	l.tail = q.tails
+	if l.seen == pace.Small+1 { // it is not small after all
 		for rank, messages := range l.byRank {
 			l.byRank[rank] = slices.DeleteFunc(messages, l.inNewestTxn)
 		}
@@ -79,13 +86,16 @@ func (q *Queues) Add(m *kafkasync.Message) {
 	if l.seen == Few+1 {
 		l.demoteNewestTxn()
 	}
-	edit, rank := *m, rankEdit
+
+	edit := *m
+	rank := rankEdit
 	edit.Sweep = 0 // a sweep must not be applied out of order
 	if q.recent.Add(string(m.Key)) > 0 {
 		rank = rankRepeat
 	} else if l.seen > Few {
 		rank = rankSmall
 	}
+
 	l.push(rank, &edit)
 	wait.Notify(l.arrived)
 }
@@ -137,6 +147,7 @@ func (q *Queues) has(partition int32, ready func(*kafkasync.Message) bool) (foun
 func (q *Queues) take(partition int32, ready func(*kafkasync.Message) bool) (taken []kafkasync.Message) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	l := q.queueFor(partition)
 	takeFrom := func(messages []kafkasync.Message, limit int) []kafkasync.Message {
 		for i := len(messages) - 1; i >= 0 && len(taken) < limit; i-- {
@@ -147,6 +158,7 @@ func (q *Queues) take(partition int32, ready func(*kafkasync.Message) bool) (tak
 		}
 		return messages
 	}
+
 	for rank, limit := range [ranks]int{rankEdit: pace.Small, rankSmall: pace.Small, rankRepeat: Few} {
 		l.byRank[rank] = takeFrom(l.byRank[rank], limit)
 	}
@@ -158,7 +170,8 @@ func (q *Queues) take(partition int32, ready func(*kafkasync.Message) bool) (tak
 func (q *Queues) MarkLagging() (isNewBacklog bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	isNewBacklog, q.behindAt = time.Since(q.behindAt) >= TailDuration, time.Now()
+	isNewBacklog = time.Since(q.behindAt) >= TailDuration
+	q.behindAt = time.Now()
 	return isNewBacklog
 }
 

@@ -22,11 +22,16 @@ type Recent struct {
 func (r *Recent) Add(key string) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if age := time.Since(r.rotated); age >= recentWindow || len(r.newer) >= maxRecent {
-		if r.newer, r.older, r.rotated = map[uint64]int{}, r.newer, time.Now(); age >= 2*recentWindow {
+		r.older = r.newer
+		r.newer = map[uint64]int{}
+		r.rotated = time.Now()
+		if age >= 2*recentWindow {
 			r.older = nil
 		}
 	}
+
 	hash := xxhash.Sum64String(key)
 	r.newer[hash]++
 	return r.newer[hash] + r.older[hash] - 1

@@ -60,18 +60,28 @@ func (b *Batch) Add(t *Topic, partition int32, memoryBytes int64, key, value []b
 // faster than Add.
 func (b *Batch) AddReusingPreviousHeaders(t *Topic, partition int32, memoryBytes int64, key, value, lastHeaderValue []byte) {
 	b.add(t, partition, memoryBytes, key, value, int(b.records[len(b.records)-1].headers))
+
 	shift := len(b.bytes) - b.headers
 	b.bytes = append(b.bytes, b.bytes[b.headers:b.last]...)
-	b.headers, b.size, b.last = b.headers+shift, b.size+shift, b.last+shift
+	b.headers += shift
+	b.size += shift
+	b.last += shift
+
 	binary.NativeEndian.PutUint32(b.bytes[b.size:], uint32(len(lastHeaderValue)))
 	b.bytes = append(b.bytes, lastHeaderValue...)
 }
 
 func (b *Batch) add(t *Topic, partition int32, cost int64, key, value []byte, headers int) {
 	b.records = append(b.records, C.ks_record{
-		topic: C.uintptr_t(uintptr(unsafe.Pointer(t.handle))), partition: C.int32_t(partition), cost: C.uint32_t(cost),
-		at: C.uint64_t(len(b.bytes)), key: nullableLength(key), value: nullableLength(value), headers: C.int32_t(headers),
+		topic:     C.uintptr_t(uintptr(unsafe.Pointer(t.handle))),
+		partition: C.int32_t(partition),
+		cost:      C.uint32_t(cost),
+		at:        C.uint64_t(len(b.bytes)),
+		key:       nullableLength(key),
+		value:     nullableLength(value),
+		headers:   C.int32_t(headers),
 	})
+
 	b.bytes = append(b.bytes, key...)
 	b.bytes = append(b.bytes, value...)
 }
@@ -102,7 +112,8 @@ func (b *Batch) MemoryBytesFrom(firstIndex int) int64 {
 // Reset empties the batch.
 func (b *Batch) Reset() {
 	b.records = b.records[:0]
-	if b.bytes = b.bytes[:0]; cap(b.bytes) > maxReusedBytes {
+	b.bytes = b.bytes[:0]
+	if cap(b.bytes) > maxReusedBytes {
 		b.bytes = nil
 	}
 }
@@ -115,7 +126,9 @@ func (p *Producer) Produce(b *Batch, from int) (int, error) {
 	if from == len(b.records) {
 		return 0, nil
 	}
-	done := C.ks_produce(C.ks_target{p.handle, p.headers}, &b.records[from], C.int(len(b.records)-from), (*C.char)(unsafe.Pointer(unsafe.SliceData(b.bytes))))
+
+	bytes := (*C.char)(unsafe.Pointer(unsafe.SliceData(b.bytes)))
+	done := C.ks_produce(C.ks_target{p.handle, p.headers}, &b.records[from], C.int(len(b.records)-from), bytes)
 	if done.alone != 0 {
 		return int(done.taken), ErrFirstRecordPending
 	}

@@ -56,7 +56,11 @@ const iamMarker = "aws-iam"
 
 // IAMProperties returns the properties for authenticating to Amazon MSK with IAM tokens.
 func IAMProperties() map[string]string {
-	return map[string]string{"security.protocol": "SASL_SSL", "sasl.mechanism": "OAUTHBEARER", "sasl.oauthbearer.config": iamMarker}
+	return map[string]string{
+		"security.protocol":       "SASL_SSL",
+		"sasl.mechanism":          "OAUTHBEARER",
+		"sasl.oauthbearer.config": iamMarker,
+	}
 }
 
 func usesIAM(properties map[string]string) bool {
@@ -76,27 +80,30 @@ func FormatACLGrantCommand(brokers []string, properties map[string]string, right
 // ExplainConnectionError returns a retryable error (class Wait) with a suggested remedy for a
 // connection, TLS or authentication error, and nil for any other error.
 func (c ClientSettings) ExplainConnectionError(err error) *kafkasync.Fault {
+	kafka := "Kafka at " + strings.Join(c.Brokers, ",")
 	fault := &kafkasync.Fault{Class: kafkasync.Wait, Err: err}
+
 	switch {
 	case isTokenFailure(err):
-		fault.What = "no OAuth or IAM token is available to authenticate to Kafka at " + strings.Join(c.Brokers, ",")
+		fault.What = "no OAuth or IAM token is available to authenticate to " + kafka
 		fault.Fix = "give the process access to its AWS credentials or OAuth token provider; no restart is needed"
 		fault.Unreachable = true // another process has its own credentials
 	case IsAuthFailure(err) && strings.Contains(err.Error(), "Cannot change principals"):
-		fault.What = "Kafka at " + strings.Join(c.Brokers, ",") + " closed a connection, because the renewed token names another principal"
+		fault.What = kafka + " closed a connection, because the renewed token names another principal"
 		fault.Fix = "wait: the client reconnects. EKS Pod Identity changes the session name at each renewal; " +
 			"to avoid that, set AWS_PROFILE to a profile that assumes a second role with a fixed role_session_name"
 	case IsAuthFailure(err) && strings.Contains(err.Error(), "Too many connects"): // aws/aws-msk-iam-auth#28
-		fault.What = "Kafka at " + strings.Join(c.Brokers, ",") + " limits the rate of new connections"
-		fault.Fix = "wait: the client reconnects. If this recurs, set reconnect.backoff.ms to 1000 " + c.PropertiesPlace + ", or use a larger MSK broker type"
+		fault.What = kafka + " limits the rate of new connections"
+		fault.Fix = "wait: the client reconnects. If this recurs, set reconnect.backoff.ms to 1000 " + c.PropertiesPlace +
+			", or use a larger MSK broker type"
 	case IsAuthFailure(err) && usesIAM(c.Properties):
-		fault.What = "Kafka at " + strings.Join(c.Brokers, ",") + " rejects the credentials"
+		fault.What = kafka + " rejects the credentials"
 		fault.Fix = "allow kafka-cluster:Connect in the IAM policy, use the IAM port in the broker addresses, and check kafka.aws_iam_region"
 	case IsAuthFailure(err):
-		fault.What = "Kafka at " + strings.Join(c.Brokers, ",") + " rejects the credentials"
+		fault.What = kafka + " rejects the credentials"
 		fault.Fix = "correct the sasl.* properties " + c.PropertiesPlace + ", and restart the process: the password is read only at startup"
 	case IsCode(err, ck.ErrSsl):
-		fault.What = "the TLS connection to Kafka at " + strings.Join(c.Brokers, ",") + " failed"
+		fault.What = "the TLS connection to " + kafka + " failed"
 		fault.Fix = "correct the ssl.* properties and security.protocol " + c.PropertiesPlace
 		if text := err.Error(); strings.Contains(text, "certificate verify failed") { // OpenSSL does not say why
 			fault.Fix += ": ssl.ca.location must hold the brokers' CA, and each broker's certificate must list the host name in its address"
@@ -122,5 +129,12 @@ func (c ClientSettings) UnreachableFault(err error) *kafkasync.Fault {
 	} else if err == nil || !strings.Contains(err.Error(), "Connection refused") {
 		fix += "; if the port expects TLS, set security.protocol " + c.PropertiesPlace
 	}
-	return &kafkasync.Fault{Class: kafkasync.Wait, What: "Kafka at " + strings.Join(c.Brokers, ",") + " is unreachable", Err: err, Fix: fix, Unreachable: true}
+
+	return &kafkasync.Fault{
+		Class:       kafkasync.Wait,
+		What:        "Kafka at " + strings.Join(c.Brokers, ",") + " is unreachable",
+		Err:         err,
+		Fix:         fix,
+		Unreachable: true,
+	}
 }

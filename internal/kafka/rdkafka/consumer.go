@@ -68,17 +68,22 @@ func NewConsumer(properties map[string]string) (*Consumer, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	C.rd_kafka_poll_set_consumer(handle) // fails only if the handle is not a consumer's
 	queue := C.rd_kafka_queue_get_consumer(handle)
 	if queue == nil {
 		C.rd_kafka_destroy(handle)
 		return nil, errors.New("opening a consumer: group.id is missing")
 	}
-	c := &Consumer{client: client{handle: handle, queue: queue, brokers: properties["bootstrap.servers"], closing: make(chan struct{})}}
+
+	c := &Consumer{
+		client: client{handle: handle, queue: queue, brokers: properties["bootstrap.servers"], closing: make(chan struct{})},
+	}
 	if code := C.rd_kafka_set_log_queue(handle, queue); code != 0 {
 		c.Close()
 		return nil, fmt.Errorf("reading librdkafka's log: %w", errorFromCode(code))
 	}
+
 	if c.events, err = newPipe(); err != nil {
 		c.Close()
 		return nil, err
@@ -92,14 +97,17 @@ func NewConsumer(properties map[string]string) (*Consumer, error) {
 func (c *Consumer) Close() {
 	c.shutDown()
 	c.arrivals.setDeadline(time.Now()) // ends the goroutine of WakeOnRecords
+
 	CloseWithTimeout(func() {
 		// Turn logging off: nothing reads the log queue now, so log lines would go to stderr.
 		C.rd_kafka_set_log_level(c.handle, 0)
 		c.calls.Wait()
+
 		// Closing waits for every commit's response, indefinitely if a commit is still unsent.
 		C.rd_kafka_consumer_close(c.handle) // its error would change nothing
 		C.rd_kafka_queue_destroy(c.queue)
 		C.rd_kafka_destroy(c.handle)
+
 		c.arrivals.close()
 		c.events.close()
 	})
@@ -134,6 +142,7 @@ func (c *Consumer) Poll(limit time.Duration) any {
 		return nil
 	}
 	defer C.rd_kafka_event_destroy(event)
+
 	switch C.rd_kafka_event_type(event) {
 	case C.RD_KAFKA_EVENT_REBALANCE:
 		positions := fromPartitionList(C.rd_kafka_event_topic_partition_list(event))
@@ -145,7 +154,8 @@ func (c *Consumer) Poll(limit time.Duration) any {
 		return Revoked{positions, c.lost}
 	case C.RD_KAFKA_EVENT_OFFSET_COMMIT:
 		c.commitErr = cmp.Or(c.commitErr, errorFromCommitEvent(event))
-		if c.pendingCommitRequests--; c.pendingCommitRequests > 0 {
+		c.pendingCommitRequests--
+		if c.pendingCommitRequests > 0 {
 			return nil
 		}
 		answer := Committed{c.revealFatal(c.commitErr)}
@@ -175,6 +185,7 @@ func (c *Consumer) Assign(positions []Position) ([]*Partition, error) {
 		c.arrivals.watch(queue.queue)
 		partitions = append(partitions, &Partition{queue: queue})
 	}
+
 	list := toPartitionList(positions)
 	defer C.rd_kafka_topic_partition_list_destroy(list)
 	if err := toGoErrorAndFree(C.rd_kafka_incremental_assign(c.handle, list)); err != nil {
@@ -210,16 +221,19 @@ func (c *Consumer) Commit(positions []Position, wait bool) error {
 		c.pendingCommitRequests += parts
 		return err
 	}
+
 	// rd_kafka_commit has no timeout, so send the responses to a queue and poll that queue with a
 	// timeout. A late response is dropped, because destroying the queue also disables it. The
 	// queue's memory is freed with its last reference.
 	queue := C.rd_kafka_queue_new(c.handle)
 	defer C.rd_kafka_queue_destroy(queue)
 	parts, err := c.sendCommit(positions, queue)
+
 	for range parts {
 		event := C.rd_kafka_queue_poll(queue, C.int(BlockingCallTimeout.Milliseconds()))
 		if event == nil {
-			return ck.NewError(ck.ErrTimedOut, fmt.Sprintf("no broker has responded to an offset commit within %s", BlockingCallTimeout), false)
+			return ck.NewError(ck.ErrTimedOut,
+				fmt.Sprintf("no broker has responded to an offset commit within %s", BlockingCallTimeout), false)
 		}
 		err = cmp.Or(err, errorFromCommitEvent(event))
 		C.rd_kafka_event_destroy(event)
@@ -327,13 +341,15 @@ func committedPositions(list *C.rd_kafka_topic_partition_list_t) ([]Position, er
 
 // errorFromCommitEvent returns the error of a whole commit, or else its first partition error.
 func errorFromCommitEvent(event *C.rd_kafka_event_t) error {
-	code, list := C.rd_kafka_event_error(event), C.rd_kafka_event_topic_partition_list(event)
+	code := C.rd_kafka_event_error(event)
+	list := C.rd_kafka_event_topic_partition_list(event)
 	if ck.ErrorCode(code) == ck.ErrNoOffset {
 		return nil // there was nothing to commit
 	}
 	if code != 0 || list == nil {
 		return errorFromCode(code)
 	}
+
 	_, err := committedPositions(list)
 	return err
 }
@@ -356,6 +372,7 @@ func fromPartitionList(list *C.rd_kafka_topic_partition_list_t) []Position {
 	if list == nil {
 		return nil
 	}
+
 	positions := make([]Position, 0, int(list.cnt))
 	for _, e := range partitionListElements(list) {
 		position := Position{Topic: C.GoString(e.topic), Partition: int32(e.partition), Offset: int64(e.offset)}

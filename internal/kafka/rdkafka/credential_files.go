@@ -22,6 +22,7 @@ func HashCredentialFiles(properties map[string]string) CredentialFiles {
 		if !strings.HasSuffix(name, ".location") && !strings.HasSuffix(name, ".file") && !strings.HasSuffix(name, ".keytab") {
 			continue
 		}
+
 		files[path] = [sha256.Size]byte{}
 		// Ignore read errors. If the path is a directory, librdkafka reads it on demand. Otherwise
 		// librdkafka reports the error itself.
@@ -61,10 +62,15 @@ func (f CredentialFiles) CheckUnchanged(cause error) error {
 // refer to files, the Fault is retryable (class Wait), because the files may be halfway through a
 // renewal, when the certificate does not match its key.
 func (f CredentialFiles) InvalidConfigError(what string, err error) error {
-	fault := &kafkasync.Fault{Class: kafkasync.Stop, What: what, Fix: "correct the Kafka client properties in the config file", Err: err}
+	fault := &kafkasync.Fault{
+		Class: kafkasync.Stop,
+		What:  what,
+		Fix:   "correct the Kafka client properties in the config file",
+		Err:   err,
+	}
 	if len(f) > 0 {
-		fault.Class, fault.Fix = kafkasync.Wait, "correct the Kafka client properties in the config file, "+
-			"or the certificate and key files that they refer to"
+		fault.Class = kafkasync.Wait
+		fault.Fix += ", or the certificate and key files that they refer to"
 	}
 	return fault
 }

@@ -27,13 +27,16 @@ type Report struct {
 func (p *Producer) Poll() Report {
 	var c C.ks_report
 	C.ks_poll(p.queue, p.headers, &c)
+
 	r := Report{Records: int64(c.records), Bytes: int64(c.bytes), Throttled: time.Duration(c.throttled) * time.Millisecond}
 	if c.appended != 0 {
 		r.Appended = time.UnixMilli(int64(c.appended))
 	}
 	if c.refused != 0 {
-		r.Refused, r.Topic = errorFromCode(c.refused), C.GoString(&c.topic[0])
+		r.Refused = errorFromCode(c.refused)
+		r.Topic = C.GoString(&c.topic[0])
 	}
+
 	if c.event != nil {
 		r.Event = p.convertEvent(c.event)
 		C.rd_kafka_event_destroy(c.event)

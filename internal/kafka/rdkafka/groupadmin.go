@@ -58,6 +58,7 @@ func NewGroupAdmin(properties map[string]string, token TokenFunc) (*GroupAdmin, 
 	delete(properties, "group.instance.id")
 	maps.Copy(properties, adminProperties())
 	maps.Copy(properties, map[string]string{"enable.auto.commit": "false", "log_level": "0"})
+
 	client, err := NewConsumer(properties)
 	if err != nil {
 		return nil, fmt.Errorf("opening a Kafka client: %w", err)
@@ -75,16 +76,19 @@ func (a *GroupAdmin) Close() { go a.client.Close() }
 func (a *GroupAdmin) List(ctx context.Context) (_ []GroupListing, err error) {
 	ctx, end := withResponseTimeout(ctx, &err)
 	defer end()
+
 	brokers, err := a.fetchBrokerIDs(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	request := adminRequest[[]GroupListing]{
 		send: func(options *C.rd_kafka_AdminOptions_t, queue *C.rd_kafka_queue_t) {
 			C.rd_kafka_ListConsumerGroups(a.client.handle, options, queue)
 		},
 		parse: parseGroupListings,
 	}
+
 	var groups []GroupListing
 	var errs []error
 	coordinators := map[string]int32{}
@@ -94,19 +98,24 @@ func (a *GroupAdmin) List(ctx context.Context) (_ []GroupListing, err error) {
 			return nil, err
 		}
 		errs = append(errs, err)
+
 		for _, g := range listed {
 			// While a group moves to another coordinator, both brokers list it.
 			if _, seen := coordinators[g.Name]; !seen {
-				groups, coordinators[g.Name] = append(groups, g), broker
+				groups = append(groups, g)
+				coordinators[g.Name] = broker
 			}
 		}
 	}
+
 	if len(groups) == 0 {
 		return nil, errors.Join(errs...)
 	}
+
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.coordinators = coordinators
+
 	slices.SortFunc(groups, func(a, b GroupListing) int { return strings.Compare(a.Name, b.Name) })
 	return groups, nil
 }
@@ -116,6 +125,7 @@ func parseGroupListings(result *C.rd_kafka_event_t) ([]GroupListing, error) {
 	if errs := C.rd_kafka_ListConsumerGroups_result_errors(result, &count); count > 0 {
 		return nil, toGoError(*errs)
 	}
+
 	valid := C.rd_kafka_ListConsumerGroups_result_valid(result, &count)
 	groups := make([]GroupListing, count)
 	for i, g := range unsafe.Slice(valid, count) {
@@ -143,11 +153,13 @@ func (a *GroupAdmin) CommittedWithMetadata(ctx context.Context, group string) (m
 func parseCommittedOffsets(result *C.rd_kafka_event_t) (map[PartitionKey]Position, error) {
 	var count C.size_t
 	groups := C.rd_kafka_ListConsumerGroupOffsets_result_groups(result, &count)
+
 	committed := map[PartitionKey]Position{}
 	for _, g := range unsafe.Slice(groups, count) {
 		if err := toGoError(C.rd_kafka_group_result_error(g)); err != nil {
 			return nil, err
 		}
+
 		list := C.rd_kafka_group_result_partitions(g)
 		for i, p := range fromPartitionList(list) {
 			// Fail on a transient error: omitting the partition would look like a lost offset.
@@ -212,14 +224,18 @@ func (a *GroupAdmin) Describe(ctx context.Context, group string) (GroupDescripti
 func parseGroupDescription(result *C.rd_kafka_event_t) (GroupDescription, error) {
 	var count C.size_t
 	groups := C.rd_kafka_DescribeConsumerGroups_result_groups(result, &count)
+
 	described := GroupDescription{Owners: map[PartitionKey]string{}}
 	for _, g := range unsafe.Slice(groups, count) {
 		if err := toGoError(C.rd_kafka_ConsumerGroupDescription_error(g)); err != nil {
 			return GroupDescription{}, err
 		}
+
 		state := C.rd_kafka_ConsumerGroupDescription_state(g)
 		described.Stable = state == C.RD_KAFKA_CONSUMER_GROUP_STATE_STABLE
-		described.Rebalancing = !described.Stable && state != C.RD_KAFKA_CONSUMER_GROUP_STATE_EMPTY && state != C.RD_KAFKA_CONSUMER_GROUP_STATE_DEAD
+		described.Rebalancing = !described.Stable &&
+			state != C.RD_KAFKA_CONSUMER_GROUP_STATE_EMPTY && state != C.RD_KAFKA_CONSUMER_GROUP_STATE_DEAD
+
 		for i := range C.rd_kafka_ConsumerGroupDescription_member_count(g) {
 			member := C.rd_kafka_ConsumerGroupDescription_member(g, i)
 			id := C.GoString(C.rd_kafka_MemberDescription_consumer_id(member))

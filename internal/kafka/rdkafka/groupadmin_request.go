@@ -24,6 +24,7 @@ func (a *GroupAdmin) fetchBrokerIDs(ctx context.Context) ([]int32, error) {
 	if err := context.Cause(ctx); err != nil {
 		return nil, err
 	}
+
 	a.discardEvents()
 	return callAsync(ctx, a.client, func() ([]int32, error) {
 		ids, err := a.client.brokerIDs(timeUntilDeadline(ctx))
@@ -40,6 +41,7 @@ func (c *Consumer) brokerIDs(limit time.Duration) (ids []int32, _ error) {
 		return nil, err
 	}
 	defer C.rd_kafka_metadata_destroy(metadata)
+
 	for _, b := range unsafe.Slice(metadata.brokers, metadata.broker_cnt) {
 		ids = append(ids, int32(b.id))
 	}
@@ -56,6 +58,7 @@ func callAsync[T any](ctx context.Context, c *Consumer, call func() (T, error)) 
 		value, err := call()
 		answered <- adminResult[T]{value: value, err: err}
 	})
+
 	select {
 	case r := <-answered:
 		return r.value, r.err
@@ -83,13 +86,16 @@ func (a *GroupAdmin) discardEvents() {
 func askCoordinator[T any](ctx context.Context, a *GroupAdmin, group string, request adminRequest[T]) (value T, err error) {
 	ctx, end := withResponseTimeout(ctx, &err)
 	defer end()
+
 	a.discardEvents()
+
 	a.mu.Lock()
 	known := a.lastBrokers
 	if coordinator, ok := a.coordinators[group]; ok {
 		known = []int32{coordinator}
 	}
 	a.mu.Unlock()
+
 	ask := func(ctx context.Context, brokers []int32) {
 		var coordinator int32
 		if value, coordinator, err = request.sendToBrokers(ctx, a.client, brokers); err == nil {
@@ -98,13 +104,16 @@ func askCoordinator[T any](ctx context.Context, a *GroupAdmin, group string, req
 			a.coordinators[group] = coordinator
 		}
 	}
+
 	if len(known) > 0 {
 		limited, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 		ask(limited, known)
-		if cancel(); isConclusiveResponse(err) {
+		cancel()
+		if isConclusiveResponse(err) {
 			return value, err
 		}
 	}
+
 	for pause := 50 * time.Millisecond; ; pause = min(2*pause, time.Second) {
 		var brokers []int32
 		if brokers, err = a.fetchBrokerIDs(ctx); err == nil {
@@ -142,6 +151,7 @@ func (r adminRequest[T]) sendToBrokers(ctx context.Context, c *Consumer, brokers
 	if err := context.Cause(ctx); err != nil {
 		return value, 0, err
 	}
+
 	results := make(chan adminResult[T], len(brokers))
 	for _, broker := range brokers {
 		// A request may still be running when sendToBrokers returns. Close waits for the goroutines
@@ -151,10 +161,12 @@ func (r adminRequest[T]) sendToBrokers(ctx context.Context, c *Consumer, brokers
 			results <- adminResult[T]{value, broker, err}
 		})
 	}
+
 	for range brokers {
 		select {
 		case result := <-results:
-			if err = result.err; isConclusiveResponse(err) {
+			err = result.err
+			if isConclusiveResponse(err) {
 				return result.value, result.broker, err
 			}
 		case <-ctx.Done():
@@ -168,6 +180,7 @@ func (r adminRequest[T]) sendToBrokers(ctx context.Context, c *Consumer, brokers
 func (r adminRequest[T]) run(c *Consumer, broker int32, timeout time.Duration) (value T, err error) {
 	queue := C.rd_kafka_queue_new(c.handle)
 	defer C.rd_kafka_queue_destroy(queue)
+
 	options := C.rd_kafka_AdminOptions_new(c.handle, C.RD_KAFKA_ADMIN_OP_ANY)
 	defer C.rd_kafka_AdminOptions_destroy(options)
 	// The error is ignored, because setting the timeout can fail only for values above one hour.
@@ -175,6 +188,7 @@ func (r adminRequest[T]) run(c *Consumer, broker int32, timeout time.Duration) (
 	if err := errorFromCode(C.rd_kafka_AdminOptions_set_broker(options, C.int32_t(broker), nil, 0)); err != nil {
 		return value, fmt.Errorf("directing an admin request to broker %d: %w", broker, err)
 	}
+
 	r.send(options, queue)
 	// librdkafka delivers a result for each request within its timeout. Allow twice the timeout,
 	// because DescribeConsumerGroups may send two requests in a row.
@@ -183,6 +197,7 @@ func (r adminRequest[T]) run(c *Consumer, broker int32, timeout time.Duration) (
 		return value, ck.NewError(ck.ErrTimedOut, "", false)
 	}
 	defer C.rd_kafka_event_destroy(event)
+
 	if err := errorFromCode(C.rd_kafka_event_error(event)); err != nil {
 		return value, err
 	}

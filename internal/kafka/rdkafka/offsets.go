@@ -95,7 +95,9 @@ func Config(clientID string, brokers []string, properties map[string]string) ck.
 			m[name] = value
 		}
 	}
-	m["bootstrap.servers"], m["allow.auto.create.topics"] = strings.Join(brokers, ","), "false"
+
+	m["bootstrap.servers"] = strings.Join(brokers, ",")
+	m["allow.auto.create.topics"] = "false"
 	m["log_level"] = "0" // relevant errors are also reported by calls and events
 	return m
 }
@@ -132,6 +134,11 @@ type PartitionKey struct {
 // KeyOf returns the key of a partition.
 func KeyOf(topic string, number int32) PartitionKey { return PartitionKey{topic, number} }
 
+// At returns the position of an offset in the partition.
+func (k PartitionKey) At(offset int64) Position {
+	return Position{Topic: k.Topic, Partition: k.Number, Offset: offset}
+}
+
 // Key returns the partition's key.
 func (s *PartitionOffsets) Key() PartitionKey { return PartitionKey{s.Topic, s.Number} }
 
@@ -153,10 +160,12 @@ func withResponseTimeout(ctx context.Context, err *error) (limited context.Conte
 func (o *Offsets) FetchOffsets(ctx context.Context, topics []string) (_ []PartitionOffsets, err error) {
 	ctx, end := withResponseTimeout(ctx, &err)
 	defer end()
+
 	fetch := o.FetchEndOffsets
 	if reader, ok := o.Admin.(EndOffsetsReader); ok && o.KeepLeaderless {
 		fetch = reader.EndOffsets
 	}
+
 	partitions, err := fetch(ctx, topics)
 	if err != nil || len(partitions) == 0 {
 		return nil, err
@@ -168,6 +177,7 @@ func (o *Offsets) FetchOffsets(ctx context.Context, topics []string) (_ []Partit
 func (o *Offsets) FetchEndOffsets(ctx context.Context, topics []string) (_ []PartitionOffsets, err error) {
 	ctx, end := withResponseTimeout(ctx, &err)
 	defer end()
+
 	partitions, err := o.ListPartitions(ctx, topics)
 	if err != nil || len(partitions) == 0 {
 		return nil, err
@@ -185,12 +195,15 @@ func (o *Offsets) FetchStartAndEndOffsets(ctx context.Context, partitions []Part
 	if err != nil {
 		return fmt.Errorf("fetching the end offsets of partitions: %w", err)
 	}
+
 	begins, err := o.List(ctx, partitions, ck.EarliestOffsetSpec)
 	if err != nil {
 		return fmt.Errorf("fetching the start offsets of partitions: %w", err)
 	}
+
 	for i := range partitions {
-		partitions[i].Begin, partitions[i].End = begins[i], ends[i]
+		partitions[i].Begin = begins[i]
+		partitions[i].End = ends[i]
 	}
 	return nil
 }
@@ -204,16 +217,20 @@ var ErrFetchCommitted = errors.New("fetching the consumer group's committed offs
 func (o *Offsets) FetchCommittedOffsets(ctx context.Context, partitions []PartitionOffsets) (err error) {
 	ctx, end := withResponseTimeout(ctx, &err)
 	defer end()
+
 	positions := make([]Position, len(partitions))
 	for i := range partitions {
-		positions[i] = Position{Topic: partitions[i].Topic, Partition: partitions[i].Number}
+		positions[i] = partitions[i].Key().At(0)
 	}
+
 	committed, err := o.Consumer.Committed(ctx, positions, timeUntilDeadline(ctx))
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrFetchCommitted, err)
 	}
+
 	for i := range committed {
-		partitions[i].Committed, partitions[i].Note = committed[i].Offset, committed[i].Metadata
+		partitions[i].Committed = committed[i].Offset
+		partitions[i].Note = committed[i].Metadata
 	}
 	return nil
 }
@@ -225,10 +242,12 @@ func (o *Offsets) ListPartitions(ctx context.Context, topics []string) (_ []Part
 	if len(topics) == 0 {
 		return nil, nil
 	}
+
 	described, err := o.Admin.DescribeTopics(ctx, ck.NewTopicCollectionOfTopicNames(topics), TimeoutOption(ctx))
 	if err != nil {
 		return nil, fmt.Errorf("fetching topic metadata: %w", err)
 	}
+
 	var found []PartitionOffsets
 	for _, t := range described.TopicDescriptions {
 		switch t.Error.Code() {
@@ -238,6 +257,7 @@ func (o *Offsets) ListPartitions(ctx context.Context, topics []string) (_ []Part
 		default:
 			return nil, fmt.Errorf("fetching the metadata of topic %s: %w", t.Name, &TopicError{t.Name, t.Error})
 		}
+
 		id := ""
 		if t.TopicID.GetMostSignificantBits() != 0 || t.TopicID.GetLeastSignificantBits() != 0 {
 			// Brokers before 2.8 have no topic IDs and report the zero UUID. id is then left empty.
@@ -273,18 +293,24 @@ func (o *Offsets) listEach(ctx context.Context, partitions []PartitionOffsets, s
 }
 
 func (o *Offsets) listWithoutRetry(ctx context.Context, partitions []PartitionOffsets, specs []ck.OffsetSpec) ([]int64, error) {
-	asked, index := make(map[ck.TopicPartition]ck.OffsetSpec, len(partitions)), make(map[PartitionKey]int, len(partitions))
+	asked := make(map[ck.TopicPartition]ck.OffsetSpec, len(partitions))
+	index := make(map[PartitionKey]int, len(partitions))
 	for i := range partitions {
 		if p := &partitions[i]; !p.Leaderless || !o.KeepLeaderless {
-			asked[ck.TopicPartition{Topic: &p.Topic, Partition: p.Number}], index[p.Key()] = specs[i], i
+			asked[ck.TopicPartition{Topic: &p.Topic, Partition: p.Number}] = specs[i]
+			index[p.Key()] = i
 		}
 	}
-	found, answered := make([]int64, len(partitions)), 0
+
+	found := make([]int64, len(partitions))
+	answered := 0
 	if len(asked) == 0 {
 		return found, nil
 	}
+
 	// Read uncommitted, so that the end includes records of other producers' open transactions.
-	isolation, timeout := ck.SetAdminIsolationLevel(ck.IsolationLevelReadUncommitted), max(timeUntilDeadline(ctx), minListTimeout)
+	isolation := ck.SetAdminIsolationLevel(ck.IsolationLevelReadUncommitted)
+	timeout := max(timeUntilDeadline(ctx), minListTimeout)
 	answer, err := o.Admin.ListOffsets(ctx, asked, isolation, ck.SetAdminRequestTimeout(timeout))
 	// librdkafka returns ErrNoent when no partition has a leader, as while a broker starts.
 	if IsCode(err, ck.ErrNoent) {
@@ -293,6 +319,7 @@ func (o *Offsets) listWithoutRetry(ctx context.Context, partitions []PartitionOf
 	if err != nil {
 		return nil, err
 	}
+
 	for p, one := range answer.ResultInfos {
 		i, ok := index[PartitionKey{*p.Topic, p.Partition}]
 		switch {
@@ -303,10 +330,12 @@ func (o *Offsets) listWithoutRetry(ctx context.Context, partitions []PartitionOf
 			answered++
 		}
 	}
+
 	// A partition whose leader has not answered in time has neither an error nor an offset in the
 	// result: rd_kafka_ListOffsets_response_merge ignores the error of the request to the leader.
 	if answered != len(asked) {
-		return nil, ck.NewError(ck.ErrTimedOut, fmt.Sprintf("the leaders of %d of %d partitions have not responded", len(asked)-answered, len(asked)), false)
+		silent := fmt.Sprintf("the leaders of %d of %d partitions have not responded", len(asked)-answered, len(asked))
+		return nil, ck.NewError(ck.ErrTimedOut, silent, false)
 	}
 	return found, nil
 }

@@ -26,6 +26,7 @@ func newPipe() (*wakeupPipe, error) {
 	if err := syscall.Pipe(fds[:]); err != nil {
 		return nil, fmt.Errorf("creating a pipe: %w", err)
 	}
+
 	for _, fd := range fds {
 		syscall.CloseOnExec(fd)
 		_ = syscall.SetNonblock(fd, true) // cannot fail on a new pipe
@@ -62,7 +63,8 @@ func (p *wakeupPipe) setDeadline(deadline time.Time) {
 // unrelated file that reuses the pipe's descriptor.
 func (p *wakeupPipe) close() {
 	if p != nil {
-		_, _ = p.reader.Close(), syscall.Close(p.writer)
+		_ = p.reader.Close()
+		_ = syscall.Close(p.writer)
 	}
 }
 
@@ -73,7 +75,9 @@ func (c *Consumer) nextEvent(timeout time.Duration) *C.rd_kafka_event_t {
 	if event := C.rd_kafka_queue_poll(c.queue, 0); event != nil {
 		return event
 	}
-	if c.events.setDeadline(time.Now().Add(timeout)); !c.events.await() {
+
+	c.events.setDeadline(time.Now().Add(timeout))
+	if !c.events.await() {
 		return nil
 	}
 	return C.rd_kafka_queue_poll(c.queue, 0)

@@ -34,17 +34,23 @@ func NewProducer(properties map[string]string) (*Producer, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	headers := C.ks_headers_new()
 	if headers == nil {
 		C.rd_kafka_destroy(handle)
 		return nil, errors.New("out of memory for record headers")
 	}
+
 	p := &Producer{
 		client: client{
-			handle: handle, queue: C.rd_kafka_queue_get_main(handle), brokers: properties["bootstrap.servers"], closing: make(chan struct{}),
+			handle:  handle,
+			queue:   C.rd_kafka_queue_get_main(handle),
+			brokers: properties["bootstrap.servers"],
+			closing: make(chan struct{}),
 		},
 		headers: headers,
 	}
+
 	if code := C.rd_kafka_set_log_queue(handle, p.queue); code != 0 {
 		p.Close()
 		return nil, fmt.Errorf("reading librdkafka's log: %w", errorFromCode(code))
@@ -61,6 +67,7 @@ func (p *Producer) Close() {
 		// Without a purge, librdkafka would first try to deliver the records. With these flags the
 		// purge cannot fail.
 		C.rd_kafka_purge(p.handle, C.RD_KAFKA_PURGE_F_QUEUE|C.RD_KAFKA_PURGE_F_INFLIGHT|C.RD_KAFKA_PURGE_F_NON_BLOCKING)
+
 		for _, t := range p.topics {
 			C.ks_topic_destroy(t.handle)
 		}
@@ -78,10 +85,12 @@ func (p *Producer) Topic(name string) (*Topic, error) {
 			return t, nil
 		}
 	}
+
 	handle := C.ks_topic_new(p.handle, cString(name))
 	if handle == nil { // librdkafka checks only the name
 		return nil, ck.NewError(ck.ErrInvalidArg, fmt.Sprintf("%q is not a valid topic name", name), false)
 	}
+
 	t := &Topic{name: name, handle: handle}
 	p.topics = append(p.topics, t)
 	return t, nil
@@ -149,12 +158,14 @@ func (p *Producer) FetchPartitionCounts(limit time.Duration) error {
 		return err
 	}
 	defer C.rd_kafka_metadata_destroy(metadata)
+
 	counts := map[string]int32{}
 	for _, t := range unsafe.Slice(metadata.topics, metadata.topic_cnt) {
 		if t.err == 0 {
 			counts[C.GoString(t.topic)] = int32(t.partition_cnt)
 		}
 	}
+
 	for _, t := range p.topics {
 		if count, ok := counts[t.name]; ok {
 			C.ks_set_count(t.handle, C.int32_t(count))

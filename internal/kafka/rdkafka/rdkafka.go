@@ -63,6 +63,7 @@ func (c *client) restoreBootstrapBrokers() {
 	if c.addingBrokers.Swap(true) {
 		return
 	}
+
 	c.calls.Go(func() {
 		defer c.addingBrokers.Store(false)
 		tick := time.NewTicker(time.Second)
@@ -82,12 +83,14 @@ func (c *client) restoreBootstrapBrokers() {
 // broker.
 func newClientHandle(kind C.rd_kafka_type_t, properties map[string]string, events C.int) (*C.rd_kafka_t, error) {
 	conf := C.rd_kafka_conf_new()
+
 	names := slices.Sorted(maps.Keys(properties))
 	// Set this property first, because plugins define properties of their own.
 	const plugins = "plugin.library.paths"
 	if at, ok := slices.BinarySearch(names, plugins); ok {
 		names = slices.Insert(slices.Delete(names, at, at+1), 0, plugins)
 	}
+
 	for _, name := range names {
 		if err := setProperty(conf, name, properties[name]); err != nil {
 			C.rd_kafka_conf_destroy(conf)
@@ -99,6 +102,7 @@ func newClientHandle(kind C.rd_kafka_type_t, properties map[string]string, event
 		C.rd_kafka_conf_destroy(conf)
 		return nil, err
 	}
+
 	C.rd_kafka_conf_set_events(conf, events|C.RD_KAFKA_EVENT_ERROR|C.RD_KAFKA_EVENT_OAUTHBEARER_TOKEN_REFRESH)
 	if kind == C.RD_KAFKA_PRODUCER {
 		C.ks_report_throttling(conf)

@@ -43,13 +43,17 @@ type Records struct {
 func (p *Partition) ReadFetchedRecords(dst *Records, maxRecords, maxBytes int) error {
 	// The buffers grow on demand, because a process may have thousands of nearly idle partitions.
 	if dst.bytes == nil {
-		dst.taken, dst.bytes = make([]C.ks_taken, 1), make([]byte, 1)
+		dst.taken = make([]C.ks_taken, 1)
+		dst.bytes = make([]byte, 1)
 	}
+
 	done := C.ks_take_result{end: -1}
 	for {
 		done = C.ks_take(p.queue, done, &dst.taken[0], C.int(min(len(dst.taken), maxRecords)),
 			(*C.char)(unsafe.Pointer(&dst.bytes[0])), C.uint64_t(min(len(dst.bytes), maxBytes)))
-		count, neededBytes := int(done.records), int(done.bytes+done.need)
+
+		count := int(done.records)
+		neededBytes := int(done.bytes + done.need)
 		switch {
 		case done.need > 0 && (neededBytes <= maxBytes || count == 0):
 			maxBytes = max(maxBytes, neededBytes)
@@ -57,7 +61,9 @@ func (p *Partition) ReadFetchedRecords(dst *Records, maxRecords, maxBytes int) e
 		case count == len(dst.taken) && count < maxRecords:
 			dst.taken = grow(dst.taken, count+1, maxRecords)
 		default:
-			dst.count, dst.end, dst.ended = count, int64(done.end), done.end >= 0
+			dst.count = count
+			dst.end = int64(done.end)
+			dst.ended = done.end >= 0
 			return errorFromCode(done.err)
 		}
 	}

@@ -113,7 +113,8 @@ func (r *tokenRenewer) run(ctx context.Context) {
 
 		pause := max(time.Until(expires)/2, minTokenPause)
 		if err != nil {
-			pause, retry = retry, min(2*retry, maxTokenRetry)
+			pause = retry
+			retry = min(2*retry, maxTokenRetry)
 		} else {
 			retry = minTokenPause
 		}
@@ -155,14 +156,21 @@ func (r *tokenRenewer) renew(ctx context.Context) (string, time.Time, error) {
 	limited, cancel := context.WithTimeout(ctx, TokenTimeout)
 	defer cancel()
 	value, expires, err := r.token(limited)
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if ctx.Err() != nil {
 		return value, expires, ctx.Err()
 	}
+
 	if err == nil {
 		token, extensions := SplitToken(value)
-		err = r.client.SetOAuthBearerToken(ck.OAuthBearerToken{TokenValue: token, Extensions: extensions, Expiration: expires, Principal: "kafkasync"})
+		err = r.client.SetOAuthBearerToken(ck.OAuthBearerToken{
+			TokenValue: token,
+			Extensions: extensions,
+			Expiration: expires,
+			Principal:  "kafkasync",
+		})
 	}
 	if err != nil {
 		// This call can fail only if the SASL mechanism is not OAUTHBEARER, which
@@ -204,7 +212,10 @@ func (c *client) shutDown() {
 type tokenHandle struct{ handle *C.rd_kafka_t }
 
 func (h tokenHandle) SetOAuthBearerToken(token ck.OAuthBearerToken) error {
-	value, principal, text := cString(token.TokenValue), cString(token.Principal), &new([errorTextSize]C.char)[0]
+	value := cString(token.TokenValue)
+	principal := cString(token.Principal)
+	text := &new([errorTextSize]C.char)[0]
+
 	var pinned runtime.Pinner // cgo allows an array of Go pointers only if they are pinned
 	defer pinned.Unpin()
 	var pairs []*C.char
@@ -214,6 +225,7 @@ func (h tokenHandle) SetOAuthBearerToken(token ck.OAuthBearerToken) error {
 	for _, p := range pairs {
 		pinned.Pin(p)
 	}
+
 	code := C.rd_kafka_oauthbearer_set_token(h.handle, value, C.int64_t(token.Expiration.UnixMilli()), principal,
 		unsafe.SliceData(pairs), C.size_t(len(pairs)), text, errorTextSize)
 	if code != 0 {

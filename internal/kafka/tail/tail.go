@@ -55,6 +55,7 @@ func Run(ctx context.Context, opts Options, fn func(kafkasync.Message) error) (e
 		}
 	}()
 	defer rdkafka.RenewTokens(consumer, opts.Token)()
+
 	if opts.Group != "" {
 		err = consumer.Subscribe(opts.Topic, nil)
 	} else {
@@ -63,6 +64,7 @@ func Run(ctx context.Context, opts Options, fn func(kafkasync.Message) error) (e
 	if err != nil {
 		return fmt.Errorf("starting to read topic %s: %w", opts.Topic, err)
 	}
+
 	return pollRecords(ctx, consumer, opts, fn)
 }
 
@@ -77,21 +79,25 @@ func consumerConfig(opts Options) *ck.ConfigMap {
 		"log_level":                          0, // the calls return the errors that matter
 		"topic.metadata.refresh.interval.ms": 10000,
 	}
+
 	properties := rdkafka.DefaultProperties("kafkasync-consume")
 	maps.Copy(properties, opts.Properties)
 	for name, value := range properties {
 		m[name] = value // producer-only properties are harmless here
 	}
-	maps.Copy(m, ck.ConfigMap{"bootstrap.servers": strings.Join(opts.Brokers, ",")})
+	m["bootstrap.servers"] = strings.Join(opts.Brokers, ",")
+
 	switch {
 	case opts.Group == "":
 		// assignAllPartitions sets explicit offsets. An automatic reset would silently skip or
 		// repeat records.
 		m["auto.offset.reset"] = "error"
 	case opts.FromBeginning:
-		m["group.id"], m["auto.offset.reset"] = opts.Group, "earliest"
+		m["group.id"] = opts.Group
+		m["auto.offset.reset"] = "earliest"
 	default:
-		m["group.id"], m["auto.offset.reset"] = opts.Group, "latest"
+		m["group.id"] = opts.Group
+		m["auto.offset.reset"] = "latest"
 	}
 	return &m
 }
@@ -104,16 +110,19 @@ func assignAllPartitions(ctx context.Context, consumer *ck.Consumer, opts Option
 	if err != nil {
 		return fmt.Errorf("fetching the topic's partitions from Kafka at %s: %w", strings.Join(opts.Brokers, ","), err)
 	}
+
 	topic := metadata.Topics[opts.Topic]
 	if topic.Error.Code() != ck.ErrNoError {
 		return topic.Error
 	}
+
 	var positions []ck.TopicPartition
 	for _, p := range topic.Partitions {
 		low, high, err := fetchWatermarks(ctx, consumer, opts.Topic, p.ID)
 		if err != nil {
 			return fmt.Errorf("fetching the end offset of partition %d: %w", p.ID, err)
 		}
+
 		at := high
 		if opts.FromBeginning {
 			at = low
@@ -143,6 +152,7 @@ func pollRecords(ctx context.Context, consumer *ck.Consumer, opts Options, fn fu
 		if ctx.Err() != nil {
 			return fmt.Errorf("reading topic %s: %w", opts.Topic, context.Cause(ctx))
 		}
+
 		switch e := consumer.Poll(int(pollTimeout.Milliseconds())).(type) {
 		case *ck.Message:
 			if err := deliverRecord(consumer, opts, e, fn); err != nil {
@@ -152,8 +162,8 @@ func pollRecords(ctx context.Context, consumer *ck.Consumer, opts Options, fn fu
 		case ck.Error:
 			// librdkafka looks for the coordinator of its group.id even if it joins no group.
 			harmless := opts.Group == "" && e.Code() == ck.ErrGroupAuthorizationFailed
-			permanent := rdkafka.IsCode(e, ck.ErrUnknownTopicOrPart, ck.ErrUnknownTopic, ck.ErrTopicAuthorizationFailed, ck.ErrGroupAuthorizationFailed,
-				ck.ErrAuthentication, ck.ErrAllBrokersDown)
+			permanent := rdkafka.IsCode(e, ck.ErrUnknownTopicOrPart, ck.ErrUnknownTopic, ck.ErrTopicAuthorizationFailed,
+				ck.ErrGroupAuthorizationFailed, ck.ErrAuthentication, ck.ErrAllBrokersDown)
 			if e.IsFatal() || permanent && !harmless {
 				return fmt.Errorf("reading topic %s: %w", opts.Topic, e)
 			}
@@ -166,6 +176,7 @@ func deliverRecord(consumer *ck.Consumer, opts Options, record *ck.Message, fn f
 	if record.TopicPartition.Error != nil {
 		return fmt.Errorf("reading topic %s: %w", opts.Topic, record.TopicPartition.Error)
 	}
+
 	message, err := decode(record)
 	if err != nil {
 		return fmt.Errorf("reading %s: %w", record.TopicPartition, err)
@@ -173,6 +184,7 @@ func deliverRecord(consumer *ck.Consumer, opts Options, record *ck.Message, fn f
 	if err := fn(message); err != nil {
 		return err
 	}
+
 	if opts.Group == "" {
 		return nil
 	}
@@ -185,9 +197,13 @@ func deliverRecord(consumer *ck.Consumer, opts Options, record *ck.Message, fn f
 
 func decode(record *ck.Message) (kafkasync.Message, error) {
 	m := kafkasync.Message{
-		Topic: *record.TopicPartition.Topic, Partition: record.TopicPartition.Partition,
-		Offset: int64(record.TopicPartition.Offset), Key: record.Key, Value: record.Value,
+		Topic:     *record.TopicPartition.Topic,
+		Partition: record.TopicPartition.Partition,
+		Offset:    int64(record.TopicPartition.Offset),
+		Key:       record.Key,
+		Value:     record.Value,
 	}
+
 	for _, h := range record.Headers {
 		if err := m.SetHeader(h.Key, h.Value); err != nil {
 			return m, err

@@ -34,10 +34,12 @@ func (f *Feed) TakeFetchedRecords(buffer *rdkafka.Records, maxRecords, size int,
 	if err := f.x.faultHook("Take, before"); err != nil {
 		return err
 	}
+
 	records, err := f.readNextRecords(buffer, maxRecords, size)
 	if err != nil {
 		return err
 	}
+
 	for i := range records {
 		each(&records[i])
 	}
@@ -49,6 +51,7 @@ func (f *Feed) readNextRecords(buffer *rdkafka.Records, maxRecords, size int) ([
 	k := f.x.k
 	k.mu.Lock()
 	defer k.mu.Unlock()
+
 	f.x.heartbeat()
 	t := k.topics[f.at.Topic]
 	switch {
@@ -63,6 +66,7 @@ func (f *Feed) readNextRecords(buffer *rdkafka.Records, maxRecords, size int) ([
 	case t == nil:
 		return nil, ck.NewError(ck.ErrUnknownTopicOrPart, "", false)
 	}
+
 	p := t.Partitions[f.at.Number]
 	if p.Led != nil {
 		return nil, nil
@@ -71,15 +75,19 @@ func (f *Feed) readNextRecords(buffer *rdkafka.Records, maxRecords, size int) ([
 		f.ended = true
 		return nil, ck.NewError(ck.ErrAutoOffsetReset, "", false)
 	}
-	n, sum := 0, 0
+
+	n := 0
+	sum := 0
 	for left := p.Records[f.Offset-p.Begin:]; n < min(maxRecords, len(left)) && (k.AtOnce == 0 || n < k.AtOnce); n++ {
-		if sum += left[n].size(); n > 0 && sum > size {
+		sum += left[n].size()
+		if n > 0 && sum > size {
 			break
 		}
 	}
 	if n == 0 {
 		return nil, nil
 	}
+
 	first := f.Offset - p.Begin
 	f.Offset += int64(n)
 	return f.x.copyRecordsToBuffer(buffer, p.Records[first:first+int64(n)], size), nil
@@ -92,12 +100,15 @@ func (x *Member) copyRecordsToBuffer(buffer *rdkafka.Records, records []Record, 
 	for i := range b {
 		b[i] = 0xff
 	}
-	if size = max(size, records[0].size()); cap(b) < size {
+
+	size = max(size, records[0].size())
+	if cap(b) < size {
 		x.held += size - cap(b)
 		x.maxHeld = max(x.maxHeld, x.held)
 		b = make([]byte, 0, size)
 	}
 	b = b[:0]
+
 	own := func(bytes []byte) []byte {
 		if bytes == nil {
 			return nil
@@ -106,14 +117,22 @@ func (x *Member) copyRecordsToBuffer(buffer *rdkafka.Records, records []Record, 
 		b = append(b, bytes...)
 		return b[at:len(b):len(b)]
 	}
+
 	copies := make([]group.Record, len(records))
 	for i := range records {
 		r := &records[i]
-		copies[i] = group.Record{Offset: r.Offset, Written: r.Written, Appended: r.Appended, Key: own(r.Key), Value: own(r.Value)}
+		copies[i] = group.Record{
+			Offset:   r.Offset,
+			Written:  r.Written,
+			Appended: r.Appended,
+			Key:      own(r.Key),
+			Value:    own(r.Value),
+		}
 		for _, h := range r.Headers {
 			copies[i].Headers = append(copies[i].Headers, group.Header{Name: own([]byte(h.Key)), Value: own(h.Value)})
 		}
 	}
+
 	x.buffers[buffer] = b
 	return copies
 }

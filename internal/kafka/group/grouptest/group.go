@@ -24,9 +24,13 @@ type Group struct {
 func (k *Kafka) Group(name string) *Group {
 	k.mu.Lock()
 	defer k.mu.Unlock()
+
 	if k.groups[name] == nil {
 		k.groups[name] = &Group{
-			k: k, owner: map[rdkafka.PartitionKey]*Member{}, revoking: map[rdkafka.PartitionKey]bool{}, external: map[rdkafka.PartitionKey]bool{},
+			k:         k,
+			owner:     map[rdkafka.PartitionKey]*Member{},
+			revoking:  map[rdkafka.PartitionKey]bool{},
+			external:  map[rdkafka.PartitionKey]bool{},
 			committed: map[rdkafka.PartitionKey]rdkafka.Position{},
 		}
 	}
@@ -61,6 +65,7 @@ func (g *Group) ExpireOffsets() {
 func (g *Group) PartitionsPerMember() (counts []int) {
 	g.k.mu.Lock()
 	defer g.k.mu.Unlock()
+
 	for _, x := range g.members {
 		n := 0
 		for _, owner := range g.owner {
@@ -79,15 +84,18 @@ func (g *Group) PartitionsPerMember() (counts []int) {
 func (g *Group) AssignToOtherProcess(at rdkafka.PartitionKey, lost bool) {
 	g.k.mu.Lock()
 	defer g.k.mu.Unlock()
+
 	g.external[at] = true
 	x := g.owner[at]
 	if x == nil || g.revoking[at] {
 		return
 	}
-	if g.revoking[at] = !lost; lost {
+
+	g.revoking[at] = !lost
+	if lost {
 		delete(g.owner, at)
 	}
-	x.queueEvent(rdkafka.Revoked{Places: []rdkafka.Position{{Topic: at.Topic, Partition: at.Number}}, Lost: lost})
+	x.queueEvent(rdkafka.Revoked{Places: []rdkafka.Position{at.At(0)}, Lost: lost})
 }
 
 // ReclaimFromOtherProcess undoes AssignToOtherProcess, provided that the previous owner has
@@ -123,20 +131,24 @@ func (g *Group) balance() {
 	for _, x := range g.members {
 		x.generation = g.generation // members learn it from their heartbeats
 	}
+
 	target := g.targetAssignment()
-	taken, given := map[*Member][]rdkafka.Position{}, map[*Member][]rdkafka.Position{}
+	taken := map[*Member][]rdkafka.Position{}
+	given := map[*Member][]rdkafka.Position{}
 	for _, p := range sortedPartitions(g.owner) {
 		if owner := g.owner[p]; target[p] != owner && !g.revoking[p] {
 			g.revoking[p] = true
-			taken[owner] = append(taken[owner], rdkafka.Position{Topic: p.Topic, Partition: p.Number})
+			taken[owner] = append(taken[owner], p.At(0))
 		}
 	}
+
 	for _, p := range sortedPartitions(target) {
 		if g.owner[p] == nil {
 			g.owner[p] = target[p]
-			given[target[p]] = append(given[target[p]], rdkafka.Position{Topic: p.Topic, Partition: p.Number, Offset: -1001})
+			given[target[p]] = append(given[target[p]], p.At(-1001))
 		}
 	}
+
 	for _, x := range g.members {
 		if len(taken[x]) > 0 {
 			x.queueEvent(rdkafka.Revoked{Places: taken[x]})
@@ -148,14 +160,17 @@ func (g *Group) balance() {
 // targetAssignment chooses a member for every partition, keeping the current owner where balance
 // allows.
 func (g *Group) targetAssignment() map[rdkafka.PartitionKey]*Member {
-	target, counts := map[rdkafka.PartitionKey]*Member{}, map[*Member]int{}
+	target := map[rdkafka.PartitionKey]*Member{}
+	counts := map[*Member]int{}
 	var free []rdkafka.PartitionKey
 	for name, t := range g.k.topics {
 		for i := range t.Partitions {
 			p := rdkafka.KeyOf(name, int32(i))
-			if owner := g.owner[p]; g.external[p] {
+			if g.external[p] {
 				continue
-			} else if owner != nil && slices.Contains(owner.topics, name) {
+			}
+
+			if owner := g.owner[p]; owner != nil && slices.Contains(owner.topics, name) {
 				target[p] = owner
 				counts[owner]++
 			} else {
@@ -163,6 +178,7 @@ func (g *Group) targetAssignment() map[rdkafka.PartitionKey]*Member {
 			}
 		}
 	}
+
 	least := func(topic string) (best *Member) {
 		for _, x := range g.members {
 			if slices.Contains(x.topics, topic) && (best == nil || counts[x] < counts[best]) {
@@ -171,6 +187,7 @@ func (g *Group) targetAssignment() map[rdkafka.PartitionKey]*Member {
 		}
 		return best
 	}
+
 	slices.SortFunc(free, comparePartitions)
 	for _, p := range free {
 		if x := least(p.Topic); x != nil {
@@ -178,6 +195,7 @@ func (g *Group) targetAssignment() map[rdkafka.PartitionKey]*Member {
 			counts[x]++
 		}
 	}
+
 	for _, p := range sortedPartitions(target) {
 		if x := least(p.Topic); counts[target[p]] > counts[x]+1 {
 			counts[target[p]]--

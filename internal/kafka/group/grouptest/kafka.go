@@ -69,7 +69,12 @@ func (r *Record) size() int {
 
 // New returns a Kafka without topics.
 func New() *Kafka {
-	return &Kafka{Session: 15 * time.Second, Refresh: 10 * time.Second, topics: map[string]*Topic{}, groups: map[string]*Group{}}
+	return &Kafka{
+		Session: 15 * time.Second,
+		Refresh: 10 * time.Second,
+		topics:  map[string]*Topic{},
+		groups:  map[string]*Group{},
+	}
 }
 
 // CreateTopic creates a topic.
@@ -111,6 +116,7 @@ func (k *Kafka) scheduleRebalance() {
 	if len(k.groups) == 0 {
 		return
 	}
+
 	time.AfterFunc(k.Refresh, func() {
 		k.mu.Lock()
 		defer k.mu.Unlock()
@@ -125,19 +131,28 @@ func (k *Kafka) scheduleRebalance() {
 func (k *Kafka) Append(topic string, partition int, r Record) (Record, bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	p, t := k.partition(topic, partition), k.topics[topic]
+
+	p := k.partition(topic, partition)
+	t := k.topics[topic]
 	if p == nil {
 		return r, false
 	}
-	r.Offset, r.Real, r.Appended = p.End(), time.Now(), !t.CreateTime
+
+	r.Offset = p.End()
+	r.Real = time.Now()
+	r.Appended = !t.CreateTime
 	if r.Appended || r.Written.IsZero() {
 		r.Written = r.Real.Add(k.skew)
 	}
 	r.Written = time.UnixMilli(r.Written.UnixMilli())
-	r.Key, r.Value, r.Headers = slices.Clone(r.Key), slices.Clone(r.Value), slices.Clone(r.Headers)
+
+	r.Key = slices.Clone(r.Key)
+	r.Value = slices.Clone(r.Value)
+	r.Headers = slices.Clone(r.Headers)
 	for i := range r.Headers {
 		r.Headers[i].Value = slices.Clone(r.Headers[i].Value)
 	}
+
 	p.Records = append(p.Records, r)
 	k.wakeReaders(topic)
 	return r, true

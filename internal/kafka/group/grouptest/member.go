@@ -42,8 +42,13 @@ type Member struct {
 // name such as "Poll, before", and fails if the hook returns an error.
 func (g *Group) Join(size int, faultHook func(point string) error) *Member {
 	x := &Member{
-		k: g.k, group: g, faultHook: faultHook, size: size,
-		Feeds: map[rdkafka.PartitionKey]*Feed{}, signal: make(chan struct{}, 1), buffers: map[*rdkafka.Records][]byte{},
+		k:         g.k,
+		group:     g,
+		faultHook: faultHook,
+		size:      size,
+		Feeds:     map[rdkafka.PartitionKey]*Feed{},
+		signal:    make(chan struct{}, 1),
+		buffers:   map[*rdkafka.Records][]byte{},
 	}
 	x.sessionTimer = time.AfterFunc(g.k.Session, x.expireSession)
 	return x
@@ -93,6 +98,7 @@ func (x *Member) leave() {
 	if !x.joined {
 		return
 	}
+
 	x.joined = false
 	g.members = slices.DeleteFunc(g.members, func(o *Member) bool { return o == x })
 	for p, owner := range g.owner {
@@ -166,10 +172,12 @@ func (x *Member) Poll(limit time.Duration) (event any, err error) {
 	if err := x.faultHook("Poll, before"); err != nil {
 		return nil, err
 	}
+
 	timer := time.NewTimer(limit)
 	defer timer.Stop()
 	x.WithLock(x.revokePartitionsIfExpelled)
 	event = x.awaitEvent(timer.C)
+
 	if err := x.faultHook("Poll, after"); err != nil {
 		return nil, err
 	}
@@ -185,6 +193,7 @@ func (x *Member) revokePartitionsIfExpelled() {
 		return
 	}
 	x.expelled = false
+
 	// An expelled member has lost all its partitions, so queue an rdkafka.Revoked event for them.
 	// Leave out the partitions for which such an event is already queued.
 	asked := map[rdkafka.PartitionKey]bool{}
@@ -197,10 +206,11 @@ func (x *Member) revokePartitionsIfExpelled() {
 		_, ok := e.(rdkafka.Assigned)
 		return ok
 	})
+
 	var lost []rdkafka.Position
 	for _, p := range sortedPartitions(x.Feeds) {
 		if !asked[p] {
-			lost = append(lost, rdkafka.Position{Topic: p.Topic, Partition: p.Number})
+			lost = append(lost, p.At(0))
 		}
 	}
 	x.queueEvent(rdkafka.Revoked{Places: lost, Lost: true})
@@ -217,9 +227,11 @@ func (x *Member) awaitEvent(limit <-chan time.Time) any {
 			x.woken = false
 		}
 		x.k.mu.Unlock()
+
 		if event != nil || woken {
 			return event
 		}
+
 		select {
 		case <-x.signal:
 		case <-limit:
@@ -257,12 +269,16 @@ func (x *Member) Assign(positions []rdkafka.Position) (feeds []group.PartitionRe
 func (x *Member) Unassign(positions []rdkafka.Position) error {
 	return x.callWithFaultHook("Unassign", func() {
 		x.heartbeat()
-		g, balance := x.group, false
+
+		g := x.group
+		balance := false
 		for _, p := range positions {
 			at := p.Key()
 			if f := x.Feeds[at]; f != nil && !f.closed {
-				x.k.violations = append(x.k.violations, fmt.Sprintf("partition %d of %s was unassigned without being closed", p.Partition, p.Topic))
+				x.k.violations = append(x.k.violations, fmt.Sprintf("partition %d of %s was unassigned without being closed",
+					p.Partition, p.Topic))
 			}
+
 			delete(x.Feeds, at)
 			if g.owner[at] == x && g.revoking[at] {
 				delete(g.owner, at)
@@ -270,6 +286,7 @@ func (x *Member) Unassign(positions []rdkafka.Position) error {
 				balance = true
 			}
 		}
+
 		switch {
 		case !x.joined && len(x.Feeds) == 0:
 			x.joinGroup()
@@ -286,10 +303,12 @@ func (x *Member) Commit(positions []rdkafka.Position, wait bool) error {
 	if err := x.faultHook("Commit, before"); err != nil {
 		return err
 	}
+
 	x.WithLock(func() {
 		x.heartbeat()
 		generation = x.generation
 	})
+
 	if wait {
 		x.simulateNetworkDelay(nil)
 		if err := x.commit(positions, generation); err != nil {
@@ -297,6 +316,7 @@ func (x *Member) Commit(positions []rdkafka.Position, wait bool) error {
 		}
 		return x.faultHook("Commit, after")
 	}
+
 	answer := func() {
 		err := x.commit(positions, generation)
 		x.WithLock(func() {
@@ -305,6 +325,7 @@ func (x *Member) Commit(positions []rdkafka.Position, wait bool) error {
 			}
 		})
 	}
+
 	if x.k.Trip == 0 {
 		answer()
 	} else {
@@ -328,12 +349,14 @@ func (x *Member) storeOffsets(positions []rdkafka.Position, generation int) erro
 	g := x.group
 	x.k.mu.Lock()
 	defer x.k.mu.Unlock()
+
 	if !x.joined || slices.ContainsFunc(positions, func(p rdkafka.Position) bool { return g.external[p.Key()] && g.owner[p.Key()] != x }) {
 		return ck.NewError(ck.ErrUnknownMemberID, "", false)
 	}
 	if generation != g.generation {
 		return ck.NewError(ck.ErrIllegalGeneration, "", false)
 	}
+
 	for _, p := range positions {
 		if x.k.topics[p.Topic] == nil {
 			return ck.NewError(ck.ErrUnknownTopicOrPart, "", false)

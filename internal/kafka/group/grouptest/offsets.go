@@ -18,6 +18,7 @@ func (x *Member) FetchOffsets(ctx context.Context, topics []string) (found []gro
 	if !x.simulateNetworkDelay(ctx.Done()) {
 		return nil, context.Cause(ctx)
 	}
+
 	deaf := false
 	err = x.callWithFaultHook("Survey", func() {
 		deaf = x.Deaf
@@ -26,18 +27,23 @@ func (x *Member) FetchOffsets(ctx context.Context, topics []string) (found []gro
 			if t == nil {
 				continue
 			}
+
 			for i, p := range t.Partitions {
 				one := group.Partition{Topic: name, ID: t.ID, Number: int32(i), Begin: p.Begin, End: p.End(), Committed: -1}
 				if p.Led != nil {
-					one.Begin, one.End, one.Leaderless = 0, 0, true
+					one.Begin = 0
+					one.End = 0
+					one.Leaderless = true
 				}
 				if at, ok := x.group.committed[one.Key()]; ok {
-					one.Committed, one.Note = at.Offset, at.Metadata
+					one.Committed = at.Offset
+					one.Note = at.Metadata
 				}
 				found = append(found, one)
 			}
 		}
 	})
+
 	if deaf {
 		return nil, fmt.Errorf("%w: %w", rdkafka.ErrFetchCommitted, ck.NewError(ck.ErrTimedOut, "", false))
 	}
@@ -86,7 +92,9 @@ func (x *Member) OffsetsAtTimes(ctx context.Context, times map[rdkafka.Partition
 func (x *Member) FetchedEndOffset(topic string, partition int32) int64 {
 	x.k.mu.Lock()
 	defer x.k.mu.Unlock()
-	f, t := x.Feeds[rdkafka.KeyOf(topic, partition)], x.k.topics[topic]
+
+	f := x.Feeds[rdkafka.KeyOf(topic, partition)]
+	t := x.k.topics[topic]
 	switch {
 	case f == nil || t == nil:
 		return -1
