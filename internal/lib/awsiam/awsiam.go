@@ -68,16 +68,19 @@ func (s *Signer) KafkaToken(ctx context.Context) (token string, expires time.Tim
 	if err != nil {
 		return "", time.Time{}, err
 	}
+
 	query := url.Values{"Action": {"kafka-cluster:Connect"}, "X-Amz-Expires": {strconv.Itoa(int(tokenLifetime.Seconds()))}}
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://kafka."+s.region+".amazonaws.com/?"+query.Encode(), nil)
 	if err != nil {
 		return "", time.Time{}, fmt.Errorf("creating a token for MSK: %w", err)
 	}
+
 	now := time.Now().Truncate(time.Second)
 	signed, _, err := s.v4.PresignHTTP(ctx, current, request, sha256Hex(nil), "kafka-cluster", s.region, now)
 	if err != nil {
 		return "", time.Time{}, fmt.Errorf("signing a token for MSK: %w", err)
 	}
+
 	expires = now.Add(tokenLifetime)
 	// The token expires no later than its credentials. The SDK's cache has subtracted renewBefore
 	// from the credentials' expiry time, so add renewBefore back.
@@ -127,6 +130,7 @@ func (s *Signer) credentials(ctx context.Context) (current aws.Credentials, err 
 			return current, nil
 		}
 	}
+
 	// Drop the provider, so that the next call searches the credential chain again. A credentials
 	// file may have been written in the meantime.
 	if ctx.Err() == nil {
@@ -134,8 +138,11 @@ func (s *Signer) credentials(ctx context.Context) (current aws.Credentials, err 
 		s.provider = nil
 		s.mu.Unlock()
 	}
+
 	return current, &kafkasync.Fault{
-		Class: kafkasync.Wait, What: "no AWS credentials are available", Err: err,
+		Class:       kafkasync.Wait,
+		What:        "no AWS credentials are available",
+		Err:         err,
 		Fix:         "attach an IAM role to the instance, task or pod; or set AWS_PROFILE, or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
 		Unreachable: true, // another node may have working credentials
 	}
@@ -146,9 +153,11 @@ func (s *Signer) credentials(ctx context.Context) (current aws.Credentials, err 
 func (s *Signer) loadProvider(ctx context.Context) (aws.CredentialsProvider, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.provider != nil {
 		return s.provider, nil
 	}
+
 	loaded, err := config.LoadDefaultConfig(ctx,
 		config.WithDefaultRegion(s.region), // for STS
 		config.WithHTTPClient(awshttp.NewBuildableClient().WithTimeout(requestTimeout)),
@@ -163,6 +172,7 @@ func (s *Signer) loadProvider(ctx context.Context) (aws.CredentialsProvider, err
 	if err != nil {
 		return nil, fmt.Errorf("loading the AWS configuration: %w", err)
 	}
+
 	s.provider = loaded.Credentials
 	return s.provider, nil
 }

@@ -35,10 +35,12 @@ func Run[T any](items []T, do func([]T) error, narrow func(error) bool, reject f
 	if err == nil || len(items) == 0 || !narrow(err) {
 		return err
 	}
+
 	if len(items) == 1 {
 		reject(items[0], err)
 		return nil
 	}
+
 	half := len(items) / 2
 	if err := Run(items[:half:half], do, narrow, reject); err != nil {
 		return err

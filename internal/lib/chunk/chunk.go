@@ -59,9 +59,11 @@ func Split(text string, size int) iter.Seq2[int, string] {
 // firstCut returns where the second chunk of a text begins. The text is longer than size.
 func firstCut(text string, size int) int {
 	c := cut{text: text[:min(len(text), size+lookahead)], least: size / 5, most: size, at: size}
-	if c.offerLines(); c.kind < paragraph {
+	c.offerLines()
+	if c.kind < paragraph {
 		c.offerSentences()
 	}
+
 	for at := c.least; at <= c.most && c.kind <= word; at++ {
 		if isSpace(text[at-1]) && !isSpace(text[at]) {
 			c.offer(at, word)
@@ -86,19 +88,25 @@ func (c *cut) offer(at, kind int) {
 		return
 	}
 	if hash := xxhash.Sum64String(c.text[at:min(len(c.text), at+lookahead)]); kind > c.kind || hash >= c.hash {
-		c.at, c.kind, c.hash = at, kind, hash
+		c.at = at
+		c.kind = kind
+		c.hash = hash
 	}
 }
 
 func (c *cut) offerLines() {
-	end, afterBlank, afterHeading := 0, false, false
+	var end int
+	var afterBlank, afterHeading bool
 	for text := range strings.Lines(c.text) {
 		end += len(text)
-		if text = strings.TrimLeft(text, spaces); text == "" {
+		text = strings.TrimLeft(text, spaces)
+		if text == "" {
 			afterBlank = true
 			continue
 		}
-		kind, isHeading := line, strings.HasPrefix(strings.TrimLeft(text, "#"), " ")
+
+		kind := line
+		isHeading := strings.HasPrefix(strings.TrimLeft(text, "#"), " ")
 		switch {
 		case afterHeading: // a heading belongs to the text below
 		case isHeading:
@@ -108,8 +116,10 @@ func (c *cut) offerLines() {
 		case strings.ContainsAny(text[:1], "-*|"):
 			kind = item
 		}
+
 		c.offer(end-len(text), kind)
-		afterBlank, afterHeading = false, isHeading
+		afterBlank = false
+		afterHeading = isHeading
 	}
 }
 
@@ -129,9 +139,11 @@ func (c *cut) offerSentences() {
 // width. And a digit interrupts long runs without a letter, because the library takes quadratic
 // time for the spaces and brackets after a period.
 func forSegmenting(text string) []byte {
-	out, run := []byte(text), 0
+	out := []byte(text)
+	run := 0
 	for at, r := range text {
-		switch run++; {
+		run++
+		switch {
 		case unicode.IsLetter(r):
 			run = 0
 		case run%maxRun == 0:

@@ -84,6 +84,7 @@ func parseURL(scheme, rest string) (URL, error) {
 	if scheme == "postgresql" {
 		u.scheme = scheme
 	}
+
 	// As in libpq, a ? before the @ belongs to the password.
 	authority, _, _ := strings.Cut(rest, "/")
 	start := strings.IndexByte(authority, '@') + 1
@@ -93,6 +94,7 @@ func parseURL(scheme, rest string) (URL, error) {
 		u.user, u.password, _ = strings.Cut(address[:at], ":")
 		address = address[at+1:]
 	}
+
 	u.hosts, u.database, _ = strings.Cut(address, "/")
 	if inner, ok := strings.CutPrefix(u.hosts, "tcp("); ok {
 		u.hosts = strings.TrimSuffix(inner, ")")
@@ -135,6 +137,7 @@ func parseKeywords(text string) (URL, error) {
 			return u, errors.New("is not a list of keyword=value: put a value that contains spaces in single quotes")
 		}
 		text = text[len(m[0]):]
+
 		switch value := backslashed.ReplaceAllString(m[2]+m[3], "$1"); m[1] {
 		case "host":
 			hosts = strings.Split(escape(value, "/"), ",")
@@ -148,6 +151,7 @@ func parseKeywords(text string) (URL, error) {
 			u.Params = append(u.Params, Param{m[1], escape(value, "")})
 		}
 	}
+
 	for i, host := range hosts {
 		if strings.Contains(host, ":") {
 			hosts[i] = "[" + host + "]"
@@ -156,9 +160,12 @@ func parseKeywords(text string) (URL, error) {
 			hosts[i] = strings.TrimSuffix(hosts[i]+":"+ports[i%len(ports)], ":")
 		}
 	}
-	if u.hosts = strings.Join(hosts, ","); len(ports) > 0 && (len(hosts) == 0 || len(ports) > 1 && len(ports) != len(hosts)) {
+
+	u.hosts = strings.Join(hosts, ",")
+	if len(ports) > 0 && (len(hosts) == 0 || len(ports) > 1 && len(ports) != len(hosts)) {
 		u.Params = append(u.Params, Param{"port", strings.Join(ports, ",")})
 	}
+
 	err := u.translate("")
 	return u, err
 }
@@ -193,6 +200,7 @@ func (u URL) Text() string {
 	if text != "" {
 		text += "@"
 	}
+
 	text = cmp.Or(u.scheme, u.Kind) + "://" + text + u.hosts + "/" + u.database
 	separator := "?"
 	for _, p := range u.Params {
@@ -228,7 +236,9 @@ func (u URL) Password() string { return Unescape(cmp.Or(u.Get("password"), u.pas
 
 // WithoutPassword returns the URL without its password, and with the usual scheme of its kind.
 func (u URL) WithoutPassword() URL {
-	u.scheme, u.password, u.Params = "", "", without(u.Params, "password")
+	u.scheme = ""
+	u.password = ""
+	u.Params = without(u.Params, "password")
 	return u
 }
 

@@ -29,6 +29,7 @@ func Redis(text string) (string, error) {
 		host, options, _ := strings.Cut(text, ",")
 		given = "redis://" + host + "?" + strings.NewReplacer(",", "&", "&", "%26", "%", "%25", "#", "%23").Replace(options)
 	}
+
 	u, err := url.Parse(given)
 	switch {
 	case err != nil || !redisScheme.MatchString(u.Scheme):
@@ -39,16 +40,21 @@ func Redis(text string) (string, error) {
 		return text, nil
 	}
 
-	secure, off := redisScheme.FindStringSubmatch(u.Scheme)[1] == "", ""
+	secure := redisScheme.FindStringSubmatch(u.Scheme)[1] == ""
+	off := ""
 	user := u.User.Username()
 	password, _ := u.User.Password()
+
 	var params []Param
 	for pair := range strings.FieldsFuncSeq(u.RawQuery, func(r rune) bool { return r == '&' }) {
 		name, value, _ := strings.Cut(pair, "=")
 		params = append(params, Param{name, value})
 	}
+
 	for i, p := range params {
-		switch name, value := fold(p.Name), Unescape(p.Value); {
+		name := fold(p.Name)
+		value := Unescape(p.Value)
+		switch {
 		case name == "db" || name == "database" || name == "defaultdatabase":
 			u.Path = "/" + value
 		case name == "user" || name == "username":
@@ -66,10 +72,15 @@ func Redis(text string) (string, error) {
 			return "", unknownParamError(params, i, "db, username, password, ssl")
 		}
 	}
+
 	if secure && off != "" {
 		return "", errors.New("asks for TLS, but disables it with " + off)
 	}
-	if u.Scheme, u.RawQuery, u.User = "redis", "", nil; secure {
+
+	u.Scheme = "redis"
+	u.RawQuery = ""
+	u.User = nil
+	if secure {
 		u.Scheme = "rediss"
 	}
 	if cmp.Or(user, password) != "" {

@@ -24,10 +24,12 @@ func tlsLevels(name string) map[string]tlsLevel {
 	flag := func(on, off tlsLevel) map[string]tlsLevel {
 		return map[string]tlsLevel{"true": on, "1": on, "false": off, "0": off}
 	}
+
 	switch name {
 	case "sslmode", "ssl", "tls":
 		return map[string]tlsLevel{
-			"disable": disabled, "disabled": disabled, "false": disabled, "0": disabled, "allow": preferred, "prefer": preferred, "preferred": preferred,
+			"disable": disabled, "disabled": disabled, "false": disabled, "0": disabled,
+			"allow": preferred, "prefer": preferred, "preferred": preferred,
 			"require": required, "required": required, "noverify": required, "skipverify": required, "trust": required,
 			"verifyca": verifyCA, "verifyfull": verifyFull, "verifyidentity": verifyFull, "true": verifyFull, "1": verifyFull,
 			`{"rejectunauthorized":true}`: verifyFull, `{"rejectunauthorized":false}`: required,
@@ -76,7 +78,9 @@ type tlsDemands struct {
 
 // addSwitch adds a parameter for which tlsLevels has values.
 func (t *tlsDemands) addSwitch(p Param) error {
-	d, name, value := t.dialect, fold(p.Name), fold(Unescape(p.Value))
+	d := t.dialect
+	name := fold(p.Name)
+	value := fold(Unescape(p.Value))
 	level, known := tlsLevels(name)[value]
 
 	jdbcSSL := t.given.jdbc && name == "ssl" && (value == "true" || value == "")
@@ -111,7 +115,8 @@ func (t *tlsDemands) addSwitch(p Param) error {
 			p.Name, d.mode, d.modes[verifyFull])
 	case level == unspecified, level == disabled && !t.obeysDisabling(p):
 	default:
-		t.strictest, t.chosen = max(t.strictest, level), true
+		t.strictest = max(t.strictest, level)
+		t.chosen = true
 	}
 	return nil
 }
@@ -152,7 +157,8 @@ func (u *URL) setTLSMode(t *tlsDemands) error {
 	if t.switches == 1 && !t.foreign && u.level() == level {
 		return nil // the URL stays as it was written
 	}
-	if u.Params = without(u.Params, d.mode); level != unspecified {
+	u.Params = without(u.Params, d.mode)
+	if level != unspecified {
 		u.Params = append(u.Params, Param{d.mode, d.modes[level]})
 	}
 	return nil

@@ -53,9 +53,11 @@ func (u URL) validatePostgres() error {
 	case strings.Contains(u.Database(), "/"):
 		return errors.New("has a / in the database name")
 	}
+
 	return cmp.Or(
 		u.validateMode(),
-		u.requireOneOf("target_session_attrs", "target_session_attrs", "any", "read-write", "read-only", "primary", "standby", "prefer-standby"))
+		u.requireOneOf("target_session_attrs", "target_session_attrs",
+			"any", "read-write", "read-only", "primary", "standby", "prefer-standby"))
 }
 
 func (u URL) validateMySQL() error {
@@ -108,8 +110,10 @@ func validHosts(hosts string) bool {
 		if !strings.Contains(host, ":") || strings.HasSuffix(host, "]") {
 			host += ":1"
 		}
+
 		name, port, err := net.SplitHostPort(host)
-		if n, portErr := strconv.ParseUint(port, 10, 16); err != nil || portErr != nil || n == 0 || name == "" {
+		n, portErr := strconv.ParseUint(port, 10, 16)
+		if err != nil || portErr != nil || n == 0 || name == "" {
 			return false
 		}
 	}

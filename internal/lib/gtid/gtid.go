@@ -27,6 +27,7 @@ func ParseUUID(text string) (u UUID, err error) {
 	if err != nil || len(decoded) != len(u) {
 		return u, fmt.Errorf("%q is not a UUID", text)
 	}
+
 	copy(u[:], decoded)
 	if !strings.EqualFold(u.String(), text) {
 		return u, fmt.Errorf("%q is not a UUID in the standard format; expected %s", text, u)

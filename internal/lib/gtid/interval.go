@@ -44,6 +44,7 @@ func (s intervals) minus(other intervals) intervals {
 			}
 			i.first = taken.last + 1
 		}
+
 		if i.first <= i.last {
 			remaining = append(remaining, i)
 		}

@@ -32,6 +32,7 @@ func parseMariaID(text string) (id MariaID, err error) {
 	if len(fields) != 3 {
 		return id, fmt.Errorf("%q is not a MariaDB GTID: expected domain-server-sequence, such as 0-1-100", text)
 	}
+
 	var n [3]uint64
 	for i, bits := range []int{32, 32, 64} {
 		// ParseUint rejects a sign.
@@ -47,6 +48,7 @@ func parseMariaIDs(text string) (ids []MariaID, err error) {
 	if strings.TrimSpace(text) == "" {
 		return nil, nil
 	}
+
 	for part := range strings.SplitSeq(text, ",") {
 		id, err := parseMariaID(strings.TrimSpace(part))
 		if err != nil {
@@ -78,9 +80,11 @@ func ParseMariaPosition(text string) (MariaPosition, error) {
 	if err != nil {
 		return p, fmt.Errorf("invalid GTID position: %w", err)
 	}
+
 	for _, id := range ids {
 		if other, twice := p.newest[id.Domain]; twice {
-			return MariaPosition{}, fmt.Errorf("invalid GTID position: %s and %s have the same domain, but only one GTID per domain is allowed", other, id)
+			return MariaPosition{}, fmt.Errorf("invalid GTID position: %s and %s have the same domain, "+
+				"but only one GTID per domain is allowed", other, id)
 		}
 		p.Add(id)
 	}

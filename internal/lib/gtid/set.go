@@ -36,6 +36,7 @@ func ParseSet(text string) (Set, error) {
 	if strings.TrimSpace(text) == "" {
 		return s, nil
 	}
+
 	for part := range strings.SplitSeq(text, ",") {
 		fields := strings.Split(part, ":")
 		source, err := ParseUUID(strings.TrimSpace(fields[0]))
@@ -60,9 +61,11 @@ func (s *Set) addIntervalsAndTags(source UUID, fields []string) error {
 			if tag != "" && needsNumber {
 				return fmt.Errorf("tag %q has no transaction number", tag)
 			}
-			tag, needsNumber = field, true
+			tag = field
+			needsNumber = true
 			continue
 		}
+
 		i, err := parseInterval(field)
 		if err != nil {
 			return err
@@ -70,6 +73,7 @@ func (s *Set) addIntervalsAndTags(source UUID, fields []string) error {
 		s.add(uuidAndTag{source, tag}, i)
 		needsNumber = false
 	}
+
 	if needsNumber {
 		return errors.New("a transaction number is missing at the end")
 	}
@@ -82,6 +86,7 @@ func parseInterval(text string) (interval, error) {
 	if err != nil || !isRange {
 		return interval{first, first}, err
 	}
+
 	last, err := parseTransactionNumber(strings.TrimSpace(to))
 	if err == nil && last < first {
 		err = fmt.Errorf("the range %q ends before it begins", text)
@@ -100,6 +105,7 @@ func (s Set) String() string {
 			}
 			text.WriteString(t.source.String())
 		}
+
 		if t.tag != "" {
 			text.WriteString(":" + t.tag)
 		}
@@ -168,7 +174,8 @@ func (s Set) Union(other Set) Set {
 func (s Set) Minus(other Set) Set {
 	remaining := Set{map[uuidAndTag]intervals{}}
 	for t, i := range s.byTSID {
-		if i = i.minus(other.byTSID[t]); len(i) > 0 {
+		i = i.minus(other.byTSID[t])
+		if len(i) > 0 {
 			remaining.byTSID[t] = i
 		}
 	}

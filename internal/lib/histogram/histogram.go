@@ -36,6 +36,7 @@ func (h *Histogram) Observe(seconds float64, n uint64) {
 // Clone returns a copy that shares no memory with h.
 func (h *Histogram) Clone() Histogram {
 	c := *h
-	c.Bounds, c.Counts = slices.Clone(h.Bounds), slices.Clone(h.Counts)
+	c.Bounds = slices.Clone(h.Bounds)
+	c.Counts = slices.Clone(h.Counts)
 	return c
 }

@@ -17,10 +17,12 @@ func Size(n int64) string {
 	if n < 1<<10 {
 		return fmt.Sprintf("%d B", n)
 	}
+
 	units := []string{"KiB", "MiB", "GiB", "TiB"}
 	value := float64(n) / (1 << 10)
 	for len(units) > 1 && value >= 1<<10 {
-		value, units = value/(1<<10), units[1:]
+		value /= 1 << 10
+		units = units[1:]
 	}
 	return fmt.Sprintf("%.1f %s", value, units[0])
 }
@@ -54,7 +56,9 @@ func TimeUntilDue(waitingMessages int64, next *time.Time, now time.Time) string 
 	case next == nil:
 		return "not known yet"
 	}
-	left, unit := next.Sub(now), time.Second
+
+	left := next.Sub(now)
+	unit := time.Second
 	switch {
 	case left <= 0:
 		return "now"
@@ -63,6 +67,7 @@ func TimeUntilDue(waitingMessages int64, next *time.Time, now time.Time) string 
 	case left > time.Hour:
 		unit = time.Minute
 	}
+
 	// Round up, so that the message is due within the time shown.
 	return "in " + Duration((left + unit - 1).Truncate(unit).Milliseconds())
 }
@@ -79,6 +84,7 @@ func Duration(ms int64) string {
 			ms %= unit.ms
 		}
 	}
+
 	if ms > 0 || text == "" {
 		text += strconv.FormatFloat(float64(ms)/1000, 'f', -1, 64) + "s"
 	}

@@ -119,10 +119,12 @@ func (w *Writer) dequeue() (next line, ok bool) {
 		next, w.queue = w.queue[0], w.queue[1:]
 		w.size -= len(next.text)
 	case w.overflow > 0:
-		next.droppedBefore, w.overflow = w.overflow, 0
+		next.droppedBefore = w.overflow
+		w.overflow = 0
 	default:
 		close(w.drained)
-		w.queue, w.drained = nil, nil
+		w.queue = nil
+		w.drained = nil
 		return next, false
 	}
 	return next, true

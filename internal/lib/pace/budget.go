@@ -82,7 +82,8 @@ func (a *Account) ChargeSince(began time.Time, cost time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.settle(began)
-	if b.debts[a] += cost; b.debts[a] <= 0 {
+	b.debts[a] += cost
+	if b.debts[a] <= 0 {
 		delete(b.debts, a)
 	}
 }
@@ -93,8 +94,10 @@ func (a *Account) Pause(burst time.Duration) time.Duration {
 	b := a.budget()
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	b.settle(time.Now())
-	due, total := max(0, b.debts[a]-burst), time.Duration(0)
+	due := max(0, b.debts[a]-burst)
+	var total time.Duration
 	for _, debt := range b.debts {
 		total += min(debt, due)
 	}
@@ -106,21 +109,27 @@ func (b *Budget) settle(now time.Time) {
 	if !now.After(b.settled) {
 		return
 	}
+
 	credit := time.Duration(math.Ceil(float64(min(now.Sub(b.settled), math.MaxInt64/2)) * b.share))
 	b.settled = now
+
 	// If a debt is less than its equal part, the remainder goes to the others.
 	left := time.Duration(len(b.debts))
 	for _, debt := range slices.Sorted(maps.Values(b.debts)) {
 		if debt > credit/left {
 			break
 		}
-		if credit, left = credit-debt, left-1; left == 0 {
+		credit -= debt
+		left--
+		if left == 0 {
 			clear(b.debts)
 			return
 		}
 	}
+
 	for a, debt := range b.debts {
-		if b.debts[a] = debt - credit/left; b.debts[a] <= 0 {
+		b.debts[a] = debt - credit/left
+		if b.debts[a] <= 0 {
 			delete(b.debts, a)
 		}
 	}

@@ -33,23 +33,34 @@ func (s *Size) Get() int {
 func (s *Size) Shrink(n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.probing && n > s.size/2 {
 		s.patience = min(4*s.patience, s.limit)
 	}
-	s.size, s.successes, s.probing = max(1, min(s.size, n/2)), 0, false
+
+	s.size = max(1, min(s.size, n/2))
+	s.successes = 0
+	s.probing = false
 }
 
 // Grow records that a request of n items has succeeded with time to spare.
 func (s *Size) Grow(n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if n < s.size {
 		return
 	}
+
 	if s.probing {
-		s.patience, s.probing = max(1, s.patience/2), false
+		s.patience = max(1, s.patience/2)
+		s.probing = false
 	}
-	if s.successes++; s.successes >= s.patience && s.size < s.limit {
-		s.size, s.successes, s.probing = min(2*s.size, s.limit), 0, true
+
+	s.successes++
+	if s.successes >= s.patience && s.size < s.limit {
+		s.size = min(2*s.size, s.limit)
+		s.successes = 0
+		s.probing = true
 	}
 }

@@ -36,9 +36,11 @@ func (t *Transport) RoundTrip(request *http.Request) (*http.Response, error) {
 func (t *Transport) take() (*http.Transport, uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	if epoch := t.epochs.Current(); epoch != t.epoch {
 		t.current.CloseIdleConnections()
-		t.current, t.epoch = t.template.Clone(), epoch
+		t.current = t.template.Clone()
+		t.epoch = epoch
 		t.current.IdleConnTimeout = MaxAge // closes the connections that are in use when the epoch ends
 	}
 	return t.current, t.epoch

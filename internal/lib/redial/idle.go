@@ -20,11 +20,17 @@ type Idle[C io.Closer] struct {
 func (p *Idle[C]) Take() (conn C, epoch uint64) {
 	var expired []C
 	defer func() { closeAll(expired) }() // outside the lock
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if epoch = p.Current(); epoch != p.epoch {
-		expired, p.conns, p.epoch = p.conns, nil, epoch
+
+	epoch = p.Current()
+	if epoch != p.epoch {
+		expired = p.conns
+		p.conns = nil
+		p.epoch = epoch
 	}
+
 	if n := len(p.conns); n > 0 {
 		conn = p.conns[n-1]
 		p.conns = slices.Delete(p.conns, n-1, n)
@@ -50,7 +56,8 @@ func (p *Idle[C]) Clear() {
 	p.mu.Lock()
 	conns := p.conns
 	p.End(p.epoch)
-	p.conns, p.epoch = nil, 0
+	p.conns = nil
+	p.epoch = 0
 	p.mu.Unlock()
 	closeAll(conns)
 }

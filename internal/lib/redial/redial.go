@@ -30,7 +30,8 @@ func (e *Epoch) Current() uint64 {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if now := time.Now(); e.began.IsZero() || !e.Ageless && now.Sub(e.began) >= MaxAge {
-		e.number, e.began = e.number+1, now
+		e.number++
+		e.began = now
 	}
 	return e.number
 }

@@ -19,6 +19,7 @@ var errSilent = errors.New("the connection is silent, although the server is not
 func WhileBusy(ctx context.Context, busy func(context.Context) (bool, error), call func(context.Context) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	timer := time.AfterFunc(askInterval, func() {
 		for wasIdle := false; ctx.Err() == nil; wait.For(ctx, askInterval) {
 			working, err := busy(ctx)
@@ -30,6 +31,7 @@ func WhileBusy(ctx context.Context, busy func(context.Context) (bool, error), ca
 		}
 	})
 	defer timer.Stop()
+
 	err := call(ctx)
 	if err != nil && errors.Is(context.Cause(ctx), errSilent) {
 		return errSilent

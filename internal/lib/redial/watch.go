@@ -56,21 +56,31 @@ var ErrMoved = errors.New("the database's address now leads to a different serve
 // passes to warn why the stream may be missing changes, or nil.
 func Watch(ctx context.Context, probe func(context.Context) (Server, error), warn func(error)) error {
 	defer warn(nil)
-	missed, split, replica := 0, 0, false
+
+	var missed, split int
+	var replica bool
 	for interval := checkInterval; wait.For(ctx, interval); {
 		seen, err := survey(ctx, probe, replica)
 		replica = seen[Server{Same: true}]
-		own, primary := seen[Server{Same: true, Primary: true}], seen[Server{Primary: true}]
-		if missed++; own || seen[Server{Same: true}] {
+		own := seen[Server{Same: true, Primary: true}]
+		primary := seen[Server{Primary: true}]
+
+		missed++
+		if own || replica {
 			missed = 0
 		}
-		if split--; own && primary {
+
+		split--
+		if own && primary {
 			split = patience // the next checks may reach only the stream's server by chance
 		}
+
 		// Repeated refusals can lock the account.
-		if interval = min(2*interval, maxRefusedInterval); missed < patience || kafkasync.ClassOf(err) != kafkasync.Wait || kafkasync.Unreachable(err) {
+		interval = min(2*interval, maxRefusedInterval)
+		if missed < patience || kafkasync.ClassOf(err) != kafkasync.Wait || kafkasync.Unreachable(err) {
 			interval = checkInterval
 		}
+
 		switch {
 		case ctx.Err() != nil:
 		case primary && !own, missed >= patience && len(seen) > 0:
@@ -78,13 +88,15 @@ func Watch(ctx context.Context, probe func(context.Context) (Server, error), war
 		case missed >= patience:
 			doing, cause := kafkasync.FaultOf(err)
 			warn(&kafkasync.Fault{
-				Class: kafkasync.Wait, Fix: cause.Fix,
-				What: "new connections fail, so the database's address may have moved to another server: " + doing + cause.Summary(),
+				Class: kafkasync.Wait,
+				Fix:   cause.Fix,
+				What:  "new connections fail, so the database's address may have moved to another server: " + doing + cause.Summary(),
 			})
 		case split > 0:
 			warn(&kafkasync.Fault{
-				Class: kafkasync.Wait, What: "the database's address alternates between servers that accept writes, and only one is read",
-				Fix: "make the old primary read-only, or use an address that leads to one server",
+				Class: kafkasync.Wait,
+				What:  "the database's address alternates between servers that accept writes, and only one is read",
+				Fix:   "make the old primary read-only, or use an address that leads to one server",
 			})
 		default:
 			warn(nil)
@@ -99,10 +111,12 @@ func Watch(ctx context.Context, probe func(context.Context) (Server, error), war
 func survey(ctx context.Context, probe func(context.Context) (Server, error), replica bool) (seen map[Server]bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, checkInterval)
 	defer cancel()
+
 	seen = map[Server]bool{}
 	for n := 0; n < Attempts && ctx.Err() == nil && !seen[Server{Same: true, Primary: true}] && (!replica || !seen[Server{Same: true}]); n++ {
 		var server Server
-		switch server, err = probe(ctx); {
+		server, err = probe(ctx)
+		switch {
 		case err == nil:
 			seen[server] = true
 		case !errors.Is(err, ErrOtherServer): // repeating a failed login could lock the account

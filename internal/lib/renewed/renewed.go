@@ -25,10 +25,12 @@ func New[T any](initial T, read func() (T, error), warn func(error)) *FileCache[
 func (f *FileCache[T]) Reload() T {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	now, err := f.read()
 	switch {
 	case err == nil:
-		f.last, f.failed = now, false
+		f.last = now
+		f.failed = false
 	case !f.failed:
 		f.failed = true
 		f.warn(err)

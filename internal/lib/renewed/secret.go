@@ -20,6 +20,7 @@ func Secret(setting string) func() string {
 	if !isFile {
 		return func() string { return setting }
 	}
+
 	first, _ := ReadSecret(path)
 	return New(first, func() (string, error) {
 		secret, err := ReadSecret(path)
@@ -41,6 +42,7 @@ func ReadSecret(path string) (string, error) {
 	case info.Size() > 64<<10:
 		return "", errors.New("it is larger than 64 KiB")
 	}
+
 	data, err := os.ReadFile(path)
 	return strings.TrimSuffix(strings.TrimSuffix(string(data), "\n"), "\r"), cmp.Or(errors.Unwrap(err), err)
 }

@@ -27,6 +27,7 @@ func NewConfig(ca string, cert Certificate, secure bool) (*tls.Config, error) {
 	if err != nil {
 		return nil, fmt.Errorf("reading the CA certificates: %w", err)
 	}
+
 	cfg := &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: roots}
 	switch {
 	case cert == Certificate{}:
@@ -36,11 +37,13 @@ func NewConfig(ca string, cert Certificate, secure bool) (*tls.Config, error) {
 	case !secure:
 		return nil, errors.New("the target sets cert, but its url does not use TLS")
 	}
+
 	read := func() (tls.Certificate, error) { return tls.LoadX509KeyPair(cert.Cert, cert.Key) }
 	first, err := read()
 	if err != nil {
 		return nil, fmt.Errorf("reading the target's cert and key: %w", err)
 	}
+
 	// The files are read again for each connection, because they are renewed while the process runs.
 	files := renewed.New(first, read, func(error) {}) // the server's refusal reports an expired one
 	cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return new(files.Reload()), nil }
@@ -52,10 +55,12 @@ func readRoots(ca string) (*x509.CertPool, error) {
 	if ca == "" {
 		return nil, nil
 	}
+
 	certificates, err := os.ReadFile(ca)
 	if err != nil {
 		return nil, err
 	}
+
 	roots, err := x509.SystemCertPool()
 	if err != nil {
 		roots = x509.NewCertPool()
@@ -72,6 +77,7 @@ func Advice(err error, secure bool, scheme string) string {
 	alert, _ := errors.AsType[*net.OpError](err)
 	invalid, isInvalid := errors.AsType[x509.CertificateInvalidError](err)
 	closed := errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
+
 	switch {
 	case errors.As(err, new(x509.HostnameError)):
 		return "in the store's url, use a host name that the server's certificate lists, or reissue the certificate for this host"

@@ -26,7 +26,8 @@ func NearestWithin(maxEdits int, written string, names []string) string {
 			continue // also avoids the quadratic cost of editDistance on long inputs
 		}
 		if d := editDistance(written, name); d <= maxEdits {
-			found, maxEdits = name, d-1
+			found = name
+			maxEdits = d - 1
 		}
 	}
 	return found
@@ -41,6 +42,7 @@ func editDistance(a, b string) int {
 	for j := range current {
 		current[j] = j
 	}
+
 	for i := range len(a) {
 		next[0] = i + 1
 		for j := range len(b) {
@@ -48,6 +50,7 @@ func editDistance(a, b string) int {
 			if a[i] == b[j] {
 				cost = 0
 			}
+
 			next[j+1] = min(next[j]+1, current[j+1]+1, current[j]+cost)
 			if i > 0 && j > 0 && a[i] == b[j-1] && a[i-1] == b[j] {
 				next[j+1] = min(next[j+1], previous[j-1]+1)

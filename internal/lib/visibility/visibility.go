@@ -42,7 +42,8 @@ type Waiter struct {
 // the failover and will never arrive. Only waiting tells these cases apart. Await waits once per
 // failover. Afterwards, it treats an unknown transaction as lost if it is older than that wait.
 func (w *Waiter) Await(ctx context.Context, check func(context.Context) (State, error)) error {
-	for began, pause := time.Now(), MinPollInterval; ; pause = min(2*pause, MaxPollInterval) {
+	began := time.Now()
+	for pause := MinPollInterval; ; pause = min(2*pause, MaxPollInterval) {
 		s, err := check(ctx)
 		if err != nil || !s.Running && (!s.Unknown || w.giveUp(s.Newest, began)) {
 			return err
@@ -56,12 +57,14 @@ func (w *Waiter) Await(ctx context.Context, check func(context.Context) (State, 
 func (w *Waiter) giveUp(committed, began time.Time) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	if committed.Before(w.lostBefore) {
 		return true
 	}
 	if time.Since(began) < UnknownTimeout {
 		return false
 	}
+
 	w.lostBefore = began
 	return true
 }

@@ -30,6 +30,7 @@ func Acquire(ctx context.Context, tokens, others chan struct{}) (release func(),
 		return func() { <-tokens }, nil
 	default:
 	}
+
 	select {
 	case others <- struct{}{}:
 		return func() { <-others }, nil

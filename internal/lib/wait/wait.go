@@ -32,6 +32,7 @@ func Ticks(ctx context.Context, interval time.Duration) iter.Seq[time.Time] {
 	return func(yield func(time.Time) bool) {
 		tick := time.NewTicker(interval)
 		defer tick.Stop()
+
 		for {
 			select {
 			case now := <-tick.C:
@@ -50,6 +51,7 @@ func Ticks(ctx context.Context, interval time.Duration) iter.Seq[time.Time] {
 func Poll(ctx context.Context, interval time.Duration, done func() bool) bool {
 	tick := time.NewTicker(interval)
 	defer tick.Stop()
+
 	for !done() {
 		select {
 		case <-tick.C:
@@ -124,6 +126,7 @@ func WithGracePeriod(ctx context.Context, d time.Duration) (late context.Context
 			end(fmt.Errorf("the shutdown grace period of %v has expired: %w", d, context.Cause(ctx)))
 		}
 	})
+
 	return late, func() {
 		stop()
 		end(nil)
