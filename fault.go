@@ -34,18 +34,21 @@ func (c Class) String() string {
 // Fault is a failure as it is shown to an operator: what happened, what is at risk,
 // and how to fix it. It never holds a secret.
 type Fault struct { //nolint:errname // a term of the domain: it is data for an operator first, an error second
-	Class Class  `json:"-"`
-	What  string `json:"what"` // "the replication slot kafkasync_shop does not exist"
+	Class Class `json:"-"`
+
+	What string `json:"what"` // "the replication slot kafkasync_shop does not exist"
 	// Operation and Cause are parts of What: what was being done, such as "opening the log", and why
 	// that has failed, without a library's error. Each is "" if What has no such separate part.
 	Operation string `json:"operation,omitempty"`
 	Cause     string `json:"cause,omitempty"`
 	// Verbatim is set if Cause is a library's or a server's error, which may not be a sentence.
-	Verbatim bool   `json:"verbatim,omitempty"`
-	Risk     string `json:"risk"` // which data may be lost; "" if none
+	Verbatim bool `json:"verbatim,omitempty"`
+
+	Risk string `json:"risk"` // which data may be lost; "" if none
 	// Fix is a command, or what to change in the config file; "" if nothing needs to be done.
 	Fix string `json:"fix"`
 	Err error  `json:"-"` // the error of the server or the library; may be nil
+
 	// Unreachable is set if the server did not respond at all. Another node may then succeed where
 	// this node fails.
 	Unreachable bool `json:"-"`
@@ -93,15 +96,19 @@ func FaultOf(err error) (doing string, f Fault) {
 func Flatten(err error) Fault {
 	doing, f := FaultOf(err)
 	flat := Fault{What: doing + f.Summary(), Cause: cmp.Or(f.Cause, f.What), Risk: f.Risk, Fix: f.Fix}
+
 	if inner := errors.Unwrap(err); inner != nil && !errors.As(err, new(*Fault)) {
 		if prefix, wraps := strings.CutSuffix(flat.What, ": "+inner.Error()); wraps {
-			doing, flat.Cause = prefix, inner.Error()
+			doing = prefix
+			flat.Cause = inner.Error()
 		}
 	}
 	flat.Operation = strings.TrimSuffix(doing+f.Operation, ": ")
+
 	if flat.Cause == flat.What || !strings.Contains(flat.What, flat.Cause) { // What may have been reworded
 		flat.Cause = ""
 	}
+
 	flat.Verbatim = f.Verbatim || f.Err != nil && f.Cause == f.Err.Error()
 	return flat
 }

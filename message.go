@@ -85,10 +85,12 @@ func (m *Message) AppendHeaders(dst []Header, buf []byte) ([]Header, []byte) {
 		dst = append(dst, Header{key, extended[len(buf):len(extended):len(extended)]})
 		buf = extended
 	}
+
 	add("op", append(buf, byte(m.Op)))
 	add("pipeline", append(buf, m.Pipeline...))
 	add("table", append(buf, m.Table...))
 	add("ts", strconv.AppendInt(buf, m.Committed.UnixMilli(), 10))
+
 	if m.Pos != "" {
 		add("pos", append(buf, m.Pos...))
 	}
@@ -106,6 +108,7 @@ func (m *Message) AppendHeaders(dst []Header, buf []byte) ([]Header, []byte) {
 	if m.Sweep != 0 {
 		add("sweep", strconv.AppendInt(buf, m.Sweep, 10))
 	}
+
 	add("seq", strconv.AppendInt(buf, m.Seq, 10))
 	return append(dst, m.Extra...), buf
 }
@@ -149,10 +152,12 @@ func (m *Message) setNumericHeader(key string, value []byte) error {
 	case "xid":
 		maxValue = math.MaxUint32
 	}
+
 	n, ok := parseDigits(value)
 	if !ok || n > maxValue {
 		return fmt.Errorf("header %s has the invalid value %q: expected a whole number from 0 to %d", key, value, maxValue)
 	}
+
 	switch key {
 	case "seq":
 		m.Seq = n
@@ -175,6 +180,7 @@ func parseDigits(text []byte) (n int64, ok bool) {
 	if len(text) == 0 || len(text) > 18 {
 		return 0, false
 	}
+
 	for _, c := range text {
 		if c < '0' || c > '9' {
 			return 0, false
