@@ -12,13 +12,15 @@ import (
 // batch holds the messages from one read of a partition that have not been handled successfully
 // yet.
 type batch struct {
-	handler          Handler
-	pending          []kafkasync.Message // deduplicated by row, in order
-	mergedFrom       map[int64]int64     // by offset, the oldest offset that a message has replaced
-	undecodable      []undecodable
+	handler     Handler
+	pending     []kafkasync.Message // deduplicated by row, in order
+	mergedFrom  map[int64]int64     // by offset, the oldest offset that a message has replaced
+	undecodable []undecodable
+
 	failuresByOffset map[int64]messageFailure // per-message errors that the handler returned
-	commits          *commits                 // to wait for; nil if there are none
-	next             int64                    // offset after the last record and any transaction markers that follow it
+
+	commits *commits // to wait for; nil if there are none
+	next    int64    // offset after the last record and any transaction markers that follow it
 }
 
 // messageFailure records how often the handler has reported a message as failed (see Failed), and
@@ -41,6 +43,7 @@ type undecodable struct {
 func (b *batch) add(d *decoder, r *group.Record) {
 	b.next = r.Offset + 1
 	m, err := d.decodeMessage(r)
+
 	switch {
 	case m.For != "" && m.For != d.consumer:
 	case d.skipForeign && errors.Is(err, group.ErrForeign):
@@ -96,16 +99,19 @@ func (b *batch) deduplicateByRow(rows *group.MessageIndexByRow) {
 	rows.Reset()
 	messages := b.pending
 	for i := range messages {
+
 		newer := &messages[i]
 		if newer.Op == kafkasync.Truncated {
 			rows.IgnoreEarlierMessages()
 			continue
 		}
+
 		at, found := rows.Find(messages, newer)
 		if !found {
 			rows.SetNewestIndex(i)
 			continue
 		}
+
 		older := &messages[at]
 		if Version(older) > Version(newer) {
 			older, newer = newer, older
@@ -117,14 +123,17 @@ func (b *batch) deduplicateByRow(rows *group.MessageIndexByRow) {
 				newer.Pos, newer.Xid = positionAfter(messages[:i], older.Pos), older.Xid
 			}
 		}
+
 		newer.Sweep = max(newer.Sweep, older.Sweep)
 		older.Topic = "" // marks it for removal below
+
 		if b.mergedFrom == nil {
 			b.mergedFrom = map[int64]int64{}
 		}
 		b.mergedFrom[newer.Offset] = min(b.oldestOffset(newer), b.oldestOffset(older))
 		delete(b.mergedFrom, older.Offset)
 	}
+
 	if b.mergedFrom != nil {
 		b.pending = slices.DeleteFunc(messages, func(m kafkasync.Message) bool { return m.Topic == "" })
 	}
@@ -143,7 +152,14 @@ type decoder struct {
 
 // decodeMessage decodes a record. On error, the message holds what could be decoded.
 func (d *decoder) decodeMessage(r *group.Record) (kafkasync.Message, error) {
-	m := kafkasync.Message{Topic: d.topic, Partition: d.partition, Offset: r.Offset, Key: d.copy(r.Key), Value: d.copy(r.Value)}
+	m := kafkasync.Message{
+		Topic:     d.topic,
+		Partition: d.partition,
+		Offset:    r.Offset,
+		Key:       d.copy(r.Key),
+		Value:     d.copy(r.Value),
+	}
+
 	err := d.DecodeHeaders(&m, r.Headers, func(name string, value []byte) {
 		m.Extra = append(m.Extra, kafkasync.Header{Key: name, Value: d.copy(value)})
 	})
@@ -174,6 +190,7 @@ func (d *decoder) copy(b []byte) []byte {
 	case len(b) > len(d.arena), d.arena == nil: // an empty key or value must not become null
 		d.arena = make([]byte, arenaBytes)
 	}
+
 	// Limit the capacity, so that appending to c cannot overwrite the next value.
 	c := d.arena[:len(b):len(b)]
 	d.arena = d.arena[len(b):]

@@ -26,6 +26,7 @@ type Config struct {
 	// with the same Instance within session.timeout.ms (45 s) keeps its partitions. Without
 	// Instance, a restart reassigns the partitions immediately.
 	Instance string
+
 	// Kafka holds additional librdkafka properties, such as those for TLS and SASL.
 	Kafka map[string]string
 	// Token returns a token for SASL/OAUTHBEARER, such as an IAM token of Amazon MSK, and the time
@@ -82,14 +83,17 @@ type Config struct {
 	Memory    int           // approximate byte limit for buffered messages; default 64 MiB
 	RetryMin  time.Duration // initial backoff, doubled after each failure; default 100 ms
 	RetryMax  time.Duration // the maximum backoff; default 30 s
+
 	// Retries is how many times a message marked with Failed is retried; default 10. The message
 	// then goes to the topic named by DeadLetters. If DeadLetters is empty, the message is retried
 	// forever. A batch that fails as a whole is always retried forever.
 	Retries     int
 	DeadLetters string
+
 	// SkipForeign skips the records of other programs: those with none of the headers op, pipeline,
 	// table, seq and ts. Otherwise these records go to DeadLetters, or block their partition.
 	SkipForeign bool
+
 	// Drain is how long a running handler may continue when its partition is revoked or Run is
 	// stopping; default 30 s.
 	Drain time.Duration
@@ -202,7 +206,10 @@ func reservedProperties() map[string]string {
 // validate reports all problems at once.
 func (c Config) validate() error {
 	var errs []error
-	addErr := func(format string, args ...any) { errs = append(errs, fmt.Errorf("consumer: "+format, args...)) }
+	addErr := func(format string, args ...any) {
+		errs = append(errs, fmt.Errorf("consumer: "+format, args...))
+	}
+
 	if c.Name == "" {
 		addErr("Name is empty: set it to the name of the consumer group")
 	}
@@ -214,6 +221,7 @@ func (c Config) validate() error {
 			addErr("Topics contains the regular expression %q, but only literal topic names are supported", t)
 		}
 	}
+
 	if c.BatchSize < 1 {
 		addErr("BatchSize is %d, but must be at least 1", c.BatchSize)
 	}
@@ -226,21 +234,25 @@ func (c Config) validate() error {
 	if c.Retries < 0 {
 		addErr("Retries is %d, but must be at least 1", c.Retries)
 	}
+
 	if c.DeadLetters != "" && slices.Contains(c.Topics, c.DeadLetters) {
 		addErr("DeadLetters is %s, which is also in Topics: choose a dead-letter topic that the consumer does not read", c.DeadLetters)
 	}
 	if c.DeadLetters != "" && c.LoadOffset != nil {
-		addErr("DeadLetters and LoadOffset cannot both be set, because a dead letter cannot be written in the handler's database transaction")
+		addErr("DeadLetters and LoadOffset cannot both be set, " +
+			"because a dead letter cannot be written in the handler's database transaction")
 	}
 	if c.Overtake && c.LoadOffset != nil {
 		addErr("Overtake and LoadOffset cannot both be set, because Overtake passes messages to the handler twice")
 	}
+
 	if c.Concurrency < 0 {
 		addErr("Concurrency is %d, but must be positive, or 0 for one call for each partition", c.Concurrency)
 	}
 	if c.Drain < 0 {
 		addErr("Drain is %s, but must be positive", c.Drain)
 	}
+
 	if err := rdkafka.CheckTokenProperties(c.Kafka); c.Token != nil && err != nil {
 		addErr("Token is set, but Config.Kafka is not configured for token authentication: %w", err)
 	}
@@ -253,5 +265,6 @@ func (c Config) validate() error {
 			addErr("Config.Kafka must not set %s, because the consumer's delivery guarantees depend on this property", name)
 		}
 	}
+
 	return errors.Join(errs...)
 }

@@ -1,21 +1,3 @@
-// Package consumer keeps an application's own data store in sync with a database. It consumes
-// kafkasync's topics and passes their messages to a Handler. Sync is a Handler that loads, upserts
-// and deletes the rows of one table. Tables combines the handlers of several tables, and Pipelines
-// those of several databases.
-//
-//	group -> partitions -> batch, each row once -> Handler -> committed offset
-//
-// Delivery is at least once. The batches of a partition arrive in order and one at a time (but
-// see Config.Overtake), and an offset is committed only when all messages before it are done. A
-// failing or slow handler delays only its own partition and does not block heartbeats. A panic in a
-// handler ends the process (but see Sync.Isolate).
-// Config.Memory bounds the buffered messages. Nothing is skipped: a failed batch is retried
-// indefinitely, and Status reports it. Only Config.DeadLetters stops the retries, for individual
-// messages. For side effects that must not be repeated, Config.LoadOffset keeps the offsets in the
-// application's own database.
-//
-// The consumer never moves to another offset silently: see Config.OnGap. The package needs no
-// database driver.
 package consumer
 
 import (
@@ -99,8 +81,14 @@ func NewOn(cfg Config, b broker.Broker) (*Consumer, error) {
 		return nil, err
 	}
 	return &Consumer{
-		cfg: cfg, broker: b, log: cfg.Logger.With("consumer", cfg.Name), status: new(status), gate: newGate(&cfg),
-		pollInterval: pollInterval, lastKnown: map[rdkafka.PartitionKey]rdkafka.Position{}, lastRead: map[rdkafka.PartitionKey]lastRead{},
+		cfg:          cfg,
+		broker:       b,
+		log:          cfg.Logger.With("consumer", cfg.Name),
+		status:       new(status),
+		gate:         newGate(&cfg),
+		pollInterval: pollInterval,
+		lastKnown:    map[rdkafka.PartitionKey]rdkafka.Position{},
+		lastRead:     map[rdkafka.PartitionKey]lastRead{},
 	}, nil
 }
 
@@ -119,24 +107,29 @@ func (c *Consumer) Run(ctx context.Context, h Handler) (err error) {
 	if h == nil && c.cfg.delivery.Handle == nil {
 		return errors.New("consumer: the handler passed to Run is nil")
 	}
+
 	if c.active.Swap(true) {
 		return ErrRunning
 	}
 	defer c.active.Store(false)
+
 	c.status.update(func(s *status) { s.ended = nil })
 	defer func() {
 		if ctx.Err() == nil {
 			c.status.update(func(s *status) { s.ended = err })
 		}
 	}()
+
 	if d, ok := h.(interface{ dispatcher() dispatcher }); ok && c.cfg.LoadOffset != nil {
 		return d.dispatcher().loadOffsetError()
 	}
 	if err := validateHandler(h); err != nil {
 		return err
 	}
+
 	c.missing = nil
 	r := newRun(c, h)
+
 	var tails sync.WaitGroup
 	defer tails.Wait()
 	tailing, stop := context.WithCancel(ctx)
@@ -144,6 +137,7 @@ func (c *Consumer) Run(ctx context.Context, h Handler) (err error) {
 	for topic, end := range r.ends {
 		tails.Go(func() { c.followTopicEnd(tailing, topic, end) })
 	}
+
 	err = r.consumeAndRejoinOnError(context.WithValue(ctx, runKey{}, r))
 	return errors.Join(err, r.stopTracking())
 }
@@ -169,9 +163,14 @@ type runKey struct{}
 
 func newRun(c *Consumer, h Handler) *run {
 	r := &run{
-		Consumer: c, handler: h, ends: map[string]*topicEnd{},
-		workerExits: make(chan *partition, 16), returned: make(chan struct{}), lingering: map[rdkafka.PartitionKey]*partition{},
+		Consumer:    c,
+		handler:     h,
+		ends:        map[string]*topicEnd{},
+		workerExits: make(chan *partition, 16),
+		returned:    make(chan struct{}),
+		lingering:   map[rdkafka.PartitionKey]*partition{},
 	}
+
 	for _, topic := range c.cfg.Topics {
 		if c.cfg.Overtake {
 			r.ends[topic] = new(topicEnd)
@@ -187,6 +186,7 @@ func (r *run) stopTracking() error {
 		delete(r.lingering, (<-r.workerExits).PartitionKey)
 	}
 	close(r.returned)
+
 	var late []string
 	for _, at := range slices.AppendSeq(r.overdue, maps.Keys(r.lingering)) {
 		late = append(late, fmt.Sprintf("partition %d of topic %s", at.Number, at.Topic))
@@ -194,6 +194,7 @@ func (r *run) stopTracking() error {
 	if len(late) == 0 {
 		return nil
 	}
+
 	slices.Sort(late)
 	return fmt.Errorf("%w: %v", ErrDrain, slices.Compact(late))
 }
@@ -207,11 +208,13 @@ func (r *run) consumeAndRejoinOnError(ctx context.Context) error {
 		if !outgrown && (ctx.Err() != nil || !isTransient(err) && !r.isCertRenewalError(err)) {
 			return err
 		}
+
 		r.overdue = nil
 		if outgrown {
 			n = 0
 			continue
 		}
+
 		if time.Since(began) > rejoinMax {
 			n = 1
 		}
@@ -234,6 +237,7 @@ func (c *Consumer) isCertRenewalError(err error) bool {
 // joinGroupAndConsume joins the group, reads until the membership ends, and leaves the group.
 func (r *run) joinGroupAndConsume(ctx context.Context) error {
 	files := rdkafka.HashCredentialFiles(r.cfg.Kafka)
+
 	var letters broker.Sender
 	if r.cfg.DeadLetters != "" {
 		var err error
@@ -242,6 +246,7 @@ func (r *run) joinGroupAndConsume(ctx context.Context) error {
 		}
 		defer letters.Close()
 	}
+
 	joined, missing, err := r.broker.Join(ctx)
 	if err != nil {
 		return r.cfg.explainKafkaError(err)
@@ -249,9 +254,12 @@ func (r *run) joinGroupAndConsume(ctx context.Context) error {
 	if r.missing == nil {
 		r.missing = append([]string{}, missing...)
 	}
+
 	m := newGroupMember(r, joined)
-	m.files, m.worker.deadLetterSender = files, letters
+	m.files = files
+	m.worker.deadLetterSender = letters
 	m.showMissingTopics(missing)
+
 	defer m.leaveGroup(ctx)
 	return m.consume(ctx)
 }

@@ -19,10 +19,12 @@ func (w *worker) handlerFor(p *partition, b *batch) (_ Handler, release func()) 
 	if w.cfg.delivery.Handle == nil {
 		return w.handler, func() {}
 	}
+
 	c := &group.Cursor{Backlog: &backlog{p: p, b: b, client: w.client}, Stop: p.stop}
 	handle := func(ctx context.Context, batch []kafkasync.Message) error {
 		return w.cfg.delivery.Handle(ctx, c, batch)
 	}
+
 	return HandlerFunc(handle), func() {
 		if c.State != nil {
 			c.State.Release()
@@ -41,6 +43,7 @@ type backlog struct {
 func (l *backlog) Lag() int64 {
 	l.p.mu.Lock() // the client is closed only after its partitions
 	defer l.p.mu.Unlock()
+
 	if !l.p.isReadableLocked() || len(l.b.undecodable) > 0 {
 		return 0
 	}
@@ -50,12 +53,16 @@ func (l *backlog) Lag() int64 {
 func (l *backlog) Next() []kafkasync.Message {
 	l.p.mu.Lock()
 	defer l.p.mu.Unlock()
+
 	if !l.p.isReadableLocked() || len(l.b.undecodable) > 0 {
 		return nil
 	}
+
 	more := batch{pending: l.buffer[:0]}
 	end := l.p.readLocked(&more)
-	l.b.next, l.b.undecodable, l.buffer = max(l.b.next, more.next, end), more.undecodable, more.pending
+	l.b.next = max(l.b.next, more.next, end)
+	l.b.undecodable = more.undecodable
+	l.buffer = more.pending
 	return more.pending
 }
 

@@ -43,7 +43,8 @@ func validateHandler(h Handler) error {
 }
 
 func (d dispatcher) loadOffsetError() error {
-	return fmt.Errorf("consumer: %s cannot be used with Config.LoadOffset, because one handler must apply the whole batch in one transaction", d.name)
+	return fmt.Errorf("consumer: %s cannot be used with Config.LoadOffset, "+
+		"because one handler must apply the whole batch in one transaction", d.name)
 }
 
 func (d dispatcher) handle(ctx context.Context, batch []kafkasync.Message) error {
@@ -55,17 +56,23 @@ func (d dispatcher) handle(ctx context.Context, batch []kafkasync.Message) error
 	var keys []string
 	parts := map[string][]kafkasync.Message{}
 	for i := range batch {
-		m, key := &batch[i], d.keyOf(&batch[i])
+		m := &batch[i]
+		key := d.keyOf(m)
 		if d.handlers[key] == nil {
 			errs = append(errs, Failed(*m, fmt.Errorf("consumer.%s has no handler for the %s %s", d.name, d.noun, key)))
-		} else if parts[key] = append(parts[key], *m); len(parts[key]) == 1 {
+			continue
+		}
+
+		if parts[key] == nil {
 			keys = append(keys, key)
 		}
+		parts[key] = append(parts[key], *m)
 	}
 
 	for _, key := range keys {
 		err := d.handlers[key].Handle(ctx, parts[key])
-		if errs = append(errs, err); !isNilOrPerMessageFailure(err) {
+		errs = append(errs, err)
+		if !isNilOrPerMessageFailure(err) {
 			break // the whole batch is retried
 		}
 	}

@@ -30,14 +30,18 @@ func (c Config) explainProducerError(topic string, err error) error {
 	switch {
 	case rdkafka.IsCode(err, ck.ErrClusterAuthorizationFailed):
 		return &kafkasync.Fault{
-			Class: kafkasync.Wait, What: "Kafka does not allow this consumer to use an idempotent producer for the topic " + topic, Err: err,
+			Class: kafkasync.Wait,
+			What:  "Kafka does not allow this consumer to use an idempotent producer for the topic " + topic,
 			Fix: c.grantACLCommand("--topic "+topic+" --operation Describe --operation Write") + "; brokers before 2.8 also " +
 				"require: " + c.grantACLCommand("--cluster --operation IdempotentWrite"),
+			Err: err,
 		}
 	case rdkafka.IsCode(err, ck.ErrTopicAuthorizationFailed):
 		return &kafkasync.Fault{
-			Class: kafkasync.Wait, What: "Kafka does not allow this consumer to write to the topic " + topic, Err: err,
-			Fix: c.grantACLCommand("--topic " + topic + " --operation Describe --operation Write"),
+			Class: kafkasync.Wait,
+			What:  "Kafka does not allow this consumer to write to the topic " + topic,
+			Fix:   c.grantACLCommand("--topic " + topic + " --operation Describe --operation Write"),
+			Err:   err,
 		}
 	default:
 		return err
@@ -52,7 +56,8 @@ func (c Config) explainKafkaError(err error) error {
 	case errors.As(err, new(*kafkasync.Fault)): // already explained
 		return err
 	case rdkafka.IsCode(err, ck.ErrGroupAuthorizationFailed):
-		fault.What, fault.Fix = "Kafka does not allow this consumer to use the group "+c.Name, c.grantACLCommand("--group "+c.Name+" --operation Read")
+		fault.What = "Kafka does not allow this consumer to use the group " + c.Name
+		fault.Fix = c.grantACLCommand("--group " + c.Name + " --operation Read")
 	case rdkafka.IsCode(err, ck.ErrTopicAuthorizationFailed):
 		fault.What = "Kafka does not allow this consumer to read at least one of its topics (" + strings.Join(c.Topics, ", ") + ")"
 		fault.Fix = c.grantACLCommand("--topic TOPIC --operation Describe --operation Read")
@@ -64,7 +69,12 @@ func (c Config) explainKafkaError(err error) error {
 		fault.What = "at least one of the consumer's topics (" + strings.Join(c.Topics, ", ") + ") does not exist"
 		fault.Fix = "if a topic name is wrong, correct Config.Topics; otherwise wait until kafkasync creates the topic"
 	default:
-		client := rdkafka.ClientSettings{Brokers: c.Brokers, Properties: c.Kafka, BrokersKey: "Config.Brokers", PropertiesPlace: "in Config.Kafka"}
+		client := rdkafka.ClientSettings{
+			Brokers:         c.Brokers,
+			Properties:      c.Kafka,
+			BrokersKey:      "Config.Brokers",
+			PropertiesPlace: "in Config.Kafka",
+		}
 		if fault = client.ExplainConnectionError(err); fault == nil {
 			return err
 		}

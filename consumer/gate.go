@@ -41,18 +41,23 @@ func (g *gate) enter(ctx context.Context, stop <-chan struct{}, c *commits, isEd
 		case <-ctx.Done():
 		}
 	}()
+
 	var spare chan struct{}
 	if isEdit {
 		spare = g.early
 	}
-	if began := time.Now(); c != nil {
+
+	if c != nil {
+		began := time.Now()
 		err = g.waiter.Await(ctx, func(ctx context.Context) (s visibility.State, _ error) {
 			release, err := wait.Acquire(ctx, g.slots, spare) // a query needs a connection too
 			if err != nil {
 				return s, err
 			}
 			defer release()
-			if s, err = c.check(ctx, g.primary); s.Running && time.Since(began) >= stuckAfter { // for Status
+
+			s, err = c.check(ctx, g.primary)
+			if s.Running && time.Since(began) >= stuckAfter { // for Status
 				err = fmt.Errorf("a transaction has not become visible on the primary within %s: check its synchronous standby", stuckAfter)
 			}
 			return s, err
@@ -61,6 +66,7 @@ func (g *gate) enter(ctx context.Context, stop <-chan struct{}, c *commits, isEd
 	if err != nil {
 		return nil, cmp.Or(context.Cause(ctx), err)
 	}
+
 	return wait.Acquire(ctx, g.slots, spare)
 }
 

@@ -45,13 +45,17 @@ func IDs[T comparable](batch []kafkasync.Message) ([]T, error) {
 	if err != nil {
 		return nil, err
 	}
-	ids, seen := make([]T, 0, len(batch)), make(map[T]bool, len(batch))
+
+	ids := make([]T, 0, len(batch))
+	seen := make(map[T]bool, len(batch))
 	for i := range batch {
 		id, err := decodeRowID[T](plan, &batch[i])
 		if err != nil {
 			// Do not use Failed, which would claim that the other messages succeeded.
-			return nil, fmt.Errorf("message at offset %d of partition %d of topic %s: %w", batch[i].Offset, batch[i].Partition, batch[i].Topic, err)
+			return nil, fmt.Errorf("message at offset %d of partition %d of topic %s: %w",
+				batch[i].Offset, batch[i].Partition, batch[i].Topic, err)
 		}
+
 		if !seen[id] {
 			seen[id] = true
 			ids = append(ids, id)
@@ -77,6 +81,7 @@ func decodeColumn(into reflect.Value, c column) error {
 	if string(c.raw) == "null" {
 		return fmt.Errorf("column %s is null", c.name)
 	}
+
 	if err := parseColumnValue(into, c.raw); err != nil {
 		if e, ok := errors.AsType[*strconv.NumError](err); ok {
 			err = e.Err // without the function's name and the input
@@ -91,6 +96,7 @@ func parseColumnValue(into reflect.Value, raw json.RawMessage) error {
 	if u, ok := into.Addr().Interface().(encoding.TextUnmarshaler); ok {
 		return u.UnmarshalText([]byte(s))
 	}
+
 	quoted := len(raw) > 0 && raw[0] == '"'
 	switch into.Kind() {
 	case reflect.String:
@@ -131,6 +137,7 @@ func parseHexColumn(into reflect.Value, s string) error {
 	if into.Len() == uuid && len(s) == 2*uuid+4 {
 		s = strings.ReplaceAll(s, "-", "")
 	}
+
 	b, err := hex.DecodeString(s)
 	if err != nil {
 		return errors.New("expected hexadecimal digits")
@@ -138,6 +145,7 @@ func parseHexColumn(into reflect.Value, s string) error {
 	if len(b) != into.Len() {
 		return fmt.Errorf("the value has %d bytes instead of %d", len(b), into.Len())
 	}
+
 	reflect.Copy(into, reflect.ValueOf(b))
 	return nil
 }
@@ -163,21 +171,26 @@ func idDecoderFor[T comparable]() (*idDecoder, error) {
 		return nil, fmt.Errorf("consumer: %s cannot be the type of an id: use an integer, string, float or bool type, an array of bytes, "+
 			"a type with UnmarshalText, or a struct of such fields", p.of)
 	}
+
 	for i := range p.of.NumField() {
 		f := p.of.Field(i)
 		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
 		name = cmp.Or(name, f.Name)
+
 		switch {
 		case name == "-":
 			continue
 		case !f.IsExported():
 			return nil, fmt.Errorf("consumer: field %s of the id type %s is not exported", f.Name, p.of)
 		case !isColumnType(f.Type):
-			return nil, fmt.Errorf("consumer: field %s of the id type %s has the unsupported type %s: use an integer, string, float or bool type, an array of bytes, "+
+			return nil, fmt.Errorf("consumer: field %s of the id type %s has the unsupported type %s: "+
+				"use an integer, string, float or bool type, an array of bytes, "+
 				"or a type with UnmarshalText", f.Name, p.of, f.Type)
 		}
+
 		p.fields = append(p.fields, idField{name, i})
 	}
+
 	if len(p.fields) == 0 {
 		return nil, fmt.Errorf("consumer: the id type %s has no fields", p.of)
 	}
@@ -206,6 +219,7 @@ func decodeRowID[T comparable](p *idDecoder, m *kafkasync.Message) (id T, err er
 	if m.Op == kafkasync.Truncated {
 		return id, fmt.Errorf("the message has no row id, because it reports a TRUNCATE of table %s", m.Table)
 	}
+
 	value := reflect.ValueOf(&id).Elem()
 	if payload := jsonPayload(m.Value); payload == nil {
 		err = p.decodeFromKey(value, m.Key)
@@ -244,38 +258,47 @@ func (p *idDecoder) decodeFromPayload(into reflect.Value, key, payload []byte) e
 	if err != nil {
 		return fmt.Errorf("the payload %.200q is not a JSON object: %w", payload, err)
 	}
+
 	if len(p.fields) == 0 {
-		var unfit error
-		for _, c := range columns {
-			if len(columns) > 1 && unquotedText(c.raw) != string(key) {
-				continue
-			}
-			err := decodeColumn(into, c)
-			if err == nil {
-				return nil
-			}
-			// This column cannot be parsed as the id's type. Keep looking, because several columns
-			// may equal the message key. In {"shop_id":12,"code":"12"} both columns equal the key
-			// 12, but only "code" fits a string id.
-			unfit = cmp.Or(unfit, err)
-		}
-		if unfit != nil {
-			return unfit
-		}
-		return fmt.Errorf("no column of the payload %.200q equals the message key %.200q: "+
-			"if the key has several columns, use a struct as the id type", payload, key)
+		return decodeSingleColumn(into, columns, key, payload)
 	}
+
 	for _, f := range p.fields {
 		i := slices.IndexFunc(columns, func(c column) bool { return c.name == f.column })
 		if i < 0 {
 			return fmt.Errorf("the payload %.200q has no column %s, which the id type %s needs: "+
 				"name the column in the field's json tag, or add the column to the table rule's payload setting", payload, f.column, p.of)
 		}
+
 		if err := decodeColumn(into.Field(f.at), columns[i]); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// decodeSingleColumn reads an id of one column. Of several columns, it takes the one that equals
+// the message key.
+func decodeSingleColumn(into reflect.Value, columns []column, key, payload []byte) error {
+	var unfit error
+	for _, c := range columns {
+		if len(columns) > 1 && unquotedText(c.raw) != string(key) {
+			continue
+		}
+
+		err := decodeColumn(into, c)
+		if err == nil {
+			return nil
+		}
+
+		// This column cannot be parsed as the id's type. Keep looking, because several columns may
+		// equal the message key. In {"shop_id":12,"code":"12"} both columns equal the key 12, but
+		// only "code" fits a string id.
+		unfit = cmp.Or(unfit, err)
+	}
+
+	return cmp.Or(unfit, fmt.Errorf("no column of the payload %.200q equals the message key %.200q: "+
+		"if the key has several columns, use a struct as the id type", payload, key))
 }
 
 // decodeFromKey reads the id of a message that has no JSON payload.
@@ -286,10 +309,12 @@ func (p *idDecoder) decodeFromKey(into reflect.Value, key []byte) error {
 	if len(p.fields) == 1 {
 		return decodeSingleColumnKey(into.Field(p.fields[0].at), p.fields[0].column, key)
 	}
+
 	var parts []json.RawMessage
 	if err := json.Unmarshal(key, &parts); err != nil || len(parts) != len(p.fields) {
 		return fmt.Errorf("the id type %s requires a message key with %d columns, but the key is %.200q", p.of, len(p.fields), key)
 	}
+
 	for i, f := range p.fields {
 		if err := decodeColumn(into.Field(f.at), column{f.column, parts[i]}); err != nil {
 			return err
@@ -314,18 +339,21 @@ func parseColumns(payload []byte) ([]column, error) {
 	if open, err := d.Token(); err != nil || open != json.Delim('{') {
 		return nil, errors.Join(errors.New("the value does not begin with {"), err)
 	}
+
 	var columns []column
 	for d.More() {
 		name, err := d.Token()
 		if err != nil {
 			return nil, err
 		}
+
 		c := column{name: fmt.Sprint(name)}
 		if err := d.Decode(&c.raw); err != nil {
 			return nil, err
 		}
 		columns = append(columns, c)
 	}
+
 	if _, err := d.Token(); err != nil {
 		return nil, err
 	}

@@ -14,12 +14,15 @@ import (
 func (m *groupMember) leaveGroup(ctx context.Context) {
 	m.awaitHandlers(ctx)
 	m.Leave(ctx)
+
 	m.overdue = slices.Collect(maps.Keys(m.lingering))
 	m.status.setAssignment(false, nil)
+
 	m.wakeMu.Lock()
 	m.groupClosed = true
 	m.wakeMu.Unlock()
 	m.group.Close()
+
 	if len(m.lingering) == 0 {
 		m.working.Wait()
 	}
@@ -29,13 +32,17 @@ func (m *groupMember) leaveGroup(ctx context.Context) {
 // process stays in the group, but answers no rebalance. At a shutdown, the other partitions
 // continue beside a slow batch (see group.Drain). Their errors are left for the next owner to find.
 func (m *groupMember) awaitHandlers(ctx context.Context) {
-	m.polls, m.noResume = nil, ctx.Err() == nil || m.cfg.delivery.Handle != nil
-	partitions := slices.AppendSeq(slices.Collect(maps.Values(m.Partitions)), maps.Values(m.lingering))
-	for drain := m.NewDrain(partitions); drain.Continue(); _ = m.handlePendingEvents(ctx) {
+	m.polls = nil
+	m.noResume = ctx.Err() == nil || m.cfg.delivery.Handle != nil
+
+	partitions := m.assignedAndLingering()
+	drain := m.NewDrain(partitions)
+	for drain.Continue() {
 		if !m.noResume {
 			_, _, _ = m.startWorkers(ctx)
 			_ = m.Commit(false)
 		}
+
 		event, err := m.group.Poll(min(time.Until(drain.Deadline)+time.Millisecond, commitEvery))
 		if err != nil {
 			m.log.InfoContext(ctx, "the consumer lost its group membership while handlers were running", "err", err)
@@ -43,12 +50,19 @@ func (m *groupMember) awaitHandlers(ctx context.Context) {
 			m.awaitWorkerExits(ctx, drain)
 			return
 		}
+
 		if e, ok := event.(rdkafka.Committed); ok {
 			_ = m.HandleCommitResult(e.Err)
 		} else if e, ok := event.(rdkafka.Revoked); ok && e.Lost {
 			m.cancelHandlers(partitions)
 		}
+		_ = m.handlePendingEvents(ctx)
 	}
+}
+
+// assignedAndLingering returns every partition that may have a running handler.
+func (m *groupMember) assignedAndLingering() []*partition {
+	return slices.AppendSeq(slices.Collect(maps.Values(m.Partitions)), maps.Values(m.lingering))
 }
 
 // cancelHandlers ends the handlers' contexts, because another member may own their partitions.

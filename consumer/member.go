@@ -51,8 +51,14 @@ type groupMember struct {
 }
 
 func newGroupMember(r *run, joined group.Client) *groupMember {
-	m := &groupMember{run: r, group: joined, polls: make(chan offsetPoll, 1), warned: map[string]time.Time{}}
-	if m.buffers = new(sync.Pool); r.cfg.pool != nil {
+	m := &groupMember{
+		run:     r,
+		group:   joined,
+		buffers: new(sync.Pool),
+		polls:   make(chan offsetPoll, 1),
+		warned:  map[string]time.Time{},
+	}
+	if r.cfg.pool != nil {
 		m.buffers = &r.cfg.pool.Buffers
 	}
 
@@ -62,11 +68,22 @@ func newGroupMember(r *run, joined group.Client) *groupMember {
 	}
 
 	m.Assignment = group.NewAssignment(joined, group.AssignmentConfig[*partition]{
-		Begin: m.chooseStartOffsets, Open: m.openPartition, Stop: (*partition).stopWorker, Resume: m.resumePartition,
-		Done: func(all []*partition) []rdkafka.Position { return slicesx.Map(all, (*partition).offsetToCommit) },
-		Drop: m.dropPartition, Divide: m.assignmentChanged, StaticID: staticID, RestoreExpired: true,
-		Explain: m.explainMembershipError, Show: r.status.setError, Grace: r.cfg.Drain, Every: commitEvery, Surveys: 3,
+		Begin:          m.chooseStartOffsets,
+		Open:           m.openPartition,
+		Stop:           (*partition).stopWorker,
+		Resume:         m.resumePartition,
+		Done:           func(all []*partition) []rdkafka.Position { return slicesx.Map(all, (*partition).offsetToCommit) },
+		Drop:           m.dropPartition,
+		Divide:         m.assignmentChanged,
+		StaticID:       staticID,
+		RestoreExpired: true,
+		Explain:        m.explainMembershipError,
+		Show:           r.status.setError,
+		Grace:          r.cfg.Drain,
+		Every:          commitEvery,
+		Surveys:        3,
 	}, r.lastKnown, r.log)
+
 	m.worker = &worker{run: r, client: joined, wake: m.interruptPoll}
 	return m
 }
@@ -88,13 +105,16 @@ func (m *groupMember) consume(ctx context.Context) error {
 	if err := m.group.Subscribe(m.cfg.Topics); err != nil {
 		return fmt.Errorf("subscribing to topics: %w", m.cfg.explainKafkaError(err))
 	}
+
 	stop := context.AfterFunc(ctx, m.interruptPoll)
 	defer stop()
+
 	polling, end := context.WithCancel(ctx)
 	var poller sync.WaitGroup
 	poller.Go(func() { m.pollOffsetsPeriodically(polling) })
 	defer poller.Wait() // before the group is closed
 	defer end()
+
 	for ctx.Err() == nil {
 		if err := m.runEventLoopIteration(ctx); err != nil {
 			return err
@@ -109,6 +129,7 @@ func (m *groupMember) runEventLoopIteration(ctx context.Context) error {
 	if err := m.handlePendingEvents(ctx); err != nil {
 		return err
 	}
+
 	limit, gone, err := m.startWorkers(ctx)
 	if err != nil {
 		return err
@@ -116,9 +137,11 @@ func (m *groupMember) runEventLoopIteration(ctx context.Context) error {
 	if err := m.RestartPartitions(ctx, gone); err != nil {
 		return err
 	}
+
 	if err := m.Commit(false); err != nil {
 		return err
 	}
+
 	kafkaErr, err := m.PollGroup(ctx, limit)
 	if err != nil || kafkaErr == nil {
 		return err
@@ -149,6 +172,7 @@ func (m *groupMember) handlePendingEvents(ctx context.Context) error {
 func (m *groupMember) handleWorkerExit(ctx context.Context, p *partition) error {
 	p.busy = false
 	p.cancel(nil)
+
 	if m.lingering[p.PartitionKey] == p {
 		delete(m.lingering, p.PartitionKey)
 		if next := m.Partitions[p.PartitionKey]; next != nil {
@@ -156,6 +180,7 @@ func (m *groupMember) handleWorkerExit(ctx context.Context, p *partition) error 
 		}
 		return nil
 	}
+
 	if p.gap == nil {
 		return nil
 	}
@@ -176,25 +201,31 @@ func (m *groupMember) startWorkers(ctx context.Context) (limit time.Duration, go
 			m.callOnGapAsync(ctx, p)
 			continue
 		}
+
 		b := p.unfinished
-		if p.unfinished = nil; b == nil {
+		p.unfinished = nil
+		if b == nil {
 			b = p.nextBatch()
 		}
 		m.updateFetchErrorStatus(ctx, p, b != nil)
+
 		if b == nil {
 			switch err := p.readingStoppedError(); {
 			case err == nil:
 			case rdkafka.IsOutOfRange(err), errors.Is(err, errRecreated), errors.Is(err, errOffsetMoved):
-				gone = append(gone, rdkafka.Position{Topic: p.Topic, Partition: p.Number})
+				gone = append(gone, p.At(0))
 			default:
 				return 0, nil, fmt.Errorf("reading partition %d of topic %s: %w", p.Number, p.Topic, m.cfg.explainKafkaError(err))
 			}
 			continue
 		}
+
 		// Canceling ctx must not cancel the handler: at shutdown, leaveGroup waits for the handler.
 		handling, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
-		p.busy, p.cancel, limit = true, cancel, min(limit, commitEvery)
+		p.busy = true
+		p.cancel = cancel
 		m.working.Go(func() { m.worker.processBatches(handling, p, b) })
+		limit = min(limit, commitEvery)
 	}
 	return limit, gone, nil
 }
@@ -209,11 +240,13 @@ func (m *groupMember) updateFetchErrorStatus(ctx context.Context, p *partition, 
 	err := p.takeFetchError()
 	switch {
 	case err != nil && !gotRecords:
-		p.fetchErrs, p.fetchErrAt = p.fetchErrs+1, time.Now()
+		p.fetchErrs++
+		p.fetchErrAt = time.Now()
 		err = fmt.Errorf("reading partition %d of topic %s: %w", p.Number, p.Topic, m.cfg.explainKafkaError(err))
 		p.recordFailure(p.fetchErrs, err)
 		if p.fetchErrs == 1 {
-			m.log.WarnContext(ctx, "fetching records from a partition failed; retrying", "topic", p.Topic, "partition", p.Number, "err", err)
+			m.log.WarnContext(ctx, "fetching records from a partition failed; retrying",
+				"topic", p.Topic, "partition", p.Number, "err", err)
 		}
 	case p.fetchErrs > 0 && (gotRecords || time.Since(p.fetchErrAt) > fetchErrorTTL):
 		p.fetchErrs = 0
@@ -238,13 +271,17 @@ func (m *groupMember) reportKafkaError(ctx context.Context, kafkaErr error) erro
 	if isDuplicateGroupInstanceID(kafkaErr) {
 		return m.explainMembershipError(kafkaErr)
 	}
+
 	err := m.cfg.explainKafkaError(kafkaErr)
 	level := slog.LevelDebug // librdkafka reports an outage repeatedly
 	if gist := wait.StableErrorText(err); errors.As(err, new(*kafkasync.Fault)) && time.Since(m.warned[gist]) > warnEvery {
-		level, m.warned[gist] = slog.LevelWarn, time.Now()
+		level = slog.LevelWarn
+		m.warned[gist] = time.Now()
 	}
+
 	m.log.Log(ctx, level, "Kafka reported an error", "err", err)
 	m.status.setError(err)
+
 	if renewed := m.files.CheckUnchanged(err); renewed != nil {
 		return &rejoinError{renewed}
 	}

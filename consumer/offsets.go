@@ -51,13 +51,17 @@ var errOffsetMoved = errors.New("the stored offset has changed")
 func (c Config) loadOffset(ctx context.Context, at rdkafka.PartitionKey) (StoredOffset, error) {
 	ctx, cancel := context.WithTimeout(ctx, loadTimeout)
 	defer cancel()
+
 	stored, err := c.LoadOffset(ctx, at.Topic, at.Number)
 	if err == nil && stored.Offset < 0 {
 		err = fmt.Errorf("the offset %d is negative: if no offset is stored, return the zero value of StoredOffset", stored.Offset)
 	}
+
 	if err != nil {
 		return stored, &kafkasync.Fault{
-			Class: kafkasync.Wait, What: fmt.Sprintf("Config.LoadOffset failed for partition %d of topic %s", at.Number, at.Topic), Err: err,
+			Class: kafkasync.Wait,
+			What:  fmt.Sprintf("Config.LoadOffset failed for partition %d of topic %s", at.Number, at.Topic),
+			Err:   err,
 		}
 	}
 	return stored, nil
@@ -70,6 +74,7 @@ func (m *groupMember) applyStoredOffset(ctx context.Context, f *group.Partition)
 	if m.cfg.LoadOffset == nil {
 		return f, StoredOffset{}, nil
 	}
+
 	stored, err := m.cfg.loadOffset(ctx, f.Key())
 	if err != nil {
 		m.log.WarnContext(ctx, "loading a stored offset failed; retrying", "err", err)
@@ -78,19 +83,23 @@ func (m *groupMember) applyStoredOffset(ctx context.Context, f *group.Partition)
 	if stored == (StoredOffset{}) {
 		return f, stored, nil
 	}
+
 	// The end offset in f was fetched before the stored offset was loaded, and the partition's
 	// former owner may have handled newer messages in between. So fetch the end offset again.
 	if stored.Offset > f.End {
-		fresh, _, err := group.FetchPartitionOffsets(ctx, m.group, []rdkafka.Position{{Topic: f.Topic, Partition: f.Number}})
+		fresh, _, err := group.FetchPartitionOffsets(ctx, m.group, []rdkafka.Position{f.Key().At(0)})
 		if err != nil {
 			return nil, stored, fmt.Errorf("finding the start offsets: %w", m.cfg.explainKafkaError(err))
 		}
-		if f = fresh[0]; f.Leaderless {
+		f = fresh[0]
+		if f.Leaderless {
 			return nil, stored, &group.RetryError{Err: fmt.Errorf("partition %d of topic %s has no leader", f.Number, f.Topic)}
 		}
 	}
+
 	resumed := *f
-	resumed.Committed, resumed.Note = stored.Offset, offsetCommitMetadata{id: stored.TopicID}.String()
+	resumed.Committed = stored.Offset
+	resumed.Note = offsetCommitMetadata{id: stored.TopicID}.String()
 	return &resumed, stored, nil
 }
 
@@ -106,7 +115,8 @@ func (c Config) storedOffsetOutOfRangeError(g *Gap) error {
 		What: fmt.Sprintf("partition %d of topic %s cannot be read at offset %d, the stored offset of consumer %s: %s",
 			g.Partition, g.Topic, g.From, c.Name, g.Cause),
 		Risk: "the handler may skip messages, or handle them twice",
-		Fix:  "correct the offset that Config.LoadOffset returns; or, to resume at the oldest message, set Config.OnGap to a function that returns nil",
+		Fix: "correct the offset that Config.LoadOffset returns; " +
+			"or, to resume at the oldest message, set Config.OnGap to a function that returns nil",
 	}
 }
 
@@ -117,19 +127,29 @@ func (c Config) storedOffsetOutOfRangeError(g *Gap) error {
 // offset. Otherwise retention would later delete records beyond the saved offset, which would look
 // like lost messages.
 func (w *worker) handleBatchWithCheckpoint(ctx context.Context, p *partition, b *batch) error {
-	next, broken := b.next, error(nil)
 	// An undecodable record blocks the partition, so the stored offset must not pass it.
+	next := b.next
+	var broken error
 	if len(b.undecodable) > 0 {
-		next, broken = b.undecodable[0].message.Offset, b.undecodable[0].err
+		next = b.undecodable[0].message.Offset
+		broken = b.undecodable[0].err
 		b.pending = slices.DeleteFunc(b.pending, func(m kafkasync.Message) bool { return m.Offset > next })
 		if len(b.pending) == 0 {
 			return broken
 		}
 	}
-	c := Checkpoint{Topic: p.Topic, Partition: p.Number, Previous: p.stored, Next: StoredOffset{TopicID: p.meta.id, Offset: next}}
-	if err := w.handleInOrder(context.WithValue(ctx, checkpointKey{}, c), p, b); errors.Is(err, group.ErrStopped) {
+
+	c := Checkpoint{
+		Topic:     p.Topic,
+		Partition: p.Number,
+		Previous:  p.stored,
+		Next:      StoredOffset{TopicID: p.meta.id, Offset: next},
+	}
+	err := w.handleInOrder(context.WithValue(ctx, checkpointKey{}, c), p, b)
+	if errors.Is(err, group.ErrStopped) {
 		return err
-	} else if err != nil {
+	}
+	if err != nil {
 		if stored, failed := w.cfg.loadOffset(ctx, p.PartitionKey); failed == nil && stored != p.stored {
 			w.log.InfoContext(ctx, "Config.LoadOffset returned a different offset than expected: resuming at the returned offset",
 				"topic", p.Topic, "partition", p.Number,
@@ -138,7 +158,9 @@ func (w *worker) handleBatchWithCheckpoint(ctx context.Context, p *partition, b 
 		}
 		return err
 	}
+
 	clear(b.pending) // partition.buffer keeps the array, and would keep the messages alive
-	p.stored, b.pending = c.Next, nil
+	p.stored = c.Next
+	b.pending = nil
 	return broken
 }

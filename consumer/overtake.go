@@ -27,19 +27,28 @@ type topicEnd struct {
 // followTopicEnd tails a topic whenever one of its partitions lags, until ctx ends.
 func (c *Consumer) followTopicEnd(ctx context.Context, topic string, end *topicEnd) {
 	// The client joins no group, but a broker checks the ACLs of the group that it names.
-	o := tail.Options{Brokers: c.cfg.Brokers, Properties: map[string]string{"group.id": c.cfg.Name}, Token: c.cfg.Token, Topic: topic}
+	o := tail.Options{
+		Brokers:    c.cfg.Brokers,
+		Properties: map[string]string{"group.id": c.cfg.Name},
+		Token:      c.cfg.Token,
+		Topic:      topic,
+	}
 	maps.Copy(o.Properties, c.cfg.Kafka)
+
 	keep := func(m *kafkasync.Message) bool {
 		return (m.For == "" || m.For == c.cfg.Name) && m.Table != "" && m.Seq > 0 && len(m.Key)+len(m.Value) <= maxEarlyBytes
 	}
+
 	for ctx.Err() == nil {
-		if lags := end.lagging.Next(); !end.IsLagging() {
+		lags := end.lagging.Next()
+		if !end.IsLagging() {
 			select {
 			case <-lags:
 			case <-ctx.Done():
 			}
 		} else if err := end.Follow(ctx, c.broker.Tail, o, keep); err != nil {
-			c.log.WarnContext(ctx, "reading the end of a topic failed, so small transactions temporarily wait behind its backlog", "topic", topic, "err", err)
+			c.log.WarnContext(ctx, "reading the end of a topic failed, so small transactions temporarily wait behind its backlog",
+				"topic", topic, "err", err)
 			wait.For(ctx, overtake.TailDuration)
 		}
 	}
@@ -52,25 +61,30 @@ func (w *worker) startOvertaking(ctx context.Context, p *partition, b overtake.B
 	if end == nil {
 		return func() {}
 	}
+
 	for i := range busy {
 		if busy[i].Op == kafkasync.Truncated {
 			return func() {}
 		}
 		b.Busy = append(b.Busy, string(busy[i].Key))
 	}
-	b.Held, b.OnLag = func(string) bool { return isClosed(p.stop) }, end.lagging.Broadcast
+
+	b.Held = func(string) bool { return isClosed(p.stop) }
+	b.OnLag = end.lagging.Broadcast
 	b.Handle = func(waiting context.Context, take func() []kafkasync.Message) error {
 		release, err := wait.Acquire(waiting, w.gate.early, nil)
 		if err != nil {
 			return err
 		}
 		defer release()
+
 		if err = w.handleEarly(ctx, p, take()); err != nil {
 			w.log.DebugContext(ctx, "messages could not be handled ahead of the backlog; they are handled in order instead",
 				"topic", p.Topic, "partition", p.Number, "err", err)
 		}
 		return err
 	}
+
 	return end.Start(ctx, &b)
 }
 
@@ -79,17 +93,22 @@ func (w *worker) handleEarly(ctx context.Context, p *partition, messages []kafka
 	if len(messages) == 0 {
 		return nil
 	}
+
 	slices.SortFunc(messages, func(a, b kafkasync.Message) int { return cmp.Compare(a.Offset, b.Offset) })
 	// Each start of tailing reads some messages again.
 	messages = slices.CompactFunc(messages, func(a, b kafkasync.Message) bool { return a.Offset == b.Offset })
+
 	if c := commitsOf(messages); c != nil && w.cfg.Primary != nil {
 		soon, cancel := context.WithTimeout(ctx, overtake.MaxWait)
 		defer cancel()
-		err := w.gate.waiter.Await(soon, func(ctx context.Context) (visibility.State, error) { return c.check(ctx, w.gate.primary) })
+		err := w.gate.waiter.Await(soon, func(ctx context.Context) (visibility.State, error) {
+			return c.check(ctx, w.gate.primary)
+		})
 		if err != nil {
 			return err
 		}
 	}
+
 	early := &batch{handler: w.handler, pending: messages}
 	early.deduplicateByRow(new(group.NewMessageIndexByRow()))
 	return w.callHandler(ctx, p, &p.earlyStartedAt, early)

@@ -29,31 +29,39 @@ type suspect struct {
 
 // findUnowned returns the next state of the watch, and the partitions that have had no owner for
 // too long. It runs on the goroutine that polls the offsets.
-func (m *groupMember) findUnowned(ctx context.Context, last ownerWatch, found []group.Partition) (next ownerWatch, unowned []rdkafka.PartitionKey) {
-	next = ownerWatch{}
+func (m *groupMember) findUnowned(
+	ctx context.Context, last ownerWatch, found []group.Partition,
+) (next ownerWatch, unowned []rdkafka.PartitionKey) {
 	var own map[rdkafka.PartitionKey]*partition
 	m.status.update(func(s *status) { own = s.partitions })
+
+	next = ownerWatch{}
 	var ask []rdkafka.Position
 	for i := range found {
 		f := &found[i]
 		if f.Leaderless || own[f.Key()] != nil || f.Committed >= f.End {
 			continue
 		}
+
 		next[f.Key()] = suspect{committed: f.Committed}
 		if before, seen := last[f.Key()]; f.Committed < 0 || seen && before.committed == f.Committed {
-			ask = append(ask, rdkafka.Position{Topic: f.Topic, Partition: f.Number, Offset: f.Committed})
+			ask = append(ask, f.Key().At(f.Committed))
 		}
 	}
 	if len(ask) == 0 {
 		return next, nil
 	}
+
 	ask, _ = m.group.ExcludePartitionsOfOthers(ctx, ask) // none after an error; the next poll asks again
 	for _, at := range ask {
-		since, limit := cmp.Or(last[at.Key()].unowned, time.Now()), unownedAfter
+		limit := unownedAfter
 		if at.Offset >= 0 { // the coordinator lists no owner while the former one drains it
 			limit += m.cfg.Drain
 		}
-		if next[at.Key()] = (suspect{at.Offset, since}); time.Since(since) >= limit {
+
+		since := cmp.Or(last[at.Key()].unowned, time.Now())
+		next[at.Key()] = suspect{at.Offset, since}
+		if time.Since(since) >= limit {
 			unowned = append(unowned, at.Key())
 		}
 	}
@@ -68,11 +76,17 @@ func (m *groupMember) checkAllAreRead(ctx context.Context, s offsetPoll) error {
 		m.showMissingTopics(m.cfg.missingTopics(s.partitions))
 		return nil
 	}
+
 	err := fmt.Errorf("no member of the consumer group %s reads partition %d of topic %s", m.cfg.Name, unowned[0].Number, unowned[0].Topic)
-	m.status.update(func(s *status) { s.unreadTopic, s.unread = unowned[0].Topic, err })
+	m.status.update(func(s *status) {
+		s.unreadTopic = unowned[0].Topic
+		s.unread = err
+	})
+
 	if time.Since(m.rejoinedAt) < rejoinMax {
 		return nil
 	}
+
 	m.rejoinedAt = time.Now()
 	m.log.WarnContext(ctx, "partitions have no owner, so the consumer makes its group rebalance", "count", len(unowned), "err", err)
 	if err := m.group.Rejoin(m.cfg.Topics); err != nil {
@@ -84,8 +98,10 @@ func (m *groupMember) checkAllAreRead(ctx context.Context, s offsetPoll) error {
 // showMissingTopics shows in the status that these topics do not exist, or that all do.
 func (m *groupMember) showMissingTopics(missing []string) {
 	m.status.update(func(s *status) {
-		if s.unread = nil; len(missing) > 0 {
-			s.unreadTopic, s.unread = missing[0], m.cfg.explainKafkaError(ck.NewError(ck.ErrUnknownTopicOrPart, "there is no topic "+missing[0], false))
+		s.unread = nil
+		if len(missing) > 0 {
+			s.unreadTopic = missing[0]
+			s.unread = m.cfg.explainKafkaError(ck.NewError(ck.ErrUnknownTopicOrPart, "there is no topic "+missing[0], false))
 		}
 	})
 }

@@ -55,13 +55,15 @@ type partition struct {
 	reader     group.PartitionReader // nil once it is closed
 	maxRecords int                   // of a batch
 	maxBytes   int                   // of a batch
-	readErr    error                 // why no more records can be taken
-	fetchErr   error                 // latest retriable error, until takeFetchError returns it
-	newest     time.Time             // timestamp of the last record taken
-	decode     decoder
-	rows       group.MessageIndexByRow
-	buffer     []kafkasync.Message // holds the current batch; the next one reuses it
-	buffers    *sync.Pool          // shared with groupMember
+
+	readErr  error     // why no more records can be taken
+	fetchErr error     // latest retriable error, until takeFetchError returns it
+	newest   time.Time // timestamp of the last record taken
+
+	decode  decoder
+	rows    group.MessageIndexByRow
+	buffer  []kafkasync.Message // holds the current batch; the next one reuses it
+	buffers *sync.Pool          // shared with groupMember
 }
 
 // nextBatch returns the next batch. It returns nil if no record has arrived, the worker is
@@ -72,6 +74,7 @@ func (p *partition) nextBatch() *batch {
 	if !p.isReadableLocked() {
 		return nil
 	}
+
 	b := batch{pending: p.buffer[:0]}
 	end := p.readLocked(&b)
 	if b.next == 0 {
@@ -79,11 +82,14 @@ func (p *partition) nextBatch() *batch {
 		// the caller finishes each batch before taking the next.
 		p.markDone(end)
 		if p.buffer != nil { // an idle partition must not keep the memory of its largest batch
-			p.buffer, p.rows = nil, group.NewMessageIndexByRow()
+			p.buffer = nil
+			p.rows = group.NewMessageIndexByRow()
 		}
 		return nil
 	}
-	b.next, p.buffer = max(b.next, end), b.pending
+
+	b.next = max(b.next, end)
+	p.buffer = b.pending
 	if p.awaitsCommits { // also for those of the messages that deduplication drops
 		b.commits = commitsOf(b.pending)
 	}
@@ -104,6 +110,7 @@ func (p *partition) readLocked(b *batch) int64 {
 	if !ok {
 		records = &rdkafka.Records{}
 	}
+
 	err := p.reader.TakeFetchedRecords(records, p.maxRecords, p.maxBytes, func(r *group.Record) {
 		b.add(&p.decode, r)
 		p.newest = r.Written
@@ -112,6 +119,7 @@ func (p *partition) readLocked(b *batch) int64 {
 	if records.Size() <= maxBatchBytes { // a buffer that grew for one large record is freed
 		p.buffers.Put(records)
 	}
+
 	switch {
 	case err == nil:
 	// A missing ACL does not count as a retriable error: it ends Run with an error that names the
@@ -121,6 +129,7 @@ func (p *partition) readLocked(b *batch) int64 {
 	default:
 		p.readErr = fmt.Errorf("fetching records: %w", err)
 	}
+
 	if !reached {
 		return -1
 	}
@@ -161,7 +170,9 @@ func (p *partition) stopReading(why error) {
 func (p *partition) setBatchLimits(maxRecords, size int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.maxRecords, p.maxBytes, p.buffer = maxRecords, size, nil
+	p.maxRecords = maxRecords
+	p.maxBytes = size
+	p.buffer = nil
 }
 
 // stopWorker makes the worker exit after the current handler call, and reports whether a worker is
@@ -189,7 +200,8 @@ func (p *partition) close() {
 // Config.OnGap has not yet accepted the loss, the offset is -1 and nothing is committed, so that
 // the partition's next owner detects the loss too.
 func (p *partition) offsetToCommit() rdkafka.Position {
-	at := rdkafka.Position{Topic: p.Topic, Partition: p.Number, Offset: p.done.Load(), Metadata: p.meta.String()}
+	at := p.At(p.done.Load())
+	at.Metadata = p.meta.String()
 	if p.gap != nil {
 		at.Offset = -1
 	}
@@ -201,5 +213,10 @@ func (p *partition) offsetToCommit() rdkafka.Position {
 func (p *partition) lastReadPosition() lastRead {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return lastRead{offset: p.done.Load(), outOfRange: rdkafka.IsOutOfRange(p.readErr), newest: p.newest, onGapCalledAt: p.onGapCalledAt}
+	return lastRead{
+		offset:        p.done.Load(),
+		outOfRange:    rdkafka.IsOutOfRange(p.readErr),
+		newest:        p.newest,
+		onGapCalledAt: p.onGapCalledAt,
+	}
 }

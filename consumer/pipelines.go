@@ -28,5 +28,10 @@ func (p Pipelines) Handle(ctx context.Context, batch []kafkasync.Message) error 
 }
 
 func (p Pipelines) dispatcher() dispatcher {
-	return dispatcher{handlers: p, name: "Pipelines", noun: "pipeline", keyOf: func(m *kafkasync.Message) string { return m.Pipeline }}
+	return dispatcher{
+		handlers: p,
+		name:     "Pipelines",
+		noun:     "pipeline",
+		keyOf:    func(m *kafkasync.Message) string { return m.Pipeline },
+	}
 }

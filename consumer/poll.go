@@ -43,6 +43,7 @@ func (m *groupMember) pollOffsetsPeriodically(ctx context.Context) {
 		s := offsetPoll{began: time.Now(), recommit: m.cfg.pool.IsStandalone() && n%pollsPerRecommit == 0}
 		var err error
 		s.partitions, err = m.group.FetchOffsets(ctx, m.cfg.Topics)
+
 		s.lost = contact.Check(ctx, m.group, err)
 		if member, ok := m.group.(*group.Kafka); ok && s.lost == nil && errors.Is(err, rdkafka.ErrFetchCommitted) {
 			s.lost = member.CheckCoordinator(ctx, m.cfg.Topics[0]) // contact needs a minute
@@ -50,6 +51,7 @@ func (m *groupMember) pollOffsetsPeriodically(ctx context.Context) {
 		if err != nil && s.lost == nil {
 			continue // the member's own requests will report an outage
 		}
+
 		owners, s.unowned = m.findUnowned(ctx, owners, s.partitions)
 		select {
 		case m.polls <- s:
@@ -65,12 +67,14 @@ func (m *groupMember) applyOffsetPoll(ctx context.Context, s offsetPoll) error {
 	if s.lost != nil {
 		return &rejoinError{s.lost}
 	}
+
 	if err := m.status.errorIfOlderThan(s.began); err != nil && m.pollShowsErrorIsResolved(s, err) {
 		m.status.setError(nil)
 	}
 	if s.recommit {
 		m.ScheduleFullCommit()
 	}
+
 	for i := range s.partitions {
 		f := &s.partitions[i]
 		p := m.Partitions[f.Key()]
@@ -81,6 +85,7 @@ func (m *groupMember) applyOffsetPoll(ctx context.Context, s offsetPoll) error {
 		if s.began.Before(p.assignedAt) { // f may predate p's start offset
 			continue
 		}
+
 		// librdkafka does not notice that a topic was recreated if the new topic grows past the
 		// consumer's offset before the next metadata refresh. librdkafka then continues in the
 		// middle of the new topic.
@@ -92,13 +97,16 @@ func (m *groupMember) applyOffsetPoll(ctx context.Context, s offsetPoll) error {
 			p.end = 0
 			continue
 		}
+
 		reads := !p.busy && !isClosed(p.stop) && p.gap == nil && m.lingering[p.PartitionKey] == nil && p.fetchErrs == 0
-		if err := m.CheckPartitionNotStalled(rdkafka.Position{Topic: p.Topic, Partition: p.Number, Offset: p.done.Load()}, p.end, reads); err != nil {
+		if err := m.CheckPartitionNotStalled(p.At(p.done.Load()), p.end, reads); err != nil {
 			return &rejoinError{err}
 		}
+
 		p.end = f.End
 		p.seeEnd(f.End)
 	}
+
 	return m.checkAllAreRead(ctx, s)
 }
 

@@ -35,29 +35,38 @@ func commitsOf(messages []kafkasync.Message) *commits {
 		if m.Pos == "" || m.Pos == last.Pos && m.Xid == last.Xid {
 			continue
 		}
+
 		// Headers become SQL, so only well-formed positions count.
-		if last = m; m.Xid != 0 && postgresPos.MatchString(m.Pos) {
-			xids, lsns = append(xids, fmt.Sprint(m.Xid)), append(lsns, m.Pos)
+		last = m
+		if m.Xid != 0 && postgresPos.MatchString(m.Pos) {
+			xids = append(xids, fmt.Sprint(m.Xid))
+			lsns = append(lsns, m.Pos)
 		} else if _, err := gtid.ParseSet(m.Pos); err == nil {
 			gtids = append(gtids, m.Pos)
 		}
+
 		if m.Committed.After(c.newest) {
 			c.newest = m.Committed
 		}
 	}
+
 	if len(xids) > 0 {
-		ids, at := strings.Join(xids, ","), strings.Join(lsns, ",")
+		ids := strings.Join(xids, ",")
+		at := strings.Join(lsns, ",")
 		c.visible = fmt.Sprintf(postgresCommitsSQL, ids, at, "hidden OR NOT known")
 		c.settled = fmt.Sprintf(postgresCommitsSQL, ids, at, "hidden AND known")
 		return &c
 	}
+
 	set, err := gtid.ParseSet(strings.Join(gtids, ","))
 	if err != nil || set.Empty() {
 		return nil
 	}
+
 	c.visible = "SELECT GTID_SUBSET('" + set.String() + "', @@GLOBAL.gtid_executed)"
 	// gtid_owned lists the transactions that are committing, each followed by # and its session.
-	c.settled = fmt.Sprintf("SELECT GTID_SUBSET('%[1]s', GTID_SUBTRACT('%[1]s', REGEXP_REPLACE(@@GLOBAL.gtid_owned, '#[0-9]+', '')))", set.String())
+	c.settled = fmt.Sprintf("SELECT GTID_SUBSET('%[1]s', GTID_SUBTRACT('%[1]s', REGEXP_REPLACE(@@GLOBAL.gtid_owned, '#[0-9]+', '')))",
+		set.String())
 	return &c
 }
 
@@ -65,15 +74,19 @@ func commitsOf(messages []kafkasync.Message) *commits {
 func (c *commits) check(ctx context.Context, primary func(context.Context, string) (bool, error)) (visibility.State, error) {
 	ctx, cancel := context.WithTimeout(ctx, loadTimeout)
 	defer cancel()
+
 	visible, err := primary(ctx, c.visible)
 	if err == nil && !visible {
 		var settled bool
-		if settled, err = primary(ctx, c.settled); err == nil && !settled {
+		settled, err = primary(ctx, c.settled)
+		if err == nil && !settled {
 			return visibility.State{Running: true}, nil
-		} else if err == nil {
+		}
+		if err == nil {
 			visible, err = primary(ctx, c.visible) // a commit may have ended between the queries
 		}
 	}
+
 	switch {
 	case err != nil:
 		return visibility.State{}, fmt.Errorf("asking Config.Primary whether transactions are visible: %w", err)

@@ -10,12 +10,10 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 	"github.com/kafkasync/kafkasync/internal/lib/proxy"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
@@ -63,6 +61,7 @@ func (p Publisher) Await(ctx context.Context, pos string) error {
 	if len(p.Nodes) == 0 || slices.Contains(p.Nodes, "") {
 		return fmt.Errorf(`consumer: Publisher.Nodes is %q, but must list HTTP addresses such as "10.0.0.1:7480"`, p.Nodes)
 	}
+
 	for pause := minAwaitPollInterval; ; pause = min(2*pause, maxAwaitPollInterval) {
 		why, err := p.whyNotPublished(ctx, pos)
 		if err != nil || why == nil {
@@ -83,6 +82,7 @@ func (p Publisher) whyNotPublished(ctx context.Context, pos string) (why, err er
 		if kafkasync.ClassOf(missing) == kafkasync.Stop {
 			return nil, missing
 		}
+
 		if missing == nil {
 			missing, err = s.whyNotPublished(p.Pipeline, pos)
 			// A node that knows of no Raft leader may have a stale position, so try the next node.
@@ -111,6 +111,7 @@ func (s *nodeStatus) whyNotPublished(pipeline, pos string) (why, err error) {
 		if pipeline != one.Name && (pipeline != "" || len(s.Pipelines) > 1) {
 			continue
 		}
+
 		if one.Position != "" {
 			if ok, err := positionReached(one.Position, pos); err != nil || ok {
 				return nil, err
@@ -119,6 +120,7 @@ func (s *nodeStatus) whyNotPublished(pipeline, pos string) (why, err error) {
 		return fmt.Errorf("pipeline %s (state: %s) has only reached position %q: %s",
 			one.Name, one.State, one.Position, cmp.Or(one.Error, "no error was reported")), nil
 	}
+
 	return nil, fmt.Errorf("consumer: Publisher.Pipeline is %q, but must be one of the pipelines that the nodes run: %q", pipeline, names)
 }
 
@@ -135,28 +137,41 @@ func (p Publisher) fetchStatus(ctx context.Context, node string) (s nodeStatus, 
 	if !strings.Contains(node, "://") {
 		node = "http://" + node
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(node, "/")+"/api/status?tables=summary", http.NoBody)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet,
+		strings.TrimSuffix(node, "/")+"/api/status?tables=summary", http.NoBody)
 	if err != nil {
-		return s, &kafkasync.Fault{Class: kafkasync.Stop, What: "the node's address is invalid", Err: err, Fix: `set Publisher.Nodes to addresses such as "10.0.0.1:7480"`}
+		return s, &kafkasync.Fault{
+			Class: kafkasync.Stop,
+			What:  "the node's address is invalid",
+			Err:   err,
+			Fix:   `set Publisher.Nodes to addresses such as "10.0.0.1:7480"`,
+		}
 	}
+
 	if p.Token != "" {
 		req.Header.Set("Authorization", "Bearer "+p.Token)
 	}
+
 	client := p.Client
 	if client == nil {
-		client, req.Close = http.DefaultClient, true // a kept connection would not follow a moved address
+		client = http.DefaultClient
+		req.Close = true // a kept connection would not follow a moved address
 	}
+
 	resp, err := client.Do(req)
 	if err != nil {
 		return s, p.explainProxy(&kafkasync.Fault{What: "the request has failed", Err: err}, req.URL, 0)
 	}
 	defer func() { err = errors.Join(err, resp.Body.Close()) }()
+
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxStatusBytes))
 	if err != nil {
 		return s, err
 	}
+
 	switch {
 	case resp.StatusCode == http.StatusOK:
 		if err := json.Unmarshal(body, &s); err != nil {
@@ -165,8 +180,9 @@ func (p Publisher) fetchStatus(ctx context.Context, node string) (s nodeStatus, 
 		return s, nil
 	case resp.StatusCode < http.StatusInternalServerError:
 		fault := &kafkasync.Fault{
-			Class: kafkasync.Stop, What: fmt.Sprintf("node %s responds with %s: %s", node, resp.Status, strings.TrimSpace(string(body))),
-			Fix: "set Publisher.Nodes to the nodes' HTTP addresses, and Publisher.Token to the nodes' http.read_token",
+			Class: kafkasync.Stop,
+			What:  fmt.Sprintf("node %s responds with %s: %s", node, resp.Status, strings.TrimSpace(string(body))),
+			Fix:   "set Publisher.Nodes to the nodes' HTTP addresses, and Publisher.Token to the nodes' http.read_token",
 		}
 		return s, p.explainProxy(fault, req.URL, resp.StatusCode)
 	default:
@@ -181,57 +197,4 @@ func (p Publisher) explainProxy(fault *kafkasync.Fault, address *url.URL, status
 		proxy.Explain(fault, address, status)
 	}
 	return fault
-}
-
-// positionReached reports whether a pipeline has published everything up to the target pos, which
-// has the format of a message's `pos` header. The first argument is the pipeline's current
-// position.
-func positionReached(position, pos string) (bool, error) {
-	kind, at, _ := strings.Cut(position, ":")
-	var passed, ok bool
-	var example string
-	switch kind {
-	case "mysql":
-		ours, err := gtid.ParseSet(at)
-		theirs, err2 := gtid.ParseSet(pos)
-		passed, ok, example = ours.Contains(theirs), err == nil && err2 == nil && !theirs.Empty(), "3e11fa47-71ca-11e1-9e33-c80aa9429562:23"
-	case "mariadb":
-		ours, err := gtid.ParseMariaPosition(at)
-		theirs, err2 := gtid.ParseMariaPosition(pos)
-		passed, ok, example = ours.Reached(theirs), err == nil && err2 == nil && !theirs.Empty(), "0-1-100"
-	case "file": // both are the end of a transaction on the same server
-		_, at, _ = strings.Cut(at, ":") // the server's id comes first
-		base, ours, valid := parseBinlogPosition(at)
-		other, theirs, fits := parseBinlogPosition(pos)
-		passed, ok, example = slices.Compare(ours[:], theirs[:]) >= 0, valid && fits && base == other, "binlog.000003:157"
-	default: // system:timeline:LSN
-		ours, valid := parseLSN(position[strings.LastIndexByte(position, ':')+1:])
-		theirs, fits := parseLSN(pos)
-		// Ours is the end of a transaction and theirs the start of a commit record, so equal LSNs
-		// mean that pos is not reached yet.
-		passed, ok, example = ours > theirs, valid && fits, "0/16B3748"
-	}
-	if !ok {
-		return false, fmt.Errorf("consumer: position %q cannot be compared with the pipeline's position %q: expected a value such as %s",
-			pos, position, example)
-	}
-	return passed, nil
-}
-
-func parseLSN(text string) (uint64, bool) {
-	high, low, _ := strings.Cut(text, "/")
-	h, err := strconv.ParseUint(high, 16, 32)
-	l, err2 := strconv.ParseUint(low, 16, 32)
-	return h<<32 | l, err == nil && err2 == nil
-}
-
-func parseBinlogPosition(text string) (base string, position [2]uint64, ok bool) {
-	colon := strings.LastIndexByte(text, ':')
-	dot := strings.LastIndexByte(text[:max(colon, 0)], '.')
-	if dot <= 0 {
-		return "", position, false
-	}
-	number, err := strconv.ParseUint(text[dot+1:colon], 10, 32)
-	offset, err2 := strconv.ParseUint(text[colon+1:], 10, 64)
-	return text[:dot], [2]uint64{number, offset}, err == nil && err2 == nil
 }

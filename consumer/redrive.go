@@ -37,26 +37,32 @@ type DeadLetter struct {
 // returns an error. The letters of one partition come in order. Records that are not dead letters
 // are only counted, in skipped. It uses the fields Brokers and Kafka of cfg.
 func DeadLetters(ctx context.Context, cfg Config, topic string, visit func(*DeadLetter) error) (skipped int, err error) {
-	cfg.Name, cfg.Topics = "kafkasync-dead-letters", []string{topic}
+	cfg.Name = "kafkasync-dead-letters"
+	cfg.Topics = []string{topic}
 	cfg.pool = nil // reading needs a client of its own
+
 	o, found, err := cfg.fetchGroupOffsets(ctx)
 	if err != nil {
 		return 0, err
 	}
 	defer o.Close()
+
 	if len(found) == 0 {
 		return 0, &kafkasync.Fault{
-			Class: kafkasync.Stop, What: fmt.Sprintf("Kafka at %s has no topic %s", strings.Join(cfg.Brokers, ","), topic),
-			Fix: "specify the dead-letter topic that the application sets in consumer.Config.DeadLetters",
+			Class: kafkasync.Stop,
+			What:  fmt.Sprintf("Kafka at %s has no topic %s", strings.Join(cfg.Brokers, ","), topic),
+			Fix:   "specify the dead-letter topic that the application sets in consumer.Config.DeadLetters",
 		}
 	}
 	if err := leaderlessError(found); err != nil {
 		return 0, err
 	}
+
 	positions := make([]rdkafka.Position, len(found))
 	for i := range found {
-		positions[i] = rdkafka.Position{Topic: topic, Partition: found[i].Number, Offset: found[i].Begin}
+		positions[i] = found[i].Key().At(found[i].Begin)
 	}
+
 	partitions, err := o.client.Consumer.Assign(positions)
 	for i := 0; err == nil && i < len(partitions); i++ {
 		var others int
@@ -66,13 +72,16 @@ func DeadLetters(ctx context.Context, cfg Config, topic string, visit func(*Dead
 	return skipped, cfg.explainKafkaError(err)
 }
 
-func (o *offsetClient) readDeadLettersInPartition(ctx context.Context, position rdkafka.Position, p *rdkafka.Partition, each func(*DeadLetter) error) (others int, err error) {
+func (o *offsetClient) readDeadLettersInPartition(
+	ctx context.Context, position rdkafka.Position, p *rdkafka.Partition, each func(*DeadLetter) error,
+) (others int, err error) {
 	defer p.Close()
 	var records rdkafka.Records
 	for {
 		if err := p.ReadFetchedRecords(&records, 100, maxBatchBytes); err != nil {
 			return others, fmt.Errorf("reading partition %d of topic %s: %w", position.Partition, position.Topic, err)
 		}
+
 		for i := range records.Len() {
 			letter, ok := decodeDeadLetter(position.Partition, &records, i)
 			if !ok {
@@ -83,12 +92,14 @@ func (o *offsetClient) readDeadLettersInPartition(ctx context.Context, position 
 				return others, err
 			}
 		}
+
 		if _, reached := records.PartitionEndOffset(); reached {
 			return others, nil
 		}
 		if records.Len() > 0 {
 			continue
 		}
+
 		if ctx.Err() != nil {
 			return others, fmt.Errorf("reading topic %s: %w", position.Topic, context.Cause(ctx))
 		}
@@ -100,7 +111,12 @@ func (o *offsetClient) readDeadLettersInPartition(ctx context.Context, position 
 
 // decodeDeadLetter decodes a record, and reports whether it is a dead letter.
 func decodeDeadLetter(partition int32, records *rdkafka.Records, i int) (*DeadLetter, bool) {
-	l := &DeadLetter{Partition: partition, Offset: records.Offset(i), Key: slices.Clone(records.Key(i)), Value: slices.Clone(records.Value(i))}
+	l := &DeadLetter{
+		Partition: partition,
+		Offset:    records.Offset(i),
+		Key:       slices.Clone(records.Key(i)),
+		Value:     slices.Clone(records.Value(i)),
+	}
 	for name, value := range records.Headers(i) {
 		text := string(value)
 		number := func() int64 {
@@ -139,6 +155,7 @@ func Redrive(ctx context.Context, cfg Config, letters []DeadLetter) error {
 		l := &letters[i]
 		byTopic[l.Topic] = append(byTopic[l.Topic], broker.Record{Key: l.Key, Value: l.Value, Headers: l.Headers})
 	}
+
 	for _, topic := range slices.Sorted(maps.Keys(byTopic)) {
 		if err := cfg.resendDeadLettersTo(ctx, topic, byTopic[topic]); err != nil {
 			return fmt.Errorf("sending %d messages back to topic %s: %w", len(byTopic[topic]), topic, err)
@@ -151,15 +168,18 @@ func Redrive(ctx context.Context, cfg Config, letters []DeadLetter) error {
 const redriveBatchSize = 1000
 
 func (c Config) resendDeadLettersTo(ctx context.Context, topic string, letters []broker.Record) error {
-	c.Name, c.Topics = "kafkasync-dead-letters", []string{topic}
+	c.Name = "kafkasync-dead-letters"
+	c.Topics = []string{topic}
 	if err := c.prepare(); err != nil {
 		return err
 	}
+
 	sender, err := (&kafkaBroker{c}).OpenSender(ctx, topic)
 	if err != nil {
 		return c.explainKafkaError(err)
 	}
 	defer sender.Close()
+
 	for chunk := range slices.Chunk(letters, redriveBatchSize) {
 		if err := sender.Send(ctx, chunk); err != nil {
 			return c.explainKafkaError(err)

@@ -44,6 +44,7 @@ func AwaitReplica(ctx context.Context, batch []kafkasync.Message, ask func(ctx c
 		if err != nil {
 			return err
 		}
+
 		for pause := minReplicaPollInterval; ; pause = min(2*pause, maxReplicaPollInterval) {
 			seen, err := ask(ctx, query)
 			if err != nil {
@@ -82,17 +83,21 @@ func logPositionsReplicaMustReach(batch []kafkasync.Message) (positions []string
 		if m.Pos == "" || strings.Contains(m.Pos, ":") {
 			continue
 		}
+
 		one := orderedPositionGroup{delay: m.Delayed}
 		if parts := mariaDBPos.FindStringSubmatch(m.Pos); parts != nil {
 			one.domain = parts[1]
 		}
+
 		n, known := at[one]
 		if !known {
 			n = len(positions)
-			at[one], positions = n, append(positions, "")
+			at[one] = n
+			positions = append(positions, "")
 		}
 		positions[n] = m.Pos
 	}
+
 	if gtids := gtidSetReplicaMustReach(batch); gtids != "" {
 		positions = append(positions, gtids)
 	}
@@ -112,6 +117,7 @@ func gtidSetReplicaMustReach(batch []kafkasync.Message) string {
 			primary[batch[i].Delayed] = server
 		}
 	}
+
 	var gtids []string
 	for i := range batch {
 		m := &batch[i]
@@ -125,6 +131,7 @@ func gtidSetReplicaMustReach(batch []kafkasync.Message) string {
 			gtids = append(gtids, m.Pos)
 		}
 	}
+
 	all := strings.Join(gtids, ",")
 	if set, err := gtid.ParseSet(all); err == nil {
 		return set.String() // much shorter in AwaitReplica's error
@@ -137,6 +144,7 @@ func gtidSetReplicaMustReach(batch []kafkasync.Message) string {
 func positionAfter(earlier []kafkasync.Message, pos string) string {
 	server, _, isMySQL := strings.Cut(pos, ":")
 	domain, _, hasDomain := strings.Cut(pos, "-")
+
 	for i := range slices.Backward(earlier) {
 		switch m := &earlier[i]; {
 		case m.Pos == "" || m.Delayed > 0:
@@ -168,8 +176,11 @@ func SeenQuery(pos string) (string, error) {
 		return "SELECT CAST(SUBSTRING_INDEX(REGEXP_SUBSTR(@@GLOBAL.gtid_current_pos, '(?<![0-9-])" + parts[1] +
 			"-[0-9]+-[0-9]+'), '-', -1) AS UNSIGNED) >= " + parts[2], nil
 	}
+
 	if set, err := gtid.ParseSet(pos); err == nil && !set.Empty() {
 		return "SELECT GTID_SUBSET('" + set.String() + "', @@GLOBAL.gtid_executed)", nil
 	}
-	return "", fmt.Errorf("consumer: %q is not a valid replication position: expected an LSN or GTID such as 0/16B3748, 3e11fa47-71ca-11e1-9e33-c80aa9429562:23 or 0-1-100", pos)
+
+	return "", fmt.Errorf("consumer: %q is not a valid replication position: "+
+		"expected an LSN or GTID such as 0/16B3748, 3e11fa47-71ca-11e1-9e33-c80aa9429562:23 or 0-1-100", pos)
 }

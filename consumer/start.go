@@ -3,12 +3,9 @@ package consumer
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
-	"strings"
 	"time"
 
-	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
@@ -74,9 +71,12 @@ func countPartitions(all []group.Partition) (byTopic map[string]int64) {
 // committed offset. If the group has never read the topic, Config.Start decides. A partition that
 // was added to the topic later is read from its oldest message. metadataByTopic comes from
 // commitMetadataByTopic.
-func chooseStartPoint(p *group.Partition, metadataByTopic map[string]offsetCommitMetadata, partitionCount int64, start Start, now time.Time) startPoint {
+func chooseStartPoint(
+	p *group.Partition, metadataByTopic map[string]offsetCommitMetadata, partitionCount int64, start Start, now time.Time,
+) startPoint {
 	origin, found := metadataByTopic[p.Topic]
 	b := startPoint{offset: p.Committed, meta: offsetCommitMetadata{id: p.ID, count: origin.count, from: origin.from}}
+
 	if p.Committed >= 0 {
 		b.gap = detectGap(p)
 		if b.gap != nil {
@@ -84,17 +84,21 @@ func chooseStartPoint(p *group.Partition, metadataByTopic map[string]offsetCommi
 		}
 		return b
 	}
+
 	b.offset = p.Begin
 	if !found {
 		b.meta.count = partitionCount
 		switch {
 		case start.latest:
-			b.offset, b.meta.from = p.End, now.UnixMilli()
+			b.offset = p.End
+			b.meta.from = now.UnixMilli()
 		case !start.at.IsZero():
-			b.since, b.meta.from = start.at, max(1, start.at.UnixMilli())
+			b.since = start.at
+			b.meta.from = max(1, start.at.UnixMilli())
 		}
 		return b
 	}
+
 	// The group has committed offsets for this topic, but not for this partition. The process that
 	// first read the topic may have died before committing all partitions. Start at the time saved
 	// in the commit metadata. Applying Latest again would skip the messages published since that
@@ -106,55 +110,6 @@ func chooseStartPoint(p *group.Partition, metadataByTopic map[string]offsetCommi
 		}
 	}
 	return b
-}
-
-const causeDeleted = "the messages were deleted by the topic's retention, or manually, before they were read"
-
-// detectGap returns the range of messages that were lost between the committed offset and
-// the available messages, or nil.
-func detectGap(p *group.Partition) *Gap {
-	g := &Gap{Topic: p.Topic, Partition: p.Number, From: p.Committed, To: p.Committed}
-	n, _ := parseCommitMeta(p.Note)
-	switch {
-	case group.TopicRecreated(n.id, p.ID):
-		g.Cause = errRecreated.Error()
-	case p.Committed < p.Begin:
-		g.To, g.Cause = p.Begin, causeDeleted
-	case p.Committed > p.End:
-		g.Cause = fmt.Sprintf("the partition ends at offset %d, because a broker has lost the newest messages or was restored from a backup", p.End)
-	default:
-		return nil
-	}
-	return g
-}
-
-// triggersBackfill reports whether kafkasync automatically resends all rows of the topic's tables
-// after this gap. That happens if the topic was recreated or lost acknowledged messages, but not if
-// retention deleted the messages.
-func (g *Gap) triggersBackfill() bool { return g.From == g.To }
-
-// unreadMessagesDeletedError returns the error that ends Run when messages were deleted before they
-// were read. The error suggests a command that resets all partitions, because usually all of them
-// have lost messages. The argument found lists every partition of the topics.
-func (c Config) unreadMessagesDeletedError(g *Gap, found []group.Partition) error {
-	var lost int64
-	var topics []string
-	for i := range found {
-		if one := detectGap(&found[i]); found[i].Committed >= 0 && !found[i].Leaderless && one != nil {
-			lost += one.To - one.From
-			topics = append(topics, "--topic "+one.Topic)
-		}
-	}
-	slices.Sort(topics)
-	return &kafkasync.Fault{
-		Class: kafkasync.Stop,
-		What: fmt.Sprintf("partition %d of topic %s cannot be read at offset %d, the position of consumer %s: %s",
-			g.Partition, g.Topic, g.From, c.Name, g.Cause),
-		Risk: fmt.Sprintf("%d messages that this consumer has not read; its copy of the affected rows may be stale", lost),
-		Fix: fmt.Sprintf("stop all of the consumer's processes and run: %s --group %s %s --reset-offsets --to-earliest --execute; "+
-			"then start the consumer and repair its copy of the rows: kafkasync consumer rebuild %s. Alternatively, handle lost messages in Config.OnGap",
-			rdkafka.CLICommandPrefix("kafka-consumer-groups.sh", c.Brokers, c.Kafka), c.Name, strings.Join(slices.Compact(topics), " "), c.Name),
-	}
 }
 
 // lastRead records how far this process had read a partition when the partition was revoked or
@@ -182,30 +137,38 @@ func (l *lastRead) timestampToRereadFrom(f *group.Partition) time.Time {
 
 // chooseStartOffsets decides where each partition is read from. It is the callback
 // group.AssignmentConfig.Begin.
-func (m *groupMember) chooseStartOffsets(ctx context.Context, found []*group.Partition, all []group.Partition) (positions []rdkafka.Position, partitions []*partition, err error) {
+func (m *groupMember) chooseStartOffsets(
+	ctx context.Context, found []*group.Partition, all []group.Partition,
+) (positions []rdkafka.Position, partitions []*partition, err error) {
 	if err := group.CheckPartitionGrowth(m.group, len(m.Partitions)+len(found)); err != nil {
 		return nil, nil, err
 	}
 
 	var starts []partitionStart
-	known, counts := commitMetadataByTopic(all), countPartitions(all)
+	known := commitMetadataByTopic(all)
+	counts := countPartitions(all)
 	for _, f := range found {
 		f, stored, err := m.applyStoredOffset(ctx, f)
 		if err != nil {
 			return nil, nil, err
 		}
+
 		b := chooseStartPoint(f, known, counts[f.Topic], m.cfg.Start, time.Now())
 		last := m.lastRead[f.Key()]
 		if b.gap == nil && f.Committed >= 0 {
 			b.since = last.timestampToRereadFrom(f)
 		}
+
 		// The topic did not exist when Run started, so all of its messages are new.
 		if f.Committed < 0 && m.cfg.Start.latest && slices.Contains(m.missing, f.Topic) {
-			b.offset, b.since, b.meta.from = f.Begin, time.Time{}, 0
+			b.offset = f.Begin
+			b.since = time.Time{}
+			b.meta.from = 0
 		}
 		if f.Committed < 0 && f.Begin > 0 && m.cfg.delivery.NeverNew {
 			b.gap = &Gap{Topic: f.Topic, Partition: f.Number, To: f.Begin, Cause: causeDeleted}
 		}
+
 		if err := m.applyGapPolicy(ctx, f, all, &b); err != nil {
 			return nil, nil, err
 		}
@@ -218,7 +181,7 @@ func (m *groupMember) chooseStartOffsets(ctx context.Context, found []*group.Par
 
 	for _, s := range starts {
 		m.warnIfOffsetsMayHaveExpired(ctx, &s)
-		positions = append(positions, rdkafka.Position{Topic: s.found.Topic, Partition: s.found.Number, Offset: s.offset})
+		positions = append(positions, s.found.Key().At(s.offset))
 		partitions = append(partitions, m.newPartition(s))
 	}
 	return positions, partitions, nil
@@ -254,31 +217,6 @@ func (m *groupMember) newPartition(s partitionStart) *partition {
 	return p
 }
 
-// applyGapPolicy decides whether to continue after unread messages were lost. It leaves b.gap
-// set if Config.OnGap must be called.
-func (m *groupMember) applyGapPolicy(ctx context.Context, f *group.Partition, all []group.Partition, b *startPoint) error {
-	switch {
-	case b.gap == nil:
-	case m.cfg.OnGap != nil:
-		answered, err := m.isGapAlreadyHandled(ctx, f, b.gap)
-		if err != nil {
-			return fmt.Errorf("finding the start offsets: %w", m.cfg.explainKafkaError(err))
-		}
-		if answered {
-			b.gap = nil
-		}
-	case m.cfg.LoadOffset != nil && b.gap.Cause != errRecreated.Error():
-		return m.cfg.storedOffsetOutOfRangeError(b.gap)
-	case !b.gap.triggersBackfill():
-		return m.cfg.unreadMessagesDeletedError(b.gap, all)
-	default:
-		m.log.WarnContext(ctx, "unread messages were lost, and kafkasync resends all rows automatically; resuming at the oldest available message",
-			"topic", f.Topic, "partition", f.Number, "from", b.gap.From, "at", b.offset, "cause", b.gap.Cause)
-		b.gap = nil
-	}
-	return nil
-}
-
 // resolveStartTimes sets the offsets of the partitions that start at a time.
 func (m *groupMember) resolveStartTimes(ctx context.Context, starts []partitionStart) error {
 	times := map[rdkafka.PartitionKey]time.Time{}
@@ -306,63 +244,3 @@ func (m *groupMember) resolveStartTimes(ctx context.Context, starts []partitionS
 	}
 	return nil
 }
-
-// callOnGapAsync calls Config.OnGap in a goroutine, unless another such call is still
-// running. Only the partition that lost messages is paused during the call. OnGap can therefore do
-// slow work, such as reloading the application's data.
-func (m *groupMember) callOnGapAsync(ctx context.Context, p *partition) {
-	all := slices.AppendSeq(slices.Collect(maps.Values(m.Partitions)), maps.Values(m.lingering))
-	if slices.ContainsFunc(all, func(p *partition) bool { return p.busy && p.gap != nil }) {
-		return
-	}
-	m.log.WarnContext(ctx, "unread messages were lost: calling Config.OnGap to decide whether to continue",
-		"topic", p.Topic, "partition", p.Number, "from", p.gap.From, "cause", p.gap.Cause)
-	asking, cancel := context.WithCancelCause(ctx)
-	p.busy, p.cancel, p.onGapCalledAt = true, cancel, time.Now()
-	gap := *p.gap
-	m.working.Go(func() {
-		p.gapErr = m.cfg.OnGap(asking, gap)
-		m.worker.notifyExit(p)
-	})
-}
-
-// handleOnGapResult resumes a partition if Config.OnGap accepted the loss of its unread
-// messages, and returns OnGap's error otherwise.
-func (m *groupMember) handleOnGapResult(ctx context.Context, p *partition) error {
-	if p.gapErr != nil {
-		return &onGapError{p.gapErr}
-	}
-	p.gap = nil
-	m.log.WarnContext(ctx, "resuming the partition after the lost messages, because Config.OnGap returned nil",
-		"topic", p.Topic, "partition", p.Number, "at", p.done.Load())
-	// Commit the offset after the gap before handling any message, so that the partition's next
-	// owner starts there too.
-	m.CommitNow(ctx, p)
-	return nil
-}
-
-// isGapAlreadyHandled reports whether the last OnGap call already covers the gap g.
-// Retention keeps deleting messages while OnGap reloads the application's data. If all deleted
-// messages predate the call, the reload has seen their changes. Without this check, OnGap could be
-// called forever.
-func (m *groupMember) isGapAlreadyHandled(ctx context.Context, f *group.Partition, g *Gap) (bool, error) {
-	asked := m.lastRead[f.Key()].onGapCalledAt
-	if asked.IsZero() || g.From == g.To { // From == To means that retention was not the cause.
-		return false, nil
-	}
-	newer, err := m.group.OffsetAtTime(ctx, f.Topic, f.Number, asked.Add(-maxClockSkew))
-	// If the oldest remaining message predates the last OnGap call, so do all deleted messages, and
-	// that call has covered them. Otherwise OnGap must be called again.
-	if err != nil || newer <= f.Begin {
-		return false, err
-	}
-	m.log.WarnContext(ctx, "skipping unread messages that the topic's retention deleted while Config.OnGap was running",
-		"topic", f.Topic, "partition", f.Number, "from", g.From, "at", g.To)
-	return true, nil
-}
-
-// onGapError wraps an error from OnGap. It ends Run even if it looks transient, such as a context
-// deadline.
-type onGapError struct{ error }
-
-func (r *onGapError) Unwrap() error { return r.error }

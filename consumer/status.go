@@ -76,6 +76,7 @@ func (s Status) problem() error {
 	case !s.Joined:
 		return errors.New("the consumer is not a member of its group")
 	}
+
 	for i := range s.Partitions {
 		switch p := &s.Partitions[i]; {
 		case p.Stuck:
@@ -110,9 +111,11 @@ func (s *status) snapshot() Status {
 	defer s.mu.Unlock()
 	all := s.totals
 	all.Err = cmp.Or(s.ended, all.Err, s.unread)
+
 	for _, p := range s.partitions {
 		all.Partitions = append(all.Partitions, p.status())
 	}
+
 	slices.SortFunc(all.Partitions, func(a, b PartitionStatus) int {
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 	})
@@ -122,7 +125,8 @@ func (s *status) snapshot() Status {
 func (s *status) setError(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.totals.Err, s.errAt = rdkafka.MoreInformativeError(s.totals.Err, err), time.Now()
+	s.totals.Err = rdkafka.MoreInformativeError(s.totals.Err, err)
+	s.errAt = time.Now()
 }
 
 // errorIfOlderThan returns the error shown in Status, or nil if that error was set after t.
@@ -143,7 +147,9 @@ func (s *status) setAssignment(joined bool, partitions map[rdkafka.PartitionKey]
 			s.unread = nil
 		}
 	}
-	s.totals.Joined, s.partitions = joined, partitions
+
+	s.totals.Joined = joined
+	s.partitions = partitions
 }
 
 // failing holds the fields of PartitionStatus that describe a failure.
@@ -159,10 +165,17 @@ func (p *partition) recordFailure(attempts int, err error) {
 }
 
 func (p *partition) status() PartitionStatus {
-	f, done := cmp.Or(p.failing.Load(), &failing{}), p.done.Load()
+	f := cmp.Or(p.failing.Load(), &failing{})
+	done := p.done.Load()
 	isStuck := func(called *time.Time) bool { return called != nil && time.Since(*called) >= stuckAfter }
 	return PartitionStatus{
-		Topic: p.Topic, Partition: p.Number, Done: done, Lag: max(0, p.knownEnd.Load()-done), Failing: f.err, Attempts: f.attempts, Since: f.since,
-		Stuck: p.blocked.Load() || isStuck(p.handlerStartedAt.Load()) || isStuck(p.earlyStartedAt.Load()),
+		Topic:     p.Topic,
+		Partition: p.Number,
+		Done:      done,
+		Lag:       max(0, p.knownEnd.Load()-done),
+		Failing:   f.err,
+		Attempts:  f.attempts,
+		Since:     f.since,
+		Stuck:     p.blocked.Load() || isStuck(p.handlerStartedAt.Load()) || isStuck(p.earlyStartedAt.Load()),
 	}
 }

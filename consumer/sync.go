@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"slices"
 	"time"
 
 	"golang.org/x/text/collate"
@@ -92,7 +91,13 @@ const (
 func (s Sync[K, Row]) Validate() error {
 	_, err := idDecoderFor[K]()
 	errs := []error{err}
-	for name, set := range map[string]bool{"Table": s.Table != "", "Load": s.Load != nil, "Upsert": s.Upsert != nil, "Delete": s.Delete != nil} {
+
+	for name, set := range map[string]bool{
+		"Table":  s.Table != "",
+		"Load":   s.Load != nil,
+		"Upsert": s.Upsert != nil,
+		"Delete": s.Delete != nil,
+	} {
 		if !set {
 			errs = append(errs, fmt.Errorf("consumer: Sync.%s must be set", name))
 		}
@@ -119,32 +124,37 @@ func (s Sync[K, Row]) handle(ctx context.Context, batch []kafkasync.Message) err
 	rows := newChangedRows[K]()
 	for i := range batch {
 		m := &batch[i]
-		switch {
-		case m.Table != s.Table:
+		if m.Table != s.Table {
 			failed = append(failed, Failed(*m, fmt.Errorf("the message is for the table %s, but Sync.Table is %s", m.Table, s.Table)))
 			continue
-		case m.Op != kafkasync.Truncated:
-			id, err := decodeRowID[K](plan, m)
-			if err != nil {
+		}
+
+		if m.Op != kafkasync.Truncated {
+			if id, err := decodeRowID[K](plan, m); err != nil {
 				failed = append(failed, Failed(*m, err))
-				continue
+			} else {
+				rows.add(id, m)
 			}
-			rows.add(id, m)
 			continue
-		case s.Truncate == nil:
+		}
+
+		if s.Truncate == nil {
 			failed = append(failed, Failed(*m, fmt.Errorf("table %s was truncated, but Sync.Truncate is not set", m.Table)))
 			continue
 		}
+
 		// This message is a TRUNCATE. Write the rows collected so far, and then truncate.
 		err := s.syncChangedAndStaleRows(ctx, rows)
 		if isNilOrPerMessageFailure(err) {
 			err = errors.Join(err, s.Truncate(ctx, Version(m)))
 		}
-		if failed = append(failed, err); !isNilOrPerMessageFailure(err) {
+		failed = append(failed, err)
+		if !isNilOrPerMessageFailure(err) {
 			return errors.Join(failed...)
 		}
 		rows = newChangedRows[K]()
 	}
+
 	return errors.Join(append(failed, s.syncChangedAndStaleRows(ctx, rows))...)
 }
 
@@ -157,11 +167,17 @@ func (s Sync[K, Row]) syncRows(ctx context.Context, rows *changedRows[K]) error 
 	if len(rows.ids) == 0 {
 		return nil
 	}
+
 	loaded, err := s.load(ctx, rows, rows.ids)
 	if err != nil {
 		return err
 	}
-	if again := rows.idsToLoadAgain(func(id K) bool { _, ok := loaded[id]; return ok || rows.failed[id] != nil }); len(again) > 0 {
+
+	again := rows.idsToLoadAgain(func(id K) bool {
+		_, ok := loaded[id]
+		return ok || rows.failed[id] != nil
+	})
+	if len(again) > 0 {
 		if !wait.For(ctx, reloadAfter) {
 			return context.Cause(ctx)
 		}
@@ -171,6 +187,7 @@ func (s Sync[K, Row]) syncRows(ctx context.Context, rows *changedRows[K]) error 
 		}
 		maps.Copy(loaded, late)
 	}
+
 	var found []Item[K, Row]
 	var missing []Ref[K]
 	for _, id := range rows.ids {
@@ -187,6 +204,7 @@ func (s Sync[K, Row]) syncRows(ctx context.Context, rows *changedRows[K]) error 
 			missing = append(missing, Ref[K]{id, Version(m), *m})
 		}
 	}
+
 	if len(found) > 0 {
 		err = errors.Join(err, writeRows(ctx, s.Isolate, found, s.Upsert, func(i Item[K, Row]) kafkasync.Message { return i.Message }))
 	}
@@ -213,6 +231,7 @@ func (s Sync[K, Row]) load(ctx context.Context, rows *changedRows[K], ids []K) (
 	if err != nil {
 		return nil, err
 	}
+
 	// Copy the map, because syncRows adds to it and the application may still use the original.
 	all := make(map[K]Row, len(loaded))
 	var others []K
@@ -226,10 +245,14 @@ func (s Sync[K, Row]) load(ctx context.Context, rows *changedRows[K], ids []K) (
 	if len(others) == 0 {
 		return all, nil
 	}
-	order, asked := collate.New(language.Und, collate.Loose), map[K][]K{}
+
+	order := collate.New(language.Und, collate.Loose)
+	asked := map[K][]K{}
 	for _, id := range ids {
-		asked[collationKey(order, id)] = append(asked[collationKey(order, id)], id)
+		key := collationKey(order, id)
+		asked[key] = append(asked[key], id)
 	}
+
 	for _, other := range others {
 		spelled := asked[collationKey(order, other)]
 		for _, id := range spelled {
@@ -240,6 +263,7 @@ func (s Sync[K, Row]) load(ctx context.Context, rows *changedRows[K], ids []K) (
 		if len(spelled) > 0 {
 			continue
 		}
+
 		rows.unrequested = fmt.Errorf("consumer: Sync.Load returned a row with the id %v, which was not requested: "+
 			"Load must return the requested ids unchanged", other)
 		if len(stringFields(&other)) == 0 {
@@ -303,24 +327,6 @@ func mayBeRecent(m *kafkasync.Message) bool {
 	return time.Since(m.Committed) < recentUpdate || mariaDBPos.MatchString(m.Pos)
 }
 
-// staleRowsPerLoad is how many of the ids from Sync.Stale are passed to one call of Load.
-const staleRowsPerLoad = 1000
-
-// syncChangedAndStaleRows loads the changed rows and writes them to the store. If one of the
-// messages ends a backfill, it also rechecks the stored rows that are older than the backfill.
-func (s Sync[K, Row]) syncChangedAndStaleRows(ctx context.Context, rows *changedRows[K]) error {
-	err := s.syncRows(ctx, rows)
-	if rows.sweep == nil || !isNilOrPerMessageFailure(err) {
-		return err
-	}
-	if s.Stale == nil {
-		warnOnce(ctx, s.Table, "stale rows cannot be removed after a backfill, because Sync.Stale is not set. "+
-			"Rows whose delete message was missed stay in the consumer's copy. Set Sync.Stale, or rebuild the copy from scratch")
-		return err
-	}
-	return errors.Join(err, s.reloadRowsOlderThanBackfill(ctx, *rows.sweep))
-}
-
 // warnIfPipelinesMix warns if a batch has messages of several pipelines. Sync cannot refuse them:
 // the messages of two shards look like those of one database whose pipeline was renamed.
 func (s Sync[K, Row]) warnIfPipelinesMix(ctx context.Context, batch []kafkasync.Message) {
@@ -342,55 +348,5 @@ func warnOnce(ctx context.Context, table, warning string, attrs ...any) {
 
 	if _, warned := r.warned.LoadOrStore([2]string{table, warning}, true); !warned {
 		r.log.With("table", table).WarnContext(ctx, warning, attrs...) //nolint:sloglint // callers pass constants
-	}
-}
-
-// reloadRowsOlderThanBackfill runs at the end of a backfill; m is the backfill's last message. It
-// reloads every stored row whose version is older than the backfill, and upserts or deletes the
-// row. It deletes only rows that the primary does not have, so it may safely run before the
-// backfill's messages in other partitions are handled.
-func (s Sync[K, Row]) reloadRowsOlderThanBackfill(ctx context.Context, m kafkasync.Message) error {
-	// syncRows needs a message for each row, so all reloaded rows share the backfill's last
-	// message. Deduplication may have merged that message into an insert or update. Reset the
-	// operation, because for an insert or update syncRows would wait and load each missing row a
-	// second time.
-	m.Op = kafkasync.Refreshed
-	// Write the reloaded rows with the version at which the backfill started. With a lower version,
-	// they would still count as stale. With a higher version, the store could reject a later change
-	// that is still waiting in another partition. That change would be lost if the row was reloaded
-	// from a lagging replica.
-	m.Seq = m.Sweep
-	before := map[K]bool{}
-	var failed error // Failed errors, which do not stop the other rows
-	for {
-		stale, err := s.Stale(ctx, 2*m.Sweep)
-		if err != nil {
-			return fmt.Errorf("consumer: listing stale rows after a backfill of %s: %w", m.Table, err)
-		}
-		fresh := slices.DeleteFunc(slices.Clone(stale), func(id K) bool { return before[id] })
-		if len(fresh) == 0 {
-			return failed
-		}
-		// Remember the ids, because the loop ends when s.Stale returns no new id. Normally the ids
-		// of the last iteration are enough. But a row whose write failed stays stale and can be
-		// returned again at any time, so keep all ids after a failure.
-		if failed == nil {
-			clear(before)
-		}
-		for _, id := range stale {
-			before[id] = true
-		}
-		for some := range slices.Chunk(fresh, staleRowsPerLoad) {
-			rows := newChangedRows[K]()
-			rows.stale = true
-			for _, id := range some {
-				rows.add(id, &m)
-			}
-			err := s.syncRows(ctx, rows)
-			failed = errors.Join(failed, err)
-			if !isNilOrPerMessageFailure(err) {
-				return failed
-			}
-		}
 	}
 }

@@ -36,29 +36,44 @@ func (s Sync[K, Row]) loadRows(ctx context.Context, rows *changedRows[K], ids []
 	if !s.Isolate {
 		return s.Load(ctx, ids)
 	}
+
 	r, _ := ctx.Value(runKey{}).(*run) // nil if Sync was not called by a Consumer
-	l := rowLoader[K, Row]{s, &cmp.Or(r, new(run)).witnesses, [2]string{rows.newest[ids[0]].Pipeline, s.Table}}
-	all, blind := make(map[K]Row, len(ids)), 0
-	var unproven error // of a row that failed while nothing showed that Load works
-	var proven bool
-	err := bisect.Run(ids, func(part []K) error {
+	l := rowLoader[K, Row]{
+		sync:      s,
+		witnesses: &cmp.Or(r, new(run)).witnesses,
+		origin:    [2]string{rows.newest[ids[0]].Pipeline, s.Table},
+	}
+
+	all := make(map[K]Row, len(ids))
+	load := func(part []K) error {
 		loaded, err := s.Load(ctx, slices.Clone(part))
 		if err == nil {
 			maps.Copy(all, loaded)
 			l.remember(loaded)
 		}
 		return err
-	}, func(err error) bool {
+	}
+
+	var proven bool // a witness has shown that Load works
+	var blind int   // failures without that proof
+	shouldSplit := func(err error) bool {
 		var outage error
-		if proven, outage = l.probe(ctx); !proven && !bisect.IsPanic(err) {
+		proven, outage = l.probe(ctx)
+		if !proven && !bisect.IsPanic(err) {
 			blind++
 		}
 		return outage == nil && blind <= maxBlindLoads
-	}, func(id K, err error) {
-		if rows.failed[id] = err; !proven && !bisect.IsPanic(err) {
+	}
+
+	var unproven error // of a row that failed while nothing showed that Load works
+	failRow := func(id K, err error) {
+		rows.failed[id] = err
+		if !proven && !bisect.IsPanic(err) {
 			unproven = err
 		}
-	})
+	}
+
+	err := bisect.Run(ids, load, shouldSplit, failRow)
 	if err == nil && unproven != nil {
 		if proven, outage := l.probe(ctx); !proven || outage != nil {
 			err = unproven
@@ -94,6 +109,7 @@ func (l rowLoader[K, Row]) probe(ctx context.Context) (proven bool, _ error) {
 			proven = err == nil && len(loaded) > 0
 			return err
 		})
+
 		if proven {
 			return true, nil
 		}
@@ -108,17 +124,22 @@ func (l rowLoader[K, Row]) probe(ctx context.Context) (proven bool, _ error) {
 }
 
 // writeRows calls Upsert or Delete. With Sync.Isolate, it narrows a panic down to its rows.
-func writeRows[T any](ctx context.Context, isolate bool, rows []T, write func(context.Context, []T) error, of func(T) kafkasync.Message) error {
+func writeRows[T any](
+	ctx context.Context, isolate bool, rows []T, write func(context.Context, []T) error, of func(T) kafkasync.Message,
+) error {
 	if !isolate {
 		return write(ctx, rows)
 	}
+
 	var failed []error
 	err := bisect.Run(rows, func(part []T) error {
 		err := write(ctx, slices.Clone(part))
 		if isNilOrPerMessageFailure(err) {
-			failed, err = append(failed, err), nil
+			failed = append(failed, err)
+			return nil
 		}
 		return err
 	}, bisect.IsPanic, func(row T, err error) { failed = append(failed, Failed(of(row), err)) })
+
 	return errors.Join(append(failed, err)...)
 }

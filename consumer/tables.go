@@ -37,5 +37,10 @@ func (t Tables) Handle(ctx context.Context, batch []kafkasync.Message) error {
 }
 
 func (t Tables) dispatcher() dispatcher {
-	return dispatcher{handlers: t, name: "Tables", noun: "table", keyOf: func(m *kafkasync.Message) string { return m.Table }}
+	return dispatcher{
+		handlers: t,
+		name:     "Tables",
+		noun:     "table",
+		keyOf:    func(m *kafkasync.Message) string { return m.Table },
+	}
 }

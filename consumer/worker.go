@@ -51,10 +51,12 @@ func (w *worker) retryUntilDone(ctx context.Context, p *partition, b *batch) boo
 	handler, release := w.handlerFor(p, b)
 	defer release()
 	b.handler = handler
+
 	for n := 1; ; n++ {
 		before := len(b.pending)
 		err := w.attemptBatch(ctx, p, b)
 		w.status.update(func(s *status) { s.totals.Handled += int64(before - len(b.pending)) })
+
 		if errors.Is(err, group.ErrStopped) {
 			return false
 		}
@@ -62,17 +64,22 @@ func (w *worker) retryUntilDone(ctx context.Context, p *partition, b *batch) boo
 			p.stopReading(err) // startWorkers restarts it
 			return false
 		}
+
 		if err != nil && w.deadLetterSender != nil {
 			err = w.sendDeadLetters(ctx, b, err)
 		}
+
 		if err == nil {
 			p.failing.Store(nil) // before the offset can be committed
 		}
-		if p.markDone(b.firstUnfinishedOffset()); err == nil {
+		p.markDone(b.firstUnfinishedOffset())
+		if err == nil {
 			return true
 		}
-		wait := group.Backoff(n, w.cfg.RetryMin, w.cfg.RetryMax)
+
 		p.recordFailure(n, err)
+		wait := group.Backoff(n, w.cfg.RetryMin, w.cfg.RetryMax)
+
 		level := slog.LevelDebug
 		// Warn only on attempts 1, 2, 4, 8 and so on, because an unavailable target fails every
 		// partition repeatedly.
@@ -81,6 +88,7 @@ func (w *worker) retryUntilDone(ctx context.Context, p *partition, b *batch) boo
 		}
 		w.log.Log(ctx, level, "handling messages failed", "topic", p.Topic, "partition", p.Number,
 			"offset", p.done.Load(), "attempt", n, "again_in", wait.String(), "err", err)
+
 		select {
 		case <-p.stop:
 			return false
@@ -96,6 +104,7 @@ func (w *worker) attemptBatch(ctx context.Context, p *partition, b *batch) error
 	if w.cfg.LoadOffset != nil {
 		return w.handleBatchWithCheckpoint(ctx, p, b)
 	}
+
 	var err error
 	if len(b.pending) > 0 {
 		if err = w.handleInOrder(ctx, p, b); err == nil {
@@ -105,6 +114,7 @@ func (w *worker) attemptBatch(ctx context.Context, p *partition, b *batch) error
 			err = b.keepOnlyFailedMessages(err)
 		}
 	}
+
 	for i := range b.undecodable {
 		err = errors.Join(err, b.undecodable[i].err)
 	}
@@ -116,12 +126,20 @@ func (w *worker) attemptBatch(ctx context.Context, p *partition, b *batch) error
 func (w *worker) handleInOrder(ctx context.Context, p *partition, b *batch) error {
 	behind := (&backlog{p: p, b: b, client: w.client}).Lag()
 	p.seeEnd(b.next + behind)
-	ahead := overtake.Batch{Partition: p.Number, Offset: p.done.Load(), Lag: behind + int64(len(b.pending)), Began: time.Now()}
+	ahead := overtake.Batch{
+		Partition: p.Number,
+		Offset:    p.done.Load(),
+		Lag:       behind + int64(len(b.pending)),
+		Began:     time.Now(),
+	}
+
 	stop := w.startOvertaking(ctx, p, ahead, nil)
 	release, err := w.gate.enter(ctx, p.stop, b.commits, ahead.Lag <= overtake.Few)
-	if stop(); err != nil {
+	stop()
+	if err != nil {
 		return err
 	}
+
 	b.commits = nil
 	defer w.startOvertaking(ctx, p, ahead, b.pending)()
 	defer release()
@@ -137,6 +155,7 @@ func (w *worker) callHandler(ctx context.Context, p *partition, startedAt *atomi
 	began := time.Now()
 	startedAt.Store(&began)
 	defer startedAt.Store(nil)
+
 	offset := p.done.Load()
 	if len(b.pending) > 0 {
 		offset = b.pending[0].Offset
@@ -149,8 +168,10 @@ func (w *worker) callHandler(ctx context.Context, p *partition, startedAt *atomi
 			"topic", p.Topic, "partition", p.Number, "offset", offset, "after", stuckAfter.String())
 	})
 	defer warning.Stop()
+
 	defer w.status.update(func(s *status) {
-		s.totals.Calls, s.totals.CallTime = s.totals.Calls+1, s.totals.CallTime+time.Since(began)
+		s.totals.Calls++
+		s.totals.CallTime += time.Since(began)
 	})
 	return b.handler.Handle(ctx, append([]kafkasync.Message{}, b.pending...)) // it may sort or modify its batch
 }

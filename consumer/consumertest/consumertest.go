@@ -39,6 +39,7 @@ func Run(t *testing.T, cfg consumer.Config, h consumer.Handler, script func(k *K
 		if cfg.Name == "" {
 			cfg.Name = "test"
 		}
+
 		k := newKafka(t, cfg)
 		k.startConsumerOnBroker(k.broker, h)
 		script(k)
@@ -52,8 +53,13 @@ func (k *Kafka) startConsumerOnBroker(b broker.Broker, h consumer.Handler) {
 	if err != nil {
 		k.t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithCancel(k.t.Context())
-	k.handler, k.consumer, k.cancel, k.done = h, c, cancel, make(chan struct{})
+	k.handler = h
+	k.consumer = c
+	k.cancel = cancel
+	k.done = make(chan struct{})
+
 	go func() {
 		defer close(k.done)
 		k.err = c.Run(ctx, &raceSafeHandler{h, &k.order})
@@ -163,7 +169,8 @@ func (k *Kafka) WantFailing(topic string, partition int32, want error) {
 	for _, p := range k.Status().Partitions {
 		if p.Topic == topic && p.Partition == partition {
 			if !errors.Is(p.Failing, want) || want == nil {
-				k.t.Errorf("partition %d of topic %s: the current batch's error is %v, but the test expects %v", partition, topic, p.Failing, want)
+				k.t.Errorf("partition %d of topic %s: the current batch's error is %v, but the test expects %v",
+					partition, topic, p.Failing, want)
 			}
 			return
 		}

@@ -62,6 +62,7 @@ func (k *Kafka) write(messages []kafkasync.Message) {
 	k.t.Helper()
 	k.broker.publishing.Lock()
 	defer k.broker.publishing.Unlock()
+
 	for i := range messages {
 		m := &messages[i]
 		if m.Seq == 0 {
@@ -77,6 +78,7 @@ func (k *Kafka) write(messages []kafkasync.Message) {
 		if m.Partition == 0 && m.Key != nil {
 			m.Partition = PartitionOf(m.Key)
 		}
+
 		headers, _ := m.AppendHeaders(nil, nil)
 		written, ok := k.broker.Append(m.Topic, int(m.Partition), grouptest.Record{Key: m.Key, Value: m.Value, Headers: headers})
 		if !ok {
@@ -168,6 +170,7 @@ type DeadLetter struct {
 func (k *Kafka) DeadLetters() []DeadLetter {
 	k.broker.mu.Lock()
 	defer k.broker.mu.Unlock()
+
 	var all []DeadLetter
 	for _, l := range k.broker.letters {
 		one := DeadLetter{Key: l.Key, Value: l.Value, Headers: map[string]string{}}

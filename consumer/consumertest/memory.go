@@ -67,13 +67,21 @@ func (m *inMemoryBroker) Tail(ctx context.Context, o tail.Options, each func(kaf
 			if _, started := next[p]; !started && len(records) > 0 {
 				next[p] = o.Start(p, Partitions, records[len(records)-1].Offset+1)
 			}
+
 			for i := range records {
 				r := &records[i]
 				if r.Offset < next[p] {
 					continue
 				}
 				next[p] = r.Offset + 1
-				message := kafkasync.Message{Topic: o.Topic, Partition: p, Offset: r.Offset, Key: slices.Clone(r.Key), Value: slices.Clone(r.Value)}
+				message := kafkasync.Message{
+					Topic:     o.Topic,
+					Partition: p,
+					Offset:    r.Offset,
+					Key:       slices.Clone(r.Key),
+					Value:     slices.Clone(r.Value),
+				}
+
 				var err error
 				for _, h := range r.Headers {
 					err = cmp.Or(err, message.SetHeader(h.Key, h.Value))
@@ -86,6 +94,7 @@ func (m *inMemoryBroker) Tail(ctx context.Context, o tail.Options, each func(kaf
 				}
 			}
 		}
+
 		select {
 		case <-appended:
 		case <-ctx.Done():
@@ -102,6 +111,7 @@ func (m *inMemoryBroker) injectCommitError(point string) error {
 	if !strings.HasPrefix(point, "Committing") {
 		return nil
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.commitErr

@@ -15,7 +15,8 @@ import (
 type collector struct {
 	status func() consumer.Status
 
-	up, deadLetters, messages, calls, done, lag, failing, attempts, stuck *prometheus.Desc
+	up, deadLetters, messages, calls    *prometheus.Desc // of the consumer
+	done, lag, failing, attempts, stuck *prometheus.Desc // of each partition
 }
 
 // Of returns a collector for c. Register it once:
@@ -29,14 +30,18 @@ func Of(name string, c *consumer.Consumer) prometheus.Collector {
 	describe := func(what, help string, labels ...string) *prometheus.Desc {
 		return prometheus.NewDesc("kafkasync_consumer_"+what, help, labels, prometheus.Labels{"consumer": name})
 	}
+
 	return &collector{
-		status:      c.Status,
-		up:          describe("up", "0 while the consumer is not in its group, or an error affects the whole consumer, such as Kafka being unreachable; otherwise 1."),
+		status: c.Status,
+		up: describe("up", "0 while the consumer is not in its group, or an error affects the whole consumer, "+
+			"such as Kafka being unreachable; otherwise 1."),
 		deadLetters: describe("dead_letters_total", "Messages that this process has sent to the dead-letter topic."),
 		messages:    describe("messages_total", "Messages that the handler has finished, without duplicates and early calls."),
 		calls:       describe("handler_seconds", "How long the calls of the handler took."),
-		lag:         describe("lag_messages", "Messages of a partition that are not done yet.", "topic", "partition"),
-		done:        describe("done_offset", "The offset up to which the consumer has handled all messages of a partition (exclusive).", "topic", "partition"),
+
+		lag: describe("lag_messages", "Messages of a partition that are not done yet.", "topic", "partition"),
+		done: describe("done_offset", "The offset up to which the consumer has handled all messages of a partition (exclusive).",
+			"topic", "partition"),
 		failing: describe("failing_seconds", "How long a partition has been blocked by a batch that keeps failing; 0 if no batch is failing.",
 			"topic", "partition"),
 		attempts: describe("failing_attempts", "How many times the batch that blocks a partition has failed.", "topic", "partition"),
@@ -59,13 +64,16 @@ func (c *collector) Collect(to chan<- prometheus.Metric) {
 	to <- prometheus.MustNewConstMetric(c.messages, prometheus.CounterValue, float64(s.Handled))
 	to <- prometheus.MustNewConstSummary(c.calls, uint64(s.Calls), s.CallTime.Seconds(), nil)
 	to <- prometheus.MustNewConstMetric(c.deadLetters, prometheus.CounterValue, float64(s.Buried))
+
 	for i := range s.Partitions {
 		p := &s.Partitions[i]
 		gauge := func(d *prometheus.Desc, value float64) {
 			to <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, value, p.Topic, strconv.Itoa(int(p.Partition)))
 		}
+
 		gauge(c.done, float64(p.Done))
 		gauge(c.lag, float64(p.Lag))
+
 		failing := 0.0
 		if p.Failing != nil {
 			failing = time.Since(p.Since).Seconds()
