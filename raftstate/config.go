@@ -94,30 +94,36 @@ type Config struct {
 func (c Config) validate() error {
 	var problems []error
 	report := func(format string, args ...any) { problems = append(problems, fmt.Errorf(format, args...)) }
+
 	if c.ID == "" {
 		report("the node id is required")
 	}
 	if c.Dir == "" {
 		report("the data directory is required")
 	}
+
 	if c.ElectionTimeout < 0 || c.ElectionTimeout > 0 && c.ElectionTimeout < 10*time.Millisecond {
 		report("the election timeout is %s, but must be at least 10ms", c.ElectionTimeout)
 	}
 	if strings.Contains(c.ID+c.Address, dataDirIDSeparator) {
 		report("node %q at %q: neither the id nor the address may contain %s", c.ID, c.Address, dataDirIDSeparator)
 	}
+
 	if len(c.Peers) > 0 && c.Address == "" {
 		report("the Raft address is required, so that the other nodes can reach this node")
 	}
 	if c.TLS != nil && (c.TLS.Cert == "" || c.TLS.Key == "" || c.TLS.CA == "") {
 		report("TLS between nodes requires a certificate, its key, and the CA that signs the certificates of all nodes")
 	}
+
 	return errors.Join(append(problems, c.validatePeers()...)...)
 }
 
 func (c Config) validatePeers() (problems []error) {
 	report := func(format string, args ...any) { problems = append(problems, fmt.Errorf(format, args...)) }
-	seen, own := map[string]bool{}, false
+	seen := map[string]bool{}
+	own := false
+
 	for _, p := range c.Peers {
 		if p.ID == "" || p.Address == "" {
 			report("node %q at %q: every node needs both an id and an address", p.ID, p.Address)
@@ -125,7 +131,9 @@ func (c Config) validatePeers() (problems []error) {
 		if seen[p.ID] || seen["@"+p.Address] {
 			report("node %q at %q: its id or address is listed twice", p.ID, p.Address)
 		}
-		seen[p.ID], seen["@"+p.Address] = true, true
+		seen[p.ID] = true
+		seen["@"+p.Address] = true
+
 		if p.ID == c.ID {
 			own = true
 			if p.Address != c.Address {
@@ -133,6 +141,7 @@ func (c Config) validatePeers() (problems []error) {
 			}
 		}
 	}
+
 	if len(c.Peers) > 0 && !own {
 		report("node %q is missing from the list of cluster nodes", c.ID)
 	}
@@ -142,15 +151,16 @@ func (c Config) validatePeers() (problems []error) {
 func (c Config) withDefaults() Config {
 	c.ElectionTimeout = cmp.Or(c.ElectionTimeout, DefaultElectionTimeout)
 	c.SnapshotThreshold = cmp.Or(c.SnapshotThreshold, defaultSnapshotThreshold)
+	c.DiskTimeout = cmp.Or(c.DiskTimeout, defaultDiskTimeout)
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	c.Listen = cmp.Or(c.Listen, c.Address)
+
 	if c.Dial == nil {
 		c.Dial = dialTCP
 	}
 	if c.Disk == nil {
 		c.Disk = func() error { return nil }
 	}
-	c.DiskTimeout = cmp.Or(c.DiskTimeout, defaultDiskTimeout)
 	if c.Observe == nil {
 		c.Observe = func(time.Duration) {}
 	}
@@ -162,16 +172,21 @@ func (c Config) withDefaults() Config {
 func (c Config) raftConfig(dataDirID string) *raft.Config {
 	rc := raft.DefaultConfig()
 	rc.LocalID = serverID(c.ID, dataDirID)
+
 	timeout := c.ElectionTimeout
 	// Use a longer timeout for a single node. Such a node elects itself at once anyway. With a
 	// short timeout, Raft would needlessly wake an idle process to check its leader lease.
 	if c.Address == "" {
 		timeout *= 10
 	}
-	rc.HeartbeatTimeout, rc.ElectionTimeout, rc.LeaderLeaseTimeout = timeout, timeout, timeout*4/5
+	rc.HeartbeatTimeout = timeout
+	rc.ElectionTimeout = timeout
+	rc.LeaderLeaseTimeout = timeout * 4 / 5
+
 	rc.SnapshotThreshold = c.SnapshotThreshold
 	rc.TrailingLogs = trailingPerSnapshot * c.SnapshotThreshold
 	rc.SnapshotInterval = snapshotInterval
+
 	// A removed node detects its removal in discovery.watchForLeaderLoss, and stops with a Fault
 	// that tells the operator what to do.
 	rc.ShutdownOnRemove = false
@@ -217,6 +232,7 @@ func (t *TLS) loadConfig() (*tls.Config, error) {
 	if err != nil {
 		return nil, fmt.Errorf("reading the node's certificate: %w", err)
 	}
+
 	pem, err := os.ReadFile(t.CA)
 	if err != nil {
 		return nil, fmt.Errorf("reading the certificate authority: %w", err)
@@ -225,7 +241,11 @@ func (t *TLS) loadConfig() (*tls.Config, error) {
 	if !pool.AppendCertsFromPEM(pem) {
 		return nil, fmt.Errorf("reading the certificate authority %s: %w", t.CA, errors.New("the file contains no certificate"))
 	}
+
 	return &tls.Config{
-		Certificates: []tls.Certificate{pair}, RootCAs: pool, ClientCAs: pool, MinVersion: tls.VersionTLS12,
+		Certificates: []tls.Certificate{pair},
+		RootCAs:      pool,
+		ClientCAs:    pool,
+		MinVersion:   tls.VersionTLS12,
 	}, nil
 }

@@ -40,8 +40,11 @@ func (n *Node) RegisterDelayRules(ctx context.Context, delayRules []DelayRule) e
 	slices.SortFunc(delayRules, func(a, b DelayRule) int {
 		return cmp.Or(strings.Compare(a.Topics, b.Topics), cmp.Compare(a.Delay, b.Delay))
 	})
+
 	c := state.SetDelayRules{Member: n.cfg.ID, DelayRules: slices.Compact(delayRules)}
-	_, err := n.runOnLeader(ctx, askSetDelayRules, state.Encode(c), func(*raft.Raft) ([]byte, error) { return nil, n.saveDelayRules(ctx, c) })
+	_, err := n.runOnLeader(ctx, askSetDelayRules, state.Encode(c), func(*raft.Raft) ([]byte, error) {
+		return nil, n.saveDelayRules(ctx, c)
+	})
 	if err != nil {
 		return fmt.Errorf("registering the delay settings of node %q with the cluster: %w", n.cfg.ID, err)
 	}
@@ -58,7 +61,8 @@ func (n *Node) saveForwardedDelayRules(ctx context.Context, data []byte) error {
 	if c, ok := c.(state.SetDelayRules); ok {
 		return n.saveDelayRules(ctx, c)
 	}
-	return fmt.Errorf("another node forwarded a Raft command of type %d, but only commands that register delay settings may be forwarded", data[0])
+	return fmt.Errorf("another node forwarded a Raft command of type %d, "+
+		"but only commands that register delay settings may be forwarded", data[0])
 }
 
 func (n *Node) saveDelayRules(ctx context.Context, c state.SetDelayRules) error {
@@ -68,9 +72,11 @@ func (n *Node) saveDelayRules(ctx context.Context, c state.SetDelayRules) error 
 	if err := n.Barrier(ctx); err != nil {
 		return err
 	}
+
 	if slices.Equal(n.machine.delayRulesOfMember(c.Member), c.DelayRules) {
 		return nil
 	}
+
 	_, err := n.propose(ctx, c)
 	return err
 }

@@ -43,7 +43,14 @@ type disk struct {
 }
 
 func newDisk(file *raftboltdb.BoltStore, c Config) *disk {
-	return &disk{BoltStore: file, dir: c.Dir, beforeWrite: c.Disk, timeout: c.DiskTimeout, failed: make(chan struct{}), released: make(chan struct{})}
+	return &disk{
+		BoltStore:   file,
+		dir:         c.Dir,
+		beforeWrite: c.Disk,
+		timeout:     c.DiskTimeout,
+		failed:      make(chan struct{}),
+		released:    make(chan struct{}),
+	}
 }
 
 // Close closes the file once the current write has finished. If a timed-out write is still pending,
@@ -92,6 +99,7 @@ func (d *disk) write(fn func() error) error {
 	if err := d.firstWriteError(); err != nil {
 		return err
 	}
+
 	err := d.writeWithTimeout(func() error {
 		if err := d.beforeWrite(); err != nil {
 			return err
@@ -101,6 +109,7 @@ func (d *disk) write(fn func() error) error {
 	if err == nil {
 		return nil
 	}
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.err == nil {
@@ -128,6 +137,7 @@ func (d *disk) writeWithTimeout(write func() error) error {
 	if expendable == nil {
 		return write()
 	}
+
 	written := make(chan error, 1)
 	d.pending.Add(1)
 	go func() {
@@ -135,6 +145,7 @@ func (d *disk) writeWithTimeout(write func() error) error {
 		d.pending.Add(-1)
 		written <- err
 	}()
+
 	for checks := 1; ; checks++ {
 		select {
 		case err := <-written:
@@ -144,6 +155,7 @@ func (d *disk) writeWithTimeout(write func() error) error {
 				continue
 			}
 		}
+
 		select {
 		case err := <-written: // finished while expendable was polling the other nodes
 			return err

@@ -66,16 +66,19 @@ func (f *clusterFormation) checkForConflictingPeers(found pollResult, now time.T
 			known = &found.replies[i]
 		}
 	}
+
 	if known == nil || leaderAddress(found) != "" || len(known.members) == 0 {
 		f.leaderless = time.Time{}
 		return nil
 	}
+
 	if f.leaderless.IsZero() {
 		f.leaderless = now
 	}
 	if now.Sub(f.leaderless) < timeout {
 		return nil
 	}
+
 	if !isMember(known.members, f.self.id) {
 		return foreignClusterFault(Peer{ID: f.self.id, Address: f.address}, known.id)
 	}
@@ -92,6 +95,7 @@ func (f *clusterFormation) describeWaitReason(found pollResult, err error) strin
 		}
 		missing = append(missing, where)
 	}
+
 	belong := slices.ContainsFunc(found.replies, func(r reply) bool { return !r.hasNoCluster() })
 	stray := slices.IndexFunc(found.replies, func(r reply) bool { return r.empty && r.cluster != "" })
 	switch {

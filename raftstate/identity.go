@@ -85,6 +85,7 @@ func (s *storage) storeOrCheckNodeID(id string) error {
 		if existing {
 			return s.damagedDataDirFault(errors.New("the directory contains state but no node id"))
 		}
+
 		if err := s.log.Set([]byte(keyNode), []byte(id)); err != nil {
 			return fmt.Errorf("writing the node id to the data directory: %w", err)
 		}
@@ -113,6 +114,7 @@ func (s *storage) loadIdentity() error {
 	if empty {
 		return s.assignNewDataDirID()
 	}
+
 	formed, err := s.wasClusterFormed()
 	if err != nil {
 		return err
@@ -122,12 +124,14 @@ func (s *storage) loadIdentity() error {
 			return fmt.Errorf("recording that the cluster was formed: %w", err)
 		}
 	}
+
 	if s.incarnation, err = s.getString(keyIncarnation); err != nil {
 		return fmt.Errorf("reading the data directory's unique id: %w", err)
 	}
 	if s.cluster, err = s.getString(keyCluster); err != nil {
 		return fmt.Errorf("reading the cluster id from the data directory: %w", err)
 	}
+
 	if s.cluster == "" { // a single node's directory from an older release has no cluster ID
 		return s.setClusterID(newUUID())
 	}
@@ -140,6 +144,7 @@ func (s *storage) assignNewDataDirID() error {
 			return fmt.Errorf("resetting the Raft term: %w", err)
 		}
 	}
+
 	s.incarnation = newDataDirID()
 	if err := s.log.Set([]byte(keyIncarnation), []byte(s.incarnation)); err != nil {
 		return fmt.Errorf("writing the data directory's unique id: %w", err)
@@ -168,6 +173,7 @@ func (s *storage) setClusterID(cluster string) error {
 	default:
 		return fmt.Errorf("joining cluster %s: the data directory belongs to cluster %s", cluster, s.cluster)
 	}
+
 	if err := s.log.Set([]byte(keyCluster), []byte(cluster)); err != nil {
 		return fmt.Errorf("writing the cluster id to the data directory: %w", err)
 	}

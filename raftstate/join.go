@@ -60,7 +60,11 @@ func newDiscovery(n *Node, s *storage) *discovery {
 // only if all other nodes are still empty. Otherwise some of their entries may have been
 // acknowledged: see requireMajorityHasData.
 func (s *discovery) joinOrBootstrap(ctx context.Context) (raft.Configuration, error) {
-	self := raft.Server{ID: serverID(s.node.cfg.ID, s.storage.incarnation), Address: serverAddress(s.address, s.storage.incarnation)}
+	self := raft.Server{
+		ID:      serverID(s.node.cfg.ID, s.storage.incarnation),
+		Address: serverAddress(s.address, s.storage.incarnation),
+	}
+
 	if len(s.node.cfg.Peers) == 0 {
 		return raft.Configuration{Servers: []raft.Server{self}}, nil
 	}
@@ -69,22 +73,32 @@ func (s *discovery) joinOrBootstrap(ctx context.Context) (raft.Configuration, er
 			return raft.Configuration{}, err
 		}
 	}
-	f := clusterFormation{first: s.node.cfg.Peers[0].ID == s.node.cfg.ID, address: s.address, self: nodeInfo{id: s.node.cfg.ID, incarnation: s.storage.incarnation, empty: true, configuredPeers: s.node.cfg.Peers}}
+
+	f := clusterFormation{
+		first:   s.node.cfg.Peers[0].ID == s.node.cfg.ID,
+		address: s.address,
+		self:    nodeInfo{id: s.node.cfg.ID, incarnation: s.storage.incarnation, empty: true, configuredPeers: s.node.cfg.Peers},
+	}
 	for {
 		found := s.node.caller.pollNodes(ctx, s.otherNodes(nil))
+
 		if f.mayBootstrap(found) {
 			servers := []raft.Server{self}
 			for _, r := range found.replies {
 				servers = append(servers, raft.Server{
-					Suffrage: raft.Nonvoter, ID: r.memberID(), Address: serverAddress(r.asked.Address, r.incarnation),
+					Suffrage: raft.Nonvoter,
+					ID:       r.memberID(),
+					Address:  serverAddress(r.asked.Address, r.incarnation),
 				})
 			}
 			return raft.Configuration{Servers: servers}, nil
 		}
+
 		err := f.checkForConflictingPeers(found, time.Now(), leaderlessTimeouts*s.node.cfg.ElectionTimeout)
 		if err != nil {
 			return raft.Configuration{}, err
 		}
+
 		if leader := leaderAddress(found); leader != "" {
 			err = s.askToJoin(ctx, leader)
 			if err == nil {
@@ -94,6 +108,7 @@ func (s *discovery) joinOrBootstrap(ctx context.Context) (raft.Configuration, er
 				return raft.Configuration{}, err
 			}
 		}
+
 		s.node.setNotParticipatingReason(errors.New(f.describeWaitReason(found, err)))
 		select {
 		case <-ctx.Done():
@@ -134,6 +149,7 @@ func (s *discovery) askToJoin(ctx context.Context, leader string) error {
 	if err != nil {
 		return fmt.Errorf("joining the cluster: %w", err)
 	}
+
 	r := &codec.Reader{Rest: data}
 	cluster := r.Text()
 	if err := r.CheckFullyDecoded(); err != nil {
@@ -151,12 +167,14 @@ func (s *discovery) askToJoin(ctx context.Context, leader string) error {
 //   - The leader is sending to a clone of this node.
 func (s *discovery) watchForLeaderLoss(ctx context.Context, r *raft.Raft) error {
 	every := s.node.cfg.ElectionTimeout
-	silent, inspected := time.Now(), false
+	silent := time.Now()
+	inspected := false
 	for wait.For(ctx, every) {
 		if _, leader := r.LeaderWithID(); leader != "" {
 			silent = time.Now()
 			s.node.setNotParticipatingReason(nil)
 			clear(s.seen)
+
 			// Refresh the members' addresses once, even though there is a leader. The next election
 			// needs the current addresses, and those in the Raft configuration may be stale.
 			if !inspected {
@@ -165,6 +183,7 @@ func (s *discovery) watchForLeaderLoss(ctx context.Context, r *raft.Raft) error 
 			}
 			continue
 		}
+
 		if time.Since(silent) < leaderlessTimeouts*every {
 			continue
 		}
@@ -183,6 +202,7 @@ func (s *discovery) findLeaderAndRejoin(ctx context.Context, r *raft.Raft) error
 	if err := s.checkNoDuplicateOfThisNode(ctx, members, found); err != nil {
 		return err
 	}
+
 	if leader := leaderAddress(found); leader != "" {
 		// A leader exists, but this node gets no heartbeats from it. So this node is not a member,
 		// its address has changed, or the leader cannot connect to it, for example because of a
@@ -196,6 +216,7 @@ func (s *discovery) findLeaderAndRejoin(ctx context.Context, r *raft.Raft) error
 		}
 		return nil
 	}
+
 	for _, r := range found.replies {
 		s.seen[r.asked] = r.nodeInfo
 	}
@@ -204,6 +225,7 @@ func (s *discovery) findLeaderAndRejoin(ctx context.Context, r *raft.Raft) error
 		s.node.setNotParticipatingReason(err)
 		return nil
 	}
+
 	s.node.setNotParticipatingReason(noLeaderError(found))
 	return nil
 }
@@ -214,21 +236,27 @@ func (s *discovery) findLeaderAndRejoin(ctx context.Context, r *raft.Raft) error
 // The check contacts every address known for this node, and asks for the process ID. It misses a
 // duplicate that runs an older release, which does not support that request.
 func (s *discovery) checkNoDuplicateOfThisNode(ctx context.Context, members []raft.Server, found pollResult) error {
-	self, addresses := serverID(s.node.cfg.ID, s.storage.incarnation), map[string]bool{}
+	self := serverID(s.node.cfg.ID, s.storage.incarnation)
+	addresses := map[string]bool{}
 	for _, r := range found.replies {
 		members = slices.Concat(members, r.members)
 	}
 	for _, m := range members {
-		if address, _ := splitAddress(m.Address); m.ID == self {
+		address, _ := splitAddress(m.Address)
+		if m.ID == self {
 			addresses[address] = true
 		}
 	}
+
 	for address := range addresses {
 		asking, cancel := context.WithTimeout(ctx, pollTimeout)
 		data, err := s.node.caller.call(asking, address, askProcessID, nil)
 		cancel()
+
 		answer := &codec.Reader{Rest: data}
-		if member, process := answer.Text(), answer.Text(); err == nil && answer.CheckFullyDecoded() == nil && member == string(self) && process != s.node.processID {
+		member := answer.Text()
+		process := answer.Text()
+		if err == nil && answer.CheckFullyDecoded() == nil && member == string(self) && process != s.node.processID {
 			return clonedDataDirFault(s.node.cfg.ID, address)
 		}
 	}
@@ -254,6 +282,7 @@ func (s *discovery) otherNodes(members []raft.Server) []Peer {
 			others = append(others, p)
 		}
 	}
+
 	for _, m := range members {
 		add(peerOf(m))
 	}

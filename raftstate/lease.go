@@ -103,13 +103,20 @@ func (l *Lease) Commit(ctx context.Context, p source.Position) error {
 	if p == "" {
 		return errors.New("an empty WAL or binlog position cannot be committed")
 	}
+
 	l.mu.Lock()
 	if p == l.position && l.lastStartedCommit == l.lastStoredCommit {
 		l.mu.Unlock()
 		return nil
 	}
 	l.lastStartedCommit++
-	c := state.Commit{Pipeline: l.pipeline, Epoch: l.epoch, N: l.lastStartedCommit, Position: p, Intact: joinStateAndOldPosition(l.sourceState, l.history.recordPosition(p, time.Now()))}
+	c := state.Commit{
+		Pipeline: l.pipeline,
+		Epoch:    l.epoch,
+		N:        l.lastStartedCommit,
+		Position: p,
+		Intact:   joinStateAndOldPosition(l.sourceState, l.history.recordPosition(p, time.Now())),
+	}
 	l.mu.Unlock()
 
 	start := time.Now()
@@ -120,7 +127,8 @@ func (l *Lease) Commit(ctx context.Context, p source.Position) error {
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.position, l.lastStoredCommit = p, c.N
+	l.position = p
+	l.lastStoredCommit = c.N
 	return nil
 }
 
@@ -154,10 +162,12 @@ func (l *Lease) ReserveSequenceNumbersUpTo(ctx context.Context, limit int64) err
 	if limit <= l.SequenceNumberLimit() {
 		return nil
 	}
+
 	r, err := l.node.propose(ctx, state.ReserveSequenceNumbers{Pipeline: l.pipeline, Epoch: l.epoch, Ceiling: limit})
 	if err != nil {
 		return fmt.Errorf("reserving sequence numbers for pipeline %q up to %d: %w", l.pipeline, limit, err)
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.sequenceLimit = max(l.sequenceLimit, r.Ceiling)
@@ -178,10 +188,12 @@ func (l *Lease) CapturedTables() []source.Coverage {
 // missed changes). It waits for a quorum.
 func (l *Lease) SaveCapturedTables(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
 	covered = slices.Clone(covered) // it becomes part of the state
-	r, err := l.node.propose(ctx, state.SetCapturedTables{Pipeline: l.pipeline, Epoch: l.epoch, Covered: covered, Gaps: slices.Clone(gaps)})
+	r, err := l.node.propose(ctx,
+		state.SetCapturedTables{Pipeline: l.pipeline, Epoch: l.epoch, Covered: covered, Gaps: slices.Clone(gaps)})
 	if err != nil {
 		return fmt.Errorf("storing the captured tables of pipeline %q: %w", l.pipeline, err)
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.capturedTables = r.Covered
@@ -236,6 +248,7 @@ func (l *Lease) VerifyLease(ctx context.Context) error {
 	if err := l.node.Barrier(ctx); err != nil {
 		return fmt.Errorf("verifying the lease of pipeline %q: %w", l.pipeline, err)
 	}
+
 	if current := l.node.machine.epoch(l.pipeline); current != l.epoch {
 		return fmt.Errorf("the lease has epoch %d, but pipeline %q is at epoch %d: %w", l.epoch, l.pipeline, current, ErrFenced)
 	}
@@ -321,6 +334,7 @@ func (l *Lease) DeletePipelineState(ctx context.Context) error {
 			commands = append(commands, note)
 		}
 	}
+
 	for _, c := range commands {
 		if _, err := l.node.propose(ctx, c); err != nil {
 			return fmt.Errorf("dropping pipeline %q: %w", l.pipeline, err)
@@ -340,6 +354,7 @@ func (n *Node) SaveBackfill(ctx context.Context, pipeline string, f Backfill, re
 	if err != nil {
 		return Backfill{}, fmt.Errorf("storing a backfill of pipeline %q: %w", pipeline, err)
 	}
+
 	f.Revision++
 	if f.ID == 0 && f.Data != "" {
 		f = r.CreatedBackfill()
@@ -364,7 +379,9 @@ type positionHistory struct {
 // ago, or the oldest one known if the history is shorter.
 func (t *positionHistory) recordPosition(p source.Position, now time.Time) (minutesAgo source.Position) {
 	if t.next == "" || now.Sub(t.since) >= historyInterval {
-		t.earlier, t.next, t.since = t.next, p, now
+		t.earlier = t.next
+		t.next = p
+		t.since = now
 	}
 	if t.earlier == "" {
 		t.earlier = p

@@ -28,14 +28,22 @@ func (b *logAdapter) Warn(msg string, args ...any)  { b.Debug(msg, args...) }
 func (b *logAdapter) Debug(msg string, args ...any) { b.log.Debug(msg, formatHclogArgs(args)...) } //nolint:sloglint // the message is the library's
 
 func (b *logAdapter) Error(msg string, args ...any) {
-	if slices.Contains([]string{
-		"failed to make requestVote RPC", "failed to appendEntries to", "failed to heartbeat to", "failed to pipeline appendEntries",
-		"failed to start pipeline replication to", "failed to send snapshot to", "failed to decode incoming command", "failed to flush response",
+	noise := []string{
+		"failed to make requestVote RPC",
+		"failed to appendEntries to",
+		"failed to heartbeat to",
+		"failed to pipeline appendEntries",
+		"failed to start pipeline replication to",
+		"failed to send snapshot to",
+		"failed to decode incoming command",
+		"failed to flush response",
 		"peer has newer term, stopping replication",
-	}, msg) {
+	}
+	if slices.Contains(noise, msg) {
 		b.Debug(msg, args...)
 		return
 	}
+
 	b.log.Warn(msg, formatHclogArgs(args)...) //nolint:sloglint // the message is the library's
 }
 

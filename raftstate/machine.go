@@ -49,14 +49,17 @@ func newStateMachine() *stateMachine {
 func (m *stateMachine) Apply(entry *raft.Log) any {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if m.err != nil {
 		return outcome{err: m.err}
 	}
+
 	c, err := state.Decode(entry.Data)
 	if err != nil {
 		m.haltOnDecodeError(fmt.Sprintf("entry %d of the Raft log", entry.Index), err)
 		return outcome{err: m.err}
 	}
+
 	revision := m.state.DelayRevision()
 	r, err := m.state.Apply(c)
 	// Notify watchers if the list of delayed topics has changed. The revision increases when
@@ -64,6 +67,7 @@ func (m *stateMachine) Apply(entry *raft.Log) any {
 	if _, registers := c.(state.SetDelayRules); !registers && m.state.DelayRevision() != revision {
 		m.delayedTopicsChanged.Broadcast()
 	}
+
 	out := outcome{record: r, err: err}
 	if m.observe != nil {
 		m.observe(entry, out)
@@ -106,6 +110,7 @@ func (m *stateMachine) Restore(from io.ReadCloser) error {
 		return fmt.Errorf("reading snapshot: %w", err)
 	}
 	s, err := state.DecodeSnapshot(data)
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.err == nil && errors.Is(err, state.ErrNewer) {
@@ -114,6 +119,7 @@ func (m *stateMachine) Restore(from io.ReadCloser) error {
 	if err := cmp.Or(m.err, err); err != nil {
 		return fmt.Errorf("restoring snapshot: %w", err)
 	}
+
 	m.state = s
 	m.delayedTopicsChanged.Broadcast() // a spurious wakeup is harmless
 	return nil
@@ -166,7 +172,10 @@ func (m *stateMachine) status() Status {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	return Status{
-		ClusterID: m.state.ClusterID(), Backfilled: m.state.HasAppliedBackfillCommand(), Pairs: slices.Clone(m.state.DelayedTopics()), Pipelines: m.lister.Pipelines(&m.state),
+		ClusterID:  m.state.ClusterID(),
+		Backfilled: m.state.HasAppliedBackfillCommand(),
+		Pairs:      slices.Clone(m.state.DelayedTopics()),
+		Pipelines:  m.lister.Pipelines(&m.state),
 	}
 }
 
@@ -181,6 +190,7 @@ func (s snapshot) Persist(sink raft.SnapshotSink) error {
 		}
 		return fmt.Errorf("writing snapshot: %w", err)
 	}
+
 	if err := sink.Close(); err != nil {
 		return fmt.Errorf("closing snapshot: %w", err)
 	}
@@ -202,9 +212,11 @@ func (n *Node) propose(ctx context.Context, c state.Command) (state.PipelineStat
 	if err != nil {
 		return state.PipelineState{}, err
 	}
+
 	out, ok := applied.Response().(outcome)
 	if !ok {
-		return state.PipelineState{}, fmt.Errorf("applying command %d: Raft returned a response of the unexpected type %T", data[0], applied.Response())
+		return state.PipelineState{}, fmt.Errorf("applying command %d: Raft returned a response of the unexpected type %T",
+			data[0], applied.Response())
 	}
 	return out.record, out.err
 }
@@ -253,11 +265,13 @@ func (n *Node) awaitRaftOperation(ctx context.Context, start func(*raft.Raft) ra
 	if err != nil {
 		return err
 	}
+
 	answered := make(chan error, 1)
 	go func() {
 		defer n.inflight.Done()
 		answered <- start(r).Error()
 	}()
+
 	select {
 	case <-ctx.Done():
 		return fmt.Errorf("waiting for a quorum to commit a Raft log entry (the entry may still be committed later): %w", context.Cause(ctx))

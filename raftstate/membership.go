@@ -39,6 +39,7 @@ func (m *membership) add(ctx context.Context, r *raft.Raft, p Peer) error {
 	if err := checkPeer(p); err != nil {
 		return err
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, member := range m.node.addressOverrides.membersWithCurrentAddresses(r) {
@@ -49,6 +50,7 @@ func (m *membership) add(ctx context.Context, r *raft.Raft, p Peer) error {
 			return fmt.Errorf("node %q at %s is already a member", known.ID, known.Address)
 		}
 	}
+
 	return m.node.awaitRaftOperation(ctx, func(r *raft.Raft) raft.Future {
 		return r.AddNonvoter(serverID(p.ID, pendingDataDirID), serverAddress(p.Address, pendingDataDirID), 0, 0)
 	})
@@ -69,6 +71,7 @@ func checkPeer(p Peer) error {
 func (m *membership) remove(ctx context.Context, r *raft.Raft, id string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	members := m.node.addressOverrides.membersWithCurrentAddresses(r)
 	if !isMember(members, id) {
 		return ErrNotMember
@@ -76,11 +79,13 @@ func (m *membership) remove(ctx context.Context, r *raft.Raft, id string) error 
 	if err := m.checkRemainingQuorum(ctx, members, id); err != nil {
 		return err
 	}
+
 	// Delete the node's delay rules before removing the node itself. In the opposite order, a
 	// retry after an interruption would fail with ErrNotMember, and the rules would stay forever.
 	if _, err := m.node.propose(ctx, state.SetDelayRules{Member: id}); err != nil {
 		return err
 	}
+
 	for _, member := range members {
 		if nodeIDOf(member.ID) != id {
 			continue
@@ -102,6 +107,7 @@ func (m *membership) checkRemainingQuorum(ctx context.Context, members []raft.Se
 			others = append(others, p)
 		}
 	}
+
 	found := m.node.caller.pollNodesWithTimeout(ctx, StallTimeout, others)
 	if reached, voters := len(found.replies)+1, len(others)+1; reached <= voters/2 {
 		// If it is this node that was cut off, the next leader has to decide.
@@ -124,12 +130,14 @@ func (m *membership) admitNode(ctx context.Context, r *raft.Raft, id, incarnatio
 	if err := checkPeer(Peer{ID: id, Address: address}); err != nil {
 		return err
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	members := m.node.addressOverrides.membersWithCurrentAddresses(r)
 	if !isMember(members, id) {
 		return m.joinRefusedFault(ctx, id, address)
 	}
+
 	// Check that the joining node is reachable at the address that it gives, and that no other
 	// process runs under its node ID. A second process with the same ID would replace the first
 	// process, which has the node's data.
@@ -142,6 +150,7 @@ func (m *membership) admitNode(ctx context.Context, r *raft.Raft, id, incarnatio
 		return fmt.Errorf("node %q cannot be reached at %s: a process with the same node id but a different "+
 			"data directory responds at that address", id, address)
 	}
+
 	joining := raft.Server{ID: serverID(id, incarnation), Address: serverAddress(address, incarnation)}
 	for _, member := range members {
 		at, old := splitAddress(member.Address)
@@ -156,6 +165,7 @@ func (m *membership) admitNode(ctx context.Context, r *raft.Raft, id, incarnatio
 			}
 		}
 	}
+
 	if !slices.ContainsFunc(members, func(member raft.Server) bool { return member.ID == joining.ID && member.Address == joining.Address }) {
 		err := m.node.awaitRaftOperation(ctx, func(r *raft.Raft) raft.Future {
 			// For an existing voter, AddNonvoter only changes the address.
@@ -166,6 +176,7 @@ func (m *membership) admitNode(ctx context.Context, r *raft.Raft, id, incarnatio
 		}
 		m.node.addressOverrides.forget(joining.Address)
 	}
+
 	return m.removeStaleMembersOfNode(ctx, id, joining.ID)
 }
 
@@ -176,6 +187,7 @@ func (m *membership) removeStaleMembersOfNode(ctx context.Context, id string, ke
 	if err != nil {
 		return err
 	}
+
 	for _, member := range r.GetConfiguration().Configuration().Servers {
 		if nodeIDOf(member.ID) != id || member.ID == keep {
 			continue
@@ -219,10 +231,12 @@ func (m *membership) maintainWhileLeader(ctx context.Context, r *raft.Raft, self
 func (m *membership) promoteAndPruneMembers(ctx context.Context, r *raft.Raft, self raft.Server) error {
 	// Poll before locking, so that an unresponsive node does not block other changes.
 	ready := m.caughtUpNonvoters(ctx, r)
+
 	ctx, cancel := context.WithTimeout(ctx, 4*m.node.cfg.ElectionTimeout)
 	defer cancel()
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	members := r.GetConfiguration().Configuration().Servers
 	for _, member := range members {
 		last, _ := newestMemberOfNode(members, nodeIDOf(member.ID))
@@ -235,6 +249,7 @@ func (m *membership) promoteAndPruneMembers(ctx context.Context, r *raft.Raft, s
 		case last.ID != member.ID || member.Suffrage == raft.Voter || !ready[member.ID]:
 			continue
 		}
+
 		if err := m.node.awaitRaftOperation(ctx, func(r *raft.Raft) raft.Future { return r.AddVoter(member.ID, address, 0, 0) }); err != nil {
 			return err
 		}
@@ -253,6 +268,7 @@ func (m *membership) caughtUpNonvoters(ctx context.Context, r *raft.Raft) map[ra
 			learners = append(learners, peerOf(member))
 		}
 	}
+
 	ready := map[raft.ServerID]bool{}
 	for _, w := range m.node.caller.pollNodes(ctx, learners).replies {
 		ready[w.memberID()] = w.lastIndex >= committed
@@ -306,6 +322,7 @@ func (n *Node) askNextLeaderToRemoveThisNode(ctx context.Context, id string) err
 		if err == nil || !errors.Is(err, ErrNoLeader) && !errors.Is(err, ErrLeadershipLost) {
 			return err
 		}
+
 		if !wait.For(ctx, redialAfter) { // the new leader will be known soon
 			return errors.Join(err, context.Cause(ctx))
 		}

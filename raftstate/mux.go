@@ -54,17 +54,26 @@ func (n *Node) openMux(ctx context.Context, s *storage) (*mux, error) {
 	if err != nil {
 		return nil, fmt.Errorf("listening on %s: %w", n.cfg.Listen, err)
 	}
+
 	address := n.cfg.Address
 	if _, port, err := net.SplitHostPort(address); err == nil && port == "0" {
 		address = l.Addr().String()
 	}
+
 	w := &mux{
-		listener: l, self: serverAddress(address, s.incarnation), cfg: n.cfg,
-		accepted: make(chan net.Conn), done: make(chan struct{}), cutOff: make(chan struct{}), conns: map[net.Conn]bool{},
+		listener: l,
+		self:     serverAddress(address, s.incarnation),
+		cfg:      n.cfg,
+		accepted: make(chan net.Conn),
+		done:     make(chan struct{}),
+		cutOff:   make(chan struct{}),
+		conns:    map[net.Conn]bool{},
 	}
+
 	w.dial = func(address string, timeout time.Duration) (net.Conn, error) {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
+
 		cfg := n.cfg
 		if own, _ := splitAddress(w.self); address == own {
 			// A sole voter dials itself to start an election. Use the listener's address: behind a
@@ -73,6 +82,7 @@ func (n *Node) openMux(ctx context.Context, s *storage) (*mux, error) {
 		}
 		return dialNode(ctx, cfg, address)
 	}
+
 	w.identify = func(address string) (nodeInfo, error) { return n.caller.fetchNodeInfo(ctx, address) }
 	w.checkHandshake = n.checkRaftHandshake
 	w.serveRequest = func(c net.Conn) { n.servePeerConn(ctx, c) }
@@ -113,6 +123,7 @@ func (w *mux) acceptLoop() {
 				continue
 			}
 		}
+
 		if !w.trackConn(conn, false) {
 			continue
 		}
@@ -137,6 +148,7 @@ func (w *mux) handleConn(raw net.Conn) error {
 			return err
 		}
 	}
+
 	if err := conn.SetDeadline(time.Now().Add(handshakeTimeout)); err != nil {
 		return fmt.Errorf("setting the handshake timeout: %w", err)
 	}
@@ -144,11 +156,13 @@ func (w *mux) handleConn(raw net.Conn) error {
 	if err != nil {
 		return err
 	}
+
 	if connType == forPeer {
 		w.serveRequest(conn)
 		w.closeConn(raw)
 		return nil
 	}
+
 	data, err := readFrame(conn, maxHandshakeFrame)
 	if err != nil {
 		return err
@@ -160,6 +174,7 @@ func (w *mux) handleConn(raw net.Conn) error {
 	if err := w.checkHandshake(h); err != nil {
 		return err
 	}
+
 	if err := conn.SetDeadline(time.Time{}); err != nil {
 		return fmt.Errorf("accepting a connection: %w", err)
 	}
@@ -227,11 +242,13 @@ func (w *mux) closeRaftConns() {
 	if w == nil {
 		return
 	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.isCutOff {
 		return
 	}
+
 	w.isCutOff = true
 	close(w.cutOff)
 	for conn, raft := range w.conns {
@@ -247,6 +264,7 @@ func (w *mux) close() error {
 		return nil
 	}
 	w.closeRaftConns()
+
 	w.mu.Lock()
 	w.closed = true
 	close(w.done)
@@ -254,6 +272,7 @@ func (w *mux) close() error {
 		_ = conn.Close()
 	}
 	w.mu.Unlock()
+
 	err := w.listener.Close()
 	w.group.Wait()
 	if err != nil {

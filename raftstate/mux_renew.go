@@ -29,14 +29,18 @@ type renewingConn struct {
 func (c *renewingConn) SetDeadline(deadline time.Time) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.next != nil {
 		_ = c.Conn.Close() // its last RPC was answered
-		c.Conn, c.next = c.next, nil
+		c.Conn = c.next
+		c.next = nil
 	}
+
 	if time.Since(c.dialed) >= redial.MaxAge {
 		c.dialed = time.Now()
 		go c.openNext()
 	}
+
 	return c.Conn.SetDeadline(deadline)
 }
 
@@ -45,6 +49,7 @@ func (c *renewingConn) openNext() {
 	if err != nil {
 		return // the status reports a node that new connections do not reach
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed || c.next != nil {
@@ -57,7 +62,8 @@ func (c *renewingConn) openNext() {
 func (c *renewingConn) Close() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.closed = true; c.next != nil {
+	c.closed = true
+	if c.next != nil {
 		_ = c.next.Close() // it has carried no RPC
 	}
 	return c.Conn.Close()

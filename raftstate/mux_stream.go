@@ -41,7 +41,8 @@ func (s *stream) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, e
 	if err != nil {
 		return nil, err
 	}
-	return &renewingConn{Conn: conn, dialed: time.Now(), reopen: func() (net.Conn, error) {
+
+	reopen := func() (net.Conn, error) {
 		// The handshake has no response, so ask first: a wrong DNS record or a rejected certificate
 		// must not end a working connection. A node that replaces the member asks to join.
 		address, incarnation := splitAddress(s.addressOverrides.currentAddress(to))
@@ -49,7 +50,8 @@ func (s *stream) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, e
 			return nil, cmp.Or(err, redial.ErrOtherServer)
 		}
 		return s.dial(to, timeout)
-	}}, nil
+	}
+	return &renewingConn{Conn: conn, dialed: time.Now(), reopen: reopen}, nil
 }
 
 // dial connects to a member. The handshake names the member's data directory ID, so a different
@@ -60,6 +62,7 @@ func (s *stream) dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, e
 	if _, incarnation := splitAddress(to); incarnation == pendingDataDirID {
 		return nil, errors.New("the node was added to the cluster but has not joined yet")
 	}
+
 	deadline := time.Now().Add(timeout)
 	for {
 		address, incarnation := splitAddress(s.addressOverrides.currentAddress(to))
@@ -67,6 +70,7 @@ func (s *stream) dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, e
 		if err == nil {
 			return s.sendRaftHandshake(conn, incarnation, deadline)
 		}
+
 		if time.Until(deadline) < redialAfter {
 			return nil, err
 		}
@@ -81,6 +85,7 @@ func (s *stream) dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, e
 func (s *stream) sendRaftHandshake(conn net.Conn, incarnation string, deadline time.Time) (net.Conn, error) {
 	cluster, member := s.from()
 	h := raftHandshake{cluster: cluster, incarnation: incarnation, from: string(member)}
+
 	err := conn.SetDeadline(deadline)
 	if err == nil {
 		_, err = conn.Write(appendFrame([]byte{forRaft, wireVersion}, h.encode()))
@@ -91,6 +96,7 @@ func (s *stream) sendRaftHandshake(conn net.Conn, incarnation string, deadline t
 	if err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
+
 	if !s.mux.trackConn(conn, true) {
 		return nil, net.ErrClosed
 	}
@@ -157,10 +163,12 @@ func readFrame(from io.Reader, limit uint32) ([]byte, error) {
 	if _, err := io.ReadFull(from, length[:]); err != nil {
 		return nil, fmt.Errorf("reading a frame: %w", err)
 	}
+
 	n := binary.BigEndian.Uint32(length[:])
 	if n > limit {
 		return nil, fmt.Errorf("reading a frame of %d bytes: at most %d are allowed", n, limit)
 	}
+
 	payload := make([]byte, n)
 	if _, err := io.ReadFull(from, payload); err != nil {
 		return nil, fmt.Errorf("reading a frame: %w", err)
@@ -201,8 +209,10 @@ func (n *Node) newTransport(s *storage, w *mux) closableTransport {
 		t.Connect(address, t)
 		return t
 	}
+
 	from := func() (string, raft.ServerID) { return s.clusterID(), serverID(n.cfg.ID, s.incarnation) }
-	return newNetworkTransport(&stream{mux: w, addressOverrides: &n.addressOverrides, from: from, closed: make(chan struct{})}, newLogAdapter(n.cfg.Logger))
+	conns := &stream{mux: w, addressOverrides: &n.addressOverrides, from: from, closed: make(chan struct{})}
+	return newNetworkTransport(conns, newLogAdapter(n.cfg.Logger))
 }
 
 // newNetworkTransport returns a transport with pipelining disabled. With the default of two RPCs in

@@ -125,9 +125,12 @@ func (n *Node) trackLeadership(ctx context.Context, leads <-chan bool) error {
 func (n *Node) beginTerm(ctx context.Context) {
 	t := &leadershipTerm{ended: make(chan struct{})}
 	n.replaceLeadershipTerm(t, ErrLeadershipLost)
+
 	n.mu.Lock()
-	r, w := n.raft, n.mux
+	r := n.raft
+	w := n.mux
 	n.mu.Unlock()
+
 	if w != nil {
 		n.cfg.Logger.InfoContext(ctx, "this node is now the leader")
 		self := raft.Server{ID: n.memberID(), Address: n.raftAddress()}

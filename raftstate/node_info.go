@@ -41,9 +41,16 @@ func (info nodeInfo) encode() []byte {
 func decodeNodeInfo(data []byte) (nodeInfo, error) {
 	r := &codec.Reader{Rest: data}
 	info := nodeInfo{
-		id: r.Text(), incarnation: r.Text(), cluster: r.Text(), empty: r.Bool(), leads: r.Bool(),
-		leader: r.Text(), lastIndex: r.Uint(), applied: r.Uint(),
+		id:          r.Text(),
+		incarnation: r.Text(),
+		cluster:     r.Text(),
+		empty:       r.Bool(),
+		leads:       r.Bool(),
+		leader:      r.Text(),
+		lastIndex:   r.Uint(),
+		applied:     r.Uint(),
 	}
+
 	info.configuredPeers = codec.List(r, func() Peer { return Peer{ID: r.Text(), Address: r.Text()} })
 	info.members = codec.List(r, func() raft.Server {
 		m := raft.Server{ID: raft.ServerID(r.Text()), Address: raft.ServerAddress(r.Text()), Suffrage: raft.Nonvoter}
@@ -58,20 +65,25 @@ func decodeNodeInfo(data []byte) (nodeInfo, error) {
 // ownNodeInfo describes this node.
 func (n *Node) ownNodeInfo() (nodeInfo, error) {
 	n.mu.Lock()
-	s, r := n.storage, n.raft
+	s := n.storage
+	r := n.raft
 	n.mu.Unlock()
 	if s == nil {
 		return nodeInfo{}, ErrStopped
 	}
+
 	info := nodeInfo{id: n.cfg.ID, incarnation: s.incarnation, cluster: s.clusterID(), configuredPeers: n.cfg.Peers}
 	if r == nil {
 		empty, err := s.isEmpty()
 		info.empty = empty
 		return info, err
 	}
+
 	_, leader := r.LeaderWithID()
-	info.leads, info.leader = r.State() == raft.Leader, string(leader)
-	info.lastIndex, info.applied = r.LastIndex(), r.AppliedIndex()
+	info.leads = r.State() == raft.Leader
+	info.leader = string(leader)
+	info.lastIndex = r.LastIndex()
+	info.applied = r.AppliedIndex()
 	info.empty = info.lastIndex == 0
 	info.members = r.GetConfiguration().Configuration().Servers
 	return info, nil
@@ -113,6 +125,7 @@ func (v *addressOverrides) updateFromPoll(members []raft.Server, found pollResul
 			}
 		}
 	}
+
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.to = to

@@ -133,11 +133,13 @@ func (n *Node) servePeerConn(ctx context.Context, conn net.Conn) {
 		n.cfg.Logger.Debug("rejecting a request", "err", err)
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, min(q.wait, maxPeerTimeout))
 	defer cancel()
 	if err := conn.SetDeadline(time.Now().Add(min(q.wait, maxPeerTimeout))); err != nil {
 		return
 	}
+
 	body, err := n.handlePeerRequest(ctx, q)
 	out := encodeAnswer(body, err)
 	if len(out) > maxAnswerFrame {
@@ -157,25 +159,31 @@ func (n *Node) handlePeerRequest(ctx context.Context, q request) ([]byte, error)
 		}
 		return w.encode(), nil
 	}
+
 	if own := n.localClusterID(); q.cluster != own && (q.kind != askJoin || q.cluster != "") {
 		return nil, fmt.Errorf("this node belongs to cluster %q, but the request is for cluster %q", own, q.cluster)
 	}
+
 	if q.kind == askMember {
 		return n.callRequestHandler(ctx, q.body)
 	}
 	if q.kind == askProcessID {
 		return codec.PutString(codec.PutString(nil, string(n.memberID())), n.processID), nil
 	}
+
 	r, err := n.raftIfLeader()
 	if err != nil {
 		return nil, err
 	}
+
 	body := &codec.Reader{Rest: q.body}
 	switch q.kind {
 	case askLeader:
 		return n.callRequestHandler(ctx, q.body)
 	case askJoin:
-		id, incarnation, address := body.Text(), body.Text(), body.Text()
+		id := body.Text()
+		incarnation := body.Text()
+		address := body.Text()
 		if err := body.CheckFullyDecoded(); err != nil {
 			return nil, err
 		}
@@ -217,8 +225,10 @@ func (n *Node) callRequestHandler(ctx context.Context, payload []byte) ([]byte, 
 // then adopts the leader's cluster ID and stops searching for a cluster.
 func (n *Node) checkRaftHandshake(h raftHandshake) error {
 	n.mu.Lock()
-	s, r := n.storage, n.raft
+	s := n.storage
+	r := n.raft
 	n.mu.Unlock()
+
 	switch {
 	case s == nil || h.incarnation != s.incarnation:
 		select {
@@ -231,6 +241,7 @@ func (n *Node) checkRaftHandshake(h raftHandshake) error {
 	case r != nil:
 		return nil
 	}
+
 	if err := s.setClusterID(h.cluster); err != nil {
 		return err
 	}

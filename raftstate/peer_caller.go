@@ -44,6 +44,7 @@ func (c *peerClient) call(ctx context.Context, address string, kind requestKind,
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
+
 	dialing, stop := context.WithTimeout(ctx, StallTimeout)
 	defer stop()
 	conn, err := dialNode(dialing, c.cfg, address)
@@ -51,8 +52,10 @@ func (c *peerClient) call(ctx context.Context, address string, kind requestKind,
 		return nil, fmt.Errorf("querying the node at %s: %w", address, &dialError{err})
 	}
 	defer func() { _ = conn.Close() }() // the response has been read or abandoned
+
 	unhook := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
 	defer unhook()
+
 	deadline, _ := ctx.Deadline()
 	q := request{kind: kind, cluster: c.cluster(), wait: max(time.Until(deadline), time.Millisecond), body: body}
 	_, err = conn.Write(appendFrame([]byte{forPeer, wireVersion}, q.encode()))
@@ -60,12 +63,14 @@ func (c *peerClient) call(ctx context.Context, address string, kind requestKind,
 	if err == nil {
 		data, err = readFrame(conn, maxAnswerFrame)
 	}
+
 	switch {
 	case err != nil && ctx.Err() != nil:
 		return nil, fmt.Errorf("querying the node at %s: %w", address, errors.Join(context.Cause(ctx), err))
 	case err != nil:
 		return nil, fmt.Errorf("querying the node at %s: %w", address, newHangUpError(err))
 	}
+
 	answer, err := decodeAnswer(data)
 	if err != nil {
 		return nil, fmt.Errorf("querying the node at %s: %w", address, err)
@@ -122,14 +127,17 @@ func (c *peerClient) pollNodes(ctx context.Context, peers []Peer) pollResult {
 func (c *peerClient) pollNodesWithTimeout(ctx context.Context, timeout time.Duration, peers []Peer) pollResult {
 	ctx, cancel := context.WithTimeout(ctx, max(4*c.cfg.ElectionTimeout, timeout))
 	defer cancel()
+
 	var (
 		mu    sync.Mutex
 		group sync.WaitGroup
 		s     = pollResult{hangUps: map[Peer]error{}}
 	)
+
 	for _, p := range peers {
 		group.Go(func() {
 			w, err := c.fetchNodeInfo(ctx, p.Address)
+
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
@@ -144,6 +152,7 @@ func (c *peerClient) pollNodesWithTimeout(ctx context.Context, timeout time.Dura
 		})
 	}
 	group.Wait()
+
 	slices.SortFunc(s.replies, func(a, b reply) int { return strings.Compare(a.asked.ID, b.asked.ID) })
 	slices.SortFunc(s.missing, func(a, b Peer) int { return strings.Compare(a.ID, b.ID) })
 	return s
@@ -181,6 +190,7 @@ func (n *Node) AskNode(ctx context.Context, id string, payload []byte) ([]byte, 
 	if id == n.cfg.ID {
 		return n.callRequestHandler(ctx, payload)
 	}
+
 	r, err := n.raftIfRunning()
 	if err != nil {
 		return nil, fmt.Errorf("querying node %q: %w", id, err)
@@ -189,6 +199,7 @@ func (n *Node) AskNode(ctx context.Context, id string, payload []byte) ([]byte, 
 	if !ok {
 		return nil, fmt.Errorf("querying node %q: %w", id, ErrNotMember)
 	}
+
 	answer, err := n.caller.call(ctx, peerOf(m).Address, askMember, payload)
 	if err != nil {
 		return nil, fmt.Errorf("querying node %q: %w", id, err)
@@ -206,6 +217,7 @@ func (n *Node) runOnLeader(ctx context.Context, kind requestKind, body []byte, l
 	if r.State() == raft.Leader {
 		return local(r)
 	}
+
 	member, _ := r.LeaderWithID()
 	if member == "" {
 		return nil, ErrNoLeader

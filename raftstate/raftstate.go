@@ -1,33 +1,3 @@
-// Package raftstate replicates the cluster's state through Raft. A single node runs the same code
-// as a larger cluster.
-//
-// For each pipeline, the state holds who may run it (the lease and its epoch), its checkpoint, the
-// reserved message sequence numbers, whether its database setup has started, its captured tables,
-// the changes that they have missed, and its backfills. For the whole cluster, it holds the topics
-// whose messages are resent after a delay, and each member's rules that request such
-// delay messages.
-//
-// It guarantees:
-//   - A Commit, ReserveSequenceNumbersUpTo, MarkServerSetupStarted or RegisterDelayedTopic
-//     that returned nil is on the disks of a quorum, and survives the crash of any smaller number
-//     of nodes.
-//   - Every grant of a pipeline's lease increments the epoch, and nothing is ever stored under an
-//     older epoch. A previous lease holder is fenced even if its successor is on the same node.
-//   - A topic stays registered for delay messages until it is unregistered by a caller that has
-//     seen the latest list of topics and the latest rules of all members.
-//   - A lease holder's context is canceled when this node loses leadership.
-//   - A cluster is bootstrapped only once. A node that lost its data directory rejoins as a new
-//     member that has neither voted nor acknowledged an entry. The cluster stops if a majority has
-//     lost its data.
-//   - The same commands produce the same state on every node and in every release. Commands are
-//     versioned, their encoding never changes, and a node stops rather than skip a command that it
-//     cannot decode.
-//
-// Package state defines the replicated state and its encoding; this package is the node that stores
-// it.
-//
-// The package never carries row traffic and never compares positions (only their source can). Its
-// state machine uses no clock, random numbers or disk.
 package raftstate
 
 import (

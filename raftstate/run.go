@@ -21,14 +21,17 @@ func (n *Node) Run(ctx context.Context) (err error) {
 		return errors.New("the node cannot be run a second time")
 	}
 	defer n.advanceLifecyclePhase(opening, closed) // has an effect only if opening fails
+
 	s, err := openStorage(n.cfg)
 	if err != nil {
 		return fmt.Errorf("opening node %q: %w", n.cfg.ID, err)
 	}
 	defer func() { err = errors.Join(err, s.close()) }()
+
 	// The connections between nodes outlive ctx: leadership is handed over after ctx has ended.
 	alive, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer end()
+
 	w, err := n.startMux(alive, s)
 	if err != nil {
 		return fmt.Errorf("opening node %q: %w", n.cfg.ID, err)
@@ -38,6 +41,7 @@ func (n *Node) Run(ctx context.Context) (err error) {
 		err = errors.Join(err, w.close())
 	}()
 	go n.watchDisk(alive, s.log, w)
+
 	disc := newDiscovery(n, s)
 	r, transport, err := n.startRaft(ctx, s, w, disc)
 	switch {
@@ -46,11 +50,13 @@ func (n *Node) Run(ctx context.Context) (err error) {
 	case r == nil:
 		return nil // ctx was canceled before the node had a cluster
 	}
+
 	n.mu.Lock()
 	n.raft = r
 	n.mu.Unlock()
 	defer func() { err = errors.Join(err, n.shutdown(alive, r)) }()
 	defer n.startLeaderLossWatcher(alive, r, w, disc)()
+
 	n.advanceLifecyclePhase(opening, open)
 	n.startElectionIfSoleVoter(r, transport)
 	return n.trackLeadership(ctx, r.LeaderCh())
@@ -62,6 +68,7 @@ func (n *Node) startMux(ctx context.Context, s *storage) (*mux, error) {
 	n.mu.Lock()
 	n.storage = s
 	n.mu.Unlock()
+
 	if n.cfg.Address == "" {
 		return nil, nil
 	}
@@ -69,6 +76,7 @@ func (n *Node) startMux(ctx context.Context, s *storage) (*mux, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	n.mu.Lock()
 	n.mux = w
 	n.mu.Unlock()
@@ -83,6 +91,7 @@ func (n *Node) startRaft(ctx context.Context, s *storage, w *mux, disc *discover
 	if err != nil {
 		return nil, nil, err
 	}
+
 	var first raft.Configuration
 	if empty {
 		first, err = disc.joinOrBootstrap(ctx)
@@ -93,18 +102,23 @@ func (n *Node) startRaft(ctx context.Context, s *storage, w *mux, disc *discover
 			return nil, nil, err
 		}
 	}
-	rc, transport := n.cfg.raftConfig(s.incarnation), n.newTransport(s, w)
+
+	rc := n.cfg.raftConfig(s.incarnation)
+	transport := n.newTransport(s, w)
 	r, err := n.openRaft(s, rc, transport, first)
 	if err != nil {
 		return nil, nil, errors.Join(err, transport.Close())
 	}
+
 	// Ignore ctx's cancellation, because disk writes must also time out during shutdown.
 	s.log.enableWriteTimeoutWhen(func() bool { return n.hasQuorumWithoutSelf(context.WithoutCancel(ctx), r) })
+
 	if members := r.GetConfiguration().Configuration().Servers; w == nil && len(members) > 1 {
 		return nil, nil, errors.Join(&kafkasync.Fault{
 			Class: kafkasync.Stop,
-			What:  fmt.Sprintf("the data directory belongs to a cluster of %d nodes, but this node is configured as a single node", len(members)),
-			Fix:   "list the nodes under cluster.nodes, or give this node its own data directory",
+			What: fmt.Sprintf("the data directory belongs to a cluster of %d nodes, "+
+				"but this node is configured as a single node", len(members)),
+			Fix: "list the nodes under cluster.nodes, or give this node its own data directory",
 		}, r.Shutdown().Error())
 	}
 	return r, transport, nil
@@ -118,6 +132,7 @@ func (n *Node) openRaft(s *storage, rc *raft.Config, transport raft.Transport, f
 			return nil, cmp.Or(s.log.firstWriteError(), err)
 		}
 	}
+
 	s.log.running.Store(true)
 	var r *raft.Raft
 	err := s.convertPanicToError(func() (err error) {
@@ -133,7 +148,8 @@ func (n *Node) openRaft(s *storage, rc *raft.Config, transport raft.Transport, f
 
 // hasQuorumWithoutSelf reports whether the other reachable voters form a quorum without this node.
 func (n *Node) hasQuorumWithoutSelf(ctx context.Context, r *raft.Raft) bool {
-	voters, others := 0, []Peer(nil)
+	var voters int
+	var others []Peer
 	for _, m := range r.GetConfiguration().Configuration().Servers {
 		if m.Suffrage != raft.Voter {
 			continue
@@ -143,6 +159,7 @@ func (n *Node) hasQuorumWithoutSelf(ctx context.Context, r *raft.Raft) bool {
 			others = append(others, peerOf(m))
 		}
 	}
+
 	return len(others) > voters/2 && len(n.caller.pollNodes(ctx, others).replies) > voters/2
 }
 
@@ -192,10 +209,14 @@ func (n *Node) startElectionIfSoleVoter(r *raft.Raft, transport raft.Transport) 
 	if r.LastIndex() == 0 {
 		return // the node has joined but has not received the configuration yet
 	}
+
 	// TimeoutNow is the RPC with which a leadership transfer makes its target start an election.
-	id, self := n.memberID(), transport.LocalAddr()
+	id := n.memberID()
+	self := transport.LocalAddr()
 	ask := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{
-		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(id), Addr: transport.EncodePeer(id, self),
+		ProtocolVersion: raft.ProtocolVersionMax,
+		ID:              []byte(id),
+		Addr:            transport.EncodePeer(id, self),
 	}}
 	if err := transport.TimeoutNow(id, self, ask, &raft.TimeoutNowResponse{}); err != nil {
 		n.cfg.Logger.Debug("an immediate leader election could not be started; waiting for the election timeout", "err", err)
@@ -209,15 +230,18 @@ func (n *Node) shutdown(ctx context.Context, r *raft.Raft) error {
 	n.advanceLifecyclePhase(open, closing)
 	n.holds.Wait()
 	n.tasks.Wait()
+
 	if r.State() == raft.Leader && len(r.GetConfiguration().Configuration().Servers) > 1 {
 		if err := n.transferToBestVoter(ctx, r, ""); err != nil {
 			n.cfg.Logger.Info("stopping without a leadership transfer", "err", err)
 		}
 	}
+
 	n.advanceLifecyclePhase(closing, closed)
 	// Wait for pending Raft operations before Shutdown. The Raft library never completes them
 	// afterwards, which would leak the goroutines that wait on them.
 	n.inflight.Wait()
+
 	n.mu.Lock()
 	w := n.mux
 	n.mu.Unlock()

@@ -20,12 +20,15 @@ type Status struct {
 	ID        string // of this node
 	Role      string // of this node: leader, follower, candidate, starting or stopped
 	Leader    string // id of the leader; "" if none is known
+
 	Term      uint64 // rises with every election
 	Applied   uint64 // index of the last log entry that this node has applied
 	Committed uint64 // commit index as known to this node; may trail the leader's
+
 	Nodes     []Member
 	Pipelines []Pipeline       // by name
 	Pairs     []kafkasync.Pair // sorted by topic and delay; do not modify their Ends
+
 	// Backfilled is true if a backfill command was ever written to the Raft log. That proves that
 	// every member can decode such commands.
 	Backfilled bool
@@ -53,8 +56,10 @@ func (n *Node) PausedSince(pipeline string) time.Time {
 func (n *Node) Status() Status {
 	s := n.machine.status()
 	s.ID = n.cfg.ID
+
 	n.mu.Lock()
-	phase, r := n.phase, n.raft
+	phase := n.phase
+	r := n.raft
 	n.mu.Unlock()
 	switch {
 	case phase >= closed:
@@ -64,10 +69,19 @@ func (n *Node) Status() Status {
 		s.Role = "starting"
 		return s
 	}
+
 	_, leader := r.LeaderWithID()
-	s.Leader, s.LeaderSeen = nodeIDOf(leader), r.LastContact()
-	roles := map[raft.RaftState]string{raft.Leader: "leader", raft.Follower: "follower", raft.Candidate: "candidate", raft.Shutdown: "stopped"}
-	s.Role, s.Term = roles[r.State()], r.CurrentTerm()
+	s.Leader = nodeIDOf(leader)
+	s.LeaderSeen = r.LastContact()
+	roles := map[raft.RaftState]string{
+		raft.Leader:    "leader",
+		raft.Follower:  "follower",
+		raft.Candidate: "candidate",
+		raft.Shutdown:  "stopped",
+	}
+	s.Role = roles[r.State()]
+	s.Term = r.CurrentTerm()
+
 	s.Applied = r.AppliedIndex() // read first, so that Applied <= Committed
 	s.Committed = r.CommitIndex()
 	s.Nodes = membersOf(n.addressOverrides.membersWithCurrentAddresses(r), leader)
@@ -81,6 +95,7 @@ func membersOf(servers []raft.Server, leader raft.ServerID) (members []Member) {
 		if last, _ := newestMemberOfNode(servers, nodeIDOf(server.ID)); last.ID != server.ID {
 			continue
 		}
+
 		address, _ := splitAddress(server.Address)
 		m := Member{ID: nodeIDOf(server.ID), Address: address, Role: "follower"}
 		switch {
@@ -106,8 +121,11 @@ func (n *Node) Ready() error {
 	if err := n.machine.failure(); err != nil {
 		return err
 	}
+
 	n.mu.Lock()
-	phase, r, waiting := n.phase, n.raft, n.waiting
+	phase := n.phase
+	r := n.raft
+	waiting := n.waiting
 	n.mu.Unlock()
 	switch {
 	case phase >= closing:
@@ -117,9 +135,11 @@ func (n *Node) Ready() error {
 	case r == nil:
 		return waiting
 	}
+
 	if address, _ := r.LeaderWithID(); address == "" {
 		return cmp.Or(waiting, noLeaderError(pollResult{}))
 	}
+
 	// After a start, a node does not know which entries are committed until the leader has
 	// committed a new one.
 	if r.CommitIndex() == 0 {
@@ -142,7 +162,8 @@ const leaderlessTimeouts = 6
 // acknowledged entries and could not detect that. It returns nil if no voters are known, as on a
 // node that has joined but has not received an entry yet.
 func requireMajorityHasData(members []raft.Server, nodes []nodeInfo) error {
-	voters, gone := 0, []string(nil)
+	var voters int
+	var gone []string
 	for _, m := range members {
 		if m.Suffrage != raft.Voter {
 			continue
@@ -152,6 +173,7 @@ func requireMajorityHasData(members []raft.Server, nodes []nodeInfo) error {
 			gone = append(gone, nodeIDOf(m.ID))
 		}
 	}
+
 	if voters == 0 || voters-len(gone) > voters/2 {
 		return nil
 	}
@@ -164,8 +186,8 @@ func requireMajorityHasData(members []raft.Server, nodes []nodeInfo) error {
 		// Restoring a backup is unsafe, because it lacks entries that the remaining nodes have
 		// applied. The restored nodes could elect a leader and commit different entries at the same
 		// indexes, so the states would diverge permanently.
-		Fix: "if the lost directories still exist, for example on an unmounted disk, put them back and restart these nodes (never restore a " +
-			"backup or a machine snapshot); otherwise force a recovery of the cluster: " +
+		Fix: "if the lost directories still exist, for example on an unmounted disk, put them back and restart these nodes " +
+			"(never restore a backup or a machine snapshot); otherwise force a recovery of the cluster: " +
 			"see \"A majority of the data directories is lost\" in docs/operations/operations.md",
 	}
 }
@@ -190,8 +212,8 @@ func foreignClusterFault(node Peer, memberID string) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
 		What:  fmt.Sprintf("node %q already belongs to a cluster that does not include node %q", memberID, node.ID),
-		Fix: fmt.Sprintf("to make this node a member, run %s on that cluster and restart this node; to form a new cluster instead, rename the data "+
-			"directory of node %q", node.CommandToAddMember(), memberID),
+		Fix: fmt.Sprintf("to make this node a member, run %s on that cluster and restart this node; "+
+			"to form a new cluster instead, rename the data directory of node %q", node.CommandToAddMember(), memberID),
 	}
 }
 
@@ -222,8 +244,10 @@ func nodeRemovedFault(node Peer) error {
 func clonedDataDirFault(node, address string) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
-		What:  fmt.Sprintf("node %q is already running at %s, with a copy of this data directory, for example on a cloned machine", node, address),
-		Risk:  "the cluster's replicated state, because two processes would vote as the same Raft member",
-		Fix:   "leave this node stopped; to add it as another node, give it a new id and an empty data directory: see kafkasync member add --help",
+		What: fmt.Sprintf("node %q is already running at %s, with a copy of this data directory, for example on a cloned machine",
+			node, address),
+		Risk: "the cluster's replicated state, because two processes would vote as the same Raft member",
+		Fix: "leave this node stopped; to add it as another node, give it a new id and an empty data directory: " +
+			"see kafkasync member add --help",
 	}
 }

@@ -53,12 +53,14 @@ func openStorage(c Config) (_ *storage, err error) {
 	if err := os.MkdirAll(c.Dir, 0o700); err != nil {
 		return nil, fmt.Errorf("creating data directory: %w", err)
 	}
+
 	s := &storage{dir: c.Dir}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, s.close())
 		}
 	}()
+
 	err = s.convertPanicToError(func() error {
 		if err := s.open(c); err != nil {
 			return err
@@ -97,6 +99,7 @@ func (s *storage) open(c Config) error {
 	case err != nil:
 		return fmt.Errorf("opening Raft log: %w", err)
 	}
+
 	s.log = newDisk(file, c)
 	s.snaps, err = raft.NewFileSnapshotStoreWithLogger(s.dir, retainedSnapshots, newLogAdapter(c.Logger))
 	if err != nil {
@@ -112,6 +115,7 @@ func (s *storage) checkRaftLogIsComplete() error {
 	if err != nil {
 		return fmt.Errorf("reading Raft log: %w", err)
 	}
+
 	snaps, err := s.snaps.List()
 	if err != nil {
 		return fmt.Errorf("listing snapshots: %w", err)
@@ -120,10 +124,12 @@ func (s *storage) checkRaftLogIsComplete() error {
 	if len(snaps) > 0 {
 		covered = snaps[0].Index
 	}
+
 	formed, err := s.wasClusterFormed()
 	if err != nil {
 		return err
 	}
+
 	switch {
 	case first > covered+1:
 		return s.damagedDataDirFault(fmt.Errorf("the Raft log starts at entry %d, but the snapshots end at %d", first, covered))
@@ -146,9 +152,11 @@ func (s *storage) bootstrap(rc *raft.Config, transport raft.Transport, first raf
 	if err := s.setClusterID(newUUID()); err != nil {
 		return err
 	}
+
 	if err := raft.BootstrapCluster(rc, s.log, s.log, s.snaps, transport, first); err != nil {
 		return fmt.Errorf("forming the cluster: %w", err)
 	}
+
 	if err := s.log.Set([]byte(keyFormed), []byte{1}); err != nil {
 		return fmt.Errorf("recording that the cluster was formed: %w", err)
 	}

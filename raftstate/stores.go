@@ -29,10 +29,12 @@ func (n *Node) UpdateStoreState(ctx context.Context, name string, change func(re
 	if err := n.Barrier(ctx); err != nil {
 		return fmt.Errorf("reading the replicated state of store %s: %w", name, err)
 	}
+
 	changed, err := change(n.EncodedStoreState(name))
 	if err != nil {
 		return err
 	}
+
 	if _, err := n.propose(ctx, state.StoreRecordsBucket().BuildPutCommand(name, changed)); err != nil {
 		return fmt.Errorf("saving the replicated state of store %s: %w", name, err)
 	}

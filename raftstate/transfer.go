@@ -48,6 +48,7 @@ func (n *Node) requestLeadershipTransfer(ctx context.Context, to string) error {
 	if deadline, ok := ctx.Deadline(); ok {
 		h.deadline = deadline
 	}
+
 	select {
 	case n.handovers <- h:
 	case <-ctx.Done():
@@ -55,6 +56,7 @@ func (n *Node) requestLeadershipTransfer(ctx context.Context, to string) error {
 	case <-n.trackingEnded:
 		return ErrStopped
 	}
+
 	select {
 	case err := <-h.done:
 		return err
@@ -71,12 +73,14 @@ func (n *Node) endLeasesAndTransferLeadership(ctx context.Context, h handover) e
 	if err != nil {
 		return err
 	}
+
 	n.mu.Lock()
 	t := n.term
 	n.mu.Unlock()
 	if t == nil {
 		return ErrLeadershipLost
 	}
+
 	if h.to == n.cfg.ID {
 		return nil
 	}
@@ -87,6 +91,7 @@ func (n *Node) endLeasesAndTransferLeadership(ctx context.Context, h handover) e
 	case m.Suffrage != raft.Voter:
 		return fmt.Errorf("node %q cannot become the leader: it has not caught up with the Raft log, so it is not a voter yet", h.to)
 	}
+
 	n.replaceLeadershipTerm(nil, ErrLeadershipLost)
 	drained := make(chan struct{})
 	go func() {
@@ -98,6 +103,7 @@ func (n *Node) endLeasesAndTransferLeadership(ctx context.Context, h handover) e
 	case <-ctx.Done():
 	case <-time.After(time.Until(h.deadline)):
 	}
+
 	for range transferAttempts {
 		if err = n.transferToBestVoter(ctx, r, h.to); err == nil {
 			return nil
@@ -106,6 +112,7 @@ func (n *Node) endLeasesAndTransferLeadership(ctx context.Context, h handover) e
 			return fmt.Errorf("%w: %w", ErrLeadershipLost, err)
 		}
 	}
+
 	n.beginTerm(ctx)
 	return err
 }
@@ -121,10 +128,12 @@ func (n *Node) transferToBestVoter(ctx context.Context, r *raft.Raft, to string)
 			servers[nodeIDOf(m.ID)] = m
 		}
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.ElectionTimeout)
 	defer cancel()
 	found := n.caller.pollNodes(ctx, voters)
 	slices.SortStableFunc(found.replies, func(a, b reply) int { return int(b.lastIndex) - int(a.lastIndex) })
+
 	err := errors.New("no other voting node is reachable")
 	for _, reply := range found.replies {
 		m := servers[reply.asked.ID]

@@ -80,7 +80,9 @@ func SlotOverflowsBucket() Bucket[[]time.Time] {
 // Each string is stored as the topic pattern of a fake delay rule (see Bucket). It must
 // contain a space, so that the rule never matches a real topic.
 func TopicOffsetsBucket() Bucket[[]string] {
-	return newSliceBucket("topics/", func(text string) DelayRule { return DelayRule{Topics: text} }, func(n DelayRule) string { return n.Topics })
+	return newSliceBucket("topics/",
+		func(text string) DelayRule { return DelayRule{Topics: text} },
+		func(n DelayRule) string { return n.Topics })
 }
 
 // TruncatesBucket holds the tables of each pipeline that were truncated in the last minutes.
@@ -149,8 +151,10 @@ func newStringBucket(prefix string) Bucket[string] {
 // CommandsToDeletePipeline returns the Raft commands that delete a pipeline from all buckets.
 func CommandsToDeletePipeline(pipeline string) []SetDelayRules {
 	return []SetDelayRules{
-		PauseTimesBucket().BuildPutCommand(pipeline, time.Time{}), TopicOffsetsBucket().BuildPutCommand(pipeline, nil),
-		SlotOverflowsBucket().BuildPutCommand(pipeline, nil), DeferredRowsBucket().BuildPutCommand(pipeline, ""),
+		PauseTimesBucket().BuildPutCommand(pipeline, time.Time{}),
+		TopicOffsetsBucket().BuildPutCommand(pipeline, nil),
+		SlotOverflowsBucket().BuildPutCommand(pipeline, nil),
+		DeferredRowsBucket().BuildPutCommand(pipeline, ""),
 		TruncatesBucket().BuildPutCommand(pipeline, nil),
 		HorizonsBucket().BuildPutCommand(pipeline, nil),
 		SlotClaimsBucket().BuildPutCommand(pipeline, source.SlotClaim{}),

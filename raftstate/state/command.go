@@ -194,10 +194,12 @@ type commandReader struct{ codec.Reader }
 // does not know; a newer release may have written them.
 func Decode(data []byte) (Command, error) {
 	r := &commandReader{codec.Reader{Rest: data}}
-	k, version := kind(r.Byte()), r.Byte()
+	k := kind(r.Byte())
+	version := r.Byte()
 	if version < 1 || version > k.version() {
 		return nil, fmt.Errorf("unknown Raft command (type %d, version %d)", k, version)
 	}
+
 	var c Command
 	switch k {
 	case kindSetClusterID:
@@ -227,6 +229,7 @@ func Decode(data []byte) (Command, error) {
 	default:
 		return nil, fmt.Errorf("unknown Raft command (type %d, version %d)", k, version)
 	}
+
 	if err := r.CheckFullyDecoded(); err != nil {
 		return nil, fmt.Errorf("decoding a Raft command (type %d, version %d): %w", k, version, err)
 	}

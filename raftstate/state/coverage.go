@@ -18,24 +18,28 @@ const maxGaps = 16
 // table, and replaces them.
 func addGaps(gaps []source.Gap, added ...source.Gap) []source.Gap {
 	all := slices.Clone(gaps) // readers share the slice, so copy it
+
 	// Index the gaps by table: one loss of WAL or binlog can add gaps (missed changes) for 10,000
 	// tables at once.
 	byTable := map[string][]int{}
 	for i := range all {
 		byTable[all[i].Table] = append(byTable[all[i].Table], i)
 	}
+
 	replaced := map[int]bool{}
 	for _, g := range added {
 		own := byTable[g.Table]
 		if slices.ContainsFunc(own, func(i int) bool { return all[i] == g }) {
 			continue
 		}
+
 		if g.From == "" {
 			for _, i := range own {
 				replaced[i] = true
 			}
 			own = nil
 		}
+
 		all = append(all, g)
 		own = append(own, len(all)-1)
 		if len(own) > maxGaps {
@@ -45,6 +49,7 @@ func addGaps(gaps []source.Gap, added ...source.Gap) []source.Gap {
 		}
 		byTable[g.Table] = own
 	}
+
 	kept := all[:0]
 	for i := range all {
 		if !replaced[i] {
@@ -63,14 +68,17 @@ func (r *PipelineState) replaceCapturedTables(covered []source.Coverage) {
 	for _, was := range r.Covered {
 		before[was.Table] = true
 	}
+
 	// now is the set of the captured tables' names. renamed maps a table ID to its new name.
-	now, renamed := make(map[string]bool, len(covered)), map[string]string{}
+	now := make(map[string]bool, len(covered))
+	renamed := map[string]string{}
 	for _, is := range covered {
 		now[is.Table] = true
 		if _, known := renamed[is.ID]; !known && is.ID != "" && !before[is.Table] {
 			renamed[is.ID] = is.Table
 		}
 	}
+
 	// names maps each table name that is no longer captured to the table's new name, or to "" if
 	// the table is not captured under any name.
 	names := map[string]string{}
@@ -79,7 +87,9 @@ func (r *PipelineState) replaceCapturedTables(covered []source.Coverage) {
 			names[was.Table] = renamed[was.ID]
 		}
 	}
+
 	r.Covered = covered
+
 	var gaps []source.Gap
 	for _, g := range r.gaps {
 		name, gone := names[g.Table]
@@ -102,6 +112,7 @@ func (r *PipelineState) recordGapsForSkippedChanges() {
 	if r.skipped == nil || len(r.Covered) == 0 {
 		return
 	}
+
 	if r.skipped.from != r.Position { // else no changes were lost
 		var skipped []source.Gap
 		for _, c := range r.Covered {
@@ -112,6 +123,7 @@ func (r *PipelineState) recordGapsForSkippedChanges() {
 		r.mergeEdits()
 		r.gaps = addGaps(r.gaps, skipped...)
 	}
+
 	r.skipped = nil
 }
 
@@ -143,7 +155,8 @@ func (r *PipelineState) gapsOfExistingTables() []source.Gap {
 		}
 	}
 
-	gaps, open := r.currentGaps(), r.gapsWithUnknownEnd()
+	gaps := r.currentGaps()
+	open := r.gapsWithUnknownEnd()
 	if len(dropped) == 0 && len(open) == 0 {
 		return gaps
 	}

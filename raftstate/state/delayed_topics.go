@@ -35,11 +35,13 @@ func (s *State) registerDelayedTopic(c RegisterDelayedTopic) (PipelineState, err
 	if err := validateDelayedTopic(c.Pair); err != nil {
 		return r, fmt.Errorf("registering topic %q with delay %s: %w: %w", c.Pair.Topic, c.Pair.Delay, errRejected, err)
 	}
+
 	at, found := s.findDelayedTopic(c.Pair.Topic, c.Pair.Delay)
 	if !found {
 		s.setDelayedTopics(slices.Concat(s.delayedTopics[:at], []kafkasync.Pair{c.Pair}, s.delayedTopics[at:]))
 		return r, nil
 	}
+
 	switch known := s.delayedTopics[at]; {
 	case known.ID == c.Pair.ID, c.Pair.ID == "":
 		// The topic is already registered. Keep the end offsets from its first registration,
@@ -57,6 +59,7 @@ func (s *State) registerDelayedTopic(c RegisterDelayedTopic) (PipelineState, err
 		// end.
 		c.Pair.Ends = make([]int64, len(c.Pair.Ends))
 	}
+
 	s.setDelayedTopics(slices.Concat(s.delayedTopics[:at], []kafkasync.Pair{c.Pair}, s.delayedTopics[at+1:]))
 	return r, nil
 }
@@ -80,6 +83,7 @@ func (s *State) setDelayRules(c SetDelayRules) (PipelineState, error) {
 	if slices.Equal(s.rulesByMember[c.Member], c.DelayRules) {
 		return PipelineState{}, nil
 	}
+
 	if len(c.DelayRules) == 0 {
 		delete(s.rulesByMember, c.Member)
 	} else {
@@ -104,6 +108,7 @@ func (s *State) unregisterDelayedTopic(c UnregisterDelayedTopic) (PipelineState,
 		return PipelineState{}, fmt.Errorf("the request is based on revision %d, "+
 			"but the current revision is %d: %w", c.Revision, s.revision, ErrChanged)
 	}
+
 	s.setDelayedTopics(slices.Concat(s.delayedTopics[:at], s.delayedTopics[at+1:]))
 	return PipelineState{}, nil
 }
@@ -149,7 +154,9 @@ func (r *commandReader) readDelayedTopics() []kafkasync.Pair {
 }
 
 func appendDelayRules(b []byte, delayRules []DelayRule) []byte {
-	return codec.PutList(b, delayRules, func(b []byte, n DelayRule) []byte { return codec.PutInt(codec.PutString(b, n.Topics), int64(n.Delay)) })
+	return codec.PutList(b, delayRules, func(b []byte, n DelayRule) []byte {
+		return codec.PutInt(codec.PutString(b, n.Topics), int64(n.Delay))
+	})
 }
 
 func (r *commandReader) readDelayRules() []DelayRule {
@@ -163,7 +170,8 @@ func appendDelayRulesMap(b []byte, byMember map[string][]DelayRule) []byte {
 }
 
 func (r *commandReader) readDelayRulesMap() map[string][]DelayRule {
-	named, last := map[string][]DelayRule{}, ""
+	named := map[string][]DelayRule{}
+	last := ""
 	for i, n := uint64(0), r.Uint(); i < n && !r.Failed; i++ {
 		member := r.Text()
 		if i > 0 && member <= last {

@@ -12,18 +12,21 @@ import (
 
 // Pipeline is the cluster's state of a pipeline. Its lists are shared, and must not be modified.
 type Pipeline struct {
-	Name      string
-	Holder    string // ID of the node that the last lease was granted to
-	Epoch     uint64
-	Position  source.Position
-	Ceiling   int64             // all sequence numbers that were used are below it
-	Declared  bool              // the database setup has started
+	Name   string
+	Holder string // ID of the node that the last lease was granted to
+	Epoch  uint64
+
+	Position source.Position
+	Ceiling  int64 // all sequence numbers that were used are below it
+	Declared bool  // the database setup has started
+
 	Covered   []source.Coverage // the captured tables, except dropped ones
 	Shadows   []string          // the dropped tables of online schema changes
 	Gaps      []source.Gap      // missed changes; To is empty if the end is not known yet
 	Backfills []Backfill
-	Paused    time.Time // when an operator paused the pipeline, or zero
-	Slot      string    // the replication slot that the pipeline has claimed, or ""
+
+	Paused time.Time // when an operator paused the pipeline, or zero
+	Slot   string    // the replication slot that the pipeline has claimed, or ""
 }
 
 // Lister lists the pipelines of a State. It returns the same slices for as long as their contents
@@ -51,9 +54,18 @@ func (l *Lister) Pipelines(s *State) []Pipeline {
 		l.byName[name] = current
 
 		all = append(all, Pipeline{
-			Name: name, Holder: r.holder, Epoch: r.Epoch, Position: r.Position, Ceiling: r.Ceiling, Declared: r.Declared,
-			Covered: current.covered, Shadows: current.shadows, Gaps: current.gaps, Backfills: current.backfills,
-			Paused: PauseTimesBucket().Get(s, name), Slot: SlotClaimsBucket().Get(s, name).Name,
+			Name:      name,
+			Holder:    r.holder,
+			Epoch:     r.Epoch,
+			Position:  r.Position,
+			Ceiling:   r.Ceiling,
+			Declared:  r.Declared,
+			Covered:   current.covered,
+			Shadows:   current.shadows,
+			Gaps:      current.gaps,
+			Backfills: current.backfills,
+			Paused:    PauseTimesBucket().Get(s, name),
+			Slot:      SlotClaimsBucket().Get(s, name).Name,
 		})
 	}
 	return all

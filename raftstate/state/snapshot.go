@@ -21,6 +21,7 @@ func EncodeSnapshot(s State) []byte {
 	if s.lastBackfill == 0 {
 		version = 3
 	}
+
 	b := codec.PutString([]byte{version}, s.clusterID)
 	b = codec.PutUint(b, uint64(len(s.pipelines)))
 	for _, name := range slices.Sorted(maps.Keys(s.pipelines)) {
@@ -34,13 +35,18 @@ func EncodeSnapshot(s State) []byte {
 		b = codec.PutString(b, string(r.Position))
 		b = codec.PutInt(b, r.Ceiling)
 		b = codec.PutBool(b, r.Declared)
-		b = appendEncodedGaps(appendCapturedTables(b, r.Covered), r.gaps)
-		b = codec.PutString(appendSkippedWALRange(b, r.skipped), string(r.Intact))
+		b = appendCapturedTables(b, r.Covered)
+		b = appendEncodedGaps(b, r.gaps)
+		b = appendSkippedWALRange(b, r.skipped)
+		b = codec.PutString(b, string(r.Intact))
 		if version > 3 {
 			b = appendBackfills(b, r.backfills)
 		}
 	}
-	b = appendDelayRulesMap(codec.PutList(codec.PutUint(b, s.revision), s.delayedTopics, appendDelayedTopic), s.rulesByMember)
+
+	b = codec.PutUint(b, s.revision)
+	b = codec.PutList(b, s.delayedTopics, appendDelayedTopic)
+	b = appendDelayRulesMap(b, s.rulesByMember)
 	if version > 3 {
 		b = codec.PutUint(b, s.lastBackfill)
 	}
@@ -58,8 +64,10 @@ func DecodeSnapshot(data []byte) (State, error) {
 	case version < 1:
 		return State{}, fmt.Errorf("unknown snapshot version %d", version)
 	}
+
 	s := New()
 	s.clusterID = r.Text()
+
 	last := ""
 	for i, count := uint64(0), r.Uint(); i < count && !r.Failed; i++ {
 		name := r.Text()
@@ -67,6 +75,7 @@ func DecodeSnapshot(data []byte) (State, error) {
 			r.Failed = true
 		}
 		last = name
+
 		rec := PipelineState{
 			Epoch:    r.Uint(),
 			holder:   r.Text(),
@@ -76,7 +85,9 @@ func DecodeSnapshot(data []byte) (State, error) {
 			Declared: r.Bool(),
 		}
 		if version > 1 {
-			rec.Covered, rec.gaps, rec.skipped = r.readCapturedTables(), r.readGaps(), r.readSkippedWALRange()
+			rec.Covered = r.readCapturedTables()
+			rec.gaps = r.readGaps()
+			rec.skipped = r.readSkippedWALRange()
 			rec.Intact = source.Position(r.Text())
 		}
 		if version > 3 {
@@ -84,13 +95,17 @@ func DecodeSnapshot(data []byte) (State, error) {
 		}
 		s.pipelines[name] = rec
 	}
+
 	if version > 2 {
-		s.revision, s.delayedTopics, s.rulesByMember = r.Uint(), r.readDelayedTopics(), r.readDelayRulesMap()
+		s.revision = r.Uint()
+		s.delayedTopics = r.readDelayedTopics()
+		s.rulesByMember = r.readDelayRulesMap()
 	}
 	if version > 3 {
 		s.lastBackfill = r.Uint()
 		r.Failed = r.Failed || s.lastBackfill == 0 // a state without backfills must be version 3
 	}
+
 	if err := r.CheckFullyDecoded(); err != nil {
 		return State{}, fmt.Errorf("decoding a snapshot of format version %d: %w", version, err)
 	}

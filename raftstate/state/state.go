@@ -52,13 +52,15 @@ type State struct {
 // PipelineState is the state of one pipeline. Its zero value is a pipeline whose lease was never
 // granted.
 type PipelineState struct {
-	Epoch     uint64 // how many times the lease was granted
-	holder    string
-	N         uint64 // number of the last commit under Epoch
-	Position  source.Position
-	Intact    source.Position // opaque data of the database source; "" if not known
-	Ceiling   int64
-	Declared  bool
+	Epoch  uint64 // how many times the lease was granted
+	holder string
+
+	N        uint64 // number of the last commit under Epoch
+	Position source.Position
+	Intact   source.Position // opaque data of the database source; "" if not known
+	Ceiling  int64
+	Declared bool
+
 	Covered   []source.Coverage
 	gaps      []source.Gap
 	skipped   *skippedWALRange
@@ -141,6 +143,7 @@ func (s *State) grantLease(c GrantLease) (PipelineState, error) {
 	if c.Micros >= seqLimit {
 		return r, fmt.Errorf("the clock of node %q is too far in the future (%d microseconds since 1970): %w", c.Holder, c.Micros, errRejected)
 	}
+
 	r.Epoch++
 	r.holder = c.Holder
 	r.N = 0
@@ -148,6 +151,7 @@ func (s *State) grantLease(c GrantLease) (PipelineState, error) {
 	// every sequence number below it. Also start no lower than the current time in microseconds, so
 	// that the numbers keep increasing even if the Raft state is wiped.
 	r.Ceiling = max(r.Ceiling, c.Micros, 1)
+
 	s.pipelines[c.Pipeline] = r
 	return r, nil
 }
@@ -173,7 +177,10 @@ func (c Commit) applyTo(r *PipelineState) error {
 	if c.Position == "" {
 		return fmt.Errorf("the commit has no position: %w", errRejected)
 	}
-	r.N, r.Position, r.Intact = c.N, c.Position, c.Intact
+
+	r.N = c.N
+	r.Position = c.Position
+	r.Intact = c.Intact
 	r.recordGapsForSkippedChanges()
 	return nil
 }
@@ -202,7 +209,9 @@ func (c SkipChanges) applyTo(r *PipelineState) error {
 	if r.skipped == nil { // otherwise extend the earlier skipped range, which has no end yet
 		r.skipped = &skippedWALRange{from: r.Position, cause: c.Cause}
 	}
-	r.Declared, r.Position, r.Intact = true, c.Position, ""
+	r.Declared = true
+	r.Position = c.Position
+	r.Intact = ""
 	if c.Position != "" {
 		r.recordGapsForSkippedChanges()
 	}

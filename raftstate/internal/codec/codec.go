@@ -84,6 +84,7 @@ func (r *Reader) readLength() int {
 	if b == nil {
 		return 0
 	}
+
 	n := binary.BigEndian.Uint32(b)
 	if n > math.MaxInt32 {
 		r.Failed = true
