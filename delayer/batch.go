@@ -38,8 +38,15 @@ func newBatch() *batch {
 func (b *batch) reset(brokerClockUnknown bool) {
 	clear(b.messages) // let the chunks that they point into be freed
 	clear(b.partitions)
-	b.messages, b.due, b.partitions, b.size, b.full = b.messages[:0], b.due[:0], b.partitions[:0], 0, false
-	b.probe, b.hasProbe = brokerClockUnknown, false
+	b.messages = b.messages[:0]
+	b.due = b.due[:0]
+	b.partitions = b.partitions[:0]
+	b.size = 0
+	b.full = false
+
+	b.probe = brokerClockUnknown
+	b.hasProbe = false
+
 	clear(b.collapsed)
 	b.rows.Reset()
 }
@@ -48,6 +55,7 @@ func (b *batch) reset(brokerClockUnknown bool) {
 func (b *batch) addDueMessages(p *partition, delay int64, now clockReading) {
 	first := len(b.messages)
 	b.rows.IgnoreEarlierMessages() // deduplicate only within a partition
+
 	for h, c := p.firstUnbatchedMessage(); h != nil; h, c = p.firstUnbatchedMessage() {
 		if h.untilDue(c.readAt, delay, now) > 0 {
 			break
@@ -57,6 +65,7 @@ func (b *batch) addDueMessages(p *partition, delay int64, now clockReading) {
 		}
 		p.batched++
 	}
+
 	if len(b.messages) > first {
 		p.inFlight = true
 		b.partitions = append(b.partitions, p)
@@ -73,11 +82,13 @@ func (b *batch) add(msg *waitingMessage, at dueTimestamp) bool {
 	if b.full {
 		return false
 	}
+
 	if msg.afterTruncate {
 		b.rows.IgnoreEarlierMessages()
 	}
 	b.size += size
 	b.hasProbe = b.hasProbe || msg.isLogAppendTime
+
 	if msg.For == "" {
 		if other, ok := b.rows.Find(b.messages, &msg.Message); ok {
 			b.collapsed[msg.Topic]++
@@ -88,7 +99,9 @@ func (b *batch) add(msg *waitingMessage, at dueTimestamp) bool {
 		}
 		b.rows.SetNewestIndex(len(b.messages))
 	}
-	b.messages, b.due = append(b.messages, msg.Message), append(b.due, at)
+
+	b.messages = append(b.messages, msg.Message)
+	b.due = append(b.due, at)
 	return true
 }
 
@@ -109,10 +122,13 @@ func (b *batch) removeOlderDuplicates() {
 			continue
 		}
 		if kept != i {
-			b.messages[kept], b.due[kept] = b.messages[i], b.due[i]
+			b.messages[kept] = b.messages[i]
+			b.due[kept] = b.due[i]
 		}
 		kept++
 	}
+
 	clear(b.messages[kept:])
-	b.messages, b.due = b.messages[:kept], b.due[:kept]
+	b.messages = b.messages[:kept]
+	b.due = b.due[:kept]
 }

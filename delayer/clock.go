@@ -33,18 +33,27 @@ func NewClock(now func() time.Time) *Clock { return &Clock{now: now, base: now()
 func (c *Clock) ObserveBrokerTime(brokerTimestamp time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	since := c.now().Sub(c.base) // read under the lock, so that it never decreases
 	// The broker set the timestamp before the acknowledgement arrived, so this is a lower bound of
 	// how far the broker's clock is ahead of the node's. The largest such bound is the most
 	// accurate.
 	ahead := brokerTimestamp.Sub(c.base.Add(since))
+
 	switch {
 	case !c.known:
-		c.known, c.began, c.newest, c.previous = true, since, ahead, ahead
+		c.known = true
+		c.began = since
+		c.newest = ahead
+		c.previous = ahead
 	case since-c.began > 2*clockSampleWindow: // all earlier observations are too old
-		c.began, c.previous, c.newest = since, ahead, ahead
+		c.began = since
+		c.previous = ahead
+		c.newest = ahead
 	case since-c.began > clockSampleWindow:
-		c.began, c.previous, c.newest = since, c.newest, ahead
+		c.began = since
+		c.previous = c.newest
+		c.newest = ahead
 	default:
 		c.newest = max(c.newest, ahead)
 	}

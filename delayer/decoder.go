@@ -26,11 +26,13 @@ func newDecoder(delay time.Duration) *decoder {
 // skipped, and causes an error.
 func (d *decoder) decodeIntoChunk(c *messageChunk, topic string, partition int32, r *group.Record) error {
 	c.next = r.Offset + 1
+
 	written := int64(farFutureTimestamp)
 	if !r.Written.IsZero() {
 		written = min(r.Written.UnixMilli(), farFutureTimestamp)
 		c.newest = written
 	}
+
 	hasDelay, truncated := d.peekHeaders(r)
 	if truncated {
 		c.afterTruncate = true
@@ -41,13 +43,19 @@ func (d *decoder) decodeIntoChunk(c *messageChunk, topic string, partition int32
 	case truncated:
 		return errors.New("a truncate message cannot be resent as a delay message")
 	}
+
 	c.messages = append(c.messages, waitingMessage{written: written, isLogAppendTime: r.Appended, afterTruncate: c.afterTruncate})
 	h := &c.messages[len(c.messages)-1]
 	if err := d.decodeHeaders(c, &h.Message, r); err != nil {
 		c.messages = c.messages[:len(c.messages)-1]
 		return err
 	}
-	h.Topic, h.Partition, h.Offset, h.Key, h.Value = topic, partition, r.Offset, r.Key, r.Value
+
+	h.Topic = topic
+	h.Partition = partition
+	h.Offset = r.Offset
+	h.Key = r.Key
+	h.Value = r.Value
 	h.Delayed = d.delay
 	c.afterTruncate = false
 	return nil
@@ -76,6 +84,7 @@ func (d *decoder) decodeHeaders(c *messageChunk, m *kafkasync.Message, r *group.
 	if m.Delayed != 0 {
 		err = errors.Join(err, errors.New("the record has both a \"delay\" and a \"delayed\" header"))
 	}
+
 	m.Delay = 0 // the delay message has Delayed instead, which the caller sets
 	m.Extra = c.headers[at:len(c.headers):len(c.headers)]
 	return err

@@ -83,12 +83,18 @@ func New(cfg Config) (*Delayer, error) {
 	case cfg.open == nil && len(cfg.Brokers) == 0:
 		return nil, errors.New("delayer: Config.Brokers is required")
 	}
+
 	if cfg.open == nil {
 		cfg.open = cfg.joinConsumerGroup
 	}
+
 	log := cfg.Logger.With("delay", cfg.Delay.String())
 	return &Delayer{
-		cfg: cfg, log: log, status: newStatus(log), outOfRange: map[rdkafka.PartitionKey]bool{}, lastKnown: map[rdkafka.PartitionKey]rdkafka.Position{},
+		cfg:        cfg,
+		log:        log,
+		status:     newStatus(log),
+		outOfRange: map[rdkafka.PartitionKey]bool{},
+		lastKnown:  map[rdkafka.PartitionKey]rdkafka.Position{},
 	}, nil
 }
 
@@ -122,6 +128,7 @@ func (d *Delayer) run(ctx context.Context) error {
 			d.log.WarnContext(ctx, "the Kafka producer for delay messages could not be closed", "err", err)
 		}
 	}()
+
 	pairs, _ := d.cfg.Pairs()
 	partitions := max(1, countPartitions(topicsWithDelay(pairs, d.cfg.Delay)))
 	joined, err := d.cfg.open(partitions)
@@ -129,15 +136,34 @@ func (d *Delayer) run(ctx context.Context) error {
 		return err
 	}
 	defer joined.Close()
+
 	m := &groupMember{
-		cfg: d.cfg, delay: d.cfg.Delay.Milliseconds(), clock: d.cfg.Clock, log: d.log, status: d.status,
-		group: joined, files: files, decoder: newDecoder(d.cfg.Delay), outOfRange: d.outOfRange, batch: newBatch(),
+		cfg:        d.cfg,
+		delay:      d.cfg.Delay.Milliseconds(),
+		clock:      d.cfg.Clock,
+		log:        d.log,
+		status:     d.status,
+		group:      joined,
+		files:      files,
+		decoder:    newDecoder(d.cfg.Delay),
+		outOfRange: d.outOfRange,
+		batch:      newBatch(),
 	}
 	m.Assignment = group.NewAssignment(joined, group.AssignmentConfig[*partition]{
-		Begin: m.chooseStartOffsets, Open: m.openPartition, Done: m.offsetsToCommit, Stop: (*partition).stopResendingMessages, Drop: m.dropPartition, Divide: m.resizeMessageBuffers,
-		Explain: d.cfg.explainKafkaError, Show: d.status.SetError, Grace: revokeGrace, Every: commitEvery, Surveys: stallPolls,
+		Begin:   m.chooseStartOffsets,
+		Open:    m.openPartition,
+		Done:    m.offsetsToCommit,
+		Stop:    (*partition).stopResendingMessages,
+		Drop:    m.dropPartition,
+		Divide:  m.resizeMessageBuffers,
+		Explain: d.cfg.explainKafkaError,
+		Show:    d.status.SetError,
+		Grace:   revokeGrace,
+		Every:   commitEvery,
+		Surveys: stallPolls,
 	}, d.lastKnown, d.log)
 	m.resizeMessageBuffers()
+
 	return d.runWorkers(ctx, out, m)
 }
 
@@ -148,10 +174,21 @@ func (d *Delayer) runWorkers(ctx context.Context, out sink.Sink, m *groupMember)
 	ctx, end := context.WithCancel(ctx)
 	flight, endFlight := wait.WithGracePeriod(ctx, inFlightGracePeriod)
 	defer endFlight()
-	batches, acked := make(chan *batch, 1), make(chan *batch, 1)
+
+	batches := make(chan *batch, 1)
+	acked := make(chan *batch, 1)
 	found := make(chan offsetPoll, 1)
-	m.batches, m.acked, m.offsetPolls = batches, acked, found
-	polls := &offsetPoller{cfg: d.cfg, offsets: m.group, files: m.files, status: d.status, results: found, wake: m.group.InterruptPoll}
+	m.batches = batches
+	m.acked = acked
+	m.offsetPolls = found
+	polls := &offsetPoller{
+		cfg:     d.cfg,
+		offsets: m.group,
+		files:   m.files,
+		status:  d.status,
+		results: found,
+		wake:    m.group.InterruptPoll,
+	}
 
 	var wg sync.WaitGroup
 	var failed error // the publisher's error
@@ -161,12 +198,14 @@ func (d *Delayer) runWorkers(ctx context.Context, out sink.Sink, m *groupMember)
 		<-ctx.Done()
 		m.group.InterruptPoll()
 	})
+
 	err := m.run(ctx)
 	end()
 	m.leaveGroup(ctx)
 	close(batches)
 	endFlight()
 	wg.Wait()
+
 	if failed != nil && errors.Is(err, errPublishing) {
 		return failed
 	}

@@ -18,16 +18,23 @@ func (c Config) explainKafkaError(err error) error {
 	switch {
 	case rdkafka.IsCode(err, ck.ErrGroupAuthorizationFailed):
 		fault.What = "Kafka does not allow kafkasync to use the consumer group " + ConsumerGroupName(c.Name, c.Delay)
-		fault.Fix = rdkafka.FormatACLGrantCommand(c.Brokers, c.Properties, "--group "+c.Name+"-delayer- --resource-pattern-type prefixed --operation Read")
+		fault.Fix = rdkafka.FormatACLGrantCommand(c.Brokers, c.Properties,
+			"--group "+c.Name+"-delayer- --resource-pattern-type prefixed --operation Read")
 	case rdkafka.IsCode(err, ck.ErrTopicAuthorizationFailed):
 		fault.What = "Kafka does not allow kafkasync to read at least one of the topics that have a delay of " + c.Delay.String()
 		fault.Fix = rdkafka.FormatACLGrantCommand(c.Brokers, c.Properties, "--topic TOPIC --operation Describe --operation Read")
 	default:
-		client := rdkafka.ClientSettings{Brokers: c.Brokers, Properties: c.Properties, BrokersKey: "kafka.brokers", PropertiesPlace: "under kafka.config"}
+		client := rdkafka.ClientSettings{
+			Brokers:         c.Brokers,
+			Properties:      c.Properties,
+			BrokersKey:      "kafka.brokers",
+			PropertiesPlace: "under kafka.config",
+		}
 		if fault = client.ExplainConnectionError(err); fault == nil {
 			return err
 		}
 	}
+
 	fault.Risk = "delay messages are sent late, but are not lost as long as the topics retain the original messages"
 	return fault
 }
@@ -38,11 +45,14 @@ func (c Config) leaderlessFault(partitions []group.Partition) error {
 	if len(leaderless) == 0 {
 		return nil
 	}
-	count, first := len(leaderless), leaderless[0]
+
+	count := len(leaderless)
+	first := leaderless[0]
 	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: fmt.Sprintf("Kafka has no leader for %d partition(s), including partition %d of topic %s", count, first.Number, first.Topic),
-		Risk: "the delay messages of these partitions are late; other partitions are not affected",
-		Fix: "start the brokers that host " +
-			"these partitions: " + rdkafka.CLICommandPrefix("kafka-topics.sh", c.Brokers, c.Properties) + " --describe --unavailable-partitions",
+		Class: kafkasync.Wait,
+		What:  fmt.Sprintf("Kafka has no leader for %d partition(s), including partition %d of topic %s", count, first.Number, first.Topic),
+		Risk:  "the delay messages of these partitions are late; other partitions are not affected",
+		Fix: "start the brokers that host these partitions: " +
+			rdkafka.CLICommandPrefix("kafka-topics.sh", c.Brokers, c.Properties) + " --describe --unavailable-partitions",
 	}
 }

@@ -25,6 +25,7 @@ func (c Config) joinConsumerGroup(partitions int) (groupClient, error) {
 	if err != nil {
 		return nil, c.badSettingsFault(err)
 	}
+
 	member, err := group.Join(admin, c.Brokers, ConsumerGroupName(c.Name, c.Delay), partitions, c.consumerSettings(partitions), c.Logger)
 	if err != nil {
 		return nil, c.badSettingsFault(err)
@@ -35,7 +36,8 @@ func (c Config) joinConsumerGroup(partitions int) (groupClient, error) {
 
 // badSettingsFault returns the Fault for properties that librdkafka does not accept.
 func (c Config) badSettingsFault(err error) error {
-	return rdkafka.HashCredentialFiles(c.Properties).InvalidConfigError("librdkafka cannot create a consumer with the settings under kafka.config", err)
+	files := rdkafka.HashCredentialFiles(c.Properties)
+	return files.InvalidConfigError("librdkafka cannot create a consumer with the settings under kafka.config", err)
 }
 
 // consumerSettings returns the librdkafka properties for a consumer of this many partitions.

@@ -22,7 +22,8 @@ const (
 	urgentPollEvery = 15 * time.Millisecond
 	// After idleAfter without a new record, the member polls every idlePollEvery instead of every
 	// pollEvery.
-	idlePollEvery, idleAfter = 500 * time.Millisecond, 2 * time.Second
+	idlePollEvery = 500 * time.Millisecond
+	idleAfter     = 2 * time.Second
 	// revokeGrace is how long a revocation waits for the in-flight batch to be acknowledged.
 	revokeGrace = 5 * time.Second
 )
@@ -76,6 +77,7 @@ func (m *groupMember) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	for ctx.Err() == nil {
 		select {
 		case <-changed:
@@ -109,12 +111,14 @@ var errPublishing = errors.New("the publisher of delay messages has stopped")
 func (m *groupMember) runEventLoopIteration(ctx context.Context) error {
 	now := m.clock.readNodeAndBrokerTime()
 	wait := m.sendDueMessages(now)
+
 	took, err := m.readRecords(ctx, now)
 	if err != nil {
 		return err
 	}
 	if took > 0 {
-		if m.lastReadAt = time.Now(); !m.inFlight {
+		m.lastReadAt = time.Now()
+		if !m.inFlight {
 			wait = 0
 		}
 	}
@@ -130,6 +134,7 @@ func (m *groupMember) runEventLoopIteration(ctx context.Context) error {
 	if err := m.Commit(!m.isMembershipConfirmed() && m.hasDueMessage(now)); err != nil {
 		return err
 	}
+
 	kafkaErr, err := m.PollGroup(ctx, wait)
 	if err != nil || kafkaErr == nil {
 		return err
@@ -151,6 +156,7 @@ func (m *groupMember) readRecords(ctx context.Context, now clockReading) (int, e
 			p.fetchErr = nil
 			p.fetchedEnd = m.group.FetchedEndOffset(p.position.Topic, p.position.Partition)
 		}
+
 		switch {
 		case err == nil:
 		case rdkafka.IsOutOfRange(err):
@@ -159,8 +165,10 @@ func (m *groupMember) readRecords(ctx context.Context, now clockReading) (int, e
 		case rdkafka.IsRetriedFetchError(err):
 			m.recordFetchError(ctx, p, err)
 		default:
-			return sum, fmt.Errorf("reading partition %d of topic %s: %w", p.position.Partition, p.position.Topic, m.cfg.explainKafkaError(err))
+			return sum, fmt.Errorf("reading partition %d of topic %s: %w",
+				p.position.Partition, p.position.Topic, m.cfg.explainKafkaError(err))
 		}
+
 		// Restart a partition whose offset is out of range only after its buffered messages have
 		// been published. A restart drops the buffers, and Kafka may no longer have those messages.
 		if h, _ := p.firstUnbatchedMessage(); p.outOfRange && h == nil && !p.inFlight {
@@ -177,6 +185,7 @@ func (m *groupMember) sendDueMessages(now clockReading) time.Duration {
 	if m.inFlight {
 		return pollEvery
 	}
+
 	pause := pollEvery
 	if time.Since(m.lastReadAt) > idleAfter {
 		pause = wait.ClockAlignedPause(idlePollEvery)
@@ -188,12 +197,14 @@ func (m *groupMember) sendDueMessages(now clockReading) time.Duration {
 		if !p.canPublishNow() {
 			continue
 		}
+
 		cutoff, recheck := p.cutoff(m.delay, now)
 		if at, left := p.nextDueTime(m.delay, cutoff); left > 0 {
 			pause = min(pause, recheck)
 		} else if at != 0 && m.checkMembershipOrScheduleCommit() {
 			b.addDueMessages(p, m.delay, cutoff)
 		}
+
 		if b.full { // start the next batch with the partitions that were not reached
 			if p.inFlight { // p is in this batch
 				i++
@@ -202,9 +213,11 @@ func (m *groupMember) sendDueMessages(now clockReading) time.Duration {
 			break
 		}
 	}
+
 	if len(b.messages) == 0 {
 		return pause
 	}
+
 	b.removeOlderDuplicates()
 	m.inFlight = true
 	m.batches <- b // never blocks: there is one batch
@@ -218,14 +231,17 @@ func (m *groupMember) applyOffsetPoll(ctx context.Context, s offsetPoll) error {
 	if s.stopErr != nil {
 		return s.stopErr
 	}
+
 	m.status.SetError(nil) // Kafka is reachable
 	m.updateFetchErrorStatus()
 	if err := m.checkForStalledPartitions(s); err != nil {
 		return err
 	}
+
 	for _, p := range m.order {
 		p.topicMissing = true
 	}
+
 	var others []rdkafka.Position
 	for i := range s.partitions {
 		f := &s.partitions[i]
@@ -234,7 +250,9 @@ func (m *groupMember) applyOffsetPoll(ctx context.Context, s offsetPoll) error {
 			m.RememberCommittedOffset(f)
 			continue
 		}
-		p.topicMissing, p.leaderless = false, f.Leaderless
+
+		p.topicMissing = false
+		p.leaderless = f.Leaderless
 		switch {
 		// The topic was recreated. Keep the old topic's end offset in p.end: chooseStartOffset uses
 		// it to count the lost messages.
@@ -253,8 +271,10 @@ func (m *groupMember) applyOffsetPoll(ctx context.Context, s offsetPoll) error {
 // handleBatchAck handles the acknowledgement of the batch in flight.
 func (m *groupMember) handleBatchAck(b *batch) {
 	now := m.clock.readNodeAndBrokerTime()
-	m.inFlight, m.brokerClockProbed = false, m.brokerClockProbed || b.hasProbe
+	m.inFlight = false
+	m.brokerClockProbed = m.brokerClockProbed || b.hasProbe
 	m.status.countResentMessages(b, now)
+
 	for _, p := range b.partitions {
 		for _, c := range p.releaseAckedChunks() {
 			m.buffers.recycle(c)

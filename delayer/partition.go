@@ -47,12 +47,14 @@ const maxConsecutiveReads = 8
 func (p *partition) bufferFetchedRecords(m *groupMember, now clockReading) (int, error) {
 	sum := 0
 	var err error
+
 	// Stop after a fixed number of reads, so that other partitions get their turn. The buffers
 	// alone do not bound the loop, because records that need no resending are skipped and never
 	// fill them.
 	for turns := 0; turns < maxConsecutiveReads && m.hasRoom(p, now) && !p.outOfRange && !p.stopped; turns++ {
 		c := m.buffers.get()
 		c.reset(p.afterTruncate)
+
 		n := 0
 		var unreadable error
 		err = p.reader.TakeFetchedRecords(&c.records, m.buffers.chunkRecords(), m.buffers.chunkBytes, func(r *group.Record) {
@@ -61,6 +63,7 @@ func (p *partition) bufferFetchedRecords(m *groupMember, now clockReading) (int,
 				unreadable = fmt.Errorf("offset %d: %w", r.Offset, problem)
 			}
 		})
+
 		// Read the clock after the records, because a message is due at c.readAt plus the delay at
 		// the latest. If the clock were read first and the process then paused, c.readAt could
 		// predate the record, and the message would be resent too early.
@@ -68,9 +71,11 @@ func (p *partition) bufferFetchedRecords(m *groupMember, now clockReading) (int,
 		if unreadable != nil {
 			m.status.logUndecodableRecord(p.position.Topic, p.position.Partition, unreadable)
 		}
+
 		if n > 0 {
 			sum += n
-			p.nextReadOffset, p.afterTruncate = c.next, c.afterTruncate
+			p.nextReadOffset = c.next
+			p.afterTruncate = c.afterTruncate
 			if c.newest > 0 {
 				p.newest = c.newest
 			}
@@ -78,6 +83,7 @@ func (p *partition) bufferFetchedRecords(m *groupMember, now clockReading) (int,
 		if end, reached := c.records.PartitionEndOffset(); reached {
 			p.nextReadOffset = max(p.nextReadOffset, end)
 		}
+
 		if len(c.messages) > 0 {
 			m.buffers.give(p, c)
 		} else {
@@ -87,6 +93,7 @@ func (p *partition) bufferFetchedRecords(m *groupMember, now clockReading) (int,
 			break
 		}
 	}
+
 	p.advanceCommitOffset()
 	return sum, err
 }
@@ -123,9 +130,12 @@ func (p *partition) advanceCommitOffset() {
 	if p.inFlight {
 		return
 	}
-	p.position.Offset, p.resumeTimestamp = p.nextReadOffset, p.newest
+
+	p.position.Offset = p.nextReadOffset
+	p.resumeTimestamp = p.newest
 	if h, _ := p.firstUnbatchedMessage(); h != nil {
-		p.position.Offset, p.resumeTimestamp = h.Offset, min(h.written, p.newest)
+		p.position.Offset = h.Offset
+		p.resumeTimestamp = min(h.written, p.newest)
 	}
 }
 
@@ -170,9 +180,15 @@ func (p *partition) nextDueTime(delay int64, now clockReading) (at, wait int64) 
 func (p *partition) offsetToCommit(delay int64, now clockReading, topicHasDelay bool) rdkafka.Position {
 	// Reading resumes from resumeTimestamp if the broker loses the end of its log. Cap that
 	// timestamp at the current time, because resuming from a time in the future would skip records.
-	n := commitMeta{id: p.id, end: max(p.end, p.nextReadOffset), resumeTimestamp: min(p.resumeTimestamp, now.node, now.broker), truncated: p.outOfRange}
+	n := commitMeta{
+		id:              p.id,
+		end:             max(p.end, p.nextReadOffset),
+		resumeTimestamp: min(p.resumeTimestamp, now.node, now.broker),
+		truncated:       p.outOfRange,
+	}
 	n.next, _ = p.nextDueTime(delay, now)
 	n.delayRemoved = !topicHasDelay && n.next == 0
+
 	position := p.position
 	position.Metadata = n.String()
 	return position
@@ -196,8 +212,10 @@ type messageChunk struct {
 func (c *messageChunk) reset(afterTruncate bool) {
 	clear(c.messages) // let the messages' strings, such as Pos, be freed
 	clear(c.headers)
-	c.messages, c.headers = c.messages[:0], c.headers[:0]
-	c.newest, c.afterTruncate = 0, afterTruncate
+	c.messages = c.messages[:0]
+	c.headers = c.headers[:0]
+	c.newest = 0
+	c.afterTruncate = afterTruncate
 }
 
 // dueTimestamp is a message's due time in Unix milliseconds. The record's timestamp type determines

@@ -42,6 +42,7 @@ func (s *offsetPoller) pollOffsets(ctx context.Context) {
 	known, _ := s.cfg.Pairs()
 	pairs := topicsWithDelay(known, s.cfg.Delay)
 	topics := slices.Sorted(maps.Keys(pairs))
+
 	partitions, err := s.offsets.FetchOffsets(ctx, topics)
 	if err != nil {
 		if ctx.Err() == nil {
@@ -51,18 +52,22 @@ func (s *offsetPoller) pollOffsets(ctx context.Context) {
 		return
 	}
 	s.lostBrokers = group.LostBrokerDetector{}
+
 	backlogs := make(map[string]Counts, len(topics))
 	for _, topic := range topics {
 		backlogs[topic] = Counts{Settled: true}
 	}
+
 	ends := make(map[rdkafka.PartitionKey]int64, len(partitions))
 	for _, p := range partitions {
-		b, key := backlogs[p.Topic], p.Key()
+		b := backlogs[p.Topic]
+		key := p.Key()
 		before, inspected := s.ends[key]
 		b.Settled = b.Settled && inspected && p.Committed >= before && !hasMessageToResend(p) && !p.Leaderless
 		if !p.Leaderless {
 			ends[key] = p.End
 		}
+
 		if p.Committed < p.End { // End was fetched first, so the group may have passed it
 			b.Waiting += max(0, p.End-chooseStartOffset(p, pairs[p.Topic], false).offset)
 		}
@@ -73,6 +78,7 @@ func (s *offsetPoller) pollOffsets(ctx context.Context) {
 		}
 		backlogs[p.Topic] = b
 	}
+
 	now := time.UnixMilli(s.cfg.Clock.readNodeAndBrokerTime().broker)
 	for topic, b := range backlogs {
 		if !b.NextDue.IsZero() {
@@ -80,6 +86,7 @@ func (s *offsetPoller) pollOffsets(ctx context.Context) {
 			backlogs[topic] = b
 		}
 	}
+
 	unclaimed := s.findStalledPartitions(ctx, partitions)
 	s.ends = ends
 	s.status.setPollResult(backlogs, s.cfg.leaderlessFault(partitions))
@@ -127,23 +134,29 @@ type progress struct {
 func (s *offsetPoller) findStalledPartitions(ctx context.Context, partitions []group.Partition) []rdkafka.Position {
 	now := s.cfg.Clock.readNodeAndBrokerTime().broker
 	found := make(map[rdkafka.PartitionKey]progress, len(partitions))
+
 	var stalled []rdkafka.Position
 	for i := range partitions {
 		p := &partitions[i]
 		key := p.Key()
-		last, one := s.progress[key], progress{committed: p.Committed, metadata: p.Note}
+		last := s.progress[key]
+		one := progress{committed: p.Committed, metadata: p.Note}
 		n, _ := parseCommitMeta(p.Note)
 		if !p.Leaderless && p.Committed < s.ends[key] && n.next <= now && last.committed == one.committed && last.metadata == one.metadata {
 			one.polls = last.polls + 1
 		}
-		if found[key] = one; one.polls >= stallPolls {
-			stalled = append(stalled, rdkafka.Position{Topic: p.Topic, Partition: p.Number, Offset: p.Committed})
+
+		found[key] = one
+		if one.polls >= stallPolls {
+			stalled = append(stalled, key.At(p.Committed))
 		}
 	}
+
 	s.progress = found
 	if len(stalled) == 0 {
 		return nil
 	}
+
 	left, err := s.offsets.ExcludePartitionsOfOthers(ctx, stalled)
 	if err != nil {
 		s.cfg.Logger.DebugContext(ctx, "cannot determine which group members own the stalled partitions", "err", err)

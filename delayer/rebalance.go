@@ -19,6 +19,7 @@ func (m *groupMember) subscribe() (changed <-chan struct{}, err error) {
 	if err := group.CheckPartitionGrowth(m.group, countPartitions(m.pairs)); err != nil {
 		return nil, err
 	}
+
 	topics := slices.Sorted(maps.Keys(m.pairs))
 	if len(topics) == 0 {
 		return changed, nil // the node stops a delayer that has no topics
@@ -43,7 +44,8 @@ func (m *groupMember) reportKafkaError(ctx context.Context, kafkaErr error) erro
 
 // openPartition starts reading a partition.
 func (m *groupMember) openPartition(p *partition, feed group.PartitionReader) {
-	p.reader, m.lastReadAt = feed, time.Now()
+	p.reader = feed
+	m.lastReadAt = time.Now()
 	m.order = append(m.order, p)
 	delete(m.outOfRange, p.position.Key())
 }
@@ -53,10 +55,12 @@ func (m *groupMember) offsetsToCommit(partitions []*partition) []rdkafka.Positio
 	now := m.clock.readNodeAndBrokerTime()
 	pairs, _ := m.cfg.Pairs() // m.pairs may be older
 	known := topicsWithDelay(pairs, m.cfg.Delay)
+
 	positions := make([]rdkafka.Position, len(partitions))
 	for i, p := range partitions {
 		used := known[p.position.Topic] != nil
-		if positions[i] = p.offsetToCommit(m.delay, now, used); used && p.topicMissing {
+		positions[i] = p.offsetToCommit(m.delay, now, used)
+		if used && p.topicMissing {
 			// Leave the partitions of a deleted topic out of the commit, or librdkafka would fail
 			// the whole commit until they are revoked, a few seconds later. Commits must keep
 			// succeeding, because this node resends messages only while a recent commit proves that
@@ -89,6 +93,7 @@ func (m *groupMember) leaveGroup(ctx context.Context) {
 				"these messages will be sent again", "after", revokeGrace)
 		}
 	}
+
 	m.Leave(ctx)
 }
 

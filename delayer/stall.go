@@ -33,14 +33,14 @@ type offsetPoll struct {
 func (m *groupMember) checkForStalledPartitions(found offsetPoll) error {
 	for _, p := range m.order {
 		reads := len(p.chunks) < ownChunks && !p.outOfRange && !p.stopped && !p.leaderless && p.fetchErr == nil
-		if err := m.CheckPartitionNotStalled(rdkafka.Position{Topic: p.position.Topic, Partition: p.position.Partition, Offset: p.nextReadOffset}, p.end, reads); err != nil {
+		if err := m.CheckPartitionNotStalled(p.position.Key().At(p.nextReadOffset), p.end, reads); err != nil {
 			return err
 		}
+
 		// The producer retries a leaderless partition forever, which blocks the whole batch. Only a
 		// restart with a new producer lets the other partitions continue.
-		if !p.leaderless || !p.inFlight {
-			p.leaderlessPolls = 0
-		} else if p.leaderlessPolls++; p.leaderlessPolls >= stallPolls {
+		p.leaderlessPolls = countWhile(p.leaderless && p.inFlight, p.leaderlessPolls)
+		if p.leaderlessPolls >= stallPolls {
 			return fmt.Errorf("partition %d of topic %s has no leader, and has blocked the delay messages of all partitions for %s. "+
 				"The other partitions now continue; this partition resumes once it has a leader",
 				p.position.Partition, p.position.Topic, stallPolls*pollInterval)
@@ -53,23 +53,30 @@ func (m *groupMember) checkForStalledPartitions(found offsetPoll) error {
 			unread = i
 		}
 	}
-	if unread < 0 {
-		m.pollsWithoutReader = 0
-	} else if m.pollsWithoutReader++; m.pollsWithoutReader >= unreadPolls {
+	m.pollsWithoutReader = countWhile(unread >= 0, m.pollsWithoutReader)
+	if m.pollsWithoutReader >= unreadPolls {
 		at := found.unclaimed[unread]
 		return fmt.Errorf("partition %d of topic %s is stalled at offset %d: no member of the consumer group is reading the partition. "+
 			"This node rejoins the group so that the partition is reassigned",
 			at.Partition, at.Topic, at.Offset)
 	}
 
-	if m.isMembershipConfirmed() || !m.Committing && !m.hasDueMessage(m.clock.readNodeAndBrokerTime()) {
-		m.pollsWithoutCommit = 0
-	} else if m.pollsWithoutCommit++; m.pollsWithoutCommit >= stallPolls {
+	cannotCommit := !m.isMembershipConfirmed() && (m.Committing || m.hasDueMessage(m.clock.readNodeAndBrokerTime()))
+	m.pollsWithoutCommit = countWhile(cannotCommit, m.pollsWithoutCommit)
+	if m.pollsWithoutCommit >= stallPolls {
 		return fmt.Errorf("delay messages are late: this node has been unable to commit offsets for %s, although Kafka is reachable. "+
 			"The node rejoins the consumer group",
 			min(time.Since(m.Confirmed), stallPolls*pollInterval).Round(time.Second))
 	}
 	return nil
+}
+
+// countWhile returns for how many polls in a row a condition has held, including this poll.
+func countWhile(holds bool, earlier int) int {
+	if !holds {
+		return 0
+	}
+	return earlier + 1
 }
 
 // recordFetchError records a fetch error for a partition. librdkafka retries by itself, and the
@@ -78,11 +85,14 @@ func (m *groupMember) recordFetchError(ctx context.Context, p *partition, err er
 	if rdkafka.IsTopicMissing(err) { // needs no action: the partition is revoked soon
 		return
 	}
+
 	err = fmt.Errorf("reading partition %d of topic %s: %w", p.position.Partition, p.position.Topic, m.cfg.explainKafkaError(err))
 	if p.fetchErr == nil {
 		m.log.WarnContext(ctx, "fetching records from a partition failed; retrying", "err", err)
 	}
-	p.fetchErr, p.fetchErrAt = err, time.Now()
+
+	p.fetchErr = err
+	p.fetchErrAt = time.Now()
 	m.status.setFetchError(err)
 }
 
@@ -95,7 +105,8 @@ func (m *groupMember) recordFetchError(ctx context.Context, p *partition, err er
 func (m *groupMember) updateFetchErrorStatus() {
 	var last error
 	for _, p := range m.order {
-		if p.fetchErr != nil && time.Since(p.fetchErrAt) > pollInterval && m.group.FetchedEndOffset(p.position.Topic, p.position.Partition) >= 0 {
+		if p.fetchErr != nil && time.Since(p.fetchErrAt) > pollInterval &&
+			m.group.FetchedEndOffset(p.position.Topic, p.position.Partition) >= 0 {
 			p.fetchErr = nil
 		}
 		if p.fetchErr != nil {

@@ -52,13 +52,16 @@ func (n commitMeta) String() string {
 
 // parseCommitMeta parses the output of commitMeta.String. It returns false for any other text.
 func parseCommitMeta(text string) (n commitMeta, ok bool) {
-	if n.id, ok = group.ParseMetadata(text, &n.end, &n.resumeTimestamp, &n.next); !ok {
+	n.id, ok = group.ParseMetadata(text, &n.end, &n.resumeTimestamp, &n.next)
+	if !ok {
 		var released int64
 		n.id, ok = group.ParseMetadata(text, &n.end, &n.resumeTimestamp, &n.next, &released)
 		n.delayRemoved = released != 0
 	}
+
 	if n.end < 0 {
-		n.truncated, n.end = true, ^n.end
+		n.truncated = true
+		n.end = ^n.end
 	}
 	return n, ok
 }
@@ -102,6 +105,7 @@ func chooseStartOffset(p group.Partition, pair *kafkasync.Pair, outOfRange bool)
 	if p.Committed < 0 {
 		return startOffsetIfNoneCommitted(p, pair)
 	}
+
 	n, hasMeta := parseCommitMeta(p.Note)
 	if n.delayRemoved {
 		// The delay was disabled for this topic, and may have been enabled again. Skip to the
@@ -110,6 +114,7 @@ func chooseStartOffset(p group.Partition, pair *kafkasync.Pair, outOfRange bool)
 		// which the delay was first enabled.
 		p.Committed = max(p.Committed, offsetWhenDelayWasEnabled(&p, pair))
 	}
+
 	switch {
 	case group.TopicRecreated(n.id, p.ID):
 		return startPoint{offset: p.Begin, lost: max(0, n.end-p.Committed), cause: recreated}
@@ -131,6 +136,7 @@ func startOffsetIfNoneCommitted(p group.Partition, pair *kafkasync.Pair) startPo
 		// The brokers deleted the committed offsets along with the old topic.
 		return startPoint{offset: p.Begin, cause: recreated}
 	}
+
 	from := offsetWhenDelayWasEnabled(&p, pair)
 	switch {
 	case from < 0:
@@ -172,7 +178,9 @@ func (s *startPoint) setOffsetFromTime(offsetAtTime int64) {
 
 // chooseStartOffsets decides where each partition is read from. It is the callback
 // group.AssignmentConfig.Begin.
-func (m *groupMember) chooseStartOffsets(ctx context.Context, found []*group.Partition, _ []group.Partition) (positions []rdkafka.Position, partitions []*partition, err error) {
+func (m *groupMember) chooseStartOffsets(
+	ctx context.Context, found []*group.Partition, _ []group.Partition,
+) (positions []rdkafka.Position, partitions []*partition, err error) {
 	starts := make([]startPoint, len(found))
 	times := map[rdkafka.PartitionKey]time.Time{}
 	for i, f := range found {
@@ -239,6 +247,7 @@ func (r offsetResetReport) add(f *group.Partition, s startPoint) {
 	if s.cause == resumed {
 		return
 	}
+
 	key := reportKey{f.Topic, s.cause}
 	if r[key] == nil {
 		r[key] = &reportTotals{}
@@ -254,15 +263,18 @@ func (r offsetResetReport) log(ctx context.Context, m *groupMember) {
 	order := slices.SortedFunc(maps.Keys(r), func(a, b reportKey) int {
 		return cmp.Or(strings.Compare(a.topic, b.topic), cmp.Compare(a.cause, b.cause))
 	})
+
 	for _, key := range order {
 		s := r[key]
 		if s.lost > 0 {
 			m.status.countLostMessages(key.topic, s.lost)
 		}
+
 		attrs := []any{"topic", key.topic, "partitions", s.partitions, "records_read_again_at_most", s.reread}
 		if key.cause != recreated || s.lost > 0 { // unknown without the old topic's metadata
 			attrs = append(attrs, "delay_messages_lost_at_most", s.lost)
 		}
+
 		switch key.cause {
 		case deleted:
 			m.log.WarnContext(ctx, "records were deleted before their delay messages were sent: "+

@@ -56,6 +56,7 @@ func newStatus(log *slog.Logger) *Status {
 func (s *Status) Snapshot() ([]Counts, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	var counts []Counts
 	for _, name := range slices.Sorted(maps.Keys(s.topics)) {
 		c := *s.topics[name]
@@ -66,6 +67,7 @@ func (s *Status) Snapshot() ([]Counts, error) {
 		c.Overdue = max(0, c.Overdue)
 		counts = append(counts, c)
 	}
+
 	return counts, cmp.Or(s.stallErr, s.err, s.pollErr, s.leaderless, s.fetchErr)
 }
 
@@ -106,6 +108,7 @@ func (s *Status) countsFor(topic string) *Counts {
 func (s *Status) countResentMessages(b *batch, now clockReading) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	var c *Counts
 	for i := range b.messages {
 		if c == nil || c.Topic != b.messages[i].Topic {
@@ -114,6 +117,7 @@ func (s *Status) countResentMessages(b *batch, now clockReading) {
 		c.Resent++
 		c.Late.Observe(float64(max(0, now.nowOnRecordClock(b.due[i].isLogAppendTime)-b.due[i].at))/1000, 1)
 	}
+
 	for topic, n := range b.collapsed {
 		s.countsFor(topic).Collapsed += n
 	}
@@ -138,11 +142,19 @@ func (s *Status) setPollError(err error) {
 func (s *Status) setPollResult(found map[string]Counts, leaderless error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.pollErr, s.leaderless, s.polledAt = nil, leaderless, time.Now()
+
+	s.pollErr = nil
+	s.leaderless = leaderless
+	s.polledAt = time.Now()
+
 	for topic, b := range found {
 		c := s.countsFor(topic)
-		c.Waiting, c.NextDue, c.Overdue, c.Settled = b.Waiting, b.NextDue, b.Overdue, b.Settled
+		c.Waiting = b.Waiting
+		c.NextDue = b.NextDue
+		c.Overdue = b.Overdue
+		c.Settled = b.Settled
 	}
+
 	maps.DeleteFunc(s.topics, func(topic string, _ *Counts) bool {
 		_, ok := found[topic]
 		return !ok
@@ -163,6 +175,7 @@ func (s *Status) logUndecodableRecord(topic string, partition int32, err error) 
 		s.unreadable[key] = time.Now()
 	}
 	s.mu.Unlock()
+
 	if shouldLog {
 		s.log.Warn("a record was skipped, because it has a \"delay\" header but is not a kafkasync message",
 			"topic", topic, "partition", partition, "err", err)
