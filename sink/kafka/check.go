@@ -47,6 +47,7 @@ func Check(ctx context.Context, cfg Config, topics []Topic, groups ...GroupFamil
 	if err != nil {
 		return []kafkasync.Finding{kafkasync.FindingOf("K01", err)}
 	}
+
 	brokers, findings := s.checkBrokersRespond(ctx)
 	if brokers > 0 {
 		findings = append(findings, s.checkWideBatches(ctx)...)
@@ -54,6 +55,7 @@ func Check(ctx context.Context, cfg Config, topics []Topic, groups ...GroupFamil
 		findings = append(findings, s.admin.checkGroups(ctx, groups)...)
 		findings = append(findings, CheckForOtherPipelinesOnTopics(ctx, cfg, topics)...)
 	}
+
 	if err := s.Close(); err != nil {
 		findings = append(findings, kafkasync.FindingOf("K01", err))
 	}
@@ -67,13 +69,16 @@ func (s *Sink) checkBrokersRespond(ctx context.Context) (int, []kafkasync.Findin
 	if allBrokersRefuseConnections(ctx, s.cfg.Brokers) {
 		reach = refusedConnectTimeout
 	}
+
 	brokers, err := s.contactAllBrokers(ctx, reach)
 	if err != nil {
 		return 0, []kafkasync.Finding{kafkasync.FindingOf("K01", err)}
 	}
+
 	return brokers, []kafkasync.Finding{{
-		ID: "K01", Severity: kafkasync.SeverityOK,
-		What: fmt.Sprintf("Kafka at %s responds: %s", s.cfg.bootstrapServers(), human.PluralizeWithoutCommas(brokers, "broker")),
+		ID:       "K01",
+		Severity: kafkasync.SeverityOK,
+		What:     fmt.Sprintf("Kafka at %s responds: %s", s.cfg.bootstrapServers(), human.PluralizeWithoutCommas(brokers, "broker")),
 	}}
 }
 
@@ -82,6 +87,7 @@ func (s *Sink) checkBrokersRespond(ctx context.Context) (int, []kafkasync.Findin
 func allBrokersRefuseConnections(ctx context.Context, brokers []string) bool {
 	ctx, cancel := context.WithTimeout(ctx, refusedConnectTimeout)
 	defer cancel()
+
 	answers := make(chan error, len(brokers))
 	for _, address := range brokers {
 		go func() {
@@ -92,6 +98,7 @@ func allBrokersRefuseConnections(ctx context.Context, brokers []string) bool {
 			answers <- err
 		}()
 	}
+
 	all := true
 	for range brokers {
 		err := <-answers
@@ -114,14 +121,18 @@ func (s *Sink) checkWideBatches(ctx context.Context) []kafkasync.Finding {
 			return producer != nil, err
 		})
 	}
+
 	if err == nil {
 		return nil
 	}
+
 	return []kafkasync.Finding{{
-		ID: "K10", Severity: kafkasync.SeverityWarning, What: fmt.Sprintf("%s: %v", whatFallback, err),
-		Why: "with many busy tables, messages can take seconds instead of milliseconds; none are lost",
-		Fix: "under kafka.config, use unencrypted PEM files and PLAIN, SCRAM, OIDC or IAM, and remove the properties that only librdkafka supports; " +
-			"the brokers' certificates need subject alternative names",
+		ID:       "K10",
+		Severity: kafkasync.SeverityWarning,
+		What:     fmt.Sprintf("%s: %v", whatFallback, err),
+		Why:      "with many busy tables, messages can take seconds instead of milliseconds; none are lost",
+		Fix: "under kafka.config, use unencrypted PEM files and PLAIN, SCRAM, OIDC or IAM, " +
+			"and remove the properties that only librdkafka supports; the brokers' certificates need subject alternative names",
 	}}
 }
 
@@ -130,9 +141,11 @@ func (a *topicAdmin) checkTopics(ctx context.Context, topics []Topic, brokers in
 	if len(topics) == 0 {
 		return nil
 	}
+
 	bounded, cancel := context.WithTimeout(ctx, 3*checkTimeout)
 	defer cancel()
 	described := a.describeTopics(bounded, topicNames(topics))
+
 	var existing, missing []string
 	for i, d := range described {
 		if d.err == nil {
@@ -141,7 +154,10 @@ func (a *topicAdmin) checkTopics(ctx context.Context, topics []Topic, brokers in
 			missing = append(missing, topics[i].Name)
 		}
 	}
-	settings, refused := a.fetchTopicSettings(bounded, existing), a.tryCreate(bounded, missing, nil, true)
+
+	settings := a.fetchTopicSettings(bounded, existing)
+	refused := a.tryCreate(bounded, missing, nil, true)
+
 	for i, t := range topics {
 		switch err := cmp.Or(refused[t.Name], described[i].err); {
 		case isUnknownTopic(err):
@@ -155,28 +171,40 @@ func (a *topicAdmin) checkTopics(ctx context.Context, topics []Topic, brokers in
 	return append(findings, a.checkTotalPartitions(len(missing), brokers)...)
 }
 
-func (a *topicAdmin) checkTopic(ctx context.Context, t Topic, described ck.TopicDescription, fetched topicSettings, brokers int) []kafkasync.Finding {
+func (a *topicAdmin) checkTopic(
+	ctx context.Context, t Topic, described ck.TopicDescription, fetched topicSettings, brokers int,
+) []kafkasync.Finding {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
+
 	if what, why := findMissingACL(described.AuthorizedOperations, t); what != "" {
 		return []kafkasync.Finding{{
-			ID: "K02", Severity: kafkasync.SeverityError, What: fmt.Sprintf("Kafka does not allow kafkasync to %s the topic %s", what, t.Name),
-			Why: why, Fix: a.commandToGrantTopicAccess(t.Name),
+			ID:       "K02",
+			Severity: kafkasync.SeverityError,
+			What:     fmt.Sprintf("Kafka does not allow kafkasync to %s the topic %s", what, t.Name),
+			Why:      why,
+			Fix:      a.commandToGrantTopicAccess(t.Name),
 		}}
 	}
+
 	findings := []kafkasync.Finding{{
-		ID: "K02", Severity: kafkasync.SeverityOK,
-		What: fmt.Sprintf("the topic %s exists with %s", t.Name, human.PluralizeWithoutCommas(len(described.Partitions), "partition")),
+		ID:       "K02",
+		Severity: kafkasync.SeverityOK,
+		What:     fmt.Sprintf("the topic %s exists with %s", t.Name, human.PluralizeWithoutCommas(len(described.Partitions), "partition")),
 	}}
-	settings, err := fetched.values, fetched.err
+
+	settings := fetched.values
+	err := fetched.err
 	if err != nil {
 		return append(findings, kafkasync.Finding{
-			ID: "K03", Severity: kafkasync.SeverityWarning,
-			What: fmt.Sprintf("the settings of the topic %s cannot be read: %s", t.Name, err),
-			Why:  "the topic's durability and retention settings cannot be checked",
-			Fix:  a.cfg.formatGrantACLCommand("--topic " + t.Name + " --operation DescribeConfigs"),
+			ID:       "K03",
+			Severity: kafkasync.SeverityWarning,
+			What:     fmt.Sprintf("the settings of the topic %s cannot be read: %s", t.Name, err),
+			Why:      "the topic's durability and retention settings cannot be checked",
+			Fix:      a.cfg.formatGrantACLCommand("--topic " + t.Name + " --operation DescribeConfigs"),
 		})
 	}
+
 	findings = append(findings, a.checkUncleanElection(t, settings)...)
 	findings = append(findings, a.checkReplicas(t, described, settings, brokers)...)
 	findings = append(findings, a.checkCompaction(t, settings)...)
@@ -198,7 +226,8 @@ func findMissingACL(allowed []ck.ACLOperation, t Topic) (what, why string) {
 	case !may(ck.ACLOperationWrite):
 		return "write to", "the pipeline cannot publish until the Write ACL is granted"
 	case t.Delay > 0 && !may(ck.ACLOperationRead):
-		return "read", "the topic's delay messages would not be sent, because kafkasync produces them by reading the original messages from the topic"
+		return "read", "the topic's delay messages would not be sent, " +
+			"because kafkasync produces them by reading the original messages from the topic"
 	}
 	return "", ""
 }
@@ -207,22 +236,31 @@ func (a *topicAdmin) checkMissingTopic(t Topic, missing error) []kafkasync.Findi
 	if !a.cfg.Topics.Create {
 		return []kafkasync.Finding{kafkasync.FindingOf("K02", a.missingTopicFault(t.Name, missing))}
 	}
+
 	findings := []kafkasync.Finding{{
-		ID: "K02", Severity: kafkasync.SeverityOK,
-		What: fmt.Sprintf("the topic %s does not exist yet and will be created with %s", t.Name, human.PluralizeWithoutCommas(a.cfg.partitions(), "partition")),
+		ID:       "K02",
+		Severity: kafkasync.SeverityOK,
+		What: fmt.Sprintf("the topic %s does not exist yet and will be created with %s",
+			t.Name, human.PluralizeWithoutCommas(a.cfg.partitions(), "partition")),
 	}}
+
 	if short := a.checkRetentionTime(t, a.topicSpec(t.Name, a.cfg.defaultTopicSettings()).Config); t.Delay > 0 && short != nil {
 		short.What = fmt.Sprintf("%s in kafka.topics.config is too short for the new topic %s, "+
 			"which has a delay of %s", retentionTime, t.Name, t.Delay)
-		short.Fix = fmt.Sprintf("remove %s from kafka.topics.config, or set it to %d or more", retentionTime, (t.Delay + retentionMargin).Milliseconds())
+		short.Fix = fmt.Sprintf("remove %s from kafka.topics.config, or set it to %d or more",
+			retentionTime, (t.Delay + retentionMargin).Milliseconds())
 		findings = append(findings, *short)
 	}
+
 	if t.Truncates && strings.Contains(a.cfg.Topics.Config[cleanupPolicy], "compact") {
 		findings = append(findings, kafkasync.Finding{
-			ID: "K04", Severity: kafkasync.SeverityWarning,
-			What: fmt.Sprintf("the topic %s would be compacted (%s in kafka.topics.config), but a table rule sends truncate messages to the topic",
+			ID:       "K04",
+			Severity: kafkasync.SeverityWarning,
+			What: fmt.Sprintf("the topic %s would be compacted (%s in kafka.topics.config), "+
+				"but a table rule sends truncate messages to the topic",
 				t.Name, cleanupPolicy),
-			Why: whyTruncateWouldStop, Fix: "set truncate: skip in the table rule, or remove " + cleanupPolicy + " from kafka.topics.config",
+			Why: whyTruncateWouldStop,
+			Fix: "set truncate: skip in the table rule, or remove " + cleanupPolicy + " from kafka.topics.config",
 		})
 	}
 	return findings
@@ -238,21 +276,26 @@ func (a *topicAdmin) checkTotalPartitions(missing, brokers int) []kafkasync.Find
 	if missing < 2 {
 		return nil
 	}
-	partitions, replicas := missing*a.cfg.partitions(), a.cfg.replicationFactor()
+
+	partitions := missing * a.cfg.partitions()
+	replicas := a.cfg.replicationFactor()
 	if replicas < 0 {
 		replicas = min(3, brokers) // the usual default of brokers
 	}
+
 	found := kafkasync.Finding{
-		ID: "K07", Severity: kafkasync.SeverityOK,
+		ID:       "K07",
+		Severity: kafkasync.SeverityOK,
 		What: fmt.Sprintf("%d topics with %d partitions in total will be created; with %s per partition, "+
 			"that is %d partition replicas on every broker",
 			missing, partitions, human.PluralizeWithoutCommas(replicas, "replica"), partitions*replicas/brokers),
 	}
+
 	if partitions*replicas/brokers > maxReplicas {
 		found.Severity = kafkasync.SeverityWarning
 		found.Why = "hosted Kafka services limit the number of partitions; if a topic cannot be created, the whole pipeline is blocked"
-		found.Fix = "compare the partition replicas per broker with your Kafka service's limit. If they exceed the limit, lower kafka.topics.partitions, " +
-			"or capture only the tables that consumers need"
+		found.Fix = "compare the partition replicas per broker with your Kafka service's limit. " +
+			"If they exceed the limit, lower kafka.topics.partitions, or capture only the tables that consumers need"
 	}
 	return []kafkasync.Finding{found}
 }
@@ -271,8 +314,10 @@ func (a *topicAdmin) fetchTopicSettings(ctx context.Context, names []string) map
 	if len(names) == 0 {
 		return nil
 	}
+
 	resources := slicesx.Map(names, func(name string) ck.ConfigResource { return ck.ConfigResource{Type: ck.ResourceTopic, Name: name} })
 	results, err := a.DescribeConfigs(ctx, resources, rdkafka.TimeoutOption(ctx))
+
 	found := map[string]topicSettings{}
 	for _, name := range names {
 		found[name] = topicSettings{err: err}

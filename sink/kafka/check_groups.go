@@ -23,8 +23,10 @@ func (a *topicAdmin) checkGroups(ctx context.Context, groups []GroupFamily) (fin
 	if len(groups) == 0 {
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
+
 	properties := map[string]string{"bootstrap.servers": a.cfg.bootstrapServers(), "group.id": groups[0].Name}
 	maps.Copy(properties, a.cfg.Properties)
 	admin, err := rdkafka.NewGroupAdmin(properties, a.cfg.Token)
@@ -32,13 +34,17 @@ func (a *topicAdmin) checkGroups(ctx context.Context, groups []GroupFamily) (fin
 		return nil // K01 reports settings that librdkafka rejects
 	}
 	defer admin.Close()
+
 	for _, g := range groups {
 		if _, err := admin.Describe(ctx, g.Name); !rdkafka.IsCode(err, ck.ErrGroupAuthorizationFailed) {
 			continue
 		}
 		findings = append(findings, kafkasync.Finding{
-			ID: "K11", Severity: kafkasync.SeverityWarning, What: "Kafka does not allow kafkasync to use the consumer groups " + g.Prefix + "*",
-			Why: g.Risk, Fix: a.cfg.formatGrantACLCommand("--group " + g.Prefix + " --resource-pattern-type prefixed --operation Read"),
+			ID:       "K11",
+			Severity: kafkasync.SeverityWarning,
+			What:     "Kafka does not allow kafkasync to use the consumer groups " + g.Prefix + "*",
+			Why:      g.Risk,
+			Fix:      a.cfg.formatGrantACLCommand("--group " + g.Prefix + " --resource-pattern-type prefixed --operation Read"),
 		})
 	}
 	return findings

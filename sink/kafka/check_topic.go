@@ -19,14 +19,18 @@ func (a *topicAdmin) checkReplicas(t Topic, described ck.TopicDescription, setti
 	for _, p := range described.Partitions {
 		replicas = min(replicas, len(p.Replicas))
 	}
+
 	// An unparsable value counts as 0.
 	inSync, _ := strconv.Atoi(settings["min.insync.replicas"])
+
+	replicaCount := human.PluralizeWithoutCommas(replicas, "replica")
 	warn := func(what, why, fix string) []kafkasync.Finding {
 		return []kafkasync.Finding{{ID: "K03", Severity: kafkasync.SeverityWarning, What: what, Why: why, Fix: fix}}
 	}
+
 	switch {
 	case inSync > replicas:
-		return warn(fmt.Sprintf("the topic %s has min.insync.replicas=%d with %s", t.Name, inSync, human.PluralizeWithoutCommas(replicas, "replica")),
+		return warn(fmt.Sprintf("the topic %s has min.insync.replicas=%d with %s", t.Name, inSync, replicaCount),
 			"Kafka before 3.7 rejects all messages for the topic; with later versions, "+
 				"publishing is blocked whenever a broker with one of the replicas is down",
 			a.formatAlterTopicCommand(t.Name, fmt.Sprintf("min.insync.replicas=%d", max(1, replicas-1))))
@@ -34,15 +38,17 @@ func (a *topicAdmin) checkReplicas(t Topic, described ck.TopicDescription, setti
 		return warn(fmt.Sprintf("the topic %s has a single replica, on the cluster's only broker", t.Name),
 			"the topic's messages are lost if that broker's disk fails", "run three brokers in production")
 	case replicas < min(3, brokers):
-		return warn(fmt.Sprintf("the topic %s has only %s, although the cluster has %d brokers", t.Name, human.PluralizeWithoutCommas(replicas, "replica"), brokers),
+		return warn(fmt.Sprintf("the topic %s has only %s, although the cluster has %d brokers", t.Name, replicaCount, brokers),
 			"messages may be lost if the disks of the brokers that hold the replicas fail",
 			"raise the topic's replication factor with kafka-reassign-partitions.sh, and set kafka.topics.replication: 3 for new topics")
 	case inSync < 2:
 		return warn(fmt.Sprintf("the topic %s has min.insync.replicas=%d", t.Name, inSync),
-			"a message may be acknowledged by a single broker, and lost if that broker fails", a.formatAlterTopicCommand(t.Name, "min.insync.replicas=2"))
+			"a message may be acknowledged by a single broker, and lost if that broker fails",
+			a.formatAlterTopicCommand(t.Name, "min.insync.replicas=2"))
 	case inSync == replicas:
-		return warn(fmt.Sprintf("the topic %s has min.insync.replicas=%d with %s", t.Name, inSync, human.PluralizeWithoutCommas(replicas, "replica")),
-			"publishing is blocked whenever a broker with one of the replicas is down", a.formatAlterTopicCommand(t.Name, fmt.Sprintf("min.insync.replicas=%d", replicas-1)))
+		return warn(fmt.Sprintf("the topic %s has min.insync.replicas=%d with %s", t.Name, inSync, replicaCount),
+			"publishing is blocked whenever a broker with one of the replicas is down",
+			a.formatAlterTopicCommand(t.Name, fmt.Sprintf("min.insync.replicas=%d", replicas-1)))
 	}
 	return nil
 }
@@ -54,31 +60,35 @@ func (a *topicAdmin) checkUncleanElection(t Topic, settings map[string]string) [
 		return nil
 	}
 	return []kafkasync.Finding{{
-		ID: "K03", Severity: kafkasync.SeverityWarning,
-		What: fmt.Sprintf("the topic %s has %s=true", t.Name, unclean),
-		Why:  "if an out-of-sync replica becomes the leader of a partition, acknowledged messages are lost, and the whole table must be resent",
-		Fix:  a.formatAlterTopicCommand(t.Name, unclean+"=false"),
+		ID:       "K03",
+		Severity: kafkasync.SeverityWarning,
+		What:     fmt.Sprintf("the topic %s has %s=true", t.Name, unclean),
+		Why:      "if an out-of-sync replica becomes the leader of a partition, acknowledged messages are lost, and the whole table must be resent",
+		Fix:      a.formatAlterTopicCommand(t.Name, unclean+"=false"),
 	}}
 }
 
 // whyTruncateWouldStop explains the effect of a TRUNCATE on a compacted topic.
-const whyTruncateWouldStop = "the pipeline would stop at the first TRUNCATE, because a truncate message has no key and a compacted topic rejects " +
-	"messages without a key"
+const whyTruncateWouldStop = "the pipeline would stop at the first TRUNCATE, " +
+	"because a truncate message has no key and a compacted topic rejects messages without a key"
 
 // checkCompaction checks whether the topic's cleanup.policy fits its delay messages,
 // tombstones and truncates.
 func (a *topicAdmin) checkCompaction(t Topic, settings map[string]string) []kafkasync.Finding {
 	policy := settings[cleanupPolicy]
 	compacted := strings.Contains(policy, "compact")
+
 	var all []kafkasync.Finding
 	if compacted && t.Truncates {
 		all = append(all, kafkasync.Finding{
-			ID: "K04", Severity: kafkasync.SeverityWarning, // many tables are never truncated
-			What: fmt.Sprintf("the topic %s is compacted (cleanup.policy=%s), but a table rule sends truncate messages to it", t.Name, policy),
-			Why:  whyTruncateWouldStop,
-			Fix:  a.adviceForTruncateOnCompactedTopic(t.Name),
+			ID:       "K04",
+			Severity: kafkasync.SeverityWarning, // many tables are never truncated
+			What:     fmt.Sprintf("the topic %s is compacted (cleanup.policy=%s), but a table rule sends truncate messages to it", t.Name, policy),
+			Why:      whyTruncateWouldStop,
+			Fix:      a.adviceForTruncateOnCompactedTopic(t.Name),
 		})
 	}
+
 	found := kafkasync.Finding{ID: "K04", Severity: kafkasync.SeverityWarning}
 	switch {
 	case t.Delay > 0 && t.Tombstones:
@@ -112,8 +122,9 @@ func (a *topicAdmin) checkTimestampType(t Topic, settings map[string]string) []k
 		return nil
 	}
 	return []kafkasync.Finding{{
-		ID: "K06", Severity: kafkasync.SeverityWarning,
-		What: fmt.Sprintf("the topic %s has %s=%s", t.Name, timestampType, settings[timestampType]),
+		ID:       "K06",
+		Severity: kafkasync.SeverityWarning,
+		What:     fmt.Sprintf("the topic %s has %s=%s", t.Name, timestampType, settings[timestampType]),
 		Why: "the delay is counted from the record's timestamp, which the producing node sets. If that node's clock is behind, " +
 			"the delay message is sent too early. If the clock is ahead, the delay message is sent too late",
 		Fix: a.formatAlterTopicCommand(t.Name, timestampType+"=LogAppendTime"),
@@ -128,7 +139,8 @@ func (a *topicAdmin) checkPartitions(t Topic, partitions int) []kafkasync.Findin
 		return nil
 	}
 	found := kafkasync.Finding{
-		ID: "K07", Severity: kafkasync.SeverityOK,
+		ID:       "K07",
+		Severity: kafkasync.SeverityOK,
 		What: fmt.Sprintf("the topic %s has %s; the setting kafka.topics.partitions (%d) applies only to new topics",
 			t.Name, human.PluralizeWithoutCommas(partitions, "partition"), wanted),
 	}
@@ -147,10 +159,13 @@ func (a *topicAdmin) checkMaxMessageSize(t Topic, settings map[string]string) []
 		return nil
 	}
 	return []kafkasync.Finding{{
-		ID: "K08", Severity: kafkasync.SeverityWarning,
-		What: fmt.Sprintf("the topic %s accepts batches up to %d bytes, but kafkasync sends batches up to %d bytes", t.Name, limit, batch),
-		Why:  "when a large transaction fills a batch beyond the topic's limit, the pipeline restarts with smaller batches, and repeats some messages",
-		Fix:  fmt.Sprintf("set batch.size: %d under kafka.config, or run: %s", limit, a.formatAlterTopicCommand(t.Name, "max.message.bytes=1048588")),
+		ID:       "K08",
+		Severity: kafkasync.SeverityWarning,
+		What:     fmt.Sprintf("the topic %s accepts batches up to %d bytes, but kafkasync sends batches up to %d bytes", t.Name, limit, batch),
+		Why: "when a large transaction fills a batch beyond the topic's limit, " +
+			"the pipeline restarts with smaller batches, and repeats some messages",
+		Fix: fmt.Sprintf("set batch.size: %d under kafka.config, or run: %s",
+			limit, a.formatAlterTopicCommand(t.Name, "max.message.bytes=1048588")),
 	}}
 }
 
@@ -163,16 +178,20 @@ func (a *topicAdmin) formatAlterTopicCommand(name, setting string) string {
 const retentionMargin = 24 * time.Hour
 
 // checkRetention checks that the topic retains each record until its delay message is due.
-func (a *topicAdmin) checkRetention(ctx context.Context, t Topic, described ck.TopicDescription, settings map[string]string) []kafkasync.Finding {
+func (a *topicAdmin) checkRetention(
+	ctx context.Context, t Topic, described ck.TopicDescription, settings map[string]string,
+) []kafkasync.Finding {
 	if t.Delay == 0 {
 		return nil
 	}
+
 	found := a.checkRetentionTime(t, settings)
 	if found != nil && found.Severity == kafkasync.SeverityError {
 		// A problem with retention.ms already explains the missing records, so retention.bytes is
 		// not checked.
 		return []kafkasync.Finding{*found}
 	}
+
 	var findings []kafkasync.Finding
 	for _, f := range []*kafkasync.Finding{found, a.checkRetentionBytes(ctx, t, described, settings)} {
 		if f != nil {
@@ -190,11 +209,13 @@ func (a *topicAdmin) checkRetentionTime(t Topic, settings map[string]string) *ka
 	if err != nil || ms < 0 || retention >= t.Delay+retentionMargin { // negative means unlimited
 		return nil
 	}
+
 	found := &kafkasync.Finding{
-		ID: "K05", Severity: kafkasync.SeverityWarning,
-		What: fmt.Sprintf("the topic %s retains messages for only %s, and its delay messages are sent after %s", t.Name, retention, t.Delay),
-		Why:  fmt.Sprintf("delay messages are lost if kafkasync is down for more than %s", retention-t.Delay),
-		Fix:  a.formatAlterTopicCommand(t.Name, fmt.Sprintf("%s=%d", retentionTime, (t.Delay+retentionMargin).Milliseconds())),
+		ID:       "K05",
+		Severity: kafkasync.SeverityWarning,
+		What:     fmt.Sprintf("the topic %s retains messages for only %s, and its delay messages are sent after %s", t.Name, retention, t.Delay),
+		Why:      fmt.Sprintf("delay messages are lost if kafkasync is down for more than %s", retention-t.Delay),
+		Fix:      a.formatAlterTopicCommand(t.Name, fmt.Sprintf("%s=%d", retentionTime, (t.Delay+retentionMargin).Milliseconds())),
 	}
 	if retention <= t.Delay {
 		found.Severity = kafkasync.SeverityError
@@ -206,22 +227,28 @@ func (a *topicAdmin) checkRetentionTime(t Topic, settings map[string]string) *ka
 // checkRetentionBytes checks whether retention.bytes deletes messages before their delay
 // messages. The delayer rereads them from the topic after t.Delay. The write rate is unknown, so it
 // looks for partitions where that has already happened.
-func (a *topicAdmin) checkRetentionBytes(ctx context.Context, t Topic, described ck.TopicDescription, settings map[string]string) *kafkasync.Finding {
+func (a *topicAdmin) checkRetentionBytes(
+	ctx context.Context, t Topic, described ck.TopicDescription, settings map[string]string,
+) *kafkasync.Finding {
 	limit, err := strconv.ParseInt(settings[retentionBytes], 10, 64)
 	if err != nil || limit < 0 { // negative means unlimited
 		return nil
 	}
+
 	found := &kafkasync.Finding{
-		ID: "K05", Severity: kafkasync.SeverityError,
-		What: fmt.Sprintf("the topic %s has a size limit (%s=%d)", t.Name, retentionBytes, limit),
-		Fix:  a.formatAlterTopicCommand(t.Name, retentionBytes+"=-1"),
+		ID:       "K05",
+		Severity: kafkasync.SeverityError,
+		What:     fmt.Sprintf("the topic %s has a size limit (%s=%d)", t.Name, retentionBytes, limit),
+		Fix:      a.formatAlterTopicCommand(t.Name, retentionBytes+"=-1"),
 	}
+
 	if limit < DefaultInFlight {
 		found.Why = fmt.Sprintf("a bulk update can publish %d bytes in one burst, which exceeds the topic's size limit. "+
 			"Kafka then deletes messages before their delay messages are sent",
 			DefaultInFlight)
 		return found
 	}
+
 	trimmed, err := a.countPartitionsTrimmedEarly(ctx, t, described, settings, limit)
 	if trimmed > 0 {
 		found.What += fmt.Sprintf(", and %d of %s already retain messages for less than the delay of %s",
@@ -229,6 +256,7 @@ func (a *topicAdmin) checkRetentionBytes(ctx context.Context, t Topic, described
 		found.Why = "messages are deleted before their delay messages are sent"
 		return found
 	}
+
 	found.Severity = kafkasync.SeverityWarning
 	found.Why = "a bulk update may exceed the size limit, so that Kafka deletes messages before their delay messages are sent"
 	if err != nil {
@@ -239,7 +267,9 @@ func (a *topicAdmin) checkRetentionBytes(ctx context.Context, t Topic, described
 
 // countPartitionsTrimmedEarly counts the partitions where retention.bytes has deleted records
 // too early: their start offset is above 0, and their oldest record is younger than the delay.
-func (a *topicAdmin) countPartitionsTrimmedEarly(ctx context.Context, t Topic, described ck.TopicDescription, settings map[string]string, limit int64) (int, error) {
+func (a *topicAdmin) countPartitionsTrimmedEarly(
+	ctx context.Context, t Topic, described ck.TopicDescription, settings map[string]string, limit int64,
+) (int, error) {
 	since := ck.NewOffsetSpecForTimestamp(time.Now().Add(-t.Delay).UnixMilli())
 	var offsets [3][]int64
 	for i, wanted := range []ck.OffsetSpec{ck.EarliestOffsetSpec, since, ck.LatestOffsetSpec} {
@@ -249,6 +279,7 @@ func (a *topicAdmin) countPartitionsTrimmedEarly(ctx context.Context, t Topic, d
 		}
 	}
 	begin, young, end := offsets[0], offsets[1], offsets[2]
+
 	// A parse error is ignored. Records are then assumed to be one byte long, which makes
 	// minRecords so high that hardly any partition is counted.
 	largest, _ := strconv.ParseInt(settings["max.message.bytes"], 10, 64)
@@ -256,6 +287,7 @@ func (a *topicAdmin) countPartitionsTrimmedEarly(ctx context.Context, t Topic, d
 	// if all records have the maximum size. A partition with fewer records lost them for another
 	// reason: they were deleted by hand, or by retention.ms during a long idle period.
 	minRecords := (limit-1)/max(1, largest) + 1
+
 	count := 0
 	for p := range begin {
 		if begin[p] > 0 && young[p] == begin[p] && end[p]-begin[p] >= minRecords {
@@ -272,6 +304,7 @@ func (a *topicAdmin) listOffsets(ctx context.Context, topic ck.TopicDescription,
 	if len(topic.Partitions) == 0 {
 		return nil, transientError{fmt.Errorf("topic %s has no partitions yet", topic.Name)}
 	}
+
 	partitions := make([]rdkafka.PartitionOffsets, len(topic.Partitions))
 	for _, p := range topic.Partitions { // in any order
 		partitions[p.Partition] = rdkafka.PartitionOffsets{Topic: topic.Name, Number: int32(p.Partition), Leaderless: p.Leader == nil}

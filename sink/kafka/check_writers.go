@@ -24,8 +24,10 @@ const recordsToSample = 100
 func CheckForOtherPipelinesOnTopics(ctx context.Context, cfg Config, topics []Topic) []kafkasync.Finding {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
+
 	topics = slices.DeleteFunc(slices.Clone(topics), func(t Topic) bool { return t.Pipelines == nil })
 	writers := findRecentWriters(ctx, cfg, largestPartitions(ctx, cfg, topicNames(topics)))
+
 	shared := map[string][]string{} // the topics of each other pipeline
 	for _, t := range topics {
 		for pipeline := range writers[t.Name] {
@@ -34,6 +36,7 @@ func CheckForOtherPipelinesOnTopics(ctx context.Context, cfg Config, topics []To
 			}
 		}
 	}
+
 	var findings []kafkasync.Finding
 	for _, pipeline := range slices.Sorted(maps.Keys(shared)) {
 		const maxListed = 10
@@ -42,8 +45,10 @@ func CheckForOtherPipelinesOnTopics(ctx context.Context, cfg Config, topics []To
 		if len(names) > maxListed {
 			listed += ", ..."
 		}
+
 		findings = append(findings, kafkasync.Finding{
-			ID: "K09", Severity: kafkasync.SeverityWarning,
+			ID:       "K09",
+			Severity: kafkasync.SeverityWarning,
 			What: fmt.Sprintf("the pipeline %s, which is not in this config file, has written recent messages to %s: %s",
 				pipeline, human.PluralizeWithoutCommas(len(names), "topic"), listed),
 			Why: "a consumer could confuse the rows of the two pipelines' databases. " +
@@ -62,16 +67,19 @@ func largestPartitions(ctx context.Context, cfg Config, topics []string) []rdkaf
 	if len(topics) == 0 {
 		return nil
 	}
+
 	admin, err := cfg.openAdmin()
 	if err != nil {
 		return nil
 	}
 	defer rdkafka.CloseWithTimeout(admin.Close)
+
 	brokers := rdkafka.Offsets{Admin: admin, KeepLeaderless: true}
 	partitions, err := brokers.ListPartitions(ctx, topics)
 	if err != nil || brokers.FetchStartAndEndOffsets(ctx, partitions) != nil {
 		return nil
 	}
+
 	found := map[string]rdkafka.PartitionOffsets{}
 	for _, p := range partitions {
 		if best := found[p.Topic]; p.End-p.Begin > best.End-best.Begin {
@@ -87,33 +95,46 @@ func findRecentWriters(ctx context.Context, cfg Config, partitions []rdkafka.Par
 	if len(partitions) == 0 {
 		return nil
 	}
+
 	properties := rdkafka.DefaultProperties("kafkasync")
 	maps.Copy(properties, cfg.Properties)
 	maps.Copy(properties, map[string]string{
-		"bootstrap.servers": cfg.bootstrapServers(), "group.id": "kafkasync", // it joins no group
-		"partition.assignment.strategy": "cooperative-sticky", "enable.auto.commit": "false", "auto.offset.reset": "error",
-		"enable.partition.eof": "true", "isolation.level": "read_uncommitted", "fetch.wait.max.ms": "20",
-		"fetch.max.bytes": "1048576", "message.max.bytes": "1000000", "queued.min.messages": strconv.Itoa(recordsToSample),
+		"bootstrap.servers":             cfg.bootstrapServers(),
+		"group.id":                      "kafkasync", // it joins no group
+		"partition.assignment.strategy": "cooperative-sticky",
+		"enable.auto.commit":            "false",
+		"auto.offset.reset":             "error",
+		"enable.partition.eof":          "true",
+		"isolation.level":               "read_uncommitted",
+		"fetch.wait.max.ms":             "20",
+		"fetch.max.bytes":               "1048576",
+		"message.max.bytes":             "1000000",
+		"queued.min.messages":           strconv.Itoa(recordsToSample),
 	})
+
 	reader, err := rdkafka.NewConsumer(properties)
 	if err != nil {
 		return nil
 	}
 	defer reader.Close()
 	reader.UseTokens(cfg.Token)
+
 	positions := make([]rdkafka.Position, len(partitions))
 	for i, p := range partitions {
-		positions[i] = rdkafka.Position{Topic: p.Topic, Partition: p.Number, Offset: max(p.Begin, p.End-recordsToSample)}
+		positions[i] = p.Key().At(max(p.Begin, p.End-recordsToSample))
 	}
 	feeds, err := reader.Assign(positions)
 	if err != nil {
 		return nil
 	}
+
 	writers := map[string]map[string]bool{}
 	var records rdkafka.Records
 	for i, feed := range feeds {
 		found := map[string]bool{}
-		for left := partitions[i].End - positions[i].Offset; left > 0 && ctx.Err() == nil && feed.ReadFetchedRecords(&records, recordsToSample, 64<<10) == nil; {
+		left := partitions[i].End - positions[i].Offset
+		for left > 0 && ctx.Err() == nil && feed.ReadFetchedRecords(&records, recordsToSample, 64<<10) == nil {
+
 			for r := range records.Len() {
 				for name, value := range records.Headers(r) {
 					if string(name) == "pipeline" {
@@ -121,6 +142,7 @@ func findRecentWriters(ctx context.Context, cfg Config, partitions []rdkafka.Par
 					}
 				}
 			}
+
 			left -= int64(records.Len())
 			if _, reached := records.PartitionEndOffset(); reached {
 				break
@@ -129,6 +151,7 @@ func findRecentWriters(ctx context.Context, cfg Config, partitions []rdkafka.Par
 				reader.Poll(5 * time.Millisecond)
 			}
 		}
+
 		feed.Close()
 		writers[positions[i].Topic] = found
 	}

@@ -38,7 +38,9 @@ type Config struct {
 func (c *Config) UseIAM(region string, token rdkafka.TokenFunc) error {
 	properties := rdkafka.IAMProperties()
 	maps.Copy(properties, c.Properties)
-	c.AWSRegion, c.Token, c.Properties = region, token, properties
+	c.AWSRegion = region
+	c.Token = token
+	c.Properties = properties
 	return rdkafka.CheckTokenProperties(properties)
 }
 
@@ -48,8 +50,10 @@ func (c *Config) UseIAM(region string, token rdkafka.TokenFunc) error {
 func (c *Config) ShareOIDCTokens() {
 	if token := wide.OIDCTokens(c.Properties); token != nil {
 		properties := maps.Clone(c.Properties)
-		if delete(properties, "sasl.oauthbearer.method"); rdkafka.CheckTokenProperties(properties) == nil {
-			c.Token, c.Properties = token, properties
+		delete(properties, "sasl.oauthbearer.method")
+		if rdkafka.CheckTokenProperties(properties) == nil {
+			c.Token = token
+			c.Properties = properties
 		}
 	}
 }
@@ -86,6 +90,7 @@ func WhyPropertyIsForbidden(property string) string {
 	case "auto.offset.reset":
 		return "kafkasync reports an out-of-range offset instead of skipping messages"
 	}
+
 	for _, prefix := range []string{"go.", "group.", "enable.auto."} {
 		if strings.HasPrefix(property, prefix) {
 			return "kafkasync manages all " + prefix + "* properties"
@@ -100,11 +105,13 @@ func (c Config) Validate() error {
 	if len(c.Brokers) == 0 {
 		errs = append(errs, errors.New("kafka.brokers: must list at least one host:port"))
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(c.Properties)) {
 		if why := WhyPropertyIsForbidden(name); why != "" {
 			errs = append(errs, fmt.Errorf("kafka.config.%s: cannot be set: %s", name, why))
 		}
 	}
+
 	if c.Topics.Partitions < 0 {
 		errs = append(errs, fmt.Errorf("kafka.topics.partitions: %d is invalid: the value must be at least 1", c.Topics.Partitions))
 	}
@@ -139,15 +146,18 @@ func (c Config) replicationFactor() int { return cmp.Or(c.Topics.Replication, De
 // flight.
 func (c Config) producerProperties(inFlight int64) map[string]string {
 	m := rdkafka.DefaultProperties("kafkasync")
+
 	// Without linger.ms, a batch's first records would go out in small requests, and a broker's
 	// load grows with the request count. Publish flushes after its last record, so no record waits
 	// the full time. 20 ms, or 5 ms without the flush, delays small batches and speeds up none.
 	m["linger.ms"] = "5"
+
 	// A broker may wait request.timeout.ms for its replicas, so the socket timeout must be longer.
 	m["request.timeout.ms"] = "10000"
 	if ms, err := strconv.Atoi(c.Properties["request.timeout.ms"]); err == nil {
 		m["socket.timeout.ms"] = strconv.Itoa(min(ms+5000, 300_000)) // librdkafka's maximum
 	}
+
 	maps.Copy(m, c.Properties)
 	maps.Copy(m, map[string]string{
 		"bootstrap.servers":        c.bootstrapServers(),

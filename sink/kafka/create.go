@@ -41,12 +41,14 @@ const (
 // clock. Records are retained for longer than the longest delay, with no size limit.
 func (c Config) defaultTopicSettings() map[string]string {
 	defaults := map[string]string{timestampType: "LogAppendTime"}
+
 	// Set no retention for a compacted topic: it holds the latest state of each row, which must not
 	// expire.
 	if c.Topics.Delay > 0 && !strings.Contains(c.Topics.Config[cleanupPolicy], "compact") {
 		defaults[retentionTime] = strconv.FormatInt((c.Topics.Delay + maxDelayerOutage).Milliseconds(), 10)
 		defaults[retentionBytes] = "-1"
 	}
+
 	for name := range c.Topics.Config {
 		delete(defaults, name)
 	}
@@ -82,7 +84,8 @@ func settingsToOmitByAttempt() [][]string {
 func (a *topicAdmin) createMissingTopics(ctx context.Context, topics []string) error {
 	refused := map[string]error{}
 	for _, names := range settingsToOmitByAttempt() {
-		given, left := a.cfg.defaultTopicSettings(), make(map[string]string)
+		given := a.cfg.defaultTopicSettings()
+		left := make(map[string]string)
 		for _, setting := range names {
 			if value, ok := given[setting]; ok {
 				left[setting] = value
@@ -92,12 +95,14 @@ func (a *topicAdmin) createMissingTopics(ctx context.Context, topics []string) e
 		if len(left) < len(names) {
 			continue // some names are not defaults here, so this repeats an earlier attempt
 		}
+
 		failed := a.tryCreate(ctx, topics, given, false)
 		var again []string
 		for _, name := range topics {
 			switch err := failed[name]; {
 			case rdkafka.IsCode(err, ck.ErrInvalidConfig, ck.ErrPolicyViolation):
-				again, refused[name] = append(again, name), err
+				again = append(again, name)
+				refused[name] = err
 			case err != nil:
 				return a.explainUnlessTransient(name, err)
 			case len(left) > 0:
@@ -105,7 +110,9 @@ func (a *topicAdmin) createMissingTopics(ctx context.Context, topics []string) e
 					"topic", name, "left_out", strings.Join(formatSettings(left), " "), "error", refused[name])
 			}
 		}
-		if topics = again; len(topics) == 0 {
+
+		topics = again
+		if len(topics) == 0 {
 			return nil
 		}
 	}
@@ -119,7 +126,10 @@ func (a *topicAdmin) topicSpec(name string, given map[string]string) ck.TopicSpe
 	maps.Copy(settings, given)
 	maps.Copy(settings, a.cfg.Topics.Config)
 	return ck.TopicSpecification{
-		Topic: name, NumPartitions: a.cfg.partitions(), ReplicationFactor: a.cfg.replicationFactor(), Config: settings,
+		Topic:             name,
+		NumPartitions:     a.cfg.partitions(),
+		ReplicationFactor: a.cfg.replicationFactor(),
+		Config:            settings,
 	}
 }
 

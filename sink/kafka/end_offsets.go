@@ -38,6 +38,7 @@ func (s *Sink) AckedEndOffsets() []sink.Topic {
 // FetchTopics implements sink.Sink. The end offset of a leaderless partition is unknown.
 func (s *Sink) FetchTopics(ctx context.Context, names []string) ([]sink.Topic, error) {
 	brokers := rdkafka.Offsets{Admin: s.admin.Admin, KeepLeaderless: true}
+
 	// Fetch the topic IDs first, and the end offsets second, in case a topic is recreated in
 	// between. The result then has the old ID, so the next call notices that the ID has changed. In
 	// the reverse order, the result would have the new ID with the old offsets, and delay
@@ -46,20 +47,24 @@ func (s *Sink) FetchTopics(ctx context.Context, names []string) ([]sink.Topic, e
 	if err != nil {
 		return nil, err
 	}
+
 	ends, err := brokers.List(ctx, partitions, ck.LatestOffsetSpec)
 	if err != nil {
 		return nil, fmt.Errorf("fetching the end offsets of topics: %w", err)
 	}
+
 	var topics []sink.Topic
 	for i, p := range partitions { // grouped by topic, but unordered within a topic
 		if i == 0 || p.Topic != partitions[i-1].Topic {
 			topics = append(topics, sink.Topic{Name: p.Topic, ID: p.ID})
 		}
+
 		t := &topics[len(topics)-1]
 		for len(t.Ends) <= int(p.Number) {
 			t.Ends = append(t.Ends, 0)
 		}
-		if t.Ends[p.Number] = ends[i]; p.Leaderless {
+		t.Ends[p.Number] = ends[i]
+		if p.Leaderless {
 			t.Ends[p.Number] = -1
 		}
 	}
@@ -72,9 +77,11 @@ func (s *Sink) PrepareDelayedTopics(ctx context.Context, pairs []kafkasync.Pair)
 		return fmt.Errorf("fetching the end offsets of topics after the Kafka producer has failed: %w", s.broken)
 	}
 	s.stall = stall{acked: s.window.acked.Load(), since: time.Now()}
+
 	names := slicesx.Map(pairs, func(p kafkasync.Pair) string { return p.Topic })
 	slices.Sort(names)
 	names = slices.Compact(names)
+
 	err := s.openTopics(ctx, names)
 	if err == nil {
 		err = s.fetchEndOffsets(ctx, names, pairs)
@@ -95,6 +102,7 @@ func (s *Sink) fetchEndOffsets(ctx context.Context, names []string, pairs []kafk
 		if err != nil {
 			return err
 		}
+
 		for i := range pairs {
 			p := &pairs[i]
 			at := slices.IndexFunc(found, func(t sink.Topic) bool { return t.Name == p.Topic })
@@ -105,7 +113,9 @@ func (s *Sink) fetchEndOffsets(ctx context.Context, names []string, pairs []kafk
 				}
 				return s.admin.topicDeletedFault(p.Topic, unknown)
 			}
-			p.ID, p.Ends = found[at].ID, slicesx.Map(found[at].Ends, func(end int64) int64 { return max(0, end) })
+
+			p.ID = found[at].ID
+			p.Ends = slicesx.Map(found[at].Ends, func(end int64) int64 { return max(0, end) })
 		}
 		return nil
 	})

@@ -24,6 +24,7 @@ func (s *Sink) explainKafkaError(err error, msgs []kafkasync.Message) error {
 		s.health.resetBackoff()
 		return explained
 	}
+
 	if e, ok := errors.AsType[ck.Error](err); ok && e.IsFatal() {
 		return s.fatalProducerFault(err)
 	}
@@ -36,10 +37,14 @@ func (s *Sink) fatalProducerFault(err error) error {
 	if cause := s.producer.FatalError(); cause != nil {
 		err = cause // a record's error only says that a fatal error occurred
 	}
+
 	if rdkafka.IsCode(err, ck.ErrClusterAuthorizationFailed, ck.ErrTopicAuthorizationFailed) {
 		return &kafkasync.Fault{
-			Class: kafkasync.Wait, What: "Kafka does not allow kafkasync to use an idempotent producer", Err: err,
-			Fix: "grant the Write ACL on the topics; brokers before 2.8 also require: " + s.cfg.formatGrantACLCommand("--cluster --operation IdempotentWrite"),
+			Class: kafkasync.Wait,
+			What:  "Kafka does not allow kafkasync to use an idempotent producer",
+			Fix: "grant the Write ACL on the topics; brokers before 2.8 also require: " +
+				s.cfg.formatGrantACLCommand("--cluster --operation IdempotentWrite"),
+			Err: err,
 		}
 	}
 	return &kafkasync.Fault{Class: kafkasync.Retry, What: "the idempotent producer failed and is being replaced", Err: err}
@@ -72,9 +77,11 @@ func (s *Sink) deliveryFault(refused *deliveryError, msgs []kafkasync.Message) e
 		return s.admin.topicDeletedFault(refused.topic, err)
 	case rdkafka.IsCode(err, ck.ErrOffsetOutOfRange):
 		return &kafkasync.Fault{
-			Class: kafkasync.Retry, What: fmt.Sprintf("the topic %s has lost messages that Kafka had acknowledged", refused.topic), Err: err,
-			Risk: "any of the lost messages that consumers had not read yet", Fix: "no action is needed: the pipeline restarts and records a " +
-				"gap (missed changes), which a backfill repairs",
+			Class: kafkasync.Retry,
+			What:  fmt.Sprintf("the topic %s has lost messages that Kafka had acknowledged", refused.topic),
+			Risk:  "any of the lost messages that consumers had not read yet",
+			Fix:   "no action is needed: the pipeline restarts and records a gap (missed changes), which a backfill repairs",
+			Err:   err,
 		}
 	// ErrInvalidDifferentRecord is the error of the other records in the same batch.
 	case rdkafka.IsCode(err, ck.ErrInvalidRecord, ck.ErrInvalidDifferentRecord):
@@ -82,13 +89,16 @@ func (s *Sink) deliveryFault(refused *deliveryError, msgs []kafkasync.Message) e
 	// Azure Event Hubs returns this to a producer that it has throttled for too long.
 	case rdkafka.IsCode(err, ck.ErrPolicyViolation):
 		return &kafkasync.Fault{
-			Class: kafkasync.Retry, What: fmt.Sprintf("the brokers are temporarily rejecting messages for the topic %s", refused.topic), Err: err,
-			Fix: "lower the pipeline's backfill_rate, or raise the Kafka cluster's throughput limit (on Azure Event Hubs, add throughput units)",
+			Class: kafkasync.Retry,
+			What:  fmt.Sprintf("the brokers are temporarily rejecting messages for the topic %s", refused.topic),
+			Err:   err,
+			Fix:   "lower the pipeline's backfill_rate, or raise the Kafka cluster's throughput limit (on Azure Event Hubs, add throughput units)",
 		}
 	case rdkafka.IsCode(err, ck.ErrInvalidTimestamp):
 		return &kafkasync.Fault{
-			Class: kafkasync.Wait, Err: err,
-			What: fmt.Sprintf("the topic %s rejects messages, because the clock of this node is too far from the brokers' clock", refused.topic),
+			Class: kafkasync.Wait,
+			Err:   err,
+			What:  fmt.Sprintf("the topic %s rejects messages, because the clock of this node is too far from the brokers' clock", refused.topic),
 			Fix: "synchronize the clock of this node, or let the brokers set " +
 				"the timestamps: " + s.admin.formatAlterTopicCommand(refused.topic, timestampType+"=LogAppendTime"),
 		}
@@ -106,6 +116,7 @@ func (s *Sink) invalidRecordFault(topic string, err error, msgs []kafkasync.Mess
 		Fix:   "turn off broker-side validation of messages for this topic, such as schema validation (confluent.value.schema.validation)",
 		Err:   err,
 	}
+
 	keyless := func(m kafkasync.Message) bool { return m.Topic == topic && m.Key == nil }
 	if i := slices.IndexFunc(msgs, keyless); i >= 0 {
 		fault.What = fmt.Sprintf("the topic %s rejects the truncate message for table %s: the topic is compacted, and the message has no key",
@@ -122,6 +133,7 @@ func (a *topicAdmin) topicDeletedFault(name string, err error) error {
 	if !a.cfg.Topics.Create {
 		fix = a.formatCreateTopicCommand(name)
 	}
+
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait,
 		What:  fmt.Sprintf("the topic %s was deleted while it was in use", name),
@@ -149,6 +161,7 @@ func (a *topicAdmin) explainTopicError(name string, err error) error {
 	if !ok || errors.As(err, new(*kafkasync.Fault)) {
 		return err
 	}
+
 	switch e.Code() {
 	case ck.ErrTopicAuthorizationFailed, ck.ErrClusterAuthorizationFailed, ck.ErrPolicyViolation:
 		fault.What = fmt.Sprintf("Kafka does not allow kafkasync to use the topic %s", name)
@@ -158,7 +171,8 @@ func (a *topicAdmin) explainTopicError(name string, err error) error {
 			fault.Fix = a.formatCreateTopicCommand(name)
 		}
 	case ck.ErrInvalidReplicationFactor:
-		fault.What = fmt.Sprintf("the topic %s cannot be created with %s", name, human.PluralizeWithoutCommas(a.cfg.replicationFactor(), "replica"))
+		fault.What = fmt.Sprintf("the topic %s cannot be created with %s",
+			name, human.PluralizeWithoutCommas(a.cfg.replicationFactor(), "replica"))
 		fault.Fix = "start the missing brokers, or lower kafka.topics.replication"
 	case ck.ErrUnsupportedFeature:
 		fault.What = fmt.Sprintf("the brokers are too old to create or use the topic %s", name)
@@ -186,15 +200,24 @@ func (s *Sink) noResponseFault(silent time.Duration) error {
 	if s.health.isThrottled() { // a long pause also makes requests time out
 		return &kafkasync.Fault{Class: kafkasync.Wait, What: whatQuota, Fix: fixQuota, Err: err}
 	}
-	client := rdkafka.ClientSettings{Brokers: s.cfg.Brokers, Properties: s.cfg.Properties, BrokersKey: "kafka.brokers", PropertiesPlace: "under kafka.config"}
+
+	client := rdkafka.ClientSettings{
+		Brokers:         s.cfg.Brokers,
+		Properties:      s.cfg.Properties,
+		BrokersKey:      "kafka.brokers",
+		PropertiesPlace: "under kafka.config",
+	}
 	if fault := client.ExplainConnectionError(err); fault != nil {
 		return fault
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
 		return client.UnreachableFault(err)
 	}
+
 	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: fmt.Sprintf("Kafka at %s has not acknowledged any message for %s", s.cfg.bootstrapServers(), silent.Round(time.Second)), Err: err,
+		Class: kafkasync.Wait,
+		What:  fmt.Sprintf("Kafka at %s has not acknowledged any message for %s", s.cfg.bootstrapServers(), silent.Round(time.Second)),
+		Err:   err,
 		Fix: "check that each partition has a leader and enough in-sync replicas (min.insync.replicas): " +
 			s.cfg.kafkaCLICommand("kafka-topics.sh") + " --describe --under-min-isr-partitions",
 	}

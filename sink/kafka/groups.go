@@ -56,18 +56,23 @@ func (g *Groups) Close() {
 	if g.groups == nil {
 		return
 	}
+
 	g.groups.Close()
 	rdkafka.CloseWithTimeout(g.admin.Close)
-	g.groups, g.admin = nil, nil
+	g.groups = nil
+	g.admin = nil
 }
 
 func (g *Groups) open() error {
 	if g.groups != nil {
 		return nil
 	}
+
 	properties := rdkafka.DefaultProperties("kafkasync")
 	maps.Copy(properties, g.cfg.Properties)
-	properties["bootstrap.servers"], properties["group.id"] = g.cfg.bootstrapServers(), "kafkasync"
+	properties["bootstrap.servers"] = g.cfg.bootstrapServers()
+	properties["group.id"] = "kafkasync"
+
 	groups, err := rdkafka.NewGroupAdmin(properties, g.cfg.Token)
 	if err != nil {
 		return err
@@ -77,7 +82,9 @@ func (g *Groups) open() error {
 		groups.Close()
 		return err
 	}
-	g.groups, g.admin = groups, admin
+
+	g.groups = groups
+	g.admin = admin
 	return nil
 }
 
@@ -101,11 +108,13 @@ func (g *Groups) Topics(ctx context.Context, group string) ([]string, error) {
 	if err := g.open(); err != nil {
 		return nil, err
 	}
+
 	committed, err := g.groups.CommittedWithMetadata(ctx, group)
 	if err != nil && !rdkafka.IsCode(err, ck.ErrGroupIDNotFound) {
 		g.Close()
 		return nil, fmt.Errorf("fetching the offsets of group %s: %w", group, err)
 	}
+
 	topics := map[string]bool{}
 	for p := range committed {
 		topics[p.Topic] = true
@@ -131,8 +140,10 @@ func (g *Groups) find(ctx context.Context, topics map[string]bool, skip func(gro
 	if err != nil {
 		return nil, fmt.Errorf("listing consumer groups: %w", err)
 	}
+
 	groups := slices.DeleteFunc(listed, func(g rdkafka.GroupListing) bool { return skip(g.Name) })
 	groups = groups[:min(len(groups), maxGroups)]
+
 	committed, err := fetchCommittedOffsets(ctx, g.groups, groups, topics)
 	if err != nil {
 		return nil, err
@@ -142,10 +153,14 @@ func (g *Groups) find(ctx context.Context, topics map[string]bool, skip func(gro
 
 // fetchCommittedOffsets returns the offsets that each of the groups has committed for partitions of
 // the topics.
-func fetchCommittedOffsets(ctx context.Context, admin *rdkafka.GroupAdmin, groups []rdkafka.GroupListing, topics map[string]bool) ([]map[rdkafka.PartitionKey]rdkafka.Position, error) {
-	all, errs := make([]map[rdkafka.PartitionKey]rdkafka.Position, len(groups)), make([]error, len(groups))
+func fetchCommittedOffsets(
+	ctx context.Context, admin *rdkafka.GroupAdmin, groups []rdkafka.GroupListing, topics map[string]bool,
+) ([]map[rdkafka.PartitionKey]rdkafka.Position, error) {
+	all := make([]map[rdkafka.PartitionKey]rdkafka.Position, len(groups))
+	errs := make([]error, len(groups))
 	slots := make(chan struct{}, groupConcurrency)
 	var wg sync.WaitGroup
+
 	for i := range groups {
 		slots <- struct{}{}
 		wg.Go(func() {
@@ -158,6 +173,7 @@ func fetchCommittedOffsets(ctx context.Context, admin *rdkafka.GroupAdmin, group
 		})
 	}
 	wg.Wait()
+
 	for i, err := range errs {
 		if err != nil {
 			return nil, fmt.Errorf("fetching the offsets of group %s: %w", groups[i].Name, err)
@@ -169,7 +185,9 @@ func fetchCommittedOffsets(ctx context.Context, admin *rdkafka.GroupAdmin, group
 // computeLags returns each group's lag: the end offsets minus the committed offsets. Once a group
 // has committed an offset in a topic, all partitions of that topic count, as in `kafkasync consumer
 // lag`. A partition without a commit counts from its oldest available record.
-func (g *Groups) computeLags(ctx context.Context, groups []rdkafka.GroupListing, committed []map[rdkafka.PartitionKey]rdkafka.Position) ([]Group, error) {
+func (g *Groups) computeLags(
+	ctx context.Context, groups []rdkafka.GroupListing, committed []map[rdkafka.PartitionKey]rdkafka.Position,
+) ([]Group, error) {
 	var names []string
 	for _, of := range committed {
 		for p := range of {
@@ -177,6 +195,7 @@ func (g *Groups) computeLags(ctx context.Context, groups []rdkafka.GroupListing,
 		}
 	}
 	slices.Sort(names)
+
 	offsets := &rdkafka.Offsets{Admin: g.admin, KeepLeaderless: true}
 	partitions, err := offsets.ListPartitions(ctx, slices.Compact(names))
 	if err != nil || len(partitions) == 0 {
@@ -185,31 +204,37 @@ func (g *Groups) computeLags(ctx context.Context, groups []rdkafka.GroupListing,
 	if err := offsets.FetchStartAndEndOffsets(ctx, partitions); err != nil {
 		return nil, err
 	}
+
 	for i := range partitions {
 		p := &partitions[i]
 		if at := p.Key(); p.Leaderless {
-			p.Begin, p.End = g.known[at].Begin, g.known[at].End
+			p.Begin = g.known[at].Begin
+			p.End = g.known[at].End
 		} else {
 			g.known[at] = *p
 		}
 	}
+
 	var found []Group
 	for i, listed := range groups {
 		topics := map[string]*GroupTopic{}
 		for p, at := range committed[i] {
 			topics[p.Topic] = &GroupTopic{Topic: p.Topic, Next: map[int32]int64{}, Ends: map[int32]int64{}, Metadata: at.Metadata}
 		}
+
 		for _, p := range partitions {
 			if t := topics[p.Topic]; t != nil {
 				done := committed[i][p.Key()].Offset // 0 if the group has not committed this partition
 				t.Done += done
-				t.Next[p.Number], t.Ends[p.Number] = max(done, p.Begin), p.End
+				t.Next[p.Number] = max(done, p.Begin)
+				t.Ends[p.Number] = p.End
 				t.Behind += max(0, p.End-t.Next[p.Number])
 			}
 		}
 		if len(topics) == 0 {
 			continue
 		}
+
 		one := Group{Name: listed.Name, Running: listed.Running}
 		for _, t := range topics {
 			one.Topics = append(one.Topics, *t)

@@ -10,7 +10,8 @@ import (
 const (
 	// After franz-go has failed, librdkafka sends everything for minFallback. The time quadruples
 	// with each failure that follows within maxFallback of the end of the last fallback.
-	minFallback, maxFallback = 15 * time.Second, 16 * time.Minute
+	minFallback = 15 * time.Second
+	maxFallback = 16 * time.Minute
 	// quotaShownFor is how long a quota is reported after the last throttling has ended.
 	quotaShownFor = 30 * time.Second
 )
@@ -41,6 +42,7 @@ type Health struct {
 func (h *Health) Notes() (notes []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	if time.Now().Before(h.fallbackUntil) {
 		notes = append(notes, fmt.Sprintf("%s for another %s: %v", whatFallback, time.Until(h.fallbackUntil).Round(time.Second), h.failure))
 	}
@@ -54,6 +56,7 @@ func (h *Health) Notes() (notes []string) {
 		notes = append(notes, fmt.Sprintf("batches are limited to %d bytes: the topic %s has refused a larger one (max.message.bytes)",
 			h.batchBytes, h.batchTopic))
 	}
+
 	slices.Sort(notes)
 	return slices.Compact(notes)
 }
@@ -63,14 +66,17 @@ func (h *Health) Notes() (notes []string) {
 func (h *Health) setCause(s *Sink, cause error) (began bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	if cause == nil {
 		delete(h.causes, s)
 		return false
 	}
+
 	if h.causes == nil {
 		h.causes = map[*Sink]error{}
 	}
-	began, h.causes[s] = h.causes[s] == nil, cause
+	began = h.causes[s] == nil
+	h.causes[s] = cause
 	return began
 }
 
@@ -78,15 +84,18 @@ func (h *Health) setCause(s *Sink, cause error) (began bool) {
 func (h *Health) fallBack(failure error) time.Duration {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	since := time.Since(h.fallbackUntil)
 	if since < 0 { // another Sink has had the same failure
 		return -since
 	}
+
 	if since > maxFallback {
 		h.fallback = 0
 	}
 	h.fallback = min(max(minFallback, 4*h.fallback), maxFallback)
-	h.failure, h.fallbackUntil = failure, time.Now().Add(h.fallback)
+	h.failure = failure
+	h.fallbackUntil = time.Now().Add(h.fallback)
 	return h.fallback
 }
 
@@ -125,7 +134,8 @@ func (h *Health) limitBatches(topic string, bytes int64) {
 	defer h.mu.Unlock()
 
 	if h.batchBytes == 0 || bytes < h.batchBytes {
-		h.batchBytes, h.batchTopic = bytes, topic
+		h.batchBytes = bytes
+		h.batchTopic = topic
 	}
 }
 

@@ -84,14 +84,21 @@ type Sink struct {
 // files may be halfway through a renewal and not match each other yet.
 func Open(_ context.Context, cfg Config, opts Options) (*Sink, error) {
 	if err := cfg.Validate(); err != nil {
-		return nil, &kafkasync.Fault{Class: kafkasync.Stop, What: "the Kafka settings are invalid", Fix: "correct the settings under kafka in the config file", Err: err}
+		return nil, &kafkasync.Fault{
+			Class: kafkasync.Stop,
+			What:  "the Kafka settings are invalid",
+			Fix:   "correct the settings under kafka in the config file",
+			Err:   err,
+		}
 	}
+
 	if opts.Notify == nil {
 		opts.Notify = func(error) {}
 	}
 	opts.Logger = cmp.Or(opts.Logger, slog.New(slog.DiscardHandler))
 	opts.Health = cmp.Or(opts.Health, &Health{})
 	opts.InFlight = cmp.Or(opts.InFlight, DefaultInFlight)
+
 	cfg = cfg.withBatchLimit(opts.Health.batchLimit())
 	files := rdkafka.HashCredentialFiles(cfg.Properties)
 	producer, err := rdkafka.NewProducer(cfg.producerProperties(opts.InFlight))
@@ -99,17 +106,30 @@ func Open(_ context.Context, cfg Config, opts Options) (*Sink, error) {
 		return nil, files.InvalidConfigError("librdkafka rejects the settings under kafka.config", err)
 	}
 	producer.UseTokens(cfg.Token)
+
 	admin, err := cfg.openAdmin()
 	if err != nil {
 		producer.Close()
 		return nil, err
 	}
+
 	s := &Sink{
-		cfg: cfg, log: opts.Logger, notify: opts.Notify, appended: opts.Appended, maxInFlightBytes: opts.InFlight,
-		producer: producer, admin: &topicAdmin{admin, cfg, opts.Logger}, files: files, window: newInFlightWindow(), watcherDone: make(chan struct{}),
-		topics: make(map[string]*rdkafka.Topic), health: opts.Health, wide: wideState{topics: map[string]*wideTopic{}, refreshed: time.Now()},
+		cfg:              cfg,
+		log:              opts.Logger,
+		notify:           opts.Notify,
+		appended:         opts.Appended,
+		maxInFlightBytes: opts.InFlight,
+		producer:         producer,
+		admin:            &topicAdmin{admin, cfg, opts.Logger},
+		files:            files,
+		window:           newInFlightWindow(),
+		watcherDone:      make(chan struct{}),
+		topics:           make(map[string]*rdkafka.Topic),
+		health:           opts.Health,
+		wide:             wideState{topics: map[string]*wideTopic{}, refreshed: time.Now()},
 	}
 	s.wide.cfg, s.wide.unsupported = wide.Translate(cfg.Brokers, cfg.Properties, cfg.Token)
+
 	go func() {
 		defer close(s.watcherDone)
 		s.pollProducerEvents()
@@ -124,11 +144,14 @@ func (s *Sink) Close() error {
 		return nil
 	}
 	s.broken = errClosed
+
 	s.notifyIfAcksResumed() // the next sink would not clear this sink's stall
 	rdkafka.CloseWithTimeout(s.admin.Close)
+
 	s.window.closed.Store(true)
 	s.producer.Interrupt() // ends the watcher's Poll, so that it sees closed
 	<-s.watcherDone
+
 	s.health.setCause(s, nil)
 	s.wide.close() // first, because it uses the topic handles
 	s.producer.Close()

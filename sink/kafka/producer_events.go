@@ -10,7 +10,8 @@ import (
 // pollProducerEvents polls librdkafka for delivery reports, errors and log lines, until the Sink
 // is closed.
 func (s *Sink) pollProducerEvents() {
-	w, forwarder := s.window, logForwarder{log: s.log}
+	w := s.window
+	forwarder := logForwarder{log: s.log}
 	for !w.closed.Load() {
 		report := s.producer.Poll()
 		if report.Throttled > 0 {
@@ -19,6 +20,7 @@ func (s *Sink) pollProducerEvents() {
 		if !report.Appended.IsZero() && s.appended != nil {
 			s.appended(report.Appended) // before the window wakes Publish, which may then return
 		}
+
 		// One report can hold both a failure and acknowledgements, as when an acknowledged offset
 		// reveals a truncated log. Store the failure first. Otherwise Publish could wake up, find
 		// nothing in flight, and return nil.
@@ -29,6 +31,7 @@ func (s *Sink) pollProducerEvents() {
 			w.setLastError(nil)
 			w.releaseAcked(report.Records, report.Bytes)
 		}
+
 		switch e := report.Event.(type) {
 		case ck.Error:
 			recordProducerError(w, e)

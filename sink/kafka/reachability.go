@@ -26,12 +26,14 @@ func CheckBrokersReachable(ctx context.Context, cfg Config) error {
 	properties := map[string]string{"enable.sparse.connections": "false"}
 	maps.Copy(properties, cfg.Properties)
 	cfg.Properties = properties
+
 	s, err := Open(ctx, cfg, Options{})
 	if err != nil {
 		return err
 	}
 	// Close may block on a silent broker, so run it in the background. It always returns nil.
 	defer func() { go func() { _ = s.Close() }() }()
+
 	limit := metadataTimeout
 	if until, ok := ctx.Deadline(); ok {
 		limit = max(time.Millisecond, time.Until(until))
@@ -45,6 +47,7 @@ func CheckBrokersReachable(ctx context.Context, cfg Config) error {
 func (s *Sink) contactAllBrokers(ctx context.Context, limit time.Duration) (brokers int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
+
 	var cluster *ck.Metadata
 	// Wait for a broker first, because GetMetadata cannot be cancelled.
 	if err = s.awaitBroker(ctx, limit); err == nil {
@@ -63,6 +66,7 @@ func (s *Sink) contactAllBrokers(ctx context.Context, limit time.Duration) (brok
 		}
 		return 0, s.noResponseFault(limit)
 	}
+
 	silent := make([]string, len(cluster.Brokers))
 	var wg sync.WaitGroup
 	for i, n := range cluster.Brokers {
@@ -73,14 +77,18 @@ func (s *Sink) contactAllBrokers(ctx context.Context, limit time.Duration) (brok
 		})
 	}
 	wg.Wait()
-	if silent = slices.DeleteFunc(silent, func(name string) bool { return name == "" }); len(silent) == 0 {
+
+	silent = slices.DeleteFunc(silent, func(name string) bool { return name == "" })
+	if len(silent) == 0 {
 		return len(cluster.Brokers), nil
 	}
+
 	slices.Sort(silent)
 	return len(cluster.Brokers), &kafkasync.Fault{
-		Class: kafkasync.Wait, Unreachable: true,
-		What: fmt.Sprintf("Kafka at %s is partly unreachable: no response from %s", s.cfg.bootstrapServers(), strings.Join(silent, ", ")),
-		Fix:  "allow the connection through the firewall, or correct advertised.listeners on the unreachable brokers",
+		Class:       kafkasync.Wait,
+		Unreachable: true,
+		What:        fmt.Sprintf("Kafka at %s is partly unreachable: no response from %s", s.cfg.bootstrapServers(), strings.Join(silent, ", ")),
+		Fix:         "allow the connection through the firewall, or correct advertised.listeners on the unreachable brokers",
 	}
 }
 
@@ -103,6 +111,7 @@ func (s *Sink) probeCredentials(ctx context.Context) {
 	if !unanswered || s.window.acked.Load() == 0 || s.cfg.Properties["sasl.username"] == "" && s.cfg.Token == nil {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, metadataTimeout)
 	defer cancel()
 	var fault *kafkasync.Fault
@@ -135,6 +144,7 @@ func FetchClusterID(ctx context.Context, cfg Config) (string, error) {
 func awaitClusterID(ctx context.Context, admin *rdkafka.Admin, limit time.Duration) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
+
 	// rd_kafka_clusterid checks for the ID, releases its lock, and only then waits for new
 	// metadata. If the response arrives in between, the call sleeps for its whole timeout, so use
 	// several short calls.

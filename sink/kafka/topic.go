@@ -34,6 +34,7 @@ func (s *Sink) EnsureTopicsExist(ctx context.Context, topics []string) error {
 	if s.broken != nil {
 		return fmt.Errorf("preparing topics after the Kafka producer has failed: %w", s.broken)
 	}
+
 	s.stall = stall{acked: s.window.acked.Load(), since: time.Now()}
 	err := s.retry(ctx, func(ctx context.Context) error { return s.awaitBroker(ctx, metadataTimeout) })
 	if err == nil {
@@ -51,11 +52,13 @@ func (s *Sink) openTopics(ctx context.Context, names []string) error {
 	if len(names) == 0 {
 		return nil
 	}
+
 	slices.Sort(names)
 	names = slices.Compact(names)
 	if err := s.ensureTopics(ctx, names); err != nil {
 		return err
 	}
+
 	// Create the handles only now, or librdkafka would request metadata for a missing topic.
 	handles := make([]*rdkafka.Topic, len(names))
 	for i, name := range names {
@@ -64,6 +67,7 @@ func (s *Sink) openTopics(ctx context.Context, names []string) error {
 			return s.admin.explainTopicError(name, err)
 		}
 	}
+
 	for i, topic := range handles {
 		if topic.Partitions() == 0 && i+1 < len(handles) {
 			_ = s.producer.FetchPartitionCounts(metadataTimeout) // awaitPartitionCount reports errors
@@ -73,10 +77,12 @@ func (s *Sink) openTopics(ctx context.Context, names []string) error {
 				return err
 			}
 		}
+
 		s.topicsMu.Lock()
 		s.topics[topic.Name()] = topic
 		s.topicsMu.Unlock()
 	}
+
 	s.connectWide(ctx)
 	return nil
 }
@@ -109,6 +115,7 @@ func (s *Sink) ensureTopics(ctx context.Context, names []string) error {
 		}
 		return nil
 	})
+
 	if err != nil || len(missing) == 0 {
 		return err
 	}
@@ -133,10 +140,12 @@ type description struct {
 func (a *topicAdmin) describeTopics(ctx context.Context, names []string) []description {
 	result, err := a.DescribeTopics(ctx, ck.NewTopicCollectionOfTopicNames(names),
 		ck.SetAdminOptionIncludeAuthorizedOperations(true), rdkafka.TimeoutOption(ctx))
+
 	found := map[string]description{}
 	for _, d := range result.TopicDescriptions {
 		found[d.Name] = description{d, nilIfNoError(d.Error)}
 	}
+
 	return slicesx.Map(names, func(name string) description {
 		if d, ok := found[name]; ok {
 			return d
@@ -186,12 +195,14 @@ func (e transientError) Unwrap() error { return e.err }
 // retry calls the function until it succeeds or returns a permanent error, or until ctx ends. Like
 // Publish, retry waits while Kafka is unreachable, and calls Notify.
 func (s *Sink) retry(ctx context.Context, try func(context.Context) error) error {
-	limit, pause := initialAdminTimeout, 20*time.Millisecond
+	limit := initialAdminTimeout
+	pause := 20 * time.Millisecond
 	for {
 		bounded, cancel := context.WithTimeout(ctx, limit)
 		err := try(bounded)
 		cancel()
 		limit = min(2*limit, maxAdminTimeout)
+
 		switch {
 		case ctx.Err() != nil:
 			return fmt.Errorf("fetching topic metadata from Kafka: %w", context.Cause(ctx))
@@ -203,6 +214,7 @@ func (s *Sink) retry(ctx context.Context, try func(context.Context) error) error
 		case !isTransient(err):
 			return err
 		}
+
 		if failed := s.window.failure(); failed != nil {
 			return failed
 		}
@@ -212,6 +224,7 @@ func (s *Sink) retry(ctx context.Context, try func(context.Context) error) error
 		if err := s.checkForStalledAcks(time.Now()); err != nil {
 			return err
 		}
+
 		s.probeCredentials(ctx)
 		wait.For(ctx, pause)
 		pause = min(2*pause, stallAfter)

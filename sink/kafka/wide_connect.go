@@ -36,12 +36,17 @@ func (s *Sink) connectWide(ctx context.Context) {
 	if s.wide.connector != nil || s.wide.cfg == nil {
 		return
 	}
+
 	events := wide.Events{
-		Acked:     func() { s.window.acked.Add(1); s.window.setLastError(nil) },
+		Acked: func() {
+			s.window.acked.Add(1)
+			s.window.setLastError(nil)
+		},
 		Refused:   func(topic string, err error) { s.window.fail(&deliveryError{topic: topic, err: err, wide: true}) },
 		Retrying:  s.window.setLastError,
 		Throttled: s.health.throttle,
 	}
+
 	s.wide.connector = startWideConnector(ctx, s.cfg, func(ctx context.Context) (*wide.Producer, error) {
 		return wide.Connect(ctx, s.wide.cfg, events)
 	})
@@ -51,19 +56,24 @@ func startWideConnector(ctx context.Context, cfg Config, connect func(context.Co
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	grace, endGrace := context.WithTimeout(ctx, connectGrace)
 	c := &wideConnector{cancel: cancel, tried: grace.Done(), ended: make(chan struct{})}
+
 	var pause time.Duration
 	if cfg.AWSRegion != "" {
 		pause = iamConnectPause
 	}
+
 	go func() {
 		defer close(c.ended)
 		defer endGrace()
 		for ; wait.For(ctx, pause); pause = min(max(time.Second, 2*pause), maxConnectBackoff) {
 			producer, err := connect(ctx)
 			c.mu.Lock()
-			c.producer, c.err = producer, err
+			c.producer = producer
+			c.err = err
 			c.mu.Unlock()
-			if endGrace(); err == nil {
+
+			endGrace()
+			if err == nil {
 				return
 			}
 		}
@@ -89,12 +99,15 @@ func (w *wideState) close() {
 	if c == nil {
 		return
 	}
+
 	w.connector = nil
 	for _, t := range w.topics {
 		t.known = 0
 	}
+
 	c.cancel()
-	if <-c.ended; c.producer != nil {
+	<-c.ended
+	if c.producer != nil {
 		c.producer.Close()
 	}
 }

@@ -112,5 +112,6 @@ func (b *batch) full() bool {
 func (b *batch) reset() {
 	b.records.Reset()
 	clear(b.messages) // the messages belong to the caller of Publish
-	b.messages, b.memoryBytes = b.messages[:0], 0
+	b.messages = b.messages[:0]
+	b.memoryBytes = 0
 }

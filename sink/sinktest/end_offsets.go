@@ -18,9 +18,11 @@ func testDetectsLogTruncation(t *testing.T, h Harness) {
 	topic, partitions := h.Topic(t)
 	s := h.Open(t)
 	mustPublish(t, s, Messages(topic, 1, 100))
-	acknowledged, polled := s.AckedEndOffsets(), mustFetchTopic(t, s, topic)
+	acknowledged := s.AckedEndOffsets()
+	polled := mustFetchTopic(t, s, topic)
 	closeSink(t, s)
-	if len(acknowledged) != 1 || acknowledged[0].Name != topic || len(polled.Ends) != int(partitions) || !reflect.DeepEqual(acknowledged[0].Ends, polled.Ends) {
+	if len(acknowledged) != 1 || acknowledged[0].Name != topic ||
+		len(polled.Ends) != int(partitions) || !reflect.DeepEqual(acknowledged[0].Ends, polled.Ends) {
 		t.Fatalf("got %+v acknowledged, want one topic that ends as in %+v", acknowledged, polled)
 	}
 
@@ -41,9 +43,11 @@ func testDetectsLogTruncation(t *testing.T, h Harness) {
 		expected.Ends[p] += 1000
 	}
 	s.SetKnownEndOffsets([]sink.Topic{expected})
+
 	if err := s.Publish(t.Context(), Messages(topic, 201, 100)); err == nil {
 		t.Error("of messages with lower offsets than earlier ones: got nil, want an error")
 	}
+
 	found := s.AckedEndOffsets()
 	if len(found) != 1 || !slices.ContainsFunc(found[0].Ends, func(end int64) bool { return end < 0 }) {
 		t.Errorf("got %+v, want the complement of an end in %+v", found, expected)
@@ -119,16 +123,19 @@ func (s *MemorySink) trackEndOffsets(msgs []kafkasync.Message) (checkTruncation 
 			before[topic] = s.ensureTopic(topic)
 		}
 	}
+
 	return func() (err error) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
+
 		for topic, first := range before {
 			_, ends := s.store.topicIDAndEndOffsets(topic)
 			for p, seen := range s.seen[topic] {
 				switch {
 				case ends[p] == first[p] || seen < 0:
 				case first[p] < seen:
-					s.seen[topic][p], err = ^seen, ErrCutBack
+					s.seen[topic][p] = ^seen
+					err = ErrCutBack
 				default:
 					s.seen[topic][p] = ends[p]
 				}

@@ -74,10 +74,12 @@ func (m *Memory) Records() []Record {
 func (m *Memory) DropTopic(topic string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	m.records = slices.DeleteFunc(m.records, func(r Record) bool { return r.Topic == topic })
 	for p := range m.partitions() {
 		delete(m.next, partitionKey{topic, p})
 	}
+
 	if m.dropped == nil {
 		m.dropped = make(map[string]int)
 	}
@@ -104,6 +106,7 @@ func (m *Memory) countPublishCall() int {
 func (m *Memory) store(msgs []kafkasync.Message) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	for i := range msgs {
 		if msgs[i].Op == kafkasync.Truncated {
 			for p := range m.partitions() {
@@ -111,6 +114,7 @@ func (m *Memory) store(msgs []kafkasync.Message) {
 			}
 			continue
 		}
+
 		h := fnv.New32a()
 		_, _ = h.Write(msgs[i].Key) // a hash never fails
 		m.append(&msgs[i], int32(h.Sum32()%uint32(m.partitions())))
@@ -121,11 +125,15 @@ func (m *Memory) append(msg *kafkasync.Message, partition int32) {
 	if m.next == nil {
 		m.next = make(map[partitionKey]int64)
 	}
+
 	at := partitionKey{msg.Topic, partition}
 	r := *msg
 	// The caller may reuse the message's memory after Publish. Clone keeps nil as nil.
-	r.Key, r.Value = slices.Clone(msg.Key), slices.Clone(msg.Value)
-	r.Partition, r.Offset = partition, m.next[at]
+	r.Key = slices.Clone(msg.Key)
+	r.Value = slices.Clone(msg.Value)
+	r.Partition = partition
+	r.Offset = m.next[at]
+
 	m.next[at]++
 	m.records = append(m.records, r)
 }
@@ -134,10 +142,12 @@ func (m *Memory) append(msg *kafkasync.Message, partition int32) {
 func (m *Memory) topicIDAndEndOffsets(topic string) (id string, ends []int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if m.created == nil {
 		m.created = make(map[string]bool)
 	}
 	m.created[topic] = true
+
 	for p := range m.partitions() {
 		ends = append(ends, m.next[partitionKey{topic, p}])
 	}
@@ -161,7 +171,9 @@ func (s *MemorySink) Publish(ctx context.Context, msgs []kafkasync.Message) erro
 	if err := s.checkUsable(ctx); err != nil {
 		return err
 	}
-	accept, err := len(msgs), error(nil)
+
+	accept := len(msgs)
+	var err error
 	call := s.store.countPublishCall()
 	if before := s.store.Before; before != nil {
 		var n int
@@ -169,6 +181,7 @@ func (s *MemorySink) Publish(ctx context.Context, msgs []kafkasync.Message) erro
 			accept = min(n, len(msgs))
 		}
 	}
+
 	grown := s.trackEndOffsets(msgs[:accept])
 	s.store.store(msgs[:accept])
 	if cut := grown(); err == nil {

@@ -13,9 +13,17 @@ func Messages(topic string, first int64, n int) []kafkasync.Message {
 	for i := range msgs {
 		seq := first + int64(i)
 		msgs[i] = kafkasync.Message{
-			Topic: topic, Key: fmt.Append(nil, seq), Value: fmt.Appendf(nil, `{"id":%d}`, seq),
-			Op: kafkasync.Updated, Pipeline: "shop", Table: "public.products", Seq: seq,
-			Committed: time.UnixMilli(1700000000000 + seq).UTC(), Pos: "0/16B3748", Xid: 731, Delay: 5 * time.Minute,
+			Topic:     topic,
+			Key:       fmt.Append(nil, seq),
+			Value:     fmt.Appendf(nil, `{"id":%d}`, seq),
+			Op:        kafkasync.Updated,
+			Pipeline:  "shop",
+			Table:     "public.products",
+			Seq:       seq,
+			Committed: time.UnixMilli(1700000000000 + seq).UTC(),
+			Pos:       "0/16B3748",
+			Xid:       731,
+			Delay:     5 * time.Minute,
 		}
 	}
 	return msgs

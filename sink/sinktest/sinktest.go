@@ -62,6 +62,7 @@ func Run(t *testing.T, h Harness) {
 		{"a topic that was created again is another", testRecreatedTopicHasNewID},
 		{"a log that was cut back is noticed", testDetectsLogTruncation},
 	}
+
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) { test.run(t, h) })
 	}
@@ -70,13 +71,16 @@ func Run(t *testing.T, h Harness) {
 func testPublishedMessagesAreDurable(t *testing.T, h Harness) {
 	topic, _ := h.Topic(t)
 	s := h.Open(t)
+
 	want := Messages(topic, 1, 100)
 	mustPublish(t, s, want)
 	closeSink(t, s)
+
 	got := h.Read(t, topic, len(want))
 	if len(got) != len(want) {
 		t.Fatalf("got %d records, want %d", len(got), len(want))
 	}
+
 	bySeq := make(map[int64]Record)
 	for _, r := range got {
 		bySeq[r.Seq] = r
@@ -94,6 +98,7 @@ func testKeepsOrderPerKey(t *testing.T, h Harness) {
 	const keys, rounds = 20, 50
 	topic, _ := h.Topic(t)
 	s := h.Open(t)
+
 	var msgs []kafkasync.Message
 	for range rounds {
 		msgs = append(msgs, Messages(topic, int64(len(msgs)+1), keys)...)
@@ -101,12 +106,15 @@ func testKeepsOrderPerKey(t *testing.T, h Harness) {
 	for i := range msgs {
 		msgs[i].Key = fmt.Append(nil, i%keys)
 	}
+
 	// Publish in several calls, because the order must hold across calls as well as within one.
 	for some := range slices.Chunk(msgs, 130) {
 		mustPublish(t, s, some)
 	}
 	closeSink(t, s)
-	last, home := make(map[string]int64), make(map[string]int32)
+
+	last := make(map[string]int64)
+	home := make(map[string]int32)
 	for _, r := range h.Read(t, topic, keys*rounds) {
 		key := string(r.Key)
 		if r.Seq <= last[key] {
@@ -115,8 +123,10 @@ func testKeepsOrderPerKey(t *testing.T, h Harness) {
 		if at, ok := home[key]; ok && at != r.Partition {
 			t.Fatalf("key %s: got partitions %d and %d, want one", key, at, r.Partition)
 		}
-		last[key], home[key] = r.Seq, r.Partition
+		last[key] = r.Seq
+		home[key] = r.Partition
 	}
+
 	if len(last) != keys {
 		t.Errorf("got %d keys, want %d", len(last), keys)
 	}
@@ -126,11 +136,17 @@ func testTruncateReachesAllPartitions(t *testing.T, h Harness) {
 	const before, after = 200, 200
 	topic, partitions := h.Topic(t)
 	s := h.Open(t)
+
 	msgs := Messages(topic, 1, before+1+after)
 	cut := &msgs[before]
-	cut.Op, cut.Key, cut.Value, cut.Delay = kafkasync.Truncated, nil, []byte(`{"id":null}`), 0
+	cut.Op = kafkasync.Truncated
+	cut.Key = nil
+	cut.Value = []byte(`{"id":null}`)
+	cut.Delay = 0
+
 	mustPublish(t, s, msgs)
 	closeSink(t, s)
+
 	seen := make(map[int32]bool)
 	for _, r := range h.Read(t, topic, before+after+int(partitions)) {
 		switch {
@@ -143,6 +159,7 @@ func testTruncateReachesAllPartitions(t *testing.T, h Harness) {
 			t.Errorf("partition %d: got seq %d on the wrong side of the truncate %d", r.Partition, r.Seq, cut.Seq)
 		}
 	}
+
 	if len(seen) != int(partitions) {
 		t.Errorf("got the truncate on %d partitions, want %d", len(seen), partitions)
 	}
@@ -151,11 +168,13 @@ func testTruncateReachesAllPartitions(t *testing.T, h Harness) {
 func testKeepsTombstoneAndEmptyKey(t *testing.T, h Harness) {
 	topic, _ := h.Topic(t)
 	s := h.Open(t)
+
 	msgs := Messages(topic, 1, 2)
 	msgs[0].Value = nil
 	msgs[1].Key = []byte{}
 	mustPublish(t, s, msgs)
 	closeSink(t, s)
+
 	for _, r := range h.Read(t, topic, 2) {
 		if r.Seq == 1 && r.Value != nil {
 			t.Errorf("tombstone: got value %q, want none", r.Value)
@@ -176,6 +195,7 @@ func testEmptyPublishSucceeds(t *testing.T, h Harness) {
 func testCallerMayReuseMessages(t *testing.T, h Harness) {
 	topic, _ := h.Topic(t)
 	s := h.Open(t)
+
 	msgs := Messages(topic, 1, 50)
 	mustPublish(t, s, msgs)
 	for i := range msgs {
@@ -183,8 +203,10 @@ func testCallerMayReuseMessages(t *testing.T, h Harness) {
 			copy(memory, bytes.Repeat([]byte{'X'}, len(memory)))
 		}
 	}
+
 	mustPublish(t, s, Messages(topic, 51, 50))
 	closeSink(t, s)
+
 	for _, r := range h.Read(t, topic, 100) {
 		if bytes.Contains(r.Key, []byte("X")) || bytes.Contains(r.Value, []byte("X")) {
 			t.Fatalf("got %s, want what it was when Publish was called", FormatMessage(r))
@@ -195,6 +217,7 @@ func testCallerMayReuseMessages(t *testing.T, h Harness) {
 func testPublishesBatchAboveInFlightLimit(t *testing.T, h Harness) {
 	topic, _ := h.Topic(t)
 	s := h.Open(t)
+
 	const value = 16 << 10 // some of the messages are much larger than the others
 	var msgs []kafkasync.Message
 	for size := 0; size < h.Large; size += value {
@@ -202,6 +225,7 @@ func testPublishesBatchAboveInFlightLimit(t *testing.T, h Harness) {
 		more[0].Value = fmt.Appendf(nil, `{"id":%d,"text":"%s"}`, more[0].Seq, strings.Repeat("x", value))
 		msgs = append(msgs, more...)
 	}
+
 	mustPublish(t, s, msgs)
 	closeSink(t, s)
 	if got := len(h.Read(t, topic, len(msgs))); got != len(msgs) {
@@ -212,6 +236,7 @@ func testPublishesBatchAboveInFlightLimit(t *testing.T, h Harness) {
 func testCancellationStopsPublish(t *testing.T, h Harness) {
 	topic, _ := h.Topic(t)
 	s := h.Stuck(t)
+
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- s.Publish(ctx, Messages(topic, 1, 10)) }()
@@ -220,6 +245,7 @@ func testCancellationStopsPublish(t *testing.T, h Harness) {
 		t.Fatalf("got %v before the context ended, want it to wait", err)
 	case <-time.After(300 * time.Millisecond):
 	}
+
 	cancel()
 	ended := time.Now()
 	select {
@@ -230,6 +256,7 @@ func testCancellationStopsPublish(t *testing.T, h Harness) {
 	case <-time.After(cancelTimeout):
 		t.Fatalf("got no return %s after the context ended", cancelTimeout)
 	}
+
 	closeSink(t, s)
 	if took := time.Since(ended); took > cancelTimeout {
 		t.Errorf("got %s for return and close, want less than %s", took, cancelTimeout)
@@ -240,6 +267,7 @@ func testUnusableAfterFailure(t *testing.T, h Harness) {
 	topic, _ := h.Topic(t)
 	s := h.Open(t)
 	mustPublish(t, s, Messages(topic, 1, 10))
+
 	h.Break(t, s)
 	second := Messages(topic, 11, 10)
 	if err := s.Publish(t.Context(), second); err == nil {
@@ -253,6 +281,7 @@ func testUnusableAfterFailure(t *testing.T, h Harness) {
 	s = h.Open(t)
 	mustPublish(t, s, second)
 	closeSink(t, s)
+
 	seen := make(map[int64]int)
 	for _, r := range h.Read(t, topic, 20) {
 		seen[r.Seq]++

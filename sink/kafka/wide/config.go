@@ -38,10 +38,12 @@ func Translate(brokers []string, given map[string]string, token rdkafka.TokenFun
 	p := &properties{left: rdkafka.DefaultProperties("kafkasync")}
 	maps.Copy(p.left, given)
 	maps.DeleteFunc(p.left, func(name, _ string) bool { return isIrrelevant(name) })
+
 	seeds := strings.Join(brokers, ",")
 	if strings.Contains(seeds, "://") {
 		return nil, errors.New("only librdkafka supports a protocol in a broker's address")
 	}
+
 	c := &Config{options: []kgo.Opt{
 		kgo.SeedBrokers(strings.FieldsFunc(seeds, func(r rune) bool { return r == ',' || r == ' ' })...),
 		kgo.ClientID(p.text("client.id")),
@@ -57,13 +59,16 @@ func Translate(brokers []string, given map[string]string, token rdkafka.TokenFun
 		// Later produce requests name topics by ID, which librdkafka does not ask of a broker.
 		kgo.MaxVersions(kversion.V4_0_0()),
 	}}
+
 	c.translateSizes(p)
 	c.translateTimeouts(p)
 	c.translateSecurity(p, token)
+
 	p.choice([]string{"false"}, "enable.metrics.push")
 	p.choice([]string{"true"}, "api.version.request")
 	p.choice([]string{"use_all_dns_ips"}, "client.dns.lookup")
 	p.choice([]string{"any"}, "broker.address.family")
+
 	if len(p.left) > 0 {
 		p.fail(fmt.Errorf("only librdkafka supports %s", strings.Join(slices.Sorted(maps.Keys(p.left)), ", ")))
 	}
@@ -93,12 +98,22 @@ func (c *Config) translateSizes(p *properties) {
 	if batch < 4*requestOverhead {
 		p.fail(fmt.Errorf("only librdkafka supports batches of less than %d bytes", 4*requestOverhead))
 	}
-	c.maxBytes, c.maxRecords = batch-requestOverhead, p.number("batch.num.messages", 10_000)
-	codec := map[string]kgo.CompressionCodec{
-		"none": kgo.NoCompression(), "gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(),
-		"lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
-	}[p.choice([]string{"none", "gzip", "snappy", "lz4", "zstd"}, "compression.type", "compression.codec")]
-	c.options = append(c.options, kgo.BrokerMaxWriteBytes(int32(request)), kgo.ProducerBatchMaxBytes(int32(batch)), kgo.ProducerBatchCompression(codec))
+	c.maxBytes = batch - requestOverhead
+	c.maxRecords = p.number("batch.num.messages", 10_000)
+
+	codecs := map[string]kgo.CompressionCodec{
+		"none":   kgo.NoCompression(),
+		"gzip":   kgo.GzipCompression(),
+		"snappy": kgo.SnappyCompression(),
+		"lz4":    kgo.Lz4Compression(),
+		"zstd":   kgo.ZstdCompression(),
+	}
+	codec := codecs[p.choice([]string{"none", "gzip", "snappy", "lz4", "zstd"}, "compression.type", "compression.codec")]
+
+	c.options = append(c.options,
+		kgo.BrokerMaxWriteBytes(int32(request)),
+		kgo.ProducerBatchMaxBytes(int32(batch)),
+		kgo.ProducerBatchCompression(codec))
 }
 
 func (c *Config) translateTimeouts(p *properties) {
@@ -106,9 +121,11 @@ func (c *Config) translateTimeouts(p *properties) {
 	overhead := max(p.duration("socket.timeout.ms", 0)-request, 5*time.Second)
 	c.Timeout = request + overhead
 	c.RefreshEvery = max(0, p.duration("topic.metadata.refresh.interval.ms", 5*time.Minute))
+
 	// franz-go has one backoff for both retrying and reconnecting.
 	backoff := max(p.duration("reconnect.backoff.ms", 100*time.Millisecond), p.duration("retry.backoff.ms", 100*time.Millisecond))
 	maxBackoff := max(p.duration("reconnect.backoff.max.ms", 0), p.duration("retry.backoff.max.ms", time.Second))
+
 	const maxIdle = 15 * time.Minute // franz-go's maximum
 	c.options = append(c.options,
 		kgo.ProduceRequestTimeout(request),

@@ -27,6 +27,7 @@ func (h *hooks) OnBrokerConnect(_ kgo.BrokerMetadata, _ time.Duration, conn net.
 		}
 		return
 	}
+
 	if secure, ok := conn.(interface{ NetConn() net.Conn }); ok {
 		conn = secure.NetConn()
 	}
@@ -45,6 +46,7 @@ func convertError(err error) error {
 	if converted, ok := errors.AsType[ck.Error](err); ok {
 		return converted
 	}
+
 	code := ck.ErrTransport
 	if refused, ok := errors.AsType[*kerr.Error](err); ok {
 		code = ck.ErrorCode(refused.Code)

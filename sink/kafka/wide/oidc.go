@@ -34,7 +34,9 @@ func OIDCTokens(given map[string]string) rdkafka.TokenFunc {
 	maps.DeleteFunc(p.left, func(name, _ string) bool {
 		return !strings.HasPrefix(name, "sasl.oauthbearer.") && !strings.HasPrefix(name, "https.")
 	})
-	method, c := p.text("sasl.oauthbearer.method"), p.oidcClient()
+
+	method := p.text("sasl.oauthbearer.method")
+	c := p.oidcClient()
 	if !strings.EqualFold(method, "oidc") || p.err != nil || len(p.left) > 0 || c.url == "" || c.id == "" || c.secret == "" {
 		return nil
 	}
@@ -50,6 +52,7 @@ func (p *properties) oidcClient() *oidcClient {
 		scope:  p.text("sasl.oauthbearer.scope"),
 		ca:     maps.Clone(p.left),
 	}
+
 	p.roots("https.ca") // only checked here: fetch reads the file, which may be renewed
 	for pair := range strings.SplitSeq(p.text("sasl.oauthbearer.extensions"), ",") {
 		if strings.Contains(pair, "=") {
@@ -75,6 +78,7 @@ func (c *oidcClient) fetch(ctx context.Context) (token string, lifetime time.Dur
 	if c.scope != "" {
 		form += "&scope=" + c.scope
 	}
+
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, c.url, strings.NewReader(form))
 	if err != nil {
 		return "", 0, errors.New("the URL is invalid") // err quotes the URL, which may hold a secret
@@ -82,6 +86,7 @@ func (c *oidcClient) fetch(ctx context.Context) (token string, lifetime time.Dur
 	request.SetBasicAuth(c.id, c.secret)
 	request.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	request.Header.Set("Accept", "application/json")
+
 	roots := (&properties{left: maps.Clone(c.ca)}).roots("https.ca")
 	transport := proxy.Use(&http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: roots}})
 	response, err := transport.RoundTrip(request) // follows no redirect
@@ -89,6 +94,7 @@ func (c *oidcClient) fetch(ctx context.Context) (token string, lifetime time.Dur
 		return "", 0, requestFault(request.URL, 0, err)
 	}
 	defer func() { _ = response.Body.Close() }()
+
 	var body struct {
 		Token   string      `json:"access_token"`
 		Seconds json.Number `json:"expires_in"` // Microsoft Entra sends a string
@@ -120,6 +126,7 @@ func lifetimeOf(token string, expiresIn json.Number) time.Duration {
 			return time.Until(time.Unix(int64(claims.Expires), 0))
 		}
 	}
+
 	seconds, _ := expiresIn.Int64()
 	return time.Duration(seconds) * time.Second
 }

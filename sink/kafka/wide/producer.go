@@ -89,10 +89,12 @@ func Connect(ctx context.Context, cfg *Config, events Events) (*Producer, error)
 	if err != nil {
 		return nil, fmt.Errorf("opening franz-go: %w", err)
 	}
+
 	if _, _, err := client.ProducerID(ctx); err != nil {
 		rdkafka.CloseWithTimeout(client.Close)
 		return nil, fmt.Errorf("connecting with franz-go: %w", err)
 	}
+
 	watch.connected.Store(true)
 	return &Producer{cfg: cfg, events: events, client: client, partitions: map[partitionID]*partition{}}, nil
 }
@@ -114,8 +116,10 @@ const recordOverhead, headerOverhead = 36, 10
 // if the partition's record batch is full.
 func (p *Producer) Add(topic Topic, number int32, m *kafkasync.Message) bool {
 	to := p.partition(partitionID{topic, number})
+
 	p.scratch, p.bytes = m.AppendHeaders(p.scratch[:0], p.bytes)
-	first, size := len(p.headers), recordOverhead+len(m.Key)+len(m.Value)
+	first := len(p.headers)
+	size := recordOverhead + len(m.Key) + len(m.Value)
 	for _, h := range p.scratch {
 		if len(m.Extra) > 0 { // AppendHeaders does not copy these
 			h.Value = p.clone(h.Value)
@@ -123,12 +127,19 @@ func (p *Producer) Add(topic Topic, number int32, m *kafkasync.Message) bool {
 		p.headers = append(p.headers, kgo.RecordHeader(h))
 		size += headerOverhead + len(h.Key) + len(h.Value)
 	}
+
 	if to.records == 1 && to.mayBeForgotten() || to.records > 0 && (to.records >= p.cfg.maxRecords || to.bytes+size > p.cfg.maxBytes) {
 		return false
 	}
-	to.records, to.bytes = to.records+1, to.bytes+size
+
+	to.records++
+	to.bytes += size
 	p.records = append(p.records, record{to: to, Record: kgo.Record{
-		Topic: topic.Name(), Partition: number, Key: p.clone(m.Key), Value: p.clone(m.Value), Headers: p.headers[first:],
+		Topic:     topic.Name(),
+		Partition: number,
+		Key:       p.clone(m.Key),
+		Value:     p.clone(m.Value),
+		Headers:   p.headers[first:],
 	}})
 	return true
 }
@@ -155,13 +166,17 @@ func (p *Producer) clone(b []byte) []byte {
 // acknowledged or reported to Events.Refused. Until then, only Close may be called.
 func (p *Producer) Flush(ctx context.Context) <-chan error {
 	// franz-go must not fail records because of ctx: that would look like a broker's refusal.
-	lasting, now := context.WithoutCancel(ctx), time.Now()
+	lasting := context.WithoutCancel(ctx)
+	now := time.Now()
 	for i := range p.records {
 		r := &p.records[i]
 		r.Timestamp = now
 		p.client.Produce(lasting, &r.Record, r.to.promise)
 	}
-	p.records, p.headers, p.bytes = p.records[:0], p.headers[:0], p.bytes[:0]
+
+	p.records = p.records[:0]
+	p.headers = p.headers[:0]
+	p.bytes = p.bytes[:0]
 	done := make(chan error, 1)
 	go func() { done <- p.client.Flush(ctx) }()
 	return done
@@ -169,14 +184,17 @@ func (p *Producer) Flush(ctx context.Context) <-chan error {
 
 // finish handles the outcome of one record. franz-go reports one record at a time, in order.
 func (p *Producer) finish(to *partition, offset int64, err error) {
-	if to.acked++; err == nil && to.acked > 1 && to.acked < to.records {
+	to.acked++
+	if err == nil && to.acked > 1 && to.acked < to.records {
 		return // the first and the last offset are enough
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed {
 		return
 	}
+
 	if err == nil {
 		err = to.topic.AdvanceEndOffset(to.number, offset)
 	}
@@ -184,7 +202,10 @@ func (p *Producer) finish(to *partition, offset int64, err error) {
 	case err != nil:
 		p.events.Refused(to.topic.Name(), convertError(err))
 	case to.acked == to.records:
-		to.records, to.bytes, to.acked, to.ackedAt = 0, 0, 0, time.Now()
+		to.records = 0
+		to.bytes = 0
+		to.acked = 0
+		to.ackedAt = time.Now()
 		p.events.Acked()
 	}
 }

@@ -31,6 +31,7 @@ func (c *Config) translateSecurity(p *properties, token rdkafka.TokenFunc) {
 func (p *properties) tlsConfig() *tls.Config {
 	p.choice([]string{"true"}, "enable.ssl.certificate.verification")
 	p.choice([]string{"https"}, "ssl.endpoint.identification.algorithm")
+
 	config := &tls.Config{RootCAs: p.roots("ssl.ca")}
 	if cert, key := p.pem("ssl.certificate"), p.pem("ssl.key"); cert != nil || key != nil {
 		pair, err := tls.X509KeyPair(cert, key)
@@ -48,10 +49,12 @@ func (p *properties) roots(prefix string) *x509.CertPool {
 	if p.left[prefix+".location"] == "probe" {
 		p.text(prefix + ".location")
 	}
+
 	text := p.pem(prefix)
 	if text == nil {
 		return nil
 	}
+
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM(text) {
 		p.fail(fmt.Errorf("%s.* has no certificate that Go can read", prefix))
@@ -61,7 +64,8 @@ func (p *properties) roots(prefix string) *x509.CertPool {
 
 // pem returns the value of PREFIX.pem or the contents of PREFIX.location, or nil if neither is set.
 func (p *properties) pem(prefix string) []byte {
-	text, path := p.text(prefix+".pem"), p.text(prefix+".location")
+	text := p.text(prefix + ".pem")
+	path := p.text(prefix + ".location")
 	switch {
 	case text != "" && path != "":
 		p.fail(fmt.Errorf("only librdkafka supports %[1]s.pem together with %[1]s.location", prefix))
@@ -94,7 +98,8 @@ func (p *properties) mechanism(token rdkafka.TokenFunc) sasl.Mechanism {
 }
 
 func (p *properties) bearer(token rdkafka.TokenFunc) sasl.Mechanism {
-	switch oidc := p.oidcClient(); { // its properties remain beside a shared token
+	oidc := p.oidcClient() // its properties remain beside a shared token
+	switch {
 	case p.choice([]string{"default", "oidc"}, "sasl.oauthbearer.method") == "oidc":
 		token = rdkafka.ShareTokens(oidc.token)
 	case token == nil:
@@ -102,6 +107,7 @@ func (p *properties) bearer(token rdkafka.TokenFunc) sasl.Mechanism {
 	default:
 		p.text("sasl.oauthbearer.config") // librdkafka only passes it through
 	}
+
 	return oauth.Oauth(func(ctx context.Context) (oauth.Auth, error) {
 		ctx, cancel := context.WithTimeout(ctx, rdkafka.TokenTimeout)
 		defer cancel()
