@@ -27,10 +27,12 @@ func (c *cache) get(ctx context.Context, id int64) ([]byte, error) {
 	if !errors.Is(err, redis.Nil) {
 		return cached, err
 	}
+
 	var row []byte
 	if err := c.primary.QueryRow(ctx, "SELECT to_json(products) FROM products WHERE id = $1", id).Scan(&row); err != nil {
 		return nil, fmt.Errorf("loading product %d: %w", id, err)
 	}
+
 	// Between the SELECT and this SET, the row may change and its message may evict the key. The
 	// SET then caches the old row after the eviction. This race needs no lock: kafkasync sends the
 	// message again minutes later (the delay message), which evicts the key again after every
@@ -52,12 +54,14 @@ func (c *cache) invalidate(ctx context.Context, batch []kafkasync.Message) error
 			}
 			continue
 		}
+
 		id, err := consumer.ID[int64](&batch[i])
 		if err != nil {
 			return err
 		}
 		keys = append(keys, key(id))
 	}
+
 	if len(keys) == 0 {
 		return nil
 	}

@@ -39,8 +39,10 @@ func run(ctx context.Context) (err error) {
 		return fmt.Errorf("reading DATABASE_URL: %w", err)
 	}
 	defer primary.Close()
+
 	products := &cache{redis: redis.NewClient(&redis.Options{Addr: os.Getenv("STORE")}), primary: primary}
 	defer func() { err = errors.Join(err, products.redis.Close()) }()
+
 	c, err := consumer.New(consumer.Config{
 		Brokers: strings.Split(os.Getenv("KAFKA_BROKERS"), ","),
 		Topics:  []string{os.Getenv("TOPIC")},
@@ -50,6 +52,7 @@ func run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return c.Run(ctx, consumer.HandlerFunc(products.invalidate)) })
 	group.Go(func() error { return serveProducts(ctx, os.Getenv("LISTEN"), products) })
@@ -58,13 +61,14 @@ func run(ctx context.Context) (err error) {
 
 // serveProducts serves products over HTTP until ctx ends.
 func serveProducts(ctx context.Context, address string, products *cache) error {
-	server := &http.Server{Addr: address, ReadHeaderTimeout: time.Second, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		text, _ := strings.CutPrefix(r.URL.Path, "/products/")
 		id, err := strconv.ParseInt(text, 10, 64)
 		if err != nil {
 			http.Error(w, "want /products/ID", http.StatusNotFound)
 			return
 		}
+
 		row, err := products.get(r.Context(), id)
 		switch {
 		case errors.Is(err, pgx.ErrNoRows):
@@ -75,7 +79,9 @@ func serveProducts(ctx context.Context, address string, products *cache) error {
 			w.Header().Set("Content-Type", "application/json")
 			_, _ = w.Write(row) // fails only if the client has disconnected
 		}
-	})}
+	})
+
+	server := &http.Server{Addr: address, ReadHeaderTimeout: time.Second, Handler: handler}
 	stop := context.AfterFunc(ctx, func() { _ = server.Close() })
 	defer stop()
 	return fmt.Errorf("answering with products: %w", errors.Join(server.ListenAndServe(), ctx.Err()))

@@ -27,6 +27,7 @@ func main() {
 		Name:    os.Getenv("GROUP"),
 	})
 	stop()
+
 	if err != nil && !errors.Is(err, context.Canceled) {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
@@ -39,6 +40,7 @@ func run(ctx context.Context, url string, cfg consumer.Config) error {
 		return fmt.Errorf("reading STORE: %w", err)
 	}
 	defer db.Close()
+
 	counts := &counter{db: db, group: cfg.Name}
 	cfg.LoadOffset = counts.loadOffset
 	c, err := consumer.New(cfg)
@@ -86,12 +88,14 @@ func (c *counter) Handle(ctx context.Context, batch []kafkasync.Message) error {
 		if !change || m.Delayed > 0 || m.Value == nil {
 			continue
 		}
+
 		id, err := consumer.ID[int64](m)
 		if err != nil {
 			return err
 		}
 		ids = append(ids, id)
 	}
+
 	at, _ := consumer.CheckpointOf(ctx)
 	return pgx.BeginFunc(ctx, c.db, func(tx pgx.Tx) error {
 		stored, err := tx.Exec(ctx, storeOffset,
@@ -102,6 +106,7 @@ func (c *counter) Handle(ctx context.Context, batch []kafkasync.Message) error {
 		if stored.RowsAffected() == 0 {
 			return errors.New("the stored offset has changed")
 		}
+
 		if _, err := tx.Exec(ctx, addChanges, ids); err != nil {
 			return fmt.Errorf("counting changes: %w", err)
 		}

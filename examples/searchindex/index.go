@@ -45,11 +45,13 @@ func newIndexMapping() mapping.IndexMapping {
 	price := bleve.NewTextFieldMapping()
 	price.Analyzer = keyword.Name // index the whole value, without tokenizing
 	price.IncludeInAll = false
+
 	row := bleve.NewDocumentMapping()
 	row.AddFieldMappingsAt("name", bleve.NewTextFieldMapping())
 	row.AddFieldMappingsAt("price", price)
 	row.AddFieldMappingsAt("category", bleve.NewTextFieldMapping())
 	row.AddFieldMappingsAt("variants", bleve.NewTextFieldMapping())
+
 	m := bleve.NewIndexMapping()
 	m.DefaultMapping.AddSubDocumentMapping("product", row)
 	m.DefaultMapping.AddFieldMappingsAt("version", bleve.NewNumericFieldMapping())
@@ -79,6 +81,7 @@ func (x *index) truncate(ctx context.Context, version int64) error {
 		if err != nil || len(older) == 0 {
 			return err
 		}
+
 		docs := make(map[string]document, len(older))
 		for _, id := range older {
 			docs[key(id)] = document{Version: float64(version)}
@@ -98,6 +101,7 @@ func (x *index) idsWithVersionBelow(ctx context.Context, version int64) ([]int64
 	if err != nil {
 		return nil, fmt.Errorf("looking for what is older than version %d: %w", version, err)
 	}
+
 	ids := make([]int64, len(older.Hits))
 	for i, hit := range older.Hits {
 		if ids[i], err = strconv.ParseInt(hit.ID, 10, 64); err != nil {
@@ -112,10 +116,12 @@ func (x *index) idsWithVersionBelow(ctx context.Context, version int64) ([]int64
 func (x *index) write(ctx context.Context, docs map[string]document) error {
 	x.mu.Lock()
 	defer x.mu.Unlock()
+
 	stored, err := x.versions(ctx, docs)
 	if err != nil {
 		return err
 	}
+
 	batch := x.bleve.NewBatch()
 	for id, doc := range docs {
 		if doc.Version < stored[id] {
@@ -125,6 +131,7 @@ func (x *index) write(ctx context.Context, docs map[string]document) error {
 			return fmt.Errorf("indexing product %s: %w", id, err)
 		}
 	}
+
 	if err := x.bleve.Batch(batch); err != nil {
 		return fmt.Errorf("writing to the index: %w", err)
 	}
@@ -140,6 +147,7 @@ func (x *index) versions(ctx context.Context, docs map[string]document) (map[str
 	if err != nil {
 		return nil, fmt.Errorf("reading versions: %w", err)
 	}
+
 	versions := make(map[string]float64, len(found.Hits))
 	for _, hit := range found.Hits {
 		versions[hit.ID], _ = hit.Fields["version"].(float64)

@@ -49,16 +49,19 @@ func run(ctx context.Context) (err error) {
 		return fmt.Errorf("opening the connection pool: %w", err)
 	}
 	defer primary.Close()
+
 	products, err := openIndex(filepath.Join(os.Getenv("STORE"), "products"))
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, products.bleve.Close()) }()
+
 	categories, err := openIndex(filepath.Join(os.Getenv("STORE"), "categories"))
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, categories.bleve.Close()) }()
+
 	c, err := consumer.New(consumer.Config{
 		Brokers:     strings.Split(os.Getenv("KAFKA_BROKERS"), ","),
 		Topics:      []string{os.Getenv("TOPIC"), os.Getenv("CATEGORIES_TOPIC")},
@@ -74,10 +77,12 @@ func run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+
 	routes := http.NewServeMux()
 	routes.Handle("GET /{$}", searches(products))
 	routes.Handle("GET /categories", searches(categories))
 	routes.Handle("GET /healthz", c.HealthHandler())
+
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error {
 		return c.Run(ctx, consumer.Tables{
@@ -126,6 +131,7 @@ func load(ctx context.Context, primary *pgxpool.Pool, query string, ids []int64)
 	if err != nil {
 		return nil, err
 	}
+
 	all, err := pgx.CollectRows(rows, pgx.RowToStructByPos[product])
 	found := make(map[int64]product, len(all))
 	for _, p := range all {
