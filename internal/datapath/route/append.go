@@ -43,7 +43,9 @@ func (r *Router) Append(dst []kafkasync.Message, buf *Buffer, c *source.Change) 
 }
 
 // appendChangedRow appends the messages about the changed row itself.
-func (p *tableMessageLayout) appendChangedRow(dst []kafkasync.Message, buf *Buffer, c *source.Change) (_ []kafkasync.Message, err error) {
+func (p *tableMessageLayout) appendChangedRow(
+	dst []kafkasync.Message, buf *Buffer, c *source.Change,
+) (_ []kafkasync.Message, err error) {
 	before := len(dst)
 	switch c.Op {
 	case kafkasync.Created, kafkasync.Refreshed:
@@ -156,7 +158,9 @@ func (p *tableMessageLayout) appendTruncate(dst []kafkasync.Message, buf *Buffer
 
 // appendRowMessage appends the message of one row. Columns that are absent in row are taken from
 // fallback.
-func (p *tableMessageLayout) appendRowMessage(dst []kafkasync.Message, buf *Buffer, c *source.Change, op kafkasync.Op, row, fallback []source.Value) ([]kafkasync.Message, error) {
+func (p *tableMessageLayout) appendRowMessage(
+	dst []kafkasync.Message, buf *Buffer, c *source.Change, op kafkasync.Op, row, fallback []source.Value,
+) ([]kafkasync.Message, error) {
 	at := len(buf.bytes)
 	if err := p.appendKey(buf, row, fallback); err != nil {
 		return dst, err

@@ -179,7 +179,8 @@ func (p *tableMessageLayout) keyColumnValue(column int, row, fallback []source.V
 	v := columnValueOrFallback(column, row, fallback)
 	switch v.Kind {
 	case source.Absent:
-		return nil, p.unusableKeyError(column, "the WAL or binlog does not contain", "are in the replica identity (Postgres) or the row image (MySQL)")
+		return nil, p.unusableKeyError(column, "the WAL or binlog does not contain",
+			"are in the replica identity (Postgres) or the row image (MySQL)")
 	case source.Null:
 		return nil, p.unusableKeyError(column, "NULL was found in", "are NOT NULL")
 	default:

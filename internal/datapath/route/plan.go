@@ -91,7 +91,13 @@ func (r *Router) reserveTopicAndBuildLayout(table *source.Table) (*tableMessageL
 // buildMessageLayout returns the message layout of a table for the given topic, key and payload.
 // Unlike reserveTopicAndBuildLayout, it reserves no topic.
 func (r *Router) buildMessageLayout(table *source.Table, rule *rule, topic string, key []string, payload []Column) *tableMessageLayout {
-	p := &tableMessageLayout{router: r, enc: r.enc, rule: rule, table: table, isTouchTarget: r.isTouchTarget(table.Name)}
+	p := &tableMessageLayout{
+		router:        r,
+		enc:           r.enc,
+		rule:          rule,
+		table:         table,
+		isTouchTarget: r.isTouchTarget(table.Name),
+	}
 	p.messageTemplate = kafkasync.Message{Topic: topic, Pipeline: r.pipeline, Table: table.Name, Delay: rule.Delay}
 
 	p.key = p.columnIndexes(key)

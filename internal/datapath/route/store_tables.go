@@ -75,9 +75,15 @@ type storeRules struct {
 func (r *Router) SetTablesNeededByStores(n StoreRequirements) {
 	rules := compileRules([]Rule{n.Rule, {Match: "*.*", Unpublished: true}})
 	rules[1].joinOnly = true
-	compiled := &storeRules{StoreRequirements: n, root: rules[0], other: rules[1], tenantRoots: map[string]*rule{}, patterns: n.tenantPatterns()}
+	compiled := &storeRules{
+		StoreRequirements: n,
+		root:              rules[0],
+		other:             rules[1],
+		tenantRoots:       map[string]*rule{},
+		patterns:          n.tenantPatterns(),
+		unqualified:       map[string]bool{},
+	}
 
-	compiled.unqualified = map[string]bool{}
 	for _, table := range slices.AppendSeq(slices.Clone(n.Roots), maps.Keys(n.Reads)) {
 		_, name := source.SplitName(table)
 		compiled.unqualified[name] = true
@@ -191,9 +197,12 @@ func (r *Router) NewUpdateMessageBuilder(table string, definition source.Descrip
 // AppendUpdateForKey appends an update message for the row with the given key. trigger is the
 // change that makes the message necessary, and supplies only the transaction's position, ID and
 // commit time. Nothing is appended if that transaction already has a message for the row.
-func (w *UpdateMessageBuilder) AppendUpdateForKey(dst []kafkasync.Message, buf *Buffer, trigger *source.Change, key []source.Value) ([]kafkasync.Message, error) {
+func (w *UpdateMessageBuilder) AppendUpdateForKey(
+	dst []kafkasync.Message, buf *Buffer, trigger *source.Change, key []source.Value,
+) ([]kafkasync.Message, error) {
 	if len(key) != len(w.kinds) {
-		return dst, fmt.Errorf("a row key for %s has %d columns, but the table's key has %d columns", w.plan.table.Name, len(key), len(w.kinds))
+		return dst, fmt.Errorf("a row key for %s has %d columns, but the table's key has %d columns",
+			w.plan.table.Name, len(key), len(w.kinds))
 	}
 
 	for i, kind := range w.kinds {
@@ -208,7 +217,9 @@ func (w *UpdateMessageBuilder) AppendUpdateForKey(dst []kafkasync.Message, buf *
 
 // appendUpdateOnce appends an update message for a row that trigger affects, unless trigger's
 // transaction already has a message for that row.
-func (p *tableMessageLayout) appendUpdateOnce(dst []kafkasync.Message, buf *Buffer, trigger *source.Change, row []source.Value) ([]kafkasync.Message, error) {
+func (p *tableMessageLayout) appendUpdateOnce(
+	dst []kafkasync.Message, buf *Buffer, trigger *source.Change, row []source.Value,
+) ([]kafkasync.Message, error) {
 	at := len(buf.bytes)
 	dst, err := p.appendRowMessage(dst, buf, trigger, kafkasync.Updated, row, nil)
 	if err != nil {

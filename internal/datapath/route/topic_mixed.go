@@ -45,7 +45,8 @@ func FindMixedTopics(all []PipelineTopics) (found []MixedTopics) {
 // isSharedSafely reports whether the consumers of a topic can be trusted to keep its pipelines
 // apart. uses holds the topic as each of those pipelines sees it.
 func isSharedSafely(uses []Topic) bool {
-	shared, named := true, true
+	shared := true
+	named := true
 	var tables []string
 	for _, t := range uses {
 		shared = shared && t.Shared

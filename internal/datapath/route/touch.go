@@ -51,7 +51,8 @@ func (t *TouchRule) joinColumnsOfChangedRow() []string {
 func ValidateTouchRule(rules []Rule, t TouchRule) (what, fix string) {
 	schema, table, ok := source.ParseName(t.Table)
 	if !ok || strings.ContainsAny(schema+table, "*?") {
-		return fmt.Sprintf("%q is not the name of a table", t.Table), "write the table name as schema.table, as in public.products: {id: product_id}"
+		return fmt.Sprintf("%q is not the name of a table", t.Table),
+			"write the table name as schema.table, as in public.products: {id: product_id}"
 	}
 
 	if strings.Contains(t.Where, "--") || strings.Contains(t.Where, "/*") {
@@ -65,6 +66,7 @@ func ValidateTouchRule(rules []Rule, t TouchRule) (what, fix string) {
 				"write a string in single quotes, and double any quote inside it, as in 'it''s'"
 		}
 	}
+
 	if name := findPlaceholderInsideQuotes(t.Where); name != "" {
 		return fmt.Sprintf("the where condition has the placeholder %s within quotes", name),
 			fmt.Sprintf("write %[1]s without quotes, because values are quoted automatically; to use the value inside a string, "+

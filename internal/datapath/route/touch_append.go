@@ -67,7 +67,9 @@ func (r *Router) AppendTouchMessages(dst []kafkasync.Message, buf *Buffer, c *so
 	return r.appendTouchMessages(dst, buf, p, c)
 }
 
-func (r *Router) appendTouchMessages(dst []kafkasync.Message, buf *Buffer, p *tableMessageLayout, c *source.Change) ([]kafkasync.Message, error) {
+func (r *Router) appendTouchMessages(
+	dst []kafkasync.Message, buf *Buffer, p *tableMessageLayout, c *source.Change,
+) ([]kafkasync.Message, error) {
 	if described := r.described.Load(); p.touch == nil || p.touch.described != described {
 		p.touch = r.buildTouchPlan(p, described)
 	}
@@ -115,7 +117,9 @@ func anyColumnChanged(c *source.Change, columns []int) bool {
 // appendParentMessageOrQuery appends a message that republishes the parent of the changed row. If
 // the rows to republish must be read from the database, it adds a query to buf instead. Columns
 // that are absent in row are taken from fallback.
-func (t *touchRulePlan) appendParentMessageOrQuery(dst []kafkasync.Message, buf *Buffer, c *source.Change, row, fallback []source.Value) ([]kafkasync.Message, error) {
+func (t *touchRulePlan) appendParentMessageOrQuery(
+	dst []kafkasync.Message, buf *Buffer, c *source.Change, row, fallback []source.Value,
+) ([]kafkasync.Message, error) {
 	for _, i := range t.columns {
 		switch columnValueOrFallback(i, row, fallback).Kind {
 		case source.Null:

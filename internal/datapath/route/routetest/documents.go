@@ -26,18 +26,21 @@ func AssertDocumentsMatchRows(t *testing.T, open func(source.Selector) Loadable,
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		s := open(router)
 		reader, err := s.Read(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
 		loader := s.NewLoader(func() source.Position { return "" })
+
 		for _, table := range tables {
 			const maxRows = 1000
 			var rows source.Batch
 			if _, err := reader.Next(t.Context(), source.Page{Table: table, Limit: maxRows}, &rows); err != nil || len(rows.Changes) == 0 {
 				t.Fatalf("%s: got %d rows and %v, want some", table, len(rows.Changes), err)
 			}
+
 			var keys []string
 			for i := range rows.Changes {
 				made, err := router.Append(nil, new(route.Buffer), &rows.Changes[i])
@@ -46,12 +49,14 @@ func AssertDocumentsMatchRows(t *testing.T, open func(source.Selector) Loadable,
 				}
 				keys = append(keys, string(made[0].Key))
 			}
+
 			documents := loader.NewDocumentReader(source.Query{Table: table})
 			if got, _, err := documents.Keys(t.Context(), "", maxRows); err != nil || !slices.Equal(got, keys) {
 				t.Errorf("%s: got the keys %.100q and %v, want %.100q", table, got, err, keys)
 			}
 			assertDocumentFieldsMatchRows(t, documents, enc, keys, rows.Changes)
 		}
+
 		loader.Close(t.Context())
 		if err := reader.Close(); err != nil {
 			t.Error(err)
@@ -61,20 +66,25 @@ func AssertDocumentsMatchRows(t *testing.T, open func(source.Selector) Loadable,
 
 func assertDocumentFieldsMatchRows(t *testing.T, documents source.Documents, enc route.Encoding, keys []string, rows []source.Change) {
 	t.Helper()
-	table, found := rows[0].Table, make([]bool, len(keys))
+	table := rows[0].Table
+	found := make([]bool, len(keys))
 	err := documents.Load(t.Context(), keys, func(i int, fields []source.Field, refused error) error {
 		text, err := route.AppendDocument(nil, fields, enc, nil)
-		if found[i] = true; refused != nil || err != nil || !json.Valid(text) {
+		found[i] = true
+		if refused != nil || err != nil || !json.Valid(text) {
 			t.Errorf("%s, key %.100q: got %.300s, %v and %v, want a document", table.Name, keys[i], text, refused, err)
 		}
+
 		for _, f := range fields {
 			want := rows[i].New[slices.Index(table.Columns, f.Name)]
 			if f.Value.Kind != want.Kind || f.As != source.JSON && !bytes.Equal(f.Value.Bytes, want.Bytes) {
-				t.Errorf("%s, key %.100q, column %s: got %.100q of kind %d, want %.100q of kind %d", table.Name, keys[i], f.Name, f.Value.Bytes, f.Value.Kind, want.Bytes, want.Kind)
+				t.Errorf("%s, key %.100q, column %s: got %.100q of kind %d, want %.100q of kind %d",
+					table.Name, keys[i], f.Name, f.Value.Bytes, f.Value.Kind, want.Bytes, want.Kind)
 			}
 		}
 		return nil
 	})
+
 	if missing := slices.Index(found, false); err != nil || missing >= 0 {
 		t.Errorf("%s: got %v, and no document for the key %.100q", table.Name, err, keys[max(missing, 0)])
 	}

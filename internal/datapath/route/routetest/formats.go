@@ -22,15 +22,22 @@ func assertFormatsRoundTrip(t *testing.T, s source.Readable, rules []route.Rule,
 	if !ok || len(read) == 0 {
 		t.Fatalf("%s: got a source that describes no tables, or no rows", table.Name)
 	}
+
 	described, err := describer.Describe(t.Context(), []string{table.Name})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for i, column := range table.Columns {
-		if want, paged, now := table.Types[i], read[0].Table.Types[i], described[table.Name].Types[column]; paged != want || now != want {
-			t.Errorf("%s.%s: got type %v from its rows and %v from its description, want %v as in the log", table.Name, column, paged, now, want)
+		want := table.Types[i]
+		paged := read[0].Table.Types[i]
+		now := described[table.Name].Types[column]
+		if paged != want || now != want {
+			t.Errorf("%s.%s: got type %v from its rows and %v from its description, want %v as in the log",
+				table.Name, column, paged, now, want)
 		}
 	}
+
 	plain := encodeAndDecodePayloads(t, rules, "", logged)
 	for _, format := range []string{route.Avro, route.Protobuf, route.JSONSchema} {
 		for i, got := range encodeAndDecodePayloads(t, rules, format, logged) {
@@ -53,6 +60,7 @@ func encodeAndDecodePayloads(t *testing.T, rules []route.Rule, format string, ch
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	read := func(value []byte, _ route.Encoding) ([]byte, error) { return value, nil }
 	router.SetSchemaEncoderFactory(func(p route.PayloadLayout) (route.Encoder, error) {
 		made, err := schema.FromPayloadLayout(&p)
@@ -66,6 +74,7 @@ func encodeAndDecodePayloads(t *testing.T, rules []route.Rule, format string, ch
 		read = parsed.DecodeToJSON
 		return made.Writer(&p, 0), nil
 	})
+
 	var buf route.Buffer
 	for i := range changes {
 		made, err := router.Append(nil, &buf, &changes[i])

@@ -21,6 +21,7 @@ func AssertBackfillMatchesStream(t *testing.T, s source.Readable, rules []route.
 	for _, c := range created {
 		logged[c.Table.Name] = append(logged[c.Table.Name], c)
 	}
+
 	reader, err := s.Read(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -30,11 +31,14 @@ func AssertBackfillMatchesStream(t *testing.T, s source.Readable, rules []route.
 			t.Error(err)
 		}
 	}()
+
 	for table, changes := range logged {
 		read := readTable(t, reader, table, len(changes))
 		assertFormatsRoundTrip(t, s, rules, changes, read)
+
 		for _, enc := range []route.Encoding{{}, {BigintAsString: true, BinaryAsBase64: true}} {
-			got, want := sortedMessageTexts(t, rules, enc, read), sortedMessageTexts(t, rules, enc, changes)
+			got := sortedMessageTexts(t, rules, enc, read)
+			want := sortedMessageTexts(t, rules, enc, changes)
 			for _, m := range got {
 				if at, found := slices.BinarySearch(want, m); found {
 					want = slices.Delete(want, at, at+1)
@@ -60,12 +64,14 @@ func readTable(t *testing.T, reader source.Reader, table string, n int) (all []s
 		if err != nil {
 			t.Fatalf("reading %s after %q: %v", table, page.After, err)
 		}
+
 		all = append(all, b.Changes...)
 		if progress.Read < page.Limit {
 			return all
 		}
 		page.After = progress.Last
 	}
+
 	t.Errorf("%s: got the rows again after %q", table, page.After)
 	return all
 }
@@ -77,6 +83,7 @@ func sortedMessageTexts(t *testing.T, rules []route.Rule, enc route.Encoding, ch
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var buf route.Buffer
 	for i := range changes {
 		made, err := router.Append(nil, &buf, &changes[i])
@@ -87,6 +94,7 @@ func sortedMessageTexts(t *testing.T, rules []route.Rule, enc route.Encoding, ch
 			texts = append(texts, fmt.Sprintf("%s %q %s", m.Topic, m.Key, m.Value))
 		}
 	}
+
 	slices.Sort(texts)
 	return texts
 }
