@@ -50,10 +50,18 @@ type BackfillPublisher struct {
 	unwatch       func()                // see Status.watchSink
 }
 
-func (p *Pipeline) newBackfillPublisher(lease Lease, stream *publisher, topicIDs map[string]string, fail func(error)) *BackfillPublisher {
+func (p *Pipeline) newBackfillPublisher(
+	lease Lease, stream *publisher, topicIDs map[string]string, fail func(error),
+) *BackfillPublisher {
 	return &BackfillPublisher{
-		open: p.cfg.OpenSink, lease: lease, seq: stream.seq, tombstones: stream.tombstones, recentlyChanged: stream.recentlyChanged,
-		status: p.status, topicIDs: topicIDs, fail: fail,
+		open:            p.cfg.OpenSink,
+		lease:           lease,
+		seq:             stream.seq,
+		tombstones:      stream.tombstones,
+		recentlyChanged: stream.recentlyChanged,
+		status:          p.status,
+		topicIDs:        topicIDs,
+		fail:            fail,
 	}
 }
 
@@ -99,6 +107,7 @@ func (o *BackfillPublisher) ReserveAfterChanges(ctx context.Context) (int64, err
 func (o *BackfillPublisher) Publish(ctx context.Context, messages []kafkasync.Message, minDuration time.Duration) error {
 	began := time.Now()
 	parts := slices.Collect(slices.Chunk(messages, partSize))
+
 	for i, part := range parts {
 		partBegan := time.Now()
 		if partBegan.Sub(began) > minDuration+maxTotalPause {
@@ -107,7 +116,9 @@ func (o *BackfillPublisher) Publish(ctx context.Context, messages []kafkasync.Me
 		if err := o.publishSkippingDeletedRows(ctx, part); err != nil {
 			return err
 		}
-		took, passed := time.Since(partBegan), time.Since(began)
+
+		took := time.Since(partBegan)
+		passed := time.Since(began)
 		pause := minDuration*time.Duration(i+1)/time.Duration(len(parts)) - passed
 		if o.ReplicationLag() > 0 {
 			pause = max(pause, min(pauseFactor*took, minDuration+maxTotalPause-passed))
@@ -125,6 +136,7 @@ func (o *BackfillPublisher) publishSkippingDeletedRows(ctx context.Context, mess
 		return err
 	}
 	defer unlock()
+
 	messages, err = o.tombstones.dropDeletedRows(messages, time.Now())
 	if err != nil || len(messages) == 0 {
 		return err
@@ -135,6 +147,7 @@ func (o *BackfillPublisher) publishSkippingDeletedRows(ctx context.Context, mess
 func (o *BackfillPublisher) publishAndHandleError(ctx context.Context, messages []kafkasync.Message) error {
 	if err := o.publish(ctx, messages); err != nil {
 		err = fmt.Errorf("publishing existing rows: %w", err)
+
 		// If the backfill's own sink could not be opened (o.sink is nil), the pipeline keeps
 		// running. During a certificate rotation, new connections may fail while the change
 		// stream's existing connection still works with the old certificate.
@@ -142,10 +155,12 @@ func (o *BackfillPublisher) publishAndHandleError(ctx context.Context, messages 
 			o.fail(err)
 			return err
 		}
+
 		closed := o.Close() // a sink is unusable after an error
 		o.sink = nil
 		return errors.Join(err, closed)
 	}
+
 	o.status.countBackfilledRows(messages)
 	return nil
 }
@@ -156,9 +171,11 @@ func (o *BackfillPublisher) publish(ctx context.Context, messages []kafkasync.Me
 		if err != nil {
 			return err
 		}
-		o.sink, o.delayedTopics = opened, newDelayedTopicRegistry(opened, o.lease, o.topicIDs)
+		o.sink = opened
+		o.delayedTopics = newDelayedTopicRegistry(opened, o.lease, o.topicIDs)
 		o.unwatch = o.status.watchSink(opened)
 	}
+
 	if err := o.delayedTopics.saveNewTopicsInRaft(ctx, messages); err != nil {
 		return err
 	}

@@ -67,6 +67,7 @@ func (g *recentTombstones) recordBeforePublishing(ctx context.Context, messages 
 	if first == len(messages) {
 		return nil
 	}
+
 	unlock, err := wait.Acquire(ctx, g.locked, nil)
 	if err != nil {
 		return err
@@ -85,7 +86,9 @@ func (g *recentTombstones) add(messages []kafkasync.Message, now time.Time) {
 			}
 			continue
 		}
-		g.topics[m.Topic], g.newest = now, now
+
+		g.topics[m.Topic] = now
+		g.newest = now
 		g.dropExpiredKeys(now)
 		if len(g.recent) >= maxTombstones {
 			g.overflowedAt = now
@@ -118,7 +121,9 @@ func (g *recentTombstones) reinsertsDeletedRow(m *kafkasync.Message) bool {
 // and the recent set takes its place.
 func (g *recentTombstones) dropExpiredKeys(now time.Time) {
 	if g.recent == nil || now.Sub(g.rotatedAt) >= tombstoneRetention {
-		g.recent, g.older, g.rotatedAt = map[tombstoneKey]*deletion{}, g.recent, now
+		g.older = g.recent
+		g.recent = map[tombstoneKey]*deletion{}
+		g.rotatedAt = now
 	}
 }
 
@@ -149,9 +154,11 @@ func (g *recentTombstones) dropDeletedRowsOfTopic(messages []kafkasync.Message, 
 	if !has || now.Sub(last) > 2*tombstoneRetention {
 		return messages, nil
 	}
+
 	if now.Sub(messages[0].Committed) > maxPageAge || now.Sub(g.overflowedAt) < tombstoneRetention {
 		return nil, ErrReadAgain
 	}
+
 	kept := messages[:0]
 	for _, m := range messages {
 		switch d := g.find(&m); {
@@ -207,11 +214,14 @@ func (c *recentlyChangedRows) add(messages []kafkasync.Message, now time.Time) {
 		if delay == 0 {
 			continue
 		}
-		if c.longest = max(c.longest, delay); now.Sub(c.rotatedAt) >= c.longest {
+
+		c.longest = max(c.longest, delay)
+		if now.Sub(c.rotatedAt) >= c.longest {
 			c.older.Store(c.recent.Load())
 			c.recent.Store(new(rowSet))
 			c.rotatedAt = now
 		}
+
 		word, bit := c.bitForRow(&messages[i])
 		c.recent.Load()[word].Or(bit)
 	}

@@ -54,13 +54,15 @@ func (p *delayedTopicRegistry) saveNewTopicsInRaft(ctx context.Context, msgs []k
 	for i := range msgs {
 		one := topicDelay{msgs[i].Topic, msgs[i].Delay}
 		if one.delay > 0 && one != last && !p.stored[one] {
-			pairs, p.stored[one] = append(pairs, kafkasync.Pair{Topic: one.topic, Delay: one.delay}), true
+			pairs = append(pairs, kafkasync.Pair{Topic: one.topic, Delay: one.delay})
+			p.stored[one] = true
 		}
 		last = one
 	}
 	if len(pairs) == 0 {
 		return nil
 	}
+
 	if err := p.register(ctx, pairs); err != nil {
 		clear(p.stored) // registering a topic again is harmless
 		return fmt.Errorf("registering topics for delay messages: %w", err)
@@ -72,6 +74,7 @@ func (p *delayedTopicRegistry) register(ctx context.Context, pairs []kafkasync.P
 	if err := p.sink.PrepareDelayedTopics(ctx, pairs); err != nil {
 		return err
 	}
+
 	// Raft replicates concurrent commands in one round trip.
 	errs := make([]error, len(pairs))
 	var all sync.WaitGroup

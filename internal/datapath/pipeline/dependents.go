@@ -103,10 +103,12 @@ func (l *runLease) SaveQueryOnlyTables(ctx context.Context, tables []string) err
 	if slices.Equal(tables, l.QueryOnlyTables()) {
 		return nil
 	}
+
 	entries := slices.DeleteFunc(slices.Clone(l.Topics()), isQueryOnlyTableEntry)
 	for _, table := range tables {
 		entries = append(entries, queryOnlyTablePrefix+table)
 	}
+
 	if err := l.SaveTopicOffsets(ctx, entries); err != nil {
 		return fmt.Errorf("saving the list of tables that are captured for stores: %w", err)
 	}

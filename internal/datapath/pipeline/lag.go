@@ -37,10 +37,12 @@ func (l *lagTracker) resetOnPipelineStart(sameNode bool, now time.Time) {
 		*l = lagTracker{leased: true, caughtUpAt: now, behind: -1}
 		return
 	}
+
 	if oldest := l.oldestUnpublishedCommitTime(); !oldest.IsZero() {
 		l.oldestFromPreviousRun = oldest
 	}
-	l.pending, l.behind = l.pending[:0], -1
+	l.pending = l.pending[:0]
+	l.behind = -1
 }
 
 // setStream sets the stream that reports how much WAL or binlog is still unread. w is nil if no
@@ -48,11 +50,13 @@ func (l *lagTracker) resetOnPipelineStart(sameNode bool, now time.Time) {
 func (l *lagTracker) setStream(w source.LagReporter, now time.Time) {
 	if l.lagReporter != nil {
 		if behind, since := l.unreadLogBytes(); behind == 0 && len(l.pending) == 0 {
-			l.caughtUpAt, l.caughtUp = now, true
+			l.caughtUpAt = now
+			l.caughtUp = true
 		} else if since.After(l.caughtUpAt) {
 			l.caughtUpAt = since
 		}
 	}
+
 	l.lagReporter = w
 	if w == nil {
 		l.behind = -1
@@ -73,8 +77,10 @@ func (l *lagTracker) recordPublishedBatch(now time.Time) {
 	if len(l.pending) > 0 {
 		l.pending = append(l.pending[:0], l.pending[1:]...)
 	}
+
 	if len(l.pending) == 0 && l.behind == 0 {
-		l.caughtUpAt, l.caughtUp = now, true
+		l.caughtUpAt = now
+		l.caughtUp = true
 	}
 }
 
@@ -106,10 +112,12 @@ func (l *lagTracker) lagSeconds(now time.Time) float64 {
 	if !l.leased {
 		return -1
 	}
+
 	since := l.oldestUnpublishedCommitTime()
 	if since.IsZero() {
 		since = l.oldestFromPreviousRun
 	}
+
 	if since.IsZero() {
 		behind, first := l.unreadLogBytes()
 		if behind == 0 {
@@ -120,6 +128,7 @@ func (l *lagTracker) lagSeconds(now time.Time) float64 {
 			since = first
 		}
 	}
+
 	// The offset of the database's clock is only an estimate.
 	return max(0, now.Sub(since).Seconds())
 }

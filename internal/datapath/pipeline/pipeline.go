@@ -55,6 +55,7 @@ type Config struct {
 	// publishes.
 	OpenSink func(context.Context) (sink.Sink, error)
 	Router   Router
+
 	// Topics returns the topics of the captured tables. It is called after the source has been
 	// opened. If Topics is nil, the pipeline learns of a topic only at the topic's first message.
 	Topics func(ctx context.Context) ([]string, error)
@@ -62,6 +63,7 @@ type Config struct {
 	// these topics for lost messages, and marks their tables for a backfill after a loss. If
 	// Carried is nil, no topic is checked.
 	Carried func(tables []string) map[string][]string
+
 	// RunBackfills, if set, runs concurrently with streaming. Backfills publish existing rows
 	// through out. An error ends the run.
 	RunBackfills func(ctx context.Context, out *BackfillPublisher) error
@@ -71,7 +73,8 @@ type Config struct {
 	// instead. After a Fault, it is not called again until the next checkpoint.
 	QueueTouchQuery func(ctx context.Context, l route.TouchQuery) error
 	Dependents      Dependents
-	CommitEvery     time.Duration // checkpoint interval; default 200 ms
+
+	CommitEvery time.Duration // checkpoint interval; default 200 ms
 	// CheckTopicsEvery is the interval between checks for messages that Kafka has lost; default 1
 	// minute. A loss in a topic that is being written to is detected at once.
 	CheckTopicsEvery time.Duration

@@ -103,7 +103,8 @@ func (s *Status) collectAckedOffsets() {
 			ends[t.Name] = highestOffsets(ends[t.Name], t.Ends)
 		}
 	}
-	s.run.ends, s.run.counted = ends, s.messages
+	s.run.ends = ends
+	s.run.counted = s.messages
 }
 
 func highestOffsets(a, b []int64) []int64 {
@@ -165,7 +166,8 @@ func (s *Status) recordStoringTouches() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	s.run.touchesStoring, s.run.touchesCollected = s.run.touchesCollected, time.Time{}
+	s.run.touchesStoring = s.run.touchesCollected
+	s.run.touchesCollected = time.Time{}
 }
 
 // recordStoredTouches records that Raft has the touches of all changes up to a published position.
@@ -173,5 +175,6 @@ func (s *Status) recordStoredTouches(published source.Position) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	s.run.touchesStoring, s.run.position = time.Time{}, published
+	s.run.touchesStoring = time.Time{}
+	s.run.position = published
 }

@@ -36,6 +36,7 @@ type Snapshot struct {
 	Epoch uint64 // of the current or most recent lease
 	// Position is the last committed position.
 	Position source.Position
+
 	// LagBytes is the approximate size of the unpublished WAL or binlog: the changes that were read
 	// but not published, plus what the server has after them. It is -1 if unknown, because another
 	// node runs the pipeline or the stream is not open.
@@ -50,14 +51,17 @@ type Snapshot struct {
 	//   - otherwise 0.
 	LagSeconds float64
 	// Silence is how long the open stream has heard nothing from the database, or 0.
-	Silence   time.Duration
-	Err       error              // why the last run ended or this run waits; may be nil
+	Silence time.Duration
+
+	Err error // why the last run ended or this run waits; may be nil
+
 	Changes   map[TableOp]uint64 // published changes, since the process started
 	Published map[string]uint64  // published messages by topic, since the process started
 	Restarts  map[string]uint64  // by cause, since the process started
 	// Loss describes the part of the WAL or binlog that the server has lost. It is "" unless Err is
 	// due to a source.LostError.
 	Loss string
+
 	// Transaction is the transaction that is partly published, or zero if there is none.
 	Transaction Transaction
 	// PublishSeconds has one observation for each batch, CommitToPublishSeconds one for each
@@ -85,24 +89,27 @@ type MetricsSample struct {
 // Its methods may be called from any goroutine. Counters grow as long as the Status lives; a new
 // run does not reset them.
 type Status struct {
-	mu        sync.Mutex
-	name      string
-	state     State
-	err       error
-	loss      string // see Snapshot.Loss
-	stall     error  // why the run waits for its sink; nil while it does not
-	epoch     uint64
-	position  source.Position
+	mu sync.Mutex
+
+	name     string
+	state    State
+	err      error
+	loss     string // see Snapshot.Loss
+	stall    error  // why the run waits for its sink; nil while it does not
+	epoch    uint64
+	position source.Position
+
 	changes   map[TableOp]uint64
 	published map[string]uint64
 	messages  uint64 // the sum of published
 	restarts  map[string]uint64
 	publish   histogram.Histogram
 	age       histogram.Histogram // from commit to publish
-	lag       lagTracker
-	run       runProgress
-	clock     source.ClockReporter // the latest stream, even if closed; may be nil
-	open      Transaction          // the last transaction published; zero once its end was read
+
+	lag   lagTracker
+	run   runProgress
+	clock source.ClockReporter // the latest stream, even if closed; may be nil
+	open  Transaction          // the last transaction published; zero once its end was read
 }
 
 // NewStatus returns the status of a pipeline that has not run yet.
@@ -124,13 +131,18 @@ func NewStatus(name string) *Status {
 func (s *Status) SetState(state State, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.state, s.err, s.loss, s.stall = state, nil, "", nil
+
+	s.state = state
+	s.err = nil
+	s.loss = ""
+	s.stall = nil
 	if err != nil {
 		// Keep only the Fault, without the prefixes that wrapping errors added. The log shows
 		// those.
 		_, fault := kafkasync.FaultOf(err)
 		s.err = &fault
 	}
+
 	if lost, ok := errors.AsType[*source.LostError](err); ok {
 		_, fault := kafkasync.FaultOf(lost)
 		s.loss = fault.What
@@ -152,7 +164,8 @@ func (s *Status) SetStallError(err error) {
 func (s *Status) setStarting() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.state, s.stall = Starting, nil
+	s.state = Starting
+	s.stall = nil
 }
 
 // CountRestart counts a restart of the pipeline. The cause becomes a metric label, so it must come
@@ -167,14 +180,19 @@ func (s *Status) CountRestart(cause string) {
 func (s *Status) Snapshot(now time.Time) Snapshot {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	state, err := s.state, s.err
+
+	state := s.state
+	err := s.err
 	if s.stall != nil {
-		state, err = Waiting, s.stall
+		state = Waiting
+		err = s.stall
 	}
+
 	var silence time.Duration
 	if stream, ok := s.lag.lagReporter.(source.SilenceReporter); ok {
 		silence = stream.Silence()
 	}
+
 	return Snapshot{
 		Silence:                silence,
 		Name:                   s.name,
@@ -206,16 +224,24 @@ func (s *Status) SampleMetrics(now time.Time) MetricsSample {
 func (s *Status) ResetAfterLosingLeadership() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.state, s.err, s.loss, s.stall = Starting, nil, "", nil
-	s.lag, s.open = lagTracker{}, Transaction{}
+
+	s.state = Starting
+	s.err = nil
+	s.loss = ""
+	s.stall = nil
+	s.lag = lagTracker{}
+	s.open = Transaction{}
 	s.run = runProgress{}
 }
 
 func (s *Status) beginRun(epoch uint64, at source.Position, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.lag.resetOnPipelineStart(epoch == s.epoch+1, now)
-	s.epoch, s.position, s.open = epoch, at, Transaction{}
+	s.epoch = epoch
+	s.position = at
+	s.open = Transaction{}
 	s.run = runProgress{}
 }
 
@@ -276,6 +302,7 @@ func (s *Status) recordReadBatch(b *source.Batch) {
 func (s *Status) recordPublishedBatch(b *source.Batch, msgs []kafkasync.Message, took time.Duration, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.lag.recordPublishedBatch(now)
 	if len(s.lag.pending) == 0 && s.lag.behind == 0 {
 		s.run.before = now
@@ -288,16 +315,20 @@ func (s *Status) recordPublishedBatch(b *source.Batch, msgs []kafkasync.Message,
 	}
 	s.open = s.open.afterBatch(b)
 	s.messages += uint64(len(msgs))
+
 	// Consecutive changes usually share table, operation and transaction. Counting them in groups
 	// saves a map access and a histogram update per row.
 	for rest := b.Changes; len(rest) > 0; {
-		first, n := &rest[0], leadingRunLength(rest, sameTableOpAndCommit)
+		first := &rest[0]
+		n := leadingRunLength(rest, sameTableOpAndCommit)
 		s.changes[TableOp{first.Table.Name, first.Op}] += uint64(n)
 		s.age.Observe(max(0, now.Sub(first.LocalTime()).Seconds()), uint64(n))
 		rest = rest[n:]
 	}
+
 	for rest := msgs; len(rest) > 0; {
-		topic, n := rest[0].Topic, leadingRunLength(rest, sameTopic)
+		topic := rest[0].Topic
+		n := leadingRunLength(rest, sameTopic)
 		s.published[topic] += uint64(n)
 		rest = rest[n:]
 	}
@@ -308,12 +339,15 @@ func (s *Status) recordPublishedBatch(b *source.Batch, msgs []kafkasync.Message,
 func (s *Status) countBackfilledRows(msgs []kafkasync.Message) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for rest := msgs; len(rest) > 0; { // the rows may belong to several tables
-		first, n := &rest[0], leadingRunLength(rest, sameTableAndOp)
+		first := &rest[0]
+		n := leadingRunLength(rest, sameTableAndOp)
 		s.changes[TableOp{first.Table, first.Op}] += uint64(n)
 		s.published[first.Topic] += uint64(n)
 		rest = rest[n:]
 	}
+
 	s.messages += uint64(len(msgs))
 }
 
@@ -326,7 +360,9 @@ func (t Transaction) afterBatch(b *source.Batch) Transaction {
 		}
 		return t
 	}
-	last, rows := &b.Changes[len(b.Changes)-1], uint64(len(b.Changes))
+
+	last := &b.Changes[len(b.Changes)-1]
+	rows := uint64(len(b.Changes))
 	// Place identifies a change's transaction. Changes are in commit order, so if the first and the
 	// last have the same Place, the whole batch belongs to one transaction.
 	if b.Changes[0].Place != last.Place {
@@ -335,6 +371,7 @@ func (t Transaction) afterBatch(b *source.Batch) Transaction {
 			rows++
 		}
 	}
+
 	if t.position == last.Place {
 		rows += t.Rows
 	}

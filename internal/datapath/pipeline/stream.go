@@ -16,7 +16,9 @@ import (
 
 // streamChanges runs the reader, publisher and committer until one fails or ctx is canceled. It
 // then waits for them and commits the last acknowledged position.
-func (p *Pipeline) streamChanges(ctx context.Context, lease *runLease, from source.Position, stream source.Stream, out sink.Sink, topics *topicMonitor) error {
+func (p *Pipeline) streamChanges(
+	ctx context.Context, lease *runLease, from source.Position, stream source.Stream, out sink.Sink, topics *topicMonitor,
+) error {
 	ctx, end := context.WithCancelCause(ctx) // the first cause wins
 	defer end(nil)
 	publishCtx, endPublish := wait.WithGracePeriod(ctx, inFlightGracePeriod)

@@ -67,11 +67,20 @@ type topicMonitor struct {
 // newTopicMonitor returns the monitor for a run. If the pipeline starts from scratch, the
 // stored state is ignored, because all rows are published anyway.
 func (p *Pipeline) newTopicMonitor(lease *runLease, out sink.Sink, ignoreStoredState bool) *topicMonitor {
-	m := &topicMonitor{sink: out, lease: lease, tablesByTopic: p.cfg.Carried, log: p.log, known: map[string]sink.Topic{}, routes: map[string]string{}, stored: lease.Topics()}
-	m.status = p.status
+	m := &topicMonitor{
+		sink:          out,
+		lease:         lease,
+		tablesByTopic: p.cfg.Carried,
+		log:           p.log,
+		status:        p.status,
+		known:         map[string]sink.Topic{},
+		routes:        map[string]string{},
+		stored:        lease.Topics(),
+	}
 	if ignoreStoredState {
 		return m
 	}
+
 	for _, text := range m.stored {
 		if route, is := strings.CutPrefix(text, routePrefix); is {
 			topic, table, _ := strings.Cut(route, " ")
@@ -110,13 +119,16 @@ func (m *topicMonitor) detectReroutedTables(ctx context.Context) error {
 				"because the new topic lacks the table's existing rows",
 				"table", table, "topic", routes[table], "before", was)
 			gaps = append(gaps, source.Gap{
-				Table: table, To: m.lease.Position(), Cause: "the table's new topic " + routes[table] + " lacks the existing rows",
+				Table: table,
+				To:    m.lease.Position(),
+				Cause: "the table's new topic " + routes[table] + " lacks the existing rows",
 			})
 		}
 	}
 	if len(gaps) == 0 {
 		return nil
 	}
+
 	if err := m.lease.recordGaps(ctx, gaps); err != nil {
 		return fmt.Errorf("recording the tables whose topic has changed: %w", err)
 	}
@@ -133,7 +145,9 @@ func (m *topicMonitor) topicsByTable() map[string]string {
 			routes[c.Table] = ""
 		}
 	}
-	for topic, tables := range m.tablesByTopic(tableNames(slices.DeleteFunc(covered, func(c source.Coverage) bool { return c.Until != "" }))) {
+
+	current := slices.DeleteFunc(covered, func(c source.Coverage) bool { return c.Until != "" })
+	for topic, tables := range m.tablesByTopic(tableNames(current)) {
 		for _, table := range tables {
 			if _, read := routes[table]; read {
 				routes[table] = topic
@@ -152,6 +166,7 @@ func (m *topicMonitor) checkPeriodically(ctx context.Context, every time.Duratio
 			return err
 		}
 	}
+
 	for range wait.Ticks(ctx, every) {
 		if err := m.checkWhileStreaming(ctx); err != nil {
 			return err
@@ -175,9 +190,11 @@ func (m *topicMonitor) checkWhileStreaming(ctx context.Context) error {
 // IDs and offsets only after that, so that a crash in between cannot hide the loss.
 func (m *topicMonitor) detectLostMessages(ctx context.Context, timeout time.Duration) error {
 	tables := m.tablesByTopic(tableNames(m.lease.CapturedTables()))
+
 	// Update the expected end offsets before querying Kafka, not after. Otherwise they could
 	// include newer messages than Kafka's response, and an intact topic would look truncated.
 	m.recordAckedEndOffsets(m.sink)
+
 	pollCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	found, err := m.fetchTopicStates(pollCtx, slices.Sorted(maps.Keys(tables)))
@@ -185,10 +202,14 @@ func (m *topicMonitor) detectLostMessages(ctx context.Context, timeout time.Dura
 		m.log.DebugContext(ctx, "cannot verify that Kafka still has the acknowledged messages", "err", err)
 		return nil
 	}
-	known, gaps, lost := map[string]sink.Topic{}, []source.Gap(nil), error(nil)
+
+	var gaps []source.Gap
+	var lost error
+	known := map[string]sink.Topic{}
 	m.fetchedIDs = map[string]string{}
 	for _, is := range found {
 		m.fetchedIDs[is.Name] = is.ID
+
 		was := m.known[is.Name]
 		if to, cause := describeMessageLoss(was, is); cause != "" {
 			m.log.WarnContext(ctx, "Kafka has lost acknowledged messages; recording a gap (missed changes) for the affected tables",
@@ -200,6 +221,7 @@ func (m *topicMonitor) detectLostMessages(ctx context.Context, timeout time.Dura
 		}
 		known[is.Name] = mergeTopicState(was, is)
 	}
+
 	for name := range tables {
 		if was, expected := m.known[name]; expected && known[name].Name == "" {
 			// The topic was deleted. Keep its old ID, so that the monitor notices when the topic is
@@ -209,11 +231,13 @@ func (m *topicMonitor) detectLostMessages(ctx context.Context, timeout time.Dura
 			lost = fmt.Errorf("%w: the topic %s does not exist", errTopicsLost, name)
 		}
 	}
+
 	if len(gaps) > 0 {
 		if err := m.lease.recordGaps(ctx, gaps); err != nil {
 			return fmt.Errorf("recording a gap (missed changes) for the messages that Kafka has lost: %w", err)
 		}
 	}
+
 	m.known = known
 	m.status.recordFetchedTopics(known, m.topicsByTable())
 	return cmp.Or(m.saveTopicIDsAndOffsets(ctx), lost)
@@ -227,6 +251,7 @@ func (m *topicMonitor) fetchTopicStates(ctx context.Context, names []string) ([]
 		_, cause := describeMessageLoss(m.known[is.Name], is)
 		return cause != "" && !wasRecreated(m.known[is.Name], is)
 	}
+
 	for pause := 100 * time.Millisecond; ; pause *= 2 {
 		found, err := m.sink.FetchTopics(ctx, names)
 		if err != nil || !slices.ContainsFunc(found, truncated) || pause > time.Second || !wait.For(ctx, pause) {
@@ -241,6 +266,7 @@ func (m *topicMonitor) saveAckedOffsets(ctx context.Context, publishers []*Backf
 	if m.sink == nil {
 		return nil
 	}
+
 	m.recordAckedEndOffsets(m.sink)
 	for _, one := range publishers {
 		if one.sink != nil {
@@ -267,6 +293,7 @@ func (m *topicMonitor) recordAckedEndOffsets(producer sink.Sink) {
 				ends[p] = max(end, ends[p])
 			}
 		}
+
 		m.known[t.Name] = sink.Topic{Name: t.Name, ID: was.ID, Ends: ends}
 	}
 }
@@ -279,6 +306,7 @@ func (m *topicMonitor) saveTopicIDsAndOffsets(ctx context.Context) error {
 		entries = append(entries, routePrefix+routes[table]+" "+table)
 	}
 	entries = append(entries, KeepQueryOnlyTableEntries(m.stored)...)
+
 	if slices.Equal(entries, m.stored) {
 		return nil
 	}
@@ -297,6 +325,7 @@ func describeMessageLoss(was, is sink.Topic) (to source.Position, cause string) 
 	if wasRecreated(was, is) {
 		return source.Position(is.ID), fmt.Sprintf("topic %s was deleted and recreated, so its earlier messages are lost", is.Name)
 	}
+
 	for p, end := range was.Ends {
 		now := int64(0) // if the partition no longer exists
 		if p < len(is.Ends) {
@@ -307,7 +336,8 @@ func describeMessageLoss(was, is sink.Topic) (to source.Position, cause string) 
 				end = ^end
 			}
 			return source.Position(fmt.Sprintf("%d@%d/%d", p, now, end)),
-				fmt.Sprintf("Kafka lost the newest messages in partition %d of topic %s, after acknowledging them up to offset %d", p, is.Name, end)
+				fmt.Sprintf("Kafka lost the newest messages in partition %d of topic %s, after acknowledging them up to offset %d",
+					p, is.Name, end)
 		}
 	}
 	return "", ""
@@ -323,6 +353,7 @@ func mergeTopicState(was, is sink.Topic) sink.Topic {
 	if wasRecreated(was, is) {
 		was = sink.Topic{}
 	}
+
 	ends := slices.Clone(is.Ends)
 	for p := range ends {
 		if ends[p] < 0 && p < len(was.Ends) { // the partition has no leader now
@@ -345,7 +376,9 @@ func parseTopic(text string) (t sink.Topic, ok bool) {
 	if len(fields) != 3 {
 		return t, false
 	}
-	t.Name, t.ID = fields[0], fields[1]
+
+	t.Name = fields[0]
+	t.ID = fields[1]
 	for end := range strings.SplitSeq(fields[2], ",") {
 		n, err := strconv.ParseInt(end, 10, 64)
 		if err != nil {

@@ -60,6 +60,7 @@ func (t *touchQueue) queueBackfills(ctx context.Context, checkpoint source.Posit
 	if taken.Empty() {
 		return nil
 	}
+
 	var missed []source.Gap
 	// After a Fault, such as an unresponsive node, queue no further backfills: each attempt would
 	// take just as long to fail.
@@ -77,16 +78,20 @@ func (t *touchQueue) queueBackfills(ctx context.Context, checkpoint source.Posit
 					"table", l.Table, "err", err)
 			}
 		}
+
 		tables := t.lease.router.TablesRepublishedByChangeTo(l.Table)
 		if !l.Through {
 			tables = append(tables, l.Table)
 		}
 		for _, table := range tables {
 			missed = append(missed, source.Gap{
-				Table: table, To: checkpoint, Cause: "a related table changed, and the affected rows could not be looked up (touches)",
+				Table: table,
+				To:    checkpoint,
+				Cause: "a related table changed, and the affected rows could not be looked up (touches)",
 			})
 		}
 	}
+
 	if len(missed) == 0 {
 		return nil
 	}
@@ -171,7 +176,10 @@ func (l *runLease) saveTablesAndGaps(ctx context.Context, covered []source.Cover
 		for _, table := range l.router.TablesRepublishedByChangeTo(g.Table) {
 			if captured[table] {
 				add(source.Gap{
-					Table: table, From: g.From, To: g.To, Cause: "changes to the related table " + g.Table + " were missed (touches)",
+					Table: table,
+					From:  g.From,
+					To:    g.To,
+					Cause: "changes to the related table " + g.Table + " were missed (touches)",
 				})
 			}
 		}
