@@ -43,11 +43,13 @@ func (s *Schema) checkLogicalTypesCompatible(latest *Schema) error {
 		if at < 0 || s.format != route.Avro {
 			continue
 		}
+
 		switch was := latest.fields[at].Type; {
 		case was.Base == f.Base && was.Scale == f.Scale, !isAvroLogicalType(was) && !isAvroLogicalType(f.Type):
 		case was.Base == source.TypeText && f.textBranch: // old values are read as the text branch
 		default:
-			return fmt.Errorf("consumers would misread the field %s: its logical type has changed, and the registry does not check logical types", f.name)
+			return fmt.Errorf("consumers would misread the field %s: its logical type has changed, "+
+				"and the registry does not check logical types", f.name)
 		}
 	}
 	return nil
@@ -59,6 +61,7 @@ func nullableAvroType(t source.Type) []any {
 	logical := func(base, name string) []any {
 		return []any{"null", map[string]any{"type": base, "logicalType": name}, "string"}
 	}
+
 	switch t.Base {
 	case source.TypeBigInt:
 		return []any{"null", "long"}
@@ -88,6 +91,7 @@ func nullableAvroType(t source.Type) []any {
 func (s *Schema) avroSchemaText() string {
 	record := avroRecord{Type: "record", Fields: []avroField{}}
 	record.Namespace, record.Name = s.splitRecordName()
+
 	for _, f := range s.fields {
 		union := nullableAvroType(f.Type)
 		if !f.textBranch {
@@ -103,6 +107,7 @@ func (s *Schema) parseAvroSchema(text string) bool {
 	if json.Unmarshal([]byte(text), &record) != nil || record.Type != "record" {
 		return false
 	}
+
 	for _, f := range record.Fields {
 		var digits struct{ Precision, Scale int }
 		if len(f.Type) > branchTyped {
@@ -110,6 +115,7 @@ func (s *Schema) parseAvroSchema(text string) bool {
 			// both stay zero.
 			_ = json.Unmarshal([]byte(toCompactJSON(f.Type[branchTyped])), &digits)
 		}
+
 		textBranch := len(f.Type) > branchText
 		t, ok := parseType(toCompactJSON(f.Type), source.DecimalType(digits.Precision, digits.Scale), func(t source.Type) string {
 			if textBranch {
@@ -133,6 +139,7 @@ func (w *Writer) appendAvro(dst []byte, row []source.Value) ([]byte, *fieldMappi
 			dst = binary.AppendVarint(dst, branchNull)
 			continue
 		}
+
 		v := &row[one.column]
 		out, ok := appendAvroValueAsType(binary.AppendVarint(dst, branchTyped), one.Type, v)
 		switch {

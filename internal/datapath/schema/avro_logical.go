@@ -18,10 +18,13 @@ func appendDecimal(dst []byte, t source.Type, v *source.Value) ([]byte, bool) {
 	whole, fraction, _ := bytes.Cut(text, []byte("."))
 	var room [40]byte
 	digits := append(append(room[:0], whole...), fraction...)
-	if v.Kind == source.Binary || len(whole) == 0 || len(whole) > 1 && whole[0] == '0' || len(fraction) != t.Scale || len(bytes.TrimLeft(digits, "0")) > t.Precision ||
-		len(bytes.TrimLeft(digits, "0123456789")) > 0 {
+
+	hasLeadingZero := len(whole) > 1 && whole[0] == '0'
+	if v.Kind == source.Binary || len(whole) == 0 || hasLeadingZero || len(fraction) != t.Scale ||
+		len(bytes.TrimLeft(digits, "0")) > t.Precision || len(bytes.TrimLeft(digits, "0123456789")) > 0 {
 		return dst, false
 	}
+
 	const fitInt64 = 18 // digits
 	if len(digits) > fitInt64 {
 		n, _ := new(big.Int).SetString(string(digits), 10) // validated above
@@ -31,10 +34,12 @@ func appendDecimal(dst []byte, t source.Type, v *source.Value) ([]byte, bool) {
 		}
 		return appendAvroBytes(dst, n.FillBytes(make([]byte, size))), true
 	}
+
 	n, _ := strconv.ParseInt(string(digits), 10, 64) // as above
 	if negative {
 		n = -n
 	}
+
 	b := binary.BigEndian.AppendUint64(room[:0], uint64(n))
 	for len(b) > 1 && b[0] == byte(int8(b[1])>>7) { // the first byte is only sign extension
 		b = b[1:]

@@ -16,6 +16,7 @@ func (r *Registry) Check(ctx context.Context, payloads []route.PayloadLayout) []
 	if _, err := r.client.api.SupportedTypes(ctx); err != nil {
 		return []kafkasync.Finding{kafkasync.FindingOf("F01", r.client.wrapRequestError("querying supported formats", err))}
 	}
+
 	found := []kafkasync.Finding{{ID: "F01", Severity: kafkasync.SeverityOK, What: "the schema registry at " + r.client.url + " responds"}}
 	for i := range payloads {
 		found = append(found, r.checkPayloadSchema(ctx, &payloads[i]))
@@ -33,12 +34,14 @@ func findSubjectConflicts(payloads []route.PayloadLayout) (found []kafkasync.Fin
 		if err != nil { // checkPayloadSchema has reported the error
 			continue
 		}
+
 		subject := Subject(p)
 		others := cmp.Or(shared[subject], own)
 		if !p.Format.Bare { // a new field only makes a new version
 			others = others.nextVersionAfter(own)
 		}
 		shared[subject] = others
+
 		changes := own.describeChanges(others)
 		if changes == "" && p.Format.Bare {
 			changes = others.describeChanges(own)
@@ -46,9 +49,11 @@ func findSubjectConflicts(payloads []route.PayloadLayout) (found []kafkasync.Fin
 		if changes == "" {
 			continue
 		}
+
 		f := kafkasync.Finding{
-			ID: "F02", Severity: kafkasync.SeverityWarning, What: fmt.Sprintf("%s shares the subject %s with a table that needs a "+
-				"different schema (%s)", p.Table, subject, changes),
+			ID:       "F02",
+			Severity: kafkasync.SeverityWarning,
+			What:     fmt.Sprintf("%s shares the subject %s with a table that needs a different schema (%s)", p.Table, subject, changes),
 			Why: "the table that publishes first sets the subject's schema; if the registry rejects the second table's schema, " +
 				"the first row that does not fit the registered schema blocks the whole pipeline",
 			Fix: "in the table rule, set a different topic, or set subject: topic_record",
@@ -66,30 +71,35 @@ func (r *Registry) checkPayloadSchema(ctx context.Context, p *route.PayloadLayou
 	if err != nil {
 		return kafkasync.FindingOf("F02", err)
 	}
+
 	what := fmt.Sprintf("the schema of %s is registered under subject %s", p.Table, Subject(p))
-	made, err := r.registerIfChanged(ctx, p, wanted, func(ctx context.Context, subject string, s *Schema) (id int, rejected, err error) {
+	dryRun := func(ctx context.Context, subject string, s *Schema) (id int, rejected, err error) {
 		what = fmt.Sprintf("the schema of %[2]s will be registered under subject %[1]s with the table's next message", subject, p.Table)
 		if latest, err := r.client.fetchLatestVersion(ctx, subject, s.format); latest == nil {
 			return 0, nil, err
 		}
 		return r.client.dryRunRegister(ctx, subject, s)
-	})
+	}
+
+	made, err := r.registerIfChanged(ctx, p, wanted, dryRun)
+
 	switch {
 	case err != nil:
 		return kafkasync.FindingOf("F02", err)
 	case made.rejection != nil:
 		f := kafkasync.FindingOf("F02", made.rejection)
-		f.Why = "kafkasync keeps encoding rows with the previous schema; the first row that does not fit that schema blocks the " +
-			"whole pipeline"
+		f.Why = "kafkasync keeps encoding rows with the previous schema; " +
+			"the first row that does not fit that schema blocks the whole pipeline"
 		return f
 	case p.Format.Name == route.Protobuf:
 		names := made.schema.fieldNames()
 		for i, name := range names {
 			if at := slices.IndexFunc(names[:i], func(other string) bool { return protobufNamesCollide(other, name) }); at >= 0 {
 				return kafkasync.Finding{
-					ID: "F02", Severity: kafkasync.SeverityWarning,
-					What: fmt.Sprintf("the schema of %s has the fields %s and %s, whose JSON names clash", p.Table, names[at], name),
-					Why:  "protoc rejects the schema, and so do consumers that use protoc to load it",
+					ID:       "F02",
+					Severity: kafkasync.SeverityWarning,
+					What:     fmt.Sprintf("the schema of %s has the fields %s and %s, whose JSON names clash", p.Table, names[at], name),
+					Why:      "protoc rejects the schema, and so do consumers that use protoc to load it",
 					Fix: "if both fields are columns of the table, rename one under payload: in the table rule; " +
 						"if the subject already has both fields, set a different topic",
 				}

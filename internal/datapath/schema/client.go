@@ -52,25 +52,31 @@ func newClient(cfg Config) (*client, error) {
 	if cfg.URL == "" {
 		return nil, errors.New("setting up the schema registry: registry.url is not set")
 	}
+
 	options := []sr.ClientOpt{sr.URLs(cfg.URL), sr.UserAgent("kafkasync")}
-	transport := proxy.Use(http.DefaultTransport.(*http.Transport).Clone())
 	switch {
 	case cfg.Token != "":
 		options = append(options, sr.BearerToken(cfg.Token))
 	case cfg.Username != "":
 		options = append(options, sr.BasicAuth(cfg.Username, cfg.Password))
 	}
+
+	transport := proxy.Use(http.DefaultTransport.(*http.Transport).Clone())
 	if cfg.CA != "" {
 		pem, err := os.ReadFile(cfg.CA)
 		trusted := x509.NewCertPool()
 		if err != nil || !trusted.AppendCertsFromPEM(pem) {
 			return nil, &kafkasync.Fault{
-				Class: kafkasync.Wait, What: "no certificate can be read from " + cfg.CA, Err: err, Fix: "set registry.ca to a file with certificates in PEM format",
+				Class: kafkasync.Wait,
+				What:  "no certificate can be read from " + cfg.CA,
+				Err:   err,
+				Fix:   "set registry.ca to a file with certificates in PEM format",
 			}
 		}
 		transport.TLSClientConfig = &tls.Config{RootCAs: trusted, MinVersion: tls.VersionTLS12}
 	}
 	options = append(options, sr.HTTPClient(&http.Client{Transport: redial.NewTransport(transport), Timeout: requestTimeout}))
+
 	api, err := sr.NewClient(options...)
 	if err != nil {
 		return nil, fmt.Errorf("setting up the schema registry: %w", err)
@@ -95,14 +101,17 @@ func (c *client) fetchLatestVersion(ctx context.Context, subject, format string)
 	if err != nil {
 		return nil, c.wrapRequestError("fetching subject "+subject, err)
 	}
+
 	if rule := findRuleThatTransformsValues(found.SchemaRuleSet); rule != "" {
 		return nil, &kafkasync.Fault{
-			Class: kafkasync.Wait, What: fmt.Sprintf("subject %s requires producers to execute the schema registry rule %q, "+
+			Class: kafkasync.Wait,
+			What: fmt.Sprintf("subject %s requires producers to execute the schema registry rule %q, "+
 				"but kafkasync does not support registry rules", subject, rule),
 			Risk: "fields that the registry rule should encrypt would be published in plain text",
 			Fix:  "register a schema version without the registry rule; or set a different topic or subject for the table",
 		}
 	}
+
 	// Ignore the schema type in the response, because some registries omit it. Parsing is a
 	// sufficient check: a schema in another format fails to parse.
 	if s, ok := Parse(format, found.Schema.Schema); ok {
@@ -118,7 +127,8 @@ func findRuleThatTransformsValues(rules *sr.SchemaRuleSet) string {
 		return ""
 	}
 	for _, rule := range rules.DomainRules {
-		if !rule.Disabled && rule.Kind == sr.SchemaRuleKindTransform && (rule.Mode == sr.SchemaRuleModeWrite || rule.Mode == sr.SchemaRuleModeWriteRead) {
+		onWrite := rule.Mode == sr.SchemaRuleModeWrite || rule.Mode == sr.SchemaRuleModeWriteRead
+		if !rule.Disabled && rule.Kind == sr.SchemaRuleKindTransform && onWrite {
 			return cmp.Or(rule.Name, rule.Type)
 		}
 	}
@@ -151,18 +161,20 @@ func schemaRejectionReason(err error) error {
 	if !ok || answer.StatusCode != http.StatusConflict && answer.StatusCode != http.StatusUnprocessableEntity {
 		return nil
 	}
+
 	const invalid, notPermitted, tooLarge = 42201, 42205, 42209
+	cause := shortenHTTPError(err)
 	switch answer.ErrorCode {
 	case invalid:
-		return &rejectedError{shortenHTTPError(err), "find the column in the registry's error, and rename or omit it under payload: in the table rule"}
+		return &rejectedError{cause, "find the column in the registry's error, and rename or omit it under payload: in the table rule"}
 	case notPermitted:
-		return &rejectedError{shortenHTTPError(err), "set the mode of the subject or the registry back to READWRITE; or, if the registry has moved, " +
-			"set registry.url to the new address"}
+		return &rejectedError{cause, "set the mode of the subject or the registry back to READWRITE; " +
+			"or, if the registry has moved, set registry.url to the new address"}
 	case tooLarge:
-		return &rejectedError{shortenHTTPError(err), "in the table rule, list fewer columns under payload to make the schema smaller, " +
+		return &rejectedError{cause, "in the table rule, list fewer columns under payload to make the schema smaller, " +
 			"and set a different topic or subject"}
 	}
-	return shortenHTTPError(err)
+	return cause
 }
 
 // register adds a schema to a subject, unless the subject already has that schema, and returns the
@@ -187,6 +199,7 @@ func (c *client) dryRunRegister(ctx context.Context, subject string, s *Schema) 
 	if httpStatusOf(err) != 0 && schemaRejectionReason(err) == nil {
 		result, err = c.api.CheckCompatibility(ctx, subject, latest, s.toRegistrySchema())
 	}
+
 	switch rejected := schemaRejectionReason(err); {
 	case rejected != nil:
 		return 0, rejected, nil
@@ -222,25 +235,33 @@ func (c *client) wrapRequestError(doing string, err error) error {
 	if err == nil {
 		return nil
 	}
+
 	f := &kafkasync.Fault{
-		Class: kafkasync.Retry, What: fmt.Sprintf("the schema registry at %s does not respond", c.url), Err: err,
-		Fix: "start the registry, or correct registry.url; the changes stay in the WAL or binlog until the registry responds",
+		Class: kafkasync.Retry,
+		What:  fmt.Sprintf("the schema registry at %s does not respond", c.url),
+		Err:   err,
+		Fix:   "start the registry, or correct registry.url; the changes stay in the WAL or binlog until the registry responds",
 	}
 	if _, untrusted := errors.AsType[*tls.CertificateVerificationError](err); untrusted {
-		f.Class, f.What = kafkasync.Wait, fmt.Sprintf("the certificate of the schema registry at %s is not trusted", c.url)
+		f.Class = kafkasync.Wait
+		f.What = fmt.Sprintf("the certificate of the schema registry at %s is not trusted", c.url)
 		f.Fix = "set registry.ca to a file with the CA certificate, and use the certificate's host name in registry.url"
 	}
+
 	status := httpStatusOf(err)
 	switch status {
 	case 0:
 	case http.StatusUnauthorized, http.StatusForbidden:
-		f.Class, f.What = kafkasync.Wait, fmt.Sprintf("the schema registry at %s rejects the credentials", c.url)
+		f.Class = kafkasync.Wait
+		f.What = fmt.Sprintf("the schema registry at %s rejects the credentials", c.url)
 		f.Fix = "correct registry.username and registry.password, or registry.token; the user must be allowed to read and write the subject"
 	case http.StatusNotFound, http.StatusMethodNotAllowed:
-		f.Class, f.What = kafkasync.Wait, fmt.Sprintf("there is no schema registry at %s", c.url)
+		f.Class = kafkasync.Wait
+		f.What = fmt.Sprintf("there is no schema registry at %s", c.url)
 		f.Fix = "correct registry.url; Apicurio's URL ends with /apis/ccompat/v7 or /apis/ccompat/v6"
 	default:
-		f.What, f.Fix = fmt.Sprintf("the schema registry at %s returned an error", c.url), "check the schema registry's log"
+		f.What = fmt.Sprintf("the schema registry at %s returned an error", c.url)
+		f.Fix = "check the schema registry's log"
 	}
 
 	if status != 0 {

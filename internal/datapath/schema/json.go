@@ -36,7 +36,12 @@ func jsonType(t source.Type) string {
 }
 
 func (s *Schema) jsonSchemaText() string {
-	object := jsonObject{Dialect: "http://json-schema.org/draft-07/schema#", Title: s.name, Type: "object", Properties: map[string]json.RawMessage{}}
+	object := jsonObject{
+		Dialect:    "http://json-schema.org/draft-07/schema#",
+		Title:      s.name,
+		Type:       "object",
+		Properties: map[string]json.RawMessage{},
+	}
 	for _, f := range s.fields {
 		object.Properties[f.name] = json.RawMessage(jsonType(f.Type))
 	}
@@ -48,6 +53,7 @@ func (s *Schema) parseJSONSchema(text string) bool {
 	if json.Unmarshal([]byte(text), &object) != nil || object.Type != "object" || len(object.Required) > 0 {
 		return false
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(object.Properties)) {
 		t, ok := parseType(toCompactJSON(object.Properties[name]), source.Type{}, jsonType)
 		if !ok {
@@ -69,6 +75,7 @@ func (w *Writer) appendJSON(dst []byte, row []source.Value) ([]byte, *fieldMappi
 		if v.Kind == source.Absent {
 			continue
 		}
+
 		if len(dst) > begin {
 			dst = append(dst, ',')
 		}

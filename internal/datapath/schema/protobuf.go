@@ -76,6 +76,7 @@ func (s *Schema) readProtobuf(r *valueDecoder, row []source.Value) {
 	if r.readUvarint() != 0 {
 		r.markMalformed()
 	}
+
 	for len(r.rest) > 0 {
 		tag := r.readUvarint()
 		at := slices.IndexFunc(s.fields, func(f field) bool { return f.tag() == tag })
@@ -83,6 +84,7 @@ func (s *Schema) readProtobuf(r *valueDecoder, row []source.Value) {
 			r.markMalformed()
 			return
 		}
+
 		switch s.fields[at].Base {
 		case source.TypeBigInt:
 			row[at] = integerValue(int64(r.readUvarint()))

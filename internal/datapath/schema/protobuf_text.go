@@ -18,6 +18,7 @@ func (s *Schema) protobufText() string {
 	for _, option := range s.options {
 		text = fmt.Appendf(text, "%s;\n", option)
 	}
+
 	text = fmt.Appendf(text, "\nmessage %s {\n", name)
 	for _, reserved := range s.reserved {
 		text = fmt.Appendf(text, "  %s;\n", reserved)
@@ -52,10 +53,12 @@ func splitProtoStatements(text string) (statements []string) {
 			inValue--
 		case inValue > 0:
 		case token == "{", token == "}":
-			statements, tokens = append(statements, strings.Join(append(tokens, token), " ")), nil
+			statements = append(statements, strings.Join(append(tokens, token), " "))
+			tokens = nil
 			continue
 		case token == ";":
-			statements, tokens = append(statements, strings.Join(tokens, " ")), nil
+			statements = append(statements, strings.Join(tokens, " "))
+			tokens = nil
 			continue
 		}
 		tokens = append(tokens, token)
@@ -66,7 +69,8 @@ func splitProtoStatements(text string) (statements []string) {
 // parseProtobuf parses a .proto file into s. It tolerates options, imports and reserved numbers,
 // which teams add when they keep the schema in their own repository.
 func (s *Schema) parseProtobuf(text string) bool {
-	proto3, messages, inMessage := false, 0, false
+	var proto3, inMessage bool
+	var messages int
 	for _, statement := range splitProtoStatements(text) {
 		switch keyword, _, _ := strings.Cut(statement, " "); {
 		case statement == `syntax = "proto3"`:
@@ -77,7 +81,8 @@ func (s *Schema) parseProtobuf(text string) bool {
 			s.options = append(s.options, statement)
 		case keyword == "", keyword == "package", keyword == "import", keyword == "option":
 		case keyword == "message", statement == "}":
-			if inMessage = keyword == "message"; inMessage {
+			inMessage = keyword == "message"
+			if inMessage {
 				messages++
 			}
 		case keyword == "reserved":
@@ -87,6 +92,7 @@ func (s *Schema) parseProtobuf(text string) bool {
 			if f == nil || !inMessage {
 				return false
 			}
+
 			t, ok := parseType(f[1], source.Type{}, protobufType)
 			if !ok {
 				return false
@@ -105,12 +111,14 @@ func (s *Schema) nextFieldNumber() int {
 	for _, f := range s.fields {
 		next = max(next, f.number+1)
 	}
+
 	ranges := reservedRange.FindAllStringSubmatch(strings.Join(s.reserved, " "), -1)
 	for range ranges { // the ranges are unordered, so each pass may skip another
 		for _, r := range ranges {
 			from, _ := strconv.Atoi(r[1])
 			to, _ := strconv.Atoi(r[2]) // 0 for a single number
-			if to = max(from, to); from <= next && next <= to {
+			to = max(from, to)
+			if from <= next && next <= to {
 				next = to + 1
 			}
 		}
@@ -128,6 +136,7 @@ func (s *Schema) checkFieldNumbers(text string) error {
 		if theirs == nil {
 			continue
 		}
+
 		for _, f := range s.fields {
 			if (f.name == theirs[1]) != (strconv.Itoa(f.number) == theirs[2]) {
 				return fmt.Errorf("the Protobuf field numbers conflict: the subject's latest version has the field %s = %s, "+

@@ -34,10 +34,12 @@ func (r *Reader) DecodeToJSON(ctx context.Context, value []byte) ([]byte, error)
 	if !HasSchemaID(value) {
 		return value, nil
 	}
+
 	s, err := r.schemaByID(ctx, binary.BigEndian.Uint32(value[1:]))
 	if s == nil {
 		return value, err
 	}
+
 	if text, err := s.DecodeToJSON(value[headerSize:], route.Encoding{}); err == nil {
 		return text, nil
 	}
@@ -48,10 +50,12 @@ func (r *Reader) schemaByID(ctx context.Context, id uint32) (*Schema, error) {
 	if s, known := r.byID[id]; known {
 		return s, nil
 	}
+
 	found, err := r.client.api.SchemaByID(ctx, int(id))
 	if err != nil && httpStatusOf(err) != http.StatusNotFound {
 		return nil, r.client.wrapRequestError(fmt.Sprintf("fetching schema %d", id), err)
 	}
+
 	if len(r.byID) >= maxCachedSchemas {
 		clear(r.byID)
 	}

@@ -62,9 +62,11 @@ func (r *Registry) Encoder(ctx context.Context, p *route.PayloadLayout) (route.E
 	if err != nil {
 		return nil, err
 	}
+
 	key := Subject(p) + "\n" + wanted.Text()
 	e := &encoder{
-		retryAfter: r.retryAfter, payload: p,
+		retryAfter: r.retryAfter,
+		payload:    p,
 		choose: func() (*chosenVersion, error) {
 			chosen, err := r.chooseSchemaVersion(ctx, key, p, wanted)
 			if err == nil {
@@ -87,11 +89,15 @@ func (r *Registry) Encoder(ctx context.Context, p *route.PayloadLayout) (route.E
 func (r *Registry) RejectedSchemas() (all []kafkasync.Fault) {
 	r.rejections.Range(func(_, value any) bool {
 		if f := value.(*kafkasync.Fault); f != nil {
-			all = append(all, kafkasync.Fault{What: f.Summary(), Risk: "the first value that does not fit the previous schema will " +
-				"block the pipeline", Fix: f.Fix})
+			all = append(all, kafkasync.Fault{
+				What: f.Summary(),
+				Risk: "the first value that does not fit the previous schema will block the pipeline",
+				Fix:  f.Fix,
+			})
 		}
 		return true
 	})
+
 	slices.SortFunc(all, func(a, b kafkasync.Fault) int { return strings.Compare(a.What, b.What) })
 	return all
 }
@@ -101,10 +107,12 @@ func (r *Registry) RejectedSchemas() (all []kafkasync.Fault) {
 func (r *Registry) chooseSchemaVersion(ctx context.Context, key string, p *route.PayloadLayout, wanted *Schema) (*chosenVersion, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	known := r.known[key]
 	if known != nil && (known.rejection == nil || time.Since(known.asked) < r.retryAfter) {
 		return known, nil
 	}
+
 	made, err := r.registerIfChanged(ctx, p, wanted, r.client.register)
 	switch {
 	case err != nil && known == nil:
@@ -112,11 +120,14 @@ func (r *Registry) chooseSchemaVersion(ctx context.Context, key string, p *route
 	case err != nil: // keep the current version while the registry is unavailable
 		made = &chosenVersion{version: known.version, rejection: known.rejection}
 	}
+
 	if made.rejection != nil {
 		r.log.WarnContext(ctx, "the registry rejected a new schema; rows are encoded with the previous schema as long as "+
 			"they fit it", "table", p.Table, "err", made.rejection)
 	}
-	made.asked, r.known[key] = time.Now(), made
+
+	made.asked = time.Now()
+	r.known[key] = made
 	return made, nil
 }
 
@@ -132,6 +143,7 @@ func (r *Registry) registerIfChanged(ctx context.Context, p *route.PayloadLayout
 	if err != nil {
 		return nil, err
 	}
+
 	usable := latest != nil && latest.schema != nil
 	changes := ""
 	if usable {
@@ -140,6 +152,7 @@ func (r *Registry) registerIfChanged(ctx context.Context, p *route.PayloadLayout
 		}
 		wanted = wanted.nextVersionAfter(latest.schema)
 	}
+
 	var id int
 	rejected, err := r.checkSafeForConsumers(ctx, p, wanted, latest)
 	if rejected == nil && err == nil {
@@ -151,6 +164,7 @@ func (r *Registry) registerIfChanged(ctx context.Context, p *route.PayloadLayout
 	if rejected == nil {
 		return &chosenVersion{version: version{id: id, schema: wanted}}, nil
 	}
+
 	fault := r.rejectedSchemaError(p, wanted, changes, rejected)
 	if !usable {
 		return nil, fault
@@ -160,7 +174,9 @@ func (r *Registry) registerIfChanged(ctx context.Context, p *route.PayloadLayout
 
 // checkSafeForConsumers checks whether the wanted schema would break consumers, even though the
 // registry might accept the schema. If so, it returns the reason in `rejected`.
-func (r *Registry) checkSafeForConsumers(ctx context.Context, p *route.PayloadLayout, wanted *Schema, latest *version) (rejected, err error) {
+func (r *Registry) checkSafeForConsumers(
+	ctx context.Context, p *route.PayloadLayout, wanted *Schema, latest *version,
+) (rejected, err error) {
 	switch {
 	case latest == nil:
 	case p.Format.Bare:
@@ -173,6 +189,7 @@ func (r *Registry) checkSafeForConsumers(ctx context.Context, p *route.PayloadLa
 	if rejected == nil {
 		return nil, nil
 	}
+
 	if anything, err := r.client.isCompatibilityNone(ctx, Subject(p)); anything || err != nil {
 		return nil, err
 	}
@@ -186,12 +203,15 @@ var errNoSchemaID = errors.New("with schema_id: none, consumers decode with the 
 func (r *Registry) rejectedSchemaError(p *route.PayloadLayout, wanted *Schema, changes string, why error) *kafkasync.Fault {
 	subject := Subject(p)
 	f := &kafkasync.Fault{
-		Class: kafkasync.Wait, What: fmt.Sprintf("the schema of %s cannot be registered under subject %s", p.Table, subject), Err: why,
+		Class: kafkasync.Wait,
+		What:  fmt.Sprintf("the schema of %s cannot be registered under subject %s", p.Table, subject),
+		Err:   why,
 		Fix: fmt.Sprintf("once all consumers can read the new schema, turn off the subject's compatibility check: "+
 			`curl -X PUT -H 'Content-Type: application/json' -d '{"compatibility":"NONE"}' %s/config/%s `+
 			"(restore the compatibility level when 'kafkasync check' reports that the new schema is registered); "+
 			"or set a different topic or subject in the table rule", r.client.url, url.PathEscape(subject)),
 	}
+
 	if changes != "" {
 		f.What += " (" + changes + ")"
 	}
@@ -201,7 +221,8 @@ func (r *Registry) rejectedSchemaError(p *route.PayloadLayout, wanted *Schema, c
 		// The fix is a new subject. The operator must register the new schema there before
 		// switching: after its restart, the pipeline may replay old rows, which would register the
 		// old schema first and so recreate the conflict.
-		f.Fix = fmt.Sprintf("register the new schema under another name: curl -H 'Content-Type: application/json' -d '%s' %s/subjects/%s_v2/versions; "+
+		f.Fix = fmt.Sprintf("register the new schema under another name: "+
+			"curl -H 'Content-Type: application/json' -d '%s' %s/subjects/%s_v2/versions; "+
 			"then use %s_v2 as the event name in key_format (the part before the #), and make the consumers handle both event names",
 			toCompactJSON(map[string]string{"schema": wanted.Text()}), r.client.url, url.PathEscape(subject), subject)
 	}
@@ -223,7 +244,8 @@ type encoder struct {
 func (e *encoder) reloadSchemaVersion() error {
 	chosen, err := e.choose()
 	if err == nil {
-		e.chosen, e.writer = chosen, chosen.schema.Writer(e.payload, chosen.id)
+		e.chosen = chosen
+		e.writer = chosen.schema.Writer(e.payload, chosen.id)
 	}
 	return err
 }
@@ -235,14 +257,17 @@ func (e *encoder) Append(dst []byte, row []source.Value) ([]byte, error) {
 			return dst, err
 		}
 	}
+
 	out, err := e.writer.Append(dst, row)
 	if err == nil {
 		return out, nil
 	}
+
 	misfit, ok := errors.AsType[*valueSchemaMismatchError](err)
 	if !ok || e.chosen.rejection == nil {
 		return dst, fmt.Errorf("encoding a row of %s: %w", e.payload.Table, err)
 	}
+
 	e.forget() // so that the next run notices an operator's fix immediately
 	fault := *e.chosen.rejection
 	fault.What = fmt.Sprintf("%s, and a value of the field %s does not fit the previous schema", fault.What, misfit.field)

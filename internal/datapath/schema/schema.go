@@ -57,6 +57,7 @@ func FromPayloadLayout(p *route.PayloadLayout) (*Schema, error) {
 			}
 		}
 		columns[name] = column
+
 		if p.Types[i].Base != source.TypeUnknown {
 			s.upsertField(s.fieldForColumn(p, i))
 		}
@@ -107,7 +108,14 @@ func (s *Schema) Text() string {
 // nextVersionAfter returns the schema version that follows `latest`. The result keeps all fields of
 // `latest` in their order, and adds or updates the fields of s.
 func (s *Schema) nextVersionAfter(latest *Schema) *Schema {
-	next := &Schema{format: s.format, name: s.name, fields: slices.Clone(latest.fields), options: latest.options, reserved: latest.reserved}
+	next := &Schema{
+		format:   s.format,
+		name:     s.name,
+		fields:   slices.Clone(latest.fields),
+		options:  latest.options,
+		reserved: latest.reserved,
+	}
+
 	names := s.fieldNames()
 	for _, f := range s.fields {
 		if at := latest.fieldIndexForColumn(f.name, names); at >= 0 {
@@ -125,10 +133,13 @@ func (s *Schema) fieldNames() []string {
 // upsertField appends a field, or updates the type of the field with that name.
 func (s *Schema) upsertField(f field) {
 	if at := s.fieldIndex(f.name); at >= 0 {
-		s.fields[at].Type, s.fields[at].textBranch = f.Type, f.textBranch
+		s.fields[at].Type = f.Type
+		s.fields[at].textBranch = f.textBranch
 		return
 	}
-	if f.number = 0; s.format == route.Protobuf {
+
+	f.number = 0
+	if s.format == route.Protobuf {
 		f.number = s.nextFieldNumber()
 	}
 	s.fields = append(s.fields, f)
@@ -144,7 +155,11 @@ func (s *Schema) fieldIndex(name string) int {
 // userId to user_id keeps its field, because protoc rejects a message with both names.
 func (s *Schema) fieldIndexForColumn(name string, all []string) int {
 	at := s.fieldIndex(name)
-	if at >= 0 || s.format != route.Protobuf || slices.ContainsFunc(all, func(other string) bool { return other != name && protobufNamesCollide(other, name) }) {
+	if at >= 0 || s.format != route.Protobuf {
+		return at
+	}
+
+	if slices.ContainsFunc(all, func(other string) bool { return other != name && protobufNamesCollide(other, name) }) {
 		return at
 	}
 	return slices.IndexFunc(s.fields, func(f field) bool { return protobufNamesCollide(f.name, name) })
@@ -189,9 +204,16 @@ func typeName(t source.Type) string {
 		return fmt.Sprintf("decimal(%d,%d)", t.Precision, t.Scale)
 	}
 	return map[source.BaseType]string{
-		source.TypeBigInt: "an integer", source.TypeUnsigned: "an unsigned integer", source.TypeFloat: "a float", source.TypeBool: "a boolean",
-		source.TypeBinary: "bytes", source.TypeText: "text", source.TypeDate: "a date", source.TypeTime: "a time",
-		source.TypeLocalTimestamp: "a timestamp without a zone", source.TypeTimestamp: "a timestamp",
+		source.TypeBigInt:         "an integer",
+		source.TypeUnsigned:       "an unsigned integer",
+		source.TypeFloat:          "a float",
+		source.TypeBool:           "a boolean",
+		source.TypeBinary:         "bytes",
+		source.TypeText:           "text",
+		source.TypeDate:           "a date",
+		source.TypeTime:           "a time",
+		source.TypeLocalTimestamp: "a timestamp without a zone",
+		source.TypeTimestamp:      "a timestamp",
 	}[t.Base]
 }
 
@@ -244,6 +266,7 @@ func sanitizeIdentifier(name string) string {
 		}
 		return '_'
 	}, name)
+
 	if name == "" || name[0] <= '9' {
 		return "_" + name
 	}

@@ -54,6 +54,7 @@ func (s *Schema) Writer(p *route.PayloadLayout, id int) *Writer {
 	if !p.Format.Bare {
 		w.header = binary.BigEndian.AppendUint32([]byte{0}, uint32(id))
 	}
+
 	w.slots = slicesx.Map(s.fields, func(f field) fieldMapping { return fieldMapping{field: f, column: -1} })
 	names := slicesx.Map(p.Names, s.fieldName)
 	for i, column := range p.Names {
@@ -66,15 +67,18 @@ func (s *Schema) Writer(p *route.PayloadLayout, id int) *Writer {
 			// messages are meant for the Elixir library KaufmannEx, which returns a decimal as raw
 			// bytes, so its users could not tell the string "9.90" from a decimal.
 			retyped := s.fieldForColumn(p, i).Type != one.Type
-			one.column, one.orText = i, one.textBranch && (!p.Format.Bare || !retyped)
+			one.column = i
+			one.orText = one.textBranch && (!p.Format.Bare || !retyped)
 			one.orNull = p.Format.Nullable && isAvroLogicalType(one.Type) && !retyped
 		} else {
 			w.unmapped = append(w.unmapped, fieldMapping{field: field{name: column}, column: i})
 		}
 	}
+
 	if s.format == route.Avro { // Avro has no labels: every field is written, in order
 		return w
 	}
+
 	w.slots = slices.DeleteFunc(w.slots, func(s fieldMapping) bool { return s.column < 0 })
 	slices.SortFunc(w.slots, func(a, b fieldMapping) int { return cmp.Compare(a.column, b.column) })
 	for i := range w.slots {
@@ -94,6 +98,7 @@ func (w *Writer) Append(dst []byte, row []source.Value) ([]byte, error) {
 			return dst, &valueSchemaMismatchError{one.name}
 		}
 	}
+
 	dst = append(dst, w.header...)
 	var failed *fieldMapping
 	switch w.format {
@@ -107,10 +112,13 @@ func (w *Writer) Append(dst []byte, row []source.Value) ([]byte, error) {
 	if failed == nil {
 		return dst, nil
 	}
+
 	if v := &row[failed.column]; v.Kind == source.Text && !utf8.Valid(v.Bytes) {
 		return dst, &kafkasync.Fault{
-			Class: kafkasync.Stop, What: fmt.Sprintf("field %q of a changed row of %s contains text that is not UTF-8", failed.name, w.table),
-			Risk: "the row's change cannot be published", Fix: "remove the column from the payload setting of the table rule for " + w.table,
+			Class: kafkasync.Stop,
+			What:  fmt.Sprintf("field %q of a changed row of %s contains text that is not UTF-8", failed.name, w.table),
+			Risk:  "the row's change cannot be published",
+			Fix:   "remove the column from the payload setting of the table rule for " + w.table,
 		}
 	}
 	return dst, &valueSchemaMismatchError{failed.name}
@@ -163,6 +171,7 @@ func (s *Schema) DecodeToJSON(value []byte, enc route.Encoding) ([]byte, error) 
 	if s.format == route.JSONSchema {
 		return value, nil
 	}
+
 	r := &valueDecoder{rest: value}
 	row := slices.Repeat([]source.Value{{Kind: source.Null}}, len(s.fields))
 	if s.format == route.Avro {
@@ -173,6 +182,7 @@ func (s *Schema) DecodeToJSON(value []byte, enc route.Encoding) ([]byte, error) 
 	if r.broken || len(r.rest) > 0 {
 		return nil, errMalformed
 	}
+
 	out := []byte{'{'}
 	for i := range row {
 		if i > 0 {
@@ -193,7 +203,10 @@ type valueDecoder struct {
 	broken bool
 }
 
-func (r *valueDecoder) markMalformed() { r.rest, r.broken = nil, true }
+func (r *valueDecoder) markMalformed() {
+	r.rest = nil
+	r.broken = true
+}
 
 func (r *valueDecoder) readBytes(n uint64) []byte {
 	if n > uint64(len(r.rest)) {
