@@ -94,10 +94,12 @@ type Config struct {
 	Repository Repository
 	Mode       AutoStartMode
 	Rate       int // maximum rows per second of the whole pipeline; 0: no limit
+
 	// Refresh returns the interval at which all rows of a table are republished; 0: never.
 	Refresh func(table string) time.Duration
 	// Again reports whether an error from Publish means that the rows must be read again.
 	Again func(error) bool
+
 	// Children reports whether a backfill for the given consumer group must include the rows of
 	// child tables (Postgres table inheritance). Those rows are needed if the group feeds a search
 	// index or cache whose SQL query returns them.
@@ -105,6 +107,7 @@ type Config struct {
 	// SweepIsGuarded reports whether all consumers of a table have a delete guard of their own for a
 	// sweep, which then is never postponed.
 	SweepIsGuarded func(table string) bool
+
 	// Held reports whether a backfill must wait before its next page, as for a throttle.
 	Held func(*Backfill) bool
 	// PageRead is called with the number of rows of each page, and the time that reading it took.
@@ -112,6 +115,7 @@ type Config struct {
 	// Wake signals that a backfill was stored and can start immediately. If Wake is nil, the
 	// backfill starts at the next poll.
 	Wake <-chan struct{}
+
 	// Horizons and Dependents serve the first stage of a repair; see RecentStage.
 	Horizons   HorizonStore
 	Dependents Dependents
@@ -139,13 +143,16 @@ type Runner struct{ cfg Config }
 
 // New validates the configuration; it starts nothing.
 func New(cfg Config) (*Runner, error) {
-	if cfg.Pipeline == "" || cfg.Source == nil || cfg.Router == nil || cfg.Repository == nil || cfg.Refresh == nil || cfg.Logger == nil || cfg.Mode == "" {
+	if cfg.Pipeline == "" || cfg.Source == nil || cfg.Router == nil || cfg.Repository == nil ||
+		cfg.Refresh == nil || cfg.Logger == nil || cfg.Mode == "" {
 		return nil, errors.New("backfill: pipeline, source, router, store, mode, refresh and logger must be set")
 	}
+
 	if cfg.Again == nil {
 		cfg.Again = func(error) bool { return false }
 	}
-	cfg.Timing.QuietFor, cfg.Timing.RetryRefusedAfter = cmp.Or(cfg.Timing.QuietFor, time.Minute), cmp.Or(cfg.Timing.RetryRefusedAfter, time.Minute)
+	cfg.Timing.QuietFor = cmp.Or(cfg.Timing.QuietFor, time.Minute)
+	cfg.Timing.RetryRefusedAfter = cmp.Or(cfg.Timing.RetryRefusedAfter, time.Minute)
 	return &Runner{cfg: cfg}, nil
 }
 
@@ -169,13 +176,24 @@ const (
 func (r *Runner) Run(ctx context.Context, out Publisher) error {
 	c := &copier{Config: r.cfg, out: out}
 	defer c.disconnect()
-	s := &schedule{Config: r.cfg, estimateRowCount: c.estimateRowCount, backfills: map[backfillKey]*activeBackfill{}, txWaiter: newTxWaiter(r.cfg.Source, r.cfg.Logger), readyToBackfill: map[source.Gap]bool{}, backoffs: map[string]backoff{}}
-	s.recentScans = pace.NewAccount(recentShare)
+
+	s := &schedule{
+		Config:           r.cfg,
+		estimateRowCount: c.estimateRowCount,
+		backfills:        map[backfillKey]*activeBackfill{},
+		txWaiter:         newTxWaiter(r.cfg.Source, r.cfg.Logger),
+		readyToBackfill:  map[source.Gap]bool{},
+		backoffs:         map[string]backoff{},
+		recentScans:      pace.NewAccount(recentShare),
+	}
 	w := &worker{Config: r.cfg, schedule: s, copier: c, unindexed: map[string]time.Time{}}
+
 	var settling sync.WaitGroup
 	defer settling.Wait()
 	settling.Go(func() { s.txWaiter.run(ctx) })
-	ready, lastTurn := false, time.Time{}
+
+	var ready bool
+	var lastTurn time.Time
 	for ctx.Err() == nil {
 		if time.Since(s.lastPoll) >= s.pollPause() {
 			w.flushBatch(ctx)
@@ -201,6 +219,7 @@ func (r *Runner) Run(ctx context.Context, out Publisher) error {
 			s.awaitWork(ctx)
 			continue
 		}
+
 		if !ready {
 			ready = r.awaitBackfillSupport(ctx)
 			s.queue = nil
@@ -222,6 +241,7 @@ func (r *Runner) awaitBackfillSupport(ctx context.Context) bool {
 		if err == nil || ctx.Err() != nil {
 			return ctx.Err() == nil
 		}
+
 		if !logged {
 			r.cfg.Logger.InfoContext(ctx, "backfills cannot start yet", "err", err)
 			logged = true

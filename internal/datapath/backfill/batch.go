@@ -239,6 +239,7 @@ func (w *worker) logComplete(ctx context.Context, all []*Backfill) {
 	}
 
 	if many {
-		w.Logger.InfoContext(ctx, "the backfills of many tables are complete", "tables", len(all), "rows", rows, "first", all[0].Table, "last", all[len(all)-1].Table)
+		w.Logger.InfoContext(ctx, "the backfills of many tables are complete",
+			"tables", len(all), "rows", rows, "first", all[0].Table, "last", all[len(all)-1].Table)
 	}
 }

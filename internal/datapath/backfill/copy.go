@@ -31,7 +31,8 @@ const (
 	// reads. A Postgres backend never frees them.
 	maxTurnsPerConnection = 2000
 	// A source.Planner is asked about this many tables.
-	minPlannedTables, maxPlannedTables = 4, 200
+	minPlannedTables = 4
+	maxPlannedTables = 200
 	// plannedFor is safely below the second for which a source.Planner keeps its results.
 	plannedFor = 800 * time.Millisecond
 )
@@ -66,7 +67,8 @@ func (c *copier) planAhead(ctx context.Context, table string, upcoming func(n in
 
 // renewConnectionIfWorn counts a turn, and now and then drops all that is cached about tables.
 func (c *copier) renewConnectionIfWorn() {
-	if c.turns++; c.turns > maxTurnsPerConnection {
+	c.turns++
+	if c.turns > maxTurnsPerConnection {
 		c.disconnect()
 		c.pages = [2]pageBuffer{}
 	}
@@ -94,17 +96,29 @@ func (e readError) Unwrap() error { return e.error }
 func (c *copier) readPage(ctx context.Context, b *activeBackfill, after string, p *pageBuffer) error {
 	p.progress = source.Progress{} // the previous page may be from another table
 	c.waitWhileStreamLags(ctx)
+
 	limit := c.nextPageSize(b)
-	page := source.Page{Table: b.Table, Where: b.Where, Indexed: b.shouldUseIndexScan(), Local: b.Why != Touch, After: after, Limit: limit}
+	page := source.Page{
+		Table:   b.Table,
+		Where:   b.Where,
+		Indexed: b.shouldUseIndexScan(),
+		Local:   b.Why != Touch,
+		After:   after,
+		Limit:   limit,
+	}
 	err := c.fetchPage(ctx, &b.Backfill, page, p)
 	if err != nil {
 		return fmt.Errorf("reading rows of %s: %w", b.Table, err)
 	}
+
 	if c.PageRead != nil {
 		c.PageRead(&b.Backfill, len(p.batch.Changes), p.progress.Took)
 	}
+
 	p.full = p.progress.More || p.progress.Read >= limit
-	b.Total, b.retryBackoff, b.failures = p.progress.Total, backoff{}, 0
+	b.Total = p.progress.Total
+	b.retryBackoff = backoff{}
+	b.failures = 0
 	if page.Indexed {
 		b.indexQueryTime += p.progress.Took
 	}
@@ -170,6 +184,7 @@ func (c *copier) hasCopiedAllPreexistingRows(ctx context.Context, b *activeBackf
 	if !ok || b.isTouchWithWhereClause() || b.Tenants != nil || began.Before(b.end.notBefore) {
 		return false
 	}
+
 	var err error
 	var next source.Progress
 	met := &c.pages[0].batch
@@ -179,6 +194,7 @@ func (c *copier) hasCopiedAllPreexistingRows(ctx context.Context, b *activeBackf
 		next, err = c.reader.Next(ctx, source.Page{Table: b.Table, Where: b.end.where, After: b.After, Limit: 1}, met)
 	}
 	b.end.notBefore = time.Now().Add(50 * time.Since(began))
+
 	if err != nil {
 		c.Logger.DebugContext(ctx, "querying the last key of a table failed", "table", b.Table, "err", err)
 		b.end.where = ""
@@ -191,6 +207,7 @@ func (c *copier) hasCopiedAllPreexistingRows(ctx context.Context, b *activeBackf
 func (c *copier) buildPageMessages(ctx context.Context, bf *Backfill, firstSeq int64, p *pageBuffer) (err error) {
 	p.buf.Reset()
 	p.messages = p.messages[:0]
+
 	if bf.isTouchWithWhereClause() {
 		err = c.buildTouchMessages(ctx, bf, p)
 	} else {
@@ -201,9 +218,11 @@ func (c *copier) buildPageMessages(ctx context.Context, bf *Backfill, firstSeq i
 	if err != nil {
 		return err
 	}
+
 	for i := range p.messages {
 		m := &p.messages[i]
-		m.Seq, m.For = firstSeq+int64(i), bf.For
+		m.Seq = firstSeq + int64(i)
+		m.For = bf.For
 		// A message with a Delay is delivered a second time after that delay, in case the consumer
 		// first loaded the row from a lagging replica. Backfilled rows skip this delay message,
 		// unless the replica may still lack a recent change. There are two such cases:
@@ -224,6 +243,7 @@ func (c *copier) startPublish(ctx context.Context, b *activeBackfill, p *pageBuf
 		p.published <- nil
 		return
 	}
+
 	var over time.Duration
 	if rate := c.maxRowsPerSecond(&b.Backfill); rate > 0 && b.Why != Refresh && p.progress.Read >= minRows {
 		// Spread the messages over 3/4 of the time that the rate limit allots to this page.

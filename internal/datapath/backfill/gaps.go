@@ -2,7 +2,6 @@ package backfill
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"maps"
 	"slices"
@@ -24,28 +23,34 @@ type gapsByTable map[string][]source.Gap
 // that must wait for open database transactions to end.
 func (s *schedule) gapsNeedingBackfill(gaps []source.Gap, alreadyAssigned map[source.Gap]bool) (now, later gapsByTable) {
 	s.checkIfTransactionsEnded()
+
 	var open []source.Gap
 	now, later = gapsByTable{}, gapsByTable{}
 	still := make(map[source.Gap]bool, len(s.readyToBackfill))
 	s.readyGaps = make(gapsByTable, len(s.readyGaps))
 	s.tablesAwaitingTransactions = map[string]bool{}
+
 	for _, g := range gaps {
 		if g.To == "" || !s.covered[g.Table] {
 			continue // the gap is still growing
 		}
+
 		tables := now
 		if s.readyToBackfill[g] {
 			still[g] = true
 			s.readyGaps[g.Table] = append(s.readyGaps[g.Table], g)
 		} else {
-			open, tables = append(open, g), later
+			open = append(open, g)
+			tables = later
 			s.tablesAwaitingTransactions[g.Table] = true
 		}
+
 		if s.Mode.ShouldStartBackfillFor(g) && !alreadyAssigned[g] {
 			tables[g.Table] = append(tables[g.Table], g)
 		}
 	}
 	s.readyToBackfill = still
+
 	if len(open) == 0 {
 		s.txWaitFault = nil // nothing is waiting, so the reason is obsolete
 	} else if s.txWaitStarted.IsZero() {
@@ -68,10 +73,9 @@ func (s *schedule) forgetGaps(table string, repaired []source.Gap) {
 func (s *schedule) checkIfTransactionsEnded() {
 	select {
 	case answer := <-s.txWaiter.answers:
-		s.txWaitStarted, s.txWaitFault = time.Time{}, nil
-		if fault := (*kafkasync.Fault)(nil); errors.As(answer.err, &fault) && !fault.Unreachable && fault.Class != kafkasync.Retry {
-			s.txWaitFault = fault
-		}
+		s.txWaitStarted = time.Time{}
+		s.txWaitFault = refusalIn(answer.err)
+
 		for _, g := range answer.gaps {
 			s.readyToBackfill[g] = true
 			s.gapsBecameReady = true
@@ -79,7 +83,8 @@ func (s *schedule) checkIfTransactionsEnded() {
 	default:
 		if !s.txWaitStarted.IsZero() && time.Since(s.txWaitStarted) > longTransactionThreshold {
 			s.txWaitFault = &kafkasync.Fault{
-				Class: kafkasync.Wait, What: "the backfill is waiting for a long-running transaction to end: " +
+				Class: kafkasync.Wait,
+				What: "the backfill is waiting for a long-running transaction to end: " +
 					"if the backfill started now, it could miss rows that the transaction has changed",
 				Fix: "wait until the oldest open transaction in the database has ended, or terminate that transaction",
 			}
@@ -177,6 +182,7 @@ func (s *txWaiter) run(ctx context.Context) {
 				s.logger.WarnContext(ctx, "missed changes cannot be backfilled, "+
 					"because the query for the database's open transactions failed", "err", err)
 			}
+
 			if err != nil {
 				wait.For(ctx, retryAfter)
 				gaps = nil

@@ -32,24 +32,30 @@ func (s *schedule) saveHorizons(ctx context.Context, view *View) {
 	if !ok || s.Horizons == nil || s.Mode == Off {
 		return
 	}
+
 	current := db.CurrentHorizon()
 	if current == s.lastHorizon || s.lastHorizon != "" && db.HorizonAt([]source.Horizon{s.lastHorizon}, view.Checkpoint) == "" {
 		return
 	}
-	known, needed := s.Horizons.Horizons(), map[source.Position]bool{view.Checkpoint: true}
+
+	known := s.Horizons.Horizons()
+	needed := map[source.Position]bool{view.Checkpoint: true}
 	for _, g := range view.Gaps {
 		needed[g.From] = true
 	}
+
 	keep := []source.Horizon{current}
 	for p := range needed {
 		if h := db.HorizonAt(known, p); h != "" && !slices.Contains(keep, h) {
 			keep = append(keep, h)
 		}
 	}
+
 	if err := s.Horizons.SaveHorizons(ctx, s.Pipeline, keep); err != nil {
 		s.Logger.DebugContext(ctx, "the horizon for the repair of gaps could not be saved", "err", err)
 		return
 	}
+
 	s.lastHorizon = current
 	s.Logger.DebugContext(ctx, "saved the horizon for the repair of gaps", "horizon", string(current))
 }

@@ -66,10 +66,13 @@ func (s *schedule) planRecentStages() {
 		if b.Why != GapRepair || b.State != Running {
 			continue
 		}
-		served, own := b.Recent.To, s.readyGaps[b.Table]
+
+		served := b.Recent.To
+		own := s.readyGaps[b.Table]
 		if last := s.lastFullBackfill[b.Table]; served == "" && last != nil {
 			served = last.Recent.To
 		}
+
 		for _, g := range own[slices.IndexFunc(own, func(g source.Gap) bool { return g.To == served })+1:] {
 			since, found := horizons[g.From]
 			if !found {
@@ -79,10 +82,14 @@ func (s *schedule) planRecentStages() {
 			if since == "" {
 				continue
 			}
+
 			if b.Recent.IsUnfinished() {
 				since = b.Recent.Since
 			}
-			b.Recent, b.recentTurn, b.notBefore, b.failures = RecentStage{To: g.To, Since: since}, nil, time.Time{}, 0
+			b.Recent = RecentStage{To: g.To, Since: since}
+			b.recentTurn = nil
+			b.notBefore = time.Time{}
+			b.failures = 0
 			if b.Since == 0 { // so that pausing or canceling the backfill starts no other
 				b.Gaps = own
 			}
@@ -149,17 +156,22 @@ func (w *worker) mayNeedNoFirstStage(b *activeBackfill) bool {
 func (w *worker) runRecentTurn(ctx context.Context, b *activeBackfill) {
 	err := w.sendRecentRows(ctx, b)
 	b.lastServed = time.Now()
+
 	switch {
 	case err == nil || ctx.Err() != nil:
 		b.failures = 0
 	default:
 		w.copier.disconnect()
-		if b.failures++; b.failures < maxRecentFailures && !errors.Is(err, context.DeadlineExceeded) {
+		b.failures++
+		if b.failures < maxRecentFailures && !errors.Is(err, context.DeadlineExceeded) {
 			b.notBefore = b.lastServed.Add(time.Second)
 			return
 		}
-		w.Logger.WarnContext(ctx, "the recently changed rows of a table cannot be sent first; they will follow with the whole table", "table", b.Table, "err", err)
-		b.failures, b.recentTurn = 0, &recentTurn{stage: RecentStage{To: b.Recent.To, Rows: b.Recent.Rows}}
+
+		w.Logger.WarnContext(ctx, "the recently changed rows of a table cannot be sent first; they will follow with the whole table",
+			"table", b.Table, "err", err)
+		b.failures = 0
+		b.recentTurn = &recentTurn{stage: RecentStage{To: b.Recent.To, Rows: b.Recent.Rows}}
 	}
 }
 
@@ -173,21 +185,26 @@ func (w *worker) sendRecentRows(ctx context.Context, b *activeBackfill) error {
 			if err := w.sendRecentPage(ctx, b, turn); err != nil {
 				return err
 			}
-			if !turn.stage.IsUnfinished() || laterTime(time.Now(), w.schedule.nextPageAllowedAt(b)).After(until) || w.isHeld(&b.Backfill) {
+			nextPageAt := laterTime(time.Now(), w.schedule.nextPageAllowedAt(b))
+			if !turn.stage.IsUnfinished() || nextPageAt.After(until) || w.isHeld(&b.Backfill) {
 				break
 			}
 		}
 		b.recentTurn = turn
 	}
+
 	if done := b.recentTurn.lookupsDone; done != nil {
 		until := time.Now().Add(turnTime / 2)
 		if err := wait.Until(ctx, func() (bool, error) { return done() || time.Now().After(until), nil }); err != nil || !done() {
 			return err
 		}
 	}
-	b.Recent, b.recentTurn = b.recentTurn.stage, nil
+
+	b.Recent = b.recentTurn.stage
+	b.recentTurn = nil
 	if !b.Recent.IsUnfinished() && b.Recent.Rows > 0 {
-		w.Logger.InfoContext(ctx, "the recently changed rows of a table were sent; the whole table follows", "table", b.Table, "rows", b.Recent.Rows)
+		w.Logger.InfoContext(ctx, "the recently changed rows of a table were sent; the whole table follows",
+			"table", b.Table, "rows", b.Recent.Rows)
 	}
 
 	w.turn.saveLater(nil)
@@ -196,30 +213,36 @@ func (w *worker) sendRecentRows(ctx context.Context, b *activeBackfill) error {
 
 // sendRecentPage reads and publishes one page, and adds it to turn.
 func (w *worker) sendRecentPage(ctx context.Context, b *activeBackfill, turn *recentTurn) error {
-	c, p := w.copier, &w.copier.pages[0]
+	c := w.copier
+	p := &w.copier.pages[0]
 	page := source.RecentPage{Table: b.Table, Since: turn.stage.Since, After: turn.stage.After, Limit: c.maxPageRows(&b.Backfill)}
 	if w.Dependents != nil {
 		page.Columns = w.Dependents.JoinColumns(b.Table)
 	}
+
 	c.waitWhileStreamLags(ctx)
 	first, err := c.out.ReserveSequenceNumbers(ctx, int64(page.Limit)*(1+route.MaxTouchRules)) // before the read; see fetchPage
 	if err != nil {
 		return err
 	}
+
 	connected, err := c.ensureConnected(ctx)
 	reader, ok := connected.(source.RecentReader)
 	if err != nil || !ok {
 		return cmp.Or(err, errors.ErrUnsupported)
 	}
+
 	began := time.Now()
 	p.progress, err = reader.NextRecent(ctx, page, &p.batch)
-	if w.schedule.recentScans.ChargeSince(began, time.Since(began)); err != nil {
+	w.schedule.recentScans.ChargeSince(began, time.Since(began))
+	if err != nil {
 		return err
 	}
 	w.schedule.throttleNextPage(b, &p.progress)
 	if w.PageRead != nil {
 		w.PageRead(&b.Backfill, len(p.batch.Changes), p.progress.Took)
 	}
+
 	if err := c.buildRecentMessages(ctx, first, p); err != nil {
 		return err
 	}
@@ -227,14 +250,19 @@ func (w *worker) sendRecentPage(ctx context.Context, b *activeBackfill, turn *re
 	if err := <-p.published; err != nil {
 		return fmt.Errorf("publishing rows of %s: %w", b.Table, err)
 	}
+
 	if len(page.Columns) > 0 {
 		if done := w.Dependents.QueueLookups(p.batch.Changes); done != nil {
 			turn.lookupsDone = done
 		}
 	}
-	b.Total, turn.stage.After, turn.stage.Rows = p.progress.Total, p.progress.Last, turn.stage.Rows+int64(len(p.batch.Changes))
+
+	b.Total = p.progress.Total
+	turn.stage.After = p.progress.Last
+	turn.stage.Rows += int64(len(p.batch.Changes))
 	if !p.progress.More {
-		turn.stage.Since, turn.stage.After = "", ""
+		turn.stage.Since = ""
+		turn.stage.After = ""
 	}
 	return nil
 }
@@ -244,6 +272,7 @@ func (w *worker) sendRecentPage(ctx context.Context, b *activeBackfill, turn *re
 func (c *copier) buildRecentMessages(ctx context.Context, firstSeq int64, p *pageBuffer) (err error) {
 	p.buf.Reset()
 	p.messages = p.messages[:0]
+
 	for _, row := range p.batch.Changes {
 		if p.messages, err = c.Router.Append(p.messages, &p.buf, &row); err != nil {
 			return err
@@ -253,9 +282,11 @@ func (c *copier) buildRecentMessages(ctx context.Context, firstSeq int64, p *pag
 			return err
 		}
 	}
+
 	for i := range p.messages {
 		p.messages[i].Seq = firstSeq + int64(i)
 	}
+
 	for _, query := range c.Router.CombineTouchQueries(&p.buf.TouchQueries) {
 		if query.Where == "" { // that table has a gap too, and is resent anyway
 			continue

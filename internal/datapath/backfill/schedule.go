@@ -3,7 +3,6 @@ package backfill
 import (
 	"cmp"
 	"context"
-	"errors"
 	"hash/fnv"
 	"maps"
 	"slices"
@@ -23,21 +22,25 @@ type schedule struct {
 	Config
 
 	// estimateRowCount returns the approximate number of rows in a table.
-	estimateRowCount           func(ctx context.Context, table string) (int64, error)
-	backfills                  map[backfillKey]*activeBackfill
-	queue                      []*activeBackfill // the next turns; see pickNextBackfill
-	touches                    []*activeBackfill // the touch backfills
-	waiting                    int               // how many backfills have an error, or have postponed their sweep
-	sendingRecent              bool              // see isSendingRecentRows; as of the filling of queue
+	estimateRowCount func(ctx context.Context, table string) (int64, error)
+
+	backfills     map[backfillKey]*activeBackfill
+	queue         []*activeBackfill // the next turns; see pickNextBackfill
+	touches       []*activeBackfill // the touch backfills
+	waiting       int               // how many backfills have an error, or have postponed their sweep
+	sendingRecent bool              // see isSendingRecentRows; as of the filling of queue
+
 	txWaiter                   *txWaiter
-	txWaitStarted              time.Time                // when the pending txWaiter request was sent; zero if none
-	txWaitFault                *kafkasync.Fault         // why txWaiter is blocked, if an operator can fix it
-	readyToBackfill            map[source.Gap]bool      // gaps whose open transactions have ended
-	gapsBecameReady            bool                     // since Runner.Run last looked
-	readyGaps                  gapsByTable              // the same by table, from the oldest to the newest
-	tablesAwaitingTransactions map[string]bool          // tables whose gaps wait for open transactions
-	covered                    map[string]bool          // captured tables; false if interrupted
-	refreshEvery               map[string]time.Duration // the captured tables with a periodic backfill
+	txWaitStarted              time.Time           // when the pending txWaiter request was sent; zero if none
+	txWaitFault                *kafkasync.Fault    // why txWaiter is blocked, if an operator can fix it
+	readyToBackfill            map[source.Gap]bool // gaps whose open transactions have ended
+	gapsBecameReady            bool                // since Runner.Run last looked
+	readyGaps                  gapsByTable         // the same by table, from the oldest to the newest
+	tablesAwaitingTransactions map[string]bool     // tables whose gaps wait for open transactions
+
+	covered      map[string]bool          // captured tables; false if interrupted
+	refreshEvery map[string]time.Duration // the captured tables with a periodic backfill
+
 	// backoffs holds, by table, the pause after a read that was slow or exhausted the database
 	// server's resources. The pause applies to all backfills of the table, because each of them
 	// would put the same load on the server.
@@ -47,9 +50,10 @@ type schedule struct {
 	rate             pace.Account         // enforces Config.Rate
 	recentScans      *pace.Account        // enforces recentShare
 	lastHorizon      source.Horizon       // the newest one that this run has saved
-	lastPoll         time.Time
-	view             View // as of lastReload
-	lastReload       time.Time
+
+	lastPoll   time.Time
+	view       View // as of lastReload
+	lastReload time.Time
 }
 
 // activeBackfill is an unfinished backfill: the part that is stored in Raft, plus scheduling and
@@ -57,24 +61,28 @@ type schedule struct {
 type activeBackfill struct {
 	Backfill // updated as rows are published, and stored about once a second
 
-	firstSeen            time.Time     // when the backfill was first loaded from Raft
-	lastServed           time.Time     // end of its last turn
-	notBefore            time.Time     // no turn before this time
-	rate                 pace.Account  // enforces Backfill.Rate
-	limit                int           // size of the next page, adapted to the database's speed
-	rowsThatFit          int           // rows that fit into a page, judging by the last one; 0: unknown
-	overhead             time.Duration // overhead of a page, whatever its size; see adaptPageSize
-	indexQueryTime       time.Duration // total time of a touch backfill's index queries
-	retryBackoff         backoff       // the backoff after a page that timed out or keeps failing
-	failures             int           // consecutive failures to read the next page
-	sweepPostponedReason string        // why the sweep is postponed, as last stored
-	insertCount          uint64        // the table's insert count as of quietSince; see mayHaveRecentInserts
+	firstSeen  time.Time    // when the backfill was first loaded from Raft
+	lastServed time.Time    // end of its last turn
+	notBefore  time.Time    // no turn before this time
+	rate       pace.Account // enforces Backfill.Rate
+
+	limit          int           // size of the next page, adapted to the database's speed
+	rowsThatFit    int           // rows that fit into a page, judging by the last one; 0: unknown
+	overhead       time.Duration // overhead of a page, whatever its size; see adaptPageSize
+	indexQueryTime time.Duration // total time of a touch backfill's index queries
+
+	retryBackoff backoff // the backoff after a page that timed out or keeps failing
+	failures     int     // consecutive failures to read the next page
+
+	sweepPostponedReason string // why the sweep is postponed, as last stored
+	insertCount          uint64 // the table's insert count as of quietSince; see mayHaveRecentInserts
 	quietSince           time.Time
-	end                  tableEnd    // see hasCopiedAllPreexistingRows
-	recentTurn           *recentTurn // not stored yet
-	inBatch              bool        // its last turn is not published or stored yet
-	alone                bool        // its rows were in a batch that failed, so they join no other
-	triedWhole           bool        // see repairIfSmall
+
+	end        tableEnd    // see hasCopiedAllPreexistingRows
+	recentTurn *recentTurn // not stored yet
+	inBatch    bool        // its last turn is not published or stored yet
+	alone      bool        // its rows were in a batch that failed, so they join no other
+	triedWhole bool        // see repairIfSmall
 }
 
 // backfillKey is the key of a backfill in schedule.backfills, which is normally the backfill's ID.
@@ -115,13 +123,15 @@ func (s *schedule) poll(ctx context.Context) {
 // stored.
 func (s *schedule) reloadBackfillsFromRaft(ctx context.Context, view *View) {
 	s.lastFullBackfill = make(map[string]*Backfill, len(s.lastFullBackfill))
-	stored, refreshed := map[backfillKey]bool{}, map[string]bool{}
+	stored := map[backfillKey]bool{}
+	refreshed := map[string]bool{}
 	// taken holds the gaps (missed changes) that already have a backfill, and so get no new one. A
 	// canceled backfill counts too, because starting another would undo the cancellation.
 	taken := map[source.Gap]bool{}
 	// busy holds the tables whose missed changes are being backfilled right now. Newer gaps of such
 	// a table wait for that backfill to end, so that a single further backfill repairs them all.
 	busy := map[string]bool{}
+
 	for i := range view.Backfills {
 		bf := &view.Backfills[i]
 		if bf.State == Done {
@@ -130,6 +140,7 @@ func (s *schedule) reloadBackfillsFromRaft(ctx context.Context, view *View) {
 			}
 			continue
 		}
+
 		stored[scheduleKey(bf)] = true
 		s.loadStoredBackfill(bf)
 		busy[bf.Table] = busy[bf.Table] || bf.Why == GapRepair && bf.State == Running
@@ -138,6 +149,7 @@ func (s *schedule) reloadBackfillsFromRaft(ctx context.Context, view *View) {
 				taken[g] = true
 			}
 		}
+
 		if bf.Why == Refresh {
 			refreshed[bf.Table] = true
 			s.reschedulePeriodicBackfill(ctx, s.backfills[scheduleKey(bf)])
@@ -228,11 +240,15 @@ func (s *schedule) loadStoredBackfill(bf *Backfill) {
 		// of the database server.
 		delete(s.backoffs, bf.Table)
 	}
+
 	switch {
 	case b == nil:
 		s.backfills[scheduleKey(bf)] = &activeBackfill{Backfill: *bf, firstSeen: time.Now()}
 	case b.Revision < bf.Revision:
-		b.Backfill, b.notBefore, b.sweepPostponedReason, b.recentTurn = *bf, time.Time{}, "", nil
+		b.Backfill = *bf
+		b.notBefore = time.Time{}
+		b.sweepPostponedReason = ""
+		b.recentTurn = nil
 	}
 }
 
@@ -331,7 +347,8 @@ func (s *schedule) saveProgress(ctx context.Context, b *activeBackfill) error {
 func (s *schedule) recordSaved(b *activeBackfill, stored Backfill) {
 	delete(s.backfills, scheduleKey(&b.Backfill))
 
-	if b.Backfill = stored; stored.State != "" {
+	b.Backfill = stored
+	if stored.State != "" {
 		s.backfills[scheduleKey(&b.Backfill)] = b
 	}
 }
@@ -367,7 +384,7 @@ func (s *schedule) startPeriodicBackfills(ctx context.Context, alreadyStarted ma
 		}
 
 		total, err := s.estimateRowCount(ctx, table)
-		if refused := (*kafkasync.Fault)(nil); errors.As(err, &refused) && refused.Class != kafkasync.Retry && !refused.Unreachable {
+		if refusalIn(err) != nil {
 			total, err = -1, nil // the first turn stores why the table cannot be read
 		}
 		if err != nil {
@@ -392,6 +409,7 @@ func (s *schedule) nextPageDueTime(bf *Backfill) time.Time {
 		// Counting the rows failed. Read the first page now, so that the read reports the cause.
 		return bf.Began
 	}
+
 	pages := max(1, (bf.Total+refreshRows-1)/refreshRows)
 	at := min(float64(pages), float64(bf.Rows/refreshRows)+hashTableNameToFraction(bf.Table))
 	return bf.Began.Add(time.Duration(float64(every) * at / float64(pages)))
@@ -421,13 +439,16 @@ func (s *schedule) nextPeriodicBackfillStart(bf *Backfill, now time.Time) time.T
 // operator has canceled the current round, it schedules the next round. If the `refresh` interval
 // was shortened after a round was scheduled, it starts that round now.
 func (s *schedule) reschedulePeriodicBackfill(ctx context.Context, b *activeBackfill) {
-	every, now, bf := s.refreshEvery[b.Table], time.Now(), &b.Backfill
+	every := s.refreshEvery[b.Table]
+	now := time.Now()
+	bf := &b.Backfill
 	switch {
 	case every == 0:
 		return // pruneBackfills removes it
 	case bf.State == Canceled:
 		bf.resetProgress()
-		bf.State, bf.Ended = Running, time.Time{}
+		bf.State = Running
+		bf.Ended = time.Time{}
 		if !bf.Began.After(now) { // otherwise no round was in progress
 			bf.Began = bf.Began.Add(every)
 		}
@@ -439,6 +460,7 @@ func (s *schedule) reschedulePeriodicBackfill(ctx context.Context, b *activeBack
 	default:
 		return
 	}
+
 	if err := s.saveProgress(ctx, b); err != nil {
 		s.Logger.DebugContext(ctx, "the start time of a recurring backfill (refresh) could not be saved", "table", bf.Table, "err", err)
 	}

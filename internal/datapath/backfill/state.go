@@ -102,15 +102,24 @@ func (b *Backfill) hasEnded() bool {
 
 // resetProgress makes the backfill start over at the table's first row.
 func (b *Backfill) resetProgress() {
-	b.Since, b.After, b.Shape, b.Topic, b.Rows, b.Gaps, b.Sent, b.Took = 0, "", "", "", 0, nil, time.Time{}, 0
+	b.Since = 0
+	b.After = ""
+	b.Shape = ""
+	b.Topic = ""
+	b.Rows = 0
+	b.Gaps = nil
+	b.Sent = time.Time{}
+	b.Took = 0
 	b.SetFault(nil)
 }
 
 // SetFault sets why the backfill is waiting or has failed. nil clears the fault.
 func (b *Backfill) SetFault(f *kafkasync.Fault) {
-	b.Error, b.Fault = "", nil
+	b.Error = ""
+	b.Fault = nil
 	if f != nil {
-		b.Error, b.Fault = f.Error(), new(kafkasync.Flatten(f))
+		b.Error = f.Error()
+		b.Fault = new(kafkasync.Flatten(f))
 	}
 }
 
@@ -131,7 +140,9 @@ func (b *Backfill) tableSchemaOrTopicChanged(p *pageBuffer) bool {
 		// the rows' parents.
 		topic = p.messages[0].Topic
 	}
-	b.Shape, b.Topic = cmp.Or(b.Shape, p.progress.Shape), cmp.Or(b.Topic, topic)
+
+	b.Shape = cmp.Or(b.Shape, p.progress.Shape)
+	b.Topic = cmp.Or(b.Topic, topic)
 	return b.Shape != p.progress.Shape || b.Topic != topic
 }
 
@@ -169,8 +180,19 @@ type Repository interface {
 // summaries for all tables together.
 func (b *Backfill) completionSummary(ended time.Time) Backfill {
 	return Backfill{
-		ID: b.ID, Revision: b.Revision, Table: b.Table, Why: GapRepair, State: Done, Gaps: b.Gaps, Topic: b.Topic, Rows: b.Rows,
-		Began: b.Began, Sent: b.Sent, Took: b.Took, Ended: ended, Recent: b.Recent,
+		ID:       b.ID,
+		Revision: b.Revision,
+		Table:    b.Table,
+		Why:      GapRepair,
+		State:    Done,
+		Gaps:     b.Gaps,
+		Topic:    b.Topic,
+		Rows:     b.Rows,
+		Began:    b.Began,
+		Sent:     b.Sent,
+		Took:     b.Took,
+		Ended:    ended,
+		Recent:   b.Recent,
 	}
 }
 
@@ -213,13 +235,15 @@ func (s *schedule) pruneBackfills(ctx context.Context, view *View) {
 		kept    = 20
 		watched = time.Minute
 	)
+
 	gaps := gapsByTable{}
 	for _, g := range view.Gaps {
 		gaps[g.Table] = append(gaps[g.Table], g)
 	}
 
 	writes := s.obsoleteSummaries(view)
-	finished, touched := 0, map[string]bool{}
+	finished := 0
+	touched := map[string]bool{}
 	for i := range slices.Backward(view.Backfills) { // the newest first
 		bf := &view.Backfills[i]
 		if bf.IsCompletionSummary() {
@@ -230,19 +254,23 @@ func (s *schedule) pruneBackfills(ctx context.Context, view *View) {
 			// a new backfill would start for them automatically.
 			continue
 		}
+
 		_, known := s.covered[bf.Table]
 		known = known || bf.Tenants != nil
 		idle := bf.Why == GapRepair && !slices.ContainsFunc(gaps[bf.Table], s.Mode.ShouldStartBackfillFor)
 		gone := !bf.hasEnded() && (!known || idle) || bf.Why == Refresh && s.refreshEvery[bf.Table] == 0
+
 		if bf.hasEnded() && bf.Why != Refresh {
 			if bf.Why == Touch { // keep one per table, since there may be several a second
-				gone, touched[bf.Table] = gone || touched[bf.Table], true
+				gone = gone || touched[bf.Table]
+				touched[bf.Table] = true
 			}
 			if !gone {
 				finished++
 			}
 			gone = gone || finished > kept && (bf.Why != Requested || time.Since(bf.Ended) > watched)
 		}
+
 		switch {
 		case gone && s.lastFullBackfill[bf.Table] == bf:
 			writes = append(writes, &write{backfill: bf.completionSummary(bf.Ended)})

@@ -38,7 +38,8 @@ func (w *worker) markComplete(b *activeBackfill) {
 
 	switch {
 	case b.Why == Requested:
-		b.State, b.Ended = Done, time.Now()
+		b.State = Done
+		b.Ended = time.Now()
 	case b.Why == Refresh:
 		// A periodic backfill stays stored for its next round, so the summary of this round is
 		// saved as a separate entry. If that fails, the previous round's summary remains.
@@ -109,7 +110,8 @@ func markAsSweep(bf *Backfill, messages []kafkasync.Message) {
 // and process it as an ordinary row. To make that harmless, the message carries the id of an
 // existing row, unless the table is empty.
 func (c *copier) publishSweep(ctx context.Context, bf *Backfill) error {
-	p, first := &c.pages[0], source.Page{Table: bf.Table, Limit: 1}
+	p := &c.pages[0]
+	first := source.Page{Table: bf.Table, Limit: 1}
 	if err := c.fetchPage(ctx, bf, first, p); err != nil {
 		return err
 	}
@@ -121,11 +123,13 @@ func (c *copier) publishSweep(ctx context.Context, bf *Backfill) error {
 	if len(p.messages) == 0 { // the table has no messages of its own
 		return nil
 	}
+
 	delayed := p.messages[0].Delay > 0
 	markAsSweep(bf, p.messages)
 	if err := c.out.Publish(ctx, p.messages, 0); err != nil || !delayed {
 		return err
 	}
+
 	// Publish the table's first row again, to schedule a new delay message. The row already
 	// awaits a delay message, but the sweep has just used the row's id with a higher sequence
 	// number. Consumers that compare versions will therefore reject that earlier delay message.
@@ -144,6 +148,7 @@ func (c *copier) buildSweepForEmptyTable(ctx context.Context, bf *Backfill, p *p
 	if err != nil {
 		return err
 	}
+
 	table := bf.Table
 	if bf.Tenants != nil {
 		table = c.tenants.lastRead
@@ -151,15 +156,20 @@ func (c *copier) buildSweepForEmptyTable(ctx context.Context, bf *Backfill, p *p
 	if err := c.reader.BuildRowWithZeroKey(ctx, table, &p.batch); err != nil {
 		return err
 	}
+
 	for i := range p.batch.Changes {
 		row := &p.batch.Changes[i]
-		row.Op, row.Old, row.New = kafkasync.Deleted, row.New, nil
+		row.Op = kafkasync.Deleted
+		row.Old = row.New
+		row.New = nil
 	}
+
 	if err := c.buildPageMessages(ctx, bf, first, p); err != nil {
 		return err
 	}
 	for i := range p.messages {
-		p.messages[i].Op, p.messages[i].Seq = kafkasync.Refreshed, first
+		p.messages[i].Op = kafkasync.Refreshed
+		p.messages[i].Seq = first
 	}
 	return nil
 }
@@ -182,22 +192,27 @@ func (w *worker) postponeSweepIfRisky(ctx context.Context, b *activeBackfill) bo
 	if first {
 		b.Sent = time.Now()
 	}
+
 	why := w.reasonToPostponeSweep(b)
 	if why == nil {
 		return false
 	}
+
 	if w.mustRestartBackfill(b) {
 		b.resetProgress()
 		return true
 	}
+
 	b.notBefore = w.schedule.retryTime(retryAfter)
 	if why.Class == kafkasync.Wait {
 		b.notBefore = w.schedule.retryTime(w.Timing.RetryRefusedAfter)
 		b.SetFault(why)
 	}
+
 	if b.sweepPostponedReason == "" {
 		w.Logger.WarnContext(ctx, "a backfill has postponed its final step, the purge of stale rows (sweep)", "table", b.Table, "err", why)
 	}
+
 	if !first && b.sweepPostponedReason == why.What {
 		return true
 	}
@@ -219,7 +234,8 @@ func (w *worker) reasonToPostponeSweep(b *activeBackfill) *kafkasync.Fault {
 		return &kafkasync.Fault{What: b.Table + " was dropped and created again, and rows are still being loaded into the new table"}
 	case known && 2*b.Rows < before.Rows:
 		return &kafkasync.Fault{
-			Class: kafkasync.Wait, What: fmt.Sprintf("%s has shrunk from %s to %s rows; as a precaution, "+
+			Class: kafkasync.Wait,
+			What: fmt.Sprintf("%s has shrunk from %s to %s rows; as a precaution, "+
 				"the missing rows are not yet purged from stores and consumers",
 				b.Table, human.WithCommas(before.Rows), human.WithCommas(b.Rows)),
 			Fix: fmt.Sprintf("if the rows were deleted on purpose: kafkasync backfill start %s --table %s; "+
@@ -239,7 +255,8 @@ func (w *worker) reasonToPostponeSweep(b *activeBackfill) *kafkasync.Fault {
 func (w *worker) mayHaveRecentInserts(b *activeBackfill) bool {
 	created := w.copier.out.PublishedInsertCount(b.Table)
 	if b.quietSince.IsZero() || created != b.insertCount || w.copier.out.ReplicationLag() > maxStreamLag {
-		b.insertCount, b.quietSince = created, time.Now()
+		b.insertCount = created
+		b.quietSince = time.Now()
 	}
 	return time.Since(b.quietSince) < w.Timing.QuietFor
 }
@@ -256,6 +273,7 @@ func (w *worker) mustRestartBackfill(b *activeBackfill) bool {
 	if before := w.schedule.lastFullBackfill[b.Table]; before != nil && 2*b.Rows < before.Rows && 2*b.Total >= before.Rows {
 		return true
 	}
+
 	// Start over if more changes were missed, but only if the backfill has sent rows. If the table
 	// was empty, each attempt to finish reads the table from the start anyway. Starting over would
 	// then only reset the maxSweepDelay timer, so consumers would keep their stale rows longer.

@@ -78,7 +78,8 @@ func (c *copier) nextOfTenants(ctx context.Context, bf *Backfill, page source.Pa
 
 		all.Read += one.Read
 		all.Took += one.Took
-		all.Last, all.More = one.Last, one.More
+		all.Last = one.Last
+		all.More = one.More
 
 		page.After = one.Last
 		page.Limit -= one.Read
@@ -90,7 +91,9 @@ func (c *copier) nextOfTenants(ctx context.Context, bf *Backfill, page source.Pa
 
 // nextOfReadableTenant reads a page of one tenant's table. It skips the tenants that cannot be read,
 // so that they hold up no other.
-func (c *copier) nextOfReadableTenant(ctx context.Context, bf *Backfill, names []string, page source.Page, batch *source.Batch) (source.Progress, error) {
+func (c *copier) nextOfReadableTenant(
+	ctx context.Context, bf *Backfill, names []string, page source.Page, batch *source.Batch,
+) (source.Progress, error) {
 	_, table := source.SplitName(bf.Table)
 	failure := error(&kafkasync.Fault{Class: kafkasync.Wait, What: "no tenant's table " + table + " is captured"})
 

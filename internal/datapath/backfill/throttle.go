@@ -16,9 +16,10 @@ import (
 const (
 	// targetPageReadTime is how long reading one page of rows from the database should take, not
 	// counting fixed costs such as the round trip. See adaptPageSize.
-	targetPageReadTime   = 20 * time.Millisecond
-	minRows, initialRows = 50, 500
-	maxRows              = 8192
+	targetPageReadTime = 20 * time.Millisecond
+	minRows            = 50
+	initialRows        = 500
+	maxRows            = 8192
 	// If reading a page takes maxPageTime or longer, the page size does not grow. maxPageTime is
 	// half of the server's timeout for a page.
 	maxPageTime = 30 * time.Second
@@ -36,10 +37,13 @@ const (
 
 // nextPageSize returns the size of a backfill's next page, in rows.
 func (c *copier) nextPageSize(b *activeBackfill) int {
-	pageRows, first := c.maxPageRows(&b.Backfill), initialRows
+	pageRows := c.maxPageRows(&b.Backfill)
+	first := initialRows
 	if b.Why == Refresh {
-		pageRows, first = min(pageRows, refreshRows), refreshRows
+		pageRows = min(pageRows, refreshRows)
+		first = refreshRows
 	}
+
 	b.limit = max(minRows, min(cmp.Or(b.limit, first), pageRows))
 	b.limit = min(b.limit, cmp.Or(b.rowsThatFit, b.limit))
 	return b.limit
@@ -83,6 +87,7 @@ func (b *activeBackfill) adaptPageSize(page *source.Progress, usedIndex bool) {
 		b.limit *= 2
 		return
 	}
+
 	// Estimate the fixed cost of a query from a page with the minimum number of rows, because so
 	// few rows take almost no time to read. That does not hold if the rows are large enough to
 	// reach the page's byte limit.
@@ -90,8 +95,10 @@ func (b *activeBackfill) adaptPageSize(page *source.Progress, usedIndex bool) {
 	if small || page.Took < b.overhead {
 		b.overhead = page.Took
 	}
+
 	// Allow more time on a slow network link, because a long round-trip time also varies more.
-	rowsTook, maxTook := page.Took-b.overhead, max(targetPageReadTime, b.overhead/4)
+	rowsTook := page.Took - b.overhead
+	maxTook := max(targetPageReadTime, b.overhead/4)
 	switch {
 	case rowsTook > maxTook:
 		b.limit /= 2
@@ -112,9 +119,11 @@ func (s *schedule) throttleNextPage(b *activeBackfill, page *source.Progress) {
 	now := time.Now()
 	s.rate.Charge(pace.AtRate(page.Read, float64(s.Rate)))
 	b.rate.Charge(pace.AtRate(page.Read, float64(b.Rate)))
+
 	delete(s.backoffs, b.Table)
 	if busy := page.Took - maxRoundTrip; busy > 0 {
-		s.next, s.backoffs[b.Table] = laterTime(s.next, now.Add(min(busy, turnTime))), backoff{until: now.Add(busy)}
+		s.next = laterTime(s.next, now.Add(min(busy, turnTime)))
+		s.backoffs[b.Table] = backoff{until: now.Add(busy)}
 	}
 }
 
@@ -126,6 +135,7 @@ func (s *schedule) nextPageAllowedAt(b *activeBackfill) time.Time {
 	if b.Recent.IsUnfinished() {
 		pause = max(pause, s.recentScans.Pause(0))
 	}
+
 	if pause > 0 {
 		return laterTime(at, time.Now().Add(pause))
 	}
@@ -151,7 +161,8 @@ func laterTime(a, b time.Time) time.Time {
 const (
 	// A page that overloaded the database is retried after minBackoff, which doubles each time up
 	// to maxBackoff.
-	minBackoff, maxBackoff = time.Minute, time.Hour
+	minBackoff = time.Minute
+	maxBackoff = time.Hour
 	// After a touch query on a table has timed out, presumably for lack of an index, such queries
 	// are not tried again for slowQuerySuspension. All rows of the table are republished instead.
 	slowQuerySuspension = 10 * time.Minute
@@ -176,6 +187,7 @@ func (w *worker) handlePageTimeout(ctx context.Context, b *activeBackfill, err e
 	rows := b.limit
 	b.limit = minRows
 	b.retryBackoff = b.retryBackoff.doubled()
+
 	switch {
 	case rows > minRows:
 		w.Logger.WarnContext(ctx, "a backfill page took too long; retrying with a smaller page", "table", b.Table, "err", err)
@@ -187,9 +199,13 @@ func (w *worker) handlePageTimeout(ctx context.Context, b *activeBackfill, err e
 		if b.Where != "" {
 			fix = fmt.Sprintf("run 'kafkasync backfill cancel %d', and start a new backfill with a cheaper --where condition", b.ID)
 		}
-		w.saveFaultAndDelayRetry(ctx, b, &kafkasync.Fault{Class: kafkasync.Wait, What: fmt.Sprintf("the backfill's query for %d rows of %s "+
-			"is too slow", rows, b.Table), Fix: fix})
+		w.saveFaultAndDelayRetry(ctx, b, &kafkasync.Fault{
+			Class: kafkasync.Wait,
+			What:  fmt.Sprintf("the backfill's query for %d rows of %s is too slow", rows, b.Table),
+			Fix:   fix,
+		})
 	}
+
 	b.notBefore = b.retryBackoff.until
 }
 

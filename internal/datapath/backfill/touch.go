@@ -23,7 +23,8 @@ const (
 	// A touch backfill switches from index queries to a table scan once the index queries have
 	// taken longer in total than a scan would, estimated at scanPerRow per row. It never switches
 	// before minSearchTime, which is also the limit if the row count is unknown.
-	scanPerRow, minSearchTime = 4 * time.Microsecond, 10 * time.Second
+	scanPerRow    = 4 * time.Microsecond
+	minSearchTime = 10 * time.Second
 )
 
 // QueueTouchBackfill stores a backfill of the rows that a change to another table affects (the
@@ -34,6 +35,7 @@ func QueueTouchBackfill(ctx context.Context, repo Repository, r Router, query ro
 	if err := repo.CheckNodesSupportBackfills(ctx, true); err != nil {
 		return err
 	}
+
 	for {
 		bf, ok := mergeQueryIntoPendingBackfill(repo.View().Backfills, query)
 		switch {
@@ -43,6 +45,7 @@ func QueueTouchBackfill(ctx context.Context, repo Repository, r Router, query ro
 			return fmt.Errorf("cannot queue another backfill of related rows (the touches setting), "+
 				"because %d such backfills of %s are still unfinished", maxTouchBackfills, query.Table)
 		}
+
 		if _, err := repo.Save(ctx, bf, nil); !errors.Is(err, ErrChanged) || ctx.Err() != nil {
 			return err
 		}
@@ -72,7 +75,8 @@ func queueWholeTableBackfills(ctx context.Context, repo Repository, r Router, qu
 // query. The worker saves the backfill when starting it, so the two saves conflict: one fails with
 // ErrChanged and is retried.
 func mergeQueryIntoPendingBackfill(all []Backfill, query route.TouchQuery) (Backfill, bool) {
-	count, added := 0, Backfill{Table: query.Table, Where: query.Where, Through: query.Through, Why: Touch, State: Running}
+	count := 0
+	added := Backfill{Table: query.Table, Where: query.Where, Through: query.Through, Why: Touch, State: Running}
 	for i := range all {
 		if !all[i].canMergeWith(&added) || all[i].hasEnded() {
 			continue
@@ -95,7 +99,8 @@ func mergeQueryIntoPendingBackfill(all []Backfill, query route.TouchQuery) (Back
 // of the same table, with the same Through setting. Either both or neither must have a WHERE
 // condition.
 func (b *Backfill) canMergeWith(other *Backfill) bool {
-	return b.Why == Touch && other.Why == Touch && b.Table == other.Table && b.Through == other.Through && b.isTouchWithWhereClause() == other.isTouchWithWhereClause()
+	return b.Why == Touch && other.Why == Touch && b.Table == other.Table && b.Through == other.Through &&
+		b.isTouchWithWhereClause() == other.isTouchWithWhereClause()
 }
 
 // shouldUseIndexScan reports whether the query for the next page should use a database index for
@@ -109,7 +114,8 @@ func (b *activeBackfill) shouldUseIndexScan() bool {
 // isCausedByWhereClause reports whether a read failed because of the WHERE condition of a touch
 // backfill. It tests whether the table can be read without the condition.
 func (w *worker) isCausedByWhereClause(ctx context.Context, bf *Backfill, err error) bool {
-	if !bf.isTouchWithWhereClause() || !errors.As(err, new(readError)) || errors.Is(err, source.ErrLocked) || errors.Is(err, source.ErrExhausted) {
+	if !bf.isTouchWithWhereClause() || !errors.As(err, new(readError)) ||
+		errors.Is(err, source.ErrLocked) || errors.Is(err, source.ErrExhausted) {
 		return false
 	}
 	_, err = w.copier.estimateRowCount(ctx, bf.Table)
@@ -126,8 +132,11 @@ func (w *worker) isCausedByWhereClause(ctx context.Context, bf *Backfill, err er
 func (w *worker) fallBackToWholeTableBackfill(ctx context.Context, b *activeBackfill, why error, fix string) {
 	fault := &kafkasync.Fault{
 		What: fmt.Sprintf("all rows of the table are resent, "+
-			"because the query for the related rows (touches setting, WHERE %s) failed", human.Abbreviate(b.Where, 100)), Err: why, Fix: fix,
+			"because the query for the related rows (touches setting, WHERE %s) failed", human.Abbreviate(b.Where, 100)),
+		Err: why,
+		Fix: fix,
 	}
+
 	err := queueWholeTableBackfills(ctx, w.Repository, w.Router, route.TouchQuery{Table: b.Table, Through: b.Through})
 	if err == nil {
 		level := slog.LevelWarn
@@ -135,10 +144,13 @@ func (w *worker) fallBackToWholeTableBackfill(ctx context.Context, b *activeBack
 			level = slog.LevelDebug
 		}
 		w.Logger.Log(ctx, level, "the query for related rows (touches setting) failed", "table", b.Table, "err", fault)
-		b.State, b.Ended = Failed, time.Now()
+
+		b.State = Failed
+		b.Ended = time.Now()
 		b.SetFault(fault)
 		err = w.schedule.saveProgress(ctx, b)
 	}
+
 	if err != nil {
 		b.notBefore = time.Now().Add(retryAfter)
 		w.Logger.DebugContext(ctx, "the query for related rows (touches setting) failed, "+
@@ -166,6 +178,7 @@ func (c *copier) buildTouchMessages(ctx context.Context, bf *Backfill, p *pageBu
 	if bf.Through {
 		add = c.Router.AppendTouchMessages
 	}
+
 	var err error
 	for i := range p.batch.Changes {
 		row := &p.batch.Changes[i]
@@ -174,6 +187,7 @@ func (c *copier) buildTouchMessages(ctx context.Context, bf *Backfill, p *pageBu
 			return err
 		}
 	}
+
 	for _, l := range c.Router.CombineTouchQueries(&p.buf.TouchQueries) {
 		if err := QueueTouchBackfill(ctx, c.Repository, c.Router, l); err != nil {
 			return fmt.Errorf("queuing a backfill of the related rows (touches setting) in %s: %w", l.Table, err)

@@ -51,9 +51,11 @@ func (w *worker) runOneTurn(ctx context.Context, b *activeBackfill) {
 		w.fallBackToWholeTableBackfill(ctx, b, errSlow, missingIndexAdvice(b.Table))
 		return
 	}
+
 	err := w.copyPagesUntilTurnEnds(ctx, b)
 	b.lastServed = time.Now()
-	var fault *kafkasync.Fault
+
+	fault := refusalIn(err)
 	switch {
 	case err == nil || ctx.Err() != nil:
 	case errors.Is(err, ErrChanged):
@@ -62,13 +64,15 @@ func (w *worker) runOneTurn(ctx context.Context, b *activeBackfill) {
 		b.notBefore = b.lastServed.Add(retryAfter)
 	case isPageTimeout(err):
 		w.handlePageTimeout(ctx, b, err)
-	case errors.As(err, &fault) && !fault.Unreachable && fault.Class != kafkasync.Retry:
+	case fault != nil:
 		if w.isCausedByWhereClause(ctx, &b.Backfill, err) {
-			why, fix := fault.Err, "correct the where condition under touches in the config file; "+
+			why := fault.Err
+			fix := "correct the where condition under touches in the config file; " +
 				"the condition must be valid SQL for every value that replaces a $column placeholder"
 			if fault.Class == kafkasync.Wait {
 				// The condition is valid, but reads a table for which the role lacks a privilege.
-				why, fix = errors.New(fault.Summary()), fault.Fix
+				why = errors.New(fault.Summary())
+				fix = fault.Fix
 			}
 			w.fallBackToWholeTableBackfill(ctx, b, why, fix)
 			return
@@ -77,6 +81,14 @@ func (w *worker) runOneTurn(ctx context.Context, b *activeBackfill) {
 	default:
 		w.handleTransientError(ctx, b, err)
 	}
+}
+
+// refusalIn returns the Fault in err if a server has responded, and a prompt retry would not help.
+func refusalIn(err error) *kafkasync.Fault {
+	if fault, ok := errors.AsType[*kafkasync.Fault](err); ok && !fault.Unreachable && fault.Class != kafkasync.Retry {
+		return fault
+	}
+	return nil
 }
 
 // handleTransientError schedules a retry after an error that may be transient. If the database is
@@ -94,17 +106,21 @@ func (w *worker) handleTransientError(ctx context.Context, b *activeBackfill, er
 		wait.For(ctx, time.Second)
 		return
 	}
+
 	b.limit = minRows // so that an unreadable row blocks fewer other rows
-	if b.failures++; b.failures < maxFailures {
+	b.failures++
+	if b.failures < maxFailures {
 		w.Logger.WarnContext(ctx, "a backfill page could not be read; retrying in a second", "table", b.Table, "err", err)
 		b.notBefore = time.Now().Add(time.Second)
 		return
 	}
+
 	const fix = "check the database server's log for the cause"
 	if w.isCausedByWhereClause(ctx, &b.Backfill, err) {
 		w.fallBackToWholeTableBackfill(ctx, b, readErr.error, fix)
 		return
 	}
+
 	b.retryBackoff = b.retryBackoff.doubled()
 	what := "the backfill cannot read the first rows of " + b.Table
 	if b.After != "" {
@@ -124,8 +140,10 @@ func (w *worker) saveFaultAndDelayRetry(ctx context.Context, b *activeBackfill, 
 	case fault.Class == kafkasync.Stop:
 		// Retry rarely, and with the smallest page size. Kafka may be rejecting a single row, and
 		// each retry republishes the rows of the page that precede the rejected row.
-		after, b.limit = w.Timing.RetryRefusedAfter, minRows
+		after = w.Timing.RetryRefusedAfter
+		b.limit = minRows
 	}
+
 	b.notBefore = w.schedule.retryTime(after)
 	if b.Why == Touch || b.For != "" { // there are few of these, and a user waits for them
 		b.notBefore = time.Now().Add(after)
@@ -139,10 +157,12 @@ func (w *worker) saveFaultAndDelayRetry(ctx context.Context, b *activeBackfill, 
 		// b; see mustWaitForRunningTouch.
 		return
 	}
+
 	w.Logger.WarnContext(ctx, "a backfill is waiting", "table", b.Table, "err", fault)
 	b.SetFault(fault)
 	if fault.Class == kafkasync.Stop && b.Why == Requested {
-		b.State, b.Ended = Failed, time.Now()
+		b.State = Failed
+		b.Ended = time.Now()
 	}
 	if err := w.schedule.saveProgress(ctx, b); err != nil {
 		w.Logger.DebugContext(ctx, "could not save the reason why a backfill is waiting", "table", b.Table, "err", err)
@@ -166,7 +186,8 @@ func (w *worker) copyPagesUntilTurnEnds(ctx context.Context, b *activeBackfill) 
 
 	var before *pageBuffer
 	began := time.Now()
-	after, until := b.After, began.Add(turnTime)
+	after := b.After
+	until := began.Add(turnTime)
 	for i := 0; ; i++ {
 		p := &w.copier.pages[i%2]
 		w.awaitNextPage(ctx, b)
@@ -181,6 +202,7 @@ func (w *worker) copyPagesUntilTurnEnds(ctx context.Context, b *activeBackfill) 
 		if publishErr := w.copier.awaitPublish(b, before); publishErr != nil {
 			return publishErr
 		}
+
 		reshaped := b.tableSchemaChanged(p)
 		if err != nil && !reshaped {
 			// Return the error only if the table's key and columns are unchanged. Otherwise the
@@ -206,6 +228,7 @@ func (w *worker) copyPagesUntilTurnEnds(ctx context.Context, b *activeBackfill) 
 		if p.full && laterTime(time.Now(), w.schedule.nextPageAllowedAt(b)).Before(until) && b.Why != Refresh && !w.isHeld(&b.Backfill) {
 			continue
 		}
+
 		if err := w.copier.awaitPublish(b, before); err != nil {
 			return err
 		}
@@ -213,6 +236,7 @@ func (w *worker) copyPagesUntilTurnEnds(ctx context.Context, b *activeBackfill) 
 		if p.full && !w.copier.hasCopiedAllPreexistingRows(ctx, b) {
 			return w.schedule.saveProgress(ctx, b)
 		}
+
 		b.end = tableEnd{} // if the sweep is postponed, also send the rows inserted meanwhile
 		return w.finishBackfill(ctx, b)
 	}
@@ -225,14 +249,19 @@ func (w *worker) startBackfill(ctx context.Context, b *activeBackfill) error {
 	if b.canRepairGaps() && b.Why != Refresh {
 		gaps = w.schedule.readyGaps[b.Table]
 	}
+
 	since, err := w.copier.out.ReserveSequenceNumbers(ctx, 1)
 	if err != nil {
 		return fmt.Errorf("starting a backfill of %s: %w", b.Table, err)
 	}
-	b.Since, b.Gaps, b.end = since, gaps, tableEnd{}
+
+	b.Since = since
+	b.Gaps = gaps
+	b.end = tableEnd{}
 	if b.Why != Refresh { // each round of a refresh begins when it is due
 		b.Began = time.Now()
 	}
+
 	if b.Why == Touch {
 		// Record in Raft that the backfill has started, so that QueueTouchBackfill stops adding
 		// WHERE conditions to it. Each added condition would restart the backfill, which might then

@@ -32,17 +32,28 @@ const maxConcurrentStarts = 64
 func (b *Repository) StartBackfills(ctx context.Context, tables []string, o api.StartBackfill) ([]backfill.Backfill, error) {
 	ctx, cancel := context.WithTimeoutCause(context.WithoutCancel(ctx), cluster.CommandTimeout, cluster.ErrTimeout)
 	defer cancel()
-	started, errs := make([]backfill.Backfill, len(tables)), make([]error, len(tables))
+
+	started := make([]backfill.Backfill, len(tables))
+	errs := make([]error, len(tables))
 	free := make(chan struct{}, maxConcurrentStarts)
 	var storing sync.WaitGroup
 	for i, table := range tables {
 		free <- struct{}{}
 		storing.Go(func() {
 			defer func() { <-free }()
-			started[i], errs[i] = b.Save(ctx, backfill.Backfill{Table: table, Where: o.Where, For: o.For, Rate: o.Rate, Why: backfill.Requested, State: backfill.Running}, nil)
+			bf := backfill.Backfill{
+				Table: table,
+				Where: o.Where,
+				For:   o.For,
+				Rate:  o.Rate,
+				Why:   backfill.Requested,
+				State: backfill.Running,
+			}
+			started[i], errs[i] = b.Save(ctx, bf, nil)
 		})
 	}
 	storing.Wait()
+
 	failed := slices.DeleteFunc(errs, func(err error) bool { return err == nil })
 	switch {
 	case len(failed) == 0:
@@ -60,6 +71,7 @@ func (b *Repository) StartFor(ctx context.Context, group, table string, tenants 
 	ctx, cancel := context.WithTimeoutCause(context.WithoutCancel(ctx), cluster.CommandTimeout, cluster.ErrTimeout)
 	defer cancel()
 
-	started, err := b.Save(ctx, backfill.Backfill{Table: table, Tenants: tenants, For: group, Why: backfill.Requested, State: backfill.Running}, nil)
+	bf := backfill.Backfill{Table: table, Tenants: tenants, For: group, Why: backfill.Requested, State: backfill.Running}
+	started, err := b.Save(ctx, bf, nil)
 	return started, cluster.RefusalIfNoLeader(err)
 }

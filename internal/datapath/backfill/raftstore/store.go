@@ -70,19 +70,23 @@ func (b *Repository) CheckNodesSupportBackfills(ctx context.Context, forTouch bo
 	if state.Backfilled && known {
 		return nil
 	}
+
 	replies := cluster.PollNodes[cluster.SelfReport](ctx, b.Raft, cluster.OtherNodeIDs(state), cluster.AskSelfReport, nil)
 	if fault := CheckNodesSupportBackfills(replies); fault != nil && !state.Backfilled {
 		return fault
 	}
+
 	if !forTouch {
 		return nil
 	}
 	if fault := cluster.OutdatedNodesFault(touchSince, "touches", replies); fault != nil {
 		return fault
 	}
+
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.touchSupportChecked, b.allSupportTouch = time.Now(), true
+	b.touchSupportChecked = time.Now()
+	b.allSupportTouch = true
 	for _, r := range replies {
 		b.allSupportTouch = b.allSupportTouch && r.Err == nil
 	}
@@ -95,9 +99,9 @@ func CheckNodesSupportBackfills(replies map[string]cluster.Reply[cluster.SelfRep
 	for _, id := range slices.Sorted(maps.Keys(replies)) {
 		if r := replies[id]; r.Err != nil {
 			return &kafkasync.Fault{
-				Class: kafkasync.Wait, What: fmt.Sprintf("cannot verify that all nodes support backfills, "+
-					"because node %s does not respond: %v", id, r.Err),
-				Fix: "start node " + id + ", or remove it from the cluster",
+				Class: kafkasync.Wait,
+				What:  fmt.Sprintf("cannot verify that all nodes support backfills, because node %s does not respond: %v", id, r.Err),
+				Fix:   "start node " + id + ", or remove it from the cluster",
 			}
 		}
 	}
@@ -152,10 +156,12 @@ func decodeBackfill(s raftstate.Backfill) backfill.Backfill {
 		bf = backfill.Backfill{State: backfill.Failed}
 		bf.SetFault(&kafkasync.Fault{What: "the backfill was stored in a format that this release cannot read", Err: err})
 	}
+
 	if bf.Error != "" && bf.Fault == nil { // stored by an earlier release
 		bf.Fault = &kafkasync.Fault{What: bf.Error}
 	}
-	bf.ID, bf.Revision = s.ID, s.Revision
+	bf.ID = s.ID
+	bf.Revision = s.Revision
 	return bf
 }
 
@@ -169,13 +175,16 @@ func (b *Repository) Save(ctx context.Context, bf backfill.Backfill, closedGaps 
 		}
 		changed.Data = string(data)
 	}
+
 	if changed.ID == 0 && changed.Data == "" && len(closedGaps) == 0 {
 		return bf, nil
 	}
+
 	stored, err := b.Raft.SaveBackfill(ctx, b.Pipeline, changed, closedGaps)
 	if errors.Is(err, raftstate.ErrBackfillChanged) {
 		return bf, fmt.Errorf("%w: %w", backfill.ErrChanged, err)
 	}
-	bf.ID, bf.Revision = stored.ID, stored.Revision
+	bf.ID = stored.ID
+	bf.Revision = stored.Revision
 	return bf, err
 }
