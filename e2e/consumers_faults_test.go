@@ -122,9 +122,16 @@ func (f *consumerChaos) restartKafka() {
 // and the other processes handle that. The frozen processes then resume and write their stale rows.
 func (f *consumerChaos) freezeHolding(truncate bool) {
 	f.t.Helper()
-	for !f.freezeOnce(truncate) {
-		f.t.Log("once more")
+
+	// An attempt proves nothing if a process abandons its batch, because it has resumed too late.
+	const attempts = 10
+	for range attempts {
+		if f.freezeOnce(truncate) {
+			return
+		}
 	}
+	f.t.Fatalf("got %d attempts in a row in which a resumed process abandoned its batch, want one in which all write theirs: "+
+		"the machine may be too busy to hand over the partitions within the delay of %s", attempts, f.delay)
 }
 
 func (f *consumerChaos) freezeOnce(truncate bool) (written bool) {
