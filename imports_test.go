@@ -268,7 +268,39 @@ func mayImport() map[string][]string {
 		"internal/control/status":              {".", "source", "sink/kafka", "internal/kafka/group", "raftstate", "internal/control/api", "internal/datapath/backfill", "internal/datapath/backfill/raftstore", "internal/control/cluster", "internal/lib/human", "internal/datapath/pipeline", "internal/datapath/route", "internal/control/supervisor", "internal/lib/wait"},
 		"internal/control/events":              {"raftstate", "internal/control/api", "internal/control/cluster", "internal/control/status/health", "internal/store/record", "internal/lib/human", "internal/lib/wait"},
 		"internal/control/admin":               {"internal/lib/slicesx", ".", "source", "raftstate", "internal/control/api", "internal/datapath/backfill", "internal/control/cluster", "internal/control/database", "internal/lib/human", "internal/datapath/pipeline", "internal/datapath/route", "internal/control/status", "internal/control/supervisor", "internal/lib/typo", "internal/lib/wait"},
-		"internal/control/leader":              {".", "internal/lib/redial", "config", "consumer", "source", "sink/kafka", "internal/kafka/group", "internal/control/api", "internal/datapath/backfill", "internal/control/cluster", "raftstate", "internal/datapath/dependency", "internal/lib/human", "internal/datapath/pipeline", "internal/datapath/route", "internal/store/record", "internal/control/supervisor", "internal/lib/typo", "internal/lib/wait"},
+		"internal/control/leader": {
+			".", "config", "consumer", "internal/control/api", "internal/control/cluster",
+			"internal/control/leader/catchup", "internal/control/leader/registry", "internal/control/leader/reporting",
+			"internal/control/leader/staleness", "internal/control/supervisor", "internal/datapath/backfill",
+			"internal/datapath/dependency", "internal/datapath/pipeline", "internal/datapath/route", "internal/kafka/group",
+			"internal/lib/human", "internal/lib/typo", "internal/lib/wait", "internal/store/record", "raftstate",
+			"sink/kafka", "source",
+		},
+		"internal/control/leader/registry": {
+			".", "config", "internal/control/api", "internal/control/cluster", "internal/control/supervisor",
+			"internal/datapath/backfill", "internal/datapath/dependency", "internal/lib/wait", "internal/store/record",
+			"source",
+		},
+		"internal/control/leader/staleness": {
+			"internal/control/api", "internal/control/cluster", "internal/control/leader/registry",
+			"internal/datapath/backfill", "internal/datapath/dependency", "internal/lib/wait", "internal/store/record",
+			"sink/kafka", "source",
+		},
+		"internal/control/leader/reporting": {
+			".", "internal/control/api", "internal/control/leader/registry", "internal/control/leader/staleness",
+			"internal/datapath/dependency", "internal/datapath/pipeline", "internal/lib/human", "internal/store/record",
+			"source",
+		},
+		"internal/control/leader/catchup": {
+			".", "internal/control/api", "internal/control/cluster", "internal/control/leader/registry",
+			"internal/control/leader/reporting", "internal/control/supervisor", "internal/datapath/backfill",
+			"internal/datapath/dependency", "internal/datapath/pipeline", "internal/lib/human", "internal/lib/redial",
+			"internal/lib/typo", "internal/lib/wait", "internal/store/record", "source",
+		},
+		"internal/control/leader/leadertest": {
+			"internal/control/supervisor", "internal/datapath/backfill", "internal/datapath/backfill/raftstore",
+			"internal/datapath/dependency", "internal/datapath/pipeline", "internal/dev/devstack/devtest", "raftstate",
+		},
 
 		// The configuration, the node that connects all parts, and the programs.
 		"config":                           {".", "internal/lib/slicesx", "internal/lib/awsiam", "source/mysql", "source/postgres", "source/postgres/server", "sink/kafka", "internal/datapath/route", "internal/datapath/schema", "source", "internal/lib/chunk", "internal/store/embedding", "internal/store/targets", "internal/lib/human", "internal/lib/typo", "github.com/goccy/go-yaml", "internal/lib/dburl", "internal/lib/renewed"},

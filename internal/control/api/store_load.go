@@ -67,3 +67,8 @@ func (o ExplainDocument) Validate() error {
 func (o ExplainDocument) CommandLine() string {
 	return CommandLine{"store", "explain", o.Store, o.ID}.WithFlagIf(o.Repair, "--repair").String()
 }
+
+// ResumeStoreCommand returns the command line that resumes a store, or all stores for "".
+func ResumeStoreCommand(store string) string {
+	return PauseStore{Store: store, Resume: true}.CommandLine()
+}

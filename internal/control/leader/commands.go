@@ -7,12 +7,12 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
-	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/control/leader/registry"
+	"github.com/kafkasync/kafkasync/internal/control/leader/reporting"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/lib/typo"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
@@ -26,7 +26,7 @@ type storeCommand struct {
 	api.ManageStore
 	leader *Leader
 	known  record.Record
-	live   []record.Report
+	live   record.Reports
 }
 
 // ExecuteStoreCommand executes a store command. Every command except drop only changes the Raft
@@ -49,10 +49,10 @@ func (s *Leader) ExecuteStoreCommand(ctx context.Context, o api.ManageStore) (ap
 		return api.Result{}, err
 	}
 
-	h, live := s.storeStateAndLiveReports(o.Store, nil)
-	h.recordMu.Lock()
-	defer h.recordMu.Unlock()
-	known, err := decodeStoreRaftState(s.records.EncodedStoreState(o.Store))
+	live := s.stores.Live(o.Store)
+	defer s.stores.Lock(o.Store)()
+
+	known, err := s.stores.Record(o.Store)
 	if err != nil || known.NewestGeneration() == nil {
 		return api.Result{}, cmp.Or(err, api.Refuse(api.NotFound, "store "+o.Store+" was dropped", "", ""))
 	}
@@ -73,8 +73,8 @@ func (s *Leader) awaitFirstReport(ctx context.Context, name string) {
 	defer cancel()
 
 	wait.Poll(ctx, cluster.LeaderPollInterval, func() bool {
-		_, live := s.storeStateAndLiveReports(name, nil)
-		return len(live) > 0 || s.allProcessesHadTimeToReport()
+		live := s.stores.Live(name)
+		return len(live) > 0 || s.stores.HeardFromAll()
 	})
 }
 
@@ -87,11 +87,11 @@ func (o *storeCommand) applyUnlessDryRun(ctx context.Context, text string, edit 
 	switch {
 	case o.Do == "drop":
 	case o.known.IsPaused():
-		text += " The store is paused: the command takes effect after '" + resumeCommand(o.Store) + "'."
+		text += " The store is paused: the command takes effect after '" + api.ResumeStoreCommand(o.Store) + "'."
 	case len(o.live) == 0:
 		text += " No process is running the store: the command takes effect once 'kafkasync stores' runs."
 	}
-	_, err := o.leader.updateStoreRaftState(ctx, o.Store, edit)
+	_, err := o.leader.stores.UpdateLocked(ctx, o.Store, edit)
 	return api.Result{Done: err == nil, Text: text}, err
 }
 
@@ -115,7 +115,7 @@ func (o *storeCommand) startVerification(ctx context.Context) (api.Result, error
 		return api.Result{}, api.Refuse(api.Conflict, "the documents of store "+o.Store+" cannot be read back from its target", "",
 			"this kind of target cannot be verified; to resend all documents instead: kafkasync store rebuild "+o.Store)
 	case o.known.IsPaused():
-		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" is paused", "", resumeCommand(o.Store))
+		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" is paused", "", api.ResumeStoreCommand(o.Store))
 	case o.known.Served == nil:
 		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" is still loading", "", "try again when the initial load is "+
 			"complete; 'kafkasync store list' shows the progress")
@@ -123,7 +123,7 @@ func (o *storeCommand) startVerification(ctx context.Context) (api.Result, error
 
 	text := fmt.Sprintf("Store %s is being verified against its query. 'kafkasync store list' shows the result.", o.Store)
 	if failing := o.known.Served.Tenants.Failing; len(failing) > 0 {
-		text += " The result omits " + describeTenants(failing) + ", for which the query fails."
+		text += " The result omits " + reporting.DescribeTenants(failing) + ", for which the query fails."
 	}
 
 	id := 0
@@ -164,22 +164,15 @@ func (o *storeCommand) retryRejectedDocuments(ctx context.Context) (api.Result, 
 // still runs the store record.ProcessTimeout after the reload.
 func (s *Leader) awaitRemovedStoreStopped(ctx context.Context, name string) error {
 	return wait.Until(ctx, func() (bool, error) {
-		h, live := s.storeStateAndLiveReports(name, nil)
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		for _, r := range h.reports {
-			if r.lastSeen.After(s.reloadedAt.Add(record.ProcessTimeout)) {
-				return true, nil
-			}
-		}
-		return len(live) == 0 || s.inConfig(name), nil
+		seen, deadline := s.stores.LastSeen(name), s.stores.ReloadedAt().Add(record.ProcessTimeout)
+		return seen.IsZero() || seen.After(deadline) || s.stores.InConfig(name), nil
 	})
 }
 
 // drop deletes the record of a store that was removed from the config file. The documents stay,
 // because the target's address is no longer known.
 func (o *storeCommand) drop(ctx context.Context) (api.Result, error) {
-	if len(o.live) > 0 || o.leader.inConfig(o.Store) {
+	if len(o.live) > 0 || o.leader.stores.InConfig(o.Store) {
 		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" is still in the config file of this node or of a running store process", "",
 			"remove the store from the config file, and run 'kafkasync reload'; in a cluster, also send SIGHUP to each 'kafkasync stores' process")
 	}
@@ -218,7 +211,7 @@ func (o *storeCommand) cleanUpGenerations(ctx context.Context, generations []str
 
 // adopt implements 'store adopt', which approves the first of a store's holds.
 func (o *storeCommand) adopt(ctx context.Context) (api.Result, error) {
-	holds := o.known.Holds(o.live, o.leader.pendingApprovalFault(o.Store, &o.known) != nil)
+	holds := o.known.Holds(o.live, o.leader.Reporter.PendingApproval(o.Store, &o.known) != nil)
 	if len(holds) == 0 {
 		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" is not waiting for a confirmation", "",
 			"'kafkasync store list' shows the state of the store")
@@ -261,52 +254,17 @@ func (o *storeCommand) effectOf(hold record.Hold) string {
 	return fmt.Sprintf("Store %s will delete every document that its query does not return, even if this removes most of the documents.", o.Store)
 }
 
-// pendingApprovalFault returns the error that explains why an action, such as a mass delete, is
-// blocked until an operator runs 'store adopt'. It returns nil if no action is blocked.
-func (s *Leader) pendingApprovalFault(name string, known *record.Record) *kafkasync.Fault {
-	h, live := s.storeStateAndLiveReports(name, nil)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	// An action that the operator has just approved still shows as blocked until the store process
-	// sends its next status report. Ignore such outdated errors.
-	foreign := known.Next != nil && !s.mayOverwriteForeignTarget(name, known)
-	adopted := known.NewestGeneration() != nil && known.NewestGeneration().Adopt
-	if hold, ok := errors.AsType[record.NeedsApprovalError](h.lastError); ok && !adopted {
-		return hold.Fault
-	}
-	for _, r := range live {
-		if r.Shrinks && known.Adopted != r.Definition.Hash || r.Held && !r.Shrinks && !adopted || r.Foreign && foreign {
-			return r.LastError
-		}
-	}
-	return nil
-}
-
-// failIfDisplaced returns an error if searches use another index until an operator acts.
-func (w *catchUpWaiter) failIfDisplaced(known *record.Record, live []record.Report) error {
-	// A drift check reads the store's index by its own name.
-	if c := known.AliasConflict(live); c != nil && c.Displaced && !w.request.SkipPass {
-		return w.newNeedsOperatorError(c.Fault.What, c.Fault.Fix)
-	}
-	return nil
-}
-
-// targetTable returns the Postgres table that a generation writes, if its target is one.
-func targetTable(gen *record.Generation) (table string, ok bool) {
-	return strings.CutPrefix(gen.Definition.Place, "table ")
-}
-
 // leftoverSQL returns the statements that drop the store's state tables and write functions. There
 // are none if another store, such as this one under a new name, may still need those objects.
 func (o *storeCommand) leftoverSQL() (remark string, statements []string) {
 	own := o.known.NewestGeneration()
-	table, ok := targetTable(own)
+	table, ok := own.Definition.TargetTable()
 	if !ok {
 		return "", nil
 	}
 	prefix := route.BookkeepingTableNamePrefix(source.SplitName(table))
 	for name, text := range o.leader.records.Stores() {
-		known, _ := decodeStoreRaftState(text) // a corrupt record names no target
+		known, _ := registry.Decode(text) // a corrupt record names no target
 		if gen := known.NewestGeneration(); name != o.Store && gen != nil && gen.Definition.Place == own.Definition.Place {
 			return fmt.Sprintf(" The tables and functions %s_* also remain, because store %s may use them.", prefix, name), nil
 		}
@@ -322,9 +280,9 @@ func (o *storeCommand) leftoverSQL() (remark string, statements []string) {
 // TableStores returns the stores of a pipeline that keep state in a Postgres database.
 func (s *Leader) TableStores(pipeline string) (names []string) {
 	for name, text := range s.records.Stores() {
-		known, _ := decodeStoreRaftState(text) // a corrupt record names no target
+		known, _ := registry.Decode(text) // a corrupt record names no target
 		if gen := known.NewestGeneration(); gen != nil && gen.Definition.Pipeline == pipeline {
-			if _, ok := targetTable(gen); ok {
+			if _, ok := gen.Definition.TargetTable(); ok {
 				names = append(names, name)
 			}
 		}

@@ -23,18 +23,18 @@ func TestDrop_WaitsUntilRemovedStoreHasStopped(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s := New(&config.Config{}, leaderRecords{}, nil, nil, slog.New(slog.DiscardHandler))
+				s := New(&config.Config{}, nil, nil, nil, slog.New(slog.DiscardHandler))
 				report := &record.Report{Process: "1"}
-				s.storeStateAndLiveReports("search", report)
-				s.SetStores(nil)
+				s.stores.Receive("search", report)
+				s.stores.SetStores(nil)
 				go func() {
 					for i := 0; i < tt.reports && wait.For(t.Context(), time.Second); i++ {
-						s.storeStateAndLiveReports("search", report)
+						s.stores.Receive("search", report)
 					}
 				}()
 				began := time.Now()
 				err := s.awaitRemovedStoreStopped(t.Context(), "search")
-				_, live := s.storeStateAndLiveReports("search", nil)
+				live := s.stores.Live("search")
 				if took := time.Since(began).Round(time.Second); err != nil || len(live) != tt.wantLive || took != tt.wantTook {
 					t.Errorf("got %v and %d processes after %v, want %d after %v", err, len(live), took, tt.wantLive, tt.wantTook)
 				}

@@ -9,23 +9,33 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/control/leader/reporting"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// explainCall is the 'store explain' command that a store process is asked to serve. Leader.mu
+// explainCall is the 'store explain' command that a store process is asked to serve. storeState.mu
 // guards it.
 type explainCall struct {
 	request  *record.ExplainRequest // nil if there is none
 	response *record.ExplainResponse
 }
 
-// receive moves a response out of a report, so that the leader keeps no row data.
-func (c *explainCall) receive(r *record.Report) {
-	if r.Explained != nil && c.request != nil && r.Explained.Request == c.request.Request {
+// takeExplanation moves a response out of a report, so that the leader keeps no row data.
+func (h *storeState) takeExplanation(r *record.Report) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+
+	if c := &h.explain; r.Explained != nil && c.request != nil && r.Explained.Request == c.request.Request {
 		c.response = r.Explained
 	}
 	r.Explained = nil
+}
+
+func (h *storeState) explainRequest() *record.ExplainRequest {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.explain.request
 }
 
 // Explain compares one document with the store's query. A store process does the work, because the
@@ -34,24 +44,24 @@ func (s *Leader) Explain(ctx context.Context, o api.ExplainDocument) (api.Result
 	if err := cmp.Or(o.Validate(), cluster.RequireLeader(s.records)); err != nil {
 		return api.Result{}, err
 	}
-	known, err := decodeStoreRaftState(s.records.EncodedStoreState(o.Store))
+	known, err := s.stores.Record(o.Store)
 	switch {
 	case err != nil:
 		return api.Result{}, err
-	case known.NewestGeneration() == nil && !s.inConfig(o.Store):
+	case known.NewestGeneration() == nil && !s.stores.InConfig(o.Store):
 		return api.Result{}, api.Refuse(api.NotFound, "there is no store "+o.Store, "",
 			"'kafkasync store list' shows the stores; for a store that is only in the config file, add --preview")
 	case o.Repair && known.IsPaused():
-		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" is paused, so it writes nothing", "", resumeCommand(o.Store))
+		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" is paused, so it writes nothing", "", api.ResumeStoreCommand(o.Store))
 	}
-	h, live := s.storeStateAndLiveReports(o.Store, nil)
-	if len(live) == 0 && s.allProcessesHadTimeToReport() {
+	live := s.stores.Live(o.Store)
+	if len(live) == 0 && s.stores.HeardFromAll() {
 		return api.Result{}, api.Refuse(api.Conflict, "no process is running store "+o.Store, "", "to see only the query's document, add --preview")
 	}
-	if fault := outdatedProcessFault(live, "store explain"); fault != nil {
+	if fault := live.Outdated("store explain"); fault != nil {
 		return api.Result{}, &api.Refusal{Code: api.Unavailable, Fault: *fault}
 	}
-	response := s.askToExplain(ctx, h, o)
+	response := s.askToExplain(ctx, o)
 	switch {
 	case response == nil:
 		timedOut := api.Refuse(api.TimedOut, "no process of store "+o.Store+" has responded", "", "kafkasync status")
@@ -59,12 +69,11 @@ func (s *Leader) Explain(ctx context.Context, o api.ExplainDocument) (api.Result
 	case response.Fault != nil:
 		return api.Result{}, &api.Refusal{Code: api.Conflict, Fault: *response.Fault}
 	}
-	found, shown := &response.Explanation, api.Store{Name: o.Store}
-	s.addStoreStatus(&shown, &known, nil)
-	s.addTableStatus(&shown, &known)
+
+	found, shown := &response.Explanation, s.Reporter.Describe(o.Store, &known, nil)
 	if m := s.pipelines.Find(shown.Pipeline); m != nil && shown.Fault == nil {
 		if now := m.Status.Snapshot(time.Now()); now.Err != nil {
-			shown.Fault = pipelineFault(&now)
+			shown.Fault = reporting.PipelineFault(&now)
 		}
 	}
 	refineReason(found, &shown)
@@ -73,28 +82,31 @@ func (s *Leader) Explain(ctx context.Context, o api.ExplainDocument) (api.Result
 
 // askToExplain passes one request at a time to the process in charge. It returns nil on a timeout,
 // or once this node is no longer the leader: the process then reports to another node.
-func (s *Leader) askToExplain(ctx context.Context, h *storeState, o api.ExplainDocument) (response *record.ExplainResponse) {
+func (s *Leader) askToExplain(ctx context.Context, o api.ExplainDocument) (response *record.ExplainResponse) {
 	ctx, cancel := context.WithTimeout(ctx, api.MaxWait)
 	defer cancel()
+
+	h := s.states.Of(o.Store)
 	request := &record.ExplainRequest{ID: o.ID, Repair: o.Repair}
 	_ = wait.Until(ctx, func() (bool, error) { // after an error, response is nil
 		if err := cluster.RequireLeader(s.records); err != nil {
 			return false, err
 		}
 
-		s.mu.Lock()
-		defer s.mu.Unlock()
+		h.mu.Lock()
+		defer h.mu.Unlock()
 		if h.explain.request == nil {
-			s.wakeLongPollsLocked(h)
-			request.Request, h.explain.request = h.revision, request
+			s.stores.Wake(o.Store) // the report that follows waits for h.mu
+			request.Request = s.stores.Revision(o.Store)
+			h.explain.request = request
 		}
 		if h.explain.request == request {
 			response = h.explain.response
 		}
 		return response != nil, nil
 	})
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	h.mu.Lock()
+	defer h.mu.Unlock()
 	if h.explain.request == request {
 		h.explain = explainCall{}
 	}

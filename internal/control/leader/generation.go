@@ -11,6 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/consumer"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/control/leader/registry"
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
@@ -44,7 +45,7 @@ func (d *storeCoordinator) advanceBackfills(ctx context.Context) error {
 
 // updateGenerationState changes the Raft state of one generation.
 func (d *storeCoordinator) updateGenerationState(ctx context.Context, generation string, edit func(*record.Record, *record.Generation)) error {
-	changed, err := d.updateStoreRaftState(ctx, d.name, func(stored *record.Record) {
+	changed, err := d.stores.UpdateLocked(ctx, d.name, func(stored *record.Record) {
 		if gen := stored.Generation(generation); gen != nil {
 			edit(stored, gen)
 		}
@@ -103,7 +104,7 @@ func (d *storeCoordinator) resetOffsetsAndStartBackfill(ctx context.Context, gen
 	if gen.Resending {
 		return d.recoverGenerationOnNewBroker(ctx, gen)
 	}
-	group, topic := record.ConsumerGroupName(d.cfg.Name, d.name, gen.Name), gen.Definition.Topic
+	group, topic := d.stores.Group(d.name, gen.Name), gen.Definition.Topic
 	// A new pipeline publishes a snapshot of all rows anyway. If the topic still has that snapshot
 	// from its first message on, read the topic from the beginning. Starting a backfill as well
 	// would only make the store load each row twice.
@@ -154,7 +155,7 @@ func (d *storeCoordinator) checkBackfillCompletion(ctx context.Context, gen *rec
 		if scope, ok := b.SkippedScope(); ok {
 			gen.RequestPassForSkipped(scope)
 		}
-		if uncaptured := uncapturedTenants(gen, d.pipeline); len(uncaptured) > 0 {
+		if uncaptured := registry.UncapturedTenants(gen, d.pipeline); len(uncaptured) > 0 {
 			gen.RequestPassForSkipped(source.TenantScope{Only: slices.Sorted(maps.Keys(uncaptured))})
 		}
 	})

@@ -6,7 +6,6 @@ import (
 
 	"github.com/kafkasync/kafkasync/consumer"
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
-	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
@@ -46,12 +45,21 @@ func (k KafkaGroups) Delete(ctx context.Context, name string) error {
 // tryDeleteOldConsumerGroup deletes the consumer group of a replaced generation, and
 // reports whether it has succeeded or given up. Kafka rejects the deletion while the group has
 // members, and always if the ACL is missing.
-func (s *Leader) tryDeleteOldConsumerGroup(ctx context.Context, h *storeState, name, generation string) bool {
+func (s *Leader) tryDeleteOldConsumerGroup(ctx context.Context, name, generation string) bool {
 	const tries = 60
 	err := s.deleteConsumerGroup(ctx, name, generation)
+
+	h := s.states.Of(name)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+
+	if h.groupDeleteAttempts == nil {
+		h.groupDeleteAttempts = map[string]int{}
+	}
 	if h.groupDeleteAttempts[generation]++; err != nil && h.groupDeleteAttempts[generation] < tries {
 		return false
 	}
+
 	delete(h.groupDeleteAttempts, generation)
 	if err != nil {
 		s.log.WarnContext(ctx, "the consumer group of a previous reindex could not be deleted, and stays until Kafka expires the group",
@@ -63,5 +71,5 @@ func (s *Leader) tryDeleteOldConsumerGroup(ctx context.Context, h *storeState, n
 func (s *Leader) deleteConsumerGroup(ctx context.Context, name, generation string) error {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
-	return s.groups.Delete(ctx, record.ConsumerGroupName(s.cfg.Name, name, generation))
+	return s.groups.Delete(ctx, s.stores.Group(name, generation))
 }

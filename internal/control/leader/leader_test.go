@@ -1,27 +1,20 @@
 package leader
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/leader/leadertest"
 	"github.com/kafkasync/kafkasync/internal/control/status/health"
-	"github.com/kafkasync/kafkasync/internal/control/supervisor"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
-	"github.com/kafkasync/kafkasync/internal/datapath/backfill/raftstore"
-	"github.com/kafkasync/kafkasync/internal/datapath/dependency"
-	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
-	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/raftstate"
 )
@@ -39,39 +32,18 @@ type leaderFixture struct {
 
 func newLeaderFixture(t *testing.T) *leaderFixture {
 	w := &leaderFixture{t: t, dir: t.TempDir()}
-	w.startLeader()
-	t.Cleanup(func() { w.stop() })
-	w.leaderSince = time.Now().Add(-time.Minute)
+	w.startLeader(time.Now().Add(-time.Minute))
 	return w
 }
 
 // startLeader starts the node, which has no reports yet.
-func (w *leaderFixture) startLeader() {
-	quiet := slog.New(slog.DiscardHandler)
-	raft, err := raftstate.New(raftstate.Config{ID: "a", Dir: w.dir, Logger: quiet})
-	if err != nil {
-		w.t.Fatal(err)
-	}
-	ctx, cancel := context.WithCancel(context.WithoutCancel(w.t.Context()))
-	ended := make(chan error, 1)
-	go func() { ended <- raft.Run(ctx) }()
-	w.raft, w.stop = raft, sync.OnceFunc(func() {
-		cancel()
-		if err := <-ended; err != nil {
-			w.t.Error(err)
-		}
-	})
-	if err := raft.HoldLease(ctx, "shop", func(ctx context.Context, l *raftstate.Lease) error { return l.MarkServerSetupStarted(ctx) }); err != nil {
-		w.t.Fatal(err)
-	}
-	devtest.Until(w.t, 20*time.Second, "the node to be ready", func() bool { return raft.Ready() == nil })
-	shop := supervisor.Pipeline{
-		Dependencies: dependency.New(dependency.Config{}),
-		Name:         "shop", Status: pipeline.NewStatus("shop"), Outlet: &atomic.Pointer[pipeline.BackfillPublisher]{},
-		Backfills: &raftstore.Repository{Pipeline: "shop", Mode: backfill.All, Raft: raft},
-	}
-	w.Leader = New(&config.Config{Name: "k", Stores: []config.Store{{Name: "search"}}}, raft, KafkaGroups{}, supervisor.Pipelines{shop}, quiet)
-	w.leaderSince = time.Now()
+func (w *leaderFixture) startLeader(since time.Time) {
+	n := leadertest.Start(w.t, w.dir)
+	w.raft, w.stop = n.Raft, n.Stop
+
+	cfg := &config.Config{Name: "k", Stores: []config.Store{{Name: "search"}}}
+	w.Leader = New(cfg, n.Raft, KafkaGroups{}, n.Pipelines, slog.New(slog.DiscardHandler))
+	w.stores.SetLeaderSince(since)
 }
 
 func definitionWith(query string) record.Definition {
@@ -98,14 +70,14 @@ func (w *leaderFixture) reportQuery(process, query string) string {
 
 func (w *leaderFixture) editRecord(change func(*record.Record)) {
 	w.t.Helper()
-	if _, err := w.updateStoreRaftState(w.t.Context(), "search", change); err != nil {
+	if _, err := w.stores.UpdateLocked(w.t.Context(), "search", change); err != nil {
 		w.t.Fatal(err)
 	}
 }
 
 func (w *leaderFixture) storeStatus(consumers ...api.Consumer) api.Store {
 	status := api.Status{Consumers: consumers}
-	w.AddStoresToStatus(&status)
+	w.Reporter.AddStoresToStatus(&status)
 	return status.Stores[0]
 }
 
@@ -127,7 +99,7 @@ func TestReindex_WaitsUntilAllProcessesHaveNewQuery(t *testing.T) {
 	steps = append(steps, w.reportQuery("1", "new"))
 
 	w.stop()
-	w.startLeader()
+	w.startLeader(time.Now())
 	w.expectFault("starting[]")
 	// The outdated process reports first.
 	steps = append(steps, w.reportQuery("3", "old"), w.reportQuery("2", "new"))
@@ -158,7 +130,7 @@ func TestStatus_IncludesPipelineLag(t *testing.T) {
 	w.reportQuery("1", "old")
 	for state, want := range map[string]string{"streaming": "filling 40", "stopped": "waiting 40", "waiting": "waiting 40"} {
 		status := api.Status{Pipelines: []api.Pipeline{{Name: "other", State: "stopped", LagSeconds: 90}, {Name: "shop", State: state, LagSeconds: 40}}}
-		w.AddStoresToStatus(&status)
+		w.Reporter.AddStoresToStatus(&status)
 		if got := status.Stores[0]; fmt.Sprint(got.State, " ", got.BehindSeconds) != want {
 			t.Errorf("beside a pipeline that is %s: got %s, %v s behind, want %s", state, got.State, got.BehindSeconds, want)
 		}
@@ -168,7 +140,7 @@ func TestStatus_IncludesPipelineLag(t *testing.T) {
 func TestStatus_HidesConsumerGroupsOfOldReindexes(t *testing.T) {
 	w := newLeaderFixture(t)
 	status := api.Status{Consumers: []api.Consumer{{Group: "k-store-search-20261121-103000"}, {Group: "k-store-search-by-hand"}}}
-	w.AddStoresToStatus(&status)
+	w.Reporter.AddStoresToStatus(&status)
 	if got := status.Consumers; len(got) != 1 || got[0].Group != "k-store-search-by-hand" {
 		t.Errorf("got the consumers %+v, want only the one that is no fill", got)
 	}
@@ -328,10 +300,10 @@ func TestChartSamples_IncludeWritesOfAllProcesses(t *testing.T) {
 		r.Definition = definitionWith("query")
 		w.sendReport(r)
 	}
-	if got := w.ChartSamples(time.Now())["search"]; got.Messages != 42 || got.LagSeconds != 3 {
+	if got := w.Reporter.ChartSamples(time.Now())["search"]; got.Messages != 42 || got.LagSeconds != 3 {
 		t.Errorf("got %+v, want 42 documents and a lag of 3 s", got)
 	}
-	if got := w.ChartSamples(time.Now().Add(time.Hour))["search"]; got.LagSeconds != -1 {
+	if got := w.Reporter.ChartSamples(time.Now().Add(time.Hour))["search"]; got.LagSeconds != -1 {
 		t.Errorf("got %+v without a process, want the lag unknown", got)
 	}
 }
@@ -341,7 +313,7 @@ func TestStoreStatus_ShowsSuggestedRemedyIfPipelineIsStopped(t *testing.T) {
 	w.reportQuery("1", "old")
 	const fix = "kafkasync recover shop --new-slot"
 	status := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "stopped", LastError: api.LastErrorOf(&kafkasync.Fault{What: "no slot", Fix: fix})}}}
-	if w.AddStoresToStatus(&status); status.Stores[0].AsFault().Fix != fix {
+	if w.Reporter.AddStoresToStatus(&status); status.Stores[0].AsFault().Fix != fix {
 		t.Errorf("got %q, want %q", status.Stores[0].AsFault().Fix, fix)
 	}
 }

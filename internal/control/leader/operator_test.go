@@ -1,12 +1,9 @@
 package leader
 
 import (
-	"strings"
 	"testing"
 	"time"
 
-	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
@@ -49,30 +46,5 @@ func TestBackfillLead_IsBoundedAndKeepsStoreBusy(t *testing.T) {
 		if later := time.Unix(70, 0); lead.hasRoom(false, later) || !lead.hasRoom(true, later) {
 			t.Error("got the wrong room after uncounted rows, want room only once the store is idle")
 		}
-	}
-}
-
-func TestOutdatedProcessFault_NamesOnlyOlderReleases(t *testing.T) {
-	older := record.Report{Definition: record.Definition{Hash: "1"}}
-	live := []record.Report{{Definition: older.Definition, Paused: new(false)}, {Process: "could not set the store up"}}
-	if before, after := outdatedProcessFault(live, ""), outdatedProcessFault(append(live, older), ""); before != nil || after == nil {
-		t.Errorf("got %v and %v, want a fault only with the older process", before, after)
-	}
-}
-
-func TestStoreAdvice_FitsTheBroker(t *testing.T) {
-	for embedded, want := range map[bool]string{false: "correct kafka.brokers", true: "the embedded broker"} {
-		s := &Leader{cfg: &config.Config{Embedded: embedded}}
-		if got := s.withAdviceForConfigFile(kafkasync.Fault{Fix: "start Kafka, or correct Config.Brokers"}); !strings.Contains(got.Error(), want) {
-			t.Errorf("got %q, want %q", got, want)
-		}
-	}
-}
-
-func TestStoreAdvice_GrantsGroupsOfAllGenerations(t *testing.T) {
-	s := &Leader{cfg: &config.Config{Name: "sync"}}
-	got := s.withAdviceForOwnError(&kafkasync.Fault{Fix: "acls --group " + record.ConsumerGroupName("sync", "s", "1") + " --operation Read"})
-	if want := "acls --group sync-store- --resource-pattern-type prefixed --operation Read"; !strings.Contains(got.Error(), want) {
-		t.Errorf("got %q, want %q", got, want)
 	}
 }

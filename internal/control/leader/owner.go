@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/control/leader/registry"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
@@ -58,7 +59,7 @@ func (s *Leader) allowOverwritingTarget(ctx context.Context, name, targetName st
 		return nil
 	}
 	err := s.records.UpdateOwnershipValue(ctx, takeoverKey+name, func(string) string { return targetName })
-	s.wakeLongPolls(name)
+	s.stores.Wake(name)
 	return cluster.RefusalIfNoLeader(err)
 }
 
@@ -82,13 +83,13 @@ func (s *Leader) addOwnershipInfo(ctx context.Context, name string, answer *reco
 // someone else's.
 func (s *Leader) AllowTargetTakeover(ctx context.Context, pipeline string) error {
 	places := map[string]string{}
-	for _, one := range s.currentConfig().Stores {
+	for _, one := range s.stores.Configured().Stores {
 		if one.Pipeline == pipeline {
 			places[one.Name] = anyTarget // no process may have reported yet
 		}
 	}
 	for name, text := range s.records.Stores() {
-		known, _ := decodeStoreRaftState(text) // the status shows the error
+		known, _ := registry.Decode(text) // the status shows the error
 		delete(places, name)
 		if known.Served == nil && known.Next != nil && known.Next.Definition.Pipeline == pipeline {
 			places[name] = known.Next.Definition.Place

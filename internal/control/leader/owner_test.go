@@ -2,6 +2,7 @@ package leader
 
 import (
 	"testing"
+	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/store/record"
@@ -13,7 +14,7 @@ func TestInstallationID_SurvivesStoreDropAndRestart(t *testing.T) {
 	id := w.sendReport(report).Installation
 	w.editRecord(func(r *record.Record) { *r = record.Record{} })
 	w.stop()
-	w.startLeader()
+	w.startLeader(time.Now())
 	if got, other := w.sendReport(report).Installation, newLeaderFixture(t).sendReport(report).Installation; got != id || other == id {
 		t.Errorf("got %q after %q, and %q elsewhere, want one id for each installation", got, id, other)
 	}

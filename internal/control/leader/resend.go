@@ -24,7 +24,7 @@ func (d *storeCoordinator) startFullBackfill(ctx context.Context, gen *record.Ge
 		return err
 	}
 
-	started, err := d.pipeline.Backfills.StartFor(ctx, record.ConsumerGroupName(d.cfg.Name, d.name, gen.Name), gen.Definition.Table, gen.Definition.Tenants)
+	started, err := d.pipeline.Backfills.StartFor(ctx, d.stores.Group(d.name, gen.Name), gen.Definition.Table, gen.Definition.Tenants)
 	if err != nil {
 		return err
 	}
@@ -91,7 +91,7 @@ func (d *storeCoordinator) canCompare(gen *record.Generation) bool {
 // and they would slow down the current generation's backfill.
 func (s *Leader) cancelBackfills(ctx context.Context, name string, generations []string, m *supervisor.Pipeline) error {
 	for _, b := range m.Backfills.View().Backfills {
-		obsolete := slices.ContainsFunc(generations, func(generation string) bool { return b.For == record.ConsumerGroupName(s.cfg.Name, name, generation) })
+		obsolete := slices.ContainsFunc(generations, func(generation string) bool { return b.For == s.stores.Group(name, generation) })
 		if !obsolete || b.State != backfill.Running && b.State != backfill.Paused {
 			continue
 		}
@@ -107,18 +107,9 @@ func (s *Leader) cancelBackfills(ctx context.Context, name string, generations [
 	return nil
 }
 
-const (
-	// resendInterval is the minimum time between two periodic resends of all rows. Only a target
-	// whose documents cannot be read back, such as an HTTP endpoint, gets such resends.
-	resendInterval = time.Hour
-	// maxWorkPerRow limits the pause between two resends of all rows. The pause is proportional to
-	// the duration of the last resend, and at most maxWorkPerRow of that duration counts for each
-	// row.
-	maxWorkPerRow = time.Millisecond
-	// caughtUpLag is the consumer lag below which the store is taken to have written all rows of a
-	// finished backfill.
-	caughtUpLag = 2 * time.Second
-)
+// caughtUpLag is the consumer lag below which the store is taken to have written all rows of a
+// finished backfill.
+const caughtUpLag = 2 * time.Second
 
 // reconcileWriteOnlyTarget keeps a write-only target, such as an HTTP endpoint, equal to the query.
 // Its documents cannot be read back and compared, so each reconciliation resends all rows.
@@ -143,7 +134,7 @@ func (d *storeCoordinator) reconcileWriteOnlyTarget(ctx context.Context) error {
 			gen.Passes.Current.Backfill = id
 		}
 	})
-	if _, live := d.storeStateAndLiveReports(d.name, nil); b == nil || mergeProgress(gen.Name, d.known, live).Behind >= caughtUpLag {
+	if live := d.stores.Live(d.name); b == nil || live.Progress(d.known, gen.Name).Behind >= caughtUpLag {
 		return err
 	}
 	event.Progress, event.Ended = &record.PassProgress{Checked: b.Rows, Written: b.Rows}, true
@@ -171,16 +162,10 @@ func isTimeToResendAllRows(gen *record.Generation, timeShare float64, now time.T
 	}
 	ended, pause := gen.LoadStartTime(), time.Duration(0) // the load was the last resend
 	if p.Last != nil {
-		ended, pause = p.Last.Ended, time.Duration(float64(resendWork(p.Last))*(1/timeShare-1))
+		ended, pause = p.Last.Ended, time.Duration(float64(p.Last.ResendWork())*(1/timeShare-1))
 	}
 	if p.Requested == nil {
-		pause = max(pause, resendInterval)
+		pause = max(pause, record.ResendInterval)
 	}
 	return now.Sub(ended) >= pause
-}
-
-// resendWork returns the capped duration of a resend. The duration includes any time in which the
-// target was down, which must not lengthen the pause before the next resend.
-func resendWork(pass *record.ReconciliationRun) time.Duration {
-	return min(pass.Ended.Sub(pass.Began), time.Second+time.Duration(pass.Checked)*maxWorkPerRow)
 }

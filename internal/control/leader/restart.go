@@ -29,7 +29,7 @@ import (
 // acquires its lease. Acquiring the lease starts a new epoch, which would invalidate the stores'
 // records of a clean shutdown (record.CleanStop).
 func (s *Leader) RecordBrokerRestart(ctx context.Context) error {
-	return s.forEachStore(func(name string) error { return s.lockAndUpdateStoreRaftState(ctx, name, s.resetStateIfBrokerChanged) })
+	return s.forEachStore(func(name string) error { return s.stores.Update(ctx, name, s.resetStateIfBrokerChanged) })
 }
 
 func (s *Leader) resetStateIfBrokerChanged(known *record.Record) {
@@ -52,16 +52,6 @@ func (s *Leader) forEachStore(do func(name string) error) error {
 	return errors.Join(errs...)
 }
 
-// lockAndUpdateStoreRaftState is like updateStoreRaftState, for a caller that does not hold
-// storeState.recordMu.
-func (s *Leader) lockAndUpdateStoreRaftState(ctx context.Context, name string, edit func(*record.Record)) error {
-	h, _ := s.storeStateAndLiveReports(name, nil)
-	h.recordMu.Lock()
-	defer h.recordMu.Unlock()
-	_, err := s.updateStoreRaftState(ctx, name, edit)
-	return err
-}
-
 // recoverGenerationOnNewBroker sets the offsets of a store's consumer group after the Kafka broker
 // was restarted or replaced. After a clean shutdown, the store simply continues. Otherwise unread
 // messages may have been lost. The store then compares all documents with the query. If the target
@@ -73,7 +63,7 @@ func (d *storeCoordinator) recoverGenerationOnNewBroker(ctx context.Context, gen
 	if d.report.Definition.Place != gen.Definition.Place {
 		return nil
 	}
-	group, topic := record.ConsumerGroupName(d.cfg.Name, d.name, gen.Name), gen.Definition.Topic
+	group, topic := d.stores.Group(d.name, gen.Name), gen.Definition.Topic
 	// If possible, replay the new broker's topic from its beginning, which has the changes made
 	// during the downtime. Reconciliation would also find them, but would need an operator's
 	// approval for a mass delete, even one that the WAL or binlog confirms.
@@ -130,15 +120,15 @@ func (s *Leader) DrainStores(ctx context.Context, broker StoppedBroker) {
 }
 
 func (s *Leader) drainStore(ctx context.Context, name string, broker StoppedBroker) error {
-	known, err := decodeStoreRaftState(s.records.EncodedStoreState(name))
+	known, err := s.stores.Record(name)
 	gen := known.Served
-	if err != nil || gen == nil || !s.inConfig(name) { // an initial load restarts anyway
+	if err != nil || gen == nil || !s.stores.InConfig(name) { // an initial load restarts anyway
 		return err
 	}
 	if known.IsPaused() {
 		return errors.New("the store is paused")
 	}
-	h, live := s.storeStateAndLiveReports(name, nil)
+	live := s.stores.Live(name)
 	if len(live) == 0 || gen.Resending || known.Broker != s.cfg.BrokerID {
 		return errors.New("the store is not following its table yet")
 	}
@@ -149,15 +139,15 @@ func (s *Leader) drainStore(ctx context.Context, name string, broker StoppedBrok
 		return errors.New("delay messages are pending, and the store relies on them to repair stale reads")
 	}
 
-	token := (&catchUpWaiter{Leader: s, name: name, state: &h.waits}).sendRequestToProcesses(&h.waits.drain)
+	token := s.waiter.AskToDrain(name)
 	err = wait.Until(ctx, func() (bool, error) {
-		_, live := s.storeStateAndLiveReports(name, nil)
+		live := s.stores.Live(name)
 		return slices.ContainsFunc(live, func(r record.Report) bool { return r.Drained == token }), broker.Err()
 	})
 	if err != nil {
 		return fmt.Errorf("applying the remaining messages: %w", err)
 	}
-	return s.lockAndUpdateStoreRaftState(ctx, name, func(stored *record.Record) {
+	return s.stores.Update(ctx, name, func(stored *record.Record) {
 		if served := stored.Served; served != nil && served.Name == gen.Name {
 			served.CleanStop = &stop
 		}
@@ -167,7 +157,7 @@ func (s *Leader) drainStore(ctx context.Context, name string, broker StoppedBrok
 // missesDelayMessages reports whether a store must make up for lost delay messages. Most of them
 // only repeat a write, which a background pass checks too, and which is not worth a resend.
 func (s *Leader) missesDelayMessages(gen *record.Generation, verifiable bool) bool {
-	return s.mayLoadStaleRows(gen) || verifiable && s.pipelineConfig(gen.Definition.Pipeline).BackgroundShare == 0
+	return s.mayLoadStaleRows(gen) || verifiable && s.stores.PipelineConfig(gen.Definition.Pipeline).BackgroundShare == 0
 }
 
 // mayLoadStaleRows reports whether the store may read a changed row before the change is visible to

@@ -45,7 +45,7 @@ func (r storeStateOfPipeline) groupNeedsChildTables(consumerGroup string) bool {
 	})
 }
 
-func (r storeStateOfPipeline) Changed() <-chan struct{} { return r.node.stores.StoreStateChanged() }
+func (r storeStateOfPipeline) Changed() <-chan struct{} { return r.node.stores.Registry().Changed() }
 
 func (r storeStateOfPipeline) RequestReconciliation(ctx context.Context, gen *dependency.Generation, why string, after source.Commit, scope source.TenantScope) error {
 	return r.node.stores.RequestReconciliation(ctx, gen, why, after, scope)

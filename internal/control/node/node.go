@@ -72,15 +72,15 @@ func New(cfg *config.Config, parts Dependencies, log *slog.Logger) (*Node, error
 	}
 	n.delays = delays.New(n.raft, n.openDelayer, parts.Timing.ReleaseDelayAfter, log)
 	n.stores = leader.New(cfg, n.raft, parts.StoreGroups, n.pipelines, log)
-	n.stores.EmbeddedRetention = EmbeddedRetention(cfg)
+	n.stores.Reporter.EmbeddedRetention = EmbeddedRetention(cfg)
 	n.events = events.New(n.raft, func(ctx context.Context) (api.Status, error) { return n.report.ClusterStatus(ctx) }, log)
 	roster := status.NewRoster(n.raft, parts.Groups, log)
 	n.report = status.New(status.Config{
 		Name: cfg.Name, Peers: n.raft, CheckReady: n.raft.Ready, Pairs: n.raft.DelayedTopics,
 		Address: ownHTTPAddress(cfg), Addresses: httpAddresses(cfg), ListedPeers: settings.Peers,
-		Pipelines: n.pipelines, Delays: n.delays, Stores: n.stores, Groups: parts.Groups, ReachKafka: parts.ReachKafka, Logger: log,
+		Pipelines: n.pipelines, Delays: n.delays, Stores: n.stores.Reporter, Groups: parts.Groups, ReachKafka: parts.ReachKafka, Logger: log,
 		PendingConfig: parts.PendingConfig, KafkaClusterID: parts.KafkaClusterID, Embedded: cfg.Embedded, Journal: n.events,
-		OnGroups: n.stores.RecordConsumerGroups, Roster: roster,
+		OnGroups: n.stores.Meter.RecordGroups, Roster: roster,
 	})
 	n.operator = &admin.Operator{
 		Peers: n.raft, Membership: n.raft, Hold: n.raft.HoldLease, Pipelines: n.pipelines, Stores: n.stores, Delays: n.delays, Logger: log,
@@ -108,7 +108,7 @@ func New(cfg *config.Config, parts Dependencies, log *slog.Logger) (*Node, error
 }
 
 // SetStores applies a reloaded stores section of the config file.
-func (n *Node) SetStores(stores []config.Store) { n.stores.SetStores(stores) }
+func (n *Node) SetStores(stores []config.Store) { n.stores.Registry().SetStores(stores) }
 
 // RecordReload records the outcome of a reload as an event. See reload.Config.Reloaded.
 func (n *Node) RecordReload(storesChanged bool, rejection string) {

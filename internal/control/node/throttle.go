@@ -26,7 +26,7 @@ func (n *Node) withThrottle(
 	if !p.Throttle.IsSet() {
 		return run
 	}
-	t := &throttle{log: log, set: func(why string) { n.stores.SetThrottled(p.Name, why) }}
+	t := &throttle{log: log, set: func(why string) { n.stores.Registry().SetThrottled(p.Name, why) }}
 	return func(ctx context.Context, lease pipeline.Lease) error {
 		loader := db.NewLoader(func() source.Position { return cluster.PipelineState(n.raft, p.Name).Position })
 		defer loader.Close(ctx)

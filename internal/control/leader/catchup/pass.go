@@ -1,4 +1,4 @@
-package leader
+package catchup
 
 import (
 	"cmp"
@@ -34,8 +34,8 @@ type awaitedReconciliation struct {
 
 // lastAwaitedReconciliationID returns the highest ID of a reconciliation of the live generation
 // that a 'store wait' call has asked for, or 0. Reconciliations up to that ID are expedited (see
-// record.Answer.Hurry). The caller holds Leader.mu.
-func (w *sharedWaitState) lastAwaitedReconciliationID(liveGeneration *record.Generation) int {
+// record.Answer.Hurry). The caller holds shared.mu.
+func (w *shared) lastAwaitedReconciliationID(liveGeneration *record.Generation) int {
 	if last := len(w.awaitedReconciliations) - 1; last >= 0 && liveGeneration != nil && w.awaitedReconciliations[last].generation == liveGeneration.Name {
 		return w.awaitedReconciliations[last].id
 	}
@@ -45,7 +45,7 @@ func (w *sharedWaitState) lastAwaitedReconciliationID(liveGeneration *record.Gen
 // awaitReconciliation waits for a full comparison of the store's documents with the query, if Kafka
 // messages alone cannot bring the store up to date. The comparison must see all changes that were
 // committed before the 'store wait' call.
-func (w *catchUpWaiter) awaitReconciliation(ctx context.Context, m *supervisor.Pipeline) error {
+func (w *call) awaitReconciliation(ctx context.Context, m *supervisor.Pipeline) error {
 	if w.request.SkipPass || w.served.Definition.Queue {
 		return nil
 	}
@@ -80,10 +80,10 @@ func (w *catchUpWaiter) awaitReconciliation(ctx context.Context, m *supervisor.P
 // whyReconciliationIsNeeded returns why documents may still be stale after the store has applied
 // all Kafka messages, or "". If needsNewRun is set, the caller must request a new reconciliation.
 // Otherwise the one that is already requested or running is enough.
-func (w *catchUpWaiter) whyReconciliationIsNeeded(gen *record.Generation, m *supervisor.Pipeline) (why string, needsNewRun bool) {
-	w.mu.Lock()
+func (w *call) whyReconciliationIsNeeded(gen *record.Generation, m *supervisor.Pipeline) (why string, needsNewRun bool) {
+	w.state.mu.Lock()
 	traced := w.state.traced
-	w.mu.Unlock()
+	w.state.mu.Unlock()
 	switch poller, polls := m.Source.(source.CatalogPoller); {
 	case gen.Passes.Regular != "":
 		return gen.Passes.Regular, true
@@ -93,7 +93,7 @@ func (w *catchUpWaiter) whyReconciliationIsNeeded(gen *record.Generation, m *sup
 		return "the store has drifted recently", true
 	case polls && poller.LastCatalogPollTime().Before(traced):
 		return "a table that the query reads may have been replaced", true
-	case gen.Trace != nil && dependency.WhyResultMayChangeUnnoticed(gen.Trace, w.classifyQueryTables(gen, m)) != "":
+	case gen.Trace != nil && dependency.WhyResultMayChangeUnnoticed(gen.Trace, w.stores.ClassifyTables(gen, m)) != "":
 		// The pipeline has just stopped capturing a table that the query reads. The Raft state
 		// (gen.Passes.Regular) does not show that yet.
 		return "a table that the query reads is not captured", true
@@ -106,8 +106,8 @@ func (w *catchUpWaiter) whyReconciliationIsNeeded(gen *record.Generation, m *sup
 
 // expectsQuickReconciliation reports whether a reconciliation is expected to take at most
 // maxQuickReconciliation.
-func (w *catchUpWaiter) expectsQuickReconciliation(known *record.Record) bool {
-	r, gen := w.reportOfProcessInCharge(known), known.Served
+func (w *call) expectsQuickReconciliation(known *record.Record) bool {
+	r, gen := w.stores.Live(w.name).InCharge(known), known.Served
 	if r == nil || !r.Verifiable || r.Analyzed == nil {
 		return false
 	}
@@ -125,9 +125,9 @@ func (w *catchUpWaiter) expectsQuickReconciliation(known *record.Record) bool {
 // requestedReconciliationID returns the ID of an already requested reconciliation that covers
 // everything committed before this 'store wait' began, or 0. The request may come from a concurrent
 // 'store wait', or from this client before it retried.
-func (w *catchUpWaiter) requestedReconciliationID() int {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+func (w *call) requestedReconciliationID() int {
+	w.state.mu.Lock()
+	defer w.state.mu.Unlock()
 	for _, g := range w.state.awaitedReconciliations {
 		if g.generation == w.served.Name && g.covers.After(w.called) {
 			return g.id
@@ -139,11 +139,11 @@ func (w *catchUpWaiter) requestedReconciliationID() int {
 // requestReconciliation requests an unthrottled comparison of all documents with the query, and
 // returns the comparison's ID. The comparison sees all changes that the pipeline has published.
 // Unless needsNewRun is set, a comparison that is already requested or running is reused.
-func (w *catchUpWaiter) requestReconciliation(ctx context.Context, why string, needsNewRun bool) (id int, err error) {
+func (w *call) requestReconciliation(ctx context.Context, why string, needsNewRun bool) (id int, err error) {
 	var covers time.Time
 	hurried := -1
 	err = w.updateLiveGenerationRecord(ctx, func(gen *record.Generation) {
-		w.mu.Lock()
+		w.state.mu.Lock()
 		if hurried < 0 { // this closure runs twice, and the first call unthrottles the pass
 			hurried = w.state.lastAwaitedReconciliationID(gen)
 		}
@@ -151,7 +151,7 @@ func (w *catchUpWaiter) requestReconciliation(ctx context.Context, why string, n
 		if len(w.upstream.stores) > 0 {
 			covers = w.called // the upstream stores may lack later commits
 		}
-		w.mu.Unlock()
+		w.state.mu.Unlock()
 		p := &gen.Passes
 
 		switch pending := p.Requested != nil || p.Current != nil && !p.Current.IsRoutineDriftCheck(); {
@@ -164,7 +164,7 @@ func (w *catchUpWaiter) requestReconciliation(ctx context.Context, why string, n
 
 		// The running pass only speeds up, unless the next one would repeat its work. The passes of a
 		// write-only target are backfills, which cannot be aborted.
-		r := w.reportOfProcessInCharge(&record.Record{Served: gen})
+		r := w.stores.Live(w.name).InCharge(&record.Record{Served: gen})
 		if p.NextRunRepeatsCurrent() && p.Current.ID > hurried && r != nil && r.Verifiable {
 			p.AbortCurrentRun()
 		}
@@ -181,13 +181,13 @@ func (w *catchUpWaiter) requestReconciliation(ctx context.Context, why string, n
 		return 0, err
 	}
 	w.trackAwaitedReconciliation(awaitedReconciliation{generation: w.served.Name, id: id, covers: covers})
-	w.wakeLongPolls(w.name)
+	w.stores.Wake(w.name)
 	return id, nil
 }
 
-func (w *catchUpWaiter) trackAwaitedReconciliation(g awaitedReconciliation) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+func (w *call) trackAwaitedReconciliation(g awaitedReconciliation) {
+	w.state.mu.Lock()
+	defer w.state.mu.Unlock()
 	neededPasses := w.state.awaitedReconciliations
 	if last := len(neededPasses) - 1; last >= 0 && neededPasses[last].generation == g.generation && neededPasses[last].id == g.id {
 		if g.covers.After(neededPasses[last].covers) {
@@ -196,4 +196,27 @@ func (w *catchUpWaiter) trackAwaitedReconciliation(g awaitedReconciliation) {
 		return
 	}
 	w.state.awaitedReconciliations = append(neededPasses[max(0, len(neededPasses)+1-maxAwaitedReconciliations):], g)
+}
+
+// awaitSpotCheck makes a strict wait notice damage that is older than the call, but that no
+// periodic spot check has found yet. It must not hold the turn of the waits: a spot check that
+// misses documents starts a wait of its own.
+func (w *call) awaitSpotCheck(ctx context.Context) error {
+	if !w.request.Strict || w.request.SkipPass {
+		return nil
+	}
+
+	token := w.ask(w.name, w.state, &w.state.spotCheck)
+	return w.pollUntil(ctx, "a spot check of the target", func(known *record.Record) (bool, error) {
+		r := w.stores.Live(w.name).InCharge(known)
+		if r == nil || r.SpotCheck == nil {
+			return r != nil, nil
+		}
+
+		// A concurrent wait may have replaced the request. A higher ID than the latest is from a former
+		// leader, whose clock was ahead.
+		w.state.mu.Lock()
+		defer w.state.mu.Unlock()
+		return token <= r.SpotCheck.Request && r.SpotCheck.Request <= w.state.spotCheck, nil
+	})
 }

@@ -1,8 +1,13 @@
-package leader
+// Package staleness measures, for each store, the age of the oldest commit that its documents may
+// lack. stages.go asks each stage for its oldest work, and waiting.go keeps the age of a commit while
+// it moves between stages.
+package staleness
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
+	"log/slog"
 	"maps"
 	"slices"
 	"sync"
@@ -10,6 +15,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/control/leader/registry"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
 	"github.com/kafkasync/kafkasync/internal/datapath/dependency"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
@@ -28,19 +34,37 @@ const (
 	evidenceTimeout = 30 * time.Second
 )
 
-// SavedStaleness keeps the staleness in Raft for the next leader. *raftstate.Node implements it.
-type SavedStaleness interface {
+// Saved keeps the staleness in Raft for the next leader. *raftstate.Node implements it.
+type Saved interface {
 	Staleness() string
 	SaveStaleness(ctx context.Context, encoded string) error
 }
 
-// stalenessMeter holds what the leader remembers between two measurements.
-type stalenessMeter struct {
+// Meter measures the staleness of all stores. It is safe for concurrent use.
+type Meter struct {
+	stores *registry.Registry
+	raft   Saved
+	log    *slog.Logger
+
 	mu        sync.Mutex
 	byGroup   map[string]*generationStaleness // of the live generations
-	committed map[string][]kafka.GroupTopic   // by group: see RecordConsumerGroups
+	committed map[string][]kafka.GroupTopic   // by group: see RecordGroups
 	next      time.Time                       // no measurement is needed earlier
 }
+
+// New returns a Meter. It starts nothing.
+func New(stores *registry.Registry, raft Saved, log *slog.Logger) *Meter {
+	return &Meter{stores: stores, raft: raft, log: log}
+}
+
+// Reading is the result of one measurement of all stores.
+type Reading struct {
+	at      time.Time
+	byStore map[string]staleness
+}
+
+// AddTo sets the staleness in a store's status.
+func (r Reading) AddTo(one *api.Store) { cmp.Or(r.byStore[one.Name], notLoaded()).addTo(one, r.at) }
 
 // staleness is the result of a measurement for one store.
 type staleness struct {
@@ -65,30 +89,30 @@ func (st staleness) addTo(one *api.Store, now time.Time) {
 	one.StaleBoundSeconds = max(usualBound, st.Due.Sub(st.Since).Truncate(time.Second)).Seconds()
 }
 
-// RecordConsumerGroups gives the leader the offsets that Kafka has for the groups. They stand in
+// RecordGroups gives the meter the offsets that Kafka has for the groups. They stand in
 // for the reports of a process that is paused, dead or of an earlier release.
-func (s *Leader) RecordConsumerGroups(groups []kafka.Group) {
+func (m *Meter) RecordGroups(groups []kafka.Group) {
 	committed := make(map[string][]kafka.GroupTopic, len(groups))
 	for _, g := range groups {
 		committed[g.Name] = g.Topics
 	}
 
-	s.meter.mu.Lock()
-	defer s.meter.mu.Unlock()
-	s.meter.committed = committed
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.committed = committed
 }
 
-// watchStaleness measures the staleness if that is due. A follower forgets its measurements.
-func (s *Leader) watchStaleness(leading bool) {
-	s.meter.mu.Lock()
-	due := !time.Now().Before(s.meter.next)
+// Watch measures the staleness if that is due. A follower forgets its measurements.
+func (m *Meter) Watch(leading bool) {
+	m.mu.Lock()
+	due := !time.Now().Before(m.next)
 	if !leading {
-		s.meter.byGroup, s.meter.committed = nil, nil
+		m.byGroup, m.committed = nil, nil
 	}
-	s.meter.mu.Unlock()
+	m.mu.Unlock()
 
 	if leading && due {
-		s.measureStaleness()
+		m.Measure()
 	}
 }
 
@@ -103,66 +127,67 @@ type pipelineWork struct {
 
 // measurement is one look at all stages of all stores.
 type measurement struct {
-	*Leader
+	*Meter
 
 	now     time.Time
-	work    map[string]*pipelineWork   // by pipeline
-	reports map[string][]record.Report // by store, like the maps below
+	work    map[string]*pipelineWork  // by pipeline
+	reports map[string]record.Reports // by store, like the maps below
 	byName  map[string]*record.Record
 	writers []string // the stores whose targets are tables
 
-	previous map[string]*generationStaleness // see stalenessMeter.byGroup
+	previous map[string]*generationStaleness // see Meter.byGroup
 	saved    map[string]waiting              // by group; nil until it is needed
 	results  map[string]staleness
 }
 
-// measureStaleness returns the staleness of each store that has a record, and when it was measured.
-func (s *Leader) measureStaleness() (map[string]staleness, time.Time) {
-	s.meter.mu.Lock()
-	defer s.meter.mu.Unlock()
+// Measure returns the staleness of each store that has a record.
+func (m *Meter) Measure() Reading {
+	m.mu.Lock()
+	defer m.mu.Unlock()
 
-	m := &measurement{Leader: s, now: time.Now(), previous: s.meter.byGroup, results: map[string]staleness{}}
-	s.meter.byGroup, s.meter.next = make(map[string]*generationStaleness, len(m.previous)), m.now.Add(idleMeasureEvery)
-	if !m.readStages() {
-		return nil, m.now
+	look := &measurement{Meter: m, now: time.Now(), previous: m.byGroup, results: map[string]staleness{}}
+	m.byGroup = make(map[string]*generationStaleness, len(look.previous))
+	m.next = look.now.Add(idleMeasureEvery)
+	if !look.readStages() {
+		return Reading{at: look.now}
 	}
 
-	for name := range m.byName {
-		if m.measure(name).Stage != "" {
-			s.meter.next = m.now
+	for name := range look.byName {
+		if look.measure(name).Stage != "" {
+			m.next = look.now
 		}
 	}
-	return m.results, m.now
+	return Reading{at: look.now, byStore: look.results}
 }
 
 // readStages reads the stages in the order in which work moves through them. A stage drops its work
 // only once the next stage has it, so any other order could miss work that moves meanwhile.
 func (m *measurement) readStages() (hasStores bool) {
-	names := slices.Collect(maps.Keys(m.records.Stores()))
+	names := slices.Collect(maps.Keys(m.stores.Raft.Stores()))
 	if len(names) == 0 {
 		return false
 	}
 
-	m.work = make(map[string]*pipelineWork, len(m.pipelines))
-	for i := range m.pipelines {
-		p := &m.pipelines[i]
+	m.work = make(map[string]*pipelineWork, len(m.stores.Pipelines))
+	for i := range m.stores.Pipelines {
+		p := &m.stores.Pipelines[i]
 		work := &pipelineWork{unpublished: p.Status.OldestUnpublished(m.now)}
 		work.lookups, work.deferred = p.Dependencies.OldestWork()
 		work.backfills = p.Backfills.View()
 		m.work[p.Name] = work
 	}
 
-	m.reports = make(map[string][]record.Report, len(names))
+	m.reports = make(map[string]record.Reports, len(names))
 	for _, name := range names {
-		_, m.reports[name] = m.storeStateAndLiveReports(name, nil)
+		m.reports[name] = m.stores.Live(name)
 	}
 
-	m.byName = m.decoded.decodeAll(m.records.Stores())
-	m.writers = m.tableWriters(m.byName)
+	m.byName = m.stores.SharedRecords()
+	m.writers = m.stores.TableWriters(m.byName)
 
-	for i := range m.pipelines {
-		work := m.work[m.pipelines[i].Name]
-		work.ends, work.topics = m.pipelines[i].Status.PublishedOffsets()
+	for i := range m.stores.Pipelines {
+		work := m.work[m.stores.Pipelines[i].Name]
+		work.ends, work.topics = m.stores.Pipelines[i].Status.PublishedOffsets()
 	}
 	return true
 }
@@ -190,13 +215,13 @@ func (m *measurement) measure(name string) staleness {
 // stateOf returns what is known about a live generation. A new leader starts at the saved
 // staleness, and a new generation at the start of its load.
 func (m *measurement) stateOf(name string, gen *record.Generation) *generationStaleness {
-	group := record.ConsumerGroupName(m.cfg.Name, name, gen.Name)
+	group := m.stores.Group(name, gen.Name)
 	g := m.previous[group]
 
 	if g == nil {
 		if m.saved == nil {
 			m.saved = map[string]waiting{}
-			_ = json.Unmarshal([]byte(m.records.Staleness()), &m.saved) // empty before the first save
+			_ = json.Unmarshal([]byte(m.raft.Staleness()), &m.saved) // empty before the first save
 		}
 
 		start, found := m.saved[group]
@@ -206,7 +231,7 @@ func (m *measurement) stateOf(name string, gen *record.Generation) *generationSt
 		g = newGenerationStaleness(group, start, m.now)
 	}
 
-	m.meter.byGroup[group] = g
+	m.byGroup[group] = g
 	return g
 }
 
@@ -214,7 +239,7 @@ func (m *measurement) stateOf(name string, gen *record.Generation) *generationSt
 // query reads. Their writes are new commits, so a relay keeps the age, with times for offsets.
 func (m *measurement) addUpstream(name string, g *generationStaleness) staleness {
 	var behind []waiting
-	for _, other := range m.upstreamOf(name, m.writers, m.byName) {
+	for _, other := range m.stores.UpstreamOf(name, m.writers, m.byName) {
 		if m.readsTargetOf(other, name, map[string]bool{}) { // a cycle would never get fresher
 			continue
 		}
@@ -245,41 +270,41 @@ func (m *measurement) readsTargetOf(reader, writer string, visited map[string]bo
 	}
 	visited[reader] = true
 
-	return slices.ContainsFunc(m.upstreamOf(reader, m.writers, m.byName), func(other string) bool {
+	return slices.ContainsFunc(m.stores.UpstreamOf(reader, m.writers, m.byName), func(other string) bool {
 		return other == writer || m.readsTargetOf(other, writer, visited)
 	})
 }
 
-// keepStalenessSaved saves the staleness of all stores until ctx ends. Without it, the commits that
+// KeepSaved saves the staleness of all stores until ctx ends. Without it, the commits that
 // wait during a change of leader would lose their age.
-func (s *Leader) keepStalenessSaved(ctx context.Context) {
+func (m *Meter) KeepSaved(ctx context.Context) {
 	for range wait.Ticks(ctx, saveStalenessEvery) {
-		all := s.stalenessToSave(time.Now())
-		if !cluster.IsLeader(s.records.Status()) {
+		all := m.toSave(time.Now())
+		if !cluster.IsLeader(m.stores.Raft.Status()) {
 			continue
 		}
 
 		// Without stores, one last write removes the entries of those that were dropped.
-		if saved := s.records.Staleness(); len(all) == 0 && (saved == "" || saved == "{}" || len(s.records.Stores()) > 0) {
+		if saved := m.raft.Staleness(); len(all) == 0 && (saved == "" || saved == "{}" || len(m.stores.Raft.Stores()) > 0) {
 			continue
 		}
 
 		encoded, err := json.Marshal(all)
 		if err == nil {
-			err = s.records.SaveStaleness(ctx, string(encoded))
+			err = m.raft.SaveStaleness(ctx, string(encoded))
 		}
 		if err != nil && ctx.Err() == nil {
-			s.log.DebugContext(ctx, "the staleness of the stores could not be saved", "err", err)
+			m.log.DebugContext(ctx, "the staleness of the stores could not be saved", "err", err)
 		}
 	}
 }
 
-func (s *Leader) stalenessToSave(now time.Time) map[string]waiting {
-	s.meter.mu.Lock()
-	defer s.meter.mu.Unlock()
+func (m *Meter) toSave(now time.Time) map[string]waiting {
+	m.mu.Lock()
+	defer m.mu.Unlock()
 
-	all := make(map[string]waiting, len(s.meter.byGroup))
-	for group, g := range s.meter.byGroup {
+	all := make(map[string]waiting, len(m.byGroup))
+	for group, g := range m.byGroup {
 		w := g.last
 		if now.Sub(w.Since).Seconds() <= api.MaxInSyncSeconds || g.isGuess(w, now) {
 			w.Stage = "" // the work will be done before anybody reads this

@@ -1,4 +1,4 @@
-package leader
+package catchup
 
 import (
 	"context"
@@ -7,7 +7,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/leader/leadertest"
+	"github.com/kafkasync/kafkasync/internal/control/leader/registry"
+	"github.com/kafkasync/kafkasync/internal/control/leader/reporting"
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill/raftstore"
@@ -16,8 +20,47 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
+// fixture is a Waiter for the store "search", which no leader advances.
+type fixture struct {
+	*Waiter
+
+	t    *testing.T
+	node *leadertest.Node
+}
+
+func newFixture(t *testing.T) *fixture {
+	node := leadertest.Start(t, t.TempDir())
+	stores := registry.New(&config.Config{Name: "k", Stores: []config.Store{{Name: "search"}}}, node.Raft, node.Pipelines)
+	stores.SetLeaderSince(time.Now().Add(-time.Minute))
+
+	reporter := reporting.New(stores, nil, func(string, *record.Record) bool { return false })
+	return &fixture{Waiter: New(stores, reporter), t: t, node: node}
+}
+
+func definition() record.Definition {
+	return record.Definition{Hash: "query", Pipeline: "shop", Table: "public.t"}
+}
+
+func (w *fixture) editRecord(edit func(*record.Record)) {
+	w.t.Helper()
+	if err := w.stores.Update(w.t.Context(), "search", edit); err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+// sendReport returns the answer to a report. The first report starts the initial load.
+func (w *fixture) sendReport(r record.Report) record.Answer {
+	w.t.Helper()
+	w.stores.Receive("search", &r)
+	w.editRecord(func(known *record.Record) { known.StartReindexIfNeeded(r.Definition, time.Now()) })
+
+	answer := record.Answer{Record: *w.stores.SharedRecord("search")}
+	w.Exchange("search", &r, &answer)
+	return answer
+}
+
 func TestWaitCommand_FailsOnBadRequestOrTimeout(t *testing.T) {
-	w := newLeaderFixture(t)
+	w := newFixture(t)
 	for want, o := range map[int]api.WaitForStore{
 		api.NotFound: {Store: "serach"},
 		api.Invalid:  {Store: "search", TimeoutSeconds: 21},
@@ -33,34 +76,35 @@ func TestWaitCommand_FailsOnBadRequestOrTimeout(t *testing.T) {
 }
 
 func TestWaitCommand_SuggestsHowToBackfillMissedChanges(t *testing.T) {
-	w := newLeaderFixture(t)
+	w := newFixture(t)
 	const table = "public.products"
-	err := w.raft.HoldLease(t.Context(), "shop", func(ctx context.Context, l *raftstate.Lease) error {
+	err := w.node.Raft.HoldLease(t.Context(), "shop", func(ctx context.Context, l *raftstate.Lease) error {
 		return l.SaveCapturedTables(ctx, []source.Coverage{{Table: table, ID: "1"}}, []source.Gap{{Table: table, To: "p1", Cause: "a lost slot"}})
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	shop := &supervisor.Pipeline{Name: "shop", Backfills: &raftstore.Repository{Pipeline: "shop", Mode: backfill.Off, Raft: w.raft}}
-	err = (&catchUpWaiter{Leader: w.Leader, name: "search", state: &sharedWaitState{}}).awaitBackfills(t.Context(), shop, table)
+	shop := &supervisor.Pipeline{Name: "shop", Backfills: &raftstore.Repository{Pipeline: "shop", Mode: backfill.Off, Raft: w.node.Raft}}
+	err = (&call{Waiter: w.Waiter, name: "search", state: &shared{}}).awaitBackfills(t.Context(), shop, table)
 	if want := "kafkasync backfill start shop --table " + table; err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("got %v, want %q", err, want)
 	}
 }
 
 func TestWaitCommand_ListsRejectedDocuments(t *testing.T) {
-	w := newLeaderFixture(t)
-	w.reportQuery("1", "query")
+	w := newFixture(t)
+	w.sendReport(record.Report{Process: "1", Definition: definition()})
 	w.editRecord(func(r *record.Record) {
 		r.Served, r.Next = r.Next, nil
 		r.Served.Stage, r.Served.Refused, r.Served.Passes.Regular = record.Sent, []record.Rejection{{ID: "7"}}, "now()"
 	})
-	h, _ := w.storeStateAndLiveReports("search", nil)
-	h.waits.publishPhaseBegan, h.waits.searchablePhaseBegan = time.Now(), time.Now()
+
+	state := w.shared.Of("search")
+	state.publishPhaseBegan, state.searchablePhaseBegan = time.Now(), time.Now()
 	if _, err := w.Wait(t.Context(), api.WaitForStore{Store: "search", TimeoutSeconds: 0.02}); err == nil {
 		t.Error("got no error, want that an earlier wait covers no later call")
 	}
-	h.waits.publishPhaseBegan, h.waits.searchablePhaseBegan = time.Now().Add(time.Hour), time.Now().Add(time.Hour)
+	state.publishPhaseBegan, state.searchablePhaseBegan = time.Now().Add(time.Hour), time.Now().Add(time.Hour)
 	got, err := w.Wait(t.Context(), api.WaitForStore{Store: "search"})
 	if err != nil || len(got.Except) != 2 || !strings.Contains(got.Text, `"7"`) || !strings.Contains(got.Text, "now()") {
 		t.Errorf("got %+v, %v, want the refused document and the untraced changes named", got, err)
@@ -73,8 +117,8 @@ func TestWaitCommand_ListsRejectedDocuments(t *testing.T) {
 }
 
 func TestWaitCommand_WaitsOnlyForQuickReconciliation(t *testing.T) {
-	w := newLeaderFixture(t)
-	w.sendReport(record.Report{Process: "1", Definition: definitionWith("query"), Ready: true, Verifiable: true, Analyzed: new(int64)})
+	w := newFixture(t)
+	w.sendReport(record.Report{Process: "1", Definition: definition(), Ready: true, Verifiable: true, Analyzed: new(int64)})
 	for name, tt := range map[string]struct {
 		rows       int64
 		load, pass time.Duration
@@ -88,7 +132,7 @@ func TestWaitCommand_WaitsOnlyForQuickReconciliation(t *testing.T) {
 	} {
 		last := &record.ReconciliationRun{PassProgress: record.PassProgress{Work: tt.pass}}
 		known := &record.Record{Rows: tt.rows, Served: &record.Generation{LoadWork: tt.load, Passes: record.ReconciliationState{Last: last}}}
-		if got := (&catchUpWaiter{Leader: w.Leader, name: "search"}).expectsQuickReconciliation(known); got != tt.want {
+		if got := (&call{Waiter: w.Waiter, name: "search"}).expectsQuickReconciliation(known); got != tt.want {
 			t.Errorf("%s: got %t, want %t", name, got, tt.want)
 		}
 	}
@@ -119,9 +163,9 @@ func TestWaitCommand_AbortsPassOnlyIfTheNextRepeatsIt(t *testing.T) {
 		"a change during a repair": {running: missing, requested: whole, why: record.WhyDamage, wantID: 1, wantAbort: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newLeaderFixture(t)
-			w.reportQuery("1", "query")
-			report := record.Report{Process: "1", Definition: definitionWith("query"), Ready: true, Verifiable: true, KnowsTenants: true}
+			w := newFixture(t)
+			w.sendReport(record.Report{Process: "1", Definition: definition()})
+			report := record.Report{Process: "1", Definition: definition(), Ready: true, Verifiable: true, KnowsTenants: true}
 			w.sendReport(report)
 
 			startPass := func(r *record.Record) { r.Served.Passes.Apply(&record.ReconciliationEvent{ID: 1}, time.Now()) }
@@ -133,8 +177,7 @@ func TestWaitCommand_AbortsPassOnlyIfTheNextRepeatsIt(t *testing.T) {
 				test.requested(r.Served)
 			})
 
-			h, _ := w.storeStateAndLiveReports("search", nil)
-			waiter := &catchUpWaiter{Leader: w.Leader, name: "search", state: &h.waits, served: w.sendReport(report).Record.Served}
+			waiter := &call{Waiter: w.Waiter, name: "search", state: w.shared.Of("search"), served: w.sendReport(report).Record.Served}
 			id, err := waiter.requestReconciliation(t.Context(), test.why, test.needsNewRun)
 
 			answer := w.sendReport(report)

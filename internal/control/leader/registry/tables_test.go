@@ -1,4 +1,4 @@
-package leader
+package registry
 
 import (
 	"errors"
@@ -28,7 +28,7 @@ func TestUncapturedTenants_IgnoreReadOnlyPrimary(t *testing.T) {
 		"t_b.products": errors.New("no key"),
 	}}
 
-	if got := uncapturedTenants(gen, &supervisor.Pipeline{Source: server}); len(got) != 1 || got["t_b"] == nil {
+	if got := UncapturedTenants(gen, &supervisor.Pipeline{Source: server}); len(got) != 1 || got["t_b"] == nil {
 		t.Errorf("got %v, want only t_b", got)
 	}
 }

@@ -1,4 +1,4 @@
-package leader
+package staleness
 
 import (
 	"cmp"
@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/leader/registry"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
 	"github.com/kafkasync/kafkasync/internal/datapath/dependency"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
@@ -148,7 +149,7 @@ func (r *stageReader) inTouchBackfills(work *pipelineWork) []waiting {
 	var open map[uint64]waiting
 	for i := range work.backfills.Backfills {
 		b := &work.backfills.Backfills[i]
-		if !isOpenTouchOf(r.pipelines.Find(r.gen.Definition.Pipeline), b, r.gen.Definition.Table) {
+		if !registry.IsOpenTouchOf(r.stores.Pipelines.Find(r.gen.Definition.Pipeline), b, r.gen.Definition.Table) {
 			continue
 		}
 
@@ -195,8 +196,8 @@ func hasMissedChanges(view *backfill.View, d *record.Definition) bool {
 
 // backfillTime estimates how long it takes to send and apply all rows of the store's table.
 func (r *stageReader) backfillTime() time.Duration {
-	perRow := maxWorkPerRow
-	if rate := r.pipelineConfig(r.gen.Definition.Pipeline).Backfill.Rate; rate > 0 {
+	perRow := record.MaxWorkPerRow
+	if rate := r.stores.PipelineConfig(r.gen.Definition.Pipeline).Backfill.Rate; rate > 0 {
 		perRow = max(perRow, time.Second/time.Duration(rate))
 	}
 	return time.Duration(r.known.Rows) * perRow
@@ -217,7 +218,7 @@ func (r *stageReader) inPass() []waiting {
 	withheld := p.DeletesAwaitingApproval() > 0
 	requested := p.Requested != nil || p.Current != nil && !p.Current.IsRoutineDriftCheck()
 
-	if len(r.gen.Tenants.Failing) > 0 || len(uncapturedTenants(r.gen, r.pipelines.Find(r.gen.Definition.Pipeline))) > 0 {
+	if len(r.gen.Tenants.Failing) > 0 || len(registry.UncapturedTenants(r.gen, r.stores.Pipelines.Find(r.gen.Definition.Pipeline))) > 0 {
 		return r.hold(api.StagePass, time.Time{}, r.passBound()) // no pass has applied those tenants' commits
 	}
 	if r.gen.Definition.Queue || !requested && !withheld && p.Regular == "" && !r.gen.HasUnhandledSchemaChange() {
@@ -246,7 +247,7 @@ func (r *stageReader) passBound() time.Duration {
 	switch {
 	case p.Last == nil:
 	case writeOnly:
-		work = resendWork(p.Last)
+		work = p.Last.ResendWork()
 	default:
 		work = cmp.Or(p.Last.Work, work)
 	}
@@ -260,7 +261,7 @@ func (r *stageReader) passBound() time.Duration {
 	}
 
 	if writeOnly && p.Regular != "" {
-		return resendInterval + boundInRuns*run
+		return record.ResendInterval + boundInRuns*run
 	}
 	return boundInRuns * run
 }
@@ -269,7 +270,7 @@ func (r *stageReader) passBound() time.Duration {
 func (r *stageReader) inEmbedding() []waiting {
 	var pending int64
 	if len(r.gen.Definition.Embeds) > 0 {
-		pending = mergeProgress(r.gen.Name, r.known, r.reports[r.name]).PendingVectors
+		pending = r.reports[r.name].Progress(r.known, r.gen.Name).PendingVectors
 		pending = max(0, pending-int64(len(r.gen.Refused))) // a rejected document keeps its old vector
 	}
 
@@ -295,7 +296,7 @@ func (r *stageReader) endOffsets(work *pipelineWork) (ends []int64, known bool) 
 // readOffsets updates r.done. A report replaces what was known, because the offsets start again in
 // a recreated topic.
 func (r *stageReader) readOffsets() {
-	for _, t := range r.meter.committed[r.group] {
+	for _, t := range r.committed[r.group] {
 		if t.Topic != r.gen.Definition.Topic {
 			continue
 		}
@@ -358,9 +359,9 @@ func (r *stageReader) whatHoldsUp(stage api.StaleStage) api.StaleStage {
 	case stage == "" || stage == api.StageLog || stage == api.StageLookup:
 	case r.known.IsPaused():
 		return api.StagePaused
-	case len(r.reports[r.name]) == 0 && r.allProcessesHadTimeToReport():
+	case len(r.reports[r.name]) == 0 && r.stores.HeardFromAll():
 		return api.StageProcess
-	case bulk && r.throttleOf(r.gen.Definition.Pipeline) != nil:
+	case bulk && r.stores.Throttle(r.gen.Definition.Pipeline) != nil:
 		return api.StageThrottle
 	}
 	return stage

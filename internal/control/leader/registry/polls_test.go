@@ -1,9 +1,8 @@
-package leader
+package registry
 
 import (
 	"encoding/json"
 	"errors"
-	"log/slog"
 	"maps"
 	"testing"
 	"testing/synctest"
@@ -16,7 +15,7 @@ import (
 )
 
 // leaderRecords is the part of a leader's Raft state that Listen uses.
-type leaderRecords struct{ Records }
+type leaderRecords struct{ Raft }
 
 func (leaderRecords) Status() raftstate.Status {
 	return raftstate.Status{ID: "a", Leader: "a"}
@@ -24,9 +23,8 @@ func (leaderRecords) Status() raftstate.Status {
 
 func TestLongPoll_ReturnsOnStoreChangeOrTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := New(&config.Config{}, leaderRecords{}, nil, nil, slog.New(slog.DiscardHandler))
-		h, _ := s.storeStateAndLiveReports("search", nil)
-		news := h.revision
+		s := New(&config.Config{}, leaderRecords{}, nil)
+		news := s.Revision("search")
 		takes := func(what string, o api.StoreLongPoll, want time.Duration) {
 			t.Helper()
 			began := time.Now()
@@ -38,8 +36,8 @@ func TestLongPoll_ReturnsOnStoreChangeOrTimeout(t *testing.T) {
 		// The timeout is aligned to the report interval.
 		takes("a long timeout", api.StoreLongPoll{Store: "search", News: news, Timeout: time.Hour}, record.ReportEvery-time.Millisecond)
 		takes("the news of a former leader", api.StoreLongPoll{Store: "search", News: news - 1, Timeout: time.Second}, 0)
-		time.AfterFunc(time.Millisecond, func() { s.wakeLongPolls("other") })
-		time.AfterFunc(2*time.Millisecond, func() { s.wakeLongPolls("search") })
+		time.AfterFunc(time.Millisecond, func() { s.Wake("other") })
+		time.AfterFunc(2*time.Millisecond, func() { s.Wake("search") })
 		takes("news", api.StoreLongPoll{Store: "search", News: news, Timeout: time.Second}, 2*time.Millisecond)
 		takes("news before the call", api.StoreLongPoll{Store: "search", News: news, Timeout: time.Second}, 0)
 	})
@@ -49,10 +47,10 @@ func (leaderRecords) Ready() error { return nil }
 
 func TestLongPoll_ReturnsWhenProcessJoinsOrDies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := New(&config.Config{}, leaderRecords{}, nil, nil, slog.New(slog.DiscardHandler))
-		s.storeStateAndLiveReports("search", &record.Report{Process: "dead"})
-		h, _ := s.storeStateAndLiveReports("search", &record.Report{Process: "idle"})
-		known := map[string]int64{"search": h.revision, "unreported": 0}
+		s := New(&config.Config{}, leaderRecords{}, nil)
+		s.Receive("search", &record.Report{Process: "dead"})
+		s.Receive("search", &record.Report{Process: "idle"})
+		known := map[string]int64{"search": s.Revision("search"), "unreported": 0}
 		// listen polls until there is news, and returns the news of search.
 		listen := func(what string, want time.Duration) int64 {
 			t.Helper()
@@ -71,11 +69,11 @@ func TestLongPoll_ReturnsWhenProcessJoinsOrDies(t *testing.T) {
 			return known["search"]
 		}
 		listen("the other process expires", record.ProcessTimeout+record.ReportEvery)
-		if _, live := s.storeStateAndLiveReports("search", nil); len(live) != 1 || live[0].Process != "idle" {
+		if live := s.Live("search"); len(live) != 1 || live[0].Process != "idle" {
 			t.Errorf("got the processes %+v, want only the one that polls", live)
 		}
-		time.AfterFunc(time.Millisecond, func() { s.wakeLongPolls("other") })
-		time.AfterFunc(time.Second, func() { s.storeStateAndLiveReports("search", &record.Report{Process: "new"}) })
+		time.AfterFunc(time.Millisecond, func() { s.Wake("other") })
+		time.AfterFunc(time.Second, func() { s.Receive("search", &record.Report{Process: "new"}) })
 		listen("a process joins", time.Second)
 		if news := listen("the own report is too old", 8*time.Second); news != 0 {
 			t.Errorf("got the news %d, want 0, which asks for a report", news)

@@ -1,12 +1,12 @@
-package leader
+package reporting
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/datapath/dependency"
-	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -14,21 +14,21 @@ import (
 // addTableStatus lists in a store's status each table that the store's newest query reads, and how
 // long the table's changes take to reach the documents. one.BehindSeconds must already be set; the
 // age of deferred rows is added to it.
-func (s *Leader) addTableStatus(one *api.Store, known *record.Record) {
+func (s *Reporter) addTableStatus(one *api.Store, known *record.Record) {
 	gen := known.NewestGeneration()
 	if gen == nil || gen.Trace == nil || gen.Followed == "" {
 		return
 	}
-	m := s.pipelines.Find(gen.Definition.Pipeline)
+	m := s.stores.Pipelines.Find(gen.Definition.Pipeline)
 	if m == nil {
 		return
 	}
 	d := tableLagInputs{lag: time.Duration(one.BehindSeconds * float64(time.Second)), queued: m.Dependencies.OldestQueuedChangeAge(), generation: gen, now: time.Now()}
-	deferred, age := s.deferredRows(one.Name, known.Served)
+	deferred, age := s.stores.DeferredRows(one.Name, known.Served)
 	if one.BehindSeconds >= 0 {
 		one.BehindSeconds = max(one.BehindSeconds, age.Seconds())
 	}
-	for i, t := range s.classifyQueryTables(gen, m) {
+	for i, t := range s.stores.ClassifyTables(gen, m) {
 		shown := api.StoreTable{Name: t.Name, Mode: api.TableTraced, Reason: t.Reason, Advice: api.EmptyIfNil(t.Advice)}
 		shown.Updates = m.Dependencies.Usage(one.Name, t.Name).Updates
 		rows := deferredOf(deferred, t.Name)
@@ -72,23 +72,23 @@ func (d *tableLagInputs) replicationLagOfTable(t *dependency.Table, lookups []so
 }
 
 // embeddingStatus returns the status of a store's vectors; nil if it has none.
-func embeddingStatus(counts record.EmbedCounts, known *record.Record, live []record.Report) *api.Embeddings {
+func embeddingStatus(counts record.EmbedCounts, known *record.Record, live record.Reports) *api.Embeddings {
 	if newest := known.NewestGeneration(); newest == nil || len(newest.Definition.Embeds) == 0 {
 		return nil
 	}
 	status := &api.Embeddings{EmbedCounts: counts}
 	for _, gen := range known.ActiveGenerations() {
-		status.Pending += mergeProgress(gen.Name, known, live).PendingVectors
+		status.Pending += live.Progress(known, gen.Name).PendingVectors
 	}
 	return status
 }
 
-// describeMissingEmbeddings describes the vectors that the live generation still lacks, if any. The
-// command 'store wait' prints this among the things it did not wait for.
-func (w *catchUpWaiter) describeMissingEmbeddings(known *record.Record) []string {
-	_, live := w.storeStateAndLiveReports(w.name, nil)
-	if n := mergeProgress(known.Served.Name, known, live).PendingVectors; n > 0 {
-		return []string{"the pending vectors of " + human.Pluralize(int(n), "document")}
+// deferredOf returns the deferred rows of a table, which may stand for that table of all tenants.
+func deferredOf(byTable map[string]dependency.Deferred, table string) (sum dependency.Deferred) {
+	for name, d := range byTable {
+		if source.IsAmongTables(name, []string{table}) {
+			sum = dependency.Deferred{Rows: sum.Rows + d.Rows, Column: cmp.Or(sum.Column, d.Column), Age: max(sum.Age, d.Age)}
+		}
 	}
-	return nil
+	return sum
 }

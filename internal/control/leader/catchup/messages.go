@@ -1,4 +1,4 @@
-package leader
+package catchup
 
 import (
 	"cmp"
@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/control/leader/registry"
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
@@ -27,13 +28,13 @@ const maxTouchRounds = 5
 // is running. The generation must have been built with the query and settings that are now in the
 // config file. If a restart of the embedded Kafka broker has lost messages, the generation must
 // also have been repaired.
-func (w *catchUpWaiter) awaitGenerationLoaded(ctx context.Context) error {
+func (w *call) awaitGenerationLoaded(ctx context.Context) error {
 	w.served = nil
 	return w.pollUntil(ctx, "the initial load or reindex to complete", func(known *record.Record) (bool, error) {
-		_, live := w.storeStateAndLiveReports(w.name, nil)
-		ready := w.records.Ready() == nil
+		live := w.stores.Live(w.name)
+		ready := w.stores.Raft.Ready() == nil
 		if !ready || known.Served.Phase() != record.Following || known.Next != nil || len(live) == 0 || w.isConfigReloadPending(&live[0]) ||
-			storeDefinitionsDiffer(live) || live[0].Definition.Hash != known.Served.Definition.Hash || known.Served.AdoptAlias != "" ||
+			live.DefinitionsDiffer() || live[0].Definition.Hash != known.Served.Definition.Hash || known.Served.AdoptAlias != "" ||
 			!live[0].Definition.Tenants.Equal(known.Served.Definition.Tenants) {
 			return false, nil
 		}
@@ -45,20 +46,19 @@ func (w *catchUpWaiter) awaitGenerationLoaded(ctx context.Context) error {
 // isConfigReloadPending reports whether the store process that sent r has probably not yet loaded
 // the config file that this node has just reloaded. It returns false once record.ProcessTimeout has
 // passed since the reload, because a process on another machine may never be told to reload.
-func (w *catchUpWaiter) isConfigReloadPending(r *record.Report) bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return r.Started.Before(w.reloadedAt) && time.Since(w.reloadedAt) < record.ProcessTimeout
+func (w *call) isConfigReloadPending(r *record.Report) bool {
+	reloaded := w.stores.ReloadedAt()
+	return r.Started.Before(reloaded) && time.Since(reloaded) < record.ProcessTimeout
 }
 
 // awaitChangesPublished waits until the pipeline has handled all transactions that were
 // committed before the call. Each change is then either in Kafka, or covered by a request to
 // compare all documents with the query.
-func (w *catchUpWaiter) awaitChangesPublished(ctx context.Context, m *supervisor.Pipeline) error {
-	token := w.sendRequestToProcesses(&w.state.analyze) // the process checks the catalog meanwhile
+func (w *call) awaitChangesPublished(ctx context.Context, m *supervisor.Pipeline) error {
+	token := w.ask(w.name, w.state, &w.state.analyze) // the process checks the catalog meanwhile
 	defer func() {
-		w.mu.Lock()
-		defer w.mu.Unlock()
+		w.state.mu.Lock()
+		defer w.state.mu.Unlock()
 		w.state.analyze, w.state.published = 0, time.Now()
 	}()
 	if err := w.awaitLogEnd(ctx, m); err != nil {
@@ -73,27 +73,13 @@ func (w *catchUpWaiter) awaitChangesPublished(ctx context.Context, m *supervisor
 	return w.awaitBackfills(ctx, m, w.served.Definition.Table)
 }
 
-// sendRequestToProcesses asks the store's processes to do something, such as to catch up.
-// requestField selects the request: it points to a field like w.state.catchUp. The function
-// stores a new request ID in that field, and returns the ID. A process that has finished echoes the
-// ID in its status report.
-func (w *catchUpWaiter) sendRequestToProcesses(requestField *int64) int64 {
-	w.mu.Lock()
-	w.state.lastRequestID = max(time.Now().UnixNano(), w.state.lastRequestID+1)
-	token := w.state.lastRequestID
-	*requestField = token
-	w.mu.Unlock()
-	w.wakeLongPolls(w.name)
-	return token
-}
-
 // awaitQueryAnalysis waits until a store process has analyzed which tables the query reads, in
 // response to requestID. The analysis is needed because the WAL does not show that a view was
 // replaced. If the schema has changed, the wait continues until the pipeline tracks the query's new
 // tables and a reconciliation has been requested.
-func (w *catchUpWaiter) awaitQueryAnalysis(ctx context.Context, requestID int64) error {
+func (w *call) awaitQueryAnalysis(ctx context.Context, requestID int64) error {
 	err := w.pollUntil(ctx, "the analysis of the store's query", func(known *record.Record) (bool, error) {
-		r := w.reportOfProcessInCharge(known)
+		r := w.stores.Live(w.name).InCharge(known)
 		return r != nil && (r.Analyzed == nil || *r.Analyzed == requestID), nil
 	})
 	if err != nil {
@@ -107,23 +93,12 @@ func (w *catchUpWaiter) awaitQueryAnalysis(ctx context.Context, requestID int64)
 	})
 }
 
-// reportOfProcessInCharge returns the latest status report of the process that runs the
-// store's singleton tasks, such as reconciliation; nil if no process runs the store.
-func (w *catchUpWaiter) reportOfProcessInCharge(known *record.Record) *record.Report {
-	_, live := w.storeStateAndLiveReports(w.name, nil)
-	if len(live) == 0 {
-		return nil
-	}
-	process := chooseProcessInCharge(live, known)
-	return &live[slices.IndexFunc(live, func(r record.Report) bool { return r.Process == process })]
-}
-
 // updateLiveGenerationRecord applies edit to the live generation's Raft state. In the same write,
 // it records whether the pipeline now tracks the query's tables. Otherwise 'store wait' would have
 // to wait until the next status report records that.
-func (w *catchUpWaiter) updateLiveGenerationRecord(ctx context.Context, edit func(*record.Generation)) error {
-	return w.lockAndUpdateStoreRaftState(ctx, w.name, func(known *record.Record) {
-		w.updateTrackedDependencies(w.name, known)
+func (w *call) updateLiveGenerationRecord(ctx context.Context, edit func(*record.Generation)) error {
+	return w.stores.Update(ctx, w.name, func(known *record.Record) {
+		w.stores.MarkTracked(w.name, known)
 		if gen := known.Generation(w.served.Name); gen != nil {
 			edit(gen)
 		}
@@ -133,18 +108,18 @@ func (w *catchUpWaiter) updateLiveGenerationRecord(ctx context.Context, edit fun
 // awaitLogEnd waits until the pipeline has published the WAL or binlog up to its current end, and
 // has finished the store's lookups. The checkpoint proves both, but the lookups of any other store
 // can hold the checkpoint back.
-func (w *catchUpWaiter) awaitLogEnd(ctx context.Context, m *supervisor.Pipeline) error {
+func (w *call) awaitLogEnd(ctx context.Context, m *supervisor.Pipeline) error {
 	marker, ok := m.Source.(source.CatchUpChecker)
 	if !ok {
 		return fmt.Errorf("waiting for pipeline %s: %w", m.Name, errors.ErrUnsupported)
 	}
 	var passed func(source.Position) bool
-	ownWork := ownLookups{pipeline: m, group: record.ConsumerGroupName(w.cfg.Name, w.name, w.served.Name)}
+	ownWork := ownLookups{pipeline: m, group: w.stores.Group(w.name, w.served.Name)}
 	return w.pollUntil(ctx, "pipeline "+m.Name+" to publish the latest changes", func(*record.Record) (_ bool, err error) {
 		if m.Status.Snapshot(time.Now()).State != pipeline.Streaming {
 			return false, nil
 		}
-		checkpoint := cluster.PipelineState(w.records, m.Name).Position
+		checkpoint := cluster.PipelineState(w.stores.Raft, m.Name).Position
 		if passed == nil {
 			switch passed, err = marker.NewCaughtUpCheck(ctx, checkpoint); {
 			case errors.Is(err, redial.ErrOtherServer): // the pipeline is about to follow the address, or to stop
@@ -183,18 +158,10 @@ func (o *ownLookups) isDone(passed func(source.Position) bool) bool {
 	return !tracker.HasJobsUpTo(o.group, o.lastJob) && status.Snapshot(time.Now()).Epoch == o.epoch
 }
 
-// isOpenTouchOf reports whether b is an unfinished touch backfill that republishes rows of a table.
-func isOpenTouchOf(m *supervisor.Pipeline, b *backfill.Backfill, table string) bool {
-	if b.Why != backfill.Touch || b.State != backfill.Running && b.State != backfill.Paused {
-		return false
-	}
-	return b.Table == table || slices.Contains(m.Router.TablesRepublishedByChangeTo(b.Table), table)
-}
-
 // awaitBackfills waits for the touch backfills, which republish rows after a change in another
 // table, and for the backfills that repair gaps (missed changes) in the given table.
-func (w *catchUpWaiter) awaitBackfills(ctx context.Context, m *supervisor.Pipeline, table string) error {
-	open := func(b backfill.Backfill) bool { return isOpenTouchOf(m, &b, table) }
+func (w *call) awaitBackfills(ctx context.Context, m *supervisor.Pipeline, table string) error {
+	open := func(b backfill.Backfill) bool { return registry.IsOpenTouchOf(m, &b, table) }
 	for range maxTouchRounds {
 		listed := slices.DeleteFunc(slices.Clone(m.Backfills.View().Backfills), func(b backfill.Backfill) bool { return !open(b) })
 		if len(listed) == 0 {
@@ -236,7 +203,7 @@ func (w *catchUpWaiter) awaitBackfills(ctx context.Context, m *supervisor.Pipeli
 // awaitChangesSearchable waits until searches reflect the messages that Kafka has now. The leader
 // has no connection to the target, so it asks the 'kafkasync stores' processes to catch up and to
 // refresh the index.
-func (w *catchUpWaiter) awaitChangesSearchable(ctx context.Context) error {
+func (w *call) awaitChangesSearchable(ctx context.Context) error {
 	for before, after := int64(0), int64(-1); before != after; {
 		err := w.pollUntil(ctx, "the purge of stale documents (sweep) after a backfill", func(known *record.Record) (bool, error) {
 			gen := known.Served
@@ -246,9 +213,9 @@ func (w *catchUpWaiter) awaitChangesSearchable(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		token := w.sendRequestToProcesses(&w.state.catchUp)
+		token := w.ask(w.name, w.state, &w.state.catchUp)
 		err = w.pollUntil(ctx, "the 'kafkasync stores' processes to apply the pending Kafka messages", func(*record.Record) (bool, error) {
-			_, live := w.storeStateAndLiveReports(w.name, nil)
+			live := w.stores.Live(w.name)
 			return slices.ContainsFunc(live, func(r record.Report) bool { return r.CaughtUp == token }), nil
 		})
 		if err != nil {
@@ -257,11 +224,23 @@ func (w *catchUpWaiter) awaitChangesSearchable(ctx context.Context) error {
 		// Repeat the wait if the store has read a backfill's final message while catching up, which
 		// changes Served.Sweep. The store then sweeps stale documents, and searches see those
 		// deletes only after another index refresh.
-		known, err := decodeStoreRaftState(w.records.EncodedStoreState(w.name))
+		known, err := w.stores.Record(w.name)
 		if err != nil || known.Served == nil {
 			return cmp.Or(err, errGenerationReplaced)
 		}
 		after = known.Served.Sweep
 	}
 	return nil
+}
+
+// awaitDeferredRows waits until Kafka has the messages for the store's rows that were deferred when
+// its changes counted as published. It releases those rows, unless a drift check is waiting.
+func (w *call) awaitDeferredRows(ctx context.Context, m *supervisor.Pipeline) error {
+	w.state.mu.Lock()
+	until := w.state.published
+	w.state.mu.Unlock()
+	group := w.stores.Group(w.name, w.served.Name)
+	return w.pollUntil(ctx, "the lookups of deferred rows", func(*record.Record) (bool, error) {
+		return !m.Dependencies.HasDeferredRows(group, until, !w.request.SkipPass), nil
+	})
 }

@@ -1,4 +1,4 @@
-package leader
+package reporting
 
 import (
 	"testing"
@@ -12,7 +12,7 @@ import (
 func TestTableLag_IncludesLookupAndReconciliationDelays(t *testing.T) {
 	var known record.Record
 	began := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
-	known.StartReindexIfNeeded(definitionWith("query"), began)
+	known.StartReindexIfNeeded(record.Definition{Hash: "query"}, began)
 	now, request := began.Add(time.Hour), &record.Request{Why: "a change"}
 	last := &record.ReconciliationRun{Began: now.Add(-30 * time.Second)}
 	awaitPass, unseen := dependency.Table{Reason: "no link"}, dependency.Table{Reason: "a materialized view", Unseen: true}

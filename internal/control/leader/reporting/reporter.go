@@ -1,4 +1,5 @@
-package leader
+// Package reporting builds the status of the stores from what the leader knows about them.
+package reporting
 
 import (
 	"cmp"
@@ -7,52 +8,65 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/leader/registry"
+	"github.com/kafkasync/kafkasync/internal/control/leader/staleness"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// SetStores gives the leader the new list of stores after the config file was reloaded.
-func (s *Leader) SetStores(stores []config.Store) {
-	s.reloaded.Store(&config.Config{Stores: stores})
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.reloadedAt = time.Now()
+// Reporter builds the status of the stores. It is safe for concurrent use.
+type Reporter struct {
+	// EmbeddedRetention is how long the embedded broker keeps the messages of a stalled store.
+	EmbeddedRetention time.Duration
+
+	stores       *registry.Registry
+	meter        *staleness.Meter
+	mayOverwrite func(store string, known *record.Record) bool
+
+	tallies     registry.PerStore[tally]
+	lookupTimes registry.PerStore[atomic.Int64] // by store and table: see RecordLookupTime
 }
 
-// currentConfig returns the config from the latest reload, or else from startup. Use it only for
-// the fields Stores and StoresProblem.
-func (s *Leader) currentConfig() *config.Config { return cmp.Or(s.reloaded.Load(), s.cfg) }
+// New returns a Reporter. mayOverwrite reports whether an operator has allowed a store's new
+// generation to replace another owner's documents.
+func New(stores *registry.Registry, meter *staleness.Meter, mayOverwrite func(string, *record.Record) bool) *Reporter {
+	return &Reporter{stores: stores, meter: meter, mayOverwrite: mayOverwrite}
+}
 
-func (s *Leader) inConfig(name string) bool {
-	return slices.ContainsFunc(s.currentConfig().Stores, func(one config.Store) bool { return one.Name == name })
+// Describe returns a store's status without its staleness. decodeErr is the error of decoding known.
+func (s *Reporter) Describe(name string, known *record.Record, decodeErr error) api.Store {
+	one := api.Store{Name: name}
+	s.addStoreStatus(&one, known, decodeErr)
+	s.addTableStatus(&one, known)
+	return one
 }
 
 // AddStoresToStatus adds all stores to the leader's status, including those that were removed from
 // the config file but still have Raft state. It removes the stores' consumer groups from the list
 // of consumers, because each store shows its own lag.
-func (s *Leader) AddStoresToStatus(status *api.Status) {
+func (s *Reporter) AddStoresToStatus(status *api.Status) {
 	for i := range status.Pipelines {
-		status.Pipelines[i].Throttle = s.throttleOf(status.Pipelines[i].Name)
+		status.Pipelines[i].Throttle = s.stores.Throttle(status.Pipelines[i].Name)
 	}
-	stale, measured := s.measureStaleness()
-	records, shown := s.records.Stores(), map[string]api.Store{}
+	stale := s.meter.Measure()
+	records, shown := s.stores.Raft.Stores(), map[string]api.Store{}
 	for name := range records {
 		shown[name] = api.Store{Name: name}
 	}
-	for _, one := range s.currentConfig().Stores {
+	for _, one := range s.stores.Configured().Stores {
 		shown[one.Name] = api.Store{Name: one.Name, Kind: one.Target.Kind, Pipeline: one.Pipeline, Table: one.Table}
 	}
-	if s.currentConfig().StoresProblem != nil && len(shown) == 0 {
+	if s.stores.Configured().StoresProblem != nil && len(shown) == 0 {
 		shown[""] = api.Store{}
 	}
 	for _, name := range slices.Sorted(maps.Keys(shown)) {
 		one := shown[name]
-		known, err := decodeStoreRaftState(records[name])
+		known, err := registry.Decode(records[name])
 		s.addStoreStatus(&one, &known, err)
 		one.Warnings = slices.Concat(one.Warnings, missedDeletesWarning(known.NewestGeneration(), status.Repairs, time.Now()))
 		addPipelineStatus(&one, status.Pipelines)
@@ -60,14 +74,14 @@ func (s *Leader) AddStoresToStatus(status *api.Status) {
 			// If the store's consumer group has stalled, count that time as lag. The lag that store
 			// processes report can be too low: it covers only the messages that they have fetched,
 			// and a process that cannot reach a node reports nothing.
-			if known.Served != nil && c.Group == record.ConsumerGroupName(s.cfg.Name, name, known.Served.Name) && c.IdleSeconds > 0 {
+			if known.Served != nil && c.Group == s.stores.Group(name, known.Served.Name) && c.IdleSeconds > 0 {
 				one.BehindSeconds = max(one.BehindSeconds, c.IdleSeconds)
 			}
-			return record.IsStoreGroup(c.Group, s.cfg.Name, name)
+			return record.IsStoreGroup(c.Group, s.stores.Config.Name, name)
 		})
 		s.addTableStatus(&one, &known)
 		s.addLoadStatus(&one, &known, status.Pipelines)
-		cmp.Or(stale[name], notLoaded()).addTo(&one, measured)
+		stale.AddTo(&one)
 		if next := known.Next; next != nil {
 			one.Filling.Total = estimateTotalRows(status.Backfills, next)
 		}
@@ -114,12 +128,12 @@ func estimateTotalRows(all []api.Backfill, gen *record.Generation) int64 {
 // addStoreStatus fills in one store's state, progress, warnings and error, from its Raft state
 // (known) and the status reports of its processes. decodeErr is the error from decoding known, or
 // nil.
-func (s *Leader) addStoreStatus(one *api.Store, known *record.Record, decodeErr error) {
-	h, live := s.storeStateAndLiveReports(one.Name, nil)
-	s.mu.Lock()
+func (s *Reporter) addStoreStatus(one *api.Store, known *record.Record, decodeErr error) {
+	h, live := s.tallies.Of(one.Name), s.stores.Live(one.Name)
+	h.mu.Lock()
 	lastError := cmp.Or(decodeErr, s.withAdviceForOwnError(h.lastError))
 	embedded := h.embedded
-	s.mu.Unlock()
+	h.mu.Unlock()
 	one.Embeddings = embeddingStatus(embedded, known, live)
 	one.Processes, one.Documents, one.BehindSeconds = len(live), -1, -1
 	one.Updates = record.MergeUpdates(known, live)
@@ -137,19 +151,19 @@ func (s *Leader) addStoreStatus(one *api.Store, known *record.Record, decodeErr 
 	warnIfQueryTablesUntracked(one, known, live)
 	lastError = cmp.Or(lastError, whyLiveGenerationIsStale(one.Name, known))
 	switch {
-	case len(live) > 0 && storeDefinitionsDiffer(live):
+	case len(live) > 0 && live.DefinitionsDiffer():
 		one.Warnings = append(slices.Clone(one.Warnings), kafkasync.Fault{
 			What: "the store processes run with different config files; a changed query takes effect only after every process has loaded it",
 			Fix:  "send SIGHUP to every 'kafkasync stores' process that still uses the old config file",
 		})
 	case len(live) > 0:
-	case s.currentConfig().StoresProblem != nil:
+	case s.stores.Configured().StoresProblem != nil:
 		lastError = &kafkasync.Fault{What: "the stores section of the config file has an error", Fix: "kafkasync check # shows the error"}
-	case !s.allProcessesHadTimeToReport():
+	case !s.stores.HeardFromAll():
 		one.State = api.StoreStarting
-	case s.inConfig(one.Name) && s.cfg.Embedded:
+	case s.stores.InConfig(one.Name) && s.stores.Config.Embedded:
 		lastError = &kafkasync.Fault{What: "no process is running the store", Fix: "check the node's log for the errors of its store process"}
-	case s.inConfig(one.Name):
+	case s.stores.InConfig(one.Name):
 		lastError = &kafkasync.Fault{What: "no process is running the store", Fix: "run 'kafkasync stores'; if that process is already " +
 			"running, check its log"}
 	default:
@@ -167,14 +181,14 @@ func (s *Leader) addStoreStatus(one *api.Store, known *record.Record, decodeErr 
 
 // withAdviceForConfigFile rewrites the advice of package consumer, which names the fields of its Go
 // API, and assumes an external Kafka.
-func (s *Leader) withAdviceForConfigFile(fault kafkasync.Fault) error {
+func (s *Reporter) withAdviceForConfigFile(fault kafkasync.Fault) error {
 	fix := strings.NewReplacer("Config.Brokers", "kafka.brokers", "Config.Kafka", "kafka.config", "Config.Topics", "the table's rule").Replace(fault.Fix)
 	// Each reindex has a group of its own, so an ACL must cover them all.
-	if groups := "--group " + s.cfg.Name + "-store-"; strings.Contains(fix, groups) {
+	if groups := "--group " + s.stores.Config.Name + "-store-"; strings.Contains(fix, groups) {
 		command, _, _ := strings.Cut(fix, groups)
 		fix = command + groups + " --resource-pattern-type prefixed --operation Read --operation Delete"
 	}
-	if s.cfg.Embedded && strings.Contains(fault.Fix, "Config.Brokers") {
+	if s.stores.Config.Embedded && strings.Contains(fault.Fix, "Config.Brokers") {
 		fix = "check the node's log for errors of the embedded broker; if the problem persists, restart the node"
 	}
 	fault.Fix = fix
@@ -183,7 +197,7 @@ func (s *Leader) withAdviceForConfigFile(fault kafkasync.Fault) error {
 
 // withAdviceForOwnError is withAdviceForConfigFile for the leader, which uses package consumer to
 // create a generation's group.
-func (s *Leader) withAdviceForOwnError(err error) error {
+func (s *Reporter) withAdviceForOwnError(err error) error {
 	if !errors.As(err, new(*kafkasync.Fault)) {
 		return err
 	}
@@ -223,13 +237,13 @@ func whyLiveGenerationIsStale(name string, known *record.Record) error {
 
 // addGenerationProgressToStatus adds the document count, the lag and the progress of the live
 // generation and of the generation being built to a store's status.
-func addGenerationProgressToStatus(one *api.Store, known *record.Record, live []record.Report) {
+func addGenerationProgressToStatus(one *api.Store, known *record.Record, live record.Reports) {
 	one.State = api.StoreStarting
 	if newest := known.NewestGeneration(); newest != nil {
 		one.Pipeline, one.Table = newest.Definition.Pipeline, newest.Definition.Table
 	}
 	for _, gen := range known.ActiveGenerations() {
-		p := mergeProgress(gen.Name, known, live)
+		p := live.Progress(known, gen.Name)
 		// Show the size and lag of the live generation. During the initial load there is none yet,
 		// so show those of the generation being built.
 		if gen == known.Served || known.Served == nil {
@@ -260,22 +274,6 @@ func addGenerationProgressToStatus(one *api.Store, known *record.Record, live []
 	}
 }
 
-// mergeProgress combines the processes' reports about one generation. It takes the highest lag, and
-// the document counts of the process in charge of the store (see chooseProcessInCharge).
-func mergeProgress(generation string, known *record.Record, live []record.Report) record.Progress {
-	all := record.Progress{Documents: -1}
-	for i := range live {
-		p, has := live[i].Generations[generation]
-		all.Behind = max(all.Behind, p.Behind)
-		// Only the process in charge of the store updates these counts. A process that has lost
-		// that role still reports its old counts.
-		if has && live[i].Process == chooseProcessInCharge(live, known) {
-			all.Documents, all.Checked, all.PendingVectors = p.Documents, p.Checked, p.PendingVectors
-		}
-	}
-	return all
-}
-
 // missedDeletesWarning returns a warning if the target is a queue, such as a Redis stream, whose
 // consumers may have missed deletes. After changes were lost, all existing rows are sent again, but
 // the rows deleted meanwhile are unknown. The warning is shown for a day after the loss. gen is the
@@ -299,28 +297,4 @@ func missedDeletesWarning(gen *record.Generation, repairs []api.Repair, now time
 		What: what, Risk: "the stream's consumers may still hold data for the deleted rows",
 		Fix: "find the rows that no longer exist in the table, and delete them from the consumers' data; this warning disappears after a day",
 	}}
-}
-
-// ChartSamples returns the number of written documents and the lag of each store, for the charts on
-// the status page. The lag is -1 if no process is running the store.
-func (s *Leader) ChartSamples(now time.Time) map[string]pipeline.MetricsSample {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	all := make(map[string]pipeline.MetricsSample, len(s.stores))
-	for name, h := range s.stores {
-		pulse := pipeline.MetricsSample{Messages: h.written, LagBytes: -1, LagSeconds: -1}
-		for _, r := range h.reports {
-			if now.Sub(r.lastSeen) > record.ProcessTimeout || r.Paused != nil && *r.Paused {
-				continue
-			}
-			for _, progress := range r.Generations {
-				pulse.LagSeconds = max(pulse.LagSeconds, progress.Behind.Seconds())
-			}
-			if p := s.pipelines.Find(r.Definition.Pipeline); p != nil {
-				pulse.LagSeconds = max(pulse.LagSeconds, p.Status.SampleMetrics(now).LagSeconds)
-			}
-		}
-		all[name] = pulse
-	}
-	return all
 }

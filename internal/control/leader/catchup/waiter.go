@@ -1,4 +1,7 @@
-package leader
+// Package catchup implements 'store wait'. waiter.go has the phases of a wait, and each other file
+// one thing to wait for. The leader contacts no target, so it sends requests to the store's processes
+// in its answers to their reports (requests.go).
+package catchup
 
 import (
 	"cmp"
@@ -12,31 +15,29 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
-	"github.com/kafkasync/kafkasync/internal/control/supervisor"
+	"github.com/kafkasync/kafkasync/internal/control/leader/registry"
+	"github.com/kafkasync/kafkasync/internal/control/leader/reporting"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/typo"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// sharedWaitState is the state that concurrent 'store wait' calls for one store share, so that they
-// do not repeat each other's work. Leader.mu guards all fields except the turn channel.
-type sharedWaitState struct {
-	turn chan struct{} // a lock, held by the call that runs a phase of Leader.Wait
-	// publishPhaseBegan and searchablePhaseBegan are the start times of the last successful run of
-	// two phases of Leader.Wait. The first phase waits until changes are published to Kafka, and
-	// the second until they are searchable.
-	publishPhaseBegan, searchablePhaseBegan time.Time
-	step                                    string    // what the running phase is waiting for
-	published                               time.Time // when the first phase last ended
-
-	catchUp, drain, analyze int64                   // request IDs: see record.Answer
-	spotCheck               int64                   // likewise
-	lastRequestID           int64                   // the last request ID issued
-	traced                  time.Time               // when a process last reported changed dependencies
-	listed                  time.Time               // when a process last reported new or altered tenants
-	awaitedReconciliations  []awaitedReconciliation // the last few, oldest first
+// Waiter serves the waits for all stores. It is safe for concurrent use.
+type Waiter struct {
+	stores   *registry.Registry
+	reporter *reporting.Reporter
+	shared   registry.PerStore[shared]
 }
+
+// New returns a Waiter.
+func New(stores *registry.Registry, reporter *reporting.Reporter) *Waiter {
+	return &Waiter{stores: stores, reporter: reporter}
+}
+
+// Forget discards what the waits have shared, as a follower must.
+func (s *Waiter) Forget() { s.shared.Forget() }
 
 // Wait returns once searches in a store reflect all changes that were committed before the call. It
 // waits for three phases in turn:
@@ -46,17 +47,17 @@ type sharedWaitState struct {
 //  2. If some changes produce no message, as in a table that is not captured, the store compares
 //     all documents with the query.
 //  3. The store applies the messages, and makes the documents searchable.
-func (s *Leader) Wait(ctx context.Context, o api.WaitForStore) (api.Result, error) {
+func (s *Waiter) Wait(ctx context.Context, o api.WaitForStore) (api.Result, error) {
 	timeout, err := o.Timeout()
-	if err := cmp.Or(err, cluster.RequireLeader(s.records)); err != nil {
+	if err := cmp.Or(err, cluster.RequireLeader(s.stores.Raft)); err != nil {
 		return api.Result{}, err
 	}
-	if s.records.EncodedStoreState(o.Store) == "" && !s.inConfig(o.Store) && s.records.Ready() == nil {
-		fix := typo.DidYouMean(o.Store, slices.Sorted(maps.Keys(s.records.Stores())), "'kafkasync store list' shows the stores")
+	if s.stores.Raft.EncodedStoreState(o.Store) == "" && !s.stores.InConfig(o.Store) && s.stores.Raft.Ready() == nil {
+		fix := typo.DidYouMean(o.Store, slices.Sorted(maps.Keys(s.stores.Raft.Stores())), "'kafkasync store list' shows the stores")
 		return api.Result{}, api.Refuse(api.NotFound, "there is no store "+o.Store, "", fix)
 	}
-	h, _ := s.storeStateAndLiveReports(o.Store, nil)
-	w := &catchUpWaiter{Leader: s, request: o, name: o.Store, state: &h.waits, called: time.Now().Add(-o.TimeSinceFirstAttempt())}
+
+	w := &call{Waiter: s, request: o, name: o.Store, state: s.shared.Of(o.Store), called: time.Now().Add(-o.TimeSinceFirstAttempt())}
 	deadline := time.Now().Add(timeout)
 	limited, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
@@ -76,14 +77,14 @@ func (s *Leader) Wait(ctx context.Context, o api.WaitForStore) (api.Result, erro
 
 var errGenerationReplaced = errors.New("a reindex has replaced the store's documents")
 
-// catchUpWaiter holds the state of one 'store wait' request while it waits for the store to apply
+// call holds the state of one 'store wait' request while it waits for the store to apply
 // all earlier changes.
-type catchUpWaiter struct {
-	*Leader
+type call struct {
+	*Waiter
 
 	request api.WaitForStore
 	name    string
-	state   *sharedWaitState
+	state   *shared
 	called  time.Time // the time of the client's first attempt
 
 	served  *record.Generation
@@ -93,11 +94,11 @@ type catchUpWaiter struct {
 	upstream upstreamWait
 }
 
-func (w *catchUpWaiter) run(ctx context.Context) error {
+func (w *call) run(ctx context.Context) error {
 	if err := w.awaitGenerationLoaded(ctx); err != nil {
 		return err
 	}
-	m, err := w.pipelines.Require(w.records, w.served.Definition.Pipeline)
+	m, err := w.stores.Pipelines.Require(w.stores.Raft, w.served.Definition.Pipeline)
 	if err != nil {
 		return err
 	}
@@ -126,22 +127,23 @@ func (w *catchUpWaiter) run(ctx context.Context) error {
 // runSharedPhase runs one phase of 'store wait', unless a concurrent request has already done the
 // work. *lastStart is the start time of the phase's last successful run; the phase is skipped if
 // that time is after notBefore. Only one request runs a phase at a time.
-func (w *catchUpWaiter) runSharedPhase(ctx context.Context, lastStart *time.Time, notBefore time.Time, phase func() error) error {
+func (w *call) runSharedPhase(ctx context.Context, lastStart *time.Time, notBefore time.Time, phase func() error) error {
 	covered := func() bool {
-		w.mu.Lock()
-		defer w.mu.Unlock()
+		w.state.mu.Lock()
+		defer w.state.mu.Unlock()
 		return lastStart.After(notBefore)
 	}
 	w.step = ""
 	if covered() {
 		return nil
 	}
-	select {
-	case w.state.turn <- struct{}{}:
-		defer func() { <-w.state.turn }()
-	case <-ctx.Done():
-		return context.Cause(ctx)
+
+	release, err := wait.Acquire(ctx, w.state.turn(), nil)
+	if err != nil {
+		return err
 	}
+	defer release()
+
 	if covered() {
 		return nil
 	}
@@ -149,26 +151,26 @@ func (w *catchUpWaiter) runSharedPhase(ctx context.Context, lastStart *time.Time
 	if err := phase(); err != nil {
 		return err
 	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
+	w.state.mu.Lock()
+	defer w.state.mu.Unlock()
 	*lastStart = began
 	return nil
 }
 
 // pollUntil calls done repeatedly with the store's current Raft state, until done returns true or
 // an error. step says what is being waited for, and appears in the error after a timeout.
-func (w *catchUpWaiter) pollUntil(ctx context.Context, step string, done func(*record.Record) (bool, error)) error {
-	w.mu.Lock()
+func (w *call) pollUntil(ctx context.Context, step string, done func(*record.Record) (bool, error)) error {
+	w.state.mu.Lock()
 	w.step, w.state.step = step, step
-	w.mu.Unlock()
+	w.state.mu.Unlock()
 	var text string
 	var known record.Record
 	return wait.Until(ctx, func() (_ bool, err error) {
-		if now := w.records.EncodedStoreState(w.name); now != text {
+		if now := w.stores.Raft.EncodedStoreState(w.name); now != text {
 			text = now
-			known, err = decodeStoreRaftState(text)
+			known, err = registry.Decode(text)
 		}
-		if err := cmp.Or(err, cluster.RequireLeader(w.records), w.failIfStoreNeedsOperator(&known)); err != nil {
+		if err := cmp.Or(err, cluster.RequireLeader(w.stores.Raft), w.failIfStoreNeedsOperator(&known)); err != nil {
 			return false, err
 		}
 		if gen := known.Served; w.served != nil && (gen.Phase() != record.Following || gen.Name != w.served.Name) {
@@ -179,59 +181,37 @@ func (w *catchUpWaiter) pollUntil(ctx context.Context, step string, done func(*r
 }
 
 // failIfStoreNeedsOperator returns an error if the store cannot catch up without an operator.
-func (w *catchUpWaiter) failIfStoreNeedsOperator(known *record.Record) error {
+func (w *call) failIfStoreNeedsOperator(known *record.Record) error {
 	if known.IsPaused() {
-		return w.newNeedsOperatorError("the store is paused", resumeCommand(w.name))
+		return w.newNeedsOperatorError("the store is paused", api.ResumeStoreCommand(w.name))
 	}
-	if hold := w.pendingApprovalFault(w.name, known); hold != nil {
+	if hold := w.reporter.PendingApproval(w.name, known); hold != nil {
 		return w.newNeedsOperatorError(hold.What, hold.Fix)
 	}
-	if m := w.pipelineOf(known); m != nil {
+	if m := w.stores.PipelineOf(w.name, known); m != nil {
 		if now := m.Status.Snapshot(time.Now()); now.State == pipeline.Paused || now.State == pipeline.Stopped {
-			fault := pipelineFault(&now)
+			fault := reporting.PipelineFault(&now)
 			return w.newNeedsOperatorError(fault.What, fault.Fix)
 		}
 	}
 	return nil
 }
 
-// pipelineOf returns the store's pipeline, or nil if it is not known yet.
-func (w *catchUpWaiter) pipelineOf(known *record.Record) *supervisor.Pipeline {
-	if gen := known.NewestGeneration(); gen != nil {
-		return w.pipelines.Find(gen.Definition.Pipeline)
-	}
-	for _, one := range w.currentConfig().Stores {
-		if one.Name == w.name {
-			return w.pipelines.Find(one.Pipeline)
-		}
-	}
-	return nil
-}
-
-func pipelineFault(now *pipeline.Snapshot) *kafkasync.Fault {
-	fault := &kafkasync.Fault{What: fmt.Sprintf("pipeline %s is %s", now.Name, now.State), Fix: "kafkasync status"}
-	if now.Err != nil {
-		cause := api.LastErrorOf(now.Err).AsFault()
-		fault.What, fault.Fix = fault.What+": "+cause.What, cmp.Or(cause.Fix, fault.Fix)
-	}
-	return fault
-}
-
-func (w *catchUpWaiter) newNeedsOperatorError(what, fix string) error {
+func (w *call) newNeedsOperatorError(what, fix string) error {
 	return api.Refuse(api.Conflict, "store "+w.name+" cannot catch up automatically: "+what, "", fix)
 }
 
 // result builds the response of a successful 'store wait'. The response lists what may still be
 // stale, such as rejected documents. In strict mode, missing documents, vectors or changes are an
 // error instead.
-func (w *catchUpWaiter) result() (api.Result, error) {
+func (w *call) result() (api.Result, error) {
 	result := api.Result{Done: true, Text: "Store " + w.name + " has applied all changes that were committed before this command."}
-	known, err := decodeStoreRaftState(w.records.EncodedStoreState(w.name))
+	known, err := w.stores.Record(w.name)
 	gen := known.Served
 	if err != nil || gen == nil {
 		return result, err
 	}
-	if r := w.reportOfProcessInCharge(&known); r != nil && r.Mismatch != nil {
+	if r := w.stores.Live(w.name).InCharge(&known); r != nil && r.Mismatch != nil {
 		if w.request.Strict {
 			return api.Result{}, w.newNeedsOperatorError(r.Mismatch.What, r.Mismatch.Fix)
 		}
@@ -263,27 +243,54 @@ func (w *catchUpWaiter) result() (api.Result, error) {
 	return result, nil
 }
 
-func (w *catchUpWaiter) timeoutError(timeout time.Duration) error {
+func (w *call) timeoutError(timeout time.Duration) error {
 	if other := w.upstream.pending; other != nil {
 		return other.timeoutError(timeout)
 	}
-	known, err := decodeStoreRaftState(w.records.EncodedStoreState(w.name))
-	shown := api.Store{Name: w.name}
-	w.addStoreStatus(&shown, &known, err)
-	if m := w.pipelineOf(&known); m != nil {
+	known, err := w.stores.Record(w.name)
+	shown := w.reporter.Describe(w.name, &known, err)
+	if m := w.stores.PipelineOf(w.name, &known); m != nil {
 		if now := m.Status.Snapshot(time.Now()); now.State != pipeline.Streaming && (now.Err != nil || shown.Fault == nil) {
-			shown.Fault = pipelineFault(&now)
+			shown.Fault = reporting.PipelineFault(&now)
 		}
 	}
-	w.mu.Lock()
+	w.state.mu.Lock()
 	step := cmp.Or(w.step, w.state.step)
-	w.mu.Unlock()
+	w.state.mu.Unlock()
 	fault := kafkasync.Fault{What: fmt.Sprintf("after %s, store %s is still waiting for %s", timeout, w.name, step), Fix: "kafkasync status"}
 	if shown.Fault != nil {
 		fault.What, fault.Fix = fault.What+": "+shown.Fault.What, cmp.Or(shown.Fault.Fix, fault.Fix)
 	}
-	if t := w.throttleOf(shown.Pipeline); t != nil {
+	if t := w.stores.Throttle(shown.Pipeline); t != nil {
 		fault.What += "; bulk work is throttled, because " + t.Why
 	}
 	return &api.Refusal{Code: api.TimedOut, Fault: fault}
+}
+
+// describeDroppedDocuments returns the exception of a 'store wait' for unrepairable damage, if any.
+func (w *call) describeDroppedDocuments(known *record.Record) []string {
+	r := w.stores.Live(w.name).InCharge(known)
+	if r == nil || r.SpotCheck == nil || r.SpotCheck.Dropped.Missing == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("documents that the target does not keep, such as %q", r.SpotCheck.Dropped.Examples)}
+}
+
+// describeMissingEmbeddings describes the vectors that the live generation still lacks, if any. The
+// command 'store wait' prints this among the things it did not wait for.
+func (w *call) describeMissingEmbeddings(known *record.Record) []string {
+	live := w.stores.Live(w.name)
+	if n := live.Progress(known, known.Served.Name).PendingVectors; n > 0 {
+		return []string{"the pending vectors of " + human.Pluralize(int(n), "document")}
+	}
+	return nil
+}
+
+// failIfDisplaced returns an error if searches use another index until an operator acts.
+func (w *call) failIfDisplaced(known *record.Record, live record.Reports) error {
+	// A drift check reads the store's index by its own name.
+	if c := known.AliasConflict(live); c != nil && c.Displaced && !w.request.SkipPass {
+		return w.newNeedsOperatorError(c.Fault.What, c.Fault.Fix)
+	}
+	return nil
 }

@@ -1,4 +1,4 @@
-package leader
+package staleness
 
 import (
 	"testing"
@@ -69,7 +69,7 @@ func TestStaleness_PendingVectorsAreOverdueOnlyWithoutProgress(t *testing.T) {
 		overdue bool
 	}{{0, 900, false}, {4 * time.Minute, 800, false}, {8 * time.Minute, 800, false}, {10 * time.Minute, 800, true}} {
 		report := record.Report{Generations: map[string]record.Progress{"a": {PendingVectors: step.pending}}}
-		m := &measurement{now: began.Add(step.after), reports: map[string][]record.Report{"search": {report}}}
+		m := &measurement{now: began.Add(step.after), reports: map[string]record.Reports{"search": {report}}}
 
 		got := (&stageReader{m, state, "search", &record.Record{Served: gen}, gen}).inEmbedding()
 		if len(got) != 1 || !got[0].Since.Equal(began) || got[0].Due.Before(m.now) != step.overdue {

@@ -1,10 +1,9 @@
-package leader
+package reporting
 
 import (
 	"slices"
 	"time"
 
-	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
@@ -16,7 +15,7 @@ const (
 	minExplainedLag = 5
 )
 
-// costHistory is what a store has cost since this node became the leader. Leader.mu guards it.
+// costHistory is what a store has cost since this node became the leader. tally.mu guards it.
 type costHistory struct {
 	total   record.Cost
 	samples []costSample // oldest first
@@ -41,33 +40,34 @@ func (c *costHistory) status(now time.Time) *api.StoreCost {
 	return &api.StoreCost{Total: c.total, Recent: c.total.Since(first.total), RecentSeconds: now.Sub(first.at).Seconds()}
 }
 
-// recordLookupTime adds the time of the pipeline's new lookups to a store's cost.
-func (s *Leader) recordLookupTime(name string, h *storeState, known *record.Record) {
+// RecordLookupTime adds the time of the pipeline's new lookups to a store's cost. The pipeline's
+// totals outlast the leadership, so those seen are never forgotten.
+func (s *Reporter) RecordLookupTime(name string, known *record.Record) {
 	for _, gen := range known.ActiveGenerations() {
-		m := s.pipelines.Find(gen.Definition.Pipeline)
+		m := s.stores.Pipelines.Find(gen.Definition.Pipeline)
 		if m == nil || gen.Trace == nil {
 			continue
 		}
+
 		for _, t := range gen.Trace.Tables {
-			key, total := [2]string{name, t.Table}, m.Dependencies.Usage(name, t.Table).LookupTime
-			s.mu.Lock()
-			if grown := total - s.lookupTimes[key]; grown > 0 {
-				s.lookupTimes[key] = total
-				h.cost.add(record.Cost{Lookups: grown.Seconds()}, time.Now())
+			total := m.Dependencies.Usage(name, t.Table).LookupTime
+			seen := s.lookupTimes.Of(name + "/" + t.Table).Swap(int64(total))
+
+			if grown := total - time.Duration(seen); grown > 0 {
+				s.RecordCost(name, record.Cost{Lookups: grown.Seconds()})
 			}
-			s.mu.Unlock()
 		}
 	}
 }
 
 // addLoadStatus adds a store's cost, throttle and bottleneck. The store's lag must be complete.
-func (s *Leader) addLoadStatus(one *api.Store, known *record.Record, pipelines []api.Pipeline) {
-	h, live := s.storeStateAndLiveReports(one.Name, nil)
-	s.mu.Lock()
+func (s *Reporter) addLoadStatus(one *api.Store, known *record.Record, pipelines []api.Pipeline) {
+	h, live := s.tallies.Of(one.Name), s.stores.Live(one.Name)
+	h.mu.Lock()
 	one.Cost = h.cost.status(time.Now())
-	s.mu.Unlock()
-	one.WriteOnly, one.Throttle = len(live) > 0 && !live[0].Verifiable, s.throttleOf(one.Pipeline)
-	if gen := known.Served; gen != nil && len(live) > 0 && !one.WriteOnly && s.pipelineConfig(one.Pipeline).BackgroundShare > 0 {
+	h.mu.Unlock()
+	one.WriteOnly, one.Throttle = len(live) > 0 && !live[0].Verifiable, s.stores.Throttle(one.Pipeline)
+	if gen := known.Served; gen != nil && len(live) > 0 && !one.WriteOnly && s.stores.PipelineConfig(one.Pipeline).BackgroundShare > 0 {
 		checked := gen.LoadStartTime()
 		if last := gen.Passes.Last; last != nil {
 			checked = last.Ended
@@ -80,7 +80,7 @@ func (s *Leader) addLoadStatus(one *api.Store, known *record.Record, pipelines [
 }
 
 // bottleneckOf returns the stage that has the most lag; "" if the measurements do not say.
-func bottleneckOf(one *api.Store, live []record.Report, pipelines []api.Pipeline) record.Bottleneck {
+func bottleneckOf(one *api.Store, live record.Reports, pipelines []api.Pipeline) record.Bottleneck {
 	// If no stage accounts for half of the lag, the lag is that of the consumer group.
 	worst, most := record.OnKafka, one.BehindSeconds/2
 	consider := func(stage record.Bottleneck, lag float64) {
@@ -103,14 +103,4 @@ func bottleneckOf(one *api.Store, live []record.Report, pipelines []api.Pipeline
 		}
 	}
 	return worst
-}
-
-// pipelineConfig returns the settings of a pipeline, or zero settings if it is not configured.
-func (s *Leader) pipelineConfig(name string) *config.Pipeline {
-	for i := range s.cfg.Pipelines {
-		if s.cfg.Pipelines[i].Name == name {
-			return &s.cfg.Pipelines[i]
-		}
-	}
-	return &config.Pipeline{}
 }

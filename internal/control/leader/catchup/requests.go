@@ -1,0 +1,79 @@
+package catchup
+
+import (
+	"sync"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/store/record"
+)
+
+// shared is the state that concurrent waits for one store share, so that they do not repeat each
+// other's work.
+type shared struct {
+	mu     sync.Mutex
+	tokens chan struct{} // see turn
+
+	// The start times of the last successful run of two phases. The first waits until changes are
+	// published to Kafka, and the second until they are searchable.
+	publishPhaseBegan, searchablePhaseBegan time.Time
+
+	step      string    // what the running phase is waiting for
+	published time.Time // when the first phase last ended
+
+	catchUp, drain, analyze, spotCheck int64 // request IDs: see record.Answer
+	lastRequestID                      int64
+
+	traced                 time.Time               // when a process last reported changed dependencies
+	listed                 time.Time               // when a process last reported new or altered tenants
+	awaitedReconciliations []awaitedReconciliation // the last few, oldest first
+}
+
+// turn returns the semaphore of the call that runs a phase.
+func (w *shared) turn() chan struct{} {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	if w.tokens == nil {
+		w.tokens = make(chan struct{}, 1)
+	}
+	return w.tokens
+}
+
+// ask sends a request to a store's processes. It stores a new ID in request, which is a field of
+// state, and returns that ID. A process that has finished echoes the ID in its report.
+func (s *Waiter) ask(name string, state *shared, request *int64) int64 {
+	defer s.stores.Wake(name)
+
+	state.mu.Lock()
+	defer state.mu.Unlock()
+
+	state.lastRequestID = max(time.Now().UnixNano(), state.lastRequestID+1)
+	*request = state.lastRequestID
+	return *request
+}
+
+// AskToDrain asks a store's processes to apply all remaining messages, and returns the request's ID.
+func (s *Waiter) AskToDrain(name string) int64 {
+	state := s.shared.Of(name)
+	return s.ask(name, state, &state.drain)
+}
+
+// Exchange notes a process's report, whose event is stored, and adds the requests to the answer.
+func (s *Waiter) Exchange(name string, r *record.Report, answer *record.Answer) {
+	state := s.shared.Of(name)
+	state.mu.Lock()
+	defer state.mu.Unlock()
+
+	if r.Event != nil && r.Event.Trace != nil && answer.Record.Served != nil {
+		state.traced = time.Now()
+	}
+	if e := r.Event; e != nil && e.Tenants != nil && len(e.Tenants.Listed) > 0 {
+		state.listed = time.Now()
+	}
+
+	answer.CatchUp = state.catchUp
+	answer.Drain = state.drain
+	answer.Analyze = state.analyze
+	answer.SpotCheck = state.spotCheck
+	answer.Hurry = state.lastAwaitedReconciliationID(answer.Record.Served)
+}

@@ -1,0 +1,53 @@
+package catchup
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/control/leader/registry"
+	"github.com/kafkasync/kafkasync/internal/control/leader/reporting"
+	"github.com/kafkasync/kafkasync/internal/control/supervisor"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// describeStaleTenants returns the exception of a 'store wait' for the tenants that it cannot wait for.
+func (w *call) describeStaleTenants(gen *record.Generation) []string {
+	uncaptured := registry.UncapturedTenants(gen, w.stores.Pipelines.Find(gen.Definition.Pipeline))
+	names := slices.Compact(slices.Sorted(slices.Values(slices.AppendSeq(slices.Clone(gen.Tenants.Failing), maps.Keys(uncaptured)))))
+	if len(names) == 0 {
+		return nil
+	}
+	return []string{"the changes of " + reporting.DescribeTenants(names) + ", which 'kafkasync status' explains"}
+}
+
+// awaitTenantCapture waits until the pipeline knows the tables of the tenants that the last census
+// has found. Until then, the changes of a new tenant have no messages.
+func (w *call) awaitTenantCapture(ctx context.Context, m *supervisor.Pipeline) error {
+	poller, polls := m.Source.(source.CatalogPoller)
+	w.state.mu.Lock()
+	listed := w.state.listed
+	w.state.mu.Unlock()
+	if w.served.Definition.Tenants == nil || !polls || poller.LastCatalogPollTime().After(listed) && !registry.IsCapturingTenants(w.served, m) {
+		return nil
+	}
+
+	began := time.Now()
+	err := w.pollUntil(ctx, "the pipeline to capture the tables of new tenants", func(known *record.Record) (bool, error) {
+		return poller.LastCatalogPollTime().After(began) && !registry.IsCapturingTenants(known.Served, m), nil
+	})
+	if err != nil {
+		return err
+	}
+	return w.awaitLogEnd(ctx, m)
+}
+
+// isStuckTenant reports whether a table belongs to a tenant that 'store wait' names instead of
+// waiting for it, or that no longer exists.
+func isStuckTenant(gen *record.Generation, m *supervisor.Pipeline, table string) bool {
+	_, owner := gen.Definition.Tenants.Generalize(table)
+	_, exists := gen.Tenants.Known[owner]
+	return !exists || gen.Tenants.IsFailing(owner) || registry.UncapturedTenants(gen, m)[owner] != nil
+}

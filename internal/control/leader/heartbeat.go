@@ -1,0 +1,183 @@
+package leader
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/control/leader/registry"
+	"github.com/kafkasync/kafkasync/internal/control/supervisor"
+	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
+	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+)
+
+// HandleHeartbeat handles the periodic status report of a process that runs a store. The result
+// holds a record.Answer with the store's current state and the leader's instructions.
+func (s *Leader) HandleHeartbeat(ctx context.Context, o api.StoreHeartbeat) (api.Result, error) {
+	var r record.Report
+	if err := json.Unmarshal(o.Report, &r); err != nil {
+		return api.Result{}, fmt.Errorf("decoding the status report of store %s: %w", o.Store, err)
+	}
+	m, err := s.pipelines.Require(s.records, r.Definition.Pipeline)
+	if err != nil {
+		return api.Result{}, err
+	}
+	// Reject the report until this node has caught up with the Raft log, because its copy of the
+	// store's state may be stale.
+	if err := cmp.Or(cluster.RequireLeader(s.records), s.records.Ready()); err != nil {
+		return api.Result{}, err
+	}
+	answer, err := s.handleStatusReport(ctx, o.Store, &r, m)
+	if err != nil {
+		return api.Result{}, err
+	}
+	if err := s.addOwnershipInfo(ctx, o.Store, &answer); err != nil {
+		return api.Result{}, err
+	}
+	answer.Position, answer.Server = cluster.PipelineState(s.records, m.Name).Position, registry.StreamServerID(m)
+	var result api.Result
+	result.Answer, err = json.Marshal(answer)
+	return result, err
+}
+
+func (s *Leader) handleStatusReport(ctx context.Context, name string, r *record.Report, m *supervisor.Pipeline) (record.Answer, error) {
+	knowsTenants, err := s.supportsTenants(ctx, name, r)
+	if err != nil {
+		return record.Answer{}, err
+	}
+
+	live := s.receive(name, r)
+	defer s.stores.Lock(name)()
+
+	answer := record.Answer{
+		Now:          time.Now().UTC().Truncate(time.Millisecond),
+		Unpublished:  -1,
+		Background:   true,
+		SpotChecks:   true,
+		Processes:    len(live),
+		KnowsTenants: knowsTenants,
+	}
+	addPeerReach(&answer, r, live)
+
+	if e := r.Event; e != nil && e.Removed {
+		e.Removed = s.tryDeleteOldConsumerGroup(ctx, name, e.Generation)
+	}
+	s.dropUnsupportedDependencies(ctx, name, r.Event)
+
+	if answer.Record, err = s.applyReport(ctx, name, r, live, &answer); err != nil {
+		return answer, err
+	}
+
+	inCharge := live.InCharge(&answer.Record)
+	answer.InCharge = inCharge != nil && inCharge.Process == r.Process
+	s.Reporter.RecordLookupTime(name, &answer.Record)
+
+	if answer.InCharge && !answer.Record.IsPaused() {
+		s.Reporter.RecordStep(name, (&storeCoordinator{s, name, &answer.Record, r, m}).advanceBackfills(ctx))
+	}
+
+	// The revision comes first. A request that is made after it was read ends the next long poll.
+	answer.News = s.stores.Revision(name)
+	answer.Explain = s.states.Of(name).explainRequest()
+	answer.Throttled = s.stores.Throttle(m.Name) != nil
+	s.waiter.Exchange(name, r, &answer)
+
+	addPipelineProgress(ctx, m, &answer, r.Number)
+	if _, age := s.stores.DeferredRows(name, answer.Record.Served); answer.Unpublished >= 0 {
+		answer.Unpublished += age
+	}
+	return answer, nil
+}
+
+// receive keeps a report, and returns those of all live processes.
+func (s *Leader) receive(name string, r *record.Report) record.Reports {
+	state := s.states.Of(name)
+	state.takeExplanation(r)
+
+	if before := s.stores.Receive(name, r); before != nil {
+		s.Reporter.RecordWork(name, before, r)
+		state.recordApplied(before, r)
+	}
+	return s.stores.Live(name)
+}
+
+// applyReport stores a report's event, and starts the work that is due. The caller holds the
+// store's lock.
+func (s *Leader) applyReport(ctx context.Context, name string, r *record.Report, live record.Reports, answer *record.Answer) (record.Record, error) {
+	// Reindex with a changed definition only when all processes have it. During a deployment,
+	// processes with the old and the new config file would otherwise keep canceling each other's
+	// reindex. A new leader first waits until it has heard from every process, unless the store has
+	// no generation yet.
+	heard := s.stores.HeardFromAll() || s.cfg.Ephemeral || s.records.EncodedStoreState(name) == ""
+	agreed := heard && !live.DefinitionsDiffer() && answer.KnowsTenants
+
+	return s.stores.UpdateLocked(ctx, name, func(known *record.Record) {
+		s.resetStateIfBrokerChanged(known)
+		if r.Event != nil {
+			known.ApplyStoreEvent(r.Event, answer.Now)
+		}
+
+		if newest := known.NewestGeneration(); s.cfg.Ephemeral && newest != nil && newest.HasLostData() {
+			newest.Losses = 0 // no backoff: tests empty their targets repeatedly
+		}
+		if agreed && agreeOnTenants(live) {
+			known.UpdateTenants(&r.Definition)
+		}
+		if agreed && r.Ready {
+			known.StartReindexIfNeeded(r.Definition, answer.Now)
+		} else if newest := known.NewestGeneration(); newest != nil {
+			known.StartReindexIfNeeded(newest.Definition, answer.Now)
+		}
+
+		if r.Verifiable {
+			known.StartVerificationIfDue(answer.Now)
+		}
+		s.stores.MarkTracked(name, known)
+
+		known.RepairDamage(answer.Now, s.cfg.Ephemeral)
+		if slices.ContainsFunc(live, func(r record.Report) bool { return !r.KnowsTenants }) {
+			known.RequireWholePasses()
+		}
+	})
+}
+
+// addPipelineProgress adds the pipeline's lag and its running touch backfills to the answer. If
+// reserveSeq is set, it also reserves a message sequence number, from which the store process
+// derives a document version.
+func addPipelineProgress(ctx context.Context, m *supervisor.Pipeline, answer *record.Answer, reserveSeq bool) {
+	answer.ClockOffset = m.Status.ClockOffset()
+	if now := m.Status.Snapshot(time.Now()); now.State == pipeline.Streaming && now.LagSeconds >= 0 {
+		answer.Unpublished = time.Duration(now.LagSeconds*float64(time.Second)) + m.Dependencies.OldestQueuedChangeAge()
+	}
+	for _, j := range m.Backfills.View().Backfills {
+		if j.Why == backfill.Touch && j.State == backfill.Running {
+			answer.TouchBackfills = append(answer.TouchBackfills, j.ID)
+		}
+	}
+	if out := m.Outlet.Load(); out != nil && reserveSeq {
+		// After an error answer.Seq is 0, so the store process asks again. The pipeline's status shows
+		// the cause.
+		ctx, cancel := context.WithTimeout(ctx, record.ProcessTimeout/4)
+		defer cancel()
+		answer.Seq, _ = out.ReserveAfterChanges(ctx)
+	}
+}
+
+// addPeerReach tells a process how the store's other processes fare, so that it can decide whether
+// to hand its work to them.
+func addPeerReach(answer *record.Answer, own *record.Report, live record.Reports) {
+	for i := range live {
+		if r := &live[i]; r.Process != own.Process {
+			answer.PeerStalled = answer.PeerStalled || r.Reach.Stalled
+			// A process with another target or pipeline does not consume the same generations.
+			same := r.Definition.Place == own.Definition.Place && r.Definition.Pipeline == own.Definition.Pipeline
+			answer.PeerReaches = answer.PeerReaches || same && r.Ready && r.Reach.Reaches
+		}
+	}
+}

@@ -1,0 +1,89 @@
+package reporting
+
+import (
+	"sync"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+)
+
+// tally is what a store has done since this node became the leader.
+type tally struct {
+	mu        sync.Mutex
+	lastError error  // of the leader's last step
+	written   uint64 // documents
+	embedded  record.EmbedCounts
+	cost      costHistory
+}
+
+// Forget discards the tallies, as a follower must.
+func (s *Reporter) Forget() { s.tallies.Forget() }
+
+// RecordWork adds what a process has done between two of its reports.
+func (s *Reporter) RecordWork(name string, before, latest *record.Report) {
+	t := s.tallies.Of(name)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+
+	if latest.Written > before.Written {
+		t.written += latest.Written - before.Written
+	}
+	t.embedded.AddDifference(before.Embedded, latest.Embedded)
+	t.cost.add(latest.Cost.Since(before.Cost), time.Now())
+}
+
+// RecordCost adds the cost of work that the leader has done for a store.
+func (s *Reporter) RecordCost(name string, cost record.Cost) {
+	t := s.tallies.Of(name)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+
+	t.cost.add(cost, time.Now())
+}
+
+// RecordStep keeps the outcome of the leader's last step for a store. err may be nil.
+func (s *Reporter) RecordStep(name string, err error) {
+	t := s.tallies.Of(name)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+
+	t.lastError = err
+}
+
+// ChartSamples returns the number of written documents and the lag of each store, for the charts on
+// the status page. The lag is -1 if no process is running the store.
+func (s *Reporter) ChartSamples(now time.Time) map[string]pipeline.MetricsSample {
+	all := map[string]pipeline.MetricsSample{}
+
+	for _, name := range s.stores.Names() {
+		t := s.tallies.Of(name)
+		t.mu.Lock()
+		written := t.written
+		t.mu.Unlock()
+
+		all[name] = pipeline.MetricsSample{Messages: written, LagBytes: -1, LagSeconds: s.lagSeconds(name, now)}
+	}
+	return all
+}
+
+func (s *Reporter) lagSeconds(name string, now time.Time) float64 {
+	lag := -1.0
+	if now.Sub(s.stores.LastSeen(name)) > record.ProcessTimeout {
+		return lag
+	}
+
+	for _, r := range s.stores.Live(name) {
+		if r.Paused != nil && *r.Paused {
+			continue
+		}
+
+		for _, progress := range r.Generations {
+			lag = max(lag, progress.Behind.Seconds())
+		}
+		if p := s.stores.Pipelines.Find(r.Definition.Pipeline); p != nil {
+			lag = max(lag, p.Status.SampleMetrics(now).LagSeconds)
+		}
+	}
+	return lag
+}

@@ -1,0 +1,69 @@
+package record
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/kafkasync/kafkasync"
+)
+
+// Reports are the latest reports of a store's live processes, sorted by process.
+type Reports []Report
+
+// InCharge returns the report of the process that runs the store's singleton tasks, such as passes;
+// nil if no process runs. It prefers a process whose config matches the newest generation, and then
+// one that is ready. Among equals, it takes the first.
+func (live Reports) InCharge(known *Record) *Report {
+	var best *Report
+	bestRank := -1
+
+	for i := range live {
+		rank := 0
+		if newest := known.NewestGeneration(); newest != nil && live[i].Definition.Hash == newest.Definition.Hash {
+			rank += 2
+		}
+		if live[i].Ready {
+			rank++
+		}
+
+		if rank > bestRank {
+			best, bestRank = &live[i], rank
+		}
+	}
+	return best
+}
+
+// DefinitionsDiffer reports whether the processes have different definitions of the store.
+func (live Reports) DefinitionsDiffer() bool {
+	return slices.ContainsFunc(live, func(r Report) bool { return r.Definition.Hash != live[0].Definition.Hash })
+}
+
+// Progress combines the reports about one generation. It has the highest lag, and the counts of the
+// process in charge: a process that has lost that role still reports its old counts.
+func (live Reports) Progress(known *Record, generation string) Progress {
+	all := Progress{Documents: -1}
+	for i := range live {
+		all.Behind = max(all.Behind, live[i].Generations[generation].Behind)
+	}
+
+	if p, has := cmp.Or(live.InCharge(known), &Report{}).Generations[generation]; has {
+		all.Documents = p.Documents
+		all.Checked = p.Checked
+		all.PendingVectors = p.PendingVectors
+	}
+	return all
+}
+
+// Outdated names a process of a release without pause and explain; nil if there is none. A process
+// that could not set the store up reports no definition, and does no work.
+func (live Reports) Outdated(command string) *kafkasync.Fault {
+	at := slices.IndexFunc(live, func(r Report) bool { return r.Paused == nil && r.Definition.Hash != "" })
+	if at < 0 {
+		return nil
+	}
+
+	return &kafkasync.Fault{
+		What: "the store process " + live[at].Process + " runs a release that does not support " + command,
+		Fix:  "upgrade or stop that process",
+	}
+}
