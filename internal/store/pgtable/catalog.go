@@ -23,13 +23,15 @@ type column struct {
 	// Unlimited, so that Postgres rejects a value that is too long for the column. A cast to Type
 	// would silently truncate the value.
 	Unlimited string
-	Category  string // pg_type.typcategory
-	Required  bool   // NOT NULL, without a default
+
+	Category string // pg_type.typcategory
+	Required bool   // NOT NULL, without a default
 	// Generated is "a" for GENERATED ALWAYS AS IDENTITY, "s" for a stored and "v" for a virtual
 	// generated column, and otherwise "".
 	Generated string
-	KeyOrder  int    // the 1-based position in the primary key; 0 for other columns
-	Equals    string // the equality operator of the primary key's index
+
+	KeyOrder int    // the 1-based position in the primary key; 0 for other columns
+	Equals   string // the equality operator of the primary key's index
 	// Folds is set if the column's collation takes some different texts for equal.
 	Folds bool
 }
@@ -86,11 +88,13 @@ func (t *tableTarget) newColumnLayout(generation generationRow, table []column) 
 	for _, c := range l.key {
 		l.kinds = append(l.kinds, pgoutput.KindOf(c.OID))
 	}
+
 	for _, name := range generation.Columns {
 		if c := findColumn(table, name); c != nil && c.KeyOrder == 0 {
 			l.values = append(l.values, *c)
 		}
 	}
+
 	l.columns = slices.Concat(l.key, l.values)
 	l.function, l.functionSQL = t.buildWriteFunction(l)
 	return l
@@ -104,18 +108,21 @@ func (t *tableTarget) reloadLayout(ctx context.Context) (*columnLayout, error) {
 
 // reloadLayoutAfter first calls write on the same connection. The next connection may lead to
 // another server, which would seem to have lost the write.
-func (t *tableTarget) reloadLayoutAfter(ctx context.Context, write func(context.Context, *session) error) (l *columnLayout, err error) {
+func (t *tableTarget) reloadLayoutAfter(ctx context.Context, write func(context.Context, *session) error) (*columnLayout, error) {
 	var table []column
 	var generation generationRow
-	err = t.withConn(ctx, func(ctx context.Context, conn *session) (err error) {
+
+	err := t.withConn(ctx, func(ctx context.Context, conn *session) (err error) {
 		if err := write(ctx, conn); err != nil {
 			return err
 		}
+
 		if table, err = t.readColumns(ctx, conn); err == nil {
 			generation, err = t.readGenerationRow(ctx, conn)
 		}
 		return err
 	})
+
 	switch {
 	case err != nil:
 		return nil, err
@@ -124,7 +131,8 @@ func (t *tableTarget) reloadLayoutAfter(ctx context.Context, write func(context.
 	case generation.Name == "":
 		return nil, t.dataLostError()
 	}
-	l = t.newColumnLayout(generation, table)
+
+	l := t.newColumnLayout(generation, table)
 	t.layout.Store(l)
 	return l, nil
 }

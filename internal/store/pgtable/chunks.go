@@ -52,11 +52,19 @@ const replaceChunksTemplate = `WITH d AS MATERIALIZED (SELECT d.*, json_array_le
 // documents that match filter. The parameters are those of batchAsRowsSQL.
 func (t *tableTarget) replaceChunksSQL(l *columnLayout, firstParam int, filter string) (statements []string) {
 	for _, field := range l.generation.chunkFields() {
-		arguments := fmt.Sprintf("unnest($%d::text[]), unnest($%d::bigint[]), unnest($%d::bigint[]), json_to_recordset($%d::json) AS (%s json), %s",
+		arguments := fmt.Sprintf(
+			"unnest($%d::text[]), unnest($%d::bigint[]), unnest($%d::bigint[]), json_to_recordset($%d::json) AS (%s json), %s",
 			firstParam, firstParam+1, firstParam+2, firstParam+3, quoteName(field), l.unnestKeysSQL(firstParam+4))
+
 		statements = append(statements, strings.NewReplacer(
-			"{arguments}", arguments, "{aliases}", columnAliases(l.key), "{filter}", filter, "{table}", t.chunkTable(field), "{same}", l.joinOnKeySQL(),
-			"{key}", joinFormatted(l.key, columnNameSQL), "{values}", joinFormatted(l.key, documentColumnSQL), "{vector}", quoteName(field),
+			"{arguments}", arguments,
+			"{aliases}", columnAliases(l.key),
+			"{filter}", filter,
+			"{table}", t.chunkTable(field),
+			"{same}", l.joinOnKeySQL(),
+			"{key}", joinFormatted(l.key, columnNameSQL),
+			"{values}", joinFormatted(l.key, documentColumnSQL),
+			"{vector}", quoteName(field),
 		).Replace(replaceChunksTemplate))
 	}
 	return statements
@@ -65,8 +73,9 @@ func (t *tableTarget) replaceChunksSQL(l *columnLayout, firstParam int, filter s
 // writeChunksSQL returns the last statements of writeBody. The call has locked the documents'
 // versions by then, so a document was written if the stored version is its own.
 func (t *tableTarget) writeChunksSQL(l *columnLayout) string {
-	return strings.Join(t.replaceChunksSQL(l, 2, fmt.Sprintf("d.version >= f.floor AND d.version = (SELECT s.version FROM %s s WHERE s.key = %s)",
-		t.versionsTable(), l.keyAsTextSQL(documentColumnSQL))), "")
+	won := fmt.Sprintf("d.version >= f.floor AND d.version = (SELECT s.version FROM %s s WHERE s.key = %s)",
+		t.versionsTable(), l.keyAsTextSQL(documentColumnSQL))
+	return strings.Join(t.replaceChunksSQL(l, 2, won), "")
 }
 
 // chunksIntactSQL returns the conditions for readSQL that a document's chunks have the digest in
@@ -83,15 +92,25 @@ func (t *tableTarget) chunksIntactSQL(l *columnLayout) string {
 
 // checkChunkTable checks the table for the chunks of one vector column like the documents' table,
 // whose layout l is nil if it does not exist.
-func (t *tableTarget) checkChunkTable(ctx context.Context, conn *session, all *schemaProblems, l *columnLayout, query []source.ResultColumn, vector source.ResultColumn) error {
-	child := &tableTarget{cfg: Config{Vectors: []string{vector.Name}}, schema: t.schema, name: t.name + "_" + vector.Name, table: t.chunkTable(vector.Name), prefix: t.prefix}
+func (t *tableTarget) checkChunkTable(
+	ctx context.Context, conn *session, all *schemaProblems, l *columnLayout, query []source.ResultColumn, vector source.ResultColumn,
+) error {
+	child := &tableTarget{
+		cfg:    Config{Vectors: []string{vector.Name}},
+		schema: t.schema,
+		name:   t.name + "_" + vector.Name,
+		table:  t.chunkTable(vector.Name),
+		prefix: t.prefix,
+	}
 	a, err := child.readPrivileges(ctx, conn)
 	if err != nil {
 		return err
 	}
 	a.HasSchema, a.Usage, a.CreatesState = true, true, true // reported for the documents' table
+
 	var p schemaProblems
-	columns, key := chunkColumns(l, query, vector), keyColumnList(query)
+	columns := chunkColumns(l, query, vector)
+	key := keyColumnList(query)
 	link := fmt.Sprintf("ALTER TABLE %s ADD FOREIGN KEY (%s) REFERENCES %s ON UPDATE CASCADE ON DELETE CASCADE", child.table, key, t.table)
 	if a.Kind == "" {
 		child.suggestCreateTable(&p, a, columns)
@@ -105,12 +124,14 @@ func (t *tableTarget) checkChunkTable(ctx context.Context, conn *session, all *s
 		if err != nil {
 			return err
 		}
+
 		if !linked {
 			p.needsReview = true
 			p.add("no foreign key deletes the chunks with their document",
 				"DELETE FROM %s WHERE (%s) IN (SELECT %[2]s FROM %[1]s EXCEPT SELECT %[2]s FROM %[3]s);\n%s", child.table, key, t.table, link)
 		}
 	}
+
 	err = child.checkPrivileges(ctx, conn, &p, a, columns)
 	if len(p.what) > 0 {
 		all.what = append(all.what, "for the chunks in "+source.FullName(child.schema, child.name)+", "+strings.Join(p.what, "; "))
@@ -127,6 +148,7 @@ func chunkColumns(l *columnLayout, query []source.ResultColumn, vector source.Re
 			key[i].SQLType = c.Type // the user may have chosen a wider type
 		}
 	}
+
 	return append(key, []source.ResultColumn{
 		{Name: "chunk_index", SQLType: "integer", KeyOrder: len(key) + 1},
 		{Name: "chunk_start", SQLType: "integer"},
@@ -142,6 +164,7 @@ func (t *tableTarget) ParseArray(ctx context.Context, name, value string) (json.
 	if start := strings.TrimSpace(value); !strings.HasPrefix(start, "{") && !strings.HasPrefix(start, "[") {
 		return nil, nil
 	}
+
 	query := t.query.Load()
 	if query == nil {
 		columns, err := t.cfg.Columns(ctx)
@@ -151,6 +174,7 @@ func (t *tableTarget) ParseArray(ctx context.Context, name, value string) (json.
 		query = &columns
 		t.query.Store(query)
 	}
+
 	for _, c := range *query {
 		switch {
 		case c.Name != name:

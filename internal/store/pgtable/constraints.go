@@ -18,7 +18,8 @@ import (
 const constraintsSQL = `SELECT CASE WHEN contype = 'f' THEN 'f' WHEN condeferrable THEN 'd' ELSE 'p' END, conname::text,
 		format('ALTER TABLE %s DROP CONSTRAINT %I', conrelid::regclass, conname), ''
 	FROM pg_constraint WHERE conparentid = 0 AND (contype = 'f' AND confrelid = $1 OR contype = 'p' AND conrelid = $1)
-		AND NOT (confupdtype = 'c' AND confdeltype = 'c' AND EXISTS (SELECT FROM pg_attribute WHERE attrelid = conrelid AND attname = 'chunk_hash'))
+		AND NOT (confupdtype = 'c' AND confdeltype = 'c'
+			AND EXISTS (SELECT FROM pg_attribute WHERE attrelid = conrelid AND attname = 'chunk_hash'))
 	UNION ALL
 	SELECT 'u', i.indexrelid::regclass::text, CASE WHEN c.oid IS NULL THEN format('DROP INDEX %s', i.indexrelid::regclass)
 		ELSE format('ALTER TABLE %s DROP CONSTRAINT %I', conrelid::regclass, conname) END,
@@ -28,29 +29,40 @@ const constraintsSQL = `SELECT CASE WHEN contype = 'f' THEN 'f' WHEN condeferrab
 		SELECT attname::text FROM pg_attribute WHERE attrelid = $1 AND attnum = ANY ((i.indkey::int2[])[0:i.indnkeyatts - 1])))
 	ORDER BY 1, 2`
 
-func (t *tableTarget) findConflictingConstraints(ctx context.Context, conn *session, p *schemaProblems, oid uint32, table []column, query []source.ResultColumn) error {
-	queryKey, key, note := keyColumnList(query), []string{}, ""
+func (t *tableTarget) findConflictingConstraints(
+	ctx context.Context, conn *session, p *schemaProblems, oid uint32, table []column, query []source.ResultColumn,
+) error {
+	var key []string
+	var note string
 	for _, q := range query {
 		if q.KeyOrder == 0 {
 			continue
 		}
-		if key = append(key, q.Name); findColumn(table, q.Name) == nil {
+		key = append(key, q.Name)
+		if findColumn(table, q.Name) == nil {
 			note = " (empty the table first, because existing rows lack that key)"
 		}
 	}
-	wrongKey, alter := joinFormatted(primaryKey(table), columnNameSQL) != queryKey, "ALTER TABLE "+t.table
+
+	queryKey := keyColumnList(query)
+	wrongKey := joinFormatted(primaryKey(table), columnNameSQL) != queryKey
+	alter := "ALTER TABLE " + t.table
+
 	var kind, name, drop, index string
 	_, err := pgx.ForEachRow(conn.Query(ctx, constraintsSQL, oid, key), []any{&kind, &name, &drop, &index}, func() error {
 		switch kind {
 		case "f":
 			p.add("the foreign key "+name+" references the table, so deletes could fail or cascade", "%s", drop)
 		case "u": // the application's queries may need the index
-			p.add("the index "+name+" would reject two rows that exchange their values", "%s;\n%s", drop, strings.Replace(index, "CREATE UNIQUE ", "CREATE ", 1))
+			p.add("the index "+name+" would reject two rows that exchange their values",
+				"%s;\n%s", drop, strings.Replace(index, "CREATE UNIQUE ", "CREATE ", 1))
 		default: // one statement, so that the old key stays if the rows do not fit the new one
-			wrongKey, alter = wrongKey || kind == "d", drop+","
+			wrongKey = wrongKey || kind == "d"
+			alter = drop + ","
 		}
 		return nil
 	})
+
 	if err == nil && wrongKey {
 		err = checkPartitionKeys(ctx, conn, oid, key)
 		p.add("the primary key must be ("+queryKey+"), and not deferrable"+note, "%s ADD PRIMARY KEY (%s)", alter, queryKey)

@@ -21,6 +21,7 @@ func (t *tableTarget) TryWrite(ctx context.Context, doc target.Document) error {
 	if err != nil || doc.Body == nil {
 		return t.wrapWithRemedy("checking", err)
 	}
+
 	args, err := t.batchArgs(l, []target.Document{doc})
 	if err == nil {
 		err = t.withConn(ctx, func(ctx context.Context, conn *session) error {
@@ -34,6 +35,7 @@ func (t *tableTarget) TryWrite(ctx context.Context, doc target.Document) error {
 			return conn.ExecBatch(ctx, &b)
 		})
 	}
+
 	if isBadValueError(err) {
 		err = (&columnFinder{t: t, columns: slices.Clone(l.columns)}).reason(ctx, &doc, err)
 	}
@@ -77,7 +79,8 @@ type schemaProblems struct {
 }
 
 func (p *schemaProblems) add(what, sql string, args ...any) {
-	p.what, p.sql = append(p.what, what), append(p.sql, fmt.Sprintf(sql, args...)+";")
+	p.what = append(p.what, what)
+	p.sql = append(p.sql, fmt.Sprintf(sql, args...)+";")
 }
 
 // fault returns nil if there are no problems.
@@ -85,6 +88,7 @@ func (p *schemaProblems) fault(database string) *kafkasync.Fault {
 	if len(p.what) == 0 {
 		return nil
 	}
+
 	fix := "run in the target's database " + quoteName(database) + ":\n" + strings.Join(p.sql, "\n")
 	if p.needsReview {
 		fix = "change the query; or review and " + fix
@@ -113,6 +117,7 @@ func (t *tableTarget) inspect(ctx context.Context, sample []target.Vector) (l *c
 		return nil, fit, fmt.Errorf("%w: %w", target.ErrQueryColumns, err)
 	}
 	t.query.Store(new(query))
+
 	err = t.withConn(ctx, func(ctx context.Context, conn *session) error {
 		a, err := t.readPrivileges(ctx, conn)
 		if err != nil {
@@ -125,11 +130,14 @@ func (t *tableTarget) inspect(ctx context.Context, sample []target.Vector) (l *c
 		if err != nil {
 			return err
 		}
+
 		var p, warnings schemaProblems
-		hazards, columns := &p, slices.Concat(query, vectors)
+		hazards := &p
+		columns := slices.Concat(query, vectors)
 		if a.loaded {
 			hazards = &warnings
 		}
+
 		switch a.Kind {
 		case "":
 			t.suggestCreateTable(&p, a, columns)
@@ -138,8 +146,13 @@ func (t *tableTarget) inspect(ctx context.Context, sample []target.Vector) (l *c
 				l, err = t.checkTableFitsQuery(ctx, conn, &p, a, columns)
 			}
 		default:
-			err = &kafkasync.Fault{Class: kafkasync.Wait, What: "it is not an ordinary table", Fix: "set the store's postgres.table to another name"}
+			err = &kafkasync.Fault{
+				Class: kafkasync.Wait,
+				What:  "it is not an ordinary table",
+				Fix:   "set the store's postgres.table to another name",
+			}
 		}
+
 		if err == nil {
 			err = t.checkPrivileges(ctx, conn, &p, a, columns)
 		}
@@ -149,6 +162,7 @@ func (t *tableTarget) inspect(ctx context.Context, sample []target.Vector) (l *c
 		if err == nil {
 			err = t.checkState(ctx, conn, hazards, a)
 		}
+
 		t.suggestCreateExtension(&p)
 		fit = target.Fit{Mismatch: p.fault(a.Database), Hazard: warnings.fault(a.Database)}
 		return err
@@ -164,6 +178,7 @@ func replaceUnknownTypesWithText(ctx context.Context, conn *session, query []sou
 	err := conn.QueryRow(ctx, `SELECT ARRAY(SELECT format_type(oid, NULL) FROM pg_type
 		WHERE typnamespace <> 'pg_catalog'::regnamespace AND typelem = 0 AND format_type(oid, NULL) = ANY ($1::text[]))`,
 		userDefinedTypeNames(query)).Scan(&known)
+
 	query = slices.Clone(query)
 	for i, name := range userDefinedTypeNames(query) {
 		if name != "" && !slices.Contains(known, name) {
@@ -200,17 +215,20 @@ func (t *tableTarget) suggestCreateTable(p *schemaProblems, a rolePrivileges, qu
 	if !a.HasSchema {
 		p.sql = append(p.sql, "CREATE SCHEMA IF NOT EXISTS "+quoteName(t.schema)+";")
 	}
-	p.add("the table does not exist", "CREATE TABLE %s (%s, PRIMARY KEY (%s))", t.table,
-		joinFormatted(query, func(_ int, c source.ResultColumn) string { return quoteName(c.Name) + " " + a.qualify(c.SQLType) }), keyColumnList(query))
+	columns := joinFormatted(query, func(_ int, c source.ResultColumn) string { return quoteName(c.Name) + " " + a.qualify(c.SQLType) })
+	p.add("the table does not exist", "CREATE TABLE %s (%s, PRIMARY KEY (%s))", t.table, columns, keyColumnList(query))
 }
 
 // checkTableFitsQuery compares an existing table with the query, and returns the layout for the
 // query.
-func (t *tableTarget) checkTableFitsQuery(ctx context.Context, conn *session, p *schemaProblems, a rolePrivileges, query []source.ResultColumn) (*columnLayout, error) {
+func (t *tableTarget) checkTableFitsQuery(
+	ctx context.Context, conn *session, p *schemaProblems, a rolePrivileges, query []source.ResultColumn,
+) (*columnLayout, error) {
 	table, err := t.readColumns(ctx, conn)
 	if err != nil {
 		return nil, err
 	}
+
 	var generation generationRow
 	alter := "ALTER TABLE " + t.table
 	for _, q := range query {
@@ -220,16 +238,20 @@ func (t *tableTarget) checkTableFitsQuery(ctx context.Context, conn *session, p 
 		}
 	}
 	harmless := len(p.sql)
+
 	// Constraints come first, because they can prevent the changes to their columns.
 	err = t.findConflictingConstraints(ctx, conn, p, a.Table, table, query)
 	for _, c := range table {
-		if name, at := quoteName(c.Name), slices.Index(generation.Columns, c.Name); at >= 0 {
+		name := quoteName(c.Name)
+		if at := slices.Index(generation.Columns, c.Name); at >= 0 {
 			t.checkColumn(p, a, c, query[at])
 		} else if c.Required {
-			p.add("column "+name+" needs a value, but the query does not return the column", "%s ALTER COLUMN %s DROP NOT NULL", alter, name)
+			p.add("column "+name+" needs a value, but the query does not return the column",
+				"%s ALTER COLUMN %s DROP NOT NULL", alter, name)
 		}
 	}
 	p.needsReview = len(p.sql) > harmless
+
 	for _, field := range t.cfg.Chunks {
 		generation.Columns = append(generation.Columns, chunksMarker+field)
 	}
@@ -238,7 +260,10 @@ func (t *tableTarget) checkTableFitsQuery(ctx context.Context, conn *session, p 
 
 // checkColumn checks that the store can write the values of the query's column q to column c.
 func (t *tableTarget) checkColumn(p *schemaProblems, a rolePrivileges, c column, q source.ResultColumn) {
-	alter, name, sqlType := "ALTER TABLE "+t.table, quoteName(c.Name), q.SQLType
+	alter := "ALTER TABLE " + t.table
+	name := quoteName(c.Name)
+	sqlType := q.SQLType
+
 	switch what := "column " + name + " is generated, but the query returns the column"; c.Generated {
 	case "a":
 		p.add(what, "%s ALTER COLUMN %s DROP IDENTITY", alter, name)
@@ -248,6 +273,7 @@ func (t *tableTarget) checkColumn(p *schemaProblems, a rolePrivileges, c column,
 		p.add(what, "%s DROP COLUMN %s, ADD COLUMN %[2]s %s", alter, name, a.qualify(sqlType))
 		return
 	}
+
 	switch {
 	case q.Tenant && (c.Folds || c.Unlimited != "text" && c.Unlimited != "character varying"):
 		// In a citext column, the rows of the tenants Acme and acme would overwrite each other.
@@ -267,6 +293,7 @@ func (t *tableTarget) checkColumn(p *schemaProblems, a rolePrivileges, c column,
 		if value != name { // the default cannot be cast either, and the store does not use it
 			alter += " ALTER COLUMN " + name + " DROP DEFAULT,"
 		}
+
 		p.add(fmt.Sprintf("column %s has the type %s, but the query returns %s", name, c.Type, sqlType),
 			"%s ALTER COLUMN %s TYPE %s USING %s::%[3]s", alter, name, sqlType, value)
 	}
@@ -275,15 +302,18 @@ func (t *tableTarget) checkColumn(p *schemaProblems, a rolePrivileges, c column,
 // canStoreType reports whether column c is safe for values of sqlType: Postgres either stores each
 // value exactly or returns an error. An unsafe column could silently round a value.
 func canStoreType(c column, sqlType string) bool {
-	have, want := schemaPrefix.ReplaceAllString(c.Type, ""), schemaPrefix.ReplaceAllString(sqlType, "")
+	have := schemaPrefix.ReplaceAllString(c.Type, "")
+	want := schemaPrefix.ReplaceAllString(sqlType, "")
 	unlimited := typeModifier.ReplaceAllString(want, "")
 	integers := []string{"smallint", "integer", "bigint", "numeric"}
+
 	switch at := slices.Index(integers, unlimited); {
 	case have == want, have == unlimited, have == "text", have == "json" && want == "jsonb", have == "jsonb" && want == "json":
 		return true
 	case at >= 0: // MySQL's BOOL is an integer
 		return slices.Index(integers, have) > at || have == "boolean" && at == 0
 	}
+
 	// A text value may also go into a string, enum or user-defined column, such as a uuid. The user
 	// has chosen that column type, and Postgres rejects a text that the type cannot parse.
 	return slices.Contains([]string{"text", "character varying"}, unlimited) && strings.Contains("SEU", c.Category)

@@ -63,6 +63,7 @@ func (t *tableTarget) Create(ctx context.Context, generation string, owner targe
 	if err != nil {
 		return t.wrapWithRemedy(doing, err)
 	}
+
 	l, err = t.reloadLayoutAfter(ctx, func(ctx context.Context, conn *session) error {
 		if err := t.createStateTables(ctx, conn); err != nil {
 			return err
@@ -71,10 +72,12 @@ func (t *tableTarget) Create(ctx context.Context, generation string, owner targe
 		if err != nil {
 			return err
 		}
+
 		return conn.Exec(ctx, "INSERT INTO "+t.generationTableName()+` AS f SELECT $1, $2, $3, 0, 0, $4, $5 FROM pg_advisory_xact_lock($6::bigint)
 			ON CONFLICT (target) DO UPDATE SET name = $2, owner = $3, mark = 0, columns = $4, identity = $5 WHERE f.name < $2`,
 			t.table, generation, owner.JSON(), l.generation.Columns, identity, t.lockID)
 	})
+
 	switch {
 	case err != nil:
 	case l.generation.Name == generation && l.generation.Owner.IsKnownToDifferFrom(owner):
@@ -96,6 +99,7 @@ func (t *tableTarget) CheckAndRaiseDataLossCounter(ctx context.Context, generati
 	if err == nil {
 		err = t.requireCurrentGeneration(generation, l.generation.Name)
 	}
+
 	switch {
 	case err != nil:
 	case l.generation.Mark < minValue:
@@ -103,7 +107,8 @@ func (t *tableTarget) CheckAndRaiseDataLossCounter(ctx context.Context, generati
 	case l.generation.Mark < newValue:
 		err = t.exec(ctx, fmt.Sprintf(`WITH expired AS (DELETE FROM %[1]s WHERE ctid = ANY (ARRAY(
 				SELECT ctid FROM %[1]s WHERE deleted < now() - interval '1 hour' LIMIT 200000 FOR UPDATE SKIP LOCKED)))
-			UPDATE %s SET mark = greatest(mark, $3) WHERE name = $1 AND mark >= $2`, t.versionsTable(), t.generationTableName()), generation, minValue, newValue)
+			UPDATE %s SET mark = greatest(mark, $3) WHERE name = $1 AND mark >= $2`,
+			t.versionsTable(), t.generationTableName()), generation, minValue, newValue)
 	}
 	return t.wrapWithRemedy("checking for lost writes in", err)
 }
@@ -125,6 +130,7 @@ func (t *tableTarget) ListOwners(ctx context.Context) (claims []target.Ownership
 		if err := conn.QueryRow(ctx, "SELECT EXISTS (SELECT FROM "+t.table+")").Scan(&hasRows); err != nil && sqlState(err) != undefinedTable {
 			return err
 		}
+
 		generation, err := t.readGenerationRow(ctx, conn)
 		if generation.Name != "" || hasRows {
 			claims = []target.Ownership{{Generation: generation.Name, Owner: generation.Owner, Served: true}}
@@ -151,17 +157,22 @@ func (t *tableTarget) SetOwnerIfUnset(ctx context.Context, generation string, ow
 //
 // A second hash, after a space, covers the columns' numbers, which reveal a replaced column.
 func (t *tableTarget) tableFingerprint(ctx context.Context, conn *session, l *columnLayout) (string, error) {
-	const numbersSQL = "ARRAY(SELECT attnum FROM pg_attribute WHERE attrelid = to_regclass($1::text) AND attname = ANY ($2::text[]) ORDER BY attname)::text"
+	const numbersSQL = "ARRAY(SELECT attnum FROM pg_attribute " +
+		"WHERE attrelid = to_regclass($1::text) AND attname = ANY ($2::text[]) ORDER BY attname)::text"
+
 	var files, numbers string
 	err := conn.QueryRow(ctx, `SELECT concat(pg_postmaster_start_time(), pg_relation_filenode($1::text), ' ', pg_relation_filenode($3::text),
 		ARRAY(SELECT pg_relation_filenode(relid) FROM pg_partition_tree($1::text) ORDER BY 1)), `+numbersSQL,
 		t.table, l.generation.Columns, t.versionsTable()).Scan(&files, &numbers)
+
 	for _, field := range l.generation.chunkFields() {
 		if err == nil {
 			err = conn.QueryRow(ctx, "SELECT concat($3::text, ' ', pg_relation_filenode(to_regclass($1::text))), $4::text || "+numbersSQL,
-				t.chunkTable(field), []string{"chunk_index", "chunk_start", "chunk_text", "chunk_hash", field}, files, numbers).Scan(&files, &numbers)
+				t.chunkTable(field), []string{"chunk_index", "chunk_start", "chunk_text", "chunk_hash", field}, files, numbers).
+				Scan(&files, &numbers)
 		}
 	}
+
 	types := joinFormatted(l.columns, func(_ int, c column) string { return quoteName(c.Name) + c.Type })
 	return shortHash(files+types) + " " + shortHash(numbers), err
 }
@@ -175,6 +186,7 @@ func (t *tableTarget) Watch(ctx context.Context, generation string, requestPass 
 	if err != nil || l.generation.Name != generation {
 		return t.wrapWithRemedy(doing, err)
 	}
+
 	var identity string
 	err = t.withConn(ctx, func(ctx context.Context, conn *session) (err error) {
 		if !t.shared.Load() { // an earlier release may have created the state tables
@@ -188,6 +200,7 @@ func (t *tableTarget) Watch(ctx context.Context, generation string, requestPass 
 	if err != nil {
 		return t.wrapWithRemedy(doing, err)
 	}
+
 	// If the address has moved away and back, the server lacks writes but has its own identity.
 	last := t.watched.Load()
 	moved := last != nil && last.Name == generation && last.Identity != identity
@@ -196,7 +209,9 @@ func (t *tableTarget) Watch(ctx context.Context, generation string, requestPass 
 			return err
 		}
 	}
-	if t.watched.Store(&generationRow{Name: generation, Identity: identity}); identity == l.generation.Identity {
+
+	t.watched.Store(&generationRow{Name: generation, Identity: identity})
+	if identity == l.generation.Identity {
 		return nil
 	}
 	return t.wrapWithRemedy(doing, t.exec(ctx, "UPDATE "+t.generationTableName()+" SET identity = $2 WHERE name = $1", generation, identity))
@@ -213,12 +228,15 @@ func (t *tableTarget) registerNewDocumentFields(ctx context.Context, l *columnLa
 		if findColumn(l.columns, name) != nil {
 			continue
 		}
+
 		if !slices.Contains(l.generation.Columns, name) {
-			err := t.exec(ctx, "UPDATE "+t.generationTableName()+" SET columns = columns || $2::text WHERE name = $1 AND $2 <> ALL (columns)", generation, name)
+			err := t.exec(ctx, "UPDATE "+t.generationTableName()+" SET columns = columns || $2::text WHERE name = $1 AND $2 <> ALL (columns)",
+				generation, name)
 			if err != nil && sqlState(err) != undefinedTable { // reloadLayout reports the loss
 				return nil, err
 			}
 		}
+
 		var err error
 		if l, err = t.reloadLayout(ctx); err == nil {
 			err = t.requireCurrentGeneration(generation, l.generation.Name)
@@ -226,6 +244,7 @@ func (t *tableTarget) registerNewDocumentFields(ctx context.Context, l *columnLa
 		if err != nil {
 			return nil, err
 		}
+
 		if findColumn(l.columns, name) == nil {
 			return nil, t.schemaMismatchError(ctx, "the table has no column "+quoteName(name))
 		}

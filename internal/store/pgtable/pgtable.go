@@ -97,11 +97,15 @@ func New(cfg Config, storeName string) (target.Target, error) {
 	}
 	for _, field := range cfg.Chunks {
 		if name := t.name + "_" + field; len(name) > maxNameBytes {
-			return target.Target{}, fmt.Errorf("the name of the chunk table %s is longer than %d bytes: shorten to under embed", name, maxNameBytes)
+			return target.Target{}, fmt.Errorf("the name of the chunk table %s is longer than %d bytes: shorten to under embed",
+				name, maxNameBytes)
 		}
 	}
+
 	t.table = pgx.Identifier{t.schema, t.name}.Sanitize()
-	t.prefix, t.lockID = route.BookkeepingTableNamePrefix(t.schema, t.name), int64(xxhash.Sum64String(t.table)>>1)
+	t.prefix = route.BookkeepingTableNamePrefix(t.schema, t.name)
+	t.lockID = int64(xxhash.Sum64String(t.table) >> 1)
+
 	var err error
 	t.connector, err = server.NewConnector(server.Config{URL: cfg.URL, Password: cfg.Password, AWSRegion: cfg.AWSRegion},
 		"kafkasync store "+storeName, map[string]string{
@@ -141,6 +145,7 @@ func (t *tableTarget) withConnTimeout(ctx context.Context, limit time.Duration, 
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
+
 	conn, epoch := t.idle.Take()
 	defer func() {
 		if conn != nil && sqlState(err) == lockNotAvailable { // an abandoned commit may hold the lock
@@ -153,8 +158,10 @@ func (t *tableTarget) withConnTimeout(ctx context.Context, limit time.Duration, 
 		}
 		<-t.slots
 	}()
+
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
+
 	if conn != nil {
 		if err = do(ctx, conn); err == nil || !conn.IsClosed() || ctx.Err() != nil {
 			return err
@@ -178,7 +185,11 @@ func (t *tableTarget) openWritable(ctx context.Context) (*session, error) {
 	err = conn.QueryRow(ctx, serverStateSQL).Scan(&writable, &hasStandbys)
 	if err != nil || !writable {
 		_ = conn.Close() // nothing was written
-		return nil, cmp.Or(err, redial.OtherServer(&kafkasync.Fault{Class: kafkasync.Wait, What: "the server is read-only", Fix: fixReadOnly}))
+		return nil, cmp.Or(err, redial.OtherServer(&kafkasync.Fault{
+			Class: kafkasync.Wait,
+			What:  "the server is read-only",
+			Fix:   fixReadOnly,
+		}))
 	}
 
 	// While a standby is down, each write times out, and the next one opens a session. A role that
@@ -216,8 +227,16 @@ func (t *tableTarget) wrapWithRemedy(doing string, err error) error {
 	if err == nil {
 		return nil
 	}
+
 	doing += " the target table " + t.cfg.Table
-	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: doing, Operation: doing, Cause: err.Error(), Err: err}
+	fault := &kafkasync.Fault{
+		Class:     kafkasync.Wait,
+		What:      doing,
+		Operation: doing,
+		Cause:     err.Error(),
+		Err:       err,
+	}
+
 	switch sqlState(err) {
 	case missingPrivilege:
 		fault.Fix = "run 'kafkasync check', which prints the missing grants; row security must also allow all rows for the store's role"

@@ -28,25 +28,31 @@ type rolePrivileges struct {
 	loaded bool // a store has begun to load the table
 }
 
-const accessSQL = `SELECT current_user::text, current_database()::text, coalesce(c.oid, 0), coalesce(c.relkind::text, ''), n.oid IS NOT NULL,
+const accessSQL = `SELECT current_user::text, current_database()::text,
+	coalesce(c.oid, 0), coalesce(c.relkind::text, ''), n.oid IS NOT NULL,
 		coalesce(has_schema_privilege(n.oid, 'USAGE'), false),
 		coalesce((SELECT bool_and(has_table_privilege(c.oid, p)) FROM unnest('{SELECT,INSERT,UPDATE,DELETE}'::text[]) p), false),
 		s.oid IS NOT NULL,
-		coalesce(has_schema_privilege(s.oid, 'USAGE') AND has_schema_privilege(s.oid, 'CREATE'), has_database_privilege(current_database(), 'CREATE')),
+		coalesce(has_schema_privilege(s.oid, 'USAGE') AND has_schema_privilege(s.oid, 'CREATE'),
+			has_database_privilege(current_database(), 'CREATE')),
 		(SELECT count(*) = 2 FROM pg_class WHERE relnamespace = s.oid AND relname = ANY ($4::name[])),
 		coalesce((SELECT extnamespace::regnamespace::text FROM pg_extension WHERE extname = 'vector'), '')
 	FROM (SELECT) one LEFT JOIN pg_namespace n ON n.nspname = $1
 	LEFT JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = $2 LEFT JOIN pg_namespace s ON s.nspname = $3`
 
 func (t *tableTarget) readPrivileges(ctx context.Context, conn *session) (rolePrivileges, error) {
-	a, err := pgx.CollectOneRow(conn.Query(ctx, accessSQL, t.schema, t.name, route.StateSchema, t.stateTableNames()), pgx.RowToStructByPos[rolePrivileges])
+	rows := conn.Query(ctx, accessSQL, t.schema, t.name, route.StateSchema, t.stateTableNames())
+	a, err := pgx.CollectOneRow(rows, pgx.RowToStructByPos[rolePrivileges])
 	if err != nil || !a.HasState {
 		return a, err
 	}
+
 	generation, err := t.readGenerationRow(ctx, conn)
-	if a.loaded = generation.Name != ""; sqlState(err) == missingPrivilege { // another role has loaded it
-		a.loaded, err = true, nil
+	if sqlState(err) == missingPrivilege { // another role has loaded it
+		a.loaded = true
+		return a, nil
 	}
+	a.loaded = generation.Name != ""
 	return a, err
 }
 
@@ -63,27 +69,37 @@ func (a rolePrivileges) qualify(sqlType string) string {
 // other than $3, a row security policy, and the state tables $5 and functions $6 in schema $4.
 const grantsSQL = `SELECT format('GRANT USAGE ON SCHEMA %I TO %I;', nspname, current_user), '' FROM pg_namespace n
 	WHERE NOT has_schema_privilege(oid, 'USAGE') AND (quote_ident(nspname) || '.' = ANY ($2::text[])
-		OR oid IN (SELECT opcnamespace FROM pg_index JOIN pg_opclass o ON o.oid = ANY (indclass::oid[]) WHERE indrelid = $1::oid AND indisprimary))
+		OR oid IN (SELECT opcnamespace FROM pg_index JOIN pg_opclass o ON o.oid = ANY (indclass::oid[])
+			WHERE indrelid = $1::oid AND indisprimary))
 	UNION
 	SELECT format('GRANT USAGE ON SEQUENCE %s TO %I;', s.oid::regclass, current_user), ''
 	FROM pg_attrdef d JOIN pg_attribute ON attrelid = adrelid AND attnum = adnum
-	JOIN pg_depend ON classid = 'pg_attrdef'::regclass AND objid = d.oid AND refclassid = 'pg_class'::regclass JOIN pg_class s ON s.oid = refobjid
-	WHERE adrelid = $1 AND attname <> ALL ($3::name[]) AND CASE WHEN relkind = 'S' THEN NOT has_sequence_privilege(s.oid, 'USAGE, UPDATE') END
+	JOIN pg_depend ON classid = 'pg_attrdef'::regclass AND objid = d.oid AND refclassid = 'pg_class'::regclass
+		JOIN pg_class s ON s.oid = refobjid
+	WHERE adrelid = $1 AND attname <> ALL ($3::name[])
+		AND CASE WHEN relkind = 'S' THEN NOT has_sequence_privilege(s.oid, 'USAGE, UPDATE') END
 	UNION
-	SELECT format('CREATE POLICY %I ON %s TO %I USING (true);', 'kafkasync_' || current_user, $1::regclass, current_user), 'row security lets it write no rows'
+	SELECT format('CREATE POLICY %I ON %s TO %I USING (true);', 'kafkasync_' || current_user, $1::regclass, current_user),
+		'row security lets it write no rows'
 	WHERE row_security_active($1) AND NOT EXISTS (SELECT FROM pg_policy, unnest(polroles) r
 		WHERE polrelid = $1 AND polpermissive AND polcmd IN ('*', 'a') AND CASE r WHEN 0 THEN true ELSE pg_has_role(r, 'USAGE') END)
 	UNION
-	SELECT format('GRANT SELECT, INSERT, UPDATE, DELETE ON %s TO %I;', oid::regclass, current_user), 'the store''s state belongs to role ' || relowner::regrole
+	SELECT format('GRANT SELECT, INSERT, UPDATE, DELETE ON %s TO %I;', oid::regclass, current_user),
+		'the store''s state belongs to role ' || relowner::regrole
 	FROM pg_class, unnest('{SELECT,INSERT,UPDATE,DELETE}'::text[]) p
 	WHERE relnamespace = to_regnamespace($4) AND relname = ANY ($5::name[]) AND NOT has_table_privilege(oid, p)
 	UNION
-	SELECT format('GRANT EXECUTE ON FUNCTION %s TO %I;', oid::regprocedure, current_user), 'the store''s state belongs to role ' || proowner::regrole
-	FROM pg_proc WHERE pronamespace = to_regnamespace($4) AND starts_with($4 || '.' || proname, $6) AND NOT has_function_privilege(oid, 'EXECUTE')
+	SELECT format('GRANT EXECUTE ON FUNCTION %s TO %I;', oid::regprocedure, current_user),
+		'the store''s state belongs to role ' || proowner::regrole
+	FROM pg_proc WHERE pronamespace = to_regnamespace($4) AND starts_with($4 || '.' || proname, $6)
+		AND NOT has_function_privilege(oid, 'EXECUTE')
 	ORDER BY 1`
 
-func (t *tableTarget) checkPrivileges(ctx context.Context, conn *session, p *schemaProblems, a rolePrivileges, query []source.ResultColumn) error {
-	role, before := quoteName(a.Role), len(p.sql)
+func (t *tableTarget) checkPrivileges(
+	ctx context.Context, conn *session, p *schemaProblems, a rolePrivileges, query []source.ResultColumn,
+) error {
+	role := quoteName(a.Role)
+	before := len(p.sql)
 	if !a.Usage {
 		p.sql = append(p.sql, fmt.Sprintf("GRANT USAGE ON SCHEMA %s TO %s;", quoteName(t.schema), role))
 	}
@@ -93,10 +109,12 @@ func (t *tableTarget) checkPrivileges(ctx context.Context, conn *session, p *sch
 	if !a.CreatesState {
 		suggestStateSchema(p, a)
 	}
+
 	table, err := t.readColumns(ctx, conn)
 	if err != nil {
 		return err
 	}
+
 	// Writes cast to the type that each column has once the table fits the query.
 	schemas := slicesx.Map(query, func(q source.ResultColumn) string {
 		if c := findColumn(table, q.Name); c != nil && (canStoreType(*c, q.SQLType) || t.canStoreVector(*c, q.SQLType)) {
@@ -105,15 +123,18 @@ func (t *tableTarget) checkPrivileges(ctx context.Context, conn *session, p *sch
 		return schemaPrefix.FindString(a.qualify(q.SQLType))
 	})
 	written := slicesx.Map(query, func(q source.ResultColumn) string { return q.Name })
+
 	what := []string{"role " + a.Role + " lacks privileges"}
 	var grant, remark string
 	rows := conn.Query(ctx, grantsSQL, a.Table, schemas, written, route.StateSchema, t.stateTableNames(), t.prefix+"_write_")
 	_, err = pgx.ForEachRow(rows, []any{&grant, &remark}, func() error {
-		if p.sql = append(p.sql, grant); remark != "" && !slices.Contains(what, remark) {
+		p.sql = append(p.sql, grant)
+		if remark != "" && !slices.Contains(what, remark) {
 			what = append(what, remark)
 		}
 		return nil
 	})
+
 	if len(p.sql) > before && a.Kind != "" {
 		p.what = append(p.what, what...)
 	}

@@ -45,17 +45,22 @@ const readSQL = `SELECT d.n, coalesce(s.version, 0), CASE WHEN s.digest = t.dige
 // queryByKey runs a query whose parameters are the keys of ids, unless the query is "". Its first
 // column is the position of a key, counted from 1. The other columns are scanned into dest before
 // each call of visit. After a retry, visit may be called twice for a row.
-func (t *tableTarget) queryByKey(ctx context.Context, generation string, ids []string, query func(*columnLayout) string, dest []any, visit func(id string, l *columnLayout)) error {
+func (t *tableTarget) queryByKey(
+	ctx context.Context, generation string, ids []string,
+	query func(*columnLayout) string, dest []any, visit func(id string, l *columnLayout),
+) error {
 	l, err := t.cachedLayout(ctx, generation)
 	if err != nil {
 		return t.wrapWithRemedy("reading", err)
 	}
-	return t.wrapWithRemedy("reading", t.runIsolatingBadRows(ctx, l, target.NewDocuments(ids, 0), func(l *columnLayout, docs []target.Document) error {
+
+	read := func(l *columnLayout, docs []target.Document) error {
 		keys, err := t.keyArgs(l, docs)
 		sql := query(l)
 		if err != nil || sql == "" {
 			return err
 		}
+
 		return t.withConn(ctx, func(ctx context.Context, conn *session) error {
 			var n int64
 			_, err := pgx.ForEachRow(conn.Query(ctx, sql, keys...), append([]any{&n}, dest...), func() error {
@@ -64,12 +69,16 @@ func (t *tableTarget) queryByKey(ctx context.Context, generation string, ids []s
 			})
 			return err
 		})
-	}, func(target.Document, error) {})) // ignore an invalid key: no row can have it
+	}
+	ignore := func(target.Document, error) {} // no row can have an invalid key
+	return t.wrapWithRemedy("reading", t.runIsolatingBadRows(ctx, l, target.NewDocuments(ids, 0), read, ignore))
 }
 
 // readRows calls visit for every ID that has a row in the target table or an entry in the side
 // table of versions.
-func (t *tableTarget) readRows(ctx context.Context, ids []string, withValues bool, visit func(id string, l *columnLayout, row storedRow)) error {
+func (t *tableTarget) readRows(
+	ctx context.Context, ids []string, withValues bool, visit func(id string, l *columnLayout, row storedRow),
+) error {
 	var hash int64
 	var row storedRow
 	return t.queryByKey(ctx, "", ids, func(l *columnLayout) string {
@@ -77,7 +86,8 @@ func (t *tableTarget) readRows(ctx context.Context, ids []string, withValues boo
 		if withValues {
 			texts = joinFormatted(l.values, columnAsTextSQL)
 		}
-		return fmt.Sprintf(readSQL, t.chunksIntactSQL(l), l.unnestKeysSQL(1), columnAliases(l.key), l.rowDigestSQL(tableColumnSQL), texts, t.table, l.joinOnKeySQL(), t.versionsTable(), l.keyAsTextSQL(documentColumnSQL))
+		return fmt.Sprintf(readSQL, t.chunksIntactSQL(l), l.unnestKeysSQL(1), columnAliases(l.key), l.rowDigestSQL(tableColumnSQL),
+			texts, t.table, l.joinOnKeySQL(), t.versionsTable(), l.keyAsTextSQL(documentColumnSQL))
 	}, []any{&row.Version, &hash, &row.exists, &row.values}, func(id string, l *columnLayout) {
 		row.Hash = uint64(hash)
 		visit(id, l, row)
@@ -114,7 +124,8 @@ func (t *tableTarget) Get(ctx context.Context, _ string, ids []string) (docs []t
 		if row.exists {
 			fields := make([]source.Field, len(row.values))
 			for i, text := range row.values {
-				if fields[i] = (source.Field{Name: l.values[i].Name, Value: source.Value{Kind: source.Null}}); text != nil {
+				fields[i] = source.Field{Name: l.values[i].Name, Value: source.Value{Kind: source.Null}}
+				if text != nil {
 					fields[i].Value = source.Value{Kind: source.Text, Bytes: []byte(*text)}
 				}
 			}
@@ -144,7 +155,9 @@ func (t *tableTarget) List(ctx context.Context, _ string, belowVersion int64, pa
 	if err != nil {
 		return nil, "", t.wrapWithRemedy(doing, err)
 	}
-	sql, to := fmt.Sprintf(listSQL, joinFormatted(l.key, columnAsTextSQL), t.table, t.versionsTable(), l.keyAsTextSQL(tableColumnSQL)), from+listBlocks
+
+	sql := fmt.Sprintf(listSQL, joinFormatted(l.key, columnAsTextSQL), t.table, t.versionsTable(), l.keyAsTextSQL(tableColumnSQL))
+	to := from + listBlocks
 	err = t.withConn(ctx, func(ctx context.Context, conn *session) error {
 		var blocks int64
 		if err := conn.QueryRow(ctx, blocksSQL, t.table).Scan(&blocks); err != nil {
@@ -158,6 +171,7 @@ func (t *tableTarget) List(ctx context.Context, _ string, belowVersion int64, pa
 		if to < blocks {
 			next = strconv.FormatInt(to, 10)
 		}
+
 		rows := conn.Query(ctx, sql, fmt.Sprintf("(%d,0)", from), fmt.Sprintf("(%d,0)", to), belowVersion)
 		ids, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (string, error) {
 			var id *string
@@ -243,11 +257,13 @@ func (t *tableTarget) CountOf(ctx context.Context, _ string, ids []string) (int,
 func (t *tableTarget) isRunning(ctx context.Context, statement string) (running bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+
 	conn, err := t.openWritable(ctx)
 	if err != nil {
 		return false, err
 	}
 	defer func() { _ = conn.Close() }() // nothing was written
+
 	err = conn.QueryRow(ctx, `SELECT EXISTS (SELECT FROM pg_stat_activity
 		WHERE state = 'active' AND query = $1 OR pid = pg_backend_pid() AND state IS DISTINCT FROM 'active')`, // activity is hidden
 		statement).Scan(&running)

@@ -32,10 +32,13 @@ func (f *columnFinder) reason(ctx context.Context, d *target.Document, err error
 	if !ok {
 		return err
 	}
+
 	var values map[string]*string
-	if d.Body == nil || strings.HasPrefix(pg.Code, "23") || strings.HasPrefix(pg.Code, "P0") || json.Unmarshal(bodyWithVectors(d), &values) != nil {
+	if d.Body == nil || strings.HasPrefix(pg.Code, "23") || strings.HasPrefix(pg.Code, "P0") ||
+		json.Unmarshal(bodyWithVectors(d), &values) != nil {
 		return errors.New(pg.Message)
 	}
+
 	if f.columns == nil {
 		f.columns = slices.Clone(f.t.layout.Load().columns)
 	}
@@ -50,6 +53,7 @@ func (f *columnFinder) reason(ctx context.Context, d *target.Document, err error
 		if c.Type == "text" {
 			continue
 		}
+
 		err := f.t.exec(ctx, fmt.Sprintf(valueSQL, c.Unlimited, c.Type), *value)
 		if own, ok := errors.AsType[*pgconn.PgError](err); ok && isBadRowError(err) {
 			f.columns[0], f.columns[i] = c, f.columns[0]

@@ -54,7 +54,8 @@ func (t *tableTarget) createStateTables(ctx context.Context, conn *session) erro
 			AND pg_has_role(proowner, 'USAGE') LOOP
 			EXECUTE 'DROP FUNCTION ' || old;
 		END LOOP;
-	END`, route.StateSchema, t.generationTableName(), t.versionsTable(), fmt.Sprintf(stateSQL, t.generationTableName(), t.versionsTable()), t.prefix)
+	END`, route.StateSchema, t.generationTableName(), t.versionsTable(),
+		fmt.Sprintf(stateSQL, t.generationTableName(), t.versionsTable()), t.prefix)
 	return t.shareState(ctx, conn, "DO "+quoteText(block))
 }
 
@@ -69,7 +70,8 @@ type dumpGrant struct {
 // dumpGrantsSQL lists the dumpGrants that are missing for the target $1.$2, the state schema $3 and
 // the state tables $4. The state reveals the target's keys, so only these count: the owners of
 // the target and of the database, and a backup role, which may read all rows of all other tables.
-const dumpGrantsSQL = `WITH target AS (SELECT c.* FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE nspname = $1 AND relname = $2),
+const dumpGrantsSQL = `WITH target AS (SELECT c.* FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+	WHERE nspname = $1 AND relname = $2),
 	dumpers AS (
 		SELECT relowner AS role FROM target
 		UNION SELECT datdba FROM pg_database WHERE datname = current_database()
@@ -88,7 +90,8 @@ const dumpGrantsSQL = `WITH target AS (SELECT c.* FROM pg_class c JOIN pg_namesp
 	ORDER BY 1, 2 DESC`
 
 func (t *tableTarget) missingDumpGrants(ctx context.Context, conn *session) ([]dumpGrant, error) {
-	return pgx.CollectRows(conn.Query(ctx, dumpGrantsSQL, t.schema, t.name, route.StateSchema, t.stateTableNames()), pgx.RowToStructByPos[dumpGrant])
+	rows := conn.Query(ctx, dumpGrantsSQL, t.schema, t.name, route.StateSchema, t.stateTableNames())
+	return pgx.CollectRows(rows, pgx.RowToStructByPos[dumpGrant])
 }
 
 func (t *tableTarget) dumpGrantSQL(g dumpGrant) string {
@@ -107,6 +110,7 @@ func (t *tableTarget) shareState(ctx context.Context, conn *session, statements 
 			statements = append(statements, t.dumpGrantSQL(g))
 		}
 	}
+
 	if err == nil && len(statements) > 0 {
 		err = execDDL(ctx, conn, statements...)
 	}
@@ -119,9 +123,11 @@ func (t *tableTarget) shareState(ctx context.Context, conn *session, statements 
 // because Postgres 14 lacks pg_publication_namespace.
 const publicationsSQL = `SELECT ARRAY(SELECT pubname::text FROM pg_publication p
 	WHERE (puballtables OR EXISTS (SELECT FROM pg_depend a JOIN pg_depend b USING (classid, objid)
-			WHERE a.refclassid = p.tableoid AND a.refobjid = p.oid AND b.refclassid = 'pg_namespace'::regclass AND b.refobjid = to_regnamespace($1)))
+			WHERE a.refclassid = p.tableoid AND a.refobjid = p.oid
+				AND b.refclassid = 'pg_namespace'::regclass AND b.refobjid = to_regnamespace($1)))
 		AND EXISTS (SELECT FROM pg_replication_slots LEFT JOIN pg_stat_activity ON pid = active_pid
-			WHERE database = current_database() AND plugin = 'pgoutput' AND slot_name !~ '^kafkasync' AND coalesce(application_name, '') !~ '^kafkasync')
+			WHERE database = current_database() AND plugin = 'pgoutput'
+				AND slot_name !~ '^kafkasync' AND coalesce(application_name, '') !~ '^kafkasync')
 	ORDER BY 1)`
 
 // checkState finds the harm that the state tables would do, and that the store cannot prevent.
@@ -135,16 +141,20 @@ func (t *tableTarget) checkState(ctx context.Context, conn *session, p *schemaPr
 			return err
 		}
 	}
-	if p.subscribed = len(publications) > 0; p.subscribed {
+
+	p.subscribed = len(publications) > 0
+	if p.subscribed {
 		if a.HasStateSchema { // the subscribers may lack it
 			p.sql = append(p.sql, "CREATE SCHEMA IF NOT EXISTS "+route.StateSchema+";")
 		} else if a.CreatesState { // otherwise checkPrivileges has done so
 			suggestStateSchema(p, a)
 		}
-		p.add("the publication "+strings.Join(publications, ", ")+" would include the store's state tables, and a subscriber that lacks them would stop",
+		p.add("the publication "+strings.Join(publications, ", ")+
+			" would include the store's state tables, and a subscriber that lacks them would stop",
 			stateSQL, t.generationTableName(), t.versionsTable())
 		p.sql = append(p.sql, fmt.Sprintf("GRANT SELECT, INSERT, UPDATE, DELETE ON %s TO %s;", t.stateTables(), quoteName(a.Role)))
 	}
+
 	grants, err := t.missingDumpGrants(ctx, conn)
 	for _, g := range grants {
 		what := "pg_dump fails for role " + g.Role + " unless the role can read the store's state tables"

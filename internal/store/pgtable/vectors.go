@@ -26,6 +26,7 @@ func bodyWithVectors(d *target.Document) []byte {
 	if len(d.Vectors) == 0 {
 		return d.Body
 	}
+
 	body := slices.Clip(d.Body[:len(d.Body)-1])
 	for _, v := range d.Vectors {
 		if v.Chunks != nil {
@@ -43,15 +44,18 @@ func bodyWithVectors(d *target.Document) []byte {
 // appendDocument appends the JSON that is passed to the SQL function that writes a batch (see
 // writeBody): the document's fields, its vectors and chunks, and the vectors' metadata.
 func appendDocument(body []byte, d *target.Document) []byte {
-	if body = append(body, bodyWithVectors(d)...); len(d.Vectors) == 0 {
+	body = append(body, bodyWithVectors(d)...)
+	if len(d.Vectors) == 0 {
 		return body
 	}
+
 	body = body[:len(body)-1]
 	for _, v := range d.Vectors {
 		if v.Chunks != nil {
 			body = v.AppendChunks(fmt.Appendf(body, `,"%s":`, v.Field), chunkColumnPrefix, v.Field)
 		}
 	}
+
 	body = d.AppendEmbeddedTextHashes(append(body, ","+sourcesField+":"...))
 	if d.VectorState == target.VectorsPending {
 		body = append(body, ","+pendingField+":true"...)
@@ -69,6 +73,7 @@ func (t *tableTarget) vectorColumns(ctx context.Context, conn *session, sample [
 				return nil, nil, err
 			}
 		}
+
 		if slices.Contains(t.cfg.Chunks, name) {
 			chunked = append(chunked, c)
 		} else {
@@ -94,13 +99,15 @@ func indexableType(ctx context.Context, conn *session, dimensions int) (sqlType 
 func (t *tableTarget) canStoreVector(c column, sqlType string) bool {
 	sqlType = strings.Replace(sqlType, "halfvec", "vector", 1)
 	have := strings.Replace(schemaPrefix.ReplaceAllString(c.Type, ""), "halfvec", "vector", 1)
-	return slices.Contains(t.cfg.Vectors, c.Name) && (have == sqlType || have == "vector" || sqlType == "vector" && strings.HasPrefix(have, "vector("))
+	return slices.Contains(t.cfg.Vectors, c.Name) &&
+		(have == sqlType || have == "vector" || sqlType == "vector" && strings.HasPrefix(have, "vector("))
 }
 
 // suggestCreateExtension prepends CREATE EXTENSION to the suggested statements if any of them uses
 // pgvector's type.
 func (t *tableTarget) suggestCreateExtension(p *schemaProblems) {
-	if len(t.cfg.Vectors) > 0 && slices.ContainsFunc(p.sql, func(sql string) bool { return strings.Contains(sql, " vector") || strings.Contains(sql, " halfvec") }) {
+	needsIt := func(sql string) bool { return strings.Contains(sql, " vector") || strings.Contains(sql, " halfvec") }
+	if len(t.cfg.Vectors) > 0 && slices.ContainsFunc(p.sql, needsIt) {
 		p.sql = slices.Insert(p.sql, 0, "CREATE EXTENSION IF NOT EXISTS vector;")
 	}
 }
@@ -108,7 +115,8 @@ func (t *tableTarget) suggestCreateExtension(p *schemaProblems) {
 // ListDocsAwaitingEmbedding implements target.VectorReader. It returns the IDs of up to limit rows
 // whose embedding vectors still have to be computed, and the total number of such rows.
 func (t *tableTarget) ListDocsAwaitingEmbedding(ctx context.Context, _ string, limit int) (ids []string, total int64, err error) {
-	sql := fmt.Sprintf("SELECT ARRAY(SELECT coalesce(id, key) FROM %s WHERE pending LIMIT $1), count(*) FROM %[1]s WHERE pending", t.versionsTable())
+	sql := fmt.Sprintf("SELECT ARRAY(SELECT coalesce(id, key) FROM %s WHERE pending LIMIT $1), count(*) FROM %[1]s WHERE pending",
+		t.versionsTable())
 	err = t.queryCount(ctx, sql, []any{limit}, &ids, &total)
 	if sqlState(err) == undefinedTable {
 		err = t.dataLostError()

@@ -17,8 +17,10 @@ func (t *tableTarget) Vectors(ctx context.Context, generation string, ids, field
 		var chunked bool
 		var hashes, values []byte // each scan allocates new slices
 		err := t.queryByKey(ctx, generation, ids, func(l *columnLayout) string {
-			if chunked = slices.Contains(l.generation.chunkFields(), field); chunked {
-				return l.forEachKeySQL("SELECT t.chunk_hash, t.%s::text FROM %s t WHERE %s ORDER BY t.chunk_index", quoteName(field), t.chunkTable(field), l.joinOnKeySQL())
+			chunked = slices.Contains(l.generation.chunkFields(), field)
+			if chunked {
+				return l.forEachKeySQL("SELECT t.chunk_hash, t.%s::text FROM %s t WHERE %s ORDER BY t.chunk_index",
+					quoteName(field), t.chunkTable(field), l.joinOnKeySQL())
 			}
 			if findColumn(l.table, field) == nil {
 				return ""
@@ -32,6 +34,7 @@ func (t *tableTarget) Vectors(ctx context.Context, generation string, ids, field
 			} else {
 				v, ok = decodeHashes(hashes).Vector(field, values)
 			}
+
 			if ok {
 				vectors[id] = append(vectors[id], v)
 			}

@@ -32,31 +32,40 @@ func must(t *testing.T, err error) {
 // CopyTableToTargetAndVerify copies a table into the schema "copy", creating the target table with
 // the SQL that pgtable suggests. It calls inspect with the reasons for the rejected rows, by ID. It
 // then checks that the target finds each row by its key, and deletes the rows.
-func CopyTableToTargetAndVerify(t *testing.T, loader source.Loader, keys *route.Router, table string, conn *pgx.Conn, inspect func(rejected map[string]error)) {
+func CopyTableToTargetAndVerify(
+	t *testing.T, loader source.Loader, keys *route.Router, table string, conn *pgx.Conn, inspect func(rejected map[string]error),
+) {
 	t.Helper()
-	ctx, q := t.Context(), source.Query{Table: table, Exact: true}
+	ctx := t.Context()
+	q := source.Query{Table: table, Exact: true}
 	_, name := source.SplitName(table)
 	dest, err := pgtable.New(pgtable.Config{
-		URL: conn.Config().ConnString(), Table: "copy." + name, Keys: keys,
+		URL:     conn.Config().ConnString(),
+		Table:   "copy." + name,
+		Keys:    keys,
 		Columns: func(ctx context.Context) ([]source.ResultColumn, error) { return loader.ResultColumns(ctx, q) },
 	}, "types")
 	must(t, err)
 	defer func() { must(t, dest.Writer.(io.Closer).Close()) }()
+
 	_, fault := kafkasync.FaultOf(dest.Writer.TryWrite(ctx, target.Document{}))
 	_, sql, _ := strings.Cut(fault.Fix, "\n")
 	_, err = conn.Exec(ctx, sql)
 	must(t, err)
 	must(t, dest.Marker.Create(ctx, generation, target.Owner{}))
 
-	docs, want := loadAllDocuments(t, loader.NewDocumentReader(q)), map[string]uint64{}
+	docs := loadAllDocuments(t, loader.NewDocumentReader(q))
 	rejected, err := dest.Writer.Write(ctx, generation, docs)
 	must(t, err)
 	inspect(rejected)
+
+	want := map[string]uint64{}
 	for _, d := range docs {
 		if rejected[d.ID] == nil {
 			want[d.ID] = target.Hash(d.Body)
 		}
 	}
+
 	ids := slices.Sorted(maps.Keys(want))
 	if got, err := dest.Reader.DocumentHashes(ctx, generation, ids); err != nil || !maps.Equal(got, want) {
 		t.Errorf("%s: got the hashes %v and %v, want %v", table, got, err, want)
@@ -64,6 +73,7 @@ func CopyTableToTargetAndVerify(t *testing.T, loader source.Loader, keys *route.
 	if got := listDocumentIDs(t, dest.Reader); !slices.Equal(got, ids) {
 		t.Errorf("%s: got the IDs %.100q, want %.100q", table, got, ids)
 	}
+
 	// Empty the versions table. The rows then look as if another program had inserted them, so
 	// DeleteBelowVersion must compute their document IDs from their primary keys.
 	_, err = conn.Exec(ctx, "TRUNCATE "+route.BookkeepingTableNamePrefix("copy", name)+"_versions")
@@ -79,13 +89,16 @@ func loadAllDocuments(t *testing.T, documents source.Documents) []target.Documen
 	const maxRows = 10_000
 	ids, _, err := documents.Keys(t.Context(), "", maxRows)
 	must(t, err)
+
 	docs := make([]target.Document, len(ids))
 	must(t, documents.Load(t.Context(), ids, func(i int, fields []source.Field, err error) error {
-		if docs[i] = (target.Document{ID: ids[i], Version: 1}); err == nil {
+		docs[i] = (target.Document{ID: ids[i], Version: 1})
+		if err == nil {
 			docs[i].Body, err = route.AppendDocument(nil, fields, route.Encoding{}, nil)
 		}
 		return err
 	}))
+
 	if len(docs) == 0 || slices.ContainsFunc(docs, func(d target.Document) bool { return d.Body == nil }) {
 		t.Fatalf("got no document for some of the keys %.100q", ids)
 	}
