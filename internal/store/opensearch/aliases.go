@@ -67,6 +67,7 @@ func (x *Index) postponeTemplateAliases(ctx context.Context, index *indexInfo) e
 	if !plan.Unchecked { // Create was repeated, and the index may be served by now
 		return nil
 	}
+
 	var actions []aliasAction
 	for name, definition := range index.Aliases {
 		if name == index.name+writeSuffix {
@@ -77,6 +78,7 @@ func (x *Index) postponeTemplateAliases(ctx context.Context, index *indexInfo) e
 			plan.Aliases[name] = definition
 		}
 	}
+
 	if len(actions) > 0 { // saved first, so that a crash loses no alias
 		if err := x.putMeta(ctx, index, aliasesKey, plan); err != nil {
 			return err
@@ -85,6 +87,7 @@ func (x *Index) postponeTemplateAliases(ctx context.Context, index *indexInfo) e
 	if err := x.updateAliases(ctx, actions); err != nil {
 		return err
 	}
+
 	plan.Unchecked = false
 	return x.putMeta(ctx, index, aliasesKey, plan)
 }
@@ -105,6 +108,7 @@ func (x *Index) indexesBehindAlias(ctx context.Context) ([]*indexInfo, error) {
 func (x *Index) MakeLive(ctx context.Context, generation string, adopt bool) error {
 	x.aliasMu.Lock()
 	defer x.aliasMu.Unlock()
+
 	own, err := x.fetchIndexInfo(ctx, generation)
 	if err != nil {
 		return err
@@ -113,6 +117,7 @@ func (x *Index) MakeLive(ctx context.Context, generation string, adopt bool) err
 	if err != nil {
 		return err
 	}
+
 	wanted := own.plannedAliases().Aliases
 	var actions []aliasAction
 	for _, previous := range served {
@@ -126,9 +131,11 @@ func (x *Index) MakeLive(ctx context.Context, generation string, adopt bool) err
 		}
 		actions = append(actions, x.planAliasRemoval(previous, wanted)...)
 	}
+
 	if _, err := x.withholdAliases(ctx, wanted, served); err != nil { // Watch reports them
 		return err
 	}
+
 	if err := x.Refresh(ctx, generation); err != nil {
 		return err
 	}
@@ -146,16 +153,18 @@ func (x *Index) checkAliasMoveAllowed(previous *indexInfo, generation string) er
 	case previous.isCreatedByKafkasync(): // this process was frozen, or a node's clock was wrong
 		what = fmt.Sprintf("the alias already points to the index %s, which is newer than %s", previous.name, x.indexName(generation))
 	case previous.name == x.alias:
-		what, effect = fmt.Sprintf(complete+"the name %s is taken by an index that kafkasync did not create", previous.name),
-			" (this deletes the existing index)"
+		what = fmt.Sprintf(complete+"the name %s is taken by an index that kafkasync did not create", previous.name)
+		effect = " (this deletes the existing index)"
 	default:
 		what = fmt.Sprintf(complete+"the alias %s points to %s, which kafkasync did not create", x.alias, previous.name)
 		effect = " (the existing index is kept)"
 	}
+
 	return target.AliasConflictError{Fault: &kafkasync.Fault{
-		Class: kafkasync.Wait, What: what,
-		Fix: "to switch to the new index: kafkasync store adopt " + x.store + effect + "; or change the store's index setting " +
-			"in the config file",
+		Class: kafkasync.Wait,
+		What:  what,
+		Fix: "to switch to the new index: kafkasync store adopt " + x.store + effect +
+			"; or change the store's index setting in the config file",
 	}}
 }
 
@@ -170,10 +179,12 @@ func (x *Index) planAliasRemoval(previous *indexInfo, newAliases aliases) (actio
 		}
 		actions = append(actions, newRemoveAliasAction(previous.name, name))
 		_, wasPlanned := planned[name]
-		if _, isWanted := newAliases[name]; !wasPlanned && !isWanted && !x.namesGeneration(name) {
+		_, isWanted := newAliases[name]
+		if !wasPlanned && !isWanted && !x.namesGeneration(name) {
 			newAliases[name] = previous.Aliases[name]
 		}
 	}
+
 	if previous.name == x.alias {
 		return []aliasAction{newRemoveAliasAction(previous.name, x.alias)}
 	}
@@ -211,10 +222,12 @@ func (x *Index) Watch(ctx context.Context, generation, next string) error {
 	// put the alias on two indexes.
 	x.aliasMu.Lock()
 	defer x.aliasMu.Unlock()
+
 	served, err := x.indexesBehindAlias(ctx)
 	if err != nil {
 		return err
 	}
+
 	var own *indexInfo
 	var held []heldAlias
 	for _, index := range served {
@@ -232,9 +245,11 @@ func (x *Index) Watch(ctx context.Context, generation, next string) error {
 			return err
 		}
 	}
+
 	if len(held) > 0 {
 		return x.displacedError(generation, held)
 	}
+
 	wanted := own.plannedAliases().Aliases
 	if held, err = x.withholdAliases(ctx, wanted, []*indexInfo{own}); err != nil {
 		return err

@@ -99,9 +99,10 @@ func (x *Index) narrowedAliasWarnings(index *indexInfo) []kafkasync.Finding {
 
 	reset := fmt.Sprintf(`POST /_aliases {"actions": [{"add": {"index": %q, "alias": %q}}]}`, index.name, x.alias)
 	return []kafkasync.Finding{{
-		ID: "S16", Severity: kafkasync.SeverityWarning,
-		What: fmt.Sprintf("the alias %s has %s, which the store's settings file does not define", x.alias, strings.Join(added, " and ")),
-		Why:  "searches of the alias may miss documents that the query returns",
-		Fix:  "if that is intended, define the alias in the settings file; otherwise: " + reset,
+		ID:       "S16",
+		Severity: kafkasync.SeverityWarning,
+		What:     fmt.Sprintf("the alias %s has %s, which the store's settings file does not define", x.alias, strings.Join(added, " and ")),
+		Why:      "searches of the alias may miss documents that the query returns",
+		Fix:      "if that is intended, define the alias in the settings file; otherwise: " + reset,
 	}}
 }

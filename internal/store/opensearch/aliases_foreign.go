@@ -26,10 +26,12 @@ func (x *Index) withholdAliases(ctx context.Context, wanted aliases, served []*i
 		if name == x.alias || slices.ContainsFunc(served, func(i *indexInfo) bool { return i.Aliases[name] != nil }) {
 			continue
 		}
+
 		holders, err := x.describeIndexes(ctx, name)
 		if err != nil && !errors.Is(err, target.ErrDataLost) {
 			return nil, fmt.Errorf("looking up the alias %s: %w", name, err)
 		}
+
 		for _, holder := range holders {
 			// Stores may share an alias, unless the settings are a copy of the other store's.
 			other := holder.storeAlias()
@@ -54,10 +56,13 @@ func (x *Index) aliasConflict(own string, held []heldAlias) target.AliasConflict
 		fact := fmt.Sprintf("the alias %s points to the index %s", h.name, h.index)
 		effect := fmt.Sprintf("takes the alias %s from the index %s, which is kept", h.name, h.index)
 		if h.name == h.index {
-			fact, effect = h.name+" is an index instead of an alias", "deletes the index "+h.name+", and makes the name an alias"
+			fact = h.name + " is an index instead of an alias"
+			effect = "deletes the index " + h.name + ", and makes the name an alias"
 		}
-		facts, effects = append(facts, fact), append(effects, effect)
+		facts = append(facts, fact)
+		effects = append(effects, effect)
 	}
+
 	effect := strings.Join(effects, "; ")
 	return target.AliasConflictError{Effect: effect, Fault: &kafkasync.Fault{
 		Class: kafkasync.Wait,
@@ -81,6 +86,7 @@ func (x *Index) withheldError(own *indexInfo, held []heldAlias) error {
 	if len(held) == 0 {
 		return nil
 	}
+
 	conflict := x.aliasConflict(own.name, held)
 	conflict.Fix = "during a trial, do nothing, or remove the alias from the settings file\nonly " + conflict.Fix
 	conflict.Resolve = func(ctx context.Context) error {

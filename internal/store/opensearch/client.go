@@ -73,21 +73,32 @@ func newClient(cfg Config) (*client, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	transport := &http.Transport{
-		TLSClientConfig: trusted, MaxIdleConnsPerHost: 8,
-		DialContext: (&net.Dialer{Timeout: connectTimeout}).DialContext, TLSHandshakeTimeout: connectTimeout,
-		DisableCompression: true, // responses are small; save the engine's CPU
+		TLSClientConfig:     trusted,
+		TLSHandshakeTimeout: connectTimeout,
+		DialContext:         (&net.Dialer{Timeout: connectTimeout}).DialContext,
+		MaxIdleConnsPerHost: 8,
+		DisableCompression:  true, // responses are small; save the engine's CPU
 	}
 	// After a 301 or 302, net/http repeats a PUT as a GET, whose response would look like a deleted
 	// index.
 	noRedirect := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
-	c := &client{cfg: cfg, http: &http.Client{Transport: redial.NewTransport(proxy.Use(transport)), CheckRedirect: noRedirect}}
-	c.username, c.password, c.apiKey = renewed.Secret(cfg.Username), renewed.Secret(cfg.Password), renewed.Secret(cfg.APIKey)
+
+	c := &client{
+		cfg:      cfg,
+		http:     &http.Client{Transport: redial.NewTransport(proxy.Use(transport)), CheckRedirect: noRedirect},
+		username: renewed.Secret(cfg.Username),
+		password: renewed.Secret(cfg.Password),
+		apiKey:   renewed.Secret(cfg.APIKey),
+	}
+
 	if cfg.AWSRegion != "" {
 		if cfg.Username != "" || cfg.APIKey != "" || strings.Contains(cfg.URL, "@") {
 			return nil, &kafkasync.Fault{
-				Class: kafkasync.Stop, What: "the store sets both aws_iam_region and other credentials", Fix: "remove username, " +
-					"password and api_key, and any credentials in url",
+				Class: kafkasync.Stop,
+				What:  "the store sets both aws_iam_region and other credentials",
+				Fix:   "remove username, password and api_key, and any credentials in url",
 			}
 		}
 		c.iam = awsiam.New(cfg.AWSRegion)
@@ -115,11 +126,12 @@ func (c *client) send(ctx context.Context, method, path string, body, result any
 func (c *client) sendOnce(ctx context.Context, method, path string, body, result any) error {
 	ctx, cancel := withRequestTimeout(ctx)
 	defer cancel()
+
 	request, err := c.newRequest(ctx, method, path, body)
 	if err != nil {
 		return err
 	}
-	doing := fmt.Sprintf("calling the search engine at %s with %s %s", request.URL.Host, method, request.URL.Path)
+
 	response, err := c.http.Do(request)
 	if err != nil {
 		return transportFault(ctx, request.URL, err)
@@ -128,9 +140,12 @@ func (c *client) sendOnce(ctx context.Context, method, path string, body, result
 	if err := errors.Join(err, response.Body.Close()); err != nil {
 		return transportFault(ctx, request.URL, err)
 	}
+
+	doing := fmt.Sprintf("calling the search engine at %s with %s %s", request.URL.Host, method, request.URL.Path)
 	if response.StatusCode >= http.StatusMultipleChoices {
 		return c.responseError(doing, response, answer)
 	}
+
 	switch result := result.(type) {
 	case nil:
 	case *json.RawMessage:
@@ -162,6 +177,7 @@ func (c *client) newRequest(ctx context.Context, method, path string, body any) 
 			return nil, fmt.Errorf("encoding a request for %s: %w", path, err)
 		}
 	}
+
 	request, err := http.NewRequestWithContext(ctx, method, strings.TrimRight(c.cfg.URL, "/")+path, bytes.NewReader(text))
 	if err != nil {
 		// Omit err: it contains the URL, which may contain a password.
@@ -170,6 +186,7 @@ func (c *client) newRequest(ctx context.Context, method, path string, body any) 
 	if len(text) > 0 {
 		request.Header.Set("Content-Type", "application/json")
 	}
+
 	switch {
 	case c.iam != nil: // last, because the signature covers the headers
 		return request, c.iam.SignOpenSearchRequest(ctx, request, text)

@@ -32,7 +32,8 @@ const throttledReason = "Request throttled"
 
 var errTimeout = fmt.Errorf("timeout after %s", requestTimeout)
 
-const timeoutFix = "check the search engine's load and the network; if the engine is only slow, wait: the store retries with smaller bulk requests"
+const timeoutFix = "check the search engine's load and the network; " +
+	"if the engine is only slow, wait: the store retries with smaller bulk requests"
 
 // errorCause is an error as the engine describes it.
 type errorCause struct {
@@ -130,20 +131,31 @@ func transportFault(ctx context.Context, address *url.URL, err error) error {
 	if failed, ok := errors.AsType[*url.Error](err); ok {
 		err = failed.Err // the rest is the URL, which may hold a password
 	}
+
 	if errors.Is(context.Cause(ctx), errTimeout) {
-		fault := &kafkasync.Fault{Class: kafkasync.Wait, What: "a request to the search engine at " + host + " has failed", Err: errTimeout, Fix: timeoutFix}
+		fault := &kafkasync.Fault{
+			Class: kafkasync.Wait,
+			What:  "a request to the search engine at " + host + " has failed",
+			Err:   errTimeout,
+			Fix:   timeoutFix,
+		}
 		proxy.Explain(fault, address, 0)
 		return fault
 	}
+
 	fault := &kafkasync.Fault{
-		Class: kafkasync.Wait, What: "the search engine at " + host + " does not respond", Err: err, Unreachable: true,
-		Fix: "start the search engine, or correct the url of the store in the config file",
+		Class:       kafkasync.Wait,
+		What:        "the search engine at " + host + " does not respond",
+		Err:         err,
+		Unreachable: true,
+		Fix:         "start the search engine, or correct the url of the store in the config file",
 	}
 	if errors.As(err, new(*tls.CertificateVerificationError)) {
 		fault.What = "the certificate of the search engine at " + host + " is not trusted"
 	} else if strings.Contains(err.Error(), "tls: ") {
 		fault.What = "the TLS handshake with the search engine at " + host + " has failed"
 	}
+
 	fault.Fix = cmp.Or(tlsclient.Advice(err, address.Scheme == "https", "https"), fault.Fix)
 	proxy.Explain(fault, address, 0)
 	return fault
@@ -165,13 +177,23 @@ func (c *client) responseError(doing string, response *http.Response, body []byt
 	if parsed.Error.Type == "" && bytes.Contains(body, []byte(throttledReason)) {
 		parsed.Error.Reason = throttledReason
 	}
+
 	f := &engineError{response.StatusCode, parsed.Error}
-	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: doing, Operation: doing, Cause: f.Error(), Err: f, Fix: cmp.Or(c.suggestFix(f), tlsclient.ResponseAdvice(body))}
+	fault := &kafkasync.Fault{
+		Class:     kafkasync.Wait,
+		What:      doing,
+		Operation: doing,
+		Cause:     f.Error(),
+		Err:       f,
+		Fix:       cmp.Or(c.suggestFix(f), tlsclient.ResponseAdvice(body)),
+	}
 	switch {
 	case f.cause.Type == indexNotFound:
 		return target.ErrDataLost
 	case f.status == http.StatusUnauthorized:
-		fault.What, fault.Operation, fault.Cause = "the search engine rejects the credentials", "", ""
+		fault.What = "the search engine rejects the credentials"
+		fault.Operation = ""
+		fault.Cause = ""
 	case f.status < http.StatusBadRequest:
 		fault.Fix = "redirects are not followed: set the store's url to the engine's own address"
 		if to, err := response.Location(); err == nil {
@@ -202,7 +224,9 @@ var indexBlock = regexp.MustCompile(`^index \[(.+?)\] blocked by: \[FORBIDDEN/(5
 // suggestFix returns what an operator can do about an error of a request or of a bulk item; "" if
 // that is not known.
 func (c *client) suggestFix(f *engineError) string {
-	index, block := cmp.Or(f.cause.Index, c.cfg.indexPrefix()+"*"), indexBlock.FindStringSubmatch(f.cause.Reason)
+	index := cmp.Or(f.cause.Index, c.cfg.indexPrefix()+"*")
+	block := indexBlock.FindStringSubmatch(f.cause.Reason)
+
 	switch blocked := f.cause.Type == clusterBlock; {
 	case f.cause.Type == indexClosed, blocked && strings.Contains(f.cause.Reason, "index closed"):
 		return "the index is closed; open it: POST /" + index + "/_open"
@@ -212,8 +236,8 @@ func (c *client) suggestFix(f *engineError) string {
 		return "a disk on a search engine node is full (GET /_cat/allocation?v): free some space, " +
 			"and the engine lifts the block automatically"
 	case blocked && block != nil:
-		setting := map[string]string{"5": "read_only", "7": "read", "8": "write", "9": "metadata", "12": "read_only_allow_delete"}[block[2]]
-		return fmt.Sprintf(`remove the block from the index: PUT /%s/_settings {"index.blocks.%s": null}`, block[1], setting)
+		settings := map[string]string{"5": "read_only", "7": "read", "8": "write", "9": "metadata", "12": "read_only_allow_delete"}
+		return fmt.Sprintf(`remove the block from the index: PUT /%s/_settings {"index.blocks.%s": null}`, block[1], settings[block[2]])
 	case strings.Contains(f.cause.Reason, "create-index blocked"): // has an error type of its own
 		return "OpenSearch blocks new indexes: free some space if its disks are nearly full (GET /_cat/allocation?v), " +
 			"or remove cluster.blocks.create_index from GET /_cluster/settings"

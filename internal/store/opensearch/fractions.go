@@ -39,6 +39,7 @@ func (x *Index) CheckTruncatedDecimals(ctx context.Context, documents [][]byte) 
 	if len(fields) == 0 {
 		return nil, nil
 	}
+
 	indexes, err := x.indexesBehindAlias(ctx)
 	if err != nil {
 		return nil, err
@@ -46,6 +47,7 @@ func (x *Index) CheckTruncatedDecimals(ctx context.Context, documents [][]byte) 
 	if at := slices.IndexFunc(indexes, (*indexInfo).isCreatedByKafkasync); at >= 0 {
 		return truncatedDecimalWarnings(indexes[at], "the index maps", fields), nil
 	}
+
 	trial, err := x.probeDynamicMapping(ctx, fields)
 	if err != nil {
 		return nil, err
@@ -59,11 +61,14 @@ func truncatedDecimalWarnings(index *indexInfo, subject string, fields map[strin
 		for name := range strings.SplitSeq(path, ".") {
 			field = field.Properties[name]
 		}
+
 		if isInteger(field.Type) {
 			found = append(found, kafkasync.Finding{
-				ID: "S21", Severity: kafkasync.SeverityWarning,
-				What: fmt.Sprintf("%s the field %q as %s, but the field contains fractions, such as %.30s", subject, path, field.Type, fields[path].fraction),
-				Why:  "filters, sorting and aggregations ignore the fraction; inside JSON, the first value decides the type of an unmapped field",
+				ID:       "S21",
+				Severity: kafkasync.SeverityWarning,
+				What: fmt.Sprintf("%s the field %q as %s, but the field contains fractions, such as %.30s",
+					subject, path, field.Type, fields[path].fraction),
+				Why: "filters, sorting and aggregations ignore the fraction; inside JSON, the first value decides the type of an unmapped field",
 				Fix: fmt.Sprintf(`add %s: {"type": "double"} to mappings.properties in the settings file; `+
 					"if the node is running, run 'kafkasync reload'", quoteJSON(path)),
 			})
@@ -88,6 +93,7 @@ func fieldsWithDecimals(documents [][]byte, columns []source.ResultColumn) map[s
 			collectNumberSamples(all, name, value)
 		}
 	}
+
 	fields := map[string]numberSamples{}
 	for _, path := range slices.Sorted(maps.Keys(all)) {
 		if all[path].fraction != "" && len(fields) < maxFractionFields {
@@ -124,18 +130,24 @@ func collectNumberSamples(all map[string]numberSamples, path string, value any) 
 func (x *Index) probeDynamicMapping(ctx context.Context, fields map[string]numberSamples) (index *indexInfo, err error) {
 	document := map[string]any{}
 	for path, n := range fields {
-		object, names := document, strings.Split(path, ".")
+		object := document
+		names := strings.Split(path, ".")
 		for _, name := range names[:len(names)-1] {
 			object = ensureChildObject(object, name)
 		}
-		if object[names[len(names)-1]] = n.fraction; n.integer {
-			object[names[len(names)-1]] = 1
+
+		leaf := names[len(names)-1]
+		object[leaf] = n.fraction
+		if n.integer {
+			object[leaf] = 1
 		}
 	}
+
 	body, err := json.Marshal(document)
 	if err != nil {
 		return nil, fmt.Errorf("encoding a sample document: %w", err)
 	}
+
 	generation := "trial-" + strings.ToLower(rand.Text()[:8])
 	defer func() { err = errors.Join(err, x.deleteIndex(context.WithoutCancel(ctx), generation)) }()
 	if err := x.Create(ctx, generation, target.Owner{}); err != nil {

@@ -92,19 +92,25 @@ func (x *Index) Create(ctx context.Context, generation string, owner target.Owne
 	if err != nil {
 		return err
 	}
+
 	body := x.buildCreateIndexBody()
 	mappings := ensureChildObject(body, "mappings")
 	addColumnTypeTemplates(mappings, columns)
 	x.mapTenantField(mappings)
 	ensureChildObject(mappings, "properties")["kafkasync"] = x.metadataMapping()
-	ensureChildObject(mappings, "_meta")["kafkasync"] = meta{}
-	ensureChildObject(mappings, "_meta")[ownerKey] = owner
+
+	indexMeta := ensureChildObject(mappings, "_meta")
+	indexMeta["kafkasync"] = meta{}
+	indexMeta[ownerKey] = owner
+
 	plan := aliasPlan{Aliases: aliases{}, Unchecked: true}
-	for name := range ensureChildObject(body, "aliases") {
-		plan.Aliases[name] = ensureChildObject(ensureChildObject(body, "aliases"), name)
+	inFile := ensureChildObject(body, "aliases")
+	for name := range inFile {
+		plan.Aliases[name] = ensureChildObject(inFile, name)
 	}
-	ensureChildObject(mappings, "_meta")[aliasesKey] = plan
+	indexMeta[aliasesKey] = plan
 	body["aliases"] = aliases{x.writeAliasName(generation): {}}
+
 	switch err := x.createIndex(ctx, generation, body); {
 	case err == nil, hasErrorType(err, "resource_already_exists_exception"):
 	case httpStatusOf(err) == http.StatusBadRequest:
@@ -112,6 +118,7 @@ func (x *Index) Create(ctx context.Context, generation string, owner target.Owne
 	default:
 		return err
 	}
+
 	index, err := x.fetchIndexInfo(ctx, generation)
 	if err != nil {
 		return err
@@ -121,6 +128,7 @@ func (x *Index) Create(ctx context.Context, generation string, owner target.Owne
 	if index.owner().IsKnownToDifferFrom(owner) {
 		return target.ErrDataLost
 	}
+
 	if err := x.postponeTemplateAliases(ctx, index); err != nil {
 		return err
 	}
@@ -142,14 +150,17 @@ func (x *Index) createIndex(ctx context.Context, generation string, body map[str
 		}
 		delete(ensureChildObject(body, "settings"), gcDeletes)
 	}
+
 	return x.client.send(ctx, http.MethodPut, path, body, nil)
 }
 
 func (x *Index) indexCreationError(err error) error {
 	answer, _ := errors.AsType[*engineError](err)
 	fault := &kafkasync.Fault{
-		Class: kafkasync.Wait, What: "the search engine cannot create an index for " + x.alias, Err: answer,
-		Fix: "fix the error that the engine reports; if the error is about settings or mappings, correct the store's settings file",
+		Class: kafkasync.Wait,
+		What:  "the search engine cannot create an index for " + x.alias,
+		Err:   answer,
+		Fix:   "fix the error that the engine reports; if the error is about settings or mappings, correct the store's settings file",
 	}
 	if strings.Contains(err.Error(), "data streams only") {
 		fault.Fix = "the index name matches an index template for data streams: change the store's index setting in the config file"
@@ -199,6 +210,7 @@ func (x *Index) describeIndexes(ctx context.Context, name string) ([]*indexInfo,
 	if err := x.client.send(ctx, http.MethodGet, indexPath(name, ""), nil, &answer); err != nil {
 		return nil, err
 	}
+
 	var all []*indexInfo
 	for _, name := range slices.Sorted(maps.Keys(answer)) {
 		index := answer[name]
@@ -237,22 +249,27 @@ func (x *Index) putMeta(ctx context.Context, index *indexInfo, key string, value
 func (x *Index) CheckAndRaiseDataLossCounter(ctx context.Context, generation string, least, next int64) error {
 	x.metaMu.Lock()
 	defer x.metaMu.Unlock()
+
 	index, err := x.fetchIndexInfo(ctx, generation)
 	if err != nil {
 		return err
 	}
+
 	var ours meta
 	if json.Unmarshal(index.Mappings.Meta["kafkasync"], &ours) != nil || ours.Mark < least {
 		return target.ErrDataLost
 	}
+
 	// A copy on another cluster can have the latest counter, and still lack the writes that went to
 	// the old cluster after the address had moved.
 	if first, _ := x.uuids.LoadOrStore(generation, index.Settings.Index.UUID); first != index.Settings.Index.UUID {
 		return target.ErrDataLost
 	}
+
 	if err := checkWriteRouting(index); err != nil {
 		return err
 	}
+
 	shards, err := x.checkShards(ctx, index)
 	if err != nil || ours.Mark >= next {
 		return err
@@ -265,23 +282,29 @@ func (x *Index) CheckAndRaiseDataLossCounter(ctx context.Context, generation str
 func (x *Index) TryWrite(ctx context.Context, doc target.Document) (err error) {
 	if u, err := url.Parse(x.client.cfg.URL); err == nil && strings.Contains(strings.ToLower(u.Hostname()), ".aoss.amazonaws.") {
 		return &kafkasync.Fault{
-			Class: kafkasync.Wait, What: u.Hostname() + " is Amazon OpenSearch Serverless, which has no refresh API",
-			Risk: "kafkasync could neither apply a TRUNCATE nor verify the store", Fix: "use an Amazon OpenSearch Service domain instead",
+			Class: kafkasync.Wait,
+			What:  u.Hostname() + " is Amazon OpenSearch Serverless, which has no refresh API",
+			Risk:  "kafkasync could neither apply a TRUNCATE nor verify the store",
+			Fix:   "use an Amazon OpenSearch Service domain instead",
 		}
 	}
 	if _, err := x.indexesBehindAlias(ctx); err != nil || doc.Body == nil {
 		return err
 	}
+
 	generation := "trial-" + strings.ToLower(rand.Text()[:8])
 	defer func() { err = errors.Join(err, x.deleteIndex(context.WithoutCancel(ctx), generation)) }()
 	if err := x.Create(ctx, generation, target.Owner{}); err != nil {
 		return err
 	}
+
 	rejections, err := x.Write(ctx, generation, []target.Document{doc})
 	if why := rejections[doc.ID]; why != nil {
 		return &kafkasync.Fault{
-			Class: kafkasync.Wait, What: "the search engine rejects the document " + doc.ID, Err: why,
-			Fix: "change the query or the index mapping so that the field types match",
+			Class: kafkasync.Wait,
+			What:  "the search engine rejects the document " + doc.ID,
+			Err:   why,
+			Fix:   "change the query or the index mapping so that the field types match",
 		}
 	}
 	if err != nil {

@@ -47,7 +47,8 @@ func (x *Index) List(ctx context.Context, generation string, belowVersion int64,
 	} else {
 		// Other shards may have further documents with the last number, so the next page begins there.
 		end := hits[len(hits)-1].Sort[0]
-		if hits = slices.DeleteFunc(hits, func(h hit) bool { return h.Sort[0] == end }); len(hits) == 0 {
+		hits = slices.DeleteFunc(hits, func(h hit) bool { return h.Sort[0] == end })
+		if len(hits) == 0 {
 			return nil, "", fmt.Errorf("listing the documents of %s: the index has %d or more shards", x.indexName(generation), listPageSize)
 		}
 

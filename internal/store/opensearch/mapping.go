@@ -68,6 +68,7 @@ func addColumnTypeTemplates(mappings map[string]any, columns []source.ResultColu
 		}
 		templates = append(templates, map[string]any{columnTemplatePrefix + c.Name: template})
 	}
+
 	if len(templates) > 0 {
 		mappings["dynamic_templates"] = templates
 	}
@@ -106,11 +107,14 @@ func InitialIndexSettingsJSON(columns []source.ResultColumn, vectors ...VectorFi
 			lines = append(lines, fmt.Sprintf("\n      %s: %s", quoteJSON(c.Name), mapping))
 		}
 	}
+
 	for _, v := range vectors {
-		if lines = append(lines, fmt.Sprintf("\n      %s: %s", quoteJSON(v.Name), v.mapping())); !v.Elasticsearch {
+		lines = append(lines, fmt.Sprintf("\n      %s: %s", quoteJSON(v.Name), v.mapping()))
+		if !v.Elasticsearch {
 			settings = `{"index.knn": true}`
 		}
 	}
+
 	return "{\n  \"settings\": " + settings + ",\n  \"mappings\": {\n    \"properties\": {" + strings.Join(lines, ",") + "\n    }\n  }\n}\n"
 }
 
@@ -124,35 +128,42 @@ func (x *Index) CheckMapping(ctx context.Context) ([]kafkasync.Finding, error) {
 	if len(served) == 0 {
 		return x.unmappedVectorWarnings(), nil
 	}
+
 	columns, err := x.columns(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	var found []kafkasync.Finding
 	inFile := ensureChildObject(ensureChildObject(x.buildCreateIndexBody(), "mappings"), "properties")
 	for _, index := range served {
 		found = append(found, x.unsearchableVectorWarnings(index)...)
 		found = append(found, x.narrowedAliasWarnings(index)...)
+
 		for _, c := range columns {
 			declared, _ := inFile[c.Name].(map[string]any)
 			mapped := index.Mappings.Properties[c.Name].Type
 			f := kafkasync.Finding{ID: "S16", Severity: kafkasync.SeverityWarning, Fix: "kafkasync store rebuild " + x.store}
 			f.What = fmt.Sprintf("the index %s maps the field %q as %s, ", index.name, c.Name, mapped)
+
 			switch {
 			case !index.isCreatedByKafkasync():
 				continue
 			case (c.Type == source.TypeFloat || c.Type == source.TypeDecimal) && isInteger(mapped):
-				f.What, f.Why = f.What+"but the column can contain fractional values", "filters, sorting and aggregations ignore the fraction: for example, they treat 9.90 as 9"
+				f.What += "but the column can contain fractional values"
+				f.Why = "filters, sorting and aggregations ignore the fraction: for example, they treat 9.90 as 9"
 				// The type comes from the settings file or from the column's SQL type, so a reindex
 				// would not change the type.
 				if declared["type"] == mapped || index.hasColumnTypeTemplate(c.Name) {
 					f.Fix = `map the field as {"type": "double"} in the settings file; or cast the column to an integer in the query`
 				}
 			case c.Tenant && mapped == "text":
-				f.What, f.Why = f.What+"but it names the tenant", "a filter for the tenant acme also matches the documents of acme-labs"
+				f.What += "but it names the tenant"
+				f.Why = "a filter for the tenant acme also matches the documents of acme-labs"
 				f.Fix = `map the field as {"type": "keyword"} in the settings file`
 			case c.Type == source.TypeText && mapped == "date" && declared == nil && !index.hasColumnTypeTemplate(c.Name):
-				f.What, f.Why = f.What+"but the column is text", "a document is rejected if this field contains text that is not a date"
+				f.What += "but the column is text"
+				f.Why = "a document is rejected if this field contains text that is not a date"
 			default:
 				continue
 			}

@@ -36,9 +36,14 @@ func (x *Index) ListOwners(ctx context.Context) ([]target.Ownership, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var claims []target.Ownership
 	for i, index := range slices.Concat(served, named) {
-		c := target.Ownership{Generation: strings.TrimPrefix(index.name, x.indexName("")), Owner: index.owner(), Served: i < len(served)}
+		c := target.Ownership{
+			Generation: strings.TrimPrefix(index.name, x.indexName("")),
+			Owner:      index.owner(),
+			Served:     i < len(served),
+		}
 		listed := slices.ContainsFunc(claims, func(other target.Ownership) bool { return other.Generation == c.Generation })
 		if index.isCreatedByKafkasync() && !listed && (c.Served || indexTimestampPattern.MatchString(c.Generation)) {
 			claims = append(claims, c)

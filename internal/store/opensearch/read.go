@@ -43,7 +43,8 @@ func (r *searchResult) requireComplete(index string) error {
 		fault.Fix = "wait if a node of the search engine is restarting; otherwise see GET /_cluster/allocation/explain. " +
 			"If the shards are lost, delete the index: the store then reindexes"
 	case r.TimedOut:
-		fault.Err, fault.Fix = errors.New("the search timed out"), "check the engine's load, and its search.default_search_timeout"
+		fault.Err = errors.New("the search timed out")
+		fault.Fix = "check the engine's load, and its search.default_search_timeout"
 	default:
 		return nil
 	}
@@ -60,6 +61,7 @@ func (x *Index) search(ctx context.Context, generation, path string, body any, r
 	if !anyShard {
 		err = x.client.send(ctx, http.MethodPost, path+"&preference=_primary", body, result)
 	}
+
 	if anyShard || httpStatusOf(err) == http.StatusBadRequest {
 		if err = x.client.send(ctx, http.MethodPost, path, body, result); err == nil {
 			x.anyShard.Store(true)
@@ -93,6 +95,7 @@ func (x *Index) DocumentHashes(ctx context.Context, generation string, ids []str
 	if ok || err != nil {
 		return hashes, err
 	}
+
 	stored, err := x.DocumentVersions(ctx, generation, ids)
 	return target.HashesOf(stored), err
 }
@@ -114,6 +117,7 @@ func (x *Index) hasDocValues(ctx context.Context, generation string) (bool, erro
 	if present, known := x.docValues.Load(generation); known {
 		return present.(bool), nil
 	}
+
 	index, err := x.fetchIndexInfo(ctx, generation)
 	if err != nil {
 		return false, err
@@ -140,17 +144,25 @@ func parseVersionAndHash(engineVersion, ownVersion int64, hash string) target.St
 // refresh. The entries of request are added to the search body. Callers use them to turn off
 // _source or all stored fields. ok is false if the index has no doc values for the hash, or the
 // engine rejects the search.
-func (x *Index) searchDocValues(ctx context.Context, generation string, ids []string, request map[string]any) (found []hit, ok bool, err error) {
-	if ids = slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return !isValidID(id) }); len(ids) == 0 {
+func (x *Index) searchDocValues(
+	ctx context.Context, generation string, ids []string, request map[string]any,
+) (found []hit, ok bool, err error) {
+	ids = slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return !isValidID(id) })
+	if len(ids) == 0 {
 		return nil, true, nil
 	}
 	if present, err := x.hasDocValues(ctx, generation); err != nil || !present {
 		return nil, false, err
 	}
+
 	maps.Copy(request, map[string]any{
-		"size": len(ids), "version": true, "track_total_hits": false,
-		"docvalue_fields": []string{"kafkasync.v", "kafkasync.h"}, "query": map[string]any{"ids": map[string]any{"values": ids}},
+		"size":             len(ids),
+		"version":          true,
+		"track_total_hits": false,
+		"docvalue_fields":  []string{"kafkasync.v", "kafkasync.h"},
+		"query":            map[string]any{"ids": map[string]any{"values": ids}},
 	})
+
 	var result searchResult
 	path := "/_search?allow_partial_search_results=false&filter_path=timed_out,_shards,hits.hits._id,hits.hits._version,hits.hits.fields"
 	switch err := x.search(ctx, generation, path, request, &result); {
@@ -180,10 +192,14 @@ func (x *Index) DocumentVersions(ctx context.Context, generation string, ids []s
 
 // multiGet fetches documents by ID, and calls the callback for each one that exists. Unlike a
 // search, it sees every acknowledged write without an index refresh.
-func (x *Index) multiGet(ctx context.Context, generation string, ids []string, query string, callback func(id string, version int64, source json.RawMessage)) error {
-	if ids = slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return !isValidID(id) }); len(ids) == 0 {
+func (x *Index) multiGet(
+	ctx context.Context, generation string, ids []string, query string, callback func(id string, version int64, source json.RawMessage),
+) error {
+	ids = slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return !isValidID(id) })
+	if len(ids) == 0 {
 		return nil
 	}
+
 	var answer struct {
 		Docs []struct {
 			ID      string          `json:"_id"`
@@ -193,9 +209,11 @@ func (x *Index) multiGet(ctx context.Context, generation string, ids []string, q
 			Source  json.RawMessage `json:"_source"`
 		} `json:"docs"`
 	}
-	if err := x.client.send(ctx, http.MethodPost, indexPath(x.indexName(generation), "/_mget"+query), map[string]any{"ids": ids}, &answer); err != nil {
+	path := indexPath(x.indexName(generation), "/_mget"+query)
+	if err := x.client.send(ctx, http.MethodPost, path, map[string]any{"ids": ids}, &answer); err != nil {
 		return err
 	}
+
 	var unavailable target.UnavailableError
 	for _, doc := range answer.Docs {
 		switch {
@@ -265,6 +283,7 @@ func (x *Index) Get(ctx context.Context, generation string, ids []string) (docs 
 	if fields := x.client.cfg.Vectors; len(fields) > 0 { // chunks can take many megabytes
 		query = "?_source_excludes=" + strings.Join(fields, ",")
 	}
+
 	err = x.multiGet(ctx, generation, ids, query, func(id string, version int64, source json.RawMessage) {
 		if source == nil { // the mapping disables _source
 			source = json.RawMessage("{}")

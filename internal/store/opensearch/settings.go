@@ -24,6 +24,7 @@ func readSettings(cfg Config) ([]byte, error) {
 	if cfg.Settings == "" {
 		return []byte("{}"), nil
 	}
+
 	file, err := os.Open(cfg.Settings)
 	if err != nil {
 		return nil, fmt.Errorf("reading the settings of index %s: %w", cfg.Index, err)
@@ -32,19 +33,24 @@ func readSettings(cfg Config) ([]byte, error) {
 	if err := errors.Join(err, file.Close()); err != nil {
 		return nil, fmt.Errorf("reading the settings of index %s: %w", cfg.Index, err)
 	}
+
 	what := fmt.Sprintf("the settings of index %s in %s", cfg.Index, cfg.Settings)
 	if len(text) > maxSettingsBytes {
 		return nil, &kafkasync.Fault{
-			Class: kafkasync.Stop, What: fmt.Sprintf("%s are larger than %d MiB", what, maxSettingsBytes>>20),
-			Fix: "check that the store's settings key names the right file; if it has long synonym lists, move them to a file on the engine's " +
-				"nodes (synonyms_path)",
+			Class: kafkasync.Stop,
+			What:  fmt.Sprintf("%s are larger than %d MiB", what, maxSettingsBytes>>20),
+			Fix: "check that the store's settings key names the right file; " +
+				"if it has long synonym lists, move them to a file on the engine's nodes (synonyms_path)",
 		}
 	}
+
 	settings, err := decodeObject(text)
 	if err != nil {
 		return nil, &kafkasync.Fault{
-			Class: kafkasync.Stop, What: what + " are not a JSON object", Err: err,
-			Fix: `the file must contain the body of a create index request: {"settings": {...}, "mappings": {"properties": {...}}}`,
+			Class: kafkasync.Stop,
+			What:  what + " are not a JSON object",
+			Err:   err,
+			Fix:   `the file must contain the body of a create index request: {"settings": {...}, "mappings": {"properties": {...}}}`,
 		}
 	}
 	return json.Marshal(settings)
@@ -54,7 +60,8 @@ func readSettings(cfg Config) ([]byte, error) {
 // mark that Windows editors add.
 func decodeObject(text []byte) (map[string]any, error) {
 	text = bytes.TrimPrefix(text, []byte("\ufeff"))
-	object, d := map[string]any{}, json.NewDecoder(bytes.NewReader(text))
+	object := map[string]any{}
+	d := json.NewDecoder(bytes.NewReader(text))
 	d.UseNumber()
 	if err := d.Decode(&object); err != nil {
 		if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
@@ -63,6 +70,7 @@ func decodeObject(text []byte) (map[string]any, error) {
 		}
 		return nil, err
 	}
+
 	if d.More() || object == nil {
 		return nil, errors.New("the file must contain a single JSON object, with nothing after the object")
 	}
@@ -95,16 +103,19 @@ func (x *Index) AliasesInSettings() []string {
 func (x *Index) buildCreateIndexBody() map[string]any {
 	body, _ := decodeObject(x.settings) // readSettings has validated it
 	for key, value := range body {
-		if inner, ok := value.(map[string]any); ok && len(body) == 1 && !isCreateIndexKey(key) && slices.ContainsFunc(slices.Collect(maps.Keys(inner)), isCreateIndexKey) {
+		inner, ok := value.(map[string]any)
+		if ok && len(body) == 1 && !isCreateIndexKey(key) && slices.ContainsFunc(slices.Collect(maps.Keys(inner)), isCreateIndexKey) {
 			body = inner
 			delete(ensureChildObject(body, "aliases"), key+writeSuffix)
 			break
 		}
 	}
+
 	dropGeneratedSettings(ensureChildObject(body, "settings"), "")
 	maps.DeleteFunc(ensureChildObject(body, "aliases"), func(name string, _ any) bool {
 		return strings.HasPrefix(name, x.indexName("")) && strings.HasSuffix(name, writeSuffix)
 	})
+
 	mappings := ensureChildObject(body, "mappings")
 	if templates, ok := mappings["dynamic_templates"].([]any); ok {
 		mappings["dynamic_templates"] = slices.DeleteFunc(templates, isColumnTypeTemplate)
@@ -123,6 +134,7 @@ func dropGeneratedSettings(settings map[string]any, path string) {
 		"uuid", "history.uuid", "creation_date", "creation_date_string", "provided_name", "version", "resize", "shrink", "blocks",
 		"verified_before_close", "verified_read_only", "routing.allocation.initial_recovery", "remote_store",
 	}
+
 	for key, value := range settings {
 		name := strings.TrimPrefix(path+key+".", "index.")
 		if slices.ContainsFunc(generated, func(prefix string) bool { return strings.HasPrefix(name, prefix+".") }) {

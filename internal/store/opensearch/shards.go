@@ -29,9 +29,11 @@ type shardHistories struct {
 // Otherwise it returns the recorded histories, with those of the shards that are new to it.
 func (x *Index) checkShards(ctx context.Context, index *indexInfo) (shardHistories, error) {
 	var known shardHistories
-	if uuid := index.Settings.Index.UUID; json.Unmarshal(index.Mappings.Meta[shardsKey], &known) != nil || known.Index != uuid {
+	uuid := index.Settings.Index.UUID
+	if json.Unmarshal(index.Mappings.Meta[shardsKey], &known) != nil || known.Index != uuid {
 		known = shardHistories{Index: uuid}
 	}
+
 	now, err := x.readHistories(ctx, index.name)
 	for shard, history := range now {
 		if was := known.History[shard]; was != "" && was != history {
@@ -41,6 +43,7 @@ func (x *Index) checkShards(ctx context.Context, index *indexInfo) (shardHistori
 	if len(now) < len(known.History) && len(now) > 0 {
 		x.outage.note()
 	}
+
 	maps.Copy(now, known.History)
 	known.History = now
 	return known, err
@@ -69,6 +72,7 @@ func (x *Index) readHistories(ctx context.Context, index string) (map[string]str
 	if isRefusal(err) {
 		err = nil
 	}
+
 	histories := map[string]string{}
 	for shard, copies := range stats.Indices[index].Shards {
 		for _, c := range copies {

@@ -39,21 +39,24 @@ func appendEmbeddingMetadata(body []byte, doc *target.Document) []byte {
 // Vectors implements target.VectorReader. It requests the vector fields by name, because
 // Elasticsearch 9.2 otherwise omits them from _source.
 func (x *Index) Vectors(ctx context.Context, generation string, ids, fields []string, hasChunks bool) (map[string][]target.Vector, error) {
-	vectors := make(map[string][]target.Vector, len(ids))
 	included := []string{"kafkasync"}
 	for _, field := range fields {
 		// A path with a dot makes OpenSearch about five times slower for small documents.
-		if included = append(included, field); hasChunks {
+		included = append(included, field)
+		if hasChunks {
 			included = append(included, field+".vector")
 		}
 	}
 	query := "?_source_includes=" + url.QueryEscape(strings.Join(included, ","))
+
+	vectors := make(map[string][]target.Vector, len(ids))
 	return vectors, x.multiGet(ctx, generation, ids, query, func(id string, _ int64, source json.RawMessage) {
 		var values map[string]json.RawMessage
 		var own struct{ E target.VectorHashes }
 		if json.Unmarshal(source, &values) != nil || json.Unmarshal(values["kafkasync"], &own) != nil {
 			return
 		}
+
 		for _, field := range fields {
 			if v, ok := own.E.Vector(field, values[field]); ok {
 				vectors[id] = append(vectors[id], v)
@@ -69,6 +72,7 @@ func chunkVectors(field string, value []byte) (vectors []target.Vector) {
 	if len(value) > 0 && value[0] == '{' { // a synthetic _source unwraps a single object
 		value = slices.Concat([]byte("["), value, []byte("]"))
 	}
+
 	var chunks []struct {
 		Hash   string
 		Vector json.RawMessage
@@ -99,10 +103,12 @@ func (x *Index) CountChunks(ctx context.Context, generation string, ids []string
 // vectors still have to be computed.
 func (x *Index) ListDocsAwaitingEmbedding(ctx context.Context, generation string, limit int) (ids []string, total int64, err error) {
 	var result searchResult
-	body := fmt.Appendf(nil, `{"size":%d,"_source":false,"sort":["_doc"],"track_total_hits":true,"query":{"term":{"kafkasync.p":true}}}`, limit)
+	body := fmt.Appendf(nil,
+		`{"size":%d,"_source":false,"sort":["_doc"],"track_total_hits":true,"query":{"term":{"kafkasync.p":true}}}`, limit)
 	if err := x.search(ctx, generation, "/_search?allow_partial_search_results=false", body, &result); err != nil {
 		return nil, 0, err
 	}
+
 	for i := range result.Hits.Hits {
 		ids = append(ids, result.Hits.Hits[i].ID)
 	}
@@ -121,10 +127,13 @@ func (x *Index) checkVectorsCanBeReadBack(ctx context.Context, generation string
 		if err != nil {
 			return err
 		}
+
 		if len(stored[doc.ID]) == 0 {
 			return &kafkasync.Fault{
-				Class: kafkasync.Wait, What: "the search engine does not return the stored vector in the field " + v.Field,
-				Risk: "every write would embed its text again", Fix: "keep the fields " + v.Field + " and kafkasync in _source",
+				Class: kafkasync.Wait,
+				What:  "the search engine does not return the stored vector in the field " + v.Field,
+				Risk:  "every write would embed its text again",
+				Fix:   "keep the fields " + v.Field + " and kafkasync in _source",
 			}
 		}
 	}
@@ -138,8 +147,11 @@ func (x *Index) unmappedVectorWarnings() (found []kafkasync.Finding) {
 	for _, field := range x.client.cfg.Vectors {
 		if ensureChildObject(ensureChildObject(x.buildCreateIndexBody(), "mappings"), "properties")[field] == nil {
 			found = append(found, kafkasync.Finding{
-				ID: "S16", Severity: kafkasync.SeverityWarning, What: fmt.Sprintf("the settings file does not map the vector %q", field),
-				Why: "vector searches may fail on this field, unless an index template maps it", Fix: fixVectorMapping,
+				ID:       "S16",
+				Severity: kafkasync.SeverityWarning,
+				What:     fmt.Sprintf("the settings file does not map the vector %q", field),
+				Why:      "vector searches may fail on this field, unless an index template maps it",
+				Fix:      fixVectorMapping,
 			})
 		}
 	}
@@ -151,13 +163,17 @@ func (x *Index) unsearchableVectorWarnings(index *indexInfo) (found []kafkasync.
 	for _, field := range x.client.cfg.Vectors {
 		info := index.Mappings.Properties[field]
 		if vector, hasChunks := info.Properties["vector"]; hasChunks {
-			field, info = field+".vector", vector
+			field = field + ".vector"
+			info = vector
 		}
+
 		if mapped := info.Type; index.isCreatedByKafkasync() && slices.Contains([]string{"float", "double"}, mapped) {
 			found = append(found, kafkasync.Finding{
-				ID: "S16", Severity: kafkasync.SeverityWarning,
-				What: fmt.Sprintf("the index %s maps the vector %q as %s", index.name, field, mapped), Why: "vector searches fail on this field",
-				Fix: fixVectorMapping + ", and run 'kafkasync reload'",
+				ID:       "S16",
+				Severity: kafkasync.SeverityWarning,
+				What:     fmt.Sprintf("the index %s maps the vector %q as %s", index.name, field, mapped),
+				Why:      "vector searches fail on this field",
+				Fix:      fixVectorMapping + ", and run 'kafkasync reload'",
 			})
 		}
 	}

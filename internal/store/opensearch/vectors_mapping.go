@@ -32,6 +32,7 @@ func (x *Index) DetectEngine(ctx context.Context, assumed Engine) Engine {
 	if x.client.send(ctx, http.MethodGet, "/", nil, &root) != nil {
 		return assumed
 	}
+
 	e := Engine{Elasticsearch: !strings.Contains(root.Tagline, "OpenSearch")}
 	if _, err := fmt.Sscanf(root.Version.Number, "%d.%d", &e.Major, &e.Minor); err != nil {
 		return assumed
@@ -67,9 +68,11 @@ type VectorField struct {
 // CheckIndexable returns an error if the engine has no mapping that indexes the field.
 func (v VectorField) CheckIndexable() error {
 	fault := &kafkasync.Fault{
-		Class: kafkasync.Stop, What: fmt.Sprintf("this version of Elasticsearch cannot index vectors with %d dimensions", v.Dimensions),
-		Fix: "upgrade to Elasticsearch 8.11 or later",
+		Class: kafkasync.Stop,
+		What:  fmt.Sprintf("this version of Elasticsearch cannot index vectors with %d dimensions", v.Dimensions),
+		Fix:   "upgrade to Elasticsearch 8.11 or later",
 	}
+
 	switch {
 	case !v.Elasticsearch:
 		return nil
@@ -94,6 +97,7 @@ func (v VectorField) mapping() string {
 		vector = fmt.Sprintf(`{"type": "knn_vector", "dimension": %d, "method": {"name": "hnsw", "engine": %q, "space_type": "cosinesimil"}}`,
 			v.Dimensions, library)
 	}
+
 	if !v.Chunks {
 		return vector
 	}
