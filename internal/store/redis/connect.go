@@ -50,6 +50,7 @@ func (h *redialHook) DialHook(dial goredis.DialHook) goredis.DialHook {
 		if err != nil {
 			return nil, err
 		}
+
 		expiring := expiringConn{conn, func() bool { return h.epochs.Current() != epoch }}
 		if raw, ok := conn.(syscall.Conn); ok { // with it, go-redis notices a closed idle connection
 			return struct {
@@ -80,6 +81,7 @@ func (h *redialHook) repeat(send func() error) (err error) {
 			break
 		}
 	}
+
 	if errors.As(err, new(*net.OpError)) {
 		h.epochs.End(epoch)
 	}

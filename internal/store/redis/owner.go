@@ -61,6 +61,7 @@ func (o ownerRegistry) ListOwners(ctx context.Context) ([]target.Ownership, erro
 	if err != nil || fields[0] == nil {
 		return nil, o.keyspace.wrapWithRemedy("reading the owner of the keys in", err)
 	}
+
 	claim := target.Ownership{Served: true}
 	claim.Generation, _ = fields[0].(string)
 	field, _ := fields[1].(string)

@@ -33,14 +33,18 @@ func (t *keyspace) DocumentHashes(ctx context.Context, _ string, ids []string) (
 // nil if Redis does not have it.
 func (t *keyspace) readValuesAndScores(ctx context.Context, ids []string, callback func(id string, body []byte, score any)) error {
 	for some := range slices.Chunk(ids, readBatchSize) {
-		keys, members := make([]string, len(some)), []any{"ZMSCORE", t.versionsKey()}
+		keys := make([]string, len(some))
+		members := []any{"ZMSCORE", t.versionsKey()}
 		for i, id := range some {
-			keys[i], members = t.prefix+id, append(members, id)
+			keys[i] = t.prefix + id
+			members = append(members, id)
 		}
+
 		// Read the bodies first, then the versions. In the other order, a document written in
 		// between would have a body but no version, as if another program had written it.
 		pipe := t.client.Pipeline()
-		bodies, scores := pipe.MGet(ctx, keys...), pipe.Do(ctx, members...)
+		bodies := pipe.MGet(ctx, keys...)
+		scores := pipe.Do(ctx, members...)
 		if _, err := pipe.Exec(ctx); err != nil {
 			return t.wrapWithRemedy("reading documents from", err)
 		}
@@ -48,6 +52,7 @@ func (t *keyspace) readValuesAndScores(ctx context.Context, ids []string, callba
 		if err != nil {
 			return t.wrapWithRemedy("reading document versions from", err)
 		}
+
 		for i, id := range some {
 			var body []byte
 			if value, exists := bodies.Val()[i].(string); exists {

@@ -83,10 +83,17 @@ func New(cfg Config) (target.Target, error) {
 	if err != nil {
 		return target.Target{}, err
 	}
+
 	disableLogging()
 	epochs := &redial.Epoch{}
 	t := &keyspace{client: newClient(options, epochs), epochs: epochs, prefix: cfg.Prefix}
-	return target.Target{Writer: t, Marker: t, Owners: ownerRegistry{t, t.metadataHashKey()}, Reader: t, ReadBatchSize: readBatchSize}, nil
+	return target.Target{
+		Writer:        t,
+		Marker:        t,
+		Owners:        ownerRegistry{t, t.metadataHashKey()},
+		Reader:        t,
+		ReadBatchSize: readBatchSize,
+	}, nil
 }
 
 func clientOptions(cfg Config) (*goredis.Options, error) {
@@ -99,6 +106,7 @@ func clientOptions(cfg Config) (*goredis.Options, error) {
 	if err != nil || u.Hostname() == "" || u.RawQuery != "" {
 		return nil, errors.New("the url of the redis target is invalid: expected redis://[USER@]HOST:PORT[/DATABASE], or rediss:// for TLS")
 	}
+
 	secure := options.TLSConfig != nil
 	if !secure && cfg.CA != "" {
 		return nil, errors.New("the redis target sets ca, but its url does not use TLS: use rediss://")
@@ -108,13 +116,26 @@ func clientOptions(cfg Config) (*goredis.Options, error) {
 		return nil, err
 	}
 	if secure {
-		options.TLSConfig, trusted.ServerName = trusted, u.Hostname()
+		trusted.ServerName = u.Hostname()
+		options.TLSConfig = trusted
 	}
-	user, password := options.Username, renewed.Secret(cmp.Or(cfg.Password, options.Password))
+
+	user := options.Username
+	password := renewed.Secret(cmp.Or(cfg.Password, options.Password))
 	options.CredentialsProvider = func() (string, string) { return user, password() }
-	options.PoolSize, options.ReadTimeout, options.WriteTimeout, options.ContextTimeoutEnabled = connections, timeout, timeout, true
-	options.MaxRetries, options.DialerRetries = -1, 1   // the store retries, and reports the error
-	options.Protocol, options.DisableIdentity = 2, true // needs no extra commands
+
+	options.PoolSize = connections
+	options.ReadTimeout = timeout
+	options.WriteTimeout = timeout
+	options.ContextTimeoutEnabled = true
+
+	// The store retries, and reports the error.
+	options.MaxRetries = -1
+	options.DialerRetries = 1
+
+	// These avoid extra commands.
+	options.Protocol = 2
+	options.DisableIdentity = true
 	return options, nil
 }
 
@@ -158,8 +179,16 @@ func (t *keyspace) wrapWithRemedy(doing string, err error) error {
 	if err == nil {
 		return nil
 	}
+
 	doing += " Redis at " + t.client.Options().Addr
-	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: doing, Operation: doing, Cause: err.Error(), Err: err}
+	fault := &kafkasync.Fault{
+		Class:     kafkasync.Wait,
+		What:      doing,
+		Operation: doing,
+		Cause:     err.Error(),
+		Err:       err,
+	}
+
 	// Before Redis 7, an error inside a script has its code in the middle of the message.
 	contains := func(words ...string) bool {
 		return slices.ContainsFunc(words, func(word string) bool { return strings.Contains(err.Error(), word) })
@@ -167,7 +196,8 @@ func (t *keyspace) wrapWithRemedy(doing string, err error) error {
 	var network *net.OpError
 	switch advice := tlsclient.Advice(err, t.client.Options().TLSConfig != nil, "rediss"); {
 	case errors.As(err, &network):
-		fault.Unreachable, fault.Fix = true, cmp.Or(advice, "start Redis, or correct the store's url in the config file")
+		fault.Unreachable = true
+		fault.Fix = cmp.Or(advice, "start Redis, or correct the store's url in the config file")
 	case advice != "":
 		fault.Fix = advice
 	case contains("NOAUTH", "WRONGPASS", "ERR AUTH"):
@@ -192,6 +222,7 @@ func (t *keyspace) wrapWithRemedy(doing string, err error) error {
 	default:
 		return fmt.Errorf("%s: %w", fault.What, err)
 	}
+
 	if network != nil { // a large request can time out
 		return fault
 	}
@@ -200,8 +231,9 @@ func (t *keyspace) wrapWithRemedy(doing string, err error) error {
 
 func (t *keyspace) clusterModeError(err error) error {
 	return &kafkasync.Fault{
-		Class: kafkasync.Wait, Err: err,
-		What: fmt.Sprintf("Redis at %s is a Redis Cluster, which cannot update a document and its version key atomically", t.client.Options().Addr),
-		Fix:  "use a Redis server without cluster mode; a primary with replicas is supported",
+		Class: kafkasync.Wait,
+		Err:   err,
+		What:  fmt.Sprintf("Redis at %s is a Redis Cluster, which cannot update a document and its version key atomically", t.client.Options().Addr),
+		Fix:   "use a Redis server without cluster mode; a primary with replicas is supported",
 	}
 }

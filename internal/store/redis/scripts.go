@@ -146,11 +146,13 @@ type writeCounter struct {
 func (w *writeCounter) recordCount(generation string, count int64) int64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	switch {
 	case generation < w.generation:
 		return 0
 	case generation > w.generation:
-		w.generation, w.highest = generation, 0
+		w.generation = generation
+		w.highest = 0
 	}
 	w.highest = max(w.highest, count)
 	return w.highest
@@ -159,13 +161,15 @@ func (w *writeCounter) recordCount(generation string, count int64) int64 {
 // runScript runs a script that begins with generationPrelude, and returns its integer result.
 func (t *keyspace) runScript(ctx context.Context, doing, script, generation string, keys []string, args ...any) (int64, error) {
 	keys = append([]string{t.metadataHashKey(), t.versionsKey()}, keys...)
-	result, err := t.client.Eval(ctx, script, keys, slices.Concat([]any{generation}, args, []any{t.writeCounter.recordCount(generation, 0)})...).Result()
+	args = slices.Concat([]any{generation}, args, []any{t.writeCounter.recordCount(generation, 0)})
+	result, err := t.client.Eval(ctx, script, keys, args...).Result()
 	if err != nil {
 		return 0, t.wrapWithRemedy(doing, err)
 	}
 	if n, ok := result.(int64); ok {
 		return n, nil
 	}
+
 	// The script has returned the name of another initial load or reindex. Names are timestamps, so
 	// a greater name means that a newer reindex has replaced the caller's.
 	if other, _ := result.(string); other > generation {
@@ -210,21 +214,30 @@ func (t *keyspace) Write(ctx context.Context, generation string, docs []target.D
 		var keys []string
 		var states []byte
 		args := []any{int(tombstoneTTL.Seconds())}
-		for n, size := 0, 0; len(docs) > 0 && n < maxDocuments && size < maxBytes; n, docs = n+1, docs[1:] {
+		for n, size := 0, 0; len(docs) > 0 && n < maxDocuments && size < maxBytes; n++ {
 			doc := docs[0]
-			if err := checkIDNotReserved(doc.ID); err == nil {
-				keys = append(keys, t.prefix+doc.ID, t.prefix+metadataKeyPrefix+"deleted:"+doc.ID)
-				value, state := encodeValue(&doc), byte('-')
-				if doc.VectorState == target.VectorsPending {
-					state = 'p'
+			docs = docs[1:]
+			if err := checkIDNotReserved(doc.ID); err != nil {
+				if doc.Body != nil {
+					rejected[doc.ID] = err
 				}
-				args, states = append(args, doc.ID, versionToScore(doc.Version), value), append(states, state)
-				size += len(value)
-			} else if doc.Body != nil {
-				rejected[doc.ID] = err
+				continue
 			}
+
+			value := encodeValue(&doc)
+			size += len(value)
+			keys = append(keys, t.prefix+doc.ID, t.prefix+metadataKeyPrefix+"deleted:"+doc.ID)
+			args = append(args, doc.ID, versionToScore(doc.Version), value)
+
+			state := byte('-')
+			if doc.VectorState == target.VectorsPending {
+				state = 'p'
+			}
+			states = append(states, state)
 		}
-		number, err := t.runScript(ctx, "writing documents to", writeScript, generation, append(keys, t.pendingVectorsKey()), append(args, states)...)
+
+		keys = append(keys, t.pendingVectorsKey())
+		number, err := t.runScript(ctx, "writing documents to", writeScript, generation, keys, append(args, states)...)
 		if err != nil {
 			return nil, err
 		}
@@ -237,16 +250,25 @@ func (t *keyspace) Write(ctx context.Context, generation string, docs []target.D
 // is lower than the given version. Afterwards Redis ignores writes with such a version.
 func (t *keyspace) DeleteBelowVersion(ctx context.Context, generation string, version int64) error {
 	const doing = "deleting stale documents from"
-	older := goredis.ZRangeArgs{Key: t.versionsKey(), ByScore: true, Start: "-inf", Stop: fmt.Sprint("(", versionToScore(version)), Count: maxDocuments}
+	older := goredis.ZRangeArgs{
+		Key:     t.versionsKey(),
+		ByScore: true,
+		Start:   "-inf",
+		Stop:    fmt.Sprint("(", versionToScore(version)),
+		Count:   maxDocuments,
+	}
+
 	for {
 		ids, err := t.client.ZRangeArgs(ctx, older).Result()
 		if err != nil {
 			return t.wrapWithRemedy(doing, err)
 		}
+
 		var keys []string
 		args := []any{versionToScore(version)}
 		for _, id := range ids {
-			keys, args = append(keys, t.prefix+id), append(args, id)
+			keys = append(keys, t.prefix+id)
+			args = append(args, id)
 		}
 		if left, err := t.runScript(ctx, doing, deleteOlderScript, generation, keys, args...); err != nil || left == 0 {
 			return err

@@ -23,13 +23,22 @@ type evictions struct {
 // checkSettings returns an error if the server cannot keep documents.
 func (t *keyspace) checkSettings(ctx context.Context) (evictions, error) {
 	info, err := t.client.InfoMap(ctx).Result()
-	e := evictions{count: info["Stats"]["evicted_keys"], policy: info["Memory"]["maxmemory_policy"], run: info["Server"]["run_id"]}
+	e := evictions{
+		count:  info["Stats"]["evicted_keys"],
+		policy: info["Memory"]["maxmemory_policy"],
+		run:    info["Server"]["run_id"],
+	}
 	e.unsafe = policyEvictsKeysWithoutTTL(e.policy) && info["Memory"]["maxmemory"] != "0"
+
 	switch address := t.client.Options().Addr; {
 	case err != nil:
 		return e, t.wrapWithRemedy("reading the settings of", err)
 	case cmp.Or(info["Server"]["redis_mode"], info["Server"]["server_mode"]) == "sentinel": // Redis, Valkey
-		return e, &kafkasync.Fault{Class: kafkasync.Wait, What: "Redis at " + address + " is a Sentinel, which stores no data", Fix: fixSentinel}
+		return e, &kafkasync.Fault{
+			Class: kafkasync.Wait,
+			What:  "Redis at " + address + " is a Sentinel, which stores no data",
+			Fix:   fixSentinel,
+		}
 	case info["Cluster"]["cluster_enabled"] == "1":
 		return e, t.clusterModeError(nil)
 	case e.unsafe:

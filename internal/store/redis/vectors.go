@@ -30,6 +30,7 @@ func encodeValue(doc *target.Document) []byte {
 	if len(doc.Vectors) == 0 || doc.Body == nil {
 		return doc.Body
 	}
+
 	length := len(doc.Body) - len("}")
 	value := doc.AppendVectors(append(slices.Clip(doc.Body[:length]), ','))
 	value = doc.AppendEmbeddedTextHashes(append(value, `"kafkasync":{"e":`...))
@@ -49,10 +50,12 @@ func decodeValue(value []byte) (doc target.Document, vectors []byte) {
 	if !marked {
 		return target.Document{Body: value}, nil
 	}
+
 	length, err := strconv.Atoi(string(digits[len(rest):]))
 	if err != nil || length >= len(head) || value[length] != ',' || !bytes.Contains(head[length:], []byte(`"kafkasync":{"e":`)) {
 		return target.Document{Body: value}, nil
 	}
+
 	doc.Body = append(slices.Clip(value[:length]), '}')
 	if bytes.HasSuffix(head, []byte(refusedKey)) {
 		doc.VectorState = target.VectorsRefused
@@ -68,9 +71,11 @@ func (t *keyspace) Vectors(ctx context.Context, _ string, ids, fields []string, 
 		var own struct {
 			E target.VectorHashes `json:"e"`
 		}
-		if _, object := decodeValue(value); json.Unmarshal(object, &values) != nil || json.Unmarshal(values["kafkasync"], &own) != nil {
+		_, object := decodeValue(value)
+		if json.Unmarshal(object, &values) != nil || json.Unmarshal(values["kafkasync"], &own) != nil {
 			return
 		}
+
 		for _, field := range fields {
 			if v, ok := own.E.Vector(field, values[field]); ok {
 				vectors[id] = append(vectors[id], v)

@@ -72,13 +72,26 @@ func New(cfg Config) (target.Target, error) {
 		return target.Target{}, fmt.Errorf("the redstream target must set stream and consumers, and may have at most %d shards", MaxShards)
 	}
 	cfg.MaxLength = cmp.Or(cfg.MaxLength, defaultMaxLength)
-	s := &streams{
-		cfg: cfg, prefix: cfg.keyPrefix(), names: cfg.streamNames(), keys: cfg.Keys(),
-		process: "writes:" + rand.Text()[:10], scriptLock: make(chan struct{}, 1),
-	}
-	var err error
-	if s.server, err = redis.NewServer(redis.Config{URL: cfg.URL, Password: cfg.Password, CA: cfg.CA, Client: cfg.Client, Prefix: s.prefix}); err != nil {
+
+	server, err := redis.NewServer(redis.Config{
+		URL:      cfg.URL,
+		Password: cfg.Password,
+		CA:       cfg.CA,
+		Client:   cfg.Client,
+		Prefix:   cfg.keyPrefix(),
+	})
+	if err != nil {
 		return target.Target{}, err
+	}
+
+	s := &streams{
+		cfg:        cfg,
+		server:     server,
+		prefix:     cfg.keyPrefix(),
+		names:      cfg.streamNames(),
+		keys:       cfg.Keys(),
+		process:    "writes:" + rand.Text()[:10],
+		scriptLock: make(chan struct{}, 1),
 	}
 	return target.Target{Writer: s, Marker: s, Owners: s.server.OwnerRegistry(s.keys[0]), Queue: s}, nil
 }

@@ -52,10 +52,12 @@ func (s *streams) slowestConsumers(ctx context.Context, names []string) ([]slowe
 			keys = append(keys, s.prefix+"offset:"+name+":"+consumer)
 		}
 	}
+
 	offsets, err := s.server.MGet(ctx, keys...).Result()
 	if err != nil {
 		return nil, s.server.WrapWithRemedy("reading the offsets of the consumers in", err)
 	}
+
 	all := make([]slowestConsumer, len(names))
 	for i, name := range names {
 		for j, consumer := range s.cfg.Consumers {
@@ -85,11 +87,14 @@ func (s *streams) streamFullError(ctx context.Context, shard int) error {
 	if err != nil {
 		return err
 	}
+
 	c := found[0]
 	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: fmt.Sprintf("the stream %s has reached max_length: %d entries are waiting for the consumer %s",
+		Class: kafkasync.Wait,
+		What: fmt.Sprintf("the stream %s has reached max_length: %d entries are waiting for the consumer %s",
 			c.stream, s.cfg.MaxLength, c.consumer),
-		Risk: "new changes are held in Kafka, so the stream's other consumers are delayed too", Fix: c.suggestFix(),
+		Risk: "new changes are held in Kafka, so the stream's other consumers are delayed too",
+		Fix:  c.suggestFix(),
 	}
 }
 
@@ -104,24 +109,31 @@ func (s *streams) Trim(ctx context.Context, generation string) ([]kafkasync.Faul
 	if err != nil {
 		return nil, err
 	}
+
 	pipe := s.server.Pipeline()
-	oldest, locks := make([]*goredis.XMessageSliceCmd, len(all)), make([]string, len(all))
+	oldest := make([]*goredis.XMessageSliceCmd, len(all))
+	locks := make([]string, len(all))
 	for i, c := range all {
 		if c.done != (entryID{}) {
 			pipe.XTrimMinID(ctx, s.cfg.streamKey(c.stream), fmt.Sprintf("%d-%d", c.done.millisecond, min(c.done.number, math.MaxUint64-1)+1))
 		}
-		oldest[i], locks[i] = pipe.XRangeN(ctx, s.cfg.streamKey(c.stream), "-", "+", 1), s.prefix+"lock:trimmer:"+c.stream
+		oldest[i] = pipe.XRangeN(ctx, s.cfg.streamKey(c.stream), "-", "+", 1)
+		locks[i] = s.prefix + "lock:trimmer:" + c.stream
 	}
-	trimmers, truncated := pipe.Exists(ctx, locks...), pipe.Exists(ctx, s.truncateWarningKey())
+	trimmers := pipe.Exists(ctx, locks...)
+	truncated := pipe.Exists(ctx, s.truncateWarningKey())
 	if _, err := pipe.Exec(ctx); err != nil {
 		return nil, s.server.WrapWithRemedy("trimming the streams in", err)
 	}
+
 	var warnings []kafkasync.Fault
 	if at := slices.IndexFunc(oldest, isOldestEntryOverdue); at >= 0 {
 		warnings = append(warnings, kafkasync.Fault{
-			What: fmt.Sprintf("the consumer %s is more than %.0f minutes behind in the stream %s", all[at].consumer, lagWarningAfter.Minutes(), all[at].stream),
+			What: fmt.Sprintf("the consumer %s is more than %.0f minutes behind in the stream %s",
+				all[at].consumer, lagWarningAfter.Minutes(), all[at].stream),
 			Risk: fmt.Sprintf("once the stream has %d entries, new changes are held in Kafka, so the stream's other consumers are delayed too",
-				s.cfg.MaxLength), Fix: all[at].suggestFix(),
+				s.cfg.MaxLength),
+			Fix: all[at].suggestFix(),
 		})
 	}
 	if trimmers.Val() > 0 {

@@ -83,6 +83,7 @@ func (s *streams) runScript(ctx context.Context, doing, script, generation strin
 	case <-ctx.Done():
 		return 0, context.Cause(ctx)
 	}
+
 	least := int64(0)
 	if generation == s.generation {
 		least = s.writes
@@ -93,13 +94,16 @@ func (s *streams) runScript(ctx context.Context, doing, script, generation strin
 	}
 	if n, ok := result.(int64); ok {
 		if n > 0 {
-			s.generation, s.writes = generation, n
+			s.generation = generation
+			s.writes = n
 		}
 		return n, nil
 	}
+
 	where := fmt.Sprintf("the stream %s in Redis at %s", s.cfg.streamKey(s.cfg.Stream), s.server.Options().Addr)
 	if other, _ := result.(string); other > generation { // newer generations have higher names
-		return 0, target.NewerGenerationError(where+" belongs", other, generation, "write to this stream: give each store its own stream or namespace")
+		return 0, target.NewerGenerationError(where+" belongs", other, generation,
+			"write to this stream: give each store its own stream or namespace")
 	}
 	return 0, fmt.Errorf("checking %s: %w", where, target.ErrDataLost)
 }
@@ -142,5 +146,6 @@ const truncateWarningFor = 24 * time.Hour
 // truncated. No stream entry can tell the consumers to delete everything, so the method only sets a
 // flag in Redis. While the flag exists, the store's status shows a warning (see Trim).
 func (s *streams) DeleteBelowVersion(ctx context.Context, _ string, _ int64) error {
-	return s.server.WrapWithRemedy("recording the table's TRUNCATE in", s.server.Set(ctx, s.truncateWarningKey(), "", truncateWarningFor).Err())
+	err := s.server.Set(ctx, s.truncateWarningKey(), "", truncateWarningFor).Err()
+	return s.server.WrapWithRemedy("recording the table's TRUNCATE in", err)
 }
