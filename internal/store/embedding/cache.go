@@ -45,12 +45,15 @@ func (c *cache) cachedVectorLocked(textHash string) []byte {
 func (c *cache) claimTextIfNew(t *text, done <-chan struct{}) (f inFlightText, own bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if t.values = c.cachedVectorLocked(t.source); t.values != nil {
+
+	t.values = c.cachedVectorLocked(t.source)
+	if t.values != nil {
 		return inFlightText{t, done}, false
 	}
 	if f, ok := c.inFlight[t.source]; ok {
 		return f, false
 	}
+
 	c.inFlight[t.source] = inFlightText{t, done}
 	return inFlightText{t, done}, true
 }
@@ -58,14 +61,18 @@ func (c *cache) claimTextIfNew(t *text, done <-chan struct{}) (f inFlightText, o
 func (c *cache) storeResults(texts []*text) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	for _, t := range texts {
 		delete(c.inFlight, t.source)
 		if t.values == nil {
 			continue
 		}
+
 		if c.fresh == nil || c.size >= cacheBytes {
-			c.stale, c.fresh, c.size = c.fresh, map[string][]byte{}, 0
+			c.stale, c.fresh = c.fresh, map[string][]byte{}
+			c.size = 0
 		}
-		c.fresh[t.source], c.size = t.values, c.size+cap(t.values)+entryOverhead
+		c.fresh[t.source] = t.values
+		c.size = c.size + cap(t.values) + entryOverhead
 	}
 }

@@ -54,19 +54,25 @@ func newClient(cfg Config) (*client, error) {
 	if err != nil || base.Host == "" { // err repeats the URL, which may contain a password
 		return nil, errors.New("the url under embed is invalid: expected an address such as https://api.openai.com/v1")
 	}
+
 	trusted, err := tlsclient.NewConfig(cfg.CA, tlsclient.Certificate{}, base.Scheme == "https")
 	if err != nil {
 		return nil, err
 	}
 	base.Path = strings.TrimSuffix(strings.TrimRight(base.Path, "/"), "/embeddings") + "/embeddings"
-	return &client{cfg: cfg, endpoint: base, http: &http.Client{
-		Transport: redial.NewTransport(proxy.Use(&http.Transport{
-			TLSClientConfig:     trusted,
-			MaxIdleConnsPerHost: cmp.Or(cfg.Concurrency, DefaultConcurrency) + 1,
-		})),
-		// A redirect would send the texts to a server that the config file does not name.
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	}}, nil
+
+	return &client{
+		cfg:      cfg,
+		endpoint: base,
+		http: &http.Client{
+			Transport: redial.NewTransport(proxy.Use(&http.Transport{
+				TLSClientConfig:     trusted,
+				MaxIdleConnsPerHost: cmp.Or(cfg.Concurrency, DefaultConcurrency) + 1,
+			})),
+			// A redirect would send the texts to a server that the config file does not name.
+			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+		},
+	}, nil
 }
 
 // statusError is a response with a status other than 200.
@@ -110,6 +116,7 @@ func (c *client) embed(ctx context.Context, texts []string) (vectors [][]float32
 	if err != nil {
 		return nil, 0, err
 	}
+
 	var answer struct {
 		Data []struct {
 			Index     int    `json:"index"`
@@ -125,14 +132,17 @@ func (c *client) embed(ctx context.Context, texts []string) (vectors [][]float32
 	if len(answer.Data) != len(texts) {
 		return nil, 0, fmt.Errorf("the response has %d vectors for %d texts", len(answer.Data), len(texts))
 	}
+
 	vectors = make([][]float32, len(texts))
 	seen := make([]bool, len(texts))
 	for _, one := range answer.Data {
 		if one.Index < 0 || one.Index >= len(texts) || seen[one.Index] {
 			return nil, 0, fmt.Errorf("%w %d", errBadIndex, one.Index)
 		}
-		vectors[one.Index], seen[one.Index] = one.Embedding, true
+		vectors[one.Index] = one.Embedding
+		seen[one.Index] = true
 	}
+
 	want := cmp.Or(c.cfg.Dimensions, len(vectors[0]))
 	if !isValidVector(vectors[0]) {
 		return nil, 0, errInvalidVector
@@ -140,6 +150,7 @@ func (c *client) embed(ctx context.Context, texts []string) (vectors [][]float32
 	if len(vectors[0]) != want {
 		return nil, 0, fmt.Errorf("the response has a vector with %d dimensions instead of %d", len(vectors[0]), want)
 	}
+
 	for i, vector := range vectors {
 		if len(vector) != want || !isValidVector(vector) {
 			vectors[i] = nil
@@ -151,6 +162,7 @@ func (c *client) embed(ctx context.Context, texts []string) (vectors [][]float32
 func (c *client) post(ctx context.Context, texts []string) ([]byte, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, requestTimeout, fmt.Errorf("no response within %s", requestTimeout))
 	defer cancel()
+
 	// No value of encoding_format works everywhere: Voyage rejects "float", and LiteLLM rejects or
 	// misreads "base64" (BerriAI/litellm pull requests 17150 and 14687).
 	fields := map[string]any{"model": c.cfg.Model, "input": texts}
@@ -162,6 +174,7 @@ func (c *client) post(ctx context.Context, texts []string) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encoding the request: %w", err)
 	}
+
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, c.endpoint.String(), bytes.NewReader(body))
 	if err != nil {
 		return nil, errors.New("the url is invalid")
@@ -177,6 +190,7 @@ func (c *client) post(ctx context.Context, texts []string) ([]byte, error) {
 	for name, value := range c.cfg.Headers {
 		request.Header.Set(name, value)
 	}
+
 	response, err := c.http.Do(request)
 	if err != nil {
 		return nil, noResponseError{cmp.Or(context.Cause(ctx), errors.Unwrap(err), err)} // a url.Error repeats the URL
@@ -185,8 +199,10 @@ func (c *client) post(ctx context.Context, texts []string) ([]byte, error) {
 	if err := errors.Join(err, response.Body.Close()); err != nil {
 		return nil, cmp.Or(context.Cause(ctx), fmt.Errorf("reading the response: %w", err))
 	}
+
 	if response.StatusCode != http.StatusOK {
-		return nil, &statusError{response.StatusCode, c.errorMessage(response.StatusCode, body), target.RetryAfter(response.Header, maxRetryAfter)}
+		message := c.errorMessage(response.StatusCode, body)
+		return nil, &statusError{response.StatusCode, message, target.RetryAfter(response.Header, maxRetryAfter)}
 	}
 	return body, nil
 }
@@ -196,11 +212,13 @@ func (c *client) errorMessage(status int, body []byte) string {
 	if status == http.StatusUnauthorized || status == http.StatusForbidden { // may quote the key
 		return ""
 	}
+
 	var answer struct {
 		Error struct{ Message string }
 	}
 	_ = json.Unmarshal(body, &answer) // any other format is shown as it is
 	message := cmp.Or(answer.Error.Message, string(body))
+
 	for _, secret := range slices.AppendSeq([]string{c.cfg.APIKey}, maps.Values(c.cfg.Headers)) {
 		if words := strings.Fields(secret); len(words) > 0 { // a scheme such as Bearer may come first
 			message = strings.ReplaceAll(message, words[len(words)-1], "***")
@@ -212,10 +230,13 @@ func (c *client) errorMessage(status int, body []byte) string {
 // explainRequestError adds the provider's address and a fix to the error of a request.
 func (c *client) explainRequestError(err error) error {
 	fault := &kafkasync.Fault{
-		Class: kafkasync.Wait, What: fmt.Sprintf("the embedding provider at %s fails for the field %s", c.endpoint.Host, c.cfg.To), Err: err,
-		Risk: "new and changed texts wait for their vectors; deletes and other fields still arrive",
-		Fix:  "wait if the provider has an outage; otherwise check url, model and dimensions under embed",
+		Class: kafkasync.Wait,
+		What:  fmt.Sprintf("the embedding provider at %s fails for the field %s", c.endpoint.Host, c.cfg.To),
+		Err:   err,
+		Risk:  "new and changed texts wait for their vectors; deletes and other fields still arrive",
+		Fix:   "wait if the provider has an outage; otherwise check url, model and dimensions under embed",
 	}
+
 	status, _ := httpStatusOf(err)
 	switch {
 	case status == http.StatusUnauthorized, status == http.StatusForbidden:
@@ -230,6 +251,7 @@ func (c *client) explainRequestError(err error) error {
 	case errors.Is(err, errModelChanged):
 		fault.Fix = "restore the previous model; or, to embed all texts again with the new model, set a new revision under embed"
 	}
+
 	if status != 0 || errors.As(err, new(noResponseError)) {
 		proxy.Explain(fault, c.endpoint, status)
 	}
@@ -252,6 +274,7 @@ func (f *floats) UnmarshalJSON(text []byte) error {
 		}
 		return nil
 	}
+
 	var packed []byte
 	if err := json.Unmarshal(text, &packed); err != nil {
 		return err
@@ -278,7 +301,8 @@ const bytesPerValue = 13
 func encodeVector(vector []float32) []byte {
 	out := append(make([]byte, 0, bytesPerValue*len(vector)), '[')
 	for _, value := range vector {
-		if out = strconv.AppendFloat(out, float64(value), 'g', -1, 32); value == float32(int32(value)) && math.Abs(float64(value)) < 1e6 {
+		out = strconv.AppendFloat(out, float64(value), 'g', -1, 32)
+		if value == float32(int32(value)) && math.Abs(float64(value)) < 1e6 {
 			out = append(out, ".0"...)
 		}
 		out = append(out, ',')

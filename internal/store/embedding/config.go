@@ -69,5 +69,11 @@ func (c Config) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, c.From+" 
 // vector, so a different hash would make every installation embed all texts again.
 func (c Config) ReplicatedSettings() record.Embed {
 	hash := sha256.Sum256(fmt.Appendf(nil, "%q %d %q", c.Model, c.Dimensions, c.Revision))
-	return record.Embed{From: c.From, To: c.To, Model: hex.EncodeToString(hash[:4]), MaxBytes: cmp.Or(c.MaxBytes, DefaultMaxBytes), Chunk: c.Chunk}
+	return record.Embed{
+		From:     c.From,
+		To:       c.To,
+		Model:    hex.EncodeToString(hash[:4]),
+		MaxBytes: cmp.Or(c.MaxBytes, DefaultMaxBytes),
+		Chunk:    c.Chunk,
+	}
 }

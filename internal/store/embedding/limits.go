@@ -66,6 +66,7 @@ func (l *rateLimiter) awaitRateLimit(ctx context.Context, leader target.Leader, 
 	if isSmallWrite {
 		burst = smallWriteHeadStart
 	}
+
 	for {
 		l.mu.Lock()
 		now := time.Now()
@@ -79,6 +80,7 @@ func (l *rateLimiter) awaitRateLimit(ctx context.Context, leader target.Leader, 
 			l.adjustTokenUsageLocked(leader, tokens)
 		}
 		l.mu.Unlock()
+
 		if refused || admitted || !wait.For(ctx, turn.Sub(now)) {
 			return admitted
 		}
@@ -107,9 +109,11 @@ func (l *rateLimiter) reportSpentTokens(ctx context.Context, leader target.Leade
 	if tokens == 0 || l.cfg.TokensPerDay == 0 {
 		return nil
 	}
+
 	if err := leader.Send(ctx, record.Event{Embedding: &record.Embedding{Spent: map[string]int64{l.cfg.To: tokens}}}); err != nil {
 		return err
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.unreported -= tokens
@@ -124,13 +128,15 @@ func (l *rateLimiter) whyCannotEmbed(leader target.Leader) error {
 }
 
 func (l *rateLimiter) whyCannotEmbedLocked(leader target.Leader) error {
-	answer, spent := leader.CachedState(), l.unreported
+	answer := leader.CachedState()
+	spent := l.unreported
 	if state := &answer.Record.Embedding; state.Day == record.FormatUTCDate(answer.Now) {
 		spent += state.Spent[l.cfg.To]
 	}
 	if l.outage != nil || l.cfg.TokensPerDay == 0 || spent < int64(l.cfg.TokensPerDay) {
 		return l.outage
 	}
+
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait,
 		What:  fmt.Sprintf("the field %s has used its daily limit of %s tokens", l.cfg.To, human.WithCommas(l.cfg.TokensPerDay)),
@@ -143,10 +149,12 @@ func (l *rateLimiter) whyCannotEmbedLocked(leader target.Leader) error {
 func (l *rateLimiter) delayRequests(retryAfter time.Duration) time.Time {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	now := time.Now()
 	if !now.Before(l.pausedUntil) { // concurrent requests count as one failure
 		l.backoff = min(max(2*l.backoff, time.Second), maxBackoff)
 	}
+
 	if retryAfter <= 0 {
 		retryAfter = l.backoff
 	}

@@ -34,7 +34,8 @@ type wantedVector struct {
 }
 
 func (w wantedVector) setValues(values []byte) {
-	w.vector.Values, w.vector.Source = values, w.text.source
+	w.vector.Values = values
+	w.vector.Source = w.text.source
 }
 
 // add adds a document, with the texts of each of its vector fields.
@@ -42,11 +43,14 @@ func (p *part) add(doc target.Document, texts [][]*text) {
 	if doc.Body != nil {
 		doc.Vectors = make([]target.Vector, len(p.embeds))
 	}
+
 	for n := range doc.Vectors {
 		field := &doc.Vectors[n]
-		if field.Field = p.embeds[n].To; p.embeds[n].Chunk.Size > 0 {
+		field.Field = p.embeds[n].To
+		if p.embeds[n].Chunk.Size > 0 {
 			field.Chunks = make([]target.Chunk, len(texts[n]))
 		}
+
 		for i, t := range texts[n] {
 			vector := field
 			if field.Chunks != nil {
@@ -56,6 +60,7 @@ func (p *part) add(doc target.Document, texts [][]*text) {
 			p.wanted = append(p.wanted, wantedVector{len(p.docs), n, t, vector})
 		}
 	}
+
 	p.docs = append(p.docs, doc)
 }
 
@@ -67,6 +72,7 @@ func (p *part) embedAndWriteToTarget(ctx context.Context, c writeContext, loaded
 		return err
 	}
 	p.embedder.counts.reused.Add(uint64(len(p.wanted) - len(p.missing)))
+
 	c.isSmallWrite = c.isSmallWrite && len(p.missing) <= maxReservedTexts*len(p.embeds)
 	maySpend := len(p.missing) > 0 && p.passesTrial(ctx, c)
 	for i := range p.embeds {
@@ -75,20 +81,24 @@ func (p *part) embedAndWriteToTarget(ctx context.Context, c writeContext, loaded
 	if err := context.Cause(ctx); err != nil {
 		return err
 	}
+
 	// Use the wall clock: the monotonic clock stops while the machine is suspended.
 	if age := time.Now().Round(0).Sub(loadedAt); age > target.MaxLoadToWriteDelay {
 		return fmt.Errorf("documents have waited %s for their vectors and may be stale, so they will be reloaded", age.Round(time.Second))
 	}
+
 	if p.size > DefaultConcurrency*maxPartBytes {
 		// The target's client copies the document several times. A collection that sees these copies
 		// lets the heap grow to twice their size, so collect while they do not exist.
 		runtime.GC()
 		defer runtime.GC()
 	}
+
 	refused, err := p.embedder.writer.Write(ctx, p.generation, p.docs)
 	if maySpend && err == nil {
 		p.countWastedVectors(refused)
 	}
+
 	maps.Copy(p.refused, refused)
 	return err
 }
@@ -102,10 +112,12 @@ func (p *part) reuseVectors(ctx context.Context) error {
 			p.missing = append(p.missing, w)
 		}
 	}
+
 	for _, generation := range p.sources {
 		if len(p.missing) == 0 {
 			break
 		}
+
 		var ids []string
 		for _, w := range p.missing {
 			ids = append(ids, p.docs[w.doc].ID)
@@ -114,6 +126,7 @@ func (p *part) reuseVectors(ctx context.Context) error {
 		if err != nil && (generation == p.generation || !errors.Is(err, target.ErrDataLost)) {
 			return fmt.Errorf("reading the stored vectors: %w", err)
 		}
+
 		p.reuseStoredVectors(stored)
 		p.keepPreviousVectors(stored)
 	}
@@ -129,6 +142,7 @@ func (p *part) reuseStoredVectors(stored map[string][]target.Vector) {
 			bySource[v.Source] = v.Values
 		}
 	}
+
 	p.missing = slices.DeleteFunc(p.missing, func(w wantedVector) bool {
 		values := bySource[w.text.source]
 		if values != nil {
@@ -149,11 +163,13 @@ func (p *part) keepPreviousVectors(stored map[string][]target.Vector) {
 	for _, w := range p.wanted {
 		used[use{w.doc, w.embed, w.vector.Source}] = true
 	}
+
 	var rest []target.Vector
 	for i, w := range p.missing {
 		if i == 0 || p.missing[i-1].doc != w.doc || p.missing[i-1].embed != w.embed {
 			rest = stored[p.docs[w.doc].ID]
 		}
+
 		for e := p.embeds[w.embed]; len(rest) > 0 && w.vector.Values == nil; rest = rest[1:] {
 			if v := rest[0]; v.Field == e.To && strings.HasPrefix(v.Source, e.Model) && !used[use{w.doc, w.embed, v.Source}] {
 				*w.vector = v
@@ -166,32 +182,40 @@ func (p *part) keepPreviousVectors(stored map[string][]target.Vector) {
 // leaves them pending.
 func (p *part) embedField(ctx context.Context, c writeContext, embed int, maySpend bool) {
 	gaps := slices.DeleteFunc(slices.Clone(p.missing), func(w wantedVector) bool { return w.embed != embed })
-	flights, isOwn, done := make([]inFlightText, len(gaps)), make([]bool, len(gaps)), make(chan struct{})
+	flights := make([]inFlightText, len(gaps))
+	isOwn := make([]bool, len(gaps))
+	done := make(chan struct{})
 	var own []*text
 	for i, w := range gaps {
-		if flights[i], isOwn[i] = p.embedder.cache.claimTextIfNew(w.text, done); isOwn[i] {
+		flights[i], isOwn[i] = p.embedder.cache.claimTextIfNew(w.text, done)
+		if isOwn[i] {
 			own = append(own, w.text)
 		}
 	}
+
 	if provider := p.embedder.providerForField(p.embeds[embed]); provider != nil && maySpend {
 		provider.embed(ctx, c, own)
 	}
 	p.embedder.cache.storeResults(own)
 	close(done) // before waiting for other writes, which may be waiting for this one
+
 	for i, w := range gaps {
 		select {
 		case <-flights[i].done:
 		case <-ctx.Done():
 			return
 		}
+
 		switch result, doc := flights[i].text, &p.docs[w.doc]; {
 		case result.values != nil:
-			if w.setValues(result.values); !isOwn[i] {
+			w.setValues(result.values)
+			if !isOwn[i] {
 				p.embedder.counts.reused.Add(1)
 			}
 		case result.refusal != nil:
 			*w.vector = target.Vector{Field: w.vector.Field}
-			doc.VectorState, p.refused[doc.ID] = target.VectorsRefused, result.refusal
+			doc.VectorState = target.VectorsRefused
+			p.refused[doc.ID] = result.refusal
 		default:
 			doc.VectorState = max(doc.VectorState, target.VectorsPending)
 		}

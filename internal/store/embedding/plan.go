@@ -24,15 +24,18 @@ type plan struct {
 
 func (s *Embedder) newPlan(known *record.Record, generation string, embeds []record.Embed) *plan {
 	p := &plan{embedder: s, generation: generation, embeds: embeds, sources: []string{generation}}
-	if served, next := known.Served, known.Next; served != nil && next != nil && next.Name == generation &&
-		served.Definition.Place == next.Definition.Place {
+
+	served, next := known.Served, known.Next
+	if served != nil && next != nil && next.Name == generation && served.Definition.Place == next.Definition.Place {
 		if !next.Definition.InPlace && mayShareModel(served.Definition.Embeds, embeds) {
 			p.sources = append(p.sources, served.Name)
 		}
 		embeds = slices.Concat(embeds, served.Definition.Embeds)
 	}
+
 	for _, e := range embeds {
-		if p.hasChunks = p.hasChunks || e.Chunk.Size > 0; !slices.Contains(p.fields, e.To) {
+		p.hasChunks = p.hasChunks || e.Chunk.Size > 0
+		if !slices.Contains(p.fields, e.To) {
 			p.fields = append(p.fields, e.To)
 		}
 	}
@@ -54,28 +57,39 @@ func (p *plan) forEachPart(ctx context.Context, docs []target.Document, do func(
 	if err != nil || len(docs) == 0 {
 		return err
 	}
-	next, inputs := &part{plan: p, refused: map[string]error{}}, 0
+
+	next := &part{plan: p, refused: map[string]error{}}
+	inputs := 0
 	for _, doc := range docs {
 		texts, err := p.embedder.extractTexts(ctx, doc.Body, p.embeds)
 		if err != nil {
 			return err
 		}
-		size, n, batch := 0, 1, DefaultBatchSize-1
+
+		size := 0
+		n := 1
+		batch := DefaultBatchSize - 1
 		for i, e := range p.embeds {
 			dimensions := assumedDimensions
 			if provider := p.embedder.providerForField(e); provider != nil {
-				dimensions, batch = cmp.Or(int(provider.dimensions.Load()), dimensions), max(batch, provider.maxBatchSize())
+				dimensions = cmp.Or(int(provider.dimensions.Load()), dimensions)
+				batch = max(batch, provider.maxBatchSize())
 			}
-			size, n = size+max(len(texts[i]), stored[doc.ID]/len(p.embeds), 1)*dimensions*bytesPerValue, max(n, len(texts[i]))
+			size = size + max(len(texts[i]), stored[doc.ID]/len(p.embeds), 1)*dimensions*bytesPerValue
+			n = max(n, len(texts[i]))
 		}
+
 		if inputs > 0 && (next.size+size > maxPartBytes || inputs+n > batch) {
 			if err := do(next); err != nil {
 				return err
 			}
-			next, inputs = &part{plan: p, refused: map[string]error{}}, 0
+			next = &part{plan: p, refused: map[string]error{}}
+			inputs = 0
 		}
+
 		next.add(doc, texts)
-		next.size, inputs = next.size+size, inputs+n
+		next.size = next.size + size
+		inputs = inputs + n
 	}
 	return do(next)
 }
@@ -88,6 +102,7 @@ func (p *plan) countStoredChunks(ctx context.Context, docs []target.Document) (m
 	if !ok || !p.hasChunks {
 		return most, nil
 	}
+
 	for _, generation := range p.sources {
 		counts, err := counter.CountChunks(ctx, generation, target.IDs(docs))
 		if err != nil && !errors.Is(err, target.ErrDataLost) { // the write reports the loss
@@ -101,10 +116,13 @@ func (p *plan) countStoredChunks(ctx context.Context, docs []target.Document) (m
 }
 
 // AddCost implements target.Embedder.
-func (s *Embedder) AddCost(ctx context.Context, cost *target.EmbedCost, known *record.Record, generation string, e record.Embed, docs []target.Document) error {
+func (s *Embedder) AddCost(
+	ctx context.Context, cost *target.EmbedCost, known *record.Record, generation string, e record.Embed, docs []target.Document,
+) error {
 	return s.newPlan(known, generation, []record.Embed{e}).forEachPart(ctx, docs, func(p *part) error {
 		err := p.reuseVectors(ctx)
-		cost.Texts, cost.Missing = cost.Texts+len(p.wanted), cost.Missing+len(p.missing)
+		cost.Texts = cost.Texts + len(p.wanted)
+		cost.Missing = cost.Missing + len(p.missing)
 		for _, w := range p.missing {
 			cost.Tokens += EstimateTokens(w.text.content)
 		}

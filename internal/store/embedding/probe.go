@@ -30,10 +30,12 @@ var errModelChanged = errors.New("the vectors are from another model than the st
 func fingerprint(vector []float32) []byte {
 	out := binary.BigEndian.AppendUint32(nil, uint32(len(vector)))
 	vector = vector[:min(len(vector), fingerprintValues)]
+
 	largest := math.SmallestNonzeroFloat64
 	for _, value := range vector {
 		largest = max(largest, math.Abs(float64(value)))
 	}
+
 	for _, value := range vector {
 		out = append(out, byte(int8(math.Round(float64(value)/largest*math.MaxInt8))))
 	}
@@ -46,10 +48,13 @@ func isSameModel(a, b []byte) bool {
 	if len(a) != len(b) || [4]byte(a) != [4]byte(b) {
 		return false
 	}
+
 	var ab, aa, bb float64
 	for i := 4; i < len(a); i++ {
 		x, y := float64(int8(a[i])), float64(int8(b[i]))
-		ab, aa, bb = ab+x*y, aa+x*x, bb+y*y
+		ab += x * y
+		aa += x * x
+		bb += y * y
 	}
 	return ab >= minSimilarity*math.Sqrt(aa*bb)
 }
@@ -68,6 +73,7 @@ func (p *provider) checkModelUnchanged(ctx context.Context, leader target.Leader
 				return err
 			}
 		}
+
 		recorded := leader.CachedState().Record.Embedding.Probes[p.model]
 		if recorded == nil { // the leader runs an earlier release
 			recorded = seen
@@ -75,6 +81,7 @@ func (p *provider) checkModelUnchanged(ctx context.Context, leader target.Leader
 		first = &recorded
 		p.firstProbe.Store(first)
 	}
+
 	if !isSameModel(*first, seen) {
 		return errModelChanged
 	}

@@ -47,9 +47,14 @@ func newProvider(cfg Config, counts *counts) (*provider, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	p := &provider{
-		client: c, limits: rateLimiter{cfg: cfg}, model: cfg.ReplicatedSettings().Model, counts: counts,
-		slots: make(chan struct{}, cmp.Or(cfg.Concurrency, DefaultConcurrency)), smallWriteSlot: make(chan struct{}, 1),
+		client:         c,
+		limits:         rateLimiter{cfg: cfg},
+		model:          cfg.ReplicatedSettings().Model,
+		counts:         counts,
+		slots:          make(chan struct{}, cmp.Or(cfg.Concurrency, DefaultConcurrency)),
+		smallWriteSlot: make(chan struct{}, 1),
 	}
 	p.batchSize = pace.NewSize(p.maxBatchSize())
 	p.dimensions.Store(int64(cfg.Dimensions))
@@ -74,14 +79,17 @@ type writeContext struct {
 // the texts into requests that stay within the batch size and the token limit per request.
 func (p *provider) embed(ctx context.Context, c writeContext, texts []*text) {
 	for len(texts) > 0 {
-		n, tokens := 1, EstimateTokens(texts[0].content)
+		n := 1
+		tokens := EstimateTokens(texts[0].content)
 		learned := p.size.current()
 		limit := min(p.limits.tokenLimitPerRequest(c.leader), learned.tokens)
 		for ; n < min(len(texts), p.batchSize.Get(), int(learned.texts)); n++ {
-			if tokens += EstimateTokens(texts[n].content); tokens > limit {
+			tokens += EstimateTokens(texts[n].content)
+			if tokens > limit {
 				break
 			}
 		}
+
 		p.embedBatch(ctx, c, texts[:n])
 		texts = texts[n:]
 	}
@@ -99,10 +107,12 @@ func (p *provider) embedBatch(ctx context.Context, c writeContext, texts []*text
 			p.batchSize.Grow(len(texts))
 			return
 		}
+
 		outage := err
 		if mayBeCausedByInputText(err) {
 			outage = p.sendWithinLimits(ctx, c, nil)
 		}
+
 		switch status, _ := httpStatusOf(err); {
 		case errors.Is(outage, errSendDeadline) || ctx.Err() != nil:
 		case errors.Is(err, errOverQuota):
@@ -140,6 +150,7 @@ func (p *provider) recordOutage(err error) {
 func (p *provider) sendWithinLimits(ctx context.Context, c writeContext, texts []*text) error {
 	size := sizeOf(texts)
 	tokens := EstimateTokens(Probe) + size.tokens
+
 	var reserved chan struct{}
 	if c.isSmallWrite { // so that it does not wait behind bulk writes
 		reserved = p.smallWriteSlot
@@ -149,12 +160,14 @@ func (p *provider) sendWithinLimits(ctx context.Context, c writeContext, texts [
 		return errSendDeadline
 	}
 	defer release()
+
 	for attempt := 1; p.limits.awaitRateLimit(ctx, c.leader, tokens, c.isSmallWrite, c.deadline); attempt++ {
 		err := p.send(ctx, c.leader, texts, tokens)
 		status, retryAfter := httpStatusOf(err)
 		if status != http.StatusTooManyRequests {
 			return err
 		}
+
 		if p.limits.delayRequests(retryAfter).After(c.deadline) {
 			p.size.recordOverQuota(size)
 			return err
@@ -173,6 +186,7 @@ func (p *provider) send(ctx context.Context, leader target.Leader, texts []*text
 	for _, t := range texts {
 		input = append(input, t.content)
 	}
+
 	vectors, tokens, err := p.client.embed(ctx, input)
 	if status, _ := httpStatusOf(err); status != 0 { // without a response, tokens may be billed
 		p.limits.adjustTokenUsage(leader, -estimate)
@@ -180,20 +194,24 @@ func (p *provider) send(ctx context.Context, leader target.Leader, texts []*text
 	if err != nil {
 		return err
 	}
+
 	tokens = cmp.Or(tokens, estimate)
 	p.limits.adjustTokenUsage(leader, tokens-estimate)
 	p.counts.tokens.Add(uint64(tokens))
+
 	if err := p.checkModelUnchanged(ctx, leader, vectors[0], len(texts) > 0); err != nil {
 		return err
 	}
 	p.dimensions.Store(int64(len(vectors[0])))
 	p.lastProbe.Store(new(vectors[0]))
+
 	for i, t := range texts {
 		if vectors[i+1] == nil {
 			t.refusal = fmt.Errorf("embedding the text for %s: %w", p.client.cfg.To, errInvalidVector)
 			continue
 		}
-		if t.values = encodeVector(vectors[i+1]); t.wasCut {
+		t.values = encodeVector(vectors[i+1])
+		if t.wasCut {
 			p.counts.cut.Add(1)
 		}
 	}

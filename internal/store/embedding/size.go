@@ -38,8 +38,11 @@ type sizeLimit struct {
 func (l *sizeLimit) current() requestSize {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if time.Since(l.learned) > limitAge {
-		l.accepted, l.limit, l.learned = requestSize{}, requestSize{}, time.Now()
+		l.accepted = requestSize{}
+		l.limit = requestSize{}
+		l.learned = time.Now()
 	}
 	return requestSize{cmp.Or(l.limit.texts, math.MaxInt), cmp.Or(l.limit.tokens, math.MaxInt64)}
 }
@@ -55,7 +58,9 @@ func (l *sizeLimit) recordAccepted(size requestSize) {
 func (l *sizeLimit) recordTooLarge(size requestSize) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	switch l.learned = time.Now(); {
+
+	l.learned = time.Now()
+	switch {
 	case size.texts > l.accepted.texts:
 		l.limit.texts = l.accepted.texts
 	case size.tokens > l.accepted.tokens:
@@ -70,10 +75,13 @@ func (l *sizeLimit) recordTooLarge(size requestSize) {
 func (l *sizeLimit) recordOverQuota(size requestSize) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	tokens := max(size.tokens/2, l.accepted.tokens, minQuotaTokens)
 	if size.texts < 2 || tokens >= size.tokens {
 		return false
 	}
-	l.limit.tokens, l.learned = min(cmp.Or(l.limit.tokens, tokens), tokens), time.Now()
+
+	l.limit.tokens = min(cmp.Or(l.limit.tokens, tokens), tokens)
+	l.learned = time.Now()
 	return true
 }

@@ -35,9 +35,11 @@ type Embedder struct {
 	writer    target.Writer
 	reader    target.VectorReader
 	providers []*provider
-	cache     cache
-	counts    counts
-	trials    trials
+
+	cache  cache
+	counts counts
+	trials trials
+
 	// partSlots is a semaphore with one slot for each maxPartBytes in progress, which bounds the
 	// memory for vectors.
 	partSlots chan struct{}
@@ -55,6 +57,7 @@ func New(dest target.Target, configs []Config) (*Embedder, error) {
 	if !ok {
 		return nil, errors.New("the target cannot store vectors and read them back")
 	}
+
 	s := &Embedder{writer: dest.Writer, reader: reader, cache: cache{inFlight: map[string]inFlightText{}}}
 	concurrency := 0
 	for _, cfg := range configs {
@@ -62,8 +65,10 @@ func New(dest target.Target, configs []Config) (*Embedder, error) {
 		if err != nil {
 			return nil, err
 		}
-		s.providers, concurrency = append(s.providers, p), max(concurrency, cap(p.slots))
+		s.providers = append(s.providers, p)
+		concurrency = max(concurrency, cap(p.slots))
 	}
+
 	s.partSlots = make(chan struct{}, concurrency)
 	return s, nil
 }
@@ -103,45 +108,59 @@ func (s *Embedder) CheckProvidersAndSaveUsage(ctx context.Context, leader target
 // Counts implements target.Embedder.
 func (s *Embedder) Counts() record.EmbedCounts {
 	c := &s.counts
-	return record.EmbedCounts{Tokens: c.tokens.Load(), Embedded: c.embedded.Load(), Reused: c.reused.Load(), Cut: c.cut.Load()}
+	return record.EmbedCounts{
+		Tokens:   c.tokens.Load(),
+		Embedded: c.embedded.Load(),
+		Reused:   c.reused.Load(),
+		Cut:      c.cut.Load(),
+	}
 }
 
 // EmbedAndWrite implements target.Embedder. It splits docs into parts, embeds the parts
 // concurrently, and writes each part as soon as its vectors are ready. After an error, the parts
 // in progress still complete, because the provider has already billed their texts.
-func (s *Embedder) EmbedAndWrite(ctx context.Context, leader target.Leader, generation string, embeds []record.Embed, docs []target.Document) (map[string]error, error) {
+func (s *Embedder) EmbedAndWrite(
+	ctx context.Context, leader target.Leader, generation string, embeds []record.Embed, docs []target.Document,
+) (map[string]error, error) {
 	began := time.Now()
 	c := writeContext{leader: leader, isSmallWrite: len(docs) <= pace.Small, deadline: began.Add(requestWindow)}
+
 	var (
 		running  sync.WaitGroup
 		mu       sync.Mutex
 		firstErr atomic.Pointer[error]
 	)
-	refused, total := map[string]error{}, 0
+	refused := map[string]error{}
+	total := 0
 	err := s.newPlan(&leader.CachedState().Record, generation, embeds).forEachPart(ctx, docs, func(p *part) error {
 		// An edit does not wait for memory. The store runs only a few writes at once.
-		release, err := func() {}, error(nil)
-		if total += p.size; !c.isSmallWrite || total > maxPartBytes {
-			release, err = s.reserveMemory(ctx, p.size)
+		release := func() {}
+		total += p.size
+		if !c.isSmallWrite || total > maxPartBytes {
+			var err error
+			if release, err = s.reserveMemory(ctx, p.size); err != nil {
+				return err
+			}
 		}
-		if err != nil {
-			return err
-		}
+
 		if err := firstErr.Load(); err != nil {
 			release()
 			return *err
 		}
+
 		running.Go(func() {
 			defer release()
 			if err := p.embedAndWriteToTarget(ctx, c, began); err != nil {
 				firstErr.CompareAndSwap(nil, &err)
 			}
+
 			mu.Lock()
 			defer mu.Unlock()
 			maps.Copy(refused, p.refused)
 		})
 		return nil
 	})
+
 	running.Wait()
 	if err := firstErr.Load(); err != nil {
 		return nil, *err
@@ -154,14 +173,17 @@ func (s *Embedder) reserveMemory(ctx context.Context, size int) (release func(),
 	if size <= maxPartBytes {
 		return wait.Acquire(ctx, s.partSlots, nil)
 	}
+
 	s.gathering.Lock()
 	defer s.gathering.Unlock()
+
 	held := 0
 	release = func() {
 		for range held {
 			<-s.partSlots
 		}
 	}
+
 	for ; held < cap(s.partSlots) && held*maxPartBytes < size; held++ {
 		if _, err := wait.Acquire(ctx, s.partSlots, nil); err != nil {
 			release()

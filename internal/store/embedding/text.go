@@ -32,6 +32,7 @@ type text struct {
 func (s *Embedder) extractTexts(ctx context.Context, body []byte, embeds []record.Embed) ([][]*text, error) {
 	var fields map[string]json.RawMessage
 	_ = json.Unmarshal(body, &fields) // a body is an object, or nil
+
 	texts := make([][]*text, len(embeds))
 	for i, e := range embeds {
 		if e.Chunk.Size > 0 {
@@ -42,6 +43,7 @@ func (s *Embedder) extractTexts(ctx context.Context, body []byte, embeds []recor
 			texts[i] = splitTexts(e, asText(fields[e.Chunk.Prefix]), sections)
 			continue
 		}
+
 		whole := asText(fields[e.From])
 		if content := truncateUTF8(whole, e.MaxBytes); strings.TrimSpace(content) != "" {
 			texts[i] = []*text{{source: hashOfModelAndText(e, content), content: content, wasCut: len(content) < len(whole)}}
@@ -66,6 +68,7 @@ func (s *Embedder) sectionsOf(ctx context.Context, column string, value json.Raw
 			return nil, err
 		}
 	}
+
 	if isArray := json.Unmarshal(array, &sections) == nil; !isArray {
 		sections = []json.RawMessage{value}
 	}
@@ -75,11 +78,14 @@ func (s *Embedder) sectionsOf(ctx context.Context, column string, value json.Raw
 // splitTexts returns the chunks of all sections. Like the boundaries, the way in which the prefix
 // is added must never change.
 func splitTexts(e record.Embed, prefix string, sections []json.RawMessage) (texts []*text) {
-	if prefix = strings.TrimSpace(truncateUTF8(prefix, e.Chunk.Size/4)); prefix != "" {
+	prefix = strings.TrimSpace(truncateUTF8(prefix, e.Chunk.Size/4))
+	if prefix != "" {
 		prefix += "\n\n"
 	}
+
 	for _, section := range sections {
-		whole, counted, start := asText(section), 0, 0
+		whole := asText(section)
+		counted, start := 0, 0
 		for at, passage := range chunk.Split(whole, e.Chunk.Size) {
 			if strings.TrimSpace(passage) == "" { // Split skips only ASCII white space
 				continue
@@ -88,7 +94,9 @@ func splitTexts(e record.Embed, prefix string, sections []json.RawMessage) (text
 				texts[len(texts)-1].wasCut = true
 				return texts
 			}
-			counted, start = at, start+utf8.RuneCountInString(whole[counted:at])
+
+			start += utf8.RuneCountInString(whole[counted:at])
+			counted = at
 			content := prefix + passage
 			texts = append(texts, &text{source: hashOfModelAndText(e, content), content: content, passage: passage, start: start})
 		}
@@ -103,6 +111,7 @@ func (s *Embedder) TextToEmbed(ctx context.Context, body []byte, e record.Embed)
 	if err != nil {
 		return "", false, err
 	}
+
 	var all strings.Builder
 	for _, t := range texts[0] {
 		all.WriteString(t.content)

@@ -59,15 +59,18 @@ func (p *part) needsTrial(known *record.Record) bool {
 
 // passesTrial reports whether the target is known to store the vectors, after a trial if needed.
 func (p *part) passesTrial(ctx context.Context, c writeContext) bool {
-	t, known := &p.embedder.trials, &c.leader.CachedState().Record
+	t := &p.embedder.trials
+	known := &c.leader.CachedState().Record
 	if !p.needsTrial(known) {
 		return true
 	}
+
 	t.running.Lock()
 	defer t.running.Unlock()
 	if needed := p.needsTrial(known); !needed || t.failedWithin(trialPause) != nil {
 		return !needed
 	}
+
 	var vectors []target.Vector
 	for _, e := range p.embeds {
 		if provider := p.embedder.providerForField(e); provider != nil {
@@ -81,8 +84,10 @@ func (p *part) passesTrial(ctx context.Context, c writeContext) bool {
 	if len(vectors) == 0 {
 		return false
 	}
+
 	err := p.tryWrite(ctx, vectors)
-	if t.passed.Store(p.generation, err == nil); err == nil {
+	t.passed.Store(p.generation, err == nil)
+	if err == nil {
 		t.failure.Store(nil)
 	} else if ctx.Err() == nil {
 		t.failure.Store(&trialFailure{fmt.Errorf("no text is embedded until the target stores a trial vector: %w", err), time.Now()})
@@ -138,14 +143,17 @@ func trialVector(e record.Embed, content string, values []byte) target.Vector {
 // the document has no text, it gets the vector of the fixed text Probe instead.
 func (s *Embedder) EmbedTrialDocument(ctx context.Context, doc *target.Document) error {
 	for _, p := range s.providers {
-		e, input := p.client.cfg.ReplicatedSettings(), []string{Probe}
+		e := p.client.cfg.ReplicatedSettings()
 		texts, err := s.extractTexts(ctx, doc.Body, []record.Embed{e})
 		if err != nil {
 			return err
 		}
+
+		input := []string{Probe}
 		if len(texts[0]) > 0 {
 			input = append(input, texts[0][0].content)
 		}
+
 		last := len(input) - 1
 		vectors, _, err := p.client.embed(ctx, input)
 		if err == nil && vectors[last] == nil {
@@ -154,6 +162,7 @@ func (s *Embedder) EmbedTrialDocument(ctx context.Context, doc *target.Document)
 		if err != nil {
 			return fmt.Errorf("embedding a sample text: %w", p.client.explainRequestError(err))
 		}
+
 		doc.Vectors = append(doc.Vectors, trialVector(e, input[last], encodeVector(vectors[last])))
 	}
 	return nil
