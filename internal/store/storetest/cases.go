@@ -24,7 +24,8 @@ func testHighestVersionWins(t *testing.T, gen generation) {
 
 func testDeleteBlocksOlderWrites(t *testing.T, gen generation) {
 	gen.writeDocuments(t, doc("deleted", 2), doc("newer than its delete", 4), doc("as old as its delete", 3))
-	gen.writeDocuments(t, deletion("deleted", 3), deletion("newer than its delete", 3), deletion("as old as its delete", 3), deletion("never there", 3))
+	gen.writeDocuments(t,
+		deletion("deleted", 3), deletion("newer than its delete", 3), deletion("as old as its delete", 3), deletion("never there", 3))
 	gen.writeDocuments(t, deletion("never there", 1)) // must not lower the tombstone's version
 	gen.writeDocuments(t, doc("deleted", 2), doc("never there", 2))
 	gen.requireDocuments(t, doc("newer than its delete", 4))
@@ -39,6 +40,7 @@ func testLargeVersionsAreNotRounded(t *testing.T, gen generation) {
 	gen.writeDocuments(t, doc("high", highest-3), deletion("highest", highest-1), deletion("deleted", highest-1))
 	gen.writeDocuments(t, doc("deleted", highest-2))
 	gen.requireDocuments(t, doc("low", lowest), doc("high", highest-2), doc("highest", highest))
+
 	must(t, gen.Writer.DeleteBelowVersion(t.Context(), gen.name, baseVersion+highest-1))
 	gen.requireDocuments(t, doc("highest", highest))
 }
@@ -46,12 +48,17 @@ func testLargeVersionsAreNotRounded(t *testing.T, gen generation) {
 func testUnusualIDsAndBodiesRoundTrip(t *testing.T, gen generation) {
 	docs := []target.Document{
 		{ID: "empty", Version: baseVersion, Body: []byte(`{}`)},
-		{ID: "nested", Version: baseVersion, Body: []byte(`{"name":"<ü> \"&\" \\ \n","skus":["a","b"],"price":9.5,"maker":{"id":9007199254740993},"gone":null}`)},
+		{
+			ID:      "nested",
+			Version: baseVersion,
+			Body:    []byte(`{"name":"<ü> \"&\" \\ \n","skus":["a","b"],"price":9.5,"maker":{"id":9007199254740993},"gone":null}`),
+		},
 		{ID: "large", Version: baseVersion, Body: fmt.Appendf(nil, `{"name":"%s"}`, strings.Repeat("many words ", 200_000))},
 	}
 	for _, id := range []string{`["acme",7]`, "a b/ü?#%2F", "*", "-1", "A", "a", "two\nlines", strings.Repeat("k", 500)} {
 		docs = append(docs, doc(id, 1))
 	}
+
 	gen.writeDocuments(t, docs...)
 	gen.requireDocuments(t, docs...)
 }
@@ -66,11 +73,13 @@ func testDeleteBelowVersionKeepsNewer(t *testing.T, gen generation) {
 	}
 	gen.writeDocuments(t, all...)
 	gen.requireDocuments(t, all...)
+
 	gen.writeDocuments(t, doc("just written", 1))
 	for _, version := range []int64{2, 2, 1} { // repeated, and then an earlier one
 		must(t, gen.Writer.DeleteBelowVersion(t.Context(), gen.name, baseVersion+version))
 	}
 	gen.requireDocuments(t, kept...)
+
 	gen.writeDocuments(t, doc("0", 2))
 	gen.requireDocuments(t, append(kept, doc("0", 2))...)
 }
@@ -79,6 +88,7 @@ func testListMissesNoIDDuringRewrites(t *testing.T, gen generation) {
 	if gen.Reader == nil {
 		return
 	}
+
 	var all []target.Document
 	var want []string
 	for n := range 2400 {
@@ -88,6 +98,7 @@ func testListMissesNoIDDuringRewrites(t *testing.T, gen generation) {
 		}
 	}
 	gen.writeDocuments(t, all...)
+
 	got := gen.listIDsBelowVersion(t, baseVersion+2, func(ids []string) {
 		var docs []target.Document
 		for i, id := range ids {
@@ -95,7 +106,9 @@ func testListMissesNoIDDuringRewrites(t *testing.T, gen generation) {
 		}
 		gen.writeDocuments(t, docs...)
 	})
-	if slices.Sort(want); !slices.Equal(got, want) {
+
+	slices.Sort(want)
+	if !slices.Equal(got, want) {
 		t.Errorf("got %d IDs, want exactly the %d with a lower version", len(got), len(want))
 	}
 	if left := gen.listIDsBelowVersion(t, baseVersion+2, func([]string) {}); len(left) > 0 {
@@ -137,12 +150,15 @@ func testNewestOfConcurrentWritesWins(t *testing.T, gen generation) {
 				if v%2 == 1 {
 					second.Body = nil
 				}
-				if rejected, err := gen.Writer.Write(t.Context(), gen.name, []target.Document{doc("written last", v), second}); err != nil || len(rejected) > 0 {
+
+				rejected, err := gen.Writer.Write(t.Context(), gen.name, []target.Document{doc("written last", v), second})
+				if err != nil || len(rejected) > 0 {
 					t.Errorf("got the error %v and the refusals %v, want none", err, rejected)
 				}
 			}
 		})
 	}
+
 	group.Wait()
 	gen.requireDocuments(t, doc("written last", versions-1))
 }
@@ -161,10 +177,12 @@ func testTargetDetectsDataLoss(t *testing.T, gen generation) {
 	if gen.Marker == nil {
 		return
 	}
+
 	mark := func(least, next int64) {
 		t.Helper()
 		must(t, gen.Marker.CheckAndRaiseDataLossCounter(t.Context(), gen.name, least, next))
 	}
+
 	generation{gen.Target, newer}.requireDataLossError(t, 0, "a fill that was never created")
 	gen.requireDataLossError(t, 1, "a new fill, asked for the mark 1")
 	mark(0, baseVersion+1)
@@ -185,8 +203,10 @@ func testOldWritesDoNotReachNewGeneration(t *testing.T, old generation) {
 	if old.Marker == nil {
 		return
 	}
+
 	old.writeDocuments(t, doc("1", 1), doc("2", 1))
 	must(t, old.Marker.CheckAndRaiseDataLossCounter(t.Context(), old.name, 0, 7))
+
 	gen := createGeneration(t, old.Target, newer)
 	gen.requireDataLossError(t, 7, "a newer fill, asked for the mark of the former one")
 	gen.writeDocuments(t, doc("1", 2))
@@ -197,7 +217,10 @@ func testOldWritesDoNotReachNewGeneration(t *testing.T, old generation) {
 	// reindexed in place, those writes may fail. But they must not fail with ErrDataLost (data
 	// loss), which would trigger yet another reindex.
 	_, err := old.Writer.Write(t.Context(), old.name, []target.Document{doc("1", 5), doc("3", 5)})
-	err = errors.Join(err, old.Writer.DeleteBelowVersion(t.Context(), old.name, baseVersion+4), old.Marker.Create(t.Context(), old.name, target.Owner{}), old.Marker.CheckAndRaiseDataLossCounter(t.Context(), old.name, 7, 8))
+	err = errors.Join(err,
+		old.Writer.DeleteBelowVersion(t.Context(), old.name, baseVersion+4),
+		old.Marker.Create(t.Context(), old.name, target.Owner{}),
+		old.Marker.CheckAndRaiseDataLossCounter(t.Context(), old.name, 7, 8))
 	if errors.Is(err, target.ErrDataLost) || err != nil && gen.Switch != nil {
 		t.Fatalf("the former fill got %v", err)
 	}
@@ -214,6 +237,7 @@ func testOldWritesDoNotReachNewGeneration(t *testing.T, old generation) {
 	for range 2 {
 		must(t, gen.Switch.Remove(t.Context(), old.name))
 	}
+
 	if _, err := old.Writer.Write(t.Context(), old.name, []target.Document{doc("1", 6)}); !errors.Is(err, target.ErrDataLost) {
 		t.Errorf("a write to a removed fill: got %v, want ErrDataLost", err)
 	}

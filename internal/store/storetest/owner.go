@@ -33,13 +33,17 @@ func testFirstStoreToClaimGenerationKeepsIt(t *testing.T, gen generation) {
 	if gen.Owners == nil {
 		return
 	}
-	first, second := target.Owner{Installation: "1", Store: "search"}, target.Owner{Installation: "2", Store: "search"}
+
+	first := target.Owner{Installation: "1", Store: "search"}
+	second := target.Owner{Installation: "2", Store: "search"}
 	gen.pointAliasAt(t, gen.name)
 	gen.requireOwner(t, gen.name, target.Owner{})
+
 	must(t, gen.Marker.CheckAndRaiseDataLossCounter(t.Context(), gen.name, 0, 7))
 	must(t, gen.Owners.SetOwnerIfUnset(t.Context(), gen.name, first))
 	must(t, gen.Owners.SetOwnerIfUnset(t.Context(), gen.name, second))
 	must(t, gen.Marker.CheckAndRaiseDataLossCounter(t.Context(), gen.name, 7, 8))
+
 	must(t, gen.Marker.Create(t.Context(), gen.name, first))
 	if err := gen.Marker.Create(t.Context(), gen.name, second); !errors.Is(err, target.ErrDataLost) {
 		t.Errorf("creating a fill whose name another owner uses: got %v, want ErrDataLost", err)
@@ -52,15 +56,18 @@ func testNewGenerationDoesNotInheritOwnerLabel(t *testing.T, gen generation) {
 	if gen.Owners == nil {
 		return
 	}
+
 	const newest = "20261123-090000"
 	owner := target.Owner{Installation: "1", Store: "search", Ephemeral: true}
 	must(t, gen.Marker.Create(t.Context(), newer, owner))
 	claims, err := gen.Owners.ListOwners(t.Context())
-	if want := (target.Ownership{Generation: newer, Owner: owner, Served: gen.Switch == nil}); err != nil || !slices.Contains(claims, want) {
+	want := target.Ownership{Generation: newer, Owner: owner, Served: gen.Switch == nil}
+	if err != nil || !slices.Contains(claims, want) {
 		t.Fatalf("got %+v and %v, want %+v among the claims", claims, err, want)
 	}
 	gen.pointAliasAt(t, newer)
 	gen.requireOwner(t, newer, owner)
+
 	createGeneration(t, gen.Target, newest) // as an earlier release does
 	gen.pointAliasAt(t, newest)
 	gen.requireOwner(t, newest, target.Owner{})

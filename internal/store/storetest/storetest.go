@@ -101,17 +101,21 @@ func (gen generation) requireDocuments(t *testing.T, docs ...target.Document) {
 	if gen.Reader == nil {
 		return
 	}
+
 	want := map[string]uint64{}
 	for _, d := range docs {
 		want[d.ID] = target.Hash(d.Body)
 	}
+
 	ids := slices.Sorted(maps.Keys(want))
 	if got := gen.listIDsBelowVersion(t, math.MaxInt64, func([]string) {}); !slices.Equal(got, ids) {
-		t.Fatalf("got %d IDs, beginning with %q, want %d, beginning with %q", len(got), got[:min(len(got), 10)], len(ids), ids[:min(len(ids), 10)])
+		t.Fatalf("got %d IDs, beginning with %q, want %d, beginning with %q",
+			len(got), got[:min(len(got), 10)], len(ids), ids[:min(len(ids), 10)])
 	}
 	if got, err := gen.Reader.Count(t.Context(), gen.name); err != nil || got != int64(len(want)) {
 		t.Fatalf("got the count %d and %v, want %d", got, err, len(want))
 	}
+
 	got := map[string]uint64{}
 	for page := range slices.Chunk(append(ids, "never written"), 1000) {
 		hashes, err := gen.Reader.DocumentHashes(t.Context(), gen.name, page)
@@ -126,10 +130,13 @@ func (gen generation) requireDocuments(t *testing.T, docs ...target.Document) {
 	if len(got) != len(want) {
 		t.Fatalf("got %d hashes, want %d: none of a document that does not exist", len(got), len(want))
 	}
+
 	some := ids[:min(len(ids), 100)]
-	if got, err := target.NewView(gen.Reader, gen.name).CountOf(t.Context(), append(slices.Clone(some), "never written")); err != nil || got != len(some) {
-		t.Fatalf("got a count of %d among the sampled IDs and %v, want %d", got, err, len(some))
+	count, err := target.NewView(gen.Reader, gen.name).CountOf(t.Context(), append(slices.Clone(some), "never written"))
+	if err != nil || count != len(some) {
+		t.Fatalf("got a count of %d among the sampled IDs and %v, want %d", count, err, len(some))
 	}
+
 	if getter, ok := gen.Reader.(target.Getter); ok && len(docs) > 0 {
 		d := docs[0]
 		got, err := getter.Get(t.Context(), gen.name, []string{"never written", d.ID})

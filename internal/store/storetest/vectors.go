@@ -19,14 +19,20 @@ func RunVectorTests(t *testing.T, dest target.Target, document func(id string, v
 	gen := createGeneration(t, dest, older)
 	with := func(id string, version int64, values string, state target.VectorState) target.Document {
 		d := document(id, baseVersion+version)
-		if d.Vectors, d.VectorState = []target.Vector{{Field: VectorField}}, state; values != "" {
-			d.Vectors[0].Values, d.Vectors[0].Source = []byte(values), "abc"+id
+		d.Vectors = []target.Vector{{Field: VectorField}}
+		d.VectorState = state
+		if values != "" {
+			d.Vectors[0].Values = []byte(values)
+			d.Vectors[0].Source = "abc" + id
 		}
 		return d
 	}
+
 	docs := []target.Document{
-		with("1", 2, "[0.5,-1.0,1e-09]", target.VectorsCurrent), with("2", 2, "[0.25,0.5,1.0]", target.VectorsPending),
-		with("3", 2, "", target.VectorsPending), with("4", 2, "", target.VectorsRefused),
+		with("1", 2, "[0.5,-1.0,1e-09]", target.VectorsCurrent),
+		with("2", 2, "[0.25,0.5,1.0]", target.VectorsPending),
+		with("3", 2, "", target.VectorsPending),
+		with("4", 2, "", target.VectorsRefused),
 	}
 	must(t, gen.Writer.TryWrite(t.Context(), docs[0]))
 	gen.writeDocuments(t, docs...)
@@ -35,7 +41,11 @@ func RunVectorTests(t *testing.T, dest target.Target, document func(id string, v
 	gen.writeDocuments(t, with("1", 1, "[1.0,1.0,1.0]", target.VectorsPending), with("2", 1, "[1.0,1.0,1.0]", target.VectorsCurrent))
 	gen.requireVectors(t, docs, "2", "3")
 
-	docs = []target.Document{with("1", 3, "", target.VectorsCurrent), with("2", 2, "[1.0,2.0,3.0]", target.VectorsCurrent), with("4", 3, "[3.0,2.0,1.0]", target.VectorsCurrent)}
+	docs = []target.Document{
+		with("1", 3, "", target.VectorsCurrent),
+		with("2", 2, "[1.0,2.0,3.0]", target.VectorsCurrent),
+		with("4", 3, "[3.0,2.0,1.0]", target.VectorsCurrent),
+	}
 	gen.writeDocuments(t, append(docs, deletion("3", 3))...)
 	gen.requireVectors(t, docs)
 }
@@ -43,30 +53,39 @@ func RunVectorTests(t *testing.T, dest target.Target, document func(id string, v
 func (gen generation) requireVectors(t *testing.T, docs []target.Document, pending ...string) {
 	t.Helper()
 	must(t, target.NewView(gen.Reader, gen.name).Refresh(t.Context()))
-	reader, all := gen.Reader.(target.VectorReader), []string{"1", "2", "3", "4"}
+	reader := gen.Reader.(target.VectorReader)
+	all := []string{"1", "2", "3", "4"}
+
 	ids, total, err := reader.ListDocsAwaitingEmbedding(t.Context(), gen.name, 10)
-	if slices.Sort(ids); err != nil || !slices.Equal(ids, pending) || total != int64(len(pending)) {
+	slices.Sort(ids)
+	if err != nil || !slices.Equal(ids, pending) || total != int64(len(pending)) {
 		t.Fatalf("got the pending %q of %d and %v, want %q", ids, total, err, pending)
 	}
-	if ids, total, err := reader.ListDocsAwaitingEmbedding(t.Context(), gen.name, 0); err != nil || len(ids) > 0 || total != int64(len(pending)) {
+	ids, total, err = reader.ListDocsAwaitingEmbedding(t.Context(), gen.name, 0)
+	if err != nil || len(ids) > 0 || total != int64(len(pending)) {
 		t.Fatalf("got the pending %q of %d and %v, want only their number", ids, total, err)
 	}
+
 	hashes, err := gen.Reader.DocumentHashes(t.Context(), gen.name, all)
 	must(t, err)
 	vectors, err := reader.Vectors(t.Context(), gen.name, all, []string{VectorField}, false)
 	must(t, err)
+
 	for _, d := range docs {
 		if (hashes[d.ID] == target.Hash(d.Body)) == (d.VectorState == target.VectorsRefused) || hashes[d.ID] == 0 {
 			t.Errorf("document %s: got the hash %d, want that of its body, unless its text was refused", d.ID, hashes[d.ID])
 		}
+
 		var got target.Vector
 		if len(vectors[d.ID]) > 0 {
 			got = vectors[d.ID][0]
 		}
 		var gotValues, wantValues []float32
-		_, _ = json.Unmarshal(got.Values, &gotValues), json.Unmarshal(d.Vectors[0].Values, &wantValues) // nil stays nil
+		_ = json.Unmarshal(got.Values, &gotValues) // nil stays nil
+		_ = json.Unmarshal(d.Vectors[0].Values, &wantValues)
 		if got.Source != d.Vectors[0].Source || !slices.Equal(gotValues, wantValues) {
-			t.Errorf("document %s: got the vector %s of %s, want %s of %s", d.ID, got.Values, got.Source, d.Vectors[0].Values, d.Vectors[0].Source)
+			t.Errorf("document %s: got the vector %s of %s, want %s of %s",
+				d.ID, got.Values, got.Source, d.Vectors[0].Values, d.Vectors[0].Source)
 		}
 	}
 }
@@ -79,12 +98,15 @@ func SampleDocument(id string, version int64) target.Document {
 // ChunkedDocument returns a SampleDocument with a chunk for each vector; "" is a pending chunk. A
 // chunk's text and source are derived from its vector.
 func ChunkedDocument(id string, version int64, vectors ...string) target.Document {
-	d, chunks := doc(id, version), make([]target.Chunk, len(vectors))
+	d := doc(id, version)
+	chunks := make([]target.Chunk, len(vectors))
 	for i, values := range vectors {
-		if chunks[i] = (target.Chunk{Start: 10 * i, Text: "\"茶'\n\\ " + values}); values != "" {
+		chunks[i] = (target.Chunk{Start: 10 * i, Text: "\"茶'\n\\ " + values})
+		if values != "" {
 			chunks[i].Vector = target.Vector{Values: []byte(values), Source: values[1:2]}
 		}
 	}
+
 	d.Vectors = []target.Vector{{Field: VectorField, Chunks: chunks}}
 	return d
 }
@@ -95,7 +117,13 @@ func RunChunkTests(t *testing.T, dest target.Target) {
 	t.Helper()
 	const a, b, c = "[1.0,2.0,3.0]", "[2.0,2.0,-2.0]", "[3.0,2.0,1.0]"
 	gen := createGeneration(t, dest, older)
-	docs := []target.Document{ChunkedDocument("1", 2, a, b, c), ChunkedDocument("2", 2, a, "", a), ChunkedDocument("3", 2, c), ChunkedDocument("4", 2)}
+
+	docs := []target.Document{
+		ChunkedDocument("1", 2, a, b, c),
+		ChunkedDocument("2", 2, a, "", a),
+		ChunkedDocument("3", 2, c),
+		ChunkedDocument("4", 2),
+	}
 	must(t, gen.Writer.TryWrite(t.Context(), docs[0]))
 	gen.writeDocuments(t, docs...)
 	gen.requireChunks(t, docs)
@@ -112,6 +140,7 @@ func RunChunkTests(t *testing.T, dest target.Target) {
 func (gen generation) requireChunks(t *testing.T, docs []target.Document) {
 	t.Helper()
 	must(t, target.NewView(gen.Reader, gen.name).Refresh(t.Context()))
+
 	all := []string{"1", "2", "3", "4"}
 	hashes, err := gen.Reader.DocumentHashes(t.Context(), gen.name, all)
 	must(t, err)
@@ -119,14 +148,17 @@ func (gen generation) requireChunks(t *testing.T, docs []target.Document) {
 	must(t, err)
 	counts, err := gen.Reader.(target.ChunkCounter).CountChunks(t.Context(), gen.name, all)
 	must(t, err)
+
 	for _, d := range docs {
 		var want []target.Chunk
 		if d.Body != nil {
 			want = slices.Clone(d.Vectors[0].Chunks)
 		}
 		if counts[d.ID] != len(want) || d.Body != nil && hashes[d.ID] != target.Hash(d.Body) {
-			t.Errorf("document %s: got %d chunks and the hash %d, want %d and the hash of its body", d.ID, counts[d.ID], hashes[d.ID], len(want))
+			t.Errorf("document %s: got %d chunks and the hash %d, want %d and the hash of its body",
+				d.ID, counts[d.ID], hashes[d.ID], len(want))
 		}
+
 		want = slices.DeleteFunc(want, func(c target.Chunk) bool { return c.Values == nil })
 		if !slices.EqualFunc(vectors[d.ID], want, func(v target.Vector, c target.Chunk) bool {
 			return v.Source == c.Source && strings.ReplaceAll(string(v.Values), ".0", "") == strings.ReplaceAll(string(c.Values), ".0", "")

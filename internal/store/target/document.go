@@ -129,7 +129,9 @@ func checksum(values []byte) string {
 	if len(values) < 2 || values[0] != '[' || values[len(values)-1] != ']' {
 		return ""
 	}
-	signs, nonzero := make([]byte, 0, len(values)/6), false
+
+	signs := make([]byte, 0, len(values)/6)
+	nonzero := false
 	for i, b := range values[1 : len(values)-1] {
 		switch {
 		case b >= '0' && b <= '9':
@@ -140,6 +142,7 @@ func checksum(values []byte) string {
 			return ""
 		}
 	}
+
 	if !nonzero {
 		return ""
 	}
@@ -169,6 +172,7 @@ func (v Vector) AppendChunks(dst []byte, prefix, vectorKey string) []byte {
 		if i > 0 {
 			dst = append(dst, ',')
 		}
+
 		c := &v.Chunks[i]
 		text, _ := json.Marshal(c.Text) // never fails for a string
 		dst = fmt.Appendf(dst, `{"%[1]sindex":%[2]d,"%[1]sstart":%[3]d,"%[1]stext":%[4]s`, prefix, i, c.Start, text)
@@ -226,10 +230,12 @@ func digestChunks(chunks []Chunk) string {
 
 // Vector returns the stored vector of a field, and whether it may be reused.
 func (h VectorHashes) Vector(field string, values []byte) (Vector, bool) {
-	v, sum := Vector{Field: field, Values: values, Source: h[field]}, checksum(values)
+	v := Vector{Field: field, Values: values, Source: h[field]}
+	sum := checksum(values)
 	if want := h[field+" sum"]; sum == "" || want != "" && want != sum || !json.Valid(values) {
 		return v, false
 	}
+
 	for other, source := range h {
 		if v.Source == "" && h[other+" sum"] == sum { // the column was renamed
 			v.Source = source

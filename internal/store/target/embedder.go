@@ -38,16 +38,22 @@ type Embedder interface {
 	// EmbedAndWrite adds vectors to documents, and passes the documents to the target's Writer. If
 	// the embedding provider fails, it returns no error, and writes the documents with the state
 	// VectorsPending.
-	EmbedAndWrite(ctx context.Context, leader Leader, generation string, embeds []record.Embed, docs []Document) (refused map[string]error, err error)
+	EmbedAndWrite(
+		ctx context.Context, leader Leader, generation string, embeds []record.Embed, docs []Document,
+	) (refused map[string]error, err error)
+
 	// AddCost adds to cost what EmbedAndWrite would send to the provider for one field.
 	AddCost(ctx context.Context, cost *EmbedCost, known *record.Record, generation string, e record.Embed, docs []Document) error
+
 	// CheckProvidersAndSaveUsage is called every few seconds. It records in Raft how many model
 	// tokens were used, and tests whether an embedding API that has failed works again. It returns
 	// why an API is unavailable, or nil.
 	CheckProvidersAndSaveUsage(ctx context.Context, leader Leader) error
+
 	// CanEmbedNow reports whether an embedding provider is available right now for each of the
 	// given vector fields.
 	CanEmbedNow(leader Leader, embeds []record.Embed) bool
+
 	// Counts returns usage totals since the Embedder was created, such as the number of tokens
 	// spent and of texts embedded.
 	Counts() record.EmbedCounts
@@ -66,10 +72,13 @@ func (c EmbedCost) Warning(field string, sampled int, rows int64) *kafkasync.Fau
 	if 2*c.Missing <= c.Texts {
 		return nil
 	}
+
 	scope := "for " + human.Pluralize(int(rows), "row")
 	if rows == 0 {
-		rows, scope = 1000, "per 1,000 rows"
+		rows = 1000
+		scope = "per 1,000 rows"
 	}
+
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait,
 		What: fmt.Sprintf("the field %s has no reusable vector for %d of the first %d texts; embedding them all takes about %s %s",

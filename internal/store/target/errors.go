@@ -46,7 +46,8 @@ func (e *UnavailableError) Unwrap() error { return e.Err }
 // Add adds a document, and the error that the target has returned for it.
 func (e *UnavailableError) Add(id string, err error) {
 	if e.IDs == nil {
-		e.IDs, e.Err = map[string]bool{}, err
+		e.IDs = map[string]bool{}
+		e.Err = err
 	}
 	e.IDs[id] = true
 }
@@ -90,7 +91,10 @@ func (e OverloadError) Error() string { return e.Err.Error() }
 func (e OverloadError) Unwrap() error { return e.Err }
 
 // minOverloadPause and maxOverloadPause bound the pause that Retry-After asks for.
-const minOverloadPause, maxOverloadPause = time.Second, 5 * time.Minute
+const (
+	minOverloadPause = time.Second
+	maxOverloadPause = 5 * time.Minute
+)
 
 // WithHTTPStatus returns err, the error for a response. If the status is 429 or 503, the result
 // makes the store pause its writes. header may be nil.

@@ -18,16 +18,19 @@ import (
 // the store retries.
 type Target struct {
 	Writer Writer
+
 	// Marker detects data loss. It is nil if the target cannot hold metadata. Data loss then goes
 	// undetected.
 	Marker DataLossDetector
 	// Owners records which store owns each generation. It is nil if the target cannot hold
 	// metadata. Any store may then write to the target.
 	Owners OwnerRegistry
+
 	// Reader is nil if documents cannot be read back. The store then cannot be verified.
 	Reader Reader
 	// ReadBatchSize is the number of hashes that Reader gets in one round trip; 0 for all.
 	ReadBatchSize int
+
 	// Switch selects the generation that applications see. It is nil if the target has nothing like
 	// an index alias. A reindex then overwrites the documents in place.
 	Switch Switcher
@@ -222,6 +225,7 @@ func (v View) MatchHashes(ctx context.Context, want map[string]uint64) (map[stri
 	if !ok {
 		return equal, nil
 	}
+
 	ids := make(map[uint64]string, len(want))
 	for id, hash := range want {
 		if _, twice := ids[hash]; twice {
@@ -229,6 +233,7 @@ func (v View) MatchHashes(ctx context.Context, want map[string]uint64) (map[stri
 		}
 		ids[hash] = id
 	}
+
 	listed, err := lister.ListHashes(ctx, v.generation, slices.Collect(maps.Keys(want)))
 	for _, one := range listed {
 		if id := ids[one.Hash]; id != "" {
@@ -349,13 +354,16 @@ func (c Ownership) OwnershipConflictFault(place string, to Owner) *kafkasync.Fau
 	case to.Installation:
 		whose = "store " + c.Owner.Store
 	}
+
 	fault := &kafkasync.Fault{
 		Class: kafkasync.Wait,
-		What:  fmt.Sprintf("the target (%s) belongs to %s (fill %s), so this store does not write to the target", place, whose, c.Generation),
-		Risk:  "applications get the other owner's documents",
+		What: fmt.Sprintf("the target (%s) belongs to %s (fill %s), so this store does not write to the target",
+			place, whose, c.Generation),
+		Risk: "applications get the other owner's documents",
 		Fix: "give the store its own index, table, prefix or stream in the config file\n" +
 			"only if this store should replace the other owner, as after losing data_dir: kafkasync store adopt " + to.Store,
 	}
+
 	if c.Generation == "" {
 		fault.What = fmt.Sprintf("the target (%s) has rows that kafkasync has not written, so this store does not write to the target", place)
 		fault.Risk = "the store would overwrite or delete all of these rows"

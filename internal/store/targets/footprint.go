@@ -108,9 +108,12 @@ func indexFootprint(c Config, aliases []string) Footprint {
 	alias := c.TextSetting("index")
 
 	return Footprint{
-		noun: "index or alias", servers: []string{"search " + server + strings.TrimRight(u.Path, "/")},
-		names: []string{alias}, shared: aliases,
-		prefix: alias + cmp.Or(c.TextSetting("separator"), "-"), rest: generationName,
+		noun:    "index or alias",
+		servers: []string{"search " + server + strings.TrimRight(u.Path, "/")},
+		names:   []string{alias},
+		shared:  aliases,
+		prefix:  alias + cmp.Or(c.TextSetting("separator"), "-"),
+		rest:    generationName,
 	}
 }
 

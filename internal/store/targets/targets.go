@@ -18,9 +18,11 @@ import (
 type Kind struct {
 	Name string // the target's key in a store
 	Keys []Key  // the keys below Name
+
 	// Purpose is the description that `kafkasync init` shows when it asks for a target. LocalURL is
 	// the URL that init suggests, and may be empty.
 	Purpose, LocalURL string
+
 	// IDsOnly is set if the target receives messages instead of documents. Its store has no query.
 	IDsOnly bool
 	// Vectors is set if the target can store vector embeddings: its Reader is a target.VectorReader.
@@ -33,10 +35,12 @@ type Kind struct {
 	// Exact is set if the target needs each column value in Postgres's lossless text format,
 	// instead of as JSON: see source.Query.Exact.
 	Exact bool
+
 	// Namespace lists the config keys, such as "index", that select where on the server the
 	// documents are kept. Two stores with the same url must differ in one of these settings.
 	// Namespace is empty if the parser lets stores share a url. Footprint finds further overlaps.
 	Namespace []string
+
 	// Template is a text/template for the config lines that `kafkasync init` writes below "url".
 	// .Name is the name of the store.
 	Template string
@@ -49,6 +53,7 @@ type Kind struct {
 	// Rename turns a store name that `kafkasync init` has derived from a table name into a name
 	// that the target accepts. It is nil if the target accepts any name.
 	Rename func(name string) string
+
 	// Open builds the target. It may read files, and connects to nothing.
 	Open func(cfg Config, storeName string) (Opened, error)
 }
