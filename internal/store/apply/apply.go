@@ -67,7 +67,8 @@ func (h *Handler) Progress(assigned []consumer.PartitionStatus) (p record.Progre
 		isPending := func(one consumer.PartitionStatus) bool { return one.Partition == partition && one.Done <= m.offset }
 
 		if slices.ContainsFunc(assigned, isPending) {
-			p.Behind, p.Unfinished = max(p.Behind, time.Since(m.since)), min(cmp.Or(p.Unfinished, m.seq), m.seq)
+			p.Behind = max(p.Behind, time.Since(m.since))
+			p.Unfinished = min(cmp.Or(p.Unfinished, m.seq), m.seq)
 		} else {
 			h.inFlight.CompareAndDelete(partition, message)
 		}
@@ -108,7 +109,9 @@ func (forwarded) Release() {}
 // such as a Redis stream, without loading their rows. A retry continues at the failed request.
 func (h *Handler) forwardMessagesToQueueTarget(ctx context.Context, cursor *group.Cursor, batch []kafkasync.Message) error {
 	h.inFlight.Store(batch[0].Partition, h.newUnfinished(&batch[0]))
-	docs, truncate := make([]target.Document, 0, len(batch)), int64(0)
+
+	docs := make([]target.Document, 0, len(batch))
+	var truncate int64
 	for i := range batch {
 		switch m := &batch[i]; {
 		case m.Table != h.cfg.Definition.Table || m.Pipeline != h.cfg.Definition.Pipeline:
@@ -119,12 +122,14 @@ func (h *Handler) forwardMessagesToQueueTarget(ctx context.Context, cursor *grou
 			docs = append(docs, target.Document{ID: string(m.Key), Version: consumer.Version(m), Body: m.Value})
 		}
 	}
+
 	done, _ := cursor.State.(forwarded)
 	if truncate > 0 && done == 0 {
 		if err := h.cfg.Writer.Truncate(ctx, truncate); err != nil {
 			return err
 		}
 	}
+
 	for int(done) < len(docs) {
 		n, err := h.cfg.Writer.Append(ctx, docs[done:])
 		if err != nil {
@@ -133,6 +138,7 @@ func (h *Handler) forwardMessagesToQueueTarget(ctx context.Context, cursor *grou
 		done += forwarded(n)
 		cursor.State = done
 	}
+
 	h.backfilled.Add(int64(countBackfilled(batch)))
 	return nil
 }

@@ -173,7 +173,8 @@ func (h *Handler) Tail(ctx context.Context, read overtake.TailFunc, options tail
 	err := h.smallTxns.Follow(ctx, read, options, func(m *kafkasync.Message) bool {
 		id, owner, ok := h.documentOf(m)
 		if owner != "" { // package overtake compares keys with the IDs that are being written
-			m.Table, m.Key = h.cfg.Definition.Table, id
+			m.Table = h.cfg.Definition.Table
+			m.Key = id
 		}
 
 		m.Value = nil

@@ -24,11 +24,13 @@ import (
 type Handler struct {
 	cfg        Config
 	backfilled atomic.Int64
+
 	// inFlight maps each partition to its oldest unfinished message.
 	inFlight sync.Map
 	// truncating lets only one TRUNCATE message be applied at a time. Every partition delivers a
 	// copy of the message, and only the first copy has many documents to delete.
-	truncating  sync.Mutex
+	truncating sync.Mutex
+
 	smallTxns   overtake.Queues
 	combiner    combiner
 	interleaver interleaver
@@ -108,7 +110,12 @@ func (h *Handler) applyBatch(ctx context.Context, cursor *group.Cursor, batch []
 	}
 
 	if w.sweep > h.cfg.state().Sweep || w.reconcileReason != "" || w.tenants != nil {
-		return h.cfg.Leader.Send(ctx, record.Event{Generation: h.cfg.Generation, Sweep: w.sweep, RequestPass: w.reconcileReason, Tenants: w.tenants})
+		return h.cfg.Leader.Send(ctx, record.Event{
+			Generation:  h.cfg.Generation,
+			Sweep:       w.sweep,
+			RequestPass: w.reconcileReason,
+			Tenants:     w.tenants,
+		})
 	}
 	return nil
 }
@@ -323,7 +330,8 @@ func (h *Handler) collectRepeats(ctx context.Context, w *work, batch []kafkasync
 	until := time.Now().Add(min(account.Pause(repeatBurst), maxRepeatPause))
 
 	// With a backlog, the changes have collected already, and a pause would add to the lag.
-	for time.Now().Before(until) && len(w.docs) < write.MaxKeys && !overtake.IsBacklog(w.cursor.Lag()) && !w.endsWithDeletes() && !w.isStopping() {
+	for time.Now().Before(until) && len(w.docs) < write.MaxKeys &&
+		!overtake.IsBacklog(w.cursor.Lag()) && !w.endsWithDeletes() && !w.isStopping() {
 		edits := slices.DeleteFunc(slices.Clone(w.docs), func(d *pendingDoc) bool { return d.repeat })
 		if len(edits) == len(w.docs) || len(edits) > pace.Small {
 			break

@@ -82,6 +82,7 @@ func (w *work) add(messages []kafkasync.Message) {
 		if last := len(w.commits) - 1; m.Pos != "" && (last < 0 || w.commits[last].Pos != m.Pos || w.commits[last].Xid != m.Xid) {
 			w.commits = append(w.commits, source.Commit{Pos: m.Pos, Xid: m.Xid, At: w.committedAt(m)})
 		}
+
 		d := w.byID[string(id)]
 		if d == nil {
 			if from == nil {
@@ -122,7 +123,9 @@ func (w *work) insert(d *pendingDoc) {
 	if w.byID == nil {
 		w.byID = map[string]*pendingDoc{}
 	}
-	w.byID[d.id], w.docs, w.size = d, append(w.docs, d), w.size+pendingDocBytes+len(d.id)
+	w.byID[d.id] = d
+	w.docs = append(w.docs, d)
+	w.size += pendingDocBytes + len(d.id)
 }
 
 // commitsToAwait returns the transactions that must be visible before a load. A transaction can
@@ -152,22 +155,26 @@ func (w *work) finish(written, suspects []*pendingDoc) {
 	gone := make(map[*pendingDoc]bool, len(written)+len(suspects))
 	for _, d := range written {
 		delete(w.byID, d.id)
-		gone[d], w.size = true, w.size-pendingDocBytes-len(d.id)
+		gone[d] = true
+		w.size -= pendingDocBytes + len(d.id)
 		w.backfilled.Add(int64(d.backfilled))
 	}
 	for _, d := range suspects {
 		gone[d] = true
 	}
+
 	isGone := func(d *pendingDoc) bool { return gone[d] }
 	w.docs = slices.DeleteFunc(w.docs, isGone)
 	if len(w.failed) > 0 {
-		if w.failed[0] = slices.DeleteFunc(w.failed[0], isGone); len(w.failed[0]) == 0 {
+		w.failed[0] = slices.DeleteFunc(w.failed[0], isGone)
+		if len(w.failed[0]) == 0 {
 			w.failed = w.failed[1:]
 		}
 	}
 	if len(suspects) > 0 {
 		w.failed = slices.AppendSeq(w.failed, slices.Chunk(suspects, (len(suspects)+1)/2))
 	}
+
 	if len(written) == 0 || len(w.byID) == 0 || w.endsWithDeletes() {
 		return
 	}

@@ -15,7 +15,9 @@ func DiagnoseAggregates(sql, flavour string) (found []kafkasync.Finding) {
 	tokens, _ := sqltree.Lex(sql, syntax) // the analysis of the dependencies reports such a query
 	for _, name := range sqltree.UnorderedAggregates(tokens, syntax) {
 		found = append(found, kafkasync.Finding{
-			ID: "S04", Severity: kafkasync.SeverityWarning, What: "the query uses " + strings.ToUpper(name) + " without ORDER BY",
+			ID:       "S04",
+			Severity: kafkasync.SeverityWarning,
+			What:     "the query uses " + strings.ToUpper(name) + " without ORDER BY",
 			Why: "the order of its values can change from one load to the next, so 'kafkasync store verify' reports differences, " +
 				"and reconciliation rewrites correct documents",
 			Fix: "order the values by a unique column, as in " + OrderedAggregate(name, flavour),

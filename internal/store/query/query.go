@@ -26,6 +26,7 @@ func DiagnoseTableSyncModes(rules *route.Router, q source.Query, trace *source.T
 		found = append(found, kafkasync.Finding{ID: id, Severity: severity, What: what, Why: why, Fix: fix, SQL: strings.Join(sql, " ")})
 	}
 	const ok, warning = kafkasync.SeverityOK, kafkasync.SeverityWarning
+
 	for i, t := range dependency.ClassifyQueryTables(rules, q.Table, trace, func(string) string { return "" }) {
 		switch {
 		case t.Reason == "":
@@ -40,31 +41,39 @@ func DiagnoseTableSyncModes(rules *route.Router, q source.Query, trace *source.T
 			}
 			add("S05", ok, "a change to "+t.Name+" triggers a reconciliation of all documents", t.Reason, fix)
 		}
+
 		if columns := strings.Join(t.Ignored, ", "); columns != "" {
 			add("S06", warning, "the query reads columns of "+t.Name+" ("+columns+") that the table rule lists under ignore",
-				"if an update changes only these columns, the documents stay stale until the next periodic "+
-					"reconciliation", "remove "+columns+" from the rule's ignore list")
+				"if an update changes only these columns, the documents stay stale until the next periodic reconciliation",
+				"remove "+columns+" from the rule's ignore list")
 		}
+
 		if d := &trace.Tables[i]; d.Scanned > largeTable {
 			index := firstFix(d, source.AdviceIndex)
-			add("S09", kafkasync.SeverityError, fmt.Sprintf("the query scans all rows (about %d) of %s to load one document",
-				d.Scanned, d.Table),
+			add("S09", kafkasync.SeverityError,
+				fmt.Sprintf("the query scans all rows (about %d) of %s to load one document", d.Scanned, d.Table),
 				"the store is blocked until this is fixed, because every change would repeat that scan",
 				cmp.Or(index, firstFix(d, source.AdviceCondition), adviceToAvoidTableScan(q, d, len(trace.Key))), index)
 		}
+
 		for _, a := range t.Advice {
 			if a.Kind == source.AdviceIdentity {
-				add("S07", warning, a.What, "each change triggers a reconciliation pass, which reads every document and is slower than looking "+
-					"up the affected documents", a.Fix, a.SQL)
+				add("S07", warning, a.What,
+					"each change triggers a reconciliation pass, which reads every document and is slower than looking up the affected documents",
+					a.Fix, a.SQL)
 			} else {
-				add("S08", warning, a.What, fmt.Sprintf("without a usable index, loads are slow, or the queries that find the affected documents are "+
-					"throttled; if loading one document scans a whole table of more than %d rows, the store stops updating", largeTable), a.Fix, a.SQL)
+				add("S08", warning, a.What,
+					fmt.Sprintf("without a usable index, loads are slow, or the queries that find the affected documents are throttled; "+
+						"if loading one document scans a whole table of more than %d rows, the store stops updating", largeTable),
+					a.Fix, a.SQL)
 			}
 		}
 	}
+
 	for _, why := range trace.Volatile {
 		add("S10", ok, "the query's results can change even if no captured table changes, so the store is reconciled periodically", why, "")
 	}
+
 	for _, a := range trace.Warnings {
 		switch a.Kind {
 		case source.AdviceRows:
@@ -78,6 +87,7 @@ func DiagnoseTableSyncModes(rules *route.Router, q source.Query, trace *source.T
 				"and reconciliation does not correct the difference", a.Fix)
 		}
 	}
+
 	if !slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.ID == "S09" }) {
 		add("S09", ok, "loading one document needs no full scan of a large table", "", "")
 	}
@@ -118,11 +128,13 @@ func adviceToAvoidTableScan(q source.Query, d *source.Dependency, key int) strin
 		return "rewrite the query so that it can use an index to find a document's rows in " + d.Table +
 			", for example with a correlated subquery or a LATERAL join; or precompute that part of the query in a materialized view or a table"
 	}
+
 	columns := strings.Join(d.Lookups[at].Inputs, ", ")
 	condition := columns + " IN (42 /*ids*/)"
 	if key > 1 {
 		condition = "(" + columns + ") IN ((" + strings.Repeat("42, ", key-1) + "42) /*ids*/)"
 	}
+
 	fix := "add WHERE " + condition + " to the part of the query that reads " + d.Table +
 		"; 42 is a sample key, which kafkasync replaces with the keys of the documents to load"
 	if strings.Contains(q.SQL, "/*ids*/") {

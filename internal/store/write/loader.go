@@ -107,7 +107,9 @@ func (l *Loader) DocumentCost() time.Duration {
 // Load loads docs in parts, and calls use for each part. A body is nil if the query
 // does not return the document. rejected holds the errors of documents that could not be built. The
 // bodies are valid only during the call.
-func (l *Loader) Load(ctx context.Context, docs []target.Document, use func(loaded []target.Document, rejected map[string]error) error) error {
+func (l *Loader) Load(
+	ctx context.Context, docs []target.Document, use func(loaded []target.Document, rejected map[string]error) error,
+) error {
 	if len(docs) == 0 {
 		return nil
 	}
@@ -123,7 +125,9 @@ func (l *Loader) Load(ctx context.Context, docs []target.Document, use func(load
 
 // LoadInSlot is like Load, for a caller that already holds a slot of
 // the writer semaphore.
-func (l *Loader) LoadInSlot(ctx context.Context, docs []target.Document, use func(loaded []target.Document, rejected map[string]error) error) error {
+func (l *Loader) LoadInSlot(
+	ctx context.Context, docs []target.Document, use func(loaded []target.Document, rejected map[string]error) error,
+) error {
 	if err := l.cfg.MayRun(); err != nil {
 		return err
 	}
@@ -143,7 +147,9 @@ func (l *Loader) LoadInSlot(ctx context.Context, docs []target.Document, use fun
 
 // loadPart loads and uses the first documents of part, as many as the process has memory for. It
 // returns how many are done, and adapts maxDocs.
-func (l *Loader) loadPart(ctx context.Context, part []target.Document, maxDocs *int64, use func([]target.Document, map[string]error) error) (done int, _ error) {
+func (l *Loader) loadPart(
+	ctx context.Context, part []target.Document, maxDocs *int64, use func([]target.Document, map[string]error) error,
+) (done int, _ error) {
 	memory := l.cfg.Memory
 	limit := memory.Take()
 	began := time.Now()

@@ -61,7 +61,10 @@ func (c *Config) isLoading() bool {
 type Slots chan struct{}
 
 // poolBytes is the size of a Pool, and minBytes what even an empty one grants.
-const poolBytes, minBytes = 32 << 20, 128 << 10
+const (
+	poolBytes = 32 << 20
+	minBytes  = 128 << 10
+)
 
 // Pool grants less as it empties. It never blocks, so a store whose target hangs makes the
 // batches of the other stores smaller, but stops none.
@@ -128,6 +131,7 @@ func (m *Meter) Charging(ctx context.Context, to Account) context.Context {
 func (m *Meter) Add(to Account, took time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	switch to {
 	case Changes:
 		m.cost.Changes += took.Seconds()
@@ -162,6 +166,7 @@ func (m *Meter) waitFor(what record.Bottleneck) (done func()) {
 func (m *Meter) addWaiters(what record.Bottleneck, n float64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	m.decayLocked()
 	if m.waits == nil {
 		m.waits = map[record.Bottleneck]*waitLoad{}
@@ -185,11 +190,13 @@ func (m *Meter) decayLocked() {
 func (m *Meter) Bottleneck() (worst record.Bottleneck) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	m.decayLocked()
 	most := 0.05
 	for what, load := range m.waits {
 		if load.average > most {
-			worst, most = what, load.average
+			worst = what
+			most = load.average
 		}
 	}
 	return worst

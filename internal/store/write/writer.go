@@ -166,6 +166,7 @@ func (w *Writer) reportRejections(ctx context.Context, docs []target.Document, r
 	for i := range docs {
 		id := docs[i].ID
 		was, listed := before[id]
+
 		if tenant.IsFailure(rejected[id]) { // the loader has reported the tenant
 			continue
 		}
