@@ -37,6 +37,7 @@ func (a *audit) checkRepairs(ctx context.Context, s *scan) error {
 	if err != nil {
 		return err
 	}
+
 	for id, one := range now {
 		if one.want != one.got && (one.got == a.mismatches[id].got || one.want == a.mismatches[id].want) {
 			a.verification = 0

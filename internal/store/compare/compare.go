@@ -20,18 +20,21 @@ import (
 type Config struct {
 	Generation string
 	Target     target.Target
-	Loader     *write.Loader
-	Writer     *write.Writer
-	Leader     Leader
-	Backlog    Backlog
-	Pacers     *Pacers
-	Meter      *write.Meter
-	Sample     *Sample
-	MayRun     func() error // returns why the query must not run
+
+	Loader  *write.Loader
+	Writer  *write.Writer
+	Leader  Leader
+	Backlog Backlog
+	Pacers  *Pacers
+	Meter   *write.Meter
+	Sample  *Sample
+
+	MayRun func() error // returns why the query must not run
 	// CatchUp returns nil once the store reflects every transaction committed before the call.
 	CatchUp func(context.Context) error
 	// LossDelay is how long the store's processes need to detect data loss in the target.
 	LossDelay time.Duration
+
 	OnRetry   func() // clears the error of the previous attempt at a pass
 	OnMissing func() // is called if a background pass misses documents in the target
 	Wake      func() // runs the generation's tasks without waiting for the next report
@@ -68,11 +71,13 @@ func runScan(ctx context.Context, leader Leader, run func(context.Context) error
 	defer watcher.Wait()
 	running, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	watcher.Go(func() {
 		if leader.Await(running, func(*record.Answer) bool { return superseded() }) == nil {
 			cancel(errScanSuperseded)
 		}
 	})
+
 	err := run(running)
 	if err != nil && errors.Is(context.Cause(running), errScanSuperseded) {
 		return errScanSuperseded
@@ -170,6 +175,7 @@ func (s *scan) readTargetHashes(ctx context.Context, pairs map[string]comparison
 	if err != nil {
 		return err
 	}
+
 	var others []string
 	for id, p := range pairs {
 		if _, ok := equal[id]; ok {
@@ -181,6 +187,7 @@ func (s *scan) readTargetHashes(ctx context.Context, pairs map[string]comparison
 	if len(others) == 0 {
 		return nil
 	}
+
 	hashes, err := s.cfg.Target.Reader.DocumentHashes(ctx, s.cfg.Generation, others)
 	for id, hash := range hashes {
 		pairs[id] = comparison{want: pairs[id].want, got: documentState{exists: true, hash: hash}}

@@ -53,7 +53,8 @@ func (c *SpotChecker) drawAllPages(ctx context.Context) error {
 		if err := c.drawFrom(ctx, keys); err != nil {
 			return err
 		}
-		s.at.Cursor, s.at.Walked = next, next == ""
+		s.at.Cursor = next
+		s.at.Walked = next == ""
 
 		if !c.hasBegunDraw.Swap(true) {
 			c.cfg.Wake() // a 'store wait' may be waiting for a sample
@@ -69,7 +70,8 @@ func (c *SpotChecker) drawAllPages(ctx context.Context) error {
 // needs further batches only if the query filters most rows out.
 func (c *SpotChecker) drawFrom(ctx context.Context, keys []string) error {
 	for size := 2 * record.SampleSize; ; size = write.MaxKeys {
-		if keys = c.cfg.Sample.candidates(keys); len(keys) == 0 {
+		keys = c.cfg.Sample.candidates(keys)
+		if len(keys) == 0 {
 			return nil
 		}
 

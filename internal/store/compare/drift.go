@@ -100,7 +100,9 @@ func (p *reconciliation) staleDocumentsAreExpected() bool {
 
 // readVersions returns the version that each document has in the target, and the IDs of those that
 // another program has deleted. After an error, it returns what it has read so far.
-func (p *reconciliation) readVersions(ctx context.Context, documents map[string]comparison) (versions map[string]int64, deleted []string, err error) {
+func (p *reconciliation) readVersions(
+	ctx context.Context, documents map[string]comparison,
+) (versions map[string]int64, deleted []string, err error) {
 	versions = map[string]int64{}
 	err = p.readDocuments(ctx, slices.Collect(maps.Keys(documents)), func(d target.Document) {
 		versions[d.ID] = d.Version

@@ -28,7 +28,9 @@ func (countNeededError) Error() string { return "the delete guard needs a count"
 
 // writeWithinDeleteLimit writes repaired documents to the target. If their deletes would
 // exceed the delete guard, it skips the deletes and counts them in progress.Held.
-func (p *reconciliation) writeWithinDeleteLimit(ctx context.Context, docs []target.Document, rejected map[string]error, stored map[string]documentState) error {
+func (p *reconciliation) writeWithinDeleteLimit(
+	ctx context.Context, docs []target.Document, rejected map[string]error, stored map[string]documentState,
+) error {
 	isDelete := func(d *target.Document) bool { return d.Body == nil && rejected[d.ID] == nil }
 
 	var deletes, drops, inserts int64
@@ -127,7 +129,8 @@ func (p *reconciliation) neededCount(deletes, inserts int64) func(context.Contex
 func (p *reconciliation) countTarget(ctx context.Context) error {
 	count, err := p.countDocumentsInTarget(ctx)
 	if err == nil {
-		p.guard.documents, p.guard.isCounted = count, true
+		p.guard.documents = count
+		p.guard.isCounted = true
 	}
 	return err
 }
@@ -154,7 +157,8 @@ func (p *reconciliation) recountRows(ctx context.Context) error {
 		return err
 	}
 
-	rows, cursor := int64(0), ""
+	var rows int64
+	var cursor string
 	for record.HoldDeletes.Withholds(p.guard.Peak, rows) {
 		var keys []string
 		err := p.runRecheckQuery(ctx, func(ctx context.Context) (_ int, err error) {
@@ -165,7 +169,8 @@ func (p *reconciliation) recountRows(ctx context.Context) error {
 			return err
 		}
 
-		if rows += int64(len(keys)); cursor == "" {
+		rows += int64(len(keys))
+		if cursor == "" {
 			p.progress.Checked = min(p.progress.Checked, rows)
 			break
 		}
@@ -180,7 +185,8 @@ func (p *reconciliation) recountRows(ctx context.Context) error {
 func (p *reconciliation) countDocumentsOnPrimary(ctx context.Context) error {
 	count, err := p.countOnPrimary(ctx, math.MaxInt64, func(d documentState) bool { return d.exists })
 	if err == nil {
-		p.progress.Checked, p.replica.used = count, false
+		p.progress.Checked = count
+		p.replica.used = false
 	}
 	return err
 }

@@ -15,13 +15,16 @@ import (
 const (
 	// While a 'store wait' command waits for a reconciliation, the reconciliation runs at full
 	// speed for the duration waitBurst. It is then throttled to the fraction waitShare of the time.
-	waitShare, waitBurst = 0.5, 5 * time.Second
+	waitBurst = 5 * time.Second
+	waitShare = 0.5
+
 	// backgroundBurst is how long a background reconciliation may work before its first pause, so
 	// that a small store is reconciled without any pause.
 	backgroundBurst = time.Second
 	// startInterval is the minimum time between the starts of two stores' background
 	// reconciliations. After a restart, all of them are due at once.
 	startInterval = 250 * time.Millisecond
+
 	// maxPause caps the pause between two pages. A scan repairs what it has found, and saves its
 	// position, only between pages.
 	maxPause = 5 * time.Minute

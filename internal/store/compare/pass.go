@@ -57,16 +57,20 @@ func (r *Reconciler) RunDue(ctx context.Context, answer *record.Answer, known *r
 	if !isCompared || r.cfg.Target.Reader == nil || !known.Phase().AllowsPasses() || !mayRun {
 		return nil
 	}
+
 	passes := &known.Passes
 	hurried := passes.Requested != nil && answer.Hurry >= passes.CurrentOrNextRunID()
+
 	// Start no reconciliation right after the embedded broker has started, so that the changes made
 	// during the downtime are applied at full speed.
-	if answer.Now.Sub(answer.Record.BrokerSince).Abs() < record.MinReconciliationPause && !passes.Repair && answer.Hurry < passes.CurrentOrNextRunID() {
+	justStarted := answer.Now.Sub(answer.Record.BrokerSince).Abs() < record.MinReconciliationPause
+	if justStarted && !passes.Repair && answer.Hurry < passes.CurrentOrNextRunID() {
 		return nil
 	}
 	if passes.Current == nil && !hurried && !passes.IsRunDue(answer.Now) && !r.mayStartBackgroundReconcile(ctx, answer) {
 		return nil
 	}
+
 	err := r.startOrResumeReconciliation(ctx, passes)
 	if errors.Is(err, errScanSuperseded) {
 		r.reconciliation = nil
@@ -91,7 +95,13 @@ func (r *Reconciler) mayStartBackgroundReconcile(ctx context.Context, answer *re
 func (r *Reconciler) startOrResumeReconciliation(ctx context.Context, passes *record.ReconciliationState) error {
 	if current := passes.Current; current != nil && current.IsRoutineDriftCheck() && r.cfg.Pacers.routine == nil {
 		// Background passes were switched off while this one was running.
-		abort := &record.ReconciliationEvent{ID: current.ID, Began: current.Began, Progress: &current.PassProgress, Ended: true, Aborted: true}
+		abort := &record.ReconciliationEvent{
+			ID:       current.ID,
+			Began:    current.Began,
+			Progress: &current.PassProgress,
+			Ended:    true,
+			Aborted:  true,
+		}
 		return r.cfg.Leader.Send(ctx, record.Event{Generation: r.cfg.Generation, Pass: abort})
 	}
 
@@ -122,7 +132,8 @@ func (r *Reconciler) begin(ctx context.Context, passes *record.ReconciliationSta
 		if err := r.cfg.Leader.Send(ctx, record.Event{Generation: r.cfg.Generation, Pass: start}); err != nil {
 			return err
 		}
-		if passes = &r.cfg.state().Passes; passes.Current == nil { // the leader runs an earlier release
+		passes = &r.cfg.state().Passes
+		if passes.Current == nil { // the leader runs an earlier release
 			return errScanSuperseded
 		}
 	}
@@ -133,7 +144,8 @@ func (r *Reconciler) begin(ctx context.Context, passes *record.ReconciliationSta
 }
 
 func newReconciliation(cfg *Config, passes *record.ReconciliationState, count int64) *reconciliation {
-	current, now := passes.Current, time.Now()
+	current := passes.Current
+	now := time.Now()
 	p := &reconciliation{
 		scan:           scan{cfg: cfg.withScope(current.TenantScope), scope: current.TenantScope, at: current.ScanPosition},
 		stored:         *current,

@@ -21,6 +21,7 @@ func (p *reconciliation) recheckAndRepairMismatches(ctx context.Context) (err er
 			return err
 		}
 	}
+
 	deleted := p.progress.Deleted
 	if len(p.suspects) > 0 {
 		if err := p.repairMismatches(ctx); err != nil {
@@ -30,6 +31,7 @@ func (p *reconciliation) recheckAndRepairMismatches(ctx context.Context) (err er
 	if err := p.recordDrift(ctx, found); err != nil {
 		return err
 	}
+
 	if p.progress.Deleted > deleted { // save now, so that the delete count survives a restart
 		p.savedAt = time.Time{}
 	}
@@ -43,7 +45,8 @@ func (p *reconciliation) repairMismatches(ctx context.Context) error {
 		return err
 	}
 
-	p.guard.isCounted, p.guard.isProbed = false, false
+	p.guard.isCounted = false
+	p.guard.isProbed = false
 	if err := p.guardTenants(ctx); err != nil {
 		return err
 	}
@@ -94,6 +97,7 @@ func (p *reconciliation) repair(ctx context.Context, docs []target.Document) err
 		if err != nil {
 			return err
 		}
+
 		var differing []target.Document
 		for _, d := range loaded {
 			switch want := stateOfLoadedDocument(&d, rejected); {
@@ -102,7 +106,8 @@ func (p *reconciliation) repair(ctx context.Context, docs []target.Document) err
 				differing = append(differing, d)
 			default:
 				p.suspects[d.ID] = comparison{want: want}
-				if size += len(d.Body); size > write.MaxBytes && len(changed) > 0 {
+				size += len(d.Body)
+				if size > write.MaxBytes && len(changed) > 0 {
 					d.Body = nil
 				}
 				changed = append(changed, d)
@@ -113,6 +118,7 @@ func (p *reconciliation) repair(ctx context.Context, docs []target.Document) err
 	if err != nil {
 		return err
 	}
+
 	return p.repairChangingDocuments(ctx, changed)
 }
 
@@ -121,17 +127,23 @@ func (p *reconciliation) repair(ctx context.Context, docs []target.Document) err
 // differs yet again, it is nondeterministic, as with now(). Such a document is written only if
 // ReconciliationRun.Rewrite is set.
 func (p *reconciliation) repairChangingDocuments(ctx context.Context, changed []target.Document) error {
-	bodies, stored := make(map[string][]byte, len(changed)), make(map[string]documentState, len(changed))
+	bodies := make(map[string][]byte, len(changed))
+	stored := make(map[string]documentState, len(changed))
 	for i := range changed {
 		d := &changed[i]
-		bodies[d.ID], stored[d.ID], d.Body = d.Body, documentState{exists: true}, nil
+		bodies[d.ID] = d.Body
+		stored[d.ID] = documentState{exists: true}
+		d.Body = nil
 	}
+
 	return p.cfg.Loader.Load(ctx, changed, func(loaded []target.Document, rejected map[string]error) error {
 		loaded = slices.DeleteFunc(slices.Clone(loaded), func(d target.Document) bool {
 			if want := stateOfLoadedDocument(&d, rejected); want == p.suspects[d.ID].want || !want.exists || rejected[d.ID] != nil {
 				return false
 			}
-			if p.progress.Unstable++; p.progress.UnstableField == "" {
+
+			p.progress.Unstable++
+			if p.progress.UnstableField == "" {
 				p.progress.UnstableField = cmp.Or(differingFields(bodies[d.ID], d.Body)...)
 			}
 			return !p.stored.Rewrite

@@ -29,15 +29,20 @@ type replicaScan struct {
 // the primary. The callback step runs the query. It must use the loader that it is passed,
 // which reads from the chosen server. step may be called several times, and must not write.
 func (s *scan) queryPreferringReplica(ctx context.Context, step func(ctx context.Context, from *write.Loader) (rows int, err error)) error {
+	runOn := func(from *write.Loader) error {
+		return s.runThrottledQuery(ctx, func(ctx context.Context) (int, error) { return step(ctx, from) })
+	}
+
 	r := &s.replica
 	for s.cfg.Loader.HasReplica() && r.mayWait != nil {
 		waits := r.mayWait() && !s.cfg.Loader.ReplicaFailure().IsLasting()
 		if r.reader == nil && !waits && time.Now().Before(r.renewAt) {
 			break
 		}
+
 		err := s.awaitReplicaCatchUp(ctx, waits)
 		if err == nil {
-			err = s.runThrottledQuery(ctx, func(ctx context.Context) (int, error) { return step(ctx, r.reader) })
+			err = runOn(r.reader)
 		}
 		switch {
 		case ctx.Err() != nil:
@@ -49,17 +54,20 @@ func (s *scan) queryPreferringReplica(ctx context.Context, step func(ctx context
 		case errors.As(err, new(*source.QueryError)) && s.cfg.Loader.ReplicaFailure() == nil:
 			// Blame the replica only if the query works on the primary. Otherwise a background scan
 			// would wait forever for a replica that is healthy.
-			if err := s.runThrottledQuery(ctx, func(ctx context.Context) (int, error) { return step(ctx, s.cfg.Loader) }); err != nil {
+			if err := runOn(s.cfg.Loader); err != nil {
 				return err
 			}
 		}
-		r.reader, r.renewAt = nil, time.Now().Add(write.ReplicaRecheckInterval)
+
+		r.reader = nil
+		r.renewAt = time.Now().Add(write.ReplicaRecheckInterval)
 		s.cfg.Loader.RecordReplicaFailure(ctx, err)
 		if waits && !wait.For(ctx, write.ReplicaRetry) {
 			return context.Cause(ctx)
 		}
 	}
-	return s.runThrottledQuery(ctx, func(ctx context.Context) (int, error) { return step(ctx, s.cfg.Loader) })
+
+	return runOn(s.cfg.Loader)
 }
 
 // awaitReplicaCatchUp reads the primary's current log position, and waits until the replica has
@@ -70,6 +78,7 @@ func (s *scan) awaitReplicaCatchUp(ctx context.Context, waits bool) error {
 	if r.reader != nil && time.Now().Before(r.renewAt) {
 		return nil
 	}
+
 	timeout := write.MaxUrgentReplicaLag
 	if waits {
 		timeout = maxReplicaLag
@@ -78,6 +87,8 @@ func (s *scan) awaitReplicaCatchUp(ctx context.Context, waits bool) error {
 	if err != nil {
 		return err
 	}
-	r.reader, r.renewAt = reader, time.Now().Add(write.ReplicaRecheckInterval)
+
+	r.reader = reader
+	r.renewAt = time.Now().Add(write.ReplicaRecheckInterval)
 	return nil
 }

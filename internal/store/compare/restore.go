@@ -45,7 +45,8 @@ func (p *reconciliation) collectMissing(ctx context.Context, keys []string, next
 	}
 
 	p.progress.Checked += int64(len(keys) - len(missing))
-	p.at.Cursor, p.at.Walked = next, next == ""
+	p.at.Cursor = next
+	p.at.Walked = next == ""
 	return nil
 }
 

@@ -12,7 +12,10 @@ import (
 )
 
 // A change of up to maxSmallChange IDs is sent smallChangePause after the last, at the earliest.
-const maxSmallChange, smallChangePause = 8, time.Minute
+const (
+	maxSmallChange   = 8
+	smallChangePause = time.Minute
+)
 
 // Sample is this process's copy of a generation's record.Sample. Writes and passes renew it. The
 // leader merges the copies of all processes and stores the result, so a start needs no query, and
@@ -172,7 +175,8 @@ func (s *Sample) save(ctx context.Context, pause time.Duration) error {
 		s.sentAt = time.Now()
 	}
 
-	s.saved, s.justDrawn = s.leader.CachedState().StateOf(s.generation).Sample, false
+	s.saved = s.leader.CachedState().StateOf(s.generation).Sample
+	s.justDrawn = false
 
 	s.mu.Lock()
 	defer s.mu.Unlock()

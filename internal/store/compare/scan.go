@@ -109,7 +109,9 @@ const pagesAhead = 32
 
 // forEachPage passes the pages after a cursor to use, in order, while it reads the next ones. The
 // last page has no next cursor.
-func forEachPage[P any](ctx context.Context, cursor string, read func(context.Context, string) (P, string, error), use func(page P, next string) error) error {
+func forEachPage[P any](
+	ctx context.Context, cursor string, read func(context.Context, string) (P, string, error), use func(page P, next string) error,
+) error {
 	type result struct {
 		page P
 		next string
@@ -125,7 +127,8 @@ func forEachPage[P any](ctx context.Context, cursor string, read func(context.Co
 	reader.Go(func() {
 		for more := true; more; {
 			page, next, err := read(ctx, cursor)
-			cursor, more = next, err == nil && next != ""
+			cursor = next
+			more = err == nil && next != ""
 
 			select {
 			case results <- result{page, next, err}:
@@ -180,7 +183,8 @@ func (s *scan) scanTable(ctx context.Context, collect collector) error {
 
 	pages := 0
 	return forEachPage(ctx, s.at.Cursor, s.loadPage, func(pairs map[string]comparison, next string) error {
-		if pages++; pages <= roundTripSamples && s.pacer().background {
+		pages++
+		if pages <= roundTripSamples && s.pacer().background {
 			s.pacer().measureRoundTrip(ctx, s.cfg, pairs)
 		}
 
@@ -196,7 +200,8 @@ func (s *scan) scanTable(ctx context.Context, collect collector) error {
 		}
 
 		s.cfg.Sample.recordComparisons(pairs)
-		s.at.Cursor, s.at.Walked = next, next == ""
+		s.at.Cursor = next
+		s.at.Walked = next == ""
 		return nil
 	})
 }
@@ -302,6 +307,7 @@ func (s *scan) recheckMismatches(ctx context.Context, suspects map[string]compar
 		if err := catchUp(ctx); err != nil {
 			return err
 		}
+
 		now, err := s.compareAgain(ctx, suspects)
 		if err != nil {
 			return err

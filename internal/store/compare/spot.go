@@ -100,7 +100,8 @@ func (c *SpotChecker) Check(ctx context.Context, answer *record.Answer, known *r
 	suspicious := missing >= c.enoughMissing(len(ids))
 
 	c.mu.Lock()
-	c.status.Sampled, c.checkedAt = len(ids), time.Now()
+	c.status.Sampled = len(ids)
+	c.checkedAt = time.Now()
 	if c.dropped > 0 {
 		suspicious = missing != c.dropped || time.Since(c.droppedAt) >= droppedRetryInterval
 	}
@@ -153,7 +154,8 @@ func (c *SpotChecker) RunDue(ctx context.Context, answer *record.Answer, known *
 // come back are damage. It reaches no conclusion while the store cannot catch up.
 func (c *SpotChecker) examine(ctx context.Context) (concluded bool, err error) {
 	missing := c.cfg.Sample.watch()
-	sampled, enough := len(missing), c.enoughMissing(len(missing))
+	sampled := len(missing)
+	enough := c.enoughMissing(len(missing))
 
 	// A document is rightly missing while its change is on the way. One catch-up would not tell that
 	// from a row that was deleted and inserted again meanwhile.
@@ -225,7 +227,8 @@ func (c *SpotChecker) keepLost(ctx context.Context, ids []string, enough int) ([
 		return nil, err
 	}
 
-	if ids = c.cfg.Sample.keepUnwritten(ids); len(ids) < enough {
+	ids = c.cfg.Sample.keepUnwritten(ids)
+	if len(ids) < enough {
 		return ids, nil
 	}
 
@@ -300,11 +303,14 @@ func (c *SpotChecker) recordDropped(dropped []string, sampled int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	c.status.Sampled, c.checkedAt = sampled, time.Now()
-	c.dropped, c.droppedAt = len(dropped), time.Now()
+	c.status.Sampled = sampled
+	c.checkedAt = time.Now()
+	c.dropped = len(dropped)
+	c.droppedAt = time.Now()
 
 	if len(dropped) == 0 || len(dropped) < min(minMissing, sampled) {
-		c.status.Dropped, c.status.DroppedSince = record.Finding{}, time.Time{}
+		c.status.Dropped = record.Finding{}
+		c.status.DroppedSince = time.Time{}
 		return
 	}
 
@@ -333,6 +339,7 @@ func (c *SpotChecker) reportDamage(ctx context.Context) error {
 		return err
 	}
 
-	c.unreported, c.requestedAt = nil, time.Now()
+	c.unreported = nil
+	c.requestedAt = time.Now()
 	return nil
 }

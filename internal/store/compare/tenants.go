@@ -50,7 +50,8 @@ func (p *reconciliation) guardTenants(ctx context.Context) error {
 		return nil
 	}
 	if g.deletes == nil {
-		g.deletes, g.withheld = map[string]int64{}, map[string]bool{}
+		g.deletes = map[string]int64{}
+		g.withheld = map[string]bool{}
 	}
 
 	for id, one := range p.suspects {
@@ -94,7 +95,8 @@ func (p *reconciliation) countDocumentsOfTenants(ctx context.Context) error {
 		return nil
 	})
 	if err == nil {
-		p.tenants.had, p.tenants.deleted = had, p.progress.Deleted
+		p.tenants.had = had
+		p.tenants.deleted = p.progress.Deleted
 	}
 	return err
 }

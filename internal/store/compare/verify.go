@@ -86,7 +86,8 @@ func (t *Verifier) RunDue(ctx context.Context, answer *record.Answer, known *rec
 
 	r := v.request
 	r.Counts = v.progress.Counts
-	t.cfg.Logger.InfoContext(ctx, "the store was verified", "checked", r.Checked, "missing", r.Missing, "different", r.Different, "extra", r.Extra, "repaired", r.Repaired)
+	t.cfg.Logger.InfoContext(ctx, "the store was verified",
+		"checked", r.Checked, "missing", r.Missing, "different", r.Different, "extra", r.Extra, "repaired", r.Repaired)
 
 	event := record.Event{Generation: t.cfg.Generation, Verified: &r}
 	if v.progress.Withheld { // reconciliation reports blocked deletes, and drops them if the rows return
@@ -297,6 +298,7 @@ func (v *verification) repair(ctx context.Context, ids []string) error {
 	if err := v.cfg.Writer.Write(ctx, target.NewDocuments(ids, version)); err != nil {
 		return err
 	}
+
 	now, err := v.compareQueryWithTarget(ctx, ids)
 	for _, p := range now {
 		if p.want == p.got {
@@ -315,10 +317,12 @@ func (v *verification) awaitAllChangesApplied(ctx context.Context) error {
 	const margin = time.Second
 	began := time.Now()
 	published := func(a *record.Answer) bool { return a.Unpublished >= 0 && a.Unpublished+margin < time.Since(began) }
+
 	answer, err := v.pollLeaderUntil(ctx, published)
 	if err != nil {
 		return err
 	}
+
 	if len(answer.TouchBackfills) > 0 {
 		touchesPublished := func(a *record.Answer) bool {
 			return !slices.ContainsFunc(a.TouchBackfills, func(id uint64) bool { return slices.Contains(answer.TouchBackfills, id) })
@@ -327,6 +331,7 @@ func (v *verification) awaitAllChangesApplied(ctx context.Context) error {
 			return err
 		}
 	}
+
 	return v.cfg.Backlog.AwaitCommitted(ctx)
 }
 
