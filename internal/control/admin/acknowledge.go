@@ -16,6 +16,7 @@ func (op *Operator) acknowledgeLostMessages(ctx context.Context, _ api.Acknowled
 	for _, r := range replies {
 		lost += r.Answer
 	}
+
 	result := api.Result{Done: true, Text: "There are no lost delay messages to acknowledge."}
 	if lost > 0 {
 		result.Text = "The loss of " + human.Pluralize(int(lost), "delay message") + " is acknowledged."

@@ -28,6 +28,7 @@ func (op *Operator) startBackfill(ctx context.Context, cmd api.StartBackfill) (a
 	if err := m.Backfills.RequireSupportOnAllNodes(ctx); err != nil {
 		return api.Result{}, err
 	}
+
 	cmd.Table = restoreShellStrippedQuotes(cmd.Table)
 	view := m.Backfills.View()
 	var names []string
@@ -41,13 +42,16 @@ func (op *Operator) startBackfill(ctx context.Context, cmd api.StartBackfill) (a
 		fault := cluster.UncapturedTableFault(what, cmd.Table, view.Covered, m.Source.CaptureProblems())
 		return api.Result{}, api.Refuse(api.NotFound, fault.What, "", fault.Fix)
 	}
+
 	if cmd.Rate < 0 {
-		return api.Result{}, api.Refuse(api.Invalid, fmt.Sprintf("invalid rate of %d rows per second", cmd.Rate), "", "give a number above 0, or omit the rate to use the pipeline's backfill_rate")
+		return api.Result{}, api.Refuse(api.Invalid, fmt.Sprintf("invalid rate of %d rows per second", cmd.Rate), "",
+			"give a number above 0, or omit the rate to use the pipeline's backfill_rate")
 	}
 	started, err := m.Backfills.StartBackfills(ctx, names, cmd)
 	if err != nil {
 		return api.Result{}, err
 	}
+
 	text := fmt.Sprintf("The rows of %s will be published. 'kafkasync backfill list' shows the progress.", cluster.FormatTableNames(names))
 	if maxRate := m.Backfills.Rate; maxRate > 0 && cmd.Rate > maxRate {
 		text += fmt.Sprintf(" The rate is capped at %d rows per second by the pipeline's backfill_rate.", maxRate)
@@ -65,22 +69,28 @@ func (op *Operator) changeBackfillState(ctx context.Context, cmd api.ChangeBackf
 	if err := cluster.RequireLeader(op.Peers); err != nil {
 		return api.Result{}, err
 	}
+
 	for tries := 0; ; tries++ {
 		m, bf := op.findBackfill(cmd.ID)
 		if m == nil {
-			return api.Result{}, api.Refuse(api.NotFound, fmt.Sprintf("there is no backfill %d", cmd.ID), "", "'kafkasync backfill list' shows the IDs")
+			return api.Result{}, api.Refuse(api.NotFound, fmt.Sprintf("there is no backfill %d", cmd.ID), "",
+				"'kafkasync backfill list' shows the IDs")
 		}
+
 		// Table is empty if a later release stored the backfill in a format that this release
 		// cannot decode. Such a backfill shows as failed, but must not be changed.
 		failed := bf.State == backfill.Failed && bf.Table != ""
 		if bf.State != backfill.Running && bf.State != backfill.Paused && (!failed || cmd.Do != "cancel") {
-			return api.Result{}, api.Refuse(api.Conflict, fmt.Sprintf("backfill %d has already ended (state: %s)", cmd.ID, bf.State), "", "start a new backfill: 'kafkasync backfill start'")
+			return api.Result{}, api.Refuse(api.Conflict, fmt.Sprintf("backfill %d has already ended (state: %s)", cmd.ID, bf.State), "",
+				"start a new backfill: 'kafkasync backfill start'")
 		}
+
 		result := api.Result{Done: true, Text: fmt.Sprintf("Backfill %d of %s was resumed.", cmd.ID, bf.Table)}
 		switch cmd.Do {
 		case "pause":
 			bf.State = backfill.Paused
-			result.Text = fmt.Sprintf("Backfill %d of %s is paused. To resume it, run 'kafkasync backfill resume %d'.", cmd.ID, bf.Table, cmd.ID)
+			result.Text = fmt.Sprintf("Backfill %d of %s is paused. To resume it, run 'kafkasync backfill resume %d'.",
+				cmd.ID, bf.Table, cmd.ID)
 		case "resume":
 			bf.State = backfill.Running
 			bf.SetFault(nil)
@@ -91,14 +101,15 @@ func (op *Operator) changeBackfillState(ctx context.Context, cmd api.ChangeBackf
 				// are never retried.
 				bf.Gaps = nil
 			}
-			bf.State, bf.Ended = backfill.Canceled, time.Now()
+			bf.State = backfill.Canceled
+			bf.Ended = time.Now()
 			bf.SetFault(nil) // otherwise the status would show the backfill as failed
-			result.Text = fmt.Sprintf("Backfill %d of %s was canceled. If the backfill was repairing a gap (missed changes), "+
-				"the gap stays open.",
-				cmd.ID, bf.Table)
+
+			result.Text = fmt.Sprintf("Backfill %d of %s was canceled. "+
+				"If the backfill was repairing a gap (missed changes), the gap stays open.", cmd.ID, bf.Table)
 			if failed {
-				result.Text = fmt.Sprintf("Failed backfill %d of %s was canceled, and its error is no longer reported. Canceling resends no rows, "+
-					"and any gaps (missed changes) stay open.", cmd.ID, bf.Table)
+				result.Text = fmt.Sprintf("Failed backfill %d of %s was canceled, and its error is no longer reported. "+
+					"Canceling resends no rows, and any gaps (missed changes) stay open.", cmd.ID, bf.Table)
 			}
 			if bf.Why == backfill.Refresh {
 				result.Text = fmt.Sprintf("This run of the recurring backfill of %s was canceled. The next run starts on schedule, "+
@@ -107,6 +118,7 @@ func (op *Operator) changeBackfillState(ctx context.Context, cmd api.ChangeBackf
 		default:
 			return api.Result{}, api.Refuse(api.Invalid, fmt.Sprintf("unknown backfill action %q", cmd.Do), "", "use pause, resume or cancel")
 		}
+
 		stored, err := m.Backfills.Save(ctx, bf, nil)
 		// Conflicts are common, because a backfill saves its progress every second.
 		if errors.Is(err, backfill.ErrChanged) && tries < 10 {
@@ -135,23 +147,28 @@ func (op *Operator) closeGaps(ctx context.Context, cmd api.CloseGap) (api.Result
 	if err != nil {
 		return api.Result{}, err
 	}
+
 	cmd.Table = restoreShellStrippedQuotes(cmd.Table)
 	var closed []source.Gap
 	var shown []api.Gap
 	for _, g := range m.Backfills.View().Gaps {
 		if g.Table == cmd.Table && g.To != "" {
-			closed, shown = append(closed, g), append(shown, status.GapStatusOf(m.Name, g, m.Backfills.Mode))
+			closed = append(closed, g)
+			shown = append(shown, status.GapStatusOf(m.Name, g, m.Backfills.Mode))
 		}
 	}
 	if len(closed) == 0 {
-		return api.Result{}, api.Refuse(api.NotFound, fmt.Sprintf("table %s of pipeline %s has no gap (missed changes) that can be closed",
-			cmd.Table, m.Name), "", "'kafkasync status' shows the gaps; a gap can be closed only after the pipeline has resumed capturing its table")
+		return api.Result{}, api.Refuse(api.NotFound,
+			fmt.Sprintf("table %s of pipeline %s has no gap (missed changes) that can be closed", cmd.Table, m.Name), "",
+			"'kafkasync status' shows the gaps; a gap can be closed only after the pipeline has resumed capturing its table")
 	}
+
 	if cmd.DryRun {
 		return api.Result{Gaps: shown, Text: fmt.Sprintf("The gaps (missed changes) of %s will be marked as closed. "+
 			"The missed changes will not be resent. To resend the rows instead: "+
 			"kafkasync backfill start %s --table %s", cmd.Table, m.Name, cmd.Table)}, nil
 	}
+
 	if err := cluster.RequireLeader(op.Peers); err != nil {
 		return api.Result{}, err
 	}

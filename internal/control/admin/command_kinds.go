@@ -35,6 +35,7 @@ func commandKinds() []commandKind {
 		newCommandKind("gap/close", (*Operator).closeGaps, nil),
 		newCommandKind("acknowledge", (*Operator).acknowledgeLostMessages, nil),
 		newCommandKind("consumer/forget", (*Operator).forgetConsumer, nil),
+
 		newStoreCommandKind("store/steer", Stores.ExecuteStoreCommand),
 		newStoreCommandKind("store/wait", Stores.Wait),
 		newStoreCommandKind("store/pause", Stores.Pause),
@@ -42,6 +43,7 @@ func commandKinds() []commandKind {
 		newStoreCommandKind("store/report", Stores.HandleHeartbeat),
 		newStoreCommandKind("store/listen", Stores.LongPollStore),
 		newStoreCommandKind("stores/listen", Stores.LongPollAllStores),
+
 		newCommandKind("", (*Operator).reload, nil),
 		newCommandKind("", (*Operator).changeMembers, nil), // raftstate forwards these two
 		newCommandKind("", (*Operator).transferLeadership, nil),
@@ -53,7 +55,9 @@ func commandKinds() []commandKind {
 // Some commands omit the pipeline name from their JSON, because the HTTP API takes it from the URL
 // path. For these, pipelineField returns a pointer to the command's pipeline field. For all others,
 // pipelineField is nil.
-func newCommandKind[O api.Command](name string, do func(*Operator, context.Context, O) (api.Result, error), pipelineField func(*O) *string) commandKind {
+func newCommandKind[O api.Command](
+	name string, do func(*Operator, context.Context, O) (api.Result, error), pipelineField func(*O) *string,
+) commandKind {
 	return commandKind{
 		name: name,
 		matches: func(cmd api.Command) bool {

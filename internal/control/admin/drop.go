@@ -21,6 +21,7 @@ func (op *Operator) dropRemovedPipeline(ctx context.Context, cmd api.Drop, p raf
 	if _, err := op.rejectIfPeerCapturesTables(ctx, p.Name, cluster.TableNames(p.Covered)...); err != nil {
 		return api.Result{}, err
 	}
+
 	successor := op.findPipelineReusingSlot(p)
 	if cmd.DryRun {
 		removed := "The pipeline's slot and publication will be removed if their database server is still in the " +
@@ -32,11 +33,14 @@ func (op *Operator) dropRemovedPipeline(ctx context.Context, cmd api.Drop, p raf
 			"The pipeline's state and its position (%s) will be deleted from the cluster. "+
 			"%s Topics and consumers are not affected.", p.Name, positionText(p.Position), removed)}, nil
 	}
+
 	if err := cluster.RequireLeader(op.Peers); err != nil {
 		return api.Result{}, err
 	}
+
 	ctx, cancel := context.WithTimeoutCause(ctx, cluster.CommandTimeout, cluster.ErrTimeout)
 	defer cancel()
+
 	result := api.Result{Done: true}
 	hold := cluster.HoldOnlyAsLeader(op.Peers.Status, op.Hold)
 	err := hold(ctx, p.Name, func(ctx context.Context, l *raftstate.Lease) error {
@@ -45,10 +49,12 @@ func (op *Operator) dropRemovedPipeline(ctx context.Context, cmd api.Drop, p raf
 				p.Name, successor)
 			return op.deletePipelineFromRaft(ctx, p.Name, l, &result)
 		}
+
 		found, left, err := op.dropSlotAndPublication(ctx, p.Name, l)
 		if err != nil {
 			return fmt.Errorf("removing the slot and the publication of pipeline %s: %w", p.Name, err)
 		}
+
 		result.Left = left
 		result.Text = fmt.Sprintf("Pipeline %s was dropped.", p.Name)
 		if !found && len(left) > 0 {
@@ -137,6 +143,7 @@ func (op *Operator) dropPipeline(ctx context.Context, cmd api.Drop) (api.Result,
 		}
 		return api.Result{}, err
 	}
+
 	if cmd.DryRun {
 		removed := "The slot and the publication will be removed from the server. The publication is kept if another program may be using it. "
 		if m.Slotless {
@@ -147,10 +154,12 @@ func (op *Operator) dropPipeline(ctx context.Context, cmd api.Drop) (api.Result,
 			"Topics and consumers are not affected.",
 			m.Name, positionText(cluster.PipelineState(op.Peers, m.Name).Position))}, nil
 	}
+
 	result := api.Result{Done: true}
 	err = op.submitToSupervisor(ctx, m, func(ctx context.Context, l *raftstate.Lease) error {
 		result.Text = fmt.Sprintf("Pipeline %s was dropped. Remove the pipeline from the config file of every node. "+
-			"Or, to start the pipeline from scratch at the database's current position, keep it in the config files and restart every node.", m.Name)
+			"Or, to start the pipeline from scratch at the database's current position, "+
+			"keep it in the config files and restart every node.", m.Name)
 		if l.ServerSetupStarted() {
 			if err := m.Source.RequireOwnSlot(ctx, l.Position(), l); err != nil {
 				return err

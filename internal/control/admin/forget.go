@@ -49,9 +49,11 @@ func (op *Operator) forgetTable(ctx context.Context, cmd api.ForgetTable) (api.R
 			"the changes in between are recorded as a gap.", m.Name, cmd.Table) + caveat
 		return result, nil
 	}
+
 	result.Text = fmt.Sprintf("Pipeline %s has removed %s from its list of captured tables.", m.Name, cmd.Table) + caveat
 	return result, op.submitToSupervisor(ctx, m, func(ctx context.Context, l *raftstate.Lease) error {
-		return l.SaveCapturedTables(ctx, slices.DeleteFunc(l.CapturedTables(), func(c source.Coverage) bool { return c.Table == cmd.Table }), nil)
+		others := slices.DeleteFunc(l.CapturedTables(), func(c source.Coverage) bool { return c.Table == cmd.Table })
+		return l.SaveCapturedTables(ctx, others, nil)
 	})
 }
 
@@ -67,6 +69,7 @@ func (op *Operator) checkCanForgetTable(m *supervisor.Pipeline, table string) er
 		}
 		return api.Refuse(api.NotFound, fmt.Sprintf("pipeline %s does not capture %s", m.Name, table), "", fix)
 	}
+
 	if m.Captures(table) {
 		return api.Refuse(api.Conflict, fmt.Sprintf("a table rule of pipeline %s still captures %s", m.Name, table), "",
 			fmt.Sprintf("remove the rule from the config file, or add {match: %s, skip: true} as the first rule; "+

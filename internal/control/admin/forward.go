@@ -61,11 +61,13 @@ func outcomeOf(result api.Result, err error) Outcome {
 	if err == nil {
 		return v
 	}
-	v.Error, v.Repeatable = err.Error(), errors.Is(err, cluster.ErrRepeatable)
+
+	v.Error = err.Error()
+	v.Repeatable = errors.Is(err, cluster.ErrRepeatable)
 	if refused, ok := errors.AsType[*api.Refusal](err); ok {
 		v.Code = refused.Code
 	}
-	if found := (*kafkasync.Fault)(nil); errors.As(err, &found) {
+	if errors.As(err, new(*kafkasync.Fault)) {
 		v.Fault = api.LastErrorOf(err).Fault
 	}
 	return v
@@ -84,6 +86,7 @@ func (r Outcome) toError() error {
 	case r.Fault.Error() != r.Error:
 		r.Fault = &kafkasync.Fault{What: r.Error}
 	}
+
 	if r.Code != 0 {
 		return &api.Refusal{Code: r.Code, Fault: *r.Fault}
 	}

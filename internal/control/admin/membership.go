@@ -48,6 +48,7 @@ func changeCluster(ctx context.Context, change func(mayBeDone bool) error) error
 func (op *Operator) changeMembers(ctx context.Context, cmd api.ChangeMembers) (api.Result, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, cluster.CommandTimeout, cluster.ErrTimeout)
 	defer cancel()
+
 	switch {
 	case (cmd.Add == "") == (cmd.Remove == ""):
 		return api.Result{}, api.Refuse(api.Invalid, `the request must set exactly one of the JSON fields "add" and "remove"`, "",
@@ -61,7 +62,8 @@ func (op *Operator) changeMembers(ctx context.Context, cmd api.ChangeMembers) (a
 
 func (op *Operator) addMember(ctx context.Context, cmd api.ChangeMembers) (api.Result, error) {
 	if _, _, err := net.SplitHostPort(cmd.Raft); err != nil {
-		return api.Result{}, api.Refuse(api.Invalid, fmt.Sprintf("the Raft address of node %s must be HOST:PORT, not %q", cmd.Add, cmd.Raft), "",
+		return api.Result{}, api.Refuse(api.Invalid,
+			fmt.Sprintf("the Raft address of node %s must be HOST:PORT, not %q", cmd.Add, cmd.Raft), "",
 			"give the host and port at which the other nodes reach the new node, such as 10.0.0.4:7400")
 	}
 	for _, m := range op.Peers.Status().Nodes {
@@ -71,11 +73,13 @@ func (op *Operator) addMember(ctx context.Context, cmd api.ChangeMembers) (api.R
 					"first remove it with 'kafkasync member remove'")
 		}
 	}
+
 	start := fmt.Sprintf("List the node under cluster.nodes in every config file. "+
 		"Then start the node with an empty data directory: kafkasync run --node %s. "+
 		"The node votes once it has caught up.", cmd.Add)
 	if cmd.DryRun {
-		return api.Result{Text: fmt.Sprintf("Node %s will be added to the cluster with the Raft address %s. %s", cmd.Add, cmd.Raft, start)}, nil
+		return api.Result{Text: fmt.Sprintf("Node %s will be added to the cluster with the Raft address %s. %s",
+			cmd.Add, cmd.Raft, start)}, nil
 	}
 
 	err := changeCluster(ctx, func(bool) error {
@@ -84,7 +88,8 @@ func (op *Operator) addMember(ctx context.Context, cmd api.ChangeMembers) (api.R
 	if err != nil {
 		return api.Result{}, err
 	}
-	return api.Result{Done: true, Text: fmt.Sprintf("Node %s was added to the cluster with the Raft address %s. %s", cmd.Add, cmd.Raft, start)}, nil
+	return api.Result{Done: true, Text: fmt.Sprintf("Node %s was added to the cluster with the Raft address %s. %s",
+		cmd.Add, cmd.Raft, start)}, nil
 }
 
 func (op *Operator) removeMember(ctx context.Context, cmd api.ChangeMembers) (api.Result, error) {
@@ -92,6 +97,7 @@ func (op *Operator) removeMember(ctx context.Context, cmd api.ChangeMembers) (ap
 	if err := op.checkRemovalKeepsQuorum(ctx, state, cmd.Remove); err != nil {
 		return api.Result{}, err
 	}
+
 	before := ""
 	if state.Leader == cmd.Remove {
 		before = " The node is the leader, and will transfer leadership first."
@@ -99,7 +105,8 @@ func (op *Operator) removeMember(ctx context.Context, cmd api.ChangeMembers) (ap
 	after := fmt.Sprintf("Remove the node from cluster.nodes, and move its data directory aside. To add the node again later, "+
 		"run kafkasync member add %s RAFT-ADDRESS.", cmd.Remove)
 	if cmd.DryRun {
-		return api.Result{Text: fmt.Sprintf("Node %s will be removed from the cluster, and will exit if it is running.%s %s", cmd.Remove, before, after)}, nil
+		return api.Result{Text: fmt.Sprintf("Node %s will be removed from the cluster, and will exit if it is running.%s %s",
+			cmd.Remove, before, after)}, nil
 	}
 
 	err := changeCluster(ctx, func(mayBeDone bool) error {
@@ -112,7 +119,8 @@ func (op *Operator) removeMember(ctx context.Context, cmd api.ChangeMembers) (ap
 	if err != nil {
 		return api.Result{}, err
 	}
-	return api.Result{Done: true, Text: fmt.Sprintf("Node %s was removed from the cluster, and exits if it is running. %s", cmd.Remove, after)}, nil
+	return api.Result{Done: true, Text: fmt.Sprintf("Node %s was removed from the cluster, and exits if it is running. %s",
+		cmd.Remove, after)}, nil
 }
 
 // checkRemovalKeepsQuorum refuses to remove a voter unless a majority of the remaining voters is
@@ -125,6 +133,7 @@ func (op *Operator) checkRemovalKeepsQuorum(ctx context.Context, state raftstate
 	if m.Role != "leader" && m.Role != "follower" {
 		return nil // not a voter
 	}
+
 	replies := cluster.PollNodes[cluster.SelfReport](ctx, op.Peers, cluster.OtherNodeIDs(state), cluster.AskSelfReport, nil)
 	voters, reachable := 0, 0
 	for _, m := range state.Nodes {
@@ -136,13 +145,14 @@ func (op *Operator) checkRemovalKeepsQuorum(ctx context.Context, state raftstate
 			reachable++
 		}
 	}
+
 	if reachable > voters/2 {
 		return nil
 	}
-	return api.Refuse(api.Conflict, fmt.Sprintf("without node %s, only %d of the %d remaining nodes would be reachable, which is not a majority",
-		id, reachable, voters),
-		"the whole cluster would become unavailable", "first start the unreachable nodes, or add a node; "+
-			"'kafkasync member list' shows the nodes")
+	return api.Refuse(api.Conflict,
+		fmt.Sprintf("without node %s, only %d of the %d remaining nodes would be reachable, which is not a majority", id, reachable, voters),
+		"the whole cluster would become unavailable",
+		"first start the unreachable nodes, or add a node; 'kafkasync member list' shows the nodes")
 }
 
 func findMember(state raftstate.Status, id string) (raftstate.Member, error) {
@@ -164,7 +174,8 @@ func (op *Operator) transferLeadership(ctx context.Context, cmd api.Transfer) (a
 	// What a transfer means depends on which node leads.
 	var state raftstate.Status
 	err := cluster.OutlastElection(ctx, cluster.ElectionWait, func() error {
-		if state = op.Peers.Status(); state.Leader == "" {
+		state = op.Peers.Status()
+		if state.Leader == "" {
 			return cluster.RefusalIfNoLeader(raftstate.ErrNoLeader)
 		}
 		return nil
@@ -182,14 +193,15 @@ func (op *Operator) transferLeadership(ctx context.Context, cmd api.Transfer) (a
 		case m.ID == state.Leader:
 			return api.Result{}, api.Refuse(api.Conflict, fmt.Sprintf("node %s is already the leader", m.ID), "", "")
 		case m.Role != "follower":
-			return api.Result{}, api.Refuse(api.Conflict, fmt.Sprintf("node %s is not a voter yet, so it cannot become the leader",
-				m.ID), "", "wait until the node has caught up; 'kafkasync status' shows its progress")
+			return api.Result{}, api.Refuse(api.Conflict, fmt.Sprintf("node %s is not a voter yet, so it cannot become the leader", m.ID), "",
+				"wait until the node has caught up; 'kafkasync status' shows its progress")
 		}
 		to = "node " + m.ID
 	}
 	if !slices.ContainsFunc(state.Nodes, func(m raftstate.Member) bool { return m.Role == "follower" }) {
 		return api.Result{}, api.Refuse(api.Conflict, "there is no other node that could become the leader", "", "")
 	}
+
 	if cmd.DryRun {
 		return api.Result{Text: fmt.Sprintf("Leadership will be transferred from node %s to %s. "+
 			"The pipelines shut down gracefully and resume on the new leader. Nothing is published twice.", state.Leader, to)}, nil
@@ -205,8 +217,9 @@ func (op *Operator) transferLeadership(ctx context.Context, cmd api.Transfer) (a
 	if err != nil {
 		return api.Result{}, err
 	}
-	return api.Result{Done: true, Text: fmt.Sprintf("Leadership was transferred from "+
-		"node %s to %s.", state.Leader, op.awaitNewLeader(ctx, state.Leader, cmd.To, to))}, nil
+
+	to = op.awaitNewLeader(ctx, state.Leader, cmd.To, to)
+	return api.Result{Done: true, Text: fmt.Sprintf("Leadership was transferred from node %s to %s.", state.Leader, to)}, nil
 }
 
 // awaitNewLeader waits until a new leader is known, and returns "node <id>". After a timeout it
@@ -214,6 +227,7 @@ func (op *Operator) transferLeadership(ctx context.Context, cmd api.Transfer) (a
 func (op *Operator) awaitNewLeader(ctx context.Context, before, wanted, fallback string) string {
 	ctx, cancel := context.WithTimeout(ctx, cluster.LeaderTimeout)
 	defer cancel()
+
 	leader := ""
 	elected := func() bool {
 		leader = op.Peers.Status().Leader

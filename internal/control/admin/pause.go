@@ -28,7 +28,9 @@ func (op *Operator) setPaused(ctx context.Context, name string, pause bool) (api
 	if err != nil {
 		return api.Result{}, err
 	}
-	since, stopped := cluster.PipelineState(op.Peers, name).Paused, m.Status.Snapshot(time.Now()).State == pipeline.Stopped
+
+	since := cluster.PipelineState(op.Peers, name).Paused
+	stopped := m.Status.Snapshot(time.Now()).State == pipeline.Stopped
 	result := api.Result{Done: true}
 	text := "Pipeline %s resumes at %s."
 	switch {
@@ -55,6 +57,7 @@ func (op *Operator) setPaused(ctx context.Context, name string, pause bool) (api
 	default:
 		since = time.Time{}
 	}
+
 	err = op.submitToSupervisor(ctx, m, func(ctx context.Context, l *raftstate.Lease) error {
 		result.Text = fmt.Sprintf(text, name, positionText(l.Position()))
 		return l.SetPipelinePausedSince(ctx, since)

@@ -19,8 +19,8 @@ import (
 // backfillsStartLaterText tells the operator that backfills start only once the pipeline is
 // streaming again. It is printed after a skip to a position that is not known yet. A backfill that
 // started sooner could read a row before a skipped change updates that row.
-const backfillsStartLaterText = "Once the pipeline is streaming, backfills resend the rows of the affected tables, unless backfills are off. " +
-	"'kafkasync status' shows the progress."
+const backfillsStartLaterText = "Once the pipeline is streaming, backfills resend the rows of the affected tables, " +
+	"unless backfills are off. 'kafkasync status' shows the progress."
 
 // recoverPipeline skips changes so that a pipeline can resume. The command is refused while the
 // pipeline could still resume without loss.
@@ -33,15 +33,17 @@ func (op *Operator) recoverPipeline(ctx context.Context, cmd api.Recover) (api.R
 		return api.Result{}, err
 	}
 	if cmd.AdoptSlot && m.Slotless {
-		return api.Result{}, api.Refuse(api.Invalid, fmt.Sprintf("the database of pipeline %s has no replication slots, "+
-			"so --adopt-slot does not apply", m.Name), "",
+		return api.Result{}, api.Refuse(api.Invalid,
+			fmt.Sprintf("the database of pipeline %s has no replication slots, so --adopt-slot does not apply", m.Name), "",
 			"to start from scratch at the current position: kafkasync recover "+m.Name+" --new-slot; or, to resume at a known position, "+
 				"use --skip-to POSITION --accept-gap")
 	}
+
 	cause, err := checkCanRecover(awaitPipelineStart(ctx, m), cmd.AcceptGap)
 	if err != nil { // a node that has lost leadership shows every pipeline as starting
 		return api.Result{}, cmp.Or(cluster.RequireLeader(op.Peers), err)
 	}
+
 	result := api.Result{Done: true}
 	err = op.submitToSupervisor(ctx, m, func(ctx context.Context, l *raftstate.Lease) error {
 		before := cluster.PipelineState(op.Peers, m.Name).Gaps
@@ -59,6 +61,7 @@ func (op *Operator) recoverPipeline(ctx context.Context, cmd api.Recover) (api.R
 		default:
 			result.Text, err = skipToPosition(ctx, m, l, source.Position(cmd.SkipTo), cause)
 		}
+
 		result.Gaps = op.listNewAndOpenEndedGaps(m.Name, before)
 		return err
 	})
@@ -98,25 +101,26 @@ func checkCanRecover(s pipeline.Snapshot, acceptDataLoss bool) (cause string, er
 		_, fault := kafkasync.FaultOf(s.Err)
 		cause = fault.What
 	}
+
 	switch {
 	case s.State == pipeline.Streaming:
 		return "", api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s is streaming: there is nothing to recover", s.Name), "",
 			"to move its position manually: kafkasync position set "+s.Name+" POSITION")
 	case s.State == pipeline.Paused:
-		return "", api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s is paused and has reported no error, so there is nothing to recover",
-			s.Name), "", supervisor.ResumeCommand(s.Name))
+		return "", api.Refuse(api.Conflict,
+			fmt.Sprintf("pipeline %s is paused and has reported no error, so there is nothing to recover", s.Name), "",
+			supervisor.ResumeCommand(s.Name))
 	case s.Err == nil:
-		return "", api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s is starting and has reported no error, "+
-			"so there is nothing to recover", s.Name), "",
+		return "", api.Refuse(api.Conflict,
+			fmt.Sprintf("pipeline %s is starting and has reported no error, so there is nothing to recover", s.Name), "",
 			"check again in a moment: kafkasync status")
 	// The pipeline has lost WAL or binlog, and is waiting to recover automatically. Allow the
 	// manual recovery, because it skips no more changes than the automatic one would.
 	case s.Loss != "":
 		cause = s.Loss
 	case s.State != pipeline.Stopped && !acceptDataLoss:
-		return "", api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s has not stopped, and will resume without loss once this error is "+
-			"resolved: %s",
-			s.Name, cause),
+		return "", api.Refuse(api.Conflict,
+			fmt.Sprintf("pipeline %s has not stopped, and will resume without loss once this error is resolved: %s", s.Name, cause),
 			"recovering now would skip all changes since the pipeline's position",
 			"fix the cause; or, if that is impossible, skip the changes by adding --accept-gap")
 	}
@@ -130,15 +134,18 @@ func checkCanRecover(s pipeline.Snapshot, acceptDataLoss bool) (cause string, er
 //
 // cleanupSQL holds the statements that drop what the pipeline may have created under an earlier
 // configuration.
-func restartWithNewSlot(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, cause string) (message string, cleanupSQL []string, err error) {
-	if !l.ServerSetupStarted() && m.Slotless {
-		return "", nil, api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s has never started, so there is nothing to recover", m.Name), "", "fix the pipeline's error: "+cause)
-	}
+func restartWithNewSlot(
+	ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, cause string,
+) (message string, cleanupSQL []string, err error) {
 	if !l.ServerSetupStarted() {
-		return "", nil, api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s has not created a replication slot yet, "+
-			"so there is nothing to recover; an existing slot of the same name may belong to another client", m.Name), "",
-			"fix the pipeline's error: "+cause)
+		what := "pipeline %s has not created a replication slot yet, so there is nothing to recover; " +
+			"an existing slot of the same name may belong to another client"
+		if m.Slotless {
+			what = "pipeline %s has never started, so there is nothing to recover"
+		}
+		return "", nil, api.Refuse(api.Conflict, fmt.Sprintf(what, m.Name), "", "fix the pipeline's error: "+cause)
 	}
+
 	from := l.Position()
 	if err := m.Source.RequireOwnSlot(ctx, from, l); err != nil {
 		return "", nil, err
@@ -149,16 +156,17 @@ func restartWithNewSlot(ctx context.Context, m *supervisor.Pipeline, l *raftstat
 	if cleanupSQL, err = buildLeftoverCleanupSQL(ctx, m, from); err != nil {
 		return "", nil, err
 	}
+
 	if err := l.SkipChangesUpTo(ctx, "", cause); err != nil {
 		return "", nil, err
 	}
+
+	message = "Pipeline %s starts from scratch with a new slot, once all currently open transactions have ended. " +
+		"Unpublished changes%s before the start of that slot are skipped. %s"
 	if m.Slotless {
-		return fmt.Sprintf("Pipeline %s will start from scratch at the end of the binlog. "+
-			"Unpublished changes%s before that position are skipped. %s",
-			m.Name, formatAfterPositionPhrase(from), backfillsStartLaterText), cleanupSQL, nil
+		message = "Pipeline %s will start from scratch at the end of the binlog. Unpublished changes%s before that position are skipped. %s"
 	}
-	return fmt.Sprintf("Pipeline %s starts from scratch with a new slot, once all currently open transactions have ended. "+
-		"Unpublished changes%s before the start of that slot are skipped. %s", m.Name, formatAfterPositionPhrase(from), backfillsStartLaterText), cleanupSQL, nil
+	return fmt.Sprintf(message, m.Name, formatAfterPositionPhrase(from), backfillsStartLaterText), cleanupSQL, nil
 }
 
 // resumeFromExistingSlot makes the next run resume at the position of the existing slot, which that
@@ -172,6 +180,7 @@ func resumeFromExistingSlot(ctx context.Context, m *supervisor.Pipeline, l *raft
 	if err := l.SaveSlotClaim(ctx, source.SlotClaim{}); err != nil {
 		return "", err
 	}
+
 	return fmt.Sprintf("Pipeline %s resumes from the position of the existing slot. "+
 		"Changes%s before that position are skipped, and recorded as a gap (missed changes). %s",
 		m.Name, formatAfterPositionPhrase(from), backfillsStartLaterText), nil
@@ -184,14 +193,16 @@ func skipToPosition(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Le
 		return "", fmt.Errorf("changing the position of pipeline %s: %w", m.Name, err)
 	}
 	if !skips {
-		return "", api.Refuse(api.Conflict, fmt.Sprintf("cannot skip to %s, because it is not after the pipeline's current position (%s)",
-			to, positionText(from)), "",
+		return "", api.Refuse(api.Conflict,
+			fmt.Sprintf("cannot skip to %s, because it is not after the pipeline's current position (%s)", to, positionText(from)), "",
 			"to move the pipeline back to that position: kafkasync position set "+m.Name+" "+string(to))
 	}
+
 	if err := l.SkipChangesUpTo(ctx, to, cause); err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("Pipeline %s resumes at %s. Changes%s before that position are not published.", m.Name, to, formatAfterPositionPhrase(from)), nil
+	return fmt.Sprintf("Pipeline %s resumes at %s. Changes%s before that position are not published.",
+		m.Name, to, formatAfterPositionPhrase(from)), nil
 }
 
 // setPosition moves a pipeline backward or forward in the WAL or binlog.
@@ -200,11 +211,13 @@ func (op *Operator) setPosition(ctx context.Context, cmd api.SetPosition) (api.R
 	if err != nil {
 		return api.Result{}, err
 	}
-	now, to := cluster.PipelineState(op.Peers, m.Name).Position, source.Position(cmd.Position)
+
+	now := cluster.PipelineState(op.Peers, m.Name).Position
+	to := source.Position(cmd.Position)
 	switch {
 	case to == "":
-		return api.Result{}, api.Refuse(api.Invalid, "the request has no position", "", "see 'kafkasync "+
-			"position show "+m.Name+"' for the format")
+		return api.Result{}, api.Refuse(api.Invalid, "the request has no position", "",
+			"see 'kafkasync position show "+m.Name+"' for the format")
 	case to == now:
 		return api.Result{}, api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s is already at %s", m.Name, to), "", "")
 	case cmd.DryRun:
@@ -213,18 +226,24 @@ func (op *Operator) setPosition(ctx context.Context, cmd api.SetPosition) (api.R
 			"and records a gap for each captured table. The server must still retain the WAL or binlog from "+
 			"the new position on.", m.Name, positionText(now), to)}, nil
 	}
+
 	result := api.Result{Done: true}
 	err = op.submitToSupervisor(ctx, m, func(ctx context.Context, l *raftstate.Lease) error {
-		from, before := l.Position(), cluster.PipelineState(op.Peers, m.Name).Gaps
+		from := l.Position()
+		before := cluster.PipelineState(op.Peers, m.Name).Gaps
 		skips, err := m.Source.ValidateSeek(ctx, from, to)
 		if err != nil {
 			return fmt.Errorf("changing the position of pipeline %s: %w", m.Name, err)
 		}
+
 		if !skips {
-			result.Text = fmt.Sprintf("Pipeline %s resumes at %s. Changes between that position and %s are published again.", m.Name, to, positionText(from))
+			result.Text = fmt.Sprintf("Pipeline %s resumes at %s. Changes between that position and %s are published again.",
+				m.Name, to, positionText(from))
 			return l.Commit(ctx, to)
 		}
-		result.Text = fmt.Sprintf("Pipeline %s resumes at %s. Changes%s before that position are not published.", m.Name, to, formatAfterPositionPhrase(from))
+
+		result.Text = fmt.Sprintf("Pipeline %s resumes at %s. Changes%s before that position are not published.",
+			m.Name, to, formatAfterPositionPhrase(from))
 		if err := l.SkipChangesUpTo(ctx, to, "an operator moved the pipeline's position forward"); err != nil {
 			return err
 		}

@@ -79,30 +79,54 @@ func (n *Node) Start(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	pipe, err := pipeline.New(pipeline.Config{
-		Name: n.Name, Source: n.Source, Router: idRouter{}, Logger: quiet, CommitEvery: time.Millisecond,
-		OpenSink: func(ctx context.Context) (sink.Sink, error) { return n.sink.Open(ctx) },
+		Name:        n.Name,
+		Source:      n.Source,
+		Router:      idRouter{},
+		Logger:      quiet,
+		CommitEvery: time.Millisecond,
+		OpenSink:    func(ctx context.Context) (sink.Sink, error) { return n.sink.Open(ctx) },
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s := supervisor.New(supervisor.Config{
-		Name: n.Name, Raft: raft, Run: pipe.Run, Source: n.Source, Status: pipe.Status(), Logger: quiet,
+		Name:     n.Name,
+		Raft:     raft,
+		Run:      pipe.Run,
+		Source:   n.Source,
+		Status:   pipe.Status(),
+		Logger:   quiet,
 		Siblings: func() supervisor.Pipelines { return n.Pipelines },
 	})
+
 	n.Raft = raft
-	n.Operator = &admin.Operator{Peers: raft, Membership: raft, Logger: quiet, Hold: raft.HoldLease, Pipelines: supervisor.Pipelines{{
-		Name: n.Name, Status: pipe.Status(), Source: n.Source, Router: &route.Router{}, Supervisor: s, Slotless: n.Slotless,
-		Backfills: &raftstore.Repository{Pipeline: n.Name, Mode: backfill.All, Raft: raft},
-		Captures:  func(string) bool { return n.Captured.Load() },
-		Unmentioned: func(tables []string) []string {
-			if n.Captured.Load() {
-				return nil
-			}
-			return tables
-		},
-	}}}
+	n.Operator = &admin.Operator{
+		Peers:      raft,
+		Membership: raft,
+		Logger:     quiet,
+		Hold:       raft.HoldLease,
+		Pipelines: supervisor.Pipelines{{
+			Name:       n.Name,
+			Status:     pipe.Status(),
+			Source:     n.Source,
+			Router:     &route.Router{},
+			Supervisor: s,
+			Slotless:   n.Slotless,
+			Backfills:  &raftstore.Repository{Pipeline: n.Name, Mode: backfill.All, Raft: raft},
+			Captures:   func(string) bool { return n.Captured.Load() },
+			Unmentioned: func(tables []string) []string {
+				if n.Captured.Load() {
+					return nil
+				}
+				return tables
+			},
+		}},
+	}
 	n.Stores = leader.New(&config.Config{}, raft, nil, n.Pipelines, quiet)
+
 	late, closeRaft := context.WithCancel(context.WithoutCancel(t.Context()))
 	ctx, cancel := context.WithCancel(late)
 	var pipelines, state sync.WaitGroup
@@ -112,6 +136,7 @@ func (n *Node) Start(t *testing.T) {
 		}
 	})
 	pipelines.Go(func() { s.Run(ctx) })
+
 	n.Stop = sync.OnceFunc(func() {
 		cancel()
 		pipelines.Wait()
@@ -122,7 +147,13 @@ func (n *Node) Start(t *testing.T) {
 
 // NewStatusCollector returns a status collector for the node.
 func (n *Node) NewStatusCollector() *status.Collector {
-	return status.New(status.Config{Peers: n.Raft, CheckReady: n.Raft.Ready, Delays: &FakeDelayers{}, Pipelines: n.Pipelines, Stores: NoStores{}})
+	return status.New(status.Config{
+		Peers:      n.Raft,
+		CheckReady: n.Raft.Ready,
+		Delays:     &FakeDelayers{},
+		Pipelines:  n.Pipelines,
+		Stores:     NoStores{},
+	})
 }
 
 // AwaitState waits until the pipeline is in the wanted state.
@@ -205,7 +236,12 @@ func (idRouter) HasTouchRules() bool { return false }
 
 func (idRouter) Append(dst []kafkasync.Message, _ *route.Buffer, c *source.Change) ([]kafkasync.Message, error) {
 	id, err := strconv.Atoi(string(c.New[0].Bytes))
-	return append(dst, kafkasync.Message{Topic: c.Table.Name, Op: c.Op, Table: c.Table.Name, Key: strconv.AppendInt(nil, int64(id), 10)}), err
+	return append(dst, kafkasync.Message{
+		Topic: c.Table.Name,
+		Op:    c.Op,
+		Table: c.Table.Name,
+		Key:   strconv.AppendInt(nil, int64(id), 10),
+	}), err
 }
 
 // State returns a pipeline's Raft state.
@@ -229,7 +265,8 @@ func (*FakeDelayers) Status() []api.Delay { return nil }
 
 // AcknowledgeLostMessages returns l.Unacknowledged, and resets it to 0.
 func (l *FakeDelayers) AcknowledgeLostMessages() (lost uint64) {
-	lost, l.Unacknowledged = l.Unacknowledged, 0
+	lost = l.Unacknowledged
+	l.Unacknowledged = 0
 	return lost
 }
 

@@ -90,7 +90,9 @@ func (l *Source) UsesSlotOfRemovedPipeline(_ string, removedPosition, ownPositio
 
 // DropObjectsOfPipeline implements source.Server. It finds a slot only for the pipeline named
 // "shop".
-func (l *Source) DropObjectsOfPipeline(_ context.Context, pipeline string, at source.Position, covered []source.Coverage) (bool, []string, error) {
+func (l *Source) DropObjectsOfPipeline(
+	_ context.Context, pipeline string, at source.Position, covered []source.Coverage,
+) (bool, []string, error) {
 	return pipeline == "shop" && at != "" && len(covered) > 0, l.Left, nil
 }
 
