@@ -41,8 +41,10 @@ func (q *commandQueue) submit(ctx context.Context, do func(context.Context, *raf
 		return ErrBusy
 	}
 	defer q.busy.Store(false)
+
 	ctx, cancel := context.WithTimeoutCause(ctx, cluster.CommandTimeout, cluster.ErrTimeout)
 	defer cancel()
+
 	deadline, _ := ctx.Deadline()
 	cmd := &command{do: do, deadline: deadline, done: make(chan error, 1)}
 	select {

@@ -32,6 +32,7 @@ func (s *Supervisor) monitorWALUntilResumed(ctx context.Context, lease pipeline.
 	s.status.RecordPaused(lease, time.Now(), pausedFault(s.name, since, ""))
 	log := s.log.With("pipeline", s.name)
 	log.InfoContext(ctx, "the pipeline is paused", "since", since, "fix", ResumeCommand(s.name))
+
 	guard := retentionGuard{source: s.source, log: log, fix: ResumeCommand(s.name)}
 	return guard.pollRetainedWAL(ctx, lease, since, func(kept source.RetainedLog, err error) error {
 		risk := kept.Risk()
@@ -51,6 +52,9 @@ func ResumeCommand(name string) string { return "kafkasync pipeline resume " + n
 
 func pausedFault(name string, since time.Time, risk string) *kafkasync.Fault {
 	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: "paused by an operator since " + since.Format("2006-01-02 15:04:05 MST"), Risk: risk, Fix: ResumeCommand(name),
+		Class: kafkasync.Wait,
+		What:  "paused by an operator since " + since.Format("2006-01-02 15:04:05 MST"),
+		Risk:  risk,
+		Fix:   ResumeCommand(name),
 	}
 }

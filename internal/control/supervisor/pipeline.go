@@ -97,11 +97,13 @@ func (all Pipelines) Require(peers cluster.Peers, name string) (*Pipeline, error
 	if p := all.Find(name); p != nil {
 		return p, nil
 	}
+
 	if cluster.PipelineState(peers, name).Name != "" {
 		return nil, api.Refuse(api.NotFound, fmt.Sprintf("pipeline %s is no longer in this node's config file", name), "",
 			"add the pipeline back to the config file and restart the node, so that the node can reach the pipeline's database; or, "+
 				"if the pipeline is no longer needed: kafkasync pipeline drop "+name)
 	}
+
 	names := slicesx.Map(all, func(p Pipeline) string { return p.Name })
 	fix := typo.DidYouMean(name, names, "the pipelines in this node's config file are: "+strings.Join(names, ", "))
 	return nil, api.Refuse(api.NotFound, "there is no pipeline "+name, "", fix)

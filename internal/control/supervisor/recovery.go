@@ -65,9 +65,12 @@ func (r *autoRecovery) recoverIfLogLost(ctx context.Context, lease skippableLeas
 		r.loss = ""
 		return err
 	}
+
 	if what := wait.StableErrorText(err); what != r.loss {
-		r.loss, r.since = what, time.Now()
+		r.loss = what
+		r.since = time.Now()
 	}
+
 	due := r.since
 	if !lost.Final {
 		due = due.Add(r.grace)
@@ -75,6 +78,7 @@ func (r *autoRecovery) recoverIfLogLost(ctx context.Context, lease skippableLeas
 	if backoffEnd := resumeTimeAfterWALLimit(lease.SlotOverflowTimes(), time.Now()); lost.Overflow && backoffEnd.After(due) {
 		due = backoffEnd
 	}
+
 	if lost.After == "" && time.Now().Before(due) {
 		return pendingLoss{waitingForWALError(err, due), lost}
 	}
@@ -96,7 +100,8 @@ func resumeTimeAfterWALLimit(earlierResumes []time.Time, now time.Time) time.Tim
 // recentWALLimitOverflows returns the times within the past day at which the slot exceeded the WAL
 // retention limit. It keeps only the last maxRecent of them.
 func recentWALLimitOverflows(overflows []time.Time, now time.Time) []time.Time {
-	const day, maxRecent = 24 * time.Hour, 5
+	const day = 24 * time.Hour
+	const maxRecent = 5
 	recent := slices.DeleteFunc(slices.Clone(overflows), func(at time.Time) bool { return now.Sub(at) > day })
 	return recent[max(0, len(recent)-maxRecent):]
 }
@@ -136,34 +141,41 @@ func waitingForWALError(err error, until time.Time) error {
 // skipLostChanges skips the lost WAL or binlog, and returns errRecovered.
 func (r *autoRecovery) skipLostChanges(ctx context.Context, lease skippableLease, lost *source.LostError) error {
 	const doing = "resuming after a loss of WAL or binlog"
-	from, to := lease.Position(), lost.After
+	from := lease.Position()
+	to := lost.After
 	if to == "" {
 		// Check Kafka first. Otherwise a new slot would retain WAL that nothing can consume.
 		if err := r.kafka(ctx); err != nil {
 			return pendingLoss{fmt.Errorf("%s: %w", doing, err), lost}
 		}
+
 		var err error
 		if to, err = r.source.RecoverFromLogLoss(ctx, from, lease.PositionMinutesAgo(), lease); err != nil {
 			return pendingLoss{fmt.Errorf("%s: %w", doing, err), lost}
 		}
 	}
+
 	if lost.Overflow {
-		if err := lease.SaveSlotOverflowTimes(ctx, append(recentWALLimitOverflows(lease.SlotOverflowTimes(), time.Now()), time.Now())); err != nil {
+		recent := recentWALLimitOverflows(lease.SlotOverflowTimes(), time.Now())
+		if err := lease.SaveSlotOverflowTimes(ctx, append(recent, time.Now())); err != nil {
 			return err
 		}
 	}
+
 	now := time.Now().UTC()
 	began := "an unknown time" // the loss may have happened while no node was running
 	if intact := r.status.PublishedUntil(now); !intact.IsZero() {
 		began = intact.Format(time.DateTime)
 	}
-	cause := fmt.Sprintf("%s (changes from %s to %s)", ShortenDataLossReason(wait.StableErrorText(lost)), began, now.Format(time.DateTime+" MST"))
+	cause := fmt.Sprintf("%s (changes from %s to %s)",
+		ShortenDataLossReason(wait.StableErrorText(lost)), began, now.Format(time.DateTime+" MST"))
 	if err := lease.SkipChangesUpTo(ctx, to, cause); err != nil {
 		return err
 	}
+
 	r.loss = ""
-	r.log.WarnContext(ctx, "resuming the pipeline after a loss of WAL or binlog; "+
-		"its tables will be resent", "cause", cause, "from", string(from), "to", string(to))
+	r.log.WarnContext(ctx, "resuming the pipeline after a loss of WAL or binlog; its tables will be resent",
+		"cause", cause, "from", string(from), "to", string(to))
 	return errRecovered
 }
 

@@ -28,7 +28,8 @@ func PipelineNotInConfigFault(name string) *kafkasync.Fault {
 // a removed one, as after a rename. Neither pipeline publishes the changes between the old one's
 // last position and the new one's first. The gaps are stored before that first position is
 // committed, so that a crash cannot hide them.
-func withRenameDetection(name string, managed func() Pipelines, status func() raftstate.Status, run func(context.Context, pipeline.Lease) error,
+func withRenameDetection(
+	name string, managed func() Pipelines, status func() raftstate.Status, run func(context.Context, pipeline.Lease) error,
 ) func(context.Context, pipeline.Lease) error {
 	return func(ctx context.Context, lease pipeline.Lease) error {
 		state := status().Pipelines
@@ -36,6 +37,7 @@ func withRenameDetection(name string, managed func() Pipelines, status func() ra
 			return p.Name == name && slices.ContainsFunc(p.Gaps, HasMissedChanges)
 		})
 		removed := managed().RemovedFromConfig(state)
+
 		if lease.Position() != "" || begun || len(removed) == 0 {
 			return run(ctx, lease)
 		}
@@ -76,7 +78,9 @@ func (l *renamedPipelineLease) gapsSinceOldPipeline(firstCheckpoint source.Posit
 		for _, c := range l.CapturedTables() {
 			if p.Position != "" && p.Position != firstCheckpoint && had[c.Table] {
 				gaps = append(gaps, source.Gap{
-					Table: c.Table, From: p.Position, To: firstCheckpoint,
+					Table: c.Table,
+					From:  p.Position,
+					To:    firstCheckpoint,
 					Cause: fmt.Sprintf("the table's previous pipeline, %s, was renamed or removed from the config file", p.Name),
 				})
 			}

@@ -38,12 +38,15 @@ type retentionGuard struct {
 //
 // It runs until onResult returns an error or ctx is canceled, and returns that error or
 // context.Cause(ctx).
-func (g *retentionGuard) pollRetainedWAL(ctx context.Context, lease pipeline.Lease, stoppedAt time.Time, onResult func(source.RetainedLog, error) error) error {
+func (g *retentionGuard) pollRetainedWAL(
+	ctx context.Context, lease pipeline.Lease, stoppedAt time.Time, onResult func(source.RetainedLog, error) error,
+) error {
 	background, stop := context.WithCancel(ctx)
 	var tables sync.WaitGroup
 	tables.Go(func() { keepUnpublishingKeylessTables(background, g.source, lease, g.log) })
 	defer tables.Wait()
 	defer stop()
+
 	tick := time.NewTicker(cmp.Or(g.every, guardInterval))
 	defer tick.Stop()
 	for {
@@ -51,10 +54,12 @@ func (g *retentionGuard) pollRetainedWAL(ctx context.Context, lease pipeline.Lea
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
+
 		g.logRetention(ctx, kept, err)
 		if err := onResult(kept, err); err != nil {
 			return err
 		}
+
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)
@@ -71,10 +76,12 @@ func (g *retentionGuard) logRetention(ctx context.Context, kept source.RetainedL
 		// A failed check is only a warning. Operators often pause a pipeline for database
 		// maintenance, so the server may be down on purpose.
 		if isNew && kafkasync.ClassOf(err) != kafkasync.Stop {
-			g.log.WarnContext(ctx, "cannot check whether the server still retains the WAL or binlog that the pipeline needs; retrying", "err", err)
+			g.log.WarnContext(ctx, "cannot check whether the server still retains the WAL or binlog that the pipeline needs; retrying",
+				"err", err)
 		}
 		return
 	}
+
 	attrs := []any{"retained_bytes", kept.Bytes, "fix", g.fix}
 	switch {
 	case kept.Danger != g.danger && kept.Danger != "":
@@ -87,7 +94,9 @@ func (g *retentionGuard) logRetention(ctx context.Context, kept source.RetainedL
 	default:
 		return
 	}
-	g.bytes, g.danger = kept.Bytes, kept.Danger
+
+	g.bytes = kept.Bytes
+	g.danger = kept.Danger
 }
 
 const keepWritableInterval = 5 * time.Second

@@ -58,12 +58,25 @@ type Config struct {
 
 // New returns the supervisor of a pipeline.
 func New(cfg Config) *Supervisor {
-	log := cfg.Logger.With("pipeline", cfg.Name)
-	s := &Supervisor{name: cfg.Name, hold: cfg.Raft.HoldLease, source: cfg.Source, status: cfg.Status, log: cfg.Logger, commandQueue: newCommandQueue()}
-	s.holdForCommand = cluster.HoldOnlyAsLeader(cfg.Raft.Status, cfg.Raft.HoldLease)
+	s := &Supervisor{
+		name:           cfg.Name,
+		hold:           cfg.Raft.HoldLease,
+		holdForCommand: cluster.HoldOnlyAsLeader(cfg.Raft.Status, cfg.Raft.HoldLease),
+		source:         cfg.Source,
+		status:         cfg.Status,
+		log:            cfg.Logger,
+		commandQueue:   newCommandQueue(),
+	}
 	s.run = s.withPauseHandling(cfg.Raft.PausedSince, withRenameDetection(cfg.Name, cfg.Siblings, cfg.Raft.Status, cfg.Run))
+
 	if cfg.Recovery != nil {
-		s.recovery = &autoRecovery{source: cfg.Source, kafka: cfg.Recovery.ReachKafka, grace: cfg.Recovery.After, status: cfg.Status, log: log}
+		s.recovery = &autoRecovery{
+			source: cfg.Source,
+			kafka:  cfg.Recovery.ReachKafka,
+			grace:  cfg.Recovery.After,
+			status: cfg.Status,
+			log:    cfg.Logger.With("pipeline", cfg.Name),
+		}
 	}
 	return s
 }
@@ -82,6 +95,7 @@ func (s *Supervisor) MarkPipelineDropped() { s.dropped.marked.Store(true) }
 // Run runs the pipeline until ctx ends.
 func (s *Supervisor) Run(ctx context.Context) {
 	defer s.commandQueue.close()
+
 	attempts := wait.Attempts{}
 	for ctx.Err() == nil {
 		began := time.Now()
@@ -96,6 +110,7 @@ func (s *Supervisor) Run(ctx context.Context) {
 			}
 			cmd = s.awaitRestart(ctx, err, pause)
 		}
+
 		if cmd != nil {
 			s.executeCommand(ctx, cmd)
 			attempts = wait.Attempts{}
@@ -115,25 +130,30 @@ func (s *Supervisor) runUntilInterrupted(ctx context.Context) (*command, error) 
 			interrupt(errInterruptedByCommand)
 		}
 	}()
+
 	err := s.hold(ctx, s.name, func(ctx context.Context, l *raftstate.Lease) error {
 		if why := s.dropped.requireNotDropped(s.name, l); why != nil {
 			s.status.SetState(pipeline.Stopped, why)
 			<-ctx.Done()
 			return context.Cause(ctx)
 		}
+
 		err := s.run(ctx, l)
 		err = s.recovery.recoverIfLogLost(ctx, l, err)
 		if kafkasync.ClassOf(err) != kafkasync.Stop || ctx.Err() != nil {
 			return err
 		}
+
 		otherServer := errors.Is(err, redial.ErrOtherServer)
-		if err = withResumeHint(s.name, err); otherServer {
+		err = withResumeHint(s.name, err)
+		if otherServer {
 			err = redial.OtherServer(err)
 		}
 		s.logRunError(ctx, err)
 		s.status.SetState(pipeline.Stopped, err)
 		return s.holdLeaseWhileStopped(ctx, l, err)
 	})
+
 	interrupt(nil)
 	return <-received, err
 }
@@ -166,16 +186,20 @@ func (s *Supervisor) holdLeaseWhileStopped(ctx context.Context, l pipeline.Lease
 	if otherServer { // the pipeline resumes once the address leads to the right server again
 		guard.every = redial.MaxAge
 	}
-	intact, shown := false, stopErr.Error() // intact: a check has found the WAL or binlog
+
+	intact := false // a check has found the WAL or binlog
+	shown := stopErr.Error()
 	return guard.pollRetainedWAL(ctx, l, time.Now(), func(_ source.RetainedLog, err error) error {
 		switch {
 		case err == nil && (s.recovery.hasFailed() || otherServer):
 			return errLossResolved
 		case err == nil:
-			intact, err = true, stopErr
+			intact = true
+			err = stopErr
 		case !intact || kafkasync.ClassOf(err) != kafkasync.Stop:
 			return nil
 		}
+
 		if text := err.Error(); text != shown {
 			s.logRunError(ctx, err)
 			s.status.SetState(pipeline.Stopped, err)
@@ -201,6 +225,7 @@ func (s *Supervisor) awaitRestart(ctx context.Context, err error, pause time.Dur
 	} else {
 		s.status.SetState(pipeline.Waiting, err)
 	}
+
 	s.status.CountRestart(labelForRestartCause(class, err))
 	return s.commandQueue.next(ctx, time.After(pause))
 }
@@ -212,6 +237,7 @@ func (s *Supervisor) executeCommand(ctx context.Context, cmd *command) {
 	if err != nil && ctx.Err() != nil {
 		err = fmt.Errorf("%w: %w", raftstate.ErrStopped, err)
 	}
+
 	switch {
 	case err == nil && s.dropped.marked.Load(): // dropped by this command
 		s.status.SetState(pipeline.Stopped, PipelineDroppedFault(s.name))
@@ -223,6 +249,7 @@ func (s *Supervisor) executeCommand(ctx context.Context, cmd *command) {
 	case errors.Is(err, cluster.ErrRepeatable), errors.Is(err, cluster.ErrInterrupted):
 		s.status.ResetAfterLosingLeadership()
 	}
+
 	cmd.done <- err
 }
 
@@ -231,6 +258,7 @@ func (s *Supervisor) executeCommand(ctx context.Context, cmd *command) {
 func (s *Supervisor) runUnderLease(ctx context.Context, cmd *command) error {
 	ctx, cancel := context.WithDeadlineCause(ctx, cmd.deadline, cluster.ErrTimeout)
 	defer cancel()
+
 	err := s.holdForCommand(ctx, s.name, func(ctx context.Context, l *raftstate.Lease) error {
 		if why := s.dropped.requireNotDropped(s.name, l); why != nil {
 			return why
