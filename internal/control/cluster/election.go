@@ -143,7 +143,7 @@ func HoldOnlyAsLeader(status func() raftstate.Status, hold HoldFunc) HoldFunc {
 		ctx, cancel := cancelWhen(ctx, func() bool { return !IsLeader(status()) })
 		defer cancel()
 
-		began, interrupted := false, false
+		var began, interrupted bool
 		err := hold(ctx, pipeline, func(ctx context.Context, l *raftstate.Lease) error {
 			began = true
 			err := fn(ctx, l)

@@ -60,15 +60,19 @@ type PeerRequest[B any] struct {
 }
 
 // SendRequest encodes a request, sends it by calling `via`, and decodes the response.
-func SendRequest[T any](ctx context.Context, via func(context.Context, []byte) ([]byte, error), kind string, body any) (answer T, err error) {
+func SendRequest[T any](
+	ctx context.Context, via func(context.Context, []byte) ([]byte, error), kind string, body any,
+) (answer T, err error) {
 	text, err := json.Marshal(PeerRequest[any]{Kind: kind, Body: body})
 	if err != nil {
 		return answer, fmt.Errorf("encoding a request of kind %s: %w", kind, err)
 	}
+
 	data, err := via(ctx, text)
 	if err != nil {
 		return answer, err
 	}
+
 	if err := json.Unmarshal(data, &answer); err != nil {
 		return answer, fmt.Errorf("reading the response to a request of kind %s: %w", kind, err)
 	}
@@ -131,20 +135,25 @@ func PollNodes[T any](ctx context.Context, p Peers, nodes []string, kind string,
 }
 
 // PollNodesWithTimeout is like PollNodes, with a custom timeout.
-func PollNodesWithTimeout[T any](ctx context.Context, timeout time.Duration, p Peers, nodes []string, kind string, body any) map[string]Reply[T] {
+func PollNodesWithTimeout[T any](
+	ctx context.Context, timeout time.Duration, p Peers, nodes []string, kind string, body any,
+) map[string]Reply[T] {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+
 	var mu sync.Mutex
 	var group sync.WaitGroup
 	replies := make(map[string]Reply[T], len(nodes))
 	for _, id := range nodes {
 		group.Go(func() {
 			answer, err := SendRequest[T](ctx, NewSenderToNode(p, id), kind, body)
+
 			mu.Lock()
 			defer mu.Unlock()
 			replies[id] = Reply[T]{Answer: answer, Err: err}
 		})
 	}
+
 	group.Wait()
 	return replies
 }
@@ -156,7 +165,9 @@ func SilentNodes[T any](replies map[string]Reply[T]) []string {
 
 // OutdatedNodes returns the sorted IDs of the responding nodes below a feature level.
 func OutdatedNodes(level int, replies map[string]Reply[SelfReport]) []string {
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(replies)), func(id string) bool { return replies[id].Err != nil || replies[id].Answer.Level >= level })
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(replies)), func(id string) bool {
+		return replies[id].Err != nil || replies[id].Answer.Level >= level
+	})
 }
 
 // OutdatedNodesFault returns a Fault that names the responding nodes below the given feature level,
@@ -166,13 +177,15 @@ func OutdatedNodesFault(level int, feature string, replies map[string]Reply[Self
 	if len(older) == 0 {
 		return nil
 	}
+
 	who := "node " + older[0] + " runs"
 	if len(older) > 1 {
 		who = "nodes " + human.List(older) + " run"
 	}
 	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: who + " a release that does not support " + feature,
-		Fix: "upgrade the older nodes, so that all nodes run the same release",
+		Class: kafkasync.Wait,
+		What:  who + " a release that does not support " + feature,
+		Fix:   "upgrade the older nodes, so that all nodes run the same release",
 	}
 }
 

@@ -37,6 +37,7 @@ func (c Tables) Without(other Tables) Tables {
 		for _, table := range other[pipeline] {
 			has[table] = true
 		}
+
 		for _, table := range tables {
 			if !has[table] {
 				rest[pipeline] = append(rest[pipeline], table)

@@ -29,14 +29,23 @@ func Check(ctx context.Context, cfg *config.Config, p config.Pipeline, sel sourc
 	backfills := backfill.AutoStartMode(p.Backfill.Mode) != backfill.Off
 	if p.MySQL.Flavour == "" {
 		found = postgres.Check(ctx, p.Postgres, sel, postgres.CheckOptions{
-			Pipeline: p.Name, Checkpoint: o.Checkpoint, ClaimedSlot: o.ClaimedSlot,
-			Pipelines: PipelineNames(cfg), Slots: configuredSlotNames(cfg), Backfill: backfills,
+			Pipeline:    p.Name,
+			Checkpoint:  o.Checkpoint,
+			ClaimedSlot: o.ClaimedSlot,
+			Pipelines:   PipelineNames(cfg),
+			Slots:       configuredSlotNames(cfg),
+			Backfill:    backfills,
 		})
 	} else {
 		found = mysql.Check(ctx, p.MySQL, sel, mysql.CheckOptions{
-			Pipeline: p.Name, Application: applicationName(cfg, p.Name), Nodes: max(1, len(cfg.Cluster.Nodes)), Checkpoint: o.Checkpoint, Backfill: backfills,
+			Pipeline:    p.Name,
+			Application: applicationName(cfg, p.Name),
+			Nodes:       max(1, len(cfg.Cluster.Nodes)),
+			Checkpoint:  o.Checkpoint,
+			Backfill:    backfills,
 		})
 	}
+
 	return slices.Concat(found, checkTouchRules(ctx, cfg, p, sel), checkReplica(ctx, cfg, p), checkThrottle(ctx, cfg, p))
 }
 
@@ -56,10 +65,12 @@ func checkTouchRules(ctx context.Context, cfg *config.Config, p config.Pipeline,
 	if !ok || !rules.HasTouchRules() {
 		return nil
 	}
+
 	db, err := open(cfg, p, openOptions{Application: applicationName(cfg, p.Name), Selector: sel, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		return nil // reported by the database's own checks
 	}
+
 	described, err := db.Describe(ctx, rules.TouchSourceAndTargetTables(nil))
 	if err != nil {
 		return nil // also reported by the database's own checks
@@ -78,19 +89,23 @@ func CheckSchemas(ctx context.Context, cfg *config.Config, p config.Pipeline, ro
 	if !NeedsSchemaRegistry(p) {
 		return nil
 	}
+
 	quiet := slog.New(slog.DiscardHandler)
 	registry, err := schema.New(cfg.Registry, quiet)
 	if err != nil {
 		return []kafkasync.Finding{kafkasync.FindingOf("F01", err)}
 	}
+
 	tables = slices.Compact(slices.Sorted(slices.Values(tables)))
 	tables = slices.DeleteFunc(tables, func(table string) bool { return !router.UsesSchemaRegistry(table) })
+
 	// Errors from opening the database or describing its tables are ignored here, because Check
 	// reports them.
 	db, err := open(cfg, p, openOptions{Application: applicationName(cfg, p.Name), Selector: router, Logger: quiet})
 	if err != nil || len(tables) == 0 {
 		return registry.Check(ctx, nil)
 	}
+
 	described, _ := db.Describe(ctx, tables)
 	var payloads []route.PayloadLayout
 	for _, table := range tables {

@@ -24,15 +24,23 @@ func checkReplica(ctx context.Context, cfg *config.Config, p config.Pipeline) []
 	if p.Postgres.ReadURL == "" && p.MySQL.ReadURL == "" {
 		return nil
 	}
+
 	if err := probeReadReplica(ctx, cfg, p); err != nil {
 		found := kafkasync.FindingOf(replicaFinding, err)
-		found.Severity, found.Why = kafkasync.SeverityWarning, "background passes wait for the replica, and other passes read the primary"
+		found.Severity = kafkasync.SeverityWarning
+		found.Why = "background passes wait for the replica, and other passes read the primary"
 		if errors.Is(err, errors.ErrUnsupported) {
-			found.Severity, found.Why = kafkasync.SeverityError, "all passes read the primary"
+			found.Severity = kafkasync.SeverityError
+			found.Why = "all passes read the primary"
 		}
 		return []kafkasync.Finding{found}
 	}
-	return []kafkasync.Finding{{ID: replicaFinding, Severity: kafkasync.SeverityOK, What: "the replica at read_url follows the primary, and runs the stores' queries"}}
+
+	return []kafkasync.Finding{{
+		ID:       replicaFinding,
+		Severity: kafkasync.SeverityOK,
+		What:     "the replica at read_url follows the primary, and runs the stores' queries",
+	}}
 }
 
 func probeReadReplica(ctx context.Context, cfg *config.Config, p config.Pipeline) error {
@@ -41,16 +49,19 @@ func probeReadReplica(ctx context.Context, cfg *config.Config, p config.Pipeline
 		return err
 	}
 	defer loader.Close(ctx)
+
 	onReplica := func(q source.Query) (source.Documents, error) {
 		return loader.NewDocumentReader(q).(source.Replicated).ReaderOnReplica(ctx, replicaTimeout)
 	}
 	if _, err := onReplica(source.Query{}); err != nil {
 		return err
 	}
+
 	for _, s := range cfg.Stores {
 		if s.Pipeline != p.Name {
 			continue
 		}
+
 		documents, err := onReplica(s.SourceQuery())
 		if err == nil {
 			err = loadFirstDocument(ctx, documents)

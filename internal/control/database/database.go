@@ -43,14 +43,27 @@ func open(cfg *config.Config, p config.Pipeline, o openOptions) (Source, error) 
 	dir := filepath.Join(cfg.DataDir, cfg.NodeID)
 	if p.MySQL.Flavour == "" {
 		return postgres.New(p.Postgres, postgres.Options{
-			Pipeline: p.Name, Application: o.Application, Node: o.Node, Selector: o.Selector, Logger: o.Logger, TempDir: dir, Slots: o.Slots, Skips: o.Skips,
+			Pipeline:    p.Name,
+			Application: o.Application,
+			Node:        o.Node,
+			Selector:    o.Selector,
+			Logger:      o.Logger,
+			TempDir:     dir,
+			Slots:       o.Slots,
+			Skips:       o.Skips,
 		})
 	}
+
 	// Each node has its own server ID, because two nodes read the binlog at the same time during a
 	// failover.
 	p.MySQL.ServerID += uint32(cfg.NodeNumber())
 	return mysql.New(p.MySQL, mysql.Options{
-		Pipeline: p.Name, Application: o.Application, Selector: o.Selector, Logger: o.Logger, TempDir: dir, Skips: o.Skips,
+		Pipeline:    p.Name,
+		Application: o.Application,
+		Selector:    o.Selector,
+		Logger:      o.Logger,
+		TempDir:     dir,
+		Skips:       o.Skips,
 	})
 }
 
@@ -59,7 +72,12 @@ func open(cfg *config.Config, p config.Pipeline, o openOptions) (Source, error) 
 // pipeline stops at such a change.
 func New(cfg *config.Config, p config.Pipeline, sel source.Selector, skipUndecodable bool, log *slog.Logger) (Source, error) {
 	return open(cfg, p, openOptions{
-		Application: applicationName(cfg, p.Name), Node: cfg.NodeID, Selector: sel, Logger: log, Slots: configuredSlotNames(cfg), Skips: skipUndecodable,
+		Application: applicationName(cfg, p.Name),
+		Node:        cfg.NodeID,
+		Selector:    sel,
+		Logger:      log,
+		Slots:       configuredSlotNames(cfg),
+		Skips:       skipUndecodable,
 	})
 }
 
@@ -75,11 +93,14 @@ type Loader struct {
 }
 
 // NewLoader returns the document loader for a pipeline's stores, without connecting.
-func NewLoader(cfg *config.Config, p config.Pipeline, sel source.Selector, checkpoint func() source.Position, log *slog.Logger) (Loader, error) {
+func NewLoader(
+	cfg *config.Config, p config.Pipeline, sel source.Selector, checkpoint func() source.Position, log *slog.Logger,
+) (Loader, error) {
 	db, err := open(cfg, p, openOptions{Application: applicationName(cfg, p.Name) + " stores", Node: "stores", Selector: sel, Logger: log})
 	if err != nil {
 		return Loader{}, err
 	}
+
 	loader := db.NewLoader(checkpoint)
 	if pool, ok := loader.(source.Pool); ok && p.StoreConnections > 0 {
 		pool.SetMaxConns(p.StoreConnections)

@@ -45,7 +45,13 @@ func (l Loader) Tenants(q source.Query) *tenant.Directory {
 	}
 
 	catalog, _ := l.Loader.(source.TenantCatalog) // the loaders of all databases have one
-	db := tenant.Database{Loader: l.Loader, Catalog: catalog, Analyze: l.Tracer.AnalyzeDependencies, Syntax: all.syntax, BigintAsString: all.bigintAsString}
+	db := tenant.Database{
+		Loader:         l.Loader,
+		Catalog:        catalog,
+		Analyze:        l.Tracer.AnalyzeDependencies,
+		Syntax:         all.syntax,
+		BigintAsString: all.bigintAsString,
+	}
 	all.byQuery[key] = tenant.NewDirectory(db, q)
 	return all.byQuery[key]
 }

@@ -42,8 +42,16 @@ type Runner struct {
 // unregisterAfter is how long a topic's delay must be absent from every node's table rules before
 // the Runner removes it from Raft. By then, all pipelines with the older rules have stopped, and
 // their messages have reached Kafka.
-func New(registry Registry, newDelayer func(delay time.Duration) (*delayer.Delayer, error), unregisterAfter time.Duration, log *slog.Logger) *Runner {
-	return &Runner{registry: registry, open: newDelayer, unregisterAfter: unregisterAfter, log: log, running: map[time.Duration]*runningDelayer{}}
+func New(
+	registry Registry, newDelayer func(delay time.Duration) (*delayer.Delayer, error), unregisterAfter time.Duration, log *slog.Logger,
+) *Runner {
+	return &Runner{
+		registry:        registry,
+		open:            newDelayer,
+		unregisterAfter: unregisterAfter,
+		log:             log,
+		running:         map[time.Duration]*runningDelayer{},
+	}
 }
 
 // Run resends messages after their delays, and unregisters the delays that are no longer
@@ -85,6 +93,7 @@ func (d *Runner) startAndStopDelayers(ctx context.Context, pairs []kafkasync.Pai
 	for _, p := range pairs {
 		wanted[p.Delay] = true
 	}
+
 	d.mu.Lock()
 	var stopping []*runningDelayer
 	for delay, entry := range d.running {
@@ -100,6 +109,7 @@ func (d *Runner) startAndStopDelayers(ctx context.Context, pairs []kafkasync.Pai
 		}
 	}
 	d.mu.Unlock()
+
 	for _, entry := range stopping { // wait without holding d.mu, so that Status does not block
 		<-entry.stopped
 	}
@@ -110,11 +120,11 @@ func (d *Runner) startAndStopDelayers(ctx context.Context, pairs []kafkasync.Pai
 func (d *Runner) startDelayer(ctx context.Context, delay time.Duration) {
 	instance, err := d.open(delay)
 	if err != nil {
-		d.log.ErrorContext(ctx, "the sender of delay messages (delayer) "+
-			// This error indicates a bug, because the config was validated.
-			"cannot be created", "delay", delay.String(), "err", err)
+		// This error indicates a bug, because the config was validated.
+		d.log.ErrorContext(ctx, "the sender of delay messages (delayer) cannot be created", "delay", delay.String(), "err", err)
 		return
 	}
+
 	ctx, stop := context.WithCancel(ctx)
 	entry := &runningDelayer{delayer: instance, stop: stop, stopped: make(chan struct{})}
 	d.running[delay] = entry
@@ -133,11 +143,12 @@ func (d *Runner) runWithRestarts(ctx context.Context, delay time.Duration, insta
 		if ctx.Err() != nil {
 			return
 		}
+
 		instance.Status().SetError(err)
 		pause, isNew := attempts.RecordFailure(err, began)
 		if isNew {
-			d.log.WarnContext(ctx, "restarting the sender of delay "+
-				"messages (delayer)", "delay", delay.String(), "class", kafkasync.ClassOf(err).String(), "err", err)
+			d.log.WarnContext(ctx, "restarting the sender of delay messages (delayer)",
+				"delay", delay.String(), "class", kafkasync.ClassOf(err).String(), "err", err)
 		}
 		wait.For(ctx, pause)
 	}
@@ -169,12 +180,16 @@ func (d *Runner) Status() (all []api.Delay) {
 	for _, s := range d.snapshotDelayers() {
 		for _, c := range s.counts {
 			entry := api.Delay{
-				Topic: c.Topic, DelayMS: s.delay.Milliseconds(), Waiting: c.Waiting, Lost: int64(c.Lost), LastError: api.LastErrorOf(s.err),
+				Topic:        c.Topic,
+				DelayMS:      s.delay.Milliseconds(),
+				Waiting:      c.Waiting,
+				Lost:         int64(c.Lost),
+				LastError:    api.LastErrorOf(s.err),
 				Acknowledged: int64(min(c.Lost, s.acknowledged[c.Topic])),
 			}
 			if !c.NextDue.IsZero() {
-				due := c.NextDue.UTC()
-				entry.NextDue, entry.LateSeconds = &due, c.Overdue.Seconds()
+				entry.NextDue = new(c.NextDue.UTC())
+				entry.LateSeconds = c.Overdue.Seconds()
 			}
 			all = append(all, entry)
 		}
@@ -187,7 +202,13 @@ func (d *Runner) Metrics() (all []api.DelayMetrics) {
 	for _, s := range d.snapshotDelayers() {
 		for _, c := range s.counts {
 			all = append(all, api.DelayMetrics{
-				Topic: c.Topic, Delay: s.delay, Resent: c.Resent, Collapsed: c.Collapsed, Lost: c.Lost, Late: c.Late, Waiting: c.Waiting,
+				Topic:     c.Topic,
+				Delay:     s.delay,
+				Resent:    c.Resent,
+				Collapsed: c.Collapsed,
+				Lost:      c.Lost,
+				Late:      c.Late,
+				Waiting:   c.Waiting,
 			})
 		}
 	}
@@ -200,6 +221,7 @@ func (d *Runner) Metrics() (all []api.DelayMetrics) {
 func (d *Runner) AcknowledgeLostMessages() (lost uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	for _, entry := range d.running {
 		// The counts are valid even while the delayer reports an error.
 		counts, _ := entry.delayer.Status().Snapshot()

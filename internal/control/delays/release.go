@@ -38,6 +38,7 @@ func (d *Runner) unregisterUnusedDelays(ctx context.Context, unusedSince map[top
 	for _, p := range unnamed {
 		key := topicAndDelay{p.Topic, p.Delay}
 		seen[key] = true
+
 		// Restart the waiting period whenever messages may still await their delay. A single check
 		// is not enough: a broker may briefly report an existing topic as unknown, which looks like
 		// a topic with nothing left to send.
@@ -47,6 +48,7 @@ func (d *Runner) unregisterUnusedDelays(ctx context.Context, unusedSince map[top
 		if now.Sub(unusedSince[key]) < d.unregisterAfter {
 			continue
 		}
+
 		err := d.registry.UnregisterDelayedTopic(ctx, p.Topic, p.Delay, revision)
 		switch {
 		case err == nil:
@@ -62,6 +64,7 @@ func (d *Runner) unregisterUnusedDelays(ctx context.Context, unusedSince map[top
 				"topic", p.Topic, "delay", p.Delay.String(), "err", err)
 		}
 	}
+
 	maps.DeleteFunc(unusedSince, func(key topicAndDelay, _ time.Time) bool { return !seen[key] })
 }
 
