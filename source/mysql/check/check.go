@@ -123,7 +123,9 @@ func (c *checker) run(ctx context.Context, probe server.Config) {
 
 	c.checkExcessPrivileges(ctx)
 	c.checkBinlogAccess(ctx, tables.captured)
-	tables.checkBackfillAccess(ctx)
+	if c.server.VariableIs("log_bin", "ON", "1") { // otherwise this check would only repeat M03
+		tables.checkBackfillAccess(ctx)
+	}
 }
 
 // reportFailure reports a check that could not be carried out.

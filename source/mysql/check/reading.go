@@ -69,7 +69,11 @@ func adviceToGrantSelect(sel source.Selector, user string) faults.Fix {
 // not enough, because a proxy or a managed service may still refuse.
 func (c *checker) checkBinlogAccess(ctx context.Context, captured []*catalog.Table) {
 	if c.HasProblem("M03", "M09") {
-		return // these findings already explain why there is nothing to read
+		// There is nothing to read, but the administrator can grant the privileges at the same time.
+		if _, err := c.conn.BinlogEnd(ctx); server.IsMissingPrivilege(err) {
+			c.reportMissingStatusPrivilege()
+		}
+		return
 	}
 
 	if err := c.dialer.Identify(ctx, c.conn); err != nil {
@@ -87,7 +91,7 @@ func (c *checker) checkBinlogAccess(ctx context.Context, captured []*catalog.Tab
 
 	switch {
 	case server.IsMissingPrivilege(err):
-		c.ErrorWithSQLFixf("M19", "the current binlog position cannot be queried", c.dialer.AdviceToGrantReplication(c.server.User), "user %s lacks the privilege %s", c.server.User, c.dialer.BinlogStatusPrivilege())
+		c.reportMissingStatusPrivilege()
 		return
 	case err != nil:
 		c.reportFailure("M18", err)
@@ -111,6 +115,11 @@ func (c *checker) checkBinlogAccess(ctx context.Context, captured []*catalog.Tab
 
 	c.Okf("M18", "the binlog can be read")
 	c.Okf("M19", "user %s has the privileges that it needs", c.server.User)
+}
+
+func (c *checker) reportMissingStatusPrivilege() {
+	c.ErrorWithSQLFixf("M19", "the current binlog position cannot be queried", c.dialer.AdviceToGrantReplication(c.server.User),
+		"user %s lacks the privilege %s", c.server.User, c.dialer.BinlogStatusPrivilege())
 }
 
 // checkBinlogDBFilters checks that binlog_do_db and binlog_ignore_db exclude no captured table.

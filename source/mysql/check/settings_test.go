@@ -96,8 +96,9 @@ func TestCheck_SuggestedRemediesMatchHostingProvider(t *testing.T) {
 		{"M06", "8.0.37-google", variables{"binlog_row_metadata": "MINIMAL"}, "in the database flags of Cloud SQL, set binlog_row_metadata=FULL"},
 		{"M06", "8.0.21", variables{"binlog_row_metadata": "MINIMAL", "azure_server_name": "shop"}, "in the server parameters of the Azure portal, set binlog_row_metadata=FULL"},
 		{"M08", "8.4.3", variables{"gtid_mode": "OFF", "datadir": dataDir}, "in the DB parameter group of RDS, set enforce_gtid_consistency=ON, gtid-mode=OFF_PERMISSIVE, gtid-mode=ON_PERMISSIVE, gtid-mode=ON; raise gtid_mode one step at a time"},
-		{"M03", "8.4.3", variables{"log_bin": "OFF"}, "add log_bin=binlog and server_id=1 to the server's option file, under [mysqld], and " +
+		{"M03", "8.4.3", variables{"log_bin": "OFF", "server_id": "0", "binlog_row_metadata": "FULL"}, "add log_bin=binlog and server_id=1 to the server's option file, under [mysqld], and " +
 			"restart the server (for a hosted server, see docs/get-started/hosted.md)"},
+		{"M03", "10.11.6-MariaDB", variables{"log_bin": "OFF", "binlog_format": "MIXED", "binlog_row_metadata": "NO_LOG"}, "add log_bin=binlog, binlog_format=ROW and binlog_row_metadata=FULL to"},
 		{"M03", "8.4.3", variables{"log_bin": "OFF", "datadir": dataDir}, "enable automated backups on RDS"},
 		{"M03", "8.0.39", variables{"log_bin": "OFF", "datadir": dataDir, "aurora_version": "3.08.0"}, "in the DB cluster parameter group of Aurora, set binlog_format=ROW, then restart"},
 		{"M03", "8.0.37", variables{"log_bin": "OFF", "cloudsql_iam_authentication": "OFF"}, "enable point-in-time recovery"},

@@ -52,9 +52,14 @@ func (db *Database) connectForDocuments(ctx context.Context, checkpoint source.P
 }
 
 func (db *Database) tryHostsForDocuments(ctx context.Context, checkpoint source.Position) (*documentConn, error) {
+	connect := db.dialer.TryHost
+	if checkpoint == "" { // init and check test a query before the binlog is enabled
+		connect = db.dialer.TryHostForQueries
+	}
+
 	var best error
 	for _, host := range db.dialer.Hosts {
-		session, err := db.dialer.TryHost(ctx, host)
+		session, err := connect(ctx, host)
 		if err == nil {
 			keys := documents.KeyColumns{Selector: db.selector}
 			reader := backfill.NewReader(db.dialer, db.dialer.Connect, keys)

@@ -175,12 +175,28 @@ func (d *Dialer) tryHostForBinlog(ctx context.Context, host string) (*Session, e
 
 // ConnectTo connects to one server, and identifies it.
 func (d *Dialer) ConnectTo(ctx context.Context, host string) (*Session, error) {
+	return d.connectTo(ctx, host, !d.isReadReplica)
+}
+
+// TryHostForQueries is TryHost, but accepts the URL's only host even if it writes no binlog.
+func (d *Dialer) TryHostForQueries(ctx context.Context, host string) (*Session, error) {
+	if len(d.Hosts) > 1 {
+		return d.TryHost(ctx, host)
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, ConnectTimeout)
+	defer cancel()
+
+	return d.connectTo(ctx, host, false)
+}
+
+func (d *Dialer) connectTo(ctx context.Context, host string, needsBinlog bool) (*Session, error) {
 	c, err := d.Authenticate(ctx, host)
 	if err != nil {
 		return nil, err
 	}
 
-	if err := d.Identify(ctx, c); err != nil {
+	if err := d.identify(ctx, c, needsBinlog); err != nil {
 		c.Close()
 		return nil, err
 	}

@@ -37,6 +37,10 @@ type Info struct {
 // Identify completes c.server with the server's identity and settings. It fails if the server
 // has the wrong flavour, or if it writes no binlog and is not the read replica.
 func (d *Dialer) Identify(ctx context.Context, c *Session) error {
+	return d.identify(ctx, c, !d.isReadReplica)
+}
+
+func (d *Dialer) identify(ctx context.Context, c *Session, needsBinlog bool) error {
 	if err := c.Server.RequireFlavour(); err != nil {
 		return err
 	}
@@ -64,7 +68,7 @@ func (d *Dialer) Identify(ctx context.Context, c *Session) error {
 	found.User = quoteUser(row[5])
 	found.Thread = row[6]
 
-	if row[4] != "1" && !d.isReadReplica {
+	if row[4] != "1" && needsBinlog {
 		return faults.NewRetryableFault(fmt.Sprintf("the server at %s writes no binary log", found.Host), fixNoBinlog)
 	}
 

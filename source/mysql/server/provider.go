@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/source/faults"
 )
 
@@ -100,8 +101,24 @@ func (f Facts) AdviceToEnableBinlog() string {
 	case cloudSQL:
 		return "enable point-in-time recovery: gcloud sql instances patch INSTANCE --enable-bin-log"
 	default:
-		return AdviceToEditOptionFile("log_bin=binlog and server_id=1")
+		return AdviceToEditOptionFile(human.List(f.missingBinlogSettings()))
 	}
+}
+
+// missingBinlogSettings returns log_bin and the settings that go with it, so that one restart is
+// enough.
+func (f Facts) missingBinlogSettings() []string {
+	settings := []string{"log_bin=binlog"}
+	if f.VariableIs("server_id", "0") {
+		settings = append(settings, "server_id=1")
+	}
+	if !f.VariableIs("binlog_format", "ROW", "") {
+		settings = append(settings, "binlog_format=ROW")
+	}
+	if !f.VariableIs("binlog_row_metadata", "FULL") {
+		settings = append(settings, "binlog_row_metadata=FULL")
+	}
+	return settings
 }
 
 // AdviceToEnableGTIDs returns the fix that enables GTIDs on MySQL. gtid_mode can change only one
