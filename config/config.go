@@ -117,7 +117,7 @@ func LoadPart(path string, keys ...string) (*Config, error) {
 }
 
 func load(path string, isNeeded func(key string) bool) (*Config, error) {
-	data, err := readFile(path)
+	data, err := readFile(path, maxFileBytes)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil, fmt.Errorf("reading the configuration: there is no file %s: create it with kafkasync init, "+
@@ -134,15 +134,15 @@ func load(path string, isNeeded func(key string) bool) (*Config, error) {
 	return r.read(data)
 }
 
-// readFile reads up to maxFileBytes+1 bytes, so that the caller can detect an oversized file. The
-// size is not known beforehand: path may be a pipe or a device.
-func readFile(path string) ([]byte, error) {
+// readFile reads up to limit+1 bytes, so that the caller can detect an oversized file. The size
+// is not known beforehand: path may be a pipe or a device.
+func readFile(path string, limit int64) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = f.Close() }() // only read
-	return io.ReadAll(io.LimitReader(f, maxFileBytes+1))
+	return io.ReadAll(io.LimitReader(f, limit+1))
 }
 
 // Parse parses the contents of a config file. file is used only in error messages, and env looks up

@@ -22,15 +22,16 @@ import (
 
 // Store is one entry of the `stores` list: documents that kafkasync keeps equal to a query.
 type Store struct {
-	Name     string
-	Pipeline string
-	Table    string          // the root table: one document per row; with Tenants, such as tenant_*.products
-	Tenants  *source.Tenants // nil unless the store serves a schema for each tenant
-	Query    string          // "": the row itself
-	QueryAt  Place           // where the query starts in the config file
-	Document string          // the JSON column that is the whole document; "": each column is a field
-	Target   targets.Config
-	Embed    []embedding.Config
+	Name      string
+	Pipeline  string
+	Table     string          // the root table: one document per row; with Tenants, such as tenant_*.products
+	Tenants   *source.Tenants // nil unless the store serves a schema for each tenant
+	Query     string          // "": the row itself
+	QueryAt   Place           // where the query starts
+	QueryFile string          // the file that holds the query; "": the config file
+	Document  string          // the JSON column that is the whole document; "": each column is a field
+	Target    targets.Config
+	Embed     []embedding.Config
 	// PassShare limits reconciliation (comparing all documents with the query) to this fraction of
 	// one database connection's time, up to 1. Zero selects the default.
 	PassShare float64
@@ -71,18 +72,21 @@ func (c *Config) TablesWrittenByStores(pipelineName string) (tables []string) {
 	return tables
 }
 
-// Place is a position in the config file.
+// Place is a position in the config file, or in a query file.
 type Place struct {
 	File         string
 	Line, Column int // from 1
-	// Block is set for a YAML literal block scalar (|). Each line of such a value appears verbatim
-	// in the config file, with the same indentation added to every line.
+	// Block is set for a YAML literal block scalar (|), and for a query file. Each line of such a
+	// value appears verbatim in the file, with the same indentation added to every line.
 	Block bool
 }
 
 // ReferencedFilePaths returns the paths of the files that the store refers to.
 func (s *Store) ReferencedFilePaths() []string {
 	paths := s.Target.ReferencedFilePaths()
+	if s.QueryFile != "" {
+		paths = append(paths, s.QueryFile)
+	}
 	for _, e := range s.Embed {
 		paths = append(paths, e.CA)
 	}
@@ -116,7 +120,7 @@ func (r *reader) readStores(o *yamlMapping, c *Config) {
 	var destinations []string   // by index in c.Stores
 	var mappings []*yamlMapping // likewise
 	for _, entry := range entries {
-		s := r.readMapping(entry, append([]string{"name", "pipeline", "tenants", "table", "query", "document", "embed", "reconcile_share"}, targets.Names()...)...)
+		s := r.readMapping(entry, append([]string{"name", "pipeline", "tenants", "table", "query", "query_file", "document", "embed", "reconcile_share"}, targets.Names()...)...)
 		var one Store
 		s.requireKey("name", "name the store, such as name: search")
 		if t, ok := s.readString("name"); ok {
@@ -133,9 +137,7 @@ func (r *reader) readStores(o *yamlMapping, c *Config) {
 		one.Pipeline = r.readStorePipelineName(s, c)
 		one.Tenants = r.readTenants(s)
 		one.Table = r.readStoreTable(s, c, &one)
-		if t, ok := s.readString("query"); ok {
-			one.Query, one.QueryAt = t.value, r.filePositionOf(t)
-		}
+		r.readStoreQuery(s, &one)
 		one.PassShare = s.readShare("reconcile_share")
 		r.readStoreTarget(s, &one, c.Embedded)
 		r.readDocumentColumn(s, &one)
@@ -268,10 +270,12 @@ func (r *reader) readStoreTarget(s *yamlMapping, one *Store, embedded bool) {
 			r.reportProblem(f.key, s.path+" has more than one target (destination system)", "define a separate store for each target")
 			continue
 		}
-		if query, ok := s.get("query"); ok && kind.IDsOnly {
-			r.reportProblem(query.key, fmt.Sprintf("%s cannot have a query, because a %s target receives row ids instead of documents",
-				s.path, kind.Name),
-				"remove query; to add columns to the stream entries, set payload: in the table's rule")
+		for _, key := range []string{"query", "query_file"} {
+			if query, ok := s.get(key); ok && kind.IDsOnly {
+				r.reportProblem(query.key, fmt.Sprintf("%s cannot have a query, because a %s target receives row ids instead of documents",
+					s.path, kind.Name),
+					"remove "+key+"; to add columns to the stream entries, set payload: in the table's rule")
+			}
 		}
 		if embedded && kind.IDsOnly {
 			r.reportProblem(f.key, kind.Name+" cannot be used with kafka: embedded, because the embedded broker loses unread messages "+

@@ -36,6 +36,7 @@ func TestParse_StoreErrorsAreNotFatal(t *testing.T) {
 		"  - {name: s, table: public.products, redis: {url: r:6379, prefix: p}}":                                       "must begin with redis:// or rediss://",
 		"  - {name: s, table: public.products, http: {token: t}}":                                                      "set the target's address",
 		"  - {name: s, table: a.b, query: SELECT 1, redstream: {url: redis://r, stream: b, consumers: [c]}}":           "a redstream target receives row ids instead of documents",
+		"  - {name: s, table: a.b, query_file: q.sql, redstream: {url: redis://r, stream: b, consumers: [c]}}":         "remove query_file",
 		"  - {name: s, table: a.b, redstream: {url: redis://r, consumers: [c]}}":                                       "set the stream_name",
 		"  - {name: s, table: a.b, redstream: {url: redis://r, stream: b}}":                                            "such as consumers: [indexer]",
 		"  - {name: s, table: a.b, redstream: {url: redis://r, stream: b, consumers: []}}":                             "such as consumers: [indexer]",

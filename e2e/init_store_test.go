@@ -13,7 +13,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
@@ -99,14 +98,12 @@ func TestInit_ConfiguresStoreOverThreeTables(t *testing.T) {
 	write("kafkasync.yaml", strings.Replace(file, "\nstores:", "    tables: [{match: public.variants, skip: true}]\nstores:", 1))
 	says(0, []string{"init", "--store", "http=" + receiver.URL, "--table", "variants"}, "add this as the first rule under tables:\n      - match: public.variants")
 
-	before := file[:strings.Index(file, "p.name")]
-	position := fmt.Sprintf("kafkasync.yaml:%d:%d:", strings.Count(before, "\n")+1, len(before)-strings.LastIndex(before, "\n"))
 	for _, tt := range []struct {
 		old, instead string
 		code         int
 		want         []string
 	}{
-		{"p.name", "p.nam", 1, []string{"S02", position, "column p.nam does not exist"}},
+		{"p.name", "p.nam", 1, []string{"S02", "products.sql:2:14:", "column p.nam does not exist"}},
 		{"\nstores:", "    tables: [{match: public.categories, ignore: [name]}]\nstores:", 0, []string{"S06", "changes to public.categories are picked up by periodic reconciliation"}},
 		{"p.name", "(SELECT max(id) FROM others)", 0, []string{"a change to public.others triggers a reconciliation", "only a store's query reads this"}},
 		{"table: public.products", "table: public.listed", 1, []string{"S02", "public.listed is a view"}},
@@ -117,6 +114,7 @@ func TestInit_ConfiguresStoreOverThreeTables(t *testing.T) {
 		{"  token:", "  # token:", 1, []string{"S01", "http.token"}},
 	} {
 		write("kafkasync.yaml", strings.Replace(file, tt.old, tt.instead, 1))
+		write("products.sql", strings.Replace(sql, tt.old, tt.instead, 1))
 		says(tt.code, check, tt.want...)
 	}
 }
@@ -140,11 +138,8 @@ func TestInit_RequiredSQLSufficesForUnprivilegedRole(t *testing.T) {
 	t.Parallel()
 	url, role := devtest.Database(t), fmt.Sprint("newcomer", os.Getpid(), "_", sites.Add(1))
 	execute(t, url, "CREATE ROLE "+role+" LOGIN", storeSchema, teapot)
-	app := &httpReceiver{docs: map[string]map[string]any{}, versions: map[string]int64{}}
-	server := httptest.NewServer(app)
-	t.Cleanup(server.Close)
-	s := newInitSite(t, binary(t, raced))
-	said := s.mustRun(t, "init", "--store", "http="+server.URL, "--table", "products", "--query", "products.sql",
+	s, holds := newInitSite(t, binary(t, raced)), newInitReceiver(t)
+	said := s.mustRun(t, "init", "--store", "http="+holds.url, "--table", "products", "--query", "products.sql",
 		"--database", strings.Replace(url, "//postgres@", "//"+role+"@", 1), "--brokers", "embedded", "--listen", s.http)
 	required, _, _ := strings.Cut(said, "  Optional:")
 	for _, statement := range listedSQL(required) {
@@ -152,14 +147,7 @@ func TestInit_RequiredSQLSufficesForUnprivilegedRole(t *testing.T) {
 	}
 	s.mustRun(t, "check")
 	s.start(t)
-	has := func(want string) {
-		eventually(t, 2*time.Minute, func() string {
-			app.mu.Lock()
-			defer app.mu.Unlock()
-			return contains("the documents", fmt.Sprint(app.docs), want)
-		})
-	}
-	has("teapot in kitchen by 1 for 5")
+	holds.await(t, s, "teapot in kitchen by 1 for 5")
 	execute(t, url, "INSERT INTO variants VALUES (2, 1, 2)")
-	has("teapot in kitchen by 1 for 7")
+	holds.await(t, s, "teapot in kitchen by 1 for 7")
 }

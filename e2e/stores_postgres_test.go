@@ -92,12 +92,22 @@ func (s *tableFixture) runPrintedSQL(said string) {
 
 func (s *tableFixture) edit(old, instead string) {
 	s.t.Helper()
-	text, err := os.ReadFile(s.file)
+	s.editFile(s.file, old, instead)
+}
+
+func (s *tableFixture) editQuery(old, instead string) {
+	s.t.Helper()
+	s.editFile(filepath.Join(s.dir, "products.sql"), old, instead)
+}
+
+func (s *tableFixture) editFile(file, old, instead string) {
+	s.t.Helper()
+	text, err := os.ReadFile(file)
 	must(s.t, err)
 	if !strings.Contains(string(text), old) {
 		s.t.Fatalf("got no %q in\n%s", old, text)
 	}
-	s.write(s.t, strings.Replace(string(text), old, instead, 1))
+	must(s.t, os.WriteFile(file, []byte(strings.Replace(string(text), old, instead, 1)), 0o600))
 }
 
 func (s *tableFixture) countDifferingRows(table, columns string) int64 {
@@ -197,7 +207,7 @@ func (s *tableFixture) checkTargetIsRepaired(server *devstack.Postgres) {
 
 func (s *tableFixture) checkQueryChange() {
 	t := s.t
-	s.edit("SELECT p.id,", "SELECT p.id, p.category_id,")
+	s.editQuery("SELECT p.id,", "SELECT p.id, p.category_id,")
 	const alter = `ALTER TABLE "search"."products" ADD COLUMN "category_id" bigint;`
 	said := s.expectOutput(1, []string{"check"}, alter)
 	s.mustRun(t, "reload")
@@ -213,10 +223,10 @@ func (s *tableFixture) checkQueryChange() {
 		t.Error("the store has changed a column that its query does not return")
 	}
 
-	s.edit("-- one row", "WHERE p.id < 10 -- one row")
+	s.editQuery("-- one row", "WHERE p.id < 10 -- one row")
 	s.mustRun(t, "reload")
 	s.awaitError("the previous query stays in use")
-	s.edit("WHERE p.id < 10 -- one row", "-- one row")
+	s.editQuery("WHERE p.id < 10 -- one row", "-- one row")
 }
 
 // checkFeedsAnotherStore adds a store that reads the first store's target, and then closes the
@@ -243,7 +253,7 @@ func (s *tableFixture) checkFeedsAnotherStore() {
 	devtest.Until(t, 3*time.Minute, "the second table equals the query", func() bool { return s.countDifferingRows("search.names", "id, name") == 0 })
 	awaitPublished("search.products")
 
-	s.edit("p.name,", "(SELECT n.name FROM search.names n WHERE n.id = p.id),")
+	s.editQuery("p.name,", "(SELECT n.name FROM search.names n WHERE n.id = p.id),")
 	s.expectOutput(1, []string{"check"}, "the store depends on its own target", "search.names, the target of store names")
 	s.mustRun(t, "reload")
 	s.awaitError("the store depends on its own target")

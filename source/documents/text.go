@@ -23,7 +23,7 @@ func InvalidQueryFault(q source.Query, errOffset int, err error) error {
 
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: "the query for " + q.Table + " cannot be used", Err: queryErr,
-		Fix: "correct the store's query in the config file, and run 'kafkasync reload'; " +
+		Fix: "correct the store's query, and run 'kafkasync reload'; " +
 			"or, if the query is right, fix the schema or the privileges in the database",
 	}
 }

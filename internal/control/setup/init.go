@@ -233,6 +233,9 @@ func (d *configDraft) buildResult(file string, findings []Finding) *Result {
 	if d.store != nil && d.store.Settings != "" {
 		fmt.Fprintf(&text, "wrote %s: the index mapping, which you can edit\n", d.store.Settings)
 	}
+	if d.store != nil {
+		text.WriteString(d.store.whereToEdit(file))
+	}
 	if len(d.skippedTables) > 0 {
 		fmt.Fprintf(&text, "skipped tables (the config file says why): %s\n", joinFirstFewNames(d.skippedTables))
 	}
@@ -302,7 +305,7 @@ func (i *Init) newDraft(ctx context.Context, store *draftStore) (d *configDraft,
 	}
 	if d.DataDir == "" {
 		d.DataDir = "./data"
-		if path, err := filepath.Abs(i.File); err == nil && strings.HasPrefix(path, "/etc/") {
+		if isUnderEtc(i.File) {
 			d.DataDir = "/var/lib/kafkasync" // the path that the systemd unit uses
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"text/template"
@@ -129,7 +130,7 @@ func (d *configDraft) renderYAML() (string, error) { return renderTemplate(draft
 // renderTemplate executes a template for the config file.
 func renderTemplate(form string, values any) (string, error) {
 	var text strings.Builder
-	parsed := template.Must(template.New("").Funcs(template.FuncMap{"yaml": yamlScalar}).Parse(form))
+	parsed := template.Must(template.New("").Funcs(template.FuncMap{"yaml": yamlScalar, "path": yamlPath}).Parse(form))
 	if err := parsed.Execute(&text, values); err != nil {
 		return "", fmt.Errorf("writing the config file: %w", err)
 	}
@@ -151,6 +152,16 @@ func yamlScalar(text string) (string, error) {
 	}
 	quoted, err := json.Marshal(text) // a JSON string is valid YAML
 	return string(quoted), err
+}
+
+// yamlPath returns a file's path as YAML. It is absolute, so that commands find the file from any
+// working directory.
+func yamlPath(path string) (string, error) {
+	absolute, err := filepath.Abs(path)
+	if err != nil {
+		return "", fmt.Errorf("locating %s: %w", path, err)
+	}
+	return yamlScalar(escapeReferences(absolute))
 }
 
 // parse renders the draft and parses it as 'kafkasync run' would. The draft refers to an

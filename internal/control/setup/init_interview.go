@@ -2,7 +2,6 @@ package setup
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -29,6 +28,19 @@ type inspectedDatabase struct {
 	cfg      *config.Config
 	pipeline config.Pipeline
 	tables   []string
+	rejected bool // the last table or query did not work
+}
+
+// listTables updates db.tables. It includes the tables that are not captured yet.
+func (db *inspectedDatabase) listTables(ctx context.Context) error {
+	p := db.pipeline
+	p.Rules = []route.Rule{{Match: "*.*"}}
+
+	found, err := readCatalog(ctx, db.cfg, p)
+	if err == nil {
+		db.tables = found.tables
+	}
+	return err
 }
 
 // interview asks for the database and the store, as far as no flag names them, and fills in those
@@ -67,14 +79,12 @@ func (i *Init) interviewForExistingFile(ctx context.Context) error {
 		return err
 	}
 
-	p.Rules = []route.Rule{{Match: "*.*"}} // also offer the tables that are not captured yet
-	found, err := readCatalog(ctx, cfg, p)
-	if err != nil {
+	p.Rules = nil
+	db := &inspectedDatabase{cfg: cfg, pipeline: p}
+	if err := db.listTables(ctx); err != nil {
 		return err
 	}
-
-	p.Rules = nil
-	return i.askForStore(ctx, &inspectedDatabase{cfg: cfg, pipeline: p, tables: found.tables})
+	return i.askForStore(ctx, db)
 }
 
 // hasStoreQuestions reports whether the flags neither describe a whole store, nor ask for topics
@@ -169,8 +179,11 @@ func (i *Init) askForStore(ctx context.Context, db *inspectedDatabase) (err erro
 	if err != nil {
 		return err
 	}
+	if err := i.parseTenantFlags(new(draftStore), kind.Tenants); err != nil {
+		return err
+	}
 
-	checkTable := func(table string) error { return db.tryStore(ctx, table, "") }
+	checkTable := func(table string) error { return i.tryStore(ctx, db, table, "") }
 	if i.Table == "" {
 		i.Table, err = i.askUntilValid(ctx, offerTables(db.likelyTables())+"Table with one row for each document", "", checkTable)
 	} else {
@@ -185,7 +198,7 @@ func (i *Init) askForStore(ctx context.Context, db *inspectedDatabase) (err erro
 		if file == noQuery {
 			return nil
 		}
-		return db.tryStore(ctx, i.Table, file)
+		return i.tryStore(ctx, db, i.Table, file)
 	})
 	if file != noQuery {
 		i.QueryFile = file
@@ -205,23 +218,30 @@ func (db *inspectedDatabase) likelyTables() []string {
 
 // tryStore returns an error unless the database has the table, and accepts the query in queryFile,
 // which may be "".
-func (db *inspectedDatabase) tryStore(ctx context.Context, table, queryFile string) (err error) {
-	s := &draftStore{Table: route.UnquoteTableName(table), queryFile: queryFile}
+func (i *Init) tryStore(ctx context.Context, db *inspectedDatabase, table, queryFile string) (err error) {
+	s := &draftStore{Table: route.UnquoteTableName(table)}
+	if err := i.parseTenantFlags(s, true); err != nil {
+		return err
+	}
 	if queryFile != "" {
-		if s.Query, err = readQuery(queryFile); err != nil {
+		if s.draftQuery, err = readQuery(queryFile, ""); err != nil {
 			return err
 		}
 	}
+
+	// The user may have followed the advice on the last answer, and granted a privilege.
+	if db.rejected {
+		if err := db.listTables(ctx); err != nil {
+			return err
+		}
+	}
+	defer func() { db.rejected = err != nil }()
+
 	if err := s.qualifyTableAndDeriveName(defaultSchema(&db.pipeline), db.tables); err != nil {
 		return err
 	}
 
 	_, err = s.findJoinedTables(ctx, db.cfg, db.pipeline, db.tables)
-
-	// The usual fix for a mistake in the query names the config file, which does not have it yet.
-	if fault, ok := errors.AsType[*kafkasync.Fault](err); ok && queryFile != "" && strings.HasPrefix(fault.What, queryFile+":") {
-		fault.Fix = "correct " + queryFile + ", and type its name again"
-	}
 	return err
 }
 

@@ -3,9 +3,12 @@ package setup
 import (
 	"context"
 	"errors"
+	"fmt"
+	"math/rand/v2"
 	"net"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -94,8 +97,8 @@ func TestInit_OffersTablesAndSurvivesTypoInEachAnswer(t *testing.T) {
 		{"URL of the target", "redis://" + nobody, ""},
 		{tables, "boks", "did you mean public.books?"},
 		{"Table with one row", "books", ""},
-		{"File with the SELECT", "book.sql", "cannot read the query file"},
-		{"File with the SELECT", "wrong.sql", "correct wrong.sql, and type its name again"},
+		{"File with the SELECT", "book.sql", "book.sql cannot be used: no such file"},
+		{"File with the SELECT", "wrong.sql", "correct wrong.sql, and try again"},
 		{"File with the SELECT", "books.sql", ""},
 	}, run)
 
@@ -198,4 +201,72 @@ func TestInit_FailsWithoutQuestionIfFlagsNameUnreachableDatabase(t *testing.T) {
 	if err == nil || errors.As(err, new(*AnswersError)) || len(ask.asked) > 0 {
 		t.Errorf("got %v after the questions %q, want an error and no question", err, ask.asked)
 	}
+}
+
+// grantingAsker runs the GRANT statements in each rejection, as a user would in a second terminal.
+type grantingAsker struct {
+	Prompter
+
+	exec func(sql string)
+}
+
+func (a grantingAsker) Reject(problem error) {
+	a.Prompter.Reject(problem)
+	for _, sql := range regexp.MustCompile(`GRANT .*;`).FindAllString(problem.Error(), -1) {
+		a.exec(sql)
+	}
+}
+
+func TestInit_AcceptsTableAfterGrant(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	t.Setenv("MYSQL_PASSWORD", "hunter2")
+	server := devtest.MariaDB(t)
+	name := devtest.DatabaseOnMySQL(t, server)
+	exec := func(sql string) {
+		if err := server.Exec(t.Context(), name, sql); err != nil {
+			t.Fatal(err)
+		}
+	}
+	user := fmt.Sprint("interview", os.Getpid(), "_", rand.Uint32())
+	exec("CREATE TABLE books (id int PRIMARY KEY); CREATE TABLE looks (id int PRIMARY KEY); " +
+		"CREATE USER " + user + " IDENTIFIED BY 'hunter2'; GRANT SELECT ON looks TO " + user)
+
+	i := &Init{
+		File: filepath.Join(t.TempDir(), LocalFile), DataDir: t.TempDir(), Listen: devtest.FreeAddress(t),
+		Brokers: embeddedKafka, Store: "redis=redis://" + devtest.FreeAddress(t), URL: "mariadb://" + user + "@" + server.Addr() + "/" + name,
+	}
+	converse(t, i, []exchange{
+		{"Table with one row", "books", "GRANT SELECT"},
+		{"Table with one row", "books", ""},
+		{"File with the SELECT", "", ""},
+	}, func(ctx context.Context) error {
+		i.Ask = grantingAsker{i.Ask, exec}
+		_, err := i.Run(ctx)
+		return err
+	})
+}
+
+func TestInit_AsksForTableOfTenants(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	t.Setenv("PGPASSWORD", "hunter2")
+	url := devtest.Database(t)
+	err := devtest.Postgres(t).Exec(t.Context(), filepath.Base(url), `
+		CREATE SCHEMA t_a CREATE TABLE books (id int PRIMARY KEY);
+		CREATE SCHEMA t_b CREATE TABLE books (id int PRIMARY KEY)`)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	i := &Init{
+		File: filepath.Join(t.TempDir(), LocalFile), DataDir: t.TempDir(), Listen: devtest.FreeAddress(t),
+		Brokers: embeddedKafka, Store: "redis=redis://" + devtest.FreeAddress(t), URL: url, Tenants: "t_*",
+	}
+	converse(t, i, []exchange{
+		{"Table with one row", "t_a.books", "must have no schema"},
+		{"Table with one row", "books", ""},
+		{"File with the SELECT", "", ""},
+	}, func(ctx context.Context) error {
+		_, err := i.Run(ctx)
+		return err
+	})
 }

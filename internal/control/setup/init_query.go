@@ -1,43 +1,75 @@
 package setup
 
 import (
-	"io"
+	"fmt"
 	"os"
-	"regexp"
+	"path/filepath"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
 )
 
-// maxQueryBytes limits the size of a query, because the whole config file may not exceed 1 MiB.
-const maxQueryBytes = 256 << 10
+// draftQuery is the query of a new store. It is empty if a document is the whole row.
+type draftQuery struct {
+	Query     string
+	QueryFile string // the absolute path that the config file refers to; "": it holds a copy
 
-// onlyComments matches SQL without a statement.
-var onlyComments = regexp.MustCompile(`^(\s|;|(--|#)[^\n]*(\n|$)|/\*([^*]|\*+[^*/])*\*+/)*$`)
+	queryAt   config.Place
+	whyCopied string
+}
 
-// readQuery reads the file of --query, in UTF-8 or in UTF-16 with a byte order mark.
-func readQuery(path string) (string, error) {
-	f, err := os.Open(path)
+// readQuery reads the file of --query, and decides whether configFile can refer to it.
+func readQuery(path, configFile string) (q draftQuery, err error) {
+	if q.Query, q.queryAt, err = config.ReadQueryFile(path); err != nil {
+		return q, usageErrorf("the query file %s cannot be used: %w", path, err)
+	}
+
+	absolute, err := filepath.Abs(path)
 	if err != nil {
-		return "", usageErrorf("cannot read the query file: %w", err)
+		return q, fmt.Errorf("locating the query file: %w", err)
 	}
-	defer func() { _ = f.Close() }() // read-only, so the error does not matter
-	data, err := io.ReadAll(io.LimitReader(f, maxQueryBytes+1))
+	info, err := os.Stat(absolute)
 	if err != nil {
-		return "", usageErrorf("cannot read the query file: %w", err)
+		return q, fmt.Errorf("locating the query file: %w", err)
 	}
-	if len(data) > maxQueryBytes {
-		return "", usageErrorf("the query file %s is larger than %d KiB", path, maxQueryBytes>>10)
+
+	const readableByAll = 0o004
+	switch {
+	case !info.Mode().IsRegular() || absolute == "/dev/stdin" || strings.HasPrefix(absolute, "/dev/fd/"):
+		q.whyCopied = "it cannot be read again"
+	case isUnderEtc(configFile) && (!isUnderEtc(absolute) || info.Mode()&readableByAll == 0):
+		// The systemd unit runs under a user of its own, and hides /home and /tmp.
+		q.whyCopied = "the service may be unable to read it"
+	default:
+		q.QueryFile = absolute
 	}
-	query := config.NormalizeTextEncoding(string(data))
-	for n, line := range strings.Split(query, "\n") {
-		if !utf8.ValidString(line) || strings.ContainsRune(line, 0) {
-			return "", usageErrorf("%s:%d: the query file is not UTF-8 text: save it as UTF-8", path, n+1)
-		}
+	return q, nil
+}
+
+// isUnderEtc reports whether a file belongs to the system's configuration.
+func isUnderEtc(file string) bool {
+	path, err := filepath.Abs(file)
+	return err == nil && strings.HasPrefix(path, "/etc/")
+}
+
+// Block formats the query as the body of a YAML block scalar. Leading whitespace is trimmed,
+// because YAML takes the block's indentation from its first line.
+func (q *draftQuery) Block() string {
+	const margin = "      "
+	return margin + human.IndentAfterFirstLine(margin, escapeReferences(strings.TrimSpace(q.Query)))
+}
+
+// escapeReferences keeps the config parser from expanding a ${ in text.
+func escapeReferences(text string) string { return strings.ReplaceAll(text, "${", "$${") }
+
+// whereToEdit returns the line that tells the user how to change the query; "" without a query.
+func (q *draftQuery) whereToEdit(configFile string) string {
+	switch {
+	case q.Query == "":
+		return ""
+	case q.QueryFile == "":
+		return fmt.Sprintf("%s was copied, because %s: to change the query, edit %s\n", q.queryAt.File, q.whyCopied, configFile)
 	}
-	if onlyComments.MatchString(query) {
-		return "", usageErrorf("the query file %s contains no SELECT; to store all columns of the table, omit --query", path)
-	}
-	return query, nil
+	return fmt.Sprintf("the store reads its query from %s: after an edit, run 'kafkasync reload'\n", q.queryAt.File)
 }

@@ -1,31 +1,77 @@
 package setup
 
 import (
-	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/kafkasync/kafkasync/config"
 )
 
-func TestReadQuery_DecodesAndValidatesFile(t *testing.T) {
-	for name, tt := range map[string]struct{ content, query, problem string }{
-		"BOM and CRLF":       {content: "\ufeff-- é\r\nSELECT 1\r\n", query: "-- é\nSELECT 1\n"},
-		"UTF-16":             {content: "\xff\xfeS\x00\xe9\x00\r\x00\n\x00", query: "Sé\n"},
-		"between comments":   {content: "/* a */ SELECT 1 /* b */", query: "/* a */ SELECT 1 /* b */"},
-		"empty":              {content: "", problem: "q.sql contains no SELECT"},
-		"only comments":      {content: "\ufeff -- later\n/* SELECT * */;\n", problem: "q.sql contains no SELECT"},
-		"Latin-1":            {content: "SELECT\n'\xe9'", problem: "q.sql:2: the query file is not UTF-8"},
-		"UTF-16 without BOM": {content: "S\x00E\x00", problem: "q.sql:1: the query file is not UTF-8"},
-		"too large":          {content: strings.Repeat("é", maxQueryBytes), problem: "larger than 256 KiB"},
-	} {
-		path := filepath.Join(t.TempDir(), "q.sql")
-		if err := os.WriteFile(path, []byte(tt.content), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		query, err := readQuery(path)
-		if query != tt.query || errors.As(err, new(UsageError)) != (tt.problem != "") || err != nil && !strings.Contains(err.Error(), tt.problem) {
-			t.Errorf("%s: got %q, %v, want %q, %q", name, query, err, tt.query, tt.problem)
-		}
+func TestInit_RefersToQueryFileOrSaysThatItIsCopied(t *testing.T) {
+	const file, query = "my ${query}: 1.sql", "SELECT '${price}'\nFROM books"
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, file), []byte(query), 0o600); err != nil {
+		t.Fatal(err)
 	}
+
+	for name, tt := range map[string]struct{ path, configFile, queryFile, says string }{
+		"a relative path": {file, LocalFile, filepath.Join(dir, file), "reads its query from " + file},
+		"the service":     {file, InstalledFile, "", "was copied, because the service"},
+		"a pipe":          {pipeWith(t, query), LocalFile, "", "was copied, because it cannot be read again"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Chdir(dir)
+			i := Init{File: tt.configFile, Store: "http=http://app", Table: "public.books", QueryFile: tt.path}
+			s, err := i.parseStoreFlags()
+			if err != nil {
+				t.Fatal(err)
+			}
+			if got := s.whereToEdit(i.File); !strings.Contains(got, tt.says) {
+				t.Errorf("got %q, want %q", got, tt.says)
+			}
+
+			t.Chdir(t.TempDir())
+			got := parseEntry(t, s)
+			if strings.TrimSpace(got.Query) != query || got.QueryFile != tt.queryFile {
+				t.Errorf("got %q from %q, want %q from %q", got.Query, got.QueryFile, query, tt.queryFile)
+			}
+		})
+	}
+}
+
+// pipeWith returns a path like that of the shell's <(...).
+func pipeWith(t *testing.T, text string) string {
+	t.Helper()
+	r, w, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = r.Close() })
+	defer w.Close()
+
+	if _, err := w.WriteString(text); err != nil {
+		t.Fatal(err)
+	}
+	return fmt.Sprint("/dev/fd/", r.Fd())
+}
+
+// parseEntry returns the store that a config file with the draft's entry defines.
+func parseEntry(t *testing.T, s *draftStore) config.Store {
+	t.Helper()
+	s.Name = "books"
+	entry, err := s.renderYAML()
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	d := configDraft{DataDir: ".", Listen: DefaultListen, Pipeline: "shop", Kind: "postgres", URL: "postgres://cdc@db/shop", Store: entry}
+	d.setAdminToken()
+	cfg, err := d.parse(LocalFile)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return cfg.Stores[0]
 }

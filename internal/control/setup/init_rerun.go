@@ -127,7 +127,7 @@ func (i *Init) writeMissingMappings(ctx context.Context, cfg *config.Config, sto
 	problems := errorsAndWarnings(findings)
 	return &Result{
 		Summary: summary, Heading: serverProblems, Problems: replaceSQLWithSeeBelow(problems),
-		Next: "Next:\n" + collectSQLToRun(problems) + again + formatNextCommands(i.File),
+		Next: "Next:\n" + formatFixes(problems) + again + formatNextCommands(i.File),
 	}, nil
 }
 
@@ -152,7 +152,10 @@ func setMappingPathInConfig(file string, s *config.Store, path string) error {
 	if len(matches) != 1 {
 		return errors.New("the file has been edited")
 	}
-	value, err := yamlScalar(path)
+	if path, err = filepath.Abs(path); err != nil {
+		return err
+	}
+	value, err := yamlPath(path)
 	if err != nil {
 		return err
 	}

@@ -24,6 +24,22 @@ var (
 
 const sqlReference = "run the SQL below"
 
+// formatFixes returns the steps that fix the problems. Those without SQL come first, because a
+// restart of the server would undo a SET GLOBAL.
+func formatFixes(problems []Finding) string {
+	var ids []string
+	for _, f := range problems {
+		if f.Severity == kafkasync.SeverityError && f.SQL == "" && !slices.Contains(ids, f.ID) {
+			ids = append(ids, f.ID)
+		}
+	}
+
+	if len(ids) == 0 {
+		return collectSQLToRun(problems)
+	}
+	return "  Required: fix " + strings.Join(ids, ", ") + ", as described above.\n" + collectSQLToRun(problems)
+}
+
 // collectSQLToRun returns the SQL of all findings, each statement once: first what is required,
 // then what is recommended.
 func collectSQLToRun(problems []Finding) string {

@@ -14,7 +14,6 @@ import (
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/database"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
-	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/typo"
 	"github.com/kafkasync/kafkasync/internal/store/query"
 	"github.com/kafkasync/kafkasync/internal/store/targets"
@@ -24,15 +23,14 @@ import (
 // draftStore holds the settings of the store that 'kafkasync init' adds to the config file.
 type draftStore struct {
 	Name, Table string
-	Pipeline    string // "" if the file has only one
-	Index       string // the value of --index, or ""
-	Query       string
+	Pipeline    string          // "" if the file has only one
+	Index       string          // the value of --index, or ""
 	Tenants     *source.Tenants // nil: none
 	Target, URL string          // the kind of target, and its address
 	Settings    string          // the path of the settings file that init has written; "": none
 	Embed       *draftEmbed     // nil: none
 
-	queryFile string
+	draftQuery
 }
 
 // parseStoreFlags reads the flags for a store; it returns nil without them.
@@ -40,7 +38,7 @@ func (i *Init) parseStoreFlags() (*draftStore, error) {
 	if i.Store == "" && i.Table == "" && i.QueryFile == "" && i.Index == "" && i.Embed+i.EmbedModel+i.Tenants == "" && len(i.Except) == 0 && !i.EmbedChunks {
 		return nil, nil
 	}
-	s := &draftStore{Table: route.UnquoteTableName(i.Table), Index: i.Index, queryFile: i.QueryFile}
+	s := &draftStore{Table: route.UnquoteTableName(i.Table), Index: i.Index}
 	kind, err := s.setTarget(i.Store)
 	switch {
 	case err != nil:
@@ -59,7 +57,7 @@ func (i *Init) parseStoreFlags() (*draftStore, error) {
 		return nil, err
 	}
 	if i.QueryFile != "" {
-		if s.Query, err = readQuery(i.QueryFile); err != nil {
+		if s.draftQuery, err = readQuery(i.QueryFile, i.File); err != nil {
 			return nil, err
 		}
 	}
@@ -137,7 +135,9 @@ const draftStoreText = `  - name: {{yaml .Name}}
 {{- end}}
 {{- end}}
     table: {{yaml .TableKey}}   # one document per row
-{{- if .Query}}
+{{- if .QueryFile}}
+    query_file: {{path .QueryFile}}
+{{- else if .Query}}
     query: |
 {{.Block}}
 {{- end}}
@@ -145,19 +145,15 @@ const draftStoreText = `  - name: {{yaml .Name}}
       url: {{yaml .URL}}
 `
 
-// Block formats the query as the body of a YAML block scalar. Leading whitespace is trimmed,
-// because YAML takes the block's indentation from its first line.
-func (s *draftStore) Block() string {
-	const margin = "      "
-	return margin + human.IndentAfterFirstLine(margin, strings.ReplaceAll(strings.TrimSpace(s.Query), "${", "$${"))
-}
-
 // traceDependencies finds the tables that the store's query reads. It also returns the pipeline's
 // router, which says which tables are captured and to which topics they are published.
 func (s *draftStore) traceDependencies(ctx context.Context, cfg *config.Config, p config.Pipeline) (*source.Trace, *route.Router, error) {
 	trace, rules, err := findQueryDependencies(ctx, cfg, p, s.asConfigured(&p).SourceQuery())
 	if errors.As(err, new(*source.QueryError)) {
-		f := findingForQueryError(err, config.Place{File: s.queryFile, Line: 1, Column: 1, Block: true})
+		f := findingForQueryError(err, s.queryAt)
+		if s.Query != "" { // the usual fix names the config file, which does not have the store yet
+			f.Fix = "correct " + s.queryAt.File + ", and try again"
+		}
 		err = &kafkasync.Fault{Class: kafkasync.Stop, What: f.What, Fix: f.Fix}
 	}
 	return trace, rules, err
@@ -193,7 +189,7 @@ func (s *draftStore) findJoinedTables(ctx context.Context, cfg *config.Config, p
 	switch {
 	case isDenied && (slices.Contains(tables, s.Table) || typo.Nearest(s.Table, tables) == ""): // MySQL hides unreadable tables
 		read = denied.Tables
-	case !slices.Contains(tables, s.Table) && !strings.Contains(fmt.Sprint(err), s.Table+" is a view"):
+	case !slices.Contains(tables, s.Table) && (isDenied || isAboutMissingTable(err, s.Table)):
 		return nil, missingTableError(s.Table, tables, err)
 	case err != nil:
 		return nil, fmt.Errorf("the config file was not written: %w", err)
@@ -203,6 +199,12 @@ func (s *draftStore) findJoinedTables(ctx context.Context, cfg *config.Config, p
 		}
 	}
 	return slices.DeleteFunc(read, func(table string) bool { return table == s.Table }), nil
+}
+
+// isAboutMissingTable reports whether err, which may be nil, adds nothing to "the table is
+// missing". An error that does not name the table has another cause, such as a lost connection.
+func isAboutMissingTable(err error, table string) bool {
+	return err == nil || strings.Contains(err.Error(), table) && !strings.Contains(err.Error(), table+" is a view")
 }
 
 // missingTableError returns the error for a store's table that is not among the visible tables.
@@ -219,7 +221,7 @@ func missingTableError(table string, tables []string, cause error) error {
 func (s *draftStore) nextSteps(file string, problems []Finding, lacksIndexMapping bool) string {
 	kind, _ := targets.Find(s.Target)
 	where, _ := renderTemplate(kind.Destination, s) // a test executes the templates of all targets
-	steps := collectSQLToRun(problems)
+	steps := formatFixes(problems)
 	if lacksIndexMapping {
 		steps += formatRerunInstruction(file)
 	}
@@ -261,6 +263,9 @@ func (i *Init) instructionsForAddingStore(ctx context.Context, s *draftStore) (*
 		text.WriteString("\n# Add to the stores section:\n" + entry)
 	} else {
 		text.WriteString("\n# Add at the end of the file:\nstores:\n" + entry)
+	}
+	if where := s.whereToEdit(i.File); where != "" {
+		text.WriteString("# " + where)
 	}
 	return &Result{
 		Summary: text.String(), Heading: "Problems found with the query:", Problems: replaceSQLWithSeeBelow(problems),

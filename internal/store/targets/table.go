@@ -89,7 +89,7 @@ func searchEngineTargetKind(name string) Kind {
 		},
 		Namespace: []string{"index"},
 		Template: `index: {{yaml (or .Index .Name)}}
-{{if .Settings}}settings: {{yaml .Settings}}{{else}}# settings: {{.Name}}.json{{end}}   # mappings and analyzers; a change starts a reindex
+{{if .Settings}}settings: {{path .Settings}}{{else}}# settings: {{.Name}}.json{{end}}   # mappings and analyzers; a change starts a reindex
 separator: _   # the indexes are named ALIAS_TIME, as search libraries expect`,
 		Settings: func(ctx context.Context, dest target.Target, columns []source.ResultColumn, vectors []Vector) (string, error) {
 			return initialIndexSettings(ctx, dest, opensearch.Engine{Elasticsearch: name == "elasticsearch"}, columns, vectors)
