@@ -22,8 +22,12 @@ func newCheckCmd() *cobra.Command {
 		Use:   "check",
 		Short: "Check the config file, the databases, Kafka and this machine",
 		Long: `Validates the config file, then checks the databases, Kafka and this machine. The
-command changes nothing, except that it creates and deletes a temporary index to test a
-store. The command fails if it finds an error.
+command fails if it finds an error.
+
+The command changes none of your data, but some tests write or send. It sends an empty
+logical message through an existing replication slot. For a store, it creates and deletes
+a temporary index, rolls back a write to a Postgres table, sends a dry run to a receiver,
+and calls the embedding provider.
 
 In a terminal, errors, warnings and hints come first, each with its fix, and the passed
 checks are summarized. With --all, or if the output is piped, every check is listed, and

@@ -21,11 +21,16 @@ config file that 'kafkasync check' accepts. If a server lacks a setting or a pri
 init prints the statement that fixes it. init changes nothing on the servers, and keeps
 your edits to existing files.
 
-With --store, the config file also defines a store: a search index, Redis or an HTTP
-receiver that is kept in sync with a query. The store has one document per row of the
-table given with --table. With --brokers embedded, a store needs no Kafka cluster. init
-prints the required SQL, and the optional SQL that makes the store faster. If the config
-file exists, init prints the lines to add to it.
+With --store, the config file also defines a store: a search index, a Postgres table,
+Redis or an HTTP receiver that is kept in sync with a query. The store has one document
+per row of the table given with --table. With --brokers embedded, a store needs no Kafka
+cluster. init prints the required SQL, and the optional SQL that makes the store faster.
+If the config file exists, init prints the lines to add to it.
+
+The config file refers to the file given with --query, so an edit of that file takes
+effect with 'kafkasync reload'. init copies the query instead, and says so, if it comes
+from a pipe, or if the config file is under /etc and the service may be unable to read
+the query file.
 
 If the database user cannot read the tables yet, run the SQL, then run init again, with
 the same flags or with none. init then writes the index mapping, and adds one line to

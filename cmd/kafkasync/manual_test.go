@@ -82,29 +82,54 @@ func TestDocs_CommandsPageIsCurrent(t *testing.T) {
 // describeCommands returns a Markdown table of all commands, and a section for each.
 func describeCommands() string {
 	var table, sections strings.Builder
+	root := main.NewRoot(io.Discard, io.Discard)
+	common := commonFlags(root)
+	fmt.Fprintf(&table, "\n## Common flags\n\nThe commands that talk to a node share these flags. A command's section names those that it takes.\n\n```text\n%s```\n",
+		common.FlagUsagesWrapped(pageWidth))
 	table.WriteString("\n## All commands\n\n| command | purpose |\n|---|---|\n")
 
-	for _, cmd := range shown(main.NewRoot(io.Discard, io.Discard)) {
+	for _, cmd := range shown(root) {
 		if cmd.HasSubCommands() || cmd.Parent().Name() == "completion" {
 			continue
 		}
 
 		name := strings.TrimPrefix(cmd.CommandPath(), "kafkasync ")
 		fmt.Fprintf(&table, "| [`%s`](#%s) | %s |\n", name, strings.ReplaceAll(name, " ", "-"), cmd.Short)
-		fmt.Fprintf(&sections, "\n## %s\n\n%s.\n\n```text\n%s\n```\n", name, cmd.Short, helpText(cmd))
+		fmt.Fprintf(&sections, "\n## %s\n\n%s.\n\n```text\n%s\n```\n", name, cmd.Short, helpText(cmd, common))
 	}
 	return table.String() + sections.String()
 }
 
-// helpText returns the parts of a command's help, with the flags wrapped to fit a page.
-func helpText(cmd *cobra.Command) string {
-	const width = 110
+// pageWidth is the column at which the descriptions of flags are wrapped.
+const pageWidth = 110
+
+// commonFlags returns the flags of reload, which has no others.
+func commonFlags(root *cobra.Command) *pflag.FlagSet {
+	reload, _, _ := root.Find([]string{"reload"})
+	return reload.Flags()
+}
+
+// helpText returns the parts of a command's help. Of the common flags, it has only the names.
+func helpText(cmd *cobra.Command, common *pflag.FlagSet) string {
+	var shared []string
+	own := pflag.NewFlagSet(cmd.Name(), pflag.ContinueOnError)
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		if same := common.Lookup(f.Name); same != nil && same.Usage == f.Usage {
+			shared = append(shared, "--"+f.Name)
+		} else {
+			own.AddFlag(f)
+		}
+	})
+
 	parts := []string{cmd.UseLine()}
 	if cmd.Long != "" {
 		parts = append(parts, cmd.Long)
 	}
-	if flags := cmd.Flags().FlagUsagesWrapped(width); flags != "" {
+	if flags := own.FlagUsagesWrapped(pageWidth); flags != "" {
 		parts = append(parts, "Flags:\n"+strings.TrimRight(flags, "\n"))
+	}
+	if len(shared) > 0 {
+		parts = append(parts, "Common flags: "+strings.Join(shared, ", "))
 	}
 	if cmd.Example != "" {
 		parts = append(parts, "Examples:\n"+cmd.Example)

@@ -218,7 +218,7 @@ the three flags to use.
                 have no slots, start at the end of the binlog
   --adopt-slot  take over the existing replication slot, and resume from the
                 position of that slot. Stores that were never loaded also take
-                over their indexes and Redis prefixes
+                over their indexes, Postgres tables and Redis prefixes
   --skip-to     resume at the given position in the same WAL or binlog
 
 The skipped changes are not published. They are recorded as a gap for each captured

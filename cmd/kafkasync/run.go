@@ -38,8 +38,8 @@ in effect. 'kafkasync status' lists the config changes that need a restart.
 With --ephemeral, for laptops and CI, the node keeps its state in a temporary
 directory, and has no delete guards or grace periods. The config file must have
 kafka: embedded. On Postgres the node uses a slot and a publication of its own, and
-drops them when it exits. It never replaces an index or Redis prefix of a normal run.
-A SIGTERM during the shutdown does not kill an ephemeral node.
+drops them when it exits. It never replaces an index, Postgres table or Redis prefix of
+a normal run. A SIGTERM during the shutdown does not kill an ephemeral node.
 
 The only output is the log, on standard error.`,
 		Example: `  kafkasync run

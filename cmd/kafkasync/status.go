@@ -23,10 +23,11 @@ func newStatusCmd() *cobra.Command {
 	var tables string
 	cmd := &cobra.Command{
 		Use:   "status",
-		Short: "Show the health and lag of the cluster and its pipelines",
-		Long: `Shows the cluster, each pipeline's position and lag, the pending delay messages, and the
-gaps (changes that were never published). Any node can report on the whole
-cluster; the command uses the first node in the config file that responds.
+		Short: "Show the health and lag of the cluster, its pipelines and its stores",
+		Long: `Shows the cluster, each pipeline's state and lag, the stores, the pending delay messages,
+and the gaps (changes that were never published). Positions appear only while a pipeline
+is not streaming, and with --json. Any node can report on the whole cluster; the command
+uses the first node in the config file that responds.
 
 The output starts with "All is well", or with the problem and its fix.
 

@@ -38,8 +38,9 @@ func newStoreCmd() *cobra.Command {
 		newStoreListCmd(), newStoreWaitCmd(), newStoreVerifyCmd(), newStoreExplainCmd(), newStorePauseCmd(), newStoreResumeCmd(),
 		plain(subcommand("rebuild", "Reindex a store from scratch",
 			`Builds a new index next to the live index, and switches the alias when the new index is
-complete. For Redis and HTTP targets, all documents are written again. kafkasync
-reindexes automatically when the query changes or the target loses its documents.`)),
+complete. For Postgres, Redis and HTTP targets, all documents are written again in place.
+kafkasync reindexes automatically when the query changes or the target loses its
+documents.`)),
 		plain(subcommand("retry", "Retry a store's rejected documents",
 			`A rejected document is retried whenever its row changes, and every ten minutes. This
 command retries immediately. If more than 100 documents were rejected,
@@ -47,9 +48,9 @@ all rows are loaded again.`)),
 		destructive(subcommand("adopt", "Confirm the deletes or the index switch that a store is withholding",
 			`Lifts the hold that 'kafkasync status' shows for a store, once. A store waits for this
 command before it deletes more than half of its documents, switches to a new index with
-less than half as many documents, or replaces an index, an alias or a Redis prefix
-that belongs to another program or another kafkasync installation. The command also takes
-back an alias that another program has moved, without a reindex.`)),
+less than half as many documents, or replaces an index, an alias, a Postgres table or a
+Redis prefix that belongs to another program or another kafkasync installation. The
+command also takes back an alias that another program has moved, without a reindex.`)),
 		destructive(subcommand("drop", "Forget a store that was removed from the config file", "Deletes the store's consumer groups. Its documents are not deleted.")))
 }
 

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"io"
@@ -10,8 +11,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/api/client"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/worker"
 )
@@ -26,7 +29,9 @@ func newStoreExplainCmd() *cobra.Command {
 fields that differ, and the reason. The exit code is 1 if the document is left stale or
 rejected.
 
-If no node is running, or with --preview, the command runs the query in the config file,
+The command uses the running query, and says so if you have edited the query since.
+
+If no node is running, or with --preview, the command runs the query as it is written now,
 and does not read the target. Use this to work on a query before indexing anything.`,
 		Example: "  kafkasync store explain search 42\n  kafkasync store explain search 42 --repair",
 		Args:    requireArgs("STORE", "ID"),
@@ -65,13 +70,15 @@ func (r *nodeClientFlags) explainDocument(cmd *cobra.Command, request api.Explai
 	if err != nil {
 		return record.Explanation{}, err
 	}
-	if !request.Repair && r.address == "" {
-		if _, err := node.Status(cmd.Context()); kafkasync.Unreachable(err) {
-			_, fault := kafkasync.FaultOf(err)
-			cmd.PrintErrln("This is a preview, because " + fault.What + ".")
-			return r.previewDocument(cmd, request)
-		}
+
+	status, err := node.Status(cmd.Context())
+	if !request.Repair && r.address == "" && kafkasync.Unreachable(err) {
+		_, fault := kafkasync.FaultOf(err)
+		cmd.PrintErrln("This is a preview, because " + fault.What + ".")
+		return r.previewDocument(cmd, request)
 	}
+	r.reportIfQueryDiffers(cmd, status.Status.Stores, request.Store)
+
 	result, err := node.Execute(cmd.Context(), storeAPIPath(request.Store, "explain"), request)
 	switch {
 	case err != nil:
@@ -80,6 +87,24 @@ func (r *nodeClientFlags) explainDocument(cmd *cobra.Command, request api.Explai
 		return record.Explanation{}, errors.New("the node's response has no explanation")
 	}
 	return *result.Explanation, nil
+}
+
+// reportIfQueryDiffers tells the user who has edited a query that the explanation ignores the edit.
+func (r *nodeClientFlags) reportIfQueryDiffers(cmd *cobra.Command, stores []api.Store, name string) {
+	cfg, err := loadPartialConfig(cmd, r.file, "cluster.nodes", "http.listen", "stores.query", "stores.query_file")
+	if err != nil || r.address != "" && !isConfiguredNodeAddress(cfg, r.address) {
+		return // an unlisted node gets no token for its status, and hides its queries
+	}
+
+	configured := slicesx.Find(cfg.Stores, func(s config.Store) bool { return s.Name == name })
+	running := slicesx.Find(stores, func(s api.Store) bool { return s.Name == name && s.Generation != "" })
+	if configured == nil || running == nil || running.Query == strings.TrimSpace(configured.Query) {
+		return
+	}
+
+	cmd.PrintErrf("The query in %s differs from the running query, which this command uses.\n"+
+		"To try the new query, add --preview. It takes effect after 'kafkasync reload' and a reindex.\n\n",
+		cmp.Or(configured.QueryFile, "the config file"))
 }
 
 // reportIfOnlyOrderDiffers explains the first example of a verification. A verification compares
