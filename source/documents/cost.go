@@ -56,8 +56,8 @@ func (d *documents[C]) isBulk(keys int) bool {
 }
 
 // withPrioritizedConn is like withPooledConn, but a bulk statement leaves one connection free.
-func (d *documents[C]) withPrioritizedConn(ctx context.Context, keyCount int, do connUse[C]) error {
-	if !d.isBulk(keyCount) {
+func (d *documents[C]) withPrioritizedConn(ctx context.Context, bulk bool, do connUse[C]) error {
+	if !bulk {
 		return d.withPooledConn(ctx, do)
 	}
 

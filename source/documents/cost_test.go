@@ -28,7 +28,7 @@ func TestSlowQuery_LeavesBulkConnectionOnlyWhileAnotherNeedsIt(t *testing.T) {
 			for range 4 {
 				writers.Go(func() {
 					for range 25 {
-						if err := d.withPrioritizedConn(t.Context(), maxKeys, statement); err != nil {
+						if err := d.withPrioritizedConn(t.Context(), true, statement); err != nil {
 							t.Error(err)
 						}
 					}

@@ -281,6 +281,65 @@ func TestLoad_ReadsOnlyTheRequestedRows(t *testing.T) {
 	})
 }
 
+// The keys have one, some or no columns in common, for each of which MySQL gets another condition.
+func TestLoad_ReadsOnlyTheRowsOfManyCompositeKeys(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	onAll(t, func(t *testing.T, db database) {
+		const products, asked = 8192, 1000
+		db.shop(t, products)
+
+		for i, key := range []string{"1, 2, id", "1, floor(id / 9), id % 9", "id, id % 2, 3", "id, id + 1, id + 2"} {
+			table := "t" + strconv.Itoa(i)
+			db.run(t, "CREATE TABLE "+table+" (a int, b int, c int, n bigint, PRIMARY KEY (a, b, c))",
+				"INSERT INTO "+table+" SELECT "+key+", id FROM products", "ANALYZE "+db.either("", "TABLE ")+table)
+
+			for _, sql := range []string{"SELECT * FROM " + table, "SELECT a, b, c, max(n) AS n FROM " + table + " GROUP BY a, b, c"} {
+				l := db.loader(t, route.Encoding{})
+				d := l.NewDocumentReader(source.Query{Table: db.table(table), SQL: sql})
+				page, _, err := d.Keys(t.Context(), "", products)
+				must(t, err)
+
+				var keys []string
+				for n := range asked {
+					keys = append(keys, page[n*8])
+				}
+
+				before := db.handlerCalls(t, l, "Handler_read%")
+				found, err := load(t.Context(), d, keys...)
+				if read := db.handlerCalls(t, l, "Handler_read%") - before; err != nil || slices.Contains(found, "none") || read > 4*asked {
+					t.Errorf("%s, with the keys %s: got %d rows read and %v, want all documents from at most %d rows", sql, key, read, err, 4*asked)
+				}
+			}
+		}
+	})
+}
+
+// handlerCalls sums the matching counters of a loader's only connection. It is 0 on Postgres.
+func (db database) handlerCalls(t *testing.T, l source.Loader, pattern string) int {
+	t.Helper()
+	if db.kind == pg {
+		return 0
+	}
+
+	schema := map[string]string{mysql.MySQL: "performance_schema", mysql.MariaDB: "information_schema"}[db.kind]
+	text, err := l.(source.Pool).QueryValue(t.Context(),
+		"SELECT CAST(sum(variable_value) AS CHAR) FROM "+schema+".session_status WHERE variable_name LIKE '"+pattern+"'")
+	must(t, err)
+
+	read, err := strconv.Atoi(text)
+	must(t, err)
+	return read
+}
+
+// The document has an array as JSON, and the key has it as text.
+func TestLoad_FindsRowByArrayKey(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	t.Parallel()
+	db := newDatabase(t, pg)
+	db.run(t, "CREATE TABLE t (name text, path int[] PRIMARY KEY)", "INSERT INTO t VALUES ('a', '{1,2}')")
+	wantDocuments(t, db.documents(t, "t", ""), "{1,2}", `{"name":"a","path":[1,2]}`, "{1, 2}", "none")
+}
+
 func BenchmarkLoad(b *testing.B) {
 	tier.Set(b, tier.Integration)
 	const products = 32000

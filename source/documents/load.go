@@ -59,6 +59,8 @@ type MainTableFilter struct {
 	Children bool // the rows of tables that inherit from the main table count too
 	// KeysSQL selects the key columns of the main table, to check which keys exist.
 	KeysSQL string
+	// KeyListSQL is the select list of KeysSQL.
+	KeyListSQL string
 	// Needed is false if the user's query can return only keys of the main table.
 	Needed bool
 }
@@ -102,6 +104,7 @@ type documents[C Conn] struct {
 	query    source.Query
 	maxBatch *pace.Size // keys per statement; less than maxKeys after a timeout
 	cost     *costSamples
+	plans    *planChoice     // nil: always the ordinary plan
 	guard    []source.Commit // see Guarded
 	keysOnly bool
 	// checkCaughtUp fails unless a connection's read replica has caught up with the primary. It is
@@ -111,7 +114,7 @@ type documents[C Conn] struct {
 
 // NewDocumentReader implements source.Loader. It does not connect.
 func (l *Loader[C]) NewDocumentReader(q source.Query) source.Documents {
-	d := &documents[C]{Loader: l, query: q, maxBatch: pace.NewSize(maxKeys), cost: &costSamples{}}
+	d := &documents[C]{Loader: l, query: q, maxBatch: pace.NewSize(maxKeys), cost: &costSamples{}, plans: &planChoice{}}
 	if l.replica != nil {
 		return replicated[C]{d}
 	}
@@ -144,6 +147,14 @@ func (d *documents[C]) Keys(ctx context.Context, after string, maxBatch int) (ke
 		return nil, "", err
 	}
 
+	// The keys are formatted after the use of the connection, which counts as database time.
+	rows, ok := d.pages.Get().(*source.Batch)
+	if !ok {
+		rows = &source.Batch{}
+	}
+	defer d.pages.Put(rows)
+
+	var progress source.Progress
 	err = d.withPooledConn(ctx, func(ctx context.Context, k *pooledConn[C]) error {
 		statement, err := k.cachedStatement(ctx, d.query)
 		if err != nil {
@@ -151,36 +162,26 @@ func (d *documents[C]) Keys(ctx context.Context, after string, maxBatch int) (ke
 		}
 
 		page := source.Page{Table: d.query.Table, Children: statement.MainTableFilter().Children, After: after, Limit: maxBatch}
-		progress, err := k.conn.Next(ctx, page, &k.values)
-		if err != nil {
-			return err
-		}
-		if progress.More || progress.Read >= maxBatch {
-			next = progress.Last
-		}
-
-		var key []byte
-		for _, row := range k.values.Changes {
-			// Skip a row whose key cannot be formatted. Such a row is never published to Kafka, and
-			// has no document.
-			if key, err = spelling.AppendKey(key[:0], row.New); err == nil {
-				keys = append(keys, string(key))
-			}
-		}
-
-		return nil
+		progress, err = k.conn.Next(ctx, page, rows)
+		return err
 	})
+	if err != nil {
+		return nil, "", err
+	}
 
-	return keys, next, err
-}
+	var key []byte
+	for i := range rows.Changes {
+		// Skip a row whose key cannot be formatted. Such a row is never published to Kafka, and has
+		// no document.
+		if key, err = spelling.AppendKey(key[:0], rows.Changes[i].New); err == nil {
+			keys = append(keys, string(key))
+		}
+	}
 
-// KeysOnly implements source.Documents. The copy's speed says nothing about that of the query.
-func (d *documents[C]) KeysOnly() source.Documents {
-	probe := *d
-	probe.keysOnly = true
-	probe.maxBatch = pace.NewSize(maxKeys)
-	probe.cost = &costSamples{}
-	return &probe
+	if progress.More || progress.Read >= maxBatch {
+		next = progress.Last
+	}
+	return keys, next, nil
 }
 
 // load holds the state of one call to Load.
@@ -192,6 +193,7 @@ type load[C Conn] struct {
 	each        func(int, []source.Field, error) error
 	callbackErr error // the first error that each returned
 	slow        int   // consecutive keys that timed out individually
+	retrying    bool  // a statement has failed
 }
 
 // Load implements source.Documents.
@@ -209,8 +211,14 @@ func (d *documents[C]) Load(ctx context.Context, keys []string, each func(i int,
 	}
 
 	l := &load[C]{documents: d, codec: spelling, keys: keys, each: each}
-	for from := 0; from < len(keys); {
-		to := min(from+d.maxBatch.Get(), len(keys))
+	if d.keysOnly {
+		if err := l.probeRanges(ctx); err != nil {
+			return err
+		}
+	}
+
+	for from := 0; from < len(l.keys); {
+		to := min(from+d.maxBatch.Get(), len(l.keys))
 		began := time.Now()
 		if err := l.loadKeysOrBisect(ctx, from, to); err != nil {
 			return err
@@ -229,12 +237,16 @@ func (d *documents[C]) Load(ctx context.Context, keys []string, each func(i int,
 // range, down to a single key.
 func (l *load[C]) loadKeysOrBisect(ctx context.Context, start, end int) error {
 	var failed *RowError
-	err := l.withPrioritizedConn(ctx, end-start, func(ctx context.Context, k *pooledConn[C]) error {
+	bulk := len(l.keys) > pace.Combined || l.isBulk(end-start)
+	err := l.withPrioritizedConn(ctx, bulk, func(ctx context.Context, k *pooledConn[C]) error {
 		elapsed := k.startStopwatch()
 		err := l.runStatement(ctx, k, start, end)
 		if work, _ := elapsed(); err == nil {
 			l.cost.add(end-start, work)
+			return l.tryPlansIfDue(ctx, k, start, end, work)
 		}
+
+		l.retrying = true
 		if !errors.As(err, &failed) {
 			return err
 		}
@@ -278,21 +290,7 @@ func (l *load[C]) runStatement(ctx context.Context, k *pooledConn[C], from, to i
 		return err
 	}
 
-	k.values.Reset()
-	kinds := statement.KeyKinds()
-	keys := make([]Key, 0, to-from)
-	indexes := make([]int, 0, to-from)
-	for i := from; i < to; i++ {
-		key, err := l.codec.ParseKey(&k.values, l.keys[i], kinds)
-		if err != nil {
-			// A key that cannot be parsed matches no row: another program wrote the document, or
-			// the table's key has changed.
-			continue
-		}
-		keys = append(keys, key)
-		indexes = append(indexes, i)
-	}
-
+	keys, indexes := l.parseKeys(k, statement, from, to)
 	if len(keys) == 0 && len(l.guard) > 0 {
 		return source.ErrNotVisible // no statement would check the commits
 	}
@@ -308,8 +306,13 @@ func (l *load[C]) runStatement(ctx context.Context, k *pooledConn[C], from, to i
 		return err
 	}
 
+	plan, err := l.chosenPlan(ctx, statement)
+	if err != nil {
+		return err
+	}
+
 	seen := make([]bool, len(keys))
-	return statement.Run(ctx, keys, l.guard, func(n int, fields []source.Field) {
+	err = plan.Run(ctx, keys, l.guard, func(n int, fields []source.Field) {
 		if seen[n] {
 			l.emitDocument(indexes[n], nil, errMultipleRows)
 			return
@@ -317,6 +320,32 @@ func (l *load[C]) runStatement(ctx context.Context, k *pooledConn[C], from, to i
 		seen[n] = true
 		l.emitDocument(indexes[n], fields, nil)
 	})
+
+	if failed, ok := errors.AsType[*RowError](err); ok && failed.Slow && plan != statement {
+		l.plans.dropIndexPlan()
+	}
+	return err
+}
+
+// parseKeys returns the values of l.keys[from:to], and their indexes in l.keys.
+func (l *load[C]) parseKeys(k *pooledConn[C], statement Statement, from, to int) (keys []Key, indexes []int) {
+	k.values.Reset()
+	kinds := statement.KeyKinds()
+	keys = make([]Key, 0, to-from)
+	indexes = make([]int, 0, to-from)
+
+	for i := from; i < to; i++ {
+		key, err := l.codec.ParseKey(&k.values, l.keys[i], kinds)
+		if err != nil {
+			// A key that cannot be parsed matches no row: another program wrote the document, or
+			// the table's key has changed.
+			continue
+		}
+		keys = append(keys, key)
+		indexes = append(indexes, i)
+	}
+
+	return keys, indexes
 }
 
 // dropKeysWithoutRow removes the keys for which q returns no row, and the corresponding elements of

@@ -1,8 +1,8 @@
 // Package documents runs a store's SQL query to load documents for a search index or cache. It is
 // the part of a source.Loader that Postgres, MySQL and MariaDB share: a small connection pool
-// (loader.go), isolating the keys that make a statement fail (load.go), waiting for commits
-// (await.go), the query text (text.go), the effect of session settings (session.go), and the read
-// replica (replica.go).
+// (loader.go), isolating the keys that make a statement fail (load.go), choosing the faster of two
+// plans (plans.go), asking only for keys (probe.go), waiting for commits (await.go), the query text
+// (text.go), the effect of session settings (session.go), and the read replica (replica.go).
 //
 // A loader connects to the server whose WAL or binlog is being read. It uses a read replica only if
 // the caller asks for one with ReaderOnReplica. Every call to a server has a timeout.
@@ -80,6 +80,7 @@ type Loader[C Conn] struct {
 	idle       redial.Idle[*pooledConn[C]]
 	server     atomic.Pointer[func() string] // see FollowServer
 	commits    visibility.Waiter
+	pages      sync.Pool // of *source.Batch, for Keys
 
 	mu         sync.Mutex
 	closed     bool
@@ -92,7 +93,7 @@ type pooledConn[C Conn] struct {
 	epoch      uint64          // see redial.Epoch
 	checked    source.Position // the last checkpoint for which IsPrimaryFor returned true
 	statements map[source.Query]prepared
-	values     source.Batch // buffer for the keys that are requested or read
+	values     source.Batch // buffer for the keys that are requested
 	network    atomic.Int64 // the time of its round trips: see Metered
 }
 

@@ -92,7 +92,14 @@ func (d replicated[C]) ReaderOnReplica(ctx context.Context, timeout time.Duratio
 	if err := d.awaitAdmittedReplica(ctx, timeout, admit); err != nil {
 		return nil, err
 	}
-	return &documents[C]{Loader: d.replica, query: d.query, maxBatch: pace.NewSize(maxKeys), cost: d.cost, checkCaughtUp: admit}, nil
+	return &documents[C]{
+		Loader:        d.replica,
+		query:         d.query,
+		maxBatch:      pace.NewSize(maxKeys),
+		cost:          d.cost,
+		plans:         d.plans,
+		checkCaughtUp: admit,
+	}, nil
 }
 
 // awaitAdmittedReplica tries connections to the replica until admit accepts one, or refuses one

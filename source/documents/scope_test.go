@@ -1,9 +1,11 @@
 package documents_test
 
 import (
+	"strconv"
 	"strings"
 	"testing"
 
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -71,5 +73,36 @@ func TestKeysOnly_FindsRowsWithoutRunningQuery(t *testing.T) {
 
 		wantDocuments(t, d.KeysOnly(), "bob", `{"id":"bob"}`, "eve", `{"id":"eve"}`, "Bob", "none", "bob ", "none", "ann", "none")
 		wantDocuments(t, d, "bob", `{"id":"bob","shown":1}`, "eve", "none")
+	})
+}
+
+func TestKeysOnly_ReadsCloseIntegersAsRange(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	onAll(t, func(t *testing.T, db database) {
+		const products = 4096
+		db.shop(t, products)
+		db.run(t, "DELETE FROM products WHERE id % 500 = 0",
+			"CREATE TABLE codes (id varchar(9) PRIMARY KEY)", "INSERT INTO codes SELECT concat(id, '') FROM products")
+
+		for table, format := range map[string]string{"products": `{"id":N}`, "codes": `{"id":"N"}`} {
+			expected := []string{"01", "none", "x", "none", "-3", "none", "9223372036854775807", "none"}
+			for id := products + 10; id >= 0; id -= 2 {
+				want := strings.Replace(format, "N", strconv.Itoa(id), 1)
+				if id%500 == 0 || id >= products {
+					want = "none"
+				}
+				expected = append(expected, strconv.Itoa(id), want)
+			}
+
+			l := db.loader(t, route.Encoding{})
+			probe := l.NewDocumentReader(source.Query{Table: db.table(table)}).KeysOnly()
+			wantDocuments(t, probe, expected...)
+
+			before := db.handlerCalls(t, l, "Handler_read_key")
+			wantDocuments(t, probe, expected...)
+			if searches := db.handlerCalls(t, l, "Handler_read_key") - before; table == "products" && searches > products/10 {
+				t.Errorf("got %d searches of the index for %d keys, want a few", searches, len(expected)/2)
+			}
+		}
 	})
 }

@@ -7,9 +7,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// maxStatements is how many statements a connection may keep on the server, if tenants can make
-// them differ. A connection with more is closed.
-const maxStatements = 64
+// maxShapes limits the statements that a connection keeps on the server, if tenants can make them
+// differ. Postgres has up to three for each shape. A connection that reaches the limit is closed.
+const maxShapes = 32
 
 // Lender is a Statement that can serve other queries of the same source.Query.Shape.
 type Lender interface {
@@ -28,7 +28,7 @@ func cacheKey(q source.Query) source.Query {
 }
 
 func (k *pooledConn[C]) hasTooManyShapes() bool {
-	if 2*len(k.statements) < maxStatements {
+	if len(k.statements) < maxShapes {
 		return false
 	}
 
@@ -38,7 +38,7 @@ func (k *pooledConn[C]) hasTooManyShapes() bool {
 			shapes++
 		}
 	}
-	return 2*shapes >= maxStatements // Postgres has two statements for each
+	return shapes >= maxShapes
 }
 
 // WithQuery implements source.Rebinder.

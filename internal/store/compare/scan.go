@@ -250,10 +250,39 @@ func (s *scan) listTarget(ctx context.Context, cursor string) (ids []string, nex
 	return s.inScope(ids), next, err
 }
 
+// listTargetForProbes joins some pages of listTarget. An ID's neighbors came through other
+// partitions of the topic, and the database finds neighbors faster together. A background pass
+// would pause for too long between two pages.
+func (s *scan) listTargetForProbes(ctx context.Context, cursor string) (ids []string, next string, err error) {
+	const maxPages, maxBytes = 20, 256 << 10
+
+	size := 0
+	for pages := range maxPages {
+		page, after, err := s.listTarget(ctx, cursor)
+		if err != nil && pages == 0 {
+			return nil, "", err
+		} else if err != nil {
+			break // the next call asks again
+		}
+
+		ids = append(ids, page...)
+		cursor = after
+		for _, id := range page {
+			size += len(id)
+		}
+
+		if cursor == "" || size >= maxBytes || s.pacer().background {
+			break
+		}
+	}
+
+	return ids, cursor, nil //nolint:nilerr // the pages before an error are progress
+}
+
 // findOrphans collects the documents whose rows no longer exist, which a scan of the table cannot
 // find. It only probes the keys, so an orphan must be loaded before it is deleted.
 func (s *scan) findOrphans(ctx context.Context, collect collector) error {
-	return forEachPage(ctx, s.at.Listed, s.listTarget, func(ids []string, next string) error {
+	return forEachPage(ctx, s.at.Listed, s.listTargetForProbes, func(ids []string, next string) error {
 		pairs, err := s.compareOrphans(ctx, ids)
 		if err != nil {
 			return err

@@ -5,7 +5,7 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"fmt"
-	"regexp"
+	"slices"
 	"strconv"
 
 	"github.com/go-mysql-org/go-mysql/mysql"
@@ -83,7 +83,7 @@ func (t wireType) appendLiteral(dst, value []byte) ([]byte, error) {
 		return append(hex.AppendEncode(append(dst, "_binary X'"...), value), '\''), nil
 
 	case sentInteger, sentDecimal:
-		if !decimalNumber.Match(value) {
+		if !isDecimalNumber(value) {
 			return dst, fmt.Errorf("%.100q is not a number", value)
 		}
 		return append(dst, value...), nil
@@ -111,7 +111,14 @@ func (t wireType) appendLiteral(dst, value []byte) ([]byte, error) {
 	}
 }
 
-var decimalNumber = regexp.MustCompile(`^-?\d+(\.\d+)?$`)
+func isDecimalNumber(text []byte) bool {
+	whole, fraction, hasPoint := bytes.Cut(bytes.TrimPrefix(text, []byte("-")), []byte("."))
+	return isDigits(whole) && (!hasPoint || isDigits(fraction))
+}
+
+func isDigits(text []byte) bool {
+	return len(text) > 0 && !slices.ContainsFunc(text, func(c byte) bool { return c < '0' || c > '9' })
+}
 
 // keyIndex finds keys by their exact bytes.
 type keyIndex struct {

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
 	"strings"
 
 	"github.com/go-mysql-org/go-mysql/mysql"
@@ -70,7 +69,8 @@ func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*d
 
 // resolveResultColumns determines the query's result columns.
 func (s *documentStatement) resolveResultColumns(ctx context.Context, table string) error {
-	s.scope.KeysSQL = "SELECT " + strings.Join(server.QuoteNames(s.key), ", ") + " FROM " + table
+	s.scope.KeyListSQL = strings.Join(server.QuoteNames(s.key), ", ")
+	s.scope.KeysSQL = "SELECT " + s.scope.KeyListSQL + " FROM " + table
 	own, err := s.resultColumns(ctx, s.scope.KeysSQL)
 	if err != nil {
 		return err
@@ -186,77 +186,4 @@ func (s *documentStatement) detectJSONAndDecimalColumns(ctx context.Context) err
 // KeyKinds implements documents.Statement.
 func (s *documentStatement) KeyKinds() []source.Kind {
 	return slicesx.Map(s.types, wireType.kind)
-}
-
-// sqlForKeys returns the SQL that loads the documents with the given keys.
-func (s *documentStatement) sqlForKeys(keys []documents.Key) (string, error) {
-	// Given a single key, MySQL treats the row as a constant and evaluates some subqueries wrongly:
-	// GROUP_CONCAT with ORDER BY returns "" for NULL. Repeating the key forces a range scan
-	// instead.
-	single := len(keys) == 1 && !s.session.MariaDB
-	if single {
-		keys = []documents.Key{keys[0], keys[0]}
-	}
-
-	if len(s.key) > 1 {
-		return s.sqlForCompositeKeys(keys, single)
-	}
-
-	var list []byte
-	for n, key := range keys {
-		if n > 0 {
-			list = append(list, ',')
-		}
-
-		var err error
-		if list, err = s.types[0].appendLiteral(list, key[0].Bytes); err != nil {
-			return "", &documents.RowError{Err: err}
-		}
-	}
-
-	return s.filteredQuerySQL(string(list), "q."+server.QuoteName(s.key[0])+" IN ("+string(list)+")"), nil
-}
-
-// sqlForCompositeKeys is sqlForKeys for composite keys. The condition compares individual columns,
-// which the optimizer pushes down into more kinds of queries than (a, b) IN (...).
-func (s *documentStatement) sqlForCompositeKeys(keys []documents.Key, single bool) (string, error) {
-	columns := server.QuoteNames(s.key)
-	var list, where, literal []byte
-
-	for n, key := range keys {
-		if n > 0 {
-			list = append(list, ',')
-			where = append(where, " OR "...)
-		}
-
-		open := "("
-		and := "q."
-		for i, v := range key {
-			var err error
-			if literal, err = s.types[i].appendLiteral(literal[:0], v.Bytes); err != nil {
-				return "", &documents.RowError{Err: err}
-			}
-
-			list = append(append(list, open...), literal...)
-
-			where = append(append(where, and...), columns[i]...)
-			if single {
-				where = fmt.Appendf(where, " IN (%s,%[1]s)", literal)
-			} else {
-				where = append(append(where, '='), literal...)
-			}
-			open = ","
-			and = " AND q."
-		}
-
-		list = append(list, ')')
-	}
-
-	return s.filteredQuerySQL(string(list), string(where)), nil
-}
-
-// filteredQuerySQL substitutes idList for the query's id placeholders, and wraps the query in a
-// SELECT with the given WHERE condition.
-func (s *documentStatement) filteredQuerySQL(idList, where string) string {
-	return "SELECT * FROM (" + s.text.SubstituteIDs(idList) + ") q WHERE " + where
 }

@@ -1,6 +1,6 @@
 // Package query runs the queries of stores on Postgres. It is the Postgres half of two packages:
-// database.go and statement.go load documents for source/documents, and trace*.go tell source/trace
-// what a query depends on.
+// database.go, statement.go and run.go load documents for source/documents, plan*.go offer it a
+// second plan for bulk work, and trace*.go tell source/trace what a query depends on.
 package query
 
 import (

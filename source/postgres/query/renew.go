@@ -34,6 +34,8 @@ func readTableVersion(rows *pgconn.ResultReader) string {
 
 // Renew implements documents.Statement, in one round trip.
 func (s *documentStatement) Renew(ctx context.Context) error {
+	*s.indexPlan = indexPlan{}
+
 	p := s.conn.PgConn().StartPipeline(ctx)
 	p.SendQueryParams(tableVersionSQL, tableVersionArgs(s.spec.Table), nil, nil, nil)
 	p.SendPrepare("", s.shapeSQL(), nil)

@@ -51,5 +51,9 @@ func (s *documentStatement) excludeUnreadChildTables(ctx context.Context, t *cat
 // sqlToExecuteWithNoKeys returns an EXECUTE of the prepared statement with empty key arrays, for
 // EXPLAIN.
 func (s *documentStatement) sqlToExecuteWithNoKeys() string {
-	return "EXECUTE " + s.name + "('{}'" + strings.Repeat(", '{}'", len(s.key)-1) + ")"
+	return "EXECUTE " + s.name + s.noKeysSQL()
+}
+
+func (s *documentStatement) noKeysSQL() string {
+	return "('{}'" + strings.Repeat(", '{}'", len(s.key)-1) + ")"
 }

@@ -4,12 +4,12 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -37,9 +37,11 @@ type documentStatement struct {
 
 	// The next two fields are the text and the name of the prepared statement. The statement takes
 	// the requested keys as one text[] parameter per key column. Each result row holds the 1-based
-	// index of its key in those arrays, the key columns, and the document fields.
+	// index of its key in those arrays, the document fields, and the key columns whose field is
+	// converted.
 	sql, name string
-	decoders  []pgoutput.ValueDecoder // for the key columns and the document fields
+	decoders  []pgoutput.ValueDecoder // for the document fields
+	keyParts  []keyPart
 	fields    []source.Field
 	columns   []source.ResultColumn
 
@@ -50,9 +52,19 @@ type documentStatement struct {
 	perKeySQL func(documents.QueryTemplate) string // builds sql
 	lent      bool                                 // the server has not prepared it: see Lend
 
+	indexPlan *indexPlan    // shared with the statement's copies
+	indexed   bool          // this copy runs the index plan
+	timeout   time.Duration // of this copy; 0 for that of the session
+
 	// What the statement was built from: see Renew.
 	tableVersion string
 	shape        []pgconn.FieldDescription
+}
+
+// keyPart is a key column in a result row.
+type keyPart struct {
+	at     int
+	decode pgoutput.ValueDecoder
 }
 
 // shapeSuffix ends the name of a second prepared statement, which detects changes to the query's
@@ -79,6 +91,7 @@ func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*d
 	// The statement of a tenant replaces that of the last tenant with the same shape.
 	identity := fmt.Append(nil, cmp.Or(q.Shape, q.Table+"\x00"+q.SQL), q.Exact)
 	s := &documentStatement{conn: c.conn, row: &c.row, spec: q, tableVersion: version, name: fmt.Sprintf("documents_%.12x", sha256.Sum256(identity))}
+	s.indexPlan = &indexPlan{}
 	if s.key, err = c.selector.WantedColumns(q.Table, t.ColumnNames(), t.PrimaryKey()); err != nil {
 		return nil, fmt.Errorf("choosing the key of %s: %w", q.Table, err)
 	}
@@ -163,7 +176,8 @@ func (s *documentStatement) bindKeyColumns(ctx context.Context, table string, co
 		return nil, err
 	}
 
-	s.scope.KeysSQL = "SELECT " + server.QuoteNames(s.key) + " FROM " + table
+	s.scope.KeyListSQL = server.QuoteNames(s.key)
+	s.scope.KeysSQL = "SELECT " + s.scope.KeyListSQL + " FROM " + table
 	own, err := s.conn.PgConn().Prepare(ctx, "", s.scope.KeysSQL, nil)
 	if err != nil {
 		return nil, err
@@ -221,7 +235,7 @@ func describeTypes(ctx context.Context, conn *pgx.Conn, columns []pgconn.FieldDe
 
 // buildPerKeySQL builds s.sql, which runs the query once per key, and the decoders for its result.
 func (s *documentStatement) buildPerKeySQL(columns []pgconn.FieldDescription, types []columnType, keyIndexes []int) {
-	var list, arrays, parts, asked, same []string
+	var list, extra, arrays, parts, asked, same []string
 
 	for i, at := range keyIndexes {
 		part := "k" + strconv.Itoa(i)
@@ -232,8 +246,12 @@ func (s *documentStatement) buildPerKeySQL(columns []pgconn.FieldDescription, ty
 
 		// Cast both sides, because a domain over an enum has no = operator of its own.
 		same = append(same, fmt.Sprintf("q.%s::%s = %s", column, types[at].Name, asked[i]))
-		list = append(list, "d."+column)
-		s.decoders = append(s.decoders, pgoutput.TextDecoder(columns[at].DataTypeOID))
+
+		s.keyParts = append(s.keyParts, keyPart{at: 1 + at, decode: pgoutput.TextDecoder(columns[at].DataTypeOID)})
+		if types[at].Nested {
+			extra = append(extra, "d."+column)
+			s.keyParts[i].at = len(columns) + len(extra)
+		}
 	}
 
 	for i, f := range columns {
@@ -264,6 +282,8 @@ func (s *documentStatement) buildPerKeySQL(columns []pgconn.FieldDescription, ty
 		s.columns = append(s.columns, result)
 	}
 
+	list = append(list, extra...)
+
 	// In a LATERAL subquery the planner treats each key as a constant, and uses indexes even inside
 	// subqueries and aggregates. OFFSET 0 stops it from flattening the subquery into a join, which
 	// would scan those tables.
@@ -276,157 +296,3 @@ func (s *documentStatement) buildPerKeySQL(columns []pgconn.FieldDescription, ty
 
 // KeyKinds implements documents.Statement.
 func (s *documentStatement) KeyKinds() []source.Kind { return s.kinds }
-
-// Run implements documents.Statement. It executes two statements: the first fails if the query's
-// columns have changed, and the second loads the documents. They share one round trip and one
-// transaction, so no ALTER TABLE can come between them.
-func (s *documentStatement) Run(ctx context.Context, keys []documents.Key, commits []source.Commit, found func(int, []source.Field)) error {
-	arrays := make([][]byte, len(s.key))
-	for i := range arrays {
-		arrays[i] = encodeTextArray(keys, i)
-	}
-
-	results, err := execGuarded(ctx, s.conn, commits, func(batch *pgconn.Batch) {
-		if s.lent {
-			batch.ExecParams(s.shapeSQL(), nil, nil, nil, nil)
-		} else {
-			batch.ExecPrepared(s.name+shapeSuffix, nil, nil, nil)
-		}
-
-		if s.parseEachRun || s.lent {
-			batch.ExecParams(s.sql, arrays, nil, nil, nil)
-		} else {
-			batch.ExecPrepared(s.name, arrays, nil, nil)
-		}
-	})
-	if err != nil {
-		return s.classifyError(err)
-	}
-
-	var readErr error
-	for first := true; results.NextResult(); first = false {
-		rows := results.ResultReader()
-		if first && s.lent {
-			readErr = s.requireColumns(rows.FieldDescriptions())
-		}
-		for readErr == nil && rows.NextRow() {
-			readErr = s.emitRowIfKeyMatches(rows.Values(), keys, found)
-		}
-		_, _ = rows.Close() // results.Close returns the same error
-	}
-
-	if err := results.Close(); err != nil {
-		return s.classifyRunError(err)
-	}
-	return readErr
-}
-
-// emitRowIfKeyMatches decodes a row and passes it to found, unless its key differs from the
-// requested key.
-func (s *documentStatement) emitRowIfKeyMatches(row [][]byte, keys []documents.Key, found func(int, []source.Field)) error {
-	n, err := strconv.Atoi(string(row[0]))
-	if err != nil || n < 1 || n > len(keys) {
-		return fmt.Errorf("reading documents: the server returned a row for key number %q, which is not one of the %d requested keys", row[0], len(keys))
-	}
-
-	if s.row.Size() > source.MaxBatchBytes {
-		*s.row = source.Batch{} // free the memory of a large document
-	}
-	s.row.Reset()
-
-	for i, text := range row[1:] {
-		value := source.Value{Kind: source.Null}
-		if text != nil {
-			if value, err = s.decoders[i](s.row, text); err != nil {
-				return &documents.RowError{Err: err}
-			}
-		}
-
-		if i >= len(s.key) {
-			s.fields[i-len(s.key)].Value = value
-		} else if !documents.ValuesHaveSameText(value, keys[n-1][i]) {
-			return nil
-		}
-	}
-
-	found(n-1, s.fields)
-	return nil
-}
-
-// encodeTextArray returns one column of the keys as a value of type text[].
-func encodeTextArray(keys []documents.Key, column int) []byte {
-	array := append(make([]byte, 0, 2+16*len(keys)), '{')
-	for n, key := range keys {
-		if n > 0 {
-			array = append(array, ',')
-		}
-		if key[column].Kind == source.Null {
-			array = append(array, "NULL"...)
-			continue
-		}
-
-		array = append(array, '"')
-		if v := key[column]; v.Kind == source.Binary {
-			array = hex.AppendEncode(append(array, `\\x`...), v.Bytes)
-		} else {
-			for _, c := range v.Bytes {
-				if c == '"' || c == '\\' {
-					array = append(array, '\\')
-				}
-				array = append(array, c)
-			}
-		}
-		array = append(array, '"')
-	}
-	return append(array, '}')
-}
-
-// classifyRunError is like server.Classify, but returns a RowError if a row may be the cause.
-func (s *documentStatement) classifyRunError(err error) error {
-	var refused *pgconn.PgError
-	if !errors.As(err, &refused) || refused.SeverityUnlocalized != "ERROR" {
-		return s.classifyError(err)
-	}
-
-	// The SQLSTATEs mean, in order: a subquery with several rows, a bad value, a domain check, four
-	// classes of function errors, a value that is too large, and the code that extensions such as
-	// PostGIS use to reject a value.
-	ofValues := []string{"21", "22", "23", "2F", "38", "39", "P0", "54000", "XX000"}
-	const canceled = "57014"
-	if refused.Code == canceled || slices.ContainsFunc(ofValues, func(class string) bool { return strings.HasPrefix(refused.Code, class) }) {
-		return &documents.RowError{Slow: refused.Code == canceled, Err: serverMessage{refused}}
-	}
-	return s.classifyError(err)
-}
-
-// classifyError reports err as a fault in the user's query, unless the server or the connection
-// caused it.
-func (s *documentStatement) classifyError(err error) error {
-	var refused *pgconn.PgError
-	if errors.As(err, new(*source.QueryError)) {
-		return err
-	}
-
-	if errors.As(err, &refused) {
-		const unsupported, writes, noSchema = "0A000", "25006", "3F000"
-		switch code := refused.Code; {
-		case code == lockNotAvailable:
-			return documents.TableLockedFault(s.spec)
-		case strings.HasPrefix(code, server.SyntaxOrAccessErrorClass), code == unsupported, code == writes, code == noSchema:
-			return documents.InvalidQueryFault(s.spec, -1, serverMessage{refused})
-		}
-	}
-	return server.Classify(err, "loading documents of "+s.spec.Table)
-}
-
-// serverMessage formats a server error with its hint and without its SQLSTATE.
-type serverMessage struct{ err *pgconn.PgError } //nolint:errname // a wrapper, named after its effect
-
-func (e serverMessage) Error() string {
-	if e.err.Hint == "" {
-		return server.JoinLines(e.err.Message)
-	}
-	return server.JoinLines(e.err.Message + " (" + e.err.Hint + ")")
-}
-
-func (e serverMessage) Unwrap() error { return e.err }
