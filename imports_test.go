@@ -117,7 +117,7 @@ func mayImport() map[string][]string {
 		"internal/datapath/backfill": {"internal/lib/slicesx", ".", "internal/lib/pace", "internal/lib/human", "source", "internal/datapath/route", "internal/lib/wait", "source/tenant"},
 
 		// Propagates changes in the tables of a store's query to the affected documents.
-		"internal/datapath/dependency": {".", "internal/lib/pace", "source", "internal/datapath/pipeline", "internal/datapath/route", "internal/lib/wait", "internal/lib/slicesx", "source/tenant"},
+		"internal/datapath/dependency": {".", "internal/lib/pace", "source", "internal/datapath/pipeline", "internal/datapath/route", "internal/lib/wait", "internal/lib/slicesx", "source/scratch", "source/tenant"},
 
 		// The admin API: its JSON, the verdict on a status, the server and the client.
 		"internal/control/api":           {"internal/lib/slicesx", ".", "source", "internal/store/record", "internal/lib/histogram", "internal/lib/human"},

@@ -2,10 +2,12 @@ package source
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"slices"
 	"strings"
+	"time"
 )
 
 // Tracer is a source that can derive which documents of a query a changed row affects.
@@ -160,7 +162,13 @@ type Lookup struct {
 	// at the changed rows.
 	Step       string `json:"step,omitempty"`
 	KeyColumns int    `json:"key_columns"`
+	// ShortSQL is SQL without its second read of each row of the main table; "" if it has none, or if
+	// an earlier release stored this Lookup. SQL stays as it is, because it identifies deferred rows.
+	ShortSQL string `json:"short_sql,omitempty"`
 }
+
+// FastestSQL returns the query to run.
+func (l *Lookup) FastestSQL() string { return cmp.Or(l.ShortSQL, l.SQL) }
 
 // AdviceKind classifies Advice.
 type AdviceKind string
@@ -191,6 +199,12 @@ type Advice struct {
 // dependencies analyzed again.
 var ErrLookupFailed = errors.New("the query that finds the affected documents failed")
 
+// MaxFoundKeys is the number of keys, including repeated ones, above which a lookup is large.
+const MaxFoundKeys = 20000
+
+// ErrLookupLarge means that a lookup works, but finds too much for the method that was called.
+var ErrLookupLarge = errors.New("the change affects too many documents for one query")
+
 // Finder runs lookups, the queries that find the documents affected by changed rows, over read-only
 // connections with a statement timeout. Its methods may be called concurrently.
 type Finder interface {
@@ -203,10 +217,33 @@ type Finder interface {
 	//
 	// The callback found receives the keys in batches of bounded size, decoded as the stream would
 	// decode them. A key may be repeated in another batch. found may block and may keep the keys.
-	// If found fails, Find returns that error unchanged.
+	// If found fails, Find returns that error unchanged. For a large lookup, it reads little more
+	// than MaxFoundKeys keys, and returns ErrLookupLarge.
 	Find(ctx context.Context, table string, l *Lookup, rows [][]Value, found func(keys [][]Value) error) error
+	// List is Find for a large lookup. It reads all keys in one statement, in any order and with
+	// repeats. The statement holds a snapshot, so add must not block. It must not keep the key.
+	//
+	// After the timeout, List returns ErrLookupLarge. It gives way to a session that waits to lock
+	// one of the tables, and then returns ErrLocked.
+	List(ctx context.Context, table string, l *Lookup, rows [][]Value, timeout time.Duration, add func(key []Value) error) error
+	// Walk is for a lookup that List cannot finish. It reads a page of the main table's keys, and
+	// returns those that the lookup finds. next is the After of the next page, or "" at the end. If
+	// a page of several keys times out, Walk returns ErrLookupLarge.
+	Walk(ctx context.Context, w Walk) (keys [][]Value, next string, err error)
 	// Close closes the connections.
 	Close(ctx context.Context)
+}
+
+// Walk specifies a page for Finder.Walk.
+type Walk struct {
+	Table    string
+	Key      []string // see Trace.Key
+	Children bool     // see Trace.Children
+	Lookup   *Lookup
+	Rows     [][]Value
+
+	After string // "" for the first page
+	Limit int
 }
 
 // DeniedError means that the database user lacks the privileges to run a query. It is wrapped in a

@@ -239,9 +239,18 @@ func (l *Loader[C]) runOnConn(ctx context.Context, k *pooledConn[C], checkpoint 
 
 func isUsableAfter(err error) bool { return err == nil || errors.Is(err, source.ErrNotVisible) }
 
+type extraTimeKey struct{}
+
+// WithExtraTime returns a context under which WithConn waits longer for the server, for a statement
+// that has a timeout of its own.
+func WithExtraTime(ctx context.Context, extra time.Duration) context.Context {
+	return context.WithValue(ctx, extraTimeKey{}, extra)
+}
+
 // runWithResponseTimeout calls the function with a context that expires after responseTimeout.
 func runWithResponseTimeout(ctx context.Context, do func(context.Context) error) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, responseTimeout, errNoResponse)
+	extra, _ := ctx.Value(extraTimeKey{}).(time.Duration)
+	ctx, cancel := context.WithTimeoutCause(ctx, responseTimeout+extra, errNoResponse)
 	defer cancel()
 	err := do(ctx)
 	if err != nil && ctx.Err() != nil {

@@ -331,6 +331,9 @@ func mergeDependency(into, other *source.Dependency) {
 		l.Reads = mergeReads(l.Reads, same.Reads)
 		l.LacksOld = l.LacksOld || same.LacksOld
 		l.Scans = l.Scans || same.Scans
+		if l.ShortSQL != same.ShortSQL {
+			l.ShortSQL = ""
+		}
 	}
 }
 

@@ -94,6 +94,7 @@ func Lookup(l *source.Lookup, tenant string) *source.Lookup {
 
 func replaceInLookup(l source.Lookup, r *strings.Replacer) source.Lookup {
 	l.SQL = r.Replace(l.SQL)
+	l.ShortSQL = r.Replace(l.ShortSQL)
 	l.Step = r.Replace(l.Step)
 	l.Types = slices.Clone(l.Types)
 	for i := range l.Types {

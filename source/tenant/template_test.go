@@ -74,9 +74,10 @@ func TestLookup_IsRewrittenForAnotherTenant(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	general := parsed.generalizeLookup(source.Lookup{SQL: `SELECT id FROM "t_a"."products"`, Types: []string{"t_a.color", "int4"}}, "t_a")
+	const sql = `SELECT id FROM "t_a"."products"`
+	general := parsed.generalizeLookup(source.Lookup{SQL: sql, ShortSQL: sql, Types: []string{"t_a.color", "int4"}}, "t_a")
 	got := Lookup(&general, `t_"b`)
-	if got.SQL != `SELECT id FROM "t_""b"."products"` || !slices.Equal(got.Types, []string{`"t_""b".color`, "int4"}) {
-		t.Errorf("got %s with the types %q", got.SQL, got.Types)
+	if got.SQL != `SELECT id FROM "t_""b"."products"` || got.ShortSQL != got.SQL || !slices.Equal(got.Types, []string{`"t_""b".color`, "int4"}) {
+		t.Errorf("got %s and %s with the types %q", got.SQL, got.ShortSQL, got.Types)
 	}
 }

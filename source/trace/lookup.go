@@ -166,9 +166,15 @@ func (lb lookupBuilder) buildAffectedDocumentsQuery(it *fromItem, canUseColumn f
 	}
 
 	p := &sqlPrinter{Dialect: lb.binder.Dialect, generated: lb.generatedColumnExpr}
-	var selects []string
+	var selects, short []string
 	for _, p.path = range l.paths {
+		p.substitutes = nil
 		selects = append(selects, p.printOneSelectPerOrBranch(lb.keys, maxPaths/len(l.paths))...)
+
+		if twin := lb.twinOfKey(p.path); twin != nil {
+			p.substitutes = map[*fromItem]*fromItem{lb.key: twin}
+		}
+		short = append(short, p.printOneSelectPerOrBranch(lb.keys, maxPaths/len(l.paths))...)
 	}
 
 	if len(p.inputs) == 0 {
@@ -176,6 +182,9 @@ func (lb lookupBuilder) buildAffectedDocumentsQuery(it *fromItem, canUseColumn f
 	}
 
 	l.SQL = strings.Join(selects, " UNION ALL ")
+	if !l.Direct && !slices.Equal(short, selects) {
+		l.ShortSQL = strings.Join(short, " UNION ALL ")
+	}
 	l.Reads = lb.columnsRead(it)
 	l.KeyColumns = len(lb.keys)
 
@@ -195,6 +204,30 @@ func (lb lookupBuilder) buildAffectedDocumentsQuery(it *fromItem, canUseColumn f
 	}
 
 	return l
+}
+
+// twinOfKey returns an item of a join that reads the same row as lb.key, and can take its place; or
+// nil. The user's query usually reads the main table too, so the join would read each row twice.
+func (lb lookupBuilder) twinOfKey(p *joinPath) *fromItem {
+	// Inside a subquery, the twin's alias may name another copy of its table.
+	inSubquery := func(term expr) bool { return term.hasSubquery() && term.referencesItem(lb.key) }
+	inFrom := func(it *fromItem) bool {
+		return it.subqueryOrFunctionExpr().referencesItem(lb.key) || joinExprs(it.on, "and").referencesItem(lb.key)
+	}
+	if slices.ContainsFunc(p.where, inSubquery) || slices.ContainsFunc(p.items, inFrom) {
+		return nil
+	}
+
+	for _, it := range p.items[1:] {
+		hasKey := func(e expr) bool {
+			key, _ := e.asColumnRef()
+			return slices.Contains(p.columnsEqualTo(key), columnRef{item: it, column: key.column})
+		}
+		if it != lb.key && it.relation != nil && it.relation.SQL == lb.key.relation.SQL && !p.outer[it] && slicesx.All(lb.keys, hasKey) {
+			return it
+		}
+	}
+	return nil
 }
 
 // joinedColumnsOfMainTable recognizes a plain equality join between the changed rows and the

@@ -184,18 +184,15 @@ func TestAffectedDocuments_PostgresUsesIndexScanIfOneRowChanged(t *testing.T) {
 	})
 }
 
-func TestFind_ReturnsEachAffectedKeyOnceAcrossBatchesAndPages(t *testing.T) {
+func TestFind_ReturnsEachAffectedKeyOnceAcrossBatches(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	onAll(t, func(t *testing.T, db *database) {
-		const ofFirst, total = trace.PageKeys + 10, trace.PageKeys + 4500
+		const ofFirst, total = 10, 4500
 		db.run(t, "CREATE TABLE p (id int PRIMARY KEY)", "CREATE TABLE r (id int PRIMARY KEY, x int)", "CREATE INDEX r_x ON r (x)")
 		db.fill(t, "r", fmt.Sprintf("n, greatest(%d, n)", ofFirst), total)
 		l := db.onlyLookup(t, db.trace(t, "SELECT r.id FROM r JOIN p ON p.id = r.x"), "p")
 		seen := map[string]int{}
 		must(t, db.finder.Find(t.Context(), db.table("r"), l, append(numbers(ofFirst, total-1), numbers(ofFirst, ofFirst)...), func(keys [][]source.Value) error {
-			if len(keys) > trace.PageKeys {
-				t.Errorf("got %d keys at once", len(keys))
-			}
 			for _, key := range keys {
 				seen[string(key[0].Bytes)]++
 			}
@@ -209,27 +206,37 @@ func TestFind_ReturnsEachAffectedKeyOnceAcrossBatchesAndPages(t *testing.T) {
 	})
 }
 
-// slowConn times out for more than maxRows rows. Otherwise it returns each row as a key.
+// slowConn times out for more than maxRows rows, after it has sent some keys. Otherwise it returns
+// each row as a key.
 type slowConn struct {
-	documents.Conn
+	trace.Conn
 
-	maxRows    int
-	batchSizes []int
+	maxRows, sends int
+	batchSizes     []int
 }
 
 func (*slowConn) Close() error { return nil }
 
-func (c *slowConn) FindAffectedDocumentKeys(_ context.Context, page trace.Page) ([][]source.Value, string, error) {
-	if c.batchSizes = append(c.batchSizes, len(page.Rows)); len(page.Rows) > c.maxRows {
-		return nil, "", &trace.LookupError{Slow: true, Err: errors.New("timeout")}
+func (c *slowConn) ReadAffectedKeys(_ context.Context, s trace.Statement, each func([]source.Value)) error {
+	keys, err := s.Rows, error(nil)
+	if c.batchSizes = append(c.batchSizes, len(s.Rows)); len(s.Rows) > c.maxRows {
+		keys, err = numbers(1, c.sends), &trace.LookupError{Slow: true, Err: errors.New("timeout")}
 	}
-	return page.Rows, "", nil
+
+	for _, key := range keys {
+		each(key)
+	}
+	return err
 }
 
-func TestFind_RetriesOnceWithFewerRowsAfterTimeout(t *testing.T) {
+func TestFind_AfterTimeoutRetriesOnceWithFewerRowsUnlessLarge(t *testing.T) {
 	t.Parallel()
-	for maxRows, want := range map[int]string{2: "33 keys, failed: false, 18 statements", 1: "0 keys, failed: true, 2 statements"} {
-		conn, keys := &slowConn{maxRows: maxRows}, 0
+	for want, conn := range map[string]*slowConn{
+		"33 keys, failed: false, large: false, 18 statements": {maxRows: 2, sends: 5},
+		"0 keys, failed: true, large: false, 2 statements":    {maxRows: 1},
+		"0 keys, failed: false, large: true, 1 statements":    {maxRows: 1, sends: 3000},
+	} {
+		keys := 0
 		finder := trace.Finder[*slowConn]{Loader: documents.New(documents.Database[*slowConn]{
 			Connect: func(context.Context, source.Position) (*slowConn, error) { return conn, nil },
 			Explain: func(err error) error { return err },
@@ -238,7 +245,10 @@ func TestFind_RetriesOnceWithFewerRowsAfterTimeout(t *testing.T) {
 			keys += len(found)
 			return nil
 		})
-		if got := fmt.Sprintf("%d keys, failed: %t, %d statements", keys, errors.Is(err, source.ErrLookupFailed), len(conn.batchSizes)); got != want {
+
+		got := fmt.Sprintf("%d keys, failed: %t, large: %t, %d statements",
+			keys, errors.Is(err, source.ErrLookupFailed), errors.Is(err, source.ErrLookupLarge), len(conn.batchSizes))
+		if got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}

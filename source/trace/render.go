@@ -1,6 +1,7 @@
 package trace
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -40,6 +41,8 @@ type sqlPrinter struct {
 	path      *joinPath
 	generated func(it *fromItem, column int) expr
 	inputs    []int // the columns of the changed rows, in the order of their first use
+	// substitutes maps an item that is left out to one that reads the same row.
+	substitutes map[*fromItem]*fromItem
 }
 
 func itemAlias(it *fromItem) string { return "t" + strings.Replace(strconv.Itoa(it.id), "-", "_", 1) }
@@ -76,7 +79,7 @@ func (p *sqlPrinter) printExpr(e expr) string {
 }
 
 func (p *sqlPrinter) printColumnRef(r columnRef) string {
-	it := r.item
+	it := cmp.Or(p.substitutes[r.item], r.item)
 	if outputs, inlined := p.path.inlinedOutputs[it]; inlined {
 		return p.printExpr(expr{parenthesizeUnlessColumn(outputs[r.column])})
 	}
@@ -254,7 +257,7 @@ func (p *sqlPrinter) printFrom() string {
 	}
 
 	for _, it := range p.path.items {
-		if _, inlined := p.path.inlinedOutputs[it]; !inlined {
+		if _, inlined := p.path.inlinedOutputs[it]; !inlined && p.substitutes[it] == nil {
 			emit(columnRef{item: it})
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql"
 	"github.com/kafkasync/kafkasync/source/postgres"
@@ -34,6 +35,7 @@ type database struct {
 	source       tracer
 	finder       source.Finder
 	query        func(sql string) ([][]string, error) // a NULL is "NULL"
+	traced       *source.Trace                        // the last result of trace
 }
 
 func must(t testing.TB, err error) {
@@ -65,9 +67,14 @@ func newDatabase(t *testing.T, kind string) *database {
 	default:
 		db.openMySQL(t, devtest.MariaDB(t))
 	}
-	db.finder = db.source.NewAffectedDocumentFinder(func() source.Position { return "" })
-	t.Cleanup(func() { db.finder.Close(context.Background()) })
+	db.openFinder(t)
 	return db
+}
+
+func (db *database) openFinder(t *testing.T) {
+	finder := db.source.NewAffectedDocumentFinder(func() source.Position { return "" })
+	t.Cleanup(func() { finder.Close(context.Background()) })
+	db.finder = finder
 }
 
 // allColumns is a selector that wants whole rows.
@@ -168,6 +175,7 @@ func (db *database) trace(t testing.TB, sql string) *source.Trace {
 	must(t, err)
 	stored := &source.Trace{}
 	must(t, json.Unmarshal(text, stored))
+	db.traced = stored
 	return stored
 }
 
@@ -191,11 +199,12 @@ func untraced(trace *source.Trace) string {
 }
 
 // find runs a lookup for the table r, and returns each key as a comma-separated list of values.
+// It checks that the methods for large lookups find the same, and so does a v0.9.0 trace.
 func (db *database) find(t testing.TB, l *source.Lookup, rows [][]source.Value) (keys []string) {
 	t.Helper()
 	add := func(found [][]source.Value) error {
 		for _, key := range found {
-			keys = append(keys, strings.Join(texts(len(key), func(i int) (string, bool) { return string(key[i].Bytes), key[i].Kind == source.Null }), ","))
+			keys = append(keys, keyText(key))
 		}
 		return nil
 	}
@@ -206,5 +215,18 @@ func (db *database) find(t testing.TB, l *source.Lookup, rows [][]source.Value) 
 	if err := db.finder.Find(t.Context(), db.table("r"), l, rows, add); err != nil {
 		t.Fatalf("%s: %v", l.SQL, err)
 	}
+
+	if len(rows) > 0 {
+		want := slicesx.SortedSet(keys)
+		long := *l
+		long.ShortSQL = ""
+		if listed, walked := db.list(t, &long, rows), db.walk(t, l, rows, 1000); !slices.Equal(listed, want) || !slices.Equal(walked, want) {
+			t.Errorf("%s: listed %q and walked %q, want %q", l.SQL, listed, walked, want)
+		}
+	}
 	return keys
+}
+
+func keyText(key []source.Value) string {
+	return strings.Join(texts(len(key), func(i int) (string, bool) { return string(key[i].Bytes), key[i].Kind == source.Null }), ",")
 }

@@ -118,6 +118,9 @@ type DeferredRows struct {
 	Rows         int     `json:"rows"`
 	Column       string  `json:"column,omitempty"` // one that has changed; absent if unknown
 	StaleSeconds float64 `json:"stale_seconds"`    // the age of the oldest change
+
+	Large  bool `json:"large,omitempty"`  // some wait for the number of their documents, and not for repeat_share
+	Unsent int  `json:"unsent,omitempty"` // the documents that large lookups have found, and not sent yet
 }
 
 // NameWithMaxLag returns the table's name for display, with the longest time that a change takes to

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"log/slog"
+	"path/filepath"
 	"slices"
 
 	"github.com/kafkasync/kafkasync/config"
@@ -22,6 +23,7 @@ func (n *Node) newDependencyTracker(p config.Pipeline, router *route.Router, db 
 	state := storeStateOfPipeline{n, p.Name}
 	return dependency.New(dependency.Config{
 		Cluster: n.cfg.Name, Router: router, Records: state, Deferred: state, RepeatShare: p.RepeatShare, Database: db, Logger: log,
+		Rate: float64(p.Backfill.Rate), TempDir: filepath.Join(n.cfg.DataDir, n.cfg.NodeID),
 		Targets: func() []string { return n.stores.TablesWrittenByStores(p.Name) },
 	})
 }

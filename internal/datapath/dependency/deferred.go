@@ -43,13 +43,17 @@ func newLookupID(e *tableDependency) lookupID {
 
 type setID struct {
 	lookupID
-	lane // not stored
+	lane
+	serial uint64 // tells the runs of a lookup apart; 0 for any other set
 }
 
+func (id setID) isRun() bool { return id.serial != 0 }
+
 // deferredRows holds the changed rows whose lookups wait for the pipeline's budget, or for their
-// store. Further changes of such a row cost nothing.
+// store, or are large. Further changes of such a row cost nothing.
 type deferredRows struct {
 	budget  *pace.Budget // see Config.RepeatShare
+	rate    sharedRate   // see Config.Rate
 	enabled atomic.Bool  // all nodes know deferred rows
 	changed wait.Signal
 
@@ -58,10 +62,14 @@ type deferredRows struct {
 	bytes   int
 	dirty   bool            // the rows differ from those in Raft
 	unsaved []*job          // they hold the checkpoint until Raft has their rows
-	lastSeq map[setID]int64 // of the messages of the last repeat: see turnsOf
+	turns   map[setID]turns // see turnsOf
+
+	runs       []*deferredSet // those of sets that are runs
+	lastSerial uint64
+	nextStep   map[string]time.Time // by consumer group: see expectStep
 }
 
-// deferredSet holds the deferred rows of one lookup and lane.
+// deferredSet holds the deferred rows of one lookup and lane, or those of one run: see large.go.
 type deferredSet struct {
 	id   setID
 	rows []*deferredRow // oldest first; a row stays until its messages are published
@@ -72,10 +80,14 @@ type deferredSet struct {
 	evicted  bool // a reconciliation must replace the rows, to make room
 	column   string
 	batch    int // rows for the next lookup
+	singles  int // so many rows are looked up one by one, because together they were large
 	readyAt  time.Time
 	released time.Time // rows that were deferred until then wait for nothing
 
 	longestPause time.Duration // that the budget has demanded before a turn
+
+	flow flow // of a run, or of firstLane
+	run  runState
 }
 
 type deferredRow struct {
@@ -92,8 +104,8 @@ func (d *deferredRows) add(j *job, laneOf func(row string) lane) (added, retry b
 	defer d.mu.Unlock()
 	defer d.changed.Broadcast()
 	for _, values := range slices.Sorted(maps.Keys(j.rows)) {
-		id := setID{j.group.edge.id, laneOf(values)}
-		if !d.addRow(id, values, j.column, j.created, j.committed) {
+		id := d.setFor(j, values, laneOf(values))
+		if !d.addRow(id, deferredRow{values: values, changed: j.created, deferred: time.Now(), committed: j.committed}, j.column) {
 			return false, d.evictLargest(id, len(values)) != id
 		}
 	}
@@ -114,28 +126,43 @@ func (d *deferredRows) evictLargest(growing setID, bytes int) setID {
 	return largest.id
 }
 
-func (d *deferredRows) addRow(id setID, values, column string, changed, committed time.Time) bool {
+// addRow adds a row to a set, or merges it with the same row there. It reports whether the row fits.
+func (d *deferredRows) addRow(id setID, row deferredRow, column string) bool {
 	s := d.sets[id]
 	if s == nil {
-		s = &deferredSet{id: id, waiting: map[string]*deferredRow{}, batch: 1}
+		s = &deferredSet{id: id, waiting: map[string]*deferredRow{}, batch: 1, flow: d.rate.newFlow()}
 	}
 	s.column = cmp.Or(column, s.column)
-	if row := s.waiting[values]; row != nil {
-		if row.repeats++; changed.Before(row.changed) {
-			row.changed = changed
-		}
-		if committed.Before(row.committed) {
-			row.committed = committed
-		}
+
+	if known := s.waiting[row.values]; known != nil {
+		known.repeats++
+		known.changed = earlier(known.changed, row.changed)
+		known.deferred = earlier(known.deferred, row.deferred)
+		known.committed = earlier(known.committed, row.committed)
 		return true
 	}
-	if d.bytes+len(values) > maxDeferredBytes {
+	if d.bytes+len(row.values) > maxDeferredBytes {
 		return false
 	}
-	row := &deferredRow{values: values, changed: changed, deferred: time.Now(), committed: committed}
-	s.rows, s.waiting[values], s.bytes = append(s.rows, row), row, s.bytes+len(values)
-	d.sets[id], d.bytes, d.dirty = s, d.bytes+len(values), true
+
+	if len(s.rows) == 0 && id.isRun() {
+		d.runs = append(d.runs, s)
+	}
+	d.sets[id] = s
+	s.rows = append(s.rows, &row)
+	s.waiting[row.values] = &row
+
+	s.bytes += len(row.values)
+	d.bytes += len(row.values)
+	d.dirty = true
 	return true
+}
+
+func earlier(a, b time.Time) time.Time {
+	if b.Before(a) {
+		return b
+	}
+	return a
 }
 
 // take starts the lookup of a set's n oldest rows. The caller holds d.mu, and then calls finish or
@@ -156,24 +183,41 @@ func oldestChange(rows []*deferredRow) time.Time {
 func (d *deferredRows) finish(s *deferredSet, n int, again []string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for _, row := range s.rows[:n] {
-		d.bytes, s.bytes = d.bytes-len(row.values), s.bytes-len(row.values)
-	}
+
+	d.removeRows(s, n)
 	for _, values := range again {
-		d.addRow(s.id, values, "", time.Now(), time.Now()) // it has just made room
+		now := time.Now()
+		d.addRow(s.id, deferredRow{values: values, changed: now, deferred: now, committed: now}, "") // it has just made room
 	}
-	if s.rows, d.dirty = slices.Delete(s.rows, 0, n), true; len(s.rows) == 0 {
-		delete(d.sets, s.id)
+	d.dropIfEmpty(s)
+}
+
+// removeRows removes the n oldest rows of a set. The caller then calls dropIfEmpty.
+func (d *deferredRows) removeRows(s *deferredSet, n int) {
+	for _, row := range s.rows[:n] {
+		d.bytes -= len(row.values)
+		s.bytes -= len(row.values)
 	}
+	s.rows = slices.Delete(s.rows, 0, n)
+	s.singles = max(0, s.singles-n)
+
+	d.dirty = true
 	d.changed.Broadcast()
 }
 
+func (d *deferredRows) dropIfEmpty(s *deferredSet) {
+	if len(s.rows) == 0 {
+		delete(d.sets, s.id)
+		d.runs = slices.DeleteFunc(d.runs, func(run *deferredSet) bool { return run == s })
+	}
+}
+
 // putBack lets the rows that were taken from a set wait for a retry.
-func (d *deferredRows) putBack(s *deferredSet) {
+func (d *deferredRows) putBack(s *deferredSet, pause time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	clear(s.waiting)
-	s.readyAt, s.rows = time.Now().Add(retryAfter), slices.DeleteFunc(s.rows, func(row *deferredRow) bool {
+	s.readyAt, s.rows = time.Now().Add(pause), slices.DeleteFunc(s.rows, func(row *deferredRow) bool {
 		if s.waiting[row.values] != nil {
 			d.bytes, s.bytes = d.bytes-len(row.values), s.bytes-len(row.values)
 			return true

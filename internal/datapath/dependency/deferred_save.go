@@ -31,6 +31,10 @@ type savedSet struct {
 	Column  string    `json:"column,omitempty"`
 	Changed time.Time `json:"changed"` // of the oldest row
 	Rows    [][]byte  `json:"rows"`    // encoded by encodeRow
+
+	// A release that ignores these looks up all documents of the rows again.
+	First bool    `json:"first,omitempty"` // the lane is firstLane; other lanes are not stored
+	Run   *cursor `json:"run,omitempty"`   // set for a run
 }
 
 // restore replaces the rows with the saved ones. The new run rereads the changes of all others.
@@ -47,19 +51,38 @@ func (d *deferredRows) restore(encoded string) error {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.sets, d.lastSeq, d.bytes, d.unsaved = map[setID]*deferredSet{}, map[setID]int64{}, 0, nil
-	for _, s := range saved {
-		for _, row := range s.Rows {
-			d.addRow(setID{lookupID: s.lookupID}, string(row), s.Column, s.Changed, time.Time{}) // they fitted when they were saved
-		}
+
+	d.sets = map[setID]*deferredSet{}
+	d.bytes = 0
+	d.unsaved = nil
+	d.turns = map[setID]turns{}
+	d.runs = nil
+	d.nextStep = map[string]time.Time{}
+	for i := range saved {
+		d.restoreSet(&saved[i])
 	}
-	for _, s := range d.sets {
-		for _, row := range s.rows {
-			row.deferred = time.Unix(0, 0) // before any wait, also one that spans the restart
-		}
-	}
+
 	d.dirty = false
 	return nil
+}
+
+func (d *deferredRows) restoreSet(s *savedSet) {
+	id := setID{lookupID: s.lookupID}
+	if s.Run != nil {
+		id = d.newRunID(s.lookupID, largeLane)
+	}
+	if s.First {
+		id.lane = firstLane
+	}
+
+	deferred := time.Unix(0, 0) // before any wait, also one that spans the restart
+	for _, row := range s.Rows {
+		d.addRow(id, deferredRow{values: string(row), changed: s.Changed, deferred: deferred}, s.Column) // they fitted when they were saved
+	}
+
+	if run := d.sets[id]; run != nil && s.Run != nil {
+		run.run = runState{cursor: *s.Run, started: !s.Run.isAtStart()}
+	}
 }
 
 // enable lets repeats be deferred once all nodes support that.
@@ -100,7 +123,10 @@ func (d *deferredRows) snapshot() (sets []savedSet, jobs []*job, dirty bool) {
 		return nil, jobs, false
 	}
 	for id, s := range d.sets {
-		saved := savedSet{lookupID: id.lookupID, Column: s.column, Changed: oldestChange(s.rows)}
+		saved := savedSet{lookupID: id.lookupID, Column: s.column, Changed: oldestChange(s.rows), First: id.lane == firstLane}
+		if id.isRun() {
+			saved.Run = new(s.run.cursor)
+		}
 		for _, row := range s.rows {
 			saved.Rows = append(saved.Rows, []byte(row.values))
 		}

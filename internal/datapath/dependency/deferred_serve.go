@@ -2,6 +2,7 @@ package dependency
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -18,13 +19,13 @@ const documentsPerTurn = 2000
 const busyRepeats = 3
 
 // serveDeferredRows looks up the deferred rows, oldest first, until ctx ends or a request for a
-// reconciliation fails.
-func (w *worker) serveDeferredRows(ctx context.Context, tracked func() *trackedGenerations) error {
+// reconciliation fails. It leaves each run whose turn has come to start.
+func (w *worker) serveDeferredRows(ctx context.Context, tracked func() *trackedGenerations, start func(*deferredSet)) error {
 	for ctx.Err() == nil {
 		changed, sets, served := w.deferred.changed.Next(), w.deferred.oldestFirst(), false
 		for i := 0; i < len(sets) && !served; i++ {
 			var err error
-			if served, err = w.serveSet(ctx, sets[i], tracked()); err != nil {
+			if served, err = w.serveSet(ctx, sets[i], tracked(), start); err != nil {
 				return err
 			}
 		}
@@ -44,54 +45,86 @@ func (w *worker) serveDeferredRows(ctx context.Context, tracked func() *trackedG
 	return context.Cause(ctx)
 }
 
+// oldestFirst returns the sets, except for the runs that are active.
 func (d *deferredRows) oldestFirst() []*deferredSet {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return slices.SortedFunc(maps.Values(d.sets), func(a, b *deferredSet) int { return a.rows[0].deferred.Compare(b.rows[0].deferred) })
+
+	sets := slices.SortedFunc(maps.Values(d.sets), func(a, b *deferredSet) int { return a.rows[0].deferred.Compare(b.rows[0].deferred) })
+	return slices.DeleteFunc(sets, func(s *deferredSet) bool { return s.run.active })
 }
 
 const tooManyRows = " has more changed rows than can be deferred"
 
-func (d *deferredRows) isEvicted(s *deferredSet) bool {
+// dependencyOfSet returns the dependency of a set's rows, or why they must be abandoned.
+func (d *deferredRows) dependencyOfSet(s *deferredSet, tracked *trackedGenerations) (e *tableDependency, whyNot string) {
+	if e = tracked.dependencyOf(s.id.lookupID); e == nil {
+		return nil, "the query that finds the documents of deferred rows of " + s.id.Table + " has changed"
+	}
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return s.evicted
+	if s.evicted {
+		return nil, s.id.Table + tooManyRows
+	}
+	return e, ""
 }
 
 // serveSet looks up the oldest rows of a set, and reports whether it was their turn.
-func (w *worker) serveSet(ctx context.Context, s *deferredSet, tracked *trackedGenerations) (bool, error) {
-	e := tracked.dependencyOf(s.id.lookupID)
+func (w *worker) serveSet(ctx context.Context, s *deferredSet, tracked *trackedGenerations, start func(*deferredSet)) (bool, error) {
+	e, whyNot := w.deferred.dependencyOfSet(s, tracked)
 	if e == nil {
-		return true, w.abandonSet(ctx, s, tracked, "the query that finds the documents of deferred rows of "+s.id.Table+" has changed")
+		return true, w.abandonSet(ctx, s, tracked, whyNot)
 	}
-	if w.deferred.isEvicted(s) {
-		return true, w.abandonSet(ctx, s, tracked, s.id.Table+tooManyRows)
-	}
+
 	load := w.records.StoreLoad(&e.gen.Generation)
+	if s.id.isRun() {
+		if w.deferred.activate(s, e, load) {
+			start(s)
+		}
+		return false, nil
+	}
+
 	lookups, released := w.deferred.nextLookups(s, e, load)
 	if len(lookups) == 0 {
 		return false, nil
 	}
+
 	var again []string
 	rows, found := 0, 0
 	for _, l := range lookups {
-		switch err := w.runLookupQuery(ctx, w.finder, l); {
+		rows += len(l.rows)
+	}
+
+	for _, l := range lookups {
+		err := w.runLookupQuery(ctx, w.finder, l)
+		ran := err == nil || errors.Is(err, source.ErrLookupLarge)
+		if ran && !released { // a test suite's waits must not use up the budget of the next hours
+			w.deferred.charge(l, load)
+		}
+
+		switch {
 		case err == nil:
 		case ctx.Err() != nil:
 			return true, context.Cause(ctx)
+		case errors.Is(err, source.ErrLookupLarge):
+			w.deferred.narrowDown(s, e, rows)
+			return true, nil
 		case w.isTransient(ctx, e, err) && time.Now().Before(l.deadline):
-			w.deferred.putBack(s)
+			w.deferred.putBack(s, retryAfter)
 			return true, nil
 		default:
 			return true, w.abandonSet(ctx, s, tracked, w.suspend(e))
 		}
-		if !released { // a test suite's waits must not use up the budget of the next hours
-			w.deferred.charge(l, load)
+
+		if s.id.lane == firstLane {
+			w.deferred.recordFlow(s, l, l.found, released)
 		}
-		if rows, found = rows+len(l.rows), found+l.found; l.owesDelay {
+		if found += l.found; l.owesDelay {
 			again = l.rows
 		}
 	}
+
 	s.batch = max(1, min(maxRows, 8*s.batch, rows*documentsPerTurn/max(1, found)))
 	w.deferred.finish(s, rows, again)
 	return true, nil
@@ -108,25 +141,26 @@ func (d *deferredRows) nextLookups(s *deferredSet, e *tableDependency, load Stor
 	for n < min(len(s.rows), maxRows) && !s.rows[n].deferred.After(s.released) {
 		n++
 	}
-	// Only a backlog that includes the previous repeat counts. Otherwise a store that always lags a
-	// little would never get these rows.
-	lags := load.Backlog > 0 && load.Backlog <= d.lastSeq[s.id.turnsOf(e)]
 	switch released = n > 0; {
 	case load.Paused, load.Throttled, now.Before(s.readyAt):
 		return nil, false
-	case released:
-	case lags, d.isOverdrawn(e, s.id.lane, repeatBurst):
-		s.longestPause = max(s.longestPause, d.pause(e, s.id.lane, repeatBurst))
+	case s.id.lane == firstLane && !s.flow.mayPublish(load, released), !released && d.mustWait(s, e, load):
 		return nil, false
+	case s.singles > 0:
+		n = 1
+	case released && s.id.lane == firstLane && !e.lookup.Scans: // all together would be large again
+		n = min(n, s.batch)
+	case released:
 	case e.lookup.Scans: // one row costs as much as many
 		n = maxRows
 	default:
 		n = s.batch
 	}
+
 	// With the time of the change, the messages and their delay copies would look like a backlog.
 	last := lookup{edge: e, lane: s.id.lane, changed: now, deadline: now.Add(maxWait), publishAll: true}
 	busy := last
-	busy.skipDelay = !released && !e.lookup.Scans && d.isOverdrawn(e, s.id.lane, repeatBurst/2)
+	busy.skipDelay = !released && !e.lookup.Scans && s.id.lane != firstLane && d.isOverdrawn(e, s.id.lane, repeatBurst/2)
 	for i, values := range s.take(n) {
 		l := &last
 		if busy.skipDelay && s.rows[i].repeats >= busyRepeats {

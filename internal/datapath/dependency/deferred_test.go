@@ -397,7 +397,7 @@ func TestRepeats_IncludeSkippedRowsAfterVacuum(t *testing.T) {
 func TestQueue_EditOvertakesLargeLookups(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTrackerFixture(t)
-		r.finds, r.sendTakes = map[string]int{"1": 50_000, "3": 50_000}, time.Second
+		r.finds, r.sendTakes = map[string]int{"1": 20_000, "3": 20_000}, time.Second
 		r.start()
 		r.rename(1, time.Millisecond)
 		r.rename(3, time.Millisecond)
@@ -408,7 +408,7 @@ func TestQueue_EditOvertakesLargeLookups(t *testing.T) {
 			}
 		})
 		r.pass(30 * time.Second)
-		if r.stop(); len(r.sent) != 100_001 || len(r.passes) > 0 {
+		if r.stop(); len(r.sent) != 40_001 || len(r.passes) > 0 {
 			t.Errorf("got %d messages and the passes %q, want each message once", len(r.sent), r.passes)
 		}
 	})
@@ -434,7 +434,7 @@ func TestQueue_EditDoesNotWaitForRepeatOfLargeLookup(t *testing.T) {
 func TestRepeats_OfManyRowsAreDeferredDuringLargeLookup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTrackerFixture(t)
-		r.finds = map[string]int{"1": 250_000}
+		r.finds = map[string]int{"1": 20_000}
 		r.start()
 		renameMany := func(each time.Duration) {
 			for id := range 500 {
@@ -442,11 +442,15 @@ func TestRepeats_OfManyRowsAreDeferredDuringLargeLookup(t *testing.T) {
 			}
 		}
 		renameMany(time.Millisecond)
-		r.with(func() { r.sendTakes = time.Second })
+		r.with(func() { r.sendTakes = 4 * time.Second })
 		r.rename(1, time.Millisecond)
 		r.with(func() { r.visible = time.Now().Add(time.Second) }) // the repeats collect in one job
 		renameMany(time.Millisecond)
-		r.pass(20 * time.Second)
+		r.pass(3 * time.Second)
+		if deferred, _ := r.Deferred("a"); deferred[categories].Rows < 499 {
+			t.Errorf("got %+v while the large lookup runs, want the repeats", deferred)
+		}
+		r.pass(time.Minute)
 		r.with(func() {
 			if n := len(slices.DeleteFunc(slices.Clone(r.sent), func(m string) bool { return m == "101 for a" })); n != 1000 {
 				t.Errorf("got %d messages besides those of the large lookup, want 1,000", n)

@@ -13,6 +13,9 @@
 //	repeat.go    recognizes the rows that keep changing
 //	budget.go    decides when their lookups must wait
 //	deferred.go  holds and merges those lookups
+//	large.go     decides which deferred rows need a large lookup, and when it starts
+//	run.go       runs a large lookup, and saves how far it has got
+//	flow.go      paces its messages
 //	tenants.go   gives each tenant's table the dependencies of a store with tenants
 //	tables.go    reports whether a table's changes map to documents, for check and status
 //
@@ -20,6 +23,6 @@
 // dependencies may form cycles. The queue is in memory: the pipeline's checkpoint waits until the
 // queue is drained, or its rows are deferred in Raft.
 //
-// A lookup that cannot finish in time becomes a reconciliation request in Raft, so no dependency
-// stops a pipeline.
+// A lookup that finds too many documents for the queue is deferred. One that fails, or cannot start
+// in time, becomes a reconciliation request in Raft. So no dependency stops a pipeline.
 package dependency

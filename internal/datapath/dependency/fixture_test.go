@@ -73,6 +73,8 @@ type trackerFixture struct {
 	saved     string
 	saveTakes time.Duration
 	oldNodes  bool
+
+	large largeLookups
 }
 
 func newTrackerFixture(t *testing.T, rules ...route.Rule) *trackerFixture {
@@ -82,8 +84,16 @@ func newTrackerFixture(t *testing.T, rules ...route.Rule) *trackerFixture {
 	}
 	r := &trackerFixture{t: t, router: router, lastSent: map[string]time.Time{}}
 	r.generations = []dependency.Generation{{Store: "search", Name: "a", Group: "a", Table: products, Started: true, Trace: shopTrace()}}
-	r.Tracker = dependency.New(dependency.Config{Cluster: "ks", Router: router, Records: r, Database: r, Deferred: r, RepeatShare: 0.05, Logger: slog.New(slog.DiscardHandler)})
+	r.newTracker(20_000, t.TempDir())
 	return r
+}
+
+// newTracker replaces the tracker, as a new process does.
+func (r *trackerFixture) newTracker(rate float64, tempDir string) {
+	r.Tracker = dependency.New(dependency.Config{
+		Cluster: "ks", Router: r.router, Records: r, Database: r, Deferred: r, Logger: slog.New(slog.DiscardHandler),
+		RepeatShare: 0.05, Rate: rate, TempDir: tempDir,
+	})
 }
 
 // start begins a run, which ends with the test.
@@ -177,7 +187,12 @@ func (r *trackerFixture) Find(ctx context.Context, root string, _ *source.Lookup
 	var keys [][]source.Value
 	for _, one := range rows {
 		id := string(one[0].Bytes)
-		keys = append(keys, slices.Repeat([][]source.Value{row("10" + id)}, max(1, r.finds[id], r.finds[root+" "+id]))...)
+		n := max(1, r.finds[id], r.finds[root+" "+id])
+		if len(keys)+n > source.MaxFoundKeys {
+			r.with(func() { r.large.attempts++ })
+			return source.ErrLookupLarge
+		}
+		keys = append(keys, slices.Repeat([][]source.Value{row("10" + id)}, n)...)
 	}
 	return found(keys)
 }

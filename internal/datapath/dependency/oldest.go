@@ -9,13 +9,15 @@ import (
 type Waiting struct {
 	Committed time.Time     // zero if unknown, as for rows that an earlier run has deferred
 	Postponed time.Duration // how long a budget makes the commit wait on purpose
+	NextStep  time.Time     // when a large lookup should next make progress; zero without one
 }
 
 func addWaiting(byGroup map[string]Waiting, group string, w Waiting) {
 	if other, known := byGroup[group]; known {
 		w.Postponed = max(w.Postponed, other.Postponed)
-		if other.Committed.Before(w.Committed) {
-			w.Committed = other.Committed
+		w.Committed = earlier(w.Committed, other.Committed)
+		if other.NextStep.After(w.NextStep) {
+			w.NextStep = other.NextStep
 		}
 	}
 	byGroup[group] = w
@@ -50,7 +52,11 @@ func (d *deferredRows) oldestRows() map[string]Waiting {
 	byGroup := map[string]Waiting{}
 	for id, s := range d.sets {
 		oldest := slices.MinFunc(s.rows, func(a, b *deferredRow) int { return a.committed.Compare(b.committed) })
-		addWaiting(byGroup, id.Group, Waiting{Committed: oldest.committed, Postponed: s.longestPause})
+		w := Waiting{Committed: oldest.committed, Postponed: s.longestPause}
+		if id.lane == firstLane || id.isRun() {
+			w.NextStep = d.nextStep[id.Group]
+		}
+		addWaiting(byGroup, id.Group, w)
 	}
 	return byGroup
 }

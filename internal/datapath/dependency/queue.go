@@ -70,6 +70,10 @@ type job struct {
 	started      time.Time // its last run
 	large        bool      // the lookup has found more than pace.Combined documents
 	publishAlone bool      // the sender has failed, so the job is rerun and published on its own
+
+	// Only the worker that runs the job uses these.
+	tooLarge bool // its lookup has returned source.ErrLookupLarge
+	batch    int  // the most rows for one lookup; 0 for all
 }
 
 type jobState uint8

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -129,4 +130,8 @@ func decodeRow(dst []source.Value, encoded []byte) []source.Value {
 		dst, encoded = append(dst, source.Value{Kind: source.Kind(encoded[0]), Bytes: encoded[header:end:end]}), encoded[end:]
 	}
 	return dst
+}
+
+func decodeRows(encoded []string) [][]source.Value {
+	return slicesx.Map(encoded, func(row string) []source.Value { return decodeRow(nil, []byte(row)) })
 }

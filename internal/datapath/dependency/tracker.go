@@ -68,6 +68,10 @@ type Config struct {
 	// RepeatShare is the fraction of one database connection's time for rows that keep changing:
 	// for their lookups, and for loading their documents. It must be above 0.
 	RepeatShare float64
+	// Rate limits the documents per second that large lookups publish; 0 for no limit.
+	Rate float64
+	// TempDir takes the keys of large lookups; "" for the system's temporary directory.
+	TempDir string
 }
 
 // Tracker maps the row changes of one pipeline to the store documents that they affect. It
@@ -99,7 +103,8 @@ const (
 
 // New returns a tracker; it starts nothing.
 func New(cfg Config) *Tracker {
-	return &Tracker{cfg: cfg, queue: newQueue(), deferred: &deferredRows{budget: pace.NewBudget(cfg.RepeatShare)}}
+	deferred := &deferredRows{budget: pace.NewBudget(cfg.RepeatShare), rate: sharedRate{cfg.Rate, pace.NewBudget(1)}}
+	return &Tracker{cfg: cfg, queue: newQueue(), deferred: deferred}
 }
 
 // SelectTablesToCapture implements pipeline.Dependents. Before the pipeline starts, it tells the
@@ -311,7 +316,16 @@ func (t *Tracker) Run(ctx context.Context, out pipeline.Sender) error {
 		working.Go(func() { end(newWorker().run(ctx)) })
 	}
 	working.Go(func() { send.publishQueuedMessages(ctx) })
-	working.Go(func() { end(newWorker().serveDeferredRows(ctx, t.tracked.Load)) })
+	reading := make(chan struct{}, 1)
+	startRun := func(s *deferredSet) {
+		r := &runner{worker: newWorker(), set: s, tracked: t.tracked.Load, reading: reading, tempDir: t.cfg.TempDir}
+		working.Go(func() {
+			if err := r.run(ctx); err != nil {
+				end(err)
+			}
+		})
+	}
+	working.Go(func() { end(newWorker().serveDeferredRows(ctx, t.tracked.Load, startRun)) })
 	working.Go(func() { end(t.deferred.keepSaved(ctx, t.cfg.Deferred, t.queue)) })
 	working.Go(func() { t.deferred.enable(ctx, t.cfg.Deferred) })
 	end(t.watchGenerations(ctx))

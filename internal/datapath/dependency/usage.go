@@ -17,14 +17,16 @@ type Usage struct {
 type usage struct {
 	updates    atomic.Uint64
 	lookupTime atomic.Int64
-	repeats    [lanes]*pace.Account
+	debts      [lanes]*pace.Account
 }
 
 func (t *Tracker) usageOf(store, table string) *usage {
 	fresh := &usage{}
-	for i := range fresh.repeats {
-		fresh.repeats[i] = t.deferred.budget.NewAccount()
+	for n := range firstLane {
+		fresh.debts[n] = t.deferred.budget.NewAccount()
 	}
+	fresh.debts[firstLane] = pace.NewAccount(pace.ScanShare)
+
 	u, _ := t.usage.LoadOrStore([2]string{store, table}, fresh)
 	return u.(*usage)
 }
@@ -40,18 +42,44 @@ type Deferred struct {
 	Rows   int
 	Column string        // one that has changed; "" if unknown
 	Age    time.Duration // of the oldest change
+
+	Large  bool // some wait for the number of their documents, and not for the budget
+	Unsent int  // the documents that large lookups have found, and not published yet
+}
+
+// Add returns the description of the rows of both.
+func (d Deferred) Add(other Deferred) Deferred {
+	return Deferred{
+		Rows:   d.Rows + other.Rows,
+		Column: cmp.Or(d.Column, other.Column),
+		Age:    max(d.Age, other.Age),
+		Large:  d.Large || other.Large,
+		Unsent: d.Unsent + other.Unsent,
+	}
 }
 
 // Deferred returns the deferred rows of a generation by table, and the age of the oldest change.
 func (t *Tracker) Deferred(group string) (byTable map[string]Deferred, age time.Duration) {
 	t.deferred.mu.Lock()
 	defer t.deferred.mu.Unlock()
+
 	byTable = map[string]Deferred{}
+	counted := map[[2]string]bool{} // a row can be in several sets
 	for id, s := range t.deferred.sets {
-		if d := byTable[id.Table]; id.Group == group {
-			d = Deferred{Rows: max(d.Rows, len(s.rows)), Column: cmp.Or(d.Column, s.column), Age: max(d.Age, time.Since(oldestChange(s.rows)))}
-			byTable[id.Table], age = d, max(age, d.Age)
+		if id.Group != group {
+			continue
 		}
+
+		d := Deferred{Column: s.column, Age: time.Since(oldestChange(s.rows)), Large: s.isLarge(), Unsent: s.run.unsent}
+		for _, row := range s.rows {
+			if key := [2]string{id.Table, row.values}; !counted[key] {
+				counted[key] = true
+				d.Rows++
+			}
+		}
+
+		byTable[id.Table] = byTable[id.Table].Add(d)
+		age = max(age, d.Age)
 	}
 	return byTable, age
 }

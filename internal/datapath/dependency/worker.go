@@ -1,6 +1,7 @@
 package dependency
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -116,6 +117,8 @@ func (w *worker) republishAffectedDocuments(ctx context.Context, j *job) error {
 		return context.Cause(ctx)
 	case errors.Is(err, errDeferred):
 		return w.deferJob(ctx, j)
+	case errors.Is(err, source.ErrLookupLarge):
+		return w.deferLargeJob(ctx, j)
 	case errors.Is(err, errBulkRuns):
 		w.queue.update(func() { j.state = queued })
 	case w.isTransient(ctx, e, err):
@@ -130,7 +133,12 @@ func (w *worker) republishAffectedDocuments(ctx context.Context, j *job) error {
 func (w *worker) deferJob(ctx context.Context, j *job) error {
 	e := j.group.edge
 	w.queue.update(func() { j.state, e.repeatJobs.collectUntil = handedOver, time.Now().Add(saveInterval/2) })
-	added, retry := w.deferred.add(j, func(row string) lane { return w.queue.laneOfRow(e, row) })
+	added, retry := w.deferred.add(j, func(row string) lane {
+		if !j.group.repeats {
+			return firstLane
+		}
+		return w.queue.laneOfRow(e, row)
+	})
 	if added {
 		return nil
 	}
@@ -140,6 +148,26 @@ func (w *worker) deferJob(ctx context.Context, j *job) error {
 		return nil
 	}
 	return w.replaceJobsWithReconciliation(ctx, w.queue.closeOpenJob(j), e.table+tooManyRows)
+}
+
+// deferLargeJob defers a job that finds too many documents, or else queues it again.
+func (w *worker) deferLargeJob(ctx context.Context, j *job) error {
+	j.tooLarge = true
+	batch := cmp.Or(j.batch, len(j.rows))
+	enabled := w.deferred.enabled.Load()
+
+	switch {
+	case enabled && len(j.rows) <= pace.Small, enabled && w.deferred.hasRoomFor(j):
+	case batch > 1:
+		// A bulk change can have more rows than can be deferred, with only a few documents each.
+		j.batch = max(1, batch/8)
+		w.queue.update(func() { j.state, j.large = queued, true })
+		return nil
+	case !enabled: // the nodes may not have answered yet
+		w.queue.update(func() { j.state, j.group.readyAt = queued, time.Now().Add(retryAfter) })
+		return nil
+	}
+	return w.deferJob(ctx, j)
 }
 
 // isTransient logs the error of a lookup, and reports whether a retry may succeed.
@@ -187,13 +215,17 @@ func (w *worker) runJob(ctx context.Context, j *job) error {
 }
 
 func (w *worker) mustDefer(j *job, load StoreLoad) bool {
-	return load.Paused || j.group.repeats && w.deferred.mustDefer(j.group.edge, load, w.queue.laneOfJob(j))
+	if load.Paused || len(j.rows) <= pace.Small && w.deferred.hasRunFor(j) {
+		return true
+	}
+	return j.group.repeats && w.deferred.mustDefer(j.group.edge, load, w.queue.laneOfJob(j))
 }
 
 // lookUp runs a job's lookup, and charges it.
 func (w *worker) lookUp(ctx context.Context, finder source.Finder, j *job, load StoreLoad) error {
 	e := j.group.edge
 	l := &lookup{edge: e, rows: slices.Sorted(maps.Keys(j.rows)), changed: j.commits[0].At, deadline: j.deadline(), publishAll: j.publishAlone}
+	l.batch = j.batch
 	if j.group.repeats {
 		l.lane = w.queue.laneOfJob(j)
 	}
@@ -204,10 +236,11 @@ func (w *worker) lookUp(ctx context.Context, finder source.Finder, j *job, load 
 		return w.queue.markLarge(j)
 	}
 	err := w.runLookupQuery(ctx, finder, l)
-	if err == nil && j.group.repeats {
+	ran := err == nil || errors.Is(err, source.ErrLookupLarge)
+	if ran && j.group.repeats {
 		w.deferred.charge(l, load)
 	}
-	if err == nil && e.lookup.Scans {
+	if ran && e.lookup.Scans {
 		e.scans.ChargeSince(time.Now().Add(-l.took), l.took)
 		w.queue.postponeJobGroup(&e.lookupJobs, e.scans.Pause(0))
 		w.queue.postponeJobGroup(&e.repeatJobs, e.scans.Pause(0))
@@ -218,8 +251,9 @@ func (w *worker) lookUp(ctx context.Context, finder source.Finder, j *job, load 
 // lookup is one run of the query for the documents that some changed rows affect.
 type lookup struct {
 	edge       *tableDependency
-	lane       lane      // of a repeat
+	lane       lane      // of a repeat, or of deferred rows
 	rows       []string  // encoded by encodeRow
+	batch      int       // see job.batch
 	changed    time.Time // for the messages
 	deadline   time.Time
 	publishAll bool         // otherwise a small result is left in worker.messages
@@ -240,17 +274,13 @@ func (l *lookup) isLarge() bool { return l.found > pace.Combined*len(l.rows) }
 func (w *worker) runLookupQuery(ctx context.Context, finder source.Finder, l *lookup) error {
 	w.buf.Reset()
 	w.messages = w.messages[:0]
-	rows := make([][]source.Value, len(l.rows))
-	for i, row := range l.rows {
-		rows[i] = decodeRow(nil, []byte(row))
-	}
 	// The deadline applies only to the database calls. Publishing uses ctx, because canceling a
 	// publish to Kafka would make the whole pipeline restart.
 	limited, cancel := context.WithDeadline(ctx, l.deadline)
 	defer cancel()
 	limited, elapsed := source.WithStopwatch(limited)
 	e := l.edge
-	err := finder.Find(limited, e.root, e.lookup, rows, func(keys [][]source.Value) error {
+	found := func(keys [][]source.Value) error {
 		defer func(since time.Time) { l.took -= time.Since(since) }(time.Now())
 		l.found += len(keys)
 		if l.isLarge() { // the rows may change again before the lookup ends
@@ -263,7 +293,14 @@ func (w *worker) runLookupQuery(ctx context.Context, finder source.Finder, l *lo
 		}
 		e.usage.updates.Add(uint64(len(keys)))
 		return w.publishKeys(ctx, l, keys)
-	})
+	}
+
+	var err error
+	for rows := range slices.Chunk(l.rows, cmp.Or(l.batch, maxRows)) {
+		if err = finder.Find(limited, e.root, e.lookup, decodeRows(rows), found); err != nil {
+			break
+		}
+	}
 	if err == nil {
 		w.queue.recordSize(l)
 	}

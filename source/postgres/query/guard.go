@@ -41,17 +41,3 @@ func showsCommits(result *pgconn.Result, commits []source.Commit) bool {
 	v := snapshot.visibilityOfCommits(commits)
 	return err == nil && !v.Running && len(v.Lacked) == 0
 }
-
-// queryGuarded is execGuarded for one statement.
-func queryGuarded(ctx context.Context, conn *pgx.Conn, commits []source.Commit, sql string, params [][]byte) *pgconn.Result {
-	results, err := execGuarded(ctx, conn, commits, func(b *pgconn.Batch) { b.ExecParams(sql, params, nil, nil, nil) })
-	if err != nil {
-		return &pgconn.Result{Err: err}
-	}
-
-	all, err := results.ReadAll()
-	if err != nil {
-		return &pgconn.Result{Err: err}
-	}
-	return all[0]
-}

@@ -4,10 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -15,7 +13,6 @@ import (
 
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
-	"github.com/kafkasync/kafkasync/source/postgres/backfill"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 	"github.com/kafkasync/kafkasync/source/sqltree"
 	"github.com/kafkasync/kafkasync/source/trace"
@@ -95,7 +92,8 @@ func (c *traceCatalog) analyzeQueryDependencies(ctx context.Context, s *document
 func (c *traceCatalog) Explain(ctx context.Context, l *source.Lookup) ([]trace.Access, error) {
 	// Plan the query with empty arrays in place of the changed rows' values. The subquery keeps the
 	// planner from seeing that they are empty and optimizing the table accesses away.
-	plan, err := c.explainTableAccesses(ctx, affectedDocumentKeysSQL(l, func(int) string { return "(SELECT '{}'::text[])" }, trace.PageKeys, "''"))
+	rows := changedRowsSQL(l, func(int) string { return "(SELECT '{}'::text[])" }, source.MaxFoundKeys)
+	plan, err := c.explainTableAccesses(ctx, trace.ChangedRowsCTE(l, rows)+l.FastestSQL())
 	return plan, classifyLookupError(err)
 }
 
@@ -242,85 +240,4 @@ func (c *traceCatalog) estimateConstantSearch(ctx context.Context, s *planStep) 
 		return 0, err
 	}
 	return int64(plans[0].Plan.Rows), nil
-}
-
-// NewFinder returns a Finder, which looks up the documents that a changed row affects.
-func (db *Database) NewFinder(checkpoint func() source.Position) source.Finder {
-	loader := db.NewLoader(checkpoint)
-	loader.FollowStream(db.Dialer.StreamServerID)
-	return trace.Finder[*documentConn]{Loader: loader}
-}
-
-// affectedDocumentKeysSQL returns the statement that finds the documents affected by some changed
-// rows, and selects one page of their keys. Each result row holds the whole key as one text,
-// followed by the key columns. Pages are ordered by that text. lastKeySQL is an SQL expression for
-// the last key of the previous page.
-//
-// The changed rows are passed as one text[] per column, with at most maxRows elements. The callback
-// arraySQL returns the SQL expression for each of these arrays.
-func affectedDocumentKeysSQL(l *source.Lookup, arraySQL func(input int) string, maxRows int, lastKeySQL string) string {
-	var arrays, names, typed []string
-	for i, typeName := range l.Types {
-		name := "c" + strconv.Itoa(i+1)
-		arrays = append(arrays, arraySQL(i))
-		names = append(names, name)
-		typed = append(typed, name+"::"+typeName+" AS "+name)
-	}
-
-	const cursor = `ROW(k.*)::text COLLATE "C"`
-	// LIMIT keeps the planner from inlining this subquery, so each value is cast only once. It also
-	// gives the planner the real number of changed rows. The planner would otherwise assume 10, and
-	// might scan a table although an index is best for a single row.
-	rows := fmt.Sprintf("SELECT %s FROM unnest(%s) u (%s) LIMIT %d",
-		strings.Join(typed, ", "), strings.Join(arrays, ", "), strings.Join(names, ", "), maxRows)
-	return trace.ChangedRowsCTE(l, rows) + fmt.Sprintf("SELECT DISTINCT %s, k.* FROM (%s) k WHERE %[1]s > %[3]s ORDER BY 1 LIMIT %d", cursor, l.SQL, lastKeySQL, trace.PageKeys)
-}
-
-// FindAffectedDocumentKeys returns one page of the keys of the documents that the changed rows in
-// page affect, and the cursor for the next page. It implements trace.Conn.
-func (c *documentConn) FindAffectedDocumentKeys(ctx context.Context, page trace.Page) (keys [][]source.Value, cursor string, err error) {
-	var params [][]byte
-	for i := range page.Lookup.Types {
-		params = append(params, encodeTextArray(page.Rows, i))
-	}
-
-	params = append(params, append([]byte{}, page.After...)) // nil would be NULL
-	sql := affectedDocumentKeysSQL(page.Lookup, func(i int) string { return fmt.Sprintf("$%d::text[]", i+1) }, len(page.Rows), fmt.Sprintf("$%d", len(params)))
-
-	result := queryGuarded(ctx, c.conn, page.Guard, sql, params)
-	if result.Err != nil {
-		if err = classifyLookupError(result.Err); !errors.Is(err, source.ErrLookupFailed) {
-			err = server.Classify(err, "looking up documents of "+page.Table)
-		}
-		return nil, "", err
-	}
-
-	var values source.Batch
-	decoders := backfill.TextDecodersFor(result.FieldDescriptions)
-	for _, row := range result.Rows {
-		key := values.AllocRow(len(row) - 1)
-		for i := range key {
-			if row[i+1] == nil {
-				key[i].Kind = source.Null
-			} else if key[i], err = decoders[i+1](&values, row[i+1]); err != nil {
-				return nil, "", &trace.LookupError{Err: err}
-			}
-		}
-
-		keys = append(keys, key)
-		cursor = string(row[0])
-	}
-	return keys, cursor, nil
-}
-
-// classifyLookupError classifies an error of the query for the affected documents. It
-// returns a *trace.LookupError if that query itself is at fault. An error caused by the connection,
-// a lock or the server's state is returned unchanged.
-func classifyLookupError(err error) error {
-	var refused *pgconn.PgError
-	if !errors.As(err, &refused) || refused.SeverityUnlocalized != "ERROR" || refused.Code == lockNotAvailable || strings.HasPrefix(refused.Code, "40") {
-		return err
-	}
-	const canceled = "57014"
-	return &trace.LookupError{Slow: refused.Code == canceled, Err: serverMessage{refused}}
 }

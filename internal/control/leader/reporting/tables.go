@@ -1,7 +1,6 @@
 package reporting
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -33,7 +32,13 @@ func (s *Reporter) addTableStatus(one *api.Store, known *record.Record) {
 		shown.Updates = m.Dependencies.Usage(one.Name, t.Name).Updates
 		rows := deferredOf(deferred, t.Name)
 		if rows.Rows > 0 {
-			shown.Deferred = &api.DeferredRows{Rows: rows.Rows, Column: rows.Column, StaleSeconds: rows.Age.Seconds()}
+			shown.Deferred = &api.DeferredRows{
+				Rows:         rows.Rows,
+				Column:       rows.Column,
+				StaleSeconds: rows.Age.Seconds(),
+				Large:        rows.Large,
+				Unsent:       rows.Unsent,
+			}
 		}
 		if t.Reason != "" {
 			shown.Mode = api.TableReconciled
@@ -87,7 +92,7 @@ func embeddingStatus(counts record.EmbedCounts, known *record.Record, live recor
 func deferredOf(byTable map[string]dependency.Deferred, table string) (sum dependency.Deferred) {
 	for name, d := range byTable {
 		if source.IsAmongTables(name, []string{table}) {
-			sum = dependency.Deferred{Rows: sum.Rows + d.Rows, Column: cmp.Or(sum.Column, d.Column), Age: max(sum.Age, d.Age)}
+			sum = sum.Add(d)
 		}
 	}
 	return sum

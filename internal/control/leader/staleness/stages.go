@@ -141,7 +141,10 @@ func (r *stageReader) inLookups(stage api.StaleStage, byGroup map[string]depende
 	if !has {
 		return r.release(stage)
 	}
-	return r.dated(stage, w.Committed, w.Postponed)
+
+	found := r.dated(stage, w.Committed, w.Postponed)
+	found[0].Due = later(found[0].Due, w.NextStep.Add(usualBound))
+	return found
 }
 
 // inTouchBackfills dates each backfill apart, because under load some are always running.

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/datapath/dependency"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
@@ -18,6 +19,24 @@ func TestOldestOf_LongBoundHidesNoOverdueStage(t *testing.T) {
 
 		if got.StaleSeconds != 300 || got.Freshness() != want || (got.StaleStage == api.StageLookup) != (want == api.BeyondBound) {
 			t.Errorf("lookup of %s: got %v of %v s in %s, want 300 s and the verdict %d", age, got.StaleSeconds, got.StaleBoundSeconds, got.StaleStage, want)
+		}
+	}
+}
+
+func TestLargeLookup_IsWithinBoundWhileItMakesProgress(t *testing.T) {
+	now := time.Now()
+	began := now.Add(-time.Hour)
+
+	for _, committed := range []time.Time{began, {}} { // it is unknown after a restart
+		for stalled, want := range map[time.Duration]api.Freshness{30 * time.Second: api.WithinBound, 90 * time.Second: api.BeyondBound} {
+			r := &stageReader{generationStaleness: newGenerationStaleness("a", waitingSince(api.StageDeferred, began, 0), now)}
+			found := r.inLookups(api.StageDeferred, map[string]dependency.Waiting{"a": {Committed: committed, NextStep: now.Add(-stalled)}})
+
+			var got api.Store
+			staleness{waiting: oldestOf(now, found...)}.addTo(&got, now)
+			if got.StaleSeconds != 3600 || got.Freshness() != want {
+				t.Errorf("stalled for %s: got %v of %v s, want an hour and the verdict %d", stalled, got.StaleSeconds, got.StaleBoundSeconds, want)
+			}
 		}
 	}
 }

@@ -49,6 +49,10 @@ func describeDeferredRows(s *api.Store, t *api.StoreTable) (what, fix string) {
 		return what, "they are updated once the store resumes"
 	case s.Throttle != nil:
 		return what, "they are updated once the throttle ends"
+	case d.Large && d.Unsent > 0:
+		return what, "they are being updated at up to the pipeline's backfill_rate, with " + human.Pluralize(d.Unsent, "document") + " to go"
+	case d.Large:
+		return what, "they are being updated at up to the pipeline's backfill_rate"
 	}
 	return what, "for fresher documents, remove " + cmp.Or(d.Column, "the columns that keep changing") + " from the query, or raise the pipeline's repeat_share"
 }

@@ -24,3 +24,12 @@ func TestStoreStatus_NamesBusyTable(t *testing.T) {
 		}
 	}
 }
+
+func TestStoreStatus_ShowsProgressOfLargeLookup(t *testing.T) {
+	s := &api.Store{Name: "search", Tables: []api.StoreTable{
+		{Name: "public.categories", Mode: api.TableTraced, Deferred: &api.DeferredRows{Rows: 1, Column: "name", Large: true, Unsent: 15000}},
+	}}
+	if got := fmt.Sprint(ProgressLinesOfStore(s)); !strings.Contains(got, "15,000 documents to go") || strings.Contains(got, "repeat_share") {
+		t.Errorf("got %s, want the documents that are left, and no advice about busy rows", got)
+	}
+}
