@@ -26,7 +26,7 @@ func TestListTables_OmitsViewsAndTemporaryTables(t *testing.T) {
 		`CREATE TABLE parent (id int PRIMARY KEY)`,
 		`CREATE TABLE child () INHERITS (parent)`,
 	)
-	found, err := catalog.List(t.Context(), conn, all)
+	_, found, err := catalog.List(t.Context(), conn, all)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -58,7 +58,7 @@ func TestListTables_OmitsViewsAndTemporaryTables(t *testing.T) {
 	if !lines.HasUsableReplicaIdentity() || found[1].HasUsableReplicaIdentity() || !found[2].HasUsableReplicaIdentity() {
 		t.Error("got a child that inherits usable, or its parent not; want each to stand for itself")
 	}
-	if none, err := catalog.List(t.Context(), conn, func(string) bool { return false }); err != nil || len(none) != 0 {
+	if _, none, err := catalog.List(t.Context(), conn, func(string) bool { return false }); err != nil || len(none) != 0 {
 		t.Errorf("got %v, %v, want no table", none, err)
 	}
 }
@@ -76,7 +76,7 @@ func TestTable_NeedsReplicaIdentityOnEveryPartition(t *testing.T) {
 	)
 	inspect := func() catalog.Table {
 		t.Helper()
-		found, err := catalog.List(t.Context(), conn, all)
+		_, found, err := catalog.List(t.Context(), conn, all)
 		if err != nil || len(found) != 1 || found[0].Name != "public.e" {
 			t.Fatalf("got %+v, %v, want only the root", found, err)
 		}
@@ -131,7 +131,7 @@ func TestListTables_ToleratesConcurrentDDL(t *testing.T) {
 	if _, err := conn.Exec(t.Context(), `SET lock_timeout = '100ms'`); err != nil {
 		t.Fatal(err)
 	}
-	if found, err := catalog.List(t.Context(), conn, all); err != nil || len(found) != 1 || len(found[0].Leaves) != 1 {
+	if _, found, err := catalog.List(t.Context(), conn, all); err != nil || len(found) != 1 || len(found[0].Leaves) != 1 {
 		t.Errorf("got %+v, %v, want the table and its partition", found, err)
 	}
 	if err := tx.Rollback(t.Context()); err != nil {

@@ -22,7 +22,7 @@ func (s *Source) Describe(ctx context.Context, names []string) (map[string]sourc
 	ctx, cancel := context.WithTimeout(ctx, server.QueryTimeout)
 	defer cancel()
 
-	found, err := catalog.List(ctx, conn, func(name string) bool { return slices.Contains(names, name) })
+	_, found, err := catalog.List(ctx, conn, func(name string) bool { return slices.Contains(names, name) })
 	if err != nil {
 		return nil, err
 	}

@@ -159,7 +159,7 @@ func TestBinary_FallsBackToTextForUnsupportedType(t *testing.T) {
 			r.run(t, "INSERT INTO t VALUES (1, NULL)", "INSERT INTO t VALUES (2, '"+c.value+"')", c.becomes)
 			selector := pgtest.Columns{"public.t": {"id", "v"}}
 			s := r.source(t, selector)
-			found, err := catalog.List(t.Context(), r.conn, selector.Captures)
+			_, found, err := catalog.List(t.Context(), r.conn, selector.Captures)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -202,7 +202,7 @@ func TestDecode_FollowsColumnTypeChange(t *testing.T) {
 func TestBinaryFormat_IsChosenByTypesOfWantedColumnsOnly(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	conn := pgtest.Connect(t, "CREATE TABLE a (id int PRIMARY KEY, v inet)", "CREATE TABLE b (id uuid PRIMARY KEY, v int[])", "CREATE TABLE c (id inet PRIMARY KEY)")
-	found, err := catalog.List(t.Context(), conn, all)
+	_, found, err := catalog.List(t.Context(), conn, all)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -78,7 +78,7 @@ func TestDecode_EveryTypeInTextAndBinary(t *testing.T) {
 	for i, k := range all {
 		name := fmt.Sprintf("public.v%d", i)
 		one := pgtest.Columns{name: {"id", "v"}}
-		found, err := catalog.List(t.Context(), r.conn, one.Captures)
+		_, found, err := catalog.List(t.Context(), r.conn, one.Captures)
 		if err != nil {
 			t.Fatal(err)
 		}

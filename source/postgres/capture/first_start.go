@@ -25,11 +25,7 @@ import (
 // that does not exist, which is usually a typo. That check is skipped if the pipeline has captured
 // tables before, because the table may have been dropped since.
 func (pb *Publisher) TablesToPublishAtFirstStart(ctx context.Context, conn *pgx.Conn, covered []source.Coverage) ([]catalog.Table, error) {
-	var all []string
-	found, err := catalog.List(ctx, conn, func(name string) bool {
-		all = append(all, name)
-		return pb.selector.Captures(name)
-	})
+	all, found, err := catalog.List(ctx, conn, pb.selector.Captures)
 	if err != nil {
 		return nil, err
 	}

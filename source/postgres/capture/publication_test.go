@@ -23,7 +23,7 @@ func TestFindPublication_ReadsFiltersAndColumnLists(t *testing.T) {
 		`CREATE PUBLICATION lists FOR TABLE b (y, id), c`,
 		`CREATE PUBLICATION schemas FOR TABLES IN SCHEMA s`, `CREATE PUBLICATION everything FOR ALL TABLES`,
 	)
-	found, err := catalog.List(t.Context(), conn, all)
+	_, found, err := catalog.List(t.Context(), conn, all)
 	if err != nil || len(found) != 3 {
 		t.Fatalf("got %v, %v, want three tables", found, err)
 	}
@@ -118,7 +118,7 @@ func TestReplicaIdentity_GeneratedColumnMustBePublished(t *testing.T) {
 					t.Error(err)
 				}
 			}()
-			found, err := catalog.List(t.Context(), conn, all)
+			_, found, err := catalog.List(t.Context(), conn, all)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -144,7 +144,7 @@ func TestPublication_AddsAndRemovesManyTablesInSeveralTransactions(t *testing.T)
 	tier.Set(t, tier.Integration)
 	const many = tablesPerStatement + 1
 	conn := pgtest.Connect(t, fmt.Sprintf("DO $$ BEGIN FOR n IN 1..%d LOOP EXECUTE format('CREATE TABLE t%%s ()', n); END LOOP; END $$", many))
-	found, err := catalog.List(t.Context(), conn, all)
+	_, found, err := catalog.List(t.Context(), conn, all)
 	if err != nil {
 		t.Fatal(err)
 	}

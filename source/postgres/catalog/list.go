@@ -11,24 +11,26 @@ import (
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
-// List returns the ordinary and partitioned user tables for which captures returns true,
-// ordered by name. Partitions are returned in their parent's Leaves, and are not passed to
-// captures. It runs a fixed number of queries, and locks no table.
-func List(ctx context.Context, conn *pgx.Conn, captures func(name string) bool) ([]Table, error) {
+// List returns the names of all ordinary and partitioned user tables, and those tables for which
+// captures returns true, ordered by name. Partitions are returned only in their parent's Leaves. It
+// runs a fixed number of queries, and locks no table.
+func List(ctx context.Context, conn *pgx.Conn, captures func(name string) bool) (all []string, captured []Table, err error) {
 	// The names come first, because they are cheap, and a database can have very many other tables.
 	type named struct {
 		OID         uint32
 		Schema, Rel string
 	}
-	all, err := server.Collect(ctx, conn, pgx.RowToStructByPos[named], namesSQL)
+	tables, err := server.Collect(ctx, conn, pgx.RowToStructByPos[named], namesSQL)
 	if err != nil {
-		return nil, server.Classify(err, "listing the tables")
+		return nil, nil, server.Classify(err, "listing the tables")
 	}
 
 	var oids []uint32
 	wanted := map[string]bool{}
-	for _, t := range all {
-		if name := source.FullName(t.Schema, t.Rel); captures(name) {
+	for _, t := range tables {
+		name := source.FullName(t.Schema, t.Rel)
+		all = append(all, name)
+		if captures(name) {
 			oids = append(oids, t.OID)
 			wanted[name] = true
 		}
@@ -36,7 +38,7 @@ func List(ctx context.Context, conn *pgx.Conn, captures func(name string) bool) 
 
 	// A table may be renamed between the two queries.
 	found, err := ListByOID(ctx, conn, oids)
-	return slicesx.Filter(found, func(t Table) bool { return wanted[t.Name] }), err
+	return all, slicesx.Filter(found, func(t Table) bool { return wanted[t.Name] }), err
 }
 
 // ListByOID is like List, but its cost depends only on the given tables.

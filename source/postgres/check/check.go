@@ -137,7 +137,7 @@ func (c *checker) loadServerState(ctx context.Context) bool {
 		return false
 	}
 
-	if c.tables, err = catalog.List(ctx, c.conn, func(string) bool { return true }); c.failed("T01", err) {
+	if _, c.tables, err = catalog.List(ctx, c.conn, func(string) bool { return true }); c.failed("T01", err) {
 		return false
 	}
 	if c.pub, err = c.publisher.Find(ctx, c.conn); c.failed("P07", err) {
