@@ -89,20 +89,24 @@ func (q *Client) DescribeWithBinlogEnd(ctx context.Context, table string) (*rows
 // each unique index on values that are too long for a B-tree.
 func addHiddenColumns(ctx context.Context, c *server.Session, table string, info *rows.TableInfo) error {
 	where := Where(table)
-	found, err := c.QueryStrings(ctx, "querying the hidden columns of "+table, "SELECT TABLE_TYPE, "+
-		"(SELECT COUNT(DISTINCT INDEX_NAME) FROM information_schema.STATISTICS"+where+" AND INDEX_TYPE = 'HASH' AND ENGINE <> 'MEMORY') FROM information_schema.TABLES"+where)
+	found, err := server.Query[struct {
+		Kind        string
+		HashIndexes int
+	}](ctx, c, "querying the hidden columns of "+table,
+		"SELECT TABLE_TYPE, (SELECT COUNT(DISTINCT INDEX_NAME) FROM information_schema.STATISTICS"+where+
+			" AND INDEX_TYPE = 'HASH' AND ENGINE <> 'MEMORY') FROM information_schema.TABLES"+where)
 	if err != nil || len(found) == 0 {
 		return err
 	}
 
 	named := slices.ContainsFunc(info.Columns, func(c rows.ColumnInfo) bool { return c.RowEnd })
-	if found[0][0] == "SYSTEM VERSIONED" && !named {
+	if found[0].Kind == "SYSTEM VERSIONED" && !named {
 		for _, name := range []string{"row_start", "row_end"} {
 			info.Columns = append(info.Columns, rows.ColumnInfo{Name: name, DataType: "timestamp", Fraction: 6, RowEnd: name == "row_end"})
 		}
 	}
 
-	for i := range number(found[0][1]) {
+	for i := range found[0].HashIndexes {
 		info.Columns = append(info.Columns, rows.ColumnInfo{Name: fmt.Sprintf("DB_ROW_HASH_%d", i+1), DataType: "bigint", Unsigned: true})
 	}
 
@@ -123,7 +127,7 @@ func Describe(ctx context.Context, c *server.Session, table string) (*Table, *ro
 	t := named(source.SplitName(table))
 	sql := describeSQL(Where(table))
 
-	if err := t.load(ctx, c, sql[0], t.addColumn); err != nil || len(t.Columns) == 0 {
+	if err := load(ctx, c, readingDefinition+table, sql[0], t.addColumn); err != nil || len(t.Columns) == 0 {
 		return nil, nil, err
 	}
 	if err := t.loadUniqueIndexes(ctx, c, sql[1]); err != nil {
@@ -258,7 +262,10 @@ func (q *Client) DescribeSideEffects(ctx context.Context, selector source.Select
 	in := server.QuoteText(schema)
 	is := server.QuoteText(name)
 	operation := "checking which other tables a change of " + table + " affects"
-	rows, err := c.QueryStrings(ctx, operation, fmt.Sprintf(`SELECT TABLE_TYPE,
+	rows, err := server.Query[struct {
+		Kind                    string
+		Triggers, TriggerGrants int
+	}](ctx, c, operation, fmt.Sprintf(`SELECT TABLE_TYPE,
 		(SELECT COUNT(*) FROM information_schema.TRIGGERS WHERE EVENT_OBJECT_SCHEMA = %[1]s AND EVENT_OBJECT_TABLE = %[2]s),
 		(SELECT COUNT(*) FROM information_schema.USER_PRIVILEGES WHERE GRANTEE = %[3]s AND PRIVILEGE_TYPE = 'TRIGGER')
 		+ (SELECT COUNT(*) FROM information_schema.SCHEMA_PRIVILEGES WHERE GRANTEE = %[3]s AND PRIVILEGE_TYPE = 'TRIGGER' AND %[1]s LIKE TABLE_SCHEMA)
@@ -274,20 +281,21 @@ func (q *Client) DescribeSideEffects(ctx context.Context, selector source.Select
 		return "", nil
 	case len(rows) == 0:
 		return "user " + c.Server.User + " cannot access " + table, nil
-	case rows[0][0] != "BASE TABLE" && rows[0][0] != "SYSTEM VERSIONED" && rows[0][0] != "SEQUENCE":
-		return table + " is a " + strings.ToLower(rows[0][0]), nil
-	case rows[0][1] != "0":
+	case rows[0].Kind != "BASE TABLE" && rows[0].Kind != "SYSTEM VERSIONED" && rows[0].Kind != "SEQUENCE":
+		return table + " is a " + strings.ToLower(rows[0].Kind), nil
+	case rows[0].Triggers > 0:
 		return table + " has triggers", nil
-	case rows[0][2] == "0":
+	case rows[0].TriggerGrants == 0:
 		return "user " + c.Server.User + " lacks the privilege TRIGGER, which is required to check whether " + table + " has triggers", nil
 	case c.MariaDB: // MariaDB never logs cascaded changes
 		return "", nil
 	}
 
-	links, err := c.QueryStrings(ctx, operation, fmt.Sprintf(`SELECT CONSTRAINT_SCHEMA, TABLE_NAME FROM information_schema.REFERENTIAL_CONSTRAINTS
+	links, err := server.Query[tableName](ctx, c, operation,
+		fmt.Sprintf(`SELECT CONSTRAINT_SCHEMA, TABLE_NAME FROM information_schema.REFERENTIAL_CONSTRAINTS
 		WHERE UNIQUE_CONSTRAINT_SCHEMA = %s AND REFERENCED_TABLE_NAME = %s AND (DELETE_RULE NOT IN ('RESTRICT', 'NO ACTION') OR UPDATE_RULE NOT IN ('RESTRICT', 'NO ACTION'))`, in, is))
 	for _, link := range links {
-		if child := source.FullName(link[0], link[1]); selector.Captures(child) {
+		if child := link.full(); selector.Captures(child) {
 			return "a foreign key cascades changes from " + table + " to " + child, nil
 		}
 	}

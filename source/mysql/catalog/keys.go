@@ -60,7 +60,18 @@ func (t *Table) HasSubstituteKey() bool { return t.Key() != nil && !t.Indexes[0]
 // uniqueIndexes ends the WHERE clause of indexesSQL. It lists the primary key first.
 const uniqueIndexes = " AND NON_UNIQUE = 0 ORDER BY INDEX_NAME <> 'PRIMARY', INDEX_NAME, SEQ_IN_INDEX"
 
-// indexesSQL returns the query for addIndexColumn.
+// indexRow is one column of an index.
+type indexRow struct {
+	Table         tableName
+	Index, Column string
+	Descends      bool
+	PrefixLength  string
+	Type          string
+	Invisible     bool
+	Engine        string
+}
+
+// indexesSQL returns the query for indexRows.
 //
 // invisible is an SQL condition that matches the indexes that the optimizer ignores. A primary key
 // cannot be invisible, so callers that need only the key pass FALSE. engine is an expression for
@@ -71,13 +82,13 @@ func indexesSQL(where, invisible, engine string) string {
 }
 
 // addIndexColumn needs t.Columns.
-func (t *Table) addIndexColumn(row []string) {
-	if len(t.Indexes) == 0 || t.Indexes[len(t.Indexes)-1].Name != row[2] {
-		t.Indexes = append(t.Indexes, Index{Name: row[2], Usable: true})
+func (t *Table) addIndexColumn(row indexRow) {
+	if len(t.Indexes) == 0 || t.Indexes[len(t.Indexes)-1].Name != row.Index {
+		t.Indexes = append(t.Indexes, Index{Name: row.Index, Usable: true})
 	}
 	index := &t.Indexes[len(t.Indexes)-1]
 
-	part := IndexPart{Column: row[3], Descends: row[4] == "1", Prefix: row[5] != ""}
+	part := IndexPart{Column: row.Column, Descends: row.Descends, Prefix: row.PrefixLength != ""}
 	index.Columns = append(index.Columns, part.Column)
 
 	// t.Columns lacks an implicit ROW END column, an expression, and what the user may not see.
@@ -88,10 +99,8 @@ func (t *Table) addIndexColumn(row []string) {
 	index.Parts = append(index.Parts, part)
 
 	// MariaDB indexes a hash of values that are too long for a B-tree.
-	hashed := row[6] == "HASH" && cmp.Or(t.Engine, row[8]) != "MEMORY"
-	invisible := row[7] == "1"
-
-	if column == nil || column.Nullable || part.Prefix || hashed || invisible {
+	hashed := row.Type == "HASH" && cmp.Or(t.Engine, row.Engine) != "MEMORY"
+	if column == nil || column.Nullable || part.Prefix || hashed || row.Invisible {
 		index.Usable = false
 	} else if strings.Contains(column.Extra, "VIRTUAL GENERATED") {
 		index.virtual = true
@@ -102,11 +111,11 @@ func (t *Table) addIndexColumn(row []string) {
 // meaningless.
 func (t *Table) LoadIndexes(ctx context.Context, c *server.Session) error {
 	where := Where(t.FullName) + " AND INDEX_TYPE IN ('BTREE', 'HASH') ORDER BY INDEX_NAME, SEQ_IN_INDEX"
-	return t.load(ctx, c, indexesSQL(where, "FALSE", "''"), t.addIndexColumn)
+	return load(ctx, c, readingDefinition+t.FullName, indexesSQL(where, "FALSE", "''"), t.addIndexColumn)
 }
 
 func (t *Table) loadUniqueIndexes(ctx context.Context, c *server.Session, sql string) error {
-	if err := t.load(ctx, c, sql, t.addIndexColumn); err != nil {
+	if err := load(ctx, c, readingDefinition+t.FullName, sql, t.addIndexColumn); err != nil {
 		return err
 	}
 
@@ -142,15 +151,14 @@ func firstIndexInServerOrder(ctx context.Context, c *server.Session, table strin
 		return names[0], nil
 	}
 
-	rows, err := c.QueryStrings(ctx, "listing the indexes of "+table, "SHOW INDEX FROM "+table)
+	rows, err := server.Query[struct{ Table, NonUnique, Index string }](ctx, c, "listing the indexes of "+table, "SHOW INDEX FROM "+table)
 	if err != nil && !server.HasErrorCode(err, mysql.ER_NO_SUCH_TABLE) {
 		return "", err
 	}
 
-	const name = 2
 	for _, row := range rows {
-		if slices.Contains(names, row[name]) {
-			return row[name], nil
+		if slices.Contains(names, row.Index) {
+			return row.Index, nil
 		}
 	}
 
@@ -178,7 +186,8 @@ var (
 // LoadCascades reads SHOW CREATE TABLE, because information_schema shows a foreign key only to a
 // user who may change the table.
 func (t *Table) LoadCascades(ctx context.Context, c *server.Session) error {
-	found, err := c.QueryStrings(ctx, "reading the foreign keys of "+t.FullName, "SHOW CREATE TABLE "+t.QuotedName)
+	shown, err := server.QueryRow[struct{ Table, SQL string }](ctx, c, "reading the foreign keys of "+t.FullName,
+		"SHOW CREATE TABLE "+t.QuotedName)
 	if server.IsMissingPrivilege(err) {
 		t.ColumnGrantsOnly = true
 		return nil
@@ -187,7 +196,7 @@ func (t *Table) LoadCascades(ctx context.Context, c *server.Session) error {
 		return err
 	}
 
-	for _, match := range foreignKeyLine.FindAllStringSubmatch(found[0][1], -1) {
+	for _, match := range foreignKeyLine.FindAllStringSubmatch(shown.SQL, -1) {
 		if actions := foreignKeyAction.FindAllString(match[5], -1); len(actions) > 0 {
 			t.Cascades = append(t.Cascades, ForeignKey{
 				Name:          strings.Join(parseIdentifiers(match[1]), ""),

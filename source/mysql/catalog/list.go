@@ -18,7 +18,7 @@ func List(ctx context.Context, c *server.Session, selector source.Selector) (all
 	// The tables of the virtual databases never appear in the binlog.
 	const where = " WHERE TABLE_SCHEMA NOT IN ('information_schema', 'performance_schema')"
 
-	found, err := c.QueryStrings(ctx, operation, tablesSQL(where+" ORDER BY 1, 2", "0", "CREATE_OPTIONS"))
+	found, err := server.Query[tableRow](ctx, c, operation, tablesSQL(where+" ORDER BY 1, 2", "0", "CREATE_OPTIONS"))
 	if err != nil {
 		return nil, nil, err
 	}
@@ -37,19 +37,21 @@ func List(ctx context.Context, c *server.Session, selector source.Selector) (all
 		}
 	}
 
-	load := func(sql string, add func(*Table, []string)) error {
-		found, err := c.QueryStrings(ctx, operation, sql)
-		for _, row := range found {
-			if t := byName[source.FullName(row[0], row[1])]; t != nil {
-				add(t, row)
-			}
+	err = load(ctx, c, operation, columnsSQL(where), func(row columnRow) {
+		if t := byName[row.Table.full()]; t != nil {
+			t.addColumn(row)
 		}
-		return err
-	}
-	if err := load(columnsSQL(where), (*Table).addColumn); err != nil {
+	})
+	if err != nil {
 		return nil, nil, err
 	}
-	if err := load(indexesSQL(where+uniqueIndexes, "FALSE", "''"), (*Table).addIndexColumn); err != nil {
+
+	err = load(ctx, c, operation, indexesSQL(where+uniqueIndexes, "FALSE", "''"), func(row indexRow) {
+		if t := byName[row.Table.full()]; t != nil {
+			t.addIndexColumn(row)
+		}
+	})
+	if err != nil {
 		return nil, nil, err
 	}
 
@@ -73,20 +75,9 @@ func SystemSchemas() []string {
 
 // CapturedNames lists the existing tables that a rule captures.
 func CapturedNames(ctx context.Context, c *server.Session, selector source.Selector) ([]string, error) {
-	rows, err := c.QueryStrings(ctx, "listing the tables",
+	rows, err := server.Query[tableName](ctx, c, "listing the tables",
 		"SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES WHERE TABLE_TYPE IN ('BASE TABLE', 'SYSTEM VERSIONED') ORDER BY 1, 2")
-	if err != nil {
-		return nil, err
-	}
-
-	names := make([]string, 0, len(rows))
-	for _, row := range rows {
-		if name := source.FullName(row[0], row[1]); selector.Captures(name) {
-			names = append(names, name)
-		}
-	}
-
-	return names, nil
+	return slicesx.Filter(slicesx.Map(rows, tableName.full), selector.Captures), err
 }
 
 // FullNames returns the names of some tables.

@@ -51,9 +51,9 @@ func prefetch(ctx context.Context, c *server.Session, tables []string, statement
 		for i, sql := range statementsOf(schema) {
 			rows, _ := c.QueryStrings(ctx, "reading the definitions of tables", sql)
 
-			for _, row := range rows {
-				if row[0] == schema {
-					k := key{source.FullName(row[0], row[1]), i}
+			for _, row := range rows { // kept as text, because each statement has its own row type
+				if table := (tableName{row[0], row[1]}); table.Schema == schema {
+					k := key{table.full(), i}
 					found[k] = append(found[k], row)
 				}
 			}

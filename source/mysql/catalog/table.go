@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
@@ -38,7 +37,7 @@ type Table struct {
 	ColumnGrantsOnly bool
 }
 
-// Column is a column of a Table.
+// Column is a column of a Table. Its fields are in the order of columnsSQL.
 type Column struct {
 	Name               string
 	DataType           string // in lower case: "decimal"
@@ -135,7 +134,18 @@ func (c *Column) isRowEnd() bool { return c.Expression == "ROW END" }
 // Every query below begins with the schema and the name, so that it serves one table as well as
 // all.
 
-// tablesSQL returns the query for newTable. The size and the options each make the server do more
+type tableName struct{ Schema, Name string }
+
+func (n tableName) full() string { return source.FullName(n.Schema, n.Name) }
+
+type tableRow struct {
+	Table        tableName
+	Kind, Engine string
+	Rows         int64
+	Options      string
+}
+
+// tablesSQL returns the query for tableRows. The size and the options each make the server do more
 // work, so a caller that needs neither passes 0 for them.
 func tablesSQL(where, size, options string) string {
 	return "SELECT TABLE_SCHEMA, TABLE_NAME, TABLE_TYPE, ENGINE, " + size + ", " + options + " FROM information_schema.TABLES" + where
@@ -145,48 +155,36 @@ func named(schema, name string) *Table {
 	return &Table{Schema: schema, Name: name, FullName: source.FullName(schema, name), QuotedName: server.QuoteTable(schema, name)}
 }
 
-func newTable(row []string) *Table {
-	t := named(row[0], row[1])
-	t.Kind = row[2]
-	t.Engine = row[3]
-	t.Rows = int64(number(row[4]))
-	t.Partitioned = strings.Contains(row[5], "partitioned")
+func newTable(row tableRow) *Table {
+	t := named(row.Table.Schema, row.Table.Name)
+	t.Kind = row.Kind
+	t.Engine = row.Engine
+	t.Rows = row.Rows
+	t.Partitioned = strings.Contains(row.Options, "partitioned")
 
 	return t
 }
 
-// columnsSQL returns the query for addColumn.
+type columnRow struct {
+	Table tableName
+	Column
+}
+
+// columnsSQL returns the query for columnRows.
 func columnsSQL(where string) string {
 	return `SELECT TABLE_SCHEMA, TABLE_NAME, COLUMN_NAME, DATA_TYPE, COLUMN_TYPE, CHARACTER_SET_NAME, COLLATION_NAME, IS_NULLABLE,
 		EXTRA, GENERATION_EXPRESSION, DATETIME_PRECISION, CHARACTER_MAXIMUM_LENGTH, CHARACTER_OCTET_LENGTH
 		FROM information_schema.COLUMNS` + where + " ORDER BY ORDINAL_POSITION"
 }
 
-func (t *Table) addColumn(row []string) {
-	t.Columns = append(t.Columns, Column{
-		Name:       row[2],
-		DataType:   strings.ToLower(row[3]),
-		Type:       row[4],
-		Charset:    row[5],
-		Collation:  row[6],
-		Nullable:   row[7] == "YES",
-		Extra:      row[8],
-		Expression: row[9],
-		Fraction:   number(row[10]),
-		Length:     number(row[11]),
-		Bytes:      number(row[12]),
-	})
+func (t *Table) addColumn(row columnRow) {
+	row.DataType = strings.ToLower(row.DataType)
+	t.Columns = append(t.Columns, row.Column)
 }
 
-// number parses a numeric column of information_schema. NULL becomes 0.
-func number(text string) int {
-	n, _ := strconv.Atoi(text)
-	return n
-}
-
-// load runs a query about this table, and adds each row.
-func (t *Table) load(ctx context.Context, c *server.Session, sql string, add func(row []string)) error {
-	found, err := c.QueryStrings(ctx, "reading the definition of "+t.FullName, sql)
+// load runs a query about the definitions of tables, and adds each row.
+func load[R any](ctx context.Context, c *server.Session, operation, sql string, add func(R)) error {
+	found, err := server.Query[R](ctx, c, operation, sql)
 	for _, row := range found {
 		add(row)
 	}
@@ -194,16 +192,19 @@ func (t *Table) load(ctx context.Context, c *server.Session, sql string, add fun
 	return err
 }
 
+// readingDefinition is followed by a table's name in errors.
+const readingDefinition = "reading the definition of "
+
 // find runs a tablesSQL query for one table, and loads the table's columns. It returns nil if there
 // is no such table.
 func find(ctx context.Context, c *server.Session, table, sql string) (*Table, error) {
-	found, err := c.QueryStrings(ctx, "reading the definition of "+table, sql)
+	found, err := server.Query[tableRow](ctx, c, readingDefinition+table, sql)
 	if err != nil || len(found) == 0 {
 		return nil, err
 	}
 
 	t := newTable(found[0])
-	return t, t.load(ctx, c, columnsSQL(Where(table)), t.addColumn)
+	return t, load(ctx, c, readingDefinition+table, columnsSQL(Where(table)), t.addColumn)
 }
 
 // Find returns a table or a view with its kind, engine and columns, or nil if the user sees none.

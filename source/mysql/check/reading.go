@@ -22,14 +22,15 @@ import (
 // checkExcessPrivileges reports a user who has all privileges. The pipeline still works, so this is
 // a hint and not a warning.
 func (c *checker) checkExcessPrivileges(ctx context.Context) {
-	rows, err := c.conn.QueryStrings(ctx, "querying the user's privileges", "SHOW GRANTS")
+	grants, err := server.Query[string](ctx, c.conn, "querying the user's privileges", "SHOW GRANTS")
 	if err != nil {
 		c.reportFailure("M19", err)
 		return
 	}
 
-	all := slices.ContainsFunc(rows, func(row []string) bool {
-		return strings.HasPrefix(row[0], "GRANT ALL PRIVILEGES ON *.*") || strings.HasPrefix(row[0], "GRANT SELECT, INSERT, UPDATE, DELETE, CREATE, DROP, RELOAD, SHUTDOWN")
+	all := slices.ContainsFunc(grants, func(grant string) bool {
+		return strings.HasPrefix(grant, "GRANT ALL PRIVILEGES ON *.*") ||
+			strings.HasPrefix(grant, "GRANT SELECT, INSERT, UPDATE, DELETE, CREATE, DROP, RELOAD, SHUTDOWN")
 	})
 	if all {
 		c.Hintf("M32", "the user's password is in the config file, and gives access to the whole server",
@@ -124,21 +125,20 @@ func (c *checker) reportMissingStatusPrivilege() {
 
 // checkBinlogDBFilters checks that binlog_do_db and binlog_ignore_db exclude no captured table.
 func (c *checker) checkBinlogDBFilters(ctx context.Context, captured []*catalog.Table) {
-	rows, err := c.conn.QueryStrings(ctx, "reading the binlog filters", c.conn.Server.BinlogStatusSQL())
-	if err != nil || len(rows) == 0 || len(rows[0]) < 4 {
+	status, err := server.QueryRow[struct{ File, Offset, Only, Never string }](ctx, c.conn, "reading the binlog filters",
+		c.conn.Server.BinlogStatusSQL())
+	if err != nil {
 		c.reportFailure("M15", errors.Join(errors.New("the server does not report its binlog filters"), err))
 		return
 	}
 
-	only := rows[0][2]
-	never := rows[0][3]
 	lists := func(list, schema string) bool { return slices.Contains(strings.Split(list, ","), schema) }
 
 	for _, t := range captured {
-		if only != "" && !lists(only, t.Schema) || lists(never, t.Schema) {
+		if status.Only != "" && !lists(status.Only, t.Schema) || lists(status.Never, t.Schema) {
 			c.Errorf("M15", "changes to the table are not published", "remove binlog_do_db and binlog_ignore_db from "+cmp.Or(c.server.DetectProvider().WhereToSetServerVariables(), "the server's option file")+
 				", and restart the server; or stop capturing the tables of this database",
-				"%s is excluded from the binlog (binlog_do_db=%s, binlog_ignore_db=%s)", t.FullName, only, never)
+				"%s is excluded from the binlog (binlog_do_db=%s, binlog_ignore_db=%s)", t.FullName, status.Only, status.Never)
 		}
 	}
 
@@ -293,9 +293,6 @@ func (c *checker) checkCompressionAndXAUse(ctx context.Context) {
 
 // queryStatusVariable returns a global status variable, or "0" if the server does not have it.
 func queryStatusVariable(ctx context.Context, c *server.Session, name string) (string, error) {
-	rows, err := c.QueryStrings(ctx, "reading the status variable "+name, "SHOW GLOBAL STATUS LIKE '"+name+"'")
-	if err != nil || len(rows) == 0 {
-		return "0", err
-	}
-	return rows[0][1], nil
+	status, err := c.QueryGlobals(ctx, "reading the status variable "+name, "STATUS", name)
+	return cmp.Or(status[strings.ToLower(name)], "0"), err
 }

@@ -174,7 +174,7 @@ func (c *checker) checkServerIDConflicts(ctx context.Context) {
 	}
 
 	_, readers := c.conn.Server.ReplicationStatusQueries()
-	rows, err := c.conn.QueryStrings(ctx, "listing the binlog readers", readers)
+	rows, err := server.Query[struct{ ServerID, Host string }](ctx, c.conn, "listing the binlog readers", readers)
 	switch {
 	case server.IsMissingPrivilege(err):
 		c.Okf("M10", "the pipeline's server_id differs from the server's; other binlog readers were not checked, "+
@@ -186,8 +186,8 @@ func (c *checker) checkServerIDConflicts(ctx context.Context) {
 	}
 
 	for _, row := range rows {
-		if len(row) > 1 && ours(row[0]) && row[1] != dump.ReportedReplicaHostName(c.opts.Application) {
-			c.Errorf("M10", why, fix, "another binlog reader (%q) uses the pipeline's server_id %s", row[1], row[0])
+		if ours(row.ServerID) && row.Host != dump.ReportedReplicaHostName(c.opts.Application) {
+			c.Errorf("M10", why, fix, "another binlog reader (%q) uses the pipeline's server_id %s", row.Host, row.ServerID)
 		}
 	}
 

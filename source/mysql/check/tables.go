@@ -35,8 +35,8 @@ func (c *tableChecker) load(ctx context.Context, conn *server.Session) (err erro
 		return err
 	}
 
-	engines, err := conn.QueryStrings(ctx, "inspecting the tables", "SELECT ENGINE FROM information_schema.ENGINES WHERE TRANSACTIONS = 'YES'")
-	c.transactionalEngines = slices.Concat(engines...)
+	c.transactionalEngines, err = server.Query[string](ctx, conn, "inspecting the tables",
+		"SELECT ENGINE FROM information_schema.ENGINES WHERE TRANSACTIONS = 'YES'")
 	return err
 }
 

@@ -112,12 +112,13 @@ func (w *commitWatch) pollVisibilityOnMariaDB(ctx context.Context, c *server.Ses
 		return documents.Visibility{Running: true}, nil
 	}
 
-	_, history, replicated, err := c.MissingGTIDs(ctx, gtid.MariaPosition{})
+	state, err := c.QueryMariaState(ctx)
 	if err != nil {
 		return a, err
 	}
 	for _, commit := range w.commits {
-		if id, err := gtid.ParseMariaPosition(commit.Pos); err == nil && len(history.UnknownGTIDs(id)) > 0 && !replicated.Reached(id) {
+		id, err := gtid.ParseMariaPosition(commit.Pos)
+		if err == nil && len(state.History.UnknownGTIDs(id)) > 0 && !state.Replicated.Reached(id) {
 			a.Lacked = append(a.Lacked, commit)
 		}
 	}

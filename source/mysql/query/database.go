@@ -130,8 +130,8 @@ func (c *documentConn) IsPrimaryFor(ctx context.Context, checkpoint source.Posit
 	case at.Kind == binlog.KindFile:
 		return at.File.Server == c.session.Server.UUID, nil
 	case len(c.dialer.Hosts) > 1:
-		rows, err := c.session.QueryStrings(ctx, "checking whether the server accepts writes", "SELECT @@global.read_only")
-		if err != nil || server.IsReadOnly(rows[0][0]) {
+		readOnly, err := server.QueryRow[string](ctx, c.session, "checking whether the server accepts writes", "SELECT @@global.read_only")
+		if err != nil || server.IsReadOnly(readOnly) {
 			return false, err
 		}
 	}

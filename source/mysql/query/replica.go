@@ -59,14 +59,14 @@ func (c *documentConn) replicaPosition(ctx context.Context, primaryEnd source.Po
 		variable = "gtid_current_pos"
 	}
 
-	rows, err := c.session.QueryStrings(ctx, "reading the replica's GTIDs", "SELECT @@global."+variable)
+	text, err := server.QueryRow[string](ctx, c.session, "reading the replica's GTIDs", "SELECT @@global."+variable)
 	switch {
 	case err != nil:
 		return "", false, err
 	case c.session.MariaDB:
-		own.Maria, err = gtid.ParseMariaPosition(rows[0][0])
+		own.Maria, err = gtid.ParseMariaPosition(text)
 	default:
-		own.Set, err = gtid.ParseSet(rows[0][0])
+		own.Set, err = gtid.ParseSet(text)
 	}
 
 	return own.Encode(), own.HasReached(at), server.Classify(err, "parsing "+variable)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/documents"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 // groupConcatSetting raises the length at which the server silently truncates an aggregate.
@@ -39,7 +40,10 @@ func sqlToSetSQLMode() string {
 // OverriddenSettings implements documents.Conn. UTC has many names, so the server's time zone
 // counts as UTC if its offset is zero both now and in six months.
 func (c *documentConn) OverriddenSettings(ctx context.Context) ([]documents.OverriddenSetting, error) {
-	rows, err := c.session.QueryStrings(ctx, "reading the default session settings", `SELECT @@session.sql_mode, @@global.sql_mode,
+	row, err := server.QueryRow[struct {
+		Mode, DefaultMode, Zone, DefaultZone string
+		DefaultIsUTC                         bool
+	}](ctx, c.session, "reading the default session settings", `SELECT @@session.sql_mode, @@global.sql_mode,
 		@@session.time_zone, @@global.time_zone,
 		CONVERT_TZ(NOW(), '+00:00', @@global.time_zone) = NOW() AND
 		CONVERT_TZ(NOW() + INTERVAL 6 MONTH, '+00:00', @@global.time_zone) = NOW() + INTERVAL 6 MONTH`)
@@ -47,16 +51,17 @@ func (c *documentConn) OverriddenSettings(ctx context.Context) ([]documents.Over
 		return nil, err
 	}
 
-	row := rows[0]
 	all := []documents.OverriddenSetting{{
-		Name: "sql_mode", Value: row[0], Default: row[1],
-		Fix: "rewrite the query so that its result does not depend on sql_mode, for example on how zero or invalid dates are handled",
+		Name:    "sql_mode",
+		Value:   row.Mode,
+		Default: row.DefaultMode,
+		Fix:     "rewrite the query so that its result does not depend on sql_mode, for example on how zero or invalid dates are handled",
 	}}
-	if row[4] != "1" {
+	if !row.DefaultIsUTC {
 		all = append(all, documents.OverriddenSetting{
 			Name:    "time_zone",
-			Value:   row[2],
-			Default: row[3],
+			Value:   row.Zone,
+			Default: row.DefaultZone,
 			Trials:  []string{"+13:00", "-12:00"},
 			Formats: []source.BaseType{source.TypeTimestamp},
 			Fix:     "name the time zone in the query, as in DATE(CONVERT_TZ(created_at, @@session.time_zone, 'Europe/Berlin'))",
@@ -115,14 +120,14 @@ func (c *documentConn) QueryValue(ctx context.Context, sql string) (string, erro
 		return "", err
 	}
 
-	rows, err := c.session.QueryStrings(ctx, doing, sql)
+	values, err := server.Query[string](ctx, c.session, doing, sql)
 	if err != nil {
 		return "", err
 	}
 
-	if err := c.session.Exec(ctx, doing, "SET SESSION sql_select_limit = 18446744073709551615"); err != nil || len(rows) == 0 {
+	if err := c.session.Exec(ctx, doing, "SET SESSION sql_select_limit = 18446744073709551615"); err != nil || len(values) == 0 {
 		return "", err
 	}
 
-	return rows[0][0], nil
+	return values[0], nil
 }

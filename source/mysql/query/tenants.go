@@ -28,20 +28,30 @@ func (c *documentConn) ListTables(ctx context.Context, schema string, names []st
 		where += " AND TABLE_SCHEMA = " + server.QuoteText(schema)
 	}
 
-	views, err := c.session.QueryStrings(ctx, doing, "SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES"+where+" AND TABLE_TYPE = 'VIEW'")
+	type tableName struct{ Schema, Name string }
+	views, err := server.Query[tableName](ctx, c.session, doing,
+		"SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES"+where+" AND TABLE_TYPE = 'VIEW'")
 	if err != nil {
 		return nil, err
 	}
 
+	type tableRow struct {
+		Table     tableName
+		Structure string
+	}
 	// MariaDB's catalog ignores case, so two tenants could fall into one group.
-	rows, err := c.session.QueryStrings(ctx, doing, `SELECT MIN(TABLE_SCHEMA), MIN(TABLE_NAME), SHA2(GROUP_CONCAT(
+	rows, err := server.Query[tableRow](ctx, c.session, doing, `SELECT MIN(TABLE_SCHEMA), MIN(TABLE_NAME), SHA2(GROUP_CONCAT(
 			CONCAT_WS(' ', HEX(COLUMN_NAME), HEX(COLUMN_TYPE), IS_NULLABLE, COLUMN_KEY = 'PRI', COLLATION_NAME, EXTRA, PRIVILEGES LIKE '%select%')
 			ORDER BY ORDINAL_POSITION), 256)
 		FROM information_schema.COLUMNS`+where+" GROUP BY HEX(TABLE_SCHEMA), HEX(TABLE_NAME)")
 
-	return slicesx.Map(rows, func(row []string) source.TableState {
-		isView := slices.ContainsFunc(views, func(view []string) bool { return slices.Equal(view, row[:2]) })
-		return source.TableState{Schema: row[0], Name: row[1], Structure: row[2], IsView: isView}
+	return slicesx.Map(rows, func(row tableRow) source.TableState {
+		return source.TableState{
+			Schema:    row.Table.Schema,
+			Name:      row.Table.Name,
+			Structure: row.Structure,
+			IsView:    slices.Contains(views, row.Table),
+		}
 	}), err
 }
 
@@ -60,9 +70,9 @@ func (c *documentConn) ExplainAbsence(ctx context.Context, table string) (source
 		return source.Hidden, err
 	}
 
-	schemas, err := c.session.QueryStrings(ctx, "reading the databases",
+	schemas, err := server.Query[string](ctx, c.session, "reading the databases",
 		"SELECT SCHEMA_NAME FROM information_schema.SCHEMATA WHERE SCHEMA_NAME = "+server.QuoteText(schema))
-	if slices.ContainsFunc(schemas, func(row []string) bool { return row[0] == schema }) {
+	if slices.Contains(schemas, schema) {
 		return source.NoTable, err
 	}
 	return source.NoSchema, err

@@ -40,14 +40,15 @@ func newTraceCatalog(ctx context.Context, conn *documentConn, schema string) (*t
 	}
 	c.unloggedCascades = !facts.LogsCascades()
 
-	rows, err := c.session.QueryStrings(ctx, tracing, "SELECT @@session.sql_mode, @@lower_case_table_names")
+	settings, err := server.QueryRow[struct{ Mode, LowerCaseNames string }](ctx, c.session, tracing,
+		"SELECT @@session.sql_mode, @@lower_case_table_names")
 	if err != nil {
 		return nil, err
 	}
 
-	modes := strings.Split(rows[0][0], ",")
+	modes := strings.Split(settings.Mode, ",")
 	c.dialect.Syntax = sqltree.Syntax{MySQL: true, ANSIQuotes: slices.Contains(modes, "ANSI_QUOTES"), PipesAsConcat: slices.Contains(modes, "PIPES_AS_CONCAT")}
-	c.dialect.FoldAliases = rows[0][1] != "0"
+	c.dialect.FoldAliases = settings.LowerCaseNames != "0"
 
 	return c, nil
 }
@@ -138,18 +139,18 @@ var shownView = regexp.MustCompile(`(?s)^CREATE .*? VIEW ` + shownName + `(?:\.`
 // which keeps both. Its table names are unambiguous too: it omits only the session's default
 // database.
 func (c *traceCatalog) loadViewDefinition(ctx context.Context, r *trace.Relation) error {
-	rows, err := c.session.QueryStrings(ctx, tracing, "SELECT VIEW_DEFINITION FROM information_schema.VIEWS"+catalog.Where(r.Name))
-	if err != nil || len(rows) == 0 {
+	found, err := server.Query[string](ctx, c.session, tracing, "SELECT VIEW_DEFINITION FROM information_schema.VIEWS"+catalog.Where(r.Name))
+	if err != nil || len(found) == 0 {
 		return err
 	}
 
-	r.View = rows[0][0]
-	r.Definition = rows[0][0]
+	r.View = found[0]
+	r.Definition = r.View
 	if !strings.Contains(r.View, "'") {
 		return nil
 	}
 
-	rows, err = c.session.QueryStrings(ctx, tracing, "SHOW CREATE VIEW "+r.SQL)
+	shown, err := server.QueryRow[struct{ View, SQL string }](ctx, c.session, tracing, "SHOW CREATE VIEW "+r.SQL)
 	// The server may refuse SHOW CREATE VIEW, for example because of a missing privilege.
 	refused := errors.Is(classifyLookupError(err), source.ErrLookupFailed)
 	if err != nil && !refused {
@@ -157,8 +158,8 @@ func (c *traceCatalog) loadViewDefinition(ctx context.Context, r *trace.Relation
 	}
 
 	var match []string
-	if len(rows) > 0 && utf8.ValidString(rows[0][1]) {
-		match = shownView.FindStringSubmatch(rows[0][1])
+	if utf8.ValidString(shown.SQL) {
+		match = shownView.FindStringSubmatch(shown.SQL)
 	}
 
 	switch {
@@ -267,17 +268,14 @@ func (c *traceCatalog) Function(ctx context.Context, t *sqltree.Token) (f trace.
 		return trace.Function{Aggregate: true}, nil
 	}
 
-	rows, err := c.session.QueryStrings(ctx, tracing, "SELECT ROUTINE_DEFINITION FROM information_schema.ROUTINES WHERE ROUTINE_TYPE = 'FUNCTION' AND "+
-		"LOWER(ROUTINE_NAME) = "+server.QuoteText(strings.ToLower(t.Path[len(t.Path)-1]))+" AND ROUTINE_SCHEMA <> 'sys' ORDER BY ROUTINE_SCHEMA")
+	f.Bodies, err = server.Query[string](ctx, c.session, tracing,
+		"SELECT ROUTINE_DEFINITION FROM information_schema.ROUTINES WHERE ROUTINE_TYPE = 'FUNCTION' AND "+
+			"LOWER(ROUTINE_NAME) = "+server.QuoteText(strings.ToLower(t.Path[len(t.Path)-1]))+" AND ROUTINE_SCHEMA <> 'sys' ORDER BY ROUTINE_SCHEMA")
 
 	// If the catalog has no function of this name and the name is quoted, assume that the function
 	// is volatile. A view's definition quotes the names of stored functions, and may call one that
 	// the user cannot see.
-	f.Volatile = len(rows) == 0 && t.Word == ""
-	for _, row := range rows {
-		f.Volatile = f.Volatile || row[0] == ""
-		f.Bodies = append(f.Bodies, row[0])
-	}
+	f.Volatile = len(f.Bodies) == 0 && t.Word == "" || slices.Contains(f.Bodies, "")
 
 	return f, err
 }

@@ -88,12 +88,13 @@ func binlogContinues(ctx context.Context, c *server.Session, at binlog.Position)
 
 // gtidsAt returns the GTID position at an offset of a binlog file, if an event begins there.
 func gtidsAt(ctx context.Context, c *server.Session, file string, offset uint32) (at gtid.MariaPosition, found bool, err error) {
-	rows, err := c.QueryStrings(ctx, "reading the GTIDs of "+file, fmt.Sprintf("SELECT COALESCE(BINLOG_GTID_POS(%s, %d), 'none')", server.QuoteText(file), offset))
-	if err != nil || rows[0][0] == "none" {
+	text, err := server.QueryRow[string](ctx, c, "reading the GTIDs of "+file,
+		fmt.Sprintf("SELECT COALESCE(BINLOG_GTID_POS(%s, %d), 'none')", server.QuoteText(file), offset))
+	if err != nil || text == "none" {
 		return at, false, err
 	}
 
-	at, err = gtid.ParseMariaPosition(rows[0][0])
+	at, err = gtid.ParseMariaPosition(text)
 	return at, err == nil, err
 }
 
@@ -107,11 +108,11 @@ func adaptToMember(ctx context.Context, c *server.Session, m server.GaleraMember
 		return at, nil
 	}
 
-	lacks, _, _, err := c.MissingGTIDs(ctx, at.Maria)
+	state, err := c.QueryMariaState(ctx)
 	if err != nil {
 		return at, err
 	}
-	at.Maria = at.Maria.WithoutIDs(slices.DeleteFunc(lacks, func(id gtid.MariaID) bool { return id == shared }))
+	at.Maria = at.Maria.WithoutIDs(slices.DeleteFunc(state.Missing(at.Maria), func(id gtid.MariaID) bool { return id == shared }))
 
 	files, err := c.BinlogFiles(ctx)
 	var start gtid.MariaPosition

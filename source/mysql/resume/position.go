@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
@@ -43,13 +42,14 @@ func Verify(ctx context.Context, c *server.Session, at binlog.Position) error {
 func verifyResumeMySQL(ctx context.Context, c *server.Session, from binlog.Position) error {
 	at := from.Set
 
-	rows, err := c.QueryStrings(ctx, "reading the binlog's GTID state", "SELECT @@global.gtid_executed, @@global.gtid_purged")
+	state, err := server.QueryRow[struct{ Executed, Purged string }](ctx, c, "reading the binlog's GTID state",
+		"SELECT @@global.gtid_executed, @@global.gtid_purged")
 	if err != nil {
 		return err
 	}
 
-	executed, executedErr := gtid.ParseSet(rows[0][0])
-	purged, purgedErr := gtid.ParseSet(rows[0][1])
+	executed, executedErr := gtid.ParseSet(state.Executed)
+	purged, purgedErr := gtid.ParseSet(state.Purged)
 	if err := cmp.Or(executedErr, purgedErr); err != nil {
 		return fmt.Errorf("reading the binlog's GTID state: %w", err)
 	}
@@ -94,9 +94,14 @@ func verifyResumeMariaDB(ctx context.Context, c *server.Session, from binlog.Pos
 	}
 
 	at := from.Maria
-	lacks, history, replicated, err := c.MissingGTIDs(ctx, at)
-	if err != nil || len(lacks) == 0 {
+	state, err := c.QueryMariaState(ctx)
+	if err != nil {
 		return err
+	}
+
+	lacks := state.Missing(at)
+	if len(lacks) == 0 {
+		return nil
 	}
 
 	own, err := ownServerID(ctx, c)
@@ -104,6 +109,7 @@ func verifyResumeMariaDB(ctx context.Context, c *server.Session, from binlog.Pos
 		return err
 	}
 
+	replicated := state.Replicated
 	if r.Galera.On { // Galera does not advance gtid_slave_pos
 		end, err := c.CurrentPosition(ctx)
 		replicated = end.Maria
@@ -117,13 +123,13 @@ func verifyResumeMariaDB(ctx context.Context, c *server.Session, from binlog.Pos
 	missing := uint64(0)
 	for _, id := range lacks {
 		texts = append(texts, id.String())
-		foreign = foreign && !history.HasServerAndDomain(id)
+		foreign = foreign && !state.History.HasServerAndDomain(id)
 		missing += replicated.TransactionsBehind(id) // local writes do not count as catching up
 	}
 
 	var fault error = server.LostTransactionsFault(errors.New("missing GTIDs: " + strings.Join(texts, ",")))
 	switch {
-	case from.WasReadFrom(c.Server.UUID) && !slices.ContainsFunc(lacks, func(id gtid.MariaID) bool { return history.HasDomain(id.Domain) }):
+	case from.WasReadFrom(c.Server.UUID) && !slices.ContainsFunc(lacks, func(id gtid.MariaID) bool { return state.History.HasDomain(id.Domain) }):
 		return &binlogLostError{source.WrapInLostError(fault), true} // domains deleted, or binlog reset
 	case slices.ContainsFunc(lacks, func(id gtid.MariaID) bool { return id.Server == own }):
 		return newBinlogLostError(fault) // as in verifyResumeMySQL
@@ -163,18 +169,15 @@ func transactionsNotInBinlogFault(host, setting string) *kafkasync.Fault {
 // ownServerID returns the server_id that this MariaDB server puts in the GTIDs of its own
 // transactions. It returns 0 in a Galera cluster, where other servers use the same id.
 func ownServerID(ctx context.Context, c *server.Session) (uint32, error) {
-	const operation = "reading the server's server_id"
-
-	rows, err := c.QueryStrings(ctx, operation, "SELECT @@global.server_id, (SELECT VARIABLE_VALUE FROM information_schema.GLOBAL_VARIABLES WHERE VARIABLE_NAME = 'WSREP_ON')")
-	if err != nil || rows[0][1] == "ON" {
-		return 0, err
+	own, err := server.QueryRow[struct {
+		ID     int64
+		Galera bool
+	}](ctx, c, "reading the server's server_id",
+		"SELECT @@global.server_id, (SELECT VARIABLE_VALUE FROM information_schema.GLOBAL_VARIABLES WHERE VARIABLE_NAME = 'WSREP_ON')")
+	if own.Galera {
+		return 0, nil
 	}
-
-	number, err := strconv.ParseUint(rows[0][0], 10, 32)
-	if err != nil {
-		return 0, fmt.Errorf("%s: %w", operation, err)
-	}
-	return uint32(number), nil
+	return uint32(own.ID), err
 }
 
 func verifyResumeAtFilePosition(ctx context.Context, c *server.Session, at binlog.FilePosition) error {

@@ -37,11 +37,11 @@ func isRenamedOrigin(ctx context.Context, c *server.Session, at binlog.Position)
 		return false
 	}
 
-	const typeColumn, serverColumn = 2, 3
+	type event struct{ File, Offset, Type, ServerID string }
 	statement := fmt.Sprintf("SHOW BINLOG EVENTS IN %s FROM %d LIMIT %d", server.QuoteText(read.File), read.Offset, maxEventsBeforeStop)
-	events, err := c.QueryStrings(ctx, "looking for a shutdown in "+read.File, statement)
+	events, err := server.Query[event](ctx, c, "looking for a shutdown in "+read.File, statement)
 
-	return err == nil && slices.ContainsFunc(events, func(event []string) bool {
-		return event[typeColumn] == "Stop" && event[serverColumn] == strconv.FormatUint(uint64(own), 10)
+	return err == nil && slices.ContainsFunc(events, func(e event) bool {
+		return e.Type == "Stop" && e.ServerID == strconv.FormatUint(uint64(own), 10)
 	})
 }

@@ -67,7 +67,7 @@ func (a *abandoned) await(ctx context.Context, c *Session, s sentStatement) erro
 		if err != nil {
 			return err
 		}
-		if found.statement == "" || !strings.HasPrefix(s.sql, found.statement) {
+		if found.Info == "" || !strings.HasPrefix(s.sql, found.Info) {
 			a.forget(s, thread)
 			return nil
 		}

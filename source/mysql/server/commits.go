@@ -3,8 +3,6 @@ package server
 import (
 	"context"
 	"fmt"
-	"maps"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -26,20 +24,16 @@ func (c *Session) QueryLastCommittedPosition(ctx context.Context) (s binlog.Comm
 		return s, err
 	}
 
-	rows, err := c.QueryStrings(ctx, operation, "SHOW GLOBAL STATUS WHERE Variable_name IN ('Binlog_snapshot_file', 'Binlog_snapshot_position')")
+	status, err := c.QueryGlobals(ctx, operation, "STATUS", "Binlog_snapshot_file", "Binlog_snapshot_position")
 	if err != nil {
 		return s, err
 	}
 
-	for _, row := range rows {
-		if row[0] == "Binlog_snapshot_file" {
-			_, s.File, err = binlog.SplitFileName(row[1])
-		} else {
-			s.Offset, err = strconv.ParseUint(row[1], 10, 64)
-		}
-		if err != nil {
-			return s, fmt.Errorf("%s: %w", operation, err)
-		}
+	if _, s.File, err = binlog.SplitFileName(status["binlog_snapshot_file"]); err == nil {
+		s.Offset, err = strconv.ParseUint(status["binlog_snapshot_position"], 10, 64)
+	}
+	if err != nil {
+		return s, fmt.Errorf("%s: %w", operation, err)
 	}
 
 	if s.File != c.binlogFile {
@@ -58,13 +52,13 @@ func (c *Session) QueryLastCommittedPosition(ctx context.Context) (s binlog.Comm
 // QueryCommittingGTIDs lists the transactions that have a GTID but are not committed yet. MySQL
 // shows them as "uuid:7#12:8#13, uuid:tag:9#14", where the numbers after # are session ids.
 func (c *Session) QueryCommittingGTIDs(ctx context.Context) ([]string, error) {
-	rows, err := c.QueryStrings(ctx, "checking which transactions are being committed", "SELECT @@global.gtid_owned")
+	owned, err := QueryRow[string](ctx, c, "checking which transactions are being committed", "SELECT @@global.gtid_owned")
 	if err != nil {
 		return nil, err
 	}
 
 	var ids []string
-	for group := range strings.SplitSeq(rows[0][0], ",") {
+	for group := range strings.SplitSeq(owned, ",") {
 		source := ""
 		for part := range strings.SplitSeq(strings.TrimSpace(group), ":") {
 			if strings.Contains(part, "#") {
@@ -94,18 +88,20 @@ func (c SemiSyncCounters) AllFinishedSince(before SemiSyncCounters) bool {
 // of transactions that are logged but not committed.
 func (c *Session) QuerySemiSyncCounters(ctx context.Context) (a SemiSyncCounters, err error) {
 	const operation = "checking which transactions are waiting for a replica"
-	counts := map[string]*int{
-		"Rpl_semi_sync_source_wait_sessions": &a.Waiting, "Rpl_semi_sync_source_yes_tx": &a.Ended, "Rpl_semi_sync_source_no_tx": &a.Ended,
-		"Rpl_semi_sync_master_wait_sessions": &a.Waiting, "Rpl_semi_sync_master_yes_tx": &a.Ended, "Rpl_semi_sync_master_no_tx": &a.Ended,
-	}
 
-	rows, err := c.QueryStrings(ctx, operation, "SHOW GLOBAL STATUS WHERE Variable_name IN ('"+strings.Join(slices.Sorted(maps.Keys(counts)), "', '")+"')")
-	for _, row := range rows {
-		n, err := strconv.Atoi(row[1])
-		if err != nil {
+	status, err := c.QueryGlobals(ctx, operation, "STATUS",
+		"Rpl_semi_sync_master_no_tx", "Rpl_semi_sync_master_wait_sessions", "Rpl_semi_sync_master_yes_tx",
+		"Rpl_semi_sync_source_no_tx", "Rpl_semi_sync_source_wait_sessions", "Rpl_semi_sync_source_yes_tx")
+	for name, value := range status {
+		n, err := strconv.Atoi(value)
+		switch {
+		case err != nil:
 			return a, fmt.Errorf("%s: %w", operation, err)
+		case strings.HasSuffix(name, "_wait_sessions"):
+			a.Waiting += n
+		default:
+			a.Ended += n
 		}
-		*counts[row[0]] += n
 	}
 
 	return a, err

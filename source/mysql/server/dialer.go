@@ -1,8 +1,3 @@
-// Package server connects to MySQL and MariaDB, and asks a server who it is: its identity, its role
-// in replication, its settings and how far its binlog goes. It also turns the errors of a server
-// into faults.
-//
-// A Dialer chooses among the hosts of a URL, and returns a Session. Pinned returns to one server.
 package server
 
 import (

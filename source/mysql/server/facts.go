@@ -32,18 +32,19 @@ func (c *Session) Inspect(ctx context.Context) (Facts, error) {
 	version := strings.TrimPrefix(c.Server.version, "5.5.5-")
 	f := Facts{Host: c.Server.Host, Version: version, Variables: map[string]string{}}
 
-	rows, err := c.QueryStrings(ctx, "reading the settings of "+f.Host, VariablesSQL)
+	rows, err := Query[variable](ctx, c, "reading the settings of "+f.Host, VariablesSQL)
 	if err != nil {
 		return f, err
 	}
 	for _, row := range rows {
-		f.Variables[strings.ToLower(row[0])] = row[1]
+		f.Variables[strings.ToLower(row.Name)] = row.Value
 	}
 
-	if rows, err = c.QueryStrings(ctx, "querying the current user", "SELECT CURRENT_USER()"); err != nil {
+	user, err := QueryRow[string](ctx, c, "querying the current user", "SELECT CURRENT_USER()")
+	if err != nil {
 		return f, err
 	}
-	f.User = quoteUser(rows[0][0])
+	f.User = quoteUser(user)
 
 	f.RDS = queryRDSRetention(ctx, c, f.Variables["datadir"])
 	return f, nil

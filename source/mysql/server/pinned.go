@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"slices"
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
@@ -82,7 +81,7 @@ func (l Pinned) IsRunningQuery(ctx context.Context) (bool, error) {
 	defer c.Close()
 
 	found, err := c.queryThread(ctx, l.Server.Thread)
-	return found.command != "" && found.command != "Sleep", err
+	return found.Command != "" && found.Command != "Sleep", err
 }
 
 // AwaitIdleDump returns true once a dump thread is not busy, or false once ctx ends.
@@ -109,27 +108,24 @@ func (l Pinned) AwaitIdleDump(ctx context.Context, thread string) bool {
 // thread has ended, or waits for the request, for more transactions or for the network.
 func (c *Session) IsDumpBusy(ctx context.Context, thread string) (bool, error) {
 	found, err := c.queryThread(ctx, thread)
-	state := found.state
-	waits := found.command == "Sleep" || strings.Contains(state, "has sent all binlog") || state == "Sending to client" || state == "Writing to net"
-	return found.command != "" && !waits, err
+	state := found.State
+	waits := found.Command == "Sleep" || strings.Contains(state, "has sent all binlog") || state == "Sending to client" || state == "Writing to net"
+	return found.Command != "" && !waits, err
 }
 
 const processListSQL = "SHOW PROCESSLIST"
 
-// threadActivity is what a connection is doing. It is zero if the connection has ended.
-type threadActivity struct {
-	command   string
-	state     string
-	statement string // its first 100 characters
-}
+// threadActivity is a row of processListSQL. Info has the first 100 characters of the statement.
+type threadActivity struct{ ID, User, Host, DB, Command, Time, State, Info string }
 
-// queryThread asks about another connection of the same user.
+// queryThread asks what another connection of the same user is doing. The result is zero if the
+// connection has ended.
 func (c *Session) queryThread(ctx context.Context, thread string) (threadActivity, error) {
-	const id, commandColumn, stateColumn, infoColumn = 0, 4, 6, 7
-	rows, err := c.QueryStrings(ctx, "checking whether the server is busy", processListSQL)
-
-	if i := slices.IndexFunc(rows, func(row []string) bool { return len(row) > infoColumn && row[id] == thread }); i >= 0 {
-		return threadActivity{rows[i][commandColumn], rows[i][stateColumn], rows[i][infoColumn]}, nil
+	rows, err := Query[threadActivity](ctx, c, "checking whether the server is busy", processListSQL)
+	for _, row := range rows {
+		if row.ID == thread {
+			return row, nil
+		}
 	}
 
 	return threadActivity{}, err

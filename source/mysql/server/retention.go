@@ -23,12 +23,12 @@ type RDSRetention struct {
 // queryRDSRetention reads the RDS setting. On other servers, the table is missing or access is
 // denied.
 func queryRDSRetention(ctx context.Context, c *Session, dataDir string) RDSRetention {
-	rows, err := c.QueryStrings(ctx, "reading the binlog retention period of RDS",
+	hours, err := Query[string](ctx, c, "reading the binlog retention period of RDS",
 		"SELECT value FROM mysql.rds_configuration WHERE name = 'binlog retention hours'")
 
 	switch {
-	case err == nil && len(rows) == 1:
-		return RDSRetention{Detected: true, Hours: rows[0][0]}
+	case err == nil && len(hours) == 1:
+		return RDSRetention{Detected: true, Hours: hours[0]}
 	case IsMissingPrivilege(err) && strings.Contains(dataDir, rdsDataDir):
 		return RDSRetention{Detected: true, Hidden: true}
 	}

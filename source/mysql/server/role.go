@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -58,7 +57,7 @@ func (r Role) NoChangesFault(host string) error {
 
 // QueryRole asks the server for its role. A missing privilege is no error.
 func (c *Session) QueryRole(ctx context.Context) (Role, error) {
-	v, err := c.queryNamedValues(ctx, "checking whether the server is a primary", "VARIABLES", "read_only", "gtid_slave_pos",
+	v, err := c.QueryGlobals(ctx, "checking whether the server is a primary", "VARIABLES", "read_only", "gtid_slave_pos",
 		"rpl_semi_sync_source_enabled", "rpl_semi_sync_master_enabled", "log_replica_updates", "log_slave_updates",
 		"wsrep_on", "wsrep_gtid_mode", "wsrep_gtid_domain_id", "group_replication_group_name", "group_replication_single_primary_mode")
 	if err != nil {
@@ -100,22 +99,10 @@ func (c *Session) QueryRole(ctx context.Context) (Role, error) {
 	return r, err
 }
 
-// queryNamedValues returns those of some global VARIABLES or STATUS values that the server has, by
-// their names in lower case.
-func (c *Session) queryNamedValues(ctx context.Context, operation, kind string, names ...string) (map[string]string, error) {
-	rows, err := c.QueryStrings(ctx, operation, "SHOW GLOBAL "+kind+" WHERE Variable_name IN ('"+strings.Join(names, "', '")+"')")
-
-	values := make(map[string]string, len(rows))
-	for _, row := range rows {
-		values[strings.ToLower(row[0])] = row[1]
-	}
-	return values, err
-}
-
 // loadMariaDBReplication starts with status variables, which unlike SHOW REPLICA STATUS need no
 // privilege.
 func (r *Role) loadMariaDBReplication(ctx context.Context, c *Session, variables map[string]string) error {
-	status, err := c.queryNamedValues(ctx, "checking whether the server is a replica", "STATUS",
+	status, err := c.QueryGlobals(ctx, "checking whether the server is a replica", "STATUS",
 		"Slaves_running", "wsrep_cluster_size", "wsrep_ready", "wsrep_cluster_state_uuid", "wsrep_cluster_conf_id", "wsrep_last_committed")
 	if err != nil {
 		return err
@@ -171,9 +158,10 @@ func (r *Role) loadMySQLReplication(ctx context.Context, c *Session) error {
 	}
 	r.stalled = "" // only the group's primary runs the channels that its members have
 
-	var members [][]string
+	var members []groupMember
 	err := c.unlessDenied(groupMembersTable, func() (err error) {
-		members, err = c.QueryStrings(ctx, "listing the members of the server's group", "SELECT MEMBER_STATE, MEMBER_ID = @@global.server_uuid FROM "+groupMembersTable)
+		members, err = Query[groupMember](ctx, c, "listing the members of the server's group",
+			"SELECT MEMBER_STATE, MEMBER_ID = @@global.server_uuid FROM "+groupMembersTable)
 		return err
 	})
 	if IsMissingPrivilege(err) {
@@ -185,13 +173,17 @@ func (r *Role) loadMySQLReplication(ctx context.Context, c *Session) error {
 	return err
 }
 
-// setMembership takes the state of each member of the group, and "1" if that member is the server.
-func (r *Role) setMembership(members [][]string) {
+type groupMember struct {
+	State  string
+	IsSelf bool
+}
+
+func (r *Role) setMembership(members []groupMember) {
 	joined := false
 	unreachable := 0
 	for _, m := range members {
-		joined = joined || m[1] == "1" && (m[0] == "ONLINE" || m[0] == "RECOVERING")
-		if m[0] == "UNREACHABLE" {
+		joined = joined || m.IsSelf && (m.State == "ONLINE" || m.State == "RECOVERING")
+		if m.State == "UNREACHABLE" {
 			unreachable++
 		}
 	}
@@ -323,8 +315,8 @@ func (d *Dialer) binlogEndOfGroupPrimary(ctx context.Context, host, group string
 	}
 	defer c.Close()
 
-	rows, err := c.QueryStrings(ctx, "identifying the server's group", "SELECT @@global.group_replication_group_name")
-	if err != nil || c.Server.ReadOnly || rows[0][0] != group {
+	name, err := QueryRow[string](ctx, c, "identifying the server's group", "SELECT @@global.group_replication_group_name")
+	if err != nil || c.Server.ReadOnly || name != group {
 		return end, false
 	}
 

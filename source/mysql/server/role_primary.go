@@ -27,7 +27,7 @@ func queryReplicationHistory(ctx context.Context, c *Session, slavePos string) (
 	case c.MariaDB:
 	case c.Server.GTID:
 		const sql = "SELECT GTID_SUBTRACT(@@global.gtid_executed, CONCAT(@@global.server_uuid, ':1-9223372036854775806'))"
-		h.gtids, err = QueryValue(ctx, c, "checking whether the server was a replica", sql, func(text string) (string, error) { return text, nil })
+		h.gtids, err = QueryRow[string](ctx, c, "checking whether the server was a replica", sql)
 	default:
 		h.gtids = "unknown"
 	}

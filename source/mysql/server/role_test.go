@@ -21,10 +21,9 @@ func TestRole_IsCutOffOutsideGroupMajority(t *testing.T) {
 		{"OFFLINE", Role{ReadOnly: true, Applies: true}, false}, // now an ordinary replica
 		{"OFFLINE", Role{}, false},
 	} {
-		var members [][]string
-		own := "1"
+		var members []groupMember
 		for state := range strings.FieldsSeq(c.states) {
-			members, own = append(members, []string{state, own}), "0"
+			members = append(members, groupMember{State: state, IsSelf: len(members) == 0})
 		}
 		r := c.role
 		if r.setMembership(members); (r.CutOff != "") != c.want {

@@ -85,7 +85,8 @@ func (c *Session) QueryResult(ctx context.Context, operation, sql string) (*mysq
 	return result, Classify(err, operation)
 }
 
-// QueryStrings returns the rows of a statement as text, with "" for NULL.
+// QueryStrings returns the rows of a statement as text, with "" for NULL. It is for callers that
+// do not know the columns, or do not read them. Others use Query.
 func (c *Session) QueryStrings(ctx context.Context, operation, sql string) ([][]string, error) {
 	early, ok := c.prefetched[sql]
 	delete(c.prefetched, sql)
@@ -103,17 +104,6 @@ func (c *Session) QueryStrings(ctx context.Context, operation, sql string) ([][]
 	}
 
 	return resultStrings(result, operation)
-}
-
-// QueryValue runs a statement that returns one value, and parses that value.
-func QueryValue[T any](ctx context.Context, c *Session, operation, sql string, parse func(string) (T, error)) (value T, err error) {
-	rows, err := c.QueryStrings(ctx, operation, sql)
-	if err != nil {
-		return value, err
-	}
-
-	value, err = parse(rows[0][0])
-	return value, Classify(err, operation)
 }
 
 // SendCommand sends a command for which the library has no method. WritePacket needs room for the
@@ -185,7 +175,9 @@ func ObserveClock(ctx context.Context, c *Session, clock *source.Clock) (time.Ti
 	asked := time.Now()
 	// UNIX_TIMESTAMP(NOW(6)) would be wrong in the hour that repeats when daylight saving time
 	// ends.
-	seconds, err := QueryValue(ctx, c, "reading the server's clock", "SELECT @@timestamp", func(text string) (float64, error) { return strconv.ParseFloat(text, 64) })
+	seconds, err := QueryValue(ctx, c, "reading the server's clock", "SELECT @@timestamp", func(text string) (float64, error) {
+		return strconv.ParseFloat(text, 64)
+	})
 	if err != nil {
 		return time.Time{}, err
 	}

@@ -1,0 +1,124 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+
+	"github.com/kafkasync/kafkasync/internal/lib/gtid"
+	"github.com/kafkasync/kafkasync/source/mysql/binlog"
+)
+
+// CurrentPosition returns the end of the server's binlog as a position at which reading can start.
+func (c *Session) CurrentPosition(ctx context.Context) (binlog.Position, error) {
+	switch {
+	case c.MariaDB:
+		at, err := QueryValue(ctx, c, "reading the current binlog position", "SELECT @@global.gtid_binlog_pos", gtid.ParseMariaPosition)
+		return binlog.Position{Kind: binlog.KindMariaDB, Maria: at}, err
+	case c.Server.GTID:
+		at, err := QueryValue(ctx, c, "reading the current binlog position", "SELECT @@global.gtid_executed", gtid.ParseSet)
+		return binlog.Position{Kind: binlog.KindMySQL, Set: at}, err
+	default:
+		end, err := c.BinlogEnd(ctx)
+		if err == nil && end.Offset > math.MaxUint32 {
+			err = fmt.Errorf("the binlog file %s is larger than 4 GiB; run FLUSH BINARY LOGS so that reading can begin in a new file", end.File)
+		}
+
+		at := binlog.FilePosition{Server: c.Server.UUID, File: end.File, Offset: uint32(end.Offset)}
+		return binlog.Position{Kind: binlog.KindFile, File: at}, err
+	}
+}
+
+// QueryPurgedGTIDs returns gtid_purged: the transactions that MySQL has executed but that are not
+// in any binlog file. Either the files were purged, or a restored dump ran SET GLOBAL gtid_purged.
+// MariaDB has no equivalent.
+func (c *Session) QueryPurgedGTIDs(ctx context.Context) (gtid.Set, error) {
+	if c.MariaDB {
+		return gtid.Set{}, nil
+	}
+	return QueryValue(ctx, c, "reading the purged GTIDs", "SELECT @@global.gtid_purged", gtid.ParseSet)
+}
+
+// BinlogEnd returns the server's current binlog file and offset.
+func (c *Session) BinlogEnd(ctx context.Context) (end binlog.TransactionEnd, err error) {
+	const operation = "reading the current binlog position"
+
+	row, err := QueryRow[struct{ File, Offset string }](ctx, c, operation, c.Server.BinlogStatusSQL())
+	if err != nil {
+		return end, err
+	}
+
+	end.File = row.File
+	end.Offset, err = strconv.ParseUint(row.Offset, 10, 64)
+	return end, Classify(err, operation)
+}
+
+// BinlogFiles lists the files of the binlog with their sizes.
+func (c *Session) BinlogFiles(ctx context.Context) ([]binlog.File, error) {
+	rows, err := Query[struct{ Name, Size string }](ctx, c, "listing the binlog files", "SHOW BINARY LOGS")
+	if err != nil {
+		return nil, err
+	}
+
+	files := make([]binlog.File, len(rows))
+	for i, row := range rows {
+		size, err := strconv.ParseUint(row.Size, 10, 64)
+		if err != nil {
+			return nil, fmt.Errorf("listing the binlog files: %w", err)
+		}
+		files[i] = binlog.File{Name: row.Name, Size: size}
+	}
+
+	return files, nil
+}
+
+// BinlogContains reports whether the server's binlog contains everything up to end, the end of
+// another server's binlog.
+func (c *Session) BinlogContains(ctx context.Context, end binlog.Position) (bool, error) {
+	if c.MariaDB {
+		state, err := c.QueryMariaState(ctx)
+		return err == nil && len(state.Missing(end.Maria)) == 0, err
+	}
+
+	own, err := c.CurrentPosition(ctx)
+	return own.HasReached(end), err
+}
+
+// MariaState says which transactions a MariaDB server has.
+type MariaState struct {
+	History    gtid.MariaHistory  // gtid_binlog_state
+	Replicated gtid.MariaPosition // gtid_slave_pos
+	unlogged   bool               // replicated changes stay out of the binlog
+}
+
+// QueryMariaState reads the GTID state of a MariaDB server.
+func (c *Session) QueryMariaState(ctx context.Context) (s MariaState, err error) {
+	row, err := QueryRow[struct{ History, Replicated, Logs string }](ctx, c, "reading the binlog's GTID state",
+		"SELECT @@global.gtid_binlog_state, @@global.gtid_slave_pos, @@global.log_slave_updates")
+	if err != nil {
+		return s, err
+	}
+
+	if s.History, err = gtid.ParseMariaHistory(row.History); err != nil {
+		return s, fmt.Errorf("reading the binlog's GTID state: %w", err)
+	}
+	if s.Replicated, err = gtid.ParseMariaPosition(row.Replicated); err != nil {
+		return s, fmt.Errorf("reading the server's replication position: %w", err)
+	}
+	s.unlogged = row.Logs == "0"
+	return s, nil
+}
+
+// Missing returns the GTIDs in a position that the binlog lacks.
+//
+// A GTID is not missing if it is the last one replicated in its domain (gtid_slave_pos). The server
+// can stream from that GTID even if its binlog lacks it, as after a restore from a backup or when
+// replicated changes are not logged. If gtid_slave_pos is further ahead, the GTID is missing: the
+// pipeline needs the transactions in between, and the binlog lacks them.
+func (s MariaState) Missing(at gtid.MariaPosition) []gtid.MariaID {
+	return slices.DeleteFunc(s.History.UnknownGTIDs(at), func(id gtid.MariaID) bool {
+		return (s.unlogged || !s.History.HasDomain(id.Domain)) && s.Replicated.IsNewestInDomain(id)
+	})
+}
