@@ -17,6 +17,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 	"github.com/kafkasync/kafkasync/source/mysql"
+	mysqlserver "github.com/kafkasync/kafkasync/source/mysql/server"
 	"github.com/kafkasync/kafkasync/source/postgres"
 )
 
@@ -196,7 +197,7 @@ pipelines:
 	if crm.ServerID < 1<<30 || crm.ServerID >= 1<<31 || crm.ServerID%16 != 0 {
 		t.Errorf("got the server id %d, want one from 2^30 to 2^31 with room for 16 nodes", crm.ServerID)
 	}
-	if err := crm.Validate(); err != nil {
+	if err := validateMySQL(crm); err != nil {
 		t.Errorf("the source refuses it: %v", err)
 	}
 	for renamed, same := range map[string]bool{"name: sync": true, "name: sync2": false} {
@@ -236,7 +237,7 @@ func TestParse_AcceptsSameMySQLURLsAsBinlogReader(t *testing.T) {
 		if err == nil {
 			url = c.Pipelines[0].MySQL.URL
 		}
-		if err := (mysql.Config{Flavour: mysql.MySQL, URL: url, ServerID: 1}).Validate(); (err == nil) != want {
+		if err := validateMySQL(mysql.Config{Flavour: mysql.MySQL, URL: url, ServerID: 1}); (err == nil) != want {
 			t.Errorf("%s: the source: got %v, want it taken: %v", url, err, want)
 		}
 	}
@@ -548,4 +549,9 @@ pipelines:
 	if _, err := config.LoadPart(file, "http.read_token"); err != nil {
 		t.Errorf("got %v, want no error", err)
 	}
+}
+
+func validateMySQL(cfg mysql.Config) error {
+	_, err := mysqlserver.NewDialer(cfg, "", "", nil)
+	return err
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql"
+	mysqlserver "github.com/kafkasync/kafkasync/source/mysql/server"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
@@ -142,7 +143,7 @@ func TestConfig_ValidatesURLs(t *testing.T) {
 	for _, text := range []string{
 		"mysql://cdc@db1", "mariadb://cdc@db1:3307,db2/shop?tls=disabled", "mysql://c%40dc:p%2Fw@[::1]:3306/?tls=required", "mysql://cdc:p@ss@db1/",
 	} {
-		if err := (mysql.Config{Flavour: "mysql", URL: text, ServerID: 1}).Validate(); err != nil {
+		if err := validate(mysql.Config{Flavour: "mysql", URL: text, ServerID: 1}); err != nil {
 			t.Errorf("%s: %v", text, err)
 		}
 	}
@@ -164,14 +165,14 @@ func TestConfig_ValidatesURLs(t *testing.T) {
 		"mysql://cdc@db1/?ssl-cert=/x":               "must be set together",
 		"mysql://cdc@db1/#x":                         "#",
 	} {
-		err := (mysql.Config{Flavour: "mysql", URL: text, ServerID: 1}).Validate()
+		err := validate(mysql.Config{Flavour: "mysql", URL: text, ServerID: 1})
 		wantStop(t, err, want, "mysql://cdc@db1:3306")
 		if strings.Contains(err.Error(), "s%zz") {
 			t.Errorf("%s: got %v, want no password in it", text, err)
 		}
 	}
-	wantStop(t, mysql.Config{Flavour: "mysql", URL: "mysql://cdc@db1"}.Validate(), "server_id")
-	if err := (mysql.Config{Flavour: "oracle", URL: "mysql://cdc@db1", ServerID: 1}).Validate(); err == nil {
+	wantStop(t, validate(mysql.Config{Flavour: "mysql", URL: "mysql://cdc@db1"}), "server_id")
+	if err := validate(mysql.Config{Flavour: "oracle", URL: "mysql://cdc@db1", ServerID: 1}); err == nil {
 		t.Error("got no error for an unknown flavour")
 	}
 	cfg := mysql.Config{Flavour: "mysql", URL: "mysql://cdc:hidden@db1", Password: "hidden"}
@@ -179,4 +180,9 @@ func TestConfig_ValidatesURLs(t *testing.T) {
 	if text := cfg.String() + cfg.GoString() + cfg.LogValue().String() + string(marshaled); err != nil || strings.Contains(text, "hidden") {
 		t.Errorf("got %q %v, want no secret", text, err)
 	}
+}
+
+func validate(cfg mysql.Config) error {
+	_, err := mysqlserver.NewDialer(cfg, "", "", nil)
+	return err
 }

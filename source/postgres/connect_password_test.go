@@ -24,17 +24,17 @@ func TestConnect_ReadsRotatedPasswordFile(t *testing.T) {
 	}
 	for _, password := range []string{"first", "second"} {
 		p.do(t, "ALTER ROLE "+p.role+" PASSWORD '"+password+"';")
-		if _, err := connector.Connect(t.Context()); err == nil || !strings.Contains(err.Error(), "password") || strings.Contains(err.Error(), "IAM") {
+		if _, err := connector.Open(t.Context()); err == nil || !strings.Contains(err.Error(), "password") || strings.Contains(err.Error(), "IAM") {
 			t.Fatalf("before the file has the password %s: got %v, want a refusal", password, err)
 		}
 		if err := os.WriteFile(file, []byte(password+"\n"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		conn, err := connector.Connect(t.Context())
+		conn, err := connector.Open(t.Context())
 		if err != nil {
 			t.Fatalf("once the file has the password %s: %v", password, err)
 		}
-		if err := conn.Close(t.Context()); err != nil {
+		if err := conn.Close(); err != nil {
 			t.Error(err)
 		}
 	}

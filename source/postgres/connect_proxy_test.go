@@ -72,9 +72,9 @@ func TestPooler_IsRejectedBeforeAnySettingChanges(t *testing.T) {
 	if !slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.ID == "P05" && f.Severity == kafkasync.SeverityError }) {
 		t.Errorf("got %+v, want the error P05", found)
 	}
-	connector, err := pgserver.NewConnector(cfg, "test", map[string]string{"search_path": "pg_catalog"})
+	settings, err := pgserver.Settings(cfg, "test")
 	if err == nil {
-		_, err = connector.Connect(t.Context())
+		_, err = pgserver.Connect(t.Context(), settings)
 	}
 	if err == nil || !strings.Contains(err.Error(), "pooler") {
 		t.Errorf("got %v, want an error about the pooler", err)

@@ -202,7 +202,7 @@ func (m *impostor) loginsTo(url string, certificate *tls.Certificate) []bool {
 	// Every attempt fails, because the impostor hangs up after a login.
 	if m.postgres {
 		if c, err := pgserver.NewConnector(pgserver.Config{URL: url}, "test", nil); err == nil {
-			_, _ = c.Connect(m.t.Context())
+			_, _ = c.Open(m.t.Context())
 		}
 	} else {
 		options := mysql.Options{Selector: struct{ source.Selector }{}, Logger: slog.New(slog.DiscardHandler)}

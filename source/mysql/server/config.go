@@ -40,14 +40,7 @@ type Config struct {
 	ReadURL, ReadPassword string
 }
 
-// Validate checks the settings without connecting to a server. It reads the files that the URL
-// names.
-func (c Config) Validate() error {
-	_, err := c.parseAddress()
-	return err
-}
-
-// parseAddress validates the settings and parses the URL.
+// parseAddress validates the settings and parses the URL. It reads the files that the URL names.
 func (c Config) parseAddress() (*address, error) {
 	if c.Flavour != MySQL && c.Flavour != MariaDB {
 		return nil, fmt.Errorf("mysql source: unknown flavour %q; use %s or %s", c.Flavour, MySQL, MariaDB)

@@ -2,7 +2,6 @@ package server
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -17,43 +16,26 @@ import (
 // Connector opens connections to a Postgres database that a store writes to. They have the
 // same URL syntax, authentication and text formats as the connections of a Source.
 type Connector struct {
-	conn *pgx.ConnConfig // has all settings as startup parameters
-	bare *pgx.ConnConfig // has only those of the URL, and client_encoding
+	bare     *pgx.ConnConfig   // has only the URL's startup parameters, and client_encoding
+	settings map[string]string // of each transaction
 }
-
-// durableSQL restores the session's default synchronous_commit, but raises "off" to "local". It
-// undoes sessionSQL, which stops commits from waiting for a synchronous standby. A Connector writes
-// documents to a database, and an acknowledged write must survive a crash or a failover.
-const durableSQL = `SELECT set_config(name, CASE reset_val WHEN 'off' THEN 'local' ELSE reset_val END, false)
-	FROM pg_settings WHERE name = 'synchronous_commit'`
 
 // NewConnector validates the connection settings of cfg. It does not connect. settings are added to
 // each session.
 func NewConnector(cfg Config, application string, settings map[string]string) (*Connector, error) {
-	conn, err := Settings(cfg, application)
-	if err != nil {
-		return nil, rewordErrorForTargetDatabase(err)
-	}
-
-	maps.Copy(conn.RuntimeParams, settings)
-	conn.AfterConnect = func(ctx context.Context, c *pgconn.PgConn) error { return c.Exec(ctx, durableSQL).Close() }
-
 	bare, err := bareConnConfig(cfg)
 	if err != nil {
 		return nil, rewordErrorForTargetDatabase(err)
 	}
 
+	all := maps.Clone(bare.RuntimeParams)
+	maps.Copy(all, enforcedConnParameters(application))
+	maps.Copy(all, settings)
+
 	// PgBouncer would pass the name on to its next client that has none.
 	delete(bare.RuntimeParams, "application_name")
 	bare.RuntimeParams["client_encoding"] = "UTF8"
-	return &Connector{conn, bare}, nil
-}
-
-// Connect opens a connection that has the settings for its lifetime. Unlike Open, it rejects a
-// pooler that shares backends.
-func (c *Connector) Connect(ctx context.Context) (*pgx.Conn, error) {
-	conn, err := Connect(ctx, c.conn)
-	return conn, rewordErrorForTargetDatabase(err)
+	return &Connector{bare, all}, nil
 }
 
 // SameDatabase reports whether two URLs name the same database, and have a host and port in common.

@@ -23,7 +23,7 @@ type Session struct {
 	setup []string // the statements that begin each transaction
 }
 
-// defaultsSQL reads what sessionSQL and durableSQL would override. It runs with the role's
+// defaultsSQL reads the defaults that transactionSetup depends on. It runs with the role's
 // search_path, so every name is qualified.
 const defaultsSQL = `SELECT pg_catalog.current_setting('synchronous_commit'), pg_catalog.current_setting('transaction_timeout', true),
 		setting::bool AND source OPERATOR(pg_catalog.=) ANY ('{global,database,user,database user}') AND NOT pg_catalog.pg_is_in_recovery(),
@@ -38,7 +38,7 @@ func (c *Connector) Open(ctx context.Context) (_ *Session, err error) {
 	cfg.ValidateConnect = func(ctx context.Context, conn *pgconn.PgConn) error {
 		row, err := QueryRow(ctx, conn, defaultsSQL, 5)
 		if err == nil && row[3] == fmt.Sprint(conn.PID()) { // no proxy, so name the idle backend too
-			err = conn.Exec(ctx, "SET application_name = "+QuoteText(c.conn.RuntimeParams["application_name"])).Close()
+			err = conn.Exec(ctx, "SET application_name = "+QuoteText(c.settings["application_name"])).Close()
 		}
 		if err != nil {
 			return fmt.Errorf("setting up the session: %w", err)
@@ -101,7 +101,9 @@ func (c *Connector) transactionSetup(settings map[string]string, synchronousComm
 		setup = append(setup, "SET transaction_read_only = off")
 	}
 
-	maps.Copy(settings, c.conn.RuntimeParams)
+	maps.Copy(settings, c.settings)
+
+	// An acknowledged document must survive a crash or a failover.
 	settings["synchronous_commit"] = synchronousCommit
 	if synchronousCommit == "off" {
 		settings["synchronous_commit"] = "local"

@@ -20,7 +20,7 @@ type Facts struct {
 	VersionText string
 	Recovery    bool
 	ReadOnly    bool // transaction_read_only, which a primary can have too
-	WALLevel    string
+	walLevel    string
 	Encoding    string // of the database
 	Database    string
 	Role        string
@@ -35,10 +35,11 @@ type Facts struct {
 
 	PasswordLeft time.Duration // until the role's password expires, at most a year
 
-	ProviderRoles   []string // the hosting providers' roles that exist on this server
-	Aurora, Patroni bool
-	NoAlterSystem   bool     // allow_alter_system is off, since Postgres 17
-	Commanded       []string // the settings on the server's command line
+	providerRoles []string // the hosting providers' roles that exist on this server
+	aurora        bool
+	Patroni       bool
+	noAlterSystem bool     // allow_alter_system is off, since Postgres 17
+	commanded     []string // the settings on the server's command line
 }
 
 const serverSQL = `SELECT current_setting('server_version_num')::int, version(), pg_is_in_recovery(), current_setting('transaction_read_only')::bool,
@@ -59,9 +60,9 @@ func Inspect(ctx context.Context, conn *pgx.Conn) (Facts, error) {
 	var s Facts
 	var timeoutMS, idleSeconds, passwordSeconds int64
 	err := conn.QueryRow(ctx, serverSQL, hostingProviderRoleNames()).Scan(&s.Version, &s.VersionText, &s.Recovery, &s.ReadOnly,
-		&s.WALLevel, &s.Encoding, &s.Database, &s.Role, &s.Superuser, &s.Creates,
+		&s.walLevel, &s.Encoding, &s.Database, &s.Role, &s.Superuser, &s.Creates,
 		&s.Slots, &s.MaxSlots, &s.Senders, &s.MaxSenders, &s.SlotKeepMB, &timeoutMS, &idleSeconds,
-		&passwordSeconds, &s.ProviderRoles, &s.Aurora, &s.Patroni, &s.NoAlterSystem, &s.Commanded)
+		&passwordSeconds, &s.providerRoles, &s.aurora, &s.Patroni, &s.noAlterSystem, &s.commanded)
 
 	s.PasswordLeft = time.Duration(passwordSeconds) * time.Second
 	s.SenderTimeout = time.Duration(timeoutMS) * time.Millisecond
@@ -81,11 +82,11 @@ func (s *Facts) RequireVersion() *kafkasync.Fault {
 
 // RequireLogicalWAL rejects a server whose wal_level is too low for logical decoding.
 func (s *Facts) RequireLogicalWAL() *kafkasync.Fault {
-	if s.WALLevel == "logical" {
+	if s.walLevel == "logical" {
 		return nil
 	}
 	return s.adviseSettingChange(setting{name: "wal_level", value: "logical", restart: true}).
-		ToRetryableFault(fmt.Sprintf("wal_level is %s, but kafkasync requires wal_level = logical", s.WALLevel))
+		ToRetryableFault(fmt.Sprintf("wal_level is %s, but kafkasync requires wal_level = logical", s.walLevel))
 }
 
 // RequireFreeSlotAndSender rejects a server without a free walsender, or without a free slot if the

@@ -83,12 +83,12 @@ func providerForHost(host string) Provider {
 // no managed service allows that, so the roles must have been restored from a dump.
 func (s *Facts) DetectProvider() Provider {
 	all := knownProviders()
-	byRole := slices.IndexFunc(all, func(p Provider) bool { return slices.Contains(s.ProviderRoles, p.role) })
+	byRole := slices.IndexFunc(all, func(p Provider) bool { return slices.Contains(s.providerRoles, p.role) })
 
 	switch {
 	case s.Patroni:
 		return Provider{Name: patroni}
-	case s.Aurora:
+	case s.aurora:
 		return Provider{
 			Name: aurora, settingsLocation: "in the parameter group of the cluster",
 			enableLogicalAdvice: "set rds.logical_replication = 1 in the parameter group of the cluster, then reboot the writer",
@@ -141,9 +141,9 @@ func (s *Facts) adviseSettingChange(to setting) faults.Fix {
 		return faults.Fix{Text: p.FormatAdvice(p.enableLogicalAdvice)}
 	case p.Name != "":
 		return faults.Fix{Text: p.FormatAdvice(join("set " + assign + " " + p.settingsLocation))}
-	case slices.Contains(s.Commanded, to.name):
+	case slices.Contains(s.commanded, to.name):
 		return faults.Fix{Text: join("set "+assign+" on the command line of Postgres, because the value given there overrides ALTER SYSTEM") + "; " + ManagedServerNote}
-	case s.NoAlterSystem:
+	case s.noAlterSystem:
 		return faults.Fix{Text: join("set "+assign+" in the server's configuration file, because ALTER SYSTEM is disabled") + "; " + ManagedServerNote}
 	}
 

@@ -28,8 +28,8 @@ func TestSettingAdvice_AvoidsAlterSystemWhereItHasNoEffect(t *testing.T) {
 		want  string
 	}{
 		"on the command line, where test servers have their port": {facts, "set port = 1 on the command line"},
-		"refused":                         {Facts{NoAlterSystem: true}, "set port = 1 in the server's configuration file"},
-		"with the roles of a dump of RDS": {Facts{ProviderRoles: []string{"rds_superuser"}, Superuser: true}, "ALTER SYSTEM SET port"},
+		"refused":                         {Facts{noAlterSystem: true}, "set port = 1 in the server's configuration file"},
+		"with the roles of a dump of RDS": {Facts{providerRoles: []string{"rds_superuser"}, Superuser: true}, "ALTER SYSTEM SET port"},
 	} {
 		if got := c.facts.adviseSettingChange(setting{name: "port", value: "1"}).Text; !strings.HasPrefix(got, c.want) {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
