@@ -294,7 +294,8 @@ func (r *dualFormatReader) follow(t *testing.T, s *Source, binary bool, n int) (
 	}
 	var b source.Batch
 	for len(b.Changes) < n || d.Open {
-		kind, body, ok, err := w.nextMessage()
+		m, ok, err := w.nextMessage()
+		kind, body := m.kind, m.body
 		switch {
 		case err != nil:
 			t.Fatal(err)

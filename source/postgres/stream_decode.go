@@ -22,14 +22,14 @@ func (s *stream) decodeReceivedMessages(ctx context.Context, b *source.Batch) er
 		if s.decoder.IsDecodingBufferedTx() {
 			failed = s.decoder.DecodeNextBufferedMessage(ctx, b)
 		} else {
-			kind, body, ok, err := s.wire.nextMessage()
+			m, ok, err := s.wire.nextMessage()
 			if err != nil {
 				return err
 			}
 			if !ok {
 				break
 			}
-			failed = s.handleMessage(ctx, b, kind, body)
+			failed = s.handleMessage(ctx, b, m.kind, m.body)
 		}
 
 		if failed != nil {

@@ -68,20 +68,26 @@ func (w *messageReader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// nextMessage returns the next message if all of it has arrived. body is valid until fillBuffer.
-func (w *messageReader) nextMessage() (kind byte, body []byte, ok bool, err error) {
+// wireMessage is a message of the server. Its body is valid until the next fillBuffer.
+type wireMessage struct {
+	kind byte
+	body []byte
+}
+
+// nextMessage returns the next message if all of it has arrived.
+func (w *messageReader) nextMessage() (m wireMessage, ok bool, err error) {
 	if w.to-w.from < headerSize {
-		return 0, nil, false, nil
+		return m, false, nil
 	}
 
 	size, err := w.messageSize()
 	if err != nil || w.to-w.from < size {
-		return 0, nil, false, err
+		return m, false, err
 	}
 
 	message := w.buf[w.from : w.from+size]
 	w.from += size
-	return message[0], message[headerSize:], true, nil
+	return wireMessage{message[0], message[headerSize:]}, true, nil
 }
 
 // messageSize returns the size of the message that starts at w.from, including its type byte.
@@ -159,11 +165,11 @@ func (s *stream) awaitReadyForQuery() error {
 	}
 
 	for {
-		kind, _, ok, err := s.wire.nextMessage()
+		m, ok, err := s.wire.nextMessage()
 		switch {
 		case err != nil:
 			return err
-		case ok && kind == 'Z':
+		case ok && m.kind == 'Z':
 			return nil
 		case ok:
 			continue

@@ -77,7 +77,7 @@ func TestMessageReader_RejectsInvalidSize(t *testing.T) {
 	if err := w.fillBuffer(); err != nil {
 		t.Fatal(err)
 	}
-	if _, _, _, err := w.nextMessage(); err == nil {
+	if _, _, err := w.nextMessage(); err == nil {
 		t.Error("got no error")
 	}
 }
@@ -85,12 +85,12 @@ func TestMessageReader_RejectsInvalidSize(t *testing.T) {
 func nextBody(t *testing.T, w *messageReader) []byte {
 	t.Helper()
 	for {
-		_, body, ok, err := w.nextMessage()
+		m, ok, err := w.nextMessage()
 		if err != nil {
 			t.Fatal(err)
 		}
 		if ok {
-			return body
+			return m.body
 		}
 		if err := w.fillBuffer(); err != nil {
 			t.Fatal(err)

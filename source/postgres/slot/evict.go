@@ -43,38 +43,44 @@ func applicationName(base, cluster string, epoch uint64) string {
 	return string(plain[:min(len(plain), maxApplicationNameLen-len(end))]) + end
 }
 
+// runName holds the parts of an application_name.
+type runName struct {
+	base, cluster string
+	epoch         uint64
+}
+
 // parseApplicationName is the inverse of applicationName. ok is false for any other name.
-func parseApplicationName(name string) (base, cluster string, epoch uint64, ok bool) {
+func parseApplicationName(name string) (run runName, ok bool) {
 	space := strings.LastIndexByte(name, ' ')
 	dot := strings.LastIndexByte(name, '.')
 	if space < 0 || dot <= space+1 {
-		return "", "", 0, false
+		return run, false
 	}
 
 	epoch, err := strconv.ParseUint(name[dot+1:], 10, 64)
 	if err != nil || strconv.FormatUint(epoch, 10) != name[dot+1:] {
-		return "", "", 0, false
+		return run, false
 	}
-	return name[:space], name[space+1 : dot], epoch, true
+	return runName{name[:space], name[space+1 : dot], epoch}, true
 }
 
 // isEarlierRunOfPipeline compares two values of application_name: that of the slot's current
 // reader, and ours. It reports whether the reader is the same pipeline of the same cluster, with an
 // older lease epoch. A pipeline name that was cut off at the length limit is compared as a prefix.
 func isEarlierRunOfPipeline(reader, ours string) bool {
-	base, cluster, epoch, ok := parseApplicationName(reader)
-	ourBase, ourCluster, ourEpoch, ourOK := parseApplicationName(ours)
-	if !ok || !ourOK || cluster != ourCluster || epoch >= ourEpoch {
+	theirs, ok := parseApplicationName(reader)
+	own, ownOK := parseApplicationName(ours)
+	if !ok || !ownOK || theirs.cluster != own.cluster || theirs.epoch >= own.epoch {
 		return false
 	}
 
 	switch {
-	case base == ourBase:
+	case theirs.base == own.base:
 		return true
-	case len(reader) == maxApplicationNameLen && strings.HasPrefix(ourBase, base):
+	case len(reader) == maxApplicationNameLen && strings.HasPrefix(own.base, theirs.base):
 		return true
 	}
-	return len(ours) == maxApplicationNameLen && strings.HasPrefix(base, ourBase)
+	return len(ours) == maxApplicationNameLen && strings.HasPrefix(theirs.base, own.base)
 }
 
 // walsender identifies the server process of a stream. The PID alone may have been reused.
@@ -199,7 +205,7 @@ func (s *State) InUseFault(cluster string) *kafkasync.Fault {
 			s.ActivePID),
 	}
 
-	if _, theirs, _, ok := parseApplicationName(s.Application); ok && theirs == cluster[:min(clusterIDPrefixLen, len(cluster))] {
+	if theirs, ok := parseApplicationName(s.Application); ok && theirs.cluster == cluster[:min(clusterIDPrefixLen, len(cluster))] {
 		fault.What += ", a process of this kafkasync cluster that may still be running the pipeline"
 		fault.Risk = ""
 		fault.Fix = fmt.Sprintf("no action is needed if another node has just taken over; otherwise give each pipeline its own slot, "+

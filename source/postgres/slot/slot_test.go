@@ -25,14 +25,14 @@ func TestApplicationName_TruncationPreservesClusterIDAndLeaseNumber(t *testing.T
 		if got != c.want || len(got) > 63 {
 			t.Errorf("got %q of %d bytes, want %q", got, len(got), c.want)
 		}
-		_, cluster, epoch, ok := parseApplicationName(got)
-		if !ok || !strings.HasPrefix(c.cluster, cluster) || epoch != c.epoch {
-			t.Errorf("%q was read as cluster %q, epoch %d, %t", got, cluster, epoch, ok)
+		run, ok := parseApplicationName(got)
+		if !ok || !strings.HasPrefix(c.cluster, run.cluster) || run.epoch != c.epoch {
+			t.Errorf("%q was read as cluster %q, epoch %d, %t", got, run.cluster, run.epoch, ok)
 		}
 	}
 	for _, name := range []string{"", "psql", "kafkasync", "kafkasync shop/orders", "a b", "a .1", "a b.", "a b.01", "a b.-1", "a b.x", "a.1 b", "1f3c9a2e.1"} {
-		if base, cluster, epoch, ok := parseApplicationName(name); ok {
-			t.Errorf("%q was read as %q %q %d", name, base, cluster, epoch)
+		if run, ok := parseApplicationName(name); ok {
+			t.Errorf("%q was read as %+v", name, run)
 		}
 	}
 }
@@ -70,9 +70,9 @@ func FuzzApplication(f *testing.F) {
 			return // not a valid cluster id
 		}
 		name := applicationName(base, cluster, epoch)
-		_, theirs, read, ok := parseApplicationName(name)
-		if len(name) > 63 || !ok || read != epoch || !strings.HasPrefix(cluster, theirs) {
-			t.Errorf("%q was read as %q %d %t", name, theirs, read, ok)
+		run, ok := parseApplicationName(name)
+		if len(name) > 63 || !ok || run.epoch != epoch || !strings.HasPrefix(cluster, run.cluster) {
+			t.Errorf("%q was read as %+v %t", name, run, ok)
 		}
 		if epoch > 0 && !isEarlierRunOfPipeline(applicationName(base, cluster, epoch-1), name) {
 			t.Errorf("the run before %q does not precede it", name)
