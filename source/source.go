@@ -1,10 +1,3 @@
-// Package source defines the interface between a database's WAL or binlog and the rest of the
-// program: batches of changes, and positions at which reading can resume.
-//
-// Once a Batch with a Pos, and all batches before it, are durable elsewhere, the database
-// may discard its WAL or binlog up to that Pos. Positions are opaque: only the source that
-// created them can parse or compare them. The suite in source/sourcetest defines how a
-// Source must behave.
 package source
 
 import (

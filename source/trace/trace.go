@@ -1,32 +1,3 @@
-// Package trace analyzes a store's query to find out which documents a changed row affects. It
-// supports Postgres, MySQL and MariaDB.
-//
-// For each table, the package generates a lookup: a query that joins from the changed rows back to
-// the keys of the affected documents. A lookup runs some time after the change, when other rows may
-// have changed too. It still finds every document, for this reason:
-//   - Think of a document as computed by nested loops that read the tables in a fixed join order.
-//   - If the document has changed, there is a first read whose result differs.
-//   - The rows that were read before that one are unchanged, so the database still has them.
-//   - So the lookup for that read succeeds if it joins only to tables earlier in the join order.
-//
-// plan.go and plan_pushdown.go give the resulting rules, each with an example.
-//
-// Terms used in this package:
-//   - root table: the store's main table, which has one row per document.
-//   - item: an entry of a FROM clause, or a subquery. An occurrence is an item that reads a table.
-//   - term: one of the conditions that AND combines in WHERE or ON.
-//   - guard: a term that a row must satisfy to affect a document, and that references no table
-//     later in the join order.
-//   - linked: connected to the document key by a chain of guards.
-//   - untraced: without a lookup, so a change to the table triggers a full comparison of the target
-//     with the query. That is slow but never misses a document, so it is the fallback whenever the
-//     analysis is unsure.
-//
-// The binder (bind*.go) resolves names and expands views. The planner (plan.go, plan_pushdown.go,
-// recursive.go) chooses the join order. path.go builds a join back to the key for each occurrence,
-// and render.go prints its SQL. mentioned_columns.go finds the columns in use without relying on
-// the binder, root.go checks how result rows relate to the root table, and obstacle.go explains why
-// a table is untraced.
 package trace
 
 import (

@@ -1,12 +1,3 @@
-// Package rows decodes MySQL and MariaDB rows into values of package source.
-//
-// A Layout decodes binlog row events, and a SelectRowDecoder decodes the rows of a SELECT. Both
-// produce the same values for the same row, as listed in the table of types in
-// docs/reference/messages.md. An unsupported type is an error before the first row.
-//
-// The package replaces the row decoder of go-mysql, which decodes and allocates every column of
-// every row in an event. A Layout decodes only the selected columns, often just the key, and
-// allocates nothing per row. The benchmarks compare the two.
 package rows
 
 import (

@@ -1,10 +1,3 @@
-// Package server opens connections to a Postgres server, and turns its errors into Faults. The
-// other packages of the source build on it.
-//
-// Start at dialer.go: one URL can lead to several servers, and a Dialer picks among them by their
-// Identity. config.go and connect*.go prepare a connection, and faults*.go explain its errors.
-// position.go is a point in the WAL. facts.go describes the server, and provider.go adapts advice
-// to managed servers. connector*.go serve a store that writes to Postgres.
 package server
 
 import (
