@@ -24,7 +24,14 @@ import (
 
 // All returns all kinds of targets.
 func All() []Kind {
-	return []Kind{searchEngineTargetKind("opensearch"), searchEngineTargetKind("elasticsearch"), postgresTargetKind(), redisTargetKind(), redstreamTargetKind(), httpTargetKind()}
+	return []Kind{
+		searchEngineTargetKind("opensearch"),
+		searchEngineTargetKind("elasticsearch"),
+		postgresTargetKind(),
+		redisTargetKind(),
+		redstreamTargetKind(),
+		httpTargetKind(),
+	}
 }
 
 // severalAddresses matches a list of URLs, or a URL with a list of hosts.
@@ -40,7 +47,7 @@ const (
 // the two schemes. listFix is "" if the URL may have several hosts.
 func urlConfigKey(example, plainScheme, tlsScheme, listFix string, translate func(string) (string, error)) Key {
 	fix := "set the target's address, such as url: " + example
-	return Key{Name: "url", Required: true, Fix: fix, ListFix: listFix, Translate: translate, Check: func(path, value, _ string) (string, string) {
+	check := func(path, value, _ string) (string, string) {
 		switch {
 		case !strings.HasPrefix(value, plainScheme) && !strings.HasPrefix(value, tlsScheme):
 			return fmt.Sprintf("%s must begin with %s or %s", path, plainScheme, tlsScheme), fix
@@ -48,7 +55,8 @@ func urlConfigKey(example, plainScheme, tlsScheme, listFix string, translate fun
 			return path + " has several addresses", listFix
 		}
 		return "", ""
-	}}
+	}
+	return Key{Name: "url", Required: true, Fix: fix, ListFix: listFix, Translate: translate, Check: check}
 }
 
 // refuseParameters refuses a search engine's URL with parameters, which would swallow the path of
@@ -73,7 +81,12 @@ func (c Config) clientCertificate() tlsclient.Certificate {
 
 func searchEngineTargetKind(name string) Kind {
 	return Kind{
-		Name: name, Purpose: "a search index", LocalURL: "http://127.0.0.1:9200", Vectors: true, Chunks: true, Tenants: true,
+		Name:     name,
+		Purpose:  "a search index",
+		LocalURL: "http://127.0.0.1:9200",
+		Vectors:  true,
+		Chunks:   true,
+		Tenants:  true,
 		Keys: []Key{
 			urlConfigKey("https://search:9200", "http://", "https://", oneHTTPAddress, refuseParameters),
 			{Name: "index", Required: true, Fix: "name the index that your application searches, such as index: products", Check: checkIndexName},
@@ -98,22 +111,36 @@ separator: _   # the indexes are named ALIAS_TIME, as search libraries expect`,
 		Destination: "as the index {{or .Index .Name}}",
 		Open: func(c Config, storeName string) (Opened, error) {
 			index, err := opensearch.New(opensearch.Config{
-				URL: c.TextSetting("url"), Index: c.TextSetting("index"), Settings: c.TextSetting("settings"), Columns: c.Columns,
-				Username: c.TextSetting("username"), Password: c.TextSetting("password"), APIKey: c.TextSetting("api_key"), CA: c.TextSetting("ca"),
-				AWSRegion: c.TextSetting("aws_iam_region"), Vectors: c.Vectors, Separator: c.TextSetting("separator"), Client: c.clientCertificate(),
+				URL:         c.TextSetting("url"),
+				Index:       c.TextSetting("index"),
+				Settings:    c.TextSetting("settings"),
+				Columns:     c.Columns,
+				Username:    c.TextSetting("username"),
+				Password:    c.TextSetting("password"),
+				APIKey:      c.TextSetting("api_key"),
+				CA:          c.TextSetting("ca"),
+				AWSRegion:   c.TextSetting("aws_iam_region"),
+				Vectors:     c.Vectors,
+				Separator:   c.TextSetting("separator"),
+				Client:      c.clientCertificate(),
 				TenantField: c.TenantField,
 			}, storeName)
 			if err != nil {
 				return Opened{}, err
 			}
+
 			// Place is the same for Elasticsearch and OpenSearch, so a move from one to the other
 			// does not change the hash of the store's definition, which would force a reindex.
 			place := "index " + c.TextSetting("index")
 			if c.TextSetting("separator") == "_" { // a process finds only the indexes of its own form
 				place += " (" + c.TextSetting("index") + "_*)"
 			}
+
 			return Opened{
-				Target: index.Target(), Place: place, Settings: index.Settings(), Booleans: index.BooleanFields(),
+				Target:    index.Target(),
+				Place:     place,
+				Settings:  index.Settings(),
+				Booleans:  index.BooleanFields(),
 				Footprint: indexFootprint(c, index.AliasesInSettings()),
 			}, nil
 		},
@@ -121,10 +148,13 @@ separator: _   # the indexes are named ALIAS_TIME, as search libraries expect`,
 }
 
 // initialIndexSettings returns a settings file whose vectors the server can index.
-func initialIndexSettings(ctx context.Context, dest target.Target, engine opensearch.Engine, columns []source.ResultColumn, vectors []Vector) (string, error) {
+func initialIndexSettings(
+	ctx context.Context, dest target.Target, engine opensearch.Engine, columns []source.ResultColumn, vectors []Vector,
+) (string, error) {
 	if index, ok := dest.Writer.(*opensearch.Index); ok && len(vectors) > 0 {
 		engine = index.DetectEngine(ctx, engine)
 	}
+
 	fields := make([]opensearch.VectorField, len(vectors))
 	for i, v := range vectors {
 		fields[i] = opensearch.VectorField{Engine: engine, Name: v.Name, Dimensions: v.Dimensions, Chunks: v.Chunks}
@@ -167,8 +197,10 @@ func postgresTargetKind() Kind {
 		}
 		return value, nil // Check refuses it
 	})
+
 	return Kind{
-		Name: "postgres", Purpose: "a table in a Postgres database",
+		Name:    "postgres",
+		Purpose: "a table in a Postgres database",
 		Keys: []Key{
 			url,
 			{Name: "table", Required: true, Fix: tableFix, Check: checkTableName},
@@ -184,8 +216,15 @@ func postgresTargetKind() Kind {
 		Destination: "as the rows of the table " + StarterSchema + ".{{.Name}}",
 		Open: func(c Config, storeName string) (Opened, error) {
 			dest, err := pgtable.New(pgtable.Config{
-				URL: c.TextSetting("url"), Password: c.TextSetting("password"), AWSRegion: c.TextSetting("aws_iam_region"), Table: c.TextSetting("table"),
-				Columns: c.Columns, Keys: c.Keys, Vectors: c.Vectors, Chunks: c.Chunks, Tenants: c.TenantField != "",
+				URL:       c.TextSetting("url"),
+				Password:  c.TextSetting("password"),
+				AWSRegion: c.TextSetting("aws_iam_region"),
+				Table:     c.TextSetting("table"),
+				Columns:   c.Columns,
+				Keys:      c.Keys,
+				Vectors:   c.Vectors,
+				Chunks:    c.Chunks,
+				Tenants:   c.TenantField != "",
 			}, storeName)
 			schema, table, _ := source.ParseName(c.TextSetting("table"))
 			return Opened{Target: dest, Place: "table " + source.FullName(schema, table), Footprint: tableFootprint(c)}, err
@@ -206,7 +245,11 @@ func checkTableName(path, name, quoted string) (what, fix string) {
 
 func redisTargetKind() Kind {
 	return Kind{
-		Name: "redis", Purpose: "a cache", LocalURL: "redis://127.0.0.1:6379", Vectors: true, Tenants: true,
+		Name:     "redis",
+		Purpose:  "a cache",
+		LocalURL: "redis://127.0.0.1:6379",
+		Vectors:  true,
+		Tenants:  true,
 		Keys: []Key{
 			urlConfigKey("redis://cache:6379", "redis://", "rediss://", oneRedisAddress, dburl.Redis),
 			{Name: "prefix", Required: true, Fix: `set the prefix of the Redis keys, such as prefix: "products:"`},
@@ -219,7 +262,13 @@ func redisTargetKind() Kind {
 		Template:    `prefix: "{{.Name}}:"`,
 		Destination: "under the keys {{.Name}}:ID",
 		Open: func(c Config, _ string) (Opened, error) {
-			dest, err := redis.New(redis.Config{URL: c.TextSetting("url"), Prefix: c.TextSetting("prefix"), Password: c.TextSetting("password"), CA: c.TextSetting("ca"), Client: c.clientCertificate()})
+			dest, err := redis.New(redis.Config{
+				URL:      c.TextSetting("url"),
+				Prefix:   c.TextSetting("prefix"),
+				Password: c.TextSetting("password"),
+				CA:       c.TextSetting("ca"),
+				Client:   c.clientCertificate(),
+			})
 			return Opened{Target: dest, Place: "redis " + c.TextSetting("prefix"), Footprint: redisPrefixFootprint(c)}, err
 		},
 	}
@@ -227,7 +276,9 @@ func redisTargetKind() Kind {
 
 func redstreamTargetKind() Kind {
 	return Kind{
-		Name: "redstream", Purpose: "the consumers of the Ruby gem redstream", LocalURL: "redis://127.0.0.1:6379",
+		Name:     "redstream",
+		Purpose:  "the consumers of the Ruby gem redstream",
+		LocalURL: "redis://127.0.0.1:6379",
 		Keys: []Key{
 			urlConfigKey("redis://127.0.0.1:6379", "redis://", "rediss://", oneRedisAddress, dburl.Redis),
 			{Name: "stream", Required: true, Fix: "set the stream_name that the Redstream consumers use, such as stream: products"},
@@ -251,10 +302,18 @@ consumers: [indexer]   # your Redstream::Consumer names; a stream entry is delet
 		Destination: "as ids in the stream {{.Name}}",
 		Open: func(c Config, _ string) (Opened, error) {
 			cfg := redstream.Config{
-				URL: c.TextSetting("url"), Password: c.TextSetting("password"), CA: c.TextSetting("ca"), Namespace: c.TextSetting("namespace"), Stream: c.TextSetting("stream"),
-				Shards: c.NumberSetting("shards"), Consumers: c.ListSetting("consumers"), MaxLength: c.NumberSetting("max_length"), Client: c.clientCertificate(),
+				URL:       c.TextSetting("url"),
+				Password:  c.TextSetting("password"),
+				CA:        c.TextSetting("ca"),
+				Namespace: c.TextSetting("namespace"),
+				Stream:    c.TextSetting("stream"),
+				Shards:    c.NumberSetting("shards"),
+				Consumers: c.ListSetting("consumers"),
+				MaxLength: c.NumberSetting("max_length"),
+				Client:    c.clientCertificate(),
 			}
 			dest, err := redstream.New(cfg)
+
 			place := "redstream " + strings.TrimPrefix(cfg.Namespace+":redstream:stream:", ":") + cfg.Stream
 			return Opened{Target: dest, Place: place, Settings: strconv.Itoa(cfg.Shards), Footprint: redisKeysFootprint(c, cfg.Keys()...)}, err
 		},
@@ -263,12 +322,23 @@ consumers: [indexer]   # your Redstream::Consumer names; a stream entry is delet
 
 func httpTargetKind() Kind {
 	return Kind{
-		Name:        "http",
-		Purpose:     "an HTTP endpoint of your application",
-		Keys:        []Key{urlConfigKey("https://shop/documents", "http://", "https://", oneHTTPAddress, nil), {Name: "token", Type: Secret}, {Name: "ca", Type: File}, {Name: "cert"}, {Name: "key"}},
+		Name:    "http",
+		Purpose: "an HTTP endpoint of your application",
+		Keys: []Key{
+			urlConfigKey("https://shop/documents", "http://", "https://", oneHTTPAddress, nil),
+			{Name: "token", Type: Secret},
+			{Name: "ca", Type: File},
+			{Name: "cert"},
+			{Name: "key"},
+		},
 		Destination: "at your receiver",
 		Open: func(c Config, storeName string) (Opened, error) {
-			dest, err := webhook.New(webhook.Config{URL: c.TextSetting("url"), Token: c.TextSetting("token"), CA: c.TextSetting("ca"), Client: c.clientCertificate()}, storeName)
+			dest, err := webhook.New(webhook.Config{
+				URL:    c.TextSetting("url"),
+				Token:  c.TextSetting("token"),
+				CA:     c.TextSetting("ca"),
+				Client: c.clientCertificate(),
+			}, storeName)
 			return Opened{Target: dest, Place: "http", Footprint: endpointFootprint(c)}, err
 		},
 	}
