@@ -6,6 +6,7 @@ import (
 	"go/token"
 	"io/fs"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -19,8 +20,9 @@ const (
 
 func TestSources_NoPackageHasTooManyFiles(t *testing.T) {
 	for dir, files := range filesOfSourcePackages(t) {
+		files = slices.DeleteFunc(files, func(file string) bool { return filepath.Base(file) == "doc.go" }) // has no code
 		if len(files) > maxFilesInSourcePackage {
-			t.Errorf("%s: got %d files besides tests, want at most %d", dir, len(files), maxFilesInSourcePackage)
+			t.Errorf("%s: got %d files besides tests and doc.go, want at most %d", dir, len(files), maxFilesInSourcePackage)
 		}
 	}
 }

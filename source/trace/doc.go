@@ -31,7 +31,7 @@
 //     builds a join back to the key for each occurrence.
 //  4. The paths of a table become its lookups (lookup.go), with filters that spare some changed rows
 //     a query (filter.go). render.go prints their SQL.
-//  5. At run time, a Finder runs the lookups for changed rows (finder*.go).
+//  5. At run time, a Finder runs the lookups for changed rows (finder.go).
 //
 // # Reading order
 //
