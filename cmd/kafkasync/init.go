@@ -37,7 +37,8 @@ the same flags or with none. init then writes the index mapping, and adds one li
 the config file.
 
 On a terminal, init asks for the database, offers its tables, and asks for any other
-missing value. If an answer does not work, init says why, and asks again.
+missing value. If an answer does not work, init says why, and asks again. It stops
+if the same problem occurs three times in a row.
 
 The database password is not saved. Instead, the config file refers to the environment
 variable or file that holds the password. A flag value can also refer to an environment

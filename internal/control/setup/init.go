@@ -39,6 +39,8 @@ type Init struct {
 	Ask                                       Prompter // nil without a terminal
 
 	typedPassword string // the database password, if the user has typed it
+	lastProblem   string // why the last rejected answer failed
+	attempts      int    // how many answers in a row have failed for that reason
 }
 
 // Prompter prompts the user for the values that no flag provides.
@@ -317,7 +319,7 @@ func (i *Init) newDraft(ctx context.Context, store *draftStore) (d *configDraft,
 // the password.
 func (i *Init) chooseDatabasePasswordSource(d *configDraft) error {
 	d.passwordEnvVar = i.passwordEnvVarName(d)
-	_, set := os.LookupEnv(d.passwordEnvVar)
+	set := os.Getenv(d.passwordEnvVar) != ""
 	switch {
 	case i.PasswordFile != "":
 		path, err := filepath.Abs(i.PasswordFile)
@@ -326,10 +328,10 @@ func (i *Init) chooseDatabasePasswordSource(d *configDraft) error {
 		}
 		d.Password, d.literalPassword = "${file:"+path+"}", ""
 		return nil
-	case d.Password != "" && i.PasswordVariable == "": // the URL's password is already a ${...} reference
+	case d.passwordInURL && d.literalPassword == "" && i.PasswordVariable == "": // a ${...} reference has it already
 		return nil
 	case !set && i.PasswordVariable != "":
-		return usageErrorf("the environment variable %s (from --password-env) is not set", i.PasswordVariable)
+		return usageErrorf("the environment variable %s (from --password-env) is not set, or is empty", i.PasswordVariable)
 	}
 	d.literalPassword = cmp.Or(d.literalPassword, i.typedPassword)
 	if set || d.literalPassword != "" {

@@ -37,6 +37,7 @@ type configDraft struct {
 	Store           string // the store's YAML entry, or ""
 
 	database        string   // the database named in a MySQL URL
+	passwordInURL   bool     // the URL that the user gave has a password, or refers to one
 	passwordEnvVar  string   // the environment variable that Password refers to
 	literalPassword string   // the password, if no variable or file has it yet
 	captured        int      // how many tables the rules publish
@@ -206,7 +207,10 @@ func (d *configDraft) setDatabase(address string) error {
 	if d.Kind = db.Kind; d.Kind != dburl.Postgres {
 		d.database = db.Database()
 	}
-	switch password := db.Password(); {
+
+	password := db.Password()
+	d.passwordInURL = password != ""
+	switch {
 	case known != address:
 		d.URL = address
 		return nil

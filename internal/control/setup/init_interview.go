@@ -100,7 +100,12 @@ func (i *Init) hasStoreQuestions() bool {
 func (i *Init) askForDatabase(ctx context.Context) (*inspectedDatabase, error) {
 	const question = "Database URL, such as postgres://cdc@127.0.0.1:5432/shop or mysql://cdc@127.0.0.1:3306"
 
-	for askURL := i.URL == ""; ; askURL = true {
+	if err := i.checkPasswordFlags(); err != nil {
+		return nil, err
+	}
+
+	for retry := false; ; retry = true {
+		askURL := retry || i.URL == ""
 		if askURL {
 			// After a failure, Enter keeps the URL: the password or the server may be at fault.
 			answer, err := i.Ask.Text(ctx, question, printableDatabaseURL(i.URL))
@@ -110,9 +115,10 @@ func (i *Init) askForDatabase(ctx context.Context) (*inspectedDatabase, error) {
 			i.URL = answer
 		}
 
-		askPassword := i.lacksDatabasePassword()
-		if i.typedPassword = ""; askPassword {
-			answer, err := i.Ask.Secret(ctx, "Database password, if any")
+		i.typedPassword = ""
+		passwordQuestion := i.passwordQuestion(retry)
+		if passwordQuestion != "" {
+			answer, err := i.Ask.Secret(ctx, passwordQuestion)
 			if err != nil {
 				return nil, err
 			}
@@ -120,7 +126,7 @@ func (i *Init) askForDatabase(ctx context.Context) (*inspectedDatabase, error) {
 		}
 
 		db, problem := i.inspectDatabase(ctx)
-		if problem == nil || !askURL && !askPassword { // without a question, there is no typo to correct
+		if problem == nil || !askURL && passwordQuestion == "" { // without a question, there is no typo to correct
 			return db, problem
 		}
 		if err := i.rejectAnswer(ctx, problem); err != nil {
@@ -129,27 +135,51 @@ func (i *Init) askForDatabase(ctx context.Context) (*inspectedDatabase, error) {
 	}
 }
 
-// lacksDatabasePassword reports whether i.URL is valid, and neither the URL, a flag nor the
-// environment provides the password.
-func (i *Init) lacksDatabasePassword() bool {
+// checkPasswordFlags returns an error if the variable or file that a flag names holds no password.
+// No answer could correct that.
+func (i *Init) checkPasswordFlags() error {
+	d, err := i.draftForInspection("postgres://user@host/database") // is only parsed
+	if err == nil {
+		_, err = d.parse(i.File)
+	}
+	return err
+}
+
+// passwordQuestion returns the question for the password of i.URL. It returns "" if the URL is
+// invalid, or the password is known. A password from the environment counts as known until an
+// attempt has failed, because it may be meant for another server.
+func (i *Init) passwordQuestion(retry bool) string {
 	var d configDraft
-	if d.setDatabase(i.URL) != nil || strings.HasPrefix(d.URL, "${") {
-		return false
+	if d.setDatabase(i.URL) != nil || d.passwordInURL || i.PasswordFile != "" {
+		return ""
 	}
 
-	_, set := os.LookupEnv(i.passwordEnvVarName(&d))
-	return !set && d.Password+d.literalPassword+i.PasswordFile+i.PasswordVariable == ""
+	variable := i.passwordEnvVarName(&d)
+	isSet := os.Getenv(variable) != ""
+	switch {
+	case !retry && (isSet || strings.HasPrefix(d.URL, "${")):
+		return ""
+	case isSet:
+		return "Database password, or Enter for the one in " + variable
+	}
+	return "Database password, if any"
+}
+
+// draftForInspection returns a config that has only the database at url and its password. The other
+// flags are left out, so that their errors are not blamed on the URL.
+func (i *Init) draftForInspection(url string) (*configDraft, error) {
+	d := &configDraft{DataDir: ".", Listen: DefaultListen, Pipeline: "init", Rules: []draftRule{{Match: "*.*"}}}
+	d.setAdminToken()
+	if err := d.setDatabase(url); err != nil {
+		return nil, err
+	}
+	return d, i.chooseDatabasePasswordSource(d)
 }
 
 // inspectDatabase connects to the database at i.URL, and lists its tables.
 func (i *Init) inspectDatabase(ctx context.Context) (*inspectedDatabase, error) {
-	// The other flags are left out, so that their errors are not blamed on the URL.
-	d := &configDraft{DataDir: ".", Listen: DefaultListen, Pipeline: "init", Rules: []draftRule{{Match: "*.*"}}}
-	d.setAdminToken()
-	if err := d.setDatabase(i.URL); err != nil {
-		return nil, err
-	}
-	if err := i.chooseDatabasePasswordSource(d); err != nil {
+	d, err := i.draftForInspection(i.URL)
+	if err != nil {
 		return nil, err
 	}
 
@@ -175,12 +205,17 @@ func (i *Init) askForStore(ctx context.Context, db *inspectedDatabase) (err erro
 			return err
 		}
 	}
-	kind, err := new(draftStore).setTarget(i.Store)
+
+	var s draftStore
+	kind, err := s.setTarget(i.Store)
 	if err != nil {
 		return err
 	}
-	if err := i.parseTenantFlags(new(draftStore), kind.Tenants); err != nil {
+	if err := i.parseTenantFlags(&s, kind.Tenants); err != nil {
 		return err
+	}
+	if s.Tenants != nil && !db.hasTenant(s.Tenants) {
+		return usageErrorf("no schema that matches --tenants %s has a table that the database user can see", i.Tenants)
 	}
 
 	checkTable := func(table string) error { return i.tryStore(ctx, db, table, "") }
@@ -204,6 +239,14 @@ func (i *Init) askForStore(ctx context.Context, db *inspectedDatabase) (err erro
 		i.QueryFile = file
 	}
 	return err
+}
+
+// hasTenant reports whether any table is in the schema of a tenant.
+func (db *inspectedDatabase) hasTenant(tenants *source.Tenants) bool {
+	return slices.ContainsFunc(db.tables, func(table string) bool {
+		schema, _ := source.SplitName(table)
+		return tenants.Has(schema)
+	})
 }
 
 // likelyTables returns the tables to offer. A MySQL server lists those of all its databases, so

@@ -270,3 +270,120 @@ func TestInit_AsksForTableOfTenants(t *testing.T) {
 		return err
 	})
 }
+
+// askForDatabase runs the interview's first part.
+func askForDatabase(i *Init) func(context.Context) error {
+	return func(ctx context.Context) error {
+		_, err := i.askForDatabase(ctx)
+		return err
+	}
+}
+
+func TestInit_AsksForPasswordIfEnvironmentHasNoneThatWorks(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	server := devtest.MariaDB(t)
+	name := devtest.DatabaseOnMySQL(t, server)
+	user := fmt.Sprint("password", os.Getpid(), "_", rand.Uint32())
+	err := server.Exec(t.Context(), name, "CREATE USER "+user+" IDENTIFIED BY 'hunter2'; GRANT SELECT ON "+name+".* TO "+user)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	url := "mariadb://" + user + "@" + server.Addr() + "/" + name
+	t.Setenv("BARE_URL", url)
+	t.Setenv("FULL_URL", strings.Replace(url, "@", ":hunter2@", 1))
+	t.Setenv("OTHER_PASSWORD", "wrong")
+	retry := func(url, question string) []exchange {
+		return []exchange{{"Database URL", url, "Access denied"}, {"Database URL", "", ""}, {question, "hunter2", ""}}
+	}
+
+	for name, tt := range map[string]struct {
+		password, flag string
+		dialogue       []exchange
+	}{
+		"wrong variable":       {"wrong", "", retry(url, "Enter for the one in MYSQL_PASSWORD")},
+		"wrong --password-env": {"", "OTHER_PASSWORD", retry(url, "Enter for the one in OTHER_PASSWORD")},
+		"reference without it": {"", "", retry("${BARE_URL}", "Database password, if any")},
+		"reference with it":    {"wrong", "", []exchange{{"Database URL", "${FULL_URL}", ""}}},
+		"empty variable":       {"", "", []exchange{{"Database URL", url, ""}, {"Database password, if any", "hunter2", ""}}},
+		"right variable after a typo": {"hunter2", "", []exchange{
+			{"Database URL", strings.Replace(url, "@", "x@", 1), "Access denied"},
+			{"Database URL", url, ""},
+			{"Enter for the one in MYSQL_PASSWORD", "", ""},
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Setenv("MYSQL_PASSWORD", tt.password)
+			i := &Init{PasswordVariable: tt.flag}
+			converse(t, i, tt.dialogue, askForDatabase(i))
+		})
+	}
+}
+
+func TestInit_FailsWithoutQuestionIfFlagNamesNoPassword(t *testing.T) {
+	unsetenv(t, "NO_PASSWORD")
+	for want, i := range map[string]Init{
+		"is not set":     {PasswordVariable: "NO_PASSWORD"},
+		"cannot be read": {PasswordFile: filepath.Join(t.TempDir(), "missing")},
+	} {
+		ask := &scriptedAsker{answers: []string{"postgres://cdc@" + devtest.FreeAddress(t) + "/shop"}}
+		i.File = filepath.Join(t.TempDir(), LocalFile)
+		i.Ask = ask
+
+		_, err := i.Run(t.Context())
+		if !errors.As(err, new(UsageError)) || !strings.Contains(err.Error(), want) || len(ask.asked) > 0 {
+			t.Errorf("got %v after the questions %q, want %q and no question", err, ask.asked, want)
+		}
+	}
+}
+
+func TestInit_StopsIfAnswersCannotHelp(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	t.Setenv("PGPASSWORD", "hunter2")
+	url, nobody := devtest.Database(t), devtest.FreeAddress(t)
+	if err := devtest.Postgres(t).Exec(t.Context(), filepath.Base(url), "CREATE TABLE books (id int PRIMARY KEY)"); err != nil {
+		t.Fatal(err)
+	}
+	unreachable := "postgres://cdc:hunter2@" + nobody + "/shop"
+
+	for name, tt := range map[string]struct {
+		flags      Init
+		answer     string
+		questions  int
+		err, rerun string
+	}{
+		"database is down": {Init{}, unreachable, 3, "refused", "--database postgres://cdc@" + nobody},
+		"no such table":    {Init{URL: url}, "films", 3, "public.films does not exist", "--table films"},
+		"no such file":     {Init{URL: url}, "books", 4, "cannot be used", "--table books --query books"},
+		"no tenant":        {Init{Tenants: "t_*"}, url, 1, "no schema that matches --tenants t_*", "--database " + url},
+	} {
+		t.Run(name, func(t *testing.T) {
+			ask := &scriptedAsker{answers: slices.Repeat([]string{tt.answer}, 10)}
+			i := tt.flags
+			i.File = filepath.Join(t.TempDir(), LocalFile)
+			i.Store = "redis=redis://" + nobody
+			i.Ask = ask
+
+			_, err := i.Run(t.Context())
+			kept, ok := errors.AsType[*AnswersError](err)
+			if !ok || !strings.Contains(err.Error(), tt.err) || len(ask.asked) != tt.questions {
+				t.Fatalf("got %v after %d questions, want %q after %d", err, len(ask.asked), tt.err, tt.questions)
+			}
+			if !strings.Contains(kept.Command, tt.rerun) {
+				t.Errorf("got the command %s, want %q in it", kept.Command, tt.rerun)
+			}
+		})
+	}
+}
+
+func TestInit_AcceptsDefaultPatternsOfSchemaWithSpace(t *testing.T) {
+	var i Init
+	all := []string{"my shop.*", "public.*"}
+	converse(t, &i, []exchange{{"Tables to capture", "", ""}}, func(ctx context.Context) error {
+		return i.askForTablePatterns(ctx, []string{"my shop.books", "public.authors"}, all)
+	})
+
+	if !slices.Equal(i.Tables, all) {
+		t.Errorf("got %q, want %q", i.Tables, all)
+	}
+}

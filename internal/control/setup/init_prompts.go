@@ -25,10 +25,12 @@ const (
 	embeddedKafka = "embedded"
 	// localKafka is the default of --brokers.
 	localKafka = "127.0.0.1:9092"
+	// maxAttempts is how often in a row the answers may fail for the same reason.
+	maxAttempts = 3
 )
 
 // askUntilValid repeats a question until check accepts the answer, so that a typo does not cost the
-// user the earlier answers.
+// user the earlier answers. If rejectAnswer gives up, it returns the last answer with the error.
 func (i *Init) askUntilValid(ctx context.Context, question, defaultValue string, check func(answer string) error) (string, error) {
 	for {
 		answer, err := i.Ask.Text(ctx, question, defaultValue)
@@ -41,7 +43,7 @@ func (i *Init) askUntilValid(ctx context.Context, question, defaultValue string,
 			return answer, nil
 		}
 		if err := i.rejectAnswer(ctx, problem); err != nil {
-			return "", err
+			return answer, err
 		}
 
 		// The lines before the last one list the choices, which are still on the screen.
@@ -50,10 +52,21 @@ func (i *Init) askUntilValid(ctx context.Context, question, defaultValue string,
 }
 
 // rejectAnswer shows what is wrong with an answer. It fails instead if ctx has ended, because the
-// problem is then no fault of the answer.
+// problem is then no fault of the answer. It also fails if the same problem occurs for the third
+// time in a row: its cause may be a flag, an earlier answer or a server, which no answer corrects.
 func (i *Init) rejectAnswer(ctx context.Context, problem error) error {
 	if ctx.Err() != nil {
 		return fmt.Errorf("checking the answer: interrupted: %w", context.Cause(ctx))
+	}
+
+	_, summary := kafkasync.FaultOf(problem)
+	if summary.What != i.lastProblem {
+		i.lastProblem = summary.What
+		i.attempts = 0
+	}
+	i.attempts++
+	if i.attempts == maxAttempts {
+		return problem
 	}
 
 	if fault, ok := errors.AsType[*kafkasync.Fault](problem); ok {
@@ -74,11 +87,15 @@ func offerTables(tables []string) string {
 
 // askForTablePatterns sets i.Tables. all holds the patterns that match all tables.
 func (i *Init) askForTablePatterns(ctx context.Context, tables, all []string) error {
+	defaultValue := strings.Join(all, ",")
 	split := func(answer string) []string {
+		if answer == defaultValue { // a schema's name may have a space or a comma
+			return all
+		}
 		return strings.FieldsFunc(answer, func(r rune) bool { return r == ',' || r == ' ' })
 	}
 
-	answer, err := i.askUntilValid(ctx, offerTables(tables)+"Tables to capture", strings.Join(all, ","), func(answer string) error {
+	answer, err := i.askUntilValid(ctx, offerTables(tables)+"Tables to capture", defaultValue, func(answer string) error {
 		return checkTypedPatterns(split(answer), tables, all)
 	})
 	i.Tables = split(answer)
