@@ -33,6 +33,7 @@ func mayImport() map[string][]string {
 		".", "config", "source", "source/postgres", "source/mysql", "sink", "sink/kafka", "raftstate", "delayer", "consumer",
 		"internal/datapath/route", "internal/datapath/pipeline", "internal/datapath/backfill", "internal/control/web", "internal/store/record", "internal/lib/histogram", "internal/lib/typo", "internal/lib/wait",
 		"internal/datapath/schema", "internal/control/api", "internal/control/api/client", "internal/control/status/health", "internal/lib/human", "internal/control/database",
+		"internal/control/status/diagnosis", "internal/store/condition",
 	}
 	return map[string][]string{
 		// Glob patterns.
@@ -109,7 +110,8 @@ func mayImport() map[string][]string {
 		"source/scratch": nil,
 
 		// The replicated state of a store, and the reports of its processes.
-		"internal/store/record": {".", "source", "internal/lib/slicesx"},
+		"internal/store/record":    {".", "internal/lib/human", "internal/lib/slicesx", "internal/store/condition", "source"},
+		"internal/store/condition": {".", "internal/lib/human"},
 
 		// The data path, independent of the database and of Kafka.
 		"internal/datapath/route":    {"internal/lib/slicesx", ".", "source", "internal/lib/glob"},
@@ -120,10 +122,17 @@ func mayImport() map[string][]string {
 		"internal/datapath/dependency": {".", "internal/lib/pace", "source", "internal/datapath/pipeline", "internal/datapath/route", "internal/lib/wait", "internal/lib/slicesx", "source/scratch", "source/tenant"},
 
 		// The admin API: its JSON, the verdict on a status, the server and the client.
-		"internal/control/api":           {"internal/lib/slicesx", ".", "source", "internal/store/record", "internal/lib/histogram", "internal/lib/human"},
-		"internal/control/status/health": {".", "internal/lib/glob", "internal/control/api", "internal/store/record", "internal/lib/human"},
-		"internal/control/api/client":    {".", "internal/lib/redial", "config", "internal/control/api", "internal/lib/wait"},
-		"internal/control/web":           {"internal/lib/slicesx", ".", "internal/control/api", "internal/control/status/health", "internal/lib/human", "internal/datapath/pipeline", "internal/store/record", "internal/lib/histogram", "internal/lib/renewed", "github.com/prometheus"},
+		"internal/control/api": {
+			".", "internal/lib/histogram", "internal/lib/human", "internal/lib/slicesx", "internal/store/condition",
+			"internal/store/record", "source",
+		},
+		"internal/control/status/diagnosis": {"internal/control/api", "internal/lib/human", "internal/store/condition", "internal/store/record"},
+		"internal/control/status/health": {
+			"internal/control/api", "internal/control/status/diagnosis", "internal/lib/glob", "internal/lib/human",
+			"internal/store/condition", "internal/store/record",
+		},
+		"internal/control/api/client": {".", "internal/lib/redial", "config", "internal/control/api", "internal/lib/wait"},
+		"internal/control/web":        {"internal/lib/slicesx", ".", "internal/control/api", "internal/control/status/diagnosis", "internal/control/status/health", "internal/lib/human", "internal/datapath/pipeline", "internal/store/record", "internal/lib/histogram", "internal/lib/renewed", "github.com/prometheus"},
 
 		// Schema-encoded values, and the schema registry client.
 		"internal/datapath/schema": {"internal/lib/proxy", "internal/lib/slicesx", ".", "internal/lib/redial", "source", "internal/datapath/route", "github.com/twmb/franz-go/pkg/sr"},
@@ -207,14 +216,22 @@ func mayImport() map[string][]string {
 		"internal/store/target": {".", "internal/lib/human", "internal/store/record", "github.com/cespare/xxhash/v2"},
 
 		// The parts of a store: writing, applying messages, comparing, and a fixture for their tests.
-		"internal/store/write":   {".", "internal/datapath/route", "internal/lib/bisect", "internal/lib/pace", "internal/lib/wait", "internal/store/record", "internal/store/target", "source", "source/tenant"},
+		"internal/store/write": {
+			".", "internal/datapath/route", "internal/lib/bisect", "internal/lib/pace", "internal/lib/wait",
+			"internal/store/condition", "internal/store/record", "internal/store/target", "source", "source/tenant",
+		},
 		"internal/store/apply":   {".", "consumer", "internal/kafka/group", "internal/kafka/overtake", "internal/kafka/tail", "internal/lib/pace", "internal/lib/wait", "internal/store/record", "internal/store/target", "internal/store/write", "source", "internal/lib/slicesx", "source/tenant"},
 		"internal/store/compare": {"internal/lib/pace", "internal/lib/wait", "internal/store/record", "internal/store/target", "internal/store/write", "source", "github.com/cespare/xxhash/v2", "source/tenant"},
 		"internal/dev/memtest":   {".", "internal/lib/wait", "internal/store/record", "internal/store/target", "internal/store/write", "source"},
 
 		// Keeps the documents of a store equal to a query, and the search engines that hold them.
-		"internal/store/query":      {".", "source", "internal/datapath/dependency", "internal/datapath/route", "source/sqltree"},
-		"internal/store":            {".", "consumer", "internal/datapath/route", "internal/kafka/group", "internal/kafka/rdkafka", "internal/kafka/tail", "internal/lib/human", "internal/lib/pace", "internal/lib/redial", "internal/lib/slicesx", "internal/lib/wait", "internal/store/apply", "internal/store/compare", "internal/store/record", "internal/store/target", "internal/store/write", "source", "source/tenant"},
+		"internal/store/query": {".", "source", "internal/datapath/dependency", "internal/datapath/route", "source/sqltree"},
+		"internal/store": {
+			".", "consumer", "internal/datapath/route", "internal/kafka/group", "internal/kafka/rdkafka",
+			"internal/kafka/tail", "internal/lib/human", "internal/lib/pace", "internal/lib/redial", "internal/lib/slicesx",
+			"internal/lib/wait", "internal/store/apply", "internal/store/compare", "internal/store/condition",
+			"internal/store/record", "internal/store/target", "internal/store/write", "source", "source/tenant",
+		},
 		"internal/store/embedding":  {".", "internal/lib/proxy", "internal/lib/redial", "internal/lib/tlsclient", "internal/lib/pace", "internal/lib/chunk", "internal/lib/human", "internal/lib/wait", "internal/store/target", "internal/store/record"},
 		"internal/store/opensearch": {".", "internal/lib/proxy", "internal/lib/redial", "internal/lib/awsiam", "source", "internal/store/target", "internal/lib/tlsclient", "internal/lib/renewed"},
 
@@ -264,17 +281,25 @@ func mayImport() map[string][]string {
 		"internal/datapath/backfill/raftstore": {"internal/lib/slicesx", ".", "source", "raftstate", "internal/control/api", "internal/datapath/backfill", "internal/control/cluster"},
 		"internal/control/supervisor":          {".", "internal/lib/redial", "internal/lib/slicesx", "source", "raftstate", "internal/control/api", "internal/datapath/backfill", "internal/datapath/backfill/raftstore", "internal/control/cluster", "internal/datapath/dependency", "internal/datapath/pipeline", "internal/datapath/route", "internal/lib/human", "internal/lib/typo", "internal/lib/wait"},
 		"internal/control/delays":              {".", "delayer", "raftstate", "internal/control/api", "internal/lib/wait"},
-		"internal/control/database":            {".", "internal/lib/slicesx", "config", "source", "source/mysql", "source/postgres", "internal/datapath/backfill", "internal/datapath/route", "internal/datapath/schema", "source/sqltree", "source/tenant"},
-		"internal/control/status":              {".", "source", "sink/kafka", "internal/kafka/group", "raftstate", "internal/control/api", "internal/datapath/backfill", "internal/datapath/backfill/raftstore", "internal/control/cluster", "internal/lib/human", "internal/datapath/pipeline", "internal/datapath/route", "internal/control/supervisor", "internal/lib/wait"},
-		"internal/control/events":              {"raftstate", "internal/control/api", "internal/control/cluster", "internal/control/status/health", "internal/store/record", "internal/lib/human", "internal/lib/wait"},
-		"internal/control/admin":               {"internal/lib/slicesx", ".", "source", "raftstate", "internal/control/api", "internal/datapath/backfill", "internal/control/cluster", "internal/control/database", "internal/lib/human", "internal/datapath/pipeline", "internal/datapath/route", "internal/control/status", "internal/control/supervisor", "internal/lib/typo", "internal/lib/wait"},
+		"internal/control/database": {
+			".", "config", "internal/control/api", "internal/datapath/backfill", "internal/datapath/route",
+			"internal/datapath/schema", "internal/lib/slicesx", "source", "source/mysql", "source/postgres",
+			"source/sqltree", "source/tenant",
+		},
+		"internal/control/status": {".", "source", "sink/kafka", "internal/kafka/group", "raftstate", "internal/control/api", "internal/datapath/backfill", "internal/datapath/backfill/raftstore", "internal/control/cluster", "internal/lib/human", "internal/datapath/pipeline", "internal/datapath/route", "internal/control/supervisor", "internal/lib/wait"},
+		"internal/control/events": {
+			"internal/control/api", "internal/control/cluster", "internal/control/status/diagnosis",
+			"internal/control/status/health", "internal/lib/human", "internal/lib/wait", "internal/store/condition",
+			"internal/store/record", "raftstate",
+		},
+		"internal/control/admin": {"internal/lib/slicesx", ".", "source", "raftstate", "internal/control/api", "internal/datapath/backfill", "internal/control/cluster", "internal/control/database", "internal/lib/human", "internal/datapath/pipeline", "internal/datapath/route", "internal/control/status", "internal/control/supervisor", "internal/lib/typo", "internal/lib/wait"},
 		"internal/control/leader": {
 			".", "config", "consumer", "internal/control/api", "internal/control/cluster",
 			"internal/control/leader/catchup", "internal/control/leader/registry", "internal/control/leader/reporting",
 			"internal/control/leader/staleness", "internal/control/supervisor", "internal/datapath/backfill",
 			"internal/datapath/dependency", "internal/datapath/pipeline", "internal/datapath/route", "internal/kafka/group",
-			"internal/lib/human", "internal/lib/typo", "internal/lib/wait", "internal/store/record", "raftstate",
-			"sink/kafka", "source",
+			"internal/lib/human", "internal/lib/typo", "internal/lib/wait", "internal/store/condition",
+			"internal/store/record", "raftstate", "sink/kafka", "source",
 		},
 		"internal/control/leader/registry": {
 			".", "config", "internal/control/api", "internal/control/cluster", "internal/control/supervisor",
@@ -287,15 +312,15 @@ func mayImport() map[string][]string {
 			"sink/kafka", "source",
 		},
 		"internal/control/leader/reporting": {
-			".", "internal/control/api", "internal/control/leader/registry", "internal/control/leader/staleness",
-			"internal/datapath/dependency", "internal/datapath/pipeline", "internal/lib/human", "internal/store/record",
-			"source",
+			"config", "internal/control/api", "internal/control/leader/registry", "internal/control/leader/staleness",
+			"internal/control/status/diagnosis", "internal/datapath/dependency", "internal/datapath/pipeline",
+			"internal/lib/slicesx", "internal/store/condition", "internal/store/record", "source",
 		},
 		"internal/control/leader/catchup": {
 			".", "internal/control/api", "internal/control/cluster", "internal/control/leader/registry",
 			"internal/control/leader/reporting", "internal/control/supervisor", "internal/datapath/backfill",
 			"internal/datapath/dependency", "internal/datapath/pipeline", "internal/lib/human", "internal/lib/redial",
-			"internal/lib/typo", "internal/lib/wait", "internal/store/record", "source",
+			"internal/lib/typo", "internal/lib/wait", "internal/store/condition", "internal/store/record", "source",
 		},
 		"internal/control/leader/leadertest": {
 			"internal/control/supervisor", "internal/datapath/backfill", "internal/datapath/backfill/raftstore",
@@ -303,9 +328,14 @@ func mayImport() map[string][]string {
 		},
 
 		// The configuration, the node that connects all parts, and the programs.
-		"config":                           {".", "internal/lib/slicesx", "internal/lib/awsiam", "source/mysql", "source/postgres", "source/postgres/server", "sink/kafka", "internal/datapath/route", "internal/datapath/schema", "source", "internal/lib/chunk", "internal/store/embedding", "internal/store/targets", "internal/lib/human", "internal/lib/typo", "github.com/goccy/go-yaml", "internal/lib/dburl", "internal/lib/renewed"},
-		"internal/control/node":            append(everyone, "internal/lib/slicesx", "internal/control/admin", "internal/datapath/backfill/raftstore", "internal/control/cluster", "internal/control/delays", "internal/control/events", "internal/datapath/dependency", "internal/control/status", "internal/control/leader", "internal/control/supervisor", "github.com/prometheus"),
-		"internal/store/worker":            {".", "config", "source", "internal/control/api", "internal/control/api/client", "internal/control/database", "internal/datapath/route", "internal/store", "internal/store/write", "internal/store/target", "internal/store/embedding", "internal/store/query", "internal/store/record", "internal/store/targets", "internal/lib/human", "internal/lib/wait"},
+		"config":                {".", "internal/lib/slicesx", "internal/lib/awsiam", "source/mysql", "source/postgres", "source/postgres/server", "sink/kafka", "internal/datapath/route", "internal/datapath/schema", "source", "internal/lib/chunk", "internal/store/embedding", "internal/store/targets", "internal/lib/human", "internal/lib/typo", "github.com/goccy/go-yaml", "internal/lib/dburl", "internal/lib/renewed"},
+		"internal/control/node": append(everyone, "internal/lib/slicesx", "internal/control/admin", "internal/datapath/backfill/raftstore", "internal/control/cluster", "internal/control/delays", "internal/control/events", "internal/datapath/dependency", "internal/control/status", "internal/control/leader", "internal/control/supervisor", "github.com/prometheus"),
+		"internal/store/worker": {
+			".", "config", "internal/control/api", "internal/control/api/client", "internal/control/database",
+			"internal/datapath/route", "internal/lib/human", "internal/lib/wait", "internal/store",
+			"internal/store/condition", "internal/store/embedding", "internal/store/query", "internal/store/record",
+			"internal/store/target", "internal/store/targets", "internal/store/write", "source",
+		},
 		"internal/kafka/embedded":          {".", "internal/lib/pace", "internal/lib/wait", embedded},
 		"internal/control/reload":          {".", "config", "internal/control/api", "internal/lib/wait"},
 		"internal/control/setup":           {"internal/lib/slicesx", ".", "config", "source", "sink/kafka", "internal/control/api", "internal/control/api/client", "internal/control/database", "internal/datapath/dependency", "internal/lib/human", "internal/datapath/route", "internal/store/target", "internal/store/embedding", "internal/store/query", "internal/store/record", "internal/store/targets", "internal/store/worker", "internal/lib/typo", "internal/control/web", "internal/lib/dburl", "source/tenant"},

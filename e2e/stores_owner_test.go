@@ -16,6 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
 )
 
 // ownerlessRelease is the last release that did not mark its targets with an owner.
@@ -127,8 +128,8 @@ func TestStore_TakesOverTargetOfOtherInstallationOnlyAfterConfirmation(t *testin
 	production.awaitFollowing(t)
 	x.hasIndexes(1)
 
-	staging.mustRun(t, "store", "adopt", "search", "--yes")
-	staging.mustRun(t, "store", "adopt", "cache", "--yes")
+	staging.followFix(t, "search", condition.ForeignTarget, staging.byCommand(t))
+	staging.followFix(t, "cache", condition.ForeignTarget, staging.byCommand(t))
 	x.show("dummy")
 	x.hasIndexes(2)
 	n.terminate(t)

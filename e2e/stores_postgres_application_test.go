@@ -17,6 +17,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
 )
 
 // sharePool starts a PgBouncer in transaction mode, and returns its URL. Until the test ends, an
@@ -119,7 +120,9 @@ func TestTableTarget_FollowsMigrationsAndLeavesNothing(t *testing.T) {
 	s.expectOutput(1, []string{"store", "wait", "prices", "--strict", "--timeout", "3m"}, "numeric(8,2)")
 	s.expectOutput(0, []string{"store", "wait", "doubled", "--timeout", "3m"}, "Not included", "numeric(8,2)")
 	s.awaitError(`ALTER COLUMN "price" TYPE numeric`)
-	s.runPrintedSQL(s.expectOutput(1, []string{"check"}))
+	s.followFix(t, "prices", condition.Mismatch, byHand(t, `ALTER COLUMN "price" TYPE numeric`, func() {
+		s.runPrintedSQL(s.expectOutput(1, []string{"check"}))
+	}))
 	s.waitStrictly("prices")
 
 	execute(t, s.database, "TRUNCATE prices; ALTER TABLE prices ADD FOREIGN KEY (id) REFERENCES products")

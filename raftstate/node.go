@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -62,6 +63,7 @@ const (
 
 // leadershipTerm is an uninterrupted period in which this node is the leader.
 type leadershipTerm struct {
+	began   time.Time
 	ended   chan struct{}
 	cause   error          // set before ended is closed
 	holders sync.WaitGroup // running HoldLease callbacks
@@ -123,7 +125,7 @@ func (n *Node) trackLeadership(ctx context.Context, leads <-chan bool) error {
 // beginTerm records that this node has become the leader, so that pipeline leases can be acquired.
 // If the node listens for peers, it also starts maintaining the cluster's membership.
 func (n *Node) beginTerm(ctx context.Context) {
-	t := &leadershipTerm{ended: make(chan struct{})}
+	t := &leadershipTerm{began: time.Now(), ended: make(chan struct{})}
 	n.replaceLeadershipTerm(t, ErrLeadershipLost)
 
 	n.mu.Lock()

@@ -35,6 +35,8 @@ type Status struct {
 	// LeaderSeen is when this node last heard from a leader, voted for one or ceased to be one. It
 	// is zero if none of that has happened since the node started.
 	LeaderSeen time.Time
+	// LeaderSince is when this node became the leader; zero if it is not.
+	LeaderSince time.Time
 }
 
 // Member is a node of the cluster.
@@ -60,7 +62,11 @@ func (n *Node) Status() Status {
 	n.mu.Lock()
 	phase := n.phase
 	r := n.raft
+	if n.term != nil {
+		s.LeaderSince = n.term.began
+	}
 	n.mu.Unlock()
+
 	switch {
 	case phase >= closed:
 		s.Role = "stopped"

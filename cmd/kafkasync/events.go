@@ -25,7 +25,7 @@ func newEventsCmd() *cobra.Command {
 leader changes, gaps, initial loads and reindexes, operators' commands and reloads.
 The events survive restarts, and a node shows them even if it has no leader.
 
-The details of an event can quote row data. They are shown only if the config file has
+No event quotes row data. The details of an event are shown only if the config file has
 http.token or http.read_token.`,
 		Example: `  kafkasync events
   kafkasync events --store search

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -364,6 +365,12 @@ func TestStatusWatch_AppendsUpdatesWhenPiped(t *testing.T) {
 	golden(t, "status.txt", rest)
 }
 
+// lastError returns a fault. What follows the first colon of a fault with advice is a server's error.
 func lastError(what, risk, fix string) api.LastError {
-	return api.LastErrorOf(&kafkasync.Fault{What: what, Risk: risk, Fix: fix})
+	fault := &kafkasync.Fault{What: what, Risk: risk, Fix: fix}
+	if own, servers, found := strings.Cut(what, ": "); found && risk+fix != "" {
+		fault.What = own
+		fault.Err = errors.New(servers)
+	}
+	return api.LastErrorOf(fault)
 }

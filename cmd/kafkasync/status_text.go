@@ -73,6 +73,9 @@ func appendProblem(text *strings.Builder, p *health.Problem) {
 	if p.Detail != "" {
 		lines = append(lines, human.IndentAfterFirstLine("  ", withLabel("details", p.Detail)))
 	}
+	if p.Redacted {
+		lines = append(lines, withLabel("not shown", "text that can quote row data; set http.token in the config file, or see the log"))
+	}
 	if len(p.Tables) > 0 {
 		lines = append(lines, withLabel("tables", human.AbridgedList(p.Tables, maxListedTables)))
 	}

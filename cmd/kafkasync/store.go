@@ -14,6 +14,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/api/client"
+	"github.com/kafkasync/kafkasync/internal/control/status/diagnosis"
 	"github.com/kafkasync/kafkasync/internal/control/status/health"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
@@ -102,9 +103,7 @@ func newStoreListCmd() *cobra.Command {
 			escapeNewlines(&status)
 			var text strings.Builder
 			appendStores(&text, status.Stores)
-			problems := append(health.MergedStoreProblems(status.Stores), health.UncapturedTablesOfStores(&status)...)
-			health.AddSince(problems, &status)
-			for _, p := range problems {
+			for _, p := range health.StoreProblems(&status) {
 				text.WriteByte('\n')
 				appendProblem(&text, &p)
 			}
@@ -153,7 +152,7 @@ func newStoreVerifyCmd() *cobra.Command {
 		Short: "Compare a store with its query",
 		Long: `Runs the store's query and compares each result with the stored document, while writes
 continue. The command counts the missing, different and extra documents. The exit code
-is 1 if any such document is left unrepaired.
+is 1 if any such document is left unrepaired, or if a tenant could not be compared.
 The comparison takes no locks, and uses one database connection at a time.
 
 The comparison continues if this command is interrupted; 'kafkasync store list' shows
@@ -197,9 +196,7 @@ func awaitVerification(ctx context.Context, node *client.Client, progress io.Wri
 			return &status.Stores[at], nil
 		case status.Stores[at].Error != "":
 			escapeNewlines(&status)
-			var text strings.Builder
-			appendProblem(&text, new(health.ProblemFromStoreError(&status.Stores[at])))
-			now = strings.TrimSuffix(text.String(), "\n")
+			now = describeObstacles(&status.Stores[at])
 		case isTerminal(progress):
 			now = human.Pluralize(int(status.Stores[at].Verification.Checked), "document") + " compared"
 		}
@@ -211,23 +208,48 @@ func awaitVerification(ctx context.Context, node *client.Client, progress io.Wri
 	return nil, context.Cause(ctx)
 }
 
+// describeObstacles returns the conditions that stop a store, as the status prints them.
+func describeObstacles(s *api.Store) string {
+	var text strings.Builder
+	for _, c := range diagnosis.Of(s) {
+		if c.Stops() {
+			appendProblem(&text, new(health.ProblemOf(s, &c)))
+		}
+	}
+	return strings.TrimSuffix(text.String(), "\n")
+}
+
 func writeVerification(w io.Writer, s *api.Store, asJSON bool) (err error) {
-	name, v, repairable := s.Name, s.Verification, health.HasUnrepairedDocuments(s)
-	if !asJSON {
-		escapeNewlines(v)
+	v := s.Verification
+	if s.Conditions == nil && s.Tenants != nil && len(v.Omitted) == 0 { // an earlier release does not record them
+		v.Omitted = s.Tenants.Failing
 	}
-	switch text := "Store " + name + ": " + health.FormatVerificationResult(&v.Counts) + ".\n"; {
-	case asJSON:
+
+	if asJSON {
 		err = writeJSON(w, v)
-	case v.Unrepaired() > 0 && !repairable:
-		_, err = io.WriteString(w, text+"The store rejected these documents, so a repair cannot fix them. To see why: kafkasync store list\n")
-	case v.Differences() > 0 && !v.Repair:
-		_, err = io.WriteString(w, text+"To fix: kafkasync store verify "+name+" --repair\n")
-	default:
-		_, err = io.WriteString(w, text)
+	} else {
+		escapeNewlines(v)
+		_, err = io.WriteString(w, "Store "+s.Name+": "+health.FormatVerificationResult(v)+".\n"+adviceAfterVerification(s))
 	}
-	if err == nil && v.Differences() > v.Repaired {
+
+	if err == nil && (v.Differences() > v.Repaired || len(v.Omitted) > 0) {
 		return errReported
 	}
 	return err
+}
+
+func adviceAfterVerification(s *api.Store) (advice string) {
+	v := s.Verification
+
+	switch {
+	case v.Unrepaired() > 0 && !s.HasUnrepairedDocuments():
+		advice = "The store rejected these documents, so a repair cannot fix them. To see why: kafkasync store list\n"
+	case v.Differences() > 0 && !v.Repair:
+		advice = "To fix: kafkasync store verify " + s.Name + " --repair\n"
+	}
+
+	if len(v.Omitted) > 0 {
+		advice += "To see why the query fails for a tenant: kafkasync store list\n"
+	}
+	return advice
 }

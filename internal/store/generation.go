@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/apply"
 	"github.com/kafkasync/kafkasync/internal/store/compare"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/internal/store/write"
@@ -91,7 +92,7 @@ func newGeneration(s *Store, known *record.Generation, end context.CancelFunc) *
 	scanning := &compare.Config{
 		Generation: gen.name, Target: gen.target, Loader: gen.loader, Writer: gen.writer, Leader: leader, Backlog: gen,
 		Pacers: s.pacers, Meter: &s.meter, MayRun: mayRun, CatchUp: s.cfg.CatchUp, LossDelay: checkInterval + time.Second,
-		OnRetry: func() { s.setLastError("reconcile "+gen.name, nil) }, Logger: s.cfg.Logger,
+		OnRetry: func() { s.setLastError(taskKey{"reconcile", gen.name}, nil) }, Logger: s.cfg.Logger,
 		Sample: gen.sample, Wake: leader.wakeTasks.Broadcast,
 	}
 	gen.spots = compare.NewSpotChecker(scanning)
@@ -148,14 +149,15 @@ func (gen *generation) runBackgroundTasks(ctx context.Context) {
 	defer running.Wait()
 	for _, t := range gen.backgroundTasks() {
 		running.Go(func() {
-			gen.store.repeatTask(ctx, t.name+" "+gen.name, t.every, func(ctx context.Context) (err error) {
+			gen.store.repeatTask(ctx, taskKey{t.name, gen.name}, t.every, func(ctx context.Context) error {
+				var errs []error
 				for _, do := range t.steps { // a failing step does not block the next step
 					answer := gen.leader.CachedState()
 					if known := answer.Record.Generation(gen.name); known != nil && (t.allProcesses || answer.InCharge) {
-						err = cmp.Or(err, gen.reindexOnDataLoss(ctx, do(ctx, answer, known)))
+						errs = append(errs, gen.reindexOnDataLoss(ctx, do(ctx, answer, known)))
 					}
 				}
-				return err
+				return condition.Join(errs...)
 			})
 		})
 	}

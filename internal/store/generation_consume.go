@@ -62,7 +62,7 @@ func (gen *generation) consume(ctx context.Context, _ *record.Answer, known *rec
 	}
 
 	// From now on, errors come from the consumer's status.
-	gen.store.setLastError("consume "+gen.name, nil)
+	gen.store.setLastError(taskKey{"consume", gen.name}, nil)
 	gen.log.InfoContext(ctx, "the store is following changes to its table", "table", gen.def.Table, "fill", gen.name, "standalone", standalone)
 
 	gen.handler.ForgetProgress()

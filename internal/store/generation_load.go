@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/internal/store/write"
@@ -192,13 +193,13 @@ func (f *filler) checkSwitchIsSafe(ctx context.Context, next, former *record.Gen
 	case err != nil && !errors.Is(err, target.ErrDataLost):
 		return err
 	case record.HoldSwitch.Withholds(had, has):
-		return record.NewDeleteGuardError(name, fmt.Sprintf("the new index has only %d documents instead of %d", has, had))
+		return record.NewDeleteGuardError(condition.HeldSwitch, name, fmt.Sprintf("the new index has only %d documents instead of %d", has, had))
 	case next.HasManyRejections(has) && !former.HasManyRejections(had) && had > 0:
-		return record.NeedsApprovalError{Fault: &kafkasync.Fault{
+		return condition.Mark(condition.HeldSwitch, condition.NeedsApproval, &kafkasync.Fault{
 			Class: kafkasync.Wait,
 			What:  fmt.Sprintf("searches still use the current index, because more than %d documents were rejected during the reindex", record.MaxListedRejections),
 			Fix:   "correct the query or the settings in the config file; or, to switch to the new index anyway: kafkasync store adopt " + name,
-		}}
+		})
 	case had > 0:
 		return failingTenantsHold(name, next)
 	}

@@ -1,12 +1,12 @@
 package store
 
 import (
-	"errors"
 	"strconv"
 	"testing"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/dev/memtest"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
@@ -39,7 +39,7 @@ func TestSwitch_ToleratesOneRejectionInThousand(t *testing.T) {
 		"the live index has as many too": {approved, 1000, false},
 	} {
 		err := (&filler{gen: s.generation}).checkSwitchIsSafe(t.Context(), s.record.Next, test.former, test.documents)
-		if held := errors.As(err, new(record.NeedsApprovalError)); held != test.wantHold || !held && err != nil {
+		if held := condition.Of("", err).OfKind(condition.HeldSwitch) != nil; held != test.wantHold || !held && err != nil {
 			t.Errorf("%s: got %v, want a hold: %t", name, err, test.wantHold)
 		}
 	}

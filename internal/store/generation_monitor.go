@@ -9,6 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
@@ -194,15 +195,7 @@ func (m *monitor) checkAlias(ctx context.Context, answer *record.Answer, known *
 		}
 	}
 	if found && conflict.Displaced {
-		return conflict
-	}
-	return nil
-}
-
-// aliasWarnings returns the conflict over a further alias, which does not block the store.
-func (gen *generation) aliasWarnings() []kafkasync.Fault {
-	if c := gen.aliasConflict.Load(); c != nil && !c.Displaced {
-		return []kafkasync.Fault{c.Fault}
+		return condition.Mark(condition.AliasTaken, condition.NeedsApproval, conflict)
 	}
 	return nil
 }

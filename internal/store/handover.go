@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
@@ -80,7 +80,7 @@ func (h *handover) isStalled() bool {
 	if r == nil {
 		return false
 	}
-	blocked := r.LastError != nil
+	blocked := r.Conditions.Stopper() != nil
 	for _, p := range r.Generations {
 		blocked = blocked || p.Behind > stalledAfter
 	}
@@ -109,10 +109,14 @@ func (h *handover) handOver(ctx context.Context, now time.Time, why error) {
 	if h.hold = min(2*h.hold, maxHold); h.hold == 0 || now.Sub(h.handedOverAt) > resetHoldAfter {
 		h.hold = minHold
 	}
-	h.handedOverAt, h.state.HandedOver = now, &kafkasync.Fault{
-		What: record.Truncate("process "+h.store.cfg.Process+" has handed its work to the other processes: "+kafkasync.Flatten(why).What, record.MaxErrorBytes),
-		Fix:  "check that process's network and credentials; it takes work again by itself",
-	}
+
+	text := condition.Text{What: "process " + h.store.cfg.Process + " has handed its work to the other processes"}.Because(new(condition.Describe(why)))
+	text.Fix = "check that process's network and credentials; it takes work again by itself"
+
+	h.handedOverAt = now
+	h.state.HandedOver = text.Fault()
+	h.store.handedOver.Store(&condition.Condition{Kind: condition.HandedOver, Effect: condition.Warns, Text: text})
+
 	h.store.cfg.Logger.WarnContext(ctx, "this process hands its work to the store's other processes, which reach the database and the target", "err", why)
 }
 
@@ -124,7 +128,9 @@ func (h *handover) takeBackIfDue(ctx context.Context, now time.Time) {
 	case now.Sub(h.failedAt) < h.hold:
 		return
 	}
+
 	h.state.HandedOver = nil
+	h.store.handedOver.Store(nil)
 	h.store.cfg.Logger.InfoContext(ctx, "this process takes part in the store's work again")
 }
 

@@ -8,19 +8,13 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
 // A target has one owner, so that a staging installation with a copy of production's config file
 // cannot replace production's documents.
-
-// ownershipConflictError says that the index, table or key prefix that a store should write to
-// belongs to another store or another kafkasync installation.
-type ownershipConflictError struct{ *kafkasync.Fault }
-
-func (e ownershipConflictError) Unwrap() error { return e.Fault }
 
 // isEphemeral reports whether the store runs under 'run --ephemeral', which keeps no
 // state between runs. The delete guard does not apply to such a run.
@@ -66,7 +60,7 @@ func (s *Store) checkTakeoverAllowed(answer *record.Answer, foreign []target.Own
 		sibling := c.Owner.Installation == answer.Installation
 		renamed := sibling && !slices.Contains(s.loaded.Load().siblings, c.Owner.Store)
 		if !c.Owner.Ephemeral && !renamed && !answer.TakeOver {
-			return ownershipConflictError{c.OwnershipConflictFault(s.cfg.Definition.Place, s.ownerIdentity(answer))}
+			return condition.Mark(condition.ForeignTarget, condition.NeedsApproval, c.OwnershipConflictFault(s.cfg.Definition.Place, s.ownerIdentity(answer)))
 		}
 	}
 	return nil
@@ -111,7 +105,7 @@ func (f *filler) moveAliasIfTargetIsOurs(ctx context.Context, answer *record.Ans
 	}
 	if err := f.gen.target.Switch.MakeLive(ctx, f.gen.name, answer.Record.Next.Adopt || len(foreign) > 0); err != nil {
 		if conflict, ok := errors.AsType[target.AliasConflictError](err); ok {
-			return record.NeedsApprovalError{Fault: conflict.Fault}
+			return condition.Mark(condition.HeldSwitch, condition.NeedsApproval, conflict.Fault)
 		}
 		return err
 	}
@@ -163,14 +157,8 @@ func (s *Store) removeOwnGeneration(ctx context.Context, answer *record.Answer, 
 	return s.cfg.Target.Switch.Remove(ctx, generation)
 }
 
-// cleanupTask runs removeReplacedGenerations. No document waits for it, so its error is a warning.
+// cleanupTask runs removeReplacedGenerations.
 const cleanupTask = "delete old fills"
-
-func cleanupWarning(err error) kafkasync.Fault {
-	fault := *record.FaultFor(err)
-	fault.Risk, fault.Fix = "the old index takes disk space; searches use the new index", cmp.Or(fault.Fix, "wait: the store keeps trying")
-	return fault
-}
 
 // removeReplacedGenerations deletes the old generations after a reindex, and removes their names
 // from the Raft state. One that cannot be deleted keeps no other.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
@@ -72,11 +73,13 @@ func TestCreateIndex_IsBlockedOnlyIfTargetHasAnotherOwner(t *testing.T) {
 			c.answer(answer)
 		}
 		err := (&filler{gen: gen}).createIfTargetIsOurs(t.Context(), answer)
-		if _, waits := errors.AsType[ownershipConflictError](err); waits != (c.want == nil) || !slices.Equal(dest.did, c.want) {
+		if waits := isForeign(err); waits != (c.want == nil) || !slices.Equal(dest.did, c.want) {
 			t.Errorf("%s: got %v and %q, want %q", name, err, dest.did, c.want)
 		}
 	}
 }
+
+func isForeign(err error) bool { return condition.Of("", err).OfKind(condition.ForeignTarget) != nil }
 
 func TestCreateIndex_OwnerConflictPersistsAfterTargetIsEmptied(t *testing.T) {
 	gen, dest, answer := plannedGeneration(target.Ownership{Generation: "1", Owner: target.Owner{Installation: "theirs"}, Served: true})
@@ -98,7 +101,7 @@ func TestCreateIndex_TakingOverNewerIndexForcesReindex(t *testing.T) {
 
 func TestReindex_LeavesIndexOfAnotherOwnerAlone(t *testing.T) {
 	gen, dest, answer := plannedGeneration(target.Ownership{Generation: "4", Owner: target.Owner{Installation: "theirs"}, Served: true})
-	if _, waits := errors.AsType[ownershipConflictError]((&filler{gen: gen}).moveAliasIfTargetIsOurs(t.Context(), answer)); !waits {
+	if !isForeign((&filler{gen: gen}).moveAliasIfTargetIsOurs(t.Context(), answer)) {
 		t.Error("got the alias moved, want the store to wait")
 	}
 	err := errors.Join(gen.store.removeOwnGeneration(t.Context(), answer, "4"), gen.store.removeOwnGeneration(t.Context(), answer, "3"))

@@ -5,10 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source"
@@ -40,16 +40,18 @@ func (s *Store) checkQuery(ctx context.Context) error {
 		found = []kafkasync.Finding{kafkasync.FindingOf("S05", err)}
 		found[0].Severity = kafkasync.SeverityWarning
 	}
-	before := s.warnings
-	s.warnings, s.queryErr = nil, nil
+
+	before := s.queryWarnings
+	s.queryWarnings, s.queryErr = nil, nil
+
 	for _, f := range found {
 		fault := kafkasync.Fault{Class: kafkasync.Wait, What: f.What, Risk: f.Why, Fix: f.Fix}
 		switch f.Severity {
 		case kafkasync.SeverityError:
-			s.queryErr = &fault
+			s.queryErr = condition.Mark(condition.QueryFails, condition.Blocks, &fault)
 		case kafkasync.SeverityWarning:
-			s.warnings = append(s.warnings, fault)
-			if !slices.Contains(before, fault) {
+			s.queryWarnings = s.queryWarnings.With(condition.Warnings(condition.QueryWarning, "", fault)...)
+			if before.First(func(c *condition.Condition) bool { return c.What == fault.What }) == nil {
 				s.cfg.Logger.WarnContext(ctx, "the store's query has a problem that can make updates slow or documents stale", "err", &fault)
 			}
 		case kafkasync.SeverityOK:
@@ -186,12 +188,4 @@ func (s *Store) currentFit() target.Fit {
 		return target.Fit{}
 	}
 	return *cmp.Or(s.fit.Load(), &target.Fit{})
-}
-
-// addFit adds f to a status report. Any other error stays, because it is more recent.
-func addFit(r *record.Report, f target.Fit) {
-	r.Mismatch, r.LastError = f.Mismatch, cmp.Or(r.LastError, f.Mismatch)
-	if f.Hazard != nil {
-		r.Warnings = append(r.Warnings, *f.Hazard)
-	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/store/compare"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source"
@@ -109,7 +110,7 @@ func (s *Store) checkNewQueryKeepsMostDocs(ctx context.Context, former *record.G
 	if err != nil || !record.HoldQuery.Withholds(had, has) {
 		return nil, err
 	}
-	return record.NewDeleteGuardError(s.cfg.Name, fmt.Sprintf("the previous query stays in use, because the new query returns only %d documents", has)), nil
+	return record.NewDeleteGuardError(condition.HeldQuery, s.cfg.Name, fmt.Sprintf("the previous query stays in use, because the new query returns only %d documents", has)), nil
 }
 
 // documentFieldNames returns the sorted field names of a definition's documents.

@@ -78,6 +78,54 @@ func (l *leaderLink) Await(ctx context.Context, met func(*record.Answer) bool) e
 	return nil
 }
 
+// populateStatusReport adds the store's status in this process to a report.
+func (s *Store) populateStatusReport(r *record.Report) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	r.Process = s.cfg.Process
+	r.Definition = s.cfg.Definition
+	r.Started = s.loaded.Load().at
+	r.PassShare = s.cfg.PassShare
+	r.Verifiable = s.cfg.Target.Reader != nil
+	r.Derives = s.cfg.Trace != nil
+	r.KnowsTenants = true
+
+	r.Reach = *s.reach.Load()
+	r.Ready = s.isReadyLocked() && r.Reach.HandedOver == nil
+	r.Paused = new(s.hasPausedLocked())
+	r.Analyzed = new(s.analyzed.Load())
+	r.CaughtUp = s.caughtUp.Load()
+	r.Drained = s.drained.Load()
+
+	r.Written = s.written.Load()
+	r.Cost = s.meter.Total()
+	if embedder := s.cfg.Target.Embedder; embedder != nil {
+		r.Embedded = embedder.Counts()
+	}
+	if s.cfg.DroppedLogLines != nil {
+		r.DroppedLogLines = s.cfg.DroppedLogLines()
+	}
+
+	r.Generations = map[string]record.Progress{}
+	consumerErrs := map[string]error{}
+	for name, gen := range s.generations {
+		r.Generations[name], consumerErrs[name] = gen.progress()
+	}
+
+	r.SetConditions(s.conditionsLocked(consumerErrs))
+	r.Updates = s.updatesLocked(consumerErrs)
+	s.addSpotCheckLocked(r)
+}
+
+// isReadyLocked reports whether the leader may start a generation with the config file's definition.
+func (s *Store) isReadyLocked() bool {
+	may, _ := s.mayReindexWithNewQuery()
+	supported := s.cfg.Definition.Tenants == nil || s.leader.CachedState().KnowsTenants
+
+	return s.targetOK && s.queryErr == nil && may && supported
+}
+
 // loadedConfig describes the process's latest config file.
 type loadedConfig struct {
 	at       time.Time // see record.Report.Started
@@ -142,5 +190,5 @@ func (s *Store) isIdle(last *record.Answer) bool {
 	var now record.Report
 	s.populateStatusReport(&now)
 	now.SpotChecked = time.Time{}
-	return now.Ready && now.LastError == nil && reflect.DeepEqual(&now, s.leader.reported.Load())
+	return now.Ready && now.Conditions.Stopper() == nil && reflect.DeepEqual(&now, s.leader.reported.Load())
 }

@@ -3,10 +3,8 @@ package store
 import (
 	"cmp"
 	"context"
-	"errors"
 	"log/slog"
 	"maps"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -16,6 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/compare"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/internal/store/write"
@@ -59,8 +58,8 @@ type Config struct {
 	// nothing has changed and the leader has counted the poll as a heartbeat. The store can then
 	// skip its next status report.
 	Listen func(ctx context.Context, knownRevision int64, timeout time.Duration) (renewed bool, err error)
-	// Warnings returns the warnings about the whole process. It may be nil.
-	Warnings func() []kafkasync.Fault
+	// Conditions returns those of the whole process and its config file. It may be nil.
+	Conditions func() condition.Set
 	// DroppedLogLines counts the lines that the log of the process has lost. It may be nil.
 	DroppedLogLines func() uint64
 	// CatchUp returns nil once the store reflects every transaction that was committed before the
@@ -81,19 +80,20 @@ type Store struct {
 
 	leader *leaderLink
 
-	written     atomic.Uint64                // see record.Report.Written
-	caughtUp    atomic.Int64                 // see record.Report.CaughtUp
-	drained     atomic.Int64                 // see record.Report.Drained
-	analyzed    atomic.Int64                 // see record.Report.Analyzed
-	analysisDue atomic.Int64                 // the next refreshDependencies, in Unix nanoseconds
-	fit         atomic.Pointer[target.Fit]   // see recheckTarget
-	reach       atomic.Pointer[record.Reach] // see handover
+	written     atomic.Uint64                       // see record.Report.Written
+	caughtUp    atomic.Int64                        // see record.Report.CaughtUp
+	drained     atomic.Int64                        // see record.Report.Drained
+	analyzed    atomic.Int64                        // see record.Report.Analyzed
+	analysisDue atomic.Int64                        // the next refreshDependencies, in Unix nanoseconds
+	fit         atomic.Pointer[target.Fit]          // see recheckTarget
+	reach       atomic.Pointer[record.Reach]        // see handover
+	handedOver  atomic.Pointer[condition.Condition] // likewise; nil unless the process has handed over
 
 	mu               sync.Mutex
 	generations      map[string]*generation   // the running generations, by name
 	stopped          map[string]chan struct{} // by generation; closed and removed when its tasks end
-	lastErrors       map[string]error         // by task, if its last run failed
-	warnings         []kafkasync.Fault        // about the query
+	lastErrors       map[taskKey]error        // by task, if its last run failed
+	queryWarnings    condition.Set            // from checkQuery
 	queueWarnings    []kafkasync.Fault        // from Queue.Trim
 	queryErr         error                    // why the configured query must not run; nil if it may
 	queryChangeCheck queryChangeCheck         // set if the configured query would overwrite documents
@@ -111,13 +111,13 @@ const (
 	// tables grow.
 	checkQueryInterval = 10 * time.Minute
 
-	probeTask, queryTask = "test target", "examine query"
+	reportTask, probeTask, queryTask = "report", "test target", "examine query"
 )
 
 // New returns a store; it starts nothing.
 func New(cfg Config) *Store {
 	cfg.Memory, cfg.Budgets = cmp.Or(cfg.Memory, &Memory{}), cmp.Or(cfg.Budgets, NewBudgets(Limits{}))
-	s := &Store{cfg: cfg, slots: make(write.Slots, max(write.MaxWriters, cfg.Connections)), generations: map[string]*generation{}, lastErrors: map[string]error{}, queryErr: errNotAnalyzed}
+	s := &Store{cfg: cfg, slots: make(write.Slots, max(write.MaxWriters, cfg.Connections)), generations: map[string]*generation{}, lastErrors: map[taskKey]error{}, queryErr: errNotAnalyzed}
 	s.pacers = cfg.Budgets.scans.NewPacers(cmp.Or(cfg.PassShare, record.DefaultReconcileShare))
 	s.smallSlot, s.stopped = make(write.Slots, 1), map[string]chan struct{}{}
 	s.RecordConfigReload(cfg.Siblings)
@@ -135,11 +135,11 @@ func (s *Store) Run(ctx context.Context) error {
 	tasks.Go(func() { s.runChecksUnlessPaused(ctx) })
 	tasks.Go(func() { s.serveExplainRequests(ctx) })
 	if s.cfg.Definition.Tenants != nil {
-		tasks.Go(func() { s.repeatTask(ctx, "check releases", afterReport, s.requireTenantSupport) })
+		tasks.Go(func() { s.repeatTask(ctx, taskKey{name: "check releases"}, afterReport, s.requireTenantSupport) })
 	}
 
 	var reported time.Time // when the leader last counted this process as alive
-	s.repeatTask(ctx, "report", time.Millisecond, func(ctx context.Context) error {
+	s.repeatTask(ctx, taskKey{name: reportTask}, time.Millisecond, func(ctx context.Context) error {
 		answer, err := s.leader.Poll(ctx)
 		if err != nil && s.cfg.Target.Marker == nil && time.Since(reported) > record.ProcessTimeout {
 			// The leader considers this process dead, and may start a reindex with another query. A
@@ -159,7 +159,7 @@ func (s *Store) Run(ctx context.Context) error {
 
 // repeatTask runs a task at the given interval until ctx ends, and backs off after errors. If the
 // task's last run failed, the store's status shows the error.
-func (s *Store) repeatTask(ctx context.Context, task string, every time.Duration, run func(context.Context) error) {
+func (s *Store) repeatTask(ctx context.Context, task taskKey, every time.Duration, run func(context.Context) error) {
 	defer s.setLastError(task, nil)
 	failing := false
 	for attempts := (wait.Attempts{}); ; {
@@ -170,14 +170,14 @@ func (s *Store) repeatTask(ctx context.Context, task string, every time.Duration
 			return
 		}
 		s.setLastError(task, err)
-		if failing && err == nil && task != cleanupTask {
-			s.cfg.Logger.InfoContext(ctx, "the store is no longer waiting: the task that was failing has succeeded", "task", task)
+		if failing && err == nil && task.name != cleanupTask {
+			s.cfg.Logger.InfoContext(ctx, "the store is no longer waiting: the task that was failing has succeeded", "task", task.String())
 		}
 		if failing = err != nil; !failing {
 			attempts = wait.Attempts{}
 		} else {
 			var changed bool
-			if pause, changed = attempts.RecordFailure(err, began); changed && task == cleanupTask {
+			if pause, changed = attempts.RecordFailure(err, began); changed && task.name == cleanupTask {
 				s.cfg.Logger.WarnContext(ctx, "the store cannot clean up after its reindex yet", "err", err)
 			} else if changed {
 				s.cfg.Logger.WarnContext(ctx, "the store is waiting", "err", err)
@@ -198,80 +198,6 @@ func (s *Store) repeatTask(ctx context.Context, task string, every time.Duration
 // maxRetryDelay caps the backoff of a frequent task. It is well below record.ProcessTimeout, after
 // which the leader considers a process dead.
 const maxRetryDelay = 3 * time.Second
-
-func (s *Store) setLastError(task string, err error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if err == nil {
-		delete(s.lastErrors, task)
-		return
-	}
-	s.lastErrors[task] = err
-}
-
-func (s *Store) populateStatusReport(r *record.Report) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	r.Process, r.Definition, r.Verifiable = s.cfg.Process, s.cfg.Definition, s.cfg.Target.Reader != nil
-	r.Ready, r.Warnings, r.Generations = s.targetOK && s.queryErr == nil, slices.Concat(s.warnings, s.queueWarnings), map[string]record.Progress{}
-	may, held := s.mayReindexWithNewQuery()
-	r.Ready, r.Shrinks, r.PassShare = r.Ready && may, held, s.cfg.PassShare
-	r.KnowsTenants = true
-	r.Ready = r.Ready && (s.cfg.Definition.Tenants == nil || s.leader.CachedState().KnowsTenants)
-	r.Analyzed, r.Started = new(s.analyzed.Load()), s.loaded.Load().at
-	r.Written, r.CaughtUp, r.Drained, r.Derives = s.written.Load(), s.caughtUp.Load(), s.drained.Load(), s.cfg.Trace != nil
-	r.Cost, r.Paused = s.meter.Total(), new(s.hasPausedLocked())
-	if embedder := s.cfg.Target.Embedder; embedder != nil {
-		r.Embedded = embedder.Counts()
-	}
-	if s.cfg.DroppedLogLines != nil {
-		r.DroppedLogLines = s.cfg.DroppedLogLines()
-	}
-	var lastError error
-	consumerErrs := map[string]error{}
-	for _, name := range slices.Sorted(maps.Keys(s.generations)) {
-		progress, err := s.generations[name].progress()
-		r.Generations[name], consumerErrs[name] = progress, err
-		r.Warnings = slices.Concat(r.Warnings, s.generations[name].aliasWarnings(), s.generations[name].loader.ReplicaWarnings(), s.generations[name].vectors.costWarnings())
-		if check := s.generations[name].mapping.Load(); check != nil {
-			r.Warnings = append(r.Warnings, check.warnings...)
-		}
-		var queryError *source.QueryError
-		switch {
-		case err == nil:
-		case errors.Is(err, target.ErrDataLost) || errors.Is(err, errNotAnalyzed):
-			// Skip this error: the leader or checkQuery reports it in more detail.
-		case errors.As(err, &queryError) && s.generations[name].def.Query != s.cfg.Definition.Query:
-			// The config file already has a new query, so the user has nothing to fix.
-			lastError = &kafkasync.Fault{What: "the previous query fails, so the documents are stale until the reindex with the " +
-				"new query is complete", Fix: record.FixReindexing}
-		default:
-			lastError = err
-		}
-	}
-	if s.cfg.Warnings != nil {
-		r.Warnings = append(r.Warnings, s.cfg.Warnings()...)
-	}
-	for _, task := range slices.Sorted(maps.Keys(s.lastErrors)) {
-		switch err := s.lastErrors[task]; task {
-		case "report": // if this report arrives, that error is obsolete
-		case cleanupTask:
-			r.Warnings = append(r.Warnings, cleanupWarning(err))
-		default:
-			lastError = cmp.Or(lastError, err)
-		}
-	}
-	if r.Reach = *s.reach.Load(); r.Reach.HandedOver != nil {
-		r.Ready = false // and its errors no longer block the store
-	} else if lastError != nil {
-		_, r.Held = errors.AsType[record.NeedsApprovalError](lastError)
-		_, r.Foreign = errors.AsType[ownershipConflictError](lastError)
-		r.LastError = record.FaultFor(lastError)
-	}
-	r.Updates = s.updatesLocked(consumerErrs)
-	addFit(r, s.currentFit())
-	s.addSpotCheckLocked(r)
-}
 
 // startAndStopGenerationWorkers runs a set of goroutines for each generation that the store's Raft
 // state lists: the live generation, and the one being built. It skips a generation that was created
@@ -366,16 +292,19 @@ func (s *Store) runChecksUntilPaused(ctx context.Context) {
 	s.checking.Store(true)
 	defer s.checking.Store(false)
 	defer s.reach.Store(&record.Reach{})
+	defer s.handedOver.Store(nil)
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	counting := s.meter.Charging(ctx, write.Loads)
-	tasks.Go(func() { s.repeatTask(ctx, probeTask, checkQueryInterval, s.probeTarget) })
-	tasks.Go(func() { s.repeatTask(ctx, queryTask, checkQueryInterval, s.checkQuery) })
-	tasks.Go(func() { s.repeatTask(ctx, "hand over", afterReport, (&handover{store: s}).check) })
-	tasks.Go(func() { s.repeatTask(ctx, cleanupTask, afterReport, s.removeReplacedGenerations) })
-	tasks.Go(func() { s.repeatTask(counting, "count new query", afterReport, s.blockDestructiveQueryChange) })
+	tasks.Go(func() { s.repeatTask(ctx, taskKey{name: probeTask}, checkQueryInterval, s.probeTarget) })
+	tasks.Go(func() { s.repeatTask(ctx, taskKey{name: queryTask}, checkQueryInterval, s.checkQuery) })
+	tasks.Go(func() { s.repeatTask(ctx, taskKey{name: "hand over"}, afterReport, (&handover{store: s}).check) })
+	tasks.Go(func() { s.repeatTask(ctx, taskKey{name: cleanupTask}, afterReport, s.removeReplacedGenerations) })
+	tasks.Go(func() {
+		s.repeatTask(counting, taskKey{name: "count new query"}, afterReport, s.blockDestructiveQueryChange)
+	})
 	_ = s.leader.Await(ctx, func(a *record.Answer) bool { return a.Record.IsPaused() }) // fails only when ctx ends
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/source/tenant"
 )
@@ -67,7 +68,7 @@ func failingTenantsHold(store string, next *record.Generation) error {
 		return nil
 	}
 
-	return record.NeedsApprovalError{Fault: &kafkasync.Fault{
+	return &condition.Error{Kind: condition.HeldSwitch, Effect: condition.NeedsApproval, Tenants: next.Tenants.Failing, Err: &kafkasync.Fault{
 		Class: kafkasync.Wait,
 		What:  fmt.Sprintf("searches still use the current index, because the new one lacks the failing tenants %s", human.ListUpTo(next.Tenants.Failing, 5)),
 		Fix:   "fix the cause that 'kafkasync status' shows for them; or, to switch to the new index anyway: kafkasync store adopt " + store,

@@ -2,8 +2,8 @@ package store
 
 import (
 	"errors"
-	"strings"
 
+	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
@@ -27,8 +27,8 @@ func (s *Store) updatesLocked(consumerErrs map[string]error) record.Updates {
 	// tasks without a generation check the definition in the config file.
 	changed := live.def.Hash != s.cfg.Definition.Hash
 	for task, err := range s.lastErrors {
-		concernsLive := strings.HasSuffix(task, " "+served.Name) || !changed && (task == probeTask || task == queryTask)
-		if _, held := errors.AsType[record.NeedsApprovalError](err); concernsLive && !held {
+		concernsLive := task.generation == served.Name || !changed && (task.name == probeTask || task.name == queryTask)
+		if concernsLive && condition.Of("", err).OfKind(condition.HeldSwitch) == nil {
 			return ""
 		}
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/internal/store/write"
@@ -52,7 +53,9 @@ func (v *vectorizer) checkEmbeddingProviders(ctx context.Context, answer *record
 	if known != answer.Record.NewestGeneration() {
 		return nil
 	}
-	return v.gen.target.Embedder.CheckProvidersAndSaveUsage(ctx, v.gen.leader)
+
+	err := v.gen.target.Embedder.CheckProvidersAndSaveUsage(ctx, v.gen.leader)
+	return condition.Mark(condition.EmbeddingFails, condition.Blocks, err)
 }
 
 // maxListedVectors is the most documents that a search index lists in one response.

@@ -132,7 +132,7 @@ func TestMakeLive_SparesTargetWhileVectorsArePending(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
 		running.Go(func() {
-			s.repeatTask(ctx, "load", afterReport, func(ctx context.Context) error {
+			s.repeatTask(ctx, taskKey{name: "load"}, afterReport, func(ctx context.Context) error {
 				if answer := s.leader.CachedState(); answer.Record.Next != nil {
 					return (&filler{gen: gen}).makeLive(ctx, answer)
 				}

@@ -344,8 +344,8 @@ func TestCheckQuery_BlocksQueryThatWouldOverloadDatabase(t *testing.T) {
 	}
 	s.requireDocuments(t, "")
 	store.cfg.CheckQuery = func(context.Context) ([]kafkasync.Finding, error) { return found[1:], nil }
-	if err := store.checkQuery(t.Context()); err != nil || len(store.warnings) != 1 {
-		t.Errorf("got %v and the warnings %v, want one warning", err, store.warnings)
+	if err := store.checkQuery(t.Context()); err != nil || len(store.queryWarnings) != 1 {
+		t.Errorf("got %v and the warnings %v, want one warning", err, store.queryWarnings)
 	}
 	s.handle(t, batch...)
 	s.requireDocuments(t, `1={"name":"one"}@20`)
@@ -380,7 +380,7 @@ func TestRepeatTask_LogsOnceWhenFailingTaskSucceedsAgain(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		back := time.Now().Add(20 * time.Second)
-		s.repeatTask(ctx, "count", time.Second, func(context.Context) error {
+		s.repeatTask(ctx, taskKey{name: "count"}, time.Second, func(context.Context) error {
 			if time.Now().Before(back) {
 				return errors.New("connection refused")
 			}

@@ -260,7 +260,7 @@ func TestReader_EncodingErrorNamesTheTable(t *testing.T) {
 	reader := openPages(t, s)
 	for _, where := range []string{"", "id > 0"} {
 		_, err = reader.Next(t.Context(), source.Page{Table: "public.items", Where: where, After: `["1"]`, Limit: 5}, new(source.Batch))
-		want := `a row of public.items contains text that the server cannot convert to UTF-8; the row is among the first 5 rows after key ["1"]`
+		want := `a row of public.items contains text that the server cannot convert to UTF-8: the row is among the first 5 rows after key ["1"]`
 		if kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "correct the offending value") {
 			t.Errorf("where %q: got %v, want a fault of class wait with %s", where, err, want)
 		}

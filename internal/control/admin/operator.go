@@ -31,7 +31,7 @@ type Operator struct {
 	Logger     *slog.Logger
 	// Executed is told of each operator's command that has been executed on this node, except for
 	// dry runs and 'store wait'. It must not block, and may be nil.
-	Executed func(api.Command, api.Result)
+	Executed func(cmd api.Command, result api.Result, began time.Time)
 }
 
 // Stores executes the commands about stores. It is implemented by *leader.Leader.
@@ -140,6 +140,8 @@ func (op *Operator) requireSupportOnAllNodes(ctx context.Context, cmd api.Comman
 
 // executeLocally executes a command on this node, and logs the outcome.
 func (op *Operator) executeLocally(ctx context.Context, cmd api.Command) (api.Result, error) {
+	began := time.Now()
+
 	var result api.Result
 	kind, err := kindOfCommand(cmd)
 	if err == nil {
@@ -151,7 +153,7 @@ func (op *Operator) executeLocally(ctx context.Context, cmd api.Command) (api.Re
 	}
 
 	if err == nil && result.Done && op.Executed != nil {
-		op.Executed(cmd, result)
+		op.Executed(cmd, result, began)
 	}
 
 	switch {

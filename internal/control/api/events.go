@@ -16,7 +16,7 @@ type Event struct {
 	// names the first few.
 	OtherStores []string `json:"other_stores,omitempty"`
 	Text        string   `json:"text"` // one sentence, without a full stop
-	// Detail can quote row data, as a server's error does. It is absent without a token.
+	// Detail is absent without a token. Like Text, it quotes no row data.
 	Detail string `json:"detail,omitempty"`
 }
 

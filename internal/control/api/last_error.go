@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
 )
 
 // LastError is the current error of a component, as text and in structured form.
@@ -35,4 +36,19 @@ func (t LastError) AsFault() kafkasync.Fault {
 		return kafkasync.Fault{What: t.Error}
 	}
 	return *t.Fault
+}
+
+// Text returns the error with its row data set apart.
+func (t LastError) Text() condition.Text { return condition.TextOf(new(t.AsFault())) }
+
+// WithoutRowData returns the error as an event may keep it.
+func (t LastError) WithoutRowData() LastError {
+	if t.Error == "" {
+		return t
+	}
+
+	text := t.Text()
+	public := text.WithoutRowData()
+	fault := &kafkasync.Fault{What: public.Headline(), Risk: public.Risk, Fix: public.Fix}
+	return LastError{Error: fault.Error(), Fault: fault}
 }

@@ -90,6 +90,20 @@ func (s *Store) Freshness() Freshness {
 	return InSync
 }
 
+// IsFarBehind reports whether the store is healthy only because postponed work has raised its bound.
+func (s *Store) IsFarBehind() bool {
+	return s.Freshness() == WithinBound && s.StaleSeconds > UsualStaleBoundSeconds
+}
+
+// CatchUp is the progress of the work that a store waits for. Each field is -1 if unknown.
+type CatchUp struct {
+	Done        int64   `json:"done"`  // documents
+	Total       int64   `json:"total"` // an estimate
+	SecondsLeft float64 `json:"seconds_left"`
+
+	Unsent int64 `json:"unsent,omitempty"` // large lookups know only how many documents are left
+}
+
 // StaleText returns the staleness for display, with its stage unless the store is in sync:
 // "46 s (pass)".
 func (s *Store) StaleText() string {
@@ -98,6 +112,16 @@ func (s *Store) StaleText() string {
 		return text
 	}
 	return text + " (" + string(s.StaleStage) + ")"
+}
+
+// StalenessClause says how stale a store is that is not in sync: "is 12 s behind, and waits for a
+// pass (bound: 1.5 min)".
+func (s *Store) StalenessClause() string {
+	text := "is " + human.Seconds(s.StaleSeconds) + " behind"
+	if s.StaleStage != "" {
+		text += ", and waits for " + s.StaleStage.Text()
+	}
+	return text + " (bound: " + human.Seconds(s.StaleBoundSeconds) + ")"
 }
 
 // UnmarshalJSON leaves the staleness unknown if the JSON has none, as from an earlier release.

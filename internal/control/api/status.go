@@ -138,6 +138,11 @@ func (p Pipeline) Shown() string {
 	return p.State
 }
 
+// IsStalled reports whether an error, a pause or a stop keeps the pipeline from streaming.
+func (p Pipeline) IsStalled() bool {
+	return p.State == "waiting" || p.State == "stopped" || p.State == "starting" && p.Error != ""
+}
+
 // FaultOfItsStores returns the error that the pipeline's stores have while it is not streaming.
 func (p Pipeline) FaultOfItsStores() *kafkasync.Fault {
 	return &kafkasync.Fault{

@@ -2,6 +2,7 @@ package api
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/store/record"
@@ -18,6 +19,18 @@ type StoreCost struct {
 type Throttle struct {
 	Why   string    `json:"why"`
 	Since time.Time `json:"since"`
+}
+
+// ThrottleQueryFails is the Why of a throttle whose query fails. The server's error follows it,
+// after a colon.
+const ThrottleQueryFails = "the throttle query fails"
+
+// Reason returns Why, with the part that can quote row data set apart.
+func (t *Throttle) Reason() (why, rowData string) {
+	if rowData, fails := strings.CutPrefix(t.Why, ThrottleQueryFails+": "); fails {
+		return ThrottleQueryFails, rowData
+	}
+	return t.Why, ""
 }
 
 // Shown returns the state for display. A paused store's State is "waiting".

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -40,6 +41,11 @@ type Store struct {
 	StaleSeconds      float64    `json:"stale_seconds"`
 	StaleBoundSeconds float64    `json:"stale_bound_seconds"`
 	StaleStage        StaleStage `json:"stale_stage"`
+	// CatchUp is absent unless the store IsFarBehind.
+	CatchUp *CatchUp `json:"catch_up,omitempty"`
+	// Conditions lists all of the store's trouble; absent from an earlier release. State, LastError
+	// and Warnings follow from it: see SetConditions.
+	Conditions condition.Set `json:"conditions,omitzero"`
 	LastError
 	// Updates says whether changes reach the live documents; absent if that is not known.
 	Updates record.Updates `json:"updates,omitempty"`
@@ -47,6 +53,8 @@ type Store struct {
 	Query string `json:"query,omitempty"`
 	// Filling is the initial load or reindex in progress; null if there is none.
 	Filling *StoreLoadProgress `json:"filling"`
+	// LoadedAt is when the live generation became complete; absent if unknown.
+	LoadedAt time.Time `json:"loaded_at,omitzero"`
 	// Refused lists rejected documents, which are missing or stale in the target; MoreRefused is
 	// set if the list is incomplete.
 	Refused     []record.Rejection `json:"refused"`
@@ -60,6 +68,8 @@ type Store struct {
 	Drift *Drift `json:"drift,omitempty"`
 	// Damage is absent unless spot checks miss documents in the live index.
 	Damage *Damage `json:"damage,omitempty"`
+	// DamagedAt is when spot checks last missed documents, even if those are restored by now.
+	DamagedAt time.Time `json:"damaged_at,omitzero"`
 	// SpotChecks is absent unless the store is loaded and running, and its target can be read.
 	SpotChecks *SpotChecks `json:"spot_checks,omitempty"`
 	// DroppedLogLines counts the log lines that the store's running processes have dropped.
@@ -164,6 +174,8 @@ type StoreLoadProgress struct {
 	Why       string `json:"why"`       // the reason for the reindex; "" for the initial load
 	Documents int64  `json:"documents"` // in the target; -1 while that is not known
 	Total     int64  `json:"total"`     // estimated number of rows in the table; -1 if unknown
+
+	Since time.Time `json:"since,omitzero"` // absent if unknown
 }
 
 // ManageStore is an operator's command about a store.

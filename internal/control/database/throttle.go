@@ -10,6 +10,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -27,7 +28,7 @@ func ThrottleChecks(t config.Throttle, loader source.Loader) (checks []ThrottleC
 		checks = append(checks, func(ctx context.Context) string {
 			switch holds, err := runThrottleQuery(ctx, loader, t.Query); {
 			case err != nil: // an overloaded server may be the cause
-				return "the throttle query fails: " + summaryOf(err)
+				return api.ThrottleQueryFails + ": " + summaryOf(err)
 			case holds:
 				return "the throttle query says so"
 			}

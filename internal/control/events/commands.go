@@ -1,10 +1,15 @@
 package events
 
-import "github.com/kafkasync/kafkasync/internal/control/api"
+import (
+	"time"
 
-// RecordCommand records a command that has been executed, unless it has changed nothing.
-func (r *Recorder) RecordCommand(cmd api.Command, result api.Result) {
-	e := api.Event{Kind: api.EventCommand, Detail: result.Text}
+	"github.com/kafkasync/kafkasync/internal/control/api"
+)
+
+// RecordCommand records a command that has been executed, unless it has changed nothing. The event
+// has the time at which the command began, and so precedes the events of its effects.
+func (r *Recorder) RecordCommand(cmd api.Command, result api.Result, began time.Time) {
+	e := api.Event{Time: began, Kind: api.EventCommand, Detail: result.Text}
 
 	switch c := cmd.(type) {
 	case api.Reload: // recorded where it joins SIGHUP
@@ -13,11 +18,11 @@ func (r *Recorder) RecordCommand(cmd api.Command, result api.Result) {
 		if !c.Repair {
 			return
 		}
-		e.Detail, c.ID = "document "+c.ID, "ID"
+		e.Detail, c.ID = "", "ID"
 		e.Store, cmd = c.Store, c
 	case api.StartBackfill:
 		if c.Where != "" {
-			e.Detail, c.Where = joinNonEmpty("where "+c.Where, e.Detail), "CONDITION"
+			e.Detail, c.Where = "", "CONDITION"
 		}
 		e.Pipeline, cmd = c.Pipeline, c
 	case api.ManageStore:

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"path"
 	"slices"
 	"strings"
 	"time"
@@ -21,9 +22,9 @@ import (
 
 const (
 	maxEvents = 500
-	// maxPerSource is how many events of one condition or command a full journal keeps.
+	// maxPerSource is how many events of one fact or command a full journal keeps.
 	maxPerSource = 20
-	// maxOpen limits the ongoing conditions. Further ones have no events, and no known start.
+	// maxOpen limits the ongoing facts. Further ones have no events, and no known start.
 	maxOpen        = 2000
 	maxDecodedSize = 16 << 20
 
@@ -37,10 +38,12 @@ const (
 	mergeWithin = 30 * time.Second
 )
 
-// journal is the stored format: the last events, and the conditions whose start they include.
+// journal is the stored format: the last events, and the facts whose start they include.
 type journal struct {
-	Entries []entry                  `json:"events"` // the oldest first
-	Open    map[string]openCondition `json:"open"`   // by condition.key
+	Entries []entry             `json:"events"` // the oldest first
+	Open    map[string]openFact `json:"open"`   // by fact.key
+	// Clean is set if no event quotes row data. A leader of an earlier release drops the field.
+	Clean bool `json:"clean"`
 
 	changed bool // since it was last stored
 }
@@ -48,45 +51,80 @@ type journal struct {
 type entry struct {
 	api.Event
 
-	Source string `json:"source,omitempty"` // the key of its condition, if it has one
+	Source string `json:"source,omitempty"` // the key of its fact, if it has one
 }
 
-// openCondition is a condition that has begun, and has not ended.
-type openCondition struct {
+// openFact is a fact that has begun, and has not ended.
+type openFact struct {
 	Since time.Time  `json:"since"`
-	End   *api.Event `json:"end,omitempty"` // see condition.end
+	End   *api.Event `json:"end,omitempty"` // see fact.end
+
+	// Lingers is set for a silent fact that ends as a problem does.
+	Lingers bool `json:"lingers,omitempty"`
 
 	seen        bool // by this leader
 	absentSince time.Time
 }
 
-// begin adds an event for each condition that is new, and reports whether there was one.
-func (j *journal) begin(current []condition, now time.Time) (found bool) {
-	for _, c := range current {
-		open, known := j.Open[c.key]
+// begin adds an event for each fact that is new, and reports whether there was one.
+func (j *journal) begin(current []fact, now time.Time) (found bool) {
+	for i := range current {
+		f := &current[i]
+
+		open, known := j.Open[f.key]
 		if !known && len(j.Open) >= maxOpen {
 			continue
 		}
 
 		if !known {
-			c = c.redacted()
-			c.event.Time = cmp.Or(c.event.Time, now)
-			open, found = openCondition{Since: c.event.Time, End: c.end}, true
-			j.addOrMerge(entry{c.event, c.key})
+			open, found = j.open(f, current, now), true
 		}
 
+		open.Lingers = f.silent && f.event.Kind == api.EventProblem
 		open.seen, open.absentSince = true, time.Time{}
-		j.Open[c.key] = open
+		j.Open[f.key] = open
 	}
 	return found
 }
 
-// end closes the open conditions that are no longer current. An end is dated when the condition
-// was first missing.
-func (j *journal) end(current []condition, now time.Time) {
+// open returns the state of a fact that has no key in the journal, and adds its event.
+func (j *journal) open(f *fact, current []fact, now time.Time) openFact {
+	j.changed = true
+	if inherited, ok := j.inherit(f, current); ok {
+		return inherited
+	}
+
+	f.event.Time = cmp.Or(f.event.Time, now)
+	if !f.silent {
+		j.addOrMerge(entry{f.event, f.key})
+	}
+	return openFact{Since: f.event.Time, End: f.end}
+}
+
+// inherit takes over a problem that a leader of an earlier release has opened under another key, so
+// that an upgrade neither resolves it nor begins it again.
+func (j *journal) inherit(f *fact, current []fact) (_ openFact, ok bool) {
+	if shared := j.Open[f.listed]; shared.End != nil && path.Base(f.listed) == "error" {
+		j.Open[f.listed] = openFact{Since: shared.Since, Lingers: true, seen: true}
+		return shared, true
+	}
+
+	for key, open := range j.Open {
+		same := !open.seen && open.End != nil && f.end != nil && path.Dir(key) == path.Dir(f.key) && open.End.Text == f.end.Text
+		if same && !slices.ContainsFunc(current, func(other fact) bool { return other.key == key }) {
+			delete(j.Open, key)
+			return open, true
+		}
+	}
+	return openFact{}, false
+}
+
+// end closes the open facts that are no longer current. An end is dated by ends, or else
+// when the fact was first missing.
+func (j *journal) end(current []fact, ends map[string]time.Time, now time.Time) {
 	present := make(map[string]bool, len(current))
-	for _, c := range current {
-		present[c.key] = true
+	for _, f := range current {
+		present[f.key] = true
 	}
 
 	for _, key := range slices.Sorted(maps.Keys(j.Open)) {
@@ -111,25 +149,30 @@ func (j *journal) end(current []condition, now time.Time) {
 		j.changed = true
 		if open.End != nil {
 			open.End.Time = open.absentSince
+			if at := ends[key]; at.After(open.Since) {
+				open.End.Time = at
+			}
 			j.addOrMerge(entry{*open.End, key})
 		}
 	}
 }
 
-func (c *openCondition) isProblem() bool { return c.End != nil && c.End.Kind == api.EventResolved }
+func (f *openFact) isProblem() bool {
+	return f.Lingers || f.End != nil && f.End.Kind == api.EventResolved
+}
 
-// settleTime is zero unless the condition is a problem: the others come from the Raft state.
-func (c *openCondition) settleTime() time.Duration {
+// settleTime is zero unless the fact is a problem: the others come from the Raft state.
+func (f *openFact) settleTime() time.Duration {
 	switch {
-	case !c.isProblem():
+	case !f.isProblem():
 		return 0
-	case c.seen:
+	case f.seen:
 		return settleTime
 	}
 	return inheritedSettleTime
 }
 
-// addOrMerge adds a condition's event, unless a recent event says the same of another store or
+// addOrMerge adds a fact's event, unless a recent event says the same of another store or
 // pipeline. An outage that blocks 200 stores is then one event.
 func (j *journal) addOrMerge(e entry) {
 	j.changed = true
@@ -140,6 +183,9 @@ func (j *journal) addOrMerge(e entry) {
 			break // a store's events stay in their order
 		}
 		if first.Kind != e.Kind || e.Time.Sub(first.Time).Abs() > mergeWithin || wording(&first.Event) != wording(&e.Event) {
+			continue
+		}
+		if j.hasActionBetween(first.Time, e.Time) {
 			continue
 		}
 
@@ -153,6 +199,15 @@ func (j *journal) addOrMerge(e entry) {
 	}
 
 	j.insert(e)
+}
+
+// hasActionBetween reports whether an operator has acted between two times. An event that is merged
+// across that action would seem to precede its cause.
+func (j *journal) hasActionBetween(a, b time.Time) bool {
+	return slices.ContainsFunc(j.Entries, func(e entry) bool {
+		acts := e.Kind == api.EventCommand || e.Kind == api.EventReload
+		return acts && e.Time.After(a) != e.Time.After(b)
+	})
 }
 
 // wording returns an event's text without the name of its store.
@@ -228,7 +283,7 @@ func (j *journal) encode() (string, error) {
 
 // decodeJournal reads what encode has written. With an error, it returns an empty journal.
 func decodeJournal(encoded string) (*journal, error) {
-	empty := &journal{Open: map[string]openCondition{}}
+	empty := &journal{Open: map[string]openFact{}, Clean: true}
 	if encoded == "" {
 		return empty, nil
 	}
@@ -246,5 +301,18 @@ func decodeJournal(encoded string) (*journal, error) {
 	if stored.Open == nil {
 		stored.Open = empty.Open
 	}
+	if !stored.Clean {
+		stored.removeRowData()
+	}
 	return &stored, nil
+}
+
+// removeRowData removes the details in which earlier releases have quoted rows.
+func (j *journal) removeRowData() {
+	for i := range j.Entries {
+		if e := &j.Entries[i]; e.Kind == api.EventProblem || e.Kind == api.EventCommand {
+			e.Detail = ""
+		}
+	}
+	j.Clean, j.changed = true, true
 }

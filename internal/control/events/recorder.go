@@ -2,7 +2,7 @@
 //
 // The leader derives most events from the differences between successive statuses. What a status
 // does not show, such as a command, is recorded by the node on which it happens, and passed to the
-// leader. The leader keeps the events and the ongoing conditions in one value in Raft, so that its
+// leader. The leader keeps the events and the ongoing facts in one value in Raft, so that its
 // successor continues where it has stopped.
 package events
 
@@ -16,6 +16,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/control/status/health"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/raftstate"
 )
@@ -69,8 +70,8 @@ func currentTime() time.Time { return asStored(time.Now()) }
 // asStored returns a time that survives encoding unchanged.
 func asStored(t time.Time) time.Time { return t.UTC().Truncate(time.Millisecond) }
 
-// Record queues events for the journal. An event without a time has just happened. Text must quote
-// no row data.
+// Record queues events for the journal. An event without a time has just happened. An event must
+// quote no row data.
 func (r *Recorder) Record(events ...api.Event) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -85,6 +86,17 @@ func (r *Recorder) Record(events ...api.Event) {
 	wait.Notify(r.wake)
 }
 
+// RecordForwarded records the events of another node. An earlier release quotes row data in the
+// details of a command.
+func (r *Recorder) RecordForwarded(events []api.Event) {
+	for i := range events {
+		if events[i].Kind == api.EventCommand {
+			events[i].Detail = ""
+		}
+	}
+	r.Record(events...)
+}
+
 // Events returns the events that this node knows, the oldest first. It needs no leader.
 func (r *Recorder) Events() []api.Event {
 	// Read the queue first. Otherwise an event could leave it after the journal has been read.
@@ -97,7 +109,8 @@ func (r *Recorder) Events() []api.Event {
 	return known.events()
 }
 
-// AddProblems sets status.Problems. On the leader, it also notes the problems that are new.
+// AddProblems sets status.Problems, and the start of each condition. On the leader, it also notes the
+// problems that are new.
 func (r *Recorder) AddProblems(status *api.Status) {
 	now, state := currentTime(), r.raft.Status()
 	problems := problemsOf(status, now)
@@ -117,9 +130,19 @@ func (r *Recorder) AddProblems(status *api.Status) {
 		}
 	}
 
+	since := func(key string) time.Time { return cmp.Or(known.Open[key].Since, now) }
+
 	for _, p := range problems {
-		since := cmp.Or(known.Open[p.key].Since, now)
-		status.Problems = append(status.Problems, api.Problem{ID: p.key, Since: since, Text: p.redacted().event.Text})
+		if p.listed == "" {
+			status.Problems = append(status.Problems, api.Problem{ID: p.key, Since: since(p.key), Text: p.event.Text})
+		}
+	}
+
+	for i := range status.Stores {
+		s := &status.Stores[i]
+		for k := range s.Conditions {
+			s.Conditions[k].Since = since(health.ProblemOf(s, &s.Conditions[k]).IDs[0])
+		}
 	}
 }
 
@@ -230,7 +253,7 @@ func (r *Recorder) update(ctx context.Context, state raftstate.Status, pending [
 		return err
 	}
 
-	encoded, err := r.compare(&status, state.Term, pending)
+	encoded, err := r.compare(&status, &state, pending)
 	if err != nil || encoded == "" {
 		return err
 	}
@@ -248,9 +271,9 @@ func (r *Recorder) update(ctx context.Context, state raftstate.Status, pending [
 }
 
 // compare brings the journal up to date. It returns the journal's encoding if that has changed.
-func (r *Recorder) compare(status *api.Status, term uint64, pending []api.Event) (string, error) {
+func (r *Recorder) compare(status *api.Status, state *raftstate.Status, pending []api.Event) (string, error) {
 	now := currentTime()
-	current := slices.Concat(leadershipOf(status, term), activitiesOf(status), problemsOf(status, now))
+	current := slices.Concat(leadershipOf(status, state), activitiesOf(status), problemsOf(status, now))
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -259,12 +282,13 @@ func (r *Recorder) compare(status *api.Status, term uint64, pending []api.Event)
 	if r.base != r.raft.Events() {
 		r.journal = nil
 	}
-	known := r.journalOfTerm(term)
+	known := r.journalOfTerm(state.Term)
+	current = append(current, damageOf(status.Stores, known)...)
 
 	for _, e := range pending {
 		known.addOnce(e)
 	}
-	known.end(current, now)
+	known.end(current, endsOf(status), now)
 	known.begin(current, now)
 
 	if !known.changed {

@@ -17,6 +17,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/events"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
@@ -99,6 +100,10 @@ func (w *world) edit(change func()) {
 func (w *world) currentStatus() (status api.Status) {
 	w.edit(func() {
 		status = w.status
+		status.Stores = slices.Clone(status.Stores)
+		for i := range status.Stores {
+			status.Stores[i].Conditions = slices.Clone(status.Stores[i].Conditions)
+		}
 		status.Cluster.Leader = w.state.Leader
 	})
 
@@ -110,9 +115,17 @@ func (w *world) currentStatus() (status api.Status) {
 func (w *world) block(err error, names ...string) {
 	var stores []api.Store
 	for _, name := range names {
-		stores = append(stores, api.Store{Name: name, State: api.StoreWaiting, LastError: api.LastErrorOf(err)})
+		s := api.Store{Name: name}
+		s.SetConditions(condition.Of("", err))
+		stores = append(stores, s)
 	}
 	w.edit(func() { w.status.Stores = stores })
+}
+
+// show replaces the stores with one.
+func (w *world) show(s api.Store, conditions ...condition.Condition) {
+	s.SetConditions(append(condition.Set{}, conditions...))
+	w.edit(func() { w.status.Stores = []api.Store{s} })
 }
 
 func (w *world) countWrites() (n int) {
@@ -136,7 +149,7 @@ func (w *world) expect(kind api.EventKind, want ...string) {
 	}
 }
 
-func targetDown() error { return &kafkasync.Fault{What: "the target is down"} }
+func targetDown() error { return &kafkasync.Fault{What: "the target is down", Fix: "start it"} }
 
 func TestRecorder_WritesNothingWhileOnlyNumbersChange(t *testing.T) {
 	simulate(t, func(w *world) {
@@ -187,7 +200,7 @@ func TestRecorder_TakesFlappingProblemForOne(t *testing.T) {
 
 func TestRecorder_KeepsRareEventsAmongFrequentOnes(t *testing.T) {
 	simulate(t, func(w *world) {
-		w.RecordCommand(api.Pause{Pipeline: "shop"}, api.Result{})
+		w.RecordCommand(api.Pause{Pipeline: "shop"}, api.Result{}, time.Now())
 		w.block(targetDown(), "rare")
 		w.pass(time.Minute)
 
@@ -298,7 +311,7 @@ func TestRecorder_StoresEachEventOnceAfterFailedWrites(t *testing.T) {
 	for _, storesOnError := range []bool{false, true} {
 		simulate(t, func(w *world) {
 			w.edit(func() { w.saveErr, w.storesOnError = raftstate.ErrLeadershipLost, storesOnError })
-			w.RecordCommand(api.Acknowledge{}, api.Result{})
+			w.RecordCommand(api.Acknowledge{}, api.Result{}, time.Now())
 			w.block(targetDown(), "search")
 			w.pass(time.Minute)
 
@@ -337,49 +350,11 @@ func TestRecorder_ReplacesUnreadableJournal(t *testing.T) {
 	})
 }
 
-func TestRecorder_QuotesRowDataOnlyInDetail(t *testing.T) {
-	const secret = "ann@example"
-	fault := func(what string) error { return &kafkasync.Fault{What: what} }
-
-	for _, err := range []error{
-		fmt.Errorf("writing the document %q: %w", secret, errors.New("EOF")),
-		fmt.Errorf("deleting the row %s from public.search: %w", secret, errors.New("EOF")),
-		fault("the search engine rejects the document x " + secret),
-		fault("the backfill cannot read the rows of public.users after the key " + secret),
-		fault("reading document " + secret + " of users-1"),
-		fault("unexpected body: " + secret),
-		fault("the receiver responds with 500 Internal Server Error: " + secret),
-		fault(`ERROR: value "a"` + secret + `" is out of range`),
-		fault("Duplicate entry 'o'" + secret + "' for an index"),
-		fault("ERROR: Key (email)=(" + secret + ") already exists"),
-	} {
-		simulate(t, func(w *world) {
-			w.block(err, "search")
-			w.RecordCommand(api.ExplainDocument{Store: "search", ID: secret, Repair: true}, api.Result{})
-			w.RecordCommand(api.StartBackfill{Pipeline: "shop", Table: "public.users", Where: "email = " + secret}, api.Result{})
-			w.pass(time.Minute)
-			problems := w.currentStatus().Problems
-			w.block(nil)
-			w.pass(time.Minute)
-
-			all := w.Events()
-			for i, e := range all {
-				if (e.Kind == api.EventProblem || e.Kind == api.EventCommand) && !strings.Contains(e.Detail, secret) {
-					t.Errorf("%v: got the detail %q, want the row data in it", err, e.Detail)
-				}
-				all[i].Detail = ""
-			}
-
-			if public := fmt.Sprint(all, problems); strings.Contains(public, secret) {
-				t.Errorf("%v: got %s, want no row data", err, public)
-			}
-		})
-	}
-}
-
 func TestRecorder_StoresNoCredentials(t *testing.T) {
+	const what = "cannot reach https://admin:s3cret@search/bulk?api_key=s3cret at all: redis://:s3@s3cret@cache is down"
+
 	simulate(t, func(w *world) {
-		w.block(errors.New("cannot reach https://admin:s3cret@search/bulk?api_key=s3cret at all: redis://:s3@s3cret@cache is down"), "search")
+		w.block(&kafkasync.Fault{What: what, Fix: "start it"}, "search")
 		w.RecordReload(false, "postgres://cdc:s3cret@db/shop is wrong")
 		w.pass(time.Minute)
 

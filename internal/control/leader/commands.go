@@ -7,26 +7,27 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/control/leader/registry"
-	"github.com/kafkasync/kafkasync/internal/control/leader/reporting"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/lib/typo"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// storeCommand is one 'kafkasync store' command, with the store's Raft state and the latest status
-// reports of the processes that run the store.
+// storeCommand is one 'kafkasync store' command, with what the leader knows about the store.
 type storeCommand struct {
 	api.ManageStore
-	leader *Leader
-	known  record.Record
-	live   record.Reports
+	leader     *Leader
+	known      record.Record
+	live       record.Reports
+	conditions condition.Set
 }
 
 // ExecuteStoreCommand executes a store command. Every command except drop only changes the Raft
@@ -44,6 +45,11 @@ func (s *Leader) ExecuteStoreCommand(ctx context.Context, o api.ManageStore) (ap
 		if err := s.awaitRemovedStoreStopped(ctx, o.Store); err != nil {
 			return api.Result{}, err
 		}
+
+		// Only then is a store known to have no process.
+		wait.Poll(ctx, cluster.LeaderPollInterval, func() bool {
+			return s.stores.HeardFromAll() || s.stores.InConfig(o.Store) || !cluster.IsLeader(s.records.Status())
+		})
 	}
 	if err := cluster.RequireLeader(s.records); err != nil {
 		return api.Result{}, err
@@ -56,7 +62,7 @@ func (s *Leader) ExecuteStoreCommand(ctx context.Context, o api.ManageStore) (ap
 	if err != nil || known.NewestGeneration() == nil {
 		return api.Result{}, cmp.Or(err, api.Refuse(api.NotFound, "store "+o.Store+" was dropped", "", ""))
 	}
-	command := &storeCommand{o, s, known, live}
+	command := &storeCommand{o, s, known, live, s.Reporter.Describe(o.Store, &known, nil).Conditions}
 	do := map[string]func(context.Context) (api.Result, error){
 		"rebuild": command.rebuild, "verify": command.startVerification, "retry": command.retryRejectedDocuments, "adopt": command.adopt, "drop": command.drop,
 	}[o.Do]
@@ -114,7 +120,7 @@ func (o *storeCommand) startVerification(ctx context.Context) (api.Result, error
 	case len(o.live) > 0 && !o.live[0].Verifiable:
 		return api.Result{}, api.Refuse(api.Conflict, "the documents of store "+o.Store+" cannot be read back from its target", "",
 			"this kind of target cannot be verified; to resend all documents instead: kafkasync store rebuild "+o.Store)
-	case o.known.IsPaused():
+	case o.conditions.OfKind(condition.Paused) != nil:
 		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" is paused", "", api.ResumeStoreCommand(o.Store))
 	case o.known.Served == nil:
 		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" is still loading", "", "try again when the initial load is "+
@@ -122,8 +128,8 @@ func (o *storeCommand) startVerification(ctx context.Context) (api.Result, error
 	}
 
 	text := fmt.Sprintf("Store %s is being verified against its query. 'kafkasync store list' shows the result.", o.Store)
-	if failing := o.known.Served.Tenants.Failing; len(failing) > 0 {
-		text += " The result omits " + reporting.DescribeTenants(failing) + ", for which the query fails."
+	if c := o.conditions.OfKind(condition.FailingTenants); c != nil && !c.Next {
+		text += " The result omits " + condition.DescribeTenants(c.Tenants) + ", for which the query fails."
 	}
 
 	id := 0
@@ -172,7 +178,10 @@ func (s *Leader) awaitRemovedStoreStopped(ctx context.Context, name string) erro
 // drop deletes the record of a store that was removed from the config file. The documents stay,
 // because the target's address is no longer known.
 func (o *storeCommand) drop(ctx context.Context) (api.Result, error) {
-	if len(o.live) > 0 || o.leader.stores.InConfig(o.Store) {
+	if c := o.conditions.OfKind(condition.InvalidConfig); c != nil {
+		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" may still be in use: "+c.What, "", c.Fix)
+	}
+	if o.conditions.OfKind(condition.Removed) == nil {
 		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" is still in the config file of this node or of a running store process", "",
 			"remove the store from the config file, and run 'kafkasync reload'; in a cluster, also send SIGHUP to each 'kafkasync stores' process")
 	}
@@ -186,8 +195,9 @@ func (o *storeCommand) drop(ctx context.Context) (api.Result, error) {
 		}
 		o.cleanUpGenerations(ctx, generations)
 	}
+
 	text := fmt.Sprintf("kafkasync stops tracking store %s and deletes its consumer groups. The store's documents remain (%s), "+
-		"but are no longer updated. Delete them if they are not needed.", o.Store, o.known.NewestGeneration().Definition.Place)
+		"but are no longer updated. Delete them if they are not needed.", o.Store, strings.Join(o.known.Places(), "; "))
 	remark, left := o.leftoverSQL()
 	result, err := o.applyUnlessDryRun(ctx, text+remark, func(r *record.Record) { *r = record.Record{} })
 	result.Left = left
@@ -211,7 +221,7 @@ func (o *storeCommand) cleanUpGenerations(ctx context.Context, generations []str
 
 // adopt implements 'store adopt', which approves the first of a store's holds.
 func (o *storeCommand) adopt(ctx context.Context) (api.Result, error) {
-	holds := o.known.Holds(o.live, o.leader.Reporter.PendingApproval(o.Store, &o.known) != nil)
+	holds := o.known.Holds(o.conditions, o.live)
 	if len(holds) == 0 {
 		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" is not waiting for a confirmation", "",
 			"'kafkasync store list' shows the state of the store")

@@ -5,11 +5,9 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
-	"github.com/kafkasync/kafkasync/internal/control/leader/reporting"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
@@ -70,12 +68,7 @@ func (s *Leader) Explain(ctx context.Context, o api.ExplainDocument) (api.Result
 		return api.Result{}, &api.Refusal{Code: api.Conflict, Fault: *response.Fault}
 	}
 
-	found, shown := &response.Explanation, s.Reporter.Describe(o.Store, &known, nil)
-	if m := s.pipelines.Find(shown.Pipeline); m != nil && shown.Fault == nil {
-		if now := m.Status.Snapshot(time.Now()); now.Err != nil {
-			shown.Fault = reporting.PipelineFault(&now)
-		}
-	}
+	found, shown := &response.Explanation, s.Reporter.DescribeWithTables(o.Store, &known)
 	refineReason(found, &shown)
 	return api.Result{Done: true, Text: found.Summary(), Explanation: found}, nil
 }

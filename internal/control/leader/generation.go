@@ -1,7 +1,6 @@
 package leader
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -15,6 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -31,16 +31,21 @@ type storeCoordinator struct {
 }
 
 // advanceBackfills cancels the store's obsolete backfills, and starts or checks those that load or
-// repair a generation. It runs every step even if an earlier step fails, and returns the first
-// error.
-func (d *storeCoordinator) advanceBackfills(ctx context.Context) error {
-	err := d.cancelBackfills(ctx, d.name, d.known.Retired, d.pipeline)
+// repair a generation. It runs every step, and returns the conditions of those that fail.
+func (d *storeCoordinator) advanceBackfills(ctx context.Context) condition.Set {
+	found := condition.Of("", d.cancelBackfills(ctx, d.name, d.known.Retired, d.pipeline))
+
 	for _, gen := range d.known.ActiveGenerations() {
 		if gen.Definition.Pipeline == d.pipeline.Name {
-			err = cmp.Or(err, d.resendIfTooManyRejections(ctx, gen), d.advanceGenerationLoad(ctx, d.known.Generation(gen.Name)))
+			found = found.With(condition.Of(gen.Name, d.resendIfTooManyRejections(ctx, gen))...)
+			found = found.With(condition.Of(gen.Name, d.advanceGenerationLoad(ctx, d.known.Generation(gen.Name)))...)
 		}
 	}
-	return cmp.Or(err, d.reconcileWriteOnlyTarget(ctx))
+
+	if gen := d.known.Served; gen != nil {
+		found = found.With(condition.Of(gen.Name, d.reconcileWriteOnlyTarget(ctx))...)
+	}
+	return found
 }
 
 // updateGenerationState changes the Raft state of one generation.
@@ -182,7 +187,7 @@ func (d *storeCoordinator) maySweepStaleDocuments(gen *record.Generation, rows i
 	if gen.Adopt || d.cfg.Ephemeral || !hold.Withholds(had, rows) {
 		return true, nil
 	}
-	return false, record.NewDeleteGuardError(d.name, fmt.Sprintf("%s has shrunk from %s to %s rows",
+	return false, record.NewDeleteGuardError(condition.HeldSweep, d.name, fmt.Sprintf("%s has shrunk from %s to %s rows",
 		gen.Definition.Table, human.WithCommas(had), human.WithCommas(rows)))
 }
 

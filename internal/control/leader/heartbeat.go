@@ -79,7 +79,7 @@ func (s *Leader) handleStatusReport(ctx context.Context, name string, r *record.
 	s.Reporter.RecordLookupTime(name, &answer.Record)
 
 	if answer.InCharge && !answer.Record.IsPaused() {
-		s.Reporter.RecordStep(name, (&storeCoordinator{s, name, &answer.Record, r, m}).advanceBackfills(ctx))
+		s.Reporter.RecordSteps(name, (&storeCoordinator{s, name, &answer.Record, r, m}).advanceBackfills(ctx))
 	}
 
 	// The revision comes first. A request that is made after it was read ends the next long poll.

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
@@ -33,7 +34,9 @@ func TestTakeoverApproval_ExpiresOnceIndexIsLive(t *testing.T) {
 		},
 	} {
 		w := newLeaderFixture(t)
-		report := record.Report{Process: "1", Definition: definitionWith("q"), Ready: true, Foreign: true}
+		report := record.Report{Process: "1", Definition: definitionWith("q"), Ready: true}
+		report.Foreign = true
+		report.LastError = &kafkasync.Fault{What: "the index belongs to another store"}
 		report.Definition.Place = "index products"
 		if err := allow(w, report); err != nil {
 			t.Fatal(err)

@@ -70,7 +70,8 @@ func TestOperatorApproval_AllowsNewQueryThatDeletesMostDocuments(t *testing.T) {
 	if _, err := w.ExecuteStoreCommand(t.Context(), adopt); err == nil {
 		t.Error("got no error, want a refusal while nothing waits")
 	}
-	shrinks := record.Report{Process: "1", Definition: definitionWith("redis, with less"), Shrinks: true}
+	shrinks := record.Report{Process: "1", Definition: definitionWith("redis, with less")}
+	shrinks.Shrinks = true
 	w.sendReport(shrinks)
 	if _, err := w.ExecuteStoreCommand(t.Context(), adopt); err != nil || w.sendReport(shrinks).Record.Adopted != shrinks.Definition.Hash {
 		t.Errorf("got %v, want the new query adopted", err)

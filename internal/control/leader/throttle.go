@@ -97,7 +97,7 @@ func (s *Leader) HoldsBackfill(pipeline string, b *backfill.Backfill) bool {
 
 func (s *Leader) isTooFarAhead(store string, exclusive bool) bool {
 	h, live := s.states.Of(store), s.stores.Live(store)
-	failing := len(live) == 0 || slices.ContainsFunc(live, func(r record.Report) bool { return r.LastError != nil })
+	failing := len(live) == 0 || slices.ContainsFunc(live, func(r record.Report) bool { return r.Conditions.Stopper() != nil })
 	if failing && !exclusive || live.Outdated("") != nil { // an older process counts no rows
 		return false
 	}

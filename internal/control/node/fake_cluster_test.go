@@ -244,7 +244,7 @@ func TestStatus_ShowsLocalReadinessErrorAndRemedyWhenThereIsNoLeader(t *testing.
 		return &kafkasync.Fault{Class: kafkasync.Stop, What: "two folders are lost", Fix: "recover by force"}
 	}
 	status := r.Status(t.Context())
-	if got := health.Evaluate(&status, time.Now()).Problems[0]; got.Detail != "two folders are lost" || got.Fix != "recover by force" {
+	if got := health.Evaluate(&status, time.Now()).Problems[0]; !strings.HasSuffix(got.What, "two folders are lost") || got.Fix != "recover by force" {
 		t.Errorf("got %+v, want the fix of the node", got)
 	}
 }

@@ -34,7 +34,7 @@ func (n *Node) handlePeerRequest(ctx context.Context, payload []byte) ([]byte, e
 		return json.Marshal(n.report.History())
 	case cluster.AskRecordEvents:
 		return cluster.HandleRequest(q, func(events []api.Event) (bool, error) {
-			n.events.Record(events...)
+			n.events.RecordForwarded(events)
 			return true, nil
 		})
 	case cluster.AskAcknowledge:

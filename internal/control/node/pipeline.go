@@ -65,6 +65,7 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 			return topicNamesOf(router, source.Tables())
 		},
 		Carried:          func(tables []string) map[string][]string { return tablesByTopic(router, tables) },
+		OnlyForStores:    router.IsPublishedOnlyForStores,
 		OpenSink:         func(ctx context.Context) (sink.Sink, error) { return n.deps.OpenSink(ctx, producers, pipe.Status()) },
 		CheckTopicsEvery: n.deps.Timing.CheckTopicsEvery,
 	})

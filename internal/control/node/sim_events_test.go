@@ -2,7 +2,6 @@ package node_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -16,6 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/status/health"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
 )
 
 func (s *simCluster) eventsOf(id string) (events []api.Event) {
@@ -87,7 +87,7 @@ func TestEvents_UnwatchedProblemKeepsItsStartAcrossLeadersAndRestarts(t *testing
 		const secret, headline = "ann@example", "Store search is waiting"
 		sleep(time.Minute)
 
-		fault := func(int) (int, error) { return 0, fmt.Errorf("sending the document %q: %w", secret, errors.New("EOF")) }
+		fault := func(int) (int, error) { return 0, &condition.DocumentError{ID: secret, Err: io.EOF} }
 		s.target.writeFault.Store(&fault)
 		s.insert(1)
 		began := time.Now()
@@ -119,8 +119,8 @@ func TestEvents_UnwatchedProblemKeepsItsStartAcrossLeadersAndRestarts(t *testing
 		s.expectEvents(1, api.EventLoad, "Store search is fully loaded")
 
 		e := s.expectEvents(1, api.EventProblem, headline)[0]
-		if !e.Time.Equal(since) || e.Store != "search" || !strings.Contains(e.Detail, secret) {
-			t.Errorf("got %+v, want the store's error at %s", e, since)
+		if !e.Time.Equal(since) || e.Store != "search" || strings.Contains(fmt.Sprint(e), secret) {
+			t.Errorf("got %+v, want the store's error at %s, without the document's id", e, since)
 		}
 		if got := s.getWithoutToken("a", "/api/events"); strings.Contains(got, secret) || !strings.Contains(got, headline) {
 			t.Errorf("without a token: got %s, want the problem without the document's id", got)

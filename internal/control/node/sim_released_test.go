@@ -5,6 +5,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"maps"
 	"net/http"
 	"os"
 	"regexp"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -32,7 +34,7 @@ type situation struct {
 func releasedSituations() []situation {
 	const doing = "writing to Redis at cache:6379"
 	down := &kafkasync.Fault{What: doing, Operation: doing, Cause: "EOF", Err: errors.New("EOF"), Fix: "start Redis"}
-	guard := record.FaultFor(record.NewDeleteGuardError("s", "the new index has only 3 documents"))
+	guard := record.FaultFor(record.NewDeleteGuardError(condition.HeldSwitch, "s", "the new index has only 3 documents"))
 	warning := kafkasync.Fault{What: "the query reads a view", Risk: "slow updates", Fix: "read the table"}
 	missing := record.Finding{Missing: 13, Sampled: 64, Examples: []string{"7"}}
 
@@ -259,6 +261,12 @@ func (s *simCluster) commandOutcomes(store string) (lines []string) {
 func flatten(key string, value any) (lines []string) {
 	switch v := value.(type) {
 	case map[string]any:
+		if key == "json" {
+			v = maps.Clone(v)
+			for _, added := range []string{"conditions", "loaded_at", "damaged_at"} { // since v0.9.0
+				delete(v, added)
+			}
+		}
 		for name, field := range v {
 			lines = append(lines, flatten(key+"."+name, field)...)
 		}

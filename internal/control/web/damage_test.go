@@ -26,7 +26,7 @@ func TestDamage_AppearsInPageAndMetrics(t *testing.T) {
 	url := start(t, web.Config{}, &reporter{status: status}, registry)
 
 	for path, wants := range map[string][]string{
-		"/": {"Store search is damaged", "13 of 64 sampled documents", "&lt;7&gt;", "starts at 10:30:00 UTC", "kafkasync store wait search --strict"},
+		"/": {"Store search is damaged", "13 of 64 sampled documents", "starts at 10:30:00 UTC", "kafkasync store wait search --strict"},
 		"/metrics": {
 			`kafkasync_store_damaged{store="search"} 1`, `kafkasync_store_damage_total{store="search"} 2`,
 			`kafkasync_store_spot_check_age_seconds{store="search"} 4`,

@@ -105,8 +105,9 @@ func (f *pageLayout) viewProblems(problems []health.Problem) []problemView {
 		if !p.Since.IsZero() {
 			views[i].Began = f.formatMoment(p.Since)
 		}
-		if start, hidden := strings.CutSuffix(p.Detail, hiddenReason); hidden && f.Login != "" {
-			views[i].Detail, views[i].Login = start+"the reason can quote row data.", f.Login
+		if p.Redacted {
+			views[i].Detail = strings.TrimPrefix(p.Detail+". The rest can quote row data, and needs a token.", ". ")
+			views[i].Login = f.Login
 		}
 	}
 

@@ -104,7 +104,7 @@ func (f *pageLayout) checkFields(s *api.Store) fieldGroup {
 	case v != nil && v.Superseded:
 		g.add("Last verification", f.formatMoment(v.Ended), "a later pass has left nothing to repair")
 	case v != nil:
-		g.add("Last verification", f.formatMoment(v.Ended), health.FormatVerificationResult(&v.Counts))
+		g.add("Last verification", f.formatMoment(v.Ended), health.FormatVerificationResult(v))
 	}
 
 	if len(g.Fields) == 0 {

@@ -2,14 +2,17 @@ package web_test
 
 import (
 	"fmt"
+	"net"
 	"regexp"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
@@ -72,11 +75,16 @@ func hourOfWrites(seed int) (minutes []api.Minute) {
 func troubledStores(n int) *reporter {
 	r, began := healthyStores(n), time.Now().UTC().Add(-12*time.Minute)
 
-	const doing, refused = "writing to Redis at cache.internal:6379", "dial tcp 10.0.0.7:6379: connect: connection refused"
+	const doing = "writing to Redis at cache.internal:6379"
+	refused := &net.OpError{Op: "dial", Net: "tcp", Err: syscall.ECONNREFUSED}
 	away := func(s *api.Store) {
-		s.LastError = api.LastErrorOf(&kafkasync.Fault{
-			What: doing + ": " + refused, Operation: doing, Cause: refused, Verbatim: true, Fix: "start Redis, or correct the store's url in the config file",
-		})
+		s.SetConditions(condition.Of("", &kafkasync.Fault{
+			What:      doing,
+			Operation: doing,
+			Cause:     refused.Error(),
+			Err:       refused,
+			Fix:       "start Redis, or correct the store's url in the config file",
+		}))
 		s.State, s.Updates, s.StaleSeconds, s.StaleStage, s.WritesPerSecond = api.StoreWaiting, record.UpdatesStopped, 720, api.StageBacklog, new(0.0)
 	}
 

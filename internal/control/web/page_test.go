@@ -57,7 +57,7 @@ func TestPage_ShowsTopProblemFirst(t *testing.T) {
 		t.Errorf("got the text %q, want it to begin with %q", got, want)
 	}
 	for _, section := range []struct{ id, want string }{
-		{"problems", "Node c: the node does not answer connection refused"},
+		{"problems", "Node c: the node does not answer: connection refused"},
 		{"pipelines", "streaming on node a"},
 		{"pipelines", "is publishing the rows of public.products: 1,500 of about 20,000 rows"},
 		{"consumers", "indexer 1,250 is not running largest lag: 1,200 in topic products"},

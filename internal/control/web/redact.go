@@ -3,9 +3,9 @@ package web
 import (
 	"net/http"
 	"slices"
-	"strings"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/status/diagnosis"
 )
 
 // hiddenReason replaces the reason for a rejection, which often quotes a field's value.
@@ -40,11 +40,7 @@ func (h *handlers) redact(r *http.Request, status api.Status) api.Status {
 	}
 	for i := range status.Stores {
 		s := &status.Stores[i]
-		if fault := s.AsFault(); api.OmitQuotedResponse(fault.What) != fault.What {
-			fault.What = api.OmitQuotedResponse(fault.What)
-			fault.Operation, fault.Cause = keptIn(fault.What, fault.Operation), keptIn(fault.What, fault.Cause)
-			s.LastError = api.LastErrorOf(&fault)
-		}
+		s.SetConditions(diagnosis.Of(s).WithoutRowData())
 		s.Query = "" // its literals can be keys or personal data
 		s.Throttle, s.Refused = redactThrottle(s.Throttle), slices.Clone(s.Refused)
 		for j := range s.Refused {
@@ -54,19 +50,11 @@ func (h *handlers) redact(r *http.Request, status api.Status) api.Status {
 	return status
 }
 
-// keptIn returns what is left of a part of an error in its redacted text.
-func keptIn(redacted, part string) string {
-	if part = api.OmitQuotedResponse(part); strings.Contains(redacted, part) {
-		return part
-	}
-	return ""
-}
-
 func redactThrottle(t *api.Throttle) *api.Throttle {
 	if t == nil {
 		return nil
 	}
 	redacted := *t
-	redacted.Why = api.OmitQuotedResponse(t.Why)
+	redacted.Why, _ = t.Reason()
 	return &redacted
 }

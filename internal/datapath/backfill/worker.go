@@ -122,11 +122,12 @@ func (w *worker) handleTransientError(ctx context.Context, b *activeBackfill, er
 	}
 
 	b.retryBackoff = b.retryBackoff.doubled()
-	what := "the backfill cannot read the first rows of " + b.Table
+	what, cause := "the backfill cannot read the first rows of "+b.Table, readErr.error
 	if b.After != "" {
-		what = fmt.Sprintf("the backfill cannot read the rows of %s after the key %s", b.Table, b.After)
+		what = "the backfill cannot read the rows of " + b.Table
+		cause = fmt.Errorf("after the key %s: %w", b.After, cause)
 	}
-	w.saveFaultAndDelayRetry(ctx, b, &kafkasync.Fault{Class: kafkasync.Wait, What: what, Err: readErr.error, Fix: fix})
+	w.saveFaultAndDelayRetry(ctx, b, &kafkasync.Fault{Class: kafkasync.Wait, What: what, Err: cause, Fix: fix})
 	b.notBefore = b.retryBackoff.until
 }
 

@@ -63,6 +63,8 @@ type Config struct {
 	// these topics for lost messages, and marks their tables for a backfill after a loss. If
 	// Carried is nil, no topic is checked.
 	Carried func(tables []string) map[string][]string
+	// OnlyForStores reports whether a table has a topic only because a store needs one. It may be nil.
+	OnlyForStores func(table string) bool
 
 	// RunBackfills, if set, runs concurrently with streaming. Backfills publish existing rows
 	// through out. An error ends the run.
@@ -107,6 +109,9 @@ func New(cfg Config) (*Pipeline, error) {
 	}
 	if cfg.Topics == nil {
 		cfg.Topics = func(context.Context) ([]string, error) { return nil, nil }
+	}
+	if cfg.OnlyForStores == nil {
+		cfg.OnlyForStores = func(string) bool { return false }
 	}
 	if cfg.Carried == nil {
 		cfg.Carried = func([]string) map[string][]string { return nil }

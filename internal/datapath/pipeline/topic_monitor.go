@@ -52,6 +52,7 @@ type topicMonitor struct {
 	sink          sink.Sink
 	lease         *runLease
 	tablesByTopic func(tables []string) map[string][]string
+	onlyForStores func(table string) bool
 	status        *Status
 	log           *slog.Logger
 
@@ -71,6 +72,7 @@ func (p *Pipeline) newTopicMonitor(lease *runLease, out sink.Sink, ignoreStoredS
 		sink:          out,
 		lease:         lease,
 		tablesByTopic: p.cfg.Carried,
+		onlyForStores: p.cfg.OnlyForStores,
 		log:           p.log,
 		status:        p.status,
 		known:         map[string]sink.Topic{},
@@ -114,7 +116,12 @@ func (m *topicMonitor) detectReroutedTables(ctx context.Context) error {
 	var gaps []source.Gap
 	routes := m.topicsByTable()
 	for _, table := range slices.Sorted(maps.Keys(routes)) {
-		if was, known := m.routes[table]; known && routes[table] != was && routes[table] != "" {
+		was, known := m.routes[table]
+		if was == "" && m.onlyForStores(table) { // the topic's only reader is a new store, which loads all rows
+			continue
+		}
+
+		if known && routes[table] != was && routes[table] != "" {
 			m.log.InfoContext(ctx, "a table's topic has changed; recording a gap (missed changes), "+
 				"because the new topic lacks the table's existing rows",
 				"table", table, "topic", routes[table], "before", was)

@@ -27,6 +27,8 @@ type topicLossFixture struct {
 	stores  pipeline.Dependents
 	written int64
 	stalls  int // how many calls of FetchTopics still time out
+
+	onlyForStores func(table string) bool
 }
 
 type stallingSink struct {
@@ -55,6 +57,7 @@ func (w *topicLossFixture) run(t *testing.T, during func()) error {
 	w.db.Disconnect()
 	p, err := pipeline.New(pipeline.Config{
 		Name: "shop", Source: w.db, Router: router{}, Carried: w.carried, Dependents: w.stores, Logger: discardLogger(),
+		OnlyForStores: w.onlyForStores,
 		Topics: func(context.Context) ([]string, error) {
 			return slices.Sorted(maps.Keys(w.carried([]string{sourcetest.Items, sourcetest.Lines}))), nil
 		},
@@ -262,6 +265,22 @@ func TestTopicMonitor_GivingTableATopicTriggersOnlyABackfill(t *testing.T) {
 		_ = w.run(t, func() {})
 		if gaps := w.lost(); len(gaps) != 1 || gaps[0].Table != sourcetest.Items {
 			t.Errorf("got %+v, want the gap of the new topic stored", gaps)
+		}
+	})
+}
+
+func TestTopicMonitor_RecordsNoGapForTopicThatOnlyANewStoreReads(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTopicLossFixture(&crash{mode: killing, at: "nowhere"})
+		w.carried = func([]string) map[string][]string { return map[string][]string{sourcetest.Lines: {sourcetest.Lines}} }
+		_ = w.run(t, func() {})
+
+		w.carried = carried
+		w.onlyForStores = func(table string) bool { return table == sourcetest.Items }
+		_ = w.run(t, func() {})
+
+		if gaps := w.lost(); len(gaps) > 0 {
+			t.Errorf("got %+v, want no gap, because the store loads all rows anyway", gaps)
 		}
 	})
 }

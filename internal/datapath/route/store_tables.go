@@ -166,6 +166,13 @@ func (r *Router) IsCapturedOnlyForStores(table string) bool {
 	return rule != nil && rule.joinOnly
 }
 
+// IsPublishedOnlyForStores reports whether a table has no rule in the config file, and gets a topic
+// because it is the table of a store.
+func (r *Router) IsPublishedOnlyForStores(table string) bool {
+	rule := r.findRule(table)
+	return rule != nil && !rule.joinOnly && rule == r.ruleForStoreOnlyTable(table)
+}
+
 // UpdateMessageBuilder builds an update message for a row from the row's key alone. The messages
 // are addressed to one consumer group, and other consumers skip them. It is not safe for concurrent
 // use.

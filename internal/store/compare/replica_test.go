@@ -31,7 +31,7 @@ func withReplica(t *testing.T, rows int, test func(*testing.T, *replicaFixture))
 
 func (r *replicaFixture) warnings() (all string) {
 	for _, w := range r.cfg.Loader.ReplicaWarnings() {
-		all += w.What
+		all += w.Summary()
 	}
 	return all
 }

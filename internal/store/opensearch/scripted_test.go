@@ -82,7 +82,7 @@ func TestBulk_ClassifiesItemErrors(t *testing.T) {
 			refused: "no price",
 		},
 		"another processor": {
-			item: `"index":{"_id":"7","status":500,"error":{"type":"null_pointer_exception"}}`, err: `cannot write the document "7" to p-1`,
+			item: `"index":{"_id":"7","status":500,"error":{"type":"null_pointer_exception"}}`, err: `cannot write a document to p-1: document "7"`,
 		},
 		"a delete on an overloaded shard": {
 			item: `"delete":{"_id":"7","_index":"p-1-write","status":429,"error":{"type":"es_rejected_execution_exception"}}`, err: "overloaded",

@@ -212,7 +212,9 @@ func (x *Index) itemError(generation string, item *bulkItem) error {
 	case item.Error.concernsIndex():
 		return target.OutageError{Err: fault}
 	case fault.Fix == "":
-		fault.What = fmt.Sprintf("the search engine cannot write the document %q to %s", item.ID, x.indexName(generation))
+		// A node of an earlier release hides what follows "status NNN:" from requests without a token.
+		fault.What = "the search engine cannot write a document to " + x.indexName(generation)
+		fault.Err = fmt.Errorf("document %q, status %d: %w", item.ID, item.Status, f)
 		fault.Fix = "see the engine's log; if the error is from an ingest pipeline or its model, " +
 			"fix the ingest pipeline, or add on_failure to the ingest pipeline"
 	}

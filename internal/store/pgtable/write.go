@@ -340,7 +340,7 @@ func (t *tableTarget) DeleteBelowVersion(ctx context.Context, generation string,
 	return target.NewView(t, generation).ListBelow(ctx, version, func(ids []string) error {
 		rejected, err := t.Write(ctx, generation, target.NewDocuments(ids, version-1))
 		for id, why := range rejected {
-			return t.wrapWithRemedy("deleting the row "+id+" from", why)
+			return t.wrapWithRemedy("deleting a row from", fmt.Errorf("id %s: %w", id, why))
 		}
 		return err
 	})

@@ -49,6 +49,9 @@ func (r *Record) ResetIfBrokerChanged(id string, since time.Time, epoch func(pip
 	if gen == nil {
 		return
 	}
+
+	gen.Loaded = time.Time{} // a repair may follow
+
 	stop := gen.CleanStop
 	gen.Resending, gen.Adopt, gen.CleanStop = true, false, nil
 	gen.Resuming = stop != nil && id != "" && stop.Epoch == epoch(gen.Definition.Pipeline)

@@ -4,19 +4,13 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
 )
 
 // MinDocsForDeleteGuard is the number of documents from which the delete guard applies. That
 // limit requires an operator's approval to delete more than half of a store's documents. A smaller
 // table can halve in ordinary use. For a reindex, the limit applies to stores of any size.
 const MinDocsForDeleteGuard = 100
-
-// NeedsApprovalError is the error of a store that waits for an operator to confirm a risky action,
-// such as a mass delete, with 'store adopt'.
-type NeedsApprovalError struct{ *kafkasync.Fault }
-
-// Unwrap returns the Fault.
-func (h NeedsApprovalError) Unwrap() error { return h.Fault }
 
 // AliasConflict says that another index holds an alias that the live generation should have.
 type AliasConflict struct {
@@ -27,16 +21,26 @@ type AliasConflict struct {
 	Displaced bool `json:"displaced,omitempty"`
 }
 
+// Condition returns the conflict as a condition of a generation.
+func (c *AliasConflict) Condition(generation string) condition.Condition {
+	found := condition.Warnings(condition.FurtherAliasTaken, generation, c.Fault)[0]
+	if c.Displaced {
+		found.Kind = condition.AliasTaken
+		found.Effect = condition.NeedsApproval
+	}
+	return found
+}
+
 // NewDeleteGuardError returns the error for a mass delete that awaits an operator's approval.
 // cause begins the message, such as "the query returns only 3 documents".
-func NewDeleteGuardError(store, cause string) NeedsApprovalError {
-	return NeedsApprovalError{&kafkasync.Fault{
+func NewDeleteGuardError(kind condition.Kind, store, cause string) error {
+	return condition.Mark(kind, condition.NeedsApproval, &kafkasync.Fault{
 		Class: kafkasync.Wait,
 		What:  cause + ", which would delete more than half of the store; the documents are not deleted yet",
 		Risk:  "applications still find the documents that the query no longer returns",
 		Fix: "check whether rows were deleted or the query was changed by mistake\n" +
 			"only if the documents should be deleted: kafkasync store adopt " + store,
-	}}
+	})
 }
 
 // DeleteGuard enforces the delete guard over a 24-hour window. Reconciliation and the weekly

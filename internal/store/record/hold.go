@@ -1,8 +1,11 @@
 package record
 
 import (
+	"cmp"
 	"slices"
 	"time"
+
+	"github.com/kafkasync/kafkasync/internal/store/condition"
 )
 
 // HoldKind is an action that a store takes only with an operator's consent ('store adopt'). Its
@@ -37,24 +40,34 @@ type Hold struct {
 	Subject string
 }
 
-// Holds returns what 'store adopt' can approve; one call approves the first. live are the reports
-// of the store's processes. blocked says whether one of them, or the leader, has a
-// NeedsApprovalError that is not approved yet. HoldResend and HoldSwitch can also be approved in
-// advance.
-func (r *Record) Holds(live []Report, blocked bool) (holds []Hold) {
+// Holds returns what 'store adopt' can approve; one call approves the first. Each hold answers one
+// of the store's conditions, but HoldResend and HoldSwitch can also be approved in advance. live
+// says what a consent is limited to.
+func (r *Record) Holds(conditions condition.Set, live Reports) (holds []Hold) {
 	served, next := r.Served, r.Next
-	if next != nil && slices.ContainsFunc(live, func(r Report) bool { return r.Foreign }) {
+	asks := func(kinds ...condition.Kind) bool {
+		return conditions.First(func(c *condition.Condition) bool {
+			return c.Effect == condition.NeedsApproval && slices.Contains(kinds, c.Kind)
+		}) != nil
+	}
+
+	if next != nil && asks(condition.ForeignTarget) {
 		holds = append(holds, Hold{HoldOwner, next.Name})
 	}
-	if at := slices.IndexFunc(live, func(r Report) bool { return r.Shrinks }); at >= 0 {
+
+	hasQuery := func(r Report) bool { return r.Conditions.OfKind(condition.HeldQuery) != nil }
+	if at := slices.IndexFunc(live, hasQuery); at >= 0 && asks(condition.HeldQuery) {
 		holds = append(holds, Hold{HoldQuery, live[at].Definition.Hash})
 	}
-	if served != nil && !blocked && served.Passes.DeletesAwaitingApproval() > 0 {
+
+	blocked := asks(condition.HeldSweep, condition.HeldSwitch)
+	if served != nil && !blocked && asks(condition.HeldDeletes) {
 		holds = append(holds, Hold{HoldDeletes, served.Name})
 	}
 	if served != nil && served.Resending && (next == nil || blocked && !served.Adopt && served.Stage == Backfilling) {
 		holds = append(holds, Hold{HoldResend, served.Name})
 	}
+
 	switch conflict := r.AliasConflict(live); {
 	case conflict != nil:
 		holds = append(holds, Hold{HoldAlias, conflict.Effect})
@@ -65,6 +78,23 @@ func (r *Record) Holds(live []Report, blocked bool) (holds []Hold) {
 		holds = append(holds, Hold{HoldSweep, next.Name})
 	}
 	return holds
+}
+
+// HasApproved reports whether the record has the consent that a condition asks for. A process keeps
+// reporting the condition until it has seen the consent.
+func (r *Record) HasApproved(c *condition.Condition, reporter *Report) bool {
+	gen := cmp.Or(r.Generation(c.Generation), r.NewestGeneration(), &Generation{})
+
+	switch c.Kind {
+	case condition.HeldQuery:
+		return r.Adopted == reporter.Definition.Hash
+	case condition.HeldSwitch, condition.HeldSweep:
+		return gen.Adopt
+	case condition.AliasTaken:
+		return r.Served != nil && r.Served.AdoptAlias != ""
+	default:
+		return false
+	}
 }
 
 // Approve records an operator's consent. That for HoldOwner is kept outside the record.

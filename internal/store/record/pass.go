@@ -1,6 +1,7 @@
 package record
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/kafkasync/kafkasync/source"
@@ -71,6 +72,11 @@ type ReconciliationRun struct {
 	// be compared with the query, so the backfill with this ID resends all rows instead.
 	Backfill uint64 `json:"backfill,omitempty"`
 	PassProgress
+
+	// Advanced is when Checked last grew, and Rate the documents per second up to then. A throttle or
+	// a 'store wait' changes the pace, so an estimate cannot use the average.
+	Advanced time.Time `json:"advanced,omitzero"`
+	Rate     float64   `json:"rate,omitempty"`
 }
 
 // ScanPosition is where a pass or a verification resumes. Both scan the table, and then list the
@@ -283,7 +289,7 @@ func (p *ReconciliationState) Apply(e *ReconciliationEvent, now time.Time) {
 	default:
 		p.Guard.Deleted += max(0, e.Progress.Deleted-p.Current.Deleted)
 		pass := *p.Current
-		pass.PassProgress = *e.Progress
+		pass.advance(e.Progress, now)
 		if p.Current = &pass; !e.Ended {
 			return
 		}
@@ -291,10 +297,21 @@ func (p *ReconciliationState) Apply(e *ReconciliationEvent, now time.Time) {
 	}
 }
 
+func (p *ReconciliationRun) advance(to *PassProgress, now time.Time) {
+	checked, took := to.Checked-p.Checked, now.Sub(cmp.Or(p.Advanced, p.Began))
+	if checked > 0 && took > 0 {
+		p.Advanced = now
+		p.Rate = float64(checked) / took.Seconds()
+	}
+
+	p.PassProgress = *to
+}
+
 func (p *ReconciliationState) endRun(pass *ReconciliationRun, now time.Time) {
 	partial := pass.Only != nil || pass.OnlyMissing
 	pass.Ended = now
 	pass.Cursor, pass.Listed = "", ""
+	pass.Advanced, pass.Rate = time.Time{}, 0
 	pass.TenantScope = source.TenantScope{}
 	p.Current = nil
 

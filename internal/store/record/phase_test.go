@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -116,8 +118,8 @@ func TestHolds_AreListedInOrderOfApproval(t *testing.T) {
 		{served: served},
 		{next: inPlace},
 		{next: inPlace, blocked: true, want: one(record.HoldSweep, "2")},
-		{next: next, report: record.Report{Foreign: true}, want: slices.Concat(one(record.HoldOwner, "2"), switchTo)},
-		{served: served, report: record.Report{Shrinks: true, Definition: record.Definition{Hash: "h"}}, want: one(record.HoldQuery, "h")},
+		{next: next, report: record.Report{Released: record.Released{Foreign: true, LastError: &kafkasync.Fault{}}}, want: slices.Concat(one(record.HoldOwner, "2"), switchTo)},
+		{served: served, report: record.Report{Released: record.Released{Shrinks: true}, Definition: record.Definition{Hash: "h"}}, want: one(record.HoldQuery, "h")},
 		{served: deleting, next: next, want: slices.Concat(one(record.HoldDeletes, "1"), switchTo)},
 		{served: deleting, next: next, blocked: true, want: switchTo},
 		{served: resending, want: one(record.HoldResend, "1")},
@@ -126,7 +128,16 @@ func TestHolds_AreListedInOrderOfApproval(t *testing.T) {
 		{served: served, report: alias, want: one(record.HoldAlias, "takes it")},
 		{served: served, next: next, report: alias, want: switchTo},
 	} {
-		if got := (&record.Record{Served: c.served, Next: c.next}).Holds([]record.Report{c.report}, c.blocked); !slices.Equal(got, c.want) {
+		c.report.Upgrade()
+		found := c.report.Conditions
+		if c.blocked {
+			found = append(found, condition.Condition{Kind: condition.HeldSweep, Effect: condition.NeedsApproval})
+		}
+		if c.served == deleting {
+			found = append(found, condition.Condition{Kind: condition.HeldDeletes, Effect: condition.NeedsApproval})
+		}
+
+		if got := (&record.Record{Served: c.served, Next: c.next}).Holds(found, record.Reports{c.report}); !slices.Equal(got, c.want) {
 			t.Errorf("case %d: got %v, want %v", i, got, c.want)
 		}
 	}

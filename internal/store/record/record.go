@@ -37,6 +37,9 @@ type Record struct {
 	// Paused is when an operator paused the store; zero unless it is paused.
 	Paused time.Time `json:"paused,omitzero"`
 
+	// Damaged is when spot checks last missed documents, in any generation.
+	Damaged time.Time `json:"damaged,omitzero"`
+
 	Embedding Embedding `json:"embedding,omitzero"`
 }
 
@@ -94,6 +97,9 @@ type Generation struct {
 	Definition Definition `json:"definition"`
 	Why        string     `json:"why,omitempty"` // why it replaces another generation
 	Stage      Stage      `json:"stage"`
+	// Began and Loaded date the events of the load. Each is zero if unknown.
+	Began  time.Time `json:"began,omitzero"`
+	Loaded time.Time `json:"loaded,omitzero"`
 	// Backfill is the ID of the backfill that sends all rows to this generation; 0 if the
 	// generation gets them from the pipeline's initial snapshot.
 	Backfill uint64 `json:"backfill,omitempty"`
@@ -232,7 +238,7 @@ func IsGroupOfAnyStore(group string) bool {
 // StartReindexIfNeeded starts a new generation, unless the newest generation has the
 // definition d and needs no rebuild. Every reindex starts here.
 func (r *Record) StartReindexIfNeeded(d Definition, now time.Time) {
-	next := &Generation{Name: now.UTC().Format(nameLayout), Definition: d, Stage: Planned}
+	next := &Generation{Name: now.UTC().Format(nameLayout), Definition: d, Stage: Planned, Began: now.UTC().Truncate(time.Millisecond)}
 	if newest := r.NewestGeneration(); newest != nil {
 		switch {
 		case newest.Definition.Hash != d.Hash:
@@ -331,6 +337,9 @@ func (r *Record) ApplyStoreEvent(e *Event, now time.Time) {
 		gen.Drift = *e.Drift
 	}
 	gen.applySpotCheckEvent(e, now)
+	if e.Damage != nil {
+		r.Damaged = now
+	}
 	if e.Tenants != nil {
 		gen.applyTenantEvent(e.Tenants)
 	}
@@ -340,6 +349,7 @@ func (r *Record) ApplyStoreEvent(e *Event, now time.Time) {
 	if e.Served && gen == r.Next {
 		r.scheduleGenerationDeletion(r.Served)
 		r.Served, r.Next, gen.LoadWork = gen, nil, e.LoadWork
+		gen.Loaded = now
 		if v := r.Verification; v != nil && !v.Ended.IsZero() { // its result describes the old generation
 			r.Verification = &Verification{ID: v.ID}
 		}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -48,25 +49,13 @@ type Report struct {
 	// comparison may keep one database connection busy for 5% of the time. 0 means
 	// DefaultReconcileShare.
 	PassShare float64 `json:"pass_share,omitempty"`
-	// Shrinks is set if a reindex with the changed query would delete more than half of the live
-	// documents. It applies only to targets that are reindexed in place, such as Redis. The process
-	// reports itself as not ready until an operator consents with 'store adopt'.
-	Shrinks bool `json:"shrinks,omitempty"`
 
-	// Held is set if LastError says that a risky action, such as a mass delete, is blocked until an
-	// operator confirms it (see NeedsApprovalError).
-	Held bool `json:"held,omitempty"`
-	// Foreign is set if LastError says that the target belongs to another owner.
-	Foreign bool `json:"foreign,omitempty"`
-	// LastError is the error that blocks the process, or nil.
-	LastError *kafkasync.Fault `json:"trouble,omitempty"`
+	// Conditions is nil from a process of an earlier release: see Upgrade and SetConditions.
+	Conditions condition.Set `json:"conditions,omitzero"`
+	Released
 	// Updates says whether the process applies changes to the live generation.
 	Updates Updates `json:"updates,omitempty"`
-	// Mismatch is set while the target table does not fit the query: see target.Fit.
-	Mismatch *kafkasync.Fault `json:"mismatch,omitempty"`
-	// Warnings describe problems that do not block the process, such as database changes that the
-	// store cannot detect.
-	Warnings []kafkasync.Fault `json:"warnings,omitempty"`
+
 	// Written counts the documents that the process has written or deleted since its start.
 	Written uint64 `json:"written,omitempty"`
 	// DroppedLogLines counts the log lines that the process has dropped since its start.

@@ -1,6 +1,12 @@
 package record
 
-import "time"
+import (
+	"fmt"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+)
 
 // Verification is the state of one comparison of the live generation with the query.
 type Verification struct {
@@ -11,6 +17,8 @@ type Verification struct {
 	Ended     time.Time `json:"ended,omitzero"`
 	// Superseded is set once a later pass has left no differences, apart from rejected documents.
 	Superseded bool `json:"superseded,omitempty"`
+	// Omitted lists the tenants that were left out, because their query failed at some time.
+	Omitted []string `json:"omitted,omitempty"`
 	Counts
 }
 
@@ -38,6 +46,17 @@ type Counts struct {
 // Differences returns the number of missing, different and extra documents.
 func (c *Counts) Differences() int64 { return c.Missing + c.Different + c.Extra }
 
+// Summary formats the counts, without the examples.
+func (c *Counts) Summary() string {
+	text := fmt.Sprintf("%s checked: %s missing, %s different, %s extra",
+		human.Pluralize(int(c.Checked), "document"), human.WithCommas(c.Missing), human.WithCommas(c.Different), human.WithCommas(c.Extra))
+
+	if c.Repaired > 0 {
+		text += ", " + human.WithCommas(c.Repaired) + " repaired"
+	}
+	return text
+}
+
 // Unrepaired returns how many of the differences may still exist. v may be nil.
 func (v *Verification) Unrepaired() int64 {
 	if v == nil || v.Superseded {
@@ -56,10 +75,21 @@ func (r *Record) StartVerification(repair bool, now time.Time) *Verification {
 		next.ID += r.Verification.ID
 	}
 	r.Verification = next
+	r.noteOmittedTenants()
 	return next
 }
 
+// noteOmittedTenants adds the failing tenants to a running verification. One that recovers stays
+// omitted, because the scan may have passed it.
+func (r *Record) noteOmittedTenants() {
+	if v := r.Verification; v.IsRunning() && r.Served != nil && len(r.Served.Tenants.Failing) > 0 {
+		v.Omitted = slicesx.SortedSet(v.Omitted, r.Served.Tenants.Failing)
+	}
+}
+
 func (r *Record) updateVerification(gen *Generation, e *Event, now time.Time) {
+	r.noteOmittedTenants()
+
 	switch v := r.Verification; {
 	case v.IsRunning() && e.Verified != nil && e.Verified.ID == v.ID:
 		v.Counts, v.Ended = e.Verified.Counts, now

@@ -133,7 +133,7 @@ func (r *receiver) post(ctx context.Context, body []byte) (rejected map[string]s
 		Refused rejections `json:"refused"`
 	}
 	if len(bytes.TrimSpace(responseBody)) > 0 && json.Unmarshal(responseBody, &parsed) != nil {
-		return nil, r.protocolError(fmt.Sprintf("responds with an unexpected body: %q", truncateToOneLine(string(responseBody), 100)))
+		return nil, r.protocolError("responds with an unexpected body", string(responseBody))
 	}
 	return parsed.Refused, nil
 }
@@ -153,10 +153,6 @@ func (r *rejections) UnmarshalJSON(text []byte) error {
 // statusError returns the error for a response whose status is not 2xx.
 func statusError(address *url.URL, status int, responseBody []byte) error {
 	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: fmt.Sprintf("the receiver responds with %d %s", status, http.StatusText(status))}
-	// Quote the start of the body, unless it is HTML, whose start says nothing useful.
-	if text := truncateToOneLine(string(responseBody), 200); text != "" && text[0] != '<' {
-		fault.What += ": " + text
-	}
 	switch {
 	case status == http.StatusRequestEntityTooLarge:
 		return errTooLarge
@@ -172,6 +168,11 @@ func statusError(address *url.URL, status int, responseBody []byte) error {
 	}
 	proxy.Explain(fault, address, status)
 
+	// Quote the start of the body, unless it is HTML, whose start says nothing useful.
+	if text := truncateToOneLine(string(responseBody), 200); text != "" && text[0] != '<' && fault.Err == nil {
+		fault.Err = errors.New(text)
+	}
+
 	// Status 403 or 404 can be about a document: a firewall dislikes its text, or a lookup fails.
 	switch status {
 	case http.StatusUnauthorized, http.StatusMethodNotAllowed, http.StatusProxyAuthRequired:
@@ -182,9 +183,9 @@ func statusError(address *url.URL, status int, responseBody []byte) error {
 
 // protocolError returns the error for a 2xx response that violates the contract. Such a response
 // may mean that the URL points to the wrong application.
-func (r *receiver) protocolError(violation string) error {
+func (r *receiver) protocolError(violation, quoted string) error {
 	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: r.host + " " + violation,
+		Class: kafkasync.Wait, What: r.host + " " + violation, Err: fmt.Errorf("%q", truncateToOneLine(quoted, 100)),
 		Fix: `correct the store's url, or make the receiver respond with an empty body or with {"refused": {"ID": "reason"}} (docs/guides/store-http.md)`,
 	}
 }

@@ -168,7 +168,7 @@ func TestWrite_MapsHTTPResponseToSuccessRejectionOrError(t *testing.T) {
 		{200, `{"ok":true}`, "", ""},
 		{200, `{"refused": [ ]}`, "", ""},
 		{200, `{"refused":{"1":"Name is\ntoo long"}}`, "rejects the document: Name is too long", ""},
-		{200, `{"refused":{"one":"no"}}`, "", `rejects the document "one", but the request contained no document with that id`},
+		{200, `{"refused":{"one":"no"}}`, "", `rejects a document whose id was not in the request: "one"`},
 		{200, `{"refused":["1"]}`, "", "make the receiver respond with an empty body"},
 		{200, "<html>Log in</html>", "", "correct the store's url"},
 		{302, "", "", "redirects are not followed"},

@@ -136,7 +136,7 @@ func (r *receiver) send(ctx context.Context, req request) (map[string]string, er
 		// A rejected ID that was not sent means that the receiver formats IDs differently. Fail, or
 		// the document that the receiver meant to reject would count as stored.
 		if !slices.ContainsFunc(sent, func(e entry) bool { return e.ID == id }) {
-			return nil, r.protocolError(fmt.Sprintf("rejects the document %q, but the request contained no document with that id", truncateToOneLine(id, 100)))
+			return nil, r.protocolError("rejects a document whose id was not in the request", id)
 		}
 	}
 	return reasons, err

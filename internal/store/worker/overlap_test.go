@@ -109,7 +109,7 @@ func TestOverlap_EndsWhenOtherStoreIsClosed(t *testing.T) {
 	const endpoint = `http: {url: "https://app/in"}`
 	set := openTwoStores(t, endpoint, endpoint, nil)
 	runner := &storeRunner{Process: &Process{}}
-	warnings := runner.warningsOf(&set.All[0])
+	warnings := runner.conditionsOf(&set.All[0])
 	if got := warnings(); len(got) != 1 || !strings.Contains(got[0].What, "the stores a and b") {
 		t.Errorf("got %+v, want a warning of both stores", got)
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api/client"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
@@ -120,7 +121,7 @@ func (r *storeRunner) storeConfig(one *Store, siblings []string, subscription *s
 		Brokers: cfg.Kafka.Brokers, Kafka: cfg.Kafka.Properties, Token: cfg.Kafka.Token, Client: r.Parts.Kafka,
 		Documents: one.documentLoaderFor, Encoding: one.Encoding, Target: one.Target, CheckQuery: one.checkQuery, Logger: r.log.With("store", one.Name),
 		Trace: one.Loader.AnalyzeDependencies, Columns: one.Loader.ResultColumns, PassShare: one.PassShare, Budgets: one.budgets,
-		Listen: subscription.awaitStoreStateChange, Warnings: r.warningsOf(one), Connections: one.pipeline.StoreConnections, ReplicaLoads: one.pipeline.ReplicaLoads,
+		Listen: subscription.awaitStoreStateChange, Conditions: r.conditionsOf(one), Connections: one.pipeline.StoreConnections, ReplicaLoads: one.pipeline.ReplicaLoads,
 		DroppedLogLines: r.DroppedLogLines,
 		Report: func(ctx context.Context, r *record.Report) (record.Answer, error) {
 			return one.sendReportToLeader(ctx, &node, r)
@@ -133,22 +134,29 @@ func (r *storeRunner) storeConfig(one *Store, siblings []string, subscription *s
 	}
 }
 
-// warningsOf returns the function that lists the warnings about a store's place in the config file.
-func (r *storeRunner) warningsOf(one *Store) func() []kafkasync.Fault {
-	if r.Warnings == nil {
-		return one.overlapWarnings
+// conditionsOf returns the function that lists the conditions of a store's place in the config file.
+func (r *storeRunner) conditionsOf(one *Store) func() condition.Set {
+	return func() condition.Set {
+		all := condition.Warnings(condition.Overlap, "", one.overlapWarnings()...)
+		if r.Warnings != nil {
+			all = all.With(condition.Warnings(condition.PendingConfig, "", r.Warnings()...)...)
+		}
+		return all
 	}
-	return func() []kafkasync.Fault { return append(one.overlapWarnings(), r.Warnings()...) }
 }
 
 // reportSetupError repeatedly tells the leader why the store could not be set up, so that the
 // status shows the error. It returns when ctx ends. The other stores keep running.
 func (o *Store) reportSetupError(ctx context.Context, node *client.Client, process string, why error) {
-	lastError := api.LastErrorOf(why).Fault
-	lastError.Fix = strings.TrimPrefix(lastError.Fix+"; then run 'kafkasync reload', or send SIGHUP to a separate 'kafkasync stores' process", "; then ")
+	failed := condition.Of("", why)
+	failed[0].Fix = strings.TrimPrefix(failed[0].Fix+"; then run 'kafkasync reload', or send SIGHUP to a separate 'kafkasync stores' process", "; then ")
+
+	report := record.Report{Process: process, Definition: record.Definition{Pipeline: o.Pipeline}}
+	report.SetConditions(failed)
+
 	for wait.For(ctx, record.ReportEvery) {
 		// The error is already logged, so a failed report can be ignored.
-		_, _ = o.sendReportToLeader(ctx, node, &record.Report{Process: process, Definition: record.Definition{Pipeline: o.Pipeline}, LastError: lastError})
+		_, _ = o.sendReportToLeader(ctx, node, &report)
 	}
 }
 

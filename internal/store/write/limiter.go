@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -13,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/pace"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
@@ -210,7 +210,7 @@ func (w *Writer) blame(id string, err error, rejected map[string]error) error {
 	case one.strikes >= MaxStrikes && time.Since(one.since) >= FailingFor && len(known.Refused) < record.MaxListedRejections/2:
 		rejected[id] = errors.New(failingReason + kafkasync.Flatten(err).What)
 	case one.strikes > 0 || one.times > 1 && !kafkasync.Unreachable(err):
-		return fmt.Errorf("writing the document %q: %w", id, err)
+		return &condition.DocumentError{ID: id, Err: err}
 	default:
 		return err
 	}

@@ -8,7 +8,6 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/pace"
-	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -154,12 +153,12 @@ func (l *Loader) ReplicaWarnings() []kafkasync.Fault {
 		return nil
 	}
 	fault := kafkasync.Flatten(failure.err)
-	what := "background passes are waiting for the read replica, and other passes read the primary: " + fault.What
+	what := "background passes are waiting for the read replica, and other passes read the primary"
 	if failure.IsLasting() {
-		what = "the read replica cannot be used, so all passes read the primary: " + fault.What
+		what = "the read replica cannot be used, so all passes read the primary"
 	}
 	if l.cfg.ReplicaLoads {
 		what += "; bulk loads also read the primary"
 	}
-	return []kafkasync.Fault{{What: record.Truncate(what, record.MaxErrorBytes), Fix: fault.Fix}}
+	return []kafkasync.Fault{{What: what, Err: errors.New(fault.What), Fix: fault.Fix}}
 }

@@ -184,7 +184,7 @@ func (r *Reader) readPage(ctx context.Context, p *readPlan, page source.Page, b 
 
 	after, err := p.conditionAfterCursor(page.After, r.utcOffset)
 	if err != nil {
-		return progress, fmt.Errorf("reading rows of %s after %q: %w", page.Table, page.After, err)
+		return progress, fmt.Errorf("reading rows of %s: %w", page.Table, fmt.Errorf("after %q: %w", page.After, err))
 	}
 
 	// If page.Where cannot use an index, select it as an extra boolean column instead of filtering

@@ -284,13 +284,14 @@ func (q *pagePlan) classifyReadError(err error, page source.Page, role string) e
 			after = "after key " + page.After
 		}
 		return &kafkasync.Fault{
-			Class: kafkasync.Wait, Fix: "correct the offending value in the database, or remove its column from the table rule's payload", Err: refused,
-			What: fmt.Sprintf("a row of %s %s; the row is among the first %d rows %s", page.Table, server.WhyServerCannotSendRow(refused), page.Limit, after),
+			Class: kafkasync.Wait, Fix: "correct the offending value in the database, or remove its column from the table rule's payload",
+			What: fmt.Sprintf("a row of %s %s", page.Table, server.WhyServerCannotSendRow(refused)),
+			Err:  fmt.Errorf("the row is among the first %d rows %s: %w", page.Limit, after, refused),
 		}
 	case page.Where != "" && (strings.HasPrefix(refused.Code, server.SyntaxOrAccessErrorClass) || strings.HasPrefix(refused.Code, dataException)):
 		return &kafkasync.Fault{
-			Class: kafkasync.Stop, What: fmt.Sprintf("the WHERE condition (%s) is not valid for %s", page.Where, page.Table),
-			Fix: "write the condition as a valid SQL WHERE clause, without the word WHERE", Err: refused,
+			Class: kafkasync.Stop, What: "the WHERE condition is not valid for " + page.Table,
+			Fix: "write the condition as a valid SQL WHERE clause, without the word WHERE", Err: fmt.Errorf("(%s): %w", page.Where, refused),
 		}
 	}
 	return server.Classify(err, "reading the rows of "+page.Table)

@@ -81,7 +81,7 @@ func (p *Reader) readRecentPage(ctx context.Context, page source.RecentPage, b *
 		return source.Progress{Total: plan.total}, err
 	}
 	if err != nil {
-		return source.Progress{}, fmt.Errorf("resuming at %s: %w", page.After, err)
+		return source.Progress{}, fmt.Errorf("resuming: %w", fmt.Errorf("at %s: %w", page.After, err))
 	}
 
 	end := min(at.End, at.Block+max(1, at.Span/plan.partitionsWithBlock(at.Block)))

@@ -39,7 +39,7 @@ func (w *call) awaitGenerationLoaded(ctx context.Context) error {
 			return false, nil
 		}
 		w.served = new(*known.Served)
-		return true, w.failIfDisplaced(known, live)
+		return true, nil
 	})
 }
 

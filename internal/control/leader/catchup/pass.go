@@ -7,7 +7,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
 	"github.com/kafkasync/kafkasync/internal/datapath/dependency"
-	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -69,11 +69,7 @@ func (w *call) awaitReconciliation(ctx context.Context, m *supervisor.Pipeline) 
 		} else if gen.Passes.CurrentOrNextRunID() <= id {
 			return false, nil
 		}
-		if n := gen.Passes.DeletesAwaitingApproval(); n > 0 {
-			hold := record.NewDeleteGuardError(w.name, "the query no longer returns "+human.Pluralize(int(n), "document"))
-			return false, w.newNeedsOperatorError(hold.What, hold.Fix)
-		}
-		return true, nil
+		return true, w.needsOperator(known, w.conditions(known).OfKind(condition.HeldDeletes))
 	})
 }
 

@@ -2,26 +2,13 @@ package catchup
 
 import (
 	"context"
-	"maps"
-	"slices"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/leader/registry"
-	"github.com/kafkasync/kafkasync/internal/control/leader/reporting"
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/source"
 )
-
-// describeStaleTenants returns the exception of a 'store wait' for the tenants that it cannot wait for.
-func (w *call) describeStaleTenants(gen *record.Generation) []string {
-	uncaptured := registry.UncapturedTenants(gen, w.stores.Pipelines.Find(gen.Definition.Pipeline))
-	names := slices.Compact(slices.Sorted(slices.Values(slices.AppendSeq(slices.Clone(gen.Tenants.Failing), maps.Keys(uncaptured)))))
-	if len(names) == 0 {
-		return nil
-	}
-	return []string{"the changes of " + reporting.DescribeTenants(names) + ", which 'kafkasync status' explains"}
-}
 
 // awaitTenantCapture waits until the pipeline knows the tables of the tenants that the last census
 // has found. Until then, the changes of a new tenant have no messages.

@@ -7,18 +7,14 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"time"
 
-	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/control/leader/registry"
 	"github.com/kafkasync/kafkasync/internal/control/leader/reporting"
-	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
-	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/typo"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
@@ -178,119 +174,4 @@ func (w *call) pollUntil(ctx context.Context, step string, done func(*record.Rec
 		}
 		return done(&known)
 	})
-}
-
-// failIfStoreNeedsOperator returns an error if the store cannot catch up without an operator.
-func (w *call) failIfStoreNeedsOperator(known *record.Record) error {
-	if known.IsPaused() {
-		return w.newNeedsOperatorError("the store is paused", api.ResumeStoreCommand(w.name))
-	}
-	if hold := w.reporter.PendingApproval(w.name, known); hold != nil {
-		return w.newNeedsOperatorError(hold.What, hold.Fix)
-	}
-	if m := w.stores.PipelineOf(w.name, known); m != nil {
-		if now := m.Status.Snapshot(time.Now()); now.State == pipeline.Paused || now.State == pipeline.Stopped {
-			fault := reporting.PipelineFault(&now)
-			return w.newNeedsOperatorError(fault.What, fault.Fix)
-		}
-	}
-	return nil
-}
-
-func (w *call) newNeedsOperatorError(what, fix string) error {
-	return api.Refuse(api.Conflict, "store "+w.name+" cannot catch up automatically: "+what, "", fix)
-}
-
-// result builds the response of a successful 'store wait'. The response lists what may still be
-// stale, such as rejected documents. In strict mode, missing documents, vectors or changes are an
-// error instead.
-func (w *call) result() (api.Result, error) {
-	result := api.Result{Done: true, Text: "Store " + w.name + " has applied all changes that were committed before this command."}
-	known, err := w.stores.Record(w.name)
-	gen := known.Served
-	if err != nil || gen == nil {
-		return result, err
-	}
-	if r := w.stores.Live(w.name).InCharge(&known); r != nil && r.Mismatch != nil {
-		if w.request.Strict {
-			return api.Result{}, w.newNeedsOperatorError(r.Mismatch.What, r.Mismatch.Fix)
-		}
-		result.Except = append(result.Except, "values that the target cannot hold: "+r.Mismatch.What)
-	}
-	if len(gen.Refused) > 0 || gen.MoreRefused {
-		var ids []string
-		for _, r := range gen.Refused[:min(len(gen.Refused), 10)] {
-			ids = append(ids, r.ID)
-		}
-		result.Except = append(result.Except, fmt.Sprintf("rejected documents, such as %q", ids))
-	}
-	result.Except = append(result.Except, w.describeStaleTenants(gen)...)
-	result.Except = append(result.Except, w.describeDroppedDocuments(&known)...)
-	result.Except = append(result.Except, w.describeMissingEmbeddings(&known)...)
-	if w.skipped != "" {
-		result.Except = append(result.Except, "changes that are left to a later reconciliation pass: "+w.skipped)
-	}
-	if w.request.Strict && len(result.Except) > 0 {
-		return api.Result{}, api.Refuse(api.Conflict, "store "+w.name+" lacks "+result.Except[0], "", "kafkasync store list")
-	}
-	if w.skipped == "" && gen.Trace != nil && len(gen.Trace.Volatile) > 0 {
-		result.Except = append(result.Except, "results that change later without a logged write: "+gen.Trace.Volatile[0])
-	}
-	result.Except = append(result.Except, w.upstream.except...)
-	for _, except := range result.Except {
-		result.Text += "\nNot included: " + except
-	}
-	return result, nil
-}
-
-func (w *call) timeoutError(timeout time.Duration) error {
-	if other := w.upstream.pending; other != nil {
-		return other.timeoutError(timeout)
-	}
-	known, err := w.stores.Record(w.name)
-	shown := w.reporter.Describe(w.name, &known, err)
-	if m := w.stores.PipelineOf(w.name, &known); m != nil {
-		if now := m.Status.Snapshot(time.Now()); now.State != pipeline.Streaming && (now.Err != nil || shown.Fault == nil) {
-			shown.Fault = reporting.PipelineFault(&now)
-		}
-	}
-	w.state.mu.Lock()
-	step := cmp.Or(w.step, w.state.step)
-	w.state.mu.Unlock()
-	fault := kafkasync.Fault{What: fmt.Sprintf("after %s, store %s is still waiting for %s", timeout, w.name, step), Fix: "kafkasync status"}
-	if shown.Fault != nil {
-		fault.What, fault.Fix = fault.What+": "+shown.Fault.What, cmp.Or(shown.Fault.Fix, fault.Fix)
-	}
-	if t := w.stores.Throttle(shown.Pipeline); t != nil {
-		fault.What += "; bulk work is throttled, because " + t.Why
-	}
-	return &api.Refusal{Code: api.TimedOut, Fault: fault}
-}
-
-// describeDroppedDocuments returns the exception of a 'store wait' for unrepairable damage, if any.
-func (w *call) describeDroppedDocuments(known *record.Record) []string {
-	r := w.stores.Live(w.name).InCharge(known)
-	if r == nil || r.SpotCheck == nil || r.SpotCheck.Dropped.Missing == 0 {
-		return nil
-	}
-	return []string{fmt.Sprintf("documents that the target does not keep, such as %q", r.SpotCheck.Dropped.Examples)}
-}
-
-// describeMissingEmbeddings describes the vectors that the live generation still lacks, if any. The
-// command 'store wait' prints this among the things it did not wait for.
-func (w *call) describeMissingEmbeddings(known *record.Record) []string {
-	live := w.stores.Live(w.name)
-	if n := live.Progress(known, known.Served.Name).PendingVectors; n > 0 {
-		return []string{"the pending vectors of " + human.Pluralize(int(n), "document")}
-	}
-	return nil
-}
-
-// failIfDisplaced returns an error if searches use another index until an operator acts.
-func (w *call) failIfDisplaced(known *record.Record, live record.Reports) error {
-	// A drift check reads the store's index by its own name.
-	if c := known.AliasConflict(live); c != nil && c.Displaced && !w.request.SkipPass {
-		return w.newNeedsOperatorError(c.Fault.What, c.Fault.Fix)
-	}
-	return nil
 }

@@ -5,16 +5,23 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
 // tally is what a store has done since this node became the leader.
 type tally struct {
-	mu        sync.Mutex
-	lastError error  // of the leader's last step
-	written   uint64 // documents
-	embedded  record.EmbedCounts
-	cost      costHistory
+	mu       sync.Mutex
+	steps    condition.Set // of the leader's last steps
+	written  uint64        // documents
+	embedded record.EmbedCounts
+	cost     costHistory
+}
+
+func (t *tally) snapshot() (steps condition.Set, embedded record.EmbedCounts) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.steps, t.embedded
 }
 
 // Forget discards the tallies, as a follower must.
@@ -42,13 +49,13 @@ func (s *Reporter) RecordCost(name string, cost record.Cost) {
 	t.cost.add(cost, time.Now())
 }
 
-// RecordStep keeps the outcome of the leader's last step for a store. err may be nil.
-func (s *Reporter) RecordStep(name string, err error) {
+// RecordSteps keeps the conditions of the leader's last steps for a store.
+func (s *Reporter) RecordSteps(name string, found condition.Set) {
 	t := s.tallies.Of(name)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
-	t.lastError = err
+	t.steps = found
 }
 
 // ChartSamples returns the number of written documents and the lag of each store, for the charts on

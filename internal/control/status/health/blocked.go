@@ -19,7 +19,11 @@ func (p Problem) blocking(s *api.Store) Problem {
 // mergeRisk adds the risk and the blocked stores of another problem with the same cause.
 func (p *Problem) mergeRisk(other *Problem) {
 	p.otherRisk = appendIfMissing(p.riskBesideDocuments(), "; ", other.riskBesideDocuments())
-	p.blocked = slices.Concat(p.blocked, other.blocked)
+	for _, s := range other.blocked {
+		if !slices.Contains(p.blocked, s) {
+			p.blocked = append(slices.Clip(p.blocked), s)
+		}
+	}
 
 	var risks []string
 	for _, alike := range groupBy(p.blocked, func(s **api.Store) (string, bool) { return riskToDocuments(*s, ""), true }) {
@@ -70,7 +74,13 @@ func formatStoreNames(names []string) string {
 	return "stores " + human.ListUpTo(names, 5)
 }
 
-// blamePipelines gives the stores that wait only for their pipeline the cause of that pipeline's
+// waitsFor reports whether the problem is that a store's pipeline is stalled. An earlier release
+// sends that as an error without a kind.
+func (p *Problem) waitsFor(pipeline *api.Pipeline) bool {
+	return len(p.blocked) == 1 && (p.ofPipeline && p.blocked[0].Pipeline == pipeline.Name || p.cause == pipeline.FaultOfItsStores().What)
+}
+
+// blamePipelines gives the stores that wait for their pipeline the cause of that pipeline's
 // problem, so that mergeByCause reports the cause once.
 func blamePipelines(all []Problem, s *api.Status) {
 	for i := range s.Pipelines {
@@ -83,7 +93,7 @@ func blamePipelines(all []Problem, s *api.Status) {
 		}
 
 		for j := range all {
-			if p := &all[j]; len(p.blocked) == 1 && p.blocked[0].AsFault().What == pipeline.FaultOfItsStores().What {
+			if p := &all[j]; p.waitsFor(pipeline) {
 				p.cause, p.Fix = all[at].cause, ""
 			}
 		}

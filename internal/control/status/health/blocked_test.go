@@ -38,7 +38,7 @@ func TestEvaluate_PutsAFrozenStoreBeforeOneThatIsStillUpdated(t *testing.T) {
 }
 
 func TestStoreError_KeepsItsOwnRiskAndClaimsNothingUnknown(t *testing.T) {
-	got := health.ProblemFromStoreError(&api.Store{Name: "a", LastError: lastError("it is odd", "the disk fills", "")})
+	got := health.SingleStoreProblems(&api.Store{Name: "a", LastError: lastError("it is odd", "the disk fills", "")})[0]
 
 	if want := "the documents may not be updated until this is fixed; the disk fills"; got.Risk != want {
 		t.Errorf("got %q, want %q", got.Risk, want)

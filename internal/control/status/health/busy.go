@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/status/diagnosis"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 )
 
@@ -31,28 +32,9 @@ func describeBusyTables(s *api.Store) (all []ProgressLine) {
 	}
 	for i := range tables {
 		if tables[i].Deferred != nil {
-			what, fix := describeDeferredRows(s, &tables[i])
+			what, fix := diagnosis.DescribeDeferredRows(s, &tables[i])
 			all = append(all, ProgressLine{Share: -1, Text: what + "; " + fix})
 		}
 	}
 	return all
-}
-
-func describeDeferredRows(s *api.Store, t *api.StoreTable) (what, fix string) {
-	d, changes := t.Deferred, t.Name
-	if d.Column != "" {
-		changes += "." + d.Column
-	}
-	what = fmt.Sprintf("defers the changes to %s in %s, whose documents are up to %s stale", changes, human.Pluralize(d.Rows, "row"), human.Seconds(max(d.StaleSeconds, 0.1)))
-	switch {
-	case s.PausedSince != nil:
-		return what, "they are updated once the store resumes"
-	case s.Throttle != nil:
-		return what, "they are updated once the throttle ends"
-	case d.Large && d.Unsent > 0:
-		return what, "they are being updated at up to the pipeline's backfill_rate, with " + human.Pluralize(d.Unsent, "document") + " to go"
-	case d.Large:
-		return what, "they are being updated at up to the pipeline's backfill_rate"
-	}
-	return what, "for fresher documents, remove " + cmp.Or(d.Column, "the columns that keep changing") + " from the query, or raise the pipeline's repeat_share"
 }

@@ -3,38 +3,45 @@ package health_test
 import (
 	"errors"
 	"fmt"
+	"io"
+	"net"
+	"os"
+	"syscall"
 	"testing"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/status/health"
-	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
 )
 
-// targetError returns a client's error as a target wraps it, and as the leader passes it on.
-func targetError(text string) api.LastError {
+// storeWithTargetError returns a store whose target has wrapped its client's error.
+func storeWithTargetError(err error) *api.Store {
 	const doing = "writing to Redis at cache:6379"
-	fault := &kafkasync.Fault{What: doing, Operation: doing, Cause: text, Err: errors.New(text), Fix: "start Redis"}
+	fault := &kafkasync.Fault{What: doing, Operation: doing, Cause: err.Error(), Err: err, Fix: "start Redis"}
 
-	return api.LastErrorOf(record.FaultFor(fmt.Errorf("testing the target: %w", fault)))
+	s := &api.Store{Name: "cache"}
+	s.SetConditions(condition.Of("", fmt.Errorf("testing the target: %w", fault)))
+	return s
 }
 
 func TestHeadline_SaysWhatFailedIfTheCauseIsALibrarysError(t *testing.T) {
-	for text, want := range map[string]string{
-		"dial tcp 127.0.0.1:17590: connect: connection refused":                     " (connection refused)",
-		"dial tcp [::1]:6379: i/o timeout":                                          " (i/o timeout)",
-		"dial tcp: lookup cache on 127.0.0.11:53: no such host":                     " (no such host)",
-		"read tcp 10.0.0.1:5555->10.0.0.2:6379: read: connection reset by peer":     " (connection reset by peer)",
-		"tls: failed to verify certificate: x509: certificate is not valid anymore": " (failed to verify certificate)",
-		"NOAUTH Authentication required.":                                           " (NOAUTH Authentication required)",
-		"ERROR: permission denied for table t (SQLSTATE 42501)":                     " (permission denied for table t)",
-		"EOF":                           " (EOF)",
-		`cannot parse the reply "a: b"`: "",
-	} {
-		got := health.ProblemFromStoreError(&api.Store{Name: "cache", LastError: targetError(text)})
+	network := func(err error) error { return &net.OpError{Op: "dial", Net: "tcp", Err: err} }
 
-		want = "Store cache is waiting: writing to Redis at cache:6379 failed" + want
-		if got.What != want || got.Detail != "testing the target: "+text {
+	for _, tt := range []struct {
+		err  error
+		want string
+	}{
+		{network(os.NewSyscallError("connect", syscall.ECONNREFUSED)), " (connection refused)"},
+		{network(os.ErrDeadlineExceeded), " (i/o timeout)"},
+		{network(&net.DNSError{Name: "cache", Err: "no such host"}), " (no such host)"},
+		{io.EOF, " (EOF)"},
+		{errors.New("ERROR: permission denied for table t (SQLSTATE 42501)"), ""}, // a server can quote a row
+	} {
+		got := health.SingleStoreProblems(storeWithTargetError(tt.err))[0]
+
+		want := "Store cache is waiting: writing to Redis at cache:6379 failed" + tt.want
+		if got.What != want || got.Detail != "testing the target: "+tt.err.Error() {
 			t.Errorf("got %q and %q, want %q, and the whole error as the detail", got.What, got.Detail, want)
 		}
 	}
@@ -43,7 +50,7 @@ func TestHeadline_SaysWhatFailedIfTheCauseIsALibrarysError(t *testing.T) {
 func TestHeadline_NeverEndsAtAnAddress(t *testing.T) {
 	const text = "dial tcp 127.0.0.1:17590: connect: connection refused"
 
-	got := health.ProblemFromStoreError(&api.Store{Name: "cache", LastError: api.LastErrorOf(errors.New(text))})
+	got := health.SingleStoreProblems(&api.Store{Name: "cache", LastError: api.LastErrorOf(errors.New(text))})[0]
 	if want := "Store cache is waiting: " + text; got.What != want {
 		t.Errorf("got %q, want %q", got.What, want)
 	}

@@ -25,12 +25,18 @@ type Problem struct {
 	// affected component. Since is when the first of them began; zero if unknown. See AddSince.
 	IDs   []string
 	Since time.Time
+	// Listed is the ID under which api.Status.Problems lists the problem, if that is not in IDs. All
+	// conditions that stop a store share one.
+	Listed string
+
+	Redacted bool // row data was removed from Detail
 
 	who   string // the affected component, as listed in Also
 	cause string // What, without the component; "" if no other component can share the cause
 
-	blocked   []*api.Store // the stores that wait because of the problem
-	otherRisk string       // Risk, without what it says about the documents of those stores
+	ofPipeline bool         // a store's pipeline has the cause
+	blocked    []*api.Store // the stores that wait because of the problem
+	otherRisk  string       // Risk, without what it says about the documents of those stores
 }
 
 // Affects reports whether the problem concerns the named store, alone or among others.
@@ -59,6 +65,7 @@ func mergeByCause(all []Problem) (joined []Problem) {
 		}
 		first := &joined[at]
 		first.IDs = slices.Concat(first.IDs, p.IDs)
+		first.Since = earlier(first.Since, p.Since)
 		for _, other := range slices.Concat([]string{p.who}, p.Also) {
 			if other != first.who && !slices.Contains(first.Also, other) {
 				first.Also = append(first.Also, other)

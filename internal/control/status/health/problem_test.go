@@ -40,7 +40,7 @@ func kafkaAway() api.Status {
 func TestEvaluate_PutsRootCauseInHeadlineAndRestOfErrorInDetail(t *testing.T) {
 	fault := func(what string) error { return &kafkasync.Fault{What: what, Fix: "mend it"} }
 	during := func(operation string, err error) error { return fmt.Errorf("%s: %w", operation, err) }
-	of, refused := api.LastErrorOf, &kafkasync.Fault{What: "the server refuses the password of role cdc: it is wrong", Err: errors.New("FATAL"), Fix: "set it"}
+	of, refused := api.LastErrorOf, &kafkasync.Fault{What: "the server refuses the password of role cdc", Err: errors.New("FATAL"), Fix: "set it"}
 	for _, tt := range []struct {
 		err              api.LastError
 		headline, detail string
@@ -48,23 +48,18 @@ func TestEvaluate_PutsRootCauseInHeadlineAndRestOfErrorInDetail(t *testing.T) {
 		{of(unreachable("", driversWords)), "Kafka at 127.0.0.1:25036 is unreachable", driversWords},
 		{
 			of(during("opening the log", during("connecting", refused))).WithPrefix("node a: "),
-			"the server refuses the password of role cdc", "node a: opening the log: connecting: it is wrong: FATAL",
+			"the server refuses the password of role cdc", "node a: opening the log: connecting: FATAL",
 		},
 		{of(during("reading the log", errors.New("read tcp 10.0.0.1:5432: connection reset"))), "reading the log failed", "read tcp 10.0.0.1:5432: connection reset"},
-		{of(errors.New("ERROR: out of memory: 53200")), "ERROR: out of memory", "53200"},
-		{of(fault("something is wrong in the file: line 3")), "something is wrong in the file", "line 3"},
-		{of(fault("billing lacks a key: none is unique")), "billing lacks a key", "none is unique"},
 		{of(during("the first step of the load", fault("the table is gone"))), "the table is gone", "the first step of the load"},
-		{
-			of(during("choosing columns", fault(`t has no column "a: b", which its rule (match: t) needs: 42703`))),
-			`t has no column "a: b", which its rule (match: t) needs`, "choosing columns: 42703",
-		},
+		// Only a fault's fields divide its text.
+		{of(errors.New("ERROR: out of memory: 53200")), "ERROR: out of memory: 53200", ""},
 		{of(fault("something is wrong under stores: in the file")), "something is wrong under stores: in the file", ""},
-		{of(during("inspecting the tables of touches", fault("t has publish: false: no"))), "t has publish: false", "inspecting the tables of touches: no"},
+		{of(during("inspecting the tables of touches", fault("t has publish: false"))), "t has publish: false", "inspecting the tables of touches"},
 		{of(errors.New("closing")), "closing", ""},
 		// Earlier releases send neither the operation nor the cause.
-		{api.LastError{Error: "x", Fault: &kafkasync.Fault{What: "opening the log: the slot is gone", Fix: "recover"}}, "opening the log", "the slot is gone"},
-		{api.LastError{Error: "the slot is gone: 42704"}, "the slot is gone", "42704"},
+		{api.LastError{Error: "x", Fault: &kafkasync.Fault{What: "opening the log: the slot is gone", Fix: "recover"}}, "opening the log: the slot is gone", ""},
+		{api.LastError{Error: "the slot is gone: 42704"}, "the slot is gone: 42704", ""},
 	} {
 		var sent api.LastError
 		if text, err := json.Marshal(tt.err); err != nil || json.Unmarshal(text, &sent) != nil {
@@ -106,7 +101,7 @@ func TestProblem_MergeKeepsAllSuggestedRemedies(t *testing.T) {
 		return api.Store{Name: name, Warnings: []kafkasync.Fault{{What: "changes of public.brands do not reach its documents", Fix: fix}}}
 	}
 	const one, other = "add:\n  - {table: a}", "add:\n  - {table: b}"
-	if got := health.MergedStoreProblems([]api.Store{warned("a", one), warned("b", other), warned("c", one)}); len(got) != 1 || got[0].Fix != one+"\n"+other {
+	if got := health.StoreProblems(&api.Status{Stores: []api.Store{warned("a", one), warned("b", other), warned("c", one)}}); len(got) != 1 || got[0].Fix != one+"\n"+other {
 		t.Errorf("got %+v, want one problem with both fixes", got)
 	}
 	silent := lastError("it does not respond", "", "start it")

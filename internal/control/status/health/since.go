@@ -1,14 +1,13 @@
 package health
 
 import (
-	"fmt"
-	"hash/crc32"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
 )
 
 // AddSince sets the Since of each problem from the status. A problem that stands for several
@@ -17,13 +16,30 @@ func AddSince(problems []Problem, s *api.Status) {
 	for i := range problems {
 		p := &problems[i]
 
+		// Without a node that passes conditions on, only the store's error has a known start.
+		ids := p.IDs
+		if p.Since.IsZero() {
+			ids = append(slices.Clip(ids), p.Listed)
+		}
+
 		for _, known := range s.Problems {
-			if slices.Contains(p.IDs, known.ID) && (p.Since.IsZero() || known.Since.Before(p.Since)) {
-				p.Since = known.Since
+			if slices.Contains(ids, known.ID) {
+				p.Since = earlier(p.Since, known.Since)
 			}
 		}
 	}
 }
+
+// earlier returns the earlier of two times. The zero time is unknown.
+func earlier(a, b time.Time) time.Time {
+	if a.IsZero() || !b.IsZero() && b.Before(a) {
+		return b
+	}
+	return a
+}
+
+// StoreID returns the ID of a store's problem.
+func StoreID(store, aspect string) string { return "store/" + store + "/" + aspect }
 
 // SubjectOf returns the pipeline or the store that a problem's ID names, if any.
 func SubjectOf(id string) (pipeline, store string) {
@@ -39,12 +55,17 @@ func SubjectOf(id string) (pipeline, store string) {
 	return "", ""
 }
 
-// HiddenBy returns the IDs of the problems during which the status cannot show this one. A store
-// that is blocked or paused reports neither its lag nor its warnings.
+// HiddenBy returns the IDs of the problems during which the status cannot show this one. Whatever
+// is blocked reports no lag, and a store reports nothing without its processes.
 func HiddenBy(id string) []string {
 	subject, aspect := path.Split(id)
-	if aspect == aspectError || aspect == aspectPaused {
+	_, store := SubjectOf(id)
+
+	switch {
+	case aspect == aspectError || aspect == aspectPaused:
 		return nil
+	case store != "" && aspect != string(condition.Lag):
+		return []string{subject + aspectPaused, subject + string(condition.NoProcess)}
 	}
 	return []string{subject + aspectError, subject + aspectPaused}
 }
@@ -63,23 +84,4 @@ func aspectOfState(shown string) string {
 		return aspectPaused
 	}
 	return aspectError
-}
-
-// identifyByText gives an ID to each problem that has none, such as a warning, of which one
-// subject can have several.
-func identifyByText(problems []Problem, kind, name string) []Problem {
-	for i, p := range problems {
-		if len(p.IDs) == 0 {
-			problems[i] = p.as(kind, name, fingerprint(p.What))
-		}
-	}
-	return problems
-}
-
-// quantity matches a number with the word after it, which is its unit or a noun with a plural.
-var quantity = regexp.MustCompile(`\b\d\S*( \pL+)?`)
-
-// fingerprint identifies a text, whatever its counts and durations are. It quotes nothing.
-func fingerprint(text string) string {
-	return fmt.Sprintf("%08x", crc32.ChecksumIEEE([]byte(quantity.ReplaceAllString(text, ""))))
 }

@@ -2,28 +2,23 @@ package health
 
 import (
 	"cmp"
+	"fmt"
+	"slices"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/status/diagnosis"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
-	"github.com/kafkasync/kafkasync/internal/store/record"
 )
-
-// stalenessText says how stale a store is that is not in sync: "is 12 s behind, and waits for a
-// pass (bound: 1.5 min)".
-func stalenessText(s *api.Store) string {
-	text := "is " + human.Seconds(s.StaleSeconds) + " behind"
-	if s.StaleStage != "" {
-		text += ", and waits for " + s.StaleStage.Text()
-	}
-	return text + " (bound: " + human.Seconds(s.StaleBoundSeconds) + ")"
-}
 
 // describeStaleness describes a store that is behind, but within its bound.
 func describeStaleness(s *api.Store) []ProgressLine {
-	if s.Freshness() != api.WithinBound {
-		return nil
+	switch {
+	case s.IsFarBehind():
+		return []ProgressLine{{Text: describeCatchUp(s), Share: -1}}
+	case s.Freshness() == api.WithinBound:
+		return []ProgressLine{{Text: s.StalenessClause(), Share: -1}}
 	}
-	return []ProgressLine{{Text: stalenessText(s), Share: -1}}
+	return nil
 }
 
 // storesInSyncText returns the last clause of a healthy cluster's verdict, which is about the
@@ -48,9 +43,9 @@ func storesInSyncText(stores []api.Store) string {
 	case len(stores) == 0:
 		return ""
 	case behind > 1:
-		return "; " + human.Pluralize(behind, "store") + " are catching up, and store " + stalest.Name + " " + stalenessText(stalest)
+		return "; " + human.Pluralize(behind, "store") + " are catching up, and store " + stalest.Name + " " + stalest.StalenessClause()
 	case behind == 1:
-		return "; store " + stalest.Name + " " + stalenessText(stalest)
+		return "; store " + stalest.Name + " " + stalest.StalenessClause()
 	case len(stores) == 1:
 		return ", and store " + stores[0].Name + " is in sync"
 	}
@@ -67,84 +62,62 @@ func unmeasuredStoreNames(s *api.Status) (names []string) {
 	return names
 }
 
-// stalenessProblems reports a store that is beyond its bound, unless another problem has the cause.
-func stalenessProblems(s *api.Store) []Problem {
-	if s.StaleBoundSeconds == 0 && s.Filling == nil { // a leader of an earlier release knows only the lag
-		lagging := *s
-		lagging.StaleSeconds, lagging.StaleBoundSeconds = s.BehindSeconds, api.UsualStaleBoundSeconds
-		s = &lagging
-	}
-
-	throttled := s.StaleStage == api.StageThrottle && throttleProblems(s) != nil
-	withheld := s.StaleStage == api.StagePass && s.Reconciliation != nil && s.Reconciliation.HeldDeletes > 0
-	if s.Freshness() != api.BeyondBound || throttled || withheld {
-		return nil
-	}
-
-	p := Problem{
-		What: "Store " + s.Name + " " + stalenessText(s),
-		Risk: "applications may get stale documents",
-	}
-	p.Detail, p.Fix = explainStage(s)
-
-	if s.StaleStage == api.StageLog || s.StaleStage == api.StageKafka { // all stores of a pipeline share these
-		p.who, p.cause = "store "+s.Name, sharedStageCause(s.Pipeline, s.StaleStage)
-	}
-	return []Problem{p.as("store", s.Name, "lag")}
-}
-
 // sharedStageCause returns the cause of all problems that a slow stage of a pipeline brings about.
 func sharedStageCause(pipeline string, stage api.StaleStage) string {
 	return "pipeline " + pipeline + " is slow in the stage " + string(stage)
 }
 
-// explainStage returns the details of the stage in which a store's oldest work waits, and advice.
-func explainStage(s *api.Store) (detail, fix string) {
-	var bottleneck record.Bottleneck
-
-	switch s.StaleStage {
-	case api.StageLog:
-		bottleneck = record.OnPipeline
-	case api.StageLookup:
-		bottleneck = record.OnLookups
-	case api.StageKafka:
-		bottleneck = record.OnKafka
-	case api.StageEmbedding:
-		bottleneck = record.OnProvider
-	case api.StageDeferred:
-		return explainOldestDeferredRows(s)
-	case api.StagePass:
-		r := cmp.Or(s.Reconciliation, &api.Reconciliation{})
-		return cmp.Or(r.Pending, r.Regular), "raise the store's reconcile_share; or follow the advice in 'kafkasync store list', so that changes need no pass"
-	case api.StageGap, api.StageLoad:
-		return "", "see the backfill of " + s.Table + " in 'kafkasync status'"
-	case api.StageUpstream:
-		return "", "see the store that writes the query's table in 'kafkasync store list'"
-	case api.StageThrottle:
-		return cmp.Or(s.Throttle, &api.Throttle{}).Why, "remove the cause of the throttle, and the work continues by itself"
-	default:
-		detail, fix = describeBottleneck(s.WaitingFor)
-		if detail != "" {
-			detail = "the store mostly waits for " + detail
-		}
-		return detail, fix
+// farBehindText returns the verdict on a healthy cluster whose stores are not all within a minute of
+// their databases, or "". It is about the stalest of them.
+func farBehindText(stores []api.Store) string {
+	behind := slices.DeleteFunc(slices.Clone(stores), func(s api.Store) bool { return !s.IsFarBehind() })
+	if len(behind) == 0 {
+		return ""
 	}
 
-	_, fix = describeBottleneck(bottleneck)
-	return "", fix
+	s := slices.MaxFunc(behind, func(a, b api.Store) int { return cmp.Compare(a.StaleSeconds, b.StaleSeconds) })
+	text := "Store " + s.Name + " " + describeCatchUp(&s)
+	if len(behind) > 1 {
+		text = human.Pluralize(len(behind), "store") + " are catching up. " + text
+	}
+	return text
 }
 
-func explainOldestDeferredRows(s *api.Store) (detail, fix string) {
-	var oldest *api.StoreTable
-	for i := range s.Tables {
-		if t := &s.Tables[i]; t.Deferred != nil && (oldest == nil || t.Deferred.StaleSeconds > oldest.Deferred.StaleSeconds) {
-			oldest = t
-		}
-	}
-	if oldest == nil { // their messages have just been sent
-		return "", "raise the pipeline's repeat_share"
+// describeCatchUp says how far behind a store is, when that will end, and how to end it sooner.
+func describeCatchUp(s *api.Store) string {
+	text := "is " + human.Seconds(s.StaleSeconds) + " behind, and waits for " + cmp.Or(s.StaleStage.Text(), "its work") + ": "
+	c := cmp.Or(s.CatchUp, &api.CatchUp{Done: -1, Total: -1, SecondsLeft: -1})
+
+	switch {
+	case c.Done >= 0 && c.Total >= c.Done && c.Total > 0:
+		text += fmt.Sprintf("%s of about %s done, ", human.WithCommas(c.Done), human.Pluralize(int(c.Total), "document"))
+	case c.Done > 0:
+		text += human.Pluralize(int(c.Done), "document") + " done, "
+	case c.Unsent > 0:
+		text += "about " + human.Pluralize(int(c.Unsent), "document") + " to go, "
 	}
 
-	detail, fix = describeDeferredRows(s, oldest)
-	return "the store " + detail, fix
+	if c.SecondsLeft >= 0 {
+		text += "about " + human.Seconds(c.SecondsLeft) + " left"
+	} else {
+		text += "due within " + human.Seconds(s.StaleBoundSeconds-s.StaleSeconds)
+	}
+
+	return text + ". To speed it up: " + speedUp(s)
+}
+
+// speedUp returns what shortens the wait in a stage that may take long.
+func speedUp(s *api.Store) string {
+	switch s.StaleStage {
+	case api.StagePass, api.StageDeferred, api.StageUpstream:
+		if !s.WriteOnly || s.StaleStage != api.StagePass {
+			return diagnosis.StrictWait(s)
+		}
+		return "raise the store's reconcile_share, and the pipeline's backfill_rate"
+	case api.StageGap, api.StageLoad:
+		return "raise the pipeline's backfill_rate"
+	default:
+		_, fix := diagnosis.ExplainStage(s)
+		return fix
+	}
 }

@@ -4,59 +4,25 @@ import (
 	"fmt"
 	"net/url"
 	"strings"
-	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/status/diagnosis"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// describeBottleneck returns what a store waits for, and the advice for it.
-func describeBottleneck(b record.Bottleneck) (what, fix string) {
-	switch b {
-	case record.OnDatabase:
-		return "its query in the database", "run 'kafkasync check', which lists missing indexes; if the database has spare capacity, raise store_connections"
-	case record.OnCommit:
-		return "a commit to become visible to queries", "check the database's synchronous replicas: a commit stays invisible until they confirm it"
-	case record.OnTarget:
-		return "its target", "check the load on the target"
-	case record.OnProvider:
-		return "the embedding provider", "check the provider's latency and rate limits"
-	case record.OnPipeline:
-		return "its pipeline", fixPipelineLag
-	case record.OnLookups:
-		return "lookups of changed rows in joined tables", "run 'kafkasync check', which lists missing indexes; or remove frequently changing columns from the query"
-	case record.OnKafka:
-		return "messages from the broker", "check the store process's log for Kafka errors"
-	}
-	return "", "if the lag persists, check the load on the target and the database"
-}
-
 // DescribeBottleneck returns what a store mostly waits for, or "" if it does not lag.
 func DescribeBottleneck(s *api.Store) string {
-	what, _ := describeBottleneck(s.WaitingFor)
+	what, _ := diagnosis.DescribeBottleneck(s.WaitingFor)
 	return what
-}
-
-const throttleEffect = "reindexes, large lookups and passes wait, and so do changes to reconciled tables"
-
-// throttleProblems reports a throttle that has lasted long enough to leave documents stale.
-func throttleProblems(s *api.Store) []Problem {
-	if s.Throttle == nil || time.Since(s.Throttle.Since).Seconds() < maxLag {
-		return nil
-	}
-	return []Problem{{
-		What: "Store " + s.Name + " is throttled", Detail: s.Throttle.Why, Risk: throttleEffect, who: "store " + s.Name, cause: s.Throttle.Why,
-		Fix: "remove the cause, and the work continues by itself; or change the pipeline's throttle setting, and restart the nodes",
-	}}
 }
 
 // describeLoad describes a store's throttle, bottleneck and recent cost.
 func describeLoad(s *api.Store) (all []ProgressLine) {
 	add := func(text string) { all = append(all, ProgressLine{Text: text, Share: -1}) }
 	if s.Throttle != nil {
-		add("is throttled, because " + s.Throttle.Why + "; " + throttleEffect)
+		add("is throttled, because " + s.Throttle.Why + "; " + diagnosis.ThrottleEffect)
 	}
-	if what, _ := describeBottleneck(s.WaitingFor); what != "" {
+	if what, _ := diagnosis.DescribeBottleneck(s.WaitingFor); what != "" {
 		add("mostly waits for " + what)
 	}
 	if s.Cost != nil && s.Cost.Recent != (record.Cost{}) {

@@ -18,8 +18,8 @@ func UncapturedTableProblem(u api.UncapturedTable) Problem {
 	return problemFromLastError(api.LastError{Error: u.Why, Fault: u.Fault}, "table "+u.Table, "")
 }
 
-// UncapturedTablesOfStores returns the problems of the uncaptured tables that stores read.
-func UncapturedTablesOfStores(s *api.Status) (found []Problem) {
+// uncapturedTablesOfStores returns the problems of the uncaptured tables that stores read.
+func uncapturedTablesOfStores(s *api.Status) (found []Problem) {
 	for i := range s.Pipelines {
 		found = append(found, uncapturedTableProblems(&s.Pipelines[i], s.Stores)...)
 	}
@@ -51,7 +51,7 @@ func uncapturedTableProblems(p *api.Pipeline, stores []api.Store) (found []Probl
 			one.Risk = appendIfMissing(one.Risk, "; ", "changes reach the stores late, because only passes find them")
 		}
 
-		found = append(found, one.as("pipeline", p.Name, "uncaptured-"+causeOfUncaptured(group[0])))
+		found = append(found, one.as("pipeline", p.Name, "uncaptured"))
 	}
 
 	return found
@@ -59,10 +59,10 @@ func uncapturedTableProblems(p *api.Pipeline, stores []api.Store) (found []Probl
 
 // causeOfUncaptured returns a key that is equal for tables whose errors differ only in their names.
 func causeOfUncaptured(u *api.UncapturedTable) string {
-	what := api.LastError{Error: u.Why, Fault: u.Fault}.AsFault().What
+	what := api.LastError{Error: u.Why, Fault: u.Fault}.Text().What
 
 	words := slices.DeleteFunc(strings.Fields(what), func(word string) bool { return strings.Trim(word, `,:;."()`) == u.Table })
-	return fingerprint(strings.Join(words, " "))
+	return strings.Join(words, " ")
 }
 
 // mergeUncaptured returns a problem with the first table's error and the fixes of all the tables.

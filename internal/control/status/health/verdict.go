@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/status/diagnosis"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 )
 
@@ -31,23 +32,20 @@ const (
 // fixWait is the default fix for an error that may be transient.
 const fixWait = "wait: kafkasync retries automatically\nif the problem persists, run 'kafkasync check', which tests the config file and the servers"
 
-// fixPipelineLag is the fix for a pipeline that lags without a known reason, and for its stores.
-const fixPipelineLag = "if the lag persists, run 'kafkasync check', which tests the database and Kafka"
-
 // Verdict summarizes the health of a cluster.
 type Verdict struct {
-	Text     string    // one sentence, without a full stop
+	Text     string    // without a final full stop
 	Problems []Problem // grave problems first; empty if healthy
+	Behind   bool      // the cluster is healthy, but Text is about a store that is far behind
 }
 
 // UnmergedProblems returns the problems of a status before those with one cause are merged.
 func UnmergedProblems(s *api.Status, now time.Time) []Problem {
-	found := slices.Concat(
+	return slices.Concat(
 		pipelineErrorProblems(s), nodeProblems(s), serverProblems(s), pipelineLagProblems(s), missingTableProblems(s), rejectedSchemaProblems(s),
 		backfillProblems(s, now), allStoreProblems(s), unrepairedGapProblems(s), delayProblems(s), unusedTopicProblems(s),
 		expiredConsumerProblems(s), idleConsumerProblems(s),
 	)
-	return identifyByText(found, "cluster", "all")
 }
 
 // Evaluate returns the verdict on a status, with every problem that needs an operator's attention.
@@ -55,8 +53,8 @@ func Evaluate(s *api.Status, now time.Time) Verdict {
 	found := UnmergedProblems(s, now)
 	blamePipelines(found, s)
 	found = moveToFront(found, func(p Problem) bool { return p.Grave })
+	AddSince(found, s)
 	v := Verdict{Problems: mergeByCause(found)}
-	AddSince(v.Problems, s)
 	if len(found) > 0 {
 		v.Text = found[0].What
 		return v
@@ -72,6 +70,8 @@ func Evaluate(s *api.Status, now time.Time) Verdict {
 		v.Text = "No pipeline status is available yet"
 	case len(starting) > 0:
 		v.Text = formatPipelineHeadline(starting, "is starting", "are starting")
+	case farBehindText(s.Stores) != "":
+		v.Text, v.Behind = farBehindText(s.Stores), true
 	case len(loadingStoreNames(s)) > 1:
 		v.Text = "New changes are being published, but stores " + human.ListUpTo(loadingStoreNames(s), 3) + " are still loading"
 	case len(loadingStoreNames(s)) > 0:
@@ -193,7 +193,7 @@ func serverProblems(s *api.Status) (found []Problem) {
 	for i := range s.Pipelines {
 		for _, f := range s.Pipelines[i].Warnings {
 			one := Problem{What: "Pipeline " + s.Pipelines[i].Name + ": " + f.What, Risk: f.Risk, Fix: f.Fix}
-			found = append(found, one.as("pipeline", s.Pipelines[i].Name, fingerprint(f.What)))
+			found = append(found, one.as("pipeline", s.Pipelines[i].Name, "warning"))
 		}
 	}
 	return found
@@ -213,7 +213,7 @@ func pipelineLagProblems(s *api.Status) (found []Problem) {
 		case p.Transaction != nil:
 			one.Fix = "wait: the pipeline is publishing a large transaction"
 		default:
-			one.Fix = fixPipelineLag
+			one.Fix = diagnosis.PipelineLagFix
 		}
 		found = append(found, one.as("pipeline", p.Name, "lag"))
 	}

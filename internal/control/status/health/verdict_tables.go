@@ -166,7 +166,7 @@ func unrepairedGapProblems(s *api.Status) (found []Problem) {
 		}
 		found = append(found, Problem{
 			What: "Changes to " + what + " were not published", Detail: first.Cause + " (" + formatGapRanges(all, len(tables) > 1) + ")", Fix: joinFixes(fixes),
-		}.as("pipeline", first.Pipeline, "gap-"+fingerprint(first.Cause)))
+		}.as("pipeline", first.Pipeline, "gap"))
 	}
 	return found
 }

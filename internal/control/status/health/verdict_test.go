@@ -207,7 +207,7 @@ func TestEvaluate_ReportsRejectedSchemaWhilePipelineIsStillStreaming(t *testing.
 func TestStoreProblems_WarnsOfMoreStoresThanBenchmarked(t *testing.T) {
 	for stores, want := range map[int]int{api.MaxBenchmarkedStores: 0, api.MaxBenchmarkedStores + 1: 1} {
 		all := slices.Repeat([]api.Store{{Name: "search", State: api.StoreFollowing}}, stores)
-		if got := health.MergedStoreProblems(all); len(got) != want {
+		if got := health.StoreProblems(&api.Status{Stores: all}); len(got) != want {
 			t.Errorf("got %+v for %d stores, want %d problems", got, stores, want)
 		}
 	}

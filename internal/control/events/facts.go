@@ -7,74 +7,42 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
-	"github.com/kafkasync/kafkasync/internal/control/status/health"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/raftstate"
 )
 
-// condition is something that a status shows. Its appearance is an event.
-type condition struct {
+// fact is something that a status shows. Its appearance is an event.
+type fact struct {
 	key   string     // identifies it in successive statuses, and is stored
 	event api.Event  // has a time only if the status tells it
 	end   *api.Event // the event of its disappearance; nil if that is none
+
+	silent bool   // only its start is kept, and it has no events
+	listed string // see health.Problem.Listed
 }
 
-func newCondition(key string, e api.Event) condition { return condition{key: key, event: e} }
+func newFact(key string, e api.Event) fact { return fact{key: key, event: e} }
 
-// redacted returns the condition as it may be stored, with no row data outside Detail. That is too
-// costly to do for every condition of every status.
-func (c condition) redacted() condition {
-	full, detail := c.event.Text, c.event.Detail
-	public := withoutRowData(full)
-	if public != full {
-		detail = joinNonEmpty(full, detail)
-	}
-	c.event.Text, c.event.Detail = tidy(public), tidy(detail)
-
-	if c.end != nil {
-		return c.endingWith(c.end.Kind, tidy(withoutRowData(c.end.Text)))
-	}
-	return c
-}
-
-func (c condition) endingWith(kind api.EventKind, text string) condition {
-	c.end = &api.Event{Kind: kind, Pipeline: c.event.Pipeline, Store: c.event.Store, Text: text}
-	return c
-}
-
-// problemsOf returns a condition for each ID of each problem.
-func problemsOf(status *api.Status, now time.Time) (all []condition) {
-	listed := map[string]bool{}
-
-	for _, p := range health.UnmergedProblems(status, now) {
-		for _, id := range p.IDs {
-			if listed[id] {
-				continue
-			}
-			listed[id] = true
-
-			pipeline, store := health.SubjectOf(id)
-			c := newCondition(id, api.Event{Kind: api.EventProblem, Pipeline: pipeline, Store: store, Text: p.What, Detail: p.Detail})
-			all = append(all, c.endingWith(api.EventResolved, "Resolved: "+p.What))
-		}
-	}
-	return all
+func (f fact) endingWith(kind api.EventKind, text string) fact {
+	f.end = &api.Event{Kind: kind, Pipeline: f.event.Pipeline, Store: f.event.Store, Text: text}
+	return f
 }
 
 // leadershipOf includes the Raft term, because a node can be its own successor.
-func leadershipOf(status *api.Status, term uint64) []condition {
-	text := "Node " + status.Cluster.Leader + " became the leader"
-	return []condition{newCondition(fmt.Sprint("leader/", term), api.Event{Kind: api.EventLeader, Text: text})}
+func leadershipOf(status *api.Status, state *raftstate.Status) []fact {
+	e := api.Event{Time: asStored(state.LeaderSince), Kind: api.EventLeader, Text: "Node " + status.Cluster.Leader + " became the leader"}
+	return []fact{newFact(fmt.Sprint("leader/", state.Term), e)}
 }
 
-// activitiesOf returns the conditions that are neither problems nor the leadership. Work can begin
-// and end between two statuses, so its result is a condition too.
-func activitiesOf(status *api.Status) []condition {
+// activitiesOf returns the facts that are neither problems nor the leadership. Work can begin
+// and end between two statuses, so its result is a fact too.
+func activitiesOf(status *api.Status) []fact {
 	return slices.Concat(snapshotsOf(status.Gaps), gapsOf(status), backfillsOf(status.Backfills), loadsOf(status.Stores))
 }
 
 // loadsOf returns each store's load in progress, or else the generation that it has loaded.
-func loadsOf(stores []api.Store) (all []condition) {
+func loadsOf(stores []api.Store) (all []fact) {
 	for i := range stores {
 		s := &stores[i]
 		if s.Generation == "" {
@@ -82,6 +50,11 @@ func loadsOf(stores []api.Store) (all []condition) {
 		}
 
 		var stage, does string
+		at := s.LoadedAt
+		if s.Filling != nil {
+			at = s.Filling.Since
+		}
+
 		switch {
 		case s.Filling == nil:
 			stage, does = "loaded", "is fully loaded"
@@ -93,8 +66,8 @@ func loadsOf(stores []api.Store) (all []condition) {
 			stage, does = "reindexing", "began a reindex, because "+s.Filling.Why
 		}
 
-		e := api.Event{Kind: api.EventLoad, Store: s.Name, Text: "Store " + s.Name + " " + does}
-		all = append(all, newCondition("load/"+s.Name+"/"+s.Generation+"/"+stage, e))
+		e := api.Event{Time: at, Kind: api.EventLoad, Store: s.Name, Text: "Store " + s.Name + " " + does}
+		all = append(all, newFact("load/"+s.Name+"/"+s.Generation+"/"+stage, e))
 	}
 	return all
 }
@@ -102,7 +75,7 @@ func loadsOf(stores []api.Store) (all []condition) {
 // backfillsOf returns the backfills that an operator has started, once they are done. Their start
 // is a command, and their failure is a problem. The other backfills are routine, repair gaps, or
 // are part of a store's load.
-func backfillsOf(backfills []api.Backfill) (all []condition) {
+func backfillsOf(backfills []api.Backfill) (all []fact) {
 	for i := range backfills {
 		b := &backfills[i]
 		if b.Why != "order" || b.State != "done" || b.Ended == nil || record.IsGroupOfAnyStore(b.For) {
@@ -111,13 +84,13 @@ func backfillsOf(backfills []api.Backfill) (all []condition) {
 
 		text := fmt.Sprintf("Backfill %d of %s has sent %s", b.ID, b.Table, human.Pluralize(int(b.Rows), "row"))
 		e := api.Event{Time: *b.Ended, Kind: api.EventBackfill, Pipeline: b.Pipeline, Text: text}
-		all = append(all, newCondition(fmt.Sprint("backfill/", b.ID), e))
+		all = append(all, newFact(fmt.Sprint("backfill/", b.ID), e))
 	}
 	return all
 }
 
 // snapshotsOf returns the pipelines whose initial snapshot is incomplete.
-func snapshotsOf(gaps []api.Gap) (all []condition) {
+func snapshotsOf(gaps []api.Gap) (all []fact) {
 	listed := map[string]bool{}
 
 	for i := range gaps {
@@ -128,10 +101,25 @@ func snapshotsOf(gaps []api.Gap) (all []condition) {
 		listed[g.Pipeline] = true
 
 		about := "The initial snapshot of pipeline " + g.Pipeline
-		c := newCondition("snapshot/"+g.Pipeline, api.Event{Kind: api.EventBackfill, Pipeline: g.Pipeline, Text: about + " is due"})
-		all = append(all, c.endingWith(api.EventBackfill, about+" has ended"))
+		f := newFact(snapshotKey(g.Pipeline), api.Event{Kind: api.EventBackfill, Pipeline: g.Pipeline, Text: about + " is due"})
+		all = append(all, f.endingWith(api.EventBackfill, about+" has ended"))
 	}
 	return all
+}
+
+func snapshotKey(pipeline string) string { return "snapshot/" + pipeline }
+
+// endsOf returns when facts have ended, by key, if the status tells that.
+func endsOf(status *api.Status) map[string]time.Time {
+	ends := map[string]time.Time{}
+
+	for i := range status.Backfills {
+		b := &status.Backfills[i]
+		if key := snapshotKey(b.Pipeline); b.FirstFill && b.Ended != nil && b.Ended.After(ends[key]) {
+			ends[key] = *b.Ended
+		}
+	}
+	return ends
 }
 
 // loss is a set of gaps that were recorded together.
@@ -144,17 +132,17 @@ type loss struct {
 }
 
 // gapsOf returns the losses, and those that are completely repaired.
-func gapsOf(status *api.Status) (all []condition) {
+func gapsOf(status *api.Status) (all []fact) {
 	for _, l := range lossesOf(status) {
 		key := l.pipeline + "/" + l.from + "/" + l.cause
 		tables := human.ListUpTo(slices.Compact(slices.Sorted(slices.Values(l.tables))), 3)
 
 		text := fmt.Sprintf("Pipeline %s has missed changes to %s: %s", l.pipeline, tables, l.cause)
-		all = append(all, newCondition("gap/"+key, api.Event{Time: l.began, Kind: api.EventGap, Pipeline: l.pipeline, Text: text}))
+		all = append(all, newFact("gap/"+key, api.Event{Time: l.began, Kind: api.EventGap, Pipeline: l.pipeline, Text: text}))
 
 		if !l.isOpen {
 			text = fmt.Sprintf("Pipeline %s has repaired the gap by sending %s again", l.pipeline, tables)
-			all = append(all, newCondition("repair/"+key, api.Event{Time: l.repaired, Kind: api.EventGap, Pipeline: l.pipeline, Text: text}))
+			all = append(all, newFact("repair/"+key, api.Event{Time: l.repaired, Kind: api.EventGap, Pipeline: l.pipeline, Text: text}))
 		}
 	}
 	return all

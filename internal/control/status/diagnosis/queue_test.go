@@ -1,4 +1,4 @@
-package reporting
+package diagnosis
 
 import (
 	"fmt"
@@ -27,7 +27,7 @@ func TestStatus_WarnsIfStreamMayHaveMissedDeletes(t *testing.T) {
 		"a store that sweeps": {why: "of a loss", repairs: gap},
 	} {
 		gen := &record.Generation{Name: "20261121-103000", Why: test.why, Definition: record.Definition{Pipeline: "shop", Table: "public.t", Queue: test.queue}}
-		got := missedDeletesWarning(gen, test.repairs, began.Add(test.after))
+		got := missedDeletes(&Facts{Record: &record.Record{Served: gen}, Repairs: test.repairs, Now: began.Add(test.after)})
 		if (len(got) == 0) != (test.want == "") || !strings.Contains(fmt.Sprint(got), test.want) {
 			t.Errorf("%s: got %v, want %q", name, got, test.want)
 		}

@@ -1,0 +1,253 @@
+package e2e_test
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
+)
+
+func conditionOf(stores []api.Store, name string, kind condition.Kind) *condition.Condition {
+	if at := slices.IndexFunc(stores, func(s api.Store) bool { return s.Name == name }); at >= 0 {
+		return stores[at].Conditions.OfKind(kind)
+	}
+	return nil
+}
+
+// followFix waits for a condition, gives its fix to do, and waits for its end.
+func (s *site) followFix(t *testing.T, store string, kind condition.Kind, do func(fix string)) {
+	t.Helper()
+
+	var found *condition.Condition
+	s.awaitStores(t, "the condition "+string(kind), func(all []api.Store) bool {
+		found = conditionOf(all, store, kind)
+		return found != nil
+	})
+
+	do(found.Fix)
+	s.awaitStores(t, "its end after: "+found.Fix, func(all []api.Store) bool { return conditionOf(all, store, kind) == nil })
+}
+
+// byCommand runs the store command of a fix.
+func (s *site) byCommand(t *testing.T) func(fix string) {
+	return func(fix string) {
+		t.Helper()
+
+		m := regexp.MustCompile(`kafkasync store (\w+) (\w+)`).FindStringSubmatch(fix)
+		if m == nil {
+			t.Fatalf("got the fix %q, want a command", fix)
+		}
+		s.mustRun(t, "store", m[1], m[2], "--yes")
+	}
+}
+
+// byHand does what a fix says in these words.
+func byHand(t *testing.T, says string, do func()) func(fix string) {
+	return func(fix string) {
+		t.Helper()
+
+		if !strings.Contains(fix, says) {
+			t.Fatalf("got the fix %q, want %q in it", fix, says)
+		}
+		do()
+	}
+}
+
+func TestConditions_OfAnIndexEndAfterTheirPrintedFix(t *testing.T) {
+	tier.Set(t, tier.Stores)
+	t.Parallel()
+
+	s := newSearchFixture(t)
+	s.run(shopQuery)
+	s.awaitFollowing(t)
+
+	s.search.must(t, http.MethodPut, "_other", "")
+	searchIndex{s.search.url, "_aliases"}.must(t, http.MethodPost, "", fmt.Sprintf(
+		`{"actions": [{"remove": {"index": "%[1]s-*", "alias": "%[1]s"}}, {"add": {"index": "%[1]s_other", "alias": "%[1]s"}}]}`, s.search.alias))
+	s.followFix(t, "search", condition.AliasTaken, s.byCommand(t))
+	s.awaitEqual(shopQuery)
+
+	execute(t, s.database, "ALTER TABLE categories RENAME name TO title", "UPDATE products SET name = 'teapot' WHERE id = 1")
+	s.followFix(t, "search", condition.QueryFails, byHand(t, "query", func() {
+		s.run(strings.Replace(shopQuery, "c.name", "c.title", 1))
+	}))
+
+	valid := s.text(t)
+	s.write(t, valid+fmt.Sprintf("- {name: twin, table: public.products, opensearch: {url: %q, index: %s}}\n", s.search.url+"/", s.search.alias))
+	s.mustRun(t, "reload")
+	s.followFix(t, "search", condition.Overlap, byHand(t, "give each store its own index", func() {
+		s.write(t, strings.TrimSuffix(s.text(t), "}}\n")+"_twin}}\n")
+		s.mustRun(t, "reload")
+	}))
+
+	s.node.terminate(t)
+	s.write(t, valid+"  no_such_key: 1\n")
+	s.node = s.start(t)
+	s.followFix(t, "search", condition.InvalidConfig, byHand(t, "kafkasync check", func() {
+		if out, errs, _ := s.command(t, "check"); !strings.Contains(out+errs, "no_such_key") {
+			t.Errorf("got %q from check, want the error", out+errs)
+		}
+
+		s.write(t, valid)
+		s.mustRun(t, "reload")
+	}))
+}
+
+func TestConditions_OfTenantsEndAfterTheirPrintedFix(t *testing.T) {
+	tier.Set(t, tier.Stores)
+	t.Parallel()
+
+	db := newTenantDB(t, "postgres")
+	for _, tenant := range []string{"t_a", "t_b", "t_c"} {
+		db.create(tenant, tenant)
+	}
+
+	s := newTenantSite(t, db, newTenantCache(t, db))
+	s.run("{match: 't_*'}", tenantQuery)
+	s.equals("the initial load", "t_a", "t_b", "t_c")
+
+	runSQL := func(fix string) {
+		statements := regexp.MustCompile(`(ALTER|GRANT) [^;\n]+`).FindAllString(fix, -1)
+		if statements == nil {
+			t.Fatalf("got the fix %q, want SQL", fix)
+		}
+		execute(t, db.admin, statements...)
+	}
+
+	db.revoke("t_b")
+	db.exec("t_b", "UPDATE $.products SET name = 'unreadable'")
+	s.followFix(t, "products", condition.FailingTenants, func(fix string) {
+		if out, errs, code := s.command(t, "store", "verify", "products"); code != 1 || !strings.Contains(out, "t_b") {
+			t.Errorf("store verify: got the status %d and %q, want that it fails and names t_b", code, out+errs)
+		}
+		runSQL(fix)
+	})
+	s.equals("the grant", "t_a", "t_b", "t_c")
+	s.mustRun(t, "store", "verify", "products")
+
+	db.exec("t_c", "ALTER TABLE $.products REPLICA IDENTITY NOTHING")
+	s.followFix(t, "products", condition.UncapturedTenants, runSQL)
+}
+
+// mixedCluster has a node and a CLI of each release, and one store process.
+type mixedCluster struct {
+	*testCluster
+
+	t       *testing.T
+	db      *sourceDB
+	plain   string // the shared config without stores
+	prefix  string
+	process *process
+}
+
+const allProducts = "SELECT id, name FROM products"
+
+// configure writes a config file whose store has a query.
+func (c *mixedCluster) configure(query string) {
+	const store = "stores: [{name: cache, table: public.products, query: %q, redis: {url: %q, prefix: '%s:'}}]\n"
+
+	c.text = c.plain + fmt.Sprintf(store, query, devtest.Redis(c.t).URL(), c.prefix)
+	for _, id := range nodeIDs {
+		c.rewrite(c.t, id, c.db.pipeline("- match: public.products"))
+	}
+}
+
+// runProcess replaces the store process with one of the node's release.
+func (c *mixedCluster) runProcess(like, query string) {
+	if c.process != nil {
+		c.process.kill(c.t)
+	}
+
+	c.configure(query)
+	c.process = new(launch(c.t, "kafkasync stores", c.sites[like].prepare(context.WithoutCancel(c.t.Context()), "stores")))
+}
+
+// shows waits until both CLIs print all parts, whichever node they ask.
+func (c *mixedCluster) shows(parts ...string) {
+	c.t.Helper()
+
+	eventually(c.t, 2*time.Minute, func() string {
+		for _, cli := range []string{"a", "b"} {
+			for _, node := range []string{"a", "b"} {
+				asking := &site{binary: c.sites[cli].binary, dir: c.sites[node].dir, file: c.sites[node].file, env: c.sites[node].env}
+
+				for _, command := range []string{"status", "store list"} {
+					out, errs, _ := asking.command(c.t, strings.Fields(command)...)
+					if problem := contains(command+" of "+cli+" on "+node, oneLine(out+errs), parts...); problem != "" {
+						return problem
+					}
+				}
+			}
+		}
+		return ""
+	})
+}
+
+// survivesTrouble brings about an error and a request for approval, and ends them.
+func (c *mixedCluster) survivesTrouble(leader, process string) {
+	c.runProcess(process, allProducts)
+	c.sites[leader].mustRun(c.t, "store", "wait", "cache", "--timeout", "100s")
+
+	c.db.exec("ALTER TABLE products RENAME name TO title; UPDATE products SET title = title || '!' WHERE id = 1")
+	c.shows("Store cache is waiting", `"name" does not exist`)
+	c.db.exec("ALTER TABLE products RENAME title TO name")
+
+	c.runProcess(process, allProducts+" WHERE id < 10")
+	c.shows("Store cache is waiting", "more than half of the store", "kafkasync store adopt cache")
+	if _, errs, code := c.sites[process].command(c.t, "store", "wait", "cache"); code != 1 || !strings.Contains(errs, "store adopt cache") {
+		c.t.Errorf("store wait: got the status %d and %q, want that it asks for the approval", code, errs)
+	}
+
+	c.sites[process].mustRun(c.t, "store", "adopt", "cache", "--yes")
+	c.sites[leader].awaitStores(c.t, "9 documents", func(all []api.Store) bool {
+		return all[0].State == api.StoreFollowing && all[0].Documents == 9
+	})
+
+	c.runProcess(process, allProducts)
+	c.sites[leader].awaitStores(c.t, "all documents", func(all []api.Store) bool {
+		return all[0].State == api.StoreFollowing && all[0].Documents == 300 && len(all[0].Warnings) == 0
+	})
+}
+
+func TestUpgrade_ConditionsPassBetweenReleases(t *testing.T) {
+	tier.Set(t, tier.Soak)
+	t.Parallel()
+
+	c := &mixedCluster{t: t, db: newPostgresDB(t), prefix: devtest.Topic(t)}
+	c.db.exec("CREATE TABLE products (id BIGINT PRIMARY KEY, name TEXT); INSERT INTO products SELECT i, 'p' FROM generate_series(1, 300) i")
+
+	c.testCluster = newTestCluster(t, raced, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 2}", devtest.Kafka(t).Brokers()), "")
+	c.plain = c.text
+	c.sites["a"].binary = release(t, lastRelease)
+
+	c.configure(allProducts)
+	c.start(t, nodeIDs...)
+
+	for _, pair := range [][2]string{{"a", "b"}, {"b", "a"}} {
+		leader, process := pair[0], pair[1]
+		if c.awaitHealthy(t) != leader {
+			c.sites[leader].mustRun(t, "member", "transfer", leader, "--yes")
+		}
+
+		c.survivesTrouble(leader, process)
+		if got := c.leader(t); got != leader {
+			t.Fatalf("got the leader %s, want still %s", got, leader)
+		}
+	}
+
+	c.runProcess("b", allProducts)
+	c.sites["b"].mustRun(t, "store", "wait", "cache", "--timeout", "100s")
+
+	c.configure(allProducts + " WHERE id > 1")
+	c.sites["b"].followFix(t, "cache", condition.PendingConfig, byHand(t, "SIGHUP", func() { c.process.signal(t, syscall.SIGHUP) }))
+}

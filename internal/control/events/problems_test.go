@@ -1,0 +1,204 @@
+package events_test
+
+import (
+	"bytes"
+	"compress/gzip"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
+)
+
+const secret = "ann@example"
+
+// storedJSON returns the journal in Raft.
+func (w *world) storedJSON() string {
+	w.t.Helper()
+
+	zip, err := gzip.NewReader(base64.NewDecoder(base64.StdEncoding, strings.NewReader(raftOf{w}.Events())))
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	text, err := io.ReadAll(zip)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	return string(text)
+}
+
+// succeed makes the node the successor of a leader that has stored this journal.
+func (w *world) succeed(journal string) {
+	w.t.Helper()
+
+	var packed bytes.Buffer
+	zip := gzip.NewWriter(&packed)
+	if _, err := io.WriteString(zip, journal); errors.Join(err, zip.Close()) != nil {
+		w.t.Fatal(err)
+	}
+
+	w.edit(func() {
+		w.stored = base64.StdEncoding.EncodeToString(packed.Bytes())
+		w.state.Term++
+	})
+}
+
+func TestRecorder_StoresNoRowData(t *testing.T) {
+	servers := errors.New("Duplicate entry 'o'" + secret + "' for an index")
+
+	for _, err := range []error{
+		servers,
+		fmt.Errorf("writing to the target: %w", servers),
+		&kafkasync.Fault{What: "the query fails", Err: servers, Fix: "correct the query"},
+		&condition.DocumentError{ID: secret, Err: io.EOF},
+	} {
+		simulate(t, func(w *world) {
+			ofEarlierRelease := api.Store{Name: "old", LastError: api.LastErrorOf(&kafkasync.Fault{What: "reading document " + secret, Fix: "wait"})}
+
+			w.block(err, "search")
+			w.edit(func() {
+				w.status.Stores = append(w.status.Stores, ofEarlierRelease)
+				w.status.Pipelines = []api.Pipeline{{Name: "shop", State: "waiting", LastError: api.LastErrorOf(servers)}}
+			})
+			w.RecordCommand(api.ExplainDocument{Store: "search", ID: secret, Repair: true}, api.Result{}, time.Now())
+			w.RecordCommand(api.StartBackfill{Pipeline: "shop", Table: "public.users", Where: "email = " + secret}, api.Result{}, time.Now())
+			w.RecordForwarded([]api.Event{{Kind: api.EventCommand, Text: "An operator ran a command", Detail: secret}})
+			w.pass(time.Minute)
+
+			if got := len(w.ofKind(api.EventProblem)) + len(w.ofKind(api.EventCommand)); got < 5 {
+				t.Errorf("%v: got %+v, want the problems and the commands", err, w.Events())
+			}
+			if got := fmt.Sprint(w.storedJSON(), w.currentStatus().Problems); strings.Contains(got, secret) {
+				t.Errorf("%v: got %s, want no row data", err, got)
+			}
+		})
+	}
+}
+
+func TestRecorder_ContinuesJournalOfEarlierRelease(t *testing.T) {
+	const journal = `{
+		"events": [
+			{"time": "1999-12-31T23:00:00Z", "kind": "problem", "store": "search", "source": "store/search/error",
+			 "text": "Store search is waiting: the target is down", "detail": "` + secret + `"},
+			{"time": "1999-12-31T23:30:00Z", "kind": "problem", "store": "search", "source": "store/search/5c1f09aa",
+			 "text": "Store search: the replica is behind"}
+		],
+		"open": {
+			"store/search/error": {"since": "1999-12-31T23:00:00Z",
+				"end": {"kind": "resolved", "store": "search", "text": "Resolved: Store search is waiting: the target is down"}},
+			"store/search/5c1f09aa": {"since": "1999-12-31T23:30:00Z",
+				"end": {"kind": "resolved", "store": "search", "text": "Resolved: Store search: the replica is behind"}}
+		}
+	}`
+
+	simulate(t, func(w *world) {
+		replica := condition.Warnings(condition.ReplicaFails, "", kafkasync.Fault{What: "the replica is behind"})
+		w.succeed(journal)
+		w.show(api.Store{Name: "search"}, slices.Concat(condition.Of("", targetDown()), replica)...)
+		w.pass(10 * time.Minute)
+
+		w.expect(api.EventProblem, "Store search is waiting: the target is down", "Store search: the replica is behind")
+		w.expect(api.EventResolved)
+		if got := w.storedJSON(); strings.Contains(got, secret) {
+			t.Errorf("got %s, want the row data removed", got)
+		}
+		for _, c := range w.currentStatus().Stores[0].Conditions {
+			if c.Since.Year() != 1999 {
+				t.Errorf("got %s since %s, want the start that the earlier release has stored", c.Kind, c.Since)
+			}
+		}
+
+		w.show(api.Store{Name: "search"})
+		w.pass(time.Minute)
+		w.expect(api.EventResolved, "Resolved: Store search is waiting: the target is down", "Resolved: Store search: the replica is behind")
+	})
+}
+
+func TestRecorder_KeepsFirstTenantOpenWhenSecondFails(t *testing.T) {
+	failing := func(tenants ...string) condition.Condition {
+		text := condition.Text{What: "the query fails for " + condition.DescribeTenants(tenants)}
+		return condition.Condition{Kind: condition.FailingTenants, Effect: condition.Stale, Tenants: tenants, Text: text}
+	}
+
+	simulate(t, func(w *world) {
+		w.show(api.Store{Name: "search"}, failing("t2"))
+		w.pass(time.Minute)
+		began := w.currentStatus().Problems[0].Since
+
+		w.show(api.Store{Name: "search"}, failing("t1", "t2"))
+		w.pass(time.Hour)
+
+		w.expect(api.EventResolved)
+		if got := w.currentStatus().Problems; len(got) != 1 || !got[0].Since.Equal(began) {
+			t.Errorf("got %+v, want one problem since %s", got, began)
+		}
+	})
+}
+
+func TestRecorder_ResolvesEachConditionByItself(t *testing.T) {
+	held := condition.Condition{Kind: condition.HeldQuery, Effect: condition.NeedsApproval, Text: condition.Text{What: "the query is held"}}
+
+	simulate(t, func(w *world) {
+		w.show(api.Store{Name: "search"}, append(condition.Of("", targetDown()), held)...)
+		w.pass(time.Minute)
+		w.show(api.Store{Name: "search"}, held)
+		w.pass(time.Minute)
+
+		w.expect(api.EventProblem, "Store search is waiting: the target is down", "Store search is waiting: the query is held")
+		w.expect(api.EventResolved, "Resolved: Store search is waiting: the target is down")
+	})
+}
+
+func TestRecorder_RecordsDamageThatNoStatusHasShown(t *testing.T) {
+	const damaged = "Store search is damaged: documents are missing from its target"
+
+	simulate(t, func(w *world) {
+		for range 2 {
+			w.show(api.Store{Name: "search", DamagedAt: time.Now().Add(-3 * time.Second)})
+			w.pass(time.Hour)
+		}
+		w.edit(func() { w.state.Term++ })
+		w.pass(time.Hour)
+
+		w.expect(api.EventProblem, damaged, damaged)
+		w.expect(api.EventResolved, "Resolved: "+damaged, "Resolved: "+damaged)
+	})
+}
+
+func TestRecorder_KeepsOrderWithinOneSecond(t *testing.T) {
+	simulate(t, func(w *world) {
+		before := len(w.Events())
+		next := func() time.Time {
+			w.pass(10 * time.Millisecond)
+			return time.Now()
+		}
+
+		// The recorder learns of all three at once, and of the first command last.
+		w.RecordReload(true, "")
+		rebuilt, began := next(), next()
+		w.show(api.Store{Name: "search", Generation: "1", Filling: &api.StoreLoadProgress{Why: "an operator asked", Since: began}})
+		w.RecordCommand(api.ManageStore{Store: "search", Do: "pause"}, api.Result{}, next())
+		w.RecordCommand(api.ManageStore{Store: "search", Do: "rebuild"}, api.Result{}, rebuilt)
+		w.pass(time.Minute)
+
+		var got []string
+		for _, e := range w.Events()[before+1:] {
+			got = append(got, e.Text)
+		}
+		want := []string{
+			"An operator ran: kafkasync store rebuild search",
+			"Store search began a reindex, because an operator asked",
+			"An operator ran: kafkasync store pause search",
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	})
+}

@@ -1,0 +1,165 @@
+package catchup
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+)
+
+// conditions returns the store's conditions, as the status has them.
+func (w *call) conditions(known *record.Record) condition.Set {
+	return w.reporter.Describe(w.name, known, nil).Conditions
+}
+
+// failIfStoreNeedsOperator returns an error if the store cannot catch up without an operator.
+func (w *call) failIfStoreNeedsOperator(known *record.Record) error {
+	c := w.conditions(known).First(func(c *condition.Condition) bool {
+		switch c.Kind {
+		case condition.Paused, condition.PipelineStopped:
+			return true
+		case condition.HeldDeletes: // the rows may be back, so awaitReconciliation runs a pass first
+			return false
+		case condition.AliasTaken:
+			// A reindex decides about the alias, and a drift check reads the index by its own name.
+			return c.Effect == condition.NeedsApproval && known.Next == nil && !w.request.SkipPass
+		default:
+			return c.Effect == condition.NeedsApproval
+		}
+	})
+	return w.needsOperator(known, c)
+}
+
+// needsOperator returns the error for a condition that no wait can outlast, or nil if c is nil.
+func (w *call) needsOperator(known *record.Record, c *condition.Condition) error {
+	if c == nil {
+		return nil
+	}
+
+	all := condition.Set{*c}.With(w.conditions(known)...)
+	return w.newNeedsOperatorError(w.describeObstacles(known, all))
+}
+
+// describeObstacles returns all conditions that hold up a wait in one line, and the first fix.
+func (w *call) describeObstacles(known *record.Record, all condition.Set) (what, fix string) {
+	var causes []string
+	for i := range all {
+		if c := &all[i]; c.Stops() || c.Effect == condition.NeedsApproval {
+			causes = append(causes, w.describe(known, c))
+			fix = cmp.Or(fix, c.Fix)
+		}
+	}
+	return strings.Join(causes, "; and "), fix
+}
+
+func (w *call) newNeedsOperatorError(what, fix string) error {
+	return api.Refuse(api.Conflict, "store "+w.name+" cannot catch up automatically: "+what, "", fix)
+}
+
+// describe returns a condition in one line. The status shows a pipeline's error beside its stores,
+// but a wait has only this line.
+func (w *call) describe(known *record.Record, c *condition.Condition) string {
+	if c.Kind == condition.Paused {
+		return "the store is paused"
+	}
+
+	text := c.Fault().What
+	if c.Kind != condition.PipelineStopped && c.Kind != condition.PipelineWaits {
+		return text
+	}
+
+	if m := w.stores.PipelineOf(w.name, known); m != nil {
+		if err := m.Status.Snapshot(time.Now()).Err; err != nil {
+			text += ": " + kafkasync.Flatten(err).What
+		}
+	}
+	return text
+}
+
+// result builds the response of a successful 'store wait'. The response lists what may still be
+// stale, such as rejected documents. In strict mode, missing documents, vectors or changes are an
+// error instead.
+func (w *call) result() (api.Result, error) {
+	result := api.Result{Done: true, Text: "Store " + w.name + " has applied all changes that were committed before this command."}
+
+	known, err := w.stores.Record(w.name)
+	gen := known.Served
+	if err != nil || gen == nil {
+		return result, err
+	}
+
+	var fix string
+	for _, c := range w.conditions(&known) {
+		if c.Effect == condition.Stale && !c.Next {
+			result.Except = append(result.Except, describeStale(&c, gen))
+			fix = cmp.Or(fix, c.Fix)
+		}
+	}
+
+	if n := w.stores.Live(w.name).Progress(&known, gen.Name).PendingVectors; n > 0 {
+		result.Except = append(result.Except, "the pending vectors of "+human.Pluralize(int(n), "document"))
+	}
+	if w.skipped != "" {
+		result.Except = append(result.Except, "changes that are left to a later reconciliation pass: "+w.skipped)
+	}
+
+	if w.request.Strict && len(result.Except) > 0 {
+		what := "store " + w.name + " lacks " + strings.Join(result.Except, "; and ")
+		return api.Result{}, api.Refuse(api.Conflict, what, "", cmp.Or(fix, "kafkasync store list"))
+	}
+
+	if w.skipped == "" && gen.Trace != nil && len(gen.Trace.Volatile) > 0 {
+		result.Except = append(result.Except, "results that change later without a logged write: "+gen.Trace.Volatile[0])
+	}
+	result.Except = append(result.Except, w.upstream.except...)
+
+	for _, except := range result.Except {
+		result.Text += "\nNot included: " + except
+	}
+	return result, nil
+}
+
+// describeStale returns what a condition leaves out of a wait's result, in one line.
+func describeStale(c *condition.Condition, gen *record.Generation) string {
+	if c.Kind != condition.Rejected {
+		return "some documents, because " + strings.Join(strings.Fields(c.Fault().What), " ")
+	}
+
+	var ids []string
+	for _, r := range gen.Refused[:min(len(gen.Refused), 10)] {
+		ids = append(ids, r.ID)
+	}
+	return fmt.Sprintf("rejected documents, such as %q", ids)
+}
+
+// timeoutError names the step that has not ended, and all that stops the store.
+func (w *call) timeoutError(timeout time.Duration) error {
+	if other := w.upstream.pending; other != nil {
+		return other.timeoutError(timeout)
+	}
+
+	w.state.mu.Lock()
+	step := cmp.Or(w.step, w.state.step)
+	w.state.mu.Unlock()
+
+	known, err := w.stores.Record(w.name)
+	shown := w.reporter.Describe(w.name, &known, err)
+
+	causes, fix := w.describeObstacles(&known, shown.Conditions)
+
+	what := fmt.Sprintf("after %s, store %s is still waiting for %s", timeout, w.name, step)
+	if causes != "" {
+		what += ": " + causes
+	}
+	if t := w.stores.Throttle(shown.Pipeline); t != nil {
+		what += "; bulk work is throttled, because " + t.Why
+	}
+
+	return &api.Refusal{Code: api.TimedOut, Fault: kafkasync.Fault{What: what, Fix: cmp.Or(fix, "kafkasync status")}}
+}

@@ -1,0 +1,203 @@
+package node_test
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"html"
+	"net/http"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/status/health"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// allKinds reads the kinds from their source file, so that a new one is tested at once.
+func allKinds(t *testing.T) (kinds []condition.Kind) {
+	t.Helper()
+
+	text, err := os.ReadFile("../../store/condition/kinds.go")
+	for _, m := range regexp.MustCompile(`Kind = "(.+?)"`).FindAllSubmatch(text, -1) {
+		kinds = append(kinds, condition.Kind(m[1]))
+	}
+
+	if !slices.Contains(kinds, condition.Paused) {
+		t.Fatalf("got %q and %v, want the kinds", kinds, err)
+	}
+	return append(kinds, "of-a-later-release")
+}
+
+// newCondition returns a condition whose text no other has.
+func newCondition(store string, kind condition.Kind, gen *record.Generation) condition.Condition {
+	effects := map[condition.Effect][]condition.Kind{
+		condition.NeedsApproval: {
+			condition.ForeignTarget, condition.HeldQuery, condition.HeldSwitch, condition.AliasTaken,
+			condition.HeldSweep, condition.HeldDeletes,
+		},
+		condition.Stale: {condition.Mismatch, condition.Rejected, condition.FailingTenants, condition.UncapturedTenants},
+		condition.Blocks: {
+			condition.Fails, condition.QueryFails, condition.PreviousQueryFails, condition.EmbeddingFails,
+			condition.Paused, condition.NoProcess, condition.Removed, condition.InvalidConfig,
+			condition.PipelineWaits, condition.PipelineStopped, condition.DataLost, condition.Moved,
+		},
+	}
+
+	c := condition.Condition{Kind: kind, Effect: condition.Warns, Generation: gen.Name}
+	for effect, kinds := range effects {
+		if slices.Contains(kinds, kind) {
+			c.Effect = effect
+		}
+	}
+
+	c.What = fmt.Sprintf("<%s in generation %s of %s>", kind, gen.Name, store)
+	c.Fix = "end " + c.What
+	return c
+}
+
+// Package diagnosis tests the pairs with their real causes. Here a process reports them.
+func TestConditions_EveryPairIsShownEverywhere(t *testing.T) {
+	tier.Set(t, tier.Simulation)
+
+	kinds := allKinds(t)
+	var names []string
+	for i := range kinds {
+		names = append(names, fmt.Sprintf("s%02d", i))
+	}
+
+	simulateScripted(t, names, func(s *simCluster) {
+		var stores []*scriptedStore
+		for _, name := range names {
+			p := s.script(name, "1")
+			defer p.stop()
+
+			p.loads()
+			p.reindexes()
+			stores = append(stores, p)
+		}
+
+		for _, onNext := range kinds {
+			injected := map[string]condition.Set{}
+			for i, p := range stores {
+				known := p.known()
+				injected[p.name] = condition.Set{newCondition(p.name, kinds[i], known.Served), newCondition(p.name, onNext, known.Next)}
+				p.reports(func(r *record.Report) { r.SetConditions(injected[p.name]) })
+			}
+
+			sleep(time.Second)
+			s.expectShown(injected)
+			s.expectNamedByWait(injected)
+		}
+	})
+}
+
+// expectShown checks the status as JSON, as 'status' and 'store list' print it, and on the page.
+func (s *simCluster) expectShown(injected map[string]condition.Set) {
+	status := s.status()
+	views := map[string]string{
+		"status":     fmt.Sprint(health.Evaluate(&status, time.Now()).Problems),
+		"store list": fmt.Sprint(health.StoreProblems(&status)),
+	}
+
+	for _, one := range status.Stores {
+		pair := injected[one.Name]
+		views["the page"] = html.UnescapeString(string(s.rawRequest("a", http.MethodGet, "/store?name="+one.Name, nil)))
+
+		for i, want := range pair {
+			got := one.Conditions.First(func(c *condition.Condition) bool { return c.What == want.What })
+			if got == nil || got.Kind != want.Kind || got.Effect != want.Effect || got.Next != (i == 1) || got.Since.IsZero() {
+				s.t.Errorf("got %+v in the JSON, want %+v", got, want)
+			}
+
+			for view, text := range views {
+				if !strings.Contains(text, ": "+want.What) || !strings.Contains(text, want.Fix) {
+					s.t.Errorf("%s lacks %s or its fix, beside %s", view, want.What, pair[1-i].What)
+				}
+			}
+		}
+
+		if waiting := one.State == api.StoreWaiting; waiting != (pair.Stopper() != nil) {
+			s.t.Errorf("got the state %s for %s and %s", one.State, pair[0].What, pair[1].What)
+		}
+	}
+}
+
+// expectNamedByWait checks that a wait for the endless reindex names all that holds the store up.
+func (s *simCluster) expectNamedByWait(injected map[string]condition.Set) {
+	var waits sync.WaitGroup
+	defer waits.Wait()
+
+	for name, pair := range injected {
+		waits.Go(func() {
+			_, err := s.newClient().Execute(s.t.Context(), "/api/stores/"+name+"/wait", api.WaitForStore{TimeoutSeconds: 0.01})
+
+			for _, c := range pair {
+				text := cmp.Or(map[condition.Kind]string{condition.Paused: "the store is paused"}[c.Kind], c.What)
+				holdsUp := c.Stops() || c.Effect == condition.NeedsApproval
+
+				if err == nil || strings.Contains(err.Error(), text) != holdsUp {
+					s.t.Errorf("got %v from the wait, want %s named: %t", err, c.What, holdsUp)
+				}
+			}
+		})
+	}
+}
+
+func TestVerify_RecordsTenantThatFailedMeanwhile(t *testing.T) {
+	simulateScripted(t, []string{"search"}, func(s *simCluster) {
+		p := s.script("search", "1")
+		defer p.stop()
+
+		p.reports(func(r *record.Report) { r.Definition.Tenants = &source.Tenants{Match: "t_*"} })
+		p.loads()
+		id := p.runs("verify").Verification
+
+		var failure record.TenantEvent
+		failure.AddFailure("t_a", errors.New("no such column"))
+		p.happens(record.Event{Tenants: &failure}, record.Event{Verified: &record.Verification{ID: id}})
+
+		got := s.status().Stores[0].Verification
+		if text := health.FormatVerificationResult(got); !slices.Equal(got.Omitted, []string{"t_a"}) || !strings.Contains(text, "t_a") {
+			t.Errorf("got %+v and %q, want t_a omitted and named", got, text)
+		}
+	})
+}
+
+func TestVerdict_GivesProgressOfStoreThatIsFarBehind(t *testing.T) {
+	simulateScripted(t, []string{"search"}, func(s *simCluster) {
+		p := s.script("search", "1")
+		defer p.stop()
+		p.loads()
+
+		pass := func(took time.Duration, checked int64, ended bool) {
+			id := p.known().Served.Passes.CurrentOrNextRunID()
+			p.happens(record.Event{RequestPass: "a change"}, record.Event{Pass: &record.ReconciliationEvent{ID: id}})
+			sleep(took)
+
+			progress := &record.PassProgress{Checked: checked, Work: took / 10}
+			p.happens(record.Event{Pass: &record.ReconciliationEvent{ID: id, Progress: progress, Ended: ended}})
+		}
+		pass(2*time.Minute, 9000, true)
+		sleep(5 * time.Second)
+		pass(100*time.Second, 3000, false)
+
+		status := s.status()
+		got := health.Evaluate(&status, time.Now())
+		s.expectText("the verdict", got.Text,
+			"Store search is 1.7 min behind, and waits for a pass", "3,000 of about 9,000 documents done, about 3.3 min left",
+			"kafkasync store wait search --strict")
+
+		if strings.Contains(got.Text, "All is well") || len(got.Problems)+len(status.Problems) > 0 {
+			t.Errorf("got %+v, want a headline of its own, and no problem", got)
+		}
+	})
+}

@@ -1,0 +1,109 @@
+// Package diagnosis lists the conditions of a store. It joins those that the store's processes report
+// with those that only the leader can see. It has no state, and contacts nothing.
+package diagnosis
+
+import (
+	"strings"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+)
+
+// Facts is what the leader knows about a store. Only Store and Record must be set.
+type Facts struct {
+	Store   *api.Store // its measurements; its trouble is not set yet
+	Record  *record.Record
+	Reports record.Reports
+	Own     condition.Set // of the leader's own work for the store
+
+	Pipeline *api.Pipeline // nil if unknown
+	Repairs  []api.Repair
+	// Uncaptured holds why the pipeline skips a tenant's table, by generation and tenant.
+	Uncaptured map[string]map[string]error
+
+	HeardFromAll  bool   // the leader has had time to hear from every live process
+	InConfig      bool   // the node's config file has the store
+	InvalidConfig bool   // its stores section has an error
+	MayOverwrite  bool   // an operator has allowed the takeover of another owner's target
+	Embedded      bool   // the node runs the embedded broker
+	Cluster       string // the name in the config file
+	PauseRisk     string // what a long pause costs
+
+	Now time.Time
+}
+
+// producer returns the conditions of one kind, or of a few that exclude each other.
+type producer func(*Facts) condition.Set
+
+// Conditions returns the conditions of a store, sorted. The result is never nil.
+func Conditions(f *Facts) condition.Set {
+	// Among conditions of equal rank, the earlier producer's comes first.
+	producers := []producer{
+		paused, absentProcesses, reported, lostData, moved, stalledPipeline,
+		rejected, failingTenants, uncapturedTenants,
+		differentConfigs, outdatedProcess, untracked, missedDeletes,
+	}
+
+	all := condition.Set{}
+	for _, produce := range producers {
+		all = all.With(produce(f)...)
+	}
+	all = all.With(measured(f.Store, all, f.Now)...)
+
+	for i := range all {
+		all[i].Next = f.Record.Next != nil && all[i].Generation == f.Record.Next.Name
+	}
+
+	all.Sort()
+	unblockReindex(all)
+	return all
+}
+
+// Of returns the conditions in a store's status. If a leader or a node on the way knows none, it
+// translates the fields of that release.
+func Of(s *api.Store) condition.Set {
+	if s.Conditions != nil {
+		return s.Conditions
+	}
+
+	all := condition.Set{}
+	if s.Error != "" {
+		kind := condition.Fails
+		if s.PausedSince != nil {
+			kind = condition.Paused
+		}
+		all = append(all, condition.FromReleased(kind, condition.Blocks, new(s.AsFault())))
+	}
+
+	all = all.With(rejectedIn(s, &record.Generation{Refused: s.Refused, MoreRefused: s.MoreRefused}, false)...)
+	all = all.With(measured(s, all, time.Now())...)
+	all = all.With(condition.Warnings(condition.Warning, "", s.Warnings...)...)
+
+	all.Sort()
+	return all
+}
+
+// unblockReindex replaces the advice to wait for the reindex, if the reindex cannot finish.
+func unblockReindex(all condition.Set) {
+	awaitsReindex := func(c *condition.Condition) bool { return strings.HasSuffix(c.Fix, record.FixReindexing) }
+
+	obstacle := all.First(func(c *condition.Condition) bool {
+		return c.Stops() && c.Fix != "" && !awaitsReindex(c) && (c.Next || c.Generation == "")
+	})
+	if obstacle == nil {
+		return
+	}
+
+	for i := range all {
+		if c := &all[i]; awaitsReindex(c) {
+			c.Fix = strings.TrimSuffix(c.Fix, record.FixReindexing) + "the reindex cannot finish by itself\n" + obstacle.Fix
+		}
+	}
+}
+
+// found returns a set of one condition.
+func found(kind condition.Kind, effect condition.Effect, generation string, text condition.Text) condition.Set {
+	return condition.Set{{Kind: kind, Effect: effect, Generation: generation, Text: text}}
+}

@@ -1,0 +1,108 @@
+package health
+
+import (
+	"cmp"
+	"strings"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/status/diagnosis"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
+)
+
+// StoreProblems returns what 'store list' shows: the problems of the stores, merged by cause, and
+// those of the tables that they read.
+func StoreProblems(s *api.Status) []Problem {
+	all := append(allStoreProblems(s), uncapturedTablesOfStores(s)...)
+	AddSince(all, s)
+	return mergeByCause(all)
+}
+
+func allStoreProblems(s *api.Status) (found []Problem) {
+	for i := range s.Stores {
+		found = append(found, SingleStoreProblems(&s.Stores[i])...)
+	}
+
+	found = moveToFront(found, func(p Problem) bool { return p.Urgent })
+	if many := api.TooManyStoresWarning(len(s.Stores)); many != nil {
+		p := Problem{What: "The cluster has too many stores", Detail: many.What, Risk: many.Risk, Fix: many.Fix}
+		found = append(found, p.as("cluster", "all", "many-stores"))
+	}
+	return found
+}
+
+// SingleStoreProblems returns a problem for each condition of a store, in their order.
+func SingleStoreProblems(s *api.Store) (found []Problem) {
+	conditions := diagnosis.Of(s)
+	for i := range conditions {
+		found = append(found, ProblemOf(s, &conditions[i]))
+	}
+
+	// Urgent problems move to the front, and those before them must stay before them.
+	for i := len(found) - 1; i > 0; i-- {
+		stays := conditions[i].Effect != condition.Warns
+		found[i-1].Urgent = found[i-1].Urgent || found[i].Urgent && stays
+	}
+	return found
+}
+
+// ProblemOf returns a store's condition as it is shown.
+func ProblemOf(s *api.Store, c *condition.Condition) Problem {
+	if s.Name == "" {
+		return problemFromText(&c.Text, "the stores", "No store is running: ").as("cluster", "all", "stores")
+	}
+
+	who, about := "store "+s.Name, "Store "+s.Name
+	p := problemFromText(&c.Text, who, about+": ")
+
+	if c.Stops() {
+		p.What = about + " is waiting: " + c.Headline()
+		p.Fix = cmp.Or(p.Fix, fixWait)
+		p.Listed = StoreID(s.Name, aspectOfState(s.Shown()))
+		p = p.blocking(s)
+	} else if does, ok := strings.CutPrefix(c.Headline(), "it "); ok {
+		p.What = about + " " + does
+		p.cause = sharedCause(s, c)
+	}
+
+	p.IDs = []string{StoreID(s.Name, c.ID())}
+	p.Since = c.Since
+	p.Urgent = p.Urgent || c.Kind == condition.Damage
+	p.Buttons = buttonsFor(s, c)
+	p.ofPipeline = c.Kind == condition.PipelineWaits || c.Kind == condition.PipelineStopped
+	return p
+}
+
+// sharedCause returns the cause of a condition that is about "it", the store. That is "" unless the
+// store's pipeline causes the condition for all of its stores.
+func sharedCause(s *api.Store, c *condition.Condition) string {
+	switch {
+	case c.Kind == condition.Throttled:
+		return c.Detail
+	case c.Kind == condition.Lag && (s.StaleStage == api.StageLog || s.StaleStage == api.StageKafka):
+		return sharedStageCause(s.Pipeline, s.StaleStage)
+	}
+	return ""
+}
+
+// buttonsFor returns the commands of a condition's fix that the status page can send.
+func buttonsFor(s *api.Store, c *condition.Condition) []StatusPageButton {
+	button := func(label, effect string, o api.ManageStore) []StatusPageButton {
+		o.Store = s.Name
+		return []StatusPageButton{storeButton(label, effect, o)}
+	}
+
+	switch {
+	case c.Kind == condition.Paused:
+		return PauseButtons(s)
+	case s.PausedSince != nil: // the pause blocks the other commands
+		return nil
+	case c.Kind == condition.Rejected:
+		return button("Retry", "The rejected documents will be reloaded from the database and written again.", api.ManageStore{Do: "retry"})
+	case c.Kind == condition.HeldDeletes:
+		return button("Delete", "All documents that the query does not return are deleted.", api.ManageStore{Do: "adopt"})
+	case c.Kind == condition.Differs:
+		const effect = "The store is compared with its query again. Wrong documents are rewritten, and extra documents are deleted."
+		return button("Repair", effect, api.ManageStore{Do: "verify", Repair: true})
+	}
+	return nil
+}

@@ -1,0 +1,127 @@
+// Package condition describes what is wrong with a store. A store has a Set of conditions, so that
+// no trouble hides another. The store's processes report theirs, package diagnosis adds those that
+// only the leader sees, and the status, the events and all commands read the result.
+//
+// kinds.go lists the kinds, text.go keeps row data apart from kafkasync's own words, errors.go turns
+// an error into conditions, and released.go derives the fields of earlier releases.
+package condition
+
+import (
+	"cmp"
+	"net/url"
+	"slices"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/lib/human"
+)
+
+// Condition is one kind of trouble of a store. Its JSON is a public contract.
+type Condition struct {
+	Kind Kind `json:"kind"`
+	// Subject tells several conditions of one kind apart, and may be "". It is part of the ID, so
+	// it must hold no row data, and must not change while the condition lasts.
+	Subject string `json:"subject,omitempty"`
+	Effect  Effect `json:"effect"`
+
+	Generation string   `json:"fill,omitempty"`    // "": the whole store
+	Next       bool     `json:"next,omitempty"`    // Generation is still loading; the leader sets it
+	Tenants    []string `json:"tenants,omitempty"` // nil: all
+
+	Text
+
+	Since time.Time `json:"since,omitzero"` // the journal of events sets it
+}
+
+// Effect is what a condition does to a store.
+type Effect string
+
+// The effects.
+const (
+	// Warns: the store keeps its documents current, or catches up by itself.
+	Warns Effect = "warns"
+	// Stale: the store works, but leaves some documents stale or missing. 'store wait' names the
+	// condition, and fails with --strict.
+	Stale Effect = "stale"
+	// Blocks: some work of the store cannot go on.
+	Blocks Effect = "blocks"
+	// NeedsApproval: the store withholds an action until an operator runs 'store adopt'.
+	NeedsApproval Effect = "needs_approval"
+)
+
+// ID identifies the condition within its store, whatever its wording, generation and tenants.
+func (c *Condition) ID() string {
+	if c.Subject == "" {
+		return string(c.Kind)
+	}
+	return string(c.Kind) + "-" + url.PathEscape(c.Subject)
+}
+
+// Set holds the conditions of a store. Only a release without conditions sends none: a healthy
+// store has an empty Set that is not nil.
+type Set []Condition
+
+// With returns the set with further conditions, except those whose cause it already has. An outage
+// is then one condition, however many tasks, generations and processes fail.
+func (s Set) With(more ...Condition) Set {
+	for _, c := range more {
+		repeats := func(known Condition) bool {
+			return known.ID() == c.ID() && known.Cause() == c.Cause() && slices.Equal(known.Tenants, c.Tenants)
+		}
+		if !slices.ContainsFunc(s, repeats) {
+			s = append(s, c)
+		}
+	}
+	return s
+}
+
+// Sort puts first what searches see: a pause, the conditions of the live generation and of the whole
+// store, and then those of the next generation. Mere warnings come last, in the same order.
+func (s Set) Sort() {
+	lateIf := func(late bool) int {
+		if late {
+			return 1
+		}
+		return 0
+	}
+
+	slices.SortStableFunc(s, func(a, b Condition) int {
+		return cmp.Or(
+			lateIf(a.Kind != Paused)-lateIf(b.Kind != Paused),
+			lateIf(a.Effect == Warns)-lateIf(b.Effect == Warns),
+			lateIf(a.Next)-lateIf(b.Next),
+			lateIf(a.Effect != Blocks)-lateIf(b.Effect != Blocks),
+		)
+	})
+}
+
+// First returns the first condition that matches, or nil.
+func (s Set) First(matches func(*Condition) bool) *Condition {
+	for i := range s {
+		if matches(&s[i]) {
+			return &s[i]
+		}
+	}
+	return nil
+}
+
+// OfKind returns the first condition of a kind, or nil.
+func (s Set) OfKind(kind Kind) *Condition {
+	return s.First(func(c *Condition) bool { return c.Kind == kind })
+}
+
+// WithoutRowData returns a copy of the set that anyone may see.
+func (s Set) WithoutRowData() Set {
+	public := slices.Clone(s)
+	for i := range public {
+		public[i].Text = public[i].WithoutRowData()
+	}
+	return public
+}
+
+// DescribeTenants names some tenants in a sentence.
+func DescribeTenants(names []string) string {
+	if len(names) == 1 {
+		return "the tenant " + names[0]
+	}
+	return human.Pluralize(len(names), "tenant") + " (" + human.ListUpTo(names, 5) + ")"
+}

@@ -1,0 +1,124 @@
+package condition
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/kafkasync/kafkasync"
+)
+
+// Text describes some trouble. Only RowData may quote a row, such as its id or a value. Nobody knows
+// what a server puts into an error, so all of a server's words count as row data.
+type Text struct {
+	Operation string `json:"operation,omitempty"` // what was being done, if What does not say so
+	// What is the headline: one sentence in kafkasync's words. "it" at its start is the store.
+	What    string `json:"what"`
+	Detail  string `json:"detail,omitempty"`
+	RowData string `json:"row_data,omitempty"`
+	Risk    string `json:"risk"`
+	Fix     string `json:"fix"`
+
+	// Step is set if What is no sentence, but the step that has failed: "writing to Redis".
+	Step bool `json:"step,omitempty"`
+	// Opaque is set if the author of What is unknown, so that all of the text may be row data.
+	Opaque bool `json:"opaque,omitempty"`
+	// Redacted is set once row data was removed.
+	Redacted bool `json:"redacted,omitempty"`
+}
+
+// TextOf converts a flattened fault. Its fields say which part of What is kafkasync's, and a fault
+// without advice is an error that kafkasync has at most wrapped.
+func TextOf(f *kafkasync.Fault) Text {
+	t := Text{What: f.What, Risk: f.Risk, Fix: f.Fix}
+	advised := f.Risk != "" || f.Fix != ""
+
+	t.Step = f.Operation != "" && (f.Verbatim || !advised) && strings.Contains(f.What, f.Operation+": ")
+	t.Opaque = !t.Step && (f.Verbatim || !advised)
+
+	own := f.Cause
+	if t.Step {
+		own = f.Operation
+	}
+
+	if before, after, found := strings.Cut(f.What, own); found && own != "" {
+		t.Operation = strings.TrimSuffix(before, ": ")
+		t.What = own
+		t.RowData = strings.TrimPrefix(after, ": ")
+	}
+	return t
+}
+
+// Fault is the inverse of TextOf.
+func (t *Text) Fault() *kafkasync.Fault {
+	f := &kafkasync.Fault{
+		What:      join(": ", t.Operation, t.What, t.Detail, t.RowData),
+		Operation: t.Operation,
+		Risk:      t.Risk,
+		Fix:       t.Fix,
+	}
+
+	switch {
+	case t.Step:
+		f.Operation = join(": ", t.Operation, t.What)
+		f.Cause = join(": ", t.Detail, t.RowData)
+		f.Verbatim = t.Risk != "" || t.Fix != ""
+	case f.What != t.What:
+		f.Cause = t.What
+	}
+	return f
+}
+
+// Headline returns the text in one sentence.
+func (t *Text) Headline() string {
+	switch {
+	case !t.Step:
+		return t.What
+	case t.Detail == "":
+		return t.What + " failed"
+	}
+
+	// The Detail of a step is a network error, which ends with the innermost error that it wraps.
+	chain := strings.Split(t.Detail, ": ")
+	return t.What + " failed (" + chain[len(chain)-1] + ")"
+}
+
+// Details returns what the headline leaves out, apart from the risk and the fix.
+func (t *Text) Details() string { return join(": ", t.Operation, join("; ", t.Detail, t.RowData)) }
+
+// Cause is equal for the texts of one failure, whichever operation it has hit.
+func (t *Text) Cause() string {
+	if t.Step {
+		return cmp.Or(t.Detail, t.RowData, t.What)
+	}
+	return t.What
+}
+
+// WithoutRowData returns the text that anyone may see, and that an event may keep.
+func (t *Text) WithoutRowData() Text {
+	if t.Opaque {
+		return Text{What: "an error whose text can quote row data", Risk: t.Risk, Fix: t.Fix, Redacted: true}
+	}
+
+	public := *t
+	public.RowData = ""
+	public.Redacted = t.Redacted || t.RowData != ""
+	return public
+}
+
+// Because returns the text with another text as its cause, and with the fix for that cause.
+func (t Text) Because(cause *Text) Text {
+	t.Fix = cmp.Or(cause.Fix, t.Fix)
+	t.Detail = join(": ", cause.Operation, cause.What, cause.Detail)
+	t.RowData = cause.RowData
+
+	if cause.Opaque {
+		t.RowData = join(": ", t.Detail, t.RowData)
+		t.Detail = ""
+	}
+	return t
+}
+
+func join(separator string, parts ...string) string {
+	return strings.Join(slices.DeleteFunc(parts, func(part string) bool { return part == "" }), separator)
+}

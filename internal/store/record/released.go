@@ -1,0 +1,93 @@
+package record
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
+)
+
+// Released is how processes and leaders of earlier releases exchange a store's trouble. They know
+// one error, and a list of warnings.
+type Released struct {
+	LastError *kafkasync.Fault  `json:"trouble,omitempty"`
+	Warnings  []kafkasync.Fault `json:"warnings,omitempty"`
+	Mismatch  *kafkasync.Fault  `json:"mismatch,omitempty"`
+
+	Held    bool `json:"held,omitempty"`    // LastError asks for an operator's approval
+	Shrinks bool `json:"shrinks,omitempty"` // that approval is for the changed query
+	Foreign bool `json:"foreign,omitempty"` // LastError says that the target has another owner
+}
+
+// SetConditions sets a report's conditions, and derives what an earlier release reads instead.
+func (r *Report) SetConditions(all condition.Set) {
+	r.Conditions = append(condition.Set{}, all...)
+	r.Released = Released{Shrinks: all.OfKind(condition.HeldQuery) != nil}
+
+	// Such a leader adds Reach.HandedOver to the warnings itself.
+	handedOver := func(c condition.Condition) bool { return c.Kind == condition.HandedOver }
+	r.Warnings = slices.DeleteFunc(slices.Clone(all), handedOver).ReleasedWarnings()
+
+	if c := all.OfKind(condition.Mismatch); c != nil {
+		r.Mismatch = c.Fault()
+	}
+
+	// The one error is that which needs an operator, because only then can it be approved.
+	asks := all.First(func(c *condition.Condition) bool {
+		return c.Effect == condition.NeedsApproval && c.Kind != condition.AliasTaken
+	})
+	if c := cmp.Or(asks, all.Stopper()); c != nil {
+		r.LastError = c.Fault()
+		r.Foreign = c.Kind == condition.ForeignTarget
+		r.Held = asks != nil && !r.Foreign
+	}
+}
+
+// Upgrade gives conditions to the report of a process that knows none.
+func (r *Report) Upgrade() {
+	if r.Conditions != nil {
+		return
+	}
+
+	r.Conditions = condition.Set{}
+	add := func(kind condition.Kind, effect condition.Effect, f *kafkasync.Fault) {
+		if f != nil {
+			r.Conditions = r.Conditions.With(condition.FromReleased(kind, effect, f))
+		}
+	}
+
+	// These have fields of their own, and are repeated as the error or among the warnings.
+	add(condition.Mismatch, condition.Stale, r.Mismatch)
+	for _, p := range r.Generations {
+		if p.Alias != nil {
+			r.Conditions = r.Conditions.With(p.Alias.Condition(""))
+		}
+	}
+	typed := r.Conditions
+	isNew := func(f *kafkasync.Fault) bool {
+		return f != nil && typed.First(func(c *condition.Condition) bool { return c.Fault().What == f.What }) == nil
+	}
+
+	pending := &kafkasync.Fault{What: "the changed query awaits an approval", Fix: "kafkasync store adopt"}
+	switch {
+	case r.Shrinks && r.Held:
+		add(condition.HeldQuery, condition.NeedsApproval, r.LastError)
+	case r.Held:
+		add(condition.HeldSwitch, condition.NeedsApproval, r.LastError)
+	case r.Foreign:
+		add(condition.ForeignTarget, condition.NeedsApproval, r.LastError)
+	case isNew(r.LastError):
+		add(condition.Fails, condition.Blocks, r.LastError)
+	}
+	if r.Shrinks && !r.Held { // another error has hidden the request
+		add(condition.HeldQuery, condition.NeedsApproval, pending)
+	}
+
+	for i := range r.Warnings {
+		if isNew(&r.Warnings[i]) {
+			add(condition.Warning, condition.Warns, &r.Warnings[i])
+		}
+	}
+	add(condition.HandedOver, condition.Warns, r.Reach.HandedOver)
+}
