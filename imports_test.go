@@ -348,9 +348,26 @@ func mayImport() map[string][]string {
 		"internal/dev/demo":                {".", "internal/lib/human", "internal/dev/devstack", "internal/kafka/tail", pgx, gomysql, embedded, "github.com/redis/go-redis/v9", "golang.org/x/term"},
 		"cmd/kafkasync":                    append(everyone, "internal/lib/logqueue", "internal/lib/slicesx", "internal/control/node", "internal/kafka/embedded", "internal/control/reload", "internal/control/setup", "internal/store/targets", "internal/store/worker", "internal/dev/demo", "internal/dev/devstack", "internal/kafka/tail", "internal/kafka/rdkafka", pgx, kafka, embedded, "github.com/spf13/cobra", "golang.org/x/sys/unix", "golang.org/x/term"),
 		"deploy":                           nil,
-		"bench":                            {".", "consumer", "internal/lib/wait", "internal/lib/slicesx", "internal/control/api", "internal/lib/human", "internal/dev/devstack", "internal/dev/devstack/devembed", "internal/kafka/tail", pgx, gomysql, kafka, embedded},
 		"internal/control/admin/admintest": {".", "config", "source", "source/sourcetest", "sink", "sink/sinktest", "raftstate", "internal/control/admin", "internal/control/api", "internal/datapath/backfill", "internal/datapath/backfill/raftstore", "internal/control/cluster", "internal/dev/devstack/devtest", "internal/datapath/pipeline", "internal/datapath/route", "internal/control/status", "internal/control/leader", "internal/control/supervisor"},
 		"e2e":                              append(everyone, "internal/control/node", "internal/dev/devstack", "internal/kafka/tail", pgx, kafka, embedded),
+
+		// The benchmarks: what they share, their parts, and the command.
+		"bench/poll":     {"internal/lib/wait"},
+		"bench/machine":  nil,
+		"bench/report":   nil,
+		"bench/program":  {"bench/poll", "internal/control/api", "internal/dev/devstack", "internal/lib/slicesx"},
+		"bench/database": {"bench/poll", "bench/program", "internal/dev/devstack", gomysql, pglogrepl, pgx},
+		"bench/rig":      {"bench/database", "bench/machine", "bench/poll", "bench/program", "consumer", "internal/dev/devstack", "internal/lib/slicesx", "internal/lib/wait", embedded},
+		"bench/search":   {"bench/poll"},
+		"bench/shop":     {"bench/database", "bench/program", "bench/rig", "bench/search", "internal/dev/devstack", pgx},
+		"bench/stream":   {".", "bench/database", "bench/machine", "bench/poll", "bench/program", "bench/report", "bench/rig", "internal/control/api", "internal/dev/devstack", "internal/kafka/tail", "internal/lib/slicesx", "internal/lib/wait", kafka},
+		"bench/cluster":  {".", "bench/database", "bench/machine", "bench/poll", "bench/program", "bench/report", "bench/rig", "consumer", "internal/dev/devstack", "internal/lib/slicesx", "internal/lib/wait", embedded},
+		"bench/stores":   {"bench/machine", "bench/poll", "bench/program", "bench/report", "bench/rig", "bench/search", "bench/shop", "internal/control/api", "internal/dev/devstack", "internal/dev/devstack/devembed", "internal/lib/slicesx", pgx},
+		"bench/busy":     {"bench/database", "bench/machine", "bench/poll", "bench/program", "bench/report", "bench/rig", "bench/search", "bench/shop", "internal/dev/devstack", pgx},
+		"bench/large":    {"bench/database", "bench/machine", "bench/poll", "bench/program", "bench/report", "bench/rig", "bench/search", "internal/control/api", "internal/dev/devstack", "internal/lib/slicesx", gomysql, pgx},
+		"bench/gap":      {"bench/database", "bench/poll", "bench/program", "bench/rig", "bench/shop", "bench/stream", "internal/control/api", embedded},
+		"bench/overtake": {".", "bench/database", "bench/poll", "bench/report", "bench/rig", "consumer", embedded},
+		"bench":          {"bench/busy", "bench/cluster", "bench/gap", "bench/large", "bench/machine", "bench/overtake", "bench/program", "bench/report", "bench/rig", "bench/stores", "bench/stream", "internal/dev/devstack", "internal/lib/slicesx", kafka},
 	}
 }
 

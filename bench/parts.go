@@ -2,235 +2,112 @@ package main
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"slices"
+
+	"github.com/kafkasync/kafkasync/bench/busy"
+	"github.com/kafkasync/kafkasync/bench/cluster"
+	"github.com/kafkasync/kafkasync/bench/overtake"
+	"github.com/kafkasync/kafkasync/bench/program"
+	"github.com/kafkasync/kafkasync/bench/rig"
+	"github.com/kafkasync/kafkasync/bench/stores"
+	"github.com/kafkasync/kafkasync/bench/stream"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
-// The names of the benchmarks ("parts") that run in each round, in their order.
+const partGap = "gap"
+
+// benchmark measures one part, or several together, and returns its section of the report.
+type benchmark interface {
+	Measure(ctx context.Context, r *rig.Rig) (markdown string, err error)
+}
+
+// part is what -only can select.
+type part struct {
+	name      string
+	benchmark benchmark // adjacent parts may share one, which then runs once for all of them
+
+	possible bool // the source and the sizes do not leave it out
+	when     when
+	peer     string // the value of -peer that it can measure
+
+	needsEngine bool // OpenSearch
+	leads       bool // its section precedes the others
+}
+
+// when says in which runs a part takes part.
+type when int
+
 const (
-	partReaders  = "readers"
-	partCommit   = "commit"
-	partBackfill = "backfill"
-	partLatency  = "latency"
+	byDefault when = iota
+	ifNamed        // -only must name it
+	ifAlone        // -only must name it, and no other part
 )
 
-// benchmarkPart is one named benchmark, which runs once in each round.
-type benchmarkPart struct {
-	name    string
-	measure func(b *bench, ctx context.Context, round int, r *benchReport) error
+// parts returns all parts, in the order in which they run. Those with OpenSearch come last, because
+// it would compete with the others for CPU.
+func (o *options) parts() []part {
+	rounds := &o.rounds
+	indexers := stores.Indexers{Options: &o.stores}
+
+	onPostgres := o.Source == "postgres"
+	hasShop := onPostgres && o.Products > 0
+	hasCluster := o.cluster.Lasts > 0
+
+	return []part{
+		{name: stream.PartReaders, benchmark: rounds, possible: true, leads: true},
+		{name: stream.PartCommit, benchmark: rounds, possible: true, leads: true, peer: program.Debezium},
+		{name: stream.PartBackfill, benchmark: rounds, possible: true, leads: true},
+		{name: stream.PartLatency, benchmark: rounds, possible: o.Latency > 0, leads: true, peer: program.Debezium},
+
+		{name: "table", benchmark: stores.Table{}, possible: hasShop},
+		{name: "cluster", benchmark: cluster.Comparison{Options: &o.cluster}, possible: hasCluster, leads: true, peer: program.Debezium},
+		{name: "delays", benchmark: cluster.Delays{Options: &o.cluster}, possible: hasCluster, when: ifNamed},
+		{name: partGap, benchmark: &o.gap, possible: onPostgres, when: ifNamed},
+		{name: "overtake", benchmark: overtake.Edits{}, possible: hasShop},
+
+		{name: stores.PartStores, benchmark: indexers, possible: hasShop, needsEngine: true, peer: program.PGSync},
+		{name: stores.PartIndexers, benchmark: indexers, possible: hasShop, needsEngine: true, peer: program.PGSync},
+		{name: stores.PartEdits, benchmark: indexers, possible: hasShop, needsEngine: true},
+		{name: stores.PartBackground, benchmark: indexers, possible: hasShop, needsEngine: true, when: ifAlone},
+		{name: stores.PartEmbeddings, benchmark: indexers, possible: hasShop, needsEngine: true, when: ifAlone},
+
+		{name: "many", benchmark: stores.Many{Options: &o.stores}, possible: hasShop, needsEngine: true},
+		{name: "restarts", benchmark: stores.Restarts{Options: &o.stores}, possible: hasShop, needsEngine: true},
+		{name: "tenants", benchmark: stores.Tenants{Options: &o.stores}, possible: hasShop, needsEngine: true},
+		{name: "reindex", benchmark: busy.Reindex{Options: &o.busy}, possible: hasShop, needsEngine: true},
+		{name: "large", benchmark: &o.large, possible: o.large.Products > 0 && o.Products > 0, needsEngine: true},
+		{name: "busy", benchmark: busy.Cases{Options: &o.busy}, possible: hasShop && o.busy.Lasts > 0, needsEngine: true},
+	}
 }
 
-func pipelineBenchmarks() []benchmarkPart {
-	return []benchmarkPart{
-		{partReaders, (*bench).compareLogReaders},
-		{partCommit, (*bench).compareBulkUpdateLatency},
-		{partBackfill, (*bench).compareBackfills},
-		{partLatency, (*bench).measureLatencyRound},
-	}
-}
-
-func benchmarkNames() []string {
-	var names []string
-	for _, p := range pipelineBenchmarks() {
-		names = append(names, p.name)
-	}
-	return append(names, partCluster, partDelays, partStores, partTable, partIndexers, partEdits, partBackground, partEmbeddings, partMany, partRestarts, partTenants, partBusy, partReindex, partLarge, partGap, partOvertake)
-}
-
-// selectedBenchmarks returns the per-round benchmarks that the command-line flags do not exclude.
-func (o options) selectedBenchmarks() []benchmarkPart {
-	var parts []benchmarkPart
-	for _, p := range pipelineBenchmarks() {
-		if o.isSelectedByFlag(p.name) && (p.name != partLatency || o.latency > 0) {
-			parts = append(parts, p)
-		}
-	}
-	return parts
-}
-
-func (o options) isSelectedByFlag(name string) bool {
-	return isListed(o.only, name)
-}
-
-// shouldRunBenchmark reports whether the named benchmark runs with these command-line flags.
-func (o options) shouldRunBenchmark(name string) bool {
-	if name == partCluster {
-		return o.isSelectedByFlag(name) && o.cluster.lasts > 0
-	}
-	if name == partDelays {
-		return o.only != "" && o.isSelectedByFlag(name) && o.cluster.lasts > 0
-	}
-	if name == partGap {
-		return o.only != "" && o.isSelectedByFlag(name) && o.source == "postgres"
-	}
-	if name == partLarge {
-		return o.isSelectedByFlag(name) && o.large > 0 && o.products > 0
-	}
-	if name == partBusy && o.busy.lasts == 0 {
-		return false
-	}
-	if slices.Contains([]string{partStores, partTable, partIndexers, partEdits, partBackground, partEmbeddings, partMany, partRestarts, partTenants, partBusy, partReindex, partOvertake}, name) {
-		return o.isSelectedByFlag(name) && (name != partBackground && name != partEmbeddings || o.only != "") && o.products > 0 && o.source == "postgres"
-	}
-	return slices.ContainsFunc(o.selectedBenchmarks(), func(p benchmarkPart) bool { return p.name == name })
-}
-
-func (o options) needsOpenSearch() bool {
-	return o.shouldBenchmarkIndexers() || len(o.manyStoresBenchmarks()) > 0 ||
-		slices.ContainsFunc([]string{partTenants, partBusy, partReindex, partLarge}, o.shouldRunBenchmark)
-}
-
-// shouldBenchmarkIndexers reports whether the flags select a benchmark of a single store (an index
-// or table that is kept in sync with a query).
-func (o options) shouldBenchmarkIndexers() bool {
-	return slices.ContainsFunc([]string{partStores, partIndexers, partEdits, partBackground, partEmbeddings}, o.shouldRunBenchmark)
-}
-
-// measureAllAndReport runs all selected benchmarks and returns the report.
-func (b *bench) measureAllAndReport(ctx context.Context) (string, error) {
-	about, err := b.describeEnvironment(ctx)
-	if err != nil {
-		return "", err
-	}
-	r := newBenchReport(about)
-	if len(b.o.selectedBenchmarks()) > 0 {
-		if err := b.measureRounds(ctx, r); err != nil {
-			return "", err
-		}
-	}
-	var table string
-	if b.o.shouldRunBenchmark(partTable) {
-		if table, err = b.compareWithMaterializedView(ctx); err != nil {
-			return "", err
-		}
-	}
-	if b.o.shouldRunBenchmark(partCluster) {
-		cluster, err := b.measureCluster(ctx)
-		if err != nil {
-			return "", err
-		}
-		table = cluster + table
-	}
-	if b.o.shouldRunBenchmark(partDelays) {
-		delays, err := b.measureDelays(ctx)
-		if err != nil {
-			return "", err
-		}
-		table += delays
-	}
-	if b.o.shouldRunBenchmark(partGap) {
-		gap, err := b.measureGapRepair(ctx)
-		if err != nil {
-			return "", err
-		}
-		table += gap
-	}
-	if b.o.shouldRunBenchmark(partOvertake) {
-		library, err := b.measureOvertaking(ctx, b.kafka.Brokers())
-		if err != nil {
-			return "", err
-		}
-		table += library
-	}
-	if !b.o.needsOpenSearch() {
-		return r.markdown() + table, nil
-	}
-	stores, err := b.runOpenSearchBenchmarks(ctx)
-	return r.markdown() + table + stores, err
-}
-
-// measureRounds runs the selected benchmarks once per round. Each round first measures the
-// baseline: a Kafka producer without a database.
-func (b *bench) measureRounds(ctx context.Context, r *benchReport) error {
-	for _, p := range b.publishers() {
-		r.programs = append(r.programs, p.name)
-	}
-	if err := b.warmKafka(ctx); err != nil {
-		return err
-	}
-	if err := b.runWarmUpRound(ctx); err != nil {
-		return err
-	}
-	for round := 1; round <= b.o.rounds; round++ {
-		if err := b.benchmarkPlainCProducer(ctx, round, r); err != nil {
-			return fmt.Errorf("round %d of %s: %w", round, bareProducer, err)
-		}
-		for _, p := range b.o.selectedBenchmarks() {
-			if err := p.measure(b, ctx, round, r); err != nil {
-				return fmt.Errorf("round %d of the %s: %w", round, p.name, err)
-			}
-		}
-	}
-	return nil
-}
-
-// runWarmUpRound runs the benchmarks once and discards the results, to warm up the Kafka broker's
-// JIT compiler, which occupies a core while it compiles. The bulk producing in warmKafka is not
-// enough, because streaming sends other kinds of request.
-func (b *bench) runWarmUpRound(ctx context.Context) error {
-	for _, p := range b.o.selectedBenchmarks() {
-		if p.name != partCommit {
-			// Round 0 is the warm-up. The rounds that are reported start at 1.
-			if err := p.measure(b, ctx, 0, newBenchReport(nil)); err != nil {
-				return fmt.Errorf("rehearsing the %s: %w", p.name, err)
-			}
-		}
-	}
-	return nil
-}
-
-// bulkUpdateLabel is the report label of the benchmark "commit", which times a bulk UPDATE.
-const bulkUpdateLabel = "one UPDATE, from its COMMIT to the last message"
-
-// compareBulkUpdateLatency measures, for each CDC program, the time from the COMMIT of a bulk
-// UPDATE until its last message is in Kafka. The program is already streaming when the UPDATE
-// starts.
-func (b *bench) compareBulkUpdateLatency(ctx context.Context, round int, r *benchReport) error {
-	return b.forEachPublisher(round, func(p publisher) error {
-		s, err := b.measureBulkUpdate(ctx, p)
-		if err != nil {
-			return err
-		}
-		b.progressf("round %d: %s: %s: %s", round, bulkUpdateLabel, p.name, s)
-		r.addSample(bulkUpdateLabel, p.name, s)
-		return nil
+// selectedParts returns the parts that run.
+func (o *options) selectedParts() []part {
+	return slicesx.Filter(o.parts(), func(p part) bool {
+		return p.possible && rig.IsListed(o.only, p.name) && (p.when == byDefault || o.only != "")
 	})
 }
 
-// measureBulkUpdate starts the CDC program p, updates all rows in one statement, and measures how
-// long the changes take from the commit to Kafka.
-func (b *bench) measureBulkUpdate(ctx context.Context, p publisher) (s sample, err error) {
-	run, err := p.start(ctx)
-	if err != nil {
-		return s, err
-	}
-	defer func() { err = errors.Join(err, run.end(ctx)) }()
-	if err := b.awaitIdle(ctx); err != nil {
-		return s, err
-	}
-	return b.measureTimeToPublish(ctx, run, b.o.rows, updateProductsSQL(""))
+func partNames(parts []part) []string {
+	return slicesx.Map(parts, func(p part) string { return p.name })
 }
 
-func (b *bench) measureLatencyRound(ctx context.Context, round int, r *benchReport) error {
-	l, err := b.measureTouchLatency(ctx, fmt.Sprint("notes", round))
-	if err != nil {
-		return fmt.Errorf("touched rows: %w", err)
+// runsRounds reports whether a part uses the rows of the table "products".
+func (o *options) runsRounds() bool {
+	return slices.ContainsFunc(o.selectedParts(), func(p part) bool { return p.benchmark == &o.rounds })
+}
+
+// furtherComponents returns what must be installed besides Kafka and the database.
+func (o *options) furtherComponents() (all []devstack.Component) {
+	switch o.Peer {
+	case program.Debezium:
+		all = append(all, devstack.ComponentDebezium)
+	case program.PGSync:
+		all = append(all, devstack.ComponentRedis)
 	}
-	b.progressf("round %d: latency: of touched rows: %s", round, l)
-	r.touchLatencies = append(r.touchLatencies, l)
-	return b.forEachPublisher(round, func(p publisher) error {
-		l, err := b.measureLatency(ctx, p.start, updateOneProductSQL, nil)
-		if err != nil {
-			return err
-		}
-		b.progressf("round %d: latency: %s: %s", round, p.name, l)
-		r.latencies[p.name] = append(r.latencies[p.name], l)
-		if l, err = b.measureLatency(ctx, p.start, updateOneProductSQL, occupyCores); err != nil {
-			return err
-		}
-		b.progressf("round %d: latency with busy cores: %s: %s", round, p.name, l)
-		r.busy[p.name] = append(r.busy[p.name], l)
-		return nil
-	})
+
+	if slices.ContainsFunc(o.selectedParts(), func(p part) bool { return p.needsEngine }) {
+		all = append(all, devstack.ComponentOpenSearch)
+	}
+	return all
 }

@@ -1,0 +1,38 @@
+// Package poll has the waits of the benchmarks. Each returns the cause if its context ends first.
+package poll
+
+import (
+	"context"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+)
+
+// StallTimeout is how long a benchmark waits without progress before it fails.
+const StallTimeout = time.Minute
+
+// Every calls check at once and then once per interval, until check reports done or fails.
+func Every(ctx context.Context, interval time.Duration, check func() (done bool, err error)) error {
+	tick := time.NewTicker(interval)
+	defer tick.Stop()
+
+	for {
+		if done, err := check(); done || err != nil {
+			return err
+		}
+
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// Sleep waits for d.
+func Sleep(ctx context.Context, d time.Duration) error {
+	if !wait.For(ctx, d) {
+		return context.Cause(ctx)
+	}
+	return nil
+}
