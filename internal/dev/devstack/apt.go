@@ -4,8 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 )
@@ -15,11 +13,13 @@ func aptInstall(ctx context.Context, log io.Writer, packages ...string) error {
 	if !isOnPath("apt-get") {
 		return fmt.Errorf("this machine has no apt-get: install %s yourself", strings.Join(packages, ", "))
 	}
+
 	logInstalling(log, "%s (apt-get)", strings.Join(packages, ", "))
 	install := append([]string{"install", "-y", "--no-install-recommends"}, packages...)
 	if err := aptGet(ctx, install...); err == nil {
 		return nil
 	}
+
 	// The package list may be missing or outdated, so update it and retry.
 	if err := aptGet(ctx, "update"); err != nil {
 		return err
@@ -29,7 +29,8 @@ func aptInstall(ctx context.Context, log io.Writer, packages ...string) error {
 
 // aptInstaller returns the installer of a package that puts program on the PATH.
 func aptInstaller(program, name string) installer {
-	return installer{func() bool { return isOnPath(program) }, func(ctx context.Context, log io.Writer) error { return aptInstall(ctx, log, name) }}
+	install := func(ctx context.Context, log io.Writer) error { return aptInstall(ctx, log, name) }
+	return installer{func() bool { return isOnPath(program) }, install}
 }
 
 // aptServerInstaller returns the installer of a server package. Under systemd, the package starts a
@@ -39,6 +40,7 @@ func aptServerInstaller(installed func() bool, name string) installer {
 		if err := aptInstall(ctx, log, name); err != nil {
 			return err
 		}
+
 		if !exists("/run/systemd/system") {
 			return nil // no systemd, no service
 		}
@@ -51,41 +53,6 @@ func aptGet(ctx context.Context, args ...string) error {
 		"env", "DEBIAN_FRONTEND=noninteractive",
 		"apt-get", "-q", "-o", "DPkg::Lock::Timeout=300", "-o", "Dpkg::Options::=--force-confold",
 	}, args...)...)
-}
-
-func runAsRoot(ctx context.Context, commandLine ...string) error {
-	if os.Geteuid() != 0 {
-		if !isOnPath("sudo") {
-			return fmt.Errorf("not root, and no sudo: run as root: %s", strings.Join(commandLine, " "))
-		}
-		commandLine = append([]string{"sudo", "-n"}, commandLine...)
-	}
-	return runProgram(ctx, "", commandLine...)
-}
-
-// runProgram runs a program to completion. If it fails, the error includes the tail of its output.
-func runProgram(ctx context.Context, dir string, commandLine ...string) error {
-	cmd := exec.CommandContext(ctx, commandLine[0], commandLine[1:]...)
-	cmd.Dir = dir
-	return runCommand(cmd)
-}
-
-func runCommand(cmd *exec.Cmd) error {
-	out, err := cmd.CombinedOutput()
-	if err != nil {
-		return fmt.Errorf("running %s: %w\n%s", strings.Join(cmd.Args, " "), err, lastLines(string(out), 20))
-	}
-	return nil
-}
-
-func isOnPath(program string) bool {
-	_, err := exec.LookPath(program)
-	return err == nil
-}
-
-func lastLines(text string, n int) string {
-	lines := strings.Split(strings.TrimRight(text, "\n"), "\n")
-	return strings.Join(lines[max(0, len(lines)-n):], "\n")
 }
 
 // rubyPackages returns the Debian packages of ComponentRuby. Nothing comes from RubyGems.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -26,6 +27,7 @@ func (t unpackedPackageDir) command(program string, args ...string) ([]string, e
 	if err != nil {
 		return nil, err
 	}
+
 	if t.isConda() {
 		return append([]string{path}, args...), nil
 	}
@@ -44,6 +46,7 @@ func (t unpackedPackageDir) dynamicLoader() (path, libs string, err error) {
 	if path, err = t.firstGlobMatch("usr/lib/*/ld-linux*.so.*", "lib/*/ld-linux*.so.*"); err != nil {
 		return "", "", err
 	}
+
 	triplet := filepath.Base(filepath.Dir(path))
 	return path, t.filePath(filepath.Join("usr/lib", triplet)) + ":" + t.filePath(filepath.Join("lib", triplet)), nil
 }
@@ -56,16 +59,20 @@ func (t unpackedPackageDir) wrapPrograms(bin, dir string) error {
 	if err != nil {
 		return err
 	}
+
 	programs := filepath.Join(filepath.Dir(bin), "programs")
 	if err := errors.Join(os.Rename(t.filePath(bin), t.filePath(programs)), os.Mkdir(t.filePath(bin), 0o755)); err != nil {
 		return fmt.Errorf("making room for the scripts that start the programs: %w", err)
 	}
+
 	found, err := os.ReadDir(t.filePath(programs))
 	if err != nil {
 		return fmt.Errorf("listing the programs: %w", err)
 	}
+
 	for _, f := range found {
-		script := fmt.Sprintf("#!/bin/sh\nexec '%s' --library-path '%s' --argv0 \"$0\" '%s' \"$@\"\n", loader, libs, t.filePath(filepath.Join(programs, f.Name())))
+		program := t.filePath(filepath.Join(programs, f.Name()))
+		script := fmt.Sprintf("#!/bin/sh\nexec '%s' --library-path '%s' --argv0 \"$0\" '%s' \"$@\"\n", loader, libs, program)
 		script = strings.ReplaceAll(script, t.root, dir)
 		if err := os.WriteFile(t.filePath(filepath.Join(bin, f.Name())), []byte(script), 0o755); err != nil { //nolint:gosec // another user runs it
 			return fmt.Errorf("writing the script that starts %s: %w", f.Name(), err)
@@ -108,6 +115,7 @@ func (p debianPackages) unpack(ctx context.Context, work, root string) error {
 	if err := apt.run(ctx, "update"); err != nil {
 		return err
 	}
+
 	if len(p.withDeps) > 0 {
 		if err := apt.run(ctx, append([]string{"-y", "--download-only", "--no-install-recommends", "install"}, p.withDeps...)...); err != nil {
 			return err
@@ -118,6 +126,7 @@ func (p debianPackages) unpack(ctx context.Context, work, root string) error {
 			return err
 		}
 	}
+
 	archives, err := filepath.Glob(filepath.Join(apt.archives, "*.deb"))
 	if err != nil {
 		return fmt.Errorf("looking for what was downloaded: %w", err)
@@ -125,6 +134,7 @@ func (p debianPackages) unpack(ctx context.Context, work, root string) error {
 	if err := os.MkdirAll(root, 0o755); err != nil {
 		return fmt.Errorf("creating a folder for the packages: %w", err)
 	}
+
 	for _, deb := range archives {
 		if strings.Contains(filepath.Base(deb), "perl") {
 			continue // 65 MB, only for scripts that are not used here
@@ -148,32 +158,43 @@ func newPrivateApt(ctx context.Context, dir, release string) (*privateApt, error
 			return nil, fmt.Errorf("this machine has no %s, and is no Debian", program)
 		}
 	}
+
 	mirror, err := debianMirror(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	a := &privateApt{archives: filepath.Join(dir, "cache/archives")}
 	for _, path := range []string{filepath.Join(a.archives, "partial"), filepath.Join(dir, "lists/partial")} {
 		if err := os.MkdirAll(path, 0o755); err != nil {
 			return nil, fmt.Errorf("creating apt's folders: %w", err)
 		}
 	}
+
 	source := "deb "
 	// This keyring also has the signing keys of older Debian releases.
 	if keys := "/usr/share/keyrings/debian-archive-keyring.gpg"; exists(keys) {
 		source += "[signed-by=" + keys + "] "
 	}
 	source += mirror + " " + release + " main\n"
-	sources, status := filepath.Join(dir, "sources.list"), filepath.Join(dir, "status")
+
+	sources := filepath.Join(dir, "sources.list")
+	status := filepath.Join(dir, "status")
 	err = errors.Join(os.WriteFile(sources, []byte(source), 0o644), os.WriteFile(status, nil, 0o644))
 	if err != nil {
 		return nil, fmt.Errorf("configuring apt: %w", err)
 	}
+
 	for _, option := range []string{
-		"Dir::Etc::SourceList=" + sources, "Dir::Etc::SourceParts=/dev/null",
-		"Dir::State=" + dir, "Dir::State::Lists=" + filepath.Join(dir, "lists"), "Dir::State::Status=" + status,
-		"Dir::Cache=" + filepath.Join(dir, "cache"), "Dir::Cache::Archives=" + a.archives,
-		"APT::Sandbox::User=root", "Acquire::Languages=none",
+		"Dir::Etc::SourceList=" + sources,
+		"Dir::Etc::SourceParts=/dev/null",
+		"Dir::State=" + dir,
+		"Dir::State::Lists=" + filepath.Join(dir, "lists"),
+		"Dir::State::Status=" + status,
+		"Dir::Cache=" + filepath.Join(dir, "cache"),
+		"Dir::Cache::Archives=" + a.archives,
+		"APT::Sandbox::User=root",
+		"Acquire::Languages=none",
 	} {
 		a.options = append(a.options, "-o", option)
 	}
@@ -192,10 +213,12 @@ func debianMirror(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("asking apt for its mirror: %w", err)
 	}
+
 	ours, err := debianCodename()
 	if err != nil {
 		return "", err
 	}
+
 	releases := []string{ours, "stable", "oldstable", "testing", "unstable", "sid"}
 	for line := range strings.Lines(string(out)) {
 		fields := strings.Fields(line)
@@ -213,60 +236,63 @@ func debianCodename() (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("finding out which system this is: %w", err)
 	}
+
 	var id, name string
 	for line := range strings.Lines(string(text)) {
 		key, value, _ := strings.Cut(strings.TrimSpace(line), "=")
-		switch value = strings.Trim(value, `"`); key {
+		value = strings.Trim(value, `"`)
+		switch key {
 		case "ID":
 			id = value
 		case "VERSION_CODENAME":
 			name = value
 		}
 	}
+
 	if id != "debian" {
 		return "", fmt.Errorf("this machine is no Debian: %s says ID=%s", file, id)
 	}
 	return name, nil
 }
 
-func exists(path string) bool {
-	_, err := os.Stat(path)
-	return err == nil
-}
-
-// prometheusPackageDir returns the directory into which Prometheus is unpacked. The package is from
-// this machine's Debian release, so its programs need no other package.
-func prometheusPackageDir() (unpackedPackageDir, error) {
+// InstallDebianProgram unpacks a package of this machine's Debian release into the cache directory,
+// so that no service is set up. It returns the command line of one of the package's programs.
+func InstallDebianProgram(ctx context.Context, log io.Writer, name, program string) ([]string, error) {
 	cache, err := cacheDir()
-	return unpackedPackageDir{filepath.Join(cache, "prometheus-debian")}, err
-}
-
-// PrometheusProgramPath returns the path of a program of ComponentPrometheus: prometheus or
-// promtool.
-func PrometheusProgramPath(name string) (string, error) {
-	tree, err := prometheusPackageDir()
 	if err != nil {
-		return "", err
-	}
-	return tree.firstGlobMatch("usr/bin/" + name)
-}
-
-func prometheusInstalled() bool {
-	_, err := PrometheusProgramPath("promtool")
-	return err == nil
-}
-
-func installPrometheus(ctx context.Context, log io.Writer) error {
-	tree, err := prometheusPackageDir()
-	if err != nil {
-		return err
+		return nil, err
 	}
 	release, err := debianCodename()
 	if err != nil {
-		return err
+		return nil, err
 	}
-	logInstalling(log, "Prometheus (19 MB) into %s", tree.root)
-	return createDirAtomically(tree.root, func(work, staged string) error {
-		return debianPackages{release: release, withoutDeps: []string{"prometheus"}}.unpack(ctx, work, staged)
+
+	tree := unpackedPackageDir{filepath.Join(cache, name+"-"+release)}
+	err = installOnce(ctx, func() bool { return exists(tree.root) }, func() error {
+		logInstalling(log, "%s (apt-get) into %s", name, tree.root)
+		return createDirAtomically(tree.root, func(work, staged string) error {
+			return debianPackages{release: release, withDeps: []string{name}}.unpack(ctx, work, staged)
+		})
+	})
+	if err != nil {
+		return nil, fmt.Errorf("installing %s: %w", name, err)
+	}
+
+	return tree.command(program)
+}
+
+// redirectLinks makes absolute symlinks, such as those into /etc, lead to the unpacked files. dir
+// is where the tree will be moved.
+func (t unpackedPackageDir) redirectLinks(dir string) error {
+	return filepath.WalkDir(t.root, func(path string, entry fs.DirEntry, err error) error {
+		if err != nil || entry.Type() != fs.ModeSymlink {
+			return err
+		}
+
+		target, err := os.Readlink(path)
+		if err != nil || !filepath.IsAbs(target) || !exists(t.filePath(target)) {
+			return err
+		}
+		return errors.Join(os.Remove(path), os.Symlink(filepath.Join(dir, target), path))
 	})
 }

@@ -13,7 +13,12 @@ func ElasticsearchComponent(version string) Component { return Component("elasti
 
 // elasticsearchEngine has the whole server, but few modules.
 func elasticsearchEngine(version string) searchEngine {
-	return searchEngine{name: "Elasticsearch", prefix: "ES", release: elasticsearchReleases()[version], settings: "xpack.security.enabled: false\n"}
+	return searchEngine{
+		name:     "Elasticsearch",
+		prefix:   "ES",
+		release:  elasticsearchReleases()[version],
+		settings: "xpack.security.enabled: false\n",
+	}
 }
 
 // StartElasticsearch is like StartOpenSearch, with a version that ElasticsearchComponent names.

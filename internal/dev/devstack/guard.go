@@ -48,12 +48,15 @@ func startCleanupProcess(signal, dir string, laterCleanupPipes ...*os.File) (*cl
 	if err != nil {
 		return nil, fmt.Errorf("opening the guard's pipe: %w", err)
 	}
+
 	cmd := exec.Command("/bin/sh", "-c", guardScript, "devstack-guard", signal, dir) //nolint:noctx // it must outlive every context
-	cmd.Stdin, cmd.ExtraFiles = r, laterCleanupPipes
+	cmd.Stdin = r
+	cmd.ExtraFiles = laterCleanupPipes
 	cmd.Dir = "/"
 	// Run the cleanup process in a new session, so that neither Ctrl-C nor a signal to our process
 	// group kills it.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+
 	err = cmd.Start()
 	if closed := r.Close(); err == nil {
 		err = closed
@@ -80,6 +83,7 @@ func (g *cleanupProcess) close() error {
 	} else if err != nil {
 		return fmt.Errorf("closing the guard's pipe: %w", err)
 	}
+
 	// Ignore the exit status. The script may fail harmlessly, for example if the directory has
 	// already been removed.
 	if err := g.cmd.Wait(); err != nil && !isExitError(err) {

@@ -39,6 +39,7 @@ func newServerInstance(ctx context.Context, name, dir, signal string) (*serverIn
 	} else if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, fmt.Errorf("creating a folder for %s: %w", name, err)
 	}
+
 	g, err := startCleanupProcess(signal, temporary)
 	if err != nil {
 		return nil, err
@@ -50,9 +51,11 @@ func newServerInstance(ctx context.Context, name, dir, signal string) (*serverIn
 func (i *serverInstance) stopProcess(sig syscall.Signal) error {
 	i.mu.Lock()
 	defer i.mu.Unlock()
+
 	if i.proc == nil {
 		return nil
 	}
+
 	err := i.proc.SignalAndWait(sig)
 	i.proc = nil
 	return errors.Join(err, i.guard.clearServerPID())
@@ -80,6 +83,7 @@ func (i *serverInstance) close(sig syscall.Signal) error {
 func (i *serverInstance) startProcess(c command) (*Process, error) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
+
 	if i.proc != nil {
 		select {
 		case <-i.proc.done: // it has ended by itself
@@ -87,11 +91,15 @@ func (i *serverInstance) startProcess(c command) (*Process, error) {
 			return nil, fmt.Errorf("starting %s: it is running already", i.name)
 		}
 	}
-	c.name, c.dir, c.log = i.name, i.dir, i.logFile()
+
+	c.name = i.name
+	c.dir = i.dir
+	c.log = i.logFile()
 	proc, err := launchServer(i.guard, c)
 	if err != nil {
 		return nil, err
 	}
+
 	i.proc = proc
 	return proc, nil
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
 	"path/filepath"
 )
@@ -23,10 +22,12 @@ func installSearchJava(ctx context.Context, log io.Writer, dir string) error {
 		if err := (debianPackages{release: "trixie", withDeps: []string{"openjdk-21-jre-headless"}}).unpack(ctx, work, staged); err != nil {
 			return err
 		}
+
 		java, err := tree.firstGlobMatch("usr/lib/jvm/java-21-*/bin/java")
 		if err != nil {
 			return err
 		}
+
 		// Elasticsearch's launcher starts java.home/bin/java itself, so the script must be there.
 		bin, err := filepath.Rel(staged, filepath.Dir(java))
 		err = errors.Join(err, tree.wrapPrograms(bin, dir), tree.redirectLinks(dir), os.Symlink(bin, tree.filePath("bin")))
@@ -37,17 +38,41 @@ func installSearchJava(ctx context.Context, log io.Writer, dir string) error {
 	})
 }
 
-// redirectLinks makes absolute symlinks, such as those into /etc, lead to the unpacked files. dir is
-// where the tree will be moved.
-func (t unpackedPackageDir) redirectLinks(dir string) error {
-	return filepath.WalkDir(t.root, func(path string, entry fs.DirEntry, err error) error {
-		if err != nil || entry.Type() != fs.ModeSymlink {
-			return err
+func jarsInstalled(libs string) bool { return exists(libs) && isOnPath("java") }
+
+// installJars uses Maven to download the jars of a pom.xml and their dependencies.
+func installJars(ctx context.Context, log io.Writer, what, libs string, pom []byte) error {
+	if err := installMaven(ctx, log); err != nil {
+		return err
+	}
+	if exists(libs) {
+		return nil // only Java was missing
+	}
+
+	logInstalling(log, "%s into %s", what, libs)
+	return createDirAtomically(libs, func(work, staged string) error {
+		if err := os.WriteFile(filepath.Join(work, "pom.xml"), pom, 0o644); err != nil {
+			return fmt.Errorf("writing the list of jars: %w", err)
 		}
-		target, err := os.Readlink(path)
-		if err != nil || !filepath.IsAbs(target) || !exists(t.filePath(target)) {
-			return err
-		}
-		return errors.Join(os.Remove(path), os.Symlink(filepath.Join(dir, target), path))
+		return runMaven(ctx, work, "dependency:copy-dependencies", "-DoutputDirectory="+staged)
 	})
+}
+
+// runMaven runs Maven without the optimizing compiler, on which so short a run wastes CPU time.
+func runMaven(ctx context.Context, dir string, args ...string) error {
+	options := "MAVEN_OPTS=-XX:TieredStopAtLevel=1 " + os.Getenv("MAVEN_OPTS")
+	return runProgram(ctx, dir, append([]string{"env", options, "mvn", "-q", "-B"}, args...)...)
+}
+
+// installMaven installs Java and Maven, if they are missing.
+func installMaven(ctx context.Context, log io.Writer) error {
+	for program, pkg := range map[string]string{"java": "default-jre-headless", "mvn": "maven"} {
+		if isOnPath(program) {
+			continue
+		}
+		if err := aptInstall(ctx, log, pkg); err != nil {
+			return err
+		}
+	}
+	return nil
 }

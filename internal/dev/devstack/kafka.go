@@ -22,10 +22,12 @@ import (
 type KafkaConfig struct {
 	// Dir is a permanent directory whose data a new server reuses, or "" for a temporary one that
 	// Close removes.
-	Dir      string
+	Dir string
+
 	Settings map[string]string // written to server.properties; they override our defaults
 	Heap     string            // the JVM's -Xmx; default 512m
 	Java     []string          // JVM options; the default favors a quick start
+
 	// Fronts lists the addresses of proxies in front of the broker. When a client connects through
 	// a proxy, the broker advertises only that proxy's address.
 	Fronts []string
@@ -35,8 +37,10 @@ type KafkaConfig struct {
 // concurrent use, so that a test can kill the server while other code uses it.
 type Kafka struct {
 	*serverInstance
-	cfg              KafkaConfig
-	libs             string
+
+	cfg  KafkaConfig
+	libs string
+
 	port             int
 	controller       int
 	proxyTargetPorts []int // for each proxy in cfg.Fronts, the broker port that it must connect to
@@ -51,6 +55,7 @@ func StartKafka(ctx context.Context, cfg KafkaConfig) (*Kafka, error) {
 	if !kafkaInstalled() {
 		return nil, errors.New("this machine has no Apache Kafka: devstack.Install was not called")
 	}
+
 	libs, err := kafkaJarsDir()
 	if err != nil {
 		return nil, err
@@ -76,6 +81,7 @@ func newKafka(ctx context.Context, libs string, cfg KafkaConfig) (*Kafka, error)
 	if cfg.Java == nil {
 		cfg.Java = quickStartJVMOptions()
 	}
+
 	inst, err := newServerInstance(ctx, "Kafka", cfg.Dir, "KILL")
 	if err != nil {
 		return nil, err
@@ -86,7 +92,10 @@ func newKafka(ctx context.Context, libs string, cfg KafkaConfig) (*Kafka, error)
 // configureAndStartOnFreePorts retries with other ports if another process takes one first.
 func (k *Kafka) configureAndStartOnFreePorts(ctx context.Context) error {
 	return startWithFreePorts(ctx, 2+len(k.cfg.Fronts), func(ports []int) error {
-		k.port, k.controller, k.proxyTargetPorts = ports[0], ports[1], ports[2:]
+		k.port = ports[0]
+		k.controller = ports[1]
+		k.proxyTargetPorts = ports[2:]
+
 		if err := k.configure(); err != nil {
 			return err
 		}
@@ -101,6 +110,7 @@ func (k *Kafka) configure() error {
 	if err := os.WriteFile(k.filePath("log4j2.properties"), kafkaLogging, 0o644); err != nil {
 		return fmt.Errorf("configuring Kafka: %w", err)
 	}
+
 	settings := map[string]string{
 		"process.roles":                    "broker,controller",
 		"node.id":                          "1",
@@ -111,6 +121,7 @@ func (k *Kafka) configure() error {
 		"log.dirs":                         k.filePath("data"),
 		"num.partitions":                   "6",
 		"offsets.topic.replication.factor": "1",
+
 		// Kafka's default of 50 partitions takes a second to create.
 		"offsets.topic.num.partitions":                     "4",
 		"transaction.state.log.replication.factor":         "1",
@@ -124,6 +135,7 @@ func (k *Kafka) configure() error {
 	}
 	k.addProxyListeners(settings)
 	maps.Copy(settings, k.cfg.Settings)
+
 	var conf strings.Builder
 	for _, name := range slices.Sorted(maps.Keys(settings)) {
 		fmt.Fprintf(&conf, "%s=%s\n", name, settings[name])
@@ -140,7 +152,9 @@ func (k *Kafka) addProxyListeners(settings map[string]string) {
 	if len(k.cfg.Fronts) == 0 {
 		return
 	}
-	listeners, advertised := []string{settings["listeners"]}, []string{settings["advertised.listeners"]}
+
+	listeners := []string{settings["listeners"]}
+	advertised := []string{settings["advertised.listeners"]}
 	protocols := []string{"PLAINTEXT:PLAINTEXT", "CONTROLLER:PLAINTEXT"}
 	for i, front := range k.cfg.Fronts {
 		name := fmt.Sprintf("FRONT%d", i)
@@ -148,7 +162,9 @@ func (k *Kafka) addProxyListeners(settings map[string]string) {
 		advertised = append(advertised, name+"://"+front)
 		protocols = append(protocols, name+":PLAINTEXT")
 	}
-	settings["listeners"], settings["advertised.listeners"] = strings.Join(listeners, ","), strings.Join(advertised, ",")
+
+	settings["listeners"] = strings.Join(listeners, ",")
+	settings["advertised.listeners"] = strings.Join(advertised, ",")
 	settings["listener.security.protocol.map"] = strings.Join(protocols, ",")
 }
 
@@ -160,18 +176,20 @@ func (k *Kafka) formatStorage(ctx context.Context, clusterID string, nodeID int)
 	if exists(properties) {
 		return nil
 	}
+
 	first, err := os.ReadFile(filepath.Join(kafkaStartupCacheDir(k.libs), kafkaBootstrap))
 	if errors.Is(err, os.ErrNotExist) {
 		// Pass --cluster-id=ID as one argument: 1 in 64 IDs starts with "-" and would otherwise be
 		// parsed as an option.
-		line := k.javaCommand(append(quickStartJVMOptions(), "kafka.tools.StorageTool", "format", "--cluster-id="+clusterID, "-c", k.filePath("server.properties"))...)
-		err = runProgram(ctx, k.dir, line...)
+		tool := k.javaCommand(append(quickStartJVMOptions(), "kafka.tools.StorageTool")...)
+		err = runProgram(ctx, k.dir, append(tool, "format", "--cluster-id="+clusterID, "-c", k.filePath("server.properties"))...)
 	} else if err == nil {
 		ids := fmt.Sprintf("version=1\nnode.id=%d\ncluster.id=%s\ndirectory.id=%s\n", nodeID, clusterID, randomKafkaUUID())
 		err = errors.Join(os.MkdirAll(k.filePath("data"), 0o755),
 			os.WriteFile(filepath.Join(k.filePath("data"), kafkaBootstrap), first, 0o644),
 			os.WriteFile(properties, []byte(ids), 0o644))
 	}
+
 	if err != nil {
 		return fmt.Errorf("preparing Kafka's folder: %w", err)
 	}
@@ -187,7 +205,8 @@ func randomKafkaUUID() string {
 
 // javaCommand returns the command line that runs a class of Kafka.
 func (k *Kafka) javaCommand(args ...string) []string {
-	return append([]string{"java", "-cp", filepath.Join(k.libs, "*"), "-Dlog4j2.configurationFile=" + k.filePath("log4j2.properties")}, args...)
+	logging := "-Dlog4j2.configurationFile=" + k.filePath("log4j2.properties")
+	return append([]string{"java", "-cp", filepath.Join(k.libs, "*"), logging}, args...)
 }
 
 func (k *Kafka) filePath(name string) string { return filepath.Join(k.dir, name) }
@@ -219,13 +238,14 @@ func (k *Kafka) Start(ctx context.Context) error {
 	if classes := filepath.Join(kafkaStartupCacheDir(k.libs), kafkaClasses); exists(classes) {
 		options = append(options, "-XX:SharedArchiveFile="+classes)
 	}
+
 	proc, err := k.startProcess(command{line: k.javaCommand(append(options, "kafka.Kafka", k.filePath("server.properties"))...)})
 	if err != nil {
 		return err
 	}
-	if err := proc.awaitReady(ctx, func(context.Context) bool {
-		return strings.Contains(k.Log(), "Kafka Server started")
-	}); err != nil {
+
+	hasStarted := func(context.Context) bool { return strings.Contains(k.Log(), "Kafka Server started") }
+	if err := proc.awaitReady(ctx, hasStarted); err != nil {
 		return err
 	}
 	return proc.awaitReady(ctx, k.isReady)
@@ -237,6 +257,7 @@ func (k *Kafka) isReady(ctx context.Context) bool {
 		return false
 	}
 	defer client.Close()
+
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	return client.Ping(ctx) == nil
@@ -250,3 +271,11 @@ func (k *Kafka) Kill() error { return k.stopProcess(syscall.SIGKILL) }
 
 // Close kills the server and removes its directory, if that is temporary.
 func (k *Kafka) Close() error { return k.close(syscall.SIGKILL) }
+
+// writeCertificates writes the broker's keystore, and the CA certificate for its clients.
+func (k *Kafka) writeCertificates(c certificates) error {
+	return errors.Join(
+		os.WriteFile(k.filePath("keystore.pem"), []byte(c.key+c.cert), 0o600),
+		os.WriteFile(k.filePath(caCertFile), []byte(c.ca), 0o600),
+	)
+}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"strconv"
 	"strings"
 	"sync"
@@ -38,6 +37,7 @@ func (c *KafkaCluster) start(ctx context.Context, cfg KafkaConfig) error {
 	if err != nil {
 		return err
 	}
+
 	var voters []string
 	for i := range 3 {
 		if err := c.addNode(ctx, cfg, certs); err != nil {
@@ -45,12 +45,15 @@ func (c *KafkaCluster) start(ctx context.Context, cfg KafkaConfig) error {
 		}
 		voters = append(voters, fmt.Sprintf("%d@%s", i+1, loopbackHostPort(c.Nodes[i].controller)))
 	}
-	id, errs := randomKafkaUUID(), make([]error, len(c.Nodes))
+
+	id := randomKafkaUUID()
+	errs := make([]error, len(c.Nodes))
 	var all sync.WaitGroup
 	for i, k := range c.Nodes {
 		k.cfg.Settings["controller.quorum.voters"] = strings.Join(voters, ",")
 		all.Go(func() {
-			if errs[i] = cmp.Or(k.configure(), k.formatStorage(ctx, id, i+1)); errs[i] == nil {
+			errs[i] = cmp.Or(k.configure(), k.formatStorage(ctx, id, i+1))
+			if errs[i] == nil {
 				errs[i] = k.Start(ctx)
 			}
 		})
@@ -69,26 +72,32 @@ func (c *KafkaCluster) addNode(ctx context.Context, cfg KafkaConfig, certs certi
 		return err
 	}
 	c.Nodes = append(c.Nodes, k)
+
 	var plainPort, securePort int
 	for _, port := range []*int{&k.port, &k.controller, &plainPort, &securePort} {
 		if *port, err = findAndReservePort(ctx); err != nil {
 			return err
 		}
 	}
+
 	plain, err := StartProxy(ctx, loopbackHostPort(plainPort), 0)
 	if err != nil {
 		return err
 	}
 	c.plain = append(c.plain, plain)
+
 	secure, err := StartProxy(ctx, loopbackHostPort(securePort), 0)
 	if err != nil {
 		return err
 	}
 	c.secure = append(c.secure, secure)
+
 	const listeners = "PLAINTEXT://%s,PROXIED://%s,SECURE://%s"
+	const login = "org.apache.kafka.common.security.plain.PlainLoginModule required user_%s=%[1]q;"
+	controller := ",CONTROLLER://" + loopbackHostPort(k.controller)
 	k.cfg.Settings = map[string]string{
 		"node.id":                          strconv.Itoa(len(c.Nodes)),
-		"listeners":                        fmt.Sprintf(listeners+",CONTROLLER://%s", k.Brokers(), plain.target, secure.target, loopbackHostPort(k.controller)),
+		"listeners":                        fmt.Sprintf(listeners, k.Brokers(), plain.target, secure.target) + controller,
 		"advertised.listeners":             fmt.Sprintf(listeners, k.Brokers(), plain.Addr(), secure.Addr()),
 		"listener.security.protocol.map":   "PLAINTEXT:PLAINTEXT,PROXIED:PLAINTEXT,SECURE:SASL_SSL,CONTROLLER:PLAINTEXT",
 		"inter.broker.listener.name":       "PROXIED",
@@ -99,10 +108,11 @@ func (c *KafkaCluster) addNode(ctx context.Context, cfg KafkaConfig, certs certi
 		"ssl.keystore.location":            k.filePath("keystore.pem"),
 		"sasl.enabled.mechanisms":          "PLAIN",
 
-		"listener.name.secure.plain.sasl.jaas.config": fmt.Sprintf("org.apache.kafka.common.security.plain.PlainLoginModule required user_%s=%[1]q;", KafkaUser),
+		"listener.name.secure.plain.sasl.jaas.config": fmt.Sprintf(login, KafkaUser),
 	}
 	maps.Copy(k.cfg.Settings, cfg.Settings)
-	return errors.Join(os.WriteFile(k.filePath("keystore.pem"), []byte(certs.key+certs.cert), 0o600), os.WriteFile(k.filePath(caCertFile), []byte(certs.ca), 0o600))
+
+	return k.writeCertificates(certs)
 }
 
 // Brokers returns the plaintext addresses, separated by commas.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 )
 
 // SecureKafka is a broker that enforces ACLs. SecureBrokers accepts SCRAM-SHA-512 over TLS. Brokers
@@ -24,6 +23,7 @@ func StartSecureKafka(ctx context.Context, users ...string) (*SecureKafka, error
 	if err != nil {
 		return nil, err
 	}
+
 	k := &SecureKafka{Kafka: inner}
 	if err := k.start(ctx, users); err != nil {
 		return nil, errors.Join(fmt.Errorf("starting Kafka with ACLs: %w", err), k.Close())
@@ -36,12 +36,16 @@ func (k *SecureKafka) start(ctx context.Context, users []string) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(os.WriteFile(k.filePath("keystore.pem"), []byte(made.key+made.cert), 0o600), os.WriteFile(k.CA(), []byte(made.ca), 0o600)); err != nil {
+	if err := k.writeCertificates(made); err != nil {
 		return err
 	}
+
 	if err := startWithFreePorts(ctx, 3, func(ports []int) error {
-		k.port, k.controller, k.secure = ports[0], ports[1], ports[2]
+		k.port = ports[0]
+		k.controller = ports[1]
+		k.secure = ports[2]
 		k.cfg.Settings = k.settings()
+
 		if err := errors.Join(k.configure(), k.formatStorage(ctx, randomKafkaUUID(), 1)); err != nil {
 			return err
 		}
@@ -49,6 +53,7 @@ func (k *SecureKafka) start(ctx context.Context, users []string) error {
 	}); err != nil {
 		return err
 	}
+
 	for _, user := range users {
 		if err := runProgram(ctx, k.dir, append(k.Tool("kafka.admin.ConfigCommand"), "--bootstrap-server", k.Brokers(), "--alter",
 			"--entity-type", "users", "--entity-name", user, "--add-config", "SCRAM-SHA-512=[password="+Password+"]")...); err != nil {

@@ -24,11 +24,14 @@ func LlamaCommand(ctx context.Context, log io.Writer, address string) (*exec.Cmd
 	if err != nil {
 		return nil, fmt.Errorf("reading the address for llama.cpp: %w", err)
 	}
+
 	cache, err := cacheDir()
 	if err != nil {
 		return nil, err
 	}
-	programs, modelDir := filepath.Join(cache, "llama.cpp"), filepath.Join(cache, "all-MiniLM-L6-v2")
+
+	programs := filepath.Join(cache, "llama.cpp")
+	modelDir := filepath.Join(cache, "all-MiniLM-L6-v2")
 	err = installOnce(ctx, func() bool { return exists(programs) && exists(modelDir) }, func() error {
 		logInstalling(log, "llama.cpp (conda-forge) and all-MiniLM-L6-v2 (Hugging Face) into %s", cache)
 		if !exists(programs) {
@@ -38,8 +41,9 @@ func LlamaCommand(ctx context.Context, log io.Writer, address string) (*exec.Cmd
 		}
 		return createDirAtomically(modelDir, func(work, staged string) error { return convertModelToGGUF(ctx, work, staged) })
 	})
-	return exec.CommandContext(ctx, filepath.Join(programs, "bin/llama-server"), "--embeddings", "--threads", "1", "--host", host, "--port", port,
-		"--model", filepath.Join(modelDir, "model.gguf")), err
+
+	return exec.CommandContext(ctx, filepath.Join(programs, "bin/llama-server"),
+		"--embeddings", "--threads", "1", "--host", host, "--port", port, "--model", filepath.Join(modelDir, "model.gguf")), err
 }
 
 func convertModelToGGUF(ctx context.Context, work, staged string) error {

@@ -24,6 +24,7 @@ type MySQLConfig struct {
 	// commits are lost only if the machine itself crashes. "skip_log_bin": "1" disables the binlog,
 	// and "wsrep_on": "ON" makes MariaDB the only node of a Galera cluster.
 	Settings map[string]string
+
 	Password string   // root's password; "" for none
 	TLS      []string // the names in the server's certificate; nil means no TLS
 }
@@ -32,6 +33,7 @@ type MySQLConfig struct {
 // that a test can kill the server while other code uses it.
 type MySQL struct {
 	*serverInstance
+
 	cfg     MySQLConfig
 	flavour mysqlFlavour
 	tree    unpackedPackageDir
@@ -54,6 +56,7 @@ func startMySQL(ctx context.Context, f mysqlFlavour, cfg MySQLConfig) (*MySQL, e
 	if err != nil {
 		return nil, err
 	}
+
 	if err := m.initDataDirAndStart(ctx); err != nil {
 		return nil, errors.Join(err, m.Close())
 	}
@@ -68,11 +71,17 @@ func newMySQL(ctx context.Context, f mysqlFlavour, cfg MySQLConfig) (*MySQL, err
 	if err != nil {
 		return nil, err
 	}
+
 	inst, err := newServerInstance(ctx, f.name, cfg.Dir, "KILL") // the redo log makes SIGKILL safe
 	if err != nil {
 		return nil, err
 	}
-	return &MySQL{serverInstance: inst, cfg: cfg, flavour: f, tree: unpackedPackageDir{filepath.Join(dir, mysqlTree)}}, nil
+	return &MySQL{
+		serverInstance: inst,
+		cfg:            cfg,
+		flavour:        f,
+		tree:           unpackedPackageDir{filepath.Join(dir, mysqlTree)},
+	}, nil
 }
 
 // initDataDirAndStart creates the data directory if it is missing, and starts the server on a free
@@ -81,6 +90,7 @@ func (m *MySQL) initDataDirAndStart(ctx context.Context) error {
 	if exists(m.dataDir()) {
 		return m.startOnFreePort(ctx)
 	}
+
 	if err := m.initDataDir(ctx); err != nil {
 		return err
 	}
@@ -89,6 +99,7 @@ func (m *MySQL) initDataDirAndStart(ctx context.Context) error {
 			return err
 		}
 	}
+
 	if err := m.startOnFreePort(ctx); err != nil {
 		return err
 	}
@@ -111,12 +122,14 @@ func (m *MySQL) initDataDir(ctx context.Context) error {
 			layout = append(layout, "--"+name+"="+value)
 		}
 	}
+
 	if layout != nil {
 		if err := m.flavour.create(ctx, m.tree, m.dataDir(), layout); err != nil {
 			return fmt.Errorf("creating the data folder of %s: %w", m.name, err)
 		}
 		return nil
 	}
+
 	ready := filepath.Join(filepath.Dir(m.tree.root), mysqlData)
 	if err := runProgram(ctx, m.dir, "cp", "-a", "--sparse=always", ready, m.dataDir()); err != nil {
 		return fmt.Errorf("creating the data folder of %s: %w", m.name, err)
@@ -134,7 +147,8 @@ func (m *MySQL) configure() error {
 		"socket":   "mysqld.sock",
 		"pid_file": "mysqld.pid",
 		// Do not share a tmpdir: at startup, MariaDB deletes other servers' temporary tables in it.
-		"tmpdir":              m.dir,
+		"tmpdir": m.dir,
+
 		"log_bin":             "binlog",
 		"binlog_format":       "ROW",
 		"binlog_row_image":    "FULL",
@@ -142,24 +156,28 @@ func (m *MySQL) configure() error {
 		"sync_binlog":         "0",
 		// with 0, killing the server would lose InnoDB commits that are already in the binlog
 		"innodb_flush_log_at_trx_commit": "2",
-		"character_set_server":           "utf8mb4",
-		"default_time_zone":              "+00:00",
-		"secure_file_priv":               "",
-		"relay_log":                      "relay",
+
+		"character_set_server": "utf8mb4",
+		"default_time_zone":    "+00:00",
+		"secure_file_priv":     "",
+		"relay_log":            "relay",
 		// If a replica is killed, its relay log may end in the middle of an event.
 		"relay_log_recovery": "ON",
 		// All tests of a package share the server, and tests that kill their clients leave
 		// connections behind.
 		"max_connections": "400",
 	}
+
 	maps.Copy(settings, m.flavour.settings)
 	maps.Copy(settings, m.tlsSettings())
+
 	m.mu.Lock()
 	if m.cfg.Settings["wsrep_on"] != "" {
 		maps.Copy(settings, m.galeraSettings())
 	}
 	maps.Copy(settings, m.cfg.Settings)
 	m.mu.Unlock()
+
 	var conf strings.Builder
 	conf.WriteString("[mysqld]\n")
 	quote := strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`)
@@ -213,10 +231,12 @@ func (m *MySQL) Start(ctx context.Context) error {
 	if err := m.configure(); err != nil {
 		return err
 	}
+
 	line, err := m.commandLine()
 	if err != nil {
 		return err
 	}
+
 	proc, err := m.startProcess(command{line: line})
 	if err != nil {
 		return err
@@ -235,6 +255,7 @@ func (m *MySQL) isReady() bool {
 	m.mu.Lock()
 	galera := m.cfg.Settings["wsrep_on"] == "ON"
 	m.mu.Unlock()
+
 	log := m.Log()
 	return strings.Contains(log, ": ready for connections") && (!galera || strings.Contains(log, "Synchronized with group"))
 }

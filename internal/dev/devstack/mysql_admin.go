@@ -20,6 +20,7 @@ func (m *MySQL) Command(ctx context.Context, program string, args ...string) (*e
 	if err != nil {
 		return nil, err
 	}
+
 	cmd := exec.CommandContext(ctx, line[0], line[1:]...)
 	cmd.Dir = m.dir
 	cmd.Env = serverEnv()
@@ -45,6 +46,7 @@ func (m *MySQL) ConnectAs(ctx context.Context, user, password, database string) 
 	if err != nil {
 		return nil, err
 	}
+
 	conn, err := client.ConnectWithContext(ctx, m.Addr(), user, password, database, 10*time.Second, func(c *client.Conn) error {
 		c.SetTLSConfig(config)
 		return c.SetCapability(mysql.CLIENT_MULTI_STATEMENTS)
@@ -73,6 +75,7 @@ func (m *MySQL) Query(ctx context.Context, database, sql string) (rows [][]strin
 		if err != nil {
 			return err
 		}
+
 		if result.Resultset == nil {
 			return nil
 		}
@@ -103,6 +106,7 @@ func (m *MySQL) withConn(ctx context.Context, database string, do func(*client.C
 	if err != nil {
 		return err
 	}
+
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() }) // makes do fail
 	err = do(conn)
 	if !stop() {
@@ -139,16 +143,19 @@ func (m *MySQL) DropDatabase(ctx context.Context, name string) error {
 	if err != nil {
 		return fmt.Errorf("dropping database %s: %w", name, err)
 	}
+
 	for _, user := range users {
 		const database, gone = 3, 1094
 		if user[database] != name {
 			continue
 		}
+
 		var answer *mysql.MyError
 		if err := m.Exec(ctx, "", "KILL "+user[0]); err != nil && (!errors.As(err, &answer) || answer.Code != gone) {
 			return fmt.Errorf("dropping database %s: ending its users: %w", name, err)
 		}
 	}
+
 	// By default, DROP would wait a year for the locks of a prepared transaction.
 	if err := m.Exec(ctx, "", "SET lock_wait_timeout = 30; DROP DATABASE IF EXISTS "+quoteIdentifier(name)); err != nil {
 		return fmt.Errorf("dropping database %s: %w", name, err)
@@ -172,6 +179,7 @@ func (m *MySQL) setPassword(ctx context.Context) error {
 	if m.cfg.Password == "" {
 		return nil
 	}
+
 	open := *m
 	open.cfg.Password = "" // root has none yet
 	sql := "SET sql_log_bin = 0; " + fmt.Sprintf(m.flavour.dialect.password, quoteLiteral(m.cfg.Password))

@@ -2,25 +2,22 @@ package devstack
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"io"
 	"os"
-	"os/exec"
-	"path/filepath"
-	"strings"
 )
 
 // mysqlFlavour holds the differences between MySQL and MariaDB.
 type mysqlFlavour struct {
-	name     string // in messages, and in the name of a server's directory
-	key      string // in a config file, and for go-mysql
+	name string // in messages, and in the name of a server's directory
+	key  string // in a config file, and for go-mysql
+
 	dirName  string // the installation's directory in the cache
 	packages debianPackages
 	conda    string // the version on conda-forge, if the server does not come from packages
 	label    string // in the log line of an installation
+
 	daemon   string // the server's program
 	settings map[string]string
+
 	// create creates the data directory, which must not exist, of a server with these settings.
 	create  func(ctx context.Context, tree unpackedPackageDir, data string, settings []string) error
 	dialect mysqlDialect
@@ -31,14 +28,17 @@ type mysqlDialect struct {
 	executed   string // a query for the GTIDs in the server's binlog
 	password   string // sets the password of root; takes the password
 	createUser string // takes a name, a plugin and a password
+
 	// makes the server a replica; takes a port, a password and whether to use TLS (0, 1)
 	startReplication string
 	stop             string // stops the replication
 	resetReplication string // removes the settings of the replication
 	received         string // the column of SHOW REPLICA STATUS with the GTIDs in the relay log
-	semiSource       string // the prefix of the variables of a semi-synchronous primary
-	semiReplica      string // the prefix of the variables of a semi-synchronous replica
-	semiClients      string // the status variable with the number of semi-synchronous replicas
+
+	semiSource  string // the prefix of the variables of a semi-synchronous primary
+	semiReplica string // the prefix of the variables of a semi-synchronous replica
+	semiClients string // the status variable with the number of semi-synchronous replicas
+
 	// the variable that makes the server read-only; on MySQL, it also applies to root
 	readOnly     string
 	waitExecuted string // a query that returns 1 once the server has executed a set of GTIDs
@@ -52,7 +52,10 @@ const (
 
 func flavourMySQL() mysqlFlavour {
 	f := mysqlFlavour{
-		name: "MySQL", key: "mysql", dirName: "mysql-sid", daemon: "mysqld",
+		name:     "MySQL",
+		key:      "mysql",
+		dirName:  "mysql-sid",
+		daemon:   "mysqld",
 		packages: debianPackages{release: "sid", withDeps: []string{"mysql-server-core", "mysql-client-core"}},
 		label:    "MySQL (apt-get, 66 MB, unpacked beside the system)",
 		settings: map[string]string{
@@ -67,8 +70,9 @@ func flavourMySQL() mysqlFlavour {
 			executed:   "SELECT @@global.gtid_executed",
 			password:   "ALTER USER root@localhost IDENTIFIED BY %s",
 			createUser: "CREATE USER %s@'%%' IDENTIFIED WITH %s BY %s",
-			startReplication: `CHANGE REPLICATION SOURCE TO SOURCE_HOST = '127.0.0.1', SOURCE_PORT = %d, SOURCE_USER = 'root', SOURCE_PASSWORD = %s,
-				SOURCE_SSL = %d, SOURCE_AUTO_POSITION = 1, GET_SOURCE_PUBLIC_KEY = 1, SOURCE_CONNECT_RETRY = 1; START REPLICA`,
+			startReplication: `CHANGE REPLICATION SOURCE TO SOURCE_HOST = '127.0.0.1', SOURCE_PORT = %d,
+				SOURCE_USER = 'root', SOURCE_PASSWORD = %s, SOURCE_SSL = %d,
+				SOURCE_AUTO_POSITION = 1, GET_SOURCE_PUBLIC_KEY = 1, SOURCE_CONNECT_RETRY = 1; START REPLICA`,
 			stop:             "STOP REPLICA",
 			resetReplication: "RESET REPLICA ALL",
 			received:         "Retrieved_Gtid_Set",
@@ -79,8 +83,11 @@ func flavourMySQL() mysqlFlavour {
 			waitExecuted:     "SELECT GTID_SUBSET(%s, @@global.gtid_executed)",
 		},
 	}
-	if f.conda = os.Getenv(mysqlVersionVariable); f.conda != "" {
-		f.dirName, f.label = "mysql-"+f.conda, "MySQL "+f.conda+" (conda-forge)"
+
+	f.conda = os.Getenv(mysqlVersionVariable)
+	if f.conda != "" {
+		f.dirName = "mysql-" + f.conda
+		f.label = "MySQL " + f.conda + " (conda-forge)"
 	}
 	return f
 }
@@ -88,9 +95,13 @@ func flavourMySQL() mysqlFlavour {
 func flavourMariaDB() mysqlFlavour {
 	release := map[string]string{"": "bookworm", "10.11": "bookworm", "11.8": "trixie"}[os.Getenv(mariadbVersionVariable)]
 	return mysqlFlavour{
-		name: "MariaDB", key: "mariadb", dirName: "mariadb-" + release + "-galera", daemon: "mariadbd",
+		name:    "MariaDB",
+		key:     "mariadb",
+		dirName: "mariadb-" + release + "-galera",
+		daemon:  "mariadbd",
 		packages: debianPackages{
-			release: release, withDeps: []string{"mariadb-server-core", "mariadb-client-core"},
+			release:  release,
+			withDeps: []string{"mariadb-server-core", "mariadb-client-core"},
 			// These packages provide the auth_ed25519 plugin, mariadb-binlog and Galera (wsrep_on).
 			withoutDeps: []string{"mariadb-server", "mariadb-client", "galera-4"},
 		},
@@ -122,132 +133,27 @@ func flavourMariaDB() mysqlFlavour {
 	}
 }
 
-// createMySQLDataDir initializes a MySQL data directory. That takes two seconds, mostly to create
-// the mysql and sys schemas.
-func createMySQLDataDir(ctx context.Context, tree unpackedPackageDir, data string, settings []string) error {
-	// A small redo log keeps the directory cheap to copy for every server.
-	args := append(mysqldDirectoryArgs(tree, data, "--no-defaults"), "--initialize-insecure", "--innodb-redo-log-capacity=8M", "--auto-generate-certs=OFF", "--mysqlx=OFF")
-	line, err := tree.command("mysqld", append(args, settings...)...)
-	if err != nil {
-		return err
-	}
-	if err := runProgram(ctx, filepath.Dir(data), line...); err != nil {
-		return err
-	}
-	// Remove auto.cnf, which holds the server's UUID. Every server that starts from a copy of this
-	// directory then generates a UUID of its own.
-	if err := os.Remove(filepath.Join(data, "auto.cnf")); err != nil {
-		return fmt.Errorf("removing the server's identity: %w", err)
-	}
-	return nil
-}
-
-// createMariaDBDataDir creates a MariaDB data directory, without a test database or anonymous
-// users. It replaces mariadb-install-db, which does not find its programs in unpacked, uninstalled
-// packages.
-func createMariaDBDataDir(ctx context.Context, tree unpackedPackageDir, data string, settings []string) error {
-	if err := os.Mkdir(data, 0o700); err != nil {
-		return fmt.Errorf("creating the data folder: %w", err)
-	}
-	sql := []io.Reader{strings.NewReader("CREATE DATABASE mysql;\nUSE mysql;\nSET @auth_root_socket = NULL;\n")}
-	for _, name := range []string{
-		"system_tables", "performance_tables", "system_tables_data", "add_gis_sp_bootstrap", "sys_schema",
-	} {
-		path, err := tree.firstGlobMatch("usr/share/m*/m*_" + name + ".sql") // mysql before version 11, then mariadb
-		if err != nil {
-			return err
-		}
-		text, err := os.Open(path)
-		if err != nil {
-			return fmt.Errorf("opening the system tables' definition: %w", err)
-		}
-		defer text.Close() //nolint:errcheck // only read from
-		sql = append(sql, text)
-	}
-	sql = append(sql, strings.NewReader("\nDELETE FROM mysql.global_priv WHERE User = 'root' AND Host <> 'localhost';\n"))
-	args := append(mysqldDirectoryArgs(tree, data, "--no-defaults"), "--bootstrap", "--innodb-log-file-size=4M", "--max-allowed-packet=8M")
-	line, err := tree.command("mariadbd", append(args, settings...)...)
-	if err != nil {
-		return err
-	}
-	cmd := exec.CommandContext(ctx, line[0], line[1:]...)
-	cmd.Dir = filepath.Dir(data)
-	cmd.Stdin = io.MultiReader(sql...)
-	return runCommand(cmd)
-}
-
 // mysqldDirectoryArgs returns the mysqld arguments that set the server's directories.
 func mysqldDirectoryArgs(tree unpackedPackageDir, data, defaults string) []string {
-	messages, plugins := tree.filePath("usr/share/mysql"), tree.filePath("usr/lib/mysql/plugin")
+	messages := tree.filePath("usr/share/mysql")
 	if exists(tree.filePath("usr/share/mariadb/english")) {
 		messages = tree.filePath("usr/share/mariadb")
 	}
+
+	plugins := tree.filePath("usr/lib/mysql/plugin")
 	if tree.isConda() {
 		plugins = tree.filePath("usr/lib/plugin")
 	}
+
 	args := []string{
 		defaults, // must come first
-		"--basedir=" + tree.filePath("usr"), "--lc-messages-dir=" + messages, "--plugin-dir=" + plugins, "--datadir=" + data,
+		"--basedir=" + tree.filePath("usr"),
+		"--lc-messages-dir=" + messages,
+		"--plugin-dir=" + plugins,
+		"--datadir=" + data,
 	}
 	if os.Geteuid() == 0 {
 		args = append(args, "--user=root") // without this option, the server refuses to run as root
 	}
 	return args
-}
-
-// A cached installation of MySQL or MariaDB has two directories. mysqlTree holds the unpacked
-// packages, and mysqlData is a data directory that each new server copies. Creating a data
-// directory takes seconds, whereas a copy takes a few hundredths of a second.
-const (
-	mysqlTree = "root"
-	mysqlData = "data"
-)
-
-// dir returns the directory of an installation.
-func (f mysqlFlavour) dir() (string, error) {
-	cache, err := cacheDir()
-	return filepath.Join(cache, f.dirName), err
-}
-
-func (f mysqlFlavour) installed() bool {
-	dir, err := f.dir()
-	return err == nil && exists(dir)
-}
-
-// install downloads the server.
-func (f mysqlFlavour) install(ctx context.Context, log io.Writer) error {
-	dir, err := f.dir()
-	if err != nil {
-		return err
-	}
-	logInstalling(log, "%s into %s", f.label, dir)
-	return createDirAtomically(dir, func(work, staged string) error {
-		tree := unpackedPackageDir{filepath.Join(staged, mysqlTree)}
-		if err := f.download(ctx, work, tree, dir+"-programs"); err != nil {
-			return err
-		}
-		if err := f.create(ctx, tree, filepath.Join(staged, mysqlData), nil); err != nil {
-			return fmt.Errorf("creating a data folder: %w", err)
-		}
-		return nil
-	})
-}
-
-// download fills tree. Packages from conda-forge cannot be moved, so they go to prefix, and tree
-// links to them.
-func (f mysqlFlavour) download(ctx context.Context, work string, tree unpackedPackageDir, prefix string) error {
-	switch {
-	case f.packages.release == "":
-		return fmt.Errorf("%s: got %q, want 10.11 or 11.8", mariadbVersionVariable, os.Getenv(mariadbVersionVariable))
-	case f.conda == "":
-		return f.packages.unpack(ctx, work, tree.root)
-	case !exists(prefix):
-		if err := installFromConda(ctx, prefix, "mysql-server="+f.conda, "mysql-client="+f.conda); err != nil {
-			return err
-		}
-	}
-	if err := errors.Join(os.MkdirAll(tree.root, 0o755), os.Symlink(prefix, tree.filePath("usr"))); err != nil {
-		return fmt.Errorf("linking to the programs: %w", err)
-	}
-	return nil
 }

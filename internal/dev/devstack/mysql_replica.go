@@ -19,16 +19,22 @@ func (m *MySQL) StartReplica(ctx context.Context, cfg MySQLConfig) (*MySQL, erro
 	if cfg.Password != "" || cfg.TLS != nil {
 		return nil, errors.New("starting a replica: password and certificates are those of its primary")
 	}
+
 	settings := map[string]string{}
 	maps.Copy(settings, m.cfg.Settings)
 	settings[m.flavour.dialect.semiReplica+"_enabled"] = "ON"
 	maps.Copy(settings, cfg.Settings)
-	cfg.Settings, cfg.Password, cfg.TLS = settings, m.cfg.Password, m.cfg.TLS
+
+	cfg.Settings = settings
+	cfg.Password = m.cfg.Password
+	cfg.TLS = m.cfg.TLS
+
 	r, err := newMySQL(ctx, m.flavour, cfg)
 	if err != nil {
 		return nil, err
 	}
 	r.name = "replica"
+
 	if err := r.startAsReplica(ctx, m); err != nil {
 		return nil, errors.Join(err, r.Close())
 	}
@@ -44,6 +50,7 @@ func (m *MySQL) startAsReplica(ctx context.Context, primary *MySQL) error {
 	if err := m.initDataDirAndStart(ctx); err != nil {
 		return err
 	}
+
 	tls := 0
 	if m.cfg.TLS != nil {
 		tls = 1
@@ -53,9 +60,11 @@ func (m *MySQL) startAsReplica(ctx context.Context, primary *MySQL) error {
 	if err := m.Exec(ctx, "", follow); err != nil {
 		return fmt.Errorf("following the primary: %w", err)
 	}
+
 	if err := m.setGlobal(ctx, dialect.readOnly, "ON"); err != nil {
 		return err
 	}
+
 	executed, err := primary.ExecutedGTIDs(ctx)
 	if err != nil {
 		return err
@@ -68,14 +77,13 @@ func (m *MySQL) setGlobal(ctx context.Context, variable, value string) error {
 	if err := m.Exec(ctx, "", "SET GLOBAL "+variable+" = "+value); err != nil {
 		return fmt.Errorf("setting %s: %w", variable, err)
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	settings := map[string]string{variable: value}
-	for name, v := range m.cfg.Settings {
-		if name != variable {
-			settings[name] = v
-		}
-	}
+	// Others may hold the old map.
+	settings := map[string]string{}
+	maps.Copy(settings, m.cfg.Settings)
+	settings[variable] = value
 	m.cfg.Settings = settings
 	return nil
 }
@@ -88,12 +96,14 @@ func (m *MySQL) SetSemiSync(ctx context.Context, on bool) error {
 	if !on {
 		return m.setGlobal(ctx, dialect.semiSource+"_enabled", "OFF")
 	}
+
 	if err := m.setGlobal(ctx, dialect.semiSource+"_timeout", "3600000"); err != nil {
 		return err
 	}
 	if err := m.setGlobal(ctx, dialect.semiSource+"_enabled", "ON"); err != nil {
 		return err
 	}
+
 	return m.waitFor(ctx, "waiting for a semi-synchronous replica", func(conn *client.Conn) (bool, error) {
 		result, err := conn.Execute("SHOW GLOBAL STATUS LIKE " + quoteLiteral(dialect.semiClients))
 		if err != nil {
@@ -116,7 +126,6 @@ func (m *MySQL) ExecutedGTIDs(ctx context.Context) (string, error) {
 // WaitForGTIDs waits until a replica has executed the GTIDs. It fails if the replication reports an
 // error.
 func (m *MySQL) WaitForGTIDs(ctx context.Context, gtids string) error {
-	dialect := m.flavour.dialect
 	return m.waitFor(ctx, "waiting for the replica to execute "+gtids, func(conn *client.Conn) (bool, error) {
 		status, err := replicaStatus(conn)
 		if err != nil {
@@ -125,13 +134,19 @@ func (m *MySQL) WaitForGTIDs(ctx context.Context, gtids string) error {
 		if lastError := status["Last_IO_Error"] + status["Last_SQL_Error"]; lastError != "" {
 			return false, errors.New(lastError)
 		}
-		result, err := conn.Execute(fmt.Sprintf(dialect.waitExecuted, quoteLiteral(gtids)))
-		if err != nil {
-			return false, err
-		}
-		done, err := result.GetInt(0, 0)
-		return done == 1, err
+
+		return m.hasExecuted(conn, gtids)
 	})
+}
+
+func (m *MySQL) hasExecuted(conn *client.Conn, gtids string) (bool, error) {
+	result, err := conn.Execute(fmt.Sprintf(m.flavour.dialect.waitExecuted, quoteLiteral(gtids)))
+	if err != nil {
+		return false, err
+	}
+
+	done, err := result.GetInt(0, 0)
+	return done == 1, err
 }
 
 // Promote waits until a replica has executed all transactions that it has received, and then makes
@@ -142,6 +157,7 @@ func (m *MySQL) Promote(ctx context.Context) error {
 	if err := m.Exec(ctx, "", dialect.stop+" IO_THREAD"); err != nil {
 		return fmt.Errorf("promoting the replica: %w", err)
 	}
+
 	var received string
 	err := m.withConn(ctx, "", func(conn *client.Conn) error {
 		status, err := replicaStatus(conn)
@@ -151,22 +167,20 @@ func (m *MySQL) Promote(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("promoting the replica: %w", err)
 	}
+
 	// WaitForGTIDs cannot be used here: it would report the replication error if the primary is
 	// down.
 	err = m.waitFor(ctx, "promoting the replica: waiting for it to execute "+received, func(conn *client.Conn) (bool, error) {
-		result, err := conn.Execute(fmt.Sprintf(dialect.waitExecuted, quoteLiteral(received)))
-		if err != nil {
-			return false, err
-		}
-		done, err := result.GetInt(0, 0)
-		return done == 1, err
+		return m.hasExecuted(conn, received)
 	})
 	if err != nil {
 		return err
 	}
+
 	if err := m.Exec(ctx, "", dialect.stop+"; "+dialect.resetReplication); err != nil {
 		return fmt.Errorf("promoting the replica: %w", err)
 	}
+
 	if err := m.setGlobal(ctx, dialect.readOnly, "OFF"); err != nil {
 		return err
 	}
@@ -197,6 +211,7 @@ func replicaStatus(conn *client.Conn) (map[string]string, error) {
 	if err != nil {
 		return nil, fmt.Errorf("asking for the replica's status: %w", err)
 	}
+
 	rows, err := rowsAsText(result.Resultset)
 	if err != nil {
 		return nil, err
@@ -204,6 +219,7 @@ func replicaStatus(conn *client.Conn) (map[string]string, error) {
 	if len(rows) != 1 {
 		return nil, errors.New("asking for the replica's status: it follows no primary")
 	}
+
 	status := map[string]string{}
 	for i, field := range result.Fields {
 		status[string(field.Name)] = rows[0][i]

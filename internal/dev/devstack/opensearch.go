@@ -25,9 +25,10 @@ const (
 
 // searchEngine holds the differences between OpenSearch and Elasticsearch.
 type searchEngine struct {
-	name     string
-	prefix   string // the prefix of its environment variables
-	release  string
+	name    string
+	prefix  string // the prefix of its environment variables
+	release string
+
 	settings string // in addition to the common settings
 	cluster  string // the settings of a cluster's node; "" for a single node
 	plugin   string // the Maven artifact of an OpenSearch plugin to install; optional
@@ -50,38 +51,18 @@ func (e searchEngine) home(cache string) string {
 	return filepath.Join(cache, "maven-"+cmp.Or(e.plugin, e.program())+"-"+e.release)
 }
 
-// searchEngineInstallDir returns the directory in which the search engines are installed. For root,
-// it is outside the home directory, because the unprivileged Unix account "nobody" needs read
-// access.
-func searchEngineInstallDir() (string, error) {
-	if os.Geteuid() == 0 {
-		return "/var/cache/kafkasync", nil
-	}
-	return cacheDir()
-}
-
-func createSearchEngineInstallDir() (string, error) {
-	cache, err := searchEngineInstallDir()
-	if err != nil {
-		return "", err
-	}
-	if err := errors.Join(os.MkdirAll(cache, 0o755), os.Chmod(cache, 0o755)); err != nil {
-		return "", fmt.Errorf("creating the cache folder: %w", err)
-	}
-	return cache, nil
-}
-
 func (e searchEngine) installed() bool {
-	cache, err := searchEngineInstallDir()
+	cache, err := publicCacheDir()
 	return err == nil && exists(e.home(cache))
 }
 
 // install installs the distribution that both projects publish for plugin tests, and its Java.
 func (e searchEngine) install(ctx context.Context, log io.Writer) error {
-	cache, err := createSearchEngineInstallDir()
+	cache, err := createPublicCacheDir()
 	if err != nil {
 		return err
 	}
+
 	if err := installMaven(ctx, log); err != nil {
 		return err
 	}
@@ -90,22 +71,27 @@ func (e searchEngine) install(ctx context.Context, log io.Writer) error {
 			return err
 		}
 	}
+
 	logInstalling(log, "%s %s (Maven, up to 194 MB) into %s", e.name, e.release, e.home(cache))
 	return createDirAtomically(e.home(cache), func(work, staged string) error {
 		unpack := func(artifact, dir string) error {
 			return runMaven(ctx, work, "dependency:unpack", "-DoutputDirectory="+dir, "-Dartifact="+artifact+":zip")
 		}
+
 		if err := unpack(fmt.Sprintf("org.%s.distribution.integ-test-zip:%[1]s:%s", e.program(), e.release), work); err != nil {
 			return err
 		}
 		if err := os.Rename(filepath.Join(work, e.program()+"-"+e.release), staged); err != nil {
 			return fmt.Errorf("unpacking %s: %w", e.name, err)
 		}
+
 		if e.plugin != "" {
-			if err := unpack(fmt.Sprintf("org.opensearch.plugin:%s:%s.0", e.plugin, e.release), filepath.Join(staged, "plugins", e.plugin)); err != nil {
+			artifact := fmt.Sprintf("org.opensearch.plugin:%s:%s.0", e.plugin, e.release)
+			if err := unpack(artifact, filepath.Join(staged, "plugins", e.plugin)); err != nil {
 				return err
 			}
 		}
+
 		return makeWorldReadable(ctx, staged)
 	})
 }
@@ -115,7 +101,7 @@ func (e searchEngine) install(ctx context.Context, log io.Writer) error {
 type OpenSearch struct {
 	*serverInstance
 	engine searchEngine
-	cache  string // what searchEngineInstallDir returns
+	cache  string // what publicCacheDir returns
 	java   string // JVM options
 	port   int
 
@@ -145,17 +131,20 @@ func StartOpenSearchNode(ctx context.Context, manager *OpenSearch) (*OpenSearch,
 }
 
 func (e searchEngine) start(ctx context.Context, java string) (*OpenSearch, error) {
-	cache, err := searchEngineInstallDir()
+	cache, err := publicCacheDir()
 	if err != nil || !e.installed() {
 		return nil, errors.Join(err, fmt.Errorf("this machine has no %s: devstack.Install was not called", e.name))
 	}
+
 	inst, err := newServerInstance(ctx, e.name, "", "KILL")
 	if err != nil {
 		return nil, err
 	}
+
 	s := &OpenSearch{serverInstance: inst, engine: e, cache: cache, java: java}
 	if err := startWithFreePorts(ctx, 2, func(ports []int) error {
-		s.port, s.transport = ports[0], ports[1]
+		s.port = ports[0]
+		s.transport = ports[1]
 		if err := s.configure(ctx); err != nil {
 			return err
 		}
@@ -176,16 +165,28 @@ func (s *OpenSearch) configure(ctx context.Context) error {
 	if err := runProgram(ctx, "", "cp", "-r", filepath.Join(s.engine.home(s.cache), "config"), file("config")); err != nil {
 		return err
 	}
+
 	settings := fmt.Sprintf("network.host: 127.0.0.1\nhttp.port: %d\ntransport.port: %d\npath.data: %s\npath.logs: %s\n"+
 		"cluster.routing.allocation.disk.threshold_enabled: false\n", s.port, s.transport, file("data"), file("logs")) + s.engine.settings
 	settings += cmp.Or(s.engine.cluster, "discovery.type: single-node\n")
+
 	java, err := os.ReadFile(file("config/jvm.options"))
 	if err != nil {
 		return fmt.Errorf("configuring %s: %w", s.name, err)
 	}
-	options := strings.NewReplacer("logs/gc.log", file("logs/gc.log"), "logs/hs_err", file("logs/hs_err"), "-XX:HeapDumpPath=data", "-XX:HeapDumpPath="+file("data")).Replace(string(java))
-	err = errors.Join(os.WriteFile(file("config/"+s.engine.program()+".yml"), []byte(settings), 0o644), os.WriteFile(file("config/jvm.options"), []byte(options), 0o644),
-		os.MkdirAll(file("data"), 0o755), os.MkdirAll(file("logs"), 0o755), os.MkdirAll(file("tmp"), 0o755))
+	options := strings.NewReplacer(
+		"logs/gc.log", file("logs/gc.log"),
+		"logs/hs_err", file("logs/hs_err"),
+		"-XX:HeapDumpPath=data", "-XX:HeapDumpPath="+file("data"),
+	).Replace(string(java))
+
+	err = errors.Join(
+		os.WriteFile(file("config/"+s.engine.program()+".yml"), []byte(settings), 0o644),
+		os.WriteFile(file("config/jvm.options"), []byte(options), 0o644),
+		os.MkdirAll(file("data"), 0o755),
+		os.MkdirAll(file("logs"), 0o755),
+		os.MkdirAll(file("tmp"), 0o755),
+	)
 	for name, text := range s.engine.files {
 		path := file("config/" + name)
 		err = errors.Join(err, os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(text), 0o600))
@@ -193,6 +194,7 @@ func (s *OpenSearch) configure(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("configuring %s: %w", s.name, err)
 	}
+
 	if os.Geteuid() != 0 {
 		return nil
 	}
@@ -203,34 +205,33 @@ func (s *OpenSearch) configure(ctx context.Context) error {
 func (s *OpenSearch) Start(ctx context.Context) error {
 	e := s.engine
 	c := command{line: []string{
-		"env", "HOME=" + s.dir, e.prefix + "_PATH_CONF=" + filepath.Join(s.dir, "config"), e.prefix + "_JAVA_OPTS=" + s.java,
+		"env",
+		"HOME=" + s.dir,
+		e.prefix + "_PATH_CONF=" + filepath.Join(s.dir, "config"),
+		e.prefix + "_JAVA_OPTS=" + s.java,
 		// Java's default, jspawnhelper, would start without the unpacked C library.
 		"JDK_JAVA_OPTIONS=-Djdk.lang.Process.launchMechanism=VFORK",
 		// without this, each start would leave a directory behind in the system's temp directory
 		e.prefix + "_TMPDIR=" + filepath.Join(s.dir, "tmp"),
-		e.prefix + "_JAVA_HOME=" + filepath.Join(s.cache, searchJava), filepath.Join(e.home(s.cache), "bin", e.program()),
+		e.prefix + "_JAVA_HOME=" + filepath.Join(s.cache, searchJava),
+		filepath.Join(e.home(s.cache), "bin", e.program()),
 	}}
+
 	if os.Geteuid() == 0 {
 		c.user = &syscall.Credential{Uid: nobody, Gid: nobody}
 	}
+
 	proc, err := s.startProcess(c)
 	if err != nil {
 		return err
 	}
+
 	// The server loads classes for half a minute even on an idle machine.
 	return proc.awaitReadyWithin(ctx, 4*startTimeout, s.isReady)
 }
 
 func (s *OpenSearch) isReady(ctx context.Context) bool {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, s.URL()+"/_cluster/health?wait_for_status=yellow&timeout=1s", nil)
-	if err != nil {
-		return false
-	}
-	response, err := (&http.Client{Transport: s.engine.admin}).Do(request)
-	if err != nil {
-		return false
-	}
-	return response.Body.Close() == nil && response.StatusCode == http.StatusOK
+	return answersOK(ctx, &http.Client{Transport: s.engine.admin}, s.URL()+"/_cluster/health?wait_for_status=yellow&timeout=1s")
 }
 
 // URL returns the server's address; it stays the same after a restart.

@@ -30,12 +30,13 @@ type SearchUser struct {
 // exact version of the engine, and Maven does not serve that of 3.5.
 func secureOpenSearchEngine() searchEngine {
 	e := openSearchEngine()
-	e.release, e.plugin = "2.19.4", "opensearch-security"
+	e.release = "2.19.4"
+	e.plugin = "opensearch-security"
 	return e
 }
 
-// StartSecureSearch starts an engine that accepts only TLS, and only these users and AdminTransport.
-// c is ComponentSecureOpenSearch or ElasticsearchComponent("8.15").
+// StartSecureSearch starts an engine that accepts only TLS, and only these users and
+// AdminTransport. c is ComponentSecureOpenSearch or ElasticsearchComponent("8.15").
 func StartSecureSearch(ctx context.Context, c Component, users ...SearchUser) (*OpenSearch, error) {
 	var e searchEngine
 	var err error
@@ -50,11 +51,15 @@ func StartSecureSearch(ctx context.Context, c Component, users ...SearchUser) (*
 	if err != nil {
 		return nil, fmt.Errorf("configuring %s: %w", c, err)
 	}
+
 	made, err := newCAAndServerCert("search", []string{"127.0.0.1"})
 	if err != nil {
 		return nil, err
 	}
-	e.files[caCertFile], e.files[certFile], e.files[keyFile] = made.ca, made.cert, made.key
+	e.files[caCertFile] = made.ca
+	e.files[certFile] = made.cert
+	e.files[keyFile] = made.key
+
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM([]byte(made.ca))
 	e.admin = adminTransport{&http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}}}
@@ -66,23 +71,33 @@ type jsonObject = map[string]any
 
 func openSearchWithUsers(users []SearchUser) (searchEngine, error) {
 	e := secureOpenSearchEngine()
-	e.settings = "plugins.security.allow_default_init_securityindex: true\nplugins.security.nodes_dn: [CN=search]\nplugins.security.ssl.http.enabled: true\n"
+	e.settings = "plugins.security.allow_default_init_securityindex: true\n" +
+		"plugins.security.nodes_dn: [CN=search]\n" +
+		"plugins.security.ssl.http.enabled: true\n"
 	for _, layer := range []string{"http", "transport"} {
-		e.settings += fmt.Sprintf("plugins.security.ssl.%s: {pemcert_filepath: %s, pemkey_filepath: %s, pemtrustedcas_filepath: %s}\n", layer, certFile, keyFile, caCertFile)
+		e.settings += fmt.Sprintf("plugins.security.ssl.%s: {pemcert_filepath: %s, pemkey_filepath: %s, pemtrustedcas_filepath: %s}\n",
+			layer, certFile, keyFile, caCertFile)
 	}
+
 	logins := jsonObject{searchAdmin: jsonObject{"hash": passwordHash}}
-	roles, members := jsonObject{}, jsonObject{"all_access": jsonObject{"users": []string{searchAdmin}}}
+	roles := jsonObject{}
+	members := jsonObject{"all_access": jsonObject{"users": []string{searchAdmin}}}
 	for _, u := range users {
-		logins[u.Name], members[u.Name] = jsonObject{"hash": passwordHash}, jsonObject{"users": []string{u.Name}}
+		logins[u.Name] = jsonObject{"hash": passwordHash}
+		members[u.Name] = jsonObject{"users": []string{u.Name}}
 		roles[u.Name] = jsonObject{
 			"cluster_permissions": append([]string{}, u.ClusterPrivileges...), // not null
 			"index_permissions":   []jsonObject{{"index_patterns": u.Indexes, "allowed_actions": u.IndexPrivileges}},
 		}
 	}
+
 	basic := jsonObject{
-		"http_enabled": true, "order": 0,
-		"http_authenticator": jsonObject{"type": "basic", "challenge": true}, "authentication_backend": jsonObject{"type": "internal"},
+		"http_enabled":           true,
+		"order":                  0,
+		"http_authenticator":     jsonObject{"type": "basic", "challenge": true},
+		"authentication_backend": jsonObject{"type": "internal"},
 	}
+
 	e.files = map[string]string{}
 	// The plugin initializes its index only if it finds all of these files.
 	for _, f := range []struct {
@@ -98,6 +113,7 @@ func openSearchWithUsers(users []SearchUser) (searchEngine, error) {
 		{"nodes_dn", "nodesdn", jsonObject{}},
 		{"allowlist", "allowlist", jsonObject{"config": jsonObject{"enabled": false}}},
 	} {
+
 		f.entries["_meta"] = jsonObject{"type": f.kind, "config_version": 2}
 		text, err := json.Marshal(f.entries)
 		if err != nil {
@@ -112,8 +128,13 @@ func openSearchWithUsers(users []SearchUser) (searchEngine, error) {
 // the test distribution lacks.
 func elasticsearchWithUsers(users []SearchUser) (searchEngine, error) {
 	e := elasticsearchEngine("8.15")
-	e.settings = fmt.Sprintf("xpack.security.enabled: true\nxpack.security.http.ssl: {enabled: true, certificate: %s, key: %s}\n", certFile, keyFile)
-	e.files = map[string]string{"users": searchAdmin + ":" + passwordHash + "\n", "users_roles": "superuser:" + searchAdmin + "\n"}
+	e.settings = fmt.Sprintf("xpack.security.enabled: true\nxpack.security.http.ssl: {enabled: true, certificate: %s, key: %s}\n",
+		certFile, keyFile)
+	e.files = map[string]string{
+		"users":       searchAdmin + ":" + passwordHash + "\n",
+		"users_roles": "superuser:" + searchAdmin + "\n",
+	}
+
 	for _, u := range users {
 		role, err := json.Marshal(jsonObject{
 			"cluster": append([]string{}, u.ClusterPrivileges...), // not null
@@ -122,6 +143,7 @@ func elasticsearchWithUsers(users []SearchUser) (searchEngine, error) {
 		if err != nil {
 			return e, err
 		}
+
 		e.files["users"] += u.Name + ":" + passwordHash + "\n"
 		e.files["users_roles"] += u.Name + ":" + u.Name + "\n"
 		e.files["roles.yml"] += fmt.Sprintf("%s: %s\n", u.Name, role)

@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 )
 
 // packagesDir returns the cache directory for a package list. The name includes a hash of the list,
@@ -27,17 +28,23 @@ func InstallPythonPackages(ctx context.Context, log io.Writer, name string, requ
 	if err != nil {
 		return "", err
 	}
-	err = installOnce(ctx, func() bool { return pythonPackagesInstalled(dir) }, func() error { return pipInstallInVirtualEnv(ctx, log, dir, requirements) })
+
+	err = installOnce(ctx, func() bool { return pythonPackagesInstalled(dir) }, func() error {
+		return pipInstallInVirtualEnv(ctx, log, dir, requirements)
+	})
 	return filepath.Join(dir, "bin", "python"), err
 }
 
 // InstallNodePackages installs the packages of a package-lock.json, and returns the directory that
 // contains node_modules.
 func InstallNodePackages(ctx context.Context, log io.Writer, name string, manifest, lock []byte) (dir string, err error) {
-	if dir, err = packagesDir(name, append(manifest[:len(manifest):len(manifest)], lock...)); err != nil {
+	if dir, err = packagesDir(name, slices.Concat(manifest, lock)); err != nil {
 		return "", err
 	}
-	return dir, installOnce(ctx, func() bool { return exists(dir) && isOnPath("node") }, func() error { return npmInstall(ctx, log, dir, manifest, lock) })
+
+	return dir, installOnce(ctx, func() bool { return exists(dir) && isOnPath("node") }, func() error {
+		return npmInstall(ctx, log, dir, manifest, lock)
+	})
 }
 
 // installedRequirementsFile is the file with the list of installed packages. It is written last, so
@@ -62,13 +69,17 @@ func pipInstallInVirtualEnv(ctx context.Context, log io.Writer, dir string, requ
 			return err
 		}
 	}
+
 	wanted := filepath.Join(dir, "wanted.txt")
 	if err := os.WriteFile(wanted, requirements, 0o644); err != nil {
 		return fmt.Errorf("writing the list of packages: %w", err)
 	}
-	if err := runProgram(ctx, "", filepath.Join(dir, "bin", "python"), "-m", "pip", "install", "-q", "--disable-pip-version-check", "--no-deps", "--only-binary", ":all:", "-r", wanted); err != nil {
+
+	if err := runProgram(ctx, "", filepath.Join(dir, "bin", "python"), "-m", "pip", "install",
+		"-q", "--disable-pip-version-check", "--no-deps", "--only-binary", ":all:", "-r", wanted); err != nil {
 		return err
 	}
+
 	if err := os.Rename(wanted, filepath.Join(dir, installedRequirementsFile)); err != nil {
 		return fmt.Errorf("marking the packages as complete: %w", err)
 	}
@@ -89,19 +100,23 @@ func npmInstall(ctx context.Context, log io.Writer, dir string, manifest, lock [
 			return err
 		}
 	}
+
 	if exists(dir) {
 		return nil // only node was missing
 	}
+
 	logInstalling(log, "packages of Node into %s", dir)
 	return createDirAtomically(dir, func(_, staged string) error {
 		if err := os.Mkdir(staged, 0o755); err != nil {
 			return fmt.Errorf("creating a folder for the packages: %w", err)
 		}
+
 		for name, text := range map[string][]byte{"package.json": manifest, "package-lock.json": lock} {
 			if err := os.WriteFile(filepath.Join(staged, name), text, 0o644); err != nil {
 				return fmt.Errorf("writing the list of packages: %w", err)
 			}
 		}
+
 		return runProgram(ctx, staged, "npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund")
 	})
 }

@@ -1,6 +1,7 @@
 package devstack
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,6 +25,7 @@ type PgBouncerConfig struct {
 // accepts every role of that server.
 type PgBouncer struct {
 	*serverInstance
+
 	cfg      PgBouncerConfig
 	upstream *Postgres
 	program  string
@@ -37,11 +39,13 @@ func StartPgBouncer(ctx context.Context, upstream *Postgres, cfg PgBouncerConfig
 	if err != nil {
 		return nil, err
 	}
+
 	inst, err := newServerInstance(ctx, "PgBouncer", "", "KILL") // stateless, so SIGKILL is safe
 	if err != nil {
 		return nil, err
 	}
 	b := &PgBouncer{serverInstance: inst, cfg: cfg, upstream: upstream, program: program}
+
 	err = chown(b.dir, upstream.user) // like Postgres, PgBouncer refuses to run as root
 	if err == nil {
 		err = startWithFreePort(ctx, func(port int) error {
@@ -67,17 +71,16 @@ func (b *PgBouncer) configure() error {
 		"auth_user":       "postgres",
 		"auth_query":      "SELECT rolname, '' FROM pg_roles WHERE rolname = $1",
 		"auth_file":       b.filePath("users.txt"),
-		"pool_mode":       "session",
-	}
-	if b.cfg.Mode != "" {
-		settings["pool_mode"] = b.cfg.Mode
+		"pool_mode":       cmp.Or(b.cfg.Mode, "session"),
 	}
 	maps.Copy(settings, b.cfg.Settings)
+
 	var ini strings.Builder
 	fmt.Fprintf(&ini, "[databases]\n* = host=127.0.0.1 port=%d\n\n[pgbouncer]\n", b.upstream.port)
 	for _, name := range slices.Sorted(maps.Keys(settings)) {
 		fmt.Fprintf(&ini, "%s = %s\n", name, settings[name])
 	}
+
 	return errors.Join(
 		b.upstream.writePrivateFile(b.filePath("users.txt"), "\"postgres\" \"\"\n"),
 		b.upstream.writePrivateFile(b.filePath("pgbouncer.ini"), ini.String()),
@@ -114,6 +117,7 @@ func pgBouncerProgram() (string, error) {
 	if _, err := os.Stat(debian); err == nil {
 		return debian, nil
 	}
+
 	path, err := exec.LookPath("pgbouncer")
 	if err != nil {
 		return "", errors.New("this machine has no PgBouncer: devstack.Install was not called")

@@ -37,6 +37,7 @@ func findAndReservePort(ctx context.Context) (int, error) {
 			continue
 		}
 		var l net.Listener
+
 		if l, err = listener.Listen(ctx, "tcp", loopbackHostPort(port)); err != nil {
 			continue
 		}
@@ -62,6 +63,7 @@ func reservePort(port int) error {
 	if err != nil {
 		return fmt.Errorf("opening a socket: %w", err)
 	}
+
 	if err := syscall.Bind(socket, &syscall.SockaddrInet4{Port: port, Addr: [4]byte{127, 0, 0, 1}}); err != nil {
 		return errors.Join(fmt.Errorf("claiming port %d: %w", port, err), syscall.Close(socket))
 	}
@@ -88,6 +90,7 @@ func startWithFreePorts(ctx context.Context, n int, start func(ports []int) erro
 				return err
 			}
 		}
+
 		err := start(ports)
 		if err == nil || try == 3 || !strings.Contains(strings.ToLower(err.Error()), "address already in use") {
 			return err

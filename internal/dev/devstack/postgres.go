@@ -22,6 +22,7 @@ type PostgresConfig struct {
 	// Settings are written to postgresql.conf. They override the defaults of this package: logical
 	// WAL, 20 slots and walsenders, and UTC.
 	Settings map[string]string
+
 	HBA      []string // lines at the beginning of pg_hba.conf
 	Password string   // the superuser's password; "" for none
 	Version  string   // "14" to "18", if PostgresComponent is installed; "" means Debian's
@@ -32,6 +33,7 @@ type PostgresConfig struct {
 // test can kill the server while other code uses it.
 type Postgres struct {
 	*serverInstance
+
 	cfg  PostgresConfig
 	bin  string              // the directory of the server's programs, and of the clients
 	user *syscall.Credential // the user that the server runs as; nil for this process's
@@ -50,11 +52,13 @@ func StartPostgres(ctx context.Context, cfg PostgresConfig) (*Postgres, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	// On SIGQUIT, Postgres immediately stops its children and then itself.
 	inst, err := newServerInstance(ctx, "Postgres", cfg.Dir, "QUIT")
 	if err != nil {
 		return nil, err
 	}
+
 	p := &Postgres{serverInstance: inst, cfg: cfg, bin: bin, user: user}
 	if err := p.initDataDirAndStart(ctx); err != nil {
 		return nil, errors.Join(err, p.Close())
@@ -82,14 +86,18 @@ func (p *Postgres) initDataDirIfMissing(ctx context.Context) error {
 	if _, err := os.Stat(p.dataFile("PG_VERSION")); err == nil {
 		return nil
 	}
+
 	if err := p.chown(p.dir); err != nil {
 		return err
 	}
-	if err := p.createDataDir(ctx); errors.Is(err, os.ErrPermission) && p.user != nil {
+	err := p.createDataDir(ctx)
+	if errors.Is(err, os.ErrPermission) && p.user != nil {
 		return fmt.Errorf("creating a database cluster as user postgres, who needs access to every folder above %s: %w", p.dir, err)
-	} else if err != nil {
+	}
+	if err != nil {
 		return fmt.Errorf("creating a database cluster: %w", err)
 	}
+
 	if p.cfg.TLS != nil {
 		if err := p.configureTLS(); err != nil {
 			return err
@@ -109,9 +117,11 @@ func (p *Postgres) configure() error {
 		"unix_socket_directories": "",
 	}
 	if p.cfg.TLS != nil {
-		settings["ssl"], settings["ssl_ca_file"] = "on", caCertFile
+		settings["ssl"] = "on"
+		settings["ssl_ca_file"] = caCertFile
 	}
 	maps.Copy(settings, p.cfg.Settings)
+
 	var conf strings.Builder
 	quote := strings.NewReplacer(`'`, `''`, `\`, `\\`)
 	for _, name := range slices.Sorted(maps.Keys(settings)) {
@@ -120,9 +130,11 @@ func (p *Postgres) configure() error {
 	if err := p.writePrivateFile(p.dataFile("postgresql.conf"), conf.String()); err != nil {
 		return err
 	}
+
 	if len(p.cfg.HBA) == 0 {
 		return nil
 	}
+
 	path := p.dataFile("pg_hba.conf")
 	hba, err := os.ReadFile(path)
 	if err != nil {
@@ -192,6 +204,7 @@ func (p *Postgres) isReady(pid int) bool {
 	if err != nil {
 		return false
 	}
+
 	lines := strings.Split(strings.TrimSpace(string(text)), "\n")
 	return lines[0] == strconv.Itoa(pid) && strings.TrimSpace(lines[len(lines)-1]) == "ready"
 }

@@ -38,6 +38,7 @@ func (p *Postgres) DropDatabase(ctx context.Context, name string) error {
 	if err != nil {
 		return fmt.Errorf("dropping database %s: %w", name, err)
 	}
+
 	err = dropSlots(ctx, conn, name)
 	if err == nil {
 		_, err = conn.Exec(ctx, "DROP DATABASE IF EXISTS "+pgx.Identifier{name}.Sanitize()+" WITH (FORCE)")
@@ -57,6 +58,7 @@ func dropSlots(ctx context.Context, conn *pgx.Conn, database string) error {
 		if err != nil {
 			return fmt.Errorf("ending the readers of its slots: %w", err)
 		}
+
 		_, err = conn.Exec(ctx, `SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots
 			WHERE database = $1 AND NOT active`, database)
 		if err == nil {
@@ -66,6 +68,7 @@ func dropSlots(ctx context.Context, conn *pgx.Conn, database string) error {
 				return nil
 			}
 		}
+
 		if ctx.Err() != nil || conn.IsClosed() {
 			return fmt.Errorf("dropping its slots: %w", err)
 		}
@@ -81,6 +84,7 @@ func (p *Postgres) Exec(ctx context.Context, database, sql string) error {
 	if err != nil {
 		return fmt.Errorf("connecting to database %s: %w", database, err)
 	}
+
 	_, err = conn.Exec(ctx, sql)
 	return errors.Join(err, conn.Close(ctx))
 }

@@ -22,14 +22,17 @@ func (p *Postgres) createDataDir(ctx context.Context) error {
 		}
 		return runCommand(p.Command(ctx, "initdb", append(line, "--auth=scram-sha-256", "--pwfile="+pwfile, "-D", p.dataDir())...))
 	}
+
 	line = append(line, "--auth=trust")
 	prepared, err := p.initdbCachePath(ctx, line)
 	if err != nil {
 		return err
 	}
+
 	if exists(prepared) {
 		return errors.Join(runProgram(ctx, "", "cp", "-a", prepared, p.dataDir()), p.assignNewSystemIdentifier(ctx))
 	}
+
 	if err := runCommand(p.Command(ctx, "initdb", append(line, "-D", p.dataDir())...)); err != nil {
 		return err
 	}
@@ -47,6 +50,7 @@ func (p *Postgres) initdbCachePath(ctx context.Context, line []string) (string, 
 	if err != nil {
 		return "", err
 	}
+
 	made := sha256.Sum256([]byte(string(version) + strings.Join(line, " ")))
 	return filepath.Join(cache, fmt.Sprintf("postgresql-cluster-%x", made[:4])), nil
 }
@@ -58,6 +62,7 @@ func (p *Postgres) copyDataDirToCache(ctx context.Context, prepared string) erro
 		if err := runProgram(ctx, "", "cp", "-a", p.dataDir(), staged); err != nil {
 			return err
 		}
+
 		log, err := filepath.Glob(filepath.Join(staged, "pg_wal", "0*"))
 		for _, file := range log {
 			err = errors.Join(err, os.Remove(file))
@@ -73,6 +78,7 @@ func (p *Postgres) assignNewSystemIdentifier(ctx context.Context) error {
 	var id [8]byte
 	_, _ = rand.Read(id[:]) // never fails
 	id[7] &= 0x7f           // some Postgres functions return it as a signed number
+
 	control, err := os.OpenFile(p.dataFile("global/pg_control"), os.O_WRONLY, 0)
 	if err != nil {
 		return fmt.Errorf("opening pg_control: %w", err)
@@ -83,5 +89,6 @@ func (p *Postgres) assignNewSystemIdentifier(ctx context.Context) error {
 	if err := control.Close(); err != nil {
 		return fmt.Errorf("writing a new identifier: %w", err)
 	}
+
 	return runCommand(p.Command(ctx, "pg_resetwal", "-f", "-D", p.dataDir()))
 }

@@ -21,16 +21,20 @@ func systemPostgresBinDir() (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("looking for PostgreSQL: %w", err)
 	}
-	newest, version := "", 0
+
+	var newest string
+	var version int
 	for _, path := range found {
 		dir := filepath.Dir(path)
 		if v, err := strconv.Atoi(filepath.Base(filepath.Dir(dir))); err == nil && v > version {
-			newest, version = dir, v
+			newest = dir
+			version = v
 		}
 	}
 	if newest != "" {
 		return newest, nil
 	}
+
 	path, err := exec.LookPath("initdb")
 	if err != nil {
 		return "", errors.New("this machine has no PostgreSQL server: install Debian's package postgresql, or put its programs on the PATH")
@@ -46,19 +50,24 @@ func isPostgresInstalled() bool {
 // installPostgres installs Debian's newest Postgres version. By default, the package starts an
 // unneeded server on port 5432, so installPostgres writes a config file that disables that.
 func installPostgres(ctx context.Context, log io.Writer) error {
-	const dir, file = "/etc/postgresql-common/createcluster.d", "/etc/postgresql-common/createcluster.d/kafkasync.conf"
+	const dir = "/etc/postgresql-common/createcluster.d"
+	const file = dir + "/kafkasync.conf"
+
 	if err := aptInstall(ctx, log, "postgresql-common"); err != nil {
 		return err
 	}
+
 	if os.Geteuid() != 0 {
 		return aptInstall(ctx, log, "postgresql")
 	}
+
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return fmt.Errorf("asking for no server of its own: %w", err)
 	}
 	if err := os.WriteFile(file, []byte("create_main_cluster = false\n"), 0o644); err != nil {
 		return fmt.Errorf("asking for no server of its own: %w", err)
 	}
+
 	err := aptInstall(ctx, log, "postgresql")
 	return errors.Join(err, os.Remove(file)) // later installations behave as usual
 }
@@ -69,10 +78,12 @@ func postgresUserIfRoot() (*syscall.Credential, error) {
 	if os.Geteuid() != 0 {
 		return nil, nil //nolint:nilnil // nil: the user of this process
 	}
+
 	u, err := user.Lookup("postgres")
 	if err != nil {
 		return nil, fmt.Errorf("Postgres refuses to run as root: %w", err)
 	}
+
 	uid, err := strconv.ParseUint(u.Uid, 10, 32)
 	if err != nil {
 		return nil, fmt.Errorf("reading the id of user postgres: %w", err)
@@ -100,21 +111,20 @@ type postgresRelease struct {
 }
 
 func postgresReleases() []postgresRelease {
-	return []postgresRelease{{"14", ""}, {"15", "bookworm"}, {"16", ""}, {"17", "trixie"}, {"18", "sid"}, {PostgresWithVectors, ""}}
+	return []postgresRelease{
+		{"14", ""},
+		{"15", "bookworm"},
+		{"16", ""},
+		{"17", "trixie"},
+		{"18", "sid"},
+		{PostgresWithVectors, ""},
+	}
 }
 
 // dir returns the directory of an installed release.
 func (r postgresRelease) dir() (string, error) {
-	// If this process runs as root, the server runs as the user postgres, who cannot read root's
-	// cache directory.
-	cache := "/var/cache/kafkasync"
-	if os.Geteuid() != 0 {
-		var err error
-		if cache, err = cacheDir(); err != nil {
-			return "", err
-		}
-	}
-	return filepath.Join(cache, "postgresql-"+r.version), nil
+	cache, err := publicCacheDir()
+	return filepath.Join(cache, "postgresql-"+r.version), err
 }
 
 // relativeBinDir returns the directory of the programs, relative to r.dir().
@@ -139,11 +149,13 @@ func PostgresBinDir(version string) (string, error) {
 	if version == "" {
 		return systemPostgresBinDir()
 	}
+
 	all := postgresReleases()
 	i := slices.IndexFunc(all, func(r postgresRelease) bool { return r.version == version })
 	if i < 0 {
 		return "", fmt.Errorf("PostgreSQL %s is not known here, want 14 to 18", version)
 	}
+
 	r := all[i]
 	dir, err := r.dir()
 	if err != nil {
@@ -163,6 +175,7 @@ func (r postgresRelease) install(ctx context.Context, log io.Writer) error {
 			return err
 		}
 	}
+
 	dir, err := r.dir()
 	if err != nil {
 		return err
@@ -170,17 +183,19 @@ func (r postgresRelease) install(ctx context.Context, log io.Writer) error {
 	if exists(dir) {
 		return nil // only the user was missing
 	}
+
 	logInstalling(log, "PostgreSQL %s into %s", r.version, dir)
-	// The server runs as another user, who must be able to enter the parent directory.
-	if err := errors.Join(os.MkdirAll(filepath.Dir(dir), 0o755), os.Chmod(filepath.Dir(dir), 0o755)); err != nil {
-		return fmt.Errorf("creating the cache folder: %w", err)
+	if _, err := createPublicCacheDir(); err != nil {
+		return err
 	}
+
 	if r.version == PostgresWithVectors {
 		return installFromConda(ctx, dir, "pgvector", "postgresql")
 	}
 	if r.debian == "" {
 		return installFromConda(ctx, dir, "postgresql="+r.version)
 	}
+
 	return createDirAtomically(dir, func(work, staged string) error {
 		packages := debianPackages{release: r.debian, withDeps: []string{"postgresql-" + r.version}}
 		if err := packages.unpack(ctx, work, staged); err != nil {
@@ -191,33 +206,4 @@ func (r postgresRelease) install(ctx context.Context, log io.Writer) error {
 		}
 		return makeWorldReadable(ctx, staged)
 	})
-}
-
-// installFromConda installs conda-forge packages into dir+".conda", and then makes dir a symlink to
-// that directory. A rename would not work, because the installed files embed their path.
-func installFromConda(ctx context.Context, dir, name string, others ...string) error {
-	if !isOnPath("micromamba") {
-		return fmt.Errorf("%s comes from conda-forge, and this machine has no micromamba: see https://mamba.readthedocs.io", name)
-	}
-	prefix := dir + ".conda"
-	if err := os.RemoveAll(prefix); err != nil {
-		return fmt.Errorf("removing what was left of another attempt: %w", err)
-	}
-	line := []string{"micromamba", "create", "--yes", "--quiet", "--no-rc", "--prefix", prefix, "--override-channels", "--channel", "conda-forge", name}
-	if err := runProgram(ctx, "", append(line, others...)...); err != nil {
-		return err
-	}
-	if err := makeWorldReadable(ctx, prefix); err != nil {
-		return err
-	}
-	if err := os.Symlink(prefix, dir); err != nil {
-		return fmt.Errorf("marking %s as complete: %w", name, err)
-	}
-	return nil
-}
-
-// makeWorldReadable lets every user read a directory and run its programs. The server runs as
-// another user, and this process's umask may have denied that user access.
-func makeWorldReadable(ctx context.Context, dir string) error {
-	return runProgram(ctx, "", "chmod", "-R", "a+rX", dir)
 }

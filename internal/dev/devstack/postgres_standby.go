@@ -23,13 +23,18 @@ func (p *Postgres) StartStandby(ctx context.Context, cfg PostgresConfig) (*Postg
 	if len(cfg.HBA) > 0 || cfg.Version != "" || cfg.Password != "" || cfg.TLS != nil {
 		return nil, errors.New("starting a standby: access rules, version, password and certificates are those of its primary")
 	}
+
 	inst, err := newServerInstance(ctx, "Standby", cfg.Dir, "QUIT")
 	if err != nil {
 		return nil, err
 	}
+
 	s := &Postgres{
-		serverInstance: inst, cfg: p.cfg, bin: p.bin, user: p.user,
-		slot: fmt.Sprintf("standby_%08x", rand.Uint32()),
+		serverInstance: inst,
+		cfg:            p.cfg,
+		bin:            p.bin,
+		user:           p.user,
+		slot:           fmt.Sprintf("standby_%08x", rand.Uint32()),
 	}
 	if err := s.startAsStandby(ctx, p, cfg.Settings); err != nil {
 		return nil, errors.Join(err, s.Close())
@@ -42,25 +47,32 @@ func (p *Postgres) startAsStandby(ctx context.Context, primary *Postgres, settin
 	if err := p.chown(p.dir); err != nil {
 		return err
 	}
+
 	// The slot must exist before the copy begins, so that the primary keeps the WAL that the
 	// standby will need.
-	version, err := primary.queryInt(ctx, "SELECT current_setting('server_version_num')::int FROM pg_create_physical_replication_slot($1, true)", p.slot)
+	const createSlot = "SELECT current_setting('server_version_num')::int FROM pg_create_physical_replication_slot($1, true)"
+	version, err := primary.queryInt(ctx, createSlot, p.slot)
 	if err != nil {
 		return fmt.Errorf("creating the slot of a standby: %w", err)
 	}
+
 	// The standby streams its WAL from the primary, so the base backup need not include WAL.
-	backup := p.Command(ctx, "pg_basebackup", "-d", primary.conninfo(p.slot), "-D", p.dataDir(), "--wal-method=none", "--checkpoint=fast", "--no-sync", "--no-manifest")
+	backup := p.Command(ctx, "pg_basebackup", "-d", primary.conninfo(p.slot), "-D", p.dataDir(),
+		"--wal-method=none", "--checkpoint=fast", "--no-sync", "--no-manifest")
 	if err := runCommand(backup); err != nil {
 		return fmt.Errorf("copying the primary: %w", err)
 	}
+
 	all := map[string]string{}
 	maps.Copy(all, primary.cfg.Settings)
-	all["primary_conninfo"], all["primary_slot_name"] = primary.conninfo(p.slot), p.slot
+	all["primary_conninfo"] = primary.conninfo(p.slot)
+	all["primary_slot_name"] = p.slot
 	all["hot_standby_feedback"] = "on"
 	if version >= 170000 {
 		all["sync_replication_slots"] = "on"
 	}
 	maps.Copy(all, settings)
+
 	p.cfg.Settings = all
 	p.cfg.HBA = nil // the copied pg_hba.conf already has the primary's rules
 	if err := errors.Join(p.configure(), p.writePrivateFile(p.dataFile("standby.signal"), "")); err != nil {
@@ -122,6 +134,7 @@ func (p *Postgres) pollUntilTrue(ctx context.Context, sql string, args ...any) e
 		return fmt.Errorf("connecting: %w", err)
 	}
 	defer conn.Close(context.WithoutCancel(ctx)) //nolint:errcheck // only read from
+
 	for {
 		var yes bool
 		if err := conn.QueryRow(ctx, sql, args...).Scan(&yes); err != nil {
@@ -130,6 +143,7 @@ func (p *Postgres) pollUntilTrue(ctx context.Context, sql string, args ...any) e
 		if yes {
 			return nil
 		}
+
 		if err := sleep(ctx, 20*time.Millisecond); err != nil {
 			return err
 		}

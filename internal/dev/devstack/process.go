@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -13,6 +14,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 // startTimeout is how long a server may take to respond. A start takes seconds on an idle machine,
@@ -35,10 +38,12 @@ func StartProcess(name string, cmd *exec.Cmd, log string) (*Process, error) {
 	if err != nil {
 		return nil, fmt.Errorf("creating the log of %s: %w", name, err)
 	}
+
 	cmd.Stdout, cmd.Stderr = file, file
 	if cmd.SysProcAttr == nil {
 		cmd.SysProcAttr = killedWithParent()
 	}
+
 	err = cmd.Start()
 	if closed := file.Close(); err == nil {
 		err = closed
@@ -46,6 +51,7 @@ func StartProcess(name string, cmd *exec.Cmd, log string) (*Process, error) {
 	if err != nil {
 		return nil, fmt.Errorf("starting %s: %w", name, err)
 	}
+
 	p := &Process{name: name, log: log, cmd: cmd, done: make(chan struct{})}
 	go func() {
 		p.err = cmd.Wait()
@@ -70,6 +76,7 @@ func launchServer(g *cleanupProcess, c command) (*Process, error) {
 	cmd.Dir = c.dir
 	cmd.Env = serverEnv()
 	cmd.ExtraFiles = []*os.File{g.pipe}
+
 	// Run the server in a session of its own, so that Ctrl-C reaches only this process, which then
 	// stops the server cleanly.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Credential: c.user}
@@ -99,6 +106,7 @@ func (p *Process) awaitReady(ctx context.Context, ask func(context.Context) bool
 func (p *Process) awaitReadyWithin(ctx context.Context, limit time.Duration, ask func(context.Context) bool) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("no answer for %s", limit))
 	defer cancel()
+
 	for !ask(ctx) {
 		select {
 		case <-p.done:
@@ -150,6 +158,7 @@ func (p *Process) SignalAndWait(sig syscall.Signal) error {
 	if err := p.Signal(sig); err != nil {
 		return err
 	}
+
 	timer := time.NewTimer(stopGrace)
 	defer timer.Stop()
 	select {
@@ -157,6 +166,7 @@ func (p *Process) SignalAndWait(sig syscall.Signal) error {
 		return nil
 	case <-timer.C:
 	}
+
 	if err := p.cmd.Process.Kill(); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		return fmt.Errorf("killing %s: %w", p.name, err)
 	}
@@ -171,6 +181,7 @@ func childrenOf(parent int) []int {
 	if err != nil {
 		return nil
 	}
+
 	var children []int
 	for _, path := range stats {
 		if ppid, state := readParentPIDAndState(path); ppid == parent && state != 'Z' {
@@ -188,11 +199,13 @@ func readParentPIDAndState(path string) (ppid int, state byte) {
 	if err != nil {
 		return 0, 0
 	}
+
 	// The program's name is in parentheses, and may contain parentheses and spaces.
 	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
 	if len(fields) < 2 {
 		return 0, 0
 	}
+
 	ppid, err = strconv.Atoi(string(fields[1]))
 	if err != nil {
 		return 0, 0
@@ -208,6 +221,7 @@ func killAll(pids []int) error {
 			return fmt.Errorf("killing process %d: %w", pid, err)
 		}
 	}
+
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
 	for deadline := time.Now().Add(stopGrace); slices.ContainsFunc(pids, isProcessAlive); {
@@ -221,4 +235,26 @@ func killAll(pids []int) error {
 func isProcessAlive(pid int) bool {
 	_, state := readParentPIDAndState(filepath.Join("/proc", strconv.Itoa(pid), "stat"))
 	return state != 0 && state != 'Z'
+}
+
+// sleep waits for d. If ctx ends earlier, it returns the cause.
+func sleep(ctx context.Context, d time.Duration) error {
+	if !wait.For(ctx, d) {
+		return context.Cause(ctx)
+	}
+	return nil
+}
+
+// answersOK reports whether a GET request gets the status 200.
+func answersOK(ctx context.Context, client *http.Client, url string) bool {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	if err != nil {
+		return false
+	}
+
+	response, err := client.Do(request)
+	if err != nil {
+		return false
+	}
+	return response.Body.Close() == nil && response.StatusCode == http.StatusOK
 }

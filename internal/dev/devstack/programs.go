@@ -18,6 +18,7 @@ type ProgramsConfig struct {
 	// subdirectory.
 	Names []string
 	Ports int // how many ports each program needs
+
 	// Lines writes the programs' files to dir and returns each program's command line. dir starts
 	// with one empty subdirectory per program. If another process has taken one of the ports, Lines
 	// is called again with new ports.
@@ -43,6 +44,7 @@ func StartPrograms(ctx context.Context, cfg ProgramsConfig) (*Programs, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	p := &Programs{cfg: cfg, dir: root.dir, guard: root.guard}
 	for _, name := range cfg.Names {
 		one, err := newProgram(name, filepath.Join(p.dir, name), cfg.Ready, p.guard)
@@ -51,6 +53,7 @@ func StartPrograms(ctx context.Context, cfg ProgramsConfig) (*Programs, error) {
 		}
 		p.All = append(p.All, one)
 	}
+
 	err = startWithFreePorts(ctx, cfg.Ports*len(cfg.Names), func(ports []int) error { return p.start(ctx, ports) })
 	if err != nil {
 		return nil, errors.Join(err, p.Close())
@@ -72,6 +75,7 @@ func (p *Programs) start(ctx context.Context, ports []int) error {
 	if err := p.prepareStart(ports); err != nil {
 		return fmt.Errorf("preparing %s: %w", p.cfg.Name, err)
 	}
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	err := p.forEachInParallel(func(one *Program) error {
@@ -81,6 +85,7 @@ func (p *Programs) start(ctx context.Context, ports []int) error {
 		}
 		return err
 	})
+
 	if err == nil {
 		return nil
 	}
@@ -99,18 +104,22 @@ func (p *Programs) prepareStart(ports []int) error {
 			return err
 		}
 	}
+
 	var each [][]int
 	for _, one := range p.All {
 		if err := os.Mkdir(one.dir, 0o755); err != nil {
 			return err
 		}
-		one.ports, ports = ports[:p.cfg.Ports], ports[p.cfg.Ports:]
+		one.ports = ports[:p.cfg.Ports]
+		ports = ports[p.cfg.Ports:]
 		each = append(each, one.ports)
 	}
+
 	lines, err := p.cfg.Lines(p.dir, each)
 	if err != nil {
 		return err
 	}
+
 	for i, one := range p.All {
 		one.line = lines[i]
 	}
@@ -178,5 +187,6 @@ func newProgram(name, dir string, ready func(context.Context, []int) bool, dirGu
 	if err != nil {
 		return nil, fmt.Errorf("preparing %s: %w", name, err)
 	}
+
 	return &Program{serverInstance: &serverInstance{name: name, dir: dir, guard: g}, name: name, ready: ready}, nil
 }

@@ -17,8 +17,9 @@ type Proxy struct {
 	listener net.Listener
 	target   string
 	oneWay   atomic.Int64 // a time.Duration
-	stop     context.CancelFunc
-	running  sync.WaitGroup
+
+	stop    context.CancelFunc
+	running sync.WaitGroup
 }
 
 // StartProxy starts a proxy for the address target on a free port. It runs until Close.
@@ -27,9 +28,11 @@ func StartProxy(ctx context.Context, target string, roundTrip time.Duration) (*P
 	if err != nil {
 		return nil, fmt.Errorf("starting a proxy for %s: %w", target, err)
 	}
+
 	ctx, stop := context.WithCancel(context.WithoutCancel(ctx))
 	p := &Proxy{listener: listener, target: target, stop: stop}
 	p.SetRoundTrip(roundTrip)
+
 	p.running.Go(func() {
 		for {
 			client, err := listener.Accept()
@@ -57,15 +60,23 @@ func (p *Proxy) Close() error {
 
 func (p *Proxy) serve(ctx context.Context, client net.Conn) {
 	defer func() { _ = client.Close() }()
+
 	server, err := new(net.Dialer).DialContext(ctx, "tcp", p.target)
 	if err != nil {
 		return
 	}
 	defer func() { _ = server.Close() }()
+
 	ctx, end := context.WithCancel(ctx)
 	defer end()
-	p.running.Go(func() { p.forward(ctx, client, server); end() })
-	p.running.Go(func() { p.forward(ctx, server, client); end() })
+	p.running.Go(func() {
+		defer end()
+		p.forward(ctx, client, server)
+	})
+	p.running.Go(func() {
+		defer end()
+		p.forward(ctx, server, client)
+	})
 	<-ctx.Done()
 }
 
@@ -76,6 +87,7 @@ func (p *Proxy) forward(ctx context.Context, from, to net.Conn) {
 		data    []byte
 		arrival time.Time
 	}
+
 	queue := make(chan segment, 4096)
 	p.running.Go(func() {
 		defer close(queue)
@@ -85,6 +97,7 @@ func (p *Proxy) forward(ctx context.Context, from, to net.Conn) {
 			if err != nil {
 				return
 			}
+
 			select {
 			case queue <- segment{bytes.Clone(buf[:n]), time.Now().Add(time.Duration(p.oneWay.Load()))}:
 			case <-ctx.Done():
@@ -92,6 +105,7 @@ func (p *Proxy) forward(ctx context.Context, from, to net.Conn) {
 			}
 		}
 	})
+
 	for s := range queue {
 		if !wait.For(ctx, time.Until(s.arrival)) {
 			return

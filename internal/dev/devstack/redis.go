@@ -34,17 +34,20 @@ func StartRedis(ctx context.Context, cfg RedisConfig) (*Redis, error) {
 	if cfg.Program == "" && !Installed(ComponentRedis) {
 		return nil, errors.New("this machine has no Redis: devstack.Install was not called")
 	}
+
 	inst, err := newServerInstance(ctx, "Redis", "", "KILL")
 	if err != nil {
 		return nil, err
 	}
+
 	r := &Redis{serverInstance: inst, cfg: cfg}
 	if cfg.TLS {
 		err = r.configureTLS()
 	}
 	if err == nil {
 		err = startWithFreePorts(ctx, 2, func(ports []int) error {
-			r.port, r.bus = ports[0], ports[1]
+			r.port = ports[0]
+			r.bus = ports[1]
 			return r.Start(ctx)
 		})
 	}
@@ -59,6 +62,7 @@ func (r *Redis) configureTLS() error {
 	if err != nil {
 		return err
 	}
+
 	write := func(name, text string) error { return os.WriteFile(filepath.Join(r.dir, name), []byte(text), 0o600) }
 	return errors.Join(write(caCertFile, made.ca), write(certFile, made.cert), write(keyFile, made.key))
 }
@@ -67,20 +71,27 @@ func (r *Redis) configureTLS() error {
 func (r *Redis) Start(ctx context.Context) error {
 	listen := []string{"--port", strconv.Itoa(r.port)}
 	if r.cfg.TLS {
-		listen = []string{"--port", "0", "--tls-port", strconv.Itoa(r.port), "--tls-cert-file", certFile, "--tls-key-file", keyFile, "--tls-auth-clients", "no"}
+		listen = []string{
+			"--port", "0", "--tls-port", strconv.Itoa(r.port),
+			"--tls-cert-file", certFile, "--tls-key-file", keyFile, "--tls-auth-clients", "no",
+		}
 	}
+
 	line := append([]string{cmp.Or(r.cfg.Program, "redis-server"), "--bind", "127.0.0.1", "--dir", r.dir, "--save", ""}, listen...)
 	if r.cfg.Cluster {
 		line = append(line, "--cluster-enabled", "yes", "--cluster-port", strconv.Itoa(r.bus))
 	}
+
 	ready := "Ready to accept connections"
 	if r.cfg.Sentinel { // needs a config file to keep its state in
 		file := filepath.Join(r.dir, "sentinel.conf")
 		if err := os.WriteFile(file, nil, 0o600); err != nil {
 			return err
 		}
-		line, ready = append([]string{line[0], file, "--sentinel"}, line[1:]...), "Sentinel ID is"
+		line = append([]string{line[0], file, "--sentinel"}, line[1:]...)
+		ready = "Sentinel ID is"
 	}
+
 	proc, err := r.startProcess(command{line: append(line, r.cfg.Options...)})
 	if err != nil {
 		return err

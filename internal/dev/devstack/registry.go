@@ -31,15 +31,19 @@ func installRegistry(ctx context.Context, log io.Writer) error {
 	if err != nil {
 		return err
 	}
+
 	if err := installMaven(ctx, log); err != nil || exists(dir) {
 		return err
 	}
+
 	logInstalling(log, "Apicurio Registry %s (Maven, 101 MB) into %s", registryVersion, dir)
 	return createDirAtomically(dir, func(work, staged string) error {
 		if err := os.Mkdir(staged, 0o755); err != nil {
 			return fmt.Errorf("creating the folder of the registry: %w", err)
 		}
-		if err := runMaven(ctx, work, "dependency:copy", "-Dartifact=io.apicurio:apicurio-registry-app:"+registryVersion+":tar.gz:all", "-DoutputDirectory="+work); err != nil {
+
+		artifact := "io.apicurio:apicurio-registry-app:" + registryVersion + ":tar.gz:all"
+		if err := runMaven(ctx, work, "dependency:copy", "-Dartifact="+artifact, "-DoutputDirectory="+work); err != nil {
 			return err
 		}
 		return runProgram(ctx, staged, "tar", "xzf", filepath.Join(work, "apicurio-registry-app-"+registryVersion+"-all.tar.gz"))
@@ -60,13 +64,15 @@ func StartRegistry(ctx context.Context) (*Registry, error) {
 	if err != nil || !exists(dir) {
 		return nil, errors.Join(err, errors.New("this machine has no schema registry: devstack.Install was not called"))
 	}
+
 	inst, err := newServerInstance(ctx, "Registry", "", "KILL")
 	if err != nil {
 		return nil, err
 	}
+
 	r := &Registry{serverInstance: inst}
-	if err := startWithFreePorts(ctx, 1, func(ports []int) error {
-		r.port = ports[0]
+	if err := startWithFreePort(ctx, func(port int) error {
+		r.port = port
 		proc, err := r.startProcess(command{line: []string{
 			"java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Djava.io.tmpdir=" + r.dir,
 			"-Dquarkus.http.host=127.0.0.1", fmt.Sprintf("-Dquarkus.http.port=%d", r.port),
@@ -87,15 +93,7 @@ func StartRegistry(ctx context.Context) (*Registry, error) {
 }
 
 func (r *Registry) isReady(ctx context.Context) bool {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, r.URL()+"/subjects", nil)
-	if err != nil {
-		return false
-	}
-	response, err := http.DefaultClient.Do(request)
-	if err != nil {
-		return false
-	}
-	return response.Body.Close() == nil && response.StatusCode == http.StatusOK
+	return answersOK(ctx, http.DefaultClient, r.URL()+"/subjects")
 }
 
 // URL returns the address of Confluent's API.

@@ -51,10 +51,12 @@ func StartSharedServers(ctx context.Context, components ...Component) (*SharedSe
 		}
 		s.servers[c] = &sharedServer{}
 	}
+
 	listener, err := new(net.ListenConfig).Listen(ctx, "tcp", loopbackHostPort(0))
 	if err != nil {
 		return nil, fmt.Errorf("sharing servers: %w", err)
 	}
+
 	ctx, s.cancel = context.WithCancel(ctx)
 	s.url = "http://" + listener.Addr().String()
 	s.http = &http.Server{ReadHeaderTimeout: time.Minute, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -62,6 +64,7 @@ func StartSharedServers(ctx context.Context, components ...Component) (*SharedSe
 		// start.
 		s.handleServerRequest(ctx, w, Component(strings.TrimPrefix(r.URL.Path, "/")))
 	})}
+
 	go func() { _ = s.http.Serve(listener) }() // ends with Close
 	return s, nil
 }
@@ -75,6 +78,7 @@ func (s *SharedServers) handleServerRequest(ctx context.Context, w http.Response
 		w.WriteHeader(http.StatusNotFound)
 		return
 	}
+
 	server.once.Do(func() { server.err = server.start(ctx, c) })
 	if server.err != nil {
 		http.Error(w, server.err.Error(), http.StatusInternalServerError)
@@ -87,29 +91,37 @@ func (s *sharedServer) start(ctx context.Context, c Component) error {
 	if err := Install(ctx, os.Stderr, c); err != nil {
 		return err
 	}
+
 	switch c {
 	case ComponentKafka:
 		k, err := StartKafka(ctx, KafkaConfig{})
 		if err != nil {
 			return err
 		}
-		s.address, s.close = sharedAddress{k.dir, k.port}, k.Close
+		s.address = sharedAddress{k.dir, k.port}
+		s.close = k.Close
+
 	case ComponentOpenSearch:
 		// A larger heap, because this server holds the indexes of all test packages.
 		o, err := StartOpenSearchWithJVMOptions(ctx, quickStartSearchJVMOptions+" -Xms1g -Xmx1g")
 		if err != nil {
 			return err
 		}
+
 		// For the same reason, it gets three times the CPU share of a session (see sched(7)), or a
-		// busy run leaves it a tenth of a core. That needs root and Linux, and is skipped otherwise.
+		// busy run leaves it a tenth of a core. That needs root and Linux, and is skipped
+		// otherwise.
 		_ = os.WriteFile(fmt.Sprintf("/proc/%d/autogroup", o.PID()), []byte("-5"), 0)
-		s.address, s.close = sharedAddress{o.dir, o.port}, o.Close
+		s.address = sharedAddress{o.dir, o.port}
+		s.close = o.Close
+
 	default:
 		r, err := StartRegistry(ctx)
 		if err != nil {
 			return err
 		}
-		s.address, s.close = sharedAddress{r.dir, r.port}, r.Close
+		s.address = sharedAddress{r.dir, r.port}
+		s.close = r.Close
 	}
 	return nil
 }
@@ -118,6 +130,7 @@ func (s *sharedServer) start(ctx context.Context, c Component) error {
 func (s *SharedServers) Close() error {
 	s.cancel()
 	err := s.http.Close()
+
 	for _, server := range s.servers {
 		server.once.Do(func() { server.err = net.ErrClosed }) // waits for a start in progress
 		if server.close != nil {
@@ -135,6 +148,7 @@ func requestSharedServer(ctx context.Context, c Component) (_ *serverInstance, p
 	if url == "" {
 		return nil, 0, nil
 	}
+
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url+"/"+string(c), nil)
 	if err != nil {
 		return nil, 0, fmt.Errorf("%s: %w", ShareVariable, err)
@@ -143,10 +157,12 @@ func requestSharedServer(ctx context.Context, c Component) (_ *serverInstance, p
 	if err != nil {
 		return nil, 0, fmt.Errorf("asking for the shared %s: %w", c, err)
 	}
+
 	body, err := io.ReadAll(response.Body)
 	if err = errors.Join(err, response.Body.Close()); err != nil {
 		return nil, 0, fmt.Errorf("asking for the shared %s: %w", c, err)
 	}
+
 	if response.StatusCode == http.StatusNotFound {
 		return nil, 0, nil
 	}

@@ -4,7 +4,6 @@ import (
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
-	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/pem"
@@ -13,7 +12,6 @@ import (
 	"math/big"
 	"net"
 	"os"
-	"path/filepath"
 	"time"
 )
 
@@ -29,6 +27,7 @@ func newCAAndServerCert(name string, hosts []string) (c certificates, err error)
 	if err != nil {
 		return c, fmt.Errorf("making the certificates: %w", err)
 	}
+
 	c.ca = authority.pem()
 	if c.caKey, err = keyToPEM(authority.key); err != nil {
 		return c, fmt.Errorf("making the certificates: %w", err)
@@ -62,12 +61,17 @@ func newAuthority() (*authority, error) {
 	if err != nil {
 		return nil, fmt.Errorf("making a key: %w", err)
 	}
+
 	template := certificateTemplate("devstack authority")
-	template.IsCA, template.BasicConstraintsValid, template.KeyUsage = true, true, x509.KeyUsageCertSign
+	template.IsCA = true
+	template.BasicConstraintsValid = true
+	template.KeyUsage = x509.KeyUsageCertSign
+
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	if err != nil {
 		return nil, fmt.Errorf("signing the authority: %w", err)
 	}
+
 	cert, err := x509.ParseCertificate(der)
 	if err != nil {
 		return nil, fmt.Errorf("reading the authority: %w", err)
@@ -84,10 +88,12 @@ func readAuthority(certFile, keyFile string) (*authority, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	cert, err := x509.ParseCertificate(certDER)
 	if err != nil {
 		return nil, fmt.Errorf("reading the authority: %w", err)
 	}
+
 	parsed, err := x509.ParsePKCS8PrivateKey(keyDER)
 	key, ok := parsed.(*ecdsa.PrivateKey)
 	if !ok {
@@ -118,8 +124,10 @@ func (a *authority) issue(name string, hosts []string, usage x509.ExtKeyUsage) (
 	if err != nil {
 		return "", "", fmt.Errorf("making a key: %w", err)
 	}
+
 	template := certificateTemplate(name)
-	template.KeyUsage, template.ExtKeyUsage = x509.KeyUsageDigitalSignature, []x509.ExtKeyUsage{usage}
+	template.KeyUsage = x509.KeyUsageDigitalSignature
+	template.ExtKeyUsage = []x509.ExtKeyUsage{usage}
 	for _, host := range hosts {
 		if ip := net.ParseIP(host); ip != nil {
 			template.IPAddresses = append(template.IPAddresses, ip)
@@ -127,10 +135,12 @@ func (a *authority) issue(name string, hosts []string, usage x509.ExtKeyUsage) (
 			template.DNSNames = append(template.DNSNames, host)
 		}
 	}
+
 	der, err := x509.CreateCertificate(rand.Reader, template, a.cert, key.Public(), a.key)
 	if err != nil {
 		return "", "", fmt.Errorf("signing the certificate of %s: %w", name, err)
 	}
+
 	keyPEM, err = keyToPEM(key)
 	return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})), keyPEM, err
 }
@@ -162,103 +172,3 @@ const (
 	certFile   = "server.crt"
 	keyFile    = "server.key"
 )
-
-// CA returns the path of the CA certificate, for sslrootcert. The file exists only if the config
-// has TLS.
-func (p *Postgres) CA() string { return filepath.Join(p.dataDir(), caCertFile) }
-
-// ClientCertificate creates a certificate that satisfies the pg_hba.conf line "hostssl all <role>
-// 127.0.0.1/32 cert". It returns the paths for sslcert and sslkey, which are in the server's
-// directory.
-func (p *Postgres) ClientCertificate(role string) (cert, key string, err error) {
-	certPEM, keyPEM, err := issueClientCertificate(p.CA(), p.dataFile(caKeyFile), role)
-	if err != nil {
-		return "", "", err
-	}
-	cert, key = filepath.Join(p.dir, role+".crt"), filepath.Join(p.dir, role+".key")
-	return cert, key, errors.Join(p.writePrivateFile(cert, certPEM), p.writePrivateFile(key, keyPEM))
-}
-
-// configureTLS creates a CA and a certificate for the configured names. They are in the data
-// directory, so a standby's base backup includes them.
-func (p *Postgres) configureTLS() error {
-	made, err := newCAAndServerCert("postgres", p.cfg.TLS)
-	if err != nil {
-		return err
-	}
-	return errors.Join(
-		p.writePrivateFile(p.CA(), made.ca),
-		p.writePrivateFile(p.dataFile(caKeyFile), made.caKey),
-		p.writePrivateFile(p.dataFile(certFile), made.cert),
-		p.writePrivateFile(p.dataFile(keyFile), made.key),
-	)
-}
-
-// CA returns the path of the CA certificate. The file exists only if the config has TLS.
-func (m *MySQL) CA() string { return m.filePath(caCertFile) }
-
-// ClientCertificate creates a certificate that satisfies "REQUIRE SUBJECT '/CN=<user>'". It returns
-// the paths of its files, which are in the server's directory.
-func (m *MySQL) ClientCertificate(user string) (cert, key string, err error) {
-	certPEM, keyPEM, err := issueClientCertificate(m.CA(), m.filePath(caKeyFile), user)
-	if err != nil {
-		return "", "", err
-	}
-	cert, key = user+".crt", user+".key"
-	return m.filePath(cert), m.filePath(key), errors.Join(m.writePrivateFile(cert, certPEM), m.writePrivateFile(key, keyPEM))
-}
-
-// configureTLS creates a CA and a certificate, because MySQL's auto-generated certificate names no
-// host.
-func (m *MySQL) configureTLS() error {
-	made, err := newCAAndServerCert(m.flavour.key, m.cfg.TLS)
-	if err != nil {
-		return err
-	}
-	return errors.Join(
-		m.writePrivateFile(caCertFile, made.ca), m.writePrivateFile(caKeyFile, made.caKey),
-		m.writePrivateFile(certFile, made.cert), m.writePrivateFile(keyFile, made.key),
-	)
-}
-
-// copyCertificatesFrom copies another server's CA, certificate and keys to this server. A client
-// can then verify either server with the same host name and CA.
-func (m *MySQL) copyCertificatesFrom(other *MySQL) error {
-	for _, name := range []string{caCertFile, caKeyFile, certFile, keyFile} {
-		text, err := os.ReadFile(other.filePath(name))
-		if err != nil {
-			return fmt.Errorf("reading the certificates of %s: %w", other.name, err)
-		}
-		if err := m.writePrivateFile(name, string(text)); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (m *MySQL) tlsSettings() map[string]string {
-	switch {
-	case m.cfg.TLS != nil:
-		return map[string]string{"ssl_ca": m.CA(), "ssl_cert": m.filePath(certFile), "ssl_key": m.filePath(keyFile)}
-	case m.flavour.key == flavourMySQL().key:
-		// Disable TLS. MariaDB needs no setting, because it accepts no TLS without a certificate.
-		return map[string]string{"tls_version": ""}
-	default:
-		return nil
-	}
-}
-
-// TLSConfig returns the settings for a client that verifies the server's certificate; nil without
-// TLS.
-func (m *MySQL) TLSConfig() (*tls.Config, error) {
-	if m.cfg.TLS == nil {
-		return nil, nil //nolint:nilnil // none, which is no error
-	}
-	text, err := os.ReadFile(m.CA())
-	if err != nil {
-		return nil, fmt.Errorf("reading the authority: %w", err)
-	}
-	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM(text)
-	return &tls.Config{RootCAs: roots, ServerName: m.cfg.TLS[0], MinVersion: tls.VersionTLS12}, nil
-}

@@ -47,6 +47,7 @@ func installKafka(ctx context.Context, log io.Writer) error {
 	if err != nil {
 		return err
 	}
+
 	if err := installJars(ctx, log, "Apache Kafka "+kafkaVersion+" (Maven, 54 MB)", libs, kafkaPOM); err != nil {
 		return err
 	}
@@ -59,16 +60,20 @@ func createKafkaStartupCache(ctx context.Context, libs string) error {
 	if exists(start) {
 		return nil
 	}
+
 	return createDirAtomically(start, func(_, staged string) error {
 		if err := os.Mkdir(staged, 0o755); err != nil {
 			return fmt.Errorf("preparing the start of Kafka: %w", err)
 		}
+
 		k, err := startKafka(ctx, libs, KafkaConfig{
-			Java: append(quickStartJVMOptions(), "-XX:+IgnoreUnrecognizedVMOptions", "-XX:ArchiveClassesAtExit="+filepath.Join(staged, kafkaClasses)),
+			Java: append(quickStartJVMOptions(),
+				"-XX:+IgnoreUnrecognizedVMOptions", "-XX:ArchiveClassesAtExit="+filepath.Join(staged, kafkaClasses)),
 		})
 		if err != nil {
 			return err
 		}
+
 		first, err := os.ReadFile(filepath.Join(k.filePath("data"), kafkaBootstrap))
 		if err == nil {
 			err = os.WriteFile(filepath.Join(staged, kafkaBootstrap), first, 0o644)
@@ -97,42 +102,4 @@ func installDebezium(ctx context.Context, log io.Writer) error {
 		return err
 	}
 	return installJars(ctx, log, "Debezium "+DebeziumVersion+" and Kafka Connect (Maven, 48 MB)", libs, debeziumPOM)
-}
-
-func jarsInstalled(libs string) bool { return exists(libs) && isOnPath("java") }
-
-// installJars uses Maven to download the jars of a pom.xml and their dependencies.
-func installJars(ctx context.Context, log io.Writer, what, libs string, pom []byte) error {
-	if err := installMaven(ctx, log); err != nil {
-		return err
-	}
-	if exists(libs) {
-		return nil // only Java was missing
-	}
-	logInstalling(log, "%s into %s", what, libs)
-	return createDirAtomically(libs, func(work, staged string) error {
-		if err := os.WriteFile(filepath.Join(work, "pom.xml"), pom, 0o644); err != nil {
-			return fmt.Errorf("writing the list of jars: %w", err)
-		}
-		return runMaven(ctx, work, "dependency:copy-dependencies", "-DoutputDirectory="+staged)
-	})
-}
-
-// runMaven runs Maven without the optimizing compiler, on which so short a run wastes CPU time.
-func runMaven(ctx context.Context, dir string, args ...string) error {
-	options := "MAVEN_OPTS=-XX:TieredStopAtLevel=1 " + os.Getenv("MAVEN_OPTS")
-	return runProgram(ctx, dir, append([]string{"env", options, "mvn", "-q", "-B"}, args...)...)
-}
-
-// installMaven installs Java and Maven, if they are missing.
-func installMaven(ctx context.Context, log io.Writer) error {
-	for program, pkg := range map[string]string{"java": "default-jre-headless", "mvn": "maven"} {
-		if isOnPath(program) {
-			continue
-		}
-		if err := aptInstall(ctx, log, pkg); err != nil {
-			return err
-		}
-	}
-	return nil
 }
