@@ -23,20 +23,26 @@ func readCPUUsage(proc fs.FS, self int) (u cpuUsage) {
 	for line := range strings.Lines(string(text)) {
 		// The fields are the core's name, user, nice, system, idle, iowait, irq, softirq and steal.
 		if f := strings.Fields(line); len(f) > 8 && strings.HasPrefix(f[0], "cpu") && f[0] != "cpu" {
-			u.cores, u.all, u.busy = u.cores+1, u.all+parseAndSum(f[1:9]), u.busy+parseAndSum(f[1:4])+parseAndSum(f[6:9])
+			u.cores++
+			u.all += parseAndSum(f[1:9])
+			u.busy += parseAndSum(f[1:4]) + parseAndSum(f[6:9])
 		}
 	}
+
 	files, _ := fs.Glob(proc, "[0-9]*/stat") // fails only for a malformed pattern
-	children, used := map[string][]string{}, map[string]int64{}
+	children := map[string][]string{}
+	used := map[string]int64{}
 	for _, file := range files {
 		text, _ := fs.ReadFile(proc, file) // the process may have exited
 		// After the name in parentheses come the state and the parent PID. Fields 12 to 15 are the
 		// CPU times of the process and of its exited children.
 		if f := strings.Fields(string(text[strings.LastIndexByte(string(text), ')')+1:])); len(f) >= 15 {
 			id := path.Dir(file)
-			children[f[1]], used[id] = append(children[f[1]], id), parseAndSum(f[11:15])
+			children[f[1]] = append(children[f[1]], id)
+			used[id] = parseAndSum(f[11:15])
 		}
 	}
+
 	for next := []string{strconv.Itoa(self)}; len(next) > 0; next = append(next[1:], children[next[0]]...) {
 		u.own += used[next[0]]
 	}
@@ -57,6 +63,7 @@ func (u cpuUsage) describeBackgroundLoad(before cpuUsage) (figure, meaning strin
 	if before.cores == 0 || u.all <= before.all {
 		return "", ""
 	}
+
 	share := max(0, float64(u.busy-before.busy-(u.own-before.own))/float64(u.all-before.all))
 	meaning = fmt.Sprintf("of the CPU time (cores: %d) went to other programs during the demo", u.cores)
 	if share >= 0.25 {

@@ -14,14 +14,17 @@ const inStockEvery = 200
 // in the database shop.
 type database interface {
 	info() dbInfo
+
 	// execChange runs a statement that inserts or updates products, as one transaction. It queries
 	// the table to find out which rows have changed.
 	execChange(ctx context.Context, sql string) (*change, error)
 	// query runs a statement, and returns its rows as text. NULL is "".
 	query(ctx context.Context, sql string) ([][]string, error)
+
 	// publishedPosition returns the WAL or binlog position up to which the pipeline has
 	// published everything. position is the pipeline's checkpoint.
 	publishedPosition(ctx context.Context, position string) (uint64, error)
+
 	close() error
 }
 
@@ -36,9 +39,10 @@ type dbInfo struct {
 
 // databaseKind describes a database system: Postgres, MySQL or MariaDB.
 type databaseKind struct {
-	name          string
-	component     devstack.Component
-	prompt        string // the prompt of its client
+	name      string
+	component devstack.Component
+	prompt    string // the prompt of its client
+
 	parsePosition func(pos string) (uint64, error)
 	start         func(ctx context.Context, rows int) (database, error)
 	seconds       bool // its binlog has commit times in whole seconds
@@ -47,12 +51,29 @@ type databaseKind struct {
 func databaseKindByName(source string) (databaseKind, error) {
 	switch source {
 	case "", "postgres":
-		return databaseKind{name: "Postgres", component: devstack.ComponentPostgres, prompt: "shop=#", parsePosition: parseLSN, start: startPostgres}, nil
+		return databaseKind{
+			name:          "Postgres",
+			component:     devstack.ComponentPostgres,
+			prompt:        "shop=#",
+			parsePosition: parseLSN,
+			start:         startPostgres,
+		}, nil
 	case "mysql":
-		return databaseKind{name: "MySQL", component: devstack.ComponentMySQL, prompt: "mysql>", parsePosition: parseGTIDNumber, start: newMySQLStartFunc(devstack.StartMySQL)}, nil
+		return databaseKind{
+			name:          "MySQL",
+			component:     devstack.ComponentMySQL,
+			prompt:        "mysql>",
+			parsePosition: parseGTIDNumber,
+			start:         newMySQLStartFunc(devstack.StartMySQL),
+		}, nil
 	case "mariadb":
 		return databaseKind{
-			name: "MariaDB", component: devstack.ComponentMariaDB, prompt: "MariaDB [shop]>", parsePosition: parseGTIDNumber, start: newMySQLStartFunc(devstack.StartMariaDB), seconds: true,
+			name:          "MariaDB",
+			component:     devstack.ComponentMariaDB,
+			prompt:        "MariaDB [shop]>",
+			parsePosition: parseGTIDNumber,
+			start:         newMySQLStartFunc(devstack.StartMariaDB),
+			seconds:       true,
 		}, nil
 	}
 	return databaseKind{}, fmt.Errorf("starting the demo: unknown source %q: expected postgres, mysql or mariadb", source)
@@ -63,6 +84,7 @@ type change struct {
 	sql  string
 	tag  string          // the client's response, such as "UPDATE 1000"
 	rows map[string]bool // the changed rows, as Kafka message values such as {"id":7}
+
 	// the end positions of the WAL or binlog before and after the transaction
 	from, to uint64
 }

@@ -35,13 +35,15 @@ type Config struct {
 	// FILE`.
 	Executable string
 	Source     string // Source is postgres (the default), mysql or mariadb.
+
 	// Store is redis or opensearch. The default is OpenSearch if it is installed, and otherwise
 	// Redis.
 	Store string
-	Call  string // Call is how the user invokes the binary, for the commands that are printed.
-	Rows  int    // Rows is the size of the bulk update, at least MinRows.
-	Keep  bool   // Keep leaves everything running after the demo, until ctx ends.
-	Out   io.Writer
+
+	Call string // Call is how the user invokes the binary, for the commands that are printed.
+	Rows int    // Rows is the size of the bulk update, at least MinRows.
+	Keep bool   // Keep leaves everything running after the demo, until ctx ends.
+	Out  io.Writer
 }
 
 // demo is one run of the demo.
@@ -66,6 +68,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	if cfg.Rows < MinRows {
 		return fmt.Errorf("starting the demo: the row count %d is too low: the minimum is %d", cfg.Rows, MinRows)
 	}
+
 	k, err := databaseKindByName(cfg.Source)
 	if err != nil {
 		return err
@@ -74,17 +77,22 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	if err != nil {
 		return err
 	}
+
 	d := &demo{cfg: cfg, screen: newScreen(cfg.Out), received: newMessageLog(k.parsePosition)}
-	d.screen.printLine("%s: a real %s, an embedded Kafka, three kafkasync nodes and a real %s,", d.screen.bold("kafkasync demo"), k.name, t.name)
+	d.screen.printLine("%s: a real %s, an embedded Kafka, three kafkasync nodes and a real %s,",
+		d.screen.bold("kafkasync demo"), k.name, t.name)
 	d.screen.printLine("in temporary directories. All of them stop when the demo exits.")
+
 	if err := devstack.Install(ctx, cfg.Out, k.component, t.component); err != nil {
 		return replaceErrorIfInterrupted(ctx, err)
 	}
+
 	d.stack, err = d.startStackAndPrintAddresses(ctx, k, t)
 	if err != nil {
 		return replaceErrorIfInterrupted(ctx, err)
 	}
 	defer func() { err = errors.Join(err, d.stack.close()) }()
+
 	d.began = readCPUUsage(os.DirFS("/proc"), os.Getpid())
 	shown := d.runDemoStepsWithConsumer(ctx)
 	if shown == nil {
@@ -92,15 +100,18 @@ func Run(ctx context.Context, cfg Config) (err error) {
 		// verify only messages that result from changes to the products table itself.
 		shown = d.showUpdatesToJoinedTables(ctx)
 	}
+
 	if shown != nil && !errors.Is(shown, errMissing) {
 		return replaceErrorIfInterrupted(ctx, d.stack.addLogsToError(shown))
 	}
 	if err := cmp.Or(d.printSummary(), shown); err != nil {
 		return d.stack.addLogsToError(err)
 	}
+
 	if cfg.Keep {
 		return d.superviseNodesUntilCanceled(ctx)
 	}
+
 	d.screen.printLine("")
 	d.screen.printLine("%s keeps the servers and nodes running so that you can experiment.", d.screen.bold(cfg.Call+" demo --keep"))
 	return d.screen.err
@@ -117,9 +128,11 @@ func (d *demo) runDemoStepsWithConsumer(ctx context.Context) error {
 			cancel(failed) // aborts the scene that is waiting for messages
 		})
 	})
+
 	if err != nil && ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}
+
 	cancel(errDone)
 	consumer.Wait()
 	if err == nil && !errors.Is(failed, errDone) {
@@ -152,19 +165,24 @@ func (d *demo) runDemoSteps(ctx context.Context, startConsumer func()) error {
 func (d *demo) startStackAndPrintAddresses(ctx context.Context, k databaseKind, t targetKind) (*stack, error) {
 	d.screen.printTitle("Starting")
 	d.screen.printRemark("  waiting for %s with %s rows, for %s and for the nodes", k.name, human.WithCommas(d.cfg.Rows), t.name)
+
 	began := time.Now()
 	s, err := startStack(ctx, d.cfg, k, t)
 	if err != nil {
 		return nil, err
 	}
+
 	leader, _, err := s.awaitLeader(ctx)
 	if err != nil {
 		return nil, errors.Join(s.addLogsToError(err), s.close())
 	}
+
 	db := s.db.info()
-	d.screen.printLine("  %-16s %-26s database shop: %s products, their categories and variants", k.name+" "+db.version, db.addr, human.WithCommas(d.cfg.Rows))
+	d.screen.printLine("  %-16s %-26s database shop: %s products, their categories and variants",
+		k.name+" "+db.version, db.addr, human.WithCommas(d.cfg.Rows))
 	d.screen.printLine("  Kafka            %-26s embedded in this program, empty", s.brokers())
 	d.screen.printLine("  %-16s %-26s empty", t.name, s.target.info().addr)
+
 	for _, n := range s.nodes.All {
 		role := "follower"
 		if n == leader {
@@ -173,6 +191,7 @@ func (d *demo) startStackAndPrintAddresses(ctx context.Context, k databaseKind, 
 		d.screen.printLine("  kafkasync %s      %-26s process %d, %s", n.Name(), statusPageURL(n), n.PID(), role)
 	}
 	d.screen.printLine("  %-43s process %d, loads %s and keeps it in sync", "kafkasync stores", s.stores.All[0].PID(), t.name)
+
 	d.screen.printRemark("  up after %s; each node's URL serves a status page of the whole cluster", formatDuration(time.Since(began)))
 	if k.seconds {
 		d.screen.printRemark("  %s records commit times in whole seconds, so the latencies below may be up to a second too high", k.name)

@@ -19,8 +19,10 @@ func (d *demo) superviseNodesUntilCanceled(ctx context.Context) error {
 	if err := d.printCommandsToTry(ctx); err != nil {
 		return replaceErrorIfInterrupted(ctx, err)
 	}
+
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
+
 	news := make(chan string)
 	var nodes sync.WaitGroup
 	for _, n := range d.stack.nodes.All {
@@ -30,11 +32,14 @@ func (d *demo) superviseNodesUntilCanceled(ctx context.Context) error {
 		nodes.Wait()
 		close(news)
 	}()
+
 	for text := range news {
-		if d.screen.printLine("%s", text); d.screen.err != nil {
+		d.screen.printLine("%s", text)
+		if d.screen.err != nil {
 			stop()
 		}
 	}
+
 	d.screen.printLine("\nstopping the servers and nodes, and deleting their temporary files")
 	return d.screen.err
 }
@@ -44,13 +49,16 @@ func (d *demo) printCommandsToTry(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	d.screen.printTitle("Everything keeps running until Ctrl-C. In other terminals:")
 	d.screen.printLine("  %s consume %s --brokers %s", d.cfg.Call, topic, d.stack.brokers())
 	d.screen.printLine("  %s", d.stack.db.info().shell)
 	d.screen.printLine("  %s%d", d.stack.target.info().read, inStockEvery)
 	d.screen.printLine("  %s store verify %s -c %s", d.cfg.Call, storeName, d.stack.file)
 	d.screen.printLine("  %s status -c %s   %s", d.cfg.Call, d.stack.file, d.screen.dim("# queries the first node that responds"))
-	d.screen.printLine("  kill -9 %d   %s", leader.PID(), d.screen.dim("# node "+leader.Name()+", the leader; the demo restarts any node that exits"))
+	d.screen.printLine("  kill -9 %d   %s", leader.PID(),
+		d.screen.dim("# node "+leader.Name()+", the leader; the demo restarts any node that exits"))
+
 	for _, n := range d.stack.nodes.All {
 		d.screen.printLine("Status page of node %s: %s", n.Name(), statusPageURL(n))
 	}
@@ -65,11 +73,13 @@ func (s *stack) restartNodeOnExit(ctx context.Context, n *devstack.Program, news
 			return
 		case <-n.Ended():
 		}
+
 		ended := time.Now()
 		news <- fmt.Sprintf("node %s, process %d, has exited and is being restarted", n.Name(), n.PID())
 		if !s.retryNodeStart(ctx, n, news) {
 			return
 		}
+
 		text := fmt.Sprintf("node %s is back after %s, as process %d", n.Name(), formatDuration(time.Since(ended)), n.PID())
 		// Name the leader, if it is known. There may be no leader if the user has stopped other
 		// nodes too.
@@ -93,9 +103,11 @@ func (s *stack) retryNodeStart(ctx context.Context, n *devstack.Program, news ch
 		if ctx.Err() != nil {
 			return false
 		}
+
 		if !said {
 			news <- fmt.Sprintf("node %s failed to start; retrying every second. The end of its log:\n  %s", n.Name(), lastLines(n, 3))
 		}
+
 		select {
 		case <-ctx.Done():
 			return false

@@ -57,7 +57,12 @@ type receivedMessage struct {
 }
 
 func newMessageLog(position func(pos string) (uint64, error)) *messageLog {
-	return &messageLog{parsePosition: position, arrivals: map[uint64]*receivedTransaction{}, newest: map[string]*rowSeqs{}, existing: backfillMessages{rows: map[string]bool{}}}
+	return &messageLog{
+		parsePosition: position,
+		arrivals:      map[uint64]*receivedTransaction{},
+		newest:        map[string]*rowSeqs{},
+		existing:      backfillMessages{rows: map[string]bool{}},
+	}
 }
 
 func (l *messageLog) add(m kafkasync.Message) error {
@@ -66,17 +71,21 @@ func (l *messageLog) add(m kafkasync.Message) error {
 		l.addBackfillMessage(receivedMessage{m, after})
 		return nil
 	}
+
 	pos, err := l.parsePosition(m.Pos)
 	if err != nil {
 		return fmt.Errorf("reading message %s of topic %s: %w", m.Value, m.Topic, err)
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	a := l.arrivals[pos]
 	if a == nil {
 		a = &receivedTransaction{times: map[string]int{}}
 		l.arrivals[pos] = a
 	}
+
 	l.trackDelayMessage(&m)
 	if m.Delayed != 0 {
 		l.delayMessages++
@@ -85,12 +94,14 @@ func (l *messageLog) add(m kafkasync.Message) error {
 		}
 		return nil
 	}
+
 	l.messages++
 	a.times[string(m.Value)]++
 	again := a.times[string(m.Value)] > 1
 	if l.killed != 0 && l.failover.IsZero() && (again || pos >= l.killed) {
 		l.failover = time.Now()
 	}
+
 	if again {
 		return nil
 	}
@@ -106,15 +117,18 @@ func (l *messageLog) add(m kafkasync.Message) error {
 func (l *messageLog) addBackfillMessage(m receivedMessage) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	e := &l.existing
 	if m.Sweep != 0 {
 		e.swept = true // a sweep ends the backfill, and is never resent
 		return
 	}
+
 	l.trackDelayMessage(&m.Message)
 	if m.Delayed != 0 {
 		return
 	}
+
 	e.rows[string(m.Value)] = true
 	if len(e.first) < shown {
 		e.first = append(e.first, m)
@@ -155,17 +169,20 @@ func (l *messageLog) trackDelayMessage(m *kafkasync.Message) {
 	if m.Delay == 0 && m.Delayed == 0 {
 		return
 	}
+
 	p := l.newest[string(m.Value)]
 	if p == nil {
 		p = &rowSeqs{}
 		l.newest[string(m.Value)] = p
 	}
+
 	was := p.delayMessage < p.instant
 	if m.Delayed != 0 {
 		p.delayMessage = max(p.delayMessage, m.Seq)
 	} else {
 		p.instant = max(p.instant, m.Seq)
 	}
+
 	switch is := p.delayMessage < p.instant; {
 	case is && !was:
 		l.rowsAwaitingDelayMessage++
@@ -192,6 +209,7 @@ func (l *messageLog) messageCount() int {
 func (l *messageLog) latestPosition() uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	position := uint64(0)
 	for pos := range l.arrivals {
 		position = max(position, pos)
@@ -203,6 +221,7 @@ func (l *messageLog) latestPosition() uint64 {
 func (l *messageLog) countArrivedRows(c *change) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	rows := 0
 	for _, a := range l.receivedTransactionsFor(c) {
 		rows += len(a.times)
@@ -235,16 +254,19 @@ type deliveryTally struct {
 func (l *messageLog) tallyDeliveries(changes ...*change) deliveryTally {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	total := deliveryTally{messages: l.messages}
 	counted := 0
 	for _, c := range changes {
 		total.rows += len(c.rows)
+
 		times := map[string]int{}
 		for _, a := range l.receivedTransactionsFor(c) {
 			for row, n := range a.times {
 				times[row] += n
 			}
 		}
+
 		for row := range c.rows {
 			n := times[row]
 			counted += n
@@ -255,6 +277,7 @@ func (l *messageLog) tallyDeliveries(changes ...*change) deliveryTally {
 			}
 		}
 	}
+
 	total.unexpected = l.messages - counted
 	return total
 }
@@ -263,6 +286,7 @@ func (l *messageLog) tallyDeliveries(changes ...*change) deliveryTally {
 func (l *messageLog) firstMessagesOf(c *change) []receivedMessage {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	var all []receivedMessage
 	for _, a := range l.receivedTransactionsFor(c) {
 		all = append(all, a.first...)
@@ -275,6 +299,7 @@ func (l *messageLog) firstMessagesOf(c *change) []receivedMessage {
 func (l *messageLog) firstDelayMessagesOf(c *change) []receivedMessage {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	var all []receivedMessage
 	for _, a := range l.receivedTransactionsFor(c) {
 		all = append(all, a.delayMessages...)
@@ -287,6 +312,7 @@ func (l *messageLog) firstDelayMessagesOf(c *change) []receivedMessage {
 func (l *messageLog) timeToReceiveAllRows(c *change) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	longest := time.Duration(0)
 	for _, a := range l.receivedTransactionsFor(c) {
 		longest = max(longest, a.last)

@@ -20,12 +20,16 @@ type mysql struct {
 	shell   []string
 }
 
-func newMySQLStartFunc(start func(context.Context, devstack.MySQLConfig) (*devstack.MySQL, error)) func(context.Context, int) (database, error) {
+// mysqlStarter is devstack.StartMySQL or devstack.StartMariaDB.
+type mysqlStarter func(context.Context, devstack.MySQLConfig) (*devstack.MySQL, error)
+
+func newMySQLStartFunc(start mysqlStarter) func(context.Context, int) (database, error) {
 	return func(ctx context.Context, rows int) (database, error) {
 		server, err := start(ctx, devstack.MySQLConfig{})
 		if err != nil {
 			return nil, err
 		}
+
 		m := &mysql{server: server}
 		if err := m.createShopDatabase(ctx, rows); err != nil {
 			return nil, errors.Join(err, m.close())
@@ -41,6 +45,7 @@ func (m *mysql) createShopDatabase(ctx context.Context, rows int) (err error) {
 	if m.shell, err = m.server.ClientCommandLine("shop"); err != nil {
 		return err
 	}
+
 	err = m.server.Exec(ctx, "shop", fmt.Sprintf(`
 		CREATE TABLE products (
 			id          BIGINT AUTO_INCREMENT PRIMARY KEY,
@@ -56,6 +61,7 @@ func (m *mysql) createShopDatabase(ctx context.Context, rows int) (err error) {
 	if err != nil {
 		return fmt.Errorf("creating the tables: %w", err)
 	}
+
 	if m.app, err = m.server.Connect(ctx, "shop"); err != nil {
 		return err
 	}
@@ -68,17 +74,18 @@ func (m *mysql) createShopDatabase(ctx context.Context, rows int) (err error) {
 func buildProductRowsQuery(rows int) string {
 	digit := "(SELECT 0 d UNION ALL SELECT 1 UNION ALL SELECT 2 UNION ALL SELECT 3 UNION ALL SELECT 4 UNION ALL SELECT 5" +
 		" UNION ALL SELECT 6 UNION ALL SELECT 7 UNION ALL SELECT 8 UNION ALL SELECT 9)"
-	number, tables, power := "1", "", 1
-	for i := 0; power < rows; i++ {
-		number += fmt.Sprintf(" + d%d.d * %d", i, power)
-		if i > 0 {
-			tables += ", "
-		}
-		tables += fmt.Sprintf("%s d%d", digit, i)
+
+	terms := []string{"1"}
+	var tables []string
+	for i, power := 0, 1; power < rows; i++ {
+		terms = append(terms, fmt.Sprintf("d%d.d * %d", i, power))
+		tables = append(tables, fmt.Sprintf("%s d%d", digit, i))
 		power *= 10
 	}
-	return fmt.Sprintf("SELECT n, CONCAT('product ', n), n %% %d = 0, n %% %d + 1 FROM (SELECT %s AS n FROM %s) numbers WHERE n <= %d ORDER BY n",
-		inStockEvery, categories, number, tables, rows)
+
+	const query = "SELECT n, CONCAT('product ', n), n %% %d = 0, n %% %d + 1 " +
+		"FROM (SELECT %s AS n FROM %s) numbers WHERE n <= %d ORDER BY n"
+	return fmt.Sprintf(query, inStockEvery, categories, strings.Join(terms, " + "), strings.Join(tables, ", "), rows)
 }
 
 func (m *mysql) close() error {
@@ -93,9 +100,14 @@ func (m *mysql) info() dbInfo {
 	if m.server.Flavour() == "mysql" { // its JSON_ARRAYAGG accepts no ORDER BY
 		skus = "CAST(CONCAT('[', GROUP_CONCAT(JSON_QUOTE(v.sku) ORDER BY v.sku), ']') AS JSON)"
 	}
+
 	return dbInfo{
-		version: m.version, addr: m.server.Addr(), source: []string{m.server.Flavour() + ":", "  url: " + strconv.Quote(m.server.URL(""))},
-		schema: "shop", skus: skus, shell: strings.Join(m.shell, " "),
+		version: m.version,
+		addr:    m.server.Addr(),
+		source:  []string{m.server.Flavour() + ":", "  url: " + strconv.Quote(m.server.URL(""))},
+		schema:  "shop",
+		skus:    skus,
+		shell:   strings.Join(m.shell, " "),
 	}
 }
 
@@ -105,18 +117,21 @@ func (m *mysql) info() dbInfo {
 func (m *mysql) execChange(ctx context.Context, sql string) (_ *change, err error) {
 	stop := context.AfterFunc(ctx, func() { _ = m.app.Close() }) // makes the current statement fail
 	defer stop()
+
 	c := &change{sql: sql, rows: map[string]bool{}}
 	defer func() {
 		if err != nil {
 			err = fmt.Errorf("running %s: %w", sql, err)
 		}
 	}()
+
 	if c.from, err = m.nextTransactionNumber(ctx); err != nil {
 		return nil, err
 	}
 	if err := m.app.Begin(); err != nil {
 		return nil, err
 	}
+
 	before, err := m.readProducts(ctx)
 	if err != nil {
 		return nil, err
@@ -129,6 +144,7 @@ func (m *mysql) execChange(ctx context.Context, sql string) (_ *change, err erro
 	if err != nil {
 		return nil, err
 	}
+
 	for id, row := range after {
 		if before[id] != row {
 			c.rows[fmt.Sprintf(`{"id":%s}`, id)] = true
@@ -137,6 +153,7 @@ func (m *mysql) execChange(ctx context.Context, sql string) (_ *change, err erro
 	if uint64(len(c.rows)) != result.AffectedRows {
 		return nil, fmt.Errorf("the demo found %d changed rows, but the database reported %d affected rows", len(c.rows), result.AffectedRows)
 	}
+
 	if err := m.app.Commit(); err != nil {
 		return nil, err
 	}
@@ -150,6 +167,7 @@ func (m *mysql) query(_ context.Context, sql string) ([][]string, error) {
 	if err != nil || !result.HasResultset() {
 		return nil, err
 	}
+
 	rows := make([][]string, result.RowNumber())
 	for i := range rows {
 		rows[i] = make([]string, result.ColumnNumber())

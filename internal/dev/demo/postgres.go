@@ -25,6 +25,7 @@ func startPostgres(ctx context.Context, rows int) (_ database, err error) {
 	if p.server, err = devstack.StartPostgres(ctx, devstack.PostgresConfig{}); err != nil {
 		return nil, err
 	}
+
 	if err := p.createShopDatabase(ctx, rows); err != nil {
 		return nil, errors.Join(err, p.close())
 	}
@@ -38,6 +39,7 @@ func (p *postgres) createShopDatabase(ctx context.Context, rows int) (err error)
 	if p.app, err = pgx.Connect(ctx, p.server.URL("shop")); err != nil {
 		return fmt.Errorf("connecting to database shop: %w", err)
 	}
+
 	if err := p.app.QueryRow(ctx, "SELECT split_part(current_setting('server_version'), ' ', 1)").Scan(&p.version); err != nil {
 		return fmt.Errorf("querying the Postgres version: %w", err)
 	}
@@ -52,10 +54,15 @@ func (p *postgres) info() dbInfo {
 	if _, err := exec.LookPath(psql); err != nil {
 		psql = filepath.Join(p.server.BinDir(), psql)
 	}
+
 	url := p.server.URL("shop")
 	return dbInfo{
-		version: p.version, addr: p.server.Addr(), source: []string{"postgres:", "  url: " + strconv.Quote(url)}, schema: "public",
-		skus: "json_agg(v.sku ORDER BY v.sku)", shell: psql + " " + url,
+		version: p.version,
+		addr:    p.server.Addr(),
+		source:  []string{"postgres:", "  url: " + strconv.Quote(url)},
+		schema:  "public",
+		skus:    "json_agg(v.sku ORDER BY v.sku)",
+		shell:   psql + " " + url,
 	}
 }
 
@@ -88,9 +95,11 @@ func (p *postgres) execChange(ctx context.Context, sql string) (_ *change, err e
 			err = fmt.Errorf("running %s: %w", sql, err)
 		}
 	}()
+
 	if c.from, err = walInsertPosition(ctx, conn); err != nil {
 		return nil, err
 	}
+
 	err = pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error {
 		tag, err := tx.Exec(ctx, sql)
 		if err != nil {
@@ -102,6 +111,7 @@ func (p *postgres) execChange(ctx context.Context, sql string) (_ *change, err e
 	if err != nil {
 		return nil, err
 	}
+
 	c.to, err = walInsertPosition(ctx, conn)
 	return c, err
 }
@@ -117,6 +127,7 @@ func (c *change) readChangedRows(ctx context.Context, tx pgx.Tx, affected int64)
 	if err != nil {
 		return err
 	}
+
 	for _, id := range ids {
 		c.rows[fmt.Sprintf(`{"id":%d}`, id)] = true
 	}
@@ -132,6 +143,7 @@ func (p *postgres) query(ctx context.Context, sql string) ([][]string, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	return pgx.CollectRows(rows, func(row pgx.CollectableRow) (texts []string, _ error) {
 		for _, value := range row.RawValues() {
 			texts = append(texts, string(value))
@@ -154,7 +166,8 @@ func (p *postgres) publishedPosition(ctx context.Context, _ string) (uint64, err
 	err := p.app.QueryRow(ctx, "SELECT confirmed_flush_lsn::text FROM pg_replication_slots WHERE slot_name = 'kafkasync_shop'").Scan(&lsn)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return 0, errors.New("the replication slot kafkasync_shop no longer exists")
-	} else if err != nil {
+	}
+	if err != nil {
 		return 0, fmt.Errorf("querying the replication slot: %w", err)
 	}
 	return parseLSN(lsn)

@@ -14,6 +14,7 @@ import (
 // is reading before the later scenes measure anything.
 func (d *demo) showInitialLoad(ctx context.Context, startConsumer func()) error {
 	d.screen.printTitle("Initial load of the existing rows")
+
 	ok, err := pollUntil(ctx, func() (bool, int) {
 		d.screen.printWaiting("the first message")
 		return d.stack.countTopicRecords() > 0, 0
@@ -24,6 +25,7 @@ func (d *demo) showInitialLoad(ctx context.Context, startConsumer func()) error 
 	if !ok {
 		return fmt.Errorf("waiting for the first message: nothing arrived within %s", stallTimeout)
 	}
+
 	startConsumer()
 	ok, err = pollUntil(ctx, func() (bool, int) {
 		rows, _, over := d.received.backfillProgress()
@@ -32,13 +34,16 @@ func (d *demo) showInitialLoad(ctx context.Context, startConsumer func()) error 
 	})
 	rows, first, _ := d.received.backfillProgress()
 	if err == nil && !ok {
-		err = fmt.Errorf("only %s of %s rows arrived, and no further message arrived for %s", human.WithCommas(rows), human.WithCommas(d.cfg.Rows), stallTimeout)
+		err = fmt.Errorf("only %s of %s rows arrived, and no further message arrived for %s",
+			human.WithCommas(rows), human.WithCommas(d.cfg.Rows), stallTimeout)
 	}
 	if err != nil {
 		return fmt.Errorf("waiting for the existing rows: %w", err)
 	}
+
 	d.printMessages(first[:2], false)
 	d.screen.printLine("  ... in total, %s messages with op=r, one for each existing row", human.WithCommas(rows))
+
 	if err := d.awaitInitialLoad(ctx); err != nil {
 		return err
 	}
@@ -47,6 +52,7 @@ func (d *demo) showInitialLoad(ctx context.Context, startConsumer func()) error 
 
 func (d *demo) insertOneRow(ctx context.Context) error {
 	d.screen.printTitle("One row")
+
 	c, err := d.execAndPrint(ctx, "INSERT INTO products (name) VALUES ('the first change')")
 	if err != nil {
 		return err
@@ -54,6 +60,7 @@ func (d *demo) insertOneRow(ctx context.Context) error {
 	if err := d.awaitMessagesForChangedRows(ctx, c); err != nil {
 		return err
 	}
+
 	d.printSampleMessages(c, true)
 	return d.screen.err
 }
@@ -61,6 +68,7 @@ func (d *demo) insertOneRow(ctx context.Context) error {
 // showBulkUpdate runs a bulk update, which an application's ORM callbacks would not see.
 func (d *demo) showBulkUpdate(ctx context.Context) error {
 	d.screen.printTitle("A bulk update, which ORM callbacks would miss")
+
 	c, err := d.execAndPrint(ctx, "UPDATE products SET featured = true WHERE on_stock")
 	if err != nil {
 		return err
@@ -68,6 +76,7 @@ func (d *demo) showBulkUpdate(ctx context.Context) error {
 	if err := d.awaitMessagesForChangedRows(ctx, c); err != nil {
 		return err
 	}
+
 	d.printSampleMessages(c, true)
 	d.screen.printLine("  ... and the rest: all %s rows arrived within %s of the commit",
 		human.WithCommas(len(c.rows)), formatDuration(d.received.timeToReceiveAllRows(c)))
@@ -76,23 +85,28 @@ func (d *demo) showBulkUpdate(ctx context.Context) error {
 
 // showDelayMessages waits for the delayed second copy of each message, and prints a few.
 func (d *demo) showDelayMessages(ctx context.Context) error {
-	d.screen.printTitle(fmt.Sprintf("Delay messages: each id is sent again after %s, to repair a consumer's missed or stale writes", delay))
+	d.screen.printTitle("Delay messages: each id is sent again after " + delay.String() +
+		", to repair a consumer's missed or stale writes")
 	if err := d.awaitDelayMessages(ctx); err != nil {
 		return err
 	}
+
 	d.printMessages(d.received.firstDelayMessagesOf(d.changes[len(d.changes)-1]), true)
 	delayMessages, _ := d.received.delayCounts()
-	d.screen.printLine("  ... in total, %s delay messages for %s original messages", human.WithCommas(delayMessages), human.WithCommas(d.received.messageCount()))
+	d.screen.printLine("  ... in total, %s delay messages for %s original messages",
+		human.WithCommas(delayMessages), human.WithCommas(d.received.messageCount()))
 	return d.screen.err
 }
 
 // execAndPrint runs a statement, and prints it and its result as the database's client does.
 func (d *demo) execAndPrint(ctx context.Context, sql string) (*change, error) {
 	d.screen.printLine("  %s", d.screen.formatCommandLine(d.stack.kind.prompt, sql+";"))
+
 	c, err := d.stack.db.execChange(ctx, sql)
 	if err != nil {
 		return nil, err
 	}
+
 	d.changes = append(d.changes, c)
 	d.screen.printLine("  %s", c.tag)
 	return c, d.screen.err
@@ -105,14 +119,16 @@ func (d *demo) printSampleMessages(c *change, showLatency bool) {
 
 func (d *demo) printMessages(messages []receivedMessage, showLatency bool) {
 	for _, m := range messages {
-		after, delayMessage := "", ""
+		var after, delayMessage string
 		if showLatency {
 			after = "   " + formatDuration(m.after) + " after commit"
 		}
 		if m.Delayed != 0 {
 			delayMessage = fmt.Sprintf("  delayed=%d", m.Delayed.Milliseconds())
 		}
-		d.screen.printLine("  %s  %-13s op=%s  seq=%d%s%s", d.screen.green(m.Topic), m.Value, m.Op, m.Seq, delayMessage, d.screen.dim(after))
+
+		d.screen.printLine("  %s  %-13s op=%s  seq=%d%s%s",
+			d.screen.green(m.Topic), m.Value, m.Op, m.Seq, delayMessage, d.screen.dim(after))
 	}
 }
 
@@ -122,6 +138,7 @@ const killAt = 0.25
 // killLeader kills the leader while it publishes a large transaction, and leaves it down.
 func (d *demo) killLeader(ctx context.Context) error {
 	d.screen.printTitle("kill -9 of the leader, in the middle of a larger update")
+
 	// The leader must be killed while the UPDATE below is only partly published. Track the progress
 	// by counting the records in the broker. Counting in the demo's consumer would not work: it may
 	// lag so far that publishing has finished by the time it sees enough messages. Delay
@@ -132,21 +149,28 @@ func (d *demo) killLeader(ctx context.Context) error {
 		return err
 	}
 	d.bulk = bulk
+
 	if err := d.awaitPartOfBulkUpdate(ctx, before); err != nil {
 		return err
 	}
+
 	// Look up the leader just before the kill: on a very busy machine, leadership may have moved.
 	leader, held, err := d.stack.awaitLeader(ctx)
 	if err != nil {
 		return err
 	}
+
 	d.received.recordPositionBeforeKill(d.bulk.to)
-	inKafka, pid, killed := d.stack.countTopicRecords()-before, leader.PID(), time.Now()
+	inKafka := d.stack.countTopicRecords() - before
+	pid := leader.PID()
+	killed := time.Now()
 	if err := leader.Kill(); err != nil {
 		return err
 	}
 	d.killed = leader
-	d.screen.printLine("  %s   node %s, the leader; %s of %s messages are in Kafka", d.screen.formatCommandLine("$", fmt.Sprintf("kill -9 %d", pid)),
+
+	d.screen.printLine("  %s   node %s, the leader; %s of %s messages are in Kafka",
+		d.screen.formatCommandLine("$", fmt.Sprintf("kill -9 %d", pid)),
 		leader.Name(), human.WithCommas(inKafka), human.WithCommas(len(d.bulk.rows)))
 	return d.awaitLeaderFailover(ctx, killed, held)
 }
@@ -158,6 +182,7 @@ func (d *demo) awaitPartOfBulkUpdate(ctx context.Context, recordsBefore int) err
 		d.screen.printWaiting("part of the update to reach Kafka: %s messages so far", human.WithCommas(n))
 		return float64(n) >= killAt*float64(len(d.bulk.rows)), n
 	})
+
 	if err == nil && !ok {
 		err = fmt.Errorf("%s of %s messages are in Kafka, and no new message has arrived for %s",
 			human.WithCommas(d.stack.countTopicRecords()-recordsBefore), human.WithCommas(len(d.bulk.rows)), stallTimeout)
@@ -177,6 +202,7 @@ func (d *demo) awaitLeaderFailover(ctx context.Context, killed time.Time, killed
 	if err != nil {
 		return err
 	}
+
 	ok, err := pollUntil(ctx, func() (bool, int) {
 		d.screen.printWaiting("another node to take over")
 		first := d.received.failoverTime()
@@ -189,14 +215,17 @@ func (d *demo) awaitLeaderFailover(ctx context.Context, killed time.Time, killed
 	if !ok {
 		return fmt.Errorf("no other node took over within %s after the leader was killed", stallTimeout)
 	}
+
 	leader, epoch, err := d.stack.awaitLeader(ctx)
 	if err != nil {
 		return err
 	}
-	d.screen.printLine("  node %s has taken over automatically: the next message arrived %s after the kill", leader.Name(), formatDuration(d.failover))
+	d.screen.printLine("  node %s has taken over automatically: the next message arrived %s after the kill",
+		leader.Name(), formatDuration(d.failover))
 	if epoch != killedLeaderEpoch+1 {
 		d.screen.printRemark("  (leadership has changed hands %d times since the kill: this machine is very busy)", epoch-killedLeaderEpoch)
 	}
+
 	for _, c := range []*change{d.bulk, meanwhile} {
 		if err := d.awaitMessagesForChangedRows(ctx, c); err != nil {
 			return err
@@ -223,16 +252,18 @@ func (d *demo) restartKilledNode(ctx context.Context) error {
 	if err := d.killed.Start(ctx); err != nil {
 		return err
 	}
+
 	leader, err := d.awaitNodeJoined(ctx, d.killed)
 	if err != nil {
 		return err
 	}
+
 	as := "as a follower of node " + leader
 	if leader == d.killed.Name() { // on a very busy machine
 		as = "and is the leader again"
 	}
-	d.screen.printLine("  %s   process %d: up after %s, %s",
-		d.screen.formatCommandLine("$", "KAFKASYNC_NODE="+d.killed.Name()+" kafkasync run"), d.killed.PID(), formatDuration(time.Since(began)), as)
+	command := d.screen.formatCommandLine("$", "KAFKASYNC_NODE="+d.killed.Name()+" kafkasync run")
+	d.screen.printLine("  %s   process %d: up after %s, %s", command, d.killed.PID(), formatDuration(time.Since(began)), as)
 	return d.screen.err
 }
 
@@ -241,11 +272,13 @@ func (d *demo) awaitNodeJoined(ctx context.Context, node *devstack.Program) (lea
 	role := ""
 	ok, err := pollUntil(ctx, func() (bool, int) {
 		if response, ok := d.stack.status(ctx); ok {
-			leader, role = response.Cluster.Leader, response.role(node.Name())
+			leader = response.Cluster.Leader
+			role = response.role(node.Name())
 		}
 		d.screen.printWaiting("node %s to come back", node.Name())
 		return role == "follower" || role == "leader", 0
 	})
+
 	if err == nil && !ok {
 		err = fmt.Errorf("timed out after %s; the node's role is still %q", stallTimeout, role)
 	}

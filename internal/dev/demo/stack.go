@@ -10,12 +10,10 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kfake"
 
-	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/kafka/tail"
 )
@@ -32,6 +30,7 @@ type stack struct {
 	db     database // the server, and the connection of the application
 	kafka  *kfake.Cluster
 	target target
+
 	nodes  *devstack.Programs
 	stores *devstack.Programs // the store process
 	file   string             // the config file of all processes
@@ -44,22 +43,26 @@ func startStack(ctx context.Context, cfg Config, k databaseKind, t targetKind) (
 			err = errors.Join(s.addLogsToError(err), s.close())
 		}
 	}()
+
 	if s.db, err = k.start(ctx, cfg.Rows); err != nil {
 		return nil, err
 	}
 	if s.target, err = t.start(ctx); err != nil {
 		return nil, err
 	}
+
 	// The embedded Kafka runs in this process, so it cannot outlive the demo, and listens only on
 	// the loopback interface.
 	if s.kafka, err = kfake.NewCluster(kfake.NumBrokers(1)); err != nil {
 		return nil, fmt.Errorf("starting the embedded Kafka: %w", err)
 	}
+
 	if err := s.startNodes(ctx, cfg.Executable); err != nil {
 		return nil, err
 	}
 	s.stores, err = devstack.StartPrograms(ctx, devstack.ProgramsConfig{
-		Name: "Stores", Names: []string{"stores"},
+		Name:  "Stores",
+		Names: []string{"stores"},
 		Lines: func(string, [][]int) ([][]string, error) {
 			return [][]string{{cfg.Executable, "stores", "-c", s.file}}, nil
 		},
@@ -92,8 +95,7 @@ func (s *stack) countTopicRecords() int {
 // consume reads the topic from its beginning and records all messages in l. When ctx ends, it
 // returns an error that wraps context.Cause(ctx).
 func (s *stack) consume(ctx context.Context, l *messageLog) error {
-	return tail.Run(ctx, tail.Options{Brokers: s.kafka.ListenAddrs(), Topic: topic, FromBeginning: true},
-		func(m kafkasync.Message) error { return l.add(m) })
+	return tail.Run(ctx, tail.Options{Brokers: s.kafka.ListenAddrs(), Topic: topic, FromBeginning: true}, l.add)
 }
 
 // addLogsToError appends the last log lines of the nodes and of the store process to err.
@@ -101,6 +103,7 @@ func (s *stack) addLogsToError(err error) error {
 	if s.nodes == nil {
 		return err // if the nodes did not start, the error already contains their log
 	}
+
 	for _, n := range s.nodes.All {
 		err = fmt.Errorf("%w\nthe end of the log of node %s:\n  %s", err, n.Name(), lastLines(n, 5))
 	}
@@ -118,6 +121,7 @@ func (s *stack) close() error {
 			errs = append(errs, programs.Close())
 		}
 	}
+
 	if s.target != nil {
 		errs = append(errs, s.target.Close())
 	}
@@ -134,9 +138,12 @@ func (s *stack) close() error {
 func (s *stack) startNodes(ctx context.Context, executable string) (err error) {
 	names := []string{"a", "b", "c"}
 	s.nodes, err = devstack.StartPrograms(ctx, devstack.ProgramsConfig{
-		Name: "Nodes", Names: names, Ports: 2,
+		Name:  "Nodes",
+		Names: names,
+		Ports: 2,
 		Lines: func(dir string, ports [][]int) ([][]string, error) {
 			s.file = filepath.Join(dir, "kafkasync.yaml")
+
 			var lines [][]string
 			for _, name := range names {
 				lines = append(lines, []string{"/usr/bin/env", "KAFKASYNC_NODE=" + name, executable, "run", "-c", s.file})
@@ -160,6 +167,7 @@ func (s *stack) writeConfig(dir string, names []string, ports [][]int) error {
 	for i, p := range ports {
 		lines = append(lines, fmt.Sprintf("    - {id: %s, raft: %q, http: %q}", names[i], loopbackHostPort(p[1]), loopbackHostPort(p[0])))
 	}
+
 	db := s.db.info()
 	lines = append(lines,
 		"kafka:",
@@ -171,6 +179,7 @@ func (s *stack) writeConfig(dir string, names []string, ports [][]int) error {
 	for _, line := range db.source {
 		lines = append(lines, "      "+line)
 	}
+
 	lines = append(lines,
 		"    backfill_rate: max   # instead of 20000 rows a second, to keep the demo short",
 		"    tables:",
@@ -190,6 +199,7 @@ func (s *stack) writeConfig(dir string, names []string, ports [][]int) error {
 		"    "+s.target.info().line,
 		"",
 	)
+
 	if err := os.WriteFile(s.file, []byte(strings.Join(lines, "\n")), 0o600); err != nil {
 		return fmt.Errorf("writing the nodes' configuration: %w", err)
 	}
@@ -201,86 +211,4 @@ func loopbackHostPort(port int) string { return net.JoinHostPort("127.0.0.1", st
 // isNodeReady reports whether a node is part of the cluster. The pipeline may not run yet.
 func isNodeReady(ctx context.Context, ports []int) bool {
 	return getJSON(ctx, loopbackHostPort(ports[0]), "/readyz", nil) == nil
-}
-
-// status is the part of a node's answer to /api/status that the demo needs.
-type status struct {
-	Cluster struct {
-		Leader string
-		Nodes  []struct {
-			ID, Role  string
-			Reachable bool
-		}
-	}
-	Pipelines []struct {
-		State, Error, Position string
-		Epoch                  uint64
-	}
-	Stores []storeStatus
-}
-
-// storeStatus is the store's part of the status.
-type storeStatus struct {
-	State, Error string
-	Documents    int
-}
-
-// role returns a node's role; "" if the node does not answer.
-func (s *status) role(node string) string {
-	for _, n := range s.Cluster.Nodes {
-		if n.ID == node && n.Reachable {
-			return n.Role
-		}
-	}
-	return ""
-}
-
-// status queries all nodes and returns the response with the newest epoch: a node that has just
-// lost leadership may still consider itself the leader.
-func (s *stack) status(ctx context.Context) (newest status, ok bool) {
-	answers := make([]status, len(s.nodes.All))
-	var group sync.WaitGroup
-	for i, n := range s.nodes.All {
-		group.Go(func() {
-			if getJSON(ctx, n.Addr(), "/api/status", &answers[i]) != nil {
-				answers[i] = status{}
-			}
-		})
-	}
-	group.Wait()
-	for _, a := range answers {
-		if a.Cluster.Leader != "" && len(a.Pipelines) == 1 && (!ok || a.Pipelines[0].Epoch > newest.Pipelines[0].Epoch) {
-			newest, ok = a, true
-		}
-	}
-	return newest, ok
-}
-
-// awaitLeader waits until the pipeline streams, and returns the leader and the epoch of its lease.
-func (s *stack) awaitLeader(ctx context.Context) (leader *devstack.Program, epoch uint64, err error) {
-	state, lastError := "no leader", ""
-	ok, err := pollUntil(ctx, func() (bool, int) {
-		if response, ok := s.status(ctx); ok {
-			p := response.Pipelines[0]
-			leader, state, lastError, epoch = s.node(response.Cluster.Leader), p.State, p.Error, p.Epoch
-		}
-		return state == "streaming" && leader != nil && leader.PID() != 0 || state == "stopped", 0
-	})
-	if err == nil && (!ok || state == "stopped") {
-		err = fmt.Errorf("the pipeline is not streaming (state %q, last error %q)", state, lastError)
-	}
-	if err != nil {
-		return nil, 0, fmt.Errorf("waiting for a node to stream changes from %s: %w", s.kind.name, err)
-	}
-	return leader, epoch, nil
-}
-
-// node returns the node of that name; nil if there is none.
-func (s *stack) node(name string) *devstack.Program {
-	for _, n := range s.nodes.All {
-		if n.Name() == name {
-			return n
-		}
-	}
-	return nil
 }

@@ -52,6 +52,7 @@ func (d document) matchesJSON(body []byte) bool {
 	if json.Unmarshal(body, &got) != nil {
 		return false
 	}
+
 	slices.Sort(got.SKUs) // MySQL aggregates them in no particular order
 	return got.Name == d.Name && got.Price == d.Price && got.Category == d.Category && slices.Equal(got.SKUs, d.SKUs)
 }
@@ -64,12 +65,14 @@ func expectedDocuments(ctx context.Context, db database) (map[string]document, e
 	if err != nil {
 		return nil, fmt.Errorf("joining the tables: %w", err)
 	}
+
 	all := make(map[string]document, len(rows))
 	for _, row := range rows {
 		d := document{Name: row[1], Category: row[3], SKUs: all[row[0]].SKUs}
 		if d.Price, err = strconv.ParseFloat(row[2], 64); err != nil {
 			return nil, fmt.Errorf("joining the tables: %w", err)
 		}
+
 		if row[4] != "" {
 			d.SKUs = append(d.SKUs, row[4])
 			slices.Sort(d.SKUs)
@@ -97,19 +100,26 @@ func (c storeComparison) checkStoreMatchesTables() error {
 
 // awaitDocumentsMatch waits until the store has all wanted documents, or has made no progress for
 // timeout, and returns the remaining differences.
-func awaitDocumentsMatch(ctx context.Context, scr *screen, t target, want map[string]document, timeout time.Duration) (c storeComparison, err error) {
+func awaitDocumentsMatch(
+	ctx context.Context, scr *screen, t target, want map[string]document, timeout time.Duration,
+) (c storeComparison, err error) {
 	left := slices.Collect(maps.Keys(want))
 	for moved := time.Now(); len(left) > 0 && time.Since(moved) <= timeout; {
-		scr.printWaiting("the store to match the tables: %s of %s documents match", human.WithCommas(len(want)-len(left)), human.WithCommas(len(want)))
+		scr.printWaiting("the store to match the tables: %s of %s documents match",
+			human.WithCommas(len(want)-len(left)), human.WithCommas(len(want)))
+
 		ids := slices.Clone(left[:min(len(left), 1000)])
 		bodies, err := t.get(ctx, ids)
 		if err != nil {
 			return c, fmt.Errorf("reading the store: %w", err)
 		}
+
 		wrong := slices.DeleteFunc(ids, func(id string) bool { return want[id].matchesJSON(bodies[id]) })
-		if left = append(left[len(ids):], wrong...); len(wrong) < len(ids) {
+		left = append(left[len(ids):], wrong...)
+		if len(wrong) < len(ids) {
 			moved = time.Now()
 		}
+
 		if len(wrong) > 0 {
 			select {
 			case <-ctx.Done():
@@ -118,7 +128,9 @@ func awaitDocumentsMatch(ctx context.Context, scr *screen, t target, want map[st
 			}
 		}
 	}
-	c.rows, c.wrong = len(want), len(left)
+
+	c.rows = len(want)
+	c.wrong = len(left)
 	if c.held, err = t.count(ctx); err != nil {
 		return c, fmt.Errorf("counting the documents of the store: %w", err)
 	}
@@ -141,15 +153,18 @@ func (d *demo) awaitInitialLoad(ctx context.Context) error {
 		if response, ok := d.stack.status(ctx); ok && len(response.Stores) == 1 {
 			last = response.Stores[0]
 		}
-		d.screen.printWaiting("the store's initial load: %s of %s documents", human.WithCommas(max(0, last.Documents)), human.WithCommas(d.cfg.Rows))
+		d.screen.printWaiting("the store's initial load: %s of %s documents",
+			human.WithCommas(max(0, last.Documents)), human.WithCommas(d.cfg.Rows))
 		return last.State == "following", last.Documents
 	})
+
 	if err == nil && !ok {
 		err = fmt.Errorf("the initial load did not finish (state %q, last error %q)", last.State, last.Error)
 	}
 	if err != nil {
 		return fmt.Errorf("waiting for the store: %w", err)
 	}
+
 	c, err := d.compareStoreWithTables(ctx)
 	if err != nil {
 		return err
@@ -157,6 +172,7 @@ func (d *demo) awaitInitialLoad(ctx context.Context) error {
 	if err := c.checkStoreMatchesTables(); err != nil {
 		return err
 	}
+
 	d.screen.printLine("  %s started empty, and now has all %s documents. This needed no code, only this query in the config file:",
 		d.stack.target.info().name, human.WithCommas(c.rows))
 	for line := range strings.SplitSeq(d.stack.documentQuerySQL(), "\n") {
@@ -169,7 +185,9 @@ func (d *demo) awaitInitialLoad(ctx context.Context) error {
 // document before and after. It also compares all documents with the tables.
 func (d *demo) showUpdatesToJoinedTables(ctx context.Context) (err error) {
 	d.screen.printTitle("The store stays in sync with all three tables of its query")
-	const product, category = inStockEvery, inStockEvery%categories + 1
+
+	const product = inStockEvery
+	const category = product%categories + 1
 	show := func() error {
 		id := strconv.Itoa(product)
 		bodies, err := d.stack.target.get(ctx, []string{id})
@@ -179,6 +197,7 @@ func (d *demo) showUpdatesToJoinedTables(ctx context.Context) (err error) {
 		d.screen.printLine("  %s\n  %s", d.screen.formatCommandLine("$", d.stack.target.info().read+id), d.screen.green(string(bodies[id])))
 		return d.screen.err
 	}
+
 	// Stop at a difference without reporting it: the demo's final summary does that.
 	if d.stored, err = d.compareStoreWithTables(ctx); err != nil || d.stored.checkStoreMatchesTables() != nil {
 		return err
@@ -186,6 +205,7 @@ func (d *demo) showUpdatesToJoinedTables(ctx context.Context) (err error) {
 	if err := show(); err != nil {
 		return err
 	}
+
 	for _, sql := range []string{
 		fmt.Sprintf("UPDATE categories SET name = 'teapots' WHERE id = %d", category),
 		fmt.Sprintf("INSERT INTO variants VALUES ('%d-blue', %[1]d)", product),
@@ -195,12 +215,15 @@ func (d *demo) showUpdatesToJoinedTables(ctx context.Context) (err error) {
 			return fmt.Errorf("running %s: %w", sql, err)
 		}
 	}
+
 	if d.stored, err = d.compareStoreWithTables(ctx); err != nil || d.stored.checkStoreMatchesTables() != nil {
 		return err
 	}
 	if err := show(); err != nil {
 		return err
 	}
-	d.screen.printLine("  %s matches the join of products, categories and variants: all %s documents were read and compared", d.stack.target.info().name, human.WithCommas(d.stored.rows))
+
+	d.screen.printLine("  %s matches the join of products, categories and variants: all %s documents were read and compared",
+		d.stack.target.info().name, human.WithCommas(d.stored.rows))
 	return d.screen.err
 }

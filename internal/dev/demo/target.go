@@ -71,7 +71,9 @@ func (r redisTarget) Close() error { return errors.Join(r.client.Close(), r.serv
 
 func (r redisTarget) info() targetInfo {
 	return targetInfo{
-		name: "Redis", addr: r.server.Addr(), line: fmt.Sprintf("redis: {url: %q, prefix: %q}", r.server.URL(), prefix),
+		name: "Redis",
+		addr: r.server.Addr(),
+		line: fmt.Sprintf("redis: {url: %q, prefix: %q}", r.server.URL(), prefix),
 		read: fmt.Sprintf("redis-cli -u %s --raw GET %s", r.server.URL(), prefix),
 	}
 }
@@ -81,6 +83,7 @@ func (r redisTarget) get(ctx context.Context, ids []string) (map[string][]byte, 
 	for i, id := range ids {
 		keys[i] = prefix + id
 	}
+
 	values, err := r.client.MGet(ctx, keys...).Result()
 	bodies := map[string][]byte{}
 	for i, value := range values {
@@ -109,7 +112,9 @@ func startOpenSearch(ctx context.Context) (target, error) {
 
 func (o openSearchTarget) info() targetInfo {
 	return targetInfo{
-		name: "OpenSearch", addr: strings.TrimPrefix(o.URL(), "http://"), line: fmt.Sprintf("opensearch: {url: %q, index: %s}", o.URL(), storeName),
+		name: "OpenSearch",
+		addr: strings.TrimPrefix(o.URL(), "http://"),
+		line: fmt.Sprintf("opensearch: {url: %q, index: %s}", o.URL(), storeName),
 		read: fmt.Sprintf("curl %s/%s/_source/", o.URL(), storeName),
 	}
 }
@@ -121,6 +126,7 @@ func (o openSearchTarget) get(ctx context.Context, ids []string) (map[string][]b
 			Source json.RawMessage `json:"_source"`
 		}
 	}
+
 	err := o.post(ctx, "_mget", map[string]any{"ids": ids}, &response)
 	bodies := map[string][]byte{}
 	for _, doc := range response.Docs {
@@ -135,6 +141,7 @@ func (o openSearchTarget) count(ctx context.Context) (int, error) {
 	if err := o.post(ctx, "_refresh", nil, nil); err != nil {
 		return 0, err
 	}
+
 	var response struct{ Count int }
 	err := o.post(ctx, "_count", nil, &response)
 	return response.Count, err
@@ -148,6 +155,7 @@ func (o openSearchTarget) post(ctx context.Context, action string, request, resp
 			return err
 		}
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
 	return sendJSONRequest(ctx, http.MethodPost, o.URL()+"/"+storeName+"/"+action, &body, response)

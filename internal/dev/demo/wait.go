@@ -1,6 +1,7 @@
 package demo
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -34,11 +35,13 @@ func sendJSONRequest(ctx context.Context, method, url string, body io.Reader, re
 		return err
 	}
 	req.Header.Set("Content-Type", "application/json")
+
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, resp.Body.Close()) }()
+
 	if resp.StatusCode != http.StatusOK {
 		return fmt.Errorf("%s %s: unexpected HTTP status %s", method, url, resp.Status)
 	}
@@ -58,17 +61,22 @@ func pollUntil(ctx context.Context, ask func() (done bool, progress int)) (bool,
 func pollUntilDoneOrStalled(ctx context.Context, timeout, every time.Duration, ask func() (done bool, progress int)) (bool, error) {
 	tick := time.NewTicker(every)
 	defer tick.Stop()
-	last, moved := 0, time.Now()
+
+	last := 0
+	moved := time.Now()
 	for {
 		done, progress := ask()
 		if done {
 			return true, nil
 		}
+
 		if progress != last {
-			last, moved = progress, time.Now()
+			last = progress
+			moved = time.Now()
 		} else if time.Since(moved) > timeout {
 			return false, nil
 		}
+
 		select {
 		case <-ctx.Done():
 			return false, context.Cause(ctx)
@@ -88,6 +96,7 @@ func (d *demo) awaitDelayMessages(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("waiting for the delay messages: %w", err)
 	}
+
 	if !ok {
 		delayMessages, behind := d.received.delayCounts()
 		d.screen.printLine("  %s delay messages arrived, and %s rows still lack their delay message; nothing has arrived for %s",
@@ -108,8 +117,10 @@ func (d *demo) awaitMessagesForChangedRows(ctx context.Context, c *change) error
 	if err != nil {
 		return fmt.Errorf("waiting for the messages: %w", err)
 	}
+
 	if !ok {
-		d.screen.printLine("  %s of %s rows arrived, then nothing arrived for %s", human.WithCommas(d.received.countArrivedRows(c)), human.WithCommas(len(c.rows)), stallTimeout)
+		d.screen.printLine("  %s of %s rows arrived, then nothing arrived for %s",
+			human.WithCommas(d.received.countArrivedRows(c)), human.WithCommas(len(c.rows)), stallTimeout)
 		return errMissing
 	}
 	return nil
@@ -126,22 +137,22 @@ func (d *demo) awaitCheckpointCaughtUp(ctx context.Context) error {
 		if !ok {
 			return false, d.received.messageCount()
 		}
+
 		at, err := d.stack.db.publishedPosition(ctx, response.Pipelines[0].Position)
 		if err != nil {
 			failed = err
 			return true, 0
 		}
+
 		n := d.received.messageCount()
 		return at > d.received.latestPosition(), n
 	})
-	switch {
-	case err != nil:
+
+	if err := cmp.Or(err, failed); err != nil {
 		return fmt.Errorf("waiting for a checkpoint that includes the last change: %w", err)
-	case failed != nil:
-		return fmt.Errorf("waiting for a checkpoint that includes the last change: %w", failed)
-	case !ok:
-		return fmt.Errorf("timed out after %s waiting for the nodes to save a checkpoint that includes the last change", stallTimeout)
-	default:
-		return nil
 	}
+	if !ok {
+		return fmt.Errorf("timed out after %s waiting for the nodes to save a checkpoint that includes the last change", stallTimeout)
+	}
+	return nil
 }

@@ -74,7 +74,9 @@ func (t unpackedPackageDir) wrapPrograms(bin, dir string) error {
 		program := t.filePath(filepath.Join(programs, f.Name()))
 		script := fmt.Sprintf("#!/bin/sh\nexec '%s' --library-path '%s' --argv0 \"$0\" '%s' \"$@\"\n", loader, libs, program)
 		script = strings.ReplaceAll(script, t.root, dir)
-		if err := os.WriteFile(t.filePath(filepath.Join(bin, f.Name())), []byte(script), 0o755); err != nil { //nolint:gosec // another user runs it
+
+		//nolint:gosec // another user runs it
+		if err := os.WriteFile(t.filePath(filepath.Join(bin, f.Name())), []byte(script), 0o755); err != nil {
 			return fmt.Errorf("writing the script that starts %s: %w", f.Name(), err)
 		}
 	}

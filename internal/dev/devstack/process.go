@@ -72,7 +72,8 @@ type command struct {
 // launchServer starts a server, and registers it with the cleanup process g, which stops the server
 // if this process dies.
 func launchServer(g *cleanupProcess, c command) (*Process, error) {
-	cmd := exec.Command("/bin/sh", append([]string{"-c", wrapScript, "sh"}, c.line...)...) //nolint:noctx // the server must outlive the context of its start
+	//nolint:noctx // the server must outlive the context of its start
+	cmd := exec.Command("/bin/sh", append([]string{"-c", wrapScript, "sh"}, c.line...)...)
 	cmd.Dir = c.dir
 	cmd.Env = serverEnv()
 	cmd.ExtraFiles = []*os.File{g.pipe}
@@ -110,7 +111,8 @@ func (p *Process) awaitReadyWithin(ctx context.Context, limit time.Duration, ask
 	for !ask(ctx) {
 		select {
 		case <-p.done:
-			return fmt.Errorf("starting %s: it ended (%v); the end of its log:\n%s", p.name, p.err, p.Tail(30)) //nolint:errorlint // nil if it exited with 0
+			//nolint:errorlint // nil if it exited with 0
+			return fmt.Errorf("starting %s: it ended (%v); the end of its log:\n%s", p.name, p.err, p.Tail(30))
 		default:
 		}
 		if err := sleep(ctx, 20*time.Millisecond); err != nil {

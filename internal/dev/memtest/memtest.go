@@ -24,9 +24,10 @@ import (
 type World struct {
 	Mu sync.Mutex
 	// The row "hidden" has no document, and the document of "random" differs on every load.
-	Rows    map[string]string
-	Docs    map[string]target.Document // a delete leaves its version
-	Record  record.Record
+	Rows   map[string]string
+	Docs   map[string]target.Document // a delete leaves its version
+	Record record.Record
+
 	Seq     int64
 	Loads   int // of single rows
 	Probes  int // of single keys
@@ -47,8 +48,10 @@ type World struct {
 func New(n int) *World {
 	w := &World{Rows: map[string]string{}, Docs: map[string]target.Document{}, Seq: 100, AfterLoad: func() {}}
 	for i := range n {
-		w.Rows[Key(i)], w.Docs[Key(i)] = "old", target.Document{ID: Key(i), Version: 2, Body: Body("old")}
+		w.Rows[Key(i)] = "old"
+		w.Docs[Key(i)] = target.Document{ID: Key(i), Version: 2, Body: Body("old")}
 	}
+
 	w.Record.StartReindexIfNeeded(record.Definition{Pipeline: "shop", Table: "public.t"}, time.Now())
 	w.Record.ApplyStoreEvent(&record.Event{Generation: w.Record.Next.Name, Served: true}, time.Now())
 	w.answer.Store(&record.Answer{Record: w.Record})
@@ -68,14 +71,24 @@ func Body(row string) []byte { return fmt.Appendf(nil, `{"id":"x","name":%q}`, r
 func (w *World) Report(_ context.Context, report *record.Report) (answer record.Answer, err error) {
 	w.Mu.Lock()
 	defer w.Mu.Unlock()
+
 	if report.Event != nil {
 		w.Record.ApplyStoreEvent(report.Event, time.Now())
 	}
 	w.Seq++
-	data, err := json.Marshal(record.Answer{Record: w.Record, Now: time.Now(), InCharge: true, Background: true, Seq: w.Seq, Hurry: int(w.Hurry.Load())})
+
+	data, err := json.Marshal(record.Answer{
+		Record:     w.Record,
+		Now:        time.Now(),
+		InCharge:   true,
+		Background: true,
+		Seq:        w.Seq,
+		Hurry:      int(w.Hurry.Load()),
+	})
 	if err == nil {
 		err = json.Unmarshal(data, &answer)
 	}
+
 	w.answer.Store(new(answer))
 	w.polled.Broadcast()
 	return answer, err
@@ -111,9 +124,16 @@ func (w *World) Await(ctx context.Context, met func(*record.Answer) bool) error 
 // WriteConfig returns the config of the live generation, with w as its target and its leader.
 func (w *World) WriteConfig() *write.Config {
 	return &write.Config{
-		Generation: w.Record.Served.Name, Definition: w.Record.Served.Definition, Target: target.Target{Writer: w, Reader: w},
-		Leader: w, MayRun: func() error { return nil }, Slots: make(write.Slots, write.MaxWriters),
-		Memory: &write.Pool{}, Meter: &write.Meter{}, Written: new(atomic.Uint64), Logger: slog.New(slog.DiscardHandler),
+		Generation: w.Record.Served.Name,
+		Definition: w.Record.Served.Definition,
+		Target:     target.Target{Writer: w, Reader: w},
+		Leader:     w,
+		MayRun:     func() error { return nil },
+		Slots:      make(write.Slots, write.MaxWriters),
+		Memory:     &write.Pool{},
+		Meter:      &write.Meter{},
+		Written:    new(atomic.Uint64),
+		Logger:     slog.New(slog.DiscardHandler),
 	}
 }
 
@@ -121,8 +141,10 @@ func (w *World) WriteConfig() *write.Config {
 func (w *World) SetRows(from, to int, row string) {
 	w.Mu.Lock()
 	defer w.Mu.Unlock()
+
 	for i := from; i < to; i++ {
-		if w.Rows[Key(i)] = row; row == "" {
+		w.Rows[Key(i)] = row
+		if row == "" {
 			delete(w.Rows, Key(i))
 		}
 	}
@@ -132,6 +154,7 @@ func (w *World) SetRows(from, to int, row string) {
 func (w *World) CountDifferences() (n int) {
 	w.Mu.Lock()
 	defer w.Mu.Unlock()
+
 	for id, row := range w.Rows {
 		if row != "hidden" && string(w.Docs[id].Body) != string(Body(row)) {
 			n++
@@ -163,9 +186,11 @@ func (w *World) Load(ctx context.Context, keys []string, each func(int, []source
 	defer w.AfterLoad()
 	w.Mu.Lock()
 	defer w.Mu.Unlock()
+
 	text := func(name, value string) source.Field {
 		return source.Field{Name: name, Value: source.Value{Kind: source.Text, Bytes: []byte(value)}}
 	}
+
 	for i, id := range keys {
 		w.Loads++
 		row := w.Rows[id]
@@ -205,7 +230,8 @@ func (w keysOnly) Load(ctx context.Context, keys []string, each func(int, []sour
 	defer w.Mu.Unlock()
 
 	for i, id := range keys {
-		if w.Probes++; w.Rows[id] == "" {
+		w.Probes++
+		if w.Rows[id] == "" {
 			continue
 		}
 		if err := each(i, nil, nil); err != nil {
@@ -217,7 +243,8 @@ func (w keysOnly) Load(ctx context.Context, keys []string, each func(int, []sour
 
 func pageOf(ids []string, after string, pageSize int) (page []string, next string) {
 	ids = slices.DeleteFunc(ids, func(id string) bool { return id <= after })
-	if slices.Sort(ids); len(ids) > pageSize {
+	slices.Sort(ids)
+	if len(ids) > pageSize {
 		return ids[:pageSize], ids[pageSize-1]
 	}
 	return ids, ""
@@ -227,8 +254,10 @@ func pageOf(ids []string, after string, pageSize int) (page []string, next strin
 func (w *World) Write(_ context.Context, _ string, docs []target.Document) (map[string]error, error) {
 	w.Mu.Lock()
 	defer w.Mu.Unlock()
+
 	for _, d := range docs {
-		if w.Writes++; d.Version >= w.Docs[d.ID].Version {
+		w.Writes++
+		if d.Version >= w.Docs[d.ID].Version {
 			w.Docs[d.ID] = d
 		}
 	}
@@ -245,6 +274,7 @@ func (w *World) TryWrite(context.Context, target.Document) error { return nil }
 func (w *World) DocumentVersions(_ context.Context, _ string, ids []string) (map[string]target.Stored, error) {
 	w.Mu.Lock()
 	defer w.Mu.Unlock()
+
 	stored := map[string]target.Stored{}
 	for _, id := range ids {
 		if d := w.Docs[id]; d.Body != nil {
@@ -271,6 +301,7 @@ func (w *World) DocumentHashes(ctx context.Context, generation string, ids []str
 func (w *World) Get(_ context.Context, _ string, ids []string) (docs []target.Document, _ error) {
 	w.Mu.Lock()
 	defer w.Mu.Unlock()
+
 	for _, id := range ids {
 		if d := w.Docs[id]; d.Body != nil {
 			docs = append(docs, d)
@@ -283,6 +314,7 @@ func (w *World) Get(_ context.Context, _ string, ids []string) (docs []target.Do
 func (w *World) ExistingIDs() (ids []string) {
 	w.Mu.Lock()
 	defer w.Mu.Unlock()
+
 	for id, d := range w.Docs {
 		if d.Body != nil {
 			ids = append(ids, id)

@@ -22,7 +22,8 @@ type Lister struct {
 // NewLister gives a world n rows with distinct documents, like real documents.
 func NewLister(w *World, n int) *Lister {
 	for i := range n {
-		w.Rows[Key(i)], w.Docs[Key(i)] = Key(i), target.Document{ID: Key(i), Version: 2, Body: Body(Key(i))}
+		w.Rows[Key(i)] = Key(i)
+		w.Docs[Key(i)] = target.Document{ID: Key(i), Version: 2, Body: Body(Key(i))}
 	}
 	return &Lister{World: w}
 }
@@ -33,6 +34,7 @@ func (l *Lister) ListHashes(ctx context.Context, generation string, ids []string
 	if l.Refreshed != nil {
 		searchable = &World{Docs: l.Refreshed}
 	}
+
 	stored, err := searchable.DocumentVersions(ctx, generation, ids)
 	return slices.Collect(maps.Values(stored)), err
 }
@@ -72,9 +74,12 @@ func (r *Replicated) ReaderOnReplica(context.Context, time.Duration) (source.Doc
 	if time.Now().Before(r.UpAt) {
 		return nil, errReplicaDown
 	}
+
 	r.Mu.Lock()
-	r.Replica.Rows, r.Replays = maps.Clone(r.Rows), r.Replays+1
+	r.Replica.Rows = maps.Clone(r.Rows)
+	r.Replays++
 	r.Mu.Unlock()
+
 	r.AfterReplay()
 	return flakyReplica{r.Replica, r}, nil
 }

@@ -42,6 +42,7 @@ func WriteBuildOverlay(t testing.TB, patches ...string) (flag string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	dir := t.TempDir()
 	var overlay struct{ Replace map[string]string } // the format of -overlay
 	overlay.Replace = map[string]string{}
@@ -52,6 +53,7 @@ func WriteBuildOverlay(t testing.TB, patches ...string) (flag string) {
 		}
 		overlay.Replace[filepath.Join(root, path)] = file
 	}
+
 	list, err := json.Marshal(overlay)
 	if err != nil {
 		t.Fatal(err)
@@ -83,6 +85,7 @@ func apply(root string, patches []string) (map[string]string, error) {
 		if len(hunks) == 0 {
 			return nil, fmt.Errorf("%s changes nothing, want the output of git diff", patch)
 		}
+
 		for _, h := range hunks {
 			text, ok := patched[h.path]
 			if !ok {
@@ -92,6 +95,7 @@ func apply(root string, patches []string) (map[string]string, error) {
 				}
 				text = string(file)
 			}
+
 			if patched[h.path], err = h.apply(text); err != nil {
 				return nil, fmt.Errorf("%s does not fit any more: %w", patch, err)
 			}
@@ -110,6 +114,7 @@ func (h hunk) apply(text string) (string, error) {
 	if h.old == "" && text != "" {
 		return "", fmt.Errorf("%s exists, and the patch creates it", h.path)
 	}
+
 	// Prefix both strings with a newline, so that h.old matches only at the start of a line.
 	if n := strings.Count("\n"+text, "\n"+h.old); n != 1 {
 		return "", fmt.Errorf("%s has changed; these lines stand in it %d times, want once:\n%s", h.path, n, h.old)
@@ -120,7 +125,8 @@ func (h hunk) apply(text string) (string, error) {
 // parse returns the hunks of a diff. It ignores line numbers, so that a patch still applies when
 // other lines of the file change.
 func parse(diff string) (hunks []hunk) {
-	path, inHunk := "", false
+	var path string
+	var inHunk bool
 	for line := range strings.Lines(diff) {
 		switch {
 		case strings.HasPrefix(line, "--- "), strings.HasPrefix(line, "diff "):
@@ -128,13 +134,15 @@ func parse(diff string) (hunks []hunk) {
 		case strings.HasPrefix(line, "+++ b/"):
 			path = strings.TrimSpace(strings.TrimPrefix(line, "+++ b/"))
 		case strings.HasPrefix(line, "@@ "):
-			hunks, inHunk = append(hunks, hunk{path: path}), true
+			hunks = append(hunks, hunk{path: path})
+			inHunk = true
 		case inHunk:
 			h := &hunks[len(hunks)-1]
 			kind, text := line[0], line[1:]
 			if kind == '\n' { // an empty line whose space an editor has removed
 				text = line
 			}
+
 			if kind != '+' {
 				h.old += text
 			}

@@ -25,12 +25,17 @@ type Network struct {
 func (n *Network) Listen(_ context.Context, address string) (net.Listener, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	if n.listeners[address] != nil {
 		return nil, syscall.EADDRINUSE
 	}
+
 	if n.listeners == nil {
-		n.listeners, n.isolated, n.links = map[string]*listener{}, map[string]bool{}, map[*link]bool{}
+		n.listeners = map[string]*listener{}
+		n.isolated = map[string]bool{}
+		n.links = map[*link]bool{}
 	}
+
 	l := &listener{network: n, address: addr(address), incoming: make(chan net.Conn), closed: make(chan struct{})}
 	n.listeners[address] = l
 	return l, nil
@@ -42,6 +47,7 @@ func (n *Network) Dialer(host string) func(ctx context.Context, address string) 
 		peer, _, _ := strings.Cut(address, ":")
 		joined := &link{network: n, from: host, to: peer}
 		client, server := joined.open()
+
 		n.mu.Lock()
 		l := n.listeners[address]
 		refused := l == nil || n.isLinkCut(joined)
@@ -49,6 +55,7 @@ func (n *Network) Dialer(host string) func(ctx context.Context, address string) 
 			n.links[joined] = true
 		}
 		n.mu.Unlock()
+
 		err := error(syscall.ECONNREFUSED)
 		if !refused {
 			select {
@@ -59,6 +66,7 @@ func (n *Network) Dialer(host string) func(ctx context.Context, address string) 
 				err = context.Cause(ctx)
 			}
 		}
+
 		joined.close()
 		return nil, err
 	}
@@ -69,6 +77,7 @@ func (n *Network) Dialer(host string) func(ctx context.Context, address string) 
 func (n *Network) Isolate(host string, isolated bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	n.isolated[host] = isolated
 	for l := range n.links {
 		if n.isLinkCut(l) {

@@ -53,7 +53,8 @@ func run(ctx context.Context, args []string, log io.Writer) error {
 	}
 
 	cmd := exec.CommandContext(ctx, flags.Arg(0), flags.Args()[1:]...)
-	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
+	cmd.Stdout = os.Stdout
+	cmd.Stderr = os.Stderr
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 	if err := cmd.Start(); err != nil {
 		return err

@@ -93,8 +93,8 @@ func Set(t testing.TB, tier Tier) {
 	t.Cleanup(func() { declared.Delete(t.Name()) })
 }
 
-// Require returns the tier of a test, or else of its nearest parent. It fails a test without a tier.
-// Helpers call it before they hand out a server.
+// Require returns the tier of a test, or else of its nearest parent. It fails a test without a
+// tier. Helpers call it before they hand out a server.
 func Require(t testing.TB) Tier {
 	t.Helper()
 	for name := t.Name(); name != ""; name = parentOf(name) {

@@ -65,12 +65,16 @@ func (a *Account) Env() []string {
 			env = append(env, name+"=")
 		}
 	}
+
 	return append(env,
-		"AWS_EC2_METADATA_DISABLED=true", "AWS_EC2_METADATA_SERVICE_ENDPOINT="+a.url, "AWS_ENDPOINT_URL="+a.url,
+		"AWS_EC2_METADATA_DISABLED=true",
+		"AWS_EC2_METADATA_SERVICE_ENDPOINT="+a.url,
+		"AWS_ENDPOINT_URL="+a.url,
 		// STS needs its own variable: the credential chain creates its STS client before the SDK
 		// has read AWS_ENDPOINT_URL.
 		"AWS_ENDPOINT_URL_STS="+a.url,
-		"AWS_CONFIG_FILE="+filepath.Join(a.dir, "config"), "AWS_SHARED_CREDENTIALS_FILE="+filepath.Join(a.dir, "credentials"),
+		"AWS_CONFIG_FILE="+filepath.Join(a.dir, "config"),
+		"AWS_SHARED_CREDENTIALS_FILE="+filepath.Join(a.dir, "credentials"),
 		"AWS_CONTAINER_CREDENTIALS_FULL_URI="+a.url+"/credentials",
 	)
 }
@@ -88,19 +92,29 @@ func (a *Account) Setenv(t testing.TB) {
 func (a *Account) issueCredentials(w http.ResponseWriter, r *http.Request) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	if a.down {
 		http.Error(w, "no role is attached", http.StatusForbidden)
 		return
 	}
-	id, k := "ASIA"+rand.Text()[:16], &key{secret: rand.Text(), expires: time.Now().Add(a.lifetime)}
+
+	id := "ASIA" + rand.Text()[:16]
+	k := &key{secret: rand.Text(), expires: time.Now().Add(a.lifetime)}
 	// The session token is as long as a real one, and has characters that need escaping.
 	k.session = strings.Repeat(rand.Text()+"+/", 40) + "="
 	a.keys[id] = k
+
 	expires := k.expires.UTC().Format(time.RFC3339Nano)
 	if r.FormValue("Action") != "AssumeRoleWithWebIdentity" {
-		_ = json.NewEncoder(w).Encode(map[string]string{"AccessKeyId": id, "SecretAccessKey": k.secret, "Token": k.session, "Expiration": expires})
+		_ = json.NewEncoder(w).Encode(map[string]string{
+			"AccessKeyId":     id,
+			"SecretAccessKey": k.secret,
+			"Token":           k.session,
+			"Expiration":      expires,
+		})
 		return
 	}
+
 	a.sessions = append(a.sessions, r.FormValue("RoleSessionName"))
 	_, _ = fmt.Fprintf(w, `<AssumeRoleWithWebIdentityResponse><AssumeRoleWithWebIdentityResult><Credentials>
 <AccessKeyId>%s</AccessKeyId><SecretAccessKey>%s</SecretAccessKey><SessionToken>%s</SessionToken><Expiration>%s</Expiration>
@@ -128,6 +142,7 @@ func (a *Account) ExpireCredentials() {
 func (a *Account) CountUsedAccessKeys() (n int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	for _, k := range a.keys {
 		if k.used {
 			n++

@@ -15,6 +15,7 @@ import (
 func RequireOAuthBearerTokens(cluster *kfake.Cluster, verify func(token string) (expires time.Time, err error)) {
 	cluster.ControlKey(kmsg.SASLHandshake.Int16(), func(r kmsg.Request) (kmsg.Response, error, bool) {
 		cluster.KeepControl()
+
 		response := r.ResponseKind().(*kmsg.SASLHandshakeResponse)
 		response.SupportedMechanisms = []string{"OAUTHBEARER"}
 		if r.(*kmsg.SASLHandshakeRequest).Mechanism != "OAUTHBEARER" {
@@ -22,13 +23,17 @@ func RequireOAuthBearerTokens(cluster *kfake.Cluster, verify func(token string) 
 		}
 		return response, nil, true
 	})
+
 	cluster.ControlKey(kmsg.SASLAuthenticate.Int16(), func(r kmsg.Request) (kmsg.Response, error, bool) {
 		cluster.KeepControl()
+
 		_, token, _ := strings.Cut(string(r.(*kmsg.SASLAuthenticateRequest).SASLAuthBytes), "auth=Bearer ")
 		token, _, _ = strings.Cut(token, "\x01")
+
 		response := r.ResponseKind().(*kmsg.SASLAuthenticateResponse)
 		if expires, err := verify(token); err != nil {
-			response.ErrorCode, response.ErrorMessage = kerr.SaslAuthenticationFailed.Code, new("Access denied: "+err.Error())
+			response.ErrorCode = kerr.SaslAuthenticationFailed.Code
+			response.ErrorMessage = new("Access denied: " + err.Error())
 		} else {
 			response.SessionLifetimeMillis = max(1, time.Until(expires).Milliseconds())
 		}

@@ -36,6 +36,7 @@ func (a *Account) StartRDSMySQLProxy(t testing.TB, server string) string {
 func (a *Account) DropDatabaseConnections() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	for _, k := range a.keys {
 		k.expiredForRDS = true
 	}
@@ -61,26 +62,31 @@ func (a *Account) startAuthenticatingProxy(t testing.TB, server string, authenti
 	t.Helper()
 	certified := httptest.NewTLSServer(nil) // only for its certificate
 	certified.Close()
+
 	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var accepting sync.WaitGroup
 	t.Cleanup(func() {
 		_ = listener.Close()
 		accepting.Wait()
 	})
+
 	accepting.Go(func() {
 		for {
 			client, err := listener.Accept()
 			if err != nil {
 				return
 			}
+
 			l := &handshake{account: a, tls: &tls.Config{Certificates: certified.TLS.Certificates}, client: client}
 			if l.server, err = new(net.Dialer).DialContext(t.Context(), "tcp", server); err != nil {
 				_ = client.Close()
 				continue
 			}
+
 			a.mu.Lock()
 			a.databaseConns = append(a.databaseConns, client)
 			a.mu.Unlock()
@@ -98,7 +104,9 @@ func (l *handshake) authenticateAndRelayTraffic(authenticate func(*handshake) er
 		}()
 		_, _ = io.Copy(l.client, l.server)
 	}
-	_, _ = l.client.Close(), l.server.Close()
+
+	_ = l.client.Close()
+	_ = l.server.Close()
 }
 
 func (l *handshake) authenticatePostgres() error {
@@ -106,29 +114,37 @@ func (l *handshake) authenticatePostgres() error {
 	if _, secure := first.(*pgproto3.SSLRequest); !secure {
 		return errors.Join(err, errors.New("the client has not asked for TLS"))
 	}
+
 	if _, err := l.client.Write([]byte("S")); err != nil {
 		return err
 	}
 	l.client = tls.Server(l.client, l.tls)
-	client, server := pgproto3.NewBackend(l.client, l.client), pgproto3.NewFrontend(l.server, l.server)
+
+	client := pgproto3.NewBackend(l.client, l.client)
+	server := pgproto3.NewFrontend(l.server, l.server)
 	message, err := client.ReceiveStartupMessage()
 	if err != nil {
 		return err
 	}
+
 	server.Send(message)
 	if startup, ok := message.(*pgproto3.StartupMessage); ok { // otherwise it is a cancel request
 		user := startup.Parameters["user"]
+
 		client.Send(&pgproto3.AuthenticationCleartextPassword{})
 		if err := client.Flush(); err != nil {
 			return err
 		}
+
 		answer, err := client.Receive()
 		password, ok := answer.(*pgproto3.PasswordMessage)
 		if !ok {
 			return errors.Join(err, errors.New("the client has sent no password"))
 		}
+
 		if err := l.verify(password.Password, user); err != nil {
-			client.Send(&pgproto3.ErrorResponse{Severity: "FATAL", Code: "28000", Message: fmt.Sprintf("PAM authentication failed for user %q", user)})
+			message := fmt.Sprintf("PAM authentication failed for user %q", user)
+			client.Send(&pgproto3.ErrorResponse{Severity: "FATAL", Code: "28000", Message: message})
 			return errors.Join(err, client.Flush())
 		}
 	}
@@ -144,31 +160,38 @@ const (
 // authenticateMySQL forwards the server's greeting, makes the client switch to mysql_clear_password
 // as RDS does, and authenticates to the server without a password.
 func (l *handshake) authenticateMySQL() error {
-	client, server := &mysqlPacketConn{conn: l.client}, &mysqlPacketConn{conn: l.server}
+	client := &mysqlPacketConn{conn: l.client}
+	server := &mysqlPacketConn{conn: l.server}
 	greeting := server.read()
 	if server.err != nil {
 		return server.err
 	}
+
 	// Advertise TLS. In the greeting, the flag follows the server version, the connection ID, the
 	// salt and the first byte of the capabilities.
 	greeting[bytes.IndexByte(greeting, 0)+15] |= mysqlTLS
 	client.write(greeting)
+
 	if len(client.read()) != mysqlHeader {
 		return errors.New("the client has not asked for TLS")
 	}
+
 	l.client = tls.Server(l.client, l.tls)
 	client.conn = l.client
+
 	response := client.read()
 	client.write(append([]byte{mysqlAuthSwitch}, "mysql_clear_password\x00"...))
 	token := bytes.TrimSuffix(client.read(), []byte{0})
 	if client.err != nil {
 		return client.err
 	}
+
 	user, rest, _ := bytes.Cut(response[mysqlHeader:], []byte{0})
 	if err := l.verify(string(token), string(user)); err != nil {
 		client.write([]byte("\xff\x15\x04#28000Access denied")) // error 1045
 		return err
 	}
+
 	response[1] &^= mysqlTLS
 	// Forward the client's handshake response without the scrambled password.
 	server.write(slices.Concat(response[:mysqlHeader], user, []byte{0, 0}, rest[1+rest[0]:]))
@@ -177,6 +200,7 @@ func (l *handshake) authenticateMySQL() error {
 		server.write(nil)
 		result = server.read()
 	}
+
 	client.write(result)
 	return errors.Join(client.err, server.err)
 }
@@ -197,6 +221,7 @@ func (p *mysqlPacketConn) read() []byte {
 	if p.err != nil {
 		return nil
 	}
+
 	p.sequence = header[3] + 1
 	payload := make([]byte, binary.LittleEndian.Uint32(header[:])&0xffffff)
 	_, p.err = io.ReadFull(p.conn, payload)

@@ -39,10 +39,12 @@ func (a *Account) verify(service string, s *signedRequest) (expires time.Time, e
 			a.refusals = append(a.refusals, fmt.Errorf("%s: %w", service, err))
 		}
 	}()
+
 	at, err := time.Parse("20060102T150405Z", s.date)
 	if err != nil {
 		return expires, errors.New("the request is not signed")
 	}
+
 	id, scope, _ := strings.Cut(s.credential, "/")
 	k := a.keys[id]
 	switch {
@@ -57,8 +59,10 @@ func (a *Account) verify(service string, s *signedRequest) (expires time.Time, e
 	case time.Since(at) > s.validFor:
 		return expires, errors.New("the signature is expired")
 	}
+
 	k.used = true
-	if expires = at.Add(s.validFor); k.expires.Before(expires) {
+	expires = at.Add(s.validFor)
+	if k.expires.Before(expires) {
 		expires = k.expires
 	}
 	return expires, nil
@@ -73,9 +77,11 @@ func (s *signedRequest) expectedSignature(secret, scope string) string {
 		}
 		headers.WriteString(name + ":" + value + "\n")
 	}
+
 	path := strings.NewReplacer("%2F", "/", "+", "%20").Replace(url.QueryEscape(cmp.Or(s.path, "/")))
 	query := strings.ReplaceAll(s.query.Encode(), "+", "%20")
 	canonical := strings.Join([]string{s.method, path, query, headers.String(), s.headers, sha256Hex(s.body)}, "\n")
+
 	sum := []byte("AWS4" + secret)
 	for _, part := range append(strings.Split(scope, "/"), "AWS4-HMAC-SHA256\n"+s.date+"\n"+scope+"\n"+sha256Hex([]byte(canonical))) {
 		mac := hmac.New(sha256.New, sum)
@@ -96,10 +102,17 @@ func (a *Account) verifyURL(service, presigned, host string, want map[string]str
 	query, _ := url.ParseQuery(raw) // an unparsable query fails the signature check
 	seconds, _ := strconv.Atoi(query.Get("X-Amz-Expires"))
 	s := &signedRequest{
-		method: http.MethodGet, host: host, query: query, validFor: min(time.Duration(seconds)*time.Second, 15*time.Minute),
-		credential: query.Get("X-Amz-Credential"), date: query.Get("X-Amz-Date"), session: query.Get("X-Amz-Security-Token"),
-		headers: query.Get("X-Amz-SignedHeaders"), signature: query.Get("X-Amz-Signature"),
+		method:     http.MethodGet,
+		host:       host,
+		query:      query,
+		validFor:   min(time.Duration(seconds)*time.Second, 15*time.Minute),
+		credential: query.Get("X-Amz-Credential"),
+		date:       query.Get("X-Amz-Date"),
+		session:    query.Get("X-Amz-Security-Token"),
+		headers:    query.Get("X-Amz-SignedHeaders"),
+		signature:  query.Get("X-Amz-Signature"),
 	}
+
 	query.Del("X-Amz-Signature")
 	query.Del("User-Agent")
 	for name, value := range want {
@@ -112,7 +125,8 @@ func (a *Account) verifyURL(service, presigned, host string, want map[string]str
 func (a *Account) VerifyKafkaToken(token string) (time.Time, error) {
 	// an undecodable token fails the signature check
 	presigned, _ := base64.RawURLEncoding.DecodeString(token)
-	return a.verifyURL("kafka-cluster", string(presigned), "kafka."+Region+".amazonaws.com", map[string]string{"Action": "kafka-cluster:Connect"})
+	const host = "kafka." + Region + ".amazonaws.com"
+	return a.verifyURL("kafka-cluster", string(presigned), host, map[string]string{"Action": "kafka-cluster:Connect"})
 }
 
 // VerifyDatabaseToken checks a token that authenticates user to the RDS endpoint at address.
@@ -131,16 +145,27 @@ func (a *Account) RequireOpenSearchSignature(next http.Handler) http.Handler {
 			name, value, _ := strings.Cut(field, "=")
 			fields[name] = value
 		}
+
 		_, err := a.verify("es", &signedRequest{
-			method: r.Method, host: r.Host, path: r.URL.EscapedPath(), query: r.URL.Query(), header: r.Header, body: body,
-			credential: fields["Credential"], date: r.Header.Get("X-Amz-Date"), session: r.Header.Get("X-Amz-Security-Token"),
-			headers: fields["SignedHeaders"], signature: fields["Signature"], validFor: 5 * time.Minute,
+			method:     r.Method,
+			host:       r.Host,
+			path:       r.URL.EscapedPath(),
+			query:      r.URL.Query(),
+			header:     r.Header,
+			body:       body,
+			credential: fields["Credential"],
+			date:       r.Header.Get("X-Amz-Date"),
+			session:    r.Header.Get("X-Amz-Security-Token"),
+			headers:    fields["SignedHeaders"],
+			signature:  fields["Signature"],
+			validFor:   5 * time.Minute,
 		})
 		if err != nil {
 			w.WriteHeader(http.StatusForbidden)
 			_ = json.NewEncoder(w).Encode(map[string]string{"message": err.Error()})
 			return
 		}
+
 		r.Body = io.NopCloser(bytes.NewReader(body))
 		next.ServeHTTP(w, r)
 	})

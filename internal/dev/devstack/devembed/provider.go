@@ -67,14 +67,18 @@ func (p *Provider) SetFault(fault Fault) {
 func (p *Provider) ReadAndResetRequestCounts() (texts, requests int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	texts, requests, p.texts, p.requests = p.texts, p.requests, 0, 0
+
+	texts, requests = p.texts, p.requests
+	p.texts = 0
+	p.requests = 0
 	return texts, requests
 }
 
 // FakeEmbedding returns a pseudorandom vector that is determined by the model and the text.
 func FakeEmbedding(model, text string, dimensions int) []float32 {
 	random := rand.New(rand.NewChaCha8(sha256.Sum256([]byte(model + "\x00" + text))))
-	vector, scale := make([]float32, dimensions), float32(math.Sqrt(12/float64(dimensions)))
+	vector := make([]float32, dimensions)
+	scale := float32(math.Sqrt(12 / float64(dimensions)))
 	for i := range vector {
 		vector[i] = (random.Float32() - 0.5) * scale
 	}
@@ -90,11 +94,14 @@ type request struct {
 func (p *Provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var in request
 	err := json.NewDecoder(r.Body).Decode(&in)
+
 	p.mu.Lock()
 	fault := p.fault
 	p.requests++
 	p.mu.Unlock()
-	switch key := strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer "); {
+
+	key := strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer ")
+	switch {
 	case r.Method != http.MethodPost || r.URL.Path != "/v1/embeddings":
 		writeError(w, http.StatusNotFound, "no such route, with the key "+key)
 	case key != p.APIKey:
@@ -119,14 +126,17 @@ func writeError(w http.ResponseWriter, status int, message string) {
 }
 
 func (p *Provider) writeEmbeddings(w http.ResponseWriter, in *request, fault Fault) {
-	model, dimensions, tokens := in.Model, p.Dimensions, 0
+	model := in.Model
 	if fault == OtherModel {
 		model = "other"
 	}
+	dimensions := p.Dimensions
 	if fault == WrongDimensions {
 		dimensions++
 	}
+
 	var data []map[string]any
+	tokens := 0
 	for i, text := range in.Input {
 		vector := FakeEmbedding(model, text, dimensions)
 		item := map[string]any{"object": "embedding", "index": i, "embedding": vector}
@@ -136,18 +146,25 @@ func (p *Provider) writeEmbeddings(w http.ResponseWriter, in *request, fault Fau
 		if strings.Contains(text, NotANumber) {
 			item["embedding"] = make([]any, dimensions)
 		}
-		data, tokens = append(data, item), tokens+(len(text)+3)/4
+		data = append(data, item)
+		tokens += (len(text) + 3) / 4
 	}
+
 	if fault == Short {
 		data = data[:len(data)-1]
 	}
 	if fault == Reordered {
 		slices.Reverse(data)
 	}
+
 	p.mu.Lock()
 	p.texts += len(slices.DeleteFunc(in.Input, func(text string) bool { return text == probe }))
 	p.mu.Unlock()
+
 	_ = json.NewEncoder(w).Encode(map[string]any{ // the client may be gone
-		"object": "list", "model": in.Model, "data": data, "usage": map[string]int{"prompt_tokens": tokens, "total_tokens": tokens},
+		"object": "list",
+		"model":  in.Model,
+		"data":   data,
+		"usage":  map[string]int{"prompt_tokens": tokens, "total_tokens": tokens},
 	})
 }

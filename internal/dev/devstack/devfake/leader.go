@@ -27,29 +27,40 @@ func MakePartitionsLeaderless(t testing.TB, cluster *kfake.Cluster, topic string
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	broker := kmsg.NewMetadataResponseBroker()
-	broker.Host, broker.Port = host, int32(port)
+	broker.Host = host
+	broker.Port = int32(port)
+
 	described := kmsg.NewMetadataResponseTopic()
-	described.Topic, described.TopicID = &topic, cluster.TopicInfo(topic).TopicID
+	described.Topic = &topic
+	described.TopicID = cluster.TopicInfo(topic).TopicID
 	for _, info := range cluster.PartitionInfos(topic) {
 		p := kmsg.NewMetadataResponseTopicPartition()
-		p.Partition, p.Leader, p.LeaderEpoch = info.Partition, info.Leader, info.Epoch
+		p.Partition = info.Partition
+		p.Leader = info.Leader
+		p.LeaderEpoch = info.Epoch
 		if slices.Contains(partitions, info.Partition) {
-			p.Leader, p.ErrorCode = -1, kerr.LeaderNotAvailable.Code
+			p.Leader = -1
+			p.ErrorCode = kerr.LeaderNotAvailable.Code
 		}
 		described.Partitions = append(described.Partitions, p)
 	}
+
 	var led atomic.Bool
 	cluster.ControlKey(int16(kmsg.Metadata), func(r kmsg.Request) (kmsg.Response, error, bool) {
 		cluster.KeepControl()
+
 		request := r.(*kmsg.MetadataRequest)
 		if led.Load() || !slices.ContainsFunc(request.Topics, func(asked kmsg.MetadataRequestTopic) bool {
 			return asked.Topic != nil && *asked.Topic == topic || asked.TopicID == described.TopicID
 		}) {
 			return nil, nil, false
 		}
+
 		response := request.ResponseKind().(*kmsg.MetadataResponse)
-		response.Brokers, response.ControllerID = []kmsg.MetadataResponseBroker{broker}, broker.NodeID
+		response.Brokers = []kmsg.MetadataResponseBroker{broker}
+		response.ControllerID = broker.NodeID
 		response.Topics = []kmsg.MetadataResponseTopic{described}
 		return response, nil, true
 	})

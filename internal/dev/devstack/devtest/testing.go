@@ -13,8 +13,6 @@ import (
 	"fmt"
 	"os"
 	"regexp"
-	"runtime"
-	"runtime/debug"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -42,11 +40,14 @@ func (s *sharedServer[S]) getOrStart(t testing.TB, start func(context.Context) (
 		// The server must outlive the test that starts it.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), 10*time.Minute)
 		defer cancel()
-		if s.err = devstack.Install(ctx, os.Stderr, need...); s.err == nil {
+
+		s.err = devstack.Install(ctx, os.Stderr, need...)
+		if s.err == nil {
 			s.server, s.err = start(devstack.WithPermit(ctx))
 		}
 		s.up = s.err == nil
 	})
+
 	if s.err != nil {
 		t.Fatal(s.err)
 	}
@@ -81,51 +82,6 @@ const versionVariable = "DEVTEST_POSTGRES"
 // devstack.PostgresConfig.Version.
 func DefaultPostgresVersion() string { return os.Getenv(versionVariable) }
 
-// hangTimeoutVariable is the environment variable with a duration, such as "10m", after which a
-// test that uses a server counts as hung. Without it, only the package-wide -timeout of go test
-// applies.
-const hangTimeoutVariable = "DEVTEST_LIMIT"
-
-var limited sync.Map //nolint:gochecknoglobals // by test, when its limit ends
-
-// panicIfTestHangs panics if the test takes too long. The message names the test and shows where it
-// is blocked.
-func panicIfTestHangs(t testing.TB) {
-	longest, err := time.ParseDuration(os.Getenv(hangTimeoutVariable))
-	if err != nil {
-		return
-	}
-	if _, has := limited.LoadOrStore(t, time.Now().Add(longest)); has {
-		return
-	}
-	timer := time.AfterFunc(longest, func() {
-		debug.SetTraceback("all")
-		//nolint:forbidigo // as go test does: nothing else ends a test that waits
-		panic(fmt.Sprintf("%s still runs after %s. It waits here:\n\n%s\n\nall goroutines:", t.Name(), longest, goroutineStacksOfTest(t.Name())))
-	})
-	t.Cleanup(func() { timer.Stop() })
-}
-
-// isNearTestTimeout reports whether panicIfTestHangs will end the process within a minute.
-func isNearTestTimeout(t testing.TB) bool {
-	end, has := limited.Load(t)
-	return has && time.Until(end.(time.Time)) < time.Minute
-}
-
-// goroutineStacksOfTest returns the stacks of the goroutines that run a test or its subtests.
-func goroutineStacksOfTest(test string) string {
-	all := make([]byte, 16<<20)
-	all = all[:runtime.Stack(all, true)]
-	test, _, _ = strings.Cut(test, "/")
-	var found []string
-	for one := range strings.SplitSeq(string(all), "\n\n") {
-		if strings.Contains(one, "."+test+"(") || strings.Contains(one, "."+test+".") {
-			found = append(found, one)
-		}
-	}
-	return strings.Join(found, "\n\n")
-}
-
 // Main runs the tests of a package, stops the servers that they started, and then calls the
 // functions in cleanups:
 //
@@ -135,7 +91,9 @@ func goroutineStacksOfTest(test string) string {
 // process has exited.
 func Main(m *testing.M, cleanups ...func() error) {
 	code := m.Run()
-	for _, stop := range append([]func() error{closePostgres, mysql.close, mariadb.close, kafka.close, search.close, redis.close, registry.close}, cleanups...) {
+
+	servers := []func() error{closePostgres, mysql.close, mariadb.close, kafka.close, search.close, redis.close, registry.close}
+	for _, stop := range append(servers, cleanups...) {
 		if err := stop(); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			code = max(code, 1)
@@ -264,7 +222,10 @@ func StartDedicatedRedis(t testing.TB, cfg devstack.RedisConfig) *devstack.Redis
 			t.Error(err)
 		}
 	})
-	return own.getOrStart(t, func(ctx context.Context) (*devstack.Redis, error) { return devstack.StartRedis(ctx, cfg) }, devstack.ComponentRedis)
+
+	return own.getOrStart(t, func(ctx context.Context) (*devstack.Redis, error) {
+		return devstack.StartRedis(ctx, cfg)
+	}, devstack.ComponentRedis)
 }
 
 // Database creates a database on the shared Postgres server and returns its URL. After the test,
@@ -295,10 +256,12 @@ func createTestDatabase(t testing.TB, server interface {
 },
 ) string {
 	t.Helper()
+
 	name := fmt.Sprintf("t%d_%.40s", serial.Add(1), sanitizedTestName(t))
 	if err := server.CreateDatabase(t.Context(), name); err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), time.Minute)
 		defer cancel()

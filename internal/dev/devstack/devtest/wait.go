@@ -23,6 +23,7 @@ func Eventually(t testing.TB, limit time.Duration, ask func() (problem string)) 
 			}
 			return
 		}
+
 		if waited > limit || isNearTestTimeout(t) {
 			t.Fatalf("after %s: %s", waited.Round(time.Second), problem)
 		}

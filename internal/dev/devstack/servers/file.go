@@ -68,6 +68,7 @@ func writeConfig(file, listen string, db *database, kafka *devstack.Kafka) error
 	if err != nil {
 		return fmt.Errorf("writing the configuration: %w", err)
 	}
+
 	if err := os.WriteFile(file, text.Bytes(), 0o600); err != nil {
 		return fmt.Errorf("writing the configuration: %w", err)
 	}
@@ -100,6 +101,7 @@ func findFreeHTTPAddress(ctx context.Context) (string, error) {
 			last = err
 			continue
 		}
+
 		if err := l.Close(); err != nil {
 			return "", fmt.Errorf("freeing %s: %w", address, err)
 		}

@@ -27,10 +27,9 @@ import (
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
+
 	err := run(ctx, os.Args[1:], os.Stdout)
-	switch {
-	case errors.Is(err, flag.ErrHelp):
-	case err != nil:
+	if err != nil && !errors.Is(err, flag.ErrHelp) {
 		fmt.Fprintln(os.Stderr, "servers:", err)
 		os.Exit(1)
 	}
@@ -47,12 +46,14 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
+
 	if *install {
 		return installTestServers(ctx, out)
 	}
 	if *share != "" {
 		return runWithSharedServers(ctx, *share, flags.Args(), out)
 	}
+
 	kind, err := databaseKindByName(*source)
 	if err != nil {
 		return err
@@ -65,31 +66,37 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 
 // serve runs the servers until ctx ends, and writes their addresses to files in dir.
 func serve(ctx context.Context, kind kind, dir string, out io.Writer) (err error) {
-	file, env := filepath.Join(dir, "kafkasync.yaml"), filepath.Join(dir, "servers.env")
+	file := filepath.Join(dir, "kafkasync.yaml")
+	env := filepath.Join(dir, "servers.env")
 	if err := errors.Join(checkOverwritable(file), checkOverwritable(env)); err != nil {
 		return err // fail before anything is started
 	}
+
 	say := printer{out: out}
 	err = devstack.Install(ctx, out, kind.component, devstack.ComponentKafka, devstack.ComponentRedis, devstack.ComponentKcat)
 	if err != nil {
 		return err
 	}
+
 	say.printLine("starting %s, Kafka and Redis ...", kind.name)
 	db, err := kind.start(ctx)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, db.close()) }()
+
 	kafka, err := devstack.StartKafka(ctx, devstack.KafkaConfig{})
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, kafka.Close()) }()
+
 	redis, err := devstack.StartRedis(ctx, devstack.RedisConfig{})
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, redis.Close()) }()
+
 	listen, err := findFreeHTTPAddress(ctx)
 	if err != nil {
 		return err
@@ -97,14 +104,17 @@ func serve(ctx context.Context, kind kind, dir string, out io.Writer) (err error
 	if err := writeConfig(file, listen, db, kafka); err != nil {
 		return err
 	}
-	exports := fmt.Sprintf("export DATABASE_URL='%s' BROKERS='%s' REDIS_URL='%s' LISTEN='%s'\n", db.url, kafka.Brokers(), redis.URL(), listen)
+	exports := fmt.Sprintf("export DATABASE_URL='%s' BROKERS='%s' REDIS_URL='%s' LISTEN='%s'\n",
+		db.url, kafka.Brokers(), redis.URL(), listen)
 	if err := writeExports(env, exports); err != nil {
 		return err
 	}
+
 	say.printWelcome(file, listen, db, kafka, redis)
 	if say.err == nil {
 		<-ctx.Done()
 	}
+
 	say.printLine("\nstopping %s, Kafka and Redis; their data goes with them, %s stays", kind.name, file)
 	return say.err
 }
@@ -127,25 +137,30 @@ func (p *printer) printWelcome(file, listen string, db *database, kafka *devstac
 	if file != "kafkasync.yaml" {
 		option = " -c " + file
 	}
+
 	p.printLine("")
 	p.printLine("  %-14s %s   database shop, table products", db.name, db.addr)
 	p.printLine("  Kafka          %s", kafka.Brokers())
 	p.printLine("  Redis          %s", redis.Addr())
 	p.printLine("  configuration  %s; servers.env beside it exports the addresses", file)
+
 	p.printLine("")
 	p.printLine("Build, then run a node:")
 	p.printLine("  make build")
 	p.printLine("  bin/kafkasync check%s", option)
 	p.printLine("  bin/kafkasync run%s", option)
 	p.printLine("  http://%s/ is a page of how far it is", listen)
+
 	p.printLine("")
 	p.printLine("In a second terminal, change rows:")
 	p.printLine("  %s %s 'UPDATE products SET featured = true WHERE on_stock'", db.shell, db.run)
 	p.printLine("  %s", db.shell)
+
 	p.printLine("")
 	p.printLine("And look at the messages, in either way:")
 	p.printLine("  bin/kafkasync consume products --from-beginning%s", option)
 	p.printLine("  kcat -b %s -C -t products -f '%%k %%s %%h\\n'", kafka.Brokers())
+
 	p.printLine("")
 	p.printLine("Ctrl-C stops the servers.")
 }

@@ -14,8 +14,8 @@ import (
 // installTestServers installs the servers that most tests need, in the order in which they need
 // them.
 func installTestServers(ctx context.Context, out io.Writer) error {
-	return devstack.Install(ctx, out, devstack.ComponentPostgres, devstack.ComponentKafka, devstack.ComponentMySQL, devstack.ComponentMariaDB,
-		devstack.ComponentRedis, devstack.ComponentOpenSearch)
+	return devstack.Install(ctx, out, devstack.ComponentPostgres, devstack.ComponentKafka,
+		devstack.ComponentMySQL, devstack.ComponentMariaDB, devstack.ComponentRedis, devstack.ComponentOpenSearch)
 }
 
 // runWithSharedServers runs a command, such as go test, whose processes share the listed servers.
@@ -23,10 +23,12 @@ func runWithSharedServers(ctx context.Context, serverNames string, commandLine [
 	if len(commandLine) == 0 {
 		return errors.New("-share needs a command, as in: servers -share kafka,opensearch go test ./e2e")
 	}
+
 	var components []devstack.Component
 	for name := range strings.SplitSeq(serverNames, ",") {
 		components = append(components, devstack.Component(name))
 	}
+
 	share, err := devstack.StartSharedServers(ctx, components...)
 	if err != nil {
 		return err
@@ -35,7 +37,8 @@ func runWithSharedServers(ctx context.Context, serverNames string, commandLine [
 
 	cmd := exec.CommandContext(ctx, commandLine[0], commandLine[1:]...)
 	cmd.Env = append(os.Environ(), devstack.ShareVariable+"="+share.URL())
-	cmd.Stdout, cmd.Stderr = out, os.Stderr
+	cmd.Stdout = out
+	cmd.Stderr = os.Stderr
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 	return cmd.Run()
 }
