@@ -29,6 +29,7 @@ type Operator struct {
 	Roster     *status.Roster
 	Reload     func(context.Context, api.Reload) (api.Result, error) // nil without a config file
 	Logger     *slog.Logger
+
 	// Executed is told of each operator's command that has been executed on this node, except for
 	// dry runs and 'store wait'. It must not block, and may be nil.
 	Executed func(cmd api.Command, result api.Result, began time.Time)
@@ -131,6 +132,7 @@ func (op *Operator) requireSupportOnAllNodes(ctx context.Context, cmd api.Comman
 	default:
 		return nil
 	}
+
 	m, err := op.Pipelines.Require(op.Peers, pipeline)
 	if err != nil {
 		return nil //nolint:nilerr // the leader's file may have the pipeline although this node's has not
@@ -169,10 +171,13 @@ func (op *Operator) executeLocally(ctx context.Context, cmd api.Command) (api.Re
 
 // submitToSupervisor interrupts a pipeline, calls `do` while holding the pipeline's lease, and
 // returns the outcome.
-func (op *Operator) submitToSupervisor(ctx context.Context, m *supervisor.Pipeline, do func(context.Context, *raftstate.Lease) error) error {
+func (op *Operator) submitToSupervisor(
+	ctx context.Context, m *supervisor.Pipeline, do func(context.Context, *raftstate.Lease) error,
+) error {
 	if err := cluster.RequireLeader(op.Peers); err != nil {
 		return err
 	}
+
 	err := m.Supervisor.Submit(ctx, do)
 	switch {
 	case errors.Is(err, supervisor.ErrBusy):

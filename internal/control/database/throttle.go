@@ -35,6 +35,7 @@ func ThrottleChecks(t config.Throttle, loader source.Loader) (checks []ThrottleC
 			return ""
 		})
 	}
+
 	if replica, ok := loader.NewDocumentReader(source.Query{}).(source.Replicated); ok && t.ReplicaLag > 0 {
 		checks = append(checks, replicaLagCheck(replica, t.ReplicaLag))
 	}
@@ -50,10 +51,13 @@ func replicaLagCheck(replica source.Replicated, limit time.Duration) ThrottleChe
 			stuckSince = time.Time{}
 			return ""
 		}
+
 		behind, lags := errors.AsType[source.ReplicaBehindError](err)
 		if stuckSince.IsZero() || lags && behind.At != stuckAt {
-			stuckSince, stuckAt = time.Now(), behind.At
+			stuckSince = time.Now()
+			stuckAt = behind.At
 		}
+
 		switch {
 		case time.Since(stuckSince) >= replicaGrace:
 			return ""
@@ -69,10 +73,12 @@ func runThrottleQuery(ctx context.Context, loader source.Loader, sql string) (ho
 	if !ok {
 		return false, errors.ErrUnsupported
 	}
+
 	value, err := pool.QueryValue(ctx, sql)
 	if err != nil || value == "" {
 		return false, err
 	}
+
 	if holds, err := strconv.ParseBool(value); err == nil {
 		return holds, nil
 	}
@@ -95,19 +101,28 @@ func checkThrottle(ctx context.Context, cfg *config.Config, p config.Pipeline) [
 	if p.Throttle.Query == "" {
 		return nil
 	}
+
 	holds := false
 	loader, err := newCheckLoader(cfg, p)
 	if err == nil {
 		defer loader.Close(ctx)
 		holds, err = runThrottleQuery(ctx, loader.Loader, p.Throttle.Query)
 	}
+
 	if err != nil {
 		return []kafkasync.Finding{{
-			ID: throttleFinding, Severity: kafkasync.SeverityError, What: "the throttle query fails: " + summaryOf(err),
-			Why: "backfills and passes wait while it fails", Fix: "set throttle.query to one SELECT that returns a boolean or a number",
+			ID:       throttleFinding,
+			Severity: kafkasync.SeverityError,
+			What:     "the throttle query fails: " + summaryOf(err),
+			Why:      "backfills and passes wait while it fails",
+			Fix:      "set throttle.query to one SELECT that returns a boolean or a number",
 		}}
 	}
-	return []kafkasync.Finding{{ID: throttleFinding, Severity: kafkasync.SeverityOK, What: fmt.Sprintf("the throttle query runs, and is now %t", holds)}}
+	return []kafkasync.Finding{{
+		ID:       throttleFinding,
+		Severity: kafkasync.SeverityOK,
+		What:     fmt.Sprintf("the throttle query runs, and is now %t", holds),
+	}}
 }
 
 // newCheckLoader returns a loader that accepts any primary.

@@ -40,6 +40,7 @@ func (x *Index) writeBulk(ctx context.Context, generation string, docs []target.
 			size += v.Size()
 		}
 	}
+
 	body := make([]byte, 0, size)
 	for i := range docs {
 		switch doc := &docs[i]; {
@@ -53,6 +54,7 @@ func (x *Index) writeBulk(ctx context.Context, generation string, docs []target.
 	if len(body) == 0 {
 		return nil
 	}
+
 	err := x.sendBulk(ctx, generation, body, rejections)
 	if err == nil && len(docs) > 1 {
 		return x.retryModelRejectionsOneByOne(ctx, generation, docs, rejections)
@@ -60,10 +62,12 @@ func (x *Index) writeBulk(ctx context.Context, generation string, docs []target.
 	if httpStatusOf(err) != http.StatusRequestEntityTooLarge {
 		return err
 	}
+
 	if len(docs) == 1 {
 		rejections[docs[0].ID] = tooLargeError(&docs[0], len(body))
 		return nil
 	}
+
 	if err := x.writeBulk(ctx, generation, docs[:len(docs)/2], rejections); err != nil {
 		return err
 	}
@@ -85,11 +89,14 @@ type modelError struct{ error }
 
 // retryModelRejectionsOneByOne resends, one per request, the documents that a remote model has
 // rejected in a bulk request.
-func (x *Index) retryModelRejectionsOneByOne(ctx context.Context, generation string, docs []target.Document, rejections map[string]error) error {
+func (x *Index) retryModelRejectionsOneByOne(
+	ctx context.Context, generation string, docs []target.Document, rejections map[string]error,
+) error {
 	for i := range docs {
 		if _, ok := errors.AsType[modelError](rejections[docs[i].ID]); !ok {
 			continue
 		}
+
 		delete(rejections, docs[i].ID)
 		if err := x.writeBulk(ctx, generation, docs[i:i+1], rejections); err != nil {
 			return err
@@ -110,10 +117,12 @@ func appendDocument(body []byte, doc *target.Document) []byte {
 	if doc.Body == nil {
 		return body
 	}
+
 	body = append(body, doc.Body[:len(doc.Body)-1]...)
 	if len(doc.Body) > len("{}") {
 		body = append(body, ',')
 	}
+
 	body = strconv.AppendInt(append(doc.AppendVectors(body), `"kafkasync":{"v":`...), doc.Version, 10)
 	body = append(strconv.AppendUint(append(body, `,"h":"`...), doc.ContentHashForTarget(), hashBase), '"')
 	return append(appendEmbeddingMetadata(body, doc), "}}\n"...)
@@ -132,23 +141,28 @@ type bulkItem struct {
 // sendBulk sends one request, and adds the documents that the engine rejects to rejections.
 func (x *Index) sendBulk(ctx context.Context, generation string, body []byte, rejections map[string]error) error {
 	const bulk = "/_bulk?require_alias=true&filter_path=errors,items.*._id,items.*.status,items.*.error,items.*._index"
-	alias, index := x.writeAliasName(generation), x.indexName(generation)
+	alias := x.writeAliasName(generation)
+	index := x.indexName(generation)
+
 	var answer json.RawMessage
 	if err := x.client.send(ctx, http.MethodPost, indexPath(alias, bulk+"&timeout="+x.outage.bulkTimeout()), body, &answer); err != nil {
 		return err
 	}
+
 	// Skip decoding a response that reports no problem. Decoding its items would take as long as
 	// building the documents.
 	allInIndex := bytes.Count(answer, []byte(`"_index":"`)) == bytes.Count(answer, []byte(`"_index":"`+index+`"`))
 	if bytes.HasPrefix(answer, []byte(`{"errors":false`)) && allInIndex {
 		return nil
 	}
+
 	var all struct {
 		Items []map[string]bulkItem `json:"items"`
 	}
 	if err := json.Unmarshal(answer, &all); err != nil || len(all.Items) == 0 {
 		return fmt.Errorf("writing documents: the response is not from OpenSearch or Elasticsearch: %.100q", answer)
 	}
+
 	var failed error
 	var unavailable target.UnavailableError
 	for _, actions := range all.Items {
@@ -165,6 +179,7 @@ func (x *Index) sendBulk(ctx context.Context, generation string, body []byte, re
 			if item.Index != "" && item.Index != alias && item.Index != index {
 				return x.misdirectedError(ctx, generation, item.Index)
 			}
+
 			switch rejected := item.isDocumentRejected(); {
 			case rejected && item.Error.hasType("status_exception"):
 				rejections[item.ID] = modelError{errors.New(item.Error.text())}

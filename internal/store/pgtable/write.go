@@ -90,15 +90,25 @@ func (t *tableTarget) buildWriteFunction(l *columnLayout) (name, definition stri
 	keyAt := func(index string) string {
 		return "(" + joinFormatted(l.key, func(i int, _ column) string { return fmt.Sprintf("$%d[%s]", 6+i, index) }) + ")"
 	}
+
 	body := strings.NewReplacer(
-		"{lock}", fmt.Sprint(t.lockID), "{fill}", t.generationTableName(), "{versions}", t.versionsTable(), "{table}", t.table,
-		"{documents}", l.batchAsRowsSQL(2), "{upsert}", t.upsertSQL(l, "JOIN won ON won.key = d.key WHERE d.hash IS NOT NULL"),
+		"{lock}", fmt.Sprint(t.lockID),
+		"{fill}", t.generationTableName(),
+		"{versions}", t.versionsTable(),
+		"{table}", t.table,
+		"{documents}", l.batchAsRowsSQL(2),
+		"{upsert}", t.upsertSQL(l, "JOIN won ON won.key = d.key WHERE d.hash IS NOT NULL"),
 		"{digest}", l.rowDigestSQL(intendedValueSQL),
-		"{ends}", keyAt("1")+", "+keyAt("cardinality($2)"), "{insert}", t.insertSQL(l, "WHERE d.hash IS NOT NULL"),
-		"{keys}", l.unnestKeysSQL(6), "{aliases}", columnAliases(l.key), "{key}", l.keyAsTextSQL(documentColumnSQL), "{same}", l.joinOnKeySQL(),
+		"{ends}", keyAt("1")+", "+keyAt("cardinality($2)"),
+		"{insert}", t.insertSQL(l, "WHERE d.hash IS NOT NULL"),
+		"{keys}", l.unnestKeysSQL(6),
+		"{aliases}", columnAliases(l.key),
+		"{key}", l.keyAsTextSQL(documentColumnSQL),
+		"{same}", l.joinOnKeySQL(),
 		"{chunks}", t.writeChunksSQL(l),
 	).Replace(writeBody)
 	name = t.prefix + "_write_" + shortHash(body)
+
 	// Force custom plans: a generic plan that was cached while the table was empty would keep
 	// scanning the whole table.
 	return name, fmt.Sprintf(`CREATE OR REPLACE FUNCTION %s(text, text[], bigint[], bigint[], json%s) RETURNS text
@@ -116,8 +126,10 @@ func (l *columnLayout) batchAsRowsSQL(firstParam int) string {
 		}
 		return fmt.Sprintf("d.field%d::%s AS c%[1]d", i, c.Unlimited)
 	})
+
 	return fmt.Sprintf(`SELECT d.id COLLATE "C" AS id, d.version, d.hash, d.sources, d.pending, %s AS key, %s
-		FROM ROWS FROM (unnest($%d::text[]), unnest($%d::bigint[]), unnest($%d::bigint[]), %s, json_to_recordset($%d::json) AS (%s, `+sourcesField+` text, `+pendingField+` boolean))
+		FROM ROWS FROM (unnest($%d::text[]), unnest($%d::bigint[]), unnest($%d::bigint[]), %s, json_to_recordset($%d::json) AS (%s, `+
+		sourcesField+` text, `+pendingField+` boolean))
 		d (id, version, hash, %s, %s, sources, pending)`,
 		l.keyAsTextSQL(documentColumnSQL), typed, firstParam, firstParam+1, firstParam+2, l.unnestKeysSQL(firstParam+4), firstParam+3,
 		joinFormatted(l.columns, func(_ int, c column) string { return quoteName(c.Name) + " text" }),
@@ -146,7 +158,7 @@ type badKeyError struct{ error }
 
 // keyArgs returns one array for each key column, with the values in Postgres's text format.
 func (t *tableTarget) keyArgs(l *columnLayout, docs []target.Document) ([]any, error) {
-	arrays := make([][]string, len(l.key))
+
 	// Parse every key column except binary ones as plain text, and let Postgres validate the
 	// values. Postgres accepts more input formats than ParseKey does.
 	kinds := slices.Clone(l.kinds)
@@ -155,6 +167,8 @@ func (t *tableTarget) keyArgs(l *columnLayout, docs []target.Document) ([]any, e
 			kinds[i] = source.Text
 		}
 	}
+
+	arrays := make([][]string, len(l.key))
 	var buffer source.Batch
 	for i := range docs {
 		values, err := t.cfg.Keys.ParseKey(&buffer, docs[i].ID, kinds)
@@ -173,7 +187,7 @@ func (t *tableTarget) keyArgs(l *columnLayout, docs []target.Document) ([]any, e
 
 // batchArgs returns the IDs, versions, hashes, bodies and keys of documents. A delete has no hash.
 func (t *tableTarget) batchArgs(l *columnLayout, docs []target.Document) ([]any, error) {
-	ids, versions, hashes := make([]string, len(docs)), make([]int64, len(docs)), make([]*int64, len(docs))
+
 	size := len("[]")
 	for i := range docs {
 		size += len(",{}") + len(docs[i].Body)
@@ -183,9 +197,15 @@ func (t *tableTarget) batchArgs(l *columnLayout, docs []target.Document) ([]any,
 	}
 	bodies := make(json.RawMessage, 0, size) // growing would copy megabytes of chunks
 	bodies = append(bodies, '[')
+
+	ids := make([]string, len(docs))
+	versions := make([]int64, len(docs))
+	hashes := make([]*int64, len(docs))
 	for i := range docs {
 		d := &docs[i]
-		ids[i], versions[i] = d.ID, d.Version
+		ids[i] = d.ID
+		versions[i] = d.Version
+
 		if i > 0 {
 			bodies = append(bodies, ',')
 		}
@@ -196,6 +216,7 @@ func (t *tableTarget) batchArgs(l *columnLayout, docs []target.Document) ([]any,
 		bodies = appendDocument(bodies, d)
 		hashes[i] = new(int64(d.ContentHashForTarget()))
 	}
+
 	keys, err := t.keyArgs(l, docs)
 	return append([]any{ids, versions, hashes, append(bodies, ']')}, keys...), err
 }
@@ -209,16 +230,17 @@ func (t *tableTarget) Write(ctx context.Context, generation string, docs []targe
 		}
 	}
 
-	rejected, blame := map[string]error{}, columnFinder{t: t}
+	rejected := map[string]error{}
+	blame := columnFinder{t: t}
 	if err == nil {
-		err = t.runIsolatingBadRows(ctx, l, docs, func(l *columnLayout, docs []target.Document) error {
+		write := func(l *columnLayout, docs []target.Document) error {
 			return t.callWriteFunction(ctx, l, generation, docs)
-		},
-			func(d target.Document, why error) {
-				if d.Body != nil || !isBadValueError(why) { // deleting an invalid key is a no-op
-					rejected[d.ID] = blame.reason(ctx, &d, why)
-				}
-			})
+		}
+		err = t.runIsolatingBadRows(ctx, l, docs, write, func(d target.Document, why error) {
+			if d.Body != nil || !isBadValueError(why) { // deleting an invalid key is a no-op
+				rejected[d.ID] = blame.reason(ctx, &d, why)
+			}
+		})
 	}
 	return rejected, t.wrapWithRemedy("writing to", err)
 }
@@ -247,8 +269,10 @@ func (t *tableTarget) callWriteFunction(ctx context.Context, l *columnLayout, ge
 	if err != nil {
 		return err
 	}
+
 	args = append([]any{generation}, args...)
 	sql := "SELECT " + l.function + "(" + joinFormatted(args, func(i int, _ any) string { return fmt.Sprint("$", i+1) }) + ")"
+
 	return t.withConn(ctx, func(ctx context.Context, conn *session) error {
 		var stored string
 		err := conn.QueryRow(ctx, sql, args...).Scan(&stored)
@@ -267,12 +291,14 @@ func (t *tableTarget) callWriteFunction(ctx context.Context, l *columnLayout, ge
 // runIsolatingBadRows passes the documents to runStatement. One bad value fails the whole SQL
 // statement. In that case runIsolatingBadRows splits the batch in halves recursively, and passes
 // each document that fails on its own to the reject callback.
-func (t *tableTarget) runIsolatingBadRows(ctx context.Context, l *columnLayout, docs []target.Document, runStatement func(*columnLayout, []target.Document) error,
-	reject func(target.Document, error),
+func (t *tableTarget) runIsolatingBadRows(
+	ctx context.Context, l *columnLayout, docs []target.Document,
+	runStatement func(*columnLayout, []target.Document) error, reject func(target.Document, error),
 ) error {
 	if len(docs) == 0 {
 		return nil
 	}
+
 	err := runStatement(l, docs)
 	if !isBadRowError(err) && (sqlState(err) == "" || sqlState(err) == lockNotAvailable) {
 		return err
@@ -288,7 +314,8 @@ func (t *tableTarget) runIsolatingBadRows(ctx context.Context, l *columnLayout, 
 
 	var bisect func(docs []target.Document) error
 	bisect = func(docs []target.Document) error {
-		switch err, half := runStatement(l, docs), len(docs)/2; {
+		half := len(docs) / 2
+		switch err := runStatement(l, docs); {
 		case half > 0 && (isBadRowError(err) || sqlState(err) == canceled):
 			if err := bisect(docs[:half]); err != nil {
 				return err
@@ -337,6 +364,7 @@ func (t *tableTarget) DeleteBelowVersion(ctx context.Context, generation string,
 	if err != nil {
 		return t.wrapWithRemedy("deleting stale rows from", err)
 	}
+
 	return target.NewView(t, generation).ListBelow(ctx, version, func(ids []string) error {
 		rejected, err := t.Write(ctx, generation, target.NewDocuments(ids, version-1))
 		for id, why := range rejected {

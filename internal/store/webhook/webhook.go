@@ -70,11 +70,13 @@ func New(cfg Config, name string) (target.Target, error) {
 		return target.Target{}, errors.New("the token of the http target contains a line break or another control character, " +
 			"which is not allowed in an HTTP header")
 	}
+
 	transport := proxy.Use(http.DefaultTransport.(*http.Transport).Clone())
 	transport.MaxIdleConnsPerHost = connections
 	if transport.TLSClientConfig, err = tlsclient.NewConfig(cfg.CA, cfg.Client, u.Scheme == "https"); err != nil {
 		return target.Target{}, err
 	}
+
 	// A redirect would turn the POST into a GET, whose response would look like a success.
 	noRedirect := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	client := &http.Client{Transport: redial.NewTransport(transport), Timeout: timeout, CheckRedirect: noRedirect}
@@ -99,6 +101,7 @@ func (r *receiver) post(ctx context.Context, body []byte) (rejected map[string]s
 	case <-ctx.Done():
 		return nil, fmt.Errorf("%s: %w", doing, context.Cause(ctx))
 	}
+
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, r.cfg.URL, bytes.NewReader(body))
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", doing, stripURLFromError(err))
@@ -111,24 +114,33 @@ func (r *receiver) post(ctx context.Context, body []byte) (rejected map[string]s
 	if r.cfg.Token != "" {
 		request.Header.Set("Authorization", "Bearer "+r.token())
 	}
+
 	response, err := r.client.Do(request)
 	if err != nil {
 		cause := stripURLFromError(err)
 		fault := &kafkasync.Fault{
-			Class: kafkasync.Wait, What: doing, Operation: doing, Cause: cause.Error(), Err: cause,
+			Class:       kafkasync.Wait,
+			What:        doing,
+			Operation:   doing,
+			Cause:       cause.Error(),
+			Err:         cause,
 			Unreachable: !errors.As(err, new(*tls.CertificateVerificationError)),
-			Fix:         cmp.Or(tlsclient.Advice(err, request.URL.Scheme == "https", "https"), "start the receiver, or correct the store's url in the config file"),
+			Fix: cmp.Or(tlsclient.Advice(err, request.URL.Scheme == "https", "https"),
+				"start the receiver, or correct the store's url in the config file"),
 		}
 		proxy.Explain(fault, request.URL, 0)
 		return nil, fault
 	}
+
 	responseBody, err := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes))
 	if err := errors.Join(err, response.Body.Close()); err != nil {
 		return nil, fmt.Errorf("%s: %w", doing, err)
 	}
 	if response.StatusCode/100 != 2 {
-		return nil, fmt.Errorf("%s: %w", doing, target.WithHTTPStatus(statusError(request.URL, response.StatusCode, responseBody), response.StatusCode, response.Header))
+		err := statusError(request.URL, response.StatusCode, responseBody)
+		return nil, fmt.Errorf("%s: %w", doing, target.WithHTTPStatus(err, response.StatusCode, response.Header))
 	}
+
 	var parsed struct {
 		Refused rejections `json:"refused"`
 	}
@@ -164,7 +176,8 @@ func statusError(address *url.URL, status int, responseBody []byte) error {
 		fault.Class = kafkasync.Retry
 	default:
 		fault.Fix = cmp.Or(tlsclient.ResponseAdvice(responseBody),
-			"check the receiver's log; to reject individual documents, the receiver must respond with 200 and list them (docs/guides/store-http.md)")
+			"check the receiver's log; to reject individual documents, "+
+				"the receiver must respond with 200 and list them (docs/guides/store-http.md)")
 	}
 	proxy.Explain(fault, address, status)
 
@@ -185,8 +198,11 @@ func statusError(address *url.URL, status int, responseBody []byte) error {
 // may mean that the URL points to the wrong application.
 func (r *receiver) protocolError(violation, quoted string) error {
 	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: r.host + " " + violation, Err: fmt.Errorf("%q", truncateToOneLine(quoted, 100)),
-		Fix: `correct the store's url, or make the receiver respond with an empty body or with {"refused": {"ID": "reason"}} (docs/guides/store-http.md)`,
+		Class: kafkasync.Wait,
+		What:  r.host + " " + violation,
+		Err:   fmt.Errorf("%q", truncateToOneLine(quoted, 100)),
+		Fix: `correct the store's url, or make the receiver respond with an empty body or with {"refused": {"ID": "reason"}} ` +
+			"(docs/guides/store-http.md)",
 	}
 }
 

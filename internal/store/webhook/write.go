@@ -58,11 +58,13 @@ func (r *receiver) Write(ctx context.Context, generation string, docs []target.D
 			entries = append(entries, e)
 		}
 	}
+
 	for len(entries) > 0 {
 		n := 1
 		for size := entries[0].size(); n < min(len(entries), maxDocuments) && size+entries[n].size() <= maxBytes; n++ {
 			size += entries[n].size()
 		}
+
 		if err := r.write(ctx, generation, entries[:n], rejected); err != nil {
 			return nil, err
 		}
@@ -109,6 +111,7 @@ func (r *receiver) TryWrite(ctx context.Context, doc target.Document) error {
 		}
 		entries = append(entries, e)
 	}
+
 	reasons, err := r.send(ctx, request{Try: entries})
 	if reason, rejected := reasons[doc.ID]; rejected {
 		return r.rejectionError(reason)
@@ -130,6 +133,7 @@ func (r *receiver) send(ctx context.Context, req request) (map[string]string, er
 	if err := encoder.Encode(req); err != nil {
 		return nil, fmt.Errorf("encoding a request for %s: %w", r.host, err)
 	}
+
 	reasons, err := r.post(ctx, body.Bytes())
 	sent := slices.Concat(req.Write, req.Try)
 	for id := range reasons {

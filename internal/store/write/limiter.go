@@ -48,7 +48,9 @@ type writeFunc func(context.Context, []target.Document) (rejected map[string]err
 
 // writeNext sends the first n documents in one request. It retries only once, after a short pause
 // for an overload. Otherwise the caller loads the documents again, because they may be stale.
-func (l *writeLimiter) writeNext(ctx context.Context, docs []target.Document, send writeFunc, suspects bool) (n int, rejected map[string]error, err error) {
+func (l *writeLimiter) writeNext(
+	ctx context.Context, docs []target.Document, send writeFunc, suspects bool,
+) (n int, rejected map[string]error, err error) {
 	queued, cancel := context.WithTimeoutCause(ctx, target.MaxLoadToWriteDelay/2, errTargetBusy)
 	defer cancel()
 
@@ -84,7 +86,9 @@ func (l *writeLimiter) writeNext(ctx context.Context, docs []target.Document, se
 var errTargetBusy = errors.New("the target is overloaded, so it gets one request at a time, and has not finished the earlier requests")
 
 // send sends one request, and learns from its result.
-func (l *writeLimiter) send(ctx context.Context, docs []target.Document, send writeFunc, suspects bool) (n int, rejected map[string]error, err error) {
+func (l *writeLimiter) send(
+	ctx context.Context, docs []target.Document, send writeFunc, suspects bool,
+) (n int, rejected map[string]error, err error) {
 	n = min(len(docs), l.size.Get())
 	began := time.Now()
 	rejected, err = send(ctx, docs[:n])

@@ -21,6 +21,7 @@ func (l *Loader) ForBatch(ctx context.Context, n int) *Loader {
 	if !ok || !l.cfg.ReplicaLoads || n <= pace.Small {
 		return l
 	}
+
 	// Edits wait behind the batch, so do not wait for a replica that has just failed.
 	retry := ReplicaRetry
 	if l.cfg.Leader.CachedState().Throttled { // the leader may still see it lag
@@ -29,6 +30,7 @@ func (l *Loader) ForBatch(ctx context.Context, n int) *Loader {
 	if failure := l.replicaFailure.Load(); failure != nil && time.Since(failure.at) < retry {
 		return l
 	}
+
 	replica, err := replicated.ReaderOnReplica(ctx, MaxUrgentReplicaLag)
 	if err != nil {
 		if ctx.Err() == nil {
@@ -51,7 +53,8 @@ func (r *confirmedReplica) Load(ctx context.Context, keys []string, each func(in
 	loaded := make([]bool, len(keys))
 	var stopped error
 	failed := r.Documents.Load(ctx, keys, func(i int, fields []source.Field, refused error) error {
-		if loaded[i] = refused == nil; loaded[i] {
+		loaded[i] = refused == nil
+		if loaded[i] {
 			stopped = each(i, fields, nil)
 		}
 		return stopped
@@ -66,18 +69,23 @@ func (r *confirmedReplica) Load(ctx context.Context, keys []string, each func(in
 		}
 		return err
 	}
+
 	r.primary.RecordReplicaSuccess()
 	if !slices.Contains(loaded, false) {
 		return nil
 	}
+
 	var missing []string
 	var indexes []int
 	for i, key := range keys {
 		if !loaded[i] {
-			missing, indexes = append(missing, key), append(indexes, i)
+			missing = append(missing, key)
+			indexes = append(indexes, i)
 		}
 	}
-	return r.primary.documents.Load(ctx, missing, func(i int, fields []source.Field, refused error) error { return each(indexes[i], fields, refused) })
+	return r.primary.documents.Load(ctx, missing, func(i int, fields []source.Field, refused error) error {
+		return each(indexes[i], fields, refused)
+	})
 }
 
 const (
@@ -152,6 +160,7 @@ func (l *Loader) ReplicaWarnings() []kafkasync.Fault {
 	if failure == nil || time.Since(failure.at) > ReplicaWarningTTL {
 		return nil
 	}
+
 	fault := kafkasync.Flatten(failure.err)
 	what := "background passes are waiting for the read replica, and other passes read the primary"
 	if failure.IsLasting() {
