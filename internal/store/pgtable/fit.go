@@ -63,7 +63,7 @@ func (t *tableTarget) schemaMismatchError(ctx context.Context, what string) erro
 	}
 
 	fix := target.FixReindexing
-	if t.cfg.Tenants { // checkSchema knows only the columns of most tenants
+	if t.mayHaveTenants() { // checkSchema knows only the columns of most tenants
 		fix = "if a migration has given only some tenants the column, add it to the table; otherwise " + fix
 	}
 	return &kafkasync.Fault{Class: kafkasync.Wait, What: what, Fix: fix}

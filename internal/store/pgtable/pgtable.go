@@ -47,8 +47,6 @@ type Config struct {
 	Vectors []string
 	// Chunks names those of Vectors that have a table of chunks instead: see chunks.go.
 	Chunks []string
-	// Tenants is set if each document's ID begins with its tenant.
-	Tenants bool
 }
 
 const (

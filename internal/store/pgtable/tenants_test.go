@@ -18,7 +18,7 @@ func openForTenants(t *testing.T, db database) target.Target {
 		all[0].Tenant = true
 		return all, err
 	}
-	return open(t, pgtable.Config{URL: db.url, Table: "public.t", Columns: query, Tenants: true})
+	return open(t, pgtable.Config{URL: db.url, Table: "public.t", Columns: query})
 }
 
 func TestTryWrite_RefusesColumnThatConfusesTenants(t *testing.T) {
@@ -46,8 +46,11 @@ func TestWrite_PicksUpColumnOfOneTenant(t *testing.T) {
 		{ID: `["a",1]`, Version: 1, Body: []byte(`{"tenant":"a","id":"1"}`)},
 		{ID: `["b",1]`, Version: 1, Body: []byte(`{"tenant":"b","id":"1","price":"1.50"}`)},
 	}
-	if _, err := p.Writer.Write(t.Context(), generation, docs); err == nil || !strings.Contains(err.Error(), "only some tenants") {
-		t.Fatalf("got %v, want an error about the column of some tenants", err)
+	otherProcess := openForTenants(t, db) // has not read the query's columns
+	for _, w := range []target.Writer{otherProcess.Writer, p.Writer} {
+		if _, err := w.Write(t.Context(), generation, docs); err == nil || !strings.Contains(err.Error(), "only some tenants") {
+			t.Fatalf("got %v, want an error about the column of some tenants", err)
+		}
 	}
 
 	db.exec("ALTER TABLE t ADD price numeric")

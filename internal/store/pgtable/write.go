@@ -251,7 +251,7 @@ func (t *tableTarget) sampleDocuments(docs []target.Document) (samples []*target
 	sampled := map[string]bool{}
 	for i := range docs {
 		var owner string
-		if t.cfg.Tenants {
+		if t.mayHaveTenants() {
 			owner = tenant.Of(docs[i].ID)
 		}
 
@@ -261,6 +261,13 @@ func (t *tableTarget) sampleDocuments(docs []target.Document) (samples []*target
 		}
 	}
 	return samples
+}
+
+// mayHaveTenants reports whether the query has a tenant column, or this process has not read the
+// query's columns. A write does not read them, so that it does not depend on the source database.
+func (t *tableTarget) mayHaveTenants() bool {
+	query := t.query.Load()
+	return query == nil || slices.ContainsFunc(*query, func(c source.ResultColumn) bool { return c.Tenant })
 }
 
 // callWriteFunction writes documents in one transaction.

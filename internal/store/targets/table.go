@@ -224,7 +224,6 @@ func postgresTargetKind() Kind {
 				Keys:      c.Keys,
 				Vectors:   c.Vectors,
 				Chunks:    c.Chunks,
-				Tenants:   c.TenantField != "",
 			}, storeName)
 			schema, table, _ := source.ParseName(c.TextSetting("table"))
 			return Opened{Target: dest, Place: "table " + source.FullName(schema, table), Footprint: tableFootprint(c)}, err
