@@ -1,6 +1,7 @@
 package source
 
 import (
+	"net"
 	"slices"
 	"strings"
 
@@ -182,4 +183,17 @@ func sortedUnion(a, b []string) []string {
 		return a
 	}
 	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(a, b))))
+}
+
+// CanonicalHost returns one form for the equivalent spellings of a host. It resolves no name except
+// localhost.
+func CanonicalHost(host string) string {
+	ip := net.ParseIP(host)
+	switch {
+	case strings.EqualFold(host, "localhost"), ip.Equal(net.IPv6loopback):
+		return "127.0.0.1"
+	case ip != nil:
+		return ip.String()
+	}
+	return strings.ToLower(host)
 }

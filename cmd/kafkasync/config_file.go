@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/setup"
+	"github.com/kafkasync/kafkasync/source"
 )
 
 const (
@@ -94,20 +95,9 @@ func isConfiguredNodeAddress(cfg *config.Config, address string) bool {
 	host, port, err := net.SplitHostPort(address)
 	return err == nil && slices.ContainsFunc(own, func(one string) bool {
 		listen, at, err := net.SplitHostPort(one)
-		return err == nil && at == port && (normalizeHost(listen) == normalizeHost(host) || isWildcardHost(listen) && isThisMachine(host))
+		return err == nil && at == port &&
+			(source.CanonicalHost(listen) == source.CanonicalHost(host) || isWildcardHost(listen) && isThisMachine(host))
 	})
-}
-
-// normalizeHost returns one canonical form for equivalent spellings of a host.
-func normalizeHost(host string) string {
-	ip := net.ParseIP(host)
-	switch {
-	case strings.EqualFold(host, "localhost"), ip.Equal(net.IPv6loopback):
-		return "127.0.0.1"
-	case ip != nil:
-		return ip.String()
-	}
-	return strings.ToLower(host)
 }
 
 // isWildcardHost reports whether listening on host binds all addresses of the machine.
@@ -115,7 +105,7 @@ func isWildcardHost(host string) bool { return host == "" || net.ParseIP(host).I
 
 // isThisMachine reports whether host is an address or the name of this machine.
 func isThisMachine(host string) bool {
-	host = normalizeHost(host)
+	host = source.CanonicalHost(host)
 	if ip := net.ParseIP(host); ip != nil {
 		addresses, err := net.InterfaceAddrs()
 		return ip.IsLoopback() || err == nil && slices.ContainsFunc(addresses, func(a net.Addr) bool {

@@ -91,10 +91,7 @@ func serverOf(address string) (string, *url.URL) {
 		return address, &url.URL{}
 	}
 
-	host := strings.ToLower(u.Hostname())
-	if host == "127.0.0.1" || host == "::1" {
-		host = "localhost"
-	}
+	host := source.CanonicalHost(u.Hostname())
 	defaultPorts := map[string]string{"http": "80", "https": "443", "redis": "6379", "rediss": "6379"}
 	return net.JoinHostPort(host, cmp.Or(u.Port(), defaultPorts[u.Scheme])), u
 }

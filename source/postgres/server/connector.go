@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/source"
 )
 
 // Connector opens connections to a Postgres database that a store writes to. They have the
@@ -53,11 +54,7 @@ func DatabaseAddresses(url string) (all []string) {
 	}
 
 	for _, f := range append(cfg.Fallbacks, &pgconn.FallbackConfig{Host: cfg.Host, Port: cfg.Port}) {
-		host := strings.ToLower(f.Host)
-		if host == "127.0.0.1" || host == "::1" {
-			host = "localhost"
-		}
-		all = append(all, fmt.Sprintf("%s:%d/%s", host, f.Port, cmp.Or(cfg.Database, cfg.User)))
+		all = append(all, fmt.Sprintf("%s:%d/%s", source.CanonicalHost(f.Host), f.Port, cmp.Or(cfg.Database, cfg.User)))
 	}
 	return all
 }
