@@ -158,7 +158,6 @@ type badKeyError struct{ error }
 
 // keyArgs returns one array for each key column, with the values in Postgres's text format.
 func (t *tableTarget) keyArgs(l *columnLayout, docs []target.Document) ([]any, error) {
-
 	// Parse every key column except binary ones as plain text, and let Postgres validate the
 	// values. Postgres accepts more input formats than ParseKey does.
 	kinds := slices.Clone(l.kinds)
@@ -187,7 +186,6 @@ func (t *tableTarget) keyArgs(l *columnLayout, docs []target.Document) ([]any, e
 
 // batchArgs returns the IDs, versions, hashes, bodies and keys of documents. A delete has no hash.
 func (t *tableTarget) batchArgs(l *columnLayout, docs []target.Document) ([]any, error) {
-
 	size := len("[]")
 	for i := range docs {
 		size += len(",{}") + len(docs[i].Body)
