@@ -190,7 +190,7 @@ func TestDocs_ListEveryMetric(t *testing.T) {
 
 // Error messages, alerts and the dashboard name pages by their path in the repository.
 func TestDocs_PrintedLinksResolve(t *testing.T) {
-	address := regexp.MustCompile(`\b(docs/[\w/-]+\.md)#?([\w-]*)`)
+	address := regexp.MustCompile(`\b((?:docs|deploy)/[\w/-]+\.md)#?([\w-]*)`)
 	links := 0
 	for _, file := range repoPaths(t) {
 		if !slices.Contains([]string{".go", ".json", ".sh", ".txt", ".yaml"}, filepath.Ext(file)) {
