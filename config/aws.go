@@ -11,7 +11,8 @@ const awsRegionKey = "aws_iam_region"
 // readAWSRegion reads the key that enables AWS IAM authentication. ok is false if the key is
 // missing or invalid.
 func (o *yamlMapping) readAWSRegion() (t scalarValue, ok bool) {
-	if t, ok = o.readString(awsRegionKey); ok && !awsiam.IsRegion(t.value) {
+	t, ok = o.readString(awsRegionKey)
+	if ok && !awsiam.IsRegion(t.value) {
 		o.reportInvalidValue(awsRegionKey, t, "write the region of the service, such as eu-west-1")
 		return t, false
 	}
@@ -23,8 +24,8 @@ func (o *yamlMapping) readAWSRegion() (t scalarValue, ok bool) {
 func (o *yamlMapping) readRDSRegion(db dburl.URL, password string) string {
 	t, ok := o.readAWSRegion()
 	if ok && (db.Password() != "" || password != "") {
-		o.r.reportProblem(t.at, o.path+" has both a password and "+awsRegionKey, "remove the password: IAM authentication uses a "+
-			"generated token instead")
+		o.r.reportProblem(t.at, o.path+" has both a password and "+awsRegionKey,
+			"remove the password: IAM authentication uses a generated token instead")
 	}
 	return t.value
 }
@@ -36,7 +37,9 @@ func (o *yamlMapping) readKafkaIAM(c *kafka.Config) {
 	if !ok {
 		return
 	}
+
 	if err := c.UseIAM(t.value, awsiam.New(t.value).KafkaToken); err != nil {
-		o.r.reportProblem(t.at, "kafka.config conflicts with "+awsRegionKey+": "+err.Error(), "remove security.protocol and sasl.* from kafka.config")
+		o.r.reportProblem(t.at, "kafka.config conflicts with "+awsRegionKey+": "+err.Error(),
+			"remove security.protocol and sasl.* from kafka.config")
 	}
 }

@@ -1,13 +1,3 @@
-// Package config parses and validates a node's YAML config file.
-//
-// It either accepts the whole file or reports all of its problems at once, each with its line and
-// column, an excerpt and a fix. No secret, whether it is written in the file or comes from a
-// reference, appears in a problem or in a printed Config. The package makes no connections, never
-// guesses the meaning of an unknown key, and sets no default that this documentation does not name.
-// Unknown keys are reported in reader.go, with the nearest known key.
-//
-// Relative paths in the config file are relative to the working directory of the
-// process, not to the directory of the config file.
 package config
 
 import (
@@ -16,6 +6,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -35,6 +26,7 @@ type Config struct {
 	// prefix of consumer groups and of everything that the program creates; default kafkasync
 	Name    string
 	DataDir string // Raft log and snapshots, in a subdirectory per node; default ./data
+
 	// NodeID says which node this process is. It defaults to "a" if the file has no "cluster"
 	// section. If that section lists one node, it defaults to that node. If the section lists
 	// several, NodeID is "" until UseNode chooses one.
@@ -42,14 +34,17 @@ type Config struct {
 	RaftAddress string // host:port at which the other nodes reach this one; "" if single-node
 	RaftListen  string // host:port at which this node listens for Raft connections
 	Cluster     Cluster
-	HTTP        HTTP
-	Kafka       kafka.Config
+
+	HTTP HTTP
+
+	Kafka kafka.Config
 	// Embedded is set by "kafka: embedded". Kafka.Brokers is then empty until the process has
 	// started or found the embedded broker.
 	Embedded bool
 	// BrokerID identifies the embedded broker that this process has started; "" with a real Kafka.
 	BrokerID  string
-	Ephemeral bool          // set by run --ephemeral; has no config key
+	Ephemeral bool // set by run --ephemeral; has no config key
+
 	Registry  schema.Config // has no URL if no registry is configured
 	Pipelines []Pipeline    // at least one
 	Stores    []Store
@@ -78,9 +73,11 @@ type Pipeline struct {
 	Postgres postgres.Config // has no URL if the source is not Postgres
 	// MySQL configures a MySQL or MariaDB source; its Flavour is empty for Postgres. Its ServerID
 	// is the replication server id of the cluster's first kafkasync node.
-	MySQL    mysql.Config
+	MySQL mysql.Config
+
 	Encoding route.Encoding
 	Backfill Backfill
+
 	// BackgroundShare limits background reconciliation (comparing documents with the database) to
 	// this fraction of the time, for all stores of the pipeline. Zero turns it off.
 	BackgroundShare float64
@@ -89,13 +86,16 @@ type Pipeline struct {
 	StoreConnections int
 	// ReplicaLoads is set by "bulk_loads: replica": stores load large batches from the replica.
 	ReplicaLoads bool
-	Throttle     Throttle
+
+	Throttle Throttle
 	// RepeatShare is the fraction of one connection's time for rows that keep changing.
 	RepeatShare float64
+
 	// ByHand is set by "recover: manual": after losing WAL or binlog, the pipeline waits for an
 	// operator to run `kafkasync recover`.
 	ByHand bool
-	Rules  []route.Rule // at least one that is not skipped
+
+	Rules []route.Rule // at least one that is not skipped
 }
 
 // maxFileBytes limits the size of the file, so that a wrong path, such as a database's file, is not
@@ -130,6 +130,7 @@ func load(path string, isNeeded func(key string) bool) (*Config, error) {
 	case err != nil:
 		return nil, fmt.Errorf("reading the configuration: %w", err)
 	}
+
 	r := &reader{file: path, env: os.LookupEnv, isKeyNeeded: isNeeded}
 	return r.read(data)
 }
@@ -157,6 +158,7 @@ func (r *reader) read(data []byte) (*Config, error) {
 	if !ok {
 		return nil, r.sortedProblems()
 	}
+
 	c := r.readConfig(root)
 	if len(r.problems) > 0 {
 		return nil, r.sortedProblems()
@@ -169,12 +171,13 @@ func (r *reader) read(data []byte) (*Config, error) {
 func (c *Config) UseNode(id string) error {
 	listed := c.Cluster.Nodes
 	if id == "" && len(listed) > 1 {
-		return fmt.Errorf("choosing a node: the config file lists %s under cluster.nodes: specify which node to run with --node or KAFKASYNC_NODE",
-			c.nodeNames())
+		return fmt.Errorf("choosing a node: the config file lists %s under cluster.nodes: "+
+			"specify which node to run with --node or KAFKASYNC_NODE", c.nodeNames())
 	}
 	if id == "" {
 		return nil
 	}
+
 	if n := slicesx.Find(listed, func(n Node) bool { return n.ID == id }); n != nil {
 		c.applyNodeSettings(*n)
 		return nil
@@ -182,7 +185,8 @@ func (c *Config) UseNode(id string) error {
 	if len(listed) > 0 {
 		return fmt.Errorf("choosing node %q: the config file lists only %s under cluster.nodes", id, c.nodeNames())
 	}
-	if !validNodeID(id) {
+
+	if !nodeIDs.MatchString(id) {
 		return fmt.Errorf("choosing node %q: a node id must consist of 1 to 40 characters from a-z, A-Z, 0-9, _ and -", id)
 	}
 	c.NodeID = id
@@ -190,7 +194,9 @@ func (c *Config) UseNode(id string) error {
 }
 
 func (c *Config) applyNodeSettings(n Node) {
-	c.NodeID, c.RaftAddress, c.RaftListen = n.ID, n.Raft, n.RaftListen
+	c.NodeID = n.ID
+	c.RaftAddress = n.Raft
+	c.RaftListen = n.RaftListen
 	if n.HTTPListen != "" {
 		c.HTTP.Listen = n.HTTPListen
 	}
@@ -215,31 +221,44 @@ func (r *reader) readConfig(root field) *Config {
 		HTTP:    HTTP{Listen: "127.0.0.1:7480"},
 		Kafka:   kafka.Config{Topics: kafka.Topics{Create: true, Partitions: 12, Replication: -1}},
 	}
+
 	if t, ok := o.readString("name"); ok {
 		c.Name = t.value
-		if !validName(t.value) {
-			r.reportProblem(t.at, fmt.Sprintf("the name %s is invalid", t.quoted),
-				"use 1 to 40 characters from a-z, A-Z, 0-9, ., _ and -, starting with a letter or digit")
-		}
+		r.checkName(t)
 	}
 	if t, ok := o.readString("data_dir"); ok {
 		c.DataDir = t.value
 	}
+
 	r.readHTTP(o, c)
 	r.readCluster(o, c)
-	switch nodes := c.Cluster.Nodes; len(nodes) {
+	switch len(c.Cluster.Nodes) {
 	case 0:
 	case 1:
-		c.applyNodeSettings(nodes[0])
+		c.applyNodeSettings(c.Cluster.Nodes[0])
 	default:
 		c.NodeID = ""
 	}
+
 	if !r.readEmbeddedKafka(o, c) {
 		r.readKafka(o, &c.Kafka)
 	}
 	r.readRegistry(o, &c.Registry)
+
 	c.Pipelines = r.readPipelines(o, c)
 	r.readStores(o, c)
 	r.rejectStoresWithKeyFormat(o, c)
 	return c
+}
+
+var validName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,39}$`)
+
+// checkName reports whether the name of the installation or of a store is valid.
+func (r *reader) checkName(t scalarValue) bool {
+	valid := validName.MatchString(t.value)
+	if !valid {
+		r.reportProblem(t.at, fmt.Sprintf("the name %s is invalid", t.quoted),
+			"use 1 to 40 characters from a-z, A-Z, 0-9, ., _ and -, starting with a letter or digit")
+	}
+	return valid
 }

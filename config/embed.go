@@ -34,21 +34,26 @@ func (r *reader) readEmbeddingConfigs(s *yamlMapping, one *Store) {
 	if !ok {
 		return
 	}
+
 	kind, known := targets.Find(one.Target.Kind)
 	if known && !kind.Vectors {
-		r.reportProblem(f.key, fmt.Sprintf("%s cannot be used with the target %s, which cannot be read back, so every write would pay for its text again",
-			f.path, kind.Name), "remove embed, or use a search index, a Postgres table or Redis as the target")
+		r.reportProblem(f.key, fmt.Sprintf("%s cannot be used with the target %s, which cannot be read back, "+
+			"so every write would pay for its text again", f.path, kind.Name),
+			"remove embed, or use a search index, a Postgres table or Redis as the target")
 		return
 	}
+
 	entries, _ := r.readList(f, "write embed: as a list, in which each entry has from, to, url and model")
 	for _, entry := range entries {
 		o := r.readMapping(entry, embeddingConfigKeys()...)
 		e := o.readEmbeddingConfig()
+
 		if e.To != "" && slices.ContainsFunc(one.Embed, func(other embedding.Config) bool { return other.To == e.To }) {
 			r.reportProblem(o.at, fmt.Sprintf("two entries of %s write to the same field", f.path), "give each entry its own field in to")
 		}
 		if known && !kind.Chunks && e.Chunk.Size > 0 {
-			r.reportProblem(o.fields["chunk"].key, fmt.Sprintf("%s.chunk cannot be used with the target %s, which cannot search chunks", o.path, kind.Name),
+			r.reportProblem(o.fields["chunk"].key,
+				fmt.Sprintf("%s.chunk cannot be used with the target %s, which cannot search chunks", o.path, kind.Name),
 				"remove chunk, or use a search index or a Postgres table as the target")
 		}
 		one.Embed = append(one.Embed, e)
@@ -60,24 +65,37 @@ func (o *yamlMapping) readEmbeddingConfig() (e embedding.Config) {
 	o.requireKey("to", "name the field for the vector, such as to: embedding")
 	o.requireKey("url", "set the provider's address, such as url: https://api.openai.com/v1")
 	o.requireKey("model", "name the model, such as model: text-embedding-3-small")
-	o.readStrings(map[string]*string{"from": &e.From, "api_key": &e.APIKey, "ca": &e.CA, "model": &e.Model, "revision": &e.Revision})
+
+	o.readStrings(map[string]*string{
+		"from":     &e.From,
+		"api_key":  &e.APIKey,
+		"ca":       &e.CA,
+		"model":    &e.Model,
+		"revision": &e.Revision,
+	})
 	if t, ok := o.readString("to"); ok {
-		if e.To = t.value; !vectorField.MatchString(e.To) || e.To == "kafkasync" || e.To == e.From {
+		e.To = t.value
+		if !vectorField.MatchString(e.To) || e.To == "kafkasync" || e.To == e.From {
 			o.reportInvalidValue("to", t, "name a new field with up to 63 letters, digits and _, such as to: embedding")
 		}
 	}
 	if t, ok := o.readString("url"); ok {
-		if e.URL = t.value; !strings.HasPrefix(e.URL, "http://") && !strings.HasPrefix(e.URL, "https://") {
-			o.r.reportProblem(t.at, joinKeyPath(o.path, "url")+" must begin with http:// or https://", "write an address such as https://api.openai.com/v1")
+		e.URL = t.value
+		if !strings.HasPrefix(e.URL, "http://") && !strings.HasPrefix(e.URL, "https://") {
+			o.r.reportProblem(t.at, joinKeyPath(o.path, "url")+" must begin with http:// or https://",
+				"write an address such as https://api.openai.com/v1")
 		}
 	}
+
 	e.Dimensions = o.readNumberInRange("dimensions", 1, 16_000)
 	e.MaxBytes = o.readNumberInRange("max_bytes", 16, 1<<20)
 	e.BatchSize = o.readNumberInRange("batch_size", 2, 2048)
 	e.Concurrency = o.readNumberInRange("concurrency", 1, 32)
 	e.TokensPerMinute, _ = o.readPositiveInt("tokens_per_minute", false)
 	e.TokensPerDay, _ = o.readPositiveInt("tokens_per_day", false)
-	e.Headers, e.Request = o.readHeaders(), o.readRequestFields()
+
+	e.Headers = o.readHeaders()
+	e.Request = o.readRequestFields()
 	o.readChunk(&e)
 	return e
 }
@@ -87,11 +105,13 @@ func (o *yamlMapping) readChunk(e *embedding.Config) {
 	if !ok {
 		return
 	}
+
 	c := o.r.readMapping(f, "size", "max", "prefix")
 	e.Chunk.Size = cmp.Or(c.readNumberInRange("size", chunk.MinSize, embedding.DefaultMaxBytes), embedding.DefaultChunkSize)
 	// Search engines accept 10,000 nested objects in a document.
 	e.Chunk.Max = cmp.Or(c.readNumberInRange("max", 1, 10_000), embedding.DefaultMaxChunks)
 	c.readStrings(map[string]*string{"prefix": &e.Chunk.Prefix})
+
 	if e.MaxBytes > 0 {
 		o.r.reportProblem(f.key, o.path+" has both chunk and max_bytes", "remove max_bytes; chunk.size and chunk.max limit the text")
 	}
@@ -102,13 +122,16 @@ func (o *yamlMapping) readHeaders() map[string]string {
 	if !ok {
 		return nil
 	}
+
 	headers := map[string]string{}
 	entries, _ := o.r.readMappingEntries(f)
 	for _, entry := range entries {
 		entry.path = f.path // after a stray comma, the key is part of a secret
 		t, _ := o.r.readScalar(entry, true)
-		if headers[entry.key.Value] = t.value; !headerName.MatchString(entry.key.Value) || strings.ContainsFunc(t.value, unicode.IsControl) {
-			o.r.reportProblem(entry.key, f.path+" has an invalid HTTP header", "write a name of letters, digits and -, and a value on one line")
+		headers[entry.key.Value] = t.value
+		if !headerName.MatchString(entry.key.Value) || strings.ContainsFunc(t.value, unicode.IsControl) {
+			o.r.reportProblem(entry.key, f.path+" has an invalid HTTP header",
+				"write a name of letters, digits and -, and a value on one line")
 		}
 	}
 	return headers
@@ -119,10 +142,12 @@ func (o *yamlMapping) readRequestFields() map[string]any {
 	if !ok {
 		return nil
 	}
+
 	fields := o.r.readJSONObject(f, 0)
 	for _, name := range []string{"model", "input", "dimensions"} {
 		if _, set := fields[name]; set {
-			o.r.reportProblem(f.key, f.path+" cannot set the field "+name, "remove the field; model, from and dimensions under embed set these fields")
+			o.r.reportProblem(f.key, f.path+" cannot set the field "+name,
+				"remove the field; model, from and dimensions under embed set these fields")
 		}
 	}
 	return fields
@@ -141,11 +166,12 @@ func (r *reader) readJSONObject(f field, depth int) map[string]any {
 func (r *reader) readJSONValue(f field, depth int) any {
 	const maxDepth = 8 // an alias may refer to its own parent
 	if depth > maxDepth {
-		r.reportProblem(f.tokenToReportErrorAt(), "a field under request is nested too deeply", fmt.Sprintf("use at most %d levels", maxDepth))
+		r.reportAtValue(f, "a field under request is nested too deeply", fmt.Sprintf("use at most %d levels", maxDepth))
 	}
 	if len(r.problems) > 0 { // the value is not used; a cycle would repeat its problem on every path
 		return nil
 	}
+
 	node, _ := r.resolveAliases(f.node)
 	switch n := node.(type) {
 	case nil, *ast.NullNode:
@@ -165,6 +191,7 @@ func (r *reader) readJSONValue(f field, depth int) any {
 		}
 		return list
 	}
+
 	t, _ := r.readScalar(f, true)
 	return t.value
 }

@@ -17,12 +17,18 @@ const embeddedPartitions = 4
 // configures c for the embedded broker.
 func (r *reader) readEmbeddedKafka(o *yamlMapping, c *Config) bool {
 	f, ok := o.get("kafka")
-	if text, isText := f.node.(*ast.StringNode); !ok || !isText || text.Value != "embedded" {
+	text, isText := f.node.(*ast.StringNode)
+	if !ok || !isText || text.Value != "embedded" {
 		return false
 	}
-	c.Embedded, c.Kafka.Topics.Partitions, c.Kafka.Topics.Replication = true, embeddedPartitions, 1
+
+	c.Embedded = true
+	c.Kafka.Topics.Partitions = embeddedPartitions
+	c.Kafka.Topics.Replication = 1
+
 	if cluster, ok := o.get("cluster"); ok {
-		r.reportProblem(cluster.key, "cluster cannot be used with kafka: embedded, because other nodes cannot connect to a node's embedded broker",
+		r.reportProblem(cluster.key,
+			"cluster cannot be used with kafka: embedded, because other nodes cannot connect to a node's embedded broker",
 			"remove cluster, or replace kafka: embedded with kafka: {brokers: [HOST:PORT]}")
 	}
 	return true
@@ -34,15 +40,18 @@ func (r *reader) readKafka(o *yamlMapping, c *kafka.Config) {
 	if !ok {
 		return
 	}
+
 	k := r.readMapping(f, "brokers", "config", "topics", awsRegionKey)
 	if f, ok := k.requireKey("brokers", "name at least one broker, such as brokers: [127.0.0.1:9092]"); ok {
 		c.Brokers = r.readBrokers(f)
 	}
+
 	if f, ok := k.get("config"); ok {
 		c.Properties = r.readKafkaProperties(f, kafka.WhyPropertyIsForbidden)
 	}
 	k.readKafkaIAM(c)
 	c.ShareOIDCTokens()
+
 	if f, ok := k.get("topics"); ok {
 		r.readTopicDefaults(f, &c.Topics)
 	}
@@ -56,16 +65,19 @@ func (r *reader) readBrokers(f field) []string {
 	if node, _ := r.resolveAliases(f.node); describeNodeType(node) != "text" {
 		entries, _ = r.readList(f, "write a list, such as [127.0.0.1:9092]")
 	}
+
 	var brokers []string
 	for _, entry := range entries {
 		t, ok := r.readScalar(entry, false)
 		if !ok {
 			continue
 		}
+
 		list := strings.TrimSpace(t.value)
 		if inner, ok := strings.CutPrefix(list, "["); ok && strings.HasSuffix(inner, "]") {
 			list = strings.TrimSuffix(inner, "]")
 		}
+
 		for broker := range strings.SplitSeq(list, ",") {
 			broker = strings.Trim(strings.TrimSpace(broker), `"'`)
 			host, ok := hostOfAddress(broker)
@@ -103,6 +115,7 @@ func (r *reader) readKafkaProperties(f field, whyForbidden func(string) string) 
 	if len(pairs) == 0 {
 		return nil
 	}
+
 	properties := make(map[string]string, len(pairs))
 	for _, pair := range pairs {
 		name := pair.key.Value

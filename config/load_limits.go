@@ -24,14 +24,18 @@ func (r *reader) readLoadLimits(p *yamlMapping, c *Pipeline) {
 			r.reportConflict(f.key, f.path+" needs a read replica", "set read_url in the pipeline's source")
 		}
 	}
+
 	c.StoreConnections = p.readNumberInRange("store_connections", 2, 64)
+
 	if f, ok := p.get("throttle"); ok {
 		t := r.readMapping(f, "replica_lag", "query")
 		c.Throttle.ReplicaLag, _ = t.readDuration("replica_lag", 2*time.Second, time.Hour, "write a duration from 2s to 1h, such as 5s")
 		requireReplica(t, "replica_lag")
 		t.readStrings(map[string]*string{"query": &c.Throttle.Query})
 	}
-	if c.ReplicaLoads = p.readOneOfTwoValues("bulk_loads", "primary", "replica"); c.ReplicaLoads {
+
+	c.ReplicaLoads = p.readOneOfTwoValues("bulk_loads", "primary", "replica")
+	if c.ReplicaLoads {
 		requireReplica(p, "bulk_loads")
 		c.Throttle.ReplicaLag = cmp.Or(c.Throttle.ReplicaLag, defaultReplicaLag)
 	}

@@ -19,37 +19,41 @@ var (
 	slotNames     = regexp.MustCompile(`^[a-z0-9_]{1,63}$`)
 )
 
-func validSlotName(s string) bool { return slotNames.MatchString(s) }
-
 func (r *reader) readPipelines(o *yamlMapping, cfg *Config) []Pipeline {
-	topics := &cfg.Kafka.Topics
 	const fix = "write pipelines: as a list, in which each entry has name, source and tables"
 	f, ok := o.requireKey("pipelines", fix)
 	if !ok {
 		return nil
 	}
 	entries, _ := r.readList(f, fix)
-	pipelines := make([]Pipeline, 0, len(entries))
+
+	// What the earlier pipelines use.
 	names := map[string]bool{}
 	taken := usedReplicationIDs{slots: map[string]string{}, nodes: max(1, len(cfg.Cluster.Nodes))}
 	routes := &allPipelineRules{delays: map[string]bool{}}
+
 	// Stores need no rules. Nor do commands such as 'pipeline drop', which follows the last store.
 	_, hasStores := o.get("stores")
 	needsRules := !hasStores && (r.isKeyNeeded == nil || r.isKeyNeeded("pipelines.tables"))
+
+	pipelines := make([]Pipeline, 0, len(entries))
 	for _, entry := range entries {
-		p := r.readMapping(entry, "name", "source", "bigint", "binary", "backfill", "backfill_rate", "background_share", "repeat_share", "recover", "tables",
-			"store_connections", "throttle", "bulk_loads")
+		p := r.readMapping(entry, "name", "source", "bigint", "binary", "backfill", "backfill_rate", "background_share",
+			"repeat_share", "recover", "tables", "store_connections", "throttle", "bulk_loads")
 		name := r.readPipelineName(p, names)
-		var c Pipeline
-		c.Name = name.value
+		c := Pipeline{Name: name.value}
 		r.readSource(p, name, cfg.Name, &c, &taken)
+
+		c.Encoding.MySQL = c.MySQL.Flavour != ""
 		c.Encoding.BigintAsString = p.readOneOfTwoValues("bigint", "number", "string")
 		c.Encoding.BinaryAsBase64 = p.readOneOfTwoValues("binary", "hex", "base64")
-		c.Backfill, c.BackgroundShare = p.readBackfill(), p.readBackgroundShare()
+
+		c.Backfill = p.readBackfill()
+		c.BackgroundShare = p.readBackgroundShare()
 		c.RepeatShare = cmp.Or(p.readShare("repeat_share"), 0.08)
 		c.ByHand = p.readOneOfTwoValues("recover", "auto", "manual")
 		r.readLoadLimits(p, &c)
-		c.Encoding.MySQL = c.MySQL.Flavour != ""
+
 		const fix = "list the tables to capture, such as - match: public.*"
 		if needsRules {
 			p.requireKey("tables", fix+"; or, to remove the last store, write stores: []")
@@ -59,13 +63,17 @@ func (r *reader) readPipelines(o *yamlMapping, cfg *Config) []Pipeline {
 			if c.Encoding.MySQL {
 				systemSchemas = mysql.SystemSchemas()
 			}
+
 			c.Rules = r.readTableRules(f, fix, name, systemSchemas, routes)
 			if c.Rules != nil && needsRules && !slices.ContainsFunc(c.Rules, func(one route.Rule) bool { return !one.Skip }) {
 				r.reportProblem(f.key, f.path+" captures no table, because all of its rules have skip: true", "add a rule without skip: true")
 			}
 		}
+
 		pipelines = append(pipelines, c)
 	}
+
+	topics := &cfg.Kafka.Topics
 	for _, one := range routes.all {
 		topics.Delay = max(topics.Delay, one.rule.Delay)
 	}
@@ -80,6 +88,7 @@ func (r *reader) readPipelineName(p *yamlMapping, names map[string]bool) scalarV
 	if !ok {
 		return name
 	}
+
 	if !pipelineNames.MatchString(name.value) {
 		r.reportProblem(name.at, fmt.Sprintf("the pipeline name %s is invalid", name.quoted), "use 1 to 40 characters from a-z, 0-9 and _")
 	}
@@ -109,6 +118,7 @@ func (r *reader) readSource(p *yamlMapping, name scalarValue, clusterName string
 	if !ok {
 		return
 	}
+
 	kinds := []string{"postgres", "mysql", "mariadb"}
 	s := r.readMapping(f, kinds...)
 	var chosen []field
@@ -117,12 +127,14 @@ func (r *reader) readSource(p *yamlMapping, name scalarValue, clusterName string
 			chosen = append(chosen, f)
 		}
 	}
+
 	switch {
 	case s.notAMapping:
 	case len(chosen) == 0:
 		r.reportProblem(s.at, s.path+" names no database", fix)
 	case len(chosen) > 1:
-		r.reportProblem(chosen[1].key, s.path+" names more than one database", "keep one database, and add a separate pipeline for each of the others")
+		r.reportProblem(chosen[1].key, s.path+" names more than one database",
+			"keep one database, and add a separate pipeline for each of the others")
 	case chosen[0].key.Value == "postgres":
 		c.Postgres = r.readPostgres(chosen[0], name)
 		r.reserveReplicationSlot(chosen[0], c, taken)
@@ -136,9 +148,11 @@ func (r *reader) reserveReplicationSlot(f field, c *Pipeline, taken *usedReplica
 	if err != nil {
 		return
 	}
+
 	slot := strings.ToLower(db.Hosts()) + " " + c.Postgres.Slot
 	if before, ok := taken.slots[slot]; ok && before != c.Name {
-		r.reportConflict(f.key, "two pipelines use the same replication slot on the same server", "give each pipeline its own slot, or omit slot to use the default name")
+		r.reportConflict(f.key, "two pipelines use the same replication slot on the same server",
+			"give each pipeline its own slot, or omit slot to use the default name")
 	}
 	taken.slots[slot] = c.Name
 }
@@ -163,6 +177,7 @@ func (o *yamlMapping) readBackfill() Backfill {
 			o.reportInvalidValue("backfill", t, "write one of "+strings.Join(modes, ", ")+"; all is the default")
 		}
 	}
+
 	if t, ok := o.readString("backfill_rate"); ok {
 		n, err := strconv.ParseInt(t.value, 10, 32)
 		b.Rate = int(n)

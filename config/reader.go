@@ -19,18 +19,19 @@ var missingSpace = regexp.MustCompile(`^[a-z_]+:[^\s/]`)
 
 // reader reads the values of the YAML tree and collects their problems.
 type reader struct {
-	hasRegistry bool // the file has the key registry
-
 	file string
 	env  func(string) (string, bool)
 	// isKeyNeeded reports whether the running command needs a key, such as pipelines.name. If it is
 	// nil, all keys are needed.
 	isKeyNeeded func(key string) bool
+
 	redacted    *redactedFile
 	anchors     map[string]ast.Node
-	problems    Problems
-	resolved    int  // how many values were read, with aliases expanded
-	omitted     bool // an unused value was omitted because it could not be expanded
+	hasRegistry bool // the file has the key registry
+
+	problems Problems
+	resolved int  // how many values were read, with aliases expanded
+	omitted  bool // an unused value was omitted because it could not be expanded
 }
 
 // field is a value in the YAML tree, with its dotted path and its key.
@@ -65,6 +66,7 @@ func (r *reader) readMapping(f field, known ...string) *yamlMapping {
 	if f.key != nil {
 		o.at = f.key
 	}
+
 	pairs, ok := r.readMappingEntries(f, known...)
 	o.notAMapping = !ok
 	for _, pair := range pairs {
@@ -88,32 +90,21 @@ func (r *reader) readMappingEntries(f field, known ...string) ([]field, bool) {
 	if _, ok := node.(*ast.NullNode); ok {
 		return nil, true
 	}
+
 	mapping, ok := node.(ast.MapNode)
 	if !ok {
-		fix := "write nested keys, each as \"key: value\""
-		if len(known) > 0 {
-			fix += "; the valid keys here are " + strings.Join(known, ", ")
-		}
-		if text, ok := node.(*ast.StringNode); ok && r.redacted.tryUnredactAsPropertiesFile(text.Value) {
-			fix = "this is the syntax of a .properties file: write each line as \"key: value\""
-		} else if ok && missingSpace.MatchString(text.Value) {
-			fix = "put a space after the colon: \"key: value\""
-		} else if ok && strings.Contains(f.path, ".tables[") {
-			fix = "put the key match: before the table name, such as - match: public.*"
-		}
-		if f.path == "kafka" {
-			fix = "for the embedded broker, write exactly kafka: embedded; otherwise " + fix
-		}
-		r.reportProblem(f.tokenToReportErrorAt(), fmt.Sprintf("%s must be a mapping, but is %s", describeKeyPath(f.path), describeNodeType(node)), fix)
+		r.reportNotAMapping(f, node, known)
 		return nil, false
 	}
+
 	var pairs []field
 	seen := map[string]bool{}
 	for entries := mapping.MapRange(); entries.Next(); {
 		key := entries.Key().GetToken()
 		switch {
 		case !isScalarNode(entries.Key()):
-			r.reportProblem(key, "this key of "+describeKeyPath(f.path)+" is not plain text", "write plain text before the colon; YAML merge keys (<<) and complex keys (?) are not supported")
+			r.reportProblem(key, "this key of "+describeKeyPath(f.path)+" is not plain text",
+				"write plain text before the colon; YAML merge keys (<<) and complex keys (?) are not supported")
 		case seen[key.Value]:
 			r.reportProblem(key, fmt.Sprintf("the key %q appears twice in %s", key.Value, describeKeyPath(f.path)), "remove the duplicate")
 		default:
@@ -124,14 +115,39 @@ func (r *reader) readMappingEntries(f field, known ...string) ([]field, bool) {
 	return pairs, true
 }
 
+// reportNotAMapping reports a field whose value, node, should be a mapping with the known keys.
+func (r *reader) reportNotAMapping(f field, node ast.Node, known []string) {
+	fix := "write nested keys, each as \"key: value\""
+	if len(known) > 0 {
+		fix += "; the valid keys here are " + strings.Join(known, ", ")
+	}
+
+	if text, ok := node.(*ast.StringNode); ok {
+		switch {
+		case r.redacted.tryUnredactAsPropertiesFile(text.Value):
+			fix = "this is the syntax of a .properties file: write each line as \"key: value\""
+		case missingSpace.MatchString(text.Value):
+			fix = "put a space after the colon: \"key: value\""
+		case strings.Contains(f.path, ".tables["):
+			fix = "put the key match: before the table name, such as - match: public.*"
+		}
+	}
+	if f.path == "kafka" {
+		fix = "for the embedded broker, write exactly kafka: embedded; otherwise " + fix
+	}
+
+	r.reportAtValue(f, fmt.Sprintf("%s must be a mapping, but is %s", describeKeyPath(f.path), describeNodeType(node)), fix)
+}
+
 func (r *reader) reportUnknownKey(path string, key *token.Token, known []string) {
 	if key.Next == nil || key.Next.Type != token.MappingValueType {
 		// In {password: a,b}, YAML takes b for a key without a value. So this key may be part of a
 		// secret, and the error message does not quote it.
-		r.reportProblem(key, "there is a key without a value in "+describeKeyPath(path), "write the entry as \"key: value\", "+
-			"or put text that contains a comma in quotes")
+		r.reportProblem(key, "there is a key without a value in "+describeKeyPath(path),
+			"write the entry as \"key: value\", or put text that contains a comma in quotes")
 		return
 	}
+
 	fix := "the valid keys here are " + strings.Join(known, ", ")
 	if near := typo.Nearest(key.Value, known); near != "" {
 		fix = fmt.Sprintf("did you mean %q? %s", near, fix)
@@ -148,10 +164,13 @@ const maxValues = maxFileBytes
 
 // resolveAliases follows anchors and aliases. It returns nil if it has reported a problem.
 func (r *reader) resolveAliases(node ast.Node) (target ast.Node, aliased bool) {
-	if r.resolved++; r.resolved > maxValues {
-		r.reportProblem(nil, "with its aliases expanded, the config file has more than a million values", "use wildcards in match, or fewer aliases")
+	r.resolved++
+	if r.resolved > maxValues {
+		r.reportProblem(nil, "with its aliases expanded, the config file has more than a million values",
+			"use wildcards in match, or fewer aliases")
 		return nil, false
 	}
+
 	for range maxNesting {
 		switch n := node.(type) {
 		case *ast.AnchorNode:
@@ -160,10 +179,12 @@ func (r *reader) resolveAliases(node ast.Node) (target ast.Node, aliased bool) {
 			name := n.Value.GetToken().Value
 			value, ok := r.anchors[name]
 			if !ok {
-				r.reportProblem(n.GetToken(), "this YAML alias refers to an anchor that does not exist", "define the anchor, or, if the value is text that starts with *, put it in quotes")
+				r.reportProblem(n.GetToken(), "this YAML alias refers to an anchor that does not exist",
+					"define the anchor, or, if the value is text that starts with *, put it in quotes")
 				return nil, true
 			}
-			node, aliased = value, true
+			node = value
+			aliased = true
 		case *ast.TagNode:
 			r.reportProblem(n.GetToken(), "YAML reads text that starts with ! as a tag, and tags are not supported",
 				"put the text in quotes, or remove the tag")
@@ -174,6 +195,7 @@ func (r *reader) resolveAliases(node ast.Node) (target ast.Node, aliased bool) {
 			return node, aliased
 		}
 	}
+
 	r.reportProblem(firstToken(node), "the YAML aliases here form a cycle", "replace an alias with its value")
 	return nil, aliased
 }
@@ -199,15 +221,17 @@ func (r *reader) readList(f field, fix string) ([]field, bool) {
 	if node == nil {
 		return nil, false
 	}
+
 	list, ok := node.(*ast.SequenceNode)
 	if !ok {
-		r.reportProblem(f.tokenToReportErrorAt(), fmt.Sprintf("%s must be a list, but is %s", f.path, describeNodeType(node)), fix)
+		r.reportAtValue(f, fmt.Sprintf("%s must be a list, but is %s", f.path, describeNodeType(node)), fix)
 		return nil, false
 	}
 	if len(list.Values) == 0 {
-		r.reportProblem(f.tokenToReportErrorAt(), fmt.Sprintf("%s must not be an empty list", f.path), fix)
+		r.reportAtValue(f, f.path+" must not be an empty list", fix)
 		return nil, false
 	}
+
 	entries := make([]field, len(list.Values))
 	for i, value := range list.Values {
 		entries[i] = field{path: f.path + "[" + strconv.Itoa(i) + "]", node: value}

@@ -24,7 +24,8 @@ const (
 
 func redactionClassOf(key string) redactionClass {
 	switch key {
-	case "cluster", "nodes", "tls", "kafka", "registry", "config", "topics", "pipelines", "source", "postgres", "mysql", "mariadb", "tables", "stores", "embed":
+	case "cluster", "nodes", "tls", "kafka", "registry", "config", "topics", "pipelines", "source", "postgres", "mysql", "mariadb",
+		"tables", "stores", "embed":
 		return classGroup
 	case "name", "data_dir", "id", "raft", "http", "raft_listen", "http_listen", "cert", "key", "ca",
 		"election_timeout", "listen", "brokers", "create", "partitions", "replication", "slot", "publication", "server_id",
@@ -38,9 +39,12 @@ func redactionClassOf(key string) redactionClass {
 	case "payload", "ignore", "touches":
 		return classColumns
 	}
-	if kafka.WhyPropertyIsForbidden(key) != "" || !slices.Contains([]string{"api_key", "headers", "request"}, key) && slices.Contains(embeddingConfigKeys(), key) {
+
+	isPlainEmbedKey := slices.Contains(embeddingConfigKeys(), key) && !slices.Contains([]string{"api_key", "headers", "request"}, key)
+	if isPlainEmbedKey || kafka.WhyPropertyIsForbidden(key) != "" {
 		return classPlain
 	}
+
 	c, _ := redactionClassOfStoreKey(key)
 	return c
 }
@@ -60,6 +64,7 @@ func redactionClassOfStoreKey(configKey string) (_ redactionClass, known bool) {
 			known = known || key.Name == configKey
 		}
 	}
+
 	if known {
 		return classPlain, true
 	}
@@ -91,6 +96,7 @@ func (s *redactor) unredactHarmlessTokens(tokens token.Tokens) {
 			s.view.omitCommentFromExcerpts(tk.Position.Line, tk.Position.Column)
 			continue
 		}
+
 		var after *token.Token
 		for _, next := range tokens[i+1:] {
 			if next.Type != token.CommentType {
@@ -98,6 +104,7 @@ func (s *redactor) unredactHarmlessTokens(tokens token.Tokens) {
 				break
 			}
 		}
+
 		s.visitToken(before, tk, after)
 		before = tk
 	}
@@ -105,6 +112,7 @@ func (s *redactor) unredactHarmlessTokens(tokens token.Tokens) {
 
 func (s *redactor) visitToken(before, tk, after *token.Token) {
 	s.trackNesting(tk)
+
 	switch {
 	case tk.Type == token.InvalidType:
 	case tk.Type == token.MappingKeyType: // "? key", which is not supported
@@ -133,7 +141,8 @@ func (s *redactor) trackNesting(tk *token.Token) {
 		s.depth--
 	}
 	if s.subtree != nil && s.isPastSubtree(tk) {
-		s.subtree, s.lastKeyClass = nil, classSecret
+		s.subtree = nil
+		s.lastKeyClass = classSecret
 	}
 	if tk.Type == token.MappingStartType || tk.Type == token.SequenceStartType {
 		s.depth++
@@ -144,6 +153,7 @@ func (s *redactor) isPastSubtree(tk *token.Token) bool {
 	if s.subtree.depth > 0 {
 		return s.depth < s.subtree.depth || tk.Type == token.CollectEntryType && s.depth == s.subtree.depth
 	}
+
 	if s.depth > 0 || tk.Position.Line <= s.subtree.line {
 		return false
 	}
@@ -158,10 +168,12 @@ func (s *redactor) visitKey(tk *token.Token) {
 	if s.subtree != nil && s.subtree.class == classSecret {
 		return
 	}
+
 	s.unredactToken(tk)
 	if s.subtree != nil { // tk is a column name, even if it equals a config key
 		return
 	}
+
 	s.lastKeyClass = redactionClassOf(tk.Value)
 	if s.lastKeyClass == classSecret || s.lastKeyClass == classColumns {
 		s.subtree = &keySubtree{s.lastKeyClass, tk.Position.Line, tk.Position.Column, s.depth}
@@ -265,6 +277,7 @@ func (v *redactedFile) unredactPlainKeyValueLines() {
 		indent := len(line) - len([]rune(text))
 		text, _, _ = strings.Cut(text, " #")
 		text = strings.TrimRight(text, " \t")
+
 		m := plainLine.FindStringSubmatch(text)
 		switch {
 		case strings.HasPrefix(text, "#"):
@@ -297,6 +310,7 @@ func (v *redactedFile) tryUnredactAsPropertiesFile(text string) bool {
 	if !properties.MatchString(text) {
 		return false
 	}
+
 	for i, line := range v.lines {
 		text := strings.TrimLeft(string(line), " \t")
 		if properties.MatchString(text) {

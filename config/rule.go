@@ -2,7 +2,6 @@ package config
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/goccy/go-yaml/ast"
@@ -35,11 +34,14 @@ type allPipelineRules struct {
 
 // readTableRules reads the table rules of a pipeline. Wildcards never match the schemas in
 // systemSchemas; a rule must name such a schema exactly.
-func (r *reader) readTableRules(f field, remedy string, pipelineName scalarValue, systemSchemas []string, routes *allPipelineRules) []route.Rule {
+func (r *reader) readTableRules(
+	f field, remedy string, pipelineName scalarValue, systemSchemas []string, routes *allPipelineRules,
+) []route.Rule {
 	entries, ok := r.readList(f, remedy)
 	if !ok {
 		return nil
 	}
+
 	var rules []route.Rule
 	first := len(routes.all)
 	for _, entry := range entries {
@@ -49,25 +51,28 @@ func (r *reader) readTableRules(f field, remedy string, pipelineName scalarValue
 		routes.all = append(routes.all, one)
 		rules = append(rules, one.rule)
 	}
+
 	r.validateTouchRules(rules, routes.all[first:])
 	return rules
 }
 
 func (r *reader) readRule(f field, pipeline scalarValue, routes *allPipelineRules) parsedRule {
-	unlessSkipped := []string{"topic", "payload", "key", "delay", "truncate", "tombstones", "shared", "refresh", "ignore", "touches", "publish", "format", "subject", "schema_id", "avro_unions", "key_format"}
+	unlessSkipped := []string{
+		"topic", "payload", "key", "delay", "truncate", "tombstones", "shared", "refresh", "ignore", "touches", "publish",
+		"format", "subject", "schema_id", "avro_unions", "key_format",
+	}
 	o := r.readMapping(f, append([]string{"match", "skip"}, unlessSkipped...)...)
+
 	one := parsedRule{pipeline: pipeline, path: f.path, at: o.at}
 	one.rule.Topic = "{table}"
 	one.badMatch = !r.readTablePattern(o, &one)
+
 	if skip, _ := o.readBool("skip"); skip {
 		one.rule.Skip = true
-		for _, key := range unlessSkipped {
-			if other, ok := o.get(key); ok {
-				r.reportProblem(other.key, fmt.Sprintf("%s has no effect with skip: true", other.path), "remove either this setting or skip: true")
-			}
-		}
+		o.rejectKeys(unlessSkipped, "with skip: true", "remove either this setting or skip: true")
 		return one
 	}
+
 	r.readTouchRules(o, &one)
 	if f, ok := o.get("key"); ok {
 		one.rule.Key = r.readColumnNames(f, "list columns that are NOT NULL and unique together, such as [id], or omit key to use the primary key")
@@ -78,22 +83,36 @@ func (r *reader) readRule(f field, pipeline scalarValue, routes *allPipelineRule
 	if r.readPublishDisabled(o, &one) {
 		return one
 	}
+
 	if t, ok := o.readString("topic"); ok {
-		one.topic, one.rule.Topic = t, t.value
+		one.topic = t
+		one.rule.Topic = t.value
 	}
 	r.checkTopicName(&one)
+
 	if f, ok := o.get("payload"); ok {
 		one.rule.Payload = r.readPayloadColumns(f)
 	}
 	r.readKeyAndValueFormats(o, &one)
+
 	if o.readOneOfTwoValues("truncate", "send", "skip") {
 		one.rule.Truncate = route.SkipTruncate
 	}
-	one.rule.Refresh, _ = o.readDuration("refresh", minRefresh, maxRefresh, "write a duration from 1m to 366d, such as 7d, "+
-		"or 0 (the default) to disable recurring backfills")
+	one.rule.Refresh, _ = o.readDuration("refresh", minRefresh, maxRefresh,
+		"write a duration from 1m to 366d, such as 7d, or 0 (the default) to disable recurring backfills")
 	r.readDelayAndTombstoneSettings(o, &one, routes)
 	r.readShared(o, &one)
 	return one
+}
+
+// rejectKeys reports each of the keys that the mapping has. when says under which condition they
+// have no effect.
+func (o *yamlMapping) rejectKeys(keys []string, when, fix string) {
+	for _, key := range keys {
+		if f, ok := o.get(key); ok {
+			o.r.reportProblem(f.key, f.path+" has no effect "+when, fix)
+		}
+	}
 }
 
 func (r *reader) readShared(o *yamlMapping, one *parsedRule) {
@@ -107,14 +126,17 @@ func (r *reader) readShared(o *yamlMapping, one *parsedRule) {
 func (r *reader) readTablePattern(o *yamlMapping, one *parsedRule) bool {
 	o.requireKey("match", "name the tables as schema.table, such as match: public.products")
 	if f, ok := o.get("match"); ok && f.node != nil && f.node.Type() == ast.SequenceType {
-		r.reportProblem(f.tokenToReportErrorAt(), f.path+" must be a single pattern, but is a list", "write a separate rule for each pattern, such as - match: public.*")
+		r.reportAtValue(f, f.path+" must be a single pattern, but is a list", "write a separate rule for each pattern, such as - match: public.*")
 		return false
 	}
+
 	t, ok := o.readString("match")
 	if !ok {
 		return false
 	}
-	one.match, one.rule.Match = t, t.value
+
+	one.match = t
+	one.rule.Match = t.value
 	if why := route.ValidateTablePattern(t.value); why != nil {
 		r.reportProblem(t.at, fmt.Sprintf("%s cannot be %s: %v", joinKeyPath(o.path, "match"), t.quoted, why),
 			`write schema.table; * stands for any text, ? for one character; a name with a dot in it needs quotes, as in public."v1.orders"`)
@@ -127,29 +149,26 @@ func (r *reader) readTablePattern(o *yamlMapping, one *parsedRule) bool {
 // each message is sent a second time after that long. A rule cannot have both: in a compacted
 // topic, a message that is resent after the row's tombstone would bring the deleted row back.
 func (r *reader) readDelayAndTombstoneSettings(o *yamlMapping, one *parsedRule, routes *allPipelineRules) {
-	delay, ok := defaultDelay, true
-	if _, given := o.get("delay"); given {
-		delay, ok = o.readDuration("delay", minDelay, maxDelay,
+	delay := defaultDelay // 0 if the setting is invalid
+	at := o.at
+	if f, ok := o.get("delay"); ok {
+		at = f.tokenToReportErrorAt()
+		delay, _ = o.readDuration("delay", minDelay, maxDelay,
 			"write a duration from 1s to 7d in whole milliseconds, such as 30s, 5m or 1h30m; 0 disables delay messages")
 	}
-	if ok {
-		one.rule.Delay = delay
-		if delay != 0 && !routes.delays[delay.String()] {
-			routes.delays[delay.String()] = true
-			if len(routes.delays) == maxDelays+1 {
-				at := o.at
-				if f, ok := o.get("delay"); ok {
-					at = f.tokenToReportErrorAt()
-				}
-				r.reportProblem(at, fmt.Sprintf("the config file has too many distinct delays (this is the %dth): each delay needs its own consumer group",
-					maxDelays+1),
-					fmt.Sprintf("use at most %d distinct delays", maxDelays))
-			}
+	one.rule.Delay = delay
+
+	if delay != 0 && !routes.delays[delay.String()] {
+		routes.delays[delay.String()] = true
+		if len(routes.delays) == maxDelays+1 {
+			r.reportProblem(at,
+				fmt.Sprintf("the config file has too many distinct delays (this is the %dth): each delay needs its own consumer group", maxDelays+1),
+				fmt.Sprintf("use at most %d distinct delays", maxDelays))
 		}
 	}
-	tombstones, _ := o.readBool("tombstones")
-	one.rule.Tombstones = tombstones
-	if tombstones && ok && delay != 0 {
+
+	one.rule.Tombstones, _ = o.readBool("tombstones")
+	if one.rule.Tombstones && delay != 0 {
 		r.reportProblem(o.fields["tombstones"].key, fmt.Sprintf("%s.tombstones needs delay: 0, but the delay is %s", o.path, delay),
 			"add delay: 0, because a delay message after a tombstone would restore the deleted key in a compacted topic")
 	}
@@ -172,14 +191,16 @@ func (r *reader) readPayloadColumns(f field) []route.Column {
 	entries, _ := r.readList(f, fix)
 	var columns []route.Column
 	seen := map[string]bool{}
+
 	add := func(at field, name, column scalarValue) {
 		if seen[name.value] {
-			r.reportProblem(at.tokenToReportErrorAt(), fmt.Sprintf("%s contains the name %s twice", f.path, name.quoted), "remove the duplicate, or give the "+
-				"column another name in the payload, as {new_name: column}")
+			r.reportAtValue(at, fmt.Sprintf("%s contains the name %s twice", f.path, name.quoted),
+				"remove the duplicate, or give the column another name in the payload, as {new_name: column}")
 		}
 		seen[name.value] = true
 		columns = append(columns, route.Column{Name: name.value, Source: column.value})
 	}
+
 	for _, entry := range entries {
 		node, _ := r.resolveAliases(entry.node)
 		if _, ok := node.(ast.MapNode); !ok {
@@ -188,9 +209,10 @@ func (r *reader) readPayloadColumns(f field) []route.Column {
 			}
 			continue
 		}
+
 		pairs, _ := r.readMappingEntries(entry)
 		if len(pairs) == 0 {
-			r.reportProblem(entry.tokenToReportErrorAt(), entry.path+" names no column", fix)
+			r.reportAtValue(entry, entry.path+" names no column", fix)
 		}
 		for _, pair := range pairs {
 			if t, ok := r.readScalar(pair, false); ok {
@@ -212,6 +234,7 @@ func (r *reader) readColumnNames(f field, fix string) []string {
 		if !ok {
 			continue
 		}
+
 		if seen[t.value] {
 			r.reportProblem(t.at, fmt.Sprintf("%s contains %s twice", f.path, t.quoted), "remove the duplicate")
 		}
@@ -219,96 +242,4 @@ func (r *reader) readColumnNames(f field, fix string) []string {
 		key = append(key, t.value)
 	}
 	return key
-}
-
-const touchFix = "name the related table, and map its key columns to columns of the changed table, such as public.products: {id: product_id}, " +
-	`or give a condition, such as public.products: {where: "category_id = $id"}`
-
-// readTouchRules reads a rule's `touches` setting: the other tables whose rows are republished
-// when a row changes. validateTouchRules checks them later.
-func (r *reader) readTouchRules(o *yamlMapping, one *parsedRule) {
-	f, ok := o.get("touches")
-	if !ok {
-		return
-	}
-	entries, _ := r.readList(f, touchFix)
-	if len(entries) > route.MaxTouchRules {
-		r.reportProblem(f.tokenToReportErrorAt(), fmt.Sprintf("%s has too many entries (%d)", f.path, len(entries)), fmt.Sprintf("list at most %d related tables", route.MaxTouchRules))
-	}
-	for _, entry := range entries {
-		if node, _ := r.resolveAliases(entry.node); node != nil {
-			if _, ok := node.(ast.MapNode); !ok {
-				r.reportProblem(entry.tokenToReportErrorAt(), entry.path+" is not a mapping from a related table to its key columns", touchFix)
-				continue
-			}
-		}
-		pairs, _ := r.readMappingEntries(entry)
-		for _, pair := range pairs {
-			one.rule.Touches = append(one.rule.Touches, r.readTouchRule(pair))
-			one.touches = append(one.touches, pair)
-		}
-	}
-}
-
-// readTouchRule reads one entry under `touches`, such as `public.products: {id: product_id}`. The
-// entry names a table, and selects the rows to republish by key columns or by a condition.
-func (r *reader) readTouchRule(f field) route.TouchRule {
-	t := route.TouchRule{Table: route.UnquoteTableName(f.key.Value)}
-	columns, ok := r.readMappingEntries(f)
-	if at := slices.IndexFunc(columns, func(c field) bool { return c.key.Value == "changed" }); at >= 0 {
-		t.Changed = r.readColumnNames(columns[at], "list the columns to watch, such as [name], or omit the changed key to watch all columns")
-		columns = slices.Delete(columns, at, at+1)
-	}
-	if ok && len(columns) == 0 {
-		r.reportProblem(f.tokenToReportErrorAt(), f.path+" does not say which related rows to publish", touchFix)
-	}
-	for _, column := range columns {
-		text, ok := r.readScalar(column, false)
-		switch {
-		case !ok:
-		case column.key.Value != "where":
-			t.Columns = append(t.Columns, route.Column{Name: column.key.Value, Source: text.value})
-		case len(columns) > 1:
-			r.reportProblem(column.key, f.path+" has both a where condition and key columns",
-				"move the key columns into the condition, such as where: \"id = $product_id AND shop = $shop\"")
-		default:
-			t.Where = text.value
-		}
-	}
-	return t
-}
-
-// readPublishDisabled reports whether a rule has "publish: false". Such a rule does not publish its
-// own table's rows. It publishes only rows of the tables listed under `touches`.
-func (r *reader) readPublishDisabled(o *yamlMapping, one *parsedRule) bool {
-	publish, ok := o.readBool("publish")
-	if !ok || publish {
-		return false
-	}
-	one.rule.Unpublished = true
-	if len(one.rule.Touches) == 0 {
-		f, _ := o.get("publish")
-		r.reportProblem(f.key, f.path+" is false and the rule lists no related tables under touches, so the rule would publish nothing",
-			"list the related tables under touches; or, to ignore the table, replace publish: false with skip: true")
-	}
-	for _, key := range []string{"topic", "payload", "delay", "truncate", "tombstones", "shared", "refresh", "format", "subject", "schema_id", "avro_unions", "key_format"} {
-		if other, ok := o.get(key); ok {
-			r.reportProblem(other.key, fmt.Sprintf("%s has no effect with publish: false", other.path), "remove either this setting or publish: false; "+
-				"the related tables under touches are published with the settings of their own rules")
-		}
-	}
-	return true
-}
-
-// validateTouchRules validates each table that is listed under `touches`. Rows of such a table are
-// republished when another table changes. So the table must, for example, be published by another
-// rule of the pipeline, and that rule must not send tombstones.
-func (r *reader) validateTouchRules(rules []route.Rule, all []parsedRule) {
-	for _, one := range all {
-		for i, t := range one.rule.Touches {
-			if what, fix := route.ValidateTouchRule(rules, t); what != "" {
-				r.reportConflict(one.touches[i].key, fmt.Sprintf("%s cannot list this table under touches: %s", one.path, what), fix)
-			}
-		}
-	}
 }

@@ -3,7 +3,6 @@ package config
 import (
 	"fmt"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -45,7 +44,9 @@ func (o *yamlMapping) readString(key string) (scalarValue, bool) {
 	if !ok {
 		return scalarValue{}, false
 	}
-	return o.r.readScalar(f, redactionClassOf(key) == classSecret || redactionClassOf(key) == classURL)
+
+	class := redactionClassOf(key)
+	return o.r.readScalar(f, class == classSecret || class == classURL)
 }
 
 // readStrings reads several optional strings. into maps each config key to its destination.
@@ -61,35 +62,19 @@ func (o *yamlMapping) readStrings(into map[string]*string) {
 // set, no error message contains any part of the value.
 func (r *reader) readScalar(f field, secret bool) (scalarValue, bool) {
 	node, aliased := r.resolveAliases(f.node)
-	var raw string
-	switch n := node.(type) {
-	case nil:
-		return scalarValue{}, false
-	case *ast.StringNode:
-		raw = n.Value
-	case *ast.LiteralNode:
-		raw = n.Value.Value
-	case *ast.IntegerNode, *ast.FloatNode, *ast.BoolNode, *ast.InfinityNode, *ast.NanNode:
-		raw = node.GetToken().Value
-	case *ast.NullNode:
-		r.reportProblem(f.tokenToReportErrorAt(), f.path+" has no value", "write a value, or remove the key; put a value that starts with # in quotes")
-		return scalarValue{}, false
-	case ast.MapNode:
-		r.reportProblem(f.tokenToReportErrorAt(), fmt.Sprintf("%s must be a single value, but is %s", f.path, describeNodeType(node)), "write a single value, or remove the key; "+
-			"put a value that contains a colon or starts with { in quotes")
-		return scalarValue{}, false
-	default:
-		r.reportProblem(f.tokenToReportErrorAt(), fmt.Sprintf("%s must be a single value, but is %s", f.path, describeNodeType(node)), "write a single value, or remove the key; "+
-			"put a value that starts with [ in quotes")
+	raw, ok := r.textOfNode(f, node)
+	if !ok {
 		return scalarValue{}, false
 	}
+
 	// Typographic quotes are allowed in data_dir and publication. The first release accepted any
 	// value for them, so an existing directory or publication may have such quotes in its name.
 	anyName := f.path == "data_dir" || strings.HasSuffix(f.path, ".publication")
 	if !secret && typographic.MatchString(raw) && !anyName {
-		r.reportProblem(f.tokenToReportErrorAt(), f.path+" starts with a typographic quote, which YAML treats as part of the value", "type plain quotes, \" or '")
+		r.reportAtValue(f, f.path+" starts with a typographic quote, which YAML treats as part of the value", "type plain quotes, \" or '")
 		return scalarValue{}, false
 	}
+
 	value, ok := r.expandReferences(f, raw, secret)
 	if !ok {
 		return scalarValue{}, false
@@ -99,13 +84,21 @@ func (r *reader) readScalar(f field, secret bool) (scalarValue, bool) {
 		if raw != "" {
 			fix = "put a value in the referenced variable or file, or remove the key"
 		}
-		r.reportProblem(f.tokenToReportErrorAt(), f.path+" is empty", fix)
+		r.reportAtValue(f, f.path+" is empty", fix)
 		return scalarValue{}, false
 	}
-	t := scalarValue{value: value, secret: value, quoted: strconv.Quote(raw), plain: value == raw && !aliased, at: f.tokenToReportErrorAt()}
+
+	t := scalarValue{
+		value:  value,
+		secret: value,
+		quoted: strconv.Quote(raw),
+		plain:  value == raw && !aliased,
+		at:     f.tokenToReportErrorAt(),
+	}
 	if path, ok := strings.CutPrefix(raw, "${file:"); ok && strings.IndexByte(path, '}') == len(path)-1 {
 		t.secret = renewed.SecretFile(path[:len(path)-1])
 	}
+
 	if aliased { // the anchor may be at a key whose value is a secret
 		t.quoted = `"*..."`
 		if alias, ok := f.node.(*ast.AliasNode); ok && anchorName.MatchString(alias.Value.GetToken().Value) {
@@ -115,12 +108,37 @@ func (r *reader) readScalar(f field, secret bool) (scalarValue, bool) {
 	return t, true
 }
 
+// textOfNode returns the text of a field's value as it is written. node is that value with its
+// aliases resolved, or nil if that has failed.
+func (r *reader) textOfNode(f field, node ast.Node) (string, bool) {
+	notSingle := fmt.Sprintf("%s must be a single value, but is %s", f.path, describeNodeType(node))
+
+	switch n := node.(type) {
+	case *ast.StringNode:
+		return n.Value, true
+	case *ast.LiteralNode:
+		return n.Value.Value, true
+	case *ast.IntegerNode, *ast.FloatNode, *ast.BoolNode, *ast.InfinityNode, *ast.NanNode:
+		return node.GetToken().Value, true
+
+	case nil: // already reported
+	case *ast.NullNode:
+		r.reportAtValue(f, f.path+" has no value", "write a value, or remove the key; put a value that starts with # in quotes")
+	case ast.MapNode:
+		r.reportAtValue(f, notSingle, "write a single value, or remove the key; put a value that contains a colon or starts with { in quotes")
+	default:
+		r.reportAtValue(f, notSingle, "write a single value, or remove the key; put a value that starts with [ in quotes")
+	}
+	return "", false
+}
+
 // readPositiveInt reads an integer of at least 1. If alsoMinusOne is true, it accepts -1 too.
 func (o *yamlMapping) readPositiveInt(key string, alsoMinusOne bool) (int, bool) {
 	t, ok := o.readString(key)
 	if !ok {
 		return 0, false
 	}
+
 	n, err := strconv.ParseInt(t.value, 10, 32)
 	if err != nil || n < 1 && (!alsoMinusOne || n != -1) {
 		want := "write a whole number of at least 1"
@@ -139,6 +157,7 @@ func (o *yamlMapping) readBool(key string) (value, ok bool) {
 	if !ok {
 		return false, false
 	}
+
 	switch strings.ToLower(t.value) {
 	case "true", "yes", "on": // booleans in YAML 1.1, which most tools still use
 		return true, true
@@ -163,8 +182,10 @@ func (o *yamlMapping) readDuration(key string, shortest, longest time.Duration, 
 	if !ok {
 		return 0, false
 	}
+
 	d, ok := parseDuration(t.value)
-	if off := d == 0 && shortest >= time.Second; !ok || !off && (d < shortest || d > longest) || d%time.Millisecond != 0 {
+	off := d == 0 && shortest >= time.Second
+	if !ok || !off && (d < shortest || d > longest) || d%time.Millisecond != 0 {
 		o.reportInvalidValue(key, t, fix)
 		return 0, false
 	}
@@ -181,97 +202,21 @@ func parseDuration(s string) (time.Duration, bool) {
 	if strings.HasPrefix(s, "-") || strings.HasPrefix(s, "+") {
 		return 0, false
 	}
+
 	var days time.Duration
 	if count, rest, ok := strings.Cut(s, "d"); ok {
 		n, err := strconv.ParseUint(count, 10, 16)
 		if err != nil || strings.HasPrefix(rest, "-") || strings.HasPrefix(rest, "+") {
 			return 0, false
 		}
+
 		days = time.Duration(n) * 24 * time.Hour
-		if s = rest; s == "" {
+		if rest == "" {
 			return days, true
 		}
+		s = rest
 	}
+
 	d, err := time.ParseDuration(s)
 	return days + d, err == nil
-}
-
-var envName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
-
-// listIndex matches a list index in the path of a field.
-var listIndex = regexp.MustCompile(`\[[0-9]+\]`)
-
-// isNeededByCLICommand reports whether the running command needs a config value: see LoadPart.
-func (r *reader) isNeededByCLICommand(f field) bool {
-	return r.isKeyNeeded == nil || r.isKeyNeeded(listIndex.ReplaceAllString(f.path, ""))
-}
-
-// expandReferences replaces ${NAME} with an environment variable and ${file:PATH} with a file's
-// content; $${ stands for a literal ${. The inserted text is not expanded again. If a reference
-// cannot be expanded, the reported problem names the reference, unless the name may be part of a
-// secret.
-//
-// Some CLI commands need only part of the config (see LoadPart). In a value that is not needed, a
-// failing or empty reference is no error: the value is just left out.
-func (r *reader) expandReferences(f field, raw string, secret bool) (string, bool) {
-	var out strings.Builder
-	for rest := raw; rest != ""; {
-		at := strings.Index(rest, "${")
-		if at < 0 {
-			out.WriteString(rest)
-			break
-		}
-		if at > 0 && rest[at-1] == '$' {
-			out.WriteString(rest[:at-1] + "${")
-			rest = rest[at+2:]
-			continue
-		}
-		out.WriteString(rest[:at])
-		name, after, closed := strings.Cut(rest[at+2:], "}")
-		var value, what, fix string
-		if closed {
-			value, what, fix = r.resolveEnvOrFileRef(name)
-		} else {
-			what, fix = "a ${ in the value has no closing }", "add the }, or write $${ for a literal ${"
-		}
-		if (what != "" || value == "") && !r.isNeededByCLICommand(f) {
-			r.omitted = true
-			return "", false
-		}
-		if what != "" {
-			if strings.HasSuffix(f.path, ".topic") && slices.Contains([]string{"pipeline", "schema", "table"}, name) {
-				fix = fmt.Sprintf("write {%s} without the $; the ${ } syntax is only for environment variables", name)
-			}
-			if secret && !isEnvOrFileReference(raw) {
-				what = "a ${ } reference in the value cannot be expanded"
-				fix = "check the names inside ${ }, or write $${ for a literal ${"
-			}
-			r.reportProblem(f.tokenToReportErrorAt(), f.path+": "+what, fix)
-			return "", false
-		}
-		out.WriteString(value)
-		rest = after
-	}
-	return out.String(), true
-}
-
-// resolveEnvOrFileRef returns the value of one ${NAME} or ${file:PATH} reference, or else what is
-// wrong and a suggested remedy.
-func (r *reader) resolveEnvOrFileRef(name string) (value, what, fix string) {
-	if path, ok := strings.CutPrefix(name, "file:"); ok {
-		value, err := renewed.ReadSecret(path)
-		if err != nil {
-			return "", fmt.Sprintf("the file %q cannot be read: %v", path, err), "check the file's path and permissions"
-		}
-		return value, "", ""
-	}
-	if !envName.MatchString(name) {
-		return "", fmt.Sprintf("%q is not a valid environment variable name", name),
-			"write ${NAME} or ${file:/path}; default values are not supported; $${ stands for a literal ${"
-	}
-	value, ok := r.env(name)
-	if !ok {
-		return "", fmt.Sprintf("the environment variable %s is not set", name), "set the variable in the environment of this process"
-	}
-	return value, "", ""
 }

@@ -22,16 +22,18 @@ import (
 
 // Store is one entry of the `stores` list: documents that kafkasync keeps equal to a query.
 type Store struct {
-	Name      string
-	Pipeline  string
-	Table     string          // the root table: one document per row; with Tenants, such as tenant_*.products
-	Tenants   *source.Tenants // nil unless the store serves a schema for each tenant
-	Query     string          // "": the row itself
-	QueryAt   Place           // where the query starts
-	QueryFile string          // the file that holds the query; "": the config file
-	Document  string          // the JSON column that is the whole document; "": each column is a field
-	Target    targets.Config
-	Embed     []embedding.Config
+	Name     string
+	Pipeline string
+	Table    string          // the root table: one document per row; with Tenants, such as tenant_*.products
+	Tenants  *source.Tenants // nil unless the store serves a schema for each tenant
+
+	Query     string // "": the row itself
+	QueryAt   Place  // where the query starts
+	QueryFile string // the file that holds the query; "": the config file
+
+	Document string // the JSON column that is the whole document; "": each column is a field
+	Target   targets.Config
+	Embed    []embedding.Config
 	// PassShare limits reconciliation (comparing all documents with the query) to this fraction of
 	// one database connection's time, up to 1. Zero selects the default.
 	PassShare float64
@@ -63,13 +65,23 @@ func (s *Store) ChunkTablesIn(p *Pipeline) (tables []string) {
 
 // TablesWrittenByStores returns the tables that stores write in the database of the named pipeline.
 func (c *Config) TablesWrittenByStores(pipelineName string) (tables []string) {
-	at := slices.IndexFunc(c.Pipelines, func(p Pipeline) bool { return p.Name == pipelineName })
-	for i := 0; at >= 0 && i < len(c.Stores); i++ {
-		if table := c.Stores[i].TargetTableIn(&c.Pipelines[at]); table != "" {
-			tables = append(append(tables, table), c.Stores[i].ChunkTablesIn(&c.Pipelines[at])...)
+	p := c.findPipeline(pipelineName)
+	if p == nil {
+		return nil
+	}
+
+	for _, s := range c.Stores {
+		if table := s.TargetTableIn(p); table != "" {
+			tables = append(tables, table)
+			tables = append(tables, s.ChunkTablesIn(p)...)
 		}
 	}
 	return tables
+}
+
+// findPipeline returns the pipeline with this name, or nil.
+func (c *Config) findPipeline(name string) *Pipeline {
+	return slicesx.Find(c.Pipelines, func(p Pipeline) bool { return p.Name == name })
 }
 
 // Place is a position in the config file, or in a query file.
@@ -100,53 +112,61 @@ func isEmptyList(node ast.Node) bool {
 	return isNull || isList && len(list.Values) == 0
 }
 
-// readStores reads the stores section. Its errors go to c.StoresProblem, because a mistake in a
-// store must not keep a node from running its pipelines.
+// setStoreProblemsAside moves all problems after the first n to c.StoresProblem, because a mistake
+// in a store must not keep a node from running its pipelines.
+func (r *reader) setStoreProblemsAside(c *Config, n int) {
+	if len(r.problems) > n {
+		c.Stores = nil
+		c.StoresProblem = slices.Clone(r.problems[n:])
+		r.problems = r.problems[:n]
+	}
+}
+
+// readStores reads the stores section. Its errors go to c.StoresProblem.
 func (r *reader) readStores(o *yamlMapping, c *Config) {
-	before := len(r.problems)
-	defer func() {
-		if found := slices.Clone(r.problems[before:]); len(found) > 0 {
-			c.Stores, c.StoresProblem = nil, found
-			r.problems = r.problems[:before]
-		}
-	}()
-	const fix = "write stores: as a list, in which each entry has name, table and a target, such as opensearch"
+	defer r.setStoreProblemsAside(c, len(r.problems))
+
 	f, ok := o.get("stores")
 	if !ok || isEmptyList(f.node) {
 		return
 	}
-	entries, _ := r.readList(f, fix)
+	entries, _ := r.readList(f, "write stores: as a list, in which each entry has name, table and a target, such as opensearch")
+
+	keys := []string{"name", "pipeline", "tenants", "table", "query", "query_file", "document", "embed", "reconcile_share"}
+	keys = append(keys, targets.Names()...)
+
 	names := map[string]bool{}
 	var destinations []string   // by index in c.Stores
 	var mappings []*yamlMapping // likewise
 	for _, entry := range entries {
-		s := r.readMapping(entry, append([]string{"name", "pipeline", "tenants", "table", "query", "query_file", "document", "embed", "reconcile_share"}, targets.Names()...)...)
+		s := r.readMapping(entry, keys...)
 		var one Store
 		s.requireKey("name", "name the store, such as name: search")
 		if t, ok := s.readString("name"); ok {
 			one.Name = t.value
-			switch {
-			case !validName(t.value):
-				r.reportProblem(t.at, fmt.Sprintf("the name %s is invalid", t.quoted), "use 1 to 40 characters from a-z, A-Z, 0-9, ., _ and -, "+
-					"starting with a letter or digit")
-			case names[t.value]:
+			if r.checkName(t) && names[t.value] {
 				r.reportProblem(t.at, fmt.Sprintf("two stores are named %s", t.quoted), "give each store a unique name")
 			}
 			names[t.value] = true
 		}
+
 		one.Pipeline = r.readStorePipelineName(s, c)
 		one.Tenants = r.readTenants(s)
 		one.Table = r.readStoreTable(s, c, &one)
 		r.readStoreQuery(s, &one)
 		one.PassShare = s.readShare("reconcile_share")
+
 		r.readStoreTarget(s, &one, c.Embedded)
 		r.readDocumentColumn(s, &one)
 		r.readEmbeddingConfigs(s, &one)
-		destinations = append(destinations, one.Target.Destination())
-		if at := slices.Index(destinations, destinations[len(c.Stores)]); at < len(c.Stores) && destinations[at] != "" {
-			r.reportProblem(s.at, fmt.Sprintf("the stores %s and %s write to the "+
-				"same destination", c.Stores[at].Name, one.Name), "give each store its own index, table, prefix or stream")
+
+		destination := one.Target.Destination()
+		if at := slices.Index(destinations, destination); at >= 0 && destination != "" {
+			r.reportProblem(s.at, fmt.Sprintf("the stores %s and %s write to the same destination", c.Stores[at].Name, one.Name),
+				"give each store its own index, table, prefix or stream")
 		}
+
+		destinations = append(destinations, destination)
 		c.Stores = append(c.Stores, one)
 		mappings = append(mappings, s)
 	}
@@ -163,6 +183,7 @@ func (r *reader) readStoreTable(s *yamlMapping, c *Config, one *Store) string {
 	if ok && one.Tenants != nil {
 		return r.qualifyTenantTable(t, one.Tenants)
 	}
+
 	if schema, _ := source.SplitName(t.value); strings.Contains(t.value, ".") && strings.ContainsAny(schema, "*?") {
 		r.reportProblem(t.at, fmt.Sprintf("the table %s is a pattern, but a store has one table", t.quoted),
 			fmt.Sprintf("for one store over a schema for each tenant, write tenants: {match: %q}, and the table without its schema", schema))
@@ -182,8 +203,10 @@ func (r *reader) readStoreTable(s *yamlMapping, c *Config, one *Store) string {
 
 func (r *reader) readDocumentColumn(s *yamlMapping, one *Store) {
 	t, ok := s.readString("document")
-	if kind, _ := targets.Find(one.Target.Kind); ok && (kind.Exact || kind.IDsOnly) {
-		r.reportProblem(t.at, fmt.Sprintf("%s cannot set document, because a %s target holds no JSON documents", s.path, kind.Name), "remove document")
+	kind, _ := targets.Find(one.Target.Kind)
+	if ok && (kind.Exact || kind.IDsOnly) {
+		r.reportProblem(t.at, fmt.Sprintf("%s cannot set document, because a %s target holds no JSON documents", s.path, kind.Name),
+			"remove document")
 	}
 	one.Document = t.value
 }
@@ -202,6 +225,7 @@ func (o *yamlMapping) readBackgroundShare() float64 {
 	if !ok {
 		return 0.01
 	}
+
 	share := parsePercentage(t.value)
 	if share == 0 && t.value != "off" {
 		o.reportInvalidValue("background_share", t, "write a percentage from 0.1% to 100%, such as 1%, or off")
@@ -213,7 +237,8 @@ func (o *yamlMapping) readBackgroundShare() float64 {
 // percentage from 0.1% to 100%.
 func parsePercentage(text string) float64 {
 	number, isPercent := strings.CutSuffix(text, "%")
-	if percent, err := strconv.ParseFloat(number, 64); isPercent && err == nil && percent >= 0.1 && percent <= 100 {
+	percent, err := strconv.ParseFloat(number, 64)
+	if isPercent && err == nil && percent >= 0.1 && percent <= 100 {
 		return percent / 100
 	}
 	return 0
@@ -229,7 +254,8 @@ func (r *reader) readStorePipelineName(s *yamlMapping, c *Config) string {
 	case !ok && len(names) > 1:
 		s.requireKey("pipeline", "name the pipeline that publishes the table: "+strings.Join(names, " or "))
 	case ok && !slices.Contains(names, t.value):
-		r.reportProblem(t.at, fmt.Sprintf("there is no pipeline %s", t.quoted), typo.DidYouMean(t.value, names, "the pipelines are "+strings.Join(names, ", ")))
+		r.reportProblem(t.at, fmt.Sprintf("there is no pipeline %s", t.quoted),
+			typo.DidYouMean(t.value, names, "the pipelines are "+strings.Join(names, ", ")))
 	}
 	return t.value
 }
@@ -241,10 +267,12 @@ func (r *reader) filePositionOf(t scalarValue) Place {
 	if t.at == nil || t.at.Position == nil {
 		return at
 	}
+
 	at.Line, at.Column = t.at.Position.Line, t.at.Position.Column
 	switch t.at.Type {
 	case token.LiteralType, token.FoldedType:
-		at.Line, at.Block = at.Line+1, t.at.Type == token.LiteralType
+		at.Line++
+		at.Block = t.at.Type == token.LiteralType
 		for _, line := range r.redacted.lines[min(at.Line-1, len(r.redacted.lines)):] {
 			if indent := slices.IndexFunc(line, func(c rune) bool { return c != ' ' && c != '\r' }); indent >= 0 {
 				at.Column = indent + 1
@@ -270,10 +298,11 @@ func (r *reader) readStoreTarget(s *yamlMapping, one *Store, embedded bool) {
 			r.reportProblem(f.key, s.path+" has more than one target (destination system)", "define a separate store for each target")
 			continue
 		}
+
 		for _, key := range []string{"query", "query_file"} {
 			if query, ok := s.get(key); ok && kind.IDsOnly {
-				r.reportProblem(query.key, fmt.Sprintf("%s cannot have a query, because a %s target receives row ids instead of documents",
-					s.path, kind.Name),
+				r.reportProblem(query.key,
+					fmt.Sprintf("%s cannot have a query, because a %s target receives row ids instead of documents", s.path, kind.Name),
 					"remove "+key+"; to add columns to the stream entries, set payload: in the table's rule")
 			}
 		}
@@ -282,14 +311,17 @@ func (r *reader) readStoreTarget(s *yamlMapping, one *Store, embedded bool) {
 				"on restart, so the stream could miss deletes",
 				"replace kafka: embedded with kafka: {brokers: [HOST:PORT]}")
 		}
+
 		one.Target.Kind = kind.Name
 		o := r.readMapping(f, kind.ConfigKeyNames()...)
 		for _, key := range kind.Keys {
 			r.readStoreTargetSetting(o, key, &one.Target)
 		}
 	}
+
 	if one.Target.Kind == "" && !s.notAMapping {
-		r.reportProblem(s.at, s.path+" has no target (destination system)", "add one of these keys, and set url under it: "+strings.Join(targets.Names(), ", "))
+		r.reportProblem(s.at, s.path+" has no target (destination system)",
+			"add one of these keys, and set url under it: "+strings.Join(targets.Names(), ", "))
 	}
 }
 
@@ -298,6 +330,7 @@ func (r *reader) readStoreTargetSetting(o *yamlMapping, key targets.Key, into *t
 	if key.Required {
 		o.requireKey(key.Name, key.Fix)
 	}
+
 	switch key.Type {
 	case targets.List:
 		if f, ok := o.get(key.Name); ok {
@@ -311,6 +344,7 @@ func (r *reader) readStoreTargetSetting(o *yamlMapping, key targets.Key, into *t
 			r.reportProblem(f.key, f.path+" must be a single value, but is a list", key.ListFix)
 			return
 		}
+
 		t, ok := o.readString(key.Name)
 		if !ok {
 			return
@@ -322,10 +356,12 @@ func (r *reader) readStoreTargetSetting(o *yamlMapping, key targets.Key, into *t
 				return
 			}
 		}
+
 		if key.Type == targets.Secret {
 			t.value = t.secret
 		}
 		into.Set(key.Name, t.value)
+
 		if key.Check == nil {
 			return
 		}

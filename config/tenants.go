@@ -69,7 +69,7 @@ func (s *Store) ExcludeReservedSchemas(p *Pipeline) {
 
 // checkTenants completes a store's tenants, and reports what contradicts them in the rest of the file.
 func (r *reader) checkTenants(s *yamlMapping, one *Store, c *Config) {
-	p := slicesx.Find(c.Pipelines, func(p Pipeline) bool { return p.Name == one.Pipeline })
+	p := c.findPipeline(one.Pipeline)
 	if one.Tenants == nil || p == nil || !strings.ContainsAny(one.Tenants.Match, "*?") {
 		return
 	}
@@ -82,7 +82,8 @@ func (r *reader) checkTenants(s *yamlMapping, one *Store, c *Config) {
 			"use a search index, a Postgres table or Redis as the target; or define a store for each tenant")
 	}
 	if slices.ContainsFunc(one.Embed, func(e embedding.Config) bool { return e.To == one.Tenants.Field }) {
-		r.reportProblem(at, s.path+" has a vector with the name of the tenant's field", "choose another name in embed's to, or in tenants.field")
+		r.reportProblem(at, s.path+" has a vector with the name of the tenant's field",
+			"choose another name in embed's to, or in tenants.field")
 	}
 
 	if what, fix := route.TenantRuleProblem(p.Rules, one.Tenants, one.Table); what != "" {
@@ -91,12 +92,15 @@ func (r *reader) checkTenants(s *yamlMapping, one *Store, c *Config) {
 	}
 
 	// Without a rule, the two stores would need the table in two topics.
-	_, hasRule := route.FirstRule(p.Rules, one.Table)
-	for i := range c.Stores {
-		other := &c.Stores[i]
-		if name, tenant := one.Tenants.Generalize(other.Table); !hasRule && other.Pipeline == one.Pipeline && other.Tenants == nil && tenant != "" && name == one.Table {
+	if _, hasRule := route.FirstRule(p.Rules, one.Table); hasRule {
+		return
+	}
+	for _, other := range c.Stores {
+		name, tenant := one.Tenants.Generalize(other.Table)
+		if other.Pipeline == one.Pipeline && other.Tenants == nil && tenant != "" && name == one.Table {
 			r.reportProblem(at, fmt.Sprintf("the table %s of store %s belongs to a tenant of store %s", other.Table, other.Name, one.Name),
-				fmt.Sprintf("add %s to tenants.except; or publish all tenants to one topic, with the rule {match: %q, topic: TOPIC}", tenant, one.Table))
+				fmt.Sprintf("add %s to tenants.except; or publish all tenants to one topic, with the rule {match: %q, topic: TOPIC}",
+					tenant, one.Table))
 		}
 	}
 }

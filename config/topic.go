@@ -39,13 +39,12 @@ func (r *reader) checkTopicName(one *parsedRule) {
 	switch {
 	case route.IsValidTopicName(topic):
 	case one.topic.at == nil && strings.Contains(one.rule.Match, "%"):
-		r.reportConflict(one.match.at, fmt.Sprintf("%s: the name of this table contains a %%, which is not allowed in a topic name", one.path),
+		r.reportConflict(one.match.at, one.path+": the name of this table contains a %, which is not allowed in a topic name",
 			"if % is meant as a wildcard, use * instead; otherwise name the topic, such as topic: products")
 	case one.topic.at == nil && !one.badMatch:
-		r.reportConflict(one.match.at, fmt.Sprintf("%s: the name of this table is not a valid topic name",
-			one.path), "name the topic, such as topic: products")
+		r.reportConflict(one.match.at, one.path+": the name of this table is not a valid topic name", "name the topic, such as topic: products")
 	case one.topic.at != nil:
-		r.reportConflict(one.topic.at, fmt.Sprintf("%s is not a valid Kafka topic name", one.topic.quoted), fix)
+		r.reportConflict(one.topic.at, one.topic.quoted+" is not a valid Kafka topic name", fix)
 	}
 }
 
@@ -59,11 +58,14 @@ func (r *reader) checkSharedTopics(routes *allPipelineRules) {
 		if one.rule.Skip || one.rule.Unpublished || !known {
 			continue
 		}
+
 		at := cmp.Or(one.topic.at, one.match.at)
-		if _, _, literal := route.ParseTablePattern(one.rule.Match); one.rule.Tombstones && !literal {
+		_, _, literal := route.ParseTablePattern(one.rule.Match)
+		if one.rule.Tombstones && !literal {
 			r.reportConflict(at, fmt.Sprintf("%s sends tombstones to %s, but several tables may share that topic", one.path, one.quotedTopic()),
 				"use topic: \"{table}\", or write a separate rule for each table, each with its own topic")
 		}
+
 		before, taken := first[topic]
 		if !taken {
 			first[topic] = one
@@ -88,6 +90,7 @@ func (r *reader) rejectDelayOnCompactedTopic(topics *kafka.Topics, routes *allPi
 	if !strings.Contains(topics.Config["cleanup.policy"], "compact") {
 		return
 	}
+
 	i := slices.IndexFunc(routes.all, func(one parsedRule) bool { return one.rule.Delay != 0 })
 	if i >= 0 {
 		one := routes.all[i]
@@ -102,9 +105,11 @@ func (r *reader) rejectDelayOnCompactedTopic(topics *kafka.Topics, routes *allPi
 func (r *reader) checkRuleNotShadowed(earlier []parsedRule, one parsedRule) {
 	schema, _, _ := route.ParseTablePattern(one.rule.Match)
 	for _, before := range earlier {
-		if wide, _, _ := route.ParseTablePattern(before.rule.Match); wide != schema && slices.Contains(one.rule.Spares, schema) {
+		wide, _, _ := route.ParseTablePattern(before.rule.Match)
+		if wide != schema && slices.Contains(one.rule.Spares, schema) {
 			continue
 		}
+
 		if !one.badMatch && !before.badMatch && route.PatternIncludes(before.rule.Match, one.rule.Match) {
 			r.reportProblem(one.match.at, fmt.Sprintf("the rule %s never applies: %s matches the same tables first", one.path, before.path),
 				"move the more specific rule up, or remove one of the rules")

@@ -5,21 +5,20 @@ import (
 	"errors"
 	"fmt"
 	"hash/fnv"
-	"log/slog"
 	"math"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/kafkasync/kafkasync/internal/lib/dburl"
-	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/source/mysql"
 	"github.com/kafkasync/kafkasync/source/postgres"
 )
 
 // postgresURLHint is the advice in every error about an invalid Postgres URL. The URL itself is
 // never shown, since it may hold a password.
-const postgresURLHint = "write postgres://USER@HOST:PORT/DATABASE, with commas between multiple hosts, and put the password in the separate password key"
+const postgresURLHint = "write postgres://USER@HOST:PORT/DATABASE, with commas between multiple hosts, " +
+	"and put the password in the separate password key"
 
 // parseSourceURL translates and validates the URL of a source. kind is the source's config key.
 func parseSourceURL(s, kind string) (dburl.URL, error) {
@@ -43,6 +42,7 @@ func (o *yamlMapping) readSourceURL(key, kind string) (db dburl.URL, ok bool) {
 	if !ok {
 		return db, false
 	}
+
 	db, err := parseSourceURL(t.value, kind)
 	if err != nil {
 		o.r.reportProblem(t.at, "the URL "+err.Error(), cmp.Or(map[string]string{dburl.Postgres: postgresURLHint}[kind], mysqlURLHint))
@@ -66,7 +66,11 @@ func urlHoldsNoSecret(s string) bool {
 	if err := db.Validate(); err != nil && !errors.Is(err, dburl.ErrNoDatabase) {
 		return false
 	}
-	known := []string{"tls", "ssl-ca", "ssl-cert", "ssl-key", "sslmode", "target_session_attrs", "connect_timeout", "application_name", "host", "port", "user", "dbname"}
+
+	known := []string{
+		"tls", "ssl-ca", "ssl-cert", "ssl-key", "sslmode",
+		"target_session_attrs", "connect_timeout", "application_name", "host", "port", "user", "dbname",
+	}
 	return db.Password() == "" && strings.Count(s, "@") == 1 &&
 		!slices.ContainsFunc(db.Params, func(p dburl.Param) bool { return !slices.Contains(known, p.Name) })
 }
@@ -74,15 +78,17 @@ func urlHoldsNoSecret(s string) bool {
 func (r *reader) readPostgres(f field, pipeline scalarValue) postgres.Config {
 	p := r.readMapping(f, "url", "read_url", "password", "slot", "publication", awsRegionKey)
 	c := postgres.Config{Slot: "kafkasync_" + pipeline.value, Publication: "kafkasync_" + pipeline.value}
+
 	p.requireKey("url", postgresURLHint)
 	db, _ := p.readSourceURL("url", dburl.Postgres)
 	c.URL = db.Text()
 	c.Password = p.readPassword(db)
 	c.AWSRegion = p.readRDSRegion(db, c.Password)
 	c.ReadURL, c.ReadPassword = p.readReplicaURL(db, c.Password, c.AWSRegion, dburl.Postgres)
+
 	if t, ok := p.readString("slot"); ok {
 		c.Slot = t.value
-		if !validSlotName(t.value) {
+		if !slotNames.MatchString(t.value) {
 			r.reportProblem(t.at, t.quoted+" is not a valid replication slot name", "use 1 to 63 characters from a-z, 0-9 and _")
 		}
 	}
@@ -120,12 +126,14 @@ type mysqlServerIDRange struct {
 func (r *reader) readMySQL(f field, cluster string, c *Pipeline, taken *usedReplicationIDs) {
 	m := r.readMapping(f, "url", "read_url", "password", "server_id", awsRegionKey)
 	c.MySQL = mysql.Config{Flavour: f.key.Value, ServerID: derivedServerID(cluster, c.Name)}
+
 	m.requireKey("url", mysqlURLHint)
 	db, _ := m.readSourceURL("url", dburl.MySQL)
 	c.MySQL.URL = db.Text()
 	c.MySQL.Password = m.readPassword(db)
 	c.MySQL.AWSRegion = m.readRDSRegion(db, c.MySQL.Password)
 	c.MySQL.ReadURL, c.MySQL.ReadPassword = m.readReplicaURL(db, c.MySQL.Password, c.MySQL.AWSRegion, dburl.MySQL)
+
 	m.readServerID(&c.MySQL.ServerID, taken.nodes)
 	r.reserveMySQLServerID(f, db, c.MySQL.ServerID, taken)
 }
@@ -136,6 +144,7 @@ func (o *yamlMapping) readServerID(id *uint32, nodes int) {
 	if !ok {
 		return
 	}
+
 	maxID := uint64(math.MaxUint32 - nodes + 1)
 	n, err := strconv.ParseUint(t.value, 10, 32)
 	if err != nil || n == 0 || n > maxID {
@@ -157,6 +166,7 @@ func (r *reader) reserveMySQLServerID(f field, db dburl.URL, first uint32, taken
 			one.hosts = append(one.hosts, strings.TrimSuffix(host, ":3306"))
 		}
 	}
+
 	for _, other := range taken.readers {
 		apart := max(one.first, other.first) - min(one.first, other.first)
 		same := slices.ContainsFunc(one.hosts, func(h string) bool { return slices.Contains(other.hosts, h) })
@@ -177,30 +187,3 @@ func derivedServerID(cluster, pipeline string) uint32 {
 	_, _ = hash.Write([]byte(cluster + "/" + pipeline)) // never fails
 	return 1<<30 + hash.Sum32()%(1<<26)*16
 }
-
-// String returns the configuration without its secrets. Secrets occur only in nested structs, such
-// as c.HTTP and c.Kafka, whose own String methods omit them.
-func (c Config) String() string {
-	type plain Config
-	return fmt.Sprintf("%+v", plain(c))
-}
-
-// GoString returns c.String(), so that %#v shows no secrets.
-func (c Config) GoString() string { return c.String() }
-
-// LogValue returns c.String(), so that logs show no secrets.
-func (c Config) LogValue() slog.Value { return slog.StringValue(c.String()) }
-
-// String returns the settings without the tokens.
-func (h HTTP) String() string {
-	return fmt.Sprintf("{Listen:%s Token:%s ReadToken:%s TLS:%+v}", h.Listen, human.RedactSecret(h.Token), human.RedactSecret(h.ReadToken), h.TLS)
-}
-
-// GoString returns h.String(), so that %#v shows no secrets.
-func (h HTTP) GoString() string { return h.String() }
-
-// MarshalText returns h.String(), so that encoders write no secrets.
-func (h HTTP) MarshalText() ([]byte, error) { return []byte(h.String()), nil }
-
-// LogValue returns h.String(), so that logs show no secrets.
-func (h HTTP) LogValue() slog.Value { return slog.StringValue(h.String()) }

@@ -14,9 +14,11 @@ func (o *yamlMapping) readReplicaURL(primary dburl.URL, password, region, kind s
 	if !ok {
 		return "", ""
 	}
+
 	if replica.Password() != "" && region != "" {
 		t, _ := o.readString("read_url")
-		o.r.reportProblem(t.at, "read_url has a password, but "+awsRegionKey+" is set", "remove the password: IAM authentication uses a generated token instead")
+		o.r.reportProblem(t.at, "read_url has a password, but "+awsRegionKey+" is set",
+			"remove the password: IAM authentication uses a generated token instead")
 	}
 	return replica.Inherit(primary).Text(), cmp.Or(replica.Password(), password, primary.Password())
 }

@@ -1,0 +1,59 @@
+package config
+
+import (
+	"fmt"
+	"net"
+	"strconv"
+	"strings"
+)
+
+func (o *yamlMapping) readHostPort(key string) (string, bool) {
+	t, ok := o.readString(key)
+	if !ok {
+		return "", false
+	}
+
+	if _, ok := hostOfAddress(t.value); !ok {
+		fix := "write host:port, such as 127.0.0.1:7480"
+		if _, err := strconv.ParseUint(t.value, 10, 16); err == nil && t.plain && strings.HasSuffix(key, "listen") {
+			fix = fmt.Sprintf("add a host: 127.0.0.1:%s for local connections only, 0.0.0.0:%[1]s for all interfaces", t.value)
+		}
+		o.r.reportProblem(t.at, fmt.Sprintf("%s cannot be %s", joinKeyPath(o.path, key), t.addressForErrorMessage()), fix)
+		return "", false
+	}
+	return t.value, true
+}
+
+// hostOfAddress returns the host of host:port.
+func hostOfAddress(s string) (host string, ok bool) {
+	host, port, err := net.SplitHostPort(s)
+	if err != nil || strings.ContainsAny(host, "/@ \t\r\n") {
+		return "", false
+	}
+
+	_, err = strconv.ParseUint(port, 10, 16)
+	return host, err == nil
+}
+
+func (r *reader) readHTTP(o *yamlMapping, c *Config) {
+	f, ok := o.get("http")
+	if !ok {
+		return
+	}
+
+	h := r.readMapping(f, "listen", "token", "read_token", "tls")
+	if address, ok := h.readHostPort("listen"); ok {
+		c.HTTP.Listen = address
+	}
+	h.readStrings(map[string]*string{"token": &c.HTTP.Token, "read_token": &c.HTTP.ReadToken})
+
+	f, ok = h.get("tls")
+	if !ok {
+		return
+	}
+
+	tls := r.readMapping(f, "cert", "key")
+	tls.requireKey("cert", "set the path of the server's certificate")
+	tls.requireKey("key", "set the path of the certificate's private key")
+	tls.readStrings(map[string]*string{"cert": &c.HTTP.TLS.Cert, "key": &c.HTTP.TLS.Key})
+}
