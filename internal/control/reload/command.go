@@ -29,6 +29,7 @@ func (w *Watcher) Reload(ctx context.Context, request api.Reload) (api.Result, e
 			"under systemd, run 'systemctl reload kafkasync', which updates the node's copy of the file; "+
 				"otherwise copy the file to the node, or pass the node's file with -c FILE")
 	}
+
 	reply := make(chan outcome, 1)
 	select {
 	case w.requests <- reply:
@@ -39,6 +40,7 @@ func (w *Watcher) Reload(ctx context.Context, request api.Reload) (api.Result, e
 	if o.err != nil {
 		return api.Result{}, configRejectedError(o.err)
 	}
+
 	text := "The config file was accepted. The stores are unchanged."
 	if o.storesChanged {
 		text = "The config file was accepted. The stores have changed; 'kafkasync status' shows their progress."
@@ -54,12 +56,13 @@ func (w *Watcher) Reload(ctx context.Context, request api.Reload) (api.Result, e
 
 func configRejectedError(err error) error {
 	doing, fault := kafkasync.FaultOf(err)
-	what, fix := doing+fault.Summary(), fault.Fix
+	what := doing + fault.Summary()
 	if problems, ok := errors.AsType[config.Problems](err); ok {
 		p := problems[0]
-		what, fix = fmt.Sprintf("%s:%d:%d: %s", p.File, p.Line, p.Column, p.What), p.Fix
+		what = fmt.Sprintf("%s:%d:%d: %s", p.File, p.Line, p.Column, p.What)
+		fault.Fix = p.Fix
 	}
-	return api.Refuse(api.Conflict, "the config file was rejected, and the previous config stays in effect: "+what, "", fix)
+	return api.Refuse(api.Conflict, "the config file was rejected, and the previous config stays in effect: "+what, "", fault.Fix)
 }
 
 // Checksum returns the SHA-256 of a config file in hex; "" unless it is a readable, regular file.

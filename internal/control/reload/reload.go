@@ -55,8 +55,13 @@ type Watcher struct {
 
 // New returns a Watcher. loaded must be the unmodified result of config.Load.
 func New(loaded config.Config, cfg Config) *Watcher {
-	w := &Watcher{cfg: cfg, running: loaded, files: hashFiles(referencedFiles(loaded.Stores)...)}
-	w.requests, w.clustered = make(chan chan<- outcome), len(loaded.Cluster.Nodes) > 1
+	w := &Watcher{
+		cfg:       cfg,
+		running:   loaded,
+		files:     hashFiles(referencedFiles(loaded.Stores)...),
+		requests:  make(chan chan<- outcome),
+		clustered: len(loaded.Cluster.Nodes) > 1,
+	}
 	w.pending.Store(new([]kafkasync.Fault))
 	return w
 }
@@ -86,7 +91,9 @@ func (w *Watcher) Run(ctx context.Context, hangups <-chan os.Signal) error {
 func (w *Watcher) reloadAndLog(ctx context.Context) outcome {
 	w.filesChanged()
 	o := w.reload(ctx)
-	if w.refused = o.err; o.err != nil {
+	w.refused = o.err
+
+	if o.err != nil {
 		w.cfg.Logger.ErrorContext(ctx, "reload failed; the previous config stays in effect", "err", o.err)
 	} else {
 		w.cfg.Logger.InfoContext(ctx, "config reloaded", "stores_changed", o.storesChanged, "needs_restart", o.needsRestart)
@@ -104,9 +111,10 @@ func (w *Watcher) reloadAndLog(ctx context.Context) outcome {
 // the last call. It returns false if the config file is a pipe, which cannot be read twice.
 func (w *Watcher) filesChanged() bool {
 	path := w.cfg.Path()
-	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
+	if !isRegularFile(path) {
 		return false
 	}
+
 	before := w.seen
 	w.seen = hashFiles(append(referencedFiles(w.running.Stores), path)...)
 	return w.seen != before
@@ -117,6 +125,7 @@ func (w *Watcher) load() (*config.Config, error) {
 	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
 		return nil, fmt.Errorf("%s is not a regular file", path)
 	}
+
 	loaded, err := config.Load(path)
 	if err != nil {
 		return nil, err
@@ -129,17 +138,24 @@ func (w *Watcher) reload(ctx context.Context) outcome {
 	if err != nil {
 		return outcome{err: err}
 	}
+
 	for _, s := range loaded.Stores {
 		if !slices.ContainsFunc(w.running.Pipelines, func(p config.Pipeline) bool { return p.Name == s.Pipeline }) {
-			return outcome{err: fmt.Errorf("store %s uses the new pipeline %s, and adding a pipeline requires a restart of the node", s.Name, s.Pipeline)}
+			err := fmt.Errorf("store %s uses the new pipeline %s, and adding a pipeline requires a restart of the node", s.Name, s.Pipeline)
+			return outcome{err: err}
 		}
 	}
-	changed, files := w.storesChanged(loaded), hashFiles(referencedFiles(loaded.Stores)...)
+
+	changed := w.storesChanged(loaded)
+	files := hashFiles(referencedFiles(loaded.Stores)...)
 	if changed {
 		if err := w.cfg.Apply(ctx, loaded.Stores); err != nil {
 			return outcome{err: err}
 		}
-		w.running.Stores, w.running.StoresProblem, w.files = loaded.Stores, nil, files
+
+		w.running.Stores = loaded.Stores
+		w.running.StoresProblem = nil
+		w.files = files
 	}
 	return outcome{storesChanged: changed, needsRestart: changedKeys(&w.running, loaded)}
 }
@@ -148,10 +164,11 @@ func (w *Watcher) reload(ctx context.Context) outcome {
 func (w *Watcher) updateConfigWarnings() {
 	var pending []kafkasync.Fault
 	defer func() { w.pending.Store(&pending) }()
+
 	loaded, err := w.load()
-	var problems config.Problems
 	switch {
-	case errors.As(err, &problems) && w.refused == nil && w.running.StoresProblem != nil && err.Error() == w.running.StoresProblem.Error():
+	case errors.As(err, new(config.Problems)) && w.refused == nil &&
+		w.running.StoresProblem != nil && err.Error() == w.running.StoresProblem.Error():
 		// The stores section has the same errors that it had when the process started. That is not
 		// a new edit, and the status of the stores already reports these errors.
 	case err != nil:
@@ -166,6 +183,7 @@ func (w *Watcher) updateConfigWarnings() {
 			Fix: "kafkasync reload # under systemd: systemctl reload kafkasync; a separate 'kafkasync stores' process needs SIGHUP",
 		})
 	}
+
 	if keys := changedKeys(&w.running, loaded); len(keys) > 0 {
 		pending = append(pending, kafkasync.Fault{
 			What: "the config file has changes in " + strings.Join(keys, ", ") + ", which take effect only after a restart",
@@ -207,6 +225,7 @@ func changedKeys(a, b *config.Config) (keys []string) {
 	// Leave the Token functions out of the comparison, because reflect.DeepEqual never finds
 	// non-nil functions equal. They are derived from settings that are still compared.
 	kafkaA.Token, kafkaB.Token = nil, nil
+
 	for _, key := range []struct {
 		name string
 		a, b any
@@ -249,9 +268,10 @@ func hashFiles(paths ...string) string {
 
 // hashFile adds a file's content to sum, and reports whether it is a readable, regular file.
 func hashFile(sum io.Writer, path string) bool {
-	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
+	if !isRegularFile(path) {
 		return false
 	}
+
 	f, err := os.Open(path)
 	if err != nil {
 		return false
@@ -259,4 +279,9 @@ func hashFile(sum io.Writer, path string) bool {
 	_, err = io.Copy(sum, io.LimitReader(f, maxHashedBytes))
 	_ = f.Close() // read-only, so the error does not matter
 	return err == nil
+}
+
+func isRegularFile(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.Mode().IsRegular()
 }
