@@ -1,5 +1,3 @@
-// Package setup holds the logic of `kafkasync init` and `kafkasync check`. It changes nothing on
-// the servers, and prints nothing.
 package setup
 
 import (
@@ -14,23 +12,15 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api/client"
 	"github.com/kafkasync/kafkasync/internal/control/database"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
-	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 	"github.com/kafkasync/kafkasync/source"
 )
-
-// Finding is a check result together with the name of its pipeline. Pipeline is "" if the result
-// does not concern a single pipeline.
-type Finding struct {
-	kafkasync.Finding
-
-	Pipeline string `json:"pipeline,omitempty"`
-}
 
 // Check checks this machine and every server in the config.
 func Check(ctx context.Context, cfg *config.Config) ([]Finding, error) {
 	machine, answers := checkDataDirAndAddresses(ctx, cfg)
 	findings := inPipeline("", machine)
+
 	running := &api.Status{}
 	if answers {
 		// If the status cannot be fetched, the checkpoint check reports the error.
@@ -38,6 +28,7 @@ func Check(ctx context.Context, cfg *config.Config) ([]Finding, error) {
 			running = status
 		}
 	}
+
 	others := sync.OnceValues(func() (*api.Status, error) { return fetchStatusFromPeers(ctx, cfg) })
 	wanted := topicCollector{at: map[string]int{}, pipelines: database.PipelineNames(cfg)}
 	for _, p := range cfg.Pipelines {
@@ -45,27 +36,28 @@ func Check(ctx context.Context, cfg *config.Config) ([]Finding, error) {
 		if err != nil {
 			return nil, fmt.Errorf("reading the table rules of pipeline %s: %w", p.Name, err)
 		}
+
 		seen := &recordingRouter{Router: router}
 		var opts database.CheckOptions
 		if answers {
 			opts.Checkpoint = checkpointFetcher(cfg.HTTP, p.Name)
 			opts.ClaimedSlot = claimedSlot(running, p.Name)
 		}
-		findings = append(findings, inPipeline(p.Name, correctSlotFinding(checkSource(ctx, cfg, p, seen, opts), p, cfg.DataDir, others))...)
+
+		ofSource := correctSlotFinding(checkSource(ctx, cfg, p, seen, opts), p, cfg.DataDir, others)
+		findings = append(findings, inPipeline(p.Name, ofSource)...)
 		findings = append(findings, inPipeline(p.Name, database.CheckSchemas(ctx, cfg, p, router, seen.tables))...)
 		findings = append(findings, gapFindings(running, p.Name)...)
+
 		found, err := router.Topics(seen.tables)
 		for _, problem := range splitErrors(err) {
 			findings = append(findings, Finding{kafkasync.FindingOf("K02", problem), p.Name})
 		}
 		wanted.add(p.Name, found)
 	}
+
 	ofKafka := inPipeline("", append(wanted.sharedTopicWarnings(cfg), checkKafka(ctx, cfg, wanted.all)...))
 	return slices.Concat(findings, ofKafka, checkStores(ctx, cfg, running), storeLagFindings(running)), nil
-}
-
-func inPipeline(pipeline string, found []kafkasync.Finding) []Finding {
-	return slicesx.Map(found, func(f kafkasync.Finding) Finding { return Finding{f, pipeline} })
 }
 
 // checkKafka checks the brokers and topics. It does not contact the embedded broker, which has no
@@ -74,11 +66,13 @@ func checkKafka(ctx context.Context, cfg *config.Config, topics []kafka.Topic) [
 	if !cfg.Embedded {
 		return kafka.Check(ctx, cfg.Kafka, topics, consumerGroups(cfg, topics)...)
 	}
+
 	f := okFinding("K01", "the node uses the embedded broker, which only the stores of this node can read")
 	if len(cfg.Stores) == 0 && cfg.StoresProblem == nil {
-		f.Severity, f.What = kafkasync.SeverityWarning, "the node uses the embedded broker, but the config file defines no stores"
-		f.Why, f.Fix = "the messages go unused, because no consumer outside the node can read the topics",
-			"add a store, or replace 'kafka: embedded' with 'kafka: {brokers: [HOST:PORT]}'"
+		f.Severity = kafkasync.SeverityWarning
+		f.What = "the node uses the embedded broker, but the config file defines no stores"
+		f.Why = "the messages go unused, because no consumer outside the node can read the topics"
+		f.Fix = "add a store, or replace 'kafka: embedded' with 'kafka: {brokers: [HOST:PORT]}'"
 	}
 	return []kafkasync.Finding{f}
 }
@@ -88,12 +82,19 @@ func checkKafka(ctx context.Context, cfg *config.Config, topics []kafka.Topic) [
 func consumerGroups(cfg *config.Config, topics []kafka.Topic) (groups []kafka.GroupFamily) {
 	if at := slices.IndexFunc(topics, func(t kafka.Topic) bool { return t.Delay > 0 }); at >= 0 {
 		groups = append(groups, kafka.GroupFamily{
-			Name: fmt.Sprintf("%s-delayer-%d", cfg.Name, topics[at].Delay.Milliseconds()), Prefix: cfg.Name + "-delayer-", Risk: "no delay messages are sent",
+			Name:   fmt.Sprintf("%s-delayer-%d", cfg.Name, topics[at].Delay.Milliseconds()),
+			Prefix: cfg.Name + "-delayer-",
+			Risk:   "no delay messages are sent",
 		})
 	}
+
 	if len(cfg.Stores) > 0 {
 		prefix := cfg.Name + "-store-"
-		groups = append(groups, kafka.GroupFamily{Name: prefix + cfg.Stores[0].Name + "-check", Prefix: prefix, Risk: "a store cannot start its initial load, or a reindex"})
+		groups = append(groups, kafka.GroupFamily{
+			Name:   prefix + cfg.Stores[0].Name + "-check",
+			Prefix: prefix,
+			Risk:   "a store cannot start its initial load, or a reindex",
+		})
 	}
 	return groups
 }
@@ -104,6 +105,7 @@ func fetchStatus(ctx context.Context, cfg config.HTTP) (*api.Status, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	a, err := node.Status(ctx)
 	if err != nil {
 		return nil, err
@@ -119,12 +121,14 @@ func checkpointFetcher(cfg config.HTTP, pipeline string) func(context.Context) (
 		if err != nil {
 			return "", err
 		}
+
 		// Ask the leader, because a follower's checkpoint may be behind the slot's confirmed
 		// position. The check would then wrongly conclude that another client had read the slot.
 		status, err := node.LeaderStatus(ctx)
 		if err != nil {
 			return "", err
 		}
+
 		at := slices.IndexFunc(status.Pipelines, func(p api.Pipeline) bool { return p.Name == pipeline })
 		if at < 0 {
 			return "", fmt.Errorf("the running node was started with a different config file, which has no pipeline %s", pipeline)
@@ -159,16 +163,4 @@ func (w *recordingRouter) Captures(table string) bool {
 		w.tables = append(w.tables, table)
 	}
 	return captured
-}
-
-// splitErrors returns the errors that were joined into err.
-func splitErrors(err error) []error {
-	if err == nil {
-		return nil
-	}
-	joined, ok := err.(interface{ Unwrap() []error }) // only err itself, not an error that it wraps
-	if !ok {
-		return []error{err}
-	}
-	return joined.Unwrap()
 }

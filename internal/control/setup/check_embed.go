@@ -26,28 +26,31 @@ func checkEmbeddings(ctx context.Context, cfg *config.Config, one *worker.Store,
 	if !ok {
 		return nil
 	}
+
 	if err := step.EmbedTrialDocument(ctx, sampleDoc); err != nil {
-		found, sampleDoc.Vectors = append(found, kafkasync.FindingOf("S30", err)), nil
+		found = append(found, kafkasync.FindingOf("S30", err))
+		sampleDoc.Vectors = nil
 	}
 	for i, v := range sampleDoc.Vectors {
 		e := &one.Embed[i]
-		found = append(found, okFinding("S30", fmt.Sprintf("the model %s returns %s for the field %s", e.Model, human.Pluralize(v.Dimensions(), "dimension"), e.To)))
+		found = append(found, okFinding("S30",
+			fmt.Sprintf("the model %s returns %s for the field %s", e.Model, human.Pluralize(v.Dimensions(), "dimension"), e.To)))
 	}
+
 	if sampleDoc.Body == nil { // the query check (S02) or the sample check (S04) reports why
 		return found
 	}
-	keys, next, err := one.Documents.Keys(ctx, "", sampleRows)
-	var loads [3][][]byte // see checkSampleDocumentsAreStable
-	for i := 0; i < len(loads) && err == nil; i++ {
-		loads[i], err = loadSampleDocuments(ctx, one, keys)
-	}
+
+	keys, next, loads, err := loadSampleRepeatedly(ctx, one)
 	if err != nil {
 		return append(found, kafkasync.FindingOf("S31", err))
 	}
+
 	rows := int64(len(keys))
 	if next != "" {
 		rows = estimateRows(ctx, cfg, one)
 	}
+
 	for _, e := range one.Embed {
 		var texts [len(loads)][]string
 		var cut int
@@ -56,11 +59,16 @@ func checkEmbeddings(ctx context.Context, cfg *config.Config, one *worker.Store,
 				return append(found, kafkasync.FindingOf("S31", err))
 			}
 		}
-		found = append(append(found, checkTextToEmbedIsStable(e, keys, texts)...), estimateEmbeddingTokens(e, texts[0], cut, rows))
+
+		found = append(found, checkTextToEmbedIsStable(e, keys, texts)...)
+		found = append(found, estimateEmbeddingTokens(e, texts[0], cut, rows))
 		if one.Document != "" && cmp.Or(texts[0]...) == "" { // no column list reveals a typo
 			found = append(found, kafkasync.Finding{
-				ID: "S31", Severity: kafkasync.SeverityWarning, What: fmt.Sprintf("no sample document has text in the field %q", e.From),
-				Why: "such documents get no vector", Fix: "set from to a field of the object in the column " + one.Document,
+				ID:       "S31",
+				Severity: kafkasync.SeverityWarning,
+				What:     fmt.Sprintf("no sample document has text in the field %q", e.From),
+				Why:      "such documents get no vector",
+				Fix:      "set from to a field of the object in the column " + one.Document,
 			})
 		}
 		found = append(found, checkVectorsAreReusable(ctx, one.Target, e, keys, loads[0], rows)...)
@@ -75,7 +83,9 @@ func textsToEmbed(ctx context.Context, step *embedding.Embedder, e embedding.Con
 		if err != nil {
 			return nil, 0, err
 		}
-		if texts = append(texts, text); wasCut {
+
+		texts = append(texts, text)
+		if wasCut {
 			cut++
 		}
 	}
@@ -84,20 +94,30 @@ func textsToEmbed(ctx context.Context, step *embedding.Embedder, e embedding.Con
 
 // checkVectorsAreReusable warns if a target is already loaded, but the config file would embed most
 // texts again.
-func checkVectorsAreReusable(ctx context.Context, dest target.Target, e embedding.Config, keys []string, bodies [][]byte, rows int64) []kafkasync.Finding {
+func checkVectorsAreReusable(
+	ctx context.Context, dest target.Target, e embedding.Config, keys []string, bodies [][]byte, rows int64,
+) []kafkasync.Finding {
 	claims, _ := dest.Owners.ListOwners(ctx) // the target check (S03) reports this error
 	at := slices.IndexFunc(claims, func(c target.Ownership) bool { return c.Served && c.Generation != "" })
 	if at < 0 {
 		return nil
 	}
+
 	docs := make([]target.Document, len(keys))
 	for i, key := range keys {
 		docs[i] = target.Document{ID: key, Body: bodies[i]}
 	}
+
 	var cost target.EmbedCost
 	err := dest.Embedder.AddCost(ctx, &cost, &record.Record{}, claims[at].Generation, e.ReplicatedSettings(), docs)
 	if w := cost.Warning(e.To, len(keys), rows); err == nil && w != nil {
-		return []kafkasync.Finding{{ID: "S32", Severity: kafkasync.SeverityWarning, What: w.What, Why: w.Risk, Fix: w.Fix}}
+		return []kafkasync.Finding{{
+			ID:       "S32",
+			Severity: kafkasync.SeverityWarning,
+			What:     w.What,
+			Why:      w.Risk,
+			Fix:      w.Fix,
+		}}
 	}
 	return nil
 }
@@ -108,10 +128,11 @@ func checkTextToEmbedIsStable(e embedding.Config, keys []string, texts [3][]stri
 	for i, key := range keys {
 		if texts[0][i] != texts[1][i] && texts[1][i] != texts[2][i] {
 			return []kafkasync.Finding{{
-				ID: "S31", Severity: kafkasync.SeverityError,
-				What: fmt.Sprintf("the column %s has a different text on every load of the row %s", e.From, key),
-				Why:  "every write would send the text to the embedding provider again",
-				Fix:  "remove the current time and random values from the text, and add an ORDER BY to its aggregates",
+				ID:       "S31",
+				Severity: kafkasync.SeverityError,
+				What:     fmt.Sprintf("the column %s has a different text on every load of the row %s", e.From, key),
+				Why:      "every write would send the text to the embedding provider again",
+				Fix:      "remove the current time and random values from the text, and add an ORDER BY to its aggregates",
 			}}
 		}
 	}
@@ -125,14 +146,17 @@ func estimateEmbeddingTokens(e embedding.Config, sample []string, cut int, rows 
 	for _, text := range sample {
 		tokens += embedding.EstimateTokens(text)
 	}
+
 	perRow := float64(tokens) / float64(max(len(sample), 1))
 	f := okFinding("S32", fmt.Sprintf("a full load of %s needs about %s per 1,000 rows", e.To, human.Pluralize(int(1000*perRow), "token")))
-	if total := int(perRow * float64(rows)); rows > 0 {
+	if rows > 0 {
+		total := int(perRow * float64(rows))
 		f.What = fmt.Sprintf("a full load of %s needs about %s for %s", e.To, human.Pluralize(total, "token"), human.Pluralize(int(rows), "row"))
 		if e.TokensPerDay > 0 && total > e.TokensPerDay {
 			f.What += fmt.Sprintf(", which takes %d days at tokens_per_day", (total+e.TokensPerDay-1)/e.TokensPerDay)
 		}
 	}
+
 	if cut > 0 && e.Chunk.Size > 0 {
 		f.What += fmt.Sprintf("; %d of the first %d texts are cut after %s", cut, len(sample), human.Pluralize(e.Chunk.Max, "chunk"))
 	} else if cut > 0 {
@@ -143,16 +167,17 @@ func estimateEmbeddingTokens(e embedding.Config, sample []string, cut int, rows 
 
 // estimateRows returns the size of a store's table from the database's statistics; 0 without them.
 func estimateRows(ctx context.Context, cfg *config.Config, one *worker.Store) int64 {
-	p := cfg.Pipelines[slices.IndexFunc(cfg.Pipelines, func(p config.Pipeline) bool { return p.Name == one.Pipeline })]
-	db, err := database.New(cfg, p, one.Router, false, slog.New(slog.DiscardHandler))
+	db, err := database.New(cfg, pipelineOf(cfg, one), one.Router, false, slog.New(slog.DiscardHandler))
 	if err != nil {
 		return 0
 	}
+
 	reader, err := db.Read(ctx)
 	if err != nil {
 		return 0
 	}
 	defer func() { _ = reader.Close() }() // nothing was written, so the error does not matter
+
 	progress, err := reader.Next(ctx, source.Page{Table: one.Table, Limit: 1}, &source.Batch{})
 	if err != nil || progress.Total < sampleRows {
 		return 0

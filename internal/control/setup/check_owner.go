@@ -22,11 +22,13 @@ func warnIfTargetHasOtherOwner(ctx context.Context, cfg *config.Config, one *wor
 	if one.Target.Owners == nil {
 		return nil
 	}
+
 	claims, _ := one.Target.Owners.ListOwners(ctx) // the target check (S03) reports this error
 	at := slices.IndexFunc(claims, func(c target.Ownership) bool { return c.Served && !c.Owner.Ephemeral })
 	if at < 0 {
 		return nil
 	}
+
 	nodes, err := nodeDirs(cfg.DataDir)
 	isNew := err == nil && len(nodes) == 0 && len(cfg.Cluster.Nodes) < 2 && running.Cluster.Leader == ""
 	waits := slices.ContainsFunc(running.Stores, func(s api.Store) bool {
@@ -35,7 +37,7 @@ func warnIfTargetHasOtherOwner(ctx context.Context, cfg *config.Config, one *wor
 	if !isNew && !waits {
 		return nil
 	}
-	f := kafkasync.FindingOf("S03", claims[at].OwnershipConflictFault(one.Definition.Place, target.Owner{Store: one.Name}))
-	f.Severity = kafkasync.SeverityWarning
-	return []kafkasync.Finding{f}
+
+	conflict := claims[at].OwnershipConflictFault(one.Definition.Place, target.Owner{Store: one.Name})
+	return []kafkasync.Finding{warningOf("S03", conflict)}
 }

@@ -25,29 +25,34 @@ import (
 //
 // The slot is missing, but data_dir has been used. If the pipeline has run before, its unread
 // changes were lost with the slot.
-func correctSlotFinding(found []kafkasync.Finding, p config.Pipeline, dataDir string, others func() (*api.Status, error)) []kafkasync.Finding {
+func correctSlotFinding(
+	found []kafkasync.Finding, p config.Pipeline, dataDir string, others func() (*api.Status, error),
+) []kafkasync.Finding {
 	at := slices.IndexFunc(found, func(f kafkasync.Finding) bool { return f.ID == "P15" && f.Severity == kafkasync.SeverityOK })
-	adopted := slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.ID == "P39" })
-	if at < 0 || adopted {
+	if at < 0 || hasFinding(found, "P39") {
 		return found
 	}
+
 	nodes, err := nodeDirs(dataDir)
 	if err != nil {
 		return found // data_dir is unreadable for this user, which C02 reports
 	}
+
 	// Finding P16 reports the health of a slot, so it appears only if the slot exists.
-	exists := slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.ID == "P16" })
-	switch used := len(nodes) > 0; {
+	exists := hasFinding(found, "P16")
+	used := len(nodes) > 0
+	switch {
 	case exists && !used:
 		found[at] = unknownSlotFinding(p, dataDir, others)
 		if found[at].Severity == kafkasync.SeverityError {
 			// P07 would take the slot for ours, and report that its publication was dropped.
 			found = slices.DeleteFunc(found, func(f kafkasync.Finding) bool { return f.ID == "P07" })
 		}
-	case !exists && used && !slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.ID == "P18" }): // P18 is reported only if a running node was queried
+	case !exists && used && !hasFinding(found, "P18"): // P18 is reported only if a running node was queried
 		found[at] = kafkasync.Finding{
-			ID: "P15", Severity: kafkasync.SeverityWarning,
-			What: fmt.Sprintf("slot %s does not exist, but data_dir %s contains state from an earlier run", p.Postgres.Slot, dataDir),
+			ID:       "P15",
+			Severity: kafkasync.SeverityWarning,
+			What:     fmt.Sprintf("slot %s does not exist, but data_dir %s contains state from an earlier run", p.Postgres.Slot, dataDir),
 			Why: "if this pipeline has run before, its unread changes were lost with the slot, and the tables have to be resent; " +
 				"if the pipeline is new, 'kafkasync run' creates the slot",
 			Fix: fmt.Sprintf("if source.postgres.url or source.postgres.slot was changed by mistake, restore the old value\n"+
@@ -65,11 +70,11 @@ func correctSlotFinding(found []kafkasync.Finding, p config.Pipeline, dataDir st
 func unknownSlotFinding(p config.Pipeline, dataDir string, others func() (*api.Status, error)) kafkasync.Finding {
 	f := kafkasync.Finding{ID: "P15", Severity: kafkasync.SeverityError}
 	slot := p.Postgres.Slot
+
 	status, err := others()
 	if err != nil {
 		f.What = fmt.Sprintf("slot %s exists, but may belong to another client: data_dir %s contains no state, "+
-			"and no other node could be asked whether the cluster owns the slot",
-			slot, dataDir)
+			"and no other node could be asked whether the cluster owns the slot", slot, dataDir)
 		_, fault := kafkasync.FaultOf(err)
 		f.Why = fault.What
 		f.Fix = fmt.Sprintf("start the other nodes, and run 'kafkasync check' again\n"+
@@ -78,11 +83,11 @@ func unknownSlotFinding(p config.Pipeline, dataDir string, others func() (*api.S
 			"which records a gap (missed changes) for each table", p.Name)
 		return f
 	}
+
 	if slices.ContainsFunc(status.Pipelines, func(other api.Pipeline) bool { return other.Name == p.Name && other.Position != "" }) {
-		f.Severity, f.What = kafkasync.SeverityOK, fmt.Sprintf("slot %s belongs to the cluster; this node receives the cluster's "+
-			"state when it starts", slot)
-		return f
+		return okFinding("P15", fmt.Sprintf("slot %s belongs to the cluster; this node receives the cluster's state when it starts", slot))
 	}
+
 	f.What = fmt.Sprintf("slot %s exists, but data_dir %s has no record that kafkasync created it", slot, dataDir)
 	f.Why = "the node will not use this slot: another client or an earlier installation may have consumed changes, " +
 		"which would then be missing"
@@ -101,10 +106,12 @@ func fetchStatusFromPeers(ctx context.Context, cfg *config.Config) (*api.Status,
 	if len(addresses) == 0 {
 		return &api.Status{}, nil
 	}
+
 	node, err := client.New(cfg.HTTP, addresses...)
 	if err != nil {
 		return nil, err
 	}
+
 	// Require a leader. A node that knows no leader may not have the cluster's state yet.
 	status, err := node.LeaderStatus(ctx)
 	return &status, err
@@ -129,6 +136,7 @@ func (t *topicCollector) add(pipeline string, found []route.Topic) {
 			t.at[f.Name] = i
 			t.all = append(t.all, kafka.Topic{Name: f.Name})
 		}
+
 		if !f.Shared {
 			t.all[i].Pipelines = t.pipelines
 		}
@@ -147,9 +155,7 @@ func (t *topicCollector) sharedTopicWarnings(cfg *config.Config) (found []kafkas
 	}
 
 	for _, mixed := range route.FindMixedTopics(t.by) {
-		f := kafkasync.FindingOf("K09", api.MixedTopicsWarning(mixed.Pipelines, mixed.Topics))
-		f.Severity = kafkasync.SeverityWarning
-		found = append(found, f)
+		found = append(found, warningOf("K09", api.MixedTopicsWarning(mixed.Pipelines, mixed.Topics)))
 	}
 	return found
 }
@@ -168,18 +174,28 @@ func gapFindings(status *api.Status, pipeline string) []Finding {
 			lost = append(lost, g)
 		}
 	}
+
 	var found []Finding
 	add := func(severity kafkasync.Severity, what, why string, gaps []api.Gap) {
 		if len(gaps) == 0 {
 			return
 		}
+
 		tables, fixes := describeGapsAndFixes(gaps)
-		found = append(found, Finding{kafkasync.Finding{ID: "C08", Severity: severity, What: what + tables, Why: why, Fix: fixes}, pipeline})
+		f := kafkasync.Finding{
+			ID:       "C08",
+			Severity: severity,
+			What:     what + tables,
+			Why:      why,
+			Fix:      fixes,
+		}
+		found = append(found, Finding{f, pipeline})
 	}
-	add(kafkasync.SeverityWarning, "changes to these tables were missed, and will not be backfilled automatically: ", "consumers lack "+
-		"these changes until the table is resent", lost)
-	add(kafkasync.SeverityOK, "the rows that existed in these tables before the pipeline first started were never "+
-		"published: ", "consumers have only the rows that have changed since the pipeline first started", unsent)
+
+	add(kafkasync.SeverityWarning, "changes to these tables were missed, and will not be backfilled automatically: ",
+		"consumers lack these changes until the table is resent", lost)
+	add(kafkasync.SeverityOK, "the rows that existed in these tables before the pipeline first started were never published: ",
+		"consumers have only the rows that have changed since the pipeline first started", unsent)
 	return found
 }
 
@@ -190,9 +206,11 @@ func describeGapsAndFixes(gaps []api.Gap) (tables, fixes string) {
 	var names, commands []string
 	for _, g := range gaps {
 		if !slices.Contains(names, g.Table) {
-			names, commands = append(names, g.Table), append(commands, g.Fix)
+			names = append(names, g.Table)
+			commands = append(commands, g.Fix)
 		}
 	}
+
 	if more := len(names) - maxListed; more > 0 {
 		names = append(names[:maxListed], fmt.Sprintf("and %d more", more))
 		commands = append(commands[:maxListed], "kafkasync status # lists the remaining tables")

@@ -17,17 +17,18 @@ func checkSessionSettings(ctx context.Context, one *worker.Store) []kafkasync.Fi
 	if one.Query == "" { // without a query, a document is the row in a documented format
 		return nil
 	}
+
 	keys, _, err := one.Documents.Keys(ctx, "", sampleRows)
 	var differences []source.SessionDifference
 	if err == nil {
 		differences, err = one.Loader.DiffSessionFromDefaults(ctx, one.SourceQuery(), keys)
 	}
 	if err != nil {
-		f := kafkasync.FindingOf("S15", err)
-		f.Severity, f.Why = kafkasync.SeverityWarning, "check could not test whether the query returns the same results "+
-			"in kafkasync's session (UTC) as in a SQL client"
+		f := warningOf("S15", err)
+		f.Why = "check could not test whether the query returns the same results in kafkasync's session (UTC) as in a SQL client"
 		return []kafkasync.Finding{f}
 	}
+
 	var found []kafkasync.Finding
 	var harmless []string
 	for _, d := range differences {
@@ -35,13 +36,17 @@ func checkSessionSettings(ctx context.Context, one *worker.Store) []kafkasync.Fi
 			harmless = append(harmless, d.Setting)
 			continue
 		}
+
 		found = append(found, kafkasync.Finding{
-			ID: "S15", Severity: kafkasync.SeverityWarning, Fix: d.Fix,
+			ID:       "S15",
+			Severity: kafkasync.SeverityWarning,
 			What: fmt.Sprintf("the query depends on %s, which is %q for kafkasync and %q for a SQL client: %s",
 				d.Setting, d.Value, d.Default, d.Effect),
 			Why: "documents can differ from what the query returns in a SQL client, because kafkasync runs the query in UTC, with fixed formats",
+			Fix: d.Fix,
 		})
 	}
+
 	if len(harmless) > 0 {
 		found = append(found, okFinding("S15", fmt.Sprintf("kafkasync runs the query in UTC, "+
 			"with different session settings than a SQL client (%s); this made no difference in the first %s",
@@ -56,6 +61,7 @@ func checkIndexMapping(ctx context.Context, one *worker.Store) []kafkasync.Findi
 	if one.Target.Mapper == nil {
 		return nil
 	}
+
 	// Errors of the query or the target are reported by checks S02 and S03.
 	found, _ := one.Target.Mapper.CheckMapping(ctx)
 	return found

@@ -42,11 +42,13 @@ func checkValuesAreSearchable(ctx context.Context, one *worker.Store) []kafkasyn
 	if err != nil {
 		return nil // the sample check (S04) reports this error
 	}
+
 	maps.DeleteFunc(votes, func(_ string, n int) bool { return n <= 0 })
 	var found []kafkasync.Finding
 	if len(votes) > 0 {
 		found = append(found, textInBinaryColumnFinding(slices.Sorted(maps.Keys(votes)), one.Target.Mapper != nil))
 	}
+
 	if target, ok := one.Target.Mapper.(fractionChecker); ok {
 		documents, _ := loadSampleDocuments(ctx, one, keys)
 		truncated, _ := target.CheckTruncatedDecimals(ctx, documents) // the target check (S03) reports this error
@@ -82,11 +84,13 @@ func checkSpatialColumns(ctx context.Context, one *worker.Store, flavour string)
 	if len(names) == 0 {
 		return nil
 	}
+
 	f := okFinding("S22", "these fields come from geometry or geography columns: "+joinFirstFewNames(names))
 	f.Why = "documents hold their binary form, usually as hex digits, so a geo query does not find them"
 	f.Fix = "in the store's query, select " + query.AsGeoJSON("column", flavour) + " instead of the column"
 	if one.Target.Mapper != nil {
-		f.Severity, f.Fix = kafkasync.SeverityWarning, f.Fix+", and map the field as geo_shape in the settings file"
+		f.Severity = kafkasync.SeverityWarning
+		f.Fix += ", and map the field as geo_shape in the settings file"
 	}
 	return []kafkasync.Finding{f}
 }
@@ -103,6 +107,7 @@ func extractBinaryValues(f *source.Field) (values [][]byte) {
 		}
 		return values
 	}
+
 	const maxValues = 100
 	for _, m := range binaryInJSON.FindAllSubmatch(f.Value.Bytes, maxValues) {
 		value, _ := hex.DecodeString(string(m[1]))

@@ -12,8 +12,8 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
-	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -28,15 +28,25 @@ const DefaultListen = "127.0.0.1:7480"
 
 // Init holds the flags of init.
 type Init struct {
-	File, URL, PasswordVariable, PasswordFile string
-	Brokers, Pipeline, DataDir, Listen        string
-	Store, Table, QueryFile, Index            string
-	EmbedChunks                               bool
-	Tenants                                   string
-	Except                                    []string
-	Embed, EmbedModel                         string
-	Properties, Tables                        []string
-	Ask                                       Prompter // nil without a terminal
+	File, DataDir, Listen string
+
+	// The pipeline.
+	Pipeline                            string
+	URL, PasswordVariable, PasswordFile string
+	Tables                              []string
+
+	// Kafka.
+	Brokers    string
+	Properties []string
+
+	// The store.
+	Store, Table, QueryFile, Index string
+	Tenants                        string
+	Except                         []string
+	Embed, EmbedModel              string
+	EmbedChunks                    bool
+
+	Ask Prompter // nil without a terminal
 
 	typedPassword string // the database password, if the user has typed it
 	lastProblem   string // why the last rejected answer failed
@@ -51,14 +61,6 @@ type Prompter interface {
 	Secret(ctx context.Context, question string) (string, error)
 	// Reject tells the user what is wrong with the last answer.
 	Reject(problem error)
-}
-
-// Result is the output of init.
-type Result struct {
-	Summary  string // what was written, or what an existing file needs
-	Heading  string // of Problems
-	Problems []Finding
-	Next     string // the next steps
 }
 
 // UsageError is the error for an invalid flag or answer.
@@ -82,6 +84,7 @@ func (i *Init) run(ctx context.Context) (*Result, error) {
 	if result, err := i.resumeEarlierInit(ctx); result != nil || err != nil {
 		return result, err
 	}
+
 	if err := i.interview(ctx); err != nil {
 		return nil, err
 	}
@@ -92,6 +95,7 @@ func (i *Init) run(ctx context.Context) (*Result, error) {
 	if _, err := os.Lstat(i.File); err == nil && store != nil {
 		return i.instructionsForAddingStore(ctx, store)
 	}
+
 	if err := checkCanCreateFile(i.File); err != nil {
 		return nil, err
 	}
@@ -102,20 +106,19 @@ func (i *Init) run(ctx context.Context) (*Result, error) {
 	if err := i.chooseTables(ctx, d, store); err != nil {
 		return nil, err
 	}
+
 	cfg, err := d.parse(i.File)
 	if err != nil {
 		return nil, err
 	}
-	findings, err := Check(ctx, cfg)
+	findings, err := checkUnlessInterrupted(ctx, cfg)
 	if err != nil {
 		return nil, err
 	}
-	if err := ctx.Err(); err != nil {
-		return nil, fmt.Errorf("inspecting the servers: interrupted: %w", context.Cause(ctx))
-	}
-	if at := slices.IndexFunc(findings, func(f Finding) bool { return f.ID == "K01" && f.Severity == kafkasync.SeverityError }); at >= 0 {
+	if at := slices.IndexFunc(findings, func(f Finding) bool { return f.ID == "K01" && isError(f.Finding) }); at >= 0 {
 		return nil, configNotWrittenError(findings[at].Finding)
 	}
+
 	if err := d.writeMappingForNewStore(ctx, cfg, i.File); err != nil {
 		return nil, err
 	}
@@ -129,6 +132,15 @@ func (i *Init) run(ctx context.Context) (*Result, error) {
 	return d.buildResult(i.File, findings), nil
 }
 
+// checkUnlessInterrupted is Check, but fails if ctx has ended: the findings are then wrong.
+func checkUnlessInterrupted(ctx context.Context, cfg *config.Config) ([]Finding, error) {
+	findings, err := Check(ctx, cfg)
+	if err == nil && ctx.Err() != nil {
+		return nil, fmt.Errorf("inspecting the servers: interrupted: %w", context.Cause(ctx))
+	}
+	return findings, err
+}
+
 // chooseTables lists the database's tables, chooses those to publish, and adds table rules for them
 // to the draft config. If the user has asked for a store (store != nil), it adds that store to the
 // draft too.
@@ -137,8 +149,9 @@ func (i *Init) chooseTables(ctx context.Context, d *configDraft, store *draftSto
 	if err != nil {
 		return err
 	}
+
 	if store != nil {
-		if err := store.qualifyTableAndDeriveName(cmp.Or(map[string]string{"postgres": "public"}[d.Kind], d.database), found.tables); err != nil {
+		if err := store.qualifyTableAndDeriveName(d.defaultSchema(), found.tables); err != nil {
 			return err
 		}
 		if len(i.Tables) == 0 { // the store needs no rules
@@ -147,6 +160,7 @@ func (i *Init) chooseTables(ctx context.Context, d *configDraft, store *draftSto
 			return d.addStore(ctx, store, i.File, found)
 		}
 	}
+
 	patterns, err := i.chooseTablePatterns(ctx, d, found)
 	if err != nil {
 		return err
@@ -189,6 +203,7 @@ func checkCanCreateFile(file string) error {
 	} else if !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("looking for %s: %w", file, err)
 	}
+
 	if _, err := os.Stat(filepath.Dir(file)); err != nil {
 		return fmt.Errorf("checking the directory of %s: %w", file, err)
 	}
@@ -200,6 +215,7 @@ func writeNewFile(file, text string, mode fs.FileMode) error {
 	if err != nil {
 		return fmt.Errorf("writing the config file: %w", err)
 	}
+
 	_, err = f.WriteString(text)
 	if err := errors.Join(err, f.Close()); err != nil {
 		return fmt.Errorf("writing the config file: %w", err)
@@ -217,78 +233,12 @@ func configNotWrittenError(f kafkasync.Finding) error {
 	return fmt.Errorf("the config file was not written: %w", fault)
 }
 
-// buildResult builds the final output of 'kafkasync init': a summary of the files that it wrote,
-// the errors and warnings among the findings, and the commands that the user should run next.
-func (d *configDraft) buildResult(file string, findings []Finding) *Result {
-	var text strings.Builder
-	publishes := "publishes " + human.Pluralize(d.captured, "table")
-	switch {
-	case len(d.Rules) == 0:
-		publishes = "captures the tables that the store reads"
-	case d.captured == 0:
-		publishes = "publishes no tables yet: the matching tables do not exist, are not visible to the database user, or were skipped"
-	}
-	fmt.Fprintf(&text, "wrote %s: the pipeline %s %s\n", file, d.Pipeline, publishes)
-	if d.store != nil {
-		fmt.Fprintf(&text, "the store %s will be updated whenever rows change in %s\n", d.store.Name, joinFirstFewNames(append([]string{d.store.Table}, d.dependencies...)))
-	}
-	if d.store != nil && d.store.Settings != "" {
-		fmt.Fprintf(&text, "wrote %s: the index mapping, which you can edit\n", d.store.Settings)
-	}
-	if d.store != nil {
-		text.WriteString(d.store.whereToEdit(file))
-	}
-	if len(d.skippedTables) > 0 {
-		fmt.Fprintf(&text, "skipped tables (the config file says why): %s\n", joinFirstFewNames(d.skippedTables))
-	}
-	problems := errorsAndWarnings(findings)
-	result := &Result{Summary: text.String(), Heading: serverProblems, Problems: problems}
-	text.Reset()
-	text.WriteString("Next:\n")
-	if d.literalPassword != "" {
-		fmt.Fprintf(&text, "  read -rs %s && export %[1]s   # type the database password; it is not in the config file\n", d.passwordEnvVar)
-	}
-	if d.store == nil {
-		text.WriteString(formatNextCommands(file))
-	} else {
-		result.Problems = replaceSQLWithSeeBelow(problems)
-		text.WriteString(d.store.nextSteps(file, problems, d.unmapped))
-	}
-	result.Next = text.String()
-	return result
-}
-
-const serverProblems = "Problems found on the servers:"
-
-// errorsAndWarnings returns the errors, then the warnings.
-func errorsAndWarnings(findings []Finding) (problems []Finding) {
-	for _, severity := range []kafkasync.Severity{kafkasync.SeverityError, kafkasync.SeverityWarning} {
-		for _, f := range findings {
-			if f.Severity == severity {
-				problems = append(problems, f)
-			}
-		}
-	}
-	return problems
-}
-
-// formatNextCommands returns the shell commands that check the config file and start the node.
-func formatNextCommands(file string) string {
-	switch file {
-	case LocalFile:
-		return "  kafkasync check\n  kafkasync run\n"
-	case InstalledFile: // the path that the systemd unit uses
-		return "  kafkasync check -c " + file + "\n  systemctl enable --now kafkasync   # the service reads passwords from " +
-			"/etc/kafkasync/environment\n"
-	}
-	return fmt.Sprintf("  kafkasync check -c %s\n  kafkasync run -c %[1]s\n", file)
-}
-
 // newDraft returns a draft with the settings that need no inspection of the servers.
 func (i *Init) newDraft(ctx context.Context, store *draftStore) (d *configDraft, err error) {
 	if i.URL == "" {
 		return nil, usageErrorf("no database given, and no terminal to prompt on: use --database URL")
 	}
+
 	d = &configDraft{DataDir: i.DataDir, Listen: i.Listen, Pipeline: i.Pipeline}
 	if err := d.setDatabase(i.URL); err != nil {
 		return nil, err
@@ -296,6 +246,7 @@ func (i *Init) newDraft(ctx context.Context, store *draftStore) (d *configDraft,
 	if err := i.chooseDatabasePasswordSource(d); err != nil {
 		return nil, err
 	}
+
 	if err := i.chooseKafkaBrokers(ctx, store, localKafka); err != nil {
 		return nil, err
 	}
@@ -305,6 +256,7 @@ func (i *Init) newDraft(ctx context.Context, store *draftStore) (d *configDraft,
 	if d.Properties, err = parseKafkaProperties(i.Properties); err != nil {
 		return nil, err
 	}
+
 	if d.DataDir == "" {
 		d.DataDir = "./data"
 		if isUnderEtc(i.File) {
@@ -326,13 +278,15 @@ func (i *Init) chooseDatabasePasswordSource(d *configDraft) error {
 		if err != nil {
 			return fmt.Errorf("locating the password file: %w", err)
 		}
-		d.Password, d.literalPassword = "${file:"+path+"}", ""
+		d.Password = "${file:" + path + "}"
+		d.literalPassword = ""
 		return nil
 	case d.passwordInURL && d.literalPassword == "" && i.PasswordVariable == "": // a ${...} reference has it already
 		return nil
 	case !set && i.PasswordVariable != "":
 		return usageErrorf("the environment variable %s (from --password-env) is not set, or is empty", i.PasswordVariable)
 	}
+
 	d.literalPassword = cmp.Or(d.literalPassword, i.typedPassword)
 	if set || d.literalPassword != "" {
 		d.Password = "${" + d.passwordEnvVar + "}"

@@ -33,6 +33,7 @@ func (i *Init) parseEmbedFlags(kind targets.Kind) (*draftEmbed, error) {
 	if i.Embed == "" && i.EmbedModel == "" && !i.EmbedChunks {
 		return nil, nil
 	}
+
 	e := &draftEmbed{Model: i.EmbedModel, HasKey: os.Getenv("EMBED_API_KEY") != ""}
 	e.From, e.URL, _ = strings.Cut(i.Embed, "=")
 	switch {
@@ -56,9 +57,16 @@ func (e *draftEmbed) embeddingConfigs() []embedding.Config {
 	if e == nil {
 		return nil
 	}
-	cfg := embedding.Config{From: e.From, To: "embedding", URL: os.ExpandEnv(e.URL), APIKey: os.Getenv("EMBED_API_KEY"), Model: e.Model}
+	cfg := embedding.Config{
+		From:   e.From,
+		To:     "embedding",
+		URL:    os.ExpandEnv(e.URL),
+		APIKey: os.Getenv("EMBED_API_KEY"),
+		Model:  e.Model,
+	}
 	if e.ChunkSize > 0 {
-		cfg.Chunk.Size, cfg.Chunk.Max = e.ChunkSize, embedding.DefaultMaxChunks
+		cfg.Chunk.Size = e.ChunkSize
+		cfg.Chunk.Max = embedding.DefaultMaxChunks
 	}
 	return []embedding.Config{cfg}
 }

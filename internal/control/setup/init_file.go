@@ -26,25 +26,29 @@ const tokenVariable = "KAFKASYNC_TOKEN"
 // configDraft holds the contents of the config file that 'kafkasync init' will write.
 type configDraft struct {
 	DataDir, Listen string
-	Token           string   // a ${...} reference, or a random token
-	Brokers         []string // none: the embedded broker
-	Properties      []property
-	Pipeline        string
-	Kind            string // postgres, mysql or mariadb
-	URL             string // without a password
-	Password        string // a ${...} reference, or ""
-	Rules           []draftRule
-	Store           string // the store's YAML entry, or ""
+	Token           string // a ${...} reference, or a random token
 
-	database        string   // the database named in a MySQL URL
-	passwordInURL   bool     // the URL that the user gave has a password, or refers to one
-	passwordEnvVar  string   // the environment variable that Password refers to
-	literalPassword string   // the password, if no variable or file has it yet
-	captured        int      // how many tables the rules publish
-	skippedTables   []string // tables that cannot be published
-	store           *draftStore
-	dependencies    []string // the other tables that the store's query reads
-	unmapped        bool     // the mapping is missing, because the role may not run the query yet
+	Brokers    []string // none: the embedded broker
+	Properties []property
+
+	Pipeline string
+	Kind     string // postgres, mysql or mariadb
+	URL      string // without a password
+	Password string // a ${...} reference, or ""
+	Rules    []draftRule
+	Store    string // the store's YAML entry, or ""
+
+	database        string // the database named in a MySQL URL
+	passwordInURL   bool   // the URL that the user gave has a password, or refers to one
+	passwordEnvVar  string // the environment variable that Password refers to
+	literalPassword string // the password, if no variable or file has it yet
+
+	captured      int      // how many tables the rules publish
+	skippedTables []string // tables that cannot be published
+
+	store        *draftStore
+	dependencies []string // the other tables that the store's query reads
+	unmapped     bool     // the mapping is missing, because the role may not run the query yet
 }
 
 type property struct{ Key, Value string }
@@ -141,7 +145,9 @@ func renderTemplate(form string, values any) (string, error) {
 var (
 	// plainScalar matches values that need no quotes in YAML, even inside [ ]: references, names
 	// and addresses.
-	plainScalar = regexp.MustCompile(`^(\$\{[A-Za-z0-9_:/.-]+\}|(\./|/|[A-Za-z])[A-Za-z0-9_./@?=&%+*-]*(:[A-Za-z0-9_./@?=&%+*-]+)*|[0-9]+(\.[0-9]+){3}:[0-9]+)$`)
+	plainScalar = regexp.MustCompile(`^(\$\{[A-Za-z0-9_:/.-]+\}` +
+		`|(\./|/|[A-Za-z])[A-Za-z0-9_./@?=&%+*-]*(:[A-Za-z0-9_./@?=&%+*-]+)*` +
+		`|[0-9]+(\.[0-9]+){3}:[0-9]+)$`)
 	// yamlWord matches words that YAML reads as a boolean or null.
 	yamlWord = regexp.MustCompile(`(?i)^(true|false|yes|no|on|off|null|y|n)$`)
 )
@@ -173,6 +179,7 @@ func (d *configDraft) parse(file string) (*config.Config, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	cfg, err := config.Parse(file, []byte(text), d.lookupEnv)
 	var problems config.Problems
 	// Report the problem without its line and column, because the file does not exist yet.
@@ -197,6 +204,7 @@ func (d *configDraft) setDatabase(address string) error {
 	if name, ok := strings.CutPrefix(address, "${"); ok {
 		known = os.Getenv(strings.TrimSuffix(name, "}"))
 	}
+
 	db, err := dburl.Parse(known)
 	switch {
 	case errors.Is(err, dburl.ErrScheme):
@@ -204,7 +212,9 @@ func (d *configDraft) setDatabase(address string) error {
 	case err != nil:
 		return usageErrorf("the database URL %w", err)
 	}
-	if d.Kind = db.Kind; d.Kind != dburl.Postgres {
+
+	d.Kind = db.Kind
+	if d.Kind != dburl.Postgres {
 		d.database = db.Database()
 	}
 
@@ -222,8 +232,18 @@ func (d *configDraft) setDatabase(address string) error {
 	default:
 		d.Password = password
 	}
+
 	d.URL = db.WithoutPassword().Text()
 	return nil
+}
+
+// defaultSchema returns the schema of a table name that has none. It is "" if a MySQL URL names no
+// database.
+func (d *configDraft) defaultSchema() string {
+	if d.Kind == dburl.Postgres {
+		return "public"
+	}
+	return d.database
 }
 
 // isLiteral reports whether a decoded password from address is set, and is no ${...} reference.

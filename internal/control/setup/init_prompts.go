@@ -1,23 +1,19 @@
 package setup
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
-	"github.com/kafkasync/kafkasync/internal/lib/dburl"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/typo"
-	"github.com/kafkasync/kafkasync/internal/store/targets"
 )
 
 const (
@@ -127,19 +123,23 @@ func checkTypedPatterns(patterns, tables, all []string) error {
 // instead, unless the store's target or --kafka-config needs a real Kafka.
 func (i *Init) chooseKafkaBrokers(ctx context.Context, store *draftStore, localBroker string) (err error) {
 	if i.Brokers == "" {
-		defaultValue, question := localBroker, "Kafka broker (HOST:PORT)"
-		if kind, _ := targets.Find(cmp.Or(store, &draftStore{}).Target); store != nil && !kind.IDsOnly && len(i.Properties) == 0 {
+		defaultValue := localBroker
+		question := "Kafka broker (HOST:PORT)"
+		if store != nil && !store.kind().IDsOnly && len(i.Properties) == 0 {
 			question = "Kafka: a broker's HOST:PORT, or 'embedded' for the built-in broker (single node only)"
 			if !isListening(ctx, localBroker, time.Second) {
 				defaultValue = embeddedKafka
 			}
 		}
-		if i.Brokers = defaultValue; i.Ask != nil {
+
+		i.Brokers = defaultValue
+		if i.Ask != nil {
 			i.Brokers, err = i.askUntilValid(ctx, question, defaultValue, func(answer string) error {
 				return checkTypedBrokers(ctx, answer)
 			})
 		}
 	}
+
 	if i.Brokers == embeddedKafka && len(i.Properties) > 0 {
 		return usageErrorf("--kafka-config cannot be used with the embedded broker")
 	}
@@ -165,90 +165,4 @@ func checkTypedBrokers(ctx context.Context, answer string) error {
 func isListening(ctx context.Context, address string, timeout time.Duration) bool {
 	conn, err := (&net.Dialer{Timeout: timeout}).DialContext(ctx, "tcp", address)
 	return err == nil && conn.Close() == nil
-}
-
-// addRerunCommandToError wraps err with a command line that reruns init with the user's answers as
-// flags. The argument `before` holds the flags as they were before the prompts.
-func (i *Init) addRerunCommandToError(err error, before *Init) error {
-	if err == nil || i.Ask == nil || errors.Is(err, context.Canceled) || i.commandLine() == before.commandLine() {
-		return err
-	}
-	return &AnswersError{Err: err, Command: i.commandLine()}
-}
-
-// AnswersError is the error of an init that failed after the user had answered its prompts.
-type AnswersError struct {
-	Err     error
-	Command string // repeats init with the answers, but without a password
-}
-
-func (e *AnswersError) Error() string { return e.Err.Error() }
-func (e *AnswersError) Unwrap() error { return e.Err }
-
-// printableDatabaseURL returns a database URL without its password. It returns "" for an invalid
-// URL, which may have a password anywhere.
-func printableDatabaseURL(address string) string {
-	var d configDraft
-	if d.setDatabase(address) != nil {
-		return ""
-	}
-	if db, _ := dburl.Parse(d.URL); db.Validate() != nil && !strings.Contains(d.URL, "${") {
-		return ""
-	}
-	return d.URL
-}
-
-// commandLine returns the command line of init with these flags.
-func (i *Init) commandLine() string {
-	store := i.Store
-	if _, url, _ := strings.Cut(store, "="); holdsPassword(url) {
-		store = ""
-	}
-	embed := i.Embed
-	if _, url, _ := strings.Cut(embed, "="); urlPassword.MatchString(url) {
-		embed = ""
-	}
-	flags := [][2]string{
-		{"store", store},
-		{"index", i.Index},
-		{"table", i.Table},
-		{"tenants", i.Tenants},
-		{"except", strings.Join(i.Except, ",")},
-		{"query", i.QueryFile},
-		{"embed", embed},
-		{"embed-model", i.EmbedModel},
-		{"database", printableDatabaseURL(i.URL)},
-		{"password-env", i.PasswordVariable},
-		{"password-file", i.PasswordFile},
-		{"brokers", i.Brokers},
-		{"tables", strings.Join(i.Tables, ",")},
-		{"pipeline", i.Pipeline},
-		{"data-dir", i.DataDir},
-		{"listen", i.Listen},
-		{"config", i.File},
-	}
-	if _, err := parseKafkaProperties(i.Properties); err == nil { // omit invalid properties, which may contain a secret
-		for _, p := range i.Properties {
-			flags = append(flags, [2]string{"kafka-config", p})
-		}
-	}
-	words := []string{"kafkasync", "init"}
-	for _, f := range flags {
-		if f[1] != "" && !slices.Contains([][2]string{{"config", LocalFile}, {"listen", DefaultListen}}, f) {
-			words = append(words, "--"+f[0], shellQuote(f[1]))
-		}
-	}
-	if i.EmbedChunks {
-		words = append(words, "--embed-chunks")
-	}
-	return strings.Join(words, " ")
-}
-
-var shellSafe = regexp.MustCompile(`^[A-Za-z0-9_./:@=,+%-]+$`)
-
-func shellQuote(text string) string {
-	if shellSafe.MatchString(text) {
-		return text
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }

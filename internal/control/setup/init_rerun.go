@@ -25,6 +25,7 @@ func (i *Init) loadExistingConfig() (*config.Config, error) {
 	if !errors.As(err, new(config.Problems)) || d.setDatabase(i.URL) != nil || d.literalPassword == "" {
 		return cfg, err
 	}
+
 	text, err := os.ReadFile(i.File)
 	if err != nil {
 		return nil, fmt.Errorf("reading the config file: %w", err)
@@ -41,10 +42,12 @@ func (i *Init) resumeEarlierInit(ctx context.Context) (*Result, error) {
 	if err != nil || !info.Mode().IsRegular() || i.Store+i.Table+i.QueryFile+i.Index != "" || len(i.Tables) > 0 {
 		return nil, nil //nolint:nilerr // checkCanCreateFile reports a file that cannot be examined
 	}
+
 	text, err := os.ReadFile(i.File)
 	if err != nil || !strings.Contains(string(text), commentedOutSettingsKey) {
 		return nil, nil //nolint:nilerr // checkCanCreateFile reports that the file exists
 	}
+
 	cfg, err := i.loadExistingConfig()
 	if err != nil {
 		return nil, err
@@ -79,13 +82,16 @@ func (i *Init) findMatchingStore(cfg *config.Config, s *draftStore) *config.Stor
 	for n := range cfg.Stores {
 		known := &cfg.Stores[n]
 		_, table := source.SplitName(known.Table)
+
 		// The flag's URL may contain ${VAR}, which is already expanded in the loaded config, so
 		// compare both forms.
 		url := known.Target.TextSetting("url")
-		if (known.Table == s.Table || table == s.Table) && cmp.Or(i.Pipeline, known.Pipeline) == known.Pipeline &&
-			known.Target.Kind == s.Target && (url == s.URL || url == s.targetURL()) &&
-			(s.Embed == nil || len(known.Embed) > 0 && (s.Embed.ChunkSize == 0 || known.Embed[0].Chunk.Size > 0)) && (s.Index == "" || s.Index == known.Target.TextSetting("index")) &&
-			slices.Equal(strings.Fields(known.Query), strings.Fields(s.Query)) {
+		sameTarget := known.Target.Kind == s.Target && (url == s.URL || url == s.targetURL()) &&
+			(s.Index == "" || s.Index == known.Target.TextSetting("index"))
+		sameTable := (known.Table == s.Table || table == s.Table) && cmp.Or(i.Pipeline, known.Pipeline) == known.Pipeline
+		sameEmbed := s.Embed == nil || len(known.Embed) > 0 && (s.Embed.ChunkSize == 0 || known.Embed[0].Chunk.Size > 0)
+
+		if sameTarget && sameTable && sameEmbed && slices.Equal(strings.Fields(known.Query), strings.Fields(s.Query)) {
 			return known
 		}
 	}
@@ -95,19 +101,18 @@ func (i *Init) findMatchingStore(cfg *config.Config, s *draftStore) *config.Stor
 // writeMissingMappings writes an index mapping file next to the config file for each of the stores
 // that lacks one, and adds its path to the config file. The result lists the user's next steps.
 func (i *Init) writeMissingMappings(ctx context.Context, cfg *config.Config, stores []*config.Store) (*Result, error) {
-	findings, err := Check(ctx, cfg)
+	findings, err := checkUnlessInterrupted(ctx, cfg)
 	if err != nil {
 		return nil, err
 	}
-	if err := ctx.Err(); err != nil {
-		return nil, fmt.Errorf("inspecting the servers: interrupted: %w", context.Cause(ctx))
-	}
+
 	var summary, again string
 	for _, s := range stores {
 		path, err := writeIndexMappingFile(ctx, cfg, s, i.File)
 		if err != nil {
 			return nil, err
 		}
+
 		if path == "" {
 			summary += fmt.Sprintf("%s already has the store %s, and was not changed\n", i.File, s.Name)
 			if pathForNewIndexMapping(s, i.File) != "" {
@@ -115,6 +120,7 @@ func (i *Init) writeMissingMappings(ctx context.Context, cfg *config.Config, sto
 			}
 			continue
 		}
+
 		summary += fmt.Sprintf("wrote %s: the index mapping, which you can edit\n", path)
 		if err := setMappingPathInConfig(i.File, s, path); err != nil {
 			summary += fmt.Sprintf("%s was not changed (%v): add 'settings: %s' to the %s section of the store %s\n",
@@ -124,10 +130,13 @@ func (i *Init) writeMissingMappings(ctx context.Context, cfg *config.Config, sto
 		}
 		summary += "if the node is already running, run 'kafkasync reload', which reindexes the store\n"
 	}
+
 	problems := errorsAndWarnings(findings)
 	return &Result{
-		Summary: summary, Heading: serverProblems, Problems: replaceSQLWithSeeBelow(problems),
-		Next: "Next:\n" + formatFixes(problems) + again + formatNextCommands(i.File),
+		Summary:  summary,
+		Heading:  serverProblems,
+		Problems: replaceSQLWithSeeBelow(problems),
+		Next:     "Next:\n" + formatFixes(problems) + again + formatNextCommands(i.File),
 	}, nil
 }
 
@@ -152,6 +161,7 @@ func setMappingPathInConfig(file string, s *config.Store, path string) error {
 	if len(matches) != 1 {
 		return errors.New("the file has been edited")
 	}
+
 	if path, err = filepath.Abs(path); err != nil {
 		return err
 	}
@@ -160,6 +170,7 @@ func setMappingPathInConfig(file string, s *config.Store, path string) error {
 		return err
 	}
 	edited := slices.Concat(text[:matches[0][3]], []byte("settings: "+value), text[matches[0][1]:])
+
 	// The line that was just replaced could belong to another store, if the user has rearranged the
 	// file. Parse the edited text to confirm that this store now has the path.
 	cfg, err := config.Parse(file, edited, func(name string) (string, bool) { return cmp.Or(os.Getenv(name), "unset"), true })
@@ -181,11 +192,13 @@ func replaceFile(file string, content []byte) error {
 	if err != nil {
 		return err
 	}
+
 	f, err := os.CreateTemp(filepath.Dir(file), ".kafkasync-*")
 	if err != nil {
 		return err
 	}
 	defer func() { _ = os.Remove(f.Name()) }() // a no-op after a successful rename
+
 	_, err = f.Write(content)
 	if owner, ok := info.Sys().(*syscall.Stat_t); ok && err == nil {
 		err = f.Chown(int(owner.Uid), int(owner.Gid))

@@ -17,6 +17,7 @@ func (d *configDraft) writeMappingForNewStore(ctx context.Context, cfg *config.C
 	if d.store == nil {
 		return nil
 	}
+
 	if d.store.Settings, err = writeIndexMappingFile(ctx, cfg, &cfg.Stores[0], configFile); err != nil {
 		return err
 	}
@@ -43,6 +44,7 @@ func writeIndexMappingFile(ctx context.Context, cfg *config.Config, s *config.St
 	if path == "" {
 		return "", nil
 	}
+
 	mapping, err := draftIndexMapping(ctx, *cfg, s)
 	if err != nil || mapping == "" {
 		return "", err
@@ -60,12 +62,14 @@ func draftIndexMapping(ctx context.Context, cfg config.Config, s *config.Store) 
 	if len(stores.All) == 0 {
 		return "", nil
 	}
+
 	one := &stores.All[0]
 	vectors, ok := fetchVectorDimensions(ctx, one)
 	columns, _ := one.Columns(ctx)
 	if !ok || len(columns) == 0 {
 		return "", nil
 	}
+
 	kind, _ := targets.Find(s.Target.Kind)
 	return kind.Settings(ctx, one.Target, columns, vectors)
 }

@@ -53,6 +53,7 @@ func collectSQLToRun(problems []Finding) string {
 			}
 		}
 	}
+
 	var text strings.Builder
 	var seen []string
 	list := func(heading string, statements []string) {
@@ -64,7 +65,9 @@ func collectSQLToRun(problems []Finding) string {
 			}
 		}
 	}
-	list("  Required: run these statements in the database, as the owner of the tables or an administrator:\n", withoutRepeatedGrants(required))
+
+	list("  Required: run these statements in the database, as the owner of the tables or an administrator:\n",
+		withoutRepeatedGrants(required))
 	list("  Optional: the store is correct without these statements, but faster or more robust with them:\n", optional)
 	return text.String()
 }
@@ -92,6 +95,7 @@ func withoutRepeatedGrants(statements []string) (kept []string) {
 			kept = append(kept, sql)
 			continue
 		}
+
 		objects := slices.DeleteFunc(grantObject.FindAllString(m[2], -1), func(object string) bool {
 			database, _, _ := strings.Cut(object, "`.`")
 			repeated := granted[m[1]+object+m[3]] || slices.Contains(statements, m[1]+database+"`.*"+m[3])

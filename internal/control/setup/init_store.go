@@ -3,7 +3,6 @@ package setup
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"os"
@@ -12,10 +11,8 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
-	"github.com/kafkasync/kafkasync/internal/control/database"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/lib/typo"
-	"github.com/kafkasync/kafkasync/internal/store/query"
 	"github.com/kafkasync/kafkasync/internal/store/targets"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -35,9 +32,10 @@ type draftStore struct {
 
 // parseStoreFlags reads the flags for a store; it returns nil without them.
 func (i *Init) parseStoreFlags() (*draftStore, error) {
-	if i.Store == "" && i.Table == "" && i.QueryFile == "" && i.Index == "" && i.Embed+i.EmbedModel+i.Tenants == "" && len(i.Except) == 0 && !i.EmbedChunks {
+	if i.Store+i.Table+i.QueryFile+i.Index+i.Embed+i.EmbedModel+i.Tenants == "" && len(i.Except) == 0 && !i.EmbedChunks {
 		return nil, nil
 	}
+
 	s := &draftStore{Table: route.UnquoteTableName(i.Table), Index: i.Index}
 	kind, err := s.setTarget(i.Store)
 	switch {
@@ -50,6 +48,7 @@ func (i *Init) parseStoreFlags() (*draftStore, error) {
 	case kind.IDsOnly && i.QueryFile != "":
 		return nil, usageErrorf("--query does not apply to the target %s, which receives only ids", s.Target)
 	}
+
 	if err := i.parseTenantFlags(s, kind.Tenants); err != nil {
 		return nil, err
 	}
@@ -78,11 +77,17 @@ func (s *draftStore) setTarget(flag string) (targets.Kind, error) {
 	return kind, nil
 }
 
+// kind returns the kind of the store's target.
+func (s *draftStore) kind() targets.Kind {
+	kind, _ := targets.Find(s.Target)
+	return kind
+}
+
 // targetURL returns the URL as the config parser will read it.
 func (s *draftStore) targetURL() string {
 	address := os.ExpandEnv(s.URL)
-	if kind, _ := targets.Find(s.Target); kind.Keys[0].Translate != nil { // the key url
-		translated, _ := kind.Keys[0].Translate(address) // the parser reports the error
+	if translate := s.kind().Keys[0].Translate; translate != nil { // the key url
+		translated, _ := translate(address) // the parser reports the error
 		return cmp.Or(translated, address)
 	}
 	return address
@@ -92,7 +97,10 @@ func (s *draftStore) targetURL() string {
 // after the table. knownTables lists the database's tables; it may be nil.
 func (s *draftStore) qualifyTableAndDeriveName(schema string, knownTables []string) error {
 	if !strings.Contains(s.Table, ".") {
-		named := slices.DeleteFunc(slices.Clone(knownTables), func(full string) bool { _, name := source.SplitName(full); return name != s.Table })
+		named := slices.DeleteFunc(slices.Clone(knownTables), func(full string) bool {
+			_, name := source.SplitName(full)
+			return name != s.Table
+		})
 		if len(named) == 1 {
 			schema, _ = source.SplitName(named[0])
 		}
@@ -101,20 +109,20 @@ func (s *draftStore) qualifyTableAndDeriveName(schema string, knownTables []stri
 		}
 		s.Table = source.FullName(schema, s.Table)
 	}
+
 	_, name := source.SplitName(s.Table)
 	s.Name = pipelineName(name)
-	if kind, _ := targets.Find(s.Target); kind.Rename != nil {
-		s.Name = kind.Rename(s.Name)
+	if rename := s.kind().Rename; rename != nil {
+		s.Name = rename(s.Name)
 	}
 	return nil
 }
 
 // renderYAML returns the store's entry for the "stores" list of the config file.
 func (s *draftStore) renderYAML() (string, error) {
-	kind, _ := targets.Find(s.Target)
 	var form strings.Builder
 	form.WriteString(draftStoreText)
-	for line := range strings.Lines(kind.Template) {
+	for line := range strings.Lines(s.kind().Template) {
 		form.WriteString("      " + strings.TrimSuffix(line, "\n") + "\n")
 	}
 	return renderTemplate(form.String()+draftEmbedText, s)
@@ -219,138 +227,13 @@ func missingTableError(table string, tables []string, cause error) error {
 
 // nextSteps returns the steps that remain until the store has its documents.
 func (s *draftStore) nextSteps(file string, problems []Finding, lacksIndexMapping bool) string {
-	kind, _ := targets.Find(s.Target)
-	where, _ := renderTemplate(kind.Destination, s) // a test executes the templates of all targets
+	where, _ := renderTemplate(s.kind().Destination, s) // a test executes the templates of all targets
 	steps := formatFixes(problems)
 	if lacksIndexMapping {
 		steps += formatRerunInstruction(file)
 	}
+
 	return steps + formatNextCommands(file) +
 		fmt.Sprintf("\n'kafkasync run' loads the store, and keeps it in sync. The documents appear %s; "+
 			"'kafkasync status' shows the progress.\n", where)
-}
-
-// instructionsForAddingStore returns the lines that the user must add to an existing config file
-// for a new store, and the SQL to run in the database.
-func (i *Init) instructionsForAddingStore(ctx context.Context, s *draftStore) (*Result, error) {
-	cfg, err := i.loadExistingConfig()
-	if err != nil {
-		return nil, err
-	}
-	if known := i.findMatchingStore(cfg, s); known != nil {
-		return i.writeMissingMappings(ctx, cfg, []*config.Store{known})
-	}
-	p, err := i.choosePipeline(cfg, s)
-	if err != nil {
-		return nil, err
-	}
-	var text strings.Builder
-	fmt.Fprintf(&text, "# %s already exists and was not changed. The store needs the following additions.\n", i.File)
-	if cfg.HTTP.Token == "" {
-		fmt.Fprintf(&text, "\n# Add to the http section, and restart the nodes:\n  token: %s\n", rand.Text())
-	}
-	text.WriteString(overrideExcludingRule(&p, s.Table))
-	problems, err := s.findProblems(ctx, *cfg, p)
-	if err != nil {
-		return nil, err
-	}
-	entry, err := s.renderYAML()
-	if err != nil {
-		return nil, err
-	}
-	problems = append(s.checkDestination(ctx, *cfg, p), problems...)
-	if len(cfg.Stores) > 0 || cfg.StoresProblem != nil {
-		text.WriteString("\n# Add to the stores section:\n" + entry)
-	} else {
-		text.WriteString("\n# Add at the end of the file:\nstores:\n" + entry)
-	}
-	if where := s.whereToEdit(i.File); where != "" {
-		text.WriteString("# " + where)
-	}
-	return &Result{
-		Summary: text.String(), Heading: "Problems found with the query:", Problems: replaceSQLWithSeeBelow(problems),
-		Next: "If the node is running, run 'kafkasync reload' after you edit the stores section, " +
-			"or restart it if you also edit other sections. Next:\n" + s.nextSteps(i.File, problems, false),
-	}, nil
-}
-
-// findProblems returns the errors and warnings about a store's query. It adds any finding of the
-// database check that has an SQL fix.
-func (s *draftStore) findProblems(ctx context.Context, cfg config.Config, p config.Pipeline) ([]Finding, error) {
-	q := s.asConfigured(&p).SourceQuery()
-	var found []kafkasync.Finding
-	trace, rules, err := s.traceDependencies(ctx, &cfg, p)
-	switch {
-	case errors.As(err, new(*source.DeniedError)):
-		found = append(diagnoseDeniedQuery(err, rules, q), kafkasync.FindingOf("S02", err))
-	case err != nil:
-		return nil, err
-	default:
-		found = append(query.DiagnoseTableSyncModes(rules, q, trace), query.DiagnoseAggregates(s.Query, p.MySQL.Flavour)...)
-	}
-	router, err := route.New(p.Name, p.Rules, p.Encoding)
-	if err != nil {
-		return nil, fmt.Errorf("reading the table rules of pipeline %s: %w", p.Name, err)
-	}
-	cfg.Stores = append(slices.Clone(cfg.Stores), *s.asConfigured(&p))
-	ofSource := checkSource(ctx, &cfg, p, &recordingRouter{Router: router}, database.CheckOptions{})
-	found = append(found, slices.DeleteFunc(ofSource, func(f kafkasync.Finding) bool { return f.SQL == "" })...)
-	return errorsAndWarnings(inPipeline("", found)), nil
-}
-
-// overrideExcludingRule changes p so that the table is published, if a rule excludes it. Later
-// checks then see the table as published. It returns instructions for making the same edit in the
-// config file, or "" if no rule excludes the table.
-func overrideExcludingRule(p *config.Pipeline, table string) string {
-	at := slices.IndexFunc(p.Rules, func(r route.Rule) bool { return route.PatternIncludes(r.Match, table) })
-	how := "add this as the first rule under tables:\n      - match: " + table
-	switch {
-	case at >= 0 && p.Rules[at].Unpublished: // edit the rule in place, to keep its touches
-		p.Rules = slices.Clone(p.Rules)
-		p.Rules[at].Unpublished, how = false, "remove 'publish: false' from the rule for "+p.Rules[at].Match
-	case at >= 0 && p.Rules[at].Skip:
-		p.Rules = append([]route.Rule{{Match: table}}, p.Rules...)
-	default:
-		return ""
-	}
-	return fmt.Sprintf("\n# To publish %s in pipeline %s, %s\n", table, p.Name, how)
-}
-
-// choosePipeline returns the pipeline in an existing config file to which a new store belongs. It
-// also qualifies the store's table with a schema, and gives the store a name that is still unused.
-func (i *Init) choosePipeline(cfg *config.Config, s *draftStore) (config.Pipeline, error) {
-	p, err := i.findPipeline(cfg)
-	if err != nil {
-		return p, err
-	}
-	if len(cfg.Pipelines) > 1 {
-		s.Pipeline = p.Name
-	}
-	if err := s.qualifyTableAndDeriveName(defaultSchema(&p), nil); err != nil {
-		return p, err
-	}
-	for n, name := 2, s.Name; slices.ContainsFunc(cfg.Stores, func(other config.Store) bool { return other.Name == s.Name }); n++ {
-		s.Name = fmt.Sprintf("%.36s_%d", name, n)
-	}
-	return p, nil
-}
-
-// findPipeline returns the pipeline that --pipeline names, or the only one.
-func (i *Init) findPipeline(cfg *config.Config) (config.Pipeline, error) {
-	names := database.PipelineNames(cfg)
-	at := slices.Index(names, cmp.Or(i.Pipeline, names[0]))
-	if at < 0 || i.Pipeline == "" && len(names) > 1 {
-		return config.Pipeline{}, usageErrorf("cannot tell which pipeline in %s the store belongs to: use --pipeline %s",
-			i.File, strings.Join(names, " or "))
-	}
-	return cfg.Pipelines[at], nil
-}
-
-// defaultSchema returns the schema of a table name that has none. It is "" if a MySQL URL names no
-// database.
-func defaultSchema(p *config.Pipeline) string {
-	if p.Postgres.URL != "" {
-		return "public"
-	}
-	return p.DefaultDatabase()
 }

@@ -40,11 +40,13 @@ type flavourError struct{ error }
 
 func (d *configDraft) tryListTables(ctx context.Context) (catalog, error) {
 	all := *d
-	all.Pipeline, all.Rules = "init", []draftRule{{Match: "*.*"}}
+	all.Pipeline = "init"
+	all.Rules = []draftRule{{Match: "*.*"}}
 	cfg, err := all.parse("")
 	if err != nil {
 		return catalog{}, err
 	}
+
 	p := cfg.Pipelines[0]
 	if d.Pipeline == "" && d.Kind == "postgres" {
 		db, _ := dburl.Parse(p.Postgres.URL) // the config parser has accepted it
@@ -59,15 +61,18 @@ func readCatalog(ctx context.Context, cfg *config.Config, p config.Pipeline) (ca
 	if err != nil {
 		return catalog{}, fmt.Errorf("reading the table rules: %w", err)
 	}
+
 	seen := &recordingRouter{Router: router}
 	findings := database.Check(ctx, cfg, p, seen, database.CheckOptions{})
 	if err := ctx.Err(); err != nil {
 		return catalog{}, fmt.Errorf("inspecting the database: interrupted: %w", context.Cause(ctx))
 	}
+
 	// Without finding T01, the database check failed before it listed the tables.
-	if !slices.ContainsFunc(findings, func(f kafkasync.Finding) bool { return f.ID == "T01" }) {
+	if !hasFinding(findings, "T01") {
 		return catalog{}, databaseCheckError(findings)
 	}
+
 	slices.Sort(seen.tables)
 	c := catalog{tables: slices.Compact(seen.tables), unpublishable: map[string]kafkasync.Finding{}}
 	c.markUnpublishable(findings, router)
@@ -78,10 +83,11 @@ func readCatalog(ctx context.Context, cfg *config.Config, p config.Pipeline) (ca
 func databaseCheckError(findings []kafkasync.Finding) error {
 	var last kafkasync.Finding
 	for _, f := range findings {
-		if f.Severity == kafkasync.SeverityError {
+		if isError(f) {
 			last = f
 		}
 	}
+
 	err := configNotWrittenError(last)
 	if last.ID == "M02" {
 		return &flavourError{err}
@@ -94,8 +100,9 @@ func (c *catalog) markUnpublishable(findings []kafkasync.Finding, router *route.
 	// The IDs of the findings that make init skip a table. Other errors that name a table, such as
 	// a missing privilege, are left for the user to fix on the server.
 	ofTables := []string{"T03", "P11", "P12", "P13", "P14", "M20", "M21", "M22", "R05"}
+
 	for _, f := range findings {
-		if f.Severity != kafkasync.SeverityError || !slices.Contains(ofTables, f.ID) {
+		if !isError(f) || !slices.Contains(ofTables, f.ID) {
 			continue
 		}
 		for word := range strings.FieldsSeq(f.What) {
@@ -108,6 +115,7 @@ func (c *catalog) markUnpublishable(findings []kafkasync.Finding, router *route.
 			}
 		}
 	}
+
 	for _, table := range c.tables {
 		if _, err := router.Topics([]string{table}); err != nil && c.unpublishable[table].ID == "" {
 			c.unpublishable[table] = kafkasync.FindingOf("K02", err)
@@ -124,8 +132,9 @@ func (d *configDraft) patternsForAllTables(tables []string) []string {
 			patterns = append(patterns, source.FullName(schema, "*"))
 		}
 	}
+
 	if len(patterns) == 0 { // no tables yet
-		return []string{cmp.Or(map[string]string{"postgres": "public"}[d.Kind], d.database, "*") + ".*"}
+		return []string{cmp.Or(d.defaultSchema(), "*") + ".*"}
 	}
 	slices.Sort(patterns)
 	return slices.Compact(patterns)
@@ -139,18 +148,22 @@ func (d *configDraft) createTableRules(c catalog, patterns []string) {
 	names := map[string]bool{}
 	topic := "" // the default: the table's name
 	var rules []draftRule
+
 	for _, table := range c.tables {
 		at := slices.IndexFunc(patterns, func(p string) bool { return route.PatternIncludes(p, table) })
 		if at < 0 {
 			continue
 		}
+
 		// Skip an unpublishable table only if a wildcard matched it. If the user named the table,
 		// keep it, so that 'kafkasync check' reports why it cannot be published.
 		if why, unpublishable := c.unpublishable[table]; unpublishable && patterns[at] != table {
-			rules = append(rules, draftRule{Match: table, Skip: true, Comments: []string{"left out: " + oneLine(why.What), "to publish it: " + oneLine(why.Fix)}})
+			comments := []string{"left out: " + oneLine(why.What), "to publish it: " + oneLine(why.Fix)}
+			rules = append(rules, draftRule{Match: table, Skip: true, Comments: comments})
 			d.skippedTables = append(d.skippedTables, table)
 			continue
 		}
+
 		_, name := source.SplitName(table)
 		if names[name] { // two schemas have a table of that name, and would share a topic
 			topic = "{schema}.{table}"
@@ -159,6 +172,7 @@ func (d *configDraft) createTableRules(c catalog, patterns []string) {
 		matched[patterns[at]] = append(matched[patterns[at]], name)
 		d.captured++
 	}
+
 	for _, p := range patterns {
 		comment := "matches no table yet"
 		if names := matched[p]; len(names) > 0 {
@@ -167,6 +181,7 @@ func (d *configDraft) createTableRules(c catalog, patterns []string) {
 		rules = append(rules, draftRule{Match: p, Topic: topic, Comments: []string{comment}})
 	}
 	d.Rules = rules
+
 	if d.Pipeline == "" {
 		schema, _ := source.SplitName(patterns[0])
 		d.Pipeline = pipelineName(schema)

@@ -15,27 +15,36 @@ import (
 // geometry columns. It is needed only when init adds a store to an existing config file; for a new
 // file, Check reports the same findings.
 func (s *draftStore) checkDestination(ctx context.Context, cfg config.Config, p config.Pipeline) []Finding {
-	kind, _ := targets.Find(s.Target)
+	kind := s.kind()
 	if !kind.Exact && kind.Settings == nil {
 		return nil
 	}
+
 	target := targets.Config{Kind: s.Target}
 	target.Set("url", s.targetURL())
 	target.Set("table", targets.StarterSchema+"."+s.Name)
 	target.Set("index", s.Name)
+
 	one := s.asConfigured(&p)
-	one.Target, one.Embed = target, s.Embed.embeddingConfigs()
+	one.Target = target
+	one.Embed = s.Embed.embeddingConfigs()
 	cfg.Stores = []config.Store{*one}
+
 	opened, err := worker.Open(&cfg, slog.New(slog.DiscardHandler))
-	var found []Finding
-	if err == nil && kind.Exact {
+	defer opened.Close(ctx) //nolint:staticcheck // also after an error: the source may be open
+
+	if !kind.Exact {
+		if err != nil {
+			return nil
+		}
+		return inPipeline("", checkSpatialColumns(ctx, &opened.All[0], p.MySQL.Flavour))
+	}
+
+	if err == nil {
 		err = opened.All[0].Target.Writer.TryWrite(ctx, embedSampleDocument(ctx, &opened.All[0]))
-	} else if err == nil {
-		found = inPipeline("", checkSpatialColumns(ctx, &opened.All[0], p.MySQL.Flavour))
 	}
-	opened.Close(ctx) // also after an error: the source may be open
-	if err == nil || !kind.Exact {
-		return found
+	if err != nil {
+		return []Finding{{Finding: kafkasync.FindingOf("S03", err)}}
 	}
-	return []Finding{{Finding: kafkasync.FindingOf("S03", err)}}
+	return nil
 }

@@ -27,6 +27,7 @@ func checkTenants(ctx context.Context, one *worker.Store) []kafkasync.Finding {
 	if reader == nil {
 		return nil
 	}
+
 	census, err := reader.Census(ctx, nil, nil)
 	if err != nil {
 		return []kafkasync.Finding{kafkasync.FindingOf(tenantsFinding, err)}
@@ -38,14 +39,18 @@ func checkTenants(ctx context.Context, one *worker.Store) []kafkasync.Finding {
 
 	if slices.Contains(names, "public") {
 		found = append(found, kafkasync.Finding{
-			ID: tenantsFinding, Severity: kafkasync.SeverityWarning, What: "the schema public counts as a tenant",
-			Why: "its rows become documents", Fix: "unless public is a tenant's schema, add it to tenants.except",
+			ID:       tenantsFinding,
+			Severity: kafkasync.SeverityWarning,
+			What:     "the schema public counts as a tenant",
+			Why:      "its rows become documents",
+			Fix:      "unless public is a tenant's schema, add it to tenants.except",
 		})
 	}
 
 	for _, failure := range census.Failed[:min(len(census.Failed), maxListedTenants)] {
 		f := kafkasync.FindingOf(tenantsFinding, failure.Err)
-		f.Severity, f.What = kafkasync.SeverityWarning, "the query fails for the tenant "+failure.Tenant+": "+f.What
+		f.Severity = kafkasync.SeverityWarning
+		f.What = "the query fails for the tenant " + failure.Tenant + ": " + f.What
 		f.Why = fmt.Sprintf("the documents of %s are not updated until this is fixed", human.Pluralize(len(census.Failed), "failing tenant"))
 		found = append(found, f)
 	}
@@ -74,7 +79,8 @@ func (i *Init) parseTenantFlags(s *draftStore, supported bool) error {
 
 // TableKey returns the value of the store's key table.
 func (s *draftStore) TableKey() string {
-	if _, name := source.SplitName(s.Table); s.Tenants != nil {
+	if s.Tenants != nil {
+		_, name := source.SplitName(s.Table)
 		return name
 	}
 	return s.Table

@@ -1,0 +1,155 @@
+package setup
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/config"
+)
+
+// peerTimeout is how long 'kafkasync check' waits for another node. It outlasts a stalled machine.
+const peerTimeout = 4 * time.Second
+
+// checkClusterNetwork checks whether this node could listen for its peers, and can reach
+// them. If nodeIsRunning is set, the node's Raft address is expected to be in use.
+func checkClusterNetwork(ctx context.Context, cfg *config.Config, nodeIsRunning bool) []kafkasync.Finding {
+	if cfg.RaftAddress == "" {
+		return nil
+	}
+
+	findings := []kafkasync.Finding{checkRaftAddress(ctx, cfg, nodeIsRunning)}
+	if cfg.Cluster.TLS.Cert != "" {
+		findings = append(findings, checkClusterTLS(cfg.Cluster.TLS))
+	}
+
+	// An even number of nodes is only a warning: after one of three nodes is removed, the other two
+	// must still be able to start.
+	if n := len(cfg.Cluster.Nodes); n%2 == 0 {
+		findings = append(findings, kafkasync.Finding{
+			ID:       "C09",
+			Severity: kafkasync.SeverityWarning,
+			What:     fmt.Sprintf("cluster.nodes lists an even number of nodes (%d)", n),
+			Why:      fmt.Sprintf("a cluster of %d nodes tolerates no more failures than a cluster of %d", n, n-1),
+			Fix: "before the first start, list an odd number of nodes, such as 3; in a running cluster, " +
+				"use 'kafkasync member add' or 'kafkasync member remove', and then update cluster.nodes",
+		})
+	}
+	return append(findings, checkPeers(ctx, cfg)...)
+}
+
+func checkRaftAddress(ctx context.Context, cfg *config.Config, runs bool) kafkasync.Finding {
+	var lc net.ListenConfig
+	listener, err := lc.Listen(ctx, "tcp", cfg.RaftListen)
+	if err == nil {
+		err = listener.Close()
+	}
+
+	switch {
+	case err == nil:
+		return okFinding("C06", fmt.Sprintf("the Raft address %s of node %s is free", cfg.RaftListen, cfg.NodeID))
+	case runs && errors.Is(err, syscall.EADDRINUSE):
+		return okFinding("C06", fmt.Sprintf("node %s listens for its peers at %s", cfg.NodeID, cfg.RaftListen))
+	default:
+		return kafkasync.Finding{
+			ID:       "C06",
+			Severity: kafkasync.SeverityError,
+			What:     fmt.Sprintf("node %s cannot listen for its peers at %s: %v", cfg.NodeID, cfg.RaftListen, err),
+			Why:      "the node would fail to start",
+			Fix: "in cluster.nodes, set the node's raft or raft_listen to a free address of this machine; " +
+				"if this machine should run a different node, select that node with --node",
+		}
+	}
+}
+
+func checkClusterTLS(files config.ClusterTLS) kafkasync.Finding {
+	err := verifyNodeCertificate(files)
+	if err == nil {
+		return okFinding("C07", "the node certificate is signed by the CA in the config file")
+	}
+
+	return kafkasync.Finding{
+		ID:       "C07",
+		Severity: kafkasync.SeverityError,
+		What:     "cluster.tls cannot be used: " + err.Error(),
+		Why:      "the other nodes would reject this node",
+		Fix:      "set cluster.tls to this node's certificate, its key, and the CA certificate; the current user must be able to read the files",
+	}
+}
+
+// verifyNodeCertificate returns an error if the other nodes would reject the certificate.
+func verifyNodeCertificate(files config.ClusterTLS) error {
+	pair, err := tls.LoadX509KeyPair(files.Cert, files.Key)
+	if err != nil {
+		return err
+	}
+	text, err := os.ReadFile(files.CA)
+	if err != nil {
+		return err
+	}
+
+	roots := x509.NewCertPool()
+	if !roots.AppendCertsFromPEM(text) {
+		return fmt.Errorf("%s contains no PEM certificate", files.CA)
+	}
+	intermediates := x509.NewCertPool()
+	for _, der := range pair.Certificate[1:] {
+		if cert, err := x509.ParseCertificate(der); err == nil {
+			intermediates.AddCert(cert)
+		}
+	}
+
+	for _, use := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
+		opts := x509.VerifyOptions{Roots: roots, Intermediates: intermediates, KeyUsages: []x509.ExtKeyUsage{use}}
+		if _, err := pair.Leaf.Verify(opts); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkPeers connects to the addresses of the other nodes. They may not have been started yet, so a
+// failure is only a warning.
+func checkPeers(ctx context.Context, cfg *config.Config) []kafkasync.Finding {
+	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
+	defer cancel()
+
+	others := otherNodes(cfg)
+	findings := make([]kafkasync.Finding, len(others))
+	var group sync.WaitGroup
+	for i, n := range others {
+		group.Go(func() { findings[i] = checkPeer(ctx, n) })
+	}
+	group.Wait()
+	return findings
+}
+
+func otherNodes(cfg *config.Config) []config.Node {
+	return slices.DeleteFunc(slices.Clone(cfg.Cluster.Nodes), func(n config.Node) bool { return n.ID == cfg.NodeID })
+}
+
+func checkPeer(ctx context.Context, n config.Node) kafkasync.Finding {
+	conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", n.Raft)
+	if err == nil {
+		err = conn.Close()
+	}
+	if err != nil {
+		return kafkasync.Finding{
+			ID:       "C01",
+			Severity: kafkasync.SeverityWarning,
+			What:     fmt.Sprintf("node %s is unreachable at %s: %v", n.ID, n.Raft, err),
+			Why:      "a new cluster forms only when all of its nodes can reach each other",
+			Fix:      "start the node; or, if the node is running, allow connections from this machine",
+		}
+	}
+	return okFinding("C01", fmt.Sprintf("node %s is reachable at %s", n.ID, n.Raft))
+}

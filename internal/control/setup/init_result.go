@@ -1,0 +1,88 @@
+package setup
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
+)
+
+// Result is the output of init.
+type Result struct {
+	Summary  string // what was written, or what an existing file needs
+	Heading  string // of Problems
+	Problems []Finding
+	Next     string // the next steps
+}
+
+// buildResult builds the final output of 'kafkasync init': a summary of the files that it wrote,
+// the errors and warnings among the findings, and the commands that the user should run next.
+func (d *configDraft) buildResult(file string, findings []Finding) *Result {
+	var text strings.Builder
+	publishes := "publishes " + human.Pluralize(d.captured, "table")
+	switch {
+	case len(d.Rules) == 0:
+		publishes = "captures the tables that the store reads"
+	case d.captured == 0:
+		publishes = "publishes no tables yet: the matching tables do not exist, are not visible to the database user, or were skipped"
+	}
+
+	fmt.Fprintf(&text, "wrote %s: the pipeline %s %s\n", file, d.Pipeline, publishes)
+	if d.store != nil {
+		tables := joinFirstFewNames(append([]string{d.store.Table}, d.dependencies...))
+		fmt.Fprintf(&text, "the store %s will be updated whenever rows change in %s\n", d.store.Name, tables)
+		if d.store.Settings != "" {
+			fmt.Fprintf(&text, "wrote %s: the index mapping, which you can edit\n", d.store.Settings)
+		}
+		text.WriteString(d.store.whereToEdit(file))
+	}
+	if len(d.skippedTables) > 0 {
+		fmt.Fprintf(&text, "skipped tables (the config file says why): %s\n", joinFirstFewNames(d.skippedTables))
+	}
+
+	problems := errorsAndWarnings(findings)
+	result := &Result{
+		Summary:  text.String(),
+		Heading:  serverProblems,
+		Problems: problems,
+		Next:     "Next:\n",
+	}
+
+	if d.literalPassword != "" {
+		result.Next += fmt.Sprintf("  read -rs %s && export %[1]s   # type the database password; it is not in the config file\n", d.passwordEnvVar)
+	}
+	if d.store == nil {
+		result.Next += formatNextCommands(file)
+	} else {
+		result.Problems = replaceSQLWithSeeBelow(problems)
+		result.Next += d.store.nextSteps(file, problems, d.unmapped)
+	}
+	return result
+}
+
+const serverProblems = "Problems found on the servers:"
+
+// errorsAndWarnings returns the errors, then the warnings.
+func errorsAndWarnings(findings []Finding) (problems []Finding) {
+	for _, severity := range []kafkasync.Severity{kafkasync.SeverityError, kafkasync.SeverityWarning} {
+		for _, f := range findings {
+			if f.Severity == severity {
+				problems = append(problems, f)
+			}
+		}
+	}
+	return problems
+}
+
+// formatNextCommands returns the shell commands that check the config file and start the node.
+func formatNextCommands(file string) string {
+	switch file {
+	case LocalFile:
+		return "  kafkasync check\n  kafkasync run\n"
+	case InstalledFile: // the path that the systemd unit uses
+		return "  kafkasync check -c " + file + "\n  systemctl enable --now kafkasync   # the service reads passwords from " +
+			"/etc/kafkasync/environment\n"
+	}
+	return fmt.Sprintf("  kafkasync check -c %s\n  kafkasync run -c %[1]s\n", file)
+}
