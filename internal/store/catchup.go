@@ -17,12 +17,14 @@ func (gen *generation) serveCatchUpRequest(ctx context.Context, answer *record.A
 	if known != answer.Record.Served || answer.CatchUp == 0 || answer.CatchUp == gen.store.caughtUp.Load() {
 		return nil
 	}
+
 	if err := gen.AwaitHandled(ctx); err != nil {
 		return err
 	}
 	if err := gen.view().Refresh(ctx); err != nil {
 		return err
 	}
+
 	// 'store wait' waits for pending vectors only while the embedding provider is available.
 	// Otherwise the command just mentions them in its result.
 	waiting, err := gen.vectors.hasDocsAwaitingEmbedding(ctx)
@@ -34,6 +36,7 @@ func (gen *generation) serveCatchUpRequest(ctx context.Context, answer *record.A
 			return err
 		}
 	}
+
 	gen.store.caughtUp.Store(answer.CatchUp)
 	// Tell the leader at once that 'store wait' may return. An error can be ignored, because every
 	// later status report repeats this information.
@@ -67,6 +70,7 @@ func (gen *generation) AwaitHandled(ctx context.Context) error {
 	if err != nil || len(endOffsets) == 0 {
 		return gen.AwaitCommitted(ctx) // this call retries, or returns a clearer error
 	}
+
 	foreign := false
 	err = wait.Until(ctx, func() (bool, error) {
 		var own []consumer.PartitionStatus
@@ -77,6 +81,7 @@ func (gen *generation) AwaitHandled(ctx context.Context) error {
 		behind, foreign = compareWithEndOffsets(endOffsets, own)
 		return !behind || foreign, nil
 	})
+
 	if err == nil && foreign {
 		return gen.AwaitCommitted(ctx)
 	}
@@ -90,7 +95,8 @@ func (gen *generation) AwaitHandled(ctx context.Context) error {
 // committed offsets, with consumer.Barrier.
 func compareWithEndOffsets(endOffsets []rdkafka.PartitionOffsets, assigned []consumer.PartitionStatus) (behind, needsBarrier bool) {
 	for _, partition := range endOffsets {
-		switch at := slices.IndexFunc(assigned, func(p consumer.PartitionStatus) bool { return p.Partition == partition.Number }); {
+		at := slices.IndexFunc(assigned, func(p consumer.PartitionStatus) bool { return p.Partition == partition.Number })
+		switch {
 		case partition.Leaderless:
 			needsBarrier = true
 		case partition.End <= partition.Begin:

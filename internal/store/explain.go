@@ -45,12 +45,16 @@ func (s *Store) serveExplainRequests(ctx context.Context) {
 		request = *a.Explain
 		return true
 	}
+
 	for s.leader.Await(ctx, isNew) == nil {
 		found, err := s.explain(ctx, request)
 		if text, _ := json.Marshal(found); len(text) > maxExplanationBytes {
-			found.Query, found.Stored, found.Omitted = nil, nil, true
-			found.Fields, found.Detail = compare.Examples(found.Fields), record.Truncate(found.Detail, record.MaxErrorBytes)
+			found.Omitted = true
+			found.Query, found.Stored = nil, nil
+			found.Fields = compare.Examples(found.Fields)
+			found.Detail = record.Truncate(found.Detail, record.MaxErrorBytes)
 		}
+
 		response := &record.ExplainResponse{Request: request.Request, Explanation: found}
 		if err != nil {
 			response.Fault = record.FaultFor(err)
@@ -63,6 +67,7 @@ func (s *Store) serveExplainRequests(ctx context.Context) {
 func (s *Store) explain(ctx context.Context, request record.ExplainRequest) (record.Explanation, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, record.ExplainTimeout, fmt.Errorf("timed out after %s", record.ExplainTimeout))
 	defer cancel()
+
 	state := &s.leader.CachedState().Record
 	known := cmp.Or(state.Served, state.Next)
 	if known == nil || known.Stage == record.Planned || known.Definition.Place != s.cfg.Definition.Place {
@@ -75,12 +80,14 @@ func (s *Store) explain(ctx context.Context, request record.ExplainRequest) (rec
 		}
 		return found, err
 	}
+
 	s.mu.Lock()
 	gen := s.generations[known.Name]
 	s.mu.Unlock()
 	if gen == nil { // paused
 		gen = newGeneration(s, known, nil)
 	}
+
 	found, err := gen.explain(ctx, request.ID)
 	if err == nil && found.Reason == record.ReasonDrift {
 		found, err = gen.explainAfterCatchUp(ctx, request.ID)
@@ -97,9 +104,11 @@ func (gen *generation) explainAfterCatchUp(ctx context.Context, id string) (reco
 	if err != nil {
 		return before, err
 	}
+
 	limited, cancel := context.WithTimeout(ctx, explainCatchUp)
 	defer cancel()
 	caughtUp := gen.store.cfg.CatchUp(limited) == nil
+
 	found, err := gen.explain(ctx, id)
 	if found.Reason == record.ReasonDrift && (!caughtUp || !bytes.Equal(before.Query, found.Query)) {
 		found.Reason = record.ReasonBacklog
@@ -114,6 +123,7 @@ func (gen *generation) repairExplained(ctx context.Context, found *record.Explan
 	if err := gen.rewriteDocuments(ctx, []string{found.ID}); err != nil {
 		return fmt.Errorf("rewriting the document, which waits for the pipeline and the store's backlog: %w", err)
 	}
+
 	after, err := gen.explain(ctx, found.ID)
 	// If the document still differs, the write has failed only if neither side has changed.
 	stuck := after.Differs && bytes.Equal(after.Stored, found.Stored) && bytes.Equal(after.Query, found.Query)
@@ -121,16 +131,19 @@ func (gen *generation) repairExplained(ctx context.Context, found *record.Explan
 	if after.Reason == record.ReasonRejected {
 		found.Reason, found.Detail = after.Reason, after.Detail
 	}
+
 	return cmp.Or(err, gen.view().Refresh(ctx))
 }
 
 // explainQuery runs the query for one ID. It takes no writer slot, because a stalled target may
 // hold them all.
 func (gen *generation) explainQuery(ctx context.Context, id string) (record.Explanation, error) {
-	found, docs := record.Explanation{ID: id, Reason: record.ReasonUncompared}, []target.Document{{ID: id}}
+	found := record.Explanation{ID: id, Reason: record.ReasonUncompared}
 	if gen.def.Queue {
 		return found, errors.New("the store forwards row ids, so it has no documents")
 	}
+
+	docs := []target.Document{{ID: id}}
 	rejected, _, err := gen.loader.LoadBodies(ctx, docs, write.MaxBytes)
 	switch {
 	case err != nil:
@@ -141,12 +154,14 @@ func (gen *generation) explainQuery(ctx context.Context, id string) (record.Expl
 		found.Query = docs[0].Body
 	default:
 		found.Reason = record.ReasonNoRow
-		err := gen.store.cfg.Documents(source.Query{Table: gen.def.Table, Tenants: gen.def.Tenants}).Load(ctx, []string{id}, func(int, []source.Field, error) error {
+		table := gen.store.cfg.Documents(source.Query{Table: gen.def.Table, Tenants: gen.def.Tenants})
+		err := table.Load(ctx, []string{id}, func(int, []source.Field, error) error {
 			found.Reason = record.ReasonFiltered
 			return nil
 		})
 		if err != nil { // the role may have privileges on the query's columns only
-			found.Reason, found.Detail = record.ReasonFiltered, "the row may also be missing, which could not be checked: "+err.Error()
+			found.Reason = record.ReasonFiltered
+			found.Detail = "the row may also be missing, which could not be checked: " + err.Error()
 		}
 		if found.Reason == record.ReasonNoRow {
 			found.Detail = gen.describeIDs(ctx)
@@ -158,7 +173,8 @@ func (gen *generation) explainQuery(ctx context.Context, id string) (record.Expl
 // describeIDs says what the IDs of the store's documents consist of, because an application may
 // know a row by another ID. It omits what the database does not tell.
 func (gen *generation) describeIDs(ctx context.Context) string {
-	cfg, table := &gen.store.cfg, source.Query{Table: gen.def.Table, Tenants: gen.def.Tenants}
+	cfg := &gen.store.cfg
+	table := source.Query{Table: gen.def.Table, Tenants: gen.def.Tenants}
 
 	columns, err := cfg.Columns(ctx, source.Query{Table: table.Table, Tenants: table.Tenants, Exact: true}) // for KeyOrder
 	key := slices.DeleteFunc(slices.Clone(columns), func(c source.ResultColumn) bool { return !c.Key })
@@ -186,12 +202,14 @@ func (gen *generation) explain(ctx context.Context, id string) (record.Explanati
 	if err != nil {
 		return found, err
 	}
+
 	edited := false
 	if gen.target.Reader != nil {
 		if edited, err = gen.compareStored(ctx, &found); err != nil {
 			return found, fmt.Errorf("reading the stored document: %w", err)
 		}
 	}
+
 	switch why := gen.cachedRaftState().Rejections()[id]; {
 	case found.Reason == record.ReasonRejected:
 	case why != "":
@@ -202,6 +220,7 @@ func (gen *generation) explain(ctx context.Context, id string) (record.Explanati
 		found.Reason = record.ReasonDrift
 	case found.Compared && found.Query != nil:
 		found.Reason = record.ReasonCurrent
+
 		pending, err := gen.vectors.listDocsAwaitingEmbedding(ctx, write.MaxKeys)
 		if slices.Contains(pending, id) {
 			found.Reason = record.ReasonVector
@@ -221,30 +240,36 @@ func (gen *generation) compareStored(ctx context.Context, found *record.Explanat
 		return false, err
 	}
 	found.Compared = true
+
 	getter, ok := gen.target.Reader.(target.Getter)
 	if !ok {
 		return edited, nil
 	}
+
 	docs, err := getter.Get(ctx, gen.name, []string{found.ID})
 	if err != nil || len(docs) == 0 || docs[0].Body == nil {
 		return edited || len(docs) > 0, err
 	}
+
 	stored, wanted := fieldsOf(docs[0].Body), fieldsOf(found.Query)
 	if stored == nil { // a Redis value can be anything
 		found.Stored, err = json.Marshal(string(docs[0].Body))
 		return true, err
 	}
+
 	if wanted["kafkasync"] == nil {
 		delete(stored, "kafkasync")
 	}
 	for _, e := range gen.vectors.embeddingSettings() {
 		delete(stored, e.To)
 	}
+
 	if found.Differs && wanted != nil {
 		// A table, the only target with a Watcher, returns its rows without their key columns.
 		found.Fields = changedFields(wanted, stored, gen.target.Watcher != nil)
 		found.OrderOnly = record.DiffersOnlyInOrder(wanted, stored, found.Fields)
 	}
+
 	found.Stored, err = json.Marshal(stored)
 	return edited, err
 }

@@ -62,20 +62,41 @@ type generation struct {
 // newGeneration connects the parts of a generation.
 func newGeneration(s *Store, known *record.Generation, end context.CancelFunc) *generation {
 	gen := &generation{
-		store: s, leader: s.leader, log: s.cfg.Logger, name: known.Name, def: known.Definition, target: s.cfg.Target, cancel: end,
-		kafka: &s.cfg.Client, group: s.consumerConfig(known), counts: pace.NewAccount(pace.ScanShare),
+		store:  s,
+		leader: s.leader,
+		log:    s.cfg.Logger,
+		name:   known.Name,
+		def:    known.Definition,
+		target: s.cfg.Target,
+		cancel: end,
+		kafka:  &s.cfg.Client,
+		group:  s.consumerConfig(known),
+		counts: pace.NewAccount(pace.ScanShare),
 	}
 	gen.vectors = &vectorizer{gen: gen}
 	gen.documentCount.Store(-1)
-	d, leader := gen.def, s.leader
+
+	d := gen.def
+	leader := s.leader
 	if d.Hash == s.cfg.Definition.Hash { // a leader of an earlier release drops the field
 		d.Document = s.cfg.Definition.Document
 	}
+
 	mayRun := func() error { return s.whyQueryMustNotRun(d.Query) }
 	writing := &write.Config{
-		Generation: gen.name, Definition: d, Encoding: s.cfg.Encoding, ReplicaLoads: s.cfg.ReplicaLoads,
-		Embeds: gen.vectors.embeddingSettings(), Target: gen.target, Leader: leader, MayRun: mayRun,
-		Slots: s.slots, Memory: &s.cfg.Memory.documents, Meter: &s.meter, Written: &s.written, Logger: s.cfg.Logger,
+		Generation:   gen.name,
+		Definition:   d,
+		Encoding:     s.cfg.Encoding,
+		ReplicaLoads: s.cfg.ReplicaLoads,
+		Embeds:       gen.vectors.embeddingSettings(),
+		Target:       gen.target,
+		Leader:       leader,
+		MayRun:       mayRun,
+		Slots:        s.slots,
+		Memory:       &s.cfg.Memory.documents,
+		Meter:        &s.meter,
+		Written:      &s.written,
+		Logger:       s.cfg.Logger,
 	}
 	gen.sample = compare.NewSample(known, leader)
 	if gen.target.Reader != nil {
@@ -83,21 +104,47 @@ func newGeneration(s *Store, known *record.Generation, end context.CancelFunc) *
 	}
 	gen.loader = write.NewLoader(writing, s.cfg.Documents(d.SourceQuery()))
 	gen.writer = write.NewWriter(writing, gen.loader)
+
 	gen.handler = apply.New(apply.Config{
-		Generation: gen.name, Definition: d, Queue: gen.target.Queue != nil, WriteOnly: gen.target.Reader == nil,
-		Loader: gen.loader, Writer: gen.writer, Leader: leader, Slots: s.slots, SmallSlot: s.smallSlot,
-		Memory: &s.cfg.Memory.ids, Meter: &s.meter, Repeats: s.cfg.Budgets.repeats, Clock: &s.leader.clock,
-		OnLag: s.leader.wakeTasks.Broadcast, Logger: s.cfg.Logger,
+		Generation: gen.name,
+		Definition: d,
+		Queue:      gen.target.Queue != nil,
+		WriteOnly:  gen.target.Reader == nil,
+		Loader:     gen.loader,
+		Writer:     gen.writer,
+		Leader:     leader,
+		Slots:      s.slots,
+		SmallSlot:  s.smallSlot,
+		Memory:     &s.cfg.Memory.ids,
+		Meter:      &s.meter,
+		Repeats:    s.cfg.Budgets.repeats,
+		Clock:      &s.leader.clock,
+		OnLag:      s.leader.wakeTasks.Broadcast,
+		Logger:     s.cfg.Logger,
 	})
+
 	scanning := &compare.Config{
-		Generation: gen.name, Target: gen.target, Loader: gen.loader, Writer: gen.writer, Leader: leader, Backlog: gen,
-		Pacers: s.pacers, Meter: &s.meter, MayRun: mayRun, CatchUp: s.cfg.CatchUp, LossDelay: checkInterval + time.Second,
-		OnRetry: func() { s.setLastError(taskKey{"reconcile", gen.name}, nil) }, Logger: s.cfg.Logger,
-		Sample: gen.sample, Wake: leader.wakeTasks.Broadcast,
+		Generation: gen.name,
+		Target:     gen.target,
+		Loader:     gen.loader,
+		Writer:     gen.writer,
+		Leader:     leader,
+		Backlog:    gen,
+		Pacers:     s.pacers,
+		Meter:      &s.meter,
+		MayRun:     mayRun,
+		CatchUp:    s.cfg.CatchUp,
+		LossDelay:  checkInterval + time.Second,
+		OnRetry:    func() { s.setLastError(taskKey{"reconcile", gen.name}, nil) },
+		Logger:     s.cfg.Logger,
+		Sample:     gen.sample,
+		Wake:       leader.wakeTasks.Broadcast,
 	}
 	gen.spots = compare.NewSpotChecker(scanning)
 	scanning.OnMissing = gen.spots.Suspect
-	gen.reconciler, gen.verifier = compare.NewReconciler(scanning), compare.NewVerifier(scanning)
+	gen.reconciler = compare.NewReconciler(scanning)
+	gen.verifier = compare.NewVerifier(scanning)
+
 	return gen
 }
 
@@ -125,12 +172,27 @@ type task struct {
 // (steps) of one goroutine run in sequence, so a function that can block for long gets a goroutine
 // of its own.
 func (gen *generation) backgroundTasks() []task {
-	fill, watch, analyze := &filler{gen: gen}, &monitor{gen: gen}, &analyzer{gen: gen}
+	fill := &filler{gen: gen}
+	watch := &monitor{gen: gen}
+	analyze := &analyzer{gen: gen}
 	tasks := []task{
-		{"load", afterReport, false, []step{fill.createPlannedGeneration, gen.charged(write.Changes, fill.retryRejectedDocuments), gen.charged(write.Loads, fill.sweepStaleDocsAndGoLive)}},
+		{"load", afterReport, false, []step{
+			fill.createPlannedGeneration,
+			gen.charged(write.Changes, fill.retryRejectedDocuments),
+			gen.charged(write.Loads, fill.sweepStaleDocsAndGoLive),
+		}},
 		{"consume", afterReport, true, []step{gen.consume}},
 		{"read ahead", afterReport, true, []step{gen.tailSmallTxnsWhileLagging}},
-		{"monitor", checkInterval, true, []step{watch.delayChecksWhileIdle, watch.checkTarget, gen.saveSample, gen.surveyWhileLost, watch.reconcileAfterExternalChange, watch.claimIfUnowned, watch.checkAlias, watch.checkMappingFitsQuery}},
+		{"monitor", checkInterval, true, []step{
+			watch.delayChecksWhileIdle,
+			watch.checkTarget,
+			gen.saveSample,
+			gen.surveyWhileLost,
+			watch.reconcileAfterExternalChange,
+			watch.claimIfUnowned,
+			watch.checkAlias,
+			watch.checkMappingFitsQuery,
+		}},
 		{"analyze", afterReport, false, []step{analyze.refreshDependencies, analyze.replaceBrokenQuery}},
 		{"reconcile", afterReport, false, []step{gen.charged(write.Passes, gen.reconciler.RunDue)}},
 		{"verify", afterReport, false, []step{gen.charged(write.Passes, gen.verifier.RunDue)}},
@@ -138,6 +200,7 @@ func (gen *generation) backgroundTasks() []task {
 		{"spot check", afterReport, false, []step{gen.charged(write.Passes, gen.spots.RunDue)}},
 		{"catch up", afterReport, false, []step{gen.drainTopicForShutdown, gen.serveCatchUpRequest}},
 	}
+
 	if gen.target.Queue != nil {
 		tasks = append(tasks, task{"trim", time.Second, true, []step{gen.trimConsumedQueueEntries}})
 	}
@@ -147,6 +210,7 @@ func (gen *generation) backgroundTasks() []task {
 func (gen *generation) runBackgroundTasks(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
+
 	for _, t := range gen.backgroundTasks() {
 		running.Go(func() {
 			gen.store.repeatTask(ctx, taskKey{t.name, gen.name}, t.every, func(ctx context.Context) error {
@@ -177,15 +241,21 @@ func (gen *generation) progress() (p record.Progress, err error) {
 	done := map[int32]int64{}
 	if c := gen.consumer.Load(); c != nil {
 		status := c.Status()
-		p, err = gen.handler.Progress(status.Partitions), status.Err
+		p = gen.handler.Progress(status.Partitions)
+		err = status.Err
 		for _, one := range status.Partitions {
 			err = cmp.Or(err, one.Failing)
 			done[one.Partition] = one.Done
 		}
 	}
+
 	p.Done = done
-	p.Documents, p.Checked, p.PendingVectors = gen.documentCount.Load(), gen.verifier.Checked(), gen.vectors.pendingVectors.Load()
-	p.DocumentCost, p.Backfilled, p.Alias = gen.loader.DocumentCost(), gen.handler.Backfilled(), gen.aliasConflict.Load()
+	p.Documents = gen.documentCount.Load()
+	p.Checked = gen.verifier.Checked()
+	p.PendingVectors = gen.vectors.pendingVectors.Load()
+	p.DocumentCost = gen.loader.DocumentCost()
+	p.Backfilled = gen.handler.Backfilled()
+	p.Alias = gen.aliasConflict.Load()
 	return p, err
 }
 

@@ -34,6 +34,7 @@ func (f *filler) createPlannedGeneration(ctx context.Context, answer *record.Ans
 	if known.Stage != record.Planned || f.gen.def.Hash != f.gen.store.cfg.Definition.Hash {
 		return nil
 	}
+
 	if f.gen.target.Marker != nil {
 		if err := f.createIfTargetIsOurs(ctx, answer); err != nil {
 			return err
@@ -42,6 +43,7 @@ func (f *filler) createPlannedGeneration(ctx context.Context, answer *record.Ans
 	if err := f.gen.vectors.announceCost(ctx, &answer.Record); err != nil {
 		return err
 	}
+
 	f.created = true
 	return f.gen.leader.Send(ctx, record.Event{Generation: f.gen.name, Created: true})
 }
@@ -56,6 +58,7 @@ func (f *filler) sweepStaleDocsAndGoLive(ctx context.Context, answer *record.Ans
 	if known.Stage != record.Sent || !isNew && known.Sweep == known.Swept {
 		return nil
 	}
+
 	// A write-only target is reconciled by resending all rows and then sweeping the documents that
 	// were not resent. Postpone the sweep while the reconciliation runs, or while a mass delete
 	// awaits approval.
@@ -66,6 +69,7 @@ func (f *filler) sweepStaleDocsAndGoLive(ctx context.Context, answer *record.Ans
 	if f.gen.target.Reader == nil && !known.Resending && known.Passes.MustPostponeSweep() {
 		return nil
 	}
+
 	if err := f.gen.AwaitCommitted(ctx); err != nil {
 		return err
 	}
@@ -77,6 +81,7 @@ func (f *filler) sweepStaleDocsAndGoLive(ctx context.Context, answer *record.Ans
 			return err
 		}
 	}
+
 	// Fetch the current state before the generation goes live. Another backfill may have ended
 	// meanwhile, and its stale documents must be purged first. The state shows every such backfill:
 	// a consumer reports a backfill's end before it commits the offset, and all offsets are
@@ -85,7 +90,9 @@ func (f *filler) sweepStaleDocsAndGoLive(ctx context.Context, answer *record.Ans
 	if err != nil {
 		return err
 	}
-	if next := answer.Record.Next; next != nil && next.Name == f.gen.name && next.Stage == record.Sent && next.Sweep == next.Swept && next.Outdated == "" && answer.InCharge {
+	next := answer.Record.Next
+	if next != nil && next.Name == f.gen.name && next.Stage == record.Sent && next.Sweep == next.Swept &&
+		next.Outdated == "" && answer.InCharge {
 		return f.makeLive(ctx, answer)
 	}
 	return nil
@@ -110,6 +117,7 @@ func (f *filler) sweepStaleDocsByVersion(ctx context.Context, version int64) err
 	if err != nil {
 		return err
 	}
+
 	switch known := answer.Record.Generation(f.gen.name); {
 	case known == nil, 2*known.Swept >= version:
 		// Skip the sweep. Either a reindex has replaced this generation, or the leader is resending
@@ -119,11 +127,12 @@ func (f *filler) sweepStaleDocsByVersion(ctx context.Context, version int64) err
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait,
 			What: fmt.Sprintf("the purge of stale documents is postponed: more than %d documents were rejected, "+
-				"and the purge would delete their last good versions",
-				record.MaxListedRejections),
-			Fix: "fix the cause of the rejections in the query or the target; or, to delete the rejected documents too: kafkasync store rebuild " + f.gen.store.cfg.Name,
+				"and the purge would delete their last good versions", record.MaxListedRejections),
+			Fix: "fix the cause of the rejections in the query or the target; " +
+				"or, to delete the rejected documents too: kafkasync store rebuild " + f.gen.store.cfg.Name,
 		}
 	}
+
 	return f.gen.target.Writer.DeleteBelowVersion(ctx, f.gen.name, version)
 }
 
@@ -149,30 +158,37 @@ func (f *filler) makeLive(ctx context.Context, answer *record.Answer) error {
 		if err := f.checkSwitchIsSafe(ctx, next, former, documents); err != nil {
 			return err
 		}
+
 		// Point the alias at the new index only once all embeddings are computed, or vector
 		// searches would miss documents. Return no error while waiting, because
 		// checkEmbeddingProviders already reports an outage of the embedding provider.
 		pending := f.gen.vectors.pendingVectors.Load()
-		if waiting, err := f.gen.vectors.hasDocsAwaitingEmbedding(ctx); err != nil {
+		waiting, err := f.gen.vectors.hasDocsAwaitingEmbedding(ctx)
+		if err != nil {
 			return err
-		} else if waiting && !next.Adopt {
+		}
+		if waiting && !next.Adopt {
 			f.gen.vectors.awaitProgress(ctx, pending)
 			return nil
 		}
 	}
+
 	if next.Why != "" {
 		if err := f.gen.requireOnAllServers(ctx, next); err != nil {
 			return err
 		}
 	}
+
 	if err := f.saveLoadedSample(ctx, answer); err != nil {
 		return err
 	}
+
 	if f.gen.target.Switch != nil {
 		if err := f.moveAliasIfTargetIsOurs(ctx, answer); err != nil {
 			return err
 		}
 	}
+
 	if err := f.gen.leader.Send(ctx, record.Event{Generation: f.gen.name, Served: true, LoadWork: f.gen.loader.Work()}); err != nil {
 		return err
 	}
@@ -197,8 +213,10 @@ func (f *filler) checkSwitchIsSafe(ctx context.Context, next, former *record.Gen
 	case next.HasManyRejections(has) && !former.HasManyRejections(had) && had > 0:
 		return condition.Mark(condition.HeldSwitch, condition.NeedsApproval, &kafkasync.Fault{
 			Class: kafkasync.Wait,
-			What:  fmt.Sprintf("searches still use the current index, because more than %d documents were rejected during the reindex", record.MaxListedRejections),
-			Fix:   "correct the query or the settings in the config file; or, to switch to the new index anyway: kafkasync store adopt " + name,
+			What: fmt.Sprintf("searches still use the current index, because more than %d documents were rejected during the reindex",
+				record.MaxListedRejections),
+			Fix: "correct the query or the settings in the config file; " +
+				"or, to switch to the new index anyway: kafkasync store adopt " + name,
 		})
 	case had > 0:
 		return failingTenantsHold(name, next)

@@ -47,10 +47,13 @@ func (m *monitor) delayChecksWhileIdle(ctx context.Context, _ *record.Answer, _ 
 		m.monitored = true
 		return nil
 	}
+
 	resting, cancel := context.WithTimeout(ctx, wait.ClockAlignedPause(rest))
 	defer cancel()
+
 	written := s.written.Load()
-	_ = s.leader.Await(resting, func(a *record.Answer) bool { return s.written.Load() != written || !s.isIdle(a) }) // or the rest is over
+	// An error only means that the rest is over.
+	_ = s.leader.Await(resting, func(a *record.Answer) bool { return s.written.Load() != written || !s.isIdle(a) })
 	return context.Cause(ctx)
 }
 
@@ -59,22 +62,20 @@ func (m *monitor) delayChecksWhileIdle(ctx context.Context, _ *record.Answer, _ 
 // then missing or lower. If this process is in charge of the store, checkMark also increments the
 // counter.
 func (gen *generation) checkMark(ctx context.Context, answer *record.Answer, known *record.Generation) error {
-	if known.Stage == record.Planned {
+	if known.Stage == record.Planned || gen.target.Marker == nil || known.Outdated != "" {
 		return nil
 	}
-	if gen.target.Marker != nil && known.Outdated == "" {
-		next := known.Mark
-		if answer.InCharge && answer.Now.Sub(known.Marked) >= lossCounterInterval {
-			next++
-		}
-		if err := gen.target.Marker.CheckAndRaiseDataLossCounter(ctx, gen.name, known.Mark, next); err != nil {
-			return err
-		}
-		if next > known.Mark {
-			if err := gen.leader.Send(ctx, record.Event{Generation: gen.name, Mark: next}); err != nil {
-				return err
-			}
-		}
+
+	next := known.Mark
+	if answer.InCharge && answer.Now.Sub(known.Marked) >= lossCounterInterval {
+		next++
+	}
+	if err := gen.target.Marker.CheckAndRaiseDataLossCounter(ctx, gen.name, known.Mark, next); err != nil {
+		return err
+	}
+
+	if next > known.Mark {
+		return gen.leader.Send(ctx, record.Event{Generation: gen.name, Mark: next})
 	}
 	return nil
 }
@@ -151,10 +152,12 @@ func (m *monitor) checkMappingFitsQuery(ctx context.Context, answer *record.Answ
 		m.gen.store.whyQueryMustNotRun(m.gen.def.Query) != nil || last != nil && time.Since(last.at) < checkQueryInterval {
 		return nil //nolint:nilerr // checkQuery reports why the query is blocked
 	}
+
 	found, err := m.gen.target.Mapper.CheckMapping(ctx)
 	if err != nil {
 		return err
 	}
+
 	check := &mappingCheck{at: time.Now()}
 	for _, one := range found {
 		check.warnings = append(check.warnings, kafkasync.Fault{Class: kafkasync.Wait, What: one.What, Risk: one.Why, Fix: one.Fix})
@@ -170,17 +173,21 @@ func (m *monitor) checkAlias(ctx context.Context, answer *record.Answer, known *
 		m.gen.aliasConflict.Store(nil)
 		return nil
 	}
+
 	next := ""
 	if answer.Record.Next != nil {
 		next = answer.Record.Next.Name
 	}
 	err := m.gen.target.Switch.Watch(ctx, m.gen.name, next)
 	conflict, found := errors.AsType[target.AliasConflictError](err)
+
 	// During a reindex, Resolve could take the alias from the next generation, which may go live
 	// between the two calls.
 	if found && next == "" && known.AdoptAlias == conflict.Effect {
-		found, err = false, conflict.Resolve(ctx)
+		found = false
+		err = conflict.Resolve(ctx)
 	}
+
 	switch {
 	case found:
 		m.gen.aliasConflict.Store(&record.AliasConflict{Fault: *conflict.Fault, Effect: conflict.Effect, Displaced: conflict.Displaced})
@@ -189,11 +196,13 @@ func (m *monitor) checkAlias(ctx context.Context, answer *record.Answer, known *
 	default:
 		m.gen.aliasConflict.Store(nil)
 	}
+
 	if known.AdoptAlias != "" { // used or obsolete; a later rollback must not be undone
 		if err := m.gen.leader.Send(ctx, record.Event{Generation: m.gen.name, AliasAdopted: known.AdoptAlias}); err != nil {
 			return err
 		}
 	}
+
 	if found && conflict.Displaced {
 		return condition.Mark(condition.AliasTaken, condition.NeedsApproval, conflict)
 	}
@@ -205,10 +214,12 @@ func (gen *generation) trimConsumedQueueEntries(ctx context.Context, _ *record.A
 	if gen.target.Queue == nil || known.Stage == record.Planned {
 		return nil
 	}
+
 	warnings, err := gen.target.Queue.Trim(ctx, gen.name)
 	if err != nil {
 		return err
 	}
+
 	gen.store.mu.Lock()
 	defer gen.store.mu.Unlock()
 	for _, w := range warnings {
@@ -236,13 +247,17 @@ func (gen *generation) reindexOnDataLoss(ctx context.Context, err error) error {
 func (gen *generation) requestReindex(ctx context.Context, why string) error {
 	gen.requesting.Lock() // all writers notice a loss together, and one survey is enough
 	defer gen.requesting.Unlock()
-	known, event := gen.cachedRaftState(), record.Event{Generation: gen.name, Outdated: why}
+
+	known := gen.cachedRaftState()
 	if known.Name == "" || known.Outdated != "" {
 		return nil
 	}
+
+	event := record.Event{Generation: gen.name, Outdated: why}
 	if why == target.ErrDataLost.Error() {
 		event.Presence, _ = gen.survey(ctx, known) // the loss must be recorded anyway
 	}
+
 	if event.Presence == record.OnSome {
 		gen.log.WarnContext(ctx, "the target's address alternates between servers", "fill", gen.name)
 	} else {
@@ -262,6 +277,7 @@ func (gen *generation) survey(ctx context.Context, known *record.Generation) (se
 		} else if err != nil {
 			return seen, err
 		}
+
 		if seen != "" && seen != found {
 			return record.OnSome, nil
 		}

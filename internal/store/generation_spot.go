@@ -54,7 +54,8 @@ func (m *monitor) isQuiet(answer *record.Answer) bool {
 	written, documents := m.gen.store.written.Load(), m.gen.documentCount.Load()
 
 	if written != last.written || documents != last.documents || documents < 0 || !answer.IsStoreIdle() {
-		last.written, last.documents, last.changedAt = written, documents, time.Now()
+		last.written, last.documents = written, documents
+		last.changedAt = time.Now()
 	}
 	return time.Since(last.changedAt) >= quietAfter
 }

@@ -37,20 +37,25 @@ type handover struct {
 }
 
 func (h *handover) check(ctx context.Context) error {
-	s, before := h.store, h.store.leader.CachedState()
+	s := h.store
+	before := h.store.leader.CachedState()
 	failedBefore := h.state.Stalled && !h.state.Reaches
 	h.state.Stalled = h.isStalled() && before.Processes > 1 || h.state.HandedOver != nil
+
 	if !h.state.Stalled && !before.PeerStalled {
 		h.state.Reaches = false
 		h.publish()
 		return nil
 	}
 	h.publish()
+
 	err := h.probe(ctx)
 	if ctx.Err() != nil {
 		return nil //nolint:nilerr // the store is paused or stopped
 	}
-	now, peerReaches := time.Now(), s.leader.CachedState().PeerReaches
+
+	now := time.Now()
+	peerReaches := s.leader.CachedState().PeerReaches
 	h.state.Reaches = err == nil
 	if err != nil {
 		h.failedAt = now
@@ -58,6 +63,7 @@ func (h *handover) check(ctx context.Context) error {
 	if peerReaches {
 		h.peerReached = now
 	}
+
 	switch {
 	case h.state.HandedOver != nil:
 		h.takeBackIfDue(ctx, now)
@@ -67,6 +73,7 @@ func (h *handover) check(ctx context.Context) error {
 		h.handOver(ctx, now, err)
 	}
 	h.publish()
+
 	if err == nil {
 		wait.For(ctx, probeTimeout)
 	}
@@ -80,10 +87,12 @@ func (h *handover) isStalled() bool {
 	if r == nil {
 		return false
 	}
+
 	blocked := r.Conditions.Stopper() != nil
 	for _, p := range r.Generations {
 		blocked = blocked || p.Behind > stalledAfter
 	}
+
 	previous := h.written
 	h.written = h.store.written.Load()
 	return blocked && h.written == previous
@@ -94,11 +103,14 @@ func (h *handover) probe(ctx context.Context) error {
 	cfg := &h.store.cfg
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	server, err := "the target", cfg.Target.Writer.TryWrite(ctx, target.Document{})
+
+	server := "the target"
+	err := cfg.Target.Writer.TryWrite(ctx, target.Document{})
 	if d := &cfg.Definition; err == nil && !d.Queue {
 		server = "the database"
 		_, _, err = cfg.Documents(d.SourceQuery()).Keys(ctx, "", 1)
 	}
+
 	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return fmt.Errorf("%s does not respond within %s", server, probeTimeout)
 	}
@@ -106,18 +118,21 @@ func (h *handover) probe(ctx context.Context) error {
 }
 
 func (h *handover) handOver(ctx context.Context, now time.Time, why error) {
-	if h.hold = min(2*h.hold, maxHold); h.hold == 0 || now.Sub(h.handedOverAt) > resetHoldAfter {
+	h.hold = min(2*h.hold, maxHold)
+	if h.hold == 0 || now.Sub(h.handedOverAt) > resetHoldAfter {
 		h.hold = minHold
 	}
 
-	text := condition.Text{What: "process " + h.store.cfg.Process + " has handed its work to the other processes"}.Because(new(condition.Describe(why)))
+	text := condition.Text{What: "process " + h.store.cfg.Process + " has handed its work to the other processes"}
+	text = text.Because(new(condition.Describe(why)))
 	text.Fix = "check that process's network and credentials; it takes work again by itself"
 
 	h.handedOverAt = now
 	h.state.HandedOver = text.Fault()
 	h.store.handedOver.Store(&condition.Condition{Kind: condition.HandedOver, Effect: condition.Warns, Text: text})
 
-	h.store.cfg.Logger.WarnContext(ctx, "this process hands its work to the store's other processes, which reach the database and the target", "err", why)
+	h.store.cfg.Logger.WarnContext(ctx,
+		"this process hands its work to the store's other processes, which reach the database and the target", "err", why)
 }
 
 // takeBackIfDue ends a handover that is no longer needed, or that has not helped.

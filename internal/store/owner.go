@@ -33,11 +33,14 @@ func (s *Store) ownerIdentity(answer *record.Answer) target.Owner {
 // this store's. A generation without an owner counts as this store's if the store's Raft state
 // lists it.
 func (s *Store) generationsOfOtherStores(ctx context.Context, answer *record.Answer) ([]target.Ownership, error) {
-	own, known := s.ownerIdentity(answer), &answer.Record
+	own := s.ownerIdentity(answer)
+	known := &answer.Record
 	if s.cfg.Target.Owners == nil || own == (target.Owner{}) {
 		return nil, nil
 	}
+
 	claims, err := s.cfg.Target.Owners.ListOwners(ctx)
+
 	// Keep only the generations that conflict with this store. Once the target has a live
 	// generation, ignore other stores' generations that are not live. Otherwise, after a takeover
 	// with 'store adopt', the previous owner's leftover generation would block every reindex.
@@ -60,7 +63,8 @@ func (s *Store) checkTakeoverAllowed(answer *record.Answer, foreign []target.Own
 		sibling := c.Owner.Installation == answer.Installation
 		renamed := sibling && !slices.Contains(s.loaded.Load().siblings, c.Owner.Store)
 		if !c.Owner.Ephemeral && !renamed && !answer.TakeOver {
-			return condition.Mark(condition.ForeignTarget, condition.NeedsApproval, c.OwnershipConflictFault(s.cfg.Definition.Place, s.ownerIdentity(answer)))
+			fault := c.OwnershipConflictFault(s.cfg.Definition.Place, s.ownerIdentity(answer))
+			return condition.Mark(condition.ForeignTarget, condition.NeedsApproval, fault)
 		}
 	}
 	return nil
@@ -75,19 +79,23 @@ func (f *filler) createIfTargetIsOurs(ctx context.Context, answer *record.Answer
 	if f.ownerConflict != nil && !answer.TakeOver {
 		return f.ownerConflict
 	}
+
 	foreign, err := f.gen.store.generationsOfOtherStores(ctx, answer)
 	if err != nil {
 		return err
 	}
-	if f.ownerConflict = f.gen.store.checkTakeoverAllowed(answer, foreign); f.ownerConflict != nil {
+	f.ownerConflict = f.gen.store.checkTakeoverAllowed(answer, foreign)
+	if f.ownerConflict != nil {
 		return f.ownerConflict
 	}
+
 	if f.gen.def.InPlace && len(foreign) > 0 && foreign[0].Generation > f.gen.name {
 		// This store is taking over a target that is reindexed in place. The target's current
 		// generation is newer than gen (the names are start times), so the target would refuse
 		// gen's writes. Return ErrDataLost, which makes the leader start a new generation.
 		return target.ErrDataLost
 	}
+
 	f.removeEphemeralGenerations(ctx, slices.DeleteFunc(foreign, func(c target.Ownership) bool { return c.Served }))
 	return f.gen.target.Marker.Create(ctx, f.gen.name, f.gen.store.ownerIdentity(answer))
 }
@@ -99,16 +107,19 @@ func (f *filler) moveAliasIfTargetIsOurs(ctx context.Context, answer *record.Ans
 	if err != nil {
 		return err
 	}
+
 	foreign = slices.DeleteFunc(foreign, func(c target.Ownership) bool { return !c.Served })
 	if err := f.gen.store.checkTakeoverAllowed(answer, foreign); err != nil {
 		return err
 	}
+
 	if err := f.gen.target.Switch.MakeLive(ctx, f.gen.name, answer.Record.Next.Adopt || len(foreign) > 0); err != nil {
 		if conflict, ok := errors.AsType[target.AliasConflictError](err); ok {
 			return condition.Mark(condition.HeldSwitch, condition.NeedsApproval, conflict.Fault)
 		}
 		return err
 	}
+
 	f.removeEphemeralGenerations(ctx, foreign)
 	return nil
 }
@@ -138,6 +149,7 @@ func (m *monitor) claimIfUnowned(ctx context.Context, answer *record.Answer, kno
 	if m.ownerRecorded {
 		return nil
 	}
+
 	err := m.gen.target.Owners.SetOwnerIfUnset(ctx, m.gen.name, owner)
 	m.ownerRecorded = err == nil
 	return err

@@ -26,8 +26,10 @@ var errNotAnalyzed = errors.New("the query has not been analyzed yet")
 func (s *Store) checkQuery(ctx context.Context) error {
 	found, err := s.cfg.CheckQuery(ctx)
 	defer s.leader.wakeTasks.Broadcast() // the tasks that load documents wait for the result
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	switch {
 	case err == nil:
 	case !errors.Is(err, ErrUnknownTables), ctx.Err() != nil:
@@ -66,9 +68,11 @@ func (s *Store) checkQuery(ctx context.Context) error {
 func (s *Store) whyQueryMustNotRun(query string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if query != s.cfg.Definition.Query {
 		return nil
 	}
+
 	// Skip the wait for checkQuery if the broker is embedded and the live generation was built from
 	// the same definition. The stores are checked one at a time, so after a restart that wait can
 	// take seconds. With the embedded broker, no other process can apply changes meanwhile.
@@ -99,12 +103,14 @@ type analyzer struct {
 // does so periodically, and for each 'store wait' command. The leader makes the pipeline track
 // those tables: see control/leader/dependencies.go.
 func (a *analyzer) refreshDependencies(ctx context.Context, answer *record.Answer, known *record.Generation) error {
-	s, age := a.gen.store, time.Since(a.analyzedAt)
+	s := a.gen.store
+	age := time.Since(a.analyzedAt)
 	awaited := known == answer.Record.Served && answer.Analyze != 0 && answer.Analyze != s.analyzed.Load()
 	settled := known.Trace != nil && s.currentFit().Mismatch == nil && !awaitsCensus(known)
 	if s.cfg.Trace == nil || !awaited && (age < analysisRetryInterval || age < analysisInterval && settled) {
 		return nil
 	}
+
 	a.analyzedAt = time.Now()
 	s.analysisDue.Store(a.analyzedAt.Add(analysisInterval).UnixNano())
 
@@ -112,19 +118,22 @@ func (a *analyzer) refreshDependencies(ctx context.Context, answer *record.Answe
 	switch {
 	case err == nil:
 	case ctx.Err() == nil && a.gen.def.Tenants == nil && (known.Trace == nil || len(known.Trace.Tables) == 0):
-		trace = cmp.Or(known.Trace, &source.Trace{Volatile: []string{record.Truncate(fmt.Sprintf("%v: %v", ErrUnknownTables, err), record.MaxReasonBytes)}})
+		why := record.Truncate(fmt.Sprintf("%v: %v", ErrUnknownTables, err), record.MaxReasonBytes)
+		trace = cmp.Or(known.Trace, &source.Trace{Volatile: []string{why}})
 	case awaited:
 		return fmt.Errorf("analyzing the store's query: %w", err)
 	default:
 		s.cfg.Logger.DebugContext(ctx, "the store's query could not be analyzed", "fill", a.gen.name, "err", err)
 		return nil // the stored dependencies stay; checkQuery warns about the error
 	}
+
 	if !record.SameQueryDependencies(known.Trace, trace) {
 		if err := s.leader.Send(ctx, record.Event{Generation: a.gen.name, Trace: trace}); err != nil {
 			a.analyzedAt = time.Time{}
 			return err
 		}
 	}
+
 	var moved error
 	if awaited {
 		moved = a.gen.checkCurrentServer(ctx, known)
@@ -136,6 +145,7 @@ func (a *analyzer) refreshDependencies(ctx context.Context, answer *record.Answe
 	if moved != nil && s.currentFit().Mismatch == nil { // a mismatch explains the error
 		return moved
 	}
+
 	if awaited {
 		s.analyzed.Store(answer.Analyze)
 		// The error can be ignored, because every later status report also tells the leader that
@@ -169,6 +179,7 @@ func (a *analyzer) recheckTarget(ctx context.Context, answer *record.Answer, kno
 	if !ok || a.gen.def.Hash != s.cfg.Definition.Hash { // probeTarget checks a changed query
 		return nil
 	}
+
 	// Watch comes first, because it makes grants that CheckFit would report as missing.
 	watchErr := (&monitor{gen: a.gen}).reconcileAfterExternalChange(ctx, answer, known)
 	fit, err := checker.CheckFit(ctx)
@@ -176,6 +187,7 @@ func (a *analyzer) recheckTarget(ctx context.Context, answer *record.Answer, kno
 		return err
 	}
 	s.fit.Store(&fit)
+
 	if fit.Mismatch != nil && !errors.Is(watchErr, target.ErrDataLost) { // it explains the other errors
 		return nil
 	}

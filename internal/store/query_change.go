@@ -27,7 +27,8 @@ type queryChangeCheck struct {
 // reindex writes in place. It returns nil if nothing would be overwritten, or if an operator has
 // approved the change with 'store adopt'.
 func (s *Store) findGenerationToBeOverwritten(known *record.Record) *record.Generation {
-	own, newest := &s.cfg.Definition, known.NewestGeneration()
+	own := &s.cfg.Definition
+	newest := known.NewestGeneration()
 	if !own.InPlace || own.Queue || newest == nil || known.Adopted == own.Hash || s.isEphemeral() {
 		return nil
 	}
@@ -48,10 +49,12 @@ func (s *Store) mayReindexWithNewQuery() (allowed, wouldDeleteMost bool) {
 	if s.checkEmbeddingModelChange(&answer.Record) != nil {
 		return false, false
 	}
+
 	former := s.findGenerationToBeOverwritten(&answer.Record)
 	if former == nil {
 		return true, false
 	}
+
 	compared := s.queryChangeCheck.previousHash == former.Definition.Hash
 	return compared && s.queryChangeCheck.blockedErr == nil, compared && s.queryChangeCheck.blockedErr != nil
 }
@@ -65,12 +68,15 @@ func (s *Store) blockDestructiveQueryChange(ctx context.Context) error {
 	if err := s.checkEmbeddingModelChange(known); err != nil {
 		return err
 	}
+
 	former := s.findGenerationToBeOverwritten(known)
 	// There is nothing to count if no documents would be overwritten, or if checkQuery has
 	// forbidden the query to run. checkQuery reports that error itself.
-	if mayRun := s.whyQueryMustNotRun(s.cfg.Definition.Query) == nil; former == nil || !mayRun {
+	mayRun := s.whyQueryMustNotRun(s.cfg.Definition.Query) == nil
+	if former == nil || !mayRun {
 		return nil
 	}
+
 	s.mu.Lock()
 	last := s.queryChangeCheck
 	s.mu.Unlock()
@@ -80,6 +86,7 @@ func (s *Store) blockDestructiveQueryChange(ctx context.Context) error {
 			return fmt.Errorf("counting the documents of the new query: %w", err)
 		}
 		last = queryChangeCheck{previousHash: former.Definition.Hash, at: time.Now(), blockedErr: hold}
+
 		s.mu.Lock()
 		s.queryChangeCheck = last
 		s.mu.Unlock()
@@ -91,12 +98,14 @@ func (s *Store) blockDestructiveQueryChange(ctx context.Context) error {
 // change would delete more than half of the existing documents; err means that counting failed.
 // tableRows is the source table's last known row count.
 func (s *Store) checkNewQueryKeepsMostDocs(ctx context.Context, former *record.Generation, tableRows int64) (tooFew, err error) {
-	had, reader := tableRows, s.cfg.Target.Reader
+	had := tableRows
+	reader := s.cfg.Target.Reader
 	if reader != nil {
 		if had, err = reader.Count(ctx, former.Name); err != nil && !errors.Is(err, target.ErrDataLost) {
 			return nil, err
 		}
 	}
+
 	has, err := s.countDocuments(ctx, s.cfg.Definition, (had+1)/2)
 	if err == nil && reader == nil && (has == 0 || record.HoldQuery.Withholds(had, has)) {
 		// The target is write-only, so count its documents by running the query that produced them.
@@ -107,10 +116,12 @@ func (s *Store) checkNewQueryKeepsMostDocs(ctx context.Context, former *record.G
 			had, err = tableRows, nil
 		}
 	}
+
 	if err != nil || !record.HoldQuery.Withholds(had, has) {
 		return nil, err
 	}
-	return record.NewDeleteGuardError(condition.HeldQuery, s.cfg.Name, fmt.Sprintf("the previous query stays in use, because the new query returns only %d documents", has)), nil
+	what := fmt.Sprintf("the previous query stays in use, because the new query returns only %d documents", has)
+	return record.NewDeleteGuardError(condition.HeldQuery, s.cfg.Name, what), nil
 }
 
 // documentFieldNames returns the sorted field names of a definition's documents.
@@ -129,12 +140,15 @@ func (s *Store) documentFieldNames(ctx context.Context, d *record.Definition) ([
 // live generation switches to that query. A broken query no longer reveals its fields, so this
 // function also records them in Raft while the query still works.
 func (a *analyzer) replaceBrokenQuery(ctx context.Context, answer *record.Answer, known *record.Generation) error {
-	s, next := a.gen.store, answer.Record.Next
+	s := a.gen.store
+	next := answer.Record.Next
 	own := &s.cfg.Definition
-	replaced := next != nil && next != known && next.Definition.Hash == own.Hash && a.gen.def.Query != own.Query && a.gen.def.Table == own.Table
+	replaced := next != nil && next != known && next.Definition.Hash == own.Hash &&
+		a.gen.def.Query != own.Query && a.gen.def.Table == own.Table
 	if a.gen.def.InPlace || s.cfg.Columns == nil || known.Fields != nil && !replaced {
 		return nil
 	}
+
 	fields, err := s.documentFieldNames(ctx, &a.gen.def)
 	var queryError *source.QueryError
 	switch {
@@ -145,9 +159,11 @@ func (a *analyzer) replaceBrokenQuery(ctx context.Context, answer *record.Answer
 	case !replaced || s.whyQueryMustNotRun(own.Query) != nil:
 		return nil //nolint:nilerr // the consumer reports the query's error
 	}
+
 	if fields, err = s.documentFieldNames(ctx, own); err != nil || !slices.Equal(fields, known.Fields) {
 		return err
 	}
+
 	s.cfg.Logger.InfoContext(ctx, "the previous query fails, so the new query updates the live index until the reindex is complete",
 		"fill", a.gen.name)
 	return s.leader.Send(ctx, record.Event{Generation: a.gen.name, TakeOver: own.Hash})

@@ -43,6 +43,7 @@ func (l *leaderLink) report(ctx context.Context, r record.Report) (*record.Answe
 	defer l.reporting.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
+
 	l.addStatus(&r)
 	asked := time.Now()
 	answer, err := l.exchange(ctx, &r)
@@ -50,7 +51,11 @@ func (l *leaderLink) report(ctx context.Context, r record.Report) (*record.Answe
 		return nil, fmt.Errorf("reporting the store's status to the nodes: %w", err)
 	}
 	l.clock.Observe(asked, cmp.Or(answer.Now, asked), time.Now())
-	r.Event, r.Number, r.Explained, r.SpotChecked = nil, false, nil, time.Time{}
+
+	r.Event = nil
+	r.Number = false
+	r.Explained = nil
+	r.SpotChecked = time.Time{}
 	l.reported.Store(&r)
 	l.answer.Store(&answer)
 	return &answer, nil
@@ -143,17 +148,21 @@ func (s *Store) RecordConfigReload(storeNames []string) {
 // the interval has passed, or the store's state on the leader has changed. It returns the time at
 // which the leader last counted this process as alive.
 func (s *Store) awaitNextReport(ctx context.Context, last *record.Answer) (lastHeartbeat time.Time) {
-	pause, lastHeartbeat := record.ReportEvery, time.Now()
+	lastHeartbeat = time.Now()
+	pause := record.ReportEvery
 	if r := &last.Record; r.Served == nil || r.Next != nil || r.Served.Stage == record.Created {
 		perStore := time.Duration(len(s.loaded.Load().siblings)) * loadReportIntervalPerStore
 		pause = min(max(loadReportInterval, perStore), record.ReportEvery)
 	}
+
 	due := lastHeartbeat.Add(record.IdleReportEvery - record.ReportEvery/2) // pauses end on whole seconds
 	if analysis := time.Unix(0, s.analysisDue.Load()); analysis.After(lastHeartbeat) && analysis.Before(due.Add(pause)) {
 		due = analysis
 	}
+
 	for s.awaitLeaderStateChange(ctx, last.News, pause) {
-		if lastHeartbeat = time.Now(); !lastHeartbeat.Before(due) || !s.isIdle(last) {
+		lastHeartbeat = time.Now()
+		if !lastHeartbeat.Before(due) || !s.isIdle(last) {
 			break
 		}
 	}

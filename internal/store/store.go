@@ -116,10 +116,20 @@ const (
 
 // New returns a store; it starts nothing.
 func New(cfg Config) *Store {
-	cfg.Memory, cfg.Budgets = cmp.Or(cfg.Memory, &Memory{}), cmp.Or(cfg.Budgets, NewBudgets(Limits{}))
-	s := &Store{cfg: cfg, slots: make(write.Slots, max(write.MaxWriters, cfg.Connections)), generations: map[string]*generation{}, lastErrors: map[taskKey]error{}, queryErr: errNotAnalyzed}
-	s.pacers = cfg.Budgets.scans.NewPacers(cmp.Or(cfg.PassShare, record.DefaultReconcileShare))
-	s.smallSlot, s.stopped = make(write.Slots, 1), map[string]chan struct{}{}
+	cfg.Memory = cmp.Or(cfg.Memory, &Memory{})
+	cfg.Budgets = cmp.Or(cfg.Budgets, NewBudgets(Limits{}))
+
+	s := &Store{
+		cfg:         cfg,
+		slots:       make(write.Slots, max(write.MaxWriters, cfg.Connections)),
+		smallSlot:   make(write.Slots, 1),
+		pacers:      cfg.Budgets.scans.NewPacers(cmp.Or(cfg.PassShare, record.DefaultReconcileShare)),
+		generations: map[string]*generation{},
+		stopped:     map[string]chan struct{}{},
+		lastErrors:  map[taskKey]error{},
+		queryErr:    errNotAnalyzed,
+	}
+
 	s.RecordConfigReload(cfg.Siblings)
 	s.leader = &leaderLink{exchange: cfg.Report, addStatus: s.populateStatusReport}
 	s.leader.answer.Store(&record.Answer{})
@@ -147,6 +157,7 @@ func (s *Store) Run(ctx context.Context) error {
 			// documents of both queries, so stop writing.
 			s.leader.answer.Store(&record.Answer{})
 		}
+
 		s.startAndStopGenerationWorkers(ctx, &tasks) // also after an error: Send may have updated the answer
 		s.leader.wakeTasks.Broadcast()
 		if err == nil {
@@ -161,28 +172,35 @@ func (s *Store) Run(ctx context.Context) error {
 // task's last run failed, the store's status shows the error.
 func (s *Store) repeatTask(ctx context.Context, task taskKey, every time.Duration, run func(context.Context) error) {
 	defer s.setLastError(task, nil)
+
 	failing := false
 	for attempts := (wait.Attempts{}); ; {
-		began, step := time.Now(), s.leader.wakeTasks.Next()
+		began := time.Now()
+		step := s.leader.wakeTasks.Next()
 		err := run(ctx)
 		pause := wait.ClockAlignedPause(every)
 		if ctx.Err() != nil {
 			return
 		}
+
 		s.setLastError(task, err)
 		if failing && err == nil && task.name != cleanupTask {
 			s.cfg.Logger.InfoContext(ctx, "the store is no longer waiting: the task that was failing has succeeded", "task", task.String())
 		}
-		if failing = err != nil; !failing {
-			attempts = wait.Attempts{}
-		} else {
+		failing = err != nil
+
+		if failing {
 			var changed bool
-			if pause, changed = attempts.RecordFailure(err, began); changed && task.name == cleanupTask {
+			pause, changed = attempts.RecordFailure(err, began)
+			if changed && task.name == cleanupTask {
 				s.cfg.Logger.WarnContext(ctx, "the store cannot clean up after its reindex yet", "err", err)
 			} else if changed {
 				s.cfg.Logger.WarnContext(ctx, "the store is waiting", "err", err)
 			}
+		} else {
+			attempts = wait.Attempts{}
 		}
+
 		if pause == afterReport {
 			select {
 			case <-step:
@@ -206,6 +224,7 @@ const maxRetryDelay = 3 * time.Second
 func (s *Store) startAndStopGenerationWorkers(ctx context.Context, tasks *sync.WaitGroup) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	known := &s.leader.CachedState().Record
 	for name, gen := range s.generations {
 		// The query of a running generation changes if replaceBrokenQuery has replaced it. The loop
@@ -216,6 +235,7 @@ func (s *Store) startAndStopGenerationWorkers(ctx context.Context, tasks *sync.W
 			delete(s.generations, name)
 		}
 	}
+
 	for _, one := range known.ActiveGenerations() {
 		d, own := &one.Definition, &s.cfg.Definition
 		if s.generations[one.Name] != nil || d.Place != own.Place || d.Pipeline != own.Pipeline || known.IsPaused() {
@@ -233,14 +253,19 @@ func (s *Store) startAndStopGenerationWorkers(ctx context.Context, tasks *sync.W
 // could move the group's offsets back.
 func (s *Store) startGenerationLocked(ctx context.Context, tasks *sync.WaitGroup, state *record.Generation) {
 	ctx, cancel := context.WithCancel(ctx)
-	gen, previous, stopped := newGeneration(s, state, cancel), s.stopped[state.Name], make(chan struct{})
-	s.generations[gen.name], s.stopped[gen.name] = gen, stopped
+	gen := newGeneration(s, state, cancel)
+	previous := s.stopped[state.Name]
+	stopped := make(chan struct{})
+	s.generations[gen.name] = gen
+	s.stopped[gen.name] = stopped
+
 	tasks.Go(func() {
 		defer close(stopped)
 		if previous != nil {
 			<-previous
 		}
 		gen.runBackgroundTasks(ctx)
+
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if s.stopped[gen.name] == stopped {
@@ -263,10 +288,18 @@ func (s *Store) consumerConfig(gen *record.Generation) consumer.Config {
 	// takes 45 s by default.
 	properties := map[string]string{"session.timeout.ms": "10000"}
 	maps.Copy(properties, s.cfg.Kafka)
+
 	return consumer.Config{
-		Brokers: s.cfg.Brokers, Kafka: properties, Token: s.cfg.Token,
-		Topics: []string{gen.Definition.Topic}, Name: record.ConsumerGroupName(s.cfg.Cluster, s.cfg.Name, gen.Name),
-		Memory: consumerMemory(len(s.cfg.Siblings)), RetryMax: 5 * time.Second, Drain: 5 * time.Second, SkipForeign: true, Logger: s.cfg.Logger,
+		Brokers:     s.cfg.Brokers,
+		Kafka:       properties,
+		Token:       s.cfg.Token,
+		Topics:      []string{gen.Definition.Topic},
+		Name:        record.ConsumerGroupName(s.cfg.Cluster, s.cfg.Name, gen.Name),
+		Memory:      consumerMemory(len(s.cfg.Siblings)),
+		RetryMax:    5 * time.Second,
+		Drain:       5 * time.Second,
+		SkipForeign: true,
+		Logger:      s.cfg.Logger,
 	}
 }
 
@@ -293,18 +326,21 @@ func (s *Store) runChecksUntilPaused(ctx context.Context) {
 	defer s.checking.Store(false)
 	defer s.reach.Store(&record.Reach{})
 	defer s.handedOver.Store(nil)
+
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	counting := s.meter.Charging(ctx, write.Loads)
-	tasks.Go(func() { s.repeatTask(ctx, taskKey{name: probeTask}, checkQueryInterval, s.probeTarget) })
-	tasks.Go(func() { s.repeatTask(ctx, taskKey{name: queryTask}, checkQueryInterval, s.checkQuery) })
-	tasks.Go(func() { s.repeatTask(ctx, taskKey{name: "hand over"}, afterReport, (&handover{store: s}).check) })
-	tasks.Go(func() { s.repeatTask(ctx, taskKey{name: cleanupTask}, afterReport, s.removeReplacedGenerations) })
-	tasks.Go(func() {
-		s.repeatTask(counting, taskKey{name: "count new query"}, afterReport, s.blockDestructiveQueryChange)
-	})
+
+	start := func(ctx context.Context, name string, every time.Duration, run func(context.Context) error) {
+		tasks.Go(func() { s.repeatTask(ctx, taskKey{name: name}, every, run) })
+	}
+	start(ctx, probeTask, checkQueryInterval, s.probeTarget)
+	start(ctx, queryTask, checkQueryInterval, s.checkQuery)
+	start(ctx, "hand over", afterReport, (&handover{store: s}).check)
+	start(ctx, cleanupTask, afterReport, s.removeReplacedGenerations)
+	start(s.meter.Charging(ctx, write.Loads), "count new query", afterReport, s.blockDestructiveQueryChange)
+
 	_ = s.leader.Await(ctx, func(a *record.Answer) bool { return a.Record.IsPaused() }) // fails only when ctx ends
 }
 

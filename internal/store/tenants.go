@@ -2,7 +2,6 @@ package store
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 
@@ -58,7 +57,11 @@ func (s *Store) requireTenantSupport(context.Context) error {
 	if answer := s.leader.CachedState(); answer.KnowsTenants || answer.Now.IsZero() {
 		return nil
 	}
-	return &kafkasync.Fault{Class: kafkasync.Wait, What: "a node runs a release that does not support tenants", Fix: "upgrade all nodes"}
+	return &kafkasync.Fault{
+		Class: kafkasync.Wait,
+		What:  "a node runs a release that does not support tenants",
+		Fix:   "upgrade all nodes",
+	}
 }
 
 // failingTenantsHold returns the error that keeps a reindex from going live without the documents of
@@ -70,7 +73,8 @@ func failingTenantsHold(store string, next *record.Generation) error {
 
 	return &condition.Error{Kind: condition.HeldSwitch, Effect: condition.NeedsApproval, Tenants: next.Tenants.Failing, Err: &kafkasync.Fault{
 		Class: kafkasync.Wait,
-		What:  fmt.Sprintf("searches still use the current index, because the new one lacks the failing tenants %s", human.ListUpTo(next.Tenants.Failing, 5)),
-		Fix:   "fix the cause that 'kafkasync status' shows for them; or, to switch to the new index anyway: kafkasync store adopt " + store,
+		What: "searches still use the current index, because the new one lacks the failing tenants " +
+			human.ListUpTo(next.Tenants.Failing, 5),
+		Fix: "fix the cause that 'kafkasync status' shows for them; or, to switch to the new index anyway: kafkasync store adopt " + store,
 	}}
 }

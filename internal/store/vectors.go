@@ -123,6 +123,7 @@ func (v *vectorizer) hasDocsAwaitingEmbedding(ctx context.Context) (bool, error)
 	if v.pendingVectors.Load() > int64(len(known.Refused)) {
 		return true, nil
 	}
+
 	if err := v.gen.view().Refresh(ctx); err != nil {
 		return false, err
 	}
@@ -156,11 +157,13 @@ func (v *vectorizer) embedPendingDocuments(ctx context.Context, _ *record.Answer
 				return err
 			}
 		}
+
 		ids, err := v.listDocsAwaitingEmbedding(ctx, write.MaxKeys)
 		if err != nil {
 			return err
 		}
 		before := v.pendingVectors.Load()
+
 		// A document that the target has rejected keeps its outdated vectors, and is left to
 		// retryRejectedDocuments.
 		rejected := v.gen.cachedRaftState().Rejections()
@@ -171,6 +174,7 @@ func (v *vectorizer) embedPendingDocuments(ctx context.Context, _ *record.Answer
 		if err := v.recountDocsAwaitingEmbedding(ctx); err != nil {
 			return err
 		}
+
 		// The target ignores the write of a document that has changed since the reservation.
 		if 10*(before-v.pendingVectors.Load()) <= 9*int64(len(ids)) {
 			version = 0
@@ -189,6 +193,7 @@ func (s *Store) checkEmbeddingModelChange(known *record.Record) error {
 	if field == "" || s.isEphemeral() {
 		return nil
 	}
+
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait,
 		What:  fmt.Sprintf("the new embedding model is not used, because the field %s holds the vectors of the previous model", field),
@@ -204,19 +209,23 @@ const costSampleRows = 100
 // announceCost warns if rewriting all documents will embed most texts again. It looks for the
 // vectors of a sample, so it needs no list of the causes.
 func (v *vectorizer) announceCost(ctx context.Context, known *record.Record) error {
-	embeds, gen := v.embeddingSettings(), v.gen
+	embeds := v.embeddingSettings()
+	gen := v.gen
 	if len(embeds) == 0 || known.Served == nil && len(known.Embedding.Probes) == 0 {
 		return nil
 	}
+
 	const doing = "estimating the tokens for the embeddings: %w"
 	keys, next, err := gen.loader.Keys(ctx, "", costSampleRows)
 	if err != nil {
 		return fmt.Errorf(doing, err)
 	}
+
 	rows := known.Rows
 	if next == "" {
 		rows = int64(len(keys))
 	}
+
 	var warnings []kafkasync.Fault
 	for _, e := range embeds {
 		var cost target.EmbedCost
@@ -226,18 +235,21 @@ func (v *vectorizer) announceCost(ctx context.Context, known *record.Record) err
 		if err != nil {
 			return fmt.Errorf(doing, err)
 		}
+
 		if w := cost.Warning(e.To, len(keys), rows); w != nil {
 			gen.log.WarnContext(ctx, "most texts will be sent to the embedding provider", "fill", gen.name, "why", w.What)
 			warnings = append(warnings, *w)
 		}
 	}
+
 	v.announced.Store(&warnings)
 	return nil
 }
 
 // costWarnings returns the warnings of announceCost while the generation is being loaded.
 func (v *vectorizer) costWarnings() []kafkasync.Fault {
-	if next, all := v.gen.leader.CachedState().Record.Next, v.announced.Load(); all != nil && next != nil && next.Name == v.gen.name {
+	next := v.gen.leader.CachedState().Record.Next
+	if all := v.announced.Load(); all != nil && next != nil && next.Name == v.gen.name {
 		return *all
 	}
 	return nil

@@ -39,12 +39,14 @@ func (r *Record) ResetIfBrokerChanged(id string, since time.Time, epoch func(pip
 	if r.Broker == id {
 		return
 	}
+
 	r.Broker, r.BrokerSince = id, since
 	for _, gen := range r.ActiveGenerations() {
 		if gen.Stage != Planned {
 			gen.Stage, gen.Backfill = Created, 0
 		}
 	}
+
 	gen := r.Served
 	if gen == nil {
 		return
@@ -53,7 +55,9 @@ func (r *Record) ResetIfBrokerChanged(id string, since time.Time, epoch func(pip
 	gen.Loaded = time.Time{} // a repair may follow
 
 	stop := gen.CleanStop
-	gen.Resending, gen.Adopt, gen.CleanStop = true, false, nil
+	gen.CleanStop = nil
+	gen.Adopt = false
+	gen.Resending = true
 	gen.Resuming = stop != nil && id != "" && stop.Epoch == epoch(gen.Definition.Pipeline)
 	if gen.Resuming && stop.Delayed {
 		gen.RequestReconciliation(whyDelayed, source.Commit{})
@@ -64,7 +68,8 @@ func (r *Record) ResetIfBrokerChanged(id string, since time.Time, epoch func(pip
 // Kafka broker, which starts with empty topics. No rows are resent: the generation's consumer group
 // just consumes its topic from the beginning.
 func (gen *Generation) ResumeWithoutBackfill() {
-	gen.Stage, gen.Resending, gen.Resuming = Sent, false, false
+	gen.Stage = Sent
+	gen.Resending, gen.Resuming = false, false
 }
 
 // RequestRepairAfterMessageLoss recovers from a restart of the embedded broker, which loses all
@@ -72,13 +77,16 @@ func (gen *Generation) ResumeWithoutBackfill() {
 // the query. The target must therefore support reading documents back.
 func (gen *Generation) RequestRepairAfterMessageLoss() {
 	gen.ResumeWithoutBackfill()
+
 	// Abort a running comparison. It may have checked a row before the row changed, and the message
 	// for that change may be lost.
 	if gen.Passes.Current != nil {
 		gen.Passes.AbortCurrentRun()
 	}
+
 	gen.RequestReconciliation(WhyRepair, source.Commit{})
-	gen.Passes.Repair, gen.Retried = true, time.Time{} // reconciliation skips rejected documents
+	gen.Passes.Repair = true
+	gen.Retried = time.Time{} // reconciliation skips rejected documents
 }
 
 // RecordBackfillStarted records the ID of the backfill that sends all rows to this generation.
@@ -87,7 +95,10 @@ func (gen *Generation) RequestRepairAfterMessageLoss() {
 // reconciliation, so this method drops the reconciliation and any of its deletes that await
 // approval. The new backfill gets its own check by the delete guard.
 func (gen *Generation) RecordBackfillStarted(backfill uint64) {
-	gen.Stage, gen.Backfill, gen.Resuming = Backfilling, backfill, false
+	gen.Stage = Backfilling
+	gen.Backfill = backfill
+	gen.Resuming = false
+
 	if pass := gen.Passes.Current; pass != nil && pass.Backfill != 0 {
 		gen.Passes.Current = nil
 	}

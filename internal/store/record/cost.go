@@ -25,9 +25,13 @@ func (c Cost) Since(before Cost) Cost {
 		}
 		return now - before
 	}
+
 	return Cost{
-		grown(c.Changes, before.Changes), grown(c.Lookups, before.Lookups), grown(c.Loads, before.Loads),
-		grown(c.Passes, before.Passes), grown(c.Target, before.Target),
+		grown(c.Changes, before.Changes),
+		grown(c.Lookups, before.Lookups),
+		grown(c.Loads, before.Loads),
+		grown(c.Passes, before.Passes),
+		grown(c.Target, before.Target),
 	}
 }
 

@@ -61,7 +61,8 @@ func (d *Damage) IsRecent(now time.Time) bool {
 func (d *Damage) record(f *Finding, now time.Time) {
 	if !d.IsOpen() {
 		d.Count++
-		d.Since, d.Worst = now, Finding{}
+		d.Since = now
+		d.Worst = Finding{}
 	}
 
 	if !d.IsRecent(now) {
@@ -117,16 +118,20 @@ func (r *Record) RepairDamage(now time.Time, ephemeral bool) {
 
 	d := &gen.Damage
 	if ephemeral {
-		d.Repairs, d.Growing = 0, false
+		d.Repairs = 0
+		d.Growing = false
 	}
 
 	switch {
 	case gen.Passes.hasRepairedSince(d.settledAt()):
-		d.Since, d.Worst, d.Growing = time.Time{}, Finding{}, false
+		d.Since = time.Time{}
+		d.Worst = Finding{}
+		d.Growing = false
 	case gen.Passes.ReasonForRequestedRun() == "" && !now.Before(gen.NextRepairTime()):
 		gen.RequestMissingDocuments()
 		if !gen.Passes.hasRepairedSince(d.Found) {
-			d.Repairs, d.Requested = d.Repairs+1, now
+			d.Repairs = d.Repairs + 1
+			d.Requested = now
 		}
 	}
 }

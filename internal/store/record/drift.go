@@ -57,13 +57,16 @@ func (r *Record) IsBackgroundReconciliationDue(now time.Time) bool {
 	if r.Next != nil || gen.Resending || gen.Definition.Queue {
 		return false
 	}
+
 	ended := gen.LoadStartTime()
 	if last := gen.Passes.Last; last != nil {
 		ended = last.Ended
 	}
+
 	if gen.RepairedStaleDocsRecently(now) {
 		return now.Sub(ended) >= MinReconciliationPause
 	}
+
 	clean := ended.Sub(cmp.Or(gen.Drift.Found, gen.LoadStartTime()))
 	return now.Sub(ended) >= min(max(clean/4, minBackgroundPause), maxBackgroundPause)
 }

@@ -50,9 +50,11 @@ func (r *Record) recordEmbeddingUsage(e *Embedding, now time.Time) {
 		maps.Copy(probes, state.Probes) // the first probe of a model stays
 		state.Probes = probes
 	}
+
 	for field, tokens := range e.Spent {
 		if day := FormatUTCDate(now); state.Day != day || state.Spent == nil {
-			state.Day, state.Spent = day, map[string]int64{}
+			state.Day = day
+			state.Spent = map[string]int64{}
 		}
 		state.Spent[field] += tokens
 	}
@@ -72,6 +74,7 @@ func (r *Record) VectorFieldWithChangedModel(d *Definition) string {
 	if newest == nil || !d.InPlace || newest.Definition.Place != d.Place {
 		return ""
 	}
+
 	for _, old := range newest.Definition.Embeds {
 		replaced := slices.ContainsFunc(d.Embeds, func(e Embed) bool { return e.To == old.To && e.Model != old.Model })
 		// Probes has an entry for each model that has ever embedded a text. If the old model has

@@ -50,17 +50,20 @@ type Reason string
 const (
 	ReasonCurrent    Reason = "current"
 	ReasonUncompared Reason = "not_compared"
-	ReasonNoRow      Reason = "no_row"
-	ReasonFiltered   Reason = "filtered"
-	ReasonRejected   Reason = "rejected"
-	ReasonPaused     Reason = "paused"
-	ReasonLoading    Reason = "loading"
-	ReasonBacklog    Reason = "backlog"
-	ReasonDeferred   Reason = "deferred"
-	ReasonPass       Reason = "pass"
-	ReasonVector     Reason = "vector"
-	ReasonEdited     Reason = "edited"
-	ReasonDrift      Reason = "drift"
+
+	ReasonNoRow    Reason = "no_row"
+	ReasonFiltered Reason = "filtered"
+	ReasonRejected Reason = "rejected"
+
+	ReasonPaused   Reason = "paused"
+	ReasonLoading  Reason = "loading"
+	ReasonBacklog  Reason = "backlog"
+	ReasonDeferred Reason = "deferred"
+	ReasonPass     Reason = "pass"
+	ReasonVector   Reason = "vector"
+
+	ReasonEdited Reason = "edited"
+	ReasonDrift  Reason = "drift"
 )
 
 // Summary returns the reason as a sentence.
@@ -83,6 +86,7 @@ func (e *Explanation) Summary() string {
 	if e.OrderOnly && e.Reason == ReasonDrift {
 		text = "Only the order of values differs, so an aggregate in the query probably lacks an ORDER BY (see 'kafkasync check')"
 	}
+
 	if e.Detail != "" {
 		text += ": " + e.Detail
 	}

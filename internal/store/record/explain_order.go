@@ -41,6 +41,7 @@ func sortedText(value any) string {
 		return fmt.Sprint(v)
 	}
 	slices.Sort(items)
+
 	var text strings.Builder
 	fmt.Fprintf(&text, "%T", value)
 	for _, item := range items {

@@ -288,12 +288,13 @@ func (p *ReconciliationState) Apply(e *ReconciliationEvent, now time.Time) {
 		p.AbortCurrentRun()
 	default:
 		p.Guard.Deleted += max(0, e.Progress.Deleted-p.Current.Deleted)
+
 		pass := *p.Current
 		pass.advance(e.Progress, now)
-		if p.Current = &pass; !e.Ended {
-			return
+		p.Current = &pass
+		if e.Ended {
+			p.endRun(&pass, now)
 		}
-		p.endRun(&pass, now)
 	}
 }
 
@@ -320,7 +321,8 @@ func (p *ReconciliationState) endRun(pass *ReconciliationRun, now time.Time) {
 		return
 	}
 
-	p.Last, p.Repair = pass, false
+	p.Last = pass
+	p.Repair = false
 	if pass.Rewrite {
 		p.Rewritten = pass.Began
 	}
@@ -329,14 +331,17 @@ func (p *ReconciliationState) endRun(pass *ReconciliationRun, now time.Time) {
 func (p *ReconciliationState) startRun(e *ReconciliationEvent, now time.Time) {
 	pass := &ReconciliationRun{ID: e.ID, Request: Request{Why: p.Regular}, Began: now, Rewrite: now.Sub(p.Rewritten) >= RewriteEvery}
 	if p.Requested != nil {
-		pass.Request, pass.Rewrite = *p.Requested, true
+		pass.Request = *p.Requested
+		pass.Rewrite = true
 		if p.needsWholePass() {
 			pass.Only, pass.OnlyMissing = nil, false
 		}
 	} else if p.Regular == "" && p.DeletesAwaitingApproval() > 0 {
 		pass.Why = "the delete guard is withholding deletes"
 	}
-	p.Current, p.Requested, p.Guard = pass, nil, p.CurrentDeleteGuard(now, e.Documents)
+
+	p.Guard = p.CurrentDeleteGuard(now, e.Documents)
+	p.Current, p.Requested = pass, nil
 }
 
 // RequireWholePasses widens a request for the missing documents, for a store with a process from

@@ -76,9 +76,15 @@ type Policy struct {
 
 // PolicyOf returns the current policy for a pass of gen. It may change while the pass runs.
 func (a *Answer) PolicyOf(gen *Generation, pass *ReconciliationRun) Policy {
-	routine, hurried := pass.IsRoutineDriftCheck(), a.Hurry >= pass.ID
-	p := Policy{Pace: PaceStore, Routine: routine, AwaitsWrites: !routine && pass.Why != gen.Passes.Regular}
-	p.AwaitsReplica = routine && !hurried && gen.Passes.Regular == ""
+	routine := pass.IsRoutineDriftCheck()
+	hurried := a.Hurry >= pass.ID
+	p := Policy{
+		Pace:          PaceStore,
+		Routine:       routine,
+		AwaitsWrites:  !routine && pass.Why != gen.Passes.Regular,
+		AwaitsReplica: routine && !hurried && gen.Passes.Regular == "",
+	}
+
 	switch {
 	case gen.Passes.Repair:
 		p.Pace = PaceRepair

@@ -1,8 +1,3 @@
-// Package record defines the replicated state of a store, and the reports that the store's
-// processes send to the leader. It does not depend on Raft, Kafka or any target.
-//
-// Only the leader changes a record, so any number of processes can run a store, and each process
-// may crash between any two steps.
 package record
 
 import (
@@ -52,7 +47,8 @@ func (r *Record) IsPaused() bool { return !r.Paused.IsZero() }
 type Definition struct {
 	// Hash covers everything that the documents depend on, including what is not stored here, such
 	// as the settings of an index.
-	Hash     string `json:"hash"`
+	Hash string `json:"hash"`
+
 	Pipeline string `json:"pipeline"`
 	Table    string `json:"table"`
 	Topic    string `json:"topic"`
@@ -61,6 +57,7 @@ type Definition struct {
 	Document string `json:"document,omitempty"`
 	// Booleans names the document fields that must be written as true or false.
 	Booleans []string `json:"booleans,omitempty"`
+
 	// Place names the target, without its address and credentials. It holds the kind of target and,
 	// for example, the index name or Redis key prefix, as in "index products".
 	Place string `json:"place"`
@@ -71,6 +68,7 @@ type Definition struct {
 	// Kafka messages instead of writing documents, and the applications that read the queue load
 	// the rows.
 	Queue bool `json:"queue,omitempty"`
+
 	// Embeds are the settings for each embedding vector that is added to the documents.
 	Embeds []Embed `json:"embeds,omitempty"`
 	// Tenants is set if Table stands for that table of all tenants. Hash omits its exceptions.
@@ -238,7 +236,13 @@ func IsGroupOfAnyStore(group string) bool {
 // StartReindexIfNeeded starts a new generation, unless the newest generation has the
 // definition d and needs no rebuild. Every reindex starts here.
 func (r *Record) StartReindexIfNeeded(d Definition, now time.Time) {
-	next := &Generation{Name: now.UTC().Format(nameLayout), Definition: d, Stage: Planned, Began: now.UTC().Truncate(time.Millisecond)}
+	next := &Generation{
+		Name:       now.UTC().Format(nameLayout),
+		Definition: d,
+		Stage:      Planned,
+		Began:      now.UTC().Truncate(time.Millisecond),
+	}
+
 	if newest := r.NewestGeneration(); newest != nil {
 		switch {
 		case newest.Definition.Hash != d.Hash:
@@ -247,7 +251,8 @@ func (r *Record) StartReindexIfNeeded(d Definition, now time.Time) {
 			// For an in-place reindex, 'store rebuild' also approves a mass delete. A reindex into
 			// a separate generation still needs approval before a much smaller result replaces the
 			// live generation.
-			next.Why, next.Adopt = ReasonManualRebuild, d.InPlace
+			next.Why = ReasonManualRebuild
+			next.Adopt = d.InPlace
 		case newest.HasLostData() && !now.Before(newest.EarliestReindexTime()):
 			next.Why = newest.Outdated
 			if now.Sub(newest.steadySince()) < time.Hour {
@@ -264,9 +269,12 @@ func (r *Record) StartReindexIfNeeded(d Definition, now time.Time) {
 			next.Name = newest.LoadStartTime().Add(time.Second).Format(nameLayout)
 		}
 	}
+
 	if r.Adopted == d.Hash && d.Hash != "" {
-		next.Adopt, r.Adopted = true, ""
+		next.Adopt = true
+		r.Adopted = ""
 	}
+
 	r.scheduleGenerationDeletion(r.Next)
 	r.Next = next
 	if d.InPlace { // both generations would write the same keys, each with its own query
@@ -300,20 +308,25 @@ func (r *Record) ApplyStoreEvent(e *Event, now time.Time) {
 	if e.Embedding != nil {
 		r.recordEmbeddingUsage(e.Embedding, now)
 	}
+
 	gen := r.Generation(e.Generation)
 	if gen == nil {
 		return
 	}
+
 	if e.Created && gen.Stage == Planned {
-		gen.Stage, gen.Marked = Created, now
+		gen.Stage = Created
+		gen.Marked = now
 	}
 	gen.Outdated = cmp.Or(gen.Outdated, e.Outdated)
 	gen.recordPresence(e.Presence, now)
 	if e.Mark > gen.Mark {
 		gen.Mark, gen.Marked = e.Mark, now
 	}
+
 	gen.Sweep, gen.Swept = max(gen.Sweep, e.Sweep), max(gen.Swept, e.Swept)
 	gen.Resending = gen.Resending && (e.Swept == 0 || gen.Stage != Sent)
+
 	gen.updateRejectedDocuments(e, now)
 	if e.Fields != nil {
 		gen.Fields = e.Fields
@@ -330,6 +343,7 @@ func (r *Record) ApplyStoreEvent(e *Event, now time.Time) {
 	if e.AliasAdopted == gen.AdoptAlias {
 		gen.AdoptAlias = ""
 	}
+
 	if e.Pass != nil {
 		gen.Passes.Apply(e.Pass, now)
 	}
@@ -346,18 +360,22 @@ func (r *Record) ApplyStoreEvent(e *Event, now time.Time) {
 	if e.RequestPass != "" {
 		gen.RequestReconciliation(e.RequestPass, source.Commit{})
 	}
+
 	if e.Served && gen == r.Next {
 		r.scheduleGenerationDeletion(r.Served)
-		r.Served, r.Next, gen.LoadWork = gen, nil, e.LoadWork
+		r.Served, r.Next = gen, nil
+		gen.LoadWork = e.LoadWork
 		gen.Loaded = now
 		if v := r.Verification; v != nil && !v.Ended.IsZero() { // its result describes the old generation
 			r.Verification = &Verification{ID: v.ID}
 		}
 	}
+
 	// A resend of rejected documents may set the stage back just before the generation goes live.
 	// Nothing else would advance that stage again.
 	if gen == r.Served && !gen.Resending {
 		gen.Stage = Sent
 	}
+
 	r.updateVerification(gen, e, now)
 }

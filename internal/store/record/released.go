@@ -64,6 +64,7 @@ func (r *Report) Upgrade() {
 			r.Conditions = r.Conditions.With(p.Alias.Condition(""))
 		}
 	}
+
 	typed := r.Conditions
 	isNew := func(f *kafkasync.Fault) bool {
 		return f != nil && typed.First(func(c *condition.Condition) bool { return c.Fault().What == f.What }) == nil

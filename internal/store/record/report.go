@@ -277,6 +277,7 @@ func (a *Answer) IsStoreIdle() bool {
 	if !r.IsSettled() || len(r.Retired) > 0 || r.Verification.IsRunning() || a.PeerStalled {
 		return false
 	}
+
 	due := gen.Sweep != gen.Swept || gen.Outdated != "" || gen.Trace == nil || gen.RepairedStaleDocsRecently(a.Now)
 	due = due || len(gen.Tenants.Failing) > 0 || gen.Tenants.HasUnlisted()
 	return !due && (gen.Passes.Current == nil || gen.Passes.Current.IsRoutineDriftCheck())
@@ -304,6 +305,8 @@ func Truncate(text string, maxLength int) string {
 // FaultFor returns an error as a report carries it.
 func FaultFor(err error) *kafkasync.Fault {
 	f := kafkasync.Flatten(err)
-	f.What, f.Operation, f.Cause = Truncate(f.What, MaxErrorBytes), Truncate(f.Operation, MaxErrorBytes), Truncate(f.Cause, MaxErrorBytes)
+	f.What = Truncate(f.What, MaxErrorBytes)
+	f.Operation = Truncate(f.Operation, MaxErrorBytes)
+	f.Cause = Truncate(f.Cause, MaxErrorBytes)
 	return &f
 }

@@ -103,7 +103,8 @@ func (s *Sample) ChangesSince(earlier *Sample) (c SampleChange) {
 	}
 
 	if !slices.Equal(s.IDs, earlier.IDs) {
-		c.Added, c.Removed = without(s.IDs, earlier.IDs), without(earlier.IDs, s.IDs)
+		c.Added = without(s.IDs, earlier.IDs)
+		c.Removed = without(earlier.IDs, s.IDs)
 	}
 	return c
 }
@@ -121,7 +122,8 @@ func (c *SampleChange) IsEmpty() bool {
 func (s *Sample) Apply(c *SampleChange) {
 	lowers := c.Limit != 0 && (s.Limit == 0 || c.Limit < s.Limit)
 	if c.Drawn || lowers {
-		s.Limit, s.Drawn = c.Limit, s.Drawn || c.Drawn
+		s.Limit = c.Limit
+		s.Drawn = s.Drawn || c.Drawn
 		s.IDs = slices.DeleteFunc(s.IDs, func(id string) bool { return !s.Admits(id) })
 	}
 

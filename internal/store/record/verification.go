@@ -92,7 +92,8 @@ func (r *Record) updateVerification(gen *Generation, e *Event, now time.Time) {
 
 	switch v := r.Verification; {
 	case v.IsRunning() && e.Verified != nil && e.Verified.ID == v.ID:
-		v.Counts, v.Ended = e.Verified.Counts, now
+		v.Counts = e.Verified.Counts
+		v.Ended = now
 		gen.Verifying = nil
 		if v.Repair && !v.Automatic {
 			gen.Passes.resetDeleteGuard(now)
@@ -114,10 +115,12 @@ func (r *Record) StartVerificationIfDue(now time.Time) {
 	if r.Served == nil || r.Next != nil || r.Verification.IsRunning() {
 		return
 	}
+
 	last := r.Served.LoadStartTime()
 	if v := r.Verification; v != nil && v.Ended.After(last) {
 		last = v.Ended
 	}
+
 	if now.Sub(last) >= verifyInterval {
 		r.StartVerification(true, now).Automatic = true
 	}

@@ -17,11 +17,13 @@ func (o *Store) diagnoseFeedbackLoop(ctx context.Context, trace *source.Trace) [
 	if path == nil {
 		return nil
 	}
+
 	return []kafkasync.Finding{{
-		ID: "S03", Severity: kafkasync.SeverityError,
-		What: "the store depends on its own target: its query reads " + strings.Join(path, ", whose query reads "),
-		Why:  "the store is blocked, because each write could cause another write",
-		Fix:  "set the store's postgres.table to a table that the query does not depend on, or remove the table from a query",
+		ID:       "S03",
+		Severity: kafkasync.SeverityError,
+		What:     "the store depends on its own target: its query reads " + strings.Join(path, ", whose query reads "),
+		Why:      "the store is blocked, because each write could cause another write",
+		Fix:      "set the store's postgres.table to a table that the query does not depend on, or remove the table from a query",
 	}}
 }
 
@@ -37,11 +39,13 @@ func (o *Store) findStoreDependencyChain(ctx context.Context, goal string, trace
 		if visited[writer.Name] || at < 0 {
 			continue
 		}
+
 		visited[writer.Name] = true
 		step := []string{trace.Tables[at].Table + ", the target of store " + writer.Name}
 		if writer.Name == goal {
 			return step
 		}
+
 		if next, err := writer.Loader.AnalyzeDependencies(ctx, writer.SourceQuery()); err == nil {
 			if rest := writer.findStoreDependencyChain(ctx, goal, next, visited); rest != nil {
 				return append(step, rest...)

@@ -20,10 +20,17 @@ import (
 // openTargetAndBuildDefinition opens the target, and builds the store's definition. The address and
 // the credentials are not part of the definition, because they change no document.
 func (o *Store) openTargetAndBuildDefinition(parts ExternalSystems) (err error) {
-	d := record.Definition{Pipeline: o.Pipeline, Table: o.Table, Query: strings.TrimSpace(o.Query), Document: o.Document, Tenants: o.Tenants}
+	d := record.Definition{
+		Pipeline: o.Pipeline,
+		Table:    o.Table,
+		Query:    strings.TrimSpace(o.Query),
+		Document: o.Document,
+		Tenants:  o.Tenants,
+	}
 	if d.Topic, err = o.topic(); err != nil {
 		return err
 	}
+
 	kind, _ := targets.Find(o.Store.Target.Kind) // the parser accepts no other kind
 	if kind.IDsOnly && o.Router.UsesSchemaRegistry(o.Table) {
 		return &kafkasync.Fault{
@@ -31,8 +38,10 @@ func (o *Store) openTargetAndBuildDefinition(parts ExternalSystems) (err error) 
 			Fix:  "add a second pipeline that publishes the table to another topic, with no format setting, and use that pipeline for the store",
 		}
 	}
+
 	target := o.Store.Target
-	target.Columns, target.Keys = o.Columns, o.Router
+	target.Columns = o.Columns
+	target.Keys = o.Router
 	if o.Document != "" { // the columns say nothing about the fields
 		target.Columns = nil
 	}
@@ -40,23 +49,43 @@ func (o *Store) openTargetAndBuildDefinition(parts ExternalSystems) (err error) 
 		target.TenantField = o.Tenants.Field
 	}
 	for _, e := range o.Embed {
-		target.Vectors, d.Embeds = append(target.Vectors, e.To), append(d.Embeds, e.ReplicatedSettings())
+		target.Vectors = append(target.Vectors, e.To)
+		d.Embeds = append(d.Embeds, e.ReplicatedSettings())
 		if e.Chunk.Size > 0 {
 			target.Chunks = append(target.Chunks, e.To)
 		}
 	}
+
 	opened, err := parts.OpenTarget(kind, target, o.Name)
 	if err != nil {
 		return err
 	}
-	o.Target, d.Place, d.Booleans = opened.Target, opened.Place, opened.Booleans
+	o.Target = opened.Target
+	d.Place = opened.Place
+	d.Booleans = opened.Booleans
 	o.footprint = opened.Footprint
-	d.InPlace, d.Queue = o.Target.Switch == nil, o.Target.Queue != nil
+	d.InPlace = o.Target.Switch == nil
+	d.Queue = o.Target.Queue != nil
+
+	d.Hash = o.hash(&d, opened.Settings)
+	o.Definition = d
+
+	if len(o.Embed) > 0 {
+		o.Target.Embedder, err = embedding.New(write.ForEmbedder(o.Target), o.Embed)
+	}
+	return err
+}
+
+// hash identifies all that shapes the store's documents. A change of it starts a reindex.
+//
+// It covers individual fields rather than whole structs. Otherwise a release that adds a struct
+// field would change the hash, and reindex all stores.
+func (o *Store) hash(d *record.Definition, targetSettings string) string {
 	rule, _ := o.Router.Rule(o.Table)
-	// Hash individual fields rather than whole structs. Otherwise a release that adds a struct
-	// field would change the hash, and reindex all stores.
-	hash := sha256.Sum256(fmt.Appendf(nil, "%q %q %t %t", []string{d.Pipeline, d.Table, d.Topic, d.Query, d.Place, opened.Settings}, rule.Key,
-		o.Encoding.BigintAsString, o.Encoding.BinaryAsBase64))
+	hash := sha256.Sum256(fmt.Appendf(nil, "%q %q %t %t",
+		[]string{d.Pipeline, d.Table, d.Topic, d.Query, d.Place, targetSettings},
+		rule.Key, o.Encoding.BigintAsString, o.Encoding.BinaryAsBase64))
+
 	for _, e := range d.Embeds {
 		hash = sha256.Sum256(fmt.Appendf(hash[:], "%q %d", []string{e.From, e.To, e.Model}, e.MaxBytes))
 		if c := e.Chunk; c.Size > 0 {
@@ -69,12 +98,8 @@ func (o *Store) openTargetAndBuildDefinition(parts ExternalSystems) (err error) 
 	if d.Tenants != nil {
 		hash = sha256.Sum256(fmt.Appendf(hash[:], "tenants %q", d.Tenants.Field))
 	}
-	d.Hash = hex.EncodeToString(hash[:8])
-	o.Definition = d
-	if len(o.Embed) > 0 {
-		o.Target.Embedder, err = embedding.New(write.ForEmbedder(o.Target), o.Embed)
-	}
-	return err
+
+	return hex.EncodeToString(hash[:8])
 }
 
 // checkColumns returns an error if the query's columns do not fit the settings `document` and
@@ -83,6 +108,7 @@ func (o *Store) checkColumns(ctx context.Context) error {
 	if len(o.Embed) == 0 && o.Document == "" {
 		return nil
 	}
+
 	columns, err := o.Columns(ctx)
 	if err != nil {
 		return err
@@ -91,31 +117,33 @@ func (o *Store) checkColumns(ctx context.Context) error {
 	for _, c := range columns {
 		names = append(names, c.Name)
 	}
+
+	unknownColumn := func(reader, key, column string) error {
+		return &kafkasync.Fault{
+			Class: kafkasync.Wait,
+			What:  fmt.Sprintf("%s the column %q, which the query does not return", reader, column),
+			Fix:   "set " + key + " to one of the query's columns: " + strings.Join(names, ", "),
+		}
+	}
+
 	if slices.Contains(names, o.Document) { // embed reads the object's fields, which vary by row
 		return nil
 	}
 	if o.Document != "" {
-		return &kafkasync.Fault{
-			Class: kafkasync.Wait, What: fmt.Sprintf("document names the column %q, which the query does not return", o.Document),
-			Fix: "set document to one of the query's columns: " + strings.Join(names, ", "),
-		}
+		return unknownColumn("document names", "document", o.Document)
 	}
+
 	for _, e := range o.Embed {
 		switch {
 		case !slices.Contains(names, e.From):
-			return &kafkasync.Fault{
-				Class: kafkasync.Wait, What: fmt.Sprintf("embed reads the column %q, which the query does not return", e.From),
-				Fix: "set from to one of the query's columns: " + strings.Join(names, ", "),
-			}
+			return unknownColumn("embed reads", "from", e.From)
 		case e.Chunk.Prefix != "" && !slices.Contains(names, e.Chunk.Prefix):
-			return &kafkasync.Fault{
-				Class: kafkasync.Wait, What: fmt.Sprintf("embed reads the column %q, which the query does not return", e.Chunk.Prefix),
-				Fix: "set chunk.prefix to one of the query's columns: " + strings.Join(names, ", "),
-			}
+			return unknownColumn("embed reads", "chunk.prefix", e.Chunk.Prefix)
 		case slices.Contains(names, e.To):
 			return &kafkasync.Fault{
-				Class: kafkasync.Wait, What: fmt.Sprintf("embed writes the field %q, which is also a column of the query", e.To),
-				Fix: "remove the column from the query, or choose another name in to",
+				Class: kafkasync.Wait,
+				What:  fmt.Sprintf("embed writes the field %q, which is also a column of the query", e.To),
+				Fix:   "remove the column from the query, or choose another name in to",
 			}
 		}
 	}
@@ -141,7 +169,8 @@ func (o *Store) withEncodingForTarget(q source.Query) source.Query {
 
 // topic returns the topic of the store's table.
 func (o *Store) topic() (string, error) {
-	router, table := o.Router, o.Table
+	router := o.Router
+	table := o.Table
 	if o.Tenants != nil {
 		return router.TenantTopic(table)
 	}
@@ -152,8 +181,9 @@ func (o *Store) topic() (string, error) {
 			return t.Name, nil
 		}
 	}
+
 	return "", errors.Join(err, &kafkasync.Fault{
-		What: "no table rule publishes " + table, Fix: "remove skip: true or publish: false from the table's rule, " +
-			"or add this rule above the other table rules: - match: " + table,
+		What: "no table rule publishes " + table,
+		Fix:  "remove skip: true or publish: false from the table's rule, or add this rule above the other table rules: - match: " + table,
 	})
 }

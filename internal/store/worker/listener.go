@@ -78,12 +78,14 @@ func (l *leaderPoller) longPollForStateChanges(ctx context.Context, node *client
 		request.News[name] = s.revision
 	}
 	l.mu.Unlock()
+
 	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
 	result, err := node.Execute(ctx, "/api/stores/listen", request)
 	if err != nil {
 		return bulletin, err
 	}
+
 	if err := json.Unmarshal(result.Answer, &bulletin); err != nil {
 		return bulletin, fmt.Errorf("decoding the leader's response: %w", err)
 	}
@@ -94,6 +96,7 @@ func (l *leaderPoller) longPollForStateChanges(ctx context.Context, node *client
 func (l *leaderPoller) notifySubscribedStores(bulletin *record.LongPollResponse, failed bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	for name, s := range l.stores {
 		if news, differs := bulletin.News[name]; differs || failed && !l.failed {
 			s.revision = news
@@ -101,6 +104,7 @@ func (l *leaderPoller) notifySubscribedStores(bulletin *record.LongPollResponse,
 		}
 		s.store.followPipeline(bulletin.Positions[s.store.Pipeline], bulletin.Servers[s.store.Pipeline])
 	}
+
 	l.failed = failed
 }
 
@@ -110,11 +114,13 @@ func (l *leaderPoller) notifySubscribedStores(bulletin *record.LongPollResponse,
 func (s *subscription) awaitStoreStateChange(ctx context.Context, knownRevision int64, timeout time.Duration) (renewed bool, err error) {
 	timer := time.NewTimer(wait.ClockAlignedPause(timeout))
 	defer timer.Stop()
+
 	for timedOut := false; ; {
 		changed := s.changed.Next()
 		s.poller.mu.Lock()
 		polled, failed := s.revision, s.poller.failed
 		s.poller.mu.Unlock()
+
 		switch {
 		case timedOut:
 			return polled == knownRevision && !failed, nil
@@ -127,6 +133,7 @@ func (s *subscription) awaitStoreStateChange(ctx context.Context, knownRevision 
 		case failed:
 			return false, s.longPollSingleStore(ctx, knownRevision, timeout)
 		}
+
 		select {
 		case <-changed:
 		case <-timer.C:
@@ -140,6 +147,8 @@ func (s *subscription) awaitStoreStateChange(ctx context.Context, knownRevision 
 func (s *subscription) longPollSingleStore(ctx context.Context, knownRevision int64, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout+record.ReportEvery)
 	defer cancel()
-	_, err := s.node.Execute(ctx, "/api/stores/"+url.PathEscape(s.store.Name)+"/listen", api.StoreLongPoll{News: knownRevision, Timeout: timeout})
+
+	path := "/api/stores/" + url.PathEscape(s.store.Name) + "/listen"
+	_, err := s.node.Execute(ctx, path, api.StoreLongPoll{News: knownRevision, Timeout: timeout})
 	return err
 }

@@ -132,6 +132,7 @@ func (o *Set) buildStore(cfg *config.Config, entry config.Store, parts ExternalS
 		limits := store.Limits{BackgroundShare: p.BackgroundShare, RepeatShare: p.RepeatShare, RepairRate: p.Backfill.Rate}
 		s := &Source{pipeline: p, Encoding: p.Encoding, budgets: store.NewBudgets(limits)}
 		s.checkpoint.Store(new(source.Position))
+
 		var err error
 		if s.Router, err = route.NewWithCatchAllRule(cfg.Name, p.Name, p.Rules, p.Encoding); err != nil {
 			return nil, err
@@ -139,16 +140,19 @@ func (o *Set) buildStore(cfg *config.Config, entry config.Store, parts ExternalS
 		if s.Loader, err = parts.NewLoader(cfg, p, s.Router, func() source.Position { return *s.checkpoint.Load() }, log); err != nil {
 			return nil, err
 		}
+
 		s.analyzer = newSerialQueryAnalyzer(s.Loader.Tracer)
 		s.Loader.Tracer = s.analyzer
 		o.sources[p.Name] = s
 	}
+
 	one := &Store{Store: entry, Source: o.sources[p.Name], set: o, columns: new(atomic.Pointer[[]source.ResultColumn])}
 	one.columns.Store(new([]source.ResultColumn))
 	one.Documents = one.documentLoaderFor(one.SourceQuery())
 	if err := one.openTargetAndBuildDefinition(parts); err != nil {
 		return nil, err
 	}
+
 	o.open.Store(one, nil)
 	return one, nil
 }
@@ -160,10 +164,12 @@ func (o *Store) checkQuery(ctx context.Context) ([]kafkasync.Finding, error) {
 	if o.Definition.Queue { // the target is a message queue, so the store runs no query
 		return nil, nil
 	}
+
 	if err := o.ValidateQuery(ctx); err != nil {
 		return nil, err
 	}
 	o.learnKeyColumns(ctx)
+
 	found, err := o.DiagnoseTablesReadByQuery(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", store.ErrUnknownTables, err)
@@ -180,9 +186,11 @@ func (o *Store) ValidateQuery(ctx context.Context) error {
 	if err == nil {
 		return o.checkColumns(ctx)
 	}
+
 	if kafkasync.ClassOf(err) == kafkasync.Retry {
 		return err
 	}
+
 	// Dependency analysis gives a better error for some causes, such as a view in place of the
 	// table.
 	_, explained := o.Loader.AnalyzeDependencies(ctx, o.SourceQuery())

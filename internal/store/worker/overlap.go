@@ -15,7 +15,13 @@ func (o *Store) DiagnoseTargetOverlap(ctx context.Context) (found []kafkasync.Fi
 	o.learnKeyColumns(ctx)
 
 	for _, w := range o.overlapWarnings() {
-		found = append(found, kafkasync.Finding{ID: "S19", Severity: kafkasync.SeverityWarning, What: w.What, Why: w.Risk, Fix: w.Fix})
+		found = append(found, kafkasync.Finding{
+			ID:       "S19",
+			Severity: kafkasync.SeverityWarning,
+			What:     w.What,
+			Why:      w.Risk,
+			Fix:      w.Fix,
+		})
 	}
 	return found
 }
@@ -28,7 +34,8 @@ func (o *Store) learnKeyColumns(ctx context.Context) {
 	}
 
 	// ValidateQuery reports an error.
-	if columns, err := o.Loader.ResultColumns(ctx, source.Query{Table: o.Table, SQL: o.Query, Tenants: o.Tenants, Exact: true}); err == nil {
+	exact := source.Query{Table: o.Table, SQL: o.Query, Tenants: o.Tenants, Exact: true}
+	if columns, err := o.Loader.ResultColumns(ctx, exact); err == nil {
 		o.columns.Store(&columns)
 	}
 }
@@ -45,7 +52,8 @@ func (o *Store) overlapWarnings() []kafkasync.Fault {
 		}
 
 		if what := o.footprint.Overlap(&other.footprint, *o.columns.Load()); what != "" {
-			overlaps[other.Name], names = what, append(names, other.Name)
+			overlaps[other.Name] = what
+			names = append(names, other.Name)
 		}
 	}
 	if len(overlaps) == 0 {

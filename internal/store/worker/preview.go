@@ -16,20 +16,32 @@ func Preview(ctx context.Context, cfg *config.Config, name, id string) (record.E
 	if cfg.StoresProblem != nil {
 		return record.Explanation{}, cfg.StoresProblem
 	}
+
 	set := newStoreSet()
 	defer set.Close(ctx)
+
 	for _, entry := range cfg.Stores {
 		if entry.Name != name {
 			continue
 		}
+
 		one, err := set.buildStore(cfg, entry, realExternalSystems(), slog.New(slog.DiscardHandler))
 		if err != nil {
 			return record.Explanation{}, fmt.Errorf("setting up store %s: %w", name, err)
 		}
 		set.All = append(set.All, *one)
 
-		settings := store.Config{Definition: one.Definition, Documents: one.documentLoaderFor, Columns: one.Loader.ResultColumns, Encoding: one.Encoding}
+		settings := store.Config{
+			Definition: one.Definition,
+			Documents:  one.documentLoaderFor,
+			Columns:    one.Loader.ResultColumns,
+			Encoding:   one.Encoding,
+		}
 		return store.New(settings).Preview(ctx, id)
 	}
-	return record.Explanation{}, &kafkasync.Fault{What: "the config file has no store " + name, Fix: "use a name from the file's stores section"}
+
+	return record.Explanation{}, &kafkasync.Fault{
+		What: "the config file has no store " + name,
+		Fix:  "use a name from the file's stores section",
+	}
 }

@@ -40,25 +40,42 @@ func NewProcess(cfg *config.Config, node *client.Client, log *slog.Logger) (*Pro
 		return nil, cfg.StoresProblem
 	case len(cfg.Stores) == 0:
 		return nil, &kafkasync.Fault{
-			What: "the config file has no stores", Fix: "kafkasync init --store opensearch=URL --table TABLE # prints what to add",
+			What: "the config file has no stores",
+			Fix:  "kafkasync init --store opensearch=URL --table TABLE # prints what to add",
 		}
 	case cfg.HTTP.Token == "":
 		return nil, MissingHTTPTokenFault()
 	}
+
 	host, _ := os.Hostname() // informational only
 	name := fmt.Sprintf("%s/%d/%s", host, os.Getpid(), rand.Text()[:4])
-	return &Process{Parts: realExternalSystems(), cfg: *cfg, node: node, log: log, name: name, reloads: make(chan []config.Store)}, nil
+	return &Process{
+		Parts:   realExternalSystems(),
+		cfg:     *cfg,
+		node:    node,
+		log:     log,
+		name:    name,
+		reloads: make(chan []config.Store),
+	}, nil
 }
 
 // Run runs the stores until ctx ends.
 func (p *Process) Run(ctx context.Context) error {
-	r := &storeRunner{Process: p, set: newStoreSet(), running: map[string]*runningStore{}, poller: newLeaderPoller(p.name, p.node)}
+	r := &storeRunner{
+		Process: p,
+		set:     newStoreSet(),
+		running: map[string]*runningStore{},
+		poller:  newLeaderPoller(p.name, p.node),
+	}
 	defer r.set.Close(ctx)
 	defer r.stopChangedOrRemovedStores(nil)
+
 	var listening sync.WaitGroup
 	defer listening.Wait()
+
 	r.applyConfig(ctx, p.cfg.Stores)
 	listening.Go(func() { r.poller.run(ctx) })
+
 	for {
 		select {
 		case stores := <-p.reloads:

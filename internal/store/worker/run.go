@@ -47,6 +47,7 @@ type settings struct {
 func readStoreSettings(entry config.Store) settings {
 	s := settings{entry: entry}
 	s.entry.QueryAt = config.Place{} // ignore the query's location, which other edits shift
+
 	for _, path := range entry.ReferencedFilePaths() {
 		content, _ := os.ReadFile(path) // building the store reports errors
 		s.files = append(s.files, string(content))
@@ -64,8 +65,10 @@ func (r *storeRunner) applyConfig(ctx context.Context, entries []config.Store) {
 	var names []string
 	wanted := map[string]settings{}
 	for _, entry := range entries {
-		names, wanted[entry.Name] = append(names, entry.Name), readStoreSettings(entry)
+		names = append(names, entry.Name)
+		wanted[entry.Name] = readStoreSettings(entry)
 	}
+
 	r.stopChangedOrRemovedStores(wanted)
 	for _, entry := range entries {
 		if one := r.running[entry.Name]; one != nil {
@@ -96,13 +99,16 @@ func (r *storeRunner) start(ctx context.Context, entry config.Store, siblings []
 		cancel()
 		running.Wait()
 	}}
+
 	one, err := r.set.buildStore(&r.cfg, entry, r.Parts, r.log)
 	if err != nil {
 		r.log.ErrorContext(ctx, "a store cannot be started", "store", entry.Name, "err", err)
-		failed, node := &Store{Store: entry}, *r.node
+		failed := &Store{Store: entry}
+		node := *r.node
 		running.Go(func() { failed.reportSetupError(ctx, &node, r.name, err) })
 		return started
 	}
+
 	subscription := r.poller.subscribe(one)
 	started.store = store.New(r.storeConfig(one, siblings, subscription))
 	running.Go(func() {
@@ -115,13 +121,33 @@ func (r *storeRunner) start(ctx context.Context, entry config.Store, siblings []
 
 func (r *storeRunner) storeConfig(one *Store, siblings []string, subscription *subscription) store.Config {
 	// Copy the client: it remembers which node answered, so goroutines must not share one.
-	cfg, node, waiter := &r.cfg, *r.node, *r.node
+	cfg := &r.cfg
+	node, waiter := *r.node, *r.node
+
 	return store.Config{
-		Cluster: cfg.Name, Name: one.Name, Process: r.name, Definition: one.Definition, Siblings: siblings, Memory: &r.memory,
-		Brokers: cfg.Kafka.Brokers, Kafka: cfg.Kafka.Properties, Token: cfg.Kafka.Token, Client: r.Parts.Kafka,
-		Documents: one.documentLoaderFor, Encoding: one.Encoding, Target: one.Target, CheckQuery: one.checkQuery, Logger: r.log.With("store", one.Name),
-		Trace: one.Loader.AnalyzeDependencies, Columns: one.Loader.ResultColumns, PassShare: one.PassShare, Budgets: one.budgets,
-		Listen: subscription.awaitStoreStateChange, Conditions: r.conditionsOf(one), Connections: one.pipeline.StoreConnections, ReplicaLoads: one.pipeline.ReplicaLoads,
+		Cluster:         cfg.Name,
+		Name:            one.Name,
+		Process:         r.name,
+		Definition:      one.Definition,
+		Siblings:        siblings,
+		Memory:          &r.memory,
+		Brokers:         cfg.Kafka.Brokers,
+		Kafka:           cfg.Kafka.Properties,
+		Token:           cfg.Kafka.Token,
+		Client:          r.Parts.Kafka,
+		Documents:       one.documentLoaderFor,
+		Encoding:        one.Encoding,
+		Target:          one.Target,
+		CheckQuery:      one.checkQuery,
+		Logger:          r.log.With("store", one.Name),
+		Trace:           one.Loader.AnalyzeDependencies,
+		Columns:         one.Loader.ResultColumns,
+		PassShare:       one.PassShare,
+		Budgets:         one.budgets,
+		Listen:          subscription.awaitStoreStateChange,
+		Conditions:      r.conditionsOf(one),
+		Connections:     one.pipeline.StoreConnections,
+		ReplicaLoads:    one.pipeline.ReplicaLoads,
 		DroppedLogLines: r.DroppedLogLines,
 		Report: func(ctx context.Context, r *record.Report) (record.Answer, error) {
 			return one.sendReportToLeader(ctx, &node, r)
@@ -149,7 +175,8 @@ func (r *storeRunner) conditionsOf(one *Store) func() condition.Set {
 // status shows the error. It returns when ctx ends. The other stores keep running.
 func (o *Store) reportSetupError(ctx context.Context, node *client.Client, process string, why error) {
 	failed := condition.Of("", why)
-	failed[0].Fix = strings.TrimPrefix(failed[0].Fix+"; then run 'kafkasync reload', or send SIGHUP to a separate 'kafkasync stores' process", "; then ")
+	const reload = "run 'kafkasync reload', or send SIGHUP to a separate 'kafkasync stores' process"
+	failed[0].Fix = strings.TrimPrefix(failed[0].Fix+"; then "+reload, "; then ")
 
 	report := record.Report{Process: process, Definition: record.Definition{Pipeline: o.Pipeline}}
 	report.SetConditions(failed)
@@ -162,8 +189,11 @@ func (o *Store) reportSetupError(ctx context.Context, node *client.Client, proce
 
 // MissingHTTPTokenFault returns the error of a config file that has stores and no http.token.
 func MissingHTTPTokenFault() error {
-	return &kafkasync.Fault{Class: kafkasync.Stop, What: "stores need http.token, which the config " +
-		"file does not set", Fix: "set http.token to a long random string, and restart the nodes"}
+	return &kafkasync.Fault{
+		Class: kafkasync.Stop,
+		What:  "stores need http.token, which the config file does not set",
+		Fix:   "set http.token to a long random string, and restart the nodes",
+	}
 }
 
 // sendReportToLeader sends a store's report to a node, which forwards it to the leader.
@@ -172,13 +202,16 @@ func (o *Store) sendReportToLeader(ctx context.Context, node *client.Client, r *
 	if err != nil {
 		return answer, fmt.Errorf("encoding the store's status report: %w", err)
 	}
+
 	result, err := node.Execute(ctx, "/api/stores/"+url.PathEscape(o.Name)+"/report", api.StoreHeartbeat{Report: text})
 	if err != nil {
 		return answer, err
 	}
+
 	if err := json.Unmarshal(result.Answer, &answer); err != nil {
 		return answer, fmt.Errorf("decoding the leader's response: %w", err)
 	}
+
 	if o.Source != nil {
 		o.followPipeline(answer.Position, answer.Server)
 	}

@@ -35,12 +35,15 @@ func (s *serialQueryAnalyzer) AnalyzeDependencies(ctx context.Context, q source.
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
+
 	opener, ok := s.Tracer.(source.SessionTracer)
 	if !ok {
 		return s.Tracer.AnalyzeDependencies(ctx, q)
 	}
+
 	if s.session == nil {
-		s.session, s.idle = opener.NewTraceSession(), time.AfterFunc(sessionIdleTimeout, func() { s.closeDatabaseSession(ctx) })
+		s.session = opener.NewTraceSession()
+		s.idle = time.AfterFunc(sessionIdleTimeout, func() { s.closeDatabaseSession(ctx) })
 	}
 	defer s.idle.Reset(sessionIdleTimeout)
 	return s.session.AnalyzeDependencies(ctx, q)
