@@ -62,9 +62,15 @@ func (s *Leader) ExecuteStoreCommand(ctx context.Context, o api.ManageStore) (ap
 	if err != nil || known.NewestGeneration() == nil {
 		return api.Result{}, cmp.Or(err, api.Refuse(api.NotFound, "store "+o.Store+" was dropped", "", ""))
 	}
+
 	command := &storeCommand{o, s, known, live, s.Reporter.Describe(o.Store, &known, nil).Conditions}
+
 	do := map[string]func(context.Context) (api.Result, error){
-		"rebuild": command.rebuild, "verify": command.startVerification, "retry": command.retryRejectedDocuments, "adopt": command.adopt, "drop": command.drop,
+		"rebuild": command.rebuild,
+		"verify":  command.startVerification,
+		"retry":   command.retryRejectedDocuments,
+		"adopt":   command.adopt,
+		"drop":    command.drop,
 	}[o.Do]
 	if do == nil {
 		return api.Result{}, api.Refuse(api.Invalid, fmt.Sprintf("unknown store command %q", o.Do), "", "use rebuild, verify, retry, adopt or drop")
@@ -90,6 +96,7 @@ func (o *storeCommand) applyUnlessDryRun(ctx context.Context, text string, edit 
 	if o.DryRun {
 		return api.Result{Text: text}, nil
 	}
+
 	switch {
 	case o.Do == "drop":
 	case o.known.IsPaused():
@@ -97,17 +104,20 @@ func (o *storeCommand) applyUnlessDryRun(ctx context.Context, text string, edit 
 	case len(o.live) == 0:
 		text += " No process is running the store: the command takes effect once 'kafkasync stores' runs."
 	}
+
 	_, err := o.leader.stores.UpdateLocked(ctx, o.Store, edit)
 	return api.Result{Done: err == nil, Text: text}, err
 }
 
 func (o *storeCommand) rebuild(ctx context.Context) (api.Result, error) {
-	text := "Store %s is being reindexed into a new index. Until the new index is complete, searches use the current index, which stays up to date."
+	text := "Store %s is being reindexed into a new index. " +
+		"Until the new index is complete, searches use the current index, which stays up to date."
 	if d := &o.known.NewestGeneration().Definition; d.Queue {
 		text = "The ids of all rows will be resent to the consumers of store %s."
 	} else if d.InPlace {
 		text = "All documents of store %s will be rewritten. Documents that the query does not return will then be deleted."
 	}
+
 	return o.applyUnlessDryRun(ctx, fmt.Sprintf(text, o.Store)+" 'kafkasync store list' shows the progress.", func(r *record.Record) {
 		newest := r.NewestGeneration()
 		newest.Outdated = record.ReasonManualRebuild
@@ -152,12 +162,14 @@ func (o *storeCommand) retryRejectedDocuments(ctx context.Context) (api.Result, 
 			text = fmt.Sprintf("Store %s has too many rejected documents to retry individually, so all rows of %s are loaded again.",
 				o.Store, gen.Definition.Table)
 		case len(gen.Refused) > 0:
-			text = fmt.Sprintf("The rejected documents of store %s are being retried. 'kafkasync store list' shows any that are still rejected.", o.Store)
+			text = fmt.Sprintf("The rejected documents of store %s are being retried. "+
+				"'kafkasync store list' shows any that are still rejected.", o.Store)
 		}
 	}
+
 	return o.applyUnlessDryRun(ctx, text, func(r *record.Record) {
 		for _, gen := range r.ActiveGenerations() {
-			gen.Retried = (time.Time{})
+			gen.Retried = time.Time{}
 			if gen.MoreRefused {
 				gen.Refused = nil
 			}
@@ -170,7 +182,8 @@ func (o *storeCommand) retryRejectedDocuments(ctx context.Context) (api.Result, 
 // still runs the store record.ProcessTimeout after the reload.
 func (s *Leader) awaitRemovedStoreStopped(ctx context.Context, name string) error {
 	return wait.Until(ctx, func() (bool, error) {
-		seen, deadline := s.stores.LastSeen(name), s.stores.ReloadedAt().Add(record.ProcessTimeout)
+		seen := s.stores.LastSeen(name)
+		deadline := s.stores.ReloadedAt().Add(record.ProcessTimeout)
 		return seen.IsZero() || seen.After(deadline) || s.stores.InConfig(name), nil
 	})
 }
@@ -182,9 +195,11 @@ func (o *storeCommand) drop(ctx context.Context) (api.Result, error) {
 		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" may still be in use: "+c.What, "", c.Fix)
 	}
 	if o.conditions.OfKind(condition.Removed) == nil {
-		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" is still in the config file of this node or of a running store process", "",
+		return api.Result{}, api.Refuse(api.Conflict,
+			"store "+o.Store+" is still in the config file of this node or of a running store process", "",
 			"remove the store from the config file, and run 'kafkasync reload'; in a cluster, also send SIGHUP to each 'kafkasync stores' process")
 	}
+
 	generations := o.known.Retired
 	for _, gen := range o.known.ActiveGenerations() {
 		generations = append(generations, gen.Name)
@@ -214,6 +229,7 @@ func (o *storeCommand) cleanUpGenerations(ctx context.Context, generations []str
 	for _, generation := range generations {
 		errs = append(errs, o.leader.deleteConsumerGroup(ctx, o.Store, generation))
 	}
+
 	if err := errors.Join(errs...); err != nil {
 		o.leader.log.WarnContext(ctx, "a backfill or a consumer group of a dropped store could not be removed yet", "store", o.Store, "err", err)
 	}
@@ -226,8 +242,10 @@ func (o *storeCommand) adopt(ctx context.Context) (api.Result, error) {
 		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" is not waiting for a confirmation", "",
 			"'kafkasync store list' shows the state of the store")
 	}
+
 	hold := holds[0]
 	text := fmt.Sprintf("This approves %s. %s", hold.Kind, o.effectOf(hold))
+
 	switch {
 	case hold.Kind == record.HoldOwner && o.leader.cfg.Ephemeral:
 		return api.Result{}, api.Refuse(api.Conflict, "an ephemeral run never replaces a normal run's documents", "",
@@ -239,6 +257,7 @@ func (o *storeCommand) adopt(ctx context.Context) (api.Result, error) {
 		err := o.leader.allowOverwritingTarget(ctx, o.Store, o.known.Next.Definition.Place)
 		return api.Result{Done: err == nil, Text: text}, err
 	}
+
 	return o.applyUnlessDryRun(ctx, text, func(r *record.Record) { r.Approve(hold, time.Now().UTC().Truncate(time.Millisecond)) })
 }
 
@@ -253,15 +272,16 @@ func (o *storeCommand) effectOf(hold record.Hold) string {
 		}
 		return fmt.Sprintf("Store %s takes over its target (%s). %s", o.Store, d.Place, effect)
 	case record.HoldQuery:
-		return fmt.Sprintf("Store %s is being reindexed with the new query. Documents that the new query does not return will be deleted.", o.Store)
+		return "Store " + o.Store + " is being reindexed with the new query. Documents that the new query does not return will be deleted."
 	case record.HoldAlias:
 		return "Store " + o.Store + " " + hold.Subject + ". Searches switch to the store's index."
 	case record.HoldSwitch:
-		return fmt.Sprintf("Once the new index of store %s is complete, searches switch to the new index, regardless of how many documents it has. "+
-			"If an existing index has the same name as the store's alias (the index setting), that index is deleted.", o.Store)
+		return "Once the new index of store " + o.Store + " is complete, searches switch to the new index, " +
+			"regardless of how many documents it has. " +
+			"If an existing index has the same name as the store's alias (the index setting), that index is deleted."
 	case record.HoldDeletes, record.HoldResend, record.HoldSweep:
 	}
-	return fmt.Sprintf("Store %s will delete every document that its query does not return, even if this removes most of the documents.", o.Store)
+	return "Store " + o.Store + " will delete every document that its query does not return, even if this removes most of the documents."
 }
 
 // leftoverSQL returns the statements that drop the store's state tables and write functions. There
@@ -272,6 +292,7 @@ func (o *storeCommand) leftoverSQL() (remark string, statements []string) {
 	if !ok {
 		return "", nil
 	}
+
 	prefix := route.BookkeepingTableNamePrefix(source.SplitName(table))
 	for name, text := range o.leader.records.Stores() {
 		known, _ := registry.Decode(text) // a corrupt record names no target
@@ -279,11 +300,14 @@ func (o *storeCommand) leftoverSQL() (remark string, statements []string) {
 			return fmt.Sprintf(" The tables and functions %s_* also remain, because store %s may use them.", prefix, name), nil
 		}
 	}
+
 	const where = " -- in the target's database"
-	return " The store's state also remains, in the schema " + route.StateSchema + ". Drop that schema after the database's last store.", []string{
+	remark = " The store's state also remains, in the schema " + route.StateSchema + ". Drop that schema after the database's last store."
+	return remark, []string{
 		fmt.Sprintf("DROP TABLE IF EXISTS %s_fill, %[1]s_versions;", prefix) + where,
-		fmt.Sprintf("DO $$ DECLARE f regprocedure; BEGIN FOR f IN SELECT oid FROM pg_proc "+
-			"WHERE starts_with(pronamespace::regnamespace || '.' || proname, '%s_write_') LOOP EXECUTE 'DROP FUNCTION ' || f; END LOOP; END $$;", prefix) + where,
+		"DO $$ DECLARE f regprocedure; BEGIN FOR f IN SELECT oid FROM pg_proc " +
+			"WHERE starts_with(pronamespace::regnamespace || '.' || proname, '" + prefix + "_write_') " +
+			"LOOP EXECUTE 'DROP FUNCTION ' || f; END LOOP; END $$;" + where,
 	}
 }
 

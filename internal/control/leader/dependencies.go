@@ -30,8 +30,14 @@ func (s *Leader) GenerationsOfPipeline(pipeline string) (all []dependency.Genera
 		for _, gen := range known.ActiveGenerations() {
 			if gen.Definition.Pipeline == pipeline {
 				all = append(all, dependency.Generation{
-					Store: name, Name: gen.Name, Group: s.stores.Group(name, gen.Name), Table: gen.Definition.Table, Started: gen.HasStartedLoading(), Trace: gen.Trace,
-					Tenants: gen.Definition.Tenants, Sample: gen.Tenants.Sample(),
+					Store:   name,
+					Name:    gen.Name,
+					Group:   s.stores.Group(name, gen.Name),
+					Table:   gen.Definition.Table,
+					Started: gen.HasStartedLoading(),
+					Trace:   gen.Trace,
+					Tenants: gen.Definition.Tenants,
+					Sample:  gen.Tenants.Sample(),
 				})
 			}
 		}
@@ -50,7 +56,9 @@ func (s *Leader) TablesWrittenByStores(pipeline string) []string {
 // RequestReconciliation requests a full comparison of a generation with its query, and returns once
 // the request is stored in Raft. The comparison does not start until queries can see the given
 // transaction.
-func (s *Leader) RequestReconciliation(ctx context.Context, gen *dependency.Generation, why string, txn source.Commit, scope source.TenantScope) error {
+func (s *Leader) RequestReconciliation(
+	ctx context.Context, gen *dependency.Generation, why string, txn source.Commit, scope source.TenantScope,
+) error {
 	return s.stores.Update(ctx, gen.Store, func(known *record.Record) {
 		if same := known.Generation(gen.Name); same != nil {
 			same.RequestPass(why, txn, scope)
@@ -66,18 +74,24 @@ func (s *Leader) dropUnsupportedDependencies(ctx context.Context, name string, e
 	if e == nil || e.Trace == nil {
 		return
 	}
+
 	known, _ := s.stores.Record(name)
 	gen := known.Generation(e.Generation)
 	if gen == nil || gen.Trace != nil {
 		return
 	}
-	replies := cluster.PollNodes[cluster.SelfReport](ctx, s.records, cluster.OtherNodeIDs(s.records.Status()), cluster.AskSelfReport, nil)
-	if older := cluster.OutdatedNodesFault(raftstate.DependenciesSince, "dependencies", replies); older != nil {
+
+	if older := cluster.OutdatedNodesFault(raftstate.DependenciesSince, "dependencies", s.pollOtherNodes(ctx)); older != nil {
 		e.Trace = nil
 		if !gen.HasStartedLoading() {
 			e.Regular = &older.What
 		}
 	}
+}
+
+// pollOtherNodes asks the other nodes about themselves, to learn which features they support.
+func (s *Leader) pollOtherNodes(ctx context.Context) map[string]cluster.Reply[cluster.SelfReport] {
+	return cluster.PollNodes[cluster.SelfReport](ctx, s.records, cluster.OtherNodeIDs(s.records.Status()), cluster.AskSelfReport, nil)
 }
 
 // mustWaitForTableCapture reports whether the loading of a generation must wait for the pipeline
@@ -88,16 +102,20 @@ func (s *Leader) mustWaitForTableCapture(name string, gen *record.Generation, r 
 	if gen.Trace == nil {
 		return r.Derives && gen.Passes.Regular == ""
 	}
+
 	followed, since := m.Dependencies.TablesTrackedForGeneration(s.stores.Group(name, gen.Name))
 	if !record.SameQueryDependencies(followed, gen.Trace) || gen.Followed == "" {
 		return true
 	}
+
 	covered := cluster.TableNames(cluster.PipelineState(s.records, m.Name).Covered)
 	joins := func(table string) bool {
 		return m.Captures(table) && !slices.Contains(covered, table) && !gen.Definition.Tenants.Owns(table)
 	}
-	joining := joins(gen.Definition.Table) || slices.ContainsFunc(gen.Trace.Tables, func(d source.Dependency) bool { return joins(d.Table) })
-	joining = joining || registry.IsCapturingTenants(gen, m)
+	joining := joins(gen.Definition.Table) ||
+		slices.ContainsFunc(gen.Trace.Tables, func(d source.Dependency) bool { return joins(d.Table) }) ||
+		registry.IsCapturingTenants(gen, m)
+
 	// Also wait until the store's Raft state is updated to show that the tables are captured. If
 	// that update came after loading had begun, it would trigger a needless reconciliation (see
 	// MarkDependenciesTracked).

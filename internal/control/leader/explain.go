@@ -42,6 +42,7 @@ func (s *Leader) Explain(ctx context.Context, o api.ExplainDocument) (api.Result
 	if err := cmp.Or(o.Validate(), cluster.RequireLeader(s.records)); err != nil {
 		return api.Result{}, err
 	}
+
 	known, err := s.stores.Record(o.Store)
 	switch {
 	case err != nil:
@@ -52,6 +53,7 @@ func (s *Leader) Explain(ctx context.Context, o api.ExplainDocument) (api.Result
 	case o.Repair && known.IsPaused():
 		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" is paused, so it writes nothing", "", api.ResumeStoreCommand(o.Store))
 	}
+
 	live := s.stores.Live(o.Store)
 	if len(live) == 0 && s.stores.HeardFromAll() {
 		return api.Result{}, api.Refuse(api.Conflict, "no process is running store "+o.Store, "", "to see only the query's document, add --preview")
@@ -59,6 +61,7 @@ func (s *Leader) Explain(ctx context.Context, o api.ExplainDocument) (api.Result
 	if fault := live.Outdated("store explain"); fault != nil {
 		return api.Result{}, &api.Refusal{Code: api.Unavailable, Fault: *fault}
 	}
+
 	response := s.askToExplain(ctx, o)
 	switch {
 	case response == nil:
@@ -68,7 +71,8 @@ func (s *Leader) Explain(ctx context.Context, o api.ExplainDocument) (api.Result
 		return api.Result{}, &api.Refusal{Code: api.Conflict, Fault: *response.Fault}
 	}
 
-	found, shown := &response.Explanation, s.Reporter.DescribeWithTables(o.Store, &known)
+	found := &response.Explanation
+	shown := s.Reporter.DescribeWithTables(o.Store, &known)
 	refineReason(found, &shown)
 	return api.Result{Done: true, Text: found.Summary(), Explanation: found}, nil
 }
@@ -98,6 +102,7 @@ func (s *Leader) askToExplain(ctx context.Context, o api.ExplainDocument) (respo
 		}
 		return response != nil, nil
 	})
+
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.explain.request == request {
@@ -113,6 +118,7 @@ func refineReason(found *record.Explanation, s *api.Store) {
 	if !backlog && found.Reason != record.ReasonDrift {
 		return
 	}
+
 	deferred := slices.IndexFunc(s.Tables, func(t api.StoreTable) bool { return t.Deferred != nil })
 	passes := cmp.Or(s.Reconciliation, &api.Reconciliation{})
 	switch {

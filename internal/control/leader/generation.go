@@ -49,7 +49,9 @@ func (d *storeCoordinator) advanceBackfills(ctx context.Context) condition.Set {
 }
 
 // updateGenerationState changes the Raft state of one generation.
-func (d *storeCoordinator) updateGenerationState(ctx context.Context, generation string, edit func(*record.Record, *record.Generation)) error {
+func (d *storeCoordinator) updateGenerationState(
+	ctx context.Context, generation string, edit func(*record.Record, *record.Generation),
+) error {
 	changed, err := d.stores.UpdateLocked(ctx, d.name, func(stored *record.Record) {
 		if gen := stored.Generation(generation); gen != nil {
 			edit(stored, gen)
@@ -88,16 +90,22 @@ const (
 // then starts the backfill. In the opposite order, the group would skip the messages published in
 // between.
 func (d *storeCoordinator) resetOffsetsAndStartBackfill(ctx context.Context, gen *record.Generation) error {
-	m, table := d.pipeline, gen.Definition.Table
+	m := d.pipeline
+	table := gen.Definition.Table
 	view := m.Backfills.View()
 	if tenants := gen.Definition.Tenants; tenants != nil {
 		if len(view.CapturedTenants(tenants, table)) == 0 {
-			return &kafkasync.Fault{Class: kafkasync.Wait, What: fmt.Sprintf("pipeline %s does not publish %s of any tenant", m.Name, table), Fix: "kafkasync check"}
+			return &kafkasync.Fault{
+				Class: kafkasync.Wait,
+				What:  fmt.Sprintf("pipeline %s does not publish %s of any tenant", m.Name, table),
+				Fix:   "kafkasync check",
+			}
 		}
 	} else if !slices.Contains(cluster.TableNames(view.Covered), table) {
 		what := fmt.Sprintf("pipeline %s does not publish %s", m.Name, table)
 		return cluster.UncapturedTableFault(what, table, view.Covered, m.Source.CaptureProblems())
 	}
+
 	select {
 	case d.starting <- struct{}{}:
 		defer func() { <-d.starting }()
@@ -106,10 +114,13 @@ func (d *storeCoordinator) resetOffsetsAndStartBackfill(ctx context.Context, gen
 	}
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
+
 	if gen.Resending {
 		return d.recoverGenerationOnNewBroker(ctx, gen)
 	}
-	group, topic := d.stores.Group(d.name, gen.Name), gen.Definition.Topic
+
+	group := d.stores.Group(d.name, gen.Name)
+	topic := gen.Definition.Topic
 	// A new pipeline publishes a snapshot of all rows anyway. If the topic still has that snapshot
 	// from its first message on, read the topic from the beginning. Starting a backfill as well
 	// would only make the store load each row twice.
@@ -122,6 +133,7 @@ func (d *storeCoordinator) resetOffsetsAndStartBackfill(ctx context.Context, gen
 			return d.updateGenerationState(ctx, gen.Name, func(_ *record.Record, gen *record.Generation) { gen.Stage = record.Backfilling })
 		}
 	}
+
 	if _, err := d.groups.Reset(ctx, group, topic, consumer.Latest()); err != nil {
 		return err
 	}
@@ -136,7 +148,8 @@ func (d *storeCoordinator) resetOffsetsAndStartBackfill(ctx context.Context, gen
 // checkBackfillCompletion moves gen to the stage Sent if its backfill has published all rows to
 // Kafka. The store may then delete the documents whose rows no longer exist.
 func (d *storeCoordinator) checkBackfillCompletion(ctx context.Context, gen *record.Generation) error {
-	view, table, id := d.pipeline.Backfills.View(), gen.Definition.Table, gen.Backfill
+	view := d.pipeline.Backfills.View()
+	table, id := gen.Definition.Table, gen.Backfill
 	if id == 0 { // the generation relies on the pipeline's initial snapshot, unless that has ended early
 		at := slices.IndexFunc(view.Backfills, func(b backfill.Backfill) bool {
 			return b.Table == table && slices.ContainsFunc(b.Gaps, func(g source.Gap) bool { return g.Cause == source.CauseInitialSnapshot })
@@ -148,6 +161,7 @@ func (d *storeCoordinator) checkBackfillCompletion(ctx context.Context, gen *rec
 			id = view.Backfills[at].ID
 		}
 	}
+
 	b, err := d.pollBackfill(ctx, gen, id, (*record.Generation).RecordBackfillStarted)
 	if b == nil {
 		return err
@@ -155,8 +169,10 @@ func (d *storeCoordinator) checkBackfillCompletion(ctx context.Context, gen *rec
 	if ok, err := d.maySweepStaleDocuments(gen, b.Rows); !ok {
 		return err
 	}
+
 	return d.updateGenerationState(ctx, gen.Name, func(r *record.Record, gen *record.Generation) {
-		gen.Stage, r.Rows = record.Sent, b.Rows
+		gen.Stage = record.Sent
+		r.Rows = b.Rows
 		if scope, ok := b.SkippedScope(); ok {
 			gen.RequestPassForSkipped(scope)
 		}
@@ -173,9 +189,11 @@ func (d *storeCoordinator) checkBackfillCompletion(ctx context.Context, gen *rec
 // For an in-place reindex, rows is compared with the target's current document count instead, if
 // that is lower. It is lower after a TRUNCATE that the store has already applied.
 func (d *storeCoordinator) maySweepStaleDocuments(gen *record.Generation, rows int64) (bool, error) {
-	had, hold := d.known.Rows, record.HoldSweep
+	had := d.known.Rows
+	hold := record.HoldSweep
 	p, runs := d.report.Generations[gen.Name]
 	counted := runs && p.Documents >= 0
+
 	switch {
 	case gen.Resending:
 		hold = record.HoldResend
@@ -184,6 +202,7 @@ func (d *storeCoordinator) maySweepStaleDocuments(gen *record.Generation, rows i
 	case counted:
 		had = min(had, p.Documents)
 	}
+
 	if gen.Adopt || d.cfg.Ephemeral || !hold.Withholds(had, rows) {
 		return true, nil
 	}

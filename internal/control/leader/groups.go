@@ -30,7 +30,13 @@ func NewKafkaGroups(cfg kafka.Config) KafkaGroups {
 
 // Reset implements Groups.
 func (k KafkaGroups) Reset(ctx context.Context, name, topic string, to consumer.Start) ([]consumer.PartitionLag, error) {
-	cfg := consumer.Config{Brokers: k.cfg.Brokers, Kafka: k.cfg.Properties, Token: k.cfg.Token, Topics: []string{topic}, Name: name}
+	cfg := consumer.Config{
+		Brokers: k.cfg.Brokers,
+		Kafka:   k.cfg.Properties,
+		Token:   k.cfg.Token,
+		Topics:  []string{topic},
+		Name:    name,
+	}
 	return consumer.Reset(ctx, cfg.WithPool(k.pool), to)
 }
 

@@ -24,6 +24,7 @@ func (s *Leader) HandleHeartbeat(ctx context.Context, o api.StoreHeartbeat) (api
 	if err := json.Unmarshal(o.Report, &r); err != nil {
 		return api.Result{}, fmt.Errorf("decoding the status report of store %s: %w", o.Store, err)
 	}
+
 	m, err := s.pipelines.Require(s.records, r.Definition.Pipeline)
 	if err != nil {
 		return api.Result{}, err
@@ -33,6 +34,7 @@ func (s *Leader) HandleHeartbeat(ctx context.Context, o api.StoreHeartbeat) (api
 	if err := cmp.Or(cluster.RequireLeader(s.records), s.records.Ready()); err != nil {
 		return api.Result{}, err
 	}
+
 	answer, err := s.handleStatusReport(ctx, o.Store, &r, m)
 	if err != nil {
 		return api.Result{}, err
@@ -40,7 +42,9 @@ func (s *Leader) HandleHeartbeat(ctx context.Context, o api.StoreHeartbeat) (api
 	if err := s.addOwnershipInfo(ctx, o.Store, &answer); err != nil {
 		return api.Result{}, err
 	}
-	answer.Position, answer.Server = cluster.PipelineState(s.records, m.Name).Position, registry.StreamServerID(m)
+	answer.Position = cluster.PipelineState(s.records, m.Name).Position
+	answer.Server = registry.StreamServerID(m)
+
 	var result api.Result
 	result.Answer, err = json.Marshal(answer)
 	return result, err
@@ -109,7 +113,9 @@ func (s *Leader) receive(name string, r *record.Report) record.Reports {
 
 // applyReport stores a report's event, and starts the work that is due. The caller holds the
 // store's lock.
-func (s *Leader) applyReport(ctx context.Context, name string, r *record.Report, live record.Reports, answer *record.Answer) (record.Record, error) {
+func (s *Leader) applyReport(
+	ctx context.Context, name string, r *record.Report, live record.Reports, answer *record.Answer,
+) (record.Record, error) {
 	// Reindex with a changed definition only when all processes have it. During a deployment,
 	// processes with the old and the new config file would otherwise keep canceling each other's
 	// reindex. A new leader first waits until it has heard from every process, unless the store has
@@ -155,11 +161,13 @@ func addPipelineProgress(ctx context.Context, m *supervisor.Pipeline, answer *re
 	if now := m.Status.Snapshot(time.Now()); now.State == pipeline.Streaming && now.LagSeconds >= 0 {
 		answer.Unpublished = time.Duration(now.LagSeconds*float64(time.Second)) + m.Dependencies.OldestQueuedChangeAge()
 	}
+
 	for _, j := range m.Backfills.View().Backfills {
 		if j.Why == backfill.Touch && j.State == backfill.Running {
 			answer.TouchBackfills = append(answer.TouchBackfills, j.ID)
 		}
 	}
+
 	if out := m.Outlet.Load(); out != nil && reserveSeq {
 		// After an error answer.Seq is 0, so the store process asks again. The pipeline's status shows
 		// the cause.

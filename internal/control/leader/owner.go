@@ -72,7 +72,9 @@ func (s *Leader) addOwnershipInfo(ctx context.Context, name string, answer *reco
 			return err
 		}
 	}
-	answer.Ephemeral, answer.TakeOver = s.cfg.Ephemeral, s.mayOverwriteForeignTarget(name, &answer.Record)
+
+	answer.Ephemeral = s.cfg.Ephemeral
+	answer.TakeOver = s.mayOverwriteForeignTarget(name, &answer.Record)
 	answer.Installation, err = s.installationID(ctx)
 	return err
 }
@@ -88,6 +90,7 @@ func (s *Leader) AllowTargetTakeover(ctx context.Context, pipeline string) error
 			places[one.Name] = anyTarget // no process may have reported yet
 		}
 	}
+
 	for name, text := range s.records.Stores() {
 		known, _ := registry.Decode(text) // the status shows the error
 		delete(places, name)
@@ -95,6 +98,7 @@ func (s *Leader) AllowTargetTakeover(ctx context.Context, pipeline string) error
 			places[name] = known.Next.Definition.Place
 		}
 	}
+
 	for name, place := range places {
 		if err := s.allowOverwritingTarget(ctx, name, place); err != nil {
 			return fmt.Errorf("letting store %s take over its target: %w", name, err)

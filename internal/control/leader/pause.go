@@ -24,6 +24,7 @@ func (s *Leader) Pause(ctx context.Context, o api.PauseStore) (api.Result, error
 	if err := cmp.Or(cluster.RequireLeader(s.records), s.records.Ready()); err != nil {
 		return api.Result{}, err
 	}
+
 	names := slices.Sorted(maps.Keys(s.records.Stores()))
 	if o.Store != "" {
 		names = slices.DeleteFunc(names, func(name string) bool { return name != o.Store })
@@ -32,6 +33,7 @@ func (s *Leader) Pause(ctx context.Context, o api.PauseStore) (api.Result, error
 		return api.Result{}, api.Refuse(api.NotFound, "there is no store "+cmp.Or(o.Store, "at all")+" whose initial load has begun", "",
 			"'kafkasync store list' shows the stores")
 	}
+
 	var caveat string
 	var err error
 	if !o.Resume {
@@ -39,6 +41,7 @@ func (s *Leader) Pause(ctx context.Context, o api.PauseStore) (api.Result, error
 			return api.Result{}, err
 		}
 	}
+
 	now := time.Now().UTC().Truncate(time.Millisecond)
 	err = s.forEachStore(func(name string) error {
 		if !slices.Contains(names, name) {
@@ -54,23 +57,26 @@ func (s *Leader) Pause(ctx context.Context, o api.PauseStore) (api.Result, error
 	if err != nil {
 		return api.Result{}, err
 	}
+
 	if o.Resume {
 		return api.Result{Done: true, Text: "Resumed " + human.ListUpTo(names, 5) + ". 'kafkasync store list' shows the remaining lag."}, nil
 	}
+
 	if !s.awaitPause(ctx, names) {
 		if err := cluster.RequireLeader(s.records); err != nil { // the processes confirm to the new leader
 			return api.Result{}, err
 		}
 		caveat += " A store process has not confirmed the pause yet, and may still be working."
 	}
-	return api.Result{Done: true, Text: fmt.Sprintf("Paused %s. The pause survives restarts, and the pipeline keeps reading. "+
-		"To resume, run '%s'. Note that %s.%s", human.ListUpTo(names, 5), api.ResumeStoreCommand(o.Store), s.Reporter.RetentionRisk(now), caveat)}, nil
+	text := fmt.Sprintf("Paused %s. The pause survives restarts, and the pipeline keeps reading. To resume, run '%s'. Note that %s.%s",
+		human.ListUpTo(names, 5), api.ResumeStoreCommand(o.Store), s.Reporter.RetentionRisk(now), caveat)
+	return api.Result{Done: true, Text: text}, nil
 }
 
 // checkPauseSupport refuses a pause that a node or a store process would ignore. An unreachable
 // node only causes a caveat, because a pause is most needed during an incident.
 func (s *Leader) checkPauseSupport(ctx context.Context, names []string) (caveat string, err error) {
-	replies := cluster.PollNodes[cluster.SelfReport](ctx, s.records, cluster.OtherNodeIDs(s.records.Status()), cluster.AskSelfReport, nil)
+	replies := s.pollOtherNodes(ctx)
 	fault := cluster.OutdatedNodesFault(raftstate.StorePausesSince, "store pause", replies)
 	for _, name := range names {
 		live := s.stores.Live(name)
@@ -79,6 +85,7 @@ func (s *Leader) checkPauseSupport(ctx context.Context, names []string) (caveat 
 	if fault != nil {
 		return "", &api.Refusal{Code: api.Unavailable, Fault: *fault}
 	}
+
 	if silent := cluster.SilentNodes(replies); len(silent) > 0 {
 		caveat = " There was no response from " + human.FormatNodeIDs(silent) + "; a leader on an older release would end the pause."
 	}
@@ -89,6 +96,7 @@ func (s *Leader) checkPauseSupport(ctx context.Context, names []string) (caveat 
 func (s *Leader) awaitPause(ctx context.Context, names []string) bool {
 	ctx, cancel := context.WithTimeout(ctx, pauseTimeout)
 	defer cancel()
+
 	working := func(name string) bool {
 		live := s.stores.Live(name)
 		return len(live) == 0 && !s.stores.HeardFromAll() ||

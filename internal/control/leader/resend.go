@@ -19,7 +19,9 @@ import (
 // groups do not apply its messages. Such a backfill serves a reindex, retries a large number of
 // rejected documents, or repairs a write-only target. recordBackfill saves the backfill's ID in the
 // generation's Raft state.
-func (d *storeCoordinator) startFullBackfill(ctx context.Context, gen *record.Generation, recordBackfill func(*record.Generation, uint64)) error {
+func (d *storeCoordinator) startFullBackfill(
+	ctx context.Context, gen *record.Generation, recordBackfill func(*record.Generation, uint64),
+) error {
 	if err := d.pipeline.Backfills.RequireSupportOnAllNodes(ctx); err != nil {
 		return err
 	}
@@ -34,13 +36,17 @@ func (d *storeCoordinator) startFullBackfill(ctx context.Context, gen *record.Ge
 // pollBackfill returns the backfill with the given ID if it is done, an error if it is
 // stuck, and nil while it runs. It starts a new backfill if the ID is unknown: the backfill never
 // started, or was dropped from the list while no store process was running.
-func (d *storeCoordinator) pollBackfill(ctx context.Context, gen *record.Generation, id uint64, recordBackfill func(*record.Generation, uint64)) (*backfill.Backfill, error) {
+func (d *storeCoordinator) pollBackfill(
+	ctx context.Context, gen *record.Generation, id uint64, recordBackfill func(*record.Generation, uint64),
+) (*backfill.Backfill, error) {
 	all := d.pipeline.Backfills.View().Backfills
 	at := slices.IndexFunc(all, func(b backfill.Backfill) bool { return b.ID == id })
 	if at < 0 {
 		return nil, d.startFullBackfill(ctx, gen, recordBackfill)
 	}
-	b, fix := &all[at], "kafkasync store rebuild "+d.name
+
+	b := &all[at]
+	fix := "kafkasync store rebuild " + d.name
 	switch {
 	case b.State == backfill.Done:
 		return b, nil
@@ -51,6 +57,7 @@ func (d *storeCoordinator) pollBackfill(ctx context.Context, gen *record.Generat
 	case b.State == backfill.Paused:
 		fix = fmt.Sprintf("kafkasync backfill resume %d", b.ID)
 	}
+
 	what := fmt.Sprintf("backfill %d, which loads the store's rows, is in the %s state", b.ID, b.State)
 	return nil, &kafkasync.Fault{Class: kafkasync.Wait, What: what, Fix: fix}
 }
@@ -95,7 +102,9 @@ func (s *Leader) cancelBackfills(ctx context.Context, name string, generations [
 		if !obsolete || b.State != backfill.Running && b.State != backfill.Paused {
 			continue
 		}
-		b.State, b.Ended = backfill.Canceled, time.Now()
+
+		b.State = backfill.Canceled
+		b.Ended = time.Now()
 		b.SetFault(nil)
 		switch _, err := m.Backfills.Save(ctx, b, nil); {
 		case errors.Is(err, backfill.ErrChanged): // the backfill has just saved its progress
@@ -114,11 +123,14 @@ const caughtUpLag = 2 * time.Second
 // reconcileWriteOnlyTarget keeps a write-only target, such as an HTTP endpoint, equal to the query.
 // Its documents cannot be read back and compared, so each reconciliation resends all rows.
 func (d *storeCoordinator) reconcileWriteOnlyTarget(ctx context.Context) error {
-	gen, r := d.known.Served, d.report
+	gen := d.known.Served
+	r := d.report
 	if gen == nil || gen.Resending || r.Verifiable || gen.Definition.Queue || gen.Definition.Hash != r.Definition.Hash {
 		return nil
 	}
-	now, event := time.Now().UTC().Truncate(time.Millisecond), &record.ReconciliationEvent{ID: gen.Passes.CurrentOrNextRunID()}
+
+	now := time.Now().UTC().Truncate(time.Millisecond)
+	event := &record.ReconciliationEvent{ID: gen.Passes.CurrentOrNextRunID()}
 	if gen.Passes.Current == nil {
 		if !isTimeToResendAllRows(gen, cmp.Or(r.PassShare, record.DefaultReconcileShare), now) {
 			return nil
@@ -129,6 +141,7 @@ func (d *storeCoordinator) reconcileWriteOnlyTarget(ctx context.Context) error {
 		// delete guard.
 		return d.updateGenerationState(ctx, gen.Name, func(_ *record.Record, gen *record.Generation) { gen.Passes.Apply(event, now) })
 	}
+
 	b, err := d.pollBackfill(ctx, gen, gen.Passes.Current.Backfill, func(gen *record.Generation, id uint64) {
 		if gen.Passes.Current != nil {
 			gen.Passes.Current.Backfill = id
@@ -137,7 +150,9 @@ func (d *storeCoordinator) reconcileWriteOnlyTarget(ctx context.Context) error {
 	if live := d.stores.Live(d.name); b == nil || live.Progress(d.known, gen.Name).Behind >= caughtUpLag {
 		return err
 	}
-	event.Progress, event.Ended = &record.PassProgress{Checked: b.Rows, Written: b.Rows}, true
+
+	event.Progress = &record.PassProgress{Checked: b.Rows, Written: b.Rows}
+	event.Ended = true
 	if !d.cfg.Ephemeral && record.HoldDeletes.Withholds(d.known.Rows, b.Rows) {
 		event.Progress.Held = d.known.Rows - b.Rows
 	}
@@ -160,9 +175,12 @@ func isTimeToResendAllRows(gen *record.Generation, timeShare float64, now time.T
 	if !p.IsRunDue(now) || gen.Sweep > gen.Swept && p.DeletesAwaitingApproval() == 0 {
 		return false
 	}
-	ended, pause := gen.LoadStartTime(), time.Duration(0) // the load was the last resend
+
+	ended := gen.LoadStartTime() // the load was the last resend
+	var pause time.Duration
 	if p.Last != nil {
-		ended, pause = p.Last.Ended, time.Duration(float64(p.Last.ResendWork())*(1/timeShare-1))
+		ended = p.Last.Ended
+		pause = time.Duration(float64(p.Last.ResendWork()) * (1/timeShare - 1))
 	}
 	if p.Requested == nil {
 		pause = max(pause, record.ResendInterval)

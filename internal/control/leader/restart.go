@@ -63,7 +63,9 @@ func (d *storeCoordinator) recoverGenerationOnNewBroker(ctx context.Context, gen
 	if d.report.Definition.Place != gen.Definition.Place {
 		return nil
 	}
-	group, topic := d.stores.Group(d.name, gen.Name), gen.Definition.Topic
+
+	group := d.stores.Group(d.name, gen.Name)
+	topic := gen.Definition.Topic
 	// If possible, replay the new broker's topic from its beginning, which has the changes made
 	// during the downtime. Reconciliation would also find them, but would need an operator's
 	// approval for a mass delete, even one that the WAL or binlog confirms.
@@ -75,6 +77,7 @@ func (d *storeCoordinator) recoverGenerationOnNewBroker(ctx context.Context, gen
 		}
 		replays = !topicHasExpiredMessages(lags)
 	}
+
 	if replays && gen.Resuming {
 		return d.updateGenerationState(ctx, gen.Name, func(_ *record.Record, gen *record.Generation) { gen.ResumeWithoutBackfill() })
 	}
@@ -83,6 +86,7 @@ func (d *storeCoordinator) recoverGenerationOnNewBroker(ctx context.Context, gen
 			return err
 		}
 	}
+
 	if err := d.cancelBackfills(ctx, d.name, []string{gen.Name}, d.pipeline); err != nil {
 		return err
 	}
@@ -125,6 +129,7 @@ func (s *Leader) drainStore(ctx context.Context, name string, broker StoppedBrok
 	if err != nil || gen == nil || !s.stores.InConfig(name) { // an initial load restarts anyway
 		return err
 	}
+
 	if known.IsPaused() {
 		return errors.New("the store is paused")
 	}
@@ -147,6 +152,7 @@ func (s *Leader) drainStore(ctx context.Context, name string, broker StoppedBrok
 	if err != nil {
 		return fmt.Errorf("applying the remaining messages: %w", err)
 	}
+
 	return s.stores.Update(ctx, name, func(stored *record.Record) {
 		if served := stored.Served; served != nil && served.Name == gen.Name {
 			served.CleanStop = &stop

@@ -23,13 +23,13 @@ func (s *Leader) supportsTenants(ctx context.Context, name string, r *record.Rep
 	switch {
 	case running && !r.KnowsTenants && r.Definition.Hash != "":
 		// It would take partitions, and skip all of their messages.
-		return false, api.Refuse(api.Conflict, "store "+name+" has tenants, which this release does not support", "", "upgrade or stop this process")
+		return false, api.Refuse(api.Conflict, "store "+name+" has tenants, which this release does not support", "",
+			"upgrade or stop this process")
 	case running || r.Definition.Tenants == nil:
 		return true, nil
 	}
 
-	replies := cluster.PollNodes[cluster.SelfReport](ctx, s.records, cluster.OtherNodeIDs(s.records.Status()), cluster.AskSelfReport, nil)
-	return cluster.OutdatedNodesFault(raftstate.TenantsSince, "tenants", replies) == nil, nil
+	return cluster.OutdatedNodesFault(raftstate.TenantsSince, "tenants", s.pollOtherNodes(ctx)) == nil, nil
 }
 
 // agreeOnTenants reports whether all processes have the same exceptions to their tenants.

@@ -37,7 +37,8 @@ type backfillLead struct {
 func (l *backfillLead) move(published, applied int64, now time.Time) {
 	if published > 0 || applied > 0 {
 		l.applied = l.applied*math.Exp(-now.Sub(l.movedAt).Seconds()/maxLead.Seconds()) + float64(applied)
-		l.rows, l.movedAt = max(0, l.rows+published-applied), now
+		l.rows = max(0, l.rows+published-applied)
+		l.movedAt = now
 	}
 }
 
@@ -82,11 +83,14 @@ func (s *Leader) HoldsBackfill(pipeline string, b *backfill.Backfill) bool {
 	if s.stores.Throttle(pipeline) != nil {
 		return true
 	}
+
 	// A backfill for all consumers does not wait for a store that has stopped.
-	exclusive, bounded := b.For != "", s.stores.PipelineConfig(pipeline).Throttle.IsSet()
+	exclusive := b.For != ""
+	bounded := s.stores.PipelineConfig(pipeline).Throttle.IsSet()
 	if !exclusive && !bounded {
 		return false
 	}
+
 	for name, known := range s.storesLoadedBy(pipeline, b) {
 		if known.IsPaused() && exclusive || !known.IsPaused() && bounded && s.isTooFarAhead(name, exclusive) {
 			return true
@@ -96,17 +100,20 @@ func (s *Leader) HoldsBackfill(pipeline string, b *backfill.Backfill) bool {
 }
 
 func (s *Leader) isTooFarAhead(store string, exclusive bool) bool {
-	h, live := s.states.Of(store), s.stores.Live(store)
+	h := s.states.Of(store)
+	live := s.stores.Live(store)
 	failing := len(live) == 0 || slices.ContainsFunc(live, func(r record.Report) bool { return r.Conditions.Stopper() != nil })
 	if failing && !exclusive || live.Outdated("") != nil { // an older process counts no rows
 		return false
 	}
+
 	idle := len(live) > 0
 	for i := range live {
 		for _, p := range live[i].Generations {
 			idle = idle && p.Behind < maxLead
 		}
 	}
+
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return !h.lead.hasRoom(idle, time.Now())
@@ -141,6 +148,7 @@ func (s *Leader) StoreLoad(gen *dependency.Generation) (load dependency.StoreLoa
 			load.Backlog = min(cmp.Or(load.Backlog, p.Unfinished), p.Unfinished)
 		}
 	}
+
 	load.Paused, load.Throttled = s.holds(gen.Store)
 	return load
 }

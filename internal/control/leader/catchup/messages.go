@@ -31,14 +31,20 @@ const maxTouchRounds = 5
 func (w *call) awaitGenerationLoaded(ctx context.Context) error {
 	w.served = nil
 	return w.pollUntil(ctx, "the initial load or reindex to complete", func(known *record.Record) (bool, error) {
-		live := w.stores.Live(w.name)
+		live, served := w.stores.Live(w.name), known.Served
 		ready := w.stores.Raft.Ready() == nil
-		if !ready || known.Served.Phase() != record.Following || known.Next != nil || len(live) == 0 || w.isConfigReloadPending(&live[0]) ||
-			live.DefinitionsDiffer() || live[0].Definition.Hash != known.Served.Definition.Hash || known.Served.AdoptAlias != "" ||
-			!live[0].Definition.Tenants.Equal(known.Served.Definition.Tenants) {
+		if !ready || served.Phase() != record.Following || known.Next != nil || served.AdoptAlias != "" {
 			return false, nil
 		}
-		w.served = new(*known.Served)
+
+		if len(live) == 0 || w.isConfigReloadPending(&live[0]) || live.DefinitionsDiffer() {
+			return false, nil
+		}
+		if d := &live[0].Definition; d.Hash != served.Definition.Hash || !d.Tenants.Equal(served.Definition.Tenants) {
+			return false, nil
+		}
+
+		w.served = new(*served)
 		return true, nil
 	})
 }
@@ -59,8 +65,10 @@ func (w *call) awaitChangesPublished(ctx context.Context, m *supervisor.Pipeline
 	defer func() {
 		w.state.mu.Lock()
 		defer w.state.mu.Unlock()
-		w.state.analyze, w.state.published = 0, time.Now()
+		w.state.analyze = 0
+		w.state.published = time.Now()
 	}()
+
 	if err := w.awaitLogEnd(ctx, m); err != nil {
 		return err
 	}
@@ -85,6 +93,7 @@ func (w *call) awaitQueryAnalysis(ctx context.Context, requestID int64) error {
 	if err != nil {
 		return err
 	}
+
 	return w.pollUntil(ctx, "the pipeline to track the tables that the query reads now", func(known *record.Record) (bool, error) {
 		if !known.Served.HasUnhandledSchemaChange() {
 			return true, nil
@@ -113,15 +122,18 @@ func (w *call) awaitLogEnd(ctx context.Context, m *supervisor.Pipeline) error {
 	if !ok {
 		return fmt.Errorf("waiting for pipeline %s: %w", m.Name, errors.ErrUnsupported)
 	}
+
 	var passed func(source.Position) bool
 	ownWork := ownLookups{pipeline: m, group: w.stores.Group(w.name, w.served.Name)}
 	return w.pollUntil(ctx, "pipeline "+m.Name+" to publish the latest changes", func(*record.Record) (_ bool, err error) {
 		if m.Status.Snapshot(time.Now()).State != pipeline.Streaming {
 			return false, nil
 		}
+
 		checkpoint := cluster.PipelineState(w.stores.Raft, m.Name).Position
 		if passed == nil {
-			switch passed, err = marker.NewCaughtUpCheck(ctx, checkpoint); {
+			passed, err = marker.NewCaughtUpCheck(ctx, checkpoint)
+			switch {
 			case errors.Is(err, redial.ErrOtherServer): // the pipeline is about to follow the address, or to stop
 				wait.For(ctx, time.Second)
 				return false, nil
@@ -129,6 +141,7 @@ func (w *call) awaitLogEnd(ctx context.Context, m *supervisor.Pipeline) error {
 				return false, fmt.Errorf("querying the current WAL or binlog position: %w", err)
 			}
 		}
+
 		m.Hurry()
 		return passed(checkpoint) || ownWork.isDone(passed), nil
 	})
@@ -151,7 +164,8 @@ func (o *ownLookups) isDone(passed func(source.Position) bool) bool {
 		if published := status.PublishedPosition(); published == "" || !passed(published) {
 			return false
 		}
-		o.epoch, o.lastJob = epoch, tracker.LastQueuedJobID()
+		o.epoch = epoch
+		o.lastJob = tracker.LastQueuedJobID()
 	}
 
 	// A new run drops the jobs, and repeats them later. So the epoch is read again after the jobs.
@@ -167,6 +181,7 @@ func (w *call) awaitBackfills(ctx context.Context, m *supervisor.Pipeline, table
 		if len(listed) == 0 {
 			break
 		}
+
 		err := w.pollUntil(ctx, "the query that finds the rows affected by changes to related tables", func(*record.Record) (bool, error) {
 			return !slices.ContainsFunc(m.Backfills.View().Backfills, func(b backfill.Backfill) bool {
 				return open(b) && slices.ContainsFunc(listed, func(l backfill.Backfill) bool { return l.ID == b.ID })
@@ -176,6 +191,7 @@ func (w *call) awaitBackfills(ctx context.Context, m *supervisor.Pipeline, table
 			return err
 		}
 	}
+
 	return w.pollUntil(ctx, "the backfill that resends the missed changes of "+table, func(known *record.Record) (bool, error) {
 		var tenants *source.Tenants
 		if known.Served != nil {
@@ -191,7 +207,8 @@ func (w *call) awaitBackfills(ctx context.Context, m *supervisor.Pipeline, table
 				// rows.
 			case owner != "" && isStuckTenant(known.Served, m, g.Table):
 			case !m.Backfills.Mode.ShouldStartBackfillFor(g):
-				return false, w.newNeedsOperatorError(g.Table+" has an open gap (missed changes)", "kafkasync backfill start "+m.Name+" --table "+g.Table)
+				return false, w.newNeedsOperatorError(g.Table+" has an open gap (missed changes)",
+					"kafkasync backfill start "+m.Name+" --table "+g.Table)
 			default:
 				closed = false
 			}
@@ -213,6 +230,7 @@ func (w *call) awaitChangesSearchable(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+
 		token := w.ask(w.name, w.state, &w.state.catchUp)
 		err = w.pollUntil(ctx, "the 'kafkasync stores' processes to apply the pending Kafka messages", func(*record.Record) (bool, error) {
 			live := w.stores.Live(w.name)
@@ -221,6 +239,7 @@ func (w *call) awaitChangesSearchable(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+
 		// Repeat the wait if the store has read a backfill's final message while catching up, which
 		// changes Served.Sweep. The store then sweeps stale documents, and searches see those
 		// deletes only after another index refresh.

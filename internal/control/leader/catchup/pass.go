@@ -36,7 +36,8 @@ type awaitedReconciliation struct {
 // that a 'store wait' call has asked for, or 0. Reconciliations up to that ID are expedited (see
 // record.Answer.Hurry). The caller holds shared.mu.
 func (w *shared) lastAwaitedReconciliationID(liveGeneration *record.Generation) int {
-	if last := len(w.awaitedReconciliations) - 1; last >= 0 && liveGeneration != nil && w.awaitedReconciliations[last].generation == liveGeneration.Name {
+	last := len(w.awaitedReconciliations) - 1
+	if last >= 0 && liveGeneration != nil && w.awaitedReconciliations[last].generation == liveGeneration.Name {
 		return w.awaitedReconciliations[last].id
 	}
 	return 0
@@ -49,13 +50,16 @@ func (w *call) awaitReconciliation(ctx context.Context, m *supervisor.Pipeline) 
 	if w.request.SkipPass || w.served.Definition.Queue {
 		return nil
 	}
+
 	var id int
 	return w.pollUntil(ctx, "a reconciliation pass", func(known *record.Record) (_ bool, err error) {
 		gen := known.Served
 		if v := known.Verification; gen.Passes.DeletesAwaitingApproval() > 0 && v.IsRunning() && v.Repair && !v.Automatic {
 			return false, nil // an operator has confirmed the deletes
 		}
-		if id = cmp.Or(id, w.requestedReconciliationID()); id == 0 {
+
+		id = cmp.Or(id, w.requestedReconciliationID())
+		if id == 0 {
 			why, always := w.whyReconciliationIsNeeded(gen, m)
 			w.skipped = ""
 			if why == "" {
@@ -69,6 +73,7 @@ func (w *call) awaitReconciliation(ctx context.Context, m *supervisor.Pipeline) 
 		} else if gen.Passes.CurrentOrNextRunID() <= id {
 			return false, nil
 		}
+
 		return true, w.needsOperator(known, w.conditions(known).OfKind(condition.HeldDeletes))
 	})
 }
@@ -80,7 +85,9 @@ func (w *call) whyReconciliationIsNeeded(gen *record.Generation, m *supervisor.P
 	w.state.mu.Lock()
 	traced := w.state.traced
 	w.state.mu.Unlock()
-	switch poller, polls := m.Source.(source.CatalogPoller); {
+
+	poller, polls := m.Source.(source.CatalogPoller)
+	switch {
 	case gen.Passes.Regular != "":
 		return gen.Passes.Regular, true
 	case gen.Passes.DeletesAwaitingApproval() > 0: // the rows may be back
@@ -94,7 +101,9 @@ func (w *call) whyReconciliationIsNeeded(gen *record.Generation, m *supervisor.P
 		// (gen.Passes.Regular) does not show that yet.
 		return "a table that the query reads is not captured", true
 	}
-	if current := gen.Passes.Current; gen.Damage.IsOpen() {
+
+	if gen.Damage.IsOpen() {
+		current := gen.Passes.Current
 		return record.WhyDamage, current != nil && current.Began.Before(gen.Damage.Found)
 	}
 	return gen.Passes.ReasonForRequestedRun(), false
@@ -103,10 +112,12 @@ func (w *call) whyReconciliationIsNeeded(gen *record.Generation, m *supervisor.P
 // expectsQuickReconciliation reports whether a reconciliation is expected to take at most
 // maxQuickReconciliation.
 func (w *call) expectsQuickReconciliation(known *record.Record) bool {
-	r, gen := w.stores.Live(w.name).InCharge(known), known.Served
+	r := w.stores.Live(w.name).InCharge(known)
+	gen := known.Served
 	if r == nil || !r.Verifiable || r.Analyzed == nil {
 		return false
 	}
+
 	if p := &gen.Passes; p.NeedsOnlySomeTenants() && p.ReasonForRequestedRun() != "" && gen.Definition.Tenants != nil {
 		return p.Partial == nil || p.Partial.Work <= maxQuickReconciliation
 	}
@@ -138,6 +149,7 @@ func (w *call) requestedReconciliationID() int {
 func (w *call) requestReconciliation(ctx context.Context, why string, needsNewRun bool) (id int, err error) {
 	var covers time.Time
 	hurried := -1
+
 	err = w.updateLiveGenerationRecord(ctx, func(gen *record.Generation) {
 		w.state.mu.Lock()
 		if hurried < 0 { // this closure runs twice, and the first call unthrottles the pass
@@ -148,9 +160,10 @@ func (w *call) requestReconciliation(ctx context.Context, why string, needsNewRu
 			covers = w.called // the upstream stores may lack later commits
 		}
 		w.state.mu.Unlock()
-		p := &gen.Passes
 
-		switch pending := p.Requested != nil || p.Current != nil && !p.Current.IsRoutineDriftCheck(); {
+		p := &gen.Passes
+		pending := p.Requested != nil || p.Current != nil && !p.Current.IsRoutineDriftCheck()
+		switch {
 		case pending && !needsNewRun:
 		case why == record.WhyDamage:
 			gen.RequestMissingDocuments()
@@ -169,6 +182,7 @@ func (w *call) requestReconciliation(ctx context.Context, why string, needsNewRu
 		if p.Current != nil && p.Requested != nil {
 			id++
 		}
+
 		// Mark the reconciliation as urgent before the request is saved. Otherwise a store process
 		// could see the request first, and start the reconciliation throttled.
 		w.trackAwaitedReconciliation(awaitedReconciliation{generation: gen.Name, id: id})
@@ -176,6 +190,7 @@ func (w *call) requestReconciliation(ctx context.Context, why string, needsNewRu
 	if err != nil {
 		return 0, err
 	}
+
 	w.trackAwaitedReconciliation(awaitedReconciliation{generation: w.served.Name, id: id, covers: covers})
 	w.stores.Wake(w.name)
 	return id, nil
@@ -184,6 +199,7 @@ func (w *call) requestReconciliation(ctx context.Context, why string, needsNewRu
 func (w *call) trackAwaitedReconciliation(g awaitedReconciliation) {
 	w.state.mu.Lock()
 	defer w.state.mu.Unlock()
+
 	neededPasses := w.state.awaitedReconciliations
 	if last := len(neededPasses) - 1; last >= 0 && neededPasses[last].generation == g.generation && neededPasses[last].id == g.id {
 		if g.covers.After(neededPasses[last].covers) {
@@ -191,6 +207,7 @@ func (w *call) trackAwaitedReconciliation(g awaitedReconciliation) {
 		}
 		return
 	}
+
 	w.state.awaitedReconciliations = append(neededPasses[max(0, len(neededPasses)+1-maxAwaitedReconciliations):], g)
 }
 

@@ -13,11 +13,15 @@ import (
 // awaitTenantCapture waits until the pipeline knows the tables of the tenants that the last census
 // has found. Until then, the changes of a new tenant have no messages.
 func (w *call) awaitTenantCapture(ctx context.Context, m *supervisor.Pipeline) error {
-	poller, polls := m.Source.(source.CatalogPoller)
 	w.state.mu.Lock()
 	listed := w.state.listed
 	w.state.mu.Unlock()
-	if w.served.Definition.Tenants == nil || !polls || poller.LastCatalogPollTime().After(listed) && !registry.IsCapturingTenants(w.served, m) {
+
+	poller, polls := m.Source.(source.CatalogPoller)
+	if w.served.Definition.Tenants == nil || !polls {
+		return nil
+	}
+	if poller.LastCatalogPollTime().After(listed) && !registry.IsCapturingTenants(w.served, m) {
 		return nil
 	}
 

@@ -24,13 +24,18 @@ func (w *call) awaitUpstream(ctx context.Context, m *supervisor.Pipeline) error 
 	if w.request.SkipPass {
 		return nil
 	}
-	w.upstream.stores, w.upstream.except = w.findUpstream(), nil
+
+	w.upstream.stores = w.findUpstream()
+	w.upstream.except = nil
 	if len(w.upstream.stores) == 0 {
 		return nil
 	}
+
 	for _, name := range w.upstream.stores {
 		other := &call{Waiter: w.Waiter, request: w.request, name: name, state: w.shared.Of(name), called: w.called}
-		other.upstream.readers, w.upstream.pending = append(slices.Clone(w.upstream.readers), w.name), other
+		other.upstream.readers = append(slices.Clone(w.upstream.readers), w.name)
+		w.upstream.pending = other
+
 		err := errGenerationReplaced
 		for errors.Is(err, errGenerationReplaced) {
 			err = other.run(ctx)
@@ -38,6 +43,7 @@ func (w *call) awaitUpstream(ctx context.Context, m *supervisor.Pipeline) error 
 		if err != nil {
 			return err
 		}
+
 		result, err := other.result()
 		if err != nil {
 			return err
@@ -46,6 +52,7 @@ func (w *call) awaitUpstream(ctx context.Context, m *supervisor.Pipeline) error 
 			w.upstream.except = append(w.upstream.except, "in store "+name+", whose target the query reads: "+except)
 		}
 	}
+
 	w.upstream.pending = nil
 	return w.runSharedPhase(ctx, &w.state.publishPhaseBegan, time.Now(), func() error { return w.awaitChangesPublished(ctx, m) })
 }

@@ -53,13 +53,21 @@ func (s *Waiter) Wait(ctx context.Context, o api.WaitForStore) (api.Result, erro
 		return api.Result{}, api.Refuse(api.NotFound, "there is no store "+o.Store, "", fix)
 	}
 
-	w := &call{Waiter: s, request: o, name: o.Store, state: s.shared.Of(o.Store), called: time.Now().Add(-o.TimeSinceFirstAttempt())}
+	w := &call{
+		Waiter:  s,
+		request: o,
+		name:    o.Store,
+		state:   s.shared.Of(o.Store),
+		called:  time.Now().Add(-o.TimeSinceFirstAttempt()),
+	}
 	deadline := time.Now().Add(timeout)
 	limited, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
+
 	for err = errGenerationReplaced; errors.Is(err, errGenerationReplaced); {
 		err = w.run(limited)
 	}
+
 	switch {
 	case err == nil:
 		return w.result()
@@ -94,10 +102,12 @@ func (w *call) run(ctx context.Context) error {
 	if err := w.awaitGenerationLoaded(ctx); err != nil {
 		return err
 	}
+
 	m, err := w.stores.Pipelines.Require(w.stores.Raft, w.served.Definition.Pipeline)
 	if err != nil {
 		return err
 	}
+
 	err = w.runSharedPhase(ctx, &w.state.publishPhaseBegan, w.called, func() error { return w.awaitChangesPublished(ctx, m) })
 	if err == nil {
 		err = w.awaitDeferredRows(ctx, m)
@@ -105,6 +115,7 @@ func (w *call) run(ctx context.Context) error {
 	if err == nil {
 		err = w.awaitUpstream(ctx, m)
 	}
+
 	if err == nil && w.served.Definition.Tenants != nil { // a tenant's truncate or sweep requests a pass
 		err = w.runSharedPhase(ctx, &w.state.searchablePhaseBegan, time.Now(), func() error { return w.awaitChangesSearchable(ctx) })
 	}
@@ -117,6 +128,7 @@ func (w *call) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	return w.runSharedPhase(ctx, &w.state.searchablePhaseBegan, time.Now(), func() error { return w.awaitChangesSearchable(ctx) })
 }
 
@@ -129,6 +141,7 @@ func (w *call) runSharedPhase(ctx context.Context, lastStart *time.Time, notBefo
 		defer w.state.mu.Unlock()
 		return lastStart.After(notBefore)
 	}
+
 	w.step = ""
 	if covered() {
 		return nil
@@ -143,10 +156,12 @@ func (w *call) runSharedPhase(ctx context.Context, lastStart *time.Time, notBefo
 	if covered() {
 		return nil
 	}
+
 	began := time.Now()
 	if err := phase(); err != nil {
 		return err
 	}
+
 	w.state.mu.Lock()
 	defer w.state.mu.Unlock()
 	*lastStart = began
@@ -159,6 +174,7 @@ func (w *call) pollUntil(ctx context.Context, step string, done func(*record.Rec
 	w.state.mu.Lock()
 	w.step, w.state.step = step, step
 	w.state.mu.Unlock()
+
 	var text string
 	var known record.Record
 	return wait.Until(ctx, func() (_ bool, err error) {
@@ -166,6 +182,7 @@ func (w *call) pollUntil(ctx context.Context, step string, done func(*record.Rec
 			text = now
 			known, err = registry.Decode(text)
 		}
+
 		if err := cmp.Or(err, cluster.RequireLeader(w.stores.Raft), w.failIfStoreNeedsOperator(&known)); err != nil {
 			return false, err
 		}

@@ -21,6 +21,7 @@ func (r *Registry) LongPollStore(ctx context.Context, o api.StoreLongPoll) (api.
 	if err := cluster.RequireLeader(r.Raft); err != nil {
 		return api.Result{}, err
 	}
+
 	r.mu.Lock()
 	e := r.stores[o.Store]
 	if e == nil || e.revision != o.News {
@@ -29,6 +30,7 @@ func (r *Registry) LongPollStore(ctx context.Context, o api.StoreLongPoll) (api.
 	}
 	announced := e.revisionChanged.Next()
 	r.mu.Unlock()
+
 	select {
 	case <-announced:
 	case <-time.After(wait.ClockAlignedPause(min(o.Timeout, record.ReportEvery))):
@@ -45,10 +47,16 @@ func (r *Registry) LongPollAllStores(ctx context.Context, o api.AllStoresLongPol
 	if err := cmp.Or(cluster.RequireLeader(r.Raft), r.Raft.Ready()); err != nil {
 		return result, err
 	}
+
 	timeout := time.NewTimer(wait.ClockAlignedPause(record.ReportEvery))
 	defer timeout.Stop()
+
 	announced := r.revisionChanged.Next()
-	answer := record.LongPollResponse{News: r.checkLongPollRevisions(o), Positions: map[string]source.Position{}, Servers: map[string]string{}}
+	answer := record.LongPollResponse{
+		News:      r.checkLongPollRevisions(o),
+		Positions: map[string]source.Position{},
+		Servers:   map[string]string{},
+	}
 	for waiting := true; waiting && len(answer.News) == 0; {
 		select {
 		case <-announced:
@@ -60,8 +68,10 @@ func (r *Registry) LongPollAllStores(ctx context.Context, o api.AllStoresLongPol
 			return result, context.Cause(ctx)
 		}
 	}
+
 	for _, p := range r.Raft.Status().Pipelines {
-		answer.Positions[p.Name], answer.Servers[p.Name] = p.Position, StreamServerID(r.Pipelines.Find(p.Name))
+		answer.Positions[p.Name] = p.Position
+		answer.Servers[p.Name] = StreamServerID(r.Pipelines.Find(p.Name))
 	}
 	result.Answer, err = json.Marshal(answer)
 	return result, err
@@ -72,7 +82,9 @@ func (r *Registry) LongPollAllStores(ctx context.Context, o api.AllStoresLongPol
 func (r *Registry) checkLongPollRevisions(o api.AllStoresLongPoll) map[string]int64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	differing, now := map[string]int64{}, time.Now()
+
+	differing := map[string]int64{}
+	now := time.Now()
 	for name, known := range o.News {
 		var news int64
 		if e := r.stores[name]; e != nil {
@@ -86,6 +98,7 @@ func (r *Registry) checkLongPollRevisions(o api.AllStoresLongPoll) map[string]in
 				news = e.revision
 			}
 		}
+
 		if news != known {
 			differing[name] = news
 		}

@@ -20,7 +20,9 @@ import (
 // is mapped directly to the affected documents, or is found only by reconciliation. gen.Trace must
 // not be nil.
 func (r *Registry) ClassifyTables(gen *record.Generation, m *supervisor.Pipeline) []dependency.Table {
-	covered, reasons := cluster.TableNames(cluster.PipelineState(r.Raft, m.Name).Covered), m.Source.CaptureProblems()
+	covered := cluster.TableNames(cluster.PipelineState(r.Raft, m.Name).Covered)
+	reasons := m.Source.CaptureProblems()
+
 	return dependency.ClassifyQueryTables(m.Router, gen.Definition.Table, gen.Trace, func(table string) string {
 		switch {
 		case gen.Definition.Tenants.Owns(table), slices.Contains(covered, table): // see UncapturedTenants
@@ -38,7 +40,8 @@ func (r *Registry) ClassifyTables(gen *record.Generation, m *supervisor.Pipeline
 func (r *Registry) MarkTracked(name string, known *record.Record) {
 	for _, gen := range known.ActiveGenerations() {
 		if m := r.Pipelines.Find(gen.Definition.Pipeline); m != nil && gen.Trace != nil {
-			if followed, _ := m.Dependencies.TablesTrackedForGeneration(r.Group(name, gen.Name)); record.SameQueryDependencies(followed, gen.Trace) {
+			followed, _ := m.Dependencies.TablesTrackedForGeneration(r.Group(name, gen.Name))
+			if record.SameQueryDependencies(followed, gen.Trace) {
 				gen.MarkDependenciesTracked(dependency.WhyResultMayChangeUnnoticed(gen.Trace, r.ClassifyTables(gen, m)))
 			}
 		}

@@ -62,11 +62,14 @@ func (s *Reporter) RecordLookupTime(name string, known *record.Record) {
 
 // addLoadStatus adds a store's cost, throttle and bottleneck. The store's lag must be complete.
 func (s *Reporter) addLoadStatus(one *api.Store, known *record.Record, pipelines []api.Pipeline) {
-	h, live := s.tallies.Of(one.Name), s.stores.Live(one.Name)
+	h := s.tallies.Of(one.Name)
+	live := s.stores.Live(one.Name)
 	h.mu.Lock()
 	one.Cost = h.cost.status(time.Now())
 	h.mu.Unlock()
-	one.WriteOnly, one.Throttle = len(live) > 0 && !live[0].Verifiable, s.stores.Throttle(one.Pipeline)
+
+	one.WriteOnly = len(live) > 0 && !live[0].Verifiable
+	one.Throttle = s.stores.Throttle(one.Pipeline)
 	if gen := known.Served; gen != nil && len(live) > 0 && !one.WriteOnly && s.stores.PipelineConfig(one.Pipeline).BackgroundShare > 0 {
 		checked := gen.LoadStartTime()
 		if last := gen.Passes.Last; last != nil {
@@ -74,6 +77,7 @@ func (s *Reporter) addLoadStatus(one *api.Store, known *record.Record, pipelines
 		}
 		one.UncheckedSeconds = new(max(0, time.Since(checked).Seconds()))
 	}
+
 	if one.BehindSeconds >= minExplainedLag && !known.IsPaused() {
 		one.WaitingFor = bottleneckOf(one, live, pipelines)
 	}
@@ -88,6 +92,7 @@ func bottleneckOf(one *api.Store, live record.Reports, pipelines []api.Pipeline)
 			worst, most = stage, lag
 		}
 	}
+
 	for i := range pipelines {
 		if pipelines[i].Name == one.Pipeline {
 			consider(record.OnPipeline, pipelines[i].LagSeconds)

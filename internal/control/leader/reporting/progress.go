@@ -15,12 +15,16 @@ func addGenerationProgressToStatus(one *api.Store, known *record.Record, live re
 	if newest := known.NewestGeneration(); newest != nil {
 		one.Pipeline, one.Table = newest.Definition.Pipeline, newest.Definition.Table
 	}
+
 	for _, gen := range known.ActiveGenerations() {
 		p := live.Progress(known, gen.Name)
+
 		// Show the size and lag of the live generation. During the initial load there is none yet,
 		// so show those of the generation being built.
 		if gen == known.Served || known.Served == nil {
-			one.Documents, one.Target, one.Generation = p.Documents, gen.Definition.Place, gen.Name
+			one.Documents = p.Documents
+			one.Target = gen.Definition.Place
+			one.Generation = gen.Name
 			one.Query = gen.Definition.Query
 			if len(live) > 0 {
 				one.BehindSeconds = p.Behind.Seconds()
@@ -29,18 +33,25 @@ func addGenerationProgressToStatus(one *api.Store, known *record.Record, live re
 		if len(gen.Refused) > 0 || gen.MoreRefused {
 			one.Refused, one.MoreRefused = gen.Refused, gen.MoreRefused
 		}
+
 		if gen == known.Next {
-			one.State, one.Filling = api.StoreFilling, &api.StoreLoadProgress{Why: gen.Why, Documents: p.Documents, Since: gen.Began}
+			one.State = api.StoreFilling
+			one.Filling = &api.StoreLoadProgress{Why: gen.Why, Documents: p.Documents, Since: gen.Began}
 			continue
 		}
-		one.State, one.Reconciliation = api.StoreFollowing, api.NewReconciliationStatus(&gen.Passes, time.Now())
+
+		one.State = api.StoreFollowing
+		one.Reconciliation = api.NewReconciliationStatus(&gen.Passes, time.Now())
 		one.LoadedAt = gen.Loaded
 		one.Drift = api.NewDriftStatus(gen, time.Now())
+
 		if phase := gen.Phase(); phase == record.Recovering || phase == record.Repairing {
-			one.State, one.Filling = api.StoreFilling, &api.StoreLoadProgress{Why: record.WhyRepair, Documents: -1, Total: -1}
+			one.State = api.StoreFilling
+			one.Filling = &api.StoreLoadProgress{Why: record.WhyRepair, Documents: -1, Total: -1}
 		} else if phase == record.Resuming {
 			one.State = api.StoreStarting
 		}
+
 		if v := known.Verification; v != nil && !v.Began.IsZero() {
 			one.Verification = v
 			v.Checked = max(v.Checked, p.Checked)
@@ -52,7 +63,8 @@ func addGenerationProgressToStatus(one *api.Store, known *record.Record, live re
 func estimateTotalRows(all []api.Backfill, gen *record.Generation) int64 {
 	for i := range all {
 		b := &all[i]
-		if b.ID == gen.Backfill || gen.Backfill == 0 && b.Why == "gap" && b.Pipeline == gen.Definition.Pipeline && b.Table == gen.Definition.Table {
+		isSnapshot := gen.Backfill == 0 && b.Why == "gap" && b.Pipeline == gen.Definition.Pipeline && b.Table == gen.Definition.Table
+		if b.ID == gen.Backfill || isSnapshot {
 			if b.State == "done" {
 				return b.Rows
 			}

@@ -131,7 +131,8 @@ func (s *Reporter) gather(name string, known *record.Record, decodeErr error) *d
 	}
 
 	one := f.Store
-	if entry := slicesx.Find(s.stores.Configured().Stores, func(entry config.Store) bool { return entry.Name == name }); entry != nil {
+	entry := slicesx.Find(s.stores.Configured().Stores, func(entry config.Store) bool { return entry.Name == name })
+	if entry != nil {
 		f.InConfig = true
 		one.Kind = entry.Target.Kind
 		one.Pipeline = entry.Pipeline
@@ -174,7 +175,8 @@ func (s *Reporter) addLag(f *diagnosis.Facts, status *api.Status) {
 
 // diagnose returns the store's status with its conditions, and with all that follows from them.
 func diagnose(f *diagnosis.Facts) api.Store {
-	one, all := f.Store, diagnosis.Conditions(f)
+	one := f.Store
+	all := diagnosis.Conditions(f)
 	one.SetConditions(all)
 
 	one.Removed = all.OfKind(condition.Removed) != nil
@@ -202,11 +204,14 @@ func diagnose(f *diagnosis.Facts) api.Store {
 func (s *Reporter) RetentionRisk(paused time.Time) string {
 	// Kafka's default for messages, and for the offsets of a group without members.
 	retention, whose := 7*24*time.Hour, "Kafka's default retention"
-	if ms, err := strconv.ParseInt(s.stores.Config.Kafka.Topics.Config["retention.ms"], 10, 64); err == nil && ms > 0 && ms < retention.Milliseconds() {
+	ms, err := strconv.ParseInt(s.stores.Config.Kafka.Topics.Config["retention.ms"], 10, 64)
+	if err == nil && ms > 0 && ms < retention.Milliseconds() {
 		retention, whose = time.Duration(ms)*time.Millisecond, "the configured retention.ms"
 	}
 	if s.stores.Config.Embedded {
 		retention, whose = s.EmbeddedRetention, "the embedded broker's retention"
 	}
-	return "a pause beyond " + paused.Add(retention).UTC().Format("2006-01-02 15:04 UTC") + " exceeds " + whose + ", and then forces a reindex"
+
+	end := paused.Add(retention).UTC().Format("2006-01-02 15:04 UTC")
+	return "a pause beyond " + end + " exceeds " + whose + ", and then forces a reindex"
 }

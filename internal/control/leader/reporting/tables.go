@@ -22,14 +22,22 @@ func (s *Reporter) addTableStatus(one *api.Store, known *record.Record) {
 	if m == nil {
 		return
 	}
-	d := tableLagInputs{lag: time.Duration(one.BehindSeconds * float64(time.Second)), queued: m.Dependencies.OldestQueuedChangeAge(), generation: gen, now: time.Now()}
+
+	d := tableLagInputs{
+		lag:        time.Duration(one.BehindSeconds * float64(time.Second)),
+		queued:     m.Dependencies.OldestQueuedChangeAge(),
+		generation: gen,
+		now:        time.Now(),
+	}
 	deferred, age := s.stores.DeferredRows(one.Name, known.Served)
 	if one.BehindSeconds >= 0 {
 		one.BehindSeconds = max(one.BehindSeconds, age.Seconds())
 	}
+
 	for i, t := range s.stores.ClassifyTables(gen, m) {
 		shown := api.StoreTable{Name: t.Name, Mode: api.TableTraced, Reason: t.Reason, Advice: api.EmptyIfNil(t.Advice)}
 		shown.Updates = m.Dependencies.Usage(one.Name, t.Name).Updates
+
 		rows := deferredOf(deferred, t.Name)
 		if rows.Rows > 0 {
 			shown.Deferred = &api.DeferredRows{
@@ -40,6 +48,7 @@ func (s *Reporter) addTableStatus(one *api.Store, known *record.Record) {
 				Unsent:       rows.Unsent,
 			}
 		}
+
 		if t.Reason != "" {
 			shown.Mode = api.TableReconciled
 		}
@@ -65,10 +74,14 @@ func (d *tableLagInputs) replicationLagOfTable(t *dependency.Table, lookups []so
 	if t.Reason == "" && !slices.ContainsFunc(lookups, func(l source.Lookup) bool { return !l.Direct }) {
 		return d.lag
 	}
-	delay, passes := d.lag+d.queued, api.NewReconciliationStatus(&d.generation.Passes, d.now)
-	if awaitsPass := t.Unseen || t.Reason != "" && passes != nil && passes.Pending != ""; !awaitsPass {
+
+	delay := d.lag + d.queued
+	passes := api.NewReconciliationStatus(&d.generation.Passes, d.now)
+	awaitsPass := t.Unseen || t.Reason != "" && passes != nil && passes.Pending != ""
+	if !awaitsPass {
 		return delay
 	}
+
 	compared := d.generation.LoadStartTime()
 	if last := d.generation.Passes.Last; last != nil {
 		compared = last.Began

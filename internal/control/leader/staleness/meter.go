@@ -245,7 +245,8 @@ func (m *measurement) addUpstream(name string, g *generationStaleness) staleness
 		}
 
 		result := m.measure(other)
-		if result.Stage = api.StageUpstream; result.unknown {
+		result.Stage = api.StageUpstream
+		if result.unknown {
 			return staleness{waiting: waiting{Stage: api.StageUpstream, Since: g.last.Since, Due: g.last.Due}, unknown: true}
 		}
 		behind = append(behind, result.waiting)
@@ -259,7 +260,8 @@ func (m *measurement) addUpstream(name string, g *generationStaleness) staleness
 	g.upstream.receive(map[int32]int64{0: g.own.Since.UnixNano()})
 
 	written := g.upstream.arrived
-	written.Stage, written.Due = g.own.Stage, later(written.Due, g.own.Due)
+	written.Stage = g.own.Stage
+	written.Due = later(written.Due, g.own.Due)
 	return staleness{waiting: oldestOf(m.now, upstream, g.own, written)}
 }
 

@@ -50,13 +50,20 @@ type generationStaleness struct {
 
 func newGenerationStaleness(group string, start waiting, now time.Time) *generationStaleness {
 	g := &generationStaleness{
-		group: group, own: start, last: start, unpublished: start, kafka: relay{arrived: start}, upstream: relay{arrived: start},
-		held: map[api.StaleStage]waiting{}, done: map[int32]int64{},
+		group:       group,
+		own:         start,
+		last:        start,
+		unpublished: start,
+		kafka:       relay{arrived: start},
+		upstream:    relay{arrived: start},
+		held:        map[api.StaleStage]waiting{},
+		done:        map[int32]int64{},
 	}
 
 	switch start.Stage {
 	case "":
-		g.guess, g.guessUntil = start.Since, now.Add(evidenceTimeout)
+		g.guess = start.Since
+		g.guessUntil = now.Add(evidenceTimeout)
 	case api.StageGap: // its sweep may be pending
 		g.held[api.StageGap] = start
 	default:
@@ -240,9 +247,11 @@ func (r *stageReader) inPass() []waiting {
 
 // passBound returns how long the store's share may make a commit wait for its pass.
 func (r *stageReader) passBound() time.Duration {
-	share, writeOnly := record.DefaultReconcileShare, false
+	share := record.DefaultReconcileShare
+	writeOnly := false
 	if live := r.reports[r.name]; len(live) > 0 {
-		share, writeOnly = cmp.Or(live[0].PassShare, share), !live[0].Verifiable
+		share = cmp.Or(live[0].PassShare, share)
+		writeOnly = !live[0].Verifiable
 	}
 
 	p := &r.gen.Passes
@@ -309,7 +318,8 @@ func (r *stageReader) readOffsets() {
 	}
 
 	// A process that has lost a partition to another may still report it.
-	reported, live := map[int32]int64{}, r.reports[r.name]
+	reported := map[int32]int64{}
+	live := r.reports[r.name]
 	for i := range live {
 		for partition, done := range live[i].Generations[r.gen.Name].Done {
 			reported[partition] = max(reported[partition], done)

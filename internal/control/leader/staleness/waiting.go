@@ -85,7 +85,8 @@ func (r *relay) handOff(now time.Time, work waiting, ends []int64) {
 func (r *relay) receive(done map[int32]int64) {
 	for i, h := range slices.Backward(r.pending) {
 		if hasReached(done, h.ends) {
-			r.arrived, r.pending = h.work, slices.Delete(r.pending, 0, i+1)
+			r.arrived = h.work
+			r.pending = slices.Delete(r.pending, 0, i+1)
 			return
 		}
 	}
