@@ -18,13 +18,17 @@ func (r *Recorder) RecordCommand(cmd api.Command, result api.Result, began time.
 		if !c.Repair {
 			return
 		}
-		e.Detail, c.ID = "", "ID"
-		e.Store, cmd = c.Store, c
+		c.ID = "ID"
+		cmd = c
+		e.Store = c.Store
+		e.Detail = ""
 	case api.StartBackfill:
 		if c.Where != "" {
-			e.Detail, c.Where = "", "CONDITION"
+			c.Where = "CONDITION"
+			e.Detail = ""
 		}
-		e.Pipeline, cmd = c.Pipeline, c
+		cmd = c
+		e.Pipeline = c.Pipeline
 	case api.ManageStore:
 		e.Store = c.Store
 	case api.PauseStore:

@@ -77,11 +77,13 @@ func (j *journal) begin(current []fact, now time.Time) (found bool) {
 		}
 
 		if !known {
-			open, found = j.open(f, current, now), true
+			open = j.open(f, current, now)
+			found = true
 		}
 
 		open.Lingers = f.silent && f.event.Kind == api.EventProblem
-		open.seen, open.absentSince = true, time.Time{}
+		open.seen = true
+		open.absentSince = time.Time{}
 		j.Open[f.key] = open
 	}
 	return found
@@ -227,7 +229,8 @@ func (j *journal) insert(e entry) {
 	for at > 0 && j.Entries[at-1].Time.After(e.Time) {
 		at--
 	}
-	j.Entries, j.changed = slices.Insert(j.Entries, at, e), true
+	j.Entries = slices.Insert(j.Entries, at, e)
+	j.changed = true
 
 	for len(j.Entries) > maxEvents {
 		at = j.nextToEvict()
@@ -314,5 +317,6 @@ func (j *journal) removeRowData() {
 			e.Detail = ""
 		}
 	}
-	j.Clean, j.changed = true, true
+	j.Clean = true
+	j.changed = true
 }

@@ -81,7 +81,8 @@ func damageOf(stores []api.Store, known *journal) (all []fact) {
 		all = append(all, fact{key: key, silent: true})
 
 		if _, seen := known.Open[key]; !seen {
-			p := health.ProblemOf(s, &condition.Condition{Kind: condition.Damage, Effect: condition.Warns, Text: diagnosis.DamageText()})
+			c := condition.Condition{Kind: condition.Damage, Effect: condition.Warns, Text: diagnosis.DamageText()}
+			p := health.ProblemOf(s, &c)
 			problem := newProblem(p.IDs[0], &p)
 			problem.event.Time = s.DamagedAt
 			all = append(all, problem)

@@ -112,7 +112,8 @@ func (r *Recorder) Events() []api.Event {
 // AddProblems sets status.Problems, and the start of each condition. On the leader, it also notes the
 // problems that are new.
 func (r *Recorder) AddProblems(status *api.Status) {
-	now, state := currentTime(), r.raft.Status()
+	now := currentTime()
+	state := r.raft.Status()
 	problems := problemsOf(status, now)
 
 	r.mu.Lock()
@@ -173,7 +174,8 @@ func (r *Recorder) Run(ctx context.Context) {
 			continue
 		}
 
-		last, lastRound = state, time.Now()
+		last = state
+		lastRound = time.Now()
 		if err := r.runRound(ctx, state); err != nil {
 			r.log.DebugContext(ctx, "could not store the events; the next round tries again", "err", err)
 		}
@@ -305,7 +307,8 @@ func (r *Recorder) journalOfTerm(term uint64) *journal {
 	}
 
 	var err error
-	r.base, r.term = r.raft.Events(), term
+	r.base = r.raft.Events()
+	r.term = term
 	if r.journal, err = decodeJournal(r.base); err != nil {
 		r.log.Warn("the stored events cannot be read, and are discarded", "err", err)
 	}

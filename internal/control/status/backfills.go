@@ -19,7 +19,9 @@ import (
 // backfill that is repairing it, or the command that would.
 func (r *Collector) addBackfills(status *api.Status, state raftstate.Status) {
 	for _, p := range state.Pipelines {
-		closedBy, mode := map[source.Gap]*backfill.Backfill{}, r.Pipelines.BackfillMode(p.Name)
+		closedBy := map[source.Gap]*backfill.Backfill{}
+		mode := r.Pipelines.BackfillMode(p.Name)
+
 		// the end of each table's cooldown, before which no automatic backfill starts
 		notBefore := map[string]time.Time{}
 		all := r.backfillsOf(p)
@@ -37,6 +39,7 @@ func (r *Collector) addBackfills(status *api.Status, state raftstate.Status) {
 				status.Repairs = append(status.Repairs, r.recentlyRepairedGaps(p.Name, one)...)
 				continue
 			}
+
 			for _, g := range one.Gaps {
 				closedBy[g] = one
 			}
@@ -47,11 +50,14 @@ func (r *Collector) addBackfills(status *api.Status, state raftstate.Status) {
 			shown := GapStatusOf(p.Name, g, mode)
 			one, known := closedBy[g]
 			if known {
-				shown.Fix, shown.Closing = cmp.Or(remedyForBackfillState(p.Name, one), shown.Fix), one.State == backfill.Running && one.Error == ""
+				shown.Fix = cmp.Or(remedyForBackfillState(p.Name, one), shown.Fix)
+				shown.Closing = one.State == backfill.Running && one.Error == ""
 				shown.Fault = one.Fault
 			}
+
 			betweenStages := known && one.Recent.Exists() && !one.Recent.IsUnfinished() && one.Since == 0
-			if left := time.Until(notBefore[g.Table]); (!known || betweenStages) && shown.Closing && left > 0 {
+			left := time.Until(notBefore[g.Table])
+			if (!known || betweenStages) && shown.Closing && left > 0 {
 				shown.Fix = fmt.Sprintf("wait: a backfill will resend the table in %s; "+
 					"the start is delayed because the previous backfill has just ended",
 					human.Seconds(left.Seconds()))
@@ -59,6 +65,7 @@ func (r *Collector) addBackfills(status *api.Status, state raftstate.Status) {
 			status.Gaps = append(status.Gaps, shown)
 		}
 	}
+
 	slices.SortStableFunc(status.Backfills, func(a, b api.Backfill) int { return cmp.Compare(a.ID, b.ID) })
 }
 
@@ -69,15 +76,24 @@ func (r *Collector) recentlyRepairedGaps(pipeline string, one *backfill.Backfill
 	if !one.RepairsLostChanges() || time.Since(one.Ended) > shownFor {
 		return nil
 	}
+
 	state := api.SentAgain
 	if one.Ended.Before(r.consumers.consumedUpTo(one.Topic)) {
 		state = api.Healed
 	}
+
 	for _, g := range one.Gaps {
 		if g.Cause != source.CauseInitialSnapshot {
 			all = append(all, api.Repair{
-				Pipeline: pipeline, Table: g.Table, From: string(g.From), To: string(g.To), Cause: g.Cause, State: state, Rows: one.Rows,
-				Began: one.Began.UTC().Truncate(time.Millisecond), Ended: one.Ended.UTC().Truncate(time.Millisecond),
+				Pipeline: pipeline,
+				Table:    g.Table,
+				From:     string(g.From),
+				To:       string(g.To),
+				Cause:    g.Cause,
+				State:    state,
+				Rows:     one.Rows,
+				Began:    one.Began.UTC().Truncate(time.Millisecond),
+				Ended:    one.Ended.UTC().Truncate(time.Millisecond),
 			})
 		}
 	}
@@ -122,7 +138,16 @@ func GapStatusOf(pipeline string, g source.Gap, mode backfill.AutoStartMode) api
 	case !mode.ShouldStartBackfillFor(g):
 		fix, closing = backfillStartCommand(pipeline, g.Table), false
 	}
-	return api.Gap{Pipeline: pipeline, Table: g.Table, From: string(g.From), To: string(g.To), Cause: g.Cause, Fix: fix, Closing: closing}
+
+	return api.Gap{
+		Pipeline: pipeline,
+		Table:    g.Table,
+		From:     string(g.From),
+		To:       string(g.To),
+		Cause:    g.Cause,
+		Fix:      fix,
+		Closing:  closing,
+	}
 }
 
 // markGapsBlocked marks the gaps (missed changes) that wait for an automatic backfill as
@@ -148,13 +173,14 @@ func remedyForBackfillState(pipeline string, one *backfill.Backfill) string {
 	case one.Error != "":
 		return one.Error
 	case one.State == backfill.Running && one.Recent.IsUnfinished():
-		return fmt.Sprintf("wait: backfill %d is sending the recently changed rows (%d so far), and will then resend the table", one.ID, one.Recent.Rows)
+		return fmt.Sprintf("wait: backfill %d is sending the recently changed rows (%d so far), and will then resend the table",
+			one.ID, one.Recent.Rows)
 	case one.State == backfill.Running && !one.Sent.IsZero():
 		return fmt.Sprintf("wait: backfill %d has resent %d rows. The table is empty or may still be loading, "+
 			"so the purge of stale rows is postponed for up to an hour", one.ID, one.Rows)
 	case one.State == backfill.Running && one.Total > 0:
-		return fmt.Sprintf("wait: backfill %d is resending the table (%d of about %d "+
-			"rows so far)", one.ID, one.Rows, max(one.Total, one.Rows))
+		return fmt.Sprintf("wait: backfill %d is resending the table (%d of about %d rows so far)",
+			one.ID, one.Rows, max(one.Total, one.Rows))
 	case one.State == backfill.Running:
 		return fmt.Sprintf("wait: backfill %d is resending the table (%d rows so far)", one.ID, one.Rows)
 	case one.State == backfill.Paused:
@@ -166,10 +192,20 @@ func remedyForBackfillState(pipeline string, one *backfill.Backfill) string {
 // BackfillOf returns a backfill as the API shows it.
 func BackfillOf(pipeline string, one *backfill.Backfill) api.Backfill {
 	b := api.Backfill{
-		ID: one.ID, Pipeline: pipeline, Table: one.Table, Where: one.Where, For: one.For, Rate: one.Rate, Why: string(one.Why),
-		State: string(one.State), LastError: api.LastError{Error: one.Error, Fault: one.Fault}, Rows: one.Rows, Total: max(one.Total, -1),
+		ID:        one.ID,
+		Pipeline:  pipeline,
+		Table:     one.Table,
+		Where:     one.Where,
+		For:       one.For,
+		Rate:      one.Rate,
+		Why:       string(one.Why),
+		State:     string(one.State),
+		LastError: api.LastError{Error: one.Error, Fault: one.Fault},
+		Rows:      one.Rows,
+		Total:     max(one.Total, -1),
 		FirstFill: one.IsInitialLoad(),
 	}
+
 	if one.Recent.Exists() {
 		b.Recent = &api.RecentStage{Rows: one.Recent.Rows, Done: !one.Recent.IsUnfinished()}
 	}

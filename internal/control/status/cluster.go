@@ -123,7 +123,8 @@ func (r *Collector) leaderlessStatus(ctx context.Context, askedLeaderID string, 
 	state.Leader = ""
 	status := r.localStatus(state)
 	r.addNodes(ctx, &status, state)
-	shows, fault := pipeline.Waiting, noLeaderFault(state.ID, askedLeaderID, status.Cluster.Nodes, cause)
+
+	fault := noLeaderFault(state.ID, askedLeaderID, status.Cluster.Nodes, cause)
 	switch err := r.CheckReady(); {
 	case errors.Is(err, raftstate.ErrHungUp) && errors.Is(err, raftstate.ErrNoLeader):
 		fault.Err = err
@@ -132,12 +133,16 @@ func (r *Collector) leaderlessStatus(ctx context.Context, askedLeaderID string, 
 		why.What = fmt.Sprintf("node %s cannot reach a leader: %s%s", state.ID, doing, why.What)
 		fault = &why
 	}
+
+	shows := pipeline.Waiting
 	if state.Role == "starting" {
 		shows = pipeline.Starting
 	}
 	for i := range status.Pipelines {
 		p := &status.Pipelines[i]
-		p.State, p.LastError, p.LagBytes, p.LagSeconds = string(shows), api.LastErrorOf(fault), -1, -1
+		p.State = string(shows)
+		p.LastError = api.LastErrorOf(fault)
+		p.LagBytes, p.LagSeconds = -1, -1
 	}
 
 	r.addProblems(&status)
@@ -157,6 +162,7 @@ func noLeaderFault(id, askedLeaderID string, nodes []api.Node, cause error) *kaf
 			silent = append(silent, n.ID)
 		}
 	}
+
 	voters := len(answer) + len(silent)
 	fault := &kafkasync.Fault{Class: kafkasync.Wait, Err: raftstate.ErrNoLeader}
 	switch majority := voters/2 + 1; {
@@ -169,11 +175,11 @@ func noLeaderFault(id, askedLeaderID string, nodes []api.Node, cause error) *kaf
 			majority, voters, id, reached)
 		fault.Fix = "start or reconnect node " + strings.Join(silent, " or node ")
 	case askedLeaderID != "":
-		fault.What, fault.Err = fmt.Sprintf("the last known leader, node %s, does not respond to node %s", askedLeaderID, id), cause
+		fault.What = fmt.Sprintf("the last known leader, node %s, does not respond to node %s", askedLeaderID, id)
+		fault.Err = cause
 		fault.Fix = "wait a few seconds: a majority is reachable, so another node should take over; if none does, check the node logs"
 	default:
-		fault.What = fmt.Sprintf("no leader has been elected yet, "+
-			"although a majority of the nodes (%s) is reachable", human.List(answer))
+		fault.What = fmt.Sprintf("no leader has been elected yet, although a majority of the nodes (%s) is reachable", human.List(answer))
 		fault.Fix = "wait a few seconds for the election; if no leader is elected, check the network between the nodes, and their logs"
 	}
 	return fault
@@ -182,20 +188,24 @@ func noLeaderFault(id, askedLeaderID string, nodes []api.Node, cause error) *kaf
 // addNodes polls the nodes, and adds to the status each node's state and the merged reports on
 // delay messages.
 func (r *Collector) addNodes(ctx context.Context, status *api.Status, state raftstate.Status) {
-	replies := cluster.PollNodesWithTimeout[cluster.SelfReport](ctx, cluster.StatusPollTimeout, r.Peers, cluster.OtherNodeIDs(state), cluster.AskSelfReport, nil)
+	replies := cluster.PollNodesWithTimeout[cluster.SelfReport](ctx, cluster.StatusPollTimeout, r.Peers,
+		cluster.OtherNodeIDs(state), cluster.AskSelfReport, nil)
 	if cluster.IsLeader(state) && !state.Backfilled {
 		markGapsBlocked(status.Gaps, raftstore.CheckNodesSupportBackfills(replies))
 	}
 	replies[state.ID] = cluster.Reply[cluster.SelfReport]{Answer: r.SelfReport()}
+
 	if len(state.Nodes) == 0 { // this node has not joined the cluster yet
 		state.Nodes = []raftstate.Member{{ID: state.ID, Role: state.Role}}
 	}
+
 	committed := clusterCommitIndex(state, replies)
 	var delays []nodeDelays
 	for _, m := range state.Nodes {
 		if m.Role == "leader" && m.ID != state.Leader {
 			m.Role = "follower" // the former leader, which does not respond
 		}
+
 		reply, asked := replies[m.ID]
 		node := api.Node{ID: m.ID, Address: cmp.Or(reply.Answer.Address, r.Addresses[m.ID]), Raft: m.Address, Role: m.Role}
 		switch {
@@ -204,11 +214,13 @@ func (r *Collector) addNodes(ctx context.Context, status *api.Status, state raft
 		case reply.Err != nil:
 			node.LastError = api.LastErrorOf(unresponsiveFault(m, reply.Err))
 		default:
-			node.Reachable, node.Behind = true, committed-min(committed, reply.Answer.Applied)
+			node.Reachable = true
+			node.Behind = committed - min(committed, reply.Answer.Applied)
 			node.PendingConfig = reply.Answer.PendingConfig
 			if problem := reply.Answer.Problem; problem != nil {
 				node.LastError = api.LastErrorOf(problem)
 			}
+
 			// Report captured tables that the node's config file omits. On a single node, the
 			// pipelines' errors already name those tables.
 			if lacks := reply.Answer.Lacks; len(lacks) > 0 && len(state.Nodes) > 1 {
@@ -222,13 +234,16 @@ func (r *Collector) addNodes(ctx context.Context, status *api.Status, state raft
 			if m.ID == state.ID && cluster.IsLeader(state) && node.Error == "" {
 				node.LastError = api.LastErrorOf(r.checkConfiguredNodesAreMembers(state.Nodes))
 			}
+
 			if m.Role == "follower" && reply.Answer.Role != "leader" {
 				node.Role = reply.Answer.Role
 			}
 			delays = append(delays, nodeDelays{m.ID, reply.Answer.Delays})
 		}
+
 		status.Cluster.Nodes = append(status.Cluster.Nodes, node)
 	}
+
 	status.Delays = mergeDelayReports(state.ID, delays)
 	r.markUnusedTopics(status.Delays, state)
 }
@@ -262,9 +277,11 @@ func clusterCommitIndex(state raftstate.Status, replies map[string]cluster.Reply
 func unresponsiveFault(m raftstate.Member, err error) *kafkasync.Fault {
 	start := "kafkasync run --node " + m.ID
 	fault := &kafkasync.Fault{
-		What: "it does not respond", Err: err,
-		Fix: fmt.Sprintf("start the node: %s; if the node is running, check why it is unreachable at %s", start, m.Address),
+		What: "it does not respond",
+		Err:  err,
+		Fix:  fmt.Sprintf("start the node: %s; if the node is running, check why it is unreachable at %s", start, m.Address),
 	}
+
 	switch {
 	case errors.Is(err, context.DeadlineExceeded): // replace the unhelpful error text
 		fault.Err = fmt.Errorf("timed out after %s", cluster.StatusPollTimeout)
@@ -277,7 +294,10 @@ func unresponsiveFault(m raftstate.Member, err error) *kafkasync.Fault {
 }
 
 func notJoinedFault(id string) *kafkasync.Fault {
-	return &kafkasync.Fault{What: "it was added to the cluster, but has not joined yet", Fix: "start the node: kafkasync run --node " + id}
+	return &kafkasync.Fault{
+		What: "it was added to the cluster, but has not joined yet",
+		Fix:  "start the node: kafkasync run --node " + id,
+	}
 }
 
 // checkConfiguredNodesAreMembers returns an error if the cluster has fewer members than this node's
@@ -286,12 +306,15 @@ func (r *Collector) checkConfiguredNodesAreMembers(members []raftstate.Member) e
 	if len(members) >= len(r.ListedPeers) {
 		return nil
 	}
+
 	var ids, commands []string
 	for _, p := range r.ListedPeers {
 		if !slices.ContainsFunc(members, func(m raftstate.Member) bool { return m.ID == p.ID }) {
-			ids, commands = append(ids, p.ID), append(commands, p.CommandToAddMember())
+			ids = append(ids, p.ID)
+			commands = append(commands, p.CommandToAddMember())
 		}
 	}
+
 	return &kafkasync.Fault{
 		What: fmt.Sprintf("the node's config file lists %d nodes, but the cluster has %d: the cluster does not include %s",
 			len(r.ListedPeers), len(members), human.ListUpTo(ids, len(ids))),

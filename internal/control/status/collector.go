@@ -24,19 +24,22 @@ import (
 
 // Config holds the components of a node that contribute to the status.
 type Config struct {
-	Name        string // of the deployment
-	Peers       cluster.Peers
-	CheckReady  func() error
-	Pairs       func() (pairs []kafkasync.Pair, changed <-chan struct{})
+	Name       string // of the deployment
+	Peers      cluster.Peers
+	CheckReady func() error
+	Pairs      func() (pairs []kafkasync.Pair, changed <-chan struct{})
+
 	Address     string            // HTTP address of this node
 	Addresses   map[string]string // HTTP address of each node in the config file, by ID
 	ListedPeers []raftstate.Peer  // Raft address of each node in the config file
-	Pipelines   supervisor.Pipelines
-	Delays      Delays
-	Stores      Stores
-	Groups      Groups
-	ReachKafka  func(context.Context) error // returns nil if Kafka answers
-	Logger      *slog.Logger
+
+	Pipelines  supervisor.Pipelines
+	Delays     Delays
+	Stores     Stores
+	Groups     Groups
+	ReachKafka func(context.Context) error // returns nil if Kafka answers
+	Logger     *slog.Logger
+
 	// KafkaClusterID returns the ID of the cluster that a new client reaches. It may be nil.
 	KafkaClusterID func(context.Context) (string, error)
 	// OnGroups gets the result of each poll of the consumer groups. It may be nil.
@@ -90,7 +93,8 @@ type Collector struct {
 // New returns the collector of a node.
 func New(cfg Config) *Collector {
 	r := &Collector{Config: cfg}
-	r.history, r.consumers = newHistory(r), newConsumerMonitor(r)
+	r.history = newHistory(r)
+	r.consumers = newConsumerMonitor(r)
 	return r
 }
 
@@ -136,7 +140,8 @@ func (r *Collector) addProblems(status *api.Status) {
 // it reports the lag as unknown (-1). A former leader may still hold its last lag measurement,
 // which would make the pipeline look stalled.
 func (r *Collector) PipelineSnapshots() []pipeline.Snapshot {
-	now, leads := time.Now(), r.IsLeader()
+	now := time.Now()
+	leads := r.IsLeader()
 	all := make([]pipeline.Snapshot, len(r.Pipelines))
 	for i, m := range r.Pipelines {
 		all[i] = m.Status.Snapshot(now)
@@ -154,8 +159,14 @@ func (r *Collector) IsLeader() bool { return cluster.IsLeader(r.Peers.Status()) 
 func (r *Collector) SelfReport() cluster.SelfReport {
 	s := r.Peers.Status()
 	self := cluster.SelfReport{
-		Address: r.Address, Role: s.Role, Applied: s.Applied, Committed: s.Committed, Problem: r.kafkaMoved.Load(),
-		Delays: r.Delays.Status(), Lacks: r.Pipelines.TablesMissingFromConfig(cluster.CapturedTables(s.Pipelines)), Level: raftstate.Level,
+		Address:   r.Address,
+		Role:      s.Role,
+		Applied:   s.Applied,
+		Committed: s.Committed,
+		Problem:   r.kafkaMoved.Load(),
+		Delays:    r.Delays.Status(),
+		Lacks:     r.Pipelines.TablesMissingFromConfig(cluster.CapturedTables(s.Pipelines)),
+		Level:     raftstate.Level,
 	}
 	if r.PendingConfig != nil {
 		self.PendingConfig = r.PendingConfig()
@@ -167,48 +178,66 @@ func (r *Collector) SelfReport() cluster.SelfReport {
 // state, which may be behind, and the in-memory state of this node's pipelines.
 func (r *Collector) localStatus(state raftstate.Status) api.Status {
 	status := api.Status{Cluster: api.Cluster{ID: state.ClusterID, Leader: state.Leader}}
+
 	remembered := make(map[string]raftstate.Pipeline)
 	for _, p := range state.Pipelines {
 		remembered[p.Name] = p
 	}
 	r.addBackfills(&status, state)
+
 	var published []route.PipelineTopics
 	for i, s := range r.PipelineSnapshots() {
-		p := remembered[s.Name]
+		p, m := remembered[s.Name], r.Pipelines[i]
 		if err := r.unreachableServersFault(state, s); err != nil {
-			if s.Err = err; s.State == pipeline.Streaming { // the stream has not timed out yet
+			s.Err = err
+			if s.State == pipeline.Streaming { // the stream has not timed out yet
 				s.State = pipeline.Waiting
 			}
 		}
+
 		state := s.State
 		if state == pipeline.Paused {
 			state = pipeline.Waiting // see api.Pipeline.PausedSince
 		}
 		shown := api.Pipeline{
-			Name: s.Name, State: string(state), PausedSince: timeOrNil(p.Paused), Holder: p.Holder, Epoch: p.Epoch,
-			Position: string(p.Position), Slot: p.Slot, LagBytes: s.LagBytes, LagSeconds: s.LagSeconds,
-			LastError: api.LastErrorOf(s.Err), Tables: cluster.TableNames(p.Covered), Uncovered: uncapturedTables(r.Pipelines[i].Source),
+			Name:        s.Name,
+			State:       string(state),
+			PausedSince: timeOrNil(p.Paused),
+			Holder:      p.Holder,
+			Epoch:       p.Epoch,
+			Position:    string(p.Position),
+			Slot:        p.Slot,
+			LagBytes:    s.LagBytes,
+			LagSeconds:  s.LagSeconds,
+			LastError:   api.LastErrorOf(s.Err),
+			Tables:      cluster.TableNames(p.Covered),
+			Uncovered:   uncapturedTables(r.Pipelines[i].Source),
 		}
+
 		if t := s.Transaction; t.Rows >= api.LargeTransaction && s.LagBytes != 0 {
 			shown.Transaction = &api.Transaction{Rows: t.Rows, Committed: t.Committed.UTC()}
 		}
-		topics, _ := r.Pipelines[i].Router.Topics(shown.Tables) // the pipeline itself fails if a table has no topic
+
+		topics, _ := m.Router.Topics(shown.Tables) // the pipeline itself fails if a table has no topic
 		published = append(published, route.PipelineTopics{Pipeline: s.Name, Topics: topics})
-		shown.Topics, shown.TouchesOnly = tableDestinations(r.Pipelines[i].Router, shown.Tables, topics)
-		if refused := r.Pipelines[i].RefusedSchemas; refused != nil {
-			shown.RefusedSchemas = refused()
+		shown.Topics, shown.TouchesOnly = tableDestinations(m.Router, shown.Tables, topics)
+
+		if m.RefusedSchemas != nil {
+			shown.RefusedSchemas = m.RefusedSchemas()
 		}
-		if db, ok := r.Pipelines[i].Source.(source.Warner); ok {
+		if db, ok := m.Source.(source.Warner); ok {
 			shown.Warnings, shown.Notes = db.Warnings()
 		}
-		if slowed := r.Pipelines[i].SlowedBy; slowed != nil {
-			shown.SlowedBy = slowed()
+		if m.SlowedBy != nil {
+			shown.SlowedBy = m.SlowedBy()
 		}
+
 		shown.MessagesPerSecond, shown.CatchUpSeconds = r.history.rateAndTimeLeft(s.Name)
 		shown.ChangesPerSecond = r.ratesOfTables(s.Name)
 		status.Pipelines = append(status.Pipelines, shown)
 	}
 	r.warnOfMixedTopics(status.Pipelines, published)
+
 	status.Consumers = r.consumers.status()
 	status.ConsumersKnown = status.Consumers != nil
 	status.ExpiredConsumers = r.ExpiredConsumers()
@@ -253,12 +282,14 @@ func (r *Collector) StoresForMetrics() []api.Store {
 func (r *Collector) PipelineMetrics() map[string]api.PipelineMetrics {
 	all := make(map[string]api.PipelineMetrics)
 	state := r.Peers.Status()
+
 	for _, m := range r.Pipelines {
 		// Only the leader reports the retained WAL size; a former leader's value is stale.
 		if cluster.IsLeader(state) {
 			all[m.Name] = api.PipelineMetrics{RetainedBytes: m.Source.RetainedBytes()}
 		}
 	}
+
 	for _, p := range state.Pipelines {
 		f := all[p.Name]
 		for _, g := range p.Gaps {
@@ -270,6 +301,7 @@ func (r *Collector) PipelineMetrics() map[string]api.PipelineMetrics {
 		f.Paused = !p.Paused.IsZero()
 		all[p.Name] = f
 	}
+
 	for _, p := range r.Pipelines.RemovedFromConfig(state.Pipelines) {
 		f := all[p.Name]
 		f.Removed = true
@@ -285,6 +317,7 @@ func (r *Collector) AllPipelinesAreStreaming(state raftstate.Status) bool {
 	for _, s := range r.PipelineSnapshots() {
 		streaming[s.Name] = s.State == pipeline.Streaming
 	}
+
 	for _, p := range state.Pipelines {
 		if len(p.Covered) > 0 && !streaming[p.Name] {
 			return false
@@ -294,23 +327,25 @@ func (r *Collector) AllPipelinesAreStreaming(state raftstate.Status) bool {
 }
 
 // tableDestinations returns where each table's changes go. `topics` maps each published table to
-// its topic. republishedParents maps each unpublished table to the tables whose rows are
-// republished when it changes.
-func tableDestinations(router *route.Router, tables []string, found []route.Topic) (topics map[string]string, republishedParents map[string][]string) {
-	topics, republishedParents = make(map[string]string, len(tables)), map[string][]string{}
+// its topic. parents maps each unpublished table to the tables whose rows are republished when it
+// changes.
+func tableDestinations(router *route.Router, tables []string, found []route.Topic) (topics map[string]string, parents map[string][]string) {
+	parents = map[string][]string{}
 	for _, table := range tables {
 		if router.IsUnpublishedTable(table) {
-			republishedParents[table] = api.EmptyIfNil(router.TablesRepublishedByChangeTo(table))
+			parents[table] = api.EmptyIfNil(router.TablesRepublishedByChangeTo(table))
 		}
 	}
+
+	topics = make(map[string]string, len(tables))
 	for _, t := range found {
 		for _, table := range t.Tables {
-			if republishedParents[table] == nil {
+			if parents[table] == nil {
 				topics[table] = t.Name
 			}
 		}
 	}
-	return topics, republishedParents
+	return topics, parents
 }
 
 // uncapturedTables lists the tables whose changes may be missing according to the source, with the
@@ -329,8 +364,16 @@ func uncapturedTables(s source.Server) []api.UncapturedTable {
 func removedPipelineStatuses(removed []raftstate.Pipeline) (shown []api.Pipeline) {
 	for _, p := range removed {
 		shown = append(shown, api.Pipeline{
-			Name: p.Name, State: string(pipeline.Stopped), Holder: p.Holder, Epoch: p.Epoch, Position: string(p.Position),
-			LagBytes: -1, LagSeconds: -1, LastError: api.LastErrorOf(supervisor.PipelineNotInConfigFault(p.Name)), Tables: cluster.TableNames(p.Covered), Removed: true,
+			Name:       p.Name,
+			State:      string(pipeline.Stopped),
+			Holder:     p.Holder,
+			Epoch:      p.Epoch,
+			Position:   string(p.Position),
+			LagBytes:   -1,
+			LagSeconds: -1,
+			LastError:  api.LastErrorOf(supervisor.PipelineNotInConfigFault(p.Name)),
+			Tables:     cluster.TableNames(p.Covered),
+			Removed:    true,
 		})
 	}
 	return shown

@@ -56,21 +56,25 @@ type partitionOffset struct {
 
 // run polls until ctx ends.
 func (c *consumerMonitor) run(ctx context.Context) {
-	next, failed := time.Now(), wait.ErrorDeduper{}
+	next := time.Now()
+	failed := wait.ErrorDeduper{}
 	defer c.closeClient()
+
 	for {
 		switch began := time.Now(); {
 		case !c.leads():
 			c.closeClient()
 			c.found.Store(nil)
 			c.read.Store(nil)
-			c.seen, next = nil, began
+			c.seen = nil
+			next = began
 		case !began.Before(next):
 			if err := c.pollOnce(ctx); failed.IsNewError(err) && ctx.Err() == nil {
 				c.log.InfoContext(ctx, "the consumer groups of the topics cannot be checked, so the status may omit them", "err", err)
 			}
 			next = time.Now().Add(min(consumersMaxPause, max(consumersEvery, pollPauseFactor*time.Since(began))))
 		}
+
 		if !wait.For(ctx, wait.ClockAlignedPause(time.Second)) {
 			return
 		}
@@ -85,6 +89,7 @@ func (c *consumerMonitor) pollOnce(ctx context.Context) error {
 	if len(topics) == 0 {
 		return nil
 	}
+
 	asking, cancel := context.WithTimeout(ctx, consumersTimeout)
 	defer cancel()
 	asked := time.Now()
@@ -93,9 +98,11 @@ func (c *consumerMonitor) pollOnce(ctx context.Context) error {
 		c.found.Store(nil)
 		return err
 	}
+
 	if c.onGroups != nil {
 		c.onGroups(groups)
 	}
+
 	var before consumerProgress
 	if known := c.read.Load(); known != nil {
 		before = *known
@@ -109,10 +116,13 @@ func (c *consumerMonitor) pollOnce(ctx context.Context) error {
 // update recomputes each group's lag, idle time and catch-up estimate by comparing this poll with
 // the previous poll.
 func (c *consumerMonitor) update(groups []kafka.Group, now time.Time) {
-	all, seen := make([]api.Consumer, 0, len(groups)), make(map[string]groupSnapshot, len(groups))
+	all := make([]api.Consumer, 0, len(groups))
+	seen := make(map[string]groupSnapshot, len(groups))
 	for _, g := range groups {
-		one, state := api.Consumer{Group: g.Name, Running: g.Running}, groupSnapshot{at: now, waiting: map[partitionOffset]time.Time{}}
+		one := api.Consumer{Group: g.Name, Running: g.Running}
+		state := groupSnapshot{at: now, waiting: map[partitionOffset]time.Time{}}
 		before, known := c.seen[g.Name]
+
 		for _, t := range g.Topics {
 			one.Topics = append(one.Topics, api.ConsumerTopic{Topic: t.Topic, Behind: t.Behind})
 			one.Behind += t.Behind
@@ -125,12 +135,15 @@ func (c *consumerMonitor) update(groups []kafka.Group, now time.Time) {
 				}
 			}
 		}
+
 		state.behind = one.Behind
 		if known && one.Behind > 0 {
 			one.CatchUpSeconds = secondsToClearBacklog(before.behind, one.Behind, now.Sub(before.at).Seconds())
 		}
-		all, seen[g.Name] = append(all, one), state
+		all = append(all, one)
+		seen[g.Name] = state
 	}
+
 	c.seen = seen
 	c.found.Store(&all)
 }
@@ -156,10 +169,14 @@ func (c *consumerMonitor) status() []api.Consumer {
 // leaves out kafkasync's own groups for delay messages, which always lag by their delay.
 func newConsumerMonitor(r *Collector) *consumerMonitor {
 	return &consumerMonitor{
-		leads: r.IsLeader, closeClient: func() { r.Groups.Close() }, onGroups: r.OnGroups, log: r.Logger,
-		remember: r.updateRoster,
+		leads:       r.IsLeader,
+		closeClient: func() { r.Groups.Close() },
+		onGroups:    r.OnGroups,
+		log:         r.Logger,
+		remember:    r.updateRoster,
 		topics: func() map[string]bool {
-			covered, topics := cluster.CapturedTables(r.Peers.Status().Pipelines), map[string]bool{}
+			covered := cluster.CapturedTables(r.Peers.Status().Pipelines)
+			topics := map[string]bool{}
 			for _, m := range r.Pipelines {
 				// Ignore the error for a table without a topic: the pipeline already reports it.
 				found, _ := m.Router.Topics(covered[m.Name])

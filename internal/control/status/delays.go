@@ -23,9 +23,11 @@ func mergeDelayReports(preferredNode string, all []nodeDelays) []api.Delay {
 		topic string
 		delay int64
 	}
+
 	if at := slices.IndexFunc(all, func(of nodeDelays) bool { return of.node == preferredNode }); at > 0 {
 		all = slices.Concat(all[at:at+1], all[:at], all[at+1:])
 	}
+
 	var merged []api.Delay
 	at := map[key]int{}
 	for _, of := range all {
@@ -33,14 +35,17 @@ func mergeDelayReports(preferredNode string, all []nodeDelays) []api.Delay {
 			if d.Error != "" && len(all) > 1 {
 				d.LastError = d.WithPrefix("node " + of.node + ": ")
 			}
+
 			i, known := at[key{d.Topic, d.DelayMS}]
 			if !known {
 				at[key{d.Topic, d.DelayMS}] = len(merged)
 				merged = append(merged, d)
 				continue
 			}
+
 			m := &merged[i]
-			m.Lost, m.Acknowledged = m.Lost+d.Lost, m.Acknowledged+d.Acknowledged
+			m.Lost = m.Lost + d.Lost
+			m.Acknowledged = m.Acknowledged + d.Acknowledged
 			if m.Waiting < 0 {
 				m.Waiting, m.NextDue, m.LateSeconds = d.Waiting, d.NextDue, d.LateSeconds
 			}

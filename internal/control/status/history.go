@@ -59,7 +59,8 @@ func newHistory(r *Collector) *chartHistory {
 			defer cancel()
 			return cluster.SendRequest[map[string][]api.Minute](ctx, r.Peers.AskLeader, cluster.AskHistory, nil)
 		},
-		minutes: map[string][]api.Minute{}, recent: map[string][]timedSample{},
+		minutes: map[string][]api.Minute{},
+		recent:  map[string][]timedSample{},
 	}
 }
 
@@ -81,6 +82,7 @@ func (h *chartHistory) run(ctx context.Context) {
 			}
 			h.mergeSamplesFromLeader(minutes, now)
 		}
+
 		if !wait.For(ctx, wait.ClockAlignedPause(sampleEvery)) {
 			return
 		}
@@ -91,21 +93,25 @@ func (h *chartHistory) run(ctx context.Context) {
 func (h *chartHistory) recordSample(now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	for name, pulse := range h.takeSamples(now) {
 		if pulse.LagSeconds < 0 { // the pipeline runs on another node
 			delete(h.recent, name)
 			continue
 		}
+
 		recent := h.recent[name]
 		// A store's counter restarts at 0 under each new leader, so discard the older samples.
 		if n := len(recent); n > 0 && pulse.Messages < recent[n-1].Messages {
 			recent = nil
 		}
+
 		minutes := h.minutes[name]
 		start := now.Truncate(time.Minute)
 		if n := len(minutes); n == 0 || minutes[n-1].Start.Before(start) {
 			minutes = append(minutes, api.Minute{Start: start.UTC()})
 		}
+
 		minute := &minutes[len(minutes)-1]
 		minute.Lag = max(minute.Lag, pulse.LagSeconds)
 		if n := len(recent); n > 0 {
@@ -113,6 +119,7 @@ func (h *chartHistory) recordSample(now time.Time) {
 			minute.Seconds += now.Sub(recent[n-1].at).Seconds()
 		}
 		h.minutes[name] = trimToChartWindow(minutes, now)
+
 		recent = append(recent, timedSample{pulse, now})
 		h.recent[name] = slices.DeleteFunc(recent, func(p timedSample) bool { return now.Sub(p.at) > recentSpan })
 	}
@@ -123,6 +130,7 @@ func (h *chartHistory) recordSample(now time.Time) {
 func (h *chartHistory) mergeSamplesFromLeader(fromLeader map[string][]api.Minute, now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	clear(h.recent)
 	for name, minutes := range fromLeader {
 		if len(minutes) > 0 {
@@ -130,8 +138,10 @@ func (h *chartHistory) mergeSamplesFromLeader(fromLeader map[string][]api.Minute
 			h.minutes[name] = append(older, minutes...)
 		}
 	}
+
 	for name, minutes := range h.minutes {
-		if h.minutes[name] = trimToChartWindow(minutes, now); len(h.minutes[name]) == 0 {
+		h.minutes[name] = trimToChartWindow(minutes, now)
+		if len(h.minutes[name]) == 0 {
 			delete(h.minutes, name) // the pipeline was removed
 		}
 	}
@@ -161,10 +171,12 @@ func (h *chartHistory) perMinuteStatsOfLastHour() map[string][]api.Minute {
 func (h *chartHistory) rateAndTimeLeft(name string) (rate, left *float64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	recent := h.recent[name]
 	if len(recent) < 2 {
 		return nil, nil
 	}
+
 	first, last := recent[0], recent[len(recent)-1]
 	took := last.at.Sub(first.at).Seconds()
 	rate = new(float64(last.Messages-first.Messages) / took)

@@ -23,7 +23,8 @@ func (r *Collector) watchKafkaCluster(ctx context.Context) {
 		case err != nil, id == "": // the pipelines report an outage
 			pause = min(2*pause, kafkaClusterEvery)
 		case first == "":
-			first, pause = id, kafkaClusterEvery
+			first = id
+			pause = kafkaClusterEvery
 		case id != first:
 			fault := &kafkasync.Fault{
 				Class: kafkasync.Wait,

@@ -41,9 +41,11 @@ type Reachability struct {
 func (r *Collector) ProbeServers(ctx context.Context, covered cluster.Tables) Reachability {
 	ctx, cancel := context.WithTimeout(ctx, ProbeTimeout)
 	defer cancel()
+
 	found := Reachability{Databases: map[string]ProbeResult{}, Lacks: r.Pipelines.TablesMissingFromConfig(covered)}
 	var mu sync.Mutex
 	var group sync.WaitGroup
+
 	group.Go(func() { found.Kafka = probeResultFromError(r.ReachKafka(ctx)) })
 	for _, m := range r.Pipelines {
 		group.Go(func() {
@@ -53,6 +55,7 @@ func (r *Collector) ProbeServers(ctx context.Context, covered cluster.Tables) Re
 			found.Databases[m.Name] = answer
 		})
 	}
+
 	group.Wait()
 	return found
 }
@@ -86,6 +89,7 @@ func (r *Reachability) ServersBlockingTransferTo(successor *Reachability, stalle
 			unreachable = append(unreachable, name)
 		}
 	}
+
 	worse("Kafka", r.Kafka, successor.Kafka)
 	for p, mine := range r.Databases {
 		worse(pipelineDatabaseLabel(p), mine, successor.databaseProbeResult(p))
@@ -93,8 +97,10 @@ func (r *Reachability) ServersBlockingTransferTo(successor *Reachability, stalle
 	if len(unreachable) > 0 {
 		return unreachable
 	}
+
 	for _, p := range stalledPipelines {
-		if (r.Kafka.Unreachable || r.databaseProbeResult(p).Unreachable) && successor.Kafka.Error == "" && successor.databaseProbeResult(p).Error == "" {
+		isCutOff := r.Kafka.Unreachable || r.databaseProbeResult(p).Unreachable
+		if isCutOff && successor.Kafka.Error == "" && successor.databaseProbeResult(p).Error == "" {
 			return nil
 		}
 	}
@@ -129,18 +135,25 @@ func (r *Collector) unreachableServersFault(state raftstate.Status, s pipeline.S
 	if found == nil || !cluster.IsLeader(state) || !MayBeWaitingForServer(&s) {
 		return nil
 	}
+
 	var whats, fixes []string
 	var cause string
 	for _, server := range []ProbeResult{found.Kafka, found.databaseProbeResult(s.Name)} {
 		if fault := server.AsFault(); server.Unreachable {
-			whats, fixes = append(whats, fault.What), append(fixes, fault.Fix)
+			whats = append(whats, fault.What)
+			fixes = append(fixes, fault.Fix)
 			cause = cmp.Or(cause, fault.Cause, fault.What)
 		}
 	}
 	if len(whats) == 0 {
 		return nil
 	}
-	fault := &kafkasync.Fault{What: strings.Join(whats, "; and "), Cause: cause, Fix: strings.Join(slices.DeleteFunc(fixes, func(fix string) bool { return fix == "" }), "; and ")}
+
+	fault := &kafkasync.Fault{
+		What:  strings.Join(whats, "; and "),
+		Cause: cause,
+		Fix:   strings.Join(slices.DeleteFunc(fixes, func(fix string) bool { return fix == "" }), "; and "),
+	}
 	if len(state.Nodes) > 1 {
 		fault.What = fmt.Sprintf("node %s: %s", state.ID, fault.What)
 	}

@@ -3,7 +3,6 @@ package status
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
@@ -105,12 +104,13 @@ func (r *Roster) Forget(ctx context.Context, name string) (api.Result, error) {
 	}
 
 	if !known {
-		return api.Result{}, api.Refuse(api.NotFound, fmt.Sprintf("the nodes do not remember a consumer group %s, so they will not report it", name),
-			"", "if the name is wrong, 'kafkasync status' shows the groups")
+		what := "the nodes do not remember a consumer group " + name + ", so they will not report it"
+		return api.Result{}, api.Refuse(api.NotFound, what, "", "if the name is wrong, 'kafkasync status' shows the groups")
 	}
 
 	return api.Result{
 		Done: true,
-		Text: fmt.Sprintf("Expired offsets of consumer %s are no longer reported, unless it runs and then loses them again. No rows are resent.", name),
+		Text: "Expired offsets of consumer " + name + " are no longer reported, unless it runs and then loses them again. " +
+			"No rows are resent.",
 	}, nil
 }

@@ -77,7 +77,8 @@ func (h tableHistory) record(changes map[string]map[string]uint64, now time.Time
 }
 
 func (s tableSample) ratesSince(earlier tableSample) map[string]float64 {
-	rates, seconds := map[string]float64{}, s.at.Sub(earlier.at).Seconds()
+	rates := map[string]float64{}
+	seconds := s.at.Sub(earlier.at).Seconds()
 
 	for table, count := range s.changes {
 		if before := earlier.changes[table]; count > before {

@@ -32,15 +32,18 @@ func (r *Collector) logUnusedTopics(ctx context.Context, logged []string) (unuse
 	if !known {
 		return logged
 	}
+
 	pairs, _ := r.Pairs()
 	for _, p := range pairs {
 		if !reached[p.Topic] && !slices.Contains(unused, p.Topic) {
 			unused = append(unused, p.Topic)
 		}
 	}
-	if fresh := slices.DeleteFunc(slices.Clone(unused), func(topic string) bool { return slices.Contains(logged, topic) }); len(fresh) > 0 {
-		r.Logger.WarnContext(ctx, "these topics no longer receive messages, because their table was renamed, "+
-			"dropped or routed to a different topic",
+
+	fresh := slices.DeleteFunc(slices.Clone(unused), func(topic string) bool { return slices.Contains(logged, topic) })
+	if len(fresh) > 0 {
+		r.Logger.WarnContext(ctx,
+			"these topics no longer receive messages, because their table was renamed, dropped or routed to a different topic",
 			"topics", strings.Join(fresh, ", "))
 	}
 	return unused
@@ -64,6 +67,7 @@ func (r *Collector) publishedTopics(state raftstate.Status) (topics map[string]b
 	if !cluster.IsLeader(state) || !r.AllPipelinesAreStreaming(state) {
 		return nil, false
 	}
+
 	covered := cluster.CapturedTables(state.Pipelines)
 	shadows := cluster.Tables{}
 	for _, p := range state.Pipelines {
@@ -77,11 +81,13 @@ func (r *Collector) publishedTopics(state raftstate.Status) (topics map[string]b
 		for _, u := range uncapturedTables(m.Source) { // a table with a capture problem may still be published
 			tables = append(tables, u.Table)
 		}
+
 		// Use a set, because there may be thousands of tables.
 		published := make(map[string]bool, len(tables))
 		for _, table := range tables {
 			published[table] = true
 		}
+
 		found, _ := m.Router.Topics(tables) // the pipeline itself fails if a table has no topic
 		for _, t := range found {
 			// Skip a topic if none of its tables exists. If a rule names a table without wildcards,

@@ -13,7 +13,8 @@ import (
 
 // lostData reports a loss in the live generation, or in one that has no successor yet.
 func lostData(f *Facts) condition.Set {
-	gen, rebuild := f.Record.NewestGeneration(), "kafkasync store rebuild "+f.Store.Name
+	gen := f.Record.NewestGeneration()
+	rebuild := "kafkasync store rebuild " + f.Store.Name
 
 	var text condition.Text
 	switch served := f.Record.Served; {
@@ -24,8 +25,10 @@ func lostData(f *Facts) condition.Set {
 			"To reindex now: %s", gen.EarliestReindexTime().Sub(gen.Alternated), rebuild)
 
 	case gen != nil && gen.HasLostData():
-		text.What = gen.Outdated + "; this has happened before, so the next reindex is delayed until " + gen.EarliestReindexTime().Format("15:04:05 MST")
-		text.Fix = "find out what deletes the documents, and check that all store processes always reach the same server. To reindex now: " + rebuild
+		text.What = gen.Outdated + "; this has happened before, so the next reindex is delayed until " +
+			gen.EarliestReindexTime().Format("15:04:05 MST")
+		text.Fix = "find out what deletes the documents, and check that all store processes always reach the same server. " +
+			"To reindex now: " + rebuild
 
 	case served != nil && served.HasLostData():
 		gen = served
@@ -48,8 +51,9 @@ func moved(f *Facts) condition.Set {
 	}
 
 	return found(condition.Moved, condition.Blocks, served.Name, condition.Text{
-		What: "the store's index or pipeline was changed in the config file, so the previous index is not updated while the new index is loading",
-		Fix:  record.FixReindexing,
+		What: "the store's index or pipeline was changed in the config file, " +
+			"so the previous index is not updated while the new index is loading",
+		Fix: record.FixReindexing,
 	})
 }
 
@@ -140,7 +144,9 @@ func uncapturedTenants(f *Facts) (all condition.Set) {
 
 // ofTenants returns a condition that leaves some tenants of a generation stale. It says nothing
 // about the others, which another condition may concern.
-func (f *Facts) ofTenants(kind condition.Kind, gen *record.Generation, tenants []string, what string, cause *condition.Text) condition.Condition {
+func (f *Facts) ofTenants(
+	kind condition.Kind, gen *record.Generation, tenants []string, what string, cause *condition.Text,
+) condition.Condition {
 	text := condition.Text{
 		What: what + " " + condition.DescribeTenants(tenants),
 		Risk: "their documents are not updated, so applications read stale data",
@@ -150,5 +156,11 @@ func (f *Facts) ofTenants(kind condition.Kind, gen *record.Generation, tenants [
 		text.Risk = "the new index lacks their documents"
 	}
 
-	return condition.Condition{Kind: kind, Effect: condition.Stale, Generation: gen.Name, Tenants: tenants, Text: text.Because(cause)}
+	return condition.Condition{
+		Kind:       kind,
+		Effect:     condition.Stale,
+		Generation: gen.Name,
+		Tenants:    tenants,
+		Text:       text.Because(cause),
+	}
 }

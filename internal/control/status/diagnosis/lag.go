@@ -50,7 +50,8 @@ func ExplainStage(s *api.Store) (detail, fix string) {
 		return explainOldestDeferredRows(s)
 	case api.StagePass:
 		r := cmp.Or(s.Reconciliation, &api.Reconciliation{})
-		return cmp.Or(r.Pending, r.Regular), "raise the store's reconcile_share; or follow the advice in 'kafkasync store list', so that changes need no pass"
+		fix = "raise the store's reconcile_share; or follow the advice in 'kafkasync store list', so that changes need no pass"
+		return cmp.Or(r.Pending, r.Regular), fix
 	case api.StageGap, api.StageLoad:
 		return "", "see the backfill of " + s.Table + " in 'kafkasync status'"
 	case api.StageUpstream:
@@ -87,11 +88,14 @@ func explainOldestDeferredRows(s *api.Store) (detail, fix string) {
 
 // DescribeDeferredRows describes the deferred rows of a table, and gives advice.
 func DescribeDeferredRows(s *api.Store, t *api.StoreTable) (what, fix string) {
-	d, changes := t.Deferred, t.Name
+	d := t.Deferred
+	changes := t.Name
 	if d.Column != "" {
 		changes += "." + d.Column
 	}
-	what = fmt.Sprintf("defers the changes to %s in %s, whose documents are up to %s stale", changes, human.Pluralize(d.Rows, "row"), human.Seconds(max(d.StaleSeconds, 0.1)))
+	what = fmt.Sprintf("defers the changes to %s in %s, whose documents are up to %s stale",
+		changes, human.Pluralize(d.Rows, "row"), human.Seconds(max(d.StaleSeconds, 0.1)))
+
 	switch {
 	case s.PausedSince != nil:
 		return what, "they are updated once the store resumes"
@@ -102,16 +106,19 @@ func DescribeDeferredRows(s *api.Store, t *api.StoreTable) (what, fix string) {
 	case d.Large:
 		return what, "they are being updated at up to the pipeline's backfill_rate"
 	}
-	return what, "for fresher documents, remove " + cmp.Or(d.Column, "the columns that keep changing") + " from the query, or raise the pipeline's repeat_share"
+	return what, "for fresher documents, remove " + cmp.Or(d.Column, "the columns that keep changing") +
+		" from the query, or raise the pipeline's repeat_share"
 }
 
 // DescribeBottleneck returns what a store waits for, and the advice for it.
 func DescribeBottleneck(b record.Bottleneck) (what, fix string) {
 	switch b {
 	case record.OnDatabase:
-		return "its query in the database", "run 'kafkasync check', which lists missing indexes; if the database has spare capacity, raise store_connections"
+		return "its query in the database",
+			"run 'kafkasync check', which lists missing indexes; if the database has spare capacity, raise store_connections"
 	case record.OnCommit:
-		return "a commit to become visible to queries", "check the database's synchronous replicas: a commit stays invisible until they confirm it"
+		return "a commit to become visible to queries",
+			"check the database's synchronous replicas: a commit stays invisible until they confirm it"
 	case record.OnTarget:
 		return "its target", "check the load on the target"
 	case record.OnProvider:
@@ -119,7 +126,8 @@ func DescribeBottleneck(b record.Bottleneck) (what, fix string) {
 	case record.OnPipeline:
 		return "its pipeline", PipelineLagFix
 	case record.OnLookups:
-		return "lookups of changed rows in joined tables", "run 'kafkasync check', which lists missing indexes; or remove frequently changing columns from the query"
+		return "lookups of changed rows in joined tables",
+			"run 'kafkasync check', which lists missing indexes; or remove frequently changing columns from the query"
 	case record.OnKafka:
 		return "messages from the broker", "check the store process's log for Kafka errors"
 	}

@@ -32,7 +32,8 @@ func damage(s *api.Store) condition.Set {
 	}
 
 	const findCause = "find out which program deletes the documents"
-	effect, text := condition.Warns, DamageText()
+	effect := condition.Warns
+	text := DamageText()
 	text.Detail = fmt.Sprintf("a spot check missed %d of %d sampled documents", d.Missing, d.Sampled)
 	text.RowData = "ids: " + strings.Join(d.Examples, ", ")
 
@@ -123,7 +124,8 @@ func unstable(s *api.Store) condition.Set {
 		return nil
 	}
 
-	field, documents := cmp.Or(r.UnstableField, "(unknown)"), human.Pluralize(int(r.Unstable), "document")
+	field := cmp.Or(r.UnstableField, "(unknown)")
+	documents := human.Pluralize(int(r.Unstable), "document")
 	return found(condition.Unstable, condition.Warns, s.Generation, condition.Text{
 		What: "the field " + field + " has a different value each time the query runs, in " + documents,
 		Risk: "reconciliation cannot tell when these documents have really changed, so it updates them only once an hour",
@@ -141,7 +143,8 @@ func drift(s *api.Store) condition.Set {
 		What:    "it has drifted: background passes found " + human.Pluralize(int(d.Documents), "stale document") + " that no change explains",
 		Detail:  "last found " + human.Seconds(d.AgeSeconds) + " ago",
 		RowData: "ids: " + strings.Join(d.Examples, ", "),
-		Risk:    "the documents were repaired, but others can be stale until the next pass; passes run more often until the store has been clean for an hour",
+		Risk: "the documents were repaired, but others can be stale until the next pass; " +
+			"passes run more often until the store has been clean for an hour",
 		Fix: "check whether another program writes to the target, or an aggregate in the query lacks an ORDER BY; " +
 			"otherwise kafkasync has missed a change: please report the query as a bug",
 	}

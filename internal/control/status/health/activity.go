@@ -32,6 +32,7 @@ func PipelineProgressLines(s *api.Status, p *api.Pipeline, now time.Time) (all [
 		if p.CatchUpSeconds != nil {
 			left = "about " + human.Seconds(*p.CatchUpSeconds)
 		}
+
 		switch {
 		case p.Transaction != nil:
 			text := fmt.Sprintf("is publishing a large transaction: %s rows so far", human.WithCommas(int64(p.Transaction.Rows)))
@@ -40,9 +41,10 @@ func PipelineProgressLines(s *api.Status, p *api.Pipeline, now time.Time) (all [
 			}
 			all = append(all, ProgressLine{Text: text, Share: -1, Left: left})
 		case p.LagSeconds >= catchUpLag && p.LagBytes > 0:
-			all = append(all, ProgressLine{Text: fmt.Sprintf("is catching up: %s of WAL or binlog left", human.Size(p.LagBytes)), Share: -1, Left: left})
+			all = append(all, ProgressLine{Text: "is catching up: " + human.Size(p.LagBytes) + " of WAL or binlog left", Share: -1, Left: left})
 		}
 	}
+
 	for _, why := range p.SlowedBy {
 		all = append(all, ProgressLine{Text: "publishes slowly, because " + why, Share: -1})
 	}
@@ -52,6 +54,7 @@ func PipelineProgressLines(s *api.Status, p *api.Pipeline, now time.Time) (all [
 	if p.Throttle != nil {
 		all = append(all, ProgressLine{Text: "is throttling its backfills, because " + p.Throttle.Why, Share: -1})
 	}
+
 	var begun, waiting []*api.Backfill
 	for i := range s.Backfills {
 		b := &s.Backfills[i]
@@ -63,6 +66,7 @@ func PipelineProgressLines(s *api.Status, p *api.Pipeline, now time.Time) (all [
 			waiting = append(waiting, b)
 		}
 	}
+
 	begun = append(begun, waiting...)
 	for _, b := range begun[:min(len(begun), maxListedBackfills)] {
 		all = append(all, backfillProgressLine(b, now))
@@ -85,6 +89,7 @@ func pendingInitialSnapshotLines(s *api.Status, p *api.Pipeline, backfills []*ap
 	for _, b := range backfills {
 		sent[b.Table] = true
 	}
+
 	for _, gaps := range groupBy(s.Gaps, func(g *api.Gap) (closing, has bool) {
 		return g.Closing, g.Pipeline == p.Name && g.IsInitialSnapshot() && !sent[g.Table]
 	}) {
@@ -92,6 +97,7 @@ func pendingInitialSnapshotLines(s *api.Status, p *api.Pipeline, backfills []*ap
 		for i, g := range gaps {
 			tables[i] = api.TableLabel(g.Table, g.Count)
 		}
+
 		text := "will publish the rows of " + human.ListUpTo(tables, 3)
 		if !gaps[0].Closing {
 			text = fmt.Sprintf("has not published the rows that existed in %s before the pipeline first started (%s)",
@@ -111,6 +117,7 @@ func backfillProgressLine(b *api.Backfill, now time.Time) ProgressLine {
 		a.Text = fmt.Sprintf("has paused the backfill of %s (kafkasync backfill resume %d)", b.Table, b.ID)
 		a.Buttons = []StatusPageButton{resumeBackfillButton(b.ID)}
 	}
+
 	a.Text += ": " + b.Progress()
 	if _, rest := b.RateAndTimeLeft(now); rest > 0 {
 		a.Left = "about " + human.Seconds(rest.Seconds())

@@ -94,7 +94,8 @@ func blamePipelines(all []Problem, s *api.Status) {
 
 		for j := range all {
 			if p := &all[j]; p.waitsFor(pipeline) {
-				p.cause, p.Fix = all[at].cause, ""
+				p.cause = all[at].cause
+				p.Fix = ""
 			}
 		}
 	}

@@ -21,15 +21,19 @@ func describeBusyTables(s *api.Store) (all []ProgressLine) {
 	for _, t := range tables {
 		total += t.Updates
 	}
+
 	if len(tables) > 1 && total >= minShownUpdates {
 		var causes []string
-		for _, t := range slices.SortedStableFunc(slices.Values(tables), func(a, b api.StoreTable) int { return cmp.Compare(b.Updates, a.Updates) }) {
+		busiestFirst := func(a, b api.StoreTable) int { return cmp.Compare(b.Updates, a.Updates) }
+		for _, t := range slices.SortedStableFunc(slices.Values(tables), busiestFirst) {
 			if percent := 100 * float64(t.Updates) / float64(total); percent >= 1 {
 				causes = append(causes, fmt.Sprintf("%s (%.0f%%)", t.Name, percent))
 			}
 		}
-		all = append(all, ProgressLine{Share: -1, Text: "has received " + human.Pluralize(int(total), "update") + ", caused by " + strings.Join(causes, ", ")})
+		text := "has received " + human.Pluralize(int(total), "update") + ", caused by " + strings.Join(causes, ", ")
+		all = append(all, ProgressLine{Text: text, Share: -1})
 	}
+
 	for i := range tables {
 		if tables[i].Deferred != nil {
 			what, fix := diagnosis.DescribeDeferredRows(s, &tables[i])

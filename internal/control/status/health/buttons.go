@@ -20,7 +20,13 @@ type StatusPageButton struct {
 }
 
 func newButton(label, effect, path string, o api.Command) StatusPageButton {
-	return StatusPageButton{Label: label, Effect: effect, Command: o.CommandLine(), Path: "api/" + path, Orders: []api.Command{o}}
+	return StatusPageButton{
+		Label:   label,
+		Effect:  effect,
+		Command: o.CommandLine(),
+		Path:    "api/" + path,
+		Orders:  []api.Command{o},
+	}
 }
 
 // Bodies returns a JSON array with the body of each HTTP request that the button sends. There is
@@ -36,11 +42,13 @@ func resumeButton(pipeline string) StatusPageButton {
 }
 
 func resumeBackfillButton(id uint64) StatusPageButton {
-	return newButton("Resume", "The backfill resumes where it was paused.", fmt.Sprintf("backfills/%d/resume", id), api.ChangeBackfillState{ID: id, Do: "resume"})
+	return newButton("Resume", "The backfill resumes where it was paused.",
+		fmt.Sprintf("backfills/%d/resume", id), api.ChangeBackfillState{ID: id, Do: "resume"})
 }
 
 func acknowledgeButton() StatusPageButton {
-	return newButton("Acknowledge", "Clears the warning about lost delay messages. The lost messages are not resent.", "acknowledge", api.Acknowledge{})
+	return newButton("Acknowledge", "Clears the warning about lost delay messages. The lost messages are not resent.",
+		"acknowledge", api.Acknowledge{})
 }
 
 func storeButton(label, effect string, o api.ManageStore) StatusPageButton {
@@ -52,9 +60,12 @@ func VerifyAndRebuildButtons(s *api.Store) []StatusPageButton {
 	if s.Removed || s.State == api.StoreStarting || s.Filling != nil || s.Processes == 0 || s.PausedSince != nil {
 		return nil
 	}
+
 	all := []StatusPageButton{
-		storeButton("Verify", "Every document is loaded from the database and compared with the store. Nothing is changed.", api.ManageStore{Store: s.Name, Do: "verify"}),
-		storeButton("Rebuild", "All documents are loaded and written again. The store stays readable.", api.ManageStore{Store: s.Name, Do: "rebuild"}),
+		storeButton("Verify", "Every document is loaded from the database and compared with the store. Nothing is changed.",
+			api.ManageStore{Store: s.Name, Do: "verify"}),
+		storeButton("Rebuild", "All documents are loaded and written again. The store stays readable.",
+			api.ManageStore{Store: s.Name, Do: "rebuild"}),
 	}
 	if s.WriteOnly {
 		return all[1:]
@@ -71,13 +82,17 @@ const maxRebuildButtonTables = 20
 // maxRebuildButtonTables.
 func ConsumerRebuildButtons(s *api.Status, c *api.Consumer) []StatusPageButton {
 	b := StatusPageButton{
-		Label: "Rebuild", Command: api.CommandLine{"consumer", "rebuild", c.Group}.String(), Path: "api/backfills",
-		Effect: "All rows of this consumer's tables are resent. Other consumers skip these messages if they use the Go library.",
+		Label:   "Rebuild",
+		Command: api.CommandLine{"consumer", "rebuild", c.Group}.String(),
+		Path:    "api/backfills",
+		Effect:  "All rows of this consumer's tables are resent. Other consumers skip these messages if they use the Go library.",
 	}
+
 	read := make(map[string]bool, len(c.Topics))
 	for _, t := range c.Topics {
 		read[t.Topic] = true
 	}
+
 	for i := range s.Pipelines {
 		p := &s.Pipelines[i]
 		for _, table := range p.Tables {
@@ -90,6 +105,7 @@ func ConsumerRebuildButtons(s *api.Status, c *api.Consumer) []StatusPageButton {
 			}
 		}
 	}
+
 	if len(b.Orders) == 0 || len(b.Orders) > maxRebuildButtonTables {
 		return nil
 	}

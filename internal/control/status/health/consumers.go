@@ -14,10 +14,12 @@ func idleConsumerProblems(s *api.Status) (found []Problem) {
 		if c.Behind == 0 || c.IdleSeconds < maxIdle {
 			continue
 		}
+
 		one := Problem{
 			What: fmt.Sprintf("Consumer %s has made no progress for %s in at least one partition, and is %s behind",
 				c.Group, human.Seconds(c.IdleSeconds), human.Pluralize(int(c.Behind), "message")),
-			Fix: "check the consumer's logs: the consumer is running but commits no offsets in the stalled partitions\nto see the partitions: " + api.CommandLine{"consumer", "lag", c.Group}.String(),
+			Fix: "check the consumer's logs: the consumer is running but commits no offsets in the stalled partitions\n" +
+				"to see the partitions: " + api.CommandLine{"consumer", "lag", c.Group}.String(),
 		}
 		if !c.Running {
 			one.What = fmt.Sprintf("Consumer %s is not running, and is %s behind", c.Group, human.Pluralize(int(c.Behind), "message"))

@@ -31,8 +31,11 @@ type DelayError struct {
 func SummarizeDelayMessagesByDelay(all []api.Delay) (sums []DelaySum) {
 	all = slices.Clone(all)
 	slices.SortStableFunc(all, func(a, b api.Delay) int { return cmp.Compare(a.DelayMS, b.DelayMS) })
+
 	for _, d := range all {
-		d.Lost, d.Acknowledged = d.Lost-d.Acknowledged, 0 // show only unacknowledged losses
+		d.Lost -= d.Acknowledged // show only unacknowledged losses
+		d.Acknowledged = 0
+
 		if n := len(sums); n == 0 || sums[n-1].DelayMS != d.DelayMS {
 			sums = append(sums, DelaySum{DelayMS: d.DelayMS})
 		}
@@ -54,12 +57,14 @@ func (sum *DelaySum) add(d *api.Delay) {
 	if d.NextDue != nil && (sum.NextDue == nil || d.NextDue.Before(*sum.NextDue)) {
 		sum.NextDue = d.NextDue
 	}
+
 	if d.Error == "" {
 		return
 	}
 	at := slices.IndexFunc(sum.Errors, func(e DelayError) bool { return e.Error == d.Error })
 	if at < 0 {
-		at, sum.Errors = len(sum.Errors), append(sum.Errors, DelayError{LastError: d.LastError})
+		at = len(sum.Errors)
+		sum.Errors = append(sum.Errors, DelayError{LastError: d.LastError})
 	}
 	sum.Errors[at].Topics = append(sum.Errors[at].Topics, d.Topic)
 }
@@ -87,6 +92,7 @@ func (sum *DelaySum) Worst() []api.Delay {
 	if more <= 0 {
 		return sum.Topics
 	}
+
 	worst := slices.Clone(sum.Topics)
 	slices.SortStableFunc(worst, func(a, b api.Delay) int {
 		return cmp.Or(cmp.Compare(b.Lost, a.Lost), cmp.Compare(b.LateSeconds, a.LateSeconds), cmp.Compare(b.Waiting, a.Waiting))
@@ -95,6 +101,7 @@ func (sum *DelaySum) Worst() []api.Delay {
 	for _, d := range worst[:maxListedTopics] {
 		kept[d.Topic] = true
 	}
+
 	shown := make([]api.Delay, 0, maxListedTopics+1)
 	var rest DelaySum
 	for _, d := range sum.Topics {
@@ -105,7 +112,11 @@ func (sum *DelaySum) Worst() []api.Delay {
 		}
 	}
 	return append(shown, api.Delay{
-		Topic: fmt.Sprintf("and %d more", more), DelayMS: sum.DelayMS,
-		Waiting: rest.Waiting, NextDue: rest.NextDue, LateSeconds: rest.LateSeconds, Lost: rest.Lost,
+		Topic:       fmt.Sprintf("and %d more", more),
+		DelayMS:     sum.DelayMS,
+		Waiting:     rest.Waiting,
+		NextDue:     rest.NextDue,
+		LateSeconds: rest.LateSeconds,
+		Lost:        rest.Lost,
 	})
 }

@@ -24,14 +24,17 @@ func describeTableTracking(tables []api.StoreTable) (all []ProgressLine) {
 			at = slices.IndexFunc(groups, func(g []api.StoreTable) bool { return len(g) > 0 && g[0].Reason == t.Reason })
 		}
 		if at < 0 {
-			at, groups = len(groups), append(groups, nil)
+			at = len(groups)
+			groups = append(groups, nil)
 		}
 		groups[at] = append(groups[at], t)
 	}
+
 	for i, group := range groups {
 		if len(group) == 0 || i == 0 && len(tables) == 1 && len(group[0].Advice) == 0 {
 			continue
 		}
+
 		text := "tracks changes to " + formatTableNamesAndWorstLag(group) + ", and updates only the affected documents"
 		if i > 0 {
 			text = "reconciles all documents to pick up changes to " + formatTableNamesAndWorstLag(group) + ": " + group[0].Reason
@@ -63,6 +66,7 @@ func adviceToReduceStoreLag(group []api.StoreTable) string {
 			if a.Fix == "" && !slices.Contains(remarks, "; "+a.What) {
 				remarks = append(remarks, "; "+a.What)
 			}
+
 			for line := range strings.Lines(a.Fix) {
 				// Strip a trailing SQL comment. The statements are joined into one line, where the
 				// comment would swallow the next statement.
@@ -75,6 +79,7 @@ func adviceToReduceStoreLag(group []api.StoreTable) string {
 			}
 		}
 	}
+
 	text := strings.Join(remarks, "")
 	switch n := len(statements); {
 	case n > maxShownAdvice:

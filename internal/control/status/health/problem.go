@@ -63,6 +63,7 @@ func mergeByCause(all []Problem) (joined []Problem) {
 			joined = append(joined, p)
 			continue
 		}
+
 		first := &joined[at]
 		first.IDs = slices.Concat(first.IDs, p.IDs)
 		first.Since = earlier(first.Since, p.Since)
@@ -71,7 +72,9 @@ func mergeByCause(all []Problem) (joined []Problem) {
 				first.Also = append(first.Also, other)
 			}
 		}
-		first.Detail, first.Buttons = cmp.Or(first.Detail, p.Detail), append(first.Buttons, p.Buttons...)
+
+		first.Detail = cmp.Or(first.Detail, p.Detail)
+		first.Buttons = append(first.Buttons, p.Buttons...)
 		first.Fix = appendIfMissing(first.Fix, "\n", p.Fix)
 		first.mergeRisk(&p)
 	}

@@ -17,12 +17,13 @@ func describeLastReconciliation(r *api.Reconciliation) []ProgressLine {
 		text := "was last compared with its query " + human.Seconds(r.AgeSeconds) + " ago"
 		return []ProgressLine{{Text: text, Share: -1}}
 	}
+
 	text := "is reconciled with its query (" + WithoutCaptureError(cmp.Or(r.Regular, r.Pending)) + "): "
 	if r.AgeSeconds < 0 {
 		text += "no reconciliation has finished yet"
 	} else {
-		text += "the last complete " +
-			"reconciliation started " + human.Seconds(r.AgeSeconds) + " ago, and took " + human.Seconds(r.DurationSeconds)
+		text += "the last complete reconciliation started " + human.Seconds(r.AgeSeconds) + " ago, " +
+			"and took " + human.Seconds(r.DurationSeconds)
 	}
 	return []ProgressLine{{Text: text, Share: -1}}
 }

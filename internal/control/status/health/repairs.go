@@ -24,7 +24,8 @@ func SummarizeRepairs(all []api.Repair) (sums []RepairSum) {
 	for _, group := range groupBy(all, func(r *api.Repair) ([3]string, bool) { return [3]string{r.Pipeline, r.Cause, r.State}, true }) {
 		s := RepairSum{Pipeline: group[0].Pipeline, Cause: group[0].Cause, State: group[0].State}
 		for _, r := range slices.CompactFunc(group, func(a, b *api.Repair) bool { return a.Table == b.Table }) {
-			s.Tables, s.Rows = append(s.Tables, api.TableLabel(r.Table, r.Count)), s.Rows+r.Rows
+			s.Tables = append(s.Tables, api.TableLabel(r.Table, r.Count))
+			s.Rows += r.Rows
 			if r.Ended.After(s.Ended) {
 				s.Ended = r.Ended
 			}
@@ -55,7 +56,8 @@ func distinctTables(gaps []*api.Gap) (tables []string) {
 	listed := map[string]bool{}
 	for _, g := range gaps {
 		if !listed[g.Table] {
-			listed[g.Table], tables = true, append(tables, api.TableLabel(g.Table, g.Count))
+			listed[g.Table] = true
+			tables = append(tables, api.TableLabel(g.Table, g.Count))
 		}
 	}
 	return tables

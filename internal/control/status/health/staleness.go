@@ -33,7 +33,8 @@ func storesInSyncText(stores []api.Store) string {
 		case api.FreshnessUnknown:
 			return ""
 		case api.WithinBound, api.BeyondBound:
-			if behind++; stalest == nil || s.StaleSeconds > stalest.StaleSeconds {
+			behind++
+			if stalest == nil || s.StaleSeconds > stalest.StaleSeconds {
 				stalest = s
 			}
 		}

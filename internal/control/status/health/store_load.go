@@ -67,12 +67,14 @@ func FormatConnections(busy, elapsed float64) string {
 
 // PauseButtons returns the button that pauses or resumes a store, if either is possible.
 func PauseButtons(s *api.Store) []StatusPageButton {
-	o, path := api.PauseStore{Store: s.Name, Resume: s.PausedSince != nil}, "stores/"+url.PathEscape(s.Name)+"/"
+	o := api.PauseStore{Store: s.Name, Resume: s.PausedSince != nil}
+	path := "stores/" + url.PathEscape(s.Name) + "/"
 	switch {
 	case o.Resume:
 		return []StatusPageButton{newButton("Resume "+s.Name, "The store applies the changes that it has missed.", path+o.Verb(), o)}
 	case s.Removed || s.Generation == "":
 		return nil
 	}
-	return []StatusPageButton{newButton("Pause", "The store stops its statements and writes. Its documents go stale until it is resumed.", path+o.Verb(), o)}
+	const effect = "The store stops its statements and writes. Its documents go stale until it is resumed."
+	return []StatusPageButton{newButton("Pause", effect, path+o.Verb(), o)}
 }

@@ -22,14 +22,17 @@ func ProgressLinesOfStore(s *api.Store) (all []ProgressLine) {
 		} else if s.State == api.StoreWaiting {
 			a.Text = "cannot finish its initial load yet"
 		}
+
 		if f.Documents >= 0 {
 			a.Text += ": " + human.Pluralize(int(f.Documents), "document")
 		}
 		if f.Documents >= 0 && f.Total > f.Documents {
-			a.Text, a.Share = a.Text+" of about "+human.WithCommas(f.Total), float64(f.Documents)/float64(f.Total)
+			a.Text += " of about " + human.WithCommas(f.Total)
+			a.Share = float64(f.Documents) / float64(f.Total)
 		}
 		all = append(all, a)
 	}
+
 	switch v := s.Verification; {
 	case v.IsRunning():
 		a := ProgressLine{Text: "is being verified: " + human.Pluralize(int(v.Checked), "document") + " so far", Share: -1}
@@ -47,12 +50,15 @@ func ProgressLinesOfStore(s *api.Store) (all []ProgressLine) {
 		}
 		all = append(all, a)
 	}
+
 	if e := s.Embeddings; e != nil {
 		all = append(all, ProgressLine{Share: -1, Text: fmt.Sprintf("has embedded %s with %s (%s cut), and reused %s; %s pending",
 			human.Pluralize(int(e.Embedded), "text"), human.Pluralize(int(e.Tokens), "token"), human.WithCommas(int64(e.Cut)),
 			human.Pluralize(int(e.Reused), "vector"), human.WithCommas(e.Pending))})
 	}
-	return slices.Concat(all, describeStaleness(s), describeLoad(s), describeTableTracking(s.Tables), describeBusyTables(s), describeLastReconciliation(s.Reconciliation))
+
+	return slices.Concat(all, describeStaleness(s), describeLoad(s),
+		describeTableTracking(s.Tables), describeBusyTables(s), describeLastReconciliation(s.Reconciliation))
 }
 
 // FormatVerificationResult formats the result of a verification.

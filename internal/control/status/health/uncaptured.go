@@ -40,7 +40,8 @@ func uncapturedTableProblems(p *api.Pipeline, stores []api.Store) (found []Probl
 		one.What = fmt.Sprintf("Table %s of pipeline %s is not fully published", tables[0], p.Name)
 		if len(tables) > 1 {
 			one.What = fmt.Sprintf("%s of pipeline %s are not fully published", human.Pluralize(len(tables), "table"), p.Name)
-			one.Detail, one.Tables = "for example: "+one.Detail, tables
+			one.Detail = "for example: " + one.Detail
+			one.Tables = tables
 			one.cause = "" // it names only one of the tables
 		}
 

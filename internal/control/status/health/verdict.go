@@ -30,7 +30,8 @@ const (
 )
 
 // fixWait is the default fix for an error that may be transient.
-const fixWait = "wait: kafkasync retries automatically\nif the problem persists, run 'kafkasync check', which tests the config file and the servers"
+const fixWait = "wait: kafkasync retries automatically\n" +
+	"if the problem persists, run 'kafkasync check', which tests the config file and the servers"
 
 // Verdict summarizes the health of a cluster.
 type Verdict struct {
@@ -54,38 +55,47 @@ func Evaluate(s *api.Status, now time.Time) Verdict {
 	blamePipelines(found, s)
 	found = moveToFront(found, func(p Problem) bool { return p.Grave })
 	AddSince(found, s)
+
 	v := Verdict{Problems: mergeByCause(found)}
 	if len(found) > 0 {
 		v.Text = found[0].What
 		return v
 	}
+
 	var starting []string
 	for _, p := range s.Pipelines {
 		if p.State != "streaming" {
 			starting = append(starting, p.Name)
 		}
 	}
+
+	loading := loadingStoreNames(s)
+	unmeasured := unmeasuredStoreNames(s)
+	unchecked := uncheckedStoreNames(s)
+
+	const published = "New changes are being published, but "
 	switch {
 	case len(s.Pipelines) == 0:
 		v.Text = "No pipeline status is available yet"
 	case len(starting) > 0:
 		v.Text = formatPipelineHeadline(starting, "is starting", "are starting")
 	case farBehindText(s.Stores) != "":
-		v.Text, v.Behind = farBehindText(s.Stores), true
-	case len(loadingStoreNames(s)) > 1:
-		v.Text = "New changes are being published, but stores " + human.ListUpTo(loadingStoreNames(s), 3) + " are still loading"
-	case len(loadingStoreNames(s)) > 0:
-		v.Text = "New changes are being published, but store " + human.ListUpTo(loadingStoreNames(s), 3) + " is still loading"
+		v.Text = farBehindText(s.Stores)
+		v.Behind = true
+	case len(loading) > 1:
+		v.Text = published + "stores " + human.ListUpTo(loading, 3) + " are still loading"
+	case len(loading) > 0:
+		v.Text = published + "store " + loading[0] + " is still loading"
 	case pendingBackfillsText(s) != "":
-		v.Text = "New changes are being published, but " + pendingBackfillsText(s)
-	case len(unmeasuredStoreNames(s)) > 0:
-		v.Text = "New changes are being published, but the staleness of " + human.ListUpTo(unmeasuredStoreNames(s), 3) + " is not known yet"
-	case len(uncheckedStoreNames(s)) > 0:
-		v.Text = "New changes are being published, but spot checks have not confirmed the documents of " + human.ListUpTo(uncheckedStoreNames(s), 3) + " yet"
+		v.Text = published + pendingBackfillsText(s)
+	case len(unmeasured) > 0:
+		v.Text = published + "the staleness of " + human.ListUpTo(unmeasured, 3) + " is not known yet"
+	case len(unchecked) > 0:
+		v.Text = published + "spot checks have not confirmed the documents of " + human.ListUpTo(unchecked, 3) + " yet"
 	case len(s.Pipelines) == 1:
 		v.Text = "All is well: pipeline " + s.Pipelines[0].Name + " publishes every change" + storesInSyncText(s.Stores)
 	default:
-		v.Text = fmt.Sprintf("All is well: %s publish every change", human.Pluralize(len(s.Pipelines), "pipeline")) + storesInSyncText(s.Stores)
+		v.Text = "All is well: " + human.Pluralize(len(s.Pipelines), "pipeline") + " publish every change" + storesInSyncText(s.Stores)
 	}
 	return v
 }
@@ -116,9 +126,11 @@ func groupBy[T any, K comparable](all []T, kindOf func(*T) (kind K, has bool)) (
 		if !has {
 			continue
 		}
+
 		group, known := at[kind]
 		if !known {
-			group, groups = len(groups), append(groups, nil)
+			group = len(groups)
+			groups = append(groups, nil)
 			at[kind] = group
 		}
 		groups[group] = append(groups[group], &all[i])
@@ -129,7 +141,8 @@ func groupBy[T any, K comparable](all []T, kindOf func(*T) (kind K, has bool)) (
 // pipelineErrorProblems returns the errors of the pipelines, grouped because pipelines often share
 // an error, such as an unreachable Kafka or a cluster without a leader.
 func pipelineErrorProblems(s *api.Status) (found []Problem) {
-	for _, group := range groupBy(s.Pipelines, func(p *api.Pipeline) ([2]string, bool) { return [2]string{p.Shown(), p.Error}, p.Error != "" }) {
+	groups := groupBy(s.Pipelines, func(p *api.Pipeline) ([2]string, bool) { return [2]string{p.Shown(), p.Error}, p.Error != "" })
+	for _, group := range groups {
 		var names []string
 		grave := false
 		for _, p := range group {
@@ -137,6 +150,7 @@ func pipelineErrorProblems(s *api.Status) (found []Problem) {
 			// A stall of a few seconds, such as on a busy broker, usually resolves itself.
 			grave = grave || p.State == "stopped" || p.LagSeconds < 0 || p.LagSeconds >= catchUpLag
 		}
+
 		var about string
 		state := group[0].Shown()
 		switch state {
@@ -149,6 +163,7 @@ func pipelineErrorProblems(s *api.Status) (found []Problem) {
 		default:
 			about = formatPipelineHeadline(names, "is waiting: ", "are waiting: ")
 		}
+
 		p := problemFromLastError(group[0].LastError, "pipeline "+human.ListUpTo(names, 5), about)
 		for _, name := range names {
 			p = p.as("pipeline", name, aspectOfState(state))
@@ -156,6 +171,7 @@ func pipelineErrorProblems(s *api.Status) (found []Problem) {
 				p.Buttons = append(p.Buttons, b)
 			}
 		}
+
 		if p.Fix == "" && state != "stopped" {
 			p.Fix = fixWait
 		}
@@ -177,8 +193,10 @@ func nodeProblems(s *api.Status) (found []Problem) {
 		if n.Error == "" {
 			continue
 		}
+
 		one := problemFromLastError(n.LastError, "", "")
-		one.cause = ""                                          // do not merge: "it" is a different node each time
+		one.cause = "" // do not merge: "it" is a different node each time
+
 		if does, ok := strings.CutPrefix(one.What, "it "); ok { // "it does not respond"
 			one.What = "Node " + n.ID + " " + does
 		} else {
@@ -205,8 +223,10 @@ func pipelineLagProblems(s *api.Status) (found []Problem) {
 		if p.Error != "" || p.LagSeconds < maxLag {
 			continue
 		}
+
 		one := Problem{What: fmt.Sprintf("Pipeline %s is %s behind its database", p.Name, human.Seconds(p.LagSeconds))}
-		one.who, one.cause = "pipeline "+p.Name, sharedStageCause(p.Name, api.StageLog)
+		one.who = "pipeline " + p.Name
+		one.cause = sharedStageCause(p.Name, api.StageLog)
 		switch {
 		case p.CatchUpSeconds != nil:
 			one.Fix = "wait: the pipeline will catch up in about " + human.Seconds(*p.CatchUpSeconds)
@@ -224,6 +244,7 @@ func delayProblems(s *api.Status) (found []Problem) {
 	for _, d := range SummarizeDelayMessagesByDelay(s.Delays) {
 		delay := human.Duration(d.DelayMS)
 		due := "(due " + delay + " after each change)"
+
 		for _, e := range d.Errors {
 			which := due
 			if len(e.Topics) < len(d.Topics) {
@@ -232,19 +253,21 @@ func delayProblems(s *api.Status) (found []Problem) {
 			one := problemFromLastError(e.LastError, "the delay messages "+which, "The delay messages "+which+" are blocked: ")
 			found = append(found, one.as("delay", delay, "error"))
 		}
+
 		if d.LateSeconds >= maxLag && len(d.Errors) == 0 {
 			found = append(found, Problem{
 				What: fmt.Sprintf("The delay messages %s are being sent %s late", due, human.Seconds(d.LateSeconds)),
 				Fix:  "if the lag persists, check the node logs and the load on Kafka",
 			}.as("delay", delay, "lag"))
 		}
+
 		if d.Lost > 0 {
 			found = append(found, Problem{
 				What: human.Pluralize(int(d.Lost), "delay message") + " " + due + " could not be sent, " +
 					"because Kafka had already deleted the original messages",
 				Detail: "affected topics: " + human.ListUpTo(d.topicsWithLosses(), 3),
-				Fix: "resend the rows with 'kafkasync backfill start', unless they were already resent or no consumer needs them\nthen " +
-					"clear this warning: " + api.Acknowledge{}.CommandLine(),
+				Fix: "resend the rows with 'kafkasync backfill start', unless they were already resent or no consumer needs them\n" +
+					"then clear this warning: " + api.Acknowledge{}.CommandLine(),
 				Buttons: []StatusPageButton{acknowledgeButton()},
 			}.as("delay", delay, "lost"))
 		}
@@ -262,17 +285,20 @@ func unusedTopicProblems(s *api.Status) (found []Problem) {
 			topics = append(topics, d.Topic)
 		}
 	}
+
 	if len(topics) == 0 {
 		return nil
 	}
+
 	which := "topic " + topics[0]
 	if len(topics) > 1 {
 		which = "the topics " + human.ListUpTo(topics, 3)
 	}
 	return []Problem{{
-		What: "Consumers of " + which + " get no new messages", Detail: "the table was renamed, dropped or routed to a different topic",
-		Fix: "if the table was renamed, switch the consumers to the table's new topic, or set 'topic: " + topics[0] + "' in the table's " +
-			"rule\nif the table was dropped, no action is needed",
+		What:   "Consumers of " + which + " get no new messages",
+		Detail: "the table was renamed, dropped or routed to a different topic",
+		Fix: "if the table was renamed, switch the consumers to the table's new topic, " +
+			"or set 'topic: " + topics[0] + "' in the table's rule\nif the table was dropped, no action is needed",
 		IDs: []string{"cluster/all/unused-topics"},
 	}}
 }

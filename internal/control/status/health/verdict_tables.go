@@ -18,9 +18,9 @@ func missingTableProblems(s *api.Status) (found []Problem) {
 	for _, p := range s.Pipelines {
 		if p.State == "streaming" && len(p.Tables)+len(p.Uncovered) == 0 {
 			found = append(found, Problem{
-				What: "Pipeline " + p.Name + " publishes nothing", Detail: "no table matches the pipeline's table rules, " +
-					"or the database user lacks the privileges to see the tables",
-				Fix: "kafkasync check",
+				What:   "Pipeline " + p.Name + " publishes nothing",
+				Detail: "no table matches the pipeline's table rules, or the database user lacks the privileges to see the tables",
+				Fix:    "kafkasync check",
 			}.as("pipeline", p.Name, "no-tables"))
 		}
 		found = append(found, uncapturedTableProblems(&p, s.Stores)...)
@@ -35,7 +35,12 @@ func rejectedSchemaProblems(s *api.Status) (found []Problem) {
 		p := &s.Pipelines[i]
 		for _, f := range p.RefusedSchemas {
 			if p.Error == "" {
-				one := Problem{What: "The schema registry rejects a schema change in pipeline " + p.Name, Detail: f.What, Risk: f.Risk, Fix: f.Fix}
+				one := Problem{
+					What:   "The schema registry rejects a schema change in pipeline " + p.Name,
+					Detail: f.What,
+					Risk:   f.Risk,
+					Fix:    f.Fix,
+				}
 				found = append(found, one.as("pipeline", p.Name, "schema"))
 			}
 		}
@@ -60,19 +65,23 @@ func mergeIntoOneProblem(all []Problem) Problem {
 // line keeps that comment.
 func joinFixes(fixes []string) string {
 	const remark = " -- "
+
 	var different []string
 	seen := map[string]bool{"": true}
 	for _, fix := range fixes {
 		if !seen[fix] {
-			seen[fix], different = true, append(different, fix)
+			seen[fix] = true
+			different = append(different, fix)
 		}
 	}
 	if len(different) == 0 {
 		return ""
 	}
+
 	listed := different[:min(len(different), maxFixes)]
 	before := listed[:len(listed)-1]
-	last, ending := listed[len(before)], remark
+	last := listed[len(before)]
+	ending := remark
 	if at := strings.LastIndex(last, remark); at >= 0 {
 		ending = last[at:]
 	}
@@ -81,6 +90,7 @@ func joinFixes(fixes []string) string {
 			before[i] = strings.TrimSuffix(before[i], ending)
 		}
 	}
+
 	text := strings.Join(listed, "\n")
 	if more := len(different) - len(listed); more > 0 {
 		text += fmt.Sprintf("\n-- and %s more, which will be listed once you have run the statements above", human.WithCommas(int64(more)))
@@ -96,11 +106,15 @@ func backfillProblems(s *api.Status, now time.Time) (found []Problem) {
 		pipeline string
 		ended    bool
 	}
-	newer, replaced := map[[3]string]bool{}, map[uint64]bool{}
+
+	newer := map[[3]string]bool{}
+	replaced := map[uint64]bool{}
 	for _, b := range slices.Backward(s.Backfills) { // sorted by ID, so newest first
 		key := [3]string{b.Pipeline, b.Table, b.For}
-		replaced[b.ID], newer[key] = newer[key], true
+		replaced[b.ID] = newer[key]
+		newer[key] = true
 	}
+
 	for _, of := range groupBy(s.Backfills, func(b *api.Backfill) (kind, bool) {
 		shownFor := failedShownFor
 		if b.Why == "touch" {
@@ -112,12 +126,14 @@ func backfillProblems(s *api.Status, now time.Time) (found []Problem) {
 		for i, b := range of {
 			all[i] = problemFromLastError(b.LastError, human.Pluralize(len(of), "backfill"), "the backfill of "+b.Table+": ")
 		}
+
 		does, do := "is waiting", "are waiting"
 		aspect := "backfill-waiting"
 		if of[0].Ended != nil {
 			does, do = "has failed", "have failed"
 			aspect = "backfill-failed"
 		}
+
 		one := mergeIntoOneProblem(all)
 		if len(of) > 1 {
 			one.Detail = "for example, " + appendIfMissing(one.What, ": ", one.Detail)
@@ -126,8 +142,10 @@ func backfillProblems(s *api.Status, now time.Time) (found []Problem) {
 				one.cause = ""
 			}
 		} else {
-			one = problemFromLastError(of[0].LastError, "the backfill of "+of[0].Table, fmt.Sprintf("Backfill %d of %s %s: ", of[0].ID, of[0].Table, does))
+			about := fmt.Sprintf("Backfill %d of %s %s: ", of[0].ID, of[0].Table, does)
+			one = problemFromLastError(of[0].LastError, "the backfill of "+of[0].Table, about)
 		}
+
 		one.Fix = appendIfMissing(one.Fix, "\n", formatDismissCommands(of))
 		found = append(found, one.as("pipeline", of[0].Pipeline, aspect))
 	}
@@ -153,19 +171,25 @@ func formatDismissCommands(all []*api.Backfill) string {
 // unrepairedGapProblems returns the gaps (missed changes) that no backfill is repairing,
 // as one problem per pipeline and cause.
 func unrepairedGapProblems(s *api.Status) (found []Problem) {
-	for _, gaps := range groupBy(s.Gaps, func(g *api.Gap) ([2]string, bool) { return [2]string{g.Pipeline, g.Cause}, g.ShouldListAsProblem() }) {
-		first, tables := gaps[0], distinctTables(gaps)
+	groups := groupBy(s.Gaps, func(g *api.Gap) ([2]string, bool) { return [2]string{g.Pipeline, g.Cause}, g.ShouldListAsProblem() })
+	for _, gaps := range groups {
+		first := gaps[0]
+		tables := distinctTables(gaps)
 		var fixes []string
 		var all []api.Gap
 		for _, g := range gaps {
-			fixes, all = append(fixes, g.Fix), append(all, *g)
+			fixes = append(fixes, g.Fix)
+			all = append(all, *g)
 		}
+
 		what := first.Table
 		if len(tables) > 1 {
 			what = human.Pluralize(len(tables), "table") + " of pipeline " + first.Pipeline
 		}
 		found = append(found, Problem{
-			What: "Changes to " + what + " were not published", Detail: first.Cause + " (" + formatGapRanges(all, len(tables) > 1) + ")", Fix: joinFixes(fixes),
+			What:   "Changes to " + what + " were not published",
+			Detail: first.Cause + " (" + formatGapRanges(all, len(tables) > 1) + ")",
+			Fix:    joinFixes(fixes),
 		}.as("pipeline", first.Pipeline, "gap"))
 	}
 	return found
@@ -174,6 +198,7 @@ func unrepairedGapProblems(s *api.Status) (found []Problem) {
 // formatGapRanges formats the start and end positions of gaps and, optionally, their tables.
 func formatGapRanges(gaps []api.Gap, withTableNames bool) string {
 	const maxListed = 10
+
 	var texts []string
 	all := groupBy(gaps, func(g *api.Gap) ([2]string, bool) { return [2]string{g.From, g.To}, true })
 	for _, same := range all[:min(len(all), maxListed)] {
@@ -188,6 +213,7 @@ func formatGapRanges(gaps []api.Gap, withTableNames bool) string {
 		}
 		texts = append(texts, text)
 	}
+
 	if len(all) > maxListed {
 		texts = append(texts, "kafkasync status --json lists the other gaps")
 	}
