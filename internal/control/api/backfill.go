@@ -14,16 +14,19 @@ type Backfill struct {
 	Where    string `json:"where"` // a condition in the database's SQL; "": all rows
 	For      string `json:"for"`   // the consumer that it is meant for; "": all
 	Rate     int    `json:"rate"`  // maximum rows per second; 0: the pipeline's setting
+
 	// Why says what started the backfill: "order" (an operator), "gap" (missed changes), "refresh"
 	// (the periodic schedule of the table's rule) or "touch" (a row changed in another table, and
 	// the rows of this table that depend on it must be republished).
-	Why       string     `json:"why"`
-	State     string     `json:"state"` // running, paused, canceled, done or failed
-	LastError            // why the backfill is waiting or has failed
-	Rows      int64      `json:"rows"`  // published since it began
-	Total     int64      `json:"total"` // estimated number of rows in the table; -1 if unknown
-	Began     *time.Time `json:"began"` // null before its first row
-	Ended     *time.Time `json:"ended"` // null until it has ended
+	Why       string `json:"why"`
+	State     string `json:"state"` // running, paused, canceled, done or failed
+	LastError        // why the backfill is waiting or has failed
+
+	Rows  int64      `json:"rows"`  // published since it began
+	Total int64      `json:"total"` // estimated number of rows in the table; -1 if unknown
+	Began *time.Time `json:"began"` // null before its first row
+	Ended *time.Time `json:"ended"` // null until it has ended
+
 	// FirstFill is set if the backfill is the table's initial snapshot. Why is then "gap", although
 	// no change was missed.
 	FirstFill bool `json:"first_fill"`

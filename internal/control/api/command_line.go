@@ -27,6 +27,7 @@ func (c CommandLine) WithFlagIf(set bool, flag string) CommandLine {
 // String returns the command line, quoted for a shell.
 func (c CommandLine) String() string {
 	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-.,:/@"
+
 	var line strings.Builder
 	line.WriteString("kafkasync")
 	for _, word := range c {

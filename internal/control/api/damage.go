@@ -51,7 +51,8 @@ func NewDamageStatus(gen *record.Generation, check *record.SpotCheck, now time.T
 	case gen.Damage.IsOpen():
 		d := describe(&gen.Damage.Worst, gen.Damage.Since, DamageRepairing)
 		if next := gen.NextRepairTime(); gen.Passes.ReasonForRequestedRun() == "" && next.After(now) {
-			d.State, d.RepairAt = DamageWaiting, &next
+			d.State = DamageWaiting
+			d.RepairAt = &next
 		}
 		return d
 	case check != nil && check.Dropped.Missing > 0:
@@ -67,7 +68,12 @@ func NewSpotCheckStatus(gen *record.Generation, r *record.Report, now time.Time)
 		return nil
 	}
 
-	checks := &SpotChecks{AgeSeconds: -1, Sampled: r.SpotCheck.Sampled, Inconclusive: r.SpotCheck.Inconclusive, DamageFound: gen.Damage.Count}
+	checks := &SpotChecks{
+		AgeSeconds:   -1,
+		Sampled:      r.SpotCheck.Sampled,
+		Inconclusive: r.SpotCheck.Inconclusive,
+		DamageFound:  gen.Damage.Count,
+	}
 	if !r.SpotChecked.IsZero() {
 		checks.AgeSeconds = max(0, now.Sub(r.SpotChecked).Seconds())
 	}

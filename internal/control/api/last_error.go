@@ -25,7 +25,8 @@ func LastErrorOf(err error) LastError {
 // WithPrefix returns the error with a prefix that says where it occurred, such as "node a: ".
 func (t LastError) WithPrefix(prefix string) LastError {
 	fault := t.AsFault()
-	fault.What, fault.Cause = prefix+fault.What, cmp.Or(fault.Cause, fault.What)
+	fault.Cause = cmp.Or(fault.Cause, fault.What)
+	fault.What = prefix + fault.What
 	return LastError{Error: prefix + t.Error, Fault: &fault}
 }
 

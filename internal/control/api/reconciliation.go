@@ -34,10 +34,20 @@ func NewReconciliationStatus(p *record.ReconciliationState, now time.Time) *Reco
 	if p.Regular == "" && p.ReasonForRequestedRun() == "" && p.Last == nil {
 		return nil
 	}
-	r := &Reconciliation{Regular: p.Regular, Pending: p.ReasonForRequestedRun(), AgeSeconds: -1, HeldDeletes: p.DeletesAwaitingApproval()}
+
+	r := &Reconciliation{
+		Regular:     p.Regular,
+		Pending:     p.ReasonForRequestedRun(),
+		AgeSeconds:  -1,
+		HeldDeletes: p.DeletesAwaitingApproval(),
+	}
 	if last := p.Last; last != nil {
-		r.AgeSeconds, r.DurationSeconds = max(0, now.Sub(last.Began).Seconds()), last.Ended.Sub(last.Began).Seconds()
-		r.Checked, r.Written, r.Deleted, r.WorkSeconds = last.Checked, last.Written, last.Deleted, last.Work.Seconds()
+		r.AgeSeconds = max(0, now.Sub(last.Began).Seconds())
+		r.DurationSeconds = last.Ended.Sub(last.Began).Seconds()
+		r.Checked = last.Checked
+		r.Written = last.Written
+		r.Deleted = last.Deleted
+		r.WorkSeconds = last.Work.Seconds()
 		if !last.IsRoutineDriftCheck() { // otherwise messages keep unstable documents current
 			r.Unstable, r.UnstableField = last.Unstable, last.UnstableField
 		}
@@ -64,8 +74,13 @@ func NewDriftStatus(gen *record.Generation, now time.Time) *Drift {
 	if d.Documents == 0 {
 		return nil
 	}
+
 	return &Drift{
-		Documents: d.Documents, AgeSeconds: max(0, now.Sub(d.Found).Seconds()), Recent: gen.DriftedRecently(now),
-		Unrepaired: d.Unrepaired, Examples: EmptyIfNil(d.Examples), Fields: EmptyIfNil(d.Fields),
+		Documents:  d.Documents,
+		AgeSeconds: max(0, now.Sub(d.Found).Seconds()),
+		Recent:     gen.DriftedRecently(now),
+		Unrepaired: d.Unrepaired,
+		Examples:   EmptyIfNil(d.Examples),
+		Fields:     EmptyIfNil(d.Fields),
 	}
 }

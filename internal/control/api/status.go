@@ -76,12 +76,14 @@ type Pipeline struct {
 	LagBytes   int64   `json:"lag_bytes"`   // of WAL or binlog; -1 if unknown
 	LagSeconds float64 `json:"lag_seconds"` // -1 while it is not known
 	LastError
+
 	// Slot is the replication slot that the pipeline has created or adopted; absent if none.
 	Slot string `json:"slot,omitempty"`
 	// PausedSince is when an operator paused the pipeline; absent if it is not paused. A paused
 	// pipeline has the State "waiting", because existing clients do not know a "paused" state.
 	PausedSince *time.Time `json:"paused_since,omitempty"`
-	Tables      []string   `json:"tables"` // the captured tables
+
+	Tables []string `json:"tables"` // the captured tables
 	// TableCounts has the number of tables for each pattern in Tables: see Status.Summarized.
 	TableCounts map[string]int `json:"table_counts,omitempty"`
 	// Topics maps each published table to its topic.
@@ -91,6 +93,7 @@ type Pipeline struct {
 	// store's query.
 	Topics      map[string]string   `json:"topics,omitempty"`
 	TouchesOnly map[string][]string `json:"touches_only,omitempty"`
+
 	// Uncovered lists tables whose changes may be missing although a rule captures them.
 	Uncovered []UncapturedTable `json:"uncovered"`
 	// RefusedSchemas lists the tables that are still encoded with an old schema because the
@@ -100,6 +103,7 @@ type Pipeline struct {
 	// pipeline, and Notes advice that may not apply. Both are absent if empty.
 	Warnings []kafkasync.Fault `json:"warnings,omitempty"`
 	Notes    []string          `json:"notes,omitempty"`
+
 	// SlowedBy describes what slows down publishing, such as a Kafka quota; absent if nothing does.
 	SlowedBy []string `json:"slowed_by,omitempty"`
 	// MessagesPerSecond is the rate over the last 30 seconds; null if unknown.
@@ -114,6 +118,7 @@ type Pipeline struct {
 	Transaction *Transaction `json:"transaction"`
 	// Throttle is absent unless the pipeline's bulk work is throttled.
 	Throttle *Throttle `json:"throttle,omitempty"`
+
 	// Removed is set if the pipeline is no longer in the config file. The JSON lists removed
 	// pipelines separately, so that clients can count the configured ones. For example, the
 	// consumer library requires a pipeline name only if several are configured.
@@ -277,9 +282,16 @@ type statusJSON struct {
 
 // MarshalJSON writes nil lists as [], so that clients need not handle null as well.
 func (s Status) MarshalJSON() ([]byte, error) {
-	s.Cluster.Nodes, s.Stores = EmptyIfNil(s.Cluster.Nodes), ReplaceNilListsInStores(s.Stores)
-	s.Delays, s.Gaps, s.Backfills, s.Consumers, s.Repairs = EmptyIfNil(s.Delays), EmptyIfNil(s.Gaps), EmptyIfNil(s.Backfills), EmptyIfNil(s.Consumers), EmptyIfNil(s.Repairs)
-	all, removed := s.Pipelines, []Pipeline{}
+	s.Cluster.Nodes = EmptyIfNil(s.Cluster.Nodes)
+	s.Stores = ReplaceNilListsInStores(s.Stores)
+	s.Delays = EmptyIfNil(s.Delays)
+	s.Gaps = EmptyIfNil(s.Gaps)
+	s.Backfills = EmptyIfNil(s.Backfills)
+	s.Consumers = EmptyIfNil(s.Consumers)
+	s.Repairs = EmptyIfNil(s.Repairs)
+
+	all := s.Pipelines
+	removed := []Pipeline{}
 	s.Pipelines = []Pipeline{}
 	for _, p := range all {
 		p.Tables, p.Uncovered = EmptyIfNil(p.Tables), EmptyIfNil(p.Uncovered)
@@ -289,6 +301,7 @@ func (s Status) MarshalJSON() ([]byte, error) {
 			s.Pipelines = append(s.Pipelines, p)
 		}
 	}
+
 	// Do not escape < and > here: the calling encoder escapes them if it is configured to.
 	var out bytes.Buffer
 	enc := json.NewEncoder(&out)
@@ -303,6 +316,7 @@ func (s *Status) UnmarshalJSON(text []byte) error {
 	if err := json.Unmarshal(text, &read); err != nil {
 		return err
 	}
+
 	*s = Status(read.plainStatus)
 	for _, p := range read.Removed {
 		p.Removed = true

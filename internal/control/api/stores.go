@@ -139,6 +139,7 @@ func (t *StoreTable) NameWithMaxLag() string {
 	if t.DelaySeconds == nil {
 		return t.Name
 	}
+
 	// Do not say "no delay" here. No change is pending now, but the next change to this table will
 	// have to wait for a reconciliation.
 	if *t.DelaySeconds == 0 && t.Mode == TableReconciled {
@@ -276,7 +277,8 @@ func TooManyStoresWarning(stores int) *kafkasync.Fault {
 func ReplaceNilListsInStores(stores []Store) []Store {
 	all := make([]Store, len(stores))
 	for i, s := range stores {
-		s.Refused, s.Warnings = EmptyIfNil(s.Refused), EmptyIfNil(s.Warnings)
+		s.Refused = EmptyIfNil(s.Refused)
+		s.Warnings = EmptyIfNil(s.Warnings)
 		all[i] = s
 	}
 	return all

@@ -25,14 +25,25 @@ func (n *Node) openDelayer(delay time.Duration) (*delayer.Delayer, error) {
 		"topic.metadata.refresh.interval.ms": "10000",
 	}
 	maps.Copy(settings.Properties, n.cfg.Kafka.Properties)
+
 	log := n.log.With("delay", delay.String())
 	var made *delayer.Delayer
 	made, err := delayer.New(delayer.Config{
-		Name: n.cfg.Name, Delay: delay, Brokers: settings.Brokers, Properties: settings.Properties, Token: settings.Token,
-		Pairs: n.topicsWithDelay, Clock: n.clock, Logger: n.log,
+		Name:       n.cfg.Name,
+		Delay:      delay,
+		Brokers:    settings.Brokers,
+		Properties: settings.Properties,
+		Token:      settings.Token,
+		Pairs:      n.topicsWithDelay,
+		Clock:      n.clock,
+		Logger:     n.log,
 		OpenSink: func(ctx context.Context) (sink.Sink, error) {
 			return kafka.Open(ctx, settings, kafka.Options{
-				Logger: log, Notify: made.Status().SetStallError, Appended: n.clock.ObserveBrokerTime, InFlight: kafka.DefaultInFlight / 2, Health: &n.delayHealth,
+				Logger:   log,
+				Notify:   made.Status().SetStallError,
+				Appended: n.clock.ObserveBrokerTime,
+				InFlight: kafka.DefaultInFlight / 2,
+				Health:   &n.delayHealth,
 			})
 		},
 	})

@@ -22,9 +22,16 @@ import (
 func (n *Node) newDependencyTracker(p config.Pipeline, router *route.Router, db database.Source, log *slog.Logger) *dependency.Tracker {
 	state := storeStateOfPipeline{n, p.Name}
 	return dependency.New(dependency.Config{
-		Cluster: n.cfg.Name, Router: router, Records: state, Deferred: state, RepeatShare: p.RepeatShare, Database: db, Logger: log,
-		Rate: float64(p.Backfill.Rate), TempDir: filepath.Join(n.cfg.DataDir, n.cfg.NodeID),
-		Targets: func() []string { return n.stores.TablesWrittenByStores(p.Name) },
+		Cluster:     n.cfg.Name,
+		Router:      router,
+		Records:     state,
+		Deferred:    state,
+		RepeatShare: p.RepeatShare,
+		Database:    db,
+		Logger:      log,
+		Rate:        float64(p.Backfill.Rate),
+		TempDir:     filepath.Join(n.cfg.DataDir, n.cfg.NodeID),
+		Targets:     func() []string { return n.stores.TablesWrittenByStores(p.Name) },
 	})
 }
 
@@ -49,7 +56,9 @@ func (r storeStateOfPipeline) groupNeedsChildTables(consumerGroup string) bool {
 
 func (r storeStateOfPipeline) Changed() <-chan struct{} { return r.node.stores.Registry().Changed() }
 
-func (r storeStateOfPipeline) RequestReconciliation(ctx context.Context, gen *dependency.Generation, why string, after source.Commit, scope source.TenantScope) error {
+func (r storeStateOfPipeline) RequestReconciliation(
+	ctx context.Context, gen *dependency.Generation, why string, after source.Commit, scope source.TenantScope,
+) error {
 	return r.node.stores.RequestReconciliation(ctx, gen, why, after, scope)
 }
 

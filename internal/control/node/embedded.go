@@ -36,11 +36,13 @@ func (n *Node) notifyStoresOfBrokerRestart(ctx context.Context) {
 	if n.deps.Broker == nil {
 		return
 	}
+
 	n.AwaitReady(ctx)
 	err := n.raft.Barrier(ctx)
 	if err == nil {
 		err = n.stores.RecordBrokerRestart(ctx)
 	}
+
 	// After an error, Raft may still hold the stores' clean-stop markers, which could hide lost
 	// messages after a later crash. Starting the pipelines is safe anyway: each start increments
 	// the pipeline's lease epoch, and markers from older epochs are ignored.
@@ -89,7 +91,7 @@ func (n *Node) topicsWithDelay() ([]kafkasync.Pair, <-chan struct{}) {
 // withStaleOffsetsCleared wraps run so that its first call deletes the pipeline's saved
 // topic offsets. The embedded broker is empty after a restart. With the old offsets, the pipeline
 // would conclude that messages were lost, and resend every table even to up-to-date stores.
-func withStaleOffsetsCleared(run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
+func withStaleOffsetsCleared(run runFunc) runFunc {
 	forgotten := false // the runs of a pipeline never overlap
 	return func(ctx context.Context, lease pipeline.Lease) error {
 		if !forgotten && len(lease.Topics()) > 0 {
@@ -97,6 +99,7 @@ func withStaleOffsetsCleared(run func(context.Context, pipeline.Lease) error) fu
 				return fmt.Errorf("clearing the saved topic offsets after a restart of the embedded broker: %w", err)
 			}
 		}
+
 		forgotten = true
 		return run(ctx, lease)
 	}

@@ -31,7 +31,7 @@ type ephemeralSlot struct {
 
 // withStaleSlotDropped wraps run so that its first attempt drops any slot that a killed node left
 // behind.
-func (s *ephemeralSlot) withStaleSlotDropped(run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
+func (s *ephemeralSlot) withStaleSlotDropped(run runFunc) runFunc {
 	return func(ctx context.Context, lease pipeline.Lease) error {
 		if !s.owned {
 			if err := s.source.DropSlot(ctx); err != nil {
@@ -49,13 +49,16 @@ func (s *ephemeralSlot) drop(ctx context.Context) {
 	if !s.owned {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), dropTimeout)
 	defer cancel()
+
 	for pause := 10 * time.Millisecond; ; pause = min(2*pause, maxDropPause) {
 		left, err := s.source.DropServerObjects(ctx)
 		if err != nil && wait.For(ctx, pause) {
 			continue
 		}
+
 		if err != nil {
 			s.log.WarnContext(ctx, "the ephemeral slot or publication could not be dropped; the next ephemeral run drops it", "err", err)
 		} else if len(left) > 0 {

@@ -41,7 +41,8 @@ func (r handoverReason) logText() (problem, successor string, attrs []any) {
 	if r.Unreached != "" {
 		return "the database or Kafka is unreachable from this node", "a node that can connect", []any{"unreached", r.Unreached}
 	}
-	return "this node's config file omits tables that the cluster captures", "a node whose config file is complete", []any{"lacks", r.Lacks.String()}
+	return "this node's config file omits tables that the cluster captures", "a node whose config file is complete",
+		[]any{"lacks", r.Lacks.String()}
 }
 
 // leadershipHandover moves Raft leadership to a node that is better able to run the pipelines.
@@ -99,10 +100,12 @@ func (h *leadershipHandover) stepDownIfTablesMissing(ctx context.Context, state 
 		h.loggedObstacle = ""
 		return false
 	}
+
 	if time.Now().Before(h.nextConfigPoll) {
 		return false
 	}
 	h.nextConfigPoll = time.Now().Add(handoverRetryAfter)
+
 	voters := followerIDs(state)
 	replies := cluster.PollNodes[cluster.Tables](ctx, h.report.Peers, voters, cluster.AskMissingTables, covered)
 	return h.transferToFirstEligible(ctx, voters, handoverReason{From: state.ID, Lacks: lacks}, func(id string) string {
@@ -140,17 +143,21 @@ func whyCannotTakeOver(id string, pollErr error, missingTables cluster.Tables) s
 // transferToFirstEligible tries to transfer leadership to each voter in turn, and reports whether a
 // transfer succeeded. It skips the voters for which objectionTo returns a reason. If no transfer
 // succeeds, it logs all reasons, unless they are the same as last time.
-func (h *leadershipHandover) transferToFirstEligible(ctx context.Context, voters []string, why handoverReason, objectionTo func(id string) string) bool {
+func (h *leadershipHandover) transferToFirstEligible(
+	ctx context.Context, voters []string, why handoverReason, objectionTo func(id string) string,
+) bool {
 	logged := &h.loggedObstacle
 	if why.Unreached != "" {
 		logged = &h.probes.loggedObstacle
 	}
 	problem, successor, attrs := why.logText()
+
 	var objections []string
 	for _, id := range voters {
 		objection := objectionTo(id)
 		if objection == "" {
-			h.log.WarnContext(ctx, problem+": transferring leadership to "+successor, append(attrs, "to", id)...) //nolint:sloglint // one of two constant texts
+			//nolint:sloglint // one of two constant texts
+			h.log.WarnContext(ctx, problem+": transferring leadership to "+successor, append(attrs, "to", id)...)
 			err := h.transferTo(ctx, id, why)
 			if err == nil {
 				*logged = ""
@@ -160,8 +167,10 @@ func (h *leadershipHandover) transferToFirstEligible(ctx context.Context, voters
 		}
 		objections = append(objections, objection)
 	}
+
 	if text := strings.Join(objections, "; "); text != *logged && ctx.Err() == nil {
-		h.log.WarnContext(ctx, problem+", and no other node can take over as leader", append(attrs, "reason", text)...) //nolint:sloglint // one of two constant texts
+		//nolint:sloglint // one of two constant texts
+		h.log.WarnContext(ctx, problem+", and no other node can take over as leader", append(attrs, "reason", text)...)
 		*logged = text
 	}
 	return false
@@ -170,15 +179,18 @@ func (h *leadershipHandover) transferToFirstEligible(ctx context.Context, voters
 func (h *leadershipHandover) transferTo(ctx context.Context, to string, why handoverReason) error {
 	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
+
 	if _, err := cluster.SendRequest[bool](ctx, cluster.NewSenderToNode(h.report.Peers, to), cluster.AskTakeOver, why); err != nil {
 		return err
 	}
+
 	timeout := transferTimeout
 	if why.Unreached != "" {
 		timeout = disconnectedTransferTimeout
 	}
 	limited, end := context.WithTimeout(ctx, timeout)
 	defer end()
+
 	err := h.transfer(limited, to)
 	if errors.Is(err, context.DeadlineExceeded) && h.awaitStepDown(ctx) {
 		return nil
@@ -196,11 +208,14 @@ func (h *leadershipHandover) awaitStepDown(ctx context.Context) bool {
 // recordIncomingTransfer records that the leader is about to transfer leadership to this node, and
 // why.
 func (h *leadershipHandover) recordIncomingTransfer(ctx context.Context, why handoverReason) {
-	if hold := max(why.Hold, reachCheckInterval); why.Unreached != "" {
+	if why.Unreached != "" {
+		hold := max(why.Hold, reachCheckInterval)
 		h.probes.takeover.Store(&takeover{time.Now().Add(hold), hold})
 		h.log.InfoContext(ctx, "this node takes over leadership from a node that cannot reach the database or Kafka",
 			"instead_of", why.From, "unreached", why.Unreached)
 		return
 	}
-	h.log.InfoContext(ctx, "this node takes over leadership from a node whose config file omits captured tables", "instead_of", why.From, "lacks", why.Lacks.String())
+
+	h.log.InfoContext(ctx, "this node takes over leadership from a node whose config file omits captured tables",
+		"instead_of", why.From, "lacks", why.Lacks.String())
 }

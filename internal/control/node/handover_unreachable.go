@@ -62,12 +62,14 @@ func (h *leadershipHandover) stepDownIfDisconnected(ctx context.Context, state r
 	waiting := h.stalledPipelines()
 	if len(waiting) == 0 {
 		h.report.RecordUnreachableServers(nil)
-		h.probes.next, h.probes.loggedObstacle = time.Time{}, ""
+		h.probes.next = time.Time{}
+		h.probes.loggedObstacle = ""
 		return false
 	}
 	if time.Now().Before(h.probes.next) {
 		return false
 	}
+
 	covered := cluster.CapturedTables(state.Pipelines)
 	mine := h.report.ProbeServers(ctx, covered)
 	missing := mine.UnreachableServers(waiting)
@@ -77,17 +79,23 @@ func (h *leadershipHandover) stepDownIfDisconnected(ctx context.Context, state r
 		return false
 	}
 	h.report.RecordUnreachableServers(&mine)
+
 	why := handoverReason{From: state.ID, Unreached: human.List(missing)}
-	if last := h.probes.takeover.Load(); last != nil && time.Now().Before(last.until) {
+	last := h.probes.takeover.Load()
+	if last != nil && time.Now().Before(last.until) {
 		return true
-	} else if last != nil && time.Since(last.until) < calmAfter {
+	}
+	if last != nil && time.Since(last.until) < calmAfter {
 		why.Hold = min(2*last.hold, maxHold)
 	}
+
 	voters := followerIDs(state)
-	replies := cluster.PollNodesWithTimeout[status.Reachability](ctx, status.ProbeTimeout+cluster.StatusPollTimeout, h.report.Peers, voters, cluster.AskReachability, covered)
+	replies := cluster.PollNodesWithTimeout[status.Reachability](ctx, status.ProbeTimeout+cluster.StatusPollTimeout, h.report.Peers,
+		voters, cluster.AskReachability, covered)
 	if len(h.stalledPipelines()) == 0 { // the pipelines may have recovered during the poll
 		return true
 	}
+
 	h.transferToFirstEligible(ctx, voters, why, func(id string) string {
 		r := replies[id]
 		if why := whyCannotTakeOver(id, r.Err, r.Answer.Lacks.Without(mine.Lacks)); why != "" {
@@ -104,32 +112,40 @@ func (h *leadershipHandover) stepDownIfDisconnected(ctx context.Context, state r
 // stalledPipelines returns the pipelines that have been in trouble on this leader for at least
 // reachCheckAfter. Stopped and paused pipelines do not count.
 func (h *leadershipHandover) stalledPipelines() (names []string) {
-	now, troubles := time.Now(), map[string]trouble{}
+	now := time.Now()
+	troubles := map[string]trouble{}
+
 	for _, p := range h.report.PipelineSnapshots() {
 		t, known := h.probes.troubles[p.Name]
 		failures := p.Restarts[kafkasync.Retry.String()] + p.Restarts[kafkasync.Wait.String()]
 		switch {
 		case known && failures > t.failures:
-			t.since, t.failedAt = cmp.Or(t.since, now), &p.Position
+			t.since = cmp.Or(t.since, now)
+			t.failedAt = &p.Position
 		case status.MayBeWaitingForServer(&p):
 			t.since = cmp.Or(t.since, now.Add(-p.Silence))
-		// A new stream's lag is 0 until it has been measured.
-		case p.State != pipeline.Streaming, t.failedAt == nil, *t.failedAt != p.Position, p.LagBytes == 0 && now.Sub(t.since) >= reachCheckAfter:
+		case p.State != pipeline.Streaming, t.failedAt == nil, *t.failedAt != p.Position,
+			p.LagBytes == 0 && now.Sub(t.since) >= reachCheckAfter: // a new stream's lag is 0 until it has been measured
 			t = trouble{}
 		}
+
 		if !t.since.IsZero() && now.Sub(t.since) >= reachCheckAfter {
 			names = append(names, p.Name)
 		}
 		t.failures = failures
 		troubles[p.Name] = t
 	}
+
 	h.probes.troubles = troubles
 	return names
 }
 
 // clearTimersAndProbeResults clears the state that applies only while this node is the leader.
 func (h *leadershipHandover) clearTimersAndProbeResults() {
-	h.nextConfigPoll, h.loggedObstacle = time.Time{}, ""
-	h.probes.troubles, h.probes.next, h.probes.loggedObstacle = nil, time.Time{}, ""
+	h.nextConfigPoll = time.Time{}
+	h.loggedObstacle = ""
+	h.probes.troubles = nil
+	h.probes.next = time.Time{}
+	h.probes.loggedObstacle = ""
 	h.report.RecordUnreachableServers(nil)
 }

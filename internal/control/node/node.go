@@ -33,19 +33,22 @@ import (
 
 // Node is one kafkasync process of the cluster.
 type Node struct {
-	cfg       *config.Config
-	deps      Dependencies
-	log       *slog.Logger
-	raft      *raftstate.Node
-	web       *web.Server
-	report    *status.Collector
-	events    *events.Recorder
-	operator  *admin.Operator
-	handover  *leadershipHandover
+	cfg  *config.Config
+	deps Dependencies
+	log  *slog.Logger
+
+	raft     *raftstate.Node
+	web      *web.Server
+	report   *status.Collector
+	events   *events.Recorder
+	operator *admin.Operator
+	handover *leadershipHandover
+
 	pipelines supervisor.Pipelines
 	slots     []*ephemeralSlot // dropped at exit
 	delays    *delays.Runner
 	stores    *leader.Leader
+
 	// the brokers' clock, estimated from the acknowledgements to all sinks
 	clock       *delayer.Clock
 	delayHealth kafka.Health          // shared by the delayers
@@ -55,14 +58,17 @@ type Node struct {
 // New checks the configuration and connects the parts of the node. It opens nothing.
 func New(cfg *config.Config, parts Dependencies, log *slog.Logger) (*Node, error) {
 	n := &Node{cfg: cfg, deps: parts, log: log, clock: delayer.NewClock(time.Now)}
+
 	var metrics *web.Metrics
 	settings := parts.Raft
-	settings.Logger, settings.Answer = log, n.handlePeerRequest
+	settings.Logger = log
+	settings.Answer = n.handlePeerRequest
 	settings.Observe = func(took time.Duration) { metrics.ObserveRaftCommit(took) }
 	var err error
 	if n.raft, err = raftstate.New(settings); err != nil {
 		return nil, fmt.Errorf("setting up the cluster: %w", err)
 	}
+
 	for _, p := range cfg.Pipelines {
 		managed, err := n.newPipeline(p)
 		if err != nil {
@@ -70,23 +76,49 @@ func New(cfg *config.Config, parts Dependencies, log *slog.Logger) (*Node, error
 		}
 		n.pipelines = append(n.pipelines, managed)
 	}
+
 	n.delays = delays.New(n.raft, n.openDelayer, parts.Timing.ReleaseDelayAfter, log)
 	n.stores = leader.New(cfg, n.raft, parts.StoreGroups, n.pipelines, log)
 	n.stores.Reporter.EmbeddedRetention = EmbeddedRetention(cfg)
 	n.events = events.New(n.raft, func(ctx context.Context) (api.Status, error) { return n.report.ClusterStatus(ctx) }, log)
+
 	roster := status.NewRoster(n.raft, parts.Groups, log)
 	n.report = status.New(status.Config{
-		Name: cfg.Name, Peers: n.raft, CheckReady: n.raft.Ready, Pairs: n.raft.DelayedTopics,
-		Address: ownHTTPAddress(cfg), Addresses: httpAddresses(cfg), ListedPeers: settings.Peers,
-		Pipelines: n.pipelines, Delays: n.delays, Stores: n.stores.Reporter, Groups: parts.Groups, ReachKafka: parts.ReachKafka, Logger: log,
-		PendingConfig: parts.PendingConfig, KafkaClusterID: parts.KafkaClusterID, Embedded: cfg.Embedded, Journal: n.events,
-		OnGroups: n.stores.Meter.RecordGroups, Roster: roster,
+		Name:           cfg.Name,
+		Peers:          n.raft,
+		CheckReady:     n.raft.Ready,
+		Pairs:          n.raft.DelayedTopics,
+		Address:        ownHTTPAddress(cfg),
+		Addresses:      httpAddresses(cfg),
+		ListedPeers:    settings.Peers,
+		Pipelines:      n.pipelines,
+		Delays:         n.delays,
+		Stores:         n.stores.Reporter,
+		Groups:         parts.Groups,
+		ReachKafka:     parts.ReachKafka,
+		Logger:         log,
+		PendingConfig:  parts.PendingConfig,
+		KafkaClusterID: parts.KafkaClusterID,
+		Embedded:       cfg.Embedded,
+		Journal:        n.events,
+		OnGroups:       n.stores.Meter.RecordGroups,
+		Roster:         roster,
 	})
+
 	n.operator = &admin.Operator{
-		Peers: n.raft, Membership: n.raft, Hold: n.raft.HoldLease, Pipelines: n.pipelines, Stores: n.stores, Delays: n.delays, Logger: log,
-		Reload: parts.Reload, Executed: n.events.RecordCommand, Roster: roster,
+		Peers:      n.raft,
+		Membership: n.raft,
+		Hold:       n.raft.HoldLease,
+		Pipelines:  n.pipelines,
+		Stores:     n.stores,
+		Delays:     n.delays,
+		Logger:     log,
+		Reload:     parts.Reload,
+		Executed:   n.events.RecordCommand,
+		Roster:     roster,
 	}
 	n.handover = &leadershipHandover{report: n.report, transfer: n.raft.TransferLeadership, log: log}
+
 	metrics = web.NewMetrics(n.report.IsLeader, n.report.PipelineSnapshots, n.report.PipelineMetrics, n.delays.Metrics)
 	metrics.DroppedLogLines = parts.DroppedLogLines
 	metrics.ExpiredConsumers = n.report.ExpiredConsumers
@@ -94,13 +126,18 @@ func New(cfg *config.Config, parts Dependencies, log *slog.Logger) (*Node, error
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(metrics, web.StoreMetrics(n.report.StoresForMetrics), collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+
 	n.web, err = web.New(web.Config{
-		Listen: cfg.HTTP.Listen, Token: cfg.HTTP.Token, ReadToken: cfg.HTTP.ReadToken,
-		CertFile: cfg.HTTP.TLS.Cert, KeyFile: cfg.HTTP.TLS.Key,
+		Listen:    cfg.HTTP.Listen,
+		Token:     cfg.HTTP.Token,
+		ReadToken: cfg.HTTP.ReadToken,
+		CertFile:  cfg.HTTP.TLS.Cert,
+		KeyFile:   cfg.HTTP.TLS.Key,
 	}, n.report, n.operator, registry, log)
 	if err != nil {
 		return nil, fmt.Errorf("setting up HTTP: %w", err)
 	}
+
 	if parts.ListenHTTP == nil {
 		n.deps.ListenHTTP = n.web.Listen
 	}
@@ -133,6 +170,7 @@ func (n *Node) Run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	failed := make(chan error, 2)
@@ -148,7 +186,10 @@ func (n *Node) Run(ctx context.Context) error {
 			pipelines.Go(func() { m.Supervisor.Run(ctx) })
 		}
 	})
-	for _, run := range []func(context.Context){n.delays.Run, n.registerDelayRules, n.handover.run, n.warnOfRemovedPipelines, n.report.Run, n.stores.Run, n.events.Run} {
+
+	for _, run := range []func(context.Context){
+		n.delays.Run, n.registerDelayRules, n.handover.run, n.warnOfRemovedPipelines, n.report.Run, n.stores.Run, n.events.Run,
+	} {
 		services.Go(func() { run(ctx) })
 	}
 	n.log.InfoContext(ctx, "running", "node", n.cfg.NodeID, "http", listener.Addr().String())
@@ -157,19 +198,23 @@ func (n *Node) Run(ctx context.Context) error {
 	case <-ctx.Done():
 	case err = <-failed:
 	}
+
 	stop()
 	pipelines.Wait()
+
 	if n.deps.Broker != nil && err == nil {
 		services.Wait()
 		n.drainStores(ctx)
 		n.deps.Drained()
 	}
+
 	for _, slot := range n.slots {
 		services.Go(func() { slot.drop(ctx) })
 	}
 	stopRaft()
 	services.Wait()
 	stopHTTP()
+
 	if err == nil {
 		select {
 		case err = <-failed: // failed during the shutdown
@@ -189,6 +234,7 @@ func runInBackground(ctx context.Context, failed chan<- error, what string, run 
 			failed <- fmt.Errorf("%s: %w", what, err)
 		}
 	})
+
 	return func() {
 		cancel()
 		running.Wait()
@@ -208,10 +254,12 @@ func (n *Node) warnOfRemovedPipelines(ctx context.Context) {
 		if !cluster.IsLeader(state) {
 			continue
 		}
+
 		for _, p := range n.pipelines.RemovedFromConfig(state.Pipelines) {
 			if !warned[p.Name] {
 				warned[p.Name] = true
-				n.log.WarnContext(ctx, "the cluster state has a pipeline that is not in the config file", "pipeline", p.Name, "err", supervisor.PipelineNotInConfigFault(p.Name))
+				n.log.WarnContext(ctx, "the cluster state has a pipeline that is not in the config file",
+					"pipeline", p.Name, "err", supervisor.PipelineNotInConfigFault(p.Name))
 			}
 		}
 	}

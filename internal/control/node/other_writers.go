@@ -31,6 +31,7 @@ func (o *sharedTopicCheck) warnOnceIfTopicsShared(ctx context.Context, router *r
 		return
 	}
 	o.inspected = true
+
 	found, _ := router.Topics(tables) // the pipeline reports this error itself
 	var topics []kafka.Topic
 	for _, t := range found {
@@ -38,6 +39,7 @@ func (o *sharedTopicCheck) warnOnceIfTopicsShared(ctx context.Context, router *r
 			topics = append(topics, kafka.Topic{Name: t.Name, Pipelines: database.PipelineNames(o.cfg)})
 		}
 	}
+
 	warn := func() {
 		for _, f := range o.check(ctx, topics) {
 			o.log.WarnContext(ctx, "a pipeline from another config file has also published to these topics",

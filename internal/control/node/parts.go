@@ -31,6 +31,7 @@ type Dependencies struct {
 	// topics. A foreign pipeline is one from another config file. See
 	// kafka.CheckForOtherPipelinesOnTopics.
 	CheckWriters func(ctx context.Context, topics []kafka.Topic) []kafkasync.Finding
+
 	// ListenHTTP opens the listener of the HTTP server. If it is nil, the node listens on the
 	// address in the http.listen setting.
 	ListenHTTP  func(ctx context.Context) (net.Listener, error)
@@ -38,6 +39,7 @@ type Dependencies struct {
 	StoreGroups leader.Groups
 	Raft        raftstate.Config
 	Timing      Timing
+
 	// Broker is the embedded broker, which loses its messages when the node stops. If Broker is
 	// set, the shutdown waits for the stores to apply all messages, so that they need no repair
 	// after the restart. It is nil with an external Kafka, and with 'run --ephemeral', where no
@@ -48,6 +50,7 @@ type Dependencies struct {
 	// node answers the child's requests until Drained returns. Drained is set only if Broker is
 	// set.
 	Drained func()
+
 	// PendingConfig returns the edits of the config file that are not in effect. It may be nil.
 	PendingConfig func() []kafkasync.Fault
 	// DroppedLogLines counts the lines that the log has lost. It may be nil.
@@ -72,6 +75,7 @@ func ProductionDependencies(cfg *config.Config) Dependencies {
 		Raft:        raftConfigOf(cfg),
 		Timing:      timingOf(cfg),
 	}
+
 	if !cfg.Embedded {
 		deps.KafkaClusterID = func(ctx context.Context) (string, error) { return kafka.FetchClusterID(ctx, cfg.Kafka) }
 	}

@@ -18,6 +18,7 @@ func (n *Node) handlePeerRequest(ctx context.Context, payload []byte) ([]byte, e
 	if err := json.Unmarshal(payload, &q); err != nil {
 		return nil, fmt.Errorf("reading a request: %w", err)
 	}
+
 	switch q.Kind {
 	case cluster.AskStatus:
 		current, err := n.report.ClusterStatus(ctx)
@@ -32,15 +33,18 @@ func (n *Node) handlePeerRequest(ctx context.Context, payload []byte) ([]byte, e
 		return json.Marshal(n.report.SelfReport())
 	case cluster.AskHistory:
 		return json.Marshal(n.report.History())
+
 	case cluster.AskRecordEvents:
 		return cluster.HandleRequest(q, func(events []api.Event) (bool, error) {
 			n.events.RecordForwarded(events)
 			return true, nil
 		})
+
 	case cluster.AskAcknowledge:
 		return json.Marshal(n.operator.Delays.AcknowledgeLostMessages())
 	case cluster.AskCommand:
 		return cluster.HandleRequest(q, func(f admin.Forwarded) (admin.Outcome, error) { return n.operator.ExecuteForwarded(ctx, f) })
+
 	case cluster.AskMissingTables:
 		return cluster.HandleRequest(q, func(c cluster.Tables) (cluster.Tables, error) {
 			return n.report.Pipelines.TablesMissingFromConfig(c), nil
@@ -50,6 +54,7 @@ func (n *Node) handlePeerRequest(ctx context.Context, payload []byte) ([]byte, e
 			p := n.pipelines.Find(o.Pipeline)
 			return p != nil && p.Captures(o.Table), nil
 		})
+
 	case cluster.AskReachability:
 		return cluster.HandleRequest(q, func(c cluster.Tables) (status.Reachability, error) { return n.report.ProbeServers(ctx, c), nil })
 	case cluster.AskTakeOver:
@@ -57,15 +62,18 @@ func (n *Node) handlePeerRequest(ctx context.Context, payload []byte) ([]byte, e
 			n.handover.recordIncomingTransfer(ctx, s)
 			return true, nil
 		})
+
 	case cluster.AskDropped:
 		return cluster.HandleRequest(q, func(pipeline string) (bool, error) {
 			has := n.operator.MarkPipelineDropped(pipeline)
 			if has {
-				n.log.WarnContext(ctx, "an operator is dropping a pipeline that is in this node's config file; the pipeline will not run on this node",
+				n.log.WarnContext(ctx,
+					"an operator is dropping a pipeline that is in this node's config file; the pipeline will not run on this node",
 					"err", supervisor.PipelineDroppedFault(pipeline))
 			}
 			return has, nil
 		})
+
 	default:
 		return nil, fmt.Errorf("this release does not support requests of kind %q", q.Kind)
 	}

@@ -20,9 +20,16 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
+// runFunc runs a pipeline under a lease, and backfillsFunc runs its backfills beside it. The node
+// adds features to a pipeline by wrapping them.
+type (
+	runFunc       = func(context.Context, pipeline.Lease) error
+	backfillsFunc = func(context.Context, *pipeline.BackfillPublisher) error
+)
+
 // withPublisherTracking wraps runBackfills so that other goroutines can find its publisher.
 // current points to that publisher while runBackfills is running, and is nil otherwise.
-func withPublisherTracking(current *atomic.Pointer[pipeline.BackfillPublisher], runBackfills func(context.Context, *pipeline.BackfillPublisher) error) func(context.Context, *pipeline.BackfillPublisher) error {
+func withPublisherTracking(current *atomic.Pointer[pipeline.BackfillPublisher], runBackfills backfillsFunc) backfillsFunc {
 	return func(ctx context.Context, out *pipeline.BackfillPublisher) error {
 		current.Store(out)
 		defer current.Store(nil)
@@ -35,28 +42,39 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 	if err != nil {
 		return supervisor.Pipeline{}, err
 	}
+
 	log := n.log.With("pipeline", p.Name)
 	heals := !p.ByHand && backfill.AutoStartMode(p.Backfill.Mode) != backfill.Off
 	source, err := n.deps.NewSource(n.cfg, p, router, heals, log)
 	if err != nil {
 		return supervisor.Pipeline{}, err
 	}
+
 	stored := &raftstore.Repository{Pipeline: p.Name, Mode: backfill.AutoStartMode(p.Backfill.Mode), Rate: p.Backfill.Rate, Raft: n.raft}
-	wake, tracker := make(chan struct{}, 1), n.newDependencyTracker(p, router, source, log)
+	wake := make(chan struct{}, 1)
+	tracker := n.newDependencyTracker(p, router, source, log)
 	beside, err := n.newBackfillRunner(p, router, source, stored, tracker, wake, log)
 	if err != nil {
 		return supervisor.Pipeline{}, err
 	}
+
 	var pipe *pipeline.Pipeline
 	producers := kafka.Options{Logger: log, Appended: n.clock.ObserveBrokerTime, Health: &kafka.Health{}}
 	writers := &sharedTopicCheck{cfg: n.cfg, check: n.deps.CheckWriters, log: log}
 	outlet := &atomic.Pointer[pipeline.BackfillPublisher]{}
+
 	for _, one := range append(router.DelayRules(), route.DelayRuleForStoreTables(n.cfg.Name)) {
 		n.delayRules = append(n.delayRules, raftstate.DelayRule(one))
 	}
+
 	pipe, err = pipeline.New(pipeline.Config{
-		Name: p.Name, Source: source, Router: router, Logger: n.log, RunBackfills: withPublisherTracking(outlet, withPeriodicTableSchemaReload(beside, router, source, log)),
-		QueueTouchQuery: newQueueTouchFunc(stored, router, wake), Dependents: tracker,
+		Name:            p.Name,
+		Source:          source,
+		Router:          router,
+		Logger:          n.log,
+		RunBackfills:    withPublisherTracking(outlet, withPeriodicTableSchemaReload(beside, router, source, log)),
+		QueueTouchQuery: newQueueTouchFunc(stored, router, wake),
+		Dependents:      tracker,
 		Topics: func(ctx context.Context) ([]string, error) {
 			if err := loadTableSchemasForTouch(ctx, router, source); err != nil {
 				return nil, err
@@ -73,20 +91,42 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 		return supervisor.Pipeline{}, err
 	}
 	showBlockersInStatus(source, pipe.Status())
+
 	formats := &schemaRegistryCache{}
 	run := formats.withRegistryEncoders(n.cfg.Registry, p, router, log, withRunSetup(pipe.Run, router, writers))
 	run = n.withLeftoverStateCleanup(n.withThrottle(run, p, source, log), p, source, log)
+
 	supervised := supervisor.Config{
-		Name: p.Name, Raft: n.raft, Run: n.withDelayRulesSavedToRaft(run), Source: source, Status: pipe.Status(), Logger: n.log,
+		Name:     p.Name,
+		Raft:     n.raft,
+		Run:      n.withDelayRulesSavedToRaft(run),
+		Source:   source,
+		Status:   pipe.Status(),
+		Logger:   n.log,
 		Siblings: func() supervisor.Pipelines { return n.pipelines },
 	}
 	if heals {
 		supervised.Recovery = &supervisor.Recovery{After: n.deps.Timing.RecoverAfter, ReachKafka: n.deps.ReachKafka}
 	}
+
 	return supervisor.Pipeline{
-		Name: p.Name, Status: pipe.Status(), Source: source, Slotless: !database.HasSlots(p), Backfills: stored, Outlet: outlet, SlowedBy: n.slowedBy(producers.Health),
-		Router: router, Captures: router.Captures, Unmentioned: n.newTableFilter(p.Name, router), RefusedSchemas: formats.rejectedSchemas,
-		Supervisor: supervisor.New(supervised), Dependencies: tracker, Hurry: func() { tracker.SaveQueuedReconciliationsNow(); pipe.RequestCheckpoint() },
+		Name:           p.Name,
+		Status:         pipe.Status(),
+		Source:         source,
+		Slotless:       !database.HasSlots(p),
+		Backfills:      stored,
+		Outlet:         outlet,
+		SlowedBy:       n.slowedBy(producers.Health),
+		Router:         router,
+		Captures:       router.Captures,
+		Unmentioned:    n.newTableFilter(p.Name, router),
+		RefusedSchemas: formats.rejectedSchemas,
+		Supervisor:     supervisor.New(supervised),
+		Dependencies:   tracker,
+		Hurry: func() {
+			tracker.SaveQueuedReconciliationsNow()
+			pipe.RequestCheckpoint()
+		},
 	}, nil
 }
 
@@ -100,15 +140,15 @@ func showBlockersInStatus(db database.Source, status *pipeline.Status) {
 // withLeftoverStateCleanup wraps run to clear what the previous process left behind. With the
 // embedded broker, it clears the saved offsets. Under 'run --ephemeral', it drops the replication
 // slot.
-func (n *Node) withLeftoverStateCleanup(
-	run func(context.Context, pipeline.Lease) error, p config.Pipeline, db database.Source, log *slog.Logger,
-) func(context.Context, pipeline.Lease) error {
+func (n *Node) withLeftoverStateCleanup(run runFunc, p config.Pipeline, db database.Source, log *slog.Logger) runFunc {
 	if n.cfg.Embedded {
 		run = withStaleOffsetsCleared(run)
 	}
+
 	if n.cfg.Ephemeral && database.HasSlots(p) {
 		slot := &ephemeralSlot{source: db, log: log}
-		n.slots, run = append(n.slots, slot), slot.withStaleSlotDropped(run)
+		n.slots = append(n.slots, slot)
+		run = slot.withStaleSlotDropped(run)
 	}
 	return run
 }
@@ -117,7 +157,7 @@ func (n *Node) withLeftoverStateCleanup(
 // delays in Raft. The cluster keeps a delayer running for as long as any node has registered
 // it. Every message that the pipeline publishes to those topics is therefore resent after its
 // delay.
-func (n *Node) withDelayRulesSavedToRaft(run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
+func (n *Node) withDelayRulesSavedToRaft(run runFunc) runFunc {
 	return func(ctx context.Context, lease pipeline.Lease) error {
 		if err := n.raft.RegisterDelayRules(ctx, n.delayRules); err != nil {
 			return fmt.Errorf("registering the topics that use delay messages: %w", err)
@@ -127,7 +167,7 @@ func (n *Node) withDelayRulesSavedToRaft(run func(context.Context, pipeline.Leas
 }
 
 // withRunSetup wraps run with the steps that prepare the router and the shared-topic check.
-func withRunSetup(run func(context.Context, pipeline.Lease) error, router *route.Router, writers *sharedTopicCheck) func(context.Context, pipeline.Lease) error {
+func withRunSetup(run runFunc, router *route.Router, writers *sharedTopicCheck) runFunc {
 	return func(ctx context.Context, lease pipeline.Lease) error {
 		// Forget which table used which topic, because tables may have been renamed or dropped since
 		// the last run.

@@ -23,11 +23,13 @@ type schemaRegistryCache struct {
 // withRegistryEncoders wraps run, which runs a pipeline, so that the pipeline encodes its messages
 // with schemas from the schema registry. It returns run unchanged if no table rule needs a
 // registry.
-func (s *schemaRegistryCache) withRegistryEncoders(cfg schema.Config, p config.Pipeline, router *route.Router, log *slog.Logger, run func(context.Context, pipeline.Lease) error,
-) func(context.Context, pipeline.Lease) error {
+func (s *schemaRegistryCache) withRegistryEncoders(
+	cfg schema.Config, p config.Pipeline, router *route.Router, log *slog.Logger, run runFunc,
+) runFunc {
 	if !database.NeedsSchemaRegistry(p) {
 		return run
 	}
+
 	return func(ctx context.Context, lease pipeline.Lease) error {
 		registry := s.registry.Load()
 		if registry == nil {
@@ -37,6 +39,7 @@ func (s *schemaRegistryCache) withRegistryEncoders(cfg schema.Config, p config.P
 			}
 			s.registry.Store(registry)
 		}
+
 		router.SetSchemaEncoderFactory(func(p route.PayloadLayout) (route.Encoder, error) { return registry.Encoder(ctx, &p) })
 		return run(ctx, lease)
 	}

@@ -11,9 +11,13 @@ import (
 // raftConfigOf returns the settings of package raftstate for this node.
 func raftConfigOf(cfg *config.Config) raftstate.Config {
 	settings := raftstate.Config{
-		ID: cfg.NodeID, Dir: filepath.Join(cfg.DataDir, cfg.NodeID), Address: cfg.RaftAddress, Listen: cfg.RaftListen,
+		ID:              cfg.NodeID,
+		Dir:             filepath.Join(cfg.DataDir, cfg.NodeID),
+		Address:         cfg.RaftAddress,
+		Listen:          cfg.RaftListen,
 		ElectionTimeout: cfg.Cluster.ElectionTimeout,
 	}
+
 	for _, n := range cfg.Cluster.Nodes {
 		if n.Raft != "" {
 			settings.Peers = append(settings.Peers, raftstate.Peer{ID: n.ID, Address: n.Raft})

@@ -52,6 +52,7 @@ func (s *kafkaStall) updateStatusAndLog(err error) {
 	if s.waiting == (err != nil) {
 		return
 	}
+
 	s.waiting = err != nil
 	switch {
 	case s.waiting:

@@ -20,20 +20,21 @@ const throttleInterval = time.Second
 
 // withThrottle wraps run so that the conditions of the pipeline's throttle are checked meanwhile.
 // The last result stays in force between two runs, so a restart does not release the throttle.
-func (n *Node) withThrottle(
-	run func(context.Context, pipeline.Lease) error, p config.Pipeline, db database.Source, log *slog.Logger,
-) func(context.Context, pipeline.Lease) error {
+func (n *Node) withThrottle(run runFunc, p config.Pipeline, db database.Source, log *slog.Logger) runFunc {
 	if !p.Throttle.IsSet() {
 		return run
 	}
+
 	t := &throttle{log: log, set: func(why string) { n.stores.Registry().SetThrottled(p.Name, why) }}
 	return func(ctx context.Context, lease pipeline.Lease) error {
 		loader := db.NewLoader(func() source.Position { return cluster.PipelineState(n.raft, p.Name).Position })
 		defer loader.Close(ctx)
+
 		var checking sync.WaitGroup
 		defer checking.Wait()
 		running, cancel := context.WithCancel(ctx)
 		defer cancel()
+
 		for i, check := range database.ThrottleChecks(p.Throttle, loader) {
 			checking.Go(func() {
 				for again := true; again; again = wait.For(running, throttleInterval) {
@@ -43,6 +44,7 @@ func (n *Node) withThrottle(
 				}
 			})
 		}
+
 		return run(ctx, lease)
 	}
 }
@@ -59,13 +61,17 @@ type throttle struct {
 func (t *throttle) update(ctx context.Context, check int, why string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	for len(t.reasons) <= check {
 		t.reasons = append(t.reasons, "")
 	}
+
 	before := cmp.Or(t.reasons...)
 	t.reasons[check] = why
 	now := cmp.Or(t.reasons...)
-	switch t.set(now); {
+	t.set(now)
+
+	switch {
 	case before == "" && now != "":
 		t.log.InfoContext(ctx, "bulk work is throttled", "why", now)
 	case before != "" && now == "":

@@ -20,8 +20,11 @@ type Timing struct {
 func DefaultTiming() Timing {
 	const interval, retention = time.Minute, time.Hour
 	return Timing{
-		RecoverAfter: interval, ReleaseDelayAfter: interval, CheckTopicsEvery: interval, Retention: retention,
-		Backfill: backfill.Timing{QuietFor: interval, RetryRefusedAfter: interval},
+		RecoverAfter:      interval,
+		ReleaseDelayAfter: interval,
+		CheckTopicsEvery:  interval,
+		Retention:         retention,
+		Backfill:          backfill.Timing{QuietFor: interval, RetryRefusedAfter: interval},
 	}
 }
 
@@ -35,7 +38,8 @@ func EmbeddedRetention(cfg *config.Config) time.Duration {
 func timingOf(cfg *config.Config) Timing {
 	t := DefaultTiming()
 	if cfg.Ephemeral {
-		t.RecoverAfter, t.Backfill = 0, backfill.Timing{RetryRefusedAfter: time.Second, Unguarded: true}
+		t.RecoverAfter = 0
+		t.Backfill = backfill.Timing{RetryRefusedAfter: time.Second, Unguarded: true}
 	}
 	return t
 }

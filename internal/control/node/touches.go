@@ -24,7 +24,9 @@ const schemaChangeCheckInterval = 10 * time.Second
 // newQueueTouchFunc returns a function that queues a touch backfill and wakes the
 // backfill runner. A touch backfill republishes the rows that a change to another table affects
 // .
-func newQueueTouchFunc(store backfill.Repository, router *route.Router, wake chan<- struct{}) func(context.Context, route.TouchQuery) error {
+func newQueueTouchFunc(
+	store backfill.Repository, router *route.Router, wake chan<- struct{},
+) func(context.Context, route.TouchQuery) error {
 	return func(ctx context.Context, l route.TouchQuery) error {
 		if err := backfill.QueueTouchBackfill(ctx, store, router, l); err != nil {
 			return err
@@ -51,45 +53,60 @@ func loadTableSchemasForTouch(ctx context.Context, router *route.Router, db data
 
 // withPeriodicTableSchemaReload wraps runBackfills with a background task that periodically reloads
 // the definitions of altered tables. Both run alongside the change stream.
-func withPeriodicTableSchemaReload(runBackfills func(context.Context, *pipeline.BackfillPublisher) error, router *route.Router, db database.Source, log *slog.Logger,
-) func(context.Context, *pipeline.BackfillPublisher) error {
+func withPeriodicTableSchemaReload(runBackfills backfillsFunc, router *route.Router, db database.Source, log *slog.Logger) backfillsFunc {
 	if !router.HasTouchRules() {
 		return runBackfills
 	}
+
 	return func(ctx context.Context, out *pipeline.BackfillPublisher) error {
 		ctx, cancel := context.WithCancel(ctx)
 		var describing sync.WaitGroup
 		defer describing.Wait()
 		defer cancel()
+
 		describing.Go(func() {
 			outdated := false
 			for range wait.Ticks(ctx, schemaChangeCheckInterval) {
-				if outdated = router.ReadAndClearSchemaChanged() || outdated; !outdated {
+				outdated = router.ReadAndClearSchemaChanged() || outdated
+				if !outdated {
 					continue
 				}
+
 				err := loadTableSchemasForTouch(ctx, router, db)
 				outdated = err != nil
 				if outdated && ctx.Err() == nil {
-					log.WarnContext(ctx, "the table definitions for the touches setting could not be reloaded; "+
-						"the previous definitions stay in use",
-						"err", err)
+					log.WarnContext(ctx,
+						"the table definitions for the touches setting could not be reloaded; the previous definitions stay in use", "err", err)
 				}
 			}
 		})
+
 		return runBackfills(ctx, out)
 	}
 }
 
 // newBackfillRunner returns the function that runs a pipeline's backfills concurrently with its
 // stream.
-func (n *Node) newBackfillRunner(p config.Pipeline, router *route.Router, db source.Readable, store backfill.Repository, dependents backfill.Dependents,
+func (n *Node) newBackfillRunner(
+	p config.Pipeline, router *route.Router, db source.Readable, store backfill.Repository, dependents backfill.Dependents,
 	wake <-chan struct{}, log *slog.Logger,
-) (func(context.Context, *pipeline.BackfillPublisher) error, error) {
+) (backfillsFunc, error) {
 	runner, err := backfill.New(backfill.Config{
-		Pipeline: p.Name, Source: db, Router: router, Repository: store, Mode: backfill.AutoStartMode(p.Backfill.Mode), Rate: p.Backfill.Rate, Wake: wake, Logger: log,
-		Refresh: router.PeriodicBackfillInterval, Timing: n.deps.Timing.Backfill, Children: storeStateOfPipeline{n, p.Name}.groupNeedsChildTables,
-		Horizons: n.raft, Dependents: dependents, SweepIsGuarded: router.IsPublishedOnlyForTenants,
-		Held: func(b *backfill.Backfill) bool { return n.stores.HoldsBackfill(p.Name, b) },
+		Pipeline:       p.Name,
+		Source:         db,
+		Router:         router,
+		Repository:     store,
+		Mode:           backfill.AutoStartMode(p.Backfill.Mode),
+		Rate:           p.Backfill.Rate,
+		Wake:           wake,
+		Logger:         log,
+		Refresh:        router.PeriodicBackfillInterval,
+		Timing:         n.deps.Timing.Backfill,
+		Children:       storeStateOfPipeline{n, p.Name}.groupNeedsChildTables,
+		Horizons:       n.raft,
+		Dependents:     dependents,
+		SweepIsGuarded: router.IsPublishedOnlyForTenants,
+		Held:           func(b *backfill.Backfill) bool { return n.stores.HoldsBackfill(p.Name, b) },
 		PageRead: func(b *backfill.Backfill, rows int, took time.Duration) {
 			n.stores.RecordBackfillPage(p.Name, b, rows, took)
 		},

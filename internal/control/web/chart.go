@@ -38,7 +38,8 @@ func rateChart(what, unit string, current *float64, minutes []api.Minute, now ti
 	text := func(rate float64) string { return formatRate(rate) + " " + unit + "/s" }
 
 	c := newChart(minutes, now, api.Minute.Rate, text)
-	c.Top, c.Now = strings.Replace(c.Top, " "+unit, "", 1), "not known"
+	c.Top = strings.Replace(c.Top, " "+unit, "", 1)
+	c.Now = "not known"
 	if current != nil {
 		c.Now = text(*current)
 	}
@@ -54,6 +55,7 @@ func lagChart(name string, current float64, minutes []api.Minute, now time.Time)
 		minutes = slices.Clone(minutes)
 		minutes[last].Lag = max(minutes[last].Lag, current)
 	}
+
 	c := newChart(minutes, now, func(m api.Minute) float64 { return m.Lag }, human.Seconds)
 	c.Now = human.Seconds(current)
 	c.Title = fmt.Sprintf("Lag of %s in the last hour: now %s, peak %s", name, c.Now, c.Most)
@@ -65,23 +67,29 @@ func lagChart(name string, current float64, minutes []api.Minute, now time.Time)
 func newChart(minutes []api.Minute, now time.Time, value func(api.Minute) float64, text func(float64) string) chart {
 	present := now.Truncate(time.Minute)
 	age := func(m api.Minute) int { return int(present.Sub(m.Start) / time.Minute) }
-	minutes = slices.DeleteFunc(slices.Clone(minutes), func(m api.Minute) bool { return age(m) < 0 || age(m) >= api.ChartMinutes || value(m) < 0 })
+	minutes = slices.DeleteFunc(slices.Clone(minutes), func(m api.Minute) bool {
+		return age(m) < 0 || age(m) >= api.ChartMinutes || value(m) < 0
+	})
 	if len(minutes) == 0 {
 		return chart{Most: "not known"}
 	}
+
 	peak := 0.0
 	for _, m := range minutes {
 		peak = max(peak, value(m))
 	}
 	top := axisTop(peak)
 	c := chart{Most: text(peak), Top: text(top)}
+
 	for _, m := range minutes {
-		ago, v := age(m), value(m)
+		ago := age(m)
+		v := value(m)
 		height := max(minBarHeight, chartHeight*v/top)
 		when := "this minute"
 		if ago > 0 {
 			when = fmt.Sprintf("%d min ago", ago)
 		}
+
 		at := api.ChartMinutes - 1 - ago
 		c.Bars = append(c.Bars, bar{X: float64(at * barStep), Y: chartHeight - height, Height: height, Text: when + ": " + text(v)})
 	}

@@ -30,6 +30,7 @@ func (h *handlers) addCommandRoutes(mux *http.ServeMux) {
 	addCommandRoute(h, mux, "pipelines/{name}/drop", func(o *api.Drop, r *http.Request) { o.Pipeline = r.PathValue("name") })
 	addCommandRoute(h, mux, "pipelines/{name}/pause", func(o *api.Pause, r *http.Request) { o.Pipeline = r.PathValue("name") })
 	addCommandRoute(h, mux, "pipelines/{name}/resume", func(o *api.Resume, r *http.Request) { o.Pipeline = r.PathValue("name") })
+
 	addCommandRoute(h, mux, "tables/forget", func(*api.ForgetTable, *http.Request) {})
 	addCommandRoute(h, mux, "gaps/close", func(*api.CloseGap, *http.Request) {})
 	addCommandRoute(h, mux, "backfills", func(*api.StartBackfill, *http.Request) {})
@@ -37,14 +38,18 @@ func (h *handlers) addCommandRoutes(mux *http.ServeMux) {
 	addCommandRoute(h, mux, "acknowledge", func(*api.Acknowledge, *http.Request) {})
 	addCommandRoute(h, mux, "consumers/forget", func(*api.ForgetConsumer, *http.Request) {})
 	addCommandRoute(h, mux, "reload", func(*api.Reload, *http.Request) {})
-	h.addStoreRoutes(mux)
+
 	addCommandRoute(h, mux, "transfer", func(*api.Transfer, *http.Request) {})
+	h.addStoreRoutes(mux)
+
 	for _, do := range []string{"pause", "resume", "cancel"} {
 		mux.HandleFunc("POST /api/backfills/{id}/"+do, func(w http.ResponseWriter, r *http.Request) {
 			id, err := strconv.ParseUint(r.PathValue("id"), 10, 64)
 			if err != nil {
-				h.writeCommandResponse(w, http.StatusNotFound, api.Failure{Error: "there is " +
-					"no backfill " + r.PathValue("id"), Fix: "GET /api/backfills lists the backfills"})
+				h.writeCommandResponse(w, http.StatusNotFound, api.Failure{
+					Error: "there is no backfill " + r.PathValue("id"),
+					Fix:   "GET /api/backfills lists the backfills",
+				})
 				return
 			}
 			serveCommand(h, w, r, func(o *api.ChangeBackfillState, _ *http.Request) { o.ID, o.Do = id, do })
@@ -63,19 +68,25 @@ func serveCommand[O api.Command](h *handlers, w http.ResponseWriter, r *http.Req
 	var command O
 	if err := readCommand(w, r, &command); err != nil {
 		code := http.StatusBadRequest
-		if tooLarge := (*http.MaxBytesError)(nil); errors.As(err, &tooLarge) {
+		if errors.As(err, new(*http.MaxBytesError)) {
 			code = http.StatusRequestEntityTooLarge
 		}
-		h.writeCommandResponse(w, code, api.Failure{Error: "reading the request body: " + err.Error(), Fix: "send one JSON object; see docs/reference/http.md"})
+		h.writeCommandResponse(w, code, api.Failure{
+			Error: "reading the request body: " + err.Error(),
+			Fix:   "send one JSON object; see docs/reference/http.md",
+		})
 		return
 	}
+
 	setPathFields(&command, r)
 	result, err := h.operator.ExecuteCommand(r.Context(), command)
 	if err != nil {
 		h.writeCommandResponse(w, httpStatusOf(err), errorResponseOf(err))
 		return
 	}
-	result.Gaps, result.Left = api.EmptyIfNil(result.Gaps), api.EmptyIfNil(result.Left)
+
+	result.Gaps = api.EmptyIfNil(result.Gaps)
+	result.Left = api.EmptyIfNil(result.Left)
 	if isFromStoreProcess(&command) { // nobody reads these, and indenting them is costly
 		h.writeCompactResponse(w, result)
 		return
@@ -98,6 +109,7 @@ func readCommand(w http.ResponseWriter, r *http.Request, command any) error {
 	if isFromStoreProcess(command) {
 		limit = maxReportBytes
 	}
+
 	dec := json.NewDecoder(http.MaxBytesReader(w, r.Body, limit))
 	dec.DisallowUnknownFields()
 	err := dec.Decode(command)
@@ -107,6 +119,7 @@ func readCommand(w http.ResponseWriter, r *http.Request, command any) error {
 	if err != nil {
 		return err
 	}
+
 	if _, err := dec.Token(); !errors.Is(err, io.EOF) {
 		return errors.New("unexpected data after the JSON object")
 	}

@@ -77,8 +77,7 @@ func (h *handlers) requireReadToken(next http.Handler) http.Handler {
 			w.Header().Add("WWW-Authenticate", `Bearer realm="kafkasync"`)
 			w.Header().Add("WWW-Authenticate", `Basic realm="kafkasync: enter any user name, and http.read_token as the password"`)
 			http.Error(w, "this endpoint requires the value of http.read_token as a bearer token, "+
-				"or as the Basic authentication password with any user name",
-				http.StatusUnauthorized)
+				"or as the Basic authentication password with any user name", http.StatusUnauthorized)
 			return
 		}
 		w.Header().Set("Cache-Control", "no-store")

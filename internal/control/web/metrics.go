@@ -66,7 +66,8 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 	out := samples{ch: ch}
 	out.gauge("leader", boolToFloat(m.isLeader()), "1 if this node is the leader, otherwise 0.")
 	if m.DroppedLogLines != nil {
-		out.counter("log_dropped_lines_total", float64(m.DroppedLogLines()), "Log lines that the node has dropped, because its log was blocked or could not be written.")
+		out.counter("log_dropped_lines_total", float64(m.DroppedLogLines()),
+			"Log lines that the node has dropped, because its log was blocked or could not be written.")
 	}
 
 	if m.isLeader() {
@@ -82,6 +83,7 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 			collectStreaming(out.with("pipeline", name), false)
 		}
 	}
+
 	for _, d := range m.delays() {
 		// The label is in milliseconds, like the message header "delay" and the consumer group's name.
 		collectDelay(out.with("topic", d.Topic).with("delay", strconv.FormatInt(d.Delay.Milliseconds(), 10)), &d)
@@ -109,16 +111,23 @@ func collectStreaming(out samples, streaming bool) {
 
 func collectPipeline(out samples, p *pipeline.Snapshot, f api.PipelineMetrics) {
 	collectStreaming(out, p.State == pipeline.Streaming)
-	out.gauge("pipeline_paused", boolToFloat(f.Paused), "1 if an operator has paused the pipeline, otherwise 0. All nodes report the same value.")
-	out.gaugeIfKnown("pipeline_lag_bytes", float64(p.LagBytes), "Bytes of WAL or binlog that the pipeline has not published yet; absent while unknown.")
+	out.gauge("pipeline_paused", boolToFloat(f.Paused),
+		"1 if an operator has paused the pipeline, otherwise 0. All nodes report the same value.")
+	out.gaugeIfKnown("pipeline_lag_bytes", float64(p.LagBytes),
+		"Bytes of WAL or binlog that the pipeline has not published yet; absent while unknown.")
 	out.gaugeIfKnown("pipeline_lag_seconds", p.LagSeconds, "Age of the oldest unpublished change. "+
 		"While the pipeline cannot read the WAL or binlog, this is the time since it was last caught up. Only the leader reports it.")
-	out.gauge("pipeline_gaps_open", float64(f.GapsOpen), "Number of open gaps. A gap is a range of a table's changes that were not published to Kafka.")
-	out.gauge("pipeline_slot_retained_bytes", float64(f.RetainedBytes), "Bytes of WAL that the server retains for the pipeline's replication slot.")
+	out.gauge("pipeline_gaps_open", float64(f.GapsOpen),
+		"Number of open gaps. A gap is a range of a table's changes that were not published to Kafka.")
+	out.gauge("pipeline_slot_retained_bytes", float64(f.RetainedBytes),
+		"Bytes of WAL that the server retains for the pipeline's replication slot.")
+
 	for state, n := range map[string]int{"running": f.Backfills.Running, "waiting": f.Backfills.Waiting, "paused": f.Backfills.Paused} {
-		out.with("state", state).gauge("pipeline_backfills", float64(n), "Unfinished backfills, by state: running, waiting for an operator, or paused. "+
-			"Recurring backfills (the refresh setting) that run normally are not counted.")
+		out.with("state", state).gauge("pipeline_backfills", float64(n),
+			"Unfinished backfills, by state: running, waiting for an operator, or paused. "+
+				"Recurring backfills (the refresh setting) that run normally are not counted.")
 	}
+
 	for at, n := range p.Changes {
 		out.with("table", at.Table).with("op", at.Op.String()).counter("pipeline_changes_total", float64(n),
 			"Changes published; op=r counts the rows that backfills have published.")
@@ -129,8 +138,11 @@ func collectPipeline(out samples, p *pipeline.Snapshot, f api.PipelineMetrics) {
 	for cause, n := range p.Restarts {
 		out.with("cause", cause).counter("pipeline_restarts_total", float64(n), "Pipeline restarts.")
 	}
-	out.histogram("pipeline_publish_seconds", p.PublishSeconds, "Time from handing a batch to Kafka until the whole batch was acknowledged.")
-	out.histogram("pipeline_commit_to_publish_seconds", p.CommitToPublishSeconds, "Time from a change's commit until Kafka had acknowledged it.")
+
+	out.histogram("pipeline_publish_seconds", p.PublishSeconds,
+		"Time from handing a batch to Kafka until the whole batch was acknowledged.")
+	out.histogram("pipeline_commit_to_publish_seconds", p.CommitToPublishSeconds,
+		"Time from a change's commit until Kafka had acknowledged it.")
 }
 
 func collectDelay(out samples, d *api.DelayMetrics) {
@@ -179,7 +191,9 @@ func (s samples) histogram(name string, h histogram.Histogram, help string) {
 		s.send(nil, fmt.Errorf("invalid histogram %s: %d bucket bounds, but %d bucket counts", name, len(h.Bounds), len(h.Counts)))
 		return
 	}
-	cumulative, sum := make(map[float64]uint64, len(h.Bounds)), uint64(0)
+
+	cumulative := make(map[float64]uint64, len(h.Bounds))
+	sum := uint64(0)
 	for i, bound := range h.Bounds {
 		sum += h.Counts[i]
 		cumulative[bound] = sum

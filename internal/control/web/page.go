@@ -36,15 +36,24 @@ type page struct {
 
 func newPage() (*page, error) {
 	t, err := template.New("page").Funcs(template.FuncMap{
-		"size": human.Size, "seconds": human.Seconds, "span": human.Duration, "grouped": human.WithCommas[int64], "count": human.Pluralize, "joined": human.ListUpTo,
-		"steps": splitIntoSteps, "rate": formatRate, "reason": health.WithoutCaptureError,
+		"size":    human.Size,
+		"seconds": human.Seconds,
+		"span":    human.Duration,
+		"grouped": human.WithCommas[int64],
+		"count":   human.Pluralize,
+		"joined":  human.ListUpTo,
+		"steps":   splitIntoSteps,
+		"rate":    formatRate,
+		"reason":  health.WithoutCaptureError,
 	}).Parse(pageHTML)
 	if err != nil {
 		return nil, fmt.Errorf("parsing the status page: %w", err)
 	}
+
 	return &page{
 		template: t,
-		policy: fmt.Sprintf("default-src 'none'; img-src data:; style-src %s; script-src %s; connect-src 'self'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'",
+		policy: fmt.Sprintf("default-src 'none'; img-src data:; style-src %s; script-src %s; connect-src 'self'; "+
+			"base-uri 'none'; form-action 'self'; frame-ancestors 'none'",
 			cspHash(pageCSS), cspHash(pageJS)),
 	}, nil
 }
@@ -77,8 +86,14 @@ type pageLayout struct {
 func (h *handlers) newPageLayout(r *http.Request, name string, s *api.Status) pageLayout {
 	now := time.Now()
 	f := pageLayout{
-		Page: name, Authorized: h.hasReadAccess(r), TakesOrders: h.cfg.Token != "",
-		Cluster: s.Cluster, Verdict: health.Evaluate(s, now), CSS: template.CSS(pageCSS), JS: template.JS(pageJS), now: now,
+		Page:        name,
+		Authorized:  h.hasReadAccess(r),
+		TakesOrders: h.cfg.Token != "",
+		Cluster:     s.Cluster,
+		Verdict:     health.Evaluate(s, now),
+		CSS:         template.CSS(pageCSS),
+		JS:          template.JS(pageJS),
+		now:         now,
 	}
 	f.Title = f.Verdict.Text + " · kafkasync"
 

@@ -26,10 +26,12 @@ type eventView struct {
 }
 
 func (h *handlers) serveEventsPage(w http.ResponseWriter, r *http.Request) {
-	status, events := h.summaryFor(r), h.eventsFor(r)
+	status := h.summaryFor(r)
+	events := h.eventsFor(r)
 
 	p := &eventsPage{pageLayout: h.newPageLayout(r, "events", &status), Store: r.URL.Query().Get("store")}
-	p.Title, p.Live = "Events · kafkasync", true
+	p.Title = "Events · kafkasync"
+	p.Live = true
 	p.Events = p.viewEvents(events, p.Store, len(events))
 
 	h.writeHTML(w, "events", p)

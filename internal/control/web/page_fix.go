@@ -47,16 +47,19 @@ func splitIntoSteps(fix string) (all []step) {
 			all = append(all, step{Prose: splitAtCommands(text)})
 		}
 	}
+
 	for line := range strings.SplitSeq(fix, "\n") {
 		// The line is YAML, whose indentation matters, or an SQL comment.
 		if strings.HasPrefix(line, " ") || strings.HasPrefix(line, "-") {
 			paste(line)
 			continue
 		}
+
 		statement := ""
 		if at := sqlStatement.FindStringSubmatchIndex(line); at != nil {
 			line, statement = line[:at[3]], line[at[4]:]
 		}
+
 		for clause := range strings.SplitSeq(nextCase.ReplaceAllString(line, "\n$1"), "\n") {
 			at := shellCommand.FindStringSubmatchIndex(clause)
 			if at == nil || isProse(clause[at[4]:at[5]]) {
@@ -67,6 +70,7 @@ func splitIntoSteps(fix string) (all []step) {
 			paste(clause[at[4]:at[5]])
 			say(clause[at[5]:])
 		}
+
 		if statement != "" {
 			paste(statement)
 		}

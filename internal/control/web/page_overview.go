@@ -62,23 +62,28 @@ type nodeView struct {
 }
 
 func newOverview(layout pageLayout, s *api.Status, history map[string][]api.Minute) *overview {
-	o, now := &overview{pageLayout: layout, ConsumersKnown: s.ConsumersKnown}, layout.now
+	o := &overview{pageLayout: layout, ConsumersKnown: s.ConsumersKnown}
+	now := layout.now
 	o.Live = true
 	if problems := o.Verdict.Problems; len(problems) > 0 {
 		shown := o.viewProblems(problems[:min(len(problems), maxProblems)])
 		o.Top, o.More = &shown[0], shown[1:]
 		o.Hidden = len(problems) - len(shown)
 	}
+
 	for i := range s.Pipelines {
 		p := &s.Pipelines[i]
 		o.Pipelines = append(o.Pipelines, pipelineView{
-			Pipeline: *p, Activities: health.PipelineProgressLines(s, p, now),
-			Rate: rateChart("Messages published by "+p.Name, "messages", p.MessagesPerSecond, history[p.Name], now),
-			Lag:  lagChart(p.Name, p.LagSeconds, history[p.Name], now),
+			Pipeline:   *p,
+			Activities: health.PipelineProgressLines(s, p, now),
+			Rate:       rateChart("Messages published by "+p.Name, "messages", p.MessagesPerSecond, history[p.Name], now),
+			Lag:        lagChart(p.Name, p.LagSeconds, history[p.Name], now),
 		})
 	}
+
 	o.Stores = o.storeRows(s.Stores, history)
 	o.addConsumers(s)
+
 	for _, d := range health.SummarizeDelayMessagesByDelay(s.Delays) {
 		shown := delayView{DelaySum: d, Due: human.TimeUntilDue(d.Waiting, d.NextDue, now)}
 		for _, topic := range d.Worst() {
@@ -86,10 +91,13 @@ func newOverview(layout pageLayout, s *api.Status, history map[string][]api.Minu
 		}
 		o.Delays = append(o.Delays, shown)
 	}
+
 	for _, n := range s.Cluster.Nodes {
 		o.Nodes = append(o.Nodes, nodeView{n, health.FormatRaftLag(n, s.Cluster.Leader)})
 	}
-	o.Gaps, o.Repairs = health.SummarizeGaps(s.Gaps), health.SummarizeRepairs(s.Repairs)
+
+	o.Gaps = health.SummarizeGaps(s.Gaps)
+	o.Repairs = health.SummarizeRepairs(s.Repairs)
 	return o
 }
 

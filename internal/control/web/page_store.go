@@ -45,10 +45,12 @@ func (h *handlers) serveStorePage(w http.ResponseWriter, r *http.Request) {
 
 	s := &status.Stores[at]
 	p := &storePage{pageLayout: h.newPageLayout(r, "store", &status), Tables: tableShares(s.Tables), Costs: costRows(s.Cost)}
-	p.Title, p.CanExplain = "Store "+s.Name+" · kafkasync", p.TakesOrders && !s.Removed && s.Kind != "redstream"
+	p.Title = "Store " + s.Name + " · kafkasync"
+	p.CanExplain = p.TakesOrders && !s.Removed && s.Kind != "redstream"
 
 	p.Store = p.newStoreRow(s)
-	p.Problems, p.Groups = p.viewProblems(p.Store.Problems), p.storeFields(&p.Store)
+	p.Problems = p.viewProblems(p.Store.Problems)
+	p.Groups = p.storeFields(&p.Store)
 	p.Buttons = append(health.VerifyAndRebuildButtons(s), health.PauseButtons(s)...)
 	p.Events = p.viewEvents(h.eventsFor(r), s.Name, maxRecentEvents)
 
@@ -78,9 +80,12 @@ func costRows(c *api.StoreCost) []costRow {
 	row := func(work string, recent, total float64) costRow {
 		return costRow{work, health.FormatConnections(recent, c.RecentSeconds), fmt.Sprintf("%.1f s", total)}
 	}
+
 	return []costRow{
-		row("Database: changes", c.Recent.Changes, c.Total.Changes), row("Database: lookups", c.Recent.Lookups, c.Total.Lookups),
-		row("Database: loads", c.Recent.Loads, c.Total.Loads), row("Database: passes", c.Recent.Passes, c.Total.Passes),
+		row("Database: changes", c.Recent.Changes, c.Total.Changes),
+		row("Database: lookups", c.Recent.Lookups, c.Total.Lookups),
+		row("Database: loads", c.Recent.Loads, c.Total.Loads),
+		row("Database: passes", c.Recent.Passes, c.Total.Passes),
 		row("Target", c.Recent.Target, c.Total.Target),
 	}
 }

@@ -68,7 +68,8 @@ func (f *pageLayout) newStoreRow(s *api.Store) storeRow {
 }
 
 func (r *storeRow) describeState() {
-	r.Label, r.Tone = r.Shown(), toneGood
+	r.Label = r.Shown()
+	r.Tone = toneGood
 	if r.State == api.StoreFilling {
 		r.Label = describeFill(r.Filling)
 	}
@@ -77,15 +78,19 @@ func (r *storeRow) describeState() {
 	case r.PausedSince != nil:
 		r.Tone = toneWarn
 	case r.State == api.StoreWaiting && r.Updates.Continue():
-		r.Tone, r.Note = toneWarn, "still updated"
+		r.Tone = toneWarn
+		r.Note = "still updated"
 	case r.State == api.StoreWaiting && r.Updates == record.UpdatesStopped:
-		r.Tone, r.Note = toneBad, "not updated"
+		r.Tone = toneBad
+		r.Note = "not updated"
 	case r.State == api.StoreWaiting:
 		r.Tone = toneBad
 	case r.Damage != nil:
-		r.Label, r.Tone = "damaged", toneBad
+		r.Label = "damaged"
+		r.Tone = toneBad
 	case len(r.Problems) > 0:
-		r.Tone, r.Note = toneWarn, human.Pluralize(len(r.Problems), "problem")
+		r.Tone = toneWarn
+		r.Note = human.Pluralize(len(r.Problems), "problem")
 	case r.State != api.StoreFollowing:
 		r.Tone = toneBusy
 	}
@@ -111,12 +116,15 @@ func (r *storeRow) describeStaleness() {
 	case api.InSync:
 		r.StaleNote = ""
 		if r.Tone == toneGood && !r.MayBeDamaged() { // a store that keeps up can still lack documents
-			r.Staleness, r.StaleTone = "in sync", toneGood
+			r.Staleness = "in sync"
+			r.StaleTone = toneGood
 		}
 	case api.WithinBound:
-		r.StaleTone, r.StaleNote = toneBusy, "of up to "+human.Seconds(r.StaleBoundSeconds)+afterComma(r.StaleNote)
+		r.StaleTone = toneBusy
+		r.StaleNote = "of up to " + human.Seconds(r.StaleBoundSeconds) + afterComma(r.StaleNote)
 	case api.BeyondBound:
-		r.StaleTone, r.StaleNote = toneBad, "exceeds "+human.Seconds(r.StaleBoundSeconds)+afterComma(r.StaleNote)
+		r.StaleTone = toneBad
+		r.StaleNote = "exceeds " + human.Seconds(r.StaleBoundSeconds) + afterComma(r.StaleNote)
 	case api.FreshnessUnknown:
 		r.Staleness = human.Seconds(-1)
 	}

@@ -2,7 +2,6 @@ package web
 
 import (
 	"cmp"
-	"fmt"
 	"net/url"
 	"slices"
 	"strconv"
@@ -54,17 +53,21 @@ func newTablesPage(layout pageLayout, s *api.Status, query url.Values) *tablesPa
 	for _, p := range s.Pipelines {
 		t.Pipelines = append(t.Pipelines, p.Name)
 	}
+
 	words := strings.Fields(strings.ToLower(t.Search))
 	rows := slices.DeleteFunc(tableRows(s), func(r tableRow) bool {
 		return t.Pipeline != "" && r.Pipeline != t.Pipeline ||
 			slices.ContainsFunc(words, func(word string) bool { return !strings.Contains(strings.ToLower(r.Table), word) })
 	})
 	t.Found = len(rows)
-	if t.All = query.Get("tables") == "all"; !t.All {
+
+	t.All = query.Get("tables") == "all"
+	if !t.All {
 		rows = api.FoldTenants(rows, describeTableRow, t.mergeRows)
 	}
 
-	if t.ByRate = query.Get("sort") == "rate"; t.ByRate {
+	t.ByRate = query.Get("sort") == "rate"
+	if t.ByRate {
 		slices.SortStableFunc(rows, func(a, b tableRow) int { return cmp.Compare(b.Rate, a.Rate) })
 	}
 
@@ -73,12 +76,14 @@ func newTablesPage(layout pageLayout, s *api.Status, query url.Values) *tablesPa
 		number = 1
 	}
 	number = min(max(number, 1), max(1, (len(rows)+tablesPerPage-1)/tablesPerPage))
+
 	first := (number - 1) * tablesPerPage
 	last := min(len(rows), first+tablesPerPage)
 	t.Rows = rows[first:last]
 	if len(t.Rows) < len(rows) {
-		t.Range = fmt.Sprintf("%s to %s", human.WithCommas(int64(first+1)), human.WithCommas(int64(last)))
+		t.Range = human.WithCommas(first+1) + " to " + human.WithCommas(last)
 	}
+
 	if first > 0 {
 		t.Back = t.pageURL(number - 1)
 	}
@@ -145,10 +150,12 @@ func tableRows(s *api.Status) []tableRow {
 		}
 		return rows[k]
 	}
+
 	for _, p := range s.Pipelines {
 		for _, table := range p.Tables {
 			r := at(p.Name, table)
-			r.State, r.rank = describeDestination(&p, table), 3
+			r.State = describeDestination(&p, table)
+			r.rank = 3
 			if p.ChangesPerSecond != nil {
 				r.Rate = p.ChangesPerSecond[table]
 			}
@@ -157,12 +164,16 @@ func tableRows(s *api.Status) []tableRow {
 			at(p.Name, u.Table).addProblem(health.UncapturedTableProblem(u))
 		}
 	}
+
 	for _, b := range s.Backfills {
 		if b.State == "running" && b.Why != "refresh" {
 			r := at(b.Pipeline, b.Table)
-			r.State, r.Share, r.rank = r.State+"; its rows are being sent: "+b.Progress(), b.Share(), min(r.rank, 2)
+			r.State += "; its rows are being sent: " + b.Progress()
+			r.Share = b.Share()
+			r.rank = min(r.rank, 2)
 		}
 	}
+
 	for _, g := range s.Gaps {
 		from, to := cmp.Or(g.From, "the beginning"), cmp.Or(g.To, "now")
 		note := health.Problem{What: "changes from " + from + " to " + to + " were not published: " + g.Cause, Fix: g.SuggestedRemedy()}
@@ -170,11 +181,13 @@ func tableRows(s *api.Status) []tableRow {
 			note.What = "the initial backfill of the existing rows is not complete yet"
 		}
 		if r := at(g.Pipeline, g.Table); g.Closing || g.IsInitialSnapshot() {
-			r.Notes, r.rank = append(r.Notes, problemView{Problem: note}), min(r.rank, 2)
+			r.Notes = append(r.Notes, problemView{Problem: note})
+			r.rank = min(r.rank, 2)
 		} else {
 			r.addProblem(note)
 		}
 	}
+
 	all := make([]tableRow, 0, len(rows))
 	for _, r := range rows {
 		all = append(all, *r)

@@ -34,15 +34,19 @@ func (h *handlers) redact(r *http.Request, status api.Status) api.Status {
 	if h.hasReadAccess(r) {
 		return status
 	}
-	status.Pipelines, status.Stores = slices.Clone(status.Pipelines), slices.Clone(status.Stores)
+
+	status.Pipelines = slices.Clone(status.Pipelines)
 	for i := range status.Pipelines {
 		status.Pipelines[i].Throttle = redactThrottle(status.Pipelines[i].Throttle)
 	}
+
+	status.Stores = slices.Clone(status.Stores)
 	for i := range status.Stores {
 		s := &status.Stores[i]
 		s.SetConditions(diagnosis.Of(s).WithoutRowData())
 		s.Query = "" // its literals can be keys or personal data
-		s.Throttle, s.Refused = redactThrottle(s.Throttle), slices.Clone(s.Refused)
+		s.Throttle = redactThrottle(s.Throttle)
+		s.Refused = slices.Clone(s.Refused)
 		for j := range s.Refused {
 			s.Refused[j].Why = hiddenReason
 		}

@@ -75,6 +75,7 @@ func New(cfg Config, report Reporter, operator Operator, metrics prometheus.Gath
 	if (cfg.CertFile == "") != (cfg.KeyFile == "") {
 		return nil, errors.New("reading http.tls: cert and key must be set together")
 	}
+
 	page, err := newPage()
 	if err != nil {
 		return nil, err
@@ -93,6 +94,7 @@ func (s *Server) Listen(ctx context.Context) (net.Listener, error) {
 			return nil, err
 		}
 	}
+
 	var lc net.ListenConfig
 	ln, err := lc.Listen(ctx, "tcp", s.cfg.Listen)
 	if err != nil {
@@ -112,13 +114,16 @@ func (c Config) tlsConfig(log *slog.Logger) (*tls.Config, error) {
 		return nil, &kafkasync.Fault{
 			Class: kafkasync.Stop,
 			What:  fmt.Sprintf("the certificate %s with the key %s cannot be used", c.CertFile, c.KeyFile),
-			Fix:   "set http.tls.cert and http.tls.key to a PEM certificate and its key; the user that runs kafkasync must be able to read both files",
-			Err:   err,
+			Fix: "set http.tls.cert and http.tls.key to a PEM certificate and its key; " +
+				"the user that runs kafkasync must be able to read both files",
+			Err: err,
 		}
 	}
+
 	files := renewed.New(first, func() (tls.Certificate, error) { return tls.LoadX509KeyPair(c.CertFile, c.KeyFile) }, func(err error) {
 		log.Warn("the http.tls files cannot be loaded; the previous certificate stays in use", "err", err)
 	})
+
 	present := func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 		now := files.Reload()
 		return &now, nil
@@ -146,6 +151,7 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 		return fmt.Errorf("serving HTTP on %s: %w", ln.Addr(), err)
 	case <-ctx.Done():
 	}
+
 	// ctx has ended; give the requests in flight a grace period.
 	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), drainTimeout)
 	defer cancel()

@@ -46,6 +46,7 @@ func New(cfg config.HTTP, addresses ...string) (*Client, error) {
 	if len(addresses) > 0 {
 		c.address, c.others = addresses[0], addresses[1:]
 	}
+
 	dialer := &net.Dialer{Timeout: responseTimeout}
 	// No proxy: nodes are on the local network, and a proxy would see the token.
 	transport := &http.Transport{DialContext: dialer.DialContext, MaxIdleConnsPerHost: maxIdleConns}
@@ -57,9 +58,13 @@ func New(cfg config.HTTP, addresses ...string) (*Client, error) {
 		}
 		transport.DialTLSContext = t.tlsDialer(dialer)
 	}
-	c.HTTP = &http.Client{Transport: redial.NewTransport(transport), Timeout: responseTimeout, CheckRedirect: func(*http.Request, []*http.Request) error {
-		return http.ErrUseLastResponse // nodes do not redirect, and any other server must not get the token
-	}}
+
+	c.HTTP = &http.Client{
+		Transport: redial.NewTransport(transport),
+		Timeout:   responseTimeout,
+		// Nodes do not redirect, and any other server must not get the token.
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}
 	return c, nil
 }
 
@@ -109,23 +114,29 @@ func (c *Client) send(ctx context.Context, method, path string, body []byte) (co
 	if err != nil {
 		return 0, nil, fmt.Errorf("querying the node at %s: %w", c.address, err)
 	}
+
 	target := url.URL{Scheme: c.scheme, Host: c.address, Path: plain, RawPath: path, RawQuery: query}
 	req, err := http.NewRequestWithContext(ctx, method, target.String(), bytes.NewReader(body))
 	if err != nil {
 		return 0, nil, fmt.Errorf("querying the node at %s: %w", c.address, err)
 	}
-	token, asking := c.readToken, *c.HTTP
+
+	token := c.readToken
+	asking := *c.HTTP
 	if method != http.MethodGet {
-		token, asking.Timeout = c.writeToken, commandTimeout
+		token = c.writeToken
+		asking.Timeout = commandTimeout
 		req.Header.Set("Content-Type", "application/json")
 	}
 	if token != "" {
 		req.Header.Set("Authorization", "Bearer "+token)
 	}
+
 	resp, err := asking.Do(req)
 	if err != nil {
 		return 0, nil, c.noResponseFault(err)
 	}
+
 	answer, err = io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
 	if err := errors.Join(err, resp.Body.Close()); err != nil {
 		return 0, nil, fmt.Errorf("reading the response of the node at %s: %w", c.address, err)
@@ -146,12 +157,16 @@ func (c *Client) noResponseFault(err error) error {
 	if failed, ok := errors.AsType[*url.Error](err); ok {
 		err = failed.Err // drop the URL: the Fault has the address
 	}
+
 	fault := &kafkasync.Fault{
-		What: noResponsePrefix + c.address, Err: err, Unreachable: true,
-		Fix: "start a node with 'kafkasync run', or select another node with --address HOST:PORT",
+		What:        noResponsePrefix + c.address,
+		Err:         err,
+		Unreachable: true,
+		Fix:         "start a node with 'kafkasync run', or select another node with --address HOST:PORT",
 	}
 	if fix := fixForTLSError(err); fix != "" {
-		fault.What, fault.Fix = "a node responds at "+c.address+", but the TLS handshake failed", fix
+		fault.What = "a node responds at " + c.address + ", but the TLS handshake failed"
+		fault.Fix = fix
 	}
 	return fault
 }
@@ -164,10 +179,12 @@ func (c *Client) Execute(ctx context.Context, path string, command any) (api.Res
 			Fix:  "set http.token in the node's config file, restart the node, and pass that file with -c FILE",
 		}
 	}
+
 	body, err := json.Marshal(command)
 	if err != nil {
 		return api.Result{}, fmt.Errorf("encoding the command: %w", err)
 	}
+
 	if err := c.selectReadyNode(ctx); err != nil {
 		return api.Result{}, err
 	}
@@ -175,6 +192,7 @@ func (c *Client) Execute(ctx context.Context, path string, command any) (api.Res
 	if err != nil {
 		return api.Result{}, err
 	}
+
 	var result api.Result
 	if code == http.StatusOK {
 		if err := json.Unmarshal(answer, &result); err != nil {

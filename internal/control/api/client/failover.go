@@ -65,7 +65,10 @@ func (c *Client) fetchStatus(ctx context.Context, path string) (StatusResponse, 
 func (c *Client) LeaderStatus(ctx context.Context) (api.Status, error) {
 	a, err := c.Status(ctx)
 	if err == nil && a.Status.Cluster.Leader == "" {
-		err = &kafkasync.Fault{What: "this command needs the leader, but the cluster has no leader", Fix: "run 'kafkasync status' to see why there is no leader"}
+		err = &kafkasync.Fault{
+			What: "this command needs the leader, but the cluster has no leader",
+			Fix:  "run 'kafkasync status' to see why there is no leader",
+		}
 	}
 	return a.Status, err
 }
@@ -89,6 +92,7 @@ func (c *Client) selectReadyNode(ctx context.Context) error {
 	if len(c.others) == 0 {
 		return nil
 	}
+
 	_, err := queryWithFailover(ctx, c, hedgeDelay, func(ctx context.Context, node *Client) (ready bool, err error) {
 		code, _, err := node.send(ctx, http.MethodGet, "/readyz", nil)
 		return code == http.StatusOK, err
@@ -123,24 +127,30 @@ type reply[T any] struct {
 // node whose response is returned becomes the current node.
 //
 // Once all nodes are asked and one has responded, it waits for the others no longer than patience.
-func queryWithFailover[T any](ctx context.Context, node *Client, patience time.Duration, queryNode func(context.Context, *Client) (T, error), rankOf func(T) rank) (T, error) {
+func queryWithFailover[T any](
+	ctx context.Context, node *Client, patience time.Duration, queryNode func(context.Context, *Client) (T, error), rankOf func(T) rank,
+) (T, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	left := append([]string{node.address}, node.others...)
 	replies := make(chan reply[T], len(left))
 	var asked []string
 	next := func() {
 		address := left[0]
-		left, asked = left[1:], append(asked, address)
+		left = left[1:]
+		asked = append(asked, address)
 		alone := node.forSingleNode(address)
 		go func() {
 			answer, err := queryNode(ctx, alone)
 			replies <- reply[T]{address, answer, err}
 		}()
 	}
+
 	next()
 	timer := time.NewTimer(hedgeDelay)
 	defer timer.Stop()
+
 	var best *reply[T]
 	var failed *kafkasync.Fault // why a node was unreachable
 	for waiting := 1; waiting > 0; {
@@ -166,6 +176,7 @@ func queryWithFailover[T any](ctx context.Context, node *Client, patience time.D
 				return best.answer, nil
 			}
 		}
+
 		if len(left) > 0 && ctx.Err() == nil {
 			next()
 			waiting++
@@ -176,10 +187,12 @@ func queryWithFailover[T any](ctx context.Context, node *Client, patience time.D
 			timer.Reset(patience)
 		}
 	}
+
 	if best != nil {
 		node.setCurrentNode(best.address)
 		return best.answer, nil
 	}
+
 	var none T
 	if !isTLSError(failed) {
 		failed.What = noResponsePrefix + strings.Join(asked, " or ")
@@ -190,7 +203,8 @@ func queryWithFailover[T any](ctx context.Context, node *Client, patience time.D
 // forSingleNode returns a client for a single node, without failover.
 func (c *Client) forSingleNode(address string) *Client {
 	alone := *c
-	alone.address, alone.others = address, nil
+	alone.address = address
+	alone.others = nil
 	return &alone
 }
 
@@ -198,7 +212,8 @@ func (c *Client) forSingleNode(address string) *Client {
 func (c *Client) setCurrentNode(address string) {
 	all := append([]string{c.address}, c.others...)
 	at := slices.Index(all, address)
-	c.address, c.others = address, slices.Concat(all[at+1:], all[:at])
+	c.address = address
+	c.others = slices.Concat(all[at+1:], all[:at])
 }
 
 // noResponsePrefix is the prefix of the error message that lists the unreachable nodes.

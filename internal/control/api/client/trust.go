@@ -25,6 +25,7 @@ func loadCertTrust(file string, dialsOwnNode bool) (certTrust, error) {
 	if err != nil {
 		return certTrust{}, fmt.Errorf("reading http.tls.cert: %w", err)
 	}
+
 	t := certTrust{dialsOwnNode: dialsOwnNode}
 	if t.roots, err = x509.SystemCertPool(); err != nil {
 		t.roots = x509.NewCertPool() // no system CAs
@@ -32,6 +33,7 @@ func loadCertTrust(file string, dialsOwnNode bool) (certTrust, error) {
 	if !t.roots.AppendCertsFromPEM(text) {
 		return certTrust{}, fmt.Errorf("reading http.tls.cert: %s contains no PEM certificate", file)
 	}
+
 	t.name, err = firstCertificateName(text)
 	return t, err
 }
@@ -45,6 +47,7 @@ func (t certTrust) tlsDialer(dialer *net.Dialer) func(ctx context.Context, netwo
 			d := tls.Dialer{NetDialer: dialer, Config: &tls.Config{RootCAs: t.roots, ServerName: name, MinVersion: tls.VersionTLS12}}
 			return d.DialContext(ctx, network, address)
 		}
+
 		if t.name != "" && (t.dialsOwnNode || isLoopback(address)) {
 			conn, err := as(t.name)
 			if other := (x509.HostnameError{}); !errors.As(err, &other) {
@@ -67,6 +70,7 @@ func fixForTLSError(err error) string {
 	var refused *tls.CertificateVerificationError
 	var expired x509.CertificateInvalidError
 	var misnamed x509.HostnameError
+
 	switch {
 	case errors.Is(err, http.ErrSchemeMismatch):
 		return "restart the node if you added http.tls while it was running; or pass the node's own config file with -c FILE"
@@ -87,6 +91,7 @@ func firstCertificateName(text []byte) (string, error) {
 	if block == nil {
 		return "", errors.New("reading http.tls.cert: the file contains no PEM certificate")
 	}
+
 	cert, err := x509.ParseCertificate(block.Bytes)
 	switch {
 	case err != nil:

@@ -17,12 +17,16 @@ const retryEvery = 50 * time.Millisecond
 // WaitForStore sends a WaitForStore request, and repeats it until the timeout: one request lasts at
 // most api.MaxWait, and the node may be starting or electing a leader.
 func (c *Client) WaitForStore(ctx context.Context, request api.WaitForStore, timeout time.Duration) (api.Result, error) {
-	path, resumes := "/api/stores/"+url.PathEscape(request.Store)+"/wait", true
+	path := "/api/stores/" + url.PathEscape(request.Store) + "/wait"
+	resumes := true
+
 	for began, waited := time.Now(), time.Duration(0); ; waited = time.Since(began) {
 		request.TimeoutSeconds = min(max(timeout-waited, time.Millisecond), api.MaxWait).Seconds()
-		if request.WaitedSeconds = 0; resumes {
+		request.WaitedSeconds = 0
+		if resumes {
 			request.WaitedSeconds = waited.Seconds()
 		}
+
 		result, err := c.Execute(ctx, path, request)
 		refusal, refused := errors.AsType[*api.Refusal](err)
 		switch {
@@ -34,6 +38,7 @@ func (c *Client) WaitForStore(ctx context.Context, request api.WaitForStore, tim
 		default:
 			return result, err
 		}
+
 		if !wait.For(ctx, retryEvery) {
 			return result, context.Cause(ctx)
 		}
