@@ -1,11 +1,8 @@
 package main
 
 import (
-	"context"
-	"encoding/json"
 	"fmt"
 	"io"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -15,8 +12,6 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/api/client"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
-	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
-	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 func newBackfillCmd() *cobra.Command {
@@ -35,6 +30,7 @@ func newBackfillStartCmd() *cobra.Command {
 	var r nodeClientFlags
 	var request api.StartBackfill
 	var follow bool
+
 	cmd := &cobra.Command{
 		Use:   "start PIPELINE --table TABLE",
 		Short: "Publish the existing rows of a table (snapshot)",
@@ -53,9 +49,11 @@ The backfill resumes automatically after an outage of nodes, the database or Kaf
 				return usageErrorf("--table is required: use --table schema.table, or --table 'schema.*' for several tables")
 			}
 			request.Pipeline = args[0]
+
 			if !follow {
 				return r.sendRequestAndPrintResult(cmd, "/api/backfills", request)
 			}
+
 			node, err := r.newClient(cmd, "http.token")
 			if err != nil {
 				return err
@@ -67,13 +65,16 @@ The backfill resumes automatically after an outage of nodes, the database or Kaf
 			return watchBackfills(cmd.Context(), node, cmd.OutOrStdout(), r.asJSON, backfillIDs(result.Backfills))
 		},
 	}
+
 	r.addFlags(cmd)
 	cmd.ValidArgsFunction = r.completePipelineNames
+
 	flags := cmd.Flags()
 	flags.StringVar(&request.Table, "table", "", "the `TABLE` as schema.table; the wildcards * and ? select several tables")
 	flags.StringVar(&request.Where, "where", "", "publish only rows that match this `SQL` condition; "+
 		"a filtered backfill does not tell consumers to purge deleted rows")
-	flags.StringVar(&request.For, "for", "", "publish the rows for consumer `NAME` only; other consumers skip them if they use the Go library")
+	flags.StringVar(&request.For, "for", "", "publish the rows for consumer `NAME` only; "+
+		"other consumers skip them if they use the Go library")
 	flags.IntVar(&request.Rate, "rate", 0, "publish at most `N` rows per second for each table; "+
 		"the rate never exceeds backfill_rate in the config file")
 	flags.BoolVarP(&follow, "watch", "w", false, "show progress until the backfill ends")
@@ -83,6 +84,7 @@ The backfill resumes automatically after an outage of nodes, the database or Kaf
 func newBackfillListCmd() *cobra.Command {
 	var r nodeClientFlags
 	var follow bool
+
 	cmd := &cobra.Command{
 		Use:     "list",
 		Short:   "List backfills and their progress",
@@ -92,6 +94,7 @@ func newBackfillListCmd() *cobra.Command {
 			if follow {
 				return watchBackfills(cmd.Context(), node, cmd.OutOrStdout(), r.asJSON, nil)
 			}
+
 			status, err := node.LeaderStatus(cmd.Context())
 			if err != nil {
 				return err
@@ -103,6 +106,7 @@ func newBackfillListCmd() *cobra.Command {
 			return writeBackfills(cmd.OutOrStdout(), &status, time.Now())
 		}),
 	}
+
 	r.addFlags(cmd)
 	cmd.Flags().BoolVarP(&follow, "watch", "w", false, "poll every second until all backfills have ended, "+
 		"except recurring backfills (the refresh setting)")
@@ -111,7 +115,11 @@ func newBackfillListCmd() *cobra.Command {
 
 func newBackfillActionCmd(action, short, long string) *cobra.Command {
 	return asAdminAPICommand(&cobra.Command{
-		Use: action + " ID", Short: short, Long: long, Example: "  kafkasync backfill " + action + " 7", Args: requireArgs("ID"),
+		Use:     action + " ID",
+		Short:   short,
+		Long:    long,
+		Example: "  kafkasync backfill " + action + " 7",
+		Args:    requireArgs("ID"),
 		PreRunE: func(_ *cobra.Command, args []string) error {
 			if _, err := strconv.ParseUint(args[0], 10, 64); err != nil {
 				return usageErrorf("%q is not a backfill ID: 'kafkasync backfill list' shows the IDs", args[0])
@@ -128,8 +136,10 @@ func formatProgressLine(b *api.Backfill, now time.Time) string {
 	line := fmt.Sprintf("%s  %s  %s", b.Table, b.State, b.Progress())
 	if share >= 0 && b.State != "failed" {
 		full := int(share * width)
-		line = fmt.Sprintf("%s  [%s%s] %3.0f%%  %s", b.Table, strings.Repeat("#", full), strings.Repeat(".", width-full), 100*share, b.Progress())
+		bar := strings.Repeat("#", full) + strings.Repeat(".", width-full)
+		line = fmt.Sprintf("%s  [%s] %3.0f%%  %s", b.Table, bar, 100*share, b.Progress())
 	}
+
 	if left := formatRateAndTimeLeft(b, now); left != "" {
 		line += "  " + left
 	}
@@ -159,6 +169,7 @@ func writeBackfills(w io.Writer, s *api.Status, now time.Time) error {
 	if text.Len() == 0 {
 		text.WriteString("There are no backfills.\n")
 	}
+
 	_, err := io.WriteString(w, text.String())
 	return err
 }
@@ -173,12 +184,15 @@ func formatUnstartedBackfills(s *api.Status) string {
 			seen[[2]string{b.Pipeline, b.Table}] = true
 		}
 	}
+
 	var tables []string
 	for _, g := range s.Gaps {
 		if key := [2]string{g.Pipeline, g.Table}; g.Closing && g.To != "" && !seen[key] {
-			seen[key], tables = true, append(tables, g.Table)
+			seen[key] = true
+			tables = append(tables, g.Table)
 		}
 	}
+
 	if len(tables) == 0 {
 		return ""
 	}
@@ -193,6 +207,7 @@ func backfillTableRows(all []api.Backfill, now time.Time) [][]string {
 		if b.Error != "" {
 			note = wrapText(b.Error, 72)
 		}
+
 		table := api.TableLabel(b.Table, b.Count)
 		if b.For != "" {
 			table += " for " + b.For
@@ -212,7 +227,8 @@ func activeBackfills(all []api.Backfill) []api.Backfill {
 	var shown []api.Backfill
 	for _, b := range all {
 		if b.Error != "" || b.Why != "refresh" && (b.State == "running" || b.State == "paused") {
-			b.State, b.LastError = b.Shown(), api.LastError{}
+			b.State = b.Shown()
+			b.LastError = api.LastError{}
 			shown = append(shown, b)
 		}
 	}
@@ -224,146 +240,4 @@ func backfillIDs(all []api.Backfill) (ids []uint64) {
 		ids = append(ids, all[i].ID)
 	}
 	return ids
-}
-
-// watchBackfills shows the progress of the backfills with the given ids until they have ended. If
-// ids is nil, it shows all backfills, including those that have not started yet. It returns an
-// error if a backfill fails while being watched.
-func watchBackfills(ctx context.Context, node *client.Client, out io.Writer, asJSON bool, ids []uint64) error {
-	f := backfillWatcher{out: out, asJSON: asJSON, ids: ids, printed: map[uint64]string{}}
-	if ids != nil { // the caller has just started these backfills
-		f.seen = backfillOutcome{alreadyEnded: map[uint64]bool{}, missedPolls: map[uint64]int{}}
-		for _, id := range ids {
-			f.seen.missedPolls[id] = 0
-		}
-	}
-	for ; ; wait.For(ctx, watchInterval) {
-		answer, err := node.Status(ctx)
-		if ctx.Err() != nil {
-			return nil //nolint:nilerr // interrupted, which ends --watch and not the backfill
-		}
-		if err != nil {
-			return err
-		}
-		ended, err := f.showStatus(&answer.Status)
-		if err != nil {
-			return err
-		}
-		if ended {
-			return f.seen.err
-		}
-	}
-}
-
-// backfillWatcher prints the backfills after each poll. On a terminal it redraws its lines;
-// otherwise it prints a line for each change.
-type backfillWatcher struct {
-	out     io.Writer
-	asJSON  bool
-	ids     []uint64 // nil: all backfills
-	drawn   int      // number of lines printed after the last poll
-	printed map[uint64]string
-	seen    backfillOutcome
-}
-
-// showStatus prints the watched backfills in s, and reports whether they have all ended.
-func (f *backfillWatcher) showStatus(s *api.Status) (ended bool, err error) {
-	if s.Cluster.Leader == "" { // a node that has just started may not know the backfills yet
-		return false, f.printProgress(nil, "The cluster has no leader, and only the leader can list backfills.\n")
-	}
-	all, rest := s.Backfills, formatUnstartedBackfills(s)
-	if f.ids != nil {
-		watched := slicesx.Set(f.ids)
-		all, rest = slices.DeleteFunc(all, func(b api.Backfill) bool { return !watched[b.ID] }), ""
-	}
-	ended = f.seen.recordPoll(all) && rest == ""
-	return ended, f.printProgress(all, rest)
-}
-
-// printProgress prints the backfills, followed by footer.
-func (f *backfillWatcher) printProgress(all []api.Backfill, footer string) error {
-	const footerKey = 0 // the key of footer in f.printed; no backfill has this id
-	var text strings.Builder
-	redrawn := isTerminal(f.out)
-	if redrawn && f.drawn > 0 {
-		if _, err := fmt.Fprintf(unescapedWriter(f.out), "\x1b[%dA\x1b[J", f.drawn); err != nil {
-			return err
-		}
-	}
-	f.drawn = len(all)
-	for i := range all {
-		b := &all[i]
-		now := fmt.Sprint(b.State, b.Rows, b.Error)
-		if !redrawn && f.printed[b.ID] == now {
-			continue
-		}
-		f.printed[b.ID] = now
-		if f.asJSON {
-			line, err := json.Marshal(b)
-			if err != nil {
-				return err
-			}
-			text.WriteString(string(line) + "\n")
-		} else {
-			escapeNewlines(b)
-			text.WriteString(formatProgressLine(b, time.Now()) + "\n")
-		}
-	}
-	if !f.asJSON && (redrawn || f.printed[footerKey] != footer) {
-		text.WriteString(footer)
-		f.drawn += strings.Count(footer, "\n")
-	}
-	f.printed[footerKey] = footer
-	_, err := io.WriteString(f.out, text.String())
-	return err
-}
-
-// backfillOutcome tracks how the watched backfills end.
-type backfillOutcome struct {
-	// alreadyEnded holds the IDs of the backfills that had already ended at the first poll. Their
-	// failures are ignored. The map is nil before the first poll.
-	alreadyEnded map[uint64]bool
-	// missedPolls counts, by backfill ID, the consecutive polls that did not list the backfill.
-	missedPolls map[uint64]int
-	// err is set once a backfill fails while being watched. It is remembered, because later polls
-	// may no longer list that backfill.
-	err error
-}
-
-// recordPoll records the backfills that one poll returned, and reports whether
-// all have ended. Recurring backfills (refreshes) do not count, because they never end.
-func (o *backfillOutcome) recordPoll(all []api.Backfill) (ended bool) {
-	first := o.alreadyEnded == nil
-	if first {
-		o.alreadyEnded = map[uint64]bool{}
-	}
-	for id := range o.missedPolls {
-		o.missedPolls[id]++
-	}
-	ended = true
-	for i := range all {
-		b := &all[i]
-		runs := b.State == "running" || b.State == "paused"
-		if _, waited := o.missedPolls[b.ID]; waited && runs {
-			o.missedPolls[b.ID] = 0
-		} else {
-			delete(o.missedPolls, b.ID)
-		}
-		switch {
-		case b.Why == "refresh":
-		case runs:
-			ended = false
-		case first:
-			o.alreadyEnded[b.ID] = true
-		case b.State == "failed" && !o.alreadyEnded[b.ID] && b.Why != "touch": // a failed touch backfill falls back to resending the whole table
-			o.err = errReported
-		}
-	}
-	// A running backfill that disappears from the list counts as ended only after two polls in a
-	// row without it. One poll is not enough: a newly elected leader may omit the backfill until it
-	// has applied its whole Raft log.
-	for _, polls := range o.missedPolls {
-		ended = ended && polls > 1
-	}
-	return ended
 }

@@ -17,10 +17,12 @@ import (
 // watchBackfillsAndLag shows the progress of a consumer's backfills until their rows are in Kafka.
 // It then shows the consumer's lag until the consumer has read those rows.
 func (g *consumerGroupFlags) watchBackfillsAndLag(cmd *cobra.Command, node *client.Client, name string, ids []uint64) error {
-	ctx, out := cmd.Context(), cmd.OutOrStdout()
+	ctx := cmd.Context()
+	out := cmd.OutOrStdout()
 	if err := watchBackfills(ctx, node, out, g.asJSON, ids); err != nil {
 		return err
 	}
+
 	if g.asJSON {
 		out = cmd.ErrOrStderr() // keep stdout for the JSON of the backfills
 	}
@@ -40,7 +42,9 @@ func watchConsumerLag(ctx context.Context, out io.Writer, name string, lag func(
 		topic  string
 		number int32
 	}
-	ends, printed := map[partition]int64{}, ""
+
+	ends := map[partition]int64{}
+	printed := ""
 	for running := ctx.Err() == nil; running; running = wait.For(ctx, watchInterval) {
 		all, err := lag()
 		var left int64
@@ -52,6 +56,7 @@ func watchConsumerLag(ctx context.Context, out io.Writer, name string, lag func(
 			p.End = min(p.End, ends[key])
 			left += p.Behind()
 		}
+
 		now := fmt.Sprintf("All rows are in Kafka; consumer %s has %s left to read.", name, human.Pluralize(int(left), "message"))
 		switch {
 		case err != nil || slices.ContainsFunc(all, isLeaderless): // transient, so keep polling
@@ -60,6 +65,7 @@ func watchConsumerLag(ctx context.Context, out io.Writer, name string, lag func(
 			_, err := fmt.Fprintf(out, "Consumer %s has read all resent rows.\n", name)
 			return err
 		}
+
 		if now == printed || ctx.Err() != nil {
 			continue
 		}

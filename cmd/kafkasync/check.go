@@ -18,6 +18,7 @@ import (
 func newCheckCmd() *cobra.Command {
 	var file, nodeID string
 	var asJSON, all bool
+
 	cmd := &cobra.Command{
 		Use:   "check",
 		Short: "Check the config file, the databases, Kafka and this machine",
@@ -50,20 +51,24 @@ If the config file lists several nodes, --node selects the node for this machine
 			if err := cfg.UseNode(nodeID); err != nil {
 				return usageError{err}
 			}
+
 			findings, err := setup.Check(cmd.Context(), cfg)
 			if err != nil {
 				return err
 			}
+
 			// the findings of an interrupted check are unreliable
 			if err := cmd.Context().Err(); err != nil {
 				return fmt.Errorf("the check was interrupted: %w", context.Cause(cmd.Context()))
 			}
+
 			if !asJSON && !all && isTerminal(cmd.OutOrStdout()) {
 				return writeFindingsSummary(cmd.OutOrStdout(), findings)
 			}
 			return reportFindings(cmd.OutOrStdout(), findings, asJSON)
 		},
 	}
+
 	addConfigFlagWithDefaultPaths(cmd, &file)
 	addNodeFlag(cmd, &nodeID)
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print a JSON array")
@@ -100,12 +105,16 @@ func reportFindings(w io.Writer, findings []setup.Finding, asJSON bool) error {
 // only counted.
 func writeFindingsSummary(w io.Writer, findings []setup.Finding) error {
 	sortFindings(findings, true)
-	attention := slices.DeleteFunc(slices.Clone(findings), func(f setup.Finding) bool { return severityForDisplay(&f) == kafkasync.SeverityOK })
+	attention := slices.DeleteFunc(slices.Clone(findings), func(f setup.Finding) bool {
+		return severityForDisplay(&f) == kafkasync.SeverityOK
+	})
+
 	var text strings.Builder
 	if len(attention) > 0 {
 		appendFindings(&text, attention)
 		text.WriteString("\n")
 	}
+
 	_, err := fmt.Fprintf(w, "%s%s ('kafkasync check --all' lists the passed checks)\n", &text, formatFindingTotals(findings))
 	return exitErrorForFindings(findings, err)
 }
@@ -130,8 +139,10 @@ func exitErrorForFindings(findings []setup.Finding, err error) error {
 }
 
 func formatFindingTotals(findings []setup.Finding) string {
-	return fmt.Sprintf("%s, %s, %d ok", human.PluralizeWithoutCommas(countFindings(findings, kafkasync.SeverityError), "error"),
-		human.PluralizeWithoutCommas(countFindings(findings, kafkasync.SeverityWarning), "warning"), countFindings(findings, kafkasync.SeverityOK))
+	return fmt.Sprintf("%s, %s, %d ok",
+		human.PluralizeWithoutCommas(countFindings(findings, kafkasync.SeverityError), "error"),
+		human.PluralizeWithoutCommas(countFindings(findings, kafkasync.SeverityWarning), "warning"),
+		countFindings(findings, kafkasync.SeverityOK))
 }
 
 func appendFindings(text *strings.Builder, findings []setup.Finding) {
@@ -141,6 +152,7 @@ func appendFindings(text *strings.Builder, findings []setup.Finding) {
 		if f.Pipeline != "" {
 			said = "pipeline " + f.Pipeline + ": " + said
 		}
+
 		// If consecutive findings have the same ID and reason, print the reason only once. Omit a
 		// repeated fix too.
 		again := i > 0 && findings[i-1].ID == f.ID && findings[i-1].Why == f.Why
@@ -150,6 +162,7 @@ func appendFindings(text *strings.Builder, findings []setup.Finding) {
 		if f.Fix != "" && (!again || findings[i-1].Fix != f.Fix) {
 			said += "\n" + withLabel("to fix", f.Fix)
 		}
+
 		rows[i] = []string{f.ID, string(severityForDisplay(&f)), said}
 	}
 	appendTable(text, rows)

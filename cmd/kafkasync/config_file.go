@@ -83,7 +83,11 @@ func isNodeInSystemConfig(path, address string, admin bool) (bool, error) {
 	case err != nil: // the file may be readable only by root
 		return false, err
 	}
-	return false, &kafkasync.Fault{What: address + " is not the address of a node in " + path, Fix: "pass the config file of that node with -c FILE"}
+
+	return false, &kafkasync.Fault{
+		What: address + " is not the address of a node in " + path,
+		Fix:  "pass the config file of that node with -c FILE",
+	}
 }
 
 // isConfiguredNodeAddress reports whether address is the HTTP address of a configured node.
@@ -113,6 +117,7 @@ func isThisMachine(host string) bool {
 			return ok && one.IP.Equal(ip)
 		})
 	}
+
 	name, err := os.Hostname()
 	return err == nil && strings.EqualFold(name, host)
 }

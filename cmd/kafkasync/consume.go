@@ -27,6 +27,7 @@ import (
 func newConsumeCmd() *cobra.Command {
 	var g consumerGroupFlags
 	var options tail.Options
+
 	cmd := &cobra.Command{
 		Use:   "consume TOPIC",
 		Short: "Print the messages of a topic, one per line",
@@ -51,19 +52,26 @@ of a tombstone is null.`,
 			if options.Limit < 0 {
 				return usageErrorf("--limit cannot be %d: use a positive number, or 0 for no limit", options.Limit)
 			}
+
 			c, err := g.consumerConfig(cmd, "")
 			if err != nil {
 				return err
 			}
-			options.Topic, options.Brokers, options.Properties, options.Token = args[0], c.Brokers, c.Kafka, c.Token
+			options.Topic = args[0]
+			options.Brokers = c.Brokers
+			options.Properties = c.Kafka
+			options.Token = c.Token
+
 			hasFile := len(g.brokers) == 0 || cmd.Flags().Changed("config")
-			err = tail.Run(cmd.Context(), options, withSchemaDecoding(cmd, g.file, hasFile, newMessagePrinter(cmd.OutOrStdout(), g.asJSON)))
+			show := withSchemaDecoding(cmd, g.file, hasFile, newMessagePrinter(cmd.OutOrStdout(), g.asJSON))
+			err = tail.Run(cmd.Context(), options, show)
 			if cmd.Context().Err() != nil {
 				return nil //nolint:nilerr // interrupted, which is how the command normally ends
 			}
 			return explainReadError(cmd.Context(), options, err)
 		},
 	}
+
 	g.addKafkaFlags(cmd)
 	flags := cmd.Flags()
 	flags.BoolVar(&options.FromBeginning, "from-beginning", false, "start at the oldest message instead of the end")
@@ -79,17 +87,20 @@ func explainReadError(ctx context.Context, options tail.Options, err error) erro
 	if !errors.As(err, &problem) {
 		return err
 	}
+
 	switch problem.Code() {
 	case ck.ErrUnknownTopicOrPart, ck.ErrUnknownTopic:
 		return &kafkasync.Fault{
-			What: fmt.Sprintf("Kafka at %s has no topic %s", strings.Join(options.Brokers, ","), options.Topic), Err: err,
-			Fix: adviceForMissingTopic(options),
+			What: fmt.Sprintf("Kafka at %s has no topic %s", strings.Join(options.Brokers, ","), options.Topic),
+			Err:  err,
+			Fix:  adviceForMissingTopic(options),
 		}
 	case ck.ErrTransport, ck.ErrAllBrokersDown, ck.ErrResolve, ck.ErrTimedOut:
 		// err does not distinguish rejected credentials from an outage, so probe the brokers.
 		ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 		defer cancel()
-		return cmp.Or(kafka.CheckBrokersReachable(ctx, kafka.Config{Brokers: options.Brokers, Properties: options.Properties, Token: options.Token}), err)
+		cfg := kafka.Config{Brokers: options.Brokers, Properties: options.Properties, Token: options.Token}
+		return cmp.Or(kafka.CheckBrokersReachable(ctx, cfg), err)
 	default:
 		return err
 	}
@@ -145,12 +156,14 @@ func writeMessage(w io.Writer, m kafkasync.Message) error {
 	if m.Table != "" {
 		table = quoteIfUnprintable([]byte(m.Table))
 	}
+
 	key, value := keyAndValueForText(m.Key, m.Value)
 	fmt.Fprintf(&line, "%-24s  %-9s  %s  %s  %s", when, operationName(m.Op), table, key, value)
 	if m.Seq != 0 {
 		fmt.Fprintf(&line, "  seq %d", m.Seq)
 	}
 	fmt.Fprintf(&line, "  %d@%d", m.Partition, m.Offset)
+
 	if m.Delay != 0 {
 		fmt.Fprintf(&line, "  delay %s", m.Delay)
 	}
@@ -163,6 +176,7 @@ func writeMessage(w io.Writer, m kafkasync.Message) error {
 	if m.Sweep != 0 {
 		line.WriteString("  ends a backfill")
 	}
+
 	line.WriteByte('\n')
 	_, err := io.WriteString(w, line.String())
 	return err
@@ -182,7 +196,11 @@ func keyAndValueForText(key, value []byte) (keyText, valueText string) {
 // operationName returns the display name of a message's operation, such as "created".
 func operationName(op kafkasync.Op) string {
 	names := map[kafkasync.Op]string{
-		kafkasync.Created: "created", kafkasync.Updated: "updated", kafkasync.Deleted: "deleted", kafkasync.Truncated: "truncated", kafkasync.Refreshed: "refreshed",
+		kafkasync.Created:   "created",
+		kafkasync.Updated:   "updated",
+		kafkasync.Deleted:   "deleted",
+		kafkasync.Truncated: "truncated",
+		kafkasync.Refreshed: "refreshed",
 	}
 	return cmp.Or(names[op], "-")
 }
@@ -200,32 +218,46 @@ func quoteIfUnprintable(text []byte) string {
 // jsonMessage is the --json form of a message. Missing headers are omitted, and times are in
 // milliseconds.
 type jsonMessage struct {
-	Topic     string  `json:"topic"`
-	Partition int32   `json:"partition"`
-	Offset    int64   `json:"offset"`
-	Key       *string `json:"key"` // null if there is none
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	Offset    int64  `json:"offset"`
+
+	Key *string `json:"key"` // null if there is none
 	// Value is the record's value: a JSON string if the value is not valid JSON, and null for a
 	// tombstone.
-	Value    json.RawMessage `json:"value"`
-	Op       string          `json:"op,omitempty"`
-	Pipeline string          `json:"pipeline,omitempty"`
-	Table    string          `json:"table,omitempty"`
-	Seq      int64           `json:"seq,omitempty"`
-	TS       *int64          `json:"ts,omitempty"`
-	Pos      string          `json:"pos,omitempty"`
-	Xid      uint32          `json:"xid,omitempty"`
-	Delay    int64           `json:"delay,omitempty"`
-	Delayed  int64           `json:"delayed,omitempty"`
-	For      string          `json:"for,omitempty"`
-	Sweep    int64           `json:"sweep,omitempty"`
+	Value json.RawMessage `json:"value"`
+
+	Op       string `json:"op,omitempty"`
+	Pipeline string `json:"pipeline,omitempty"`
+	Table    string `json:"table,omitempty"`
+	Seq      int64  `json:"seq,omitempty"`
+	TS       *int64 `json:"ts,omitempty"`
+	Pos      string `json:"pos,omitempty"`
+	Xid      uint32 `json:"xid,omitempty"`
+
+	Delay   int64  `json:"delay,omitempty"`
+	Delayed int64  `json:"delayed,omitempty"`
+	For     string `json:"for,omitempty"`
+	Sweep   int64  `json:"sweep,omitempty"`
 }
 
 // writeMessageJSON prints a message as one line of JSON.
 func writeMessageJSON(w io.Writer, m kafkasync.Message) error {
 	r := jsonMessage{
-		Topic: m.Topic, Partition: m.Partition, Offset: m.Offset, Pipeline: m.Pipeline, Table: m.Table,
-		Seq: m.Seq, Pos: m.Pos, Xid: m.Xid, Delay: m.Delay.Milliseconds(), Delayed: m.Delayed.Milliseconds(), For: m.For, Sweep: m.Sweep,
+		Topic:     m.Topic,
+		Partition: m.Partition,
+		Offset:    m.Offset,
+		Pipeline:  m.Pipeline,
+		Table:     m.Table,
+		Seq:       m.Seq,
+		Pos:       m.Pos,
+		Xid:       m.Xid,
+		Delay:     m.Delay.Milliseconds(),
+		Delayed:   m.Delayed.Milliseconds(),
+		For:       m.For,
+		Sweep:     m.Sweep,
 	}
+
 	r.Key, r.Value = keyAndValueForJSON(m.Key, m.Value)
 	if m.Op != 0 {
 		r.Op = m.Op.String()

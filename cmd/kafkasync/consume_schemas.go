@@ -21,10 +21,12 @@ func withSchemaDecoding(cmd *cobra.Command, file string, hasFile bool, show func
 		}
 		return schema.NewReader(cfg.Registry)
 	})
+
 	return func(m kafkasync.Message) error {
 		if !hasFile || !schema.HasSchemaID(m.Value) {
 			return show(m)
 		}
+
 		reader, err := open()
 		if err == nil && reader != nil {
 			m.Value, err = reader.DecodeToJSON(cmd.Context(), m.Value)

@@ -28,8 +28,8 @@ const groupTimeout = 30 * time.Second
 
 func newConsumerCmd() *cobra.Command {
 	return newParentCmd("consumer", "Show a consumer's lag, reset its offsets, or resend its rows", "",
-		"  kafkasync consumer lag indexer\n  kafkasync consumer reset indexer --to earliest", newConsumerLagCmd(), newConsumerResetCmd(), newConsumerRebuildCmd(),
-		newConsumerForgetCmd())
+		"  kafkasync consumer lag indexer\n  kafkasync consumer reset indexer --to earliest",
+		newConsumerLagCmd(), newConsumerResetCmd(), newConsumerRebuildCmd(), newConsumerForgetCmd())
 }
 
 // consumerGroupFlags holds the flags of a command about a consumer group.
@@ -59,11 +59,13 @@ func (g *consumerGroupFlags) consumerConfig(cmd *cobra.Command, name string) (co
 	if len(g.brokers) > 0 && !cmd.Flags().Changed("config") {
 		return c, nil
 	}
+
 	cfg, err := loadKafkaConfig(cmd, g.file, g.brokers)
 	if err != nil {
 		return c, err
 	}
-	c.Kafka, c.Token = cfg.Kafka.Properties, cfg.Kafka.Token
+	c.Kafka = cfg.Kafka.Properties
+	c.Token = cfg.Kafka.Token
 	if len(c.Brokers) == 0 {
 		c.Brokers = cfg.Kafka.Brokers
 	}
@@ -82,6 +84,7 @@ func (g *consumerGroupFlags) fetchLag(ctx context.Context, cmd *cobra.Command, n
 			return c, nil, err
 		}
 	}
+
 	all, err := consumer.Lag(ctx, c)
 	if len(all) > 0 {
 		err = nil // only some partitions have no leader, and the output marks them
@@ -95,19 +98,22 @@ func topicsWithCommittedOffsets(ctx context.Context, c consumer.Config) ([]strin
 	cfg := kafka.Config{Brokers: c.Brokers, Properties: c.Kafka, Token: c.Token}
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
+
 	// Check the connection first: if Kafka rejects the credentials, the request below just times
 	// out without giving the reason.
 	if err := kafka.CheckBrokersReachable(ctx, cfg); err != nil {
 		return nil, err
 	}
+
 	groups := kafka.NewGroups(cfg)
 	defer groups.Close()
 	names, err := groups.Topics(ctx, c.Name)
 	switch {
 	case rdkafka.IsCode(err, ck.ErrGroupAuthorizationFailed):
 		return nil, &kafkasync.Fault{
-			What: "Kafka does not allow kafkasync to describe the consumer group " + c.Name, Err: err,
-			Fix: rdkafka.FormatACLGrantCommand(c.Brokers, c.Kafka, "--group "+c.Name+" --operation Describe"),
+			What: "Kafka does not allow kafkasync to describe the consumer group " + c.Name,
+			Err:  err,
+			Fix:  rdkafka.FormatACLGrantCommand(c.Brokers, c.Kafka, "--group "+c.Name+" --operation Describe"),
 		}
 	case err != nil:
 		return nil, err
@@ -123,6 +129,7 @@ func topicsWithCommittedOffsets(ctx context.Context, c consumer.Config) ([]strin
 
 func newConsumerLagCmd() *cobra.Command {
 	var g consumerGroupFlags
+
 	cmd := &cobra.Command{
 		Use:   "lag NAME",
 		Short: "Print a consumer's lag in each partition",
@@ -142,6 +149,7 @@ kafkasync-delayer-300000. It is normal for those groups to lag by the length of 
 			if err != nil {
 				return err
 			}
+
 			if err := g.printLag(cmd, all); err != nil {
 				return err
 			}
@@ -151,6 +159,7 @@ kafkasync-delayer-300000. It is normal for those groups to lag by the length of 
 			return nil
 		},
 	}
+
 	g.addFlags(cmd)
 	return cmd
 }
@@ -159,6 +168,7 @@ func newConsumerResetCmd() *cobra.Command {
 	var g consumerGroupFlags
 	var to string
 	var yes bool
+
 	cmd := &cobra.Command{
 		Use:   "reset NAME",
 		Short: "Reset a consumer's offsets",
@@ -174,12 +184,14 @@ the consumer first. Without --yes, the command only prints the consumer's lag.`,
 			if err != nil {
 				return err
 			}
+
 			ctx, cancel := context.WithTimeout(cmd.Context(), groupTimeout)
 			defer cancel()
 			c, all, err := g.fetchLag(ctx, cmd, args[0])
 			if err != nil {
 				return err
 			}
+
 			if !yes {
 				if err := g.printLag(cmd, all); err != nil {
 					return err
@@ -187,6 +199,7 @@ the consumer first. Without --yes, the command only prints the consumer's lag.`,
 				cmd.PrintErrln("Nothing was changed. Repeat the command with --yes to apply it.")
 				return errReported
 			}
+
 			c.Topics = topicsOf(all)
 			if all, err = consumer.Reset(ctx, c, start); err != nil {
 				return err
@@ -194,6 +207,7 @@ the consumer first. Without --yes, the command only prints the consumer's lag.`,
 			return g.printLag(cmd, all)
 		},
 	}
+
 	g.addFlags(cmd)
 	cmd.Flags().StringVar(&to, "to", "", "`POSITION` to resume from: earliest, latest, or a time such as 2026-11-30T08:00:00Z")
 	cmd.Flags().BoolVar(&yes, "yes", false, yesFlagUsage)
@@ -207,6 +221,7 @@ func parseResetPosition(to string) (consumer.Start, error) {
 	case "latest":
 		return consumer.Latest(), nil
 	}
+
 	at, err := time.Parse(time.RFC3339, to)
 	if err != nil || at.UnixMilli() <= 0 {
 		return consumer.Start{}, usageErrorf("--to must be earliest, latest, or a time such as 2026-11-30T08:00:00Z, not %q", to)
@@ -238,11 +253,14 @@ func (g *consumerGroupFlags) printLag(cmd *cobra.Command, all []consumer.Partiti
 			return partitionLagJSON{p.Topic, p.Partition, p.Begin, p.Done, p.End, p.Behind()}
 		}))
 	}
+
 	rows := [][]string{{"TOPIC", "PARTITION", "DONE", "END", "BEHIND"}}
 	var sum int64
 	leaderless := 0
 	for _, p := range all {
-		done, end, behind := "not started", strconv.FormatInt(p.End, 10), strconv.FormatInt(p.Behind(), 10)
+		done := "not started"
+		end := strconv.FormatInt(p.End, 10)
+		behind := strconv.FormatInt(p.Behind(), 10)
 		if p.Done >= 0 {
 			done = strconv.FormatInt(p.Done, 10)
 		}
@@ -256,12 +274,13 @@ func (g *consumerGroupFlags) printLag(cmd *cobra.Command, all []consumer.Partiti
 	if err := writeTable(cmd.OutOrStdout(), rows); err != nil {
 		return err
 	}
-	text := fmt.Sprintf("Total lag: %s in %s", human.PluralizeWithoutCommas(int(sum), "message"), human.PluralizeWithoutCommas(len(all), "partition"))
+
+	messages := human.PluralizeWithoutCommas(int(sum), "message")
+	text := messages + " in " + human.PluralizeWithoutCommas(len(all), "partition")
 	if leaderless > 0 {
-		text = fmt.Sprintf("Total lag: at least %s; the lag is unknown in %s without a leader",
-			human.PluralizeWithoutCommas(int(sum), "message"), human.PluralizeWithoutCommas(leaderless, "partition"))
+		text = "at least " + messages + "; the lag is unknown in " + human.PluralizeWithoutCommas(leaderless, "partition") + " without a leader"
 	}
-	_, err := fmt.Fprintf(cmd.OutOrStdout(), "\n%s.\n", text)
+	_, err := fmt.Fprintf(cmd.OutOrStdout(), "\nTotal lag: %s.\n", text)
 	return err
 }
 
@@ -270,6 +289,7 @@ func newConsumerRebuildCmd() *cobra.Command {
 	var address string
 	var rate int
 	var follow bool
+
 	cmd := &cobra.Command{
 		Use:   "rebuild NAME",
 		Short: "Resend all rows of a consumer's tables to that consumer",
@@ -290,6 +310,7 @@ library. The consumer receives a message for every row. If the consumer sets Syn
 			if err != nil {
 				return err
 			}
+
 			var begun []api.Backfill
 			for _, request := range requests {
 				request.Rate = rate
@@ -299,6 +320,7 @@ library. The consumer receives a message for every row. If the consumer sets Syn
 				}
 				begun = append(begun, result.Backfills...)
 			}
+
 			switch {
 			case follow:
 				return g.watchBackfillsAndLag(cmd, node, args[0], backfillIDs(begun))
@@ -308,6 +330,7 @@ library. The consumer receives a message for every row. If the consumer sets Syn
 			return writeTable(cmd.OutOrStdout(), backfillTableRows(begun, time.Now()))
 		},
 	}
+
 	g.addFlags(cmd)
 	cmd.Flags().StringVar(&address, "address", "", "connect to the node at `HOST:PORT`; the API token is still read from the config file")
 	cmd.Flags().IntVar(&rate, "rate", 0, "publish at most `N` rows per second for each table; "+
@@ -318,7 +341,9 @@ library. The consumer receives a message for every row. If the consumer sets Syn
 
 // backfillRequestsForConsumer returns a backfill request for each table that is published to one of
 // the consumer's topics.
-func (g *consumerGroupFlags) backfillRequestsForConsumer(cmd *cobra.Command, name string, node *client.Client) ([]api.StartBackfill, error) {
+func (g *consumerGroupFlags) backfillRequestsForConsumer(
+	cmd *cobra.Command, name string, node *client.Client,
+) ([]api.StartBackfill, error) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), groupTimeout)
 	defer cancel()
 	_, all, err := g.fetchLag(ctx, cmd, name)
@@ -326,6 +351,7 @@ func (g *consumerGroupFlags) backfillRequestsForConsumer(cmd *cobra.Command, nam
 		return nil, err
 	}
 	topics := topicsOf(all)
+
 	cfg, err := loadPartialConfig(cmd, g.file, "pipelines.name", "pipelines.tables", "pipelines.bigint", "pipelines.binary")
 	if err != nil {
 		return nil, err
@@ -334,6 +360,7 @@ func (g *consumerGroupFlags) backfillRequestsForConsumer(cmd *cobra.Command, nam
 	if err != nil {
 		return nil, err
 	}
+
 	var requests []api.StartBackfill
 	for _, p := range cfg.Pipelines {
 		at := slices.IndexFunc(now.Pipelines, func(s api.Pipeline) bool { return s.Name == p.Name })
@@ -344,6 +371,7 @@ func (g *consumerGroupFlags) backfillRequestsForConsumer(cmd *cobra.Command, nam
 		if err != nil {
 			return nil, err
 		}
+
 		tables := now.Pipelines[at].Tables
 		// router.Topics returns an error for a table that has no topic. That error can be ignored
 		// here, because the running pipeline already reports it.
@@ -356,6 +384,7 @@ func (g *consumerGroupFlags) backfillRequestsForConsumer(cmd *cobra.Command, nam
 			}
 		}
 	}
+
 	if len(requests) == 0 {
 		return nil, &kafkasync.Fault{
 			What: fmt.Sprintf("no table is published to any topic that consumer %s reads (%s)", name, strings.Join(topics, ", ")),

@@ -13,6 +13,7 @@ import (
 
 func newDemoCmd() *cobra.Command {
 	cfg := demo.Config{Call: os.Args[0]}
+
 	cmd := &cobra.Command{
 		Use:   "demo",
 		Short: "Run a local end-to-end demo, in a minute or two",
@@ -27,7 +28,8 @@ Missing servers are installed, and all servers stop when the demo exits.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if cfg.Rows < demo.MinRows {
-				return usageErrorf("--rows cannot be %d: use at least %d, so that the leader can be killed during the update", cfg.Rows, demo.MinRows)
+				return usageErrorf("--rows cannot be %d: use at least %d, so that the leader can be killed during the update",
+					cfg.Rows, demo.MinRows)
 			}
 			if sources := []string{"postgres", "mysql", "mariadb"}; !slices.Contains(sources, cfg.Source) {
 				return usageErrorf("--source cannot be %q: use one of %s", cfg.Source, strings.Join(sources, ", "))
@@ -35,14 +37,17 @@ Missing servers are installed, and all servers stop when the demo exits.`,
 			if stores := []string{"redis", "opensearch"}; cfg.Store != "" && !slices.Contains(stores, cfg.Store) {
 				return usageErrorf("--store cannot be %q: use one of %s", cfg.Store, strings.Join(stores, ", "))
 			}
+
 			executable, err := os.Executable()
 			if err != nil {
 				return fmt.Errorf("locating the kafkasync executable: %w", err)
 			}
-			cfg.Executable, cfg.Out = executable, unescapedWriter(cmd.OutOrStdout())
+			cfg.Executable = executable
+			cfg.Out = unescapedWriter(cmd.OutOrStdout())
 			return demo.Run(cmd.Context(), cfg)
 		},
 	}
+
 	cmd.Flags().StringVar(&cfg.Source, "source", "postgres", "the type of `DATABASE` to start: postgres, mysql or mariadb")
 	cmd.Flags().StringVar(&cfg.Store, "store", "", "the `TARGET` of the store: redis or opensearch (default: opensearch if it is installed)")
 	cmd.Flags().BoolVar(&cfg.Keep, "keep", false, "after the demo, leave the servers running until Ctrl-C")

@@ -39,8 +39,10 @@ func (l *dlqFlags) addFlags(cmd *cobra.Command) {
 
 // forEachDeadLetter calls do for each dead letter in topic that matches the flags. It returns the
 // number of records that it skipped because they are not dead letters.
-func (l *dlqFlags) forEachDeadLetter(ctx context.Context, c consumer.Config, topic string, do func(*consumer.DeadLetter) error) (skipped int, err error) {
-	since := time.Time{}
+func (l *dlqFlags) forEachDeadLetter(
+	ctx context.Context, c consumer.Config, topic string, do func(*consumer.DeadLetter) error,
+) (skipped int, err error) {
+	var since time.Time
 	if l.since != "" {
 		if since, err = time.Parse(time.RFC3339, l.since); err != nil {
 			return 0, usageErrorf("--since must be a time such as 2026-11-30T08:00:00Z, not %q", l.since)
@@ -49,9 +51,11 @@ func (l *dlqFlags) forEachDeadLetter(ctx context.Context, c consumer.Config, top
 	if l.limit < 0 {
 		return 0, usageErrorf("--limit cannot be %d: use a positive number, or 0 for no limit", l.limit)
 	}
+
 	seen := 0
 	return consumer.DeadLetters(ctx, c, topic, func(d *consumer.DeadLetter) error {
-		if l.source != "" && d.Topic != l.source || l.consumer != "" && d.Consumer != l.consumer || d.At.Before(since) || l.limit > 0 && seen == l.limit {
+		filtered := l.source != "" && d.Topic != l.source || l.consumer != "" && d.Consumer != l.consumer || d.At.Before(since)
+		if filtered || l.limit > 0 && seen == l.limit {
 			return nil
 		}
 		seen++
@@ -61,6 +65,7 @@ func (l *dlqFlags) forEachDeadLetter(ctx context.Context, c consumer.Config, top
 
 func newDLQListCmd() *cobra.Command {
 	var l dlqFlags
+
 	cmd := &cobra.Command{
 		Use:   "list TOPIC",
 		Short: "Print the messages of a dead-letter topic",
@@ -77,13 +82,17 @@ standard error.`,
 			if err != nil {
 				return err
 			}
-			others, err := l.forEachDeadLetter(cmd.Context(), c, args[0], func(d *consumer.DeadLetter) error { return l.writeDeadLetter(cmd.OutOrStdout(), d) })
+
+			others, err := l.forEachDeadLetter(cmd.Context(), c, args[0], func(d *consumer.DeadLetter) error {
+				return l.writeDeadLetter(cmd.OutOrStdout(), d)
+			})
 			if err == nil && others > 0 {
 				cmd.PrintErrf("Skipped %s without dead-letter headers.\n", human.PluralizeWithoutCommas(others, "record"))
 			}
 			return err
 		},
 	}
+
 	l.addFlags(cmd)
 	return cmd
 }
@@ -91,6 +100,7 @@ standard error.`,
 func newDLQRedriveCmd() *cobra.Command {
 	var l dlqFlags
 	var yes bool
+
 	cmd := &cobra.Command{
 		Use:   "redrive TOPIC",
 		Short: "Resend dead letters to their original topics",
@@ -107,7 +117,9 @@ added since the last redrive. Without --yes, the command only lists the messages
 			if err != nil {
 				return err
 			}
-			sent, chunk := 0, []consumer.DeadLetter(nil)
+
+			var sent int
+			var chunk []consumer.DeadLetter
 			flush := func() error {
 				if err := consumer.Redrive(cmd.Context(), c, chunk); err != nil {
 					return fmt.Errorf("the redrive stopped after %d messages were resent: %w", sent, err)
@@ -116,12 +128,14 @@ added since the last redrive. Without --yes, the command only lists the messages
 				chunk = chunk[:0]
 				return nil
 			}
+
 			_, err = l.forEachDeadLetter(cmd.Context(), c, args[0], func(d *consumer.DeadLetter) error {
 				if !yes {
 					sent++
 					return l.writeDeadLetter(cmd.OutOrStdout(), d)
 				}
-				if chunk = append(chunk, *d); len(chunk) < 1000 {
+				chunk = append(chunk, *d)
+				if len(chunk) < 1000 {
 					return nil
 				}
 				return flush()
@@ -132,14 +146,17 @@ added since the last redrive. Without --yes, the command only lists the messages
 			if err != nil {
 				return err
 			}
+
 			if !yes {
-				cmd.PrintErrf("Nothing was sent. Repeat the command with --yes to resend %s.\n", human.PluralizeWithoutCommas(sent, "message"))
+				cmd.PrintErrf("Nothing was sent. Repeat the command with --yes to resend %s.\n",
+					human.PluralizeWithoutCommas(sent, "message"))
 				return errReported
 			}
 			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Resent %s.\n", human.PluralizeWithoutCommas(sent, "message"))
 			return err
 		},
 	}
+
 	l.addFlags(cmd)
 	cmd.Flags().BoolVar(&yes, "yes", false, yesFlagUsage)
 	return cmd
@@ -150,9 +167,13 @@ func (l *dlqFlags) writeDeadLetter(w io.Writer, d *consumer.DeadLetter) error {
 	if l.asJSON {
 		return writeDeadLetterJSON(w, d)
 	}
+
 	key, value := keyAndValueForText(d.Key, d.Value)
-	_, err := fmt.Fprintf(w, "%s  %s  %s %d@%d  %s  %s  %s  %s\n", d.At.UTC().Format(timeLayoutMillis), quoteIfUnprintable([]byte(d.Consumer)),
-		quoteIfUnprintable([]byte(d.Topic)), d.SourcePartition, d.SourceOffset, key, value, formatAttempts(d.Attempts), quoteIfUnprintable([]byte(strings.Join(strings.Fields(d.Error), " "))))
+	reason := quoteIfUnprintable([]byte(strings.Join(strings.Fields(d.Error), " ")))
+	_, err := fmt.Fprintf(w, "%s  %s  %s %d@%d  %s  %s  %s  %s\n",
+		d.At.UTC().Format(timeLayoutMillis), quoteIfUnprintable([]byte(d.Consumer)),
+		quoteIfUnprintable([]byte(d.Topic)), d.SourcePartition, d.SourceOffset,
+		key, value, formatAttempts(d.Attempts), reason)
 	return err
 }
 
@@ -178,8 +199,13 @@ type deadLetterJSON struct {
 
 func writeDeadLetterJSON(w io.Writer, d *consumer.DeadLetter) error {
 	line := deadLetterJSON{
-		At: d.At.UnixMilli(), Consumer: d.Consumer, Topic: d.Topic, Partition: d.SourcePartition, Offset: d.SourceOffset,
-		Attempts: d.Attempts, Error: d.Error,
+		At:        d.At.UnixMilli(),
+		Consumer:  d.Consumer,
+		Topic:     d.Topic,
+		Partition: d.SourcePartition,
+		Offset:    d.SourceOffset,
+		Attempts:  d.Attempts,
+		Error:     d.Error,
 	}
 	line.Key, line.Value = keyAndValueForJSON(d.Key, d.Value)
 	return writeJSONLine(w, line)

@@ -23,7 +23,11 @@ func withEmbeddedBroker(ctx context.Context, cfg *config.Config, log *slog.Logge
 		return err
 	}
 	defer broker.Close()
-	cfg.Kafka.Brokers, cfg.Kafka.Properties, cfg.BrokerID = broker.Endpoint.Brokers, broker.Endpoint.Properties, broker.ID
+
+	cfg.Kafka.Brokers = broker.Endpoint.Brokers
+	cfg.Kafka.Properties = broker.Endpoint.Properties
+	cfg.BrokerID = broker.ID
+
 	ctx, stop := context.WithCancel(ctx)
 	var watching sync.WaitGroup
 	var failure error
@@ -31,6 +35,7 @@ func withEmbeddedBroker(ctx context.Context, cfg *config.Config, log *slog.Logge
 		failure = broker.Run(ctx)
 		stop()
 	})
+
 	err = run(ctx, broker)
 	stop()
 	watching.Wait()
@@ -40,7 +45,8 @@ func withEmbeddedBroker(ctx context.Context, cfg *config.Config, log *slog.Logge
 // useEmbeddedBroker points cfg at the embedded broker of the running node.
 func useEmbeddedBroker(cfg *config.Config) error {
 	endpoint, err := embedded.FindEndpoint(cfg.DataDir)
-	cfg.Kafka.Brokers, cfg.Kafka.Properties = endpoint.Brokers, endpoint.Properties
+	cfg.Kafka.Brokers = endpoint.Brokers
+	cfg.Kafka.Properties = endpoint.Properties
 	return err
 }
 

@@ -19,6 +19,7 @@ func (e controlCharEscaper) Write(p []byte) (int, error) {
 	if utf8.Valid(p) && !bytes.ContainsFunc(p, isTerminalControlChar) {
 		return e.raw.Write(p)
 	}
+
 	var text strings.Builder
 	for _, r := range string(p) { // invalid UTF-8 becomes U+FFFD
 		if isTerminalControlChar(r) {
@@ -27,6 +28,7 @@ func (e controlCharEscaper) Write(p []byte) (int, error) {
 			text.WriteRune(r)
 		}
 	}
+
 	if _, err := io.WriteString(e.raw, text.String()); err != nil {
 		return 0, err
 	}

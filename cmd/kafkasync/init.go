@@ -13,6 +13,7 @@ import (
 
 func newInitCmd() *cobra.Command {
 	var i setup.Init
+
 	cmd := &cobra.Command{
 		Use:   "init",
 		Short: "Inspect the database and Kafka, and write the config file kafkasync.yaml",
@@ -56,6 +57,7 @@ file readable only by its owner.`,
 			if q := newPrompter(cmd.InOrStdin(), cmd.ErrOrStderr()); q.terminal != nil {
 				i.Ask = &q
 			}
+
 			result, err := i.Run(cmd.Context())
 			if kept := new(setup.AnswersError); errors.As(err, &kept) {
 				cmd.PrintErrf("\nTo try again with your answers:\n  %s\n\n", kept.Command)
@@ -66,6 +68,7 @@ file readable only by its owner.`,
 			return writeInitResult(cmd.OutOrStdout(), result)
 		},
 	}
+
 	addInitFlags(cmd, &i)
 	return cmd
 }
@@ -73,26 +76,38 @@ file readable only by its owner.`,
 func addInitFlags(cmd *cobra.Command, i *setup.Init) {
 	flags := cmd.Flags()
 	addConfigFlag(cmd, &i.File)
-	flags.StringVar(&i.URL, "database", "", "connect to the database at `URL`: postgres://USER@HOST/DATABASE, mysql://USER@HOST or mariadb://USER@HOST")
-	flags.StringVar(&i.PasswordVariable, "password-env", "", "read the database password from the environment variable `NAME` (default PGPASSWORD or MYSQL_PASSWORD)")
+
+	flags.StringVar(&i.URL, "database", "",
+		"connect to the database at `URL`: postgres://USER@HOST/DATABASE, mysql://USER@HOST or mariadb://USER@HOST")
+	flags.StringVar(&i.PasswordVariable, "password-env", "",
+		"read the database password from the environment variable `NAME` (default PGPASSWORD or MYSQL_PASSWORD)")
 	flags.StringVar(&i.PasswordFile, "password-file", "", "read the database password from `FILE`")
-	flags.StringVar(&i.Brokers, "brokers", "", "publish to Kafka at `HOST:PORT,...`, or to the built-in broker with 'embedded' (default "+
-		"127.0.0.1:9092; if nothing listens there and --store is given, embedded)")
-	flags.StringArrayVar(&i.Properties, "kafka-config", nil, "set a librdkafka property as `KEY=VALUE`, for example for TLS or SASL; may be repeated")
-	flags.StringSliceVar(&i.Tables, "tables", nil, "capture the tables `SCHEMA.TABLE,...`, with * as a wildcard (default all; "+
-		"with --store, the tables that the query reads)")
-	flags.StringVar(&i.Store, "store", "", "add a store, given as `TARGET=URL`, where TARGET is one of "+strings.Join(targets.Names(), ", "))
+
+	flags.StringVar(&i.Brokers, "brokers", "", "publish to Kafka at `HOST:PORT,...`, or to the built-in broker with 'embedded' "+
+		"(default 127.0.0.1:9092; if nothing listens there and --store is given, embedded)")
+	flags.StringArrayVar(&i.Properties, "kafka-config", nil,
+		"set a librdkafka property as `KEY=VALUE`, for example for TLS or SASL; may be repeated")
+	flags.StringSliceVar(&i.Tables, "tables", nil,
+		"capture the tables `SCHEMA.TABLE,...`, with * as a wildcard (default all; with --store, the tables that the query reads)")
+
+	flags.StringVar(&i.Store, "store", "",
+		"add a store, given as `TARGET=URL`, where TARGET is one of "+strings.Join(targets.Names(), ", "))
 	flags.StringVar(&i.Table, "table", "", "with --store: create one document per row of `TABLE`")
-	flags.StringVar(&i.Tenants, "tenants", "", "with --store: serve every schema that matches `PATTERN`, such as 'tenant_*', from one store")
+	flags.StringVar(&i.Tenants, "tenants", "",
+		"with --store: serve every schema that matches `PATTERN`, such as 'tenant_*', from one store")
 	flags.StringSliceVar(&i.Except, "except", nil, "with --tenants: the schemas `PATTERN,...` that are no tenants")
 	flags.StringVar(&i.Index, "index", "", "the `NAME` of the search index (default: the table name)")
-	flags.StringVar(&i.QueryFile, "query", "", "build documents with the SELECT in `FILE`, which must return the key columns of --table (default: select all columns)")
+	flags.StringVar(&i.QueryFile, "query", "",
+		"build documents with the SELECT in `FILE`, which must return the key columns of --table (default: select all columns)")
+
 	flags.StringVar(&i.Embed, "embed", "", "with --store: add a vector to each document, given as `COLUMN=URL`: the query's text column, "+
 		"and an OpenAI-compatible provider, whose key is in EMBED_API_KEY")
 	flags.StringVar(&i.EmbedModel, "embed-model", "", "with --embed: the `NAME` of the embedding model")
 	flags.BoolVar(&i.EmbedChunks, "embed-chunks", false, "with --embed: split long texts into passages, each with its own vector")
+
 	flags.StringVar(&i.Pipeline, "pipeline", "", "the `NAME` of the pipeline (default: the database name)")
-	flags.StringVar(&i.DataDir, "data-dir", "", "keep the node's state in `DIRECTORY` (default ./data; /var/lib/kafkasync for a config file under /etc)")
+	flags.StringVar(&i.DataDir, "data-dir", "",
+		"keep the node's state in `DIRECTORY` (default ./data; /var/lib/kafkasync for a config file under /etc)")
 	flags.StringVar(&i.Listen, "listen", setup.DefaultListen, "serve the status page at `HOST:PORT`")
 }
 

@@ -33,10 +33,12 @@ func (q *prompter) Text(ctx context.Context, question, defaultValue string) (str
 	if defaultValue != "" {
 		question += " [" + defaultValue + "]"
 	}
+
 	for {
 		if _, err := fmt.Fprintf(q.out, "%s: ", question); err != nil {
 			return "", fmt.Errorf("prompting: %w", err)
 		}
+
 		line, err := readInterruptibly(ctx, func() (string, error) { return q.in.ReadString('\n') })
 		if line = strings.TrimSpace(line); line != "" {
 			return line, nil
@@ -55,15 +57,18 @@ func (q *prompter) Secret(ctx context.Context, question string) (string, error) 
 	if _, err := fmt.Fprintf(q.out, "%s: ", question); err != nil {
 		return "", fmt.Errorf("prompting: %w", err)
 	}
+
 	terminal := int(q.terminal.Fd())
 	shown, err := term.GetState(terminal)
 	if err != nil {
 		return "", fmt.Errorf("prompting: %w", err)
 	}
+
 	answer, err := readInterruptibly(ctx, func() ([]byte, error) { return term.ReadPassword(terminal) })
 	if ctx.Err() != nil { // otherwise echo would stay off
 		err = errors.Join(err, term.Restore(terminal, shown))
 	}
+
 	_, end := fmt.Fprintln(q.out) // the terminal did not echo the newline
 	if err := errors.Join(err, end); err != nil {
 		return "", fmt.Errorf("reading the password: %w", err)
@@ -83,11 +88,13 @@ func readInterruptibly[T any](ctx context.Context, read func() (T, error)) (T, e
 		text T
 		err  error
 	}
+
 	given := make(chan answer, 1)
 	go func() {
 		text, err := read()
 		given <- answer{text, err}
 	}()
+
 	select {
 	case a := <-given:
 		return a.text, a.err

@@ -1,9 +1,3 @@
-// Command kafkasync is a change data capture connector. It reads the Postgres WAL or the MySQL or
-// MariaDB binlog, publishes the id of every changed row to Kafka, and keeps stores in sync with SQL
-// queries.
-//
-// The exit status is 0 for success, 1 for failure and 2 for a usage error. An error is printed
-// once. This package only parses flags, queries nodes and prints results.
 package main
 
 import (
@@ -14,12 +8,8 @@ import (
 	"io"
 	"os"
 	"os/signal"
-	"runtime"
-	"runtime/debug"
-	"strings"
 	"syscall"
 
-	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 	"github.com/spf13/cobra"
 
 	"github.com/kafkasync/kafkasync/internal/control/setup"
@@ -49,6 +39,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 		printError(stderr, cmp.Or(root.Help(), errors.New("missing command")))
 		return exitUsage
 	}
+
 	// Cobra returns usage errors, such as an unknown command or flag or a missing argument, before
 	// it calls PersistentPreRun.
 	understood := false
@@ -93,12 +84,20 @@ All settings are in one config file, which 'kafkasync init' writes.`,
 		SilenceErrors: true,
 		SilenceUsage:  true,
 	}
+
 	root.SetOut(stdout)
 	root.SetErr(stderr)
-	root.AddCommand(newRunCmd(), newRunStoresCmd(), newStoreCmd(), newCheckCmd(), newStatusCmd(), newConsumeCmd(), newRecoverCmd(), newPositionCmd(), newBackfillCmd(), newGapCmd(), newTableCmd(), newPipelineCmd(), newConsumerCmd(), newDLQCmd(), newMemberCmd(),
-		newAcknowledgeLostMessagesCmd(), newReloadCmd(), newEventsCmd(), newDemoCmd(), newVersionCmd(), newInitCmd(), newManPagesCmd())
+	root.AddCommand(
+		newInitCmd(), newCheckCmd(), newRunCmd(), newRunStoresCmd(), newReloadCmd(),
+		newStatusCmd(), newEventsCmd(), newAcknowledgeLostMessagesCmd(),
+		newStoreCmd(), newPipelineCmd(), newRecoverCmd(), newPositionCmd(), newBackfillCmd(), newGapCmd(), newTableCmd(), newMemberCmd(),
+		newConsumeCmd(), newConsumerCmd(), newDLQCmd(),
+		newDemoCmd(), newVersionCmd(), newManPagesCmd(),
+	)
+
 	addVersionFlag(root)
 	root.SetHelpCommand(newHelpCmd())
+
 	root.InitDefaultCompletionCmd()
 	for _, cmd := range root.Commands() {
 		if cmd.Name() == "completion" { // by default it would print its help and succeed
@@ -129,78 +128,7 @@ func newHelpCmd() *cobra.Command {
 // addNodeFlag adds --node, which selects a node from the config file.
 func addNodeFlag(cmd *cobra.Command, id *string) {
 	const name = "node"
-	cmd.Flags().StringVar(id, name, os.Getenv("KAFKASYNC_NODE"), "this node's `ID` under cluster.nodes in the config file (default $KAFKASYNC_NODE)")
+	cmd.Flags().StringVar(id, name, os.Getenv("KAFKASYNC_NODE"),
+		"this node's `ID` under cluster.nodes in the config file (default $KAFKASYNC_NODE)")
 	cmd.Flags().Lookup(name).DefValue = "" // the help does not show the value of KAFKASYNC_NODE
-}
-
-// buildInfo describes this program and how it was built.
-type buildInfo struct {
-	// Version is the Go module's version; "devel" if it was not built from a release.
-	Version    string `json:"version"`
-	Revision   string `json:"revision,omitempty"` // the commit; absent if it is not known
-	Modified   bool   `json:"modified"`           // whether files differed from the commit
-	Go         string `json:"go"`
-	Platform   string `json:"platform"`
-	Librdkafka string `json:"librdkafka"`
-}
-
-func newVersionCmd() *cobra.Command {
-	var asJSON bool
-	cmd := &cobra.Command{
-		Use:   "version",
-		Short: "Print the versions of kafkasync, Go and librdkafka",
-		Example: `  kafkasync version
-  kafkasync version --json`,
-		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if asJSON {
-				return writeJSON(cmd.OutOrStdout(), readBuildInfo())
-			}
-			return writeBuildInfo(cmd.OutOrStdout(), readBuildInfo())
-		},
-	}
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print a JSON object")
-	return cmd
-}
-
-// addVersionFlag adds --version and -v, which print the same as 'kafkasync version'.
-func addVersionFlag(root *cobra.Command) {
-	var text strings.Builder
-	_ = writeBuildInfo(&text, readBuildInfo()) // writing to a strings.Builder cannot fail
-	root.Version = readBuildInfo().Version
-	root.SetVersionTemplate(text.String())
-	root.Flags().BoolP("version", "v", false, "print the version")
-}
-
-// release is the version, set by the linker: -ldflags "-X main.release=v0.7.0". The image is built
-// without the Git tag from which Go would derive it.
-var release string //nolint:gochecknoglobals // the linker can set nothing else
-
-func readBuildInfo() buildInfo {
-	_, librdkafka := ck.LibraryVersion()
-	b := buildInfo{Version: cmp.Or(release, "devel"), Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH, Librdkafka: librdkafka}
-	info, ok := debug.ReadBuildInfo()
-	if !ok {
-		return b
-	}
-	b.Version = cmp.Or(release, strings.Trim(info.Main.Version, "()"), b.Version)
-	for _, s := range info.Settings {
-		switch s.Key {
-		case "vcs.revision":
-			b.Revision = s.Value
-		case "vcs.modified":
-			b.Modified = s.Value == "true"
-		}
-	}
-	return b
-}
-
-func writeBuildInfo(w io.Writer, b buildInfo) error {
-	revision := cmp.Or(b.Revision, "unknown")
-	if b.Modified {
-		revision += ", with uncommitted changes"
-	}
-	return writeTable(w, [][]string{
-		{"kafkasync", b.Version}, {"revision", revision}, {"go", b.Go + " " + b.Platform}, {"librdkafka", b.Librdkafka},
-	})
 }

@@ -25,6 +25,7 @@ func newMemberCmd() *cobra.Command {
 
 func newMemberListCmd() *cobra.Command {
 	var r nodeClientFlags
+
 	cmd := &cobra.Command{
 		Use:   "list",
 		Short: "List the nodes of the cluster",
@@ -45,6 +46,7 @@ role "awaited" was added but has not joined yet.`,
 			return writeMembers(cmd.OutOrStdout(), answer.Status.Cluster)
 		}),
 	}
+
 	r.addFlags(cmd)
 	return cmd
 }
@@ -52,20 +54,26 @@ role "awaited" was added but has not joined yet.`,
 func writeMembers(w io.Writer, c api.Cluster) error {
 	rows := [][]string{{"NODE", "ROLE", "BEHIND", "HTTP", "RAFT"}}
 	for _, n := range c.Nodes {
-		rows = append(rows, []string{n.ID, n.Role, health.FormatRaftLag(n, c.Leader), cmp.Or(n.Address, "not known"), cmp.Or(n.Raft, "none")})
+		rows = append(rows, []string{
+			n.ID, n.Role, health.FormatRaftLag(n, c.Leader), cmp.Or(n.Address, "not known"), cmp.Or(n.Raft, "none"),
+		})
 	}
+
 	var text strings.Builder
 	appendTable(&text, rows)
 	if c.Leader == "" {
 		fmt.Fprintf(&text, "\n%s\n", clusterSummary(c))
 	}
+
 	for _, n := range c.Nodes {
 		if n.Error != "" {
 			fault := n.AsFault()
-			lines := append([]string{human.IndentAfterFirstLine("  ", withLabel("error", fault.What))}, riskAndFixLines(fault.Risk, fault.Fix)...)
+			lines := []string{human.IndentAfterFirstLine("  ", withLabel("error", fault.What))}
+			lines = append(lines, riskAndFixLines(fault.Risk, fault.Fix)...)
 			fmt.Fprintf(&text, "\nnode %s\n  %s\n", n.ID, strings.Join(lines, "\n  "))
 		}
 	}
+
 	_, err := io.WriteString(w, text.String())
 	return err
 }

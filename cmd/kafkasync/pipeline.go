@@ -37,7 +37,11 @@ Delay messages for changes published before the pause are still sent.`
 // The command sends request to the pipeline's HTTP endpoint for that action.
 func newPipelineActionCmd(action, short, long string, request any) *cobra.Command {
 	return asAdminAPICommand(&cobra.Command{
-		Use: action + " PIPELINE", Short: short, Long: long, Example: "  kafkasync pipeline " + action + " shop", Args: requireArgs("PIPELINE"),
+		Use:     action + " PIPELINE",
+		Short:   short,
+		Long:    long,
+		Example: "  kafkasync pipeline " + action + " shop",
+		Args:    requireArgs("PIPELINE"),
 	}, (*nodeClientFlags).completePipelineNames, func(args []string) (string, any) { return pipelineAPIPath(args[0], action), request })
 }
 
@@ -88,7 +92,8 @@ the SQL that removes the table from the publication.`,
 }
 
 func newGapCmd() *cobra.Command {
-	return newParentCmd("gap", "Close a table's gaps (missed changes) manually", "", "  kafkasync gap close shop public.products", newGapCloseCmd())
+	return newParentCmd("gap", "Close a table's gaps (missed changes) manually", "",
+		"  kafkasync gap close shop public.products", newGapCloseCmd())
 }
 
 func newGapCloseCmd() *cobra.Command {
@@ -116,6 +121,7 @@ func newPositionCmd() *cobra.Command {
 
 func newPositionShowCmd() *cobra.Command {
 	var r nodeClientFlags
+
 	cmd := &cobra.Command{
 		Use:   "show PIPELINE",
 		Short: "Print a pipeline's position and the node that runs the pipeline",
@@ -131,6 +137,7 @@ func newPositionShowCmd() *cobra.Command {
 			if err != nil {
 				return err
 			}
+
 			at := positionJSON{Pipeline: p.Name, Position: p.Position, Holder: p.Holder, Epoch: p.Epoch}
 			if r.asJSON {
 				return writeJSON(cmd.OutOrStdout(), at)
@@ -138,6 +145,7 @@ func newPositionShowCmd() *cobra.Command {
 			return writePosition(cmd.OutOrStdout(), at)
 		}),
 	}
+
 	r.addFlags(cmd)
 	cmd.ValidArgsFunction = r.completePipelineNames
 	return cmd
@@ -178,6 +186,7 @@ func writePosition(w io.Writer, p positionJSON) error {
 		{"node", cmp.Or(p.Holder, "none")},
 		{"epoch", strconv.FormatUint(p.Epoch, 10)},
 	})
+
 	if p.Position == "" {
 		text.WriteString("\nThe pipeline has no position yet. The position is set when the pipeline next starts.\n")
 	} else {
@@ -187,6 +196,7 @@ func writePosition(w io.Writer, p positionJSON) error {
 			"  MySQL     mysql:GTIDS, or file:SERVER:FILE:OFFSET if gtid_mode is OFF\n" +
 			"  MariaDB   mariadb:GTIDS\n")
 	}
+
 	_, err := io.WriteString(w, text.String())
 	return err
 }
@@ -206,6 +216,7 @@ func findPipeline(s api.Status, name string) (api.Pipeline, error) {
 
 func newRecoverCmd() *cobra.Command {
 	var request api.Recover
+
 	cmd := asAdminAPICommand(&cobra.Command{
 		Use:   "recover PIPELINE (--new-slot | --adopt-slot | --skip-to POSITION --accept-gap)",
 		Short: "Restart a stopped pipeline, and record the lost changes as gaps",
@@ -243,8 +254,10 @@ pipeline is waiting but has not lost its WAL or binlog, the command requires
 			return nil
 		},
 	}, (*nodeClientFlags).completePipelineNames, func(args []string) (string, any) { return pipelineAPIPath(args[0], "recover"), request })
+
 	flags := cmd.Flags()
-	flags.BoolVar(&request.NewSlot, "new-slot", false, "start from scratch at the current position; on Postgres, with a new replication slot")
+	flags.BoolVar(&request.NewSlot, "new-slot", false,
+		"start from scratch at the current position; on Postgres, with a new replication slot")
 	flags.BoolVar(&request.AdoptSlot, "adopt-slot", false, "resume from the existing replication slot")
 	flags.StringVar(&request.SkipTo, "skip-to", "", "skip ahead to `POSITION` in the WAL or binlog; requires --accept-gap")
 	flags.BoolVar(&request.AcceptGap, "accept-gap", false, "confirm that unpublished changes may be skipped")

@@ -99,6 +99,7 @@ func appendTable(text *strings.Builder, rows [][]string) {
 			widths[i] = max(widths[i], utf8.RuneCountInString(cell))
 		}
 	}
+
 	for _, row := range rows {
 		var line strings.Builder
 		for i, cell := range row[:len(row)-1] {
@@ -123,9 +124,11 @@ func (t *terminal) Write(text []byte) (int, error) {
 	if t.last == "" {
 		frame.WriteString("\x1b[?1049h\x1b[?25l") // the alternate screen, without a cursor
 	}
+
 	t.last = string(text)
 	columns, rows := t.size()
 	frame.WriteString("\x1b[H" + strings.ReplaceAll(truncateToScreen(t.last, columns, rows), "\n", "\x1b[K\n") + "\x1b[K\x1b[J")
+
 	if _, err := io.WriteString(t.out, frame.String()); err != nil {
 		return 0, err
 	}
@@ -154,6 +157,7 @@ func (t *terminal) size() (columns, rows int) {
 // are omitted, the last row says how many.
 func truncateToScreen(text string, columns, rows int) string {
 	lines := strings.Split(strings.TrimRight(text, "\n"), "\n")
+
 	// taken[i] is the number of screen rows that lines 0 to i occupy after wrapping.
 	taken := make([]int, len(lines))
 	for i, line := range lines {
@@ -165,6 +169,7 @@ func truncateToScreen(text string, columns, rows int) string {
 	if taken[len(taken)-1] <= rows {
 		return strings.Join(lines, "\n")
 	}
+
 	shown := 0
 	for shown < len(lines) && taken[shown] < rows {
 		shown++

@@ -18,6 +18,7 @@ const reloadPath = "/api/reload"
 
 func newReloadCmd() *cobra.Command {
 	var r nodeClientFlags
+
 	cmd := &cobra.Command{
 		Use:   "reload",
 		Short: "Apply changes to the stores in the config file, without a restart",
@@ -43,6 +44,7 @@ first. In a cluster, also send SIGHUP to each 'kafkasync stores' process.`,
 			return r.reloadAllNodes(cmd)
 		},
 	}
+
 	r.addFlags(cmd)
 	return cmd
 }
@@ -57,8 +59,9 @@ func (r *nodeClientFlags) reloadAllNodes(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
+
 	request := api.Reload{SHA256: reload.Checksum(path)}
-	var texts []string
+
 	if len(cfg.Cluster.Nodes) < 2 {
 		text, err := reloadNode(cmd.Context(), cfg.HTTP, request)
 		if err != nil {
@@ -66,6 +69,8 @@ func (r *nodeClientFlags) reloadAllNodes(cmd *cobra.Command) error {
 		}
 		return r.writeReloadResults(cmd, []string{text}, true)
 	}
+
+	var texts []string
 	var failed error
 	for _, n := range cfg.Cluster.Nodes {
 		if text, err := reloadNode(cmd.Context(), cfg.HTTP, request, n.HTTP); err != nil {
@@ -91,6 +96,7 @@ func (r *nodeClientFlags) writeReloadResults(cmd *cobra.Command, texts []string,
 		result := api.Result{Done: done, Text: strings.Join(texts, "\n"), Gaps: []api.Gap{}, Left: []string{}}
 		return writeJSON(cmd.OutOrStdout(), result)
 	}
+
 	for _, text := range texts {
 		if err := writeResult(cmd.OutOrStdout(), api.Result{Done: true, Text: text}); err != nil {
 			return err

@@ -33,7 +33,9 @@ func (r *nodeClientFlags) newClient(cmd *cobra.Command, keys ...string) (*client
 }
 
 // withNodeClient returns a cobra RunE function that creates a node client and passes it to run.
-func (r *nodeClientFlags) withNodeClient(run func(*cobra.Command, []string, *client.Client) error, keys ...string) func(*cobra.Command, []string) error {
+func (r *nodeClientFlags) withNodeClient(
+	run func(*cobra.Command, []string, *client.Client) error, keys ...string,
+) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		node, err := r.newClient(cmd, keys...)
 		if err != nil {
@@ -44,7 +46,9 @@ func (r *nodeClientFlags) withNodeClient(run func(*cobra.Command, []string, *cli
 }
 
 // completePipelineNames completes the first argument with the pipeline names in the config file.
-func (r *nodeClientFlags) completePipelineNames(cmd *cobra.Command, args []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
+func (r *nodeClientFlags) completePipelineNames(
+	cmd *cobra.Command, args []string, _ string,
+) ([]cobra.Completion, cobra.ShellCompDirective) {
 	var names []string
 	if cfg, err := loadPartialConfig(cmd, r.file, "pipelines.name"); err == nil && len(args) == 0 {
 		for _, p := range cfg.Pipelines {
@@ -71,13 +75,16 @@ type completion = func(r *nodeClientFlags, cmd *cobra.Command, args []string, be
 // asAdminAPICommand sets up cmd to send one request to the admin API and print the response.
 // buildRequest creates the request from the command's arguments. completeArgs, if not nil, provides
 // shell completion for the arguments.
-func asAdminAPICommand(cmd *cobra.Command, completeArgs completion, buildRequest func(args []string) (path string, request any)) *cobra.Command {
+func asAdminAPICommand(
+	cmd *cobra.Command, completeArgs completion, buildRequest func(args []string) (path string, request any),
+) *cobra.Command {
 	var r nodeClientFlags
 	r.addFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		path, request := buildRequest(args)
 		return r.sendRequestAndPrintResult(cmd, path, request)
 	}
+
 	cmd.ValidArgsFunction = cobra.NoFileCompletions
 	if completeArgs != nil {
 		cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, begun string) ([]cobra.Completion, cobra.ShellCompDirective) {
@@ -89,7 +96,9 @@ func asAdminAPICommand(cmd *cobra.Command, completeArgs completion, buildRequest
 
 // asDestructiveAdminCommand is asAdminAPICommand for destructive commands: without --yes, the
 // request is a dry run.
-func asDestructiveAdminCommand(cmd *cobra.Command, complete completion, build func(args []string, dry bool) (path string, request any)) *cobra.Command {
+func asDestructiveAdminCommand(
+	cmd *cobra.Command, complete completion, build func(args []string, dry bool) (path string, request any),
+) *cobra.Command {
 	var yes bool
 	cmd.Flags().BoolVar(&yes, "yes", false, yesFlagUsage)
 	return asAdminAPICommand(cmd, complete, func(args []string) (string, any) { return build(args, !yes) })
@@ -106,11 +115,13 @@ func (r *nodeClientFlags) sendRequestAndPrintResult(cmd *cobra.Command, path str
 	if err != nil {
 		return err
 	}
+
 	if r.asJSON {
 		err = writeJSON(cmd.OutOrStdout(), result)
 	} else {
 		err = writeResult(cmd.OutOrStdout(), result)
 	}
+
 	if err == nil && !result.Done {
 		err = errReported
 	}
@@ -127,6 +138,7 @@ func writeResult(w io.Writer, r api.Result) error {
 	var text strings.Builder
 	text.WriteString(wrapText(r.Text, 80) + "\n")
 	appendTableIfNotEmpty(&text, gapTableRows(r.Gaps))
+
 	if len(r.Left) > 0 {
 		text.WriteString("\nRun these statements as a user with the required privileges (on the source database, " +
 			"unless a comment says otherwise):\n")
@@ -137,6 +149,7 @@ func writeResult(w io.Writer, r api.Result) error {
 	if !r.Done {
 		text.WriteString("\nNothing was changed. Repeat the command with --yes to apply it.\n")
 	}
+
 	_, err := io.WriteString(w, text.String())
 	return err
 }
@@ -156,6 +169,7 @@ func wrapText(text string, width int) string {
 			out.WriteByte(' ')
 			column++
 		}
+
 		out.WriteString(word)
 		column += length
 	}
@@ -167,7 +181,8 @@ func wrapText(text string, width int) string {
 func requireArgs(names ...string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) != len(names) || slices.Contains(args, "") {
-			return usageErrorf("%s needs %s, but was given %s", cmd.Name(), strings.Join(names, " and "), cmp.Or(strings.Join(args, " "), "no arguments"))
+			given := cmp.Or(strings.Join(args, " "), "no arguments")
+			return usageErrorf("%s needs %s, but was given %s", cmd.Name(), strings.Join(names, " and "), given)
 		}
 		return nil
 	}
@@ -176,13 +191,16 @@ func requireArgs(names ...string) cobra.PositionalArgs {
 // newParentCmd returns a command that only has subcommands.
 func newParentCmd(use, short, long, example string, members ...*cobra.Command) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: use, Short: short, Long: long, Example: example,
+		Use:     use,
+		Short:   short,
+		Long:    long,
+		Example: example,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			names := slicesx.Map(members, (*cobra.Command).Name)
+			names := strings.Join(slicesx.Map(members, (*cobra.Command).Name), ", ")
 			if len(args) > 0 {
-				return usageErrorf("unknown command %q for %q: the subcommands are %s", args[0], cmd.CommandPath(), strings.Join(names, ", "))
+				return usageErrorf("unknown command %q for %q: the subcommands are %s", args[0], cmd.CommandPath(), names)
 			}
-			return usageErrorf("missing subcommand: the subcommands of %s are %s", cmd.CommandPath(), strings.Join(names, ", "))
+			return usageErrorf("missing subcommand: the subcommands of %s are %s", cmd.CommandPath(), names)
 		},
 	}
 	cmd.AddCommand(members...)

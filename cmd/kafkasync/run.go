@@ -17,6 +17,7 @@ import (
 
 func newRunCmd() *cobra.Command {
 	var r runFlags
+
 	cmd := &cobra.Command{
 		Use:   "run",
 		Short: "Run a node until SIGTERM or SIGINT",
@@ -50,6 +51,7 @@ The only output is the log, on standard error.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return r.run(cmd) },
 	}
+
 	r.addFlags(cmd)
 	addNodeFlag(cmd, &r.nodeID)
 	cmd.Flags().BoolVar(&r.stores, "stores", true, "also start a 'kafkasync stores' process (single-node setups only)")
@@ -86,16 +88,19 @@ func (r *runFlags) run(cmd *cobra.Command) error {
 	if err := cfg.UseNode(r.nodeID); err != nil {
 		return usageError{err}
 	}
+
 	if os.Getenv("GOGC") == "" {
 		// The live heap is small and stable, so running the garbage collector twice as often costs
 		// little, and saves 8 MB. GOGC=20 saves only 4 to 8 MB.
 		debug.SetGCPercent(50)
 	}
+
 	p := &nodeProcess{cfg: cfg, log: log, droppedLogLines: output.queue.Dropped, hangups: hangups, file: r.file}
 	if r.stores && len(cfg.Cluster.Nodes) < 2 {
 		p.child = &storesSupervisor{args: r.childArgs(), stderr: output.stderr, log: log, reloads: make(chan struct{}, 1)}
 	}
 	p.watcher = reload.New(loaded, reload.Config{Path: r.configPath, Apply: p.reload, Reloaded: p.recordReload, Logger: log})
+
 	withBroker := func(ctx context.Context) error { return withEmbeddedBroker(ctx, cfg, log, p.run) }
 	switch {
 	case r.ephemeral:
@@ -122,23 +127,33 @@ type nodeProcess struct {
 // run runs the node. broker is the embedded broker, or nil with an external Kafka.
 func (p *nodeProcess) run(ctx context.Context, broker node.Broker) (err error) {
 	parts := node.ProductionDependencies(p.cfg)
+
 	var child sync.WaitGroup
 	childCtx, stopChild := context.WithCancel(context.WithoutCancel(ctx))
-	endChild := func() { stopChild(); child.Wait() }
+	endChild := func() {
+		stopChild()
+		child.Wait()
+	}
 	defer endChild()
 	if broker != nil && p.child != nil && !p.cfg.Ephemeral {
-		parts.Broker, parts.Drained, p.child.drains = broker, endChild, true
+		parts.Broker = broker
+		parts.Drained = endChild
+		p.child.drains = true
 	} else {
 		context.AfterFunc(ctx, stopChild)
 	}
-	parts.PendingConfig, parts.Reload = p.watcher.UnappliedConfigWarnings, p.watcher.Reload
+
+	parts.PendingConfig = p.watcher.UnappliedConfigWarnings
+	parts.Reload = p.watcher.Reload
 	parts.DroppedLogLines = p.droppedLogLines
 	if p.node, err = node.New(p.cfg, parts, p.log); err != nil {
 		return err
 	}
 	if p.cfg.StoresProblem != nil {
-		p.log.ErrorContext(ctx, "no store is running, because the stores section of the config file has an error", "err", p.cfg.StoresProblem)
+		p.log.ErrorContext(ctx, "no store is running, because the stores section of the config file has an error",
+			"err", p.cfg.StoresProblem)
 	}
+
 	ctx, stop := context.WithCancel(ctx)
 	var others sync.WaitGroup
 	defer others.Wait()
@@ -148,11 +163,13 @@ func (p *nodeProcess) run(ctx context.Context, broker node.Broker) (err error) {
 		child.Go(func() {
 			// Start the stores only once the node is ready. Otherwise each store would warn that
 			// there is no Raft leader to receive its first status report.
-			if p.node.AwaitReady(ctx); ctx.Err() == nil {
+			p.node.AwaitReady(ctx)
+			if ctx.Err() == nil {
 				p.child.run(childCtx, len(p.cfg.Stores) > 0)
 			}
 		})
 	}
+
 	p.log.InfoContext(ctx, "starting", "version", readBuildInfo().Version, "node", p.cfg.NodeID, "config", p.file)
 	if err := p.node.Run(ctx); err != nil {
 		return err

@@ -30,12 +30,14 @@ func newEphemeralDir(cfg *config.Config) (string, error) {
 			Fix:  "use a config file with 'kafka: embedded'",
 		}
 	}
+
 	left, _ := filepath.Glob(filepath.Join(os.TempDir(), ephemeralDirPattern))
 	for _, dir := range left {
 		if embedded.HadUncleanShutdown(dir) {
 			_ = os.RemoveAll(dir) // the next start tries again
 		}
 	}
+
 	dir, err := os.MkdirTemp("", ephemeralDirPattern)
 	if err != nil {
 		return "", fmt.Errorf("creating a temporary data dir: %w", err)
@@ -46,13 +48,17 @@ func newEphemeralDir(cfg *config.Config) (string, error) {
 // isolateConfigForEphemeralRun gives cfg its own data directory, and its own slot and publication
 // or MySQL server ID, so that it shares nothing with a normal run of the same config file.
 func isolateConfigForEphemeralRun(cfg *config.Config, dir string) {
-	cfg.Ephemeral, cfg.DataDir = true, dir
+	cfg.Ephemeral = true
+	cfg.DataDir = dir
+
 	cfg.Pipelines = slices.Clone(cfg.Pipelines) // the reload watcher keeps the file's values
 	for i := range cfg.Pipelines {
 		p := &cfg.Pipelines[i]
 		// Recover and backfill automatically: in an ephemeral (test) run, no operator is present to
 		// repair a table that was dropped and recreated.
-		p.ByHand, p.Backfill.Mode = false, "all"
+		p.ByHand = false
+		p.Backfill.Mode = "all"
+
 		if p.MySQL.Flavour != "" {
 			// MySQL disconnects a binlog reader if another one uses the same server ID. The default
 			// IDs are below 2^31, so pick a higher one.
@@ -84,10 +90,12 @@ func withTempDataDir(ctx context.Context, p *nodeProcess, run func(context.Conte
 		return err
 	}
 	defer func() { _ = os.RemoveAll(dir) }() // nothing reads the dir again
+
 	// Keep catching SIGTERM during shutdown, or a second signal would kill the node before it drops
 	// its replication slot. After Ctrl-C in a test run, the terminal sends SIGINT and the test
 	// fixture then sends SIGTERM.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGTERM)
+
 	isolateConfigForEphemeralRun(p.cfg, dir)
 	if p.child != nil {
 		p.child.args = append(p.child.args, "--ephemeral-dir", dir)

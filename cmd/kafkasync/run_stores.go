@@ -40,11 +40,13 @@ func (c *storesSupervisor) run(ctx context.Context, hasStores bool) {
 		case <-ctx.Done():
 		}
 	}
+
 	program, err := os.Executable()
 	if err != nil {
 		c.log.ErrorContext(ctx, "the store process cannot be started, because the kafkasync executable was not found", "err", err)
 		return
 	}
+
 	attempts := wait.Attempts{}
 	for ctx.Err() == nil {
 		began := time.Now()
@@ -80,6 +82,7 @@ func (c *storesSupervisor) runChildForwardingReloads(ctx context.Context, progra
 		return err
 	}
 	defer release()
+
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	if c.drains {
 		stdin, err := cmd.StdinPipe()
@@ -89,9 +92,11 @@ func (c *storesSupervisor) runChildForwardingReloads(ctx context.Context, progra
 		cmd.Cancel = stdin.Close
 	}
 	cmd.WaitDelay = 30 * time.Second
+
 	if err := cmd.Start(); err != nil {
 		return err
 	}
+
 	ended := make(chan error, 1)
 	go func() { ended <- cmd.Wait() }()
 	for {

@@ -18,7 +18,9 @@ func attachParentPipe(cmd *exec.Cmd) (release func(), err error) {
 	if err != nil {
 		return nil, fmt.Errorf("creating a pipe for the store process: %w", err)
 	}
-	cmd.ExtraFiles, cmd.Env = []*os.File{r}, append(cmd.Environ(), parentPipeVariable+"=1")
+
+	cmd.ExtraFiles = []*os.File{r}
+	cmd.Env = append(cmd.Environ(), parentPipeVariable+"=1")
 	return func() { _, _ = r.Close(), w.Close() }, nil // nothing was written
 }
 

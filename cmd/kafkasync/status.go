@@ -21,6 +21,7 @@ func newStatusCmd() *cobra.Command {
 	var r nodeClientFlags
 	var follow bool
 	var tables string
+
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show the health and lag of the cluster, its pipelines and its stores",
@@ -60,9 +61,11 @@ With --json --watch, each poll prints one line.`,
 			return s.show(answer)
 		}),
 	}
+
 	r.addFlags(cmd)
 	cmd.Flags().BoolVarP(&follow, "watch", "w", false, "poll every second until interrupted")
-	cmd.Flags().StringVar(&tables, "tables", "", "`WHICH` tables to show: all, or a summary; the default is summary, but all with --json")
+	cmd.Flags().StringVar(&tables, "tables", "",
+		"`WHICH` tables to show: all, or a summary; the default is summary, but all with --json")
 	return cmd
 }
 
@@ -82,6 +85,7 @@ func newNodeClient(cmd *cobra.Command, file, address string, keys ...string) (*c
 	if err != nil {
 		return nil, err
 	}
+
 	unnamed := address != "" && path == installedFile && !cmd.Flags().Changed("config")
 	if unnamed {
 		use, err := isNodeInSystemConfig(path, address, len(keys) > 0)
@@ -92,6 +96,7 @@ func newNodeClient(cmd *cobra.Command, file, address string, keys ...string) (*c
 			return client.New(config.HTTP{}, address)
 		}
 	}
+
 	cfg, err := config.LoadPart(path, append(keys, "cluster.nodes", "http.listen", "http.read_token", "http.tls.cert")...)
 	if err != nil && unnamed && len(keys) == 0 {
 		return client.New(config.HTTP{}, address) // the node may not require a token
@@ -99,6 +104,7 @@ func newNodeClient(cmd *cobra.Command, file, address string, keys ...string) (*c
 	if err != nil {
 		return nil, err
 	}
+
 	// A node shows row data only to a token. Reading works without one, so http.token may be
 	// unavailable, and is not sent to an address that the config file does not list.
 	if cfg.HTTP.ReadToken == "" && (address == "" || isConfiguredNodeAddress(cfg, address)) {
@@ -106,6 +112,7 @@ func newNodeClient(cmd *cobra.Command, file, address string, keys ...string) (*c
 			cfg.HTTP.ReadToken = admin.HTTP.Token
 		}
 	}
+
 	if address != "" {
 		return client.New(cfg.HTTP, address)
 	}
@@ -131,11 +138,13 @@ func watchStatus(ctx context.Context, node *client.Client, s statusPrinter) erro
 		defer t.close()
 		s.out = controlCharEscaper{t}
 	}
+
 	for ; ; wait.For(ctx, watchInterval) {
 		answer, err := s.fetch(ctx, node)
 		if ctx.Err() != nil {
 			return nil // interrupted, which is how --watch normally ends
 		}
+
 		if err != nil {
 			err = s.showError(err)
 		} else {
@@ -177,6 +186,7 @@ func (s statusPrinter) show(a client.StatusResponse) error {
 	if err != nil {
 		return err
 	}
+
 	_, err = s.out.Write(text.Bytes())
 	return err
 }
@@ -190,6 +200,7 @@ func (s statusPrinter) showError(problem error) error {
 		}
 		text = string(line) + "\n"
 	}
+
 	_, err := io.WriteString(s.out, text)
 	return err
 }

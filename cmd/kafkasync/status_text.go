@@ -18,22 +18,29 @@ import (
 // sections, which do not repeat the problems.
 func writeStatus(w io.Writer, s api.Status, allTables bool, now time.Time) error {
 	escapeNewlines(&s)
+
 	var text strings.Builder
 	appendHealthSummary(&text, health.Evaluate(&s, now))
 	appendUnappliedConfigEdits(&text, s.Cluster)
+
 	appendTableIfNotEmpty(&text, pipelineTableRows(&s))
 	for i := range s.Pipelines {
 		appendPipelineDetails(&text, &s, &s.Pipelines[i], allTables, now)
 	}
 	appendStores(&text, s.Stores)
+
 	appendTableIfNotEmpty(&text, consumerTableRows(&s))
 	if len(s.Consumers) == 0 && !s.ConsumersKnown {
 		text.WriteString("\nconsumers: unknown until the leader has read the consumer groups from Kafka\n")
 	}
+
 	appendDelayTable(&text, s.Delays, now)
 	appendTableIfNotEmpty(&text, backfillTableRows(activeBackfills(s.Backfills), now))
-	appendTableIfNotEmpty(&text, gapTableRows(slices.DeleteFunc(slices.Clone(s.Gaps), func(g api.Gap) bool { return g.IsInitialSnapshot() || g.ShouldListAsProblem() })))
+	appendTableIfNotEmpty(&text, gapTableRows(slices.DeleteFunc(slices.Clone(s.Gaps), func(g api.Gap) bool {
+		return g.IsInitialSnapshot() || g.ShouldListAsProblem()
+	})))
 	appendTableIfNotEmpty(&text, repairTableRows(s.Repairs))
+
 	appendCluster(&text, s.Cluster)
 	_, err := io.WriteString(w, text.String())
 	return err
@@ -82,6 +89,7 @@ func appendProblem(text *strings.Builder, p *health.Problem) {
 	if len(p.Also) > 0 {
 		lines = append(lines, withLabel("also affects", human.ListUpTo(p.Also, 5)))
 	}
+
 	text.WriteString(strings.Join(append(lines, riskAndFixLines(p.Risk, p.Fix)...), "\n  ") + "\n")
 }
 
@@ -100,9 +108,11 @@ func appendCluster(text *strings.Builder, c api.Cluster) {
 	for _, n := range c.Nodes {
 		rows = append(rows, []string{n.ID, n.Role, health.FormatRaftLag(n, c.Leader), cmp.Or(n.Address, "not known")})
 	}
+
 	name := "cluster " + cmp.Or(c.ID, "(no id assigned yet)")
 	if !c.Troubled() {
-		name, rows = human.PluralizeWithoutCommas(len(c.Nodes), "node"), deleteColumns(rows, "BEHIND")
+		name = human.PluralizeWithoutCommas(len(c.Nodes), "node")
+		rows = deleteColumns(rows, "BEHIND")
 	}
 	fmt.Fprintf(text, "\n%s, %s\n", name, clusterSummary(c))
 	appendTableIfNotEmpty(text, rows)
@@ -121,7 +131,7 @@ func deleteColumns(rows [][]string, headings ...string) [][]string {
 
 // clusterSummary names the leader and the unreachable nodes.
 func clusterSummary(c api.Cluster) string {
-	text, voters := "leader "+c.Leader, 0
+	voters := 0
 	var silent, lost []string
 	for _, n := range c.Nodes {
 		votes := n.Role != "learner" && n.Role != "awaited"
@@ -135,6 +145,8 @@ func clusterSummary(c api.Cluster) string {
 			}
 		}
 	}
+
+	text := "leader " + c.Leader
 	if c.Leader == "" {
 		text = "no leader"
 		if voters > 1 && voters-len(lost) <= voters/2 {
@@ -142,7 +154,8 @@ func clusterSummary(c api.Cluster) string {
 		}
 	}
 	if len(silent) > 0 {
-		text += fmt.Sprintf(", %d of %s unreachable: %s", len(silent), human.PluralizeWithoutCommas(len(c.Nodes), "node"), strings.Join(silent, ", "))
+		text += fmt.Sprintf(", %d of %s unreachable: %s",
+			len(silent), human.PluralizeWithoutCommas(len(c.Nodes), "node"), strings.Join(silent, ", "))
 	}
 	return text
 }
@@ -157,6 +170,7 @@ func pipelineTableRows(s *api.Status) [][]string {
 			strconv.FormatUint(p.Epoch, 10), cmp.Or(p.Position, "none yet"),
 		})
 	}
+
 	if !slices.ContainsFunc(s.Pipelines, func(p api.Pipeline) bool { return p.State != "streaming" }) {
 		return deleteColumns(rows, "EPOCH", "POSITION")
 	}
@@ -202,8 +216,10 @@ func delayTableRows(delays []api.Delay, now time.Time) [][]string {
 	if lossy {
 		rows[0] = append(rows[0], "LOST")
 	}
+
 	for _, d := range delays {
-		waiting, next := "not known yet", human.TimeUntilDue(d.Waiting, d.NextDue, now)
+		waiting := "not known yet"
+		next := human.TimeUntilDue(d.Waiting, d.NextDue, now)
 		if d.Waiting >= 0 {
 			waiting = human.WithCommas(d.Waiting)
 		}
@@ -211,6 +227,7 @@ func delayTableRows(delays []api.Delay, now time.Time) [][]string {
 		if d.Deserted {
 			topic += " (no longer used by a table)"
 		}
+
 		row := []string{topic, human.Duration(d.DelayMS), waiting, next, human.Seconds(d.LateSeconds)}
 		if lossy {
 			row = append(row, human.WithCommas(d.Lost))
@@ -243,20 +260,23 @@ func gapTableRows(gaps []api.Gap) [][]string {
 	for _, g := range gaps {
 		similar[gapGroupKey(g)]++
 	}
-	listed, previousCause := map[[4]string]int{}, ""
+
+	listed := map[[4]string]int{}
+	previousCause := ""
 	for _, g := range gaps {
+		from, to := cmp.Or(g.From, "the beginning"), cmp.Or(g.To, "not ended")
+		cause := wrapText(g.Cause, 72)
+
 		kind := gapGroupKey(g)
 		listed[kind]++
 		if rest := similar[kind] - maxSimilarGaps; rest > 0 && listed[kind] > maxSimilarGaps {
 			if listed[kind] == maxSimilarGaps+1 {
-				rows = append(rows, []string{
-					g.Pipeline, fmt.Sprintf("and %d more", rest), cmp.Or(g.From, "the beginning"), cmp.Or(g.To, "not ended"),
-					wrapText(g.Cause, 72) + "\n" + withLabel("to fix", "same as for the tables above; 'kafkasync status --json' lists every gap"),
-				})
+				cause += "\n" + withLabel("to fix", "same as for the tables above; 'kafkasync status --json' lists every gap")
+				rows = append(rows, []string{g.Pipeline, fmt.Sprintf("and %d more", rest), from, to, cause})
 			}
 			continue
 		}
-		cause := wrapText(g.Cause, 72)
+
 		if fix := g.SuggestedRemedy(); fix != "" {
 			cause += "\n" + withLabel("to fix", fix)
 		}
@@ -265,7 +285,8 @@ func gapTableRows(gaps []api.Gap) [][]string {
 		} else {
 			previousCause = cause
 		}
-		rows = append(rows, []string{g.Pipeline, api.TableLabel(g.Table, g.Count), cmp.Or(g.From, "the beginning"), cmp.Or(g.To, "not ended"), cause})
+
+		rows = append(rows, []string{g.Pipeline, api.TableLabel(g.Table, g.Count), from, to, cause})
 	}
 	return rows
 }
@@ -275,7 +296,10 @@ func gapTableRows(gaps []api.Gap) [][]string {
 func repairTableRows(repairs []api.Repair) [][]string {
 	rows := [][]string{{"REPAIRED IN", "TABLES", "ROWS", "STATE", "ENDED", "CAUSE"}}
 	for _, s := range health.SummarizeRepairs(repairs) {
-		rows = append(rows, []string{s.Pipeline, human.ListUpTo(s.Tables, 3), human.WithCommas(s.Rows), s.State, s.Ended.UTC().Format("2006-01-02 15:04 UTC"), wrapText(s.Cause, 72)})
+		rows = append(rows, []string{
+			s.Pipeline, human.ListUpTo(s.Tables, 3), human.WithCommas(s.Rows), s.State,
+			s.Ended.UTC().Format("2006-01-02 15:04 UTC"), wrapText(s.Cause, 72),
+		})
 	}
 	return rows
 }

@@ -39,7 +39,9 @@ and does not read the target. Use this to work on a query before indexing anythi
 			if preview && (repair || r.address != "") {
 				return usageErrorf("--preview uses no node, so it cannot be combined with --repair or --address")
 			}
-			request, explain := api.ExplainDocument{Store: args[0], ID: args[1], Repair: repair}, r.explainDocument
+
+			request := api.ExplainDocument{Store: args[0], ID: args[1], Repair: repair}
+			explain := r.explainDocument
 			if preview {
 				explain = r.previewDocument
 			}
@@ -47,17 +49,20 @@ and does not read the target. Use this to work on a query before indexing anythi
 			if err != nil {
 				return err
 			}
+
 			if r.asJSON {
 				err = writeJSON(cmd.OutOrStdout(), found)
 			} else {
 				_, err = io.WriteString(cmd.OutOrStdout(), formatExplanation(found, request))
 			}
+
 			if err == nil && !found.Repaired && (found.Differs || found.Reason == record.ReasonRejected) {
 				return errReported
 			}
 			return err
 		},
 	}
+
 	r.addFlags(cmd)
 	cmd.ValidArgsFunction = r.completeStoreNames
 	cmd.Flags().BoolVar(&repair, "repair", false, "also rewrite the document, or delete it if the query does not return it")
@@ -114,6 +119,7 @@ func reportIfOnlyOrderDiffers(cmd *cobra.Command, node *client.Client, s *api.St
 	if v.Repair || v.Different == 0 || len(v.Examples) == 0 {
 		return
 	}
+
 	result, err := node.Execute(cmd.Context(), storeAPIPath(s.Name, "explain"), api.ExplainDocument{Store: s.Name, ID: v.Examples[0]})
 	if found := result.Explanation; err == nil && found != nil && found.OrderOnly {
 		escapeNewlines(found)
@@ -140,10 +146,14 @@ func formatExplanation(found record.Explanation, request api.ExplainDocument) st
 	if len(found.Fields) > 0 {
 		text += "Fields that differ: " + strings.Join(found.Fields, ", ") + "\n"
 	}
-	if !request.Repair && (found.Reason == record.ReasonEdited || found.Reason == record.ReasonDrift && !found.OrderOnly || found.Reason == record.ReasonPass) {
+
+	repairable := found.Reason == record.ReasonEdited || found.Reason == record.ReasonPass ||
+		found.Reason == record.ReasonDrift && !found.OrderOnly
+	if repairable && !request.Repair {
 		request.Repair = true
 		text += "To fix: " + request.CommandLine() + "\n"
 	}
+
 	if found.Omitted {
 		return text + "\nThe documents are too large to show; --preview prints the query's document.\n"
 	}

@@ -22,6 +22,7 @@ func asStorePauseCommand(cmd *cobra.Command) *cobra.Command {
 	verb := cmd.Name()
 	cmd.Example = "  kafkasync store " + verb + " search\n  kafkasync store " + verb + " --all"
 	cmd.Flags().BoolVar(&all, "all", false, verb+" all stores")
+
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		switch {
 		case !all:
@@ -31,6 +32,7 @@ func asStorePauseCommand(cmd *cobra.Command) *cobra.Command {
 		}
 		return nil
 	}
+
 	return asAdminAPICommand(cmd, (*nodeClientFlags).completeStoreNames, func(args []string) (string, any) {
 		if all {
 			return "/api/stores/" + verb, struct{}{}

@@ -13,6 +13,7 @@ func newStoreWaitCmd() *cobra.Command {
 	var r nodeClientFlags
 	var timeout time.Duration
 	var strict bool
+
 	cmd := &cobra.Command{
 		Use:   "wait STORE",
 		Short: "Wait until a store has applied all changes committed so far",
@@ -30,10 +31,12 @@ included.`,
 			if timeout <= 0 {
 				return usageErrorf("--timeout cannot be %s: use a positive duration, such as 30s", timeout)
 			}
+
 			node, err := r.newClient(cmd, "http.token")
 			if err != nil {
 				return err
 			}
+
 			result, err := node.WaitForStore(cmd.Context(), api.WaitForStore{Store: args[0], Strict: strict}, timeout)
 			switch {
 			case err != nil:
@@ -45,6 +48,7 @@ included.`,
 			return err
 		},
 	}
+
 	r.addFlags(cmd)
 	cmd.ValidArgsFunction = r.completeStoreNames
 	cmd.Flags().DurationVar(&timeout, "timeout", time.Minute, "give up after this `DURATION`")

@@ -15,6 +15,7 @@ func newRunStoresCmd() *cobra.Command {
 	var flags processFlags
 	var supervised bool
 	var ephemeralDir string
+
 	cmd := &cobra.Command{
 		Use:   "stores",
 		Short: "Keep the stores in sync with their queries, until SIGTERM or SIGINT",
@@ -32,6 +33,7 @@ refer to.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return runStores(cmd, &flags, supervised, ephemeralDir) },
 	}
+
 	flags.addFlags(cmd)
 	cmd.Flags().BoolVar(&supervised, "supervised", false, "set by the node when it starts this process")
 	cmd.Flags().Lookup("supervised").Hidden = true
@@ -43,16 +45,19 @@ refer to.`,
 func runStores(cmd *cobra.Command, flags *processFlags, supervised bool, ephemeralDir string) error {
 	hangups, release := catchSIGHUP()
 	defer release()
+
 	if supervised {
 		exitWithParent()
 		ctx, stop := newContextForChildProcess(cmd.Context(), os.Stdin)
 		defer stop()
 		cmd.SetContext(ctx)
 	}
+
 	log, err := flags.openLog(cmd)
 	if err != nil {
 		return err
 	}
+
 	cfg, err := loadConfig(cmd.Context(), flags.configPath())
 	if err != nil {
 		return err
@@ -61,6 +66,7 @@ func runStores(cmd *cobra.Command, flags *processFlags, supervised bool, ephemer
 	if ephemeralDir != "" {
 		isolateConfigForEphemeralRun(cfg, ephemeralDir)
 	}
+
 	// The embedded broker's address changes when the node restarts, and a separately started
 	// process would keep using the old address.
 	if cfg.Embedded && !supervised {
@@ -74,6 +80,7 @@ func runStores(cmd *cobra.Command, flags *processFlags, supervised bool, ephemer
 			return err
 		}
 	}
+
 	node, err := newClusterClient(cfg)
 	if err != nil {
 		return err
@@ -88,6 +95,7 @@ func runStores(cmd *cobra.Command, flags *processFlags, supervised bool, ephemer
 	if !supervised { // a supervising node reports unapplied config changes itself
 		process.Warnings = watcher.UnappliedConfigWarnings
 	}
+
 	var watching sync.WaitGroup
 	defer watching.Wait()
 	// The watcher and the process both run until the context is canceled.
