@@ -46,7 +46,7 @@ func (h *handlers) addCommandRoutes(mux *http.ServeMux) {
 		mux.HandleFunc("POST /api/backfills/{id}/"+do, func(w http.ResponseWriter, r *http.Request) {
 			id, err := strconv.ParseUint(r.PathValue("id"), 10, 64)
 			if err != nil {
-				h.writeCommandResponse(w, http.StatusNotFound, api.Failure{
+				h.writeJSON(w, http.StatusNotFound, api.Failure{
 					Error: "there is no backfill " + r.PathValue("id"),
 					Fix:   "GET /api/backfills lists the backfills",
 				})
@@ -71,7 +71,7 @@ func serveCommand[O api.Command](h *handlers, w http.ResponseWriter, r *http.Req
 		if errors.As(err, new(*http.MaxBytesError)) {
 			code = http.StatusRequestEntityTooLarge
 		}
-		h.writeCommandResponse(w, code, api.Failure{
+		h.writeJSON(w, code, api.Failure{
 			Error: "reading the request body: " + err.Error(),
 			Fix:   "send one JSON object; see docs/reference/http.md",
 		})
@@ -81,17 +81,17 @@ func serveCommand[O api.Command](h *handlers, w http.ResponseWriter, r *http.Req
 	setPathFields(&command, r)
 	result, err := h.operator.ExecuteCommand(r.Context(), command)
 	if err != nil {
-		h.writeCommandResponse(w, httpStatusOf(err), errorResponseOf(err))
+		h.writeJSON(w, httpStatusOf(err), errorResponseOf(err))
 		return
 	}
 
 	result.Gaps = api.EmptyIfNil(result.Gaps)
 	result.Left = api.EmptyIfNil(result.Left)
 	if isFromStoreProcess(&command) { // nobody reads these, and indenting them is costly
-		h.writeCompactResponse(w, result)
+		h.writeCompactJSON(w, result)
 		return
 	}
-	h.writeCommandResponse(w, http.StatusOK, result)
+	h.writeJSON(w, http.StatusOK, result)
 }
 
 func isFromStoreProcess(command any) bool {
@@ -141,26 +141,4 @@ func httpStatusOf(err error) int {
 func errorResponseOf(err error) api.Failure {
 	doing, fault := kafkasync.FaultOf(err)
 	return api.Failure{Error: doing + fault.Summary(), Risk: fault.Risk, Fix: fault.Fix}
-}
-
-// writeCommandResponse writes the JSON response to a command.
-func (h *handlers) writeCommandResponse(w http.ResponseWriter, code int, v any) {
-	setCommandHeaders(w)
-	h.writeJSON(w, code, v)
-}
-
-func (h *handlers) writeCompactResponse(w http.ResponseWriter, result api.Result) {
-	body, err := json.Marshal(result)
-	if err != nil {
-		h.writeInternalError(w, "encoding the response", err)
-		return
-	}
-
-	setCommandHeaders(w)
-	h.write(w, http.StatusOK, "application/json", body)
-}
-
-func setCommandHeaders(w http.ResponseWriter) {
-	w.Header().Set("Cache-Control", "no-store")
-	w.Header().Set("X-Content-Type-Options", "nosniff")
 }

@@ -46,7 +46,17 @@ func (h *handlers) routes(metrics prometheus.Gatherer) http.Handler {
 		ErrorLog: slog.NewLogLogger(h.log.Handler(), slog.LevelWarn),
 	}))
 	mux.Handle("/", h.requireReadToken(read))
-	return h.requireWriteToken(mux)
+	return withCommonHeaders(h.requireWriteToken(mux))
+}
+
+// withCommonHeaders sets the headers that every response needs. It wraps all routes, because
+// refusals, redirects and the metrics do not pass through write.
+func withCommonHeaders(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Cache-Control", "no-store")
+		w.Header().Set("X-Content-Type-Options", "nosniff")
+		next.ServeHTTP(w, r)
+	})
 }
 
 // requireWriteToken requires http.token for every request that is not a read. It checks the token
@@ -80,8 +90,6 @@ func (h *handlers) requireReadToken(next http.Handler) http.Handler {
 				"or as the Basic authentication password with any user name", http.StatusUnauthorized)
 			return
 		}
-		w.Header().Set("Cache-Control", "no-store")
-		w.Header().Set("X-Content-Type-Options", "nosniff")
 		next.ServeHTTP(w, r)
 	})
 }
@@ -136,6 +144,15 @@ func (h *handlers) writeJSON(w http.ResponseWriter, code int, v any) {
 		return
 	}
 	h.write(w, code, "application/json", body.Bytes())
+}
+
+func (h *handlers) writeCompactJSON(w http.ResponseWriter, v any) {
+	body, err := json.Marshal(v)
+	if err != nil {
+		h.writeInternalError(w, "encoding the response", err)
+		return
+	}
+	h.write(w, http.StatusOK, "application/json", body)
 }
 
 func (h *handlers) serveOverview(w http.ResponseWriter, r *http.Request) {

@@ -229,3 +229,27 @@ func TestReadyz_IgnoresStoppedPipeline(t *testing.T) {
 func lastError(what, fix string) api.LastError {
 	return api.LastErrorOf(&kafkasync.Fault{What: what, Fix: fix})
 }
+
+func TestResponses_ForbidCachingAndSniffing(t *testing.T) {
+	cfg := web.Config{Token: "write", ReadToken: "read"}
+	node := start(t, cfg, &reporter{ready: errors.New("no leader")}, prometheus.NewRegistry())
+
+	for _, c := range []struct {
+		method, path, authorization string
+		code                        int
+	}{
+		{http.MethodGet, "/healthz", "", http.StatusOK},
+		{http.MethodGet, "/readyz", "", http.StatusServiceUnavailable},
+		{http.MethodGet, "/api/status", "", http.StatusUnauthorized},
+		{http.MethodGet, "/api/status", "Bearer read", http.StatusOK},
+		{http.MethodGet, "/metrics", "Bearer read", http.StatusOK},
+		{http.MethodGet, "/nothing", "Bearer read", http.StatusNotFound},
+		{http.MethodPost, "/api/reload", "", http.StatusUnauthorized},
+		{http.MethodPost, "/api/reload", "Bearer write", http.StatusBadRequest},
+	} {
+		got := ask(t, c.method, node+c.path, c.authorization)
+		if got.code != c.code || got.header.Get("Cache-Control") != "no-store" || got.header.Get("X-Content-Type-Options") != "nosniff" {
+			t.Errorf("%s %s: got %d with %v, want %d with no-store and nosniff", c.method, c.path, got.code, got.header, c.code)
+		}
+	}
+}
