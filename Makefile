@@ -8,7 +8,7 @@ MAKEFLAGS     += --no-print-directory
 CACHE         := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/kafkasync
 export CGO_ENABLED := 1
 
-.PHONY: help build demo servers search-servers package try-packages darwin
+.PHONY: help build demo servers search-servers package try-packages docs darwin
 .PHONY: short test slow stall lint fmt compile test-servers
 .PHONY: soak soak-busy chaos chaos-consumers clusters versions embeddings page fuzz vulncheck bench
 
@@ -44,6 +44,10 @@ package: build ## dist/: a tarball, a .deb and an .rpm for ARCHS="amd64 arm64"
 
 try-packages: ## Unpacks what is in dist/ and runs it, also for other architectures
 	deploy/package/try.sh
+
+# The program installs the versions that its folder pins.
+docs: ## .cache/docs: the manual as a searchable site; fails on a broken link or anchor
+	go run ./internal/dev/site
 
 darwin: $(ZIG) ## Compiles for macOS, without linking, which needs Apple's SDK; needs pip
 	CPATH=$(CURDIR)/testdata/darwin GOOS=darwin GOARCH=arm64 CC='$(ZIG) cc -target aarch64-macos' \

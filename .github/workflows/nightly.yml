@@ -28,6 +28,7 @@ jobs:
           - embeddings
           - fuzz
           - vulncheck
+          - docs
     uses: ./.github/workflows/make.yml
     with:
       arguments: ${{ matrix.arguments }}
