@@ -14,7 +14,7 @@ func TestReadme_ConfigExamplesAreValidAndShort(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	wants := []struct{ lines, rules, stores int }{{16, 0, 1}, {10, 1, 0}}
+	wants := []struct{ lines, rules, stores int }{{16, 0, 1}, {11, 1, 0}}
 	blocks := strings.Split(string(readme), "```yaml\n")[1:]
 	if len(blocks) != len(wants) {
 		t.Fatalf("got %d files in README.md, want one with a store and one without", len(blocks))
@@ -32,6 +32,9 @@ func TestReadme_ConfigExamplesAreValidAndShort(t *testing.T) {
 		}
 		if cfg.StoresProblem != nil {
 			t.Fatal(cfg.StoresProblem)
+		}
+		if cfg.HTTP.Token == "" {
+			t.Errorf("file %d: got no http.token, without which a node refuses commands", i+1)
 		}
 		if len(cfg.Pipelines) != 1 || len(cfg.Pipelines[0].Rules) != want.rules || len(cfg.Stores) != want.stores {
 			t.Errorf("file %d: got %+v and %+v, want one pipeline with %d rules, and %d stores", i+1, cfg.Pipelines, cfg.Stores, want.rules, want.stores)

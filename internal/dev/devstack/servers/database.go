@@ -18,9 +18,10 @@ type database struct {
 	source string // the pipeline's source in the config file
 	match  string // the table pattern in the config file
 
-	shell string // the command that opens a client
-	run   string // the client's option for running one statement
-	close func() error
+	shell   string // the command that opens a client
+	run     string // the client's option for running one statement
+	exports string // further lines of servers.env
+	close   func() error
 }
 
 // kind says how to install and start a database system.
@@ -107,15 +108,20 @@ func newMySQLStarter(
 			return nil, errors.Join(err, m.Close())
 		}
 
+		// The client is unpacked into the cache, so it is not on the PATH.
+		client := strings.Join(shell, " ")
+		exports := fmt.Sprintf("export MYSQL_ADDRESS='%s'\n%s() { %s \"$@\"; }\n", m.Addr(), m.Flavour(), client)
+
 		return &database{
-			name:   name,
-			addr:   m.Addr(),
-			url:    m.URL(""),
-			source: m.Flavour() + ":\n        url: " + m.URL(""),
-			match:  "shop.*",
-			shell:  strings.Join(shell, " "),
-			run:    "-e",
-			close:  m.Close,
+			name:    name,
+			addr:    m.Addr(),
+			url:     m.URL(""),
+			source:  m.Flavour() + ":\n        url: " + m.URL(""),
+			match:   "shop.*",
+			shell:   client,
+			run:     "-e",
+			exports: exports,
+			close:   m.Close,
 		}, nil
 	}
 }

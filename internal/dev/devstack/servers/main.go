@@ -106,7 +106,7 @@ func serve(ctx context.Context, kind kind, dir string, out io.Writer) (err error
 	}
 	exports := fmt.Sprintf("export DATABASE_URL='%s' BROKERS='%s' REDIS_URL='%s' LISTEN='%s'\n",
 		db.url, kafka.Brokers(), redis.URL(), listen)
-	if err := writeExports(env, exports); err != nil {
+	if err := writeExports(env, exports+db.exports); err != nil {
 		return err
 	}
 

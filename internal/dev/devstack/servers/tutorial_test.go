@@ -63,6 +63,11 @@ func TestTutorial_PrintsWhatItShows(t *testing.T) {
 	followTutorial(t, makeBuildServers(t), "docs/get-started/tutorial.md")
 }
 
+func TestClusterTutorial_PrintsWhatItShows(t *testing.T) {
+	tier.Set(t, tier.Delivery)
+	followTutorial(t, makeBuildServers(t, "-source", "mysql"), "docs/get-started/three-nodes.md")
+}
+
 // followTutorial runs the commands of a page in one shell, and compares their output with the page.
 func followTutorial(t *testing.T, clone, path string) {
 	t.Helper()
@@ -74,7 +79,7 @@ func followTutorial(t *testing.T, clone, path string) {
 	}
 	const separator = "end of step\n"
 	var script, stderr strings.Builder
-	script.WriteString("trap 'cat node.log >&2; kill -9 0' ERR TERM\n") // 0 is the shell's own group
+	script.WriteString("trap 'tail -n +1 *.log >&2; kill -9 0' ERR TERM\n") // 0 is the shell's own group
 	for _, step := range steps {
 		script.WriteString(step[1] + "echo " + separator)
 	}
