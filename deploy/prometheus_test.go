@@ -4,9 +4,10 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
+
+	"github.com/goccy/go-yaml"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
@@ -37,16 +38,56 @@ func TestAlerts_PassPromtoolTests(t *testing.T) {
 	}
 }
 
-func TestAlerts_AreInTheManual(t *testing.T) {
-	rules := regexp.MustCompile(`(?m)^ +- alert: (\w+)$`).FindAllString(read(t, "deploy/prometheus/alerts.yaml"), -1)
-	entries := regexp.MustCompile("(?m)^\\| \\**`Kafkasync\\w+`").FindAllString(read(t, "docs/reference/metrics.md"), -1)
-
-	name := regexp.MustCompile(`Kafkasync\w+`)
-	got, want := name.FindAllString(strings.Join(entries, " "), -1), name.FindAllString(strings.Join(rules, " "), -1)
-	slices.Sort(got)
-	slices.Sort(want)
-
-	if len(want) == 0 || !slices.Equal(got, want) {
-		t.Errorf("got the entries %q, want one for each of the alerts %q", got, want)
+// alertRule has the parts of a rule that its section in the manual repeats.
+type alertRule struct {
+	Alert       string
+	For         string
+	Labels      struct{ Severity string }
+	Annotations struct {
+		Runbook string `yaml:"runbook_url"`
 	}
+}
+
+func TestAlerts_LinkToTheirSectionsInManual(t *testing.T) {
+	const page = "docs/operations/alerts.md"
+
+	var file struct{ Groups []struct{ Rules []alertRule } }
+	if err := yaml.Unmarshal([]byte(read(t, "deploy/prometheus/alerts.yaml")), &file); err != nil || len(file.Groups) == 0 {
+		t.Fatalf("got %d groups and %v, want the alerts", len(file.Groups), err)
+	}
+
+	sections := map[string]string{}
+	for _, section := range strings.Split(read(t, page), "\n### ")[1:] {
+		name, text, _ := strings.Cut(section, "\n\n")
+		sections[name] = text
+	}
+
+	for _, group := range file.Groups {
+		for _, rule := range group.Rules {
+			link := "https://github.com/kafkasync/kafkasync/blob/main/" + page + "#" + strings.ToLower(rule.Alert)
+			if rule.Annotations.Runbook != link {
+				t.Errorf("%s: got the link %q, want %s", rule.Alert, rule.Annotations.Runbook, link)
+			}
+
+			for _, part := range rule.partsOfSection() {
+				if !strings.Contains(strings.ToLower(sections[rule.Alert]), part) {
+					t.Errorf("%s: got no section %s with %q", page, rule.Alert, part)
+				}
+			}
+			delete(sections, rule.Alert)
+		}
+	}
+
+	for name := range sections {
+		t.Errorf("%s: got the section %s, which belongs to no alert", page, name)
+	}
+}
+
+// partsOfSection returns what the rule's section must say, in lower case.
+func (r alertRule) partsOfSection() []string {
+	when := "at once"
+	if r.For != "" {
+		when = "after " + r.For
+	}
+	return []string{"*" + r.Labels.Severity + ", " + when + ".*", "**look at:**", "**fix:**"}
 }

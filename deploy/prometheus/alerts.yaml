@@ -20,7 +20,7 @@ groups:
           description: >-
             Capture has stopped and Postgres retains WAL, or a node is not scraped. Run `kafkasync status`, and start the nodes
             that it reports as unreachable.
-          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/operations.md#node-problems
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/alerts.md#kafkasyncnoleader
 
       - alert: KafkasyncNodeDown
         expr: min by (job, member) (kafkasync_member_reachable) == 0
@@ -31,7 +31,7 @@ groups:
           description: >-
             The failure of another node may stop the cluster. `kafkasync status` gives the cause. Start the node, or remove it
             with `kafkasync member remove`.
-          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/operations.md#node-problems
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/alerts.md#kafkasyncnodedown
 
       - alert: KafkasyncNodeNotScraped
         # Not while one of the two alerts above explains it.
@@ -46,7 +46,7 @@ groups:
           description: >-
             It is down, or would be unmonitored as the leader. See `kafkasync status`, and the target's error in Prometheus. If
             the node has left the cluster, remove the target.
-          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/operations.md#node-problems
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/alerts.md#kafkasyncnodenotscraped
 
       - alert: KafkasyncPipelineStopped
         expr: >-
@@ -58,7 +58,7 @@ groups:
           summary: Pipeline {{ $labels.pipeline }} is not streaming
           description: >-
             Consumers get no changes. `kafkasync status` gives the cause, the data at risk and the fix.
-          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/operations.md#when-a-pipeline-has-stopped
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/alerts.md#kafkasyncpipelinestopped
 
       - alert: KafkasyncPipelinePaused
         expr: max by (job, pipeline) (kafkasync_pipeline_paused) == 1
@@ -69,7 +69,7 @@ groups:
           description: >-
             Consumers get no changes, and Postgres retains WAL. If the maintenance is over, run
             `kafkasync pipeline resume {{ $labels.pipeline }}`.
-          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/operations.md#pausing-a-pipeline
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/alerts.md#kafkasyncpipelinepaused
 
       - alert: KafkasyncPipelineRestarts
         expr: sum by (job, pipeline, cause) (increase(kafkasync_pipeline_restarts_total[15m])) > 3
@@ -79,7 +79,7 @@ groups:
           description: >-
             It restarted {{ $value | printf "%.0f" }} times in 15 minutes (cause {{ $labels.cause }}). See `kafkasync status` and
             the leader's log.
-          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/operations.md#when-a-pipeline-has-stopped
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/alerts.md#kafkasyncpipelinerestarts
 
       - alert: KafkasyncPipelineBehind
         # 60: the staleness that you tolerate, in seconds.
@@ -93,7 +93,7 @@ groups:
           description: >-
             Fix any error in `kafkasync status`. If the lag is shrinking, wait for the large transaction or catch-up to finish. If
             it is growing, Kafka is slow or unreachable: check the brokers.
-          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/operations.md#replication-lag
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/alerts.md#kafkasyncpipelinebehind
 
       - alert: KafkasyncLogFillsTheDisk
         # Half of the spare disk space on your primary.
@@ -106,7 +106,7 @@ groups:
             A full disk stops the primary. If the pipeline is stopped or lagging, see `kafkasync status`. Otherwise an open
             transaction holds the WAL, and the leader's log names it. In an emergency, set `max_slot_wal_keep_size`: the lost
             changes become a gap, which a backfill closes.
-          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/get-started/postgres.md#wal-retention-and-disk-usage
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/alerts.md#kafkasynclogfillsthedisk
 
       - alert: KafkasyncGapOpen
         expr: max by (job, pipeline) (kafkasync_pipeline_gaps_open) > 0
@@ -117,7 +117,7 @@ groups:
           description: >-
             Changes were not published, and the backfills that resend the tables have not finished. `kafkasync backfill list`
             shows their progress, and `kafkasync status` what they wait for.
-          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/backfill.md#gaps
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/alerts.md#kafkasyncgapopen
 
       - alert: KafkasyncBackfillWaits
         expr: max by (job, pipeline) (kafkasync_pipeline_backfills{state="waiting"}) > 0
@@ -127,7 +127,7 @@ groups:
           summary: A backfill of pipeline {{ $labels.pipeline }} needs an operator
           description: >-
             Its table is unreadable or has lost most of its rows. `kafkasync status` prints the fix.
-          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/backfill.md#gaps
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/alerts.md#kafkasyncbackfillwaits
 
       - alert: KafkasyncDelayMessagesLate
         # Newer versions of Prometheus write the bucket bound as 1.0.
@@ -141,7 +141,7 @@ groups:
           description: >-
             {{ $value | humanizePercentage }} were more than a second late, so stale rows are repaired later. `kafkasync status`
             shows the lateness and its cause.
-          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/operations.md#delay-messages
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/alerts.md#kafkasyncdelaymessageslate
 
       - alert: KafkasyncDelayMessagesStuck
         expr: >-
@@ -153,7 +153,7 @@ groups:
           summary: Delay messages of {{ $labels.topic }} are stuck
           description: >-
             Up to {{ $value }} are pending. `kafkasync status` gives the cause, such as a topic that rejects writes.
-          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/operations.md#delay-messages
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/alerts.md#kafkasyncdelaymessagesstuck
 
       - alert: KafkasyncDelayMessagesLost
         # Losses are mostly found right after a start. A counter whose first sample is above 0 has not increased.
@@ -168,7 +168,7 @@ groups:
           description: >-
             Kafka deleted them before they were due, so a consumer that failed meanwhile may hold stale rows. Resend the topic's
             tables with `kafkasync backfill start`, and raise its `retention.ms`.
-          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/operations.md#delay-messages
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/alerts.md#kafkasyncdelaymessageslost
 
       - alert: KafkasyncOffsetsExpired
         expr: max by (job) (kafkasync_expired_consumers) > 0
@@ -178,7 +178,7 @@ groups:
           description: >-
             Their consumers start as new ones, and may skip changes. `kafkasync status` names them. Run
             `kafkasync consumer rebuild`, or `kafkasync consumer forget` for one that is no longer needed.
-          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/guides/consuming.md#expired-offsets
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/alerts.md#kafkasyncoffsetsexpired
 
   # These never fire without stores in the config file.
   - name: kafkasync-stores
@@ -192,7 +192,7 @@ groups:
           description: >-
             Its documents may go stale. `kafkasync store list` says whether it waits for its target, the database, a process or an
             operator, and gives the fix.
-          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/guides/stores.md#processes
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/alerts.md#kafkasyncstorewaits
 
       - alert: KafkasyncStoreStale
         expr: >-
@@ -204,7 +204,7 @@ groups:
           summary: Store {{ $labels.store }} lacks changes that are {{ $value | humanizeDuration }} old
           description: >-
             That is more than its bound. `kafkasync status` says where the oldest change waits, and gives the fix.
-          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/reference/metrics.md#alerts-for-stores
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/alerts.md#kafkasyncstorestale
 
       - alert: KafkasyncStoreStalenessUnknown
         expr: >-
@@ -217,7 +217,7 @@ groups:
           description: >-
             Its documents could be stale without an alert. That is expected while a store whose table it reads is loading.
             Otherwise, see `kafkasync status` and the leader's log.
-          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/reference/metrics.md#alerts-for-stores
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/alerts.md#kafkasyncstorestalenessunknown
 
       - alert: KafkasyncStoreDamaged
         expr: max by (job, store) (kafkasync_store_damaged) == 1
@@ -228,7 +228,7 @@ groups:
           description: >-
             Applications do not find them. `kafkasync status` says whether a repair is running, is postponed or cannot help.
             Find the program that deletes the documents.
-          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/reference/metrics.md#alerts-for-stores
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/alerts.md#kafkasyncstoredamaged
 
       - alert: KafkasyncStoreWasDamaged
         # A small store is repaired before the alert above fires.
@@ -240,7 +240,7 @@ groups:
           summary: Documents of store {{ $labels.store }} went missing in the last hour
           description: >-
             They were restored. `kafkasync events` says when. Find the program that deleted them.
-          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/reference/metrics.md#alerts-for-stores
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/alerts.md#kafkasyncstorewasdamaged
 
       - alert: KafkasyncStoreBehind
         # 60: the lag that you tolerate, in seconds, even if the store is within its bound.
@@ -255,7 +255,7 @@ groups:
           description: >-
             If the lag is shrinking, wait for the bulk change to finish. Otherwise `kafkasync store list` says what the store
             waits for.
-          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/guides/stores.md#processes
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/alerts.md#kafkasyncstorebehind
 
       - alert: KafkasyncStoreWrong
         expr: max by (job, store) (kafkasync_store_refused + kafkasync_store_differences) > 0
@@ -266,7 +266,7 @@ groups:
           description: >-
             They were rejected, or a verification found differences. `kafkasync store list` names them, with the reason and the
             fix.
-          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/guides/stores.md#documents
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/alerts.md#kafkasyncstorewrong
 
       - alert: KafkasyncStoreDrift
         expr: max by (job, store) (kafkasync_store_drifting) > 0
@@ -276,7 +276,7 @@ groups:
           description: >-
             A background pass has rewritten them. `kafkasync store list` shows example ids and fields, and whether the repair
             has helped.
-          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/reference/reconciliation.md#drift
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/alerts.md#kafkasyncstoredrift
 
       - alert: KafkasyncStorePaused
         expr: max by (job, store) (kafkasync_store_paused) == 1
@@ -286,7 +286,7 @@ groups:
           summary: Store {{ $labels.store }} is still paused
           description: >-
             Its documents are not updated. `kafkasync store list` says when the pause would force a reindex.
-          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/guides/store-load.md#pausing
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/alerts.md#kafkasyncstorepaused
 
       - alert: KafkasyncStoreThrottled
         expr: max by (job, store) (kafkasync_store_throttled) == 1
@@ -296,7 +296,7 @@ groups:
           summary: Store {{ $labels.store }} has been throttled for an hour
           description: >-
             Reindexes, large lookups and passes are waiting. `kafkasync store list` gives the reason.
-          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/guides/store-load.md#throttle
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/alerts.md#kafkasyncstorethrottled
 
       - alert: KafkasyncStoreUnchecked
         # 3 days: raise it if a background pass of your largest store takes longer.
@@ -307,7 +307,7 @@ groups:
           summary: Store {{ $labels.store }} has completed no pass for {{ $value | humanizeDuration }}
           description: >-
             Stale documents would go unnoticed. Check `kafkasync store list` for a replica or throttle warning, or raise background_share.
-          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/reference/reconciliation.md#background-passes
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/alerts.md#kafkasyncstoreunchecked
 
   # These never fire unless you scrape a program that registers the collector of package consumer/metrics.
   - name: kafkasync-consumers
@@ -320,7 +320,7 @@ groups:
           summary: Consumer {{ $labels.consumer }} on {{ $labels.instance }} is not consuming
           description: >-
             It is not in its group, or cannot use Kafka. Its log gives the cause and the fix.
-          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/reference/go-library.md#status
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/alerts.md#kafkasyncconsumerdown
 
       - alert: KafkasyncConsumerBlocked
         expr: >-
@@ -332,7 +332,7 @@ groups:
           summary: Consumer {{ $labels.consumer }} is blocked in partition {{ $labels.partition }} of {{ $labels.topic }}
           description: >-
             Its handler keeps failing or does not return, so the partition's later messages wait. See the consumer's log.
-          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/reference/go-library.md#failures
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/alerts.md#kafkasyncconsumerblocked
 
       - alert: KafkasyncConsumerBehind
         # 10000: the lag that you tolerate, in messages. A consumer that is catching up does not fire.
@@ -347,7 +347,7 @@ groups:
           description: >-
             The lag is not shrinking. `kafkasync consumer lag {{ $labels.consumer }}` shows the partitions. Make the handler
             faster, or raise the consumer's concurrency.
-          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/reference/metrics.md#alerts-for-consumers
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/alerts.md#kafkasyncconsumerbehind
 
       - alert: KafkasyncConsumerDeadLetters
         # A counter whose first sample is above 0 has not increased.
@@ -362,4 +362,4 @@ groups:
           description: >-
             Their rows are stale in the consumer's destination. `kafkasync dlq list` shows the errors, and `kafkasync dlq redrive`
             sends the messages again.
-          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/reference/go-library.md#dead-letters
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/alerts.md#kafkasyncconsumerdeadletters
