@@ -185,7 +185,7 @@ clusters: ## Patroni, Galera, Group Replication, lost zones and secured servers;
 
 # Postgres 14 has no publication with row filters, column lists or whole schemas.
 SKIP_ON_POSTGRES_14 := TestFindPublication_ReadsFiltersAndColumnLists|TestCoverage_CapturesNewTableInPublishedSchema|/a_column_list|/a_row_filter|/a_publication_with_a_filter|/its_schema_is_published
-# Its walsender goes on naming a detached partition after its former root: see docs/get-started/postgres.md.
+# Its walsender goes on naming a detached partition after its former root: see docs/reference/postgres.md.
 SKIP_ON_POSTGRES_14 := $(SKIP_ON_POSTGRES_14)|TestStream_ContinuesAfterPrimaryKeyOfTablePartitionChanges/detached
 # conda-forge builds Postgres 14 and 16 without ICU.
 SKIP_WITHOUT_ICU := TestDescribe_ReportsPrimaryKeyAndTextFormatOfEachColumn
