@@ -113,6 +113,8 @@ func mayImport() map[string][]string {
 		"internal/store/record":    {".", "internal/lib/human", "internal/lib/slicesx", "internal/store/condition", "source"},
 		"internal/store/condition": {".", "internal/lib/human"},
 
+		"internal/store/condition/conditiontest": {"internal/store/condition"},
+
 		// The data path, independent of the database and of Kafka.
 		"internal/datapath/route":    {"internal/lib/slicesx", ".", "source", "internal/lib/glob"},
 		"internal/datapath/pipeline": {"internal/lib/slicesx", ".", "source", "sink", "internal/datapath/route", "internal/lib/histogram", "internal/lib/wait"},

@@ -5,9 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"html"
+	"maps"
 	"net/http"
-	"os"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -18,57 +17,17 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/status/health"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
+	"github.com/kafkasync/kafkasync/internal/store/condition/conditiontest"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// allKinds reads the kinds from their source file, so that a new one is tested at once.
-func allKinds(t *testing.T) (kinds []condition.Kind) {
-	t.Helper()
-
-	text, err := os.ReadFile("../../store/condition/kinds.go")
-	for _, m := range regexp.MustCompile(`Kind = "(.+?)"`).FindAllSubmatch(text, -1) {
-		kinds = append(kinds, condition.Kind(m[1]))
-	}
-
-	if !slices.Contains(kinds, condition.Paused) {
-		t.Fatalf("got %q and %v, want the kinds", kinds, err)
-	}
-	return append(kinds, "of-a-later-release")
-}
-
-// newCondition returns a condition whose text no other has.
-func newCondition(store string, kind condition.Kind, gen *record.Generation) condition.Condition {
-	effects := map[condition.Effect][]condition.Kind{
-		condition.NeedsApproval: {
-			condition.ForeignTarget, condition.HeldQuery, condition.HeldSwitch, condition.AliasTaken,
-			condition.HeldSweep, condition.HeldDeletes,
-		},
-		condition.Stale: {condition.Mismatch, condition.Rejected, condition.FailingTenants, condition.UncapturedTenants},
-		condition.Blocks: {
-			condition.Fails, condition.QueryFails, condition.PreviousQueryFails, condition.EmbeddingFails,
-			condition.Paused, condition.NoProcess, condition.Removed, condition.InvalidConfig,
-			condition.PipelineWaits, condition.PipelineStopped, condition.DataLost, condition.Moved,
-		},
-	}
-
-	c := condition.Condition{Kind: kind, Effect: condition.Warns, Generation: gen.Name}
-	for effect, kinds := range effects {
-		if slices.Contains(kinds, kind) {
-			c.Effect = effect
-		}
-	}
-
-	c.What = fmt.Sprintf("<%s in generation %s of %s>", kind, gen.Name, store)
-	c.Fix = "end " + c.What
-	return c
-}
-
 // Package diagnosis tests the pairs with their real causes. Here a process reports them.
+// TestConditions_EveryPairIsPrinted in cmd/kafkasync runs the commands that print them.
 func TestConditions_EveryPairIsShownEverywhere(t *testing.T) {
 	tier.Set(t, tier.Simulation)
 
-	kinds := allKinds(t)
+	kinds := append(slices.Sorted(maps.Values(conditiontest.Kinds(t, "../../.."))), conditiontest.Unknown)
 	var names []string
 	for i := range kinds {
 		names = append(names, fmt.Sprintf("s%02d", i))
@@ -89,7 +48,10 @@ func TestConditions_EveryPairIsShownEverywhere(t *testing.T) {
 			injected := map[string]condition.Set{}
 			for i, p := range stores {
 				known := p.known()
-				injected[p.name] = condition.Set{newCondition(p.name, kinds[i], known.Served), newCondition(p.name, onNext, known.Next)}
+				injected[p.name] = condition.Set{
+					conditiontest.New(p.name, kinds[i], known.Served.Name),
+					conditiontest.New(p.name, onNext, known.Next.Name),
+				}
 				p.reports(func(r *record.Report) { r.SetConditions(injected[p.name]) })
 			}
 
@@ -100,7 +62,7 @@ func TestConditions_EveryPairIsShownEverywhere(t *testing.T) {
 	})
 }
 
-// expectShown checks the status as JSON, as 'status' and 'store list' print it, and on the page.
+// expectShown checks the status as JSON, as the problems of 'status' and 'store list', and on the page.
 func (s *simCluster) expectShown(injected map[string]condition.Set) {
 	status := s.status()
 	views := map[string]string{
