@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -12,6 +14,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack/devembed"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
@@ -101,6 +104,106 @@ func TestConditions_OfAnIndexEndAfterTheirPrintedFix(t *testing.T) {
 		s.write(t, valid)
 		s.mustRun(t, "reload")
 	}))
+}
+
+// reloadWith replaces a text in the config file or in the settings file, and reloads.
+func (s *searchFixture) reloadWith(file, old, replacement string) {
+	s.t.Helper()
+
+	text, err := os.ReadFile(file)
+	must(s.t, err)
+	if !strings.Contains(string(text), old) {
+		s.t.Fatalf("got %q in %s, want %q in it", text, file, old)
+	}
+
+	must(s.t, os.WriteFile(file, []byte(strings.Replace(string(text), old, replacement, 1)), 0o600))
+	s.mustRun(s.t, "reload")
+}
+
+// settlesWithout waits for the store search, and checks that a condition has not come back.
+func (s *site) settlesWithout(t *testing.T, kind condition.Kind) {
+	t.Helper()
+
+	s.mustRun(t, "store", "wait", "search", "--strict", "--timeout", "110s")
+	status, err := s.fullStatus(t.Context())
+	must(t, err)
+	if c := conditionOf(status.Stores, "search", kind); c != nil {
+		t.Fatalf("got %+v, want that it has ended", c)
+	}
+}
+
+func TestConditions_WarningsOfAnIndexEndAfterTheirPrintedFix(t *testing.T) {
+	tier.Set(t, tier.Stores)
+	t.Parallel()
+
+	s := newSearchFixture(t)
+	s.run(shopQuery)
+	settings := filepath.Join(s.dir, "index.json")
+
+	s.followFix(t, "search", condition.TargetWarning, byHand(t, `map the field as {"type": "double"} in the settings file`, func() {
+		s.reloadWith(settings, "integer", "double")
+	}))
+	s.settlesWithout(t, condition.TargetWarning)
+
+	// The application's own index has an alias that the settings file lists too.
+	shared := s.search.alias + "_shared"
+	listed := fmt.Sprintf(`"aliases": {%q: {}}, `, shared)
+	s.search.must(t, http.MethodPut, "_other", fmt.Sprintf(`{"aliases": {%q: {}}}`, shared))
+
+	s.reloadWith(settings, `"mappings"`, listed+`"mappings"`)
+	s.followFix(t, "search", condition.FurtherAliasTaken, byHand(t, "remove the alias from the settings file", func() {
+		s.reloadWith(settings, listed, "")
+	}))
+	s.settlesWithout(t, condition.FurtherAliasTaken)
+
+	s.reloadWith(settings, `"mappings"`, listed+`"mappings"`)
+	s.followFix(t, "search", condition.FurtherAliasTaken, s.byCommand(t))
+	s.settlesWithout(t, condition.FurtherAliasTaken)
+	if docs, err := (searchIndex{s.search.url, shared}).all(t.Context()); err != nil || len(docs) != 600 {
+		t.Errorf("got %d documents behind the alias and %v, want the store's 600", len(docs), err)
+	}
+
+	execute(t, s.database, "CREATE SCHEMA archive", "CREATE TABLE archive.products (LIKE products INCLUDING ALL)",
+		"INSERT INTO archive.products SELECT * FROM products")
+	s.reloadWith(s.file, "FROM products p", "FROM archive.products p")
+	s.followFix(t, "search", condition.QueryWarning, func(fix string) {
+		m := regexp.MustCompile(`in the query, write (\S+),`).FindStringSubmatch(fix)
+		if m == nil {
+			t.Fatalf("got the fix %q, want a table's name", fix)
+		}
+		s.reloadWith(s.file, "FROM archive.products p", "FROM "+m[1]+" p")
+	})
+	s.settlesWithout(t, condition.QueryWarning)
+	s.awaitEqual(shopQuery)
+}
+
+func TestConditions_OfEmbeddingsEndAfterTheirPrintedFix(t *testing.T) {
+	tier.Set(t, tier.Targets)
+	t.Parallel()
+
+	e := newEmbedFixture(t)
+	reloadWith := func(old, replacement string) {
+		e.edit(old, replacement)
+		e.run("reload", 0)
+	}
+
+	e.edit(embedKey, "sk-revoked")
+	e.node = e.start(t)
+	e.followFix(t, "search", condition.EmbeddingFails, byHand(t, "correct api_key under embed", func() {
+		reloadWith("sk-revoked", embedKey)
+	}))
+	e.wantTextsEmbedded("the corrected key", 600)
+	e.settlesWithout(t, condition.EmbeddingFails)
+
+	e.provider.SetFault(devembed.Broken) // the reindex cannot end, and embeds nothing
+	reloadWith("model: small", "model: large")
+	e.followFix(t, "search", condition.EmbeddingCost, byHand(t, "restore the previous query and embed settings", func() {
+		reloadWith("model: large", "model: small")
+	}))
+
+	e.provider.SetFault(devembed.None)
+	e.wantTextsEmbedded("the restored model", 0)
+	e.settlesWithout(t, condition.EmbeddingCost)
 }
 
 func TestConditions_OfTenantsEndAfterTheirPrintedFix(t *testing.T) {

@@ -3,6 +3,7 @@ package node_test
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"maps"
 	"math"
@@ -28,6 +29,8 @@ const (
 	fewTitles    = "SELECT id, title AS name FROM items WHERE id < 10"
 	viewedItems  = "SELECT id, v.name FROM items JOIN materialized v USING (id)"
 	itemsAndLine = "SELECT id, name || (SELECT note FROM order_lines ORDER BY line DESC LIMIT 1) AS name FROM items"
+	// It differs from one load to the next.
+	randomItems = "SELECT id, name || random() AS name FROM items"
 	// Two items share each order line.
 	joinedItems = "SELECT id, concat(name, note) AS name FROM items LEFT JOIN order_lines ON order_id = id / 2"
 )
@@ -44,6 +47,7 @@ type simDatabase struct {
 	tables      *sourcetest.Memory // for backfills; it also has the changes that are not logged
 	clockOffset atomic.Int64       // a time.Duration
 	lookups     link               // from the nodes
+	busy        atomic.Bool        // the result of a throttle query
 
 	mu      sync.Mutex
 	epoch   uint64 // of the last pipeline run that has opened the slot
@@ -77,6 +81,14 @@ func (*simDatabase) Close(context.Context)                             {}
 func (d *simDatabase) Read(ctx context.Context) (source.Reader, error) { return d.tables.Read(ctx) }
 func (d *simDatabase) NewDocumentReader(q source.Query) source.Documents {
 	return simDocuments{d, q.SQL}
+}
+
+func (d *simDatabase) NewLoader(func() source.Position) source.Loader { return d }
+
+func (*simDatabase) SetMaxConns(int) {}
+
+func (d *simDatabase) QueryValue(context.Context, string) (string, error) {
+	return strconv.FormatBool(d.busy.Load()), nil
 }
 
 func (*simDatabase) CheckLogRetained(context.Context, source.Position, time.Time) (source.RetainedLog, error) {
@@ -203,6 +215,8 @@ func (d *simDatabase) evaluate(query string) (map[string]string, error) {
 			name += d.note
 		case joinedItems:
 			name += d.notes[id/2]
+		case randomItems:
+			name += rand.Text()
 		}
 		if returned {
 			result[strconv.FormatInt(id, 10)] = name
@@ -229,6 +243,8 @@ func (d *simDatabase) AnalyzeDependencies(_ context.Context, q source.Query) (*s
 		const why = "the query reads a materialized view"
 		trace.Volatile = []string{why}
 		trace.Tables = append(trace.Tables, source.Dependency{Table: "public.materialized", Untraced: why, Unlogged: true})
+	case randomItems:
+		trace.Volatile = []string{"the query calls random()"}
 	case itemsAndLine:
 		trace.Tables = append(trace.Tables, source.Dependency{Table: "public.order_lines", Reads: all, Untraced: "the subquery has a LIMIT"})
 	case joinedItems:

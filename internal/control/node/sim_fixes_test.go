@@ -2,14 +2,19 @@ package node_test
 
 import (
 	"bytes"
+	"os"
+	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/status/health"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
+	"github.com/kafkasync/kafkasync/internal/store/condition/conditiontest"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
@@ -26,6 +31,13 @@ type remedy struct {
 	byHand func(s *simStoreCluster)
 	// runs is set if the fix ends with a command.
 	runs bool
+
+	lingers time.Duration  // how long the condition stays after its cause has ended
+	beside  condition.Kind // a condition that belongs to the cause, and stays
+}
+
+func remedies() []remedy {
+	return slices.Concat(remediesByCommand(), remediesByHand(), remediesOfServers(), remediesOfProcesses(), remediesByUpgrade())
 }
 
 func deploying(query string) func(*simStoreCluster) {
@@ -49,9 +61,9 @@ func remediesByCommand() []remedy {
 			s.db.commitUnlogged(steps(sourcetest.Delete, 10, storeRows, ""))
 		}},
 		{kind: condition.DataLost, cause: func(s *simStoreCluster) { // so often that the next reindex is delayed
-			for range 3 {
+			for range 5 {
 				s.target.wipe()
-				s.follows(5*time.Minute, allItems)
+				s.follows(10*time.Minute, allItems)
 			}
 			s.target.wipe()
 		}},
@@ -106,6 +118,17 @@ func remediesByHand() []remedy {
 		cause:  func(s *simStoreCluster) { s.startProcess(upperItems) },
 		says:   "every 'kafkasync stores' process that still uses the old config file",
 		byHand: deploying(upperItems),
+	}, {
+		kind:   condition.Unstable,
+		setup:  storeSetup{kind: cache},
+		cause:  deploying(randomItems),
+		says:   "remove the current time and random values from the field",
+		byHand: deploying(allItems),
+	}, {
+		kind:    condition.Drift,
+		cause:   func(s *simStoreCluster) { s.target.edit("2", []byte(`{"id":2,"name":"by hand"}`)) },
+		says:    "whether another program writes to the target", // it has stopped
+		lingers: record.DriftRecoveryPeriod,
 	}}
 }
 
@@ -118,13 +141,6 @@ func (s *simStoreCluster) restartNodesWith(config string) {
 
 	s.config = config
 	s.revive("a", "b", "c")
-}
-
-// has waits for a condition.
-func (s *simStoreCluster) has(kind condition.Kind) *condition.Condition {
-	s.t.Helper()
-	one := s.shows(3*time.Minute, "the condition "+string(kind), func(one api.Store) bool { return one.Conditions.OfKind(kind) != nil })
-	return one.Conditions.OfKind(kind)
 }
 
 // runPrinted runs the last command of a fix.
@@ -144,32 +160,88 @@ func (s *simStoreCluster) runPrinted(fix string) {
 	s.order(last[1]+"s/"+last[3]+"/"+last[2], body)
 }
 
+// printedFix waits for a condition, and returns the fix that the status prints for it.
+func (s *simStoreCluster) printedFix(kind condition.Kind) string {
+	s.t.Helper()
+	one := s.shows(3*time.Minute, "the condition "+string(kind), func(one api.Store) bool { return one.Conditions.OfKind(kind) != nil })
+	return health.ProblemOf(&one, one.Conditions.OfKind(kind)).Fix
+}
+
+func (s *simStoreCluster) follow(r *remedy) {
+	r.cause(s)
+	s.printedFix(r.kind)
+
+	sleep(2 * record.ProcessTimeout) // it does not end by itself
+	fix := s.printedFix(r.kind)
+	if !strings.Contains(fix, r.says) {
+		s.t.Fatalf("got the fix %q, want %q in it", fix, r.says)
+	}
+
+	if r.byHand != nil {
+		r.byHand(s)
+	}
+	if r.runs {
+		s.runPrinted(fix)
+	}
+
+	isWell := func(status api.Status) bool {
+		isOther := func(c condition.Condition) bool { return c.Kind != r.beside }
+		return len(status.Stores) == 0 || !slices.ContainsFunc(status.Stores[0].Conditions, isOther)
+	}
+	sleep(r.lingers)
+	s.await(3*time.Minute, "no condition after: "+fix, isWell)
+
+	sleep(time.Minute) // a process that has just started does not know its conditions yet
+	s.await(0, "still no condition after: "+fix, isWell)
+}
+
 func TestConditions_EndAfterTheirPrintedFix(t *testing.T) {
 	tier.Set(t, tier.Simulation)
 
-	for _, r := range append(remediesByCommand(), remediesByHand()...) {
+	for _, r := range remedies() {
 		t.Run(string(r.kind), func(t *testing.T) {
-			simulateStore(t, r.setup, func(s *simStoreCluster) {
-				r.cause(s)
-				s.has(r.kind)
-
-				sleep(2 * record.ProcessTimeout) // it does not end by itself
-				fix := s.has(r.kind).Fix
-				if !strings.Contains(fix, r.says) {
-					s.t.Fatalf("got the fix %q, want %q in it", fix, r.says)
-				}
-
-				if r.byHand != nil {
-					r.byHand(s)
-				}
-				if r.runs {
-					s.runPrinted(fix)
-				}
-
-				s.await(3*time.Minute, "no condition after: "+fix, func(status api.Status) bool {
-					return len(status.Stores) == 0 || len(status.Stores[0].Conditions) == 0
-				})
-			})
+			simulateStore(t, r.setup, func(s *simStoreCluster) { s.follow(&r) })
 		})
+	}
+}
+
+// endsByItself says why nobody has to act on the kinds whose fix no test follows.
+func endsByItself() map[condition.Kind]string {
+	return map[condition.Kind]string{
+		condition.PreviousQueryFails: "the query is already corrected, and the running reindex replaces the generation",
+		condition.Moved:              "the running reindex replaces the generation",
+		condition.MissedDeletes:      "it expires after a day, because kafkasync cannot see whether the consumers were cleaned up",
+	}
+}
+
+// followedEndToEnd returns the names of the kinds that the tests of package e2e pass to followFix.
+func followedEndToEnd(t *testing.T) (names []string) {
+	call := regexp.MustCompile(`(?m)^\s*[^/\s]\S*\.followFix\(.*?, condition\.(\w+),`)
+
+	files, _ := filepath.Glob("../../../e2e/*_test.go") // the pattern is valid
+	for _, file := range files {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, m := range call.FindAllSubmatch(text, -1) {
+			names = append(names, string(m[1]))
+		}
+	}
+	return names
+}
+
+func TestConditions_EachKindHasTestedFixOrEndsByItself(t *testing.T) {
+	endToEnd := followedEndToEnd(t)
+
+	for name, kind := range conditiontest.Kinds(t, "../../..") {
+		tested := slices.Contains(endToEnd, name) || slices.ContainsFunc(remedies(), func(r remedy) bool { return r.kind == kind })
+
+		switch reason := endsByItself()[kind]; {
+		case !tested && reason == "":
+			t.Errorf("%s: got no test of its fix, want one in remedies, a call of followFix in e2e, or a reason in endsByItself", kind)
+		case tested && reason != "":
+			t.Errorf("%s: got a test of its fix and a reason in endsByItself, want only one of them", kind)
+		}
 	}
 }

@@ -25,6 +25,8 @@ type requestLog struct {
 	released atomic.Bool
 	// withoutOffsets makes the processes look like those of a release without record.Progress.Done.
 	withoutOffsets atomic.Bool
+	// editReport makes the reports those of an earlier release.
+	editReport atomic.Pointer[func(*record.Report)]
 
 	mu     sync.Mutex
 	counts map[string]int // by the end of the path
@@ -59,6 +61,13 @@ func (t loggedTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 		}
 		r = r.Clone(r.Context())
 		r.Body = io.NopCloser(strings.NewReader(strings.ReplaceAll(string(body), `"done":`, `"gone":`)))
+	}
+
+	if edit := t.log.editReport.Load(); kind == "report" && edit != nil {
+		var err error
+		if r, err = withEditedReport(r, *edit); err != nil {
+			return nil, err
+		}
 	}
 
 	t.log.mu.Lock()

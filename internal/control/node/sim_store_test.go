@@ -39,6 +39,9 @@ type simStoreCluster struct {
 
 	others   map[string]*simTarget // the targets of the stores besides search
 	requests requestLog            // of all processes
+
+	// prepareProcess may change a process before it runs. Its goroutines must end with ctx.
+	prepareProcess func(ctx context.Context, p *storeProcess, cfg *config.Config)
 }
 
 // storeSetup is the initial state of a scenario. The zero value is an index of allItems.
@@ -50,6 +53,8 @@ type storeSetup struct {
 	rate    int           // of backfills; 0: the default
 	latency time.Duration // of a write to the target
 	loading bool          // the scenario starts before the initial load is complete
+
+	prepare func(s *simStoreCluster) // runs before the nodes and the process start
 }
 
 // storeRows is the size of the table at the beginning. It is above record.MinDocsForDeleteGuard.
@@ -70,6 +75,9 @@ func simulateStore(t *testing.T, setup storeSetup, scenario func(s *simStoreClus
 		s.config = s.configWith(query)
 		s.insert(storeRows - 1)
 		s.db.refreshView(storeRows)
+		if setup.prepare != nil {
+			setup.prepare(s)
+		}
 		defer s.close()
 		defer s.stopProcesses()
 		s.start("a", "b", "c")
@@ -143,6 +151,9 @@ func (s *simStoreCluster) startProcess(query string) {
 		Kafka: s.kafka.client(p.alive),
 	}
 	ctx, cancel := context.WithCancel(s.t.Context())
+	if s.prepareProcess != nil {
+		s.prepareProcess(ctx, p, cfg)
+	}
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)

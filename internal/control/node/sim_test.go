@@ -47,6 +47,8 @@ type simCluster struct {
 	running map[string]func() error // by ID: stops the node, and returns the error of Run
 	log     lockedBuffer
 	lastID  int64 // of the rows written
+
+	prepareNode func(parts *node.Dependencies) // may change the parts of a node before it starts
 }
 
 const simToken = "token-of-the-simulation"
@@ -139,6 +141,9 @@ func (s *simCluster) parts(cfg *config.Config) node.Dependencies {
 	parts.CheckWriters = func(context.Context, []kafka.Topic) []kafkasync.Finding { return nil }
 	parts.ListenHTTP = func(ctx context.Context) (net.Listener, error) { return s.network.Listen(ctx, cfg.NodeID+":7480") }
 	parts.Raft.NewListener, parts.Raft.Dial = s.network.Listen, s.network.Dialer(cfg.NodeID)
+	if s.prepareNode != nil {
+		s.prepareNode(&parts)
+	}
 	return parts
 }
 
