@@ -21,7 +21,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
-// The bounds that docs/get-started/embedded.md states.
+// The bounds that docs/reference/limits.md states.
 const (
 	maxEmbeddedMemoryMB   = 170      // allocated by each of the two processes
 	maxEmbeddedPerMessage = 150      // bytes on disk
@@ -134,7 +134,7 @@ func TestEmbeddedBroker_BoundsMemoryAndDisk(t *testing.T) {
 	}
 }
 
-// The test prints the times of docs/reference/embedded-broker.md, and asserts none. With -run
+// The test prints the times of docs/internals/benchmarks.md, and asserts none. With -run
 // NAME/load it ends after the initial load.
 func TestEmbeddedBroker_LargeIndexIsRecheckedWithoutWritesAfterNodeIsKilled(t *testing.T) {
 	tier.Set(t, tier.Soak)
