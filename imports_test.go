@@ -98,7 +98,7 @@ func mayImport() map[string][]string {
 		"source/trace":   {"internal/lib/slicesx", "source", "source/documents", "source/faults", "source/sqltree"},
 
 		// Runs one query for all tenants.
-		"source/tenant": {".", "internal/lib/slicesx", "internal/lib/wait", "source", "source/documents", "source/sqltree"},
+		"source/tenant": {".", "internal/lib/human", "internal/lib/slicesx", "internal/lib/wait", "source", "source/documents", "source/sqltree"},
 
 		// Detects a dead TCP peer.
 		"source/peer": nil,
@@ -121,7 +121,7 @@ func mayImport() map[string][]string {
 		"internal/datapath/backfill": {"internal/lib/slicesx", ".", "internal/lib/pace", "internal/lib/human", "source", "internal/datapath/route", "internal/lib/wait", "source/tenant"},
 
 		// Propagates changes in the tables of a store's query to the affected documents.
-		"internal/datapath/dependency": {".", "internal/lib/pace", "source", "internal/datapath/pipeline", "internal/datapath/route", "internal/lib/wait", "internal/lib/slicesx", "source/scratch", "source/tenant"},
+		"internal/datapath/dependency": {".", "internal/lib/human", "internal/lib/pace", "source", "internal/datapath/pipeline", "internal/datapath/route", "internal/lib/wait", "internal/lib/slicesx", "source/scratch", "source/tenant"},
 
 		// The admin API: its JSON, the verdict on a status, the server and the client.
 		"internal/control/api": {
@@ -223,11 +223,11 @@ func mayImport() map[string][]string {
 			"internal/store/condition", "internal/store/record", "internal/store/target", "source", "source/tenant",
 		},
 		"internal/store/apply":   {".", "consumer", "internal/kafka/group", "internal/kafka/overtake", "internal/kafka/tail", "internal/lib/pace", "internal/lib/wait", "internal/store/record", "internal/store/target", "internal/store/write", "source", "internal/lib/slicesx", "source/tenant"},
-		"internal/store/compare": {"internal/lib/pace", "internal/lib/wait", "internal/store/record", "internal/store/target", "internal/store/write", "source", "github.com/cespare/xxhash/v2", "source/tenant"},
+		"internal/store/compare": {"internal/lib/slicesx", "internal/lib/pace", "internal/lib/wait", "internal/store/record", "internal/store/target", "internal/store/write", "source", "github.com/cespare/xxhash/v2", "source/tenant"},
 		"internal/dev/memtest":   {".", "internal/lib/wait", "internal/store/record", "internal/store/target", "internal/store/write", "source"},
 
 		// Keeps the documents of a store equal to a query, and the search engines that hold them.
-		"internal/store/query": {".", "source", "internal/datapath/dependency", "internal/datapath/route", "source/sqltree"},
+		"internal/store/query": {".", "internal/lib/human", "source", "internal/datapath/dependency", "internal/datapath/route", "source/sqltree"},
 		"internal/store": {
 			".", "consumer", "internal/datapath/route", "internal/kafka/group", "internal/kafka/rdkafka",
 			"internal/kafka/tail", "internal/lib/human", "internal/lib/pace", "internal/lib/redial", "internal/lib/slicesx",
@@ -321,7 +321,7 @@ func mayImport() map[string][]string {
 		"internal/control/leader/catchup": {
 			".", "internal/control/api", "internal/control/cluster", "internal/control/leader/registry",
 			"internal/control/leader/reporting", "internal/control/supervisor", "internal/datapath/backfill",
-			"internal/datapath/dependency", "internal/datapath/pipeline", "internal/lib/human", "internal/lib/redial",
+			"internal/datapath/dependency", "internal/datapath/pipeline", "internal/lib/slicesx", "internal/lib/human", "internal/lib/redial",
 			"internal/lib/typo", "internal/lib/wait", "internal/store/condition", "internal/store/record", "source",
 		},
 		"internal/control/leader/leadertest": {

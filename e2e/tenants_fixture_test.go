@@ -37,9 +37,14 @@ type tenantDB struct {
 }
 
 func newTenantDB(t *testing.T, flavour string) *tenantDB {
+	return newTenantDBWith(t, flavour, nil)
+}
+
+// newTenantDBWith starts MySQL or MariaDB with settings.
+func newTenantDBWith(t *testing.T, flavour string, settings map[string]string) *tenantDB {
 	db := &tenantDB{t: t, flavour: flavour, mysql: flavour != "postgres", role: fmt.Sprintf("tenants_%d_%d", os.Getpid(), sites.Add(1))}
 	if db.mysql {
-		db.startMySQL(flavour)
+		db.startMySQL(flavour, settings)
 	} else {
 		db.startPostgres()
 	}
@@ -66,8 +71,8 @@ func (db *tenantDB) startPostgres() {
 	db.try = func(sql string) error { return devtest.Postgres(db.t).Exec(db.t.Context(), u.Path[1:], sql) }
 }
 
-func (db *tenantDB) startMySQL(flavour string) {
-	server := ownMySQL(db.t, flavour, nil)
+func (db *tenantDB) startMySQL(flavour string, settings map[string]string) {
+	server := ownMySQL(db.t, flavour, settings)
 	db.rows = mysqlRows(server, "")
 	db.try = func(sql string) error { return server.Exec(db.t.Context(), "", sql) }
 
@@ -89,6 +94,14 @@ func (db *tenantDB) exec(schema, sql string) {
 	if err := db.try(db.in(schema, sql)); err != nil {
 		db.t.Fatalf("running %s: %v", db.in(schema, sql), err)
 	}
+}
+
+// either returns the SQL for this database.
+func (db *tenantDB) either(postgres, mysql string) string {
+	if db.mysql {
+		return mysql
+	}
+	return postgres
 }
 
 func (db *tenantDB) createSchema(schema string) {
@@ -190,10 +203,15 @@ func tenantDocumentID(tenant string, id int64) string {
 
 // documents returns what a store must hold for some tenants.
 func (db *tenantDB) documents(tenants ...string) tenantDocuments {
+	return db.documentsOf("SELECT p.id, concat_ws('|', p.name, c.name, u.symbol) FROM $.products p "+
+		"JOIN $.categories c ON c.id = p.category_id JOIN shared.currencies u ON u.id = p.currency_id", tenants...)
+}
+
+// documentsOf runs a query for some tenants. It returns the ID, and the other fields between bars.
+func (db *tenantDB) documentsOf(sql string, tenants ...string) tenantDocuments {
 	want := tenantDocuments{}
 	for _, tenant := range tenants {
-		rows, err := db.rows(db.t.Context(), db.in(tenant, "SELECT p.id, concat_ws('|', p.name, c.name, u.symbol) FROM $.products p "+
-			"JOIN $.categories c ON c.id = p.category_id JOIN shared.currencies u ON u.id = p.currency_id"))
+		rows, err := db.rows(db.t.Context(), db.in(tenant, sql))
 		must(db.t, err)
 
 		for id, row := range rows {

@@ -35,6 +35,25 @@ func newTenantSite(t *testing.T, db *tenantDB, target tenantTarget) *tenantSite 
 	return s
 }
 
+// newQuietTenantSite has neither background passes nor delay messages, which would hide a missed
+// change and disturb a count of rows. Its broker is the embedded one.
+func newQuietTenantSite(t *testing.T, db *tenantDB, target tenantTarget) *tenantSite {
+	const quiet = ", background_share: off, tables: [{match: 't_*.products', topic: products, delay: 0}]}"
+
+	s := &tenantSite{t: t, db: db, target: target}
+	s.site = newSite(t, raced, "embedded", strings.TrimSuffix(db.pipeline(), "}")+quiet)
+	s.addToken(t)
+	s.plain = s.text(t)
+	return s
+}
+
+// check returns the output of 'kafkasync check' for a query, and whether it has passed.
+func (s *tenantSite) check(query string) (string, bool) {
+	s.write(s.t, s.plain+storesSection("{match: 't_*'}", query, s.target.entry))
+	out, errs, code := s.command(s.t, "check")
+	return out + errs, code == 0
+}
+
 // run starts the node, or restarts it.
 func (s *tenantSite) run(tenants, query string) {
 	if s.node != nil {
@@ -293,6 +312,10 @@ func TestTenants_QueryThatCanReachAnotherTenantIsRefused(t *testing.T) {
 
 				refusals[fmt.Sprintf(join, "shared.parted")] = "reaches the tenant t_a"
 				refusals[fmt.Sprintf(join, "shared.copied")] = "a materialized view"
+
+				db.exec("", "CREATE VIEW shared.here AS SELECT 1 AS id, current_schema AS name; GRANT SELECT ON shared.here TO "+db.role)
+				refusals[fmt.Sprintf(join, "shared.here")] = "the search path does not name the tenant"
+				refusals["SELECT id, current_schemas(false) FROM products"] = "the search path does not name the tenant"
 			}
 
 			for query, want := range refusals {

@@ -79,3 +79,33 @@ func TestUpgrade_StoreWithTenantsStartsOnceAllNodesAreUpgraded(t *testing.T) {
 		t.Error(problem)
 	}
 }
+
+func TestUpgrade_TenantsThatDifferNeedNoPass(t *testing.T) {
+	tier.Set(t, tier.Soak)
+	t.Parallel()
+	for _, flavour := range []string{"postgres", "mysql", "mariadb"} {
+		t.Run(flavour, func(t *testing.T) {
+			db := newCountingTenantDB(t, flavour)
+			db.createPriced("t_a")
+			db.createPriced("t_b")
+			db.drifts()["bigint keys"]("t_b")
+			db.analyze("t_b")
+
+			s := newQuietTenantSite(t, db, newTenantCache(t, db))
+			program := s.binary
+			restart := func(binary string) {
+				s.binary = binary
+				s.run("{match: 't_*'}", pricedQuery)
+			}
+
+			want := db.pricedDocuments("t_a", "t_b")
+			restart(release(t, lastRelease))
+			s.holds("the initial load", want, "--strict")
+			s.startsNoPass("the upgrade", want, func() { restart(program) })
+
+			restart(release(t, lastRelease))
+			db.exec("t_b", "UPDATE $.categories SET name = 'changed' WHERE id = 1")
+			s.holds("a change after the rollback", db.pricedDocuments("t_a", "t_b"), "--strict")
+		})
+	}
+}

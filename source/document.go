@@ -2,6 +2,8 @@ package source
 
 import (
 	"context"
+	"slices"
+	"strings"
 	"time"
 )
 
@@ -44,6 +46,18 @@ type ResultColumn struct {
 	// name of a user-defined type is schema-qualified.
 	SQLType  string
 	KeyOrder int // the 1-based position in the key; 0 for other columns
+
+	// With tenants, SQLType holds the values of all tenants, and belongs to none of them. UsualType is
+	// then the column's type in most tenants.
+	UsualType string
+	Tenants   []string // all of them; must not be changed
+}
+
+// IsTenantType reports whether a Postgres type, as the server prints it, would be dropped with one of
+// the tenants. That leaves out public, which holds the types of extensions even if it is a tenant.
+func (c *ResultColumn) IsTenantType(sqlType string) bool {
+	schema, rest, _ := parseNamePart(sqlType)
+	return strings.HasPrefix(rest, ".") && schema != "public" && slices.Contains(c.Tenants, schema)
 }
 
 // SessionDifference is a session setting whose value in a Loader's session differs from the default
@@ -188,8 +202,13 @@ type TableState struct {
 	SchemaID     string // differs in a recreated schema; "" if the log reports a drop
 	Structure    string // equal for tables with the same columns, key and privileges
 	Identity     string // changes with DDL that the log does not report
-	IsView       bool
-	Size         int64 // in any unit; 0 if unknown
+	// Traits is all else that an analysis reads, such as indexes and foreign keys. Unlike Structure and
+	// Identity, it can change without a change to any document.
+	Traits string
+
+	IsView    bool
+	FoldsCase bool  // the server finds the table by its name in any letter case
+	Rows      int64 // an estimate
 }
 
 // Absence is why the catalog lacks a table.

@@ -72,9 +72,37 @@ type Trace struct {
 	// Indirect lists the schemas that the query reaches through a view, or through a parent table in
 	// another schema. It is not stored.
 	Indirect []string `json:"-"`
+	// ReadsSearchPath is set if the query's result depends on a call such as current_schema(). It is
+	// not stored.
+	ReadsSearchPath bool `json:"-"`
+
 	// KeyForm is set for the query of all tenants.
 	KeyForm KeyForm `json:"key_form,omitempty"`
+	// Groups is set for the query of all tenants, unless an earlier release stored this Trace. Tables
+	// then has only the lookups that all groups share, which is what such a release uses.
+	Groups []TenantGroup `json:"groups,omitempty"`
+	// VolatileIn lists the tenants to which Volatile applies, sorted; nil if it applies to all.
+	VolatileIn []string `json:"volatile_in,omitempty"`
 }
+
+// TenantGroup is the tenants whose own tables have the same dependencies.
+type TenantGroup struct {
+	Tenants []string     `json:"tenants"` // sorted
+	Tables  []Dependency `json:"tables"`  // without Scanned and Advice
+}
+
+// GroupOf returns a tenant's group; nil if it is not known.
+func (t *Trace) GroupOf(tenant string) *TenantGroup {
+	for i := range t.Groups {
+		if _, found := slices.BinarySearch(t.Groups[i].Tenants, tenant); found {
+			return &t.Groups[i]
+		}
+	}
+	return nil
+}
+
+// MaxScannedRows is the size above which a table must not be scanned to load one document.
+const MaxScannedRows = 10_000
 
 // KeyForm says how a message key is written inside a JSON array. The key itself does not tell.
 type KeyForm string
@@ -111,8 +139,11 @@ type Dependency struct {
 	Unlogged bool `json:"unlogged,omitempty"`
 	// Scanned is set if the query that loads documents scans this whole table. It is the estimated
 	// number of rows read per document.
-	Scanned int64    `json:"scanned,omitempty"`
-	Advice  []Advice `json:"advice,omitempty"`
+	Scanned int64 `json:"scanned,omitempty"`
+	// ScannedIn lists the tenants for which Scanned exceeds MaxScannedRows. It is not stored.
+	ScannedIn []string `json:"-"`
+
+	Advice []Advice `json:"advice,omitempty"`
 }
 
 // WatchedColumns returns the columns whose change can affect a document. An update of any other

@@ -167,7 +167,7 @@ func (a *analyzer) analyze(ctx context.Context, known *record.Generation) (*sour
 		return a.gen.store.cfg.Trace(ctx, a.gen.def.SourceQuery())
 	}
 
-	trace, err := reader.Analyze(ctx)
+	trace, err := reader.AnalyzeBriefly(ctx)
 	return trace, cmp.Or(a.takeCensus(ctx, reader, &known.Tenants), err)
 }
 

@@ -19,7 +19,7 @@ func awaitsCensus(known *record.Generation) bool {
 
 // takeCensus tells the leader which tenants have come, gone, changed, failed or recovered.
 func (a *analyzer) takeCensus(ctx context.Context, reader *tenant.Reader, known *record.Tenants) error {
-	census, err := reader.Census(ctx, known.Known, known.Failing)
+	census, err := reader.Census(ctx, tenant.Known{Identities: known.Known, Failing: known.Failing, Dropped: known.Dropped})
 	if err != nil {
 		return err
 	}

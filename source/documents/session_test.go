@@ -2,7 +2,7 @@ package documents_test
 
 import (
 	"fmt"
-	"slices"
+	"reflect"
 	"strings"
 	"testing"
 
@@ -54,7 +54,7 @@ func TestResultColumns_ReturnsNamesAndTypes(t *testing.T) {
 				source.ResultColumn{Name: "nested"}, source.ResultColumn{Name: "embedding"})
 		}
 		got, err := db.loader(t, route.Encoding{}).ResultColumns(t.Context(), source.Query{Table: db.table("t"), SQL: sql + " FROM t"})
-		if err != nil || !slices.Equal(got, want) {
+		if err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("got %v and %v, want %v", got, err, want)
 		}
 	})

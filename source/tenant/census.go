@@ -1,18 +1,20 @@
 package tenant
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/kafkasync/kafkasync/source"
 )
 
 // maxExplained is for how many failing tenants a census asks the database for their own errors,
-// with the SQL that fixes them. The others have the error of a tenant with the same structure.
+// with the SQL that fixes them. The others have the error of a tenant of the same group.
 const maxExplained = 5
 
 // Census is the difference between the tenants in the database and those that a store knows.
@@ -32,9 +34,15 @@ func IsRecreated(before, now string) bool {
 	return before != "" && a != b
 }
 
-// Census compares the last list of tenants with what a store knows: the identity of each tenant,
-// which is "" if the tenant has never been listed, and the tenants whose query fails.
-func (r *Reader) Census(ctx context.Context, known map[string]string, failing []string) (Census, error) {
+// Known is what a store knows of its tenants.
+type Known struct {
+	Identities map[string]string    // "" for a tenant that has never been listed
+	Failing    []string             // sorted
+	Dropped    map[string]time.Time // the binlog has shown their drop, and no census has listed them since
+}
+
+// Census compares the last list of tenants with what a store knows.
+func (r *Reader) Census(ctx context.Context, known Known) (Census, error) {
 	if err := r.refresh(ctx, listingLifetime); err != nil {
 		return Census{}, err
 	}
@@ -47,22 +55,23 @@ func (r *Reader) Census(ctx context.Context, known map[string]string, failing []
 	for _, name := range slices.Sorted(maps.Keys(members)) {
 		m := members[name]
 		identity := m.schemaID + "/" + m.identity
-		changed := known[name] != identity
+		_, wasDropped := known.Dropped[name]
+		changed := known.Identities[name] != identity || wasDropped
 		if changed {
 			c.Changed[name] = identity
 		}
 
-		_, failed := slices.BinarySearch(failing, name)
+		_, failed := slices.BinarySearch(known.Failing, name)
 		if err := r.examine(ctx, m, failed, changed, &c); err != nil {
 			return Census{}, err
 		}
 	}
 
-	for _, name := range slices.Sorted(maps.Keys(known)) {
+	for _, name := range slices.Sorted(maps.Keys(known.Identities)) {
 		if members[name] != nil {
 			continue
 		}
-		if err := r.examineAbsent(ctx, name, known[name] != "", &c); err != nil {
+		if err := r.examineAbsent(ctx, name, known, &c); err != nil {
 			return Census{}, err
 		}
 	}
@@ -76,7 +85,7 @@ func (r *Reader) examine(ctx context.Context, m *member, failed, changed bool, c
 		return err
 	}
 
-	if refusal := r.refusal(v); refusal != nil {
+	if refusal := cmp.Or(r.refusal(v), v.scanFault(m.name)); refusal != nil {
 		if len(c.Failed) < maxExplained && v.err != nil && v.sample.Table != source.FullName(m.name, r.template.root) {
 			own := &verdict{sample: r.template.forTenant(m.name, m.structure)}
 			if err := r.analyze(ctx, m, own); err != nil {
@@ -104,16 +113,22 @@ func (r *Reader) examine(ctx context.Context, m *member, failed, changed bool, c
 }
 
 // examineAbsent adds a known tenant that is not listed to the census.
-func (r *Reader) examineAbsent(ctx context.Context, name string, wasListed bool, c *Census) error {
+func (r *Reader) examineAbsent(ctx context.Context, name string, known Known, c *Census) error {
 	if !r.tenants.Has(name) {
 		c.Gone = append(c.Gone, name)
 		return nil
 	}
 
+	wasListed := known.Identities[name] != ""
+	_, wasDropped := known.Dropped[name]
+
 	a, err := r.find(ctx, name, true)
 	failure, failed := errors.AsType[*FailedError](err)
 	switch {
 	case a != nil: // it is newer than the list
+	case failed && failure.Hidden && wasDropped: // the grant was revoked after the drop
+		c.Gone = append(c.Gone, name)
+		c.Dropped = append(c.Dropped, name)
 	case failed && (wasListed || !failure.NoTable):
 		c.Failed = append(c.Failed, failure)
 	case err != nil && !failed:

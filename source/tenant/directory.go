@@ -1,12 +1,15 @@
 package tenant
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -48,7 +51,7 @@ type Directory struct {
 	members  map[string]*member
 	names    []string // the sorted keys of members; replaced, never changed
 	listedAt time.Time
-	verdicts map[string]*verdict // by structure
+	verdicts map[string]*verdict // by group
 	usual    *verdict            // of the most common structure that works; nil if none does
 }
 
@@ -59,8 +62,13 @@ type member struct {
 	// structure is equal for the tenants whose tables have the same definitions and privileges.
 	structure string
 	identity  string // changes with DDL on the tenant's tables
-	size      int64
+	// group is equal for the tenants that one analysis stands for. Beyond structure, they agree in
+	// their indexes and foreign keys, and in which tables are too large to scan.
+	group string
+
+	rows      int64
 	view      string // one of the tenant's relations that is a view, or ""
+	foldsCase bool   // see source.TableState
 
 	failure  error // of the last load
 	failedAt time.Time
@@ -127,24 +135,30 @@ func (d *Directory) list(ctx context.Context, schema string) (map[string]*member
 	members := map[string]*member{}
 	for name, own := range bySchema {
 		if _, hasRoot := own[d.template.root]; hasRoot && d.tenants.Has(name) && (schema == "" || schema == name) {
-			members[name] = d.newMember(own)
+			members[name] = newMember(d.template, own)
 		}
 	}
 	return members, nil
 }
 
-func (d *Directory) newMember(tables map[string]source.TableState) *member {
-	root := tables[d.template.root]
-	m := &member{name: root.Schema, schemaID: root.SchemaID}
+func newMember(tpl *template, tables map[string]source.TableState) *member {
+	root := tables[tpl.root]
+	m := &member{name: root.Schema, schemaID: root.SchemaID, foldsCase: root.FoldsCase}
 
 	// A connection shares its statements by structure, so that includes the query.
-	structure := []string{d.template.query.Table, d.template.query.SQL}
-	var identity []string
-	for _, name := range d.template.own {
+	structure := []string{tpl.query.Table, tpl.query.SQL}
+	var identity, traits []string
+	for _, name := range tpl.own {
+		if stored := m.storedName(name); !slices.Contains(tpl.own, stored) {
+			name = stored
+		}
+
 		t := tables[name]
 		structure = append(structure, t.Structure)
 		identity = append(identity, t.Structure, t.Identity)
-		m.size += t.Size
+		traits = append(traits, t.Traits, strconv.FormatBool(t.Rows > source.MaxScannedRows))
+
+		m.rows += t.Rows
 		if t.IsView {
 			m.view = name
 		}
@@ -152,7 +166,16 @@ func (d *Directory) newMember(tables map[string]source.TableState) *member {
 
 	m.structure = digest(structure, m.view)
 	m.identity = digest(identity)[:12]
+	m.group = m.structure + strings.Join(traits, " ")
 	return m
+}
+
+// storedName returns a name from the query as the catalog spells it.
+func (m *member) storedName(name string) string {
+	if m.foldsCase {
+		return strings.ToLower(name)
+	}
+	return name
 }
 
 func digest(parts ...any) string {
@@ -197,7 +220,7 @@ func (d *Directory) find(ctx context.Context, name string, again bool) (*access,
 	if err != nil {
 		return nil, err
 	}
-	if err := d.refusal(v); err != nil {
+	if err := cmp.Or(d.refusal(v), v.scanFault(name)); err != nil {
 		return nil, d.fail(m, err)
 	}
 	return &access{member: m, query: d.template.forTenant(name, m.structure), form: v.trace.KeyForm}, nil
@@ -250,7 +273,7 @@ func (d *Directory) explainAbsence(ctx context.Context, name string) error {
 			Fix: "finish the tenant's migration; or drop its schema, or add it to tenants.except",
 		}}
 	default:
-		return &FailedError{Tenant: name, Err: &kafkasync.Fault{
+		return &FailedError{Tenant: name, Hidden: true, Err: &kafkasync.Fault{
 			Class: kafkasync.Wait, What: "the database user may not read " + table,
 			Fix: "GRANT SELECT ON " + d.db.Syntax.Quote(name) + ".* TO the user; or add the tenant to tenants.except",
 		}}
@@ -272,6 +295,7 @@ func (d *Directory) Names(ctx context.Context) ([]string, error) {
 type FailedError struct {
 	Tenant  string
 	NoTable bool // the schema lacks the store's table, so it may be no tenant at all
+	Hidden  bool // the user may not know whether the tenant exists
 	Err     error
 }
 

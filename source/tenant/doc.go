@@ -10,7 +10,11 @@
 //	id.go         a document's ID: the tenant and the row's key
 //	template.go   the query for one tenant
 //	directory.go  which tenants exist, and whether the query may run for each
-//	analyze.go    the dependencies, traced once for each distinct structure of the tables
+//	verdict.go    groups the tenants that are alike, and judges each group by its largest tenant
+//	analyze.go    the analysis for one tenant, and what it refuses
+//	trace.go      the dependencies of all groups
+//	advice.go     a fix for every tenant that needs it
+//	columns.go    the columns of the documents, with types that suit all tenants
 //	reader.go     loads documents, and keeps one tenant's failure from the others
 //	census.go     reports the tenants that have come, gone, changed or failed
 //	cursor.go     pages through the rows of all tenants

@@ -315,3 +315,23 @@ func (r replicated) ReaderOnReplica(ctx context.Context, timeout time.Duration) 
 	copied.onReplica = true
 	return &copied, nil
 }
+
+// DiffSession is source.Loader.DiffSessionFromDefaults, for the tenant of the first ID.
+func (d *Directory) DiffSession(ctx context.Context, ids []string) ([]source.SessionDifference, error) {
+	if len(ids) == 0 {
+		return nil, nil
+	}
+
+	a, err := d.find(ctx, Of(ids[0]), false)
+	if a == nil {
+		return nil, err
+	}
+
+	var keys []string
+	for _, id := range ids {
+		if key, ok := keyOf(id, a.form); ok && Of(id) == a.name {
+			keys = append(keys, key)
+		}
+	}
+	return d.db.Loader.DiffSessionFromDefaults(ctx, a.query, keys)
+}

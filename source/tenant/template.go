@@ -15,12 +15,18 @@ import (
 type template struct {
 	syntax sqltree.Syntax
 	query  source.Query
-	root   string   // the store's table, without a schema
-	pieces []string // the SQL around the places
+	root   string  // the store's table, without a schema
+	places []place // in the order of the text
 
 	own    []string // the tables that each tenant has, without a schema; includes root
 	shared []string // the tables and views that the query names with their schema
+	named  []string // the schemas of the functions and types that the query names
 }
+
+// place is a range of the query's text: an empty one before a table, or a call of current_schema().
+type place struct{ from, to int }
+
+func (p place) isCall() bool { return p.to > p.from }
 
 func parseTemplate(q source.Query, syntax sqltree.Syntax) (*template, error) {
 	t := &template{syntax: syntax, query: q}
@@ -35,13 +41,11 @@ func parseTemplate(q source.Query, syntax sqltree.Syntax) (*template, error) {
 		return nil, documents.InvalidQueryFault(q, -1, fmt.Errorf("with tenants, kafkasync must understand the query's SQL: %w", err))
 	}
 
-	cut := 0
 	for _, r := range references {
 		name := r.Path[len(r.Path)-1]
 		if len(r.Path) == 1 {
 			t.own = slicesx.AppendNew(t.own, name)
-			t.pieces = append(t.pieces, q.SQL[cut:r.At])
-			cut = r.At
+			t.places = append(t.places, place{r.At, r.At})
 			continue
 		}
 
@@ -53,31 +57,84 @@ func parseTemplate(q source.Query, syntax sqltree.Syntax) (*template, error) {
 		t.shared = slicesx.AppendNew(t.shared, source.FullName(schema, name))
 	}
 
-	t.pieces = append(t.pieces, q.SQL[cut:])
+	tokens, _ := sqltree.Lex(q.SQL, syntax) // TableReferences has succeeded
+	t.named = sqltree.SchemasOfFunctionsAndTypes(tokens)
+	if !syntax.MySQL { // there, a load makes the tenant the default database
+		t.addCallsOfCurrentSchema(tokens)
+	}
 	return t, nil
+}
+
+func (t *template) addCallsOfCurrentSchema(tokens []sqltree.Token) {
+	for _, call := range sqltree.SearchPathReads(tokens) {
+		if call.Unqualified() != "current_schema" {
+			continue
+		}
+
+		p := place{call.Name.At, call.Name.At + len(call.Name.Text)}
+		if call.After.IsParenGroup() {
+			p.to += strings.IndexByte(t.query.SQL[p.to:], ')') + 1
+		}
+		t.places = append(t.places, p)
+	}
+
+	slices.SortFunc(t.places, func(a, b place) int { return a.from - b.from })
 }
 
 // forTenant returns the query that loads one tenant's documents. See source.Query.Shape.
 func (t *template) forTenant(tenant, shape string) source.Query {
+	var sql strings.Builder
+	copied := 0
+	for _, p := range t.places {
+		sql.WriteString(t.query.SQL[copied:p.from])
+		copied = p.to
+
+		if p.isCall() {
+			// A subquery gives a result column the name that the call would.
+			sql.WriteString("(SELECT " + literal(tenant) + `::name AS "current_schema")`)
+		} else {
+			sql.WriteString(" " + t.syntax.Quote(tenant) + ".")
+		}
+	}
+	sql.WriteString(t.query.SQL[copied:])
+
 	return source.Query{
 		Table: source.FullName(tenant, t.root),
-		SQL:   strings.Join(t.pieces, " "+t.syntax.Quote(tenant)+"."),
+		SQL:   sql.String(),
 		Exact: t.query.Exact,
 		Shape: shape,
 	}
 }
 
-// anyTenant stands for the tenant in the SQL of a lookup.
+// literal returns a tenant as a Postgres string. Every character is escaped, so that it cannot be
+// mistaken for a string of the query's author.
+func literal(tenant string) string {
+	var escaped strings.Builder
+	for _, c := range tenant {
+		fmt.Fprintf(&escaped, `\U%08x`, c)
+	}
+	return "E'" + escaped.String() + "'"
+}
+
+// anyTenant stands for the tenant in the SQL of a lookup or of a fix.
 const anyTenant = "{tenant}"
+
+// renamer replaces one tenant by another in SQL that kafkasync has written.
+func renamer(from, to string) *strings.Replacer {
+	pairs := []string{literal(from), literal(to)}
+	for _, s := range []sqltree.Syntax{{}, {MySQL: true}} {
+		pairs = append(pairs, s.Quote(from)+".", s.Quote(to)+".")
+	}
+	return strings.NewReplacer(pairs...)
+}
 
 // generalizeLookup replaces a tenant in a lookup by anyTenant.
 func (t *template) generalizeLookup(l source.Lookup, tenant string) source.Lookup {
-	from, to := t.syntax.Quote(tenant)+".", t.syntax.Quote(anyTenant)+"."
-	l = replaceInLookup(l, strings.NewReplacer(from, to))
+	l = replaceInLookup(l, renamer(tenant, anyTenant))
 
 	for i, name := range l.Types { // the server quotes a type's schema only if it must
 		if rest, ok := strings.CutPrefix(name, tenant+"."); ok {
-			l.Types[i] = to + rest
+			l.Types[i] = t.syntax.Quote(anyTenant) + "." + rest
 		}
 	}
 	return l
@@ -85,11 +142,7 @@ func (t *template) generalizeLookup(l source.Lookup, tenant string) source.Looku
 
 // Lookup returns a lookup of a tenant store's Trace for one tenant.
 func Lookup(l *source.Lookup, tenant string) *source.Lookup {
-	var pairs []string
-	for _, s := range []sqltree.Syntax{{}, {MySQL: true}} {
-		pairs = append(pairs, s.Quote(anyTenant)+".", s.Quote(tenant)+".")
-	}
-	return new(replaceInLookup(*l, strings.NewReplacer(pairs...)))
+	return new(replaceInLookup(*l, renamer(anyTenant, tenant)))
 }
 
 func replaceInLookup(l source.Lookup, r *strings.Replacer) source.Lookup {

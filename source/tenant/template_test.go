@@ -81,3 +81,17 @@ func TestLookup_IsRewrittenForAnotherTenant(t *testing.T) {
 		t.Errorf("got %s and %s with the types %q", got.SQL, got.ShortSQL, got.Types)
 	}
 }
+
+func TestTemplate_ReplacesCurrentSchema(t *testing.T) {
+	const sql = `SELECT CURRENT_SCHEMA, (pg_catalog.current_schema ( )), 'current_schema', p.current_schema AS current_schema FROM products p`
+	parsed, err := parseTemplate(queryOf(sql), sqltree.Syntax{})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	const call = `(SELECT E'\U00000074\U00000027'::name AS "current_schema")`
+	const want = `SELECT ` + call + `, (` + call + `), 'current_schema', p.current_schema AS current_schema FROM  "t'".products p`
+	if got := parsed.forTenant("t'", "shape").SQL; got != want {
+		t.Errorf("got  %s\nwant %s", got, want)
+	}
+}

@@ -14,6 +14,10 @@ func (b *binder) setFunctionFlagsFromCatalog(n *node) {
 	n.aggregate = n.aggregate || f.Aggregate
 	n.setReturning = f.SetReturning
 	n.opaque = b.markQueryIfCallIsVolatile(&n.Token) || n.opaque
+
+	if b.MySQL && n.Is("database", "schema") { // a lookup runs with another default database
+		n.opaque = true
+	}
 }
 
 // markQueryIfCallIsVolatile reports whether a function or an operator can return different results
@@ -141,4 +145,13 @@ func (d Dialect) describeIfVolatile(t, after *sqltree.Token) string {
 	}
 
 	return ""
+}
+
+// readsSearchPath reports whether a query, or a view or function that it uses, asks Postgres for the
+// session's schemas.
+func (b *binder) readsSearchPath(sql string) bool {
+	return !b.MySQL && slices.ContainsFunc(append([]string{sql}, b.definitions...), func(text string) bool {
+		tokens, _ := sqltree.Lex(text, b.Syntax) // such SQL is opaque
+		return len(sqltree.SearchPathReads(tokens)) > 0
+	})
 }

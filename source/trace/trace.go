@@ -79,6 +79,7 @@ func Analyze(ctx context.Context, catalog Catalog, in Input) (*source.Trace, err
 	t.Volatile = a.volatile
 	t.Opaque = a.opaque
 	t.Indirect = a.indirect
+	t.ReadsSearchPath = a.readsSearchPath(in.SQL)
 	t.Fingerprint = a.queryFingerprint(in.Tenant)
 	return t, a.err
 }

@@ -25,13 +25,14 @@ type Reconciliation struct {
 	Unstable      int64  `json:"unstable"` // documents that differ on every load
 	UnstableField string `json:"unstable_field"`
 
-	HeldDeletes int64 `json:"held_deletes"` // deletes that await an operator's approval
+	HeldDeletes int64    `json:"held_deletes"`           // deletes that await an operator's approval
+	HeldTenants []string `json:"held_tenants,omitempty"` // whose own guard withholds some of them
 }
 
 // NewReconciliationStatus returns the API status of an index's full comparisons with its query. It
 // returns nil if the index needs no such comparison and has never completed one.
 func NewReconciliationStatus(p *record.ReconciliationState, now time.Time) *Reconciliation {
-	if p.Regular == "" && p.ReasonForRequestedRun() == "" && p.Last == nil {
+	if p.Regular == "" && p.ReasonForRequestedRun() == "" && p.Last == nil && p.DeletesAwaitingApproval() == 0 {
 		return nil
 	}
 
@@ -40,6 +41,7 @@ func NewReconciliationStatus(p *record.ReconciliationState, now time.Time) *Reco
 		Pending:     p.ReasonForRequestedRun(),
 		AgeSeconds:  -1,
 		HeldDeletes: p.DeletesAwaitingApproval(),
+		HeldTenants: p.TenantsAwaitingApproval(),
 	}
 	if last := p.Last; last != nil {
 		r.AgeSeconds = max(0, now.Sub(last.Began).Seconds())

@@ -14,6 +14,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
 )
 
@@ -123,7 +124,7 @@ func TestRecorder_ContinuesJournalOfEarlierRelease(t *testing.T) {
 
 func TestRecorder_KeepsFirstTenantOpenWhenSecondFails(t *testing.T) {
 	failing := func(tenants ...string) condition.Condition {
-		text := condition.Text{What: "the query fails for " + condition.DescribeTenants(tenants)}
+		text := condition.Text{What: "the query fails for " + human.DescribeTenants(tenants)}
 		return condition.Condition{Kind: condition.FailingTenants, Effect: condition.Stale, Tenants: tenants, Text: text}
 	}
 

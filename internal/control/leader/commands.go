@@ -14,6 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/control/leader/registry"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/typo"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
@@ -139,7 +140,7 @@ func (o *storeCommand) startVerification(ctx context.Context) (api.Result, error
 
 	text := fmt.Sprintf("Store %s is being verified against its query. 'kafkasync store list' shows the result.", o.Store)
 	if c := o.conditions.OfKind(condition.FailingTenants); c != nil && !c.Next {
-		text += " The result omits " + condition.DescribeTenants(c.Tenants) + ", for which the query fails."
+		text += " The result omits " + human.DescribeTenants(c.Tenants) + ", for which the query fails."
 	}
 
 	id := 0
@@ -281,7 +282,12 @@ func (o *storeCommand) effectOf(hold record.Hold) string {
 			"If an existing index has the same name as the store's alias (the index setting), that index is deleted."
 	case record.HoldDeletes, record.HoldResend, record.HoldSweep:
 	}
-	return "Store " + o.Store + " will delete every document that its query does not return, even if this removes most of the documents."
+
+	effect := "Store " + o.Store + " will delete every document that its query does not return, even if this removes most of the documents."
+	if c := o.conditions.OfKind(condition.HeldDeletes); c != nil && len(c.Tenants) > 0 {
+		effect += " That includes nearly all of " + human.DescribeTenants(c.Tenants) + "."
+	}
+	return effect
 }
 
 // leftoverSQL returns the statements that drop the store's state tables and write functions. There

@@ -61,7 +61,7 @@ func (s *Leader) RequestReconciliation(
 ) error {
 	return s.stores.Update(ctx, gen.Store, func(known *record.Record) {
 		if same := known.Generation(gen.Name); same != nil {
-			same.RequestPass(why, txn, scope)
+			same.RequestPassForLog(why, txn, scope, time.Now().UTC())
 		}
 	})
 }

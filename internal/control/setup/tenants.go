@@ -3,13 +3,13 @@ package setup
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/store/worker"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/tenant"
@@ -17,8 +17,8 @@ import (
 
 const (
 	tenantsFinding = "S23"
-	// maxListedTenants is how many tenants a finding names, and how many failures are explained.
-	maxListedTenants = 5
+	// maxListedTenants is how many tenants a finding names.
+	maxListedTenants = 20
 )
 
 // checkTenants lists a store's tenants, and warns of those for which the query fails.
@@ -28,14 +28,13 @@ func checkTenants(ctx context.Context, one *worker.Store) []kafkasync.Finding {
 		return nil
 	}
 
-	census, err := reader.Census(ctx, nil, nil)
+	names, err := reader.Names(ctx)
 	if err != nil {
 		return []kafkasync.Finding{kafkasync.FindingOf(tenantsFinding, err)}
 	}
 
-	names := slices.Sorted(maps.Keys(census.Changed))
 	found := []kafkasync.Finding{okFinding(tenantsFinding, fmt.Sprintf("%s matches %s: %s",
-		one.Tenants.Match, human.Pluralize(len(names), "tenant"), human.ListUpTo(names, 4*maxListedTenants)))}
+		one.Tenants.Match, human.Pluralize(len(names), "tenant"), human.ListUpTo(names, maxListedTenants)))}
 
 	if slices.Contains(names, "public") {
 		found = append(found, kafkasync.Finding{
@@ -47,11 +46,21 @@ func checkTenants(ctx context.Context, one *worker.Store) []kafkasync.Finding {
 		})
 	}
 
-	for _, failure := range census.Failed[:min(len(census.Failed), maxListedTenants)] {
-		f := kafkasync.FindingOf(tenantsFinding, failure.Err)
+	if lenders := slicesx.Without(reader.Lenders(), "public"); len(lenders) > 0 {
+		found = append(found, kafkasync.Finding{
+			ID:       tenantsFinding,
+			Severity: kafkasync.SeverityWarning,
+			What:     "the query uses a function or a type of " + human.DescribeTenants(lenders) + " for all tenants",
+			Why:      "dropping that schema would make the query fail for all tenants",
+			Fix:      "move the function or the type to a schema that all tenants share",
+		})
+	}
+
+	for _, refusal := range reader.Refusals() {
+		f := kafkasync.FindingOf(tenantsFinding, refusal.Err)
 		f.Severity = kafkasync.SeverityWarning
-		f.What = "the query fails for the tenant " + failure.Tenant + ": " + f.What
-		f.Why = fmt.Sprintf("the documents of %s are not updated until this is fixed", human.Pluralize(len(census.Failed), "failing tenant"))
+		f.What = "the query fails for " + human.DescribeTenants(refusal.Tenants) + ": " + f.What
+		f.Why = "those documents are not updated until this is fixed"
 		found = append(found, f)
 	}
 	return found

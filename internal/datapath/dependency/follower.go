@@ -84,6 +84,7 @@ type tableDependency struct {
 	filters []source.Filter
 	lookup  *source.Lookup // nil: a change requests a reconciliation of the whole generation
 	gen     *trackedGeneration
+	group   *source.TenantGroup // the tenants that it serves; nil for those without a group
 	id      lookupID
 	usage   *usage
 	scans   *pace.Account // paces a lookup that scans a table
@@ -135,15 +136,41 @@ func tableDependenciesOf(rules *route.Router, gen *Generation) (all []*tableDepe
 	if gen.Trace == nil {
 		return nil
 	}
+
+	all = dependenciesOn(rules, gen, gen.Trace.Tables)
+	for _, e := range all {
+		if gen.Trace.Groups != nil && gen.Tenants.Owns(e.table) { // it serves the tenants without a group
+			e.lookup = nil
+			e.filters = nil
+		}
+	}
+
+	for i := range gen.Trace.Groups {
+		group := &gen.Trace.Groups[i]
+		for _, e := range dependenciesOn(rules, gen, group.Tables) {
+			e.group = group
+			all = append(all, e)
+		}
+	}
+	return all
+}
+
+func dependenciesOn(rules *route.Router, gen *Generation, tables []source.Dependency) (all []*tableDependency) {
 	root, _ := rules.Rule(gen.Table)
-	for i := range gen.Trace.Tables {
-		d := &gen.Trace.Tables[i]
+
+	for i := range tables {
+		d := &tables[i]
 		if rule, _ := rules.Rule(d.Table); d.Unlogged || rule.Skip {
 			continue
 		}
-		if d.Untraced != "" {
-			all = append(all, &tableDependency{table: d.Table, filters: d.Filters, reads: d.WatchedColumns(d.Reads)})
+
+		add := func(reads source.Reads, l *source.Lookup) {
+			all = append(all, &tableDependency{table: d.Table, filters: d.Filters, reads: d.WatchedColumns(reads), lookup: l})
 		}
+		if d.Untraced != "" {
+			add(d.Reads, nil)
+		}
+
 		for j := range d.Lookups {
 			switch l := &d.Lookups[j]; {
 			case root.Tombstones:
@@ -151,9 +178,9 @@ func tableDependenciesOf(rules *route.Router, gen *Generation) (all []*tableDepe
 				// the whole generation instead of republishing the affected rows. A republished row
 				// could arrive after the tombstone for its deletion, and so reappear in a compacted
 				// topic.
-				all = append(all, &tableDependency{table: d.Table, filters: d.Filters, reads: d.WatchedColumns(l.Reads)})
+				add(l.Reads, nil)
 			case !rules.TouchRuleCoversJoin(d.Table, gen.Table, gen.Trace.Key, l):
-				all = append(all, &tableDependency{table: d.Table, filters: d.Filters, reads: d.WatchedColumns(l.Reads), lookup: l})
+				add(l.Reads, l)
 			}
 		}
 	}

@@ -47,9 +47,9 @@ func (g *trackedGenerations) inheritMemory(before *trackedGenerations) {
 		return
 	}
 	g.memory = before.memory
-	for name, table := range g.byTable {
+	for name, old := range before.tablesInUse() {
 		// Of a new join column, only hashes may have been kept.
-		if old := before.byTable[name]; old != nil && slices.Equal(old.joinColumns(), table.joinColumns()) {
+		if table := g.tableNamed(name); old != nil && table != nil && slices.Equal(old.joinColumns(), table.joinColumns()) {
 			table.memory = old.memory
 		}
 	}

@@ -1,10 +1,13 @@
 package dependency
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -45,7 +48,8 @@ func ClassifyQueryTables(rules *route.Router, rootTable string, trace *source.Tr
 		case len(t.Ignored) > 0:
 			t.Reason = "the table's rule ignores " + strings.Join(t.Ignored, ", ") + ", which the query reads"
 		default:
-			t.Unseen, t.Reason = false, whyNeedsReconciliation(d, rootRule.Tombstones)
+			t.Unseen = false
+			t.Reason = whyGroupsNeedReconciliation(trace.Groups, d, rootRule.Tombstones)
 		}
 		all[i] = t
 	}
@@ -75,6 +79,44 @@ func whyNeedsReconciliation(d *source.Dependency, tombstones bool) string {
 		return "the WAL or binlog does not contain the old values of updated and deleted rows"
 	}
 	return ""
+}
+
+// whyGroupsNeedReconciliation is like whyNeedsReconciliation, but asks the groups about a table of
+// the tenants, and names the tenants unless it concerns all.
+func whyGroupsNeedReconciliation(groups []source.TenantGroup, d *source.Dependency, tombstones bool) (why string) {
+	var concerned []string
+	anyTraced := false
+
+	for _, g := range groups {
+		own := slicesx.Find(g.Tables, func(t source.Dependency) bool { return t.Table == d.Table })
+		if own == nil {
+			continue
+		}
+
+		if reason := whyNeedsReconciliation(own, tombstones); reason == "" {
+			anyTraced = true
+		} else {
+			why = cmp.Or(why, reason)
+			concerned = append(concerned, g.Tenants...)
+		}
+	}
+
+	switch {
+	case why == "" && !anyTraced:
+		return whyNeedsReconciliation(d, tombstones)
+	case why != "" && anyTraced:
+		return "only in " + human.DescribeTenants(slicesx.SortedSet(concerned)) + ": " + why
+	}
+	return why
+}
+
+// TenantsChangingUnnoticed returns the tenants to which WhyResultMayChangeUnnoticed applies; nil if
+// that is all or none.
+func TenantsChangingUnnoticed(trace *source.Trace, tables []Table) []string {
+	if slices.ContainsFunc(tables, func(t Table) bool { return t.Unseen }) {
+		return nil
+	}
+	return trace.VolatileIn
 }
 
 // WhyResultMayChangeUnnoticed returns why a query's result can change unnoticed, for example

@@ -1,6 +1,7 @@
 package dependency
 
 import (
+	"maps"
 	"slices"
 	"sync"
 
@@ -13,7 +14,7 @@ const maxResolvedTables = 100_000
 
 // tenantTables holds the tables of the generations that have tenants. Such a generation depends on
 // general tables, such as tenant_*.categories. At its first change, a tenant's table gets a copy of
-// those dependencies, so its lookups, old values and failures are its own.
+// its group's dependencies, so its lookups, old values and failures are its own.
 type tenantTables struct {
 	generations []*trackedGeneration
 	general     map[string]*trackedTable
@@ -42,6 +43,16 @@ func (g *trackedGenerations) tableNamed(name string) *trackedTable {
 	return table
 }
 
+// tablesInUse returns the tables that may have had changes, by name. Some entries are nil.
+func (g *trackedGenerations) tablesInUse() map[string]*trackedTable {
+	g.tenants.mu.Lock()
+	defer g.tenants.mu.Unlock()
+
+	all := maps.Clone(g.byTable)
+	maps.Copy(all, g.tenants.resolved)
+	return all
+}
+
 // resolve adds the dependencies that a table has as a tenant's to those that it has by its name.
 func (t *tenantTables) resolve(name string, named *trackedTable) *trackedTable {
 	table := &trackedTable{memory: &tableMemory{}}
@@ -55,7 +66,7 @@ func (t *tenantTables) resolve(name string, named *trackedTable) *trackedTable {
 			table.rootOf = append(table.rootOf, gen.rootUsage)
 		}
 		for _, e := range t.general[general].edges {
-			if e.gen == gen {
+			if e.gen == gen && e.group == gen.Trace.GroupOf(owner) {
 				table.edges = append(table.edges, e.forTenant(name, owner))
 			}
 		}

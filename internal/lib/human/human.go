@@ -179,3 +179,11 @@ func FormatNodeIDs(ids []string) string {
 	}
 	return "nodes " + List(ids)
 }
+
+// DescribeTenants names some tenants in a sentence.
+func DescribeTenants(names []string) string {
+	if len(names) == 1 {
+		return "the tenant " + names[0]
+	}
+	return Pluralize(len(names), "tenant") + " (" + ListUpTo(names, 5) + ")"
+}

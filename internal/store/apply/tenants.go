@@ -46,7 +46,7 @@ func (w *work) addTenantMessage(m *kafkasync.Message, owner string) {
 	}
 
 	// A tenant that comes and goes between two censuses would otherwise keep its documents.
-	if _, known := w.cfg.state().Tenants.Known[owner]; !known && m.Delayed == 0 {
+	if m.Delayed == 0 && w.cfg.state().Tenants.IsRevealedBy(owner, w.committedAt(m)) {
 		event().Seen = slicesx.AppendNew(event().Seen, owner)
 	}
 

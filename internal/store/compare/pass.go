@@ -129,6 +129,11 @@ func (r *Reconciler) begin(ctx context.Context, passes *record.ReconciliationSta
 
 	if passes.Current == nil {
 		start := &record.ReconciliationEvent{ID: passes.CurrentOrNextRunID(), Documents: count}
+		if passes.RegularOnly != nil {
+			answer := r.cfg.Leader.CachedState()
+			start.Whole = answer.Hurry < start.ID && r.mayStartBackgroundReconcile(ctx, answer)
+		}
+
 		if err := r.cfg.Leader.Send(ctx, record.Event{Generation: r.cfg.Generation, Pass: start}); err != nil {
 			return err
 		}

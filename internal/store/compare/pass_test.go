@@ -2,6 +2,7 @@ package compare
 
 import (
 	"context"
+	"reflect"
 	"slices"
 	"sync"
 	"testing"
@@ -46,7 +47,7 @@ func TestReconcile_FetchesDocumentFromTargetOnlyIfItsHashDiffers(t *testing.T) {
 		delete(r.Docs, memtest.Key(4*write.MaxKeys))
 		r.Record.Served.RequestReconciliation("a test", source.Commit{})
 		want := record.PassProgress{ScanPosition: record.ScanPosition{Walked: true}, Checked: 5*write.MaxKeys - 1, Written: 2, Deleted: 1}
-		if got := r.reconcile(); got.PassProgress != want || r.CountDifferences() != 0 || dest.Detailed > 10 {
+		if got := r.reconcile(); !reflect.DeepEqual(got.PassProgress, want) || r.CountDifferences() != 0 || dest.Detailed > 10 {
 			t.Errorf("got %+v, %d differences and %d reads by ID, want %+v, none and a few", got, r.CountDifferences(), dest.Detailed, want)
 		}
 	})
@@ -78,7 +79,7 @@ func TestReconcile_WritesOnlyDifferences(t *testing.T) {
 		commit := source.Commit{Pos: "0/1", Xid: 7}
 		r.Record.Served.RequestReconciliation("public.tags has changed", commit)
 		want := record.PassProgress{ScanPosition: record.ScanPosition{Walked: true}, Checked: 2499, Written: 8, Deleted: 6}
-		if got := r.reconcile(); got.PassProgress != want || r.CountDifferences() != 0 || r.Writes != 14 {
+		if got := r.reconcile(); !reflect.DeepEqual(got.PassProgress, want) || r.CountDifferences() != 0 || r.Writes != 14 {
 			t.Errorf("got %+v, %d differences and %d writes, want %+v, none and 14", got, r.CountDifferences(), r.Writes, want)
 		}
 		if r.Loads > 2550 || !slices.Equal(r.Awaited, []source.Commit{commit}) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source"
@@ -13,7 +14,7 @@ import (
 // harmlessDeletes can never be more than half of the documents that the delete guard protects.
 const harmlessDeletes = record.MinDocsForDeleteGuard / 2
 
-// tenantGuard applies the delete guard to each tenant, and to the tenants of a pass together. It
+// tenantGuard guards each tenant, and applies the delete guard to the tenants of a pass together. It
 // counts documents only once a pass has more than harmlessDeletes, because counting lists the target.
 type tenantGuard struct {
 	deletes  map[string]int64 // that the pass has wanted so far, by tenant
@@ -73,11 +74,16 @@ func (p *reconciliation) guardTenants(ctx context.Context) error {
 		}
 
 		own := scan{cfg: p.cfg.withScope(source.ScopeOf(name, false)), pacer: p.pacer}
-		left, err := own.countOnPrimary(ctx, (g.had[name]+1)/2, func(d documentState) bool { return d.exists })
+		enough := record.FewestLeftToTenant(g.had[name])
+		left, err := own.countOnPrimary(ctx, enough, func(d documentState) bool { return d.exists })
 		if err != nil {
 			return err
 		}
-		g.withheld[name] = record.HoldDeletes.Withholds(g.had[name], left)
+
+		g.withheld[name] = left < enough
+		if g.withheld[name] {
+			p.progress.HeldTenants = slicesx.SortedSet(p.progress.HeldTenants, []string{name})
+		}
 	}
 	return nil
 }

@@ -11,8 +11,6 @@ import (
 	"net/url"
 	"slices"
 	"time"
-
-	"github.com/kafkasync/kafkasync/internal/lib/human"
 )
 
 // Condition is one kind of trouble of a store. Its JSON is a public contract.
@@ -116,12 +114,4 @@ func (s Set) WithoutRowData() Set {
 		public[i].Text = public[i].WithoutRowData()
 	}
 	return public
-}
-
-// DescribeTenants names some tenants in a sentence.
-func DescribeTenants(names []string) string {
-	if len(names) == 1 {
-		return "the tenant " + names[0]
-	}
-	return human.Pluralize(len(names), "tenant") + " (" + human.ListUpTo(names, 5) + ")"
 }

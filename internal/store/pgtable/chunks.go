@@ -93,7 +93,8 @@ func (t *tableTarget) chunksIntactSQL(l *columnLayout) string {
 // checkChunkTable checks the table for the chunks of one vector column like the documents' table,
 // whose layout l is nil if it does not exist.
 func (t *tableTarget) checkChunkTable(
-	ctx context.Context, conn *session, all *schemaProblems, l *columnLayout, query []source.ResultColumn, vector source.ResultColumn,
+	ctx context.Context, conn *session, all, hazards *schemaProblems,
+	l *columnLayout, query []source.ResultColumn, vector source.ResultColumn,
 ) error {
 	child := &tableTarget{
 		cfg:    Config{Vectors: []string{vector.Name}},
@@ -117,7 +118,7 @@ func (t *tableTarget) checkChunkTable(
 		p.sql = append(p.sql, link+";")
 	} else {
 		var linked bool
-		if _, err = child.checkTableFitsQuery(ctx, conn, &p, a, columns); err == nil {
+		if _, err = child.checkTableFitsQuery(ctx, conn, &p, hazards, a, columns); err == nil {
 			err = conn.QueryRow(ctx, `SELECT EXISTS (SELECT FROM pg_constraint JOIN pg_class c ON c.oid = confrelid AND relnamespace = connamespace
 				WHERE conrelid = $1 AND relname = $2 AND confupdtype = 'c' AND confdeltype = 'c')`, a.Table, t.name).Scan(&linked)
 		}

@@ -143,7 +143,7 @@ func (t *tableTarget) inspect(ctx context.Context, sample []target.Vector) (l *c
 			t.suggestCreateTable(&p, a, columns)
 		case "r", "p":
 			if err = findHazards(ctx, conn, hazards, a.Table); err == nil {
-				l, err = t.checkTableFitsQuery(ctx, conn, &p, a, columns)
+				l, err = t.checkTableFitsQuery(ctx, conn, &p, hazards, a, columns)
 			}
 		default:
 			err = &kafkasync.Fault{
@@ -157,7 +157,7 @@ func (t *tableTarget) inspect(ctx context.Context, sample []target.Vector) (l *c
 			err = t.checkPrivileges(ctx, conn, &p, a, columns)
 		}
 		for i := 0; err == nil && i < len(chunked); i++ {
-			err = t.checkChunkTable(ctx, conn, &p, l, query, chunked[i])
+			err = t.checkChunkTable(ctx, conn, &p, hazards, l, query, chunked[i])
 		}
 		if err == nil {
 			err = t.checkState(ctx, conn, hazards, a)
@@ -222,7 +222,7 @@ func (t *tableTarget) suggestCreateTable(p *schemaProblems, a rolePrivileges, qu
 // checkTableFitsQuery compares an existing table with the query, and returns the layout for the
 // query.
 func (t *tableTarget) checkTableFitsQuery(
-	ctx context.Context, conn *session, p *schemaProblems, a rolePrivileges, query []source.ResultColumn,
+	ctx context.Context, conn *session, p, hazards *schemaProblems, a rolePrivileges, query []source.ResultColumn,
 ) (*columnLayout, error) {
 	table, err := t.readColumns(ctx, conn)
 	if err != nil {
@@ -244,7 +244,7 @@ func (t *tableTarget) checkTableFitsQuery(
 	for _, c := range table {
 		name := quoteName(c.Name)
 		if at := slices.Index(generation.Columns, c.Name); at >= 0 {
-			t.checkColumn(p, a, c, query[at])
+			t.checkColumn(p, hazards, a, c, query[at])
 		} else if c.Required {
 			p.add("column "+name+" needs a value, but the query does not return the column",
 				"%s ALTER COLUMN %s DROP NOT NULL", alter, name)
@@ -259,7 +259,7 @@ func (t *tableTarget) checkTableFitsQuery(
 }
 
 // checkColumn checks that the store can write the values of the query's column q to column c.
-func (t *tableTarget) checkColumn(p *schemaProblems, a rolePrivileges, c column, q source.ResultColumn) {
+func (t *tableTarget) checkColumn(p, hazards *schemaProblems, a rolePrivileges, c column, q source.ResultColumn) {
 	alter := "ALTER TABLE " + t.table
 	name := quoteName(c.Name)
 	sqlType := q.SQLType
@@ -283,20 +283,34 @@ func (t *tableTarget) checkColumn(p *schemaProblems, a rolePrivileges, c column,
 	case slices.Contains(t.cfg.Vectors, c.Name) && c.Type != "text":
 		p.add(fmt.Sprintf("column %s has the type %s, but embed needs %s", name, c.Type, sqlType),
 			"%s ALTER COLUMN %s TYPE %s USING NULL", alter, name, a.qualify(sqlType))
-	case !canStoreType(c, sqlType):
-		value := name
-		if sqlType == "json" || sqlType == "jsonb" { // few types have a cast to JSON
-			value = "to_json(" + name + ")"
-		} else if c.Category == "E" { // an enum has casts only to strings
-			value += "::text"
-		}
-		if value != name { // the default cannot be cast either, and the store does not use it
-			alter += " ALTER COLUMN " + name + " DROP DEFAULT,"
-		}
-
+	case q.IsTenantType(c.Type):
+		hazards.add(fmt.Sprintf("column %s has the type %s, so dropping that tenant would drop the column for all tenants", name, c.Type),
+			"%s %s", alter, retypeSQL(c, sqlType))
+	case canStoreType(c, sqlType):
+	case q.UsualType != "" && canStoreType(c, q.UsualType): // a few tenants must not block the others
+		hazards.add(fmt.Sprintf("column %s has the type %s, but the values of some tenants need %s", name, c.Type, sqlType),
+			"%s %s", alter, retypeSQL(c, sqlType))
+	default:
 		p.add(fmt.Sprintf("column %s has the type %s, but the query returns %s", name, c.Type, sqlType),
-			"%s ALTER COLUMN %s TYPE %s USING %s::%[3]s", alter, name, sqlType, value)
+			"%s %s", alter, retypeSQL(c, sqlType))
 	}
+}
+
+// retypeSQL returns the clauses of ALTER TABLE that give a column another type.
+func retypeSQL(c column, sqlType string) string {
+	name := quoteName(c.Name)
+	value := name
+	if sqlType == "json" || sqlType == "jsonb" { // few types have a cast to JSON
+		value = "to_json(" + name + ")"
+	} else if c.Category == "E" { // an enum has casts only to strings
+		value += "::text"
+	}
+
+	retype := fmt.Sprintf("ALTER COLUMN %s TYPE %s USING %s::%[2]s", name, sqlType, value)
+	if value != name { // the default cannot be cast either, and the store does not use it
+		return "ALTER COLUMN " + name + " DROP DEFAULT, " + retype
+	}
+	return retype
 }
 
 // canStoreType reports whether column c is safe for values of sqlType: Postgres either stores each

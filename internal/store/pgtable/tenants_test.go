@@ -57,3 +57,30 @@ func TestWrite_PicksUpColumnOfOneTenant(t *testing.T) {
 	p.write(docs...)
 	p.requireResult("SELECT price FROM t WHERE tenant = 'b'", "1.50")
 }
+
+func TestCheckFit_OnlyWarnsOfTypesThatSuitMostTenants(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	db := newDatabase(t)
+	db.exec(`CREATE SCHEMA a; CREATE TYPE a.kind AS ENUM ('pot');
+		CREATE TABLE t (tenant text, id int, kinds a.kind[], PRIMARY KEY (tenant, id))`)
+	must(t, openForTenants(t, db).Marker.Create(t.Context(), generation, target.Owner{}))
+
+	query := func(ctx context.Context) ([]source.ResultColumn, error) {
+		all, err := columns(2, "tenant", "text", "id", "bigint", "kinds", "text[]")(ctx)
+		all[1].UsualType = "integer"
+		all[2].Tenants = []string{"a"}
+		return all, err
+	}
+	checker, _ := open(t, pgtable.Config{URL: db.url, Table: "public.t", Columns: query}).Writer.(target.FitChecker)
+
+	fit, err := checker.CheckFit(t.Context())
+	if err != nil || fit.Mismatch != nil || fit.Hazard == nil {
+		t.Fatalf("got %+v and %v, want only a hazard", fit, err)
+	}
+
+	_, sql, _ := strings.Cut(fit.Hazard.Fix, "\n")
+	db.exec(sql + "DROP SCHEMA a CASCADE; INSERT INTO t VALUES ('b', 5000000000, '{cup}')")
+	if fit, err := checker.CheckFit(t.Context()); err != nil || fit != (target.Fit{}) {
+		t.Errorf("after the fix: got %+v and %v, want no problem", fit, err)
+	}
+}

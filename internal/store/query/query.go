@@ -11,11 +11,9 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/dependency"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/source"
 )
-
-// largeTable is the number of rows above which a table must not be scanned for one document.
-const largeTable = 10_000
 
 // DiagnoseTableSyncModes lists each table of a query as synced incrementally (traced) or by
 // periodic comparison (reconciled), with advice that would make the store faster. If a finding is
@@ -48,12 +46,8 @@ func DiagnoseTableSyncModes(rules *route.Router, q source.Query, trace *source.T
 				"remove "+columns+" from the rule's ignore list")
 		}
 
-		if d := &trace.Tables[i]; d.Scanned > largeTable {
-			index := firstFix(d, source.AdviceIndex)
-			add("S09", kafkasync.SeverityError,
-				fmt.Sprintf("the query scans all rows (about %d) of %s to load one document", d.Scanned, d.Table),
-				"the store is blocked until this is fixed, because every change would repeat that scan",
-				cmp.Or(index, firstFix(d, source.AdviceCondition), adviceToAvoidTableScan(q, d, len(trace.Key))), index)
+		if d := &trace.Tables[i]; d.Scanned > source.MaxScannedRows {
+			found = append(found, scanFinding(q, d, len(trace.Key)))
 		}
 
 		for _, a := range t.Advice {
@@ -64,14 +58,18 @@ func DiagnoseTableSyncModes(rules *route.Router, q source.Query, trace *source.T
 			} else {
 				add("S08", warning, a.What,
 					fmt.Sprintf("without a usable index, loads are slow, or the queries that find the affected documents are throttled; "+
-						"if loading one document scans a whole table of more than %d rows, the store stops updating", largeTable),
+						"if loading one document scans a whole table of more than %d rows, the store stops updating", source.MaxScannedRows),
 					a.Fix, a.SQL)
 			}
 		}
 	}
 
+	reconciled := "the store is"
+	if trace.VolatileIn != nil {
+		reconciled = "the documents of " + human.DescribeTenants(trace.VolatileIn) + " are"
+	}
 	for _, why := range trace.Volatile {
-		add("S10", ok, "the query's results can change even if no captured table changes, so the store is reconciled periodically", why, "")
+		add("S10", ok, "the query's results can change even if no captured table changes, so "+reconciled+" reconciled periodically", why, "")
 	}
 
 	for _, a := range trace.Warnings {
@@ -88,10 +86,33 @@ func DiagnoseTableSyncModes(rules *route.Router, q source.Query, trace *source.T
 		}
 	}
 
-	if !slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.ID == "S09" }) {
-		add("S09", ok, "loading one document needs no full scan of a large table", "", "")
+	if !slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.ID == ScanID }) {
+		add(ScanID, ok, "loading one document needs no full scan of a large table", "", "")
 	}
 	return found
+}
+
+// ScanID is the ID of the finding about full scans of a large table.
+const ScanID = "S09"
+
+// scanFinding returns the error for a large table that is scanned for each document. key is the
+// number of columns in a document's key.
+func scanFinding(q source.Query, d *source.Dependency, key int) kafkasync.Finding {
+	index := firstFix(d, source.AdviceIndex)
+	f := kafkasync.Finding{
+		ID:       ScanID,
+		Severity: kafkasync.SeverityError,
+		What:     fmt.Sprintf("the query scans all rows (about %d) of %s to load one document", d.Scanned, d.Table),
+		Why:      "the store is blocked until this is fixed, because every change would repeat that scan",
+		Fix:      cmp.Or(index, firstFix(d, source.AdviceCondition), adviceToAvoidTableScan(q, d, key)),
+		SQL:      index,
+	}
+
+	if d.ScannedIn != nil {
+		f.What = "in " + human.DescribeTenants(d.ScannedIn) + ", " + f.What
+		f.Why = "those documents are not updated until this is fixed, because every change would repeat that scan"
+	}
+	return f
 }
 
 // The IDs of the warnings that a store's documents are wrong or missing.

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"slices"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -18,11 +19,11 @@ func (gen *Generation) HasStartedLoading() bool {
 
 // MarkDependenciesTracked records that the running pipeline now maps changes in the tables of
 // the query (gen.Trace) to the affected documents. whyContinuous is why the generation must still
-// be reconciled continuously, or "".
+// be reconciled continuously, or "". only limits that to some tenants.
 //
 // Documents that were loaded before the dependencies changed may have missed updates. In that case
 // the method requests a full comparison of the generation with the query.
-func (gen *Generation) MarkDependenciesTracked(whyContinuous string) {
+func (gen *Generation) MarkDependenciesTracked(whyContinuous string, only ...string) {
 	fingerprint := cmp.Or(gen.Trace.Fingerprint, "none")
 	switch {
 	case !gen.HasStartedLoading():
@@ -32,11 +33,27 @@ func (gen *Generation) MarkDependenciesTracked(whyContinuous string) {
 		gen.RequestReconciliation("a view, function, type or column that the query uses has changed", source.Commit{})
 	case gen.hasAlteredTables():
 		gen.RequestReconciliation("a table that the query reads was altered or replaced", source.Commit{})
-	case gen.Passes.Regular != "" && whyContinuous == "":
-		gen.RequestReconciliation("all tables that the query reads are now captured", source.Commit{})
+	case gen.Passes.isNarrowedBy(whyContinuous, only):
+		gen.RequestPass("all tables that the query reads are now captured", source.Commit{}, source.TenantScope{Only: gen.Passes.RegularOnly})
 	}
-	gen.Followed, gen.Passes.Regular = fingerprint, whyContinuous
+
+	gen.Followed = fingerprint
+	gen.Passes.Regular = whyContinuous
+	gen.Passes.RegularOnly = only
 	gen.Identity = cmp.Or(gen.Trace.Identity, gen.Identity) // an older process reports none
+}
+
+// isNarrowedBy reports whether some documents lose their regular passes, and so need a last one.
+func (p *ReconciliationState) isNarrowedBy(regular string, only []string) bool {
+	switch {
+	case p.Regular == "":
+		return false
+	case regular == "":
+		return true
+	case only == nil:
+		return false
+	}
+	return p.RegularOnly == nil || !slicesx.All(p.RegularOnly, source.TenantScope{Only: only}.Includes)
 }
 
 // hasAlteredTables reports whether DDL that can change documents has run on the query's

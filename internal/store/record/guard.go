@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
 )
 
@@ -33,14 +34,28 @@ func (c *AliasConflict) Condition(generation string) condition.Condition {
 
 // NewDeleteGuardError returns the error for a mass delete that awaits an operator's approval.
 // cause begins the message, such as "the query returns only 3 documents".
-func NewDeleteGuardError(kind condition.Kind, store, cause string) error {
-	return condition.Mark(kind, condition.NeedsApproval, &kafkasync.Fault{
+func NewDeleteGuardError(kind condition.Kind, store, cause string, tenants ...string) error {
+	part := "more than half of the store"
+	if len(tenants) > 0 {
+		part = "more than nine tenths of " + human.DescribeTenants(tenants)
+	}
+
+	return &condition.Error{Kind: kind, Effect: condition.NeedsApproval, Tenants: tenants, Err: &kafkasync.Fault{
 		Class: kafkasync.Wait,
-		What:  cause + ", which would delete more than half of the store; the documents are not deleted yet",
+		What:  cause + ", which would delete " + part + "; the documents are not deleted yet",
 		Risk:  "applications still find the documents that the query no longer returns",
 		Fix: "check whether rows were deleted or the query was changed by mistake\n" +
 			"only if the documents should be deleted: kafkasync store adopt " + store,
-	})
+	}}
+}
+
+// FewestLeftToTenant returns how many documents a pass must leave to a tenant, unless an operator
+// approves. That is only a tenth, because one user may own most of a small tenant's rows.
+func FewestLeftToTenant(had int64) int64 {
+	if had < MinDocsForDeleteGuard {
+		return 0
+	}
+	return (had + 9) / 10
 }
 
 // DeleteGuard enforces the delete guard over a 24-hour window. Reconciliation and the weekly

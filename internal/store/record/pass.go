@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -15,6 +16,8 @@ type ReconciliationState struct {
 	// Regular is the reason why the generation must be reconciled continuously. It is "" if the
 	// generation does not need that.
 	Regular string `json:"regular,omitempty"`
+	// RegularOnly limits those passes to some tenants, sorted. Earlier releases compare all.
+	RegularOnly []string `json:"regular_only,omitempty"`
 	// Requested is the pending request for a reconciliation; nil if there is none. A reconciliation
 	// that is already running does not satisfy the request.
 	Requested *Request `json:"requested,omitempty"`
@@ -96,6 +99,8 @@ type PassProgress struct {
 	Deleted int64 `json:"deleted,omitempty"`
 	Dropped int64 `json:"dropped,omitempty"` // deletes for emptied tenants, which no guard counts
 	Held    int64 `json:"held,omitempty"`    // deletes that the DeleteGuard has withheld
+	// HeldTenants are those whose own guard has withheld some of them, sorted.
+	HeldTenants []string `json:"held_tenants,omitempty"`
 	// Unstable counts the documents for which two runs of the query returned different content, as
 	// happens with now(). UnstableField names one of the fields that differed.
 	Unstable      int64  `json:"unstable,omitempty"`
@@ -116,6 +121,9 @@ type ReconciliationEvent struct {
 	// the next one, so the start time is needed to tell their events apart. Earlier releases leave
 	// the field zero.
 	Began time.Time `json:"began,omitzero"`
+	// Whole is set at the start if a background pass is due. Regular passes over some tenants leave no
+	// time for one, so the next of them takes its place.
+	Whole bool `json:"whole,omitempty"`
 	// Aborted is set together with Ended if the reconciliation stopped before it was complete.
 	Aborted bool `json:"aborted,omitempty"`
 }
@@ -237,7 +245,7 @@ func (p *ReconciliationState) Latest() *ReconciliationRun {
 
 // needsWholePass reports whether the next pass must compare all documents, whatever is requested.
 func (p *ReconciliationState) needsWholePass() bool {
-	return p.Regular != "" || p.Repair || p.DeletesAwaitingApproval() > 0
+	return p.Regular != "" && p.RegularOnly == nil || p.Repair || p.DeletesAwaitingApproval() > 0
 }
 
 // NeedsOnlySomeTenants reports whether each pass that is running or due is limited to some tenants.
@@ -266,6 +274,16 @@ func (p *ReconciliationState) DeletesAwaitingApproval() (n int64) {
 		}
 	}
 	return n
+}
+
+// TenantsAwaitingApproval returns the tenants whose own guard withholds deletes.
+func (p *ReconciliationState) TenantsAwaitingApproval() (tenants []string) {
+	for _, one := range []*ReconciliationRun{p.Latest(), p.Current} {
+		if one != nil && one.Held > 0 {
+			tenants = slicesx.SortedSet(tenants, one.HeldTenants)
+		}
+	}
+	return tenants
 }
 
 // MustPostponeSweep reports whether a write-only target must postpone the sweep of the
@@ -330,14 +348,19 @@ func (p *ReconciliationState) endRun(pass *ReconciliationRun, now time.Time) {
 
 func (p *ReconciliationState) startRun(e *ReconciliationEvent, now time.Time) {
 	pass := &ReconciliationRun{ID: e.ID, Request: Request{Why: p.Regular}, Began: now, Rewrite: now.Sub(p.Rewritten) >= RewriteEvery}
+	pass.Only = p.RegularOnly
 	if p.Requested != nil {
 		pass.Request = *p.Requested
 		pass.Rewrite = true
-		if p.needsWholePass() {
-			pass.Only, pass.OnlyMissing = nil, false
-		}
 	} else if p.Regular == "" && p.DeletesAwaitingApproval() > 0 {
 		pass.Why = "the delete guard is withholding deletes"
+	}
+
+	if p.needsWholePass() || e.Whole {
+		pass.Only, pass.OnlyMissing = nil, false
+	} else if p.RegularOnly != nil {
+		pass.TenantScope = pass.Union(source.TenantScope{Only: p.RegularOnly})
+		pass.OnlyMissing = false
 	}
 
 	p.Guard = p.CurrentDeleteGuard(now, e.Documents)

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
@@ -12,6 +13,9 @@ import (
 
 // MaxTenantFaults is for how many failing tenants a generation keeps the error.
 const MaxTenantFaults = 5
+
+// maxDroppedTenants is how many drops a generation remembers after their census, for late messages.
+const maxDroppedTenants = 1000
 
 // Tenants is what a generation knows about its tenants.
 type Tenants struct {
@@ -22,6 +26,9 @@ type Tenants struct {
 	// pass once the query works.
 	Failing []string                    `json:"failing,omitempty"`
 	Faults  map[string]*kafkasync.Fault `json:"faults,omitempty"` // of some of them
+	// Dropped has the tenants whose drop the binlog has shown, with the time at which it has. The
+	// catalog cannot confirm a drop once the grant is revoked.
+	Dropped map[string]time.Time `json:"dropped,omitempty"`
 	// Awaited is the ID of the pass after which no tenant lacks documents, or has dropped ones.
 	Awaited int `json:"awaited,omitempty"`
 }
@@ -42,14 +49,57 @@ func (t *Tenants) Sample() (first string) {
 	return first
 }
 
-// HasUnlisted reports whether a message has revealed a tenant that no census has seen.
+// HasUnlisted reports whether the log has revealed a tenant, or a drop, that no census has seen.
 func (t *Tenants) HasUnlisted() bool {
-	for _, identity := range t.Known {
-		if identity == "" {
+	for name, identity := range t.Known {
+		if _, dropped := t.Dropped[name]; identity == "" || dropped {
 			return true
 		}
 	}
 	return false
+}
+
+// IsRevealedBy reports whether a change that was committed at a time shows that a tenant exists,
+// although the generation does not know that.
+func (t *Tenants) IsRevealedBy(name string, committed time.Time) bool {
+	if at, dropped := t.Dropped[name]; dropped {
+		return committed.After(at)
+	}
+
+	_, known := t.Known[name]
+	return !known
+}
+
+// isGone reports whether a census has confirmed a drop from the binlog.
+func (t *Tenants) isGone(name string) bool {
+	_, known := t.Known[name]
+	_, dropped := t.Dropped[name]
+	return dropped && !known
+}
+
+func (t *Tenants) addDrop(name string, now time.Time) {
+	if t.Dropped == nil {
+		t.Dropped = map[string]time.Time{}
+	}
+
+	if gone := slicesx.Filter(slices.Collect(maps.Keys(t.Dropped)), t.isGone); len(gone) >= maxDroppedTenants {
+		delete(t.Dropped, slices.MinFunc(gone, func(a, b string) int { return t.Dropped[a].Compare(t.Dropped[b]) }))
+	}
+	t.Dropped[name] = now
+}
+
+// RequestPassForLog is RequestPass for a change that the pipeline has read. The scope's Emptied are
+// dropped tenants.
+func (gen *Generation) RequestPassForLog(why string, commit source.Commit, scope source.TenantScope, now time.Time) {
+	for _, name := range scope.Emptied {
+		gen.Tenants.addDrop(name, now)
+	}
+
+	// A failing tenant gets its pass when it recovers. Until then, each would list the target in vain.
+	if scope.Only != nil && scope.Emptied == nil && slicesx.All(scope.Only, gen.Tenants.IsFailing) {
+		return
+	}
+	gen.RequestPass(why, commit, scope)
 }
 
 // TenantEvent is the part of an Event that concerns tenants.
@@ -76,8 +126,11 @@ func (gen *Generation) applyTenantEvent(e *TenantEvent) {
 		t.Known = map[string]string{}
 	}
 
+	for _, name := range slices.AppendSeq(slices.Clone(e.Seen), maps.Keys(e.Listed)) {
+		delete(t.Dropped, name)
+	}
 	for _, name := range slices.Concat(e.Seen, e.Failed) {
-		if _, known := t.Known[name]; !known {
+		if _, known := t.Known[name]; !known && !t.isGone(name) {
 			t.Known[name] = ""
 		}
 	}
@@ -132,6 +185,7 @@ func (r *Record) ReindexAwaitsPass() bool {
 func (gen *Generation) inheritTenants(former *Generation) {
 	if gen.Definition.Tenants != nil {
 		gen.Tenants.Known = maps.Clone(former.Tenants.Known)
+		gen.Tenants.Dropped = maps.Clone(former.Tenants.Dropped)
 	}
 }
 
@@ -139,7 +193,7 @@ func (t *Tenants) updateFailing(e *TenantEvent) {
 	ended := slicesx.SortedSet(e.Recovered, e.Gone)
 	t.Failing = slices.DeleteFunc(slicesx.SortedSet(t.Failing, e.Failed), func(name string) bool {
 		_, found := slices.BinarySearch(ended, name)
-		return found
+		return found || t.isGone(name)
 	})
 
 	maps.DeleteFunc(t.Faults, func(name string, _ *kafkasync.Fault) bool { return !t.IsFailing(name) })

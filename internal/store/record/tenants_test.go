@@ -3,7 +3,9 @@ package record_test
 import (
 	"errors"
 	"fmt"
+	"strconv"
 	"testing"
+	"time"
 
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/source"
@@ -108,5 +110,84 @@ func TestTenants_HoldReindexUntilThePassAfterTheirRecovery(t *testing.T) {
 	r.Next.RequestReconciliation("a shared table has changed", source.Commit{})
 	if r.ReindexAwaitsPass() {
 		t.Error("got a hold for a later pass, want none")
+	}
+}
+
+func TestTenants_RegularPassesCoverOnlyThoseThatNeedThem(t *testing.T) {
+	r := newTenantRecord()
+	r.Served.Trace = &source.Trace{Fingerprint: "1"}
+	r.Served.Followed = "1"
+
+	for _, step := range []struct {
+		name string
+		do   func()
+		want string
+	}{
+		{"a cascade", func() { r.Served.MarkDependenciesTracked("a cascade", "a", "b") }, "[a b]"},
+		{"a request", func() { r.send(&record.TenantEvent{Compare: []string{"c"}}) }, "[a b c]"},
+		{"b loses the cascade", func() { r.Served.MarkDependenciesTracked("a cascade", "a") }, "[a b]"},
+		{"the next pass", func() {}, "[a]"},
+		{"damage", r.Served.RequestMissingDocuments, "[]"},
+		{"a background pass", func() {
+			r.Served.Passes.Apply(&record.ReconciliationEvent{ID: r.Served.Passes.CurrentOrNextRunID(), Whole: true}, noon)
+		}, "[]"},
+		{"a loses the cascade", func() { r.Served.MarkDependenciesTracked("") }, "[a]"},
+	} {
+		step.do()
+		if got, want := r.startPass(), "only "+step.want+", emptied []"; got != want || r.Served.Passes.Current.OnlyMissing {
+			t.Errorf("%s: got a pass over %s, want one that compares %s", step.name, got, want)
+		}
+		r.endPass(false)
+	}
+}
+
+func TestTenants_DropOutlastsLateMessages(t *testing.T) {
+	r := newTenantRecord()
+	tenants := &r.Served.Tenants
+	r.send(&record.TenantEvent{Listed: map[string]string{"a": "1"}})
+
+	r.Served.RequestPassForLog("a drop", source.Commit{}, source.ScopeOf("a", true), noon)
+	if !tenants.HasUnlisted() {
+		t.Error("got no reason for a census, want the drop")
+	}
+
+	r.send(&record.TenantEvent{Gone: []string{"a"}})
+	r.send(&record.TenantEvent{Failed: []string{"a"}})
+	if len(tenants.Known)+len(tenants.Failing) > 0 || tenants.IsRevealedBy("a", noon.Add(-time.Second)) {
+		t.Errorf("after a late message: got %+v, want no tenant", tenants)
+	}
+
+	if !tenants.IsRevealedBy("a", noon.Add(time.Second)) {
+		t.Error("a change after the drop does not reveal the tenant")
+	}
+	r.send(&record.TenantEvent{Seen: []string{"a"}, Failed: []string{"a"}})
+	if !tenants.IsFailing("a") || len(tenants.Dropped) > 0 {
+		t.Errorf("after a new message: got %+v, want a failing tenant", tenants)
+	}
+}
+
+func TestTenants_RememberedDropsAreBounded(t *testing.T) {
+	r := newTenantRecord()
+	for n := range 1100 {
+		r.Served.RequestPassForLog("a drop", source.Commit{}, source.ScopeOf(strconv.Itoa(n), true), noon.Add(time.Duration(n)))
+	}
+
+	if dropped := r.Served.Tenants.Dropped; len(dropped) != 1000 || dropped["100"].IsZero() {
+		t.Errorf("got %d drops, want the last 1000", len(dropped))
+	}
+}
+
+func TestTenants_ChangesOfFailingOneWaitForItsRecovery(t *testing.T) {
+	r := newTenantRecord()
+	r.send(&record.TenantEvent{Failed: []string{"a"}})
+
+	r.Served.RequestPassForLog("a change", source.Commit{}, source.ScopeOf("a", false), noon)
+	if got := r.Served.Passes.Requested; got != nil {
+		t.Errorf("got the request %+v, want none", got)
+	}
+
+	r.send(&record.TenantEvent{Recovered: []string{"a"}})
+	if got, want := r.startPass(), "only [a], emptied []"; got != want {
+		t.Errorf("got a pass over %s, want %s", got, want)
 	}
 }

@@ -174,7 +174,14 @@ func (o *Store) checkQuery(ctx context.Context) ([]kafkasync.Finding, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", store.ErrUnknownTables, err)
 	}
+
+	// A tenant that lacks an index fails by itself, unless all do.
+	failsOnlyTenants := o.Tenants != nil && o.Loader.Tenants(o.SourceQuery()).RunsForSome()
+
 	return slices.DeleteFunc(found, func(f kafkasync.Finding) bool {
+		if f.ID == query.ScanID && failsOnlyTenants {
+			return true
+		}
 		return f.Severity != kafkasync.SeverityError && !query.WarnsOfWrongDocuments(f)
 	}), nil
 }

@@ -23,10 +23,13 @@ import (
 type Database struct {
 	dialer   *server.Dialer
 	selector source.Selector
+	traits   traitCache
 }
 
 // NewDatabase returns a database whose tables are keyed as the selector says. It does not connect.
-func NewDatabase(d *server.Dialer, selector source.Selector) *Database { return &Database{d, selector} }
+func NewDatabase(d *server.Dialer, selector source.Selector) *Database {
+	return &Database{dialer: d, selector: selector}
+}
 
 // documentConn implements documents.Conn.
 type documentConn struct {
@@ -35,6 +38,7 @@ type documentConn struct {
 	session *server.Session
 	dialer  *server.Dialer
 	keys    source.Selector
+	traits  *traitCache // of the Database
 	packet  server.PacketBuffer
 	buffer  rows.Buffer
 }
@@ -65,7 +69,7 @@ func (db *Database) tryHostsForDocuments(ctx context.Context, checkpoint source.
 			reader := backfill.NewReader(db.dialer, db.dialer.Connect, keys)
 			reader.Session = session
 
-			c := &documentConn{Reader: reader, session: session, dialer: db.dialer, keys: keys}
+			c := &documentConn{Reader: reader, session: session, dialer: db.dialer, keys: keys, traits: &db.traits}
 			if err = c.setUp(ctx, checkpoint); err == nil {
 				return c, nil
 			}

@@ -19,40 +19,83 @@ var (
 	_ documents.Lender     = (*documentStatement)(nil)
 )
 
+const listingTenants = "reading the tenants' tables from the catalog"
+
+type tableName struct{ Schema, Name string }
+
+// listedTable is a row of information_schema.TABLES.
+type listedTable struct {
+	Table   tableName
+	Kind    string
+	Rows    int64
+	Version string // changes with each ALTER TABLE; "" if it cannot be trusted to
+}
+
+// listedTablesSQL omits a version that another ALTER TABLE could get within the same second.
+const listedTablesSQL = `SELECT TABLE_SCHEMA, TABLE_NAME, TABLE_TYPE, COALESCE(TABLE_ROWS, 0),
+		IF(UNIX_TIMESTAMP(CREATE_TIME) < UNIX_TIMESTAMP() - 1, CREATE_TIME, '')
+	FROM information_schema.TABLES`
+
 // ListTables implements source.TenantCatalog. The binlog reports DDL, so a table has no Identity.
 func (c *documentConn) ListTables(ctx context.Context, schema string, names []string) ([]source.TableState, error) {
-	const doing = "reading the tenants' tables from the catalog"
+	foldsCase := c.session.Server.LowerCaseNames
+	if foldsCase {
+		names = slicesx.Map(names, strings.ToLower)
+	}
 
 	where := " WHERE TABLE_NAME IN (" + strings.Join(slicesx.Map(names, server.QuoteText), ", ") + ")"
 	if schema != "" {
 		where += " AND TABLE_SCHEMA = " + server.QuoteText(schema)
 	}
 
-	type tableName struct{ Schema, Name string }
-	views, err := server.Query[tableName](ctx, c.session, doing,
-		"SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES"+where+" AND TABLE_TYPE = 'VIEW'")
+	listed, err := server.Query[listedTable](ctx, c.session, listingTenants, listedTablesSQL+where)
+	if err != nil {
+		return nil, err
+	}
+	structures, err := c.readStructures(ctx, where)
+	if err != nil {
+		return nil, err
+	}
+	traits, err := c.traits.read(ctx, c.session, listed)
 	if err != nil {
 		return nil, err
 	}
 
+	var tables []source.TableState
+	for _, t := range listed {
+		if structure, exists := structures[t.Table]; exists {
+			tables = append(tables, source.TableState{
+				Schema:    t.Table.Schema,
+				Name:      t.Table.Name,
+				Structure: structure,
+				Traits:    traits[t.Table],
+				IsView:    t.Kind == "VIEW",
+				FoldsCase: foldsCase,
+				Rows:      t.Rows,
+			})
+		}
+	}
+	return tables, nil
+}
+
+// readStructures returns source.TableState.Structure for the tables that a WHERE clause selects.
+func (c *documentConn) readStructures(ctx context.Context, where string) (map[tableName]string, error) {
 	type tableRow struct {
 		Table     tableName
 		Structure string
 	}
+
 	// MariaDB's catalog ignores case, so two tenants could fall into one group.
-	rows, err := server.Query[tableRow](ctx, c.session, doing, `SELECT MIN(TABLE_SCHEMA), MIN(TABLE_NAME), SHA2(GROUP_CONCAT(
+	rows, err := server.Query[tableRow](ctx, c.session, listingTenants, `SELECT MIN(TABLE_SCHEMA), MIN(TABLE_NAME), SHA2(GROUP_CONCAT(
 			CONCAT_WS(' ', HEX(COLUMN_NAME), HEX(COLUMN_TYPE), IS_NULLABLE, COLUMN_KEY = 'PRI', COLLATION_NAME, EXTRA, PRIVILEGES LIKE '%select%')
 			ORDER BY ORDINAL_POSITION), 256)
 		FROM information_schema.COLUMNS`+where+" GROUP BY HEX(TABLE_SCHEMA), HEX(TABLE_NAME)")
 
-	return slicesx.Map(rows, func(row tableRow) source.TableState {
-		return source.TableState{
-			Schema:    row.Table.Schema,
-			Name:      row.Table.Name,
-			Structure: row.Structure,
-			IsView:    slices.Contains(views, row.Table),
-		}
-	}), err
+	structures := make(map[tableName]string, len(rows))
+	for _, row := range rows {
+		structures[row.Table] = row.Structure
+	}
+	return structures, err
 }
 
 // ExplainAbsence implements source.TenantCatalog. The catalog hides what the user may not read, but

@@ -27,6 +27,9 @@ const firstUserOID = 16384
 // tenantTablesSQL returns the fields of source.TableState. It takes no lock on any table, so no
 // tenant's migration blocks it. A tenant has its own copy of a user-defined type, so such a type
 // counts by its name and labels. For the identity, see relationRowsSQL.
+//
+// Printing an expression would take a lock, so the traits have its parse tree, without the offsets
+// in the statement that created it.
 const tenantTablesSQL = `SELECT n.nspname, c.relname, n.oid::text,
 		md5(concat(c.relkind, c.relpersistence, c.relreplident, c.relhassubclass AND c.relkind <> 'p', c.relispartition, c.relrowsecurity,
 			has_schema_privilege(n.oid, 'USAGE'), has_table_privilege(c.oid, 'SELECT'), a.columns,
@@ -34,15 +37,34 @@ const tenantTablesSQL = `SELECT n.nspname, c.relname, n.oid::text,
 				WHERE i.indrelid = c.oid AND (i.indisprimary OR i.indisreplident) ORDER BY 1))),
 		concat_ws(' ', c.oid, c.relfilenode, a.versions, CASE WHEN c.relhassubclass THEN
 			ARRAY(SELECT concat(i.inhrelid, '/', i.xmin) FROM pg_inherits i WHERE i.inhparent = c.oid ORDER BY 1) END),
-		c.relkind = 'v', c.relpages::bigint
+		md5(regexp_replace(concat(a.traits, tree.traits), ':location \d+', '', 'g')),
+		c.relkind = 'v', false, tree.rows
 	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
 	CROSS JOIN LATERAL (SELECT string_agg(a.xmin::text, ' ' ORDER BY a.attnum) AS versions,
 			string_agg(concat_ws(' ', a.attnum, quote_ident(a.attname), a.atttypmod, a.attnotnull, a.attgenerated, a.attcollation,
 				CASE WHEN a.atttypid < 16384 THEN a.atttypid::text ELSE (SELECT concat(t.typname, t.typbasetype,
 					ARRAY(SELECT e.enumlabel FROM pg_enum e WHERE e.enumtypid IN (t.oid, t.typelem) ORDER BY e.enumsortorder))
-					FROM pg_type t WHERE t.oid = a.atttypid) END), ',' ORDER BY a.attnum) AS columns
+					FROM pg_type t WHERE t.oid = a.atttypid) END), ',' ORDER BY a.attnum) AS columns,
+			string_agg(concat(
+				CASE WHEN a.atttypid >= 16384 THEN (SELECT concat(nullif(t.typnamespace, n.oid), pg_type_is_visible(t.oid))
+					FROM pg_type t WHERE t.oid = a.atttypid) END,
+				CASE WHEN a.attgenerated <> '' THEN (SELECT d.adbin FROM pg_attrdef d WHERE d.adrelid = c.oid AND d.adnum = a.attnum) END),
+				',' ORDER BY a.attnum) AS traits
 		FROM pg_attribute a WHERE a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped) a
+	CROSS JOIN LATERAL (` + tableTreeSQL + `) tree
 	WHERE c.relname = ANY($1::name[]) AND c.relkind IN ('r', 'p', 'v', 'm', 'f')`
+
+// tableTreeSQL returns the traits and the rows of the table c, with its partitions and children.
+// Partitions that are alike count once. The rows are estimated as in scannedRelationsSQL.
+const tableTreeSQL = `SELECT
+		string_agg(DISTINCT concat(r.relkind, r.relpersistence, r.relreplident, nullif(r.relnamespace, n.oid),
+			CASE WHEN NOT r.relispartition THEN r.relname END,
+			ARRAY(SELECT concat_ws(' ', i.indkey, i.indclass, i.indcollation, i.indisunique, i.indexprs, i.indpred)
+				FROM pg_index i WHERE i.indrelid = r.oid AND i.indisvalid ORDER BY 1)), ',') AS traits,
+		coalesce(sum(greatest(r.reltuples, pg_stat_get_live_tuples(r.oid))) FILTER (WHERE r.relkind <> 'p'), 0)::bigint AS rows
+	FROM pg_class r WHERE r.oid = ANY(CASE WHEN NOT c.relhassubclass THEN ARRAY[c.oid] ELSE ARRAY(
+		WITH RECURSIVE tree (oid) AS (SELECT c.oid UNION SELECT i.inhrelid FROM tree t JOIN pg_inherits i ON i.inhparent = t.oid)
+		TABLE tree) END)`
 
 // ListTables implements source.TenantCatalog.
 func (c *documentConn) ListTables(ctx context.Context, schema string, names []string) ([]source.TableState, error) {

@@ -75,6 +75,9 @@ func (w *call) awaitChangesPublished(ctx context.Context, m *supervisor.Pipeline
 	if err := w.awaitQueryAnalysis(ctx, token); err != nil {
 		return err
 	}
+	if err := w.awaitCensusOfDrops(ctx); err != nil {
+		return err
+	}
 	if err := w.awaitTenantCapture(ctx, m); err != nil {
 		return err
 	}

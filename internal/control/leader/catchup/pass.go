@@ -86,9 +86,16 @@ func (w *call) whyReconciliationIsNeeded(gen *record.Generation, m *supervisor.P
 	traced := w.state.traced
 	w.state.mu.Unlock()
 
+	var unnoticed string
+	if gen.Trace != nil {
+		if tables := w.stores.ClassifyTables(gen, m); dependency.TenantsChangingUnnoticed(gen.Trace, tables) == nil {
+			unnoticed = dependency.WhyResultMayChangeUnnoticed(gen.Trace, tables)
+		}
+	}
+
 	poller, polls := m.Source.(source.CatalogPoller)
 	switch {
-	case gen.Passes.Regular != "":
+	case gen.Passes.Regular != "" && gen.Passes.RegularOnly == nil:
 		return gen.Passes.Regular, true
 	case gen.Passes.DeletesAwaitingApproval() > 0: // the rows may be back
 		return "the delete guard is withholding deletes", true
@@ -96,7 +103,7 @@ func (w *call) whyReconciliationIsNeeded(gen *record.Generation, m *supervisor.P
 		return "the store has drifted recently", true
 	case polls && poller.LastCatalogPollTime().Before(traced):
 		return "a table that the query reads may have been replaced", true
-	case gen.Trace != nil && dependency.WhyResultMayChangeUnnoticed(gen.Trace, w.stores.ClassifyTables(gen, m)) != "":
+	case unnoticed != "":
 		// The pipeline has just stopped capturing a table that the query reads. The Raft state
 		// (gen.Passes.Regular) does not show that yet.
 		return "a table that the query reads is not captured", true
@@ -105,6 +112,9 @@ func (w *call) whyReconciliationIsNeeded(gen *record.Generation, m *supervisor.P
 	if gen.Damage.IsOpen() {
 		current := gen.Passes.Current
 		return record.WhyDamage, current != nil && current.Began.Before(gen.Damage.Found)
+	}
+	if volatileTenants(gen) != nil {
+		return whyVolatileTenants, false
 	}
 	return gen.Passes.ReasonForRequestedRun(), false
 }
@@ -118,7 +128,7 @@ func (w *call) expectsQuickReconciliation(known *record.Record) bool {
 		return false
 	}
 
-	if p := &gen.Passes; p.NeedsOnlySomeTenants() && p.ReasonForRequestedRun() != "" && gen.Definition.Tenants != nil {
+	if p := &gen.Passes; p.NeedsOnlySomeTenants() && cmp.Or(p.ReasonForRequestedRun(), p.Regular) != "" && gen.Definition.Tenants != nil {
 		return p.Partial == nil || p.Partial.Work <= maxQuickReconciliation
 	}
 
@@ -164,11 +174,14 @@ func (w *call) requestReconciliation(ctx context.Context, why string, needsNewRu
 		p := &gen.Passes
 		pending := p.Requested != nil || p.Current != nil && !p.Current.IsRoutineDriftCheck()
 		switch {
-		case pending && !needsNewRun:
+		case pending && !needsNewRun, why == whyVolatileTenants:
 		case why == record.WhyDamage:
 			gen.RequestMissingDocuments()
 		default:
 			gen.RequestReconciliation("'kafkasync store wait' needs all changes", source.Commit{})
+		}
+		if only := volatileTenants(gen); only != nil || why == whyVolatileTenants {
+			gen.RequestPass(whyVolatileTenants, source.Commit{}, source.TenantScope{Only: only})
 		}
 
 		// The running pass only speeds up, unless the next one would repeat its work. The passes of a

@@ -66,6 +66,7 @@ func (s *Waiter) Exchange(name string, r *record.Report, answer *record.Answer) 
 
 	if r.Event != nil && r.Event.Trace != nil && answer.Record.Served != nil {
 		state.traced = time.Now()
+		state.listed = state.traced // a new tenant changes the trace, and must not cost a wait a whole pass
 	}
 	if e := r.Event; e != nil && e.Tenants != nil && len(e.Tenants.Listed) > 0 {
 		state.listed = time.Now()

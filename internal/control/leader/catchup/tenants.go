@@ -6,9 +6,20 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/leader/registry"
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/source"
 )
+
+// awaitCensusOfDrops repeats the census if it has come before the pipeline read a tenant's drop. It
+// may have taken that tenant for one whose grant is missing.
+func (w *call) awaitCensusOfDrops(ctx context.Context) error {
+	known := w.stores.SharedRecords()[w.name]
+	if known == nil || known.Served == nil || !known.Served.Tenants.HasUnlisted() {
+		return nil
+	}
+	return w.awaitQueryAnalysis(ctx, w.ask(w.name, w.state, &w.state.analyze))
+}
 
 // awaitTenantCapture waits until the pipeline knows the tables of the tenants that the last census
 // has found. Until then, the changes of a new tenant have no messages.
@@ -41,4 +52,15 @@ func isStuckTenant(gen *record.Generation, m *supervisor.Pipeline, table string)
 	_, owner := gen.Definition.Tenants.Generalize(table)
 	_, exists := gen.Tenants.Known[owner]
 	return !exists || gen.Tenants.IsFailing(owner) || registry.UncapturedTenants(gen, m)[owner] != nil
+}
+
+const whyVolatileTenants = "the documents of some tenants can change without a logged write"
+
+// volatileTenants returns the tenants that need a new pass for each wait; nil if that is none or all.
+// The record's passes follow its Trace only with the next heartbeat, so both count.
+func volatileTenants(gen *record.Generation) []string {
+	if gen.Trace == nil {
+		return nil
+	}
+	return slicesx.SortedSet(gen.Passes.RegularOnly, gen.Trace.VolatileIn)
 }

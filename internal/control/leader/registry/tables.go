@@ -42,7 +42,9 @@ func (r *Registry) MarkTracked(name string, known *record.Record) {
 		if m := r.Pipelines.Find(gen.Definition.Pipeline); m != nil && gen.Trace != nil {
 			followed, _ := m.Dependencies.TablesTrackedForGeneration(r.Group(name, gen.Name))
 			if record.SameQueryDependencies(followed, gen.Trace) {
-				gen.MarkDependenciesTracked(dependency.WhyResultMayChangeUnnoticed(gen.Trace, r.ClassifyTables(gen, m)))
+				tables := r.ClassifyTables(gen, m)
+				why := dependency.WhyResultMayChangeUnnoticed(gen.Trace, tables)
+				gen.MarkDependenciesTracked(why, dependency.TenantsChangingUnnoticed(gen.Trace, tables)...)
 			}
 		}
 	}

@@ -148,7 +148,7 @@ func (f *Facts) ofTenants(
 	kind condition.Kind, gen *record.Generation, tenants []string, what string, cause *condition.Text,
 ) condition.Condition {
 	text := condition.Text{
-		What: what + " " + condition.DescribeTenants(tenants),
+		What: what + " " + human.DescribeTenants(tenants),
 		Risk: "their documents are not updated, so applications read stale data",
 	}
 	if f.isReindex(gen) {

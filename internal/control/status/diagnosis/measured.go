@@ -75,7 +75,9 @@ func heldDeletes(s *api.Store) condition.Set {
 	if s.Documents < 0 { // the target cannot be read back, and messages may have deleted some already
 		count = "up to " + count
 	}
-	return condition.Of(s.Generation, record.NewDeleteGuardError(condition.HeldDeletes, s.Name, "the query no longer returns "+count))
+
+	cause := "the query no longer returns " + count
+	return condition.Of(s.Generation, record.NewDeleteGuardError(condition.HeldDeletes, s.Name, cause, s.Reconciliation.HeldTenants...))
 }
 
 func differs(s *api.Store) condition.Set {

@@ -6,7 +6,6 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
-	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
@@ -67,7 +66,7 @@ func FormatVerificationResult(v *record.Verification) string {
 
 	var omitted string
 	if len(v.Omitted) > 0 {
-		omitted = "the result leaves out " + condition.DescribeTenants(v.Omitted) + ", for which the query failed"
+		omitted = "the result leaves out " + human.DescribeTenants(v.Omitted) + ", for which the query failed"
 	}
 
 	switch {
