@@ -20,6 +20,8 @@ type Options struct {
 	brokers                 []string
 
 	tenants []int
+
+	tenantsDiffer bool
 }
 
 // AddFlags declares the flags.
@@ -34,6 +36,7 @@ func (o *Options) AddFlags(flags *flag.FlagSet) {
 		parseBroker, "kafka or embedded")
 
 	rig.ListFlag(flags, &o.tenants, "tenants", "200,2000", "the `numbers` of tenants in the part tenants", parseCount, "a number of tenants")
+	flags.BoolVar(&o.tenantsDiffer, "tenants-differ", false, "give the tenants five different structures")
 }
 
 // size is a number of stores, and the number of rows of each.

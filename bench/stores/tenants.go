@@ -41,11 +41,16 @@ func (b Tenants) Measure(ctx context.Context, r *rig.Rig) (string, error) {
 		t := &tenancy{
 			Shop:    shop.New(r, fmt.Sprintf("tenants%dx", i)),
 			tenants: b.tenants[min(i, len(b.tenants)-1)],
+			groups:  1,
 			merged:  i == len(b.tenants),
 			got:     values{},
 		}
 
 		title := fmt.Sprint(t.tenants, " tenants")
+		if b.tenantsDiffer {
+			t.groups = tenantGroups
+			title += fmt.Sprintf(" in %d groups", t.groups)
+		}
 		if t.merged {
 			title = "the same rows in one schema"
 		}
@@ -79,6 +84,7 @@ type tenancy struct {
 	*shop.Shop
 
 	tenants int
+	groups  int  // of tenants that are alike
 	merged  bool // the rows of all tenants are in one schema
 
 	nodes map[string]*devstack.Process // by their IDs
@@ -98,12 +104,27 @@ func schemaSQL(schema string, rows int) string {
 	return sql.String()
 }
 
+const tenantGroups = 5
+
+// differenceSQL continues schemaSQL with what sets a group of tenants apart.
+func differenceSQL(schema string, group int) string {
+	differences := [tenantGroups]string{
+		"",
+		"; ALTER TABLE $.t1 ALTER id TYPE bigint, ALTER parent_id TYPE bigint; ALTER TABLE $.t2 ALTER id TYPE bigint",
+		"; CREATE INDEX ON $.t1 (name)",
+		"; ALTER TABLE $.t2 REPLICA IDENTITY FULL",
+		"; CREATE TYPE $.state AS ENUM ('live'); ALTER TABLE $.t1 ADD state $.state",
+	}
+	return strings.ReplaceAll(differences[group], "$", schema)
+}
+
 func (t *tenancy) tables() (statements []string) {
 	if t.merged {
 		statements = append(statements, schemaSQL("public", t.tenants*tenantRows))
 	} else {
 		for n := range t.tenants {
-			statements = append(statements, schemaSQL(fmt.Sprint("tenant_", n+1), tenantRows))
+			schema := fmt.Sprint("tenant_", n+1)
+			statements = append(statements, schemaSQL(schema, tenantRows)+differenceSQL(schema, n%t.groups))
 		}
 	}
 	return append(statements, "ANALYZE", "CHECKPOINT")
