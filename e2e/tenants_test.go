@@ -35,13 +35,17 @@ func newTenantSite(t *testing.T, db *tenantDB, target tenantTarget) *tenantSite 
 	return s
 }
 
-// newQuietTenantSite has neither background passes nor delay messages, which would hide a missed
-// change and disturb a count of rows. Its broker is the embedded one.
-func newQuietTenantSite(t *testing.T, db *tenantDB, target tenantTarget) *tenantSite {
-	const quiet = ", background_share: off, tables: [{match: 't_*.products', topic: products, delay: 0}]}"
+// quietPipeline has neither background passes nor delay messages, which would hide a missed change
+// and disturb a count of rows.
+func (db *tenantDB) quietPipeline() string {
+	const quiet = ", background_share: off, tables: [{match: 't_*.products', topic: %s, delay: 0}]}"
+	return strings.TrimSuffix(db.pipeline(), "}") + fmt.Sprintf(quiet, db.role)
+}
 
+// newQuietTenantSite runs the quietPipeline with the embedded broker.
+func newQuietTenantSite(t *testing.T, db *tenantDB, target tenantTarget) *tenantSite {
 	s := &tenantSite{t: t, db: db, target: target}
-	s.site = newSite(t, raced, "embedded", strings.TrimSuffix(db.pipeline(), "}")+quiet)
+	s.site = newSite(t, raced, "embedded", db.quietPipeline())
 	s.addToken(t)
 	s.plain = s.text(t)
 	return s

@@ -109,3 +109,30 @@ func TestUpgrade_TenantsThatDifferNeedNoPass(t *testing.T) {
 		})
 	}
 }
+
+func TestUpgrade_WaitUnderOldLeaderNeedsNoPass(t *testing.T) {
+	tier.Set(t, tier.Soak)
+	t.Parallel()
+	db := newTenantDB(t, "postgres")
+	db.createPriced("t_a")
+	db.createPriced("t_b")
+	want := db.pricedDocuments("t_a", "t_b")
+
+	s := newTenantSite(t, db, newTenantCache(t, db))
+	s.rewrite(t, fmt.Sprintf("brokers: [%s]", devtest.Kafka(t).Brokers()), db.quietPipeline())
+	s.addToken(t)
+	s.write(t, s.text(t)+storesSection("{match: 't_*'}", pricedQuery, s.target.entry))
+
+	ctx := context.WithoutCancel(t.Context())
+	newStores := s.prepare(ctx, "stores")
+	s.binary = release(t, lastRelease)
+	launch(t, "the old node", s.prepare(ctx, "run", "--stores=false"))
+	launch(t, "kafkasync stores", newStores)
+	s.holds("the initial load", want, "--strict")
+
+	s.startsNoPass("waits", want, func() {
+		for range 3 {
+			s.holds("a wait", want, "--strict")
+		}
+	})
+}

@@ -97,6 +97,8 @@ const (
 type analyzer struct {
 	gen        *generation
 	analyzedAt time.Time
+
+	sent, kept *source.Trace // the last trace for the leader, and what the leader has stored of it
 }
 
 // refreshDependencies determines which tables the query reads, and reports them to the leader. It
@@ -127,11 +129,9 @@ func (a *analyzer) refreshDependencies(ctx context.Context, answer *record.Answe
 		return nil // the stored dependencies stay; checkQuery warns about the error
 	}
 
-	if !record.SameQueryDependencies(known.Trace, trace) {
-		if err := s.leader.Send(ctx, record.Event{Generation: a.gen.name, Trace: trace}); err != nil {
-			a.analyzedAt = time.Time{}
-			return err
-		}
+	if err := a.sendTrace(ctx, answer, known, trace); err != nil {
+		a.analyzedAt = time.Time{}
+		return err
 	}
 
 	var moved error
@@ -152,6 +152,25 @@ func (a *analyzer) refreshDependencies(ctx context.Context, answer *record.Answe
 		// this analysis is done.
 		_, _ = s.leader.Poll(ctx)
 	}
+	return nil
+}
+
+// sendTrace reports a trace that is news to the leader. A leader of an earlier release would take each
+// repetition for a migration, which costs a 'store wait' a whole pass.
+func (a *analyzer) sendTrace(ctx context.Context, answer *record.Answer, known *record.Generation, trace *source.Trace) error {
+	same := record.SameQueryDependencies
+	isRepetition := !answer.KeepsTrace && a.kept != nil && same(a.sent, trace) && same(a.kept, known.Trace)
+	if isRepetition || same(known.Trace, trace) {
+		return nil
+	}
+
+	leader := a.gen.store.leader
+	if err := leader.Send(ctx, record.Event{Generation: a.gen.name, Trace: trace}); err != nil {
+		return err
+	}
+
+	a.sent = trace
+	a.kept = leader.CachedState().StateOf(a.gen.name).Trace
 	return nil
 }
 

@@ -66,6 +66,7 @@ func (s *Leader) handleStatusReport(ctx context.Context, name string, r *record.
 		SpotChecks:   true,
 		Processes:    len(live),
 		KnowsTenants: knowsTenants,
+		KeepsTrace:   true,
 	}
 	addPeerReach(&answer, r, live)
 

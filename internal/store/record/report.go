@@ -247,6 +247,8 @@ type Answer struct {
 	SpotCheck  int64 `json:"spot_check,omitempty"`
 	// KnowsTenants is set if the leader keeps the tenants of a definition.
 	KnowsTenants bool `json:"knows_tenants,omitempty"`
+	// KeepsTrace is set if the leader stores a trace whole. v0.9.0 drops the fields that are newer.
+	KeepsTrace bool `json:"keeps_trace,omitempty"`
 	// News is the revision number on which a process long-polls. The leader changes it whenever one
 	// of the fields Record, CatchUp, Drain and Analyze changes: see api.StoreLongPoll. A leader of
 	// an earlier release leaves it 0.
